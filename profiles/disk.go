@@ -35,10 +35,12 @@ func checkDiskUsage(dir string, total, free, usable, block uint64) error {
 	if used+usable == 0 {
 		return nil // a file system without blocks, as in some containers
 	}
+
 	share := float64(used) / float64(used+usable)
 	if share < maxDiskRatio && usable*block >= minFreeBytes {
 		return nil
 	}
+
 	return i18n.CodedErrorf("disk.full", "the disk of %s is full (%.0f%% used, %d MB free; brokers reject writes above %.0f%%): "+
 		"free space, or put the data elsewhere with --data or TMPDIR",
 		dir, share*100, usable*block>>20, maxDiskRatio*100)
@@ -95,19 +97,23 @@ func (c *externalCluster) checkDisks(ctx context.Context, limit int) (time.Durat
 	if len(groups) == 0 {
 		return minExternalDiskInterval, nil
 	}
+
 	untilLimit := maxExternalDiskInterval.Seconds()
 	for _, g := range groups {
 		var used, capacity float64
 		if g.Master != "" {
 			used, capacity = c.inspector.DiskUsage(ctx, g.Master)
 		}
+
 		if used > float64(limit) {
 			return 0, i18n.CodedErrorf("disk.aboveLimit",
 				"the disk of %s is %.0f%% full, and the limit is %d%%, because from 85%% on brokers "+
 					"delete messages early: free space, or allow more, for example with --set maxDisk=90%%",
 				g.Name, used, limit)
 		}
+
 		untilLimit = min(untilLimit, (float64(limit)-used)/100*capacity/maxFillRate)
 	}
+
 	return max(minExternalDiskInterval, time.Duration(untilLimit*float64(time.Second))), nil
 }

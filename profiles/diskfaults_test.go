@@ -18,6 +18,7 @@ func writeAndSync() error {
 		return err
 	}
 	defer f.Close()
+
 	if _, err := f.Write(bytes.Repeat([]byte("x"), 1<<20)); err != nil {
 		return err
 	}
@@ -26,14 +27,17 @@ func writeAndSync() error {
 
 func withDisk(t *testing.T, a faults.Action) (Cluster, net.Conn) {
 	t.Helper()
+
 	p, _ := Load("go-single")
 	if why := p.Unsupported(string(a)).Text; why != "" {
 		t.Skip(why)
 	}
+
 	c, err := start(t, "talk", func(_ *Profile, o *Options) { o.Faults = []faults.Action{a} })
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	conn, err := net.Dial("tcp", node(c, "broker-a").Address)
 	if err != nil {
 		t.Fatal(err)
@@ -42,6 +46,7 @@ func withDisk(t *testing.T, a faults.Action) (Cluster, net.Conn) {
 	if _, err := roundTrip(conn, "write"); err != nil {
 		t.Fatalf("before the fault: %v", err)
 	}
+
 	return c, conn
 }
 
@@ -49,6 +54,7 @@ func withDisk(t *testing.T, a faults.Action) (Cluster, net.Conn) {
 // machine makes many of them slow.
 func eventuallyFaster(t *testing.T, conn net.Conn, line string, bound time.Duration) bool {
 	t.Helper()
+
 	for end := time.Now().Add(successTimeout); time.Now().Before(end); {
 		took, err := roundTrip(conn, line)
 		if err != nil {
@@ -58,11 +64,13 @@ func eventuallyFaster(t *testing.T, conn net.Conn, line string, bound time.Durat
 			return true
 		}
 	}
+
 	return false
 }
 
 func TestSlowDisk(t *testing.T) {
 	t.Parallel()
+
 	c, conn := withDisk(t, faults.SlowDisk)
 	const by = 300 * time.Millisecond
 	e, err := c.Fault(t.Context(), faults.Fault{Action: faults.SlowDisk, Target: "broker-a", By: by})
@@ -81,6 +89,7 @@ func TestSlowDisk(t *testing.T) {
 	if !eventuallyFaster(t, conn, "write", by) {
 		t.Errorf("healed, and a sync still takes %s", by)
 	}
+
 	heldUntilHealed(t, c, faults.Fault{Action: faults.SlowDisk, Target: "broker-a", By: time.Hour}, conn, "write")
 	if _, err := c.Fault(t.Context(), faults.Fault{Action: faults.SlowDisk, Target: "namesrv", By: by}); err == nil {
 		t.Error("a name server has a slow disk")
@@ -89,6 +98,7 @@ func TestSlowDisk(t *testing.T) {
 
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
+
 	c, conn := withDisk(t, faults.FullDisk)
 	data := node(c, "broker-a").Data
 	if _, err := c.Fault(t.Context(), faults.Fault{Action: faults.FullDisk, Target: "any master"}); err == nil {

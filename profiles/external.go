@@ -58,10 +58,12 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 	if err := dialAny(ctx, p.Endpoints...); err != nil {
 		return nil, i18n.Errorf("no endpoint is reachable; check the address and that the server is up: %w", err)
 	}
+
 	endpoints := target.Endpoints{NameServers: p.NameServers}
 	for _, i := range p.spec().WithRole(RoleController) {
 		endpoints.Controllers = append(endpoints.Controllers, p.Nodes[i].Address)
 	}
+
 	c := &externalCluster{
 		profile:  p,
 		operator: opt.Operator,
@@ -70,20 +72,24 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 		aborted:  make(chan struct{}),
 		active:   map[string]bool{},
 	}
+
 	endpoints.Nodes = c.Nodes
 	c.inspector = p.adapter(opt).Inspector(endpoints)
 	if c.operator == nil {
 		c.operator = &LocalOperator{Profile: p}
 	}
+
 	if !p.System.HasNameServers() { // the nodes cannot be looked up
 		for _, n := range p.Nodes {
 			c.nodes = append(c.nodes, Node{Name: n.Name, Role: n.Role, Kind: External, Address: n.Address, Group: target.PeerGroup})
 		}
 		return c, nil
 	}
+
 	if opt.Admin == nil || p.ClientOnly() {
 		return c, nil
 	}
+
 	_, diskErr := c.checkDisks(ctx, p.maxDisk()-diskReserve)
 	if err := errors.Join(c.resolveNodes(ctx), diskErr); err != nil {
 		return nil, err
@@ -91,6 +97,7 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 	if p.HasPods() && len(opt.Faults) > 0 { // other runs need no rights in Kubernetes
 		return attachPods(ctx, c, opt)
 	}
+
 	return c, nil
 }
 
@@ -104,6 +111,7 @@ func dialAny(ctx context.Context, addresses ...string) (errs error) {
 		}
 		errs = errors.Join(errs, err)
 	}
+
 	return errs
 }
 
@@ -112,10 +120,12 @@ func (c *externalCluster) resolveNodes(ctx context.Context) error {
 	if len(c.profile.Nodes) == 0 {
 		return nil
 	}
+
 	groups, err := c.inspector.Groups(ctx)
 	if err != nil {
 		return err
 	}
+
 	for _, spec := range c.profile.Nodes {
 		n := Node{Name: spec.Name, Role: spec.Role, Kind: External, Address: spec.Address, Group: groupOf(groups, spec.Address)}
 		if n.Role == RoleBroker && n.Group == "" {
@@ -125,6 +135,7 @@ func (c *externalCluster) resolveNodes(ctx context.Context) error {
 		}
 		c.nodes = append(c.nodes, n)
 	}
+
 	return nil
 }
 
@@ -156,11 +167,13 @@ func (c *externalCluster) Nodes() []Node {
 		role = RoleBroker
 		group = target.PeerGroup
 	}
+
 	for _, address := range addresses {
 		if !slices.ContainsFunc(all, func(n Node) bool { return n.Address == address }) {
 			all = append(all, Node{Name: address, Role: role, Group: group, Kind: External, Address: address})
 		}
 	}
+
 	return all
 }
 
@@ -206,6 +219,7 @@ func findNode(ctx context.Context, c Cluster, nameOrRole string) (_ Node, err er
 			return Node{}, err
 		}
 	}
+
 	var names []string
 	for _, n := range c.Nodes() {
 		if n.Name == nameOrRole || wanted.Includes(roles.Of(n)) {
@@ -213,6 +227,7 @@ func findNode(ctx context.Context, c Cluster, nameOrRole string) (_ Node, err er
 		}
 		names = append(names, n.Name)
 	}
+
 	if !isRole {
 		return Node{}, unknownNodeError(nameOrRole, names)
 	}
@@ -226,6 +241,7 @@ func (c *externalCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, e
 	if err := CheckFaultFields(f); err != nil {
 		return nil, err
 	}
+
 	n, err := findNode(ctx, c, f.Target)
 	if err == nil {
 		_, err = c.profile.command(n.Name, injectCommand(f.Action))
@@ -236,17 +252,20 @@ func (c *externalCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, e
 	if err != nil {
 		return nil, i18n.Errorf("%s: %w", f, err)
 	}
+
 	e := newEffect(f)
 	e.Nodes = []Node{n}
 	e.At = time.Now()
 	injectErr := c.apply(n, injectCommand(f.Action))
 	e.Uncertainty = time.Since(e.At)
+
 	go func() {
 		if injectErr == nil {
 			_ = e.awaitEnd(nil, c.stopping) // it is undone in any case
 		}
 		c.endFault(e, c.undo(n, f))
 	}()
+
 	if injectErr != nil { // it may have taken effect all the same
 		<-e.done
 		return nil, errors.Join(i18n.Errorf("%s: %w", f, injectErr), e.err)
@@ -263,12 +282,14 @@ func (c *externalCluster) apply(n Node, a faults.Action) error {
 func (c *externalCluster) beginFault(n Node) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case c.active[n.Name]:
 		return errFaultActive(n.Name)
 	case isClosed(c.stopping):
 		return errStopped
 	}
+
 	c.active[n.Name] = true
 	c.faults.Add(1)
 	return nil
@@ -279,10 +300,12 @@ func (c *externalCluster) beginFault(n Node) error {
 func (c *externalCluster) endFault(e *Effect, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if err != nil {
 		e.err = i18n.Errorf("%s is not undone: %w", e.Fault, err)
 		c.undoErr = errors.Join(c.undoErr, e.err)
 	}
+
 	delete(c.active, e.Nodes[0].Name)
 	close(e.done)
 	c.faults.Done()
@@ -306,6 +329,7 @@ func (c *externalCluster) awaitRecovery(n Node, interval time.Duration, check fu
 		if time.Since(start) > recoveryTimeout {
 			return i18n.Errorf("%s is not back within %s: %w", n.Name, recoveryTimeout, pending)
 		}
+
 		select {
 		case <-time.After(interval):
 		case <-c.aborted:

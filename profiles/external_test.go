@@ -26,10 +26,12 @@ func (d *diskUse) respond(address string, request *protocol.Command) (protocol.H
 			"broker-a":{"cluster":"C","brokerAddrs":{"0":"a:1","1":"a:2"}},
 			"broker-x":{"cluster":"X","brokerAddrs":{"0":"x:1"}}}}`), nil
 	}
+
 	share, known := map[string]float64{"a:1": d.ours, "x:1": d.theirs}[address]
 	if !known {
 		return nil, nil, fmt.Errorf("%s is no master", address)
 	}
+
 	return nil, fmt.Appendf(nil, `{"table":{"commitLogDiskRatio":"0.1","consumeQueueDiskRatio":"%g",
 		"commitLogDirCapacity":"Total : 100,0 GiB, Free : 90,0 GiB."}}`, share), nil
 }
@@ -37,11 +39,13 @@ func (d *diskUse) respond(address string, request *protocol.Command) (protocol.H
 // TestExternalDiskLimit checks that a load neither starts nor continues while the disk of a master is too full.
 func TestExternalDiskLimit(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	p := &Profile{Name: "staging", Kind: External, NameServers: []string{l.Addr().String()}, Cluster: "C"}
 	use := &diskUse{ours: 0.81, theirs: 0.99}
 	start := func() (Cluster, error) { return p.Start(t.Context(), Options{Admin: fakeAdmin(use.respond)}) }
@@ -51,10 +55,12 @@ func TestExternalDiskLimit(t *testing.T) {
 	if err := p.SetMaxDisk("90%"); err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := start()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// One percent is 1 GiB, which takes a second to fill.
 	for used, want := range map[float64]time.Duration{0.9: 2 * time.Second, 0.75: 15 * time.Second, 0.2: time.Minute} {
 		use.ours = used
@@ -62,6 +68,7 @@ func TestExternalDiskLimit(t *testing.T) {
 			t.Errorf("at %v: the next check is after %v, want %v (%v)", used, got, want, err)
 		}
 	}
+
 	use.ours = 0.91
 	if _, err := c.CheckDisks(t.Context()); err == nil {
 		t.Error("a load goes on beyond the limit")
@@ -72,11 +79,13 @@ func TestExternalDiskLimit(t *testing.T) {
 // and if the run ends first. Commands run in their own session, so none can wait for a password.
 func TestCommands(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	log := filepath.Join(t.TempDir(), "log")
 	p, err := parse("p.yaml", fmt.Appendf(nil, `
 name: staging
@@ -94,6 +103,7 @@ nodes:
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := p.Start(t.Context(), Options{Admin: fakeAdmin(func(string, *protocol.Command) (protocol.Header, []byte, error) {
 		return nil, fmt.Appendf(nil, `{"brokerAddrTable":{"broker-a":{"brokerAddrs":{"0":"%s"}}}}`, l.Addr()), nil
 	})})
@@ -103,6 +113,7 @@ nodes:
 	if err := fault(t.Context(), c, faults.Kill, "master of broker-a", time.Millisecond); err != nil {
 		t.Error(err)
 	}
+
 	err = fault(t.Context(), c, faults.Freeze, "one", time.Millisecond)
 	if want := "freeze one: the command freeze of one failed: exit status 3: no such host"; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %q", err, want)
@@ -131,14 +142,17 @@ nodes:
 // run looks for it there. A user who interrupts twice does not wait.
 func TestNodesComeBack(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	here := l.Addr().String()
 	hurried, cancel := context.WithCancel(t.Context())
 	cancel()
+
 	for unknown, ctx := range map[int32]context.Context{3: t.Context(), math.MaxInt32: hurried} {
 		var left atomic.Int32 // responses that still lack the broker
 		p := &Profile{Name: "staging", Kind: External, NameServers: []string{here}, Nodes: []NodeSpec{{
@@ -156,6 +170,7 @@ func TestNodesComeBack(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		left.Store(unknown)
 		if err := c.Stop(ctx); err != nil || (left.Load() >= 0 && ctx.Err() == nil) {
 			t.Errorf("stopped while %d more responses lack the broker: %v", left.Load(), err)

@@ -82,6 +82,7 @@ func (e *Effect) awaitEnd(exited, stopping <-chan struct{}) error {
 	if e.Fault.For > 0 || e.Fault.Action == faults.Restart || e.Fault.Action == faults.Corrupt {
 		after = time.After(e.Fault.For)
 	}
+
 	select {
 	case <-after:
 	case <-e.undo:
@@ -89,6 +90,7 @@ func (e *Effect) awaitEnd(exited, stopping <-chan struct{}) error {
 	case <-stopping:
 		return errStopped
 	}
+
 	return nil
 }
 
@@ -124,6 +126,7 @@ func CheckFaultFields(f faults.Fault) error {
 	case !slices.Contains([]faults.Damage{"", faults.BitFlip, faults.Truncate, faults.Delete}, f.Damage):
 		return i18n.Errorf("%s: the damage must be bitflip, truncate or delete, not %q", f.Action, f.Damage)
 	}
+
 	if _, err := path.Match(f.Files, ""); err != nil || (f.Files != "" && !fs.ValidPath(f.Files)) {
 		return i18n.Errorf("%s: %q is not a path or pattern within the node's data directory, such as store/config/*.json",
 			f.Action, f.Files)
@@ -142,6 +145,7 @@ func (p *Profile) CheckFault(f faults.Fault) error {
 	if f.Action == faults.Corrupt && f.Files == "" && !p.hasCommitLog(f.Target) {
 		return i18n.Errorf("%s: only RocketMQ's brokers have a commit log: name the files to damage", f)
 	}
+
 	for i, name := range append([]string{f.Target}, f.Peers...) {
 		if name == "" || faults.SelectsAll(f.Target) || (i > 0 && name == faults.Clients) {
 			continue
@@ -150,6 +154,7 @@ func (p *Profile) CheckFault(f faults.Fault) error {
 			return i18n.Errorf("%s: %w", f, err)
 		}
 	}
+
 	return nil
 }
 
@@ -177,6 +182,7 @@ func (p *Profile) Unsupported(feature string) i18n.Message {
 	case action.Kind() != 0 && !slices.ContainsFunc(p.Nodes, hasCommand):
 		return i18n.Sprintf("no node of the profile has a command for it; only kill, stop and freeze can have one")
 	}
+
 	return i18n.None
 }
 
@@ -184,10 +190,12 @@ func (p *Profile) Unsupported(feature string) i18n.Message {
 func (p *Profile) checkFaultTarget(nameOrRole string) error {
 	seeList := i18n.Sprintf("; `rmqbench list` shows other profiles")
 	role, isRole := faults.ParseRole(nameOrRole)
+
 	var names []string
 	for _, n := range p.Nodes {
 		names = append(names, n.Name)
 	}
+
 	switch {
 	case slices.Contains(names, nameOrRole), p.HasPods(): // only the running cluster knows its pods
 		return nil
@@ -196,17 +204,20 @@ func (p *Profile) checkFaultTarget(nameOrRole string) error {
 	case p.Kind == External: // only the running cluster knows its roles
 		return nil
 	}
+
 	if required := map[string]int{faults.Leader: 1, faults.Follower: 2}[role.Name]; required > 0 {
 		if p.Controllers() < required {
 			return i18n.Errorf("%s has %d controllers%s", p.Name, p.Controllers(), seeList)
 		}
 		return nil
 	}
+
 	for group, replicas := range p.Groups() {
 		if (role.Group == "" || role.Group == group) && (role.Name == faults.Master || replicas > 1) {
 			return nil
 		}
 	}
+
 	return i18n.Errorf("%s has no %s%s", p.Name, role, seeList)
 }
 

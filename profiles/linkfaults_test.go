@@ -24,8 +24,10 @@ func serveEcho(l net.Listener) {
 		if err != nil {
 			return
 		}
+
 		go func() {
 			defer conn.Close()
+
 			for s := bufio.NewScanner(conn); s.Scan(); {
 				response := s.Text()
 				if verb, address, ok := strings.Cut(response, " "); ok && dialTimeouts[verb] > 0 {
@@ -34,11 +36,13 @@ func serveEcho(l net.Listener) {
 						response = strings.ReplaceAll(err.Error(), "\n", " ")
 					}
 				}
+
 				if response == "write" {
 					if err := writeAndSync(); err != nil {
 						response = err.Error()
 					}
 				}
+
 				fmt.Fprintln(conn, response)
 			}
 		}()
@@ -120,16 +124,19 @@ func isTimeout(err error) bool {
 
 func TestPartition(t *testing.T) {
 	t.Parallel()
+
 	c := startWithRelay(t)
 	broker := node(c, "broker-a").Address
 	if got := callBetween(t, c, "call", "broker-a", "namesrv"); got != "ok" {
 		t.Fatalf("before: %s", got)
 	}
+
 	old, err := net.Dial("tcp", broker)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer old.Close()
+
 	begin := time.Now()
 	e, err := c.Fault(t.Context(), faults.Fault{Action: faults.Partition, Target: "broker-a", Peers: []string{"namesrv"}})
 	if err != nil {
@@ -138,11 +145,13 @@ func TestPartition(t *testing.T) {
 	if e.At.Before(begin) || e.At.After(time.Now()) || len(e.Nodes) != 1 || e.Nodes[0].Name != "broker-a" {
 		t.Errorf("effect %+v", e)
 	}
+
 	for _, ends := range [][2]string{{"broker-a", "namesrv"}, {"namesrv", "broker-a"}} {
 		if got := callBetween(t, c, "try", ends[0], ends[1]); !strings.Contains(got, "timeout") {
 			t.Errorf("%s → %s: %s", ends[0], ends[1], got)
 		}
 	}
+
 	if _, err := roundTrip(old, "still there"); err != nil {
 		t.Errorf("clients are not cut off: %v", err)
 	}
@@ -172,15 +181,18 @@ func TestPartition(t *testing.T) {
 // A link that is partitioned in one direction still carries data in the other.
 func TestOneWay(t *testing.T) {
 	t.Parallel()
+
 	c := startWithRelay(t)
 	conn, err := net.Dial("tcp", node(c, "broker-a").Address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	if _, err := roundTrip(conn, "x"); err != nil {
 		t.Fatal(err)
 	}
+
 	e, err := c.Fault(t.Context(),
 		faults.Fault{Action: faults.Partition, Target: "broker-a", Way: faults.Out, Peers: []string{faults.Clients}})
 	if err != nil {
@@ -192,6 +204,7 @@ func TestOneWay(t *testing.T) {
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	// The request had arrived, so its response comes without another request.
 	_ = conn.SetDeadline(time.Now().Add(successTimeout))
 	if got, err := bufio.NewReader(conn).ReadString('\n'); got != "ok\n" {
@@ -202,6 +215,7 @@ func TestOneWay(t *testing.T) {
 // heldUntilHealed checks that a fault delays the response to a line until the fault ends.
 func heldUntilHealed(t *testing.T, c Cluster, f faults.Fault, conn net.Conn, line string) {
 	t.Helper()
+
 	e, err := c.Fault(t.Context(), f)
 	if err != nil {
 		t.Fatal(err)
@@ -212,6 +226,7 @@ func heldUntilHealed(t *testing.T, c Cluster, f faults.Fault, conn net.Conn, lin
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	_ = conn.SetDeadline(time.Now().Add(successTimeout))
 	if got, err := bufio.NewReader(conn).ReadString('\n'); got != line+"\n" {
 		t.Errorf("%s is over: %q, %v", f, got, err)
@@ -220,12 +235,14 @@ func heldUntilHealed(t *testing.T, c Cluster, f faults.Fault, conn net.Conn, lin
 
 func TestDelay(t *testing.T) {
 	t.Parallel()
+
 	c := startWithRelay(t)
 	conn, err := net.Dial("tcp", node(c, "broker-a").Address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	const by = 40 * time.Millisecond
 	e, err := c.Fault(t.Context(), faults.Fault{Action: faults.Delay, Target: "broker-a", By: by})
 	if err != nil {
@@ -240,22 +257,26 @@ func TestDelay(t *testing.T) {
 	if !eventuallyFaster(t, conn, "x", by) {
 		t.Errorf("healed, and it still takes %s", by)
 	}
+
 	heldUntilHealed(t, c, faults.Fault{Action: faults.Delay, Target: "broker-a", By: time.Hour, Way: faults.Out}, conn, "x")
 }
 
 // Lost packets are sent again by TCP, which takes 200 ms or more each time.
 func TestLoss(t *testing.T) {
 	t.Parallel()
+
 	c := startWithRelay(t)
 	conn, err := net.Dial("tcp", node(c, "broker-a").Address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	if _, err := c.Fault(t.Context(),
 		faults.Fault{Action: faults.Loss, Target: "broker-a", Way: faults.In, Share: 0.3}); err != nil {
 		t.Fatal(err)
 	}
+
 	slow, all := 0, 0
 	for ; (slow == 0 || slow == all) && all < 100; all++ {
 		took, err := roundTrip(conn, "x") // several losses in a row double the wait each time
@@ -266,6 +287,7 @@ func TestLoss(t *testing.T) {
 			slow++
 		}
 	}
+
 	if slow == 0 || slow == all {
 		t.Errorf("%d of %d requests were slow", slow, all)
 	}
@@ -274,17 +296,20 @@ func TestLoss(t *testing.T) {
 // A node that is down refuses connections, as without a relay.
 func TestDownIsRefused(t *testing.T) {
 	t.Parallel()
+
 	c := startWithRelay(t)
 	e, err := c.Fault(t.Context(), faults.Fault{Action: faults.Kill, Target: "broker-a"})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	address := node(c, "broker-a").Address
 	for err = nil; !errors.Is(err, syscall.ECONNREFUSED); _, err = call(address, "x") {
 		if t.Context().Err() != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -297,6 +322,7 @@ func TestDownIsRefused(t *testing.T) {
 // one, even if the relay notices it and not the node.
 func TestLostRaceOfRelay(t *testing.T) {
 	t.Parallel()
+
 	requireNetworkFaults(t)
 	taken := make(chan net.Listener, 1)
 	c, err := start(t, "late", func(_ *Profile, o *Options) {
@@ -306,10 +332,12 @@ func TestLostRaceOfRelay(t *testing.T) {
 			for ; port == "" && t.Context().Err() == nil; time.Sleep(100 * time.Microsecond) {
 				port = readProperties(filepath.Join(o.Dir, "broker-a.conf"))["listenPort"]
 			}
+
 			l, err := net.Listen("tcp", net.JoinHostPort(target.Loopback, port))
 			if err != nil {
 				t.Error(err)
 			}
+
 			taken <- l
 			firstTime(o.Data, "taken")
 		}()
@@ -317,8 +345,10 @@ func TestLostRaceOfRelay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l := <-taken
 	defer l.Close()
+
 	if address := node(c, "broker-a").Address; address == l.Addr().String() {
 		t.Errorf("the broker and somebody else are at %s", address)
 	}

@@ -83,6 +83,7 @@ func startLocal(ctx context.Context, p *Profile, opt Options) (Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for attempt := 1; ; attempt++ {
 		c := &localCluster{
 			profile:      p,
@@ -94,10 +95,12 @@ func startLocal(ctx context.Context, p *Profile, opt Options) (Cluster, error) {
 			exits:        make(chan Exit, len(p.Nodes)),
 			stopping:     make(chan struct{}),
 		}
+
 		err := c.start(ctx)
 		if err == nil {
 			return c, nil
 		}
+
 		canceled, cancel := context.WithCancel(ctx)
 		cancel() // no need for a graceful stop
 		if err = errors.Join(err, c.Stop(canceled)); !errors.Is(err, errPortTaken) || attempt == maxStartAttempts {
@@ -112,6 +115,7 @@ func (c *localCluster) start(ctx context.Context) error {
 			return err
 		}
 	}
+
 	for _, stage := range c.launcher.StartOrder() {
 		if len(stage) == 0 {
 			continue
@@ -123,11 +127,13 @@ func (c *localCluster) start(ctx context.Context) error {
 			return err
 		}
 	}
+
 	for _, s := range c.slots {
 		if err := c.watchForExit(s.proc); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -145,11 +151,13 @@ func (c *localCluster) createDirs() (err error) {
 			return target.UsageError(
 				i18n.Errorf("creating a temporary directory for the nodes' data: %w; set TMPDIR or --data to a writable directory", err))
 		}
+
 		c.opt.Data = c.tempDir
 		if c.opt.Temporary != nil {
 			c.opt.Temporary(c.tempDir)
 		}
 	}
+
 	c.opt.Dir = cmp.Or(c.opt.Dir, c.opt.Data)
 	for _, dir := range []*string{&c.opt.Dir, &c.opt.Data} {
 		abs, err := filepath.Abs(*dir)
@@ -161,6 +169,7 @@ func (c *localCluster) createDirs() (err error) {
 		}
 		*dir = abs
 	}
+
 	return checkDisk(c.opt.Data)
 }
 
@@ -171,14 +180,17 @@ func (c *localCluster) createSlots() (err error) {
 		s.Dir = filepath.Join(c.opt.Data, spec.Name)
 		s.ConfigFile = filepath.Join(c.opt.Data, spec.Name+".conf")
 		c.slots = append(c.slots, s)
+
 		if c.opt.Pprof && c.profile.spec().KindOf(&spec) == Go {
 			if s.PprofPort, err = reservePorts(spec.Role, []int{0}); err != nil {
 				return err
 			}
 		}
+
 		if s.Port, err = c.launcher.FixedPort(i); err != nil {
 			return err
 		}
+
 		if s.Port == 0 {
 			if err := c.assignPort(s); err != nil {
 				return err
@@ -188,6 +200,7 @@ func (c *localCluster) createSlots() (err error) {
 				"or leave listenPort out and let free ports be chosen", spec.Name, busy)
 		}
 	}
+
 	return nil
 }
 
@@ -224,6 +237,7 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 		if err := s.sandbox.SyncDisk(); err != nil { // a power cut must take only what the node has written
 			return i18n.Errorf("creating the data directory of %s: %w", s.spec.Name, err)
 		}
+
 		p, err := c.startProcess(s, false)
 		if err != nil {
 			return err
@@ -231,6 +245,7 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 		if err = c.awaitReady(ctx, s, p); err == nil {
 			return nil
 		}
+
 		portTaken := strings.Contains(strings.ToLower(strings.Join(p.Log.Tail(), "\n")), "address already in use")
 		switch {
 		case s.launch.RetryLine != "" && strings.Contains(err.Error(), s.launch.RetryLine) && attempt < maxStartAttempts:
@@ -240,6 +255,7 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 		case s.spec.Role == RoleController || c.profile.spec().UsesDLedger(&s.spec) || !c.profile.System.HasNameServers():
 			return i18n.Errorf("%w: %w", errPortTaken, err)
 		}
+
 		if err := c.assignPort(s); err != nil {
 			return err
 		}
@@ -251,11 +267,13 @@ func (s *nodeSlot) runInit(ctx context.Context, filter *strings.Replacer) (err e
 	if len(s.launch.Init) == 0 {
 		return nil
 	}
+
 	var out string
 	s.sandbox.Do(func() { out, err = proc.Run(ctx, s.launch.Init[0], s.launch.Init[1:], s.launch.Env...) })
 	if err != nil {
 		return i18n.Errorf("preparing the data directory of %s: %w; %s", s.spec.Name, err, proc.Cause(filter.Replace(out)))
 	}
+
 	return nil
 }
 
@@ -264,14 +282,17 @@ func (s *nodeSlot) runInit(ctx context.Context, filter *strings.Replacer) (err e
 func (c *localCluster) writeConfig(s *nodeSlot) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	var placements []target.Placement
 	for _, other := range c.slots {
 		placements = append(placements, other.Placement)
 	}
+
 	s.launch = c.launcher.Configure(s.index, placements)
 	if err := os.MkdirAll(s.Dir, 0o755); err != nil {
 		return i18n.Errorf("creating the data directory of %s: %w", s.spec.Name, err)
 	}
+
 	for path, content := range s.launch.Files { // they may contain secrets
 		var err error
 		s.sandbox.Do(func() { err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o600)) })
@@ -283,9 +304,11 @@ func (c *localCluster) writeConfig(s *nodeSlot) error {
 			return i18n.Errorf("writing the config file of %s: %w", s.spec.Name, err)
 		}
 	}
+
 	for key, value := range s.launch.Settings {
 		c.settings[s.spec.Name+"."+key] = value
 	}
+
 	return nil
 }
 
@@ -302,9 +325,11 @@ func (c *localCluster) secretFilter(s *nodeSlot) *strings.Replacer {
 func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if isClosed(c.stopping) {
 		return nil, errStopped
 	}
+
 	node := Node{
 		Name:      s.spec.Name,
 		Role:      s.spec.Role,
@@ -317,6 +342,7 @@ func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, er
 		Log:       filepath.Join(c.opt.Dir, s.spec.Name+".log"),
 		Endpoints: s.launch.Endpoints,
 	}
+
 	process, err := proc.Start(proc.Config{
 		Name:      node.Name,
 		Argv:      s.launch.Argv,
@@ -332,6 +358,7 @@ func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, er
 	if err != nil {
 		return nil, err
 	}
+
 	node.PID = process.PID()
 	s.proc = &nodeProcess{Process: process, node: node, terminating: make(chan struct{})}
 	s.proc.exitExpected.Store(true)
@@ -339,6 +366,7 @@ func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, er
 		s.proc.reachable = make(chan struct{})
 		go c.relayPorts(s, s.proc, s.Port, s.launch.Standby, restart)
 	}
+
 	return s.proc, nil
 }
 
@@ -348,6 +376,7 @@ func (c *localCluster) awaitReady(ctx context.Context, s *nodeSlot, p *nodeProce
 	if s.launch.Standby {
 		reachable = nil
 	}
+
 	boot, err := p.AwaitReady(ctx, s.launch.ReadyTimeout, reachable)
 	if err == nil && s.launch.CheckLog != nil {
 		var log []byte
@@ -355,12 +384,15 @@ func (c *localCluster) awaitReady(ctx context.Context, s *nodeSlot, p *nodeProce
 			err = s.launch.CheckLog(string(log))
 		}
 	}
+
 	if err != nil {
 		p.Kill()
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	p.node.Boot = boot
 	return nil
 }
@@ -379,22 +411,26 @@ func (c *localCluster) awaitHealthy(ctx context.Context) error {
 	if c.opt.Admin == nil && c.profile.System.HasNameServers() {
 		return nil
 	}
+
 	for start, reported := time.Now(), ""; ; {
 		pending := c.inspector().Pending(ctx, c.Nodes())
 		if pending.IsZero() {
 			return nil
 		}
+
 		for _, s := range c.slots {
 			if p := s.proc; p != nil && p.HasExited() {
 				return i18n.Errorf("%s died while the cluster was starting: %w; %s", s.spec.Name, p.ExitError(), p.Log.Excerpt())
 			}
 		}
+
 		if elapsed := time.Since(start); elapsed > healthTimeout {
 			return i18n.Errorf("the nodes are running, but after %s %s; their logs are in %s", healthTimeout, pending, c.opt.Dir)
 		} else if elapsed > healthNoticeAfter && pending.Text != reported {
 			reported = pending.Text
 			c.opt.Notice(i18n.Sprintf("waiting: %s", pending))
 		}
+
 		select {
 		case <-time.After(pollInterval(start, healthPollMax)):
 		case <-ctx.Done():
@@ -413,9 +449,11 @@ func pollInterval(start time.Time, limit time.Duration) time.Duration {
 func (c *localCluster) watchForExit(p *nodeProcess) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if isClosed(c.stopping) {
 		return errStopped
 	}
+
 	p.exitExpected.Store(false)
 	c.watchers.Go(func() {
 		<-p.Exited() // Stop ends all processes before it waits for the watchers
@@ -475,6 +513,7 @@ func (c *localCluster) FetchOffsets(ctx context.Context, r *Roles) {
 func (c *localCluster) Nodes() (all []Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, s := range c.slots {
 		if s.proc == nil {
 			continue
@@ -485,6 +524,7 @@ func (c *localCluster) Nodes() (all []Node) {
 		}
 		all = append(all, node)
 	}
+
 	return all
 }
 
@@ -493,15 +533,19 @@ func (c *localCluster) DialPprof(node string) (conn *net.TCPConn, err error) {
 	if i < 0 {
 		return nil, errors.ErrUnsupported
 	}
+
 	s := c.slots[i]
+
 	c.mu.Lock()
 	if isClosed(c.stopping) {
 		c.mu.Unlock()
 		return nil, errStopped
 	}
+
 	c.watchers.Add(1) // keeps the sandbox open
 	c.mu.Unlock()
 	defer c.watchers.Done()
+
 	s.sandbox.Do(func() {
 		conn, err = net.DialTCP("tcp", nil, &net.TCPAddr{IP: net.ParseIP(target.Loopback), Port: s.PprofPort})
 	})
@@ -518,6 +562,7 @@ func (c *localCluster) shutdown(ctx context.Context) error {
 	c.mu.Lock()
 	close(c.stopping)
 	c.mu.Unlock()
+
 	for _, role := range []string{RoleProxy, RoleBroker, RoleController, RoleNameServer} {
 		var exited sync.WaitGroup
 		for _, s := range c.slots {
@@ -528,12 +573,14 @@ func (c *localCluster) shutdown(ctx context.Context) error {
 		}
 		exited.Wait()
 	}
+
 	c.faults.Wait()
 	c.watchers.Wait()
 	close(c.exits)
 	if c.relay != nil {
 		c.relay.Close()
 	}
+
 	for _, s := range c.slots {
 		s.sandbox.Close()
 		releasePorts(s.PprofPort, []int{0})
@@ -541,6 +588,7 @@ func (c *localCluster) shutdown(ctx context.Context) error {
 			releasePorts(s.Port, s.portOffsets)
 		}
 	}
+
 	if err := os.RemoveAll(c.tempDir); err != nil { // does nothing for ""
 		return i18n.Errorf("removing the nodes' temporary data: %w", err)
 	}

@@ -52,6 +52,7 @@ func runFakeNode(mode string, args []string) int {
 	if mode == "late" && role == RoleBroker {
 		waitUntil(func() bool { return exists(filepath.Join(dir, "taken")) })
 	}
+
 	port, _ := strconv.Atoi(conf["listenPort"])
 	for _, o := range rocketmq.PortOffsets(role) {
 		l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port+o))
@@ -60,12 +61,15 @@ func runFakeNode(mode string, args []string) int {
 			return 1
 		}
 		defer l.Close()
+
 		if mode == "talk" {
 			go serveEcho(l)
 		}
 	}
+
 	term := make(chan os.Signal, 1)
 	signal.Notify(term, syscall.SIGTERM)
+
 	data, _ := os.ReadFile("store/commitlog/0")
 	switch {
 	case mode == "checksdata" && len(data) > 0 && string(data) != "intact":
@@ -81,7 +85,9 @@ func runFakeNode(mode string, args []string) int {
 		mode == "silentagain" && role == RoleBroker && !firstTime(dir, "lost"):
 		select {}
 	}
+
 	fmt.Printf("The %s %v boot success. serializeType=JSON\n", role, os.Getenv("GOMAXPROCS"))
+
 	switch {
 	case mode == "stubborn":
 		select {}
@@ -89,6 +95,7 @@ func runFakeNode(mode string, args []string) int {
 		waitUntil(func() bool { return exists(filepath.Join(dir, "polled")) })
 		return 0
 	}
+
 	<-term
 	return 0
 }
@@ -135,16 +142,20 @@ func runFakeParent(do func(Cluster) error, prepared ...faults.Action) {
 		fmt.Println(err)
 		os.Exit(1)
 	}
+
 	_ = json.NewEncoder(os.Stdout).Encode(c.Nodes())
+
 	select {}
 }
 
 func start(t *testing.T, mode string, change func(*Profile, *Options)) (Cluster, error) {
 	t.Helper()
+
 	p, err := Load("go-single")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	opt := Options{
 		Dir: t.TempDir(), Data: t.TempDir(),
 		Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=" + mode},
@@ -152,6 +163,7 @@ func start(t *testing.T, mode string, change func(*Profile, *Options)) (Cluster,
 	if change != nil {
 		change(p, &opt)
 	}
+
 	c, err := p.Start(t.Context(), opt)
 	if err == nil {
 		t.Cleanup(func() {
@@ -162,6 +174,7 @@ func start(t *testing.T, mode string, change func(*Profile, *Options)) (Cluster,
 			}
 		})
 	}
+
 	return c, err
 }
 
@@ -169,6 +182,7 @@ func running(pid int) bool { return syscall.Kill(pid, 0) == nil }
 
 func TestStartAndStop(t *testing.T) {
 	t.Parallel()
+
 	var dir, temp, told string
 	parent := filepath.Join(t.TempDir(), "disk")
 	c, err := start(t, "node", func(p *Profile, o *Options) {
@@ -176,21 +190,25 @@ func TestStartAndStop(t *testing.T) {
 		o.Data = ""
 		o.Temp = parent
 		p.MaxProcs = 3
+
 		o.Temporary = func(dir string) {
 			if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 				t.Errorf("told late of %s: %v, %v", dir, left, err)
 			}
 			told = dir
 		}
+
 		o.Overrides = map[string]string{"flushDiskType": "SYNC_FLUSH"}
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	nodes := c.Nodes()
 	if len(nodes) != 2 || nodes[0].Role != RoleNameServer || nodes[1].Role != RoleBroker {
 		t.Fatalf("nodes %+v", nodes)
 	}
+
 	temp = filepath.Dir(nodes[1].Data)
 	if told != temp || filepath.Dir(temp) != parent {
 		t.Errorf("told of %q, data is in %s", told, temp)
@@ -198,6 +216,7 @@ func TestStartAndStop(t *testing.T) {
 	if diff := cmp.Diff([]string{nodes[0].Address}, c.NameServers()); diff != "" {
 		t.Error(diff)
 	}
+
 	conf := readProperties(filepath.Join(dir, "broker-a.conf"))
 	for key, want := range map[string]string{
 		"flushDiskType": "SYNC_FLUSH", "brokerName": "broker-a", "brokerId": "0", "brokerIP1": "127.0.0.1",
@@ -208,18 +227,22 @@ func TestStartAndStop(t *testing.T) {
 			t.Errorf("%s: written %q, recorded %q, want %q", key, conf[key], c.Settings()["broker-a."+key], want)
 		}
 	}
+
 	log, _ := os.ReadFile(nodes[1].Log)
 	if !strings.Contains(string(log), "broker 3 boot success") {
 		t.Errorf("log of the broker, which shows its GOMAXPROCS: %q", log)
 	}
+
 	for _, n := range nodes {
 		if group, _ := syscall.Getpgid(n.PID); group == syscall.Getpgrp() {
 			t.Errorf("%s is in process group %d: Ctrl-C would reach it", n.Name, group)
 		}
 	}
+
 	if err := c.Stop(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	checkGone(t, c)
 	if _, err := os.Stat(temp); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("temporary data is still there: %v", err)
@@ -232,6 +255,7 @@ func TestStartAndStop(t *testing.T) {
 // checkGone fails when a node of a stopped cluster runs or is reported dead.
 func checkGone(t *testing.T, c Cluster) {
 	t.Helper()
+
 	for _, n := range c.Nodes() {
 		if n.Boot <= 0 || n.Boot > time.Minute {
 			t.Errorf("%s took %s to boot", n.Name, n.Boot)
@@ -240,6 +264,7 @@ func checkGone(t *testing.T, c Cluster) {
 			t.Errorf("%s (%d) still runs", n.Name, n.PID)
 		}
 	}
+
 	for e := range c.Exits() {
 		t.Errorf("exit reported: %v", e)
 	}
@@ -247,6 +272,7 @@ func checkGone(t *testing.T, c Cluster) {
 
 func TestManyAtOnce(t *testing.T) {
 	t.Parallel()
+
 	type outcome struct {
 		c   Cluster
 		err error
@@ -259,6 +285,7 @@ func TestManyAtOnce(t *testing.T) {
 			results <- outcome{c, err}
 		}()
 	}
+
 	seen := map[string]bool{}
 	for range n {
 		r := <-results
@@ -266,6 +293,7 @@ func TestManyAtOnce(t *testing.T) {
 			t.Error(r.err)
 			continue
 		}
+
 		for _, node := range r.c.Nodes() {
 			if seen[node.Address] {
 				t.Errorf("%s was given twice", node.Address)
@@ -277,10 +305,12 @@ func TestManyAtOnce(t *testing.T) {
 
 func TestNodeFails(t *testing.T) {
 	t.Parallel()
+
 	_, err := start(t, "fail", nil)
 	if err == nil {
 		t.Fatal("started")
 	}
+
 	for _, want := range []string{"broker-a did not start", "exit code 3", "store is locked by another broker"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("lacks %q: %v", want, err)
@@ -301,22 +331,27 @@ func TestLostRaceForPort(t *testing.T) {
 
 func TestBusyPort(t *testing.T) {
 	t.Parallel()
+
 	port, err := ReservePort(RoleBroker) // so that the broker's other ports are free
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ReleasePort(RoleBroker, port)
+
 	busy := port - 2
+
 	// ReservePort has just listened there. A child that another test started meanwhile has that socket until its exec.
 	var l net.Listener
 	waitUntil(func() bool {
 		l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", busy))
 		return !errors.Is(err, syscall.EADDRINUSE)
 	})
+
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	_, err = start(t, "node", func(_ *Profile, o *Options) {
 		o.Overrides = map[string]string{"listenPort": strconv.Itoa(port)} // its VIP port is the busy one
 	})
@@ -338,6 +373,7 @@ func TestRejectedOverride(t *testing.T) {
 
 func TestInterruptedStart(t *testing.T) {
 	t.Parallel()
+
 	ctx, cancel := context.WithCancel(t.Context())
 	p, _ := Load("go-single")
 	opt := Options{Dir: t.TempDir(), Data: t.TempDir(), Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=silent"}}
@@ -346,6 +382,7 @@ func TestInterruptedStart(t *testing.T) {
 		waitUntil(func() bool { return exists(filepath.Join(opt.Dir, "broker-a.log")) })
 		cancel()
 	}()
+
 	if _, err := p.Start(ctx, opt); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
@@ -353,14 +390,17 @@ func TestInterruptedStart(t *testing.T) {
 
 func TestDeathIsReported(t *testing.T) {
 	t.Parallel()
+
 	c, err := start(t, "node", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	broker := c.Nodes()[1]
 	if err := syscall.Kill(broker.PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
+
 	exit := <-c.Exits()
 	if exit.Node.Name != "broker-a" || time.Since(exit.At) > time.Minute {
 		t.Errorf("exit %+v", exit)
@@ -375,15 +415,18 @@ func TestDeathIsReported(t *testing.T) {
 
 func TestStubbornNodeIsKilled(t *testing.T) {
 	t.Parallel()
+
 	c, err := start(t, "stubborn", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := c.Stop(over); err != nil {
 		t.Error(err)
 	}
+
 	checkGone(t, c)
 }
 
@@ -391,6 +434,7 @@ func TestStubbornNodeIsKilled(t *testing.T) {
 // also those that were started again or are frozen.
 func TestParentKilled(t *testing.T) {
 	t.Parallel()
+
 	for _, mode := range []string{"parent", "faultyparent", "linkedparent"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
@@ -412,11 +456,13 @@ func parentKilled(t *testing.T, mode string) {
 	if err := parent.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	var nodes []Node
 	line, _ := bufio.NewReader(out).ReadBytes('\n')
 	if err := json.Unmarshal(line, &nodes); err != nil || len(nodes) != 2 {
 		t.Fatalf("parent said %q: %v", line, err)
 	}
+
 	// A connection to each node breaks when the kernel has ended it, or the relay,
 	// and then its process has to end, too.
 	var conns []net.Conn
@@ -427,6 +473,7 @@ func parentKilled(t *testing.T, mode string) {
 		}
 		conns = append(conns, conn)
 	}
+
 	_ = parent.Process.Kill()
 	_ = parent.Wait()
 	for i, conn := range conns {
@@ -435,7 +482,9 @@ func parentKilled(t *testing.T, mode string) {
 			t.Errorf("%s (%d) outlived its parent", nodes[i].Name, nodes[i].PID)
 			_ = syscall.Kill(nodes[i].PID, syscall.SIGKILL)
 		}
+
 		conn.Close()
+
 		for deadline := time.Now().Add(time.Minute); running(nodes[i].PID) && state(nodes[i].PID) != "Z"; {
 			if time.Now().After(deadline) {
 				t.Fatalf("%s (%d) outlived its parent", nodes[i].Name, nodes[i].PID)
@@ -446,14 +495,17 @@ func parentKilled(t *testing.T, mode string) {
 
 func TestExternal(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p, _ := Load("external")
 	if _, err := p.Start(t.Context(), Options{}); err == nil || !strings.Contains(err.Error(), "--namesrv HOST:PORT") {
 		t.Errorf("without address: %v", err)
 	}
+
 	p.NameServers = []string{l.Addr().String()}
 	c, err := p.Start(t.Context(), Options{})
 	if err != nil {
@@ -468,6 +520,7 @@ func TestExternal(t *testing.T) {
 	if _, err := p.Start(t.Context(), Options{Overrides: map[string]string{"flushDiskType": "SYNC_FLUSH"}}); err == nil {
 		t.Error("settings of an external broker were accepted")
 	}
+
 	l.Close()
 	p.NameServers = []string{"127.0.0.1:1"} // nobody is ever there
 	if _, err := p.Start(t.Context(), Options{}); err == nil || !strings.Contains(err.Error(), "no name server is reachable") {

@@ -18,12 +18,14 @@ import (
 func (c *localCluster) createSandboxes() (err error) {
 	network := false
 	powerCut := slices.Contains(c.opt.Faults, faults.PowerCut)
+
 	for _, a := range c.opt.Faults {
 		if why := c.profile.Unsupported(string(a)); !why.IsZero() {
 			return i18n.Errorf("%s: %s", a, why)
 		}
 		network = network || a.Kind() == faults.Link
 	}
+
 	var sandboxes []*chaos.Sandbox
 	for _, s := range c.slots {
 		isBroker := s.spec.Role == RoleBroker
@@ -37,8 +39,10 @@ func (c *localCluster) createSandboxes() (err error) {
 		if s.sandbox, err = chaos.NewSandbox(opt); err != nil {
 			return i18n.Errorf("preparing %s for faults: %w", s.spec.Name, err)
 		}
+
 		sandboxes = append(sandboxes, s.sandbox)
 	}
+
 	if network {
 		c.relay = chaos.NewRelay(sandboxes)
 	}
@@ -65,6 +69,7 @@ func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, sta
 			if err == nil {
 				continue
 			}
+
 			delete(listening, port) // clients might reach another process there
 			err = i18n.Errorf("relaying port %d of %s: %w", port, s.spec.Name, err)
 			if errors.Is(err, syscall.EADDRINUSE) && !restart {
@@ -75,16 +80,19 @@ func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, sta
 				c.opt.Notice(i18n.MessageOf(err))
 			}
 		}
+
 		proxyPort := mainPort + s.portOffsets[len(s.portOffsets)-1] // a proxy has the last two
 		if listening[mainPort] && (!s.spec.IsProxy() || (listening[proxyPort-1] && listening[proxyPort])) && !isClosed(p.reachable) {
 			close(p.reachable)
 		}
+
 		interval := pollInterval(start, time.Second)
 		if allListening && terminating != nil {
 			interval = time.Second // a serving node rarely changes its ports
 		} else if standby {
 			interval = standbyPollInterval
 		}
+
 		select {
 		case <-p.Exited():
 			for _, offset := range s.portOffsets {
@@ -102,22 +110,27 @@ func (c *localCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, erro
 	if err := CheckFaultFields(f); err != nil {
 		return nil, err
 	}
+
 	c.mu.Lock()
 	if isClosed(c.stopping) {
 		c.mu.Unlock()
 		return nil, i18n.Errorf("%s: %w", f, errStopped)
 	}
+
 	c.faults.Add(1)
 	c.mu.Unlock()
+
 	e := newEffect(f)
 	finish, err := c.inject(ctx, e)
 	if err != nil {
 		c.faults.Done()
 		return nil, i18n.Errorf("%s: %w", f, err)
 	}
+
 	c.mu.Lock()
 	c.effects = append(c.effects, e)
 	c.mu.Unlock()
+
 	go func() {
 		defer c.faults.Done()
 		if err := finish(); err != nil {
@@ -143,6 +156,7 @@ func (c *localCluster) inject(ctx context.Context, e *Effect) (finish func() err
 	case e.Fault.Action == faults.PowerCut:
 		return c.cutPower(ctx, e)
 	}
+
 	s, err := c.findSlot(ctx, e.Fault.Target)
 	if err != nil {
 		return nil, err
@@ -150,10 +164,12 @@ func (c *localCluster) inject(ctx context.Context, e *Effect) (finish func() err
 	if kind == faults.Process && !s.faultMu.TryLock() {
 		return nil, errFaultActive(s.spec.Name)
 	}
+
 	c.mu.Lock()
 	p := s.proc
 	e.Nodes = []Node{p.node}
 	c.mu.Unlock()
+
 	switch {
 	case kind == faults.Link:
 		return c.injectLinkFault(ctx, e, s)
@@ -167,6 +183,7 @@ func (c *localCluster) inject(ctx context.Context, e *Effect) (finish func() err
 	case e.Fault.Action == faults.Freeze:
 		return c.freeze(e, s, p)
 	}
+
 	return c.terminate(e, s, p), nil
 }
 
@@ -190,6 +207,7 @@ func (c *localCluster) injectLinkFault(ctx context.Context, e *Effect, s *nodeSl
 		if name == faults.Clients {
 			continue
 		}
+
 		peer, err := c.findSlot(ctx, name)
 		if err != nil {
 			return nil, err
@@ -197,8 +215,10 @@ func (c *localCluster) injectLinkFault(ctx context.Context, e *Effect, s *nodeSl
 		if peer == s {
 			return nil, i18n.Errorf("%s is the node itself: name another one", name)
 		}
+
 		peers[i] = peer.sandbox
 	}
+
 	e.At = time.Now()
 	undo := c.relay.Inject(e.Fault, s.sandbox, peers)
 	return func() error {
@@ -218,11 +238,14 @@ func (c *localCluster) terminate(e *Effect, s *nodeSlot, p *nodeProcess) (finish
 	if e.Fault.Action == faults.Kill {
 		signal = syscall.SIGKILL
 	}
+
 	e.At = time.Now()
 	_ = p.Signal(signal)
 	close(p.terminating)
+
 	return func() error {
 		defer s.faultMu.Unlock()
+
 		var killed error
 		if !p.AwaitExit(context.Background(), c.restartGrace) && !isClosed(c.stopping) {
 			killed = i18n.Errorf("it did not end within %s of SIGTERM and was killed", c.restartGrace)
@@ -233,6 +256,7 @@ func (c *localCluster) terminate(e *Effect, s *nodeSlot, p *nodeProcess) (finish
 		if err := e.awaitEnd(nil, c.stopping); err != nil {
 			return err
 		}
+
 		return errors.Join(killed, c.restart(s))
 	}
 }
@@ -245,6 +269,7 @@ func (c *localCluster) freeze(e *Effect, s *nodeSlot, p *nodeProcess) (finish fu
 		s.faultMu.Unlock()
 		return nil, err
 	}
+
 	return func() error {
 		defer s.faultMu.Unlock()
 		err := e.awaitEnd(p.Exited(), c.stopping)
@@ -273,6 +298,7 @@ func (c *localCluster) restart(s *nodeSlot) error {
 func (c *localCluster) repair(ctx context.Context, e *Effect) (finish func() error, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	e.At = time.Now()
 	var active []*Effect
 	for _, other := range c.effects {
@@ -281,6 +307,7 @@ func (c *localCluster) repair(ctx context.Context, e *Effect) (finish func() err
 			e.Nodes = append(e.Nodes, other.Nodes...)
 		}
 	}
+
 	var crashed []*nodeSlot
 	for _, s := range c.slots {
 		selected := e.Fault.Action == faults.Start && (e.Fault.Target == "" || e.Fault.Target == s.spec.Name)
@@ -289,9 +316,11 @@ func (c *localCluster) repair(ctx context.Context, e *Effect) (finish func() err
 			e.Nodes = append(e.Nodes, s.proc.node)
 		}
 	}
+
 	if len(active)+len(crashed) == 0 {
 		return nil, i18n.Errorf("there is no fault to end")
 	}
+
 	return func() (err error) {
 		for _, s := range crashed {
 			err = errors.Join(err, c.restart(s))

@@ -73,6 +73,7 @@ func (d *ombDecoder) decode() {
 	p.Name = cmp.Or(strings.Trim(notInName.ReplaceAllString(d.textOf("name"), "-"), "-_"), "omb")
 	p.NameServers, p.Cluster = d.addresses("namesrvAddr"), d.textOf("clusterName")
 	p.Access.AccessKey, p.Access.SecretKey = d.user("accessKey", "secretKey")
+
 	switch class := d.textOf("driverClass"); class[strings.LastIndexByte(class, '.')+1:] {
 	case ombRemoting:
 		if d.LenientBool(d.root, d.use("autoBatch")) { // Java then sends every message in a batch, and does not compress batches
@@ -80,9 +81,11 @@ func (d *ombDecoder) decode() {
 		} else {
 			p.Producers.CompressFrom = max(1, int(d.LenientNumber(d.root, d.use("compressMsgBodyOverHowmuch"), ombCompressFrom)))
 		}
+
 		if d.LenientBool(d.root, d.use("enableBackpressure")) {
 			p.Producers.MaxInFlight = d.count("backpressureConcurrency", 1024, 1<<16)
 		}
+
 		for _, key := range []string{"vipChannelEnabled", "batchCQ"} {
 			if !d.LenientBool(d.root, key) { // off is how rmqbench works
 				d.use(key)
@@ -93,6 +96,7 @@ func (d *ombDecoder) decode() {
 		if p.Endpoints == nil && d.ErrorCount() == 0 {
 			d.failf(d.root, "%s needs grpcEndpoint, the HOST:PORT of a proxy", ombGRPC)
 		}
+
 		p.EndpointProtocol = GRPC
 		p.AdminAccess.AccessKey, p.AdminAccess.SecretKey = d.user("adminAccessKey", "adminSecretKey")
 		if d.LenientBool(d.root, d.use("sendDelayMsg")) {
@@ -102,6 +106,7 @@ func (d *ombDecoder) decode() {
 		d.Report(d.root.Get("driverClass").At, "", i18n.Sprintf("this file of the OpenMessaging Benchmark is not for RocketMQ: "+
 			"want the driverClass %s or %s", ombRemoting, ombGRPC), i18n.None)
 	}
+
 	for _, e := range d.root.Entries {
 		if e.Value.Kind != strictyaml.Null && !slices.Contains(d.used, e.Key) {
 			p.Ignored = append(p.Ignored, strictyaml.Printable(e.Key))

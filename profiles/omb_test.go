@@ -19,6 +19,7 @@ const (
 
 func TestOMBDriverFiles(t *testing.T) {
 	t.Parallel()
+
 	for text, want := range map[string]Profile{
 		ombRemotingFile +
 			"accessKey:\nsecretKey:\nvipChannelEnabled: false\n": {Producers: target.ProducerDefaults{CompressFrom: 4096}},
@@ -48,6 +49,7 @@ func TestOMBDriverFiles(t *testing.T) {
 			t.Errorf("%s%v\n%s", text, err, diff)
 		}
 	}
+
 	for text, want := range map[string]string{
 		"name: k\ndriverClass: x.KafkaBenchmarkDriver\n": "d.yaml:2:14: this file of the OpenMessaging Benchmark is " +
 			"not for RocketMQ",

@@ -58,6 +58,7 @@ func (o *LocalOperator) AllowPodFaults(ctx context.Context, c kubectl.Client) er
 	if err != nil {
 		return err
 	}
+
 	missing, err := c.MissingRights(ctx, []kubectl.Right{{Verb: "list", Resource: "pods"}, {Verb: "delete", Resource: "pods"}})
 	if err != nil {
 		return err
@@ -65,6 +66,7 @@ func (o *LocalOperator) AllowPodFaults(ctx context.Context, c kubectl.Client) er
 	if missing != "" {
 		return i18n.Errorf("you may not %s in the namespace %s: ask for the Role in deploy/role-pod-faults.yaml", missing, c.Namespace)
 	}
+
 	o.kubectl = &c
 	return nil
 }
@@ -81,14 +83,17 @@ func (o *LocalOperator) Pods(ctx context.Context) ([]kubectl.Pod, error) {
 func (o *LocalOperator) Apply(ctx context.Context, op Operation) error {
 	o.applying.RLock()
 	defer o.applying.RUnlock()
+
 	if o.Profile.HasPods() {
 		return o.deletePod(ctx, op)
 	}
+
 	if op.Action.Kind() == faults.Repair {
 		o.undo.Delete(op.Node)
 	} else {
 		o.undo.Store(op.Node, undoCommand(op.Action))
 	}
+
 	return o.runCommand(op.Node, op.Action)
 }
 
@@ -127,12 +132,14 @@ func (p *Profile) FaultCommands() (all []FaultCommand) {
 			all = append(all, FaultCommand{n.Name, a, secret.ConcealCommand(n.Commands[a])})
 		}
 	}
+
 	if p.HasPods() {
 		for _, a := range []faults.Action{faults.Kill, faults.Stop} {
 			args := p.deletePodArgs(Operation{Action: a, Node: "POD", IP: "IP"})
 			all = append(all, FaultCommand{"POD", a, "kubectl " + strings.Join(args, " ")})
 		}
 	}
+
 	return all
 }
 
@@ -144,8 +151,10 @@ func (o *LocalOperator) runCommand(node string, a faults.Action) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
 	outputPath := ""
 	if output, err := os.CreateTemp("", "rmqbench-command-"); err == nil { // a full TMPDIR must not keep a node down
@@ -155,18 +164,21 @@ func (o *LocalOperator) runCommand(node string, a faults.Action) error {
 		cmd.Stderr = output
 		outputPath = output.Name()
 	}
+
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	err = cmd.Run()
 	if ctx.Err() != nil {
 		return i18n.Errorf("the command %s of %s did not end within %s", a, node, commandTimeout)
 	}
+
 	if err != nil {
 		output, _ := os.ReadFile(outputPath)
 		filter := secret.NewFilter(command, map[string]string{"secretKey": o.Profile.Access.SecretKey})
 		last := secret.ConcealCommand(proc.LastLines(filter.Replace(string(output)), 1))
 		return i18n.Errorf("the command %s of %s failed: %w: %s", a, node, err, last)
 	}
+
 	return nil
 }
 

@@ -25,10 +25,12 @@ func parse(name string, text []byte) (*Profile, error) {
 		profile: &Profile{Settings: map[string]string{}},
 		dir:     filepath.Dir(name),
 	}
+
 	keys := strictyaml.TopKeys(text)
 	if slices.Contains(keys, "producerRate") || slices.Contains(keys, "phases") {
 		return nil, i18n.Errorf("%s is a workload, not a profile: name it without --profile", name)
 	}
+
 	if slices.Contains(keys, "driverClass") {
 		(&ombDecoder{decoder: d, root: d.ParseLenient(name, text)}).decode()
 	} else if root := d.ParseFile(name, text); root != nil {
@@ -37,6 +39,7 @@ func parse(name string, text []byte) (*Profile, error) {
 			d.checkProfile(root)
 		}
 	}
+
 	if errs := d.Errors(); errs != nil {
 		return nil, errors.Join(errs.Unwrap()...)
 	}
@@ -62,9 +65,11 @@ func (d *decoder) decodeProfile(root *yamlNode) {
 			p.System = system
 		}
 	}
+
 	if n := root.Get("kind"); n != nil {
 		p.Kind = Kind(d.choice(n, append(d.startedKinds(), string(External))...))
 	}
+
 	d.mapping(root, fields{
 		"system":      func(*yamlNode) {},
 		"kind":        func(*yamlNode) {},
@@ -140,6 +145,7 @@ func (d *decoder) decodeNode(n *yamlNode) []NodeSpec {
 			}
 		},
 	}
+
 	for _, a := range []faults.Action{faults.Kill, faults.Stop, faults.Freeze, faults.Start, faults.Thaw} {
 		known[string(a)] = func(n *yamlNode) {
 			if spec.Commands == nil {
@@ -148,6 +154,7 @@ func (d *decoder) decodeNode(n *yamlNode) []NodeSpec {
 			spec.Commands[a] = d.text(n)
 		}
 	}
+
 	d.mapping(n, known)
 	if spec.Name == "" || spec.Role == "" {
 		d.failf(n, "a node needs a name and a role")
@@ -158,6 +165,7 @@ func (d *decoder) decodeNode(n *yamlNode) []NodeSpec {
 	if spec.Role == RoleNameServer {
 		d.failf(n, "replicas: applies only to brokers, controllers and proxies; name servers are independent of each other")
 	}
+
 	return expandReplicas(spec, replicas)
 }
 
@@ -169,6 +177,7 @@ func (d *decoder) checkProfile(root *yamlNode) {
 			d.failf(root, format, args...)
 		}
 	}
+
 	if p.Name == "" || p.Kind == "" {
 		d.failf(root, "a profile needs a name and a kind (go, java or external)")
 		return
@@ -177,29 +186,35 @@ func (d *decoder) checkProfile(root *yamlNode) {
 		d.failf(root, "%v", err)
 		return
 	}
+
 	names := map[string]bool{}
 	nodeAt := map[string]string{}
 	for _, n := range p.Nodes {
 		failIf(names[n.Name], "two nodes are called %s", n.Name)
 		names[n.Name] = true
+
 		if p.Kind != External {
 			failIf(n.Address != "" || len(n.Commands) > 0, "node %s: an address and commands apply only to kind external", n.Name)
 			failIf(n.Heap != "" && p.spec().KindOf(&n) != Java, "node %s: heap applies only to kind java", n.Name)
 			continue
 		}
+
 		failIf(n.Address == "", "node %s: an external profile starts no nodes: "+
 			"give the address of a running one, or set kind to go or java", n.Name)
+
 		// A fault could be injected into the wrong one of two nodes with the same address.
 		failIf(n.Address != "" && nodeAt[n.Address] != "", "nodes %s and %s have the same address, %s", nodeAt[n.Address],
 			n.Name, n.Address)
 		nodeAt[n.Address] = n.Name
 		failIf(n.Heap != "" || n.Kind != "" || n.Entry != "" || len(n.Settings) > 0 || n.WithProxy || n.Conf != "",
 			"node %s: in an external profile a node has only a name, a role, an address and commands", n.Name)
+
 		for _, a := range []faults.Action{faults.Kill, faults.Stop, faults.Freeze} {
 			undo := undoCommand(a)
 			failIf(n.Commands[a] != "" && n.Commands[undo] == "", "node %s: %s needs a command %s, which undoes it", n.Name, a, undo)
 		}
 	}
+
 	hasJava := p.Java.Version != "" || p.Java.Heap != "" || len(p.Java.Options) > 0 || p.Java.Cold
 	if p.Kind == External {
 		failIf(len(p.Settings)+len(p.ProxySettings) > 0 || p.MaxProcs != 0 || hasJava,
@@ -208,6 +223,7 @@ func (d *decoder) checkProfile(root *yamlNode) {
 		failIf(p.ACL != "", "acl has no effect on an external cluster")
 		return
 	}
+
 	failIf(len(p.NameServers) > 0, "namesrv: applies only to kind external; here the name server is one of the nodes")
 	failIf(len(p.Endpoints) > 0, "endpoint: applies only to kind external; here a proxy is one of the nodes")
 	failIf(p.Cluster != "", "cluster: applies only to kind external; here all nodes form one cluster")
@@ -223,6 +239,7 @@ func (d *decoder) checkProfile(root *yamlNode) {
 	if len(errs) == 0 {
 		errs = p.adapter(Options{}).CheckTopology()
 	}
+
 	for _, err := range errs {
 		d.failf(root, "%v", err)
 	}
@@ -330,11 +347,13 @@ func SplitAddresses(list string) ([]string, error) {
 	if len(all) == 0 || strings.Contains(list, "@") { // a password may contain separators
 		return nil, CheckAddress(list)
 	}
+
 	for _, address := range all {
 		if err := CheckAddress(address); err != nil {
 			return nil, err
 		}
 	}
+
 	return all, nil
 }
 

@@ -14,6 +14,7 @@ import (
 
 func TestLibrary(t *testing.T) {
 	t.Parallel()
+
 	kinds := map[string]Kind{}
 	for _, p := range Library() {
 		kinds[p.Name] = p.Kind
@@ -21,6 +22,7 @@ func TestLibrary(t *testing.T) {
 			t.Errorf("%s: description %q, file %q", p.Name, p.Description, p.File)
 		}
 	}
+
 	want := map[string]Kind{
 		"external": External, "go-single": Go, "go-2m-2s-async": Go, "go-2m-2s-sync": Go, "go-controller": Go,
 		"java-single": Java, "java-2m-2s-async": Java, "java-2m-2s-sync": Java, "java-controller": Java,
@@ -39,6 +41,7 @@ func TestLibrary(t *testing.T) {
 // Go and Java are compared with the same settings.
 func TestLibrarySettingsAgree(t *testing.T) {
 	t.Parallel()
+
 	goSingle, err1 := Load("go-single")
 	javaSingle, err2 := Load("java-single")
 	if err1 != nil || err2 != nil {
@@ -54,6 +57,7 @@ func TestLibrarySettingsAgree(t *testing.T) {
 
 func TestParse(t *testing.T) {
 	t.Parallel()
+
 	p, err := parse("p.yaml", []byte(`
 name: two
 kind: java
@@ -70,6 +74,7 @@ nodes:
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := &Profile{
 		Name: "two", Kind: Java, MaxProcs: 2,
 		Settings: map[string]string{"flushDiskType": "SYNC_FLUSH", "defaultTopicQueueNums": "8", "autoCreateTopicEnable": "false"},
@@ -89,6 +94,7 @@ const goodNodes = "nodes: [{name: n, role: namesrv}, {name: a, role: broker}]\n"
 
 func TestParseErrors(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct {
 		name, text string
 		want       []string // each in the message
@@ -129,13 +135,16 @@ func TestParseErrors(t *testing.T) {
 		{"scalar document", "hello", []string{"want keys and values"}},
 		{"nodes is a map", "name: a\nkind: go\nnodes: {a: b}\n", []string{"want a list"}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+
 			_, err := parse("p.yaml", []byte(tt.text))
 			if err == nil {
 				t.Fatal("no error")
 			}
+
 			for _, want := range tt.want {
 				if !strings.Contains(err.Error(), want) {
 					t.Errorf("lacks %q:\n%v", want, err)
@@ -147,11 +156,13 @@ func TestParseErrors(t *testing.T) {
 
 func TestLoadFile(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	file := filepath.Join(dir, "mine.yaml")
 	if err := os.WriteFile(file, []byte("name: mine\nkind: external\nnamesrv: ['h:9876']\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	p, err := Load(file)
 	if err != nil {
 		t.Fatal(err)
@@ -162,11 +173,13 @@ func TestLoadFile(t *testing.T) {
 	if p, err = Load("go-single"); err != nil || p.File != "" { // the package directory has that file
 		t.Errorf("a file replaces the built-in profile: %+v, %v", p, err)
 	}
+
 	for _, p := range Library() {
 		if p.File != "" {
 			t.Errorf("the library's %s is of file %s", p.Name, p.File)
 		}
 	}
+
 	for name, want := range map[string]string{
 		filepath.Join(dir, "none.yaml"): "no such file",
 		"go-singel":                     "did you mean go-single?",
@@ -191,6 +204,7 @@ func FuzzParse(f *testing.F) {
 
 func TestCheckDiskUsage(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct {
 		name                string
 		total, free, usable uint64
@@ -203,6 +217,7 @@ func TestCheckDiskUsage(t *testing.T) {
 		{"nearly no bytes", 100, 60, 60, true},
 		{"no blocks", 0, 0, 0, false},
 	}
+
 	for _, tt := range tests {
 		err := checkDiskUsage("dir", tt.total, tt.free, tt.usable, 1<<20)
 		if (err != nil) != tt.full {
@@ -213,16 +228,19 @@ func TestCheckDiskUsage(t *testing.T) {
 
 func TestAccess(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	file := filepath.Join(dir, "prod.yaml")
 	text := "name: prod\nkind: external\nnamesrv: ['h:1']\naccessKey: bench\nsecretKey: hush\ntls: true\ntlsCA: ca.pem\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	p, err := Load(file)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := Access{AccessKey: "bench", SecretKey: "hush", TLS: true, CA: filepath.Join(dir, "ca.pem")}
 	if d := cmp.Diff(want, p.Access); d != "" {
 		t.Error(d)
@@ -231,10 +249,12 @@ func TestAccess(t *testing.T) {
 
 func TestCheckUser(t *testing.T) {
 	t.Parallel()
+
 	p := &Profile{Kind: Java, Settings: map[string]string{"authenticationEnabled": "true"}, Nodes: []NodeSpec{{Role: RoleBroker}}}
 	if p.CheckUser(nil) == nil || p.CheckUser(map[string]string{"authenticationEnabled": "false"}) != nil {
 		t.Error("what is set by hand does not win over the profile")
 	}
+
 	p.Access = Access{AccessKey: "bench", SecretKey: "long enough"}
 	if err := p.CheckUser(map[string]string{"aclEnable": "true"}); err == nil ||
 		!strings.Contains(err.Error(), "at least 7 characters") {

@@ -32,6 +32,7 @@ func (p *Profile) SetPodSelector(selector string) error {
 	if len(p.Nodes) > 0 {
 		return i18n.Errorf("a profile has either pods or nodes with commands: remove one of them")
 	}
+
 	p.Pods.Selector = selector
 	return nil
 }
@@ -56,17 +57,20 @@ func attachPods(ctx context.Context, external *externalCluster, opt Options) (Cl
 	if err != nil {
 		return nil, err
 	}
+
 	c.controllers = c.inspector.FindControllers(ctx, groups)
 	c.inspector = c.profile.adapter(opt).Inspector(target.Endpoints{NameServers: c.profile.NameServers, Controllers: c.controllers})
 	nodes, err := c.listNodes(ctx, groups)
 	if err != nil {
 		return nil, err
 	}
+
 	if !slices.ContainsFunc(nodes, func(n podNode) bool { return n.Name != n.Address }) {
 		return nil, target.UsageError(
 			i18n.Errorf("no pod that matches %s has the address of a node: check pods.selector and pods.namespace",
 				c.profile.Pods.Selector))
 	}
+
 	c.known.Store(&nodes)
 	return c, nil
 }
@@ -77,6 +81,7 @@ func (c *podCluster) listNodes(ctx context.Context, groups []Group) (nodes []pod
 	if err != nil {
 		return nil, err
 	}
+
 	add := func(role, group string, addresses ...string) {
 		for _, address := range addresses {
 			n := podNode{Node: Node{Name: address, Role: role, Kind: External, Group: group, Address: address}}
@@ -87,11 +92,13 @@ func (c *podCluster) listNodes(ctx context.Context, groups []Group) (nodes []pod
 			nodes = append(nodes, n)
 		}
 	}
+
 	for _, g := range groups {
 		for _, r := range g.Replicas {
 			add(RoleBroker, g.Name, r.Address)
 		}
 	}
+
 	add(RoleController, "", c.controllers...)
 	add(RoleNameServer, "", c.profile.NameServers...)
 	return nodes, nil
@@ -119,6 +126,7 @@ func podAt(ip string, pods []kubectl.Pod) (found *kubectl.Pod) {
 			found = p
 		}
 	}
+
 	return found
 }
 
@@ -143,6 +151,7 @@ func (c *podCluster) Roles(ctx context.Context) (*Roles, error) {
 	if err != nil || !slices.ContainsFunc(roles.Groups, func(g Group) bool { return slices.ContainsFunc(g.Replicas, isNew) }) {
 		return roles, err
 	}
+
 	nodes, err := c.listNodes(ctx, roles.Groups)
 	if err == nil {
 		c.known.Store(&nodes)
@@ -155,6 +164,7 @@ func (c *podCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, error)
 	if err := c.profile.CheckFault(f); err != nil {
 		return nil, err
 	}
+
 	n, err := findNode(ctx, c, f.Target)
 	switch {
 	case err != nil:
@@ -163,9 +173,11 @@ func (c *podCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, error)
 	default:
 		err = c.beginFault(n)
 	}
+
 	if err != nil {
 		return nil, i18n.Errorf("%s: %w", f, err)
 	}
+
 	ready := max(1, len(readyPeers(*c.known.Load(), n)))
 	op := Operation{Action: injectCommand(f.Action), Node: n.Name, IP: resolveIP(ctx, n.Address)}
 	e := newEffect(f)
@@ -176,6 +188,7 @@ func (c *podCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, error)
 		c.endFault(e, nil)
 		return nil, i18n.Errorf("%s: %w", f, err)
 	}
+
 	e.Uncertainty = time.Since(e.At)
 	go func() { c.endFault(e, c.awaitReplacement(n, ready)) }()
 	return e, nil
@@ -197,17 +210,21 @@ func (c *podCluster) awaitReplacement(deleted Node, want int) error {
 		if err != nil {
 			return err, nil
 		}
+
 		nodes, err := c.listNodes(ctx, groups)
 		if err != nil {
 			return nil, err
 		}
+
 		ready := readyPeers(nodes, deleted)
 		if len(ready) < want {
 			return i18n.Errorf("%d of %d pods are ready", len(ready), want), nil
 		}
+
 		for _, n := range ready { // without a readiness probe, a pod is ready before it listens
 			pending = errors.Join(pending, dialAny(ctx, n.Address))
 		}
+
 		if pending == nil {
 			c.known.Store(&nodes)
 		}

@@ -31,12 +31,14 @@ type fakePods struct {
 func (k *fakePods) Pods(context.Context) ([]kubectl.Pod, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	listed := k.pod
 	if !listed.Metadata.DeletionTimestamp.IsZero() {
 		k.master = "192.0.2.2:1"
 		k.slave = k.next
 		k.pod = runningPod("broker-new", "127.0.0.1")
 	}
+
 	return []kubectl.Pod{listed}, nil
 }
 
@@ -67,26 +69,31 @@ func runningPod(name, ip string) (p kubectl.Pod) {
 
 func TestPodFaults(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	p, err := parse("p.yaml", fmt.Appendf(nil, "{name: k, kind: external, namesrv: [%q], pods: {selector: app=mq}}", l.Addr()))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	k := &fakePods{master: "192.0.2.1:1", slave: "192.0.2.2:1", next: l.Addr().String(), pod: runningPod("other", "192.0.2.9")}
 	opt := Options{Admin: fakeAdmin(k.respond), Operator: k, Faults: []faults.Action{faults.Kill}}
 	if _, err := p.Start(t.Context(), opt); err == nil ||
 		!strings.Contains(err.Error(), "no pod that matches app=mq has the address of a node") {
 		t.Errorf("with the wrong pods: %v", err)
 	}
+
 	k.pod = runningPod("broker-old", "192.0.2.1")
 	c, err := p.Start(t.Context(), opt)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for want, f := range map[string]faults.Fault{
 		"has the address 192.0.2.2:1": {Action: faults.Kill, Target: "slave of broker-a"},
 		"pods can only be deleted":    {Action: faults.Freeze, Target: "any master"},
@@ -96,6 +103,7 @@ func TestPodFaults(t *testing.T) {
 			t.Errorf("%s: %v, want %q", f, err, want)
 		}
 	}
+
 	for _, target := range []string{"master of broker-a", "slave of broker-a"} {
 		e, err := c.Fault(t.Context(), faults.Fault{Action: faults.Restart, Target: target, For: time.Hour})
 		if err != nil {
@@ -105,6 +113,7 @@ func TestPodFaults(t *testing.T) {
 			t.Errorf("%s: %+v, %v", target, e, err)
 		}
 	}
+
 	want := []Operation{{faults.Stop, "broker-old", "192.0.2.1"}, {faults.Stop, "broker-new", "127.0.0.1"}}
 	if err := c.Stop(t.Context()); err != nil || !slices.Equal(k.applied, want) {
 		t.Errorf("applied %v, want %v: %v", k.applied, want, err)
@@ -113,8 +122,10 @@ func TestPodFaults(t *testing.T) {
 
 func TestPodAt(t *testing.T) {
 	t.Parallel()
+
 	done := runningPod("done", "10.0.0.1") // its address has been given to another pod
 	done.Status.Phase = "Succeeded"
+
 	pods := []kubectl.Pod{
 		done, runningPod("a", "10.0.0.1"), runningPod("b", "10.0.0.2"), runningPod("c", "10.0.0.2"), runningPod("d", ""),
 	}
@@ -148,9 +159,11 @@ esac`
 	if err := os.WriteFile(filepath.Join(dir, "kubectl"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("PATH", dir)
 	p := new(Profile)
 	p.Pods.Selector = "app=mq"
+
 	for _, tt := range []struct {
 		namespace, pod string
 		allowed        bool
@@ -170,6 +183,7 @@ esac`
 		if err == nil {
 			err = o.Apply(t.Context(), Operation{faults.Kill, tt.pod, "10.0.0.1"})
 		}
+
 		got, _ := os.ReadFile(filepath.Join(dir, "kubectl.args"))
 		if err != nil {
 			got = append(got, err.Error()...)
@@ -183,6 +197,7 @@ esac`
 // Restore undoes what a run has left, once.
 func TestRestore(t *testing.T) {
 	t.Parallel()
+
 	log := filepath.Join(t.TempDir(), "log")
 	o := &LocalOperator{Profile: new(Profile)}
 	for _, name := range []string{"a", "b"} {
@@ -190,9 +205,11 @@ func TestRestore(t *testing.T) {
 			faults.Freeze: "true", faults.Thaw: "printf " + name + " >>" + log,
 		}})
 	}
+
 	apply := func(a faults.Action, node string) error {
 		return o.Apply(t.Context(), Operation{Action: a, Node: node})
 	}
+
 	err := errors.Join(apply(faults.Freeze, "a"), apply(faults.Freeze, "b"), apply(faults.Thaw, "b"), o.Restore(), o.Restore())
 	if thawed, _ := os.ReadFile(log); err != nil || string(thawed) != "ba" {
 		t.Errorf("thawed %q: %v", thawed, err)

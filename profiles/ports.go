@@ -39,6 +39,7 @@ func reservePorts(role string, offsets []int) (int, error) {
 			releasePorts(port, offsets)
 		}
 	}
+
 	return 0, i18n.Errorf("found no free ports for a %s between %d and %d: stop the processes that use them", role, minPort, maxPort)
 }
 
@@ -52,6 +53,7 @@ func tryReserve(port int, offsets []int) bool {
 		}
 		reservations.Store(port+offset, conn)
 	}
+
 	return true
 }
 
@@ -70,6 +72,7 @@ func findBusyPort(port int, offsets []int) int {
 	if runtime.GOOS != "linux" {
 		hosts = append(hosts, target.Loopback)
 	}
+
 	for _, offset := range offsets {
 		for _, h := range hosts {
 			l, err := net.Listen("tcp", h+":"+strconv.Itoa(port+offset))
@@ -79,5 +82,6 @@ func findBusyPort(port int, offsets []int) int {
 			_ = l.Close()
 		}
 	}
+
 	return 0
 }

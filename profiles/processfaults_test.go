@@ -43,10 +43,12 @@ func fault(ctx context.Context, c Cluster, a faults.Action, node string, lasts t
 // is a new process in the same place, and that no death was reported.
 func checkRestart(t *testing.T, mode string, f func(Cluster) error) (before, after Node) {
 	t.Helper()
+
 	c, err := start(t, mode, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	before = node(c, "broker-a")
 	fault := f(c)
 	after = node(c, "broker-a")
@@ -59,11 +61,13 @@ func checkRestart(t *testing.T, mode string, f func(Cluster) error) (before, aft
 	if after.Address != before.Address || after.Data != before.Data || after.Boot <= 0 {
 		t.Errorf("before %+v, after %+v", before, after)
 	}
+
 	if conn, err := net.Dial("tcp", after.Address); err != nil {
 		t.Error(err)
 	} else {
 		conn.Close()
 	}
+
 	log, _ := os.ReadFile(after.Log)
 	if n := strings.Count(string(log), "boot success"); n != 2 {
 		t.Errorf("the log has %d starts: %s", n, log)
@@ -71,17 +75,20 @@ func checkRestart(t *testing.T, mode string, f func(Cluster) error) (before, aft
 	if err := c.Stop(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	checkGone(t, c)
 	return before, after
 }
 
 func TestRestart(t *testing.T) {
 	t.Parallel()
+
 	for _, name := range []string{"broker-a", "namesrv"} {
 		c, err := start(t, "node", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		before := node(c, name)
 		if err := fault(t.Context(), c, faults.Restart, name, time.Millisecond); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -90,17 +97,20 @@ func TestRestart(t *testing.T) {
 			t.Errorf("before %+v, after %+v", before, after)
 		}
 	}
+
 	checkRestart(t, "node", func(c Cluster) error { return fault(t.Context(), c, faults.Restart, "broker-a", time.Millisecond) })
 }
 
 func TestKill(t *testing.T) {
 	t.Parallel()
+
 	const down = 50 * time.Millisecond
 	began := time.Now()
 	checkRestart(t, "node", func(c Cluster) error {
 		began = time.Now()
 		return fault(t.Context(), c, faults.Kill, "broker-a", down)
 	})
+
 	if took := time.Since(began); took < down {
 		t.Errorf("it was down for %s at most", took)
 	}
@@ -109,10 +119,12 @@ func TestKill(t *testing.T) {
 // A node that does not end in time is killed, and comes back all the same.
 func TestRestartOfStubborn(t *testing.T) {
 	t.Parallel()
+
 	c, err := start(t, "stubborn", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.(*localCluster).restartGrace = 50 * time.Millisecond
 	before := node(c, "broker-a").PID
 	err = fault(t.Context(), c, faults.Restart, "broker-a", 0)
@@ -127,10 +139,12 @@ func TestRestartOfStubborn(t *testing.T) {
 // While a node is down it has no PID, so that no other process is measured instead.
 func TestDownHasNoProcess(t *testing.T) {
 	t.Parallel()
+
 	c, err := start(t, "node", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancelCause(t.Context())
 	over := make(chan error)
 	go func() { over <- fault(ctx, c, faults.Kill, "broker-a", time.Hour) }()
@@ -139,10 +153,12 @@ func TestDownHasNoProcess(t *testing.T) {
 	if other == nil || !strings.Contains(other.Error(), "another fault of broker-a is not over") {
 		t.Errorf("two faults at once: %v", other)
 	}
+
 	cancel(errors.New("enough"))
 	if err := <-over; err == nil || !strings.Contains(err.Error(), "kill broker-a: interrupted: enough") {
 		t.Error(err)
 	}
+
 	// The caller has given up waiting; the node stays down until it is started.
 	if err := fault(t.Context(), c, faults.Start, "broker-a", 0); err != nil {
 		t.Error(err)
@@ -168,10 +184,12 @@ func state(pid int) string {
 
 func TestFreeze(t *testing.T) {
 	t.Parallel()
+
 	c, err := start(t, "node", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pid := node(c, "broker-a").PID
 	ctx, cancel := context.WithCancelCause(t.Context())
 	over := make(chan error)
@@ -193,6 +211,7 @@ func TestFreeze(t *testing.T) {
 	if err := c.Stop(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	checkGone(t, c)
 }
 
@@ -211,16 +230,19 @@ func restartAndFreeze(c Cluster) error {
 // Stop ends a fault that is under way, and no process is started after it.
 func TestStopDuringFault(t *testing.T) {
 	t.Parallel()
+
 	for name, f := range map[string]func(Cluster) error{
 		"down":   func(c Cluster) error { return fault(t.Context(), c, faults.Kill, "broker-a", time.Hour) },
 		"frozen": func(c Cluster) error { return fault(t.Context(), c, faults.Freeze, "broker-a", time.Hour) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			c, err := start(t, "node", nil)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			before := node(c, "broker-a").PID
 			over := make(chan error)
 			go func() { over <- f(c) }()
@@ -231,6 +253,7 @@ func TestStopDuringFault(t *testing.T) {
 			if err := <-over; !errors.Is(err, errStopped) {
 				t.Errorf("the fault ended with %v", err)
 			}
+
 			checkGone(t, c)
 			if err := f(c); !errors.Is(err, errStopped) {
 				t.Errorf("after the stop: %v", err)
@@ -242,19 +265,23 @@ func TestStopDuringFault(t *testing.T) {
 // Stop also stops a node that is restarting and never gets ready.
 func TestStopDuringStart(t *testing.T) {
 	t.Parallel()
+
 	c, err := start(t, "silentagain", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	before := node(c, "broker-a").PID
 	over := make(chan error)
 	go func() { over <- fault(t.Context(), c, faults.Kill, "broker-a", 0) }()
+
 	seat := c.(*localCluster).slots[1]
 	for current := before; current == before; {
 		c.(*localCluster).mu.Lock()
 		current = seat.proc.node.PID
 		c.(*localCluster).mu.Unlock()
 	}
+
 	hard, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := c.Stop(hard); err != nil {
@@ -271,6 +298,7 @@ func TestStopDuringStart(t *testing.T) {
 // A node that dies by itself while it is frozen, or after a restart, is reported.
 func TestDeathAfterRestart(t *testing.T) {
 	t.Parallel()
+
 	c, err := start(t, "node", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -278,6 +306,7 @@ func TestDeathAfterRestart(t *testing.T) {
 	if err := fault(t.Context(), c, faults.Restart, "broker-a", 0); err != nil {
 		t.Fatal(err)
 	}
+
 	over := make(chan error)
 	go func() { over <- fault(t.Context(), c, faults.Freeze, "broker-a", time.Hour) }()
 	pid := node(c, "broker-a").PID
@@ -295,10 +324,12 @@ func TestDeathAfterRestart(t *testing.T) {
 
 func TestUnknownFaultTarget(t *testing.T) {
 	t.Parallel()
+
 	c, err := start(t, "node", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	err = fault(t.Context(), c, faults.Kill, "broker-b", 0)
 	if want := "kill broker-b: there is no node \"broker-b\"; this target has namesrv, broker-a, and roles such as"; err == nil ||
 		!strings.HasPrefix(err.Error(), want) {
@@ -312,14 +343,17 @@ func TestUnknownFaultTarget(t *testing.T) {
 // A node that died by itself is started again by hand, by its name or with all others.
 func TestStartCrashedNode(t *testing.T) {
 	t.Parallel()
+
 	c, err := start(t, "node", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, target := range []string{"broker-a", ""} {
 		if err := syscall.Kill(node(c, "broker-a").PID, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
+
 		<-c.Exits()
 		if pid := node(c, "broker-a").PID; pid != 0 {
 			t.Errorf("a node that is down has process %d", pid)
@@ -336,6 +370,7 @@ func TestStartCrashedNode(t *testing.T) {
 
 func TestUnsupported(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		kind    Kind
 		feature string

@@ -52,6 +52,7 @@ func (p *Profile) SetSharedGroups(list string) error {
 	if list == "false" {
 		return nil
 	}
+
 	for name := range strings.SplitSeq(list, ",") {
 		name = strings.TrimSpace(name)
 		if !groupName.MatchString(name) {
@@ -59,6 +60,7 @@ func (p *Profile) SetSharedGroups(list string) error {
 		}
 		p.SharedGroups = append(p.SharedGroups, name)
 	}
+
 	return nil
 }
 
@@ -101,10 +103,13 @@ func (p *Profile) SetProxySetting(key, value string) error {
 	if p.ProxySettings == nil {
 		p.ProxySettings = map[string]string{}
 	}
+
 	p.ProxySettings[key] = value
+
 	for _, i := range p.spec().WithRole(RoleProxy) {
 		delete(p.Nodes[i].Settings, key)
 	}
+
 	return p.adapter(Options{}).CheckKey(key, false)
 }
 
@@ -127,6 +132,7 @@ func (p *Profile) SetReplicas(n int) error {
 	if n < 1 || n > maxReplicas {
 		return i18n.Errorf("want 1 to %d replicas", maxReplicas)
 	}
+
 	var all []NodeSpec
 	seen := map[string]bool{}
 	for _, spec := range p.Nodes {
@@ -138,10 +144,12 @@ func (p *Profile) SetReplicas(n int) error {
 			all = append(all, expandReplicas(spec, n)...)
 		}
 	}
+
 	if len(seen) == 0 {
 		return i18n.Errorf("no broker of profile %s has `replicas`, which need controllers or DLedger: "+
 			"use a profile with those, or write its nodes into a file", p.Name)
 	}
+
 	p.Nodes = all
 	return nil
 }
@@ -168,6 +176,7 @@ func Library() []*Profile {
 		}
 		all = append(all, p)
 	}
+
 	return all
 }
 
@@ -179,10 +188,12 @@ func Load(nameOrFile string) (*Profile, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p, err := parse(cmp.Or(file, nameOrFile+" (library)"), text)
 	if err != nil {
 		return nil, err
 	}
+
 	p.File = file
 	return p, nil
 }
@@ -192,12 +203,14 @@ func readProfile(nameOrFile string) (text []byte, file string, err error) {
 	if text, err = readBuiltIn(nameOrFile); err == nil {
 		return text, "", nil
 	}
+
 	name := strings.TrimSuffix(strings.TrimSuffix(nameOrFile, ".yaml"), ".yml")
 	file = nameOrFile
 	isPath := strings.ContainsRune(file, '/')
 	if !isPath && file == name {
 		file += ".yaml"
 	}
+
 	text, err = os.ReadFile(file)
 	switch {
 	case err == nil:
@@ -205,9 +218,11 @@ func readProfile(nameOrFile string) (text []byte, file string, err error) {
 	case isPath || !errors.Is(err, fs.ErrNotExist):
 		return nil, "", i18n.Errorf("reading profile: %w", err)
 	}
+
 	if text, err = readBuiltIn(name); err == nil {
 		return text, "", nil
 	}
+
 	return nil, "", i18n.Errorf("there is no profile %q: give the path of a profile file, or one of %s%s",
 		nameOrFile, strings.Join(libraryNames(), ", "), didYouMean(nameOrFile, libraryNames()))
 }

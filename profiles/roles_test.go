@@ -24,6 +24,7 @@ import (
 
 func TestReplicas(t *testing.T) {
 	t.Parallel()
+
 	p, err := Load("go-controller")
 	if err != nil {
 		t.Fatal(err)
@@ -31,10 +32,12 @@ func TestReplicas(t *testing.T) {
 	if err := p.SetReplicas(3); err != nil {
 		t.Fatal(err)
 	}
+
 	var names []string
 	for _, n := range p.Nodes {
 		names = append(names, n.Name)
 	}
+
 	want := "namesrv controller-1 controller-2 controller-3 broker-a-1 broker-a-2 broker-a-3"
 	if got := strings.Join(names, " "); got != want || p.Controllers() != 3 {
 		t.Errorf("%s, %d controllers", got, p.Controllers())
@@ -42,6 +45,7 @@ func TestReplicas(t *testing.T) {
 	if diff := cmp.Diff(map[string]int{"broker-a": 3}, p.Groups()); diff != "" {
 		t.Error(diff)
 	}
+
 	p, _ = Load("java-2m-2s-async")
 	if diff := cmp.Diff(map[string]int{"broker-a": 2, "broker-b": 2}, p.Groups()); diff != "" {
 		t.Error(diff)
@@ -50,6 +54,7 @@ func TestReplicas(t *testing.T) {
 
 func TestTopologyErrors(t *testing.T) {
 	t.Parallel()
+
 	const head = "name: a\nkind: go\nnodes:\n  - {name: n, role: namesrv}\n"
 	for text, want := range map[string]string{
 		"  - {name: a, role: broker, replicas: 2}\n":                                                                         "node a: replicas need controllers",
@@ -107,8 +112,10 @@ func (w *fakeCluster) read() {
 func (w *fakeCluster) respond(address string, request *protocol.Command) (protocol.Header, []byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.requests++
 	w.read()
+
 	switch request.Code {
 	case protocol.CodeGetBrokerClusterInfo:
 		table := map[string]any{}
@@ -121,8 +128,10 @@ func (w *fakeCluster) respond(address string, request *protocol.Command) (protoc
 				}
 				byID[strconv.Itoa(id)] = a
 			}
+
 			table[group] = map[string]any{"brokerAddrs": byID}
 		}
+
 		body, err := json.Marshal(map[string]any{"brokerAddrTable": table})
 		return nil, body, err
 	case protocol.CodeControllerGetMetadataInfo:
@@ -139,21 +148,25 @@ func (w *fakeCluster) respond(address string, request *protocol.Command) (protoc
 				inSync = append(inSync, i+1)
 			}
 		}
+
 		body, err := json.Marshal(map[string]any{"syncStateSet": inSync, "syncStateSetEpoch": 1})
 		return &protocol.GetReplicaInfoResponseHeader{MasterAddress: w.masters[group], MasterEpoch: 7,
 			MasterBrokerID: int64(master)}, body, err
 	case protocol.CodeGetBrokerRuntimeInfo:
 		return nil, []byte(`{"table":{"commitLogMaxOffset":"42"}}`), nil
 	}
+
 	return nil, nil, fmt.Errorf("code %d rejected", request.Code)
 }
 
 func startWithControllers(t *testing.T, syncAfter int, change func(*Options)) (Cluster, *fakeCluster) {
 	t.Helper()
+
 	p, err := Load("go-controller")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w := &fakeCluster{dir: t.TempDir(), masters: map[string]string{}, syncAfter: syncAfter}
 	opt := Options{
 		Dir: w.dir, Data: t.TempDir(), Admin: fakeAdmin(w.respond), Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=node"},
@@ -161,6 +174,7 @@ func startWithControllers(t *testing.T, syncAfter int, change func(*Options)) (C
 	if change != nil {
 		change(&opt)
 	}
+
 	c, err := p.Start(t.Context(), opt)
 	if err != nil {
 		t.Fatal(err)
@@ -176,6 +190,7 @@ func startWithControllers(t *testing.T, syncAfter int, change func(*Options)) (C
 // Controllers know each other and the brokers know them, before any is started.
 func TestElectedConfig(t *testing.T) {
 	t.Parallel()
+
 	c, w := startWithControllers(t, 0, nil)
 	var controllers, peers []string
 	for _, n := range c.Nodes() {
@@ -184,6 +199,7 @@ func TestElectedConfig(t *testing.T) {
 			controllers = append(controllers, n.Address)
 		}
 	}
+
 	for file, want := range map[string]map[string]string{
 		"controller-2": {"controllerDLegerPeers": strings.Join(peers, ";"), "controllerDLegerSelfId": "n1"},
 		"broker-a-2": {
@@ -198,6 +214,7 @@ func TestElectedConfig(t *testing.T) {
 			}
 		}
 	}
+
 	p, _ := Load("go-controller")
 	_, err := p.Start(t.Context(), Options{Overrides: map[string]string{"brokerRole": "SYNC_MASTER"}})
 	if err == nil || !strings.Contains(err.Error(), "the controllers of go-controller decide on brokerRole") {
@@ -211,9 +228,11 @@ func TestElectedConfig(t *testing.T) {
 // Roles are looked up when the fault happens.
 func TestTargetsByRole(t *testing.T) {
 	t.Parallel()
+
 	c, w := startWithControllers(t, 0, nil)
 	hit := func(target string) string {
 		t.Helper()
+
 		e, err := c.Fault(t.Context(), faults.Fault{Action: faults.Freeze, Target: target})
 		if err != nil {
 			t.Fatal(err)
@@ -221,6 +240,7 @@ func TestTargetsByRole(t *testing.T) {
 		if err := e.Undo(t.Context()); err != nil {
 			t.Error(err)
 		}
+
 		return e.Nodes[0].Name
 	}
 	for target, want := range map[string]string{
@@ -231,9 +251,11 @@ func TestTargetsByRole(t *testing.T) {
 			t.Errorf("%s is %s, want %s", target, got, want)
 		}
 	}
+
 	w.mu.Lock()
 	w.masters["broker-a"] = node(c, "broker-a-2").Address
 	w.mu.Unlock()
+
 	if got := hit("master of broker-a"); got != "broker-a-2" {
 		t.Errorf("after an election: %s", got)
 	}
@@ -243,10 +265,12 @@ func TestTargetsByRole(t *testing.T) {
 	if got := hit("controller follower"); got != "controller-3" {
 		t.Errorf("with controller-1 down: %s", got)
 	}
+
 	r, err := c.Roles(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.FetchOffsets(t.Context(), r)
 	one := node(c, "broker-a-1").Address
 	two := node(c, "broker-a-2").Address
@@ -265,11 +289,13 @@ func TestTargetsByRole(t *testing.T) {
 // Start waits until all replicas are in sync, and reports what is missing meanwhile.
 func TestAwaitHealthy(t *testing.T) {
 	t.Parallel()
+
 	notices := make(chan string, 100)
 	_, w := startWithControllers(t, 150, func(o *Options) { o.Notice = func(text i18n.Message) { notices <- text.Text } })
 	if w.requests <= 150 {
 		t.Errorf("it was not waited for: %d requests", w.requests)
 	}
+
 	select {
 	case got := <-notices:
 		if got != "waiting: 1 of 2 replicas of broker-a are in sync" {
@@ -282,6 +308,7 @@ func TestAwaitHealthy(t *testing.T) {
 // If a node dies while Start waits for the others, Start returns an error.
 func TestExitDuringStart(t *testing.T) {
 	t.Parallel()
+
 	p, _ := Load("go-single")
 	dir := t.TempDir()
 	_, err := p.Start(t.Context(), Options{
@@ -298,6 +325,7 @@ func TestExitDuringStart(t *testing.T) {
 
 func TestCheckFault(t *testing.T) {
 	t.Parallel()
+
 	p, _ := Load("go-controller")
 	for _, tt := range []struct {
 		f    faults.Fault
@@ -319,6 +347,7 @@ func TestCheckFault(t *testing.T) {
 			t.Errorf("%+v: %v, want %q", tt.f, err, tt.want)
 		}
 	}
+
 	for _, f := range []faults.Fault{
 		{Action: faults.Delay, Target: "x"}, {Action: faults.Loss, Target: "x"}, {Action: faults.Loss, Target: "x", Share: 1.1},
 		{Action: faults.Partition, Target: "x", Way: "up"}, {Action: faults.SlowDisk, Target: "x"},
@@ -327,6 +356,7 @@ func TestCheckFault(t *testing.T) {
 			t.Errorf("%+v is fine", f)
 		}
 	}
+
 	single, _ := Load("go-single")
 	for target, want := range map[string]string{
 		"any slave": "go-single has no slave", "controller leader": "go-single has 0 controllers",

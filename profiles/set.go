@@ -136,6 +136,7 @@ func (p *Profile) KeysIn(sets []string) (keys, locators []string) {
 			}
 		}
 	}
+
 	return keys, locators
 }
 
@@ -146,12 +147,14 @@ func SetCompletions(profile string) (all []string) {
 	if err != nil {
 		return nil
 	}
+
 	if p.TakesRocketMQSettings() {
 		all = append(all, "broker.")
 		if p.UsesProxy() {
 			all = append(all, "proxy.")
 		}
 	}
+
 	for _, s := range targetSettings {
 		if !s.of.matches(p) {
 			continue
@@ -161,6 +164,7 @@ func SetCompletions(profile string) (all []string) {
 			all = append(all, s.key+"=true", s.key+"=false")
 		}
 	}
+
 	return all
 }
 
@@ -174,6 +178,7 @@ func (p *Profile) Set(key, value string) error {
 		p.SetClientOption(key, value)
 		return nil
 	}
+
 	var others []string
 	for _, s := range targetSettings {
 		switch {
@@ -185,6 +190,7 @@ func (p *Profile) Set(key, value string) error {
 			return s.set(p, value)
 		}
 	}
+
 	return i18n.Errorf("unknown key %s; the settings of a target are %s, broker.KEY and proxy.KEY", key, strings.Join(others, ", "))
 }
 

@@ -14,16 +14,20 @@ import (
 // The settings are read from real jars. Those of the library, which runs do not check, exist.
 func TestSettingsOfRealJars(t *testing.T) {
 	t.Parallel()
+
 	profilestest.JavaPeer(t)
+
 	for _, p := range profiles.Library() {
 		if p.Kind != profiles.Java || p.IsPeer() {
 			continue
 		}
+
 		check := func(settings map[string]string) error {
 			return p.CheckSettings(t.Context(), profiles.CheckOptions{
 				Overrides: []profiles.Overrides{{Source: i18n.Plain("test"), Values: settings}}, Download: true,
 			})
 		}
+
 		valid := map[string]string{"transferMsgByHeap": "false", "serverSelectorThreads": "2"}
 		if !strings.HasPrefix(p.Java.Version, "4.") {
 			valid["authenticationEnabled"] = "true"
@@ -31,6 +35,7 @@ func TestSettingsOfRealJars(t *testing.T) {
 		if err := check(valid); err != nil {
 			t.Errorf("%s: %v", p.Name, err)
 		}
+
 		err := check(map[string]string{"flushDiskTyp": "SYNC_FLUSH", "flushDiskType": "SYNC"})
 		if err == nil || !strings.Contains(err.Error(), "did you mean flushDiskType?") ||
 			!strings.Contains(err.Error(), "none of SYNC_FLUSH, ASYNC_FLUSH") {

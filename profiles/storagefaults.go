@@ -34,7 +34,9 @@ func (c *localCluster) cutPower(ctx context.Context, e *Effect) (finish func() e
 		unlockFaults(slots[:i])
 		return nil, errFaultActive(slots[i].spec.Name)
 	}
+
 	var processes []*nodeProcess
+
 	c.mu.Lock()
 	for _, s := range slots {
 		s.proc.exitExpected.Store(true)
@@ -42,23 +44,29 @@ func (c *localCluster) cutPower(ctx context.Context, e *Effect) (finish func() e
 		e.Nodes = append(e.Nodes, s.proc.node)
 	}
 	c.mu.Unlock()
+
 	// No node may react to the death of another, or to the errors of a disk without power.
 	e.At = time.Now()
+
 	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
 		for _, p := range processes {
 			_ = p.Signal(signal) // a node that has crashed loses its unsynced data all the same
 		}
 	}
+
 	var diskErr error
 	for _, s := range slots {
 		diskErr = errors.Join(diskErr, s.sandbox.CutPower())
 	}
+
 	return func() error {
 		defer unlockFaults(slots)
+
 		for i, s := range slots {
 			<-processes[i].Exited()
 			diskErr = errors.Join(diskErr, s.sandbox.RestorePower())
 		}
+
 		if err := cmp.Or(diskErr, e.awaitEnd(nil, c.stopping)); err != nil {
 			return err
 		}
@@ -91,10 +99,13 @@ func (c *localCluster) corrupt(e *Effect, s *nodeSlot) error {
 	if len(done) > maxListed {
 		done = append(done[:maxListed], i18n.Sprintf("damaged %d more files", len(done)-maxListed))
 	}
+
 	e.damage.Store(&done)
+
 	for _, what := range done {
 		c.opt.Notice(i18n.Sprintf("%s: %s", s.spec.Name, what))
 	}
+
 	if err != nil {
 		return errors.Join(err, c.restart(s))
 	}
@@ -117,6 +128,7 @@ func (c *localCluster) recoverNodes(slots []*nodeSlot) error {
 		}
 		starting.Wait()
 	}
+
 	err := errors.Join(errs...)
 	if err == nil || errors.Is(err, errStopped) {
 		return err

@@ -12,6 +12,7 @@ import (
 
 func TestPowerCutOfAllNodes(t *testing.T) {
 	t.Parallel()
+
 	c, _ := withDisk(t, faults.PowerCut)
 	before := c.Nodes()
 	e, err := c.Fault(t.Context(), faults.Fault{Action: faults.PowerCut, Target: faults.AllNodes})
@@ -24,11 +25,13 @@ func TestPowerCutOfAllNodes(t *testing.T) {
 	if err := fault(t.Context(), c, faults.Start, faults.AllNodes, 0); err != nil {
 		t.Fatal(err)
 	}
+
 	for i, n := range c.Nodes() {
 		if n.PID == 0 || running(before[i].PID) {
 			t.Errorf("%s had process %d, and has %d", n.Name, before[i].PID, n.PID)
 		}
 	}
+
 	if _, err := call(node(c, "broker-a").Address, "write"); err != nil {
 		t.Errorf("with power again: %v", err)
 	}
@@ -37,6 +40,7 @@ func TestPowerCutOfAllNodes(t *testing.T) {
 // TestNodeRefusesCorruptData: the error is a RecoveryError only if files were damaged.
 func TestNodeRefusesCorruptData(t *testing.T) {
 	t.Parallel()
+
 	c, err := start(t, "checksdata", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -44,6 +48,7 @@ func TestNodeRefusesCorruptData(t *testing.T) {
 	if _, err := c.Fault(t.Context(), faults.Fault{Action: faults.PowerCut, Target: "broker-a"}); err == nil {
 		t.Error("a power cut without a private disk")
 	}
+
 	corrupt := func() (*Effect, error) {
 		e, err := c.Fault(t.Context(), faults.Fault{Action: faults.Corrupt, Target: "broker-a"})
 		if err != nil {
@@ -54,10 +59,12 @@ func TestNodeRefusesCorruptData(t *testing.T) {
 	if _, err := corrupt(); err == nil || errors.As(err, new(RecoveryError)) || node(c, "broker-a").PID == 0 {
 		t.Errorf("without a commit log: %v; %+v", err, node(c, "broker-a"))
 	}
+
 	log := filepath.Join(node(c, "broker-a").Data, "store/commitlog/0")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(log), 0o755), os.WriteFile(log, []byte("intact"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	e, err := corrupt()
 	if !errors.As(err, new(RecoveryError)) || !strings.Contains(err.Error(), "ERROR bad checksum") || len(e.Damage()) != 1 {
 		t.Errorf("%v; damage %v", err, e.Damage())
@@ -66,6 +73,7 @@ func TestNodeRefusesCorruptData(t *testing.T) {
 
 func TestCheckStorageFaults(t *testing.T) {
 	t.Parallel()
+
 	p, _ := Load("go-controller")
 	for want, f := range map[string]faults.Fault{
 		"takes one node":     {Action: faults.Kill, Target: faults.AllBrokers},

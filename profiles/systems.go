@@ -53,17 +53,20 @@ func (p *Profile) CheckPeer() error {
 	if !p.IsPeer() {
 		return nil
 	}
+
 	given := map[string]bool{
 		"namesrv": len(p.NameServers) > 0, "cluster": p.Cluster != "", "namespace": p.Namespace != "", "maxDisk": p.MaxDisk != 0,
 		"pods": p.Pods != target.Pods{}, "provision": p.ClientOnly(), "allowSharedGroups": len(p.SharedGroups) > 0,
 		"acl": p.ACL != "", "proxy": len(p.ProxySettings) > 0 || slices.ContainsFunc(p.Nodes, NodeSpec.IsProxy),
 		"conf": slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.Conf != "" }),
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(given)) {
 		if given[key] {
 			return i18n.Errorf("%s applies only to RocketMQ, not to %s: leave it out", key, p.System)
 		}
 	}
+
 	switch {
 	case len(p.spec().WithRole(RoleBroker)) < len(p.Nodes):
 		return i18n.Errorf("nodes: all nodes of %s have the role broker", p.System)
@@ -72,6 +75,7 @@ func (p *Profile) CheckPeer() error {
 	case len(p.Groups()) != 1 || p.Groups()[target.PeerGroup] == 0:
 		return i18n.Errorf("nodes: %s has one entry, with the name %s and optionally replicas", p.System, target.PeerGroup)
 	}
+
 	return errors.Join(p.adapter(Options{}).CheckTopology()...)
 }
 
@@ -81,20 +85,25 @@ func (p *Profile) SetDurability(level Durability) (broker map[string]string, err
 	if !slices.Contains([]Durability{target.Memory, target.Fsync, target.Replicated}, level) {
 		return nil, i18n.Errorf("want memory, fsync or replicated")
 	}
+
 	for group, replicas := range p.Groups() {
 		if level == target.Replicated && p.Kind != External && replicas < 2 {
 			return nil, i18n.Errorf("%s has one node in profile %s, so no second one can have a message: "+
 				"choose a profile with replicas (`rmqbench list`)", group, p.Name)
 		}
 	}
+
 	tuning, err := p.adapter(Options{}).Tune(level)
 	if err != nil {
 		return nil, err
 	}
+
 	p.Durability = level
+
 	for key, value := range tuning.Client {
 		p.SetClientOption(key, value)
 	}
+
 	if p.Kind == External {
 		return nil, nil
 	}

@@ -19,6 +19,7 @@ import (
 // Brokers with access control serve clients with credentials and ordinary permissions, and reject others.
 func TestClientGoAccess(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{Broker: map[string]string{
 		"authenticationEnabled": "true", "authorizationEnabled": "true",
 		"initAuthenticationUser": `{"username":"root","password":"root-secret"}`,
@@ -27,10 +28,12 @@ func TestClientGoAccess(t *testing.T) {
 		!strings.Contains(err.Error(), "username cannot be null") {
 		t.Errorf("without credentials: %v", err)
 	}
+
 	root := remoting.NewClient(remoting.ClientOptions{
 		Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"},
 	})
 	defer root.Close()
+
 	for _, cmd := range []protocol.Command{
 		{Code: protocol.CodeAuthCreateUser, Fields: protocol.Fields{{Key: "username", Value: "alice"}},
 			Body: []byte(`{"password":"alice-secret"}`)},
@@ -42,6 +45,7 @@ func TestClientGoAccess(t *testing.T) {
 			t.Fatalf("%+v, %v", resp, err)
 		}
 	}
+
 	alice := primitive.Credentials{AccessKey: "alice", SecretKey: "alice-secret"}
 	send(t, newProducer(t, c, producer.WithCredentials(alice)), text("Access", "m"))
 	got := newInbox()

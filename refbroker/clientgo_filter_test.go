@@ -34,9 +34,11 @@ func numbered(t *testing.T, c *refbroker.Cluster, topic string, n int) {
 // whether they were sent before or after its start, with and without bit maps.
 func TestClientGoPushBySQL(t *testing.T) {
 	t.Parallel()
+
 	for name, bits := range map[string]string{"properties": "false", "bit maps": "true"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			c := startCluster(t, refbroker.Config{Broker: map[string]string{
 				"enablePropertyFilter": "true", "enableCalcFilterBitMap": bits, "enableConsumeQueueExt": bits,
 			}})
@@ -46,6 +48,7 @@ func TestClientGoPushBySQL(t *testing.T) {
 			if got := in.wait(t, 3); !slices.Equal(got, []string{"5", "7", "9"}) {
 				t.Errorf("got %v, want 5, 7 and 9", got)
 			}
+
 			numbered(t, c, "T", 12)
 			if got := in.wait(t, 6); !slices.Equal(got, []string{"5", "5", "7", "7", "9", "9"}) {
 				t.Errorf("got %v, want 5, 7 and 9 twice", got)
@@ -59,6 +62,7 @@ func TestClientGoPushBySQL(t *testing.T) {
 
 func newSelecting(t *testing.T, c *refbroker.Cluster, group string, s consumer.MessageSelector, h handler) rocketmq.PushConsumer {
 	t.Helper()
+
 	pc, err := rocketmq.NewPushConsumer(consumer.WithNameServer([]string{c.NameServer()}), consumer.WithInstance(instance()),
 		consumer.WithGroupName(group), consumer.WithConsumeFromWhere(consumer.ConsumeFromFirstOffset))
 	if err != nil {
@@ -70,6 +74,7 @@ func newSelecting(t *testing.T, c *refbroker.Cluster, group string, s consumer.M
 	if err := pc.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	return pc
 }
 
@@ -77,6 +82,7 @@ func newSelecting(t *testing.T, c *refbroker.Cluster, group string, s consumer.M
 // because Poll takes every expression for a tag, and so gets nothing from any broker.
 func TestClientGoPullBySQL(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{Broker: map[string]string{"enablePropertyFilter": "true"}})
 	createTopic(t, c, "T", 4)
 	numbered(t, c, "T", 12)
@@ -92,10 +98,12 @@ func TestClientGoPullBySQL(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer pc.Shutdown() //nolint:errcheck // of the client
+
 	var got []string
 	for end := time.Now().Add(2 * time.Minute); len(got) < 3 && time.Now().Before(end); {
 		got = pullAllBySQL(t, c, pc)
 	}
+
 	if !slices.Equal(got, []string{"5", "7", "9"}) {
 		t.Errorf("got %s, want 5, 7 and 9", strings.Join(got, ", "))
 	}
@@ -103,6 +111,7 @@ func TestClientGoPullBySQL(t *testing.T) {
 
 func pullAllBySQL(t *testing.T, c *refbroker.Cluster, pc rocketmq.PullConsumer) (got []string) {
 	t.Helper()
+
 	for queue := range 4 {
 		mq := &primitive.MessageQueue{Topic: "T", BrokerName: c.Brokers()[0].Name, QueueId: queue}
 		result, err := pc.PullFrom(t.Context(), mq, 0, 32)
@@ -113,6 +122,7 @@ func pullAllBySQL(t *testing.T, c *refbroker.Cluster, pc rocketmq.PullConsumer) 
 			got = append(got, string(m.Body))
 		}
 	}
+
 	slices.Sort(got)
 	return got
 }

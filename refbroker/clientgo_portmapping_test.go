@@ -41,9 +41,11 @@ func (n containerNetwork) Dial(ctx context.Context, addr string) (net.Conn, erro
 // Clients reach a cluster only through other ports, which the cluster itself cannot reach.
 func TestPortMapping(t *testing.T) {
 	t.Parallel()
+
 	for _, recipe := range []string{"Advertise", "updateBrokerConfig"} {
 		t.Run(recipe, func(t *testing.T) {
 			t.Parallel()
+
 			names := proxytest.NewForwarder(t)
 			broker := proxytest.NewForwarder(t)
 			grpc := proxytest.NewForwarder(t)
@@ -54,12 +56,14 @@ func TestPortMapping(t *testing.T) {
 					"brokerIP1": "127.0.0.1",
 				},
 			}
+
 			if recipe == "Advertise" {
 				cfg.Advertise = broker.Addr()
 				delete(cfg.Broker, "brokerIP1")
 			} else {
 				cfg.Broker["brokerIP1"] = "192.0.2.1" // the container's address
 			}
+
 			c := startCluster(t, cfg)
 			names.ForwardTo(c.NameServer())
 			broker.ForwardTo(c.Brokers()[0].Addr)
@@ -67,7 +71,9 @@ func TestPortMapping(t *testing.T) {
 			if err := errors.Join(c.CreateTopic(t.Context(), "T", 1), c.CreateTopic(t.Context(), "NORMAL", 1)); err != nil {
 				t.Fatal(err)
 			}
+
 			checkGRPCRoute(t, grpc.Addr()) // the proxy caches the route from before the update
+
 			if recipe == "updateBrokerConfig" {
 				client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 				defer client.Close()
@@ -78,12 +84,14 @@ func TestPortMapping(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			checkRemotingClients(t, c, names.Addr(), broker.Addr())
 			client, _ := proxytest.Dial(t, grpc.Addr(), "c")
 			if sent, err := client.SendMessage(t.Context(), proxytest.SendRequest("NORMAL", "NORMAL", nil)); err != nil ||
 				sent.GetStatus().GetCode() != v2.Code_OK {
 				t.Fatalf("%v, %v", sent, err)
 			}
+
 			receiveTwice(t, client, "NORMAL")
 		})
 	}
@@ -91,6 +99,7 @@ func TestPortMapping(t *testing.T) {
 
 func checkGRPCRoute(t *testing.T, addr string) {
 	t.Helper()
+
 	client, _ := proxytest.Dial(t, addr, "c")
 	route, err := client.QueryRoute(t.Context(),
 		&v2.QueryRouteRequest{Topic: &v2.Resource{Name: "NORMAL"}, Endpoints: proxytest.Endpoints(addr)})
@@ -105,6 +114,7 @@ func checkGRPCRoute(t *testing.T, addr string) {
 // checkRemotingClients sends a transaction that only the broker's check commits, and consumes it.
 func checkRemotingClients(t *testing.T, c *refbroker.Cluster, names, broker string) {
 	t.Helper()
+
 	var route protocol.TopicRouteData
 	if err := protocol.Unmarshal(mustInvoke(t, names, protocol.CodeGetRouteInfoByTopic, "topic", "T").Body, &route); err != nil {
 		t.Fatal(err)
@@ -112,6 +122,7 @@ func checkRemotingClients(t *testing.T, c *refbroker.Cluster, names, broker stri
 	if got := route.BrokerDatas[0].BrokerAddrs; len(got) != 1 || got[0] != broker {
 		t.Fatalf("the route has %v, want %s", got, broker)
 	}
+
 	p, err := rocketmq.NewTransactionProducer(&transactionListener{}, producer.WithNameServer([]string{names}),
 		producer.WithInstanceName(instance()), producer.WithGroupName("transactions"), producer.WithSendMsgTimeout(time.Minute))
 	if err == nil {
@@ -125,11 +136,14 @@ func checkRemotingClients(t *testing.T, c *refbroker.Cluster, names, broker stri
 	if err != nil || sent.Status != primitive.SendOK {
 		t.Fatalf("%v, %v", sent, err)
 	}
+
 	in := newInbox()
 	newConsumer(t, c, "g", "T", "*", in.take, consumer.WithNameServer([]string{names}))
 	in.wait(t, 1)
+
 	in.mu.Lock()
 	defer in.mu.Unlock()
+
 	for _, id := range []string{sent.OffsetMsgID, in.got[0].OffsetMsgId} { // tools find a message at the address in its id
 		if host, _, err := protocol.ParseOffsetMsgID(id); err != nil || host.String() != broker {
 			t.Errorf("the message id %s has the address %s, %v; want %s", id, host, err, broker)
@@ -139,6 +153,7 @@ func checkRemotingClients(t *testing.T, c *refbroker.Cluster, names, broker stri
 
 func TestAdvertise(t *testing.T) {
 	t.Parallel()
+
 	for advertise, want := range map[string]string{
 		"192.0.2.1": "192.0.2.1:PORT", "[fd00::1]": "[fd00::1]:PORT", "[fd00::1]:7": "[fd00::1]:7",
 		"only..outside:7": "only..outside:7",
@@ -151,6 +166,7 @@ func TestAdvertise(t *testing.T) {
 			t.Errorf("%s: the name server has %s, want %s", advertise, info.Body, want)
 		}
 	}
+
 	for _, cfg := range []refbroker.Config{
 		{Advertise: ":7"}, {Advertise: "h:x"}, {Advertise: "h:65536"}, {Advertise: "h:7/x"}, {Advertise: "fd00::1"},
 		{Advertise: "h:7", Slaves: 1},

@@ -21,6 +21,7 @@ import (
 // they share its queues, and it notices at once when one is gone.
 func TestClientGoBehindProxy(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{})
 	createTopic(t, c, "T", 4)
 	cfg := proxy.DefaultConfig()
@@ -39,31 +40,38 @@ func TestClientGoBehindProxy(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	if err := front.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	names := []string{front.RemotingAddr()}
 	p := newProducer(t, c, producer.WithNameServer(names))
 	one := newInbox()
 	two := newInbox()
 	newConsumer(t, c, "g", "T", "*", one.take, consumer.WithNameServer(names))
 	leaving := newConsumer(t, c, "g", "T", "*", two.take, consumer.WithNameServer(names))
+
 	members := func() int {
 		resp := mustInvoke(t, c.Brokers()[0].Addr, protocol.CodeGetConsumerListByGroup, "consumerGroup", "g")
 		return strings.Count(string(resp.Body), "@")
 	}
+
 	eventually(t, "the broker knows both consumers", func() bool { return members() == 2 })
 	const n = 64
 	for i := range n {
 		send(t, p, text("T", fmt.Sprint("m", i)))
 	}
+
 	eventually(t, "the group has everything", func() bool { return one.count()+two.count() >= n })
 	eventually(t, "both have a part", func() bool {
 		send(t, p, text("T", "more"))
 		return one.count() > 0 && two.count() > 0
 	})
+
 	if err := leaving.Shutdown(); err != nil {
 		t.Error(err)
 	}
+
 	eventually(t, "the broker knows one consumer", func() bool { return members() == 1 })
 }

@@ -37,6 +37,7 @@ func instance() string { return fmt.Sprint("i", instances.Add(1)) }
 
 func newProducer(t *testing.T, c *refbroker.Cluster, options ...producer.Option) rocketmq.Producer {
 	t.Helper()
+
 	p, err := rocketmq.NewProducer(append([]producer.Option{
 		producer.WithNameServer([]string{c.NameServer()}), producer.WithInstanceName(instance()),
 		producer.WithGroupName("producers"), producer.WithRetry(0), producer.WithSendMsgTimeout(time.Minute),
@@ -85,6 +86,7 @@ func (b *inbox) take(_ context.Context, messages ...*primitive.MessageExt) (cons
 // client tries again only after 20 to 30 s.
 func (b *inbox) wait(t *testing.T, n int) []string {
 	t.Helper()
+
 	timeout := time.After(2 * time.Minute)
 	for b.count() < n {
 		select {
@@ -93,6 +95,7 @@ func (b *inbox) wait(t *testing.T, n int) []string {
 			t.Fatalf("%d messages, want %d: %v", b.count(), n, b.bodies())
 		}
 	}
+
 	bodies := b.bodies()
 	slices.Sort(bodies)
 	return bodies
@@ -120,6 +123,7 @@ func newConsumer(
 	t *testing.T, c *refbroker.Cluster, group, topic, tags string, h handler, options ...consumer.Option,
 ) rocketmq.PushConsumer {
 	t.Helper()
+
 	pc, err := rocketmq.NewPushConsumer(append([]consumer.Option{
 		consumer.WithNameServer([]string{c.NameServer()}), consumer.WithInstance(instance()), consumer.WithGroupName(group),
 		consumer.WithConsumeFromWhere(consumer.ConsumeFromFirstOffset),
@@ -149,6 +153,7 @@ func createTopic(t *testing.T, c *refbroker.Cluster, name string, queues int) {
 
 func TestClientGoSends(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{})
 	p := newProducer(t, c)
 	result := send(t, p, text("T", "sync"))
@@ -156,10 +161,12 @@ func TestClientGoSends(t *testing.T) {
 		result.RegionID != "DefaultRegion" {
 		t.Errorf("result %+v", result)
 	}
+
 	send(t, p, text("T", "batch 1"), text("T", "batch 2"))
 	if err := p.SendOneWay(context.Background(), text("T", "oneway")); err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan error, 1)
 	err := p.SendAsync(context.Background(), func(_ context.Context, r *primitive.SendResult, err error) {
 		if err == nil && r.Status != primitive.SendOK {
@@ -170,12 +177,14 @@ func TestClientGoSends(t *testing.T) {
 	if err = errors.Join(err, <-done); err != nil {
 		t.Fatal(err)
 	}
+
 	in := newInbox()
 	newConsumer(t, c, "g", "T", "*", in.take)
 	want := []string{"async", "batch 1", "batch 2", "oneway", "sync"}
 	if got := in.wait(t, len(want)); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
+
 	send(t, p, text("T", "live"))
 	in.wait(t, len(want)+1)
 }
@@ -192,11 +201,13 @@ func TestClientGoSyncFlush(t *testing.T) {
 
 func TestClientGoTags(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{})
 	p := newProducer(t, c)
 	for _, tag := range []string{"red", "green", "blue", "标签"} {
 		send(t, p, text("T", tag).WithTag(tag))
 	}
+
 	in := newInbox()
 	newConsumer(t, c, "g", "T", "red || blue || 标签", in.take)
 	if got := in.wait(t, 3); !slices.Equal(got, []string{"blue", "red", "标签"}) {
@@ -208,6 +219,7 @@ func TestClientGoTags(t *testing.T) {
 // all to a third of another group, and twice to broadcast ones.
 func TestClientGoGroup(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{Brokers: 2})
 	createTopic(t, c, "T", 4)
 	p := newProducer(t, c)
@@ -220,18 +232,22 @@ func TestClientGoGroup(t *testing.T) {
 	newConsumer(t, c, "g", "T", "*", one.take)
 	newConsumer(t, c, "g", "T", "*", two.take)
 	newConsumer(t, c, "h", "T", "*", other.take)
+
 	for _, in := range []*inbox{b1, b2} {
 		group := fmt.Sprint("broadcast", os.Getpid(), "-", instance())
 		t.Cleanup(func() { forgetOffsets(t, group) })
 		newConsumer(t, c, group, "T", "*", in.take, consumer.WithConsumerModel(consumer.BroadCasting))
 	}
+
 	const n = 64
 	for i := 1; i < n; i++ {
 		send(t, p, text("T", fmt.Sprint("m", i)))
 	}
+
 	other.wait(t, n)
 	b1.wait(t, n)
 	b2.wait(t, n)
+
 	// While the second member joins, both may get a message: only different ones count.
 	eventually(t, "group has everything", func() bool {
 		seen := map[string]bool{}
@@ -255,12 +271,14 @@ func forgetOffsets(t *testing.T, group string) {
 
 func TestClientGoOrderly(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{})
 	p := newProducer(t, c, producer.WithQueueSelector(producer.NewHashQueueSelector()))
 	const n = 40
 	for i := range n {
 		send(t, p, text("T", fmt.Sprintf("%02d", i)).WithShardingKey("k"))
 	}
+
 	in := newInbox()
 	newConsumer(t, c, "g", "T", "*", in.take, consumer.WithConsumerOrder(true))
 	in.wait(t, n)
@@ -272,6 +290,7 @@ func TestClientGoOrderly(t *testing.T) {
 // TestClientGoRetry fails a message until it is a dead letter.
 func TestClientGoRetry(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{Broker: map[string]string{"messageDelayLevel": "1s 1s 1s 1s"}})
 	createTopic(t, c, "%RETRY%g", 1) // or the client learns of it up to 30 s after its start
 	p := newProducer(t, c)
@@ -283,9 +302,11 @@ func TestClientGoRetry(t *testing.T) {
 		}
 		return consumer.ConsumeRetryLater, nil
 	}, consumer.WithMaxReconsumeTimes(1))
+
 	eventually(t, "dead letter queue", func() bool {
 		return slices.Contains(topics(t, c), "%DLQ%g")
 	})
+
 	dead := newInbox()
 	newConsumer(t, c, "undertaker", "%DLQ%g", "*", dead.take)
 	dead.wait(t, 1)
@@ -306,6 +327,7 @@ func topics(t *testing.T, c *refbroker.Cluster) []string {
 
 func TestClientGoDelay(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{})
 	p := newProducer(t, c)
 	send(t, p, text("T", "warm up"))
@@ -322,6 +344,7 @@ func TestClientGoDelay(t *testing.T) {
 
 func TestClientGoPullConsumer(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{})
 	p := newProducer(t, c)
 	send(t, p, text("T", "pulled"))
@@ -338,8 +361,10 @@ func TestClientGoPullConsumer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer pc.Shutdown() //nolint:errcheck // of the client
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	for {
 		result, err := pc.Poll(ctx, time.Second)
 		if consumer.IsNoNewMsgError(err) && ctx.Err() == nil {
@@ -351,6 +376,7 @@ func TestClientGoPullConsumer(t *testing.T) {
 		if got := string(result.GetMsgList()[0].Body); got != "pulled" {
 			t.Errorf("got %s", got)
 		}
+
 		return
 	}
 }
@@ -358,6 +384,7 @@ func TestClientGoPullConsumer(t *testing.T) {
 // TestClientGoResumesAfterRestart restarts the cluster in the same directory. A group continues at its offset.
 func TestClientGoResumesAfterRestart(t *testing.T) {
 	t.Parallel()
+
 	cfg := refbroker.Config{Dir: t.TempDir()}
 	c := startCluster(t, cfg)
 	p := newProducer(t, c)
@@ -365,6 +392,7 @@ func TestClientGoResumesAfterRestart(t *testing.T) {
 	in := newInbox()
 	first := newConsumer(t, c, "g", "T", "*", in.take)
 	in.wait(t, 1)
+
 	eventually(t, "the group's place is stored", func() bool { // the client may not have committed the message yet
 		if err := first.(interface{ PersistConsumerOffset() error }).PersistConsumerOffset(); err != nil {
 			t.Fatal(err)
@@ -374,12 +402,14 @@ func TestClientGoResumesAfterRestart(t *testing.T) {
 		offset, _ := resp.Fields.Get("offset")
 		return offset == "1"
 	})
+
 	if err := first.Shutdown(); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Stop(); err != nil {
 		t.Fatal(err)
 	}
+
 	c = startCluster(t, cfg)
 	send(t, newProducer(t, c), text("T", "new"))
 	in = newInbox()

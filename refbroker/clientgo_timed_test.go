@@ -51,6 +51,7 @@ func verdict(body, when string) primitive.LocalTransactionState {
 // The broker checks the official client's open transactions, and no others.
 func TestClientGoTransactions(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{Broker: map[string]string{
 		"transactionTimeOut": "3600000", "transactionCheckInterval": "100", "transactionOpBatchInterval": "50",
 		"endTransactionThreadPoolNums": "1",
@@ -68,17 +69,20 @@ func TestClientGoTransactions(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Shutdown() }) //nolint:errcheck // of the client
+
 	for _, body := range []string{"roll back now", "commit now", "commit later", "roll back later"} {
 		result, err := p.SendMessageInTransaction(context.Background(), text("T", body))
 		if err != nil || result.Status != primitive.SendOK {
 			t.Fatalf("%s: %v, %v", body, result, err)
 		}
 	}
+
 	in := newInbox()
 	newConsumer(t, c, "g", "T", "*", in.take)
 	in.wait(t, 1) // both immediate transactions have ended now, because one thread handles them in order
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
+
 	soon := &protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Body: []byte("transactionTimeOut=1")}
 	if resp, err := client.Invoke(t.Context(), c.Brokers()[0].Addr, soon); err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("%+v, %v", resp, err)
@@ -86,13 +90,16 @@ func TestClientGoTransactions(t *testing.T) {
 	if got := in.wait(t, 2); !slices.Equal(got, []string{"commit later", "commit now"}) {
 		t.Errorf("consumed %v", got)
 	}
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	for _, body := range v.asked {
 		if !strings.HasSuffix(body, "later") {
 			t.Errorf("asked about %q, which had ended", body)
 		}
 	}
+
 	if len(v.asked) == 0 {
 		t.Error("nobody was asked")
 	}
@@ -101,6 +108,7 @@ func TestClientGoTransactions(t *testing.T) {
 // The official client sends a message with a delivery time.
 func TestClientGoTimer(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{Broker: map[string]string{"timerPrecisionMs": "100"}})
 	createTopic(t, c, "T", 1)
 	at := time.Now().Add(1500 * time.Millisecond).UnixMilli()

@@ -116,10 +116,12 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 		return nil, fmt.Errorf("start cluster: the max delay is %s, want whole seconds such as 1s, the unit of delay levels",
 			cfg.MaxDelay)
 	}
+
 	c := &Cluster{cfg: cfg, hooks: remoting.Hooks{Network: cfg.Network, Interceptors: new(remoting.Interceptors)}}
 	if err := c.start(ctx); err != nil {
 		return nil, fmt.Errorf("start cluster: %w", errors.Join(err, c.Stop()))
 	}
+
 	c.started.Store(true)
 	return c, nil
 }
@@ -131,12 +133,14 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 		}
 		c.temp = true
 	}
+
 	if err := c.startNameServer(ctx); err != nil {
 		return err
 	}
 	if err := c.startControllers(ctx); err != nil {
 		return err
 	}
+
 	for i := range c.cfg.Brokers {
 		for replica := range 1 + c.cfg.Slaves {
 			if err := c.startBroker(ctx, brokerName(i), replica); err != nil {
@@ -144,9 +148,11 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 			}
 		}
 	}
+
 	if _, err := c.masters(ctx); err != nil {
 		return err
 	}
+
 	for _, n := range c.brokers {
 		for b := n.broker.Load(); c.cfg.Slaves > 0 && b.Leads() && b.SlavesInSync() < c.cfg.Slaves; {
 			if !task.Sleep(ctx.Done(), pollInterval) {
@@ -154,6 +160,7 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 			}
 		}
 	}
+
 	if c.cfg.Proxy {
 		return c.startProxy(ctx)
 	}
@@ -204,6 +211,7 @@ func (c *Cluster) Master(ctx context.Context, name string) (Broker, error) {
 	if !slices.ContainsFunc(c.Brokers(), func(b Broker) bool { return b.Name == name }) {
 		return Broker{}, fmt.Errorf("master of %s: %w", name, ErrNoBroker)
 	}
+
 	for {
 		for _, n := range c.brokers {
 			if b := n.broker.Load(); b.Name() == name && b.Leads() && b.Known(ctx) {
@@ -244,6 +252,7 @@ func (c *Cluster) CreateTopic(ctx context.Context, name string, queues int, attr
 	if len(attributes) > 0 {
 		h.Attributes = protocol.Some("+" + strings.Join(attributes, ",+"))
 	}
+
 	return c.onMasters(ctx, "create topic "+name, func(a admin.Client) error { return a.CreateTopic(ctx, h) })
 }
 
@@ -258,13 +267,16 @@ func (c *Cluster) onMasters(ctx context.Context, what string, request func(admin
 	if err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
+
 	client := remoting.NewClient(c.adminOptions)
 	defer client.Close()
+
 	for _, m := range masters {
 		if err := request(admin.At(client, m.Addr)); err != nil {
 			return fmt.Errorf("%s on %s: %w", what, m.Name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -306,12 +318,14 @@ func (c *Cluster) Restart(ctx context.Context, addr string) error {
 func (c *Cluster) withNode(verb, addr string, f func(*node) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	err := ErrNoBroker
 	for _, n := range slices.Concat(c.brokers, c.controllers, []*node{c.names, c.proxy}) {
 		if n != nil && n.addr == addr {
 			err = f(n)
 		}
 	}
+
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", verb, addr, err)
 	}
@@ -323,20 +337,25 @@ func (c *Cluster) withNode(verb, addr string, f func(*node) error) error {
 func (c *Cluster) Stop() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.stopped {
 		return c.err
 	}
+
 	c.stopped = true
 	c.err = c.proxy.stop()
+
 	errs := make([]error, len(c.brokers))
 	var wg sync.WaitGroup
 	for i, n := range c.brokers { // concurrently, because each may wait for others
 		wg.Go(func() { errs[i] = n.stop() })
 	}
+
 	wg.Wait()
 	c.err = errors.Join(c.err, errors.Join(errs...), c.stopControllers(), c.names.stop())
 	if c.temp {
 		c.err = errors.Join(c.err, os.RemoveAll(c.cfg.Dir))
 	}
+
 	return c.err
 }

@@ -32,14 +32,17 @@ func must(t *testing.T, err error) {
 // Every kind of node comes back at its address after a stop or a kill, and no message is lost.
 func TestRestartEveryNode(t *testing.T) {
 	t.Parallel()
+
 	for name, end := range map[string]func(*refbroker.Cluster, string) error{
 		"stop": (*refbroker.Cluster).StopNode,
 		"kill": (*refbroker.Cluster).Kill,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			c := startCluster(t, refbroker.Config{Slaves: 1, Controllers: 1, Proxy: true})
 			must(t, c.CreateTopic(t.Context(), "Popped", 1))
+
 			brokers := c.Brokers()
 			left := map[string]bool{}
 			for _, addr := range []string{c.NameServer(), c.Controllers()[0], brokers[0].Addr, brokers[1].Addr, c.Proxy()} {
@@ -51,8 +54,10 @@ func TestRestartEveryNode(t *testing.T) {
 				must(t, err)
 				must(t, conn.Close())
 			}
+
 			grpcClient, _ := proxytest.Dial(t, c.Proxy(), "client")
 			proxytest.SendUntilStored(t, grpcClient, "Popped")
+
 			popUntil(t, c, func(m *protocol.Message) (ack, done bool) {
 				delete(left, string(m.Body))
 				return true, len(left) == 0
@@ -63,16 +68,19 @@ func TestRestartEveryNode(t *testing.T) {
 
 func TestRestartErrors(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{})
 	if err := c.Restart(t.Context(), "127.0.0.1:1"); !errors.Is(err, refbroker.ErrNoBroker) {
 		t.Errorf("unknown address: %v", err)
 	}
+
 	addr := c.Brokers()[0].Addr
 	must(t, c.Restart(t.Context(), addr)) // while it runs
 	must(t, c.StopNode(addr))
 	if c.Brokers()[0].Master {
 		t.Error("a stopped broker is listed as master")
 	}
+
 	must(t, c.Stop())
 	if err := c.Restart(t.Context(), addr); err == nil {
 		t.Error("a node of a stopped cluster has restarted")
@@ -81,6 +89,7 @@ func TestRestartErrors(t *testing.T) {
 
 func TestCreateTopicAndGroup(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{Brokers: 2, Broker: map[string]string{
 		"authenticationEnabled": "true", "innerClientAuthenticationCredentials": `{"accessKey":"node","secretKey":"secret"}`,
 	}})
@@ -91,6 +100,7 @@ func TestCreateTopicAndGroup(t *testing.T) {
 		Timeout: time.Minute, Credentials: &protocol.Credentials{AccessKey: "node", SecretKey: "secret"},
 	})
 	defer client.Close()
+
 	for _, b := range c.Brokers() {
 		topic, topicErr := admin.At(client, b.Addr).TopicConfig(t.Context(), "T")
 		group, groupErr := admin.At(client, b.Addr).GroupConfig(t.Context(), "G")
@@ -99,6 +109,7 @@ func TestCreateTopicAndGroup(t *testing.T) {
 			t.Errorf("%s has %+v and %+v", b.Name, topic, group)
 		}
 	}
+
 	if err := c.CreateTopic(t.Context(), "bad name", 1); err == nil {
 		t.Error("an illegal name is accepted")
 	}
@@ -190,13 +201,16 @@ func (l shiftedListener) Accept() (net.Conn, error) {
 // Start returns only after registration, a Raft election and replication have worked.
 func TestNodesUseTheGivenNetwork(t *testing.T) {
 	t.Parallel()
+
 	network := &shiftedNetwork{}
 	c := startCluster(t, refbroker.Config{Slaves: 1, Controllers: 2, Proxy: true, Network: network})
 	must(t, c.CreateTopic(t.Context(), "T", 1))
 	_, err := admin.At(newClient(t, network), c.RemotingProxy()).Route(t.Context(), "broker-a")
 	must(t, err)
+
 	network.mu.Lock()
 	defer network.mu.Unlock()
+
 	if !slices.Contains(network.listeners, c.Proxy()) {
 		t.Errorf("the gRPC port %s is not among %v", c.Proxy(), network.listeners)
 	}

@@ -59,6 +59,7 @@ func ExampleCluster_Intercept() {
 		if err != nil {
 			log.Fatal(err)
 		}
+
 		fmt.Println(resp.Status)
 	}
 

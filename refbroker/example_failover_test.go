@@ -34,10 +34,12 @@ func ExampleStart_failover() {
 			log.Fatal(err)
 		}
 		defer p.Shutdown() //nolint:errcheck // an example
+
 		result, err := p.SendSync(ctx, primitive.NewMessage("Orders", []byte(body)))
 		if err != nil {
 			log.Fatal(err)
 		}
+
 		fmt.Println(body, "stored:", result.Status == primitive.SendOK)
 	}
 

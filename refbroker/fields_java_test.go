@@ -48,19 +48,23 @@ var undecodedFields = map[string]string{
 // Our request headers have all fields of the newest Java version, so TestRequestFields covers those too.
 func TestRequestFieldsOfJava(t *testing.T) {
 	t.Parallel()
+
 	if isSendField("unknown") {
 		t.Fatal("every key counts as a field of sends")
 	}
+
 	java, err := javadist.FindVersion(t.Context(), "5.5.0", func(i18n.Message) {})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	jar := filepath.Join(java.Home, "lib", "rocketmq-remoting-"+java.Version+".jar")
 	classes, err := zip.OpenReader(jar)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer classes.Close()
+
 	args := []string{"-m", "jdk.jdeps/com.sun.tools.javap.Main", "-p", "-cp", jar}
 	for _, f := range classes.File {
 		if name, ok := strings.CutSuffix(f.Name, ".class"); ok && strings.Contains(name, "/header/") &&
@@ -68,10 +72,12 @@ func TestRequestFieldsOfJava(t *testing.T) {
 			args = append(args, name)
 		}
 	}
+
 	out, err := exec.CommandContext(t.Context(), java.Java, args...).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ours := headerKeys(mustLoadSource(t))
 	missing := map[string]bool{}
 	total := 0
@@ -81,6 +87,7 @@ func TestRequestFieldsOfJava(t *testing.T) {
 		if renamed && our == "" {
 			continue
 		}
+
 		for _, field := range regexp.MustCompile(`private (?:final )?[\w.]+ (\w+);`).FindAllStringSubmatch(class[0], -1) {
 			known := ours[strings.ToLower(cmp.Or(our, name))][field[1]]
 			if strings.HasPrefix(name, "SendMessage") || name == "ReplyMessage" {
@@ -92,9 +99,11 @@ func TestRequestFieldsOfJava(t *testing.T) {
 			}
 		}
 	}
+
 	if got, want := slices.Sorted(maps.Keys(missing)), slices.Sorted(maps.Keys(undecodedFields)); !slices.Equal(got, want) {
 		t.Errorf("our headers lack %v, want only %v", got, want)
 	}
+
 	t.Logf("%d fields of Java %s, of which %d are not decoded", total, java.Version, len(missing))
 }
 
@@ -112,6 +121,7 @@ func headerKeys(s *source) map[string]map[string]bool {
 			all[strings.ToLower(strings.TrimSuffix(name, "RequestHeader"))] = keys
 		}
 	}
+
 	return all
 }
 
@@ -125,6 +135,7 @@ func isSendField(key string) bool {
 			return true
 		}
 	}
+
 	_, sent := protocol.HeaderFields(&protocol.ReplyMessageRequestHeader{}).Get(key)
 	return sent
 }

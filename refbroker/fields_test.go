@@ -108,7 +108,9 @@ var loadSource = sync.OnceValues(func() (*source, error) {
 		if len(p.Errors) > 0 {
 			return nil, p.Errors[0]
 		}
+
 		s.packages[p.Name] = p.Types
+
 		for _, file := range p.Syntax {
 			for _, decl := range file.Decls {
 				if f, ok := decl.(*ast.FuncDecl); ok && f.Body != nil && p.Name != "brokertest" &&
@@ -118,6 +120,7 @@ var loadSource = sync.OnceValues(func() (*source, error) {
 			}
 		}
 	}
+
 	return s, err
 })
 
@@ -147,6 +150,7 @@ func (s *source) addFunction(info *types.Info, name string, body *ast.BlockStmt)
 				s.bodies = append(s.bodies, info.TypeOf(n.Args[0]).(*types.Signature).Params().At(1).Type())
 			}
 		}
+
 		return true
 	})
 }
@@ -156,10 +160,12 @@ func fieldOf(selected *types.Selection) *types.Var {
 	if selected == nil {
 		return nil
 	}
+
 	found := selected.Obj()
 	if name, getter := strings.CutPrefix(found.Name(), "Get"); getter {
 		found, _, _ = types.LookupFieldOrMethod(selected.Recv(), true, found.Pkg(), name)
 	}
+
 	field, _ := found.(*types.Var)
 	return field
 }
@@ -174,7 +180,9 @@ func walk(t types.Type, seen map[types.Type]bool, f func(name string, field *typ
 		if !ok || seen[t] || t.TypeArgs() != nil || strings.HasPrefix(t.Obj().Pkg().Path(), "google.") {
 			return
 		}
+
 		seen[t] = true
+
 		for i := range fields.NumFields() {
 			if field := fields.Field(i); field.Exported() {
 				if !field.Embedded() {
@@ -196,6 +204,7 @@ func (s *source) requestTypes() []types.Type {
 			all = append(all, t.Type())
 		}
 	}
+
 	all = append(all, scope.Lookup("RegisterBrokerBody").Type()) // it has a decoder of its own
 	for method := range s.packages["proxy"].Scope().Lookup("Proxy").Type().(*types.Named).Methods() {
 		for param := range method.Signature().Params().Variables() {
@@ -207,6 +216,7 @@ func (s *source) requestTypes() []types.Type {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -222,6 +232,7 @@ func mustLoadSource(t *testing.T) *source {
 // Each field of each request is read by a node, or rejected by its decoder, or listed with a reason.
 func TestRequestFields(t *testing.T) {
 	t.Parallel()
+
 	s := mustLoadSource(t)
 	listed := map[string]bool{}
 	for _, names := range unreadFields {
@@ -229,9 +240,11 @@ func TestRequestFields(t *testing.T) {
 			listed[name] = true
 		}
 	}
+
 	seen := map[types.Type]bool{}
 	total := 0
 	unread := len(listed)
+
 	for _, request := range s.requestTypes() {
 		walk(request, seen, func(name string, field *types.Var, tag reflect.StructTag) {
 			total++
@@ -244,9 +257,11 @@ func TestRequestFields(t *testing.T) {
 			delete(listed, name)
 		})
 	}
+
 	if len(listed) > 0 {
 		t.Errorf("unreadFields has fields that are read, or are in no request: %v", slices.Sorted(maps.Keys(listed)))
 	}
+
 	t.Logf("%d fields of %d types, of which %d are listed as unread", total, len(seen), unread)
 }
 
@@ -257,10 +272,12 @@ var startsNode = regexp.MustCompile(
 // Each setting of each kind of node is read while the node runs, or else its update is rejected.
 func TestSettingUpdates(t *testing.T) {
 	t.Parallel()
+
 	s := mustLoadSource(t)
 	c := startCluster(t, refbroker.Config{Controllers: 1})
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
+
 	tlsDefaults := conf.Values(new(remoting.DefaultTLSSettings())) // nodes do not show them
 	for _, node := range []struct {
 		pkg, addr string
@@ -276,6 +293,7 @@ func TestSettingUpdates(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		applied, rejected := 0, 0
 		walk(s.packages[node.pkg].Scope().Lookup("Config").Type(), map[types.Type]bool{},
 			func(_ string, field *types.Var, tag reflect.StructTag) {
@@ -295,14 +313,17 @@ func TestSettingUpdates(t *testing.T) {
 					}
 				}
 			})
+
 		if after, err := a.Config(t.Context(), node.kind); err != nil || !maps.Equal(before, after) {
 			t.Errorf("rejected updates have changed %s: %v, %v", node.pkg, after, err)
 		}
 		if applied != len(node.dynamic) {
 			t.Errorf("%d of the %d %s.DynamicKeys are settings", applied, len(node.dynamic), node.pkg)
 		}
+
 		t.Logf("%s: %d settings are applied, and %d rejected", node.pkg, applied, rejected)
 	}
+
 	for key, value := range map[string]string{
 		"brokerIP1": "127.0.0.2", "listenPort": "7", "advertisedPort": "7", "brokerRole": "ASYNC_MASTER",
 	} {
@@ -319,11 +340,13 @@ func otherValue(value string, tag reflect.StructTag) string {
 			return choice
 		}
 	}
+
 	switch value {
 	case "true":
 		return "false"
 	case "false", "":
 		return "true"
 	}
+
 	return value + "1"
 }

@@ -65,6 +65,7 @@ func startFuzzCluster(f *testing.F) (*refbroker.Cluster, *panicLog) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Cleanup(func() { _ = c.Stop() }) // the requests may have broken the cluster
 	if err := c.CreateTopic(f.Context(), "T", 2); err != nil {
 		f.Fatal(err)
@@ -103,27 +104,33 @@ func FuzzRemotingPorts(f *testing.F) {
 	} {
 		f.Add(int16(code), seed[0], seed[1])
 	}
+
 	for code := range protocol.RequestCode(4000) {
 		if !strings.Contains(code.String(), "(") { // it has a name
 			f.Add(int16(code), node+client, "{}")
 		}
 	}
+
 	c, log := startFuzzCluster(f)
 	conn := remoting.NewClient(remoting.ClientOptions{Log: slog.New(slog.DiscardHandler), Timeout: fuzzTimeout})
 	f.Cleanup(conn.Close)
+
 	f.Fuzz(func(t *testing.T, code int16, fields, body string) {
 		cmd := &protocol.Command{Code: protocol.RequestCode(code), Body: []byte(body)}
 		switch cmd.Code {
 		case protocol.CodeUpdateBrokerConfig, protocol.CodeUpdateNamesrvConfig, protocol.CodeUpdateControllerConfig:
 			t.Skip("settings name files and hosts outside the test")
 		}
+
 		for field := range strings.SplitSeq(fields, ",") {
 			key, value, _ := strings.Cut(field, "=")
 			cmd.Fields.Set(key, value)
 		}
+
 		for _, addr := range []string{c.NameServer(), c.Controllers()[0], c.Brokers()[0].Addr, c.RemotingProxy()} {
 			_, _ = conn.Invoke(t.Context(), addr, cmd) // any response will do
 		}
+
 		log.check(t)
 	})
 }
@@ -134,9 +141,11 @@ func FuzzGRPCPort(f *testing.F) {
 	for _, m := range v2.MessagingService_ServiceDesc.Methods {
 		methods = append(methods, m.MethodName)
 	}
+
 	for _, s := range v2.MessagingService_ServiceDesc.Streams {
 		methods = append(methods, s.StreamName)
 	}
+
 	topic := &v2.Resource{Name: "T"}
 	group := &v2.Resource{Name: "g"}
 	for _, seed := range []proto.Message{
@@ -155,6 +164,7 @@ func FuzzGRPCPort(f *testing.F) {
 			f.Add(uint8(method), message)
 		}
 	}
+
 	c, log := startFuzzCluster(f)
 	_, conn := proxytest.Dial(f, c.Proxy(), "fuzz")
 	f.Fuzz(func(t *testing.T, method uint8, message []byte) {

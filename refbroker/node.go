@@ -97,6 +97,7 @@ func (c *Cluster) startNameServer(ctx context.Context) error {
 	if c.cfg.AutoCreate {
 		own.OnUnknownTopic = c.autoCreateTopic
 	}
+
 	c.names = &node{}
 	c.names.launch = func(context.Context) (instance, error) {
 		ns := namesrv.New(own, c.cfg.Log)
@@ -129,6 +130,7 @@ func (c *Cluster) startControllers(ctx context.Context) (err error) {
 		err = errors.Join(err, c.stopControllers())
 		c.controllers = nil
 	}
+
 	return err
 }
 
@@ -137,10 +139,12 @@ func (c *Cluster) tryControllers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var peers []string
 	for i, addr := range addrs {
 		peers = append(peers, fmt.Sprintf("n%d-%s", i, addr))
 	}
+
 	for i, addr := range addrs {
 		own := controller.DefaultConfig()
 		own.BindAddress = loopback
@@ -150,6 +154,7 @@ func (c *Cluster) tryControllers(ctx context.Context) error {
 		own.StorePath = filepath.Join(c.cfg.Dir, "controllers")
 		own.ConfigStorePath = filepath.Join(own.StorePath, own.SelfID+".properties")
 		_ = applySettings("Broker", c.cfg.Broker, &own.Nodes) // the other keys are only for brokers
+
 		n := &node{addr: addr, launch: func(context.Context) (instance, error) {
 			ctl := controller.New(own, c.cfg.Log)
 			return ctl, ctl.Start()
@@ -157,8 +162,10 @@ func (c *Cluster) tryControllers(ctx context.Context) error {
 		if err := n.start(ctx); err != nil {
 			return err
 		}
+
 		c.controllers = append(c.controllers, n)
 	}
+
 	return nil
 }
 
@@ -182,6 +189,7 @@ func (c *Cluster) startBroker(ctx context.Context, name string, replica int) err
 		own.MessageDelayLevel = limitDelayLevels(own.MessageDelayLevel, c.cfg.MaxDelay)
 		own.ReviveInterval = min(own.ReviveInterval, 100) // each POP retry also waits for the next revive pass
 	}
+
 	n := &node{}
 	n.launch = func(ctx context.Context) (instance, error) {
 		cfg := own
@@ -193,6 +201,7 @@ func (c *Cluster) startBroker(ctx context.Context, name string, replica int) err
 			cfg.ListenPort = portOf(n.addr)
 			cfg.HAListenPort = cmp.Or(cfg.HAListenPort, portOf(free[0]))
 		}
+
 		b, err := broker.New(cfg, c.cfg.Log)
 		if err != nil {
 			return nil, err
@@ -200,11 +209,14 @@ func (c *Cluster) startBroker(ctx context.Context, name string, replica int) err
 		if err = b.StartContext(ctx); err == nil {
 			n.broker.Store(b)
 		}
+
 		return b, err
 	}
+
 	if err := n.start(ctx); err != nil {
 		return err
 	}
+
 	n.addr, c.brokers = n.broker.Load().LocalAddr(), append(c.brokers, n)
 	c.adminOptions = remoting.ClientOptions{Network: c.cfg.Network, Log: c.cfg.Log, Timeout: longTimeout * time.Millisecond}
 	c.adminOptions.DialTimeout = c.adminOptions.Timeout
@@ -226,6 +238,7 @@ func (c *Cluster) brokerConfig(name string, replica int) broker.Config {
 	if replica > 0 {
 		own.StorePathRootDir += "-" + strconv.Itoa(replica)
 	}
+
 	own.MappedFileSizeCommitLog = 16 << 20
 	own.MappedFileSizeConsumeQueue = 20 * 10_000
 	own.MaxHashSlotNum = 5_000
@@ -236,6 +249,7 @@ func (c *Cluster) brokerConfig(name string, replica int) broker.Config {
 	own.SlaveTimeout = longTimeout
 	own.SlaveReadEnable = replica > 0 || len(c.controllers) > 0
 	own.SlaveSyncInterval = 500
+
 	switch {
 	case len(c.controllers) > 0:
 		own.EnableControllerMode = true
@@ -245,6 +259,7 @@ func (c *Cluster) brokerConfig(name string, replica int) broker.Config {
 		own.BrokerRole = broker.RoleSlave
 		own.BrokerID = int64(replica)
 	}
+
 	return own
 }
 
@@ -267,6 +282,7 @@ func (c *Cluster) applyAdvertise(own *broker.Config) error {
 	if c.cfg.Brokers > 1 || c.cfg.Slaves > 0 {
 		return errors.New("an advertised address needs a cluster with one broker and no slaves")
 	}
+
 	u, err := url.Parse("//" + c.cfg.Advertise)
 	if err == nil && u.Port() != "" {
 		own.AdvertisedPort, err = strconv.Atoi(u.Port())
@@ -278,6 +294,7 @@ func (c *Cluster) applyAdvertise(own *broker.Config) error {
 		return fmt.Errorf("the advertised address is %q, want the address at which clients reach the broker, such as 127.0.0.1",
 			c.cfg.Advertise)
 	}
+
 	own.BrokerIP1 = strings.TrimSuffix(u.Host, ":"+u.Port())
 	return nil
 }
@@ -311,17 +328,20 @@ func (c *Cluster) startProxy(ctx context.Context) error {
 	if err := applySettings("ProxySettings", c.cfg.ProxySettings, &own); err != nil {
 		return err
 	}
+
 	c.proxy = &node{}
 	c.proxy.launch = func(context.Context) (instance, error) {
 		p, err := proxy.New(own, "", c.cfg.Log)
 		if err != nil {
 			return nil, err
 		}
+
 		if err = p.Start(); err == nil && c.proxy.addr == "" {
 			c.proxy.addr, c.remotingProxy = vnet.Dialable(netip.MustParseAddrPort(p.Addr())).String(), p.RemotingAddr()
 			own.GrpcServerPort = p.Port()
 			own.RemotingListenPort = cmp.Or(portOf(c.remotingProxy), -1)
 		}
+
 		return p, err
 	}
 	return c.proxy.start(ctx)
@@ -349,6 +369,7 @@ func (c *Cluster) freeAddrs(n int) (addrs []string, err error) {
 		defer l.Close() //nolint:errcheck // it only held the port
 		addrs = append(addrs, l.Addr().String())
 	}
+
 	return addrs, nil
 }
 

@@ -27,6 +27,7 @@ import (
 // that it does not acknowledge.
 func TestClusterProxy(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{
 		Proxy: true, Broker: map[string]string{"brokerClusterName": "Mine", "timerPrecisionMs": "100", "reviveInterval": "100"},
 	})
@@ -40,11 +41,13 @@ func TestClusterProxy(t *testing.T) {
 	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
+
 			makeTopic(t, c.Brokers()[0].Addr, kind)
 			sent, err := client.SendMessage(t.Context(), proxytest.SendRequest(kind, kind, change))
 			if err != nil || sent.GetStatus().GetCode() != v2.Code_OK {
 				t.Fatalf("%v, %v", sent, err)
 			}
+
 			if kind == "TRANSACTION" {
 				ended, err := client.EndTransaction(t.Context(), &v2.EndTransactionRequest{
 					Topic: &v2.Resource{Name: kind}, TransactionId: sent.GetEntries()[0].GetTransactionId(),
@@ -54,6 +57,7 @@ func TestClusterProxy(t *testing.T) {
 					t.Fatalf("%v, %v", ended, err)
 				}
 			}
+
 			receiveTwice(t, client, kind)
 		})
 	}
@@ -71,14 +75,17 @@ func makeTopic(t *testing.T, broker, kind string) {
 // receiveTwice receives the message of a topic twice, and acknowledges it the second time.
 func receiveTwice(t *testing.T, client v2.MessagingServiceClient, topic string) {
 	t.Helper()
+
 	where := &v2.Resource{Name: topic}
 	group := &v2.Resource{Name: "g" + topic}
+
 	// the first time it is delivered again, the second time it is acknowledged before that
 	for attempt, postponed := range []time.Duration{time.Second, time.Minute} {
 		m := receiveOne(t, client, where, group)
 		if string(m.GetBody()) != topic || m.GetSystemProperties().GetDeliveryAttempt() != int32(attempt)+1 {
 			t.Errorf("attempt %d: %v", attempt+1, m)
 		}
+
 		again, err := client.ChangeInvisibleDuration(t.Context(), &v2.ChangeInvisibleDurationRequest{
 			Topic: where, Group: group, ReceiptHandle: m.GetSystemProperties().GetReceiptHandle(),
 			InvisibleDuration: durationpb.New(postponed),
@@ -89,6 +96,7 @@ func receiveTwice(t *testing.T, client v2.MessagingServiceClient, topic string) 
 		if attempt == 0 {
 			continue
 		}
+
 		acked, err := client.AckMessage(t.Context(),
 			&v2.AckMessageRequest{Topic: where, Group: group, Entries: []*v2.AckMessageEntry{{ReceiptHandle: again.GetReceiptHandle()}}})
 		if code := acked.GetStatus().GetCode(); err != nil || code != v2.Code_OK {
@@ -100,8 +108,10 @@ func receiveTwice(t *testing.T, client v2.MessagingServiceClient, topic string) 
 // receiveOne receives until there is a message.
 func receiveOne(t *testing.T, client v2.MessagingServiceClient, topic, group *v2.Resource) *v2.Message {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	for {
 		stream, err := client.ReceiveMessage(ctx, &v2.ReceiveMessageRequest{
 			Group: group, MessageQueue: &v2.MessageQueue{Topic: topic}, BatchSize: 1,
@@ -114,6 +124,7 @@ func receiveOne(t *testing.T, client v2.MessagingServiceClient, topic, group *v2
 				return resp.GetMessage()
 			}
 		}
+
 		if !errors.Is(err, io.EOF) {
 			t.Fatalf("receive from %s: %v", topic, err)
 		}
@@ -124,6 +135,7 @@ func receiveOne(t *testing.T, client v2.MessagingServiceClient, topic, group *v2
 // otherwise do so only after an hour.
 func TestProxyFollowsMaster(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{Slaves: 1, Controllers: 1})
 	cfg := proxy.DefaultConfig()
 	cfg.NamesrvAddr = c.NameServer()
@@ -140,22 +152,26 @@ func TestProxyFollowsMaster(t *testing.T) {
 	if err := p.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	client, _ := proxytest.Dial(t, p.Addr(), "c")
 	master, err := c.Master(t.Context(), "broker-a")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	makeTopic(t, master.Addr, "NORMAL")
 	proxytest.SendUntilStored(t, client, "NORMAL")
 	if err := c.Kill(master.Addr); err != nil {
 		t.Fatal(err)
 	}
+
 	proxytest.SendUntilStored(t, client, "NORMAL")
 }
 
 // startPopCluster starts a cluster with a topic NORMAL and a group g, which gives each message three attempts.
 func startPopCluster(t *testing.T, ordered bool) (c *refbroker.Cluster, topic, group *v2.Resource) {
 	t.Helper()
+
 	c = startCluster(t, refbroker.Config{Proxy: true, Broker: map[string]string{"timerPrecisionMs": "100", "reviveInterval": "100"}})
 	g := protocol.NewSubscriptionGroupConfig("g")
 	g.RetryMaxTimes = 2
@@ -163,23 +179,27 @@ func startPopCluster(t *testing.T, ordered bool) (c *refbroker.Cluster, topic, g
 	if err := errors.Join(c.CreateTopic(t.Context(), "NORMAL", 1), c.CreateGroup(t.Context(), g)); err != nil {
 		t.Fatal(err)
 	}
+
 	return c, &v2.Resource{Name: "NORMAL"}, &v2.Resource{Name: "g"}
 }
 
 // The polls of a consumer that has left cost a later message no attempt.
 func TestPollsOfDepartedConsumer(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		how     string
 		ordered bool
 	}{{"killed", false}, {"closed", false}, {"canceled", true}, {"too late", false}, {"too late", true}} {
 		t.Run(fmt.Sprint(tc), func(t *testing.T) {
 			t.Parallel()
+
 			c, topic, group := startPopCluster(t, tc.ordered)
 			polls, remaining := 4, 0
 			if tc.how == "too late" { // the message is there before the cancellation
 				polls, remaining = 1, 1
 			}
+
 			var canceled atomic.Int32
 			c.Intercept(protocol.CodeCancelPop, func(r *remoting.Request) bool {
 				canceled.Add(1)
@@ -188,6 +208,7 @@ func TestPollsOfDepartedConsumer(t *testing.T) {
 				}
 				return remaining > 0
 			})
+
 			awaitHeld := func(n int) {
 				eventually(t, fmt.Sprint(n, " held pops"), func() bool {
 					resp := mustInvoke(t, c.Brokers()[0].Addr, protocol.CodePollingInfo, "consumerGroup", "g", "topic", "NORMAL",
@@ -195,9 +216,11 @@ func TestPollsOfDepartedConsumer(t *testing.T) {
 					return resp.Fields[0].Value == strconv.Itoa(n)
 				})
 			}
+
 			old, conn := proxytest.Dial(t, c.Proxy(), "old")
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			for range polls {
 				if _, err := old.ReceiveMessage(ctx, &v2.ReceiveMessageRequest{
 					Group: group, MessageQueue: &v2.MessageQueue{Topic: topic}, InvisibleDuration: durationpb.New(time.Hour),
@@ -206,7 +229,9 @@ func TestPollsOfDepartedConsumer(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			awaitHeld(polls)
+
 			switch tc.how {
 			case "closed":
 				_, _ = old.NotifyClientTermination(ctx, &v2.NotifyClientTerminationRequest{Group: group})
@@ -215,6 +240,7 @@ func TestPollsOfDepartedConsumer(t *testing.T) {
 			default:
 				conn.Close()
 			}
+
 			eventually(t, "the pops are canceled", func() bool { return int(canceled.Load()) == polls })
 			awaitHeld(remaining)
 			next, _ := proxytest.Dial(t, c.Proxy(), "next")
@@ -230,12 +256,15 @@ func TestPollsOfDepartedConsumer(t *testing.T) {
 // A change of the invisible time with suspend costs no attempt, and one without it does.
 func TestSuspend(t *testing.T) {
 	t.Parallel()
+
 	for _, ordered := range []bool{false, true} {
 		t.Run(fmt.Sprint("ordered ", ordered), func(t *testing.T) {
 			t.Parallel()
+
 			c, topic, group := startPopCluster(t, ordered)
 			client, _ := proxytest.Dial(t, c.Proxy(), "c")
 			proxytest.SendUntilStored(t, client, "NORMAL")
+
 			m := receiveOne(t, client, topic, group)
 			for i, suspend := range []bool{true, false} {
 				changed, err := client.ChangeInvisibleDuration(t.Context(), &v2.ChangeInvisibleDurationRequest{
@@ -245,6 +274,7 @@ func TestSuspend(t *testing.T) {
 				if err != nil || changed.GetStatus().GetCode() != v2.Code_OK {
 					t.Fatalf("%v, %v", changed, err)
 				}
+
 				m = receiveOne(t, client, topic, group)
 				if m.GetSystemProperties().GetDeliveryAttempt() != int32(i+1) {
 					t.Errorf("suspend %t: attempt %d, want %d", suspend, m.GetSystemProperties().GetDeliveryAttempt(), i+1)

@@ -19,14 +19,17 @@ import (
 func (c *Cluster) CheckReady(ctx context.Context) error {
 	client := remoting.NewClient(c.adminOptions)
 	defer client.Close()
+
 	for i := range c.cfg.Brokers {
 		if err := c.sendProbe(ctx, client, brokerName(i)); err != nil {
 			return fmt.Errorf("send to %s: %w", brokerName(i), err)
 		}
 	}
+
 	if c.proxy == nil {
 		return nil
 	}
+
 	conn, err := vnet.OrTCP(c.cfg.Network).Dial(ctx, c.Proxy())
 	if err != nil {
 		return fmt.Errorf("connect to the proxy: %w", err)
@@ -39,16 +42,19 @@ func (c *Cluster) sendProbe(ctx context.Context, client *remoting.Client, name s
 	if err != nil {
 		return fmt.Errorf("the name server has no route: %w", err)
 	}
+
 	master := ""
 	for _, b := range route.BrokerDatas {
 		if b.BrokerName == name {
 			master = c.resolveLocal(b.BrokerAddrs[protocol.MasterID])
 		}
 	}
+
 	isWritable := func(q protocol.QueueData) bool { return q.BrokerName == name && q.Perm&protocol.PermWrite != 0 }
 	if master == "" || !slices.ContainsFunc(route.QueueDatas, isWritable) {
 		return fmt.Errorf("the route of the topic %s has no writable queue", name)
 	}
+
 	_, err = admin.At(client, master).Do(ctx, &protocol.Command{
 		Code: protocol.CodeSendMessageV2,
 		Body: []byte("ready?"),

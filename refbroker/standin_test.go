@@ -26,6 +26,7 @@ func adminAt(t *testing.T, addr string) admin.Client {
 // gRPC clients send a message only if the route offers its type.
 func TestAutoCreateAcceptsEveryType(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{Proxy: true, AutoCreate: true})
 	client, _ := proxytest.Dial(t, c.Proxy(), "c")
 	for kind, change := range map[v2.MessageType]func(*v2.SystemProperties){
@@ -40,16 +41,19 @@ func TestAutoCreateAcceptsEveryType(t *testing.T) {
 		if queues := route.GetMessageQueues(); len(queues) != 8 || !slices.Contains(queues[0].GetAcceptMessageTypes(), kind) {
 			t.Fatalf("route for %s: %v, %v", kind, route, err)
 		}
+
 		sent, err := client.SendMessage(t.Context(), proxytest.SendRequest(topic.GetName(), "body", change))
 		if sent.GetStatus().GetCode() != v2.Code_OK {
 			t.Fatalf("send of %s: %v, %v", kind, sent, err)
 		}
+
 		if kind == v2.MessageType_TRANSACTION {
 			_, err := client.EndTransaction(t.Context(), &v2.EndTransactionRequest{
 				Topic: topic, TransactionId: sent.GetEntries()[0].GetTransactionId(), Resolution: v2.TransactionResolution_COMMIT,
 			})
 			must(t, err)
 		}
+
 		if m := receiveOne(t, client, topic, &v2.Resource{Name: "new-group"}); string(m.GetBody()) != "body" {
 			t.Errorf("%s: received %v", kind, m)
 		}
@@ -134,6 +138,7 @@ func TestMaxDelay(t *testing.T) {
 
 func TestCheckReady(t *testing.T) {
 	t.Parallel()
+
 	update := func(key, value string) func(*testing.T, *refbroker.Cluster) error {
 		return func(t *testing.T, c *refbroker.Cluster) error {
 			return adminAt(t, c.Brokers()[0].Addr).UpdateConfig(t.Context(), admin.Broker, key, value)

@@ -79,10 +79,12 @@ func selectBreakdowns(all []results.Breakdown) []results.Breakdown {
 	if len(all) <= maxBreakdowns {
 		return all
 	}
+
 	var bySend, chosen []int
 	for i := range all {
 		bySend = append(bySend, i)
 	}
+
 	slices.SortStableFunc(bySend, func(a, b int) int { return cmp.Compare(totalMicros(all[b].Send), totalMicros(all[a].Send)) })
 	byReceive := func(a, b int) int { return cmp.Compare(totalMicros(all[a].Receive), totalMicros(all[b].Receive)) }
 	chosen = append(chosen, slices.MaxFunc(bySend, byReceive)) // its phase may have fast sends
@@ -95,6 +97,7 @@ func selectBreakdowns(all []results.Breakdown) []results.Breakdown {
 			}
 		}
 	}
+
 	slices.Sort(chosen)
 	return present.Map(chosen, func(i int) results.Breakdown { return all[i] })
 }
@@ -105,10 +108,12 @@ func (h pathHalf) table(l locale.Language, rows []results.Breakdown) doc.Table {
 		TextColumns: 2,
 		Head:        l.Headings("Phase", "Broker", "Total"),
 	}
+
 	columns := h.distinctParts(rows)
 	for _, p := range columns {
 		t.Head = append(t.Head, partLabel(l, p))
 	}
+
 	for _, b := range rows {
 		cells := slices.Repeat([]any{doc.NoValue}, len(columns))
 		for _, p := range h.parts(b) {
@@ -118,6 +123,7 @@ func (h pathHalf) table(l locale.Language, rows []results.Breakdown) doc.Table {
 			t.Add(append([]any{locale.Clean(b.Phase), brokerName(l, b.Broker), doc.Micros(totalMicros(h.parts(b)))}, cells...)...)
 		}
 	}
+
 	return t
 }
 
@@ -125,6 +131,7 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 	if len(d.Breakdown) == 0 && d.Limitation.IsZero() {
 		return nil
 	}
+
 	s := &doc.Section{
 		ID:      "breakdown",
 		Title:   l.Sprintf("Latency breakdown"),
@@ -132,10 +139,12 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 		Charts:  []string{"breakdown"},
 		Caveats: l.Sentences([]i18n.Message{d.Limitation}),
 	}
+
 	shown := selectBreakdowns(d.Breakdown)
 	for _, h := range pathHalves(l) {
 		s.AddTables(h.table(l, shown))
 	}
+
 	if s.HasData() {
 		s.Lead = []string{
 			l.Sprintf("These are the means of the successful messages. Sending ends with the acknowledgement, and receiving " +
@@ -143,10 +152,12 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 				"joined by +, and are hatched in the chart. A dash means that the time was not measured on its own."),
 		}
 	}
+
 	if len(shown) < len(d.Breakdown) {
 		s.Caveats = append(s.Caveats, l.Sprintf("Of %d combinations of phase and broker, %d are shown: the slowest ones, "+
 			"and the median broker of their phases. The HTML page also lists all of them.",
 			len(d.Breakdown), len(shown)))
+
 		for _, h := range pathHalves(l) {
 			t := h.table(l, d.Breakdown)
 			t.Caption = l.Sprintf("%s: all phases and brokers", h.title)
@@ -155,6 +166,7 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 			s.AddTables(t)
 		}
 	}
+
 	return s
 }
 
@@ -166,9 +178,11 @@ func breakdownChart(l locale.Language, d *results.Diagnosis) *chart.Chart {
 		Title:       l.Sprintf("Mean latency by stage; each panel has its own scale"),
 		Description: l.Sprintf("A stacked bar for each phase and broker. The tables of the latency breakdown have the values."),
 	}
+
 	for _, b := range rows {
 		c.Rows = append(c.Rows, tty.TruncateMiddle(locale.Clean(b.Phase), 12)+" · "+tty.TruncateMiddle(brokerName(l, b.Broker), 14))
 	}
+
 	joined := 0
 	for _, h := range pathHalves(l) {
 		parts := h.distinctParts(rows)
@@ -176,6 +190,7 @@ func breakdownChart(l locale.Language, d *results.Diagnosis) *chart.Chart {
 		if len(parts) == 0 {
 			continue
 		}
+
 		for _, p := range parts {
 			shade := chart.Shade{Label: partLabel(l, p), Opacity: 1}
 			if at := stageIndexes(p); len(at) != 1 || at[0] < 0 {
@@ -189,14 +204,17 @@ func breakdownChart(l locale.Language, d *results.Diagnosis) *chart.Chart {
 					shade.Opacity = 0.5 // there are more stages than colours
 				}
 			}
+
 			c.Shades = append(c.Shades, shade)
 		}
+
 		c.AddStacks(h.title, locale.Micros, present.Map(rows, func(b results.Breakdown) []chart.Segment {
 			return present.Map(h.parts(b), func(p results.LatencyPart) chart.Segment {
 				return chart.Segment{Shade: first + indexOfPart(parts, p), Value: float64(max(0, p.Micros))}
 			})
 		}))
 	}
+
 	if len(c.Shades) == 0 {
 		return nil
 	}

@@ -29,11 +29,13 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 		t.Collapsed = single
 		times.Collapsed = single
 		times.PageOnly = single
+
 		for _, p := range rec.Run.Phases {
 			for _, o := range p.Brokers {
 				if o.Name != kind.op {
 					continue
 				}
+
 				name := brokerName(l, o.Broker)
 				errors := doc.Count(o.Failures())
 				errors = errors.If(o.Planned != 0) // the broker of a missing message is not known
@@ -44,8 +46,10 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 				}
 			}
 		}
+
 		s.AddTables(t, times)
 	}
+
 	return s.With()
 }
 

@@ -38,6 +38,7 @@ func seriesByName[V any](
 			}
 		}
 	}
+
 	names := slices.Sorted(maps.Keys(values))
 	across := func(names []string, column int) (ys []float64) {
 		for _, name := range names {
@@ -48,6 +49,7 @@ func seriesByName[V any](
 		slices.Sort(ys)
 		return ys
 	}
+
 	var rest []chart.Series
 	if len(names) > maxSeries {
 		departure := map[string]float64{}
@@ -59,9 +61,11 @@ func seriesByName[V any](
 				}
 			}
 		}
+
 		slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(departure[b], departure[a]) })
 		others := names[maxSeries-2:]
 		names = slices.Sorted(slices.Values(names[:maxSeries-2]))
+
 		rest = []chart.Series{{Label: g.Lang.Sprintf("%d others, max / min", len(others)), Style: chart.Reference},
 			{Style: chart.Reference}}
 		for i, c := range g.Columns {
@@ -73,10 +77,12 @@ func seriesByName[V any](
 			rest[1].Points = append(rest[1].Points, plotter.XY{X: c.Time, Y: low})
 		}
 	}
+
 	var out []chart.Series
 	for i, name := range names {
 		out = append(out, chart.Series{Label: locale.Clean(name), Style: i, Points: values[name]})
 	}
+
 	return append(out, rest...)
 }
 
@@ -117,6 +123,7 @@ func (g runReport) newTimeChart(name, title string, about int, series ...chart.S
 	if g.zone != nil {
 		axis.Start = g.Run.Started.In(g.zone)
 	}
+
 	outages := g.outages(who)
 	c := &chart.Chart{
 		Name:     name,
@@ -127,6 +134,7 @@ func (g runReport) newTimeChart(name, title string, about int, series ...chart.S
 		Shades:   g.outageShades(who, outages),
 		Rejected: g.rejectedBands(),
 	}
+
 	c.SetTime(axis)
 	return c
 }
@@ -142,6 +150,7 @@ func (g runReport) finish(c *chart.Chart, unit chart.Unit) *chart.Chart {
 			s.Points = nil
 		}
 	}
+
 	return c.Fit(g.Lang, unit)
 }
 
@@ -178,10 +187,12 @@ func (g runReport) latencyChart(name, title string, about int, cols []timeline.L
 		Style:  chart.StatisticStyle("mean"),
 		Points: chart.Points(cols, func(c timeline.LatencyColumn) (float64, float64) { return c.Time, max(1, c.Mean) }),
 	}}
+
 	for _, q := range timeline.Percentiles {
 		name := fmt.Sprint("p", q)
 		all = append(all, chart.Series{Label: name, Style: chart.StatisticStyle(name), Points: timeline.LatencyCurve(cols, q)})
 	}
+
 	top := &all[len(all)-1]
 	top.Label = g.Lang.Sprintf("max")
 	top.Dots = true
@@ -190,6 +201,7 @@ func (g runReport) latencyChart(name, title string, about int, cols []timeline.L
 	if c != nil {
 		c.Description += peak
 	}
+
 	return c
 }
 
@@ -201,11 +213,13 @@ func (g runReport) describePeak(top plotter.XYs) string {
 			worst = p
 		}
 	}
+
 	for _, b := range g.Bands() {
 		if worst.X >= b.From && worst.X < b.To {
 			return g.Lang.Sprintf(" The highest, %s, was in phase %s at %s.", locale.Micros(worst.Y), b.Label, locale.Micros(worst.X*1e6))
 		}
 	}
+
 	return ""
 }
 
@@ -272,6 +286,7 @@ func (g runReport) brokerCharts() []*chart.Chart {
 			return float64(count(ops[results.OpSend])) / max(c.Span, 1e-3)
 		})
 	}
+
 	title := l.Sprintf("Send p99 of each broker, in the worst interval of each point")
 	latency := seriesByName(g, func(c timeline.Column) map[string]int64 { return c.BrokerP99 }, positive)
 	if 2*countValues(latency) < countValues(nonZero(rate(succeeded)...)) { // most intervals have too few sends for a p99
@@ -280,6 +295,7 @@ func (g runReport) brokerCharts() []*chart.Chart {
 			return positive(c, ops[results.OpSend].Max)
 		})
 	}
+
 	return []*chart.Chart{
 		g.finishRates(g.newTimeChart("broker-rate", l.Sprintf("Acknowledged messages per second, by broker"), chart.Send,
 			nonZero(rate(succeeded)...)...), chart.Rates),
@@ -328,6 +344,7 @@ func (g runReport) rejectedBands() []chart.Band {
 		for _, k := range c.Rejections {
 			n += k
 		}
+
 		from := c.Time - c.Span/2
 		to := c.Time + c.Span/2
 		if last := len(out) - 1; n > 0 && last >= 0 && from <= out[last].To+1e-6 {
@@ -336,6 +353,7 @@ func (g runReport) rejectedBands() []chart.Band {
 			out = append(out, chart.Band{Label: g.Lang.Sprintf("rejected"), From: from, To: to})
 		}
 	}
+
 	return out
 }
 
@@ -343,6 +361,7 @@ func (g runReport) backlogChart() *chart.Chart {
 	if !g.Run.Finished.IsZero() && !slices.ContainsFunc(g.Run.Phases, func(p results.Phase) bool { return p.CatchUp != nil }) {
 		return nil
 	}
+
 	return g.finish(g.newTimeChart("backlog", g.Lang.Sprintf("Backlog: acknowledged and not yet received"), chart.Receive, nonZero(
 		chart.Series{
 			Label:  g.Lang.Sprintf("backlog"),
@@ -364,6 +383,7 @@ func (g runReport) orderChart() *chart.Chart {
 	if !chart.HasValue(pts) {
 		return nil
 	}
+
 	c.Series = []chart.Series{{Label: g.Lang.Lower(g.Lang.Sprintf("Out of order")), Style: chart.Failure, Points: pts}}
 	return g.finish(c, chart.Counts)
 }
@@ -372,15 +392,19 @@ func (g runReport) orderChart() *chart.Chart {
 func (g runReport) rejectionsChart() *chart.Chart {
 	c := g.newTimeChart("refusals", g.Lang.Sprintf("Rejected sends per second, by code and kind"), chart.Send)
 	c.Rejected = nil
+
 	var names []string
 	for _, p := range g.Columns {
 		names = slices.AppendSeq(names, maps.Keys(p.Rejections))
 	}
+
 	slices.Sort(names)
+
 	for i, name := range slices.Compact(names) {
 		pts := g.RateCurve(func(p timeline.Column) int64 { return p.Rejections[name] })
 		c.Series = append(c.Series, nonZero(chart.Series{Label: g.rejectionLabel(name), Style: chart.Failures(i), Points: pts})...)
 	}
+
 	c.Series = c.Series[:min(len(c.Series), maxSeries)]
 	return g.finish(c, chart.Rates)
 }
@@ -400,6 +424,7 @@ func writeTrends(w *doc.TextWriter, g runReport) {
 	if room < 8 || len(g.Columns) == 0 {
 		return
 	}
+
 	w.Line("")
 	draw := func(name string, values []float64, unit func(float64) string) {
 		top, highest := locale.None, 0.0 // stays None if every interval has too few samples
@@ -409,28 +434,35 @@ func writeTrends(w *doc.TextWriter, g runReport) {
 				top = unit(highest)
 			}
 		}
+
 		bars := tty.Pad(tty.Sparkline(tty.Downsample(values, room)), room)
 		w.Line(tty.Truncate(tty.Pad(name, 22)+bars+g.Lang.Sprintf("  max %s", top), w.Options.Columns()))
 	}
+
 	w.Line(w.Options.Paint(tty.Bold, g.Lang.Sprintf("Over time")) + g.Lang.Sprintf(" (each row from zero to its maximum)"))
+
 	if g.Run.Ledger.ConsumesOnly {
 		draw(g.Lang.Sprintf("rate received"), chart.YValues(g.opSeries("", 0, results.OpReceive, succeeded).Points), locale.Rate)
 	} else {
 		draw(g.Lang.Sprintf("rate planned"), chart.YValues(g.RateCurve(timeline.Column.Planned)), locale.Rate)
 		draw(g.Lang.Sprintf("rate achieved"), chart.YValues(g.RateCurve(timeline.Column.Achieved)), locale.Rate)
 	}
+
 	if anySamples(g.Send) {
 		percentile := func(q float64) []float64 { return chart.YValues(timeline.LatencyCurve(g.Send, q)) }
 		draw(g.Lang.Sprintf("send p99"), percentile(99), locale.Micros)
 		draw(g.Lang.Sprintf("send max"), percentile(100), locale.Micros)
 	}
+
 	lags := g.lagSeries()
 	peak := func(s chart.Series) float64 {
 		_, high := chart.Range([]chart.Series{s})
 		return high
 	}
+
 	lags = slices.DeleteFunc(lags, func(s chart.Series) bool { return s.Style == chart.Reference })
 	slices.SortStableFunc(lags, func(a, b chart.Series) int { return cmp.Compare(peak(b), peak(a)) })
+
 	for _, l := range lags[:min(len(lags), 3)] {
 		draw(g.Lang.Sprintf("lag %s", tty.Truncate(l.Label, 17)), chart.YValues(l.Points), chart.ShortCount)
 	}

@@ -49,6 +49,7 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 			all = append(all, conclusion(l, run))
 		}
 	}
+
 	hasOutage := len(run.Outages) > 0
 	isInjected := func(f results.Fault) bool { return f.Action != results.Died }
 	faulted := len(run.OutageTotals) > 0 && slices.ContainsFunc(run.Faults, isInjected)
@@ -144,6 +145,7 @@ func rewindConclusion(l locale.Language, run *results.Run) Conclusion {
 			took = max(took, e.TookMillis)
 		}
 	}
+
 	return Conclusion{
 		Question: QuestionRewind,
 		Value:    float64(sum.Exact),
@@ -175,6 +177,7 @@ func largestBacklog(run *results.Run) (largest *results.Phase, stopped bool) {
 		sent = completed(p, results.OpSend)
 		received = completed(p, results.OpReceive)
 	}
+
 	return largest, stopped
 }
 
@@ -193,6 +196,7 @@ func followBacklog(run *results.Run, first *results.Phase) (highest, last *resul
 			highest = last
 		}
 	}
+
 	return highest, last, i < len(run.Phases)
 }
 
@@ -210,6 +214,7 @@ func backlogConclusion(l locale.Language, run *results.Run) Conclusion {
 		took.Value = "> " + locale.Micros(1000*(last.EndMillis-p.StartMillis))
 		took.Bad = true
 	}
+
 	return Conclusion{
 		Question: QuestionBacklog,
 		Value:    c.Rate,
@@ -231,6 +236,7 @@ func orderConclusion(l locale.Language, run *results.Run) Conclusion {
 			checked += g.Received
 		}
 	}
+
 	return Conclusion{
 		Question: QuestionOrder,
 		Value:    float64(run.Ledger.OutOfOrder),
@@ -289,6 +295,7 @@ func latenessConclusion(l locale.Language, run *results.Run) Conclusion {
 			phase, late = p, &o.Latency
 		}
 	}
+
 	text := func(statistic string) string { return present.Latency(l, results.OpDelivery, late, statistic).Text }
 	a := Conclusion{
 		Question: QuestionLateness,
@@ -307,5 +314,6 @@ func latenessConclusion(l locale.Language, run *results.Run) Conclusion {
 		_, rate := sendHeadlines(l, p, o)
 		a.Headlines = append(a.Headlines, rate)
 	}
+
 	return a
 }

@@ -13,10 +13,12 @@ func consumptionConclusion(l locale.Language, run *results.Run) Conclusion {
 	p, receive := peakPhase(run, results.OpReceive, func(p results.Phase, o *results.Operation) bool {
 		return !p.Warmup && o.Completed != 0
 	})
+
 	rate := Headline{Label: l.Sprintf("Received rate"), Value: locale.None, Note: l.Sprintf("no message was received")}
 	if receive == nil {
 		return Conclusion{Question: QuestionConsumption, Headlines: []Headline{rate}}
 	}
+
 	rate.Value, rate.Note = locale.Rate(receive.Rate), l.Sprintf("mean of %s, over all groups", locale.Clean(p.Name))
 	return Conclusion{Question: QuestionConsumption, Value: receive.Rate, Headlines: []Headline{rate}}
 }
@@ -31,6 +33,7 @@ func consumptionRows(l locale.Language, run *results.Run) *doc.Table {
 					&o.Latency, "p99"))
 		}
 	}
+
 	return t
 }
 
@@ -41,10 +44,12 @@ func gapsHeadline(l locale.Language, sum *results.Ledger) Headline {
 		Value: l.Sprintf("not checked"),
 		Note:  l.Sprintf("needs the messages of another rmqbench run, and a group without a filter"),
 	}
+
 	if sum.Gaps != nil {
 		h.Value = locale.Count(*sum.Gaps)
 		h.Bad = *sum.Gaps > 0
 		h.Note = l.Sprintf("among %s received", locale.Count(sum.Identified))
 	}
+
 	return h
 }

@@ -23,6 +23,7 @@ func diagnosed(phases, brokers int) *results.Record {
 	rec := sale(phases)
 	d := &rec.Run.Diagnosis
 	d.Limitation = i18n.Plain("admin rights would show the brokers' queues")
+
 	d.Findings = []results.Finding{
 		{Cause: results.CauseDisk, Where: "broker-1", Phase: "step-0", What: i18n.Plain("its disk is slow"),
 			Evidence: i18n.Plain(
@@ -33,6 +34,7 @@ func diagnosed(phases, brokers int) *results.Record {
 		{Cause: results.CauseGenerator, Where: "generator", What: i18n.Plain("it is short of CPU"),
 			Evidence: i18n.Plain("it used 2 of 2 cores"), NextStep: i18n.Plain("add generators")},
 	}
+
 	for _, p := range rec.Run.Phases {
 		for i := range brokers {
 			b := results.Breakdown{Phase: p.Name, Broker: fmt.Sprint("broker-", i),
@@ -40,6 +42,7 @@ func diagnosed(phases, brokers int) *results.Record {
 					latencyPart(1000, "generator"), latencyPart(4000, "network"), latencyPart(3000, "queue"), latencyPart(2000, "store"),
 				},
 				Receive: []results.LatencyPart{latencyPart(9e6, "delivery"), latencyPart(8e6, "consumer"), latencyPart(3e6, "processing")}}
+
 			switch i {
 			case 1:
 				b.Send[3].Micros = 63_000
@@ -47,18 +50,22 @@ func diagnosed(phases, brokers int) *results.Record {
 				b.Send = []results.LatencyPart{latencyPart(0, "generator"), latencyPart(9000, "queue", "store")}
 				b.Receive = []results.LatencyPart{latencyPart(70e6, "delivery", "consumer"), latencyPart(3e6, "processing")}
 			}
+
 			d.Breakdown = append(d.Breakdown, b)
 		}
 	}
+
 	return rec
 }
 
 func TestFindingsInSummary(t *testing.T) {
 	t.Parallel()
+
 	rec := diagnosed(30, 1)
 	reporttest.Golden(t, "summary-findings.txt", Summary(rec, tty.Options{}, "Report: x"))
 	wantAll(t, Summary(rec, tty.Options{Lang: locale.Chinese}), "集群：", "压测端：", "下一步")
 	addThresholds(&rec.Run, 90, func(int) bool { return false })
+
 	for _, width := range []int{50, 80, 120} {
 		text := Summary(rec, tty.Options{Width: width}, "Report: x")
 		wantAll(t, text, "=SYNC_FLUSH", "would confirm it", "Finding 3", "✗")
@@ -66,6 +73,7 @@ func TestFindingsInSummary(t *testing.T) {
 			t.Errorf("too long:\n%s", text)
 		}
 	}
+
 	healthy := diagnosed(2, 2)
 	healthy.Run.Diagnosis.Findings = nil
 	if got := Summary(healthy, tty.Options{}); got != Summary(sale(2), tty.Options{}) {
@@ -83,6 +91,7 @@ func TestFindingsOfSeries(t *testing.T) {
 
 func TestDiagnosisInFullReports(t *testing.T) {
 	t.Parallel()
+
 	rec := *runs()["healthy"].Open(t, "healthy")
 	rec.Run.Diagnosis = diagnosed(2, 3).Run.Diagnosis
 	const hostile = "\x1b[2J<blink>"
@@ -91,6 +100,7 @@ func TestDiagnosisInFullReports(t *testing.T) {
 	d.Findings[2] = results.Finding{Where: hostile, Phase: hostile, What: m, Evidence: m, NextStep: m}
 	d.Breakdown = append(d.Breakdown,
 		results.Breakdown{Phase: hostile, Broker: hostile, Receive: []results.LatencyPart{latencyPart(-1, hostile), {}}})
+
 	page := pageOf(t, &rec)
 	markdown := Markdown(&rec, locale.English)
 	for _, text := range []string{Text(&rec, tty.Options{Width: 140}), markdown, reporttest.CheckPage(t, "diagnosed", page)} {
@@ -99,6 +109,7 @@ func TestDiagnosisInFullReports(t *testing.T) {
 			t.Errorf("an escape in %q", text)
 		}
 	}
+
 	wantAll(t, markdown, "| broker-2 | 9 ms | 0 µs | – | – | 9 ms | – |")
 	beforeCharts, _, _ := strings.Cut(string(page), "<figure")
 	wantAll(t, beforeCharts, "iostat -x", "&lt;blink&gt;")
@@ -106,6 +117,7 @@ func TestDiagnosisInFullReports(t *testing.T) {
 
 func TestBreakdownOfLargeRuns(t *testing.T) {
 	t.Parallel()
+
 	for _, phases := range []int{1, 5, 30} {
 		d := &diagnosed(phases, 50).Run.Diagnosis
 		d.Breakdown[len(d.Breakdown)-1].Receive[0].Micros = 1e9
@@ -114,11 +126,13 @@ func TestBreakdownOfLargeRuns(t *testing.T) {
 			!slices.Contains(c.Rows, fmt.Sprintf("step-%d · broker-49", phases-1)) {
 			t.Errorf("%d phases: %q", phases, c.Rows)
 		}
+
 		for _, s := range c.Shades {
 			if s.Hatched != strings.Contains(s.Label, "+") {
 				t.Errorf("%+v", s)
 			}
 		}
+
 		wantAll(t, string(c.SVG(chart.Narrow, "x", false)), ">71 ms<", ">10 ms<")
 		if n := len(breakdownSection(locale.English, d).Tables[2].Rows); n != 50*phases {
 			t.Errorf("the full table has %d rows", n)

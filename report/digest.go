@@ -24,6 +24,7 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 		d.Notes(doc.Essential, doc.Detail, mergeReasons(l, reasons)...)
 		reasons = nil
 	}
+
 	conclusions := Conclusions(rec, l)
 	all := conclusions[0].Headlines
 	for _, a := range conclusions[1:] {
@@ -31,6 +32,7 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 			all = append(all, a.Headlines...)
 		}
 	}
+
 	d.Headlines(all, len(conclusions[0].Headlines))
 	thresholds, _, _ := thresholdTable(l, run)
 	d.Thresholds(thresholds)
@@ -40,9 +42,11 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	d.Table(l.Sprintf("Phases"), phaseRows(l, run))
 	d.Table(l.Sprintf("Outages"), outageTable(l, run))
 	d.Table(l.Sprintf("Faults"), faultRows(l, run))
+
 	for i := range reasons { // those of a valid run need no advice here
 		reasons[i] = reasons[i].Problem()
 	}
+
 	d.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
 	d.Block(l.Sprintf("Ledger"), true)
 	d.Lines(doc.Always, ledgerLines(rec, o)...)
@@ -98,6 +102,7 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 	if run.Ledger.ConsumesOnly {
 		return consumptionRows(l, run)
 	}
+
 	t := &doc.Table{TextColumns: 1, Head: l.Headings("Phase", "Acked/s", "MB/s", "Errors", "Send p50", "p95", "p99")}
 	arrivals := arrivalOperations(run)
 	for _, op := range arrivals {
@@ -105,6 +110,7 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 			results.OpReceive: l.Sprintf("E2E p99"), results.OpDelivery: l.Sprintf("Late p99"), results.OpReply: l.Sprintf("Reply p99"),
 		}[op])
 	}
+
 	latency := func(o *results.Operation, name string) doc.Cell {
 		switch {
 		case o == nil:
@@ -124,6 +130,7 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 			t.AddIf(o.Failures() > 0, row...)
 		}
 	}
+
 	return t
 }
 
@@ -151,6 +158,7 @@ func faultRows(l locale.Language, run *results.Run) *doc.Table {
 				gapCell(f, results.GapConsume), missingCell(f))
 		}
 	}
+
 	return t
 }
 
@@ -234,10 +242,12 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 		if rec.Run.Result() == results.ResultPass {
 			passed++
 		}
+
 		reasons = append(reasons, rec.Run.Verdict.Messages()...)
 		runs.AddIf(VerdictOf(&rec.Run, l).Style != results.Valid, locale.Clean(filepath.Base(rec.Dir)), rec.Run.Result(),
 			value, ledgerCell(l, rec, "", "lost"))
 	}
+
 	v := VerdictOf(&worst.Run, l)
 	v.Sentence = l.Sprintf("%d of %d runs passed.", passed, planned)
 	if v.Style != results.Valid {
@@ -250,12 +260,14 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 		v.Result = results.ResultIncomplete
 		v.Style = doc.StatusWarning
 	}
+
 	d := newDigest(&worst.Run, v, o)
 	slices.SortStableFunc(conclusions, func(a, b Conclusion) int { return cmp.Compare(a.Value, b.Value) })
 	median := conclusions[len(conclusions)/2].Headlines[0]
 	median.Note = l.Sprintf("median run; from %s to %s", conclusions[0].Headlines[0].Value,
 		conclusions[len(conclusions)-1].Headlines[0].Value)
 	d.Headlines([]Headline{median}, 1)
+
 	thresholds := doc.NewThresholds(l)
 	for _, t := range present.SumThresholds(recs) {
 		switch {
@@ -269,6 +281,7 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 			thresholds.AddThreshold(l, t.Threshold, true, "")
 		}
 	}
+
 	d.Thresholds(thresholds)
 	essential, reasons := splitEssential(reasons)
 	d.Notes(doc.Essential, doc.Essential, mergeReasons(l, append(worst.Run.ExplainSendErrors(), essential...))...)

@@ -22,6 +22,7 @@ func sale(phases int) *results.Record {
 		Ledger: results.Ledger{
 			Sent: 1000, Acked: 1000, Received: 1000, Groups: []results.GroupLedger{{Expected: 1000, Received: 1000, Unordered: true}},
 		}}
+
 	for i := range int64(phases) {
 		op := results.Operation{Planned: 1000, Count: 1000, Completed: 1000, CompletedBytes: 2e6, Rate: 1000,
 			Latency: results.Latency{Count: 1000, P50: new(int64(500)), P95: new(int64(950)), P99: new(int64(990))}}
@@ -31,6 +32,7 @@ func sale(phases int) *results.Record {
 		run.Phases = append(run.Phases, results.Phase{Name: fmt.Sprint("step-", i), StartMillis: 1000 * i, EndMillis: 1000 * (i + 1),
 			Operations: []results.Operation{send, receive}})
 	}
+
 	return &results.Record{Dir: "1", Run: run}
 }
 
@@ -59,8 +61,10 @@ func wantAll(t *testing.T, text string, wanted ...string) {
 
 func TestSummaryOfAPass(t *testing.T) {
 	t.Parallel()
+
 	rec := sale(2)
 	addThresholds(&rec.Run, 1, func(int) bool { return true })
+
 	want := `PASS  The threshold passed.
 sale against go-single · target Go nodes · driver wire
 
@@ -89,11 +93,13 @@ func crowded(status results.Status, thresholds int, passed func(int) bool) *resu
 	run.Workload.Name = strings.Repeat("很长的名字", 20)
 	addThresholds(run, thresholds, passed)
 	run.Phases[47].Operations[0].Errors = map[string]int64{"timeout": 77}
+
 	for i := range 30 {
 		run.Faults = append(run.Faults, kill(300, 400))
 		run.Verdict.AddReasons(i18n.Coded("phase.fewSamples",
 			"phase %s has only %d acknowledged messages, too few for p99 and above", fmt.Sprint(i), i))
 	}
+
 	run.Verdict.AddReasons(i18n.Message{Text: strings.Repeat("a long reason ", 200)})
 	run.Faults[28].MissingCount = 4321
 	return rec
@@ -101,9 +107,11 @@ func crowded(status results.Status, thresholds int, passed func(int) bool) *resu
 
 func TestSummaryKeepsFailures(t *testing.T) {
 	t.Parallel()
+
 	text := Summary(crowded(results.Valid, 40, func(i int) bool { return i < 37 }), tty.Options{})
 	wantAll(t, text, "FAIL step-37.send.p99 <= 1ms, step-38.", "✗ failed step-37.", "✗ failed step-39.",
 		"step-47 1,000 2 77", "4,321", "30 like this")
+
 	for name, all := range map[string]struct {
 		row string
 		n   int
@@ -113,11 +121,13 @@ func TestSummaryKeepsFailures(t *testing.T) {
 			t.Errorf("%s: %d are shown, and %v are not:\n%s", name, shown, m, text)
 		}
 	}
+
 	none := func(int) bool { return false }
 	text = Summary(crowded(results.Valid, 40, none), tty.Options{}, "Details", "Report")
 	if n := strings.Count(text, "✗ step-"); n != 40 || strings.Contains(text, "with failures") {
 		t.Errorf("%d failed thresholds are named:\n%s", n, text)
 	}
+
 	text = Summary(crowded(results.Valid, 200, none), tty.Options{})
 	left := 200 - strings.Count(text, "✗ step-")
 	wantAll(t, text, fmt.Sprintf("thresholds %d (%d with failures)", left, left))
@@ -125,6 +135,7 @@ func TestSummaryKeepsFailures(t *testing.T) {
 
 func TestVerdict(t *testing.T) {
 	t.Parallel()
+
 	lost := results.Threshold{Expression: "lost == 0"}
 	slow := results.Threshold{Expression: "send.p99 <= 1ms"}
 	for _, c := range []struct {
@@ -160,16 +171,20 @@ func inject(r *results.Run, faults ...results.Fault) {
 
 func TestLeadingQuestion(t *testing.T) {
 	t.Parallel()
+
 	restart := kill(300, 400)
 	restart.Action = "restart"
+
 	backlog := func(r *results.Run, n, received int64) {
 		r.Phases[0].Operations[1].Completed = received
 		r.Phases[1].CatchUp = &results.CatchUp{Backlog: n, Millis: 2500, Rate: 4000}
 	}
+
 	ordered := func(r *results.Run) {
 		r.Ledger.Groups[0].Unordered = false
 		r.Ledger.OutOfOrder = 3
 	}
+
 	for _, c := range []struct {
 		change func(*results.Run)
 		want   Question
@@ -218,6 +233,7 @@ func TestLeadingQuestion(t *testing.T) {
 
 func TestSeriesSummary(t *testing.T) {
 	t.Parallel()
+
 	var recs []*results.Record
 	for i, p99 := range []int64{3000, 1000, 2000} {
 		rec := sale(1)
@@ -226,6 +242,7 @@ func TestSeriesSummary(t *testing.T) {
 		addThresholds(&rec.Run, 1, func(int) bool { return i != 1 })
 		recs = append(recs, rec)
 	}
+
 	wantAll(t, SeriesSummary(recs, 3, tty.Options{}), "FAIL 2 of 3 runs passed. Run 2:",
 		"2 ms median run; from 1 ms to 3 ms", "in 1 of 3 runs", "2 FAIL 1 ms 0")
 	wantAll(t, SeriesSummary(recs[:1], 3, tty.Options{}), "INCOMPLETE 1 of 3 runs passed.")
@@ -233,6 +250,7 @@ func TestSeriesSummary(t *testing.T) {
 
 func TestCatchUpInALaterPhase(t *testing.T) {
 	t.Parallel()
+
 	for want, later := range map[string][]*results.CatchUp{
 		"22.5 s from a backlog of 6,000": {{Backlog: 3000, Millis: 2500}},
 		"2.50 s from a backlog of 9,000": {{Backlog: 9000, Millis: 2500}},
@@ -246,6 +264,7 @@ func TestCatchUpInALaterPhase(t *testing.T) {
 			run.Phases = append(run.Phases, results.Phase{StartMillis: int64(i) * 20_000, EndMillis: int64(i+1) * 20_000, CatchUp: c,
 				Operations: []results.Operation{{Name: results.OpSend, Completed: 100_000}}})
 		}
+
 		h := backlogConclusion(locale.English, &run).Headlines[1]
 		if got := h.Value + " " + h.Note; got != want || h.Bad != strings.HasPrefix(want, ">") {
 			t.Errorf("got %+v, want %s", h, want)
@@ -255,11 +274,13 @@ func TestCatchUpInALaterPhase(t *testing.T) {
 
 func TestSeriesDoesNotPassWhatOneRunDidNotCheck(t *testing.T) {
 	t.Parallel()
+
 	var recs []*results.Record
 	for _, checked := range []bool{true, false} {
 		recs = append(recs, &results.Record{Run: results.Run{Verdict: results.Verdict{Status: results.Valid},
 			Thresholds: []results.Threshold{{Expression: "lost == 0", Default: true, Passed: checked, Open: !checked}}}})
 	}
+
 	if text := SeriesSummary(recs, 2, tty.Options{}); strings.Contains(text, "✓") ||
 		!strings.Contains(text, "? not proven  lost == 0") {
 		t.Error(text)
@@ -268,6 +289,7 @@ func TestSeriesDoesNotPassWhatOneRunDidNotCheck(t *testing.T) {
 
 func TestOutageWithoutFault(t *testing.T) {
 	t.Parallel()
+
 	rec := sale(2)
 	rec.Run.Workload.Drill = true
 	rec.Run.OutageTotals = map[string]results.OutageTotals{results.Producers: {LimitMillis: 4000}}
@@ -282,6 +304,7 @@ func TestOutageWithoutFault(t *testing.T) {
 
 func TestCrowdedSummaryKeepsLedgerAndEssentialNotes(t *testing.T) {
 	t.Parallel()
+
 	for _, status := range []results.Status{results.Valid, results.Incomplete} {
 		rec := crowded(status, 200, func(int) bool { return false })
 		rec.Run.Verdict.AddReasons(i18n.Coded("drill.excused", "errors were left out"),
@@ -306,6 +329,7 @@ func TestMissingValuesHaveTheirOwnReason(t *testing.T) {
 
 func TestSummaryExplainsCopiesOfMessages(t *testing.T) {
 	t.Parallel()
+
 	rec := sale(1)
 	sum := &rec.Run.Ledger
 	sum.Received = 1200
@@ -318,6 +342,7 @@ func TestSummaryExplainsCopiesOfMessages(t *testing.T) {
 
 func TestSummaryShowsLatenessAndReplies(t *testing.T) {
 	t.Parallel()
+
 	late := results.Operation{Name: results.OpDelivery, Count: 1000,
 		Latency: results.Latency{Count: 1000, P50: new(int64(400_000)), P99: new(int64(980_000)), Max: 990_000}}
 	rec := sale(1)
@@ -333,6 +358,7 @@ func TestSummaryShowsLatenessAndReplies(t *testing.T) {
 
 func TestVerdictIsShownInFull(t *testing.T) {
 	t.Parallel()
+
 	long := strings.Repeat("a long sentence ", 24) + "ends here"
 	v := &doc.Document{Verdict: "Too few runs", Sentence: long, Reasons: []string{"one", "two", "three"}}
 	d := doc.NewDigest(v, tty.Options{})

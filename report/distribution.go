@@ -45,6 +45,7 @@ func (g runReport) percentileChart() *chart.Chart {
 		c.Series = append(c.Series, chart.Series{Label: d.label, Style: d.style, Points: timeline.PercentileCurve(h, failed)})
 		most = max(most, h.TotalCount()+failed)
 	}
+
 	c.X = func(int) chart.Scale { return chart.PercentileScale(most) }
 	return g.finish(c, g.latencies(10)) // include the fastest message
 }
@@ -58,6 +59,7 @@ func (g runReport) histogramChart() *chart.Chart {
 		if d.style == chart.Service {
 			continue
 		}
+
 		total := timeline.NewLatencyColumn(g.Totals[d.name].Export().Counts)
 		tops := chart.Series{Label: d.label, Style: d.style, Dots: true}
 		bars := chart.Shade{Style: d.style, Opacity: 0.3}
@@ -72,11 +74,13 @@ func (g runReport) histogramChart() *chart.Chart {
 				high = max(high, to)
 			}
 		}
+
 		c.Series = append(c.Series, tops)
 		if !slices.Contains(g.hidden, d.label) {
 			c.Shades = append(c.Shades, bars)
 		}
 	}
+
 	c.X = func(ticks int) chart.Scale { return chart.LogLatencyScale(low, high, ticks) }
 	return g.finish(c, chart.Unit{Format: locale.Percent,
 		Axis: func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, locale.Percent) }})
@@ -91,16 +95,19 @@ func (g runReport) heatMap(name, title string, style int, cols []timeline.Latenc
 	if !anySamples(cols) {
 		return nil
 	}
+
 	c := g.newTimeChart(name, title, style)
 	levels := make([]chart.Shade, len(heatLevels))
 	for i, share := range heatLevels {
 		levels[i] = chart.Shade{Label: "≥ " + chart.Tick(locale.Percent(share)), Style: style, Opacity: 0.16 + 0.21*float64(i)}
 	}
+
 	levels[0].Label = "< " + chart.Tick(locale.Percent(heatLevels[1]))
 	first, bins := math.MaxInt, 0
 	for _, col := range cols {
 		bins = max(bins, len(col.Bins))
 	}
+
 	for bin := range bins {
 		var previous *chart.Shade // neighbours of one level become one box
 		for _, col := range cols {
@@ -108,15 +115,18 @@ func (g runReport) heatMap(name, title string, style int, cols []timeline.Latenc
 				previous = nil
 				continue
 			}
+
 			above, _ := slices.BinarySearch(heatLevels, math.Nextafter(float64(col.Bins[bin])/float64(col.Count), 2))
 			level := &levels[above-1]
 			if level != previous {
 				level.Boxes = append(level.Boxes,
 					chart.Box{From: col.Time - col.Span/2, Low: chart.BinEdge(bin), High: chart.BinEdge(bin + 1)})
 			}
+
 			level.Boxes[len(level.Boxes)-1].To, previous, first = col.Time+col.Span/2, level, min(first, bin)
 		}
 	}
+
 	c.Shades = append(levels, c.Shades...)
 	c.Y = chart.LogLatencyScale(chart.BinEdge(first), chart.BinEdge(bins), 10)
 	c.Description = g.Lang.Sprintf("The share of each interval's messages by latency, between %s and %s.",

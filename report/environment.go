@@ -35,6 +35,7 @@ func diskFacts(l locale.Language, e *results.Environment) (facts []doc.Fact) {
 		facts = append(facts, doc.Fact{l.Sprintf("Disk of the nodes' data"), locale.Clean(strings.TrimSpace(d.Device + " " + d.Model))},
 			doc.Fact{l.Sprintf("Reported disk type"), kind})
 	}
+
 	return append(facts, doc.KnownFacts([]doc.Fact{
 		{l.Sprintf("I/O scheduler"), d.Scheduler}, {l.Sprintf("Disk write cache"), d.WriteCache},
 		{l.Sprintf("Mount options"), strings.ReplaceAll(d.Mount, ",", ", ")}, {l.Sprintf("Transparent huge pages"), e.HugePages},
@@ -52,6 +53,7 @@ func resourceLimitFacts(l locale.Language, e *results.Environment) (facts []doc.
 	if e.MemoryLimit > 0 {
 		facts = append(facts, doc.Fact{l.Sprintf("Container memory limit"), locale.Bytes(e.MemoryLimit)})
 	}
+
 	return facts
 }
 
@@ -66,6 +68,7 @@ func effectiveSettings(l locale.Language, nodes []results.Node) (all []doc.Code)
 			Collapsed: true,
 		})
 	}
+
 	return all
 }
 
@@ -77,24 +80,29 @@ func settingsText(nodes []results.Node) string {
 			return !ok || own != v
 		})
 	}
+
 	var b strings.Builder
 	lines := func(settings map[string]string) {
 		for _, k := range slices.Sorted(maps.Keys(settings)) {
 			b.WriteString(locale.Clean(k) + "=" + locale.Clean(settings[k]) + "\n")
 		}
 	}
+
 	lines(common)
+
 	for _, n := range nodes {
 		own := maps.Clone(n.Settings)
 		maps.DeleteFunc(own, func(k, _ string) bool {
 			_, shared := common[k]
 			return shared
 		})
+
 		if len(own) > 0 {
 			b.WriteString("\n# " + locale.Clean(n.Name) + "\n")
 			lines(own)
 		}
 	}
+
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
@@ -118,6 +126,7 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 	if d := run.Profile.Durability; d != nil {
 		s.Lead = []string{l.Sprintf("Durability: %s (%s).", present.DurabilityLevel(l, d), present.DurabilityReason(l, d))}
 	}
+
 	s.Facts = slices.Concat(s.Facts, diskFacts(l, &e), resourceLimitFacts(l, &e))
 	t := doc.Table{Caption: l.Sprintf("Settings of the target"), TextColumns: 2, Head: l.Headings("Setting", "Value")}
 	var own []string // settings of individual nodes, such as ports and directories
@@ -129,11 +138,13 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 			t.Add(locale.Clean(k), locale.Clean(run.Profile.Settings[k]))
 		}
 	}
+
 	t.Collapsed = len(t.Rows) > 10
 	s.AddTables(t)
 	if len(own) > 0 {
 		s.Code = []doc.Code{{Title: l.Sprintf("Settings of individual nodes"), Text: strings.Join(own, "\n"), Collapsed: true}}
 	}
+
 	s.Code = append(s.Code, effectiveSettings(l, run.Nodes)...)
 	return s
 }
@@ -144,9 +155,11 @@ func reproduceSection(l locale.Language, run *results.Run) *doc.Section {
 		Title: l.Sprintf("How to reproduce this run"),
 		Code:  []doc.Code{{Title: l.Sprintf("Command"), Text: reproduceCommand(run)}},
 	}
+
 	s.Lead = []string{l.Sprintf(
 		"The schedule, the sizes and the keys follow from the workload and its seed, %s: they are the same on every machine.",
 		strconv.FormatUint(run.Workload.Seed, 10))}
+
 	if run.Workload.Text != "" {
 		s.Code = append(s.Code, doc.Code{
 			Title:     l.Sprintf("The workload as it ran"),
@@ -154,6 +167,7 @@ func reproduceSection(l locale.Language, run *results.Run) *doc.Section {
 			Collapsed: true,
 		})
 	}
+
 	return s
 }
 

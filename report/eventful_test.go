@@ -24,12 +24,14 @@ import (
 func eventful() reporttest.Spec {
 	m := reporttest.Healthy()
 	m.Workload = "mixed"
+
 	m.Point = func(p *results.Point) {
 		if s := p.EndMillis / 1000; s >= 19 && s <= 21 {
 			p.Rejections = map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 40 * (s - 18), "14": 3}
 		}
 		p.Backlog = max(0, 6_000-(p.EndMillis-20_000)*2/3)
 	}
+
 	m.Extra = func(w *results.Writer) error {
 		rnd := rand.New(rand.NewPCG(7, 7))
 		for s := range 30 {
@@ -40,14 +42,17 @@ func eventful() reporttest.Spec {
 						return err
 					}
 				}
+
 				from := reporttest.Epoch.Add(time.Duration(s) * time.Second)
 				if err := w.Interval(log, from, from.Add(time.Second), h); err != nil {
 					return err
 				}
 			}
 		}
+
 		return nil
 	}
+
 	m.Edit = func(r *results.Run) {
 		withOperations(r)
 		withEvents(r)
@@ -74,12 +79,14 @@ func withOperations(r *results.Run) {
 			results.Operation{Name: results.OpSend, Group: g, Planned: n + 7, Count: n, Rate: float64(n) / 10,
 				Errors: map[string]int64{"SYSTEM_BUSY": 7}, Latency: latencyOf(n, 900)})
 	}
+
 	for i, g := range []string{"orders", "audit"} {
 		n := int64(8_000)
 		rush.Operations = append(rush.Operations, results.Operation{
 			Name: results.OpReceive, Group: g, Planned: n, Count: n, Rate: 800, Latency: latencyOf(n, int64(2_000*(i+1))),
 		})
 	}
+
 	rush.Operations = append(rush.Operations,
 		results.Operation{
 			Name: results.OpReply, Planned: 500, Count: 480, Rate: 48, Errors: map[string]int64{"no reply": 20},
@@ -90,6 +97,7 @@ func withOperations(r *results.Run) {
 			Name: results.OpDelivery, Group: "reminders", Count: 1_000, NegativeTime: 3, Latency: latencyOf(1_000, 1_700),
 		},
 		results.Operation{Name: results.OpDelivery, Group: "expiry", Count: 200, Latency: latencyOf(200, 2_200)})
+
 	r.Phases[1].Closed = true
 	r.Phases[5].CatchUp = &results.CatchUp{Backlog: 6_000, Millis: 9_040, Received: 9_300, Rate: 1_029}
 	r.Phases[4].CatchUp = &results.CatchUp{Backlog: 120, Millis: -1, Received: 70, Rate: 7}
@@ -130,6 +138,7 @@ func withMachine(r *results.Run) {
 	r.Generator.MachineCPU = 0.734
 	r.Generator.StealShare = 0.0021
 	r.Generator.PeakBytes = 96 << 20
+
 	for i, host := range []string{"load-0", "load-1", "load-2"} {
 		g := results.GeneratorShare{Index: i, Host: host, ClockOffsetMicros: int64(120*i - 90), ClockUncertaintyMicros: 40}
 		if i < 2 { // the last one has died
@@ -158,6 +167,7 @@ func withLedger(r *results.Run) {
 
 func TestEventfulReport(t *testing.T) {
 	t.Parallel()
+
 	rec := eventful().Open(t, "eventful")
 	html := reporttest.CheckPage(t, "eventful", pageOf(t, rec))
 	plain := strings.NewReplacer(`\`, "").Replace(Markdown(rec, locale.English))
@@ -177,6 +187,7 @@ func TestEventfulReport(t *testing.T) {
 			}
 		}
 	}
+
 	var names []string
 	for _, f := range newRunReport(locale.English, rec).charts() {
 		names = append(names, f.Name)
@@ -187,6 +198,7 @@ func TestEventfulReport(t *testing.T) {
 			}
 		}
 	}
+
 	if got := strings.Join(names,
 		" "); got != "latency rate end-to-end lag reply delivery backlog refusals percentiles histogram heatmap-send "+
 		"heatmap-end-to-end cpu memory" {
@@ -197,6 +209,7 @@ func TestEventfulReport(t *testing.T) {
 // No format shows a p99.9 of 200 messages.
 func TestSmallSamplesHaveNoTail(t *testing.T) {
 	t.Parallel()
+
 	rec := eventful().Open(t, "eventful")
 	for _, l := range strings.Split(Text(rec, tty.Options{Width: 200}), "\n") {
 		if strings.Contains(l, "newsletter") && strings.Contains(l, "µs") &&
@@ -207,14 +220,17 @@ func TestSmallSamplesHaveNoTail(t *testing.T) {
 			t.Errorf("p99.9 of 200 deliveries: %q", l)
 		}
 	}
+
 	few := results.NewHistogram()
 	if err := few.RecordValues(5_000, 200); err != nil {
 		t.Fatal(err)
 	}
+
 	// a gap is NaN
 	if c := timeline.NewLatencyColumn(few.Export().Counts); c.Percentile(99.9) == c.Percentile(99.9) || c.Percentile(99) < 5_000 {
 		t.Errorf("a column of 200 samples: %v", c.Micros)
 	}
+
 	for failed, end := range map[int64]float64{0: 99.5, 200: 50} {
 		if pts := timeline.PercentileCurve(few, failed); math.Abs(pts[len(pts)-1].X-chart.PercentileX(end)) > 1e-9 {
 			t.Errorf("the curve of 200 samples and %d failed messages ends at %v", failed, pts[len(pts)-1].X)
@@ -225,14 +241,17 @@ func TestSmallSamplesHaveNoTail(t *testing.T) {
 // TestManyEventsStayReadable makes a run whose members come and go all the time.
 func TestManyEventsStayReadable(t *testing.T) {
 	t.Parallel()
+
 	var r results.Run
 	for i := range 5_000 {
 		r.Events = append(r.Events, results.Event{AtMillis: int64(i) * 1000, What: "churn", Group: "g", Result: "one left"})
 	}
+
 	s := eventsSection(locale.English, &r)
 	if n := len(s.Tables[0].Rows); n != maxEvents || !strings.Contains(s.Tables[0].Caption, "of 5,000") {
 		t.Errorf("%d rows: %s", n, s.Tables[0].Caption)
 	}
+
 	marks := (runReport{Timeline: &timeline.Timeline{End: 5000, Record: &results.Record{Run: r}}}).markers(nil)
 	named := 0
 	for _, m := range marks {
@@ -240,6 +259,7 @@ func TestManyEventsStayReadable(t *testing.T) {
 			named++
 		}
 	}
+
 	if len(marks) != maxEvents || named != 1 {
 		t.Errorf("%d marks, %d with names", len(marks), named)
 	}
@@ -248,10 +268,12 @@ func TestManyEventsStayReadable(t *testing.T) {
 // TestReportOfOlderRun makes the report of a run.json without the optional fields.
 func TestReportOfOlderRun(t *testing.T) {
 	t.Parallel()
+
 	body, err := os.ReadFile("../results/testdata/minimal-run.json")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rec := &results.Record{Dir: t.TempDir()}
 	if err := errors.Join(results.Decode(body, &rec.Run)); err != nil {
 		t.Fatal(err)
@@ -265,11 +287,13 @@ func TestReportOfOlderRun(t *testing.T) {
 // External nodes have no resource usage, and settings of individual nodes are listed apart from common ones.
 func TestExternalNodes(t *testing.T) {
 	t.Parallel()
+
 	run := results.Run{Nodes: []results.Node{{Name: "broker-a", Role: "broker", Address: "10.0.0.1:10911"}}}
 	s := nodesSection(locale.English, &results.Record{Run: run})
 	if len(s.Tables) != 1 || s.Tables[0].Caption != "Nodes" || !strings.Contains(s.Lead[0], "they run elsewhere") {
 		t.Errorf("%v %v", s.Lead, s.Tables)
 	}
+
 	run.Profile.Settings = map[string]string{"broker-a.listenPort": "10911", "flushDiskType": "ASYNC_FLUSH"}
 	e := environmentSection(locale.English, &run)
 	if len(e.Tables[0].Rows) != 1 || len(e.Code) != 1 || e.Code[0].Text != "broker-a.listenPort=10911" {

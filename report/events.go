@@ -16,12 +16,14 @@ func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Events) == 0 {
 		return nil
 	}
+
 	shown := run.Events[:min(len(run.Events), maxEvents)]
 	t := doc.Table{
 		Caption:     l.Sprintf("Events and their results"),
 		TextColumns: 2,
 		Head:        l.Headings("Event", "Subject", "At", "Duration", "Result"),
 	}
+
 	for _, e := range shown {
 		result := l.Message(e.Message())
 		if e.Failed {
@@ -29,10 +31,12 @@ func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 		}
 		t.AddIf(e.Failed, l.Term(e.What), eventSubject(l, e), doc.Millis(e.AtMillis), doc.Millis(e.TookMillis), doc.Prose(result))
 	}
+
 	if len(shown) < len(run.Events) {
 		t.Caption = l.Sprintf("Events and their results (the first %d of %s; all are in run.json)", maxEvents,
 			locale.Count(int64(len(run.Events))))
 	}
+
 	s := &doc.Section{ID: "events", Title: l.Sprintf("Events"), Tables: []doc.Table{t}, Brief: true}
 	if r := rewindTable(l, shown); len(r.Rows) > 0 {
 		s.Tables = []doc.Table{r, t}
@@ -41,6 +45,7 @@ func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 				"that offset that the group had already received."),
 		}
 	}
+
 	return s
 }
 
@@ -68,20 +73,24 @@ func rewindTable(l locale.Language, events []results.Event) doc.Table {
 		TextColumns: 1,
 		Head:        l.Headings("Group", "At", "Queues", "Exact", "History", "Replayed", "Not replayed", "First replay after"),
 	}
+
 	for _, e := range events {
 		r := e.Rewind
 		if r == nil {
 			continue
 		}
+
 		first := doc.Plain(l.Sprintf("never"))
 		if r.FirstMillis >= 0 {
 			first = doc.Millis(r.FirstMillis)
 		}
+
 		missing := max(0, r.Expected-r.Replayed)
 		t.AddIf(r.Exact < r.Queues || missing > 0, locale.Clean(e.Group), doc.Millis(e.AtMillis), doc.Int(r.Queues),
 			doc.Number(l.Sprintf("%d of %d", r.Exact, r.Queues), float64(r.Exact)), doc.Count(r.Expected), doc.Count(r.Replayed),
 			doc.Count(missing), first)
 	}
+
 	return t
 }
 
@@ -90,6 +99,7 @@ func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Rejections) == 0 {
 		return nil
 	}
+
 	s := &doc.Section{
 		ID:     "refusals",
 		Title:  l.Sprintf("Rejections"),
@@ -101,6 +111,7 @@ func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
 	if run.Ledger.Resent > 0 {
 		s.Lead[0] = l.Sprintf("Attempts that were rejected, by response code and kind of remark. The client retried sends on its own.")
 	}
+
 	t := doc.Table{Caption: l.Sprintf("Rejected sends"), TextColumns: 1, Head: l.Headings("Rejection", "Count", "First", "Last")}
 	for _, r := range run.Rejections {
 		t.Add(rejectionName(l, r), doc.Count(r.Count), doc.Millis(r.First), doc.Millis(r.Last))
@@ -108,6 +119,7 @@ func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
 			s.Notes = append(s.Notes, n)
 		}
 	}
+
 	s.Tables = []doc.Table{t}
 	return s
 }

@@ -24,22 +24,26 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Faults) == 0 {
 		return nil
 	}
+
 	s := &doc.Section{ID: "faults", Title: l.Sprintf("Faults"), Brief: true}
 	gaps := doc.Table{
 		Caption:     l.Sprintf("How long clients were not served"),
 		TextColumns: 2,
 		Head:        l.Headings("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing"),
 	}
+
 	parts := doc.Table{
 		Caption:     l.Sprintf("What the producers waited for"),
 		TextColumns: 1,
 		Head:        append(l.Headings("Fault"), partHeads(l)...),
 	}
+
 	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {
 		f := &run.Faults[i]
 		gaps.AddIf(f.MissingCount > 0, present.FaultName(l, f), cmp.Or(locale.Clean(f.Node), locale.None), doc.Millis(f.AtMillis),
 			gapCell(f, results.GapServer), gapCell(f, results.GapRead), gapCell(f, results.GapClient), gapCell(f,
 				results.GapConsume), missingCell(f))
+
 		if producersWaited(f) && f.Probed() {
 			row := []any{present.FaultName(l, f)}
 			for _, part := range results.GapParts {
@@ -47,11 +51,14 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 			}
 			parts.Add(row...)
 		}
+
 		if i < maxDescribedFaults {
 			s.Caveats = append(s.Caveats, describeFault(l, f)...)
 		}
+
 		s.Charts = append(s.Charts, faultChartName(i))
 	}
+
 	s.Tables = []doc.Table{gaps}
 	if len(parts.Rows) > 0 {
 		s.Tables = append(s.Tables, parts)
@@ -61,12 +68,15 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 				"previous part until its own step was observed."),
 		}
 	}
+
 	s.AddTables(missingTable(l, run.Faults), stepsTable(l, run))
+
 	if slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Probed() && len(f.Steps) > 0 }) {
 		s.Lead = append(s.Lead, l.Sprintf(
 			"All times are by the clock of the generator, which polls name servers, controllers and brokers. A step may have "+
 				"happened at any time since the previous poll. The last column says how much earlier that was."))
 	}
+
 	return s
 }
 
@@ -104,10 +114,12 @@ func clusterMillis(f *results.Fault, gap string) int64 {
 		}
 		return max(0, min(f.Gap[gap], cluster))
 	}
+
 	var ms int64
 	for _, part := range results.GapParts[:clusterParts] {
 		ms += f.Gap[part]
 	}
+
 	return min(f.Gap[gap], ms)
 }
 
@@ -116,10 +128,12 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 	if !f.Observed() {
 		return l.Sentences(f.Messages())
 	}
+
 	what := locale.Capitalize(present.FaultName(l, f))
 	if f.Node != "" && f.Node != f.Target {
 		what = l.Sprintf("%s (%s)", what, locale.Clean(f.Node))
 	}
+
 	cluster := clusterMillis(f, results.GapClient)
 	own := f.Gap[results.GapClient] - cluster
 	var text []string
@@ -145,6 +159,7 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 		text = append(text, l.Sprintf("%s: the producers were not served for %s, none of which was due to the cluster.",
 			what, gapCell(f, results.GapClient)))
 	}
+
 	switch f.MissingCount {
 	case 0:
 	case 1:
@@ -153,6 +168,7 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 		text = append(text,
 			l.Sprintf("%s messages were acknowledged before the fault and missing afterwards.", locale.Count(f.MissingCount)))
 	}
+
 	return append([]string{l.Paragraph(text...)}, l.Sentences(f.Messages())...)
 }
 
@@ -172,24 +188,29 @@ func missingTable(l locale.Language, faults []results.Fault) doc.Table {
 		Collapsed:   true,
 		Head:        l.Headings("Fault", "Queue", "Offset", "Producer", "Sequence", "Consumed"),
 	}
+
 	for i := range faults {
 		for _, m := range faults[i].Missing {
 			if len(t.Rows) == maxFaultRows {
 				return t
 			}
+
 			queue := locale.None
 			offset := doc.NoValue
 			if m.Broker != "" {
 				queue = locale.Clean(m.Broker) + "/" + strconv.Itoa(m.Queue)
 				offset = doc.Int(m.Offset)
 			}
+
 			consumed := l.Sprintf("no")
 			if m.Consumed {
 				consumed = l.Sprintf("yes")
 			}
+
 			t.Add(present.FaultName(l, &faults[i]), queue, offset, doc.Int(m.Producer), doc.Int(m.Sequence), consumed)
 		}
 	}
+
 	return t
 }
 
@@ -202,6 +223,7 @@ func stepsTable(l locale.Language, run *results.Run) doc.Table {
 		PageOnly:    true,
 		Head:        l.Headings("Fault", "Step", "Observed by", "After", "Uncertainty"),
 	}
+
 	for i := range run.Faults {
 		f := &run.Faults[i]
 		for _, step := range f.Steps {
@@ -211,6 +233,7 @@ func stepsTable(l locale.Language, run *results.Run) doc.Table {
 			}
 		}
 	}
+
 	return t
 }
 
@@ -220,6 +243,7 @@ func faultChart(l locale.Language, f *results.Fault) *chart.Chart {
 	if len(f.Steps) == 0 {
 		return nil
 	}
+
 	c := &chart.Chart{
 		Title: l.Sprintf("%s at %s: which clients waited, and for what", present.FaultName(l, f), doc.Millis(f.AtMillis)),
 	}
@@ -229,10 +253,12 @@ func faultChart(l locale.Language, f *results.Fault) *chart.Chart {
 	if len(c.Bars) == 0 {
 		return nil
 	}
+
 	last := 0.
 	for _, b := range c.Bars {
 		last = max(last, b.To)
 	}
+
 	c.X = func(ticks int) chart.Scale { return chart.ElapsedScale(last, max(3, ticks/2)) }
 	c.Y = chart.RowScale(c.Rows)
 	c.Description = l.Paragraph(describeFault(l, f)...)
@@ -248,10 +274,12 @@ func addStepBars(c *chart.Chart, l locale.Language, f *results.Fault) {
 	if readable := f.Step(results.StepReadable); readable != nil {
 		c.AddBar(l.Sprintf("a new consumer"), readable.AfterMicros-f.Gap[results.GapRead]*1000, readable.AfterMicros, chart.Cluster)
 	}
+
 	end := f.Step(results.StepAcknowledged)
 	if end == nil || !producersWaited(f) {
 		return
 	}
+
 	at := end.AfterMicros - f.Gap[results.GapClient]*1000
 	for i, part := range results.GapParts {
 		name := l.Lower(partHeads(l)[i])

@@ -23,6 +23,7 @@ func addFindings(d *doc.Digest, recs ...*results.Record) {
 			limitation = own.Limitation
 		}
 	}
+
 	notes := present.Findings(l, all)
 	if len(recs) > 1 {
 		key := func(f results.Finding) string { return fmt.Sprintf("%q %q %q", f.Cause, f.Where, f.Part) }
@@ -32,13 +33,16 @@ func addFindings(d *doc.Digest, recs ...*results.Record) {
 				runs[k]++
 			}
 		}
+
 		all = present.Map(present.Group(all, key), func(alike []results.Finding) results.Finding { return alike[0] })
 		slices.SortStableFunc(all, func(a, b results.Finding) int { return runs[key(b)] - runs[key(a)] })
+
 		notes = present.Findings(l, all)
 		for i := range notes {
 			notes[i].Title += " · " + l.Sprintf("in %d of %d runs", runs[key(all[i])], len(recs))
 		}
 	}
+
 	d.Findings(notes)
 	d.Notes(doc.Explanation, doc.Detail, l.Sentences([]i18n.Message{limitation})...)
 }

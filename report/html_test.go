@@ -26,10 +26,12 @@ func pageOf(t *testing.T, rec *results.Record) []byte {
 
 func TestHTML(t *testing.T) {
 	t.Parallel()
+
 	look := os.Getenv("REPORT_LOOK")
 	for name, m := range runs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			rec := m.Open(t, name)
 			page := pageOf(t, rec)
 			text := reporttest.CheckPage(t, name, page)
@@ -38,6 +40,7 @@ func TestHTML(t *testing.T) {
 					t.Errorf("phase %q is not named", p.Name)
 				}
 			}
+
 			if look != "" {
 				if err := os.WriteFile(filepath.Join(look, strings.ReplaceAll(name, " ", "-")+".html"), page, 0o600); err != nil {
 					t.Fatal(err)
@@ -49,16 +52,19 @@ func TestHTML(t *testing.T) {
 
 func TestSave(t *testing.T) {
 	t.Parallel()
+
 	rec := runs()["stalled"].Open(t, "stalled")
 	rec.Dir = copyDir(t, rec.Dir)
 	path, err := Save(rec, locale.English, nil)
 	if err != nil || path != filepath.Join(rec.Dir, "report.html") {
 		t.Fatalf("%s: %v", path, err)
 	}
+
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := reporttest.CheckPage(t, "saved", page)
 	for _, want := range []string{"INVALID", "The generator was late", "? missed", "812 ms", "Messages lost",
 		"of 17,030 acknowledged", "71,234",
@@ -67,6 +73,7 @@ func TestSave(t *testing.T) {
 			t.Errorf("the page does not say %q", want)
 		}
 	}
+
 	for _, f := range newRunReport(locale.English, rec).charts() {
 		svg, err := os.ReadFile(filepath.Join(rec.Dir, f.Name+".svg"))
 		if err != nil {
@@ -77,6 +84,7 @@ func TestSave(t *testing.T) {
 			t.Errorf("the page has no plot %q", f.Title)
 		}
 	}
+
 	rec.Dir = filepath.Join(rec.Dir, "not there")
 	if _, err := Save(rec, locale.English, nil); err == nil {
 		t.Error("saving into a directory that is not there works")

@@ -14,6 +14,7 @@ import (
 // The header has the chart of the run's question, no section repeats it, and the question's section comes first.
 func TestPageLeadsWithItsQuestion(t *testing.T) {
 	t.Parallel()
+
 	ordered := func(rec *results.Record) {
 		for i := range rec.Run.Ledger.Groups {
 			rec.Run.Ledger.Groups[i].Unordered = false
@@ -24,6 +25,7 @@ func TestPageLeadsWithItsQuestion(t *testing.T) {
 			rec.Points[i].Ledger = map[string]int64{results.KindOutOfOrder: int64(min(1, i/5))}
 		}
 	}
+
 	for _, c := range []struct {
 		edit           func(*results.Record)
 		chart, section string
@@ -51,15 +53,18 @@ func TestPageLeadsWithItsQuestion(t *testing.T) {
 // However many thresholds fail, the header shows a few and folds the others, so that its chart stays in view.
 func TestHeaderFoldsLongLists(t *testing.T) {
 	t.Parallel()
+
 	v := &doc.Document{Lang: locale.English, Thresholds: &doc.Table{TextColumns: 1, Head: []string{""}}}
 	for i := range 12 {
 		v.Thresholds.AddIf(true, fmt.Sprint("threshold ", i))
 		v.Reasons = append(v.Reasons, fmt.Sprint("reason ", i))
 	}
+
 	var b strings.Builder
 	if err := doc.WritePage(&b, v, results.Tool{}, nil); err != nil {
 		t.Fatal(err)
 	}
+
 	rest := b.String()
 	for _, want := range []string{
 		"threshold 3", "<summary>8 more", "threshold 4", "threshold 11", "reason 1", "<summary>10 more", "reason 2", "reason 11",

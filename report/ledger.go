@@ -19,16 +19,19 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 		}
 		return s
 	}
+
 	if rec.Recovered {
 		s.Caveats = []string{l.Sprintf("The generator was killed. Its ledger was last saved at %s. Messages that had not "+
 			"been received by then may have been in flight, and do not count as lost.",
 			rec.LedgerAsOf.UTC().Format("15:04:05 UTC"))}
 	}
+
 	t := doc.Table{
 		Caption:     l.Sprintf("Every message, warm-up included"),
 		TextColumns: 1,
 		Head:        l.Headings("", "Messages", "Meaning"),
 	}
+
 	for _, r := range ledgerRows(l) {
 		r.violation = r.violation && !(r.metric == "foreign" && rec.Run.Profile.ClientOnly) // others may use the topics
 		n, _ := sum.Value("", r.metric)
@@ -41,10 +44,12 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 				ledgerCell(l, rec, "", r.metric), doc.Prose(r.meaning))
 		}
 	}
+
 	s.Tables = []doc.Table{t}
 	if g := groupLedgerTable(l, rec); len(g.Rows) > 1 {
 		s.Tables = append(s.Tables, g)
 	}
+
 	// A run with deliveries but no conflict check predates the consistency checks.
 	if sum.Sent > 0 && (sum.Received == 0 || sum.OffsetConflicts != nil) {
 		s.Tables = append(s.Tables, consistencyTable(l, &rec.Run))
@@ -68,12 +73,14 @@ func ledgerCell(l locale.Language, rec *results.Record, group, metric string) do
 	if rec.Run.NeedsAdmin(metric) {
 		return doc.Plain(l.Sprintf("not measured"))
 	}
+
 	switch coverage(rec, group, metric) {
 	case results.NotChecked:
 		return doc.Plain(l.Sprintf("not checked"))
 	case results.NotKnown:
 		return doc.Plain(l.Sprintf("not known"))
 	}
+
 	n, _ := rec.Run.Ledger.Value(group, metric)
 	return doc.Count(n)
 }
@@ -147,6 +154,7 @@ func LedgerSoFar(l locale.Language, counts map[string]int64, groups int) doc.Tab
 			t.AddIf(r.violation, r.name, doc.Count(n))
 		}
 	}
+
 	return t
 }
 
@@ -179,8 +187,10 @@ func consistencyTable(l locale.Language, run *results.Run) doc.Table {
 		if groups := uncheckedGroups(sum.Groups, c.check); len(groups) > 0 {
 			c.meaning = l.Sprintf("%s; not checked for %s", c.meaning, l.List(groups))
 		}
+
 		t.AddIf(*n > 0, c.name, doc.Count(*n), doc.Prose(c.meaning))
 	}
+
 	return t
 }
 
@@ -191,6 +201,7 @@ func uncheckedGroups(all []results.GroupLedger, check string) (names []string) {
 			names = append(names, locale.Clean(all[i].Name))
 		}
 	}
+
 	if len(names) == len(all) { // the check is not made by group
 		return nil
 	}
@@ -211,6 +222,7 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 		t.AddIf(lost || g.Duplicated+g.OutOfOrder+g.NotReplayed+present.OrZero(g.SkippedOffsets)+present.OrZero(g.BackwardSteps) > 0,
 			locale.Clean(g.Name), acked)
 	}
+
 	for _, metric := range groupCounts {
 		always := metric == "received" || metric == "lost" || metric == "duplicated" ||
 			(metric == "outOfOrder" && rec.Run.Coverage("", metric) == results.Checked)
@@ -221,11 +233,14 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 			}) {
 			continue
 		}
+
 		t.Head = append(t.Head, ledgerLabel(l, metric))
+
 		for i, g := range sum.Groups {
 			t.Rows[i].Cells = append(t.Rows[i].Cells, ledgerCell(l, rec, g.Name, metric))
 		}
 	}
+
 	return t
 }
 
@@ -238,15 +253,18 @@ func violationTable(l locale.Language, all []results.Violation) doc.Table {
 		caption = l.Sprintf("The first %d violations; run.json has %d", maxViolationRows, len(all))
 		all = firstOfEachKind(all, maxViolationRows)
 	}
+
 	t := doc.Table{
 		Caption:     caption,
 		TextColumns: 3,
 		Head:        l.Headings("Kind", "Group", "Broker", "Queue", "Offset", "Producer", "Sequence"),
 	}
+
 	withEarlier := slices.ContainsFunc(all, func(v results.Violation) bool { return v.Earlier != results.Observation{} })
 	if withEarlier {
 		t.Head = append(t.Head, l.Sprintf("Contradicts"))
 	}
+
 	for _, v := range all {
 		cells := []any{l.Term(v.Kind), locale.Clean(v.Group), locale.Clean(v.Broker), queueName(l, v),
 			doc.Count(v.Offset), doc.Int(v.Producer), doc.Count(v.Sequence)}
@@ -255,6 +273,7 @@ func violationTable(l locale.Language, all []results.Violation) doc.Table {
 		}
 		t.Add(cells...)
 	}
+
 	return t
 }
 
@@ -267,12 +286,14 @@ func firstOfEachKind(all []results.Violation, n int) (out []results.Violation) {
 		ranks[i] = seen[all[i].Kind]*len(all) + i
 		seen[all[i].Kind]++
 	}
+
 	last := slices.Sorted(slices.Values(ranks))[n-1]
 	for i := range all {
 		if ranks[i] <= last {
 			out = append(out, all[i])
 		}
 	}
+
 	return out
 }
 
@@ -285,6 +306,7 @@ func describeEarlier(l locale.Language, v results.Violation) string {
 	case v.Kind == results.KindOffsetConflict:
 		return l.Sprintf("producer %d, sequence %s", e.Producer, locale.Count(e.Sequence))
 	}
+
 	return l.Sprintf("fetched after offset %s", locale.Count(v.Earlier.Offset))
 }
 

@@ -21,12 +21,14 @@ func runs() map[string]reporttest.Spec {
 	atOnce.Phases = nil
 	huge := reporttest.Healthy()
 	huge.LagFactor = 1_000_000_000
+
 	manyPhases := reporttest.Healthy()
 	manyPhases.Phases = nil
 	for i := range 30 {
 		manyPhases.Phases = append(manyPhases.Phases,
 			reporttest.Phase{Name: fmt.Sprintf("step number %d", i+1), Seconds: 2, From: float64(20 * (i + 1)), To: float64(20 * (i + 1))})
 	}
+
 	return map[string]reporttest.Spec{
 		"healthy": reporttest.Healthy(), "stalled": reporttest.Stalled(), "killed": killed, "one phase": onePhase, "silent": silent,
 		"eventful": eventful(), "nothing": atOnce, "huge lag": huge, "hostile": reporttest.Hostile(), "many phases": manyPhases,

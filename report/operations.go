@@ -19,9 +19,11 @@ func warnClosedLoops(l locale.Language, phases []results.Phase) []string {
 			names = append(names, locale.Clean(p.Name))
 		}
 	}
+
 	if len(names) == 0 {
 		return nil
 	}
+
 	return []string{
 		l.Sprintf("Closed loop (%s): each sender waits for a response before it sends again, so a slow target gets fewer "+
 			"requests. Latency is measured from the call and omits queueing delay (coordinated omission). Do not compare it "+
@@ -53,6 +55,7 @@ func groupsSection(l locale.Language, rec *results.Record) *doc.Section {
 		Lead: []string{
 			l.Sprintf("The same messages as above, by producer group and by consumer group. Latencies count from the intended send time.")},
 	}
+
 	for _, kind := range []struct{ op, caption, planned string }{
 		{results.OpSend, l.Sprintf("Sent, by producer group"), l.Sprintf("Planned")},
 		{results.OpReceive, l.Sprintf("Received, by consumer group"), l.Sprintf("Expected")},
@@ -62,6 +65,7 @@ func groupsSection(l locale.Language, rec *results.Record) *doc.Section {
 			s.Tables = append(s.Tables, groupTables(l, rec, kind.op, kind.caption, kind.planned)...)
 		}
 	}
+
 	return s.With()
 }
 
@@ -72,9 +76,11 @@ func groupTables(l locale.Language, rec *results.Record, op, caption, planned st
 		TextColumns: 2,
 		Head:        l.Headings("Phase", "Group", "", "Done", "Errors", "Offered/s", "Done/s", "MB/s"),
 	}
+
 	times := latencyTable(l, rec, l.Sprintf("%s: latency", caption), t.Head[1])
 	t.Head[2] = planned
 	times.Collapsed = true
+
 	for _, p := range rec.Run.Phases {
 		for _, o := range groupOperations(p, op) {
 			bad := o.Failures()
@@ -84,6 +90,7 @@ func groupTables(l locale.Language, rec *results.Record, op, caption, planned st
 			addLatency(l, rec, &times, o.Name, o.Latency, phaseName(l, p), locale.Clean(o.Group))
 		}
 	}
+
 	if op == results.OpReceive { // deliveries have no errors
 		t.DeleteColumns(4, 5)
 	}
@@ -94,6 +101,7 @@ func groupTables(l locale.Language, rec *results.Record, op, caption, planned st
 func prioritiesSection(l locale.Language, rec *results.Record) *doc.Section {
 	t := latencyTable(l, rec, l.Sprintf("From the intended send time to the consumer"), l.Headings("Priority", "Received")...)
 	t.TextColumns--
+
 	for _, p := range rec.Run.Phases {
 		if o := present.Operation(p, results.OpReceive); o != nil {
 			for _, one := range slices.Backward(o.Priorities) {
@@ -101,6 +109,7 @@ func prioritiesSection(l locale.Language, rec *results.Record) *doc.Section {
 			}
 		}
 	}
+
 	return doc.Section{
 		ID:    "priorities",
 		Title: l.Sprintf("By priority"),
@@ -120,11 +129,13 @@ func replySection(l locale.Language, rec *results.Record) *doc.Section {
 			l.Sprintf("From the intended time of a request until its reply arrived. This includes both trips through the " +
 				"broker and the work of the consumer that replied.")},
 	}
+
 	got := doc.Table{
 		Caption:     l.Sprintf("Requests"),
 		TextColumns: 1,
 		Head:        l.Headings("Phase", "Requested", "Replied", "No reply", "Offered/s", "Replies/s"),
 	}
+
 	lat := latencyTable(l, rec, l.Sprintf("Reply latency, from the intended time of the request"))
 	for _, p := range rec.Run.Phases {
 		if o := present.Operation(p, results.OpReply); o != nil {
@@ -134,6 +145,7 @@ func replySection(l locale.Language, rec *results.Record) *doc.Section {
 			addLatency(l, rec, &lat, o.Name, o.Latency, phaseName(l, p))
 		}
 	}
+
 	return s.With(got, lat)
 }
 
@@ -148,6 +160,7 @@ func deliverySection(g runReport) *doc.Section {
 			l.Sprintf("Lateness is the time from when a message was due until the consumer received it. Early messages are " +
 				"counted separately and excluded from the percentiles.")},
 	}
+
 	t := doc.Table{Caption: l.Sprintf("Delayed messages"), TextColumns: 2, Head: l.Headings("Phase", "Group", "Delivered", "Early")}
 	late := latencyTable(l, g.Record, l.Sprintf("How late messages were delivered"), t.Head[1])
 	known := !run.CannotTellEarly()
@@ -155,6 +168,7 @@ func deliverySection(g runReport) *doc.Section {
 		t.AddIf(known && countEarly(o) > 0, phaseName(l, p), group, doc.Count(o.Count), doc.Count(countEarly(o)).If(known))
 		addLatency(l, g.Record, &late, o.Name, o.Latency, phaseName(l, p), group)
 	}
+
 	var early int64
 	for _, p := range run.Phases {
 		all := groupOperations(p, results.OpDelivery)
@@ -165,10 +179,12 @@ func deliverySection(g runReport) *doc.Section {
 		if len(all) < 2 {
 			continue
 		}
+
 		for i := range all {
 			add(p, locale.Clean(all[i].Group), &all[i])
 		}
 	}
+
 	early = max(early, run.Ledger.Early)
 	if known && early > 0 {
 		s.Caveats = append(s.Caveats, l.Sprintf("%s arrived too early.", l.Plural(early, "message")))
@@ -177,6 +193,7 @@ func deliverySection(g runReport) *doc.Section {
 				locale.Micros(by.Max), present.OptionalMicros(by.P50), present.OptionalMicros(by.P99)))
 		}
 	}
+
 	return s.With(t, late)
 }
 
@@ -189,21 +206,26 @@ func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 		TextColumns: 1,
 		Head:        l.Headings("Phase", "Backlog", "Caught up", "Received", "Drained/s", "Sent/s"),
 	}
+
 	for _, p := range run.Phases {
 		c := p.CatchUp
 		if c == nil {
 			continue
 		}
+
 		after := doc.Plain(l.Sprintf("✗ not in this phase"))
 		if c.Millis >= 0 {
 			after = doc.Millis(c.Millis)
 		}
+
 		sent := doc.NoValue
 		if o := present.Operation(p, results.OpSend); o != nil {
 			sent = ratePerSecond(o.Rate)
 		}
+
 		t.AddIf(c.Millis < 0, phaseName(l, p), doc.Count(c.Backlog), after, doc.Count(c.Received), ratePerSecond(c.Rate), sent)
 	}
+
 	return doc.Section{
 		ID:     "catch-up",
 		Title:  l.Sprintf("Catching up"),
@@ -244,11 +266,13 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 		Brief:  true,
 		Charts: []string{"rate", "latency", "throughput", "errors"},
 	}
+
 	sent := doc.Table{
 		Caption:     l.Sprintf("Sent"),
 		TextColumns: 1,
 		Head:        l.Headings("Phase", "Planned", "Acked", "Errors", "Offered/s", "Acked/s", "MB/s"),
 	}
+
 	intended := latencyTable(l, rec, l.Sprintf("Send latency, from the intended time"))
 	service := latencyTable(l, rec, l.Sprintf("Send service time (from the actual call)"))
 	failed := latencyTable(l, rec, l.Sprintf("Latency of sends with an error"))
@@ -258,12 +282,14 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	if run.Ledger.RolledBack > 0 { // the ledger counts these apart from the acknowledged ones
 		sent.Head[slices.Index(sent.Head, l.Sprintf("Acked"))] = l.Sprintf("Acked or rolled back")
 	}
+
 	var failures int64
 	for _, p := range run.Phases {
 		o := present.Operation(p, results.OpSend)
 		if o == nil {
 			continue
 		}
+
 		bad := o.Failures()
 		sent.AddIf(bad > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), doc.Count(bad),
 			ratePerSecond(present.OfferedRate(p, o)), ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytes(o))
@@ -274,24 +300,29 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 		if o.ErrorLatency.Count > 0 {
 			addLatency(l, rec, &failed, o.Name, o.ErrorLatency, phaseName(l, p))
 		}
+
 		addErrorKinds(l, &kind, p, o)
 		failures += o.Latency.Failed
 	}
+
 	if len(sent.Rows) == 0 {
 		s.Lead = []string{l.Sprintf("No messages were sent.")}
 		return s
 	}
+
 	belongs := l.Sprintf("Counts and latencies refer to the messages that were due in a phase. Acked/s is the " +
 		"throughput: the acknowledgements received during the phase, divided by its length.")
 	if rec.Recovered {
 		belongs = l.Sprintf("The summary was lost with the generator. These results come from the timeline and the " +
 			"histogram logs, which count a message in the phase in which its response arrived.")
 	}
+
 	s.Lead = append(s.Lead, l.Paragraph(belongs, l.Sprintf("A dash means that there are too few samples for the percentile.")))
 	if failures > 0 {
 		s.Lead = append(s.Lead,
 			l.Sprintf("Messages with an error rank as slower than all others. A percentile that falls among them is shown as n/a."))
 	}
+
 	s.Caveats = warnClosedLoops(l, run.Phases)
 	s.AddTables(sent, kind, intended, service, failed)
 	return s
@@ -353,17 +384,20 @@ func addLatency(l locale.Language, rec *results.Record, t *doc.Table, op string,
 		row = append(row, cell)
 		explained = explained || of.AmongFailures(name)
 	}
+
 	t.Add(row...)
 }
 
 func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 	run := &rec.Run
 	s := &doc.Section{ID: "end-to-end", Title: l.Sprintf("End to end"), Brief: true, Charts: []string{"end-to-end", "lag"}}
+
 	got := doc.Table{
 		Caption:     l.Sprintf("Received"),
 		TextColumns: 1,
 		Head:        l.Headings("Phase", "Expected", "Received", "Not received", "Offered/s", "Received/s", "MB/s"),
 	}
+
 	lat := latencyTable(l, rec, l.Sprintf("From the intended send time to the consumer"))
 	for _, p := range run.Phases {
 		if o := present.Operation(p, results.OpReceive); o != nil {
@@ -374,6 +408,7 @@ func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 			addLatency(l, rec, &lat, o.Name, o.Latency, phaseName(l, p))
 		}
 	}
+
 	s.Lead = []string{
 		l.Sprintf("Expected counts the acknowledged messages, and others that turned out to be stored, once for each consumer group."),
 	}
@@ -384,6 +419,7 @@ func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 		got = *consumptionRows(l, run)
 		got.Caption = l.Sprintf("Received")
 	}
+
 	return s.With(got, lat)
 }
 
@@ -391,6 +427,7 @@ func percentileSection(g runReport) *doc.Section {
 	if len(g.distributions()) == 0 {
 		return nil
 	}
+
 	return &doc.Section{
 		ID:     "percentiles",
 		Title:  g.Lang.Sprintf("Latency distribution"),

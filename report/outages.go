@@ -35,6 +35,7 @@ func (g runReport) outages(who string) (all []outage) {
 			all = append(all, outage{seconds(o.AtMillis), split, seconds(o.EndMillis()), o.Open})
 		}
 	}
+
 	return slices.DeleteFunc(all, func(o outage) bool { return o.to <= g.From || o.from >= g.End })
 }
 
@@ -61,6 +62,7 @@ func outagesSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Outages) == 0 {
 		return nil
 	}
+
 	return &doc.Section{
 		ID:     "outages",
 		Title:  l.Sprintf("Outages"),
@@ -126,10 +128,12 @@ func (g runReport) withConsumerOutages(c *chart.Chart) *chart.Chart {
 	if c == nil {
 		return nil
 	}
+
 	whole := g.outages(results.Consumers)
 	for i := range whole {
 		whole[i].split = math.NaN() // the strip is too thin for the shares, which the charts of deliveries show
 	}
+
 	for _, s := range g.outageShades(results.Consumers, whole) {
 		s.Style = chart.Receive
 		s.Opacity = 0.45
@@ -139,6 +143,7 @@ func (g runReport) withConsumerOutages(c *chart.Chart) *chart.Chart {
 		}
 		c.Shades = append(c.Shades, s)
 	}
+
 	return c
 }
 
@@ -148,6 +153,7 @@ func (g runReport) outageShades(who string, all []outage) (shades []chart.Shade)
 	if who == results.Consumers {
 		name = g.Lang.Sprintf("consumer outage")
 	}
+
 	add := func(label string, style int, part func(outage) (from, to float64)) {
 		s := chart.Shade{Style: style, Opacity: 0.28}
 		sum := 0.0
@@ -155,6 +161,7 @@ func (g runReport) outageShades(who string, all []outage) (shades []chart.Shade)
 		if style == chart.Client { // it is hatched too
 			s.Opacity /= 2
 		}
+
 		for _, o := range all {
 			if from, to := part(o); to > from && to > g.From && from < g.End {
 				s.Boxes = append(s.Boxes, chart.Box{From: from, To: to})
@@ -164,6 +171,7 @@ func (g runReport) outageShades(who string, all []outage) (shades []chart.Shade)
 				}
 			}
 		}
+
 		s.Label = label + " " + atLeast + locale.Micros(math.Round(sum*1e6))
 		if len(s.Boxes) > 1 {
 			s.Label = g.Lang.Sprintf("%s in total", s.Label)
@@ -172,11 +180,13 @@ func (g runReport) outageShades(who string, all []outage) (shades []chart.Shade)
 			shades = append(shades, s)
 		}
 	}
+
 	add(g.Lang.Sprintf("%s: cluster", name), chart.Cluster, func(o outage) (float64, float64) { return o.from, o.split })
 	client := g.Lang.Sprintf("%s: client", name)
 	if len(shades) > 0 {
 		client = g.Lang.Sprintf("client")
 	}
+
 	add(client, chart.Client, func(o outage) (float64, float64) { return o.split, o.to })
 	add(name, chart.Failure, func(o outage) (float64, float64) {
 		if math.IsNaN(o.split) {
@@ -198,9 +208,11 @@ func (g runReport) markers(outages []outage) []chart.Marker {
 			kinds = append(kinds, kind)
 		}
 	}
+
 	back := func(node string, at int64) {
 		add(results.LiveUndone, g.Lang.Sprintf("%s back", g.Lang.Term(node)), seconds(at))
 	}
+
 	for _, f := range g.Run.Faults {
 		add(f.Action, present.FaultName(g.Lang, &f), seconds(f.AtMillis))
 		at := f.AtMillis + f.ForMillis
@@ -209,16 +221,19 @@ func (g runReport) markers(outages []outage) []chart.Marker {
 				at = e.AtMillis + e.TookMillis
 			}
 		}
+
 		if f.ForMillis > 0 {
 			back(cmp.Or(f.Node, f.Target), at)
 		}
 	}
+
 	for _, e := range g.Run.Events {
 		isFault := func(f results.Fault) bool { return f.Action == e.What && f.Target == e.Target }
 		if len(all) < maxEvents && e.What != "route" && !slices.ContainsFunc(g.Run.Faults, isFault) {
 			add(e.What, eventName(g.Lang, e), seconds(e.AtMillis))
 		}
 	}
+
 	for e := range g.liveEvents {
 		if e.Kind == results.LiveUndone {
 			back(e.Subject, e.AtMillis)
@@ -226,15 +241,18 @@ func (g runReport) markers(outages []outage) []chart.Marker {
 			add(e.Action, eventName(g.Lang, results.Event{What: e.Action, Target: e.Subject}), seconds(e.AtMillis))
 		}
 	}
+
 	for _, o := range outages {
 		if !o.open {
 			add(results.LiveServed, g.Lang.Sprintf("recovered"), o.to)
 		}
 	}
+
 	for i, kind := range kinds {
 		if len(all) > maxMarkers && slices.Index(kinds, kind) < i {
 			all[i].Label = ""
 		}
 	}
+
 	return all
 }

@@ -111,6 +111,7 @@ func newDocument(g runReport) *doc.Document {
 		Charts:    lead.charts,
 		Footer:    l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),
 	}
+
 	verdict := VerdictOf(run, l)
 	v.Status = verdict.Style
 	v.Mark = verdict.Mark
@@ -123,6 +124,7 @@ func newDocument(g runReport) *doc.Document {
 	if strings.Contains(v.Sentence, v.Summary) {
 		v.Summary = ""
 	}
+
 	v.Add(thresholdsSection(l, v.Thresholds), phasesSection(l, rec), outagesSection(l, run), faultsSection(l, run),
 		eventsSection(l, run),
 		breakdownSection(l, &run.Diagnosis),
@@ -131,10 +133,12 @@ func newDocument(g runReport) *doc.Document {
 		nodesSection(l, rec), generatorSection(l, run),
 		fleetSection(l, run), limitsSection(l, run), environmentSection(l, run), reproduceSection(l, run), problemsSection(l,
 			g.Problems))
+
 	for _, id := range slices.Backward(lead.sections) {
 		if i := slices.IndexFunc(v.Sections, func(s doc.Section) bool { return s.ID == id }); i > 0 {
 			v.Sections = slices.Concat(v.Sections[i:i+1], v.Sections[:i], v.Sections[i+1:])
 		}
 	}
+
 	return v
 }

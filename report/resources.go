@@ -21,20 +21,24 @@ func generatorSection(l locale.Language, run *results.Run) *doc.Section {
 			l.Sprintf("How accurately the generator followed its schedule. Lateness is the time of the actual call minus the " +
 				"intended time. Latencies from the intended time include it.")},
 	}
+
 	t := doc.Table{
 		Caption:     l.Sprintf("Lateness of sends"),
 		TextColumns: 1,
 		Head:        l.Headings("Samples", "p50", "p90", "p99", "p99.9", "Max"),
 	}
+
 	if late := g.Lateness; late.Count > 0 {
 		t.Add(doc.Count(late.Count), present.OptionalMicros(late.P50), present.OptionalMicros(late.P90),
 			present.OptionalMicros(late.P99), present.OptionalMicros(late.P999), doc.Micros(late.Max))
 		s.Tables = []doc.Table{t}
 	}
+
 	if g.MaxProcs == 0 {
 		s.Lead = append(s.Lead, l.Sprintf("The generator's resource usage is not known: the run ended before its summary was written."))
 		return s
 	}
+
 	s.Facts = []doc.Fact{
 		{l.Sprintf("Dropped arrivals"), locale.Count(g.Dropped)},
 		{l.Sprintf("CPU time"), cpuTime(g.CPUSeconds).Text},
@@ -52,6 +56,7 @@ func generatorSection(l locale.Language, run *results.Run) *doc.Section {
 		s.Facts = append(s.Facts, doc.Fact{l.Sprintf("Machine CPU"), l.Sprintf("%s busy", locale.Percent(g.MachineCPU))},
 			doc.Fact{l.Sprintf("CPU steal"), locale.Percent(g.StealShare)})
 	}
+
 	return s
 }
 
@@ -73,6 +78,7 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 		Brief:  true,
 		Charts: []string{"cpu", "memory", "replication"},
 	}
+
 	used := slices.ContainsFunc(run.Nodes, func(n results.Node) bool { return isMonitored(&n) })
 	if used {
 		s.Lead = []string{
@@ -85,14 +91,17 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 				"ended before its summary was written."),
 		}
 	}
+
 	if len(run.Nodes) == 0 {
 		return s
 	}
+
 	t := doc.Table{
 		Caption:     l.Sprintf("Resource usage"),
 		TextColumns: 1,
 		Head:        l.Headings("Node", "CPU time", "CPU per message", "Anonymous RSS", "Peak", "Mapped files"),
 	}
+
 	where := doc.Table{Caption: l.Sprintf("Nodes"), TextColumns: 4, Head: l.Headings("Node", "Role", "Address", "Version")}
 	for _, n := range run.Nodes {
 		micros, known := rec.CPUPerMessage(n.Name)
@@ -103,8 +112,10 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 		} else if used {
 			t.Add(locale.Clean(n.Name), locale.None, locale.None, locale.None, locale.None, locale.None)
 		}
+
 		where.Add(locale.Clean(n.Name), locale.Clean(n.Role), locale.Clean(n.Address),
 			cmp.Or(locale.Clean(n.Version), l.Sprintf("not measured")))
+
 		if n.Command != "" {
 			s.Code = append(s.Code, doc.Code{
 				Title:     l.Sprintf("How %s was started", locale.Clean(n.Name)),
@@ -113,6 +124,7 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 			})
 		}
 	}
+
 	where.Collapsed = used
 	s.AddTables(t, replicationTable(l, run.Replication), where)
 	return s
@@ -129,6 +141,7 @@ func replicationTable(l locale.Language, brokers []results.Replication) doc.Tabl
 		TextColumns: 1,
 		Head:        l.Headings("Broker", "Samples", "p50", "p99", "Max", "Catch-up after an outage"),
 	}
+
 	for _, b := range brokers {
 		back := doc.NoValue
 		if c := b.CaughtUp; c != nil {
@@ -137,6 +150,7 @@ func replicationTable(l locale.Language, brokers []results.Replication) doc.Tabl
 		peak := doc.Bytes(b.Max).If(b.Samples > 0)
 		t.Add(locale.Clean(b.Broker), doc.Count(b.Samples), doc.Optional(b.P50, doc.Bytes), doc.Optional(b.P99, doc.Bytes), peak, back)
 	}
+
 	return t
 }
 
@@ -145,11 +159,13 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Generators) == 0 {
 		return nil
 	}
+
 	t := doc.Table{
 		Caption:     l.Sprintf("Clocks and load"),
 		TextColumns: 2,
 		Head:        l.Headings("Generator", "Host", "Clock offset", "Drift", "Lateness p99", "CPU time"),
 	}
+
 	for _, g := range run.Generators {
 		offset := doc.Number(locale.Micros(g.ClockOffsetMicros)+" ± "+locale.Micros(g.ClockUncertaintyMicros),
 			float64(g.ClockOffsetMicros))
@@ -158,6 +174,7 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 		t.Add(strconv.Itoa(g.Index), present.OrUnknown(l, g.Host), offset.If(g.ClockUncertaintyMicros > 0),
 			present.OptionalMicros(g.ClockDriftMicros), present.OptionalMicros(usage.Lateness.P99), cpu)
 	}
+
 	return &doc.Section{
 		ID:     "generators",
 		Title:  l.Sprintf("Generators"),
@@ -182,11 +199,13 @@ func limitsSection(l locale.Language, run *results.Run) *doc.Section {
 		}
 		return s
 	}
+
 	t := doc.Table{
 		Caption:     l.Sprintf("This run compared with the limits"),
 		TextColumns: 1,
 		Head:        l.Headings("", "Limit", "This run", "Share"),
 	}
+
 	p, o := peakPhase(run, results.OpSend, func(_ results.Phase, o *results.Operation) bool { return o.Count > 0 })
 	if o != nil {
 		addRateLimits(l, &t, run, p, o)
@@ -195,6 +214,7 @@ func limitsSection(l locale.Language, run *results.Run) *doc.Section {
 	if late := run.Generator.Lateness.P999; late != nil && c.TimerP999 > 0 {
 		addLatencyLimit(&t, l.Sprintf("Timer delay p99.9 (this run: lateness)"), c.TimerP999, *late)
 	}
+
 	s.AddTables(t)
 	s.Lead = []string{
 		l.Sprintf("The limits of this machine, measured without a broker: an echo server, and appends to a file. A rate " +
@@ -204,6 +224,7 @@ func limitsSection(l locale.Language, run *results.Run) *doc.Section {
 		s.Caveats = append(s.Caveats,
 			l.Sprintf("The limits were measured with %d cores, the run had %d: measure them again with `rmqbench calibrate`.", c.Cores, n))
 	}
+
 	s.Facts = limitFacts(l, c)
 	return s
 }

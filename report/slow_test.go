@@ -14,6 +14,7 @@ import (
 
 func TestSummaryFits(t *testing.T) {
 	t.Parallel()
+
 	footer := "Report: " + strings.Repeat("long/", 20)
 	for _, status := range []results.Status{results.Valid, results.Invalid, results.Incomplete} {
 		for _, every := range []int{1, 13} {
@@ -25,6 +26,7 @@ func TestSummaryFits(t *testing.T) {
 				for i := range series {
 					series[i] = rec
 				}
+
 				for _, text := range []string{Summary(rec, o, footer), SeriesSummary(series, len(series), o, footer)} {
 					height := 0
 					for line := range strings.Lines(text) {

@@ -52,29 +52,34 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 	if !run.Finished.IsZero() {
 		took = locale.LongDuration(run.Finished.Sub(run.Started))
 	}
+
 	kind := map[string]string{"go": l.Sprintf("Go nodes"), "java": l.Sprintf("Java nodes"),
 		"external": l.Sprintf("external cluster")}[run.Profile.Kind]
 	if run.Profile.ClientOnly {
 		kind = l.Sprintf("external cluster, client-only")
 	}
+
 	kind = cmp.Or(kind, locale.Clean(run.Profile.Kind))
 	if system := present.System(run); run.Profile.System != "" && run.Profile.Kind == "external" {
 		kind += l.Sprintf(" (%s)", system)
 	} else if run.Profile.System != "" {
 		kind = system
 	}
+
 	var versions []string
 	for _, n := range run.Nodes {
 		if run.Profile.Kind == "external" && n.Role == "broker" && n.Version != "" && !slices.Contains(versions, n.Version) {
 			versions = append(versions, n.Version)
 		}
 	}
+
 	if len(versions) > 0 {
 		kind += l.Sprintf(" (%s)", "RocketMQ "+locale.Clean(strings.Join(versions, ", ")))
 	}
 	if endpoints := run.Profile.Endpoints; len(endpoints) > 0 {
 		kind = l.Sprintf("%s through proxy %s", kind, locale.Clean(strings.Join(endpoints, ", ")))
 	}
+
 	facts := []doc.Fact{
 		{l.Sprintf("Target"), kind},
 		{l.Sprintf("Driver"), locale.Clean(run.Driver)},
@@ -108,6 +113,7 @@ func sendHeadlines(l locale.Language, p results.Phase, o *results.Operation) (la
 		return doc.Headline{Label: l.Sprintf("p99 send latency"), Value: locale.None, Note: nothing},
 			doc.Headline{Label: l.Sprintf("Acknowledged rate"), Value: locale.None, Note: nothing}
 	}
+
 	if o.IsOneWay() {
 		return doc.Headline{
 				Label: l.Sprintf("p99 send latency"),
@@ -121,11 +127,13 @@ func sendHeadlines(l locale.Language, p results.Phase, o *results.Operation) (la
 				Note:  l.Sprintf("of %s offered in %s", locale.Rate(present.OfferedRate(p, o)), locale.Clean(p.Name)),
 			}
 	}
+
 	latency = doc.Headline{
 		Label: l.Sprintf("p99 send latency"),
 		Value: present.Latency(l, o.Name, &o.Latency, "p99").Text,
 		Note:  l.Sprintf("busiest phase, %s, from the intended time", locale.Clean(p.Name)),
 	}
+
 	switch {
 	case o.Latency.AmongFailures("p99"):
 		share := float64(o.Latency.Failed) / float64(o.Latency.Failed+o.Latency.Count)
@@ -138,6 +146,7 @@ func sendHeadlines(l locale.Language, p results.Phase, o *results.Operation) (la
 	case o.ServiceTime.P99 != nil:
 		latency.Note += l.Sprintf("; service time %s", present.OptionalMicros(o.ServiceTime.P99))
 	}
+
 	want := present.OfferedRate(p, o) - results.PerSecond(o.OneWay, p.Length())
 	rate = doc.Headline{
 		Label: l.Sprintf("Acknowledged rate"),
@@ -145,11 +154,13 @@ func sendHeadlines(l locale.Language, p results.Phase, o *results.Operation) (la
 		Bad:   o.Rate < 0.95*want,
 		Note:  l.Sprintf("of %s offered in %s", locale.Rate(want), locale.Clean(p.Name)),
 	}
+
 	if p.Closed && !rate.Bad { // a closed loop offers what the target takes
 		rate.Note = l.Sprintf("throughput of %s (closed loop)", locale.Clean(p.Name))
 	} else if want > 0 {
 		rate.Note += l.Sprintf(" (%s)", locale.Percent(o.Rate/want))
 	}
+
 	return latency, rate
 }
 
@@ -184,6 +195,7 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	case rec.Run.Coverage("", "lost") == results.NotKnown:
 		n.Value = unknown
 	}
+
 	n.Note += l.Sprintf("of %s acknowledged", locale.Count(sum.Acked))
 	if sum.Unchecked > 0 {
 		n.Note += l.Sprintf(", %s not checked (no group subscribes to them)", locale.Count(sum.Unchecked))
@@ -191,10 +203,12 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	if missing := rec.Run.CountMissing(); missing > 0 { // also those that were consumed before they vanished, which are not "lost"
 		n.Bad, n.Note = true, n.Note+" · "+l.Sprintf("%s missing after faults", locale.Count(missing))
 	}
+
 	for _, name := range []string{"duplicated", "resent", "outOfOrder", "corrupt", "unknown"} {
 		if count, _ := sum.Value("", name); count > 0 {
 			n.Note += " · " + ledgerCount(l, name, locale.Count(count))
 		}
 	}
+
 	return n
 }

@@ -19,9 +19,11 @@ import (
 
 func TestText(t *testing.T) {
 	t.Parallel()
+
 	for name, m := range runs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			rec := m.Open(t, name)
 			file := strings.ReplaceAll(name, " ", "-")
 			text := Text(rec, tty.Options{})
@@ -30,6 +32,7 @@ func TestText(t *testing.T) {
 			if strings.Contains(text, "\x1b") {
 				t.Error("colours without being asked")
 			}
+
 			g := newRunReport(locale.English, rec)
 			checkWidths(t, g)
 		})
@@ -39,14 +42,17 @@ func TestText(t *testing.T) {
 // Intervals with too few samples have no percentile, so the maximum is not 0 µs.
 func TestTrendWithoutPercentiles(t *testing.T) {
 	t.Parallel()
+
 	g := newRunReport(locale.English, runs()["one phase"].Open(t, "one phase"))
 	few := hdrhistogram.New(1, 1_000_000, 3)
 	for range 20 {
 		_ = few.RecordValue(1000)
 	}
+
 	for i := range g.Send {
 		g.Send[i] = timeline.NewLatencyColumn(few.Export().Counts)
 	}
+
 	text := g.text(tty.Options{})
 	for _, want := range []string{`(?m)^send p99 +max –$`, `(?m)^send max +\S+ +max 1`} {
 		if !regexp.MustCompile(want).MatchString(text) {
@@ -58,6 +64,7 @@ func TestTrendWithoutPercentiles(t *testing.T) {
 // checkWidths checks that every line fits the terminal, with and without colours.
 func checkWidths(t *testing.T, g runReport) {
 	t.Helper()
+
 	for _, w := range []int{40, 60, 80, 120, 200} {
 		for _, color := range []bool{false, true} {
 			for _, l := range strings.Split(g.text(tty.Options{Width: w, Color: color}), "\n") {
@@ -72,6 +79,7 @@ func checkWidths(t *testing.T, g runReport) {
 // TestTextKeepsTerminalsSafe gives names that would drive a terminal.
 func TestTextKeepsTerminalsSafe(t *testing.T) {
 	t.Parallel()
+
 	rec := runs()["one phase"].Open(t, "one phase")
 	const evil = "\x1b]0;owned\a\x1b[2Jx\u202e\r\n"
 	r := &rec.Run
@@ -83,6 +91,7 @@ func TestTextKeepsTerminalsSafe(t *testing.T) {
 	r.Thresholds[0].Expression = evil
 	r.Nodes[0].Name = evil
 	r.Phases[0].Operations[0].Errors = map[string]int64{evil: 1}
+
 	for form, s := range map[string]string{"text": Text(rec, tty.Options{}), "markdown": Markdown(rec, locale.English)} {
 		if strings.ContainsAny(s, "\x1b\a\r\u202e") {
 			t.Errorf("%s lets control characters through: %q", form, s)
@@ -92,27 +101,32 @@ func TestTextKeepsTerminalsSafe(t *testing.T) {
 
 func TestMarkdownTables(t *testing.T) {
 	t.Parallel()
+
 	s := Markdown(runs()["hostile"].Open(t, "hostile"), locale.English)
 	prose := regexp.MustCompile("(?s)```.*```").ReplaceAllString(s, "")
 	if strings.Contains(prose, "<b>") || strings.Contains(prose, "<script") {
 		t.Errorf("markup gets through:\n%s", s)
 	}
+
 	columns := 0
 	for _, l := range strings.Split(s, "\n") {
 		if !strings.HasPrefix(l, "|") {
 			columns = 0
 			continue
 		}
+
 		n := strings.Count(strings.ReplaceAll(l, `\|`, ""), "|")
 		if columns != 0 && n != columns {
 			t.Errorf("row of %d columns in a table of %d: %s", n-1, columns-1, l)
 		}
+
 		columns = n
 	}
 }
 
 func TestSentences(t *testing.T) {
 	t.Parallel()
+
 	got := locale.English.Sentences(
 		results.Verdict{Reasons: []string{"the broker died", "Done.", "", "über 1%", "<b>",
 			"one is down\ntwo did not start: its last lines:\n    no room\n    \tat home"}}.Messages())
@@ -127,6 +141,7 @@ func TestSentences(t *testing.T) {
 // Deliveries to a group with an unknown expected count do not offset what another group is missing.
 func TestMissingByGroup(t *testing.T) {
 	t.Parallel()
+
 	s := endToEndSection(locale.English,
 		&results.Record{Run: results.Run{Phases: []results.Phase{{Name: "rush", Operations: []results.Operation{
 			{Name: results.OpReceive, Planned: 1000, Count: 1750}, {Name: results.OpReceive, Group: "billing", Planned: 1000,
@@ -157,6 +172,7 @@ func TestThresholdsOfAnIncompleteRun(t *testing.T) {
 
 func TestCommand(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct{ got, want string }{
 		{reproduceCommand(&results.Run{
 			Workload: results.Workload{File: "a b.yaml"}, Profile: results.Profile{Name: "external", File: "./prod.yaml"}, Driver: "wire",
@@ -172,6 +188,7 @@ func TestCommand(t *testing.T) {
 
 func TestBrokersSection(t *testing.T) {
 	t.Parallel()
+
 	us := int64(700)
 	rec := &results.Record{Percentiles: []string{"p75"},
 		Run: results.Run{Phases: []results.Phase{{Name: "rush", Brokers: []results.Operation{
@@ -179,6 +196,7 @@ func TestBrokersSection(t *testing.T) {
 				Latency: results.Latency{Count: 9, Mean: 500, Max: 900, Others: map[string]*int64{"p75": &us}}},
 			{Name: results.OpSend, Broker: results.Unattributed, Planned: 4, Errors: map[string]int64{"not sent": 4}},
 		}}}}}
+
 	var got []string
 	for _, table := range brokersSection(locale.English, rec).Tables {
 		for _, row := range table.Rows {
@@ -187,6 +205,7 @@ func TestBrokersSection(t *testing.T) {
 			}
 		}
 	}
+
 	text := strings.Join(got, " ")
 	for _, want := range []string{"MB/s=2", "Broker=unattributed Done=0 Errors=4", "p50=– p75=700 µs", "Mean=500 µs"} {
 		if !strings.Contains(text, want) || strings.Count(text, "broker-a") != 2 {

@@ -14,6 +14,7 @@ import (
 // A measured value is translated by its code. Without one it stays English.
 func TestChineseMeasured(t *testing.T) {
 	t.Parallel()
+
 	actual := i18n.Coded("actual.window", "%s in the %s until %s", i18n.Coded("actual.noSamples", "no samples"), "10s", "40s")
 	run := &results.Run{
 		Thresholds: []results.Threshold{results.Threshold{}.WithActual(actual), {Actual: "12ms"}, {Actual: actual.Text}},
@@ -29,6 +30,7 @@ func TestChineseMeasured(t *testing.T) {
 // No synthetic run's Chinese report has two English words in a row.
 func TestChineseReportHasNoEnglish(t *testing.T) {
 	t.Parallel()
+
 	english := regexp.MustCompile(`\b[a-z]{2,} [a-z]{2,}\b`)
 	names := regexp.MustCompile("`[^`]*`|step number|" + // and the uncoded texts of the synthetic runs
 		"(queues were spread|Find what|nothing was taken|set to 10 s ago|the process could|A send waited|send threads " +
@@ -37,13 +39,16 @@ func TestChineseReportHasNoEnglish(t *testing.T) {
 		if name == "hostile" {
 			continue // its names are English
 		}
+
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			g := newRunReport(locale.Chinese, m.Open(t, name))
 			all := allTexts(newDocument(g))
 			for _, m := range g.markers(nil) {
 				all = append(all, m.Label)
 			}
+
 			for _, s := range all {
 				if found := english.FindString(names.ReplaceAllString(s, "")); found != "" {
 					t.Errorf("%q in %q", found, s)
@@ -61,23 +66,29 @@ func allTexts(v *doc.Document) []string {
 			out = append(out, f.Name, f.Value)
 		}
 	}
+
 	add(v.Facts)
+
 	for _, n := range v.Headlines {
 		out = append(out, n.Label, n.Value, n.Note)
 	}
+
 	for _, s := range v.Sections {
 		out = slices.Concat(out, []string{s.Title}, s.Lead, s.Caveats)
 		add(s.Facts)
+
 		for _, t := range s.Tables {
 			out = append(append(out, t.Caption), t.Head...)
 			for _, r := range t.Rows {
 				out = append(out, r.Texts()...)
 			}
 		}
+
 		for _, n := range s.Notes {
 			out = append(out, n.Title)
 			add(n.Facts)
 		}
 	}
+
 	return out
 }

@@ -32,6 +32,7 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 			v.Mark = "!"
 			v.Sentence = l.Paragraph(v.Sentence, l.Sprintf("It is not known whether messages were lost."))
 		}
+
 		if run.Verdict.SendsOnly {
 			v.Sentence = l.Paragraph(present.SendsOnly(l), v.Sentence)
 		}
@@ -45,6 +46,7 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	default:
 		v.Sentence = l.Sprintf("The run did not finish: these results cover what was measured until it stopped.")
 	}
+
 	if found := violationCounts(l, run); len(found) > 0 {
 		v.Sentence = l.Paragraph(v.Sentence, l.Sprintf("Violations: %s.", strings.Join(found, ", ")))
 		if v.Result == results.ResultPass {
@@ -52,6 +54,7 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 			v.Mark = "!"
 		}
 	}
+
 	return v
 }
 

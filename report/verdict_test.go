@@ -14,6 +14,7 @@ import (
 // Every format begins with the verdict and its reason, and shows a check as passed only in a valid run.
 func TestFirstLine(t *testing.T) {
 	t.Parallel()
+
 	for want, edit := range map[string]func(*results.Run){
 		"PASS  Passed for sends only": func(r *results.Run) { r.Verdict.SendsOnly = true },
 		"INCONCLUSIVE  Not proven: lost == 0. Lengthen the drain.": func(r *results.Run) {

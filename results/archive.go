@@ -40,6 +40,7 @@ func Archive(w io.Writer, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	t := tar.NewWriter(z)
 	root, err := filepath.Abs(dir)
 	if err == nil {
@@ -48,6 +49,7 @@ func Archive(w io.Writer, dir string) error {
 	if err != nil {
 		return i18n.Errorf("archive %s: %w", dir, err)
 	}
+
 	err = fs.WalkDir(dirFiles(root), ".", func(name string, e fs.DirEntry, err error) error {
 		switch hidden := name != "." && strings.HasPrefix(path.Base(name), "."); {
 		case err != nil:
@@ -59,6 +61,7 @@ func Archive(w io.Writer, dir string) error {
 		case name == RunFile: // an archive without run.json would hold no run
 			return i18n.Errorf("%s is a symbolic link: replace it with the file", RunFile)
 		}
+
 		return nil
 	})
 	if err := cmp.Or(err, t.Close(), z.Close()); err != nil { // later errors follow from the first
@@ -73,10 +76,12 @@ func archiveFile(t *tar.Writer, from, name string) error {
 		return err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
+
 	var body io.Reader = f
 	size := info.Size()
 	if ext := path.Ext(name); ext == ".conf" || (ext == ".json" && path.Base(path.Dir(name)) == "nodes") {
@@ -88,6 +93,7 @@ func archiveFile(t *tar.Writer, from, name string) error {
 		body = bytes.NewReader(text)
 		size = int64(len(text))
 	}
+
 	if err := t.WriteHeader(&tar.Header{
 		Typeflag: tar.TypeReg,
 		Name:     name,
@@ -97,6 +103,7 @@ func archiveFile(t *tar.Writer, from, name string) error {
 	}); err != nil {
 		return err
 	}
+
 	_, err = io.CopyN(t, body, size) // a log may have grown meanwhile
 	return err
 }
@@ -110,25 +117,30 @@ func OpenArchive(file, into string) (*Record, error) {
 		return nil, i18n.Errorf("open the archive: %w", err)
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return nil, i18n.Errorf("open the archive: %w", err)
 	}
+
 	u := &unpacker{limit: min(maxArchived, archiveAllowance+maxArchivedRatio*info.Size())}
 	if u.root, err = os.OpenRoot(into); err != nil {
 		return nil, i18n.Errorf("unpack %s: %w", file, err)
 	}
 	defer func() { _ = u.root.Close() }()
+
 	if err := u.unpack(f); err != nil {
 		return nil, i18n.Errorf("%s: %w", file, err)
 	}
 	if len(u.runs) != 1 {
 		return nil, i18n.Errorf("%s: %w: it holds %d files %s, not one", file, ErrArchive, len(u.runs), RunFile)
 	}
+
 	r, err := Open(filepath.Join(into, filepath.FromSlash(u.runs[0])))
 	if err != nil {
 		return nil, i18n.Errorf("%s: %w", file, err)
 	}
+
 	r.Archive = file
 	return r, nil
 }
@@ -147,6 +159,7 @@ func (u *unpacker) unpack(from io.Reader) error {
 		return i18n.Errorf("%w: %w", ErrArchive, err)
 	}
 	defer z.Close()
+
 	t := tar.NewReader(z)
 	for {
 		h, err := t.Next()
@@ -156,6 +169,7 @@ func (u *unpacker) unpack(from io.Reader) error {
 			}
 			return nil
 		}
+
 		if err != nil {
 			return archiveError(err)
 		}
@@ -190,6 +204,7 @@ func (u *unpacker) unpackEntry(t *tar.Reader, h *tar.Header) error {
 	case h.Typeflag == tar.TypeDir:
 		return u.root.MkdirAll(filepath.FromSlash(name), 0o755)
 	}
+
 	u.bytes += h.Size
 	if path.Base(name) == RunFile {
 		u.runs = append(u.runs, path.Dir(name))
@@ -197,6 +212,7 @@ func (u *unpacker) unpackEntry(t *tar.Reader, h *tar.Header) error {
 	if err := u.root.MkdirAll(filepath.FromSlash(path.Dir(name)), 0o755); err != nil {
 		return i18n.Errorf("unpack it: %w", err)
 	}
+
 	f, err := u.root.OpenFile(filepath.FromSlash(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if errors.Is(err, fs.ErrExist) {
 		return i18n.Errorf("%w: it holds %q twice", ErrArchive, h.Name)
@@ -204,6 +220,7 @@ func (u *unpacker) unpackEntry(t *tar.Reader, h *tar.Header) error {
 	if err != nil {
 		return i18n.Errorf("unpack it: %w", err)
 	}
+
 	_, err = io.Copy(f, t)
 	err = cmp.Or(err, f.Close())
 	if disk, ok := errors.AsType[*fs.PathError](err); ok && disk.Path == f.Name() {
@@ -211,5 +228,6 @@ func (u *unpacker) unpackEntry(t *tar.Reader, h *tar.Header) error {
 	} else if err != nil {
 		return archiveError(err)
 	}
+
 	return nil
 }

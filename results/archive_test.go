@@ -34,10 +34,12 @@ func (s *small) Write(b []byte) (int, error) {
 // without secrets.
 func TestArchive(t *testing.T) {
 	t.Parallel()
+
 	dir := filepath.Join(t.TempDir(), "20250102T030405Z-[smoke]-go")
 	if err := os.CopyFS(dir, os.DirFS("testdata/runs/before-identity")); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := errors.Join(os.Mkdir(filepath.Join(dir, "nodes"), 0o755), os.WriteFile(filepath.Join(dir, ".lock"), nil, 0o600),
 		os.WriteFile(filepath.Join(dir, "nodes", "a.conf"), []byte("secretKey=hush\nlistenPort=1\n"), 0o600),
 		os.WriteFile(filepath.Join(dir, "nodes", "proxy.json"),
@@ -45,6 +47,7 @@ func TestArchive(t *testing.T) {
 		os.Symlink("/etc/passwd", filepath.Join(dir, "link"))); err != nil {
 		t.Fatal(err)
 	}
+
 	want, err := Open(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -52,24 +55,29 @@ func TestArchive(t *testing.T) {
 	if len(want.Logs()) == 0 {
 		t.Error("no logs: the name of the directory was taken for a pattern")
 	}
+
 	full := &small{room: 1000}
 	if err := Archive(full, dir); err == nil || strings.Contains(err.Error(), "\n") {
 		t.Errorf("a full disk is told as %v", err)
 	}
+
 	linked := t.TempDir()
 	if err := errors.Join(os.Symlink(filepath.Join(dir, RunFile), filepath.Join(linked, RunFile)),
 		Archive(io.Discard, linked)); err == nil || !strings.Contains(err.Error(), "is a symbolic link") {
 		t.Errorf("a run whose %s would be left out: %v", RunFile, err)
 	}
+
 	var packed bytes.Buffer
 	latest := filepath.Join(t.TempDir(), "latest")
 	if err := errors.Join(os.Symlink(dir, latest), Archive(&packed, latest)); err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(t.TempDir(), "run"+ArchiveSuffix)
 	if err := os.WriteFile(file, packed.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := OpenArchive(file, t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -88,14 +96,17 @@ func TestArchive(t *testing.T) {
 	if _, err := exec.LookPath("zstd"); err != nil {
 		t.Skip("tar cannot be asked: there is no zstd here")
 	}
+
 	out := t.TempDir()
 	if text, err := exec.Command("tar", "--zstd", "-xf", file, "-C", out).CombinedOutput(); err != nil {
 		t.Fatalf("tar: %v: %s", err, text)
 	}
+
 	conf, err := os.ReadFile(filepath.Join(out, filepath.Base(dir), "nodes", "a.conf"))
 	if string(conf) != "secretKey="+secret.Concealed+"\nlistenPort=1\n" {
 		t.Errorf("settings in the archive: %q %v", conf, err)
 	}
+
 	for _, name := range []string{"link", ".lock"} {
 		if _, err := os.Lstat(filepath.Join(out, filepath.Base(dir), name)); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("%s was archived: %v", name, err)
@@ -111,6 +122,7 @@ func archiveOf(t *testing.T, headers ...*tar.Header) []byte {
 
 func tarOf(t *testing.T, headers ...*tar.Header) []byte {
 	t.Helper()
+
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	for _, h := range headers {
@@ -122,6 +134,7 @@ func tarOf(t *testing.T, headers ...*tar.Header) []byte {
 			t.Fatal(err)
 		}
 	}
+
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -130,6 +143,7 @@ func tarOf(t *testing.T, headers ...*tar.Header) []byte {
 
 func TestBadArchives(t *testing.T) {
 	t.Parallel()
+
 	file := func(name string) *tar.Header { return &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: 3} }
 	whole := archiveOf(t, file("run/run.json"), file("run/timeline.jsonl"))
 	padded := compressed(t, append(tarOf(t, file("run/run.json")), make([]byte, 1<<20)...)) // as tar(1) does, with less
@@ -158,12 +172,14 @@ func TestBadArchives(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			above := t.TempDir()
 			path := filepath.Join(above, "a"+ArchiveSuffix)
 			into := filepath.Join(above, "into")
 			if err := errors.Join(os.WriteFile(path, c.body, 0o600), os.Mkdir(into, 0o755)); err != nil {
 				t.Fatal(err)
 			}
+
 			_, err := OpenArchive(path, into)
 			if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
 				t.Errorf("got %v", err)
@@ -196,18 +212,22 @@ func FuzzOpenArchive(f *testing.F) {
 			f.Fatal(err)
 		}
 	}
+
 	f.Add(whole.Bytes(), false)
 	f.Add([]byte{0x28, 0xb5, 0x2f, 0xfd, 0x04, 0x00}, true)
+
 	f.Fuzz(func(t *testing.T, body []byte, raw bool) {
 		if !raw { // the tar file is what is of interest
 			body = compressed(t, body)
 		}
+
 		above := t.TempDir()
 		file := filepath.Join(above, "a")
 		into := filepath.Join(above, "into")
 		if err := errors.Join(os.WriteFile(file, body, 0o600), os.Mkdir(into, 0o755)); err != nil {
 			t.Fatal(err)
 		}
+
 		_, _ = OpenArchive(file, into)
 		if entries, _ := os.ReadDir(above); len(entries) != 2 {
 			t.Errorf("something was written outside: %v", entries)

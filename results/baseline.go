@@ -51,6 +51,7 @@ func (w BaselineWorkload) diff(other BaselineWorkload) (what, own, others string
 	case !slices.Equal(w.LeftOut, other.LeftOut):
 		return "the faults that were left out", orNone(strings.Join(w.LeftOut, ", ")), orNone(strings.Join(other.LeftOut, ", "))
 	}
+
 	return "", "", ""
 }
 
@@ -98,6 +99,7 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 	if len(recs) == 0 {
 		return &Baseline{Schema: BaselineSchema}
 	}
+
 	b := BaselineOf(&recs[0].Run)
 	for i, r := range recs {
 		b.Runs = append(b.Runs, BaselineRun{
@@ -105,12 +107,15 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 			Started: r.Run.Started.UTC().Truncate(time.Second),
 			Commit:  r.Run.Tool.Commit,
 		})
+
 		r.AddPercentiles(named...)
+
 		for _, m := range r.Metrics() {
 			wanted := (isGated(m) && r.Run.isInformative(m)) || slices.Contains(named, m.Name)
 			if !wanted || math.IsInf(m.Value, 1) { // JSON cannot represent infinity
 				continue
 			}
+
 			if b.Metric(m.Name) == nil {
 				b.Metrics = append(b.Metrics, BaselineMetric{
 					Name:   m.Name,
@@ -119,9 +124,11 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 					Values: make([]*float64, len(recs)),
 				})
 			}
+
 			b.Metric(m.Name).Values[i] = new(roundSignificant(m.Value))
 		}
 	}
+
 	for _, m := range b.Metrics {
 		for i, r := range recs {
 			if m.Values[i] == nil && r.Run.KeptUp(m.Name) {
@@ -129,6 +136,7 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 			}
 		}
 	}
+
 	return b
 }
 
@@ -169,6 +177,7 @@ func BaselineOf(run *Run) *Baseline {
 	if n := run.GeneratorCount(); n > 1 {
 		b.System["generators"] = strconv.Itoa(n)
 	}
+
 	return b
 }
 
@@ -195,6 +204,7 @@ func (r *Run) isInformative(m Metric) bool {
 	if m.Suffix == "rate" && !r.Phases[i].Closed && m.Phase != r.highestOffered() {
 		return false
 	}
+
 	return m.Group == "" ||
 		!slices.ContainsFunc(r.Phases[i].Operations, func(all Operation) bool { return all.Name == m.Operation && all.Group == "" })
 }
@@ -226,10 +236,12 @@ func (b *Baseline) Diff(other *Baseline) []i18n.Message {
 			all = append(all, i18n.Coded("baseline.differs", "%s: %s here, %s there", i18n.Term(what), orNone(own), orNone(others)))
 		}
 	}
+
 	add("the workload", b.Workload.Name, other.Workload.Name)
 	if len(all) == 0 {
 		add(b.Workload.diff(other.Workload))
 	}
+
 	add("the seed", strconv.FormatUint(b.Workload.Seed, 10), strconv.FormatUint(other.Workload.Seed, 10))
 	add("the target", b.Target.Profile, other.Target.Profile)
 	add("the driver", b.Target.Driver, other.Target.Driver)
@@ -280,6 +292,7 @@ func (b *Baseline) Encode() ([]byte, error) {
 		err = errors.Join(err, e)
 		out.WriteString(before + string(text) + after)
 	}
+
 	line("{\n  \"schema\": ", b.Schema, ",\n")
 	line("  \"workload\": ", b.Workload, ",\n")
 	line("  \"target\": ", b.Target, ",\n")
@@ -287,15 +300,20 @@ func (b *Baseline) Encode() ([]byte, error) {
 	if len(b.System) > 0 {
 		line("  \"system\": ", b.System, ",\n")
 	}
+
 	separator := [2]string{"\n    ", ",\n    "} // before the first element of a list, and before the others
 	out.WriteString("  \"runs\": [")
+
 	for i, r := range b.Runs {
 		line(separator[min(i, 1)], r, "")
 	}
+
 	out.WriteString("\n  ],\n  \"metrics\": [")
+
 	for i, m := range b.Metrics {
 		line(separator[min(i, 1)], m, "")
 	}
+
 	out.WriteString("\n  ]\n}\n")
 	if err != nil {
 		return nil, i18n.Errorf("encode the baseline: %w", err)
@@ -312,6 +330,7 @@ func ReadBaseline(path string) (*Baseline, error) {
 	if err != nil {
 		return nil, i18n.Errorf("read the baseline: %w", err)
 	}
+
 	b := &Baseline{}
 	if err := json.Unmarshal(body, b); err != nil {
 		return nil, i18n.Errorf("%s: %w: %w", path, ErrBaseline, describeJSONError(err))
@@ -319,6 +338,7 @@ func ReadBaseline(path string) (*Baseline, error) {
 	if err := b.check(); err != nil {
 		return nil, i18n.Errorf("%s: %w: %w", path, ErrBaseline, err)
 	}
+
 	return b, nil
 }
 
@@ -329,6 +349,7 @@ func (b *Baseline) check() error {
 	if len(b.Metrics) == 0 {
 		return i18n.Errorf("it has no metrics")
 	}
+
 	seen := map[string]bool{}
 	for _, m := range b.Metrics {
 		switch {
@@ -341,8 +362,10 @@ func (b *Baseline) check() error {
 		case m.MinEffect < 0 || m.MinEffect > 1: // 30 probably means 30%, and would hide any change
 			return i18n.Errorf("%s: minEffect is %v; want a share such as 0.1", m.Name, m.MinEffect)
 		}
+
 		seen[m.Name] = true
 	}
+
 	return nil
 }
 
@@ -378,10 +401,12 @@ func (b *Baseline) InheritFrom(old *Baseline, named ...string) (dropped []string
 		}
 		return !known
 	})
+
 	for i := range b.Metrics {
 		if o := old.Metric(b.Metrics[i].Name); o != nil {
 			b.Metrics[i].MinEffect = o.MinEffect
 		}
 	}
+
 	return dropped
 }

@@ -15,6 +15,7 @@ import (
 // kept in the repository can be read.
 func TestBaselineRoundTrip(t *testing.T) {
 	t.Parallel()
+
 	us := func(v int64) *int64 { return &v }
 	run := func(p99 *int64) *Record {
 		return &Record{Run: Run{
@@ -35,15 +36,18 @@ func TestBaselineRoundTrip(t *testing.T) {
 			},
 		}}
 	}
+
 	b := NewBaseline([]*Record{run(us(70)), run(nil)})
 	body, err := b.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(t.TempDir(), "b.json")
 	if err := os.WriteFile(path, body, 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	back, err := ReadBaseline(path)
 	if err != nil {
 		t.Fatal(err)
@@ -51,10 +55,12 @@ func TestBaselineRoundTrip(t *testing.T) {
 	if d := cmp.Diff(b, back); d != "" {
 		t.Error(d)
 	}
+
 	var names []string
 	for _, m := range back.Metrics {
 		names = append(names, m.Name)
 	}
+
 	want := []string{"a.b.send.p50", "a.b.send.p99", "a.b.send.errorRate", "hold.send.rate", "hold.send.errorRate"}
 	if d := cmp.Diff(want, names); d != "" {
 		t.Error(d)
@@ -72,10 +78,12 @@ func TestBaselineRoundTrip(t *testing.T) {
 	if !strings.Contains(string(body), `"values":[1234600,1234600]}`) {
 		t.Errorf("values are not short in\n%s", body)
 	}
+
 	kept, err := filepath.Glob(filepath.Join("baselines", "*.json"))
 	if err != nil || len(kept) == 0 {
 		t.Fatalf("no baseline is kept: %v", err)
 	}
+
 	for _, k := range kept {
 		if _, err := ReadBaseline(k); err != nil {
 			t.Error(err)
@@ -85,6 +93,7 @@ func TestBaselineRoundTrip(t *testing.T) {
 
 func TestDamagedBaselines(t *testing.T) {
 	t.Parallel()
+
 	const whole = `{"schema":"rmqbench.baseline/v3","runs":[{},{}],"metrics":[{"name":"a","better":"lower","values":[1,2]}]}`
 	for name, c := range map[string][2]string{
 		"torn":         {whole, `{"schema"`},
@@ -112,12 +121,14 @@ func TestDamagedBaselines(t *testing.T) {
 
 func TestBaselineKeep(t *testing.T) {
 	t.Parallel()
+
 	metrics := func(names ...string) (all []BaselineMetric) {
 		for _, n := range names {
 			all = append(all, BaselineMetric{Name: n})
 		}
 		return all
 	}
+
 	old := &Baseline{Metrics: metrics("a", "b")}
 	now := &Baseline{Metrics: metrics("b", "c")}
 	old.Metrics[1].MinEffect = 0.3
@@ -126,6 +137,7 @@ func TestBaselineKeep(t *testing.T) {
 	if len(now.Metrics) != 1 || now.Metrics[0].MinEffect != 0.3 {
 		t.Errorf("kept %+v", now.Metrics)
 	}
+
 	now = &Baseline{Workload: BaselineWorkload{SHA256: "new"}, Metrics: metrics("b", "c")}
 	now.InheritFrom(old)
 	if len(now.Metrics) != 2 || now.Metrics[0].MinEffect != 0.3 {

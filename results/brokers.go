@@ -51,11 +51,13 @@ func (p *Phase) operation(name, group, broker string) *Operation {
 	if broker != "" {
 		list = &p.Brokers
 	}
+
 	for i := range *list {
 		if o := &(*list)[i]; o.Name == name && o.Group == group && o.Broker == broker {
 			return o
 		}
 	}
+
 	*list = append(*list, Operation{Name: name, Group: group, Broker: broker, Errors: map[string]int64{}})
 	return &(*list)[len(*list)-1]
 }

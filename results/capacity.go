@@ -117,6 +117,7 @@ func (c *Capacity) LimitingLatency() CapacityLatency {
 			return l
 		}
 	}
+
 	if len(c.Latencies) > 0 {
 		return c.Latencies[0]
 	}
@@ -315,6 +316,7 @@ func OpenCapacityFS(files fs.FS, dir string) (*Capacity, error) {
 	if err != nil {
 		return nil, i18n.Errorf("read the capacity search: %w", err)
 	}
+
 	var c Capacity
 	if err := json.Unmarshal(body, &c); err != nil {
 		return nil, i18n.Errorf("%s: %w: %w", path, ErrCapacity, err)
@@ -323,5 +325,6 @@ func OpenCapacityFS(files fs.FS, dir string) (*Capacity, error) {
 		return nil, i18n.Errorf("%s: %w: its schema is %q, wanted %q; search again in another directory", path, ErrCapacity,
 			c.Schema, CapacitySchema)
 	}
+
 	return &c, nil
 }

@@ -12,6 +12,7 @@ import (
 
 func TestCapacityRoundTrip(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	p99 := int64(1200)
 	want := &Capacity{Schema: CapacitySchema, Phase: "rush", Thresholds: []string{"lost == 0"},
@@ -20,6 +21,7 @@ func TestCapacityRoundTrip(t *testing.T) {
 	if err := want.Save(dir); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := OpenCapacity(dir)
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("read %+v, %v", got, err)
@@ -28,9 +30,11 @@ func TestCapacityRoundTrip(t *testing.T) {
 
 func TestDamagedCapacity(t *testing.T) {
 	t.Parallel()
+
 	if _, err := OpenCapacity(t.TempDir()); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("an empty directory: %v", err)
 	}
+
 	for text, want := range map[string]string{
 		"": "unexpected end", `{"schema":"rmqbench.capacity/v2","steps":[`: "unexpected end",
 		`{"schema":"rmqbench.capacity/v9"}`: `"rmqbench.capacity/v9"`, `{"schema":"rmqbench.capacity/v2","steps":7}`: "steps",

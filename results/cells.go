@@ -16,5 +16,6 @@ func Cells(row ...string) []string {
 			row[i] = "'" + text
 		}
 	}
+
 	return row
 }

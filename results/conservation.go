@@ -16,6 +16,7 @@ func (r *Run) Imbalances() []i18n.Message {
 	b := balance{complete: !slices.ContainsFunc(r.Generators, func(g GeneratorShare) bool { return g.Usage == nil })}
 	b.checkLedger(&r.Ledger)
 	b.checkPhasesAgainstLedger(r)
+
 	for i := range r.Phases {
 		p := &r.Phases[i]
 		for o := range p.allOperations {
@@ -25,6 +26,7 @@ func (r *Run) Imbalances() []i18n.Message {
 			}
 		}
 	}
+
 	return b.broken
 }
 
@@ -43,8 +45,10 @@ func (b *balance) checkLedger(l *Ledger) {
 	if n := l.Acked + l.Failed + l.Unknown + l.RolledBack; n != l.Sent {
 		b.report(i18n.Coded("imbalance.sent", "the ledger has %d sent messages, but %d outcomes", l.Sent, n))
 	}
+
 	sums := map[string]int64{KindLost: l.LostUnsubscribed}
 	totals := l.counts()
+
 	for _, g := range l.Groups {
 		if in, out := g.Expected+g.Unacknowledged+g.Unretried, g.Received+g.Lost+g.Left+g.Skipped; g.Expected >= 0 && in != out {
 			b.report(i18n.Coded("imbalance.group",
@@ -54,6 +58,7 @@ func (b *balance) checkLedger(l *Ledger) {
 			sums[name] += n
 		}
 	}
+
 	for _, name := range sortedKeys(new(GroupLedger).counts()) {
 		if sums[name] != totals[name] {
 			b.report(i18n.Coded("imbalance.ledgerGroups", "%s is %d in the ledger, but %d over its groups", name, totals[name],
@@ -78,6 +83,7 @@ func (b *balance) checkPhasesAgainstLedger(r *Run) {
 			}
 		}
 	}
+
 	l := &r.Ledger
 	checkReceived := func(name string, inLedger, inPhases int64) {
 		if inLedger != inPhases {
@@ -85,12 +91,15 @@ func (b *balance) checkPhasesAgainstLedger(r *Run) {
 				inLedger, inPhases))
 		}
 	}
+
 	checkReceived("received", l.Received, received[""])
+
 	for _, g := range l.Groups {
 		if len(l.Groups) > 1 { // a single group has no operations of its own
 			checkReceived(g.Name+".received", g.Received, received[g.Name])
 		}
 	}
+
 	want := map[string]int64{
 		"acked+rolledBack": l.Acked + l.RolledBack, string(OutcomeFailed): l.Failed, string(OutcomeUnknown): l.Unknown,
 	}
@@ -115,6 +124,7 @@ func (b *balance) checkOperation(p *Phase, o *Operation) {
 				n += max(delayed.Count, delayed.Latency.Count) // Count also includes early deliveries
 			}
 		}
+
 		if n != o.Count {
 			b.report(i18n.Coded("imbalance.histograms", "%s is %d, but %d latencies were recorded", o.countName(p, "count"), o.Count, n))
 		}
@@ -126,18 +136,22 @@ func (b *balance) checkParts(p *Phase, total *Operation) {
 	groups := map[string]int64{}
 	brokers := map[string]int64{}
 	want := total.counts()
+
 	for o := range p.allOperations {
 		if o.Name != total.Name || o == total {
 			continue
 		}
+
 		sums := groups
 		if o.Broker != "" {
 			sums = brokers
 		}
+
 		for name, n := range o.counts() {
 			sums[name] += n
 		}
 	}
+
 	for _, name := range sortedKeys(want) {
 		if len(groups) > 0 && groups[name] != want[name] {
 			b.report(i18n.Coded("imbalance.groups", "%s is %d, but %d over the groups", total.countName(p, name), want[name],

@@ -10,11 +10,13 @@ func balancedRun() *Run {
 	send := Operation{Name: OpSend, Planned: 10, Count: 7, Errors: map[string]int64{"timeout": 1, "SYSTEM_BUSY": 1, "dropped": 1}}
 	receive := Operation{Name: OpReceive, Count: 5, NegativeTime: 1, Latency: Latency{Count: 2}}
 	delivery := Operation{Name: OpDelivery, Count: 2, Latency: Latency{Count: 1}}
+
 	part := func(o Operation, group, broker string) Operation {
 		o.Group = group
 		o.Broker = broker
 		return o
 	}
+
 	return &Run{
 		Phases: []Phase{{
 			Name:       "p",
@@ -30,6 +32,7 @@ func balancedRun() *Run {
 
 func TestImbalances(t *testing.T) {
 	t.Parallel()
+
 	for law, damage := range map[string]func(l *Ledger, p *Phase){
 		"":      func(*Ledger, *Phase) {},
 		"sent":  func(l *Ledger, _ *Phase) { l.Sent++ },
@@ -61,10 +64,12 @@ func TestImbalances(t *testing.T) {
 			want := law
 			r.Generators = []GeneratorShare{{Usage: usage}}
 			damage(&r.Ledger, &r.Phases[0])
+
 			for _, m := range r.Imbalances() {
 				got += strings.TrimPrefix(m.Code, "imbalance.")
 				t.Log(m.Text)
 			}
+
 			if usage == nil && (law == "outcomes" || law == "planned") {
 				want = ""
 			}

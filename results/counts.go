@@ -49,6 +49,7 @@ func (c Counts) Percentiles(qs []float64) (micros []float64, total int64) {
 	for _, n := range c {
 		total += n
 	}
+
 	var seen, rank int64
 	for value, n := range c.Buckets {
 		for seen += n; seen >= rank && len(micros) < len(qs); {
@@ -62,6 +63,7 @@ func (c Counts) Percentiles(qs []float64) (micros []float64, total int64) {
 			}
 		}
 	}
+
 	return micros, total
 }
 
@@ -79,30 +81,36 @@ func (d *Decoder) Add(encoded []byte, sums ...*Counts) (err error) {
 	if d.zipped, err = base64.StdEncoding.AppendDecode(d.zipped[:0], encoded); err != nil || len(d.zipped) < 8 {
 		return errHistogram
 	}
+
 	if from := bytes.NewReader(d.zipped[8:]); d.zip == nil {
 		d.zip, err = zlib.NewReader(from)
 	} else {
 		err = d.zip.(zlib.Resetter).Reset(from, nil)
 	}
+
 	d.raw.Reset()
 	if err == nil {
 		_, err = d.raw.ReadFrom(io.LimitReader(d.zip, maxLogLine))
 	}
+
 	raw := d.raw.Bytes()
 	if err != nil || len(raw) < 40 || binary.BigEndian.Uint32(raw[12:]) != digits ||
 		binary.BigEndian.Uint64(raw[16:]) != lowestMicros {
 		return errHistogram
 	}
+
 	for i, rest := int64(0), raw[40:]; len(rest) > 0; i++ {
 		n, size := binary.Varint(rest)
 		if size <= 0 || n < -maxBuckets || i >= maxBuckets {
 			return errHistogram
 		}
+
 		rest = rest[size:]
 		if n < 0 {
 			i += -n - 1
 			continue
 		}
+
 		for _, sum := range sums {
 			if missing := int(i) + 1 - len(*sum); missing > 0 {
 				*sum = append(*sum, make(Counts, missing)...)
@@ -110,5 +118,6 @@ func (d *Decoder) Add(encoded []byte, sums ...*Counts) (err error) {
 			(*sum)[i] += n
 		}
 	}
+
 	return nil
 }

@@ -55,6 +55,7 @@ func nearestExisting(path string) string {
 	if err != nil {
 		return ""
 	}
+
 	for ; ; abs = filepath.Dir(abs) {
 		if real, err := filepath.EvalSymlinks(abs); err == nil || abs == filepath.Dir(abs) {
 			return real
@@ -69,6 +70,7 @@ func probe(root fs.FS, path string) Environment {
 	if memory > 0 && (all == 0 || memory < all) {
 		all = memory
 	}
+
 	return Environment{
 		OS:          osName(root),
 		Kernel:      firstLine(root, "proc/sys/kernel/osrelease"),
@@ -149,6 +151,7 @@ func mountOf(mountinfo []byte, path string) (best mount) {
 		if !ok || len(f) < 6 || len(g) == 0 {
 			continue
 		}
+
 		if at := unescape.Replace(f[4]); isWithin(path, at) && len(at) >= len(best.at) {
 			best = mount{at: at, device: f[2], kind: g[0], options: f[5]}
 			if len(g) > 2 {
@@ -157,6 +160,7 @@ func mountOf(mountinfo []byte, path string) (best mount) {
 			}
 		}
 	}
+
 	return best
 }
 
@@ -180,10 +184,12 @@ func diskOf(root fs.FS, on mount) Disk {
 	if whole, _ := fs.Glob(root, "sys/block/*/"+name+"/partition"); len(whole) > 0 { // only fails on a bad pattern
 		name = path.Base(path.Dir(path.Dir(whole[0])))
 	}
+
 	at := "sys/block/" + name + "/"
 	if _, err := fs.Stat(root, at+"queue"); err != nil {
 		return d
 	}
+
 	d.Device = name
 	d.Model = firstLine(root, at+"device/model")
 	d.Rotational = firstLine(root, at+"queue/rotational") == "1"
@@ -223,6 +229,7 @@ func cgroupLimits(root fs.FS) (cpus float64, memory int64) {
 		if len(part) < 3 {
 			continue
 		}
+
 		for at := path.Clean("/" + part[2]); ; at = path.Dir(at) {
 			for _, kind := range strings.Split(part[1], ",") {
 				c, m := cgroupLimitsAt(root, kind, path.Join("sys/fs/cgroup", kind, at))
@@ -234,6 +241,7 @@ func cgroupLimits(root fs.FS) (cpus float64, memory int64) {
 			}
 		}
 	}
+
 	return cpus, memory
 }
 
@@ -250,6 +258,7 @@ func cgroupLimitsAt(root fs.FS, kind, dir string) (cpus float64, memory int64) {
 	case "memory":
 		memory, _ = strconv.ParseInt(firstLine(root, dir+"/memory.limit_in_bytes"), 10, 64)
 	}
+
 	used, err := strconv.ParseFloat(quota, 64)
 	of, err2 := strconv.ParseFloat(period, 64)
 	if err == nil && err2 == nil && used > 0 && of > 0 {
@@ -258,6 +267,7 @@ func cgroupLimitsAt(root fs.FS, kind, dir string) (cpus float64, memory int64) {
 	if memory >= 1<<60 { // cgroup v1 reports "no limit" as a huge number
 		memory = 0
 	}
+
 	return cpus, memory
 }
 

@@ -121,12 +121,15 @@ func (r *Run) LongestGap(action, gap string) (micros float64, ok bool) {
 		if f.Action != action {
 			continue
 		}
+
 		length, known := f.Length(gap)
 		if !known {
 			return 0, false
 		}
+
 		micros, ok = max(micros, length), true
 	}
+
 	return micros, ok
 }
 

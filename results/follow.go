@@ -38,13 +38,16 @@ func (f *Follower) Refresh() error {
 		}
 		f.alignStart()
 	}
+
 	file, err := f.files.Open(TimelineFile)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
+
 	lines := bufio.NewScanner(io.NewSectionReader(file.(io.ReaderAt), f.offset, math.MaxInt64))
 	lines.Buffer(nil, maxLogLine)
+
 	for lines.Split(wholeLines); lines.Scan(); { // the scanner stops at a line that is still being written
 		var p Point
 		f.offset += int64(len(lines.Bytes())) + 1
@@ -53,6 +56,7 @@ func (f *Follower) Refresh() error {
 			f.sums = sumByPhase(f.sums, []Point{p})
 		}
 	}
+
 	f.Run.Phases = slices.Clone(f.Planned)
 	f.setPhases(f.sums)
 	f.Run.Outages = OutagesOf(f.Points)

@@ -63,11 +63,13 @@ func (e *encoder) logLine(base, start, end time.Time, tag string, h *hdrhistogra
 	if err != nil {
 		return nil, err
 	}
+
 	var b bytes.Buffer
 	tag = cleanTag(tag)
 	if tag != "" {
 		fmt.Fprintf(&b, "Tag=%s,", tag)
 	}
+
 	fmt.Fprintf(&b, "%.3f,%.3f,%.3f,%s\n", start.Sub(base).Seconds(), end.Sub(start).Seconds(),
 		float64(h.Max())/1000, payload)
 	return b.Bytes(), nil
@@ -118,6 +120,7 @@ func (c *Cursor) scan(r io.Reader, f func(i Interval, encoded []byte) error) err
 		size, line, err = wholeLines(data, atEOF)
 		return size, line, err
 	})
+
 	for ; s.Scan(); c.offset, c.lines = c.offset+int64(size), c.lines+1 {
 		line := s.Bytes()
 		if rest, ok := bytes.CutPrefix(line, []byte("#[BaseTime:")); ok {
@@ -126,6 +129,7 @@ func (c *Cursor) scan(r io.Reader, f func(i Interval, encoded []byte) error) err
 		if len(line) == 0 || line[0] == '#' || line[0] == '"' {
 			continue
 		}
+
 		last := bytes.LastIndexByte(line, ',') + 1
 		i, err := parseInterval(string(line[:last]), c.base)
 		if err == nil {
@@ -133,10 +137,12 @@ func (c *Cursor) scan(r io.Reader, f func(i Interval, encoded []byte) error) err
 				return err
 			}
 		}
+
 		if err != nil {
 			return i18n.Errorf("line %d: %w", c.lines+1, err)
 		}
 	}
+
 	return s.Err()
 }
 
@@ -150,7 +156,9 @@ func (r *Record) ScanLog(name string, c *Cursor, f func(i Interval, encoded []by
 	} else if err != nil {
 		return err
 	}
+
 	defer file.Close()
+
 	if c.offset > 0 {
 		seeker, ok := file.(io.Seeker)
 		if !ok {
@@ -160,6 +168,7 @@ func (r *Record) ScanLog(name string, c *Cursor, f func(i Interval, encoded []by
 			return err
 		}
 	}
+
 	return c.scan(file, f)
 }
 
@@ -179,18 +188,22 @@ func parseInterval(line string, base float64) (Interval, error) {
 	if rest, ok := strings.CutPrefix(line, "Tag="); ok {
 		i.Tag, line, _ = strings.Cut(rest, ",")
 	}
+
 	part := strings.SplitN(line, ",", 4)
 	if len(part) != 4 {
 		return i, i18n.Errorf("not an interval: %d of 4 columns", len(part))
 	}
+
 	start, err := strconv.ParseFloat(part[0], 64)
 	if err != nil {
 		return i, i18n.Errorf("start of interval: %w", err)
 	}
+
 	length, err := strconv.ParseFloat(part[1], 64)
 	if err != nil {
 		return i, i18n.Errorf("length of interval: %w", err)
 	}
+
 	i.Start = timeFromSeconds(base + start)
 	i.End = timeFromSeconds(base + start + length)
 	i.Offset = i.Start.Sub(timeFromSeconds(base))
@@ -235,17 +248,20 @@ func (e *encoder) encode(h *hdrhistogram.Histogram) ([]byte, error) {
 	e.raw = appendV2(e.raw[:0], s)
 	e.zipped.Reset()
 	e.zipped.Write(make([]byte, 8)) // room for the header
+
 	if e.zip == nil {
 		e.zip = zlib.NewWriter(&e.zipped)
 	} else {
 		e.zip.Reset(&e.zipped)
 	}
+
 	if _, err := e.zip.Write(e.raw); err != nil {
 		return nil, i18n.Errorf("compress histogram: %w", err)
 	}
 	if err := e.zip.Close(); err != nil {
 		return nil, i18n.Errorf("compress histogram: %w", err)
 	}
+
 	out := e.zipped.Bytes()
 	binary.BigEndian.PutUint32(out, uint32(v2CompressedCookie))
 	binary.BigEndian.PutUint32(out[4:], uint32(len(out)-8))
@@ -262,23 +278,28 @@ func appendV2(dst []byte, s *hdrhistogram.Snapshot) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(s.HighestTrackableValue))
 	dst = binary.BigEndian.AppendUint64(dst, math.Float64bits(1))
 	head := len(dst)
+
 	var zeros int64
 	for _, n := range s.Counts {
 		if n == 0 {
 			zeros++
 			continue
 		}
+
 		if zeros == 1 {
 			dst = binary.AppendVarint(dst, 0)
 		} else if zeros > 1 {
 			dst = binary.AppendVarint(dst, -zeros)
 		}
+
 		zeros = 0
 		dst = binary.AppendVarint(dst, n)
 	}
+
 	if len(dst) == head { // an empty histogram has one count, of zero
 		dst = append(dst, 0)
 	}
+
 	binary.BigEndian.PutUint32(dst[head-36:], uint32(len(dst)-head))
 	return dst
 }

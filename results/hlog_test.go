@@ -17,13 +17,16 @@ import (
 
 func histogram(t *testing.T, tag string, values ...int64) *hdrhistogram.Histogram {
 	t.Helper()
+
 	h := NewHistogram()
 	h.SetTag(tag)
+
 	for _, v := range values {
 		if err := h.RecordValue(v); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	return h
 }
 
@@ -31,10 +34,12 @@ func second(n int) time.Time { return t0.Add(time.Duration(n) * time.Second) }
 
 func TestIntervalLogRoundTrip(t *testing.T) {
 	t.Parallel()
+
 	w, err := Create(filepath.Join(t.TempDir(), "run"), &Run{Started: t0})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := [][]int64{{1, 250, 3_000_000}, {}, {17}}
 	for i, values := range want {
 		tag := []string{"calm", "", "rush, hour"}[i]
@@ -42,9 +47,11 @@ func TestIntervalLogRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(w.dir, "send.hlog")
 	n := 0
 	err = (&Record{Dir: w.dir}).Intervals(LogSend, func(i Interval) error {
@@ -60,17 +67,20 @@ func TestIntervalLogRoundTrip(t *testing.T) {
 	if err != nil || n != len(want) {
 		t.Fatalf("%d intervals, %v", n, err)
 	}
+
 	otherReader(t, file, want)
 }
 
 // otherReader reads the log with the reader of the Go library.
 func otherReader(t *testing.T, file string, want [][]int64) {
 	t.Helper()
+
 	f, err := os.Open(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	r := hdrhistogram.NewHistogramLogReader(f)
 	for i, values := range want {
 		h, err := r.NextIntervalHistogram()
@@ -87,6 +97,7 @@ func otherReader(t *testing.T, file string, want [][]int64) {
 // TestEncodingIsThatOfTheLibrary compares the bytes below the compression.
 func TestEncodingIsThatOfTheLibrary(t *testing.T) {
 	t.Parallel()
+
 	var e encoder
 	for name, h := range map[string]*hdrhistogram.Histogram{
 		"empty": NewHistogram(), "one": histogram(t, "", 1), "zero": histogram(t, "", 0), "apart": histogram(t, "", 1, 3, 3,
@@ -97,6 +108,7 @@ func TestEncodingIsThatOfTheLibrary(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := e.encode(h)
 		if err != nil {
 			t.Fatal(err)
@@ -110,6 +122,7 @@ func TestEncodingIsThatOfTheLibrary(t *testing.T) {
 // unzip returns the V2 bytes within the base64 text of a histogram.
 func unzip(t *testing.T, text []byte) []byte {
 	t.Helper()
+
 	b, err := base64.StdEncoding.DecodeString(string(text))
 	if err != nil {
 		t.Fatal(err)
@@ -117,10 +130,12 @@ func unzip(t *testing.T, text []byte) []byte {
 	if n := binary.BigEndian.Uint32(b[4:]); int(n) != len(b)-8 || binary.BigEndian.Uint32(b) != 0x1c849314 {
 		t.Fatalf("head % x of %d bytes", b[:8], len(b))
 	}
+
 	r, err := zlib.NewReader(bytes.NewReader(b[8:]))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := io.ReadAll(r)
 	if err != nil {
 		t.Fatal(err)
@@ -135,16 +150,20 @@ func BenchmarkInterval(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+
 	w, err := Create(b.TempDir(), &Run{Started: t0})
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	b.ReportAllocs()
+
 	for b.Loop() {
 		if err := w.Interval(LogSend, t0, second(1), h); err != nil {
 			b.Fatal(err)
 		}
 	}
+
 	if err := w.Close(); err != nil {
 		b.Fatal(err)
 	}
@@ -152,10 +171,12 @@ func BenchmarkInterval(b *testing.B) {
 
 func TestReadLogErrors(t *testing.T) {
 	t.Parallel()
+
 	line, err := new(encoder).logLine(t0, t0, second(1), "a", histogram(t, "", 5))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	good := string(logHeader("send", t0)) + string(line)
 	for _, c := range []struct {
 		name, text, err string
@@ -190,8 +211,10 @@ func FuzzReadLog(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add(append(logHeader("send", t0), line...))
 	f.Add([]byte("Tag=\n#[BaseTime: x"))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_ = new(Cursor).scan(bytes.NewReader(b), decoding(func(i Interval) error {
 			if i.Histogram == nil {

@@ -42,6 +42,7 @@ func storable[T any](v T) T { return storableValue(reflect.ValueOf(v)).Interface
 func storableValue(v reflect.Value) reflect.Value {
 	out := reflect.New(v.Type()).Elem()
 	out.Set(v)
+
 	switch {
 	case v.Type() == reflect.TypeFor[time.Time]():
 		out.Set(reflect.ValueOf(v.Interface().(time.Time).UTC()))
@@ -66,6 +67,7 @@ func storableValue(v reflect.Value) reflect.Value {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -102,6 +104,7 @@ func Decode(body []byte, run *Run) error {
 	if err := json.Unmarshal(body, &head); err != nil && head.Schema == "" {
 		return i18n.Errorf("%w: %w", ErrSchema, describeJSONError(err))
 	}
+
 	version, err := strconv.Atoi(strings.TrimPrefix(head.Schema, schemaName))
 	switch {
 	case !strings.HasPrefix(head.Schema, schemaName) || err != nil || version < schemaVersion:
@@ -111,10 +114,12 @@ func Decode(body []byte, run *Run) error {
 		return i18n.Errorf("%w: its schema is %s, and this one knows up to %s; read it with rmqbench %s or a later one",
 			ErrSchema, head.Schema, Schema, i18n.Or(i18n.Plain(maker), i18n.Sprintf("of the version that made it")))
 	}
+
 	*run = Run{}
 	if err := json.Unmarshal(body, run); err != nil {
 		return i18n.Errorf("%w: %w", ErrSchema, describeJSONError(err))
 	}
+
 	*run = normalize(*run)
 	*run = WithoutSecrets(*run)
 	return nil

@@ -115,15 +115,19 @@ func LatencyOfBuckets(all []Bucket, failed int64, others ...string) Latency {
 	for _, b := range all {
 		l.Count += b.Count
 	}
+
 	for _, b := range all { // round like the library, to match stored runs
 		l.Mean += float64(b.Count) * float64(b.lowest()+b.width()/2) / float64(l.Count)
 	}
+
 	if len(all) > 0 {
 		l.Min, l.Max = all[0].lowest(), all[len(all)-1].highest()
 	}
+
 	for _, name := range append(sortedKeys(l.fields()), others...) {
 		l.compute(name, all)
 	}
+
 	return l
 }
 
@@ -134,6 +138,7 @@ func (l *Latency) compute(name string, all []Bucket) {
 	if !ok {
 		return
 	}
+
 	var us *int64
 	for rank, enough := l.rank(q); enough && us == nil && len(all) > 0; all = all[1:] {
 		rank -= all[0].Count
@@ -141,10 +146,12 @@ func (l *Latency) compute(name string, all []Bucket) {
 			us = new(all[0].highest())
 		}
 	}
+
 	if field := l.fields()[name]; field != nil {
 		*field = us
 		return
 	}
+
 	l.Others = nonNilMap(l.Others)
 	l.Others[name] = us
 }
@@ -169,12 +176,14 @@ func (r *Record) AddPercentiles(names ...string) {
 		if !ok || always[name] != nil {
 			continue
 		}
+
 		for _, p := range r.Run.Phases {
 			for o, m := range p.TimedOperations {
 				l := m.Of(o)
 				if l.At(name) != nil {
 					continue
 				}
+
 				var h *hdrhistogram.Histogram
 				if l.hasValue(q) {
 					h = samples()[m.Tag]
@@ -182,6 +191,7 @@ func (r *Record) AddPercentiles(names ...string) {
 				if h != nil && h.TotalCount() != l.Count { // the log is damaged, or the samples come from an interval log
 					h = nil
 				}
+
 				l.compute(name, bucketsOf(h))
 			}
 		}
@@ -237,12 +247,14 @@ func (p *Phase) FailedCount(o *Operation, from string) int64 {
 	if o.Name != OpSend && o.Name != OpReply {
 		return o.Latency.Failed
 	}
+
 	n := o.Failures()
 	for r := range p.allOperations {
 		if o.Name == OpSend && r.Name == OpReply && r.Group == o.Group && r.Broker == o.Broker {
 			n -= r.Failures()
 		}
 	}
+
 	return n
 }
 

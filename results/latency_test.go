@@ -10,6 +10,7 @@ import (
 // for the samples 1², 2², …, n².
 func TestPercentilesEqualJava(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		n    int64
 		want [5]int64 // p50, p90, p99, p99.9, p99.99
@@ -30,6 +31,7 @@ func TestPercentilesEqualJava(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		l := LatencyOf(h)
 		for i, name := range []string{"p50", "p90", "p99", "p99.9", "p99.99"} {
 			if q, _ := Percentile(name); c.n >= MinSamples(q) && *l.At(name) != c.want[i] {
@@ -41,12 +43,14 @@ func TestPercentilesEqualJava(t *testing.T) {
 
 func TestAnyPercentile(t *testing.T) {
 	t.Parallel()
+
 	h := NewHistogram()
 	for us := range int64(990) {
 		if err := h.RecordValue(us + 1); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	const none = -1
 	for name, want := range map[string]float64{
 		"p0.1": 1, "p33.3": 333, "p75": 750, "p95": 950, "p99": 990, "p99.05": math.Inf(1), "p100": math.Inf(1), "mean": math.Inf(1),
@@ -57,6 +61,7 @@ func TestAnyPercentile(t *testing.T) {
 			t.Errorf("%s is %v, %v; want %v", name, v, ok, want)
 		}
 	}
+
 	for q, want := range map[float64]int64{70: 4, 95: 20, 99.9: 1000, 99.99: 10_000, 99.9999: 1_000_000} {
 		if got := MinSamples(q); got != want {
 			t.Errorf("p%v needs %d samples, want %d", q, got, want)

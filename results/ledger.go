@@ -68,6 +68,7 @@ func (c *Consistency) Count(check string) *int64 {
 	case KindDisappeared:
 		return c.Disappeared
 	}
+
 	return c.ConsumerOrder.Count(check)
 }
 
@@ -82,6 +83,7 @@ func (c *ConsumerOrder) Count(check string) *int64 {
 	case KindGap:
 		return c.Gaps
 	}
+
 	return nil
 }
 
@@ -159,6 +161,7 @@ func (l *Ledger) add(o *Ledger) {
 	addCountFields(l, o)
 	l.ConsumesOnly = o.ConsumesOnly
 	l.Consistency.add(&o.Consistency)
+
 	for _, g := range o.Groups {
 		if i := slices.IndexFunc(l.Groups, func(own GroupLedger) bool { return own.Name == g.Name }); i >= 0 {
 			l.Groups[i].add(&g)
@@ -299,9 +302,11 @@ func (l *Ledger) Value(group, metric string) (n int64, ok bool) {
 		checked = g.Count(metric)
 		all = g.counts()
 	}
+
 	if checked != nil {
 		return *checked, true
 	}
+
 	n, ok = all[metric]
 	return n, ok
 }
@@ -374,6 +379,7 @@ func (r *Run) Coverage(group, metric string) Coverage {
 		n, _ := l.Value(group, name)
 		return n
 	}
+
 	groups := slices.DeleteFunc(slices.Clone(l.Groups), func(g GroupLedger) bool { return group != "" && g.Name != group })
 	switch {
 	case l.ConsumesOnly && (!slices.Contains(ConsumerOnlyCounts, metric) || (metric == KindCorrupt && l.Identified+l.Corrupt == 0)):
@@ -394,6 +400,7 @@ func (r *Run) Coverage(group, metric string) Coverage {
 	case !r.HasConsumers():
 		return NotChecked
 	}
+
 	applied := count("received") > 0
 	switch metric {
 	case "received", "foreign", "left", "leftAsPlanned", "notReached":
@@ -410,6 +417,7 @@ func (r *Run) Coverage(group, metric string) Coverage {
 	case "visible":
 		applied = l.RolledBack > 0
 	}
+
 	if !applied {
 		return NotChecked
 	}
@@ -433,6 +441,7 @@ func (r *Run) lossCoverage(group string, groups []GroupLedger) Coverage {
 	case r.Ledger.Unaccounted(group) > 0, slices.ContainsFunc(groups, hasUnknownTotal):
 		return NotKnown
 	}
+
 	return Checked
 }
 
@@ -496,5 +505,6 @@ func OutcomeOf(kind string) Outcome {
 	case unknownErrorKind:
 		return ""
 	}
+
 	return OutcomeFailed
 }

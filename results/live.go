@@ -61,6 +61,7 @@ func (s *Snapshot) LedgerCounts() map[string]int64 {
 		all["failed"] = l.Failed
 		all["unknown"] = l.Unknown
 	}
+
 	if s.HasConsumers() {
 		all["received"] = l.Received
 		all["outstanding"] = l.Lost

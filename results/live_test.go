@@ -9,12 +9,14 @@ import (
 
 func TestIsRunning(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	before := IsRunning(os.DirFS(dir))
 	w, err := Create(dir, &Run{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	IsRunning(os.DirFS(dir)) // asking must not release the lock
 	during := IsRunning(os.DirFS(dir))
 	if err := w.Close(); err != nil {
@@ -27,6 +29,7 @@ func TestIsRunning(t *testing.T) {
 
 func TestJoinKeepsLiveState(t *testing.T) {
 	t.Parallel()
+
 	events := []LiveEvent{{Kind: LiveFault}, {Kind: LiveUndone}}
 	nodes := []NodeState{{Name: "new"}}
 	ledger := map[string]int64{"sent": 2}

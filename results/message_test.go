@@ -13,6 +13,7 @@ import (
 
 func TestMessageRoundTrip(t *testing.T) {
 	t.Parallel()
+
 	var v Verdict
 	v.AddReasons(i18n.Coded("late", "1%% is %.1f late: %v", 1.25, i18n.Term("kill")), i18n.Message{}, i18n.Message{Text: "plain"})
 	body, err := json.Marshal(v)
@@ -21,6 +22,7 @@ func TestMessageRoundTrip(t *testing.T) {
 	if err != nil || string(body) != want {
 		t.Fatalf("got %s, %v", body, err)
 	}
+
 	var read Verdict
 	if err := json.Unmarshal(body, &read); err != nil || !reflect.DeepEqual(read.Messages(), v.Messages()) {
 		t.Errorf("read %+v, %v", read, err)

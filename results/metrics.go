@@ -43,20 +43,25 @@ func (r *Record) Metrics() []Metric {
 			all = append(all, r.phaseMetrics(p)...)
 		}
 	}
+
 	all = append(all, source{Record: r}.metrics(OfLedger, "")...)
 	for _, g := range r.Run.Ledger.Groups {
 		if g.Name != "" {
 			all = append(all, source{Record: r, group: g.Name}.metrics(OfLedger, g.Name+".")...)
 		}
 	}
+
 	var actions []string
 	for _, f := range r.Run.Faults {
 		actions = append(actions, f.Action)
 	}
+
 	slices.Sort(actions)
+
 	for _, action := range slices.Compact(actions) {
 		all = append(all, source{Record: r, action: action}.metrics(OfFault, strings.ReplaceAll(action, " ", "-")+".")...)
 	}
+
 	return append(all, source{Record: r}.metrics(OfRun, "")...)
 }
 
@@ -77,11 +82,13 @@ func (s source) metrics(scope Scope, prefix string, percentiles ...string) (all 
 		if d.Scope != scope {
 			continue
 		}
+
 		for _, s.name = range d.Names(percentiles...) {
 			v, ok := d.read(s)
 			if !ok {
 				continue
 			}
+
 			m := Metric{Name: prefix + s.name, Value: v, Unit: d.Unit, Better: d.Better, Group: s.group, Suffix: s.name}
 			switch scope {
 			case OfOperation:
@@ -91,9 +98,11 @@ func (s source) metrics(scope Scope, prefix string, percentiles ...string) (all 
 			case OfFault: // exports have no column for the action
 				m.Suffix = m.Name
 			}
+
 			all = append(all, m)
 		}
 	}
+
 	return all
 }
 
@@ -141,6 +150,7 @@ func (l *Latency) Value(name string) (v float64, ok bool) {
 	case name == "max":
 		return float64(l.Max), l.Count > 0
 	}
+
 	return 0, false
 }
 
@@ -188,6 +198,7 @@ func (r *Run) MissingShare(op, phase, group string) (share float64, ok bool) {
 			expected = expected + e
 		}
 	}
+
 	return float64(missing) / float64(max(1, expected)), expected > 0
 }
 
@@ -210,6 +221,7 @@ func (r *Record) measuredPoints(yield func(*Point) bool) {
 	for _, p := range r.Run.Phases {
 		counts[p.Name] = !p.Warmup
 	}
+
 	for i := range r.Points {
 		if counts[r.Points[i].Phase] && !yield(&r.Points[i]) {
 			return
@@ -228,13 +240,16 @@ func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 		if !seen {
 			continue
 		}
+
 		span := p.SpanMillis
 		if last > 0 && p.EndMillis > last { // after a gap in the node's samples, the value covers the whole gap
 			span = max(span, p.EndMillis-last)
 		}
+
 		seconds = seconds + max(0, use.CPU)*float64(span)/1000
 		last = p.EndMillis
 	}
+
 	return seconds * 1e6 / float64(max(1, acked)), seconds > 0 && acked > 0
 }
 

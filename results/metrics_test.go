@@ -82,6 +82,7 @@ func TestMetrics(t *testing.T) {
 // A run that could not detect a loss has no metric "lost".
 func TestLossThatNobodyCouldSee(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct {
 		ledger Ledger
 		known  bool

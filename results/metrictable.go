@@ -148,6 +148,7 @@ func LookupMetric(name string) MetricDef {
 	} else if statistic == anyStatistic {
 		return MetricDef{}
 	}
+
 	if i := slices.IndexFunc(MetricTable, func(d MetricDef) bool { return d.name == name }); i >= 0 {
 		return MetricTable[i]
 	}

@@ -13,6 +13,7 @@ func TestOpPointKeepsEveryField(t *testing.T) {
 	for i := range fields.NumField() {
 		fields.Field(i).SetInt(int64(1_000_000 + i)) // enough samples for every percentile
 	}
+
 	text, err := json.Marshal(want)
 	if err == nil {
 		err = json.Unmarshal(text, &got)

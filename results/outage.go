@@ -127,11 +127,13 @@ func (r *Run) CountMissing() (n int64) {
 	for _, f := range r.Faults {
 		n += f.MissingCount
 	}
+
 	for _, o := range r.Outages {
 		if o.Missing != nil && o.Fault == nil {
 			n += *o.Missing
 		}
 	}
+
 	return n
 }
 
@@ -143,10 +145,12 @@ func OutagesOf(points []Point) (all []Outage) {
 			if e.Detail == nil {
 				continue
 			}
+
 			o := *e.Detail
 			open = slices.DeleteFunc(open, func(b Outage) bool {
 				return b.Clients == o.Clients && b.Broker == o.Broker && b.AtMillis < o.EndMillis()
 			})
+
 			if e.Kind == LiveServed {
 				all = append(all, o)
 			} else {
@@ -155,5 +159,6 @@ func OutagesOf(points []Point) (all []Outage) {
 			}
 		}
 	}
+
 	return append(all, open...)
 }

@@ -13,11 +13,13 @@ func (r *Record) PhaseSamples() Histograms {
 	if r.pooled != nil {
 		return r.pooled
 	}
+
 	whole := Histograms{}
 	err := r.Intervals(LogPhases, func(i Interval) error {
 		whole.Add(i.Tag, i.Histogram)
 		return nil
 	})
+
 	r.AddLogError(LogPhases, err)
 	parts := map[string]Histograms{} // log → phase → sum, for runs without LogPhases
 	all := Histograms{}
@@ -26,7 +28,9 @@ func (r *Record) PhaseSamples() Histograms {
 			if m.Of(o).Count == 0 {
 				continue
 			}
+
 			h := whole[m.Tag]
+
 			// Fall back to the interval log, from which the summary was computed.
 			if (h == nil || (r.Recovered && h.TotalCount() != m.Of(o).Count)) && o.Group == "" {
 				if parts[m.Log] == nil {
@@ -34,11 +38,13 @@ func (r *Record) PhaseSamples() Histograms {
 				}
 				h = parts[m.Log][p.Name]
 			}
+
 			if h != nil && h.TotalCount() > 0 {
 				all[m.Tag] = h
 			}
 		}
 	}
+
 	return all
 }
 
@@ -52,6 +58,7 @@ func Pool(recs []*Record) (*Record, error) {
 	if len(recs) == 0 {
 		return nil, i18n.Errorf("%w: there are none", ErrNoPool)
 	}
+
 	first := recs[0].Run
 	out := &Record{Run: first, pooled: Histograms{}}
 	out.Run.ID = fmt.Sprintf("%d runs of %s on %s", len(recs), first.Workload.Name, first.Profile.Name)
@@ -64,6 +71,7 @@ func Pool(recs []*Record) (*Record, error) {
 	out.Run.Outages = nil
 	out.Run.OutageTotals = map[string]OutageTotals{}
 	out.Run.Diagnosis = Diagnosis{} // the first run's diagnosis does not describe the other runs
+
 	lateness := NewHistogram()
 	for i, r := range recs {
 		if why := poolDiff(&first, &r.Run); !why.IsZero() {
@@ -78,10 +86,13 @@ func Pool(recs []*Record) (*Record, error) {
 		if r.Run.Finished.After(out.Run.Finished) {
 			out.Run.Finished = r.Run.Finished
 		}
+
 		lateness.Merge(r.Histogram(LogLateness, nil))
 	}
+
 	out.Run.Verdict = pooledVerdict(recs)
 	out.Run.Generator.Lateness = LatencyOf(lateness)
+
 	for i := range out.Run.Phases {
 		p := &out.Run.Phases[i]
 		p.Finish()
@@ -91,6 +102,7 @@ func Pool(recs []*Record) (*Record, error) {
 			}
 		}
 	}
+
 	return out, nil
 }
 
@@ -106,6 +118,7 @@ func poolDiff(a, b *Run) i18n.Message {
 	case BaselineOf(a).Machine != BaselineOf(b).Machine:
 		return i18n.Sprintf("their machine")
 	}
+
 	return i18n.None
 }
 
@@ -121,10 +134,12 @@ func (r *Record) pool(other *Record) error {
 				return i18n.Errorf("%w: the histograms of %s are missing or damaged, in phase %s", ErrNoPool, other.Source(), p.Name)
 			}
 		}
+
 		sum := r.Run.sumOf(p) // has no catch-up time, because catch-up times cannot be combined
 		sum.EndMillis += p.EndMillis - p.StartMillis
 		sum.addCounts(p)
 	}
+
 	for _, n := range other.Run.Nodes {
 		i := slices.IndexFunc(r.Run.Nodes, func(o Node) bool { return o.Name == n.Name })
 		if i < 0 {
@@ -134,19 +149,24 @@ func (r *Record) pool(other *Record) error {
 		r.Run.Nodes[i].CPUSeconds += n.CPUSeconds
 		r.Run.Nodes[i].PeakAnonBytes = max(r.Run.Nodes[i].PeakAnonBytes, n.PeakAnonBytes)
 	}
+
 	r.Run.Ledger.add(&other.Run.Ledger)
+
 	for _, o := range other.Run.Outages {
 		if o.Fault != nil {
 			o.Fault = new(len(r.Run.Faults) + *o.Fault)
 		}
 		r.Run.Outages = append(r.Run.Outages, o)
 	}
+
 	r.Run.Faults = append(r.Run.Faults, other.Run.Faults...)
 	r.Run.Unrecovered = append(r.Run.Unrecovered, other.Run.Unrecovered...)
 	r.Run.Thresholds = append(r.Run.Thresholds, other.Run.Thresholds...) // a threshold that one run has missed fails the pool
+
 	for clients, t := range other.Run.OutageTotals {
 		r.Run.OutageTotals[clients] = r.Run.OutageTotals[clients].Plus(t)
 	}
+
 	r.Points = append(r.Points, other.Points...) // for the greatest lag
 	r.Recovered = r.Recovered || other.Recovered
 	return nil
@@ -212,6 +232,7 @@ func (a Latency) Plus(b Latency) Latency {
 	case b.Count == 0:
 		b.Min = a.Min
 	}
+
 	n := a.Count + b.Count
 	return Latency{
 		Count:  n,

@@ -86,10 +86,12 @@ func (r *Record) read() (_ *Record, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r.readTimeline()
 	if r.Run.Finished.IsZero() {
 		r.recoverPhases()
 	}
+
 	r.checkLogs()
 	return r, nil
 }
@@ -111,6 +113,7 @@ func ReadRun(files fs.FS, dir string) (Run, error) {
 	if err := Decode(body, &run); err != nil {
 		return run, i18n.Errorf("%s: %w", path, err)
 	}
+
 	return run, nil
 }
 
@@ -147,11 +150,13 @@ func (r *Record) checkLogs() {
 			want[o.Name] = true
 		}
 	}
+
 	for _, name := range sortedKeys(want) {
 		if !slices.Contains(have, name) {
 			r.AddProblem("log.missing", "The log %s.hlog is missing.", name)
 		}
 	}
+
 	if len(want) > 0 && len(r.Points) == 0 {
 		r.AddProblem("timeline.missing", "The timeline is missing.")
 	}
@@ -183,11 +188,13 @@ func (r *Record) Samples(log, group string, keep func(phase string) bool) *hdrhi
 	sum := Counts{}
 	tags := map[string]bool{}
 	written := false
+
 	for _, p := range r.Run.Phases {
 		if keep == nil || keep(p.Name) {
 			tags[PhaseTag(log, group, p.Name)] = true
 		}
 	}
+
 	err := r.ScanLog(LogPhases, &Cursor{}, func(i Interval, encoded []byte) error {
 		written = written || strings.HasPrefix(i.Tag, PhaseTag(log, group, ""))
 		if tags[i.Tag] {
@@ -195,13 +202,16 @@ func (r *Record) Samples(log, group string, keep func(phase string) bool) *hdrhi
 		}
 		return nil
 	})
+
 	r.AddLogError(LogPhases, err)
+
 	switch {
 	case err == nil && written: // a phase without successful messages has no line
 		return sum.Histogram()
 	case group == "":
 		return r.Histogram(log, keep)
 	}
+
 	return NewHistogram() // no other log separates groups
 }
 
@@ -210,14 +220,17 @@ func (r *Record) byPhase(name string) Histograms {
 	var d Decoder
 	counts := map[string]*Counts{}
 	sums := Histograms{}
+
 	r.AddLogError(name, r.ScanLog(name, &Cursor{}, func(i Interval, encoded []byte) error {
 		phase := r.PhaseOf(i)
 		counts[phase] = cmp.Or(counts[phase], &Counts{})
 		return d.Add(encoded, counts[phase])
 	}))
+
 	for phase, c := range counts {
 		sums[phase] = c.Histogram()
 	}
+
 	return sums
 }
 
@@ -232,6 +245,7 @@ func (r *Record) PhaseOf(i Interval) string {
 		}
 		return i.Tag
 	}
+
 	return r.phaseAt(i.Offset.Milliseconds())
 }
 
@@ -243,6 +257,7 @@ func (r *Record) phaseAt(ms int64) string {
 			return p.Name
 		}
 	}
+
 	i := sort.Search(len(r.Points), func(i int) bool { return r.Points[i].EndMillis > ms })
 	if i < len(r.Points) {
 		return r.Points[i].Phase

@@ -24,6 +24,7 @@ func write(w *Writer) error {
 		if i == 2 {
 			phase = "rush"
 		}
+
 		p := Point{EndMillis: int64(i+1) * 1000, SpanMillis: 1000, Phase: phase, Ops: map[string]OpPoint{
 			OpReceive: {Planned: 200, Count: 190},
 			OpSend:    {Planned: 201, Count: 200, Errors: 1},
@@ -31,6 +32,7 @@ func write(w *Writer) error {
 		if err := w.Point(p); err != nil {
 			return err
 		}
+
 		for name, values := range map[string][2]int64{
 			LogSend: {1000, 200}, LogSendService: {900, 200}, LogSendError: {5000, 1}, LogReceive: {2000, 190}, LogLateness: {10, 201},
 		} {
@@ -46,15 +48,18 @@ func write(w *Writer) error {
 			}
 		}
 	}
+
 	return nil
 }
 
 // checkRecovered checks a record against what write wrote.
 func checkRecovered(t *testing.T, r *Record) {
 	t.Helper()
+
 	if r.Run.Verdict.Status != Incomplete || len(r.Run.Verdict.Reasons) == 0 || !r.Recovered {
 		t.Errorf("verdict %+v, recovered %v", r.Run.Verdict, r.Recovered)
 	}
+
 	var got []string
 	for _, p := range r.Run.Phases {
 		for _, o := range p.Operations {
@@ -63,6 +68,7 @@ func checkRecovered(t *testing.T, r *Record) {
 				o.Latency.Count, o.Latency.Max, o.ServiceTime.Max, o.ErrorLatency.Max))
 		}
 	}
+
 	want := []string{
 		"calm 0-2000 send planned 402 count 400 errors map[failed (kind not known):2] rate 200 latency 400/1000 service 900 " +
 			"error latency 5003",
@@ -89,11 +95,14 @@ func TestKilledWriter(t *testing.T) {
 		killedWriter(dir)
 		return
 	}
+
 	t.Parallel()
+
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := filepath.Join(t.TempDir(), "run")
 	cmd := exec.Command(exe, "-test.run=^TestKilledWriter$")
 	cmd.Env = append(os.Environ(), "RESULTS_TEST_KILLED="+dir)
@@ -104,6 +113,7 @@ func TestKilledWriter(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	line, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil || line != "written\n" {
 		t.Errorf("writer said %q, %v", line, err)
@@ -114,10 +124,12 @@ func TestKilledWriter(t *testing.T) {
 	if err := cmd.Wait(); err == nil || !strings.Contains(err.Error(), "killed") {
 		t.Errorf("writer ended with %v", err)
 	}
+
 	r, err := Open(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	checkRecovered(t, r)
 	if len(r.Problems) != 0 {
 		t.Errorf("problems: %v", r.Problems)
@@ -134,12 +146,14 @@ func killedWriter(dir string) {
 		fmt.Println(err)
 		return
 	}
+
 	fmt.Println("written")
 	<-time.After(time.Hour) // until killed; a select without cases would end as a deadlock
 }
 
 func TestOpenTornFiles(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	w, err := Create(dir,
 		&Run{Started: t0, Phases: []Phase{{Name: "calm", Warmup: true}, {Name: "rush", Closed: true}, {Name: "never begun"}}})
@@ -149,6 +163,7 @@ func TestOpenTornFiles(t *testing.T) {
 	if err := errors.Join(write(w), w.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, tail := range map[string]string{TimelineFile: `{"end":40`, "send.hlog": "Tag=rush,3.0", "receive.hlog": "1,2\n"} {
 		f, err := os.OpenFile(filepath.Join(dir, name), os.O_APPEND|os.O_WRONLY, 0)
 		if err != nil {
@@ -159,20 +174,24 @@ func TestOpenTornFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	r, err := Open(filepath.Join(dir, RunFile))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	checkRecovered(t, r)
 	if p := r.Run.Phases; len(p) != 2 || !p[0].Warmup || p[0].Closed || p[1].Warmup || !p[1].Closed {
 		t.Errorf("what was planned of the phases is gone: %+v", p)
 	}
+
 	all := strings.Join(Texts(r.Problems), "\n")
 	for _, want := range []string{"timeline ends early at line 4", "send.hlog is incomplete", "receive.hlog is incomplete"} {
 		if !strings.Contains(all, want) {
 			t.Errorf("no problem %q in\n%s", want, all)
 		}
 	}
+
 	if err := r.Intervals(LogSend, func(Interval) error { return nil }); !errors.Is(err, ErrTorn) {
 		t.Errorf("send log: %v", err)
 	}
@@ -180,6 +199,7 @@ func TestOpenTornFiles(t *testing.T) {
 
 func TestOpenKeepsWhatTheSummarySays(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	run := fullRun()
 	run.Started = t0
@@ -193,6 +213,7 @@ func TestOpenKeepsWhatTheSummarySays(t *testing.T) {
 	if err := errors.Join(write(w), w.Save(run), w.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := Open(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -213,6 +234,7 @@ func TestOpenKeepsWhatTheSummarySays(t *testing.T) {
 
 func TestOpenErrors(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	if _, err := Open(dir); !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "not the directory of a run") {
 		t.Errorf("empty directory: %v", err)
@@ -223,6 +245,7 @@ func TestOpenErrors(t *testing.T) {
 	if _, err := Open(dir); !errors.Is(err, ErrSchema) {
 		t.Errorf("other schema: %v", err)
 	}
+
 	body, err := Encode(&Run{
 		Started: t0, Finished: t0, Phases: []Phase{{Operations: []Operation{{Name: OpSend, Latency: Latency{Count: 1}}}}},
 	})
@@ -232,6 +255,7 @@ func TestOpenErrors(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, RunFile), body, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := Open(dir)
 	if err != nil || !slices.Equal(Texts(r.Problems), []string{"The timeline is missing.", "The log send.hlog is missing."}) {
 		t.Errorf("%+v %v", r, err)

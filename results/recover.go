@@ -45,6 +45,7 @@ func (r *Record) setPhases(sums []Phase) {
 			r.Run.Phases[i] = p
 		}
 	}
+
 	// never begun
 	r.Run.Phases = slices.DeleteFunc(r.Run.Phases, func(p Phase) bool { return len(p.Operations) == 0 && p.EndMillis == 0 })
 }
@@ -76,9 +77,11 @@ func sumByPhase(phases []Phase, points []Point) []Phase {
 		p.EndMillis = pt.EndMillis
 		pt.EachOp(func(broker, name string, op OpPoint) { p.operation(name, "", broker).addPoint(op) })
 	}
+
 	for i := range phases {
 		phases[i].Finish()
 	}
+
 	return phases
 }
 
@@ -131,6 +134,7 @@ func (r *Record) recoverNodes() {
 		if n.CPUSeconds > 0 || n.RSSBytes > 0 {
 			continue
 		}
+
 		for _, p := range r.Points {
 			use, seen := p.Nodes[n.Name]
 			if !seen {
@@ -150,6 +154,7 @@ func (r *Record) recoverRejections() {
 	if len(r.Run.Rejections) > 0 {
 		return
 	}
+
 	for _, p := range r.Points {
 		for key, n := range p.Rejections {
 			code, kind, _ := strings.Cut(key, " ")
@@ -177,6 +182,7 @@ func (r *Run) AddRejection(f Rejection) {
 	} else if f.Count > 0 {
 		r.Rejections = append(r.Rejections, f)
 	}
+
 	slices.SortFunc(r.Rejections, CompareRejections)
 }
 

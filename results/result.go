@@ -73,6 +73,7 @@ func (r *Run) Result() Result {
 	case len(r.UnknownThresholds()) > 0:
 		return ResultInconclusive
 	}
+
 	return ResultPass
 }
 
@@ -121,9 +122,11 @@ func (r *Run) ExplainSendErrors() []i18n.Message {
 			}
 		}
 	}
+
 	if total == 0 {
 		return nil
 	}
+
 	kind := slices.MaxFunc(sortedKeys(counts), func(a, b string) int { return cmp.Compare(counts[a], counts[b]) })
 	reason := i18n.Term(kind)
 	also := i18n.Message{}
@@ -137,6 +140,7 @@ func (r *Run) ExplainSendErrors() []i18n.Message {
 			"the brokers stored %s messages without responding in time, and a longer producer `timeout` may show why",
 			i18n.Count(r.Ledger.UnknownReceived))
 	}
+
 	top := i18n.Coded("send.topError", "the most frequent send error (%s of %s) was: %s", i18n.Count(counts[kind]),
 		i18n.Count(total), reason)
 	return []i18n.Message{top.And(also)}

@@ -35,6 +35,7 @@ func fill(v reflect.Value) {
 		v.Set(reflect.ValueOf(i18n.Coded("code", "%s and %s", i18n.Term("kill"), "plain")))
 		return
 	}
+
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString("x")
@@ -97,10 +98,12 @@ func validate(s *jsonschema.Schema, body []byte) error {
 
 func TestRunMatchesItsSchema(t *testing.T) {
 	t.Parallel()
+
 	schema := compile(t)
 	broken := fullRun()
 	broken.Phases[0].Operations[0].Rate = math.NaN()
 	broken.Nodes[0].CPUSeconds = math.Inf(1)
+
 	for name, run := range map[string]*Run{
 		"full": fullRun(), "empty": {ID: "x"}, "not finite": broken,
 		"phase without operations": {ID: "x", Phases: []Phase{{Name: "p"}}},
@@ -122,11 +125,13 @@ func TestRunMatchesItsSchema(t *testing.T) {
 // takes something away from a good run or puts something bad into it.
 func TestSchemaRejects(t *testing.T) {
 	t.Parallel()
+
 	schema := compile(t)
 	body, err := Encode(fullRun())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct{ path, value string }{
 		{"schema", `"rmqbench.run/v9"`},
 		{"verdict", `{"status":"fine","reasons":[]}`},
@@ -141,10 +146,12 @@ func TestSchemaRejects(t *testing.T) {
 		if err := json.Unmarshal(body, &m); err != nil {
 			t.Fatal(err)
 		}
+
 		m[c.path] = json.RawMessage(c.value)
 		if c.value == "" {
 			delete(m, c.path)
 		}
+
 		bad, err := json.Marshal(m)
 		if err != nil {
 			t.Fatal(err)
@@ -157,12 +164,14 @@ func TestSchemaRejects(t *testing.T) {
 
 func TestRunSurvivesEncoding(t *testing.T) {
 	t.Parallel()
+
 	want := fullRun()
 	want.Schema, want.Ledger.NotChecked, want.Verdict.Result = Schema, want.uncheckedCounts(), want.Result()
 	body, err := Encode(want)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got Run
 	if err := Decode(body, &got); err != nil {
 		t.Fatal(err)
@@ -174,6 +183,7 @@ func TestRunSurvivesEncoding(t *testing.T) {
 
 func TestDecodeRejectsOtherFiles(t *testing.T) {
 	t.Parallel()
+
 	for _, body := range []string{
 		``, `[]`, `{}`, `{"schema":"rmqbench.run/v9"}`, `{"schema":"rmqbench.run/v1"}`, `{"schema":"rmqbench.run/v2","phases":3}`,
 	} {
@@ -186,6 +196,7 @@ func TestDecodeRejectsOtherFiles(t *testing.T) {
 
 func TestLatencyOfSmallSamples(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		n    int
 		have string
@@ -199,6 +210,7 @@ func TestLatencyOfSmallSamples(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		l := LatencyOf(h)
 		got := ""
 		for _, p := range []*int64{l.P50, l.P90, l.P99, l.P999, l.P9999} {
@@ -208,19 +220,23 @@ func TestLatencyOfSmallSamples(t *testing.T) {
 				got += "+"
 			}
 		}
+
 		if got != c.have || l.Count != int64(c.n) {
 			t.Errorf("%d samples: percentiles %s, want %s (count %d)", c.n, got, c.have, l.Count)
 		}
 	}
+
 	if n := MinSamples(100); n != 1 {
 		t.Errorf("the greatest needs %d samples", n)
 	}
+
 	h := NewHistogram()
 	for i := range int64(10000) {
 		if err := h.RecordValue(i + 1); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	l := LatencyOf(h)
 	for q, p := range map[int64]*int64{5000: l.P50, 9000: l.P90, 9900: l.P99, 9990: l.P999, 9999: l.P9999} {
 		if math.Abs(float64(*p-q)) > float64(q)/1000+1 {
@@ -233,6 +249,7 @@ func TestLatencyOfSmallSamples(t *testing.T) {
 // failed messages has no value.
 func TestFailedRankLast(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		count, failed int64
 		values        string // p50, p90, p99 and p99.9, with "–" for too few messages
@@ -253,6 +270,7 @@ func TestFailedRankLast(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		l := LatencyOfDue(h, c.failed)
 		var values, missing []string
 		for _, name := range []string{"p50", "p90", "p99", "p99.9"} {
@@ -265,11 +283,13 @@ func TestFailedRankLast(t *testing.T) {
 				values = append(values, strconv.FormatInt(*us, 10))
 			}
 		}
+
 		for _, name := range []string{"max", "mean"} {
 			if l.AmongFailures(name) {
 				missing = append(missing, name)
 			}
 		}
+
 		if got := strings.Join(values, " "); got != c.values || strings.Join(missing, " ") != c.missing ||
 			l.Count != c.count || l.Failed != c.failed {
 			t.Errorf("%d succeeded, %d failed: %s and no %v, want %s and no %s", c.count, c.failed, got, missing, c.values, c.missing)
@@ -279,6 +299,7 @@ func TestFailedRankLast(t *testing.T) {
 
 func TestDirectoryNames(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct{ workload, profile, want string }{
 		{"flashsale", "go-single", "20250314T092653Z-flashsale-go-single"},
 		{"../my sale.yaml", "/etc/prod.yaml", "20250314T092653Z-my_sale-prod"},
@@ -288,6 +309,7 @@ func TestDirectoryNames(t *testing.T) {
 			t.Errorf("got %s, want %s", got, c.want)
 		}
 	}
+
 	root := t.TempDir()
 	for _, want := range []string{"a", "a-2", "a-3"} {
 		dir, err := newDir(filepath.Join(root, "deep"), "a")
@@ -299,6 +321,7 @@ func TestDirectoryNames(t *testing.T) {
 
 func TestCreateRejectsUsedDirectory(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	w, err := Create(dir, &Run{})
 	if err != nil {
@@ -307,20 +330,24 @@ func TestCreateRejectsUsedDirectory(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	series := t.TempDir()
 	if err := os.Rename(dir, filepath.Join(series, "1")); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, dir := range []string{series, filepath.Join(series, "1")} {
 		if _, err := Create(dir, &Run{}); err == nil || !strings.Contains(err.Error(), "--out") {
 			t.Errorf("%s: got %v", dir, err)
 		}
 	}
+
 	w2, err := Create(t.TempDir(), &Run{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w2.Close()
+
 	for _, name := range []string{"", "../x", "a/b"} {
 		if w2.Interval(name, t0, t0, NewHistogram()) == nil {
 			t.Errorf("log name %q is taken", name)
@@ -331,6 +358,7 @@ func TestCreateRejectsUsedDirectory(t *testing.T) {
 // Create does not overwrite other files, and tolerates those that it would not touch.
 func TestCreateKeepsFilesOfOthers(t *testing.T) {
 	t.Parallel()
+
 	for name, taken := range map[string]bool{
 		"report.html": true, "plot.svg": true, "send.hlog": true, "timeline.jsonl": true, "ledger.bin": true, "rmqbench.log": true,
 		"notes.txt": false, "lost+found": false,
@@ -339,6 +367,7 @@ func TestCreateKeepsFilesOfOthers(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("mine"), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		w, err := Create(dir, &Run{})
 		if taken != (err != nil && strings.Contains(err.Error(), name)) {
 			t.Errorf("%s: %v", name, err)
@@ -352,15 +381,18 @@ func TestCreateKeepsFilesOfOthers(t *testing.T) {
 // An error names the destination, not the temporary file.
 func TestReplaceFileNamesTheFile(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(dir, "taken", "x"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, path := range []string{filepath.Join(dir, "taken"), filepath.Join(dir, "none", "x.html")} {
 		if err := ReplaceFile(path, nil); err == nil || !strings.Contains(err.Error(), " "+path+": ") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
+
 	if dropped, err := os.ReadDir(dir); err != nil || len(dropped) != 1 {
 		t.Errorf("left behind: %v %v", dropped, err)
 	}
@@ -368,6 +400,7 @@ func TestReplaceFileNamesTheFile(t *testing.T) {
 
 func TestSaveReplacesInOneStep(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	run := &Run{Started: t0}
 	w, err := Create(dir, run)
@@ -375,6 +408,7 @@ func TestSaveReplacesInOneStep(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
+
 	done := make(chan error, 1)
 	go func() {
 		for i := range 50 {
@@ -385,12 +419,15 @@ func TestSaveReplacesInOneStep(t *testing.T) {
 				return
 			}
 		}
+
 		done <- nil
 	}()
+
 	for {
 		if _, err := ReadRun(dirFiles(dir), dir); err != nil {
 			t.Fatal(err)
 		}
+
 		select {
 		case err := <-done:
 			if err != nil {
@@ -408,6 +445,7 @@ func TestSaveReplacesInOneStep(t *testing.T) {
 
 func TestProbe(t *testing.T) {
 	t.Parallel()
+
 	root := fstest.MapFS{
 		"proc/sys/kernel/osrelease": {Data: []byte("6.1.0-18-amd64\n")},
 		"proc/cpuinfo":              {Data: []byte("processor\t: 0\nmodel name\t: Fast CPU @ 3GHz\nprocessor\t: 1\n")},
@@ -421,6 +459,7 @@ func TestProbe(t *testing.T) {
 torn
 `)},
 	}
+
 	e := probe(root, "/data one/store")
 	if e.SwapBytes != 4096 || e.MemoryLimit != 1<<20 || e.CPULimit != 0 || e.Disk != (Disk{Mount: "rw"}) {
 		t.Errorf("%+v", e)
@@ -429,11 +468,13 @@ torn
 		e.Filesystem != "xfs" || e.Governor != "performance" || !strings.HasPrefix(e.OS, "Some Linux 12 (") {
 		t.Errorf("%+v", e)
 	}
+
 	for path, want := range map[string]string{"/data one/tmp/a": "tmpfs", "/data": "ext4", "/data one2": "ext4", "": ""} {
 		if got := probe(root, path).Filesystem; got != want {
 			t.Errorf("%s is on %q, want %q", path, got, want)
 		}
 	}
+
 	if e := probe(fstest.MapFS{}, ""); e.Kernel != "" || e.MemoryBytes != 0 || e.Cores < 1 {
 		t.Errorf("unknown machine: %+v", e)
 	}
@@ -446,6 +487,7 @@ torn
 // container, and at the limits of control groups of both versions.
 func TestProbeDisk(t *testing.T) {
 	t.Parallel()
+
 	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text + "\n")} }
 	root := fstest.MapFS{
 		"proc/self/mountinfo": file(`22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw,data=ordered
@@ -468,6 +510,7 @@ func TestProbeDisk(t *testing.T) {
 		"sys/fs/cgroup/cpu/job/cpu.cfs_period_us":        file("100000"),
 		"sys/fs/cgroup/cpu.max":                          file("max 100000"),
 	}
+
 	for path, want := range map[string]Disk{
 		"/x": {Device: "sda", Model: "Spinner 3000", Rotational: true, Scheduler: "mq-deadline", WriteCache: "write back",
 			Mount: "rw,relatime,data=ordered"},
@@ -487,14 +530,17 @@ func TestProbeDisk(t *testing.T) {
 
 func TestPointWithoutANumber(t *testing.T) {
 	t.Parallel()
+
 	w, err := Create(t.TempDir(), &Run{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.Close()
+
 	if err := w.Point(Point{Nodes: map[string]NodePoint{"a": {CPU: math.NaN()}}}); err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := Open(w.dir)
 	if err != nil || len(r.Points) != 1 || r.Points[0].Nodes["a"].CPU != -1 || r.Points[0].Lag == nil {
 		t.Errorf("%v %s", err, fmt.Sprint(r.Points))

@@ -143,6 +143,7 @@ func (t *DeliveryTimes) Add(o DeliveryTimes) {
 	if o.Stored > 0 && (t.Stored == 0 || o.MinUntilStored < t.MinUntilStored) {
 		t.MinUntilStored = o.MinUntilStored
 	}
+
 	t.Count = t.Count + o.Count
 	t.Latency = t.Latency + o.Latency
 	t.Processing = t.Processing + o.Processing

@@ -59,6 +59,7 @@ func TestSchemaIsGenerated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := os.ReadFile(schemaFile)
 	if diff := cmp.Diff(string(got), string(want)); err != nil || diff != "" {
 		t.Errorf("%s differs from the types (%v); run `go test ./results -run Schema -update`:\n%s", schemaFile, err, diff)
@@ -68,6 +69,7 @@ func TestSchemaIsGenerated(t *testing.T) {
 // generateSchema derives the schema from Run and the comments of its types.
 func generateSchema(t *testing.T) *jsonschema.Schema {
 	t.Helper()
+
 	types := map[string]reflect.Type{}
 	r := jsonschema.Reflector{AllowAdditionalProperties: true, Namer: func(t reflect.Type) string {
 		types[t.Name()] = t
@@ -76,10 +78,12 @@ func generateSchema(t *testing.T) *jsonschema.Schema {
 	if err := r.AddGoComments(reflect.TypeFor[Run]().PkgPath(), ".", jsonschema.WithFullComment()); err != nil {
 		t.Fatal(err)
 	}
+
 	goNil := regexp.MustCompile(`\bnil\b`)
 	for name, comment := range r.CommentMap {
 		r.CommentMap[name] = goNil.ReplaceAllString(strings.Join(strings.Fields(comment), " "), "null")
 	}
+
 	s := r.Reflect(Run{})
 	for name, definition := range s.Definitions {
 		refineFields(definition, types[name])
@@ -87,6 +91,7 @@ func generateSchema(t *testing.T) *jsonschema.Schema {
 			return slices.Contains(addedLater[name], p)
 		})
 	}
+
 	addConstraints(s.Definitions)
 	s.ID = "urn:rmqbench:run:v2"
 	s.Title = "A run of rmqbench (run.json)"
@@ -107,16 +112,19 @@ func refineFields(definition *jsonschema.Schema, t reflect.Type) {
 		if omitted {
 			s.Description = strings.ReplaceAll(s.Description, "null", "absent")
 		}
+
 		if field.Type.Kind() == reflect.Map {
 			s = s.AdditionalProperties
 			field.Type = field.Type.Elem()
 			omitted = false
 		}
+
 		if slices.Contains(minusOneIntegers, t.Name()+"."+field.Name) {
 			s.Minimum = "-1"
 		} else if s.Type == "integer" && !slices.Contains(signedIntegers, name) {
 			s.Minimum = "0"
 		}
+
 		if field.Type.Kind() == reflect.Pointer && !omitted {
 			allowType(s, "null")
 		}

@@ -11,6 +11,7 @@ import (
 // and other settings beside it, which stay.
 func TestNoSecretIsWritten(t *testing.T) {
 	t.Parallel()
+
 	run := &Run{
 		Workload: Workload{
 			Set: []string{
@@ -30,14 +31,17 @@ func TestNoSecretIsWritten(t *testing.T) {
 			"brokerRole": "SLAVE", "metricsGrpcExporterHeader": "Authorization:hush",
 		}}},
 	}
+
 	body, err := Encode(run)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := string(body)
 	if strings.Contains(text, "hush") || strings.Contains(text, "sh\\\"") {
 		t.Errorf("a secret was written:\n%s", text)
 	}
+
 	for _, want := range []string{
 		"flushDiskType: SYNC_FLUSH", "brokerRole: SLAVE}", `"broker-a.heap": "2g"`, `"tls.server.keyPassword": ""`,
 		"rate=5000/s", `"brokerRole": "SLAVE"`,
@@ -46,13 +50,16 @@ func TestNoSecretIsWritten(t *testing.T) {
 			t.Errorf("%s is gone:\n%s", want, text)
 		}
 	}
+
 	if run.Profile.Settings["broker-a.secretKey"] != "hush" {
 		t.Error("the run in memory was changed")
 	}
+
 	var read Run
 	if err := Decode(body, &read); err != nil {
 		t.Fatal(err)
 	}
+
 	again, err := Encode(&read)
 	if diff := cmp.Diff(text, string(again)); diff != "" || err != nil {
 		t.Errorf("written again it is another: %v\n%s", err, diff)

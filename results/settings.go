@@ -54,6 +54,7 @@ func (r *Run) EffectiveSettings() map[string]string {
 	for name, value := range all {
 		controlled = controlled || ((key(name) == "enableControllerMode" || key(name) == "enableDLegerCommitLog") && value == "true")
 	}
+
 	maps.DeleteFunc(all, func(name, _ string) bool {
 		return slices.Contains(annotationKeys, name) || slices.Contains(locationSettings, key(name)) ||
 			(controlled && slices.Contains(Elected, key(name)))
@@ -85,13 +86,16 @@ func diffSettings(a, b map[string]string) (all [][3]string) {
 	if len(a) == 0 || len(b) == 0 {
 		return nil
 	}
+
 	both := maps.Clone(a)
 	maps.Copy(both, b)
+
 	for _, name := range slices.Sorted(maps.Keys(both)) {
 		if a[name] != b[name] {
 			all = append(all, [3]string{name, a[name], b[name]})
 		}
 	}
+
 	return all
 }
 
@@ -101,6 +105,7 @@ func WithoutSecrets(run Run) Run {
 	run.Profile.Settings = secret.ConcealSettings(run.Profile.Settings)
 	run.Workload.Set = mapSlice(run.Workload.Set, secret.ConcealSet)
 	run.Workload.Text = secret.ConcealText(run.Workload.Text)
+
 	run.Nodes = mapSlice(run.Nodes, func(n Node) Node {
 		n.Settings = secret.ConcealSettings(n.Settings)
 		n.Command = secret.ConcealCommand(n.Command)

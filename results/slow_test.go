@@ -10,17 +10,20 @@ import (
 // A timeline longer than maxPoints loses no counts.
 func TestLongTimeline(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	w, err := Create(dir, &Run{Started: t0})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const n = 2*maxPoints + 77
 	for i := range n {
 		phase := "calm"
 		if i >= n/3 {
 			phase = "rush"
 		}
+
 		p := Point{EndMillis: int64(i+1) * 1000, SpanMillis: 1000, Phase: phase,
 			Ops: map[string]OpPoint{OpSend: {Count: 2, Max: int64(i)}},
 			Lag: map[string]int64{"g": int64(i % 1000)}, Nodes: map[string]NodePoint{"a": {CPU: 0.5, RSSBytes: 7, ReadBytes: 1}}}
@@ -28,13 +31,16 @@ func TestLongTimeline(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := Open(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var sent, span, read int64
 	last := time.Duration(0)
 	for _, p := range r.Points {
@@ -46,6 +52,7 @@ func TestLongTimeline(t *testing.T) {
 		}
 		last = millis(p.EndMillis)
 	}
+
 	if len(r.Points) > maxPoints || sent != 2*n || span != n*1000 || read != n || r.highestLag() != 999 || len(r.Problems) > 0 {
 		t.Errorf("%d points, %d sent, %d ms, %d read, lag %d, %v", len(r.Points), sent, span, read, r.highestLag(), r.Problems)
 	}

@@ -34,10 +34,13 @@ func (r *Record) EachPoint(f func(Point) error) error {
 		r.AddProblem("timeline.unreadable", "The timeline is missing: %v.", err)
 		return nil
 	}
+
 	defer file.Close()
+
 	s := bufio.NewScanner(file)
 	s.Buffer(make([]byte, 0, 64<<10), maxLogLine)
 	s.Split(wholeLines)
+
 	n := 1
 	for ; s.Scan(); n++ {
 		var p Point
@@ -49,6 +52,7 @@ func (r *Record) EachPoint(f func(Point) error) error {
 			return err
 		}
 	}
+
 	if err := s.Err(); err != nil {
 		r.AddProblem("timeline.truncated", "The timeline ends early at line %d: %v.", n, err)
 	}
@@ -63,14 +67,17 @@ func (r *Record) readTimeline() {
 			r.Points = append(r.Points, JoinPoints(next))
 			next = next[:0]
 		}
+
 		p.Samples = Samples{}
 		next = append(next, p)
 		if tooMany(r.Points) {
 			r.Points = halvePoints(r.Points)
 			perPoint *= 2
 		}
+
 		return nil
 	})
+
 	if len(next) > 0 {
 		r.Points = append(r.Points, JoinPoints(next))
 	}
@@ -96,6 +103,7 @@ func halvePoints(points []Point) []Point {
 		}
 		out = append(out, JoinPoints(pair))
 	}
+
 	clear(points[len(out):])
 	return out
 }
@@ -106,6 +114,7 @@ func JoinPoints(part []Point) Point {
 	if len(part) == 1 {
 		return part[0]
 	}
+
 	last := part[len(part)-1]
 	sum := Point{
 		EndMillis:  last.EndMillis,
@@ -115,10 +124,12 @@ func JoinPoints(part []Point) Point {
 		Lag:        map[string]int64{},
 		Nodes:      map[string]NodePoint{},
 	}
+
 	for i := range part {
 		p := &part[i]
 		share := float64(p.SpanMillis) / float64(max(1, sum.SpanMillis))
 		sum.Add(p)
+
 		for name, n := range p.Nodes {
 			s := sum.Nodes[name]
 			sum.Nodes[name] = NodePoint{
@@ -129,6 +140,7 @@ func JoinPoints(part []Point) Point {
 				WriteBytes: s.WriteBytes + n.WriteBytes,
 			}
 		}
+
 		sum.Backlog = max(sum.Backlog, p.Backlog)
 		sum.Steal += p.Steal * share
 		sum.Events = append(sum.Events, p.Events...)
@@ -138,6 +150,7 @@ func JoinPoints(part []Point) Point {
 			sum.Cluster = p.Cluster
 		}
 	}
+
 	return sum
 }
 
@@ -147,10 +160,12 @@ func (p *Point) Add(other *Point) {
 	p.Lag = MaxByKey(p.Lag, other.Lag)
 	p.Behind = MaxByKey(p.Behind, other.Behind)
 	p.LateMicros = max(p.LateMicros, other.LateMicros)
+
 	for key, n := range other.Rejections {
 		p.Rejections = nonNilMap(p.Rejections)
 		p.Rejections[key] += n
 	}
+
 	other.EachOp(func(broker, name string, op OpPoint) {
 		s := p.OpsAt(broker)[name]
 		p.SetOp(broker, name, OpPoint{
@@ -217,6 +232,7 @@ func (s *Snapshot) Anomalies() map[string]int64 {
 			all["outOfOrder"] = l.OutOfOrder
 		}
 	}
+
 	return all
 }
 
@@ -245,6 +261,7 @@ func (p OpPoint) Significant() OpPoint {
 			*c.us = 0
 		}
 	}
+
 	return p
 }
 
@@ -267,6 +284,7 @@ func (p OpPoint) MarshalJSON() ([]byte, error) {
 	for i, us := range []int64{p.P50, p.P95, p.P99, p.P999, p.Max, p.Mean} {
 		b = appendField(b, names[i], us, us > 0)
 	}
+
 	if p.OneWay > 0 {
 		b = appendField(b, "oneWay", p.OneWay, true)
 	}

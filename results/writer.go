@@ -56,11 +56,13 @@ func newDir(root, id string) (string, error) {
 	if err := os.MkdirAll(root, 0o755); err != nil {
 		return "", i18n.Errorf("creating the directory for runs: %w; name a writable one with --out", err)
 	}
+
 	for n := 1; ; n++ {
 		dir := filepath.Join(root, id)
 		if n > 1 {
 			dir += "-" + strconv.Itoa(n)
 		}
+
 		err := os.Mkdir(dir, 0o755)
 		if err == nil {
 			return dir, nil
@@ -104,16 +106,19 @@ func Create(dir string, run *Run) (*Writer, error) {
 	if run.ID == "" {
 		run.ID = filepath.Base(dir)
 	}
+
 	run.Schema = Schema
 	timeline, err := createExclusive(filepath.Join(dir, TimelineFile))
 	if err != nil {
 		return nil, i18n.Errorf("creating the timeline: %w; name a writable directory with --out", err)
 	}
+
 	flock(timeline, unix.LOCK_EX) // see IsRunning
 	w := &Writer{dir: dir, base: run.Started, timeline: timeline, logs: map[string]*os.File{}}
 	if err := w.Save(run); err != nil {
 		return nil, errors.Join(err, timeline.Close())
 	}
+
 	return w, nil
 }
 
@@ -124,6 +129,7 @@ func conflictingFile(dir string) string {
 	if err != nil { // the first write will report the error
 		return ""
 	}
+
 	for _, e := range entries {
 		name := e.Name()
 		ext := filepath.Ext(e.Name())
@@ -131,6 +137,7 @@ func conflictingFile(dir string) string {
 			return name
 		}
 	}
+
 	return ""
 }
 
@@ -144,11 +151,14 @@ func (w *Writer) Point(p Point) error {
 	if err != nil {
 		return i18n.Errorf("encode a point of the timeline: %w", err)
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if _, err := w.timeline.Write(append(line, '\n')); err != nil {
 		return i18n.Errorf("write the timeline: %w", err)
 	}
+
 	w.last = millis(p.EndMillis)
 	return nil
 }
@@ -161,13 +171,16 @@ func (w *Writer) Point(p Point) error {
 func (w *Writer) Interval(name string, start, end time.Time, h *hdrhistogram.Histogram) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if len(w.logs) == 0 && w.last > 0 {
 		w.base = end.Add(-w.last)
 	}
+
 	line, err := w.enc.logLine(w.base, start, end, h.Tag(), h)
 	if err != nil {
 		return i18n.Errorf("histogram log %s: %w", name, err)
 	}
+
 	f, err := w.log(name)
 	if err != nil {
 		return i18n.Errorf("histogram log %s: %w", name, err)
@@ -175,6 +188,7 @@ func (w *Writer) Interval(name string, start, end time.Time, h *hdrhistogram.His
 	if _, err := f.Write(line); err != nil {
 		return i18n.Errorf("histogram log %s: %w", name, err)
 	}
+
 	return nil
 }
 
@@ -186,6 +200,7 @@ func (w *Writer) log(name string) (*os.File, error) {
 	if plain := strings.Replace(name, "@", "-", 1); name == "" || plain != fileName(plain) {
 		return nil, i18n.Errorf("%q is not a valid file name", name)
 	}
+
 	f, err := createExclusive(filepath.Join(w.dir, name+".hlog"))
 	if err != nil {
 		return nil, err
@@ -193,6 +208,7 @@ func (w *Writer) log(name string) (*os.File, error) {
 	if _, err := f.Write(logHeader(name, w.base)); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
+
 	w.logs[name] = f
 	return f, nil
 }
@@ -227,10 +243,12 @@ func replaceFile(path string, body []byte, synced bool) error {
 	if err != nil {
 		return withPath(err, path)
 	}
+
 	_, err = f.Write(body)
 	if synced {
 		err = errors.Join(err, f.Sync())
 	}
+
 	err = errors.Join(err, f.Chmod(0o644), f.Close())
 	if err == nil {
 		err = os.Rename(f.Name(), path)
@@ -239,6 +257,7 @@ func replaceFile(path string, body []byte, synced bool) error {
 		_ = os.Remove(f.Name()) // report the earlier error instead
 		return withPath(err, path)
 	}
+
 	return nil
 }
 
@@ -257,11 +276,13 @@ func withPath(err error, path string) error {
 func (w *Writer) Close() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	flock(w.timeline, unix.LOCK_UN)
 	errs := []error{w.timeline.Sync(), w.timeline.Close()}
 	for _, f := range w.logs {
 		errs = append(errs, f.Sync(), f.Close())
 	}
+
 	clear(w.logs)
 	if err := errors.Join(errs...); err != nil {
 		return i18n.Errorf("closing the run's files: %w", err)

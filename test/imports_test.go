@@ -105,6 +105,7 @@ func root(t testing.TB) string {
 
 func packages(t *testing.T) []goPackage {
 	t.Helper()
+
 	cmd := exec.Command("go", "list", "-json=ImportPath,Imports", "./...")
 	cmd.Dir = root(t)
 	var stderr strings.Builder
@@ -113,6 +114,7 @@ func packages(t *testing.T) []goPackage {
 	if err != nil {
 		t.Fatalf("go list: %v\n%s", err, stderr.String())
 	}
+
 	var all []goPackage
 	for dec := json.NewDecoder(strings.NewReader(string(out))); dec.More(); {
 		var p goPackage
@@ -121,6 +123,7 @@ func packages(t *testing.T) []goPackage {
 		}
 		all = append(all, p)
 	}
+
 	return all
 }
 
@@ -143,6 +146,7 @@ func forbidden(from string, imports []string) (bad []string, ruled bool) {
 		if !matches(rule.from, from) {
 			continue
 		}
+
 		for _, imported := range imports {
 			path, ours := strings.CutPrefix(imported, "rmqbench/")
 			allowed := func(pattern string) bool {
@@ -153,17 +157,21 @@ func forbidden(from string, imports []string) (bad []string, ruled bool) {
 				bad = append(bad, path)
 			}
 		}
+
 		return bad, true
 	}
+
 	return nil, false
 }
 
 func TestImportsGoOneWay(t *testing.T) {
 	t.Parallel()
+
 	all := packages(t)
 	if len(all) < 5 {
 		t.Fatalf("go list found only %d packages", len(all))
 	}
+
 	for _, p := range all {
 		from := strings.TrimPrefix(p.ImportPath, "rmqbench/")
 		bad, ruled := forbidden(from, p.Imports)
@@ -179,6 +187,7 @@ func TestImportsGoOneWay(t *testing.T) {
 // TestImportRules checks that the rules reject what they are meant to.
 func TestImportRules(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct {
 		from, imported string
 		bad            bool
@@ -212,6 +221,7 @@ func TestImportRules(t *testing.T) {
 		{"refbroker", "rmqbench/refbroker/cli", true},
 		{"cmd/rmqbench", "rmqbench/report", false},
 	}
+
 	for _, tt := range tests {
 		bad, ruled := forbidden(tt.from, []string{tt.imported})
 		if !ruled || (len(bad) > 0) != tt.bad {
@@ -234,6 +244,7 @@ func tracked(t *testing.T) []string {
 
 func TestTopLevel(t *testing.T) {
 	t.Parallel()
+
 	allowed := []string{
 		"cmd", "refbroker", "workloads", "report", "profiles", "results", "test", "docs", "deploy", ".ci", ".github",
 		"go.mod", "go.sum", "README.md", "README.zh-CN.md", "CHANGELOG.md", "LICENSE", "Makefile", ".gitignore", ".golangci.yml",
@@ -249,12 +260,14 @@ func TestTopLevel(t *testing.T) {
 // A file that names a directory of the machine it was written on works nowhere else.
 func TestNoMachinePaths(t *testing.T) {
 	t.Parallel()
+
 	paths := machinePaths(t)
 	for _, file := range tracked(t) {
 		text, err := os.ReadFile(filepath.Join(root(t), file))
 		if err != nil || slices.Contains(text[:min(len(text), 8000)], 0) {
 			continue // deleted and not yet committed, or not text
 		}
+
 		for _, path := range paths {
 			if i := strings.Index(string(text), path); i >= 0 {
 				t.Errorf("%s:%d names the machine path %s", file, 1+strings.Count(string(text[:i]), "\n"), path)

@@ -17,6 +17,7 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 	if n == nil {
 		return nil
 	}
+
 	path := o.pathTo("arrivals")
 	d.messageSize = defaultSize
 	if len(d.plan.Producers) > 0 {
@@ -28,11 +29,13 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 	if n.Kind == mapNode && !d.isKeyedByProducer(n) {
 		return d.assignToSoleProducer(n, path, d.readArrivalSpec(n, path, i18n.Plain("`arrivals`"), length))
 	}
+
 	if n.Kind == listNode {
 		d.Report(n.At, path, i18n.Sprintf("`arrivals` must be a rate or a mapping, found a list"),
 			i18n.Sprintf("for example `arrivals: 500/s` or `arrivals: {rate: 500/s, process: poisson}`"))
 		return nil
 	}
+
 	var all []Arrivals
 	o.eachNamed("arrivals", i18n.Sprintf("rates"), func(name string, at span, n *node) {
 		if !slices.Contains(d.producerNames(), name) {
@@ -42,6 +45,7 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 			}
 			return
 		}
+
 		d.hasArrivals[name], d.messageSize = true, d.plan.Producers[slices.Index(d.producerNames(), name)].Size.Mean()
 		var a Arrivals
 		if n.Kind == scalarNode {
@@ -49,6 +53,7 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 		} else {
 			a = d.readArrivalSpec(n, path+"."+name, i18n.Sprintf("arrivals of %s", quote(name)), length)
 		}
+
 		a.Producer = name
 		all = append(all, a)
 	})
@@ -89,6 +94,7 @@ func (d *decoder) assignToSoleProducer(n *node, path string, a Arrivals) []Arriv
 		d.hasArrivals[names[0]] = true
 		return []Arrivals{a}
 	}
+
 	if len(names) > 1 {
 		d.Report(n.At, path, i18n.Sprintf("there are %d producer groups, so `arrivals` must name the group", len(names)),
 			i18n.Sprintf("write one rate for each, for example `arrivals: {%s: 500/s, %s: 500/s}`", names[0], names[1]))
@@ -107,17 +113,20 @@ func (d *decoder) readArrivalSpec(n *node, path string, what i18n.Message, lengt
 	if form == "" {
 		o.required("rate", i18n.Sprintf("for example `rate: 500/s`, or `ramp: {from: 100/s, to: 2000/s}`"))
 	}
+
 	if v := o.value(form); v != nil && form == "rate" && v.Text == "max" { // so that --set and variables can replace a rate
 		return d.readRateOrMax(v, path, form)
 	} else if v != nil {
 		d.readArrivalForm(o, form, v, &a, length)
 	}
+
 	if a.Process == Trace || a.Process == Closed {
 		if o.has("process") {
 			o.reject("process", i18n.Sprintf("%s and `process` exclude each other", quote(form)), i18n.Sprintf("leave out `process`"))
 		}
 		return a
 	}
+
 	if len(a.Rate) == 0 {
 		a.Rate = []RatePoint{{}}
 	}
@@ -155,6 +164,7 @@ func (d *decoder) readRate(n *node, path, key string) (v float64) {
 	} else {
 		v = d.readQuantity(n, path, key, rates, 0, 0, maxRate)
 	}
+
 	v *= d.plan.Intensity
 	if v > maxRate {
 		d.Report(n.At, path, i18n.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.plan.Intensity, formatRate(v),
@@ -181,10 +191,12 @@ func (d *decoder) readSteps(n *node, path string, length time.Duration) []RatePo
 			i18n.Sprintf("for example `steps: [500/s, 1000/s, 2000/s]`"))
 		return nil
 	}
+
 	if len(n.Items) > maxPoints {
 		d.Report(n.At, path, i18n.Sprintf("more than %d steps", maxPoints), i18n.None)
 		return nil
 	}
+
 	var points []RatePoint
 	for i, item := range n.Items {
 		r := d.readRate(item, fmt.Sprintf("%s.%d", path, i), "steps")
@@ -194,6 +206,7 @@ func (d *decoder) readSteps(n *node, path string, length time.Duration) []RatePo
 		}
 		points = append(points, RatePoint{At: from, PerSecond: r})
 	}
+
 	return points
 }
 
@@ -204,6 +217,7 @@ func (d *decoder) readPoints(n *node, path string, length time.Duration) []RateP
 		d.reportWrongKind(n, path, i18n.Plain("`points`"), i18n.Sprintf("a list of times and rates"), hint)
 		return nil
 	}
+
 	var points []RatePoint
 	for i, item := range n.Items {
 		o := d.object(item, fmt.Sprintf("%s.%d", path, i), i18n.Sprintf("a point"), "point")
@@ -212,6 +226,7 @@ func (d *decoder) readPoints(n *node, path string, length time.Duration) []RateP
 		if at == nil || rate == nil {
 			continue
 		}
+
 		p := RatePoint{At: d.readPhaseTime(o, "at"), PerSecond: d.readRate(rate, o.pathTo("rate"), "rate")}
 		if length > 0 && p.At > length && !d.lengthDerived {
 			d.Report(at.At, o.pathTo("at"),
@@ -221,8 +236,10 @@ func (d *decoder) readPoints(n *node, path string, length time.Duration) []RateP
 			d.Report(at.At, o.pathTo("at"), i18n.Sprintf("%s is before the point above it", quote(at.Text)),
 				i18n.Sprintf("write the points in the order of their times"))
 		}
+
 		points = append(points, p)
 	}
+
 	return points
 }
 
@@ -263,10 +280,12 @@ func (a Arrivals) integral(length time.Duration) float64 {
 		n, _ := slices.BinarySearch(a.Times, length)
 		return float64(n)
 	}
+
 	total := 0.
 	for start, end := range a.segments(0, length) {
 		total += (start.PerSecond + end.PerSecond) / 2 * (end.At - start.At).Seconds()
 	}
+
 	return total
 }
 
@@ -283,6 +302,7 @@ func (a Arrivals) segments(from, to time.Duration) iter.Seq2[RatePoint, RatePoin
 			case len(a.Rate):
 				q.At = to
 			}
+
 			at := func(t time.Duration) RatePoint {
 				return RatePoint{t, p.PerSecond + (q.PerSecond-p.PerSecond)*float64(t-p.At)/float64(q.At-p.At)}
 			}
@@ -303,9 +323,11 @@ func (a Arrivals) Peak() float64 {
 		}
 		peak = max(peak, float64(to-from+1))
 	}
+
 	for _, p := range a.Rate {
 		peak = max(peak, p.PerSecond)
 	}
+
 	return peak
 }
 
@@ -320,11 +342,13 @@ func (d *decoder) readBursts(n *node, path string, length time.Duration) []RateP
 	if burst == nil || every == nil || duration == nil {
 		return nil
 	}
+
 	base := 0.
 	high := d.readRate(burst, o.pathTo("burst"), "burst")
 	if v := o.value("rate"); v != nil {
 		base = d.readRate(v, o.pathTo("rate"), "rate")
 	}
+
 	period := d.scaled(o.duration("every", time.Second, time.Millisecond, maxPhase))
 	width := d.scaled(o.duration("for", time.Millisecond, time.Millisecond, maxPhase))
 	switch {
@@ -337,12 +361,14 @@ func (d *decoder) readBursts(n *node, path string, length time.Duration) []RateP
 			i18n.Sprintf("make the period longer, or the phase shorter"))
 		return nil
 	}
+
 	var points []RatePoint
 	for start := time.Duration(0); start < length; start += period {
 		rise := start + period - width
 		fall := start + period
 		points = append(points, RatePoint{start, base}, RatePoint{rise, base}, RatePoint{rise, high}, RatePoint{fall, high})
 	}
+
 	return points
 }
 
@@ -379,12 +405,15 @@ func (d *decoder) readSine(n *node, path string, length time.Duration) []RatePoi
 	if low == nil || high == nil || length <= 0 {
 		return nil
 	}
+
 	day := length
 	if o.has("day") {
 		day = d.scaled(o.duration("day", time.Second, 100*time.Millisecond, maxPhase))
 	}
+
 	w := wave{low: d.readRate(low, o.pathTo("low"), "low"), high: d.readRate(high, o.pathTo("high"), "high"), day: day.Seconds()}
 	w.peak = o.duration("peakAt", defaultPeak, 0, hoursPerDay).Hours() / 24 * w.day
+
 	switch {
 	case w.low > w.high:
 		d.Report(high.At, o.pathTo("high"), i18n.Sprintf("`low` is greater than `high`"), hint)
@@ -395,6 +424,7 @@ func (d *decoder) readSine(n *node, path string, length time.Duration) []RatePoi
 	default:
 		return w.points(length)
 	}
+
 	return nil
 }
 
@@ -409,6 +439,7 @@ func (w wave) points(length time.Duration) []RatePoint {
 			at := time.Duration(float64(length) * float64(i) / float64(n))
 			points[i] = RatePoint{at, max(0, w.at(at.Seconds()))}
 		}
+
 		planned := Arrivals{Rate: points}.Planned(length)
 		if math.Abs(planned-want) <= sineTolerance*want || 2*n > maxSegments {
 			return points
@@ -428,10 +459,12 @@ func (d *decoder) readClosedLoop(n *node, path string, a *Arrivals) {
 		a.Concurrency = int(v)
 		return
 	}
+
 	o := d.object(n, path, i18n.Plain("`closedLoop`"), "closedLoopForm")
 	if o.required("concurrency", hint) != nil {
 		a.Concurrency = o.integer("concurrency", 1, 1, maximum)
 	}
+
 	a.Think = d.readDist(o, "think", times, Dist{}, 0, float64(maxProcessing)/1e3)
 }
 

@@ -11,6 +11,7 @@ import (
 // day, and a trough.
 func TestSine(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		sine, phase string
 		low, high   float64
@@ -26,12 +27,14 @@ func TestSine(t *testing.T) {
 		p := parse(t, fmt.Sprintf("phases: {a: {duration: %s, arrivals: {sine: {%s}}}}\n", c.phase, c.sine))
 		length := p.Phases[0].Duration
 		got := p.Phases[0].Arrivals[0].Planned(length)
+
 		want := integrate(func(at float64) float64 {
 			return c.low + (c.high-c.low)*(1+math.Cos(2*math.Pi*(at/c.day-c.peak/24)))/2
 		}, length.Seconds())
 		if math.Abs(got-want) > .001*want {
 			t.Errorf("%s for %s: %g messages, the sine has %g", c.sine, c.phase, got, want)
 		}
+
 		perDay := float64(len(p.Phases[0].Arrivals[0].Rate)-1) * c.day / length.Seconds()
 		if perDay < 96 {
 			t.Errorf("%s for %s: %g lines a day", c.sine, c.phase, perDay)
@@ -70,6 +73,7 @@ func TestCurve(t *testing.T) {
 // no column is above the highest rate within it.
 func TestCurveIsExact(t *testing.T) {
 	t.Parallel()
+
 	for name, text := range map[string]string{"curved": curved, "full": full, "fuller": fuller} {
 		p := parse(t, text)
 		want := 0.
@@ -78,6 +82,7 @@ func TestCurveIsExact(t *testing.T) {
 				want += a.Planned(ph.Duration)
 			}
 		}
+
 		for _, width := range []int{20, 77, 400} {
 			mean, high := p.columnRates(width)
 			got := 0.
@@ -87,6 +92,7 @@ func TestCurveIsExact(t *testing.T) {
 					t.Errorf("%s: column %d has the mean %g and at most %g", name, i, mean[i], high[i])
 				}
 			}
+
 			if math.Abs(got-want) > 1e-6*want {
 				t.Errorf("%s: %d columns hold %g messages of %g", name, width, got, want)
 			}
@@ -97,6 +103,7 @@ func TestCurveIsExact(t *testing.T) {
 // TestMaxRateBetween checks the peak rate in parts of a phase.
 func TestMaxRateBetween(t *testing.T) {
 	t.Parallel()
+
 	const s = time.Second
 	a := Arrivals{Rate: []RatePoint{{2 * s, 10}, {4 * s, 30}, {4 * s, 100}, {5 * s, 100}, {5 * s, 20}}}
 	for _, c := range []struct {

@@ -37,8 +37,10 @@ func (d *decoder) readBatch(o *object) (together int, auto *AutoBatch) {
 	if n := o.fields["batch"]; n == nil || n.Kind != mapNode {
 		return o.integer("batch", 1, 1, maxBatch), nil
 	}
+
 	f := o.nested("batch", "batchForm")
 	f.required("linger", i18n.Sprintf("for example `batch: {linger: 5ms, size: 32KiB}`"))
+
 	return 1, &AutoBatch{
 		Linger:   f.duration("linger", time.Millisecond, 100*time.Microsecond, maxLinger),
 		Bytes:    int(f.quantity("size", sizes, defaultBatchBytes, MinSize, MaxSize)),

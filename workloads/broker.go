@@ -38,11 +38,13 @@ func (d *decoder) readBroker(o *object) {
 	if n == nil || n.Kind == nullNode {
 		return
 	}
+
 	if n.Kind != mapNode {
 		d.reportWrongKind(n, "broker", i18n.Plain("`broker`"), i18n.Sprintf("a mapping from settings to values"),
 			i18n.Sprintf("for example `broker: {flushDiskType: SYNC_FLUSH}`"))
 		return
 	}
+
 	for _, e := range n.Entries {
 		path := "broker." + e.Key
 		switch {

@@ -15,13 +15,16 @@ func (d *decoder) checkPlan(root *node) {
 	if d.incomplete {
 		return
 	}
+
 	d.checkUnused(root)
 	if d.ErrorCount() > 0 {
 		return
 	}
+
 	d.checkTopicCounts(root)
 	d.checkLoad(root)
 	d.checkGroups(root)
+
 	for i, t := range d.plan.Thresholds {
 		d.checkThreshold(t, d.thresholdAt[i])
 	}
@@ -30,6 +33,7 @@ func (d *decoder) checkPlan(root *node) {
 // checkUnused reports topics without a producer, and producer groups without arrivals.
 func (d *decoder) checkUnused(root *node) {
 	d.checkTopics(root)
+
 	if producers := root.Get("producers"); producers != nil && len(d.plan.Phases) > 0 && !d.HasErrorIn("phases") {
 		for _, e := range producers.Entries {
 			if !d.hasArrivals[e.Key] {
@@ -45,6 +49,7 @@ func (d *decoder) checkTopics(root *node) {
 	if topics == nil || d.HasErrorIn("producers") || d.HasErrorIn("consumers") {
 		return
 	}
+
 	for _, e := range topics.Entries {
 		read := slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == e.Key })
 		if len(d.producersOf(e.Key)) == 0 && !read {
@@ -68,14 +73,17 @@ func (d *decoder) checkLoad(root *node) {
 				measured += n
 			}
 		}
+
 		if d.consumesOnly && !p.Warmup {
 			measured++
 		}
 	}
+
 	at := root.At
 	if i := root.Index("phases"); i >= 0 {
 		at = root.Entries[i].At
 	}
+
 	switch length := d.plan.Duration(); {
 	case total > MaxMessages:
 		d.Report(at, "phases", i18n.Sprintf("the phases send %s messages; the ledger can account for at most %s", formatCount(total),
@@ -106,6 +114,7 @@ func (d *decoder) checkGroups(root *node) {
 				i18n.Sprintf("`slow` asks for %d members, and the group has at most %d", c.Slow.Members, members), i18n.None)
 		}
 	}
+
 	for _, p := range d.plan.Producers {
 		at := spanOf(root, "producers", p.Name)
 		path := "producers." + p.Name
@@ -118,6 +127,7 @@ func (d *decoder) checkGroups(root *node) {
 			d.Report(at, path, i18n.Sprintf("topic %s has priorities, and producer group %s has none", quote(p.Topic), quote(p.Name)),
 				i18n.Sprintf("write `priority: 0` for the lowest"))
 		}
+
 		d.checkConcurrency(p, at, path)
 	}
 }
@@ -132,6 +142,7 @@ func (d *decoder) checkConcurrency(p Producer, at span, path string) {
 					i18n.Sprintf("give the phase a rate in place of `max` or `closedLoop`"))
 				return
 			}
+
 			if a.Producer == p.Name && a.Concurrency > p.Count*p.MaxInFlight {
 				d.Report(at, path,
 					i18n.Sprintf("phase %s needs %s senders, but producer group %s allows only %s in flight", quote(ph.Name),
@@ -194,6 +205,7 @@ func (p *Plan) explainMissing(t Threshold) (message, hint i18n.Message) {
 		return i18n.Sprintf("%s needs a rewind, and no phase has one", quote(t.Metric)),
 			i18n.Sprintf("add one to the `events` of a phase, or leave out the threshold")
 	}
+
 	return i18n.None, i18n.None
 }
 
@@ -214,12 +226,14 @@ func (d *decoder) explainUnmeasurable(t Threshold) (message, hint i18n.Message) 
 	if !message.IsZero() {
 		return message, hint
 	}
+
 	for _, p := range d.plan.Phases {
 		if p.Name == t.Phase && p.Warmup {
 			return i18n.Sprintf("%s is a warm-up phase, which thresholds do not apply to", quote(t.Phase)),
 				i18n.Sprintf("name another phase; %s", oneOf(d.measuredPhases()))
 		}
 	}
+
 	if planned, _, known := d.plannedSamples(t); t.Op != "" && known && planned == 0 {
 		return d.explainNoSamples(t)
 	}
@@ -238,6 +252,7 @@ func (t Threshold) describeScope() i18n.Message {
 func (d *decoder) checkSamples(t Threshold, c position) {
 	planned, length, known := d.plannedSamples(t)
 	q, _ := results.Percentile(t.Metric)
+
 	where := t.describeScope()
 	required := float64(results.MinSamples(q))
 	switch {
@@ -271,12 +286,14 @@ func (d *decoder) explainNoSamples(t Threshold) (message, hint i18n.Message) {
 		return i18n.Sprintf("nothing is sent in %s, so %s has no value there", t.describeScope(), quote(t.Metric)),
 			oneOf(d.measuredPhases())
 	}
+
 	kind := i18n.Sprintf("requests")
 	op := "reply"
 	if t.Op == "receive" {
 		kind = i18n.Sprintf("delayed messages")
 		op = "delivery"
 	}
+
 	return i18n.Sprintf("%s would have no samples: there are only %s, whose latency counts as %s", quote(t.Op+"."+t.Metric), kind,
 		quote(op)), i18n.Sprintf("use %s", quote(op+"."+t.Metric))
 }
@@ -289,6 +306,7 @@ func (d *decoder) plannedSamples(t Threshold) (planned float64, length time.Dura
 	if (t.Metric == "rate" || t.Metric == "byteRate") && (t.Op == "receive" || t.Op == "delivery") && !drains {
 		t.Phase = "" // consumers also receive the messages of earlier phases
 	}
+
 	for _, p := range d.plan.Phases {
 		if t.Phase != p.Name && (t.Phase != "" || p.Warmup) {
 			continue
@@ -296,12 +314,14 @@ func (d *decoder) plannedSamples(t Threshold) (planned float64, length time.Dura
 		if t.Phase != "" || len(p.Arrivals) > 0 {
 			length += p.Duration
 		}
+
 		for _, a := range p.Arrivals {
 			share := d.shareOf(t, a.Producer)
 			planned += a.Planned(p.Duration) * share
 			known = known && (a.Process != Closed || share == 0)
 		}
 	}
+
 	return planned, length, known
 }
 
@@ -311,6 +331,7 @@ func (d *decoder) shareOf(t Threshold, producer string) float64 {
 	if i < 0 {
 		return 0
 	}
+
 	p := d.plan.Producers[i]
 	switch {
 	case t.Op == "reply" && !p.Request:
@@ -328,6 +349,7 @@ func (d *decoder) shareOf(t Threshold, producer string) float64 {
 	case t.Op == "send" && p.Request && t.Def().IsLatency(): // the latency of requests counts as reply
 		return 0
 	}
+
 	return 1
 }
 
@@ -337,6 +359,7 @@ func (d *decoder) receivedShare(group string, p *Producer) float64 {
 	if i < 0 {
 		return 1
 	}
+
 	c := d.plan.Consumers[i]
 	if c.Topic != p.Topic {
 		return 0
@@ -344,6 +367,7 @@ func (d *decoder) receivedShare(group string, p *Producer) float64 {
 	if c.Tags == "*" || c.Tags == "" {
 		return 1
 	}
+
 	all, wanted := 0., 0.
 	for _, tag := range p.effectiveTags() {
 		all += tag.Weight
@@ -351,6 +375,7 @@ func (d *decoder) receivedShare(group string, p *Producer) float64 {
 			wanted += tag.Weight
 		}
 	}
+
 	if all == 0 {
 		return 0
 	}

@@ -15,26 +15,31 @@ func Completions(workload string, path []string) (keys, values []string) {
 	if src, text, err := findWorkload(workload, ""); err == nil {
 		tree = cmp.Or((&decoder{plan: new(Plan)}).readSource(src, text), tree)
 	}
+
 	if vars := tree.Get("vars"); vars != nil && len(path) == 0 {
 		for _, name := range vars.Keys() {
 			keys = append(keys, name+"=")
 		}
 	}
+
 	forms := alternatives(schemaRoot())
 	for _, key := range path {
 		forms = formsBelow(forms, key)
 		tree = childOf(tree, key)
 	}
+
 	names := tree.Keys()
 	for i := range tree.Items {
 		names = append(names, strconv.Itoa(i))
 	}
+
 	for _, form := range forms {
 		values = append(values, allowedWords(form)...)
 		if properties := form.at("properties"); properties != nil {
 			names = append(names, properties.keys...)
 		}
 	}
+
 	for _, name := range without(names, "extends") { // it is resolved before --set applies
 		for _, form := range formsBelow(forms, name) {
 			if form.at("properties") != nil || form.at("additionalProperties") != nil || form.at("items") != nil {
@@ -44,6 +49,7 @@ func Completions(workload string, path []string) (keys, values []string) {
 			}
 		}
 	}
+
 	return keys, without(values, "")
 }
 
@@ -53,12 +59,14 @@ func alternatives(schema *schemaNode) []*schemaNode {
 	if schema == nil || len(schema.keys) == 0 || schema == definition("variable") {
 		return nil
 	}
+
 	forms := []*schemaNode{schema}
 	for _, list := range []*schemaNode{schema.at("anyOf"), schema.at("allOf")} {
 		for _, form := range cmp.Or(list, new(schemaNode)).items {
 			forms = append(forms, alternatives(form)...)
 		}
 	}
+
 	return forms
 }
 
@@ -72,6 +80,7 @@ func formsBelow(forms []*schemaNode, key string) (below []*schemaNode) {
 			below = append(below, alternatives(cmp.Or(form.at("additionalProperties"), form.at("items")))...)
 		}
 	}
+
 	return below
 }
 

@@ -34,5 +34,6 @@ func explainNeedsProducers(t Threshold) (message, hint i18n.Message) {
 			i18n.Sprintf(
 				"give a phase `arrivals`, or use `receive.rate`, `receive.p99`, `lag.max`, `PHASE.catchUp`, `gaps` or `duplicated`")
 	}
+
 	return i18n.None, i18n.None
 }

@@ -23,6 +23,7 @@ func (d *decoder) readConsumer(name, path string, n *node) Consumer {
 	if d.plan.HasPriorities(topic) {
 		mode = Pop
 	}
+
 	c := Consumer{
 		Name:         name,
 		Topic:        topic,
@@ -48,6 +49,7 @@ func (d *decoder) readConsumer(name, path string, n *node) Consumer {
 	if c.Mode == Pop {
 		c.Invisible = o.duration("invisible", defaultInvisible, time.Second, 12*time.Hour)
 	}
+
 	d.checkConsumer(o, &c)
 	return c
 }
@@ -103,16 +105,19 @@ func (d *decoder) readFail(o *object) Fail {
 	if n.Kind == scalarNode {
 		return Fail{Share: d.readQuantity(n, o.pathTo("fail"), "fail", shares, 0, 0, 1), Attempts: 1}
 	}
+
 	f := o.nested("fail", "failForm")
 	out := Fail{Attempts: 1}
 	if f.required("share", i18n.Sprintf("for example `fail: {share: 1%%, attempts: 2}`")) != nil {
 		out.Share = f.quantity("share", shares, 0, 0, 1)
 	}
+
 	if v := f.value("attempts"); v != nil && v.Text == "always" {
 		out.Attempts = -1
 	} else if v != nil {
 		out.Attempts = f.integer("attempts", 1, 1, 1000)
 	}
+
 	return out
 }
 
@@ -121,6 +126,7 @@ func (d *decoder) readEvery(o *object, key string) Every {
 	if o.value(key) == nil {
 		return Every{}
 	}
+
 	hint := i18n.Sprintf("for example `%s: {every: 10s, for: 2s}`", key)
 	f := o.nested(key, "every")
 	duration := func(key string) time.Duration {
@@ -129,6 +135,7 @@ func (d *decoder) readEvery(o *object, key string) Every {
 		}
 		return f.duration(key, 0, time.Millisecond, maxPhase)
 	}
+
 	e := Every{Period: duration("every"), For: duration("for")}
 	if e.Period > 0 && e.For >= e.Period {
 		d.Report(f.fields["for"].At, f.pathTo("for"),
@@ -156,6 +163,7 @@ func (d *decoder) readConsumedTopic(o *object) string {
 		d.Report(at, o.pathTo("topic"), i18n.Sprintf("no producer group writes to topic %s", quote(topic)),
 			i18n.Sprintf("read a topic that is written, or add a producer group for it"))
 	}
+
 	return topic
 }
 
@@ -167,6 +175,7 @@ func (d *decoder) readSQL(o *object) string {
 	if n == nil {
 		return ""
 	}
+
 	text = strings.TrimSpace(text)
 	switch message := findUnbalanced(text); {
 	case text == "":
@@ -178,6 +187,7 @@ func (d *decoder) readSQL(o *object) string {
 			d.Report(n.At, o.pathTo("sql"), i18n.Sprintf("brokers reject this expression: %s", err), hint)
 		}
 	}
+
 	return text
 }
 
@@ -194,16 +204,19 @@ func findUnbalanced(text string) i18n.Message {
 		case r == ')':
 			depth--
 		}
+
 		if depth < 0 {
 			return i18n.Sprintf("a `)` in the expression has no matching `(`")
 		}
 	}
+
 	switch {
 	case inQuotes:
 		return i18n.Sprintf("a `'` in the expression is not closed")
 	case depth > 0:
 		return i18n.Sprintf("a `(` in the expression is not closed")
 	}
+
 	return i18n.None
 }
 
@@ -216,6 +229,7 @@ func SelectedTags(expression string) []string {
 	if e := TrimTag(expression); e == "" || e == "*" {
 		return nil
 	}
+
 	tags := []string{}
 	for tag := range strings.SplitSeq(expression, "||") {
 		tag = TrimTag(tag)
@@ -223,6 +237,7 @@ func SelectedTags(expression string) []string {
 			tags = append(tags, tag)
 		}
 	}
+
 	return tags
 }
 
@@ -233,12 +248,14 @@ func (d *decoder) readSubscription(o *object, topic string) string {
 	if n == nil {
 		return "*"
 	}
+
 	var names, sent []string
 	for _, p := range d.producersOf(topic) {
 		for _, tag := range p.effectiveTags() {
 			sent = append(sent, tag.Name)
 		}
 	}
+
 	known := topic != "" && len(d.producersOf(topic)) > 0
 	check := func(name string, at span) {
 		names = append(names, name)
@@ -247,6 +264,7 @@ func (d *decoder) readSubscription(o *object, topic string) string {
 				i18n.Sprintf("no producer group of topic %s sets the tag %s", quote(topic), quote(name)), tagHint(name, sent))
 		}
 	}
+
 	switch n.Kind {
 	case scalarNode:
 		for _, name := range strings.Split(n.Text, "||") {
@@ -265,6 +283,7 @@ func (d *decoder) readSubscription(o *object, topic string) string {
 		d.Report(n.At, o.pathTo("tags"), i18n.Sprintf("`tags` of a consumer group is a list, not a mapping"),
 			i18n.Sprintf("for example `[created, paid]`, or `\"*\"` for all"))
 	}
+
 	if len(names) == 0 || slices.Contains(names, "*") {
 		return "*"
 	}

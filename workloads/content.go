@@ -72,6 +72,7 @@ func (d *decoder) readContent(o *object, p *Producer) {
 	case ContentLines, ContentFiles, ContentMessages:
 		d.readRecords(o, f, p)
 	}
+
 	if c.Kind.IsVerbatim() && o.has("size") {
 		o.reject("size", i18n.Sprintf("content of the kind %s is sent as it is, so it decides the size", quote(kind)),
 			i18n.Sprintf("leave out `size`"))
@@ -109,9 +110,11 @@ func (d *decoder) readTemplate(o, f *object, p *Producer) {
 		o.reject("content", i18n.Sprintf("`template` needs its text as `template`, or a file as `path`"),
 			i18n.Sprintf("for example `content: {kind: template, template: 'order {{uuid}}'}`"))
 	}
+
 	if n == nil || d.HasErrorIn(f.path) || !d.checkTemplate(text, p.Keys, n, f.pathTo(key)) {
 		return
 	}
+
 	p.Content.Template = text
 	shortest, longest := p.fillTemplate()
 	if shortest == "" || len(longest) > maxTemplateSize || !utf8.ValidString(text) {
@@ -119,6 +122,7 @@ func (d *decoder) readTemplate(o, f *object, p *Producer) {
 			i18n.Sprintf("send other bodies with `kind: files`"))
 		return
 	}
+
 	p.Size = Dist{Kind: DistUniform, A: float64(len(shortest)), B: float64(len(longest))}
 	if len(shortest) == len(longest) {
 		p.Size = Dist{Kind: DistFixed, A: p.Size.A}
@@ -142,6 +146,7 @@ func (d *decoder) checkTemplate(text string, keys Keys, n *node, path string) bo
 	default:
 		return true
 	}
+
 	return false
 }
 
@@ -155,6 +160,7 @@ func (d *decoder) checkJSONTemplate(p *Producer, n *node, path string) {
 	} else if err := json.Unmarshal([]byte(filled), &members); err != nil {
 		d.Report(n.At, path, i18n.Sprintf("the template is not JSON: %v", err), i18n.Sprintf("for example '%s'", defaultTemplate))
 	}
+
 	for _, name := range []string{"id", "pad"} {
 		if _, taken := members[name]; taken {
 			d.Report(n.At, path, i18n.Sprintf("the template cannot have a member %s", quote(name)),
@@ -168,6 +174,7 @@ func (d *decoder) fitContent(o *object, p *Producer) {
 	if d.HasErrorIn(o.path) {
 		return
 	}
+
 	switch need := p.minJSONSize(); {
 	case p.Content.Kind == ContentCompressible && p.Content.Ratio < 1 && p.Content.Ratio*p.Size.Mean() < IdentitySize:
 		o.reject("content", i18n.Sprintf("no body compresses to less than the %d bytes of its identity", IdentitySize),

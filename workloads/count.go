@@ -49,9 +49,11 @@ func (d *decoder) readCounted(o *object, p *Phase) {
 	if !bounded {
 		p.Duration = d.lengthFor(o, p.Messages)
 	}
+
 	d.lengthDerived = !bounded
 	p.Arrivals = d.readArrivals(o, p.Duration)
 	d.lengthDerived = false
+
 	planned := sumPlanned(p.Arrivals, p.Duration) + countSlack
 	switch {
 	case d.HasErrorIn(o.path):
@@ -82,13 +84,16 @@ func (d *decoder) lengthFor(o *object, n int64) time.Duration {
 	if (Phase{Arrivals: trial.readArrivals(phase, time.Millisecond)}).hasClosedLoop() {
 		return maxPhase
 	}
+
 	enough := func(t time.Duration) bool {
 		return sumPlanned(trial.readArrivals(phase, t), t)+countSlack >= float64(n)
 	}
+
 	length := time.Millisecond
 	for length < maxPhase && !enough(length) {
 		length = min(2*length, maxPhase)
 	}
+
 	return shortestLength(length, enough)
 }
 
@@ -112,5 +117,6 @@ func (ph *Phase) apportion() {
 		}
 		given += a.Messages
 	}
+
 	ph.Arrivals = slices.DeleteFunc(ph.Arrivals, func(a Arrivals) bool { return a.Messages == 0 })
 }

@@ -36,12 +36,15 @@ func (p *Plan) Curve(width, height int) i18n.Message {
 			label = formatRate(top * float64(row) / float64(height))
 			edge = '┤'
 		}
+
 		line := fmt.Sprintf("%*s %c", gutter, label, edge)
 		for i := range mean {
 			line += string(curveCell(mean[i], high[i], top, row, height))
 		}
+
 		b.WriteString(strings.TrimRight(line, " ") + "\n")
 	}
+
 	fmt.Fprintf(&b, "%*s ┼%s\n", gutter, "0", strings.Repeat("─", width))
 	margin := strings.Repeat(" ", gutter+2)
 	b.WriteString(strings.TrimRight(margin+p.phaseAxis(width), " ") + "\n")
@@ -49,6 +52,7 @@ func (p *Plan) Curve(width, height int) i18n.Message {
 	if loops := p.closedLoopNote(); !loops.IsZero() {
 		return i18n.Sprintf("%s%s\n", b.String()+margin, loops)
 	}
+
 	return i18n.Plain(b.String())
 }
 
@@ -57,6 +61,7 @@ func curveCell(mean, high, top float64, row, height int) rune {
 	if top == 0 {
 		return ' '
 	}
+
 	steps := float64(len(curveLevels) - 1)
 	full := mean/top*float64(height) - float64(row-1) // how much of this row is filled; 1 and more is full
 	level := int(math.Round(min(max(full, 0), 1) * steps))
@@ -66,6 +71,7 @@ func curveCell(mean, high, top float64, row, height int) rune {
 	if level == 0 && math.Round(high/top*float64(height)) >= float64(row) {
 		return '░'
 	}
+
 	return curveLevels[level]
 }
 
@@ -86,16 +92,20 @@ func (p *Plan) columnRates(width int) (mean, high []float64) {
 			if lo >= hi {
 				continue
 			}
+
 			maximum := 0.
 			for _, a := range ph.Arrivals {
 				n := a.Planned(hi) - a.Planned(lo)
 				mean[i] += n / (to - from).Seconds()
 				maximum += max(a.maxRateBetween(lo, hi), n/(hi-lo).Seconds())
 			}
+
 			high[i] = max(high[i], maximum)
 		}
+
 		high[i] = max(high[i], mean[i])
 	}
+
 	return mean, high
 }
 
@@ -123,19 +133,23 @@ func (p *Plan) phaseAxis(width int) string {
 			line[from] = '┊'
 			from++
 		}
+
 		at := from
 		for _, r := range ph.Name {
 			room := max(i18n.RuneWidth(r), 1)
 			if at+room > to || at+room > width {
 				break
 			}
+
 			line[at] = r
 			if room == 2 {
 				line[at+1] = 0 // second column of a wide character; removed below
 			}
+
 			at += room
 		}
 	}
+
 	return strings.ReplaceAll(string(line), "\x00", "")
 }
 
@@ -154,6 +168,7 @@ func (p *Plan) timeAxis(width int) string {
 			}
 		}
 	}
+
 	end := total.Round(time.Millisecond).String()
 	middle := (total / 2).Round(time.Millisecond).String()
 	put("0s", 0)
@@ -161,6 +176,7 @@ func (p *Plan) timeAxis(width int) string {
 	if n := len(middle); width/2+n < width-len(end) {
 		put(middle, width/2-n/2)
 	}
+
 	return string(line)
 }
 
@@ -172,6 +188,7 @@ func (p *Plan) closedLoopNote() i18n.Message {
 			names = append(names, ph.Name)
 		}
 	}
+
 	if len(names) == 0 {
 		return i18n.None
 	}

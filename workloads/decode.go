@@ -86,12 +86,14 @@ func (d *decoder) objectOf(n *node, path string, what i18n.Message, allowed []st
 	if n.Kind == nullNode {
 		return o
 	}
+
 	if n.Kind != mapNode {
 		o.malformed = true
 		d.reportWrongKind(n, path, what, i18n.Sprintf("a mapping"),
 			i18n.Sprintf("its keys are %s", strings.Join(quoteAll(allowed), ", ")))
 		return o
 	}
+
 	for _, e := range n.Entries {
 		key := e.Key
 		if !slices.Contains(allowed, key) {
@@ -102,6 +104,7 @@ func (d *decoder) objectOf(n *node, path string, what i18n.Message, allowed []st
 			o.keySpans[key] = e.At
 		}
 	}
+
 	return o
 }
 
@@ -117,6 +120,7 @@ func (o *object) reportUnknownKey(e entry, n *node, allowed []string) string {
 	if meant == "" || n.Index(meant) >= 0 {
 		return ""
 	}
+
 	return meant
 }
 
@@ -145,6 +149,7 @@ func (o *object) value(key string) *node {
 		o.d.Report(o.keySpans[key], o.pathTo(key), i18n.Sprintf("%s has no value", quote(key)),
 			i18n.Sprintf("write one, or leave out the key"))
 	}
+
 	return nil
 }
 
@@ -170,15 +175,18 @@ func (o *object) eachNamed(key string, noun i18n.Message, f func(name string, at
 	if n == nil || n.Kind == nullNode {
 		return
 	}
+
 	if n.Kind != mapNode {
 		o.d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s must be a mapping from names to %s, found %s", quote(key), noun, n.Describe()),
 			i18n.Sprintf("write each as `name:` with its keys below, indented"))
 		return
 	}
+
 	if len(n.Entries) > maxEntries {
 		o.d.Report(n.At, o.pathTo(key), i18n.Sprintf("more than %d %s", maxEntries, noun), i18n.None)
 		return
 	}
+
 	for _, e := range n.Entries {
 		value := *e.Value
 		if value.Kind == mapNode || value.Kind == nullNode {
@@ -209,6 +217,7 @@ func (o *object) text(key string) (string, *node) {
 		o.d.reportWrongKind(n, o.pathTo(key), i18n.Plain(quote(key)), i18n.Sprintf("a single value"), i18n.None)
 		return "", nil
 	}
+
 	return n.Text, n
 }
 
@@ -222,6 +231,7 @@ func (o *object) word(key, def string, candidates ...string) string {
 		o.d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s cannot be %s", quote(key), quote(s)), didYouMean(s, candidates))
 		return def
 	}
+
 	return s
 }
 
@@ -244,15 +254,18 @@ func (d *decoder) readQuantity(n *node, path, key string, m measure, def, minimu
 		d.reportWrongKind(n, path, i18n.Plain(quote(key)), m.name, i18n.Sprintf("for example %s", m.example))
 		return def
 	}
+
 	called := m
 	if m.name.Text == numbers.name.Text {
 		called.name = i18n.Plain(quote(key))
 	}
+
 	v, err := called.parse(n.Text)
 	if err != nil {
 		d.Report(n.At, path, err.message, err.hint)
 		return def
 	}
+
 	if v < minimum || v > maximum {
 		message := i18n.Sprintf("%s must be at least %s, found %s", quote(key), m.format(minimum), quote(n.Text))
 		if v > maximum {
@@ -261,6 +274,7 @@ func (d *decoder) readQuantity(n *node, path, key string, m measure, def, minimu
 		d.Report(n.At, path, message, i18n.None)
 		return def
 	}
+
 	return v
 }
 
@@ -288,6 +302,7 @@ func (o *object) exclusiveKey(keys ...string) string {
 			found = append(found, key)
 		}
 	}
+
 	if len(found) > 1 {
 		o.d.Report(o.keySpans[found[1]], o.pathTo(found[1]),
 			i18n.Sprintf("%s exclude each other", i18n.Join(i18n.Plains(quoteAll(found)), " and ")), i18n.Sprintf("keep one"))
@@ -371,5 +386,6 @@ func oneOf(candidates []string) i18n.Message {
 	case len(candidates) > maximum:
 		return i18n.Sprintf("possible: `%s`, …", strings.Join(candidates[:maximum], "`, `"))
 	}
+
 	return i18n.Sprintf("possible: `%s`", strings.Join(candidates, "`, `"))
 }

@@ -95,6 +95,7 @@ func (p *Plan) canCount(metric string) bool {
 		return slices.Contains([]string{results.KindLost, results.KindCorrupt, results.KindOffsetConflict, results.MetricUnrecovered},
 			metric)
 	}
+
 	return slices.ContainsFunc(p.Producers, func(g Producer) bool { return g.CanViolate(metric) })
 }
 
@@ -166,5 +167,6 @@ func (p *Producer) CanViolate(metric string) bool {
 	case results.KindOutOfOrder:
 		return p.Ordered
 	}
+
 	return true
 }

@@ -28,10 +28,12 @@ func (d *decoder) readDist(o *object, key string, m measure, def Dist, minimum, 
 			i18n.Sprintf("%s must be %s or a distribution, found %s", quote(key), m.name, n.Describe()), distHint(m))
 		return def
 	}
+
 	kind := d.readDistKind(n, o.pathTo(key), key, m)
 	if kind == "" {
 		return def
 	}
+
 	f := d.object(n, o.pathTo(key), i18n.Sprintf("%s (%s)", quote(key), kind), kind+"Distribution")
 	required := func(name string, def float64) float64 {
 		if f.required(name, i18n.Sprintf("a %s distribution needs it, for example %s", kind, m.example)) == nil {
@@ -39,6 +41,7 @@ func (d *decoder) readDist(o *object, key string, m measure, def Dist, minimum, 
 		}
 		return f.quantity(name, m, def, minimum, maximum)
 	}
+
 	out := Dist{Kind: DistKind(kind)}
 	switch out.Kind {
 	case DistFixed:
@@ -56,6 +59,7 @@ func (d *decoder) readDist(o *object, key string, m measure, def Dist, minimum, 
 	case DistEmpirical:
 		out.Values = d.readEmpirical(f, m, minimum, maximum)
 	}
+
 	return out
 }
 
@@ -67,6 +71,7 @@ func (d *decoder) readEmpirical(f *object, m measure, minimum, maximum float64) 
 	if n == nil {
 		return nil
 	}
+
 	var all []Weighted
 	path := f.pathTo("values")
 	switch {
@@ -77,13 +82,16 @@ func (d *decoder) readEmpirical(f *object, m measure, minimum, maximum float64) 
 		d.Report(n.At, path, i18n.Sprintf("more than %d values", maxEntries), i18n.None)
 		return nil
 	}
+
 	for _, item := range n.Items {
 		all = append(all, Weighted{d.readQuantity(item, path, "values", m, minimum, minimum, maximum), 1})
 	}
+
 	for _, e := range n.Entries {
 		value := d.readQuantity(&node{Kind: scalarNode, At: e.At, Text: e.Key}, path, "values", m, minimum, minimum, maximum)
 		all = append(all, Weighted{value, d.readWeight(e, path, i18n.Sprintf("value"))})
 	}
+
 	if !slices.ContainsFunc(all, func(w Weighted) bool { return w.Weight > 0 }) {
 		d.Report(n.At, path, i18n.Sprintf("no value has a share"), i18n.Sprintf("give at least one a weight above 0"))
 	}
@@ -109,15 +117,18 @@ func (d *decoder) readDistKind(n *node, path, key string, m measure) string {
 		if e.Value.Kind == scalarNode && slices.Contains(distNames(), e.Value.Text) {
 			return e.Value.Text
 		}
+
 		d.Report(e.Value.At, path+".distribution", i18n.Sprintf("there is no distribution %s", e.Value.Describe()),
 			didYouMean(e.Value.Text, distNames()))
 		return ""
 	}
+
 	for _, t := range distributionKeys {
 		if n.Index(t.key) >= 0 {
 			return t.kind
 		}
 	}
+
 	if !d.incomplete {
 		d.Report(n.At, path+".distribution", i18n.Sprintf("%s has no `distribution`", quote(key)), distHint(m))
 	}
@@ -131,6 +142,7 @@ func (d *decoder) readBounds(f *object, m measure, out *Dist, middle string, min
 		low = max(low, defaultMinSize)
 		high = min(high, DefaultMaxMessageSize)
 	}
+
 	out.Min = f.quantity("min", m, low, minimum, maximum)
 	out.Max = f.quantity("max", m, high, minimum, maximum)
 	d.checkOrdered(f, "min", middle, out.Min, out.A)
@@ -142,12 +154,14 @@ func (d *decoder) checkOrdered(f *object, low, high string, a, b float64) {
 	if a <= b {
 		return
 	}
+
 	at := f.at
 	for _, key := range []string{low, high} {
 		if n := f.fields[key]; n != nil {
 			at = n.At
 		}
 	}
+
 	d.Report(at, f.pathTo(high), i18n.Sprintf("%s is greater than %s", quote(low), quote(high)),
 		i18n.Sprintf("samples lie between the two"))
 }
@@ -168,12 +182,14 @@ func (r timeSampler) time(d Dist) time.Duration {
 	if d.Kind == DistFixed || d.Kind == "" {
 		return asDuration(v)
 	}
+
 	for range 1000 {
 		if v >= d.Min && (d.Max == 0 || v <= d.Max) {
 			return asDuration(v).Round(time.Millisecond)
 		}
 		v = r.value(d)
 	}
+
 	if d.Max > 0 {
 		v = min(v, d.Max)
 	}
@@ -191,6 +207,7 @@ func (r timeSampler) value(d Dist) float64 {
 	case DistEmpirical:
 		return r.weighted(d.Values)
 	}
+
 	return d.A
 }
 
@@ -199,6 +216,7 @@ func (r timeSampler) weighted(values []Weighted) float64 {
 	for _, v := range values {
 		sum += v.Weight
 	}
+
 	at := r.Float64() * sum
 	for _, v := range values {
 		at -= v.Weight
@@ -206,6 +224,7 @@ func (r timeSampler) weighted(values []Weighted) float64 {
 			return v.Value
 		}
 	}
+
 	if len(values) == 0 {
 		return 0
 	}
@@ -240,12 +259,14 @@ func (d Dist) UpperBound() float64 {
 	case DistLogNormal:
 		return min(limit, d.A*math.Exp(6*d.B))
 	}
+
 	v := max(d.A, d.B)
 	for _, one := range d.Values {
 		if one.Weight > 0 {
 			v = max(v, one.Value)
 		}
 	}
+
 	return min(limit, v)
 }
 
@@ -266,6 +287,7 @@ func (d Dist) Mean() float64 {
 		}
 		return sum / max(weights, math.SmallestNonzeroFloat64)
 	}
+
 	return d.A
 }
 
@@ -295,6 +317,7 @@ func (d Dist) logNormalMean() float64 {
 		}
 		return below(d.Max) - below(d.Min)
 	}
+
 	share := between(0)
 	if !(share > 1e-9) { // almost no sample is within the bounds, so all are clamped
 		return max(d.Min, min(d.A, cmp.Or(d.Max, d.A)))

@@ -27,11 +27,13 @@ var example = regexp.MustCompile("(?s)```yaml\n(.*?)```")
 // whole workload.
 func examples(t *testing.T) (raw string, all []string) {
 	t.Helper()
+
 	b, err := os.ReadFile(manual)
 	more, err2 := os.ReadFile(migrationGuide)
 	if err := errors.Join(err, err2); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, e := range example.FindAllStringSubmatch(string(b)+string(more), -1) {
 		text := e[1]
 		if !strings.Contains("\n"+text, "\nphases:") {
@@ -39,12 +41,14 @@ func examples(t *testing.T) (raw string, all []string) {
 		}
 		all = append(all, text)
 	}
+
 	return string(b), all
 }
 
 // exampleDir returns a directory with the files that the examples name.
 func exampleDir(t *testing.T) string {
 	t.Helper()
+
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"arrivals.csv": "0.5\n7\n", "friday.csv": "Time,orders\n0,2\n60,3\n", "payload.bin": "payload", "orders.jsonl": "{}\n",
@@ -53,6 +57,7 @@ func exampleDir(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
+
 	return dir
 }
 
@@ -60,26 +65,32 @@ func exampleDir(t *testing.T) string {
 // for every word of the language.
 func TestDocumentation(t *testing.T) {
 	t.Parallel()
+
 	raw, all := examples(t)
 	if len(all) < 15 {
 		t.Fatalf("%d examples", len(all))
 	}
+
 	dir := exampleDir(t)
 	for _, text := range all {
 		if _, err := Parse(filepath.Join(dir, "example.yaml"), []byte(text), nil); err != nil {
 			t.Errorf("%v\nin:\n%s", err, text)
 		}
 	}
+
 	words := slices.Concat(distNames(), kinds("content"), kinds("keys"), ops, comparisons, placeholders, faultActions)
 	for _, d := range results.MetricTable { // some are ordinary words: they have to be there as names
 		words = append(words, "`"+d.Names()[0]+"`")
 	}
+
 	for _, name := range append([]string{""}, objects()...) {
 		words = append(words, keysOf(name)...)
 	}
+
 	for _, e := range Library() {
 		words = append(words, e.Name)
 	}
+
 	for _, word := range words {
 		if !strings.Contains(raw, word) {
 			t.Errorf("docs/reference/workloads.md says nothing about %q", word)
@@ -109,11 +120,13 @@ func TestDocsReference(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	before, rest, ok := strings.Cut(string(raw), referenceBegin)
 	was, after, ok2 := strings.Cut(rest, referenceEnd)
 	if !ok || !ok2 {
 		t.Fatal("docs/reference/workload-keys.md has lost the marks around its reference")
 	}
+
 	want := "\n" + referenceTables()
 	if *update {
 		if err := os.WriteFile(reference, []byte(before+referenceBegin+want+referenceEnd+after), 0o644); err != nil {
@@ -121,6 +134,7 @@ func TestDocsReference(t *testing.T) {
 		}
 		return
 	}
+
 	if diff := cmp.Diff(want, was); diff != "" {
 		t.Errorf("the reference is not that of the schema (-schema +reference); write it with -update:\n%s", diff)
 	}
@@ -133,6 +147,7 @@ func referenceTables() string {
 		def := definition(name)
 		fmt.Fprintf(&b, "## %s\n%s\n\n| key | value | default | |\n|---|---|---|---|\n", heading(def.at("title").text()),
 			def.at("description").text())
+
 		for _, key := range keysOf(name) {
 			p := def.at("properties", key)
 			text := p.at("description").text()
@@ -143,14 +158,18 @@ func referenceTables() string {
 			}
 			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", key, valueOf(p), defaultOf(p), cell(text))
 		}
+
 		b.WriteString("\n")
 	}
+
 	b.WriteString("## Values in the reference\n\n| | |\n|---|---|\n")
+
 	for _, name := range schemaRoot().at("$defs").keys {
 		if def := definition(name); len(keysOf(name)) == 0 && def.at("description") != nil {
 			fmt.Fprintf(&b, "| %s | %s |\n", def.at("title").text(), cell(def.at("description").text()))
 		}
 	}
+
 	return b.String()
 }
 
@@ -179,6 +198,7 @@ func valueOf(p *schemaNode) string {
 		}
 		return bounded(p, formsOf(def))
 	}
+
 	switch {
 	case p.at("not") != nil && p.at("type") == nil:
 		return "not yet"
@@ -199,6 +219,7 @@ func valueOf(p *schemaNode) string {
 	case p.at("type").text() == "string":
 		return "text"
 	}
+
 	return "of the measure"
 }
 
@@ -214,6 +235,7 @@ func formsOf(def *schemaNode) string {
 			}
 		}
 	}
+
 	if len(links) > 0 {
 		text += ": " + strings.Join(links, ", ")
 	}
@@ -237,5 +259,6 @@ func bounded(p *schemaNode, text string) string {
 	case low != nil:
 		return fmt.Sprintf("%s, at least %v", text, low.value)
 	}
+
 	return text
 }

@@ -28,10 +28,12 @@ const transcript = "testdata/errors.txt"
 //	--- said
 func TestErrorMessages(t *testing.T) {
 	t.Parallel()
+
 	raw, err := os.ReadFile(transcript)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var now strings.Builder
 	for _, c := range strings.Split(string(raw), "\n=== ")[1:] {
 		head, want, _ := strings.Cut(c, "\n--- said\n")
@@ -41,16 +43,19 @@ func TestErrorMessages(t *testing.T) {
 		if sets != "" {
 			set = strings.Split(sets, "\n")
 		}
+
 		p, err := Parse("sale.yaml", []byte(text), set)
 		got := errorText(t, name, p, err)
 		if sets != "" {
 			head = name + "\n" + text + "\n--- --set\n" + sets
 		}
+
 		fmt.Fprintf(&now, "\n=== %s\n--- said\n%s\n", head, got)
 		if diff := cmp.Diff(strings.TrimSpace(want), got); diff != "" && !*update {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
+
 	if *update {
 		if err := os.WriteFile(transcript, []byte(strings.TrimLeft(preface, "\n")+now.String()), 0o644); err != nil {
 			t.Fatal(err)
@@ -66,26 +71,31 @@ file; "go test ./workloads -run TestErrorMessages -update" regenerates it.
 // errorText checks the form of an error and returns its text.
 func errorText(t *testing.T, name string, p *Plan, err error) string {
 	t.Helper()
+
 	var all *Errors
 	if !errors.As(err, &all) || p != nil {
 		t.Errorf("%s: no errors found, plan %v, error %v", name, p, err)
 		return ""
 	}
+
 	for _, e := range all.List {
 		if e.Message == "" || (e.Line > 0 && e.Excerpt != "" && !strings.Contains(e.Error(), "^")) {
 			t.Errorf("%s: %+v", name, e)
 		}
 	}
+
 	var lines []string
 	for _, line := range strings.Split(all.Error(), "\n") {
 		lines = append(lines, strings.TrimRight(line, " "))
 	}
+
 	return strings.Join(lines, "\n")
 }
 
 // TestFiveErrors checks that five different errors yield five messages, in order, with either line ending.
 func TestFiveErrors(t *testing.T) {
 	t.Parallel()
+
 	const text = `producers: # of orders
   shop: {sise: 1KiB}
 phases:
@@ -96,6 +106,7 @@ phases:
 thresholds:
   - ruhs.send.p99 <= 50ms
 `
+
 	for _, end := range []string{"\n", "\r\n"} {
 		_, err := Parse("sale.yaml", []byte(strings.ReplaceAll(text, "\n", end)), nil)
 		checkFive(t, err)
@@ -104,14 +115,17 @@ thresholds:
 
 func checkFive(t *testing.T, err error) {
 	t.Helper()
+
 	var all *Errors
 	if !errors.As(err, &all) {
 		t.Fatal(err)
 	}
+
 	var got []string
 	for _, e := range all.List {
 		got = append(got, fmt.Sprintf("%d:%d %s", e.Line, e.Column, e.Path))
 	}
+
 	want := []string{
 		"2:10 producers.shop.sise", "5:15 phases.rush.duration", "6:22 phases.rush.arrivals.rate",
 		"7:11 phases.drain.arrivals", "9:5 thresholds.0",
@@ -128,6 +142,7 @@ func checkFive(t *testing.T, err error) {
 // the same text.
 func TestThresholdErrorColumn(t *testing.T) {
 	t.Parallel()
+
 	for _, line := range []string{
 		"send.p50 <= |50", "send.rate >= 5/s per |5", "send.p99 <= 10ms per |10ms", "rush.|s.send.p99 <= 5s", "lost == |0.5",
 		"rush.|us.receive.p99 <= 5s",
@@ -144,15 +159,18 @@ func TestThresholdErrorColumn(t *testing.T) {
 // TestBeyondBounds checks that a workload beyond the limits is rejected, not truncated.
 func TestBeyondBounds(t *testing.T) {
 	t.Parallel()
+
 	const every = "consumers: {c: }\nphases: {rush: {duration: 1000s, arrivals: 5/s, events: [{every: %s, pause: {group: " +
 		"c, for: 1ms}}]}}\n"
 	if p := parse(t, fmt.Sprintf(every, "1001ms")); len(p.Phases[0].Events) != 1000 {
 		t.Errorf("%d events", len(p.Phases[0].Events))
 	}
+
 	long := "scale: 1e6\nphases:\n"
 	for i := range 12 {
 		long += fmt.Sprintf("  p%d: {duration: 1h, arrivals: 1/h}\n", i)
 	}
+
 	for text, says := range map[string]string{
 		fmt.Sprintf(every, "1s"): "the event would happen more than 1,000 times in the phase",
 		long:                     "at most 192h0m0s is possible",
@@ -170,10 +188,12 @@ func hostile() map[string]string {
 		bomb += fmt.Sprintf("%c: &%c [*%c, *%c, *%c, *%c, *%c, *%c, *%c, *%c, *%c]\n", c, c, c-1, c-1, c-1, c-1, c-1, c-1,
 			c-1, c-1, c-1)
 	}
+
 	deep := ""
 	for i := range 300 {
 		deep += strings.Repeat(" ", i) + "a:\n"
 	}
+
 	return map[string]string{
 		"empty":                "",
 		"white space":          " \n\t\n",
@@ -240,6 +260,7 @@ func FuzzLoad(f *testing.F) {
 			f.Add(text, "seed=7")
 		}
 	}
+
 	f.Add(full, "phases.calm.arrivals.shop.rate=5/s")
 	f.Add(tiny, "phases.rush.arrivals.rate=5/s")
 	f.Add("phases\n \x7f:", "phases.=0")
@@ -250,6 +271,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add("extends: smoke\nvars: {a: 5s}\nphases: {rush: {duration: ${a}}, ramp: , late: {duration: 1m, arrivals: {sine: "+
 		"{low: 1/s, high: 9/s}}}}\n", "a=7s")
 	f.Add(tiny, "producers={p: {size: {mean: 1KiB}}}")
+
 	for _, e := range Library() {
 		text, err := library.Files.ReadFile(e.Name)
 		if err != nil {
@@ -258,6 +280,7 @@ func FuzzLoad(f *testing.F) {
 		f.Add(string(text), "scale=2")
 		f.Add(string(text), "intensity=2")
 	}
+
 	if raw, err := os.ReadFile(transcript); err == nil {
 		for _, c := range strings.Split(string(raw), "\n=== ")[1:] {
 			_, text, _ := strings.Cut(c, "\n")
@@ -265,6 +288,7 @@ func FuzzLoad(f *testing.F) {
 			f.Add(text, "seed=1")
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, text, set string) {
 		for _, sets := range [][]string{nil, {set}} {
 			p, err := Parse("x.yaml", []byte(text), sets)
@@ -275,11 +299,13 @@ func FuzzLoad(f *testing.F) {
 				checkErrors(t, err)
 				continue
 			}
+
 			checkPlan(t, p)
 			again, err := Parse("x.yaml", []byte(p.Text), nil)
 			if err != nil {
 				t.Fatalf("the text that is run does not load: %v\n%s", err, p.Text)
 			}
+
 			again.Set = p.Set
 			again.Notes = p.Notes
 			again.SearchFrom = p.SearchFrom
@@ -292,10 +318,12 @@ func FuzzLoad(f *testing.F) {
 
 func checkErrors(t *testing.T, err error) {
 	t.Helper()
+
 	var all *Errors
 	if !errors.As(err, &all) || len(all.List) == 0 {
 		t.Fatalf("not a list of errors: %v", err)
 	}
+
 	text := all.Error()
 	if i := strings.IndexFunc(text, func(r rune) bool { return (r < ' ' && r != '\n') || r == 0x7f }); i >= 0 {
 		t.Fatalf("a control character is written to the terminal: %q", text)
@@ -305,16 +333,19 @@ func checkErrors(t *testing.T, err error) {
 // checkPlan checks the invariants that users of a Plan rely on.
 func checkPlan(t *testing.T, p *Plan) {
 	t.Helper()
+
 	total := 0.
 	for i, ph := range p.Phases {
 		if ph.Duration <= 0 || (ph.Drain && (i != len(p.Phases)-1 || len(ph.Arrivals) > 0)) {
 			t.Fatalf("phase %+v", ph)
 		}
+
 		for k, e := range ph.Events {
 			if e.At < 0 || e.At > ph.Duration || (k > 0 && e.At < ph.Events[k-1].At) {
 				t.Fatalf("events %+v", ph.Events)
 			}
 		}
+
 		for _, a := range ph.Arrivals {
 			n := a.Planned(ph.Duration)
 			if a.Process == Closed {
@@ -324,12 +355,15 @@ func checkPlan(t *testing.T, p *Plan) {
 				!slices.ContainsFunc(p.Producers, func(q Producer) bool { return q.Name == a.Producer }) {
 				t.Fatalf("arrivals %+v", a)
 			}
+
 			total += n
 		}
 	}
+
 	if total < 1 || total > MaxMessages {
 		t.Fatalf("%g messages", total)
 	}
+
 	for _, q := range p.Producers {
 		if q.Count < 1 || q.MaxInFlight < 1 || q.Batch < 1 || q.Timeout <= 0 ||
 			(q.Size.A < MinSize && q.Size.Kind != DistUniform && q.Size.Kind != DistEmpirical) ||
@@ -337,12 +371,14 @@ func checkPlan(t *testing.T, p *Plan) {
 			t.Fatalf("producer group %+v", q)
 		}
 	}
+
 	for _, c := range p.Consumers {
 		if c.Members < 0 || c.Threads < 1 || (c.Tags == "") == (c.SQL == "") || c.Mode == "" ||
 			!slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.Name == c.Topic }) {
 			t.Fatalf("consumer group %+v", c)
 		}
 	}
+
 	if p.Limits.Interval <= 0 || p.Name == "" || p.Summary().IsZero() || !utf8.ValidString(p.Curve(70, 6).Text) {
 		t.Fatalf("plan %+v", p)
 	}

@@ -16,10 +16,12 @@ func (d *decoder) readEvents(o *object, p *Phase) {
 			p.Events = append(p.Events, Event{Members: m})
 		}
 	}
+
 	n := o.value("events")
 	if n == nil {
 		return
 	}
+
 	hint := i18n.Sprintf("for example `events: [{at: 5s, members: {fulfilment: 4}}]`")
 	if n.Kind != listNode {
 		d.reportWrongKind(n, o.pathTo("events"), i18n.Plain("`events`"), i18n.Sprintf("a list"), hint)
@@ -29,9 +31,11 @@ func (d *decoder) readEvents(o *object, p *Phase) {
 		d.Report(n.At, o.pathTo("events"), i18n.Sprintf("more than %d events", maxEntries), i18n.None)
 		return
 	}
+
 	for i, item := range n.Items {
 		p.Events = append(p.Events, d.readEvent(item, fmt.Sprintf("%s.%d", o.pathTo("events"), i), p)...)
 	}
+
 	slices.SortStableFunc(p.Events, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 }
 
@@ -45,15 +49,18 @@ func (d *decoder) readEvent(n *node, path string, p *Phase) []Event {
 		o.reportMissing(path, i18n.Sprintf("the event has no action"), oneOf(actions))
 		return nil
 	}
+
 	e, ok := d.readAction(o, action, p)
 	if !ok {
 		return nil
 	}
+
 	all := make([]Event, len(times))
 	for i := range times {
 		all[i] = e
 		all[i].At, all[i].Drawn = times[i], d.hasRandomTime(o)
 	}
+
 	return all
 }
 
@@ -63,6 +70,7 @@ func (d *decoder) readAction(o *object, action string, p *Phase) (e Event, ok bo
 	if v == nil {
 		return e, false
 	}
+
 	switch path := o.pathTo(action); action {
 	case "members":
 		e.Members = d.readMembers(v, path)
@@ -73,6 +81,7 @@ func (d *decoder) readAction(o *object, action string, p *Phase) (e Event, ok bo
 	case "fault":
 		e.Fault = d.readFault(v, path)
 	}
+
 	return e, e.Members != nil || e.Rewind != nil || e.Pause != nil || e.Fault != nil
 }
 
@@ -83,6 +92,7 @@ func (d *decoder) readMembers(n *node, path string) map[string]int {
 		d.reportWrongKind(n, path, i18n.Plain("`members`"), i18n.Sprintf("a mapping from consumer groups to numbers"), hint)
 		return nil
 	}
+
 	o := d.newObject(n, path, i18n.Plain("`members`"))
 	all := map[string]int{}
 	for _, e := range n.Entries {
@@ -90,15 +100,19 @@ func (d *decoder) readMembers(n *node, path string) map[string]int {
 		if group == nil {
 			continue
 		}
+
 		o.fields[e.Key] = e.Value
 		o.keySpans[e.Key] = e.At
+
 		if group.Broadcast {
 			o.reject(e.Key, i18n.Sprintf("consumer group %s is broadcast: its members keep their offsets locally, "+
 				"and their number cannot change", quote(e.Key)), i18n.Sprintf("set `members` only in the group itself"))
 			continue
 		}
+
 		all[e.Key] = o.integer(e.Key, 1, 0, maxInstances)
 	}
+
 	if len(all) == 0 {
 		return nil
 	}
@@ -113,10 +127,12 @@ func (d *decoder) findConsumer(name string, at span, path string) *Consumer {
 	if d.incomplete {
 		return nil
 	}
+
 	hint := didYouMean(name, d.consumerNames())
 	if len(d.plan.Consumers) == 0 {
 		hint = i18n.Sprintf("there is none at all; add `consumers`")
 	}
+
 	d.Report(at, path, i18n.Sprintf("there is no consumer group %s", quote(name)), hint)
 	return nil
 }
@@ -150,11 +166,13 @@ func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
 	if group == nil || position == "" || o.value(position) == nil {
 		return nil
 	}
+
 	if group.Broadcast {
 		o.reject("group", i18n.Sprintf("consumer group %s is broadcast: its members keep their offsets locally", quote(group.Name)),
 			i18n.Sprintf("only a group in clustering mode can be rewound"))
 		return nil
 	}
+
 	r := &Rewind{Group: group.Name}
 	switch position {
 	case "to":
@@ -168,6 +186,7 @@ func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
 	case "phase":
 		r.Phase = d.readStartedPhase(o, p)
 	}
+
 	return r
 }
 
@@ -177,10 +196,12 @@ func (d *decoder) readStartedPhase(o *object, p *Phase) string {
 	if n == nil {
 		return ""
 	}
+
 	begun := []string{p.Name}
 	for _, q := range d.plan.Phases {
 		begun = append(begun, q.Name)
 	}
+
 	if !slices.Contains(begun, name) && !d.incomplete {
 		d.Report(n.At, o.pathTo("phase"), i18n.Sprintf("no phase %s has started by then", quote(name)), didYouMean(name, begun))
 	}
@@ -212,6 +233,7 @@ func (d *decoder) readEventTimes(o *object, path string, p *Phase) []time.Durati
 		o.reject("times", i18n.Sprintf("`times` needs `every`"), i18n.Sprintf("add `every`, for example `every: 45s`"))
 		return nil
 	}
+
 	draw := newTimeSampler(d.plan.Seed, path)
 	next := d.scaled(draw.time(at))
 	if p.Duration > 0 && next > p.Duration {
@@ -219,6 +241,7 @@ func (d *decoder) readEventTimes(o *object, path string, p *Phase) []time.Durati
 			describeTime(o.fields["at"], d.unscaled(next)), d.unscaled(p.Duration)), i18n.None)
 		return nil
 	}
+
 	all := []time.Duration{next}
 	for every.Kind != "" {
 		next += max(time.Millisecond, d.scaled(draw.time(every)))
@@ -227,6 +250,7 @@ func (d *decoder) readEventTimes(o *object, path string, p *Phase) []time.Durati
 		}
 		all = append(all, next)
 	}
+
 	if next <= p.Duration && every.Kind != "" && !o.has("times") {
 		o.reject("every", i18n.Sprintf("the event would happen more than %s times in the phase", formatCount(maxOccurrences)),
 			i18n.Sprintf("make `every` longer, or limit it with `times`"))

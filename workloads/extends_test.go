@@ -14,6 +14,7 @@ import (
 // writeFiles writes files into a temporary directory and returns it.
 func writeFiles(t *testing.T, files map[string]string) string {
 	t.Helper()
+
 	dir := t.TempDir()
 	for name, text := range files {
 		file := filepath.Join(dir, name)
@@ -24,6 +25,7 @@ func writeFiles(t *testing.T, files map[string]string) string {
 			t.Fatal(err)
 		}
 	}
+
 	return dir
 }
 
@@ -31,6 +33,7 @@ func writeFiles(t *testing.T, files map[string]string) string {
 // the plan alone makes the same plan.
 func TestExtends(t *testing.T) {
 	t.Parallel()
+
 	dir := writeFiles(t, map[string]string{
 		"base.yaml": `
 description: base
@@ -68,6 +71,7 @@ thresholds: [duplicated == 0]
 		"smoke.yaml":    "extends: smoke.yaml\nseed: 9\n",
 		"deep/own.yaml": "extends: ../late\nname: own\n",
 	})
+
 	top := loaded(t, dir, "top.yaml")
 	shop := top.Producers[0]
 	if shop.Count != 1 || shop.Keys.Kind != KeyUniform || shop.Keys.Count != defaultKeys || shop.Size.Kind != DistExponential {
@@ -80,6 +84,7 @@ thresholds: [duplicated == 0]
 	if names := phaseNames(top); names != "calm between rush drain" {
 		t.Errorf("phases are %s", names)
 	}
+
 	base := top.Phases[0].Arrivals[0]
 	if base.Process != Poisson || len(base.Rate) != 2 || top.Phases[2].Duration != 6*time.Second ||
 		top.Phases[2].Arrivals[0].Rate[0].PerSecond != 5 {
@@ -91,6 +96,7 @@ thresholds: [duplicated == 0]
 	if names := phaseNames(loaded(t, dir, "late.yaml")); names != "warm-up calm rush late drain" {
 		t.Errorf("a new phase stands in %s", names)
 	}
+
 	first := loaded(t, dir, "first.yaml")
 	if names := phaseNames(first); names != "quiet calm rush drain" || first.Phases[1].Arrivals[0].Process != Closed {
 		t.Errorf("with the first phase replaced and a closed loop, phases are %s: %+v", names, first.Phases)
@@ -99,6 +105,7 @@ thresholds: [duplicated == 0]
 		p[2].Name != "kind" {
 		t.Errorf("properties with one called kind are %+v", p)
 	}
+
 	over := loaded(t, dir, "over.yaml").Phases[0].Arrivals
 	if over[0].Process != Poisson || len(over[0].Rate) != 2 || over[1].Rate[0].PerSecond != 2 || over[1].Peak() != 9 {
 		t.Errorf("arrivals of two groups are %+v", over)
@@ -117,26 +124,31 @@ thresholds: [duplicated == 0]
 // loaded loads a workload of dir, and its text again.
 func loaded(t *testing.T, dir, name string, set ...string) *Plan {
 	t.Helper()
+
 	p, err := Load(name, Options{Dir: dir, Set: set})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	again, err := Parse(filepath.Join(dir, name), []byte(p.Text), nil)
 	if err != nil {
 		t.Fatalf("the text of the plan: %v\n%s", err, p.Text)
 	}
+
 	again.File = p.File
 	again.Set = p.Set
 	again.Shadowing = p.Shadowing
 	if diff := cmp.Diff(p, again); diff != "" {
 		t.Errorf("the text of %s gives another plan:\n%s", name, diff)
 	}
+
 	return p
 }
 
 // TestVariablesInText checks that the value of a variable is still one value when Plan.Text is parsed again.
 func TestVariablesInText(t *testing.T) {
 	t.Parallel()
+
 	for _, value := range []string{
 		"of:", "a: b", "- a", "-", "? a", "null", "~", "---", "...", "<<", "a\tb", "-5", "12:30", "a-b", "http://x",
 	} {
@@ -166,6 +178,7 @@ func consumerNamesOf(p *Plan) (names []string) {
 // it.
 func TestRelativePaths(t *testing.T) {
 	t.Parallel()
+
 	dir := writeFiles(t, map[string]string{
 		"base/bin/payload": "0123456789",
 		"base/a.csv":       "1\n",
@@ -174,6 +187,7 @@ func TestRelativePaths(t *testing.T) {
 		"mine/mine.yaml": "extends: ../base/base.yaml\n",
 		"mine/a.csv":     "1\n2\n",
 	})
+
 	p := loaded(t, dir, "mine/mine.yaml")
 	if c := p.Producers[0].Content; string(c.Data) != "0123456789" || c.Path != filepath.FromSlash("../base/bin/payload") {
 		t.Errorf("content is %+v", c)
@@ -181,6 +195,7 @@ func TestRelativePaths(t *testing.T) {
 	if n := len(p.Phases[0].Arrivals[0].Times); n != 1 {
 		t.Errorf("the trace has %d arrivals", n)
 	}
+
 	// another load, with the same text
 	for name, text := range map[string]string{"base/a.csv": "2\n", "base/bin/payload": "9876543210"} {
 		was := loaded(t, dir, "mine/mine.yaml").FilesSHA256
@@ -191,6 +206,7 @@ func TestRelativePaths(t *testing.T) {
 			t.Errorf("%s is another, and the hash of the files is the same, or that of the text is not:\n%s", name, now.Text)
 		}
 	}
+
 	if n := len(loaded(t, dir, "mine/mine.yaml", "phases.rush.arrivals.trace.file=a.csv").Phases[0].Arrivals[0].Times); n != 2 {
 		t.Errorf("a trace of --set has %d arrivals", n)
 	}
@@ -198,6 +214,7 @@ func TestRelativePaths(t *testing.T) {
 
 func TestVariables(t *testing.T) {
 	t.Parallel()
+
 	const text = `
 vars: {peak: 2000/s, half: "${base}0/s", base: 5, name: fulfilment, time: 3s}
 consumers: {c: {processing: {distribution: lognormal, median: "${work:-2ms}", max: 1s}}}
@@ -209,6 +226,7 @@ phases:
 thresholds: ["send.p99 <= ${limit:-20}ms"]
 description: about ${name} and $money
 `
+
 	for _, c := range []struct {
 		set  []string
 		want string
@@ -227,10 +245,12 @@ description: about ${name} and $money
 			}
 			continue
 		}
+
 		if err != nil {
 			t.Errorf("%v: %v", c.set, err)
 			continue
 		}
+
 		r := p.Phases[0].Arrivals[0].Rate
 		got := fmt.Sprint(r[0].PerSecond, " ", r[1].PerSecond, " ", p.Phases[0].Duration, " ", p.Phases[1].Duration, " ",
 			p.Phases[1].Arrivals[0].Rate[0].PerSecond, " ",
@@ -241,6 +261,7 @@ description: about ${name} and $money
 		if strings.Contains(p.Text, "${") || strings.Contains(p.Text, "vars") {
 			t.Errorf("variables are left in %s", p.Text)
 		}
+
 		again := parse(t, p.Text)
 		again.Set = p.Set
 		if diff := cmp.Diff(p, again); diff != "" {
@@ -253,12 +274,14 @@ description: about ${name} and $money
 // duration of faults, and never shortens a drain.
 func TestScale(t *testing.T) {
 	t.Parallel()
+
 	const text = `
 consumers: {c: }
 phases:
   warm-up: {duration: 2s, arrivals: {points: [{at: 1s, rate: 5/s}]}}
   rush: {duration: 4s, arrivals: {sine: {low: 1/s, high: 9/s, day: 2s}}, events: [{at: 1s, fault: {kill: a, for: 3s}}, {at: 2s, pause: {group: c, for: 3s}}]}
 %s`
+
 	for _, c := range []struct {
 		drain, scale string
 		want         string

@@ -44,6 +44,7 @@ func (d *decoder) readFault(n *node, path string) *faults.Fault {
 		o.reportMissing(path, i18n.Sprintf("`fault` has no action"), faultHint)
 		return nil
 	}
+
 	f.Target = d.readFaultTarget(o, string(f.Action))
 	if f.Target == "" {
 		return nil
@@ -52,6 +53,7 @@ func (d *decoder) readFault(n *node, path string) *faults.Fault {
 		o.required("for", i18n.Sprintf("for example `fault: {%s: broker-a, for: 10s}`", f.Action)) == nil {
 		return nil
 	}
+
 	f.For = o.duration("for", 0, 0, maxPhase)
 	d.readLink(o, f)
 	d.readSeverity(o, f)
@@ -65,12 +67,14 @@ func (d *decoder) readFaultTarget(o *object, key string) string {
 	if n == nil {
 		return ""
 	}
+
 	target := strings.Join(strings.Fields(text), " ")
 	if faults.SelectsAll(target) && key != string(faults.PowerCut) {
 		d.Report(n.At, o.pathTo(key),
 			i18n.Sprintf("%s takes one node: only power-cut applies to %s", quote(key), quote(target)), targetHint)
 		return ""
 	}
+
 	if !faults.IsTarget(target) && !faults.SelectsAll(target) {
 		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s is neither the name of a node nor a role", quote(text)), targetHint)
 		return ""
@@ -87,6 +91,7 @@ func (d *decoder) readLink(o *object, f *faults.Fault) {
 			return
 		}
 	}
+
 	if peer := d.readFaultTarget(o, "from"); peer != "" {
 		f.Peers = []string{peer}
 	}
@@ -104,6 +109,7 @@ func (d *decoder) readSeverity(o *object, f *faults.Fault) {
 	case slow && o.required("by", i18n.Sprintf("for example `fault: {%s: broker-a, by: 50ms, for: 10s}`", f.Action)) != nil:
 		f.By = o.duration("by", time.Millisecond, time.Microsecond, time.Minute)
 	}
+
 	switch {
 	case o.has("share") && f.Action != faults.Loss:
 		o.reject("share", i18n.Sprintf("`share` has no meaning for `%s`", f.Action), i18n.Sprintf("it applies to `loss`"))
@@ -130,10 +136,12 @@ func describeFault(f *faults.Fault) i18n.Message {
 	if f.For == 0 {
 		after = i18n.Sprintf("started again at once")
 	}
+
 	link := i18n.Sprintf("between %s and all others", f.Target)
 	if len(f.Peers) > 0 {
 		link = i18n.Sprintf("between %s and %s", f.Target, strings.Join(f.Peers, ", "))
 	}
+
 	link = i18n.Sprintf("%s%s", link, map[string]i18n.Message{faults.Out: i18n.Sprintf(", for what it sends,"),
 		faults.In: i18n.Sprintf(", for what it receives,")}[f.Way])
 	switch f.Action {
@@ -156,6 +164,7 @@ func describeFault(f *faults.Fault) i18n.Message {
 	case faults.SlowDisk:
 		return i18n.Sprintf("each disk sync of %s takes %s longer for %s", f.Target, f.By, f.For)
 	}
+
 	return i18n.Sprintf("%s is stopped, and %s", f.Target, after)
 }
 
@@ -169,6 +178,7 @@ func (p *Plan) Faults() []*faults.Fault {
 			}
 		}
 	}
+
 	return all
 }
 

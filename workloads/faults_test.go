@@ -38,6 +38,7 @@ phases:
 
 func TestStorageFaults(t *testing.T) {
 	t.Parallel()
+
 	got := parse(t, storageFaults).Faults()
 	want := []*faults.Fault{
 		{Action: faults.PowerCut, Target: faults.AllBrokers},
@@ -51,6 +52,7 @@ func TestStorageFaults(t *testing.T) {
 // TestFaults reads every kind of fault: single, repeated, and at random times.
 func TestFaults(t *testing.T) {
 	t.Parallel()
+
 	const s = time.Second
 	events := parse(t, disasters).Phases[0].Events
 	drawn := events[len(events)-2]
@@ -58,6 +60,7 @@ func TestFaults(t *testing.T) {
 		drawn.Fault.Action != faults.Freeze {
 		t.Errorf("at random: %+v", drawn)
 	}
+
 	want := []Event{
 		{At: 5 * s, Fault: &faults.Fault{Action: faults.Kill, Target: "master of broker-a", For: 10 * s}},
 		{At: 6 * s, Fault: &faults.Fault{Action: faults.Stop, Target: "any slave", For: s}},
@@ -93,10 +96,12 @@ func TestFaultsGetADrain(t *testing.T) {
 // distribution.
 func TestRandomEvents(t *testing.T) {
 	t.Parallel()
+
 	text := func(seed string) string {
 		return "seed: " + seed + "\nconsumers: {c: }\nphases: {rush: {duration: 1000s, arrivals: 5/s, events: [{every: " +
 			"{distribution: exponential, mean: 2s, max: 20s}, pause: {group: c, for: 1s}}]}}\n"
 	}
+
 	a := parse(t, text("7"))
 	again := parse(t, text("7"))
 	b := parse(t, text("8"))

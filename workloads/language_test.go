@@ -87,12 +87,14 @@ thresholds:
 
 func TestAdvancedFeatures(t *testing.T) {
 	t.Parallel()
+
 	got := parse(t, fuller)
 	const s = time.Second
 	if diff := cmp.Diff(map[string]string{"flushDiskType": "SYNC_FLUSH", "maxMessageSize": "65536",
 		"slaveReadEnable": "true", "enablePropertyFilter": "true"}, got.Broker); diff != "" {
 		t.Error(diff)
 	}
+
 	size := Dist{Kind: DistFixed, A: 1024}
 	group := func(p Producer) Producer {
 		p.Count = 1
@@ -106,8 +108,10 @@ func TestAdvancedFeatures(t *testing.T) {
 			p.Content.Kind = ContentRandom
 			p.Keys.Kind = KeyNone
 		}
+
 		return p
 	}
+
 	producers := []Producer{
 		group(Producer{Name: "shop", Topic: "orders", Ordered: true,
 			Content: Content{Kind: ContentJSON, Template: `{"step":"{{step}}"}`},
@@ -133,11 +137,13 @@ func TestAdvancedFeatures(t *testing.T) {
 	if diff := cmp.Diff(producers, got.Producers, nearly); diff != "" {
 		t.Errorf("producers (-want +got):\n%s", diff)
 	}
+
 	none := Dist{Kind: DistFixed}
 	sql := withConsumerDefaults(Consumer{Name: "sql", Members: 1, SQL: "region = 'cn' AND (amount > 100)", FromLast: true,
 		Processing: none, Fail: Fail{.1, -1}}, "orders", 20)
 	sql.PullBatch = 8
 	sql.MaxReconsume = 3
+
 	of := func(c Consumer, topic string, mode Mode) Consumer {
 		c = withConsumerDefaults(c, topic, 20)
 		c.Processing = none
@@ -149,8 +155,10 @@ func TestAdvancedFeatures(t *testing.T) {
 		if c.Tags == "" {
 			c.Tags = "*"
 		}
+
 		return c
 	}
+
 	consumers := []Consumer{
 		of(Consumer{Name: "orderly", Tags: "paid", Fail: Fail{.01, 1}}, "orders", Orderly),
 		sql,
@@ -162,6 +170,7 @@ func TestAdvancedFeatures(t *testing.T) {
 	if diff := cmp.Diff(consumers, got.Consumers); diff != "" {
 		t.Errorf("consumers (-want +got):\n%s", diff)
 	}
+
 	offset := int64(100)
 	events := []Event{
 		{Members: map[string]int{"orderly": 2}},
@@ -176,6 +185,7 @@ func TestAdvancedFeatures(t *testing.T) {
 		{At: 36 * s, Rewind: &Rewind{Group: "sql", Back: 6 * s}},
 		{At: 38 * s, Rewind: &Rewind{Group: "sql", Phase: "warm-up"}},
 	}
+
 	base := got.Phases[1]
 	if diff := cmp.Diff(events, base.Events); diff != "" {
 		t.Errorf("events (-want +got):\n%s", diff)
@@ -184,10 +194,12 @@ func TestAdvancedFeatures(t *testing.T) {
 		base.Arrivals[1].Rate[1].At != 40*s {
 		t.Errorf("scale gives %+v", got.Phases)
 	}
+
 	bursts := []RatePoint{{0, 10}, {7 * s, 10}, {7 * s, 200}, {8 * s, 200}, {8 * s, 10}}
 	if diff := cmp.Diff(bursts, base.Arrivals[0].Rate[:5]); diff != "" || base.Arrivals[0].Planned(40*s) != 5*(70+200) {
 		t.Errorf("bursts plan %g (-want +got):\n%s", base.Arrivals[0].Planned(40*s), diff)
 	}
+
 	loop := Arrivals{
 		Producer: "asker", Process: Closed, Concurrency: 8, Think: Dist{
 			Kind: DistExponential, A: 1e4, Max: float64(maxProcessing) / 1e3,
@@ -196,6 +208,7 @@ func TestAdvancedFeatures(t *testing.T) {
 	if diff := cmp.Diff(loop, base.Arrivals[7]); diff != "" {
 		t.Errorf("closed loop (-want +got):\n%s", diff)
 	}
+
 	thresholds := []Threshold{
 		{Text: "calm.shop.send.p99 <= 50ms per 10s", Phase: "calm", Group: "shop", Op: "send", Metric: "p99", Cmp: "<=",
 			Value: 5e4, Unit: "us", Window: 10 * s},
@@ -225,6 +238,7 @@ var nearly = cmp.Comparer(func(a, b float64) bool { return math.Abs(a-b) <= 1e-1
 // golden compares text with a file of testdata, or with -update writes it.
 func golden(t *testing.T, name, got string) {
 	t.Helper()
+
 	file := "testdata/" + name
 	if *update {
 		if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
@@ -232,6 +246,7 @@ func golden(t *testing.T, name, got string) {
 		}
 		return
 	}
+
 	want, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -265,6 +280,7 @@ func TestSummaryOfCountedPhases(t *testing.T) {
 // TestEveryField checks that YAML can set every field of a Plan, except the computed ones.
 func TestEveryField(t *testing.T) {
 	t.Parallel()
+
 	dir := writeFiles(t, map[string]string{"a.csv": "1\n", "b.bin": "b", "c.csv": "time,rate\n0,1\n1,1\n",
 		"d.jsonl": `{"body": "a", "key": "b", "tag": "c", "properties": {"d": "e"}}`,
 	})
@@ -285,11 +301,13 @@ func TestEveryField(t *testing.T) {
 		}
 		collect(reflect.ValueOf(*p), "Plan", seen)
 	}
+
 	for field, set := range seen {
 		if !set {
 			t.Errorf("no workload of this test sets %s", field)
 		}
 	}
+
 	if len(seen) < 80 {
 		t.Errorf("only %d fields were seen", len(seen))
 	}

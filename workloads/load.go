@@ -87,6 +87,7 @@ func load(src *source, text []byte, opt Options) (*Plan, error) {
 		paths:    map[*node]string{},
 		plan:     &Plan{File: src.name, Set: opt.Set, Name: baseName(cmp.Or(src.entry, src.name))},
 	}
+
 	root := d.readSource(src, text)
 	if root != nil {
 		d.applySets(root, false)
@@ -94,9 +95,11 @@ func load(src *source, text []byte, opt Options) (*Plan, error) {
 		d.readWorkload(root)
 		d.checkPlan(root)
 	}
+
 	if errs := d.Errors(); errs != nil {
 		return nil, errs
 	}
+
 	d.addDefaultThresholds()
 	d.plan.Text = string(text)
 	if d.omb {
@@ -104,6 +107,7 @@ func load(src *source, text []byte, opt Options) (*Plan, error) {
 	} else if len(opt.Set) > 0 || d.rewritten {
 		d.plan.Text = root.YAML()
 	}
+
 	sum := sha256.Sum256([]byte(d.plan.Text))
 	d.plan.SHA256, d.plan.FilesSHA256 = hex.EncodeToString(sum[:]), d.plan.hashFiles()
 	return d.plan, nil
@@ -114,6 +118,7 @@ func load(src *source, text []byte, opt Options) (*Plan, error) {
 func (p *Plan) hashFiles() string {
 	sum := sha256.New()
 	none := hex.EncodeToString(sum.Sum(nil))
+
 	w := bufio.NewWriterSize(sum, 64<<10) // it cannot fail: a hash returns no errors
 	for _, ph := range p.Phases {
 		for _, a := range ph.Arrivals {
@@ -125,6 +130,7 @@ func (p *Plan) hashFiles() string {
 			}
 		}
 	}
+
 	for _, producer := range p.Producers {
 		c := &producer.Content
 		_, _ = w.Write(c.Data)
@@ -135,6 +141,7 @@ func (p *Plan) hashFiles() string {
 			_ = json.NewEncoder(w).Encode(r)
 		}
 	}
+
 	_ = w.Flush()
 	if all := hex.EncodeToString(sum.Sum(nil)); all != none {
 		return all

@@ -42,6 +42,7 @@ func constant(producer string, rate float64) Arrivals {
 
 func TestDefaults(t *testing.T) {
 	t.Parallel()
+
 	got := parse(t, tiny)
 	want := &Plan{
 		Name: "test", File: "test.yaml", Text: tiny, SHA256: got.SHA256, Seed: 1, Intensity: 1, Scale: 1,
@@ -53,6 +54,7 @@ func TestDefaults(t *testing.T) {
 		Phases: []Phase{{Name: "rush", Duration: 5 * time.Second, Arrivals: []Arrivals{constant("producer", 500)}}},
 		Limits: Limits{LatenessP99: 10 * time.Millisecond, DropShare: .001, Interval: time.Second},
 	}
+
 	got.Thresholds = ownThresholds(got)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("plan (-want +got):\n%s", diff)
@@ -64,6 +66,7 @@ func TestDefaults(t *testing.T) {
 
 func TestConsumersGetADrain(t *testing.T) {
 	t.Parallel()
+
 	p := parse(t, tiny+"consumers: {fulfilment: }\n")
 	want := []Consumer{
 		withConsumerDefaults(Consumer{Name: "fulfilment", Members: 1, Tags: "*", Processing: Dist{Kind: DistFixed}}, "rmqbench", 20),
@@ -75,6 +78,7 @@ func TestConsumersGetADrain(t *testing.T) {
 		last.Duration != 30*time.Second {
 		t.Errorf("last phase is %+v", last)
 	}
+
 	p = parse(t, "consumers: {c: }\nphases:\n  drain: {duration: 5s, drain: false, arrivals: 5/s}\n")
 	if last := p.Phases[1]; last.Name != "final-drain" || !last.Drain || p.Phases[0].Drain {
 		t.Errorf("phases are %+v", p.Phases)
@@ -142,6 +146,7 @@ limits: {lateness: 5ms, drops: 1%, interval: 250ms}
 
 func TestEverything(t *testing.T) {
 	t.Parallel()
+
 	got := parse(t, full)
 	const s = time.Second
 	want := &Plan{
@@ -191,6 +196,7 @@ func TestEverything(t *testing.T) {
 		},
 		Limits: Limits{LatenessP99: 5 * time.Millisecond, DropShare: .01, Interval: s / 4},
 	}
+
 	got.Thresholds = ownThresholds(got)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("plan (-want +got):\n%s", diff)
@@ -210,6 +216,7 @@ func TestWarmUpAndDrainByName(t *testing.T) {
 
 func TestSet(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		name, text string
 		set        []string
@@ -282,6 +289,7 @@ func TestSet(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			p := parse(t, c.text, c.set...)
 			if !c.want(p) {
 				t.Errorf("--set %v gave %+v", c.set, p)
@@ -289,11 +297,13 @@ func TestSet(t *testing.T) {
 			if diff := cmp.Diff(c.set, p.Set); diff != "" {
 				t.Error(diff)
 			}
+
 			// The text recorded makes the same plan without --set.
 			again := parse(t, p.Text)
 			if again.SHA256 != p.SHA256 {
 				t.Errorf("SHA256 is not that of the text")
 			}
+
 			again.Set = p.Set
 			if diff := cmp.Diff(p, again); diff != "" {
 				t.Errorf("the text after --set gives another plan (-first +again):\n%s\n%s", diff, p.Text)
@@ -305,6 +315,7 @@ func TestSet(t *testing.T) {
 // TestPlanned compares Planned and Peak with values calculated by hand.
 func TestPlanned(t *testing.T) {
 	t.Parallel()
+
 	const s = time.Second
 	for _, c := range []struct {
 		name    string
@@ -329,12 +340,14 @@ func TestPlanned(t *testing.T) {
 
 func TestLibrary(t *testing.T) {
 	t.Parallel()
+
 	var names []string
 	for _, e := range Library() {
 		names = append(names, e.Name)
 		if e.Description == "" || strings.Contains(e.Description, "\n") {
 			t.Errorf("%s has the description %q", e.Name, e.Description)
 		}
+
 		p, err := Load(e.Name, Options{Dir: t.TempDir()})
 		if err != nil {
 			t.Fatal(err)
@@ -343,6 +356,7 @@ func TestLibrary(t *testing.T) {
 			t.Errorf("%s is called %s", e.Name, p.Name)
 		}
 	}
+
 	want := []string{
 		"backlog.yaml", "catchup.yaml", "chaos.yaml", "delay.yaml", "drill.yaml", "failover.yaml", "fanout.yaml",
 		"flashsale-pressure.yaml", "flashsale.yaml", "mixed.yaml", "orderstream.yaml",
@@ -357,14 +371,17 @@ func TestLibrary(t *testing.T) {
 // TestFlashSale checks the default run against what the README promises.
 func TestFlashSale(t *testing.T) {
 	t.Parallel()
+
 	p, err := Load("flashsale.yaml", Options{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var names []string
 	for _, ph := range p.Phases {
 		names = append(names, ph.Name)
 	}
+
 	if diff := cmp.Diff([]string{"warm-up", "calm", "countdown", "spike", "rush", "cool-down", "drain"}, names); diff != "" {
 		t.Error(diff)
 	}
@@ -379,6 +396,7 @@ func TestFlashSale(t *testing.T) {
 
 func TestFind(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	write := func(name, description string) {
 		t.Helper()
@@ -390,16 +408,19 @@ func TestFind(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	write("flashsale.yaml", "beside")
 	write("mine.yml", "mine")
 	write("deep/er/own.yaml", "deep")
 	if err := os.Mkdir(filepath.Join(dir, "smoke.yaml"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	library := map[string]string{}
 	for _, e := range Library() {
 		library[e.Name] = e.Description
 	}
+
 	for name, want := range map[string]string{
 		"flashsale.yaml":                       "beside",
 		"flashsale":                            library["flashsale.yaml"],
@@ -424,6 +445,7 @@ func TestFind(t *testing.T) {
 
 func TestDirectoryIsRejected(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "sales"), 0o755); err != nil {
 		t.Fatal(err)
@@ -436,18 +458,21 @@ func TestDirectoryIsRejected(t *testing.T) {
 
 func TestNotFound(t *testing.T) {
 	t.Parallel()
+
 	for _, name := range []string{"flashsael.yaml", "no/flashsael.yaml", ""} {
 		_, err := Load(name, Options{Dir: t.TempDir()})
 		var nf *NotFoundError
 		if !errors.As(err, &nf) {
 			t.Fatalf("%q: %v", name, err)
 		}
+
 		text := err.Error() // it loads the whole library
 		for _, e := range Library() {
 			if !strings.Contains(text, e.Name) || !strings.Contains(text, e.Description) {
 				t.Errorf("%q: the error does not list %s: %v", name, e.Name, err)
 			}
 		}
+
 		if name != "" && !strings.Contains(text, "did you mean `flashsale.yaml`?") {
 			t.Errorf("%q: no suggestion in: %v", name, err)
 		}
@@ -456,11 +481,13 @@ func TestNotFound(t *testing.T) {
 
 func TestUnreadable(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	name := filepath.Join(dir, "flashsale.yaml")
 	if err := os.Symlink(name, name); err != nil {
 		t.Fatal(err)
 	}
+
 	var pe *fs.PathError
 	if p, err := Load("flashsale.yaml", Options{Dir: dir}); !errors.As(err, &pe) {
 		t.Errorf("a file that is there and cannot be read was replaced by the library: %v, %v", p, err)
@@ -469,17 +496,20 @@ func TestUnreadable(t *testing.T) {
 
 func TestErrorsAsJSON(t *testing.T) {
 	t.Parallel()
+
 	_, err := Parse("x.yaml", []byte("phases:\n  rush: {duration: 5, arrivals: 1/s}\n"), []string{"sede=3"})
 	b, jerr := json.Marshal(err)
 	if jerr != nil {
 		t.Fatal(jerr)
 	}
+
 	want := `{"file":"x.yaml","errors":[{"file":"x.yaml","line":2,"column":20,"width":1,"path":"phases.rush.duration","message":"a time needs a unit: ` + "`5`" + `","suggestion":"did you mean ` + "`5s`" + `?","excerpt":"  rush: {duration: 5, arrivals: 1/s}"},` +
 		`{"file":"x.yaml","set":"sede=…","line":0,"column":7,"width":4,"path":"sede","message":"unknown key ` + "`sede`" +
 		` in the workload","suggestion":"did you mean ` + "`seed`" + `?","excerpt":"--set sede=…"}]}`
 	if diff := cmp.Diff(want, string(b)); diff != "" {
 		t.Error(diff)
 	}
+
 	var one *Error
 	if !errors.As(err, &one) || one.Line != 2 {
 		t.Errorf("errors.As gives %+v", one)
@@ -488,6 +518,7 @@ func TestErrorsAsJSON(t *testing.T) {
 
 func TestSummary(t *testing.T) {
 	t.Parallel()
+
 	got := parse(t, full).Summary().Text
 	want := `full: everything at once
 
@@ -533,6 +564,7 @@ The run is invalid when the generator is more than 5ms late (p99) or drops more 
 // TestTolerated: YAML as people and editors write it.
 func TestTolerated(t *testing.T) {
 	t.Parallel()
+
 	for name, text := range map[string]string{
 		"Windows line ends":      strings.ReplaceAll("# a\nphases:\n  rush:\n    duration: 5s\n    arrivals: 500/s\n", "\n", "\r\n"),
 		"document start":         "# a comment\n\n---\n" + tiny,

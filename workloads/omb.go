@@ -71,7 +71,9 @@ func (d *decoder) readOMB(src *source, text []byte) *node {
 	if name := t.LenientText(t.in, "name"); name != "" {
 		t.put("name", "description", strings.ReplaceAll(strings.Join(strings.Fields(name), " "), "${", "$ {"))
 	}
+
 	t.put("topics", ombTopic+"count", t.positive("topics"))
+
 	// OMB gives each broker at least one queue, whatever the number is.
 	t.put("partitionsPerTopic", ombTopic+"queues", max(1, t.integer("partitionsPerTopic", 1)))
 	t.put("partitionsPerTopic", ombTopic+"perBroker", false)
@@ -85,6 +87,7 @@ func (d *decoder) readOMB(src *source, text []byte) *node {
 		d.incomplete = true
 		return nil
 	}
+
 	return t.out
 }
 
@@ -126,6 +129,7 @@ func (t *ombTranslator) put(key, path string, value any) {
 		}
 		n = n.Get(part)
 	}
+
 	n.Kind = scalarNode
 	n.Text = fmt.Sprint(value)
 }
@@ -145,6 +149,7 @@ func (t *ombTranslator) positive(key string) int64 {
 	if v > 0 {
 		return v
 	}
+
 	message := i18n.Sprintf("this OpenMessaging Benchmark workload has no %s", quote(key))
 	hint := i18n.Sprintf("write it into the file, or add `--set %s=N`", key)
 	if n := t.in.Get(key); n != nil {
@@ -154,6 +159,7 @@ func (t *ombTranslator) positive(key string) int64 {
 			hint = i18n.Sprintf("OMB would run without end; for less than a minute, use 1 and `--set scale=0.5`")
 		}
 	}
+
 	t.Report(t.at(key), key, message, hint)
 	return 1
 }
@@ -195,6 +201,7 @@ func (t *ombTranslator) translatePayload(size int64) {
 		t.put("payloadFile", ombProducer+"content.path", path)
 		return
 	}
+
 	switch {
 	case ratio < minRatio:
 		t.put(key, ombProducer+"content", ContentZero)
@@ -215,6 +222,7 @@ func (t *ombTranslator) findPayload(file string) (path string, info os.FileInfo)
 	for dir, last := home, ""; dir != last && !filepath.IsAbs(file); dir, last = filepath.Dir(dir), dir {
 		candidates = append(candidates, filepath.Join(dir, file))
 	}
+
 	for _, candidate := range candidates {
 		info, err := os.Stat(candidate)
 		if err != nil || info.IsDir() {
@@ -226,8 +234,10 @@ func (t *ombTranslator) findPayload(file string) (path string, info os.FileInfo)
 		if relative, err := filepath.Rel(home, path); err == nil && !t.portable && !filepath.IsAbs(file) {
 			path = relative
 		}
+
 		return path, info
 	}
+
 	return "", nil
 }
 
@@ -257,10 +267,12 @@ func (t *ombTranslator) translateSubscriptions() (groups []string) {
 		t.notef("there are no consumers, so lost messages cannot be detected")
 		return nil
 	}
+
 	for i := range int(count) {
 		groups = append(groups, "sub-"+strconv.Itoa(i+1))
 		t.put("consumerPerSubscription", "consumers."+groups[i]+".members", members)
 	}
+
 	return groups
 }
 
@@ -273,6 +285,7 @@ func (t *ombTranslator) translatePhases(size int64, groups []string) {
 	} else {
 		t.plan.SearchFrom = ombFirstRate
 	}
+
 	phase := func(name, key, limit string, value any) {
 		t.put(key, "phases."+name+"."+limit, value)
 		t.put("producerRate", "phases."+name+".arrivals", arrivals)
@@ -280,6 +293,7 @@ func (t *ombTranslator) translatePhases(size int64, groups []string) {
 	if minutes := t.integer("warmupDurationMinutes", 1); minutes > 0 {
 		phase("warm-up", "warmupDurationMinutes", "duration", fmt.Sprintf("%dm", minutes))
 	}
+
 	const key = "consumerBacklogSizeGB"
 	switch gib := t.integer(key, 0); {
 	case gib > 0 && rate <= 0:
@@ -300,6 +314,7 @@ func (t *ombTranslator) translatePhases(size int64, groups []string) {
 		t.notef("`producerRate: 0` sends as fast as the brokers acknowledge; for the highest rate at which consumers keep up, " +
 			"use `rmqbench capacity` with `--threshold 'lag bounded'`")
 	}
+
 	phase("load", "testDurationMinutes", "duration", fmt.Sprintf("%dm", t.positive("testDurationMinutes")))
 }
 
@@ -319,6 +334,7 @@ func Import(name string, opt Options) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	opt.portable = true
 	p, err := load(src, text, opt)
 	if err != nil {
@@ -327,5 +343,6 @@ func Import(name string, opt Options) (string, error) {
 	if !isOMB(strictyaml.TopKeys(text)) {
 		return "", i18n.Errorf("%s is not a workload of the OpenMessaging Benchmark: it is in rmqbench's language already", quote(name))
 	}
+
 	return p.Text, nil
 }

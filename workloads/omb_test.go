@@ -55,6 +55,7 @@ func writeTestFile(t *testing.T, path, text string) string {
 // Each OMB text gives the plan of a translation by hand, and so does its import.
 func TestOMBTranslation(t *testing.T) {
 	t.Parallel()
+
 	const content, backlog = "producers.producer.content=", "phases={warm-up: {duration: 1m, arrivals: 7000/s}, " +
 		"backlog: {messages: 2684355, arrivals: 7000/s, members: {sub-1: 0, sub-2: 0}}, " +
 		"catch-up: {messages: 2684355, arrivals: 7000/s, members: {sub-1: 5, sub-2: 5}}, load: {duration: 2m, arrivals: 7000/s}}"
@@ -89,6 +90,7 @@ func TestOMBTranslation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		file := writeTestFile(t, filepath.Join(t.TempDir(), "w.yaml"), c.before+ombSample+c.after)
 		got, err := Load(file, Options{Set: c.set})
 		if err != nil {
@@ -101,6 +103,7 @@ func TestOMBTranslation(t *testing.T) {
 		if notes := i18n.Join(got.Notes, "\n").Text; (notes == "") != (c.note == "") || !strings.Contains(notes, c.note) {
 			t.Errorf("%q: notes %q, want %q", c.after, notes, c.note)
 		}
+
 		text, err := Import(file, Options{Set: c.set})
 		if err != nil {
 			t.Fatal(err)
@@ -115,6 +118,7 @@ func TestOMBTranslation(t *testing.T) {
 // A payload is found above the workload's directory. The hash does not depend on where both are.
 func TestOMBPayloadFile(t *testing.T) {
 	t.Parallel()
+
 	body := strings.Repeat("ab", 100)
 	hashes := map[string]bool{}
 	for range 2 {
@@ -126,6 +130,7 @@ func TestOMBPayloadFile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		elsewhere := writeTestFile(t, filepath.Join(t.TempDir(), "my.yaml"), text)
 		extending := writeTestFile(t, filepath.Join(dir, "my.yaml"), "extends: workloads/w.yaml\nthresholds: [lost == 0]\n")
 		for _, name := range []string{file, elsewhere, extending} {
@@ -137,11 +142,13 @@ func TestOMBPayloadFile(t *testing.T) {
 				hashes[p.SHA256] = true
 			}
 		}
+
 		if _, err := Load(file, Options{Set: []string{"messageSize=100"}}); err == nil ||
 			!strings.Contains(err.Error(), "has 200 bytes") {
 			t.Errorf("a payload of another size: %v", err)
 		}
 	}
+
 	if len(hashes) != 1 {
 		t.Error("the hash depends on the directory")
 	}
@@ -150,6 +157,7 @@ func TestOMBPayloadFile(t *testing.T) {
 // Each mistake gives one error, at its line in the OMB file.
 func TestOMBErrors(t *testing.T) {
 	t.Parallel()
+
 	for last, want := range map[string]string{
 		"topics: 100000":                                       "Linux allows",
 		"topics: 0":                                            "at least 1",
@@ -173,6 +181,7 @@ func TestOMBErrors(t *testing.T) {
 			t.Errorf("%s: want one error with %q in the last line, got %v", last, want, err)
 		}
 	}
+
 	if _, err := Parse("w.yaml", []byte(ombSample), []string{"producerRat=5"}); err == nil ||
 		!strings.Contains(err.Error(), "`producerRate`?") {
 		t.Errorf("a misspelt --set: %v", err)
@@ -188,6 +197,7 @@ func TestOMBErrors(t *testing.T) {
 
 func TestProducerDefaults(t *testing.T) {
 	t.Parallel()
+
 	file := writeTestFile(t, filepath.Join(t.TempDir(), "w.yaml"), `
 producers: {large: {size: 8KiB}, own: {size: 8KiB, batch: 2, maxInFlight: 5}, small: }
 consumers: {c: }
@@ -196,6 +206,7 @@ phases: {load: {duration: 1s, arrivals: {large: 10/s, own: 10/s, small: 10/s}}}`
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	large := p.Producers[0]
 	own := p.Producers[1]
 	small := p.Producers[2]

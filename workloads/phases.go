@@ -25,6 +25,7 @@ const (
 func (d *decoder) readPhases(o *object) {
 	d.hasArrivals = map[string]bool{}
 	d.phaseAt = map[string]span{}
+
 	if !o.has("phases") {
 		if o.has("extends") {
 			return // the base could not be read, which has been reported
@@ -32,6 +33,7 @@ func (d *decoder) readPhases(o *object) {
 		o.required("phases", i18n.Sprintf("for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`"))
 		return
 	}
+
 	o.eachNamed("phases", i18n.Sprintf("phases"), func(name string, at span, n *node) {
 		path := "phases." + name
 		d.checkName(name, at, path, i18n.Sprintf("a phase's name"), phaseName)
@@ -42,10 +44,12 @@ func (d *decoder) readPhases(o *object) {
 		d.phaseAt[name] = at
 		d.plan.Phases = append(d.plan.Phases, d.readPhase(name, path, n))
 	})
+
 	if n := o.fields["phases"]; !d.incomplete && (n.Kind == nullNode || (n.Kind == mapNode && len(n.Entries) == 0)) {
 		d.Report(o.keySpans["phases"], "phases", i18n.Sprintf("there are no phases"),
 			i18n.Sprintf("for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`"))
 	}
+
 	d.checkPhaseOrder()
 	d.addDrain()
 }
@@ -61,10 +65,12 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 		p.Drain = false
 		return p
 	}
+
 	d.scale = d.plan.Scale
 	if p.Warmup {
 		d.scale = 1
 	}
+
 	if p.Drain {
 		p.Duration = d.drainTime(o.duration("duration", defaultDrain, time.Millisecond, maxPhase))
 	} else if !o.has("duration") && !o.has("messages") && hasTrace(o.fields["arrivals"]) {
@@ -73,6 +79,7 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 		o.required("duration", i18n.Sprintf("for example `duration: 30s`")) != nil {
 		p.Duration = max(d.scaled(o.duration("duration", time.Second, time.Millisecond, maxPhase)), time.Millisecond)
 	}
+
 	switch {
 	case p.Drain:
 		for _, key := range []string{"arrivals", "messages"} {
@@ -86,6 +93,7 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 	default:
 		p.Arrivals = d.readArrivals(o, p.Duration)
 	}
+
 	d.readEvents(o, &p)
 	d.deferThresholds(o, name)
 	return p
@@ -105,6 +113,7 @@ func (d *decoder) checkPhaseOrder() {
 			d.Report(at, path, i18n.Sprintf("drain phase %s is not the last phase", quote(p.Name)),
 				i18n.Sprintf("move it to the end; for a pause in the middle, write a phase without `arrivals`"))
 		}
+
 		measured = measured || (!p.Warmup && !p.Drain)
 	}
 }

@@ -431,9 +431,11 @@ func (p *Plan) Needs() []Need {
 			all = append(all, Need{f, who})
 		}
 	}
+
 	for _, t := range p.Topics {
 		add(t.Count > 1, TopicCounts, i18n.Sprintf("topic %s", quote(t.Name)))
 	}
+
 	for _, g := range p.Producers {
 		who := i18n.Sprintf("producer group %s", quote(g.Name))
 		add(g.SendsBatches(), Batches, who)
@@ -446,6 +448,7 @@ func (p *Plan) Needs() []Need {
 		add(g.Request, Requests, who)
 		add(g.Priority != nil, Priorities, who)
 	}
+
 	for _, c := range p.Consumers {
 		who := i18n.Sprintf("consumer group %s", quote(c.Name))
 		add(c.Mode == Orderly, OrderlyMode, who)
@@ -456,9 +459,11 @@ func (p *Plan) Needs() []Need {
 		add(c.SQL == "" && c.Tags != "*", TagFilters, who)
 		add(c.SQL != "", SQLFilters, who)
 	}
+
 	for _, t := range p.Thresholds {
 		add(t.Broker != "" && t.Op == "send", SendsByBroker, i18n.Sprintf("threshold %s", quote(t.Text)))
 	}
+
 	for _, ph := range p.Phases {
 		for _, e := range ph.Events {
 			add(e.Rewind != nil, Rewinds, i18n.Sprintf("phase %s", quote(ph.Name)))
@@ -467,5 +472,6 @@ func (p *Plan) Needs() []Need {
 			}
 		}
 	}
+
 	return all
 }

@@ -17,21 +17,26 @@ func (d *decoder) readPriority(o *object) (weights []float64) {
 	if n == nil {
 		return nil
 	}
+
 	example := i18n.Sprintf("for example `priority: 5` or `priority: {0: 90%%, 7: 10%%}`")
 	before := d.ErrorCount()
+
 	mix := d.readWeighted(n, path, i18n.Sprintf("value"), example, func(text string, at span) {
 		if len(text) != 1 || text[0] < '0' || text[0] > '0'+MaxPriority {
 			d.Report(at, path, i18n.Sprintf("a priority is a whole number from 0 to %d, found %s", MaxPriority, quote(text)), example)
 		}
 	})
+
 	if d.ErrorCount() > before {
 		return nil
 	}
+
 	for _, one := range mix {
 		priority, _ := strconv.Atoi(one.Name)
 		weights = append(weights, make([]float64, max(0, priority+1-len(weights)))...)
 		weights[priority] = one.Weight
 	}
+
 	if len(mix) == 0 {
 		d.Report(n.At, path, i18n.Sprintf("`priority` has no value"), example)
 	}

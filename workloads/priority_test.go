@@ -7,6 +7,7 @@ import (
 
 func TestPriority(t *testing.T) {
 	t.Parallel()
+
 	for value, want := range map[string][]float64{"0": {1}, "[2, 0]": {1, 0, 1}, "{3: 25%, 1: 75%}": {0, 0.75, 0, 0.25}} {
 		text := "producers: {p: {priority: " + value + "}}\nconsumers: {c: }\nphases: {rush: {duration: 1s, arrivals: 1/s}}"
 		p, err := Parse("jobs.yaml", []byte(text), nil)

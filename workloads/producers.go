@@ -20,6 +20,7 @@ func (d *decoder) readProducers(o *object) {
 		}
 		d.plan.Producers = append(d.plan.Producers, d.readProducer(name, path, n))
 	})
+
 	n := o.fields["producers"]
 	absent := n == nil || n.Kind == nullNode || (n.Kind == mapNode && len(n.Entries) == 0)
 	d.consumesOnly = absent && describesOnlyConsumers(o)
@@ -45,6 +46,7 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 		Request:     o.flag("request", false),
 		OneWay:      o.flag("oneWay", false),
 	}
+
 	p.Batch, p.AutoBatch = d.readBatch(o)
 	d.readContent(o, &p)
 	inFlight := min(cmp.Or(d.defaults.MaxInFlight, defaultInFlight), int(maxInFlightBytes/p.Size.Mean()))
@@ -53,11 +55,13 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 	if name := o.word("compression", "none", choices("producer", "compression")...); name != "none" {
 		p.Compression = Compression(name)
 	}
+
 	p.CompressFrom = int(o.quantity("compressFrom", sizes, 0, MinSize, MaxSize))
 	if o.has("compressFrom") && p.Compression == "" {
 		o.reject("compressFrom", i18n.Sprintf("`compressFrom` needs an algorithm"),
 			i18n.Sprintf("write `compression: zlib`, or leave it out"))
 	}
+
 	d.applyDefaults(o, &p)
 	d.checkCompatible(o, &p)
 	d.checkBatch(o, &p)
@@ -75,13 +79,16 @@ func (p *Producer) effectiveTags() []Tag {
 	if len(p.Tags) > 0 {
 		return p.Tags
 	}
+
 	tags := tagsOf(p.Content.Records)
 	if tags != nil {
 		return tags
 	}
+
 	for _, step := range p.Keys.Steps {
 		tags = append(tags, Tag{Name: step, Weight: 1})
 	}
+
 	return tags
 }
 
@@ -92,11 +99,13 @@ func (d *decoder) checkCompatible(o *object, p *Producer) {
 		o.reject("ordered", i18n.Sprintf("`ordered` keeps the messages of a key in order, and the group has no keys"),
 			i18n.Sprintf("write `keys`, for example `keys: uniform`"))
 	}
+
 	set := map[string]bool{
 		"batch": p.SendsBatches(), "oneWay": p.OneWay, "ordered": p.Ordered, "request": p.Request,
 		"transaction": p.Transaction.Enabled(),
 		"delay":       p.Delay.enabled(), "compression": p.Compression != "", "priority": p.Priority != nil,
 	}
+
 	for _, c := range []struct {
 		key, with string
 		why       i18n.Message
@@ -136,6 +145,7 @@ func (d *decoder) applyDefaults(o *object, p *Producer) {
 	if p.SendsBatches() || o.has("delay") || p.Ordered || p.Request || p.Transaction.Enabled() || p.Priority != nil {
 		return
 	}
+
 	if d.defaults.Delay > 0 {
 		p.Delay = Delay{Share: 1, After: Dist{Kind: DistFixed, A: micros(d.defaults.Delay)}}
 	} else if d.defaults.Linger > 0 && !o.has("batch") && p.Compression == "" {
@@ -162,12 +172,14 @@ func (d *decoder) readDelay(o *object) Delay {
 	if n == nil {
 		return Delay{}
 	}
+
 	const minimum = 1e3 // one millisecond
 	maximum := float64(maxTimer) / 1e3
 	if n.Kind == scalarNode {
 		return Delay{Share: 1,
 			After: Dist{Kind: DistFixed, A: d.readQuantity(n, o.pathTo("delay"), "delay", times, minimum, minimum, maximum)}}
 	}
+
 	f := o.nested("delay", "delayForm")
 	out := Delay{Share: f.quantity("share", shares, 1, 0, 1)}
 	switch f.exclusiveKey("level", "after", "at") {
@@ -181,6 +193,7 @@ func (d *decoder) readDelay(o *object) Delay {
 	default:
 		f.required("after", i18n.Sprintf("for example `delay: 5s`, `delay: {level: 3}` or `delay: {after: 5s, share: 20%%}`"))
 	}
+
 	return out
 }
 
@@ -190,12 +203,14 @@ func (d *decoder) readTransaction(o *object) Transaction {
 	if n == nil {
 		return Transaction{}
 	}
+
 	if n.Kind == scalarNode {
 		if o.flag("transaction", false) {
 			return Transaction{Commit: 1}
 		}
 		return Transaction{}
 	}
+
 	f := o.nested("transaction", "transactionForm")
 	weight := func(f *object, key string) float64 { return f.quantity(key, shares, 0, 0, 1e6) }
 	t := Transaction{Commit: weight(f, "commit"), Rollback: weight(f, "rollback"), Unknown: weight(f, "unknown")}
@@ -207,12 +222,14 @@ func (d *decoder) readTransaction(o *object) Transaction {
 		}
 		return Transaction{}
 	}
+
 	t.Commit = t.Commit / sum
 	t.Rollback = t.Rollback / sum
 	t.Unknown = t.Unknown / sum
 	if t.Unknown > 0 {
 		t.CheckCommit = 1
 	}
+
 	if c := f.value("check"); c != nil && t.Unknown == 0 {
 		f.reject("check", i18n.Sprintf("`check` applies to `unknown` transactions, and there are none"),
 			i18n.Sprintf("give `unknown` a share, or leave out `check`"))
@@ -227,6 +244,7 @@ func (d *decoder) readTransaction(o *object) Transaction {
 				i18n.Sprintf("for example `check: {commit: 50%%, rollback: 50%%}`"))
 		}
 	}
+
 	return t
 }
 
@@ -236,6 +254,7 @@ func (d *decoder) readProducerTags(o *object) []Tag {
 	if n == nil {
 		return nil
 	}
+
 	return d.readWeighted(n, o.pathTo("tags"), i18n.Sprintf("tag"), i18n.Sprintf("for example `[created, paid]`"),
 		func(name string, at span) {
 			if !tagName.MatchString(name) {
@@ -256,6 +275,7 @@ func (d *decoder) readWeighted(n *node, path string, what, example i18n.Message,
 		}
 		tags = append(tags, Tag{Name: name, Weight: weight})
 	}
+
 	if max(len(n.Items), len(n.Entries)) > maxEntries {
 		d.Report(n.At, path, i18n.Sprintf("more than %d %ss", maxEntries, what), i18n.None)
 		return nil
@@ -263,6 +283,7 @@ func (d *decoder) readWeighted(n *node, path string, what, example i18n.Message,
 	if n.Kind == scalarNode {
 		add(n.Text, n.At, 1)
 	}
+
 	for _, item := range n.Items {
 		if item.Kind != scalarNode {
 			d.reportWrongKind(item, path, i18n.Sprintf("a %s", what), i18n.Sprintf("a single value"), example)
@@ -270,9 +291,11 @@ func (d *decoder) readWeighted(n *node, path string, what, example i18n.Message,
 		}
 		add(item.Text, item.At, 1)
 	}
+
 	for _, e := range n.Entries {
 		add(e.Key, e.At, d.readWeight(e, path, what))
 	}
+
 	if len(tags) > 0 && !slices.ContainsFunc(tags, func(t Tag) bool { return t.Weight > 0 }) {
 		d.Report(n.At, path, i18n.Sprintf("no %s has a share", what), i18n.Sprintf("give at least one a weight above 0"))
 	}
@@ -318,21 +341,26 @@ func (d *decoder) readProperties(o *object) []Property {
 	if n == nil {
 		return nil
 	}
+
 	if n.Kind != mapNode {
 		d.reportWrongKind(n, o.pathTo("properties"), i18n.Plain("`properties`"), i18n.Sprintf("a mapping from names to values"),
 			i18n.Sprintf("for example `properties: {region: [cn, us]}`"))
 		return nil
 	}
+
 	if len(n.Entries) > MaxProperties {
 		d.Report(n.At, o.pathTo("properties"), i18n.Sprintf("more than %d properties", MaxProperties), i18n.None)
 		return nil
 	}
+
 	var all []Property
+
 	// Each property is read like a key of one object.
 	f := d.newObject(n, o.pathTo("properties"), i18n.Plain("`properties`"))
 	for _, e := range n.Entries {
 		f.fields[e.Key] = e.Value
 		f.keySpans[e.Key] = e.At
+
 		if !propertyName.MatchString(e.Key) {
 			d.Report(e.At, f.pathTo(e.Key), i18n.Sprintf("a property cannot be called %s", quote(e.Key)),
 				i18n.Sprintf("use letters, digits and `._-`, a letter first, at most 64"))
@@ -340,10 +368,12 @@ func (d *decoder) readProperties(o *object) []Property {
 			d.Report(e.At, f.pathTo(e.Key), i18n.Sprintf("%s is a system property of RocketMQ", quote(e.Key)),
 				i18n.Sprintf("choose another name"))
 		}
+
 		if v := f.value(e.Key); v != nil {
 			all = append(all, d.readProperty(f, e.Key, v))
 		}
 	}
+
 	return all
 }
 
@@ -351,6 +381,7 @@ func (d *decoder) readProperty(f *object, key string, v *node) Property {
 	if v.Kind == mapNode && isDistribution(v) {
 		return Property{Name: key, Number: d.readDist(f, key, numbers, Dist{Kind: DistFixed}, 0, 1e15)}
 	}
+
 	values := d.readWeighted(v, f.pathTo(key), i18n.Sprintf("value"), i18n.Sprintf("for example `[cn, us]`"),
 		func(value string, at span) {
 			if value == "" || len(value) > MaxPropertyValue || strings.ContainsFunc(value, func(r rune) bool {
@@ -372,6 +403,7 @@ func (d *decoder) readKeys(o *object) Keys {
 	if k.Kind == KeyNone {
 		return k
 	}
+
 	k.Prefix = defaultPrefix
 	if prefix, n := f.text("prefix"); n != nil {
 		if !keyPrefix.MatchString(prefix) {
@@ -380,6 +412,7 @@ func (d *decoder) readKeys(o *object) Keys {
 		}
 		k.Prefix = prefix
 	}
+
 	switch k.Kind {
 	case KeyUniform:
 		k.Count = f.integer("count", defaultKeys, 1, maxKeys)
@@ -389,6 +422,7 @@ func (d *decoder) readKeys(o *object) Keys {
 	case KeyFlow:
 		d.readFlow(o, f, &k)
 	}
+
 	return k
 }
 
@@ -399,6 +433,7 @@ func (d *decoder) readFlow(o, f *object, k *Keys) {
 		d.Report(n.At, f.path, i18n.Sprintf("`flow` needs `steps`"), hint)
 		return
 	}
+
 	k.Open = f.integer("open", defaultOpen, 1, maxKeys)
 	n := f.required("steps", hint)
 	if n == nil {
@@ -408,6 +443,7 @@ func (d *decoder) readFlow(o, f *object, k *Keys) {
 		d.reportWrongKind(n, f.pathTo("steps"), i18n.Plain("`steps`"), i18n.Sprintf("a list of names"), hint)
 		return
 	}
+
 	for _, item := range n.Items {
 		switch {
 		case item.Kind != scalarNode:
@@ -419,6 +455,7 @@ func (d *decoder) readFlow(o, f *object, k *Keys) {
 			d.Report(item.At, f.pathTo("steps"), i18n.Sprintf("step %s appears twice", quote(item.Text)),
 				i18n.Sprintf("give it another name"))
 		}
+
 		k.Steps = append(k.Steps, item.Text)
 	}
 }
@@ -432,6 +469,7 @@ func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 	if n == nil {
 		return def, nil
 	}
+
 	empty := d.newObject(n, o.pathTo(key), i18n.Plain(quote(key)))
 	if n.Kind == scalarNode {
 		return o.word(key, def, names...), empty
@@ -440,14 +478,17 @@ func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s cannot be %s", quote(key), n.Describe()), oneOf(names))
 		return def, empty
 	}
+
 	ending := strings.ToUpper(key[:1]) + key[1:]
 	var all []string
 	for _, kind := range names {
 		all = append(all, keysOf(kind+ending)...)
 	}
+
 	if k := n.Get("kind"); k != nil && slices.Contains(names, k.Text) {
 		all = keysOf(k.Text + ending)
 	}
+
 	f := d.objectOf(n, o.pathTo(key), i18n.Plain(quote(key)), slices.Compact(slices.Sorted(slices.Values(all))))
 	if f.required("kind", oneOf(names)) == nil {
 		return def, f

@@ -48,6 +48,7 @@ func (d *decoder) readRecords(o, f *object, p *Producer) {
 	if n == nil {
 		return
 	}
+
 	var err error
 	if c.Kind == ContentFiles {
 		c.Records, err = d.readDirectory(d.resolvePath(n))
@@ -56,6 +57,7 @@ func (d *decoder) readRecords(o, f *object, p *Producer) {
 	} else {
 		return
 	}
+
 	c.Path = n.Text
 	if err == nil && len(c.Records) == 0 {
 		err = i18n.Errorf("it has no message")
@@ -64,6 +66,7 @@ func (d *decoder) readRecords(o, f *object, p *Producer) {
 		d.Report(n.At, f.pathTo("path"), i18n.Sprintf("%s: %s", quote(n.Text), errorWithoutPath(err)), i18n.None)
 		return
 	}
+
 	p.Size = sizesOf(c.Records)
 	d.adoptAttributes(o, p)
 }
@@ -85,10 +88,13 @@ func (d *decoder) adoptAttributes(o *object, p *Producer) {
 				i18n.Sprintf("leave it out"))
 		}
 	}
+
 	if !slices.ContainsFunc(records, hasKey) {
 		return
 	}
+
 	p.Keys = Keys{Kind: KeyRecorded}
+
 	if i := slices.IndexFunc(records, func(r Record) bool { return !hasKey(r) }); i >= 0 && p.Ordered {
 		o.reject("ordered",
 			i18n.Sprintf("`ordered` needs a key in each message, and message %d of %s has none", i+1, quote(p.Content.Path)),
@@ -102,13 +108,16 @@ func sizesOf(records []Record) Dist {
 	for _, r := range records {
 		counts[len(r.Body)]++
 	}
+
 	if len(counts) == 1 {
 		return Dist{Kind: DistFixed, A: float64(len(records[0].Body))}
 	}
+
 	d := Dist{Kind: DistEmpirical}
 	for _, size := range slices.Sorted(maps.Keys(counts)) {
 		d.Values = append(d.Values, Weighted{float64(size), counts[size]})
 	}
+
 	return d
 }
 
@@ -118,12 +127,15 @@ func tagsOf(records []Record) (tags []Tag) {
 	for _, r := range records {
 		counts[r.Tag]++
 	}
+
 	if counts[""] == float64(len(records)) {
 		return nil
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
 		tags = append(tags, Tag{name, counts[name]})
 	}
+
 	return tags
 }
 
@@ -140,20 +152,24 @@ func (d *decoder) readDirectory(name string) (records []Record, err error) {
 	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
 		return nil, i18n.Errorf("it is not a directory; `kind: lines` sends the lines of a file")
 	}
+
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
+
 	d.addDataFile(dir + string(filepath.Separator))
 	left := int64(MaxContentSize)
 	for _, e := range entries {
 		if e.IsDir() || strings.HasPrefix(e.Name(), ".") {
 			continue
 		}
+
 		body, err := []byte(nil), errNotRegular
 		if e.Type().IsRegular() {
 			body, err = readRegular(filepath.Join(dir, e.Name()), left+1)
 		}
+
 		left -= int64(len(body))
 		switch {
 		case err != nil:
@@ -163,8 +179,10 @@ func (d *decoder) readDirectory(name string) (records []Record, err error) {
 		case left < 0 || len(records) == maxRecords:
 			return nil, errTooManyRecords
 		}
+
 		records = append(records, Record{Body: body})
 	}
+
 	return records, nil
 }
 
@@ -186,16 +204,19 @@ func splitRecords(data []byte, kind ContentKind) (records []Record, err error) {
 		if len(r.Body) == 0 {
 			continue
 		}
+
 		if kind == ContentMessages {
 			if r, err = parseRecord(r.Body); err != nil {
 				return nil, i18n.Errorf("line %d: %w", number, err)
 			}
 		}
+
 		records = append(records, r)
 		if len(records) > maxRecords {
 			return nil, errTooManyRecords
 		}
 	}
+
 	return records, nil
 }
 
@@ -208,15 +229,18 @@ func parseRecord(line []byte) (Record, error) {
 		return Record{}, i18n.Errorf("want a JSON object with `body` or `bodyBase64`, and at most `key`, `tag` and `properties`, " +
 			"whose values are strings; `kind: lines` sends each line as it is")
 	}
+
 	r := Record{Body: l.BodyBase64, Key: l.Key, Tag: l.Tag}
 	if text := ""; json.Unmarshal(l.Body, &text) == nil {
 		r.Body = []byte(text)
 	} else if l.Body != nil {
 		r.Body = l.Body
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(l.Properties)) {
 		r.Properties = append(r.Properties, RecordProperty{name, l.Properties[name]})
 	}
+
 	return r, r.Check()
 }
 
@@ -233,6 +257,7 @@ func (r *Record) Check() error {
 			return i18n.Errorf("the name or value of a property is empty, or has the byte 1 or 2")
 		}
 	}
+
 	switch {
 	case len(r.Body) == 0:
 		return i18n.Errorf("the body is empty")
@@ -241,5 +266,6 @@ func (r *Record) Check() error {
 	case size > maxRecordProperties:
 		return i18n.Errorf("key, tag and properties have more than %s bytes", formatCount(maxRecordProperties))
 	}
+
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 func TestRecords(t *testing.T) {
 	t.Parallel()
+
 	for kind, c := range map[string]struct {
 		files map[string]string
 		want  []Record
@@ -33,10 +34,12 @@ func TestRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		size := 0.
 		for _, r := range c.want {
 			size += float64(len(r.Body)) / float64(len(c.want))
 		}
+
 		g := p.Producers[0]
 		if diff := cmp.Diff(c.want, g.Content.Records); diff != "" || formatSize(g.Size.Mean()) != formatSize(size) ||
 			p.FilesSHA256 == "" {
@@ -47,6 +50,7 @@ func TestRecords(t *testing.T) {
 
 func TestVerbatimContentErrors(t *testing.T) {
 	t.Parallel()
+
 	const lines, messages = "content: {kind: lines, path: in}", "content: {kind: messages, path: in}"
 	for _, c := range []struct{ producer, file, want string }{
 		{lines, "\n\n", "it has no message"},
@@ -81,10 +85,12 @@ func TestVerbatimContentErrors(t *testing.T) {
 // A link in a directory could send a file about which the user was not told.
 func TestDirectoryWithLink(t *testing.T) {
 	t.Parallel()
+
 	dir := writeFiles(t, map[string]string{"in/a": "a", "secret": "hush"})
 	if err := os.Symlink(filepath.Join(dir, "secret"), filepath.Join(dir, "in", "b")); err != nil {
 		t.Fatal(err)
 	}
+
 	_, err := Parse(filepath.Join(dir, "x.yaml"), []byte("producers: {p: {content: {kind: files, path: in}}}\n"+tiny), nil)
 	if err == nil || !strings.Contains(err.Error(), "`b` cannot be read: it is not a regular file") {
 		t.Error(err)

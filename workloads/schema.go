@@ -46,6 +46,7 @@ func readSchema(dec *json.Decoder) (*schemaNode, error) {
 	if _, nested := tk.(json.Delim); !nested {
 		return &schemaNode{value: tk}, nil
 	}
+
 	n := &schemaNode{members: map[string]*schemaNode{}}
 	for dec.More() {
 		child, err := readSchema(dec)
@@ -55,10 +56,12 @@ func readSchema(dec *json.Decoder) (*schemaNode, error) {
 		} else {
 			n.items = append(n.items, child)
 		}
+
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	_, err = dec.Token()
 	return n, err
 }
@@ -121,20 +124,24 @@ func allowedWords(n *schemaNode) []string {
 	if n == nil {
 		return nil
 	}
+
 	var all []string
 	if one := n.at("const"); one != nil {
 		all = append(all, one.text())
 	}
+
 	if list := n.at("enum"); list != nil {
 		for _, v := range list.items {
 			all = append(all, v.text())
 		}
 	}
+
 	if forms := n.at("anyOf"); forms != nil {
 		for _, f := range forms.items {
 			all = append(all, allowedWords(f)...)
 		}
 	}
+
 	return all
 }
 

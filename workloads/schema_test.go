@@ -19,15 +19,18 @@ import (
 // compiled returns the published schema, compiled by an independent validator.
 func compiled(t *testing.T) *jsonschema.Schema {
 	t.Helper()
+
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(Schema))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := jsonschema.NewCompiler()
 	c.AssertFormat()
 	if err := c.AddResource("workload.schema.json", doc); err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := c.Compile("workload.schema.json")
 	if err != nil {
 		t.Fatal(err)
@@ -39,14 +42,17 @@ func compiled(t *testing.T) *jsonschema.Schema {
 // that parser fails.
 func validate(t *testing.T, s *jsonschema.Schema, text string) (read bool, invalid error) {
 	t.Helper()
+
 	var v any
 	if yaml.Unmarshal([]byte(text), &v) != nil {
 		return false, nil //nolint:nilerr // what another parser cannot read says nothing about the schema
 	}
+
 	b, err := json.Marshal(v)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(b))
 	if err != nil {
 		t.Fatal(err)
@@ -58,9 +64,11 @@ func validate(t *testing.T, s *jsonschema.Schema, text string) (read bool, inval
 // and validators reject the whole schema.
 func TestPatternsArePortable(t *testing.T) {
 	t.Parallel()
+
 	if i := bytes.Index(Schema, []byte(`\\p`)); i >= 0 {
 		t.Errorf("a class of Unicode: %s", Schema[i:i+40])
 	}
+
 	s := compiled(t)
 	for name, right := range map[string]bool{
 		"rush": true, "高峰-2": true, "a_b": true, "a b": false, "-a": false, "a.b": false, "a^b": false,
@@ -74,11 +82,13 @@ func TestPatternsArePortable(t *testing.T) {
 // TestPatternExamples checks that the text which editors show for a pattern has an example that matches it.
 func TestPatternExamples(t *testing.T) {
 	t.Parallel()
+
 	said := regexp.MustCompile(`"pattern": ("[^"]*"), "patternErrorMessage": "[^"]* for example ([^"]*)"`).FindAllSubmatch(Schema,
 		-1)
 	if len(said) < 5 {
 		t.Errorf("%d patterns have a message", len(said))
 	}
+
 	for _, s := range said {
 		var pattern string
 		if err := json.Unmarshal(s[1], &pattern); err != nil {
@@ -93,12 +103,14 @@ func TestPatternExamples(t *testing.T) {
 // TestSchemaAccepts checks the schema against the library, the manual, and every key.
 func TestSchemaAccepts(t *testing.T) {
 	t.Parallel()
+
 	s := compiled(t)
 	all := map[string]string{"everything": full, "everything new": fuller}
 	_, docs := examples(t)
 	for i, text := range docs {
 		all["example "+string(rune('a'+i))] = text
 	}
+
 	for _, e := range Library() {
 		text, err := library.Files.ReadFile(e.Name)
 		if err != nil {
@@ -106,6 +118,7 @@ func TestSchemaAccepts(t *testing.T) {
 		}
 		all[e.Name] = string(text)
 	}
+
 	for name, text := range all {
 		if ok, err := validate(t, s, text); err != nil || !ok {
 			t.Errorf("%s: read %t, %v\nin:\n%s", name, ok, err, text)
@@ -135,17 +148,20 @@ var beyondSchema = []string{
 // TestSchemaRejects checks that editors flag the structural errors that Load reports.
 func TestSchemaRejects(t *testing.T) {
 	t.Parallel()
+
 	s := compiled(t)
 	raw, err := os.ReadFile(transcript)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range strings.Split(string(raw), "\n=== ")[1:] {
 		head, _, _ := strings.Cut(c, "\n--- said\n")
 		name, text, _ := strings.Cut(head, "\n")
 		if strings.Contains(text, "\n--- --set\n") {
 			continue
 		}
+
 		ok, invalid := validate(t, s, text)
 		if ok && (invalid == nil) != slices.Contains(beyondSchema, name) {
 			t.Errorf("%s: the schema says %v", name, invalid)
@@ -156,6 +172,7 @@ func TestSchemaRejects(t *testing.T) {
 // TestSchemaRejectsEach breaks one thing of a workload at a time.
 func TestSchemaRejectsEach(t *testing.T) {
 	t.Parallel()
+
 	s := compiled(t)
 	for _, text := range []string{
 		"phases: {rush: {duration: 30, arrivals: 5/s}}",
@@ -200,6 +217,7 @@ func TestSchemaRejectsEach(t *testing.T) {
 // written out.
 func TestSchemaDefaults(t *testing.T) {
 	t.Parallel()
+
 	around := map[string]string{
 		"": "producers: {p: {keys: uniform}}\nconsumers: {c: {tags: \"*\"}}\n" +
 			"phases: {rush: {duration: 5s, arrivals: 500/s}}\n%s",
@@ -219,6 +237,7 @@ func TestSchemaDefaults(t *testing.T) {
 		"transactionForm":       tiny + "producers: {p: {transaction: {commit: 1, %s}}}",
 		"lognormalDistribution": tiny + "producers: {p: {size: {distribution: lognormal, median: 1KiB, %s}}}",
 	}
+
 	tried := 0
 	for name, text := range around {
 		plain := parse(t, strings.Replace(strings.ReplaceAll(text, "%%", "%"), "%s", "", 1))
@@ -227,25 +246,30 @@ func TestSchemaDefaults(t *testing.T) {
 			if def == nil || key == "invisible" || (name == "transactionForm" && key == "commit") {
 				continue
 			}
+
 			value, err := json.Marshal(def.value)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			written := key + ": " + string(value)
 			p, err := Parse("test.yaml", []byte(strings.Replace(strings.ReplaceAll(text, "%%", "%"), "%s", written, 1)), nil)
 			if err != nil {
 				t.Errorf("%s of %q: %v", written, name, err)
 				continue
 			}
+
 			p.Text = plain.Text
 			p.SHA256 = plain.SHA256
 			p.SetsQueues = plain.SetsQueues
 			if diff := cmp.Diff(plain, p); diff != "" {
 				t.Errorf("%s of %q is not the default:\n%s", written, name, diff)
 			}
+
 			tried++
 		}
 	}
+
 	if tried < 35 {
 		t.Errorf("%d defaults were tried", tried)
 	}

@@ -31,6 +31,7 @@ func (d *decoder) applySets(root *node, ofOMB bool) {
 		if ofOMB != (d.omb && isOMBSet(set)) {
 			continue
 		}
+
 		path, text, found := strings.Cut(set, "=")
 		width := utf8.RuneCountInString(set)
 		start := span{Set: i + 1, Column: len(strictyaml.SetPrefix) + 1, Width: max(width, 1)}
@@ -39,6 +40,7 @@ func (d *decoder) applySets(root *node, ofOMB bool) {
 				i18n.Sprintf("for example `--set phases.rush.arrivals.rate=5000/s` or `--set seed=7`"))
 			continue
 		}
+
 		if strings.TrimSpace(text) == "" {
 			d.Report(start, path, i18n.Sprintf("no value after the `=`"), i18n.Sprintf("for example `--set %s=…`", printable(path)))
 			continue
@@ -47,10 +49,12 @@ func (d *decoder) applySets(root *node, ofOMB bool) {
 			d.Report(start, path, i18n.Sprintf("the value must be one line of text"), i18n.None)
 			continue
 		}
+
 		value := d.ParseSet(i)
 		if value == nil {
 			continue
 		}
+
 		s := setter{d: d, set: i + 1, value: value, parts: strings.Split(strings.TrimSpace(path), ".")}
 		if s.resolveVariable(root) {
 			s.descend(root, 0)
@@ -75,6 +79,7 @@ func (s *setter) resolveVariable(root *node) bool {
 	if len(s.parts) > 1 || vars == nil || vars.Kind != mapNode || slices.Contains(keysOf(""), name) {
 		return true
 	}
+
 	names := vars.Keys()
 	near := nearest(name, names)
 	switch {
@@ -85,6 +90,7 @@ func (s *setter) resolveVariable(root *node) bool {
 		s.d.Report(s.partSpan(0), name, i18n.Sprintf("there is no variable %s", quote(name)), i18n.Sprintf("did you mean `%s`?", near))
 		return false
 	}
+
 	return true
 }
 
@@ -108,6 +114,7 @@ func (s *setter) descend(n *node, k int) {
 			n.Kind = listNode
 		}
 	}
+
 	switch n.Kind {
 	case scalarNode:
 		if k == 0 || (shorthands[s.parts[k-1]] == "" && !s.inArrivals(k)) {
@@ -152,14 +159,17 @@ func (s *setter) intoMapping(n *node, k int) {
 			didYouMean(part, n.Keys()))
 		return
 	}
+
 	if isArrivalForm(part) && s.inArrivals(k) {
 		n.Entries = slices.DeleteFunc(n.Entries, func(e entry) bool { return excludes(part, e.Key) })
 	}
+
 	i := n.Index(part)
 	if i < 0 {
 		n.Entries = append(n.Entries, entry{Key: part, At: s.partSpan(k), Value: &node{At: s.partSpan(k)}})
 		i = len(n.Entries) - 1
 	}
+
 	s.step(n.Entries[i].Value, k)
 }
 
@@ -172,9 +182,11 @@ func (s *setter) intoList(n *node, k int) {
 			i18n.Sprintf("indexes start at 0; %d appends an element", len(n.Items)))
 		return
 	}
+
 	if i == len(n.Items) {
 		n.Items = append(n.Items, &node{At: s.partSpan(k)})
 	}
+
 	s.step(n.Items[i], k)
 }
 

@@ -10,9 +10,11 @@ import (
 // TestHostile: whatever the file, the errors are short and printable.
 func TestHostile(t *testing.T) {
 	t.Parallel()
+
 	for name, text := range hostile() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			p, err := Parse("x.yaml", []byte(text), nil)
 			got := errorText(t, name, p, err)
 			if got == "" || len(got) > 64<<10 {

@@ -47,6 +47,7 @@ func (d *decoder) readSource(src *source, text []byte) *node {
 	if builtIn, err := library.Files.ReadFile(libraryFile(src.name)); err == nil && ambiguous && !bytes.Equal(builtIn, text) {
 		d.plan.Shadowing = append(d.plan.Shadowing, src.id)
 	}
+
 	if keys := strictyaml.TopKeys(text); isOMB(keys) {
 		return d.readOMB(src, text)
 	} else if slices.Contains(keys, "driverClass") {
@@ -55,19 +56,23 @@ func (d *decoder) readSource(src *source, text []byte) *node {
 		d.incomplete = true
 		return nil
 	}
+
 	root := d.ParseFile(src.name, text)
 	d.incomplete = d.incomplete || d.ErrorCount() > 0
 	if root == nil || root.Kind != mapNode {
 		return root
 	}
+
 	i := root.Index("extends")
 	if i < 0 {
 		return root
 	}
+
 	base := root.Entries[i].Value
 	if base.Kind == nullNode {
 		base.At = root.Entries[i].At
 	}
+
 	root.Entries = slices.Delete(root.Entries, i, i+1)
 	d.rewritten = true
 	return d.extend(src, root, base)
@@ -80,6 +85,7 @@ func (d *decoder) extend(src *source, root, name *node) *node {
 		d.incomplete = true
 		return root
 	}
+
 	switch {
 	case name.Kind == nullNode:
 		return reject(i18n.Sprintf("`extends` has no value"), i18n.Sprintf("write the name of a workload, or leave out the key"))
@@ -89,6 +95,7 @@ func (d *decoder) extend(src *source, root, name *node) *node {
 	case strings.Contains(name.Text, "${"):
 		return reject(i18n.Sprintf("`extends` cannot use variables"), i18n.Sprintf("write the name out"))
 	}
+
 	base, text, err := findBase(src, name.Text)
 	if err != nil {
 		return reject(i18n.MessageOf(err), i18n.None)
@@ -97,14 +104,17 @@ func (d *decoder) extend(src *source, root, name *node) *node {
 		return reject(i18n.Sprintf("there is no workload %s to extend", quote(name.Text)),
 			didYouMean(strings.TrimSuffix(path.Base(name.Text), ".yaml"), libraryNames()))
 	}
+
 	for _, f := range d.files {
 		if f.id == base.id {
 			return reject(describeCycle(d.files, base), i18n.Sprintf("remove `extends` from one of them"))
 		}
 	}
+
 	if len(d.files) >= maxExtendsDepth {
 		return reject(i18n.Sprintf("more than %d files extend one another", maxExtendsDepth), i18n.Sprintf("merge some of them"))
 	}
+
 	under := d.readSource(base, text)
 	if under == nil {
 		return root
@@ -118,10 +128,12 @@ func describeCycle(chain []*source, again *source) i18n.Message {
 	if i == len(chain)-1 {
 		return i18n.Sprintf("%s extends itself", quote(again.name))
 	}
+
 	var names []string
 	for _, s := range append(slices.Clone(chain[i:]), again) {
 		names = append(names, quote(s.name))
 	}
+
 	return i18n.Sprintf("the files extend one another in a cycle: %s", strings.Join(names, " → "))
 }
 
@@ -135,11 +147,13 @@ func findBase(src *source, name string) (*source, []byte, error) {
 			where = filepath.Join(src.dir, name)
 			label = filepath.Join(filepath.Dir(src.name), name)
 		}
+
 		for _, end := range []string{"", ".yaml"} {
 			base := fileSource(label+end, where+end)
 			if base.id == src.id && libraryFile(name) != "" {
 				continue
 			}
+
 			text, err := readBase(where + end)
 			if err == nil {
 				return base, text, nil
@@ -149,6 +163,7 @@ func findBase(src *source, name string) (*source, []byte, error) {
 			}
 		}
 	}
+
 	if entry := libraryFile(name); entry != "" {
 		text, err := library.Files.ReadFile(entry)
 		return librarySource(entry+" of the library", entry, src.dir), text, err
@@ -189,11 +204,13 @@ func mergeNodes(under, over *node, key string) *node {
 	if under.Kind != mapNode || over.Kind != mapNode || (!hasUserKeys(key) && differInKind(under, over)) {
 		return over
 	}
+
 	out := &node{Kind: mapNode, At: over.At, Entries: slices.Clone(under.Entries)}
 	if i := slices.IndexFunc(over.Entries, func(e entry) bool { return isArrivalForm(e.Key) }); key == "arrivals" && i >= 0 {
 		out.Entries = slices.DeleteFunc(out.Entries,
 			func(e entry) bool { return over.Index(e.Key) < 0 && excludes(over.Entries[i].Key, e.Key) })
 	}
+
 	next := -1 // index for the next new key; not known yet
 	for _, e := range over.Entries {
 		i := out.Index(e.Key)
@@ -215,10 +232,12 @@ func mergeNodes(under, over *node, key string) *node {
 			case hasUserKeys(key):
 				below = "" // a name, even if it looks like a key of the language
 			}
+
 			out.Entries[i] = entry{Key: e.Key, At: e.At, Value: mergeNodes(out.Entries[i].Value, e.Value, below)}
 			next = i + 1
 		}
 	}
+
 	return out
 }
 
@@ -252,6 +271,7 @@ func insertionIndex(n *node, key string) int {
 	if key != "phases" || last < 0 {
 		return last + 1
 	}
+
 	e := n.Entries[last]
 	if flag := e.Value.Get("drain"); (flag != nil && flag.Text == "true") || (flag == nil && e.Key == "drain") {
 		return last
@@ -275,16 +295,19 @@ func (d *decoder) relocatePath(n *node) string {
 	if filepath.IsAbs(n.Text) {
 		return n.Text
 	}
+
 	home := d.files[0].dir
 	if n.At.Set > 0 || n.At.File == 0 {
 		return filepath.Join(home, n.Text)
 	}
+
 	where := filepath.Join(d.files[n.At.File].dir, n.Text)
 	if rel, err := filepath.Rel(home, where); err == nil {
 		n.Text = rel
 	} else if abs, err := filepath.Abs(where); err == nil {
 		n.Text = abs
 	}
+
 	return where
 }
 
@@ -294,6 +317,7 @@ func (d *decoder) openData(o *object, key string, n *node, hint i18n.Message) *o
 		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s is empty", quote(key)), hint)
 		return nil
 	}
+
 	f, err := openRegular(d.resolvePath(n))
 	if err != nil {
 		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s cannot be read: %s", quote(n.Text), errorWithoutPath(err)),
@@ -301,6 +325,7 @@ func (d *decoder) openData(o *object, key string, n *node, hint i18n.Message) *o
 	} else {
 		d.addDataFile(f.Name())
 	}
+
 	return f
 }
 
@@ -328,6 +353,7 @@ func openRegular(name string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// The files in /proc look regular, and one has this process's environment with the secret key.
 	if info, err := os.Stat(name); (err == nil && !info.Mode().IsRegular()) || strings.HasPrefix(name, "/proc/") {
 		return nil, errNotRegular
@@ -344,6 +370,7 @@ func (d *decoder) readContentFile(o *object, n *node) []byte {
 		return nil
 	}
 	defer f.Close()
+
 	data, err := io.ReadAll(io.LimitReader(f, MaxContentSize+1))
 	switch path := o.pathTo("path"); {
 	case err != nil:
@@ -356,6 +383,7 @@ func (d *decoder) readContentFile(o *object, n *node) []byte {
 	default:
 		return data
 	}
+
 	return nil
 }
 
@@ -384,6 +412,7 @@ func Library() (all []Entry) {
 		}
 		all = append(all, e)
 	}
+
 	return all
 }
 
@@ -403,6 +432,7 @@ func Standalone(name string) (file, text string, err error) {
 	if err != nil {
 		return "", "", err
 	}
+
 	d := &decoder{}
 	if root := d.readSource(src, data); d.rewritten {
 		comment, _, _ := strings.Cut(string(data), "\n\n")
@@ -427,6 +457,7 @@ func (e *NotFoundError) Translatable() i18n.Message {
 	if near := nearest(strings.TrimSuffix(path.Base(name), ".yaml"), libraryNames()); near != "" {
 		text = i18n.Sprintf("%s; did you mean `%s.yaml`?", text, near)
 	}
+
 	return i18n.Sprintf("%s\n%s", text, ListLibrary())
 }
 
@@ -441,10 +472,12 @@ func findWorkload(name, dir string) (*source, []byte, error) {
 	if dir != "" && !filepath.IsAbs(name) {
 		where = filepath.Join(dir, name)
 	}
+
 	for _, candidate := range []string{where, where + ".yaml"} {
 		if builtIn || slices.Contains(libraryNames(), name) {
 			break
 		}
+
 		text, err := readFile(candidate)
 		if err == nil {
 			return fileSource(name, candidate), text, nil
@@ -453,6 +486,7 @@ func findWorkload(name, dir string) (*source, []byte, error) {
 			return nil, nil, i18n.Errorf("reading workload: %w", err)
 		}
 	}
+
 	if entry != "" {
 		text, err := library.Files.ReadFile(entry)
 		return librarySource(name, entry, dir), text, err
@@ -468,14 +502,17 @@ func readFile(name string) ([]byte, error) {
 	if name == "" || strings.ContainsRune(name, 0) {
 		return nil, fs.ErrNotExist
 	}
+
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
+
 	if info, err := f.Stat(); err == nil && info.IsDir() {
 		return nil, fs.ErrNotExist
 	}
+
 	text, err := io.ReadAll(io.LimitReader(f, strictyaml.MaxFileSize+1))
 	if err != nil {
 		return nil, i18n.Errorf("%s: %w", name, err)

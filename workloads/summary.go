@@ -19,19 +19,24 @@ func (p *Plan) Summary() i18n.Message {
 	if p.Description != "" {
 		b.Printf(": %s", i18n.Phrase(p.Description))
 	}
+
 	for _, note := range p.Notes {
 		b.Printf("\nNote: %s", note)
 	}
+
 	for _, file := range p.DescribeFiles() {
 		b.Printf("\n%s", file)
 	}
+
 	b.Printf("\n\n")
 	messages, bytes, peak := p.writePhaseTable(&b)
 	b.Printf("\n")
 	p.writeEvents(&b)
 	p.writeGroups(&b)
+
 	if len(p.Thresholds) > 0 {
 		b.Printf("thresholds\n")
+
 		for _, t := range p.Thresholds {
 			switch {
 			case t.Default:
@@ -42,16 +47,20 @@ func (p *Plan) Summary() i18n.Message {
 				b.Printf("  %s\n", t.Text)
 			}
 		}
+
 		b.Printf("\n")
 	}
+
 	if p.ConsumesOnly() {
 		b.Printf("The workload only consumes, for %s at most.\n", p.Duration().String())
 		return b.Message()
 	}
+
 	closedLoops := i18n.None
 	if slices.ContainsFunc(p.Phases, Phase.hasUnknownCount) {
 		closedLoops = i18n.Sprintf(" and those of the closed loops")
 	}
+
 	length := i18n.Sprintf("%s at most", p.Duration().String())
 	top := i18n.Plain(formatRate(peak))
 	if slices.ContainsFunc(p.Phases, Phase.Unbounded) {
@@ -60,6 +69,7 @@ func (p *Plan) Summary() i18n.Message {
 	if peak == 0 {
 		top = i18n.Sprintf("not known")
 	}
+
 	b.Printf("In total %s messages%s, about %s of bodies, %s; peak %s; seed %d.\n",
 		formatCount(messages), closedLoops, formatSize(bytes), length, top, p.Seed)
 	b.Printf("The run is invalid when the generator is more than %s late (p99) or drops more than %g%% of the messages "+
@@ -85,8 +95,10 @@ func (p *Plan) writePhaseTable(b *i18n.Builder) (messages, bytes, peak float64) 
 	for _, producer := range p.Producers {
 		size[producer.Name] = producer.Size.Mean()
 	}
+
 	var w i18n.Builder
 	w.Printf("phase\tduration\tmessages\tarrivals\n")
+
 	for _, phase := range p.Phases {
 		n, at := 0., 0.
 		var arrivals []i18n.Message
@@ -99,13 +111,16 @@ func (p *Plan) writePhaseTable(b *i18n.Builder) (messages, bytes, peak float64) 
 			if len(p.Producers) > 1 {
 				text = i18n.Sprintf("%s %s", a.Producer, text)
 			}
+
 			arrivals = append(arrivals, text)
 		}
+
 		messages += n
 		peak = max(peak, at)
 		w.Printf("%s\t%s\t%s\t%s\n", phase.Name, phase.formatDuration(), phase.formatMessageCount(n),
 			phase.describeArrivals(arrivals))
 	}
+
 	b.Printf("%s", i18n.Table(w.Message()))
 	return messages, bytes, peak
 }
@@ -129,6 +144,7 @@ func (ph Phase) describeArrivals(arrivals []i18n.Message) i18n.Message {
 	case ph.Warmup:
 		return i18n.Sprintf("%s (warm-up, not judged)", i18n.Join(arrivals, ", "))
 	}
+
 	return i18n.Join(arrivals, ", ")
 }
 
@@ -165,10 +181,12 @@ func (a Arrivals) describe(length time.Duration) i18n.Message {
 	case a.Process == Trace:
 		return i18n.Sprintf("a recorded trace, up to %s", formatRate(a.Peak()))
 	}
+
 	var rates []string
 	lowest := math.Inf(1)
 	for i, r := range a.Rate {
 		lowest = min(lowest, r.PerSecond)
+
 		switch {
 		case i == 0:
 			rates = append(rates, formatRate(r.PerSecond))
@@ -179,6 +197,7 @@ func (a Arrivals) describe(length time.Duration) i18n.Message {
 			rates = append(rates, " → "+formatRate(r.PerSecond))
 		}
 	}
+
 	text := i18n.Plain(strings.Join(rates, ""))
 	if len(rates) > maxListedRates {
 		text = i18n.Sprintf("%s to %s in %d points, mean %s",
@@ -187,6 +206,7 @@ func (a Arrivals) describe(length time.Duration) i18n.Message {
 	if a.Process == Poisson {
 		text = i18n.Sprintf("%s, poisson", text)
 	}
+
 	return text
 }
 
@@ -207,6 +227,7 @@ func (d Dist) describe(format func(float64) string) i18n.Message {
 		}
 		return i18n.Sprintf("%s from %s to %s", plural(len(d.Values), "measured value"), format(minimum), format(maximum))
 	}
+
 	return i18n.Plain(format(d.A))
 }
 
@@ -219,14 +240,17 @@ func (p *Plan) writeGroups(b *i18n.Builder) {
 		}
 		b.Printf("broker settings: %s\n", strings.Join(all, ", "))
 	}
+
 	for _, g := range p.Producers {
 		b.Printf("producer group %s: %s to %s (%s), %s\n", g.Name, plural(g.Count, "connection"), g.Topic,
 			p.TopicOf(g.Topic).describe(), i18n.Join(g.traits(), ", "))
 	}
+
 	for _, c := range p.Consumers {
 		b.Printf("consumer group %s: %s of %s, %s\n", c.Name, plural(c.Members, "member"), c.Topic,
 			i18n.Join(c.traits(), ", "))
 	}
+
 	b.Printf("\n")
 }
 
@@ -238,6 +262,7 @@ func (g *Producer) traits() []i18n.Message {
 			all = append(all, i18n.Sprintf(format, args...))
 		}
 	}
+
 	switch g.Keys.Kind {
 	case KeyNone:
 	case KeyFlow:
@@ -245,15 +270,19 @@ func (g *Producer) traits() []i18n.Message {
 	default:
 		add(true, "%s keys", g.Keys.Kind)
 	}
+
 	add(g.Ordered, "in order of their keys")
 	add(len(g.Tags) > 0, "%s", plural(len(g.Tags), "tag"))
+
 	for _, q := range g.Properties {
 		add(true, "property %s", q.describe())
 	}
+
 	add(g.Batch > 1, "batches of %d", g.Batch)
 	if a := g.AutoBatch; a != nil {
 		add(true, "batches of up to %s, %s or %d messages", a.Linger, formatSize(float64(a.Bytes)), a.Messages)
 	}
+
 	add(g.OneWay, "one-way")
 	add(g.Compression != "", "compressed with %s from %s", g.Compression, formatSize(float64(g.MinCompressed())))
 	add(g.Delay.enabled(), "%s", g.Delay.describe())
@@ -272,6 +301,7 @@ func (c *Content) describe() i18n.Message {
 	case c.Records != nil:
 		return i18n.Sprintf("%s from %s, in order", plural(len(c.Records), "message"), printable(c.Path))
 	}
+
 	return i18n.Plain(string(c.Kind))
 }
 
@@ -292,6 +322,7 @@ func (d Delay) describe() i18n.Message {
 	} else if d.Level == 0 {
 		text = i18n.Sprintf("delayed by %s", d.After.describe(formatMicros))
 	}
+
 	if d.Share < 1 {
 		text = i18n.Sprintf("%s of them %s", formatPercent(d.Share), text)
 	}
@@ -308,6 +339,7 @@ func (t Transaction) describe() i18n.Message {
 			all = append(all, i18n.Sprintf("%s %s", formatPercent(o.share), o.what))
 		}
 	}
+
 	text := i18n.Sprintf("in transactions: %s", i18n.Join(all, ", "))
 	if t.Unknown > 0 {
 		text = i18n.Sprintf("%s (%s of these committed by the check)", text, formatPercent(t.CheckCommit))
@@ -321,12 +353,14 @@ func (c *Consumer) traits() []i18n.Message {
 	if c.SQL != "" {
 		all[0] = i18n.Sprintf("messages where %s", printable(c.SQL))
 	}
+
 	all = append(all, i18n.Sprintf("processing %s", c.Processing.describe(formatMicros)))
 	add := func(found bool, format string, args ...any) {
 		if found {
 			all = append(all, i18n.Sprintf(format, args...))
 		}
 	}
+
 	add(c.Mode != Push, "mode %s", c.Mode)
 	add(c.Mode == Pop, "invisible for %s", c.Invisible)
 	add(c.Broadcast, "broadcast")
@@ -364,9 +398,11 @@ func (p *Plan) writeEvents(b *i18n.Builder) {
 			if e.Drawn {
 				when = i18n.Sprintf("%s (random, seed %d)", when, p.Seed)
 			}
+
 			b.Printf("%s: %s\n", when, e.describe())
 		}
 	}
+
 	if found {
 		b.Printf("\n")
 	}
@@ -381,10 +417,12 @@ func (e Event) describe() i18n.Message {
 	case e.Fault != nil:
 		return describeFault(e.Fault)
 	}
+
 	var all []i18n.Message
 	for _, group := range slices.Sorted(maps.Keys(e.Members)) {
 		all = append(all, i18n.Sprintf("consumer group %s has %s", group, plural(e.Members[group], "member")))
 	}
+
 	return i18n.Join(all, ", ")
 }
 
@@ -399,6 +437,7 @@ func (r *Rewind) describeTarget() i18n.Message {
 	case r.Phase != "":
 		return i18n.Sprintf("to the start of %s", r.Phase)
 	}
+
 	return i18n.Sprintf("to where it was %s before", r.Back.String())
 }
 

@@ -61,12 +61,14 @@ func ParseTemplate(text string) ([]Segment, error) {
 		}
 		all, from = append(all, s), at[1]
 	}
+
 	all = append(all, Segment{Text: text[from:]})
 	for _, s := range all {
 		if start := unclosedPlaceholder.FindString(s.Text); start != "" {
 			return nil, i18n.Errorf("the placeholder that begins with %s is not closed by `}}`", quote(start))
 		}
 	}
+
 	return all, nil
 }
 
@@ -90,6 +92,7 @@ func (s *Segment) parsePlaceholder(text string) error {
 	case arguments != "" || !slices.Contains(placeholders, "{{"+name+"}}"):
 		return errorWithHint(i18n.Sprintf("the template has no placeholder %s", quote(text)), oneOf(placeholders))
 	}
+
 	return nil
 }
 
@@ -101,14 +104,17 @@ func (s *Segment) parseBounds(bounds []string) bool {
 		}
 		s.Decimals = max(s.Decimals, len(m[1]))
 	}
+
 	if len(bounds) != 2 {
 		return false
 	}
+
 	var scaled [2]float64
 	for i, text := range bounds {
 		v, _ := strconv.ParseFloat(text, 64) // it matches randomBound
 		scaled[i] = math.Round(v * math.Pow10(s.Decimals))
 	}
+
 	s.Low = int64(scaled[0])
 	s.High = int64(scaled[1])
 	return -1e15 <= scaled[0] && scaled[0] <= scaled[1] && scaled[1] <= 1e15 // exact in a float64
@@ -146,9 +152,11 @@ func (s *Segment) extremes(p *Producer) (shortest, longest string) {
 	case FieldChoice:
 		values = s.Choices
 	}
+
 	if len(values) == 0 {
 		return "", ""
 	}
+
 	byLength := func(a, b string) int { return len(a) - len(b) }
 	return slices.MinFunc(values, byLength), slices.MaxFunc(values, byLength)
 }

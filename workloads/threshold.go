@@ -70,15 +70,18 @@ func (d *decoder) readThresholdList(a thresholdList) {
 	if n.Kind == nullNode {
 		return
 	}
+
 	if n.Kind != listNode {
 		d.reportWrongKind(n, a.path, i18n.Plain("`thresholds`"), i18n.Sprintf("a list"),
 			i18n.Sprintf("for example `- rush.send.p99 <= 50ms`"))
 		return
 	}
+
 	if len(n.Items)+len(d.plan.Thresholds) > maxEntries {
 		d.Report(n.At, a.path, i18n.Sprintf("more than %d thresholds", maxEntries), i18n.None)
 		return
 	}
+
 	for i, item := range n.Items {
 		path := fmt.Sprintf("%s.%d", a.path, i)
 		o := d.newObject(item, path, i18n.None)
@@ -89,14 +92,17 @@ func (d *decoder) readThresholdList(a thresholdList) {
 				continue
 			}
 		}
+
 		if item.Kind != scalarNode {
 			d.reportWrongKind(item, path, i18n.Sprintf("a threshold"), i18n.Sprintf("a single line"),
 				i18n.Sprintf("for example `- rush.send.p99 <= 50ms`"))
 			continue
 		}
+
 		if item.Broken {
 			continue // it uses an unknown variable
 		}
+
 		if t, ok := d.readThreshold(item, path, a.phase); ok {
 			o.readAbortOnFail(&t)
 			o.readReplacesDefault(&t)
@@ -138,6 +144,7 @@ func (d *decoder) readThreshold(n *node, path, phase string) (Threshold, bool) {
 			i18n.Sprintf("for example `rush.send.p99 <= 50ms` or `lost == 0`"))
 		return t, false
 	}
+
 	t.Cmp = m[2]
 	if !slices.Contains(comparisons, t.Cmp) {
 		right := map[string]string{"=": "==", "=<": "<=", "=>": ">=", "!": "!="}[t.Cmp]
@@ -145,15 +152,18 @@ func (d *decoder) readThreshold(n *node, path, phase string) (Threshold, bool) {
 			i18n.Sprintf("did you mean `%s`?", right))
 		return t, false
 	}
+
 	if phase != "" {
 		t.Text = phase + "." + t.Text
 	}
+
 	value, window, windowed := cutWindow(m[3])
 	s := subject{d: d, n: n, path: path, text: m[1], t: &t, inPhaseSection: phase != ""}
 	ok := s.split() && s.check() && d.readLimitValue(n, path, value, &t)
 	if ok && windowed {
 		ok = d.readWindow(n, path, window, &t)
 	}
+
 	return t, ok
 }
 
@@ -183,10 +193,12 @@ func (d *decoder) readWindow(n *node, path, text string, t *Threshold) bool {
 	if t.Metric == "errorRate" && (t.Op == "receive" || t.Op == "delivery") {
 		return reject(i18n.Sprintf("messages that are missing in a window may still be in flight"), i18n.Sprintf("leave out `per`"))
 	}
+
 	micros, err := times.parse(text)
 	if err != nil {
 		return reject(err.message, err.hint)
 	}
+
 	every := d.plan.Limits.Interval
 	t.Window = asDuration(min(micros, 1e15))
 	switch {
@@ -197,6 +209,7 @@ func (d *decoder) readWindow(n *node, path, text string, t *Threshold) bool {
 		return reject(i18n.Sprintf("a window of %s is longer than the time that the threshold covers", quote(text)),
 			i18n.Sprintf("use a shorter one, or leave out `per`"))
 	}
+
 	return true
 }
 
@@ -218,10 +231,12 @@ func (d *decoder) subSpan(n *node, from int, part string) span {
 	if i < 0 || (at.Set == 0 && n.Quoted && strings.ContainsAny(n.Text, "\n\\")) {
 		return at
 	}
+
 	at.Column += len([]rune(n.Text[:from+i]))
 	if n.Quoted {
 		at.Column++
 	}
+
 	at.Width = max(len([]rune(part)), 1)
 	return at
 }
@@ -233,10 +248,12 @@ func (d *decoder) readLimitValue(n *node, path, text string, t *Threshold) bool 
 	if t.Def().IsLatency() {
 		m.defaultUnit = "ms"
 	}
+
 	at := n.At
 	if text != "" {
 		at = d.subSpan(n, strings.Index(n.Text, t.Cmp)+len(t.Cmp), text)
 	}
+
 	v, err := m.parse(text)
 	if err != nil {
 		d.Report(at, path, err.message, err.hint)
@@ -249,6 +266,7 @@ func (d *decoder) readLimitValue(n *node, path, text string, t *Threshold) bool 
 	if t.Unit != "/s" { // 0.7% must be exactly 0.007, so that 7 of 1,000 meet the limit
 		v, _ = strconv.ParseFloat(strconv.FormatFloat(v, 'g', 15, 64), 64)
 	}
+
 	t.Value = v
 	return true
 }
@@ -269,6 +287,7 @@ func (t Threshold) Holds(v float64) bool {
 	case "!=":
 		return v != t.Value
 	}
+
 	return false
 }
 
@@ -282,6 +301,7 @@ func (t Threshold) IsWorse(v, than float64) bool {
 	case "!=":
 		return math.Abs(v-t.Value) < math.Abs(than-t.Value)
 	}
+
 	return math.Abs(v-t.Value) > math.Abs(than-t.Value)
 }
 
@@ -293,6 +313,7 @@ func (t Threshold) FormatValue(v float64) string {
 	if round != nil && (v == t.Value || (round(v) != round(t.Value) && (t.Unit != "us" || i18n.Round3(v) != i18n.Round3(t.Value)))) {
 		return round(v)
 	}
+
 	unit, size := "", 1.0
 	switch t.Unit {
 	case "us":
@@ -306,6 +327,7 @@ func (t Threshold) FormatValue(v float64) string {
 	case "ratio":
 		unit, size = "%", 0.01
 	}
+
 	return strconv.FormatFloat(math.Round(v/size*1e6)/1e6, 'f', -1, 64) + unit
 }
 
@@ -344,6 +366,7 @@ func (s *subject) split() bool {
 	if results.LookupMetric(m[1]).IsLatency() {
 		head, s.t.ServiceTime = strings.CutSuffix(head, ".serviceTime")
 	}
+
 	head, broker, named := strings.Cut(head, "@")
 	s.t.Metric = m[1]
 	s.t.Broker = broker
@@ -359,15 +382,18 @@ func (s *subject) split() bool {
 		(len(before) == 1 && slices.Contains(faultActions, before[0]) && !s.d.isPhase(before[0]) && !s.isGroup(before[0])) {
 		return s.splitGap(before)
 	}
+
 	rest := s.cutOperation(before)
 	if s.inPhaseSection && len(rest) > 0 && rest[0] == s.t.Phase {
 		return s.fail(rest[0], i18n.Sprintf("the threshold is already listed in phase %s", quote(rest[0])),
 			i18n.Sprintf("leave out `%s.`", rest[0]))
 	}
+
 	maximum := 2
 	if s.inPhaseSection {
 		maximum = 1
 	}
+
 	switch {
 	case len(rest) > maximum:
 		return s.fail(s.text, i18n.Sprintf("%s has too many parts", quote(s.text)),
@@ -380,6 +406,7 @@ func (s *subject) split() bool {
 	case len(rest) == 1:
 		s.t.Phase = rest[0]
 	}
+
 	return true
 }
 
@@ -391,11 +418,13 @@ func (s *subject) misspeltFamily() (family []string) {
 		slices.ContainsFunc(ops, func(op string) bool { return first == op || strings.Contains(rest, op) }) {
 		return nil
 	}
+
 	for _, name := range results.MetricNames(results.OfRun) {
 		if word, _, _ := strings.Cut(name, "."); nearest(first, []string{word}) != "" {
 			family = append(family, name)
 		}
 	}
+
 	return family
 }
 
@@ -430,6 +459,7 @@ func (s *subject) splitGap(before []string) bool {
 	case d.incomplete || d.HasErrorIn("phases"):
 		return false
 	}
+
 	if !d.plan.HasFault(faults.Action(before[0])) {
 		return s.fail(before[0], i18n.Sprintf("%s needs a fault %s, and no phase has one", quote(s.text), quote(before[0])),
 			i18n.Sprintf("add one to the `events` of a phase, or leave out the threshold"))
@@ -437,6 +467,7 @@ func (s *subject) splitGap(before []string) bool {
 	if d.plan.SkipFaultProbes && (t.Metric == results.GapServer || t.Metric == results.GapRead) {
 		return s.fail(s.text, i18n.Sprintf("%s is measured by probes", quote(s.text)), i18n.Sprintf("remove `faultProbes: false`"))
 	}
+
 	t.Fault = before[0]
 	return true
 }
@@ -447,6 +478,7 @@ func (s *subject) cutOperation(parts []string) []string {
 	if len(parts) == 0 {
 		return parts
 	}
+
 	last := parts[len(parts)-1]
 	known := s.d.isPhase(last) || s.isGroup(last)
 	if (slices.Contains(ops, last) && !(known && s.hasNoOperation())) ||
@@ -454,6 +486,7 @@ func (s *subject) cutOperation(parts []string) []string {
 		s.t.Op = last
 		return parts[:len(parts)-1]
 	}
+
 	return parts
 }
 
@@ -475,10 +508,12 @@ func (s *subject) check() bool {
 	if t.Fault != "" {
 		return true
 	}
+
 	if t.Phase != "" && !d.isPhase(t.Phase) {
 		if d.incomplete {
 			return false
 		}
+
 		if len(d.plan.Phases) > 0 {
 			candidates := d.measuredPhases()
 			if t.Group == "" {
@@ -490,6 +525,7 @@ func (s *subject) check() bool {
 			return s.fail(t.Phase, i18n.Sprintf("there is no phase %s", quote(t.Phase)), s.suggest(t.Phase, candidates))
 		}
 	}
+
 	if t.Op != "" && !slices.Contains(ops, t.Op) {
 		return s.fail(t.Op, i18n.Sprintf("%s is not an operation", quote(t.Op)), didYouMean(t.Op, ops))
 	}
@@ -508,6 +544,7 @@ func (s *subject) checkBroker() bool {
 		return s.fail(s.text, i18n.Sprintf("the broker of a message that was not received is not known"),
 			i18n.Sprintf("leave out `@%s`", t.Broker))
 	}
+
 	return true
 }
 
@@ -574,6 +611,7 @@ func (s *subject) checkMetric() bool {
 		}
 		return s.fail(t.Metric, i18n.Sprintf("there is no metric %s", quote(t.Metric)), didYouMean(t.Metric, candidates))
 	}
+
 	return true
 }
 
@@ -594,6 +632,7 @@ func (s *subject) checkGroup() bool {
 	if d.incomplete {
 		return false
 	}
+
 	if s.isGroup(t.Group) {
 		kind := i18n.Sprintf("consumer group")
 		what := cmp.Or(t.Op, t.Metric)
@@ -603,6 +642,7 @@ func (s *subject) checkGroup() bool {
 		return s.fail(t.Group, i18n.Sprintf("%s applies to a %s, which %s is not", quote(what), kind, quote(t.Group)),
 			didYouMean(t.Group, s.groups()))
 	}
+
 	return s.fail(t.Group, i18n.Sprintf("there is no group %s", quote(t.Group)), s.suggest(t.Group, s.groups()))
 }
 
@@ -638,9 +678,11 @@ func (p *Plan) ParseThreshold(text string) (Threshold, error) {
 	} else if !ok {
 		return t, i18n.Errorf("%s is not a threshold", quote(text))
 	}
+
 	if message, hint := d.explainUnmeasurable(t); !message.IsZero() {
 		return t, errorWithHint(message, hint)
 	}
+
 	m := thresholdPattern.FindStringSubmatch(text)
 	t.Text = strings.Join([]string{m[1], t.Cmp, strings.Join(strings.Fields(m[3]), " ")}, " ")
 	return t, nil

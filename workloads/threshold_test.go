@@ -7,10 +7,12 @@ import (
 
 func TestParseThreshold(t *testing.T) {
 	t.Parallel()
+
 	plan, err := Load("flashsale", Options{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct{ text, want, wantErr string }{
 		{"outage <= 1s", "", "`outage.max`, `outage.total`"},
 		{"outages.max <= 1s", "", "`outage.max`, `outage.total`"},
@@ -55,10 +57,12 @@ func TestParseThreshold(t *testing.T) {
 // TestAtTheLimit checks that a value equal to the limit meets a threshold, in every unit.
 func TestAtTheLimit(t *testing.T) {
 	t.Parallel()
+
 	plan, err := Load("flashsale", Options{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for text, v := range map[string]float64{
 		"send.errorRate <= 0.7%": 7. / 1000, "send.errorRate <= 0.07%": 7. / 10_000, "send.max <= 8.03s": 8_030_000,
 		"send.p99 <= 2.01ms": 2010,

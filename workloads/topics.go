@@ -38,6 +38,7 @@ func TopicIndex(name string, count int, topic string) int {
 	case !ok || count <= 1 || len(suffix) < 2 || suffix[0] != '-' || (suffix != "-0" && suffix[1] < '1'):
 		return -1
 	}
+
 	i, err := strconv.Atoi(suffix[1:])
 	if err != nil || i >= count {
 		return -1
@@ -64,6 +65,7 @@ func (p *Plan) OnBrokers(n int) *Plan {
 			out.Topics[i].Divided = false
 		}
 	}
+
 	return &out
 }
 
@@ -98,6 +100,7 @@ func (d *decoder) readTopic(name, path string, n *node) Topic {
 		t.Count = count
 		queues = 1
 	}
+
 	t.Queues, t.Divided = o.integer("queues", queues, 1, 1e9), !o.flag("perBroker", true)
 	d.plan.SetsQueues = d.plan.SetsQueues || o.has("queues")
 	return t
@@ -120,6 +123,7 @@ func (d *decoder) checkTopicCounts(root *node) {
 				i18n.Sprintf("a broker maps a file for each queue, and Linux allows a process 65,530 mappings; lower %s", lower))
 			return
 		}
+
 		for _, other := range d.plan.Topics {
 			if t.Count == 0 && other.Count > 1 && TopicIndex(other.Name, other.Count, t.Name) >= 0 {
 				d.Report(at, path, i18n.Sprintf("%s is also one of the topics of %s", quote(t.Name), quote(other.Name)),
@@ -127,6 +131,7 @@ func (d *decoder) checkTopicCounts(root *node) {
 			}
 		}
 	}
+
 	d.checkClientQueues(root)
 }
 
@@ -143,11 +148,13 @@ func (d *decoder) checkClientQueues(root *node) {
 		}
 		return total > maxClientQueues
 	}
+
 	for _, p := range d.plan.Producers {
 		if exceeds("producers", p.Name, p.Topic, p.Count) {
 			return
 		}
 	}
+
 	for _, c := range d.plan.Consumers {
 		if exceeds("consumers", c.Name, c.Topic, c.Members) {
 			return

@@ -75,18 +75,22 @@ func (d *decoder) readTraceSpec(n *node, path string, length time.Duration, a *A
 	if d.traces != nil {
 		d.traces[n] = t
 	}
+
 	if t.rate == nil {
 		a.Process = Trace
 		a.Times = t.times
 		return
 	}
+
 	a.Recorded = true
+
 	for i, p := range t.rate {
 		if i > 0 && t.rate[i-1].At >= length {
 			break
 		}
 		a.Rate = append(a.Rate, RatePoint{p.At, p.PerSecond * d.plan.Intensity})
 	}
+
 	if peak := a.Peak(); peak > maxRate {
 		d.Report(n.At, path, i18n.Sprintf("the trace reaches %s; at most %s is possible", formatRate(peak), formatRate(maxRate)),
 			i18n.Sprintf("lower `speed` or `intensity`"))
@@ -104,11 +108,13 @@ func (d *decoder) readTraceFile(o *object, length time.Duration) parsedTrace {
 	if file == nil || d.HasErrorIn(o.path) {
 		return parsedTrace{}
 	}
+
 	f := d.openData(o, "file", file, hint)
 	if f == nil {
 		return parsedTrace{}
 	}
 	defer f.Close()
+
 	t, err := readTrace(f, opt, length)
 	switch {
 	case err != nil:
@@ -120,6 +126,7 @@ func (d *decoder) readTraceFile(o *object, length time.Duration) parsedTrace {
 		o.reject("values", i18n.Sprintf("%s has only times, and each is one arrival", quote(file.Text)),
 			i18n.Sprintf("leave out `values`"))
 	}
+
 	return t
 }
 
@@ -139,6 +146,7 @@ func readTrace(file io.Reader, opt traceOptions, length time.Duration) (t parsed
 		default:
 			t.times = append(t.times, time.Duration(math.Round(at*1e9)))
 		}
+
 		return true, nil
 	}}
 	if err = r.read(file); err == nil && curve != nil {
@@ -147,6 +155,7 @@ func readTrace(file io.Reader, opt traceOptions, length time.Duration) (t parsed
 	if err != nil {
 		return parsedTrace{length: length}, err
 	}
+
 	t.length = length
 	return t, nil
 }
@@ -158,14 +167,17 @@ func compileCurve(rows []traceRow, opt traceOptions, rowError func(line int, err
 	if err != nil {
 		return nil, rowError(line, err)
 	}
+
 	areCounts := opt.values == "counts" || (opt.values == "" && rows[0].isCount)
 	if opt.values == "" && !areCounts && !slices.ContainsFunc(rows, func(r traceRow) bool { return r.perSecond }) {
 		return nil, i18n.Errorf("its values could be the messages of each step or messages per second: " +
 			"write `values: counts` or `values: rates` beside `file`")
 	}
+
 	at := func(seconds float64) time.Duration { // the cap is far above any phase, and prevents an overflow
 		return time.Duration(min((seconds-rows[0].seconds)/opt.speed, 1e7) * 1e9).Round(time.Microsecond)
 	}
+
 	var points []RatePoint
 	for i, row := range rows {
 		end := row.seconds + step
@@ -176,8 +188,10 @@ func compileCurve(rows []traceRow, opt traceOptions, rowError func(line int, err
 		if areCounts {
 			rate /= end - row.seconds
 		}
+
 		points = append(points, RatePoint{at(row.seconds), rate}, RatePoint{at(end), rate})
 	}
+
 	return append(points, RatePoint{At: points[len(points)-1].At}), nil
 }
 
@@ -187,6 +201,7 @@ func findStep(rows []traceRow) (step float64, line int, err error) {
 	if len(rows) < 2 {
 		return 0, rows[0].line, i18n.Errorf("a curve needs a second row, which tells the length of a step")
 	}
+
 	var steps []float64
 	for i, row := range rows[1:] {
 		if row.seconds == rows[i].seconds {
@@ -194,6 +209,7 @@ func findStep(rows []traceRow) (step float64, line int, err error) {
 		}
 		steps = append(steps, row.seconds-rows[i].seconds)
 	}
+
 	step = slices.Sorted(slices.Values(steps))[(len(steps)-1)/2]
 	usual := 0
 	for _, s := range steps {
@@ -201,6 +217,7 @@ func findStep(rows []traceRow) (step float64, line int, err error) {
 			usual++
 		}
 	}
+
 	if i := slices.IndexFunc(steps, func(s float64) bool { return s > 1.5*step }); i >= 0 && 2*usual > len(steps) {
 		return 0, rows[i+1].line, i18n.Errorf("there is a gap of %s before it, and the other rows are %s apart; "+
 			"add the missing rows, with 0 if nothing was sent", formatMicros(steps[i]*1e6), formatMicros(step*1e6))

@@ -27,6 +27,7 @@ func parseTrace(t *testing.T, file, keys string, set ...string) (*Plan, error) {
 
 func TestSingleArrivals(t *testing.T) {
 	t.Parallel()
+
 	const s = time.Second
 	for _, c := range []struct {
 		name, text string
@@ -51,6 +52,7 @@ func TestSingleArrivals(t *testing.T) {
 			t.Errorf("%s: %v (-want +got):\n%s", c.name, err, diff)
 		}
 	}
+
 	a := Arrivals{Process: Trace, Times: []time.Duration{0, 0, s, 3 * s}}
 	if n, peak := a.Planned(3*s), a.Peak(); n != 3 || peak != 2 {
 		t.Errorf("the trace plans %g arrivals, at most %g/s", n, peak)
@@ -62,6 +64,7 @@ const prometheusResponse = `{"status":"success","data":{"resultType":"matrix","r
 // Each file describes a minute at 500/s and a minute at 1,250.5/s.
 func TestCurveFormats(t *testing.T) {
 	t.Parallel()
+
 	want := []RatePoint{{0, 500}, {time.Minute, 500}, {time.Minute, 1250.5}, {2 * time.Minute, 1250.5}}
 	for name, c := range map[string]struct{ file, keys string }{
 		"counts":             {"0,30000\n60,75030\n", "values: counts"},
@@ -82,6 +85,7 @@ func TestCurveFormats(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
+
 		phase := p.Phases[0]
 		if diff := cmp.Diff(want, phase.Arrivals[0].Rate, cmpopts.EquateApprox(1e-12, 0)); diff != "" ||
 			phase.Duration != 2*time.Minute {
@@ -92,6 +96,7 @@ func TestCurveFormats(t *testing.T) {
 
 func TestCurveIsScaled(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		set            string
 		length         time.Duration
@@ -109,6 +114,7 @@ func TestCurveIsScaled(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		phase := p.Phases[0]
 		if n, peak := phase.Arrivals[0].Planned(phase.Duration), phase.Arrivals[0].Peak(); phase.Duration != c.length ||
 			n != c.messages || peak != c.peak {
@@ -120,15 +126,18 @@ func TestCurveIsScaled(t *testing.T) {
 // The plan of a curve grows with its rows, and not with its messages.
 func TestCurveOfAWeek(t *testing.T) {
 	t.Parallel()
+
 	const rows = 7*24*60*4 + 1
 	file := []byte("time,rate\n")
 	for i := range rows {
 		file = fmt.Appendf(file, "%d,%d\n", 1_700_000_000+15*i, 10_000+i%2)
 	}
+
 	p, err := parseTrace(t, string(file), "", "consumers={billing: {}}")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	a := p.Phases[0].Arrivals[0]
 	if n := a.Planned(p.Phases[0].Duration); math.Abs(n/(rows*15*10_000.5)-1) > 1e-6 || len(a.Rate) > 2*rows+1 || a.Times != nil {
 		t.Errorf("%g messages in %d points", n, len(a.Rate))
@@ -137,6 +146,7 @@ func TestCurveOfAWeek(t *testing.T) {
 
 func TestTraceErrors(t *testing.T) {
 	t.Parallel()
+
 	const rates = "values: rates"
 	for _, c := range []struct{ file, keys, want string }{
 		{"0\nx\n", "", "line 2: `x` is not a time like those above it"},

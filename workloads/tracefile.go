@@ -55,11 +55,13 @@ func (t *traceReader) read(file io.Reader) error {
 	if start, _ := r.Peek(len(byteOrderMark)); string(start) == byteOrderMark {
 		_, _ = r.Discard(len(start)) // they are in the buffer
 	}
+
 	start, _ := r.Peek(64) // a shorter file is no error here, and the next read repeats any other
 	t.isJSON = strings.HasPrefix(strings.TrimSpace(string(start)), "{")
 	if t.isJSON {
 		return t.readPrometheus(r)
 	}
+
 	return t.readCSV(r)
 }
 
@@ -72,16 +74,20 @@ func (t *traceReader) readPrometheus(r io.Reader) error {
 			Result     []struct{ Values [][2]json.RawMessage }
 		}
 	}
+
 	err := json.NewDecoder(io.LimitReader(r, MaxContentSize)).Decode(&response)
 	if response.ErrorType != "" {
 		return i18n.Errorf("the query has failed: %s", quote(response.Error))
 	} else if err != nil || response.Data.ResultType != "matrix" {
 		return i18n.Errorf("it is not the response to a range query of Prometheus, /api/v1/query_range")
 	}
+
 	if n := len(response.Data.Result); n != 1 {
 		return i18n.Errorf("the query returned %d series; use one that returns exactly one, such as sum(rate(…[1m]))", n)
 	}
+
 	t.index = 1
+
 	for i, sample := range response.Data.Result[0].Values {
 		if more, err := t.addRow(i+1, []string{string(sample[0]), strings.Trim(string(sample[1]), `"`)}); err != nil {
 			return t.rowError(i+1, err)
@@ -89,6 +95,7 @@ func (t *traceReader) readPrometheus(r io.Reader) error {
 			break
 		}
 	}
+
 	return nil
 }
 
@@ -97,17 +104,20 @@ func (t *traceReader) readCSV(r io.Reader) error {
 	const widest = 64 << 10
 	scan := bufio.NewScanner(r)
 	scan.Buffer(nil, widest)
+
 	for line := 1; scan.Scan(); line++ {
 		text := strings.TrimSpace(scan.Text())
 		if text == "" || strings.HasPrefix(text, "#") || (t.comma == 0 && strings.HasPrefix(text, "sep=")) {
 			continue
 		}
+
 		if more, err := t.addLine(line, text); err != nil {
 			return t.rowError(line, err)
 		} else if !more {
 			return nil
 		}
 	}
+
 	if err := scan.Err(); err != nil {
 		return i18n.Errorf("it is not a text file with short lines: %w", err)
 	}
@@ -119,10 +129,12 @@ func (t *traceReader) addLine(line int, text string) (more bool, err error) {
 	if isFirst {
 		t.comma = findSeparator(text)
 	}
+
 	columns, err := splitColumns(text, t.comma)
 	if err != nil {
 		return false, err
 	}
+
 	if t.clock == nil {
 		if _, err := newTraceClock(columns[0]); err != nil && isFirst {
 			t.headings = columns
@@ -130,10 +142,12 @@ func (t *traceReader) addLine(line int, text string) (more bool, err error) {
 		} else if err != nil {
 			return false, err
 		}
+
 		if err := t.chooseColumn(max(len(columns), len(t.headings))); err != nil {
 			return false, err
 		}
 	}
+
 	if width := max(t.index+1, len(t.headings)); len(columns) > width {
 		return false, i18n.Errorf("it has more columns than the first line")
 	}
@@ -163,9 +177,11 @@ func splitColumns(line string, comma rune) (columns []string, err error) {
 			return nil, i18n.Errorf("it is not valid CSV")
 		}
 	}
+
 	for i := range columns {
 		columns[i] = strings.TrimSpace(columns[i])
 	}
+
 	return columns, nil
 }
 
@@ -184,6 +200,7 @@ func (t *traceReader) chooseColumn(n int) error {
 			return i18n.Errorf("there is no column %s", quote(t.column))
 		}
 	}
+
 	return nil
 }
 
@@ -196,6 +213,7 @@ func (t *traceReader) addRow(line int, columns []string) (more bool, err error) 
 			return false, err
 		}
 	}
+
 	row := traceRow{line: line, hasValue: t.index > 0}
 	if row.seconds, err = t.clock.seconds(columns[0]); err != nil {
 		return false, err
@@ -204,6 +222,7 @@ func (t *traceReader) addRow(line int, columns []string) (more bool, err error) 
 	} else if row.seconds < t.last {
 		return false, i18n.Errorf("%s is before the time above it", quote(columns[0]))
 	}
+
 	t.last = row.seconds
 	if !row.hasValue {
 		return t.yield(row)
@@ -211,6 +230,7 @@ func (t *traceReader) addRow(line int, columns []string) (more bool, err error) 
 	if t.index >= len(columns) {
 		return false, errNoTraceValue
 	}
+
 	row.value, row.perSecond, err = parseTraceValue(columns[t.index], t.comma == ';')
 	if err != nil {
 		return false, err
@@ -219,6 +239,7 @@ func (t *traceReader) addRow(line int, columns []string) (more bool, err error) 
 		row.perSecond = rateHeading.MatchString(t.headings[t.index])
 		row.isCount = strings.EqualFold(t.headings[t.index], "count")
 	}
+
 	return t.yield(row)
 }
 
@@ -238,6 +259,7 @@ func parseTraceValue(text string, decimalComma bool) (v float64, perSecond bool,
 	if slices.Contains([]string{"", "null", "undefined", "NaN"}, text) {
 		return 0, false, errNoTraceValue
 	}
+
 	if m := traceValue.FindStringSubmatch(text); m != nil {
 		number := m[1]
 		switch {
@@ -251,10 +273,12 @@ func parseTraceValue(text string, decimalComma bool) (v float64, perSecond bool,
 		case groupedByCommas.MatchString(number):
 			number = strings.ReplaceAll(number, ",", "")
 		}
+
 		if v, err = strconv.ParseFloat(number, 64); err == nil {
 			return v * valueFactors[m[2]], m[3] != "", nil
 		}
 	}
+
 	return 0, false, i18n.Errorf("%s is neither a number of messages nor a rate per second", quote(text))
 }
 
@@ -271,6 +295,7 @@ func newTraceClock(first string) (*traceClock, error) {
 	if t, ok := ParseTimestamp(first, time.UTC); ok {
 		return &traceClock{isTimestamp: true, start: t}, nil
 	}
+
 	v, err := strconv.ParseFloat(first, 64)
 	switch {
 	case err != nil || math.IsNaN(v) || math.IsInf(v, 0):
@@ -280,6 +305,7 @@ func newTraceClock(first string) (*traceClock, error) {
 	case v >= 1e8: // as seconds from any start this would be more than three years
 		return &traceClock{unit: 1, zero: v}, nil
 	}
+
 	return &traceClock{unit: 1}, nil
 }
 

@@ -104,6 +104,7 @@ func (m measure) parse(text string) (float64, *quantityError) {
 	if rest == "" {
 		return 0, &quantityError{i18n.Sprintf("expected %s", m.name), i18n.Sprintf("for example %s", m.example)}
 	}
+
 	total, seen := 0., false
 	for rest != "" {
 		number, name, tail := splitQuantity(rest)
@@ -115,6 +116,7 @@ func (m measure) parse(text string) (float64, *quantityError) {
 			return 0, &quantityError{i18n.Sprintf("%s cannot be negative: %s", m.name, quote(text)),
 				i18n.Sprintf("for example %s", m.example)}
 		}
+
 		factor, unitErr := m.factor(text, number, name, value)
 		if unitErr != nil {
 			return 0, unitErr
@@ -122,15 +124,18 @@ func (m measure) parse(text string) (float64, *quantityError) {
 		if seen && !m.compound {
 			return 0, m.mismatch(text)
 		}
+
 		if factor < 0 {
 			value /= -factor
 		} else {
 			value *= factor
 		}
+
 		total = total + value
 		rest = strings.TrimSpace(tail)
 		seen = true
 	}
+
 	if math.IsInf(total, 0) || math.IsNaN(total) {
 		return 0, &quantityError{i18n.Sprintf("%s is out of range", quote(text)), i18n.Sprintf("for example %s", m.example)}
 	}
@@ -166,6 +171,7 @@ func (m measure) factor(text, number, name string, value float64) (float64, *qua
 		return 0, &quantityError{i18n.Sprintf("%s needs a unit: %s", m.name, quote(text)),
 			i18n.Sprintf("did you mean `%s%s`?", number, m.defaultUnit)}
 	}
+
 	var names []string
 	for _, u := range m.units {
 		if strings.EqualFold(u.name, name) || slices.Contains(u.misspellings, strings.ToLower(name)) {
@@ -175,10 +181,12 @@ func (m measure) factor(text, number, name string, value float64) (float64, *qua
 			return 0, &quantityError{i18n.Sprintf("%s is not a unit of %s", quote(name), m.name),
 				i18n.Sprintf("did you mean `%s%s`?", number, u.name)}
 		}
+
 		if u.name != "" {
 			names = append(names, u.name)
 		}
 	}
+
 	if len(names) == 0 {
 		return 0, &quantityError{i18n.Sprintf("%s is a number without a unit, found %s", m.name, quote(text)),
 			i18n.Sprintf("did you mean `%s`?", number)}
@@ -201,6 +209,7 @@ func formatSize(b float64) string {
 			return trimZero(strconv.FormatFloat(b/u.size, 'f', 1, 64)) + " " + u.name
 		}
 	}
+
 	return trimZero(strconv.FormatFloat(b, 'f', 1, 64)) + " B"
 }
 
@@ -255,6 +264,7 @@ func (m measure) format(v float64) string {
 	case shares.name.Text:
 		return fmt.Sprintf("%g%%", v*100)
 	}
+
 	if v == math.Trunc(v) {
 		return formatCount(v)
 	}

@@ -22,13 +22,16 @@ func (d *decoder) substituteVariables(root *node) {
 	if root.Kind != mapNode {
 		return
 	}
+
 	v := resolver{d: d, values: map[string]*node{}, used: map[string]bool{}}
 	if i := root.Index("vars"); i >= 0 {
 		v.declare(root.Entries[i].Value)
 		root.Entries = slices.Delete(root.Entries, i, i+1)
 		d.rewritten = true
 	}
+
 	v.walk(root, "")
+
 	for _, name := range v.names {
 		if at := v.at[name]; !v.used[name] && !v.values[name].Broken && !d.incomplete && at.File == 0 {
 			d.Report(at, "vars."+name, i18n.Sprintf("variable %s is not used", quote(name)),
@@ -49,12 +52,14 @@ type resolver struct {
 
 func (v *resolver) declare(n *node) {
 	v.at = map[string]span{}
+
 	if n.Kind != mapNode && n.Kind != nullNode {
 		v.d.reportWrongKind(n, "vars", i18n.Plain("`vars`"), i18n.Sprintf("a mapping from names to values"),
 			i18n.Sprintf("for example `vars: {peak: 2000/s}`"))
 		v.d.incomplete = true
 		return
 	}
+
 	for _, e := range n.Entries {
 		path := "vars." + e.Key
 		if !varName.MatchString(e.Key) {
@@ -62,9 +67,11 @@ func (v *resolver) declare(n *node) {
 				i18n.Sprintf("use letters, digits, `-` and `_`, at most 64"))
 			continue
 		}
+
 		v.names = append(v.names, e.Key)
 		v.at[e.Key] = e.At
 		v.values[e.Key] = e.Value
+
 		switch {
 		case secret.IsName(e.Key):
 			v.d.Report(e.At, path,
@@ -76,6 +83,7 @@ func (v *resolver) declare(n *node) {
 		default:
 			continue
 		}
+
 		v.values[e.Key] = &node{Kind: scalarNode, At: e.At, Broken: true}
 	}
 }
@@ -100,17 +108,20 @@ func (v *resolver) substitute(n *node, path string) {
 	if !strings.Contains(n.Text, "${") {
 		return
 	}
+
 	v.d.rewritten = true
 	rest := referencePattern.ReplaceAllString(n.Text, "")
 	if strings.Contains(rest, "${") {
 		v.fail(n, path, i18n.Sprintf("`${` is not closed"), i18n.Sprintf("write `${name}` or `${name:-default}`"))
 		return
 	}
+
 	text := referencePattern.ReplaceAllStringFunc(n.Text, func(ref string) string { return v.value(n, path, ref) })
 	if len(text) > strictyaml.MaxFileSize {
 		v.fail(n, path, i18n.Sprintf("the value is too long after its variables are substituted"), i18n.None)
 		return
 	}
+
 	n.Text = text
 }
 
@@ -126,8 +137,10 @@ func (v *resolver) value(n *node, path, ref string) string {
 		v.fail(n, path, i18n.Sprintf("%s is not a variable", quote(ref)), i18n.Sprintf("write `${name}` or `${name:-default}`"))
 		return ""
 	}
+
 	name := m[1]
 	v.used[name] = true
+
 	target := v.values[name]
 	switch {
 	case target == nil && strings.Contains(ref, ":-"):
@@ -140,12 +153,14 @@ func (v *resolver) value(n *node, path, ref string) string {
 			i18n.Sprintf("give it a value without that reference"))
 		return ""
 	}
+
 	v.stack = append(v.stack, name)
 	v.substitute(target, "vars."+name)
 	v.stack = v.stack[:len(v.stack)-1]
 	if target.Broken {
 		v.d.Mute(n)
 	}
+
 	return target.Text
 }
 
@@ -159,5 +174,6 @@ func (v *resolver) reportUnknown(n *node, path, name string) {
 		v.d.Mute(n)
 		return
 	}
+
 	v.fail(n, path, i18n.Sprintf("there is no variable %s", quote(name)), hint)
 }

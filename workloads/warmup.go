@@ -28,6 +28,7 @@ func (p *Plan) warmUp(length time.Duration) *Plan {
 	warm := *p
 	warm.Thresholds = nil
 	warm.Phases = []Phase{{Name: "warm-up", Duration: length, Warmup: true, Arrivals: p.busiestArrivals()}}
+
 	warm.Consumers = slices.Clone(p.Consumers)
 	for i := range warm.Consumers {
 		c := &warm.Consumers[i]
@@ -36,6 +37,7 @@ func (p *Plan) warmUp(length time.Duration) *Plan {
 		c.Slow = Slow{}
 		c.Churn = Every{}
 	}
+
 	return &warm
 }
 
@@ -52,6 +54,7 @@ func (p *Plan) busiestArrivals() []Arrivals {
 					Rate:     []RatePoint{{PerSecond: a.Planned(ph.Duration) / ph.Duration.Seconds()}},
 				}
 			}
+
 			i := slices.IndexFunc(all, func(b Arrivals) bool { return b.Producer == a.Producer })
 			switch {
 			case i < 0:
@@ -61,6 +64,7 @@ func (p *Plan) busiestArrivals() []Arrivals {
 			}
 		}
 	}
+
 	return all
 }
 

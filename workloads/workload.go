@@ -91,6 +91,7 @@ func (d *decoder) readWorkload(root *node) {
 	if text, n := o.text("description"); n != nil {
 		d.plan.Description = printable(strings.Join(strings.Fields(text), " "))
 	}
+
 	d.plan.Seed = uint64(o.integer("seed", defaultSeed, 0, 1<<53))
 	d.plan.Scale = o.quantity("scale", numbers, 1, 1e-6, 1e6)
 	d.plan.Intensity = o.quantity("intensity", numbers, 1, 1e-6, 1e6)
@@ -147,6 +148,7 @@ func (d *decoder) readTopics(o *object) {
 		d.plan.Topics = append(d.plan.Topics, d.readTopic(name, path, n))
 		d.topicNames = append(d.topicNames, name)
 	})
+
 	if n := o.fields["topics"]; n != nil && n.Kind != mapNode && n.Kind != nullNode {
 		d.topicsBroken = true
 	} else if len(d.topicNames) == 0 {
@@ -164,6 +166,7 @@ func (d *decoder) readGroupTopic(o *object) string {
 		o.required("topic", i18n.Sprintf("there are several topics; %s", oneOf(d.topicNames))) == nil {
 		return ""
 	}
+
 	name, n := o.text("topic")
 	if n != nil && !slices.Contains(d.topicNames, name) {
 		hint := didYouMean(name, d.topicNames)
@@ -175,6 +178,7 @@ func (d *decoder) readGroupTopic(o *object) string {
 		}
 		return ""
 	}
+
 	return name
 }
 
@@ -186,6 +190,7 @@ func (d *decoder) readLimits(o *object) {
 	if n.Kind == mapNode {
 		n.At = o.keySpans["limits"]
 	}
+
 	l := d.object(n, "limits", i18n.Plain("`limits`"), "limits")
 	d.plan.Limits = Limits{
 		LatenessP99: l.duration("lateness", defaultLateness, time.Microsecond, time.Hour),

@@ -163,12 +163,14 @@ func putUserCommand(verb string, put func(admin.Client, context.Context, *protoc
 		if err := cmp.Or(c.checkChoices("t", "Super", "Normal"), c.checkChoices("s", "enable", "disable")); err != nil {
 			return err
 		}
+
 		user := protocol.UserInfo{
 			Username:   c.options["u"],
 			Password:   c.options["p"],
 			UserType:   c.options["t"],
 			UserStatus: c.options["s"],
 		}
+
 		return c.forTargets(true, func(addr string) error {
 			return c.confirm(put(c.node(addr), c.ctx, &user), "%s user to %s success.\n", verb, addr)
 		})
@@ -207,6 +209,7 @@ func (c *invocation) showFirstMaster(show func(addr string) (shown bool, err err
 		}
 		err = errors.Join(err, failed)
 	}
+
 	return err
 }
 
@@ -227,6 +230,7 @@ func listUser(c *invocation) error {
 		if len(users) == 0 {
 			return false, err
 		}
+
 		c.printUsers(users)
 		if c.has("c") {
 			c.printf("get user from %s success.\n", addr)
@@ -238,6 +242,7 @@ func listUser(c *invocation) error {
 func copyUser(c *invocation) error {
 	from := c.options["f"]
 	to := c.options["t"]
+
 	names := c.commaList("u")
 	if !c.has("u") {
 		users, err := c.node(from).Users(c.ctx, &protocol.ListUsersRequestHeader{})
@@ -248,6 +253,7 @@ func copyUser(c *invocation) error {
 			names = append(names, u.Username)
 		}
 	}
+
 	return forEach(names, func(name string) error {
 		user, err := c.node(from).User(c.ctx, name)
 		switch {
@@ -258,10 +264,12 @@ func copyUser(c *invocation) error {
 		case user.Password == "": // an existing user on the target would keep its old password
 			return fmt.Errorf("%s shows the password of %s to superusers only", from, name)
 		}
+
 		old, err := c.node(to).User(c.ctx, name)
 		if err != nil {
 			return err
 		}
+
 		put := c.node(to).UpdateUser
 		if old.Username == "" {
 			put = c.node(to).CreateUser
@@ -276,6 +284,7 @@ func putACLCommand(verb string, put func(admin.Client, context.Context, *protoco
 		if err := c.checkChoices("a", "Pub", "Sub", "Create", "Update", "Delete", "Get", "List", "All"); err != nil {
 			return err
 		}
+
 		var policy protocol.PolicyInfo
 		for _, resource := range c.commaList("r") {
 			policy.Entries = append(policy.Entries, protocol.PolicyEntryInfo{
@@ -285,6 +294,7 @@ func putACLCommand(verb string, put func(admin.Client, context.Context, *protoco
 				Decision:  c.options["d"],
 			})
 		}
+
 		list := protocol.ACLInfo{Subject: c.options["s"], Policies: []protocol.PolicyInfo{policy}}
 		return c.forTargets(true, func(addr string) error {
 			return c.confirm(put(c.node(addr), c.ctx, &list), "%s acl to %s success.\n", verb, addr)
@@ -301,6 +311,7 @@ func deleteACL(c *invocation) error {
 		return c.sendToTargets(true, done, protocol.NewRequest(protocol.CodeAuthDeleteACL,
 			&protocol.DeleteACLRequestHeader{Subject: c.options["s"]}))
 	}
+
 	resources := strings.Split(c.options["r"], ",")
 	for i, r := range resources {
 		resources[i] = protocol.Trim(r)
@@ -308,6 +319,7 @@ func deleteACL(c *invocation) error {
 			return usagef("-r %s: want Topic:NAME, Group:BEGIN*, Cluster:* or *, separated by commas", c.options["r"])
 		}
 	}
+
 	return c.forTargets(true, func(addr string) error {
 		return forEach(resources, func(resource string) error { // brokers take only one at a time
 			err := c.deleteEntry(addr, c.options["s"], resource)
@@ -336,6 +348,7 @@ func (c *invocation) deleteEntry(addr, subject, resource string) error {
 			request.PolicyType = policies[0].PolicyType
 		}
 	}
+
 	return c.node(addr).DeleteACL(c.ctx, request)
 }
 
@@ -343,10 +356,12 @@ const aclFormat = "%-16s  %-10s  %-22s  %-20s  %-24s  %-10s\n"
 
 func (c *invocation) printACLs(lists []protocol.ACLInfo) {
 	c.printf(aclFormat, "#Subject", "#PolicyType", "#Resource", "#Actions", "#SourceIp", "#Decision")
+
 	for _, list := range lists {
 		if len(list.Policies) == 0 {
 			c.printf(aclFormat, list.Subject, "", "", "", "", "")
 		}
+
 		for _, p := range list.Policies {
 			for _, e := range p.Entries {
 				c.printf(aclFormat, list.Subject, cmp.Or(p.PolicyType, "null"), e.Resource, formatList(e.Actions),
@@ -381,6 +396,7 @@ func listACL(c *invocation) error {
 func copyACL(c *invocation) error {
 	from := c.options["f"]
 	to := c.options["t"]
+
 	subjects := c.commaList("s")
 	if !c.has("s") {
 		lists, err := c.node(from).ACLs(c.ctx, &protocol.ListACLsRequestHeader{})
@@ -391,6 +407,7 @@ func copyACL(c *invocation) error {
 			subjects = append(subjects, list.Subject)
 		}
 	}
+
 	return forEach(subjects, func(subject string) error {
 		list, err := c.node(from).ACL(c.ctx, subject)
 		if err == nil && list.Subject == "" {
@@ -399,6 +416,7 @@ func copyACL(c *invocation) error {
 		if err != nil {
 			return err
 		}
+
 		// An update also creates a list that does not exist.
 		return c.confirm(c.node(to).UpdateACL(c.ctx, &list), "copy acl of %s from %s to %s success.\n", subject, from, to)
 	})
@@ -417,6 +435,7 @@ func updateACLConfig(c *invocation) error {
 		TopicPerms:         c.options["t"],
 		GroupPerms:         c.options["g"],
 	})
+
 	err := c.sendToTargets(true, "create or update plain access config to %s success.\n", request)
 	return c.confirm(err, "PlainAccessConfig{accessKey='%s', whiteRemoteAddress='%s', admin=%t, "+
 		"defaultTopicPerm='%s', defaultGroupPerm='%s', topicPerms=%s, groupPerms=%s}",

@@ -14,6 +14,7 @@ import (
 // TestUsers runs the user and ACL commands against two fake brokers.
 func TestUsers(t *testing.T) {
 	t.Parallel()
+
 	places := []string{"FIRST", fakeAuthBroker(t), "SECOND", fakeAuthBroker(t)}
 	transcript(t, "127.0.0.1:1", places, []step{
 		{"createUser -b FIRST -u ann -p secret -t Super", 0, exactly("create user to FIRST success.\n")},
@@ -64,12 +65,14 @@ func TestUsers(t *testing.T) {
 // its address.
 func fakeAuthBroker(t *testing.T) string {
 	t.Helper()
+
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
 		}
 	})
+
 	var mu sync.Mutex
 	for _, kind := range []struct {
 		key                             string
@@ -91,16 +94,20 @@ func fakeAuthBroker(t *testing.T) string {
 				r.Reply(resp)
 			})
 		}
+
 		put := func(key string, body []byte) []byte {
 			kept[key] = bytes.Clone(body)
 			return nil
 		}
+
 		handle(kind.create, put)
 		handle(kind.update, put)
+
 		handle(kind.drop, func(key string, _ []byte) []byte {
 			delete(kept, key)
 			return nil
 		})
+
 		handle(kind.get, func(key string, _ []byte) []byte { return kept[key] })
 		handle(kind.list, func(string, []byte) []byte {
 			var all [][]byte
@@ -110,11 +117,13 @@ func fakeAuthBroker(t *testing.T) string {
 			return slices.Concat([]byte("["), bytes.Join(all, []byte(",")), []byte("]"))
 		})
 	}
+
 	for _, code := range []protocol.RequestCode{
 		protocol.CodeUpdateAndCreateACLConfig, protocol.CodeDeleteACLConfig, protocol.CodeUpdateGlobalWhiteAddrsConfig,
 	} {
 		s.Handle(code, func(r *remoting.Request) { r.Reply(r.Response()) })
 	}
+
 	addr, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

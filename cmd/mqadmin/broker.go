@@ -161,6 +161,7 @@ func (c *invocation) showPerBroker(indent string, show func(addr string) error) 
 		c.printf("%s============%s============\n", indent, addr)
 		return show(addr)
 	}
+
 	all, err := c.replicas(c.options["c"])
 	var failed error
 	master := ""
@@ -172,11 +173,14 @@ func (c *invocation) showPerBroker(indent string, show func(addr string) error) 
 			}
 			c.printf("%s============Master: %s============\n", indent, master)
 		}
+
 		if r.id != 0 {
 			c.printf("%s============My Master: %s=====Slave: %s============\n", indent, master, r.addr)
 		}
+
 		failed = errors.Join(failed, show(r.addr))
 	}
+
 	return errors.Join(err, failed)
 }
 
@@ -216,6 +220,7 @@ func getBrokerEpoch(c *invocation) error {
 			find = c.replicasNamed
 			name = c.options["b"]
 		}
+
 		all, err := find(name)
 		if err != nil {
 			return err
@@ -229,14 +234,17 @@ func (c *invocation) printEpochs(r replica) error {
 	if err != nil {
 		return err
 	}
+
 	c.printf("\n#clusterName\t%s\n#brokerName\t%s\n#brokerAddr\t%s\n#brokerId\t%d", log.ClusterName, log.BrokerName,
 		r.addr, log.BrokerID)
+
 	for i, e := range log.EpochList {
 		if i == len(log.EpochList)-1 {
 			e.EndOffset = log.MaxOffset
 		}
 		c.printf("\n#Epoch: EpochEntry{epoch=%d, startOffset=%d, endOffset=%d}", e.Epoch, e.StartOffset, e.EndOffset)
 	}
+
 	c.printf("\n")
 	return nil
 }
@@ -287,8 +295,10 @@ func brokerConsumeStats(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	c.printf("%-64s  %-64s  %-32s  %-4s  %-20s  %-20s  %-20s  %s\n",
 		"#Topic", "#Group", "#Broker Name", "#QID", "#Broker Offset", "#Consumer Offset", "#Diff", "#LastTime")
+
 	for _, groups := range all.ConsumeStatsList {
 		for _, group := range slices.Sorted(maps.Keys(groups)) {
 			for _, stats := range groups[group] {
@@ -296,6 +306,7 @@ func brokerConsumeStats(c *invocation) error {
 			}
 		}
 	}
+
 	c.printf("\nDiff Total: %d\n", all.TotalDiff)
 	return nil
 }
@@ -323,6 +334,7 @@ func sendMsgStatus(c *invocation) error {
 	if _, err := send(); err != nil { // not timed: it opens the connection
 		return err
 	}
+
 	for range c.int64("c", 50) {
 		begin := time.Now()
 		result, err := send()
@@ -331,6 +343,7 @@ func sendMsgStatus(c *invocation) error {
 		}
 		c.printf("rt=%dms, SendResult=%s\n", time.Since(begin).Milliseconds(), result)
 	}
+
 	return nil
 }
 
@@ -340,6 +353,7 @@ func getColdReads(c *invocation) error {
 		if info == nil {
 			return c.confirm(err, "Broker[%s] has no cold ctr table !\n", addr)
 		}
+
 		groups := map[string]any{}
 		for group, r := range info.RuntimeTable {
 			groups[group] = map[string]any{
@@ -348,6 +362,7 @@ func getColdReads(c *invocation) error {
 				"lastColdReadTimeFormat": time.UnixMilli(r.LastColdReadTimeMills).Format(time.DateTime),
 			}
 		}
+
 		c.printf("%s\n", indentJSON(protocol.Marshal(map[string]any{
 			"runtimeTable": groups, "configTable": info.ConfigTable, "globalAcc": info.GlobalAcc,
 			"cgColdReadThreshold": info.CgColdReadThreshold, "globalColdReadThreshold": info.GlobalColdReadThreshold,
@@ -372,6 +387,7 @@ func setReadAhead(c *invocation) error {
 	if mode != "0" && mode != "1" {
 		return usagef("-m %s: want 0 or 1", mode)
 	}
+
 	return c.showPerBroker(" ", func(addr string) error {
 		resp, err := c.node(addr).Do(c.ctx, protocol.NewRequest(protocol.CodeSetCommitLogReadMode,
 			&protocol.SetCommitLogReadModeRequestHeader{Mode: mode}))
@@ -391,6 +407,7 @@ func queryConsumeQueue(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	queue, err := c.node(addr).ConsumeQueue(c.ctx, &protocol.QueryConsumeQueueRequestHeader{
 		Topic:         topic,
 		QueueID:       c.int32("q", 0),
@@ -407,13 +424,16 @@ func queryConsumeQueue(c *invocation) error {
 	if queue.FilterData != "" {
 		c.printf("Filter data: \n%s\n"+separatorLine, queue.FilterData)
 	}
+
 	c.printf("Queue data: \nmax: %d, min: %d\n"+separatorLine, queue.MaxQueueIndex, queue.MinQueueIndex)
+
 	for i, d := range queue.QueueData {
 		c.printf("idx: %d\nConsumeQueueData{physicOffset=%d, physicSize=%d, tagsCode=%d, "+
 			"extendDataJson='%s', bitMap='%s', eval=%t, msg='%s'}\n"+separatorLine,
 			index+int64(i), d.PhysicOffset, d.PhysicSize, d.TagsCode, cmp.Or(d.ExtendDataJSON, "null"),
 			cmp.Or(d.BitMap, "null"), d.Eval, cmp.Or(d.Msg, "null"))
 	}
+
 	return nil
 }
 
@@ -422,6 +442,7 @@ func checkRocksDB(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	since := c.int64("cf", time.Now().AddDate(0, 0, -30).UnixMilli())
 	return forEach(all, func(r replica) error {
 		result, err := c.node(r.addr).CheckRocksDB(c.ctx,
@@ -434,6 +455,7 @@ func checkRocksDB(c *invocation) error {
 			c.printf("%s check error, please check log... errInfo: %s\n", r.name, result.CheckResult)
 			return errors.New(r.name + " could not compare the queues")
 		}
+
 		c.printf("%s check doing, please wait and get the result from log... \n", r.name)
 		return nil
 	})

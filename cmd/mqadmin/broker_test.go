@@ -13,6 +13,7 @@ import (
 // on the previous ones.
 func TestBrokers(t *testing.T) {
 	t.Parallel()
+
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{Slaves: 1, Controllers: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -22,10 +23,12 @@ func TestBrokers(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	places := []string{"MASTER", "", "SLAVE", "", "CONTROLLER", ""}
 	for _, n := range cluster.Brokers() {
 		places[slices.Index([]bool{true, false}, n.Master)*2+1] = n.Addr
 	}
+
 	master, slave := places[1], places[3]
 	await(t, "clusterList -n "+cluster.NameServer(), slave) // it registers on its own
 	settings, _ := execute(t, "getBrokerConfig -b "+master)
@@ -101,6 +104,7 @@ var brokerScript = []step{
 
 func TestIndentJSON(t *testing.T) {
 	t.Parallel()
+
 	route := protocol.BrokerData{Cluster: "c", BrokerAddrs: map[int64]string{0: "x:1", 1: "y:{2}"}}
 	for _, c := range []struct{ got, want string }{
 		{indentJSON(protocol.MarshalUnquoted(&route)), "{\n\t\"brokerAddrs\":{0:\"x:1\",1:\"y:{2}\"\n\t},\n" +

@@ -77,11 +77,13 @@ func clusterList(c *invocation) error {
 	if c.has("m") {
 		row = printMessageTotals
 	}
+
 	return c.repeatAtInterval(func() error {
 		names, err := c.clusters()
 		if err != nil {
 			return err
 		}
+
 		if c.has("m") {
 			c.printf("%-16s  %-32s %14s %14s %14s %14s\n", "#Cluster Name", "#Broker Name", "#InTotalYest", "#OutTotalYest",
 				"#InTotalToday", "#OutTotalToday")
@@ -90,6 +92,7 @@ func clusterList(c *invocation) error {
 				"#Cluster Name", "#Broker Name", "#BID",
 				"#Addr", "#Version", "#InTPS(LOAD)", "#OutTPS(LOAD)", "#Timer(Progress)", "#PCWait(ms)", "#Hour", "#SPACE", "#ACTIVATED")
 		}
+
 		return forEach(names, func(cluster string) error {
 			all, err := c.replicas(cluster)
 			return errors.Join(err, forEach(all, func(r replica) error {
@@ -106,10 +109,12 @@ func printBroker(c *invocation, cluster string, r replica, info runtimeInfo) {
 	if _, ok := info["earliestMessageTimeStamp"]; ok {
 		hours = time.Since(time.UnixMilli(int64(info.float("earliestMessageTimeStamp")))).Hours()
 	}
+
 	waits := func(pool, missing string) string {
 		return info.valueOr(pool+"ThreadPoolQueueSize", missing) + "," +
 			info.valueOr(pool+"ThreadPoolQueueHeadWaitTimeMills", missing) + "ms"
 	}
+
 	c.printf("%-22s  %-22s  %-4d  %-22s %-16s  %16s  %30s  %-22s  %11s  %-12s  %-8s  %10t\n",
 		cluster, r.name, r.id, r.addr, info.valueOr("brokerVersionDesc", "null"),
 		fmt.Sprintf("%9.2f(%s)", info.float("putTps"), waits("send", "null")),
@@ -130,11 +135,13 @@ func clusterRT(c *invocation) error {
 	if !forLog {
 		c.printf("%-24s  %-24s  %-4s  %-8s  %-8s\n", "#Cluster Name", "#Broker Name", "#RT", "#successCount", "#failCount")
 	}
+
 	return c.runEvery(c.int64("i", 10), func() error {
 		names, err := c.clusters()
 		if err != nil {
 			return err
 		}
+
 		return forEach(names, func(cluster string) error {
 			all, err := c.replicas(cluster)
 			all = slices.CompactFunc(all, func(a, b replica) bool { return a.name == b.name })
@@ -160,6 +167,7 @@ func (c *invocation) measureSendLatency(broker string) (millis float64, failures
 	if err != nil {
 		return 0, amount, err
 	}
+
 	begin := time.Now()
 	for i := range amount {
 		if i == 1 {
@@ -170,6 +178,7 @@ func (c *invocation) measureSendLatency(broker string) (millis float64, failures
 			err = failed
 		}
 	}
+
 	return float64(time.Since(begin).Microseconds()) / 1000 / float64(max(1, amount-1)), failures, err
 }
 
@@ -186,10 +195,12 @@ func (c *invocation) printHAStatus(addr string) error {
 		c.printHAClient(info.HAClientRuntimeInfo)
 		return nil
 	}
+
 	c.printf("\n#MasterAddr\t%s\n#MasterCommitLogMaxOffset\t%d\n#SlaveNum\t%d\n#InSyncSlaveNum\t%d\n",
 		addr, info.MasterCommitLogMaxOffset, len(info.HAConnectionInfo), info.InSyncSlaveNums)
 	c.printf("%-32s  %-16s %16s %16s %16s %16s\n", "#SlaveAddr", "#SlaveAckOffset", "#Diff", "#TransferSpeed(KB/s)",
 		"#Status", "#TransferFromWhere")
+
 	for _, s := range info.HAConnectionInfo {
 		status := "Fall Behind"
 		if s.InSync {
@@ -198,6 +209,7 @@ func (c *invocation) printHAStatus(addr string) error {
 		c.printf("%-32s  %-16d %16d %16.2f %16s %16d\n", s.Addr, s.SlaveAckOffset, s.Diff,
 			float64(s.TransferredByteInSecond)/1024, status, s.TransferFromWhere)
 	}
+
 	return nil
 }
 
@@ -206,6 +218,7 @@ func (c *invocation) printHAClient(m *protocol.HAClientRuntimeInfo) {
 	if m == nil {
 		m = &protocol.HAClientRuntimeInfo{}
 	}
+
 	c.printf("\n#MasterAddr\t%s\n", cmp.Or(m.MasterAddr, "null"))
 	c.printf("#CommitLogMaxOffset\t%d\n", m.MaxOffset)
 	c.printf("#TransferSpeed(KB/s)\t%.2f\n", float64(m.TransferredByteInSecond)/1024)
@@ -224,13 +237,16 @@ func getSyncStateSet(c *invocation) error {
 			}
 			names = info.ClusterAddrTable[c.options["c"]]
 		}
+
 		if len(names) == 0 {
 			return fmt.Errorf("the name servers know no broker of cluster %s", c.options["c"])
 		}
+
 		sets, err := c.leader().SyncStateSets(c.ctx, names...)
 		if err != nil {
 			return err
 		}
+
 		slices.Sort(names)
 		return forEach(names, func(name string) error {
 			r, ok := sets[name]
@@ -248,6 +264,7 @@ func (c *invocation) printSyncStateSet(name string, r *protocol.ReplicasInfo) {
 	if r.MasterBrokerID != nil {
 		master = fmt.Sprint(*r.MasterBrokerID)
 	}
+
 	c.printf("\n#brokerName\t%s\n#MasterBrokerId\t%s\n#MasterAddr\t%s\n#MasterEpoch\t%d\n#SyncStateSetEpoch\t%d\n"+
 		"#SyncStateSetNums\t%d\n",
 		name, master, cmp.Or(r.MasterAddress, "null"), r.MasterEpoch, r.SyncStateSetEpoch, len(r.InSyncReplicas))
@@ -257,6 +274,7 @@ func (c *invocation) printSyncStateSet(name string, r *protocol.ReplicasInfo) {
 				one.BrokerName, one.BrokerID, one.BrokerAddress, one.Alive)
 		}
 	}
+
 	show("InSyncReplica", r.InSyncReplicas)
 	show("NotInSyncReplica", r.NotInSyncReplicas)
 }
@@ -326,6 +344,7 @@ func (c *invocation) controllerMetadata() (*protocol.GetMetaDataResponseHeader, 
 		}
 		failed = errors.Join(failed, err)
 	}
+
 	return nil, cmp.Or(failed, usagef("-a names no controller"))
 }
 
@@ -348,12 +367,15 @@ func getControllerMetadata(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	c.printf("\n#ControllerGroup\t%s", cmp.Or(m.Group, "null"))
 	c.printf("\n#ControllerLeaderId\t%s", cmp.Or(m.LeaderID, "null"))
 	c.printf("\n#ControllerLeaderAddress\t%s", cmp.Or(m.LeaderAddress, "null"))
+
 	for _, peer := range split(m.Peers, ";") {
 		c.printf("\n#Peer:\t%s", peer)
 	}
+
 	c.printf("\n")
 	return nil
 }
@@ -381,13 +403,16 @@ func electMaster(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	c.printf("\n#ClusterName\t%s\n#BrokerName\t%s\n#BrokerMasterAddr\t%s\n#MasterEpoch\t%d\n#SyncStateSetEpoch\t%d\n",
 		cluster, name, master.MasterAddress, master.MasterEpoch, master.SyncStateSetEpoch)
+
 	if group := body.BrokerMemberGroup; group != nil {
 		for _, id := range slices.Sorted(maps.Keys(group.BrokerAddrs)) {
 			c.printf("\t#Broker\t%d\t%s\n", id, group.BrokerAddrs[id])
 		}
 	}
+
 	return nil
 }
 

@@ -54,15 +54,20 @@ func consumerConnection(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	c.printf("%-36s %-22s %-10s %s\n", "#ClientId", "#ClientAddr", "#Language", "#Version")
+
 	for _, m := range all.ConnectionSet {
 		c.printf("%-36s %-22s %-10s %s\n", m.ClientID, m.ClientAddr, m.Language, protocol.VersionName(m.Version))
 	}
+
 	c.printf("\nBelow is subscription:\n%-20s %s\n", "#Topic", "#SubExpression")
+
 	for _, topic := range slices.Sorted(maps.Keys(all.SubscriptionTable)) {
 		s := all.SubscriptionTable[topic]
 		c.printf("%-20s %s\n", s.Topic, s.SubString)
 	}
+
 	c.printf("\nConsumeType: %s\nMessageModel: %s\nConsumeFromWhere: %s\n",
 		cmp.Or(all.ConsumeType, "null"), cmp.Or(all.MessageModel, "null"), cmp.Or(all.ConsumeFromWhere, "null"))
 	return nil
@@ -75,10 +80,13 @@ func producerConnection(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	sortClients(all.ConnectionSet)
+
 	for i, m := range all.ConnectionSet {
 		c.printf("%04d  %-32s %-22s %-8s %s\n", i+1, m.ClientID, m.ClientAddr, m.Language, protocol.VersionName(m.Version))
 	}
+
 	return nil
 }
 
@@ -87,6 +95,7 @@ func listProducers(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	for _, group := range slices.Sorted(maps.Keys(table.Data)) {
 		if len(table.Data[group]) == 0 {
 			c.printf("producer group (%s) instances are empty\n", group)
@@ -97,6 +106,7 @@ func listProducers(c *invocation) error {
 				group, p.ClientID, p.RemoteIP, p.Language, p.Version, p.LastUpdateTimestamp)
 		}
 	}
+
 	return nil
 }
 
@@ -117,14 +127,17 @@ func consumerStatus(c *invocation) error {
 		info, err := c.runningInfo(group, c.options["i"], stacks)
 		return c.confirm(err, "%s", formatRunningInfo(info))
 	}
+
 	members, err := c.connectionsOfFlags()
 	if err != nil {
 		return err
 	}
+
 	dir := strconv.FormatInt(time.Now().UnixMilli(), 10)
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return fmt.Errorf("creating the directory for the members' state: %w", err)
 	}
+
 	c.printf("%-10s %-40s %-20s %s\n", "#Index", "#ClientId", "#Version", "#ConsumerRunningInfoFile")
 	infos := map[string]*protocol.ConsumerRunningInfo{}
 	err = forEach(members.ConnectionSet, func(m protocol.Connection) error {
@@ -132,14 +145,17 @@ func consumerStatus(c *invocation) error {
 		if err != nil {
 			return err
 		}
+
 		path := filepath.Join(dir, strings.ReplaceAll(m.ClientID, "/", "_")) // clients choose their ids
 		if err := os.WriteFile(path, []byte(formatRunningInfo(info)), 0o644); err != nil {
 			return fmt.Errorf("writing the state of a member: %w", err)
 		}
+
 		infos[m.ClientID] = info
 		c.printf("%-10d %-40s %-20s %s\n", len(infos), m.ClientID, protocol.VersionName(m.Version), path)
 		return nil
 	})
+
 	switch {
 	case len(infos) == 0:
 	case sameSubscriptions(infos):
@@ -150,6 +166,7 @@ func consumerStatus(c *invocation) error {
 	default:
 		c.printf("\n\nWARN: Different subscription in the same group of consumer!!!\n")
 	}
+
 	return err
 }
 
@@ -158,38 +175,52 @@ func formatRunningInfo(info *protocol.ConsumerRunningInfo) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	line("#Consumer Properties#")
+
 	for _, key := range slices.Sorted(maps.Keys(info.Properties)) {
 		line("%-40s: %s", key, info.Properties[key])
 	}
+
 	line("\n\n#Consumer Subscription#")
+
 	for i, s := range sortedSubscriptions(info) {
 		line("%03d Topic: %-40s ClassFilter: %-8t SubExpression: %s", i+1, s.Topic, s.ClassFilterMode, s.SubString)
 	}
+
 	line("\n\n#Consumer Offset#\n%-64s  %-32s  %-4s  %-20s", "#Topic", "#Broker Name", "#QID", "#Consumer Offset")
+
 	for _, q := range sortedQueues(info.MQTable) {
 		line("%-32s  %-32s  %-4d  %-20d", q.Topic, q.BrokerName, q.QueueID, info.MQTable[q].CommitOffset)
 	}
+
 	line("\n\n#Consumer MQ Detail#\n%-64s  %-32s  %-4s  %-20s", "#Topic", "#Broker Name", "#QID", "#ProcessQueueInfo")
+
 	for _, q := range sortedQueues(info.MQTable) {
 		line("%-64s  %-32s  %-4d  %s", q.Topic, q.BrokerName, q.QueueID, formatProcessQueue(info.MQTable[q]))
 	}
+
 	line("\n\n#Consumer Pop Detail#\n%-32s  %-32s  %-4s  %-20s", "#Topic", "#Broker Name", "#QID", "#ProcessQueueInfo")
+
 	for _, q := range sortedQueues(info.MQPopTable) {
 		p := info.MQPopTable[q]
 		line("%-32s  %-32s  %-4d  PopProcessQueueInfo [waitAckCount:%d, droped:%t, lastPopTimestamp:%d]",
 			q.Topic, q.BrokerName, q.QueueID, p.WaitAckCount, p.Dropped, p.LastPopTimestamp)
 	}
+
 	line("\n\n#Consumer RT&TPS#\n%-64s  %14s %14s %14s %14s %18s %25s",
 		"#Topic", "#Pull RT", "#Pull TPS", "#Consume RT", "#ConsumeOK TPS", "#ConsumeFailed TPS", "#ConsumeFailedMsgsInHour")
+
 	for _, topic := range slices.Sorted(maps.Keys(info.StatusTable)) {
 		s := info.StatusTable[topic]
 		line("%-32s  %14.2f %14.2f %14.2f %14.2f %18.2f %25d",
 			topic, s.PullRT, s.PullTPS, s.ConsumeRT, s.ConsumeOKTPS, s.ConsumeFailedTPS, s.ConsumeFailedMsgs)
 	}
+
 	line("\n\n#User Consume Info#")
+
 	for _, key := range slices.Sorted(maps.Keys(info.UserConsumerInfo)) {
 		line("%-40s: %s", key, info.UserConsumerInfo[key])
 	}
+
 	if info.Jstack != "" {
 		b.WriteString("\n\n#Consumer jstack#\n" + info.Jstack)
 	}
@@ -201,6 +232,7 @@ func formatProcessQueue(p protocol.ProcessQueueInfo) string {
 		t := time.UnixMilli(ms)
 		return fmt.Sprintf("%s%03d", t.Format("20060102150405"), t.Nanosecond()/int(time.Millisecond))
 	}
+
 	return fmt.Sprintf(
 		"ProcessQueueInfo [commitOffset=%d, cachedMsgMinOffset=%d, cachedMsgMaxOffset=%d, cachedMsgCount=%d, cachedMsgSizeInMiB=%d, "+
 			"transactionMsgMinOffset=%d, transactionMsgMaxOffset=%d, transactionMsgCount=%d, locked=%t, tryUnlockTimes=%d, "+
@@ -232,6 +264,7 @@ func sameSubscriptions(infos map[string]*protocol.ConsumerRunningInfo) bool {
 	if !isPushConsumer(first) || time.Since(time.UnixMilli(started)) <= 2*time.Minute {
 		return true
 	}
+
 	return !slices.ContainsFunc(ids, func(id string) bool {
 		return !slices.EqualFunc(sortedSubscriptions(first), sortedSubscriptions(infos[id]), func(a, b protocol.SubscriptionData) bool {
 			return a.Topic == b.Topic && a.SubString == b.SubString
@@ -258,5 +291,6 @@ func formatStalledQueues(client string, info *protocol.ConsumerRunningInfo) stri
 			fmt.Fprintf(&b, "%s can't consume for a while, maybe blocked, %dms\n", where, idle.Milliseconds())
 		}
 	}
+
 	return b.String()
 }

@@ -63,6 +63,7 @@ func (c *invocation) writeExport(name string, content any, end string) error {
 	if err := os.WriteFile(path, []byte(indentJSON(protocol.Marshal(content), "clientInfo")), 0o644); err != nil {
 		return fmt.Errorf("exporting: %w", err)
 	}
+
 	c.printf("export %s success%s", path, end)
 	return nil
 }
@@ -71,10 +72,12 @@ func exportMetadata(c *invocation) error {
 	if c.has("b") {
 		return c.exportBroker(c.options["b"])
 	}
+
 	masters, err := c.targetBrokers(false)
 	if err != nil {
 		return err
 	}
+
 	topics := map[string]protocol.TopicConfig{}
 	groups := map[string]protocol.SubscriptionGroupConfig{}
 	for _, addr := range masters { // queue counts are summed; for other settings the last broker wins
@@ -82,20 +85,24 @@ func exportMetadata(c *invocation) error {
 		if err != nil {
 			return err
 		}
+
 		for name, t := range moreTopics.TopicConfigTable {
 			t.ReadQueueNums += topics[name].ReadQueueNums
 			t.WriteQueueNums += topics[name].WriteQueueNums
 			topics[name] = t
 		}
+
 		moreGroups, err := c.userGroups(addr)
 		if err != nil {
 			return err
 		}
+
 		for name, g := range moreGroups.SubscriptionGroupTable {
 			g.RetryQueueNums += groups[name].RetryQueueNums
 			groups[name] = g
 		}
 	}
+
 	file := "metadata.json"
 	content := map[string]any{"exportTime": time.Now().UnixMilli(), "topicConfigTable": topics, "subscriptionGroupTable": groups}
 	switch {
@@ -106,6 +113,7 @@ func exportMetadata(c *invocation) error {
 		file = "subscriptionGroup.json"
 		delete(content, "topicConfigTable")
 	}
+
 	return c.writeExport(file, content, "\n")
 }
 
@@ -127,6 +135,7 @@ func (c *invocation) exportBroker(addr string) error {
 		return c.writeExport("subscriptionGroup.json",
 			map[string]any{"dataVersion": groups.DataVersion, "subscriptionGroupTable": groups.SubscriptionGroupTable}, "")
 	}
+
 	return usagef("-b needs -t or -g, for one table")
 }
 
@@ -137,6 +146,7 @@ func (c *invocation) userTopics(addr string) (*protocol.TopicConfigTable, error)
 	if err != nil {
 		return nil, err
 	}
+
 	system, err := c.node(addr).SystemTopics(c.ctx)
 	maps.DeleteFunc(all.TopicConfigTable, func(name string, t protocol.TopicConfig) bool {
 		return slices.Contains(system, name) || protocol.IsSystemTopic(name) || (isRetryOrDLQ(name) && !c.has("s")) ||
@@ -176,19 +186,23 @@ func exportConfigs(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	configs := map[string]map[string]string{}
 	for _, r := range all {
 		if r.id != 0 {
 			continue
 		}
+
 		config, err := c.node(r.addr).Config(c.ctx, admin.Broker)
 		if err != nil {
 			return err
 		}
+
 		configs[r.name] = pickKeys(config, "brokerClusterName", "brokerId", "brokerName", "brokerRole", "fileReservedTime",
 			"filterServerNums", "flushDiskType", "maxMessageSize", "messageDelayLevel", "msgTraceTopicName", "slaveReadEnable",
 			"traceOn", "traceTopicEnable", "useTLS", "autoCreateTopicEnable", "autoCreateSubscriptionGroup")
 	}
+
 	return c.writeExport("configs.json", map[string]any{"brokerConfigs": configs, "clusterScale": map[string]int{
 		"namesrvSize": len(c.nameServers), "masterBrokerSize": len(configs), "slaveBrokerSize": len(all) - len(configs),
 	}}, "")
@@ -199,6 +213,7 @@ func exportPopRecord(c *invocation) error {
 		all, err := c.replicas(c.options["c"])
 		return errors.Join(err, forEach(all, c.exportPopRecordOf))
 	}
+
 	config, err := c.node(c.options["b"]).Config(c.ctx, admin.Broker)
 	if err != nil {
 		return err
@@ -215,6 +230,7 @@ func (c *invocation) exportPopRecordOf(r replica) (err error) {
 	if err != nil {
 		outcome = " error"
 	}
+
 	c.printf("Export broker records%s, brokerName=%s, brokerAddr=%s, dryRun=%t\n", outcome, r.name, r.addr, dry)
 	return err
 }
@@ -230,6 +246,7 @@ func exportMetrics(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	report := map[string]any{}
 	totalTPS := map[string]float64{}
 	totalOneDay := map[string]int64{}
@@ -238,14 +255,18 @@ func exportMetrics(c *invocation) error {
 		if err != nil {
 			return err
 		}
+
 		report[r.name] = one
+
 		for name, tps := range traffic.tps {
 			totalTPS["total"+strings.ToUpper(name[:1])+name[1:]] += tps
 		}
+
 		for name, count := range traffic.oneDay {
 			totalOneDay[name] += count
 		}
 	}
+
 	return c.writeExport("metrics.json", map[string]any{
 		"evaluateReport": report, "totalData": map[string]any{"totalTps": totalTPS, "totalOneDayNum": totalOneDay},
 	}, "")
@@ -257,26 +278,32 @@ func (c *invocation) brokerMetrics(addr string) (map[string]any, *throughput, er
 	if err != nil {
 		return nil, nil, err
 	}
+
 	config, err := c.node(addr).Config(c.ctx, admin.Broker)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	groups, err := c.userGroups(addr)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	topics, err := c.userTopics(addr)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	traffic, err := c.readThroughput(addr, info)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	env := pickKeys(info, "totalMemKBytes")
 	if threads, ok := config["clientCallbackExecutorThreads"]; ok { // defaults to the number of CPUs
 		env["cpuNum"] = threads
 	}
+
 	return map[string]any{
 		"runtimeEnv": env,
 		"runtimeQuota": map[string]any{
@@ -294,10 +321,12 @@ func (c *invocation) readThroughput(addr string, info runtimeInfo) (*throughput,
 	if err != nil {
 		return nil, err
 	}
+
 	delayed, err := c.sumTraffic([]string{addr}, "TOPIC_PUT_NUMS", protocol.TopicSchedule)
 	if err != nil {
 		return nil, err
 	}
+
 	return &throughput{
 		tps: map[string]float64{
 			"normalInTps": info.float("putTps"), "normalOutTps": info.float("getTransferredTps"),

@@ -84,6 +84,7 @@ func (f flags) parse(args []string) (options, error) {
 	for len(args) > 0 {
 		arg := args[0]
 		args = args[1:]
+
 		switch {
 		case looksLikeFlag(arg):
 		case strings.HasSuffix(last, ","): // the rest of a list would be ignored silently
@@ -91,28 +92,34 @@ func (f flags) parse(args []string) (options, error) {
 		default:
 			continue
 		}
+
 		fl, value, hasValue, err := all.match(arg)
 		if err != nil {
 			return g, err
 		}
+
 		if fl.kind&noValue == 0 && !hasValue {
 			if len(args) == 0 || all.isFlag(args[0]) {
 				return g, usagef("-%s needs a value", fl.short)
 			}
 			value, args = args[0], args[1:]
 		}
+
 		value = protocol.Trim(value)
 		last = value
+
 		switch want, ok := fl.checkValue(value); {
 		case value == "" && fl.kind&(noValue|allowEmpty) == 0:
 			return g, usagef("-%s needs a value", fl.short)
 		case !ok:
 			return g, usagef("-%s %s: want %s", fl.short, value, want)
 		}
+
 		if !g.has(fl.short) {
 			g[fl.short] = value
 		}
 	}
+
 	return g, f.checkRequired(g)
 }
 
@@ -145,12 +152,14 @@ func (f flags) match(arg string) (fl flag, value string, hasValue bool, err erro
 			prefixed = append(prefixed, "--"+one.long)
 		}
 	}
+
 	switch len(prefixed) {
 	case 0:
 		return f.matchAttached(arg)
 	case 1:
 		return fl, value, hasValue, nil
 	}
+
 	return fl, "", false, usagef("%s may mean %s", arg, strings.Join(prefixed, " or "))
 }
 
@@ -181,6 +190,7 @@ func (fl *flag) checkValue(value string) (want string, ok bool) {
 		_, ok := parseTime(value)
 		return "now, ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS", ok
 	}
+
 	return "any text", true
 }
 
@@ -198,17 +208,20 @@ func (f flags) checkRequired(g options) error {
 			chosen[kind]++
 		}
 	}
+
 	switch {
 	case len(choice[oneOf]) > 0 && chosen[oneOf] != 1:
 		return usagef("give one of %s", strings.Join(choice[oneOf], " and "))
 	case len(choice[anyOf]) > 0 && chosen[anyOf] == 0:
 		return usagef("give %s", strings.Join(choice[anyOf], " or "))
 	}
+
 	return nil
 }
 
 func (c *command) printHelp(out io.Writer) {
 	fmt.Fprintf(out, "mqadmin %s: %s\n\n", c.name, c.summary)
+
 	for _, fl := range slices.Concat(c.flags, commonFlags) {
 		about := strings.ReplaceAll(fl.usage, "`", "")
 		switch {
@@ -219,6 +232,7 @@ func (c *command) printHelp(out io.Writer) {
 		case fl.kind&anyOf != 0:
 			about += " (at least one of these flags)"
 		}
+
 		fmt.Fprintf(out, "  -%-4s --%-28s %s\n", fl.short+",", fl.long, about)
 	}
 }
@@ -288,6 +302,7 @@ func parseTime(text string) (ms int64, ok bool) {
 	if ms, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return ms, true
 	}
+
 	var year, month, day, hour, minute, second, milli int
 	_, err := fmt.Sscanf(text, "%d-%d-%d#%d:%d:%d:%d", &year, &month, &day, &hour, &minute, &second, &milli)
 	return time.Date(year, time.Month(month), day, hour, minute, second, milli*int(time.Millisecond),

@@ -139,24 +139,29 @@ func updateSubGroup(c *invocation) error {
 	g.BrokerID = c.int64("i", g.BrokerID)
 	g.WhichBrokerWhenConsumeSlowly = c.int64("w", g.WhichBrokerWhenConsumeSlowly)
 	g.NotifyConsumerIDsChangedEnable = c.bool("a", true)
+
 	if policy, ok := c.options["p"]; ok {
 		if err := protocol.Unmarshal([]byte(policy), &g.GroupRetryPolicy); err != nil {
 			return usagef("-p %s: %v", policy, err)
 		}
 	}
+
 	if changes, ok := c.options["attributes"]; ok {
 		var err error
 		if g.Attributes, err = parseAttributes(changes); err != nil {
 			return err
 		}
 	}
+
 	err := c.forTargets(false, func(addr string) error {
 		return c.confirm(c.node(addr).CreateGroup(c.ctx, &g), "create subscription group to %s success.\n", addr)
 	})
+
 	var members []string
 	for _, m := range groupFields(&g) {
 		members = append(members, m.name+"="+cmp.Or(m.value, "null"))
 	}
+
 	return c.confirm(err, "SubscriptionGroupConfig{%s}\n", strings.Join(members, ", "))
 }
 
@@ -174,6 +179,7 @@ func groupFields(g *protocol.SubscriptionGroupConfig) []groupField {
 		}
 		subscriptions = "[" + strings.Join(all, ", ") + "]"
 	}
+
 	return []groupField{
 		{"groupName", g.GroupName},
 		{"consumeEnable", strconv.FormatBool(g.ConsumeEnable)},
@@ -202,6 +208,7 @@ func formatRetryPolicy(p *protocol.GroupRetryPolicy) string {
 	if l := p.CustomizedRetryPolicy; l != nil {
 		customized = "CustomizedRetryPolicy{next=" + strings.ReplaceAll(fmt.Sprint(l.Next), " ", ", ") + "}"
 	}
+
 	return fmt.Sprintf("GroupRetryPolicy{type=%s, exponentialRetryPolicy=%s, customizedRetryPolicy=%s}", p.Type,
 		exponential, customized)
 }
@@ -211,10 +218,12 @@ func updateSubGroupList(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	what := "group"
 	if c.has("c") {
 		what = "subscription group"
 	}
+
 	request := protocol.NewRequest(protocol.CodeUpdateAndCreateSubscriptionGroupList, nil)
 	return c.sendToTargets(false, "submit batch of "+what+" config to %s success, please check the result later.\n",
 		request.WithJSON(&protocol.SubscriptionGroupList{GroupConfigList: list}))
@@ -230,6 +239,7 @@ func setConsumeMode(c *invocation) error {
 	if mode.Mode != "PULL" && mode.Mode != "POP" {
 		return usagef("-m %s: want PULL or POP", mode.Mode)
 	}
+
 	err := c.sendToTargets(false, "set consume mode to %s success.\n",
 		protocol.NewRequest(protocol.CodeSetMessageRequestMode, nil).WithJSON(&mode))
 	return c.confirm(err, "topic[%s] group[%s] consume mode[%s] popShareQueueNum[%d]\n", mode.Topic, mode.ConsumerGroup,
@@ -241,6 +251,7 @@ func deleteSubGroup(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	group, where := c.options["g"], ""
 	if !c.has("b") {
 		where = " in cluster [" + c.options["c"] + "]"
@@ -248,6 +259,7 @@ func deleteSubGroup(c *invocation) error {
 	if c.lacksGroup(addrs, group) {
 		return fmt.Errorf("no broker there has consumer group %s", group)
 	}
+
 	err = forEach(addrs, func(addr string) error {
 		err := c.node(addr).DeleteGroup(c.ctx, group, c.bool("r", false))
 		return c.confirm(err, "delete subscription group [%s] from broker [%s]%s success.\n", group, addr, where)
@@ -269,6 +281,7 @@ func (c *invocation) lacksGroup(addrs []string, group string) bool {
 		topics, err := c.node(addr).TopicsOfGroup(c.ctx, group)
 		return err != nil || len(topics) > 0
 	}
+
 	return !slices.ContainsFunc(addrs, mayHave) &&
 		(c.has("b") || (c.lacksTopic(protocol.PrefixRetry+group) && c.lacksTopic(protocol.PrefixDLQ+group)))
 }
@@ -278,6 +291,7 @@ func getConsumerConfig(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	found := false
 	err = forEach(sortedBrokers(slices.Collect(maps.Values(info.BrokerAddrTable))), func(b protocol.BrokerData) error {
 		g, err := c.node(preferredAddr(b)).GroupConfig(c.ctx, c.options["g"])
@@ -287,15 +301,19 @@ func getConsumerConfig(c *invocation) error {
 		if err != nil {
 			return err
 		}
+
 		found = true
 		c.printf("=============================%s:%s=============================\n", b.Cluster, b.BrokerName)
+
 		for _, m := range groupFields(&g) {
 			c.printf("%-40s=  %s\n", m.name, m.value)
 		}
+
 		return nil
 	})
 	if err == nil && !found {
 		err = fmt.Errorf("no broker has consumer group %s", c.options["g"])
 	}
+
 	return err
 }

@@ -48,6 +48,7 @@ func TestGroups(t *testing.T) {
 // join makes a member of the group shop that has the only queue of the topic broker-a.
 func join(t *testing.T, addr string) (leave func()) {
 	t.Helper()
+
 	member := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	t.Cleanup(member.Close)
 	subscriptions := []protocol.SubscriptionData{
@@ -62,8 +63,10 @@ func join(t *testing.T, addr string) (leave func()) {
 				{Topic: "broker-a", BrokerName: "broker-a"}: {CommitOffset: 1, CachedMsgCount: 2},
 			},
 		})
+
 		r.Reply(resp)
 	})
+
 	resp, err := member.Invoke(t.Context(), addr, &protocol.Command{
 		Code: protocol.CodeHeartBeat, Language: protocol.LanguageGo, Version: protocol.Version,
 		Body: protocol.Marshal(&protocol.HeartbeatData{
@@ -238,17 +241,21 @@ func (w *untilWritten) Write(b []byte) (int, error) {
 // A broker tells members the new offsets in the form for C++ if the request comes from a program in C++.
 func TestResetForCPP(t *testing.T) {
 	t.Parallel()
+
 	var by atomic.Int32
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
+
 	s.Handle(protocol.CodeInvokeBrokerToResetOffset, func(r *remoting.Request) {
 		by.Store(int32(r.Language))
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ResetOffsetBody{})})
 	})
+
 	broker, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	names := fakeNode(t, map[protocol.RequestCode]any{protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{
 		BrokerDatas: []protocol.BrokerData{{BrokerName: "a", BrokerAddrs: map[int64]string{0: broker.String()}}},
 	}})
@@ -260,12 +267,14 @@ func TestResetForCPP(t *testing.T) {
 
 func TestSubscriptions(t *testing.T) {
 	t.Parallel()
+
 	member := func(kind, started, tags string) *protocol.ConsumerRunningInfo {
 		return &protocol.ConsumerRunningInfo{
 			Properties:      map[string]string{"PROP_CONSUME_TYPE": kind, "PROP_CONSUMER_START_TIMESTAMP": started},
 			SubscriptionSet: []protocol.SubscriptionData{{Topic: "t", SubString: tags}},
 		}
 	}
+
 	justNow := strconv.FormatInt(time.Now().UnixMilli(), 10)
 	for _, c := range []struct {
 		first, second *protocol.ConsumerRunningInfo

@@ -40,15 +40,18 @@ func newInvocation(ctx context.Context, g options, out *bufio.Writer, errOut io.
 	if _, err := remoting.FrameLimit(); err != nil {
 		return nil, usagef("%v", err)
 	}
+
 	java := remoting.JavaProperties()
 	who, err := loadCredentials(cmp.Or(java["rocketmq.home.dir"], os.Getenv("ROCKETMQ_HOME")))
 	if err != nil {
 		return nil, err
 	}
+
 	encrypted, err := remoting.ToolTLSConfig(java)
 	if err != nil {
 		return nil, usagef("JAVA_OPT: %v", err)
 	}
+
 	names := split(cmp.Or(g["n"], java["rocketmq.namesrv.addr"], os.Getenv("NAMESRV_ADDR")), ";, ")
 	client := remoting.NewClient(remoting.ClientOptions{
 		Log:         slog.New(slog.DiscardHandler),
@@ -56,6 +59,7 @@ func newInvocation(ctx context.Context, g options, out *bufio.Writer, errOut io.
 		TLS:         encrypted,
 		Credentials: who,
 	})
+
 	return &invocation{
 		options:       g,
 		ctx:           ctx,
@@ -74,6 +78,7 @@ func loadCredentials(home string) (*protocol.Credentials, error) {
 	if home == "" {
 		return nil, nil
 	}
+
 	path := filepath.Join(home, "conf", "tools.yml")
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -82,6 +87,7 @@ func loadCredentials(home string) (*protocol.Credentials, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the credentials: %w", err)
 	}
+
 	var file struct {
 		AccessKey string `yaml:"accessKey"`
 		SecretKey string `yaml:"secretKey"`
@@ -92,6 +98,7 @@ func loadCredentials(home string) (*protocol.Credentials, error) {
 	if file.AccessKey == "" || file.SecretKey == "" {
 		return nil, nil
 	}
+
 	return &protocol.Credentials{AccessKey: file.AccessKey, SecretKey: file.SecretKey, Bound: true}, nil
 }
 
@@ -131,6 +138,7 @@ func (c *invocation) invoke(ctx context.Context, addr string, cmd *protocol.Comm
 	if _, ok := expected[resp.Status]; !ok {
 		return nil, fmt.Errorf("%s responded with %w", addr, resp.Err())
 	}
+
 	return resp, c.signer.Unseal(resp)
 }
 
@@ -139,8 +147,10 @@ func (c *invocation) resolveNameServers() error {
 	if len(c.nameServers) > 0 {
 		return nil
 	}
+
 	ctx, done := context.WithTimeout(c.ctx, requestTimeout)
 	defer done()
+
 	var err error
 	if c.nameServers, err = remoting.ToolNameServers(ctx, c.jvmProperties); err != nil {
 		return fmt.Errorf("fetching the name servers from rocketmq.namesrv.domain: %w", err)
@@ -148,6 +158,7 @@ func (c *invocation) resolveNameServers() error {
 	if len(c.nameServers) == 0 {
 		return usagef("no name server given: use -n HOST:PORT, or set NAMESRV_ADDR")
 	}
+
 	return nil
 }
 
@@ -159,6 +170,7 @@ func (c *invocation) invokeNameServer(ctx context.Context, request *protocol.Com
 	if err := c.resolveNameServers(); err != nil {
 		return nil, err
 	}
+
 	var failed error
 	for range c.nameServers {
 		resp, err := c.invoke(ctx, c.nameServers[c.firstNameServer], request, successOnly)
@@ -168,6 +180,7 @@ func (c *invocation) invokeNameServer(ctx context.Context, request *protocol.Com
 		failed = errors.Join(failed, err)
 		c.firstNameServer = (c.firstNameServer + 1) % len(c.nameServers)
 	}
+
 	return nil, failed
 }
 
@@ -211,10 +224,12 @@ func (c *invocation) runEvery(seconds int64, f func() error) error {
 		if err != nil && c.ctx.Err() == nil {
 			fmt.Fprintf(c.errOut, "mqadmin: %v\n", err)
 		}
+
 		select {
 		case <-c.ctx.Done():
 		case <-time.After(time.Duration(max(1, seconds)) * time.Second):
 		}
 	}
+
 	return nil
 }

@@ -57,6 +57,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if err == nil {
 		return 0
 	}
+
 	fmt.Fprintf(stderr, "mqadmin: %v\n", err)
 	if errors.Is(err, errUsage) {
 		return 2
@@ -69,14 +70,17 @@ func dispatch(ctx context.Context, args []string, out *bufio.Writer, errOut io.W
 		printCommands(out)
 		return nil
 	}
+
 	help := args[0] == "help"
 	if help {
 		args = args[1:]
 	}
+
 	cmd := findCommand(args[0])
 	if cmd == nil {
 		return usagef("there is no command %s; `mqadmin help` lists them", args[0])
 	}
+
 	given, err := cmd.flags.parse(args[1:])
 	if help || given.has("h") {
 		cmd.printHelp(out)
@@ -85,11 +89,13 @@ func dispatch(ctx context.Context, args []string, out *bufio.Writer, errOut io.W
 	if err != nil {
 		return fmt.Errorf("%w; `mqadmin help %s` lists the flags", err, cmd.name)
 	}
+
 	c, err := newInvocation(ctx, given, out, errOut)
 	if err != nil {
 		return err
 	}
 	defer c.client.Close()
+
 	return cmd.run(c)
 }
 

@@ -49,6 +49,7 @@ func exactly(text string) string { return "^" + regexp.QuoteMeta(text) + "$" }
 // substituted in arguments and expected output.
 func transcript(t *testing.T, names string, places []string, steps []step) {
 	t.Helper()
+
 	here := strings.NewReplacer(append([]string{"NAMES", names}, places...)...)
 	for _, s := range steps {
 		out, code := execute(t, here.Replace(s.line)+" -n "+names)
@@ -71,6 +72,7 @@ func execute(t *testing.T, line string) (string, int) {
 // show.
 func await(t *testing.T, line, want string) {
 	t.Helper()
+
 	deadline := time.Now().Add(time.Minute)
 	for {
 		out, _ := execute(t, line)
@@ -96,6 +98,7 @@ func fill(t *testing.T, names string, count int) {
 
 func TestCommandLine(t *testing.T) {
 	t.Parallel()
+
 	for _, s := range []step{
 		{"", 0, `(?m)^   topicRoute {26}show which`},
 		{"help", 0, `(?m)^   topicRoute {26}show which`},
@@ -127,7 +130,9 @@ func TestJavaOptions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("NAMESRV_ADDR", "127.0.0.1:1") // the options come before it
+
 	for _, tc := range []struct {
 		options string
 		code    int
@@ -152,6 +157,7 @@ func TestAddressServer(t *testing.T) {
 		fmt.Fprintln(w, map[string]string{"/rocketmq/nsaddr": "127.0.0.1:1;127.0.0.1:2", "/rocketmq/mine": "127.0.0.1:3"}[r.URL.Path])
 	}))
 	defer web.Close()
+
 	t.Setenv("NAMESRV_ADDR", "")
 	domain := "-Drocketmq.namesrv.domain=" + web.Listener.Addr().String()
 	for _, tc := range []struct {
@@ -175,16 +181,20 @@ func TestAddressServer(t *testing.T) {
 // A command flushes its output while it waits for a node, and prints nothing more once it is terminated.
 func TestTerminatedWhileWaiting(t *testing.T) {
 	t.Parallel()
+
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
+
 	s.Handle(protocol.CodeGetAllTopicListFromNameServer, func(r *remoting.Request) {
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.TopicList{TopicList: []string{protocol.PrefixRetry + "shop"}})})
 	})
+
 	s.Handle(protocol.CodeGetRouteInfoByTopic, (*remoting.Request).Ignore)
 	addr, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.Command(os.Args[0], "consumerProgress", "-n", addr.String())
 	cmd.Env = append(os.Environ(), asTool+"=true")
 	pipe, err := cmd.StdoutPipe()
@@ -194,6 +204,7 @@ func TestTerminatedWhileWaiting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	out := bufio.NewReader(pipe)
 	head, _ := out.ReadString('\n')
 	_ = cmd.Process.Signal(syscall.SIGTERM) // fails only if it has ended
@@ -215,8 +226,10 @@ func fields(pairs ...string) (f protocol.Fields) {
 // fakeNode starts a server that has a response for each of these requests, and returns its address.
 func fakeNode(t *testing.T, responses map[protocol.RequestCode]any) string {
 	t.Helper()
+
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
+
 	for code, result := range responses {
 		s.Handle(code, func(r *remoting.Request) {
 			resp := r.Response()
@@ -228,6 +241,7 @@ func fakeNode(t *testing.T, responses map[protocol.RequestCode]any) string {
 			r.Reply(resp)
 		})
 	}
+
 	addr, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -238,6 +252,7 @@ func fakeNode(t *testing.T, responses map[protocol.RequestCode]any) string {
 // An unreachable broker does not keep a command from the others, but the exit code reports it.
 func TestOneBrokerDown(t *testing.T) {
 	t.Parallel()
+
 	queue := protocol.MessageQueue{Topic: "Orders", BrokerName: "up"}
 	up := fakeNode(t, map[protocol.RequestCode]any{
 		protocol.CodeGetTopicStatsInfo: &protocol.TopicStatsTable{
@@ -253,6 +268,7 @@ func TestOneBrokerDown(t *testing.T) {
 		protocol.CodeViewBrokerStatsData:       &protocol.BrokerStatsData{},
 		protocol.CodeSendMessageV2:             &protocol.SendMessageResponseHeader{MsgID: "7F0000010000000100000000000000AA"},
 	})
+
 	brokers := map[string]protocol.BrokerData{}
 	route := protocol.TopicRouteData{}
 	for name, addr := range map[string]string{"down": "127.0.0.1:1", "up": up} {
@@ -262,6 +278,7 @@ func TestOneBrokerDown(t *testing.T) {
 		route.QueueDatas = append(route.QueueDatas,
 			protocol.QueueData{BrokerName: name, ReadQueueNums: 1, WriteQueueNums: writes, Perm: 6})
 	}
+
 	names := fakeNode(t, map[protocol.RequestCode]any{
 		protocol.CodeGetRouteInfoByTopic: &route,
 		protocol.CodeGetBrokerClusterInfo: &protocol.ClusterInfo{
@@ -269,6 +286,7 @@ func TestOneBrokerDown(t *testing.T) {
 		},
 		protocol.CodeGetAllTopicListFromNameServer: &protocol.TopicList{TopicList: []string{protocol.PrefixRetry + "shop", "Orders"}},
 	})
+
 	const missing = `mqadmin: request to 127\.0\.0\.1:1: `
 	transcript(t, names, []string{"BROKER", up}, []step{
 		{"topicStatus -t Orders", 1, `\nup {30}  0 {5}0 {21}5 .*\n\nTopic Put TPS: 0\.0\n` + missing},
@@ -287,18 +305,22 @@ func TestOneBrokerDown(t *testing.T) {
 // An unreachable name server is tried once, not before each request.
 func TestOneNameServerDown(t *testing.T) {
 	t.Parallel()
+
 	var requests atomic.Int32
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
+
 	s.HandleDefault(func(r *remoting.Request) {
 		requests.Add(1)
 		r.Ignore()
 		r.Conn.Close()
 	})
+
 	down, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	up := fakeNode(t, map[protocol.RequestCode]any{
 		protocol.CodeGetAllTopicListFromNameServer: &protocol.TopicList{TopicList: []string{"Orders", "Returns"}},
 		protocol.CodeGetRouteInfoByTopic:           &protocol.TopicRouteData{},
@@ -312,8 +334,10 @@ func TestOneNameServerDown(t *testing.T) {
 // With -i a command reports an unreachable node and continues.
 func TestRepeat(t *testing.T) {
 	t.Parallel()
+
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
+
 	var out bytes.Buffer
 	stderr := untilWritten{word: "\n", done: stop}
 	code := run(ctx, strings.Fields("haStatus -b 127.0.0.1:1 -i 1"), &out, &stderr)
@@ -325,6 +349,7 @@ func TestRepeat(t *testing.T) {
 // TestFlags checks the options or the error that each command line yields.
 func TestFlags(t *testing.T) {
 	t.Parallel()
+
 	sample := flags{
 		{"t", "topic", "", required},
 		{"b", "brokerAddr", "", oneOf},
@@ -338,6 +363,7 @@ func TestFlags(t *testing.T) {
 		{"cf", "checkFrom", "", 0},
 		{"ct", "checkTo", "", 0},
 	}
+
 	for _, c := range []struct {
 		line  string
 		want  options
@@ -387,22 +413,26 @@ func TestFlags(t *testing.T) {
 
 func TestCommandTable(t *testing.T) {
 	t.Parallel()
+
 	names := map[string]bool{}
 	for _, c := range commands {
 		if c.name == "" || c.summary == "" || c.run == nil {
 			t.Errorf("command %q is about %q, and runs: %t", c.name, c.summary, c.run != nil)
 		}
+
 		for _, name := range []string{c.name, c.alias} {
 			if names[strings.ToLower(name)] && name != "" {
 				t.Errorf("there are two commands %s", name)
 			}
 			names[strings.ToLower(name)] = true
 		}
+
 		taken := map[string]bool{}
 		for _, f := range slices.Concat(c.flags, commonFlags) {
 			if f.short == "" || f.usage == "" {
 				t.Errorf("%s has a flag -%s --%s about %q", c.name, f.short, f.long, f.usage)
 			}
+
 			for _, name := range []string{"-" + f.short, "--" + f.long} {
 				if taken[name] {
 					t.Errorf("%s has two flags %s", c.name, name)
@@ -416,20 +446,24 @@ func TestCommandTable(t *testing.T) {
 // TestDocumentedCommands checks that the commands of the documentation can be typed.
 func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
+
 	pages, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	found := 0
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for i, code := range strings.Split(string(text), "\n```") {
 			if i%2 == 0 { // sentences
 				continue
 			}
+
 			for _, m := range regexp.MustCompile(`mqadmin ([a-z]\w+)([^\n#|;)]*)`).FindAllStringSubmatch(code, -1) {
 				found++
 				if c := findCommand(m[1]); c == nil {
@@ -440,6 +474,7 @@ func TestDocumentedCommands(t *testing.T) {
 			}
 		}
 	}
+
 	if found < 15 {
 		t.Errorf("only %d commands were found", found)
 	}

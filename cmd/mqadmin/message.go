@@ -165,6 +165,7 @@ func queryMsgByID(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	return forEach(split(c.options["i"], ", "), func(id string) error {
 		m, err := c.messageByID(id)
 		switch {
@@ -181,6 +182,7 @@ func queryMsgByID(c *invocation) error {
 			s, err := c.sendToAny(queues, "ReSendMsgById", m)
 			return c.confirm(err, "%s", s)
 		}
+
 		return c.showMessage(m, text)
 	})
 }
@@ -195,6 +197,7 @@ func (c *invocation) messageByID(id string) (*message, error) {
 			err = none
 		}
 	}
+
 	if len(found) == 0 {
 		return nil, err
 	}
@@ -207,11 +210,13 @@ func (c *invocation) viewMessage(id string) ([]message, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	resp, err := c.node(host.String()).Do(c.ctx, protocol.NewRequest(protocol.CodeViewMessageByID,
 		&protocol.ViewMessageRequestHeader{Topic: c.options["t"], Offset: offset}))
 	if err != nil {
 		return nil, err
 	}
+
 	found, err := decodeMessages(resp.Body)
 	if err == nil && len(found) == 0 {
 		err = fmt.Errorf("%s returned no message for %s", host, id)
@@ -235,11 +240,13 @@ func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	indexTopic := s.topic
 	light := strings.HasPrefix(s.topic, protocol.PrefixLMQ)
 	if light {
 		indexTopic = c.routeTopic(s.topic)
 	}
+
 	request := protocol.NewRequest(protocol.CodeQueryMessage, &protocol.QueryMessageRequestHeader{
 		Topic:          indexTopic,
 		Key:            s.key,
@@ -248,11 +255,13 @@ func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 		EndTimestamp:   s.end,
 		UniqueKeyQuery: strconv.FormatBool(s.unique),
 	})
+
 	var all []message
 	err = forEach(sortedBrokers(route.BrokerDatas), func(b protocol.BrokerData) error {
 		if !light && s.cluster != "" && s.cluster != b.Cluster {
 			return nil
 		}
+
 		resp, err := c.slowNode(preferredAddr(b), 3*requestTimeout).Do(c.ctx, request)
 		if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 			return nil
@@ -260,6 +269,7 @@ func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 		if err != nil {
 			return err
 		}
+
 		found, err := decodeMessages(resp.Body)
 		all = append(all, slices.DeleteFunc(found, func(m message) bool { return !s.matches(&m, light) })...)
 		return err
@@ -267,6 +277,7 @@ func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 	if err == nil && len(all) == 0 {
 		err = fmt.Errorf("no broker finds a message %s of topic %s", s.key, s.topic)
 	}
+
 	return all, err
 }
 
@@ -302,10 +313,13 @@ func queryMsgByKey(c *invocation) error {
 	if len(all) == 0 {
 		return err
 	}
+
 	c.printf("%-50s %4s %40s\n", "#Message ID", "#QID", "#Offset")
+
 	for _, m := range all {
 		c.printf("%-50s %4d %40d\n", m.id(), m.QueueID, m.QueueOffset)
 	}
+
 	return err
 }
 
@@ -314,6 +328,7 @@ func queryMsgByUniqueKey(c *invocation) error {
 	if len(all) == 0 {
 		return err
 	}
+
 	slices.SortStableFunc(all, func(a, b message) int { return cmp.Compare(a.StoreTimestamp, b.StoreTimestamp) })
 	if c.has("g") && c.has("d") {
 		return c.consumeDirectly(&all[0], "get consumer info failed or this %s client is not push consumer, not support direct push \n")
@@ -321,6 +336,7 @@ func queryMsgByUniqueKey(c *invocation) error {
 	if !c.has("a") {
 		all = all[:1]
 	}
+
 	for i := range all {
 		suffix := ""
 		if i > 0 {
@@ -328,6 +344,7 @@ func queryMsgByUniqueKey(c *invocation) error {
 		}
 		err = errors.Join(err, c.printAttributes(&all[i], suffix), c.printTracks(&all[i], ""))
 	}
+
 	return err
 }
 
@@ -336,10 +353,12 @@ func queryMsgByOffset(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	queues, err := c.queues(queueFilter{topic: c.options["t"], broker: c.options["b"], id: c.options["i"], perm: protocol.PermRead})
 	if err != nil {
 		return err
 	}
+
 	result, err := c.pull(queues[0], protocol.ToolsGroup, "*", c.int64("o", 0), 1)
 	if err != nil {
 		return err
@@ -347,6 +366,7 @@ func queryMsgByOffset(c *invocation) error {
 	if len(result.messages) == 0 {
 		return fmt.Errorf("no message at offset %s of %s: %s", c.options["o"], queues[0], result.status)
 	}
+
 	return c.showMessage(&result.messages[0], text)
 }
 
@@ -360,12 +380,14 @@ func (c *invocation) printTracks(m *message, end string) error {
 		c.printf("\n\nWARN: No Consumer")
 		return nil
 	}
+
 	c.printf("\n\n")
 	brokerAddr := c.storingBroker(m)
 	for _, group := range groups {
 		state, reason := c.track(m, group, brokerAddr)
 		c.printf("MessageTrack [consumerGroup=%s, trackType=%s, exceptionDesc=%s]%s", group, state, cmp.Or(reason, "null"), end)
 	}
+
 	return c.ctx.Err()
 }
 
@@ -380,6 +402,7 @@ func (c *invocation) storingBroker(m *message) string {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -408,15 +431,18 @@ func (c *invocation) track(m *message, group, brokerAddr string) (state, reason 
 	case brokerAddr == "":
 		return "UNKNOWN", "no broker of the topic is at " + m.StoreHost.String()
 	}
+
 	progress, err := c.consumeStatsAt(brokerAddr, group, m.Topic)
 	if err != nil {
 		return trackError(err)
 	}
+
 	for q, at := range progress.OffsetTable {
 		if q.QueueID == m.QueueID && at.ConsumerOffset > m.QueueOffset {
 			return consumedState(m, members.SubscriptionTable[m.Topic].TagsSet), ""
 		}
 	}
+
 	return "NOT_CONSUME_YET", ""
 }
 
@@ -452,6 +478,7 @@ func (c *invocation) consumeDirectly(m *message, otherwise string) error {
 		c.printf(otherwise, client)
 		return nil
 	}
+
 	result, err := c.slowNode(m.StoreHost.String(), 3*requestTimeout).ConsumeDirectly(c.ctx,
 		&protocol.ConsumeMessageDirectlyResultRequestHeader{
 			ConsumerGroup: group,
@@ -459,6 +486,7 @@ func (c *invocation) consumeDirectly(m *message, otherwise string) error {
 			MsgID:         m.offsetMsgID(),
 			Topic:         m.Topic,
 		})
+
 	return c.confirm(err, "ConsumeMessageDirectlyResult [order=%t, autoCommit=%t, consumeResult=%s, remark=%s, spentTimeMills=%d]",
 		result.Order, result.AutoCommit, cmp.Or(result.ConsumeResult, "null"), cmp.Or(result.Remark, "null"), result.SpentTimeMills)
 }
@@ -497,6 +525,7 @@ func parseTraceEvents(m *message, id string) []traceEvent {
 		if len(parts) == at.success { // old clients leave out the offset message id
 			at.success--
 		}
+
 		part := func(i int) string {
 			if i < len(parts) {
 				return parts[i]
@@ -506,10 +535,12 @@ func parseTraceEvents(m *message, id string) []traceEvent {
 		if part(at.id) != id {
 			continue
 		}
+
 		when, _ := strconv.ParseInt(part(at.time), 10, 64) // some clients leave it out
 		cost, _ := strconv.ParseInt(part(at.cost), 10, 64)
 		all = append(all, traceEvent{parts[0], part(at.group), m.BornHost.Addr().String(), when, cost, part(at.success) == "true"})
 	}
+
 	return all
 }
 
@@ -522,6 +553,7 @@ func queryMsgTrace(c *invocation) error {
 		begin: c.int64("b", 0),
 		end:   c.int64("e", math.MaxInt64),
 	})
+
 	groups := map[string][]traceEvent{}
 	for i := range found {
 		for _, e := range parseTraceEvents(&found[i], id) {
@@ -532,15 +564,18 @@ func queryMsgTrace(c *invocation) error {
 			}
 		}
 	}
+
 	for _, group := range slices.Sorted(maps.Keys(groups)) {
 		c.printEvents("Sub", "Consumer", "Consumer", groups[group])
 	}
+
 	return err
 }
 
 func (c *invocation) printEvents(kind, who, what string, all []traceEvent) {
 	const row = "%-10s %-20s %-20s %-20s %-10s %-10s\n"
 	c.printf(row, "#Type", "#"+who+"Group", "#ClientHost", "#"+what+"Time", "#CostTimes", "#Status")
+
 	for _, e := range all {
 		status := "failed"
 		if e.success {
@@ -548,6 +583,7 @@ func (c *invocation) printEvents(kind, who, what string, all []traceEvent) {
 		}
 		c.printf(row, kind, e.group, e.host, time.UnixMilli(e.time).Format(time.DateTime), fmt.Sprintf("%dms", e.cost), status)
 	}
+
 	c.printf("\n")
 }
 
@@ -556,12 +592,14 @@ func (c *invocation) sendTrace(s *sendResult, begin time.Time) error {
 	if !s.TraceOn {
 		return nil
 	}
+
 	const normal = "0" // Java's MessageType.Normal_Msg
 	line := strings.Join([]string{
 		"Pub", strconv.FormatInt(begin.UnixMilli(), 10), s.Region, producerGroup, s.to.Topic, s.id, c.options["c"],
 		c.options["k"], s.to.addr,
 		strconv.Itoa(len(c.options["p"])), strconv.FormatInt(time.Since(begin).Milliseconds(), 10), normal, s.MsgID, "true",
 	}, traceFieldSeparator) + traceEnd
+
 	queues, err := c.writableQueues(queueFilter{topic: protocol.TopicTrace})
 	if err == nil {
 		keys := protocol.AppendProperty(nil, protocol.PropKeys, protocol.Trim(s.id+" "+c.options["k"]))
@@ -570,5 +608,6 @@ func (c *invocation) sendTrace(s *sendResult, begin time.Time) error {
 	if err != nil {
 		return fmt.Errorf("the message is stored, its trace is not: %w", err)
 	}
+
 	return nil
 }

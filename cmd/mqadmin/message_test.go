@@ -24,6 +24,7 @@ import (
 // A message that is sent by one command is found by all the others, and consumed by a member of a group.
 func TestMessages(t *testing.T) {
 	t.Parallel()
+
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -33,6 +34,7 @@ func TestMessages(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	addr := cluster.Brokers()[0].Addr
 	dir := t.TempDir()
 	sent, code := execute(t, "sendMessage -t broker-a -p hello -k key-1 -c red -m true -n "+cluster.NameServer())
@@ -41,6 +43,7 @@ func TestMessages(t *testing.T) {
 	if row == nil {
 		t.Fatalf("sendMessage ends with %d\n%s", code, sent)
 	}
+
 	places := []string{"UNIQUE", row[1], "BROKER", addr, "DIR", dir}
 	t.Cleanup(func() { _ = os.Remove("/tmp/rocketmq/msgbodys/" + row[1]) })
 	transcript(t, cluster.NameServer(), places,
@@ -141,8 +144,10 @@ var eagerSteps = []step{
 // joinDirectConsumer connects a group member that accepts CONSUME_MESSAGE_DIRECTLY.
 func joinDirectConsumer(t *testing.T, addr string) {
 	t.Helper()
+
 	member := remoting.NewClient(remoting.ClientOptions{})
 	t.Cleanup(member.Close)
+
 	for code, result := range map[protocol.RequestCode]any{
 		protocol.CodeGetConsumerRunningInfo: &protocol.ConsumerRunningInfo{
 			Properties: map[string]string{"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY"},
@@ -155,6 +160,7 @@ func joinDirectConsumer(t *testing.T, addr string) {
 			r.Reply(resp)
 		})
 	}
+
 	resp, err := member.Invoke(t.Context(), addr,
 		&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&protocol.HeartbeatData{
 			ClientID: "me", ConsumerDataSet: []protocol.ConsumerData{{
@@ -171,22 +177,26 @@ func joinDirectConsumer(t *testing.T, addr string) {
 // An end time applies although brokers that filter by tag return messages beyond it.
 func TestTagsUntil(t *testing.T) {
 	t.Parallel()
+
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cluster.Stop() })
+
 	transcript(t, cluster.NameServer(), nil, []step{
 		{"sendMessage -t broker-a -p x -c red", 0, "SEND_OK"},
 		{"sendMessage -t broker-a -p x -c blue", 0, "SEND_OK"},
 		{"sendMessage -t broker-a -p x -c red", 0, "SEND_OK"},
 	})
+
 	await(t, "topicStatus -t broker-a -n "+cluster.NameServer(), `(?m)^broker-a +0 +0 +3 `)
 	c, err := newInvocation(t.Context(), options{}, bufio.NewWriter(io.Discard), io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.client.Close()
+
 	var got []int64
 	q := queue{protocol.MessageQueue{Topic: "broker-a", BrokerName: "broker-a"}, cluster.Brokers()[0].Addr}
 	err = c.pullRange(q, protocol.ToolsGroup, "red", 0, 2, func(p *pullResult) {
@@ -202,23 +212,28 @@ func TestTagsUntil(t *testing.T) {
 // A broker that keeps returning the same offset does not cause an endless loop.
 func TestNoProgress(t *testing.T) {
 	t.Parallel()
+
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
+
 	s.Handle(protocol.CodePullMessage, func(r *remoting.Request) {
 		r.Reply(&protocol.Command{
 			Status: protocol.RespPullRetryImmediately, Fields: fields("suggestWhichBrokerId", "0", "nextBeginOffset", "1",
 				"minOffset", "0", "maxOffset", "5"),
 		})
 	})
+
 	addr, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := newInvocation(t.Context(), options{}, bufio.NewWriter(io.Discard), io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.client.Close()
+
 	err = c.pullRange(queue{addr: addr.String()}, protocol.ToolsGroup, "*", 1, 5, func(*pullResult) {})
 	if err == nil || !strings.Contains(err.Error(), "makes no progress after offset 1") {
 		t.Error(err)
@@ -228,6 +243,7 @@ func TestNoProgress(t *testing.T) {
 // TestInflate decompresses each format that producers use.
 func TestInflate(t *testing.T) {
 	t.Parallel()
+
 	text := strings.Repeat("a message that is worth it ", 40)
 	var zipped bytes.Buffer
 	z := zlib.NewWriter(&zipped)
@@ -237,14 +253,17 @@ func TestInflate(t *testing.T) {
 	if err := z.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	fast, err := zstd.NewWriter(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	byJava, err := hex.DecodeString(lz4ByJava)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		name string
 		kind int32
@@ -277,17 +296,20 @@ const lz4ByJava = "04224d186070732a000000ff0c61206d65737361676520746861742069732
 // TestDumpCompactionLog prints a file of a compacted topic up to where its messages end.
 func TestDumpCompactionLog(t *testing.T) {
 	t.Parallel()
+
 	host := netip.MustParseAddrPort("127.0.0.1:10911")
 	var file []byte
 	for _, body := range []string{"one", "two"} {
 		file = protocol.AppendMessage(file,
 			&protocol.Message{Topic: "C", Body: []byte(body), Properties: "KEYS\x01k\x02", BornHost: host, StoreHost: host})
 	}
+
 	file = append(file, 0, 0, 0, 100, 0xCB, 0xD4, 0x31, 0x94)
 	path := filepath.Join(t.TempDir(), "00000000000000000000")
 	if err := os.WriteFile(path, append(file, make([]byte, 92)...), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	out, code := execute(t, "dumpCompactionLog -f "+path)
 	const line = `MessageExt \[brokerName=null, queueId=0, .*, toString\(\)=Message{topic='C', flag=0, properties={KEYS=k}, body=null, transactionId='null'}\]\n`
 	if !regexp.MustCompile(`^`+line+line+`$`).MatchString(out) || code != 0 {

@@ -87,6 +87,7 @@ func (c *invocation) removeKV(namespace, key string) error {
 		_, err := c.node(addr).KV(c.ctx, namespace, key)
 		return !protocol.IsResponseError(err, protocol.RespQueryNotFound)
 	}
+
 	if err := c.resolveNameServers(); err != nil {
 		return err
 	}
@@ -113,6 +114,7 @@ func writePermCommand(verb string, change func(admin.Client, context.Context, st
 				c.printf("%s write perm of broker[%s] in name server[%s] Failed\n", verb, name, addr)
 				return err
 			}
+
 			c.printf("%s write perm of broker[%s] in name server[%s] OK, %d\n", verb, name, addr, topics)
 			return nil
 		})

@@ -13,6 +13,7 @@ import (
 // TestNothingToChange: a command whose target does not exist fails, and prints no success.
 func TestNothingToChange(t *testing.T) {
 	t.Parallel()
+
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -22,18 +23,22 @@ func TestNothingToChange(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	empty := filepath.Join(t.TempDir(), "empty.json")
 	if err := os.WriteFile(empty, []byte("[]"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	broker := cluster.Brokers()[0].Addr
 	places := []string{"MASTER", broker, "EMPTY", empty}
 	transcript(t, cluster.NameServer(), places, []step{{"createUser -b MASTER -u ann -p 1", 0, `success`}})
 	client := remoting.NewClient(remoting.ClientOptions{})
 	t.Cleanup(client.Close)
+
 	entry := func(resource string) protocol.PolicyEntryInfo {
 		return protocol.PolicyEntryInfo{Resource: resource, Actions: []string{"Pub"}, Decision: "Allow"}
 	}
+
 	acl := &protocol.ACLInfo{
 		Subject: "User:ann", Policies: []protocol.PolicyInfo{
 			{PolicyType: "Default", Entries: []protocol.PolicyEntryInfo{entry("Topic:*"), entry("Group:g")}},
@@ -43,6 +48,7 @@ func TestNothingToChange(t *testing.T) {
 		&protocol.Command{Code: protocol.CodeAuthCreateACL, Body: protocol.Marshal(acl)}); err != nil || resp.Err() != nil {
 		t.Fatal(resp, err)
 	}
+
 	transcript(t, cluster.NameServer(), places, []step{
 		{"deleteAcl -b MASTER -s User:ann -r topic:*", 0, `^delete acl to MASTER success`},
 		{"getAcl -b MASTER -s User:ann", 0, `^#Subject .*\nUser:ann +Default +Group:g .*\n$`},

@@ -81,12 +81,14 @@ func (c *invocation) resetQueue(at int64) error {
 	if c.has("o") && offset < 0 {
 		return usagef("-o %d: offsets begin with 0", offset)
 	}
+
 	if offset < 0 {
 		var err error
 		if offset, err = c.offsetAt(addr, topic, queue, at); err != nil {
 			return err
 		}
 	}
+
 	return c.confirm(c.setOffset(addr, group, topic, queue, offset), "reset consumer offset to %d\n", offset)
 }
 
@@ -97,6 +99,7 @@ func (c *invocation) setOffset(addr, group, topic string, queue int32, offset in
 	if err != nil {
 		return err
 	}
+
 	if config["useServerSideResetOffset"] == "true" {
 		_, err = c.node(addr).ResetOffset(c.ctx, &protocol.ResetOffsetRequestHeader{
 			Topic:   topic,
@@ -107,10 +110,12 @@ func (c *invocation) setOffset(addr, group, topic string, queue int32, offset in
 		})
 		return err
 	}
+
 	if _, err := c.consumerConnectionsAt(addr, group); !protocol.IsResponseError(err, protocol.RespConsumerNotOnline) {
 		return errors.Join(err, fmt.Errorf("members of group %s may be online, and %s lets them reset offsets, which they can only do "+
 			"for whole topics: stop them first, or leave -b and -q out", group, addr))
 	}
+
 	return c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{
 		ConsumerGroup: group,
 		Topic:         topic,
@@ -152,6 +157,7 @@ func (c *invocation) resetOffsets(at int64) error {
 	if err != nil {
 		return err
 	}
+
 	done := map[protocol.MessageQueue]int64{}
 	err = forEach(addrs, func(addr string) error {
 		part, err := c.resetAt(addr, at)
@@ -164,15 +170,19 @@ func (c *invocation) resetOffsets(at int64) error {
 	case err != nil && len(done) == 0:
 		return err
 	}
+
 	if c.has("s") {
 		c.printf("start reset consumer offset by specified, group[%s], topic[%s], force[%t], timestamp(string)[%s], "+
 			"timestamp(long)[%d]\n",
 			group, topic, c.bool("f", true), c.options["s"], at)
 	}
+
 	c.printf("%-40s  %-40s  %-40s\n", "#brokerName", "#queueId", "#offset")
+
 	for _, q := range sortedQueues(done) {
 		c.printf("%-40.32s  %-40d  %-40d\n", q.BrokerName, q.QueueID, done[q])
 	}
+
 	return err
 }
 
@@ -185,6 +195,7 @@ func (c *invocation) resetAt(addr string, at int64) (map[protocol.MessageQueue]i
 		}
 		return c.invoke(ctx, addr, request, successOnly)
 	})
+
 	return node.ResetOffset(c.ctx, &protocol.ResetOffsetRequestHeader{
 		Topic:     c.options["t"],
 		Group:     c.options["g"],
@@ -207,6 +218,7 @@ func (c *invocation) resetOffline(addrs []string, at int64) error {
 			"timestamp(long)[%d]\n",
 			group, topic, force, c.options["s"], at)
 	}
+
 	c.printf("%-20s  %-20s  %-20s  %-20s  %-20s  %-20s\n", "#brokerName", "#queueId", "#brokerOffset", "#consumerOffset",
 		"#timestampOffset", last)
 	return forEach(addrs, func(addr string) error {
@@ -214,12 +226,14 @@ func (c *invocation) resetOffline(addrs []string, at int64) error {
 		if err != nil {
 			return err
 		}
+
 		return forEach(sortedQueues(queues), func(q protocol.MessageQueue) error {
 			o := queues[q]
 			there, err := c.offsetAt(addr, topic, q.QueueID, at)
 			if err != nil {
 				return err
 			}
+
 			to := o.ConsumerOffset
 			if force || there <= to {
 				to = there
@@ -230,6 +244,7 @@ func (c *invocation) resetOffline(addrs []string, at int64) error {
 					CommitOffset:  to,
 				})
 			}
+
 			return c.confirm(err, "%-20.32s  %-20d  %-20d  %-20d  %-20d  %-20d\n", q.BrokerName, q.QueueID, o.BrokerOffset,
 				o.ConsumerOffset, there, to)
 		})
@@ -243,11 +258,13 @@ func (c *invocation) offsetsAt(addr, group, topic string) (map[protocol.MessageQ
 	if err != nil || len(all) > 0 {
 		return all, err
 	}
+
 	all = map[protocol.MessageQueue]protocol.OffsetWrapper{}
 	extents, _, err := c.queueRanges([]string{addr}, topic)
 	for q, extent := range extents {
 		all[q] = protocol.OffsetWrapper{BrokerOffset: extent.MaxOffset, ConsumerOffset: extent.MinOffset}
 	}
+
 	return all, err
 }
 
@@ -267,14 +284,17 @@ func cloneGroupOffset(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	copied := 0
 	err = forEach(addrs, func(addr string) error {
 		all, err := c.committedOffsetsAt(addr, from, topic)
 		copied += len(all)
+
 		return errors.Join(err, forEach(sortedQueues(all), func(q protocol.MessageQueue) error {
 			if all[q].ConsumerOffset < 0 { // a part of a static topic's queue that the group has not reached
 				return nil
 			}
+
 			return c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{
 				ConsumerGroup: to,
 				Topic:         topic,
@@ -290,6 +310,7 @@ func cloneGroupOffset(c *invocation) error {
 	case copied == 0:
 		return fmt.Errorf("group %s has no offsets of topic %s", from, topic)
 	}
+
 	c.printf("clone group offset success. srcGroup[%s], destGroup=[%s], topic[%s]\n", from, to, topic)
 	return nil
 }

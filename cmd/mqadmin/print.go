@@ -22,6 +22,7 @@ func (c *invocation) updateSetting(addr string, kind admin.NodeKind) error {
 	if err := c.node(addr).UpdateConfig(c.ctx, kind, key, value); err != nil {
 		return err
 	}
+
 	all, err := c.node(addr).Config(c.ctx, kind)
 	now, has := all[key]
 	secret := strings.HasSuffix(key, "Password") || key == "metricsGrpcExporterHeader" // it cannot be read back
@@ -31,6 +32,7 @@ func (c *invocation) updateSetting(addr string, kind admin.NodeKind) error {
 	case !has:
 		return fmt.Errorf("%s shows no setting %s", addr, key)
 	}
+
 	return fmt.Errorf("%s has %s=%s, not %s", addr, key, now, value)
 }
 
@@ -65,11 +67,13 @@ func indentJSON(text []byte, sets ...string) string {
 			}
 		}
 	}
+
 	part := func(next byte) {
 		if in := around[len(around)-1]; in == '[' || (in == '{' && next == '"') {
 			line()
 		}
 	}
+
 	for i := 0; i < len(text); i++ {
 		switch b := text[i]; b {
 		case '"':
@@ -81,12 +85,14 @@ func indentJSON(text []byte, sets ...string) string {
 			if slices.ContainsFunc(sets, func(name string) bool { return bytes.HasSuffix(out, []byte(`"`+name+`":`)) }) {
 				bracket = '('
 			}
+
 			out = append(out, b)
 			if next := text[i+1]; next == b+2 { // the closing bracket: it is empty
 				out = append(out, next)
 				i++
 				continue
 			}
+
 			around = append(around, bracket)
 			part(text[i+1])
 		case '}', ']':
@@ -103,6 +109,7 @@ func indentJSON(text []byte, sets ...string) string {
 			out = append(out, b)
 		}
 	}
+
 	return string(out)
 }
 

@@ -25,6 +25,7 @@ func (c *invocation) consumeStats(group, topic string) (*protocol.ConsumeStats, 
 	if err != nil {
 		return all, err
 	}
+
 	err = forEach(addrs, func(addr string) error {
 		part, err := c.consumeStatsAt(addr, group, topic)
 		maps.Copy(all.OffsetTable, part.OffsetTable)
@@ -34,6 +35,7 @@ func (c *invocation) consumeStats(group, topic string) (*protocol.ConsumeStats, 
 	if err = errors.Join(err, c.toLogical(all.OffsetTable)); err != nil || len(all.OffsetTable) > 0 {
 		return all, err
 	}
+
 	members, err := c.consumerConnections(group)
 	if err == nil && members.MessageModel == "BROADCASTING" {
 		err = errBroadcast
@@ -41,6 +43,7 @@ func (c *invocation) consumeStats(group, topic string) (*protocol.ConsumeStats, 
 	if err != nil {
 		err = fmt.Errorf("no offsets of group %s: %w", group, err)
 	}
+
 	return all, err
 }
 
@@ -82,10 +85,12 @@ func consumerProgress(c *invocation) error {
 	if !one {
 		return progressOfAll(c)
 	}
+
 	all, err := c.consumeStats(group, c.options["t"])
 	if err != nil && len(all.OffsetTable) == 0 {
 		return err
 	}
+
 	owner := func(string) string { return "" } // the column of -s
 	var owners map[protocol.MessageQueue]string
 	if c.bool("s", false) {
@@ -94,8 +99,10 @@ func consumerProgress(c *invocation) error {
 		owners, unknown = c.queueOwners(group)
 		err = errors.Join(err, unknown)
 	}
+
 	c.printf("%-64s  %-32s  %-4s  %-20s  %-20s  %s%-20s %-20s%s\n",
 		"#Topic", "#Broker Name", "#QID", "#Broker Offset", "#Consumer Offset", owner("#Client IP"), "#Diff", "#Inflight", "#LastTime")
+
 	for _, q := range sortedQueues(all.OffsetTable) {
 		o, last := all.OffsetTable[q], "N/A"
 		if o.LastTimestamp != 0 {
@@ -105,6 +112,7 @@ func consumerProgress(c *invocation) error {
 			o.BrokerOffset, o.ConsumerOffset, owner(cmp.Or(owners[q], "N/A")), o.BrokerOffset-o.ConsumerOffset,
 			o.PullOffset-o.ConsumerOffset, last)
 	}
+
 	diff, inflight := totalLag(all)
 	c.printf("\nConsume TPS: %.2f\nConsume Diff Total: %d\nConsume Inflight Total: %d\n", all.ConsumeTPS, diff, inflight)
 	return err
@@ -118,6 +126,7 @@ func (c *invocation) queueOwners(group string) (map[protocol.MessageQueue]string
 	if err != nil {
 		return owners, ignoreAbsent(err)
 	}
+
 	return owners, forEach(members.ConnectionSet, func(m protocol.Connection) error {
 		info, err := c.runningInfo(group, m.ClientID, false)
 		for q := range info.MQTable {
@@ -146,6 +155,7 @@ func (c *invocation) groupsWithRetryTopic() ([]string, error) {
 			all = append(all, group)
 		}
 	}
+
 	return all, err
 }
 
@@ -159,6 +169,7 @@ func (c *invocation) groupsWithOffsets() ([]string, error) {
 		if err != nil {
 			return err
 		}
+
 		groups, err := c.userGroups(addr)
 		for key := range offsets.OffsetTable {
 			_, group, _ := protocol.CutOffsetKey(key)
@@ -166,6 +177,7 @@ func (c *invocation) groupsWithOffsets() ([]string, error) {
 				found[group] = true
 			}
 		}
+
 		return err
 	}))
 	return slices.Sorted(maps.Keys(found)), err
@@ -177,10 +189,12 @@ func progressOfAll(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	c.printf("%-64s  %-6s  %-24s %-5s  %-14s  %-7s  %s\n", "#Group", "#Count", "#Version", "#Type", "#Model", "#TPS", "#Diff Total")
 	err = forEach(groups, func(group string) error { return c.printGroupSummary(group, "OFFLINE") })
 	others, unlisted := c.groupsWithOffsets()
 	others = slices.DeleteFunc(others, func(group string) bool { return slices.Contains(groups, group) })
+
 	// Without a retry topic the members cannot be located, so the group may well be online.
 	return errors.Join(err, unlisted, forEach(others, func(group string) error { return c.printGroupSummary(group, "UNKNOWN") }))
 }
@@ -189,11 +203,13 @@ func progressOfAll(c *invocation) error {
 func (c *invocation) printGroupSummary(group, version string) error {
 	all, noProgress := c.consumeStats(group, "")
 	diff, _ := totalLag(all)
+
 	members, noMembers := c.consumerConnections(group)
 	kind, model := "", ""
 	if len(members.ConnectionSet) > 0 {
 		oldest := slices.MinFunc(members.ConnectionSet, func(a, b protocol.Connection) int { return cmp.Compare(a.Version, b.Version) })
 		version = protocol.VersionName(oldest.Version)
+
 		kind = "PUSH"
 		switch members.ConsumeType {
 		case "CONSUME_ACTIVELY":
@@ -202,6 +218,7 @@ func (c *invocation) printGroupSummary(group, version string) error {
 			model = members.MessageModel
 		}
 	}
+
 	c.printf("%-64.64s  %-6d  %-24s %-5s  %-14s  %-7d  %d\n",
 		group, len(members.ConnectionSet), version, kind, model, int64(all.ConsumeTPS), diff)
 	return errors.Join(ignoreAbsent(noProgress), ignoreAbsent(noMembers))
@@ -215,6 +232,7 @@ func statsAll(c *invocation) error {
 	if c.has("t") && !slices.Contains(topics, c.options["t"]) {
 		return fmt.Errorf("the name servers know no topic %s", c.options["t"])
 	}
+
 	c.printf("%-64s  %-64s %12s %11s %11s %14s %14s\n",
 		"#Topic", "#Consumer Group", "#Accumulation", "#InTPS", "#OutTPS", "#InMsg24Hour", "#OutMsg24Hour")
 	return forEach(topics, func(topic string) error {
@@ -231,14 +249,17 @@ func (c *invocation) printTopicTraffic(topic string) error {
 	if err != nil {
 		return ignoreAbsent(err)
 	}
+
 	groups, err := c.consumersOf(topic)
 	if err != nil {
 		return err
 	}
+
 	in, err := c.sumTraffic(addrs, "TOPIC_PUT_NUMS", topic)
 	if len(groups) == 0 && (!c.has("a") || in.today > 0) {
 		c.printf("%-64.64s  %-64s %12d %11.2f %11s %14d %14s\n", topic, "", 0, in.perSecond, "", in.today, "NO_CONSUMER")
 	}
+
 	return errors.Join(err, forEach(groups, func(group string) error {
 		out, err := c.sumTraffic(addrs, "GROUP_GET_NUMS", topic+"@"+group)
 		all, noProgress := c.consumeStats(group, topic)
@@ -268,6 +289,7 @@ func (c *invocation) sumTraffic(addrs []string, name, key string) (sum traffic, 
 			sum.perSecond += data.StatsMinute.TPS
 			sum.today += cmp.Or(data.StatsDay.Sum, data.StatsHour.Sum, data.StatsMinute.Sum)
 		}
+
 		return err
 	})
 	return sum, err
@@ -298,6 +320,7 @@ func (c *invocation) monitorGroup(group string) error {
 	if err != nil {
 		return ignoreAbsent(err)
 	}
+
 	infos := map[string]*protocol.ConsumerRunningInfo{}
 	unreachable := forEach(members.ConnectionSet, func(m protocol.Connection) error {
 		info, err := c.runningInfo(group, m.ClientID, false)
@@ -306,11 +329,13 @@ func (c *invocation) monitorGroup(group string) error {
 		}
 		return err
 	})
+
 	all, err := c.consumeStats(group, "")
 	err = errors.Join(unreachable, ignoreAbsent(err), c.reportProgress(group, all))
 	if len(infos) > 0 && !sameSubscriptions(infos) {
 		c.logMonitor(" [NOTIFY] reportConsumerRunningInfo: ConsumerGroup: %s, Subscription different", group)
 	}
+
 	for _, m := range members.ConnectionSet {
 		if info := infos[m.ClientID]; info != nil {
 			for line := range strings.Lines(formatStalledQueues(m.ClientID, info)) {
@@ -319,6 +344,7 @@ func (c *invocation) monitorGroup(group string) error {
 			}
 		}
 	}
+
 	return err
 }
 
@@ -332,6 +358,7 @@ func (c *invocation) reportProgress(group string, all *protocol.ConsumeStats) er
 		addrs, err := c.brokersOfTopic(topic)
 		newest, _, unreachable := c.queueRanges(addrs, topic)
 		failed = errors.Join(failed, ignoreAbsent(err), ignoreAbsent(unreachable))
+
 		var total, limit, late int64
 		for len(queues) > 0 && queues[0].Topic == topic {
 			q := queues[0]
@@ -343,9 +370,11 @@ func (c *invocation) reportProgress(group string, all *protocol.ConsumeStats) er
 				late = max(late, newest[q].LastUpdateTimestamp-o.LastTimestamp)
 			}
 		}
+
 		c.logMonitor("reportUndoneMsgs: UndoneMsgs [consumerGroup=%s, topic=%s, undoneMsgsTotal=%d, "+
 			"undoneMsgsSingleMQ=%d, undoneMsgsDelayTimeMills=%d]", group, topic, total, limit, late)
 	}
+
 	return failed
 }
 
@@ -356,16 +385,19 @@ func (c *invocation) reportOffsetMoved(readOffsets map[protocol.MessageQueue]int
 	if err != nil {
 		return ignoreAbsent(err)
 	}
+
 	return forEach(queues, func(q queue) error {
 		_, to, err := c.offsetRange(q, "", "")
 		from, known := readOffsets[q.MessageQueue]
 		if err != nil {
 			return err
 		}
+
 		readOffsets[q.MessageQueue] = to
 		if !known {
 			return nil
 		}
+
 		return c.pullRange(q, protocol.ToolsGroup, "*", from, to, func(p *pullResult) {
 			for i := range p.messages {
 				c.reportEvent(&p.messages[i])
@@ -385,6 +417,7 @@ func (c *invocation) reportEvent(m *message) {
 		c.logMonitor("reportDeleteMsgsEvent: %v", err)
 		return
 	}
+
 	c.logMonitor("reportDeleteMsgsEvent: DeleteMsgsEvent [offsetMovedEvent=OffsetMovedEvent [consumerGroup=%s, "+
 		"messageQueue=%s, offsetRequest=%d, offsetNew=%d], eventTimestamp=%d]",
 		moved.ConsumerGroup, queue{MessageQueue: moved.MessageQueue}, moved.OffsetRequest, moved.OffsetNew, m.StoreTimestamp)

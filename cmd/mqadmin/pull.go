@@ -19,6 +19,7 @@ func (c *invocation) offsetRange(q queue, since, until string) (from, to int64, 
 	} else {
 		from, err = clampOffset(c.node(q.addr).MinOffset(c.ctx, &protocol.TopicQueueRequestHeader{Topic: q.Topic, QueueID: q.QueueID}))
 	}
+
 	end := int64(endOfQueue)
 	if c.has(until) {
 		end = c.timestamp(until)
@@ -26,6 +27,7 @@ func (c *invocation) offsetRange(q queue, since, until string) (from, to int64, 
 	if err == nil {
 		to, err = c.offsetAt(q.addr, q.Topic, q.QueueID, end)
 	}
+
 	return from, to, err
 }
 
@@ -64,14 +66,17 @@ func (c *invocation) pull(q queue, group, tags string, offset, limit int64) (*pu
 	if err != nil {
 		return nil, err
 	}
+
 	var head protocol.PullMessageResponseHeader
 	if err := head.Decode(resp.Fields); err != nil {
 		return nil, fmt.Errorf("pulling from %s: %w", q.addr, err)
 	}
+
 	p := &pullResult{status: pullStatuses[resp.Status], next: head.NextBeginOffset}
 	if resp.Status != protocol.RespSuccess {
 		return p, nil
 	}
+
 	all, err := decodeMessages(resp.Body)
 	for i := range all {
 		m := &all[i]
@@ -81,6 +86,7 @@ func (c *invocation) pull(q queue, group, tags string, offset, limit int64) (*pu
 		m.Properties = protocol.SetProperty(m.Properties, protocol.PropMinOffset, fmt.Sprint(head.MinOffset))
 		m.Properties = protocol.SetProperty(m.Properties, protocol.PropMaxOffset, fmt.Sprint(head.MaxOffset))
 	}
+
 	p.messages = slices.DeleteFunc(all, func(m message) bool { return !matchesTags(&m, tags) })
 	return p, err
 }
@@ -101,6 +107,7 @@ func (c *invocation) pullRange(q queue, group, tags string, from, to int64, show
 		if !strings.HasPrefix(q.Topic, protocol.PrefixLMQ) { // a light queue's messages carry the offsets of their parent queue
 			p.messages = slices.DeleteFunc(p.messages, func(m message) bool { return m.QueueOffset >= to })
 		}
+
 		show(p)
 		if err := c.out.Flush(); err != nil || p.atEnd() {
 			return err
@@ -108,8 +115,10 @@ func (c *invocation) pullRange(q queue, group, tags string, from, to int64, show
 		if p.next <= at { // for example from a slave whose master has just died
 			return fmt.Errorf("%s makes no progress after offset %d of %s", q.addr, at, q)
 		}
+
 		at = p.next
 	}
+
 	return nil
 }
 
@@ -138,10 +147,12 @@ func printMsg(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	queues, err := c.queues(queueFilter{topic: c.options["t"], routeTopic: c.options["l"], perm: protocol.PermRead})
 	if err != nil {
 		return err
 	}
+
 	var failed error
 	for _, q := range queues {
 		failed = errors.Join(failed, c.printQueue(q, text))
@@ -149,6 +160,7 @@ func printMsg(c *invocation) error {
 			break
 		}
 	}
+
 	return failed
 }
 
@@ -157,11 +169,13 @@ func (c *invocation) printQueue(q queue, text func(body []byte) string) error {
 	if err != nil {
 		return err
 	}
+
 	c.printf("minOffset=%d, maxOffset=%d, %s\n", from, to, q)
 	err = c.pullRange(q, protocol.ToolsGroup, c.valueOr("s", "*"), from, to, func(p *pullResult) {
 		c.printMessages(p.messages, text)
 		c.printEnd(q, p)
 	})
+
 	c.printf("--------------------------------------------------------\n")
 	return err
 }
@@ -181,14 +195,17 @@ func printMsgByQueue(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	queues, err := c.queues(queueFilter{topic: c.options["t"], broker: c.options["a"], id: c.options["i"], perm: protocol.PermRead})
 	if err != nil {
 		return err
 	}
+
 	from, to, err := c.offsetRange(queues[0], "b", "e")
 	if err != nil {
 		return err
 	}
+
 	counts := map[string]int{}
 	err = c.pullRange(queues[0], protocol.ToolsGroup, c.valueOr("s", "*"), from, to, func(p *pullResult) {
 		if c.bool("p", false) {
@@ -200,6 +217,7 @@ func printMsgByQueue(c *invocation) error {
 			}
 		}
 	})
+
 	if c.bool("f", false) {
 		for _, tag := range slices.SortedFunc(maps.Keys(counts), func(a, b string) int {
 			return cmp.Or(cmp.Compare(counts[b], counts[a]), cmp.Compare(a, b))
@@ -207,6 +225,7 @@ func printMsgByQueue(c *invocation) error {
 			c.printf("Tag: %-30s Count: %d\n", tag, counts[tag])
 		}
 	}
+
 	return err
 }
 
@@ -220,10 +239,12 @@ func consumeMessage(c *invocation) error {
 	case c.has("o") && !c.has("i"):
 		return usagef("-o needs -i, the queue")
 	}
+
 	queues, err := c.queues(queueFilter{topic: c.options["t"], broker: c.options["b"], id: c.options["i"], perm: protocol.PermRead})
 	if err != nil {
 		return err
 	}
+
 	var failed error
 	for _, q := range queues {
 		if left <= 0 || c.ctx.Err() != nil {
@@ -233,6 +254,7 @@ func consumeMessage(c *invocation) error {
 		left -= took
 		failed = errors.Join(failed, err)
 	}
+
 	return failed
 }
 
@@ -246,6 +268,7 @@ func (c *invocation) consumeQueue(q queue, left int64) (took int64, err error) {
 		c.printf("%s no matched msg, offset=%d\n", q, at)
 		return 0, nil
 	}
+
 	from = max(from, c.int64("o", 0))
 	took = max(0, min(left, to-from))
 	end := from + took
@@ -257,10 +280,12 @@ func (c *invocation) consumeQueue(q queue, left int64) (took int64, err error) {
 	case !c.has("e"):
 		end++ // as in Java, one more pull reports the end
 	}
+
 	text, err := charsetDecoder("UTF-8")
 	if err != nil {
 		return 0, err
 	}
+
 	return took, c.pullRange(q, c.valueOr("g", protocol.ToolsGroup), "*", from, end, func(p *pullResult) {
 		if p.status == "FOUND" {
 			c.printf("Consume ok\n")

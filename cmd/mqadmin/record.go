@@ -34,6 +34,7 @@ func decodeMessages(body []byte) ([]message, error) {
 			all = append(all, one)
 			return nil
 		}
+
 		return protocol.DecodeBatch(m.Body, func(flag int32, body []byte, properties string) error {
 			one.Flag = flag
 			one.Body = body
@@ -72,6 +73,7 @@ func decompress(kind int32, body []byte) ([]byte, error) {
 	default:
 		from, err = zlib.NewReader(bytes.NewReader(body))
 	}
+
 	if err != nil {
 		return nil, err
 	}
@@ -111,6 +113,7 @@ func (m *message) String() string {
 	if m.property(protocol.PropTransactionPrepared) == "true" {
 		transaction = m.property(protocol.PropUniqKey)
 	}
+
 	return fmt.Sprintf(
 		"MessageExt [brokerName=%s, queueId=%d, storeSize=%d, queueOffset=%d, sysFlag=%d, bornTimestamp=%d, bornHost=/%s, "+
 			"storeTimestamp=%d, storeHost=/%s, msgId=%s, commitLogOffset=%d, bodyCRC=%d, reconsumeTimes=%d, "+
@@ -126,6 +129,7 @@ func formatBytes(body []byte) string {
 	if body == nil {
 		return "null"
 	}
+
 	out := []byte{'['}
 	for i, b := range body {
 		if i > 0 {
@@ -133,6 +137,7 @@ func formatBytes(body []byte) string {
 		}
 		out = strconv.AppendInt(out, int64(int8(b)), 10)
 	}
+
 	return string(append(out, ']'))
 }
 
@@ -142,6 +147,7 @@ func dumpCompactionLog(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	for {
 		m := message{broker: "null"}
 		n, err := protocol.DecodeMessage(text, &m.Message)
@@ -159,10 +165,12 @@ func charsetDecoder(name string) (func(body []byte) string, error) {
 	if name == "" {
 		return nil, nil
 	}
+
 	encoding, err := ianaindex.IANA.Encoding(name)
 	if err != nil || encoding == nil {
 		return nil, usagef("unknown character set %s", name)
 	}
+
 	return func(body []byte) string {
 		text, err := encoding.NewDecoder().Bytes(body)
 		if err != nil {
@@ -214,6 +222,7 @@ func saveBody(m *message, suffix string) (path string, err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", fmt.Errorf("saving the body: %w", err)
 	}
+
 	path = filepath.Join(dir, name)
 	if err := os.WriteFile(path, m.Body, 0o644); err != nil {
 		return "", fmt.Errorf("saving the body: %w", err)

@@ -36,6 +36,7 @@ func (c *invocation) queues(w queueFilter) ([]queue, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	addrs := map[string]string{}
 	for _, b := range route.BrokerDatas {
 		addrs[b.BrokerName] = b.BrokerAddrs[0]
@@ -43,26 +44,31 @@ func (c *invocation) queues(w queueFilter) ([]queue, error) {
 			addrs[b.BrokerName] = preferredAddr(b)
 		}
 	}
+
 	var all []queue
 	for _, q := range route.QueueDatas {
 		addr := addrs[q.BrokerName]
 		if addr == "" || q.Perm&w.perm == 0 || (w.broker != "" && w.broker != q.BrokerName) {
 			continue
 		}
+
 		count := q.ReadQueueNums
 		if w.perm == protocol.PermWrite {
 			count = q.WriteQueueNums
 		}
+
 		for id := range count {
 			if w.id == "" || w.id == strconv.Itoa(int(id)) {
 				all = append(all, queue{protocol.MessageQueue{Topic: w.topic, BrokerName: q.BrokerName, QueueID: id}, addr})
 			}
 		}
 	}
+
 	if len(all) == 0 {
 		access := map[int32]string{protocol.PermRead: "readable", protocol.PermWrite: "writable"}
 		return nil, fmt.Errorf("topic %s has no matching %s queue", w.topic, access[w.perm])
 	}
+
 	slices.SortFunc(all, func(a, b queue) int { return a.Compare(b.MessageQueue) })
 	return all, nil
 }
@@ -78,12 +84,14 @@ func (c *invocation) writableQueues(w queueFilter) ([]queue, error) {
 	if !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return all, err
 	}
+
 	w.routeTopic = protocol.TopicAutoCreate
 	all, _ = c.queues(w) // empty if no broker has autoCreateTopicEnable
 	all = slices.DeleteFunc(all, func(q queue) bool { return q.QueueID >= autoCreateQueueNums })
 	if len(all) == 0 {
 		return nil, err
 	}
+
 	return all, nil
 }
 
@@ -92,11 +100,13 @@ func (c *invocation) targetOrAllBrokers() ([]string, error) {
 	if c.has("b") || c.has("c") {
 		return c.targetBrokers(true)
 	}
+
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	var addrs []string
 	for _, r := range replicasOf(&info, slices.Collect(maps.Keys(info.BrokerAddrTable))...) {
 		addrs = append(addrs, r.addr)
 	}
+
 	if err == nil && len(addrs) == 0 {
 		err = errors.New("the name servers know no broker")
 	}
@@ -118,15 +128,18 @@ func (c *invocation) brokerOf(topic string) (string, error) {
 	if c.has("b") {
 		return c.options["b"], nil
 	}
+
 	route, err := c.namesrv().Route(c.ctx, topic)
 	if err != nil {
 		return "", err
 	}
+
 	for _, b := range route.BrokerDatas {
 		if addr, ok := b.BrokerAddrs[0]; ok {
 			return addr, nil
 		}
 	}
+
 	return "", fmt.Errorf("topic %s has no master", topic)
 }
 
@@ -156,6 +169,7 @@ func (c *invocation) replicas(cluster string) ([]replica, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	names, ok := info.ClusterAddrTable[cluster]
 	if !ok {
 		return nil, fmt.Errorf("the name servers know no cluster %s; `mqadmin clusterList` shows them", cluster)
@@ -181,6 +195,7 @@ func (c *invocation) targetBrokers(slaves bool) ([]string, error) {
 	if c.has("b") {
 		return []string{c.options["b"]}, nil
 	}
+
 	all, err := c.replicas(c.options["c"])
 	var addrs []string
 	for _, r := range all {
@@ -188,6 +203,7 @@ func (c *invocation) targetBrokers(slaves bool) ([]string, error) {
 			addrs = append(addrs, r.addr)
 		}
 	}
+
 	if err == nil && len(addrs) == 0 {
 		err = fmt.Errorf("cluster %s has no master", c.options["c"])
 	}
@@ -207,6 +223,7 @@ func (c *invocation) brokersOfTopic(topic string) ([]string, error) {
 	case len(addrs) == 0:
 		return nil, fmt.Errorf("no broker has topic %s", topic)
 	}
+
 	return addrs, nil
 }
 
@@ -217,11 +234,13 @@ func queryFirstBroker[T any](c *invocation, topic string, query func(addr string
 	if err != nil {
 		return result, err
 	}
+
 	for _, addr := range addrs {
 		if result, err = query(addr); err == nil {
 			break
 		}
 	}
+
 	return result, err
 }
 

@@ -51,12 +51,14 @@ func (c *invocation) sendToAny(queues []queue, group string, m *message) (*sendR
 		if err == nil {
 			return s, nil
 		}
+
 		failed = errors.Join(failed, err)
 		queues = slices.DeleteFunc(slices.Clone(queues), func(q queue) bool { return q.BrokerName == to.BrokerName })
 		if len(queues) == 0 || protocol.IsResponseError(err, protocol.RespMessageIllegal) { // every broker would reject it
 			break
 		}
 	}
+
 	return nil, failed
 }
 
@@ -74,11 +76,13 @@ func (c *invocation) send(to queue, group string, m *message) (*sendResult, erro
 		Flag:                  m.Flag,
 		Properties:            m.Properties,
 	})
+
 	request.Body = m.Body
 	resp, err := c.invoke(c.ctx, to.addr, request, sendStatuses)
 	if err != nil {
 		return nil, err
 	}
+
 	s := sendResult{to: to, id: m.id(), status: sendStatuses[resp.Status]}
 	return &s, s.Decode(resp.Fields)
 }
@@ -98,6 +102,7 @@ func (c *invocation) brokerSender(broker, group string) (send func() (*sendResul
 	if err != nil {
 		return nil, err
 	}
+
 	queues, err := c.queues(queueFilter{topic: broker, perm: protocol.PermWrite})
 	next := 0
 	return func() (*sendResult, error) {
@@ -114,26 +119,31 @@ func sendMessage(c *invocation) error {
 	if c.has("i") && !c.has("b") {
 		return usagef("-i needs -b, the broker that has the queue")
 	}
+
 	queues, err := c.writableQueues(queueFilter{topic: c.options["t"], broker: c.options["b"], id: c.options["i"]})
 	if err != nil {
 		return err
 	}
+
 	var properties []byte
 	for _, p := range [][2]string{{protocol.PropKeys, c.options["k"]}, {protocol.PropTags, c.options["c"]}} {
 		if p[1] != "" {
 			properties = protocol.AppendProperty(properties, p[0], p[1])
 		}
 	}
+
 	begin := time.Now()
 	s, err := c.sendToAny(queues, producerGroup, newMessage(properties, []byte(c.options["p"])))
 	if err != nil {
 		return err
 	}
+
 	c.printf(sendRow, "#Broker Name", "#QID", "#Send Result", "#MsgId")
 	c.printf(sendRow, s.to.BrokerName, s.QueueID, s.status, s.id)
 	if c.bool("m", false) {
 		return c.sendTrace(s, begin)
 	}
+
 	return nil
 }
 
@@ -142,12 +152,15 @@ func checkMsgSendRT(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	queues, err := c.writableQueues(queueFilter{topic: c.options["t"]})
 	if err != nil {
 		return err
 	}
+
 	amount := c.int64("a", 100)
 	c.printf(sendRow, "#Broker Name", "#QID", "#Send Result", "#RT")
+
 	var sum time.Duration
 	var failed error
 	for i := range amount {
@@ -158,6 +171,7 @@ func checkMsgSendRT(c *invocation) error {
 		if i > 0 { // the first send opens the connection
 			sum += took
 		}
+
 		c.printf(sendRow, q.BrokerName, q.QueueID, err == nil, took.Milliseconds())
 		if flushed := c.out.Flush(); flushed != nil || c.ctx.Err() != nil {
 			return errors.Join(err, flushed)
@@ -166,6 +180,7 @@ func checkMsgSendRT(c *invocation) error {
 			failed = err
 		}
 	}
+
 	c.printf("Avg RT: %.2f\n", sum.Seconds()*1000/float64(max(1, amount-1)))
 	if failed != nil {
 		return fmt.Errorf("not all messages were stored: %w", failed)

@@ -44,6 +44,7 @@ func (c *invocation) changeStatic(plan planner) error {
 	if err != nil {
 		return err
 	}
+
 	var p *statictopic.Plan
 	file := c.options["mf"]
 	if c.has("mf") {
@@ -51,14 +52,17 @@ func (c *invocation) changeStatic(plan planner) error {
 	} else {
 		p, file, err = c.planStatic(&info, plan)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	for _, members := range info.ClusterAddrTable {
 		if slices.ContainsFunc(members, func(name string) bool { return p.Brokers[name] != nil }) {
 			p.AddBrokers(members...)
 		}
 	}
+
 	if err := c.applyPlan(&info, p); err != nil {
 		return fmt.Errorf("%w; after fixing that, apply the whole plan again with -mf %s -fr true", err, file)
 	}
@@ -73,6 +77,7 @@ func (c *invocation) planStatic(info *protocol.ClusterInfo, plan planner) (p *st
 	if err != nil {
 		return nil, "", err
 	}
+
 	now, err := c.mappings(topic, slices.Collect(maps.Values(info.BrokerAddrTable)))
 	if err != nil {
 		return nil, "", err
@@ -80,10 +85,12 @@ func (c *invocation) planStatic(info *protocol.ClusterInfo, plan planner) (p *st
 	if _, err := now.Queues(topic); err != nil {
 		return nil, "", err
 	}
+
 	before := &statictopic.Plan{Topic: topic, Type: statictopic.Create, Epoch: time.Now().UnixMilli(), Brokers: now}
 	for _, t := range now {
 		before.Epoch = t.MappingDetail.Epoch // the same for all
 	}
+
 	old := protocol.Marshal(before) // planning modifies the mappings
 	if p, err = plan(now, targets); err != nil {
 		return nil, "", err
@@ -91,6 +98,7 @@ func (c *invocation) planStatic(info *protocol.ClusterInfo, plan planner) (p *st
 	if _, err := c.savePlan("old", "before", before.Epoch, old); err != nil {
 		return nil, "", err
 	}
+
 	file, err = c.savePlan("new", "after", p.Epoch, protocol.Marshal(p))
 	return p, file, err
 }
@@ -110,17 +118,20 @@ func readPlan(path, topic string) (*statictopic.Plan, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the plan: %w", err)
 	}
+
 	p := &statictopic.Plan{}
 	err = protocol.Unmarshal(text, p)
 	p.Topic = topic
 	if err == nil {
 		_, err = p.Brokers.Queues(topic)
 	}
+
 	for _, name := range p.In {
 		if err == nil && p.Brokers[name] == nil {
 			err = errors.New("it has no settings for " + name)
 		}
 	}
+
 	if err != nil {
 		return nil, usagef("%s: %v", path, err)
 	}
@@ -133,14 +144,17 @@ func (c *invocation) staticTargets(info *protocol.ClusterInfo) ([]string, error)
 	for _, cluster := range split(c.options["c"], ", ") {
 		names = append(names, info.ClusterAddrTable[cluster]...)
 	}
+
 	if len(names) == 0 {
 		return nil, errors.New("the name servers know no such cluster; `mqadmin clusterList` shows them")
 	}
+
 	for _, name := range names {
 		if _, err := masterOf(info, name); err != nil {
 			return nil, err
 		}
 	}
+
 	return names, nil
 }
 
@@ -173,6 +187,7 @@ func (c *invocation) applyPlan(info *protocol.ClusterInfo, p *statictopic.Plan) 
 			others = append(others, name)
 		}
 	}
+
 	putMappings := func(names []string) error {
 		for _, name := range names {
 			if err := c.putStaticTopic(masters[name], p.Brokers[name]); err != nil {
@@ -184,6 +199,7 @@ func (c *invocation) applyPlan(info *protocol.ClusterInfo, p *statictopic.Plan) 
 	if err := putMappings(slices.Concat(p.In, p.Out)); err != nil {
 		return err
 	}
+
 	err := p.AssignOffsets(func(part *statictopic.Part) (int64, error) {
 		return clampOffset(c.node(masters[part.BrokerName]).MaxOffset(c.ctx,
 			&protocol.TopicQueueRequestHeader{Topic: p.Topic, QueueID: part.QueueID, Logical: protocol.Some(false)}))
@@ -207,6 +223,7 @@ func (c *invocation) histories(topic string) ([]statictopic.History, error) {
 	if err != nil || len(route.TopicQueueMappingByBroker) == 0 {
 		return nil, ignoreAbsent(err)
 	}
+
 	brokers, err := c.mappings(topic, route.BrokerDatas)
 	if err != nil {
 		return nil, err
@@ -228,6 +245,7 @@ func (c *invocation) addLogical(topic string, offsets map[protocol.MessageQueue]
 			LastUpdateTimestamp: end.LastUpdateTimestamp,
 		}
 	}
+
 	return err
 }
 
@@ -245,15 +263,18 @@ func (c *invocation) toLogical(offsets map[protocol.MessageQueue]protocol.Offset
 	for q := range offsets {
 		topics[q.Topic] = true
 	}
+
 	return forEach(slices.Sorted(maps.Keys(topics)), func(topic string) error {
 		queues, err := c.histories(topic)
 		logical := map[protocol.MessageQueue]protocol.OffsetWrapper{}
 		for id, h := range queues {
 			logical[logicalQueue(topic, id)] = logicalProgress(topic, h, offsets)
 		}
+
 		if len(logical) > 0 {
 			maps.DeleteFunc(offsets, func(q protocol.MessageQueue, _ protocol.OffsetWrapper) bool { return q.Topic == topic })
 		}
+
 		maps.Copy(offsets, logical)
 		return err
 	})
@@ -273,5 +294,6 @@ func logicalProgress(
 			sum.PullOffset = statictopic.Logical(&h[i], o.PullOffset)
 		}
 	}
+
 	return sum
 }

@@ -28,17 +28,20 @@ type shop struct {
 // do after a queue has moved.
 func (s *shop) invokeLeader(queue int32, cmd *protocol.Command) *protocol.Command {
 	s.t.Helper()
+
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		route, err := admin.At(s.client, s.names).Route(s.t.Context(), "Static")
 		if err != nil {
 			s.t.Fatal(err)
 		}
+
 		at := slices.IndexFunc(route.BrokerDatas, func(b protocol.BrokerData) bool {
 			return b.BrokerName == statictopic.Leaders(&route)[queue]
 		})
 		if at < 0 {
 			s.t.Fatalf("queue %d has no leader: %+v", queue, route)
 		}
+
 		cmd.Version = protocol.Version
 		resp, err := s.client.Invoke(s.t.Context(), route.BrokerDatas[at].BrokerAddrs[0], cmd)
 		if err != nil {
@@ -48,6 +51,7 @@ func (s *shop) invokeLeader(queue int32, cmd *protocol.Command) *protocol.Comman
 			return resp
 		}
 	}
+
 	s.t.Fatalf("nobody leads queue %d", queue)
 	return nil
 }
@@ -55,6 +59,7 @@ func (s *shop) invokeLeader(queue int32, cmd *protocol.Command) *protocol.Comman
 // send sends messages to both queues, and checks where the last one is.
 func (s *shop) send(count int, last int64) {
 	s.t.Helper()
+
 	for queue := range int32(2) {
 		var h protocol.SendMessageResponseHeader
 		for range count {
@@ -67,8 +72,10 @@ func (s *shop) send(count int, last int64) {
 			if resp.Status != protocol.RespSuccess || h.Decode(resp.Fields) != nil {
 				s.t.Fatalf("send to queue %d: %d %s", queue, resp.Status, resp.Remark)
 			}
+
 			s.sent[queue] = append(s.sent[queue], body)
 		}
+
 		if h.QueueID != queue || h.QueueOffset != last {
 			s.t.Errorf("the last message is %d of queue %d, want %d of %d", h.QueueOffset, h.QueueID, last, queue)
 		}
@@ -79,6 +86,7 @@ func (s *shop) send(count int, last int64) {
 // once and in order.
 func (s *shop) consume(group string, knows int) {
 	s.t.Helper()
+
 	for queue := range int32(2) {
 		about := []string{"consumerGroup", group, "topic", "Static", "queueId", fmt.Sprint(queue)}
 		offset := int64(0)
@@ -90,6 +98,7 @@ func (s *shop) consume(group string, knows int) {
 			}
 			offset = h.Offset
 		}
+
 		want := s.sent[queue][knows:]
 		got := []string{}
 		for deadline := time.Now().Add(time.Minute); len(got) < len(want) && time.Now().Before(deadline); {
@@ -105,14 +114,18 @@ func (s *shop) consume(group string, knows int) {
 					return nil
 				})
 			}
+
 			if err != nil {
 				s.t.Fatalf("pull from %d: %d %s, %v", offset, resp.Status, resp.Remark, err)
 			}
+
 			offset = h.NextBeginOffset
 		}
+
 		if !slices.Equal(got, want) {
 			s.t.Errorf("group %s got %v of queue %d, want %v", group, got, queue, want)
 		}
+
 		s.invokeLeader(queue, &protocol.Command{
 			Code: protocol.CodeUpdateConsumerOffset, Fields: fields(append(about, "commitOffset", fmt.Sprint(offset))...),
 		})
@@ -123,10 +136,12 @@ func (s *shop) consume(group string, knows int) {
 // use it.
 func TestStaticTopic(t *testing.T) {
 	t.Parallel()
+
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{Brokers: 2})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &shop{t: t, names: cluster.NameServer(), client: remoting.NewClient(remoting.ClientOptions{}), sent: map[int32][]string{}}
 	t.Cleanup(func() {
 		s.client.Close()
@@ -134,10 +149,12 @@ func TestStaticTopic(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	written := regexp.MustCompile(
 		`^The old mapping data is written to file (\S+/Static-\d+\.before)\nThe new mapping data is written to file (\S+/Static-\d+\.after)\n$`)
 	do := func(line string) (plan string) {
 		t.Helper()
+
 		out, code := execute(t, line+" -t Static -n "+s.names)
 		files := written.FindStringSubmatch(out)
 		if code != 0 || files == nil {
@@ -150,6 +167,7 @@ func TestStaticTopic(t *testing.T) {
 		})
 		return files[2]
 	}
+
 	do("updateStaticTopic -b broker-a -qn 2")
 	s.send(3, 2)
 	s.consume("follows", 0)
@@ -157,6 +175,7 @@ func TestStaticTopic(t *testing.T) {
 	s.send(3, 10_002)
 	s.consume("follows", 3)
 	s.consume("comes-late", 0)
+
 	transcript(t, s.names, []string{"PLAN", plan}, []step{
 		{"topicStatus -t Static", 0, `(?m)^__syslo__global__ {17}1 {5}0 {21}10003 {19}\d{4}-`},
 		{"consumerProgress -g follows -t Static", 0, `(?m)^Static {60}__syslo__global__ {17}0 {5}10003 {17}10003 {17}0 `},
@@ -170,6 +189,7 @@ func TestStaticTopic(t *testing.T) {
 		{"remappingStaticTopic -b broker-a -t Static -mf PLAN.gone", 1, "reading the plan"},
 		{"remappingStaticTopic -b broker-a -t Static -mf PLAN -fr true", 0, exactly("")},
 	})
+
 	do("remappingStaticTopic -c DefaultCluster")
 	s.consume("follows", 6)
 	s.consume("comes-later", 0)

@@ -124,18 +124,22 @@ func topicRoute(c *invocation) error {
 		c.printf("%s\n", indentJSON(protocol.MarshalUnquoted(&route)))
 		return nil
 	}
+
 	queues := map[string]protocol.QueueData{}
 	for _, q := range route.QueueDatas {
 		queues[q.BrokerName] = q
 	}
+
 	var reads, writes int32
 	c.printf(routeRow, "#ClusterName", "#BrokerName", "#BrokerAddrs", "#ReadQueue", "#WriteQueue", "#Perm")
+
 	for _, b := range sortedBrokers(route.BrokerDatas) {
 		q := queues[b.BrokerName]
 		reads = reads + q.ReadQueueNums
 		writes = writes + q.WriteQueueNums
 		c.printf(routeRow, b.Cluster, b.BrokerName, formatMap(b.BrokerAddrs), q.ReadQueueNums, q.WriteQueueNums, q.Perm)
 	}
+
 	c.printf("%s\n", strings.Repeat("-", 158))
 	c.printf(routeRow, "Total:", len(queues), "", reads, writes, "")
 	return nil
@@ -147,10 +151,12 @@ func topicStatus(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	queues, perSecond, err := c.queueRanges(addrs, topic)
 	if !c.has("c") {
 		err = errors.Join(err, c.addLogical(topic, queues))
 	}
+
 	switch {
 	case len(queues) > 0:
 	case err != nil:
@@ -158,7 +164,9 @@ func topicStatus(c *invocation) error {
 	case !c.has("c"):
 		return fmt.Errorf("no broker has a queue of topic %s", topic)
 	}
+
 	c.printf("%-32s  %-4s  %-20s  %-20s    %s\n", "#Broker Name", "#QID", "#Min Offset", "#Max Offset", "#Last Updated")
+
 	for _, q := range sortedQueues(queues) {
 		offsets, updated := queues[q], ""
 		if offsets.LastUpdateTimestamp > 0 {
@@ -166,6 +174,7 @@ func topicStatus(c *invocation) error {
 		}
 		c.printf("%-32.32s  %-4d  %-20d  %-20d    %s\n", q.BrokerName, q.QueueID, offsets.MinOffset, offsets.MaxOffset, updated)
 	}
+
 	c.printf("\nTopic Put TPS: %s\n", protocol.Marshal(perSecond))
 	return err
 }
@@ -230,12 +239,14 @@ func topicList(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	if !c.has("c") {
 		for _, topic := range topics {
 			c.printf("%s\n", topic)
 		}
 		return nil
 	}
+
 	c.printf("%-20s  %-48s  %-48s\n", "#Cluster Name", "#Topic", "#Consumer Group")
 	return forEach(topics, func(topic string) error {
 		if isRetryOrDLQ(topic) {
@@ -260,6 +271,7 @@ func (c *invocation) clusterAndGroups(topic string) (cluster string, groups []st
 	if len(groups) == 0 {
 		groups = []string{""}
 	}
+
 	return cluster, groups, ignoreAbsent(err) // the topic may have gone with its brokers
 }
 
@@ -268,6 +280,7 @@ func allocateQueues(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	shares := map[string][]protocol.MessageQueue{}
 	members := strings.Split(c.options["i"], ",")
 	size := len(queues) / len(members)
@@ -277,12 +290,15 @@ func allocateQueues(c *invocation) error {
 		if i < more {
 			share++
 		}
+
 		shares[member] = []protocol.MessageQueue{}
 		for _, q := range queues[:share] {
 			shares[member] = append(shares[member], q.MessageQueue)
 		}
+
 		queues = queues[share:]
 	}
+
 	c.printf("%s\n", protocol.Marshal(map[string]any{"result": shares}))
 	return nil
 }
@@ -316,6 +332,7 @@ func formatTopic(t *protocol.CreateTopicRequestHeader) string {
 			perm[i] = "RWX"[i]
 		}
 	}
+
 	changes, _ := parseAttributes(t.Attributes.Value) // validated by the caller
 	return fmt.Sprintf("TopicConfig [topicName=%s, readQueueNums=%d, writeQueueNums=%d, perm=%s, "+
 		"topicFilterType=SINGLE_TAG, topicSysFlag=%d, order=%t, attributes=%s]",
@@ -332,6 +349,7 @@ func parseAttributes(changes string) (map[string]string, error) {
 		}
 		all[key] = value
 	}
+
 	return all, nil
 }
 
@@ -349,6 +367,7 @@ func updateTopic(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	t := topicHeader(&protocol.TopicConfig{
 		TopicName:      c.options["t"],
 		ReadQueueNums:  c.int32("r", 8),
@@ -365,6 +384,7 @@ func updateTopic(c *invocation) error {
 	if _, err := parseAttributes(t.Attributes.Value); err != nil {
 		return err
 	}
+
 	err = c.forTargets(false, func(addr string) error {
 		err := c.node(addr).CreateTopic(c.ctx, t)
 		if err == nil && t.Order && c.has("b") {
@@ -390,6 +410,7 @@ func readJSONList[T any](path string) (list []T, err error) {
 	if len(list) == 0 {
 		return nil, usagef("%s: the list is empty", path)
 	}
+
 	return list, nil
 }
 
@@ -420,6 +441,7 @@ func (c *invocation) lacksTopic(topic string) bool {
 		_, err := c.node(addr).TopicConfig(c.ctx, topic)
 		return !protocol.IsResponseError(err, protocol.RespTopicNotExist)
 	}
+
 	mayRoute := func(addr string) bool {
 		route, err := c.node(addr).Route(c.ctx, topic)
 		return (err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist)) ||
@@ -444,20 +466,24 @@ func updateTopicPerm(c *invocation) error {
 	if err != nil {
 		return err
 	}
+
 	masters, err := c.targetBrokers(false)
 	if err != nil {
 		return err
 	}
+
 	route, err := c.namesrv().Route(c.ctx, topic)
 	if err != nil {
 		return err
 	}
+
 	masters = slices.DeleteFunc(masters, func(addr string) bool {
 		return !slices.ContainsFunc(route.BrokerDatas, func(b protocol.BrokerData) bool { return b.BrokerAddrs[0] == addr })
 	})
 	if len(masters) == 0 {
 		return fmt.Errorf("no master there has topic %s; `mqadmin topicRoute` shows which have", topic)
 	}
+
 	return forEach(masters, func(addr string) error {
 		old, err := c.node(addr).TopicConfig(c.ctx, topic)
 		if err != nil {
@@ -467,12 +493,14 @@ func updateTopicPerm(c *invocation) error {
 			c.printf("new perm equals to the old one!\n")
 			return nil
 		}
+
 		t := topicHeader(&old, "")
 		t.Topic = topic
 		t.Perm = perm
 		if err := c.node(addr).CreateTopic(c.ctx, t); err != nil {
 			return err
 		}
+
 		c.printf("update topic perm from %d to %d in %s success.\n", old.Perm, perm, addr)
 		if c.has("b") {
 			c.printf("%s.\n", formatTopic(t))
@@ -502,6 +530,7 @@ func updateOrderConf(c *invocation) error {
 		err := c.removeKV(orderTopicNamespace, topic)
 		return c.confirm(err, "delete orderConf success. topic=[%s]\n", topic)
 	}
+
 	return usagef("-m %s: want put, get or delete", c.options["m"])
 }
 
@@ -512,20 +541,25 @@ func (c *invocation) putBrokerOrderConf(addr string, t *protocol.CreateTopicRequ
 	if err != nil {
 		return err
 	}
+
 	brokers := replicasOf(&info, slices.Collect(maps.Keys(info.BrokerAddrTable))...)
 	i := slices.IndexFunc(brokers, func(r replica) bool { return r.addr == addr })
 	if i < 0 {
 		return fmt.Errorf("the name servers know no broker %s; `mqadmin clusterList` shows them", addr)
 	}
+
 	before, err := c.namesrv().KV(c.ctx, orderTopicNamespace, t.Topic)
 	if err != nil && !protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		return err
 	}
+
 	name := brokers[i].name
 	queues := fmt.Sprintf("%s:%d", name, t.WriteQueueNums)
+
 	all := slices.DeleteFunc(strings.Split(before, ";"), func(one string) bool {
 		return one == "" || strings.HasPrefix(one, name+":")
 	})
+
 	all = append(all, queues)
 	slices.Sort(all)
 	return c.confirm(c.putKV(orderTopicNamespace, t.Topic, strings.Join(all, ";")),
@@ -538,10 +572,12 @@ func (c *invocation) putClusterOrderConf(t *protocol.CreateTopicRequestHeader) e
 	if err != nil {
 		return err
 	}
+
 	var all []string
 	for _, name := range slices.Sorted(slices.Values(info.ClusterAddrTable[c.options["c"]])) {
 		all = append(all, fmt.Sprintf("%s:%d", name, t.WriteQueueNums))
 	}
+
 	queues := strings.Join(all, ";")
 	return c.confirm(c.putKV(orderTopicNamespace, t.Topic, queues), "set cluster orderConf. isOrder=true, orderConf=[%s]\n", queues)
 }

@@ -13,6 +13,7 @@ import (
 // ones.
 func TestTopics(t *testing.T) {
 	t.Parallel()
+
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{
 		Brokers: 2, NameServer: map[string]string{"orderMessageEnable": "true"}, Broker: map[string]string{
 			"autoCreateSubscriptionGroup": "false",
@@ -26,10 +27,12 @@ func TestTopics(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	file := filepath.Join(t.TempDir(), "topics.json")
 	if err := os.WriteFile(file, []byte(`[{"topicName":"Listed","readQueueNums":1,"writeQueueNums":1}]`), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	brokers := cluster.Brokers()
 	fill(t, cluster.NameServer(), 2)
 	transcript(t, cluster.NameServer(), []string{"FIRST", brokers[0].Addr, "SECOND", brokers[1].Addr, "FILE", file}, topicScript)

@@ -39,6 +39,7 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) e
 		if !flags.Changed(key) {
 			continue
 		}
+
 		address := flags.Lookup(key).Value.String()
 		if isSet {
 			return usagef("the address is given twice, by --%s and by %s=…: omit one of them", key, key)
@@ -49,8 +50,10 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) e
 		if p, err := profiles.Load(f.profile); named && err == nil && p.Kind != profiles.External {
 			return usagef("--%s names a running cluster, but --profile %s starts one: omit one of them", key, f.profile)
 		}
+
 		f.set = append(f.set, key+"="+address)
 	}
+
 	if address := strings.TrimSpace(s.getenv(envNameServers)); address != "" && !located && (!named || lacksAddress(f.profile)) {
 		if _, err := profiles.SplitAddresses(address); err != nil {
 			return usagef("%s: %w; correct or unset the variable, or name a target with --profile", envNameServers, err)
@@ -60,6 +63,7 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) e
 		f.set = append(f.set, "namesrv="+address)
 		located = true
 	}
+
 	if located && !named {
 		f.profile = profiles.ExternalName
 	}

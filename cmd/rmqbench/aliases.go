@@ -33,6 +33,7 @@ func newImport(s *state) *cobra.Command {
 			return s.printf("%s", text)
 		},
 	}
+
 	cmd.Flags().StringArrayVar(&opt.Set, "set", nil, "override one value, `path=value`; may be repeated")
 	return cmd
 }

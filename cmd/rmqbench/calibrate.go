@@ -34,6 +34,7 @@ func newCalibrate(s *state) *cobra.Command {
 		Args:    noArguments,
 		RunE:    func(*cobra.Command, []string) error { return s.calibrate(f) },
 	}
+
 	cmd.Flags().StringVar(&f.data, "data", os.TempDir(), "`DIR` on the disk that brokers use")
 	cmd.Flags().StringVar(&f.file, "file", "", "`FILE` to write the result to")
 	cmd.Flags().BoolVar(&f.quick, "quick", false, "take only a few seconds; less precise, but also saved")
@@ -65,12 +66,15 @@ func (s *state) calibrate(f calibrateFlags) error {
 	if info, err := os.Stat(f.data); err != nil || !info.IsDir() {
 		return usagef("--data %s is not a directory; name one on the disk that brokers use", f.data)
 	}
+
 	echo, err := selfCommand("echo")
 	if err != nil {
 		return err
 	}
+
 	load := calibrate.LoadAverage()
 	began := time.Now()
+
 	c, err := calibrate.Measure(s.stop.listen(), calibrate.Options{
 		Dir:     f.data,
 		Quick:   f.quick,
@@ -80,6 +84,7 @@ func (s *state) calibrate(f calibrateFlags) error {
 	if err != nil {
 		return err
 	}
+
 	s.warnIfBusy(load)
 	if err := calibrate.Save(file, c); err != nil {
 		return err
@@ -87,6 +92,7 @@ func (s *state) calibrate(f calibrateFlags) error {
 	if f.json {
 		return s.printJSON(c)
 	}
+
 	return s.printf("%s", describeLimits(c, time.Since(began), file, file == found))
 }
 
@@ -116,6 +122,7 @@ func describeLimits(c *results.Calibration, took time.Duration, file string, fou
 	if !found {
 		when = i18n.Sprintf(" when %s names it", calibrate.FileEnv)
 	}
+
 	return i18n.Sprintf("Limits of this machine (%s), measured in %d s\n\n%s\n"+
 		"Saved in %s: for 30 days, runs on this machine show their share of these limits%s.\n",
 		calibrate.Machine(c.Dir), int(took.Round(time.Second).Seconds()), i18n.Table(w.Message()), file, when)

@@ -59,6 +59,7 @@ func newCapacity(s *state) *cobra.Command {
 		PreRunE:           func(cmd *cobra.Command, _ []string) error { return s.chooseTarget(cmd.Flags(), &f.run, nil) },
 		RunE:              func(cmd *cobra.Command, args []string) error { return s.capacity(args[0], f) },
 	}
+
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.thresholds, "threshold", nil,
 		"`THRESHOLD`, such as 'rush.send.p99<=20ms' or 'lag bounded'; may be repeated")
@@ -100,6 +101,7 @@ func (f *capacityFlags) planInputs() (results.CapacityInputs, error) {
 				i18n.Sprintf("a rate above 0 and up to a billion per second, for example 200k/s"))
 		}
 	}
+
 	if in.Headroom, err = workloads.ParseShare(f.headroom); err != nil || in.Headroom < 0 || in.Headroom > 0.95 {
 		return in, flagError("headroom", f.headroom, err, i18n.Sprintf("a share from 0%% to 95%%"))
 	}
@@ -112,6 +114,7 @@ func (f *capacityFlags) planInputs() (results.CapacityInputs, error) {
 	if f.backlog < 0 {
 		return in, i18n.Errorf("--backlog cannot be negative")
 	}
+
 	return in, nil
 }
 
@@ -121,6 +124,7 @@ func (f *capacityFlags) searchBounds() (maxRate, tolerance float64, err error) {
 			return 0, 0, flagError("max-rate", f.maxRate, err, i18n.Sprintf("a rate above 0, for example 50k/s"))
 		}
 	}
+
 	if tolerance, err = workloads.ParseShare(f.tolerance); err != nil || tolerance < 0.005 || tolerance > 1 {
 		return 0, 0, flagError("tolerance", f.tolerance, err, i18n.Sprintf("a share from 0.5%% to 100%%"))
 	}
@@ -138,6 +142,7 @@ func (s *state) capacityConfig(workload string, f *capacityFlags) (c capacity.Co
 	if c.Inputs, err = f.planInputs(); err != nil {
 		return c, usageError(err)
 	}
+
 	c.Run, err = s.runOptions(workload, &f.run)
 	return c, err
 }
@@ -147,6 +152,7 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 	if err != nil {
 		return err
 	}
+
 	search, err := capacity.Prepare(config)
 	if err != nil {
 		return s.workloadError(err, f.run.json)
@@ -157,6 +163,7 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 	if f.run.dryRun {
 		return s.dryRunSearch(search, config)
 	}
+
 	_, isTerminal := s.terminalOptions(s.stdout)
 	p := &stepPrinter{
 		runPrinter{s: s, flags: &runFlags{quiet: f.run.quiet || f.run.json}, brief: !isTerminal, silent: true}, f.run.json,
@@ -167,10 +174,12 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 		return err
 	}
 	defer stop()
+
 	c, problem := search.Run(ctx, p)
 	if c == nil {
 		return problem
 	}
+
 	printErr := s.printCapacity(c, search.Dir(), f)
 	return worseOutcome(cmp.Or(problem, printErr), resultError(c.Verdict(), explainSearch(ctx, c, search.Dir(), f.maxTime)))
 }
@@ -182,10 +191,12 @@ func (s *state) dryRunSearch(search *capacity.Search, config capacity.Config) er
 	if config.MaxRate > 0 {
 		limit = i18n.Sprintf("%s at any moment", locale.Rate(config.MaxRate))
 	}
+
 	took := i18n.Plain(e.Longest.Round(time.Minute).String())
 	if shortest := e.Shortest.Round(time.Minute).String(); shortest != took.Text {
 		took = i18n.Sprintf("%s to %s", shortest, took)
 	}
+
 	return s.printf("Target: %s\nThresholds: %s\nThe search begins with %s at %s, and may go up to %s.\n"+
 		"It makes about %d runs, which take %s, and more on an unsteady target. No run begins that would end after --max-time %s.\n"+
 		"%sNothing was started.\n",
@@ -216,13 +227,16 @@ func (p *stepPrinter) StepEnded(step *results.CapacityStep) {
 		}{"step", step})
 		return
 	}
+
 	var parts []i18n.Message
 	for _, o := range step.Thresholds {
 		parts = append(parts, i18n.Sprintf("%s: %s", o.Expression, o.Message()))
 	}
+
 	if (step.Reason != "" && step.Outcome != string(capacity.Missed)) || len(parts) == 0 {
 		parts = []i18n.Message{step.Message()}
 	}
+
 	p.Note(i18n.Sprintf("  %s · %s", capacity.Outcome(step.Outcome), i18n.Join(parts, " · ")))
 }
 
@@ -243,10 +257,12 @@ func (s *state) printCapacity(c *results.Capacity, dir string, f *capacityFlags)
 	case f.markdown:
 		return cmp.Or(unsaved, s.printf("%s", capacityreport.Markdown(c, s.language())))
 	}
+
 	footer := []string{s.sprintf("Report: %s", page)}
 	if unsaved != nil {
 		footer = nil
 	}
+
 	s.summary = capacityreport.Summary(c, s.summaryScreen(), footer...)
 	return unsaved
 }

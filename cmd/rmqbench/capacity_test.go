@@ -30,9 +30,11 @@ func writeFile(t *testing.T, dir, name, text string) string {
 // Invalid input is reported before anything is started or written.
 func TestCapacityInput(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	sale := writeFile(t, dir, "sale.yaml", tinySale)
 	closed := writeFile(t, dir, "closed.yaml", "phases: {rush: {duration: 1s, arrivals: {closedLoop: 4}}}")
+
 	two := writeFile(t, dir, "two.yaml", `
 producers: {shop: , desk: }
 phases:
@@ -40,6 +42,7 @@ phases:
   calm: {duration: 1s, arrivals: {shop: 200/s, desk: 200/s}}
   rush: {duration: 1s, arrivals: {shop: 400/s}}
 `)
+
 	empty := filepath.Join(dir, "out")
 	other := t.TempDir()
 	damaged := t.TempDir()
@@ -95,13 +98,16 @@ phases:
 			[]string{sale, "--threshold", "lost==0", "--out", damaged, "--resume"}},
 		{"nothing to resume", "add its --out", []string{sale, "--threshold", "lost==0", "--resume"}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+
 			args := append([]string{"capacity"}, tt.args...)
 			if !strings.Contains(strings.Join(args, " "), "--out") && tt.name != "nothing to resume" {
 				args = append(args, "--out", empty)
 			}
+
 			stdout, stderr, code := execute(t, args...)
 			if code != exitUsage || !strings.Contains(stderr, tt.want) || stdout != "" {
 				t.Errorf("exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
@@ -125,16 +131,19 @@ phases:
 // backlog. If that has decided the search, it is repeated a few times.
 func undisturbedSearch(t *testing.T, out string, search func()) *results.Capacity {
 	t.Helper()
+
 	for try := 1; ; try++ {
 		search()
 		c, err := results.OpenCapacity(out)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		noBacklog := c.Inputs.Outage > 0 && !c.Finished.IsZero() && (c.Drain == nil || c.Drain.Backlog < 200)
 		if try == 5 || (c.Result.Missed == 0 && c.Result.Unmeasurable == 0 && !noBacklog) {
 			return c
 		}
+
 		t.Logf("the machine disturbed the search: %+v, %+v", c.Result, c.Drain)
 		if err := os.RemoveAll(out); err != nil {
 			t.Fatal(err)
@@ -145,6 +154,7 @@ func undisturbedSearch(t *testing.T, out string, search func()) *results.Capacit
 // A dry run says what the search would do to the target, and for how long.
 func TestCapacityDryRun(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	out := filepath.Join(dir, "search")
 	sale := writeFile(t, dir, "sale.yaml", tinySale)
@@ -159,6 +169,7 @@ func TestCapacityDryRun(t *testing.T) {
 			}
 		}
 	}
+
 	// Every window needs a hundred messages, however low the rate is.
 	stdout, stderr, code := execute(t, "capacity", sale, "--threshold", "rush.send.p99<=20ms per 100ms", "--out", out, "--dry-run")
 	if code != exitOK || !strings.Contains(stdout, "begins with rush at 1,010/s") {

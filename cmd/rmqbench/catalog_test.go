@@ -67,6 +67,7 @@ func stringLiteral(n ast.Node) (string, bool) {
 		b, right := stringLiteral(n.Y)
 		return a + b, left && right
 	}
+
 	return "", false
 }
 
@@ -78,6 +79,7 @@ func formatIndex(f *ast.FuncType) int {
 			names = append(names, name.Name)
 		}
 	}
+
 	if n := len(names); n >= 2 && names[n-2] == "format" {
 		return n - 2
 	}
@@ -104,6 +106,7 @@ func (s *sourceTexts) scanPackage(files []*ast.File) {
 			}
 		}
 	}
+
 	for _, file := range files {
 		for n := range ast.Preorder(file) {
 			switch n := n.(type) {
@@ -128,6 +131,7 @@ func (s *sourceTexts) scanCall(call *ast.CallExpr, formatAt map[string]int) {
 	if len(call.Args) == 0 {
 		return
 	}
+
 	name := types.ExprString(call.Fun)
 	place := s.set.Position(call.Pos()).String()
 	last, isLiteral := stringLiteral(call.Args[len(call.Args)-1])
@@ -136,6 +140,7 @@ func (s *sourceTexts) scanCall(call *ast.CallExpr, formatAt map[string]int) {
 	if !ok {
 		i, ok = formatAt[method]
 	}
+
 	switch {
 	case slices.Contains([]string{"Coded", "CodedErrorf", "AddProblem", "Advise"}, method):
 		if code, ok := stringLiteral(call.Args[0]); ok {
@@ -190,9 +195,12 @@ func (s *sourceTexts) addRejections() {
 		s.addFormat("rejection."+strings.TrimSpace(id)+".meaning", "", place)
 		s.addFormat("rejection."+strings.TrimSpace(id)+".help", "", place)
 	}
+
 	s.scanFiles("../../workloads/internal/load/internal/recorder/*.go", `\bID: +"(\w+)"`, add)
+
 	// the code and the kind
 	s.scanFiles("../../workloads/internal/drivers/rocketmq/rejections.go", `\{(\d+),( )"[^"]*", "([^"]*)"`, add)
+
 	for code := range int32(60_000) {
 		if e, ok := (grpcapi.Protocol{}).Explain(code, ""); ok {
 			add(e.ID, "grpcapi")
@@ -220,27 +228,33 @@ func (s *sourceTexts) addTerms() {
 		results.KindMisrouted, results.KindVisible,
 		results.KindEarly, results.KindNotReplayed, "failed (kind not known)", faults.Master,
 	}
+
 	for _, a := range faults.Actions() {
 		if a.Kind() != faults.Repair {
 			words = append(words, string(a))
 		}
 	}
+
 	for o := range driver.NumOutcomes {
 		if name := o.String(); name == strings.ToLower(name) && o != driver.Rejected { // which has the name of its code
 			words = append(words, name)
 		}
 	}
+
 	for _, word := range storedTerms {
 		if !s.literals[word] {
 			s.t.Errorf("the source no longer has %q: remove it from storedTerms", word)
 		}
 	}
+
 	for _, word := range slices.Concat(words, storedTerms) {
 		s.addTerm(word, "a stored value")
 	}
+
 	for _, role := range []string{faults.Master, faults.Slave, "log"} {
 		s.addFormat("role."+role, role+" of %s", "a stored value")
 	}
+
 	s.scanFiles("../../workloads/driver/*/*.go",
 		`(?:\bunsent\(|\bbroken\(|Remark: |\.Remark = driver\.\w+, )"([^"]+)"|"%w: ([^"%]+)", (?:grpcapi\.)?ErrUnsent`, s.addTerm)
 }
@@ -262,23 +276,30 @@ func collectTexts(t *testing.T, catalog map[string]string) []catalogUse {
 			t.Fatal(err)
 		}
 	}
+
 	for _, files := range packages {
 		s.scanPackage(files)
 	}
+
 	translateHelp(newRoot(&state{}), func(text string) string {
 		s.addPhrase(text, "help")
 		return text
 	})
+
 	s.addPhrase(firstSteps, "help")
+
 	for _, e := range slices.Concat(libraryWorkloads(), libraryProfiles()) {
 		s.addPhrase(e.Description, e.Name)
 	}
+
 	for _, d := range results.MetricTable {
 		s.addFormat(d.Label, d.Label, "results.MetricTable")
 	}
+
 	for _, pattern := range []string{"../../report/*/*.tmpl", "../../report/internal/*/*.tmpl"} {
 		s.scanFiles(pattern, `translate "([^"]*)"`, func(format, place string) { s.addFormat(format, format, place) })
 	}
+
 	s.addRejections()
 	s.addTerms()
 	return s.uses
@@ -297,6 +318,7 @@ func formatArguments(format string) (all []int) {
 		}
 		all = append(all, next)
 	}
+
 	slices.Sort(all)
 	return all
 }
@@ -309,6 +331,7 @@ var (
 // Every text of the commands and the reports has a translation with the same arguments and flags, and none is unused.
 func TestChineseCatalog(t *testing.T) {
 	t.Parallel()
+
 	var catalog map[string]string
 	body, err := os.ReadFile(catalogFile)
 	if err == nil {
@@ -317,6 +340,7 @@ func TestChineseCatalog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	unused := maps.Clone(catalog)
 	for _, use := range collectTexts(t, catalog) {
 		delete(unused, use.key)
@@ -339,6 +363,7 @@ func TestChineseCatalog(t *testing.T) {
 			t.Errorf("%s: %q lacks a flag that %q names", place, chinese, english)
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(unused)) {
 		t.Errorf("nothing prints %q any more: remove it from %s, or change it to the new wording", key, catalogFile)
 	}

@@ -23,6 +23,7 @@ func newCleanup(s *state) *cobra.Command {
 		PreRunE: func(cmd *cobra.Command, _ []string) error { return s.chooseTarget(cmd.Flags(), f, nil) },
 		RunE:    func(cmd *cobra.Command, _ []string) error { return s.cleanup(cmd.Context(), f) },
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.profile, "profile", "", "`FILE` with the profile of the cluster")
 	registerAddressFlags(flags)
@@ -37,10 +38,12 @@ func (s *state) cleanup(ctx context.Context, f *runFlags) error {
 	if err != nil {
 		return err
 	}
+
 	done, err := runner.Cleanup(ctx, opt)
 	if len(done) == 0 && err == nil {
 		return s.printf("No killed run has left anything on this cluster.\n")
 	}
+
 	var lines []i18n.Message
 	for _, l := range done {
 		if f.dryRun {
@@ -48,12 +51,15 @@ func (s *state) cleanup(ctx context.Context, f *runFlags) error {
 		} else {
 			lines = append(lines, i18n.Sprintf("Deleted what run %s had left:", l.Run))
 		}
+
 		for _, topic := range l.Topics {
 			lines = append(lines, i18n.Sprintf("  topic %s", topic))
 		}
+
 		for _, group := range l.Groups {
 			lines = append(lines, i18n.Sprintf("  group %s", group))
 		}
 	}
+
 	return errors.Join(err, s.printf("%s", asLines(lines)))
 }

@@ -37,6 +37,7 @@ func newCluster(s *state) *cobra.Command {
 		Args: unknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
+
 	cmd.PersistentFlags().StringVar(&dir, "dir", "",
 		"`DIR` for the cluster's state, logs and data; each cluster needs its own (default ~/.local/state/rmqbench/cluster)")
 	cmd.AddCommand(newClusterUp(s, &dir), newClusterStatus(s, &dir), newClusterFault(s, &dir), newClusterDown(s, &dir))
@@ -55,6 +56,7 @@ func (s *state) clusterClient(dir string) (daemon.Client, error) {
 		}
 		dir = filepath.Join(base, "rmqbench", "cluster")
 	}
+
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return daemon.Client{}, usagef("--dir: %w", err)
@@ -79,6 +81,7 @@ func newClusterStatus(s *state, dir *string) *cobra.Command {
 			return s.printCluster(status, asJSON)
 		},
 	}
+
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
@@ -95,8 +98,10 @@ func (s *state) printCluster(status *daemon.Status, asJSON bool) error {
 	if asJSON {
 		return s.printJSON(status.InEnglish())
 	}
+
 	var w i18n.Builder
 	w.Printf("NODE\tKIND\tROLE\tPID\tADDRESS\tEPOCH\tLAG\n")
+
 	for _, n := range status.Nodes {
 		pid := "-"
 		epoch := "-"
@@ -110,8 +115,10 @@ func (s *state) printCluster(status *daemon.Status, asJSON bool) error {
 		if n.Lag != nil {
 			lag = fmt.Sprint(*n.Lag)
 		}
+
 		w.Printf("%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, n.Kind, i18n.Term(n.Role), pid, n.Address, epoch, lag)
 	}
+
 	lines := []i18n.Message{i18n.Table(w.Message())}
 	for _, n := range status.Nodes {
 		if e := n.Endpoints; e != nil {
@@ -119,9 +126,11 @@ func (s *state) printCluster(status *daemon.Status, asJSON bool) error {
 				i18n.Sprintf("endpoints of %s: %s (gRPC), %s (remoting)\n", n.Name, e[profiles.GRPC], e[profiles.Remoting]))
 		}
 	}
+
 	for _, f := range status.Faults {
 		lines = append(lines, i18n.Sprintf("fault: %s\n", f))
 	}
+
 	err := s.printf("%s", i18n.Join(lines, ""))
 	if !status.Problem.IsZero() {
 		s.note(status.Problem)
@@ -142,6 +151,7 @@ func newClusterDown(s *state, dir *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			wasKilled, err := client.Down(cmd.Context())
 			if wasKilled {
 				s.note(i18n.Sprintf("The cluster had been killed; its leftovers have been removed."))
@@ -189,6 +199,7 @@ func newClusterFault(s *state, dir *string) *cobra.Command {
 			return s.injectFault(cmd.Context(), *dir, fault, f)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.DurationVar(&f.duration, "for", 0, "`TIME` after which the fault ends by itself, for example 5s")
 	flags.StringArrayVar(&f.from, "from", nil,
@@ -210,6 +221,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 	if len(args) == 0 {
 		return faults.Fault{}, i18n.Errorf("name an action, for example: rmqbench cluster fault kill master of broker-a --for 5s")
 	}
+
 	fault := faults.Fault{
 		Action: faults.Action(args[0]),
 		Target: strings.Join(args[1:], " "),
@@ -220,6 +232,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 		Files:  f.files,
 		Damage: faults.Damage(f.damage),
 	}
+
 	if f.share != "" {
 		var percent float64
 		if n, err := fmt.Sscanf(f.share, "%f%%", &percent); n != 1 || err != nil || !strings.HasSuffix(f.share, "%") {
@@ -227,6 +240,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 		}
 		fault.Share = percent / 100
 	}
+
 	roleWords := []string{"master", "slave", "any", "controller"}
 	partial := slices.IndexFunc(f.from, func(peer string) bool { return slices.Contains(roleWords, peer) })
 	switch { // checked here so that the errors can name the flags
@@ -240,6 +254,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 	case f.wait && f.duration == 0 && slices.Contains(lastingActions, fault.Action):
 		return fault, i18n.Errorf("--wait would wait forever: add --for, so that the fault ends")
 	}
+
 	return fault, profiles.CheckFaultFields(fault)
 }
 
@@ -254,6 +269,7 @@ func (s *state) injectFault(ctx context.Context, dir string, fault faults.Fault,
 	if err != nil {
 		return err
 	}
+
 	effect, err := client.Fault(ctx, fault, f.wait)
 	if err != nil {
 		return err
@@ -261,10 +277,12 @@ func (s *state) injectFault(ctx context.Context, dir string, fault faults.Fault,
 	if f.json {
 		return s.printJSON(effect)
 	}
+
 	var who []string
 	for _, n := range effect.Nodes {
 		who = append(who, n.Name)
 	}
+
 	lasts := i18n.None
 	switch {
 	case f.wait:
@@ -272,6 +290,7 @@ func (s *state) injectFault(ctx context.Context, dir string, fault faults.Fault,
 	case fault.For > 0:
 		lasts = i18n.Sprintf(", for %s", fault.For.String())
 	}
+
 	return s.printf("%s: %s at %s%s\n", fault, strings.Join(who, ", "), effect.At.Format("15:04:05.000000"), lasts)
 }
 
@@ -285,13 +304,16 @@ func (s *state) completeFault(dir *string) cobra.CompletionFunc {
 			}
 			return out, cobra.ShellCompDirectiveNoFileComp
 		}
+
 		status, err := s.clusterStatus(*dir)
 		if len(args) > 1 || err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
+
 		for _, n := range status.Nodes {
 			out = append(out, cobra.CompletionWithDesc(n.Name, s.language().Term(n.Role)))
 		}
+
 		return append(out, "any master", "any slave", "controller leader"), cobra.ShellCompDirectiveNoFileComp
 	}
 }
@@ -325,6 +347,7 @@ func newClusterUp(s *state, dir *string) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error { return s.clusterUp(args[0], *dir, &f) },
 	}
+
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.set, "set", nil,
 		"`path=value`: broker.KEY, replicas, maxProcs, java.heap, java.version, durability, accessKey, tls; may be repeated")
@@ -345,14 +368,17 @@ func (s *state) clusterUp(name, dir string, f *upFlags) error {
 				"put a secret key into %s, and other secrets into a profile file", path, runner.SecretKeyEnv)
 		}
 	}
+
 	o, err := s.baseOptions(&runFlags{profile: name, set: f.set})
 	if err != nil {
 		return err
 	}
+
 	p, opt, err := runner.PrepareCluster(o)
 	if err != nil {
 		return err
 	}
+
 	client, err := s.clusterClient(dir)
 	if err != nil {
 		return err
@@ -360,6 +386,7 @@ func (s *state) clusterUp(name, dir string, f *upFlags) error {
 	if !f.foreground {
 		return s.detach(client)
 	}
+
 	opt.Data, opt.Faults = f.data, s.preparedFaults(p, f)
 	s.stop.setNote(func(i18n.Message) { s.note(i18n.Sprintf("Stopping the cluster.")) })
 	return daemon.Serve(s.stop.listen(), s.stop.abort, client.Dir, p, opt)
@@ -372,6 +399,7 @@ func (s *state) preparedFaults(p *profiles.Profile, f *upFlags) []faults.Action 
 	if f.disks {
 		disks = []faults.Action{faults.FullDisk, faults.SlowDisk, faults.PowerCut}
 	}
+
 	for _, a := range disks {
 		if why := p.Unsupported(string(a)); !why.IsZero() {
 			s.logf("The fault %s is not available: %s.\n", a, why)
@@ -379,6 +407,7 @@ func (s *state) preparedFaults(p *profiles.Profile, f *upFlags) []faults.Action 
 			all = append(all, a)
 		}
 	}
+
 	if !f.links {
 		return all
 	}
@@ -396,32 +425,39 @@ func (s *state) detach(client daemon.Client) error {
 	if err != nil {
 		return err
 	}
+
 	log, err := os.Create(filepath.Join(client.Dir, results.LogFile))
 	lock.Close()
 	if err != nil {
 		return usagef("creating the log of the cluster: %w", err)
 	}
 	defer log.Close()
+
 	output, err := os.Open(log.Name())
 	if err != nil {
 		return err
 	}
 	defer output.Close()
+
 	argv, err := selfCommand(append(slices.Clone(s.args), "--foreground")...)
 	if err != nil {
 		return err
 	}
+
 	cmd, err := daemon.Spawn(argv, log)
 	if err != nil {
 		return i18n.Errorf("starting rmqbench in the background: %w", err)
 	}
+
 	exited := make(chan struct{})
 	go func() {
 		_ = cmd.Wait() // the exit code is read from ProcessState
 		close(exited)
 	}()
+
 	s.stop.setNote(func(i18n.Message) { s.note(i18n.Sprintf("Stopping.")) })
 	defer context.AfterFunc(s.stop.listen(), func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
+
 	for tick := time.Tick(20 * time.Millisecond); client.PID() != cmd.Process.Pid; {
 		select {
 		case <-tick:
@@ -431,11 +467,13 @@ func (s *state) detach(client daemon.Client) error {
 			return &exitError{code: max(exitFailed, cmd.ProcessState.ExitCode())}
 		}
 	}
+
 	_, _ = io.Copy(s.stderr, output)
 	status, err := client.Status(s.stop.ctx)
 	if err != nil {
 		return err
 	}
+
 	return cmp.Or(s.printCluster(status, false),
 		s.printf("\nTo send load to it: rmqbench run flashsale.yaml %s\nLogs: %s\n",
 			targetFlags(status), client.Dir))
@@ -450,6 +488,7 @@ func targetFlags(status *daemon.Status) string {
 		}
 		return fmt.Sprintf("--profile %s-external --endpoint %s", status.System, strings.Join(brokers, ","))
 	}
+
 	flags := "--namesrv " + status.NameServers[0]
 	if i := slices.IndexFunc(status.Nodes, func(n daemon.NodeStatus) bool { return n.Endpoints != nil }); i >= 0 {
 		flags += " --endpoint " + status.Nodes[i].Endpoints[profiles.GRPC]

@@ -31,6 +31,7 @@ const (
 // gets a signal. It returns when the cluster is up.
 func serveCluster(t *testing.T, dir string) (signals chan<- os.Signal, ended <-chan int) {
 	t.Helper()
+
 	events := make(chan os.Signal, 1)
 	over := make(chan struct{})
 	code := make(chan int, 1)
@@ -41,6 +42,7 @@ func serveCluster(t *testing.T, dir string) (signals chan<- os.Signal, ended <-c
 		signals: func() (<-chan os.Signal, func()) { return events, func() {} },
 		exit:    func(int) { t.Error("the process was ended under its commands") },
 	}
+
 	go func() {
 		code <- s.main(t.Context())
 		close(over)
@@ -52,6 +54,7 @@ func serveCluster(t *testing.T, dir string) (signals chan<- os.Signal, ended <-c
 		}
 		<-over
 	})
+
 	for {
 		select {
 		case line := <-output.seen:
@@ -93,16 +96,20 @@ func clusterStatusOf(t *testing.T, dir string) (status daemon.Status, broker dae
 
 func TestCluster(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	target := &profiles.Profile{Kind: profiles.Go}
+
 	_, ended := serveCluster(t, dir)
 	_, broker := clusterStatusOf(t, dir)
 	for began := time.Now(); broker.Lag == nil && time.Since(began) < time.Minute; { // the query of a node may time out
 		_, broker = clusterStatusOf(t, dir)
 	}
+
 	if broker.Role != "master of broker-a" || broker.PID == 0 || broker.Lag == nil || *broker.Lag != 0 {
 		t.Errorf("%+v", broker)
 	}
+
 	for _, tt := range []struct {
 		args           string
 		code           int
@@ -124,23 +131,27 @@ func TestCluster(t *testing.T) {
 		if strings.Contains(tt.args, "fullDisk") && !target.Unsupported("fullDisk").IsZero() {
 			continue // it is rejected earlier, as unsupported
 		}
+
 		stdout, stderr, code := execute(t, append(strings.Fields("cluster "+tt.args), "--dir", dir)...)
 		queriesNode := tt.args == "status" || strings.Contains(tt.args, "any master") // queries a node, which may time out
 		for began := time.Now(); queriesNode && !strings.Contains(stdout, tt.stdout) && time.Since(began) < time.Minute; {
 			stdout, stderr, code = execute(t, append(strings.Fields("cluster "+tt.args), "--dir", dir)...)
 		}
+
 		if code != tt.code || !strings.Contains(stdout, tt.stdout) || !strings.Contains(stderr, tt.stderr) {
 			t.Errorf("%s: exit code %d\nstdout: %s\nstderr: %s", tt.args, code, stdout, stderr)
 		}
 		if tt.args != "down" {
 			continue
 		}
+
 		if lock, err := daemon.Lock(t.Context(), dir); err != nil {
 			t.Errorf("it is down, and there is no room for the next one: %v", err)
 		} else {
 			lock.Close()
 		}
 	}
+
 	if code := <-ended; code != 0 {
 		t.Errorf("the holder ended with code %d", code)
 	}
@@ -152,6 +163,7 @@ func TestCluster(t *testing.T) {
 // Ctrl-C ends a cluster in the foreground, with all its processes.
 func TestClusterInterrupted(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	signals, ended := serveCluster(t, dir)
 	status, _ := clusterStatusOf(t, dir)
@@ -159,6 +171,7 @@ func TestClusterInterrupted(t *testing.T) {
 	if code := <-ended; code != 0 {
 		t.Errorf("exit code %d", code)
 	}
+
 	for _, n := range status.Nodes {
 		if syscall.Kill(n.PID, 0) == nil {
 			t.Errorf("%s (%d) still runs", n.Name, n.PID)
@@ -169,12 +182,14 @@ func TestClusterInterrupted(t *testing.T) {
 // A background cluster does not keep the files of the caller of `cluster up` open.
 func TestBackground(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	reader, writer, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer reader.Close()
+
 	cmd := exec.Command(os.Args[0], "cluster", "up", "go-single", "--links=false", "--dir", dir)
 	cmd.ExtraFiles = []*os.File{writer}
 	out, err := cmd.CombinedOutput()
@@ -182,6 +197,7 @@ func TestBackground(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+
 	_ = reader.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := reader.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("somebody still has the file: %v", err)
@@ -193,16 +209,19 @@ func TestBackground(t *testing.T) {
 
 func TestClusterUsageErrors(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, upFile), []byte(`{"pid":1,"control":"127.0.0.1:1"}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	busy := t.TempDir()
 	lock, err := daemon.Lock(t.Context(), busy)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer lock.Close()
+
 	for args, want := range map[string]string{
 		"up go-single --dir " + busy:              "a cluster is starting or stopping in " + busy,
 		"up go-single --foreground --dir " + busy: "a cluster is starting or stopping in " + busy,
@@ -238,10 +257,12 @@ func TestClusterUsageErrors(t *testing.T) {
 // Every fault command in the help and the documentation parses as written.
 func TestFaultExamples(t *testing.T) {
 	t.Parallel()
+
 	page, err := os.ReadFile("../../docs/reference/profiles.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	found := 0
 	for line := range strings.Lines(newClusterFault(nil, nil).Example + "\n" + string(page)) {
@@ -250,6 +271,7 @@ func TestFaultExamples(t *testing.T) {
 		if !isFault {
 			continue
 		}
+
 		found++
 		args := []string{"cluster", "fault", "--dir", dir}
 		for i, part := range strings.Split(strings.ReplaceAll(typed, "'", `"`), `"`) {
@@ -259,10 +281,12 @@ func TestFaultExamples(t *testing.T) {
 				args = append(args, strings.Fields(part)...)
 			}
 		}
+
 		if _, stderr, _ := execute(t, args...); !strings.Contains(stderr, "no cluster is up") {
 			t.Errorf("%s: %s", typed, stderr)
 		}
 	}
+
 	if found < 7 {
 		t.Errorf("only %d examples were found", found)
 	}
@@ -271,8 +295,10 @@ func TestFaultExamples(t *testing.T) {
 // Supported faults are prepared, and the others are reported.
 func TestPreparedFaults(t *testing.T) {
 	t.Parallel()
+
 	var output bytes.Buffer
 	s := &state{stderr: &output}
+
 	p := &profiles.Profile{Kind: profiles.Go}
 	all := s.preparedFaults(p, &upFlags{disks: true, links: true})
 	for _, a := range []faults.Action{faults.FullDisk, faults.SlowDisk, faults.Delay} {
@@ -285,12 +311,14 @@ func TestPreparedFaults(t *testing.T) {
 // The state file of an unreachable cluster on another host is kept, because stopping the cluster needs it.
 func TestClusterOnAnotherHost(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	lock, err := daemon.Lock(t.Context(), dir) // as its daemon would
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer lock.Close()
+
 	file := writeFile(t, dir, upFile, `{"host":"another-machine","pid":1,"control":"127.0.0.1:1"}`)
 	for _, args := range []string{"status", "fault heal", "down"} {
 		_, stderr, code := execute(t, append(strings.Fields("cluster "+args), "--dir", dir)...)
@@ -298,6 +326,7 @@ func TestClusterOnAnotherHost(t *testing.T) {
 			t.Errorf("%s: exit code %d, the file is there: %t; %s", args, code, isFile(file), stderr)
 		}
 	}
+
 	if err := errors.Join(os.Remove(file), os.Mkdir(file, 0o700)); err != nil {
 		t.Fatal(err)
 	}
@@ -309,12 +338,14 @@ func TestClusterOnAnotherHost(t *testing.T) {
 // `cluster down` removes the data of a cluster whose daemon was killed.
 func TestDownAfterKill(t *testing.T) {
 	t.Parallel()
+
 	for _, begun := range []bool{true, false} { // killed when it was up, or before
 		dir := t.TempDir()
 		data := filepath.Join(dir, "data")
 		if err := os.Mkdir(data, 0o700); err != nil {
 			t.Fatal(err)
 		}
+
 		owner, err := dirlock.Claim(data)
 		if err == nil {
 			err = owner.Close() // as the kernel does for a killed process

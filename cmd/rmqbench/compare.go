@@ -64,6 +64,7 @@ func newCompare(s *state) *cobra.Command {
 		ValidArgsFunction: s.completeCompared,
 		RunE:              func(cmd *cobra.Command, args []string) error { return s.compare(cmd, args, f) },
 	}
+
 	f.register(cmd.Flags())
 	s.registerCompareFlags(cmd, f)
 	return cmd
@@ -130,6 +131,7 @@ func (s *state) compareOptions(f *compareFlags) (compare.Options, error) {
 	if err != nil {
 		return compare.Options{}, usageError(err)
 	}
+
 	return compare.Options{
 		Metric:      f.metric,
 		Percentiles: f.percentiles,
@@ -145,6 +147,7 @@ func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) erro
 	if err != nil {
 		return err
 	}
+
 	isRun := resolveRunDir(args[0]) != "" || strings.HasSuffix(args[0], results.ArchiveSuffix)
 	if !isRun && (len(args) == 1 || isWorkload(args[0])) {
 		if err := s.chooseTarget(cmd.Flags(), &f.runFlags, f.vary); err != nil {
@@ -152,11 +155,13 @@ func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) erro
 		}
 		return s.compareWorkloads(args, f, opt)
 	}
+
 	for _, name := range newRunFlags {
 		if cmd.Flags().Changed(name) {
 			return usagef("--%s is for new runs, but %s is a finished one: omit the flag, or name a WORKLOAD instead", name, args[0])
 		}
 	}
+
 	return s.compareRuns(args, f, opt)
 }
 
@@ -172,10 +177,12 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 	if f.aa { // one series of twice the length, split in the order A B B A
 		f.repeat *= 2
 	}
+
 	root := f.out
 	if root == "" && len(names) > 1 && !f.resume {
 		root = filepath.Join(results.DefaultRoot, results.ID(time.Now(), fmt.Sprintf("%d-workloads", len(names)), "turns"))
 	}
+
 	var all []*interleavedSeries
 	for _, name := range names {
 		own := f
@@ -187,16 +194,20 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 			return usagef("two workloads would be saved in one directory, %s: name each of them once, and give the files different names",
 				own.out)
 		}
+
 		t, err := s.prepareComparison(name, own, opt)
 		if err != nil {
 			return err
 		}
+
 		all = append(all, t)
 	}
+
 	groupBySettings(all)
 	if err := s.printManifests(&f.runFlags); err != nil {
 		return err
 	}
+
 	if f.dryRun {
 		for _, t := range all {
 			if err := t.dryRun(); err != nil {
@@ -205,13 +216,16 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 		}
 		return nil
 	}
+
 	if err := f.page.start(s, f.out); err != nil {
 		return err
 	}
 	defer f.page.close()
+
 	for _, t := range all { // each workload has a copy of the flags
 		t.flags.page = f.page
 	}
+
 	return s.runRounds(all)
 }
 
@@ -241,12 +255,14 @@ func (s *state) prepareComparison(workload string, f *compareFlags, opt compare.
 		return nil, usagef(
 			"there is nothing to compare: name two targets with --profiles A,B, settings with --vary KEY=VALUE,VALUE, or --aa")
 	}
+
 	if err := t.checkMetric(f.metric); err != nil {
 		return nil, usageError(err)
 	}
 	if err := t.checkComparable(); err != nil && !f.force {
 		return nil, usageError(withForceHint(err))
 	}
+
 	t.opt = opt
 	return t, nil
 }
@@ -267,9 +283,11 @@ func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options)
 	if err != nil {
 		return usageError(err)
 	}
+
 	opt.Notes = supersededNotes(skipped)
 	out := cmp.Or(f.out, compareFile)
 	opt.Dir = filepath.Dir(out)
+
 	c, err := compare.New(recs, opt)
 	switch {
 	case errors.Is(err, compare.ErrNotComparable) && !f.aa:
@@ -281,6 +299,7 @@ func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options)
 			"these runs have no metric in common: one variant measured nothing, or has different phases; see `rmqbench report RUN`")
 		return worseOutcome(err, worstRunError(recs))
 	}
+
 	if err := replaceGenerated(out, c.HTML); err != nil {
 		return usagef("%w with --out", err)
 	}
@@ -312,6 +331,7 @@ func (s *state) printComparison(c *compare.Comparison, f *compareFlags, result r
 		s.summary = strings.TrimPrefix(s.summary+"\n"+text, "\n") // each workload has one
 		return nil
 	}
+
 	if !f.quiet {
 		s.logf("Comparison: %s\n", page)
 	}

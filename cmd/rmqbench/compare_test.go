@@ -16,6 +16,7 @@ import (
 // writeTwoSeries writes the runs of two targets in the layout of an interleaved comparison.
 func writeTwoSeries(t *testing.T, edit func(target string, run int, r *results.Run)) string {
 	t.Helper()
+
 	root := t.TempDir()
 	us := func(v int64) *int64 { return &v }
 	for i, target := range []string{"go-single", "java-single"} {
@@ -31,10 +32,12 @@ func writeTwoSeries(t *testing.T, edit func(target string, run int, r *results.R
 					Operations: []results.Operation{{Name: results.OpSend, Planned: 200, Count: 200, Rate: 200,
 						Latency: results.Latency{Count: 200, P50: us(p50), P99: us(2 * p50), Max: 3 * p50}}}}},
 			}
+
 			r.Finished = r.Started.Add(time.Second)
 			if edit != nil {
 				edit(target, run+1, &r)
 			}
+
 			w, err := results.Create(filepath.Join(root, target+"-wire", string(rune('1'+run))), &r)
 			if err != nil {
 				t.Fatal(err)
@@ -44,20 +47,24 @@ func writeTwoSeries(t *testing.T, edit func(target string, run int, r *results.R
 			}
 		}
 	}
+
 	return root
 }
 
 // A finished comparison can be compared again by its directory.
 func TestCompareSeries(t *testing.T) {
 	t.Parallel()
+
 	root := writeTwoSeries(t, nil)
 	if err := os.Mkdir(filepath.Join(root, "go-single-wire", "6-incomplete"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	// the others have none
 	if err := os.WriteFile(filepath.Join(root, "go-single-wire", "1", results.ReportFile), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	page := filepath.Join(root, "page.html")
 	for _, tt := range []struct {
 		flag string
@@ -81,14 +88,17 @@ func TestCompareSeries(t *testing.T) {
 				t.Errorf("%s: exit code %d, no %q in\n%s%s", tt.flag, code, want, stdout, stderr)
 			}
 		}
+
 		if tt.flag == "--quiet" && strings.Count(stdout+stderr, "\n") != 1 {
 			t.Errorf("more than a line: %s%s", stdout, stderr)
 		}
 	}
+
 	body, err := os.ReadFile(page)
 	if err != nil || !strings.Contains(string(body), "<svg") {
 		t.Errorf("the page: %v", err)
 	}
+
 	links := regexp.MustCompile(`<a href="[^#"]+">`).FindAllString(string(body), -1)
 	if want := `<a href="go-single-wire/1/report.html">`; len(links) != 1 || links[0] != want {
 		t.Errorf("links %q, want one, %s", links, want)
@@ -98,12 +108,14 @@ func TestCompareSeries(t *testing.T) {
 // Archives in one directory form a series, like the directories of runs.
 func TestSeriesOfArchives(t *testing.T) {
 	t.Parallel()
+
 	runs := writeTwoSeries(t, func(_ string, _ int, r *results.Run) { r.Profile.Name = "ours" })
 	kept := t.TempDir()
 	for series, day := range map[string]string{"go-single-wire": "monday", "java-single-wire": "tuesday"} {
 		if err := os.Mkdir(filepath.Join(kept, day), 0o755); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, run := range []string{"1", "2", "3", "4", "5"} {
 			if _, stderr, code := execute(t, "export", filepath.Join(runs, series, run), "--format", "archive", "--out",
 				filepath.Join(kept, day, run+results.ArchiveSuffix)); code != 0 {
@@ -111,6 +123,7 @@ func TestSeriesOfArchives(t *testing.T) {
 			}
 		}
 	}
+
 	archives, _ := filepath.Glob(filepath.Join(kept, "*", "*"))
 	for _, args := range [][]string{archives, {kept}, {filepath.Join(kept, "monday"), filepath.Join(kept, "tuesday")}} {
 		stdout, stderr, code := execute(t, slices.Concat([]string{"compare", "--quiet", "--out", os.DevNull}, args)...)
@@ -118,6 +131,7 @@ func TestSeriesOfArchives(t *testing.T) {
 			t.Errorf("%v: exit code %d: %s%s", args, code, stdout, stderr)
 		}
 	}
+
 	if stdout, stderr, code := execute(t, "history", kept); code != 0 || !strings.Contains(stdout, "runs 10 ") {
 		t.Errorf("history: exit code %d: %s%s", code, stdout, stderr)
 	}
@@ -132,6 +146,7 @@ func TestSeriesOfArchives(t *testing.T) {
 // Links to runs count as runs, unless they are beside real ones.
 func TestLinksToRuns(t *testing.T) {
 	t.Parallel()
+
 	series := filepath.Join(writeTwoSeries(t, nil), "go-single-wire")
 	links := t.TempDir()
 	for dir, want := range map[string]int{links: 1, series: 5} {
@@ -147,6 +162,7 @@ func TestLinksToRuns(t *testing.T) {
 // Bad input gives one error and the right exit code, and changes no file.
 func TestCompareBadInput(t *testing.T) {
 	t.Parallel()
+
 	good := writeTwoSeries(t, nil)
 	seeds := writeTwoSeries(t, func(target string, _ int, r *results.Run) { r.Workload.Seed = uint64(len(target)) })
 	broken := writeTwoSeries(t, nil)
@@ -154,16 +170,19 @@ func TestCompareBadInput(t *testing.T) {
 		0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	headless := writeTwoSeries(t, nil)
 	if err := os.Remove(filepath.Join(headless, "go-single-wire", "4", results.RunFile)); err != nil {
 		t.Fatal(err)
 	}
+
 	silent := writeTwoSeries(t, func(_ string, _ int, r *results.Run) { r.Phases = nil })
 	twins := t.TempDir()
 	for _, dir := range []string{"a", "b"} {
 		if err := os.MkdirAll(filepath.Join(twins, dir), 0o755); err != nil {
 			t.Fatal(err)
 		}
+
 		text, err := os.ReadFile("../../profiles/library/go-single.yaml")
 		if err == nil {
 			err = os.WriteFile(filepath.Join(twins, dir, "go-single.yaml"), text, 0o600)
@@ -172,10 +191,12 @@ func TestCompareBadInput(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	foreign := filepath.Join(t.TempDir(), "compare.html")
 	if err := os.WriteFile(foreign, []byte("<html>my own</html>"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct {
 		want string
 		args []string
@@ -212,6 +233,7 @@ func TestCompareBadInput(t *testing.T) {
 			t.Errorf("%v: exit code %d, no %q in %s%s", tt.args, code, tt.want, stdout, stderr)
 		}
 	}
+
 	if body, _ := os.ReadFile(foreign); string(body) != "<html>my own</html>" {
 		t.Error("somebody else's file was written over")
 	}
@@ -223,6 +245,7 @@ func TestCompareBadInput(t *testing.T) {
 // --out may be /dev/null or an empty file.
 func TestNoPage(t *testing.T) {
 	t.Parallel()
+
 	root := writeTwoSeries(t, nil)
 	for _, out := range []string{os.DevNull, writeFile(t, t.TempDir(), "page", "")} {
 		if stdout, stderr, code := execute(t, "compare", root, "--quiet", "--out", out); code != 0 ||
@@ -230,6 +253,7 @@ func TestNoPage(t *testing.T) {
 			t.Errorf("--out %s: exit code %d: %s%s", out, code, stdout, stderr)
 		}
 	}
+
 	if !isStream(os.DevNull) {
 		t.Errorf("%s is a page now", os.DevNull)
 	}
@@ -238,6 +262,7 @@ func TestNoPage(t *testing.T) {
 // --profile and --driver may be repeated.
 func TestTargetsOneByOne(t *testing.T) {
 	t.Parallel()
+
 	for _, command := range []string{"run", "compare"} {
 		stdout, stderr, code := execute(t, command, "smoke.yaml", "--dry-run", "--repeat", "1", "--profile", "go-single",
 			"--profile", "java-single", "--driver", "wire", "--driver", "client-go")
@@ -251,6 +276,7 @@ func TestTargetsOneByOne(t *testing.T) {
 // --vary gives every combination of broker settings and workload values its own directory.
 func TestVary(t *testing.T) {
 	t.Parallel()
+
 	stdout, stderr, code := execute(t, "compare", "smoke.yaml", "--dry-run", "--repeat", "2", "--out", "m", "--profiles",
 		"go-single,java-single", "--driver", "wire",
 		"--vary", "flushDiskType=ASYNC_FLUSH,SYNC_FLUSH", "--vary",
@@ -268,12 +294,14 @@ func TestVary(t *testing.T) {
 // Workloads that can share a start of the brokers follow each other.
 func TestGroupBySettings(t *testing.T) {
 	t.Parallel()
+
 	stdout, stderr, code := execute(t, "compare", "mixed", "smoke", "transaction", "steady", "--dry-run", "--profiles",
 		"go-single,java-single", "--out", "all")
 	var order []string
 	for _, m := range regexp.MustCompile(`into all/(\w+)/go-single`).FindAllStringSubmatch(stdout, -1) {
 		order = append(order, m[1])
 	}
+
 	if want := []string{"mixed", "transaction", "smoke", "steady"}; code != 0 || !slices.Equal(order, want) {
 		t.Errorf("exit code %d, order %q, want %q\n%s%s", code, order, want, stdout, stderr)
 	}
@@ -282,6 +310,7 @@ func TestGroupBySettings(t *testing.T) {
 // The same flags give the same comparison, or the same error, with `run` and with `compare`.
 func TestRunTakesFlagsOfCompare(t *testing.T) {
 	t.Parallel()
+
 	for flags, want := range map[string]int{
 		"--vary flushDiskType=ASYNC_FLUSH,SYNC_FLUSH --cool-down 0s --percentiles p75 --csv": 0,
 		"--aa --pprof --ui":       0,

@@ -21,9 +21,11 @@ func completeSet(cmd *cobra.Command, args []string, toComplete string) ([]cobra.
 	} else {
 		workload = ""
 	}
+
 	if slices.ContainsFunc(addressKeys, cmd.Flags().Changed) {
 		profile = profiles.ExternalName
 	}
+
 	all := profiles.SetCompletions(cmp.Or(profile, profiles.DefaultName))
 	path, _, hasValue := strings.Cut(toComplete, "=")
 	parent := path[:strings.LastIndex(path, ".")+1]
@@ -31,6 +33,7 @@ func completeSet(cmd *cobra.Command, args []string, toComplete string) ([]cobra.
 	if hasValue {
 		parent, directive = path+"=", 0
 	}
+
 	parts := strings.FieldsFunc(parent, func(r rune) bool { return r == '.' || r == '=' })
 	var keys, values []string
 	if role, key, nested := strings.Cut(path, "."); nested && slices.Contains(all, role+".") {
@@ -43,15 +46,19 @@ func completeSet(cmd *cobra.Command, args []string, toComplete string) ([]cobra.
 	} else if workload != "" && !strings.HasPrefix(path, "broker.") {
 		keys, values = workloads.Completions(workload, parts)
 	}
+
 	if hasValue {
 		keys = values
 	}
+
 	for _, key := range keys {
 		all = append(all, parent+key)
 	}
+
 	all = slices.DeleteFunc(all, func(c string) bool {
 		return !strings.HasPrefix(c, toComplete) || c == parent || (!hasValue && strings.Contains(c[:len(c)-1], "="))
 	})
+
 	slices.Sort(all)
 	return slices.Compact(all), directive | cobra.ShellCompDirectiveNoFileComp
 }

@@ -8,6 +8,7 @@ import (
 
 func TestCompleteSet(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct{ command, typed, want, lacks string }{
 		{"run flashsale.yaml", "", "phases. seed= broker. tls= replicas=", "extends= java.heap= cluster= tls=true phases.rush."},
 		{"run flashsale.yaml", "phases.r", "phases.rush.", "phases.calm."},

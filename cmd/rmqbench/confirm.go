@@ -29,6 +29,7 @@ func (s *state) confirm(ctx context.Context, consequences i18n.Message) error {
 			return err
 		}
 	}
+
 	s.confirmed = append(s.confirmed, consequences.Text)
 	return nil
 }
@@ -40,6 +41,7 @@ func (s *state) awaitYes(ctx context.Context) error {
 		line, _ := bufio.NewReader(s.stdin).ReadString('\n') // the end of the input is a no
 		typed <- strings.ToLower(strings.TrimSpace(line))
 	}()
+
 	select {
 	case line := <-typed:
 		if line != "y" && line != "yes" {

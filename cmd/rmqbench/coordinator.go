@@ -23,11 +23,13 @@ func newCoordinator(s *state) *cobra.Command {
 			if generators < 1 || generators > runner.MaxGenerators {
 				return usagef("--generators wants a number from 1 to %d", runner.MaxGenerators)
 			}
+
 			listener, err := net.Listen("tcp", listen)
 			if err != nil {
 				return i18n.Errorf("listening for generators: %w", err)
 			}
 			defer listener.Close()
+
 			s.stop.setNote(func(i18n.Message) {}) // the user is at the other end of the stream
 			stream := struct {
 				io.ReadCloser
@@ -36,6 +38,7 @@ func newCoordinator(s *state) *cobra.Command {
 			return runner.ServeCoordinator(s.stop.listen(), stream, listener, s.getenv(runner.TokenEnv), generators)
 		},
 	}
+
 	cmd.Flags().StringVar(&listen, "listen", "", "`HOST:PORT` to which the generators connect")
 	cmd.Flags().IntVar(&generators, "generators", 1, "share the load among `N` generator processes")
 	return cmd

@@ -49,6 +49,7 @@ func (s *state) deriveWorkload(ctx context.Context, d *deriveFlags, f *runFlags,
 	} else if len(d.topics) == 0 || slices.Contains(d.topics, "") {
 		return usagef("--%s wants a value", "from-topic")
 	}
+
 	file := workloads.ReduceName(d.topics[0]) + ".yaml"
 	if len(args) == 1 {
 		file = args[0]
@@ -56,35 +57,42 @@ func (s *state) deriveWorkload(ctx context.Context, d *deriveFlags, f *runFlags,
 	if _, err := os.Lstat(file); err == nil { // known before the cluster is asked
 		return errNameAnother(file)
 	}
+
 	cfg := derive.Config{Topics: d.topics}
 	var err error
 	if cfg.From, cfg.To, err = derive.ParseRange(d.between, time.Now()); err != nil {
 		return usagef("--between: %w", err)
 	}
+
 	if d.withMessages {
 		cfg.MessagesFile = func(topic string) string {
 			return strings.TrimSuffix(filepath.Base(file), ".yaml") + "." + topic + ".jsonl"
 		}
 	}
+
 	opt, err := s.baseOptions(f)
 	if err != nil {
 		return err
 	}
+
 	s.logf("Reading at most %d requests a second; the sample ends at about %d messages or %d MiB.\n",
 		derive.RequestsPerSecond, derive.MaxSampleMessages, derive.MaxSampleBytes>>20)
 	r, err := runner.Derive(ctx, opt, cfg)
 	if err != nil {
 		return err
 	}
+
 	written, err := writeDerived(file, r)
 	if err != nil {
 		return err
 	}
+
 	lines := []i18n.Message{i18n.Sprintf("Found %d messages from %s to %s, and sampled %d of them, with %d requests.",
 		r.Messages, r.From.Local().Format(time.DateTime), r.To.Local().Format(time.DateTime), r.Sampled, r.Requests)}
 	for _, note := range r.Notes {
 		lines = append(lines, i18n.Sprintf("Note: %s", note))
 	}
+
 	return s.printf("%s",
 		asLines(append(lines, i18n.Sprintf("Wrote %s. Check it with: rmqbench validate %s", strings.Join(written, ", "), file))))
 }
@@ -105,15 +113,20 @@ func writeDerived(file string, r *derive.Result) (written []string, err error) {
 			written = append(written, name)
 		}
 	}
+
 	write(file, r.Text, 0o644)
+
 	for _, name := range slices.Sorted(maps.Keys(r.Files)) {
 		write(filepath.Join(filepath.Dir(file), name), string(r.Files[name]), 0o600)
 	}
+
 	if err == nil {
 		return written, nil
 	}
+
 	for _, name := range written {
 		err = errors.Join(err, os.Remove(name))
 	}
+
 	return nil, usageError(err)
 }

@@ -25,10 +25,12 @@ var (
 // documented returns the commands of this program in a page, each as its arguments.
 func documented(t *testing.T, page string) (all [][]string) {
 	t.Helper()
+
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, m := range typedForm.FindAllStringSubmatch(goesOn.ReplaceAllString(string(text), ""), -1) {
 		line, _, _ := strings.Cut(m[1], "   ") // in workloads, a description follows the command
 		args := wordForm.FindAllString(line, -1)
@@ -37,6 +39,7 @@ func documented(t *testing.T, page string) (all [][]string) {
 		}
 		all = append(all, args)
 	}
+
 	return all
 }
 
@@ -56,6 +59,7 @@ func isRunnable(args []string) bool {
 // The flags of every documented command exist, and its dry run succeeds.
 func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
+
 	begun := 0
 	for _, pattern := range []string{
 		"README.md", "docs/*.md", "docs/*/*.md", "workloads/library/*.yaml", "profiles/library/*.yaml", ".github/workflows/*.yml",
@@ -64,12 +68,14 @@ func TestDocumentedCommands(t *testing.T) {
 		if err != nil || len(pages) == 0 {
 			t.Fatalf("no %s: %v", pattern, err)
 		}
+
 		for _, page := range pages {
 			for _, args := range documented(t, page) {
 				checkFlags(t, page, args)
 				if !isRunnable(args) {
 					continue
 				}
+
 				begun++
 				_, stderr, code := executeWith(t, map[string]string{runner.SecretKeyEnv: "hush"}, append(args, "--dry-run")...)
 				if code != exitOK {
@@ -78,6 +84,7 @@ func TestDocumentedCommands(t *testing.T) {
 			}
 		}
 	}
+
 	if begun < 40 {
 		t.Errorf("only %d commands were found", begun)
 	}
@@ -85,10 +92,12 @@ func TestDocumentedCommands(t *testing.T) {
 
 func checkFlags(t *testing.T, page string, args []string) {
 	t.Helper()
+
 	cmd, rest, err := newRoot(&state{}).Find(args)
 	if err != nil || !cmd.HasParent() { // a sentence about the program
 		return
 	}
+
 	for _, arg := range rest {
 		name, isFlag := strings.CutPrefix(arg, "--")
 		name, _, _ = strings.Cut(name, "=")

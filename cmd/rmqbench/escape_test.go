@@ -65,10 +65,12 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 // The live view and reports keep their own colors through the escaping.
 func TestOwnColoursPassTheEscaping(t *testing.T) {
 	t.Parallel()
+
 	rec, err := results.Open(goldenRun)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	show := func(w io.Writer, tag string) {
 		live := live.New(w,
 			live.Options{Mode: live.Terminal, Title: "title", Color: true, ControlTag: tag, Width: func() int { return 30 }})
@@ -79,6 +81,7 @@ func TestOwnColoursPassTheEscaping(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	var want, got strings.Builder
 	show(&want, "")
 	show(terminal.NewWriter(&got), terminal.ControlTag)

@@ -35,6 +35,7 @@ func exitCodeOf(result results.Result) int {
 	case results.ResultFail:
 		return exitThreshold
 	}
+
 	return exitFailed
 }
 
@@ -89,6 +90,7 @@ func exitCode(err error) int {
 	case errors.Is(err, runner.ErrUsage):
 		return exitUsage
 	}
+
 	return exitFailed
 }
 
@@ -113,6 +115,7 @@ func addExitCodes(cmd *cobra.Command) {
 			return &exitError{exitCode(err), err}
 		}
 	}
+
 	for _, sub := range cmd.Commands() {
 		addExitCodes(sub)
 	}
@@ -131,6 +134,7 @@ func isBrokenPipe(err error) bool {
 			err = errors.Unwrap(err) // nil for several joined errors
 		}
 	}
+
 	return false
 }
 
@@ -151,6 +155,7 @@ func explainResult(run *results.Run) error {
 	case results.ResultInvalid:
 		return i18n.Errorf("not valid as a measurement: %s", run.Verdict.Cause())
 	}
+
 	return run.Verdict.Cause().Err()
 }
 

@@ -49,6 +49,7 @@ func newExport(s *state) *cobra.Command {
 		ValidArgsFunction: completeRuns,
 		RunE:              func(_ *cobra.Command, args []string) error { return s.export(args, f) },
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.format, "format", "csv", "`FORMAT`: csv, openmetrics or archive")
 	flags.StringVar(&f.out, "out", "",
@@ -76,6 +77,7 @@ func (f *exportFlags) check(runs int) error {
 	case f.timeline && f.pool:
 		return i18n.Errorf("runs have no common timeline: give --timeline or --pool")
 	}
+
 	return nil
 }
 
@@ -84,6 +86,7 @@ func (s *state) export(args []string, f *exportFlags) error {
 	if err := f.check(len(args)); err != nil {
 		return usageError(err)
 	}
+
 	var recs []*results.Record
 	for _, arg := range args {
 		rec, err := openRun(arg)
@@ -95,10 +98,13 @@ func (s *state) export(args []string, f *exportFlags) error {
 		}
 		recs = append(recs, rec)
 	}
+
 	if f.format == archiveFormat {
 		return s.exportArchive(recs[0], f.out)
 	}
+
 	given := recs
+
 	if f.pool {
 		all, err := results.Pool(recs)
 		if err != nil {
@@ -106,19 +112,24 @@ func (s *state) export(args []string, f *exportFlags) error {
 		}
 		recs = []*results.Record{all}
 	}
+
 	for _, r := range recs {
 		r.AddPercentiles(f.percentiles...)
 	}
+
 	write := exporters[f.format][0]
 	if f.timeline {
 		write = exporters[f.format][1]
 	}
+
 	err := s.writeNewFile(f.out, func(w io.Writer) error { return write(terminal.NewWriter(w), recs) })
+
 	for _, r := range given {
 		for _, problem := range r.Problems {
 			s.logf("%s: %s\n", r.Source(), problem)
 		}
 	}
+
 	return err
 }
 
@@ -126,6 +137,7 @@ func (s *state) exportArchive(rec *results.Record, out string) error {
 	if rec.Archive != "" {
 		return usagef("%s is an archive already: copy it", rec.Archive)
 	}
+
 	if out == "" {
 		dir, err := filepath.Abs(rec.Dir)
 		if err != nil {
@@ -133,12 +145,14 @@ func (s *state) exportArchive(rec *results.Record, out string) error {
 		}
 		out = filepath.Base(dir) + results.ArchiveSuffix
 	}
+
 	if _, isTerminal := s.terminalOptions(s.stdout); isTerminal && out == "/dev/stdout" {
 		return usagef("an archive is binary, and standard output is a terminal: redirect it, or name a file with --out")
 	}
 	if err := s.writeNewFile(out, func(w io.Writer) error { return results.Archive(w, rec.Dir) }); err != nil {
 		return err
 	}
+
 	s.logf("Archive: %s\n", out)
 	return nil
 }

@@ -18,6 +18,7 @@ const goldenRun = "../../results/testdata/runs/before-identity"
 // `report results/runs/*` finds series, comparisons and searches beside runs, and reports every run in them.
 func TestDirectoryOfRuns(t *testing.T) {
 	t.Parallel()
+
 	root := t.TempDir()
 	dirs := []string{
 		filepath.Join(root, "one"), filepath.Join(root, "turns", "go-single-wire", "1"), filepath.Join(root, "turns",
@@ -28,6 +29,7 @@ func TestDirectoryOfRuns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	table, stderr, code := execute(t, "export", dirs[0], filepath.Join(root, "turns"))
 	if code != 0 || strings.Count(table, ",rush.send.p99,") != len(dirs) {
 		t.Errorf("export ends with %d and has\n%s%s", code, table, stderr)
@@ -35,10 +37,12 @@ func TestDirectoryOfRuns(t *testing.T) {
 	if _, stderr, code := execute(t, "report", dirs[0], filepath.Join(root, "turns")); code != 0 {
 		t.Errorf("report ends with %d: %s", code, stderr)
 	}
+
 	gone := filepath.Join(root, "gone") // stands in for an unreadable directory
 	if runs, _ := runner.Find(gone); len(runs) != 1 || runs[0] != gone {
 		t.Errorf("a directory that cannot be read is passed over: %v", runs)
 	}
+
 	for _, dir := range dirs {
 		if !isFile(filepath.Join(dir, results.ReportFile)) {
 			t.Errorf("%s has no report", dir)
@@ -50,6 +54,7 @@ func TestDirectoryOfRuns(t *testing.T) {
 // meanwhile is kept.
 func TestUnfinishedExport(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	path := filepath.Join(dir, "run.csv")
 	err := new(state).writeNewFile(path, func(io.Writer) error {
@@ -64,6 +69,7 @@ func TestUnfinishedExport(t *testing.T) {
 	if err == nil || listDir(t, dir) != "" {
 		t.Errorf("%v, and there is %s", err, listDir(t, dir))
 	}
+
 	err = new(state).writeNewFile(path, func(io.Writer) error { return os.WriteFile(path, []byte("mine"), 0o600) })
 	var exit *exitError
 	if mine, _ := os.ReadFile(path); !errors.As(err, &exit) || exit.code != exitUsage || string(mine) != "mine" ||
@@ -75,11 +81,13 @@ func TestUnfinishedExport(t *testing.T) {
 // Runs without histograms are exported with a warning, but cannot be pooled.
 func TestExportWithoutLogs(t *testing.T) {
 	t.Parallel()
+
 	runs := filepath.Join(writeTwoSeries(t, nil), "go-single-wire") // without logs
 	_, stderr, code := execute(t, "export", filepath.Join(runs, "1"), filepath.Join(runs, "2"), "--format", "openmetrics")
 	if code != 0 || !strings.Contains(stderr, filepath.Join(runs, "2")+": The log send.hlog is missing.") {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
+
 	stdout, stderr, code := execute(t, "export", runs, "--pool")
 	if code != exitUsage || stdout != "" || !strings.Contains(stderr, "the histograms of "+filepath.Join(runs, "1")+" are missing") {
 		t.Errorf("pooled: exit code %d: %s%s", code, stdout, stderr)
@@ -90,12 +98,14 @@ func TestExportWithoutLogs(t *testing.T) {
 // error.
 func TestExport(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	table, _, code := execute(t, "export", goldenRun)
 	if code != 0 || !strings.Contains(table, ",rush.send.p99,PASS\n") {
 		t.Errorf("%d: %s", code, table)
 	}
+
 	archive := at("run" + results.ArchiveSuffix)
 	if _, stderr, code := execute(t, "export", goldenRun, "--format", "archive", "--out", archive); code != 0 ||
 		!strings.Contains(stderr, archive) {
@@ -112,10 +122,12 @@ func TestExport(t *testing.T) {
 		!strings.HasPrefix(text, "Not comparable") {
 		t.Errorf("%d: %s\n%s", code, stderr, text)
 	}
+
 	whole, err := os.ReadFile(archive)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, text := range map[string]string{
 		"torn.tar.zst": string(whole[:len(whole)/2]), "text": "hello", "there.csv": "mine",
 		"newer/run.json": `{"schema":"rmqbench.run/v7"}`, "cut/run.json": `{"schema":"rmqbench.run/v2","id":`,
@@ -128,6 +140,7 @@ func TestExport(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, c := range []struct {
 		args []string
 		want string
@@ -154,6 +167,7 @@ func TestExport(t *testing.T) {
 			t.Errorf("%v: exit code %d, want one line with %q: %s%s", c.args, code, c.want, stdout, stderr)
 		}
 	}
+
 	if mine, err := os.ReadFile(at("there.csv")); string(mine) != "mine" {
 		t.Errorf("a file was written over: %q %v", mine, err)
 	}

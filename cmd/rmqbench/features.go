@@ -31,6 +31,7 @@ func newFeatures(s *state) *cobra.Command {
 		PreRunE: func(cmd *cobra.Command, _ []string) error { return s.chooseTarget(cmd.Flags(), f, nil) },
 		RunE:    func(*cobra.Command, []string) error { return s.features(f) },
 	}
+
 	flags := cmd.Flags()
 	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE,…` of the targets (--profiles is the same)")
 	registerAddressFlags(flags)
@@ -48,10 +49,12 @@ func (s *state) features(f *runFlags) error {
 	if err != nil {
 		return err
 	}
+
 	jobs, err := runner.PrepareFeatures(opt, commaList(f.profile))
 	if err != nil {
 		return err
 	}
+
 	if f.dryRun {
 		var targets []i18n.Message
 		for _, j := range jobs {
@@ -60,12 +63,14 @@ func (s *state) features(f *runFlags) error {
 		}
 		return s.printf("%sNothing was started.\n", asLines(targets))
 	}
+
 	table := &results.Features{Schema: results.FeaturesSchema, Tool: runner.Tool(), Started: time.Now().UTC()}
 	if f.out == "" {
 		if f.out, err = results.NewDir(results.ID(table.Started, "features", jobs[0].Profile.Name)); err != nil {
 			return usageError(err)
 		}
 	}
+
 	ctx := s.stop.listen()
 	for i := 0; i < len(jobs) && err == nil; i++ {
 		var target *results.FeatureTarget
@@ -75,6 +80,7 @@ func (s *state) features(f *runFlags) error {
 			table.Targets = append(table.Targets, *target)
 		}
 	}
+
 	if len(table.Targets) > 0 {
 		err = errors.Join(err, s.printFeatures(table, f))
 	}
@@ -94,5 +100,6 @@ func (s *state) printFeatures(table *results.Features, f *runFlags) error {
 	if f.json {
 		return errors.Join(err, s.printJSON(table))
 	}
+
 	return errors.Join(err, s.printf("%s", features.Text(table, s.screen())))
 }

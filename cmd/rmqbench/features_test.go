@@ -7,6 +7,7 @@ import (
 
 func TestFeaturesInput(t *testing.T) {
 	t.Parallel()
+
 	for want, args := range map[string][]string{
 		"the experiments have no workload": {"--set", "scale=2"},
 		"create topics and groups":         {"--namesrv", "127.0.0.1:1", "--set", "provision=false"},

@@ -79,6 +79,7 @@ func completeRuns(_ *cobra.Command, args []string, toComplete string) ([]cobra.C
 			out = append(out, e.Name())
 		}
 	}
+
 	if len(out) == 0 {
 		return []cobra.Completion{strings.TrimPrefix(results.ArchiveSuffix, ".")}, cobra.ShellCompDirectiveFilterFileExt
 	}
@@ -136,6 +137,7 @@ func parseEffect(text string) (float64, error) {
 	if err != nil || !(v > 0 && v <= 10) || (!percent && v >= 1) { // a bare 5 probably means 5%
 		return 0, i18n.Errorf("--min-effect %s: want a change such as 5%% or 0.05", text)
 	}
+
 	return v, nil
 }
 

@@ -57,6 +57,7 @@ func (f *fleetFlags) configure(o *runner.Options) error {
 	o.AllowPodFaults = f.allowPodFaults
 	o.KubeContext = f.kubernetes.Context
 	o.KubeNamespace = f.kubernetes.Namespace
+
 	switch {
 	case !f.distributed():
 	case f.generators < 1 || f.generators > runner.MaxGenerators:
@@ -72,6 +73,7 @@ func (f *fleetFlags) configure(o *runner.Options) error {
 	default:
 		return flagError("on", f.on, nil, i18n.Sprintf("local or kubernetes"))
 	}
+
 	return f.checkKubernetes()
 }
 
@@ -87,6 +89,7 @@ func (s *state) startFleet(ctx context.Context, f *fleetFlags) (stop func(), err
 	if f.given("listen") {
 		return s.awaitGenerators(ctx, f)
 	}
+
 	command, err := selfCommand("generator", "--wait", "0s", "--coordinator")
 	if err != nil {
 		return nil, err
@@ -95,6 +98,7 @@ func (s *state) startFleet(ctx context.Context, f *fleetFlags) (stop func(), err
 		f.local.Close()
 		return nil, err
 	}
+
 	return f.local.Close, nil
 }
 
@@ -111,17 +115,21 @@ func (s *state) awaitGenerators(ctx context.Context, f *fleetFlags) (stop func()
 		return nil, usagef("--listen needs a secret of at least %d characters in %s, here and on each generator's machine; "+
 			"`openssl rand -hex 16` makes one", minTokenLength, runner.TokenEnv)
 	}
+
 	listener, err := net.Listen("tcp", f.listen)
 	if err != nil {
 		return nil, usagef("--listen: %w", err)
 	}
+
 	s.logf("Waiting at %s for the generators. On each of their machines, run: rmqbench generator --coordinator HOST:%s\n",
 		listener.Addr().String(), strconv.Itoa(listener.Addr().(*net.TCPAddr).Port))
 	f.local.Joined = func(index int, host string) {
 		s.logf("Generator %d has joined from %s (%d of %d).\n", index, host, index+1, f.generators)
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, joinTimeout, i18n.Errorf("not all generators have joined within %s", joinTimeout))
 	defer cancel()
+
 	if err := f.local.Await(ctx, listener, token); err != nil {
 		f.local.Close()
 		return nil, err
@@ -145,6 +153,7 @@ func newGenerator(s *state) *cobra.Command {
 			if _, _, err := net.SplitHostPort(o.Coordinator); err != nil {
 				return usagef("want --coordinator HOST:PORT, the address at which the run listens")
 			}
+
 			o.Token = s.getenv(runner.TokenEnv)
 			if index, err := strconv.Atoi(s.getenv(runner.IndexEnv)); err == nil {
 				o.Index = index
@@ -153,6 +162,7 @@ func newGenerator(s *state) *cobra.Command {
 			return s.joinCoordinator(cmd.Context(), o)
 		},
 	}
+
 	cmd.Flags().StringVar(&o.Coordinator, "coordinator", "", "`HOST:PORT` of the coordinator")
 	cmd.Flags().DurationVar(&o.Wait, "wait", joinTimeout, "how long to wait for the coordinator to start")
 	return cmd
@@ -166,6 +176,7 @@ func (s *state) joinCoordinator(ctx context.Context, o runner.GeneratorOptions) 
 		served.Store(true)
 		s.logf("A run begins.\n")
 	}
+
 	if err := runner.ServeGenerator(ctx, o); err != nil || served.Load() || ctx.Err() != nil {
 		return err
 	}

@@ -53,17 +53,20 @@ func newGate(s *state) *cobra.Command {
 					return usagef("--%s names no file: give one, or omit the flag", name)
 				}
 			}
+
 			for _, name := range []string{"junit", "markdown", "html", "annotate", "min-effect"} {
 				if f.update && cmd.Flags().Changed(name) {
 					return usagef("--%s is for a decision, but --update writes a baseline instead: omit one of them", name)
 				}
 			}
+
 			if len(f.opt.Metrics) > 0 && !f.update {
 				return usagef("--metric adds a metric to a baseline: give --update too; the gate then tests every metric of the baseline")
 			}
 			return s.gate(args, f)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.baseline, "baseline", "", "`FILE` of the baseline to compare with; without it, thresholds alone decide")
 	flags.BoolVar(&f.update, "update", false, "save these runs as the baseline, and print the changes")
@@ -77,9 +80,11 @@ func newGate(s *state) *cobra.Command {
 	flags.StringVar(&f.minEffect, "min-effect", "10%", "smallest regression that counts, as a `SHARE`")
 	flags.IntVar(&f.opt.Spare, "spare", 0, "skip and list up to `N` runs whose verdict is INVALID or INCOMPLETE")
 	flags.BoolVar(&f.opt.Force, "force", false, "accept a baseline of another workload, target or machine, with a warning")
+
 	for name, extension := range map[string]string{"baseline": "json", "junit": "xml", "markdown": "md", "html": "html"} {
 		cobra.CheckErr(cmd.MarkFlagFilename(name, extension))
 	}
+
 	return cmd
 }
 
@@ -138,6 +143,7 @@ func (s *state) printGate(g *gate.Gate, f *gateFlags) error {
 	if f.github || s.getenv("GITHUB_ACTIONS") == "true" {
 		text += "\n" + g.Annotations()
 	}
+
 	return s.printf("%s", text)
 }
 
@@ -148,6 +154,7 @@ func (s *state) writeGate(g *gate.Gate, f *gateFlags) error {
 			return i18n.Errorf("writing the job summary: %w", err)
 		}
 	}
+
 	markdown := func(w io.Writer) error {
 		_, err := io.WriteString(w, g.Markdown())
 		return err
@@ -163,6 +170,7 @@ func (s *state) writeGate(g *gate.Gate, f *gateFlags) error {
 			return i18n.Errorf("writing --%s: %w", out.flag, err)
 		}
 	}
+
 	return nil
 }
 
@@ -171,14 +179,17 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 	if f.baseline == "" {
 		return usagef("--update writes a baseline: name its file with --baseline")
 	}
+
 	old, err := results.ReadBaseline(f.baseline)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return usagef("%w; it was not changed: name another file, or remove it", err)
 	}
+
 	now, err := s.newBaseline(recs, old, f)
 	if err != nil {
 		return err
 	}
+
 	body, err := now.Encode()
 	if err != nil {
 		return err
@@ -189,6 +200,7 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 	if err := results.ReplaceFile(f.baseline, body); err != nil {
 		return usagef("writing the baseline: %w", err)
 	}
+
 	return s.printf("%s\nBaseline: %s\n", gate.BaselineDiff(old, now, s.screen()), f.baseline)
 }
 
@@ -204,6 +216,7 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 	if g.Result != results.ResultPass {
 		return nil, resultError(g.Result, i18n.Errorf("%s; the baseline was not changed", g.Summary()))
 	}
+
 	now := g.Baseline()
 	for _, name := range f.opt.Metrics {
 		if !slices.Contains(now.Names(), name) {
@@ -211,6 +224,7 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 			return nil, usagef("--metric: %w", err)
 		}
 	}
+
 	if old != nil && old.Subject().Text != now.Subject().Text && !f.opt.Force {
 		return nil, usagef("%s is the baseline of %s, but these are runs of %s: name another file, or replace it with --force",
 			f.baseline, old.Subject(), now.Subject())
@@ -218,11 +232,13 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 	if len(now.Runs) < 2 {
 		return nil, usagef("%w: make a series with run … --repeat 10 --out DIR and name DIR", gate.ErrSmallBaseline)
 	}
+
 	if old != nil {
 		if skipped := now.InheritFrom(old, f.opt.Metrics...); len(skipped) > 0 {
 			s.logf("Omitted, because %s has no line for them: %s.\n", f.baseline, strings.Join(skipped, ", "))
 		}
 	}
+
 	if len(now.Metrics) == 0 { // ReadBaseline would reject it
 		return nil, resultError(results.ResultInconclusive,
 			i18n.Errorf("these runs have none of the metrics in %s, so it was not changed: remove it to begin a new baseline", f.baseline))

@@ -16,9 +16,11 @@ import (
 // TestGate creates a baseline, gates runs against it, and checks the message and exit code of each failure.
 func TestGate(t *testing.T) {
 	t.Parallel()
+
 	root := writeTwoSeries(t, func(target string, run int, r *results.Run) { // the second target is slower, and the same otherwise
 		r.Profile.Name = "go-single"
 	})
+
 	before := filepath.Join(root, "go-single-wire")
 	slower := filepath.Join(root, "java-single-wire")
 	dir := t.TempDir()
@@ -29,15 +31,18 @@ func TestGate(t *testing.T) {
 		}
 		return path
 	}
+
 	base := filepath.Join(dir, "new", "base.json")
 	stdout, stderr, code := execute(t, "gate", before, "--baseline", base, "--update")
 	if code != 0 || !strings.Contains(stdout, "4 metrics from 5 runs") || !strings.Contains(stdout, base) {
 		t.Fatalf("exit code %d\n%s%s", code, stdout, stderr)
 	}
+
 	kept, err := os.ReadFile(base)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	foreign := file("mine.md", "my notes\n")
 	readme := file("README.md", "# How we use rmqbench\n")
 	orders := file("orders.json", strings.Replace(string(kept), `"name":"w"`, `"name":"orders"`, 1))
@@ -47,6 +52,7 @@ func TestGate(t *testing.T) {
 	if err := os.MkdirAll(damaged, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	file("damaged/run.json", string(kept[:30]))
 	page := filepath.Join(dir, "gate.html")
 	junit := filepath.Join(dir, "gate.xml")
@@ -102,6 +108,7 @@ func TestGate(t *testing.T) {
 			}
 		})
 	}
+
 	for path, want := range map[string]string{
 		page: "<svg", junit: "<failure message=\"rush.send.p", markdown: "<!-- rmqbench gate -->", foreign: "my notes\n",
 	} {
@@ -109,6 +116,7 @@ func TestGate(t *testing.T) {
 			t.Errorf("%s has no %q: %v", path, want, err)
 		}
 	}
+
 	stdout, _, code = execute(t, "gate", slower, "--baseline", base, "--update")
 	if code != 0 || !strings.Contains(stdout, "rush.send.p50") || !strings.Contains(stdout, "+9") {
 		t.Errorf("an update ends with %d and says\n%s", code, stdout)
@@ -118,15 +126,18 @@ func TestGate(t *testing.T) {
 // Each committed baseline matches the current text of its workload.
 func TestBaselinesOfTheLibrary(t *testing.T) {
 	t.Parallel()
+
 	files, err := filepath.Glob("../../results/baselines/*.json")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("there are no baselines: %v", err)
 	}
+
 	for _, file := range files {
 		b, err := results.ReadBaseline(file)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		plan, err := workloads.Load(b.Workload.Name, workloads.Options{})
 		if err != nil {
 			t.Fatal(err)
@@ -141,9 +152,11 @@ func TestBaselinesOfTheLibrary(t *testing.T) {
 // A closed standard output affects neither the decision nor its files.
 func TestGateWithoutAReader(t *testing.T) {
 	t.Parallel()
+
 	root := writeTwoSeries(t, func(_ string, _ int, r *results.Run) {
 		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "3"}}
 	})
+
 	junit := filepath.Join(t.TempDir(), "gate.xml")
 	var output bytes.Buffer
 	s := &state{
@@ -158,13 +171,16 @@ func TestGateWithoutAReader(t *testing.T) {
 // In GitHub Actions, the Markdown is appended to the job summary, and annotations are on by default.
 func TestGateInActions(t *testing.T) {
 	t.Parallel()
+
 	root := writeTwoSeries(t, func(_ string, _ int, r *results.Run) {
 		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "3"}}
 	})
+
 	summary := filepath.Join(t.TempDir(), "summary.md")
 	if err := os.WriteFile(summary, []byte("before\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	var out, errs bytes.Buffer
 	s := &state{args: []string{"gate", filepath.Join(root, "go-single-wire")}, stdout: &out, stderr: &errs,
 		getenv: func(name string) string {
@@ -177,11 +193,13 @@ func TestGateInActions(t *testing.T) {
 		"::error title=Regression of w::The threshold lost == 0 failed (the target's fault): it was 3, and passed in 0 of 5 runs.") {
 		t.Errorf("no annotation in\n%s", out.String())
 	}
+
 	base := filepath.Join(t.TempDir(), "base.json")
 	if _, output, code := execute(t, "gate", filepath.Join(root, "go-single-wire"), "--update", "--baseline",
 		base); code != exitThreshold || !strings.Contains(output, "was not changed") {
 		t.Errorf("a baseline of runs that miss a threshold ends with %d: %s", code, output)
 	}
+
 	if body, err := os.ReadFile(summary); err != nil ||
 		(!strings.HasPrefix(string(body), "before\n<!-- rmqbench gate -->\n## Gate: w against go\\-single") &&
 			!strings.Contains(string(body), "## Gate: w against go-single")) {
@@ -191,6 +209,7 @@ func TestGateInActions(t *testing.T) {
 
 func TestHistoryCommand(t *testing.T) {
 	t.Parallel()
+
 	root := writeTwoSeries(t, nil)
 	for name, body := range map[string]string{"other": "{", "newer": `{"schema":"rmqbench.run/v7"}`} {
 		if err := os.MkdirAll(filepath.Join(root, name), 0o755); err != nil {
@@ -200,11 +219,13 @@ func TestHistoryCommand(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	search := filepath.Join(root, "search") // its steps are not a series
 	if err := errors.Join(os.CopyFS(filepath.Join(search, "01"), os.DirFS(goldenRun)),
 		new(results.Capacity).Save(search)); err != nil {
 		t.Fatal(err)
 	}
+
 	page := filepath.Join(t.TempDir(), "history.html")
 	invalid := writeTwoSeries(t, func(_ string, _ int, r *results.Run) { r.Verdict.Status = results.Invalid })
 	for _, tt := range []struct {

@@ -8,6 +8,7 @@ import (
 
 func TestHelpIsGrouped(t *testing.T) {
 	t.Parallel()
+
 	for args, want := range map[string]string{
 		"--help":     `Run:.* capacity .*Analyse:.* gate .*Set up:.* init `,
 		"run --help": `Target Flags:.*--namesrv.*Load Flags:.*--rate.*Output Flags:.*--json.*Kubernetes Flags:.*--kube-namespace`,
@@ -21,6 +22,7 @@ func TestHelpIsGrouped(t *testing.T) {
 
 func TestFormerNames(t *testing.T) {
 	t.Parallel()
+
 	for former, current := range map[string]string{
 		"schema": "validate --schema",
 		"capacity smoke --dry-run --slo send.p99<=1s":           "capacity smoke --dry-run --threshold send.p99<=1s",

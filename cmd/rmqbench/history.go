@@ -29,6 +29,7 @@ func newHistory(s *state) *cobra.Command {
 		ValidArgsFunction: completeRuns,
 		RunE:              func(_ *cobra.Command, args []string) error { return s.history(args, f) },
 	}
+
 	flags := cmd.Flags()
 	flags.BoolVar(&f.json, "json", false, "print every value and change as JSON, on one line")
 	flags.BoolVar(&f.markdown, "markdown", false, "print Markdown")
@@ -48,23 +49,28 @@ func (s *state) history(args []string, f *historyFlags) error {
 	if len(args) == 0 {
 		args = []string{results.DefaultRoot}
 	}
+
 	recs, skipped, err := openReadable(args)
 	if err != nil {
 		return usageError(err)
 	}
+
 	f.Unreadable, f.Lang = skipped, s.language()
 	if f.out != "" {
 		f.Dir = filepath.Dir(f.out)
 	}
+
 	h, err := gate.NewHistory(recs, f.HistoryOptions)
 	if err != nil {
 		return usageError(err)
 	}
+
 	if f.out != "" {
 		if err := replaceGenerated(f.out, h.HTML); err != nil {
 			return usagef("writing --out: %w", err)
 		}
 	}
+
 	switch {
 	case f.json:
 		return h.JSON(s.stdout)
@@ -73,5 +79,6 @@ func (s *state) history(args []string, f *historyFlags) error {
 	case f.out != "":
 		return s.printf("%s\nHistory: %s\n", h.Text(s.screen()), f.out)
 	}
+
 	return s.printf("%s", h.Text(s.screen()))
 }

@@ -38,12 +38,14 @@ func newInit(s *state) *cobra.Command {
 				}
 				return s.deriveWorkload(cmd.Context(), d, f, args)
 			}
+
 			if i := slices.IndexFunc(onlyWithTopic, cmd.Flags().Changed); i >= 0 {
 				return usagef("--%s needs --from-topic", onlyWithTopic[i])
 			}
 			if len(args) == 0 {
 				return usagef("want NAME, for example: rmqbench init flashsale\n%s", workloads.ListLibrary())
 			}
+
 			file, text, err := editableWorkload(args[0], workloads.Options{Set: f.set})
 			if err != nil {
 				return usageError(err)
@@ -51,15 +53,18 @@ func newInit(s *state) *cobra.Command {
 			if len(args) == 2 {
 				file = args[1]
 			}
+
 			if err := createFile(file, text, 0o644); errors.Is(err, fs.ErrExist) {
 				return usagef("%s exists already, and was not changed: name another file, as in `rmqbench init %s my-%s.yaml`",
 					file, args[0], strings.TrimSuffix(filepath.Base(args[0]), ".yaml"))
 			} else if err != nil {
 				return usageError(err)
 			}
+
 			return s.printf("Wrote %s. Edit it, then: rmqbench run %s\n", file, file)
 		},
 	}
+
 	cmd.Flags().StringArrayVar(&f.set, "set", nil,
 		"override one value of the OpenMessaging Benchmark's workload or of the cluster's profile, `path=value`")
 	d.register(cmd, f)
@@ -74,6 +79,7 @@ func editableWorkload(name string, opt workloads.Options) (file, text string, er
 			return "my.yaml", translated, failed
 		}
 	}
+
 	if err == nil && len(opt.Set) > 0 {
 		err = i18n.Errorf("--set does not apply to a built-in workload: omit it, and edit the file")
 	}
@@ -86,6 +92,7 @@ func createFile(name, text string, mode fs.FileMode) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = f.WriteString(text)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return errors.Join(err, os.Remove(name))

@@ -42,10 +42,12 @@ func (s *state) newInterleavedSeries(workload string, f *compareFlags) (*interle
 	if f.metrics != "" || (f.json && f.dryRun) {
 		return nil, usagef("interleaved runs do not work with --metrics, or with both --json and --dry-run")
 	}
+
 	base, err := s.runOptions(workload, &f.runFlags)
 	if err != nil {
 		return nil, err
 	}
+
 	jobs, err := runner.Matrix{Profiles: commaList(f.profile), Drivers: commaList(f.driver), Vary: f.vary}.Prepare(base)
 	return &interleavedSeries{s: s, flags: f, out: f.out, jobs: jobs}, err
 }
@@ -92,19 +94,24 @@ func (t *interleavedSeries) dryRun() error {
 		if sets := runner.RedactSets(j.Options.Set); len(sets) > 0 {
 			variant = i18n.Sprintf("%s, with %s", variant, strings.Join(sets, " "))
 		}
+
 		list.Printf("  %d  %s, into %s\n", i+1, variant, filepath.Join(t.out, j.Options.Out))
+
 		for _, line := range describeFilesAndCommands(j) {
 			list.Printf("     %s\n", line)
 		}
 	}
+
 	each := repeat
 	if t.opt.NoiseFloor { // one target provides both variants
 		each /= 2
 	}
+
 	list.Printf("%s", unboundedNote(t.jobs[0].Plan))
 	if enough := stats.MinRuns(0); each < enough {
 		list.Printf("These are too few to show a difference: that takes --repeat %d.\n", enough)
 	}
+
 	return t.s.printf("%d runs, %d of each variant, of up to %s each; about %s including the start and warm-up of the targets:\n%s"+
 		"The variants are interleaved, in reverse order in every second round. Nothing was started.\n",
 		len(t.jobs)*repeat, each, longest.Round(time.Second), total.Round(10*time.Second), list.Message())
@@ -117,9 +124,11 @@ func (t *interleavedSeries) createDir() (err error) {
 			return err
 		}
 	}
+
 	for i, j := range t.jobs {
 		t.jobs[i] = j.WithOut(filepath.Join(t.out, j.Options.Out))
 	}
+
 	if err := checkReplaceable(filepath.Join(t.out, compareFile), report.IsGeneratedPage); err != nil {
 		return i18n.Errorf("%w with --out", err)
 	}
@@ -136,6 +145,7 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 		}
 		jobs = append(jobs, t.jobs...)
 	}
+
 	f := all[0].flags
 	progress := *s // standard output is reserved for the comparison
 	progress.stdout = s.stderr
@@ -148,6 +158,7 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 		return err
 	}
 	defer stop()
+
 	for round, err := range runner.Series(ctx, jobs, runner.SeriesOptions{
 		Repeat:   f.repeat,
 		Resume:   f.resume,
@@ -160,12 +171,14 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 		if ctx.Err() != nil { // even if the load was over and its run is valid, the comparison is incomplete
 			return worseOutcome(errors.Join(failure(context.Cause(ctx)), compareInterrupted(all, round)), p.worst)
 		}
+
 		for _, t := range all {
 			if err := t.compareRound(round, true); err != nil {
 				return worseOutcome(err, p.worst)
 			}
 		}
 	}
+
 	return p.worst
 }
 
@@ -178,9 +191,11 @@ func compareInterrupted(all []*interleavedSeries, round runner.Round) (err error
 		}
 		first.logf("The same command with --resume --out %s makes the runs that are missing.\n", out)
 	}
+
 	for _, t := range all {
 		err = errors.Join(err, t.compareRound(round, false))
 	}
+
 	return err
 }
 
@@ -212,6 +227,7 @@ func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []i18n.Message
 			}
 		}
 	}
+
 	if round.BaseCPU > busyBaseCPU {
 		notes = append(notes, i18n.Coded("compare.busyAtStart",
 			"The machine was not idle at the start: its CPUs were %s busy.", locale.Percent(round.BaseCPU)))
@@ -231,10 +247,12 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 	_, superseded := runner.Find(t.out)
 	opt.Dir, opt.Notes = t.out, append(supersededNotes(superseded), t.noiseNotes(round)...)
 	opt.MetricFallback = last // finished runs deserve a page even without the chosen metric
+
 	t.ended = nil
 	for _, j := range t.jobs {
 		t.ended = append(t.ended, t.openRuns(j, round.Index+1)...)
 	}
+
 	c, err := compare.New(t.ended, opt)
 	switch {
 	case errors.Is(err, compare.ErrTooFewRuns) && !last:
@@ -248,10 +266,12 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 	case err != nil:
 		return usageError(err)
 	}
+
 	page := filepath.Join(t.out, compareFile)
 	if err := replaceGenerated(page, c.HTML); err != nil {
 		return err
 	}
+
 	if !last {
 		screen, _ := t.s.terminalOptions(t.s.stderr)
 		if complete {
@@ -261,6 +281,7 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 		}
 		return nil
 	}
+
 	return t.s.printComparison(c, t.flags, t.result(c), page)
 }
 

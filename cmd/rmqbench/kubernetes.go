@@ -47,6 +47,7 @@ func (f *fleetFlags) checkKubernetes() error {
 	case o.StartTimeout <= 0:
 		return flagError("start-timeout", o.StartTimeout.String(), nil, i18n.Sprintf("a duration such as %s", "10m"))
 	}
+
 	return nil
 }
 
@@ -71,6 +72,7 @@ func (s *state) startPods(ctx context.Context, f *fleetFlags) (stop func(), err 
 		stop()
 		return nil, err
 	}
+
 	return stop, nil
 }
 
@@ -80,10 +82,12 @@ func (s *state) printManifests(f *runFlags) error {
 	if !f.dryRun || f.json || f.fleet.on != onKubernetes {
 		return nil
 	}
+
 	manifests, err := s.newDeployment(f.fleet).Manifests(s.stop.ctx)
 	if err == nil {
 		err = s.printf("%s", manifests)
 	}
+
 	s.stdout = s.stderr
 	return err
 }

@@ -64,24 +64,30 @@ func translateHelp(cmd *cobra.Command, translate func(string) string) {
 		for _, text := range usageTexts {
 			pairs = append(pairs, text, translate(text))
 		}
+
 		for _, g := range flagGroups {
 			pairs = append(pairs, g.title, translate(g.title))
 		}
+
 		for _, g := range cmd.Groups() {
 			g.Title = translate(g.Title)
 		}
+
 		cmd.SetUsageTemplate(strings.NewReplacer(pairs...).Replace(cmd.UsageTemplate()))
 		cmd.InitDefaultHelpCmd()
 	}
+
 	paragraphs := strings.Split(cmd.Long, "\n\n")
 	for i := range paragraphs {
 		paragraphs[i] = translate(paragraphs[i])
 	}
+
 	cmd.Short = translate(cmd.Short)
 	cmd.Long = strings.Join(paragraphs, "\n\n")
 	cmd.Example = exampleComment.ReplaceAllStringFunc(cmd.Example, translate)
 	cmd.InitDefaultHelpFlag()
 	cmd.Flag("help").Usage = "show this help"
+
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		f.Usage = translate(f.Usage)
 		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) { // pflag would print it in English
@@ -89,6 +95,7 @@ func translateHelp(cmd *cobra.Command, translate func(string) string) {
 			f.DefValue = map[string]string{"int": "0", "int64": "0", "float64": "0", "duration": "0"}[f.Value.Type()]
 		}
 	})
+
 	for _, sub := range cmd.Commands() {
 		translateHelp(sub, translate)
 	}
@@ -114,6 +121,7 @@ func parserError(err error) error {
 		}
 		return flagError(e.GetFlag().Name, e.GetValue(), e.Unwrap(), i18n.None)
 	}
+
 	return err
 }
 

@@ -22,9 +22,11 @@ var (
 
 func checkChinese(t *testing.T, args []string, output string) {
 	t.Helper()
+
 	if !regexp.MustCompile(`\p{Han}`).MatchString(output) || strings.Contains(output, "%!") {
 		t.Errorf("%q: no Chinese, or a wrong format:\n%s", args, output)
 	}
+
 	for line := range strings.Lines(verbatim.ReplaceAllString(output, "·")) {
 		if englishWords.MatchString(line) {
 			t.Errorf("%q: English in %q", args, line)
@@ -34,6 +36,7 @@ func checkChinese(t *testing.T, args []string, output string) {
 
 func TestChineseHelp(t *testing.T) {
 	t.Parallel()
+
 	var visit func(cmd *cobra.Command)
 	visit = func(cmd *cobra.Command) {
 		args := append(strings.Fields(cmd.CommandPath())[1:], "--help", "--lang", "zh")
@@ -45,12 +48,14 @@ func TestChineseHelp(t *testing.T) {
 			}
 		}
 	}
+
 	visit(newRoot(&state{}))
 }
 
 // Commands print no English sentence, whether their input is good or bad.
 func TestChineseOutput(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"bad.yaml": "name: x y\ntopics: {a: {queues: 0}}\nproducers: {p: {size: 1kb, batch: 2, delay: 1s, tags: [a, a]}}\n" +
@@ -64,6 +69,7 @@ func TestChineseOutput(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, line := range []string{
 		"", "list", "version", "help run", "rnu", "help rnu", "completion foo", "completion bash x", "list x", "run", "init",
 		"run --rate abc", "run --size 1kb", "run --ui :1", "run --rat 1", "run -x", "run ---x", "run --repeat x",

@@ -34,6 +34,7 @@ func newList(s *state) *cobra.Command {
 			return s.printf("%s", listGroups())
 		},
 	}
+
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
@@ -48,6 +49,7 @@ func listGroups() i18n.Message {
 		}
 		group.Printf("  %s\t%s\n", e.Name, i18n.Phrase(e.Description))
 	}
+
 	for _, p := range profiles.Library() {
 		group := &ofGo
 		switch {
@@ -58,8 +60,10 @@ func listGroups() i18n.Message {
 		case p.Java.Version != "":
 			group = &ofJava
 		}
+
 		group.Printf("  %s\t%s\n", p.Name, i18n.Phrase(p.Description))
 	}
+
 	return i18n.Join([]i18n.Message{
 		i18n.Sprintf("Workloads:\n%s", i18n.Table(load.Message())),
 		i18n.Sprintf("Workloads with faults:\n%s", i18n.Table(faults.Message())),

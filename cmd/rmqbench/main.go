@@ -208,10 +208,12 @@ func (s *state) terminalOptions(w io.Writer) (opt tty.Options, isTerminal bool) 
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return tty.Options{Width: 100, Lang: s.language()}, false
 	}
+
 	width, _, err := term.GetSize(int(f.Fd()))
 	if err != nil {
 		width = 80
 	}
+
 	return tty.Options{
 		Width:      width,
 		Color:      !s.noColor && tty.ColorWanted(s.getenv),

@@ -29,6 +29,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && slices.Contains([]string{"echo", "cluster", "generator", "report"}, os.Args[1]) {
 		os.Exit(processState().main(context.Background()))
 	}
+
 	_ = flag.Set("test.parallel", "12") // the tests mostly wait
 	code := m.Run()
 	removeTempFiles()
@@ -44,18 +45,21 @@ func execute(t *testing.T, args ...string) (stdout, stderr string, code int) {
 // executeWith is execute with environment variables.
 func executeWith(t *testing.T, env map[string]string, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
+
 	var out, errs bytes.Buffer
 	s := &state{
 		args: args, getenv: func(key string) string { return env[key] }, stdout: &out, stderr: &errs,
 		signals: func() (<-chan os.Signal, func()) { return nil, func() {} },
 		exit:    func(int) { t.Error("the process was ended under its commands") },
 	}
+
 	code = s.main(t.Context())
 	return out.String(), errs.String(), code
 }
 
 func TestCommands(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct {
 		args           []string
 		code           int
@@ -157,6 +161,7 @@ func (closedPipe) Write([]byte) (int, error) {
 
 func TestBrokenPipe(t *testing.T) {
 	t.Parallel()
+
 	for _, args := range [][]string{{"list"}, {"export", goldenRun}, {"history", goldenRun, "--json"}} {
 		var output bytes.Buffer
 		s := &state{args: args, getenv: func(string) string { return "" }, stdout: closedPipe{}, stderr: &output}
@@ -164,6 +169,7 @@ func TestBrokenPipe(t *testing.T) {
 			t.Errorf("%v: exit code %d, said %q", args, code, output.String())
 		}
 	}
+
 	if isBrokenPipe(errors.Join(errors.New("the broker died"), syscall.EPIPE)) || isBrokenPipe(syscall.ENOSPC) {
 		t.Error("another problem is kept quiet")
 	}
@@ -171,6 +177,7 @@ func TestBrokenPipe(t *testing.T) {
 
 func TestVerdictError(t *testing.T) {
 	t.Parallel()
+
 	missed := []results.Threshold{{Expression: "lost == 0", Actual: "1"}}
 	slow := []results.Threshold{{Expression: "rush.send.p99 <= 1ms", Actual: "2ms", Blame: results.PartyGenerator}}
 	open := []results.Threshold{
@@ -190,6 +197,7 @@ func TestVerdictError(t *testing.T) {
 		{results.Incomplete, open, 1},
 		{results.Incomplete, missed, 99},
 	}
+
 	for _, tt := range tests {
 		err := verdictError(&results.Run{Verdict: results.Verdict{Status: tt.status}, Thresholds: tt.missed})
 		code := 0
@@ -205,6 +213,7 @@ func TestVerdictError(t *testing.T) {
 // The first signal cancels the run. A second Ctrl-C aborts it, and then ends the process.
 func TestInterrupts(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2)
 		exited := make(chan int, 1)
@@ -214,6 +223,7 @@ func TestInterrupts(t *testing.T) {
 			signals: func() (<-chan os.Signal, func()) { return signals, func() {} },
 			exit:    func(code int) { exited <- code },
 		}
+
 		i := s.newInterrupts(t.Context())
 		i.listen()
 		signals <- os.Interrupt
@@ -223,17 +233,20 @@ func TestInterrupts(t *testing.T) {
 			!strings.Contains(stderr.String(), "Stopping") {
 			t.Errorf("after one: cause %v, hard %v, said %q", cause, i.abort.Err(), &stderr)
 		}
+
 		signals <- syscall.SIGHUP
 		signals <- syscall.SIGTERM
 		synctest.Wait()
 		if i.abort.Err() != nil {
 			t.Error("another signal is taken for a second Ctrl-C")
 		}
+
 		signals <- os.Interrupt
 		<-i.abort.Done()
 		if code := <-exited; code != exitFailed {
 			t.Errorf("exit code %d", code)
 		}
+
 		i.release()
 	})
 }
@@ -241,19 +254,23 @@ func TestInterrupts(t *testing.T) {
 // The process waits for the registered cleanup, however long it takes.
 func TestCleanupBeforeExit(t *testing.T) {
 	t.Parallel()
+
 	for _, third := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			signals := make(chan os.Signal, 2)
 			exited := make(chan int, 1)
 			undone := make(chan struct{})
+
 			s := &state{
 				stderr:  io.Discard,
 				signals: func() (<-chan os.Signal, func()) { return signals, func() {} },
 				exit:    func(code int) { exited <- code },
 			}
+
 			i := s.newInterrupts(t.Context())
 			i.listen()
 			defer i.release()
+
 			i.beforeExit(func() { <-undone })
 			signals <- os.Interrupt
 			signals <- os.Interrupt
@@ -267,6 +284,7 @@ func TestCleanupBeforeExit(t *testing.T) {
 				signals <- os.Interrupt
 				<-exited
 			}
+
 			close(undone)
 			if !third {
 				<-exited
@@ -289,6 +307,7 @@ func TestReleasedInterrupts(t *testing.T) {
 // Every command has help with an example.
 func TestHelp(t *testing.T) {
 	t.Parallel()
+
 	for _, cmd := range newRoot(&state{}).Commands() {
 		if cmd.Hidden || cmd.Name() == "help" || cmd.Name() == "completion" {
 			continue
@@ -302,11 +321,13 @@ func TestHelp(t *testing.T) {
 
 func TestMetricsAddressTaken(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	out := t.TempDir() + "/run"
 	_, stderr, code := execute(t, "run", "smoke.yaml", "--metrics", l.Addr().String(), "--out", out)
 	if code != exitUsage || !strings.Contains(stderr, "address already in use; choose another") {

@@ -30,28 +30,34 @@ func (s *state) writeNewFile(path string, write func(io.Writer) error) error {
 		}
 		return w.Flush()
 	}
+
 	if isStream(path) {
 		return writeStream(path, write)
 	}
+
 	exists := usagef("%s already exists: remove it, or name another file with --out", path)
 	if _, err := os.Lstat(path); err == nil {
 		return exists
 	}
+
 	f, err := createTemp(path)
 	if err != nil {
 		return usagef("writing the export: %w; name a writable file with --out", err)
 	}
+
 	w := bufio.NewWriter(f)
 	err = cmp.Or(write(w), w.Flush(), f.Chmod(0o644), f.Sync(), f.Close()) // later errors follow from the first
 	if err == nil {
 		err = publishTemp(f.Name(), path)
 	}
+
 	switch {
 	case errors.Is(err, fs.ErrExist): // another process created it meanwhile
 		return errors.Join(exists, os.Remove(f.Name()))
 	case err != nil:
 		return failure(errors.Join(i18n.Errorf("writing %s: %w", path, err), os.Remove(f.Name())))
 	}
+
 	return nil
 }
 
@@ -64,6 +70,7 @@ func replaceGenerated(path string, write func(io.Writer) error) error {
 	if isStream(path) {
 		return writeStream(path, func(w io.Writer) error { return write(terminal.NewWriter(w)) })
 	}
+
 	var body bytes.Buffer
 	if err := write(&body); err != nil {
 		return err
@@ -74,6 +81,7 @@ func replaceGenerated(path string, write func(io.Writer) error) error {
 	if err := results.ReplaceFile(path, body.Bytes()); err != nil {
 		return i18n.Errorf("%w; name a writable file", err)
 	}
+
 	return nil
 }
 
@@ -107,6 +115,7 @@ func checkReplaceable(path string, generated func([]byte) bool) error {
 	if isStream(path) { // for example /dev/null, to get no file
 		return nil
 	}
+
 	old, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -115,6 +124,7 @@ func checkReplaceable(path string, generated func([]byte) bool) error {
 	case len(old) > 0 && !generated(old):
 		return i18n.Errorf("%s exists and was not made by rmqbench: move it away, or name another file", path)
 	}
+
 	return nil
 }
 
@@ -149,9 +159,12 @@ func openArchive(file string) (*results.Record, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	rec, err := runner.OpenArchive(file, into)
+
 	tempFiles.Lock()
 	defer tempFiles.Unlock()
+
 	return rec, err
 }
 
@@ -159,16 +172,19 @@ func openArchive(file string) (*results.Record, error) {
 func newArchiveDir(file string) (string, error) {
 	tempFiles.Lock()
 	defer tempFiles.Unlock()
+
 	dir, err := os.MkdirTemp("", "rmqbench-archive-")
 	if err != nil {
 		return "", i18n.Errorf("creating a directory to unpack %s: %w; set TMPDIR to a writable one", file, err)
 	}
+
 	lock, err := dirlock.Claim(dir)
 	tempFiles.dirs = append(tempFiles.dirs, dir)
 	tempFiles.locks = append(tempFiles.locks, lock)
 	if err != nil {
 		return "", err
 	}
+
 	into := filepath.Join(dir, "run")
 	return into, os.Mkdir(into, 0o755)
 }
@@ -176,12 +192,15 @@ func newArchiveDir(file string) (string, error) {
 // createTemp creates a hidden temporary file beside path; see publishTemp.
 func createTemp(path string) (*os.File, error) {
 	tempFiles.Do(removeTempOnSignal)
+
 	tempFiles.Lock()
 	defer tempFiles.Unlock()
+
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
 		return nil, &fs.PathError{Op: "create", Path: path, Err: errors.Unwrap(err)}
 	}
+
 	tempFiles.dirs = append(tempFiles.dirs, f.Name())
 	tempFiles.locks = append(tempFiles.locks, f)
 	return f, nil

@@ -16,6 +16,7 @@ import (
 // Every process of a run is profiled, except the one that is killed, and that does not end the run.
 func TestPprof(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	workload := filepath.Join(dir, "kill.yaml")
 	out := filepath.Join(dir, "run")
@@ -24,10 +25,12 @@ func TestPprof(t *testing.T) {
 	if err := os.WriteFile(workload, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	_, stderr, code := execute(t, "run", workload, "--pprof", "--driver", "wire", "--generators", "2", "--out", out, "--data", dir)
 	if code != 0 && code != 98 { // on a busy machine, the run is invalid
 		t.Fatalf("exit code %d: %s", code, stderr)
 	}
+
 	for _, name := range []string{"namesrv", "coordinator", "generator-0", "generator-1"} {
 		for _, kind := range []string{"cpu", "heap"} {
 			data, err := os.ReadFile(filepath.Join(out, results.PprofDir, name+"."+kind+".pprof"))
@@ -36,12 +39,14 @@ func TestPprof(t *testing.T) {
 			}
 		}
 	}
+
 	// A broker that restarts too slowly is reported as down.
 	heaps, _ := filepath.Glob(filepath.Join(out, results.PprofDir, "*.heap.pprof"))
 	isBroker := func(path string) bool { return strings.HasPrefix(filepath.Base(path), "broker-a") }
 	if !slices.ContainsFunc(heaps, isBroker) && !strings.Contains(stderr, "the node is down") {
 		t.Errorf("the restarted broker has no profile: %v", heaps)
 	}
+
 	// After a stall, the kill may come before the profiles begin. The second process is then the first to have any.
 	noted := strings.Contains(stderr, "Profiles of broker-a are missing")
 	if noted == isFile(filepath.Join(out, results.PprofDir, "broker-a.cpu.pprof")) ||

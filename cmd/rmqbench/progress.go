@@ -46,6 +46,7 @@ func (p *runPrinter) RunEnded(r runner.Result) {
 	if !r.Kept {
 		p.view.done()
 	}
+
 	p.last = r.Err
 	if rec := r.Record; rec != nil {
 		p.ended = append(p.ended, &results.Record{Dir: rec.Dir, Run: rec.Run, Recovered: rec.Recovered})
@@ -54,6 +55,7 @@ func (p *runPrinter) RunEnded(r runner.Result) {
 		}
 		p.last = worseOutcome(errors.Join(r.Err, p.printResult(rec, r.Kept)), verdictError(&rec.Run))
 	}
+
 	p.worst = worseOutcome(p.worst, p.last)
 }
 
@@ -77,6 +79,7 @@ func (p *runPrinter) printResult(rec *results.Record, kept bool) error {
 	case p.flags.repeat > 1:
 		p.s.logf("%s\n", report.Line(rec, tty.Options{Lang: p.s.language()}))
 	}
+
 	return nil
 }
 
@@ -124,6 +127,7 @@ func (p *runPrinter) newView(title string) *liveView {
 		opt.ControlTag = screen.ControlTag
 		opt.Width = func() int { return s.screen().Width } // the window may be resized
 	}
+
 	return &liveView{
 		display:  s.display,
 		live:     live.New(w, opt),

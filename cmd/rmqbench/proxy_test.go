@@ -36,17 +36,20 @@ limits: {lateness: 1m, drops: 100%}
 // runThroughProxy runs a workload, which has to pass, and returns its record.
 func runThroughProxy(t *testing.T, workload string, args ...string) *results.Run {
 	t.Helper()
+
 	file := filepath.Join(t.TempDir(), "w.yaml")
 	out := t.TempDir()
 	if err := os.WriteFile(file, []byte(workload), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	stdout, stderr, code := executeWith(t, map[string]string{runner.SecretKeyEnv: "hush-hush"},
 		append([]string{"run", file, "--out", out}, args...)...)
 	rec, err := runner.Open(out)
 	if code != exitOK || err != nil || !strings.Contains(strings.Join(strings.Fields(stdout), " "), "through proxy 127.0.0.1:") {
 		t.Fatalf("exit code %d, %v\nstdout: %s\nstderr: %s", code, err, stdout, stderr)
 	}
+
 	return &rec.Run
 }
 
@@ -61,17 +64,20 @@ func wantUsageError(t *testing.T, args, want string) {
 // advertiser starts a name server or, if it has clients, a proxy. Its routes name an address at which nothing listens.
 func advertiser(t *testing.T, hasClients bool) string {
 	t.Helper()
+
 	gone := protocol.BrokerData{Cluster: "c", BrokerName: "broker-a", BrokerAddrs: map[int64]string{0: "127.0.0.1:1"}}
 	server := remoting.NewServer(remoting.ServerOptions{})
 	reply := func(code protocol.RequestCode, body []byte) {
 		server.Handle(code, func(r *remoting.Request) { r.Reply(&protocol.Command{Body: body}) })
 	}
+
 	reply(protocol.CodeGetRouteInfoByTopic, (&protocol.TopicRouteData{BrokerDatas: []protocol.BrokerData{gone}}).Marshal(true))
 	reply(protocol.CodeGetBrokerClusterInfo,
 		protocol.Marshal(&protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": gone}}))
 	if hasClients {
 		reply(protocol.CodeUnregisterClient, nil)
 	}
+
 	addr, err := server.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -90,6 +96,7 @@ func TestUnreachableAdvertisedAddress(t *testing.T) {
 
 func TestProxyProfileErrors(t *testing.T) {
 	t.Parallel()
+
 	for args, want := range map[string]string{
 		"--profile go-proxy --set proxy.maxMessageSise=1": "no proxy setting maxMessageSise; did you " +
 			"mean maxMessageSize?",
@@ -106,11 +113,13 @@ func TestProxyProfileErrors(t *testing.T) {
 // A dry run may be given the address of a production cluster, as those of the documentation are.
 func TestDryRunDoesNotConnect(t *testing.T) {
 	t.Parallel()
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	address := listener.Addr().String()
 	for _, args := range [][]string{
 		{"run", "smoke.yaml"}, {"capacity", "flashsale.yaml", "--max-rate", "1k/s"}, {"compare", "smoke.yaml", "--vary",
@@ -121,16 +130,19 @@ func TestDryRunDoesNotConnect(t *testing.T) {
 			t.Errorf("%q ends with %d: %s", args, code, stderr)
 		}
 	}
+
 	own, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer own.Close()
+
 	first, err := listener.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer first.Close()
+
 	if first.RemoteAddr().String() != own.LocalAddr().String() {
 		t.Error("a dry run has connected to the target")
 	}

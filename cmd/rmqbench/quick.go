@@ -77,6 +77,7 @@ func (f *runFlags) chooseWorkload(flags *pflag.FlagSet, args []string) (string, 
 		case strings.TrimSpace(value) == "":
 			return "", usagef("--%s wants a value", q.name)
 		}
+
 		for _, set := range q.sets(value) {
 			if path, _, _ := strings.Cut(set, "="); hasKey(f.set, path) {
 				return "", usagef("--%s and --set %s=… set the same value: omit one of them", q.name, path)
@@ -85,6 +86,7 @@ func (f *runFlags) chooseWorkload(flags *pflag.FlagSet, args []string) (string, 
 			origin[set] = "--" + q.name + " " + value
 		}
 	}
+
 	if len(args) == 1 {
 		return args[0], nil
 	}
@@ -92,6 +94,7 @@ func (f *runFlags) chooseWorkload(flags *pflag.FlagSet, args []string) (string, 
 		return "", usagef("want WORKLOAD, for example: rmqbench run flashsale.yaml\n" +
 			"or a load without a file: rmqbench run --rate 5000/s --duration 30s --size 1KiB")
 	}
+
 	// An error in a flag is reported in the flag's terms. Others may depend on --set, and are reported later.
 	_, err := workloads.Load(quickWorkload, workloads.Options{Set: sets})
 	if all, ok := errors.AsType[*workloads.Errors](err); ok {
@@ -101,6 +104,7 @@ func (f *runFlags) chooseWorkload(flags *pflag.FlagSet, args []string) (string, 
 			}
 		}
 	}
+
 	f.set = append(sets, f.set...)
 	return quickWorkload, nil
 }

@@ -19,6 +19,7 @@ import (
 // dryRunOf returns the plan and the target of a run, and its standard error.
 func dryRunOf(t *testing.T, env map[string]string, args ...string) (plan *workloads.Plan, target, stderr string) {
 	t.Helper()
+
 	stdout, stderr, code := executeWith(t, env, append([]string{"run", "--dry-run", "--json"}, args...)...)
 	var out struct {
 		Plan   *workloads.Plan
@@ -27,11 +28,13 @@ func dryRunOf(t *testing.T, env map[string]string, args ...string) (plan *worklo
 	if err := json.Unmarshal([]byte(stdout), &out); code != exitOK || err != nil {
 		t.Fatalf("%q: exit code %d, %v: %s", args, code, err, stderr)
 	}
+
 	return out.Plan, out.Target, stderr
 }
 
 func TestQuickShotPlan(t *testing.T) {
 	t.Parallel()
+
 	p, _, _ := dryRunOf(t, nil, "--rate", "5000/s", "--duration", "30s", "--size", "2KiB", "--topic", "orders", "--group", "bench",
 		"--set", "consumers.bench.members=3")
 	load, c := p.Phases[0], p.Consumers[0]
@@ -40,6 +43,7 @@ func TestQuickShotPlan(t *testing.T) {
 		c.Name != "bench" || c.Topic != "orders" || c.Members != 3 || p.Name != "quick" {
 		t.Errorf("%v messages in the plan\n%s", n, p.Summary())
 	}
+
 	p, _, _ = dryRunOf(t, nil, "--group", "none")
 	if len(p.Consumers) != 0 || p.Phases[0].Duration != 10*time.Second {
 		t.Errorf("without a group:\n%s", p.Summary())
@@ -49,6 +53,7 @@ func TestQuickShotPlan(t *testing.T) {
 // A quick shot checks for loss, and its record has what is needed to repeat it.
 func TestQuickShotIsReproducible(t *testing.T) {
 	t.Parallel()
+
 	dir := filepath.Join(t.TempDir(), "run")
 	_, stderr, code := execute(t, "run", "--rate", "100/s", "--duration", "300ms", "--driver", "wire", "--out", dir,
 		"--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m",
@@ -60,10 +65,12 @@ func TestQuickShotIsReproducible(t *testing.T) {
 	if th := rec.Run.Thresholds; th[0].Expression != "lost == 0" || !th[0].Passed || !th[1].Default {
 		t.Errorf("thresholds: %+v", th)
 	}
+
 	args := []string{rec.Run.Workload.File}
 	for _, set := range rec.Run.Workload.Set {
 		args = append(args, "--set", set)
 	}
+
 	if p, _, _ := dryRunOf(t, nil, args...); p.SHA256 != rec.Run.Workload.SHA256 {
 		t.Errorf("%q is another workload than\n%s", args, rec.Run.Workload.Text)
 	}
@@ -104,10 +111,12 @@ func TestQuickShotOnExistingTopic(t *testing.T) {
 
 func TestChooseTarget(t *testing.T) {
 	t.Parallel()
+
 	own := filepath.Join(t.TempDir(), "own.yaml")
 	if err := os.WriteFile(own, []byte("name: own\nkind: external\nnamesrv: [\"file:1\"]\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for args, want := range map[string]string{
 		"--rate 5/s":                                 "env:1",
 		"smoke":                                      "env:1",
@@ -126,6 +135,7 @@ func TestChooseTarget(t *testing.T) {
 			t.Errorf("%s: the target is %q, want %s; printed %q", args, target, want, stderr)
 		}
 	}
+
 	for _, args := range []string{"capacity steady --max-rate 50k/s -n flag:1", "compare smoke --driver wire,client-go -n flag:1",
 		"compare smoke --vary namesrv=flag:1,flag:2"} {
 		if stdout, stderr, _ := execute(t, strings.Fields(args+" --dry-run")...); !strings.Contains(stdout, "the cluster of flag:1") {
@@ -136,6 +146,7 @@ func TestChooseTarget(t *testing.T) {
 
 func TestQuickShotErrors(t *testing.T) {
 	t.Parallel()
+
 	for args, want := range map[string]string{
 		"run":                                  "rmqbench run --rate",
 		"run --rate 5000":                      "--rate 5000: a rate needs a unit",
@@ -162,21 +173,25 @@ func TestQuickShotErrors(t *testing.T) {
 // Every file that init writes gives the plan of the built-in workload, whatever lies next to it.
 func TestInit(t *testing.T) {
 	t.Parallel()
+
 	for _, e := range workloads.Library() {
 		file := filepath.Join(t.TempDir(), e.Name)
 		if _, stderr, code := execute(t, "init", strings.TrimSuffix(e.Name, ".yaml"), file); code != exitOK {
 			t.Fatal(stderr)
 		}
+
 		got, err := workloads.Load(file, workloads.Options{})
 		want, _ := workloads.Load(e.Name, workloads.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		text, _ := os.ReadFile(file)
 		if got.Summary().Text != want.Summary().Text || !reflect.DeepEqual(got.Producers, want.Producers) ||
 			strings.Contains(string(text), "\nextends:") || text[0] != '#' {
 			t.Errorf("%s differs from the built-in workload:\n%s", e.Name, text)
 		}
+
 		_, stderr, code := execute(t, "init", "smoke", file)
 		if after, _ := os.ReadFile(file); code != exitUsage || string(after) != string(text) {
 			t.Errorf("%s was overwritten: exit code %d, %s", file, code, stderr)

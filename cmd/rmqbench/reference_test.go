@@ -23,6 +23,7 @@ Chinese. The commands of ´refbroker´ and ´mqadmin´ are described in [refbrok
 // TestCommandReference checks that the reference of the commands has their present help.
 func TestCommandReference(t *testing.T) {
 	t.Parallel()
+
 	const page = "../../docs/reference/commands.md"
 	var want strings.Builder
 	want.WriteString(strings.ReplaceAll(referenceHead, "´", "`"))
@@ -37,12 +38,15 @@ func TestCommandReference(t *testing.T) {
 			}
 		}
 	}
+
 	describe(newRoot(&state{}))
+
 	if *update {
 		if err := os.WriteFile(page, []byte(want.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if got, err := os.ReadFile(page); string(got) != want.String() {
 		t.Errorf("%s differs from the help (%v): write it with -update", page, err)
 	}

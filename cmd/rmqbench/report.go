@@ -36,6 +36,7 @@ func newReport(s *state) *cobra.Command {
 						results.DefaultRoot)
 				}
 			}
+
 			var problems error
 			for _, arg := range expandRuns(args) { // a damaged or unwritable run does not stop the others
 				err := s.report(arg, more, asJSON, asMarkdown, wallClock)
@@ -44,12 +45,14 @@ func newReport(s *state) *cobra.Command {
 				}
 				problems = errors.Join(problems, err)
 			}
+
 			if problems != nil {
 				return &exitError{exitCode(problems), problems}
 			}
 			return nil
 		},
 	}
+
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print run.json, on one line")
 	cmd.Flags().BoolVar(&asMarkdown, "markdown", false, "print Markdown")
 	cmd.Flags().BoolVar(&wallClock, "wall-clock", false,
@@ -64,6 +67,7 @@ func (s *state) report(arg string, more percentiles, asJSON, asMarkdown, wallClo
 	if err != nil {
 		return usageError(err)
 	}
+
 	rec.AddPercentiles(more...)
 	var unsaved error
 	var zone *time.Location
@@ -73,6 +77,7 @@ func (s *state) report(arg string, more percentiles, asJSON, asMarkdown, wallClo
 	if rec.Archive == "" { // an archive is read-only and contains its report
 		_, unsaved = report.Save(rec, s.language(), zone) // the text is printed even if this fails
 	}
+
 	switch {
 	case asJSON:
 		err = s.printJSON(&rec.Run)
@@ -81,6 +86,7 @@ func (s *state) report(arg string, more percentiles, asJSON, asMarkdown, wallClo
 	default:
 		err = s.printf("%s\n", strings.Join(append([]string{report.Text(rec, s.screen())}, s.pageLine(rec)...), "\n"))
 	}
+
 	if err = errors.Join(err, unsaved); err != nil {
 		return failure(err)
 	}
@@ -116,6 +122,7 @@ func latestRun() (latest string) {
 		near, _ := filepath.Glob(pattern) // only fails on a bad pattern
 		dirs = append(dirs, near...)
 	}
+
 	var newest time.Time
 	for _, dir := range dirs {
 		info, err := os.Stat(filepath.Join(dir, results.RunFile))
@@ -124,5 +131,6 @@ func latestRun() (latest string) {
 			newest = info.ModTime()
 		}
 	}
+
 	return latest
 }

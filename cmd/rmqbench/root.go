@@ -58,6 +58,7 @@ func newRoot(s *state) *cobra.Command {
 			return s.printf("%s", i18n.Phrase(firstSteps))
 		},
 	}
+
 	root.SetOut(s.stdout)
 	root.SetErr(s.stderr)
 	root.Flags().BoolVarP(&version, "version", "v", false, "print the versions, as the command version does")
@@ -65,6 +66,7 @@ func newRoot(s *state) *cobra.Command {
 		"disable colors; they are also off if NO_COLOR is set or the output is not a terminal")
 	root.PersistentFlags().Func("lang",
 		"`LANGUAGE` of reports, help and messages: en or zh (default from LC_ALL or LANG)", s.setLanguage)
+
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		e, unknown := errors.AsType[*pflag.NotExistError](err)
 		err = parserError(err)
@@ -78,8 +80,10 @@ func newRoot(s *state) *cobra.Command {
 				return usagef("%w; did you mean --%s? `%s --help` lists the flags", err, near, cmd.CommandPath())
 			}
 		}
+
 		return usagef("%w; `%s --help` lists the flags", err, cmd.CommandPath())
 	})
+
 	root.SetHelpCommand(newHelp())
 	addGroup(root, "Run:", newRun(s), newCompare(s), newCapacity(s), newFeatures(s), newGenerator(s))
 	addGroup(root, "Analyse:", newReport(s), newUI(s), newGate(s), newHistory(s), newExport(s))
@@ -95,6 +99,7 @@ func newRoot(s *state) *cobra.Command {
 // RunE.
 func rejectUnknownShells(root *cobra.Command) {
 	root.InitDefaultCompletionCmd("completion")
+
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" {
 			cmd.Args = unknownCommand
@@ -132,12 +137,14 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
+
 	var names []string
 	for _, sub := range cmd.Commands() {
 		if !sub.Hidden {
 			names = append(names, sub.Name())
 		}
 	}
+
 	text := i18n.Sprintf("unknown command %q", args[0])
 	near := synonyms.Nearest(args[0], names)
 	if suggested := cmd.SuggestionsFor(args[0]); near == "" && len(suggested) > 0 { // short prefixes
@@ -145,6 +152,7 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	} else if !cmd.HasParent() && strings.HasSuffix(args[0], ".yaml") {
 		near = "run " + args[0]
 	}
+
 	if near != "" {
 		text = i18n.Sprintf("%s; did you mean %s?", text, near)
 	}

@@ -72,6 +72,7 @@ func newRun(s *state) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			err = s.runOrCompare(cmd, workload, f)
 			if len(args) == 0 {
 				return explainMissingName(err)
@@ -79,6 +80,7 @@ func newRun(s *state) *cobra.Command {
 			return err
 		},
 	}
+
 	flags := cmd.Flags()
 	registerQuickFlags(flags)
 	commaVar(flags, &f.profile, "profile", profiles.DefaultName,
@@ -114,6 +116,7 @@ func (s *state) run(workload string, f *runFlags) error {
 	if err != nil {
 		return err
 	}
+
 	job, err := runner.Prepare(opt)
 	if err != nil {
 		return s.workloadError(err, f.json)
@@ -128,6 +131,7 @@ func (s *state) run(workload string, f *runFlags) error {
 		return err
 	}
 	defer f.page.close()
+
 	p := &runPrinter{s: s, flags: f, drill: job.Plan.Drill && f.repeat == 1}
 	if f.metrics != "" {
 		if p.endpoint, err = export.Serve(f.metrics); err != nil {
@@ -135,12 +139,14 @@ func (s *state) run(workload string, f *runFlags) error {
 		}
 		p.Note(i18n.Sprintf("Metrics: http://%s/metrics", p.endpoint.Address))
 	}
+
 	ctx := s.stop.listen()
 	stop, err := s.startFleet(ctx, f.fleet)
 	if err != nil {
 		return err
 	}
 	defer stop()
+
 	for _, err := range runner.Series(ctx, []*runner.Job{job}, runner.SeriesOptions{
 		Repeat:   f.repeat,
 		Resume:   f.resume,
@@ -151,6 +157,7 @@ func (s *state) run(workload string, f *runFlags) error {
 			break
 		}
 	}
+
 	p.summarize()
 	if p.endpoint != nil {
 		return cmp.Or(p.worst, p.endpoint.Close())
@@ -187,6 +194,7 @@ func (s *state) runOptions(workload string, f *runFlags) (runner.Options, error)
 	if err != nil {
 		return o, err
 	}
+
 	o.Workload = workload
 	o.Out = f.out
 	o.Data = f.data
@@ -195,6 +203,7 @@ func (s *state) runOptions(workload string, f *runFlags) (runner.Options, error)
 	if err := cmp.Or(f.check(), f.fleet.configure(&o)); err != nil {
 		return o, usageError(err)
 	}
+
 	return o, nil
 }
 
@@ -210,6 +219,7 @@ func (f *runFlags) check() error {
 	case f.metrics != "" && !isAddress(f.metrics):
 		return i18n.Errorf("--metrics %s: want HOST:PORT, for example 127.0.0.1:9464", f.metrics)
 	}
+
 	return nil
 }
 
@@ -222,6 +232,7 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 	} else if f.repeat > 1 {
 		out = i18n.Sprintf("%s, one directory for each of %d runs", out, f.repeat)
 	}
+
 	if f.json {
 		return s.printJSON(struct {
 			Plan        any                     `json:"plan"`
@@ -235,14 +246,17 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 			javaOptions(j.Profile),
 		})
 	}
+
 	lines := []i18n.Message{i18n.Sprintf("Target: %s", describeTarget(j)), i18n.Sprintf("Results: %s", out)}
 	if f.fleet.distributed() {
 		lines = append(lines, i18n.Sprintf("Generators: %d (%s)", f.fleet.generators, f.fleet.on))
 	}
+
 	lines = slices.Concat(lines, describeCommands(j.Profile), j.Warnings)
 	if j.Unchecked != nil {
 		lines = append(lines, i18n.MessageOf(j.Unchecked))
 	}
+
 	const curveHeight = 10 // lines
 	return s.printf("%s\n%s\n%sNothing was started.\n", j.Plan.Summary(),
 		j.Plan.Curve(min(s.screen().Width, 100)-12, curveHeight), asLines(lines))
@@ -262,6 +276,7 @@ func describeTarget(j *runner.Job) i18n.Message {
 	if p.File != "" {
 		what = i18n.Sprintf("%s (%s)", what, p.File)
 	}
+
 	if p.Kind == profiles.External {
 		what = i18n.Sprintf("%s, the cluster of %s", what, strings.Join(slices.Concat(p.NameServers, p.Endpoints), ";"))
 		if p.ClientOnly() {
@@ -279,6 +294,7 @@ func describeTarget(j *runner.Job) i18n.Message {
 			what = i18n.Sprintf("%s and warmed up first", what)
 		}
 	}
+
 	return i18n.Sprintf("%s, by %s", what, j.Options.Driver)
 }
 

@@ -25,6 +25,7 @@ func resolveRunDir(arg string) string {
 			return dir
 		}
 	}
+
 	return ""
 }
 
@@ -37,6 +38,7 @@ func openRuns(args []string) (recs []*results.Record, skipped int, err error) {
 			return nil, 0, i18n.Errorf("%s does not exist; give the directory of a run or a series, such as one below %s",
 				arg, results.DefaultRoot)
 		}
+
 		paths, superseded := []string{arg}, 0 // a file, which should be an archive
 		if dir != "" && !isArchive(arg) {
 			paths, superseded = runner.Find(dir)
@@ -44,7 +46,9 @@ func openRuns(args []string) (recs []*results.Record, skipped int, err error) {
 				return nil, 0, noRunIn(dir)
 			}
 		}
+
 		first := len(recs)
+
 		for _, path := range paths {
 			rec, err := openPath(path)
 			if err != nil && len(paths) > 1 {
@@ -54,10 +58,12 @@ func openRuns(args []string) (recs []*results.Record, skipped int, err error) {
 			}
 			recs = append(recs, rec)
 		}
+
 		// A comparison must always have the same base and columns.
 		slices.SortStableFunc(recs[first:], func(a, b *results.Record) int { return a.Run.Started.Compare(b.Run.Started) })
 		skipped += superseded
 	}
+
 	return recs, skipped, nil
 }
 
@@ -95,10 +101,12 @@ func openReadable(args []string) (recs []*results.Record, skipped []i18n.Message
 			paths, _ = runner.Find(dir)
 			paths, searches = splitCapacitySteps(filepath.Clean(dir), paths)
 		}
+
 		for _, search := range searches {
 			skipped = append(skipped, i18n.Coded("history.capacitySearch",
 				"Excluded: the runs of the capacity search %s, each of which has its own rate.", search))
 		}
+
 		for _, path := range paths {
 			rec, err := openPath(path)
 			if err != nil {
@@ -108,6 +116,7 @@ func openReadable(args []string) (recs []*results.Record, skipped []i18n.Message
 			recs = append(recs, rec)
 		}
 	}
+
 	if len(recs)+len(skipped) == 0 {
 		return nil, nil, noRunIn(strings.Join(args, ", "))
 	}
@@ -126,6 +135,7 @@ func splitCapacitySteps(dir string, runs []string) (rest, searches []string) {
 			searches = append(searches, in)
 		}
 	}
+
 	return rest, searches
 }
 
@@ -142,6 +152,7 @@ func expandRuns(args []string) (runs []string) {
 		}
 		runs = append(runs, below...)
 	}
+
 	return runs
 }
 
@@ -150,6 +161,7 @@ func openRun(arg string) (*results.Record, error) {
 	if isArchive(arg) {
 		return openArchive(arg)
 	}
+
 	rec, err := runner.Open(cmp.Or(resolveRunDir(arg), arg))
 	if errors.Is(err, results.ErrSchema) {
 		return nil, err
@@ -157,6 +169,7 @@ func openRun(arg string) (*results.Record, error) {
 	if err != nil {
 		return nil, i18n.Errorf("%w; give the directory of a run, such as one below %s", err, results.DefaultRoot)
 	}
+
 	return rec, nil
 }
 

@@ -99,22 +99,27 @@ var secretCases = []struct{ args, text, want string }{
 
 func TestNoSecretInAnyOutput(t *testing.T) {
 	t.Parallel()
+
 	const marker = "Zq7marker"
 	for i, tt := range secretCases {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
+
 			if _, err := exec.LookPath("kubectl"); err != nil && strings.Contains(tt.args, "--pod-patch") {
 				t.Skip(err)
 			}
+
 			dir := t.TempDir()
 			expand := strings.NewReplacer("§", marker, "~", dir, "\u00a0", " ").Replace
 			files := maps.Clone(secretFiles)
 			files["in"] = tt.text
+
 			for name, text := range files {
 				if err := os.WriteFile(filepath.Join(dir, name), []byte(expand(text)), 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			output := ""
 			for command := range strings.SplitSeq(tt.args, "; ") {
 				args := strings.Split(command, " ")
@@ -124,6 +129,7 @@ func TestNoSecretInAnyOutput(t *testing.T) {
 				stdout, stderr, _ := executeWith(t, map[string]string{runner.SecretKeyEnv: marker}, args...)
 				output += stdout + stderr
 			}
+
 			if strings.Contains(output, marker) || !strings.Contains(output, tt.want) {
 				t.Errorf("%s with %q: want %q and no secret in:\n%s", tt.args, tt.text, tt.want, output)
 			}
@@ -137,16 +143,19 @@ func TestNoSecretInAnyOutput(t *testing.T) {
 // searchFiles fails the test if marker is in the name or the content of a file or an archive below dir.
 func searchFiles(t *testing.T, dir, marker string) {
 	t.Helper()
+
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
 		}
+
 		content, err := os.ReadFile(path)
 		if err == nil && strings.HasSuffix(path, ".zst") {
 			z, _ := zstd.NewReader(nil) // fails only for invalid options
 			defer z.Close()
 			content, err = z.DecodeAll(content, nil)
 		}
+
 		if before, _, found := strings.Cut(path+string(content), marker); found {
 			t.Errorf("%s has the secret after %q", path, before[max(0, len(before)-80):])
 		}

@@ -19,6 +19,7 @@ import (
 // writeSeries writes runs into the subdirectories 1, 2, … of a new directory.
 func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) string {
 	t.Helper()
+
 	root := t.TempDir()
 	for i, edit := range edits {
 		run := base
@@ -28,6 +29,7 @@ func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) st
 		if edit != nil {
 			edit(&run)
 		}
+
 		w, err := results.Create(filepath.Join(root, string(rune('1'+i))), &run)
 		if err != nil {
 			t.Fatal(err)
@@ -36,31 +38,37 @@ func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) st
 			t.Fatal(err)
 		}
 	}
+
 	return root
 }
 
 func listDir(t *testing.T, dir string) string {
 	t.Helper()
+
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var all []string
 	for _, e := range entries {
 		all = append(all, e.Name())
 	}
+
 	return strings.Join(all, " ")
 }
 
 // writeFirstRound writes a complete and valid first run for each variant of a comparison.
 func writeFirstRound(t *testing.T, workload, drivers, out string) {
 	t.Helper()
+
 	jobs, err := runner.Matrix{Profiles: []string{"go-single"}, Drivers: commaList(drivers)}.Prepare(runner.Options{
 		Workload: workload, NodeSchema: cli.Schema{},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, one := range jobs {
 		run := one.Describe()
 		run.Started = testNow.Add(time.Duration(i) * time.Minute)
@@ -82,8 +90,10 @@ func writeFirstRound(t *testing.T, workload, drivers, out string) {
 // The exit code of a series is that of its worst run.
 func TestWorstRunOfASeries(t *testing.T) {
 	t.Parallel()
+
 	out := filepath.Join(t.TempDir(), "series")
 	writeFirstRound(t, "smoke.yaml", "wire,client-go", out)
+
 	late := func(r *results.Run) { r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"late"}} }
 	lost := func(r *results.Run) { r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "1"}} }
 	for dir, edits := range map[string][]func(*results.Run){"go-single-wire": {late, late}, "go-single-client-go": {lost, late}} {
@@ -91,11 +101,13 @@ func TestWorstRunOfASeries(t *testing.T) {
 		if err := os.CopyFS(filepath.Join(out, dir, "2"), os.DirFS(first)); err != nil {
 			t.Fatal(err)
 		}
+
 		for i, edit := range edits {
 			rec, err := results.Open(filepath.Join(out, dir, string(rune('1'+i))))
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			edit(&rec.Run)
 			rec.Run.Started = rec.Run.Started.Add(time.Duration(i) * time.Hour)
 			rec.Run.Finished = rec.Run.Started.Add(time.Second)
@@ -104,9 +116,11 @@ func TestWorstRunOfASeries(t *testing.T) {
 			}
 		}
 	}
+
 	if err := os.Mkdir(filepath.Join(out, "go-single-wire", "1-incomplete"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	args := []string{"run", "smoke.yaml", "--repeat", "2", "--resume", "--driver"} // all runs exist already
 	for _, one := range []struct {
 		driver, out string
@@ -127,6 +141,7 @@ func TestWorstRunOfASeries(t *testing.T) {
 // the interrupted run was.
 func TestInterruptedComparison(t *testing.T) {
 	t.Parallel()
+
 	for _, begun := range []bool{false, true} {
 		out := filepath.Join(t.TempDir(), "series")
 		args := []string{"compare", "smoke.yaml", "--driver", "wire,client-go", "--repeat", "2", "--cool-down", "0s", "--out", out}
@@ -134,6 +149,7 @@ func TestInterruptedComparison(t *testing.T) {
 			writeFirstRound(t, "smoke.yaml", "wire,client-go", out)
 			args = append(args, "--resume")
 		}
+
 		var output bytes.Buffer
 		s := &state{args: args, getenv: func(string) string { return "" },
 			stdout: &output, stderr: &output, signals: func() (<-chan os.Signal, func()) { return nil, func() {} }}
@@ -151,6 +167,7 @@ func TestInterruptedComparison(t *testing.T) {
 // Interleaved runs have no live view, but still show notes, such as that Ctrl-C was received.
 func TestInterleavedRunsShowNotes(t *testing.T) {
 	t.Parallel()
+
 	for quiet, want := range map[bool]string{false: "Stopping\n", true: ""} {
 		var output bytes.Buffer
 		s := &state{getenv: func(string) string { return "" }, stdout: &output, stderr: &output}
@@ -178,6 +195,7 @@ func TestAllTargetsAreCheckedFirst(t *testing.T) {
 // Nothing starts for a metric that no run can have, and no second round for one that the first round lacks.
 func TestMistypedMetric(t *testing.T) {
 	t.Parallel()
+
 	out := filepath.Join(t.TempDir(), "series")
 	writeFirstRound(t, "smoke.yaml", "wire,client-go", out)
 	_, stderr, code := execute(t, "compare", "smoke.yaml", "--driver", "wire,client-go", "--repeat", "2", "--cool-down",
@@ -186,6 +204,7 @@ func TestMistypedMetric(t *testing.T) {
 		!strings.Contains(stderr, "--resume --out "+out) || isDir(filepath.Join(out, "go-single-wire", "2")) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
+
 	for metric, near := range map[string]string{
 		"rsh.send.p99": "rush.send.p99", "kill.server": "similar names are", "drain.send.p99": "similar names are",
 		"rush.fulfilment.receive.p99": "", "lost": "", "rush.catchUp": "",
@@ -200,9 +219,11 @@ func TestMistypedMetric(t *testing.T) {
 // A result that could not be saved is still printed.
 func TestUnsavedResultIsPrinted(t *testing.T) {
 	t.Parallel()
+
 	var out bytes.Buffer
 	p := &runPrinter{s: &state{getenv: func(string) string { return "" }, stdout: &out, stderr: &out}, flags: &runFlags{}}
 	p.view = p.newView("t")
+
 	rec := &results.Record{Dir: filepath.Join(t.TempDir(), "gone"), Run: results.Run{
 		Started: testNow, Finished: testNow.Add(time.Second), Verdict: results.Verdict{Status: results.Valid},
 		Phases: []results.Phase{
@@ -210,6 +231,7 @@ func TestUnsavedResultIsPrinted(t *testing.T) {
 				Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}},
 		},
 	}}
+
 	p.RunEnded(runner.Result{Record: rec, Err: errors.New("disk full")})
 	p.summarize()
 	if exitCode(p.worst) != exitFailed || !strings.Contains(p.s.summary, "4,321") {

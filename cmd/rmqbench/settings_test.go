@@ -21,12 +21,15 @@ func writeYAML(t *testing.T, text string) string {
 // A setting that would have no effect is rejected by every command, wherever it was written.
 func TestSettingsAreChecked(t *testing.T) {
 	t.Parallel()
+
 	const typo, meant = "broker.flushDiskTyp=SYNC_FLUSH", "did you mean flushDiskType?"
 	workload := func(settings string) string { return writeYAML(t, "extends: smoke.yaml\nbroker: {"+settings+"}") }
+
 	profile := func(all, namesrv, controller string) string {
 		return writeYAML(t, "{name: mine, kind: go, settings: {"+all+"}, nodes: [{name: n, role: namesrv, settings: {"+namesrv+
 			"}}, {name: c, role: controller, settings: {"+controller+"}}, {name: b, role: broker}]}")
 	}
+
 	dryRun := func(args ...string) []string { return append([]string{"run", "smoke.yaml", "--dry-run"}, args...) }
 	for _, tt := range []struct {
 		want string
@@ -72,12 +75,14 @@ func TestVaryJavaSetting(t *testing.T) {
 // The settings of a workload must be those that an external cluster has.
 func TestSettingsOfExternalCluster(t *testing.T) {
 	t.Parallel()
+
 	target, err := refbroker.Start(t.Context(),
 		refbroker.Config{Dir: t.TempDir(), Broker: map[string]string{"flushDiskType": "SYNC_FLUSH"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = target.Stop() })
+
 	_, stderr, code := execute(t, "run",
 		writeYAML(t, "extends: smoke.yaml\nbroker: {flushDiskType: SYNC_FLUSH, traceOn: false, flushDiskTyp: 1}"),
 		"--profile", "external", "--set", "namesrv="+target.NameServer(), "--set", "maxDisk=99%", "--out", t.TempDir())

@@ -53,12 +53,15 @@ func (i *interrupts) release() {
 func (i *interrupts) listen() context.Context {
 	signals, unlisten := i.s.signals()
 	i.unlisten = unlisten
+
 	go func() {
 		if !i.awaitStop(signals) || !awaitSecondInterrupt(signals, i.released) {
 			return
 		}
+
 		i.cancelAbort()
 		i.runCleanup(signals)
+
 		select {
 		case <-i.released:
 		case <-time.After(abortTimeout):
@@ -116,14 +119,17 @@ func (i *interrupts) runCleanup(signals <-chan os.Signal) {
 	i.mu.Lock()
 	last := i.cleanup
 	i.mu.Unlock()
+
 	if last == nil {
 		return
 	}
+
 	over := make(chan struct{})
 	go func() {
 		last()
 		close(over)
 	}()
+
 	select {
 	case <-over:
 		return
@@ -131,6 +137,7 @@ func (i *interrupts) runCleanup(signals <-chan os.Signal) {
 		i.acknowledge(i18n.Sprintf(
 			"The faults of your nodes are being undone, which may take minutes. Ctrl-C again leaves the nodes as they are."))
 	}
+
 	awaitSecondInterrupt(signals, over)
 }
 
@@ -156,5 +163,6 @@ func signalName(sig os.Signal) i18n.Message {
 	case syscall.SIGHUP:
 		return i18n.Sprintf("SIGHUP: the terminal was closed")
 	}
+
 	return i18n.Plain(sig.String())
 }

@@ -86,6 +86,7 @@ func TestCapacity(t *testing.T) {
 // An interrupt during a step keeps the earlier steps, and the search can be resumed with as many generators.
 func TestCapacityInterrupted(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	out := filepath.Join(dir, "search")
 	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--threshold",
@@ -97,12 +98,14 @@ func TestCapacityInterrupted(t *testing.T) {
 		stderr.Reset()
 		ctx, interrupt := context.WithCancel(t.Context())
 		defer interrupt()
+
 		watched := writerFunc(func(p []byte) (int, error) {
 			if strings.Contains(stderr.String(), "rush at 300/s") { // the second rate: its target is starting
 				interrupt()
 			}
 			return stderr.Write(p)
 		})
+
 		s := &state{
 			args: args, getenv: func(string) string { return "" }, stdout: io.Discard, stderr: watched,
 			signals: func() (<-chan os.Signal, func()) { return nil, func() {} },
@@ -116,18 +119,22 @@ func TestCapacityInterrupted(t *testing.T) {
 	if !strings.Contains(stderr.String(), "rush at 200/s has met the thresholds so far; continue with --resume") {
 		t.Errorf("standard error: %s", stderr.String())
 	}
+
 	_, errs, code := execute(t, append(args, "--resume", "--generators", "1")...)
 	if code != exitUsage || !strings.Contains(errs, "its number of generators (2, requested 1)") {
 		t.Errorf("going on with one generator: exit code %d\n%s", code, errs)
 	}
+
 	text, errs, code := execute(t, append(args, "--resume", "--outage", "0")...)
 	if code != exitOK || !strings.Contains(text, "confirmed by a longer run") {
 		t.Errorf("going on: exit code %d\n%s\n%s", code, text, errs)
 	}
+
 	before, err := results.OpenCapacity(out)
 	if err != nil || before.Finished.IsZero() {
 		t.Fatalf("a search that is over: %+v, %v", before, err)
 	}
+
 	execute(t, append(args, "--resume", "--outage", "0", "--target", "1k/s")...)
 	if resume, err := results.OpenCapacity(out); err != nil || !resume.Finished.Equal(before.Finished) {
 		t.Errorf("planned with again, the search ends at %v, not at %v: %v", resume.Finished, before.Finished, err)
@@ -148,12 +155,14 @@ func TestCapacityNoRateMeetsThresholds(t *testing.T) {
 // An external cluster gets no more than --max-rate, and the record has only what can be observed of it.
 func TestCapacityExternal(t *testing.T) {
 	t.Parallel()
+
 	encrypted := map[string]string{"tls.server.mode": "enforcing"}
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{Dir: t.TempDir(), Broker: encrypted, NameServer: encrypted})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cluster.Stop() //nolint:errcheck // its directory is removed
+
 	dir := t.TempDir()
 	out := filepath.Join(dir, "search")
 	profile := writeFile(t, dir, "prod.yaml", "{name: external, kind: external, tls: true}")
@@ -171,6 +180,7 @@ func TestCapacityExternal(t *testing.T) {
 	if e := c.Environment; e.Cores == 0 || e.Filesystem != "" || e.Disk != (results.Disk{}) {
 		t.Errorf("the disk of the generator is taken for that of the cluster: %+v", e)
 	}
+
 	lines := strings.Split(strings.TrimSpace(stdout), "\n")
 	if len(lines) != len(c.Steps)+1 || !strings.HasPrefix(lines[len(lines)-1], `{"event":"result"`) {
 		t.Errorf("%d lines of JSON for %d steps: %s", len(lines), len(c.Steps), stdout)
@@ -183,7 +193,9 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts clusters")
 	}
+
 	t.Parallel()
+
 	root := filepath.Join(t.TempDir(), "series")
 	args := []string{
 		"run", writeFile(t, t.TempDir(), "sale.yaml", tinySale), "--driver", "wire", "--quiet", "--out", root, "--repeat",
@@ -192,20 +204,24 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 	if _, stderr, code := execute(t, append(args, "--dry-run")...); code != 0 {
 		t.Fatalf("%d: %s", code, stderr)
 	}
+
 	one := append(args[:len(args):len(args)], "--resume")
 	stdout, stderr, code := execute(t, one...)
 	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 || listDir(t, root) != "1 2 3" {
 		t.Fatalf("exit code %d, %s: %s%s", code, listDir(t, root), stdout, stderr)
 	}
+
 	before, err := os.ReadFile(filepath.Join(root, "1", results.RunFile))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// As after a kill: the second run is unfinished, and the third has no run.json.
 	rec, err := results.Open(filepath.Join(root, "2"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rec.Run.Finished = time.Time{}
 	rec.Run.Verdict = results.Verdict{}
 	if err := rec.Save(); err != nil {
@@ -217,11 +233,13 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 	if err := os.Remove(filepath.Join(root, "1", results.ReportFile)); err != nil {
 		t.Fatal(err)
 	}
+
 	stdout, stderr, code = execute(t, one...)
 	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 ||
 		listDir(t, root) != "1 2 2-incomplete 3 3-incomplete" {
 		t.Errorf("exit code %d, %s: %s%s", code, listDir(t, root), stdout, stderr)
 	}
+
 	after, err := os.ReadFile(filepath.Join(root, "1", results.RunFile))
 	if err != nil || string(after) != string(before) {
 		t.Errorf("the run that was complete has changed: %v", err)
@@ -233,6 +251,7 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 
 func TestProxyFault(t *testing.T) {
 	t.Parallel()
+
 	run := runThroughProxy(t, `
 topics: {orders: {queues: 1}}
 producers: {shop: {}}
@@ -242,6 +261,7 @@ phases:
 thresholds: [{threshold: send.errorRate < 100%, replacesDefault: true}]
 limits: {lateness: 1m, drops: 100%}
 `, "--profile", "go-proxy", "--driver", "wire", "--set", "tls=true")
+
 	// The broker is unharmed, so only probes that go through the proxy see a gap.
 	if len(run.Faults) != 1 || run.Faults[0].Step(results.StepSilent) == nil || run.Faults[0].Gap[results.GapServer] == 0 {
 		t.Errorf("faults %+v", run.Faults)
@@ -254,22 +274,26 @@ limits: {lateness: 1m, drops: 100%}
 // Behind a proxy all brokers have one address, so a request that does not name its broker goes to the wrong one.
 func TestRemotingDriversThroughProxy(t *testing.T) {
 	t.Parallel()
+
 	profile := filepath.Join(t.TempDir(), "two.yaml")
 	const two = "{name: two, kind: go, nodes: [{name: ns, role: namesrv}, {name: a, role: broker}, {name: b, role: " +
 		"broker}, {name: p, role: proxy}]}"
 	if err := os.WriteFile(profile, []byte(two), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for driver, args := range map[string][]string{
 		"wire":      {"--profile", profile},
 		"client-go": {"--profile", "go-proxy-local", "--set", "accessKey=bench", "--set", "broker.authenticationEnabled=true"},
 	} {
 		t.Run(driver, func(t *testing.T) {
 			t.Parallel()
+
 			if build, _ := debug.ReadBuildInfo(); driver == "client-go" &&
 				slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 				t.Skip("the official client has data races of its own")
 			}
+
 			run := runThroughProxy(t, proxyWorkload, append(args, "--driver", driver)...)
 			illegal := func(r results.Rejection) bool { return r.Code == int32(protocol.RespMessageIllegal) }
 			if run.Ledger.Received == 0 || slices.ContainsFunc(run.Rejections, illegal) {
@@ -281,9 +305,11 @@ func TestRemotingDriversThroughProxy(t *testing.T) {
 
 func TestCalibrate(t *testing.T) {
 	t.Parallel()
+
 	if testing.Short() {
 		t.Skip("it takes some seconds")
 	}
+
 	file := filepath.Join(t.TempDir(), "c.json")
 	dir := t.TempDir()
 	stdout, stderr, code := execute(t, "calibrate", "--quick", "--json", "--file", file, "--data", dir)
@@ -291,6 +317,7 @@ func TestCalibrate(t *testing.T) {
 	if err := json.Unmarshal([]byte(stdout), &printed); err != nil || code != 0 {
 		t.Fatalf("exit code %d, %v\n%s\n%s", code, err, stdout, stderr)
 	}
+
 	kept, why := calibrate.Load(file, dir, time.Now())
 	if kept == nil || *kept != printed || kept.LoopbackPerSec <= 0 {
 		t.Errorf("printed %+v, kept %+v %s", printed, kept, why)
@@ -303,16 +330,19 @@ func TestCalibrate(t *testing.T) {
 // It mostly waits, for a delay and for a retry.
 func TestFeaturesOfExternalCluster(t *testing.T) {
 	t.Parallel()
+
 	data := t.TempDir()
 	out := t.TempDir()
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{Dir: data})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	stdout, stderr, code := execute(t, "features", "--namesrv", cluster.NameServer(), "--out", out, "--json")
 	if err := cluster.Stop(); err != nil {
 		t.Error(err)
 	}
+
 	var table results.Features
 	if err := json.Unmarshal([]byte(stdout), &table); err != nil || code != exitOK || table.Count(results.Works) < 9 {
 		t.Fatalf("exit code %d, %v; want all to work that the version has and that need no kill:\n%s%s", code, err, stdout, stderr)
@@ -320,16 +350,19 @@ func TestFeaturesOfExternalCluster(t *testing.T) {
 	if !isFile(filepath.Join(out, results.FeaturesFile)) || !isFile(filepath.Join(out, results.ReportFile)) {
 		t.Error("the record or the page is missing")
 	}
+
 	tables := 0
 	err = filepath.WalkDir(data, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || (d.Name() != "topics.json" && d.Name() != "subscriptionGroup.json") {
 			return err
 		}
+
 		text, err := os.ReadFile(path)
 		tables++
 		if strings.Contains(string(text), "rmqbench-") {
 			t.Errorf("something is left in %s", text)
 		}
+
 		return err
 	})
 	if err != nil || tables != 2 {
@@ -340,6 +373,7 @@ func TestFeaturesOfExternalCluster(t *testing.T) {
 // The page of a series ends with the verdict of its last run, and the command does not wait for the browser to leave.
 func TestRunWithUI(t *testing.T) {
 	t.Parallel()
+
 	events := make(chan string, 1)
 	s := &state{getenv: func(string) string { return "" }, stdout: io.Discard,
 		signals: func() (<-chan os.Signal, func()) { return nil, func() {} },
@@ -347,6 +381,7 @@ func TestRunWithUI(t *testing.T) {
 			"none", "--quiet",
 			"--out", filepath.Join(t.TempDir(), "new"), "--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m",
 			"--set", "broker.waitTimeMillsInSendQueue=60000", "--set", "broker.osPageCacheBusyTimeOutMills=60000"}}
+
 	s.stderr = &pageOpener{func(url string) {
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 		req.Header.Set("Accept", "text/event-stream")
@@ -355,12 +390,14 @@ func TestRunWithUI(t *testing.T) {
 			events <- err.Error()
 			return
 		}
+
 		go func() {
 			defer resp.Body.Close()
 			all, _ := io.ReadAll(resp.Body) // the server may close the connection within the last chunk
 			events <- string(all)
 		}()
 	}}
+
 	if code := s.main(t.Context()); code != exitOK {
 		t.Fatalf("exit code %d", code)
 	}
@@ -372,6 +409,7 @@ func TestRunWithUI(t *testing.T) {
 // A target that rejects the user gives one error, with advice.
 func TestUnknownUser(t *testing.T) {
 	t.Parallel()
+
 	server := remoting.NewServer(remoting.ServerOptions{})
 	server.HandleDefault(func(r *remoting.Request) {
 		if r.Code != protocol.CodeGetBrokerClusterInfo { // name servers have no access control
@@ -383,11 +421,13 @@ func TestUnknownUser(t *testing.T) {
 			Body: protocol.Marshal(&protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": self}}),
 		})
 	})
+
 	addr, err := server.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Close()
+
 	args := []string{"run", "smoke.yaml", "--driver", "wire", "--profile", "external", "--set", "namesrv=" + addr.String(), "--out"}
 	for want, user := range map[string][]string{
 		"the target has access control: add --set accessKey=NAME":      nil,
@@ -404,24 +444,29 @@ func TestUnknownUser(t *testing.T) {
 
 func TestWrongPort(t *testing.T) {
 	t.Parallel()
+
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Stop() //nolint:errcheck // not under test
+
 	web := httptest.NewServer(http.NotFoundHandler())
 	defer web.Close()
+
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
+
 	go func() {
 		for conn, err := other.Accept(); err == nil; conn, err = other.Accept() {
 			_, _ = conn.Write([]byte("SSH-2.0-OpenSSH\r\n"))
 			_ = conn.Close()
 		}
 	}()
+
 	addresses := strings.NewReplacer("NS", c.NameServer(), "BROKER", c.Brokers()[0].Addr, "GRPC", c.Proxy(), "REMOTING",
 		c.RemotingProxy(),
 		"WEB", web.Listener.Addr().String(), "OTHER", other.Addr().String())
@@ -440,7 +485,9 @@ func TestWrongPort(t *testing.T) {
 		runs.Go(func() { wantUsageError(t, addresses.Replace(args), addresses.Replace(want)) })
 		runs.Go(func() { wantUsageError(t, addresses.Replace(args)+" --set tls=true", addresses.Replace(want)) })
 	}
+
 	runs.Wait()
+
 	for endpoint, want := range map[string]string{c.Proxy(): "grpc", c.RemotingProxy(): "client-go"} {
 		j, err := runner.Prepare(runner.Options{Workload: "smoke.yaml", Profile: "external", Set: []string{"endpoint=" + endpoint}})
 		if err != nil || j.Options.Driver != want {

@@ -44,17 +44,20 @@ func newUI(s *state) *cobra.Command {
 					return usagef("%s is not a directory; give one with runs, such as %s", args[0], results.DefaultRoot)
 				}
 			}
+
 			s.stop.setNote(func(i18n.Message) {}) // there is no run to stop
 			ctx := s.stop.listen()
 			server, err := s.serveUI("--listen", address, dir)
 			if err != nil {
 				return err
 			}
+
 			s.logf("Serving the runs in %s at %s until Ctrl-C.\n", dir, server.URL)
 			<-ctx.Done()
 			return server.Close()
 		},
 	}
+
 	cmd.Flags().StringVar(&address, "listen", defaultUIAddress, "`HOST:PORT` of the page; port 0 for a free one")
 	return cmd
 }
@@ -64,6 +67,7 @@ func (s *state) serveUI(flag, address, dir string) (*ui.Server, error) {
 	if !isAddress(address) {
 		return nil, usagef("%s=%s: want HOST:PORT, for example %s", flag, address, defaultUIAddress)
 	}
+
 	opt := ui.Options{Dir: dir, Lang: s.language(), Recover: runner.RecoverLedger}
 	server, err := ui.Listen(address, opt)
 	if errors.Is(err, syscall.EADDRINUSE) && address == defaultUIAddress {
@@ -75,6 +79,7 @@ func (s *state) serveUI(flag, address, dir string) (*ui.Server, error) {
 	if server.IsPublic() {
 		s.logf("Anyone who can reach %s can read the runs in %s: the page has no password.\n", address, dir)
 	}
+
 	return server, nil
 }
 

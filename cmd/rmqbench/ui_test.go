@@ -20,11 +20,13 @@ func (p *pageOpener) Write(b []byte) (int, error) {
 
 func TestUIUsageErrors(t *testing.T) {
 	t.Parallel()
+
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer taken.Close()
+
 	for args, want := range map[string]string{
 		"ui nowhere":                              "nowhere is not a directory",
 		"run smoke --ui :8080":                    "--ui=:8080",

@@ -22,6 +22,7 @@ func expectOutput(t *testing.T, line string, wantCode int, texts ...string) {
 
 func TestWorkloadMayOnlyTuneBrokers(t *testing.T) {
 	t.Parallel()
+
 	for _, setting := range []string{
 		"storePathBrokerIdentity: /tmp/x", "storePathEpochFile: ../x", "messageStorePlugIn: a.B", "timerStorePath: '${p:-/tmp/x}'",
 		"haMasterAddress: 'h:1'", "metricsExporterType: PROM", "listenPort: 8080", "filterServerNums: 1", "brokerClusterName: ../x",
@@ -32,34 +33,41 @@ func TestWorkloadMayOnlyTuneBrokers(t *testing.T) {
 			expectOutput(t, "run --dry-run "+file+" --profile "+profile, exitUsage, "a workload cannot set")
 		}
 	}
+
 	expectOutput(t, "run --dry-run smoke --profile go-controller --set broker.storePathBrokerIdentity=/tmp/x", exitOK)
 }
 
 func TestDryRunListsFilesAndCommands(t *testing.T) {
 	t.Parallel()
+
 	body := writeYAML(t, "private")
 	trace := writeYAML(t, "0.1\n0.2\n")
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(body, link); err != nil {
 		t.Fatal(err)
 	}
+
 	workload := writeYAML(t, "producers: {p: {content: {kind: file, path: "+link+"}}}\n"+
 		"phases: {a: {duration: 1s, arrivals: {trace: {file: "+trace+"}}}, b: {duration: 9s, arrivals: 100/s}}")
 	profile := writeYAML(t, externalHead+"nodes: [{name: b, role: broker, address: 'b:1', kill: ./halt b, start: ./boot b}]")
+
 	for _, command := range []string{"validate", "validate --json", "validate smoke"} {
 		expectOutput(t, command+" "+workload, exitOK, body, trace)
 	}
+
 	for _, command := range []string{
 		"run", "run --json", "compare --driver wire,client-go", "capacity --max-rate 1000/s --threshold send.p99<=1s",
 	} {
 		expectOutput(t, command+" --dry-run --profile "+profile+" "+workload, exitOK, body, trace, profile, "./halt b", "./boot b")
 	}
+
 	expectOutput(t, "features --dry-run --profile "+profile, exitOK, "./halt b")
 	expectOutput(t, "run smoke --dry-run --namesrv n:1 --set pods.selector=app=mq", exitOK, "kubectl delete pods --selector=app=mq")
 }
 
 func TestFilesDoNotReplaceBuiltInNames(t *testing.T) {
 	t.Chdir(t.TempDir())
+
 	for name, text := range map[string]string{
 		"go-single.yaml": externalHead, "external.yaml": "broken", "smoke.yaml": "phases: {planted: {duration: 1s, arrivals: 1/s}}",
 		"a.yaml": "extends: smoke", "b.yaml": "extends: smoke.yaml",
@@ -68,8 +76,10 @@ func TestFilesDoNotReplaceBuiltInNames(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	expectOutput(t, "run --dry-run smoke", exitOK, "Target: go-single, go nodes", "fulfilment")
 	expectOutput(t, "run --dry-run a.yaml --namesrv n:1", exitOK, "Target: external,", "fulfilment")
+
 	for _, file := range []string{"smoke.yaml", "b.yaml"} {
 		expectOutput(t, "run --dry-run --profile go-single.yaml "+file, exitOK, "p (go-single.yaml)", "planted",
 			"smoke.yaml is used, not the built-in")
@@ -78,23 +88,28 @@ func TestFilesDoNotReplaceBuiltInNames(t *testing.T) {
 
 func TestInvalidInputIsNoFailureOfTheTarget(t *testing.T) {
 	t.Parallel()
+
 	server := remoting.NewServer(remoting.ServerOptions{})
 	server.HandleDefault(func(r *remoting.Request) {
 		if r.Code != protocol.CodeGetBrokerClusterInfo && r.Code != protocol.CodeGetRouteInfoByTopic {
 			r.Error(protocol.RespRequestCodeNotSupported, "no")
 			return
 		}
+
 		brokers := map[string]protocol.BrokerData{}
 		for _, name := range []string{"prod", "staging"} {
 			brokers[name] = protocol.BrokerData{Cluster: name, BrokerName: name, BrokerAddrs: map[int64]string{0: r.Conn.Local().String()}}
 		}
+
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{BrokerAddrTable: brokers})})
 	})
+
 	addr, err := server.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Close()
+
 	at := " --namesrv " + addr.String()
 	profile := writeYAML(t, externalHead+"cluster: prod\nnodes: [{name: b, role: broker, address: 'b:1'}]")
 	for line, want := range map[string]string{

@@ -43,9 +43,11 @@ func newValidate(s *state) *cobra.Command {
 			case len(args) > 1:
 				return s.validateAll(args, f)
 			}
+
 			return s.validate(args[0], f)
 		},
 	}
+
 	cmd.Flags().BoolVar(&schema, "schema", false,
 		"print the JSON Schema of workload files, with which editors complete and check them")
 	cmd.Flags().StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")
@@ -63,10 +65,12 @@ func (s *state) checkWorkload(workload string, f *runFlags) (*workloads.Plan, i1
 	if err != nil {
 		return nil, i18n.None, err
 	}
+
 	o.Workload = workload
 	plan, warnings, err := runner.Validate(o)
 	var b i18n.Builder
 	b.Printf("%s", asLines(warnings))
+
 	if err == nil && f.profile == "" && f.driver == "" {
 		warnings, err := runner.CheckDefaults(plan)
 		if err != nil {
@@ -74,6 +78,7 @@ func (s *state) checkWorkload(workload string, f *runFlags) (*workloads.Plan, i1
 		}
 		b.Printf("%s", asLines(warnings))
 	}
+
 	return plan, b.Message(), err
 }
 
@@ -118,16 +123,19 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 				result.Error = err.Error()
 			}
 		}
+
 		if f.json {
 			err = s.printJSON(result)
 		} else { // the details are indented
 			err = s.printf("%s\n",
 				strings.Join(strings.FieldsFunc(s.sprintf("%s", text), func(r rune) bool { return r == '\n' }), "\n    "))
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	if failed > 0 {
 		return &exitError{code, i18n.Errorf("%d of %d workloads are not valid", failed, len(all))}
 	}

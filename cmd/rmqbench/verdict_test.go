@@ -15,6 +15,7 @@ import (
 // A target that rejects sends fails a quick run and its gate, and both give the broker's reason.
 func TestRejectedSendsFail(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct {
 		every                    int64
 		duration, summary, junit string
@@ -24,6 +25,7 @@ func TestRejectedSendsFail(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			cluster, err := refbroker.Start(t.Context(), refbroker.Config{})
 			if err != nil {
 				t.Fatal(err)
@@ -37,6 +39,7 @@ func TestRejectedSendsFail(t *testing.T) {
 				r.Error(protocol.RespSystemError, "disk-full")
 				return true
 			})
+
 			dir := filepath.Join(t.TempDir(), "run")
 			junit := filepath.Join(t.TempDir(), "gate.xml")
 			stdout, stderr, code := execute(t, "run", "--rate", "100/s", "--duration", c.duration, "--driver", "wire", "--out", dir,
@@ -45,6 +48,7 @@ func TestRejectedSendsFail(t *testing.T) {
 				!strings.Contains(text, c.summary) || !strings.Contains(text, "disk-full") {
 				t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 			}
+
 			_, _, code = execute(t, "gate", dir, "--junit", junit)
 			if xml, err := os.ReadFile(junit); code != exitThreshold || !strings.Contains(string(xml), c.junit) ||
 				!strings.Contains(string(xml), "disk-full.</failure>") {

@@ -33,8 +33,10 @@ func (s *state) printVersion() error {
 	if tool.Modified {
 		commit = i18n.Sprintf("%s, modified", commit)
 	}
+
 	var b i18n.Builder
 	b.Printf("commit\t%s\nGo\t%s\nplatform\t%s/%s\n", commit, tool.Go, runtime.GOOS, runtime.GOARCH)
+
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, module := range info.Deps {
 			if name := clientModules[module.Path]; name != "" {
@@ -43,6 +45,7 @@ func (s *state) printVersion() error {
 			}
 		}
 	}
+
 	b.Printf("RocketMQ\t%s (the default of Java profiles)\n", javadist.DefaultVersion)
 	return s.printf("rmqbench version %s\n%s", tool.Version, i18n.Table(b.Message()))
 }

@@ -60,14 +60,18 @@ func (l Load) Run(ctx context.Context, leadIn, length time.Duration) (Result, er
 	if length == 0 {
 		phase.Store(measuring)
 	}
+
 	running, failed := errgroup.WithContext(ctx)
 	defer context.AfterFunc(failed, func() { phase.Store(ending) })()
+
 	meters := make([]*Meter, len(l))
 	began := time.Now()
+
 	for i, loop := range l {
 		meters[i] = &Meter{phase: &phase, hist: newHistogram()}
 		running.Go(func() error { return loop.Run(meters[i]) })
 	}
+
 	endPhase := func(current int32, after time.Duration) time.Time {
 		select {
 		case <-failed.Done():
@@ -80,6 +84,7 @@ func (l Load) Run(ctx context.Context, leadIn, length time.Duration) (Result, er
 		began = endPhase(leading, leadIn)
 		length = endPhase(measuring, length).Sub(began)
 	}
+
 	err := running.Wait()
 	return sum(meters, cmp.Or(length, time.Since(began))), cmp.Or(ctx.Err(), err)
 }
@@ -92,6 +97,7 @@ func sum(meters []*Meter, took time.Duration) (r Result) {
 		r.Messages += m.total
 		r.Rejected += m.rejected.Load()
 	}
+
 	r.P50 = time.Duration(results.ValueAtPercentile(total, 50)).Round(time.Microsecond)
 	r.P99 = time.Duration(results.ValueAtPercentile(total, 99)).Round(time.Microsecond)
 	return r

@@ -36,6 +36,7 @@ func (p producer) Close(context.Context) error { return nil }
 
 func TestSenders(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct {
 		third   driver.Outcome
 		sends   int // of each of the two producers
@@ -55,10 +56,12 @@ func TestSenders(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			got, err := l.Run(t.Context(), 105*time.Millisecond, c.length)
 			if err != nil && c.wantErr != "" && strings.Contains(err.Error(), c.wantErr) {
 				return
 			}
+
 			got.P50, got.P99 = got.P50.Round(time.Millisecond), got.P99.Round(time.Millisecond)
 			c.want.P50 = 10 * time.Millisecond
 			c.want.P99 = 10 * time.Millisecond

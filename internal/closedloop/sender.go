@@ -35,8 +35,10 @@ func ConnectSenders(
 		if s.producer, err = d.NewProducer(ctx, cfg); err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
+
 		l = append(l, s)
 	}
+
 	return l, nil
 }
 

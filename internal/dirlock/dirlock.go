@@ -59,6 +59,7 @@ func Claim(dir string) (*Lock, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	l, err := lock(file)
 	if err != nil {
 		return nil, err
@@ -67,6 +68,7 @@ func Claim(dir string) (*Lock, error) {
 		_ = l.Close()
 		return nil, err
 	}
+
 	return l, nil
 }
 
@@ -76,11 +78,13 @@ func IsAbandoned(dir string) bool {
 	if err != nil {
 		return false
 	}
+
 	var stat unix.Stat_t
 	if unix.Fstat(int(file.Fd()), &stat) != nil || int(stat.Uid) != os.Getuid() {
 		file.Close()
 		return false
 	}
+
 	l, err := lock(file)
 	_ = l.Close()
 	return err == nil

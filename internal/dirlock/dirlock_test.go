@@ -11,6 +11,7 @@ import (
 // The data of a dead run is removed, and everything else stays.
 func TestRemoveAbandoned(t *testing.T) {
 	t.Parallel()
+
 	temp := t.TempDir()
 	data := func(name string) string {
 		dir := filepath.Join(temp, name)
@@ -19,6 +20,7 @@ func TestRemoveAbandoned(t *testing.T) {
 		}
 		return dir
 	}
+
 	take := func(dir string) *Lock {
 		l, err := Claim(data(dir))
 		if err != nil {
@@ -26,17 +28,21 @@ func TestRemoveAbandoned(t *testing.T) {
 		}
 		return l
 	}
+
 	alive := take("rmqbench-alive")
 	dead := take("rmqbench-dead")
 	defer alive.Close()
+
 	copied, err := unix.Dup(int(dead.file.Fd())) // as a child has it between fork and exec
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer unix.Close(copied)
+
 	if err := dead.Close(); err != nil { // as the kernel does for a killed process
 		t.Fatal(err)
 	}
+
 	data("rmqbench-by-hand")
 	if err := take("others").Close(); err != nil {
 		t.Fatal(err)
@@ -44,6 +50,7 @@ func TestRemoveAbandoned(t *testing.T) {
 	if gone := RemoveAbandoned(temp); len(gone) != 1 || filepath.Base(gone[0]) != "rmqbench-dead" {
 		t.Errorf("removed %v", gone)
 	}
+
 	left, err := os.ReadDir(temp)
 	if err != nil || len(left) != 3 {
 		t.Errorf("left %v, %v", left, err)

@@ -19,12 +19,14 @@ func targetOf(t reflect.Type, names []string) target {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
+
 	switch {
 	case t.Kind() != reflect.Struct && t.Implements(textMarshaler): // an enum that parses its own names
 		return target{t: reflect.TypeFor[string]()}
 	case t.Kind() == reflect.Interface, t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
 		return target{}
 	}
+
 	return target{t, names}
 }
 
@@ -50,11 +52,13 @@ func findMember(t reflect.Type, name string) *member {
 	if i, ok := slices.BinarySearchFunc(plan, name, func(m member, name string) int { return strings.Compare(m.name, name) }); ok {
 		return &plan[i]
 	}
+
 	for i := range plan {
 		if plan[i].alias == name || strings.EqualFold(plan[i].name, name) {
 			return &plan[i]
 		}
 	}
+
 	return nil
 }
 
@@ -68,6 +72,7 @@ func (to target) cast(out []byte, start int) []byte {
 	if quoted {
 		text = text[1 : len(text)-1]
 	}
+
 	kind := to.kind()
 	switch {
 	case !quoted && text == "null":
@@ -92,6 +97,7 @@ func (to target) cast(out []byte, start int) []byte {
 			return strconv.AppendFloat(out[:start], f, 'g', -1, 64)
 		}
 	}
+
 	return out
 }
 
@@ -105,11 +111,13 @@ func (to target) castEnum(out []byte, start int) []byte {
 		}
 		return out
 	}
+
 	for _, name := range to.names {
 		if strings.EqualFold(name, text[1:len(text)-1]) {
 			return AppendString(out[:start], name)
 		}
 	}
+
 	return append(out[:start], "null"...)
 }
 
@@ -132,11 +140,13 @@ func parseInt(text string) (int64, bool) {
 	case "false":
 		return 0, true
 	}
+
 	text = strings.ReplaceAll(text, ",", "")
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err == nil {
 		return n, true
 	}
+
 	f, err := strconv.ParseFloat(text, 64)
 	return int64(f), err == nil && math.Abs(f) < math.MaxInt64
 }

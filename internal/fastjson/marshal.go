@@ -83,6 +83,7 @@ func (w *encoder) value(v reflect.Value) {
 		w.text(v)
 		return
 	}
+
 	switch v.Kind() {
 	case reflect.String:
 		w.out = AppendString(w.out, v.String())
@@ -125,6 +126,7 @@ func (w *encoder) float(f float64) {
 		w.out = append(w.out, "null"...)
 		return
 	}
+
 	start := len(w.out)
 	w.out = strconv.AppendFloat(w.out, f, 'f', -1, 64)
 	if !strings.Contains(alias(w.out[start:]), ".") {
@@ -147,18 +149,22 @@ func membersOf(t reflect.Type) []member {
 	if plan, ok := memberPlans.Load(t); ok {
 		return plan.([]member)
 	}
+
 	var plan []member
 	for _, f := range reflect.VisibleFields(t) {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		if name == "" || name == "-" || !f.IsExported() {
 			continue
 		}
+
 		var names []string
 		if enum := f.Tag.Get("enum"); enum != "" {
 			names = strings.Split(enum, ",")
 		}
+
 		plan = append(plan, member{name, f.Tag.Get("also"), f.Index, options == "omitempty", targetOf(f.Type, names)})
 	}
+
 	slices.SortFunc(plan, func(a, b member) int { return strings.Compare(a.name, b.name) })
 	memberPlans.Store(t, plan)
 	return plan
@@ -176,6 +182,7 @@ func (w *encoder) object(v reflect.Value) {
 		w.out = append(AppendString(w.out, m.name), ':')
 		w.value(f)
 	}
+
 	w.out = append(w.out, '}')
 }
 
@@ -201,6 +208,7 @@ func isEmpty(v reflect.Value) bool {
 func (w *encoder) mapValue(v reflect.Value) {
 	keys := v.MapKeys()
 	slices.SortFunc(keys, compareKeys)
+
 	w.out = append(w.out, '{')
 	more := false
 	for _, k := range keys {
@@ -209,6 +217,7 @@ func (w *encoder) mapValue(v reflect.Value) {
 		w.out = append(w.out, ':')
 		w.value(v.MapIndex(k))
 	}
+
 	w.out = append(w.out, '}')
 }
 
@@ -246,6 +255,7 @@ func (w *encoder) list(v reflect.Value) {
 		w.out = append(w.out, '"')
 		return
 	}
+
 	w.out = append(w.out, '[')
 	for i := range v.Len() {
 		if i > 0 {
@@ -253,6 +263,7 @@ func (w *encoder) list(v reflect.Value) {
 		}
 		w.value(v.Index(i))
 	}
+
 	w.out = append(w.out, ']')
 }
 
@@ -300,5 +311,6 @@ func appendEscape(dst []byte, b byte) []byte {
 	case '\t':
 		return append(dst, '\\', 't')
 	}
+
 	return append(dst, '\\', 'u', '0', '0', hexDigits[b>>4], hexDigits[b&15])
 }

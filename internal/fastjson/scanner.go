@@ -58,6 +58,7 @@ func (s *Scanner) Object(f func(key string)) error {
 	if !s.consume('{') {
 		s.Fail()
 	}
+
 	for !s.failed {
 		var key string
 		b := s.b[s.i:]
@@ -73,11 +74,13 @@ func (s *Scanner) Object(f func(key string)) error {
 				break
 			}
 		}
+
 		f(key)
 		if !s.failed && !s.consume(',') && s.peek() != '}' {
 			s.Fail()
 		}
 	}
+
 	return s.err()
 }
 
@@ -91,6 +94,7 @@ func AppendMembers[M ~struct{ Key, Value string }](s *Scanner, all []M, limit in
 			}
 			all = append(all, M{key, v})
 		}
+
 		for !s.failed && len(all) < limit {
 			key, value, size := compactMember(s.b[s.i:])
 			if size == 0 {
@@ -110,10 +114,12 @@ func compactMember(b []byte) (key, value string, size int) {
 	if k+3 > len(b) || string(b[:2]) != `,"` || string(b[k:k+3]) != `":"` {
 		return "", "", 0
 	}
+
 	v := skipPlain(b, k+3, '"')
 	if v >= len(b) || b[v] != '"' {
 		return "", "", 0
 	}
+
 	text := alias(b)
 	return text[2:k], text[k+3 : v], v + 1
 }
@@ -131,9 +137,11 @@ func (s *Scanner) key() string {
 func (s *Scanner) token() []byte {
 	s.peek()
 	start := s.i
+
 	for s.i < len(s.b) && !delimiter[s.b[s.i]] {
 		s.i++
 	}
+
 	if s.i == start {
 		s.Fail()
 	}
@@ -166,6 +174,7 @@ func (s *Scanner) Value() (v string, ok bool) {
 		s.Skip()
 		return alias(s.b[start:s.i]), true
 	}
+
 	v = alias(s.token())
 	return v, v != "null"
 }
@@ -183,10 +192,12 @@ func (s *Scanner) integer(size int) int64 {
 		s.i += digits
 		return n
 	}
+
 	v, ok := s.Value()
 	if !ok || s.failed {
 		return 0
 	}
+
 	n, err := strconv.ParseInt(v, 10, size)
 	if err != nil {
 		s.Fail()
@@ -229,10 +240,12 @@ func (s *Scanner) Skip() {
 		default:
 			s.token()
 		}
+
 		if depth <= 0 {
 			break
 		}
 	}
+
 	if depth < 0 {
 		s.Fail()
 	}
@@ -249,6 +262,7 @@ func (s *Scanner) skipQuoted() {
 			s.i++
 		}
 	}
+
 	s.i = len(s.b)
 	s.Fail()
 }
@@ -279,10 +293,12 @@ func (s *Scanner) quoted() []byte {
 			}
 			i = s.i
 		}
+
 		end := skipPlain(b, i, quote)
 		w = w + copy(b[w:], b[i:end])
 		i = end
 	}
+
 	s.i = len(b)
 	s.Fail()
 	return nil
@@ -300,6 +316,7 @@ func (s *Scanner) escape(w int) int {
 		s.Fail()
 		return 0
 	}
+
 	c := s.b[s.i+1]
 	if c == 'u' {
 		r := s.unicode()
@@ -308,10 +325,12 @@ func (s *Scanner) escape(w int) int {
 		}
 		return utf8.EncodeRune(s.b[w:], r)
 	}
+
 	if plainEscape[c] == 0 {
 		s.Fail()
 		return 0
 	}
+
 	s.b[w] = plainEscape[c]
 	s.i += 2
 	return 1
@@ -325,10 +344,12 @@ func (s *Scanner) unicode() rune {
 		s.Fail()
 		return utf8.RuneError
 	}
+
 	s.i += 6
 	if !utf16.IsSurrogate(r) || s.i+1 >= len(s.b) || s.b[s.i] != '\\' || s.b[s.i+1] != 'u' {
 		return r
 	}
+
 	pair := utf16.DecodeRune(r, s.hex4(s.i+2))
 	if pair != utf8.RuneError {
 		s.i += 6
@@ -340,6 +361,7 @@ func (s *Scanner) hex4(at int) rune {
 	if at+4 > len(s.b) {
 		return -1
 	}
+
 	r := rune(0)
 	for _, c := range s.b[at : at+4] {
 		switch {
@@ -352,8 +374,10 @@ func (s *Scanner) hex4(at int) rune {
 		default:
 			return -1
 		}
+
 		r = r<<4 | rune(c)
 	}
+
 	return r
 }
 
@@ -362,6 +386,7 @@ func Integers[T int32 | int64](s *Scanner, limit int) (all []T) {
 	if !s.begins('[') || !s.consume('[') {
 		return nil
 	}
+
 	for !s.failed && !s.consume(']') {
 		n := s.Int64()
 		all = append(all, T(n))
@@ -369,5 +394,6 @@ func Integers[T int32 | int64](s *Scanner, limit int) (all []T) {
 			s.Fail()
 		}
 	}
+
 	return all
 }

@@ -21,6 +21,7 @@ func skipPlain(b []byte, i int, quote byte) int {
 			return i + bits.TrailingZeros64(found)>>3
 		}
 	}
+
 	return i
 }
 
@@ -36,6 +37,7 @@ func skipUnescaped(s string, i int) int {
 			return i + bits.TrailingZeros64(found)>>3
 		}
 	}
+
 	return i
 }
 

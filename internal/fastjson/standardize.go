@@ -37,14 +37,17 @@ func standardize(src []byte, to target, left *Budget) ([]byte, error) {
 	if err := left.Take(genericCost * l.values); err != nil {
 		return nil, err
 	}
+
 	limit := max(1<<20, 16*len(l.out))
 	if left != nil {
 		limit = min(limit, len(l.out)+int(*left)/2)
 	}
+
 	resolved, err := resolveRefs(l.out, limit)
 	if err != nil || left == nil {
 		return resolved, err
 	}
+
 	counted := converter{src: resolved, budget: left} // a reference may stand for a long list
 	return resolved, counted.convert(to)
 }
@@ -59,6 +62,7 @@ func (l *converter) convert(to target) error {
 		l.out = nil
 		return fmt.Errorf("%w: %w at byte %d of %d", ErrBadJSON, l.err, l.i, len(l.src))
 	}
+
 	return nil
 }
 
@@ -109,6 +113,7 @@ func (l *converter) peek() byte {
 			return c
 		}
 	}
+
 	return 0
 }
 
@@ -122,11 +127,13 @@ func (l *converter) skipComment() bool {
 	case !bytes.HasPrefix(rest, []byte("//")):
 		return false
 	}
+
 	n := bytes.Index(rest[2:], end)
 	if n < 0 {
 		l.i = len(l.src)
 		return true
 	}
+
 	l.i += 2 + n + skip
 	return true
 }
@@ -134,6 +141,7 @@ func (l *converter) skipComment() bool {
 func (l *converter) value(depth int, to target) {
 	start := len(l.out)
 	l.values++
+
 	switch c := l.peek(); {
 	case depth > maxDepth:
 		l.fail("nested too deep")
@@ -148,6 +156,7 @@ func (l *converter) value(depth int, to target) {
 	default:
 		l.literal()
 	}
+
 	if to.t != nil && l.err == nil {
 		l.out = to.cast(l.out, start)
 	}
@@ -164,6 +173,7 @@ func (l *converter) object(depth int, to target) {
 			l.values += 5
 			l.charge(4 * cost)
 		}
+
 		start := len(l.out)
 		l.key(depth)
 		if to.kind() == reflect.Struct {
@@ -173,10 +183,12 @@ func (l *converter) object(depth int, to target) {
 			l.fail("no colon after a key")
 			return
 		}
+
 		l.i++
 		l.out = append(l.out, ':')
 		l.value(depth+1, element)
 	}
+
 	l.out = append(l.out, '}')
 }
 
@@ -186,10 +198,12 @@ func (l *converter) renameMember(start int, t reflect.Type) target {
 	if l.err != nil {
 		return target{}
 	}
+
 	m := findMember(t, alias(l.out[start+1:len(l.out)-1]))
 	if m == nil {
 		return target{}
 	}
+
 	l.out = AppendString(l.out[:start], m.name)
 	return m.to
 }
@@ -199,10 +213,12 @@ func (l *converter) array(depth int, to target) {
 	element := to.element()
 	cost := ElementCost(to.t)
 	l.out = append(l.out, '[')
+
 	for more := false; l.next(']', &more); {
 		l.charge(cost)
 		l.value(depth+1, element)
 	}
+
 	l.out = append(l.out, ']')
 }
 
@@ -214,6 +230,7 @@ func (l *converter) next(end byte, more *bool) bool {
 		l.i++
 		commas++
 	}
+
 	switch c := l.peek(); {
 	case c == 0:
 		l.fail("bracket not closed")
@@ -225,9 +242,11 @@ func (l *converter) next(end byte, more *bool) bool {
 		l.fail("comma missing")
 		return false
 	}
+
 	if *more {
 		l.out = append(l.out, ',')
 	}
+
 	*more = true
 	return true
 }
@@ -255,6 +274,7 @@ func (l *converter) appendQuoted(text []byte) {
 			escapes++
 		}
 	}
+
 	l.grown += escapes
 	l.charge(int64(escapes))
 	if l.err == nil {
@@ -269,13 +289,16 @@ func (l *converter) objectKey(depth int) {
 		l.fail("objects as keys nested too deep")
 		return
 	}
+
 	start := len(l.out)
 	l.value(depth+1, target{})
+
 	if l.err == nil {
 		text := bytes.Clone(l.out[start:])
 		l.out = l.out[:start]
 		l.appendQuoted(text)
 	}
+
 	l.keys--
 }
 
@@ -325,6 +348,7 @@ func (l *converter) string() {
 			l.i++
 		}
 	}
+
 	l.fail("string not closed")
 }
 
@@ -357,6 +381,7 @@ func resolveRefs(src []byte, limit int) ([]byte, error) {
 	if err := d.Decode(&root); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadJSON, err)
 	}
+
 	r := refWriter{root: root, limit: limit}
 	if err := r.write(root, 0); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadJSON, err)
@@ -380,6 +405,7 @@ func (r *refWriter) write(v any, depth int) error {
 	case len(r.out) > r.limit:
 		return errors.New("references grow too large")
 	}
+
 	switch v := v.(type) {
 	case map[string]any:
 		if path, ok := v["$ref"].(string); ok && len(v) == 1 {
@@ -398,6 +424,7 @@ func (r *refWriter) write(v any, depth int) error {
 	default:
 		r.out = append(r.out, "null"...)
 	}
+
 	return nil
 }
 
@@ -412,6 +439,7 @@ func (r *refWriter) writeMap(m map[string]any, depth int) error {
 			return err
 		}
 	}
+
 	r.out = append(r.out, '}')
 	return nil
 }
@@ -426,6 +454,7 @@ func (r *refWriter) writeList(list []any, depth int) error {
 			return err
 		}
 	}
+
 	r.out = append(r.out, ']')
 	return nil
 }
@@ -437,6 +466,7 @@ func resolvePath(v any, path string) any {
 	if !ok || path == "" {
 		return nil
 	}
+
 	for path != "" && v != nil {
 		var step string
 		step, path = cutStep(path)
@@ -453,6 +483,7 @@ func resolvePath(v any, path string) any {
 			return nil
 		}
 	}
+
 	return v
 }
 
@@ -462,6 +493,7 @@ func cutStep(path string) (step, rest string) {
 		step, rest, _ = strings.Cut(path[1:], "]")
 		return strings.Trim(step, `"'`), rest
 	}
+
 	var name []byte
 	for i := 1; i < len(path); i++ {
 		switch c := path[i]; {
@@ -474,6 +506,7 @@ func cutStep(path string) (step, rest string) {
 			name = append(name, c)
 		}
 	}
+
 	return string(name), ""
 }
 
@@ -508,14 +541,17 @@ func ElementCost(t reflect.Type) int64 {
 	if t == nil || (t.Kind() != reflect.Slice && t.Kind() != reflect.Map) {
 		return 0
 	}
+
 	var cost int64
 	if t.Kind() == reflect.Map {
 		cost = int64(t.Key().Size())
 	}
+
 	element := t.Elem()
 	for ; element.Kind() == reflect.Pointer; element = element.Elem() {
 		cost += int64(element.Size())
 	}
+
 	if element.Kind() == reflect.Struct || element.Kind() == reflect.Map {
 		cost += mapCost
 	}

@@ -49,6 +49,7 @@ func TestToStandard(t *testing.T) {
 
 func TestToStandardRejectsMalformedInput(t *testing.T) {
 	t.Parallel()
+
 	bomb := `{"a0":["xxxxxxxxxx"]`
 	for i := range 30 {
 		prev := `{"$ref":"$.a` + string(rune('0'+i/10)) + string(rune('0'+i%10)) + `"}`
@@ -58,6 +59,7 @@ func TestToStandardRejectsMalformedInput(t *testing.T) {
 		next := i + 1
 		bomb += `,"a` + string(rune('0'+next/10)) + string(rune('0'+next%10)) + `":[` + prev + `,` + prev + `]`
 	}
+
 	tests := map[string]string{
 		"nothing": "", "blank": " \n", "open object": `{"a":1`, "open list": `[1`, "open string": `"a`, "open escape": `"a\`,
 		"bad escape": `"\x"`, "short unicode": `"\u12"`, "no colon": `{"a" 1}`, "no comma": `[1 2]`, "two values": `1 2`,
@@ -68,6 +70,7 @@ func TestToStandardRejectsMalformedInput(t *testing.T) {
 		"a long path, again and again": `{"x":{"$ref":"$.` + strings.Repeat("a",
 			1<<16) + `"},"y":[` + strings.Repeat(`{"$ref":"$.x"},`, 1000) + `]}`,
 	}
+
 	for name, in := range tests {
 		if got, err := ToStandard([]byte(in)); !errors.Is(err, ErrBadJSON) {
 			t.Errorf("%s became %.100s, %v", name, got, err)
@@ -79,6 +82,7 @@ func FuzzToStandard(f *testing.F) {
 	for _, tt := range standardizeTests {
 		f.Add([]byte(tt.in))
 	}
+
 	frames, _ := filepath.Glob("../../refbroker/protocol/testdata/golden/*.bin")
 	for _, path := range frames {
 		frame, err := os.ReadFile(path)
@@ -90,12 +94,14 @@ func FuzzToStandard(f *testing.F) {
 			f.Add(body)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, src []byte) {
 		before := bytes.Clone(src)
 		out, err := ToStandard(src)
 		if !bytes.Equal(src, before) {
 			t.Fatal("the input was changed")
 		}
+
 		var want, got any
 		standard := json.Unmarshal(src, &want) == nil
 		if err != nil {
@@ -104,12 +110,14 @@ func FuzzToStandard(f *testing.F) {
 		if !json.Valid(out) {
 			t.Fatalf("not JSON: %q", out)
 		}
+
 		if standard && !bytes.Contains(out, []byte(`ref`)) && !bytes.Contains(src, []byte("ref")) &&
 			!bytes.Contains(src, []byte(`\u`)) {
 			if err := json.Unmarshal(out, &got); err != nil || !reflect.DeepEqual(got, want) {
 				t.Fatalf("%q became %q", src, out)
 			}
 		}
+
 		if _, err := ToStandard(out); err != nil {
 			t.Fatalf("its own output %q: %v", out, err)
 		}

@@ -13,6 +13,7 @@ func TestMatchAllocates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	properties := "TAGS\x01T\x02a\x012\x02b\x017.5\x02c\x01y\x02d\x01D\x02e\x01E\x02f\x01true\x02g\x0110\x02h\x019"
 	if !f.Match(properties) {
 		t.Fatal("no match")

@@ -23,6 +23,7 @@ func NewBloom(errorPercent, keys int) (Bloom, error) {
 	case keys < 1 || keys > math.MaxInt32/64:
 		return Bloom{}, fmt.Errorf("the bloom filter is to hold %d keys, want 1 to %d", keys, math.MaxInt32/64)
 	}
+
 	rate := float64(errorPercent) / 100
 	size := math.Ceil(float64(keys) * (math.Log(1/rate) / math.Log(2)) * (math.Log(math.E) / math.Log(2)))
 	return Bloom{
@@ -42,6 +43,7 @@ func (b Bloom) Of(key string) []int32 {
 		}
 		positions[i] = at % int32(b.Bits)
 	}
+
 	return positions
 }
 

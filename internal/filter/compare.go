@@ -55,6 +55,7 @@ func and(l, r value) value {
 	case l.kind == null || r.kind == null:
 		return value{}
 	}
+
 	return boolean(true)
 }
 
@@ -67,6 +68,7 @@ func or(l, r value) value {
 	case l.kind == null || r.kind == null:
 		return value{}
 	}
+
 	return boolean(false)
 }
 
@@ -81,6 +83,7 @@ func negate(v value) value {
 	case failed:
 		return v
 	}
+
 	return value{}
 }
 
@@ -97,6 +100,7 @@ func equal(l, r value) value {
 	case r.kind == null:
 		return boolean(false)
 	}
+
 	c, ok := compare(l, r)
 	return checked(c == 0, ok)
 }
@@ -117,6 +121,7 @@ func ordered(op opcode, l, r value) value {
 			return v
 		}
 	}
+
 	if l.kind == text && r.kind == text {
 		lf, lok := javaDouble(l.s)
 		rf, rok := javaDouble(r.s)
@@ -126,6 +131,7 @@ func ordered(op opcode, l, r value) value {
 		l = number(lf)
 		r = number(rf)
 	}
+
 	c, ok := compare(l, r)
 	switch op {
 	case opGreater:
@@ -135,6 +141,7 @@ func ordered(op opcode, l, r value) value {
 	case opLess:
 		return checked(c < 0, ok)
 	}
+
 	return checked(c <= 0, ok)
 }
 
@@ -171,6 +178,7 @@ func compare(l, r value) (c int, ok bool) {
 	default:
 		ok = true
 	}
+
 	switch {
 	case !ok:
 		return 0, false
@@ -179,6 +187,7 @@ func compare(l, r value) (c int, ok bool) {
 	case l.kind == double || r.kind == double:
 		return compareDouble(l.float(), r.float()), true
 	}
+
 	return cmp.Compare(l.n, r.n), true
 }
 
@@ -213,6 +222,7 @@ func convert(s string, k kind) (value, bool) {
 		n, ok := javaInteger(s, 64)
 		return value{kind: long, n: n}, ok
 	}
+
 	f, ok := javaDouble(s)
 	return number(f), ok
 }

@@ -46,22 +46,26 @@ func setOf(kinds ...tokenKind) tokenSet {
 func (p *parser) unexpected(t token, others tokenSet) *Error {
 	var b strings.Builder
 	b.WriteString(syntaxError + `"`)
+
 	if t.kind == tokEOF {
 		b.WriteString(tokenNames[tokEOF])
 	} else {
 		fmt.Fprintf(&b, ` %s "%s "`, tokenNames[t.kind], escape(utf16.Encode([]rune(p.lexer.text[t.start:t.end]))))
 	}
+
 	units := utf16.Encode([]rune(p.lexer.text[:t.end]))
 	first := len(utf16.Encode([]rune(p.lexer.text[:t.start])))
 	if t.kind == tokEOF {
 		first--
 	}
+
 	line, column := position(units, first)
 	fmt.Fprintf(&b, "\" at line %d, column %d.\nWas expecting", line, column)
 	set := p.expected | others
 	if bits.OnesCount64(uint64(set)) > 1 {
 		b.WriteString(" one of")
 	}
+
 	b.WriteString(":\n    ")
 	b.WriteString(set.String())
 	return &Error{b.String()}
@@ -86,6 +90,7 @@ func position(units []uint16, at int) (line, column int) {
 	if at < 0 {
 		return 0, 0
 	}
+
 	var last uint16
 	for i, c := range units[:at+1] {
 		column++
@@ -96,8 +101,10 @@ func position(units []uint16, at int) (line, column int) {
 			column--
 			column += 8 - column%8
 		}
+
 		last = c
 	}
+
 	return line, column
 }
 
@@ -122,6 +129,7 @@ func (l *lexer) lexicalErrorAt(start, last int) *Error {
 	if at+1 >= len(units) || last == len(l.text)-1 {
 		at = len(units) - 1
 	}
+
 	line, column := position(units, at)
 	read := units[first : at+1]
 	if at < len(units)-1 {
@@ -129,11 +137,13 @@ func (l *lexer) lexicalErrorAt(start, last int) *Error {
 		c := units[at]
 		return formatLexicalError(line, column, fmt.Sprintf(`"%s" (%d), `, escape([]uint16{c}), c), after)
 	}
+
 	if c := units[at]; c == '\n' || c == '\r' {
 		line, column = line+1, 0
 	} else {
 		column++
 	}
+
 	after := ""
 	if len(read) > 1 {
 		after = escape(read)
@@ -166,5 +176,6 @@ func escape(units []uint16) string {
 			fmt.Fprintf(&b, `\u%04x`, c)
 		}
 	}
+
 	return b.String()
 }

@@ -48,6 +48,7 @@ func Compile(expression string) (*Filter, error) {
 	if !utf8.ValidString(expression) {
 		expression = strings.ToValidUTF8(expression, "\uFFFD")
 	}
+
 	p := parser{lexer: lexer{text: expression}, program: program{propertyIndex: map[string]int{}}}
 	if err := catch(func() { must(p.requireBoolean(p.or())) }); err != nil {
 		if len(err.Message) > maxMessage {
@@ -55,6 +56,7 @@ func Compile(expression string) (*Filter, error) {
 		}
 		return nil, err
 	}
+
 	f := &Filter{program: p.program}
 	f.finish()
 	f.machines.New = func() any { return newMachine(&f.program) }

@@ -31,10 +31,12 @@ type table struct {
 
 func readTable(t *testing.T, path string) *table {
 	t.Helper()
+
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	table := &table{path: path}
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSuffix(line, "\n")
@@ -44,8 +46,10 @@ func readTable(t *testing.T, path string) *table {
 			if err != nil {
 				t.Fatalf("%s: %s: %v", path, line, err)
 			}
+
 			s, _ := strconv.Unquote(quoted)
 			line = what + " " + quoted
+
 			if what == "props" {
 				table.properties = append(table.properties, s)
 			} else {
@@ -54,17 +58,21 @@ func readTable(t *testing.T, path string) *table {
 				table.answers = append(table.answers, parseResult(t, strings.TrimSpace(rest[len(quoted):])))
 			}
 		}
+
 		table.lines = append(table.lines, line)
 	}
+
 	return table
 }
 
 func parseResult(t *testing.T, s string) evalResult {
 	t.Helper()
+
 	message, leftErr := strings.CutPrefix(s, "error ")
 	if !leftErr {
 		return evalResult{results: s}
 	}
+
 	message, err := strconv.Unquote(message)
 	if err != nil {
 		t.Fatalf("%s: %v", s, err)
@@ -112,12 +120,14 @@ func (tab *table) queries() queries {
 // TestExpressions compares the result of every expression in the tables, on every property string, with Java's.
 func TestExpressions(t *testing.T) {
 	t.Parallel()
+
 	for _, path := range tables {
 		tab := readTable(t, path)
 		if *update {
 			runQueries(t, expressionQueries("update", tab.properties, tab.expressions, tab.write))
 			tab = readTable(t, path)
 		}
+
 		t.Run(path, func(t *testing.T) {
 			t.Parallel()
 			var ours []evalResult
@@ -182,6 +192,7 @@ func hugeQueries() queries {
 	for _, tc := range huge {
 		expressions = append(expressions, tc.expression)
 	}
+
 	return expressionQueries("huge", hugeProperties, expressions, func(t *testing.T, outputs []evalResult) {
 		for i, got := range outputs {
 			if got != huge[i].java {
@@ -195,6 +206,7 @@ func hugeQueries() queries {
 // take minutes in quadratic time.
 func TestHostile(t *testing.T) {
 	t.Parallel()
+
 	const size = 1 << 20
 	for _, part := range []string{
 		"(", "(((", "NOT ", "-", "- ", "+", "+(", "-(", "'", "''", "' ", "\"", "/*", "/**/", "--", "--\n", "a=", "a AND ",
@@ -229,10 +241,12 @@ func TestErrorTextsEnd(t *testing.T) {
 // TestProperties reads property strings as Java does.
 func TestProperties(t *testing.T) {
 	t.Parallel()
+
 	f, err := Compile("a = 'x'")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for properties, want := range map[string]outcome{
 		"":                       isUnknown,
 		"a\x01x":                 isTrue,
@@ -260,11 +274,13 @@ func TestProperties(t *testing.T) {
 // TestManyProperties has more names than are looked for one by one.
 func TestManyProperties(t *testing.T) {
 	t.Parallel()
+
 	var terms, pairs []string
 	for i := range 3 * maxLinearProperties {
 		terms = append(terms, fmt.Sprintf("n%d = %d", i, i))
 		pairs = append(pairs, fmt.Sprintf("n%d\x01%d\x02", i, i))
 	}
+
 	f, err := Compile(strings.Join(terms, " AND "))
 	if err != nil {
 		t.Fatal(err)
@@ -272,6 +288,7 @@ func TestManyProperties(t *testing.T) {
 	if !f.Match(strings.Join(pairs, "")) {
 		t.Error("not all properties were found")
 	}
+
 	for i := range pairs {
 		if f.Match(strings.Join(pairs[:i], "") + strings.Join(pairs[i+1:], "")) {
 			t.Errorf("property %d is missing and was found", i)
@@ -284,8 +301,10 @@ func BenchmarkMatch(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	properties := "TAGS\x01T\x02UNIQ_KEY\x017F0000010000000000000000000000AB\x02WAIT\x01true\x02a\x012\x02b\x017.5\x02c\x01y\x02d\x01D\x02"
 	b.ReportAllocs()
+
 	for b.Loop() {
 		if !f.Match(properties) {
 			b.Fatal("no match")
@@ -300,6 +319,7 @@ func FuzzCompile(f *testing.F) {
 		if err != nil {
 			f.Fatal(err)
 		}
+
 		for line := range strings.Lines(string(text)) {
 			if rest, ok := strings.CutPrefix(line, "expr "); ok {
 				quoted, _ := strconv.QuotedPrefix(rest)
@@ -308,6 +328,7 @@ func FuzzCompile(f *testing.F) {
 			}
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, expression, properties string) {
 		compiled, err := Compile(expression)
 		if (compiled == nil) == (err == nil) {
@@ -316,6 +337,7 @@ func FuzzCompile(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		first := compiled.evaluate(properties)
 		if again := compiled.evaluate(properties); again != first {
 			t.Errorf("%d, then %d", first, again)
@@ -345,5 +367,6 @@ func (f *Filter) evaluate(properties string) outcome {
 	case v.isBool(true):
 		return isTrue
 	}
+
 	return isFalse
 }

@@ -63,10 +63,12 @@ func (l *lexer) next() (token, *Error) {
 	if err := l.skipSpace(); err != nil {
 		return token{}, err
 	}
+
 	t := token{start: l.at, end: l.at}
 	if l.at == len(l.text) {
 		return t, nil
 	}
+
 	switch c := l.text[l.at]; {
 	case isLetter(c):
 		l.scanName(&t)
@@ -85,6 +87,7 @@ func (l *lexer) next() (token, *Error) {
 			return token{}, l.illegal(t.start)
 		}
 	}
+
 	l.at = t.end
 	return t, nil
 }
@@ -126,6 +129,7 @@ func (l *lexer) skipSpace() *Error {
 			return nil
 		}
 	}
+
 	return nil
 }
 
@@ -134,11 +138,13 @@ func (l *lexer) skipLineComment() bool {
 	if l.lastLine || l.peek(1) != '-' {
 		return false
 	}
+
 	n := strings.IndexAny(l.text[l.at:], "\r\n")
 	if n < 0 {
 		l.lastLine = true
 		return false
 	}
+
 	l.at += n + 1
 	if l.text[l.at-1] == '\r' && l.peek(0) == '\n' {
 		l.at++
@@ -160,6 +166,7 @@ func stringEnd(text string, at int) int {
 		}
 		i++
 	}
+
 	return end
 }
 
@@ -178,11 +185,13 @@ func (l *lexer) scanName(t *token) {
 	for t.end < len(l.text) && (isLetter(l.text[t.end]) || isDigit(l.text[t.end])) {
 		t.end++
 	}
+
 	t.kind = tokName
 	word := l.text[t.start:t.end]
 	if len(word) >= len(keywords) {
 		return
 	}
+
 	for _, k := range keywords[len(word)] {
 		if strings.EqualFold(word, strings.Trim(tokenNames[k], `"`)) {
 			t.kind = k
@@ -199,11 +208,14 @@ func (l *lexer) scanNumber(t *token) {
 		t.end = skipExponent(l.text, skipDigits(l.text, digits+1), 'e')
 		return
 	}
+
 	t.end = skipExponent(l.text, digits, 'e')
 	if t.end > digits {
 		return
 	}
+
 	t.kind = tokInteger
+
 	if l.text[t.start] == '0' {
 		t.end = t.start + 1
 	} else if t.end < len(l.text) && l.text[t.end]|0x20 == 'l' {
@@ -223,6 +235,7 @@ func skipExponent(text string, at int, letter byte) int {
 	if at == len(text) || text[at]|0x20 != letter {
 		return at
 	}
+
 	digits := at + 1
 	if digits < len(text) && (text[digits] == '+' || text[digits] == '-') {
 		digits++
@@ -230,6 +243,7 @@ func skipExponent(text string, at int, letter byte) int {
 	if end := skipDigits(text, digits); end > digits {
 		return end
 	}
+
 	return at
 }
 

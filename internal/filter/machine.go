@@ -96,6 +96,7 @@ func (p *parser) emitProperty(name string) operand {
 	if p.dry {
 		return operand{}
 	}
+
 	at, ok := p.propertyIndex[name]
 	if !ok {
 		name = strings.Clone(name)
@@ -103,6 +104,7 @@ func (p *parser) emitProperty(name string) operand {
 		p.propertyIndex[name] = at
 		p.properties = append(p.properties, name)
 	}
+
 	start := p.emit(opProperty, at)
 	return operand{start: start, end: start + 1, class: classProperty}
 }
@@ -111,6 +113,7 @@ func (p *parser) emitConstant(v value) operand {
 	if p.dry {
 		return operand{}
 	}
+
 	v.s = strings.Clone(v.s)
 	p.constants = append(p.constants, v)
 	start := p.emit(opConstant, len(p.constants)-1)
@@ -118,6 +121,7 @@ func (p *parser) emitConstant(v value) operand {
 	if v.kind == boolType || v.kind == null {
 		o.class = classLiteral
 	}
+
 	return o
 }
 
@@ -142,16 +146,19 @@ func (p *parser) addList(elements []string) int {
 	if p.dry {
 		return 0
 	}
+
 	l := inList{strings: elements}
 	if len(elements) >= minSetSize {
 		l.set = make(map[string]struct{}, len(elements))
 	}
+
 	for i, s := range elements {
 		elements[i] = strings.Clone(s)
 		if l.set != nil {
 			l.set[elements[i]] = struct{}{}
 		}
 	}
+
 	p.lists = append(p.lists, l)
 	return len(p.lists) - 1
 }
@@ -189,6 +196,7 @@ func stackEffect(op opcode) int {
 	case opBetween, opNotBetween:
 		return -2
 	}
+
 	return 0
 }
 
@@ -226,6 +234,7 @@ func (m *machine) loadProperties(properties string) {
 		} else {
 			properties = ""
 		}
+
 		if at := m.indexOf(pair); at >= 0 {
 			m.values[at] = value{kind: text, s: pair[len(m.properties[at])+1:]}
 		}
@@ -242,6 +251,7 @@ func (m *machine) indexOf(pair string) int {
 		}
 		return -1
 	}
+
 	name, v, _ := strings.Cut(pair, string(nameEnd))
 	if at, ok := m.propertyIndex[name]; ok && v != "" {
 		return at
@@ -276,6 +286,7 @@ func (m *machine) run(properties string) value {
 			s[top] = m.apply(in, s[top:])
 		}
 	}
+
 	return m.stack[0]
 }
 
@@ -297,6 +308,7 @@ func (m *machine) apply(in instruction, s []value) value {
 	case opOr:
 		return or(s[0], s[1])
 	}
+
 	return m.applyUnary(in, s[0])
 }
 
@@ -305,6 +317,7 @@ func (m *machine) applyUnary(in instruction, v value) value {
 	if in.op >= opContains && in.op <= opNotEndsWith {
 		return matchText(in.op, v, m.constants[in.arg].s)
 	}
+
 	switch {
 	case v.kind == failed:
 		return v
@@ -317,6 +330,7 @@ func (m *machine) applyUnary(in instruction, v value) value {
 	case in.op == opCast:
 		return boolean(false)
 	}
+
 	return boolean(m.lists[in.arg].contains(v.s) != (in.op == opNotIn))
 }
 
@@ -345,5 +359,6 @@ func textMatches(op opcode, s, pattern string) bool {
 	case opEndsWith:
 		return strings.HasSuffix(s, pattern)
 	}
+
 	return !strings.HasSuffix(s, pattern)
 }

@@ -14,6 +14,7 @@ func parseInteger(image string) (value, *Error) {
 	if !ok {
 		return value{}, &Error{numberFormat + notNumber(digits)}
 	}
+
 	v := value{kind: long, n: n}
 	if int64(int32(n)) == n {
 		v.kind = integer
@@ -51,6 +52,7 @@ func javaInteger(s string, bits int) (int64, bool) {
 	if digits == "" {
 		return 0, false
 	}
+
 	var n uint64
 	for _, r := range digits {
 		d := digitOf(r)
@@ -59,6 +61,7 @@ func javaInteger(s string, bits int) (int64, bool) {
 		}
 		n = n*10 + uint64(d)
 	}
+
 	if negative {
 		return -int64(n), true
 	}
@@ -74,11 +77,13 @@ func digitOf(r rune) int {
 	if r < 0x80 {
 		return -1
 	}
+
 	for _, set := range unicode.Nd.R16 { // each range consists of blocks of ten digits
 		if uint32(set.Lo) <= uint32(r) && uint32(r) <= uint32(set.Hi) {
 			return (int(r) - int(set.Lo)) % 10
 		}
 	}
+
 	return -1
 }
 
@@ -96,6 +101,7 @@ func javaDouble(s string) (float64, bool) {
 	if unsigned == "NaN" {
 		return math.NaN(), true
 	}
+
 	if unsigned != "Infinity" {
 		end := floatEnd(unsigned)
 		if end < 0 {
@@ -103,6 +109,7 @@ func javaDouble(s string) (float64, bool) {
 		}
 		s = s[:len(s)-len(unsigned)+end]
 	}
+
 	f, _ := strconv.ParseFloat(s, 64) // overflow yields infinity, as in Java
 	return f, true
 }
@@ -118,6 +125,7 @@ func floatEnd(s string) int {
 			end = skipExponent(s, end, 'e')
 		}
 	}
+
 	if end < 0 || end < len(s)-1 || (end == len(s)-1 && !strings.ContainsRune("fFdD", rune(s[end]))) {
 		return -1
 	}
@@ -145,6 +153,7 @@ func mantissaEnd(s string, at int, digit func(byte) bool) int {
 			digits++
 		}
 	}
+
 	if digits == 0 {
 		return -1
 	}

@@ -15,9 +15,11 @@ import (
 // oracle runs testdata/oracle/FilterOracle.java on lines.
 func oracle(t *testing.T, lines []string) []string {
 	t.Helper()
+
 	peer := profilestest.JavaPeer(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, peer.Java, "-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home="+t.TempDir(),
 		"-cp", peer.Classpath, "testdata/oracle/FilterOracle.java")
 	var out, logs bytes.Buffer
@@ -27,6 +29,7 @@ func oracle(t *testing.T, lines []string) []string {
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("oracle: %v\n%s", err, logs.String())
 	}
+
 	return strings.Split(strings.TrimSuffix(out.String(), "\n"), "\n")
 }
 
@@ -46,9 +49,11 @@ func expressionQueries(name string, properties, expressions []string, check func
 	for _, p := range properties {
 		q.lines = append(q.lines, "props "+encoded(p))
 	}
+
 	for _, e := range expressions {
 		q.lines = append(q.lines, "expr "+encoded(e))
 	}
+
 	q.check = func(t *testing.T, lines []string) {
 		var outputs []evalResult
 		for _, line := range lines {
@@ -61,10 +66,12 @@ func expressionQueries(name string, properties, expressions []string, check func
 
 func javaResult(t *testing.T, line string) evalResult {
 	t.Helper()
+
 	what, rest, _ := strings.Cut(line, " ")
 	if what == "ok" {
 		return evalResult{results: rest}
 	}
+
 	message, err := base64.StdEncoding.DecodeString(rest)
 	if err != nil || what != "error" {
 		t.Fatalf("oracle says %q", line)
@@ -75,16 +82,19 @@ func javaResult(t *testing.T, line string) evalResult {
 // runQueries runs all queries in one Java process.
 func runQueries(t *testing.T, all ...queries) {
 	t.Helper()
+
 	var lines []string
 	total := 0
 	for _, q := range all {
 		lines = append(lines, q.lines...)
 		total = total + q.count
 	}
+
 	outputs := oracle(t, lines)
 	if len(outputs) != total {
 		t.Fatalf("%d answers to %d questions", len(outputs), total)
 	}
+
 	for _, q := range all {
 		t.Run(q.name, func(t *testing.T) { q.check(t, outputs[:q.count]) })
 		outputs = outputs[q.count:]
@@ -103,9 +113,11 @@ func ourResult(properties []string, expression string) evalResult {
 	if err != nil {
 		return evalResult{err: err.Error()}
 	}
+
 	var results []byte
 	for _, p := range properties {
 		results = append(results, "FTNE"[f.evaluate(p)])
 	}
+
 	return evalResult{results: string(results)}
 }

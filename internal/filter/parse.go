@@ -45,6 +45,7 @@ func catch(parse func()) (err *Error) {
 			panic(r)
 		}
 	}()
+
 	parse()
 	return nil
 }
@@ -120,6 +121,7 @@ func (p *parser) chain(operator tokenKind, jump, op opcode, parse func() operand
 		p.patchJump(at)
 		left = p.booleanResult(left)
 	}
+
 	return left
 }
 
@@ -134,11 +136,14 @@ func (p *parser) equality() operand {
 			must(p.checkEqual(left, p.comparison()))
 			p.emit(opEqual, 0)
 		}
+
 		if not {
 			p.emit(opNot, 0)
 		}
+
 		left = p.booleanResult(left)
 	}
+
 	return left
 }
 
@@ -146,12 +151,14 @@ func (p *parser) equality() operand {
 func (p *parser) isNull() (not bool) {
 	second := p.peekToken(1)
 	p.consume()
+
 	not = second.kind == tokNot
 	if not {
 		p.consume()
 	} else if second.kind != tokNull {
 		panic(p.unexpected(second, setOf(tokNot, tokNull)))
 	}
+
 	p.expect(tokNull)
 	p.emit(opIsNull, 0)
 	return not
@@ -173,6 +180,7 @@ func (p *parser) comparison() operand {
 			p.consume()
 			not = 1
 		}
+
 		switch op := p.consume().kind; op {
 		case tokBetween:
 			low := p.unary()
@@ -189,8 +197,10 @@ func (p *parser) comparison() operand {
 			must(p.checkOrdered(left, p.unary()))
 			p.emit(opGreater+opcode(op-tokGreater), 0)
 		}
+
 		left = p.booleanResult(left)
 	}
+
 	return left
 }
 
@@ -231,6 +241,7 @@ func (p *parser) unary() operand {
 		p.emit(opNot, 0)
 		return p.booleanResult(o)
 	}
+
 	return p.primary(t)
 }
 
@@ -243,6 +254,7 @@ func (p *parser) checkPlusOperand(plus token) {
 	if err != nil && strings.HasPrefix(err.Message, syntaxError) {
 		panic(p.unexpected(plus, unaryTokens))
 	}
+
 	must(err)
 	p.checkedUpTo = trial.at
 	if trial.n > 0 {
@@ -267,6 +279,7 @@ func (p *parser) primary(t token) operand {
 		if p.consume().kind == tokFloat {
 			parse = parseFloat
 		}
+
 		v, err := parse(image)
 		if !p.dry {
 			must(err)
@@ -278,6 +291,7 @@ func (p *parser) primary(t token) operand {
 		p.consume()
 		return p.emitConstant(value{})
 	}
+
 	panic(p.unexpected(t, unaryTokens|setOf(tokPlus)))
 }
 
@@ -301,11 +315,13 @@ func (p *parser) checkEqual(left, right operand) *Error {
 	if p.dry {
 		return nil
 	}
+
 	for _, o := range []operand{left, right} {
 		if o.isConstant() && o.value.kind == null {
 			return &Error{runtimeError + "'" + p.render(o) + "' cannot be compared."}
 		}
 	}
+
 	if left.class == classLiteral && right.class == classConstant {
 		return &Error{runtimeError + "'" + p.render(left) + "' cannot be compared with '" + p.render(right) + "'"}
 	}
@@ -317,11 +333,13 @@ func (p *parser) checkOrdered(operands ...operand) *Error {
 	if p.dry {
 		return nil
 	}
+
 	for _, o := range operands {
 		if o.isBoolean() || (o.class == classConstant && o.value.kind == text) {
 			return &Error{runtimeError + "Value '" + p.render(o) + "' cannot be compared."}
 		}
 	}
+
 	return nil
 }
 
@@ -330,6 +348,7 @@ func (p *parser) checkBetween(left, low, high operand, not bool) *Error {
 	if p.dry {
 		return nil
 	}
+
 	if !not && low.isConstant() && high.isConstant() {
 		if low.value.kind == null || high.value.kind == null {
 			return &Error{runtimeError + "Illegal values of between, values can not be null!"}
@@ -338,6 +357,7 @@ func (p *parser) checkBetween(left, low, high operand, not bool) *Error {
 			return err
 		}
 	}
+
 	return p.checkOrdered(left, low, left, high)
 }
 
@@ -350,6 +370,7 @@ func checkRange(low, high value) *Error {
 		return &Error{runtimeError + "Illegal values of between, left value(" + low.javaString() +
 			") must less than or equal to right value(" + high.javaString() + ")"}
 	}
+
 	return nil
 }
 

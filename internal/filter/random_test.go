@@ -23,6 +23,7 @@ type writer struct {
 func (w *writer) expression() string {
 	w.b.Reset()
 	w.or(2 + w.IntN(4))
+
 	s := w.b.String()
 	switch w.IntN(6) {
 	case 0:
@@ -30,6 +31,7 @@ func (w *writer) expression() string {
 	case 1:
 		return s + w.one(" -- end", " -- end\n", " /* x */", " b ?", ")", " NOT", " /* x", "'", " 1")
 	}
+
 	return s
 }
 
@@ -62,9 +64,11 @@ func (w *writer) and(depth int) {
 func (w *writer) predicate() {
 	name := w.name()
 	not := w.one("", "", "NOT ")
+
 	number := func() string {
 		return w.one("-", "", "", "+") + w.one("0", "1", "5", "5l", "10", "2147483648", "0.5", "5.0", "5e0", "1e3")
 	}
+
 	switch w.IntN(9) {
 	case 0:
 		w.say(name + w.one(" IS NULL", " IS NOT NULL", " is null"))
@@ -92,7 +96,9 @@ func (w *writer) equality(depth int) {
 		w.predicate()
 		return
 	}
+
 	w.comparison(depth)
+
 	for w.IntN(3) == 0 {
 		switch w.IntN(4) {
 		case 0, 1:
@@ -108,6 +114,7 @@ func (w *writer) equality(depth int) {
 
 func (w *writer) comparison(depth int) {
 	w.unary(depth)
+
 	for n := w.IntN(5); n > 2; n -= 2 {
 		not := w.one("", "", "NOT ")
 		switch w.IntN(5) {
@@ -142,6 +149,7 @@ func (w *writer) unary(depth int) {
 	for w.IntN(7) == 0 {
 		w.say(w.one("NOT", "-", "+", "-", "not"))
 	}
+
 	switch n := w.IntN(12); {
 	case n < 5:
 		w.say(w.name())
@@ -196,6 +204,7 @@ func (w *writer) damage(s string) string {
 			words[at] = words[at][:cut]
 		}
 	}
+
 	return strings.ToValidUTF8(strings.Join(words, w.one(" ", "\n", "\t")), "\uFFFD")
 }
 
@@ -225,10 +234,12 @@ func randomExpressions(n int, seed uint64) queries {
 	for range 40 {
 		properties = append(properties, w.properties())
 	}
+
 	var expressions []string
 	for range n {
 		expressions = append(expressions, w.expression())
 	}
+
 	return expressionQueries("random", properties, expressions, func(t *testing.T, outputs []evalResult) {
 		t.Logf("seed %d", seed)
 		counts := map[string]int{}
@@ -242,6 +253,7 @@ func randomExpressions(n int, seed uint64) queries {
 				}
 			}
 		}
+
 		t.Logf("%d expressions, %d wrong; %v", len(expressions), wrong, counts)
 	})
 }

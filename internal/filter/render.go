@@ -26,6 +26,7 @@ func (p *parser) render(o operand) string {
 	if len(code) > maxRendered {
 		return stackOverflow
 	}
+
 	var stack []string
 	for _, in := range code {
 		if in.op == opAndJump || in.op == opOrJump || in.op == opCast {
@@ -36,6 +37,7 @@ func (p *parser) render(o operand) string {
 		s := p.renderOne(in, stack[base:])
 		stack = append(stack[:base], s[:min(len(s), maxMessage)])
 	}
+
 	return stack[0]
 }
 
@@ -56,6 +58,7 @@ func (p *parser) renderOne(in instruction, s []string) string {
 	case opNotIn:
 		return s[0] + " NOT IN ( " + strings.Join(hashOrder(p.lists[in.arg].strings), ", ") + " )"
 	}
+
 	if len(s) == 2 {
 		return "(" + s[0] + " " + opSymbols[in.op] + " " + s[1] + ")"
 	}
@@ -72,6 +75,7 @@ func (v value) String() string {
 	case text:
 		return "'" + strings.ReplaceAll(v.s, "'", "''") + "'"
 	}
+
 	return v.javaString()
 }
 
@@ -85,6 +89,7 @@ func (v value) javaString() string {
 	case double:
 		return doubleString(v.float())
 	}
+
 	return strconv.FormatInt(v.n, 10)
 }
 
@@ -98,10 +103,12 @@ func doubleString(f float64) string {
 		}
 		return s
 	}
+
 	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(f, 'E', -1, 64), "E")
 	if !strings.Contains(mantissa, ".") { // two digits may be nearer to the number
 		mantissa, exponent, _ = strings.Cut(strconv.FormatFloat(f, 'E', 1, 64), "E")
 	}
+
 	sign := ""
 	if strings.HasPrefix(exponent, "-") {
 		sign = "-"
@@ -117,10 +124,12 @@ func hashOrder(list []string) []string {
 	if len(list) < minHashedElements {
 		return list
 	}
+
 	size := 1
 	for size < max(len(list)*4/3+1, 16) {
 		size *= 2
 	}
+
 	var set []string
 	buckets := make(map[string]int, len(list))
 	for _, s := range list {
@@ -133,6 +142,7 @@ func hashOrder(list []string) []string {
 			set = append(set, s)
 		}
 	}
+
 	slices.SortStableFunc(set, func(a, b string) int { return buckets[a] - buckets[b] })
 	return set
 }

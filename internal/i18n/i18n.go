@@ -83,6 +83,7 @@ func formatArg(verb string, arg any) (m Message) {
 	case translatable:
 		m = arg.Translatable()
 	}
+
 	if text := fmt.Sprintf(verb, arg); text != m.Text {
 		return Plain(text)
 	}
@@ -202,10 +203,12 @@ func MessageOf(err error) Message {
 				return parts[len(parts)-1]
 			}
 		}
+
 		if m := Join(parts, "\n"); m.Text == text {
 			return m
 		}
 	}
+
 	if cause := errors.Unwrap(err); cause != nil {
 		m := MessageOf(cause)
 		if prefix, ok := strings.CutSuffix(text, m.Text); ok && prefix == "" {
@@ -214,6 +217,7 @@ func MessageOf(err error) Message {
 			return Sprintf("%s%s", prefix, m)
 		}
 	}
+
 	return Plain(text)
 }
 

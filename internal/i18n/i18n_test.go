@@ -12,6 +12,7 @@ import (
 
 func TestErrorf(t *testing.T) {
 	t.Parallel()
+
 	inner := Errorf("opening %q: %w", "a", fs.ErrNotExist)
 	innerMessage := Message{`opening %q: %w`, []Message{Plain(`"a"`), Plain("file does not exist")}, inner.Error()}
 	two := Errorf("%w: %w", fs.ErrClosed, inner)

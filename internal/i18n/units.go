@@ -18,6 +18,7 @@ func Micros[T int64 | float64](micros T) string {
 	if us < 0 {
 		return "−" + Micros(-us)
 	}
+
 	for _, unit := range []struct {
 		name      string
 		size, end float64
@@ -30,6 +31,7 @@ func Micros[T int64 | float64](micros T) string {
 			return strconv.FormatFloat(v, 'f', decimals, 64) + unit.name
 		}
 	}
+
 	return LongDuration(time.Duration(us) * time.Microsecond)
 }
 
@@ -45,6 +47,7 @@ func LongDuration(d time.Duration) string {
 	case m > 0:
 		return fmt.Sprintf("%d min %d s", m, s)
 	}
+
 	return fmt.Sprintf("%d s", s)
 }
 
@@ -58,9 +61,11 @@ func Count(n int64) string {
 	if n < 0 {
 		sign, s = "−", s[1:]
 	}
+
 	for i := len(s) - 3; i > 0; i -= 3 {
 		s = s[:i] + "," + s[i:]
 	}
+
 	return sign + s
 }
 
@@ -113,6 +118,7 @@ func formatDigits(v float64) string {
 	case v < 100:
 		return strconv.FormatFloat(v, 'f', 1, 64)
 	}
+
 	return Count(int64(math.Round(v)))
 }
 
@@ -121,11 +127,13 @@ func Round3(v float64) float64 {
 	if v == 0 || math.IsNaN(v) || math.IsInf(v, 0) {
 		return v
 	}
+
 	exp := 2 - math.Floor(math.Log10(math.Abs(v)))
 	scale := math.Pow(10, math.Abs(exp)) // a power of ten above one is exact
 	if exp < 0 {
 		return math.Round(v/scale) * scale
 	}
+
 	return math.Round(v*scale) / scale
 }
 

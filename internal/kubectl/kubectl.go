@@ -52,10 +52,12 @@ func (c Client) Run(ctx context.Context, input []byte, args ...string) ([]byte, 
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout,
 		i18n.Errorf("kubectl %s: no response from the API server within %s", args[0], timeout))
 	defer cancel()
+
 	var stderr strings.Builder
 	cmd := c.Command(ctx, args...)
 	cmd.Stdin = bytes.NewReader(input)
 	cmd.Stderr = &stderr
+
 	out, err := cmd.Output()
 	switch {
 	case err == nil:
@@ -65,6 +67,7 @@ func (c Client) Run(ctx context.Context, input []byte, args ...string) ([]byte, 
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	}
+
 	return nil, i18n.Errorf("kubectl %s: %s", args[0], cmp.Or(Message(stderr.String()), err.Error()))
 }
 
@@ -113,6 +116,7 @@ func (c Client) Resolve(ctx context.Context) (Client, error) {
 	case c.Context == "" && c.Namespace != "" && os.Getenv("KUBERNETES_SERVICE_HOST") != "":
 		return c, nil // in a pod, kubectl uses the pod's service account
 	}
+
 	return c, i18n.Errorf(
 		"no Kubernetes cluster is selected: set KUBECONFIG, or name one of the kubeconfig's contexts with --context (%w)", err)
 }

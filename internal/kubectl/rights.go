@@ -20,11 +20,13 @@ func (c Client) MissingRights(ctx context.Context, rights []Right) (string, erro
 	for _, r := range rights {
 		reviews = fmt.Appendf(reviews, accessReview, c.Namespace, r.Verb, r.Group, r.Resource, r.Subresource)
 	}
+
 	const printDenied = `--output=go-template={{if not .status.allowed}}{{with .spec.resourceAttributes}}` +
 		`{{.verb}} {{.resource}}{{with .subresource}}/{{.}}{{end}}, {{end}}{{end}}`
 	denied, err := c.Run(ctx, reviews, "create", "--filename=-", "--validate=false", printDenied)
 	if err != nil && ctx.Err() == nil {
 		err = i18n.Errorf("cannot use the Kubernetes cluster of context %q: %w", c.Context, err)
 	}
+
 	return strings.TrimSuffix(string(denied), ", "), err
 }

@@ -23,6 +23,7 @@ func Parse(name string, data []byte) (entries []Entry, err error) {
 	if len(data) > maxPropertiesSize || max(bytes.Count(data, []byte("\n")), bytes.Count(data, []byte("\r"))) > maxPropertiesLines {
 		return nil, fmt.Errorf("%s: more than %d bytes or %d lines of settings", name, maxPropertiesSize, maxPropertiesLines)
 	}
+
 	for _, l := range logicalLines(decodeText(data)) {
 		key, value := splitEntry(l.text)
 		k, err1 := unescape(key)
@@ -32,6 +33,7 @@ func Parse(name string, data []byte) (entries []Entry, err error) {
 		}
 		entries = append(entries, Entry{k, v, l.number})
 	}
+
 	return entries, nil
 }
 
@@ -75,15 +77,18 @@ func logicalLines(s string) []line {
 			}
 			first = i + 1
 		}
+
 		if isContinued(l) {
 			joined.WriteString(l[:len(l)-1])
 			continue
 		}
+
 		joined.WriteString(l)
 		lines = append(lines, line{joined.String(), first})
 		joined.Reset()
 		first = 0
 	}
+
 	if first > 0 { // the last line ends in a backslash
 		lines = append(lines, line{joined.String(), first})
 	}
@@ -108,11 +113,13 @@ func splitEntry(l string) (key, value string) {
 			break
 		}
 	}
+
 	key = l[:end]
 	value = strings.TrimLeft(l[end:], blanks)
 	if value != "" && (value[0] == '=' || value[0] == ':') {
 		value = strings.TrimLeft(value[1:], blanks)
 	}
+
 	return key, value
 }
 
@@ -124,6 +131,7 @@ func unescape(s string) (string, error) {
 	if strings.IndexByte(s, '\\') < 0 {
 		return s, nil
 	}
+
 	var units []uint16
 	for i := 0; i < len(s); {
 		r, n := utf8.DecodeRuneInString(s[i:])
@@ -132,6 +140,7 @@ func unescape(s string) (string, error) {
 			if i == len(s) {
 				break
 			}
+
 			r, n = utf8.DecodeRuneInString(s[i:])
 			i += n
 			if at := strings.IndexRune(controlLetters, r); at >= 0 {
@@ -140,17 +149,21 @@ func unescape(s string) (string, error) {
 				if len(s) < i+4 {
 					return "", strconv.ErrSyntax
 				}
+
 				u, err := strconv.ParseUint(s[i:i+4], 16, 16)
 				if err != nil {
 					return "", err
 				}
+
 				units = append(units, uint16(u))
 				i += 4
 				continue
 			}
 		}
+
 		units = utf16.AppendRune(units, r)
 	}
+
 	return string(utf16.Decode(units)), nil
 }
 
@@ -172,5 +185,6 @@ func Escape(s string, key bool) string {
 			b.WriteRune(r)
 		}
 	}
+
 	return b.String()
 }

@@ -62,6 +62,7 @@ func ConcealValue(key, value string) string {
 	case quantity.MatchString(value), publicKey.MatchString(key):
 		return ConcealURLs(value)
 	}
+
 	return Concealed
 }
 
@@ -113,6 +114,7 @@ func ConcealConfig(text []byte) []byte {
 		text, _ = json.MarshalIndent(ConcealSettings(settings), "", "  ") // cannot fail
 		return text
 	}
+
 	return configLine.ReplaceAllFunc(text, func(line []byte) []byte {
 		m := configLine.FindStringSubmatch(string(line))
 		value := strings.ReplaceAll(m[3], `\`, "") // properties escape the colon of a URL
@@ -134,13 +136,16 @@ func NewFilter(command string, settings map[string]string) *strings.Replacer {
 			pairs = append(pairs, value, shown)
 		}
 	}
+
 	for key, value := range settings {
 		add(value, ConcealValue(key, value))
 	}
+
 	for _, m := range argument.FindAllStringSubmatch(command, -1) {
 		if ConcealCommand(m[0]) != m[0] {
 			add(strings.Trim(m[2], `'"`), Concealed)
 		}
 	}
+
 	return strings.NewReplacer(pairs...)
 }

@@ -9,6 +9,7 @@ import (
 // A stalled queue keeps its oldest jobs, and reports the skipped ones in their place.
 func TestStalledQueue(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		q := New(2)
 		release := make(chan struct{})

@@ -41,6 +41,7 @@ func (b Brokers) Queues(topic string) ([]History, error) {
 		if b[name] == nil || b[name].MappingDetail == nil {
 			return nil, fmt.Errorf("topic %s is on %s already, and is not static", topic, name)
 		}
+
 		m := b[name].MappingDetail
 		switch {
 		case m.Dirty || m.BrokerName != name || m.Topic != topic:
@@ -51,6 +52,7 @@ func (b Brokers) Queues(topic string) ([]History, error) {
 			return nil, fmt.Errorf("%s knows topic %s in epoch %d with %d queues, %s in epoch %d with %d",
 				name, topic, m.Epoch, m.TotalQueues, first.BrokerName, first.Epoch, first.TotalQueues)
 		}
+
 		for id := range m.HostedQueues {
 			h := LedHistory(m, id)
 			if h != nil && found[id] != nil {
@@ -61,6 +63,7 @@ func (b Brokers) Queues(topic string) ([]History, error) {
 			}
 		}
 	}
+
 	if first == nil {
 		return nil, nil
 	}
@@ -73,12 +76,14 @@ func (b Brokers) checkComplete(found map[int32]History, total int32) ([]History,
 	if len(found) != int(total) {
 		return nil, fmt.Errorf("%d queues have a leader, want %d", len(found), total)
 	}
+
 	queues := make([]History, total)
 	used := map[protocol.MessageQueue]bool{}
 	for id, h := range found {
 		if id < 0 || id >= total {
 			return nil, fmt.Errorf("queue ID %d is out of range for %d queues", id, total)
 		}
+
 		queues[id] = h
 		if err := h.Check(); err != nil {
 			return nil, fmt.Errorf("queue %d: %w", id, err)
@@ -86,6 +91,7 @@ func (b Brokers) checkComplete(found map[int32]History, total int32) ([]History,
 		if h.At(0) == nil {
 			return nil, fmt.Errorf("queue %d has no logical start offset yet", id)
 		}
+
 		for i := range h {
 			physical := protocol.MessageQueue{BrokerName: h[i].BrokerName, QueueID: h[i].QueueID}
 			home := b[physical.BrokerName]
@@ -96,6 +102,7 @@ func (b Brokers) checkComplete(found map[int32]History, total int32) ([]History,
 			used[physical] = true
 		}
 	}
+
 	return queues, nil
 }
 
@@ -111,6 +118,7 @@ func (b Brokers) Grow(topic string, total int32, targets []string, now int64) (*
 	case total > maxQueues:
 		return nil, fmt.Errorf("a static topic can have %d queues at most", maxQueues)
 	}
+
 	led := countLed(queues)
 	names := slices.Concat(targets, slices.Collect(maps.Keys(b)))
 	for id := int32(len(queues)); id < total; id++ {
@@ -121,6 +129,7 @@ func (b Brokers) Grow(topic string, total int32, targets []string, now int64) (*
 		part := b.newPart(topic, name) // first, because it creates HostedQueues
 		b[name].MappingDetail.HostedQueues[id] = []Part{part}
 	}
+
 	return b.finish(&Plan{Topic: topic, Type: Create}, total, now)
 }
 
@@ -134,6 +143,7 @@ func (b Brokers) Move(topic string, targets []string, now int64) (*Plan, error) 
 	case len(queues) == 0:
 		return nil, fmt.Errorf("there is no static topic %s", topic)
 	}
+
 	quota := quotas(queues, targets)
 	var toMove []int32
 	for id, h := range queues {
@@ -143,6 +153,7 @@ func (b Brokers) Move(topic string, targets []string, now int64) (*Plan, error) 
 			toMove = append(toMove, int32(id))
 		}
 	}
+
 	p := &Plan{Topic: topic, Type: Remap}
 	for _, name := range slices.Sorted(maps.Keys(quota)) {
 		for range quota[name] {
@@ -150,6 +161,7 @@ func (b Brokers) Move(topic string, targets []string, now int64) (*Plan, error) 
 			toMove = toMove[1:]
 		}
 	}
+
 	return b.finish(p, int32(len(queues)), now)
 }
 
@@ -210,6 +222,7 @@ func (b Brokers) addBroker(topic, name string) {
 			TopicQueueMappingInfo: protocol.TopicQueueMappingInfo{Topic: topic, Scope: Scope, BrokerName: name},
 		}}
 	}
+
 	if m := b[name].MappingDetail; m.HostedQueues == nil {
 		m.HostedQueues = map[int32][]Part{}
 	}
@@ -225,10 +238,12 @@ func (b Brokers) finish(p *Plan, total int32, now int64) (*Plan, error) {
 	for _, c := range b {
 		p.Epoch = max(p.Epoch, c.MappingDetail.Epoch+epochStep)
 	}
+
 	for _, c := range b {
 		c.MappingDetail.Epoch = p.Epoch
 		c.MappingDetail.TotalQueues = total
 	}
+
 	if _, err := b.Queues(p.Topic); err != nil {
 		return nil, fmt.Errorf("the plan is inconsistent: %w", err)
 	}
@@ -242,6 +257,7 @@ func (p *Plan) AddBrokers(names ...string) {
 	for _, c := range p.Brokers {
 		total = max(total, c.MappingDetail.TotalQueues)
 	}
+
 	for _, name := range names {
 		if p.Brokers[name] == nil {
 			p.Brokers.addBroker(p.Topic, name)
@@ -262,14 +278,17 @@ func (p *Plan) AssignOffsets(end func(*Part) (int64, error)) error {
 			if len(h) < 2 || h[len(h)-1].LogicOffset >= 0 {
 				continue
 			}
+
 			old := &h[len(h)-2]
 			at, err := end(old)
 			if err != nil {
 				return err
 			}
+
 			h[len(h)-1].LogicOffset = nextPartOffset(Logical(old, at))
 		}
 	}
+
 	return nil
 }
 

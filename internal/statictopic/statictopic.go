@@ -98,6 +98,7 @@ func (h History) PullResponse(p *Part, requested int64, a Pull) Pull {
 	case requested >= a.Max && p.Gen < h[len(h)-1].Gen:
 		a.Code = protocol.RespPullNotFound // the next part cannot be read yet
 	}
+
 	return h.Translate(p, a)
 }
 
@@ -125,6 +126,7 @@ func (h History) Check() error {
 			return fmt.Errorf("part %d begins at offset %d, within the one before it", i, p.LogicOffset)
 		}
 	}
+
 	return nil
 }
 
@@ -140,10 +142,12 @@ func (h History) checkContinues(old History, sameEpoch bool) error {
 	case len(h) == 0:
 		return errRewritten
 	}
+
 	byGen := map[int32]*Part{}
 	for i := range h {
 		byGen[h[i].Gen] = &h[i]
 	}
+
 	for i := range old {
 		before := &old[i]
 		after := byGen[before.Gen]
@@ -155,6 +159,7 @@ func (h History) checkContinues(old History, sameEpoch bool) error {
 			return fmt.Errorf("%w: %+v became %+v", errRewritten, *before, *after)
 		}
 	}
+
 	if last := old[len(old)-1].Gen; sameEpoch && h[len(h)-1].Gen != last {
 		return fmt.Errorf("%w: another broker leads it, and the epoch is the same", errRewritten)
 	}
@@ -198,6 +203,7 @@ func Leaders(route *protocol.TopicRouteData) map[int32]string {
 			}
 		}
 	}
+
 	return leaders
 }
 
@@ -226,14 +232,17 @@ func Update(old, next *Mapping, force bool) error {
 	if next.TotalQueues > maxQueues {
 		return fmt.Errorf("static topic %s would have %d queues, want %d at most", next.Topic, next.TotalQueues, maxQueues)
 	}
+
 	for id, parts := range next.HostedQueues {
 		if err := History(parts).Check(); err != nil {
 			return fmt.Errorf("queue %d of static topic %s: %w", id, next.Topic, err)
 		}
 	}
+
 	if next.HostedQueues == nil {
 		next.HostedQueues = map[int32][]Part{}
 	}
+
 	switch {
 	case old == nil:
 		return nil
@@ -242,6 +251,7 @@ func Update(old, next *Mapping, force bool) error {
 	case !force && next.Scope != old.Scope:
 		return fmt.Errorf("static topic %s is of scope %s, the request of scope %s", next.Topic, old.Scope, next.Scope)
 	}
+
 	for id, before := range old.HostedQueues {
 		after, has := next.HostedQueues[id]
 		if !force && (has || next.Epoch == old.Epoch) {
@@ -249,9 +259,11 @@ func Update(old, next *Mapping, force bool) error {
 				return fmt.Errorf("queue %d of static topic %s: %w", id, next.Topic, err)
 			}
 		}
+
 		if !has {
 			next.HostedQueues[id] = before
 		}
 	}
+
 	return nil
 }

@@ -20,6 +20,7 @@ var moved = History{
 
 func TestAt(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		h        History
 		offset   int64
@@ -37,6 +38,7 @@ func TestAt(t *testing.T) {
 			t.Errorf("offset %d comes back as %d", c.offset, Logical(p, c.physical))
 		}
 	}
+
 	if p := moved[1:].At(7); p != &moved[1] || Physical(p, 7) != 0 {
 		t.Error("an offset in a forgotten part does not count as the first one that is left")
 	}
@@ -47,9 +49,11 @@ func TestAt(t *testing.T) {
 
 func TestAnswer(t *testing.T) {
 	t.Parallel()
+
 	const found, none, again, gone = protocol.RespSuccess, protocol.RespPullNotFound, protocol.RespPullRetryImmediately, protocol.RespPullOffsetMoved
 	whole := History{moved[0], moved[1], moved[2]}
 	whole[2].LogicOffset = 20_000
+
 	for _, c := range []struct {
 		name  string
 		h     History
@@ -77,9 +81,11 @@ func TestAnswer(t *testing.T) {
 
 func TestCheck(t *testing.T) {
 	t.Parallel()
+
 	part := func(gen int32, logic, end int64) Part {
 		return Part{Gen: gen, BrokerName: "a", LogicOffset: logic, EndOffset: end}
 	}
+
 	for name, c := range map[string]struct {
 		h  History
 		ok bool
@@ -102,6 +108,7 @@ func TestCheck(t *testing.T) {
 
 func TestUpdate(t *testing.T) {
 	t.Parallel()
+
 	mapping := func(epoch int64, queues map[int32][]Part) *Mapping {
 		m := &Mapping{HostedQueues: queues}
 		m.Topic = "T"
@@ -110,6 +117,7 @@ func TestUpdate(t *testing.T) {
 		m.Epoch = epoch
 		return m
 	}
+
 	queue := func(h History) map[int32][]Part { return map[int32][]Part{0: h} }
 	placed := History{moved[0], moved[1], moved[2]}
 	placed[2].LogicOffset = 20_000
@@ -117,6 +125,7 @@ func TestUpdate(t *testing.T) {
 	huge.TotalQueues = math.MaxInt32
 	elsewhere := History{moved[0], moved[1]}
 	elsewhere[1].BrokerName = "c"
+
 	for _, c := range []struct {
 		name      string
 		old, next *Mapping
@@ -176,19 +185,25 @@ func (w *world) change(t *rapid.T, p *Plan, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w.look(t)
+
 	for range len(w.queues) - len(w.sent) {
 		w.sent = append(w.sent, nil)
 		w.got = append(w.got, nil)
 		w.at = append(w.at, 0)
 	}
+
 	w.send(t)
+
 	for id := range w.sent {
 		w.pull(t, id)
 	}
+
 	if err := p.AssignOffsets(func(p *Part) (int64, error) { return int64(len(w.stored[place(p)])), nil }); err != nil {
 		t.Fatal(err)
 	}
+
 	w.look(t)
 }
 
@@ -217,10 +232,12 @@ func (w *world) pull(t *rapid.T, id int) bool {
 		a.Code = protocol.RespSuccess
 		a.Next = most
 	}
+
 	a = h.PullResponse(p, requested, a)
 	if a.Next < w.at[id] || a.Next > a.Max {
 		t.Fatalf("a consumer at %d is sent to %d of %d", w.at[id], a.Next, a.Max)
 	}
+
 	w.at[id] = a.Next
 	return a.Code != protocol.RespPullNotFound
 }
@@ -229,11 +246,13 @@ func (w *world) pull(t *rapid.T, id int) bool {
 // messages, each once and in order.
 func TestConsumersMissNothing(t *testing.T) {
 	t.Parallel()
+
 	rapid.Check(t, func(t *rapid.T) {
 		w := &world{brokers: Brokers{}, stored: map[protocol.MessageQueue][]int{}, names: []string{"a", "b", "c", "d"}}
 		targets := rapid.SliceOfNDistinct(rapid.SampledFrom(w.names), 1, 3, rapid.ID[string])
 		p, err := w.brokers.Grow("T", rapid.Int32Range(1, 5).Draw(t, "queues"), targets.Draw(t, "first"), w.now)
 		w.change(t, p, err)
+
 		t.Repeat(map[string]func(*rapid.T){
 			"send": w.send,
 			"pull": func(t *rapid.T) { w.pull(t, rapid.IntRange(0, len(w.sent)-1).Draw(t, "queue")) },
@@ -246,6 +265,7 @@ func TestConsumersMissNothing(t *testing.T) {
 				w.change(t, p, err)
 			},
 		})
+
 		for id := range w.sent {
 			for w.pull(t, id) {
 			}
@@ -259,10 +279,12 @@ func TestConsumersMissNothing(t *testing.T) {
 // TestMove moves as few queues as possible, and lets all targets lead about as many.
 func TestMove(t *testing.T) {
 	t.Parallel()
+
 	b := Brokers{}
 	if _, err := b.Grow("T", 5, []string{"a", "b"}, 1); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		targets []string
 		want    string // leaders after the move
@@ -276,14 +298,17 @@ func TestMove(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		queues, err := b.Queues("T")
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		leaders := ""
 		for _, h := range queues {
 			leaders += " " + h.Leader()
 		}
+
 		if leaders != " "+c.want || fmt.Sprint(p.In) != c.in || fmt.Sprint(p.Out) != c.out {
 			t.Errorf("to %v: leaders%s, in %v, out %v", c.targets, leaders, p.In, p.Out)
 		}
@@ -306,6 +331,7 @@ func TestNextPartOffset(t *testing.T) {
 // TestContradictions: nobody changes a topic about which its brokers disagree.
 func TestContradictions(t *testing.T) {
 	t.Parallel()
+
 	for name, spoil := range map[string]func(Brokers){
 		"not static":         func(b Brokers) { b["a"].MappingDetail = nil },
 		"no settings":        func(b Brokers) { b["a"] = nil },

@@ -39,13 +39,16 @@ func MinSeriesLength(o Options) int {
 func FindChangePoints(values []float64, o Options) []ChangePoint {
 	o = o.withDefaults()
 	random := rand.New(rand.NewPCG(o.Seed, uint64(len(values))))
+
 	finite := make([]float64, len(values))
 	limit := finiteLimit(Metric{Base: values})
 	for i, v := range values {
 		finite[i] = min(v, limit)
 	}
+
 	places := splitSeries(finite, 0, o, random)
 	slices.Sort(places)
+
 	for { // remove the smallest change until all reach MinEffect
 		points := compareSegments(values, places, o)
 		weakest := -1
@@ -54,9 +57,11 @@ func FindChangePoints(values []float64, o Options) []ChangePoint {
 				weakest = i
 			}
 		}
+
 		if weakest < 0 {
 			return points
 		}
+
 		places = slices.Delete(places, weakest, weakest+1)
 	}
 }
@@ -74,6 +79,7 @@ func compareSegments(values []float64, places []int, o Options) []ChangePoint {
 		}
 		all = append(all, ChangePoint{At: at, Effect: Compare(values[from:at], values[at:to], o)})
 	}
+
 	return all
 }
 
@@ -82,11 +88,13 @@ func splitSeries(values []float64, first int, o Options, random *rand.Rand) []in
 	if len(values) < 2*minSegment {
 		return nil
 	}
+
 	var f splitFinder
 	at, clear := f.bestSplit(values)
 	if clear <= 0 {
 		return nil
 	}
+
 	permutations := max(minPermutations, int(math.Ceil(minExceedances/o.alpha())))
 	allowed := int(o.alpha() * float64(permutations+1))
 	shuffled := slices.Clone(values)
@@ -99,6 +107,7 @@ func splitSeries(values []float64, first int, o Options, random *rand.Rand) []in
 			return nil
 		}
 	}
+
 	return slices.Concat(splitSeries(values[:at], first, o, random), []int{first + at},
 		splitSeries(values[at:], first+at, o, random))
 }
@@ -121,12 +130,14 @@ func (f *splitFinder) bestSplit(values []float64) (at int, distance float64) {
 		}
 		f.sums[n*n+k] = sum
 	}
+
 	before := 0.0 // distances of the pairs before t
 	for t := 1; t <= n-minSegment; t++ {
 		before += f.sums[(t-1)*n+t-1]
 		if t < minSegment {
 			continue
 		}
+
 		between, after := 0.0, 0.0
 		for k := t; k < n; k++ {
 			toLeft := f.sums[t*n+k]
@@ -135,6 +146,7 @@ func (f *splitFinder) bestSplit(values []float64) (at int, distance float64) {
 			if k-t+1 < minSegment {
 				continue
 			}
+
 			a, b := float64(t), float64(k-t+1)
 			q := a * b / (a + b) * (2*between/(a*b) - 2*before/(a*(a-1)) - 2*after/(b*(b-1)))
 			if q > distance {
@@ -142,5 +154,6 @@ func (f *splitFinder) bestSplit(values []float64) (at int, distance float64) {
 			}
 		}
 	}
+
 	return at, distance
 }

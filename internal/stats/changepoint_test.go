@@ -10,6 +10,7 @@ import (
 
 func TestFindChangePoints(t *testing.T) {
 	t.Parallel()
+
 	random := rand.New(rand.NewPCG(11, 12))
 	row := func(parts ...float64) (all []float64) {
 		for _, centre := range parts {
@@ -17,8 +18,10 @@ func TestFindChangePoints(t *testing.T) {
 		}
 		return all
 	}
+
 	outlier := row(100, 100)
 	outlier[7] = 900
+
 	for _, c := range []struct {
 		name   string
 		values []float64
@@ -37,11 +40,13 @@ func TestFindChangePoints(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			found := FindChangePoints(c.values, Options{Better: results.Lower, Confidence: 0.99})
 			var at []int
 			for _, b := range found {
 				at = append(at, b.At)
 			}
+
 			near := func(a, b int) bool { return a-b <= 1 && b-a <= 1 }
 			if !slices.EqualFunc(at, c.want, near) {
 				t.Errorf("found %v, want %v in %.0f", at, c.want, c.values)
@@ -53,6 +58,7 @@ func TestFindChangePoints(t *testing.T) {
 // A perfect separation is found in MinSeriesLength runs, and not in three fewer.
 func TestMinSeriesLength(t *testing.T) {
 	t.Parallel()
+
 	for _, metrics := range []float64{1, 11, 200} {
 		o := Options{Confidence: 1 - 0.05/metrics}
 		lowest := MinSeriesLength(o)
@@ -64,6 +70,7 @@ func TestMinSeriesLength(t *testing.T) {
 					step[i] = 200
 				}
 			}
+
 			if got := FindChangePoints(step, o); len(got) != want {
 				t.Errorf("%v metrics, %d runs: %d changes, want %d", metrics, n, len(got), want)
 			}

@@ -34,6 +34,7 @@ func CompareAll(all []Metric, o Options) []Effect {
 		out[i] = compare(m.Base, m.Other, own, func(_, _ []float64) float64 { return 1 })
 		runs[0], runs[1] = max(runs[0], len(m.Base)), max(runs[1], len(m.Other))
 	}
+
 	chances := maxTPValues(all, out, runs, o)
 	for i, m := range all {
 		e := &out[i]
@@ -46,6 +47,7 @@ func CompareAll(all []Metric, o Options) []Effect {
 				normalQuantile(1-o.alpha()/float64(len(all))))
 		}
 	}
+
 	return out
 }
 
@@ -77,14 +79,17 @@ func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float
 		if len(r.values) == 0 || r.values[0] == r.values[len(r.values)-1] {
 			continue // constant, so never significant
 		}
+
 		ranks = append(ranks, r)
 		if Change(effects[i].Ratio) >= m.options(o).MinEffect {
 			large[i] = r.distance(other)
 		}
 	}
+
 	if len(large) == 0 {
 		return out
 	}
+
 	above, total := make([]int, len(all)), 0
 	forEachPermutation(other, runs[1], o.Seed, func(other []int) bool {
 		total++
@@ -93,6 +98,7 @@ func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float
 			d := r.distance(other)
 			up, down = max(up, d), min(down, d)
 		}
+
 		open := false
 		for i, d := range large {
 			if (d >= 0 && up >= d-1e-9) || (d < 0 && down <= d+1e-9) {
@@ -100,11 +106,14 @@ func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float
 			}
 			open = open || float64(above[i]) <= 2*o.alpha()*maxPermutations+10
 		}
+
 		return open
 	})
+
 	for i := range large {
 		out[i] = float64(above[i]) / float64(total)
 	}
+
 	return out
 }
 
@@ -121,6 +130,7 @@ func forEachPermutation(truth []int, n int, seed uint64, f func(other []int) boo
 		}
 		return
 	}
+
 	random := rand.New(rand.NewPCG(seed, uint64(len(truth))))
 	other := slices.Clone(truth)
 	for more, i := f(truth), 0; more && i < maxPermutations; i++ {
@@ -155,8 +165,10 @@ func rank(m Metric, baseRuns int) ranked {
 			}
 		}
 	}
+
 	add(m.Base, 0)
 	add(m.Other, baseRuns)
+
 	mean := sum / float64(max(1, len(all))) * 1e3
 	for i := range all {
 		switch {
@@ -165,16 +177,19 @@ func rank(m Metric, baseRuns int) ranked {
 		case mean > 0:
 			all[i].v /= mean
 		}
+
 		if m.Better == results.Higher {
 			all[i].v = -all[i].v
 		}
 	}
+
 	slices.SortFunc(all, func(a, b value) int { return cmp.Compare(a.v, b.v) })
 	r := ranked{}
 	for _, v := range all {
 		r.values = append(r.values, v.v)
 		r.runs = append(r.runs, v.run)
 	}
+
 	return r
 }
 
@@ -213,6 +228,7 @@ func (r ranked) medians(sampleOf []int, samples []sampleMedian) (spread float64)
 	for _, run := range r.runs {
 		samples[sampleOf[run]].runs++
 	}
+
 	for i, run := range r.runs {
 		s := &samples[sampleOf[run]]
 		if s.seen == (s.runs-1)/2 {
@@ -223,9 +239,11 @@ func (r ranked) medians(sampleOf []int, samples []sampleMedian) (spread float64)
 		}
 		s.seen++
 	}
+
 	for i, run := range r.runs {
 		spread += math.Abs(r.values[i] - samples[sampleOf[run]].median)
 	}
+
 	return spread/float64(len(r.runs)) + spreadFloor
 }
 
@@ -250,14 +268,17 @@ func CompareExtremes(samples [][]float64, base, other int, o Options) Effect {
 	if e.Result == TooFew || len(samples) < 3 {
 		return e
 	}
+
 	pairs := float64(len(samples)*(len(samples)-1)) / 2
 	e.Detectable = minDetectableChange(e, o.MinEffect, o.Confidence, normalQuantile(1-o.alpha()/2/pairs))
+
 	if e.Result.Differs() {
 		e.P = rangePValue(samples, o)
 		if e.P > o.alpha() {
 			e.Result = Inconclusive
 		}
 	}
+
 	return e
 }
 
@@ -270,6 +291,7 @@ func rangePValue(samples [][]float64, o Options) float64 {
 		all = append(all, s...)
 		of = append(of, slices.Repeat([]int{i}, len(s))...)
 	}
+
 	m := rank(Metric{Base: all}, len(all))
 	medians := make([]sampleMedian, len(samples))
 	truth := m.medianRange(of, medians)
@@ -281,6 +303,7 @@ func rangePValue(samples [][]float64, o Options) float64 {
 			above++
 		}
 	}
+
 	return float64(above) / float64(total)
 }
 
@@ -288,6 +311,7 @@ func rangePValue(samples [][]float64, o Options) float64 {
 func (r ranked) medianRange(sampleOf []int, samples []sampleMedian) float64 {
 	clear(samples)
 	spread := r.medians(sampleOf, samples)
+
 	low := math.Inf(1)
 	high := math.Inf(-1)
 	for _, s := range samples {
@@ -296,5 +320,6 @@ func (r ranked) medianRange(sampleOf []int, samples []sampleMedian) float64 {
 			high = max(high, s.median)
 		}
 	}
+
 	return (high - low) / spread
 }

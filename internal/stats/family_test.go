@@ -12,6 +12,7 @@ import (
 
 func TestCompareAll(t *testing.T) {
 	t.Parallel()
+
 	random := rand.New(rand.NewPCG(1, 2))
 	noise := func(n int, factor float64) []float64 { return runs(random, n, 100*factor, 0.03) }
 	metrics := func(n, m int, factor float64) []Metric {
@@ -21,6 +22,7 @@ func TestCompareAll(t *testing.T) {
 		}
 		return all
 	}
+
 	higher := metrics(8, 8, 0.7)
 	higher[0].Better = results.Higher
 	gap := metrics(8, 8, 1.5)
@@ -30,6 +32,7 @@ func TestCompareAll(t *testing.T) {
 	lost[0] = Metric{Base: make([]float64, 6), Other: []float64{1, 2, 1, 3, 1, 1}, Better: results.Lower}
 	own := metrics(8, 8, 1.5)
 	own[0].MinEffect = 0.8
+
 	for _, c := range []struct {
 		name string
 		all  []Metric
@@ -50,6 +53,7 @@ func TestCompareAll(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			for i, e := range CompareAll(c.all, Options{Confidence: 0.99, MinEffect: 0.1}) {
 				if i == 0 && e.Result != c.word {
 					t.Errorf("got %q with P %v and ratio %v, want %q", e.Result, e.P, e.Ratio, c.word)
@@ -63,6 +67,7 @@ func TestCompareAll(t *testing.T) {
 			}
 		})
 	}
+
 	if got := CompareAll(nil, Options{}); len(got) != 0 {
 		t.Errorf("no metrics gave %v", got)
 	}
@@ -71,6 +76,7 @@ func TestCompareAll(t *testing.T) {
 // The medians by counting have to be those by sorting.
 func TestDistance(t *testing.T) {
 	t.Parallel()
+
 	random := rand.New(rand.NewPCG(3, 4))
 	for range 200 {
 		m := Metric{Base: runs(random, 2+random.IntN(7), 50, 0.3), Other: runs(random, 2+random.IntN(7), 60, 0.3)}
@@ -78,12 +84,14 @@ func TestDistance(t *testing.T) {
 		for i := range m.Other {
 			of[len(m.Base)+i] = 1
 		}
+
 		spread := 0.0
 		for _, s := range [][]float64{m.Base, m.Other} {
 			for _, v := range s {
 				spread += math.Abs(math.Log(v) - logMedian(s))
 			}
 		}
+
 		want := (logMedian(m.Other) - logMedian(m.Base)) / (spread/float64(len(of)) + 0.005)
 		if got := rank(m, len(m.Base)).distance(of); math.Abs(got-want) > 1e-9 {
 			t.Fatalf("distance %v, want %v of %v", got, want, m)
@@ -112,10 +120,12 @@ func TestMinRunsAgainst(t *testing.T) {
 // found.
 func TestCompareExtremesErrorRates(t *testing.T) {
 	t.Parallel()
+
 	const trials = 200
 	for _, c := range []struct{ sides, runs int }{{3, 5}, {4, 6}, {8, 5}} {
 		t.Run(fmt.Sprint(c.sides, " sides of ", c.runs), func(t *testing.T) {
 			t.Parallel()
+
 			random := rand.New(rand.NewPCG(uint64(c.sides), uint64(c.runs)))
 			found := func(slower float64) (n int) {
 				for range trials {
@@ -126,16 +136,20 @@ func TestCompareExtremesErrorRates(t *testing.T) {
 							all[i][0] *= 1 + random.Float64()
 						}
 					}
+
 					for i := range all[1] {
 						all[1][i] *= slower
 					}
+
 					slices.SortFunc(all, func(a, b []float64) int { return int(1e6 * (Median(a) - Median(b))) })
 					if CompareExtremes(all, 0, c.sides-1, Options{Better: results.Lower, MinEffect: 0.001}).Result == Worse {
 						n++
 					}
 				}
+
 				return n
 			}
+
 			same := found(1)
 			slower := found(1.4)
 			t.Logf("of %d: %d when all are the same, %d when one is slower by 40 %%", trials, same, slower)

@@ -19,11 +19,13 @@ func interval(base, other []float64, o Options) (low, high float64) {
 	if minP(len(base), len(other)) > o.alpha() {
 		return 0, math.Inf(1)
 	}
+
 	low, high = rankInterval(base, other, o.Confidence)
 	if yuenLow, yuenHigh, ok := yuenInterval(base, other, o.Confidence); ok {
 		low = min(low, yuenLow)
 		high = max(high, yuenHigh)
 	}
+
 	ratio := Ratio(Median(base), Median(other))
 	return min(low, ratio), max(high, ratio)
 }
@@ -38,6 +40,7 @@ func rankInterval(base, other []float64, confidence float64) (low, high float64)
 			ratios = append(ratios, Ratio(b, v))
 		}
 	}
+
 	slices.Sort(ratios)
 	u := criticalU(len(base), len(other), confidence)
 	return ratios[u], ratios[len(ratios)-1-u]
@@ -61,6 +64,7 @@ func yuenInterval(base, other []float64, confidence float64) (low, high float64,
 	if !(variance > 1e-24) || math.IsInf(variance, 0) { // or NaN
 		return 0, 0, false
 	}
+
 	df := variance * variance / (variance1*variance1/df1 + variance2*variance2/df2)
 	half := distuv.StudentsT{Sigma: 1, Nu: df}.Quantile(0.5+confidence/2) * math.Sqrt(variance)
 	return math.Exp(mean2 - mean1 - half), math.Exp(mean2 - mean1 + half), true
@@ -73,10 +77,12 @@ func trimmedLogMean(sorted []float64) (mean, variance, df float64) {
 	if n == 5 { // three values would be left, which makes the interval needlessly wide
 		trim = 0
 	}
+
 	logs := make([]float64, len(sorted))
 	for i, v := range sorted {
 		logs[i] = math.Log(v)
 	}
+
 	// These fail only for empty input.
 	mean, _ = stats.TrimmedMean(logs, trim)
 	winsorized, _ := stats.Winsorize(logs, trim)
@@ -112,6 +118,7 @@ const (
 func mannWhitney(base, other []float64) float64 {
 	ranks, _ := stats.Rank(slices.Concat(base, other)) // fails only for empty input
 	rankSum, _ := stats.Sum(ranks[:len(base)])
+
 	n := float64(len(base))
 	m := float64(len(other))
 	u := rankSum - n*(n+1)/2
@@ -121,10 +128,12 @@ func mannWhitney(base, other []float64) float64 {
 	case u > n*m/2: // with ties the distribution is not symmetric, so take the observed tail
 		return mannWhitney(other, base)
 	}
+
 	tied := len(slices.Compact(slices.Sorted(slices.Values(ranks)))) < len(ranks)
 	if size := max(len(base), len(other)); size <= maxExactTied || (!tied && size <= maxExact) {
 		return min(1, 2*uCDF(ranks, len(base), u))
 	}
+
 	variance, _ := stats.SampleVariance(ranks)
 	return min(1, 2*stats.NormCdf(u+0.5, n*m/2, math.Sqrt(n*m/(n+m)*variance)))
 }
@@ -136,7 +145,9 @@ func uCDF(ranks []float64, n int, u float64) float64 {
 	for k := range ways {
 		ways[k] = make([]float64, limit+1)
 	}
+
 	ways[0][0] = 1
+
 	for _, rank := range ranks {
 		doubled := int(2 * rank)
 		for k := n; k > 0; k-- {
@@ -145,6 +156,7 @@ func uCDF(ranks []float64, n int, u float64) float64 {
 			}
 		}
 	}
+
 	total, _ := stats.Sum(ways[n])
 	return total / binomial(len(ranks), n)
 }

@@ -8,6 +8,7 @@ import (
 // TestCriticalU: the approximation never gives a shorter interval than the exact distribution.
 func TestCriticalU(t *testing.T) {
 	t.Parallel()
+
 	for n := 2; n <= 15; n++ {
 		for m := n; m <= 15; m++ {
 			ranks := make([]float64, n+m)
@@ -23,12 +24,14 @@ func TestCriticalU(t *testing.T) {
 
 func TestMannWhitney(t *testing.T) {
 	t.Parallel()
+
 	sequence := func(from, n int) (values []float64) {
 		for i := range n {
 			values = append(values, float64(from+i))
 		}
 		return values
 	}
+
 	for _, c := range []struct {
 		name string
 		a, b []float64

@@ -13,10 +13,12 @@ import (
 // a sample there is no such interval, so it has to be unbounded.
 func TestIntervalCoverage(t *testing.T) {
 	t.Parallel()
+
 	const trials, truth, minCoverage = 2000, 1.1, 0.94
 	logNormal := func(sigma float64) func(*rand.Rand) float64 {
 		return func(r *rand.Rand) float64 { return math.Exp(sigma * r.NormFloat64()) }
 	}
+
 	outliers := func(r *rand.Rand) float64 { return runs(r, 1, 1, 0.05)[0] }
 	skewed := func(r *rand.Rand) float64 { return 1 + r.ExpFloat64() }
 	for _, c := range []struct {
@@ -37,13 +39,16 @@ func TestIntervalCoverage(t *testing.T) {
 				for i := range base {
 					base[i] = c.base(random)
 				}
+
 				for i := range other {
 					other[i] = truth * c.other(random)
 				}
+
 				if e := Compare(base, other, Options{}); e.Low <= truth && truth <= e.High {
 					covered++
 				}
 			}
+
 			coverage := float64(covered) / trials
 			t.Logf("%s, %d against %d runs: %.1f%%", c.name, n[0], n[1], 100*coverage)
 			if coverage < minCoverage {
@@ -56,6 +61,7 @@ func TestIntervalCoverage(t *testing.T) {
 // Few series without a change may be found to have one.
 func TestChangePointFalseAlarms(t *testing.T) {
 	t.Parallel()
+
 	random := rand.New(rand.NewPCG(21, 22))
 	alarms := 0
 	const rows = 300
@@ -64,6 +70,7 @@ func TestChangePointFalseAlarms(t *testing.T) {
 			alarms++
 		}
 	}
+
 	t.Logf("%d of %d rows without a change were found to have one", alarms, rows)
 	if alarms > rows*8/100 {
 		t.Errorf("%d of %d rows without a change were found to have one, wanted about 5 %%", alarms, rows)

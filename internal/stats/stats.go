@@ -103,6 +103,7 @@ func compare(base, other []float64, o Options, test func(base, other []float64) 
 	if len(base) == 0 || len(other) == 0 {
 		return Effect{Base: Median(base), Other: Median(other), Ratio: 1, High: math.Inf(1), P: 1, Detectable: math.Inf(1)}
 	}
+
 	e := Effect{Base: Median(base), Other: Median(other), P: test(base, other)}
 	e.Ratio = Ratio(e.Base, e.Other)
 	e.Low, e.High = interval(base, other, o)
@@ -112,6 +113,7 @@ func compare(base, other []float64, o Options, test func(base, other []float64) 
 	if lowest <= o.alpha() {
 		e.Detectable = minDetectableChange(e, o.MinEffect, o.Confidence, normalQuantile(0.5+o.Confidence/2))
 	}
+
 	return e
 }
 
@@ -129,6 +131,7 @@ func (e Effect) classify(smallestP float64, o Options) Result {
 	case (e.Ratio > 1) == (o.Better == results.Higher):
 		return Better
 	}
+
 	return Worse
 }
 

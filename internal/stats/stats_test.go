@@ -10,6 +10,7 @@ import (
 
 func TestCompare(t *testing.T) {
 	t.Parallel()
+
 	inf := math.Inf(1)
 	base := []float64{100, 101, 99, 102, 98}
 	times := func(f float64) []float64 {
@@ -19,6 +20,7 @@ func TestCompare(t *testing.T) {
 		}
 		return out
 	}
+
 	for _, c := range []struct {
 		name        string
 		base, other []float64
@@ -55,16 +57,19 @@ func TestCompare(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			e := Compare(c.base, c.other, Options{Better: c.better})
 			if e.Result != c.word || math.Abs(e.Ratio-c.ratio) > 1e-9 {
 				t.Errorf("got %q, ratio %v, P %v, interval %v to %v; want %q, ratio %v", e.Result, e.Ratio, e.P, e.Low, e.High,
 					c.word, c.ratio)
 			}
+
 			for _, v := range []float64{e.Base, e.Other, e.Ratio, e.Low, e.High, e.P, e.Detectable} {
 				if math.IsNaN(v) || v < 0 {
 					t.Errorf("a metric that is none: %+v", e)
 				}
 			}
+
 			if e.Low > e.High || (e.Result == TooFew && !math.IsInf(e.Detectable, 1)) {
 				t.Errorf("interval %v to %v, detectable %v with %q", e.Low, e.High, e.Detectable, e.Result)
 			}
@@ -91,6 +96,7 @@ func runs(random *rand.Rand, n int, centre, spread float64) []float64 {
 // rare.
 func TestErrorRates(t *testing.T) {
 	t.Parallel()
+
 	const trials, truth = 200, 1.1
 	for _, n := range []int{4, 5, 10} {
 		random := rand.New(rand.NewPCG(7, uint64(n)))
@@ -111,6 +117,7 @@ func TestErrorRates(t *testing.T) {
 				alarms++
 			}
 		}
+
 		t.Logf("%2d runs a side: held %d, seen %d, alarms %d of %d", n, held, seen, alarms, trials)
 		if held < trials*90/100 || held > trials*99/100 {
 			t.Errorf("%d runs a side: the interval held the truth %d times of %d, wanted about 95 %%", n, held, trials)
@@ -126,11 +133,13 @@ func TestErrorRates(t *testing.T) {
 
 func TestMinRuns(t *testing.T) {
 	t.Parallel()
+
 	for confidence, want := range map[float64]int{0: 4, 0.9: 3, 0.95: 4, 0.99: 5, 0.999: 7} {
 		if got := MinRuns(confidence); got != want {
 			t.Errorf("confidence %v wants %d runs a side, got %d", confidence, want, got)
 		}
 	}
+
 	if got := Median([]float64{3, 1, 2, math.NaN(), 4}); got != 2.5 {
 		t.Errorf("the median is %v, want 2.5", got)
 	}
@@ -140,6 +149,7 @@ func TestMinRuns(t *testing.T) {
 // time, so the detectable change is larger.
 func TestDetectableWithLittleNoise(t *testing.T) {
 	t.Parallel()
+
 	const trials = 200
 	random := rand.New(rand.NewPCG(7, 1))
 	seen := 0
@@ -150,6 +160,7 @@ func TestDetectableWithLittleNoise(t *testing.T) {
 			seen++
 		}
 	}
+
 	if seen < trials*70/100 || seen > trials*92/100 {
 		t.Errorf("what is detectable was found %d times of %d, wanted about 80 %%", seen, trials)
 	}

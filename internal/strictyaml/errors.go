@@ -50,6 +50,7 @@ func (e *Error) Headline() i18n.Message {
 func (e *Error) Translatable() i18n.Message {
 	var b i18n.Builder
 	b.Printf("%s", e.Headline())
+
 	if e.Excerpt != "" {
 		number := "    "
 		if e.Line > 0 {
@@ -57,6 +58,7 @@ func (e *Error) Translatable() i18n.Message {
 		}
 		b.Printf("\n%s | %s\n     | %s", number, e.Excerpt, e.caret)
 	}
+
 	if e.Suggestion != "" {
 		b.Printf("\n       %s", e.suggestion)
 	}
@@ -89,14 +91,17 @@ func (e *Errors) Translatable() i18n.Message {
 	for _, one := range e.List {
 		b.Printf("%s\n\n", one)
 	}
+
 	if e.More > 0 {
 		b.Printf("(%d more are not shown)\n", e.More)
 	}
+
 	if n := len(e.List) + e.More; n != 1 {
 		b.Printf("%d errors in %s; nothing was started.", n, Printable(e.File))
 	} else {
 		b.Printf("1 error in %s; nothing was started.", Printable(e.File))
 	}
+
 	return b.Message()
 }
 
@@ -115,9 +120,11 @@ func (r *Reader) Errors() *Errors {
 	if len(r.errs) == 0 {
 		return nil
 	}
+
 	compare := func(a, b *Error) int {
 		return cmp.Or(a.at.Set-b.at.Set, a.at.File-b.at.File, a.Line-b.Line, a.Column-b.Column)
 	}
+
 	list := slices.SortedStableFunc(slices.Values(r.errs), compare)
 	list = slices.CompactFunc(list, func(a, b *Error) bool { return compare(a, b) == 0 && a.Message == b.Message })
 	all := &Errors{File: r.file(0).name, List: list[:min(len(list), maxErrors)], More: max(0, len(list)-maxErrors)}
@@ -128,6 +135,7 @@ func (r *Reader) Errors() *Errors {
 			r.addExcerpt(e, lines[e.Line-1])
 		}
 	}
+
 	return all
 }
 
@@ -137,11 +145,13 @@ func (r *Reader) addExcerpt(e *Error, line string) string {
 	notAtValue := func(other *Error) bool {
 		return other.at.sameLine(e.at) && !slices.ContainsFunc(r.values, other.at.startsIn)
 	}
+
 	if !r.ShowValues || slices.ContainsFunc(r.errs, notAtValue) || secret.ConcealText(line) != line {
 		columns := func(n int) int { return len([]rune(r.elideValues(line, e.at, n))) }
 		column, width = columns(column), columns(column+width-1)-columns(column)+1
 		line = r.elideValues(line, e.at, len(line))
 	}
+
 	e.Excerpt, e.caret = excerpt(line, column, width)
 	return line
 }
@@ -170,12 +180,15 @@ func (r *Reader) elideValues(line string, at Span, n int) (shown string) {
 		shown = shown + betweenKeys.ReplaceAllString(string(runes[done:from]), "…") + string(runes[from:to])
 		done = to
 	}
+
 	keep(0, len([]rune(leadingKey.FindString(line))))
+
 	for _, key := range r.keys {
 		if key.sameLine(at) {
 			keep(key.Column-1, key.Column-1+key.Width)
 		}
 	}
+
 	keep(len(runes), len(runes))
 	return shown
 }
@@ -194,16 +207,20 @@ func excerpt(line string, column, width int) (text, carets string) {
 		head = "…"
 		carets = " "
 	}
+
 	if len(runes) > excerptWidth {
 		runes = runes[:excerptWidth]
 		tail = "…"
 	}
+
 	for _, r := range runes[:from] {
 		carets += [...]string{"", " ", "\u3000"}[i18n.RuneWidth(r)]
 	}
+
 	for _, r := range runes[from:min(from+max(width, 1), len(runes))] {
 		carets += strings.Repeat("^", i18n.RuneWidth(r))
 	}
+
 	if from == len(runes) {
 		carets += "^"
 	}
@@ -249,16 +266,19 @@ func (s Synonyms) Nearest(got string, candidates []string) string {
 		if word == got || slices.ContainsFunc(s[candidate], func(synonym string) bool { return normalize(synonym) == got }) {
 			return candidate
 		}
+
 		d := Distance(got, word)
 		for _, synonym := range s[candidate] {
 			if len(synonym) > 4 && Distance(got, normalize(synonym)) == 1 {
 				d = min(d, 1)
 			}
 		}
+
 		if d < bestDistance && d <= max(1, len(word)/3) {
 			best, bestDistance = candidate, d
 		}
 	}
+
 	if best != "" || len(got) < 3 {
 		return best
 	}

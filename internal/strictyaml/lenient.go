@@ -48,6 +48,7 @@ func withoutIgnored(tokens token.Tokens) (kept token.Tokens) {
 			kept.Add(tk)
 		}
 	}
+
 	return kept
 }
 
@@ -58,6 +59,7 @@ func (r *Reader) LenientNumber(mapping *Node, key string, def float64) float64 {
 	if n == nil || n.Kind == Null {
 		return def
 	}
+
 	text := strings.ReplaceAll(strings.TrimSpace(n.Text), "_", "")
 	if v, err := strconv.ParseInt(text, 0, 64); err == nil {
 		return float64(v)
@@ -65,6 +67,7 @@ func (r *Reader) LenientNumber(mapping *Node, key string, def float64) float64 {
 	if v, err := strconv.ParseFloat(text, 64); err == nil && math.Abs(v) <= math.MaxInt64 {
 		return v
 	}
+
 	r.Report(n.At, key, i18n.Sprintf("%s must be a number without a unit, found %s", Quote(key), n.Describe()), i18n.None)
 	r.Mute(n)
 	return def
@@ -76,6 +79,7 @@ func (r *Reader) LenientBool(mapping *Node, key string) bool {
 	if n == nil || n.Kind == Null {
 		return false
 	}
+
 	switch strings.ToLower(n.Text) {
 	case "true", "yes", "on", "1":
 		return true
@@ -83,6 +87,7 @@ func (r *Reader) LenientBool(mapping *Node, key string) bool {
 	default:
 		r.Report(n.At, key, i18n.Sprintf("%s must be true or false, found %s", Quote(key), n.Describe()), i18n.None)
 	}
+
 	return false
 }
 

@@ -52,6 +52,7 @@ func (p *yamlParser) parse(text string) (root *Node) {
 			p.Report(start, "", i18n.Sprintf("not valid YAML (%v)", r), i18n.None)
 		}
 	}()
+
 	tokens := lexer.Tokenize(mask(text))
 	if p.lenient {
 		tokens = withoutIgnored(tokens)
@@ -59,6 +60,7 @@ func (p *yamlParser) parse(text string) (root *Node) {
 	if !p.checkTokens(tokens) {
 		return nil
 	}
+
 	file, err := parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
 	switch {
 	case err != nil:
@@ -67,6 +69,7 @@ func (p *yamlParser) parse(text string) (root *Node) {
 	case len(file.Docs) == 0:
 		return &Node{At: start}
 	}
+
 	return p.build(file.Docs[0].Body, start, 0)
 }
 
@@ -94,6 +97,7 @@ func unmask(text string) string {
 	if !strings.ContainsRune(text, firstMask) {
 		return text
 	}
+
 	return strings.Map(func(r rune) rune {
 		if i := int(r - firstMask); i >= 0 && i < len(maskedChars) {
 			return rune(maskedChars[i])
@@ -116,6 +120,7 @@ func (p *yamlParser) checkTokens(tokens token.Tokens) bool {
 			dashes = 0
 			colons = 0
 		}
+
 		switch tk.Type {
 		case token.MappingStartType, token.SequenceStartType:
 			depth++
@@ -128,6 +133,7 @@ func (p *yamlParser) checkTokens(tokens token.Tokens) bool {
 				colons++
 			}
 		}
+
 		if max(depth, dashes, colons) > maxDepth {
 			p.reportTooDeep(p.tokenSpan(tk))
 			return false
@@ -135,17 +141,20 @@ func (p *yamlParser) checkTokens(tokens token.Tokens) bool {
 		if len(p.errs)-before >= maxErrors {
 			return false
 		}
+
 		if u, found := unsupportedTokens[tk.Type]; found {
 			p.Report(p.tokenSpan(tk), "", i18n.Sprintf("%s are not part of the language", u.name), u.hint)
 		} else if tk.Type == token.DocumentHeaderType && started {
 			p.Report(p.tokenSpan(tk), "", i18n.Sprintf("a second YAML document starts here"),
 				i18n.Sprintf("one file holds one %s", p.Noun))
 		}
+
 		started = started || tk.Type != token.CommentType
 		if !p.Scripts && !p.checkSingleLine(tokens, i) {
 			return false // the following tokens may be wrong because of it
 		}
 	}
+
 	return len(p.errs) == before
 }
 
@@ -171,6 +180,7 @@ func (p *yamlParser) checkSingleLine(tokens token.Tokens, i int) bool {
 	if tk.Type != token.StringType || !continues || first == strings.TrimSpace(tk.Value) || isBlockScalar(tokens, i) {
 		return true
 	}
+
 	first = unmask(first)
 	at := p.tokenSpan(tk)
 	prefix := ""
@@ -181,6 +191,7 @@ func (p *yamlParser) checkSingleLine(tokens token.Tokens, i int) bool {
 			break
 		}
 	}
+
 	isKey := i+1 < len(tokens) && tokens[i+1].Type == token.MappingValueType && strings.TrimSpace(prefix) == ""
 	switch {
 	case missingSpace.MatchString(first):
@@ -191,6 +202,7 @@ func (p *yamlParser) checkSingleLine(tokens token.Tokens, i int) bool {
 		p.Report(at, "", i18n.Sprintf("this value runs over several lines"),
 			i18n.Sprintf("check the indentation of the line below; a text of several lines needs quotes"))
 	}
+
 	return false
 }
 
@@ -222,6 +234,7 @@ func (p *yamlParser) reportSyntaxError(err error, tokens token.Tokens) {
 			pos = syntax.Token.Position
 		}
 	}
+
 	switch open := openBracket(tokens, pos); {
 	case open != nil && unclosedMessage.MatchString(message.Text):
 		closing := map[string]string{"{": "}", "[": "]"}[open.Value]
@@ -246,6 +259,7 @@ func openBracket(tokens token.Tokens, pos *token.Position) *token.Token {
 		if at := tk.Position; at.Line > pos.Line || (at.Line == pos.Line && at.Column > pos.Column) {
 			break
 		}
+
 		switch tk.Type {
 		case token.MappingStartType, token.SequenceStartType:
 			open = append(open, tk)
@@ -253,6 +267,7 @@ func openBracket(tokens token.Tokens, pos *token.Position) *token.Token {
 			open = open[:max(len(open)-1, 1)]
 		}
 	}
+
 	return open[len(open)-1]
 }
 
@@ -276,6 +291,7 @@ func syntaxHint(message string) i18n.Message {
 			return h.hint
 		}
 	}
+
 	return i18n.Sprintf("check the indentation and the quotes around this place")
 }
 
@@ -285,6 +301,7 @@ func (p *yamlParser) build(n ast.Node, at Span, depth int) *Node {
 		p.reportTooDeep(at)
 		return &Node{At: at}
 	}
+
 	switch n := n.(type) {
 	case nil, *ast.NullNode:
 		return &Node{At: at}
@@ -307,12 +324,14 @@ func (p *yamlParser) build(n ast.Node, at Span, depth int) *Node {
 	case *ast.LiteralNode:
 		return &Node{Kind: Scalar, At: p.tokenSpan(n.Start), Text: unmask(n.Value.Value), Quoted: true}
 	}
+
 	value := p.buildScalar(n, at)
 	if depth == 0 && p.origin.Set == 0 {
 		value.Text = "…" // a file without keys may be a password file
 	} else {
 		p.values = append(p.values, value.At)
 	}
+
 	return value
 }
 
@@ -336,6 +355,7 @@ func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth 
 			p.Report(key.At, "", i18n.Sprintf("this key cannot be read"), i18n.Sprintf("write `key: value`"))
 			continue
 		}
+
 		p.keys = append(p.keys, key.At)
 		value := p.build(pair.Value, key.At, depth+1)
 		if line, duplicate := lineOf[key.Text]; duplicate && p.lenient {
@@ -349,9 +369,11 @@ func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth 
 			p.Report(key.At, key.Text, i18n.Sprintf("duplicate key %s", Quote(key.Text)), hint)
 			continue
 		}
+
 		lineOf[key.Text] = key.At.Line
 		m.Entries = append(m.Entries, Entry{key.Text, key.At, value})
 	}
+
 	return m
 }
 

@@ -108,6 +108,7 @@ func (r *Reader) ParseFile(name string, data []byte) *Node {
 	if !r.checkEncoding(origin, data) {
 		return nil
 	}
+
 	text := strings.ReplaceAll(string(data), "\r\n", "\n") // the parser would count two lines
 	r.files[origin.File].lines = strings.Split(text, "\n")
 	p := &yamlParser{r, origin, r.files[origin.File].lines}
@@ -118,6 +119,7 @@ func (r *Reader) ParseFile(name string, data []byte) *Node {
 			return nil
 		}
 	}
+
 	return p.parse(text)
 }
 
@@ -148,11 +150,13 @@ func (r *Reader) checkEncoding(whole Span, data []byte) bool {
 			}
 			data = data[n:]
 		}
+
 		r.Report(at, "", i18n.Sprintf("the file is not UTF-8"), i18n.Sprintf("save it as UTF-8"))
 	case bytes.HasPrefix(data, []byte("\ufeff")):
 		r.Report(at, "", i18n.Sprintf("the file starts with a byte order mark"), i18n.Sprintf("save it as UTF-8 without BOM"))
 	default:
 		return true
 	}
+
 	return false
 }

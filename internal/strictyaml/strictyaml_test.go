@@ -6,6 +6,7 @@ import "testing"
 
 func TestScripts(t *testing.T) {
 	t.Parallel()
+
 	for text, want := range map[string]string{
 		"run: ssh host\n  kill ${PID:-1}\n": "ssh host kill ${PID:-1}",
 		"run: |\n  a\n  \tb\n":              "a\n\tb\n",
@@ -23,6 +24,7 @@ func TestScripts(t *testing.T) {
 
 func TestNearest(t *testing.T) {
 	t.Parallel()
+
 	synonyms := Synonyms{"rate": {"tps"}}
 	for got, want := range map[string]string{
 		"naem": "name", "Max_In_Flight": "maxInFlight", "tps": "rate", "durtion": "duration", "dur": "duration", "colour": "",

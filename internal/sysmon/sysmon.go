@@ -63,6 +63,7 @@ func (u *Monitor) Sample() map[string]results.NodePoint {
 			out[p.node.Name] = *point
 		}
 	}
+
 	return out
 }
 
@@ -84,11 +85,13 @@ func (p *process) sample(now time.Time) *results.NodePoint {
 	if err != nil {
 		return nil
 	}
+
 	if p.at.IsZero() {
 		p.initialCPU = s.cpu
 		p.last = s
 		p.at = now
 	}
+
 	point := results.NodePoint{
 		RSSBytes:   s.rss,
 		AnonBytes:  s.anon,
@@ -98,6 +101,7 @@ func (p *process) sample(now time.Time) *results.NodePoint {
 	if d := now.Sub(p.at).Seconds(); d > 0 {
 		point.CPU = (s.cpu - p.last.cpu) / d
 	}
+
 	p.last = s
 	p.at = now
 	p.peakAnon = max(p.peakAnon, s.anon)
@@ -111,24 +115,29 @@ func readProcess(pid int) (processStats, error) {
 	if pid <= 0 || !hasProc {
 		return processStats{}, os.ErrNotExist
 	}
+
 	proc, err := procfs.NewProc(pid)
 	if err != nil {
 		return processStats{}, err
 	}
+
 	stat, err := proc.Stat()
 	if err != nil {
 		return processStats{}, err
 	}
+
 	status, err := proc.NewStatus()
 	if err != nil {
 		return processStats{}, err
 	}
+
 	s := processStats{
 		cpu:  stat.CPUTime(),
 		rss:  int64(status.VmRSS),
 		anon: int64(status.RssAnon),
 		file: int64(status.RssFile),
 	}
+
 	if stat.State == "Z" {
 		return processStats{}, os.ErrProcessDone
 	}
@@ -156,6 +165,7 @@ func (u *Monitor) Nodes() []results.Node {
 			Command:       p.node.Command,
 		})
 	}
+
 	return out
 }
 
@@ -254,6 +264,7 @@ func (m *cpuMonitor) read() (CPUTimes, bool) {
 	if err != nil {
 		return CPUTimes{}, false
 	}
+
 	c := stat.CPUTotal
 	idle := c.Idle + c.Iowait
 	return CPUTimes{
@@ -267,10 +278,12 @@ func (m *cpuMonitor) sample(measured bool) {
 	if !m.known {
 		return
 	}
+
 	now, ok := m.read()
 	if !ok {
 		return
 	}
+
 	m.last = CPUTimes{Idle: now.Idle - m.before.Idle, Steal: now.Steal - m.before.Steal, Total: now.Total - m.before.Total}
 	m.before = now
 	if measured {
@@ -285,6 +298,7 @@ func (u *CPUUsage) add(t CPUTimes) {
 	if t.Total <= 0 {
 		return
 	}
+
 	u.Times.Idle += t.Idle
 	u.Times.Steal += t.Steal
 	u.Times.Total += t.Total
@@ -292,6 +306,7 @@ func (u *CPUUsage) add(t CPUTimes) {
 	if 1-share(t.Idle, t.Total) >= saturationThreshold {
 		u.Saturated++
 	}
+
 	u.MaxSteal = max(u.MaxSteal, share(t.Steal, t.Total))
 }
 
@@ -342,6 +357,7 @@ func (g *gcMonitor) sample(measured bool) {
 	if measured {
 		g.span += now.Sub(g.at)
 	}
+
 	g.at = now
 	n := g.stats.NumGC - before
 	for _, p := range g.stats.Pause[:min(n, int64(len(g.stats.Pause)))] { // newest first; the runtime keeps 256

@@ -15,15 +15,18 @@ import (
 // A node that was started again goes on where its first process ended.
 func TestUsageFollowsRestarts(t *testing.T) {
 	t.Parallel()
+
 	if !hasProc {
 		t.Skip("there is no /proc")
 	}
+
 	node := profiles.Node{Name: "broker-a", PID: os.Getpid()}
 	u := New(func() []profiles.Node { return []profiles.Node{node} })
 	p := u.processes[0]
 	for p.last.cpu-p.initialCPU < 0.02 { // until the kernel has counted two ticks
 		u.Sample()
 	}
+
 	before := p.cpu()
 	node.PID = 0 // down
 	if points := u.Sample(); points["broker-a"].RSSBytes != 0 || p.cpu() != before {
@@ -32,6 +35,7 @@ func TestUsageFollowsRestarts(t *testing.T) {
 	if n := u.Nodes()[0]; n.RSSBytes == 0 || n.CPUSeconds != before {
 		t.Errorf("the metrics of a node that is down: %+v", n)
 	}
+
 	node.PID = os.Getppid()
 	points := u.Sample()
 	if points["broker-a"].RSSBytes == 0 || p.earlierCPU != before || p.initialCPU != 0 || p.cpu() != before+p.last.cpu {
@@ -41,13 +45,17 @@ func TestUsageFollowsRestarts(t *testing.T) {
 
 func TestGeneratorUsage(t *testing.T) {
 	t.Parallel()
+
 	u := NewSelf()
+
 	for range 3 {
 		runtime.GC()
 	}
+
 	if point := u.Sample(true); hasProc && point.RSSBytes == 0 {
 		t.Errorf("no metrics of the generator: %v", point)
 	}
+
 	g := u.Generator()
 	if g.GCCycles < 3 || g.GCPauseMillis <= 0 || g.GCMaxPauseMillis <= 0 || g.GCMaxPauseMillis > g.GCPauseMillis {
 		t.Errorf("%d collections of %v ms, the longest %v", g.GCCycles, g.GCPauseMillis, g.GCMaxPauseMillis)
@@ -63,20 +71,24 @@ func TestGeneratorUsage(t *testing.T) {
 // Only what was measured counts for the verdict; every interval has its steal.
 func TestCPUMonitor(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	stat := func(line string) {
 		if err := os.WriteFile(filepath.Join(dir, "stat"), []byte(line+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	fs, err := procfs.NewFS(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := cpuMonitor{fs: fs}
 	if _, ok := m.read(); ok {
 		t.Error("times without a stat file")
 	}
+
 	stat("cpu  100 0 100 1000 0 0 0 0 0 0")
 	m.before, m.known = m.read()
 	stat("cpu  300 0 100 1000 0 0 0 200 0 0") // 4 s, of which 2 s were stolen
@@ -84,6 +96,7 @@ func TestCPUMonitor(t *testing.T) {
 	if got := m.steal(); got != 0.5 || m.measured.Intervals != 0 {
 		t.Errorf("steal %v, judged %+v", got, m.measured)
 	}
+
 	stat("cpu  300 0 200 1200 100 0 0 200 50 0") // 4 s, 3 s of them idle or waiting for a disk
 	m.sample(true)
 	if got := m.measured.BusyShare(); got != 0.25 || m.measured.Intervals != 1 || m.steal() != 0 {
@@ -104,6 +117,7 @@ func TestGCMonitorDoesNotAllocate(t *testing.T) {
 
 func TestCPUUsage(t *testing.T) {
 	t.Parallel()
+
 	var u CPUUsage
 	u.add(CPUTimes{}) // no tick yet
 	u.add(CPUTimes{Idle: 0.10, Steal: 0.5, Total: 2})
@@ -115,6 +129,7 @@ func TestCPUUsage(t *testing.T) {
 	if got := u.BusyShare(); got < 0.959 || got > 0.961 {
 		t.Errorf("busy %v", got)
 	}
+
 	var none CPUUsage
 	if none.BusyShare() != 0 || none.StealShare() != 0 {
 		t.Error("metrics without an interval")

@@ -32,6 +32,7 @@ func (m *TCPMonitor) Sample() map[string]results.Connections {
 			})
 		}
 	}
+
 	m.last = now
 	return sums
 }

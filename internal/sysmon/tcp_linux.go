@@ -21,6 +21,7 @@ func readSockets() map[socket]tcpCounters {
 		if err != nil {
 			continue
 		}
+
 		if s := (socket{addressOf(unix.Getsockname(fd)), addressOf(unix.Getpeername(fd))}); s.remote.IsValid() {
 			// Subtract the needless retransmissions, which the peer reports with D-SACK.
 			all[s] = tcpCounters{
@@ -28,6 +29,7 @@ func readSockets() map[socket]tcpCounters {
 			}
 		}
 	}
+
 	return all
 }
 

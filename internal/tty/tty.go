@@ -60,6 +60,7 @@ func Truncate(s string, n int) string {
 	if Width(s) <= n {
 		return s
 	}
+
 	var b strings.Builder
 	escape := false
 	for _, r := range s {
@@ -69,12 +70,15 @@ func Truncate(s string, n int) string {
 			escape = r != 'm'
 			continue
 		}
+
 		n -= i18n.RuneWidth(r)
 		if n < 1 {
 			break
 		}
+
 		b.WriteRune(r)
 	}
+
 	b.WriteString("…")
 	if _, sequence, ok := strings.Cut(s, "\x1b"); ok {
 		tag, _, _ := strings.Cut(sequence, "[")
@@ -107,6 +111,7 @@ func Width(s string) int {
 		}
 		n += i18n.RuneWidth(r)
 	}
+
 	return n
 }
 
@@ -134,6 +139,7 @@ func Wrap(text string, n int) []string {
 			space = ""
 		}
 	}
+
 	return append(lines, line)
 }
 
@@ -150,6 +156,7 @@ func SplitAtBreaks(word string) []string {
 		}
 		before = r
 	}
+
 	return append(parts, word[from:])
 }
 
@@ -163,6 +170,7 @@ func Sparkline(values []float64) string {
 			top = max(top, v)
 		}
 	}
+
 	var b strings.Builder
 	for _, v := range values {
 		switch {
@@ -176,6 +184,7 @@ func Sparkline(values []float64) string {
 			b.WriteRune(levels[1+int(math.Min(6, v/top*7))])
 		}
 	}
+
 	return b.String()
 }
 
@@ -184,6 +193,7 @@ func Downsample(values []float64, n int) []float64 {
 	if len(values) <= n || n < 1 {
 		return values
 	}
+
 	out := make([]float64, n)
 	for i := range out {
 		out[i] = math.NaN()
@@ -193,5 +203,6 @@ func Downsample(values []float64, n int) []float64 {
 			}
 		}
 	}
+
 	return out
 }

@@ -8,6 +8,7 @@ import (
 
 func TestLayout(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct{ got, want string }{
 		{Truncate("abcdef", 4), "abc…"}, {Truncate("秒杀活动", 5), "秒杀…"}, {Truncate("\x1b[31mabcdef\x1b[0m", 4),
 			"\x1b[31mabc…\x1b[0m"}, {Truncate("abc", 3), "abc"},

@@ -63,6 +63,7 @@ func (c Client) Down(ctx context.Context) (wasKilled bool, err error) {
 	if info, statErr := os.Stat(c.Dir); statErr != nil || !info.IsDir() {
 		return false, err
 	}
+
 	lock, busy := lockDir(ctx, c.Dir)
 	switch {
 	case busy != nil && errors.Is(err, errUnreachable): // it is running on another machine
@@ -70,7 +71,9 @@ func (c Client) Down(ctx context.Context) (wasKilled bool, err error) {
 	case busy != nil:
 		return false, busy
 	}
+
 	defer lock.Close()
+
 	var leftovers []string
 	if data := filepath.Join(c.Dir, dataDir); dirlock.IsAbandoned(data) {
 		leftovers = append(leftovers, data)
@@ -81,11 +84,13 @@ func (c Client) Down(ctx context.Context) (wasKilled bool, err error) {
 	if len(leftovers) == 0 {
 		return false, err
 	}
+
 	for _, path := range leftovers {
 		if err := os.RemoveAll(path); err != nil {
 			return false, i18n.Errorf("cleaning up after a killed cluster: %w", err)
 		}
 	}
+
 	return true, nil
 }
 
@@ -100,23 +105,27 @@ func (c Client) call(ctx context.Context, path string, in, out any) error {
 	case !u.reachable(ctx):
 		return usagef("the cluster in %s %w: %s", c.Dir, errUnreachable, u.whyUnreachable())
 	}
+
 	response, err := u.post(ctx, path, in)
 	if err != nil {
 		return i18n.Errorf("sending a request to the cluster: %w", err)
 	}
 	defer response.Body.Close()
+
 	if response.StatusCode != http.StatusOK {
 		text, _ := io.ReadAll(io.LimitReader(response.Body, 1<<20))
 		var m i18n.Message
 		if json.Unmarshal(text, &m) != nil { // not from writeError
 			m = i18n.Plain(strings.TrimSpace(string(text)))
 		}
+
 		err := m.Err()
 		if response.StatusCode == http.StatusBadRequest {
 			return target.UsageError(err)
 		}
 		return err
 	}
+
 	if out == nil {
 		return nil
 	}
@@ -128,10 +137,12 @@ func (u *endpoint) post(ctx context.Context, path string, in any) (*http.Respons
 	if err != nil {
 		return nil, err
 	}
+
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+u.Control+"/"+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
+
 	r.Header.Set("Authorization", "Bearer "+u.Token)
 	r.Close = true
 	return http.DefaultClient.Do(r)

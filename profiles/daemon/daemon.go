@@ -121,6 +121,7 @@ func lockDir(ctx context.Context, dir string) (io.Closer, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, usagef("creating the cluster's directory: %w; name a writable one with --dir", err)
 	}
+
 	lock, err := dirlock.Open(filepath.Join(dir, lockFile))
 	switch {
 	case err == nil:
@@ -128,6 +129,7 @@ func lockDir(ctx context.Context, dir string) (io.Closer, error) {
 	case !errors.Is(err, dirlock.ErrLocked):
 		return nil, usagef("locking the cluster's directory %s: %w; name another one with --dir", dir, err)
 	}
+
 	if u, err := readEndpoint(dir); err == nil && u.reachable(ctx) {
 		return nil, usagef("a cluster is up in %s already (%s): stop it with `rmqbench cluster down`, or use another --dir",
 			dir, u.Profile)
@@ -148,6 +150,7 @@ func Serve(ctx, abort context.Context, dir string, p *profiles.Profile, opt prof
 	if opt.Notice == nil {
 		opt.Notice = func(i18n.Message) {}
 	}
+
 	opt.Dir = filepath.Join(dir, "nodes")
 	clean := lock.Close
 	if opt.Data == "" {
@@ -158,13 +161,16 @@ func Serve(ctx, abort context.Context, dir string, p *profiles.Profile, opt prof
 		}
 		clean = func() error { return errors.Join(os.RemoveAll(opt.Data), owner.Close(), lock.Close()) }
 	}
+
 	opt.Notice(i18n.Sprintf("Starting %s …", p.Name))
 	cluster, err := p.Start(ctx, opt)
 	if err != nil {
 		return errors.Join(err, clean())
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	s := &server{
 		notice:      opt.Notice,
 		profile:     p,
@@ -173,6 +179,7 @@ func Serve(ctx, abort context.Context, dir string, p *profiles.Profile, opt prof
 		requestStop: cancel,
 		stopped:     make(chan struct{}),
 	}
+
 	go s.reportExits()
 	return s.serve(ctx, dir, func() error { return errors.Join(cluster.Stop(abort), clean()) })
 }
@@ -204,12 +211,14 @@ func (s *server) serve(ctx context.Context, dir string, stop func() error) error
 	if err != nil {
 		return errors.Join(i18n.Errorf("listening for commands: %w", err), stop())
 	}
+
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /status", s.handleStatus)
 	mux.HandleFunc("POST /fault", s.handleFault)
 	mux.HandleFunc("POST /down", s.handleDown)
 	httpServer := &http.Server{Handler: s.requireToken(mux), ReadHeaderTimeout: 5 * time.Second}
 	go func() { _ = httpServer.Serve(l) }()
+
 	file := filepath.Join(dir, stateFile)
 	if err = s.writeEndpoint(file, l.Addr().String()); err == nil {
 		s.notice(i18n.Sprintf("%s is up at %s", s.profile.Name,
@@ -217,10 +226,12 @@ func (s *server) serve(ctx context.Context, dir string, stop func() error) error
 		<-ctx.Done()
 		err = os.Remove(file)
 	}
+
 	s.err = errors.Join(err, stop())
 	close(s.stopped)
 	over, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
+
 	_ = httpServer.Shutdown(over) // a client that does not read its response in time loses it
 	return s.err
 }
@@ -237,6 +248,7 @@ func (s *server) writeEndpoint(file, control string) error {
 	if err != nil {
 		return i18n.Errorf("writing the state of the cluster: %w", err)
 	}
+
 	return nil
 }
 
@@ -275,6 +287,7 @@ func (s *server) handleFault(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err, http.StatusBadRequest)
 		return
 	}
+
 	e, err := s.cluster.Fault(r.Context(), f)
 	if err == nil {
 		s.trackFault(e)
@@ -282,10 +295,12 @@ func (s *server) handleFault(w http.ResponseWriter, r *http.Request) {
 			err = e.Wait(r.Context())
 		}
 	}
+
 	if err != nil {
 		writeError(w, err, http.StatusConflict)
 		return
 	}
+
 	_ = json.NewEncoder(w).Encode(e)
 }
 
@@ -293,6 +308,7 @@ func (s *server) handleFault(w http.ResponseWriter, r *http.Request) {
 func (s *server) trackFault(e *profiles.Effect) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.faults = append(s.faults, e)
 	go func() {
 		if err := e.Wait(context.Background()); err != nil {
@@ -311,15 +327,19 @@ func (s *server) handleStatus(w http.ResponseWriter, r *http.Request) {
 		roles = &profiles.Roles{}
 		status.Problem = i18n.Sprintf("The roles of the nodes are not known: %v", err)
 	}
+
 	s.cluster.FetchOffsets(r.Context(), roles)
+
 	for _, n := range s.cluster.Nodes() {
 		status.Nodes = append(status.Nodes, statusOf(n, roles, err == nil))
 	}
+
 	s.mu.Lock()
 	for _, e := range s.faults {
 		status.Faults = append(status.Faults, i18n.Sprintf("%s, since %s", e.Fault, e.At.Format("15:04:05.000")))
 	}
 	s.mu.Unlock()
+
 	_ = json.NewEncoder(w).Encode(status)
 }
 
@@ -333,6 +353,7 @@ func statusOf(n profiles.Node, roles *profiles.Roles, known bool) NodeStatus {
 		Address:   n.Address,
 		Endpoints: n.Endpoints,
 	}
+
 	switch role := roles.Of(n); {
 	case n.PID == 0:
 		out.Role = "down"
@@ -342,6 +363,7 @@ func statusOf(n profiles.Node, roles *profiles.Roles, known bool) NodeStatus {
 	case known && n.Role == profiles.RoleBroker:
 		out.Role = "broker, not registered"
 	}
+
 	return out
 }
 
@@ -351,12 +373,14 @@ func (n *NodeStatus) setReplication(roles *profiles.Roles) {
 		if g.Name != n.Group {
 			continue
 		}
+
 		end := int64(-1)
 		for _, r := range g.Replicas {
 			if r.Address == g.Master {
 				end = r.Offset
 			}
 		}
+
 		for _, r := range g.Replicas {
 			if r.Address != n.Address {
 				continue

@@ -11,6 +11,7 @@ import (
 
 func TestStatusOf(t *testing.T) {
 	t.Parallel()
+
 	roles := &profiles.Roles{Leader: "c:1",
 		Groups: []profiles.Group{{Name: "a", Master: "b:2", Epoch: 3, Replicas: []profiles.Replica{
 			{Address: "b:2", Offset: 100, InSync: true}, {Address: "b:1", ID: 1, Offset: 60}, {Address: "b:3", ID: 3, Offset: -1},
@@ -18,6 +19,7 @@ func TestStatusOf(t *testing.T) {
 	broker := func(address string) profiles.Node {
 		return profiles.Node{Role: profiles.RoleBroker, Group: "a", Address: address, PID: 1}
 	}
+
 	for _, tt := range []struct {
 		node  profiles.Node
 		role  string
@@ -47,11 +49,13 @@ func TestStatusOf(t *testing.T) {
 // An unrelated directory named data is not removed.
 func TestClusterLeavesForeignData(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	mine := filepath.Join(dir, "data", "precious")
 	if err := os.MkdirAll(mine, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	_, err := resetDataDir(filepath.Join(dir, "data")) // before anything is started
 	if err == nil || !strings.Contains(err.Error(), "is not the data of a stopped cluster") || !exists(mine) {
 		t.Errorf("got %v", err)

@@ -26,6 +26,7 @@ func Spawn(argv []string, log *os.File) (*exec.Cmd, error) {
 			return cmd, nil
 		}
 	}
+
 	return start(new(syscall.SysProcAttr))
 }
 

@@ -133,6 +133,7 @@ func (a Action) Kind() Kind {
 	case Start, Thaw, Heal:
 		return Repair
 	}
+
 	return 0
 }
 
@@ -146,6 +147,7 @@ func (a Action) Ends(fault Action) bool {
 	case Heal:
 		return fault.Kind() == Link || fault.Kind() == Disk
 	}
+
 	return false
 }
 

@@ -4,6 +4,7 @@ import "testing"
 
 func TestParseRole(t *testing.T) {
 	t.Parallel()
+
 	for target, want := range map[string]Role{
 		"master of broker-a": {Master, "broker-a"}, "slave of b.1_x": {Slave, "b.1_x"},
 		"any master": {Master, ""}, "any slave": {Slave, ""},
@@ -23,6 +24,7 @@ func TestParseRole(t *testing.T) {
 
 func TestIncludes(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		wanted, has Role
 		want        bool
@@ -44,6 +46,7 @@ func TestIncludes(t *testing.T) {
 // Every fault has one repair, and a repair has none.
 func TestEnds(t *testing.T) {
 	t.Parallel()
+
 	for _, a := range Actions() {
 		repairs := 0
 		for _, b := range Actions() {
@@ -51,6 +54,7 @@ func TestEnds(t *testing.T) {
 				repairs++
 			}
 		}
+
 		if a.Kind() == 0 || (repairs == 1) != (a.Kind() != Repair) {
 			t.Errorf("%s is of kind %d, and has %d repairs", a, a.Kind(), repairs)
 		}

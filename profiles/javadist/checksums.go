@@ -37,6 +37,7 @@ func verifyJars(dir, product, version string, notice func(i18n.Message)) error {
 		notice(i18n.Sprintf("rmqbench has no checksums for %s %s, so its jars are not verified", product, version))
 		return nil
 	}
+
 	jars, err := os.ReadDir(dir)
 	for _, jar := range jars {
 		content, err := os.ReadFile(filepath.Join(dir, jar.Name()))
@@ -48,5 +49,6 @@ func verifyJars(dir, product, version string, notice func(i18n.Message)) error {
 				"delete that jar from Maven's local repository, and check the mirrors in settings.xml", jar.Name(), product, version)
 		}
 	}
+
 	return err
 }

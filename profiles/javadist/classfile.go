@@ -65,6 +65,7 @@ func parseClass(data []byte) (*javaClass, error) {
 	if string(r.take(4)) != "\xca\xfe\xba\xbe" {
 		return nil, i18n.Errorf("not a class file")
 	}
+
 	r.take(4) // version
 	r.readPool()
 	c := new(javaClass)
@@ -73,6 +74,7 @@ func parseClass(data []byte) (*javaClass, error) {
 	r.take(2 * int(r.uint16())) // interfaces
 	c.fields = r.members()
 	c.methods = r.members()
+
 	for i, entry := range r.pool {
 		switch at := uint16(i); entry.tag {
 		case tagString:
@@ -85,6 +87,7 @@ func parseClass(data []byte) (*javaClass, error) {
 			}
 		}
 	}
+
 	return c, r.err
 }
 
@@ -95,6 +98,7 @@ func (r *classReader) take(n int) []byte {
 	if r.err != nil {
 		return nil
 	}
+
 	taken := r.rest[:n]
 	r.rest = r.rest[n:]
 	return taken
@@ -114,12 +118,14 @@ func (r *classReader) readPool() {
 		if r.err != nil {
 			return
 		}
+
 		size, known := constantSizes[tag[0]]
 		if tag[0] == tagUTF8 {
 			size = int(r.uint16())
 		} else if !known {
 			r.err = i18n.Errorf("constant %d has the unknown tag %d", i, tag[0])
 		}
+
 		r.pool[i] = constant{tag[0], r.take(size)}
 		if tag[0] == tagLong || tag[0] == tagDouble { // these take two indexes
 			i++

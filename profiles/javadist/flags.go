@@ -36,6 +36,7 @@ func (d *Distribution) Flags(role string) []string {
 		gcLog8 = "-verbose:gc -Xloggc:rmq_srv_gc_%p_%t.log -XX:+PrintGCDetails -XX:+PrintGCDateStamps " +
 			"-XX:+UseGCLogFileRotation -XX:NumberOfGCLogFiles=5 -XX:GCLogFileSize=30m"
 	)
+
 	broker := role == "broker"
 	java8 := d.Major == 8
 	lenient := !Before(d.Version, "5.3.2")
@@ -61,6 +62,7 @@ func (d *Distribution) Flags(role string) []string {
 			all = append(all, strings.Fields(f.flags)...)
 		}
 	}
+
 	return all
 }
 
@@ -83,11 +85,13 @@ func (d *Distribution) Settings(spec *target.Spec) map[string]string {
 			all[n.Name+".heap"] = cmp.Or(n.Heap, spec.Java.Heap)
 		}
 	}
+
 	for _, name := range []string{"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"} { // not on the command line
 		if flags := os.Getenv(name); flags != "" {
 			all["java."+name] = flags
 		}
 	}
+
 	if len(spec.Java.Options) > 0 {
 		all["java.options"] = strings.Join(spec.Java.Options, " ")
 	}

@@ -11,6 +11,7 @@ import (
 
 func TestFlags(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		version    string
 		major      int

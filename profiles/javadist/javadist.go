@@ -82,6 +82,7 @@ func FindVersion(ctx context.Context, version string, notice func(i18n.Message))
 		notice(i18n.Sprintf("Maven's repository has only the broker of Apache RocketMQ %s, so other nodes run %s", version,
 			d.rest.Version))
 	}
+
 	return d, nil
 }
 
@@ -102,6 +103,7 @@ func (d *Distribution) findJars(ctx context.Context, download bool, notice func(
 		d.rest = &Distribution{Java: d.Java, JVM: d.JVM, Major: d.Major, Version: DefaultVersion}
 		return d.rest.useCache(ctx, download, notice)
 	}
+
 	home, err := filepath.Abs(home) // nodes run in other working directories
 	if err != nil {
 		return i18n.Errorf("ROCKETMQ_HOME: %w", err)
@@ -132,6 +134,7 @@ func (d *Distribution) findJava(ctx context.Context, minMajor int) error {
 	if home := os.Getenv("JAVA_HOME"); home != "" {
 		d.Java = filepath.Join(home, "bin", "java")
 	}
+
 	path, err := exec.LookPath(d.Java)
 	if err == nil {
 		path, err = filepath.Abs(path) // nodes run in other working directories
@@ -140,17 +143,20 @@ func (d *Distribution) findJava(ctx context.Context, minMajor int) error {
 		return i18n.Errorf("%w: found no java (%w); install a JDK, %d or newer, "+
 			"put it on PATH or set JAVA_HOME, or use --profile go-single, which needs none", ErrNoJava, err, minMajor)
 	}
+
 	d.Java = path
 	out, err := proc.Run(ctx, d.Java, []string{"-version"})
 	if err != nil {
 		return i18n.Errorf("%w: %s -version failed: %w", ErrNoJava, d.Java, err)
 	}
+
 	for line := range strings.Lines(out) { // "Picked up JAVA_TOOL_OPTIONS" may come first
 		d.JVM = strings.TrimSpace(line)
 		if javaVersionPattern.MatchString(line) {
 			break
 		}
 	}
+
 	d.Major = javaMajor(out)
 	if d.Major > 0 && d.Major < minMajor {
 		return i18n.Errorf("%w: %s is Java %d; install a JDK, %d or newer, and set JAVA_HOME", ErrNoJava, d.Java, d.Major, minMajor)
@@ -177,6 +183,7 @@ func (d *Distribution) ModuleFlags() []string {
 	if d.Major == 8 {
 		return nil
 	}
+
 	return []string{
 		"--add-exports=java.base/jdk.internal.ref=ALL-UNNAMED",
 		"--add-opens=java.base/jdk.internal.ref=ALL-UNNAMED",
@@ -194,6 +201,7 @@ func (d *Distribution) useHome(home string) error {
 		return target.UsageError(i18n.Errorf("%w: ROCKETMQ_HOME=%s has no lib/rocketmq-broker-*.jar; "+
 			"point it at an unpacked binary distribution, or unset it and let Maven resolve the jars", ErrNoJava, home))
 	}
+
 	name := strings.TrimSuffix(filepath.Base(jars[0]), ".jar")
 	d.Version = strings.TrimPrefix(name, "rocketmq-broker-")
 	d.Home = home
@@ -209,6 +217,7 @@ func (d *Distribution) useCache(ctx context.Context, download bool, notice func(
 	if !d.isCached() && !download {
 		return i18n.Errorf("%w: the jars of Apache RocketMQ %s are not in the cache", ErrNoJava, d.Version)
 	}
+
 	err := d.fillCache(ctx, "rocketmq", notice, func() error {
 		notice(i18n.Sprintf("fetching the jars of Apache RocketMQ %s by Maven, once (about 90 MB)", d.Version))
 		return d.download(ctx)
@@ -228,6 +237,7 @@ func (d *Distribution) download(ctx context.Context) error {
 		}
 		return d.runMaven(ctx, artifacts)
 	}
+
 	parts := []string{"namesrv", "broker", "tools"}
 	if !d.IsVersion4() {
 		parts = append(parts, "controller", "container", "proxy")
@@ -235,10 +245,12 @@ func (d *Distribution) download(ctx context.Context) error {
 	if pins := pinnedJars("rocketmq", d.Version); len(pins) > 0 && pins["rocketmq-namesrv-"+d.Version+".jar"] == "" {
 		parts = []string{"broker"} // another repository may have more parts, but they could not be verified
 	}
+
 	cause, err := fetch(parts...)
 	if err != nil && d.Version != DefaultVersion && notServed.MatchString(cause) {
 		cause, err = fetch("broker")
 	}
+
 	switch {
 	case err == nil:
 		return nil
@@ -246,11 +258,13 @@ func (d *Distribution) download(ctx context.Context) error {
 		return i18n.Errorf("%w: found no mvn, which fetches the jars of Apache RocketMQ %s; "+
 			"install Maven, or set ROCKETMQ_HOME to an unpacked distribution, or use --profile go-single", ErrNoJava, d.Version)
 	}
+
 	advice := checkNetwork
 	if notServed.MatchString(cause) && strings.Contains(cause, "org.apache.rocketmq") {
 		advice = i18n.Sprintf("the repository does not have it: choose another java.version, such as %s", DefaultVersion)
 		err = target.UsageError(err)
 	}
+
 	return i18n.Errorf("fetching Apache RocketMQ %s by Maven failed (%w); %s, or set ROCKETMQ_HOME\n    %s", d.Version,
 		err, advice, cause)
 }
@@ -261,6 +275,7 @@ func (d *Distribution) writeLogConfig() error {
 	if !d.IsVersion4() {
 		return nil
 	}
+
 	const text = `<configuration><appender name="out" class="ch.qos.logback.core.ConsoleAppender">
 <encoder><pattern>%d %p %m%n</pattern></encoder></appender>
 <root level="ERROR"><appender-ref ref="out"/></root></configuration>`
@@ -273,6 +288,7 @@ func (d *Distribution) writeLogConfig() error {
 			err = errors.Join(err, os.WriteFile(temp, []byte(text), 0o644), os.Rename(temp, path))
 		}
 	}
+
 	if err != nil {
 		return i18n.Errorf("configuring the logs of Apache RocketMQ %s: %w", d.Version, err)
 	}

@@ -16,11 +16,14 @@ import (
 
 func WriteScript(t *testing.T, path, text string) {
 	t.Helper()
+
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	syscall.ForkLock.RLock() // a process that another test starts now would keep the file open, and nobody could run it
 	defer syscall.ForkLock.RUnlock()
+
 	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+text), 0o755); err != nil { //nolint:gosec // a program
 		t.Fatal(err)
 	}
@@ -29,6 +32,7 @@ func WriteScript(t *testing.T, path, text string) {
 // FakeMachine gives the test its own PATH and cache, with a fake java.
 func FakeMachine(t *testing.T) (bin, cache string) {
 	t.Helper()
+
 	bin = t.TempDir()
 	cache = t.TempDir()
 	t.Setenv("PATH", bin+":/usr/bin:/bin")
@@ -59,6 +63,7 @@ func TestDistribution(t *testing.T) {
 	if _, err := Find(t.Context()); !errors.Is(err, ErrNoJava) || !strings.Contains(err.Error(), home) {
 		t.Errorf("empty directory: %v", err)
 	}
+
 	WriteScript(t, filepath.Join(home, "lib", "rocketmq-broker-5.2.0.jar"), "")
 	p, err := Find(t.Context())
 	if err != nil {
@@ -67,11 +72,13 @@ func TestDistribution(t *testing.T) {
 	if p.Version != "5.2.0" || p.Home != home || p.Major != 17 || p.Classpath != home+"/conf:"+home+"/lib/*" {
 		t.Errorf("got %+v", p)
 	}
+
 	notices := ""
 	if p, err := FindVersion(t.Context(), "5.3.3", func(text i18n.Message) { notices += text.Text }); err != nil ||
 		p.Version != "5.2.0" || !strings.Contains(notices, "5.2.0, which is run instead of 5.3.3") {
 		t.Errorf("another version than requested: %+v, %v, %q", p, err, notices)
 	}
+
 	// Nodes start elsewhere, where a relative path would lead to nothing.
 	WriteScript(t, filepath.Join(home, "jdk", "bin", "java"), `echo 'openjdk version "21"' >&2`)
 	t.Chdir(home)
@@ -93,6 +100,7 @@ grep -q '<artifactId>rocketmq-namesrv</artifactId>' "$4" && grep -q '<version>5.
 	if err := os.MkdirAll(filepath.Join(work, "lib", "half.jar"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	var all sync.WaitGroup
 	for range 4 {
 		all.Go(func() {
@@ -106,6 +114,7 @@ grep -q '<artifactId>rocketmq-namesrv</artifactId>' "$4" && grep -q '<version>5.
 			}
 		})
 	}
+
 	all.Wait()
 	if text, _ := os.ReadFile(runs); string(text) != "run\n" {
 		t.Errorf("Maven ran: %q", text)
@@ -125,14 +134,17 @@ func TestFetchProduct(t *testing.T) {
 	if _, err := fetch(); !errors.Is(err, ErrNoJava) || !strings.Contains(err.Error(), "is Java 17; install a JDK, 21 or newer") {
 		t.Errorf("an old Java: %v", err)
 	}
+
 	p.MinJava = 17
 	WriteScript(t, filepath.Join(bin, "mvn"), `for a in "$@"; do case $a in -DoutputDirectory=*) mkdir "${a#*=}";; esac; done
 grep -q '<groupId>g</groupId><artifactId>a</artifactId><version>1<' "$4" || { echo '[ERROR] not served'; exit 1; }`)
+
 	for range 2 {
 		if d, err := fetch(); err != nil || !strings.HasPrefix(d.Classpath, cache) || notices != 1 {
 			t.Fatalf("%+v, %v, after %d downloads", d, err, notices)
 		}
 	}
+
 	p.Artifacts = []string{"g:b:1"}
 	if _, err := fetch(); err == nil || !strings.HasSuffix(err.Error(), "not served") {
 		t.Errorf("other artifacts of the same version: %v", err)
@@ -144,6 +156,7 @@ func TestFetchFails(t *testing.T) {
 	bin, _ := FakeMachine(t)
 	WriteScript(t, filepath.Join(bin, "mvn"), `for a in "$@"; do case $a in -DoutputDirectory=*) mkdir -p "${a#*=}";; esac; done
 echo 'Could not transfer artifact'; exit 1`)
+
 	for range 2 {
 		_, err := Find(t.Context())
 		if err == nil || !strings.Contains(err.Error(), "Could not transfer artifact") ||
@@ -155,25 +168,30 @@ echo 'Could not transfer artifact'; exit 1`)
 
 func TestLockHonorsContext(t *testing.T) {
 	t.Parallel()
+
 	path := filepath.Join(t.TempDir(), "lock")
 	lock, err := lockFile(t.Context(), path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := lockFile(over, path); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
+
 	_ = lock.Close()
 	if lock, err = lockFile(t.Context(), path); err != nil {
 		t.Fatal(err)
 	}
+
 	_ = lock.Close()
 }
 
 func TestJavaMajor(t *testing.T) {
 	t.Parallel()
+
 	for out, want := range map[string]int{
 		`openjdk version "17.0.15" 2025-04-15`: 17,
 		`java version "1.8.0_402"`:             8,

@@ -32,10 +32,12 @@ func (p Product) Fetch(ctx context.Context, notice func(i18n.Message)) (*Distrib
 	if err := d.findJava(ctx, p.MinJava); err != nil {
 		return nil, err
 	}
+
 	sum := crc32.ChecksumIEEE([]byte(strings.Join(p.Artifacts, " "))) // another release of rmqbench may need other jars
 	if err := d.setCacheDir(fmt.Sprintf("%s-%s-%08x", strings.ToLower(p.Name), p.Version, sum)); err != nil {
 		return nil, err
 	}
+
 	return d, d.fillCache(ctx, strings.ToLower(p.Name), notice, func() error {
 		notice(i18n.Sprintf("fetching the jars of %s %s by Maven, once", p.Name, p.Version))
 		cause, err := d.runMaven(ctx, p.Artifacts)
@@ -47,6 +49,7 @@ func (p Product) Fetch(ctx context.Context, notice func(i18n.Message)) (*Distrib
 			}
 			return i18n.Errorf("fetching %s %s by Maven failed (%w); %s\n    %s", p.Name, p.Version, err, checkNetwork, cause)
 		}
+
 		return nil
 	})
 }
@@ -76,19 +79,23 @@ func (d *Distribution) fillCache(ctx context.Context, product string, notice fun
 	if err := os.MkdirAll(d.Home, 0o755); err != nil {
 		return i18n.Errorf("creating the directory for cached jars: %w", err)
 	}
+
 	lock, err := lockFile(ctx, filepath.Join(d.Home, "lock"))
 	if err != nil {
 		return i18n.Errorf("locking %s: %w", d.Home, err)
 	}
 	defer lock.Close() //nolint:errcheck // only releases the lock
+
 	if d.isCached() {
 		return nil // another process was first
 	}
+
 	work := filepath.Join(d.Home, "fetch") // a process that was killed may have left it, with jars
 	if err := errors.Join(os.RemoveAll(work), os.Mkdir(work, 0o755)); err != nil {
 		return i18n.Errorf("creating a directory for Maven: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(work) }()
+
 	if err := download(); err != nil {
 		return err
 	}
@@ -98,6 +105,7 @@ func (d *Distribution) fillCache(ctx context.Context, product string, notice fun
 	if err := os.Rename(filepath.Join(work, "lib"), filepath.Join(d.Home, "lib")); err != nil {
 		return i18n.Errorf("keeping the jars: %w", err)
 	}
+
 	return nil
 }
 
@@ -125,10 +133,12 @@ func (d *Distribution) runMaven(ctx context.Context, artifacts []string) (cause 
 		pom = fmt.Appendf(pom, `
 <dependency><groupId>%s</groupId><artifactId>%s</artifactId><version>%s</version></dependency>`, id[0], id[1], id[2])
 	}
+
 	work := filepath.Join(d.Home, "fetch")
 	if err := os.WriteFile(filepath.Join(work, "pom.xml"), append(pom, "\n</dependencies></project>\n"...), 0o644); err != nil {
 		return "", i18n.Errorf("writing Maven's pom: %w", err)
 	}
+
 	out, err := proc.Run(ctx, "mvn", []string{
 		"-q", "-B", "-f", filepath.Join(work, "pom.xml"),
 		// With only the prefix "dependency", Maven would not say why it cannot reach a repository.

@@ -21,6 +21,7 @@ func TestNoJava(t *testing.T) {
 	if !errors.Is(err, javadist.ErrNoJava) || !strings.Contains(err.Error(), "install a JDK") {
 		t.Errorf("got %v", err)
 	}
+
 	p, _ := profiles.Load("java-single")
 	if _, err := p.Start(t.Context(), profiles.Options{}); !errors.Is(err, javadist.ErrNoJava) {
 		t.Errorf("start: %v", err)
@@ -33,6 +34,7 @@ func TestVersion4(t *testing.T) {
 	javadist.WriteScript(t, filepath.Join(bin, "mvn"),
 		`for a in "$@"; do case $a in -DoutputDirectory=*) mkdir -p "${a#*=}";; esac; done
 ! grep -q controller "$4"`)
+
 	for profile, want := range map[string]string{
 		"java-single": "", "java-2m-2s-sync": "", "mixed-controller": "has no controllers",
 	} {
@@ -40,16 +42,19 @@ func TestVersion4(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		p.Java.Version = "4.9.8"
 		if err := p.Prepare(t.Context(), func(i18n.Message) {}); (err == nil) != (want == "") ||
 			(err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v, want %q", profile, err, want)
 		}
 	}
+
 	java, err := javadist.FindVersion(t.Context(), "4.9.8", func(i18n.Message) {})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, name := range []string{"logback_namesrv.xml", "logback_broker.xml"} {
 		if _, err := os.Stat(filepath.Join(java.Home, "conf", name)); err != nil {
 			t.Error(err)
@@ -65,6 +70,7 @@ var goSchema = javadist.Schema{profiles.RoleBroker: {
 
 func TestCheckSettingsOfJava(t *testing.T) {
 	javadist.InstallFakeJars(t)
+
 	for _, tt := range []struct{ profile, set, want string }{
 		{"java-single", "transferMsgByHeap=false", ""},
 		{"java-single", "brokerClusterName=inherited", ""},
@@ -90,6 +96,7 @@ func TestCheckSettingsOfJava(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		key, value, _ := strings.Cut(tt.set, "=")
 		err = p.CheckSettings(t.Context(), profiles.CheckOptions{
 			Go: goSchema, Overrides: []profiles.Overrides{{Source: i18n.Plain("here"), Values: map[string]string{key: value}}},
@@ -111,10 +118,12 @@ func TestCheckSettingsByRole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p, err := profiles.Load("mine.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const want = "profile mine.yaml, node n: Apache RocketMQ 5.9.9 has no namesrv setting mappedFileSize\n" +
 		"profile mine.yaml, node c: Apache RocketMQ 5.9.9 has no controller setting flushDiskType"
 	if err := p.CheckSettings(t.Context(), profiles.CheckOptions{}); err == nil || err.Error() != want {

@@ -77,6 +77,7 @@ func (s Schema) CheckValue(role, key, value string) error {
 		_, err = strconv.ParseFloat(strings.TrimSpace(value), 64)
 		want = i18n.Sprintf("a number")
 	}
+
 	if err != nil {
 		return i18n.Errorf("%q is not %s", value, want)
 	}
@@ -95,28 +96,33 @@ func (d *Distribution) ReadSchema() (Schema, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	classes := classPath{}
 	for _, entry := range entries {
 		if !strings.HasPrefix(entry.Name(), "rocketmq-") || !strings.HasSuffix(entry.Name(), ".jar") {
 			continue
 		}
+
 		jar, err := zip.OpenReader(filepath.Join(lib, entry.Name()))
 		if err != nil {
 			return nil, i18n.Errorf("%s: %w", filepath.Join(lib, entry.Name()), err)
 		}
 		defer jar.Close() //nolint:errcheck,gocritic // only read from, and needed until the end
+
 		for _, f := range jar.File {
 			if name, ok := strings.CutSuffix(f.Name, ".class"); ok && strings.HasPrefix(name, rocketMQPackage) {
 				classes[name] = f
 			}
 		}
 	}
+
 	schema := Schema{}
 	if d.rest != nil {
 		if schema, err = d.rest.ReadSchema(); err != nil {
 			return nil, err
 		}
 	}
+
 	for role, main := range mainClasses {
 		main = strings.ReplaceAll(main, ".", "/")
 		if classes[main] == nil {
@@ -126,6 +132,7 @@ func (d *Distribution) ReadSchema() (Schema, error) {
 			return nil, err
 		}
 	}
+
 	return schema, nil
 }
 
@@ -136,15 +143,18 @@ func (cp classPath) load(name string) (*javaClass, error) {
 	if cp[name] == nil {
 		return nil, i18n.Errorf("class %s is in none of the jars", name)
 	}
+
 	r, err := cp[name].Open()
 	if err != nil {
 		return nil, i18n.Errorf("class %s: %w", name, err)
 	}
+
 	data, err := io.ReadAll(io.LimitReader(r, maxClassSize))
 	class, invalid := parseClass(data)
 	if err = errors.Join(err, r.Close(), invalid); err != nil {
 		return nil, i18n.Errorf("class %s: %w", name, err)
 	}
+
 	return class, nil
 }
 
@@ -154,18 +164,21 @@ func (cp classPath) settingsOf(role, main string) (map[string]setting, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all := map[string]setting{}
 	configs := startup.instantiates
 	if role == "proxy" { // it deserializes these from its file; AuthConfig exists from 5.3 on
 		configs = slices.DeleteFunc([]string{rocketMQPackage + "proxy/config/ProxyConfig", rocketMQPackage + "auth/config/AuthConfig"},
 			func(name string) bool { return cp[name] == nil })
 	}
+
 	for _, name := range configs {
 		// A name server uses these only for an embedded controller, which profiles do not offer.
 		embedded := role == "namesrv" && (strings.HasSuffix(name, "/ControllerConfig") || strings.HasSuffix(name, "/JraftConfig"))
 		if embedded || !strings.HasSuffix(name, "Config") {
 			continue
 		}
+
 		for depth := 0; strings.HasPrefix(name, rocketMQPackage) && depth < maxClassDepth; depth++ {
 			class, err := cp.load(name)
 			if err != nil {
@@ -177,14 +190,17 @@ func (cp classPath) settingsOf(role, main string) (map[string]setting, error) {
 			name = class.super
 		}
 	}
+
 	for _, key := range startup.literals {
 		if strings.HasPrefix(key, "rmqAddressServer") { // the main class reads these itself
 			all[key] = setting{kind: "String"}
 		}
 	}
+
 	for _, key := range overwrittenAtStartup {
 		delete(all, key)
 	}
+
 	return all, nil
 }
 
@@ -195,16 +211,19 @@ func (cp classPath) addSetters(all map[string]setting, class *javaClass) error {
 		if !isSetter || name == "" || m.access&(accPublic|accStatic) != accPublic || setterKinds[parameter] == "" {
 			continue
 		}
+
 		key := string(unicode.ToLower(rune(name[0]))) + name[1:]
 		constants, err := cp.enumConstants(class, key)
 		if err != nil {
 			return err
 		}
+
 		all[key] = setting{kind: setterKinds[parameter]}
 		if constants != nil { // of several overloaded setters, the one that takes the name counts
 			all[key] = setting{kind: "String", constants: constants}
 		}
 	}
+
 	return nil
 }
 
@@ -214,14 +233,17 @@ func (cp classPath) enumConstants(class *javaClass, field string) (constants []s
 	if i < 0 || !strings.HasPrefix(class.fields[i].descriptor, "L"+rocketMQPackage) {
 		return nil, nil
 	}
+
 	enum, err := cp.load(strings.TrimSuffix(class.fields[i].descriptor[1:], ";"))
 	if err != nil {
 		return nil, err
 	}
+
 	for _, f := range enum.fields {
 		if f.access&accEnum != 0 {
 			constants = append(constants, f.name)
 		}
 	}
+
 	return constants, nil
 }

@@ -18,17 +18,20 @@ func assemble(c javaClass) []byte {
 		}
 		return b
 	}
+
 	pool, next := []byte{tagLong, 0, 0, 0, 0, 0, 0, 0, 1}, uint16(3) // a long takes two indexes
 	add := func(tag byte, data []byte) uint16 {
 		pool = append(append(pool, tag), data...)
 		next++
 		return next - 1
 	}
+
 	text := func(s string) uint16 { return add(tagUTF8, append(u16(nil, uint16(len(s))), s...)) }
 	class := func(name string) uint16 { return add(tagClass, u16(nil, text(name))) }
 	for _, name := range c.instantiates {
 		add(tagMethodRef, u16(nil, class(name), add(tagNameAndType, u16(nil, text("<init>"), text("()V")))))
 	}
+
 	body := u16(nil, accPublic, class("This"), class(c.super), 0)
 	for _, members := range [][]javaMember{c.fields, c.methods} {
 		body = u16(body, uint16(len(members)))
@@ -36,12 +39,14 @@ func assemble(c javaClass) []byte {
 			body = u16(body, m.access, text(m.name), text(m.descriptor), 1, text("Code"), 0, 2, 0)
 		}
 	}
+
 	return append(append(u16([]byte("\xca\xfe\xba\xbe"), 0, 52, next), pool...), body...)
 }
 
 // InstallFakeJars makes ROCKETMQ_HOME an installation of version 5.9.9, with a few settings.
 func InstallFakeJars(t *testing.T) {
 	t.Helper()
+
 	const object, pkg = "java/lang/Object", rocketMQPackage
 	setter := func(name, parameter string) javaMember { return javaMember{accPublic, name, "(" + parameter + ")V"} }
 	const text = "Ljava/lang/String;"
@@ -66,6 +71,7 @@ func InstallFakeJars(t *testing.T) {
 			},
 		},
 	}
+
 	var jar bytes.Buffer
 	w := zip.NewWriter(&jar)
 	for name, class := range classes {
@@ -77,17 +83,20 @@ func InstallFakeJars(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	home := t.TempDir()
 	lib := filepath.Join(home, "lib")
 	if err := errors.Join(w.Close(), os.Mkdir(lib, 0o755),
 		os.WriteFile(filepath.Join(lib, "rocketmq-broker-5.9.9.jar"), jar.Bytes(), 0o644)); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("ROCKETMQ_HOME", home)
 }
 
 func TestParseDamagedClass(t *testing.T) {
 	t.Parallel()
+
 	whole := assemble(javaClass{super: "A", instantiates: []string{"B"}, methods: []javaMember{{accPublic, "setC", "(I)V"}}})
 	for i := range whole {
 		if _, err := parseClass(whole[:i]); err == nil {

@@ -184,6 +184,7 @@ func (r *Roles) Of(n Node) faults.Role {
 	case n.Role == RoleController:
 		return faults.Role{Name: faults.Follower}
 	}
+
 	for _, g := range r.Groups {
 		if n.Address == g.Master {
 			return faults.Role{Name: faults.Master, Group: g.Name}
@@ -192,5 +193,6 @@ func (r *Roles) Of(n Node) faults.Role {
 			return faults.Role{Name: faults.Slave, Group: g.Name}
 		}
 	}
+
 	return faults.Role{}
 }

@@ -110,12 +110,14 @@ func (c Client) Config(ctx context.Context, kind NodeKind) (map[string]string, e
 	if err != nil {
 		return nil, err
 	}
+
 	settings := map[string]string{}
 	for line := range strings.Lines(string(resp.Body)) {
 		if key, value, ok := strings.Cut(strings.TrimRight(line, "\r\n"), "="); ok {
 			settings[key] = value
 		}
 	}
+
 	return settings, nil
 }
 

@@ -26,11 +26,13 @@ func (n *cannedNode) Invoke(_ context.Context, _ string, request *protocol.Comma
 
 func TestErrorResponse(t *testing.T) {
 	t.Parallel()
+
 	node := &cannedNode{response: protocol.Command{Status: protocol.RespTopicNotExist, Remark: "no route"}}
 	_, err := At(node, "a:1").Route(t.Context(), "orders")
 	if !protocol.IsResponseError(err, protocol.RespTopicNotExist) || !strings.HasPrefix(err.Error(), "a:1 ") {
 		t.Errorf("At: %v", err)
 	}
+
 	direct := New(func(context.Context, *protocol.Command) (*protocol.Command, error) { return &node.response, nil })
 	if err := direct.DeleteTopic(t.Context(), "orders"); !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		t.Errorf("New: %v", err)
@@ -39,6 +41,7 @@ func TestErrorResponse(t *testing.T) {
 
 func TestEmptyResponse(t *testing.T) {
 	t.Parallel()
+
 	client := At(&cannedNode{}, "a:1")
 	if user, err := client.User(t.Context(), "nobody"); err != nil || user.Username != "" {
 		t.Errorf("an unknown user: %+v, %v", user, err)
@@ -53,6 +56,7 @@ func TestEmptyResponse(t *testing.T) {
 
 func TestConfig(t *testing.T) {
 	t.Parallel()
+
 	node := &cannedNode{response: protocol.Command{Body: []byte("a=b=c\r\nempty=\nnot a setting\n")}}
 	got, err := At(node, "a:1").Config(t.Context(), Controller)
 	if want := map[string]string{"a": "b=c", "empty": ""}; err != nil || !maps.Equal(got, want) {

@@ -41,6 +41,7 @@ maxIndexNum=1000
 // writeStore makes a store with some messages, whose broker was stopped properly.
 func writeStore(t *testing.T, root string) {
 	t.Helper()
+
 	cfg := broker.DefaultConfig().Storage
 	cfg.StorePathRootDir = root
 	cfg.MappedFileSizeCommitLog = 16384
@@ -55,6 +56,7 @@ func writeStore(t *testing.T, root string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range 200 {
 		m := protocol.Message{Topic: "Orders", QueueID: int32(i % 2), Body: fmt.Appendf(nil, "message %d %080d", i, i), BornHost: host,
 			Properties: string(protocol.AppendProperty(nil, protocol.PropUniqKey, fmt.Sprint("unique", i)))}
@@ -62,6 +64,7 @@ func writeStore(t *testing.T, root string) {
 			t.Fatal(res.Status)
 		}
 	}
+
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -97,10 +100,12 @@ func (b *badStore) flip(name string, at int64) {
 		b.t.Fatal(err)
 	}
 	defer f.Close()
+
 	var c [1]byte
 	if _, err := f.ReadAt(c[:], at); err != nil {
 		b.t.Fatal(err)
 	}
+
 	c[0] ^= 0x10
 	if _, err := f.WriteAt(c[:], at); err != nil {
 		b.t.Fatal(err)
@@ -210,8 +215,10 @@ var rejectedStores = []struct {
 
 func TestBadStoreIsRejected(t *testing.T) {
 	t.Parallel()
+
 	good := t.TempDir()
 	writeStore(t, good)
+
 	for _, row := range rejectedStores {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
@@ -226,6 +233,7 @@ func TestBadStoreIsRejected(t *testing.T) {
 // TestStoreWithoutPermission: nothing may be written.
 func TestStoreWithoutPermission(t *testing.T) {
 	t.Parallel()
+
 	b := copyStore(t, "")
 	var as *syscall.Credential
 	if os.Geteuid() == 0 {
@@ -243,8 +251,10 @@ func TestStoreWithoutPermission(t *testing.T) {
 // TestDamagedStoreStarts: the broker repairs what it can, logs that, and serves the rest.
 func TestDamagedStoreStarts(t *testing.T) {
 	t.Parallel()
+
 	good := t.TempDir()
 	writeStore(t, good)
+
 	for _, row := range []struct {
 		name string
 		make func(*badStore)
@@ -301,15 +311,18 @@ func lastLog(b *badStore) string {
 
 func copyStore(t *testing.T, from string) *badStore {
 	t.Helper()
+
 	b := &badStore{t: t, root: filepath.Join(t.TempDir(), "store"), conf: badStoreSettings}
 	if err := os.MkdirAll(b.root, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	if from != "" {
 		if err := os.CopyFS(b.root, os.DirFS(from)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	return b
 }
 
@@ -321,6 +334,7 @@ func (b *badStore) run(as *syscall.Credential) (int, string) {
 	if err != nil {
 		b.t.Fatal(err)
 	}
+
 	b.t.Cleanup(func() { os.RemoveAll(dir) })
 	file := filepath.Join(dir, "broker.conf")
 	program := os.Args[0]
@@ -331,6 +345,7 @@ func (b *badStore) run(as *syscall.Credential) (int, string) {
 	if as != nil {
 		program = b.share(dir)
 	}
+
 	cmd := exec.Command(program, "broker", "-c", file)
 	cmd.Env = append(os.Environ(), asNode+"=1", "HOME="+dir, "NAMESRV_ADDR=")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: as}
@@ -339,6 +354,7 @@ func (b *badStore) run(as *syscall.Credential) (int, string) {
 	cmd.Stdout = stopWhenReady{func() { cmd.Process.Signal(syscall.SIGTERM) }} //nolint:errcheck // it may have ended
 	watch := time.AfterFunc(time.Minute, func() { cmd.Process.Kill() })        //nolint:errcheck // it may have ended
 	defer watch.Stop()
+
 	if err := cmd.Run(); err != nil && cmd.ProcessState == nil {
 		b.t.Fatal(err)
 	}
@@ -355,11 +371,13 @@ func (b *badStore) share(dir string) string {
 		err = os.WriteFile(program, text, 0o755)
 		syscall.ForkLock.RUnlock()
 	}
+
 	for _, d := range []string{dir, b.root, filepath.Dir(b.root), filepath.Dir(filepath.Dir(b.root))} {
 		if err == nil && d != b.root {
 			err = os.Chmod(d, 0o755)
 		}
 	}
+
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -380,12 +398,14 @@ func (b *badStore) wantOutput(code, wantCode int, text string, want ...string) {
 	if code != wantCode {
 		b.t.Errorf("exit code %d, want %d", code, wantCode)
 	}
+
 	for _, w := range want {
 		w = strings.ReplaceAll(w, "ROOT", b.root)
 		if !strings.Contains(text, w) {
 			b.t.Errorf("does not say %q", w)
 		}
 	}
+
 	if strings.Contains(text, "goroutine ") {
 		b.t.Error("panics")
 	}
@@ -413,6 +433,7 @@ func (b *badStore) untouched() error {
 // The store is open in another process. A Java broker holds the same lock; see TestLockExcludes.
 func TestLockedStoreIsRejected(t *testing.T) {
 	t.Parallel()
+
 	b := copyStore(t, "")
 	cfg := broker.DefaultConfig().Storage
 	cfg.StorePathRootDir = b.root
@@ -421,6 +442,7 @@ func TestLockedStoreIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	code, text := b.run(nil)
 	b.wantOutput(code, 2, text, "Lock failed,MQ already started: ROOT",
 		"stop the other broker or set storePathRootDir in the file given with -c")

@@ -37,6 +37,7 @@ func brokerCommand() *cobra.Command {
 		Args: nodeArgs,
 		RunE: f.withLog(f.withPprof(f.runBroker)),
 	}
+
 	f.register(cmd, namesrvHelp)
 	cmd.Flags().BoolVarP(&f.printImportant, "printImportantConfig", "m", false,
 		"print the important settings with their values, and exit")
@@ -56,16 +57,20 @@ func (f *brokerFlags) runBroker(cmd *cobra.Command, log *slog.Logger) error {
 		if !f.printAll && !f.printImportant {
 			return f.runAs(cmd, "proxy", withProxy.runProxy)
 		}
+
 		cfg, err := withProxy.config(log)
 		if err != nil {
 			return err
 		}
+
 		f.configFile, f.namesrvAddr = localBrokerSettings(&cfg)
 	}
+
 	cfg, err := f.config(log)
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case f.printAll:
 		_, err = io.WriteString(cmd.OutOrStdout(), conf.Format(nil, &cfg))
@@ -74,6 +79,7 @@ func (f *brokerFlags) runBroker(cmd *cobra.Command, log *slog.Logger) error {
 		_, err = io.WriteString(cmd.OutOrStdout(), conf.FormatOnly(importantKeys, &cfg))
 		return err
 	}
+
 	b, err := startBroker(cmd.Context(), cfg, f.settingsSource(), log)
 	if err != nil {
 		return err
@@ -101,6 +107,7 @@ func (f *brokerFlags) config(log *slog.Logger) (broker.Config, error) {
 	if err != nil {
 		return cfg, err
 	}
+
 	cfg.File = file
 	cfg.BrokerConfigPath = cmp.Or(f.configFile, cfg.BrokerConfigPath)
 	cfg.NamesrvAddr = cmp.Or(f.namesrvAddr, cfg.NamesrvAddr)
@@ -125,6 +132,7 @@ func brokerStartError(err error, where string) error {
 		return usagef(
 			"the store directory cannot be created: %w; remove what is in the way, or set storePathRootDir in the file given with -c", err)
 	}
+
 	return startError(err, "listenPort")
 }
 

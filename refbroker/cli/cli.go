@@ -55,12 +55,14 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		signals = append(signals, syscall.SIGHUP)
 	}
+
 	ctx, stop := signal.NotifyContext(ctx, signals...)
 	remoting.AddPollerProcs()
 	var heap sync.WaitGroup
 	heap.Go(func() { budget.ManageHeap(ctx) })
 	defer heap.Wait()
 	defer stop()
+
 	root := newRoot()
 	root.SetArgs(expandShortFlags(args))
 	root.SetOut(stdout)
@@ -69,13 +71,16 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if err == nil {
 		return exitOK
 	}
+
 	fmt.Fprintf(stderr, "refbroker: %v\n", err) //nolint:errcheck // nowhere left to report it
+
 	switch {
 	case errors.Is(err, store.ErrStopped): // a signal interrupted the recovery
 		return exitOK
 	case errors.As(err, new(usageError)):
 		return exitUsage
 	}
+
 	return exitFailed
 }
 
@@ -102,6 +107,7 @@ clients and mqadmin of Apache RocketMQ work with it unchanged.`,
 		},
 		RunE: showHelp,
 	}
+
 	root.AddCommand(devCommand(), readyCommand(),
 		namesrvCommand(), brokerCommand(), controllerCommand(), proxyCommand(), containerCommand(), storeCommand())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
@@ -194,6 +200,7 @@ func (f *nodeFlags) load(log *slog.Logger, targets ...any) (*conf.Properties, er
 	if f.configFile == "" {
 		return nil, loadTLS(log, nil, targets...)
 	}
+
 	p, err := conf.Load(f.configFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, usagef("configuration file %s does not exist; check the path given with -c", f.configFile)
@@ -201,13 +208,16 @@ func (f *nodeFlags) load(log *slog.Logger, targets ...any) (*conf.Properties, er
 	if err != nil {
 		return nil, usagef("configuration file %s cannot be read: %w; check the path given with -c", f.configFile, err)
 	}
+
 	for _, e := range p.CutComments() {
 		log.Warn("ignoring a comment after a value; Java would read it as part of the value", "file", p.Name, "line", e.Line,
 			"key", e.Key)
 	}
+
 	if err := loadTLS(log, p, targets...); err != nil {
 		return nil, err
 	}
+
 	conf.Warn(log, conf.Apply(p, targets...))
 	return p, nil
 }
@@ -224,6 +234,7 @@ func startError(err error, portKey string) error {
 		return usagef("permission denied: %w; run as a user with permission, or set another path or port in the file given with -c",
 			err)
 	}
+
 	return err
 }
 

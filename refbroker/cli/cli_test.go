@@ -71,6 +71,7 @@ func startNode(t *testing.T, args ...string) *node {
 // startNodeUntil runs a node until it says something.
 func startNodeUntil(t *testing.T, sign string, args ...string) *node {
 	t.Helper()
+
 	ctx, cancel := context.WithCancel(context.Background())
 	out, in := io.Pipe()
 	n := &node{t: t, stderr: &log{}}
@@ -79,6 +80,7 @@ func startNodeUntil(t *testing.T, sign string, args ...string) *node {
 		code <- Run(ctx, args, in, n.stderr)
 		in.Close()
 	}()
+
 	lines := bufio.NewScanner(out)
 	for lines.Scan() {
 		n.ready = lines.Text()
@@ -86,6 +88,7 @@ func startNodeUntil(t *testing.T, sign string, args ...string) *node {
 			break
 		}
 	}
+
 	n.stop = func() int {
 		cancel()
 		return <-code
@@ -93,6 +96,7 @@ func startNodeUntil(t *testing.T, sign string, args ...string) *node {
 	if !strings.Contains(n.ready, sign) {
 		t.Fatalf("node %v ended: %d, %s", args, n.stop(), n.stderr)
 	}
+
 	go io.Copy(io.Discard, out)
 	return n
 }
@@ -130,10 +134,12 @@ func brokerConf(t *testing.T, more ...string) string {
 
 func TestNodes(t *testing.T) {
 	t.Parallel()
+
 	ns := startNode(t, "namesrv", "-c", namesrvConf(t))
 	if !regexp.MustCompile(`^The Name Server boot success\. serializeType=JSON, address 127\.0\.0\.1:\d+$`).MatchString(ns.ready) {
 		t.Errorf("name server says %q", ns.ready)
 	}
+
 	b := startNode(t, "broker", "-n", ns.addr(), "-c", brokerConf(t, "namesrvAddr=127.0.0.1:1"))
 	want := `^The broker\[broker-a, 127\.0\.0\.1:\d+\] boot success\. serializeType=JSON and name server is ` +
 		regexp.QuoteMeta(ns.addr()) + `$`
@@ -143,8 +149,10 @@ func TestNodes(t *testing.T) {
 	if !strings.Contains(b.stderr.String(), "keys=useEpollNativeSelector") {
 		t.Errorf("no word of a setting that is not honoured: %s", b.stderr)
 	}
+
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
+
 	resp, err := client.Invoke(context.Background(), ns.addr(), &protocol.Command{Code: protocol.CodeGetBrokerClusterInfo})
 	if err != nil {
 		t.Fatal(err)
@@ -171,6 +179,7 @@ func TestNodeWithoutNameServer(t *testing.T) {
 
 func TestNodeStartErrors(t *testing.T) {
 	t.Parallel()
+
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -180,6 +189,7 @@ func TestNodeStartErrors(t *testing.T) {
 	store := "storePathRootDir=" + t.TempDir()
 	holder := startNode(t, "broker", "-c", brokerConf(t, store))
 	t.Cleanup(func() { holder.stop() })
+
 	unreadable := t.TempDir()
 	file := write(t, "file")
 	for _, tc := range []struct {
@@ -225,15 +235,18 @@ func TestNodeStartErrors(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			var stdout, stderr bytes.Buffer
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
+
 			if code := Run(ctx, tc.args, &stdout, &stderr); code != 2 {
 				t.Errorf("exit code %d, want 2", code)
 			}
 			if ctx.Err() != nil {
 				t.Error("it ran")
 			}
+
 			said := stderr.String()
 			last := said[strings.LastIndex("\n"+strings.TrimSuffix(said, "\n"), "\n"):]
 			for _, want := range tc.want {
@@ -241,6 +254,7 @@ func TestNodeStartErrors(t *testing.T) {
 					t.Errorf("says %q, lacks %q", last, want)
 				}
 			}
+
 			if strings.Contains(stdout.String(), "boot success") {
 				t.Errorf("printed %s", &stdout)
 			}
@@ -251,6 +265,7 @@ func TestNodeStartErrors(t *testing.T) {
 // Nodes reject an invalid frame limit with a one-line error.
 func TestWrongFrameLimit(t *testing.T) {
 	t.Setenv("JAVA_OPT_EXT", "-Dcom.rocketmq.remoting.frameMaxLength=32m")
+
 	for _, role := range []string{"namesrv", "broker", "controller"} {
 		var stdout, stderr bytes.Buffer
 		code := Run(t.Context(), []string{role, "-p"}, &stdout, &stderr)
@@ -263,8 +278,10 @@ func TestWrongFrameLimit(t *testing.T) {
 
 func TestPrintSettings(t *testing.T) {
 	t.Parallel()
+
 	over, cancel := context.WithCancel(t.Context())
 	cancel() // a node that starts instead ends at once
+
 	run := func(args ...string) []string {
 		t.Helper()
 		var stdout, stderr bytes.Buffer
@@ -273,6 +290,7 @@ func TestPrintSettings(t *testing.T) {
 		}
 		return strings.Split(strings.TrimSpace(stdout.String()), "\n")
 	}
+
 	file := brokerConf(t, "brokerName = broker-z ", "listenPort=30000")
 	all := run("broker", "-c", file, "-n", "10.0.0.1:9876", "-p")
 	some := run("broker", "-c", file, "-n", "10.0.0.1:9876", "-m")
@@ -283,9 +301,11 @@ func TestPrintSettings(t *testing.T) {
 			t.Errorf("%s is not among\n%s\nand\n%s", want, all, some)
 		}
 	}
+
 	if within := run("broker", "--enable-proxy", "-c", file, "-n", "10.0.0.1:9876", "-p"); !slices.Equal(within, all) {
 		t.Errorf("with a proxy around it: %s", within)
 	}
+
 	byKey := func(a, b string) int { return strings.Compare(a[:strings.Index(a, "=")], b[:strings.Index(b, "=")]) }
 	if !slices.IsSortedFunc(all, byKey) || len(all) < 2*len(some) || !slices.Contains(all, "syncFlushTimeout=5000") {
 		t.Errorf("-p: %s", all)
@@ -293,6 +313,7 @@ func TestPrintSettings(t *testing.T) {
 	if strings.Contains(strings.Join(all, "\n"), "Password=") {
 		t.Errorf("-p shows passwords: %s", all)
 	}
+
 	conf := namesrvConf(t)
 	if lines := run("namesrv", "-c", conf, "-p"); lines[0] != "load config properties file OK, "+conf ||
 		!slices.Contains(lines, "configStorePath="+conf) {
@@ -303,6 +324,7 @@ func TestPrintSettings(t *testing.T) {
 // TestSharedTLSSettings reads a file as RocketMQ's guide to TLS makes it.
 func TestSharedTLSSettings(t *testing.T) {
 	t.Parallel()
+
 	own := &conf.Properties{}
 	own.Set("tls.config.file", write(t, "tls.properties", "tls.test.mode.enable=false   ", "tls.server.need.client.auth=REQUIRE",
 		"tls.server.keyPath=k", "tls.server.keyPassword=123456", "tls.server.certPath=c", "tls.server.authClient=false",
@@ -310,6 +332,7 @@ func TestSharedTLSSettings(t *testing.T) {
 		"tls.client.keyPath=k", "tls.client.keyPassword=123456", "tls.client.certPath=c", "tls.client.authServer=false",
 		"tls.client.trustCertPath=t",
 		"tls.server.mode=forced"))
+
 	got := remoting.DefaultTLSSettings()
 	said := &log{}
 	err := loadTLS(slog.New(slog.NewTextHandler(said, nil)), own, &got)
@@ -320,6 +343,7 @@ func TestSharedTLSSettings(t *testing.T) {
 	if text := said.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "tls.server.mode") {
 		t.Errorf("log: %s", text)
 	}
+
 	own.Set("tls.config.file", "/none.properties")
 	if err := loadTLS(slog.New(slog.DiscardHandler), own, &got); err == nil || !strings.Contains(err.Error(), "/none.properties") {
 		t.Errorf("a file that is not there: %v", err)
@@ -328,6 +352,7 @@ func TestSharedTLSSettings(t *testing.T) {
 
 func TestHelpAndCompletion(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		args []string
 		want string
@@ -350,8 +375,10 @@ func TestHelpAndCompletion(t *testing.T) {
 // TestStopWhileRecovering: a node that is told to stop does not recover its store first. The next start does.
 func TestStopWhileRecovering(t *testing.T) {
 	t.Parallel()
+
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
+
 	conf := brokerConf(t)
 	for _, args := range [][]string{
 		{"broker", "-c", conf},
@@ -363,6 +390,7 @@ func TestStopWhileRecovering(t *testing.T) {
 			t.Errorf("%s: exit code %d, %s%s", args[0], code, &stdout, &stderr)
 		}
 	}
+
 	if code := startNode(t, "broker", "-c", conf).stop(); code != 0 {
 		t.Errorf("the next start: exit code %d", code)
 	}
@@ -370,11 +398,13 @@ func TestStopWhileRecovering(t *testing.T) {
 
 func TestSignals(t *testing.T) {
 	t.Parallel()
+
 	for _, sig := range []os.Signal{syscall.SIGTERM, os.Interrupt} {
 		self, err := os.Executable()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		cmd := exec.Command(self, "broker", "-c", brokerConf(t))
 		cmd.Env = append(os.Environ(), asNode+"=1")
 		out, err := cmd.StdoutPipe()

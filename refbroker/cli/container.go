@@ -70,6 +70,7 @@ own, on which mqadmin addBroker and removeBroker start and stop others.`,
 		Args: nodeArgs,
 		RunE: f.withLog(f.withPprof(f.runContainer)),
 	}
+
 	f.register(cmd, namesrvHelp)
 	cmd.Flags().BoolVarP(&f.printImportant, "printImportantConfig", "m", false,
 		"print the important settings with their values, and exit")
@@ -83,8 +84,10 @@ func (f *containerFlags) runContainer(cmd *cobra.Command, log *slog.Logger) erro
 	if err != nil {
 		return err
 	}
+
 	cfg.NamesrvAddr = cmp.Or(f.namesrvAddr, cfg.NamesrvAddr)
 	cfg.BrokerConfigPaths = cmp.Or(f.brokerFiles, cfg.BrokerConfigPaths)
+
 	out := cmd.OutOrStdout()
 	switch {
 	case f.printAll:
@@ -94,12 +97,15 @@ func (f *containerFlags) runContainer(cmd *cobra.Command, log *slog.Logger) erro
 		_, err = io.WriteString(out, conf.FormatOnly([]string{"namesrvAddr", "listenPort"}, &cfg))
 		return err
 	}
+
 	c, err := startContainer(cmd.Context(), cfg, file, f.configFile, log)
 	if err != nil {
 		return err
 	}
+
 	ready := bootLine("The broker container", cfg.NamesrvAddr)
 	f.announce(cmd, ready, log) //nolint:errcheck // see Run
+
 	for _, path := range strings.FieldsFunc(cfg.BrokerConfigPaths, func(r rune) bool { return r == ':' }) {
 		id, err := c.add(path)
 		if errors.Is(err, store.ErrStopped) {
@@ -110,6 +116,7 @@ func (f *containerFlags) runContainer(cmd *cobra.Command, log *slog.Logger) erro
 		}
 		fmt.Fprintf(out, "Broker [%s-%d] boot success. serializeType=%s\n", id.name, id.id, serializeType()) //nolint:errcheck // see Run
 	}
+
 	<-cmd.Context().Done()
 	return c.Close()
 }
@@ -146,6 +153,7 @@ func startContainer(
 	if err := errors.Join(err, cfg.TLSSettings.ApplyTo(&options), cfg.Memory.Check()); err != nil {
 		return nil, usagef("%w", err)
 	}
+
 	c := &container{
 		ctx:     ctx,
 		live:    conf.NewLive(&cfg, file),
@@ -154,6 +162,7 @@ func startContainer(
 		started: time.Now(),
 		brokers: map[brokerIdentity]*broker.Broker{},
 	}
+
 	c.live.Dynamic = []string{"namesrvAddr"} // for the brokers that are added later
 	c.server = remoting.NewServer(options)
 	c.server.Guard(func(r *remoting.Request) error {
@@ -162,6 +171,7 @@ func startContainer(
 		}
 		return gate.Check(&r.Command, r.Conn.Remote().Addr())
 	})
+
 	c.server.Handle(protocol.CodeAddBroker, remoting.WithHeader(c.addBroker).Handle)
 	c.server.Handle(protocol.CodeRemoveBroker, remoting.WithHeader(c.removeBroker).Handle)
 	c.server.Handle(protocol.CodeGetBrokerConfig, c.showConfig)
@@ -170,6 +180,7 @@ func startContainer(
 	if err != nil {
 		return nil, errors.Join(startError(err, "listenPort"), c.server.Close())
 	}
+
 	log.Info("container started", "address", addr)
 	return c, nil
 }
@@ -181,24 +192,29 @@ func (c *container) add(path string) (id brokerIdentity, err error) {
 	if err != nil {
 		return id, err
 	}
+
 	cfg.ContainerMasters = c.masters
 	cfg.HAListenPort = 0 // listenPort + 1: many files have the default port, which only one broker can use
 	id = brokerIdentity{cfg.BrokerClusterName, cfg.BrokerName, cfg.BrokerID}
 	if cfg.BrokerRole != broker.RoleSlave {
 		id.id = 0
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return id, errors.New("the container is stopping")
 	}
 	if c.brokers[id] != nil {
 		return id, usagef("%s has already been added to current broker container", id)
 	}
+
 	b, err := startBroker(c.ctx, cfg, path, c.log.With("broker", cfg.BrokerName))
 	if err != nil {
 		return id, err
 	}
+
 	c.brokers[id] = b
 	c.publishBrokers()
 	return id, nil
@@ -217,11 +233,13 @@ func (c *container) masters() (addrs []string) {
 	if all == nil {
 		return nil
 	}
+
 	for _, b := range *all {
 		if b.Leads() {
 			addrs = append(addrs, b.Addr())
 		}
 	}
+
 	return addrs
 }
 
@@ -229,12 +247,14 @@ func (c *container) masters() (addrs []string) {
 func (c *container) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.closed = true
 	errs := make([]error, len(c.brokers))
 	var wg sync.WaitGroup
 	for i, b := range slices.Collect(maps.Values(c.brokers)) { // concurrently, because each may wait for others
 		wg.Go(func() { errs[i] = b.Close() })
 	}
+
 	wg.Wait()
 	clear(c.brokers)
 	return errors.Join(append(errs, c.server.Close())...)
@@ -244,27 +264,33 @@ func (c *container) addBroker(r *remoting.Request, h *protocol.AddBrokerRequestH
 	if h.ConfigPath == "" {
 		return &protocol.Command{Status: protocol.RespSystemError, Remark: "addBroker config path is empty"}
 	}
+
 	id, err := c.add(h.ConfigPath)
 	if err != nil {
 		return &protocol.Command{Status: protocol.RespSystemError, Remark: err.Error()}
 	}
+
 	c.log.Info("broker added", "broker", id, "by", r.Conn.Remote())
 	return &protocol.Command{}
 }
 
 func (c *container) removeBroker(r *remoting.Request, h *protocol.RemoveBrokerRequestHeader) *protocol.Command {
 	id := brokerIdentity{h.BrokerClusterName, h.BrokerName, h.BrokerID}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	b := c.brokers[id]
 	if b == nil {
 		return &protocol.Command{Status: protocol.RespBrokerNotExist, Remark: "Broker not exist"}
 	}
+
 	delete(c.brokers, id)
 	c.publishBrokers()
 	if err := b.Close(); err != nil {
 		return &protocol.Command{Status: protocol.RespSystemError, Remark: err.Error()}
 	}
+
 	c.log.Info("broker removed", "broker", id, "by", r.Conn.Remote())
 	return &protocol.Command{}
 }

@@ -27,6 +27,7 @@ func TestContainer(t *testing.T) {
 	defer client.Close()
 	invoke := func(addr string, code protocol.RequestCode, want protocol.ResponseCode, fields ...protocol.Field) string {
 		t.Helper()
+
 		resp, err := client.Invoke(context.Background(), addr, &protocol.Command{Code: code, Fields: fields})
 		if err != nil {
 			t.Fatal(err)
@@ -34,6 +35,7 @@ func TestContainer(t *testing.T) {
 		if resp.Status != want {
 			t.Errorf("request %d: code %d %s, want %d", code, resp.Status, resp.Remark, want)
 		}
+
 		return resp.Remark + string(resp.Body)
 	}
 
@@ -76,6 +78,7 @@ func TestContainer(t *testing.T) {
 // The brokers of a container know its masters, where slaves store what they deliver for a lost master.
 func TestMastersOfContainer(t *testing.T) {
 	t.Parallel()
+
 	cfg := defaultContainerConfig()
 	cfg.NamesrvAddr = ""
 	cfg.BindAddress = "127.0.0.1"
@@ -84,11 +87,13 @@ func TestMastersOfContainer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, conf := range []string{brokerConf(t), brokerConf(t, "brokerName=broker-b", "brokerId=1", "brokerRole=SLAVE")} {
 		if _, err := c.add(conf); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	want := c.brokers[brokerIdentity{"DefaultCluster", "broker-a", 0}].Addr()
 	if got := c.masters(); len(got) != 1 || got[0] != want {
 		t.Errorf("the masters are %v, want %s", got, want)
@@ -103,6 +108,7 @@ func TestMastersOfContainer(t *testing.T) {
 
 func TestContainerStartErrors(t *testing.T) {
 	t.Parallel()
+
 	own := write(t, "container.conf", "listenPort=0", "bindAddress=127.0.0.1")
 	same := brokerConf(t)
 	for name, files := range map[string]string{
@@ -120,6 +126,7 @@ func TestContainerStartErrors(t *testing.T) {
 // A container with credentials lets strangers only read its settings.
 func TestContainerNeedsCredentials(t *testing.T) {
 	t.Parallel()
+
 	c := startNode(t, "container", "-c", write(t, "container.conf", "listenPort=0", "bindAddress=127.0.0.1",
 		`innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"node-secret"}`))
 	addr := regexp.MustCompile(`container started" address=(\S+)`).FindStringSubmatch(c.stderr.String())[1]
@@ -127,6 +134,7 @@ func TestContainerNeedsCredentials(t *testing.T) {
 	for _, sender := range []*protocol.Credentials{nil, node} {
 		client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute, Credentials: sender})
 		defer client.Close()
+
 		for _, code := range []protocol.RequestCode{
 			protocol.CodeAddBroker, protocol.CodeRemoveBroker, protocol.CodeUpdateBrokerConfig, protocol.CodeGetBrokerConfig,
 		} {
@@ -140,5 +148,6 @@ func TestContainerNeedsCredentials(t *testing.T) {
 			}
 		}
 	}
+
 	c.stop()
 }

@@ -33,8 +33,10 @@ func controllerSettings(t *testing.T, more ...string) (settings []string, addr s
 // awaitLeader waits until the controller at an address leads.
 func awaitLeader(t *testing.T, addr string) {
 	t.Helper()
+
 	client := remoting.NewClient(remoting.ClientOptions{Log: slog.New(slog.DiscardHandler)})
 	defer client.Close()
+
 	var m protocol.GetMetaDataResponseHeader
 	for deadline := time.Now().Add(time.Minute); !m.IsLeader; time.Sleep(5 * time.Millisecond) {
 		resp, err := client.Invoke(t.Context(), addr, &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo})
@@ -45,6 +47,7 @@ func awaitLeader(t *testing.T, addr string) {
 			t.Fatalf("%+v, %v", m, err)
 		}
 	}
+
 	if want := (protocol.GetMetaDataResponseHeader{Group: "group1", LeaderID: "n0", LeaderAddress: addr, IsLeader: true,
 		Peers: "n0:" + addr + ";"}); m != want {
 		t.Errorf("%+v, want %+v", m, want)
@@ -53,11 +56,13 @@ func awaitLeader(t *testing.T, addr string) {
 
 func TestControllerNode(t *testing.T) {
 	t.Parallel()
+
 	settings, addr := controllerSettings(t)
 	n := startNode(t, "controller", "-c", write(t, "controller.conf", settings...))
 	if n.ready != "The Controller Server boot success. serializeType=JSON" {
 		t.Errorf("says %q", n.ready)
 	}
+
 	awaitLeader(t, addr)
 	if code := n.stop(); code != 0 {
 		t.Errorf("exit code %d: %s", code, n.stderr)
@@ -77,11 +82,13 @@ func TestControllerInNameServer(t *testing.T) {
 
 func TestControllerStartErrors(t *testing.T) {
 	t.Parallel()
+
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { busy.Close() })
+
 	file := write(t, "file")
 	for _, tc := range []struct {
 		name     string
@@ -98,18 +105,22 @@ func TestControllerStartErrors(t *testing.T) {
 		for _, role := range []string{"controller", "namesrv"} {
 			t.Run(tc.name+", "+role, func(t *testing.T) {
 				t.Parallel()
+
 				settings, _ := controllerSettings(t,
 					append([]string{"bindAddress=127.0.0.1", "controllerDLegerPeers=n0-127.0.0.1:0"}, tc.settings...)...)
 				conf := write(t, "c.conf", settings...)
 				if role == "namesrv" {
 					conf = namesrvConf(t, append(settings, "enableControllerInNamesrv=true")...)
 				}
+
 				var stdout, stderr bytes.Buffer
 				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 				defer cancel()
+
 				if code := Run(ctx, []string{role, "-c", conf}, &stdout, &stderr); code != 2 || ctx.Err() != nil {
 					t.Errorf("exit code %d, %v", code, ctx.Err())
 				}
+
 				said := strings.Split(strings.TrimSpace(stderr.String()), "\n")
 				for _, want := range tc.want {
 					if last := said[len(said)-1]; !strings.Contains(last, want) {

@@ -49,6 +49,7 @@ Each flag can be given as an environment variable: --max-delay as REFBROKER_MAX_
 		PreRunE: func(cmd *cobra.Command, _ []string) error { return applyEnvironment(cmd.Flags()) },
 		RunE:    f.withLog(f.withPprof(f.runDev)),
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.host, "host", "127.0.0.1",
 		"listen on this `IP` address; 0.0.0.0 admits other machines, without authentication")
@@ -93,25 +94,30 @@ func (f *devFlags) runDev(cmd *cobra.Command, log *slog.Logger) (err error) {
 	if err = cmp.Or(err, topicsErr, groupsErr); err != nil {
 		return err
 	}
+
 	readiness, err := serveReadiness(ctx, net.JoinHostPort(f.host, f.port(readyPort)), log)
 	if err != nil {
 		return devStartError(ctx, err)
 	}
 	defer readiness.Close() //nolint:errcheck // it only closes sockets
+
 	cluster, err := refbroker.Start(ctx, cfg)
 	if err != nil {
 		return devStartError(ctx, err)
 	}
 	defer func() { err = errors.Join(err, cluster.Stop()) }()
+
 	if err := declare(ctx, cluster, topics, groups); err != nil {
 		return devStartError(ctx, err)
 	}
+
 	readiness.cluster.Store(cluster)
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), devBanner, cluster.NameServer(), cluster.Brokers()[0].Addr,
 		cmp.Or(f.advertise, cfg.Broker["brokerIP1"]), cluster.Proxy(), readiness.url, cluster.Dir())
 	if err == nil {
 		<-ctx.Done()
 	}
+
 	return err
 }
 
@@ -136,6 +142,7 @@ func (f *devFlags) config(log *slog.Logger) (refbroker.Config, error) {
 		// The proxy's port for remoting clients stays closed, because the application under test often needs 8080.
 		ProxySettings: map[string]string{"bindAddress": f.host, "grpcServerPort": f.port("8081"), "remotingListenPort": "-1"},
 	}
+
 	ip, err := netip.ParseAddr(f.host)
 	switch {
 	case err != nil:
@@ -146,6 +153,7 @@ func (f *devFlags) config(log *slog.Logger) (refbroker.Config, error) {
 	default:
 		cfg.Broker["brokerIP1"] = f.host
 	}
+
 	return cfg, nil
 }
 
@@ -164,8 +172,10 @@ func parseTopics(items []string) (topics []topicDeclaration, _ error) {
 		if slices.ContainsFunc(topics, func(t topicDeclaration) bool { return t.name == name }) {
 			return nil, usagef("--topics has %s twice; remove one", name)
 		}
+
 		topics = append(topics, topicDeclaration{name, kind})
 	}
+
 	return topics, nil
 }
 
@@ -183,11 +193,14 @@ func parseGroups(items []string) (groups []protocol.SubscriptionGroupConfig, _ e
 				}
 			}
 		}
+
 		if slices.ContainsFunc(groups, func(g protocol.SubscriptionGroupConfig) bool { return g.GroupName == group.GroupName }) {
 			return nil, usagef("--groups has %s twice; remove one", group.GroupName)
 		}
+
 		groups = append(groups, group)
 	}
+
 	return groups, nil
 }
 
@@ -202,11 +215,13 @@ func declare(
 			return fmt.Errorf("--topics: %w", err)
 		}
 	}
+
 	for _, group := range groups {
 		if err := cluster.CreateGroup(ctx, group); err != nil {
 			return fmt.Errorf("--groups: %w", err)
 		}
 	}
+
 	return nil
 }
 
@@ -224,5 +239,6 @@ func devStartError(ctx context.Context, err error) error {
 	case errors.Is(err, store.ErrLocked), errors.As(err, new(*fs.PathError)):
 		return usagef("the store cannot be used: %w; name another directory with --store", err)
 	}
+
 	return usageError{err}
 }

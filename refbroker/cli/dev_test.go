@@ -20,20 +20,24 @@ import (
 // startDev runs refbroker dev, and returns the first word of each line of its banner by label.
 func startDev(t *testing.T, args ...string) (banner map[string]string, stop func()) {
 	t.Helper()
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var out, errs log
 	code := make(chan int, 1)
 	go func() { code <- Run(ctx, append([]string{"dev"}, args...), &out, &errs) }()
+
 	for ; !strings.Contains(out.String(), "boot success"); time.Sleep(time.Millisecond) {
 		if len(code) > 0 {
 			cancel()
 			t.Fatalf("exit code %d: %s", <-code, &errs)
 		}
 	}
+
 	banner = map[string]string{}
 	for _, m := range regexp.MustCompile(`(?m)^(.*?)  +(\S+)`).FindAllStringSubmatch(out.String(), -1) {
 		banner[m[1]] = m[2]
 	}
+
 	return banner, func() {
 		cancel()
 		if code := <-code; code != exitOK {
@@ -97,6 +101,7 @@ func TestDevFlagsAndEnvironment(t *testing.T) {
 
 func TestDevRejectsFlags(t *testing.T) {
 	t.Parallel()
+
 	for flag, want := range map[string]string{
 		"--topics=a:LATE":             "want NAME or NAME:TYPE",
 		"--topics=a/b":                "--topics: create topic a/b",
@@ -124,6 +129,7 @@ func TestDevUsualPorts(t *testing.T) {
 	host := fmt.Sprintf("127.48.%d.%d", os.Getpid()>>8&255, os.Getpid()&255)
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
+
 	ports := []string{"9876", "10909", "10911", "10912", "8081", "9880"}
 	var listeners []net.Listener
 	for _, port := range ports {
@@ -134,23 +140,27 @@ func TestDevUsualPorts(t *testing.T) {
 		defer l.Close()
 		listeners = append(listeners, l)
 	}
+
 	for len(listeners) > 0 { // each round frees the port that the error names
 		code, out := runToEnd(t, "dev", "--host", host)
 		named := func(l net.Listener) bool {
 			return out == fmt.Sprintf("refbroker: %s is in use; stop the process that listens there, or use --free-ports\n", l.Addr()) &&
 				l.Close() == nil
 		}
+
 		before := len(listeners)
 		listeners = slices.DeleteFunc(listeners, named)
 		if code != exitUsage || len(listeners) == before {
 			t.Fatalf("exit code %d, %q", code, out)
 		}
 	}
+
 	t.Setenv("REFBROKER_HOST", host)
 	banner, stop := startDev(t)
 	if code, out := runToEnd(t, "ready"); code != exitOK {
 		t.Errorf("ready: exit code %d, %q", code, out)
 	}
+
 	stop()
 	if got := banner["name server"] + " " + banner["broker"] + " " + banner["gRPC proxy"]; got != host+":9876 "+host+
 		":10911 "+host+":8081" {
@@ -163,24 +173,29 @@ func TestDevUsualPorts(t *testing.T) {
 
 func TestReadinessFollowsTheProcess(t *testing.T) {
 	t.Parallel()
+
 	running, stop := context.WithCancel(t.Context())
 	defer stop()
+
 	server, err := serveReadiness(running, "127.0.0.1:0", slog.Default())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	expect := func(wantCode int, want string) {
 		t.Helper()
 		if code, out := runToEnd(t, "ready", "--url", server.url); code != wantCode || !strings.Contains(out, want) {
 			t.Errorf("exit code %d, %q; want %d, %q", code, out, wantCode, want)
 		}
 	}
+
 	expect(exitFailed, "503 Service Unavailable: the cluster is starting")
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cluster.Stop()
+
 	server.cluster.Store(cluster)
 	expect(exitOK, "ready")
 	stop()

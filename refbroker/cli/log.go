@@ -54,10 +54,12 @@ func (f *logFlags) newLogger(cmd *cobra.Command, role string) (*slog.Logger, err
 	if err := level.UnmarshalText([]byte(f.level)); err != nil {
 		return nil, usagef("--log is %q, want debug, info, warn or error", f.level)
 	}
+
 	options := &slog.HandlerOptions{Level: level}
 	if f.dir == "" {
 		return slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), options)), nil
 	}
+
 	file := &logFile{path: filepath.Join(f.dir, role+".log"), maxBytes: maxLogBytes, fallback: cmd.ErrOrStderr()}
 	if err := file.append(nil); err != nil {
 		return nil, usagef("the log cannot be written: %w; fix the directory, or name another with --log-dir", err)
@@ -99,18 +101,22 @@ func (l *logFile) append(line []byte) (err error) {
 	if err := os.MkdirAll(filepath.Dir(l.path), 0o755); err != nil {
 		return err
 	}
+
 	f, err := os.OpenFile(l.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+
 	if _, err := f.Write(line); err != nil {
 		return err
 	}
+
 	written, err := f.Stat()
 	if err != nil || written.Size() < l.maxBytes {
 		return err
 	}
+
 	// Only the process that holds the lock of the current file rotates it. Nobody waits for the lock, because its
 	// holder may be frozen.
 	if syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil {
@@ -118,6 +124,7 @@ func (l *logFile) append(line []byte) (err error) {
 			return l.rotate()
 		}
 	}
+
 	return nil
 }
 

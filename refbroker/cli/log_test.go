@@ -12,6 +12,7 @@ import (
 // Each writer stands for a process: the writers share nothing but the path.
 func TestLogFileIsSharedAndRotated(t *testing.T) {
 	t.Parallel()
+
 	const writers, lines = 4, 200
 	path := filepath.Join(t.TempDir(), "logs", "broker.log")
 	var all sync.WaitGroup
@@ -23,6 +24,7 @@ func TestLogFileIsSharedAndRotated(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	files, _ := filepath.Glob(path + "*")
 	seen := map[string]int{}
@@ -34,10 +36,12 @@ func TestLogFileIsSharedAndRotated(t *testing.T) {
 		if file != path && len(text) < 1000 {
 			t.Errorf("%s was rotated at %d bytes", file, len(text))
 		}
+
 		for line := range strings.Lines(string(text)) {
 			seen[line]++
 		}
 	}
+
 	if len(files) < 2 || len(seen) != writers*lines {
 		t.Errorf("%d files have %d different lines, want several files and %d lines", len(files), len(seen), writers*lines)
 	}
@@ -45,11 +49,13 @@ func TestLogFileIsSharedAndRotated(t *testing.T) {
 
 func TestLogFileKeepsNewestBackups(t *testing.T) {
 	t.Parallel()
+
 	path := filepath.Join(t.TempDir(), "broker.log")
 	log := &logFile{path: path, maxBytes: 1, fallback: t.Output()}
 	for n := range 30 {
 		fmt.Fprint(log, n)
 	}
+
 	files, _ := filepath.Glob(path + "*")
 	newest, _ := os.ReadFile(path + ".1")
 	oldest, _ := os.ReadFile(path + ".10")

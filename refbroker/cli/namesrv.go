@@ -27,6 +27,7 @@ func namesrvCommand() *cobra.Command {
 		Args: nodeArgs,
 		RunE: f.withLog(f.withPprof(f.runNamesrv)),
 	}
+
 	f.register(cmd, "accepted because mqnamesrv accepts it; has no effect")
 	return cmd
 }
@@ -37,11 +38,13 @@ func (f *nodeFlags) runNamesrv(cmd *cobra.Command, log *slog.Logger) (err error)
 	if cfg.File, err = f.load(log, &cfg, &control); err != nil {
 		return err
 	}
+
 	control.File = cfg.File
 	if f.configFile != "" {
 		cfg.ConfigStorePath = f.configFile
 		fmt.Fprintf(cmd.OutOrStdout(), "load config properties file OK, %s\n", f.configFile) //nolint:errcheck // see Run
 	}
+
 	if f.printAll {
 		targets := []any{&cfg}
 		if cfg.WithController {
@@ -50,13 +53,16 @@ func (f *nodeFlags) runNamesrv(cmd *cobra.Command, log *slog.Logger) (err error)
 		_, err := io.WriteString(cmd.OutOrStdout(), conf.Format(nil, targets...))
 		return err
 	}
+
 	if cfg.ListenPort < 0 || cfg.ListenPort > 65535 {
 		return usagef("listenPort is %d in %s, want 0 to 65535", cfg.ListenPort, f.configFile)
 	}
+
 	ns := namesrv.New(cfg, log)
 	if err := ns.Start(); err != nil {
 		return errors.Join(startError(err, "listenPort"), ns.Close())
 	}
+
 	ready := fmt.Sprintf("The Name Server boot success. serializeType=%s, address %s:%d",
 		serializeType(), cfg.BindAddress, ns.Addr().Port())
 	if !cfg.WithController {
@@ -65,6 +71,7 @@ func (f *nodeFlags) runNamesrv(cmd *cobra.Command, log *slog.Logger) (err error)
 	if err = f.announce(cmd, ready, log); err == nil {
 		err = f.serveController(cmd, control, log, "The ControllerManager")
 	}
+
 	return errors.Join(err, ns.Close())
 }
 
@@ -82,6 +89,7 @@ brokers and for the other controllers, as Java's does.`,
 		Args: nodeArgs,
 		RunE: f.withLog(f.withPprof(f.runController)),
 	}
+
 	f.register(cmd, "accepted because mqcontroller accepts it; has no effect")
 	return cmd
 }
@@ -98,6 +106,7 @@ func (f *nodeFlags) runController(cmd *cobra.Command, log *slog.Logger) (err err
 		_, err := io.WriteString(cmd.OutOrStdout(), conf.Format(nil, &cfg))
 		return err
 	}
+
 	return f.serveController(cmd, cfg, log, "The Controller Server")
 }
 

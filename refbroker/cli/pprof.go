@@ -40,11 +40,13 @@ func (f *nodeFlags) withPprof(run runNode) runNode {
 			stopHeapSampling()
 			return run(cmd, log)
 		}
+
 		listener, err := listenPprof(f.pprofAddress)
 		if err != nil {
 			return usagef("--pprof %s: %w; want [HOST:]PORT with a free port, such as 6060", f.pprofAddress, err)
 		}
 		defer servePprof(listener, f.pprofAddress, log)()
+
 		return run(cmd, log)
 	}
 }
@@ -77,12 +79,14 @@ func servePprof(listener net.Listener, address string, log *slog.Logger) (stop f
 		IdleTimeout:       pprofIdleTimeout,
 		MaxHeaderBytes:    8 << 10,
 	}
+
 	server.RegisterOnShutdown(cancel)
 	go func() {
 		if err := server.Serve(netutil.LimitListener(listener, maxPprofConns)); !errors.Is(err, http.ErrServerClosed) {
 			log.Error("the pprof endpoint has failed", "err", err)
 		}
 	}()
+
 	log.Info("serving profiles", "url", "http://"+listener.Addr().String()+"/debug/pprof/")
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), pprofCloseTimeout)

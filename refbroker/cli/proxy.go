@@ -46,6 +46,7 @@ process, and every broker needs such a proxy.`,
 		Args: nodeArgs,
 		RunE: f.withLog(f.withPprof(f.runProxy)),
 	}
+
 	flags := cmd.Flags()
 	flags.StringVarP(&f.namesrvAddr, "namesrvAddr", "n", "", namesrvHelp)
 	flags.StringVar(&f.configPath, "proxyConfigPath", "",
@@ -69,12 +70,14 @@ func expandShortFlags(args []string) []string {
 	if len(args) == 0 || (args[0] != "proxy" && !slices.Contains(args, "--enable-proxy")) {
 		return args
 	}
+
 	long := slices.Clone(args)
 	for i, arg := range long {
 		if short, _, _ := strings.Cut(arg, "="); shortFlags[short] != "" {
 			long[i] = shortFlags[short] + arg[len(short):]
 		}
 	}
+
 	return long
 }
 
@@ -84,10 +87,12 @@ const proxyBallast = 32 << 20
 
 func (f *proxyFlags) runProxy(cmd *cobra.Command, log *slog.Logger) error {
 	defer runtime.KeepAlive(make([]byte, proxyBallast))
+
 	cfg, err := f.config(log)
 	if err != nil {
 		return err
 	}
+
 	stop := func() error { return nil }
 	name := ""
 	if strings.EqualFold(cfg.Mode, proxy.Local) {
@@ -98,6 +103,7 @@ func (f *proxyFlags) runProxy(cmd *cobra.Command, log *slog.Logger) error {
 		stop = b.Close
 		name = b.Name()
 	}
+
 	p, err := proxy.New(cfg, name, log)
 	if err != nil {
 		return errors.Join(usagef("%w; fix it in the file given with -pc, or the flags", err), stop())
@@ -105,6 +111,7 @@ func (f *proxyFlags) runProxy(cmd *cobra.Command, log *slog.Logger) error {
 	if err := p.Start(); err != nil {
 		return errors.Join(proxyStartError(err), p.Close(), stop())
 	}
+
 	now := time.Now().Format("Mon Jan 02 15:04:05 MST 2006")
 	err = f.announce(cmd, fmt.Sprintf("%s rocketmq-proxy startup successfully, address %s", now, p.Addr()), log)
 	if err == nil {
@@ -113,6 +120,7 @@ func (f *proxyFlags) runProxy(cmd *cobra.Command, log *slog.Logger) error {
 		case <-p.Ended():
 		}
 	}
+
 	return errors.Join(err, p.Close(), stop())
 }
 
@@ -136,31 +144,37 @@ func (f *proxyFlags) startLocalBroker(cmd *cobra.Command, cfg *proxy.Config, pro
 	if err != nil {
 		return nil, err
 	}
+
 	var local brokerFlags
 	local.configFile, local.namesrvAddr = localBrokerSettings(cfg)
 	own, err := local.config(log)
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.NamesrvAddr = own.NamesrvAddr
 	cfg.ClusterName = own.BrokerClusterName
 	if own.ByAddressServer {
 		cfg.NamesrvDomain, cfg.NamesrvPage = own.ListedAt()
 	}
+
 	cfg.TLSClientSettings = own.TLSClientSettings
 	cfg.Enable = strconv.FormatBool(own.UsesTLS(own.Mode))
 	if err := inheritAccessControl(cfg, &own, local.settingsSource()); err != nil {
 		return nil, err
 	}
+
 	b, err := startBroker(cmd.Context(), own, local.settingsSource(), log)
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.Users = b.User
 	cfg.ResolveLocal = b.ResolveOwn
 	if err := f.announce(cmd, brokerBootLine(&own, b.Addr()), log, proxyLog); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
+
 	return b, nil
 }
 
@@ -170,12 +184,14 @@ func inheritAccessControl(cfg *proxy.Config, own *broker.Config, where string) e
 	access := &cfg.Access
 	access.Authentication = access.Authentication || own.Access.Authentication
 	access.Authorization = access.Authorization || own.Access.Authorization
+
 	access.InnerClient = cmp.Or(access.InnerClient, own.Access.InnerClient)
 	if own.Access.Authentication && access.InnerClient == "" {
 		return usagef(
 			"authenticationEnabled is true in %s, and the proxy in the broker's process has no credentials to sign its requests: "+
 				"set innerClientAuthenticationCredentials there, too", where)
 	}
+
 	return nil
 }
 
@@ -185,6 +201,7 @@ func (f *proxyFlags) config(log *slog.Logger) (proxy.Config, error) {
 	if err := loadTLS(log, nil, &cfg, new(remoting.TLSSettings)); err != nil { // the file has the settings of other nodes too
 		return cfg, err
 	}
+
 	if path := cmp.Or(f.configPath, installedFile("rmq-proxy.json")); path != "" {
 		file, err := loadProxyFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -195,6 +212,7 @@ func (f *proxyFlags) config(log *slog.Logger) (proxy.Config, error) {
 		}
 		conf.Warn(log, conf.Apply(file, &cfg))
 	}
+
 	cfg.NamesrvAddr = cmp.Or(f.namesrvAddr, cfg.NamesrvAddr)
 	cfg.Mode = cmp.Or(f.mode, cfg.Mode)
 	cfg.BrokerConfigPath = cmp.Or(f.brokerConfigPath, cfg.BrokerConfigPath)
@@ -202,6 +220,7 @@ func (f *proxyFlags) config(log *slog.Logger) (proxy.Config, error) {
 		cfg.TLSKeyPath = installedFile("tls/rocketmq.key")
 		cfg.TLSCertPath = installedFile("tls/rocketmq.crt")
 	}
+
 	return cfg, nil
 }
 

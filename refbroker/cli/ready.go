@@ -39,6 +39,7 @@ func serveReadiness(running context.Context, addr string, log *slog.Logger) (*re
 	if err != nil {
 		return nil, err
 	}
+
 	s := &readinessServer{
 		running: running,
 		url:     fmt.Sprintf("http://%s/ready", vnet.Dialable(listener.Addr().(*net.TCPAddr).AddrPort())),
@@ -51,8 +52,10 @@ func serveReadiness(running context.Context, addr string, log *slog.Logger) (*re
 		}
 		fmt.Fprintln(w, "ready") //nolint:errcheck // the client has gone
 	})
+
 	s.Handler = mux
 	s.ReadTimeout = readyTimeout
+
 	go func() {
 		if err := s.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			log.Error("the readiness endpoint has failed", "err", err)
@@ -69,8 +72,10 @@ func (s *readinessServer) check(ctx context.Context) error {
 	case cluster == nil:
 		return errors.New("the cluster is starting")
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
+
 	return cluster.CheckReady(ctx)
 }
 
@@ -83,27 +88,33 @@ func readyCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), readyTimeout+time.Second) // so that the server's reason arrives
 			defer cancel()
+
 			request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 			if err != nil || request.URL.Scheme != "http" {
 				return usagef("--url is %q, want the URL that refbroker dev prints, http://HOST:PORT/ready", url)
 			}
+
 			response, err := new(http.Transport).RoundTrip(request) // without the proxy that a container's environment may name
 			if err != nil {
 				return fmt.Errorf("not ready: %w", err)
 			}
 			defer response.Body.Close()
+
 			body, err := io.ReadAll(io.LimitReader(response.Body, 1<<10))
 			if text := strings.TrimSpace(string(body)); err != nil || response.StatusCode != http.StatusOK || text != "ready" {
 				return errors.Join(fmt.Errorf("not ready: %s: %s", response.Status, text), err)
 			}
+
 			_, err = cmd.OutOrStdout().Write(body)
 			return err
 		},
 	}
+
 	host := "127.0.0.1"
 	if ip, err := netip.ParseAddr(os.Getenv("REFBROKER_HOST")); err == nil && !ip.IsUnspecified() { // a health check has no flags
 		host = ip.String()
 	}
+
 	cmd.Flags().StringVar(&url, "url", "http://"+net.JoinHostPort(host, readyPort)+"/ready", "the `URL` of the readiness endpoint")
 	return cmd
 }

@@ -68,5 +68,6 @@ func defaultConfig(role string) (cfg any, check func() error) {
 			return err
 		}
 	}
+
 	return &struct{}{}, func() error { return fmt.Errorf("there is no role %q", role) }
 }

@@ -41,6 +41,7 @@ broker; the files of a running one may change while they are read.`,
 		Args: noArgs,
 		RunE: showHelp,
 	}
+
 	cmd.PersistentFlags().StringVarP(&f.configFile, "configFile", "c", "",
 		"the broker's configuration `FILE`; needed if it moves the commit log or changes the index sizes")
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
@@ -60,6 +61,7 @@ func (f *storeFlags) open(args []string) (*inspect.Directory, error) {
 		p.CutComments()
 		conf.Apply(p, &cfg)
 	}
+
 	if len(args) > 0 {
 		cfg.MoveTo(args[0])
 	}
@@ -70,6 +72,7 @@ func (f *storeFlags) open(args []string) (*inspect.Directory, error) {
 		return nil, usagef("maxHashSlotNum is %d and maxIndexNum is %d in %s, want at least 1 and 2",
 			cfg.MaxHashSlotNum, cfg.MaxIndexNum, f.configFile)
 	}
+
 	dir, err := inspect.Open(cfg)
 	if errors.Is(err, inspect.ErrNoStore) {
 		return nil, usageError{err}
@@ -97,6 +100,7 @@ func (f *storeFlags) withStore(run func(*cobra.Command, *inspect.Directory) erro
 			}
 			done <- err
 		}()
+
 		select {
 		case err := <-done:
 			if errors.Is(err, syscall.EPIPE) { // the reader of the output has exited, as head does
@@ -107,6 +111,7 @@ func (f *storeFlags) withStore(run func(*cobra.Command, *inspect.Directory) erro
 			}
 		case <-cmd.Context().Done():
 		}
+
 		return errors.New("interrupted")
 	}
 }
@@ -123,6 +128,7 @@ func verifyCommand(f *storeFlags) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("verify %s: %w", dir.Root, err)
 			}
+
 			err = printResult(f, cmd.OutOrStdout(), report, printReport)
 			if !report.Sound { // even if the report could not be written
 				return fmt.Errorf("%w: %d in %s, see above", errDamaged, report.Errors, report.Dir)
@@ -157,12 +163,14 @@ func printReport(w io.Writer, r *inspect.Report) error {
 		}
 		fmt.Fprintf(w, "%-7s %s%s: %s\n", f.Level, f.File, at, f.What) //nolint:errcheck // the last write returns it
 	}
+
 	printMessages(w, "damaged", r.Damaged)
 	printMessages(w, "lost", r.Lost)
 	verdict := "sound"
 	if !r.Sound {
 		verdict = "damaged"
 	}
+
 	_, err := fmt.Fprintf(w,
 		"%s: %d errors, %d warnings; commit log %d to %d with %d records of %d bytes, %d queues with %d units, %d keys\n",
 		verdict, r.Errors, r.Warnings, r.Begin, r.End, r.Records, r.Bytes, r.Queues, r.Units, r.Keys)
@@ -205,6 +213,7 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 		Args: noArgs,
 		RunE: showHelp,
 	}
+
 	flags := dump.PersistentFlags()
 	flags.Int64Var(&d.From, "from", 0, "position to start from")
 	flags.Int64Var(&d.Limit, "limit", 0, "maximum number of lines; 0 for all")
@@ -212,6 +221,7 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 	flags.Int32Var(&d.Queue, "queue", -1, "only those of this queue `ID`")
 	flags.StringVar(&d.Key, "key", "", "index entries of this `TOPIC#KEY`")
 	flags.BoolVar(&d.Body, "body", false, "print the bodies of records")
+
 	for _, kind := range dumpKinds {
 		dump.AddCommand(&cobra.Command{
 			Use:     kind.use + " [DIR]",
@@ -224,6 +234,7 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 						"numbers are not negative, a key is TOPIC#KEY; see %s --help",
 						d.From, d.Limit, d.Queue, d.Key, cmd.CommandPath())
 				}
+
 				d.JSON = f.json
 				if err := kind.run(&d, dir, cmd.OutOrStdout(), cmd.ErrOrStderr()); err != nil {
 					return fmt.Errorf("dump %s: %w", dir.Root, err)
@@ -232,6 +243,7 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 			}),
 		})
 	}
+
 	return dump
 }
 
@@ -275,25 +287,34 @@ func printStats(w io.Writer, s *inspect.Stats) error {
 	if s.Running {
 		state = "open in a broker"
 	}
+
 	fmt.Fprintf(w, "%s: %s; commit log %d to %d in %d files, %d messages in queues\n\n", //nolint:errcheck // Flush returns it
 		s.Dir, state, s.Begin, s.End, s.LogFiles, s.Messages)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	printRow(t, "PART", "FILES", "LENGTH", "ON DISK")
+
 	for _, u := range s.Disk {
 		printRow(t, u.Part, u.Files, u.Length, u.Blocks)
 	}
+
 	printRow(t, "\nTOPIC", "QUEUES", "MESSAGES", "BYTES", "FIRST", "LAST")
+
 	for _, topic := range s.Topics {
 		printRow(t, topic.Topic, topic.Queues, topic.Messages, topic.Bytes, formatMillis(topic.First), formatMillis(topic.Last))
 	}
+
 	printRow(t, "\nGROUP", "TOPIC", "LAG")
+
 	for _, g := range s.Groups {
 		printRow(t, g.Group, g.Topic, g.Lag)
 	}
+
 	printRow(t, "\nINDEX", "KEYS", "SLOTS", "FROM", "TO")
+
 	for _, x := range s.Indexes {
 		printRow(t, x.Path, max(x.Count-1, 0), x.SlotCount, formatMillis(x.BeginTime), formatMillis(x.EndTime))
 	}
+
 	return t.Flush()
 }
 

@@ -13,6 +13,7 @@ import (
 // TestStoreCommands runs the commands over the store of a broker that has run.
 func TestStoreCommands(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	file := filepath.Join(dir, "broker.conf")
 	text := "storePathRootDir=" + dir +
@@ -20,16 +21,19 @@ func TestStoreCommands(t *testing.T) {
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	n := startNode(t, "broker", "-c", file)
 	if code := n.stop(); code != exitOK {
 		t.Fatal(code, n.stderr)
 	}
+
 	for name, group := range map[string]string{"consumerOffset.json": "Now", "lmqConsumerOffset.json": "Once"} {
 		if err := os.WriteFile(filepath.Join(dir, "store", "config", name), []byte(`{"offsetTable":{"T@`+group+`":{0:1}}}`),
 			0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for _, c := range []struct {
 		args      string
 		code      int
@@ -64,6 +68,7 @@ func TestStoreCommands(t *testing.T) {
 			t.Errorf("%s: exit code %d, want %d\n%s%s", c.args, code, c.code, &out, &errs)
 		}
 	}
+
 	var errs bytes.Buffer
 	interrupted, interrupt := context.WithCancel(context.Background())
 	interrupt()
@@ -71,17 +76,20 @@ func TestStoreCommands(t *testing.T) {
 		errs.String() != "refbroker: interrupted\n" {
 		t.Errorf("interrupted: exit code %d\n%s", code, &errs)
 	}
+
 	errs.Reset()
 	reader, output, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer output.Close()
+
 	reader.Close()
 	if code := Run(context.Background(), []string{"store", "dump", "checkpoint", "-c", file}, output, &errs); code != exitOK ||
 		errs.Len() > 0 {
 		t.Errorf("a reader that has enough: exit code %d\n%s", code, &errs)
 	}
+
 	damage(t, dir+"/store/config/topics.json")
 	if code := Run(context.Background(), []string{"store", "verify", "-c", file}, output, &errs); code != exitFailed {
 		t.Errorf("damaged: exit code %d\n%s", code, &errs)
@@ -106,6 +114,7 @@ func TestDefaultStoreDir(t *testing.T) {
 	if err := os.WriteFile(file, []byte("brokerName=broker-a\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	var errs bytes.Buffer
 	if code := Run(context.Background(), []string{"store", "verify", "-c", file}, io.Discard, &errs); code != exitUsage ||
 		!strings.Contains(errs.String(), "no message store at "+home+"/store") {

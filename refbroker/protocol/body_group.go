@@ -122,6 +122,7 @@ func CutOffsetKey(key string) (topic, group string, ok bool) {
 			}
 		}
 	}
+
 	at := strings.Index(key, "@"+PrefixLMQ)
 	switch {
 	case at >= 0:
@@ -130,6 +131,7 @@ func CutOffsetKey(key string) (topic, group string, ok bool) {
 	default:
 		at = strings.Index(key, "@")
 	}
+
 	if at <= 0 || at == len(key)-1 {
 		return "", "", false
 	}

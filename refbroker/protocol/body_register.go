@@ -61,6 +61,7 @@ func DecodeRegisterBrokerBody(body []byte, version int32) (*RegisterBrokerBody, 
 	default:
 		err = UnmarshalRequest(body, b)
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadRegistration, err)
 	}
@@ -73,6 +74,7 @@ func inflatedSize(body []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	n, err := io.Copy(io.Discard, io.LimitReader(z, maxRegistration+1))
 	if err != nil {
 		return 0, err
@@ -80,6 +82,7 @@ func inflatedSize(body []byte) (int, error) {
 	if n > maxRegistration {
 		return 0, fmt.Errorf("%w: it inflates to more than %d bytes", fastjson.ErrDecodedTooLarge, maxRegistration)
 	}
+
 	return int(n), nil
 }
 
@@ -92,10 +95,12 @@ func (b *RegisterBrokerBody) inflate(body []byte, version int32) error {
 	if err != nil {
 		return err
 	}
+
 	z, err := zlib.NewReader(bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
+
 	text := make([]byte, size)
 	if _, err := io.ReadFull(z, text); err != nil {
 		return err
@@ -115,6 +120,7 @@ func (b *RegisterBrokerBody) decodeParts(text []byte, version int32) error {
 	if err := fastjson.Unmarshal(part, &b.TopicConfigs.DataVersion, &left); err != nil {
 		return err
 	}
+
 	b.TopicConfigs.TopicConfigTable = map[string]TopicConfig{}
 	text, err := eachPart(text, "topics", func(part []byte) error {
 		c, err := parseTopicText(string(part), &left)
@@ -126,6 +132,7 @@ func (b *RegisterBrokerBody) decodeParts(text []byte, version int32) error {
 	if err != nil {
 		return err
 	}
+
 	part, text, ok = cutSized(text, 4)
 	if !ok {
 		return errors.New("filter servers cut short")
@@ -133,6 +140,7 @@ func (b *RegisterBrokerBody) decodeParts(text []byte, version int32) error {
 	if err := fastjson.Unmarshal(part, &b.FilterServerList, &left); err != nil || version < version500 {
 		return err
 	}
+
 	b.TopicConfigs.TopicQueueMappingInfoMap = map[string]TopicQueueMappingInfo{}
 	_, err = eachPart(text, "mappings", func(part []byte) error {
 		var info TopicQueueMappingInfo
@@ -148,6 +156,7 @@ func eachPart(text []byte, what string, f func(part []byte) error) ([]byte, erro
 	if len(text) < 4 {
 		return nil, fmt.Errorf("count of %s cut short", what)
 	}
+
 	n := binary.BigEndian.Uint32(text)
 	text = text[4:]
 	for i := range n {
@@ -160,6 +169,7 @@ func eachPart(text []byte, what string, f func(part []byte) error) ([]byte, erro
 		}
 		text = rest
 	}
+
 	return text, nil
 }
 
@@ -171,6 +181,7 @@ func parseTopicText(text string, left *fastjson.Budget) (TopicConfig, error) {
 	if len(parts) < topicTextParts-1 {
 		return c, nil
 	}
+
 	var numbers [3]int32
 	for i := range numbers {
 		n, err := strconv.ParseInt(parts[1+i], 10, 32)
@@ -179,17 +190,20 @@ func parseTopicText(text string, left *fastjson.Budget) (TopicConfig, error) {
 		}
 		numbers[i] = int32(n)
 	}
+
 	c.TopicName = parts[0]
 	c.TopicFilterType = parts[4]
 	c.ReadQueueNums = numbers[0]
 	c.WriteQueueNums = numbers[1]
 	c.Perm = numbers[2]
+
 	if len(parts) == topicTextParts {
 		attributes := map[string]string{}
 		if fastjson.Unmarshal([]byte(parts[5]), &attributes, left) == nil && attributes != nil {
 			c.Attributes = attributes
 		}
 	}
+
 	return c, nil
 }
 
@@ -214,15 +228,18 @@ func (b *RegisterBrokerBody) appendParts(dst []byte) []byte {
 		dst = appendSized(dst, fmt.Appendf(nil, "%s %d %d %d %s %s", c.TopicName,
 			c.ReadQueueNums, c.WriteQueueNums, c.Perm, c.TopicFilterType, Marshal(c.Attributes)))
 	}
+
 	servers := b.FilterServerList
 	if servers == nil {
 		servers = []string{}
 	}
+
 	dst = appendSized(dst, Marshal(servers))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(t.TopicQueueMappingInfoMap)))
 	for _, name := range slices.Sorted(maps.Keys(t.TopicQueueMappingInfoMap)) {
 		dst = appendSized(dst, Marshal(t.TopicQueueMappingInfoMap[name]))
 	}
+
 	return dst
 }
 

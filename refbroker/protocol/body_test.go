@@ -17,6 +17,7 @@ import (
 
 func TestMarshalDialect(t *testing.T) {
 	t.Parallel()
+
 	q := MessageQueue{Topic: "t", BrokerName: "b", QueueID: 3}
 	readable := false
 	tests := []struct {
@@ -41,6 +42,7 @@ func TestMarshalDialect(t *testing.T) {
 			`{"bname":"","currIdMap":{},"dirty":false,"epoch":0,"hostedQueues":{},"scope":"","topic":"t","totalQueues":0}`, ""},
 		{"text", KVTable{map[string]string{"b": "\"\\\n<é>", "a": ""}}, `{"table":{"a":"","b":"\"\\\n<é>"}}`, ""},
 	}
+
 	for _, tt := range tests {
 		if got := string(Marshal(tt.v)); got != tt.want {
 			t.Errorf("%s: %s\nwant %s", tt.name, got, tt.want)
@@ -57,11 +59,13 @@ func TestMarshalDialect(t *testing.T) {
 // TestStandardLibraryReadsQueues: encoding/json reads and writes a queue that is a key as a string.
 func TestStandardLibraryReadsQueues(t *testing.T) {
 	t.Parallel()
+
 	want := TopicStatsTable{OffsetTable: map[MessageQueue]TopicOffset{{Topic: "t", BrokerName: "b", QueueID: 1}: {MaxOffset: 7}}}
 	text, err := json.Marshal(want)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got TopicStatsTable
 	if err := json.Unmarshal(text, &got); err != nil {
 		t.Fatal(err)
@@ -73,6 +77,7 @@ func TestStandardLibraryReadsQueues(t *testing.T) {
 
 func TestUnmarshalDefaults(t *testing.T) {
 	t.Parallel()
+
 	var topic TopicConfig
 	var group SubscriptionGroupConfig
 	var item LogicQueueMappingItem
@@ -83,6 +88,7 @@ func TestUnmarshalDefaults(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	got := []any{topic, group, item, policy, subscription.ExpressionType}
 	want := []any{NewTopicConfig(""), NewSubscriptionGroupConfig(""),
 		LogicQueueMappingItem{EndOffset: -1, TimeOfStart: -1, TimeOfEnd: -1}, ExponentialRetryPolicy{5000, 7200000, 2}, "TAG"}
@@ -97,6 +103,7 @@ func TestUnmarshalDefaults(t *testing.T) {
 
 func TestBatchAckNames(t *testing.T) {
 	t.Parallel()
+
 	want := BatchAck{"g", "t", "1", 5, 2, 3, 100, 200, []byte{5}}
 	for _, text := range []string{
 		`{"c":"g","t":"t","r":"1","so":5,"q":2,"rq":3,"pt":100,"it":200,"b":"BQ=="}`,
@@ -114,6 +121,7 @@ func TestBatchAckNames(t *testing.T) {
 
 func TestDataVersion(t *testing.T) {
 	t.Parallel()
+
 	v := DataVersion{StateVersion: 1, Timestamp: 10, Counter: 5}
 	for _, tt := range []struct {
 		o    DataVersion
@@ -123,6 +131,7 @@ func TestDataVersion(t *testing.T) {
 			t.Errorf("%v against %v: %d", v, tt.o, got)
 		}
 	}
+
 	v.Next(3, 77)
 	if v != (DataVersion{3, 77, 6}) {
 		t.Errorf("next is %v", v)
@@ -133,6 +142,7 @@ func sampleRegistration() *RegisterBrokerBody {
 	topic := NewTopicConfig("T")
 	topic.Perm = PermRead
 	topic.Attributes = map[string]string{"message.type": "FIFO"}
+
 	return &RegisterBrokerBody{
 		FilterServerList: []string{"f:1"},
 		TopicConfigs: TopicConfigTable{
@@ -145,6 +155,7 @@ func sampleRegistration() *RegisterBrokerBody {
 
 func TestRegistrationForms(t *testing.T) {
 	t.Parallel()
+
 	want := sampleRegistration()
 	for name, body := range map[string][]byte{"plain": want.Encode(false), "compressed": want.Encode(true)} {
 		got, err := DecodeRegisterBrokerBody(body, Version)
@@ -155,14 +166,17 @@ func TestRegistrationForms(t *testing.T) {
 			t.Errorf("%s: %s", name, diff)
 		}
 	}
+
 	old, err := DecodeRegisterBrokerBody(Marshal(want.TopicConfigs), version3011-1)
 	if err != nil || len(old.TopicConfigs.TopicConfigTable) != 2 || old.FilterServerList != nil {
 		t.Errorf("bare table of an old broker: %+v, %v", old, err)
 	}
+
 	before5, err := DecodeRegisterBrokerBody(want.Encode(true), version500-1)
 	if err != nil || before5.TopicConfigs.TopicQueueMappingInfoMap != nil {
 		t.Errorf("mappings of a broker before 5.0.0: %+v, %v", before5, err)
 	}
+
 	for _, silent := range []string{"", "{}"} { // of filter servers: there are none
 		if got, err := DecodeRegisterBrokerBody([]byte(silent), Version); err != nil || got.FilterServerList == nil {
 			t.Errorf("%q: %v, %v", silent, got, err)
@@ -172,6 +186,7 @@ func TestRegistrationForms(t *testing.T) {
 
 func TestTopicText(t *testing.T) {
 	t.Parallel()
+
 	got, err := parseTopicText(`T 8 4 6 MULTI_TAG {"a": "b c"}`, nil)
 	want := NewTopicConfig("T")
 	want.ReadQueueNums = 8
@@ -184,11 +199,13 @@ func TestTopicText(t *testing.T) {
 	if got, err := parseTopicText(`T 8 4 6 MULTI_TAG {"a`, nil); err != nil || len(got.Attributes) != 0 {
 		t.Errorf("attributes that cannot be read: %v, %v", got, err)
 	}
+
 	for _, short := range []string{"", "T 8 4 6"} {
 		if got, err := parseTopicText(short, nil); err != nil || got.TopicName != "" {
 			t.Errorf("%q: %v, %v", short, got, err)
 		}
 	}
+
 	for _, bad := range []string{"T x 4 6 SINGLE_TAG", "T 8 99999999999 6 SINGLE_TAG"} {
 		if _, err := parseTopicText(bad, nil); err == nil {
 			t.Errorf("%q was read", bad)
@@ -198,6 +215,7 @@ func TestTopicText(t *testing.T) {
 
 func TestBadRegistrationsAreRejected(t *testing.T) {
 	t.Parallel()
+
 	deflate := func(b []byte) []byte {
 		var out bytes.Buffer
 		z := zlib.NewWriter(&out)
@@ -205,6 +223,7 @@ func TestBadRegistrationsAreRejected(t *testing.T) {
 		_ = z.Close()
 		return out.Bytes()
 	}
+
 	parts := sampleRegistration().appendParts(nil)
 	tests := map[string][]byte{
 		"no JSON": []byte("hello"), "no zlib": {zlibMark, 1, 2, 3}, "cut zlib": sampleRegistration().Encode(true)[:40],
@@ -215,6 +234,7 @@ func TestBadRegistrationsAreRejected(t *testing.T) {
 			tests[fmt.Sprint("parts cut at ", cut)] = deflate(parts[:cut])
 		}
 	}
+
 	for name, body := range tests {
 		if b, err := DecodeRegisterBrokerBody(body, Version); !errors.Is(err, ErrBadRegistration) {
 			t.Errorf("%s: %+v, %v", name, b, err)
@@ -225,6 +245,7 @@ func TestBadRegistrationsAreRejected(t *testing.T) {
 // TestRecordProperties covers records of every form, and truncated or damaged ones.
 func TestRecordProperties(t *testing.T) {
 	t.Parallel()
+
 	for _, host := range []string{"10.0.0.1:1", "[2001:db8::1]:1"} {
 		for _, topic := range []string{"T", strings.Repeat("t", 200)} {
 			for _, properties := range []string{"", "a\x01b\x02"} {
@@ -236,6 +257,7 @@ func TestRecordProperties(t *testing.T) {
 				if err != nil || got != properties {
 					t.Errorf("%s, topic of %d: %q, %v; want %q", host, len(topic), got, err, properties)
 				}
+
 				badProperties(t, record)
 			}
 		}
@@ -244,10 +266,12 @@ func TestRecordProperties(t *testing.T) {
 
 func badProperties(t *testing.T, record []byte) {
 	t.Helper()
+
 	for n := range record {
 		if _, err := RecordProperties(record[:n]); !errors.Is(err, ErrBadRecord) {
 			t.Fatalf("%d of %d bytes: %v", n, len(record), err)
 		}
+
 		cut := append([]byte(nil), record[:n]...)
 		if n > 8 {
 			binary.BigEndian.PutUint32(cut, uint32(n))
@@ -256,6 +280,7 @@ func badProperties(t *testing.T, record []byte) {
 			}
 		}
 	}
+
 	other := append([]byte(nil), record...)
 	binary.BigEndian.PutUint32(other[OffMagic:], 7)
 	if _, err := RecordProperties(other); !errors.Is(err, ErrBadRecord) {

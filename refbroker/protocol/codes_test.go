@@ -9,6 +9,7 @@ import (
 
 func TestNames(t *testing.T) {
 	t.Parallel()
+
 	for want, got := range map[string]string{
 		VersionDesc: VersionName(Version), "V4_5_2": VersionName(317), "V4_0_0_SNAPSHOT": VersionName(212), "15": VersionName(15),
 		"V3_0_15": VersionName(45), "V3_1_8": VersionName(63), "V3_2_9": VersionName(85), "V3_3_1_SNAPSHOT": VersionName(86),
@@ -25,10 +26,12 @@ func TestNames(t *testing.T) {
 // TestCodeNamesAreCurrent compares the output of stringer with the line comments in codes.go.
 func TestCodeNamesAreCurrent(t *testing.T) {
 	t.Parallel()
+
 	source, err := os.ReadFile("codes.go")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, m := range regexp.MustCompile(`(\w+Code) = (\d+) *(?:// (\w+))?`).FindAllStringSubmatch(string(source), -1) {
 		n, _ := strconv.Atoi(m[2])
 		name := RequestCode(n).String()

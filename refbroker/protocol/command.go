@@ -66,14 +66,17 @@ func VersionName(version int32) string {
 		if version < v.snapshot {
 			continue
 		}
+
 		n := (version - v.snapshot) / 2
 		minor := v.minor + n/v.releases
 		name := fmt.Sprintf("V%d_%d_%d", minor/10, minor%10, v.patch+n%v.releases)
 		if version%2 == 0 {
 			name += "_SNAPSHOT"
 		}
+
 		return name
 	}
+
 	return strconv.Itoa(int(version))
 }
 
@@ -224,16 +227,19 @@ func parseLanguage(name string) Language {
 	if i := slices.Index(languageNames[:], name); i >= 0 {
 		return Language(i)
 	}
+
 	for i, n := range languageNames {
 		if strings.EqualFold(n, name) {
 			return Language(i)
 		}
 	}
+
 	if name != "" && name[0] <= '9' {
 		if n, err := strconv.Atoi(name); err == nil && n >= 0 && n < len(languageNames) {
 			return Language(n)
 		}
 	}
+
 	return LanguageUnknown
 }
 

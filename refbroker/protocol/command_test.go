@@ -21,6 +21,7 @@ func frameOf(header, body string) []byte {
 
 func TestDecodeJSONHeader(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct {
 		name, header string
 		want         Command
@@ -45,6 +46,7 @@ func TestDecodeJSONHeader(t *testing.T) {
 		{"no members", `{}`, Command{Language: LanguageJava}},
 		{"language in lower case", `{"language":"other"}`, Command{Language: LanguageOther}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -61,12 +63,14 @@ func TestDecodeJSONHeader(t *testing.T) {
 
 func TestBadFramesAreRejected(t *testing.T) {
 	t.Parallel()
+
 	long := `{"extFields":{` + strings.Repeat(`"k":"v",`, maxFields+1) + `"z":""}}`
 	binaryHeader := func(edit func(h []byte) []byte) []byte {
 		h := appendBinaryHeader(nil, &Command{Code: 11, Remark: "r", Fields: Fields{{"key", "value"}}})
 		h = edit(h)
 		return append(binary.BigEndian.AppendUint32(nil, 1<<24|uint32(len(h))), h...)
 	}
+
 	tests := map[string][]byte{
 		"nothing":                nil,
 		"three bytes":            {0, 0, 0},
@@ -117,6 +121,7 @@ func TestBadFramesAreRejected(t *testing.T) {
 			return h[:len(h)-1]
 		}),
 	}
+
 	for name, frame := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -130,6 +135,7 @@ func TestBadFramesAreRejected(t *testing.T) {
 
 func TestFrameSize(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct {
 		length uint32
 		ok     bool
@@ -140,6 +146,7 @@ func TestFrameSize(t *testing.T) {
 			t.Errorf("FrameSize(%d) = %d, %v", tt.length, n, err)
 		}
 	}
+
 	if _, err := FrameSize([]byte{0, 0, 0}, MaxFrame); err == nil {
 		t.Error("three bytes are taken for a length")
 	}
@@ -147,11 +154,13 @@ func TestFrameSize(t *testing.T) {
 
 func TestBinaryHeaderBytes(t *testing.T) {
 	t.Parallel()
+
 	c := Command{
 		Code: 11, Language: LanguageGo, Version: 477, Opaque: 5, Flag: 2, Remark: "r",
 		Fields: Fields{{"k", "v"}, {"e", ""}}, Header: &PullMessageResponseHeader{NextBeginOffset: -7},
 		Body: []byte("B"), Encoding: Binary,
 	}
+
 	want := "\x00\x00\x00\xa2\x01\x00\x00\x9d" +
 		"\x00\x0b\x09\x01\xdd\x00\x00\x00\x05\x00\x00\x00\x02\x00\x00\x00\x01r" +
 		"\x00\x00\x00\x87" + "\x00\x01k\x00\x00\x00\x01v" + "\x00\x01e\x00\x00\x00\x00" +
@@ -159,6 +168,7 @@ func TestBinaryHeaderBytes(t *testing.T) {
 		"\x00\x0fnextBeginOffset\x00\x00\x00\x02-7" +
 		"\x00\x09minOffset\x00\x00\x00\x010" + "\x00\x09maxOffset\x00\x00\x00\x010" +
 		"\x00\x0ctopicSysFlag\x00\x00\x00\x010" + "\x00\x0cgroupSysFlag\x00\x00\x00\x010" + "B"
+
 	got, err := AppendCommand(nil, &c, MaxFrame)
 	if err != nil {
 		t.Fatal(err)
@@ -166,6 +176,7 @@ func TestBinaryHeaderBytes(t *testing.T) {
 	if diff := cmp.Diff(want, string(got)); diff != "" {
 		t.Error(diff)
 	}
+
 	var back Command
 	if err := DecodeCommand(got[4:], &back); err != nil {
 		t.Fatal(err)
@@ -177,6 +188,7 @@ func TestBinaryHeaderBytes(t *testing.T) {
 
 func TestJSONHeaderIsStandard(t *testing.T) {
 	t.Parallel()
+
 	c := Command{
 		Status: 10, Language: LanguageGo, Version: 477, Opaque: 5, Flag: 1, Remark: "a\"\x01\u2028\\<é\n",
 		Header: &SendMessageResponseHeader{MsgID: "M", QueueID: 3, QueueOffset: 9, TraceOn: true},
@@ -185,10 +197,12 @@ func TestJSONHeaderIsStandard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got map[string]any
 	if err := json.Unmarshal(frame[8:], &got); err != nil {
 		t.Fatal(err)
 	}
+
 	want := map[string]any{
 		"code": 10.0, "language": "GO", "version": 477.0, "opaque": 5.0, "flag": 1.0,
 		"remark": c.Remark, "serializeTypeCurrentRPC": "JSON",
@@ -201,6 +215,7 @@ func TestJSONHeaderIsStandard(t *testing.T) {
 
 func TestFieldsArePresentOrNot(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct {
 		name string
 		c    Command
@@ -210,6 +225,7 @@ func TestFieldsArePresentOrNot(t *testing.T) {
 		{"empty", Command{Fields: Fields{}}, true},
 		{"typed header", Command{Header: &RegisterBrokerResponseHeader{}}, true},
 	}
+
 	for _, tt := range tests {
 		frame, err := AppendCommand(nil, &tt.c, MaxFrame)
 		if err != nil {
@@ -223,11 +239,13 @@ func TestFieldsArePresentOrNot(t *testing.T) {
 
 func TestAppendCommandRejectsLargeFrames(t *testing.T) {
 	t.Parallel()
+
 	dst := []byte("kept")
 	got, err := AppendCommand(dst, &Command{Body: make([]byte, MaxFrame)}, MaxFrame)
 	if !errors.Is(err, ErrFrameTooLarge) || string(got) != "kept" {
 		t.Errorf("got %d bytes, %v", len(got), err)
 	}
+
 	c := Command{Encoding: Binary}
 	c.Body = make([]byte, MaxFrame-prefixBytes-binaryFixed)
 	if got, err = AppendCommand(nil, &c, MaxFrame); err != nil || len(got) != MaxFrame {
@@ -236,6 +254,7 @@ func TestAppendCommandRejectsLargeFrames(t *testing.T) {
 	if _, err := FrameSize(got, MaxFrame); err != nil {
 		t.Error(err)
 	}
+
 	c = Command{Encoding: Binary, Remark: strings.Repeat("r", maxHeaderLen)}
 	if _, err = AppendCommand(nil, &c, 4*MaxFrame); !errors.Is(err, ErrFrameTooLarge) {
 		t.Errorf("a header whose length does not fit into its field: %v", err)
@@ -244,6 +263,7 @@ func TestAppendCommandRejectsLargeFrames(t *testing.T) {
 
 func TestPopCodesOfBinaryHeader(t *testing.T) {
 	t.Parallel()
+
 	for _, code := range []RequestCode{CodePopMessage, CodeAckMessage, CodeBatchAckMessage, CodePeekMessage,
 		CodeChangeMessageInvisibleTime, CodeNotification, CodePollingInfo, CodePopRollback, CodeSendMessage, 3449, 3542} {
 		var c Command
@@ -252,6 +272,7 @@ func TestPopCodesOfBinaryHeader(t *testing.T) {
 			t.Errorf("request %d came back as %d, %v", code, c.Code, err)
 		}
 	}
+
 	var c Command
 	frame, _ := AppendCommand(nil, &Command{Status: 3442, Flag: FlagResponse, Encoding: Binary}, MaxFrame)
 	if err := DecodeCommand(frame[4:], &c); err != nil || c.Status != 3442 {
@@ -261,6 +282,7 @@ func TestPopCodesOfBinaryHeader(t *testing.T) {
 
 func TestLastOfTwoFieldsCounts(t *testing.T) {
 	t.Parallel()
+
 	var c Command
 	if err := DecodeCommand(frameOf(`{"extFields":{"k":"1","x":"","k":"2"}}`, ""), &c); err != nil {
 		t.Fatal(err)
@@ -268,6 +290,7 @@ func TestLastOfTwoFieldsCounts(t *testing.T) {
 	if v, _ := c.Fields.Get("k"); v != "2" {
 		t.Errorf("got %q", v)
 	}
+
 	c.Fields.Set("k", "3")
 	c.Fields.Set("new", "4")
 	k, _ := c.Fields.Get("k")
@@ -280,6 +303,7 @@ func TestLastOfTwoFieldsCounts(t *testing.T) {
 // TestReuse decodes into a command that another one filled.
 func TestReuse(t *testing.T) {
 	t.Parallel()
+
 	var c Command
 	first, _ := AppendCommand(nil, &Command{Code: 1, Remark: "r", Fields: Fields{{"k", "v"}}, Body: []byte("b")}, MaxFrame)
 	if err := DecodeCommand(first[4:], &c); err != nil {
@@ -295,6 +319,7 @@ func TestReuse(t *testing.T) {
 
 func TestCommandRoundTrip(t *testing.T) {
 	t.Parallel()
+
 	text := rapid.String()
 	rapid.Check(t, func(t *rapid.T) {
 		c := Command{
@@ -304,11 +329,13 @@ func TestCommandRoundTrip(t *testing.T) {
 			Remark: text.Draw(t, "remark"), Encoding: Encoding(rapid.IntRange(0, 1).Draw(t, "encoding")),
 			Body: rapid.SliceOf(rapid.Byte()).Draw(t, "body"),
 		}
+
 		for range rapid.IntRange(0, 5).Draw(t, "fields") {
 			key := rapid.StringN(1, -1, -1).Draw(t, "key")
 			value := rapid.StringN(1, -1, -1).Draw(t, "value")
 			c.Fields = append(c.Fields, Field{key, value})
 		}
+
 		frame, err := AppendCommand(nil, &c, MaxFrame)
 		if err != nil {
 			t.Fatal(err)
@@ -316,10 +343,12 @@ func TestCommandRoundTrip(t *testing.T) {
 		if n, err := FrameSize(frame, MaxFrame); err != nil || n != len(frame)-4 {
 			t.Fatalf("FrameSize %d, %v of %d bytes", n, err, len(frame))
 		}
+
 		head, err := AppendHead(nil, &c, len(c.Body), MaxFrame)
 		if err != nil || !bytes.Equal(append(head, c.Body...), frame) {
 			t.Fatalf("AppendHead and AppendCommand differ: %v", err)
 		}
+
 		var back Command
 		if err := DecodeCommand(frame[4:], &back); err != nil {
 			t.Fatal(err)
@@ -332,11 +361,13 @@ func TestCommandRoundTrip(t *testing.T) {
 
 func TestLanguages(t *testing.T) {
 	t.Parallel()
+
 	for l := LanguageJava; l <= LanguageNodeJS; l++ {
 		if got := parseLanguage(l.String()); got != l {
 			t.Errorf("%v came back as %v", l, got)
 		}
 	}
+
 	if LanguageGo.String() != "GO" || LanguageNodeJS != 13 || Language(77).String() != "UNKNOWN" {
 		t.Error("languages do not have RocketMQ's names and numbers")
 	}

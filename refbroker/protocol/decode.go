@@ -38,6 +38,7 @@ func DecodeCommand(frame []byte, c *Command) error {
 	if len(frame) < 4 {
 		return fmt.Errorf("%w: %d bytes", ErrBadFrame, len(frame))
 	}
+
 	mark := binary.BigEndian.Uint32(frame)
 	header := int(mark & maxHeaderLen)
 	frame = frame[4:]
@@ -47,6 +48,7 @@ func DecodeCommand(frame []byte, c *Command) error {
 	if header < len(frame) {
 		c.Body = frame[header:]
 	}
+
 	c.Encoding = Encoding(mark >> 24)
 	switch c.Encoding {
 	case JSON:
@@ -54,6 +56,7 @@ func DecodeCommand(frame []byte, c *Command) error {
 	case Binary:
 		return decodeBinaryHeader(frame[:header:header], c)
 	}
+
 	return fmt.Errorf("%w: header encoding %d", ErrBadFrame, mark>>24)
 }
 
@@ -61,6 +64,7 @@ func decodeBinaryHeader(b []byte, c *Command) error {
 	if len(b) < binaryFixed {
 		return fmt.Errorf("%w: binary header of %d bytes", ErrBadFrame, len(b))
 	}
+
 	c.Language = Language(b[2])
 	c.Version = int32(int16(binary.BigEndian.Uint16(b[3:])))
 	c.Opaque = int32(binary.BigEndian.Uint32(b[5:]))
@@ -72,6 +76,7 @@ func decodeBinaryHeader(b []byte, c *Command) error {
 	if uint64(remark) > uint64(len(b)-4) {
 		return fmt.Errorf("%w: remark of %d bytes in %d", ErrBadFrame, remark, len(b))
 	}
+
 	c.Remark = UnsafeString(b[:remark])
 	return decodeBinaryFields(b[remark:], c)
 }
@@ -98,11 +103,13 @@ func decodeBinaryFields(b []byte, c *Command) error {
 		c.Fields = nil
 		return nil
 	}
+
 	for b = b[:size]; len(b) > 0; {
 		key, value, rest, ok := cutBinaryField(b)
 		if !ok {
 			return fmt.Errorf("%w: field cut short after %d fields", ErrBadFrame, len(c.Fields))
 		}
+
 		b = rest
 		if len(key) == 0 || len(value) == 0 { // Java's null
 			continue
@@ -110,8 +117,10 @@ func decodeBinaryFields(b []byte, c *Command) error {
 		if len(c.Fields) == maxFields {
 			return fmt.Errorf("%w: more than %d fields", ErrBadFrame, maxFields)
 		}
+
 		c.Fields = append(c.Fields, Field{UnsafeString(key), UnsafeString(value)})
 	}
+
 	return nil
 }
 
@@ -119,17 +128,20 @@ func cutBinaryField(b []byte) (key, value, rest []byte, ok bool) {
 	if len(b) < 2 {
 		return nil, nil, nil, false
 	}
+
 	n := int(binary.BigEndian.Uint16(b))
 	b = b[2:]
 	if n > maxBinaryKey || n+4 > len(b) {
 		return nil, nil, nil, false
 	}
+
 	key, b = b[:n], b[n:]
 	v := binary.BigEndian.Uint32(b)
 	b = b[4:]
 	if uint64(v) > uint64(len(b)) {
 		return nil, nil, nil, false
 	}
+
 	return key, b[:v], b[v:], true
 }
 
@@ -173,6 +185,7 @@ func decodeJSONHeader(b []byte, c *Command) error {
 	if err != nil {
 		return fmt.Errorf("%w: JSON header: %w", ErrBadFrame, err)
 	}
+
 	c.setWireCode(code)
 	if !fields {
 		c.Fields = nil

@@ -64,11 +64,13 @@ func AppendHead(dst []byte, c *Command, bodyLen, limit int) ([]byte, error) {
 	} else {
 		dst = appendJSONHeader(dst, c)
 	}
+
 	header := len(dst) - start - prefixBytes
 	size := prefixBytes + header + bodyLen
 	if header > maxHeaderLen || size > limit {
 		return dst[:start], fmt.Errorf("encode command %d of %d bytes: %w", c.WireCode(), size, ErrFrameTooLarge)
 	}
+
 	binary.BigEndian.PutUint32(dst[start:], uint32(size-lengthBytes))
 	binary.BigEndian.PutUint32(dst[start+4:], uint32(c.Encoding)<<24|uint32(header))
 	return dst, nil
@@ -81,6 +83,7 @@ func appendJSONHeader(dst []byte, c *Command) []byte {
 		dst = append(dst, `,"extFields":{`...)
 		dst = append(bytes.TrimSuffix(appendFields(dst, c), []byte(",")), '}')
 	}
+
 	dst = append(dst, `,"flag":`...)
 	dst = appendInt(dst, c.Flag)
 	dst = append(dst, `,"language":"`...)
@@ -91,6 +94,7 @@ func appendJSONHeader(dst []byte, c *Command) []byte {
 		dst = append(dst, `,"remark":`...)
 		dst = fastjson.AppendString(dst, c.Remark)
 	}
+
 	dst = append(dst, `,"serializeTypeCurrentRPC":"JSON","version":`...)
 	dst = appendInt(dst, c.Version)
 	return append(dst, '}')
@@ -118,15 +122,19 @@ func appendFields(dst []byte, c *Command) []byte {
 	if len(c.Fields) == 0 && c.Header == nil {
 		return dst
 	}
+
 	e := encoders.Get().(*FieldEncoder)
 	e.buf = dst
 	e.encoding = c.Encoding
+
 	for _, f := range c.Fields {
 		e.field(f)
 	}
+
 	if c.Header != nil {
 		c.Header.AppendTo(e)
 	}
+
 	dst = e.buf
 	e.buf = nil
 	encoders.Put(e)

@@ -36,14 +36,17 @@ func FuzzDecodeCommand(f *testing.F) {
 	for _, g := range goldens(f) {
 		f.Add(g.frame[4:])
 	}
+
 	for _, escape := range cutEscapes {
 		f.Add(jsonFrame(escape))
 	}
+
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		var c, again Command
 		if DecodeCommand(bytes.Clone(frame), &c) != nil {
 			return
 		}
+
 		encoded, err := AppendCommand(nil, &c, MaxFrame)
 		if err != nil {
 			t.Skip("it grew past the limit: a field may take more bytes in JSON than it came in")
@@ -51,15 +54,18 @@ func FuzzDecodeCommand(f *testing.F) {
 		if err := DecodeCommand(encoded[4:], &again); err != nil {
 			t.Fatalf("%v of %q", err, encoded)
 		}
+
 		c.Fields = slices.DeleteFunc(c.Fields, func(f Field) bool {
 			return f.Key == "" || len(f.Key) > maxBinaryKey
 		})
+
 		if c.Encoding == JSON && c.Language > LanguageNodeJS {
 			c.Language = LanguageUnknown
 		}
 		if diff := cmp.Diff(c, again, cmpopts.EquateEmpty()); diff != "" {
 			t.Fatal(diff)
 		}
+
 		for _, h := range []interface{ Decode(Fields) error }{
 			new(SendMessageRequestHeader), new(SendMessageResponseHeader), new(PullMessageRequestHeader),
 			new(PullMessageResponseHeader), new(PopMessageRequestHeader),
@@ -76,11 +82,13 @@ func FuzzDecodeMessage(f *testing.F) {
 			f.Add(g.command(f).Body)
 		}
 	}
+
 	m := sampleMessage()
 	m.BornHost = v6
 	m.StoreHost = v6
 	m.Version = 2
 	f.Add(AppendMessageCRC(nil, &m))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var m, again Message
 		n, err := DecodeMessage(b, &m)
@@ -90,6 +98,7 @@ func FuzzDecodeMessage(f *testing.F) {
 		if n > len(b) || int(m.StoreSize) != n {
 			t.Fatalf("%d bytes of %d, size %d", n, len(b), m.StoreSize)
 		}
+
 		VerifyMessageCRC(b[:n])
 		if p, ok := PeekPlacement(b[:n]); !ok || p != (Placement{m.Topic, m.QueueID, m.SysFlag, m.QueueOffset}) {
 			t.Fatalf("placement %+v of %+v", p, m)
@@ -97,6 +106,7 @@ func FuzzDecodeMessage(f *testing.F) {
 		if _, err := DecodeMessage(AppendMessage(nil, &m), &again); err != nil {
 			t.Fatal(err)
 		}
+
 		// Checksum and address bits follow body and hosts, and an IPv4 address
 		// written as IPv6 becomes one.
 		m.BodyCRC = again.BodyCRC
@@ -121,6 +131,7 @@ func FuzzBatch(f *testing.F) {
 			f.Add(g.command(f).Body)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var again []byte
 		bytesSeen := 0
@@ -129,6 +140,7 @@ func FuzzBatch(f *testing.F) {
 			again = AppendBatchItem(again, flag, body, properties)
 			return nil
 		})
+
 		if bytesSeen > len(b) {
 			t.Fatalf("%d bytes of messages in %d", bytesSeen, len(b))
 		}
@@ -144,17 +156,20 @@ func FuzzProperties(f *testing.F) {
 	f.Add("TAGS\x01a\x02TAGS\x01b\x02TAGS\x01\x02TAGS", "TAGS")
 	f.Add("\x01a\x02", "")
 	f.Add("\x01\x02\x02a\x01\x01\x02a", "a")
+
 	for _, g := range goldens(f) {
 		if p, ok := g.command(f).Fields.Get("i"); ok {
 			f.Add(p, PropUniqKey)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, properties, name string) {
 		all := map[string]string{}
 		EachProperty(properties, func(n, v string) bool {
 			all[n] = v
 			return true
 		})
+
 		want, there := all[name]
 		if got, ok := Property(properties, name); got != want || ok != there {
 			t.Fatalf("Property %q %v, EachProperty %q %v", got, ok, want, there)
@@ -162,11 +177,13 @@ func FuzzProperties(f *testing.F) {
 		if bytes.ContainsAny([]byte(name), "\x01\x02") || name == "" {
 			return
 		}
+
 		after := map[string]string{}
 		EachProperty(RemoveProperty(properties, name), func(n, v string) bool {
 			after[n] = v
 			return true
 		})
+
 		delete(all, name)
 		if !maps.Equal(all, after) {
 			t.Fatalf("without %q: %q, want %q", name, after, all)
@@ -185,6 +202,7 @@ func FuzzBodies(f *testing.F) {
 			kinds = append(kinds, kind)
 		}
 	}
+
 	kinds = append(kinds, reflect.TypeFor[SyncStateSet](), reflect.TypeFor[ElectMasterBody](), reflect.TypeFor[EpochEntryCache](),
 		reflect.TypeFor[BrokerReplicasInfo](), reflect.TypeFor[TopicQueueMappingTable](), reflect.TypeFor[KVConfig](),
 		reflect.TypeFor[ResetOffsetBodyForC](), reflect.TypeFor[CorrectionOffsets](), reflect.TypeFor[RegisterBrokerBody]())
@@ -197,9 +215,11 @@ func FuzzBodies(f *testing.F) {
 			f.Add(uint8(slices.Index(kinds, reflect.TypeOf(sample))), g.command(f).Body)
 		}
 	}
+
 	for _, tt := range clientHeartbeats {
 		f.Add(uint8(slices.Index(kinds, reflect.TypeFor[HeartbeatData]())), []byte(tt.body))
 	}
+
 	f.Fuzz(func(t *testing.T, which uint8, body []byte) {
 		kind := kinds[int(which)%len(kinds)]
 		first := reflect.New(kind)
@@ -207,6 +227,7 @@ func FuzzBodies(f *testing.F) {
 		if Unmarshal(body, first.Interface()) != nil {
 			return
 		}
+
 		for _, again := range [][]byte{Marshal(first.Interface()), MarshalUnquoted(first.Interface())} {
 			second.Elem().SetZero()
 			if err := Unmarshal(again, second.Interface()); err != nil {
@@ -222,6 +243,7 @@ func FuzzBodies(f *testing.F) {
 func FuzzOffsetMsgID(f *testing.F) {
 	f.Add("7F00000100002A9F0000000000001234")
 	f.Add(OffsetMsgID(v6, math.MaxInt64))
+
 	f.Fuzz(func(t *testing.T, id string) {
 		host, offset, err := ParseOffsetMsgID(id)
 		if err != nil {
@@ -245,12 +267,14 @@ func FuzzRegistration(f *testing.F) {
 			}
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, body []byte, version int32) {
 		if len(body) > 0 && body[0] == 0 { // the inflated form: zlib hides it from the fuzzer
 			b := new(RegisterBrokerBody)
 			_ = b.decodeParts(body[1:], version)
 			return
 		}
+
 		b, err := DecodeRegisterBrokerBody(body, version)
 		if err == nil && b == nil {
 			t.Fatal("neither body nor error")

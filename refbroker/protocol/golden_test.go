@@ -45,20 +45,24 @@ func (g *golden) command(t testing.TB) *Command {
 
 func goldens(t testing.TB) []golden {
 	t.Helper()
+
 	dir := filepath.Join("testdata", "golden")
 	index, err := os.ReadFile(filepath.Join(dir, "index.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var all []golden
 	if err := json.Unmarshal(index, &all); err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range all {
 		if all[i].frame, err = os.ReadFile(filepath.Join(dir, all[i].File)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	return all
 }
 
@@ -66,18 +70,22 @@ func goldens(t testing.TB) []golden {
 // the header is binary, the same JSON otherwise, as encoding/json sees it.
 func TestGoldenFrames(t *testing.T) {
 	t.Parallel()
+
 	for _, g := range goldens(t) {
 		if n, err := FrameSize(g.frame, MaxFrame); err != nil || n != len(g.frame)-4 {
 			t.Errorf("%s: FrameSize %d, %v", g.name(), n, err)
 		}
+
 		c := g.command(t)
 		if c.WireCode() != int32(g.Code) || c.IsResponse() != (g.Kind == "response") || c.IsOneway() != (g.Kind == "oneway") {
 			t.Errorf("%s: code %d, flag %d", g.name(), c.Status, c.Flag)
 		}
+
 		again, err := AppendCommand(nil, c, MaxFrame)
 		if err != nil {
 			t.Errorf("%s: %v", g.name(), err)
 		}
+
 		if c.Encoding == JSON {
 			checkSameJSON(t, &g, c, again)
 		} else if want := withoutNulls(g.frame); !bytes.Equal(again, want) {
@@ -100,6 +108,7 @@ func withoutNulls(frame []byte) []byte {
 		}
 		b = rest
 	}
+
 	be := binary.BigEndian
 	be.PutUint32(out[start-4:], uint32(len(out)-start))
 	be.PutUint32(out[4:], uint32(Binary)<<24|uint32(len(out)-prefixBytes))
@@ -110,25 +119,30 @@ func withoutNulls(frame []byte) []byte {
 // checkSameJSON compares the header and its new encoding with what encoding/json reads.
 func checkSameJSON(t *testing.T, g *golden, c *Command, again []byte) {
 	t.Helper()
+
 	header := func(frame []byte) (h map[string]any) {
 		end := prefixBytes + int(frame[5])<<16 + int(frame[6])<<8 + int(frame[7])
 		if err := json.Unmarshal(frame[prefixBytes:end], &h); err != nil {
 			t.Errorf("%s: %v", g.name(), err)
 		}
+
 		delete(h, "serializeTypeCurrentRPC")
 		if h["remark"] == "" { // none
 			delete(h, "remark")
 		}
 		return h
 	}
+
 	want := header(g.frame)
 	if diff := cmp.Diff(want, header(again)); diff != "" {
 		t.Errorf("%s: encoded again: %s", g.name(), diff)
 	}
+
 	fields := map[string]any{}
 	for _, f := range c.Fields {
 		fields[f.Key] = f.Value
 	}
+
 	if want["extFields"] == nil {
 		want["extFields"] = map[string]any{}
 	}
@@ -141,6 +155,7 @@ func checkSameJSON(t *testing.T, g *golden, c *Command, again []byte) {
 // and finds the same fields when those are written.
 func TestGoldenHeaders(t *testing.T) {
 	t.Parallel()
+
 	type typed interface {
 		Header
 		Decode(Fields) error
@@ -149,6 +164,7 @@ func TestGoldenHeaders(t *testing.T) {
 	for _, g := range goldens(t) {
 		var h typed
 		c := g.command(t)
+
 		switch {
 		case g.Kind == "response" &&
 			!slices.Contains([]ResponseCode{RespSuccess, RespPullNotFound, RespPullRetryImmediately, RespPullOffsetMoved}, g.Code):
@@ -170,6 +186,7 @@ func TestGoldenHeaders(t *testing.T) {
 		default:
 			continue
 		}
+
 		seen[reflect.TypeOf(h).String()]++
 		err := h.Decode(c.Fields)
 		var write Header = h
@@ -184,6 +201,7 @@ func TestGoldenHeaders(t *testing.T) {
 			t.Errorf("%s: %s", g.name(), diff)
 		}
 	}
+
 	if len(seen) != 7 {
 		t.Errorf("headers seen: %v", seen)
 	}
@@ -200,6 +218,7 @@ func canonical(fields Fields) map[string]string {
 		}
 		m[f.Key] = f.Value
 	}
+
 	delete(m, "lo")
 	delete(m, "nsd")
 	delete(m, "ns")
@@ -211,6 +230,7 @@ func canonical(fields Fields) map[string]string {
 // and finds the same bytes when they are written; likewise the batches sent.
 func TestGoldenMessages(t *testing.T) {
 	t.Parallel()
+
 	messages := 0
 	batches := 0
 	sealed := 0
@@ -219,6 +239,7 @@ func TestGoldenMessages(t *testing.T) {
 		if c.Body == nil {
 			continue
 		}
+
 		switch {
 		case holdsMessages(&g):
 			var again []byte
@@ -226,6 +247,7 @@ func TestGoldenMessages(t *testing.T) {
 				if !m.VerifyBody() {
 					t.Errorf("%s: checksum of %s %d", g.name(), m.Topic, m.QueueOffset)
 				}
+
 				messages++
 				start := len(again)
 				again = AppendMessage(again, m)
@@ -236,6 +258,7 @@ func TestGoldenMessages(t *testing.T) {
 				if crc == CRCValid {
 					sealed++
 				}
+
 				return nil
 			})
 			if err != nil || !bytes.Equal(again, c.Body) {
@@ -253,6 +276,7 @@ func TestGoldenMessages(t *testing.T) {
 			}
 		}
 	}
+
 	if messages < 10 || batches < 4 || sealed < 4 {
 		t.Errorf("only %d messages, %d with a checksum of their properties, and %d items of batches", messages, sealed, batches)
 	}
@@ -314,6 +338,7 @@ var otherBodies = []RequestCode{
 // may change or be lost.
 func TestGoldenBodies(t *testing.T) {
 	t.Parallel()
+
 	seen := map[RequestCode]bool{}
 	for _, g := range goldens(t) {
 		c := g.command(t)
@@ -324,18 +349,22 @@ func TestGoldenBodies(t *testing.T) {
 		if c.Body == nil || holdsMessages(&g) || slices.Contains(otherBodies, code) {
 			continue
 		}
+
 		seen[code] = true
 		if code == CodeRegisterBroker {
 			checkRegistration(t, &g, c)
 			continue
 		}
+
 		sample, ok := bodyTypes[code]
 		if !ok {
 			t.Errorf("%s: no type for its body %.200q", g.name(), c.Body)
 			continue
 		}
+
 		checkBody(t, &g, c.Body, reflect.TypeOf(sample))
 	}
+
 	for code := range bodyTypes {
 		if seen[code] == slices.Contains(uncaptured, code) {
 			t.Errorf("a golden body of %d is there: %v", code, seen[code])
@@ -345,12 +374,14 @@ func TestGoldenBodies(t *testing.T) {
 
 func checkBody(t *testing.T, g *golden, body []byte, kind reflect.Type) {
 	t.Helper()
+
 	first := reflect.New(kind)
 	second := reflect.New(kind)
 	if err := Unmarshal(body, first.Interface()); err != nil {
 		t.Errorf("%s: %v in %s", g.name(), err, body)
 		return
 	}
+
 	again := Marshal(first.Interface())
 	if err := Unmarshal(again, second.Interface()); err != nil {
 		t.Errorf("%s: %v in %s", g.name(), err, again)
@@ -361,6 +392,7 @@ func checkBody(t *testing.T, g *golden, body []byte, kind reflect.Type) {
 	if unquoted := MarshalUnquoted(first.Interface()); !sameTree(t, again, unquoted) {
 		t.Errorf("%s: without quotes it says something else: %s", g.name(), unquoted)
 	}
+
 	want := tree(t, body)
 	got := tree(t, again)
 	if diff := cmp.Diff(want, got, ignoreDerived, cmpopts.SortSlices(lessTree)); diff != "" {
@@ -373,6 +405,7 @@ func sameTree(t *testing.T, a, b []byte) bool { return cmp.Equal(tree(t, a), tre
 // tree reads a body without a type.
 func tree(t *testing.T, body []byte) (v any) {
 	t.Helper()
+
 	standard, err := fastjson.ToStandard(body)
 	if err == nil {
 		err = json.Unmarshal(standard, &v)
@@ -380,6 +413,7 @@ func tree(t *testing.T, body []byte) (v any) {
 	if err != nil {
 		t.Errorf("%v in %s", err, body)
 	}
+
 	return v
 }
 
@@ -411,22 +445,26 @@ func isEmptyValue(v reflect.Value) bool {
 	case []any:
 		return len(v) == 0
 	}
+
 	return false
 }
 
 func checkRegistration(t *testing.T, g *golden, c *Command) {
 	t.Helper()
+
 	b, err := DecodeRegisterBrokerBody(c.Body, c.Version)
 	if err != nil {
 		t.Errorf("%s: %v", g.name(), err)
 		return
 	}
+
 	for _, compressed := range []bool{false, true} {
 		again, err := DecodeRegisterBrokerBody(b.Encode(compressed), c.Version)
 		if err != nil {
 			t.Errorf("%s, compressed %v: %v", g.name(), compressed, err)
 			continue
 		}
+
 		forgotten := cmpopts.IgnoreFields(TopicConfig{}, "Order", "TopicSysFlag")
 		mapping := cmpopts.IgnoreFields(TopicConfigTable{}, "MappingDataVersion")
 		if !compressed {
@@ -437,6 +475,7 @@ func checkRegistration(t *testing.T, g *golden, c *Command) {
 			t.Errorf("%s, compressed %v: %s", g.name(), compressed, diff)
 		}
 	}
+
 	crc, _ := c.Fields.Get("bodyCrc32")
 	if crc != "0" && crc != fmt.Sprint(BodyCRC(c.Body)) {
 		t.Errorf("%s: checksum %s, Java says %s", g.name(), fmt.Sprint(BodyCRC(c.Body)), crc)
@@ -446,23 +485,27 @@ func checkRegistration(t *testing.T, g *golden, c *Command) {
 // TestGoldenRoutes finds both forms of a route byte for byte as Java wrote them.
 func TestGoldenRoutes(t *testing.T) {
 	t.Parallel()
+
 	forms := map[bool]int{}
 	for _, g := range goldens(t) {
 		c := g.command(t)
 		if g.Request != CodeGetRouteInfoByTopic || g.Kind != "response" || c.Body == nil {
 			continue
 		}
+
 		var route TopicRouteData
 		if err := Unmarshal(c.Body, &route); err != nil {
 			t.Errorf("%s: %v", g.name(), err)
 			continue
 		}
+
 		quoted := strings.Contains(string(c.Body), `{"0":`)
 		forms[quoted]++
 		if got := route.Marshal(quoted); string(got) != string(c.Body) {
 			t.Errorf("%s:\ngot  %s\nwant %s", g.name(), got, c.Body)
 		}
 	}
+
 	if forms[true] == 0 || forms[false] == 0 {
 		t.Errorf("routes by form: %v", forms)
 	}
@@ -471,20 +514,24 @@ func TestGoldenRoutes(t *testing.T) {
 // TestGoldenCoverage lists the frames that the golden set must contain.
 func TestGoldenCoverage(t *testing.T) {
 	t.Parallel()
+
 	have := map[string]bool{}
 	for _, g := range goldens(t) {
 		have[fmt.Sprint(g.From, " ", g.Kind, " ", int32(g.Request), " ", g.Encoding)] = true
 	}
+
 	want := []string{
 		"java client 4 request 10 json", "java client 4 request 10 rocketmq", "client-go request 10 json",
 		"java client oneway 310 rocketmq", "java client oneway 37 rocketmq", "client-go request 320 json", "client-go request 34 json",
 		"client-go request 41 json", "client-go request 11 json",
 	}
+
 	for _, encoding := range []string{"json", "rocketmq"} {
 		for _, code := range []int{310, 320, 11, 34, 38, 41, 103, 105, 106} {
 			want = append(want, fmt.Sprint("java * request ", code, " ", encoding))
 		}
 	}
+
 	for _, w := range want {
 		parts := strings.SplitN(w, " * ", 2)
 		found := have[w]
@@ -492,6 +539,7 @@ func TestGoldenCoverage(t *testing.T) {
 			found = found || (len(parts) == 2 && strings.HasPrefix(k, parts[0]) && strings.HasSuffix(k, parts[1])) ||
 				(len(parts) == 2 && strings.HasPrefix(k, "mqadmin") && strings.HasSuffix(k, parts[1]))
 		}
+
 		if !found {
 			t.Errorf("no golden: %s", w)
 		}

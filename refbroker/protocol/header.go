@@ -110,6 +110,7 @@ func (d *headerDecoder) parseInt(f *Field, size int) int64 {
 	if n, digits := fastjson.LeadingInt(f.Value, size); digits > 0 && digits == len(f.Value) {
 		return n
 	}
+
 	n, err := strconv.ParseInt(f.Value, 10, size)
 	if err == nil {
 		return n
@@ -118,6 +119,7 @@ func (d *headerDecoder) parseInt(f *Field, size int) int64 {
 		d.badKey = f.Key
 		d.badText = f.Value
 	}
+
 	return 0
 }
 
@@ -131,6 +133,7 @@ func (d *headerDecoder) err(required ...string) error {
 	case d.missing != 0:
 		return missingField(required[bits.TrailingZeros32(d.missing)])
 	}
+
 	return nil
 }
 

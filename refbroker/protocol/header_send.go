@@ -90,6 +90,7 @@ func (h *SendMessageRequestHeader) set(fields Fields, letters bool, d *headerDec
 		if letters != (len(f.Key) == 1) {
 			continue
 		}
+
 		switch f.Key {
 		case "a", "producerGroup":
 			h.ProducerGroup = f.Value
@@ -168,6 +169,7 @@ func (h *SendMessageRequestHeader) appendCommon(e *FieldEncoder, keys *sendKeys)
 	if h.Properties != "" {
 		e.String(keys[sendProperties], h.Properties)
 	}
+
 	e.Int(keys[sendReconsume], int64(h.ReconsumeTimes))
 	e.Bool(keys[sendUnitMode], h.UnitMode)
 }
@@ -219,6 +221,7 @@ func (h *SendMessageResponseHeader) Decode(fields Fields) error {
 			h.TraceOn = isTrue(f.Value)
 		}
 	}
+
 	return d.err(sendResponseRequired...)
 }
 
@@ -230,6 +233,7 @@ func (h *SendMessageResponseHeader) AppendTo(e *FieldEncoder) {
 		buf := e.beginField("msgId")
 		e.endField(AppendOffsetMsgID(buf, h.StoreHost, h.PhysicalOffset), len(buf))
 	}
+
 	e.Int("queueId", int64(h.QueueID))
 	e.Int("queueOffset", h.QueueOffset)
 	if h.TransactionID != "" {
@@ -244,6 +248,7 @@ func (h *SendMessageResponseHeader) AppendTo(e *FieldEncoder) {
 	if h.Region != "" {
 		e.String(PropMsgRegion, h.Region)
 	}
+
 	e.Bool(PropTraceOn, h.TraceOn)
 }
 
@@ -260,6 +265,7 @@ func NewSendTemplate(h SendMessageRequestHeader) *SendTemplate {
 	t := &SendTemplate{header: h}
 	e := FieldEncoder{encoding: Binary}
 	h.AppendTo(&e)
+
 	from, piece := 0, 0
 	for rest := e.buf; len(rest) > 0; {
 		key, value, next, _ := cutBinaryField(rest) // cannot fail: encoded just above
@@ -272,8 +278,10 @@ func NewSendTemplate(h SendMessageRequestHeader) *SendTemplate {
 			t.pieces[piece] = e.buf[from:end]
 			from, piece = end, piece+1
 		}
+
 		rest = next
 	}
+
 	t.pieces[piece] = e.buf[from:]
 	return t
 }
@@ -299,6 +307,7 @@ func (s *TemplateSend) AppendTo(e *FieldEncoder) {
 		h.AppendTo(e)
 		return
 	}
+
 	e.buf = append(e.buf, s.pieces[0]...)
 	e.binaryInt(int64(s.QueueID))
 	e.buf = append(e.buf, s.pieces[1]...)
@@ -309,6 +318,7 @@ func (s *TemplateSend) AppendTo(e *FieldEncoder) {
 	if s.Properties != "" {
 		e.String(sendKeysV2[sendProperties], s.Properties)
 	}
+
 	e.buf = append(e.buf, s.pieces[4]...)
 }
 
@@ -364,6 +374,7 @@ func (h *ReplyMessageRequestHeader) Decode(fields Fields) error {
 			h.set(fields[i:i+1], false, &d)
 		}
 	}
+
 	return d.err(replyRequired...)
 }
 

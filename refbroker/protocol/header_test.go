@@ -43,10 +43,12 @@ var pushedReply = ReplyMessageRequestHeader{
 // throughWire encodes a header and returns the fields of the decoded command.
 func throughWire(t *testing.T, h Header, encoding Encoding) Fields {
 	t.Helper()
+
 	frame, err := AppendCommand(nil, &Command{Header: h, Encoding: encoding}, MaxFrame)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var c Command
 	if err := DecodeCommand(frame[4:], &c); err != nil {
 		t.Fatal(err)
@@ -56,6 +58,7 @@ func throughWire(t *testing.T, h Header, encoding Encoding) Fields {
 
 func TestTypedHeadersRoundTrip(t *testing.T) {
 	t.Parallel()
+
 	type typed interface {
 		Header
 		Decode(Fields) error
@@ -89,6 +92,7 @@ func TestTypedHeadersRoundTrip(t *testing.T) {
 		{"registration", &RegisterBrokerResponseHeader{"ha", "master"}, &RegisterBrokerResponseHeader{"ha", "master"},
 			&RegisterBrokerResponseHeader{}},
 	}
+
 	for _, tt := range tests {
 		for _, encoding := range []Encoding{JSON, Binary} {
 			fields := throughWire(t, tt.write, encoding)
@@ -105,10 +109,12 @@ func TestTypedHeadersRoundTrip(t *testing.T) {
 // TestSendForms: the code of a request decides its form. Fields of the other form are ignored.
 func TestSendForms(t *testing.T) {
 	t.Parallel()
+
 	other := fullSend
 	other.Topic = "other"
 	other.ProducerGroup = "other"
 	other.Batch = false
+
 	v1 := throughWire(t, fullSend.V1(), JSON)
 	v2 := throughWire(t, &fullSend, JSON)
 	for _, tt := range []struct {
@@ -130,6 +136,7 @@ func TestSendForms(t *testing.T) {
 // encoding, empty ones arrive as absent.
 func TestSendWithoutTemplate(t *testing.T) {
 	t.Parallel()
+
 	want := fullSend
 	want.ProducerGroup = ""
 	want.DefaultTopic = ""
@@ -146,6 +153,7 @@ func TestSendWithoutTemplate(t *testing.T) {
 
 func TestSendHeaderNames(t *testing.T) {
 	t.Parallel()
+
 	names := func(fields Fields) string {
 		var keys []string
 		for _, f := range fields {
@@ -153,15 +161,18 @@ func TestSendHeaderNames(t *testing.T) {
 		}
 		return strings.Join(keys, " ")
 	}
+
 	h := fullSend
 	if got := names(throughWire(t, &h, JSON)); got != "a b c d e f g h i j k l m n" {
 		t.Errorf("V2: %s", got)
 	}
+
 	const v1 = "producerGroup topic defaultTopic defaultTopicQueueNums queueId sysFlag bornTimestamp flag properties " +
 		"reconsumeTimes unitMode maxReconsumeTimes batch bname"
 	if got := names(throughWire(t, h.V1(), JSON)); got != v1 {
 		t.Errorf("V1: %s", got)
 	}
+
 	var bare SendMessageRequestHeader
 	if got := names(throughWire(t, &bare, JSON)); got != "a b c d e f g h j k m" {
 		t.Errorf("without what is optional: %s", got)
@@ -170,26 +181,31 @@ func TestSendHeaderNames(t *testing.T) {
 
 func TestHeadersNameTheBadField(t *testing.T) {
 	t.Parallel()
+
 	send := func(fields Fields) (any, error) {
 		var h SendMessageRequestHeader
 		err := h.Decode(fields)
 		return h, err
 	}
+
 	pull := func(fields Fields) (any, error) {
 		var h PullMessageRequestHeader
 		err := h.Decode(fields)
 		return h, err
 	}
+
 	response := func(fields Fields) (any, error) {
 		var h PullMessageResponseHeader
 		err := h.Decode(fields)
 		return h, err
 	}
+
 	reply := func(fields Fields) (any, error) {
 		var h ReplyMessageRequestHeader
 		err := h.Decode(fields)
 		return h, err
 	}
+
 	sent := throughWire(t, &fullSend, Binary)
 	tests := []struct {
 		name   string
@@ -214,6 +230,7 @@ func TestHeadersNameTheBadField(t *testing.T) {
 			t.Errorf("%s: %v, want %s", tt.name, err, tt.want)
 		}
 	}
+
 	h, _ := send(append(sent[:len(sent):len(sent)], Field{"e", "two"}))
 	if got := h.(SendMessageRequestHeader); got.Topic != "T" || got.BornTimestamp != fullSend.BornTimestamp || got.QueueID != 0 {
 		t.Errorf("what could be read is lost: %+v", got)
@@ -233,6 +250,7 @@ func TestBooleanFields(t *testing.T) {
 
 func TestControllerAddresses(t *testing.T) {
 	t.Parallel()
+
 	for peers, want := range map[string][]string{
 		"":                       {},
 		"n0:a:1;n1:b:2;":         {"a:1", "b:2"}, // DLedger
@@ -247,6 +265,7 @@ func TestControllerAddresses(t *testing.T) {
 
 func TestHeaderFields(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		header Header
 		want   Fields
@@ -265,6 +284,7 @@ func TestHeaderFields(t *testing.T) {
 
 func TestDecodeHeader(t *testing.T) {
 	t.Parallel()
+
 	fields := Fields{
 		{"clusterName", "c"}, {"brokerAddr", "a:1"}, {"brokerName", "b"}, {"brokerId", "7"}, {"maxOffset",
 			"9223372036854775807"}, {"other", "x"},
@@ -275,6 +295,7 @@ func TestDecodeHeader(t *testing.T) {
 	if err := DecodeHeader(fields, &h); err != nil || h != want {
 		t.Errorf("%+v, %v", h, err)
 	}
+
 	for _, bad := range []Fields{
 		fields[1:], // clusterName is required
 		append(Fields{{"epoch", "2147483648"}}, fields...),
@@ -290,6 +311,7 @@ func TestDecodeHeader(t *testing.T) {
 // whatever is in the header.
 func TestSendTemplate(t *testing.T) {
 	t.Parallel()
+
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.String()
 		number := rapid.Int32()
@@ -302,6 +324,7 @@ func TestSendTemplate(t *testing.T) {
 			UnitMode:          rapid.Bool().Draw(t, "unit"), Batch: rapid.Bool().Draw(t, "batch"),
 			HasMaxReconsumeTimes: rapid.Bool().Draw(t, "has max"),
 		}
+
 		template := NewSendTemplate(h)
 		opaque := number.Draw(t, "opaque")
 		for range 2 { // a template is used again
@@ -314,6 +337,7 @@ func TestSendTemplate(t *testing.T) {
 				if encoding == JSON {
 					c.Opaque = opaque&(WideOpaque-1) | WideOpaque
 				}
+
 				want, _ := AppendCommand(nil, &c, MaxFrame)
 				c.Header = &TemplateSend{template, h.QueueID, h.SysFlag, h.BornTimestamp, h.Properties}
 				final := c.Opaque
@@ -331,15 +355,18 @@ func TestSendTemplate(t *testing.T) {
 // TestAbsentFields: an absent field differs from an empty or zero one only where the header says so.
 func TestAbsentFields(t *testing.T) {
 	t.Parallel()
+
 	required := Fields{{"topic", "T"}, {"group", "g"}, {"timestamp", "0"}, {"isForce", "false"}}
 	var reset ResetOffsetRequestHeader
 	if err := reset.Decode(required); err != nil || reset.QueueID.Or(-1) != -1 || !slices.Equal(HeaderFields(&reset), required) {
 		t.Errorf("without a queue: %+v, %v", reset, err)
 	}
+
 	withQueue := append(slices.Clone(required), Field{"queueId", "0"})
 	if err := reset.Decode(withQueue); err != nil || reset.QueueID.Or(-1) != 0 || !slices.Equal(HeaderFields(&reset), withQueue) {
 		t.Errorf("with queue 0: %+v, %v", reset, err)
 	}
+
 	var route GetRouteInfoRequestHeader
 	for want, fields := range map[string]Fields{"null": nil, "": {{"topic", ""}}} {
 		if err := route.Decode(fields); err != nil || route.Topic != want {

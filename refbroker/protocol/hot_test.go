@@ -19,6 +19,7 @@ func hotPath() map[string]*Command {
 		m.Properties = send.Properties
 		messages = AppendMessage(messages, &m)
 	}
+
 	return map[string]*Command{
 		"send request":    {Code: CodeSendMessageV2, Language: LanguageGo, Version: Version, Header: &send, Body: body},
 		"send request V1": {Code: CodeSendMessage, Language: LanguageGo, Version: Version, Header: send.V1(), Body: body},
@@ -41,6 +42,7 @@ func decodeTyped(c *Command, h *hotHeaders) error {
 	case c.Remark == "FOUND":
 		return h.pulled.Decode(c.Fields)
 	}
+
 	return h.sent.Decode(c.Fields)
 }
 
@@ -66,6 +68,7 @@ func TestHotPathDoesNotAllocate(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector makes pools forget")
 	}
+
 	eachHot(func(name string, c *Command) {
 		buf := make([]byte, 0, 64<<10)
 		encode := testing.AllocsPerRun(200, func() { buf, _ = AppendCommand(buf[:0], c, MaxFrame) })
@@ -80,6 +83,7 @@ func TestHotPathDoesNotAllocate(t *testing.T) {
 			if DecodeCommand(work[4:], &back) != nil || decodeTyped(&back, headers) != nil {
 				panic("not decoded")
 			}
+
 			if back.Remark == "FOUND" {
 				for at := 0; at < len(back.Body); {
 					n, err := DecodeMessage(back.Body[at:], &m)
@@ -100,9 +104,11 @@ func TestMessageToolsDoNotAllocate(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector makes pools forget")
 	}
+
 	m := sampleMessage()
 	m.Properties = "KEYS\x01a b\x02TAGS\x01TagA\x02"
 	buf := make([]byte, 0, 4096)
+
 	batch := AppendBatchItem(AppendBatchItem(nil, 1, m.Body, m.Properties), 2, m.Body, "")
 	tests := map[string]func(){
 		"append": func() { buf = AppendMessage(buf[:0], &m) },
@@ -147,6 +153,7 @@ func BenchmarkDecode(b *testing.B) {
 			headers := new(hotHeaders)
 			b.SetBytes(int64(len(frame)))
 			b.ReportAllocs()
+
 			for b.Loop() {
 				copy(work, frame)
 				if DecodeCommand(work[4:], back) != nil || decodeTyped(back, headers) != nil {
@@ -167,6 +174,7 @@ func BenchmarkMessage(b *testing.B) {
 			record = AppendMessage(record[:0], &m)
 		}
 	})
+
 	b.Run("decode", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
@@ -187,6 +195,7 @@ func BenchmarkDecodeCaptured(b *testing.B) {
 				frames = append(frames, g.frame[4:len(g.frame)-len(c.Body)])
 			}
 		}
+
 		b.Run(code.Name(), func(b *testing.B) {
 			var work []byte
 			back := new(Command)

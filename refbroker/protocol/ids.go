@@ -40,6 +40,7 @@ func hashRunes(h int32, s string) int32 {
 		}
 		h = 31*h + r
 	}
+
 	return h
 }
 
@@ -86,10 +87,12 @@ func ParseOffsetMsgID(id string) (host netip.AddrPort, physicalOffset int64, err
 	if len(id)%2 != 0 || (n != msgIDBytesV4 && n != msgIDBytesV6) {
 		return host, 0, fmt.Errorf("%w: %d characters", ErrBadMsgID, len(id))
 	}
+
 	var raw [msgIDBytesV6]byte
 	if _, err := hex.Decode(raw[:], []byte(id)); err != nil {
 		return host, 0, fmt.Errorf("%w: %q: %w", ErrBadMsgID, id, err)
 	}
+
 	host, ok := hostAt(raw[:], n == msgIDBytesV6)
 	if !ok {
 		return netip.AddrPort{}, 0, fmt.Errorf("%w: %q has a port above %d", ErrBadMsgID, id, math.MaxUint16)
@@ -177,6 +180,7 @@ func (k *uniqKeys) monthOf(ms int64) *monthSpan {
 	if m := k.month.Load(); m != nil && ms >= m.start && ms < m.end {
 		return m
 	}
+
 	year, month, _ := time.UnixMilli(ms).Date()
 	start := time.Date(year, month, 1, 0, 0, 0, 0, time.Local)
 	m := &monthSpan{
@@ -184,6 +188,7 @@ func (k *uniqKeys) monthOf(ms int64) *monthSpan {
 		end:   start.AddDate(0, 1, 0).UnixMilli(),
 		index: uint32(year)*12 + uint32(month),
 	}
+
 	k.month.Store(m)
 	return m
 }

@@ -13,6 +13,7 @@ import (
 
 func TestJavaHash(t *testing.T) {
 	t.Parallel()
+
 	for s, want := range map[string]int32{
 		"": 0, "TagA": 2598919, "T#K": 81884, "标签": 857175, "BenchmarkTest": 1141318415,
 		"polygenelubricants": -2147483648, "😀": 1772899,
@@ -21,6 +22,7 @@ func TestJavaHash(t *testing.T) {
 			t.Errorf("JavaHash(%q) = %d, want %d", s, got, want)
 		}
 	}
+
 	if TagsCode("polygenelubricants") != -2147483648 || TagsCode("") != 0 {
 		t.Error("codes of tags are not sign-extended hashes")
 	}
@@ -28,6 +30,7 @@ func TestJavaHash(t *testing.T) {
 
 func TestOffsetMsgID(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct {
 		host   string
 		offset int64
@@ -37,12 +40,14 @@ func TestOffsetMsgID(t *testing.T) {
 		{"[::ffff:127.0.0.1]:10911", 0x1234, "7F00000100002A9F0000000000001234"},
 		{"[2001:db8::1]:65535", 1, "20010DB80000000000000000000000010000FFFF0000000000000001"},
 	}
+
 	for _, tt := range tests {
 		host := netip.MustParseAddrPort(tt.host)
 		id := OffsetMsgID(host, tt.offset)
 		if id != tt.want {
 			t.Errorf("%s: %s", tt.host, id)
 		}
+
 		for _, text := range []string{id, strings.ToLower(id)} {
 			gotHost, gotOffset, err := ParseOffsetMsgID(text)
 			if err != nil || gotOffset != tt.offset || gotHost.Addr() != host.Addr().Unmap() || gotHost.Port() != host.Port() {
@@ -50,6 +55,7 @@ func TestOffsetMsgID(t *testing.T) {
 			}
 		}
 	}
+
 	for _, bad := range []string{
 		"", "7F", strings.Repeat("G", 32), strings.Repeat("0", 31), strings.Repeat("0", 34), "7F0000010100000F0000000000001234",
 	} {
@@ -63,6 +69,7 @@ func TestOffsetMsgID(t *testing.T) {
 // counter holds, from many goroutines.
 func TestUniqKeysAreUnique(t *testing.T) {
 	t.Parallel()
+
 	const goroutines, each = 8, 25_000
 	k := newUniqKeys(netip.MustParseAddr("10.0.0.1"), 77, 5)
 	made := make([][]string, goroutines)
@@ -74,6 +81,7 @@ func TestUniqKeysAreUnique(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 	seen := make(map[string]bool, goroutines*each)
 	for _, keys := range made {
@@ -88,9 +96,11 @@ func TestUniqKeysAreUnique(t *testing.T) {
 
 func TestUniqKeyLayout(t *testing.T) {
 	t.Parallel()
+
 	now := time.Date(2024, time.March, 1, 0, 0, 1, 0, time.Local).UnixMilli()
 	k := newUniqKeys(netip.MustParseAddr("10.0.0.1"), 0x12345, 0)
 	first := string(k.append(nil, now))
+
 	// address, low half of the process id, 2024*12+3, 1000 ms into the month, counter
 	if want := "0A000001" + "2345" + "00005EE3" + "000003E8" + "0000"; first != want {
 		t.Errorf("got %s, want %s", first, want)
@@ -101,6 +111,7 @@ func TestUniqKeyLayout(t *testing.T) {
 	if back := string(k.append(nil, now-5000)); back <= first || back[:28] != first[:28] {
 		t.Errorf("after the clock was set back: %s", back)
 	}
+
 	next := string(k.append(nil, time.Date(2024, time.April, 1, 0, 0, 1, 0, time.Local).UnixMilli()))
 	if next[12:20] != "00005EE4" || next[20:28] != "000003E8" {
 		t.Errorf("a month later: %s", next)
@@ -112,6 +123,7 @@ func TestUniqKeyLayout(t *testing.T) {
 
 func TestProperties(t *testing.T) {
 	t.Parallel()
+
 	type pair struct{ Name, Value string }
 	tests := []struct {
 		name, properties string
@@ -127,6 +139,7 @@ func TestProperties(t *testing.T) {
 		{"separator in the value", "a\x011\x012\x02", []pair{{"a", "1\x012"}}},
 		{"name twice", "a\x011\x02a\x012\x02", []pair{{"a", "1"}, {"a", "2"}}},
 	}
+
 	for _, tt := range tests {
 		var got []pair
 		last := map[string]string{}
@@ -135,9 +148,11 @@ func TestProperties(t *testing.T) {
 			last[n] = v
 			return true
 		})
+
 		if diff := cmp.Diff(tt.want, got); diff != "" {
 			t.Errorf("%s: %s", tt.name, diff)
 		}
+
 		for _, name := range []string{"a", "b", "c", ""} {
 			v, ok := Property(tt.properties, name)
 			if want, there := last[name]; v != want || ok != there {
@@ -145,11 +160,13 @@ func TestProperties(t *testing.T) {
 			}
 		}
 	}
+
 	calls := 0
 	EachProperty("a\x011\x02b\x012\x02", func(string, string) bool {
 		calls++
 		return false
 	})
+
 	if calls != 1 {
 		t.Errorf("EachProperty went on for %d calls", calls)
 	}
@@ -157,6 +174,7 @@ func TestProperties(t *testing.T) {
 
 func TestPropertyEdits(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct{ name, got, want string }{
 		{"append to nothing", string(AppendProperty(nil, "k", "v")), "k\x01v\x02"},
 		{"append inserts the separator", string(AppendProperty([]byte("a\x011"), "k", "v")), "a\x011\x02k\x01v\x02"},
@@ -167,6 +185,7 @@ func TestPropertyEdits(t *testing.T) {
 		{"set", SetProperty("a\x011\x02b\x012", "a", "3"), "b\x012\x02a\x013\x02"},
 		{"set a new one", SetProperty("", "a", "3"), "a\x013\x02"},
 	}
+
 	for _, tt := range tests {
 		if tt.got != tt.want {
 			t.Errorf("%s: %q, want %q", tt.name, tt.got, tt.want)

@@ -85,20 +85,24 @@ func (o *oracle) run() map[string]any {
 	if err := os.WriteFile(list, []byte(strings.Join(o.lines, "\n")), 0o644); err != nil {
 		o.t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(o.t.Context(), 2*time.Minute)
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, o.peer.Java, "-XX:TieredStopAtLevel=1", "-Duser.home="+o.dir, "-cp", o.peer.Classpath,
 		"testdata/oracle/Reader.java", list)
 	out, err := cmd.Output()
 	if err != nil {
 		o.t.Fatalf("the oracle: %v\n%s", err, out)
 	}
+
 	responses := map[string]any{}
 	for line := range strings.Lines(string(out)) {
 		parts := strings.SplitN(strings.TrimSpace(line), "\t", 4)
 		if len(parts) != 4 || parts[0] != "READ" {
 			continue // Java's logging
 		}
+
 		var v any
 		if err := json.Unmarshal([]byte(parts[3]), &v); err != nil {
 			text, err := fastjson.ToStandard([]byte(parts[3]))
@@ -106,8 +110,10 @@ func (o *oracle) run() map[string]any {
 				o.t.Errorf("output of the oracle: %v in %s", err, parts[3])
 			}
 		}
+
 		responses[parts[2]] = v
 	}
+
 	if len(responses) != len(o.lines) {
 		o.t.Fatalf("%d results for %d inputs\n%s", len(responses), len(o.lines), out)
 	}
@@ -133,6 +139,7 @@ var notCompressed = cmpopts.IgnoreMapEntries(func(name string, _ any) bool {
 // was decoded and encoded here, its body, its messages, and registrations.
 func TestJavaReadsWhatWeWrite(t *testing.T) {
 	t.Parallel()
+
 	o := &oracle{t: t, peer: profilestest.JavaPeer(t), dir: t.TempDir()}
 	frames := map[string]any{}
 	pairs := map[string]string{}
@@ -143,20 +150,25 @@ func TestJavaReadsWhatWeWrite(t *testing.T) {
 			if encoding == protocol.Binary && c.Code > 1<<15 {
 				continue // does not fit in the binary header
 			}
+
 			frame, err := protocol.AppendCommand(nil, c, protocol.MaxFrame)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			frames[o.add("frame", frame)] = asJavaSees(c)
 		}
+
 		addBodies(o, &g, c, pairs)
 	}
+
 	responses := o.run()
 	for name, want := range frames {
 		if diff := cmp.Diff(want, responses[name]); diff != "" {
 			t.Errorf("a frame: %s", diff)
 		}
 	}
+
 	for original, ours := range pairs {
 		unordered := cmpopts.SortSlices(func(a, b any) bool { return fmt.Sprint(a) < fmt.Sprint(b) })
 		if text, bad := responses[original].(string); bad {
@@ -167,6 +179,7 @@ func TestJavaReadsWhatWeWrite(t *testing.T) {
 			t.Errorf("a body or message: %s", diff)
 		}
 	}
+
 	if len(pairs) < 200 {
 		t.Errorf("only %d bodies", len(pairs))
 	}
@@ -180,6 +193,7 @@ func asJavaSees(c *protocol.Command) any {
 			fields[f.Key] = f.Value
 		}
 	}
+
 	return map[string]any{
 		"code": float64(c.WireCode()), "language": c.Language.String(), "version": float64(c.Version), "opaque": float64(c.Opaque),
 		"flag": float64(c.Flag), "remark": c.Remark, "fields": fields, "body": base64.StdEncoding.EncodeToString(c.Body),
@@ -189,6 +203,7 @@ func asJavaSees(c *protocol.Command) any {
 // addBodies adds pairs of an original body and the same written here.
 func addBodies(o *oracle, g *protocol.Golden, c *protocol.Command, pairs map[string]string) {
 	o.t.Helper()
+
 	if g.HoldsMessages() && c.Body != nil {
 		var again []byte
 		if err := protocol.DecodeMessages(c.Body, func(m *protocol.Message) error {
@@ -197,9 +212,11 @@ func addBodies(o *oracle, g *protocol.Golden, c *protocol.Command, pairs map[str
 		}); err != nil {
 			o.t.Fatal(err)
 		}
+
 		pairs[o.add("messages", c.Body)] = o.add("messages", again)
 		return
 	}
+
 	if g.Request == protocol.CodeRegisterBroker && !c.IsResponse() {
 		b, err := protocol.DecodeRegisterBrokerBody(c.Body, c.Version)
 		if err != nil {
@@ -209,19 +226,23 @@ func addBodies(o *oracle, g *protocol.Golden, c *protocol.Command, pairs map[str
 		pairs[o.add("plain", c.Body)] = o.add("compressed", b.Encode(true))
 		return
 	}
+
 	sample, ok := g.BodyType()
 	if !ok || c.Body == nil {
 		return
 	}
+
 	for class, body := range javaClasses {
 		if reflect.TypeOf(body) != reflect.TypeOf(sample) {
 			continue
 		}
+
 		class = "org.apache.rocketmq.remoting.protocol." + class
 		v := reflect.New(reflect.TypeOf(sample)).Interface()
 		if err := protocol.Unmarshal(c.Body, v); err != nil {
 			o.t.Fatal(err)
 		}
+
 		pairs[o.add(class, c.Body)] = o.add(class, protocol.Marshal(v))
 		pairs[o.add(class, bytes.Clone(c.Body))] = o.add(class, protocol.MarshalUnquoted(v))
 	}

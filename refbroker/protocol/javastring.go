@@ -37,6 +37,7 @@ func EqualsIgnoreCase(a, b string) bool {
 		}
 		a, b = a[n:], b[m:]
 	}
+
 	return a == b
 }
 
@@ -49,11 +50,13 @@ func CompareUTF16(a, b string) int {
 		}
 		return int(c)
 	}
+
 	for i := range min(len(a), len(b)) {
 		if a[i] != b[i] {
 			return cmp.Compare(rank(a[i]), rank(b[i]))
 		}
 	}
+
 	return cmp.Compare(len(a), len(b))
 }
 

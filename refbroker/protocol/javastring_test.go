@@ -8,9 +8,11 @@ import (
 
 func TestJavaStringFunctions(t *testing.T) {
 	t.Parallel()
+
 	if got := Trim("\x00\t \u3000a\u00a0\x1f"); got != "\u3000a\u00a0" {
 		t.Errorf("Trim: %q", got)
 	}
+
 	for s, want := range map[string]bool{
 		"": true, " \t\x1c\u3000\u2028": true, "\u00a0": false, "\u0085": false, "\u2007": false, "\x00": false, " a": false,
 	} {
@@ -18,9 +20,11 @@ func TestJavaStringFunctions(t *testing.T) {
 			t.Errorf("IsBlank(%q) is not %v", s, want)
 		}
 	}
+
 	if !EqualsIgnoreCase("İzmır", "izmir") || EqualsIgnoreCase("a", "ab") || EqualsIgnoreCase("ß", "ss") {
 		t.Error("EqualsIgnoreCase differs from Java")
 	}
+
 	all := []string{"", "a", "ab", "é", "\ud7ff", "\ue000", "\uff21", "😀", "😁"}
 	for _, a := range all {
 		for _, b := range all {

@@ -38,6 +38,7 @@ func (c *Command) DecodedCost(header int) int64 {
 	case CodeSendMessage, CodeSendMessageV2, CodeSendBatchMessage, CodeSendReplyMessage, CodeSendReplyMessageV2:
 		return 0
 	}
+
 	const usualHeader = 512
 	cost := 16 * int64(max(header-usualHeader, 0)) // the rest may be a filter expression, which is compiled
 	size := len(c.Body)
@@ -48,5 +49,6 @@ func (c *Command) DecodedCost(header int) int64 {
 		size, _ = inflatedSize(c.Body) // 0 for a body that will be rejected
 		return cost + 5*int64(size)/2 + 2*registrationLimit(size)
 	}
+
 	return cost + 2*DecodedLimit(size) // slices and maps grow by copying
 }

@@ -42,6 +42,7 @@ func TestLargeRegistrationsAreAccepted(t *testing.T) {
 		c.Attributes["message.type"] = "NORMAL"
 		b.TopicConfigs.TopicConfigTable[name] = c
 	}
+
 	for _, compressed := range []bool{false, true} {
 		got, err := DecodeRegisterBrokerBody(b.Encode(compressed), Version)
 		if err != nil || len(got.TopicConfigs.TopicConfigTable) != 10_000 {
@@ -128,12 +129,14 @@ var clientHeartbeats = []struct {
 
 func TestHeartbeatsOfClients(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range clientHeartbeats {
 		var got HeartbeatData
 		if err := Unmarshal([]byte(tt.body), &got); err != nil {
 			t.Errorf("%s: %v", tt.client, err)
 			continue
 		}
+
 		tt.want.GroupName = "g"
 		if diff := cmp.Diff([]ConsumerData{tt.want}, got.ConsumerDataSet, cmpopts.EquateEmpty()); diff != "" ||
 			got.ClientID != "10.0.0.1@4711" {
@@ -145,6 +148,7 @@ func TestHeartbeatsOfClients(t *testing.T) {
 // TestCasts reads values as fastjson does. What it rejects is rejected here too.
 func TestCasts(t *testing.T) {
 	t.Parallel()
+
 	type inner struct {
 		N int32 `json:"n"`
 	}
@@ -162,6 +166,7 @@ func TestCasts(t *testing.T) {
 		Queues []MessageQueue   `json:"queues"`
 		Any    any              `json:"any"`
 	}
+
 	before := all{Text: "-", Truth: true, Int: 9, Long: 9, Float: 9, Enum: "A", Lang: LanguageGo}
 	tests := []struct {
 		in   string
@@ -208,6 +213,7 @@ func TestCasts(t *testing.T) {
 			a.Any = map[string]any{"n": "3"}
 		}},
 	}
+
 	for _, tt := range tests {
 		got, want := before, before
 		tt.want(&want)
@@ -217,6 +223,7 @@ func TestCasts(t *testing.T) {
 			t.Errorf("%s: %s", tt.in, diff)
 		}
 	}
+
 	for _, bad := range []string{
 		`{"int":"five"}`, `{"int":3000000000}`, `{"long":"9223372036854775808"}`, `{"truth":"perhaps"}`, `{"float":"x"}`,
 		`{"float":"NaN"}`,
@@ -231,6 +238,7 @@ func TestCasts(t *testing.T) {
 // TestQueuesAsKeys reads numbers that are text in keys too, whether client-go quoted the key or not.
 func TestQueuesAsKeys(t *testing.T) {
 	t.Parallel()
+
 	want := map[MessageQueue]int64{{Topic: "T", BrokerName: "b", QueueID: 1}: 5}
 	for _, in := range []string{
 		`{"offsetTable":{{"topic":"T","brokerName":"b","queueId":"1"}:"5"}}`,
@@ -248,6 +256,7 @@ func TestQueuesAsKeys(t *testing.T) {
 // TestHeadersOfClientCPP reads the pull of a client that writes some fields as numbers.
 func TestHeadersOfClientCPP(t *testing.T) {
 	t.Parallel()
+
 	header := `{"code":11,"extFields":{"AccessKey":"","OnsChannel":"","Signature":"","commitOffset":"7","consumerGroup":"g","maxMsgNums":32,` +
 		`"queueId":3,"queueOffset":"9","subVersion":"1700000000123","subscription":"*","suspendTimeoutMillis":"15000","sysFlag":6,"topic":"T"},` +
 		`"flag":0,"language":"CPP","opaque":5,"remark":"","version":293}` + "\n"
@@ -255,10 +264,12 @@ func TestHeadersOfClientCPP(t *testing.T) {
 	if err := DecodeCommand(jsonFrame(header), &c); err != nil {
 		t.Fatal(err)
 	}
+
 	var got PullMessageRequestHeader
 	if err := got.Decode(c.Fields); err != nil || c.Language != LanguageCPP || !json.Valid([]byte(header)) {
 		t.Fatal(err, c.Language)
 	}
+
 	want := PullMessageRequestHeader{
 		ConsumerGroup: "g", Topic: "T", QueueID: 3, QueueOffset: 9, MaxMsgNums: 32, SysFlag: 6, CommitOffset: 7,
 		SuspendTimeoutMillis: 15000, Subscription: "*", SubVersion: subVersion,

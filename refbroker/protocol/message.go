@@ -164,6 +164,7 @@ func (m *Message) CheckSize() error {
 	case m.Size() > math.MaxInt32:
 		return fmt.Errorf("record of %d bytes, at most %d fit", m.Size(), math.MaxInt32)
 	}
+
 	return nil
 }
 
@@ -174,6 +175,7 @@ func AppendMessage(dst []byte, m *Message) []byte {
 	if m.CheckSize() != nil {
 		return dst
 	}
+
 	sysFlag := hostFlags(m.SysFlag, m.BornHost, m.StoreHost)
 	version := m.encodedVersion()
 	be := binary.BigEndian
@@ -196,6 +198,7 @@ func AppendMessage(dst []byte, m *Message) []byte {
 	if version == 2 {
 		dst = append(dst, byte(len(m.Topic)>>8))
 	}
+
 	dst = append(dst, byte(len(m.Topic)))
 	dst = append(dst, m.Topic...)
 	dst = be.AppendUint16(dst, uint16(len(m.Properties)))
@@ -231,6 +234,7 @@ func appendHost(dst []byte, host netip.AddrPort) []byte {
 		}
 		dst = append(dst, ip[:]...)
 	}
+
 	return binary.BigEndian.AppendUint32(dst, uint32(host.Port()))
 }
 
@@ -256,6 +260,7 @@ func DecodeMessage(b []byte, m *Message) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	b = b[:size:size]
 	be := binary.BigEndian
 	version := versionOf(be.Uint32(b[OffMagic:]))
@@ -264,6 +269,7 @@ func DecodeMessage(b []byte, m *Message) (int, error) {
 	if version == 0 || len(b) < body+4 {
 		return 0, fmt.Errorf("%w: magic %#x in %d bytes", ErrBadRecord, be.Uint32(b[OffMagic:]), len(b))
 	}
+
 	*m = Message{
 		QueueID:                   int32(be.Uint32(b[OffQueueID:])),
 		Flag:                      int32(be.Uint32(b[OffFlag:])),
@@ -278,6 +284,7 @@ func DecodeMessage(b []byte, m *Message) (int, error) {
 		Version:                   version,
 		StoreSize:                 int32(size),
 	}
+
 	if err := m.decodeHosts(b); err != nil {
 		return 0, err
 	}
@@ -322,19 +329,23 @@ func (m *Message) decodeTail(b []byte) error {
 	if !ok {
 		return fmt.Errorf("%w: body does not fit", ErrBadRecord)
 	}
+
 	topic, b, ok := cutSized(b, int(m.Version))
 	if !ok || (m.Version == 1 && len(topic) > maxTopicV1) {
 		return fmt.Errorf("%w: topic does not fit", ErrBadRecord)
 	}
+
 	properties, b, ok := cutSized(b, 2)
 	if !ok || len(properties) > MaxPropertiesLen || len(b) != 0 {
 		return fmt.Errorf("%w: properties do not fit", ErrBadRecord)
 	}
+
 	m.Topic = UnsafeString(topic)
 	m.Properties = UnsafeString(properties)
 	if len(body) > 0 {
 		m.Body = body
 	}
+
 	return nil
 }
 
@@ -343,10 +354,12 @@ func cutSized(b []byte, width int) (v, rest []byte, ok bool) {
 	if len(b) < width {
 		return nil, nil, false
 	}
+
 	n := uint32(0)
 	for _, c := range b[:width] {
 		n = n<<8 | uint32(c)
 	}
+
 	b = b[width:]
 	if n > math.MaxInt32 || int(n) > len(b) {
 		return nil, nil, false
@@ -377,6 +390,7 @@ func DecodeMessages(b []byte, f func(m *Message) error) error {
 		}
 		at += n
 	}
+
 	return nil
 }
 
@@ -397,6 +411,7 @@ func AppendBatchItem(dst []byte, flag int32, body []byte, properties string) []b
 	if len(properties) > MaxPropertiesLen {
 		return dst
 	}
+
 	be := binary.BigEndian
 	dst = be.AppendUint32(dst, uint32(batchFixed+4+len(body)+2+len(properties)))
 	dst = be.AppendUint64(dst, 0)
@@ -415,15 +430,18 @@ func DecodeBatch(b []byte, f func(flag int32, body []byte, properties string) er
 		if len(rest) < batchFixed {
 			return fmt.Errorf("%w: batch item of %d bytes", ErrBadRecord, len(rest))
 		}
+
 		size := binary.BigEndian.Uint32(rest)
 		if size < batchFixed || uint64(size) > uint64(len(rest)) {
 			return fmt.Errorf("%w: batch item of size %d in %d bytes", ErrBadRecord, size, len(rest))
 		}
+
 		flag := int32(binary.BigEndian.Uint32(rest[12:]))
 		body, tail, ok := cutSized(rest[batchFixed:size:size], 4)
 		if !ok {
 			return fmt.Errorf("%w: body of the batch item at byte %d does not fit", ErrBadRecord, at)
 		}
+
 		properties, tail, ok := cutSized(tail, 2)
 		if !ok || len(properties) > MaxPropertiesLen || len(tail) != 0 {
 			return fmt.Errorf("%w: properties of the batch item at byte %d do not fit", ErrBadRecord, at)
@@ -431,8 +449,10 @@ func DecodeBatch(b []byte, f func(flag int32, body []byte, properties string) er
 		if err := f(flag, body, UnsafeString(properties)); err != nil {
 			return err
 		}
+
 		at += int(size)
 	}
+
 	return nil
 }
 
@@ -453,11 +473,13 @@ func RecordProperties(b []byte) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	sysFlag := int32(binary.BigEndian.Uint32(b[OffSysFlag:]))
 	at := OffBodyLength(sysFlag)
 	if at > size {
 		return "", fmt.Errorf("%w: size %d", ErrBadRecord, size)
 	}
+
 	version := versionOf(binary.BigEndian.Uint32(b[OffMagic:]))
 	_, rest, ok := cutSized(b[at:size], 4)
 	if ok && version != 0 {
@@ -467,6 +489,7 @@ func RecordProperties(b []byte) (string, error) {
 			}
 		}
 	}
+
 	return "", fmt.Errorf("%w: no properties in %d bytes", ErrBadRecord, size)
 }
 
@@ -485,18 +508,21 @@ func PeekPlacement(record []byte) (p Placement, ok bool) {
 	if len(record) < fixedV4 {
 		return p, false
 	}
+
 	p.QueueID, p.SysFlag = int32(be.Uint32(record[OffQueueID:])), int32(be.Uint32(record[OffSysFlag:]))
 	p.QueueOffset = int64(be.Uint64(record[OffQueueOffset:]))
 	body := OffBodyLength(p.SysFlag)
 	if len(record) < body+4 || int64(be.Uint32(record[body:])) > int64(len(record)-body-4-2) {
 		return p, false
 	}
+
 	rest := record[body+4+int(be.Uint32(record[body:])):]
 	n, topic := int(rest[0]), rest[1:]
 	if be.Uint32(record[OffMagic:]) == MagicV2 {
 		n = int(be.Uint16(rest))
 		topic = rest[2:]
 	}
+
 	p.Topic = UnsafeString(topic[:min(n, len(topic))])
 	return p, n <= len(topic)
 }

@@ -28,6 +28,7 @@ func sampleMessage() Message {
 
 func TestMessageRoundTrip(t *testing.T) {
 	t.Parallel()
+
 	long := "%RETRY%" + strings.Repeat("t", 150)
 	tests := []struct {
 		name    string
@@ -53,15 +54,18 @@ func TestMessageRoundTrip(t *testing.T) {
 		{"longest V1 topic", func(m *Message) { m.Topic = long[:127] }, 1, 1},
 		{"longest properties", func(m *Message) { m.Properties = strings.Repeat("p", MaxPropertiesLen) }, 1, 1},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+
 			m := sampleMessage()
 			tt.edit(&m)
 			b := AppendMessage([]byte("before"), &m)[6:]
 			if len(b) != m.Size() {
 				t.Fatalf("%d bytes, Size says %d", len(b), m.Size())
 			}
+
 			want := m
 			want.Version = tt.version
 			want.SysFlag = tt.sysFlag
@@ -82,6 +86,7 @@ func TestMessageRoundTrip(t *testing.T) {
 // TestMessageBytes checks a record against the documented offsets.
 func TestMessageBytes(t *testing.T) {
 	t.Parallel()
+
 	m := sampleMessage()
 	want := "00000068" + "daa320a7" + "3610a686" + "00000002" + "00000007" +
 		"0000000000000005" + "0000000200000000" + "00000001" + "0000018bcfe56801" + "0a01020300002a9f" +
@@ -98,6 +103,7 @@ func TestMessageBytes(t *testing.T) {
 
 func TestPatchMessage(t *testing.T) {
 	t.Parallel()
+
 	for _, born := range []netip.AddrPort{v4, v6} {
 		m := sampleMessage()
 		m.BornHost = born
@@ -117,6 +123,7 @@ func TestPatchMessage(t *testing.T) {
 
 func TestBadRecordsAreRejected(t *testing.T) {
 	t.Parallel()
+
 	tests := map[string]func(b []byte) []byte{
 		"empty":      func([]byte) []byte { return nil },
 		"cut by one": func(b []byte) []byte { return b[:len(b)-1] },
@@ -179,6 +186,7 @@ func TestBadRecordsAreRejected(t *testing.T) {
 			return b[:84]
 		},
 	}
+
 	for name, edit := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -193,6 +201,7 @@ func TestBadRecordsAreRejected(t *testing.T) {
 
 func TestMessageThatDoesNotFit(t *testing.T) {
 	t.Parallel()
+
 	for _, m := range []Message{
 		{Properties: strings.Repeat("p", MaxPropertiesLen+1)},
 		{Topic: strings.Repeat("t", maxTopicV2+1)},
@@ -205,12 +214,14 @@ func TestMessageThatDoesNotFit(t *testing.T) {
 
 func TestDecodeMessages(t *testing.T) {
 	t.Parallel()
+
 	var b []byte
 	for i := range 3 {
 		m := sampleMessage()
 		m.QueueOffset = int64(i)
 		b = AppendMessage(b, &m)
 	}
+
 	var offsets []int64
 	collect := func(m *Message) error {
 		offsets = append(offsets, m.QueueOffset)
@@ -222,6 +233,7 @@ func TestDecodeMessages(t *testing.T) {
 	if diff := cmp.Diff([]int64{0, 1, 2}, offsets); diff != "" {
 		t.Error(diff)
 	}
+
 	stop := errors.New("stop")
 	if err := DecodeMessages(b, func(*Message) error { return stop }); !errors.Is(err, stop) {
 		t.Error(err)
@@ -233,16 +245,19 @@ func TestDecodeMessages(t *testing.T) {
 
 func TestBatch(t *testing.T) {
 	t.Parallel()
+
 	type item struct {
 		Flag       int32
 		Body       string
 		Properties string
 	}
+
 	want := []item{{1, "one", "KEYS\x01k\x02"}, {-2, "", ""}, {3, "three", ""}}
 	var b []byte
 	for _, i := range want {
 		b = AppendBatchItem(b, i.Flag, []byte(i.Body), i.Properties)
 	}
+
 	var got []item
 	err := DecodeBatch(b, func(flag int32, body []byte, properties string) error {
 		got = append(got, item{flag, string(body), properties})
@@ -254,18 +269,22 @@ func TestBatch(t *testing.T) {
 	if n, err := BatchCount(b); n != 3 || err != nil {
 		t.Error(n, err)
 	}
+
 	ends := map[int]bool{} // where an item ends
 	for at := 0; at < len(b); ends[at] = true {
 		at += int(binary.BigEndian.Uint32(b[at:]))
 	}
+
 	for cut := 1; cut < len(b); cut++ {
 		if n, err := BatchCount(b[:cut]); (err == nil) != ends[cut] {
 			t.Errorf("cut at %d: %d items, %v", cut, n, err)
 		}
 	}
+
 	if got := AppendBatchItem(nil, 0, nil, strings.Repeat("p", MaxPropertiesLen+1)); len(got) != 0 {
 		t.Error("properties that do not fit were encoded")
 	}
+
 	stop := errors.New("stop")
 	if err := DecodeBatch(b, func(int32, []byte, string) error { return stop }); !errors.Is(err, stop) {
 		t.Error(err)
@@ -274,6 +293,7 @@ func TestBatch(t *testing.T) {
 
 func TestBadBatchesAreRejected(t *testing.T) {
 	t.Parallel()
+
 	tests := map[string]func(b []byte) []byte{
 		"cut": func(b []byte) []byte { return b[:len(b)-1] },
 		"size zero": func(b []byte) []byte {
@@ -302,6 +322,7 @@ func TestBadBatchesAreRejected(t *testing.T) {
 		},
 		"header only": func(b []byte) []byte { return b[:10] },
 	}
+
 	for name, edit := range tests {
 		b := edit(AppendBatchItem(nil, 1, []byte("abc"), "K\x01v\x02"))
 		if n, err := BatchCount(b); !errors.Is(err, ErrBadRecord) {
@@ -312,10 +333,12 @@ func TestBadBatchesAreRejected(t *testing.T) {
 
 func TestInnerBatch(t *testing.T) {
 	t.Parallel()
+
 	m := sampleMessage()
 	if m.IsInnerBatch() {
 		t.Error("a plain message is taken for a batch")
 	}
+
 	m.SysFlag |= SysFlagInnerBatch | SysFlagNeedUnwrapInner
 	if !m.IsInnerBatch() {
 		t.Error("a batch is taken for a plain message")
@@ -324,6 +347,7 @@ func TestInnerBatch(t *testing.T) {
 
 func TestPropertyChecksum(t *testing.T) {
 	t.Parallel()
+
 	for _, properties := range []string{"", "TAGS\x01a\x02", "TAGS\x01a", strings.Repeat("k\x01v\x02", 200)} {
 		m := sampleMessage()
 		m.Properties = properties
@@ -332,10 +356,12 @@ func TestPropertyChecksum(t *testing.T) {
 		if crc := VerifyMessageCRC(b); crc != CRCInvalid {
 			t.Errorf("before the seal: %v", crc)
 		}
+
 		SealMessageCRC(b)
 		if crc := VerifyMessageCRC(b); crc != CRCValid {
 			t.Errorf("after the seal: %v", crc)
 		}
+
 		var got Message
 		if _, err := DecodeMessage(b, &got); err != nil {
 			t.Fatal(err)
@@ -343,6 +369,7 @@ func TestPropertyChecksum(t *testing.T) {
 		if v, ok := Property(got.Properties, PropCRC32); !ok || len(v) != 10 {
 			t.Errorf("property %q", v)
 		}
+
 		for bit := range 8 * len(b) {
 			b[bit/8] ^= 1 << (bit % 8)
 			if crc := VerifyMessageCRC(b); crc != CRCInvalid {
@@ -350,6 +377,7 @@ func TestPropertyChecksum(t *testing.T) {
 			}
 			b[bit/8] ^= 1 << (bit % 8)
 		}
+
 		for at := len(b) - propCRCLen - 1; at < len(b); at++ {
 			b[50], b[at] = b[50]^1, b[at]^1
 			if VerifyMessageCRC(b) != CRCInvalid {
@@ -357,12 +385,14 @@ func TestPropertyChecksum(t *testing.T) {
 			}
 			b[50], b[at] = b[50]^1, b[at]^1
 		}
+
 		got.Properties = strings.ReplaceAll("k\x01v\x02"+got.Properties, "\x02\x02\x02", "\x02") // as Java stores it again
 		got.Properties = strings.ReplaceAll(got.Properties, "\x02\x02", "\x02")
 		if VerifyMessageCRC(AppendMessage(nil, &got)) != CRCForeign {
 			t.Error("a copied checksum is taken for damage")
 		}
 	}
+
 	m := sampleMessage()
 	if VerifyMessageCRC(AppendMessage(nil, &m)) != CRCAbsent {
 		t.Error("a checksum is seen where there is none")

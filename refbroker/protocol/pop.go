@@ -71,6 +71,7 @@ func ParsePopInfo(s string) (PopInfo, error) {
 			return PopInfo{}, fmt.Errorf("%w: part %d of %s %q is not a number that fits", ErrBadField, i+1, PropPopCK, s)
 		}
 	}
+
 	return p, nil
 }
 
@@ -80,10 +81,12 @@ func (p *PopInfo) set(part int, text string) bool {
 		p.BrokerName = text
 		return true
 	}
+
 	bits := 64
 	if part == 3 || part == 4 || part == 6 {
 		bits = 32
 	}
+
 	n, err := strconv.ParseInt(text, 10, bits)
 	switch part {
 	case 0:
@@ -101,6 +104,7 @@ func (p *PopInfo) set(part int, text string) bool {
 	case 7:
 		p.QueueOffset = n
 	}
+
 	return err == nil
 }
 
@@ -157,6 +161,7 @@ func (h *PopMessageResponseHeader) Info(m *Message, broker string) (PopInfo, err
 	if text, ok := Property(m.Properties, PropPopCK); ok {
 		return ParsePopInfo(text)
 	}
+
 	p := PopInfo{
 		StartOffset:   m.QueueOffset,
 		PopTime:       h.PopTime,
@@ -167,19 +172,23 @@ func (h *PopMessageResponseHeader) Info(m *Message, broker string) (PopInfo, err
 		QueueID:       m.QueueID,
 		QueueOffset:   m.QueueOffset,
 	}
+
 	prefix := fmt.Sprintf("%d %d ", p.Retry, m.QueueID)
 	for one := range strings.SplitSeq(h.StartOffsetInfo, ";") {
 		text, ok := strings.CutPrefix(one, prefix)
 		if !ok {
 			continue
 		}
+
 		at, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
 			return PopInfo{}, badNumber("startOffsetInfo", h.StartOffsetInfo)
 		}
+
 		p.StartOffset = at
 		return p, nil
 	}
+
 	return PopInfo{}, fmt.Errorf("%w: startOffsetInfo %q lacks queue %d", ErrBadField, h.StartOffsetInfo, m.QueueID)
 }
 
@@ -293,6 +302,7 @@ func (c *PopCheckpoint) Decode(body []byte) error {
 		(c.Topic == "" || c.Group == "" || c.Num < 0 || c.Num > MaxPopMessages || (len(c.Diffs) > 0 && len(c.Diffs) < int(c.Num))) {
 		err = errNoCheckpoint
 	}
+
 	return wrapBadJSON("pop checkpoint", err)
 }
 
@@ -313,6 +323,7 @@ func (a *PopAck) Decode(body []byte) error {
 	if err == nil && (a.Topic == "" || a.Group == "") {
 		err = errNoCheckpoint
 	}
+
 	return wrapBadJSON("acknowledgement of a pop", err)
 }
 

@@ -9,6 +9,7 @@ import (
 
 func TestPopInfo(t *testing.T) {
 	t.Parallel()
+
 	const text = "5 1700000000123 60000 3 1 broker-a 2 7"
 	want := PopInfo{StartOffset: 5, PopTime: 1700000000123, InvisibleTime: 60000, ReviveQueueID: 3, Retry: PopRetryV1,
 		BrokerName: "broker-a", QueueID: 2, QueueOffset: 7}
@@ -22,11 +23,13 @@ func TestPopInfo(t *testing.T) {
 	if got, err := ParsePopInfo(text + " 9"); err != nil || got != want { // as Java's proxy writes it
 		t.Errorf("with the place in the log: %+v, %v", got, err)
 	}
+
 	for _, bad := range []string{"", "1 2 3", "1 2 3 4 1 b 7", "x 1 1 1 1 b 1 1", "1 1 1 1 1 b 99999999999 1"} {
 		if _, err := ParsePopInfo(bad); !errors.Is(err, ErrBadField) {
 			t.Errorf("%q: error %v", bad, err)
 		}
 	}
+
 	for retry, topic := range map[int32]string{PopNormal: "T", PopRetryV1: "%RETRY%g_T", PopRetryV2: "%RETRY%g+T"} {
 		got.Retry = retry
 		if s := got.Topic("T", "g"); s != topic {
@@ -38,6 +41,7 @@ func TestPopInfo(t *testing.T) {
 // TestPopResponseInfo makes the PopInfo of each message in a response.
 func TestPopResponseInfo(t *testing.T) {
 	t.Parallel()
+
 	var h PopMessageResponseHeader
 	err := h.Decode(Fields{
 		{"popTime", "9"}, {"invisibleTime", "100"}, {"reviveQid", "4"}, {"restNum", "1"},
@@ -46,6 +50,7 @@ func TestPopResponseInfo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		name string
 		m    Message
@@ -63,6 +68,7 @@ func TestPopResponseInfo(t *testing.T) {
 			t.Errorf("%s: %q, %v; want %q", c.name, got.String(), err, c.want)
 		}
 	}
+
 	if err := h.Decode(Fields{{"popTime", "x"}}); !errors.Is(err, ErrBadField) {
 		t.Errorf("error %v", err)
 	}

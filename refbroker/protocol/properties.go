@@ -90,6 +90,7 @@ func Property(properties, name string) (value string, ok bool) {
 		if at < 0 {
 			break
 		}
+
 		from += at
 		if from == 0 || properties[from-1] == pairEnd {
 			pair, _ := cutAt(properties[from:], pairEnd)
@@ -98,6 +99,7 @@ func Property(properties, name string) (value string, ok bool) {
 			}
 		}
 	}
+
 	return value, ok
 }
 
@@ -131,6 +133,7 @@ func RemoveProperty(properties, name string) string {
 	if !hasPair(properties, name) {
 		return properties
 	}
+
 	kept := make([]byte, 0, len(properties))
 	for properties != "" {
 		var pair string
@@ -140,6 +143,7 @@ func RemoveProperty(properties, name string) string {
 		}
 		kept = append(append(kept, pair...), pairEnd)
 	}
+
 	return UnsafeString(kept)
 }
 

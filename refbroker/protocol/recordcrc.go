@@ -29,14 +29,17 @@ func AppendMessageCRC(dst []byte, m *Message) []byte {
 	if properties+MessageCRCRoom(m.Properties) > MaxPropertiesLen {
 		return dst
 	}
+
 	dst = AppendMessage(dst, m)
 	if len(dst) == start {
 		return dst
 	}
+
 	at := len(dst) - properties
 	if properties == 0 || dst[len(dst)-1] != pairEnd {
 		dst = append(dst, pairEnd)
 	}
+
 	dst = AppendCRCProperty(dst)
 	binary.BigEndian.PutUint16(dst[at-2:], uint16(len(dst)-at))
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start))
@@ -62,6 +65,7 @@ func SealMessageCRC(record []byte) {
 	if !endsInMarkedCRC(record) {
 		return
 	}
+
 	end := len(record) - propCRCLen
 	crc := crc32.ChecksumIEEE(record[:end]) & crcMask
 	for i := range crcDigits {
@@ -92,6 +96,7 @@ func VerifyMessageCRC(record []byte) RecordCRC {
 	if end-len(crcMark) < fixedV4 {
 		return CRCAbsent
 	}
+
 	marked := endsInMarkedCRC(record)
 	want, isNumber := parseCRC(record[end+len(PropCRC32)+1:][:crcDigits])
 	named := marked || (record[len(record)-1] == pairEnd && strings.HasPrefix(UnsafeString(record[end:]), PropCRC32+"\x01"))
@@ -105,6 +110,7 @@ func VerifyMessageCRC(record []byte) RecordCRC {
 	case named:
 		return CRCForeign
 	}
+
 	return CRCAbsent
 }
 
@@ -118,6 +124,7 @@ func hasDamagedCRCName(record []byte) bool {
 			wrong++
 		}
 	}
+
 	if tail[len(tail)-1] != pairEnd {
 		wrong++
 	}

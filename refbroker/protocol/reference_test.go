@@ -38,6 +38,7 @@ func checkJSONHeader(t *testing.T, header []byte) {
 // meaning. That also moves all that follows to another position within a word.
 func TestJSONHeaderMatchesReference(t *testing.T) {
 	t.Parallel()
+
 	for _, header := range edgeHeaders {
 		for i := range len(header) {
 			checkJSONHeader(t, []byte(header[:i]))
@@ -48,6 +49,7 @@ func TestJSONHeaderMatchesReference(t *testing.T) {
 			}
 		}
 	}
+
 	for n := maxFields - 1; n <= maxFields+2; n++ {
 		checkJSONHeader(t, []byte(`{"extFields":{`+strings.Repeat(`"k":"v",`, n)+`},"opaque":12345678}`))
 	}
@@ -59,9 +61,11 @@ func FuzzJSONHeaderMatchesReference(f *testing.F) {
 			f.Add(g.frame[prefixBytes : len(g.frame)-len(c.Body)])
 		}
 	}
+
 	for _, header := range slices.Concat(edgeHeaders, cutEscapes) {
 		f.Add([]byte(header))
 	}
+
 	f.Fuzz(checkJSONHeader)
 }
 
@@ -71,6 +75,7 @@ func FuzzFieldMatchesReference(f *testing.F) {
 		"9223372036854775808", "18446744073709551617", "KEYS\x01a b\x02\"quoted\" \\ \x1f\x20!#é\xa2\xdc\x80 plain text\n"} {
 		f.Add(value)
 	}
+
 	f.Fuzz(func(t *testing.T, value string) {
 		for _, size := range []int{32, 64} {
 			var d headerDecoder
@@ -79,10 +84,12 @@ func FuzzFieldMatchesReference(f *testing.F) {
 				t.Fatalf("%q in %d bits: got %d, %v, want %d, %v", value, size, got, d.err(), want, err)
 			}
 		}
+
 		var want []byte
 		for i := range len(value) {
 			want = fastjson.AppendEscaped(want, value[i:i+1])
 		}
+
 		if got := fastjson.AppendEscaped(nil, value); !bytes.Equal(got, want) {
 			t.Fatalf("got %q, want %q", got, want)
 		}
@@ -92,6 +99,7 @@ func FuzzFieldMatchesReference(f *testing.F) {
 func referenceJSONHeader(b []byte, c *Command) error {
 	s := referenceScanner{b: b}
 	code, fields := int32(0), false
+
 	field := func(key string) {
 		if v, ok := s.Value(); ok {
 			if len(c.Fields) == maxFields {
@@ -100,6 +108,7 @@ func referenceJSONHeader(b []byte, c *Command) error {
 			c.Fields = append(c.Fields, Field{key, v})
 		}
 	}
+
 	err := s.Object(func(key string) {
 		switch key {
 		case "code":
@@ -129,6 +138,7 @@ func referenceJSONHeader(b []byte, c *Command) error {
 	if err != nil {
 		return fmt.Errorf("%w: JSON header: %w", ErrBadFrame, err)
 	}
+
 	c.setWireCode(code)
 	if !fields {
 		c.Fields = nil
@@ -161,6 +171,7 @@ func (s *referenceScanner) peek() byte {
 			return s.b[s.i]
 		}
 	}
+
 	return 0
 }
 
@@ -177,6 +188,7 @@ func (s *referenceScanner) Object(f func(key string)) error {
 		s.Fail()
 		return s.err()
 	}
+
 	for !s.failed && !s.consume('}') {
 		key := s.key()
 		if !s.consume(':') {
@@ -185,11 +197,13 @@ func (s *referenceScanner) Object(f func(key string)) error {
 		if s.failed {
 			break
 		}
+
 		f(key)
 		if !s.failed && !s.consume(',') && s.peek() != '}' {
 			s.Fail()
 		}
 	}
+
 	return s.err()
 }
 
@@ -204,9 +218,11 @@ func (s *referenceScanner) key() string {
 func (s *referenceScanner) token() []byte {
 	s.peek()
 	start := s.i
+
 	for s.i < len(s.b) && !delimiter[s.b[s.i]] {
 		s.i++
 	}
+
 	if s.i == start {
 		s.Fail()
 	}
@@ -236,6 +252,7 @@ func (s *referenceScanner) Value() (v string, ok bool) {
 		s.Skip()
 		return UnsafeString(s.b[start:s.i]), true
 	}
+
 	v = UnsafeString(s.token())
 	return v, v != "null"
 }
@@ -247,6 +264,7 @@ func (s *referenceScanner) integer(bits int) int64 {
 	if !ok || s.failed {
 		return 0
 	}
+
 	n, err := strconv.ParseInt(v, 10, bits)
 	if err != nil {
 		s.Fail()
@@ -287,10 +305,12 @@ func (s *referenceScanner) Skip() {
 		default:
 			s.token()
 		}
+
 		if depth <= 0 {
 			break
 		}
 	}
+
 	if depth < 0 {
 		s.Fail()
 	}
@@ -307,6 +327,7 @@ func (s *referenceScanner) skipQuoted() {
 			s.i++
 		}
 	}
+
 	s.i = len(s.b)
 	s.Fail()
 }
@@ -324,6 +345,7 @@ func (s *referenceScanner) quoted() []byte {
 			return s.unescape(quote, start)
 		}
 	}
+
 	s.Fail()
 	return nil
 }
@@ -346,6 +368,7 @@ func (s *referenceScanner) unescape(quote byte, start int) []byte {
 			s.i++
 		}
 	}
+
 	s.Fail()
 	return nil
 }
@@ -360,6 +383,7 @@ func (s *referenceScanner) escape(w int) int {
 		s.Fail()
 		return 0
 	}
+
 	c := s.b[s.i+1]
 	if c == 'u' {
 		r := s.unicode()
@@ -368,10 +392,12 @@ func (s *referenceScanner) escape(w int) int {
 		}
 		return utf8.EncodeRune(s.b[w:], r)
 	}
+
 	if plainEscape[c] == 0 {
 		s.Fail()
 		return 0
 	}
+
 	s.b[w] = plainEscape[c]
 	s.i += 2
 	return 1
@@ -383,10 +409,12 @@ func (s *referenceScanner) unicode() rune {
 		s.Fail()
 		return utf8.RuneError
 	}
+
 	s.i += 6
 	if !utf16.IsSurrogate(r) || s.i+1 >= len(s.b) || s.b[s.i] != '\\' || s.b[s.i+1] != 'u' {
 		return r
 	}
+
 	pair := utf16.DecodeRune(r, s.hex4(s.i+2))
 	if pair != utf8.RuneError {
 		s.i += 6
@@ -398,6 +426,7 @@ func (s *referenceScanner) hex4(at int) rune {
 	if at+4 > len(s.b) {
 		return -1
 	}
+
 	r := rune(0)
 	for _, c := range s.b[at : at+4] {
 		switch {
@@ -410,7 +439,9 @@ func (s *referenceScanner) hex4(at int) rune {
 		default:
 			return -1
 		}
+
 		r = r<<4 | rune(c)
 	}
+
 	return r
 }

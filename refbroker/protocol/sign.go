@@ -52,14 +52,17 @@ func (c *Credentials) Sign(cmd Command) Command {
 	if cmd.Encoding == Binary {
 		fields = slices.DeleteFunc(fields, func(f Field) bool { return f.Value == "" })
 	}
+
 	fields.Set(FieldAccessKey, c.AccessKey)
 	if c.SecurityToken != "" {
 		fields.Set(fieldSecurityToken, c.SecurityToken)
 	}
+
 	w := c.secret.signers.Get().(*signer)
 	if c.Bound {
 		fields = w.bind(cmd.Code, fields, time.Now())
 	}
+
 	w.sort(fields)
 	signature := w.signature(cmd.Body)
 	w.release()
@@ -76,13 +79,16 @@ func (c *Command) allFields() Fields {
 	if c.Header == nil {
 		return all
 	}
+
 	e := FieldEncoder{encoding: Binary}
 	c.Header.AppendTo(&e)
+
 	for rest := e.buf; len(rest) > 0; {
 		key, value, next, _ := cutBinaryField(rest) // cannot fail: encoded just above
 		all = append(all, Field{UnsafeString(key), UnsafeString(value)})
 		rest = next
 	}
+
 	return all
 }
 
@@ -97,18 +103,23 @@ func (c *Command) SignedWith(s *Secret) bool {
 	if _, flagged := fields.Get(FieldUniqueKeyQuery); flagged && c.Version <= lastWithUniqueKeyFlag {
 		fields = slices.DeleteFunc(slices.Clone(fields), func(f Field) bool { return f.Key == FieldUniqueKeyQuery })
 	}
+
 	given, _ := c.Fields.Get(fieldSignature)
 	w := s.signers.Get().(*signer)
 	defer s.signers.Put(w)
+
 	w.sort(fields)
 	defer w.release()
+
 	if right := w.signature(c.Body); subtle.ConstantTimeCompare(right[:], []byte(given)) != 1 {
 		return false
 	}
+
 	at, bound := c.BoundAt()
 	if !bound {
 		return !strings.HasPrefix(UnsafeString(w.text), bindingMark)
 	}
+
 	binding, _ := c.Fields.Get(fieldBinding)
 	return binding == UnsafeString(w.binding(c.Code, at.Unix()))
 }
@@ -145,6 +156,7 @@ func (s *Secret) Signed(text string, sum []byte) bool {
 func (w *signer) sort(fields Fields) {
 	all := append(w.sorted[:0], fields...)
 	slices.SortStableFunc(all, func(a, b Field) int { return CompareUTF16(a.Key, b.Key) })
+
 	w.sorted = all[:0]
 	for i, f := range all {
 		again := i+1 < len(all) && all[i+1].Key == f.Key // the last one counts, as in Fields.Get
@@ -152,6 +164,7 @@ func (w *signer) sort(fields Fields) {
 			w.sorted = append(w.sorted, f)
 		}
 	}
+
 	clear(all[len(w.sorted):])
 }
 
@@ -210,6 +223,7 @@ func (w *signer) binding(code RequestCode, unix int64) []byte {
 			w.text = binary.BigEndian.AppendUint32(w.text, uint32(len(f.Value)))
 		}
 	}
+
 	layout := sha256.Sum256(w.text)
 	w.text = strconv.AppendInt(append(w.text[:0], bindingMark...), unix, 10)
 	w.text = strconv.AppendInt(append(w.text, ' '), int64(code), 10)
@@ -244,6 +258,7 @@ func responseCipher(password string) (cipher.AEAD, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, err
@@ -271,6 +286,7 @@ func (c *Credentials) Unseal(resp *Command) error {
 	if c == nil {
 		return errors.New("the response is encrypted, and there are no credentials")
 	}
+
 	aead, err := responseCipher(c.SecretKey)
 	if err == nil {
 		resp.Body, err = aead.Open(nil, nil, resp.Body, nil)
@@ -278,5 +294,6 @@ func (c *Credentials) Unseal(resp *Command) error {
 	if err != nil {
 		return fmt.Errorf("decrypt the response: %w", err)
 	}
+
 	return nil
 }

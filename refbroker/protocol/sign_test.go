@@ -11,10 +11,12 @@ import (
 // sent returns a command as the receiving node decodes it.
 func sent(t *testing.T, c Command) *Command {
 	t.Helper()
+
 	frame, err := AppendCommand(nil, &c, MaxFrame)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var back Command
 	if err := DecodeCommand(frame[4:], &back); err != nil {
 		t.Fatal(err)
@@ -24,6 +26,7 @@ func sent(t *testing.T, c Command) *Command {
 
 func TestSign(t *testing.T) {
 	t.Parallel()
+
 	who := &Credentials{AccessKey: "alice", SecretKey: "secret-1", SecurityToken: "t"}
 	right := NewSecret("secret-1")
 	wrong := NewSecret("secret-2")
@@ -41,6 +44,7 @@ func TestSign(t *testing.T) {
 		if _, has := who.Sign(plain).Fields.Get("empty"); has != (encoding == JSON) {
 			t.Errorf("encoding %d has the empty field: %t", encoding, has)
 		}
+
 		var back SendMessageRequestHeader
 		if err := back.Decode(signed.Fields); err != nil || back != h {
 			t.Errorf("%+v, %v, want %+v", back, err, h)
@@ -48,6 +52,7 @@ func TestSign(t *testing.T) {
 		if signed.SignedWith(wrong) || sent(t, plain).SignedWith(right) {
 			t.Error("anybody can sign")
 		}
+
 		for what, change := range map[string]func(*Command){
 			"body":  func(c *Command) { c.Body[0]++ },
 			"field": func(c *Command) { c.Fields[0].Value += "x" },
@@ -66,6 +71,7 @@ func TestSign(t *testing.T) {
 // The order of the fields is that of their keys, and old clients add one afterwards.
 func TestSignature(t *testing.T) {
 	t.Parallel()
+
 	mac := hmac.New(sha1.New, []byte("secret"))
 	mac.Write([]byte("alice" + "T" + "1" + "body"))
 	signature := base64.StdEncoding.EncodeToString(mac.Sum(nil))
@@ -77,13 +83,16 @@ func TestSignature(t *testing.T) {
 	if !c.SignedWith(NewSecret("secret")) {
 		t.Error("not as others sign")
 	}
+
 	c.Fields = append(c.Fields, Field{FieldUniqueKeyQuery, "true"})
+
 	for version, want := range map[int32]bool{lastWithUniqueKeyFlag: true, lastWithUniqueKeyFlag + 1: false} {
 		c.Version = version
 		if c.SignedWith(NewSecret("secret")) != want {
 			t.Errorf("version %d: signed %t", version, !want)
 		}
 	}
+
 	mac.Reset()
 	mac.Write([]byte("20250101T000000Z"))
 	if s := NewSecret("secret"); !s.Signed("20250101T000000Z", mac.Sum(nil)) ||
@@ -96,6 +105,7 @@ func TestSignedWithDoesNotAllocate(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector makes pools forget")
 	}
+
 	h := fullSend
 	who := &Credentials{AccessKey: "alice", SecretKey: "secret"}
 	c := sent(t,
@@ -113,6 +123,7 @@ func TestSignedWithDoesNotAllocate(t *testing.T) {
 // TestBoundSignature: every change below keeps the signed text, and so a plain signature.
 func TestBoundSignature(t *testing.T) {
 	t.Parallel()
+
 	secret := NewSecret("secret")
 	for name, change := range map[string]func(*Command){
 		"another code": func(c *Command) { c.Code = CodeAuthListUser },
@@ -135,11 +146,13 @@ func TestBoundSignature(t *testing.T) {
 	} {
 		for _, bound := range []bool{false, true} {
 			who := &Credentials{AccessKey: "node", SecretKey: "secret", Bound: bound}
+
 			// A client of a proxy chooses the first field, to move the binding from the start of the signed text.
 			c := who.Sign(Command{Code: CodeGetTopicConfig, Fields: Fields{{" ", "x"}, {"topic", "ab"}}})
 			if _, ok := c.BoundAt(); ok != bound || !c.SignedWith(secret) {
 				t.Fatalf("bound %t: %q is not accepted as it is", bound, c.Fields)
 			}
+
 			change(&c)
 			if c.SignedWith(secret) == bound {
 				t.Errorf("%s, bound %t: accepted is %t", name, bound, bound)

@@ -13,6 +13,7 @@ import (
 // batchOf adds an echo for each of the bodies to b. The results go to responses.
 func batchOf(t *testing.T, b *Batch, responses chan string, bodies ...string) {
 	t.Helper()
+
 	for _, body := range bodies {
 		err := b.Go(&protocol.Command{Code: codeInline, Body: []byte(body)}, func(resp *protocol.Command, err error) {
 			switch {
@@ -34,6 +35,7 @@ func batchOf(t *testing.T, b *Batch, responses chan string, bodies ...string) {
 
 func expect(t *testing.T, responses chan string, want ...string) {
 	t.Helper()
+
 	for _, w := range want {
 		select {
 		case got := <-responses:
@@ -44,6 +46,7 @@ func expect(t *testing.T, responses chan string, want ...string) {
 			t.Fatalf("no response, want %q", w)
 		}
 	}
+
 	if len(responses) > 0 {
 		t.Errorf("one more response: %q", <-responses)
 	}
@@ -52,15 +55,18 @@ func expect(t *testing.T, responses chan string, want ...string) {
 // Batched calls wait for Release and complete in order, repeatedly, alongside single calls.
 func TestBatch(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	b := g.client.Batch(g.addr, time.Minute)
 	responses := make(chan string, 100)
 	b.Release() // an empty batch
+
 	for round := range 50 {
 		var bodies []string
 		for i := range 1 + round%7 {
 			bodies = append(bodies, fmt.Sprint(round, " ", i, strings.Repeat("x", round*i)))
 		}
+
 		batchOf(t, b, responses, bodies...)
 		g.mustEcho("alone")
 		expect(t, responses)
@@ -72,18 +78,21 @@ func TestBatch(t *testing.T) {
 // TestFullBatchIsSentWithoutRelease: a large batch is sent before Release.
 func TestFullBatchIsSentWithoutRelease(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	b := g.client.Batch(g.addr, time.Minute)
 	responses := make(chan string, 100)
 	large := strings.Repeat("x", maxBatchBytes)
 	batchOf(t, b, responses, "small", large)
 	expect(t, responses, "small", large)
+
 	err := b.Go(&protocol.Command{Body: make([]byte, protocol.MaxFrame)}, func(*protocol.Command, error) {
 		t.Error("done was called")
 	})
 	if !errors.Is(err, protocol.ErrFrameTooLarge) {
 		t.Errorf("a frame that is too large: %v", err)
 	}
+
 	batchOf(t, b, responses, "after it")
 	b.Release()
 	expect(t, responses, "after it")
@@ -92,16 +101,19 @@ func TestFullBatchIsSentWithoutRelease(t *testing.T) {
 // TestPartialBatch: if a batch has more calls than may be in flight, only the first ones are sent.
 func TestPartialBatch(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{MaxInFlight: 2}, nil)
 	b := g.client.Batch(g.addr, time.Minute)
 	responses := make(chan string, 100)
 	for range 3 {
 		batchOf(t, b, responses, "a", "b", "c")
 		b.Release()
+
 		got := map[string]int{}
 		for range 3 {
 			got[<-responses]++
 		}
+
 		if got["a"] != 1 || got["b"] != 1 || got["c: too many"] != 1 {
 			t.Errorf("responses %v", got)
 		}
@@ -141,6 +153,7 @@ func TestBatchWithoutConnection(t *testing.T) {
 // Responses that are read together go to their calls, and are ignored if a call has timed out.
 func TestLateResponses(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	responses := make(chan string, 100)
 	call := func(body string, timeout time.Duration) *Request {
@@ -155,6 +168,7 @@ func TestLateResponses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		return <-g.later
 	}
 	for range 10 {
@@ -172,6 +186,7 @@ func TestLateResponses(t *testing.T) {
 // A backlog of requests is written in order, and no buffer grows with it.
 func TestBacklogIsQueuedInChunks(t *testing.T) {
 	t.Parallel()
+
 	const requests = 100
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	responses := make(chan string, requests)
@@ -180,6 +195,7 @@ func TestBacklogIsQueuedInChunks(t *testing.T) {
 		batchOf(t, b, responses, body)
 		b.Release()
 	}
+
 	single := func(client *Client, body string) {
 		err := client.GoTimeout(g.addr, &protocol.Command{Code: codeInline, Body: []byte(body)}, time.Minute,
 			func(resp *protocol.Command, err error) {
@@ -200,18 +216,22 @@ func TestBacklogIsQueuedInChunks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		conn.mu.Lock()
 		conn.output.writing = true // as if a write were blocked
 		conn.mu.Unlock()
+
 		var bodies []string
 		for i := range requests {
 			bodies = append(bodies, strings.Repeat(fmt.Sprintf("%d-%02d", round, i), 10_000))
 			send(client, bodies[i])
 		}
+
 		conn.mu.Lock()
 		if size := cap(conn.output.buf); size > chunkSize {
 			t.Errorf("round %d: the buffer has grown to %d bytes", round, size)
 		}
+
 		conn.output.writing = false
 		conn.flushSoon(false)
 		expect(t, responses, bodies...)

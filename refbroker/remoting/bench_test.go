@@ -23,28 +23,35 @@ func BenchmarkEcho(b *testing.B) {
 func benchmarkEcho(b *testing.B, conns, flight int) {
 	srv := NewServer(ServerOptions{})
 	defer srv.Close()
+
 	srv.Handle(10, func(r *Request) {
 		resp := r.Response()
 		resp.Header = sendAnswer
 		r.Reply(resp)
 	}, Inline())
+
 	addr, err := srv.Listen("127.0.0.1:0")
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	cl := NewClient(ClientOptions{})
 	defer cl.Close()
+
 	cmd := &protocol.Command{Code: 10, Header: sendRequest, Body: make([]byte, 1024)}
 	b.ReportAllocs()
 	b.ResetTimer()
+
 	var wg sync.WaitGroup
 	for i := range conns {
 		c, err := cl.Dial(b.Context(), addr.String())
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		l := &loop{b: b, c: c, cmd: cmd, left: b.N/conns + min(1, max(0, b.N%conns-i)), wg: &wg}
 		l.cb = l.done
+
 		l.mu.Lock()
 		for range min(flight, l.left) {
 			wg.Add(1)
@@ -52,6 +59,7 @@ func benchmarkEcho(b *testing.B, conns, flight int) {
 		}
 		l.mu.Unlock()
 	}
+
 	wg.Wait()
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "msg/s")
 }
@@ -60,16 +68,19 @@ func benchmarkEcho(b *testing.B, conns, flight int) {
 func BenchmarkSweep(b *testing.B) {
 	cl := NewClient(ClientOptions{})
 	cl.Close()
+
 	for range 20_000 {
 		c := newConn(slog.Default(), cl.routes, connLimits{idle: time.Hour})
 		c.target = "broker"
 		cl.conns[c] = struct{}{}
 	}
+
 	pauses := time.Duration(0)
 	for b.Loop() {
 		pause, _ := cl.sweep(time.Now())
 		pauses += pause
 	}
+
 	b.ReportMetric(100*float64(b.Elapsed())/float64(pauses), "%core")
 }
 
@@ -96,12 +107,15 @@ func (l *loop) done(_ *protocol.Command, err error) {
 	if err != nil {
 		l.b.Error(err)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.left > 0 && err == nil {
 		l.next()
 		return
 	}
+
 	l.wg.Done()
 }
 

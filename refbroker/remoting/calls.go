@@ -41,6 +41,7 @@ func (t *callTable) add(done Callback, deadline int64, keep bool) (*call, error)
 		}
 		t.grow()
 	}
+
 	i := t.free[len(t.free)-1]
 	t.free = t.free[:len(t.free)-1]
 	s := &t.slots[i]
@@ -52,6 +53,7 @@ func (t *callTable) add(done Callback, deadline int64, keep bool) (*call, error)
 	if t.inFlight == 0 || deadline < t.earliest {
 		t.earliest = deadline
 	}
+
 	t.inFlight++
 	return s, nil
 }
@@ -61,10 +63,12 @@ func (t *callTable) grow() {
 	size := min(max(16, 2*old), t.limit)
 	slots := make([]call, size)
 	copy(slots, t.slots)
+
 	for i := size - 1; i >= old; i-- {
 		slots[i].opaque = int32(i)
 		t.free = append(t.free, uint16(i))
 	}
+
 	t.slots = slots
 }
 
@@ -74,6 +78,7 @@ func (t *callTable) take(opaque int32) (call, bool) {
 	if i >= len(t.slots) || !t.slots[i].used || t.slots[i].opaque != opaque {
 		return call{}, false
 	}
+
 	s := t.slots[i]
 	t.slots[i].used = false
 	t.slots[i].done = nil
@@ -87,6 +92,7 @@ func (t *callTable) takeExpired(now int64) []call {
 	if t.inFlight == 0 || now < t.earliest {
 		return nil
 	}
+
 	t.earliest = math.MaxInt64
 	var late []call
 	for i := range t.slots {
@@ -96,10 +102,12 @@ func (t *callTable) takeExpired(now int64) []call {
 			t.earliest = min(t.earliest, s.deadline)
 			continue
 		}
+
 		if s, ok := t.take(t.slots[i].opaque); ok {
 			late = append(late, s)
 		}
 	}
+
 	return late
 }
 
@@ -109,22 +117,26 @@ func (t *callTable) takeAll() []call { return t.takeExpired(math.MaxInt64) }
 func (c *Conn) start(cmd *protocol.Command, timeout time.Duration, done Callback, keep bool) (int32, error) {
 	cmd = signCommand(cmd, c.signer, c.encoding)
 	deadline := c.deadline(timeout)
+
 	c.mu.Lock()
 	if err := c.checkCanCall(); err != nil {
 		c.mu.Unlock()
 		return 0, err
 	}
+
 	s, err := c.calls.add(done, deadline, keep)
 	if err != nil {
 		c.mu.Unlock()
 		return 0, err
 	}
+
 	opaque := s.opaque
 	if err := c.encodeCall(cmd, opaque, 0); err != nil {
 		c.calls.take(opaque)
 		c.mu.Unlock()
 		return 0, err
 	}
+
 	c.flushSoon(false)
 	return opaque, nil
 }
@@ -163,6 +175,7 @@ func (c *Conn) encodeCall(cmd *protocol.Command, opaque, flag int32) error {
 	if c.encoding != nil {
 		out.Encoding = *c.encoding
 	}
+
 	const headerRoom = 1 << 10 // a longer header only makes the buffer grow
 	c.output.makeRoom(headerRoom + len(out.Body))
 	err := c.output.append(&out, bodyPart{})
@@ -179,10 +192,12 @@ func signCommand(cmd *protocol.Command, by *protocol.Credentials, encoding *Enco
 	if by == nil {
 		return cmd
 	}
+
 	signed := *cmd
 	if encoding != nil {
 		signed.Encoding = *encoding
 	}
+
 	signed = by.Sign(signed)
 	return &signed
 }
@@ -221,12 +236,14 @@ func (c *Conn) deliverResponses() {
 	if len(c.responses) == 0 {
 		return
 	}
+
 	c.mu.Lock()
 	for i := range c.responses {
 		a := &c.responses[i]
 		a.call, _ = c.calls.take(a.Opaque)
 	}
 	c.mu.Unlock()
+
 	for i := range c.responses {
 		a := &c.responses[i]
 		if a.call.done != nil { // nil: the call has timed out
@@ -237,6 +254,7 @@ func (c *Conn) deliverResponses() {
 			a.recycle()
 		}
 	}
+
 	clear(c.responses)
 	c.responses = c.responses[:0]
 }

@@ -66,6 +66,7 @@ func NewClient(opts ClientOptions) *Client {
 
 		shortCall: make(chan struct{}, 1),
 	}
+
 	cl.wg.Go(cl.sweepLoop)
 	return cl
 }
@@ -139,6 +140,7 @@ func (cl *Client) Conn(addr string) (*Conn, error) {
 	if !ok {
 		v, _ = cl.byAddr.LoadOrStore(addr, &endpoint{slots: make([]atomic.Pointer[Conn], cl.opts.Conns)})
 	}
+
 	t := v.(*endpoint)
 	slot := &t.slots[0]
 	if len(t.slots) > 1 {
@@ -147,6 +149,7 @@ func (cl *Client) Conn(addr string) (*Conn, error) {
 	if c := slot.Load(); c != nil && !task.Stopped(c.done) {
 		return c, nil
 	}
+
 	return cl.connect(addr, t, slot)
 }
 
@@ -154,16 +157,19 @@ func (cl *Client) Conn(addr string) (*Conn, error) {
 func (cl *Client) connect(addr string, t *endpoint, slot *atomic.Pointer[Conn]) (*Conn, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if c := slot.Load(); c != nil && !task.Stopped(c.done) {
 		return c, nil
 	}
 	if t.failed != nil && time.Now().Before(t.retryAt) {
 		return nil, fmt.Errorf("%s: %w", addr, t.failed)
 	}
+
 	c, err := cl.startConn(addr, t.recordDial)
 	if err != nil {
 		return nil, err
 	}
+
 	slot.Store(c)
 	return c, nil
 }
@@ -181,11 +187,13 @@ func (cl *Client) Dial(ctx context.Context, addr string) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	select {
 	case err = <-result:
 	case <-ctx.Done():
 		err = fmt.Errorf("%s: %w: %w", addr, ErrConnect, ctx.Err())
 	}
+
 	if err != nil {
 		c.Close()
 		return nil, err
@@ -203,16 +211,20 @@ func (cl *Client) startConn(addr string, onDial func(error)) (*Conn, error) {
 		inFlight: cl.opts.MaxInFlight,
 		budget:   cl.opts.Budget,
 	})
+
 	c.encoding = &cl.opts.Encoding
 	c.target = addr
 	c.signer = cl.opts.Credentials
 	c.shortCall = cl.shortCall
+
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
+
 	if cl.closed {
 		c.Close()
 		return nil, fmt.Errorf("%s: client: %w", addr, ErrClosed)
 	}
+
 	cl.conns[c] = struct{}{}
 	cl.wg.Go(func() { cl.run(c, onDial) })
 	return c, nil
@@ -220,16 +232,20 @@ func (cl *Client) startConn(addr string, onDial func(error)) (*Conn, error) {
 
 func (cl *Client) run(c *Conn, onDial func(error)) {
 	defer cl.removeConn(c)
+
 	nc, err := cl.dial(c)
 	if err == nil {
 		err = c.attach(nc)
 	}
+
 	onDial(err)
+
 	if err == nil {
 		c.mu.Lock()
 		c.flushSoon(true)
 		err = c.readLoop()
 	}
+
 	c.closeWithError(err)
 	c.cleanup()
 }
@@ -237,8 +253,10 @@ func (cl *Client) run(c *Conn, onDial func(error)) {
 func (cl *Client) dial(c *Conn) (net.Conn, error) {
 	open, release := task.Until(c.done) // Close does not wait for the dial
 	defer release()
+
 	ctx, cancel := context.WithTimeout(open, cl.opts.DialTimeout)
 	defer cancel()
+
 	nc, err := vnet.OrTCP(cl.opts.Network).Dial(ctx, c.target)
 	if err == nil && cl.opts.TLS != nil {
 		tc := tls.Client(nc, cl.opts.TLS)
@@ -247,6 +265,7 @@ func (cl *Client) dial(c *Conn) (net.Conn, error) {
 		}
 		nc = tc
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConnect, err)
 	}
@@ -289,10 +308,12 @@ func (cl *Client) sweep(t time.Time) (pause, next time.Duration) {
 	if cl.opts.Idle > 0 {
 		next = min(next, cl.opts.Idle/8)
 	}
+
 	earliest := now + int64(next)
 	for _, c := range all {
 		earliest = min(earliest, c.sweep(now))
 	}
+
 	return max(clientTick, time.Duration(len(all))*connTick), time.Duration(earliest - now)
 }
 
@@ -302,11 +323,14 @@ func (cl *Client) Close() {
 	if !cl.closed {
 		close(cl.stop)
 	}
+
 	cl.closed = true
 	cl.mu.Unlock()
+
 	for _, c := range cl.openConns() {
 		c.Close()
 	}
+
 	cl.wg.Wait()
 }
 
@@ -350,11 +374,13 @@ func (b *Batch) Go(cmd *protocol.Command, done Callback) error {
 	if err != nil {
 		return err
 	}
+
 	b.frames = frames
 	b.calls = append(b.calls, batchedCall{done, len(frames)})
 	if len(frames) >= maxBatchBytes {
 		b.Release()
 	}
+
 	return nil
 }
 
@@ -363,10 +389,12 @@ func (b *Batch) Release() {
 	if len(b.calls) == 0 {
 		return
 	}
+
 	left, err := b.send()
 	for i := left; i < len(b.calls); i++ {
 		b.calls[i].done(nil, err)
 	}
+
 	clear(b.calls)
 	b.calls = b.calls[:0]
 	b.frames = b.frames[:0]
@@ -401,6 +429,7 @@ func (c *Conn) startBatch(b *Batch) (int, error) {
 		c.mu.Unlock()
 		return 0, err
 	}
+
 	deadline := c.deadline(b.timeout)
 	end := 0
 	for i := range b.calls {
@@ -413,6 +442,7 @@ func (c *Conn) startBatch(b *Batch) (int, error) {
 		protocol.SetOpaque(b.frames[end:], s.opaque)
 		end = b.calls[i].end
 	}
+
 	c.enqueueBatch(b, end)
 	return len(b.calls), nil
 }
@@ -426,6 +456,7 @@ func (c *Conn) enqueueBatch(b *Batch, end int) {
 		o.makeRoom(end)
 		o.buf = append(o.buf, b.frames[:end]...)
 	}
+
 	o.pending.Add(int64(end))
 	c.flushSoon(len(o.buf) < maxBatchBytes)
 }

@@ -98,8 +98,10 @@ func newConn(log *slog.Logger, routes *routes, l connLimits) *Conn {
 	c.lastActive = clockTime(time.Now())
 	c.frames.beforeRead = c.beforeRead
 	c.frames.afterRead = c.afterRead
+
 	c.mu.Lock() // an eviction must not run before c.account is set
 	defer c.mu.Unlock()
+
 	c.account = l.budget.Open(connCost, func() { c.closeWithError(budget.ErrEvicted) })
 	c.frames.account = c.account
 	c.frames.reserve = c.reserveFrame
@@ -164,14 +166,17 @@ func (c *Conn) Close() { c.closeWithError(net.ErrClosed) }
 func (c *Conn) closeWithError(reason error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return
 	}
+
 	c.closed = true
 	c.err = c.closeError(reason)
 	if c.nc != nil {
 		c.nc.SetDeadline(time.Unix(1, 0)) //nolint:errcheck // ends reads and writes; cleanup closes
 	}
+
 	close(c.done)
 	c.account.Close()
 	c.output.space.Broadcast()
@@ -200,14 +205,17 @@ func (c *Conn) name() string {
 func (c *Conn) attach(nc net.Conn) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		nc.Close() //nolint:errcheck // never used
 		return c.err
 	}
+
 	c.nc = nc
 	c.frames.src = nc
 	peer := addrPort(nc.RemoteAddr())
 	c.addrs.Store(&connAddrs{peer: peer, remote: peer, local: addrPort(nc.LocalAddr())})
+
 	switch nc := nc.(type) {
 	case *net.TCPConn:
 		c.raw, _ = nc.SyscallConn()
@@ -219,6 +227,7 @@ func (c *Conn) attach(nc net.Conn) error {
 			nc.SetUserTimeout(userTimeout)
 		}
 	}
+
 	return nil
 }
 
@@ -238,6 +247,7 @@ func addrPort(a net.Addr) netip.AddrPort {
 // readLoop reads until the connection ends, and returns the reason.
 func (c *Conn) readLoop() error {
 	defer c.finishBatch()
+
 	for {
 		if err := c.handleFrame(); err != nil {
 			return err
@@ -254,6 +264,7 @@ func (c *Conn) handleFrame() error {
 	if err != nil {
 		return err
 	}
+
 	r.Conn = c
 	r.Arrived = c.arrived
 	r.Fields = r.fields
@@ -261,6 +272,7 @@ func (c *Conn) handleFrame() error {
 		c.release(r.cost)
 		return err
 	}
+
 	switch {
 	case r.IsResponse():
 		c.queueResponse(r)
@@ -271,6 +283,7 @@ func (c *Conn) handleFrame() error {
 		c.deliverResponses()
 		c.routes.dispatch(r)
 	}
+
 	if c.outputIsFull() {
 		c.releasePoller()
 		c.flush()
@@ -332,8 +345,10 @@ func (c *Conn) finish(f Finisher) {
 func (c *Conn) beforeRead() {
 	c.releasePoller()
 	c.finishBatch()
+
 	c.mu.Lock()
 	c.output.corked = false
+
 	if c.output.empty() {
 		c.mu.Unlock()
 	} else if c.limits.blocking {
@@ -342,6 +357,7 @@ func (c *Conn) beforeRead() {
 	} else {
 		c.flushSoon(true)
 	}
+
 	c.runFollowUp()
 	if c.outputIsFull() {
 		c.waitForSpace()
@@ -372,15 +388,19 @@ func (c *Conn) cleanup() {
 	c.accountOutput()
 	err, nc := c.err, c.nc
 	c.mu.Unlock()
+
 	if nc != nil {
 		nc.Close() //nolint:errcheck // no data is pending
 	}
+
 	for i := range calls {
 		calls[i].done(nil, err)
 	}
+
 	for i := range parts {
 		parts[i].free()
 	}
+
 	for _, f := range hooks {
 		f()
 	}
@@ -402,15 +422,18 @@ func (c *Conn) sweep(now int64) (earliest int64) {
 		c.closeWithError(errIdle)
 		return earliest
 	}
+
 	c.mu.Lock()
 	late := c.calls.takeExpired(now)
 	if c.calls.inFlight > 0 {
 		earliest = c.calls.earliest
 	}
 	c.mu.Unlock()
+
 	for i := range late {
 		late[i].done(nil, c.timeoutError())
 	}
+
 	return earliest
 }
 
@@ -419,16 +442,19 @@ func (c *Conn) timeoutError() error { return fmt.Errorf("%s: %w", c.name(), ErrT
 // Oneway sends a request that expects no response. A nil error does not mean that the peer received it.
 func (c *Conn) Oneway(cmd *protocol.Command) error {
 	cmd = signCommand(cmd, c.signer, c.encoding)
+
 	c.mu.Lock()
 	if err := c.checkCanCall(); err != nil {
 		c.mu.Unlock()
 		return err
 	}
+
 	c.calls.oneway++
 	if err := c.encodeCall(cmd, c.calls.oneway&0x7fffffff, protocol.FlagOneway); err != nil {
 		c.mu.Unlock()
 		return err
 	}
+
 	c.flushSoon(false)
 	return nil
 }
@@ -441,18 +467,22 @@ func (c *Conn) Invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Com
 func (c *Conn) invoke(ctx context.Context, cmd *protocol.Command, timeout time.Duration) (*protocol.Command, error) {
 	w := c.waiters.Get().(*waiter)
 	defer c.waiters.Put(w)
+
 	opaque, err := c.start(cmd, timeout, w.complete, true)
 	if err != nil {
 		return nil, err
 	}
+
 	select {
 	case a := <-w.result:
 		return a.resp, a.err
 	case <-ctx.Done():
 	}
+
 	c.mu.Lock()
 	_, waiting := c.calls.take(opaque)
 	c.mu.Unlock()
+
 	if !waiting { // the reader has taken the call and is about to complete it
 		a := <-w.result
 		return a.resp, a.err

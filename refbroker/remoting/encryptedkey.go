@@ -58,6 +58,7 @@ func decryptPEM(file []byte, password string) ([]byte, error) {
 		if block.Type != "ENCRYPTED PRIVATE KEY" {
 			continue
 		}
+
 		der, err := decryptKey(block.Bytes, password)
 		if err != nil {
 			return nil, err
@@ -65,8 +66,10 @@ func decryptPEM(file []byte, password string) ([]byte, error) {
 		if _, err := x509.ParsePKCS8PrivateKey(der); err != nil {
 			return nil, errPassword
 		}
+
 		return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 	}
+
 	return file, nil
 }
 
@@ -78,6 +81,7 @@ func decryptKey(der []byte, password string) ([]byte, error) {
 	if _, err := asn1.Unmarshal(der, &key); err != nil {
 		return nil, fmt.Errorf("encrypted key: %w", err)
 	}
+
 	params := key.Scheme.Parameters.FullBytes
 	switch oid := key.Scheme.Algorithm.String(); oid {
 	case oidPBES2:
@@ -97,6 +101,7 @@ func decryptPBES2(params, data []byte, password string) ([]byte, error) {
 		KeySize    int                      `asn1:"optional"`
 		Hash       pkix.AlgorithmIdentifier `asn1:"optional"`
 	}
+
 	var iv []byte
 	_, err := asn1.Unmarshal(params, &scheme)
 	if err == nil && scheme.Derivation.Algorithm.String() != oidPBKDF2 {
@@ -111,6 +116,7 @@ func decryptPBES2(params, data []byte, password string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encrypted key: %w", err)
 	}
+
 	sum := pbkdf2Hashes[derivation.Hash.Algorithm.String()]
 	with := pbes2Ciphers[scheme.Cipher.Algorithm.String()]
 	if sum == nil || with.make == nil {
@@ -118,10 +124,12 @@ func decryptPBES2(params, data []byte, password string) ([]byte, error) {
 			"the key is encrypted with the hash %s and the cipher %s, want HMAC with SHA-1 or SHA-2, and AES or 3DES in CBC mode",
 			derivation.Hash.Algorithm, scheme.Cipher.Algorithm)
 	}
+
 	key, err := pbkdf2.Key(sum, password, derivation.Salt, derivation.Iterations, with.keySize)
 	if err != nil {
 		return nil, err
 	}
+
 	block, err := with.make(key)
 	if err != nil {
 		return nil, err
@@ -137,9 +145,11 @@ func decryptPBE(oid string, params, data []byte, password string) ([]byte, error
 	if _, err := asn1.Unmarshal(params, &derivation); err != nil {
 		return nil, fmt.Errorf("encrypted key: %w", err)
 	}
+
 	derive := func(purpose byte, size int) []byte {
 		return derivePKCS12(purpose, password, derivation.Salt, derivation.Iterations, size)
 	}
+
 	if oid == oidPBERC4 {
 		c, err := rc4.NewCipher(derive(purposeKey, 16))
 		if err != nil {
@@ -149,6 +159,7 @@ func decryptPBE(oid string, params, data []byte, password string) ([]byte, error
 		c.XORKeyStream(plain, data)
 		return plain, nil
 	}
+
 	block, err := des.NewTripleDESCipher(derive(purposeKey, 24))
 	if err != nil {
 		return nil, err
@@ -162,12 +173,14 @@ func decryptCBC(block cipher.Block, iv, data []byte) ([]byte, error) {
 	if len(iv) != size || len(data) == 0 || len(data)%size != 0 {
 		return nil, errors.New("encrypted key: wrong length")
 	}
+
 	plain := make([]byte, len(data))
 	cipher.NewCBCDecrypter(block, iv).CryptBlocks(plain, data)
 	padding := int(plain[len(plain)-1])
 	if padding == 0 || padding > size {
 		return nil, errPassword
 	}
+
 	return plain[:len(plain)-padding], nil
 }
 
@@ -183,6 +196,7 @@ func derivePKCS12(purpose byte, password string, salt []byte, iterations, size i
 	for _, u := range utf16.Encode([]rune(password + "\x00")) {
 		units = binary.BigEndian.AppendUint16(units, u)
 	}
+
 	in := append(repeatToBlocks(salt), repeatToBlocks(units)...)
 	var out []byte
 	for {
@@ -190,10 +204,12 @@ func derivePKCS12(purpose byte, password string, salt []byte, iterations, size i
 		for range iterations - 1 {
 			sum = sha1.Sum(sum[:])
 		}
+
 		out = append(out, sum[:]...)
 		if len(out) >= size {
 			return out[:size]
 		}
+
 		step := repeatToBlocks(sum[:])
 		for block := range slices.Chunk(in, sha1.BlockSize) { // add step + 1 to each block as a big-endian number
 			carry := 1

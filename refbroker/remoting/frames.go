@@ -47,10 +47,12 @@ func newRequest(size int) *Request {
 	if class < 0 {
 		return &Request{frame: make([]byte, maxReadBuffer), class: -1}
 	}
+
 	r, _ := requestPools[class].Get().(*Request)
 	if r == nil {
 		r = &Request{frame: make([]byte, frameClasses[class]), class: int8(class)}
 	}
+
 	r.frame = r.frame[:size]
 	r.state.Store(statePending)
 	return r
@@ -68,6 +70,7 @@ func (r *Request) recycle() {
 		clear(r.scratch[:])
 		r.scratchSize = 0
 	}
+
 	r.Command = protocol.Command{}
 	r.response = protocol.Command{}
 	r.Conn = nil
@@ -95,21 +98,25 @@ func (f *frameReader) next() (*Request, error) {
 	if err := f.fill(4); err != nil {
 		return nil, err
 	}
+
 	size, err := protocol.FrameSize(f.buf[f.start:f.end], f.limit)
 	if err != nil {
 		return nil, err
 	}
+
 	if size <= minReadBuffer/2 { // a small frame goes through buf, so that the same read gets the next frames too
 		if err := f.fill(4 + size); err != nil {
 			return nil, err
 		}
 	}
+
 	var cost int64
 	if f.reserve != nil {
 		if cost, err = f.reserve(size); err != nil {
 			return nil, fmt.Errorf("frame of %d bytes: %w", size, err)
 		}
 	}
+
 	f.start += 4
 	r := newRequest(size)
 	r.cost = cost
@@ -120,6 +127,7 @@ func (f *frameReader) next() (*Request, error) {
 		f.account.Release(cost)
 		return nil, fmt.Errorf("frame of %d bytes: %w", size, err)
 	}
+
 	return r, nil
 }
 
@@ -132,12 +140,14 @@ func (f *frameReader) readRest(frame []byte, n, size int) ([]byte, error) {
 			copy(grown, frame)
 			frame = grown
 		}
+
 		m, err := f.read(frame[n:])
 		n += m
 		if err != nil && n < size {
 			return nil, unexpectedEOF(err)
 		}
 	}
+
 	return frame, nil
 }
 
@@ -151,6 +161,7 @@ func (f *frameReader) fill(n int) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -189,6 +200,7 @@ func (f *frameReader) makeRoom() {
 	case f.start < f.end && f.end < len(buf):
 		return
 	}
+
 	f.start, f.end, f.buf = 0, copy(buf, f.buf[f.start:f.end]), buf
 	f.filled = false
 }
@@ -197,6 +209,7 @@ func (f *frameReader) read(p []byte) (int, error) {
 	if f.beforeRead != nil {
 		f.beforeRead()
 	}
+
 	n, err := f.src.Read(p)
 	if f.afterRead != nil {
 		f.afterRead()
@@ -204,6 +217,7 @@ func (f *frameReader) read(p []byte) (int, error) {
 	if n == 0 && err == nil {
 		err = io.ErrNoProgress
 	}
+
 	return n, err
 }
 

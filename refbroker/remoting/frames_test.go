@@ -12,19 +12,23 @@ import (
 
 func TestHalfFrames(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	c := g.raw()
 	c.SetNoDelay(true)
 	small := frame(t, protocol.Command{Code: codeEcho, Opaque: 1, Body: []byte("small")})
 	large := frame(t, protocol.Command{Code: codeEcho, Opaque: 2, Body: make([]byte, 300<<10)})
+
 	for i := range small {
 		if _, err := c.Write(small[i : i+1]); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if resp, err := readFrame(t, c); err != nil || string(resp.Body) != "small" {
 		t.Fatalf("byte by byte: %+v, %v", resp, err)
 	}
+
 	all := append(append(append([]byte{}, small...), large...), small...)
 	for len(all) > 0 {
 		n := min(len(all), 7001)
@@ -33,6 +37,7 @@ func TestHalfFrames(t *testing.T) {
 		}
 		all = all[n:]
 	}
+
 	for range 3 {
 		resp, err := readFrame(t, c)
 		if err != nil || resp.Opaque == 2 != (len(resp.Body) == 300<<10) {
@@ -43,6 +48,7 @@ func TestHalfFrames(t *testing.T) {
 
 func TestBadFramesCloseWithoutResponse(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	be := func(n ...uint32) (b []byte) {
 		for _, x := range n {
@@ -50,6 +56,7 @@ func TestBadFramesCloseWithoutResponse(t *testing.T) {
 		}
 		return b
 	}
+
 	for name, bytes := range map[string][]byte{
 		"too long":                 be(protocol.MaxFrame - 3),
 		"negative":                 be(0xffffffff),
@@ -61,10 +68,12 @@ func TestBadFramesCloseWithoutResponse(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			c := g.raw()
 			if _, err := c.Write(bytes); err != nil {
 				t.Fatal(err)
 			}
+
 			if resp, err := readFrame(t, c); err == nil {
 				t.Errorf("got the response %+v", resp)
 			} else if errors.Is(err, context.DeadlineExceeded) {
@@ -111,16 +120,19 @@ func (g *endlessReader) Read(p []byte) (int, error) {
 		g.head = g.head[n:]
 		return n, nil
 	}
+
 	n := min(len(p), g.left)
 	g.left -= n
 	if n == 0 {
 		return 0, io.EOF
 	}
+
 	return n, nil
 }
 
 func TestLargestMessageNeedsNoNewFrame(t *testing.T) {
 	t.Parallel()
+
 	const size = 4<<20 + 1000
 	src := &endlessReader{head: binary.BigEndian.AppendUint32(nil, size), left: size}
 	f := frameReader{src: src, limit: maxFrameLimit}
@@ -136,6 +148,7 @@ func TestLargestMessageNeedsNoNewFrame(t *testing.T) {
 // Beyond the pooled sizes, the reader allocates memory for the bytes that have arrived, not for the announced length.
 func TestLengthAllocatesNothing(t *testing.T) {
 	t.Parallel()
+
 	src := &endlessReader{head: []byte{12, 0xff, 0, 0}, left: 1 << 20}
 	f := frameReader{src: src, limit: maxFrameLimit}
 	if _, err := f.next(); !errors.Is(err, io.ErrUnexpectedEOF) {

@@ -53,6 +53,7 @@ func FrameLimit() (int, error) {
 	if !set {
 		return protocol.MaxFrame, nil
 	}
+
 	limit, err := strconv.Atoi(value)
 	if err != nil || limit < protocol.MaxFrame || limit > maxFrameLimit {
 		return protocol.MaxFrame, fmt.Errorf("-D%s=%s in JAVA_OPT or JAVA_OPT_EXT: want a number of bytes from %d to %d",

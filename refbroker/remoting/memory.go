@@ -72,11 +72,13 @@ func (c *Conn) reserveFrame(size int) (int64, error) {
 	if c.account == nil {
 		return 0, nil
 	}
+
 	if c.overShare() {
 		if err := c.pause(); err != nil {
 			return 0, err
 		}
 	}
+
 	cost := frameCost(size)
 	return cost, c.reserve(cost)
 }
@@ -86,8 +88,10 @@ func (c *Conn) overShare() bool { return c.queued.Load() >= maxQueued || c.accou
 func (c *Conn) pause() error {
 	c.beforeRead()
 	defer c.afterRead()
+
 	c.paused.Store(true)
 	defer c.paused.Store(false)
+
 	for c.overShare() {
 		select {
 		case <-c.resume:
@@ -95,6 +99,7 @@ func (c *Conn) pause() error {
 			return budget.ErrCanceled
 		}
 	}
+
 	return nil
 }
 
@@ -117,11 +122,13 @@ func (r *Request) reserveDecoded() error {
 	if r.Conn.account == nil {
 		return nil
 	}
+
 	n := r.scratchSize + int64(max(cap(r.Fields), cap(r.fields), typicalFields)-typicalFields)*int64(unsafe.Sizeof(protocol.Field{}))
 	header := len(r.frame) - len(r.Body)
 	if header > maxRequestHeader {
 		return fmt.Errorf("the header has %d bytes, at most %d are allowed", header, maxRequestHeader)
 	}
+
 	n += r.DecodedCost(header)
 	if n == 0 {
 		return nil
@@ -129,6 +136,7 @@ func (r *Request) reserveDecoded() error {
 	if err := r.Conn.reserve(n); err != nil {
 		return fmt.Errorf("the request %w", err)
 	}
+
 	r.cost += n
 	return nil
 }
@@ -143,6 +151,7 @@ func (r *Request) ReserveScratch(n int64) error {
 	if err := r.Conn.reserve(n - r.scratchSize); err != nil {
 		return err
 	}
+
 	r.cost += n - r.scratchSize
 	r.scratchSize = n
 	return nil
@@ -172,11 +181,13 @@ func (c *Conn) accountOutput() {
 	if c.cleaned {
 		cost = 0
 	}
+
 	if cost > o.charged {
 		c.account.Charge(cost - o.charged)
 	} else if cost < o.charged {
 		c.release(o.charged - cost)
 	}
+
 	o.charged = cost
 }
 
@@ -219,6 +230,7 @@ func (m *meteredConn) Read(p []byte) (int, error) {
 	if err != nil {
 		m.account.Release(m.charged.Swap(0))
 	}
+
 	return n, err
 }
 

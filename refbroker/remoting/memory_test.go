@@ -41,6 +41,7 @@ func awaitClose(conns []*net.TCPConn) <-chan struct{} {
 
 func TestPartialFramesShareOneBudget(t *testing.T) {
 	t.Parallel()
+
 	g, b := startWithBudget(t, nil)
 	partial := frame(t, protocol.Command{Code: codeEcho, Body: make([]byte, 256<<10)})[:20<<10]
 	var conns []*net.TCPConn
@@ -48,18 +49,21 @@ func TestPartialFramesShareOneBudget(t *testing.T) {
 		conns = append(conns, g.raw())
 		conns[len(conns)-1].Write(partial)
 	}
+
 	eventually(t, "a budget in use", func() bool { return b.Used() > smallBudget/2 })
 	g.mustEcho("served meanwhile")
 	<-awaitClose(conns)
 	if b.Used() > smallBudget {
 		t.Errorf("%d bytes are used", b.Used())
 	}
+
 	g.mustEcho("served afterwards")
 	wantReleased(t, g, b)
 }
 
 func TestConnectionOverItsShareIsPausedNotClosed(t *testing.T) {
 	t.Parallel()
+
 	g, b := startWithBudget(t, nil)
 	const n = 100
 	c := g.raw()
@@ -69,33 +73,40 @@ func TestConnectionOverItsShareIsPausedNotClosed(t *testing.T) {
 	if held := first.Conn.account.Held(); held < smallBudget/pauseShare || held > smallBudget/2 || first.MayHold() {
 		t.Errorf("the connection holds %d bytes; MayHold is %t", held, first.MayHold())
 	}
+
 	g.mustEcho("served meanwhile")
 	first.Ignore()
+
 	for range n - 1 {
 		(<-g.later).Ignore()
 	}
+
 	wantReleased(t, g, b)
 }
 
 func TestQueuedRequestsOfOneConnectionAreBounded(t *testing.T) {
 	t.Parallel()
+
 	const codeBlocks = 1003
 	pool := NewPool("one", 1, 10*maxQueued)
 	proceed := make(chan struct{})
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.Handle(codeBlocks, func(*Request) { <-proceed }, On(pool)) // one-way, and never replied to
 	})
+
 	go g.raw().Write(bytes.Repeat(frame(t, protocol.Command{Code: codeBlocks, Flag: protocol.FlagOneway}), 2*maxQueued))
 	eventually(t, "a paused reader", func() bool {
 		conns := g.server.Conns()
 		return len(conns) == 1 && conns[0].paused.Load() && pool.Len() > 0 && pool.Len() <= maxQueued
 	})
+
 	close(proceed)
 	wantReleased(t, g, g.server.opts.Budget)
 }
 
 func TestUnreadResponsesCloseTheirConnection(t *testing.T) {
 	t.Parallel()
+
 	for name, reply := range map[string]func(*Request, []byte){
 		"copied": func(r *Request, body []byte) { r.Reply(&protocol.Command{Body: body}) },
 		"segments": func(r *Request, body []byte) {
@@ -107,6 +118,7 @@ func TestUnreadResponsesCloseTheirConnection(t *testing.T) {
 		const n = 64 // of 1 MiB, which is more than the sockets take
 		g.raw().Write(bytes.Repeat(frame(t, protocol.Command{Code: codeLater}), n))
 		eventually(t, "all requests", func() bool { return len(g.later) == n })
+
 		body := make([]byte, 1<<20)
 		var conn *Conn
 		for range n {
@@ -114,9 +126,11 @@ func TestUnreadResponsesCloseTheirConnection(t *testing.T) {
 			conn = r.Conn
 			reply(r, body)
 		}
+
 		if !conn.account.Evicted() {
 			t.Errorf("%s: the connection stays, with %d bytes pending", name, conn.Pending())
 		}
+
 		g.mustEcho("served afterwards")
 		wantReleased(t, g, b)
 	}
@@ -124,16 +138,19 @@ func TestUnreadResponsesCloseTheirConnection(t *testing.T) {
 
 func TestIdleConnectionsAreBounded(t *testing.T) {
 	t.Parallel()
+
 	g, b := startWithBudget(t, nil)
 	const most = smallBudget / 4 * 3 / connCost
 	var conns []*net.TCPConn
 	for range most + 10 {
 		conns = append(conns, g.raw())
 	}
+
 	closed := awaitClose(conns)
 	for range 10 {
 		<-closed
 	}
+
 	g.mustEcho("a new client is served")
 	wantReleased(t, g, b)
 }
@@ -158,12 +175,14 @@ func TestRequestsTooLargeToDecodeAreRejected(t *testing.T) {
 
 func TestOtherProtocolCountsAgainstTheBudget(t *testing.T) {
 	t.Parallel()
+
 	g, b := startWithBudget(t, func(g *rig) {
 		g.server.HandleOther('R', func(nc net.Conn) {
 			io.Copy(io.Discard, nc)
 			nc.Close()
 		})
 	})
+
 	c := g.raw()
 	go c.Write(bytes.Repeat([]byte("R"), 2*smallBudget/otherCostFactor))
 	<-awaitClose([]*net.TCPConn{c})

@@ -88,11 +88,13 @@ func (o *output) append(cmd *protocol.Command, body bodyPart) error {
 		o.pending.Add(int64(len(buf) - before))
 		return nil
 	}
+
 	size := int(body.size())
 	buf, err := protocol.AppendHead(o.buf, cmd, size, o.limit)
 	if err != nil {
 		return err
 	}
+
 	o.buf = buf
 	if size < copyBelow {
 		for _, s := range segs {
@@ -101,6 +103,7 @@ func (o *output) append(cmd *protocol.Command, body bodyPart) error {
 		o.pending.Add(int64(len(o.buf) - before))
 		return nil
 	}
+
 	body.end = len(o.buf)
 	o.addPart(body)
 	o.pending.Add(int64(len(o.buf) - before + size))
@@ -121,10 +124,12 @@ func (o *output) makeRoom(n int) {
 	if len(full) == 0 || len(full)+n <= chunkSize || hasBodies {
 		return
 	}
+
 	part := bodyPart{segs: [][]byte{full}, heap: int64(cap(full))}
 	if cap(full) == chunkSize {
 		part.release = func() { chunks.Put((*[chunkSize]byte)(full[:chunkSize])) }
 	}
+
 	o.addPart(part)
 	o.buf = nil
 	if n <= chunkSize { // a larger request gets a buffer of its own size
@@ -153,12 +158,15 @@ func (o *output) drop() []bodyPart {
 func (c *Conn) send(out *protocol.Command, body bodyPart) {
 	c.mu.Lock()
 	o := &c.output
+
 	if c.closed {
 		c.mu.Unlock()
 		body.free()
 		return
 	}
+
 	parts := len(o.parts)
+
 	if err := o.append(out, body); err != nil {
 		*out = protocol.Command{
 			Status:   protocol.RespSystemError,
@@ -169,8 +177,10 @@ func (c *Conn) send(out *protocol.Command, body bodyPart) {
 			Version:  out.Version,
 			Encoding: out.Encoding,
 		}
+
 		o.append(out, bodyPart{}) //nolint:errcheck // a few bytes always fit
 	}
+
 	c.accountOutput()
 	copied := len(o.parts) == parts
 	tooMuch := o.pending.Load() > c.limits.pending
@@ -178,6 +188,7 @@ func (c *Conn) send(out *protocol.Command, body bodyPart) {
 		c.wakeWriter()
 	}
 	c.mu.Unlock()
+
 	if copied {
 		body.free()
 	}
@@ -227,20 +238,25 @@ func (c *Conn) writeDirect() {
 	o.buf = o.spare[:0]
 	o.spare = nil
 	c.mu.Unlock()
+
 	n, err := c.tryWrite(buf)
 	c.active.Store(true)
+
 	c.mu.Lock()
 	o.writing = false
+
 	if n < len(buf) {
 		o.head = buf
 		o.headWritten = n
 		buf = nil
 	}
+
 	c.recordWritten(int64(n), buf, nil)
 	if err == nil && (len(o.head) > 0 || (!o.corked && !o.empty())) {
 		c.wakeWriter()
 	}
 	c.mu.Unlock()
+
 	if err != nil {
 		c.closeWithError(err)
 	}
@@ -270,14 +286,18 @@ func (c *Conn) writeLoop() {
 func (c *Conn) flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	o := &c.output
 	if o.writing || c.nc == nil {
 		return
 	}
+
 	o.writing = true
+
 	for !c.closed && !o.empty() {
 		c.writeOnce()
 	}
+
 	o.writing = false
 }
 
@@ -287,6 +307,7 @@ func (c *Conn) writeOnce() {
 	buf := o.head
 	parts := []bodyPart(nil)
 	cut := o.headWritten
+
 	if len(buf) > 0 {
 		o.head = nil
 		o.headWritten = 0
@@ -298,6 +319,7 @@ func (c *Conn) writeOnce() {
 		o.spares = nil
 	}
 	c.mu.Unlock()
+
 	err := c.write(buf[cut:], parts)
 	var viewed, costs int64
 	for i := range parts {
@@ -305,11 +327,13 @@ func (c *Conn) writeOnce() {
 		costs += parts[i].cost()
 		parts[i].free()
 	}
+
 	c.mu.Lock()
 	clear(parts)
 	o.partBytes -= viewed
 	o.partCosts -= costs
 	c.recordWritten(int64(len(buf)-cut)+viewed, buf, parts)
+
 	if err != nil {
 		c.mu.Unlock()
 		c.closeWithError(err)
@@ -321,14 +345,17 @@ func (c *Conn) writeOnce() {
 func (c *Conn) waitForSpace() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	o := &c.output
 	o.waiting = true
+
 	for !c.closed && o.pending.Load() > c.limits.pause {
 		if !o.writing {
 			c.wakeWriter()
 		}
 		o.space.Wait()
 	}
+
 	o.waiting = false
 }
 
@@ -344,6 +371,7 @@ func (c *Conn) recordWritten(n int64, buf []byte, parts []bodyPart) {
 	if o.pending.Add(-n) <= c.limits.pause && o.waiting {
 		o.space.Broadcast()
 	}
+
 	c.accountOutput()
 }
 
@@ -358,24 +386,30 @@ func (c *Conn) write(buf []byte, parts []bodyPart) error {
 		v = append(v, buf[from:p.end])
 		size += p.end - from
 		from = p.end
+
 		for _, s := range p.segs {
 			v = append(v, s)
 			size += len(s)
 		}
+
 		if size < writeChunk {
 			continue
 		}
 		if err := c.writeVector(v); err != nil {
 			return err
 		}
+
 		v, size = v[:0], 0
 	}
+
 	o.vectors = v
+
 	if len(v) > 0 {
 		if err := c.writeVector(v); err != nil {
 			return err
 		}
 	}
+
 	return c.writeBuffer(buf[from:])
 }
 
@@ -400,6 +434,7 @@ func (c *Conn) writeBuffer(buf []byte) error {
 		c.active.Store(true)
 		buf = buf[n:]
 	}
+
 	return nil
 }
 
@@ -424,12 +459,14 @@ func (d *directWrite) write(raw syscall.RawConn, buf []byte) (int, error) {
 	if d.call == nil {
 		d.call = d.attempt
 	}
+
 	d.buf = buf
 	d.n = 0
 	d.err = nil
 	if err := raw.Write(d.call); err != nil {
 		return 0, err
 	}
+
 	d.buf = nil
 	return d.n, d.err
 }
@@ -446,6 +483,7 @@ func (d *directWrite) attempt(fd uintptr) bool {
 		default:
 			d.err = os.NewSyscallError("write", err)
 		}
+
 		return true
 	}
 }

@@ -61,6 +61,7 @@ func (c *Conn) awaitPolled() error {
 	if (c.polled == nil && (c.pollers == nil || len(c.batch) == 0)) || c.frames.hasFrame() || !c.frames.nextFits() {
 		return nil
 	}
+
 	c.beforeRead()
 	if c.polled == nil && !c.moveToPoller() {
 		return nil
@@ -68,6 +69,7 @@ func (c *Conn) awaitPolled() error {
 	if err := c.polled.lend(); !errors.Is(err, errMustWait) {
 		return err
 	}
+
 	return nil
 }
 
@@ -76,20 +78,24 @@ func (c *Conn) awaitPolled() error {
 func (c *Conn) moveToPoller() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed || c.output.writing {
 		return false
 	}
+
 	pollers := c.pollers
 	c.pollers = nil
 	tcp, ok := c.nc.(*net.TCPConn)
 	if !ok {
 		return false
 	}
+
 	polled, err := pollers.adopt(c, tcp)
 	if err != nil {
 		c.log.Debug("connection stays with its goroutine", "remote", c.Remote(), "err", err)
 		return false
 	}
+
 	c.nc = polled
 	c.polled = polled
 	c.frames.src = polled
@@ -107,17 +113,21 @@ func (c *Conn) readAvailable() (total int, more bool, err error) {
 		if c.outputIsFull() {
 			return total, false, errMustWait
 		}
+
 		n, err := c.frames.readOnce(c.polled.tryRead)
 		if n == 0 {
 			return total, false, err
 		}
+
 		total += n
 		c.afterRead()
+
 		for c.frames.hasFrame() {
 			if err := c.handleFrame(); err != nil {
 				return total, false, err
 			}
 		}
+
 		if !c.frames.nextFits() {
 			return total, false, errMustWait
 		}
@@ -125,6 +135,7 @@ func (c *Conn) readAvailable() (total int, more bool, err error) {
 			return total, false, nil
 		}
 	}
+
 	return total, true, nil
 }
 

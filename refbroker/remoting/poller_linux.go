@@ -41,6 +41,7 @@ func (g *pollerGroup) adopt(c *Conn, tcp *net.TCPConn) (polledConn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s, err := newPolledSocket(p, c, tcp)
 	if err != nil {
 		return nil, err
@@ -51,6 +52,7 @@ func (g *pollerGroup) adopt(c *Conn, tcp *net.TCPConn) (polledConn, error) {
 func (g *pollerGroup) next() (*poller, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if len(g.pollers) < g.limit {
 		p, err := newPoller()
 		if err != nil {
@@ -58,6 +60,7 @@ func (g *pollerGroup) next() (*poller, error) {
 		}
 		g.pollers = append(g.pollers, p)
 	}
+
 	g.adopted++
 	return g.pollers[(g.adopted-1)%len(g.pollers)], nil
 }
@@ -98,6 +101,7 @@ func newPoller() (*poller, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("epoll_create1", err)
 	}
+
 	p := &poller{epoll: epoll, stopped: make(chan struct{}), sockets: map[int32]*polledSocket{}}
 	if p.stop, err = unix.Eventfd(0, unix.EFD_CLOEXEC); err != nil {
 		_ = unix.Close(epoll) // never used
@@ -107,6 +111,7 @@ func newPoller() (*poller, error) {
 		p.closeFiles()
 		return nil, err
 	}
+
 	p.watchdog = time.AfterFunc(stallCheck, p.checkStall)
 	go p.run()
 	return p, nil
@@ -134,6 +139,7 @@ func (p *poller) run() {
 			runtime.Gosched()
 			yielded = time.Now()
 		}
+
 		n, err := unix.EpollWait(p.epoll, events, -1)
 		if err == unix.EINTR {
 			continue
@@ -151,6 +157,7 @@ func (p *poller) run() {
 func (p *poller) runRound(events []unix.EpollEvent) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, e := range events {
 		if int(e.Fd) == p.stop {
 			close(p.stopped)
@@ -160,18 +167,22 @@ func (p *poller) runRound(events []unix.EpollEvent) bool {
 			p.deliver(s, e.Events)
 		}
 	}
+
 	p.rounds++
 	if !p.watching {
 		p.watching = true
 		p.checked = p.rounds
 		p.watchdog.Reset(stallCheck)
 	}
+
 	for p.head < len(p.queue) {
 		s := p.queue[p.head]
 		p.head = p.head + 1
 		p.current = s
 		p.mu.Unlock()
+
 		err := s.serve()
+
 		p.mu.Lock()
 		switch {
 		case p.current != s:
@@ -185,6 +196,7 @@ func (p *poller) runRound(events []unix.EpollEvent) bool {
 			s.idle = true
 		}
 	}
+
 	p.endRound()
 	return true
 }
@@ -195,6 +207,7 @@ func (p *poller) deliver(s *polledSocket, events uint32) {
 	if events&(unix.EPOLLOUT|ended) != 0 {
 		task.Notify(s.writable)
 	}
+
 	switch {
 	case events&(unix.EPOLLIN|ended) == 0:
 	case !s.idle:
@@ -218,11 +231,13 @@ func (p *poller) endRound() {
 func (p *poller) checkStall() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.rounds != p.checked {
 		p.checked = p.rounds
 		p.watchdog.Reset(stallCheck)
 		return
 	}
+
 	p.watching = false
 	if p.current != nil {
 		p.replace()

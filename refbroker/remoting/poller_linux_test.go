@@ -61,6 +61,7 @@ func (p *peer) awaitPolled(g polledRig) {
 		}
 		return p.socket != nil
 	})
+
 	p.awaitLent()
 }
 
@@ -102,14 +103,17 @@ func (p *peer) expectEnd() {
 // A round finishes no batch before it has read from all its connections.
 func TestPollerSharesRound(t *testing.T) {
 	t.Parallel()
+
 	events := make(chan string, 20)
 	g := startPolled(t, func(event string) {
 		if !strings.HasSuffix(event, "first") {
 			events <- event
 		}
 	})
+
 	a := g.connect()
 	b := g.connect()
+
 	// The test runs the round itself, on a poller without a goroutine or a watchdog.
 	p := a.socket.poller
 	round := &poller{sockets: map[int32]*polledSocket{}, watching: true}
@@ -118,24 +122,32 @@ func TestPollerSharesRound(t *testing.T) {
 		p.mu.Lock()
 		delete(p.sockets, int32(c.socket.fd))
 		p.mu.Unlock()
+
 		round.sockets[int32(c.socket.fd)] = c.socket
 		c.send(codeBatched, body)
+
 		eventually(t, "the request has arrived", func() bool {
 			n, err := unix.IoctlGetInt(c.socket.fd, unix.SIOCINQ)
 			return err == nil && n > 0
 		})
+
 		ready = append(ready, unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(c.socket.fd)})
 	}
+
 	round.runRound(ready)
+
 	p.mu.Lock()
 	maps.Copy(p.sockets, round.sockets)
 	p.mu.Unlock()
+
 	a.expect("a")
 	b.expect("b")
+
 	var got []string
 	for range 4 {
 		got = append(got, strings.Fields(<-events)[0])
 	}
+
 	if want := []string{"handle", "handle", "finish", "finish"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -143,6 +155,7 @@ func TestPollerSharesRound(t *testing.T) {
 
 func TestBlockedHandlerDoesNotStopPoller(t *testing.T) {
 	t.Parallel()
+
 	for _, blockAt := range []string{"handle slow", "finish slow"} {
 		blocked := make(chan struct{})
 		resume := make(chan struct{})
@@ -152,14 +165,17 @@ func TestBlockedHandlerDoesNotStopPoller(t *testing.T) {
 				<-resume
 			}
 		})
+
 		slow := g.connect()
 		other := g.connect()
 		slow.send(codeBatched, "slow", "next")
 		<-blocked
+
 		for range 3 {
 			other.send(codeBatched, "other")
 			other.expect("other")
 		}
+
 		close(resume)
 		slow.expect("slow", "next")
 		slow.send(codeBatched, "again")
@@ -171,29 +187,35 @@ func TestBlockedHandlerDoesNotStopPoller(t *testing.T) {
 // Frames of all sizes keep their order, whether the poller or the goroutine reads them.
 func TestPolledFrameSizes(t *testing.T) {
 	t.Parallel()
+
 	p := startPolled(t, ignoreEvent).connect()
 	var bodies []string
 	for i, size := range []int{1, minReadBuffer, 10, maxReadBuffer - 200, maxReadBuffer, 3 << 20, 10, shareBelow} {
 		bodies = append(bodies, slices.Repeat([]string{strings.Repeat(string(rune('a'+i)), size)}, 6)...)
 	}
+
 	sent := make(chan struct{})
 	go func() {
 		p.send(codeBatched, bodies...)
 		close(sent)
 	}()
+
 	p.expect(bodies...)
 	<-sent
+
 	for _, b := range frame(t, protocol.Command{Code: codeBatched, Body: []byte("byte by byte")}) {
 		if _, err := p.Write([]byte{b}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	p.expect("byte by byte")
 }
 
 // A peer that does not read is not read from either, delays no other connection, and loses nothing.
 func TestPolledSlowReader(t *testing.T) {
 	t.Parallel()
+
 	g := startPolled(t, ignoreEvent)
 	slow := g.connect()
 	other := g.connect()
@@ -203,28 +225,34 @@ func TestPolledSlowReader(t *testing.T) {
 		slow.send(codeBatched, bodies...)
 		close(sent)
 	}()
+
 	eventually(t, "a write blocks", func() bool {
 		fds := []unix.PollFd{{Fd: int32(slow.socket.fd), Events: unix.POLLOUT}}
 		n, err := unix.Poll(fds, 0)
 		return n == 0 && err == nil && slow.socket.conn.Pending() > 0
 	})
+
 	other.send(codeBatched, "other")
 	other.expect("other")
 	if pending := slow.socket.conn.Pending(); pending > 2*pausePending {
 		t.Errorf("%d bytes are pending", pending)
 	}
+
 	slow.expect(bodies...)
 	<-sent
 }
 
 func TestPolledSegments(t *testing.T) {
 	t.Parallel()
+
 	g := startPolled(t, ignoreEvent)
 	p := g.connect()
+
 	var segments [][]byte
 	for i := range 3 * maxIovecs {
 		segments = append(segments, bytes.Repeat([]byte{byte(i)}, i%3*3000)) // some are empty
 	}
+
 	p.send(codeLater, "")
 	r := <-g.later
 	released := make(chan struct{})
@@ -235,6 +263,7 @@ func TestPolledSegments(t *testing.T) {
 
 func TestPolledConnectionEnds(t *testing.T) {
 	t.Parallel()
+
 	for name, end := range map[string]func(g polledRig, p *peer){
 		"half close": func(_ polledRig, p *peer) {
 			p.send(codeBatched, "last")
@@ -270,11 +299,13 @@ func TestPolledConnectionEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			g := startPolled(t, ignoreEvent)
 			p := g.connect()
 			cleaned := make(chan struct{})
 			p.socket.conn.OnClose(func() { close(cleaned) })
 			end(g, p)
+
 			select {
 			case <-cleaned:
 			case <-time.After(time.Minute):
@@ -288,12 +319,14 @@ func TestPolledConnectionEnds(t *testing.T) {
 // in the producer's goroutine, and the second in the poller.
 func TestFollowUpRespondsToAnotherConnection(t *testing.T) {
 	t.Parallel()
+
 	const codeHeld, codeWake = codeBatched + 1, codeBatched + 2
 	held := make(chan *Request, 1)
 	responded := make(chan struct{})
 	g := polledRig{start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.pollers.limit = 1
 		g.server.Handle(codeHeld, func(r *Request) { held <- r }, InlineIf(func(*Request) bool { return true }))
+
 		g.server.Handle(codeWake, func(r *Request) {
 			r.Conn.AfterBatch(&deferredReply{r, ignoreEvent})
 			r.Conn.AfterResponses(func() {
@@ -305,6 +338,7 @@ func TestFollowUpRespondsToAnotherConnection(t *testing.T) {
 			})
 		}, Inline())
 	})}
+
 	consumer := &peer{TCPConn: g.raw(), t: t}
 	producer := &peer{TCPConn: g.raw(), t: t}
 	for round := range 2 {

@@ -55,18 +55,22 @@ func newPolledSocket(p *poller, c *Conn, tcp *net.TCPConn) (*polledSocket, error
 		writable: make(chan struct{}, 1),
 		returned: make(chan error, 1),
 	}
+
 	var dupErr error
 	err := c.raw.Control(func(fd uintptr) { s.fd, dupErr = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0) })
 	if err = cmp.Or(err, os.NewSyscallError("fcntl", dupErr)); err != nil {
 		return nil, err
 	}
+
 	p.mu.Lock()
 	p.sockets[int32(s.fd)] = s
 	p.mu.Unlock()
+
 	if err := p.control(unix.EPOLL_CTL_ADD, s.fd, socketEvents); err != nil {
 		_ = s.Close() // a duplicate
 		return nil, err
 	}
+
 	_ = tcp.Close() // the socket stays open
 	return s, nil
 }
@@ -75,6 +79,7 @@ func (s *polledSocket) lend() error {
 	s.poller.mu.Lock()
 	s.idle = true
 	s.unfinished = false
+
 	// Under the lock, so that the poller gives the socket back either way.
 	if err := s.rearm(); err != nil {
 		s.giveBack(err)
@@ -99,6 +104,7 @@ func (s *polledSocket) serve() error {
 		s.conn.runFollowUp()
 		return nil
 	}
+
 	if !s.unfinished {
 		n, more, err := s.conn.readAvailable()
 		if more {
@@ -109,6 +115,7 @@ func (s *polledSocket) serve() error {
 			return err
 		}
 	}
+
 	s.conn.finishPolled()
 	s.unfinished = s.conn.followUp != nil
 	return nil
@@ -158,6 +165,7 @@ func (s *polledSocket) tryWrite(p []byte) (int, error) { return s.tryWriteVector
 func (s *polledSocket) tryWriteVector(v net.Buffers) (int, error) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
+
 	if s.interrupted.Load() {
 		return 0, net.ErrClosed
 	}
@@ -165,12 +173,15 @@ func (s *polledSocket) tryWriteVector(v net.Buffers) (int, error) {
 		n, err := syscall.Write(s.fd, v[0])
 		return socketResult("write", n, err)
 	}
+
 	s.iovecs = s.iovecs[:0]
 	for i, b := range v[:min(len(v), maxIovecs)] {
 		s.iovecs = append(s.iovecs, unix.Iovec{Base: unsafe.SliceData(b)})
 		s.iovecs[i].SetLen(len(b))
 	}
+
 	defer clear(s.iovecs)
+
 	n, _, errno := unix.Syscall(unix.SYS_WRITEV, uintptr(s.fd), uintptr(unsafe.Pointer(&s.iovecs[0])), uintptr(len(s.iovecs)))
 	if errno != 0 {
 		return socketResult("writev", 0, errno)
@@ -185,9 +196,11 @@ func (s *polledSocket) writeVector(v net.Buffers) error {
 			n -= len(v[0])
 			v[0], v = nil, v[1:]
 		}
+
 		if len(v) == 0 {
 			return nil
 		}
+
 		v[0] = v[0][n:]
 		var err error
 		if n, err = s.tryWriteVector(v); err != nil {

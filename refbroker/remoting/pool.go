@@ -71,22 +71,26 @@ func (p *Pool) headAge() time.Duration { return time.Since(p.ring[p.head].queued
 func (p *Pool) put(r *Request) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.count == p.limit {
 		return false
 	}
 	if p.count == len(p.ring) {
 		p.grow()
 	}
+
 	p.ring[(p.head+p.count)%len(p.ring)] = r
 	r.weight = queueWeight(p.count)
 	r.Conn.queued.Add(r.weight)
 	p.count++
+
 	if p.running < p.workers {
 		p.running++
 		go p.work()
 	} else {
 		p.armExpiry()
 	}
+
 	return true
 }
 
@@ -104,6 +108,7 @@ func (p *Pool) take() *Request {
 	if p.count == 0 {
 		return nil
 	}
+
 	r := p.ring[p.head]
 	p.ring[p.head] = nil
 	p.head = (p.head + 1) % len(p.ring)
@@ -111,6 +116,7 @@ func (p *Pool) take() *Request {
 	if r.Conn.queued.Add(-r.weight) < maxQueued {
 		r.Conn.wakeReader()
 	}
+
 	return r
 }
 
@@ -124,6 +130,7 @@ func (p *Pool) work() {
 			return
 		}
 		p.mu.Unlock()
+
 		r.run()
 	}
 }
@@ -133,12 +140,14 @@ func (p *Pool) armExpiry() {
 	if p.maxWait <= 0 || p.armed || p.count == 0 {
 		return
 	}
+
 	p.armed = true
 	wait := max(time.Millisecond, p.maxWait-p.headAge())
 	if p.expiry == nil {
 		p.expiry = time.AfterFunc(wait, p.rejectExpired)
 		return
 	}
+
 	p.expiry.Reset(wait)
 }
 
@@ -152,10 +161,12 @@ func (p *Pool) rejectExpired() {
 			p.mu.Unlock()
 			return
 		}
+
 		age := p.headAge()
 		waiting := p.count
 		r := p.take()
 		p.mu.Unlock()
+
 		r.Error(protocol.RespSystemBusy, fmt.Sprintf(remarkCleanQueue, age.Milliseconds(), waiting))
 	}
 }

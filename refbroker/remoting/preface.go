@@ -53,9 +53,11 @@ func (s *Server) handOver(c *Conn) error {
 		c.nc = nil
 	}
 	c.mu.Unlock()
+
 	if closed {
 		return errShutdown
 	}
+
 	s.other(newMeteredConn(c.frames.takeBuffered(nc), s.opts.Budget))
 	return errHandedOver
 }
@@ -68,17 +70,20 @@ func (s *Server) readPreface(c *Conn) error {
 	if s.other != nil && c.frames.buf[c.frames.start] == s.otherFirst {
 		return s.handOver(c)
 	}
+
 	if first := c.frames.buf[c.frames.start]; first == proxyV1Start[0] || first == proxyV2Start[0] {
 		source, err := c.frames.readProxyHeader()
 		if err != nil {
 			return err
 		}
+
 		if source.IsValid() {
 			a := *c.addrs.Load()
 			a.remote = source
 			c.addrs.Store(&a)
 		}
 	}
+
 	secure, err := c.frames.detectTLS(s.opts.TLS)
 	if err != nil || !secure {
 		return err
@@ -91,6 +96,7 @@ func (f *frameReader) detectTLS(mode TLSMode) (secure bool, err error) {
 	if err := f.fill(1); err != nil {
 		return false, err
 	}
+
 	secure = f.buf[f.start] == tlsHello
 	switch {
 	case secure && mode == TLSDisabled:
@@ -98,6 +104,7 @@ func (f *frameReader) detectTLS(mode TLSMode) (secure bool, err error) {
 	case !secure && mode == TLSEnforcing:
 		return false, errTLSOnly
 	}
+
 	return secure, nil
 }
 
@@ -108,11 +115,13 @@ func (f *frameReader) readProxyHeader() (source netip.AddrPort, err error) {
 	if err != nil {
 		return source, err
 	}
+
 	header := f.buf[f.start : f.start+size]
 	f.start += size
 	if hasNoProxyAddress(header) {
 		return source, nil
 	}
+
 	h, err := proxyproto.Read(bufio.NewReader(bytes.NewReader(header)))
 	if err == nil {
 		_, err = h.TLVs()
@@ -123,6 +132,7 @@ func (f *frameReader) readProxyHeader() (source netip.AddrPort, err error) {
 	if tcp, ok := h.SourceAddr.(*net.TCPAddr); ok && h.Command.IsProxy() {
 		source = addrPort(tcp)
 	}
+
 	return source, nil
 }
 
@@ -144,6 +154,7 @@ func (f *frameReader) bufferProxyHeader() (size int, err error) {
 	if err := f.fill(len(proxyV1Start)); err != nil {
 		return 0, err
 	}
+
 	if bytes.HasPrefix(f.buf[f.start:f.end], proxyV1Start) {
 		for size = len(proxyV1Start); size <= proxyV1MaxLen; size++ {
 			if err := f.fill(size); err != nil || f.buf[f.start+size-1] == '\n' {
@@ -152,17 +163,20 @@ func (f *frameReader) bufferProxyHeader() (size int, err error) {
 		}
 		return 0, fmt.Errorf("%w: line too long", errBadProxy)
 	}
+
 	if head := f.buf[f.start : f.start+len(proxyV1Start)]; !bytes.HasPrefix(proxyV2Start, head) {
 		return 0, fmt.Errorf("%w: starts with %q", errBadProxy, head)
 	}
 	if err := f.fill(proxyV2FixedLen); err != nil {
 		return 0, err
 	}
+
 	fixed := f.buf[f.start : f.start+proxyV2FixedLen]
 	size = proxyV2FixedLen + int(binary.BigEndian.Uint16(fixed[proxyV2FixedLen-2:]))
 	if !bytes.HasPrefix(fixed, proxyV2Start) || size > proxyV2MaxLen {
 		return 0, fmt.Errorf("%w: starts with %q", errBadProxy, fixed)
 	}
+
 	return size, f.fill(size)
 }
 
@@ -190,13 +204,16 @@ func (s *Server) startTLS(c *Conn) error {
 	if err != nil {
 		return err
 	}
+
 	c.account.AddFixed(tlsCost)
 	tc, err := acceptTLS(c.frames.takeBuffered(c.nc), config)
 	if err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.nc = tc
 	c.raw = nil
 	c.frames.src = tc
@@ -234,9 +251,11 @@ func Unwrap(nc net.Conn, mode TLSMode, config *tls.Config) (net.Conn, error) {
 	if err := nc.SetReadDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err
 	}
+
 	f := &frameReader{src: nc}
 	err := f.fill(len(proxyV1Start))
 	var source netip.AddrPort
+
 	// The first byte is not enough: HTTP/2 begins with "PRI ".
 	if head := f.buf[f.start:f.end]; bytes.HasPrefix(head, proxyV1Start) || bytes.HasPrefix(head, proxyV2Start[:len(proxyV1Start)]) {
 		source, err = f.readProxyHeader()
@@ -244,14 +263,17 @@ func Unwrap(nc net.Conn, mode TLSMode, config *tls.Config) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	secure, err := f.detectTLS(mode)
 	if err != nil {
 		return nil, err
 	}
+
 	inner := f.takeBuffered(nc)
 	inner.source = source
 	if secure {
 		return acceptTLS(inner, config)
 	}
+
 	return inner, nil
 }

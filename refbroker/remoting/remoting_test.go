@@ -42,6 +42,7 @@ func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 func start(t *testing.T, so ServerOptions, co ClientOptions, setup func(*rig)) *rig {
 	t.Helper()
+
 	so.Log = quiet()
 	co.Log = quiet()
 	co.Timeout = cmp.Or(co.Timeout, time.Minute)
@@ -54,10 +55,12 @@ func start(t *testing.T, so ServerOptions, co ClientOptions, setup func(*rig)) *
 	if setup != nil {
 		setup(g)
 	}
+
 	addr, err := g.server.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	g.addr = addr.String()
 	t.Cleanup(func() {
 		g.client.Close()
@@ -107,17 +110,21 @@ func frame(t testing.TB, c protocol.Command) []byte {
 // readFrame reads one command off a plain connection.
 func readFrame(t testing.TB, r io.Reader) (*protocol.Command, error) {
 	t.Helper()
+
 	if c, ok := r.(net.Conn); ok {
 		c.SetReadDeadline(time.Now().Add(time.Minute))
 	}
+
 	var size [4]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
 		return nil, err
 	}
+
 	b := make([]byte, binary.BigEndian.Uint32(size[:]))
 	if _, err := io.ReadFull(r, b); err != nil {
 		return nil, err
 	}
+
 	var c protocol.Command
 	return &c, protocol.DecodeCommand(b, &c)
 }
@@ -134,6 +141,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 
 func TestResponsesOutOfOrder(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	const n = 100
 	responses := make(chan string, n)
@@ -150,13 +158,16 @@ func TestResponsesOutOfOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	var held []*Request
 	for range n {
 		held = append(held, <-g.later)
 	}
+
 	for i := range held { // the last first
 		echo(held[n-1-i])
 	}
+
 	for range n {
 		a := <-responses
 		if asked, got, ok := strings.Cut(a, "="); !ok || asked != got {
@@ -167,6 +178,7 @@ func TestResponsesOutOfOrder(t *testing.T) {
 
 func TestBusy(t *testing.T) {
 	t.Parallel()
+
 	pool := NewPool("test", 1, 2)
 	entered := make(chan bool, 10)
 	leave := make(chan bool)
@@ -177,9 +189,11 @@ func TestBusy(t *testing.T) {
 			echo(r)
 		}, On(pool))
 	})
+
 	codes := make(chan *protocol.Command, 10)
 	send := func() {
 		t.Helper()
+
 		err := g.client.Go(g.addr, &protocol.Command{Code: 5}, func(resp *protocol.Command, err error) {
 			if err != nil {
 				t.Error(err)
@@ -191,6 +205,7 @@ func TestBusy(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	send()
 	<-entered // one runs
 	send()
@@ -199,21 +214,26 @@ func TestBusy(t *testing.T) {
 	if pool.Cap() != 2 || pool.Name() != "test" {
 		t.Errorf("%s holds %d", pool.Name(), pool.Cap())
 	}
+
 	send()
 	if c := <-codes; c.Status != protocol.RespSystemBusy || !strings.HasPrefix(c.Remark, "[OVERLOAD]") {
 		t.Errorf("the fourth got %d %s", c.Status, c.Remark)
 	}
+
 	close(leave)
+
 	for range 3 {
 		if c := <-codes; c.Status != 0 {
 			t.Errorf("one of the others got %d %s", c.Status, c.Remark)
 		}
 	}
+
 	eventually(t, "the pool is idle", func() bool { return pool.Len() == 0 && pool.HeadWait() == 0 })
 }
 
 func TestMaxWait(t *testing.T) {
 	t.Parallel()
+
 	entered := make(chan bool, 3)
 	leave := make(chan bool)
 	pool := NewPool("test", 1, 100).MaxWait(20 * time.Millisecond)
@@ -224,6 +244,7 @@ func TestMaxWait(t *testing.T) {
 			echo(r)
 		}, On(pool))
 	})
+
 	codes := make(chan protocol.ResponseCode, 10)
 	for i := range 3 {
 		err := g.client.Go(g.addr, &protocol.Command{Code: 5}, func(resp *protocol.Command, err error) {
@@ -243,9 +264,11 @@ func TestMaxWait(t *testing.T) {
 			<-entered // or it would wait with the others
 		}
 	}
+
 	if a, b := <-codes, <-codes; a != protocol.RespSystemBusy || b != a { // while the first is still at work
 		t.Errorf("waiting requests got %d and %d", a, b)
 	}
+
 	close(leave)
 	if c := <-codes; c != 0 {
 		t.Errorf("the first got %d", c)
@@ -254,23 +277,27 @@ func TestMaxWait(t *testing.T) {
 
 func TestOneway(t *testing.T) {
 	t.Parallel()
+
 	var seen atomic.Int32
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.Handle(5, func(r *Request) {
 			seen.Add(1)
 			echo(r)
 		})
+
 		g.server.Handle(6, func(r *Request) { seen.Add(1) })
 		g.server.Handle(7, func(r *Request) {
 			seen.Add(1)
 			r.Error(1, "no")
 		}, Inline())
 	})
+
 	c := g.raw()
 	var all []byte
 	for i, code := range []protocol.RequestCode{5, 6, 7, 4711, codePanics} {
 		all = append(all, frame(t, protocol.Command{Code: code, Opaque: int32(i), Flag: protocol.FlagOneway})...)
 	}
+
 	all = append(all, frame(t, protocol.Command{Code: codeInline, Opaque: 99})...)
 	if _, err := c.Write(all); err != nil {
 		t.Fatal(err)
@@ -278,31 +305,38 @@ func TestOneway(t *testing.T) {
 	if resp, err := readFrame(t, c); err != nil || resp.Opaque != 99 {
 		t.Errorf("first response %+v, %v: want the one to the only request that expects one", resp, err)
 	}
+
 	eventually(t, "all are seen", func() bool { return seen.Load() == 3 })
+
 	for range 3 {
 		if err := g.client.Oneway(g.addr, &protocol.Command{Code: 5}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	eventually(t, "the client's too", func() bool { return seen.Load() == 6 })
 }
 
 func TestUnknownCodeAndPanic(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	resp, err := g.invoke(4711, "")
 	if err != nil || resp.Status != protocol.RespRequestCodeNotSupported || resp.Remark != " request type 4711 not supported" {
 		t.Errorf("%+v, %v", resp, err)
 	}
+
 	resp, err = g.invoke(codePanics, "")
 	if err != nil || resp.Status != protocol.RespSystemError {
 		t.Errorf("%+v, %v", resp, err)
 	}
+
 	g.mustEcho("alive")
 }
 
 func TestServerCallsClient(t *testing.T) {
 	t.Parallel()
+
 	told := make(chan string, 1)
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	g.client.Handle(40, func(r *Request) { told <- string(r.Body) })
@@ -310,6 +344,7 @@ func TestServerCallsClient(t *testing.T) {
 	if _, err := g.invoke(codeEcho, "hello"); err != nil {
 		t.Fatal(err)
 	}
+
 	conn := g.server.Conns()[0]
 	if err := conn.Oneway(&protocol.Command{Code: 40, Body: []byte("news")}); err != nil {
 		t.Fatal(err)
@@ -317,17 +352,22 @@ func TestServerCallsClient(t *testing.T) {
 	if got := <-told; got != "news" {
 		t.Errorf("told %s", got)
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	resp, err := conn.Invoke(ctx, &protocol.Command{Code: 41, Body: []byte("question")})
 	if err != nil || string(resp.Body) != "question" {
 		t.Errorf("%+v, %v", resp, err)
 	}
+
 	ctx, cancel = context.WithTimeout(context.Background(), 5*time.Millisecond)
 	defer cancel()
+
 	if _, err = conn.Invoke(ctx, &protocol.Command{Code: 40, Body: []byte("no answer")}); !errors.Is(err, ErrTimeout) {
 		t.Errorf("no response: %v", err)
 	}
+
 	<-told
 	if conn.InFlight() != 0 {
 		t.Errorf("%d in flight", conn.InFlight())
@@ -336,6 +376,7 @@ func TestServerCallsClient(t *testing.T) {
 
 func TestPeerDies(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	errs := make(chan error, 10)
 	for range 10 {
@@ -344,24 +385,29 @@ func TestPeerDies(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for range 10 {
 		<-g.later
 	}
+
 	ended := make(chan bool, 2)
 	conn := g.server.Conns()[0]
 	conn.OnClose(func() { ended <- true })
 	conn.Close()
+
 	for range 10 {
 		if err := <-errs; !errors.Is(err, ErrClosed) || !strings.Contains(err.Error(), g.addr) {
 			t.Errorf("in flight: %v", err)
 		}
 	}
+
 	<-ended
 	conn.OnClose(func() { ended <- true })
 	<-ended // at once
 	if err := conn.Oneway(&protocol.Command{}); !errors.Is(err, ErrClosed) {
 		t.Errorf("on a dead connection: %v", err)
 	}
+
 	eventually(t, "the client connects again", func() bool {
 		_, err := g.invoke(codeEcho, "again")
 		return err == nil
@@ -381,6 +427,7 @@ func TestReplyAfterDeath(t *testing.T) {
 
 func TestCannotConnect(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	const dead = "127.0.0.1:1" // where no test listens
 	for range 3 {
@@ -389,9 +436,11 @@ func TestCannotConnect(t *testing.T) {
 			t.Errorf("invoke: %v", err)
 		}
 	}
+
 	if _, err := g.client.Dial(context.Background(), dead); !errors.Is(err, ErrConnect) {
 		t.Errorf("dial: %v", err)
 	}
+
 	g.mustEcho("others work")
 }
 
@@ -426,6 +475,7 @@ func TestTimeout(t *testing.T) {
 
 func TestTooMany(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{MaxInFlight: 20}, nil)
 	var wg sync.WaitGroup
 	for range 20 {
@@ -434,21 +484,25 @@ func TestTooMany(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	err := g.client.Go(g.addr, &protocol.Command{Code: codeEcho}, func(*protocol.Command, error) {
 		t.Error("called although it was rejected")
 	})
 	if !errors.Is(err, ErrTooMany) {
 		t.Errorf("the 21st: %v", err)
 	}
+
 	for range 20 {
 		echo(<-g.later)
 	}
+
 	wg.Wait()
 	g.mustEcho("room again")
 }
 
 func TestManyConnections(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{Conns: 100}, nil)
 	const calls = 2000
 	var wg sync.WaitGroup
@@ -457,8 +511,10 @@ func TestManyConnections(t *testing.T) {
 		if i%2 == 0 {
 			code = codeInline
 		}
+
 		want := strings.Repeat(fmt.Sprint(i, " "), i%700)
 		wg.Add(1)
+
 		err := g.client.Go(g.addr, &protocol.Command{Code: code, Body: []byte(want)}, func(resp *protocol.Command, err error) {
 			if err != nil || string(resp.Body) != want {
 				t.Errorf("call %d: %v", i, err)
@@ -469,6 +525,7 @@ func TestManyConnections(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	wg.Wait()
 	if n := len(g.server.Conns()); n != 100 {
 		t.Errorf("%d connections", n)
@@ -477,6 +534,7 @@ func TestManyConnections(t *testing.T) {
 
 func TestManyCallersOfOneConnection(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	var wg sync.WaitGroup
 	for i := range 50 {
@@ -491,11 +549,13 @@ func TestManyCallersOfOneConnection(t *testing.T) {
 			}
 		}()
 	}
+
 	wg.Wait()
 }
 
 func TestEncodingFollowsRequest(t *testing.T) {
 	t.Parallel()
+
 	jsonEncoding := protocol.JSON
 	for _, tc := range []struct {
 		request, want Encoding
@@ -507,6 +567,7 @@ func TestEncodingFollowsRequest(t *testing.T) {
 		g := start(t, ServerOptions{encoding: tc.forced}, ClientOptions{Encoding: tc.request}, func(g *rig) {
 			g.server.Handle(codeLanguage, func(r *Request) { r.Error(protocol.RespSuccess, r.Language.String()) })
 		})
+
 		resp, err := g.invoke(codeLanguage, "x")
 		if err != nil || resp.Encoding != tc.want || resp.Version != protocol.Version || resp.Flag != protocol.FlagResponse {
 			t.Fatalf("asked in %d: %+v, %v", tc.request, resp, err)
@@ -520,14 +581,17 @@ func TestEncodingFollowsRequest(t *testing.T) {
 // A recycled request must stay intact until its reply, however many others are handled meanwhile.
 func TestRecycledRequestIsHeld(t *testing.T) {
 	t.Parallel()
+
 	held := make(chan *Request, 100)
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.Handle(11, func(r *Request) { held <- r }, Inline())
 	})
+
 	var wg sync.WaitGroup
 	for i := range 100 {
 		want := fmt.Sprintf("held %d", i)
 		wg.Add(1)
+
 		err := g.client.Go(g.addr, &protocol.Command{Code: 11, Body: []byte(want), Fields: protocol.Fields{{Key: "k", Value: want}}},
 			func(resp *protocol.Command, err error) {
 				defer wg.Done()
@@ -538,21 +602,25 @@ func TestRecycledRequestIsHeld(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		resp, err := g.invoke(codeInline, fmt.Sprint("passes by ", i))
 		if err != nil || string(resp.Body) != fmt.Sprint("passes by ", i) {
 			t.Fatal(resp, err)
 		}
 	}
+
 	for range 100 {
 		r := <-held
 		v, _ := r.Fields.Get("k")
 		r.Reply(&protocol.Command{Body: append([]byte(v), r.Body...)})
 	}
+
 	wg.Wait()
 }
 
 func TestShutdownFinishesAcceptedRequests(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	result := make(chan error, 1)
 	go func() {
@@ -562,9 +630,11 @@ func TestShutdownFinishesAcceptedRequests(t *testing.T) {
 		}
 		result <- err
 	}()
+
 	r := <-g.later
 	down := make(chan error, 1)
 	go func() { down <- g.server.Shutdown(context.Background()) }()
+
 	eventually(t, "nobody is let in", func() bool {
 		c, err := net.Dial("tcp", g.addr)
 		if err == nil {
@@ -572,11 +642,13 @@ func TestShutdownFinishesAcceptedRequests(t *testing.T) {
 		}
 		return err != nil
 	})
+
 	select {
 	case err := <-down:
 		t.Fatalf("down before the response: %v", err)
 	default:
 	}
+
 	echo(r)
 	if err := <-result; err != nil {
 		t.Error(err)
@@ -591,15 +663,18 @@ func TestShutdownFinishesAcceptedRequests(t *testing.T) {
 
 func TestShutdownGivesUp(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	result := make(chan error, 1)
 	go func() {
 		_, err := g.invoke(codeLater, "")
 		result <- err
 	}()
+
 	<-g.later
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
+
 	if err := g.server.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("shutdown: %v", err)
 	}
@@ -610,12 +685,14 @@ func TestShutdownGivesUp(t *testing.T) {
 
 func TestClosedClient(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	errs := make(chan error, 1)
 	if err := g.client.Go(g.addr, &protocol.Command{Code: codeLater},
 		func(_ *protocol.Command, err error) { errs <- err }); err != nil {
 		t.Fatal(err)
 	}
+
 	<-g.later
 	g.client.Close()
 	if err := <-errs; !errors.Is(err, ErrClosed) {
@@ -624,5 +701,6 @@ func TestClosedClient(t *testing.T) {
 	if _, err := g.invoke(codeEcho, ""); !errors.Is(err, ErrClosed) {
 		t.Errorf("after: %v", err)
 	}
+
 	g.client.Close() // twice does no harm
 }

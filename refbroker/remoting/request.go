@@ -58,6 +58,7 @@ func Scratch[T any](r *Request) *T {
 			return v
 		}
 	}
+
 	return new(T) // more types than slots: still correct, but not reused
 }
 
@@ -85,6 +86,7 @@ func (r *Request) ReplySegments(resp *protocol.Command, segs [][]byte, release f
 	if observe := r.Conn.routes.onResponse; observe != nil && claimed {
 		observe(r, resp.Status)
 	}
+
 	if !claimed || r.IsOneway() {
 		if release != nil {
 			release()
@@ -97,6 +99,7 @@ func (r *Request) ReplySegments(resp *protocol.Command, segs [][]byte, release f
 		r.fillResponse(out)
 		r.Conn.send(out, bodyPart{segs: segs, release: release, heap: r.heapSegments})
 	}
+
 	if claimed {
 		r.finish()
 	}
@@ -150,6 +153,7 @@ func (r *Request) fillResponse(out *protocol.Command) {
 	if out.Fields == nil && out.Header == nil && protocol.ResponseHasFields(r.Code) {
 		out.Fields = protocol.Fields{}
 	}
+
 	out.Opaque = r.Opaque
 	out.Flag = protocol.FlagResponse
 	out.Language = language

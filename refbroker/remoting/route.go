@@ -92,6 +92,7 @@ func (t *routes) lookup(code protocol.RequestCode) *route {
 	} else {
 		r = t.high[code]
 	}
+
 	if r == nil {
 		return t.fallback
 	}
@@ -111,16 +112,19 @@ func (t *routes) dispatch(r *Request) {
 	if t.interceptors != nil && t.interceptors.intercept(r) {
 		return
 	}
+
 	if t.guard != nil {
 		if err := t.guard(r); err != nil {
 			r.Error(protocol.RespNoPermission, err.Error())
 			return
 		}
 	}
+
 	if r.route.inline || (r.route.isQuick != nil && r.route.isQuick(r)) {
 		r.run()
 		return
 	}
+
 	r.queued = r.Arrived
 	if !r.route.pool.put(r) {
 		r.Error(protocol.RespSystemBusy, remarkOverload)
@@ -134,6 +138,7 @@ func (r *Request) run() {
 		r.Ignore()
 		return
 	}
+
 	var cost int64
 	if r.IsOneway() && !r.route.inline { // its handler need not end it
 		cost = r.cost
@@ -145,11 +150,13 @@ func (r *Request) run() {
 		if p == nil {
 			return
 		}
+
 		conn.log.Error("handler panicked", "code", code, "panic", p, "stack", string(debug.Stack()))
 		if r.Conn == conn && r.state.Load() == statePending {
 			r.Error(protocol.RespSystemError, fmt.Sprintf("handler of code %d failed: %v", code, p))
 		}
 	}()
+
 	r.route.handler(r)
 }
 
@@ -204,6 +211,7 @@ func (s *Interceptors) intercept(r *Request) bool {
 		if i.code != r.Code {
 			continue
 		}
+
 		conn.beforeRead() // f may block, which must not hold back the responses to earlier requests
 		handled := i.f(r)
 		conn.afterRead()
@@ -211,5 +219,6 @@ func (s *Interceptors) intercept(r *Request) bool {
 			return true
 		}
 	}
+
 	return false
 }

@@ -55,8 +55,10 @@ func NewServer(opts ServerOptions) *Server {
 		stop:   make(chan struct{}),
 		conns:  map[*Conn]struct{}{},
 	}
+
 	s.routes.interceptors = opts.Interceptors
 	s.pollers.limit = pollerCount
+
 	s.tlsConfig = sync.OnceValues(func() (*tls.Config, error) {
 		if opts.TLSConfig != nil {
 			return opts.TLSConfig, nil
@@ -101,8 +103,10 @@ func (s *Server) Listen(addr string) (netip.AddrPort, error) {
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("listen on %s: %w", addr, err)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closing {
 		l.Close() //nolint:errcheck // never used
 		return netip.AddrPort{}, fmt.Errorf("listen on %s: %w", addr, net.ErrClosed)
@@ -110,6 +114,7 @@ func (s *Server) Listen(addr string) (netip.AddrPort, error) {
 	if len(s.listeners) == 0 {
 		s.wg.Go(s.sweepLoop)
 	}
+
 	s.listeners = append(s.listeners, l)
 	s.wg.Go(func() { s.acceptLoop(l) })
 	return addrPort(l.Addr()), nil
@@ -121,11 +126,13 @@ func (s *Server) acceptLoop(l net.Listener) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
+
 		if err != nil { // out of file descriptors, most likely
 			s.opts.Log.Error("accept", "address", l.Addr(), "err", err)
 			task.Sleep(s.stop, acceptRetryDelay)
 			continue
 		}
+
 		s.startConn(nc)
 	}
 }
@@ -141,6 +148,7 @@ func (s *Server) startConn(nc net.Conn) {
 		blocking: true,
 		budget:   s.opts.Budget,
 	})
+
 	c.encoding = s.opts.encoding
 	if s.pollers.limit > 0 {
 		c.pollers = &s.pollers
@@ -148,19 +156,23 @@ func (s *Server) startConn(nc net.Conn) {
 	if c.attach(nc) != nil {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closing {
 		c.Close()
 		nc.Close() //nolint:errcheck // never used
 		return
 	}
+
 	s.conns[c] = struct{}{}
 	s.wg.Go(func() { s.serve(c) })
 }
 
 func (s *Server) serve(c *Conn) {
 	defer s.removeConn(c)
+
 	err := s.readPreface(c)
 	if err == nil && s.onConnect != nil {
 		s.onConnect(c)
@@ -168,8 +180,10 @@ func (s *Server) serve(c *Conn) {
 	if err == nil && !c.Closed() {
 		err = c.readLoop()
 	}
+
 	c.closeWithError(err)
 	c.cleanup()
+
 	if isAbnormalClose(c.err) {
 		s.opts.Log.Warn("connection closed", "err", c.err)
 	} else {
@@ -202,6 +216,7 @@ func (s *Server) sweepLoop() {
 	if s.opts.Idle > 0 {
 		period = min(max(s.opts.Idle/8, time.Millisecond), serverTick)
 	}
+
 	task.Every(s.stop, period, func() {
 		now := clockTime(time.Now())
 		for _, c := range s.Conns() {
@@ -218,19 +233,25 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.closing = true
 	listeners := s.listeners
 	s.mu.Unlock()
+
 	for _, l := range listeners {
 		l.Close() //nolint:errcheck // nothing to be done about it
 	}
+
 	for _, c := range s.Conns() {
 		c.draining.Store(true)
 	}
+
 	err := s.drain(ctx)
+
 	for _, c := range s.Conns() {
 		c.closeWithError(errShutdown)
 	}
+
 	if !again {
 		close(s.stop)
 	}
+
 	s.wg.Wait()
 	s.pollers.close()
 	return err

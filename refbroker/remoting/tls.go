@@ -59,10 +59,12 @@ func (s TLSSettings) ApplyTo(o *ServerOptions) error {
 		WarnIgnored(log, s.CertPath, s.KeyPath, s.TrustPath)
 		return nil
 	}
+
 	cert, err := Certificate(log, s.CertPath, s.KeyPath, s.KeyPassword)
 	if err != nil {
 		return fmt.Errorf("tls.server.certPath %q and tls.server.keyPath %q: %w", s.CertPath, s.KeyPath, err)
 	}
+
 	o.TLSConfig = &tls.Config{
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return cert(), nil },
 		ClientAuth: map[string]tls.ClientAuthType{"optional": tls.RequestClientCert,
@@ -76,6 +78,7 @@ func (s TLSSettings) ApplyTo(o *ServerOptions) error {
 		log.Warn("client certificates are not verified; to verify them, set tls.server.trustCertPath or tls.server.authClient=true")
 		return nil
 	}
+
 	o.TLSConfig.VerifyConnection, err = newVerifier(log, "tls.server.trustCertPath", s.TrustPath, x509.ExtKeyUsageClientAuth)
 	return err
 }
@@ -118,11 +121,13 @@ func (s *TLSClientSettings) Config(log *slog.Logger, mode string, test bool) (*t
 	if !s.UsesTLS(mode) {
 		return nil, nil
 	}
+
 	c := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true} //nolint:gosec // nodes are known by address: see newVerifier
 	if test {
 		WarnIgnored(log, s.ClientCertPath, s.ClientKeyPath, s.ClientTrustPath)
 		return c, nil
 	}
+
 	if s.ClientCertPath != "" || s.ClientKeyPath != "" {
 		cert, err := Certificate(log, s.ClientCertPath, s.ClientKeyPath, s.ClientKeyPassword)
 		if err != nil {
@@ -130,9 +135,11 @@ func (s *TLSClientSettings) Config(log *slog.Logger, mode string, test bool) (*t
 		}
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert(), nil }
 	}
+
 	if !s.AuthServer {
 		return c, nil
 	}
+
 	var err error
 	c.VerifyConnection, err = newVerifier(log, "tls.client.trustCertPath", s.ClientTrustPath, x509.ExtKeyUsageServerAuth)
 	return c, err
@@ -153,6 +160,7 @@ func ToolTLSConfig(properties map[string]string) (*tls.Config, error) {
 	if err := conf.LoadTLS(log, own, &s); err != nil {
 		return nil, fmt.Errorf("tls.config.file: %w", err)
 	}
+
 	conf.Apply(own, &s) // they override the file
 	return s.ClientConfig(log)
 }
@@ -164,6 +172,7 @@ func SelfSigned() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("generate a TLS key: %w", err)
 	}
+
 	now := time.Now()
 	template := &x509.Certificate{
 		Subject:     pkix.Name{CommonName: "refbroker"},
@@ -173,10 +182,12 @@ func SelfSigned() (*tls.Config, error) {
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
 		return nil, fmt.Errorf("generate a TLS certificate: %w", err)
 	}
+
 	return &tls.Config{
 		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
 		MinVersion:   tls.VersionTLS12,
@@ -217,10 +228,12 @@ func (r *reloader[T]) reload() error {
 	if slices.EqualFunc(files, r.files, bytes.Equal) {
 		return nil
 	}
+
 	r.files = files
 	if err != nil {
 		return err
 	}
+
 	value, err := r.load(files)
 	if err == nil {
 		r.value = value
@@ -263,14 +276,17 @@ func newVerifier(log *slog.Logger, setting, path string, use x509.ExtKeyUsage) (
 			return nil, fmt.Errorf("%s %q: %w", setting, path, err)
 		}
 	}
+
 	return func(state tls.ConnectionState) error {
 		if len(state.PeerCertificates) == 0 {
 			return nil
 		}
+
 		intermediates := x509.NewCertPool()
 		for _, cert := range state.PeerCertificates[1:] {
 			intermediates.AddCert(cert)
 		}
+
 		options := x509.VerifyOptions{Roots: trusted(), Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{use}}
 		_, err := state.PeerCertificates[0].Verify(options)
 		return err

@@ -19,15 +19,18 @@ import (
 // paths, and the pair.
 func certificate(t *testing.T) (cert, key string, pair tls.Certificate) {
 	t.Helper()
+
 	config, err := SelfSigned()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pair = config.Certificates[0]
 	der, err := x509.MarshalECPrivateKey(pair.PrivateKey.(*ecdsa.PrivateKey))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	cert = filepath.Join(dir, "server.pem")
 	key = filepath.Join(dir, "server.key")
@@ -38,11 +41,13 @@ func certificate(t *testing.T) (cert, key string, pair tls.Certificate) {
 			t.Fatal(err)
 		}
 	}
+
 	return cert, key, pair
 }
 
 func TestTLSSettings(t *testing.T) {
 	t.Parallel()
+
 	cert, key, pair := certificate(t)
 	own := TLSSettings{Mode: "enforcing", CertPath: cert, KeyPath: key}
 	trusted := x509.NewCertPool()
@@ -50,10 +55,12 @@ func TestTLSSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	trusted.AddCert(leaf)
 	verify := &tls.Config{RootCAs: trusted, ServerName: "localhost"}
 	plain := DefaultTLSSettings()
 	plain.Mode = "disabled"
+
 	for _, tc := range []struct {
 		name     string
 		settings TLSSettings
@@ -69,10 +76,12 @@ func TestTLSSettings(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			var o ServerOptions
 			if err := tc.settings.ApplyTo(&o); err != nil {
 				t.Fatal(err)
 			}
+
 			g := start(t, o, ClientOptions{TLS: tc.client}, nil)
 			if _, err := g.invoke(codeEcho, "x"); (err == nil) != tc.want {
 				t.Errorf("%v, want success %v", err, tc.want)
@@ -84,6 +93,7 @@ func TestTLSSettings(t *testing.T) {
 // Which clients a server accepts that requests certificates.
 func TestTLSClientAuth(t *testing.T) {
 	t.Parallel()
+
 	cert, key, _ := certificate(t)
 	_, _, stranger := certificate(t)
 	shows := &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{stranger}}
@@ -103,6 +113,7 @@ func TestTLSClientAuth(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(tc), func(t *testing.T) {
 			t.Parallel()
+
 			settings := TLSSettings{
 				Mode: "enforcing", CertPath: cert, KeyPath: key, ClientAuth: tc.auth, AuthClient: tc.verify, TrustPath: tc.trust,
 			}
@@ -110,6 +121,7 @@ func TestTLSClientAuth(t *testing.T) {
 			if err := settings.ApplyTo(&o); err != nil {
 				t.Fatal(err)
 			}
+
 			for client, want := range map[*tls.Config]bool{{InsecureSkipVerify: true}: tc.none, shows: tc.any} {
 				g := start(t, o, ClientOptions{TLS: client}, nil)
 				if _, err := g.invoke(codeEcho, "x"); (err == nil) != want {
@@ -124,12 +136,14 @@ func TestTLSClientAuth(t *testing.T) {
 // being written, it shows the last complete one.
 func TestTLSRenewed(t *testing.T) {
 	t.Parallel()
+
 	cert, key, first := certificate(t)
 	nextCert, nextKey, next := certificate(t)
 	o := ServerOptions{Log: quiet()}
 	if err := (TLSSettings{CertPath: cert, KeyPath: key}).ApplyTo(&o); err != nil {
 		t.Fatal(err)
 	}
+
 	g := start(t, o, ClientOptions{}, nil)
 	for _, step := range []struct {
 		file, becomes string
@@ -139,6 +153,7 @@ func TestTLSRenewed(t *testing.T) {
 		if err := errors.Join(err, os.WriteFile(step.file, data, 0o600)); err != nil {
 			t.Fatal(err)
 		}
+
 		c, err := tls.Dial("tcp", g.addr, &tls.Config{InsecureSkipVerify: true})
 		if err != nil {
 			t.Fatal(err)
@@ -146,6 +161,7 @@ func TestTLSRenewed(t *testing.T) {
 		if !bytes.Equal(c.ConnectionState().PeerCertificates[0].Raw, step.want.Certificate[0]) {
 			t.Errorf("after %s became %s: another certificate", step.file, step.becomes)
 		}
+
 		c.Close()
 	}
 }
@@ -153,10 +169,12 @@ func TestTLSRenewed(t *testing.T) {
 // TestEncryptedKeys reads what OpenSSL made of one key with the password 123456.
 func TestEncryptedKeys(t *testing.T) {
 	t.Parallel()
+
 	keys, err := filepath.Glob("testdata/tls/pbe*.pem")
 	if err != nil || len(keys) != 4 {
 		t.Fatalf("%v, %v", keys, err)
 	}
+
 	for _, key := range keys {
 		if _, err := Certificate(quiet(), "testdata/tls/cert.pem", key, "123456"); err != nil {
 			t.Errorf("%s: %v", key, err)
@@ -170,14 +188,17 @@ func TestEncryptedKeys(t *testing.T) {
 // Which servers a node trusts, and which certificate it presents to them.
 func TestTLSClientConfig(t *testing.T) {
 	t.Parallel()
+
 	cert, key, _ := certificate(t)
 	stranger, _, _ := certificate(t)
 	asks := TLSSettings{Mode: "enforcing", CertPath: cert, KeyPath: key, ClientAuth: "require", AuthClient: "true", TrustPath: cert}
 	shows := TLSClientSettings{Enable: "true", ClientCertPath: cert, ClientKeyPath: key}
+
 	with := func(s TLSClientSettings, change func(*TLSClientSettings)) TLSClientSettings {
 		change(&s)
 		return s
 	}
+
 	for _, tc := range []struct {
 		name     string
 		settings TLSSettings
@@ -205,11 +226,13 @@ func TestTLSClientConfig(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			var o ServerOptions
 			config, err := tc.settings.ClientConfig(quiet())
 			if err := errors.Join(err, asks.ApplyTo(&o)); err != nil {
 				t.Fatal(err)
 			}
+
 			g := start(t, o, ClientOptions{TLS: config}, nil)
 			if _, err := g.invoke(codeEcho, "x"); (err == nil) != tc.want {
 				t.Errorf("%v, want success %v", err, tc.want)
@@ -221,12 +244,14 @@ func TestTLSClientConfig(t *testing.T) {
 // A tool reaches a server that requires client certificates, with the properties of Java's tools.
 func TestToolTLSConfig(t *testing.T) {
 	t.Parallel()
+
 	cert, key, _ := certificate(t)
 	file := filepath.Join(t.TempDir(), "tls.properties")
 	text := "tls.test.mode.enable=false\ntls.client.certPath=" + cert + "\ntls.client.keyPath=" + key + "\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	asks := TLSSettings{Mode: "enforcing", CertPath: cert, KeyPath: key, ClientAuth: "require", AuthClient: "true", TrustPath: cert}
 	for _, tc := range []struct {
 		name       string
@@ -241,11 +266,13 @@ func TestToolTLSConfig(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			var o ServerOptions
 			config, err := ToolTLSConfig(tc.properties)
 			if err := errors.Join(err, asks.ApplyTo(&o)); err != nil {
 				t.Fatal(err)
 			}
+
 			g := start(t, o, ClientOptions{TLS: config}, nil)
 			if _, err := g.invoke(codeEcho, "x"); (err == nil) != tc.want {
 				t.Errorf("%v, want success %v", err, tc.want)
@@ -256,6 +283,7 @@ func TestToolTLSConfig(t *testing.T) {
 
 func TestInvalidTLSSettings(t *testing.T) {
 	t.Parallel()
+
 	cert, key, _ := certificate(t)
 	for _, tc := range []struct {
 		settings TLSSettings
@@ -276,6 +304,7 @@ func TestInvalidTLSSettings(t *testing.T) {
 // Certificate paths that test mode ignores cause a warning.
 func TestIgnoredCertificates(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		name   string
 		change func(*TLSSettings)

@@ -23,6 +23,7 @@ import (
 
 func TestSlowReader(t *testing.T) {
 	t.Parallel()
+
 	const body = 256 << 10
 	large := make([]byte, body)
 	var served atomic.Int32
@@ -32,6 +33,7 @@ func TestSlowReader(t *testing.T) {
 			r.Reply(&protocol.Command{Body: large})
 		}, Inline())
 	})
+
 	const n = 200
 	slow := g.raw()
 	for i := range n {
@@ -39,16 +41,19 @@ func TestSlowReader(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	steady := func() bool { // the server has stopped reading: two samples are equal
 		before := served.Load()
 		g.mustEcho("others are served")
 		time.Sleep(20 * time.Millisecond)
 		return before > 0 && served.Load() == before
 	}
+
 	eventually(t, "the server waits", steady)
 	if s := served.Load(); s == n {
 		t.Errorf("all %d requests of a peer that does not read were served", s)
 	}
+
 	for i := range n {
 		resp, err := readFrame(t, slow)
 		if err != nil || int(resp.Opaque) != i || len(resp.Body) != body {
@@ -69,6 +74,7 @@ func (g *rig) hold(n int) []*Request {
 
 func TestAsyncRepliesToSlowReader(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{pending: 8 << 20}, ClientOptions{}, nil)
 	slow := g.raw()
 	for i := range 300 {
@@ -76,23 +82,28 @@ func TestAsyncRepliesToSlowReader(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	body := make([]byte, 256<<10)
 	for _, r := range g.hold(300) { // 75 MB in all: no reply may wait for the peer
 		r.Reply(&protocol.Command{Body: body})
 	}
+
 	eventually(t, "the connection is closed", func() bool {
 		return !slices.ContainsFunc(g.server.Conns(), func(c *Conn) bool { return c.Peer() == addrPort(slow.LocalAddr()) })
 	})
+
 	g.mustEcho("others are served")
 }
 
 func TestSegments(t *testing.T) {
 	t.Parallel()
+
 	var freed atomic.Int32
 	mapped := make([]byte, 64<<10)
 	for i := range mapped {
 		mapped[i] = byte(i * 7)
 	}
+
 	free := func() { freed.Add(1) }
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		for code, opts := range map[protocol.RequestCode][]RouteOption{5: nil, 6: {Inline()}} {
@@ -102,6 +113,7 @@ func TestSegments(t *testing.T) {
 			}, opts...)
 		}
 	})
+
 	sizes := []int{0, 1, 100, copyBelow - 1, copyBelow, copyBelow + 1, 20000, len(mapped)}
 	for _, code := range []protocol.RequestCode{5, 6} {
 		freed.Store(0)
@@ -122,15 +134,18 @@ func TestSegments(t *testing.T) {
 				g.mustEcho("between")
 			}
 		}
+
 		for range 10 * len(sizes) {
 			<-done
 		}
+
 		eventually(t, "every one is released", func() bool { return int(freed.Load()) == 10*len(sizes) })
 	}
 }
 
 func TestSegmentsTooLarge(t *testing.T) {
 	t.Parallel()
+
 	freed := make(chan bool, 1)
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.Handle(5, func(r *Request) {
@@ -138,22 +153,26 @@ func TestSegmentsTooLarge(t *testing.T) {
 		})
 		g.server.Handle(6, func(r *Request) { r.Reply(&protocol.Command{Body: make([]byte, protocol.MaxFrame)}) })
 	})
+
 	for _, code := range []protocol.RequestCode{5, 6} {
 		if resp, err := g.invoke(code, ""); err != nil || resp.Status != protocol.RespSystemError ||
 			!strings.Contains(resp.Remark, "frame too large") {
 			t.Errorf("code %d: %+v, %v", code, resp, err)
 		}
 	}
+
 	<-freed
 	_, err := g.client.Invoke(context.Background(), g.addr, &protocol.Command{Code: codeEcho, Body: make([]byte, protocol.MaxFrame)})
 	if !errors.Is(err, protocol.ErrFrameTooLarge) {
 		t.Errorf("request: %v", err)
 	}
+
 	g.mustEcho("still in step")
 }
 
 func TestSegmentsReleasedWhenPeerDies(t *testing.T) {
 	t.Parallel()
+
 	var freed atomic.Int32
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	slow := g.raw()
@@ -163,19 +182,23 @@ func TestSegmentsReleasedWhenPeerDies(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, r := range g.hold(n) {
 		r.ReplySegments(&protocol.Command{}, [][]byte{make([]byte, 1<<20)}, func() { freed.Add(1) })
 	}
+
 	slow.Close()
 	eventually(t, "every one is released", func() bool { return freed.Load() == n })
 }
 
 func TestProxyProtocol(t *testing.T) {
 	t.Parallel()
+
 	v2 := func(command, family byte, rest ...byte) string {
 		return string(proxyV2Start) + string([]byte{0x20 | command, family}) +
 			string(binary.BigEndian.AppendUint16(nil, uint16(len(rest)))) + string(rest)
 	}
+
 	v4 := []byte{10, 1, 2, 3, 10, 4, 5, 6, 0x1f, 0x90, 0x23, 0x28}
 	v6 := append(append(netip.MustParseAddr("2001:db8::1").AsSlice(), netip.MustParseAddr("2001:db8::2").AsSlice()...), 0, 1, 0, 2)
 	source := netip.MustParseAddrPort("10.1.2.3:8080")
@@ -206,6 +229,7 @@ func TestProxyProtocol(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			seen := make(chan *Conn, 1)
 			g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 				g.server.Handle(5, func(r *Request) {
@@ -213,11 +237,13 @@ func TestProxyProtocol(t *testing.T) {
 					echo(r)
 				})
 			})
+
 			c := g.raw()
 			request := frame(t, protocol.Command{Code: 5})
 			if _, err := io.WriteString(c, tc.head+string(request)); err != nil {
 				t.Fatal(err)
 			}
+
 			resp, err := readFrame(t, c)
 			if tc.want == nil {
 				if err == nil {
@@ -225,9 +251,11 @@ func TestProxyProtocol(t *testing.T) {
 				}
 				return
 			}
+
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			conn := <-seen
 			remote := addrPort(c.LocalAddr())
 			if conn.Peer() != remote {
@@ -245,6 +273,7 @@ func TestProxyProtocol(t *testing.T) {
 
 func TestProxyHeaderByteByByte(t *testing.T) {
 	t.Parallel()
+
 	for _, head := range []string{
 		"PROXY TCP4 10.1.2.3 10.4.5.6 8080 9000\r\n",
 		"\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\x0a\x01\x02\x03\x0a\x04\x05\x06\x1f\x90\x23\x28",
@@ -262,6 +291,7 @@ func TestProxyHeaderByteByByte(t *testing.T) {
 
 func TestTLS(t *testing.T) {
 	t.Parallel()
+
 	config := &tls.Config{InsecureSkipVerify: true}
 	for _, tc := range []struct {
 		name          string
@@ -274,6 +304,7 @@ func TestTLS(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			for _, secure := range []bool{false, true} {
 				co := ClientOptions{}
 				want := tc.plain
@@ -281,6 +312,7 @@ func TestTLS(t *testing.T) {
 					co.TLS = config
 					want = tc.secure
 				}
+
 				g := start(t, ServerOptions{TLS: tc.mode}, co, nil)
 				body := strings.Repeat("secret ", 30000)
 				resp, err := g.invoke(codeEcho, body)
@@ -294,6 +326,7 @@ func TestTLS(t *testing.T) {
 
 func TestTLSSegmentsAndProxy(t *testing.T) {
 	t.Parallel()
+
 	remote := make(chan netip.AddrPort, 1)
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.Handle(5, func(r *Request) {
@@ -301,14 +334,17 @@ func TestTLSSegmentsAndProxy(t *testing.T) {
 			r.ReplySegments(&protocol.Command{}, [][]byte{make([]byte, 100<<10), []byte("end")}, nil)
 		}, Inline())
 	})
+
 	c := g.raw()
 	if _, err := io.WriteString(c, "PROXY TCP4 10.1.2.3 10.4.5.6 8080 9000\r\n"); err != nil {
 		t.Fatal(err)
 	}
+
 	secure := tls.Client(c, &tls.Config{InsecureSkipVerify: true})
 	if _, err := secure.Write(frame(t, protocol.Command{Code: 5})); err != nil {
 		t.Fatal(err)
 	}
+
 	resp, err := readFrame(t, secure)
 	if err != nil || len(resp.Body) != 100<<10+3 || !bytes.HasSuffix(resp.Body, []byte("end")) {
 		t.Errorf("%v, %v", resp, err)
@@ -327,15 +363,18 @@ func (g *rig) pair(wrap func(net.Conn) net.Conn) (server *Conn, client net.Conn)
 		g.t.Fatal(err)
 	}
 	defer l.Close()
+
 	client, err = net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		g.t.Fatal(err)
 	}
+
 	g.t.Cleanup(func() { client.Close() })
 	accepted, err := l.Accept()
 	if err != nil {
 		g.t.Fatal(err)
 	}
+
 	s := NewServer(ServerOptions{Log: quiet()})
 	s.Handle(codeInline, echo, Inline())
 	g.t.Cleanup(func() { s.Close() })
@@ -345,6 +384,7 @@ func (g *rig) pair(wrap func(net.Conn) net.Conn) (server *Conn, client net.Conn)
 
 func TestIdleBySweep(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	conn, client := g.pair(func(c net.Conn) net.Conn { return c })
 	now := time.Now()
@@ -353,6 +393,7 @@ func TestIdleBySweep(t *testing.T) {
 		conn.sweep(clockTime(now))
 		return conn.Closed()
 	}
+
 	talk := func() {
 		t.Helper()
 		if _, err := client.Write(frame(t, protocol.Command{Code: codeInline})); err != nil {
@@ -363,7 +404,9 @@ func TestIdleBySweep(t *testing.T) {
 		}
 		eventually(t, "the server has noted that it wrote", func() bool { return conn.Pending() == 0 })
 	}
+
 	talk()
+
 	for i, step := range []struct {
 		talk  bool
 		after time.Duration
@@ -382,6 +425,7 @@ func TestIdleBySweep(t *testing.T) {
 			t.Errorf("step %d: closed %v, want %v", i, got, step.want)
 		}
 	}
+
 	if _, err := readFrame(t, client); !errors.Is(err, io.EOF) {
 		t.Errorf("the client sees %v", err)
 	}
@@ -389,17 +433,20 @@ func TestIdleBySweep(t *testing.T) {
 
 func TestIdle(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{Idle: 30 * time.Millisecond}, ClientOptions{}, nil)
 	silent := g.raw()
 	half := g.raw()
 	if _, err := half.Write([]byte{0, 0}); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, c := range map[string]net.Conn{"silent": silent, "half a frame": half} {
 		if _, err := readFrame(t, c); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) { // closed before it was read
 			t.Errorf("%s: %v, want it to be closed", name, err)
 		}
 	}
+
 	eventually(t, "nobody is left", func() bool { return len(g.server.Conns()) == 0 })
 }
 
@@ -424,26 +471,31 @@ func (c *countingConn) Write(p []byte) (int, error) {
 
 func TestOneWritePerBatch(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	var counted *countingConn
 	_, client := g.pair(func(c net.Conn) net.Conn {
 		counted = &countingConn{Conn: c}
 		return counted
 	})
+
 	var batch []byte
 	n := int32(0)
 	for len(batch) < minReadBuffer-200 {
 		batch = append(batch, frame(t, protocol.Command{Code: codeInline, Opaque: n, Body: []byte("x")})...)
 		n++
 	}
+
 	if _, err := client.Write(batch); err != nil { // one segment of the loopback: it comes in one read
 		t.Fatal(err)
 	}
+
 	for i := range n {
 		if resp, err := readFrame(t, client); err != nil || resp.Opaque != i {
 			t.Fatalf("response %d: %+v, %v", i, resp, err)
 		}
 	}
+
 	if w := counted.writes.Load(); w != 1 || n < 20 {
 		t.Errorf("%d writes for %d responses", w, n)
 	}
@@ -460,16 +512,19 @@ func TestForcedEncoding(t *testing.T) {
 
 func TestIgnoredRequest(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.Handle(5, (*Request).Ignore)
 		g.server.Handle(6, (*Request).Ignore, Inline())
 	})
+
 	c := g.raw()
 	for i, code := range []protocol.RequestCode{5, 6, codeInline} {
 		if _, err := c.Write(frame(t, protocol.Command{Code: code, Opaque: int32(i)})); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if resp, err := readFrame(t, c); err != nil || resp.Opaque != 2 {
 		t.Errorf("response %+v, %v", resp, err)
 	}
@@ -483,12 +538,14 @@ func TestNoAllocations(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector makes sync.Pool forget things: nothing to be measured")
 	}
+
 	const warm, n = 5000, 20000
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	c, err := g.client.Dial(context.Background(), g.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	run := func(n int) {
 		done := make(chan error, 1)
 		left, flight := n, 0
@@ -508,18 +565,22 @@ func TestNoAllocations(t *testing.T) {
 				flight++
 				left--
 			}
+
 			<-tokens
 			flight--
 		}
+
 		for ; flight > 0; flight-- {
 			<-tokens
 		}
+
 		select {
 		case err := <-done:
 			t.Fatal(err)
 		default:
 		}
 	}
+
 	run(warm)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -536,19 +597,23 @@ func FuzzFrameReader(f *testing.F) {
 	f.Add(append(append([]byte{}, one...), one...), uint16(1))
 	f.Add(frame(f, protocol.Command{Code: 5, Body: make([]byte, 5000)}), uint16(700))
 	f.Add([]byte{0, 0, 0, 3}, uint16(9))
+
 	f.Fuzz(func(t *testing.T, stream []byte, step uint16) {
 		var want [][]byte
 		for rest := stream; ; {
 			if len(rest) < 4 {
 				break
 			}
+
 			n, err := protocol.FrameSize(rest, protocol.MaxFrame)
 			if err != nil || len(rest) < 4+n {
 				break
 			}
+
 			want = append(want, rest[4:4+n])
 			rest = rest[4+n:]
 		}
+
 		r := frameReader{src: &stepReader{stream, int(step) + 1}, limit: protocol.MaxFrame}
 		for i := 0; ; i++ {
 			req, err := r.next()
@@ -558,9 +623,11 @@ func FuzzFrameReader(f *testing.F) {
 				}
 				return
 			}
+
 			if i >= len(want) || !bytes.Equal(req.frame, want[i]) {
 				t.Fatalf("frame %d differs", i)
 			}
+
 			_ = protocol.DecodeCommand(req.frame, &req.Command) // must not panic
 			req.recycle()
 		}
@@ -595,26 +662,32 @@ func FuzzProxyHeader(f *testing.F) {
 // Another protocol on the same port: it owns its connections, and they outlive the server.
 func TestHandleOther(t *testing.T) {
 	t.Parallel()
+
 	taken := make(chan net.Conn, 1)
 	g := start(t, ServerOptions{TLS: TLSEnforcing}, ClientOptions{}, func(g *rig) {
 		g.server.HandleOther('R', func(nc net.Conn) { taken <- nc })
 	})
+
 	nc, err := net.Dial("tcp", g.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer nc.Close()
+
 	if _, err := io.WriteString(nc, "RAFT"); err != nil {
 		t.Fatal(err)
 	}
+
 	other := <-taken
 	defer other.Close()
+
 	if err := g.server.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.WriteString(nc, " goes on"); err != nil {
 		t.Fatal(err)
 	}
+
 	got := make([]byte, len("RAFT goes on"))
 	if _, err := io.ReadFull(other, got); err != nil || string(got) != "RAFT goes on" {
 		t.Errorf("read %q, %v", got, err)

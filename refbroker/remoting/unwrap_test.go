@@ -12,10 +12,12 @@ import (
 // A client that begins another protocol and then is silent does not block the server.
 func TestUnwrapDeadline(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		defer ours.Close()
 		defer theirs.Close()
+
 		go io.WriteString(theirs, "PRI * ")
 		nc, err := Unwrap(ours, TLSPermissive, nil)
 		if err != nil {

@@ -41,6 +41,7 @@ func Summary(c *results.Capacity, o tty.Options, footer ...string) string {
 	addCurve(d, c)
 	d.Notes(doc.Essential, doc.Essential, append([]string{v.Summary}, v.Reasons...)...)
 	d.Findings(v.Findings[:min(1, len(v.Findings))]) // the others would displace the plan
+
 	if plan := planSection(o.Lang, c); plan != nil {
 		t := &doc.Table{TextColumns: 1, Head: []string{plan.Title}}
 		for _, n := range plan.Notes {
@@ -48,6 +49,7 @@ func Summary(c *results.Capacity, o tty.Options, footer ...string) string {
 		}
 		d.Table(plan.Title, t)
 	}
+
 	return d.End(footer...)
 }
 
@@ -86,6 +88,7 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 		Headlines: headlines(l, c),
 		Charts:    []string{"capacity"},
 	}
+
 	v.Status, v.Mark, v.Verdict, v.Sentence = verdict(l, c)
 	v.Summary = describeBottleneck(l, c)
 	v.Reasons = describeMoreBrokers(l, c)
@@ -93,6 +96,7 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 	if c.Result.LowerBound && c.Result.Rate > 0 {
 		v.Reasons = append(v.Reasons, l.Sprintf("This is a lower bound: the target may sustain more."))
 	}
+
 	v.Add(planSection(l, c), resourcesSection(l, c), stepsSection(l, c), machineSection(l, c), reproduceSection(l, c))
 	return v
 }
@@ -109,6 +113,7 @@ func verdict(l locale.Language, c *results.Capacity) (status results.Status, mar
 	case result == results.ResultPass && c.SendsOnly:
 		sentence = l.Paragraph(present.SendsOnly(l), sentence)
 	}
+
 	return status, mark, word, sentence
 }
 
@@ -137,9 +142,11 @@ func describeEnd(l locale.Language, c *results.Capacity) (status results.Status,
 	case "short":
 		return results.Invalid, "✗", l.Sprintf("Not measured"), l.Sprintf("No step can be long enough to evaluate the thresholds.")
 	}
+
 	if a.Rate == 0 {
 		return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was aborted before any rate met the thresholds.")
 	}
+
 	return results.Incomplete, "…", l.Sprintf("Incomplete"),
 		l.Sprintf("The search was aborted: in %s, the thresholds have been met at %s so far.", phase, rate)
 }
@@ -151,17 +158,20 @@ func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
 		Value: locale.None,
 		Note:  l.Sprintf("of messages in %s", locale.Clean(c.Phase)),
 	}
+
 	if a.Rate > 0 {
 		top.Value = locale.Rate(a.Rate)
 		if a.LowerBound {
 			top.Value = "≥ " + top.Value
 		}
+
 		if a.Held {
 			top.Note = l.Sprintf("in %s, confirmed by a longer run", locale.Clean(c.Phase))
 		} else {
 			top.Note = l.Sprintf("in %s, not yet confirmed by a longer run", locale.Clean(c.Phase))
 		}
 	}
+
 	of := c.LimitingLatency()
 	latency := doc.Headline{Label: latencyName(l, of), Value: locale.None}
 	if s := c.PlanStep(); s != nil {
@@ -171,6 +181,7 @@ func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
 		}
 		top.Note += l.Sprintf("; throughput %s", locale.Rate(s.Achieved))
 	}
+
 	brokers := doc.Headline{Label: l.Sprintf("Brokers"), Value: locale.None, Note: l.Sprintf("no rate was found to plan with")}
 	if p := c.Plan; p != nil {
 		brokers.Value = formatNodes(l, p, 1)
@@ -185,6 +196,7 @@ func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
 	} else if !c.NoPlan.IsZero() {
 		brokers.Note = l.Message(c.NoPlan)
 	}
+
 	return []doc.Headline{top, latency, kneeHeadline(l, c), brokers}
 }
 
@@ -211,6 +223,7 @@ func latencyName(l locale.Language, of results.CapacityLatency) string {
 	case results.OpDelivery:
 		return l.Sprintf("%s delivery latency", metric)
 	}
+
 	return l.Sprintf("%s send latency", metric)
 }
 
@@ -222,10 +235,12 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 		TextColumns: 1,
 		Head:        l.Headings("Run", "Offered", "Throughput", "p50", "", "Result"),
 	}
+
 	t.Head[4] = locale.Clean(of.Metric)
 	if of.Metric == "p50" {
 		t.Head[4] = "p90"
 	}
+
 	for _, s := range c.Steps {
 		name := locale.Clean(s.Dir)
 		if s.Hold {
@@ -235,9 +250,11 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 			present.Latency(l, of.Operation, of.Of(&s), t.Head[3]), present.Latency(l, of.Operation, of.Of(&s), t.Head[4]),
 			doc.Prose(outcomeText(l, s)))
 	}
+
 	if len(t.Rows) == 0 {
 		return &doc.Section{ID: "runs", Title: l.Sprintf("Runs"), Lead: []string{l.Sprintf("No run finished.")}, Brief: true}
 	}
+
 	return &doc.Section{
 		ID:     "runs",
 		Title:  l.Sprintf("Runs"),
@@ -263,6 +280,7 @@ func machineSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if e.Cores == 0 {
 		return nil
 	}
+
 	return &doc.Section{
 		ID:    "machine",
 		Title: l.Sprintf("Machine"),
@@ -282,9 +300,11 @@ func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 	for _, o := range c.Thresholds {
 		words = append(words, "--threshold", o)
 	}
+
 	for _, s := range c.Workload.Set {
 		words = append(words, "--set", s)
 	}
+
 	number := func(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 	length := func(seconds float64) string { return time.Duration(seconds * float64(time.Second)).String() }
 	if c.MaxRate > 0 {
@@ -293,6 +313,7 @@ func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if c.Inputs.Target > 0 {
 		words = append(words, "--target", number(c.Inputs.Target)+"/s")
 	}
+
 	words = append(words, "--tolerance", number(c.Tolerance), "--headroom", number(c.Inputs.Headroom),
 		"--retention", length(c.Inputs.Retention), "--backlog", number(c.Inputs.Backlog), "--outage", length(c.Inputs.Outage))
 	s := &doc.Section{
@@ -303,6 +324,7 @@ func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if took := c.Finished.Sub(c.Started); took > 0 { // negative until the search has ended
 		s.Lead = []string{l.Sprintf("It took %s.", locale.LongDuration(took))}
 	}
+
 	return s
 }
 
@@ -330,6 +352,7 @@ func latencyCurve(c *results.Capacity) []rateLatency {
 		byRate[s.Rate] = append(byRate[s.Rate],
 			rateLatency{rate: s.Rate, p50: float64(*median), at: top, planned: result != nil && s.Dir == result.Dir})
 	}
+
 	var all []rateLatency
 	for _, rate := range slices.Sorted(maps.Keys(byRate)) {
 		runs := byRate[rate]
@@ -338,10 +361,12 @@ func latencyCurve(c *results.Capacity) []rateLatency {
 		if i := slices.IndexFunc(runs, func(r rateLatency) bool { return r.planned }); i >= 0 {
 			p = runs[i]
 		}
+
 		p.min = runs[0].at
 		p.max = runs[len(runs)-1].at
 		all = append(all, p)
 	}
+
 	return all
 }
 
@@ -352,6 +377,7 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 	if len(curve) == 0 {
 		return nil
 	}
+
 	of := c.LimitingLatency()
 	high := chart.Series{Label: locale.Clean(of.Metric), Style: chart.StatisticStyle(of.Metric)}
 	low := chart.Series{Label: "p50", Style: chart.StatisticStyle("p50")}
@@ -359,11 +385,14 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 		high.Points = append(high.Points, plotter.XY{X: p.rate, Y: max(1, p.at)})
 		low.Points = append(low.Points, plotter.XY{X: p.rate, Y: max(1, p.p50)})
 	}
+
 	ch := &chart.Chart{Name: "capacity", Title: l.Sprintf("%s by offered rate", latencyName(l, of)), Series: []chart.Series{high}}
 	if of.Metric != "p50" {
 		ch.Series = append(ch.Series, low)
 	}
+
 	from, to := rateRange(c)
+
 	for _, kind := range []struct {
 		outcome, label string
 		style          int
@@ -377,10 +406,12 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 				dots.Points = append(dots.Points, plotter.XY{X: s.Rate, Y: max(1, v)})
 			}
 		}
+
 		if len(dots.Points) > 0 {
 			ch.Series = append(ch.Series, dots)
 		}
 	}
+
 	if of.Bound > 0 {
 		ch.Series = append(ch.Series, chart.Series{
 			Label:  l.Sprintf("limit on %s", locale.Clean(of.Metric)),
@@ -388,6 +419,7 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 			Points: plotter.XYs{{X: from, Y: of.Bound}, {X: to, Y: of.Bound}},
 		})
 	}
+
 	if knee, _, ok := kneeRange(c); ok {
 		ch.Series = append(ch.Series,
 			chart.Series{
@@ -398,6 +430,7 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 				Points: plotter.XYs{{X: knee.rate, Y: max(1, knee.at)}},
 			})
 	}
+
 	if c.Result.Rate > 0 {
 		ch.Markers = []chart.Marker{{At: c.Result.Rate, Label: l.Sprintf("highest rate %s", locale.Rate(c.Result.Rate))}}
 		ch.Shades = []chart.Shade{{
@@ -407,6 +440,7 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 			Boxes:   []chart.Box{{From: from, To: c.Result.Rate}},
 		}}
 	}
+
 	ch.X = func(ticks int) chart.Scale { return chart.RateScale(from, to, ticks) }
 	ch.Y = chart.LatencyScale(chart.Range(ch.Series))
 	ch.Description = chart.Describe(l, ch.Series[:1], locale.Micros)
@@ -432,12 +466,14 @@ func addCurve(d *doc.Digest, c *results.Capacity) {
 	if len(all) < 2 || room < 8 {
 		return
 	}
+
 	low := math.Inf(1)
 	high := 1.
 	for _, p := range all {
 		low = min(low, max(1, p.at))
 		high = max(high, p.at)
 	}
+
 	l := o.Lang
 	of := c.LimitingLatency()
 	title := l.Sprintf("%s by offered rate (logarithmic)", latencyName(l, of))
@@ -446,11 +482,14 @@ func addCurve(d *doc.Digest, c *results.Capacity) {
 		low = min(low, max(1, of.Bound))
 		high = max(high, of.Bound)
 	}
+
 	length := func(us float64) int {
 		return 1 + int(math.Round(float64(room-1)*math.Log(max(1, us)/low)/math.Log(max(100, high/low))))
 	}
+
 	d.Block(l.Sprintf("Rates"), true)
 	d.Lines(doc.Essential, o.Paint(tty.Bold, tty.Truncate(title, o.Columns())))
+
 	knee, _, bends := kneeRange(c)
 	for _, p := range all {
 		bar := strings.Repeat("█", length(p.at))
@@ -461,6 +500,7 @@ func addCurve(d *doc.Digest, c *results.Capacity) {
 		} else if of.Bound > 0 {
 			bar = tty.Pad(bar, length(of.Bound)) + "┊"
 		}
+
 		if p.rate == c.Result.Rate {
 			bar = bar + " ← " + l.Lower(l.Sprintf("Highest rate"))
 			rank = doc.Essential
@@ -469,6 +509,7 @@ func addCurve(d *doc.Digest, c *results.Capacity) {
 			bar = bar + " ← " + l.Lower(l.Sprintf("Knee"))
 			rank = doc.Essential
 		}
+
 		d.Lines(rank, tty.Pad(locale.Rate(p.rate), -11)+tty.Pad(locale.Micros(p.at), -9)+" "+bar)
 	}
 }

@@ -23,6 +23,7 @@ func sampleSearch() *results.Capacity {
 			Latency: sends, Latencies: map[string]results.Latency{"rush.send.p99 <= 20ms": sends},
 			Use: results.StepUse{BodyBytes: 1100, StoredBytes: 1304, PeakAnonBytes: 80 << 20}}
 	}
+
 	c := &results.Capacity{
 		Schema: results.CapacitySchema, Workload: results.Workload{Name: "flashsale", File: "flashsale.yaml"}, Profile: results.Profile{
 			Name: "go-single", File: "./prod.yaml", Kind: "go",
@@ -55,20 +56,24 @@ func sampleSearch() *results.Capacity {
 			DiskTotal: 18 * 8.7e12, AnonBytes: 80 << 20, CacheBytes: 2e9, DrainRate: 2e6, BacklogIdle: 0.5, BacklogBusy: 0.55,
 			OutageBacklog: 3.6e8, OutageBusy: 200},
 	}
+
 	c.Steps[7].Hold = true
 	return c
 }
 
 func TestTextAndMarkdown(t *testing.T) {
 	t.Parallel()
+
 	c := sampleSearch()
 	reporttest.Golden(t, "capacity.txt", Text(c, tty.Options{Width: 100}))
 	reporttest.Golden(t, "capacity.md", Markdown(c, locale.English))
+
 	for _, l := range strings.Split(Text(c, tty.Options{Width: 60}), "\n") {
 		if tty.Width(l) > 60 {
 			t.Errorf("a line of %d columns: %s", tty.Width(l), l)
 		}
 	}
+
 	reporttest.Golden(t, "summary.txt", Summary(c, tty.Options{}, "Report: x"))
 	many := sampleSearch()
 	for i := range 60 {
@@ -76,10 +81,12 @@ func TestTextAndMarkdown(t *testing.T) {
 		step.Rate += float64(i)
 		many.Steps = append(many.Steps, step)
 	}
+
 	if text := Summary(many, tty.Options{}); strings.Count(text, "\n") > 30 || !strings.Contains(text, "← highest rate") ||
 		!strings.Contains(text, "76,800/s") || !strings.Contains(text, "Not shown: rates") {
 		t.Errorf("with many rates:\n%s", text)
 	}
+
 	c.Steps = c.Steps[:2]
 	if text := Summary(c, tty.Options{Width: 100}); !strings.Contains(text, "1.10 ms ███ ") {
 		t.Errorf("1.10 ms is far more than 900 µs:\n%s", text)
@@ -88,11 +95,13 @@ func TestTextAndMarkdown(t *testing.T) {
 
 func TestPageOfEveryOutcome(t *testing.T) {
 	t.Parallel()
+
 	changed := func(f func(c *results.Capacity)) *results.Capacity {
 		c := sampleSearch()
 		f(c)
 		return c
 	}
+
 	tests := map[string]struct {
 		c    *results.Capacity
 		want []string
@@ -127,27 +136,33 @@ func TestPageOfEveryOutcome(t *testing.T) {
 			c.Result.Rate = 0.5
 		}), nil},
 	}
+
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			dir := t.TempDir()
 			path, err := Save(tt.c, dir, locale.English)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			page, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			text := reporttest.CheckPage(t, name, page)
 			for _, want := range tt.want {
 				if !strings.Contains(text, want) && !strings.Contains(string(page), want) {
 					t.Errorf("the page lacks %q", want)
 				}
 			}
+
 			if _, err := os.Stat(filepath.Join(dir, "capacity.svg")); (err == nil) != (len(tt.c.Steps) > 0) {
 				t.Errorf("the plot: %v", err)
 			}
+
 			Text(tt.c, tty.Options{})
 		})
 	}
@@ -157,6 +172,7 @@ func TestPageOfEveryOutcome(t *testing.T) {
 // latency of the threshold that was missed, with its limit.
 func TestLimitedByConsumers(t *testing.T) {
 	t.Parallel()
+
 	const threshold = "rush.receive.p50 <= 200ms"
 	c := sampleSearch()
 	c.Latencies = append(c.Latencies,
@@ -164,12 +180,14 @@ func TestLimitedByConsumers(t *testing.T) {
 	c.Result.Missed = 76_800
 	c.Result.LowerBound = true
 	c.Plan.UpperBound = true
+
 	for i := range c.Steps {
 		s := &c.Steps[i]
 		p50 := int64(s.Rate * 5)
 		s.Latencies[threshold] = results.Latency{Count: 1e5, P50: &p50}
 		s.Thresholds = []results.Threshold{{Expression: threshold, Passed: p50 <= 200_000}}
 	}
+
 	text := strings.Join(strings.Fields(Summary(c, tty.Options{Width: 200})), " ")
 	for _, want := range []string{
 		"Brokers at most 9", "extrapolated from 1 broker", "Master brokers: at most 9", "replicas: at most 18",
@@ -179,6 +197,7 @@ func TestLimitedByConsumers(t *testing.T) {
 			t.Errorf("the report lacks %q:\n%s", want, text)
 		}
 	}
+
 	ch := latencyChart(locale.English, c)
 	if first, limit := ch.Series[0].Points[0], ch.Series[len(ch.Series)-1].Points[0]; first.Y != 6000 || limit.Y != 200_000 {
 		t.Errorf("%q begins at %v, with a limit of %v", ch.Title, first, limit.Y)
@@ -190,6 +209,7 @@ func Text(c *results.Capacity, o tty.Options) string { return newDocument(o.Lang
 
 func TestChartShowsWhatWasMet(t *testing.T) {
 	t.Parallel()
+
 	ch := latencyChart(locale.English, sampleSearch())
 	met := 0
 	for _, s := range ch.Series {
@@ -197,6 +217,7 @@ func TestChartShowsWhatWasMet(t *testing.T) {
 			met = len(s.Points)
 		}
 	}
+
 	if met != 5 || len(ch.Shades) != 1 || ch.Shades[0].Boxes[0].To != 38_400 {
 		t.Errorf("%d runs are marked as met, and the shades are %v", met, ch.Shades)
 	}

@@ -16,14 +16,17 @@ func findKnee(curve []rateLatency) (knee rateLatency, found bool) {
 	if len(curve) < 3 {
 		return knee, false
 	}
+
 	first := curve[0]
 	last := curve[len(curve)-1]
+
 	low := math.Inf(1)
 	high := 1.0
 	for _, p := range curve {
 		low = min(low, max(1, p.at))
 		high = max(high, p.at)
 	}
+
 	furthest := 0.1 // a curve that stays closer to the diagonal is a straight line
 	for _, p := range curve[1 : len(curve)-1] {
 		x := math.Log(p.rate/first.rate) / math.Log(last.rate/first.rate)
@@ -34,6 +37,7 @@ func findKnee(curve []rateLatency) (knee rateLatency, found bool) {
 			furthest = x - y
 		}
 	}
+
 	return knee, found && last.at >= 2*max(1, knee.at)
 }
 
@@ -45,6 +49,7 @@ func kneeRange(c *results.Capacity) (knee rateLatency, steep float64, found bool
 	if !found || c.Result.Rate == 0 {
 		return knee, 0, false
 	}
+
 	for _, p := range curve[1:] {
 		switch {
 		case p.rate <= knee.rate && p.max >= 2*max(knee.at, curve[0].at): // an idle target may be slower than at the knee
@@ -55,6 +60,7 @@ func kneeRange(c *results.Capacity) (knee rateLatency, steep float64, found bool
 			steep = p.rate
 		}
 	}
+
 	return knee, steep, steep > 0
 }
 

@@ -8,6 +8,7 @@ import (
 
 func TestFindKnee(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct {
 		latencies []float64 // at 1,000/s, 2,000/s, 4,000/s, …
 		want      float64
@@ -32,6 +33,7 @@ func TestFindKnee(t *testing.T) {
 
 func TestKneeAgreesWithEveryRun(t *testing.T) {
 	t.Parallel()
+
 	for name, tt := range map[string]struct {
 		change func(*results.Capacity)
 		steep  float64

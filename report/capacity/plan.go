@@ -27,6 +27,7 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 	case !exhausted:
 		return l.Sprintf("No monitored resource was exhausted at the limit.")
 	}
+
 	r := c.Resources[0]
 	switch r.Name {
 	case "refusals":
@@ -50,6 +51,7 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 			"busy, %s of them with nodes and generator.",
 			locale.Decimal(r.Used), locale.Decimal(r.Limit), locale.Decimal(r.UsedByRun))
 	}
+
 	return l.Sprintf("%s was the bottleneck: %s of %s.", resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit),
 		resourceCell(l, r.Limit, r.Unit))
 }
@@ -66,6 +68,7 @@ func describeMoreBrokers(l locale.Language, c *results.Capacity) []string {
 	case more == results.MoreBrokersUnknown && c.NodeCores == 0: // for local nodes, the resources say more
 		return []string{l.Sprintf("It is not known whether more brokers would help.")}
 	}
+
 	return nil
 }
 
@@ -93,6 +96,7 @@ func resourceCell(l locale.Language, v float64, unit string) doc.Cell {
 	case "share":
 		return doc.Percent(v)
 	}
+
 	return doc.Count(int64(v))
 }
 
@@ -102,6 +106,7 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 		TextColumns: 1,
 		Head:        l.Headings("Resource", "Used", "Limit", "Share", "Result"),
 	}
+
 	for _, r := range c.Resources {
 		limit := doc.NoValue
 		share := doc.NoValue
@@ -110,6 +115,7 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 			limit = resourceCell(l, r.Limit, r.Unit)
 			share = doc.Percent(r.Used / r.Limit)
 		}
+
 		switch {
 		case r.Exhausted && r.GeneratorSide:
 			word = l.Sprintf("exhausted; shared with the generator")
@@ -120,8 +126,10 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 		case r.Limit == 0 && r.Unit == "bytes/s" && r.Name == "disk":
 			word = l.Sprintf("limit not known: rmqbench calibrate measures it")
 		}
+
 		t.AddIf(r.Exhausted, resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit), limit, share, doc.Prose(word))
 	}
+
 	s := doc.Section{
 		ID:    "resources",
 		Title: l.Sprintf("Bottleneck"),
@@ -136,6 +144,7 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if c.NodeCores == 0 {
 		s.Caveats = []string{l.Sprintf("The search did not start the nodes, so it could not monitor their CPUs and disks.")}
 	}
+
 	return s.With(t)
 }
 
@@ -156,11 +165,13 @@ func planSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if p == nil {
 		return nil
 	}
+
 	s := &doc.Section{ID: "plan", Title: l.Sprintf("Plan for %s", locale.Rate(p.Target)), Brief: true}
 	size := l.Sprintf("messages as in the workload")
 	if m := c.PlanStep(); m != nil && m.Use.BodyBytes > 0 {
 		size = l.Sprintf("messages of %s", locale.Bytes(int64(m.Use.BodyBytes)))
 	}
+
 	s.Caveats = []string{l.Sprintf(
 		"The plan is for %s, a replication factor of %d, and machines like this one. Its assumptions were not measured.",
 		size, max(1, c.Replicas))}
@@ -169,9 +180,11 @@ func planSection(l locale.Language, c *results.Capacity) *doc.Section {
 			l.Sprintf("The limit of the brokers was not reached, so fewer may suffice. Each of them would then need more disk "+
 				"and memory."))
 	}
+
 	for _, one := range slices.Concat(planBrokers(l, c), planDisk(l, c), planMemory(l, c), planDrain(l, c)) {
 		s.Notes = append(s.Notes, one.note(l))
 	}
+
 	return s
 }
 
@@ -208,6 +221,7 @@ func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 	if c.Replicas <= 1 {
 		return []planItem{one}
 	}
+
 	return []planItem{one, {
 		name:     l.Sprintf("Nodes with all replicas"),
 		value:    formatNodes(l, p, c.Replicas),
@@ -219,6 +233,7 @@ func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 func planDisk(l locale.Language, c *results.Capacity) []planItem {
 	p := c.Plan
 	kept := formatPlanTime(l, c.Inputs.Retention)
+
 	m := c.PlanStep()
 	if p.StoredBytes == 0 || m == nil {
 		return []planItem{{
@@ -227,6 +242,7 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 			measured: l.Sprintf("nothing: the brokers did not report how much they stored"),
 		}}
 	}
+
 	size := locale.Bytes(int64(p.StoredBytes))
 	stored := l.Sprintf("run %s: the commit log grew by %s per message; consume queue and index take the rest", locale.Clean(m.Dir),
 		locale.Bytes(int64(m.Use.StoredBytes)))
@@ -235,6 +251,7 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 			"run %s: the commit logs grew by %s for each message of this run, including what others stored meanwhile; less may be enough",
 			locale.Clean(m.Dir), locale.Bytes(int64(m.Use.StoredBytes)))
 	}
+
 	all := l.Sprintf("the rate is constant over the retention period")
 	each := l.Sprintf("%s ÷ %s × %s per message × %s", locale.Rate(p.Target), l.Plural(int64(p.Needed), "broker"), size, kept)
 	each = l.Sprintf("%s ÷ %s, because brokers delete messages early when their disk is fuller", each, locale.Percent(p.DiskUsable))
@@ -255,6 +272,7 @@ func planMemory(l locale.Language, c *results.Capacity) []planItem {
 			measured: l.Sprintf("nothing: the brokers' processes were not monitored"),
 		}}
 	}
+
 	return []planItem{{l.Sprintf("Memory of a broker"), locale.Bytes(int64(p.AnonBytes + p.CacheBytes)),
 		l.Sprintf("%s of anonymous RSS + %s of page cache, for consumers up to 60 s behind", locale.Bytes(int64(p.AnonBytes)),
 			locale.Bytes(int64(p.CacheBytes))),
@@ -269,6 +287,7 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 	if in.Backlog == 0 && in.Outage == 0 {
 		return nil
 	}
+
 	if p.DrainRate == 0 || d == nil {
 		return []planItem{{
 			name:     l.Sprintf("Time to drain a backlog"),
@@ -276,6 +295,7 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 			measured: l.Sprintf("nothing: no backlog was drained in this search"),
 		}}
 	}
+
 	speed := locale.Rate(p.DrainRate)
 	target := locale.Rate(p.Target)
 	from := l.Sprintf("run %s: %s deliveries, %s per second while the consumers were busy", locale.Clean(d.Dir),
@@ -283,6 +303,7 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 	if !d.Done {
 		from = l.Sprintf("%s; some were left at its end", from)
 	}
+
 	all = []planItem{{
 		name:     l.Sprintf("Rate at which a backlog drains"),
 		value:    speed,
@@ -294,13 +315,16 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 	if p.Needed > c.Brokers {
 		all[0].extrapolated = l.Sprintf("there are more consumers when there are more brokers")
 	}
+
 	scaled := func(messages float64) string {
 		return l.Sprintf("%s times the measured backlog drains as fast, even from disk",
 			locale.Decimal(messages*d.PerMessage/float64(max(1, d.Backlog))))
 	}
+
 	busy := func(messages float64) string {
 		return l.Sprintf("%s; consumers are as fast while messages arrive", scaled(messages))
 	}
+
 	if in.Backlog > 0 {
 		size := locale.Count(int64(in.Backlog))
 		all = append(all,
@@ -309,11 +333,13 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 			planItem{l.Sprintf("To drain %s messages while others arrive", size), formatPlanTime(l, p.BacklogBusy),
 				l.Sprintf("%s ÷ (%s − %s)", size, speed, target), from, busy(in.Backlog)})
 	}
+
 	if in.Outage > 0 {
 		away := formatPlanTime(l, in.Outage)
 		all = append(all, planItem{l.Sprintf("To catch up after a consumer outage of %s", away), formatPlanTime(l, p.OutageBusy),
 			l.Sprintf("%s × %s ÷ (%s − %s)", target, away, speed, target), from, busy(p.OutageBacklog)})
 	}
+
 	return all
 }
 
@@ -329,5 +355,6 @@ func formatPlanTime(l locale.Language, seconds float64) string {
 	case seconds >= math.MaxInt32:
 		return l.Sprintf("more than 60 years")
 	}
+
 	return strings.TrimSuffix(strings.TrimSuffix(locale.LongDuration(time.Duration(seconds*float64(time.Second))), " 0 s"), " 0 min")
 }

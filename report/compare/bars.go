@@ -22,6 +22,7 @@ func BarsSVG(title string, rows []string, panels []BarPanel) []byte {
 	for i := range rows {
 		c.Shades = append(c.Shades, chart.Shade{Style: i, Opacity: 0.85})
 	}
+
 	var sentences []string
 	for _, p := range panels {
 		bars := make([][]chart.Segment, len(rows))
@@ -33,6 +34,7 @@ func BarsSVG(title string, rows []string, panels []BarPanel) []byte {
 		}
 		c.AddStacks(p.Title, p.Format, bars)
 	}
+
 	c.Description = strings.Join(sentences, " ")
 	return c.SVG(chart.Wide, c.Name, true)
 }

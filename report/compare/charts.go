@@ -41,6 +41,7 @@ func (c *Comparison) runsChart() *chart.Chart {
 	if !ok {
 		return nil
 	}
+
 	lines := make([]chart.Series, len(c.variants), len(c.variants)+1)
 	framed := chart.Series{Label: c.l.Sprintf("invalid measurement"), Style: chart.Invalid, Dots: true, Rings: true}
 	runs := slices.SortedStableFunc(slices.Values(c.countedRuns()), byStart)
@@ -51,6 +52,7 @@ func (c *Comparison) runsChart() *chart.Chart {
 			if !ok || math.IsInf(v, 1) {
 				v = chart.Gap
 			}
+
 			at := plotter.XY{X: float64(slices.Index(runs, g) + 1), Y: v}
 			lines[i].Points = append(lines[i].Points, at)
 			if g.Run.Verdict.Status != results.Valid {
@@ -58,9 +60,11 @@ func (c *Comparison) runsChart() *chart.Chart {
 			}
 		}
 	}
+
 	if len(framed.Points) > 0 {
 		lines = append(lines, framed)
 	}
+
 	return present.RunsChart(c.l, "compare-runs",
 		c.l.Sprintf("%s of every run, in chronological order", locale.Clean(m.Name)), m, lines)
 }
@@ -71,6 +75,7 @@ func (c *Comparison) overlayChart(name, title string, of func(*timeline.Timeline
 	for _, r := range c.runs() {
 		end = max(end, r.End)
 	}
+
 	ch := &chart.Chart{
 		Name:   name,
 		Title:  title,
@@ -93,6 +98,7 @@ func (c *Comparison) seriesOfRuns(of func(*timeline.Timeline) plotter.XYs) []cha
 			}
 		}
 	}
+
 	return out
 }
 
@@ -120,6 +126,7 @@ func nodeSum(of func(results.NodePoint) float64) func(*timeline.Timeline) plotte
 					found = true
 				}
 			}
+
 			if !found {
 				return chart.Gap
 			}
@@ -140,6 +147,7 @@ func (c *Comparison) percentileChart(name, title, log string) *chart.Chart {
 		most = max(most, h.TotalCount()+failed)
 		return timeline.PercentileCurve(h, failed)
 	})
+
 	ch := &chart.Chart{Name: name, Title: title, Series: lines, X: func(int) chart.Scale { return chart.PercentileScale(most) }}
 	return ch.Fit(c.l, chart.Latencies)
 }

@@ -67,8 +67,10 @@ func New(recs []*results.Record, opt Options) (*Comparison, error) {
 	if len(recs) < 2 {
 		return nil, i18n.Errorf("%w, got %d", ErrTooFewRuns, len(recs))
 	}
+
 	all := present.Map(recs, func(r *results.Record) *timeline.Timeline { return timeline.Read(opt.Lang, r) })
 	opt.MinEffect = cmp.Or(opt.MinEffect, 0.05)
+
 	c := &Comparison{l: opt.Lang, opt: opt}
 	if opt.NoiseFloor {
 		if err := c.splitRuns(all); err != nil {
@@ -77,11 +79,14 @@ func New(recs []*results.Record, opt Options) (*Comparison, error) {
 	} else {
 		c.groupRuns(all)
 	}
+
 	c.collectWarnings(all)
 	if err := CheckComparable(opt.Lang, runsOf(all)); err != nil && !opt.Force {
 		return nil, err
 	}
+
 	c.collectMetrics()
+
 	if opt.Metric != "" {
 		switch err := CheckMetric(opt.Metric, c.metrics); {
 		case err != nil && !opt.MetricFallback:
@@ -91,6 +96,7 @@ func New(recs []*results.Record, opt Options) (*Comparison, error) {
 				c.l.Sprintf("Not every variant has %s, so the conclusion is about another metric.", locale.Clean(opt.Metric)))
 		}
 	}
+
 	return c, nil
 }
 
@@ -100,11 +106,14 @@ func (c *Comparison) collectMetrics() {
 		s.values = map[string][]float64{}
 		for _, g := range s.countedRuns() {
 			g.AddPercentiles(append([]string{c.opt.Metric}, c.opt.Percentiles...)...)
+
 			for _, m := range g.Metrics() {
 				if m.Name != c.opt.Metric && !isComparedByDefault(&g.Run, m) {
 					continue
 				}
+
 				s.values[m.Name] = append(s.values[m.Name], m.Value)
+
 				if !known[m.Name] {
 					known[m.Name] = true
 					m.Value = 0
@@ -113,6 +122,7 @@ func (c *Comparison) collectMetrics() {
 			}
 		}
 	}
+
 	for _, m := range c.metrics {
 		for _, s := range c.variants {
 			for _, g := range s.countedRuns() {
@@ -156,6 +166,7 @@ func (c *Comparison) Differences() []Difference {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -262,6 +273,7 @@ func CheckMetric(name string, metrics []results.Metric) error {
 	if results.LookupMetric(name).Scope == results.OfLedger {
 		return i18n.Errorf("%w: %s was not checked in these runs; add a threshold on it to the workload", ErrNoMetric, name)
 	}
+
 	distance := func(m results.Metric) int { return levenshtein.ComputeDistance(name, m.Name) }
 	all := slices.Clone(metrics)
 	slices.SortStableFunc(all, func(a, b results.Metric) int { return distance(a) - distance(b) })
@@ -319,6 +331,7 @@ func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
 			return c.metrics[i], true
 		}
 	}
+
 	return results.Metric{}, false
 }
 
@@ -333,6 +346,7 @@ func (c *Comparison) allVariantsHave(name string) bool {
 			unbounded++
 		}
 	}
+
 	return unbounded < len(c.variants)
 }
 

@@ -42,10 +42,12 @@ func (s testRun) open(t *testing.T) *results.Record {
 
 func compareRuns(t *testing.T, variants ...testRun) *Comparison {
 	t.Helper()
+
 	var recs []*results.Record
 	for _, s := range variants {
 		recs = append(recs, s.open(t))
 	}
+
 	c, err := New(recs, Options{Force: true})
 	if err != nil {
 		t.Fatal(err)
@@ -57,6 +59,7 @@ func compareRuns(t *testing.T, variants ...testRun) *Comparison {
 // worse than one that has it, and a comparison says so first.
 func TestUnboundedPercentileIsWorse(t *testing.T) {
 	t.Parallel()
+
 	row := regexp.MustCompile(`(?m)^\| Send p99 ↓ \| [0-9.]+ .s \| n/a \(errors\) \| – \|( ▼ worse \|)?$`)
 	var variants []testRun
 	for i := range 5 {
@@ -64,6 +67,7 @@ func TestUnboundedPercentileIsWorse(t *testing.T) {
 		if i != 0 && i != 4 {
 			continue
 		}
+
 		c := compareRuns(t, variants...)
 		if found := row.FindStringSubmatch(c.Markdown()); found == nil || (found[1] != "") != (i == 4) {
 			t.Errorf("%d runs of each: %q in %s", i+1, found, c.Markdown())
@@ -77,6 +81,7 @@ func TestUnboundedPercentileIsWorse(t *testing.T) {
 // A requested metric exists even if it is unbounded in every variant.
 func TestHeadlineUnboundedEverywhere(t *testing.T) {
 	t.Parallel()
+
 	recs := []*results.Record{
 		testRun{"a", 1, 0, reporttest.FailHalfOfRush}.open(t), testRun{"b", 1, 1, reporttest.FailHalfOfRush}.open(t),
 	}
@@ -101,6 +106,7 @@ func fiveOfEach(t *testing.T) []*results.Record {
 
 func TestComparisonPage(t *testing.T) {
 	t.Parallel()
+
 	slow := reporttest.Healthy()
 	slow.Profile = "java-single"
 	slow.Slower = 2.3
@@ -108,6 +114,7 @@ func TestComparisonPage(t *testing.T) {
 	nothing := reporttest.Healthy()
 	silent.Phases = []reporttest.Phase{{Name: "nothing", Seconds: 5}}
 	nothing.Phases = nil
+
 	for name, recs := range map[string][]*results.Record{
 		"two":     {reporttest.Healthy().Open(t, "healthy"), slow.Open(t, "slow")},
 		"hostile": {reporttest.Hostile().Open(t, "hostile"), reporttest.Hostile().Open(t, "hostile")},
@@ -120,26 +127,31 @@ func TestComparisonPage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var b bytes.Buffer
 		if err := c.HTML(&b); err != nil {
 			t.Fatal(err)
 		}
+
 		text := reporttest.CheckPage(t, name, b.Bytes())
 		for _, g := range c.variants {
 			if !strings.Contains(text, g.label) {
 				t.Errorf("%s: group %q is not named", name, g.label)
 			}
 		}
+
 		for _, f := range c.charts() {
 			if !strings.Contains(text, f.Title) {
 				t.Errorf("%s: plot %q is not there", name, f.Title)
 			}
 		}
+
 		header, _, _ := strings.Cut(b.String(), "<main>")
 		if name == "two" &&
 			!(strings.Contains(header, "Send latency by percentile") && strings.Contains(header, "End-to-end latency by percentile")) {
 			t.Error("the page does not lead with the percentile curves")
 		}
+
 		if look := os.Getenv("REPORT_LOOK"); look != "" {
 			if err := os.WriteFile(filepath.Join(look, "compare-"+name+".html"), b.Bytes(), 0o600); err != nil {
 				t.Fatal(err)
@@ -150,16 +162,20 @@ func TestComparisonPage(t *testing.T) {
 
 func TestVariantNames(t *testing.T) {
 	t.Parallel()
+
 	version := func(v string) func(*results.Run) { return func(r *results.Run) { r.Tool.Version = v } }
 	driver := func(d string) func(*results.Run) { return func(r *results.Run) { r.Driver = d } }
+
 	step := func(scale string) func(*results.Run) { // of a capacity search
 		return func(r *results.Run) {
 			r.Workload.Set = append(r.Workload.Set, "scale="+scale, "thresholds=[lost == "+scale+"]")
 		}
 	}
+
 	flush := func(mode string) func(*results.Run) {
 		return func(r *results.Run) { r.Profile.Settings["flushDiskType"] = mode }
 	}
+
 	for _, c := range []struct {
 		sides []testRun
 		want  string
@@ -194,12 +210,14 @@ func alternatingRuns(a, b string, slowA, slowB []float64) []testRun {
 		}
 		all = append(all, pair...)
 	}
+
 	return all
 }
 
 // A doubled latency is detected, an equal one is not, and single runs prove nothing.
 func TestResults(t *testing.T) {
 	t.Parallel()
+
 	steady := []float64{1, 1.02, 0.98, 1.01, 0.99}
 	slow := []float64{2, 2.04, 1.96, 2.02, 1.98}
 	same := []float64{0.99, 1.01, 1.02, 0.98, 1}
@@ -220,6 +238,7 @@ func TestResults(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+
 			c := compareRuns(t, tt.sides...)
 			found := 0
 			for _, d := range c.Differences() {
@@ -230,6 +249,7 @@ func TestResults(t *testing.T) {
 					}
 				}
 			}
+
 			text := c.Text(tty.Options{Width: 100})
 			text = strings.Join(strings.Fields(text), " ")
 			for _, want := range tt.want {
@@ -237,6 +257,7 @@ func TestResults(t *testing.T) {
 					t.Errorf("no %q in\n%s", want, text)
 				}
 			}
+
 			if found != 1 || strings.Contains(text, "warm-up") {
 				t.Errorf("found %d times, or warm-up is compared:\n%s", found, text)
 			}
@@ -248,6 +269,7 @@ func TestResults(t *testing.T) {
 // about.
 func TestCompareWarnings(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		name, warning string
 		refused       bool
@@ -299,11 +321,13 @@ func TestCompareWarnings(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+
 			variants := []testRun{{"go", 1, 0, nil}, {"java", 1, 5, tt.edit}}
 			_, err := New([]*results.Record{variants[0].open(t), variants[1].open(t)}, Options{})
 			if errors.Is(err, ErrNotComparable) != tt.refused || (tt.refused && !strings.Contains(err.Error(), tt.warning)) {
 				t.Errorf("refused: %v", err)
 			}
+
 			cmp := compareRuns(t, variants...)
 			text := strings.ReplaceAll(cmp.Markdown(), `\`, "")
 			if strings.Count(text, tt.warning) != 1 || strings.Contains(text, "Not comparable") != tt.refused {
@@ -315,21 +339,25 @@ func TestCompareWarnings(t *testing.T) {
 
 func TestInvalidInput(t *testing.T) {
 	t.Parallel()
+
 	rec := testRun{"go", 1, 0, nil}.open(t)
 	if _, err := New([]*results.Record{rec}, Options{}); !errors.Is(err, ErrTooFewRuns) {
 		t.Errorf("one run: %v", err)
 	}
+
 	unpacked := *rec
 	unpacked.Dir = t.TempDir()
 	if _, err := New([]*results.Record{rec, &unpacked}, Options{}); !errors.Is(err, ErrNotComparable) ||
 		!strings.Contains(err.Error(), "given twice") {
 		t.Errorf("same run twice: %v", err)
 	}
+
 	other := testRun{"java", 1, 1, nil}.open(t)
 	if _, err := New([]*results.Record{rec, other}, Options{Metric: "rsh.send.p99"}); !errors.Is(err, ErrNoMetric) ||
 		!strings.Contains(err.Error(), "rush.send.p99") {
 		t.Errorf("a metric that is not there: %v", err)
 	}
+
 	calm := testRun{"java", 1, 2, func(r *results.Run) { r.Phases = r.Phases[:2] }}.open(t)
 	c, err := New([]*results.Record{rec, calm}, Options{Metric: "rush.send.p99"})
 	if err != nil || !strings.Contains(c.Text(tty.Options{Width: 200}), "Not every variant has rush.send.p99") {
@@ -344,6 +372,7 @@ func TestInvalidInput(t *testing.T) {
 // of their series.
 func TestVariantsNamedBySeries(t *testing.T) {
 	t.Parallel()
+
 	var recs []*results.Record
 	for i := range 4 {
 		rec := testRun{"go", 1, i, nil}.open(t)
@@ -354,6 +383,7 @@ func TestVariantsNamedBySeries(t *testing.T) {
 		rec.Dir = dir
 		recs = append(recs, rec)
 	}
+
 	recs[1].Dir, recs[3].Dir = filepath.Dir(recs[0].Dir)+"/1", filepath.Dir(recs[2].Dir)+"/3"
 	c, err := New(recs, Options{})
 	if err != nil || len(c.variants) != 2 || c.variants[0].label != "go monday" || c.variants[1].label != "go tuesday" {
@@ -364,23 +394,28 @@ func TestVariantsNamedBySeries(t *testing.T) {
 // TestNoiseFloor: the same target on both variants, in the order A B B A.
 func TestNoiseFloor(t *testing.T) {
 	t.Parallel()
+
 	var recs []*results.Record
 	for i, slow := range []float64{1, 1.03, 0.98, 1.01, 0.99, 1.02, 1, 0.97} {
 		recs = append(recs, testRun{"go", slow, i, nil}.open(t))
 	}
+
 	c, err := New(recs, Options{NoiseFloor: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var order []string
 	for _, s := range c.variants {
 		for _, r := range s.runs {
 			order = append(order, r.Run.ID)
 		}
 	}
+
 	if got := strings.Join(order, " "); got != "go-0 go-3 go-4 go-7 go-1 go-2 go-5 go-6" {
 		t.Errorf("sides: %s", got)
 	}
+
 	text := c.Text(tty.Options{Width: 100})
 	for _, want := range []string{
 		"Noise floor", "With 4 runs per variant, the minimum detectable change in rush.send.p99", "Detectable", "= as expected",
@@ -389,6 +424,7 @@ func TestNoiseFloor(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
+
 	recs = append(recs, testRun{"go", 1, 8, nil}.open(t),
 		testRun{"go", 1, 9, func(r *results.Run) { r.Phases[2].Operations[0].Latency.P99 = nil }}.open(t))
 	c, err = New(recs, Options{NoiseFloor: true, Metric: "rush.send.p99"})
@@ -400,6 +436,7 @@ func TestNoiseFloor(t *testing.T) {
 // matrixRuns are two targets with two sizes and two flush modes; one is missing.
 func matrixRuns(t *testing.T) []*results.Record {
 	t.Helper()
+
 	var recs []*results.Record
 	for i, size := range []string{"1KiB", "4KiB"} {
 		for j, flush := range []string{"ASYNC_FLUSH", "SYNC_FLUSH"} {
@@ -412,6 +449,7 @@ func matrixRuns(t *testing.T) []*results.Record {
 			}
 		}
 	}
+
 	return recs[:7]
 }
 
@@ -419,6 +457,7 @@ func matrixRuns(t *testing.T) []*results.Record {
 // The settings java.* are no difference between a Java and a Go target.
 func TestNamesWithJavaSettings(t *testing.T) {
 	t.Parallel()
+
 	variant := func(kind string, order int, set ...string) testRun {
 		return testRun{kind, 1, order, func(r *results.Run) {
 			r.Profile.Name = kind
@@ -426,6 +465,7 @@ func TestNamesWithJavaSettings(t *testing.T) {
 			r.Workload.Set = set
 		}}
 	}
+
 	c := compareRuns(t, variant("go", 0), variant("java", 1, "java.heap=1g", "java.version=4.9.7"),
 		variant("java", 2, "java.heap=1g", "java.version=5.5.0"))
 	for i, want := range []string{"go", "java 4.9.7", "java 5.5.0"} {
@@ -437,11 +477,13 @@ func TestNamesWithJavaSettings(t *testing.T) {
 
 func TestSummaryOfFiveSystemsHasARowForEach(t *testing.T) {
 	t.Parallel()
+
 	names := []string{"go", "java", "kafka", "rabbitmq", "artemis"}
 	var runs []testRun
 	for i, name := range names {
 		runs = append(runs, testRun{name, float64(1 + i), i, func(r *results.Run) { r.Profile.Name = name }})
 	}
+
 	text := compareRuns(t, runs...).Summary(tty.Options{}, "")
 	for _, name := range names {
 		if !strings.Contains(text, "\n  "+name+"  ") {
@@ -452,6 +494,7 @@ func TestSummaryOfFiveSystemsHasARowForEach(t *testing.T) {
 
 func TestNamesOfSettings(t *testing.T) {
 	t.Parallel()
+
 	recs := []*results.Record{
 		testRun{"go", 1, 0, func(r *results.Run) { r.Workload.Set = nil }}.open(t),
 		testRun{"go", 2, 2, func(r *results.Run) { r.Workload.Set = []string{"broker.storePathRootDir=@team/*x*"} }}.open(t),
@@ -474,33 +517,41 @@ func TestNamesOfSettings(t *testing.T) {
 // cell in its place.
 func TestMatrix(t *testing.T) {
 	t.Parallel()
+
 	recs := matrixRuns(t)
 	c, err := New(recs, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rows, column, ok := c.axes()
 	if !ok || column.name != "Target" || len(rows) != 2 {
 		t.Fatalf("%v %s %d", ok, column.name, len(rows))
 	}
+
 	m, _ := findMetric(c.metrics, "rush.send.p50")
 	table := c.matrix(m, rows, column)
 	if got := strings.Join(table.Head, "|"); got != "size|flushDiskType|go|java" {
 		t.Errorf("head %s", got)
 	}
+
 	for i, want := range []string{"1KiB|ASYNC_FLUSH", "1KiB|SYNC_FLUSH", "4KiB|ASYNC_FLUSH", "4KiB|SYNC_FLUSH"} {
 		if got := strings.Join(table.Rows[i].Texts()[:2], "|"); got != want {
 			t.Errorf("row %d is %s", i, got)
 		}
 	}
+
 	if strings.ContainsAny(fmt.Sprint(table.Rows), "▲▼") || table.Rows[3].Cells[2].Heat != 0 {
 		t.Errorf("one run of each is called better or worse: %v", table.Rows)
 	}
+
 	c.enoughRuns = true
+
 	for _, s := range c.variants {
 		v := s.values[m.Name][0]
 		s.values[m.Name] = []float64{v, 0.98 * v, 1.01 * v, 0.99 * v, 1.02 * v}
 	}
+
 	checkAgainstFirst(t, c)
 	table = c.matrix(m, rows, column)
 	last := table.Rows[3]
@@ -508,16 +559,20 @@ func TestMatrix(t *testing.T) {
 		!strings.HasPrefix(table.Rows[0].Cells[2].Text, "▲ ") {
 		t.Errorf("cells %v", table.Rows)
 	}
+
 	c.variants[1].values[m.Name] = c.variants[0].values[m.Name]
 	if tied := c.matrix(m, rows, column).Rows; strings.Count(fmt.Sprint(tied), "▲") != 2 {
 		t.Errorf("of two that are best, not both are marked: %v", tied)
 	}
+
 	for _, s := range c.variants {
 		s.values[m.Name] = []float64{1000, 1001, 1002, 1003, 1004, 1005}
 	}
+
 	if same := c.matrix(m, rows, column).Rows; strings.ContainsAny(fmt.Sprint(same), "▲▼") || same[0].Cells[2].Heat != 0 {
 		t.Errorf("cells that do not differ are marked: %v", same)
 	}
+
 	lines := strings.Split(strings.TrimSpace(c.CSV()), "\n")
 	if !strings.HasPrefix(lines[0], "side,Target,size,flushDiskType,metric,phase,unit,better,runs,median,") ||
 		strings.Count(c.CSV(), "rush.send.p50,") != 7 {
@@ -528,11 +583,13 @@ func TestMatrix(t *testing.T) {
 // checkAgainstFirst checks that the ratios which a matrix omits are in collapsed tables.
 func checkAgainstFirst(t *testing.T, c *Comparison) {
 	t.Helper()
+
 	v := c.document()
 	i := slices.IndexFunc(v.Sections, func(s doc.Section) bool { return s.ID == "against" })
 	if i < 0 {
 		t.Fatal("no side is held against the first")
 	}
+
 	for _, table := range v.Sections[i].Tables {
 		for _, r := range table.Rows {
 			line := strings.Join(r.Texts(), "|")
@@ -542,15 +599,18 @@ func checkAgainstFirst(t *testing.T, c *Comparison) {
 			}
 		}
 	}
+
 	t.Errorf("no interval, or no word, for java in %v", v.Sections[i].Tables)
 }
 
 func TestMetricLabels(t *testing.T) {
 	t.Parallel()
+
 	rush := &results.Phase{Name: "rush"}
 	of := func(o results.Operation, suffix string) results.Metric {
 		return o.Metric(rush, suffix, 0, "", results.Neither)
 	}
+
 	send := results.Operation{Name: results.OpSend}
 	for want, m := range map[string]results.Metric{
 		"rush: send p99": of(send, "p99"), "rush: send p99.9": of(send, "p99.9"),
@@ -568,11 +628,13 @@ func TestMetricLabels(t *testing.T) {
 			t.Errorf("%s is %q, want %q", m.Name, got, want)
 		}
 	}
+
 	for name, want := range map[string]string{"kill.server": "强杀：新建生产者中断时长", "delay.server": "网络延迟：新建生产者中断时长"} {
 		if got := locale.MetricLabel(locale.Chinese, results.Metric{Name: name}); got != want {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
 	}
+
 	for _, m := range (testRun{"go", 1, 0, nil}).open(t).Metrics() {
 		if label := locale.MetricLabel(locale.English, m); strings.Contains(label, ".p") || strings.HasSuffix(label, ": ") {
 			t.Errorf("%s has no label for people: %q", m.Name, label)
@@ -583,13 +645,16 @@ func TestMetricLabels(t *testing.T) {
 // If some runs never caught up with a backlog, the others do not represent their variant.
 func TestMetricsThatRunsLack(t *testing.T) {
 	t.Parallel()
+
 	caughtUp := func(millis int64) func(*results.Run) {
 		return func(r *results.Run) { r.Phases[2].CatchUp = &results.CatchUp{Backlog: 5000, Millis: millis, Rate: 100} }
 	}
+
 	var variants []testRun
 	for i, millis := range []int64{30_000, -1, 30_100, -1, 30_200} {
 		variants = append(variants, testRun{"a", 1, 2 * i, caughtUp(40_000 + int64(i))}, testRun{"b", 1, 2*i + 1, caughtUp(millis)})
 	}
+
 	c := compareRuns(t, variants...)
 	all := c.Differences()
 	d := difference(t, all, "rush.catchUp")
@@ -606,6 +671,7 @@ func TestMetricsThatRunsLack(t *testing.T) {
 // A problem that all runs share is listed once.
 func TestUnreadableRuns(t *testing.T) {
 	t.Parallel()
+
 	recs := []*results.Record{testRun{"a", 1, 0, nil}.open(t), testRun{"b", 1, 1, nil}.open(t), testRun{"b", 1, 2, nil}.open(t)}
 	for i, r := range recs {
 		r.Problems = []i18n.Message{{Text: "The timeline is missing."}}
@@ -613,6 +679,7 @@ func TestUnreadableRuns(t *testing.T) {
 			r.Problems = append(r.Problems, i18n.Message{Text: "The log send.hlog is missing."})
 		}
 	}
+
 	c, err := New(recs, Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -625,6 +692,7 @@ func TestUnreadableRuns(t *testing.T) {
 // A variant that delivers only its fast messages is not simply shown as faster.
 func TestUnreceivedMessagesAreShown(t *testing.T) {
 	t.Parallel()
+
 	var variants []testRun
 	for i := range 5 {
 		variants = append(variants, testRun{"a", 1, 2 * i, nil}, testRun{"b", 1, 2*i + 1, func(r *results.Run) {
@@ -635,6 +703,7 @@ func TestUnreceivedMessagesAreShown(t *testing.T) {
 			}
 		}})
 	}
+
 	text := compareRuns(t, variants...).Text(tty.Options{Width: 160})
 	if rows := regexp.MustCompile(`(?m)^ *Share not received ↓ +0% +75.*▼ worse$`).FindAllString(text, -1); len(rows) != 1 ||
 		strings.Count(text, "Share not received") != 1 {
@@ -654,13 +723,16 @@ func difference(t *testing.T, all []Difference, name string) Difference {
 // A run without a backlog counts with a catch-up time of 0.
 func TestRunsWithoutABacklog(t *testing.T) {
 	t.Parallel()
+
 	behind := func(millis int64) func(*results.Run) {
 		return func(r *results.Run) { r.Phases[2].CatchUp = &results.CatchUp{Backlog: 5000, Millis: millis, Rate: 100} }
 	}
+
 	var variants []testRun
 	for i, edit := range []func(*results.Run){nil, behind(9000), nil, nil, nil} {
 		variants = append(variants, testRun{"a", 1, 2 * i, behind(40_000)}, testRun{"b", 1, 2*i + 1, edit})
 	}
+
 	if d := difference(t, compareRuns(t, variants...).Differences(), "rush.catchUp"); d.Result != stats.Better || len(d.Runs) != 5 {
 		t.Errorf("time to catch up: %+v", d)
 	}
@@ -669,16 +741,20 @@ func TestRunsWithoutABacklog(t *testing.T) {
 // A single run gives no interval, however many runs the other variant has.
 func TestRatioOfOneRun(t *testing.T) {
 	t.Parallel()
+
 	e := stats.Effect{Base: 1, Other: 2, Ratio: 2, Low: 1.5, High: 2.5}
 	for runs, want := range map[[2]int]string{{1, 5}: "2×", {5, 1}: "2×", {2, 2}: "2× (1.50–2.50)"} {
 		if got := RatioText(e, runs[0], runs[1]); got != want {
 			t.Errorf("%d runs against %d: %s, want %s", runs[1], runs[0], got, want)
 		}
 	}
+
 	if got := RatioText(stats.Effect{Other: 1, Ratio: math.Inf(1)}, 2, 2); got != "from 0" {
 		t.Errorf("a ratio to nothing is %q", got)
 	}
+
 	table := compareRuns(t, testRun{"a", 1, 0, reporttest.FailHalfOfRush}, testRun{"b", 1, 1, nil}).CSV()
+
 	// p99 of a is unbounded
 	for _, want := range []string{
 		`rush\.send\.p50,rush,us,lower,1,[\d.]+,[\d.]+,,,1,`, `rush\.send\.p99,rush,us,lower,1,[\d.]+,,,,1,`,
@@ -693,25 +769,30 @@ func TestRatioOfOneRun(t *testing.T) {
 // one run only, which no median shows.
 func TestLossesOverrideSpeed(t *testing.T) {
 	t.Parallel()
+
 	var variants []testRun
 	for i := range 5 {
 		variants = append(variants, testRun{"a", 2, 2 * i, nil}, testRun{"b", 1, 2*i + 1, nil})
 	}
+
 	if text := compareRuns(t, variants...).Markdown(); !strings.Contains(text, "**▲ Better**") ||
 		strings.Contains(text, "The threshold") {
 		t.Fatalf("without a loss: %s", text)
 	}
+
 	variants[3].edit = func(r *results.Run) {
 		r.Ledger.Lost = 1526
 		r.Ledger.Corrupt = 2
 		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "1526"}, {Expression: "acked > 1", Passed: true}}
 	}
+
 	c := compareRuns(t, variants...)
 	const harm = "Acknowledged messages were lost: 1,526 in 1 of 5 runs of b. Messages arrived corrupt: 2 in 1 of 5 runs " +
 		"of b. Checks failed in 1 of 5 runs of b. b's rush.send.p99 is 0."
 	if !strings.HasPrefix(c.Conclusion(), harm) {
 		t.Errorf("the answer: %s", c.Conclusion())
 	}
+
 	for _, want := range []string{
 		"**✗ Messages lost** – " + harm, "| ✗ failed | lost == 0 | 1 of 5 runs of b |", "| b-3 | FAIL, 1,526 lost |",
 	} {
@@ -719,6 +800,7 @@ func TestLossesOverrideSpeed(t *testing.T) {
 			t.Errorf("no %q in %s", want, c.Markdown())
 		}
 	}
+
 	if summary := c.Summary(tty.Options{Width: 80}, ""); !strings.Contains(summary, "✗ failed  lost == 0") {
 		t.Errorf("the summary lacks the threshold:\n%s", summary)
 	}
@@ -726,10 +808,12 @@ func TestLossesOverrideSpeed(t *testing.T) {
 
 func TestMetricFallback(t *testing.T) {
 	t.Parallel()
+
 	recs := []*results.Record{testRun{"a", 1, 0, nil}.open(t), testRun{"b", 2, 1, nil}.open(t)}
 	if _, err := New(recs, Options{Metric: "kill.server"}); !errors.Is(err, ErrNoMetric) {
 		t.Errorf("without it: %v", err)
 	}
+
 	c, err := New(recs, Options{Metric: "kill.server", MetricFallback: true})
 	if err != nil {
 		t.Fatal(err)
@@ -741,6 +825,7 @@ func TestMetricFallback(t *testing.T) {
 
 func TestNoisyComparisonIsInconclusive(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		a, b      []float64
 		text, csv string
@@ -753,6 +838,7 @@ func TestNoisyComparisonIsInconclusive(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		_, p99, _ := strings.Cut(comparison.CSV(), "b,b,rush.send.p99")
 		p99, _, _ = strings.Cut(p99, "\n")
 		if !strings.Contains(comparison.Text(tty.Options{}), c.text) || !strings.Contains(p99, c.csv) {
@@ -773,6 +859,7 @@ func TestNodeSumExcludesGenerators(t *testing.T) {
 
 func TestCompareText(t *testing.T) {
 	t.Parallel()
+
 	two := compareRuns(t, testRun{"go-single", 1, 0, nil}, testRun{"java-single", 2, 5, func(r *results.Run) { r.Driver = "wire" }})
 	reporttest.Golden(t, "compare-two.txt", two.Text(tty.Options{}))
 	reporttest.Golden(t, "summary-two.txt", two.Summary(tty.Options{}, "", "Comparison: x"))
@@ -780,6 +867,7 @@ func TestCompareText(t *testing.T) {
 		strings.Count(text, "\n") > 30 {
 		t.Errorf("with the verdict of its runs:\n%s", text)
 	}
+
 	reporttest.Golden(t, "compare-two.md", two.Markdown())
 	many := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"java", 2, 1, nil}, testRun{"go", 1.2, 2, nil},
 		testRun{"java", 2.2, 3, nil})
@@ -800,6 +888,7 @@ func TestLongNamesAreCut(t *testing.T) {
 
 func TestNamesStayWhole(t *testing.T) {
 	t.Parallel()
+
 	var variants []testRun
 	for i := range 8 {
 		set := func(r *results.Run) {
@@ -807,6 +896,7 @@ func TestNamesStayWhole(t *testing.T) {
 		}
 		variants = append(variants, testRun{"go", 1, i, set})
 	}
+
 	c := compareRuns(t, variants...)
 	for _, width := range []int{40, 60, 80, 100} {
 		text := c.Text(tty.Options{Width: width})
@@ -814,6 +904,7 @@ func TestNamesStayWhole(t *testing.T) {
 		if strings.Contains(tables, "…") || !strings.Contains(tables, "Acknowledged") {
 			t.Errorf("in %d columns:\n%s", width, tables)
 		}
+
 		for l := range strings.Lines(text) {
 			if tty.Width(strings.TrimSuffix(l, "\n")) > width {
 				t.Errorf("more than %d columns: %s", width, l)
@@ -825,6 +916,7 @@ func TestNamesStayWhole(t *testing.T) {
 // Systems with their own drivers are one dimension, and unequal promises are named with the conclusion.
 func TestSystems(t *testing.T) {
 	t.Parallel()
+
 	peer := func(system, level string) func(*results.Run) {
 		return func(r *results.Run) {
 			r.Profile.System = system
@@ -834,6 +926,7 @@ func TestSystems(t *testing.T) {
 				"%s does not offer %s in the server, so the client does that work", system, "x"))
 		}
 	}
+
 	for level, unequal := range map[string]bool{"memory": false, "fsync": true, "": true} {
 		c := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"k", 2, 1, peer("kafka", "memory")},
 			testRun{"a", 3, 2, peer("artemis", level)})
@@ -850,14 +943,17 @@ func TestSystems(t *testing.T) {
 
 func TestMatrixHasMeanAndMax(t *testing.T) {
 	t.Parallel()
+
 	c, err := New(matrixRuns(t), Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	summary := c.Summary(tty.Options{}, "")
 	if !strings.Contains(strings.Join(strings.Fields(summary), " "), "Send latency in rush Mean p50 p99 Max") {
 		t.Errorf("the summary lacks them:\n%s", summary)
 	}
+
 	for _, name := range []string{"(rush.send.mean), by", "(rush.send.max), by"} {
 		if !strings.Contains(c.Markdown(), name) {
 			t.Errorf("no matrix has %q", name)

@@ -29,6 +29,7 @@ func CurvesSVG(title string, curves []Curve) []byte {
 			from, to = min(from, p.X), max(to, p.X)
 		}
 	}
+
 	low, high := chart.Range(c.Series)
 	c.X = func(int) chart.Scale { return chart.LogCountScale(from, to) }
 	c.Y = chart.LogLatencyScale(low/chart.Headroom, high*chart.Headroom, 9)

@@ -26,6 +26,7 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 			v.Status = doc.StatusWarning
 		}
 	}
+
 	v.Facts = v.Facts[1:] // the title names the base
 	d := doc.NewDigest(v, o)
 	d.Headlines(v.Headlines, 1)
@@ -34,6 +35,7 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 	if len(c.variants) < manyVariants && first.ID != "matrix" { // more curves hide each other, and their tables need the lines
 		c.plotPercentiles(d)
 	}
+
 	if busiest := c.metricsInPhase(c.busiestPhase().Name, true); first.ID == "phases" && len(busiest) > 0 {
 		if len(c.variants) >= manyVariants { // each metric is a column
 			busiest = slices.DeleteFunc(busiest, func(m results.Metric) bool {
@@ -49,6 +51,7 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 			d.Table(c.l.Sprintf("Variants"), c.sendLatencyTable())
 		}
 	}
+
 	var worse []string
 	for _, diff := range c.Differences() {
 		if name := locale.Clean(diff.Metric.Name); diff.Result == stats.Worse && isPrincipal(diff.Metric) &&
@@ -56,9 +59,11 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 			worse = append(worse, name)
 		}
 	}
+
 	if len(worse) > 0 {
 		worse = []string{c.l.Sprintf("Worse in %s: %s.", c.l.Plural(int64(len(worse)), "metric"), c.l.List(worse))}
 	}
+
 	d.Notes(doc.Failure, doc.Failure, slices.Concat([]string{v.Summary}, worse, c.blockers)...)
 	d.Notes(doc.Essential, doc.Detail, c.warnings...)
 	return d.End(footer...)
@@ -76,9 +81,11 @@ func (c *Comparison) sendLatencyTable() *doc.Table {
 			head = append(head, c.l.Headings("Mean", "p50", "p99", "Max")[i])
 		}
 	}
+
 	if len(metrics) == 0 {
 		return nil
 	}
+
 	t := c.mediansTable("", metrics)
 	t.Head = head
 	return &t
@@ -99,11 +106,13 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 		c.percentileChart("", c.l.Sprintf("End to end"), results.LogReceive),
 	})
 	charts = charts[:min(len(charts), (d.Options.Columns()-labelWidth)/(plotColumns+3))]
+
 	type dot struct {
 		plot, column int
 		micros       float64
 		mark         byte
 	}
+
 	var dots []dot
 	low := math.Inf(1)
 	high := 0.0
@@ -120,20 +129,25 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 			}
 		}
 	}
+
 	if len(dots) == 0 {
 		return
 	}
+
 	step := math.Log(max(2, high/low)) / (plotRows - 1)
 	lines := make([]string, plotRows+2)
 	for y := range plotRows {
 		lines[plotRows-y] = locale.Micros(low * math.Exp(float64(y)*step))
 	}
+
 	for i := range lines {
 		lines[i] = tty.Pad(lines[i], -labelWidth)
 	}
+
 	for i, ch := range charts {
 		lines[0] += "   " + d.Options.Paint(tty.Bold, tty.Pad(ch.Title, plotColumns))
 		lines[plotRows+1] += "   " + plotAxis
+
 		for y := range plotRows {
 			row := []byte(strings.Repeat(" ", plotColumns))
 			for _, p := range dots {
@@ -145,16 +159,20 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 				}
 				row[p.column] = p.mark
 			}
+
 			lines[plotRows-y] += " │ " + string(row)
 		}
 	}
+
 	for i := range lines {
 		lines[i] = strings.TrimRight(lines[i], " ")
 	}
+
 	var legend []string
 	for i, s := range c.variants {
 		legend = append(legend, plotMarks[i:i+1]+" "+s.label)
 	}
+
 	d.Block(c.l.Sprintf("Plots"), true)
 	d.Lines(doc.Essential,
 		append(lines, tty.Wrap(c.l.Sprintf("%s · * several", strings.Join(legend, " · ")), d.Options.Columns())...)...)

@@ -31,6 +31,7 @@ func (c *Comparison) document() *doc.Document {
 	if varied := c.variedSettings(); varied != "" {
 		v.Facts = append(v.Facts, doc.Fact{c.l.Sprintf("Varied"), varied})
 	}
+
 	v.Mark, v.Verdict, v.Sentence = c.conclusion()
 	switch {
 	case len(c.blockers) > 0:
@@ -45,6 +46,7 @@ func (c *Comparison) document() *doc.Document {
 	default:
 		v.Status = doc.StatusNeutral
 	}
+
 	v.Thresholds, v.Headlines = c.failedThresholdTable(), c.headlines()
 	phases := c.phasesSection()
 	whole := c.wholeRunSection()
@@ -57,11 +59,13 @@ func (c *Comparison) document() *doc.Document {
 		whole.Tables = nil
 		whole.Brief = false
 	}
+
 	v.Add(c.faultsSection())
 	v.Add(append(instead, phases, whole)...)
 	if len(c.variants) >= manyVariants || (replaced && !c.opt.NoiseFloor) {
 		v.Add(c.againstBaseSection())
 	}
+
 	v.Add(c.promisesSection(), c.runsSection(), c.otherMetricsSection())
 	return v
 }
@@ -102,14 +106,17 @@ func (c *Comparison) conclusion() (mark, word, sentence string) {
 	if unequal := c.describeUnequalPromises(); unequal != "" {
 		sentence = c.l.Paragraph(sentence, unequal)
 	}
+
 	if where := c.listRunsWhere(failed); where != "" {
 		mark = "✗"
 		word = string(results.ResultFail)
 		sentence = c.l.Paragraph(c.l.Sprintf("Checks failed in %s.", where), sentence)
 	}
+
 	if where := c.listRunsWhere(neverRecovered); where != "" { // a broker that rejects every send has short latencies
 		sentence = c.l.Sprintf("A broker did not serve at the end in %s, so the metrics do not show which is better.", where)
 	}
+
 	if harm := c.describeViolations(); len(harm) > 0 {
 		mark = "✗"
 		word = c.l.Sprintf("Messages lost")
@@ -118,6 +125,7 @@ func (c *Comparison) conclusion() (mark, word, sentence string) {
 			word = c.l.Sprintf("Messages corrupt")
 		}
 	}
+
 	return mark, word, sentence
 }
 
@@ -135,6 +143,7 @@ func (c *Comparison) metricConclusion() (mark, word, sentence string) {
 	if len(c.variants) > 2 {
 		return c.extremesConclusion(m)
 	}
+
 	d := c.difference(c.variants[1], m)
 	return present.ResultMarks[d.Result], locale.Capitalize(present.ResultText(c.l, d.Result)), describeDifference(c.l,
 		c.variants[0].label, d)
@@ -169,6 +178,7 @@ func describeDifference(l locale.Language, base string, d Difference) string {
 	case d.Base == 0 || d.Other == 0:
 		return l.Sprintf("%s's %s is %s, and that of %s is %s.", d.Variant, name, value, base, baseValue)
 	}
+
 	return l.Sprintf("%s's %s is %s times that of %s.", d.Variant, name, formatInterval(d.Effect), base)
 }
 
@@ -220,6 +230,7 @@ func ratioCell(l locale.Language, e stats.Effect, base, other int) doc.Cell {
 	case base < 2 || other < 2 || !e.HasInterval() || !strings.Contains(formatInterval(e), "–"):
 		return doc.Ratio(e.Ratio)
 	}
+
 	return doc.Cell{Text: locale.Ratio(e.Ratio) + " (" + formatInterval(e) + ")", Value: e.Ratio, Style: doc.StyleInterval}
 }
 
@@ -237,6 +248,7 @@ func (c *Comparison) headlines() []doc.Headline {
 	if len(c.variants) > 2 {
 		return c.rankHeadlines(m)
 	}
+
 	var out []doc.Headline
 	busy := c.busiestPhase().Name
 	for _, name := range []string{m.Name, m.Phase + ".send.rate", busy + ".send.p99", busy + ".send.rate",
@@ -248,6 +260,7 @@ func (c *Comparison) headlines() []doc.Headline {
 		}
 		out = append(out, c.ratioHeadline(label, m))
 	}
+
 	return out
 }
 
@@ -257,6 +270,7 @@ func (c *Comparison) ratioHeadline(label string, m results.Metric) doc.Headline 
 	if value == equalRatio {
 		value = c.l.Sprintf("equal")
 	}
+
 	note := c.l.Sprintf("%s %s, %s %s", d.Variant, c.median(c.variants[1], m), c.variants[0].label, c.median(c.variants[0], m))
 	switch m.Better {
 	case results.Lower:
@@ -264,6 +278,7 @@ func (c *Comparison) ratioHeadline(label string, m results.Metric) doc.Headline 
 	case results.Higher:
 		note = c.l.Sprintf("%s; higher is better", note)
 	}
+
 	if c.enoughRuns {
 		note = c.l.Sprintf("%s: %s", present.MarkedResult(c.l, d.Result), note)
 	}
@@ -279,6 +294,7 @@ func (c *Comparison) effectsTable(caption string, metrics []results.Metric) doc.
 			t.Head = append(t.Head, c.l.Sprintf("Result"))
 		}
 	}
+
 	for _, m := range metrics {
 		cells := []any{labelInPhase(c.l, m), c.median(c.variants[0], m)}
 		bad := false
@@ -290,8 +306,10 @@ func (c *Comparison) effectsTable(caption string, metrics []results.Metric) doc.
 				cells = append(cells, resultCell(c.l, d))
 			}
 		}
+
 		t.AddIf(bad, cells...)
 	}
+
 	return t
 }
 
@@ -358,6 +376,7 @@ func (c *Comparison) phasesSection() *doc.Section {
 		Brief:  true,
 		Charts: []string{"compare-p99", "compare-p50", "compare-rate", "compare-lag"},
 	}
+
 	s.Lead = []string{
 		c.l.Sprintf("Medians over the runs. Latencies count from the intended time unless the name says otherwise. ↓ lower " +
 			"is better, ↑ higher is better."),
@@ -365,11 +384,13 @@ func (c *Comparison) phasesSection() *doc.Section {
 	if len(c.variants) < manyVariants {
 		s.Lead = append(s.Lead, c.explainRatios())
 	}
+
 	for _, p := range c.commonPhases() {
 		if metrics := c.metricsInPhase(p.Name, true); len(metrics) > 0 {
 			s.Tables = append(s.Tables, c.table(locale.Clean(p.Name), metrics))
 		}
 	}
+
 	if len(s.Tables) == 0 {
 		s.Lead = []string{c.l.Sprintf("The runs have no phase in common.")}
 	}
@@ -394,6 +415,7 @@ func (c *Comparison) runsSection() *doc.Section {
 		TextColumns: 3,
 		Head:        append(c.l.Headings("Variant", "Run", "Verdict"), locale.Clean(m.Name)),
 	}
+
 	for _, s := range c.variants {
 		for _, g := range s.runs {
 			word := string(g.Run.Result())
@@ -403,17 +425,21 @@ func (c *Comparison) runsSection() *doc.Section {
 			if c.opt.Link != nil {
 				id.Link = c.opt.Link(g.Dir)
 			}
+
 			lost := g.Run.Ledger.Lost > 0
 			if lost {
 				word = c.l.Sprintf("%s, %s lost", word, locale.Count(g.Run.Ledger.Lost))
 			}
+
 			t.AddIf(g.Run.Result() != results.ResultPass || lost, s.label, id, word, value)
 		}
 	}
+
 	caveats := slices.Clone(c.remarks)
 	if pause := c.describePauses(); pause != "" {
 		caveats = append(caveats, pause)
 	}
+
 	return &doc.Section{
 		ID:      "runs",
 		Title:   c.l.Sprintf("Runs"),
@@ -442,9 +468,11 @@ func (c *Comparison) describePauses() string {
 			rests = append(rests, float64(rest.Microseconds()))
 		}
 	}
+
 	if len(rests) == 0 {
 		return ""
 	}
+
 	return c.l.Sprintf("The pause between two runs was %s in the median and %s at most, including stop and start of the target.",
 		locale.Micros(stats.Median(rests)), locale.Micros(slices.Max(rests)))
 }
@@ -459,18 +487,21 @@ func (c *Comparison) otherMetricsSection() *doc.Section {
 			s.Tables = append(s.Tables, t)
 		}
 	}
+
 	n := 0
 	for _, d := range c.Differences() {
 		if d.Result != stats.TooFew {
 			n++
 		}
 	}
+
 	if n > 0 {
 		s.Caveats = []string{c.l.Sprintf(
 			"%s were compared on this page. Up to one in twenty will differ by chance alone, so trust a pattern, or a metric "+
 				"that you chose in advance, rather than a single surprise.",
 			c.l.Plural(int64(n), "metric"))}
 	}
+
 	return s.With()
 }
 
@@ -488,6 +519,7 @@ func (c *Comparison) noiseFloorConclusion(m results.Metric) (mark, word, sentenc
 			c.l.Sprintf("With %d runs per variant, the minimum detectable change in %s on this machine is %s.",
 				runs, locale.Clean(m.Name), locale.Percent(d.Detectable))
 	}
+
 	return "≠", c.l.Sprintf("Unstable"),
 		c.l.Sprintf("The same target differs from itself in %s (%s times): the machine changed during the measurement. Use "+
 			"a quieter machine or longer runs.",
@@ -499,24 +531,29 @@ func (c *Comparison) noiseFloorSection() *doc.Section {
 	if !c.opt.NoiseFloor {
 		return nil
 	}
+
 	t := doc.Table{
 		Caption:     c.l.Sprintf("Minimum detectable changes"),
 		TextColumns: 1,
 		Head:        c.l.Headings("", "Median", "Ratio of A to A", "Detectable", "Result"),
 	}
+
 	alarms := 0
 	for _, m := range c.metrics {
 		if !isPrincipal(m) {
 			continue
 		}
+
 		d := c.difference(c.variants[1], m)
 		if len(d.BaseRuns) == 0 || len(d.Runs) == 0 {
 			continue
 		}
+
 		from := doc.Plain(c.l.Sprintf("never"))
 		if !math.IsInf(d.Detectable, 1) {
 			from = doc.Percent(d.Detectable)
 		}
+
 		alarm := d.Result.Differs()
 		word := c.l.Sprintf("= as expected")
 		if alarm {
@@ -525,9 +562,11 @@ func (c *Comparison) noiseFloorSection() *doc.Section {
 		} else if d.Result == stats.TooFew {
 			word = present.MarkedResult(c.l, d.Result)
 		}
+
 		t.AddIf(alarm, locale.MetricLabel(c.l, m), present.Median(c.l, m, slices.Concat(d.BaseRuns, d.Runs)), d.ratio(c.l),
 			from, doc.Prose(word))
 	}
+
 	lead := c.l.Sprintf("Both variants are the same target. “Detectable” is the smallest change that this number of runs "+
 		"detects with 80%% power. %d of %d metrics differ from themselves; up to one in twenty does so by chance.", alarms, len(t.Rows))
 	return &doc.Section{ID: "floor", Title: c.l.Sprintf("Noise floor"), Brief: true, Caveats: []string{lead}, Tables: []doc.Table{t}}
@@ -538,10 +577,12 @@ func (c *Comparison) noiseFloorSection() *doc.Section {
 func (c *Comparison) CSV() string {
 	var b strings.Builder
 	w := csv.NewWriter(&b)
+
 	head := []string{"side"}
 	for _, f := range c.dimensions {
 		head = append(head, f.name)
 	}
+
 	lines := [][]string{append(results.Cells(head...), "metric", "phase", "unit", "better", "runs", "median", "ratio", "ratioLow",
 		"ratioHigh", "p", "result", "detectable", "values")}
 	for _, m := range c.metrics {
@@ -551,6 +592,7 @@ func (c *Comparison) CSV() string {
 			}
 		}
 	}
+
 	_ = w.WriteAll(lines) // a strings.Builder does not fail
 	return b.String()
 }
@@ -560,6 +602,7 @@ func (c *Comparison) csvLine(m results.Metric, s *variant) []string {
 	for _, f := range c.dimensions {
 		line = append(line, f.value(s))
 	}
+
 	of := s.values[m.Name]
 	better := map[results.Direction]string{results.Lower: "lower", results.Higher: "higher"}[m.Better]
 	line = results.Cells(append(line, m.Name, m.Phase, m.Unit, better, strconv.Itoa(len(of)), csvNumber(stats.Median(of)))...)
@@ -571,6 +614,7 @@ func (c *Comparison) csvLine(m results.Metric, s *variant) []string {
 		line = append(line, csvNumber(ratio), csvNumber(low), csvNumber(high), csvNumber(d.P), d.Result.String(),
 			csvNumber(d.Detectable))
 	}
+
 	values := present.Map(of, func(v float64) string { return strconv.FormatFloat(v, 'g', 10, 64) }) // may be +Inf
 	return append(line, strings.Join(values, " "))
 }

@@ -28,6 +28,7 @@ func (c *Comparison) describeUnequalPromises() string {
 	if len(levels) < 2 {
 		return ""
 	}
+
 	return c.l.Sprintf("The promises are unequal: durability is %s.", c.l.List(levels))
 }
 
@@ -42,25 +43,30 @@ func (c *Comparison) promisesSection() *doc.Section {
 				"(replicated). " +
 				"--set durability=LEVEL requests the same of all targets.")},
 	}
+
 	t := doc.Table{
 		Caption:     c.l.Sprintf("Promises and their settings"),
 		TextColumns: 5,
 		Head:        c.l.Headings("Variant", "Broker", "Driver", "Durability", "Settings"),
 	}
+
 	for _, s := range c.variants {
 		r := s.promised()
 		if r == nil {
 			continue
 		}
+
 		d := r.Profile.Durability
 		t.Add(s.label, present.System(r), locale.Clean(r.Driver), present.DurabilityLevel(c.l, d),
 			doc.Prose(present.DurabilityReason(c.l, d)))
+
 		for _, m := range r.Verdict.Messages() {
 			if text := firstSentence(c.l, m); m.Code == "driver.inClient" && !slices.Contains(section.Caveats, text) {
 				section.Caveats = append(section.Caveats, text)
 			}
 		}
 	}
+
 	section.AddTables(t)
 	return section.With()
 }
@@ -76,5 +82,6 @@ func driverFollowsSystem(variants []*variant) bool {
 		}
 		drivers[r.Profile.System] = r.Driver
 	}
+
 	return len(drivers) > 1
 }

@@ -75,9 +75,11 @@ func (c *Comparison) faultsSection() *doc.Section {
 				"with their median. The rows that begin with “…” are the parts of the producers' outage. New clients fetch the " +
 				"route and connect for every attempt, so their outage is due to the cluster alone.")},
 	}
+
 	for _, kind := range c.faultKinds() {
 		s.Tables = append(s.Tables, c.faultTable(kind))
 	}
+
 	return s.With()
 }
 
@@ -89,6 +91,7 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 		if i > 0 {
 			t.Head = append(t.Head, s.label, c.l.Sprintf("Ratio"))
 		}
+
 		all := s.faults(kind)
 		gone := int64(0)
 		unread := false
@@ -96,6 +99,7 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 			gone = gone + f.MissingCount
 			unread = unread || f.Unread
 		}
+
 		number = append(number, doc.Int(len(all)))
 		missing = append(missing, doc.Count(gone).If(gone > 0 || (!unread && len(all) > 0)))
 		if i > 0 {
@@ -103,12 +107,14 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 			missing = append(missing, "")
 		}
 	}
+
 	t.Add(number...)
 	gap := results.Metric{Name: results.GapClient, Unit: "us", Better: results.Lower} // all gaps are formatted alike
 	for _, row := range faultGaps(c.l) {
 		if !c.hasGap(kind, row.gap) { // no master is elected when a slave stops
 			continue
 		}
+
 		base := c.variants[0].gaps(kind, row.gap)
 		cells := []any{withDirection(c.l, row.name, gap.Better), present.Median(c.l, gap, base)}
 		for _, s := range c.variants[1:] {
@@ -116,8 +122,10 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 			cells = append(cells, present.Median(c.l, gap, other),
 				ratioCell(c.l, c.effect(base, other, gap.Better), len(base), len(other)))
 		}
+
 		t.Add(cells...)
 	}
+
 	t.Add(missing...)
 	return t
 }

@@ -14,15 +14,18 @@ import (
 // TestUnobservedGapIsNotZero: a fault without a consumers' gap has no value in a comparison.
 func TestUnobservedGapIsNotZero(t *testing.T) {
 	t.Parallel()
+
 	rec := &results.Record{
 		Run: results.Run{
 			Faults: []results.Fault{{Action: "kill", Steps: make([]results.FaultStep, 1), Gap: map[string]int64{results.GapClient: 5}}},
 		},
 	}
+
 	s := &variant{runs: []*timeline.Timeline{{Record: rec}}}
 	if part := s.gaps("", results.GapElect); len(part) != 0 {
 		t.Errorf("without probes the election took %v", part)
 	}
+
 	rec.Run.Faults[0].Gap[results.GapServer] = 5
 	if whole, part := s.gaps("", results.GapConsume), s.gaps("", results.GapElect); len(whole) != 0 || len(part) != 1 {
 		t.Errorf("consumers waited %v, the election took %v", whole, part)
@@ -32,6 +35,7 @@ func TestUnobservedGapIsNotZero(t *testing.T) {
 // A gap that did not end is unbounded, however long it was observed.
 func TestGapThatDidNotEnd(t *testing.T) {
 	t.Parallel()
+
 	other := reporttest.Failover()
 	other.Profile = "java-controller"
 	ended := reporttest.Failover().Open(t, "gap that ended")
@@ -41,6 +45,7 @@ func TestGapThatDidNotEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := strings.Join(strings.Fields(report.Text(open, tty.Options{Width: 200})+c.Text(tty.Options{Width: 200})), " ")
 	for _, w := range []string{
 		"the producers were still not served after 14.9 s, when they last tried.", "≥ 14.9 s",
@@ -56,9 +61,11 @@ func TestGapThatDidNotEnd(t *testing.T) {
 // Faults of one kind are compared by the median of each run, so one run gives no interval.
 func TestCompareFaults(t *testing.T) {
 	t.Parallel()
+
 	index := func(profile string, server ...int64) reporttest.Spec {
 		m := reporttest.Healthy()
 		m.Profile = profile
+
 		m.Edit = func(r *results.Run) {
 			for i, ms := range server {
 				r.Faults = append(r.Faults, results.Fault{
@@ -71,6 +78,7 @@ func TestCompareFaults(t *testing.T) {
 		}
 		return m
 	}
+
 	brokenOff := index("go-controller", 9000).Open(t, "fault when a run was broken off")
 	brokenOff.Run.ID = "broken off"
 	brokenOff.Run.Verdict.Status = results.Incomplete
@@ -80,6 +88,7 @@ func TestCompareFaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := strings.Join(strings.Fields(c.Faults(tty.Options{Width: 100})), " ")
 	for _, w := range []string{
 		"kill master go-controller java-controller Ratio", "Faults 3 3", "New producer ↓ 30 ms 600 ms 20.0× Producers",
@@ -89,6 +98,7 @@ func TestCompareFaults(t *testing.T) {
 			t.Errorf("the comparison does not say %q:\n%s", w, text)
 		}
 	}
+
 	if strings.Contains(text, "died") {
 		t.Error("a death that nobody watched is compared")
 	}

@@ -42,7 +42,9 @@ func (c *Comparison) Data(result results.Result) Data {
 		Warnings:    append([]string{}, c.Warnings()...),
 		Differences: []DifferenceData{},
 	}
+
 	out.Variants = present.Map(c.variants, labelOf)
+
 	for _, d := range c.Differences() {
 		ratio, low, high := d.exportedRatio()
 		out.Differences = append(out.Differences, DifferenceData{
@@ -62,6 +64,7 @@ func (c *Comparison) Data(result results.Result) Data {
 			Result:     d.Result.String(),
 		})
 	}
+
 	return out
 }
 

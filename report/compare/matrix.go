@@ -19,10 +19,12 @@ func (c *Comparison) axes() (rows []dimension, column dimension, ok bool) {
 	if len(c.dimensions) < 2 || len(c.variants) < 3 {
 		return nil, dimension{}, false
 	}
+
 	at := len(c.dimensions) - 1
 	if !c.dimensions[0].setting {
 		at = 0
 	}
+
 	rows = slices.Delete(slices.Clone(c.dimensions), at, at+1)
 	return rows, c.dimensions[at], true
 }
@@ -34,12 +36,14 @@ func (c *Comparison) matrixSections() []*doc.Section {
 	if !ok {
 		return nil
 	}
+
 	lead := c.l.Sprintf("Medians over the runs of each cell. A darker cell is worse; the best of a table is marked ▲ and " +
 		"the worst ▼. In a table without colours no difference was shown, which does not prove that there is none.")
 	if !c.enoughRuns {
 		lead = c.l.Sprintf("Medians over the runs of each cell. No cell is marked as better or worse, because a variant has " +
 			"too few runs to distinguish that from chance.")
 	}
+
 	first := doc.Section{ID: "matrix", Title: c.l.Sprintf("Matrix"), Brief: true, Lead: []string{lead}}
 	others := doc.Section{ID: "matrix-phases", Title: c.l.Sprintf("Matrix of the other phases")}
 	head, _ := c.headlineMetric()
@@ -55,6 +59,7 @@ func (c *Comparison) matrixSections() []*doc.Section {
 			others.Tables = append(others.Tables, c.matrix(m, rows, column))
 		}
 	}
+
 	return []*doc.Section{first.With(), others.With()}
 }
 
@@ -72,9 +77,11 @@ func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension
 	for _, f := range rows {
 		t.Head = append(t.Head, f.head)
 	}
+
 	for _, value := range columns {
 		t.Head = append(t.Head, formatValue(c.l, value))
 	}
+
 	first, last, span := c.bestAndWorst(m)
 	best := first.values[m.Name]
 	worst := last.values[m.Name]
@@ -86,17 +93,21 @@ func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension
 			known[key] = len(t.Rows)
 			t.Add(append(head, slices.Repeat([]any{locale.None}, len(columns))...)...)
 		}
+
 		at := len(rows) + slices.Index(columns, column.value(s))
 		of := s.values[m.Name]
 		if len(of) == 0 {
 			continue
 		}
+
 		cell := &t.Rows[known[key]].Cells[at]
 		*cell = c.median(s, m)
 		if !span.Result.Differs() {
 			continue
 		}
+
 		cell.Heat = heat(stats.Median(of), stats.Median(best), stats.Median(worst))
+
 		switch present.Median(c.l, m, of).Text { // several may be shown as equally good
 		case present.Median(c.l, m, best).Text:
 			cell.Text = "▲ " + cell.Text
@@ -104,6 +115,7 @@ func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension
 			cell.Text = "▼ " + cell.Text
 		}
 	}
+
 	return t
 }
 
@@ -118,12 +130,14 @@ func heat(v, best, worst float64) int {
 		best = math.Log(best)
 		worst = math.Log(worst)
 	}
+
 	switch {
 	case best == worst:
 		return 0
 	case v == worst: // may be infinite
 		return heatSteps
 	}
+
 	return min(heatSteps, 1+int((v-best)/(worst-best)*heatSteps))
 }
 
@@ -174,6 +188,7 @@ func (c *Comparison) rankHeadlines(m results.Metric) []doc.Headline {
 			out = append(out, doc.Headline{Label: labels[i], Value: c.median(s, m).Text, Note: s.label})
 		}
 	}
+
 	return out
 }
 
@@ -183,6 +198,7 @@ func (c *Comparison) mediansTable(caption string, metrics []results.Metric) doc.
 	for _, m := range metrics {
 		t.Head = append(t.Head, labelInPhase(c.l, m))
 	}
+
 	for _, s := range c.variants {
 		cells := []any{s.label}
 		for _, m := range metrics {
@@ -190,6 +206,7 @@ func (c *Comparison) mediansTable(caption string, metrics []results.Metric) doc.
 		}
 		t.Add(cells...)
 	}
+
 	return t
 }
 
@@ -203,6 +220,7 @@ func (c *Comparison) againstBaseSection() *doc.Section {
 		}
 		s.AddTables(c.ratiosTable(locale.Clean(p.Name), metrics))
 	}
+
 	return s.With(c.ratiosTable(c.l.Sprintf("Resources and ledger"), c.metricsInPhase("", true)))
 }
 
@@ -212,6 +230,7 @@ func (c *Comparison) ratiosTable(caption string, metrics []results.Metric) doc.T
 	if c.enoughRuns {
 		t.Head = append(t.Head, c.l.Sprintf("Result"))
 	}
+
 	for _, m := range metrics {
 		for i, s := range c.variants {
 			cells := []any{labelInPhase(c.l, m), s.label, c.median(s, m)}
@@ -219,13 +238,16 @@ func (c *Comparison) ratiosTable(caption string, metrics []results.Metric) doc.T
 				t.Add(append(cells, slices.Repeat([]any{locale.None}, len(t.Head)-len(cells))...)...)
 				continue
 			}
+
 			d := c.difference(s, m)
 			cells = append(cells, d.ratio(c.l))
 			if c.enoughRuns {
 				cells = append(cells, resultCell(c.l, d))
 			}
+
 			t.AddIf(d.Result == stats.Worse, cells...)
 		}
 	}
+
 	return t
 }

@@ -41,6 +41,7 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 	if driverFollowsSystem(variants) {
 		all = slices.Delete(all, 1, 2)
 	}
+
 	var keys []string
 	for _, s := range variants {
 		for _, set := range s.runs[0].Run.Workload.Set {
@@ -50,6 +51,7 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 			}
 		}
 	}
+
 	for _, key := range keys {
 		name := strings.TrimPrefix(key, "broker.")
 		f := dimension{name, name, true, func(r *results.Run) string { return settingOf(r, key) }}
@@ -57,6 +59,7 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 			all = append(all, f)
 		}
 	}
+
 	return slices.DeleteFunc(all, func(f dimension) bool { return len(f.values(variants)) < 2 })
 }
 
@@ -83,12 +86,14 @@ func changedSettings(variants []*variant) (all []dimension) {
 			return nil
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(inForce)) {
 		f := dimension{key, key, true, func(r *results.Run) string { return cmp.Or(r.EffectiveSettings()[key], unset) }}
 		if len(f.values(variants)) > 1 {
 			all = append(all, f)
 		}
 	}
+
 	return all
 }
 
@@ -122,9 +127,11 @@ func (c *Comparison) nameVariants() {
 	if len(series) == len(c.variants) && len(c.variants[0].runs) > 1 {
 		names = append(names, func(s *variant) string { return target(s) + " " + filepath.Base(seriesDir(s.runs[0])) })
 	}
+
 	for _, layout := range []string{time.TimeOnly, time.DateTime} {
 		names = append(names, func(s *variant) string { return target(s) + " " + s.runs[0].Run.Started.UTC().Format(layout) })
 	}
+
 	names = append(names, func(s *variant) string { return s.runs[0].Run.ID })
 	for _, name := range names {
 		for _, s := range c.variants {
@@ -134,6 +141,7 @@ func (c *Comparison) nameVariants() {
 			return
 		}
 	}
+
 	for i, s := range c.variants {
 		s.label = fmt.Sprintf("%s (%d)", s.label, i+1)
 	}
@@ -161,6 +169,7 @@ func (c *Comparison) nameByDimensions(s *variant) string {
 	if len(c.dimensions) == 0 || slices.ContainsFunc(c.dimensions, func(f dimension) bool { return !f.setting }) {
 		parts = append(parts, target(s))
 	}
+
 	for _, f := range c.dimensions {
 		switch v := f.value(s); {
 		case f.name == "Target" || !appliesTo(f.name, s):
@@ -170,6 +179,7 @@ func (c *Comparison) nameByDimensions(s *variant) string {
 			parts = append(parts, v)
 		}
 	}
+
 	return strings.Join(parts, " ")
 }
 
@@ -221,12 +231,14 @@ func (c *Comparison) groupRuns(all []*timeline.Timeline) {
 	by := func(key func(*timeline.Timeline) string) []*variant {
 		return present.Map(present.Group(all, key), func(runs []*timeline.Timeline) *variant { return &variant{runs: runs} })
 	}
+
 	version := versionKeys()
 	c.variants = by(func(g *timeline.Timeline) string { return runKey(&g.Run, version(g)) })
 	alike := len(c.variants) == 1
 	if alike {
 		c.variants = by(seriesDir)
 	}
+
 	if alike && (len(c.variants) == 1 || len(c.variants) == len(all)) {
 		c.variants = by(func(g *timeline.Timeline) string { return fmt.Sprint(g.Run.EffectiveSettings()) })
 		c.dimensions = changedSettings(c.variants)
@@ -234,9 +246,11 @@ func (c *Comparison) groupRuns(all []*timeline.Timeline) {
 			c.variants = by(func(g *timeline.Timeline) string { return fmt.Sprintf("%p", g) })
 		}
 	}
+
 	if len(c.dimensions) == 0 {
 		c.dimensions = differingDimensions(c.l, c.variants)
 	}
+
 	c.nameVariants()
 }
 
@@ -249,12 +263,14 @@ func (c *Comparison) splitRuns(all []*timeline.Timeline) error {
 				ErrNotComparable, locale.Clean(all[0].Run.ID), locale.Clean(g.Run.ID))
 		}
 	}
+
 	name := locale.Clean(all[0].Run.Profile.Name)
 	c.variants = []*variant{{label: name + " (A)"}, {label: name + " (A again)"}}
 	for i, g := range slices.SortedStableFunc(slices.Values(all), byStart) {
 		s := c.variants[(i+1)/2%2]
 		s.runs = append(s.runs, g)
 	}
+
 	return nil
 }
 
@@ -293,10 +309,12 @@ func (s *variant) gaps(kind, gap string) []float64 {
 				own = append(own, us)
 			}
 		}
+
 		if len(own) > 0 {
 			all = append(all, stats.Median(own))
 		}
 	}
+
 	return all
 }
 
@@ -320,6 +338,7 @@ func (s *variant) countStatus(status results.Status) (n int, why i18n.Message) {
 			}
 		}
 	}
+
 	return n, why
 }
 

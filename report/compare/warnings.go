@@ -38,6 +38,7 @@ func listReadProblems(l locale.Language, all []*timeline.Timeline) (out []string
 			runs[p] = append(runs[p], locale.Clean(g.Run.ID))
 		}
 	}
+
 	for _, p := range slices.Sorted(maps.Keys(runs)) {
 		of := l.List(runs[p])
 		if len(runs[p]) == len(all) {
@@ -45,6 +46,7 @@ func listReadProblems(l locale.Language, all []*timeline.Timeline) (out []string
 		}
 		out = append(out, l.Sprintf("%s: %s", of, p))
 	}
+
 	return out
 }
 
@@ -68,12 +70,14 @@ func listBlockers(l locale.Language, all []*results.Run) []string {
 		warnIfDifferent(l, started, l.Sprintf("The machines differ"), l.Sprintf("the ratios also reflect the machines"),
 			func(r *results.Run) string { return Machine(r.Environment) }),
 	)
+
 	out = append(out, warnDifferentLoads(l, all)...)
 	for i, r := range all {
 		if slices.ContainsFunc(all[:i], r.Same) {
 			out = append(out, l.Sprintf("Run %s was given twice.", locale.Clean(r.ID)))
 		}
 	}
+
 	return out
 }
 
@@ -89,6 +93,7 @@ func warnDifferentLoads(l locale.Language, all []*results.Run) []string {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -120,6 +125,7 @@ func (c *Comparison) warnUnsoundRuns() []string {
 			out = append(out, c.l.Sprintf("Aborted and excluded: %d of %d runs of %s.", n, len(s.runs), s.label), firstSentence(c.l, why))
 		}
 	}
+
 	return slices.DeleteFunc(out, func(s string) bool { return s == "" }) // no reason was given
 }
 
@@ -150,12 +156,14 @@ func (c *Comparison) warnInvalidRuns() []string {
 		if n == 0 {
 			continue
 		}
+
 		bad, invalid = append(bad, s), invalid+n
 		if kind := cmp.Or(why.Problem().Code, why.Text); !slices.Contains(kinds, kind) {
 			kinds = append(kinds, kind)
 			reasons = append(reasons, firstSentence(c.l, why))
 		}
 	}
+
 	switch len(bad) {
 	case 0:
 		return nil
@@ -164,6 +172,7 @@ func (c *Comparison) warnInvalidRuns() []string {
 			[]string{c.l.Sprintf("Invalid measurements: %d of %d runs of %s. They are included, so treat the conclusion with care.",
 				invalid, len(bad[0].runs), bad[0].label)}, reasons...)
 	}
+
 	return append(
 		[]string{c.l.Sprintf(
 			"Invalid measurements: %d of %d runs, listed under “Runs”. They are included, so treat the conclusion with care.",
@@ -190,8 +199,10 @@ func (c *Comparison) warnFewRuns(runs int) []string {
 	for _, s := range c.variants {
 		fewest = min(fewest, len(s.countedRuns()))
 	}
+
 	enough := stats.MinRuns(0)
 	c.enoughRuns = fewest >= enough
+
 	switch {
 	case runs == len(c.variants):
 		out = append(out,
@@ -201,6 +212,7 @@ func (c *Comparison) warnFewRuns(runs int) []string {
 		out = append(out,
 			c.l.Sprintf("A variant has only %s: at least %d are needed to show a difference.", c.l.Plural(int64(fewest), "run"), enough))
 	}
+
 	if runs > len(c.variants) && !areInterleaved(c.variants) {
 		out = append(out,
 			c.l.Sprintf("The runs of the variants were not interleaved, so a change of the machine between them appears as a difference."))
@@ -248,6 +260,7 @@ func (c *Comparison) warnDifferentSettings(all []*results.Run) []string {
 			_, ok := r.Profile.Settings[key]
 			return !ok
 		}
+
 		compared := slices.ContainsFunc(c.dimensions, func(f dimension) bool { return f.name == key })
 		if !compared && !slices.ContainsFunc(all, unstated) {
 			out = append(out, warnIfDifferent(c.l, all, c.l.Sprintf("The setting %s differs", key),
@@ -255,6 +268,7 @@ func (c *Comparison) warnDifferentSettings(all []*results.Run) []string {
 				func(r *results.Run) string { return r.Profile.Settings[key] })...)
 		}
 	}
+
 	return out
 }
 
@@ -273,6 +287,7 @@ func (c *Comparison) warnIgnoredSettings(all []*results.Run) (out []string) {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -287,10 +302,12 @@ func listMissingPhases(l locale.Language, all []*results.Run) []string {
 			}
 		}
 	}
+
 	var out []string
 	for _, p := range slices.Sorted(maps.Keys(missing)) {
 		out = append(out, l.Sprintf("Phase %s is not in every run; without it: %s.", locale.Clean(p), l.List(missing[p])))
 	}
+
 	return out
 }
 
@@ -312,6 +329,7 @@ func (c *Comparison) describeViolations() (out []string) {
 	if where := c.sumByVariant(anomaliesOf); where != "" {
 		out = append(out, c.l.Sprintf("Consistency checks failed: %s.", where))
 	}
+
 	return out
 }
 
@@ -334,10 +352,12 @@ func (c *Comparison) sumByVariant(count func(*results.Ledger) int64) string {
 				sum, runs = sum+n, runs+1
 			}
 		}
+
 		if runs > 0 {
 			parts = append(parts, c.l.Message(i18n.Coded("compare.countInRuns", "%s in %s", locale.Count(sum), c.formatRunCount(s, runs))))
 		}
 	}
+
 	return c.l.List(parts)
 }
 
@@ -356,6 +376,7 @@ func (c *Comparison) failedThresholdTable() *doc.Table {
 			}
 		}
 	}
+
 	if len(known) == 0 {
 		return nil
 	}
@@ -374,6 +395,7 @@ func (c *Comparison) listRunsWhere(is func(*results.Run) bool) string {
 			parts = append(parts, c.formatRunCount(s, n))
 		}
 	}
+
 	if len(parts) >= manyVariants {
 		return c.l.Sprintf("%d of %d runs", found, all)
 	}

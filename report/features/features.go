@@ -33,6 +33,7 @@ func Cell(l locale.Language, e results.Experiment) string {
 	case e.Untestable:
 		return l.Sprintf("not offered here")
 	}
+
 	return l.Sprintf("not offered")
 }
 
@@ -48,17 +49,20 @@ func newDocument(l locale.Language, f *results.Features) *doc.Document {
 		Sentence: l.Sprintf("Experiments that work: %d; that fail: %d; not offered: %d.",
 			f.Count(results.Works), f.Count(results.Fails), f.Count(results.NotOffered)),
 	}
+
 	if f.Count(results.Fails) > 0 {
 		v.Status = results.Invalid
 		v.Mark = "✗"
 		v.Verdict = l.Sprintf("Failed")
 	}
+
 	table := doc.Table{Caption: l.Sprintf("Outcomes"), TextColumns: 1 + len(f.Targets), Head: l.Headings("Feature")}
 	evidence := doc.Section{ID: "evidence", Title: l.Sprintf("Evidence"), Brief: true}
 	for _, t := range f.Targets {
 		table.Head = append(table.Head, locale.Clean(t.Profile))
 		evidence.AddTables(evidenceTable(l, t))
 	}
+
 	for i, first := range f.Targets[0].Experiments {
 		row := []any{l.Message(first.Feature)}
 		bad := false
@@ -68,6 +72,7 @@ func newDocument(l locale.Language, f *results.Features) *doc.Document {
 		}
 		table.AddIf(bad, row...)
 	}
+
 	for _, name := range l.Headings("client SDKs", "protocols", "configuration", "management tools") {
 		row := []any{name}
 		for range f.Targets {
@@ -75,6 +80,7 @@ func newDocument(l locale.Language, f *results.Features) *doc.Document {
 		}
 		table.Add(row...)
 	}
+
 	v.Add(&doc.Section{
 		ID:     "features",
 		Title:  l.Sprintf("Features"),
@@ -92,6 +98,7 @@ func evidenceTable(l locale.Language, t results.FeatureTarget) doc.Table {
 		Head:        l.Headings("Feature", "Result", "Acked", "Delivered", "Evidence"),
 		Caption:     locale.Clean(l.Sprintf("%s, driver %s", strings.TrimSpace(t.Profile+" "+t.Version), t.Driver)),
 	}
+
 	for _, e := range t.Experiments {
 		tried := e.Outcome != results.NotOffered
 		acked := doc.Count(e.Acked).If(tried)
@@ -99,5 +106,6 @@ func evidenceTable(l locale.Language, t results.FeatureTarget) doc.Table {
 		table.AddIf(e.Outcome == results.Fails, l.Message(e.Feature), Cell(l, e), acked, delivered,
 			doc.Prose(locale.Clean(l.Message(e.Evidence))))
 	}
+
 	return table
 }

@@ -30,10 +30,12 @@ type simulation struct {
 
 func newSimulation(t *testing.T, seed uint64) *simulation {
 	t.Helper()
+
 	noise, err := results.ReadBaseline(filepath.Join("testdata", "noise.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &simulation{noise: noise, random: rand.New(rand.NewPCG(seed, 7)), deviations: make([][]float64, len(noise.Runs))}
 	for i := range noise.Metrics {
 		all := noise.Metrics[i].Numbers()
@@ -47,10 +49,12 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 			s.deviations[run] = append(s.deviations[run], away)
 			far = append(far, math.Abs(away))
 		}
+
 		if strings.HasSuffix(noise.Metrics[i].Name, ".p50") && s.baseSpread == 0 {
 			s.baseSpread = 1.4826 * stats.Median(far) // that of a normal distribution
 		}
 	}
+
 	return s
 }
 
@@ -62,10 +66,12 @@ func (s *simulation) runs(n int, spread, slower float64) (base, now *results.Bas
 	for side := range both {
 		b := *s.noise
 		b.Runs = slices.Repeat(s.noise.Runs[:1], n)
+
 		b.Metrics = slices.Clone(s.noise.Metrics)
 		for i := range b.Metrics {
 			b.Metrics[i].Values = make([]*float64, n)
 		}
+
 		for run := range n {
 			drift = 0.9*drift + 0.2*spread*s.random.NormFloat64() // half of spread in the long run
 			s.fill(&b, run, spread, drift)
@@ -73,8 +79,10 @@ func (s *simulation) runs(n int, spread, slower float64) (base, now *results.Bas
 				*b.Metrics[0].Values[run] *= slower
 			}
 		}
+
 		both[side] = &b
 	}
+
 	return both[0], both[1]
 }
 
@@ -85,6 +93,7 @@ func (s *simulation) fill(b *results.Baseline, run int, spread, drift float64) {
 	if s.random.IntN(20) == 0 {
 		wrong = math.Log(1 + s.random.Float64())
 	}
+
 	for i := range b.Metrics {
 		m := &b.Metrics[i]
 		v := stats.Median(s.noise.Metrics[i].Numbers())
@@ -105,6 +114,7 @@ func (s *simulation) countFailures(trials, n int, spread, slower float64) (faile
 			failed++
 		}
 	}
+
 	return failed
 }
 
@@ -122,10 +132,12 @@ func classify(t *testing.T) (text string, failed [][4]float64) {
 	var b strings.Builder
 	b.WriteString("| Runs on either side | Spread between runs | No change | 5 % slower | 10 % slower | 20 % slower |\n" +
 		"|--:|--:|--:|--:|--:|--:|\n")
+
 	for i, c := range cells {
 		s := newSimulation(t, uint64(i))
 		var row [4]float64
 		fmt.Fprintf(&b, "| %d | %.0f %% |", c.runs, c.spread*100)
+
 		for k, slower := range []float64{1, 1.05, 1.1, 1.2} {
 			trials := 200
 			if k == 0 {
@@ -134,9 +146,11 @@ func classify(t *testing.T) (text string, failed [][4]float64) {
 			row[k] = float64(s.countFailures(trials, c.runs, c.spread, slower)) / float64(trials)
 			fmt.Fprintf(&b, " %.1f %% |", 100*row[k])
 		}
+
 		b.WriteString("\n")
 		failed = append(failed, row)
 	}
+
 	return b.String(), failed
 }
 
@@ -145,11 +159,14 @@ func classify(t *testing.T) (text string, failed [][4]float64) {
 // asks for. Its table is what is computed here; -update writes it.
 func TestGateAsClassifier(t *testing.T) {
 	t.Parallel()
+
 	if testing.Short() {
 		t.Skip("some thousands of gates take half a minute of processor time")
 	}
+
 	text, failed := classify(t)
 	t.Log("\n" + text)
+
 	for i, row := range failed {
 		if row[0] > 0.01 {
 			t.Errorf("%+v: %.1f %% of the gates fail at no change, wanted 1 %% at most", cells[i], 100*row[0])
@@ -158,20 +175,24 @@ func TestGateAsClassifier(t *testing.T) {
 			t.Errorf("%+v: a median slower by 20 %% is found in %.1f %%, wanted 95 %% at least", cells[i], 100*row[3])
 		}
 	}
+
 	if runtime.GOARCH != "amd64" {
 		t.Skip("the last digit of a logarithm may differ on " + runtime.GOARCH)
 	}
+
 	const begin, end = "<!-- classifier: made by go test -tags e2e ./report/gate -run Classifier -update -->\n", "<!-- end -->"
 	path := filepath.Join("..", "..", "docs", "reference", "gate.md")
 	doc, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	before, rest, found := strings.Cut(string(doc), begin)
 	old, after, whole := strings.Cut(rest, end)
 	if !found || !whole {
 		t.Fatalf("%s has lost the marks of its table", path)
 	}
+
 	if *reporttest.Update {
 		if err := os.WriteFile(path, []byte(before+begin+text+end+after), 0o644); err != nil {
 			t.Fatal(err)

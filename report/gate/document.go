@@ -25,6 +25,7 @@ func (g *Gate) Text(o tty.Options) string {
 	d := doc.NewDigest(v, o)
 	d.Headlines(v.Headlines, len(v.Headlines))
 	d.Thresholds(v.Thresholds)
+
 	var notes []string
 	for _, s := range v.Sections {
 		for _, t := range s.Tables {
@@ -33,6 +34,7 @@ func (g *Gate) Text(o tty.Options) string {
 		}
 		notes = append(notes, s.Caveats...)
 	}
+
 	d.Notes(doc.Essential, doc.Failure, slices.DeleteFunc(g.undecided(g.l), func(s string) bool { return s == v.Sentence })...)
 	d.Notes(doc.Detail, doc.Detail, notes...)
 	return d.End()
@@ -44,6 +46,7 @@ func (g *Gate) Markdown() string {
 	var b strings.Builder
 	b.WriteString("<!-- rmqbench gate -->\n") // lets scripts find their last comment
 	b.WriteString(doc.Markdown(g.document(false)))
+
 	if len(g.metrics) > 0 {
 		fmt.Fprintf(&b, "<details><summary>%s</summary>\n\n", g.l.Plural(int64(len(g.metrics)), "metric"))
 		nonZero, zeros := g.nonZeroMetrics()
@@ -53,6 +56,7 @@ func (g *Gate) Markdown() string {
 		}
 		b.WriteString("</details>\n")
 	}
+
 	return b.String()
 }
 
@@ -98,6 +102,7 @@ func (g *Gate) style() (status results.Status, mark string) {
 	case results.ResultInconclusive:
 		return doc.StatusWarning, "?"
 	}
+
 	return doc.StatusWarning, "!"
 }
 
@@ -161,13 +166,16 @@ func (g *Gate) headlines() []doc.Headline {
 	if len(g.metrics) == 0 {
 		return nil
 	}
+
 	worse := append(g.regressions(), g.filter(func(m metric) bool { // a significant change precedes a larger one that is noise
 		return (m.effect.Ratio > 1) == (m.Direction() == results.Lower) && stats.Change(m.effect.Ratio) > 0
 	})...)
+
 	top := doc.Headline{Label: g.l.Sprintf("Largest change for the worse"), Value: "0%", Note: g.l.Sprintf("no metric")}
 	if len(worse) > 0 {
 		worst := worse[0]
 		top.Value = describeChange(g.l, worst.effect).Text
+
 		top.Bad = worst.effect.Result == stats.Worse
 		of := definition(&worst.BaselineMetric)
 		top.Note = g.l.Sprintf("%s: %s, it was %s", locale.Clean(worst.Name),
@@ -185,9 +193,11 @@ func (g *Gate) headlines() []doc.Headline {
 			top.Note = g.l.Sprintf("%s; below the minimum effect", top.Note)
 		}
 	}
+
 	if g.nothingMeasured() {
 		top.Value = locale.None
 	}
+
 	bad := len(g.regressions())
 	regressions := doc.Headline{
 		Label: g.l.Sprintf("Regressions"),
@@ -201,6 +211,7 @@ func (g *Gate) headlines() []doc.Headline {
 	if bad == 0 && g.baselineResult() == results.ResultInconclusive {
 		regressions.Value = g.l.Sprintf("not known")
 	}
+
 	return []doc.Headline{top, regressions, g.detectableHeadline()}
 }
 
@@ -240,9 +251,11 @@ func (g *Gate) sections(everything bool) []doc.Section {
 		}
 		all = append(all, s)
 	}
+
 	if len(g.metrics) == 0 {
 		return all
 	}
+
 	add := func(id, title string, metrics []metric, caveats ...string) {
 		if len(metrics) > 0 {
 			all = append(all, doc.Section{
@@ -254,16 +267,19 @@ func (g *Gate) sections(everything bool) []doc.Section {
 			})
 		}
 	}
+
 	add("worse", g.l.Sprintf("Worse than the baseline"), g.regressions())
 	if len(g.blockers) == 0 {
 		add("inconclusive", g.l.Sprintf("Inconclusive"), g.inconclusiveMetrics())
 	}
+
 	add("better", g.l.Sprintf("Better than the baseline"), g.withResult(stats.Better),
 		g.l.Sprintf("To keep this improvement, make these runs the new baseline with `rmqbench gate --update`."))
 	if everything {
 		nonZero, zeros := g.nonZeroMetrics()
 		add("metrics", g.l.Sprintf("All metrics"), nonZero, zeros...)
 	}
+
 	all = append(all, doc.Section{
 		ID:    "how",
 		Title: g.l.Sprintf("How this is decided"),
@@ -291,6 +307,7 @@ func (g *Gate) nonZeroMetrics() (metrics []metric, zeros []string) {
 		}
 		metrics = append(metrics, m)
 	}
+
 	if len(names) > 0 {
 		zeros = []string{g.l.Sprintf("Zero in every run, before and now: %s.", g.l.List(names))}
 	}
@@ -305,6 +322,7 @@ func (g *Gate) result(m metric) string {
 		}
 		return g.l.Sprintf("~ within the noise")
 	}
+
 	return map[stats.Result]string{
 		stats.Worse: g.l.Sprintf("▼ worse"), stats.Better: g.l.Sprintf("▲ better"), stats.NoDifference: "=",
 		stats.Inconclusive: present.MarkedResult(g.l, stats.Inconclusive), stats.TooFew: g.l.Sprintf("? too few runs"),
@@ -317,9 +335,11 @@ func (g *Gate) table(caption string, metrics []metric) doc.Table {
 		TextColumns: 1,
 		Head:        g.l.Headings("Metric", "Before", "Now", "Change", "Interval", "Each run", "Result"),
 	}
+
 	for _, m := range metrics {
 		e := m.effect
 		of := definition(&m.BaselineMetric)
+
 		change := doc.NoValue
 		interval := doc.NoValue
 		word := "? " + g.l.Sprintf("not measured")
@@ -328,10 +348,12 @@ func (g *Gate) table(caption string, metrics []metric) doc.Table {
 			word = g.result(m)
 			interval = doc.Number(g.l.Sprintf("%s to %s", present.Change(g.l, e.Low), present.Change(g.l, e.High)), e.Low)
 		}
+
 		interval = interval.If(!math.IsInf(e.High, 1)) // not if unbounded, a change from zero, or too few runs
 		t.AddIf(e.Result == stats.Worse, locale.Clean(m.Name), present.Median(g.l, of, m.Numbers()), present.Median(g.l, of, m.now),
 			change, interval, doc.Spark(m.spark()), doc.Prose(word))
 	}
+
 	return t
 }
 
@@ -340,6 +362,7 @@ func (g *Gate) table(caption string, metrics []metric) doc.Table {
 func (m *metric) spark() string {
 	const maxBars = 10 // bars for each of the two
 	before := tty.Downsample(m.Numbers(), maxBars)
+
 	now := tty.Downsample(m.now, maxBars)
 	all := slices.Concat(before, now)
 	low := math.Inf(1)
@@ -349,9 +372,11 @@ func (m *metric) spark() string {
 			low, high = min(low, v), max(high, v)
 		}
 	}
+
 	for i := range all {
 		all[i] -= min(low, high*2/3)
 	}
+
 	bars := []rune(tty.Sparkline(all))
 	return string(bars[:len(before)]) + "│" + string(bars[len(before):])
 }
@@ -361,18 +386,22 @@ func (g *Gate) chart() *chart.Chart {
 	if len(g.metrics) == 0 {
 		return nil
 	}
+
 	worst := slices.Concat(g.regressions(), g.filter(func(m metric) bool { return m.effect.Ratio < math.Inf(1) }), g.metrics)[0]
 	before := plotter.XYs{}
 	now := plotter.XYs{}
+
 	for i, v := range worst.Numbers() {
 		before = append(before, plotter.XY{X: float64(i + 1), Y: v})
 	}
+
 	for i, v := range worst.now {
 		if math.IsInf(v, 1) { // unbounded
 			v = chart.Gap
 		}
 		now = append(now, plotter.XY{X: float64(len(before) + i + 1), Y: v})
 	}
+
 	return present.RunsChart(g.l, "gate", locale.Clean(worst.Name), definition(&worst.BaselineMetric), []chart.Series{
 		{Label: g.l.Sprintf("baseline"), Style: chart.Reference, Points: before, Dots: true},
 		{Label: g.l.Sprintf("these runs"), Style: 0, Points: now, Dots: true},
@@ -385,6 +414,7 @@ func (g *Gate) Summary() string {
 	if len(problems) == 0 {
 		return g.l.Sprintf("passed")
 	}
+
 	text := strings.TrimSuffix(strings.TrimSuffix(problems[0], "."), "。")
 	if more := len(problems) - 1; more > 0 {
 		return g.l.Sprintf("%s, and %d more", text, more)
@@ -409,9 +439,11 @@ func (g *Gate) problems(l locale.Language) []string {
 			all = append(all, describeThreshold(l, t))
 		}
 	}
+
 	for _, m := range g.regressions() {
 		all = append(all, m.describe(l))
 	}
+
 	return append(all, g.undecided(l)...)
 }
 
@@ -465,6 +497,7 @@ func (m *metric) describe(l locale.Language) string {
 	case math.IsInf(e.High, 1): // a change from zero has no ratio
 		return l.Sprintf("%s is worse than the baseline: %s, it was %s.", name, is, was)
 	}
+
 	return l.Sprintf("%s is worse than the baseline: %s, it was %s (%s, from %s to %s).",
 		name, is, was, present.Change(l, e.Ratio), present.Change(l, e.Low), present.Change(l, e.High))
 }
@@ -487,15 +520,19 @@ func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
 			l.Plural(int64(len(now.Metrics)), "metric"), l.Plural(int64(len(now.Runs)), "run")), "")
 		return w.String()
 	}
+
 	for _, d := range now.Diff(old) {
 		w.Paragraph(l.Sprintf("The old baseline does not match these runs: %s.", l.Message(d)), "")
 	}
+
 	for _, s := range describeChangedSettings(l, now, old) {
 		w.Paragraph(s, "")
 	}
+
 	if len(now.Runs) < len(old.Runs) {
 		w.Paragraph(l.Sprintf("It has %d runs instead of %d, so it detects fewer changes.", len(now.Runs), len(old.Runs)), "")
 	}
+
 	w.Table(baselineTable(l, old, now))
 	return w.String()
 }
@@ -514,14 +551,18 @@ func baselineTable(l locale.Language, old, now *results.Baseline) doc.Table {
 			before = stats.Median(o.Numbers())
 			text = present.Change(l, stats.Ratio(before, after))
 		}
+
 		t.Add(locale.Clean(m.Name), was, median(&m), text)
 		size[locale.Clean(m.Name)] = stats.Change(stats.Ratio(before, after))
 	}
+
 	slices.SortStableFunc(t.Rows, func(a, b doc.Row) int { return cmp.Compare(size[b.Cells[0].Text], size[a.Cells[0].Text]) })
+
 	for _, m := range old.Metrics {
 		if now.Metric(m.Name) == nil {
 			t.Add(locale.Clean(m.Name), median(&m), locale.None, l.Sprintf("removed"))
 		}
 	}
+
 	return t
 }

@@ -156,6 +156,7 @@ func (g *Gate) checkCompatible() error {
 				g.recs[0].Source(), r.Source(), d[0])
 		}
 	}
+
 	if g.base == nil {
 		return nil
 	}
@@ -163,6 +164,7 @@ func (g *Gate) checkCompatible() error {
 		return i18n.Errorf("%w to estimate noise, and this one has %d: create it from a series with --repeat 10",
 			ErrSmallBaseline, len(g.base.Runs))
 	}
+
 	for _, r := range g.recs {
 		for _, s := range describeChangedSettings(g.l, results.BaselineOf(&r.Run), g.base) {
 			if !slices.Contains(g.notes, s) {
@@ -170,9 +172,11 @@ func (g *Gate) checkCompatible() error {
 			}
 		}
 	}
+
 	if g.now.SharesRuns(g.base) {
 		g.notes = append(g.notes, g.l.Sprintf("The baseline was made from some of these same runs, so they cannot differ from it."))
 	}
+
 	g.differences = g.now.Diff(g.base)
 	if len(g.differences) > 0 && !g.opt.Force {
 		var all i18n.Message
@@ -182,6 +186,7 @@ func (g *Gate) checkCompatible() error {
 		return i18n.Errorf("%w: %s; create one from these runs with --update, or use it anyway with --force",
 			ErrBaselineMismatch, all)
 	}
+
 	return nil
 }
 
@@ -205,6 +210,7 @@ func (g *Gate) judgeMetrics() {
 	if g.base == nil {
 		return
 	}
+
 	var all []stats.Metric
 	unbounded := unboundedRuns(g.recs)
 	for _, m := range g.base.Metrics {
@@ -218,24 +224,30 @@ func (g *Gate) judgeMetrics() {
 				}
 			}
 		}
+
 		for _, i := range unbounded[m.Name] {
 			now[i] = math.Inf(1)
 		}
+
 		ranked, vanished := g.rankVanishedWorst(&m, now)
 		g.metrics = append(g.metrics, metric{BaselineMetric: m, now: now, vanished: vanished})
 		all = append(all, stats.Metric{Base: m.Numbers(), Other: ranked, Better: m.Direction(), MinEffect: m.MinEffect})
 	}
+
 	effects := stats.CompareAll(all, stats.Options{
 		MinEffect:  g.opt.MinEffect,
 		Confidence: familyConfidence,
 		Seed:       g.base.Workload.Seed,
 	})
+
 	for i, e := range effects {
 		g.metrics[i].effect = e
 	}
+
 	if all := g.byDetectable(); len(all) > 0 {
 		g.medianDetectable = all[len(all)/2].effect.Detectable
 	}
+
 	g.checkRunCount()
 	if names := g.missingMetrics(); len(names) > 0 && (g.sameWorkloadAndTarget() || g.nothingMeasured()) {
 		g.blockers = append(g.blockers,
@@ -286,6 +298,7 @@ func unboundedRuns(recs []*results.Record) map[string][]int {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -297,10 +310,12 @@ func (g *Gate) checkRunCount() {
 	if stats.MinFamilyP(base, runs) <= 1-familyConfidence+1e-9 {
 		return
 	}
+
 	enough := i18n.Sprintf("make %s with --repeat", countRuns(need))
 	if need == 0 {
 		enough = i18n.Sprintf("the baseline also needs more runs")
 	}
+
 	g.blockers = append(g.blockers,
 		i18n.Sprintf("%s against %s of the baseline cannot show a regression, however large: %s.", countRuns(runs),
 			count(base), enough))
@@ -349,6 +364,7 @@ func (g *Gate) isInconclusive(m metric) bool {
 	case e.RulesOutWorse(m.Direction(), limit):
 		return false
 	}
+
 	gross := grossEffect(limit)
 	return !e.RulesOutWorse(m.Direction(), gross) || e.ShowsWorse(m.Direction(), limit) ||
 		min(e.Detectable, g.medianDetectable) > gross
@@ -385,11 +401,13 @@ func (g *Gate) missingMetrics() (names []string) {
 		}
 		return float64(n) / float64(len(values))
 	}
+
 	for _, m := range g.metrics {
 		if before := lacking(m.Numbers()); before < 0.5 && lacking(m.now) >= before+0.25 && !strings.HasSuffix(m.Name, ".drainRate") {
 			names = append(names, locale.Clean(m.Name))
 		}
 	}
+
 	return names
 }
 

@@ -23,6 +23,7 @@ import (
 // seriesOfRuns returns n short runs with a little noise, whose latencies are multiplied by slower.
 func seriesOfRuns(t *testing.T, n int, slower float64, edit func(i int, r *results.Run)) []*results.Record {
 	t.Helper()
+
 	var recs []*results.Record
 	for i := range n {
 		rec := reporttest.Short(t, "go-single", 1, i)
@@ -34,31 +35,37 @@ func seriesOfRuns(t *testing.T, n int, slower float64, edit func(i int, r *resul
 			scaled := int64(float64(*v) * noise)
 			return &scaled
 		}
+
 		for p := range rec.Run.Phases {
 			for o := range rec.Run.Phases[p].Operations {
 				l := &rec.Run.Phases[p].Operations[o].Latency
 				l.P50, l.P99 = scale(l.P50), scale(l.P99)
 			}
 		}
+
 		rec.Run.Thresholds = []results.Threshold{
 			{Expression: "lost == 0", Actual: "0", Passed: true}, {Expression: "rush.send.p99 <= 50ms", Actual: "12 ms", Passed: true},
 		}
 		if edit != nil {
 			edit(i, &rec.Run)
 		}
+
 		recs = append(recs, rec)
 	}
+
 	return recs
 }
 
 func TestGateDecides(t *testing.T) {
 	t.Parallel()
+
 	miss := func(threshold, runs int) func(int, *results.Run) {
 		return func(i int, r *results.Run) {
 			r.Thresholds[threshold].Passed = i >= runs
 			r.Thresholds[threshold].Actual = "too much"
 		}
 	}
+
 	status := func(s results.Status, runs int) func(int, *results.Run) {
 		return func(i int, r *results.Run) {
 			if i < runs {
@@ -66,12 +73,14 @@ func TestGateDecides(t *testing.T) {
 			}
 		}
 	}
+
 	both := func(a, b func(int, *results.Run)) func(int, *results.Run) {
 		return func(i int, r *results.Run) {
 			a(i, r)
 			b(i, r)
 		}
 	}
+
 	open := func(_ int, r *results.Run) { r.Thresholds[0].Open = !r.Thresholds[0].Passed }
 	behind := func(from int) func(int, *results.Run) { // the runs from that one on
 		return func(i int, r *results.Run) {
@@ -80,6 +89,7 @@ func TestGateDecides(t *testing.T) {
 			}
 		}
 	}
+
 	drained := results.NewBaseline(seriesOfRuns(t, 6, 1, behind(0)))
 	base := results.NewBaseline(seriesOfRuns(t, 6, 1, nil))
 	other, single := *base, *base
@@ -91,23 +101,28 @@ func TestGateDecides(t *testing.T) {
 	strange.Metrics[0].Name = "pause.send.p99"
 	older := *base // recorded no effective settings
 	older.Target.InForce = nil
+
 	quick := func(_ int, r *results.Run) { // too quick for percentiles
 		for i := range r.Phases[2].Operations {
 			r.Phases[2].Operations[i].Latency = results.Latency{}
 		}
 	}
+
 	elsewhere := func(i int, r *results.Run) {
 		quick(i, r)
 		r.Environment.CPU = "another"
 	}
+
 	two := func(i int, r *results.Run) {
 		if i < 2 {
 			quick(i, r)
 		}
 	}
+
 	setting := func(name, value string) func(int, *results.Run) {
 		return func(_ int, r *results.Run) { r.Profile.Settings[name] = value }
 	}
+
 	for _, c := range []struct {
 		name   string
 		now    []*results.Record
@@ -203,10 +218,12 @@ func TestGateDecides(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			g, err := New(c.now, c.base, c.opt)
 			if !errors.Is(err, c.err) {
 				t.Fatalf("error %v, want %v", err, c.err)
 			}
+
 			text := fmt.Sprint(err)
 			if err == nil {
 				text = g.Text(tty.Options{Width: 200}) + g.Markdown()
@@ -215,6 +232,7 @@ func TestGateDecides(t *testing.T) {
 				}
 				checkJUnit(t, g)
 			}
+
 			if !strings.Contains(text, c.says) && !strings.Contains(text, doc.EscapeMarkdown(c.says)) {
 				t.Errorf("%q is not said in\n%s", c.says, text)
 			}
@@ -226,10 +244,12 @@ func TestGateDecides(t *testing.T) {
 // the gate failed.
 func checkJUnit(t *testing.T, g *Gate) {
 	t.Helper()
+
 	var b bytes.Buffer
 	if err := g.JUnit(&b); err != nil {
 		t.Fatal(err)
 	}
+
 	var file struct {
 		Tests    int `xml:"tests,attr"`
 		Failures int `xml:"failures,attr"`
@@ -245,6 +265,7 @@ func checkJUnit(t *testing.T, g *Gate) {
 	if err := xml.Unmarshal(b.Bytes(), &file); err != nil {
 		t.Fatal(err)
 	}
+
 	tests := 0
 	failures := 0
 	errs := 0
@@ -262,6 +283,7 @@ func checkJUnit(t *testing.T, g *Gate) {
 			}
 		}
 	}
+
 	if tests == 0 || file.Tests != tests || file.Failures != failures || file.Errors != errs {
 		t.Errorf("%d tests, %d failures and %d errors are announced as %d, %d and %d", tests, failures, errs, file.Tests,
 			file.Failures, file.Errors)
@@ -274,11 +296,13 @@ func checkJUnit(t *testing.T, g *Gate) {
 // TestDocumentedDetectableChange: docs/reference/gate.md says how large a change the committed baseline can show.
 func TestDocumentedDetectableChange(t *testing.T) {
 	t.Parallel()
+
 	b, err := results.ReadBaseline("../../results/baselines/flashsale.json")
 	doc, unread := os.ReadFile("../../docs/reference/gate.md")
 	if err := errors.Join(err, unread); err != nil {
 		t.Fatal(err)
 	}
+
 	g := &Gate{l: locale.English, opt: Options{MinEffect: 0.1}, base: b, now: b}
 	g.judgeMetrics()
 	whole, _, _ := strings.Cut(strings.TrimPrefix(g.detectableHeadline().Value, "+"), ".")
@@ -289,6 +313,7 @@ func TestDocumentedDetectableChange(t *testing.T) {
 
 func TestAnnotations(t *testing.T) {
 	t.Parallel()
+
 	recs := seriesOfRuns(t, 1, 1, func(_ int, r *results.Run) {
 		r.Workload.Name = "a:b,c"
 		r.Thresholds = nil
@@ -296,14 +321,17 @@ func TestAnnotations(t *testing.T) {
 			r.Thresholds = append(r.Thresholds, results.Threshold{Expression: fmt.Sprintf("p%d <= 100%%\n::error::x", i), Actual: "1"})
 		}
 	})
+
 	g, err := New(recs, nil, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	lines := strings.Split(strings.TrimSuffix(g.Annotations(), "\n"), "\n")
 	if len(lines) != maxAnnotations || !strings.HasSuffix(lines[9], "and 21 more, see the summary of this job") {
 		t.Errorf("%d lines, the last is %q", len(lines), lines[len(lines)-1])
 	}
+
 	want := "::error title=Regression of a%3Ab%2Cc::The threshold p0 <= 100%25?::error::x failed (the target's fault): it was 1."
 	if lines[0] != want {
 		t.Errorf("got  %s\nwant %s", lines[0], want)
@@ -313,10 +341,12 @@ func TestAnnotations(t *testing.T) {
 // TestBaselineDiff: a metric that no run of a baseline has is not zero.
 func TestBaselineDiff(t *testing.T) {
 	t.Parallel()
+
 	seven := 7.0
 	of := func(v *float64) *results.Baseline {
 		return &results.Baseline{Metrics: []results.BaselineMetric{{Name: "rush.send.p99", Unit: "us", Values: []*float64{v}}}}
 	}
+
 	text := BaselineDiff(of(nil), of(&seven), tty.Options{Width: 100})
 	if line := regexp.MustCompile(`rush\.send\.p99 .*`).FindString(text); !slices.Equal(strings.Fields(line)[:4],
 		[]string{"rush.send.p99", "–", "7", "µs"}) {
@@ -327,31 +357,37 @@ func TestBaselineDiff(t *testing.T) {
 // Differences that do not invalidate a baseline are still reported.
 func TestGateNotes(t *testing.T) {
 	t.Parallel()
+
 	own := seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Environment.Filesystem = "ext4" })
 	others := seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) {
 		r.Started = r.Started.Add(time.Hour)
 		r.Environment.Filesystem = "tmpfs"
 	})
+
 	file := filepath.Join(t.TempDir(), "baseline.json")
 	body, err := results.NewBaseline(own).Encode()
 	if err := errors.Join(err, os.WriteFile(file, body, 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	base, err := results.ReadBaseline(file)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, recs := range [][]*results.Record{own, others} {
 		g, err := New(recs, base, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		text := g.Markdown()
 		if strings.Contains(text, "these same runs") != (i == 0) ||
 			strings.Contains(text, "filesystem is tmpfs now, and was ext4") != (i == 1) {
 			t.Errorf("series %d: %s", i, text)
 		}
 	}
+
 	if text := BaselineDiff(base, results.NewBaseline(others[:2]), tty.Options{}); !strings.Contains(text,
 		"It has 2 runs instead of 6") {
 		t.Errorf("a smaller baseline: %s", text)
@@ -361,6 +397,7 @@ func TestGateNotes(t *testing.T) {
 // A baseline has p50 and p99 unless others are asked for, and the gate computes those that it finds there.
 func TestAskedPercentile(t *testing.T) {
 	t.Parallel()
+
 	const asked = "rush.send.p75"
 	series := func(slower float64) (recs []*results.Record) {
 		for i := range 3 {
@@ -368,16 +405,19 @@ func TestAskedPercentile(t *testing.T) {
 		}
 		return recs
 	}
+
 	recs := series(1)
 	usual := results.NewBaseline(recs).Names()
 	base := results.NewBaseline(recs, asked)
 	if slices.Contains(usual, "rush.send.p95") || slices.Contains(usual, "rush.send.mean") || len(base.Metrics) != len(usual)+1 {
 		t.Fatalf("%v, and on request %v", usual, base.Names())
 	}
+
 	g, err := New(series(2), base, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := g.metrics[slices.Index(base.Names(), asked)]
 	if ratio := m.now[0] / m.Numbers()[0]; !(ratio > 1.9 && ratio < 2.1) {
 		t.Errorf("%v against %v", m.now, m.Numbers())
@@ -386,6 +426,7 @@ func TestAskedPercentile(t *testing.T) {
 
 func TestPassMentionsOneWaySends(t *testing.T) {
 	t.Parallel()
+
 	for _, oneWay := range []int64{0, 100} {
 		recs := seriesOfRuns(t, 3, 1, func(_ int, r *results.Run) { r.Phases[0].Operations[0].OneWay = oneWay })
 		g, err := New(recs, nil, Options{})

@@ -81,6 +81,7 @@ func NewHistory(recs []*results.Record, o HistoryOptions) (*History, error) {
 		}
 		return nil, errors.Join(why...)
 	}
+
 	for _, runs := range groups {
 		if more := len(runs) - maxRuns; more > 0 {
 			h.skipped = append(h.skipped, i18n.Sprintf("%s of %s are excluded: only the newest %s are analysed.",
@@ -91,10 +92,12 @@ func NewHistory(recs []*results.Record, o HistoryOptions) (*History, error) {
 			h.series = append(h.series, s)
 		}
 	}
+
 	if len(h.series) == 0 {
 		return nil, i18n.Errorf("%w: no run has a metric called %s", ErrNoHistory,
 			i18n.Or(i18n.Plain(locale.Clean(o.Metric)), i18n.Sprintf("anything")))
 	}
+
 	slices.SortStableFunc(h.series, func(a, b *historySeries) int { return len(b.Runs) - len(a.Runs) })
 	h.disambiguateNames()
 	return h, nil
@@ -115,6 +118,7 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 			h.skipped = append(h.skipped, i18n.Sprintf("%s is %s and is excluded.", r.Run.ID, i18n.Term(string(s))))
 			continue
 		}
+
 		this := results.BaselineOf(&r.Run)
 		i := slices.IndexFunc(of, func(b *results.Baseline) bool { return len(b.Diff(this)) == 0 })
 		if i < 0 {
@@ -122,6 +126,7 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 			of = append(of, this)
 			groups = append(groups, nil)
 		}
+
 		groups[i] = append(groups[i], r)
 	}
 	return groups
@@ -157,13 +162,17 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 		set:      newest.Workload.Set,
 		phase:    busy.Name,
 	}
+
 	for _, r := range recs {
 		s.links = append(s.links, present.ReportURL(o.Dir, r.Dir))
 	}
+
 	s.Metrics = slices.DeleteFunc(s.Metrics, func(m results.BaselineMetric) bool { return !strings.Contains(m.Name, o.Metric) })
+
 	// The Bonferroni correction keeps the false alarm rate over all metrics at 5%.
 	opt := stats.Options{MinEffect: o.MinEffect, Confidence: 1 - 0.05/float64(max(1, len(s.Metrics)))}
 	s.minRuns = stats.MinSeriesLength(opt)
+
 	unbounded := unboundedRuns(recs)
 	for i := range s.Metrics {
 		m := &s.Metrics[i]
@@ -178,6 +187,7 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 				runs = append(runs, run)
 			}
 		}
+
 		opt.Better = m.Direction()
 		breaks := stats.FindChangePoints(values, opt)
 		half := len(values) / 2
@@ -185,11 +195,13 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 			stats.Compare(values[:half], values[half:], stats.Options{MinEffect: o.MinEffect}).Result != stats.NoDifference {
 			s.inconclusive = append(s.inconclusive, m.Name)
 		}
+
 		for _, b := range breaks {
 			b.At = runs[b.At]
 			s.changes = append(s.changes, historyChange{m, b})
 		}
 	}
+
 	slices.SortStableFunc(s.changes, func(a, b historyChange) int {
 		return cmp.Or(b.At-a.At, cmp.Compare(stats.Change(b.Ratio), stats.Change(a.Ratio)))
 	})
@@ -210,16 +222,19 @@ func (h *History) JSON(w io.Writer) error {
 		After  *float64 `json:"after"`
 		Worse  bool     `json:"worse"`
 	}
+
 	type series struct {
 		*results.Baseline
 		Changes      []change `json:"changes"`
 		Inconclusive []string `json:"inconclusive"`
 	}
+
 	out := struct {
 		Schema string   `json:"schema"`
 		Series []series `json:"series"`
 		Left   []string `json:"leftOut"`
 	}{HistorySchema, []series{}, []string{}}
+
 	for _, s := range h.series {
 		one := series{s.Baseline, []change{}, append([]string{}, s.inconclusive...)}
 		for _, c := range s.changes {
@@ -228,6 +243,7 @@ func (h *History) JSON(w io.Writer) error {
 		}
 		out.Series = append(out.Series, one)
 	}
+
 	out.Left = append(out.Left, locale.English.All(h.skipped)...)
 	if err := json.NewEncoder(w).Encode(out); err != nil {
 		return i18n.Errorf("write the history: %w", err)
@@ -267,6 +283,7 @@ func (h *History) document() *doc.Document {
 	for _, s := range h.series {
 		runs = runs + len(s.Runs)
 		changes = changes + len(s.changes)
+
 		for i := range s.changes {
 			c := &s.changes[i]
 			if c.isRegression() {
@@ -277,6 +294,7 @@ func (h *History) document() *doc.Document {
 			}
 		}
 	}
+
 	v := &doc.Document{
 		Lang:    h.l,
 		Kind:    h.l.Sprintf("rmqbench history"),
@@ -285,6 +303,7 @@ func (h *History) document() *doc.Document {
 		Charts:  []string{chartName(0, 0)},
 		Reasons: h.l.All(h.skipped),
 	}
+
 	v.Status = doc.StatusNeutral
 	v.Mark = "="
 	v.Verdict = h.l.Sprintf("No change")
@@ -294,30 +313,36 @@ func (h *History) document() *doc.Document {
 		v.Verdict = h.l.Sprintf("Inconclusive")
 		v.Sentence = h.l.Sprintf("No lasting change was found, but the runs are too few or too noisy to rule one out in every metric.")
 	}
+
 	if !slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.Runs) >= s.minRuns }) {
 		v.Mark = "?"
 		v.Verdict = h.l.Sprintf("Too few runs")
 		v.Sentence = h.l.Sprintf("No series is long enough to show a change.")
 	}
+
 	if changes > 0 {
 		v.Mark, v.Verdict = "≠", h.l.Plural(int64(changes), "change")
 		v.Sentence = newest.describe(where)
 		v.Charts = []string{chartName(slices.Index(h.series, where), 0)}
 	}
+
 	last := doc.Headline{Label: h.l.Sprintf("Newest change"), Value: h.l.Sprintf("none")}
 	if newest != nil {
 		last.Value = describeChange(h.l, newest.Effect).Text
 		last.Note = locale.Clean(newest.metric.Name)
 		last.Bad = newest.isRegression()
 	}
+
 	v.Headlines = []doc.Headline{
 		{Label: h.l.Sprintf("Runs"), Value: count(runs), Note: h.l.Sprintf("in %s", formatSeriesCount(h.l, len(h.series)))},
 		{Label: h.l.Sprintf("Changes"), Value: count(changes), Note: h.l.Sprintf("%s for the worse", count(worse)), Bad: worse > 0},
 		last,
 	}
+
 	for i, s := range h.series {
 		v.Sections = append(v.Sections, s.section(i, len(h.series) > 1))
 	}
+
 	v.Sections = append(v.Sections, doc.Section{
 		ID:    "how",
 		Title: h.l.Sprintf("How changes are found"),
@@ -357,6 +382,7 @@ func (h *History) facts(runs int) []doc.Fact {
 	for _, s := range h.series {
 		starts = append(starts, s.Runs[0].Started, s.Runs[len(s.Runs)-1].Started)
 	}
+
 	first := slices.MinFunc(starts, time.Time.Compare)
 	last := slices.MaxFunc(starts, time.Time.Compare)
 	const day = "2006-01-02 15:04"
@@ -390,9 +416,11 @@ func (s *historySeries) runsTable() doc.Table {
 		Collapsed:   true,
 		Head:        s.l.Headings("Date (UTC) and commit", "Run"),
 	}
+
 	for i, r := range slices.Backward(s.Runs) {
 		t.Add(formatRun(r), doc.Cell{Text: locale.Clean(r.ID), Link: s.links[i]})
 	}
+
 	return t
 }
 
@@ -406,11 +434,13 @@ func (s *historySeries) section(i int, several bool) doc.Section {
 		out.Caveats = append(out.Caveats,
 			s.l.Sprintf("Inconclusive, because a change cannot be ruled out: %s.", locale.Clean(s.l.List(s.inconclusive))))
 	}
+
 	changes := doc.Table{
 		Caption:     s.l.Sprintf("Changes, newest first"),
 		TextColumns: 2,
 		Head:        s.l.Headings("Since", "Metric", "Before", "After change", "Change", "Result"),
 	}
+
 	for _, c := range s.changes {
 		word := stats.Better
 		if c.isRegression() {
@@ -421,12 +451,15 @@ func (s *historySeries) section(i int, several bool) doc.Section {
 			present.MetricOrError(s.l, definition(c.metric), c.Other), describeChange(s.l, c.Effect),
 			doc.Prose(present.ResultText(s.l, word)))
 	}
+
 	metrics := s.table()
 	metrics.PageOnly = several && len(s.Runs) == 1
 	out.AddTables(changes, metrics, s.runsTable())
+
 	for n := range s.plottedMetrics() {
 		out.Charts = append(out.Charts, chartName(i, n))
 	}
+
 	return out
 }
 
@@ -437,6 +470,7 @@ func (s *historySeries) table() doc.Table {
 		TextColumns: 1,
 		Head:        s.l.Headings("Metric", "Min", "Median", "Max", "Newest", "Runs"),
 	}
+
 	for _, m := range s.Metrics {
 		all := m.Numbers()
 		of := results.Metric{Name: m.Name, Unit: m.Unit}
@@ -445,6 +479,7 @@ func (s *historySeries) table() doc.Table {
 		t.Add(locale.Clean(m.Name), present.MetricValue(of, slices.Min(known)), present.MetricValue(of, stats.Median(all)),
 			present.MetricValue(of, slices.Max(known)), newest, tty.Sparkline(tty.Downsample(all, 30)))
 	}
+
 	return t
 }
 
@@ -457,6 +492,7 @@ func (s *historySeries) plottedMetrics() []*results.BaselineMetric {
 			all = append(all, c.metric)
 		}
 	}
+
 	for _, phase := range []string{s.phase + ".", ""} {
 		for i := range s.Metrics {
 			if m := &s.Metrics[i]; len(all) < 2 && strings.HasPrefix(m.Name, phase) && !slices.Contains(all, m) {
@@ -464,6 +500,7 @@ func (s *historySeries) plottedMetrics() []*results.BaselineMetric {
 			}
 		}
 	}
+
 	return all[:min(maxCharts, len(all))]
 }
 
@@ -471,16 +508,19 @@ func (s *historySeries) chart(name string, m *results.BaselineMetric) *chart.Cha
 	if len(s.Runs) < 2 {
 		return nil
 	}
+
 	all := chart.Series{Label: s.name(), Points: plotter.XYs{}}
 	for i, v := range m.Numbers() {
 		all.Points = append(all.Points, plotter.XY{X: float64(i + 1), Y: v})
 		all.Links = append(all.Links, chart.Link{Href: s.links[i], Title: formatRun(s.Runs[i])})
 	}
+
 	c := present.RunsChart(s.l, name, s.l.Sprintf("%s of every run, by date (UTC) and commit", locale.Clean(m.Name)),
 		definition(m), []chart.Series{all})
 	if c == nil {
 		return nil
 	}
+
 	c.X = func(ticks int) chart.Scale { // evenly spaced, because runs come in bursts
 		axis := chart.RunScale(len(s.Runs), ticks*2/3)
 		axis.Format = func(n float64) string { return formatRun(s.Runs[int(n)-1]) }
@@ -489,10 +529,12 @@ func (s *historySeries) chart(name string, m *results.BaselineMetric) *chart.Cha
 			return r.Started.UTC().Format("2006-01-02\n15:04\n") + shortCommit(r)
 		})
 	}
+
 	for _, ch := range s.changes {
 		if ch.metric == m {
 			c.Markers = append(c.Markers, chart.Marker{Label: describeChange(s.l, ch.Effect).Text, At: float64(ch.At) + 0.5})
 		}
 	}
+
 	return c
 }

@@ -21,6 +21,7 @@ import (
 
 func TestHistory(t *testing.T) {
 	t.Parallel()
+
 	var recs []*results.Record
 	for i, slower := range []float64{1, 1.4} {
 		recs = append(recs, seriesOfRuns(t, 10, slower, func(n int, r *results.Run) {
@@ -29,18 +30,22 @@ func TestHistory(t *testing.T) {
 			r.Profile.Settings["new"] = fmt.Sprint(i) // a changed setting may be the cause, so it does not split the series
 		})...)
 	}
+
 	other := seriesOfRuns(t, 2, 1, func(_ int, r *results.Run) { r.Driver = "wire" })
 	other[1].Run.Phases[2].Operations[0].Latency.P99 = nil
+
 	broken := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) {
 		r.ID = "broken"
 		r.Verdict.Status = results.Invalid
 	})
+
 	slices.Reverse(recs) // directories need not be in chronological order
 	h, err := NewHistory(slices.Concat(other, recs, broken, recs[17:]),
 		HistoryOptions{Unreadable: []i18n.Message{{Text: "Left out: x."}}})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := h.Text(tty.Options{Width: 160})
 	for _, want := range []string{
 		"Since 2025-11-12 00:00 (abcdef01)", "broken is invalid and is excluded.", "Left out: x.", "in 2 series", "+40",
@@ -50,11 +55,13 @@ func TestHistory(t *testing.T) {
 			t.Errorf("%q is missing in\n%s", want, text)
 		}
 	}
+
 	for _, r := range h.series[1].table().Rows {
 		if newest := r.Cells[4].Text; (newest == locale.None) != (r.Cells[0].Text == "rush.send.p99") {
 			t.Errorf("the newest run has %s: %s", r.Cells[0], newest)
 		}
 	}
+
 	var page, data bytes.Buffer
 	if err := errors.Join(h.HTML(&page), h.JSON(&data)); err != nil {
 		t.Fatal(err)
@@ -63,14 +70,17 @@ func TestHistory(t *testing.T) {
 		!strings.Contains(data.String(), `"leftOut":["Left out: x."`) {
 		t.Errorf("the change is not in %s", data.String())
 	}
+
 	for _, want := range []string{">2025-11-11</text>", ">abcdef01</text>", ">flashsale against go-single with client-go</text>"} {
 		if !strings.Contains(page.String(), want) {
 			t.Errorf("no axis has %s", want)
 		}
 	}
+
 	if n := strings.Count(page.String(), "<figure"); n < 3 {
 		t.Errorf("the page has %d figures", n)
 	}
+
 	page.Reset()
 	data.Reset()
 	if h, err = NewHistory(append(other, broken...), HistoryOptions{Lang: locale.Chinese}); err != nil {
@@ -86,6 +96,7 @@ func TestHistory(t *testing.T) {
 		!strings.Contains(data.String(), `"broken is invalid and is excluded."`) {
 		t.Errorf("people do not read Chinese, or programs do: %s", data.String())
 	}
+
 	other[0].Run.Faults = []results.Fault{{Action: "kill", Gap: map[string]int64{results.GapServer: 60}}}
 	if h, err = NewHistory(append(other, recs...), HistoryOptions{Metric: "kill."}); err != nil || len(h.series) != 1 {
 		t.Errorf("only one series has the metric that was asked for: %+v, %v", h, err)
@@ -98,6 +109,7 @@ func TestHistory(t *testing.T) {
 // TestHistoryNames: no two series of a page have the same name.
 func TestHistoryNames(t *testing.T) {
 	t.Parallel()
+
 	var recs []*results.Record
 	for i, edit := range []func(*results.Run){
 		func(r *results.Run) { r.Workload.Set = []string{"scale=1"} },
@@ -113,14 +125,17 @@ func TestHistoryNames(t *testing.T) {
 			edit(r)
 		})...)
 	}
+
 	h, err := NewHistory(recs, HistoryOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got []string
 	for _, s := range h.series {
 		got = append(got, strings.TrimPrefix(s.name(), "flashsale against go-single with "))
 	}
+
 	if want := "client-go: sha256=5e5e5e5e5e5e|client-go: flushDiskType=SYNC_FLUSH|client-go: sha256=0123456789ab|wire"; strings.Join(
 		got, "|") != want {
 		t.Errorf("got  %s\nwant %s", strings.Join(got, "|"), want)
@@ -132,6 +147,7 @@ func TestHistoryNames(t *testing.T) {
 
 func TestNoisyHistoryIsInconclusive(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		before, after []float64
 		want          string
@@ -157,6 +173,7 @@ func TestNoisyHistoryIsInconclusive(t *testing.T) {
 // A point and a row link to the report of a run, if it has one.
 func TestHistoryLinksToRuns(t *testing.T) {
 	t.Parallel()
+
 	root := t.TempDir()
 	recs := reporttest.RunsWithP99("go", 0, 1000, 1100)
 	recs[0].Dir = filepath.Join(root, "a #1")
@@ -165,14 +182,17 @@ func TestHistoryLinksToRuns(t *testing.T) {
 		os.WriteFile(filepath.Join(recs[0].Dir, results.ReportFile), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	h, err := NewHistory(recs, HistoryOptions{Dir: filepath.Join(root, "pages")})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var b bytes.Buffer
 	if err := h.HTML(&b); err != nil {
 		t.Fatal(err)
 	}
+
 	const link = `<a href="../a%20%231/report.html">`
 	if page := b.String(); !strings.Contains(page, link+"<title>") ||
 		strings.Count(page, link) == strings.Count(page, link+"<title>") || strings.Contains(page, "gone/") {

@@ -22,6 +22,7 @@ var (
 
 func TestNoisyGateIsInconclusive(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		name         string
 		before, now  []float64
@@ -39,14 +40,17 @@ func TestNoisyGateIsInconclusive(t *testing.T) {
 		if c.before != nil {
 			base = results.NewBaseline(reporttest.RunsWithP99("a", 1, c.before...))
 		}
+
 		g, err := New(reporttest.RunsWithP99("a", 2, c.now...), base, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var junit bytes.Buffer
 		if err := g.JUnit(&junit); err != nil {
 			t.Fatal(err)
 		}
+
 		for form, says := range map[string]bool{
 			"the status": g.Result != results.ResultPass,
 			"the text":   strings.HasPrefix(g.Text(tty.Options{}), "INCONCLUSIVE"), "Markdown": strings.Contains(g.Markdown(),
@@ -64,19 +68,24 @@ func TestNoisyGateIsInconclusive(t *testing.T) {
 // The committed baseline has the noise of an ordinary machine. Each trial draws both sides from its runs.
 func TestGateWithCommittedBaseline(t *testing.T) {
 	t.Parallel()
+
 	committed, err := results.ReadBaseline("../../results/baselines/flashsale.json")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	random := rand.New(rand.NewPCG(1, 2))
+
 	// resample raises each latency's ratio to its median to the power of noise, and multiplies it by slower.
 	resample := func(noise, slower float64) *results.Baseline {
 		b := *committed
 		b.Metrics = slices.Clone(b.Metrics)
+
 		runs := make([]int, len(b.Runs))
 		for i := range runs {
 			runs[i] = random.IntN(len(runs))
 		}
+
 		for i := range b.Metrics {
 			m := &b.Metrics[i]
 			values := m.Numbers()
@@ -90,8 +99,10 @@ func TestGateWithCommittedBaseline(t *testing.T) {
 				m.Values = append(m.Values, &v)
 			}
 		}
+
 		return &b
 	}
+
 	const trials = 20
 	for _, c := range []struct {
 		name          string
@@ -114,6 +125,7 @@ func TestGateWithCommittedBaseline(t *testing.T) {
 				t.Errorf("%s: passed with a minimum detectable change of %s", c.name, g.detectableHeadline().Value)
 			}
 		}
+
 		if hits < trials-1 {
 			t.Errorf("%s: status %s in %d of %d trials", c.name, c.want, hits, trials)
 		}

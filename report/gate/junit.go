@@ -58,6 +58,7 @@ type (
 func (g *Gate) JUnit(w io.Writer) error {
 	class := locale.Clean(g.now.Workload.Name) + "." + locale.Clean(g.now.Target.Profile)
 	all := junitSuites{Name: "rmqbench gate"}
+
 	var took time.Duration
 	started := time.Time{}
 	for i, r := range g.recs {
@@ -66,10 +67,12 @@ func (g *Gate) JUnit(w io.Writer) error {
 			started = r.Run.Started
 		}
 	}
+
 	add := func(name string, cases []junitCase) {
 		if len(cases) == 0 {
 			return
 		}
+
 		s := junitSuite{
 			Name:      name,
 			Tests:     len(cases),
@@ -77,6 +80,7 @@ func (g *Gate) JUnit(w io.Writer) error {
 			Time:      fmt.Sprintf("%.3f", took.Seconds()),
 			Timestamp: started.UTC().Format("2006-01-02T15:04:05"),
 		}
+
 		for i := range cases {
 			c := &cases[i]
 			c.Class = class
@@ -85,17 +89,20 @@ func (g *Gate) JUnit(w io.Writer) error {
 			s.Errors += countOutcome(c.Error)
 			s.Skipped += countOutcome(c.Skipped)
 		}
+
 		all.Tests = all.Tests + s.Tests
 		all.Failures = all.Failures + s.Failures
 		all.Errors = all.Errors + s.Errors
 		all.Suites = append(all.Suites, s)
 	}
+
 	add("runs", g.blockerCases())
 	add("thresholds", g.thresholdCases())
 	add("baseline", g.metricCases())
 	if len(all.Suites) == 0 { // a workload without thresholds, and no baseline
 		add("runs", []junitCase{{Name: "can be judged"}})
 	}
+
 	body, err := xml.MarshalIndent(all, "", "  ")
 	if err == nil {
 		_, err = fmt.Fprintf(w, "%s%s\n", xml.Header, body)
@@ -103,6 +110,7 @@ func (g *Gate) JUnit(w io.Writer) error {
 	if err != nil {
 		return i18n.Errorf("write the JUnit file: %w", err)
 	}
+
 	return nil
 }
 
@@ -127,6 +135,7 @@ func (g *Gate) thresholdCases() (cases []junitCase) {
 		if t.Default {
 			c.Name += " (default)"
 		}
+
 		switch message := describeThreshold(locale.English, t); t.Result() {
 		case results.ResultFail:
 			sendErrors := strings.Join(locale.English.Sentences(t.Worst.ExplainSendErrors()), " ")
@@ -136,8 +145,10 @@ func (g *Gate) thresholdCases() (cases []junitCase) {
 		case results.ResultInvalid: // the suite of the runs has the error
 			c.Skipped = &junitOutcome{Message: message}
 		}
+
 		cases = append(cases, c)
 	}
+
 	return cases
 }
 
@@ -162,8 +173,10 @@ func (g *Gate) metricCases() (cases []junitCase) {
 		default:
 			c.Output = values
 		}
+
 		cases = append(cases, c)
 	}
+
 	return cases
 }
 
@@ -190,14 +203,17 @@ func (g *Gate) Annotations() string {
 		level = "warning"
 		title = g.now.Workload.Name + " is inconclusive"
 	}
+
 	problems := g.problems(locale.English)
 	if more := len(problems) - maxAnnotations + 1; more > 1 {
 		problems = append(problems[:maxAnnotations-1:maxAnnotations-1], fmt.Sprintf("and %d more, see the summary of this job", more))
 	}
+
 	var b strings.Builder
 	for _, p := range problems {
 		fmt.Fprintf(&b, "::%s title=%s::%s\n", level, escapeProperty(title), escapeCommand(p))
 	}
+
 	return b.String()
 }
 

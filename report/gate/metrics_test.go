@@ -30,6 +30,7 @@ phases:
 // runWithEveryMetric returns a run that has measured all rows of the metric table.
 func runWithEveryMetric(t *testing.T, profile string, minute int) *results.Record {
 	t.Helper()
+
 	rec := reporttest.Short(t, profile, 1, minute)
 	r, n := &rec.Run, new(int64(3))
 	r.Phases[2].CatchUp = &results.CatchUp{Millis: 1500, Rate: 400}
@@ -56,10 +57,12 @@ func runWithEveryMetric(t *testing.T, profile string, minute int) *results.Recor
 
 func TestEveryMetricWorksEverywhere(t *testing.T) {
 	t.Parallel()
+
 	plan, err := workloads.Parse("all.yaml", []byte(everyFeature), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	plan.Phases[0].Events = []workloads.Event{{Rewind: &workloads.Rewind{}}, {Fault: &faults.Fault{Action: "kill"}}}
 	recs := []*results.Record{runWithEveryMetric(t, "go", 0), runWithEveryMetric(t, "go", 1), runWithEveryMetric(t, "java", 2)}
 	var csv, openMetrics strings.Builder
@@ -69,6 +72,7 @@ func TestEveryMetricWorksEverywhere(t *testing.T) {
 	if err := export.OpenMetrics(&openMetrics, recs[:1]); err != nil {
 		t.Fatal(err)
 	}
+
 	prefixes := map[results.Scope]string{results.OfOperation: "rush.send.", results.OfPhase: "rush.", results.OfFault: "kill."}
 	limits := map[string]string{"us": "1h", "/s": "900000/s", "B/s": "900MB/s", "ratio": "100%", "bytes": "900MiB", "": "900000"}
 	for _, d := range results.MetricTable {
@@ -77,26 +81,31 @@ func TestEveryMetricWorksEverywhere(t *testing.T) {
 			if !strings.Contains(csv.String(), ","+name+",") || !strings.Contains(openMetrics.String(), `name="`+name+`"`) {
 				t.Error("an export lacks it")
 			}
+
 			g, err := New(recs[:2], results.NewBaseline(recs[:2], name), Options{})
 			if err != nil || g.Baseline().Metric(name) == nil || !slices.ContainsFunc(g.metrics, func(m metric) bool {
 				return m.Name == name
 			}) {
 				t.Errorf("the gate does not test it: %v", err)
 			}
+
 			c, err := compare.New(recs[1:], compare.Options{Metric: name})
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			all := c.Differences()
 			value := all[slices.IndexFunc(all, func(d compare.Difference) bool { return d.Metric.Name == name })].Base
 			plan := plan
 			if name == results.KindGap {
 				plan = &workloads.Plan{Consumers: plan.Consumers, Phases: plan.Phases}
 			}
+
 			limit, err := plan.ParseThreshold(name + " <= " + limits[d.Unit])
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for bound, want := range map[float64]bool{value * 1.001: true, value*0.999 - 1e-9: false} {
 				limit.Value = bound
 				if got := judge.Of(plan, recs[1]).Threshold(limit); got.Passed != want {

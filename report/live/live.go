@@ -75,6 +75,7 @@ func (l *View) Show(s results.Snapshot) error {
 	if err := l.showEvents(s.Point.Events); err != nil {
 		return err
 	}
+
 	switch l.o.Mode {
 	case Terminal:
 		return l.redraw(l.Block(s))
@@ -83,11 +84,13 @@ func (l *View) Show(s results.Snapshot) error {
 	case Quiet:
 		return nil
 	}
+
 	period := 10 * time.Second * (1 + s.Duration/(10*time.Minute)) // at most 60 in a run
 	key := plainKey{s.PhaseIndex, int(s.Elapsed / period), s.Total.Acked > 0}
 	if key == l.last {
 		return nil
 	}
+
 	l.last = key
 	_, err := fmt.Fprintln(l.w, plainLine(s, l.o.Lang))
 	return err
@@ -130,6 +133,7 @@ func (l *View) showEvents(events []results.LiveEvent) (err error) {
 			err = l.printLine(locale.Clock(time.Duration(e.AtMillis)*time.Millisecond) + " " + text)
 		}
 	}
+
 	return err
 }
 
@@ -138,15 +142,18 @@ func (l *View) printLine(line string) error {
 	if l.o.Mode == Quiet {
 		return nil
 	}
+
 	up := ""
 	if len(l.drawn) > 0 {
 		up = l.toBlockStart() + l.options().CSI("J")
 	}
+
 	block := l.drawn
 	l.drawn = nil
 	if _, err := fmt.Fprintln(l.w, up+line); err != nil || len(block) == 0 {
 		return err
 	}
+
 	return l.redraw(block)
 }
 
@@ -174,12 +181,15 @@ func (l *View) redraw(lines []string) error {
 	if len(l.drawn) > 0 {
 		b.WriteString(l.toBlockStart())
 	}
+
 	for _, line := range lines {
 		b.WriteString(line + o.CSI("K") + "\n")
 	}
+
 	if len(l.drawn) > len(lines) {
 		b.WriteString(o.CSI("J"))
 	}
+
 	l.drawn = lines
 	_, err := io.WriteString(l.w, b.String())
 	return err
@@ -196,9 +206,11 @@ func (l *View) Block(s results.Snapshot) []string {
 		lines = append(lines, label(o.Lang.Sprintf("trend"))+o.Lang.Sprintf("rate")+" "+tty.Sparkline(tail(l.rates, room/2))+
 			"   p99 "+tty.Sparkline(tail(l.p99s, room/2)))
 	}
+
 	for i := range lines {
 		lines[i] = tty.Truncate(lines[i], o.Columns()-1)
 	}
+
 	return lines
 }
 
@@ -231,10 +243,12 @@ func phaseLine(s results.Snapshot, o tty.Options) string {
 	if s.PhaseDuration > 0 {
 		share = min(1, float64(s.PhaseElapsed)/float64(s.PhaseDuration))
 	}
+
 	name := fmt.Sprintf("%d/%d %s", s.PhaseIndex+1, s.Phases, locale.Clean(s.Phase))
 	if s.Draining {
 		name += o.Lang.Sprintf(" (draining)")
 	}
+
 	after := fmt.Sprintf(" %3.0f%%  ", share*100) + o.Lang.Sprintf("%s left", locale.Clock(s.PhaseDuration-s.PhaseElapsed))
 	name = tty.Truncate(name, max(10, o.Columns()/3))
 	room := o.Columns() - 1 - labelWidth - tty.Width(name) - 1 - tty.Width(after)
@@ -246,11 +260,13 @@ func progressBar(share float64, n int) string {
 	if n < 3 {
 		return ""
 	}
+
 	eighths := int(share * float64(n*8))
 	s := strings.Repeat("█", eighths/8)
 	if rest := eighths % 8; rest > 0 {
 		s += string([]rune(" ▏▎▍▌▋▊▉")[rest])
 	}
+
 	return s + strings.Repeat("░", n-tty.Width(s))
 }
 
@@ -260,6 +276,7 @@ func rateLine(s results.Snapshot, o tty.Options) string {
 	if s.Ledger.ConsumesOnly {
 		return label(o.Lang.Sprintf("rate")) + o.Lang.Sprintf("received %s", locale.Rate(got))
 	}
+
 	line := label(o.Lang.Sprintf("rate")) + tty.Pad(locale.Rate(got), 10)
 	if planned > 0 || got == 0 { // a closed loop has no plan
 		line += o.Lang.Sprintf(" of %s planned", locale.Rate(planned))
@@ -270,6 +287,7 @@ func rateLine(s results.Snapshot, o tty.Options) string {
 	if !s.HasConsumers() {
 		return line
 	}
+
 	return line + o.Lang.Sprintf(", received %s", locale.Rate(s.Point.PerSecond(s.Point.Ops[results.OpReceive].Count)))
 }
 
@@ -284,6 +302,7 @@ func latencyLine(s results.Snapshot, l locale.Language) string {
 	case p.Count == 0:
 		return label(name) + l.Sprintf("no responses in this interval")
 	}
+
 	line := label(name) + "p50 " + tty.Pad(locale.Sampled(p.P50), 8) + "  p99 " + tty.Pad(locale.Sampled(p.P99), 8) +
 		"  p99.9 " + tty.Pad(locale.Sampled(p.P999), 8) + l.Sprintf("  max %s", locale.Sampled(p.Max))
 	if s.Point.LateMicros > 0 {
@@ -323,12 +342,14 @@ func formatErrorCounts(l locale.Language, errors map[string]int64) string {
 	names := slices.SortedFunc(maps.Keys(errors), func(a, b string) int {
 		return cmp.Or(cmp.Compare(errors[b], errors[a]), strings.Compare(a, b))
 	})
+
 	var parts []string
 	for _, n := range names {
 		if errors[n] != 0 {
 			parts = append(parts, l.Term(n)+" "+locale.Count(errors[n]))
 		}
 	}
+
 	return strings.Join(parts, ", ")
 }
 
@@ -338,12 +359,14 @@ func ledgerLine(s results.Snapshot, o tty.Options) string {
 	if s.Point.Ops[results.OpSend].OneWay > 0 { // their outcome is unknown by design
 		l.Unknown = 0
 	}
+
 	names := o.Lang.Headings("Duplicated", "Out of order", "Corrupt", "Misrouted", "Foreign", "Unknown", "Visible", "Early")
 	for i, n := range []int64{l.Duplicated, l.OutOfOrder, l.Corrupt, l.Misrouted, l.Foreign, l.Unknown, l.Visible, l.Early} {
 		if n > 0 {
 			wrong = append(wrong, o.Lang.Lower(names[i])+" "+locale.Count(n))
 		}
 	}
+
 	line := label(o.Lang.Sprintf("ledger"))
 	if len(wrong) > 0 { // first, so that a narrow terminal does not truncate it
 		line += o.Paint(tty.Warn, strings.Join(wrong, ", ")) + "; "
@@ -351,6 +374,7 @@ func ledgerLine(s results.Snapshot, o tty.Options) string {
 	if l.ConsumesOnly {
 		return line + o.Lang.Sprintf("received %s", locale.Count(l.Received))
 	}
+
 	line += o.Lang.Sprintf("sent %s, acked %s", locale.Count(l.Sent), locale.Count(l.Acked))
 	if !s.HasConsumers() {
 		return line
@@ -358,6 +382,7 @@ func ledgerLine(s results.Snapshot, o tty.Options) string {
 	if l.Unchecked > 0 {
 		line += o.Lang.Sprintf(", not checked %s", locale.Count(l.Unchecked))
 	}
+
 	return line + o.Lang.Sprintf(", received %s, in flight %s", formatReceived(s, o.Lang), locale.Count(l.Lost))
 }
 
@@ -382,6 +407,7 @@ func plainLine(s results.Snapshot, l locale.Language) string {
 		behind = lagText(l, s.Point.MaxLag())
 		received = formatReceived(s, l)
 	}
+
 	return l.Sprintf("%s %s (%d/%d) planned %s achieved %s p50 %s p99 %s p99.9 %s errors %s lag %s sent %s acked %s received %s",
 		locale.Clock(s.Elapsed), locale.Clean(s.Phase), s.PhaseIndex+1, s.Phases,
 		planned, locale.Rate(achievedRate(s)), locale.Sampled(op.P50), locale.Sampled(op.P99), locale.Sampled(op.P999),
@@ -414,6 +440,7 @@ func liveEvent(s results.Snapshot) event {
 	if p.HasLateness() {
 		p.Late = &p.LateMicros
 	}
+
 	return event{
 		Event:         "interval",
 		Phase:         s.Phase,

@@ -34,35 +34,42 @@ func snapshot(n int) results.Snapshot {
 		Ledger:   results.Ledger{Sent: 123_456, Acked: 123_400, Unknown: 6, Received: 245_000, Lost: 1800, Duplicated: 3},
 		Outcomes: map[string]int64{"timeout": 6, "SYSTEM_BUSY": 50},
 	}
+
 	s.Total.Errors = 56
 	return s
 }
 
 func TestLiveBlock(t *testing.T) {
 	t.Parallel()
+
 	early := results.Snapshot{Phase: "warm-up", Phases: 2, Duration: time.Minute}
 	for name, o := range map[string]Options{"80": {}, "120": {Width: func() int { return 120 }}} {
 		l := New(&bytes.Buffer{}, o)
 		l.o.Title = "flashsale on go-single, client-go"
 		l.o.Mode = Terminal
 		text := strings.Join(l.Block(early), "\n") + "\n\n"
+
 		for n := range 15 {
 			if err := l.Show(snapshot(n)); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		reporttest.Golden(t, "live-"+name+".txt", text+strings.Join(l.Block(snapshot(14)), "\n")+"\n")
 	}
 }
 
 func TestLiveBlockFits(t *testing.T) {
 	t.Parallel()
+
 	hostile := snapshot(3)
 	hostile.Phase = strings.Repeat("秒杀", 60) + "\x1b[2J\n"
+
 	hostile.Point.Lag = map[string]int64{}
 	for i := range 40 {
 		hostile.Point.Lag[fmt.Sprintf("group\n%d", i)] = 1 << 60
 	}
+
 	for w := 20; w <= 240; w += 7 {
 		for _, color := range []bool{false, true} {
 			l := New(&bytes.Buffer{}, Options{Title: strings.Repeat("x\x1b[1m", 99), Width: func() int { return w }, Color: color})
@@ -90,18 +97,21 @@ var sequence = regexp.MustCompile("^\x1b\\[([0-9]*)([AKJm])")
 
 func (s *screen) write(t *testing.T, text string) {
 	t.Helper()
+
 	for text != "" {
 		if m := sequence.FindStringSubmatch(text); m != nil {
 			s.control(m[1], m[2])
 			text = text[len(m[0]):]
 			continue
 		}
+
 		line, rest, whole := strings.Cut(text, "\n")
 		if i := strings.Index(line, "\x1b"); i >= 0 {
 			s.put(line[:i])
 			text = text[i:]
 			continue
 		}
+
 		s.put(line)
 		text = rest
 		if whole {
@@ -133,6 +143,7 @@ func (s *screen) control(n, what string) {
 
 func TestLiveRedrawsInPlace(t *testing.T) {
 	t.Parallel()
+
 	var out bytes.Buffer
 	l := New(&out, Options{Mode: Terminal, Title: "t"})
 	for n := range 5 {
@@ -145,6 +156,7 @@ func TestLiveRedrawsInPlace(t *testing.T) {
 			}
 		}
 	}
+
 	var s screen
 	s.write(t, out.String())
 	want := append(slices.Repeat([]string{"a node?[2J died"}, 3), l.Block(snapshot(4))...)
@@ -162,6 +174,7 @@ var someEvents = []results.LiveEvent{
 // Events stay on the screen when the block is erased.
 func TestLiveEvents(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		Options
 		want string
@@ -177,6 +190,7 @@ func TestLiveEvents(t *testing.T) {
 		if err := errors.Join(l.Show(snapshot(1)), l.Show(eventful), l.Show(snapshot(3)), l.Done()); err != nil {
 			t.Fatal(err)
 		}
+
 		var s screen
 		s.write(t, out.String())
 		if got := strings.TrimRight(strings.Join(s.lines, "\n"), "\n"); got != c.want {
@@ -187,6 +201,7 @@ func TestLiveEvents(t *testing.T) {
 
 func TestPlainLinesOfALongRun(t *testing.T) {
 	t.Parallel()
+
 	var out bytes.Buffer
 	l := New(&out, Options{})
 	s := snapshot(0)
@@ -195,6 +210,7 @@ func TestPlainLinesOfALongRun(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if n := strings.Count(out.String(), "\n"); n < 30 || n > 60 {
 		t.Errorf("%d lines", n)
 	}
@@ -202,6 +218,7 @@ func TestPlainLinesOfALongRun(t *testing.T) {
 
 func TestLivePlain(t *testing.T) {
 	t.Parallel()
+
 	var out bytes.Buffer
 	l := New(&out, Options{})
 	for n := range 20 {
@@ -213,11 +230,13 @@ func TestLivePlain(t *testing.T) {
 		if n == 13 {
 			s.Point.Events = someEvents
 		}
+
 		s.Total.Acked = int64(n)
 		if err := l.Show(s); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	reporttest.Golden(t, "live-plain.txt", out.String())
 	if strings.Contains(out.String(), "\x1b") {
 		t.Error("escape sequences in plain lines")
@@ -226,6 +245,7 @@ func TestLivePlain(t *testing.T) {
 
 func TestLiveJSON(t *testing.T) {
 	t.Parallel()
+
 	var out bytes.Buffer
 	l := New(&out, Options{Mode: JSON})
 	s := snapshot(3)
@@ -236,6 +256,7 @@ func TestLiveJSON(t *testing.T) {
 	if err := l.Note(i18n.Plain("hello")); err != nil {
 		t.Fatal(err)
 	}
+
 	dec := json.NewDecoder(&out)
 	var e event
 	if err := dec.Decode(&e); err != nil || e.Event != "interval" || e.Phase != "rush" || e.ElapsedMillis != 43_000 ||
@@ -245,6 +266,7 @@ func TestLiveJSON(t *testing.T) {
 		len(e.Point.Events) != 2 || e.Point.Events[0].Message.Code != "live.fault" || e.Point.Events[1].Outage != 800 {
 		t.Errorf("%+v %v", e, err)
 	}
+
 	var note map[string]string
 	if err := dec.Decode(&note); err != nil || note["event"] != "note" || note["text"] != "hello" {
 		t.Errorf("%v %v", note, err)
@@ -253,6 +275,7 @@ func TestLiveJSON(t *testing.T) {
 
 func TestTimeLeft(t *testing.T) {
 	t.Parallel()
+
 	for d, want := range map[time.Duration]string{
 		80 * time.Second: "1m20s", time.Minute: "1m", 20 * time.Second: "20s", time.Hour: "1h",
 		3*time.Hour + 20*time.Second: "3h0m20s", 70 * time.Minute: "1h10m",
@@ -267,10 +290,12 @@ func TestTimeLeft(t *testing.T) {
 // No format shows a p99.9 for an interval of 200 messages, even if the snapshot has one.
 func TestLiveNeedsSamples(t *testing.T) {
 	t.Parallel()
+
 	few := snapshot(1)
 	few.Point.Ops = map[string]results.OpPoint{
 		results.OpSend: {Planned: 200, Count: 200, P50: 850, P99: 7_700, P999: 34_000, Max: 40_100},
 	}
+
 	for mode, forbidden := range map[Mode]string{Plain: "34 ms", Terminal: "34 ms", JSON: "34000"} {
 		var b bytes.Buffer
 		if err := New(&b, Options{Mode: mode}).Show(few); err != nil {

@@ -50,6 +50,7 @@ func (l Language) Text(m i18n.Message) string {
 	if l != Chinese {
 		return m.Text
 	}
+
 	format := chinese()[m.Code]
 	isFormat := strings.Contains(m.Code, "%")
 	switch {
@@ -64,6 +65,7 @@ func (l Language) Text(m i18n.Message) string {
 	case isFormat && !strings.Contains(m.Code, "["): // with indexes, a stored format could expand without bound
 		return l.expand(m.Code, m, concat) // formats such as "%s %w" have their words in the arguments
 	}
+
 	return m.Text
 }
 
@@ -94,16 +96,20 @@ func (l Language) expand(format string, m i18n.Message, join func(a, b string) s
 			text += "%"
 			continue
 		}
+
 		next++
 		if at[2] >= 0 {
 			next, _ = strconv.Atoi(strings.Trim(format[at[2]:at[3]], "[]"))
 		}
+
 		used++
 		if next < 1 || next > len(m.Args) {
 			return m.Text
 		}
+
 		text = join(text, l.Text(m.Args[next-1]))
 	}
+
 	if used != len(m.Args) {
 		return m.Text
 	}
@@ -127,6 +133,7 @@ func joinChinese(a, b string) string {
 	case (isHan(last) || last == '）') && isHan(first):
 		return left + right
 	}
+
 	return a + b
 }
 

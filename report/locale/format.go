@@ -60,6 +60,7 @@ func Bytes(n int64) string {
 	if n < 0 {
 		return None
 	}
+
 	v := float64(n)
 	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
 		if v < 1000 {
@@ -67,6 +68,7 @@ func Bytes(n int64) string {
 		}
 		v /= 1024
 	}
+
 	return Decimal(v) + " TiB"
 }
 

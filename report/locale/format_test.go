@@ -8,6 +8,7 @@ import (
 
 func TestMicros(t *testing.T) {
 	t.Parallel()
+
 	for us, want := range map[int64]string{
 		0: "0 µs", 7: "7 µs", 53: "53 µs", 850: "850 µs", 999: "999 µs", 1000: "1 ms", 1234: "1.23 ms", 9_999: "10.0 ms",
 		12_345: "12.3 ms", 123_456: "123 ms", 999_499: "999 ms", 999_600: "1.00 s", 3001: "3.00 ms", 11_000: "11 ms",
@@ -22,6 +23,7 @@ func TestMicros(t *testing.T) {
 
 func TestFormats(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct{ got, want string }{
 		{Micros(4.551), "4.55 µs"}, {Micros(0.3), "0.30 µs"},
 		{Count(0), "0"}, {Count(999), "999"}, {Count(1000), "1,000"}, {Count(1234567), "1,234,567"}, {Count(-12345), "−12,345"},

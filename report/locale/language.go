@@ -49,11 +49,13 @@ func (l Language) List(words []string) string {
 	if len(words) < 2 {
 		return strings.Join(words, "")
 	}
+
 	last := len(words) - 1
 	all := words[0]
 	for _, w := range words[1:last] {
 		all = l.Text(i18n.Coded("list", "%s, %s", all, w))
 	}
+
 	return l.Sprintf("%s and %s", all, words[last])
 }
 
@@ -97,6 +99,7 @@ func (l Language) Sentences(messages []i18n.Message) (all []string) {
 			all = append(all, strings.TrimSuffix(text, "。")+"。")
 			continue
 		}
+
 		for line := range strings.SplitSeq(strings.ReplaceAll(m.Text, "\n ", " "), "\n") {
 			line = Capitalize(OneLine(line))
 			if line == "" {
@@ -108,5 +111,6 @@ func (l Language) Sentences(messages []i18n.Message) (all []string) {
 			all = append(all, line)
 		}
 	}
+
 	return all
 }

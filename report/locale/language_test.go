@@ -10,6 +10,7 @@ import (
 
 func TestSprintf(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct{ got, want string }{
 		{English.Sprintf("%d of %s failed.", 1, English.Plural(2, "threshold")), "1 of 2 thresholds failed."},
 		{Chinese.Sprintf("%d of %s failed.", 1, Chinese.Plural(2, "threshold")), "2 项阈值中有 1 项未达标。"},
@@ -38,6 +39,7 @@ func TestParseLanguage(t *testing.T) {
 
 func TestMessage(t *testing.T) {
 	t.Parallel()
+
 	back := i18n.Coded("fault.recovered", "%s is back", "broker-a-1")
 	for _, c := range []struct {
 		m    i18n.Message

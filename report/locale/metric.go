@@ -19,6 +19,7 @@ func MetricLabel(l Language, m results.Metric) string {
 	case d.Scope == results.OfLedger, d.Scope == results.OfRun:
 		return PhaseMetricLabel(l, m)
 	}
+
 	return Clean(m.Name)
 }
 
@@ -29,6 +30,7 @@ func PhaseMetricLabel(l Language, m results.Metric) string {
 	if d.IsLatency() {
 		subject = latencyLabel(l, subject, strings.TrimPrefix(m.Suffix, results.ServiceTimePrefix))
 	}
+
 	label := cmp.Or(commonLabel(l, m), l.Sprintf("%s", strings.Replace(l.lookup(d.Label), "%s", subject, 1)))
 	if of := cmp.Or(m.Group, m.Broker); of != "" {
 		label = l.Sprintf("%s, %s", label, Clean(of))
@@ -50,6 +52,7 @@ func latencyLabel(l Language, op, statistic string) string {
 	if statistic == "mean" {
 		statistic = l.Sprintf("mean")
 	}
+
 	switch op {
 	case results.OpSend:
 		return l.Sprintf("send %s", statistic)
@@ -60,6 +63,7 @@ func latencyLabel(l Language, op, statistic string) string {
 	case results.OpDelivery:
 		return l.Sprintf("delayed messages late, %s", statistic)
 	}
+
 	return strings.TrimSpace(op + " " + statistic)
 }
 

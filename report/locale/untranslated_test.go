@@ -30,25 +30,30 @@ var otherTexts = []string{
 // Every text of a report is passed to a translating call. TestChineseCatalog in cmd/rmqbench checks its entry.
 func TestReportsTranslateTheirTexts(t *testing.T) {
 	t.Parallel()
+
 	found := sourceScan{t: t, set: token.NewFileSet(), known: map[ast.Node]bool{}}
 	var sources []string
 	for _, pattern := range []string{"../*.go", "../*/*.go", "../internal/*/*.go"} {
 		names, _ := filepath.Glob(pattern) // only fails on a bad pattern
 		sources = append(sources, names...)
 	}
+
 	for _, name := range sources {
 		if dir := filepath.Base(filepath.Dir(name)); strings.HasSuffix(name, "_test.go") || dir == "stats" || dir == "reporttest" {
 			continue
 		}
+
 		file, err := parser.ParseFile(found.set, name, nil, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		ast.Inspect(file, found.collect)
 		if !slices.Contains(otherTexts, filepath.Base(name)) {
 			ast.Inspect(file, found.checkUntranslated)
 		}
 	}
+
 	for _, name := range []string{"../internal/doc/run.tmpl", "../internal/doc/parts.tmpl", "../ui/ui.tmpl"} {
 		b, err := os.ReadFile(name)
 		if err != nil {
@@ -58,6 +63,7 @@ func TestReportsTranslateTheirTexts(t *testing.T) {
 			t.Errorf("%s has text that is not translated: %q", name, strings.Join(strings.Fields(rest), " "))
 		}
 	}
+
 	if len(found.known) < 500 {
 		t.Errorf("only %d texts found", len(found.known))
 	}
@@ -69,6 +75,7 @@ func (f sourceScan) collect(n ast.Node) bool {
 	if !ok {
 		return true
 	}
+
 	var said []ast.Expr
 	switch called(call) {
 	case "Sprintf":
@@ -82,9 +89,11 @@ func (f sourceScan) collect(n ast.Node) bool {
 			f.known[a] = true
 		}
 	}
+
 	for _, a := range said {
 		_, f.known[a] = literal(a)
 	}
+
 	return true
 }
 
@@ -100,6 +109,7 @@ func (f sourceScan) checkUntranslated(n ast.Node) bool {
 			f.within(n.Value)
 		}
 	}
+
 	s, ok := literal(n)
 	if ok && !f.known[n] && forPeople.MatchString(s) && !alike.MatchString(s) {
 		f.t.Errorf("%s: %q is not translated", f.set.Position(n.Pos()), s)
@@ -139,6 +149,7 @@ func called(n *ast.CallExpr) string {
 		}
 		return f.Sel.Name
 	}
+
 	return ""
 }
 
@@ -153,6 +164,7 @@ func literal(n ast.Node) (string, bool) {
 		b, right := literal(n.Y)
 		return a + b, left && right
 	}
+
 	return "", false
 }
 

@@ -29,11 +29,13 @@ func (f runFiles) Open(name string) (fs.File, error) {
 	if !fs.ValidPath(f.id) {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 	}
+
 	root, err := os.OpenRoot(f.root)
 	if err != nil {
 		return nil, err
 	}
 	defer root.Close()
+
 	if info, err := root.Lstat(name); err == nil && !info.IsDir() && !info.Mode().IsRegular() {
 		return nil, i18n.Errorf("%s is a link or a special file", name)
 	}
@@ -84,17 +86,20 @@ func (s *Server) open(id string) (*openRun, error) {
 		return nil, err
 	}
 	defer root.Close()
+
 	running := results.IsRunning(s.files(id))
 	r := &openRun{id: id, docs: map[locale.Language]*doc.Document{}}
 	if !running {
 		r.stamp = stampOf(root, id)
 	}
+
 	if i := slices.IndexFunc(s.opened, func(o *openRun) bool { return o.id == id }); i >= 0 {
 		if old := s.opened[i]; old.stamp == r.stamp && running == (old.follower != nil) {
 			r = old
 		}
 		s.opened = slices.Delete(s.opened, i, i+1)
 	}
+
 	switch {
 	case running:
 		r.follower = cmp.Or(r.follower, results.Follow(s.files(id), id))
@@ -105,6 +110,7 @@ func (s *Server) open(id string) (*openRun, error) {
 	case r.rec == nil:
 		r.rec, err = s.read(id)
 	}
+
 	if err == nil {
 		s.opened = append(s.opened[max(0, len(s.opened)+1-maxOpened):], r)
 	}
@@ -121,6 +127,7 @@ func tornFile(files fs.FS, run *results.Run) string {
 			names[o.Name+".hlog"] = true
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		var last [1]byte
 		if f, err := files.Open(name); err == nil {
@@ -129,9 +136,11 @@ func tornFile(files fs.FS, run *results.Run) string {
 			}
 			_ = f.Close()
 		}
+
 		if last[0] != '\n' {
 			return name
 		}
 	}
+
 	return ""
 }

@@ -76,20 +76,24 @@ func (s *Server) listPage(q *request) (*page, error) {
 	if q.brief {
 		return p, nil
 	}
+
 	list := runList{Ticked: map[string]bool{}, Search: q.Get("search")}
 	for _, id := range q.Values["run"] {
 		list.Ticked[id] = true
 	}
+
 	all, unread, err := s.scan(q.Lang)
 	all = slices.DeleteFunc(all, func(e *entry) bool { // a step in progress stays in view, as the way to its live page
 		return e.search != list.Search && (!e.running || list.Search != "")
 	})
+
 	list.Total = len(all)
 	list.Unread = unread
 	words := strings.Fields(strings.ToLower(q.Get("q")))
 	all = slices.DeleteFunc(all, func(e *entry) bool {
 		return !list.Ticked[e.ID] && slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(e.text, w) })
 	})
+
 	list.Head = sortEntries(q, all)
 	rows, _ := strconv.Atoi(q.Get("rows")) // 0 if it is not a number
 	rows = min(max(rows, pageRows), 100*pageRows)
@@ -98,10 +102,12 @@ func (s *Server) listPage(q *request) (*page, error) {
 			list.Rows = append(list.Rows, e)
 		}
 	}
+
 	list.Matching = len(all)
 	if len(all) > rows {
 		list.More = strconv.Itoa(2 * rows)
 	}
+
 	p.template = "list"
 	p.Content = list
 	p.loading = unread > 0
@@ -114,6 +120,7 @@ func sortEntries(q *request, all []*entry) (head []heading) {
 	if !slices.Contains(columns, name) {
 		name, down = "started", true
 	}
+
 	by := slices.Index(columns, name)
 	slices.SortStableFunc(all, func(a, b *entry) int {
 		if down {
@@ -121,6 +128,7 @@ func sortEntries(q *request, all []*entry) (head []heading) {
 		}
 		return cmp.Or(cmp.Compare(a.Cells[by].SortKey(), b.Cells[by].SortKey()), strings.Compare(a.Cells[by].Text, b.Cells[by].Text))
 	})
+
 	for i, label := range q.Lang.Headings("Verdict", "Workload", "Target", "Result", "Started", "Duration",
 		"Acknowledged rate", "p99 send latency") {
 		h := heading{Label: label, Sort: columns[i], Text: i < textColumns}
@@ -132,6 +140,7 @@ func sortEntries(q *request, all []*entry) (head []heading) {
 		}
 		head = append(head, h)
 	}
+
 	return head
 }
 
@@ -144,7 +153,9 @@ func (s *Server) scan(l locale.Language) (all []*entry, unread int, err error) {
 	} else if err != nil {
 		return nil, 0, err
 	}
+
 	defer root.Close()
+
 	old, read := s.entries, 0
 	s.entries = maps.Clone(old) // those of the other language stay
 	maps.DeleteFunc(s.entries, func(k entryKey, _ *entry) bool { return k.lang == l })
@@ -159,11 +170,13 @@ func (s *Server) scan(l locale.Language) (all []*entry, unread int, err error) {
 			if isSearch {
 				search = id
 			}
+
 			for _, c := range slices.Backward(children) {
 				if c.IsDir() && depth < maxDepth {
 					walk(path.Join(id, c.Name()), search, depth+1)
 				}
 			}
+
 			if isSearch {
 				s.entries[key] = s.searchEntry(l, root, id, old[key], all[before:])
 				all = append(all, s.entries[key])
@@ -172,6 +185,7 @@ func (s *Server) scan(l locale.Language) (all []*entry, unread int, err error) {
 				return
 			}
 		}
+
 		e := old[key]
 		if e == nil && read >= maxRead {
 			unread++
@@ -180,10 +194,12 @@ func (s *Server) scan(l locale.Language) (all []*entry, unread int, err error) {
 			e = s.newEntry(l, id, stamp)
 			read = read + 1
 		}
+
 		e.search = search
 		all = append(all, e)
 		s.entries[key] = e
 	}
+
 	walk(".", "", 0)
 	return all, unread, nil
 }
@@ -198,6 +214,7 @@ func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
 		Cells:   make([]doc.Cell, len(columns)),
 		Notes:   make([]string, len(columns)),
 	}
+
 	if run, err := results.ReadRun(files, files.id); err != nil {
 		e.describeDamage(l, err)
 	} else {
@@ -206,6 +223,7 @@ func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
 			e.Notes[3] = strings.TrimSpace(l.Paragraph(s.damage(l, id, &run), e.Notes[3]))
 		}
 	}
+
 	e.text = strings.ToLower(fmt.Sprint(e.Cells, e.Notes))
 	return e
 }
@@ -226,6 +244,7 @@ func (s *Server) damage(l locale.Language, id string, run *results.Run) string {
 	if !s.damaged[id] {
 		return ""
 	}
+
 	rec, err := s.read(id)
 	if err != nil {
 		return errorText(l, err)
@@ -233,6 +252,7 @@ func (s *Server) damage(l locale.Language, id string, run *results.Run) string {
 	if problems := timeline.Read(l, rec).Problems; len(problems) > 0 {
 		return locale.OneLine(problems[0])
 	}
+
 	return ""
 }
 
@@ -249,14 +269,17 @@ func (e *entry) describe(l locale.Language, run *results.Run) {
 		e.Style, e.Cells[0] = doc.StatusNeutral, doc.Plain(l.Sprintf("Running"))
 		return
 	}
+
 	if verdict.Result.IsRepeatable() {
 		e.Notes[3] = l.Message(run.Verdict.Cause())
 	} else if verdict.Style != results.Valid || run.Verdict.SendsOnly {
 		e.Notes[3] = verdict.Sentence
 	}
+
 	if run.Finished.IsZero() {
 		return
 	}
+
 	lead := report.Conclusions(&results.Record{Run: *run}, l)[0].Headlines[0]
 	took := run.Finished.Sub(run.Started)
 	e.Cells[3] = doc.Plain(lead.Label + ": " + lead.Value)

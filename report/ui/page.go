@@ -53,6 +53,7 @@ var templates = sync.OnceValue(func() map[locale.Language]*template.Template {
 			"scripts": func() []template.JS { return []template.JS{template.JS(script), doc.Script()} },
 		}).Parse(markup))
 	}
+
 	return all
 })
 
@@ -120,6 +121,7 @@ func (q *request) render(build builder) *page {
 	if err == nil {
 		err = p.execute(q)
 	}
+
 	if err != nil {
 		p = &page{
 			Title:    q.Lang.Sprintf("This cannot be shown"),
@@ -130,8 +132,10 @@ func (q *request) render(build builder) *page {
 		if errors.Is(err, fs.ErrNotExist) {
 			p.status = http.StatusNotFound
 		}
+
 		_ = p.execute(q) // this template cannot fail
 	}
+
 	return p
 }
 
@@ -188,6 +192,7 @@ func (s *Server) comparePage(q *request) (*page, error) {
 	if len(ids) < 2 || len(ids) > maxCompared {
 		return nil, i18n.Errorf("tick from 2 to %d runs to compare them", maxCompared)
 	}
+
 	var recs []*results.Record
 	for _, id := range ids {
 		rec, err := s.read(id)
@@ -196,6 +201,7 @@ func (s *Server) comparePage(q *request) (*page, error) {
 		}
 		recs = append(recs, rec)
 	}
+
 	slices.SortStableFunc(recs, func(a, b *results.Record) int { return a.Run.Started.Compare(b.Run.Started) })
 	c, err := compare.New(recs, compare.Options{
 		Lang:  q.Lang,
@@ -205,5 +211,6 @@ func (s *Server) comparePage(q *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return staticPage(q, c.HTML)
 }

@@ -47,18 +47,22 @@ func (s *Server) runPage(q *request) (*page, error) {
 	} else if id == "" {
 		id = *following
 	}
+
 	r, err := s.open(id)
 	if err != nil {
 		return nil, err
 	}
+
 	if q.shown != id {
 		q.shown, q.brief = id, q.Has("hidden")
 	} else if q.ended {
 		return &page{Live: p.Live}, nil
 	}
+
 	q.ended = r.follower == nil
 	l, run := q.Lang, &r.rec.Run
 	p.Title = present.RunTitle(l, run)
+
 	v := runView{ID: id, Phases: run.Phases, Panels: []doc.Table{eventTable(l, r.rec.Points), nodeTable(l, r.rec.Points)}}
 	if r.follower != nil {
 		p.Live = true
@@ -72,11 +76,14 @@ func (s *Server) runPage(q *request) (*page, error) {
 				maps.DeleteFunc(s.entries, func(k entryKey, _ *entry) bool { return k.id == id })
 			}
 		}
+
 		v.Report = r.docs[l]
 	}
+
 	if !q.brief || q.ended {
 		v.draw(q, r)
 	}
+
 	p.Content = v
 	return p, nil
 }
@@ -87,6 +94,7 @@ func (v *runView) draw(q *request, r *openRun) {
 	if n := len(r.rec.Points); opt.From < 0 && n > 0 {
 		opt.From += float64(r.rec.Points[n-1].EndMillis) / 1000
 	}
+
 	opt.From = max(0, opt.From)
 	if q.Get("clock") == "wall" {
 		opt.Zone = time.FixedZone("", int(q.seconds("zone"))%(24*3600))
@@ -94,11 +102,13 @@ func (v *runView) draw(q *request, r *openRun) {
 	if opt.From > 0 && opt.To == 0 {
 		opt.To = math.MaxInt32
 	}
+
 	v.View = new(r.viewer.View(r.rec, opt))
 	size := chart.Panel
 	if q.Has("narrow") {
 		size = chart.Narrow
 	}
+
 	for _, c := range v.View.Charts {
 		var svg []byte
 		c.NoLegend = true
@@ -125,19 +135,23 @@ func (v *runView) describeProgress(l locale.Language, f *results.Follower) {
 		v.State = l.Sprintf("Starting the target and the clients")
 		return
 	}
+
 	p := &f.Points[len(f.Points)-1]
 	v.State = l.Sprintf("%s, phase %s", locale.Clock(time.Duration(p.EndMillis)*time.Millisecond), locale.Clean(p.Phase))
 	if i := slices.IndexFunc(f.Planned, func(planned results.Phase) bool { return planned.Name == p.Phase }); i >= 0 {
 		v.State += fmt.Sprintf(" (%d/%d)", i+1, len(f.Planned))
 	}
+
 	rate := func(n int64) string { return locale.Rate(p.PerSecond(n)) }
 	tile := func(label, value, note string, bad bool) {
 		v.Tiles = append(v.Tiles, doc.Headline{Label: label, Value: value, Note: note, Bad: bad})
 	}
+
 	latency := func(label string, op results.OpPoint) {
 		op = op.Significant()
 		tile(label, locale.Sampled(op.P99), l.Sprintf("p50 %s, max %s", locale.Sampled(op.P50), locale.Sampled(op.Max)), false)
 	}
+
 	send := p.Ops[results.OpSend]
 	planned := ""
 	if send.Planned > 0 { // a closed loop has no plan
@@ -150,6 +164,7 @@ func (v *runView) describeProgress(l locale.Language, f *results.Follower) {
 		tile(l.Sprintf("Acknowledged rate"), rate(send.Count), planned, false)
 		latency(l.Sprintf("p99 send latency"), send)
 	}
+
 	if receive, ok := p.Ops[results.OpReceive]; ok {
 		latency(l.Sprintf("p99 end-to-end latency"), receive)
 		lag := l.Sprintf("not known")
@@ -158,12 +173,14 @@ func (v *runView) describeProgress(l locale.Language, f *results.Follower) {
 		}
 		tile(l.Sprintf("Consumer lag"), lag, l.Sprintf("receiving %s", rate(receive.Count)), false)
 	}
+
 	var total int64
 	errs := doc.Table{Caption: l.Sprintf("Errors"), TextColumns: 1, Head: l.Headings("Error", "Messages")}
 	for _, name := range slices.Sorted(maps.Keys(p.Errors)) {
 		errs.AddIf(true, l.Term(name), doc.Count(p.Errors[name]))
 		total += p.Errors[name]
 	}
+
 	tile(l.Sprintf("Errors"), locale.Count(total), l.Sprintf("now %s", rate(send.Errors)), total > 0)
 	v.Checks = []doc.Table{thresholdsSoFar(l, f.Points), report.LedgerSoFar(l, p.Ledger, len(p.Lag))}
 	v.Panels = append(v.Panels, errs)
@@ -183,6 +200,7 @@ func thresholdsSoFar(l locale.Language, points []results.Point) doc.Table {
 			t.AddIf(!th.Passed && !th.Open, mark+" "+locale.Clean(th.Expression)+" ·", l.Message(th.Message()))
 		}
 	}
+
 	return t
 }
 
@@ -212,11 +230,14 @@ func nodeTable(l locale.Language, points []results.Point) doc.Table {
 			} else if n.Up != nil {
 				state = l.Sprintf("up")
 			}
+
 			if n.Fault != "" {
 				state += l.Sprintf(" (%s)", l.Term(n.Fault))
 			}
+
 			t.AddIf(down || n.Fault != "", locale.Clean(n.Name), l.Term(cmp.Or(n.Role, n.Type)), state)
 		}
 	}
+
 	return t
 }

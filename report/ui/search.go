@@ -37,11 +37,13 @@ func (s *Server) searchEntry(l locale.Language, root *os.Root, id string, old *e
 	if old != nil && old.stamp == e.stamp && old.Steps == e.Steps && old.running == e.running {
 		return old
 	}
+
 	if c, err := results.OpenCapacityFS(s.files(id), id); err != nil {
 		e.describeDamage(l, err)
 	} else {
 		e.describeSearch(l, c)
 	}
+
 	e.text = strings.ToLower(fmt.Sprint(e.Cells, e.Notes, l.Sprintf("capacity search")))
 	return e
 }
@@ -52,6 +54,7 @@ func (e *entry) describeSearch(l locale.Language, c *results.Capacity) {
 		style = doc.StatusNeutral
 		word = l.Sprintf("Running")
 	}
+
 	e.Style = style
 	e.Cells[0] = doc.Plain(word)
 	e.Cells[4] = timeCell(c.Started)

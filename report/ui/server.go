@@ -77,6 +77,7 @@ func Listen(address string, opt Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	at := l.Addr().(*net.TCPAddr)
 	s := &Server{
 		URL:      "http://" + at.String() + "/",
@@ -89,17 +90,20 @@ func Listen(address string, opt Options) (*Server, error) {
 		entries:  map[entryKey]*entry{},
 		damaged:  map[string]bool{},
 	}
+
 	s.host, _, _ = net.SplitHostPort(address) // Listen has accepted it
 	if at.IP.IsUnspecified() {
 		s.host, _ = os.Hostname() // without a name, only addresses are accepted
 		s.URL = "http://localhost:" + strconv.Itoa(at.Port) + "/"
 	}
+
 	s.http = http.Server{
 		Handler:           http.HandlerFunc(s.serve),
 		ReadHeaderTimeout: ioTimeout,
 		IdleTimeout:       ioTimeout,
 		MaxHeaderBytes:    64 << 10,
 	}
+
 	go func() { _ = s.http.Serve(netutil.LimitListener(l, maxConnections)) }() // it ends with Close
 	return s, nil
 }
@@ -138,6 +142,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-store")
 	h.Set("Allow", "GET")
+
 	foreign := strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site") && r.Header.Get("Sec-Fetch-Dest") != "document"
 	build := map[string]builder{
 		"/": s.listPage, "/run": s.runPage, "/report": s.reportPage, "/compare": s.comparePage, "/capacity": s.capacityPage,
@@ -170,8 +175,10 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, q *request, 
 		return
 	}
 	defer s.streams.Release(1)
+
 	w.Header().Set("Content-Type", "text/event-stream")
 	q.update = true
+
 	var redrawAt time.Time
 	for last := false; ; {
 		q.brief = !last && (time.Now().Before(redrawAt) || q.Has("hidden"))
@@ -179,6 +186,7 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, q *request, 
 		if err != nil || (p.html != "" && send(w, event("update", p.html)) != nil) {
 			return
 		}
+
 		pause := time.Second
 		switch {
 		case last:
@@ -192,6 +200,7 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, q *request, 
 		case !q.brief:
 			redrawAt = time.Now().Add(min(redrawPause*p.cost, maxRedrawPause))
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -222,12 +231,14 @@ func (s *Server) render(ctx context.Context, q *request, build builder) (*page, 
 		return nil, err
 	}
 	defer s.turn.Release(1)
+
 	if wait := time.Until(s.paidAt) - workBurst*workPause; wait > 0 && s.followed.Load() != nil {
 		select {
 		case <-time.After(wait):
 		case <-s.closing:
 		}
 	}
+
 	began := time.Now()
 	used := processTime()
 	p := q.render(build)

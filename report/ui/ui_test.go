@@ -55,11 +55,14 @@ func addRun(t testing.TB, dir, id string, rec *results.Record) string {
 // do sends a request with pairs of header names and values.
 func do(t testing.TB, method, url string, headers ...string) *http.Response {
 	t.Helper()
+
 	req, err := http.NewRequestWithContext(t.Context(), method, url, nil)
 	must(t, err)
+
 	for pair := range slices.Chunk(headers, 2) {
 		req.Header.Set(pair[0], pair[1])
 	}
+
 	req.Host = req.Header.Get("Host")
 	resp, err := (&http.Client{Timeout: 2 * time.Minute}).Do(req)
 	must(t, err)
@@ -70,6 +73,7 @@ func do(t testing.TB, method, url string, headers ...string) *http.Response {
 // get returns a page without its scripts and styles, and fails unless it has the status and all texts.
 func get(t testing.TB, s *Server, path string, status int, texts ...string) string {
 	t.Helper()
+
 	resp := do(t, "GET", s.URL+path)
 	b, err := io.ReadAll(resp.Body)
 	must(t, err)
@@ -77,11 +81,13 @@ func get(t testing.TB, s *Server, path string, status int, texts ...string) stri
 	if resp.StatusCode != status {
 		t.Errorf("%s: status %d, want %d: %.1000s", path, resp.StatusCode, status, body)
 	}
+
 	for _, text := range texts {
 		if !strings.Contains(body, text) {
 			t.Errorf("%s lacks %q: %.3000s", path, text, body)
 		}
 	}
+
 	return body
 }
 
@@ -103,6 +109,7 @@ func TestListSortsAndFilters(t *testing.T) {
 	addRun(t, dir, "a", reporttest.Short(t, "go", 3, 1))
 	addRun(t, dir, "series/1", reporttest.Short(t, "java", 1, 2))
 	addRun(t, dir, "series/2", reporttest.Short(t, "java", 20, 3))
+
 	for query, want := range map[string]string{
 		"": "series/2 series/1 a", "sort=started": "a series/1 series/2", "sort=p99": "series/1 a series/2",
 		"sort=nonsense&rows=-1": "series/2 series/1 a", "q=JAVA+pass": "series/2 series/1", "q=nothing&run=a": "a",
@@ -111,6 +118,7 @@ func TestListSortsAndFilters(t *testing.T) {
 			t.Errorf("%q lists %q, want %q", query, got, want)
 		}
 	}
+
 	must(t, os.RemoveAll(filepath.Join(dir, "series")))
 	get(t, s, "", 200, "1 of 1 runs")
 	get(t, s, "?lang=zh", 200, `lang="zh-CN"`, "/run?id=a&amp;lang=zh")
@@ -161,6 +169,7 @@ func TestNothingOutsideTheRunsIsServed(t *testing.T) {
 	must(t, os.Mkdir(filepath.Join(dir, "file"), 0o755))
 	must(t, os.Symlink(filepath.Join(outside, results.RunFile), filepath.Join(dir, "file", results.RunFile)))
 	s := listen(t, dir)
+
 	paths := map[string]int{
 		"": 200, "run?id=in": 200, "report?id=in": 200, "in/nodes/broker.conf": 404, "in/run.json": 404, "../outside/run.json": 404,
 	}
@@ -171,6 +180,7 @@ func TestNothingOutsideTheRunsIsServed(t *testing.T) {
 		paths["report?id="+id] = status
 		paths["compare?run=in&run="+id] = status
 	}
+
 	for path, status := range paths {
 		if body := get(t, s, path, status); strings.Contains(body, "outsider") || strings.Contains(body, "hush") {
 			t.Errorf("%s shows a file that it must not read", path)
@@ -187,15 +197,18 @@ func TestRequestsAreChecked(t *testing.T) {
 			t.Errorf("Host %s: status %d, want %d", host, got, want)
 		}
 	}
+
 	if public := (&Server{host: "bench"}); !public.acceptsHost("10.0.0.1:1") || !public.acceptsHost("bench:1") ||
 		public.acceptsHost("evil.test") {
 		t.Error("a public server must accept its addresses and its name, and no other name")
 	}
+
 	for dest, want := range map[string]int{"document": 200, "image": 403} {
 		if got := do(t, "GET", s.URL, "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", dest).StatusCode; got != want {
 			t.Errorf("%s of another site: status %d, want %d", dest, got, want)
 		}
 	}
+
 	resp := do(t, "POST", s.URL)
 	if policy := resp.Header.Get("Content-Security-Policy"); resp.StatusCode != http.StatusMethodNotAllowed ||
 		!strings.Contains(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
@@ -207,6 +220,7 @@ func TestHostileNamesAreEscaped(t *testing.T) {
 	dir := t.TempDir()
 	id := `"><img src=x>`
 	addRun(t, dir, id, reporttest.Hostile().Open(t, "hostile"))
+
 	s := listen(t, dir)
 	q := url.QueryEscape(id)
 	for _, path := range []string{"?q=" + q + "&run=" + q, "run?id=" + q + "&hide=" + q + "&from=" + q} {
@@ -221,9 +235,11 @@ func TestZoomAndHide(t *testing.T) {
 	dir := t.TempDir()
 	addRun(t, dir, "a", reporttest.Stalled().Open(t, "stalled"))
 	s := listen(t, dir)
+
 	percentiles := func(page string) string {
 		return strings.Join(matches(`(?s)id="range".*?<tbody>(.*?)</tbody>`, page), "")
 	}
+
 	whole := get(t, s, "run?id=a", 200, "INVALID")
 	zoomed := get(t, s, "run?id=a&from=3&to=6&hide=p50", 200, `data-series="p50" aria-pressed="false"`)
 	if ranges := matches(`data-range="([^"]*)"`, zoomed); len(ranges) < 4 || !slices.Equal(slices.Compact(ranges), []string{"3 6"}) {
@@ -232,9 +248,11 @@ func TestZoomAndHide(t *testing.T) {
 	if got := percentiles(zoomed); got == "" || got == percentiles(whole) {
 		t.Errorf("the percentiles are not those of the range: %s", got)
 	}
+
 	for _, query := range []string{"from=NaN&to=Inf", "from=9&to=2", "from=1e8", "from=-1e8&clock=wall&zone=1e8"} {
 		get(t, s, "run?id=a&"+query, 200, `id="plot-rate"`)
 	}
+
 	if ranges := matches(`data-range="([^"]*)"`, get(t, s, "run?id=a&from=-5", 200)); ranges[0] != "32 37" {
 		t.Errorf("the last 5 s are %s", ranges[0])
 	}
@@ -269,6 +287,7 @@ func startRun(t testing.TB, dir string) *liveRun {
 			},
 		},
 	}
+
 	var err error
 	r.Writer, err = results.Create(dir, &r.run)
 	must(t, err)
@@ -281,6 +300,7 @@ func (r *liveRun) add(t testing.TB, p results.Point) {
 	for range 2000 {
 		must(t, h.RecordValue(int64(500+rand.ExpFloat64()*2000)))
 	}
+
 	r.seconds++
 	op := results.OpPoint{Planned: 2000, Count: 2000}.WithSummary(results.LatencyOf(h))
 	p.EndMillis = 1000 * r.seconds
@@ -290,6 +310,7 @@ func (r *liveRun) add(t testing.TB, p results.Point) {
 	p.Lag = map[string]int64{"orders": 4321}
 	p.Nodes = map[string]results.NodePoint{"broker-a": {CPU: rand.Float64()}, "namesrv": {}, "generator": {CPU: 0.5}}
 	must(t, r.Point(p))
+
 	end := reporttest.Epoch.Add(time.Duration(r.seconds) * time.Second)
 	for _, log := range []string{results.LogSend, results.LogSendService, results.LogReceive} {
 		must(t, r.Interval(log, end.Add(-time.Second), end, h))
@@ -310,11 +331,13 @@ func open(t testing.TB, s *Server, path string) *bufio.Reader {
 // await reads a stream up to the first event with all texts, and returns that.
 func await(t testing.TB, stream *bufio.Reader, texts ...string) string {
 	t.Helper()
+
 	for event, last := "", ""; ; {
 		line, err := stream.ReadString('\n')
 		if err != nil {
 			t.Fatalf("no event has %q: %v; the last was %.3000s", texts, err, last)
 		}
+
 		event += line
 		if line != "\n" {
 			continue
@@ -322,6 +345,7 @@ func await(t testing.TB, stream *bufio.Reader, texts ...string) string {
 		if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(event, text) }) {
 			return event
 		}
+
 		event, last = "", event
 	}
 }
@@ -344,6 +368,7 @@ func TestStuckBrowsersHoldUpNothing(t *testing.T) {
 	s := listen(t, dir)
 	run := startRun(t, filepath.Join(dir, "a"))
 	s.Follow("a")
+
 	for range maxStreams {
 		b := stuckBrowser{httptest.NewRecorder(), make(chan struct{}), t.Context().Done()}
 		req := httptest.NewRequest(http.MethodGet, s.URL+"run?id=a", nil)
@@ -351,6 +376,7 @@ func TestStuckBrowsersHoldUpNothing(t *testing.T) {
 		go s.serve(b, req)
 		<-b.writing
 	}
+
 	run.add(t, results.Point{})
 	get(t, s, "run?id=a", 200, "2,000/s")
 	if got := do(t, "GET", s.URL, "Accept", "text/event-stream").StatusCode; got != http.StatusServiceUnavailable {
@@ -366,9 +392,11 @@ func BenchmarkOpenPage(b *testing.B) {
 		s := listen(b, dir)
 		run := startRun(b, dir)
 		s.Follow(".")
+
 		for range age / time.Second {
 			run.add(b, results.Point{})
 		}
+
 		for _, page := range []string{"closed", "open"} {
 			b.Run(age.String()+"/"+page, func(b *testing.B) {
 				if page == "open" {
@@ -377,12 +405,15 @@ func BenchmarkOpenPage(b *testing.B) {
 					await(b, stream, "<svg")
 					go func() { _, _ = io.Copy(io.Discard, stream) }()
 				}
+
 				runtime.GC()
 				began := processTime()
+
 				for b.Loop() {
 					run.add(b, results.Point{})
 					time.Sleep(time.Second)
 				}
+
 				b.ReportMetric(100*float64(processTime()-began)/float64(b.Elapsed()), "%core")
 			})
 		}
@@ -397,8 +428,10 @@ func BenchmarkList(b *testing.B) {
 		must(b, os.Mkdir(filepath.Join(dir, fmt.Sprint(i)), 0o755))
 		must(b, os.Link(filepath.Join(rec.Dir, results.RunFile), filepath.Join(dir, fmt.Sprint(i), results.RunFile)))
 	}
+
 	s := listen(b, dir)
 	await(b, open(b, s, ""), "of 3000 runs")
+
 	for b.Loop() {
 		_, _ = io.Copy(io.Discard, do(b, "GET", s.URL+"?sort=p99").Body)
 	}
@@ -413,6 +446,7 @@ func TestListShowsTheDamageThatAPageFound(t *testing.T) {
 		must(t, err)
 		must(t, os.WriteFile(file, slices.Insert(body, 1+bytes.LastIndexByte(body[:len(body)-1], '\n'), []byte("damage\n")...), 0o644))
 	}
+
 	s := listen(t, dir)
 	get(t, s, "", 200, "2 of 2 runs")
 	get(t, s, "run?id=bad-send.hlog", 200)
@@ -426,6 +460,7 @@ func TestCapacitySearchHasOneRow(t *testing.T) {
 	for _, id := range []string{"a", "search/01", "search/02"} {
 		addRun(t, dir, id, rec)
 	}
+
 	search := results.Capacity{
 		Schema: results.CapacitySchema, Result: results.CapacityResult{End: "found", Rate: 4000, Missed: 5000},
 	}
@@ -437,6 +472,7 @@ func TestCapacitySearchHasOneRow(t *testing.T) {
 			t.Errorf("%q lists %q, want %q", path, got, rows)
 		}
 	}
+
 	want(s, "", "a search", "Highest rate: 4,000/s", "/capacity?id=search", "/?search=search", "show its runs (2)")
 	want(s, "?search=search", "search/02 search/01")
 	want(listen(t, filepath.Join(dir, "search")), "", "02 01")
@@ -454,6 +490,7 @@ func TestLivePageBeginsWithThresholdsAndLedger(t *testing.T) {
 	run := startRun(t, filepath.Join(dir, "a"))
 	run.add(t, results.Point{Thresholds: []results.Threshold{{Expression: "duplicated == 0", Actual: "17"}}})
 	run.add(t, results.Point{Ledger: map[string]int64{"acked": 1234}})
+
 	header, _, _ := strings.Cut(get(t, s, "run?id=a", 200), "</header>")
 	for _, want := range []string{"✗ duplicated == 0", ">17<", "Acknowledged<", "1,234"} {
 		if !strings.Contains(header, want) {

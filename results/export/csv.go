@@ -41,6 +41,7 @@ func CSV(w io.Writer, recs []*results.Record) error {
 					formatNumber(m.Value), cmp.Or(m.Unit, "count"), m.Name, string(r.Run.Result()))...))
 		}
 	}
+
 	if err := out.WriteAll(rows); err != nil {
 		return i18n.Errorf("write the table: %w", err)
 	}
@@ -59,6 +60,7 @@ func runNames(recs []*results.Record) []string {
 		}
 		names = append(names, name)
 	}
+
 	return names
 }
 
@@ -74,18 +76,22 @@ func operationCounts(r *results.Record) (all []results.Metric) {
 		if p.Warmup {
 			continue
 		}
+
 		add := func(suffix string, n int64, unit string) {
 			all = append(all, o.Metric(p, suffix, float64(n), unit, results.Neither))
 		}
 		if o.Broker == "" || o.Planned > 0 {
 			add("planned", o.Planned, "")
 		}
+
 		add("completed", o.Completed, "")
 		add("bytes", o.Bytes, "bytes")
+
 		for _, kind := range sortedKeys(o.Errors) {
 			add("errors."+kind, o.Errors[kind], "")
 		}
 	}
+
 	return all
 }
 
@@ -102,6 +108,7 @@ func findingRanks(r *results.Record) (all []results.Metric) {
 			Unit:      "rank",
 		})
 	}
+
 	return all
 }
 
@@ -136,6 +143,7 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 					formatNumber(span.Seconds()), phase, s.operation, s.about, s.metric, formatNumber(s.value), s.unit))
 			}
 		}
+
 		_ = r.EachPoint(func(p results.Point) error { // it fails only with err
 			for _, s := range append(readings(&p, r.Run.HasConsumers()), sampleReadings(&p.Samples)...) {
 				write(time.Duration(p.EndMillis)*time.Millisecond, time.Duration(p.SpanMillis)*time.Millisecond, p.Phase, s)
@@ -152,6 +160,7 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 			}))
 		}
 	}
+
 	out.Flush()
 	if err = cmp.Or(err, out.Error()); err != nil {
 		return i18n.Errorf("write the timeline: %w", err)
@@ -164,12 +173,14 @@ func readings(p *results.Point, backlog bool) (all []reading) {
 	add := func(operation, about, metric string, n int64, unit string) {
 		all = append(all, reading{operation, about, metric, float64(n), unit})
 	}
+
 	p.EachOp(func(broker, name string, op results.OpPoint) {
 		at := results.AtBroker(name, broker)
 		op = op.Significant()
 		if broker == "" {
 			add(at, broker, "planned", op.Planned, "count")
 		}
+
 		add(at, broker, "count", op.Count, "count")
 		add(at, broker, "errors", op.Errors, "count")
 		if op.OneWay > 0 {
@@ -178,17 +189,20 @@ func readings(p *results.Point, backlog bool) (all []reading) {
 		if hasBytes(name, op) {
 			add(at, broker, "bytes", op.Bytes, "bytes")
 		}
+
 		for i, us := range []int64{op.P50, op.P95, op.P99, op.P999, op.Max, op.Mean} {
 			if us > 0 {
 				add(at, broker, []string{"p50", "p95", "p99", "p99.9", "max", "mean"}[i], us, "us")
 			}
 		}
 	})
+
 	for _, group := range sortedKeys(p.Lag) {
 		if n := p.Lag[group]; n >= 0 {
 			add("", group, "lag", n, "count")
 		}
 	}
+
 	for _, name := range sortedKeys(p.Nodes) {
 		n := p.Nodes[name]
 		all = append(all, reading{"", name, "cpu", n.CPU, "cores"})
@@ -197,9 +211,11 @@ func readings(p *results.Point, backlog bool) (all []reading) {
 		add("", name, "read", n.ReadBytes, "bytes")
 		add("", name, "write", n.WriteBytes, "bytes")
 	}
+
 	for _, key := range sortedKeys(p.Rejections) {
 		add("", key, "refused", p.Rejections[key], "count")
 	}
+
 	if backlog {
 		add("", "", "backlog", p.Backlog, "count")
 	}

@@ -20,11 +20,13 @@ import (
 // scrapeOfAFailover returns the metrics of a run that has measured everything.
 func scrapeOfAFailover(t *testing.T) (string, map[string]*dto.MetricFamily) {
 	t.Helper()
+
 	m, err := Serve("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer m.Close()
+
 	op := results.OpPoint{Planned: 5000, Count: 5000, Errors: 1, P50: 1, P95: 1, P99: 1, P999: 1, Max: 1, Mean: 1, Bytes: 1}
 	ops := map[string]results.OpPoint{results.OpSend: op, results.OpReceive: op}
 	s := results.Snapshot{Outcomes: map[string]int64{"timeout": 1, "SYSTEM_BUSY": 1, "dropped": 1}, Point: results.Point{
@@ -35,12 +37,14 @@ func scrapeOfAFailover(t *testing.T) (string, map[string]*dto.MetricFamily) {
 			{Name: "c", Role: "controller leader", Up: new(true)}, {Name: "unknown"},
 		},
 	}}
+
 	for _, kind := range []string{
 		results.LiveFault, results.LiveUndone, results.LiveElected, results.LiveRoute, results.LiveOutage, results.LiveServed,
 		results.LiveAction, results.LiveFailed,
 	} {
 		s.Point.Events = append(s.Point.Events, results.LiveEvent{Kind: kind, Action: "kill", Subject: results.Producers, Outage: 1500})
 	}
+
 	m.Begin(&results.Run{ID: "r"})
 	m.Update(s)
 	s.Point.Events, s.Point.Cluster = nil, nil // a scrape need not fall into the interval of a change
@@ -51,11 +55,13 @@ func scrapeOfAFailover(t *testing.T) (string, map[string]*dto.MetricFamily) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return text, families
 }
 
 func TestFaultMetrics(t *testing.T) {
 	t.Parallel()
+
 	before := time.Now()
 	text, families := scrapeOfAFailover(t)
 	for _, want := range []string{
@@ -66,6 +72,7 @@ func TestFaultMetrics(t *testing.T) {
 			t.Fatalf("want %s, and no unknown node, in %s", want, text)
 		}
 	}
+
 	at := time.Unix(int64(families[descEvent.name].GetMetric()[0].GetGauge().GetValue()), 0).Add(time.Hour)
 	if at.Before(before.Add(-time.Second)) || at.After(time.Now()) {
 		t.Errorf("an event of an hour before %s has the time %s", before, at.Add(-time.Hour))
@@ -93,12 +100,14 @@ func checkQuery(families map[string]*dto.MetricFamily, query, template string) e
 		}
 		return all
 	}
+
 	for _, selector := range selectorSyntax.FindAllStringSubmatch(query, -1) {
 		for matcher := range strings.SplitSeq(selector[2], ",") {
 			m := matcherSyntax.FindStringSubmatch(matcher)
 			if m == nil {
 				return fmt.Errorf("unknown matcher %s", matcher)
 			}
+
 			for value := range strings.SplitSeq(m[2], "|") {
 				have := values(selector[1], m[1])
 				if isVariable := value == "$"+m[1]; len(have) == 0 || (!isVariable && !slices.Contains(have, value)) {
@@ -107,12 +116,14 @@ func checkQuery(families map[string]*dto.MetricFamily, query, template string) e
 			}
 		}
 	}
+
 	query = selectorSyntax.ReplaceAllString(query, "$1")
 	query = strings.ReplaceAll(query, "and on (job, instance) "+descInfo.name, "") // Prometheus adds these labels
 	var labels []string
 	if m := groupingSyntax.FindStringSubmatch(query); m != nil {
 		labels = wordSyntax.FindAllString(m[1]+m[2], -1)
 	}
+
 	isAggregated := strings.HasPrefix(query, "sum") || strings.HasPrefix(query, "max")
 	for _, m := range templateSyntax.FindAllStringSubmatch(template, -1) {
 		if isAggregated && !slices.Contains(labels, m[1]) {
@@ -120,6 +131,7 @@ func checkQuery(families map[string]*dto.MetricFamily, query, template string) e
 		}
 		labels = append(labels, m[1])
 	}
+
 	for _, word := range wordSyntax.FindAllString(query, -1) {
 		if slices.Contains(labels, word) || slices.Contains([]string{"sum", "max", "by", "or", "label_values"}, word) {
 			continue
@@ -127,12 +139,14 @@ func checkQuery(families map[string]*dto.MetricFamily, query, template string) e
 		if families[word] == nil {
 			return fmt.Errorf("there is no metric %s", word)
 		}
+
 		for _, label := range labels {
 			if len(values(word, label)) == 0 {
 				return fmt.Errorf("%s has no label %s", word, label)
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -34,6 +34,7 @@ func open(t *testing.T, name string) *results.Record {
 // messages.
 func TestCSV(t *testing.T) {
 	t.Parallel()
+
 	recs := []*results.Record{open(t, "first-release"), open(t, "before-identity"), open(t, "before-identity")}
 	recs[2].Run.Phases[2].Operations[0].Latency.Failed = 1 // so it has no max
 	recs[2].Run.Profile.Name = "=1+1"
@@ -41,6 +42,7 @@ func TestCSV(t *testing.T) {
 	if err := CSV(&b, recs); err != nil {
 		t.Fatal(err)
 	}
+
 	rows, err := csv.NewReader(&b).ReadAll()
 	if err != nil {
 		t.Fatal(err)
@@ -48,6 +50,7 @@ func TestCSV(t *testing.T) {
 	if last := rows[len(rows)-1]; last[3] != "'=1+1" {
 		t.Errorf("a spreadsheet would calculate the profile %s", last[3])
 	}
+
 	got := map[[2]string]string{}
 	for _, row := range rows[1:] {
 		key := [2]string{row[0], row[12]}
@@ -56,6 +59,7 @@ func TestCSV(t *testing.T) {
 		}
 		got[key] = row[10]
 	}
+
 	for i, name := range runNames(recs) {
 		for _, m := range recs[i].Metrics() {
 			text, there := got[[2]string{name, m.Name}]
@@ -63,6 +67,7 @@ func TestCSV(t *testing.T) {
 				t.Errorf("%s %s is %v, read as %q: %v", name, m.Name, m.Value, text, err)
 			}
 		}
+
 		if got[[2]string{name, "rush.send.count"}] == "" {
 			t.Errorf("%s has no count of sends", name)
 		}
@@ -75,14 +80,17 @@ var timestamp = regexp.MustCompile(`(?m) [0-9.e+]+$`)
 
 func parse(t *testing.T, text string) map[string]*dto.MetricFamily {
 	t.Helper()
+
 	if !strings.HasSuffix(text, "\n# EOF\n") {
 		t.Errorf("it does not end as it must: %q", text[max(0, len(text)-50):])
 	}
+
 	p := expfmt.NewTextParser(model.LegacyValidation)
 	all, err := p.TextToMetricFamilies(strings.NewReader(timestamp.ReplaceAllString(text, "")))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return all
 }
 
@@ -99,6 +107,7 @@ func labelled(m *dto.Metric, name string) string {
 // whatever characters its names contain.
 func TestOpenMetrics(t *testing.T) {
 	t.Parallel()
+
 	r := open(t, "before-identity")
 	odd := "a \"quoted\" \\ name\nof two lines \xff"
 	r.Run.Profile.Name = odd
@@ -106,16 +115,19 @@ func TestOpenMetrics(t *testing.T) {
 	if err := OpenMetrics(&b, []*results.Record{r, open(t, "first-release")}); err != nil {
 		t.Fatal(err)
 	}
+
 	all := parse(t, b.String())
 	if got := labelled(all["rmqbench_run_info"].Metric[0], "profile"); got != strings.ToValidUTF8(odd, "�") {
 		t.Errorf("the profile is read as %q", got)
 	}
+
 	var p99 float64
 	for _, m := range all["rmqbench_result_seconds"].Metric {
 		if labelled(m, "name") == "rush.send.p99" && labelled(m, "run") == r.Run.ID {
 			p99 = m.Gauge.GetValue()
 		}
 	}
+
 	for _, p := range r.Run.Phases {
 		if p.Name != "rush" {
 			continue
@@ -130,11 +142,13 @@ func TestOpenMetrics(t *testing.T) {
 
 func checkHistogram(t *testing.T, f *dto.MetricFamily, run string, send *results.Operation) {
 	t.Helper()
+
 	for _, m := range f.Metric {
 		if labelled(m, "run") != run || labelled(m, "phase") != "rush" || labelled(m, "operation") != "send" ||
 			labelled(m, "from") != results.FromIntended {
 			continue
 		}
+
 		h := m.Histogram
 		last := uint64(0)
 		for _, b := range h.Bucket {
@@ -143,27 +157,32 @@ func checkHistogram(t *testing.T, f *dto.MetricFamily, run string, send *results
 			}
 			last = b.GetCumulativeCount()
 		}
+
 		if int64(h.GetSampleCount()) != send.Latency.Count ||
 			math.Abs(h.GetSampleSum()*1e6/float64(send.Latency.Count)-send.Latency.Mean) > 1 {
 			t.Errorf("%d samples, %v s together; the run has %+v", h.GetSampleCount(), h.GetSampleSum(), send.Latency)
 		}
 		return
 	}
+
 	t.Error("sends of the rush have no histogram")
 }
 
 // TestTimeline counts in both forms what the run counted.
 func TestTimeline(t *testing.T) {
 	t.Parallel()
+
 	r := open(t, "before-identity")
 	var table, text bytes.Buffer
 	if err := errors.Join(TimelineCSV(&table, []*results.Record{r}), TimelineOpenMetrics(&text, []*results.Record{r})); err != nil {
 		t.Fatal(err)
 	}
+
 	rows, err := csv.NewReader(&table).ReadAll()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var sent, want int64
 	for _, row := range rows[1:] {
 		if row[5] == results.OpSend && row[6] == "" && row[7] == "count" {
@@ -174,9 +193,11 @@ func TestTimeline(t *testing.T) {
 			sent += n
 		}
 	}
+
 	for _, p := range r.Points {
 		want += p.Ops[results.OpSend].Count
 	}
+
 	if sent != want || sent == 0 {
 		t.Errorf("%d sends in the table, %d in the run", sent, want)
 	}
@@ -192,6 +213,7 @@ func TestTimeline(t *testing.T) {
 // read what we write, where they are installed.
 func TestPythonReads(t *testing.T) {
 	t.Parallel()
+
 	python := os.Getenv("PYTHON")
 	if python == "" {
 		python = "python3"
@@ -199,6 +221,7 @@ func TestPythonReads(t *testing.T) {
 	if err := exec.Command(python, "-c", "import prometheus_client, pandas").Run(); err != nil {
 		t.Skip("needs Python with prometheus_client and pandas; PYTHON names another one")
 	}
+
 	dir := t.TempDir()
 	recs := []*results.Record{open(t, "first-release"), open(t, "before-identity")}
 	for name, write := range map[string]func(f *os.File) error{
@@ -215,6 +238,7 @@ func TestPythonReads(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	cmd := exec.Command(python, "-c", `
 import pandas
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as read
@@ -226,29 +250,34 @@ print(runs.pivot_table(index="name", columns="run", values="value").loc["rush.se
 times = pandas.read_csv("timeline.csv", parse_dates=["time"])
 print(times[times.metric == "cpu"].groupby("about").value.max().to_dict())
 `)
+
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+
 	t.Logf("%s", out)
 }
 
 // The buckets of the timeline hold every sample of the log.
 func TestTimelineHistogram(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	h := results.NewHistogram()
 	w, err := results.Create(dir, &results.Run{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	err = errors.Join(h.RecordValues(500, 3), h.RecordValue(501), h.RecordValue(600e6),
 		w.Interval(results.LogSend, time.Unix(1, 0), time.Unix(2, 0), h), w.Close())
 	var text strings.Builder
 	if err := errors.Join(err, TimelineCSV(&text, []*results.Record{{Dir: dir}})); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, want := range []string{",send,,histogram.500,3,count", ",send,,histogram.1000,1,count", ",send,,histogram.inf,1,count"} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("no %s in\n%s", want, &text)

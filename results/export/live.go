@@ -41,6 +41,7 @@ func Serve(address string) (*Endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m := &Endpoint{Address: l.Addr().String(), served: make(chan error, 1)}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(m)
@@ -56,6 +57,7 @@ func Serve(address string) (*Endpoint, error) {
 func (m *Endpoint) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
+
 	err := m.server.Shutdown(ctx)
 	if errors.Is(err, context.DeadlineExceeded) { // a stalled scraper must not fail the run
 		err = m.server.Close()
@@ -66,6 +68,7 @@ func (m *Endpoint) Close() error {
 	if err != nil {
 		return i18n.Errorf("stopping the metrics endpoint: %w", err)
 	}
+
 	return nil
 }
 
@@ -73,6 +76,7 @@ func (m *Endpoint) Close() error {
 func (m *Endpoint) Begin(run *results.Run) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.last = nil
 	m.rejections = map[string]int64{}
 	m.latencies = map[string]buckets{}
@@ -86,15 +90,19 @@ func (m *Endpoint) Begin(run *results.Run) {
 func (m *Endpoint) Update(s results.Snapshot) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.last = &s
+
 	for key, n := range s.Point.Rejections {
 		m.rejections[key] += n
 	}
+
 	for _, op := range operations {
 		if h := s.Latencies[op]; h != nil {
 			m.latencies[op] = *m.latencies[op].plus(h)
 		}
 	}
+
 	for _, e := range s.Point.Events {
 		m.events[[3]string{e.Kind, e.Action,
 			e.Subject}] = time.Now().Add(time.Duration(e.AtMillis-s.Point.EndMillis) * time.Millisecond)
@@ -102,6 +110,7 @@ func (m *Endpoint) Update(s results.Snapshot) {
 			m.outages[e.Subject] = e.Outage
 		}
 	}
+
 	if s.Point.Cluster != nil {
 		m.nodes = s.Point.Cluster
 	}
@@ -183,6 +192,7 @@ func (m *Endpoint) Describe(chan<- *prometheus.Desc) {}
 func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	out := sink(ch)
 	if m.run != nil {
 		out.gauge(descInfo, 1, m.run...)
@@ -190,13 +200,16 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 	if m.last == nil {
 		return
 	}
+
 	out.progress(m.last)
 	out.messages(m.last)
 	intervalGauges(&m.last.Point, m.last.HasConsumers(), out.gauge)
+
 	for key, n := range m.rejections {
 		code, kind, _ := strings.Cut(key, " ")
 		out.counter(descRejected, n, code, kind)
 	}
+
 	for op, b := range m.latencies {
 		h := b.cumulative()
 		below := map[float64]uint64{}
@@ -206,12 +219,15 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 		d := prometheus.NewDesc(descHistogram.name, descHistogram.help, descHistogram.labels, nil)
 		ch <- prometheus.MustNewConstHistogram(d, *h.SampleCount, b.seconds, below, op) // the labels are constants
 	}
+
 	for labels, at := range m.events {
 		out.gauge(descEvent, float64(at.UnixMilli())/1000, labels[:]...)
 	}
+
 	for clients, ms := range m.outages {
 		out.gauge(descOutage, float64(ms)/1000, clients)
 	}
+
 	for _, n := range m.nodes {
 		if n.Up != nil {
 			out.gauge(descNodeUp, map[bool]float64{true: 1}[*n.Up], n.Name, cmp.Or(n.Role, n.Type))
@@ -235,11 +251,13 @@ func newMetric(d *description, kind prometheus.ValueType, v float64, labels []st
 	for i, l := range labels {
 		labels[i] = strings.ToValidUTF8(l, "�")
 	}
+
 	desc := prometheus.NewDesc(d.name, d.help, d.labels, nil)
 	m, err := prometheus.NewConstMetric(desc, kind, v, labels...)
 	if err != nil {
 		return prometheus.NewInvalidMetric(desc, err)
 	}
+
 	return m
 }
 
@@ -254,14 +272,17 @@ func (c sink) messages(s *results.Snapshot) {
 	c.counter(descPlanned, s.Total.Planned)
 	c.counter(descSent, s.Ledger.Sent)
 	c.counter(descAcked, s.Ledger.Acked)
+
 	byOutcome := map[results.Outcome]*description{results.OutcomeUnknown: descUnknown, results.OutcomeDropped: descDropped}
 	for kind, n := range s.Outcomes {
 		c.counter(cmp.Or(byOutcome[results.OutcomeOf(kind)], descFailed), n, kind)
 	}
+
 	if s.HasConsumers() {
 		c.counter(descReceived, s.Ledger.Received)
 		c.gauge(descOutstanding, float64(s.Ledger.Lost))
 	}
+
 	for kind, n := range s.Anomalies() {
 		c.counter(descAnomalies, n, strings.Replace(kind, "outOfOrder", "out of order", 1))
 	}
@@ -278,6 +299,7 @@ func intervalGauges(p *results.Point, knowsBacklog bool, gauge func(d *descripti
 			descs, labels = totalDescs, labels[:1]
 			gauge(descPlannedRate, float64(op.Planned)/span, name)
 		}
+
 		gauge(descs[opRate], float64(op.Count)/span, labels...)
 		if name == results.OpSend || name == results.OpReply {
 			gauge(descs[opErrors], float64(op.Errors)/span, labels...)
@@ -288,6 +310,7 @@ func intervalGauges(p *results.Point, knowsBacklog bool, gauge func(d *descripti
 		if op.Mean > 0 {
 			gauge(descs[opMean], float64(op.Mean)/1e6, labels...)
 		}
+
 		quantiles := map[string]int64{"0.5": op.P50, "0.95": op.P95, "0.99": op.P99, "0.999": op.P999, "1": op.Max}
 		for _, q := range sortedKeys(quantiles) {
 			if us := quantiles[q]; us > 0 {
@@ -295,15 +318,18 @@ func intervalGauges(p *results.Point, knowsBacklog bool, gauge func(d *descripti
 			}
 		}
 	})
+
 	for _, group := range sortedKeys(p.Lag) {
 		if n := p.Lag[group]; n >= 0 {
 			gauge(descLag, float64(n), group)
 		}
 	}
+
 	for _, name := range sortedKeys(p.Nodes) {
 		gauge(descCPU, p.Nodes[name].CPU, name)
 		gauge(descMemory, float64(p.Nodes[name].AnonBytes), name)
 	}
+
 	if knowsBacklog {
 		gauge(descBacklog, float64(p.Backlog))
 	}

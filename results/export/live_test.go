@@ -17,12 +17,14 @@ import (
 
 func scrape(t *testing.T, m *Endpoint) string {
 	t.Helper()
+
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get("http://" + m.Address + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
+
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
 		t.Fatalf("status %d, %v: %s", resp.StatusCode, err, body)
@@ -32,6 +34,7 @@ func scrape(t *testing.T, m *Endpoint) string {
 
 func TestMetrics(t *testing.T) {
 	t.Parallel()
+
 	m, err := Serve("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -39,6 +42,7 @@ func TestMetrics(t *testing.T) {
 	if text := scrape(t, m); strings.Contains(text, "rmqbench_") {
 		t.Errorf("before any run: %s", text)
 	}
+
 	m.Begin(&results.Run{ID: "r1", Driver: "wire", Workload: results.Workload{Name: "w"}, Profile: results.Profile{Name: "p"}})
 	s := results.Snapshot{Phase: "rush", PhaseIndex: 2, Elapsed: 3 * time.Second, Duration: time.Minute,
 		Outcomes: map[string]int64{"timeout": 6},
@@ -50,13 +54,16 @@ func TestMetrics(t *testing.T) {
 			Ops: map[string]results.OpPoint{
 				"send": {Planned: 110, Count: 200, P50: 1500, P99: 9000, P999: 77_777, Max: 80_000}, "receive": {Count: 5, P50: 10, P99: 20},
 			}}}
+
 	s.Point.SetOp("broker-a", "send", results.OpPoint{Count: 100, Errors: 3, Bytes: 4000, Mean: 2000, P95: 7000})
 	s.Latencies = results.Histograms{"send": results.NewHistogram()}
 	if err := errors.Join(s.Latencies["send"].RecordValues(1000, 3), s.Latencies["send"].RecordValue(1500)); err != nil {
 		t.Fatal(err)
 	}
+
 	m.Update(s)
 	m.Update(s)
+
 	text := scrape(t, m)
 	for _, want := range []string{
 		`rmqbench_run_info{driver="wire",profile="p",run="r1",workload="w"} 1`,
@@ -81,18 +88,22 @@ func TestMetrics(t *testing.T) {
 			t.Errorf("no %s", want)
 		}
 	}
+
 	for _, forbidden := range []string{`quantile="0.999"`, "0.077777", `group="unknown"`, `operation="receive",quantile="0.99"`} {
 		if strings.Contains(text, forbidden) {
 			t.Errorf("%s is there, and is not known", forbidden)
 		}
 	}
+
 	if t.Failed() {
 		t.Log(text)
 	}
+
 	m.Begin(&results.Run{ID: "r2"})
 	if text := scrape(t, m); !strings.Contains(text, `run="r2"`) || strings.Contains(text, "refused") {
 		t.Errorf("a new run begins with what the last one had: %s", text)
 	}
+
 	m.Update(s)
 	if text := scrape(t, m); !strings.Contains(text, "rmqbench_backlog_messages 12\n") {
 		t.Errorf("the run has no backlog: %s", text)
@@ -108,37 +119,45 @@ func TestMetricsLeaveNothingBehind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	scrape(t, m)
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	goleak.VerifyNone(t, before)
 }
 
 // The documentation lists exactly the exported metrics.
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
+
 	text, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	source, err := os.ReadFile("live.go")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	names := map[string]bool{}
 	for _, m := range regexp.MustCompile(`desc\("(\w+)"`).FindAllStringSubmatch(string(source), -1) {
 		names["rmqbench_"+m[1]] = true
 	}
+
 	for _, d := range append(totalDescs[:], brokerDescs[:]...) {
 		names[d.name] = true
 	}
+
 	for _, m := range regexp.MustCompile("(?m)^\\| `(rmqbench_\\w+)`").FindAllStringSubmatch(string(text), -1) {
 		if !names[m[1]] {
 			t.Errorf("%s is described, and is not there", m[1])
 		}
 		delete(names, m[1])
 	}
+
 	for name := range names {
 		t.Errorf("%s is not described", name)
 	}

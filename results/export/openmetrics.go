@@ -50,12 +50,15 @@ func (f *family) add(at time.Time, p point, labels ...string) {
 				s.labels = append(s.labels, &dto.LabelPair{Name: &name, Value: &value})
 			}
 		}
+
 		if f.byLabels == nil {
 			f.byLabels = map[string]*series{}
 		}
+
 		f.byLabels[key] = s
 		f.series = append(f.series, s)
 	}
+
 	p.millis = at.UnixMilli()
 	s.points = append(s.points, p)
 }
@@ -82,6 +85,7 @@ func write(w io.Writer, families ...*family) error {
 			return i18n.Errorf("write %s: %w", f.name, err)
 		}
 	}
+
 	if _, err := expfmt.FinalizeOpenMetrics(w); err != nil {
 		return i18n.Errorf("write the metrics: %w", err)
 	}
@@ -99,6 +103,7 @@ func (f *family) write(w io.Writer) error {
 			if f.unit != "" {
 				mf.Unit = &f.unit
 			}
+
 			for i := range part {
 				p := &part[i]
 				m := &dto.Metric{Label: s.labels, TimestampMs: &p.millis}
@@ -109,19 +114,23 @@ func (f *family) write(w io.Writer) error {
 				}
 				mf.Metric = append(mf.Metric, m)
 			}
+
 			text.Reset()
 			if _, err := expfmt.MetricFamilyToOpenMetrics(&text, mf); err != nil {
 				return err
 			}
+
 			for !first && bytes.HasPrefix(text.Bytes(), []byte("# ")) {
 				_, _ = text.ReadBytes('\n') // a header line always ends with a newline
 			}
+
 			first = false
 			if _, err := text.WriteTo(w); err != nil {
 				return err
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -144,17 +153,20 @@ var resultFamilies = map[string]struct {
 func OpenMetrics(w io.Writer, recs []*results.Record) error {
 	info := &family{name: "rmqbench_run_info", help: "Identity of a run, its target and its machine; always 1."}
 	info.kind = dto.MetricType_GAUGE
+
 	latency := &family{
 		name: "rmqbench_phase_latency_seconds",
 		unit: "seconds",
 		kind: dto.MetricType_HISTOGRAM,
 		help: "Latencies of a phase: from the intended time, from the call, or of failed messages.",
 	}
+
 	findings := &family{
 		name: "rmqbench_finding_info",
 		help: "A reason for which a run was slow; always 1.",
 		kind: dto.MetricType_GAUGE,
 	}
+
 	all := []*family{info, findings, latency}
 	byUnit := map[string]*family{}
 	for _, unit := range []string{"us", "/s", "B/s", "ratio", "bytes", ""} {
@@ -166,6 +178,7 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 		}
 		all = append(all, byUnit[unit])
 	}
+
 	names := runNames(recs)
 	for i, r := range recs {
 		run, at := &r.Run, r.Run.Finished
@@ -173,10 +186,12 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 			"status", string(run.Verdict.Status), "result", string(run.Result()), "version", run.Tool.Version, "commit",
 			run.Tool.Commit, "workload_sha256", run.Workload.SHA256,
 			"cpu", run.Environment.CPU, "kernel", run.Environment.Kernel)
+
 		for k, f := range run.Diagnosis.Findings {
 			findings.gauge(at, 1, "run", names[i], "rank", strconv.Itoa(k+1), "cause", string(f.Cause), "where", f.Where, "part", f.Part,
 				"phase", f.Phase, "what", f.What.Text, "evidence", f.Evidence.Text, "next_step", f.NextStep.Text)
 		}
+
 		samples := r.PhaseSamples()
 		for _, p := range run.Phases {
 			for o, m := range p.TimedOperations {
@@ -186,6 +201,7 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 				}
 			}
 		}
+
 		for _, m := range finiteMetrics(r) {
 			f, ok := byUnit[m.Unit]
 			if !ok {
@@ -195,6 +211,7 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 				"operation", results.AtBroker(m.Operation, m.Broker), "broker", m.Broker)
 		}
 	}
+
 	return write(w, all...)
 }
 
@@ -213,6 +230,7 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 		families = append(families, f)
 		byDesc[d] = f
 	}
+
 	bySample := map[string]*family{}
 	for i, name := range runNames(recs) {
 		run := &recs[i].Run
@@ -226,6 +244,7 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 				}
 				byDesc[d].gauge(at, v, labels...)
 			})
+
 			eachSample(&p.Samples, func(m sampleMetric, v float64, labels ...string) {
 				if bySample[m.name] == nil {
 					bySample[m.name] = m.newFamily()
@@ -236,5 +255,6 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 			return nil
 		})
 	}
+
 	return write(w, families...)
 }

@@ -58,6 +58,7 @@ func eachSample(s *results.Samples, emit func(m sampleMetric, v float64, labels 
 			emit(probeMedian, float64(times[(len(times)-1)/2]), "node", n.Name)
 			emit(probeMax, float64(times[len(times)-1]), "node", n.Name)
 		}
+
 		for _, key := range sortedKeys(n.Stats) {
 			if m, known := statMetrics[key]; m.unit == "us" { // brokers report milliseconds
 				emit(m, n.Stats[key]*1000, "node", n.Name)
@@ -65,13 +66,16 @@ func eachSample(s *results.Samples, emit func(m sampleMetric, v float64, labels 
 				emit(m, n.Stats[key], "node", n.Name)
 			}
 		}
+
 		for _, duration := range sortedKeys(n.PutTimes) {
 			emit(putTimes, float64(n.PutTimes[duration]), "node", n.Name, "duration", duration)
 		}
 	}
+
 	for _, broker := range sortedKeys(s.ReplicationLag) {
 		emit(replicationLag, float64(s.ReplicationLag[broker]), "broker", broker)
 	}
+
 	for _, group := range sortedKeys(s.QueueLag) {
 		for _, broker := range sortedKeys(s.QueueLag[group]) {
 			for queue, lag := range s.QueueLag[group][broker] {
@@ -81,6 +85,7 @@ func eachSample(s *results.Samples, emit func(m sampleMetric, v float64, labels 
 			}
 		}
 	}
+
 	for _, address := range sortedKeys(s.Connections) {
 		emit(segmentsSent, float64(s.Connections[address].Sent), "address", address)
 		emit(retransmissions, float64(s.Connections[address].Retransmitted), "address", address)

@@ -13,6 +13,7 @@ import (
 
 func TestSamplesAndFindings(t *testing.T) {
 	t.Parallel()
+
 	line, err := json.Marshal(results.Point{EndMillis: 1000, SpanMillis: 1000, Samples: results.Samples{
 		Nodes: []results.NodeSample{{Name: "frozen", Unanswered: 2}, {Name: "a", RoundTrips: []int64{900, 100, 200},
 			Stats: map[string]float64{results.StatSendQueueWait: 500}, PutTimes: map[string]int64{"10~50ms": 7}}},
@@ -20,6 +21,7 @@ func TestSamplesAndFindings(t *testing.T) {
 		ReplicationLag: map[string]int64{"a": 64},
 		Connections:    map[string]results.Connections{"h:1": {Sent: 9, Retransmitted: 3}},
 	}})
+
 	r := open(t, "before-identity")
 	r.Dir = t.TempDir()
 	r.Run.ID = "r"
@@ -30,7 +32,9 @@ func TestSamplesAndFindings(t *testing.T) {
 		CSV(&all, recs), TimelineCSV(&all, recs), OpenMetrics(&all, recs), TimelineOpenMetrics(&timeline, recs)); err != nil {
 		t.Fatal(err)
 	}
+
 	parse(t, timeline.String())
+
 	for text, want := range map[string]bool{
 		",a,probe.p50,200,us": true, ",frozen,probe.unanswered,2,": true, ",a,sendQueueWait,500000,us": true,
 		",a/10~50ms,puts,7,": true,

@@ -66,11 +66,13 @@ func findChromium() (string, error) {
 	if name := os.Getenv("CHROMIUM"); name != "" {
 		names = []string{name}
 	}
+
 	for _, name := range names {
 		if path, err := exec.LookPath(name); err == nil {
 			return path, nil
 		}
 	}
+
 	return "", fmt.Errorf("the browser tests need Chromium, and found none of %q: install it with "+
 		"`apt-get install chromium`, or set CHROMIUM to the path of the program", names)
 }
@@ -98,6 +100,7 @@ var pageAddress = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)
 // returns when the command has exited.
 func serve(t *testing.T, dir string, args ...string) (address string, interrupt func()) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	cmd := command(ctx, t, dir, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
@@ -107,20 +110,24 @@ func serve(t *testing.T, dir string, args ...string) (address string, interrupt 
 		cancel()
 		t.Fatal(err)
 	}
+
 	output := ""
 	lines := bufio.NewReader(stderr)
 	done := make(chan struct{})
+
 	for err == nil && address == "" {
 		var line string
 		line, err = lines.ReadString('\n')
 		output = output + line
 		address = pageAddress.FindString(line)
 	}
+
 	go func() {
 		defer close(done)
 		rest, _ := io.ReadAll(lines)
 		output += fmt.Sprint(string(rest), cmd.Wait())
 	}()
+
 	interrupt = sync.OnceFunc(func() {
 		cancel()
 		<-done
@@ -131,6 +138,7 @@ func serve(t *testing.T, dir string, args ...string) (address string, interrupt 
 			t.Logf("rmqbench %v:\n%s", args, output)
 		}
 	})
+
 	if address == "" {
 		t.Fatal("rmqbench printed no address")
 	}

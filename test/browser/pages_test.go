@@ -18,6 +18,7 @@ func TestPages(t *testing.T) {
 		writeRun(t, filepath.Join(dir, "before", fmt.Sprint(day)), "go-single", day, 1000+int64(day))
 		writeRun(t, filepath.Join(dir, "after", fmt.Sprint(day)), "go-single", day+5, 5000+int64(day))
 	}
+
 	writeRun(t, filepath.Join(dir, "failover"), "go-controller", 1, 1000, failover)
 	rmqbench(t, dir, 0, "report", "failover")
 	rmqbench(t, dir, 0, "report", "before/2", "--lang", "zh")
@@ -28,6 +29,7 @@ func TestPages(t *testing.T) {
 	if _, err := capacity.Save(sampleSearch(), dir, locale.English); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct {
 		name, file string
 		hover      bool
@@ -69,6 +71,7 @@ func (p *tab) checkSorting() {
 		const button = visible('thead button').find(b => new Set(numbers(b.parentElement)).size > 1);
 		return button.id = 'sorted';
 	})()`)
+
 	for _, order := range []struct{ name, holds string }{{"descending", ">="}, {"ascending", "<="}} {
 		p.click("#sorted")
 		p.await("sorted.parentElement.ariaSort === %q", order.name)

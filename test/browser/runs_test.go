@@ -20,6 +20,7 @@ const phaseSeconds, sendRate = 10, 200
 // for a spread of 1%. Runs of a later day have another commit.
 func writeRun(t *testing.T, dir, profile string, day int, micros int64, faults ...results.Fault) {
 	t.Helper()
+
 	start := time.Date(2025, 11, day, 0, 0, 0, 0, time.UTC)
 	run := &results.Run{
 		Started: start, Finished: start.Add(3 * phaseSeconds * time.Second), Driver: "wire", Faults: faults,
@@ -27,10 +28,12 @@ func writeRun(t *testing.T, dir, profile string, day int, micros int64, faults .
 		Workload: results.Workload{Name: "sale", File: "sale.yaml", SHA256: strings.Repeat("5e", 32), Text: "name: sale\n"},
 		Profile:  results.Profile{Name: profile, Kind: "go", Settings: map[string]string{}},
 	}
+
 	w, err := results.Create(dir, run)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, name := range []string{"calm", "rush", "after"} {
 		latency := micros * []int64{1, 3, 2}[i]
 		second := results.NewHistogram()
@@ -43,20 +46,25 @@ func writeRun(t *testing.T, dir, profile string, day int, micros int64, faults .
 			for _, log := range []string{results.LogSend, results.LogReceive} {
 				err = errors.Join(err, w.Interval(log, from, from.Add(time.Second), second))
 			}
+
 			err = errors.Join(err, w.Point(results.Point{
 				EndMillis: int64(at+1) * 1000, SpanMillis: 1000, Phase: name, Lag: map[string]int64{"orders": latency / 100},
 				Ops: map[string]results.OpPoint{results.OpSend: op, results.OpReceive: op},
 			}))
 		}
+
 		n := whole.TotalCount()
 		phase := results.Phase{Name: name, StartMillis: int64(i) * phaseSeconds * 1000}
 		phase.EndMillis = phase.StartMillis + phaseSeconds*1000
+
 		for _, op := range []string{results.OpSend, results.OpReceive} {
 			phase.Operations = append(phase.Operations,
 				results.Operation{Name: op, Planned: n, Count: n, Completed: n, Rate: sendRate, Latency: results.LatencyOf(whole)})
 		}
+
 		run.Phases = append(run.Phases, phase)
 	}
+
 	const sent = 3 * phaseSeconds * sendRate
 	run.Verdict.Status = results.Valid
 	run.Ledger = results.Ledger{Sent: sent, Acked: sent, Received: sent}
@@ -87,6 +95,7 @@ func sampleSearch() *results.Capacity {
 		Latencies: []results.CapacityLatency{{Threshold: threshold, Operation: results.OpSend, Metric: "p99", Bound: 20_000}},
 		Result:    results.CapacityResult{End: "found", Rate: 40_000, Held: true, Missed: 80_000},
 	}
+
 	for i, p99 := range []int64{900, 1100, 3100, 9000, 700_000} {
 		rate := float64(int(5000) << i)
 		sends := results.Latency{Count: 1e5, P50: new(p99 / 8), P99: &p99}
@@ -96,8 +105,10 @@ func sampleSearch() *results.Capacity {
 			step.Outcome = "missed"
 			step.Reason = threshold + " (it was 700ms)"
 		}
+
 		c.Steps = append(c.Steps, step)
 	}
+
 	return c
 }
 

@@ -41,10 +41,12 @@ type tab struct {
 // open loads a page in a new tab. The test fails if the page logs an error, or sends a request to another host.
 func open(t *testing.T, address string) *tab {
 	t.Helper()
+
 	own, err := url.Parse(address)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := &tab{T: t}
 	var mu sync.Mutex
 	var problems []string
@@ -65,6 +67,7 @@ func open(t *testing.T, address string) *tab {
 			t.Error(problem)
 		}
 	})
+
 	p.ctx = ctx
 	p.resize(desktop)
 	_, err = chromedp.Call(ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: helpers})
@@ -88,6 +91,7 @@ func (p *tab) problemOf(event any, own *url.URL) string {
 			return "request to another host: " + e.Request.URL
 		}
 	}
+
 	return ""
 }
 
@@ -124,6 +128,7 @@ func (p *tab) await(format string, args ...any) {
 			return
 		}
 	}
+
 	p.Fatalf("never true: %s (%v)\n%s", condition, last,
 		eval[string](p, "location.href + '\\n' + document.body.innerText.slice(0, 2000)"))
 }
@@ -190,6 +195,7 @@ func (p *tab) checkLooks() {
 		}
 		p.screenshot(when)
 	}
+
 	p.emulate("screen", "light")
 	p.expect("luminance(background(document.body)) > 0.8")
 	report("light", "overflow().concat(lowContrast())")

@@ -106,13 +106,16 @@ func TestLiveRun(t *testing.T) {
 		p.await("/Thresholds so far.*send.p99.*Ledger.*Acknowledged/s.test(text('.checks'))")
 		p.expect("all('.checks')[0].getBoundingClientRect().bottom < innerHeight")
 		p.checkLooks()
+
 		for range 2 { // after a change of width the page connects again
 			p.await("%s !== %q", status, eval[string](p, status))
 		}
+
 		p.offline.Store(true)
 		interrupt()
 		p.await("/INCOMPLETE/.test(%s) && notReloaded && visible('#offline').length", status)
 	})
+
 	t.Run("report", func(t *testing.T) { // of a real run with a fault
 		interrupt()
 		p := open(t, "file://"+filepath.Join(dir, "run", "report.html"))

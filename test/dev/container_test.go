@@ -38,9 +38,11 @@ func newContainer(t *testing.T) *container {
 	if err != nil {
 		t.Skipf("this machine has no second loopback address: %v", err)
 	}
+
 	harness.Must(t, probe.Close())
 	text, err := os.ReadFile("../../deploy/Dockerfile")
 	harness.Must(t, err)
+
 	c := &container{
 		t: t, stage: regexp.MustCompile(`(?s)AS dev\n.*?\n\n`).FindString(string(text)), outer: map[string]net.Listener{},
 	}
@@ -49,6 +51,7 @@ func newContainer(t *testing.T) *container {
 		harness.Must(t, err)
 		t.Cleanup(func() { c.outer[port].Close() })
 	}
+
 	return c
 }
 
@@ -68,11 +71,13 @@ func (c *container) start(env, published []string) {
 	entrypoint := c.execForm("ENTRYPOINT")
 	cmd := exec.Command(harness.Program(c.t, entrypoint[0]), append(entrypoint[1:], "--free-ports", "--host", innerHost)...)
 	cmd.Env = append(append(strings.Fields(c.instruction("ENV")), env...), "TMPDIR="+c.t.TempDir())
+
 	banner := harness.Start(c.t, cmd).Await(bannerPattern)
 	c.inner = map[string]string{"9876": banner[1], "10911": banner[2], "8081": banner[3], "9880": banner[4]}
 	for _, port := range published {
 		go forward(c.outer[port], c.inner[port])
 	}
+
 	if out, err := c.command(append(c.execForm("HEALTHCHECK .* CMD"), "--url",
 		"http://127.0.0.1:9880/ready")).CombinedOutput(); err != nil {
 		c.t.Errorf("the health check has failed: %v\n%s", err, out)
@@ -97,6 +102,7 @@ func forward(l net.Listener, addr string) {
 		defer to.Close()
 		io.Copy(to, from)
 	}
+
 	for in, err := l.Accept(); err == nil; in, err = l.Accept() {
 		if out, err := net.Dial("tcp", addr); err != nil {
 			in.Close()
@@ -111,11 +117,13 @@ func forward(l net.Listener, addr string) {
 func serveDockerAPI(c *container) string {
 	type object = map[string]any
 	var mu sync.Mutex
+
 	var created struct {
 		Image      string
 		Env        []string
 		HostConfig struct{ PortBindings object }
 	}
+
 	var execution struct{ Cmd []string }
 	exitCode := 0
 	ports := object{}
@@ -129,6 +137,7 @@ func serveDockerAPI(c *container) string {
 			}
 		})
 	}
+
 	for route, body := range map[string]any{
 		"GET /_ping":                            nil,
 		"GET /info":                             object{"ServerVersion": "28.0.0", "MemTotal": 1 << 30},
@@ -145,12 +154,14 @@ func serveDockerAPI(c *container) string {
 		method, path, _ := strings.Cut(route, " ")
 		handle(method, path, func(http.ResponseWriter, *json.Decoder) any { return body })
 	}
+
 	handle("POST", "/containers/create", func(_ http.ResponseWriter, request *json.Decoder) any {
 		if err := request.Decode(&created); err != nil || created.Image != "refbroker-dev:latest" {
 			c.t.Errorf("a container of %q: %v", created.Image, err)
 		}
 		return object{"Id": "c"}
 	})
+
 	handle("POST", "/containers/c/start", func(http.ResponseWriter, *json.Decoder) any {
 		var published []string
 		for key := range created.HostConfig.PortBindings {
@@ -161,16 +172,19 @@ func serveDockerAPI(c *container) string {
 		c.start(created.Env, published)
 		return nil
 	})
+
 	handle("GET", "/containers/c/json", func(http.ResponseWriter, *json.Decoder) any {
 		return object{
 			"Id": "c", "Name": "/c", "Config": object{}, "NetworkSettings": object{"Ports": ports},
 			"State": object{"Running": true, "Status": "running", "StartedAt": "2026-01-01T00:00:00Z"},
 		}
 	})
+
 	handle("POST", "/containers/c/exec", func(_ http.ResponseWriter, request *json.Decoder) any {
 		request.Decode(&execution)
 		return object{"Id": "e"}
 	})
+
 	handle("POST", "/exec/e/start", func(w http.ResponseWriter, _ *json.Decoder) any {
 		cmd := c.command(execution.Cmd)
 		out, _ := cmd.CombinedOutput() // the exit code reports a failure
@@ -179,6 +193,7 @@ func serveDockerAPI(c *container) string {
 		w.Write(bytes.Join([][]byte{binary.BigEndian.AppendUint32([]byte{stderr, 0, 0, 0}, uint32(len(out))), out}, nil))
 		return nil
 	})
+
 	handle("GET", "/exec/e/json", func(http.ResponseWriter, *json.Decoder) any { return object{"ExitCode": exitCode} })
 	server := httptest.NewServer(mux)
 	c.t.Cleanup(server.Close)

@@ -43,9 +43,11 @@ func composeUp(t *testing.T) *container {
 			Environment map[string]string
 		}
 	}
+
 	text, err := os.ReadFile("../../deploy/compose.yaml")
 	harness.Must(t, err)
 	harness.Must(t, yaml.Unmarshal(text, &file))
+
 	c := newContainer(t)
 	service := file.Services["rocketmq"]
 	var env, published, moved []string
@@ -56,9 +58,11 @@ func composeUp(t *testing.T) *container {
 		published = append(published, port)
 		moved = append(moved, outer, c.outer[port].Addr().String())
 	}
+
 	for name, value := range service.Environment {
 		env = append(env, name+"="+strings.NewReplacer(moved...).Replace(value))
 	}
+
 	c.start(env, published)
 	return c
 }
@@ -96,8 +100,10 @@ func installPython(t *testing.T) string {
 	if _, err := os.Stat(python); err == nil {
 		return python
 	}
+
 	work := fmt.Sprint(dir, "-", os.Getpid())
 	defer os.RemoveAll(work)
+
 	for _, args := range [][]string{
 		{"python3", "-m", "venv", work}, {work + "/bin/python", "-m", "pip", "install", "-r", requirements},
 	} {
@@ -105,6 +111,7 @@ func installPython(t *testing.T) string {
 			t.Fatalf("%s: %v\n%s", args, err, out)
 		}
 	}
+
 	harness.Must(t, os.RemoveAll(dir)) // its interpreter may have been uninstalled
 	harness.Must(t, os.Rename(work, dir))
 	return python

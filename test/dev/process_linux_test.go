@@ -32,10 +32,12 @@ import (
 // for that.
 func TestSignalsLeaveNothingBehind(t *testing.T) {
 	t.Parallel()
+
 	var topics []string
 	for i := range 5000 {
 		topics = append(topics, "t"+strconv.Itoa(i))
 	}
+
 	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
 		for _, stage := range []string{"*", "*/broker-a/lock", "*/broker-a/config/topics.json", "running"} {
 			temp := t.TempDir()
@@ -49,6 +51,7 @@ func TestSignalsLeaveNothingBehind(t *testing.T) {
 					found, _ = filepath.Glob(filepath.Join(temp, stage))
 				}
 			}
+
 			if err := p.Stop(signal); err != nil || (stage != "running" && p.Output.String() != "") {
 				t.Errorf("%s at %s: %v\n%s", signal, stage, err, p.Output)
 			}
@@ -62,12 +65,14 @@ func TestSignalsLeaveNothingBehind(t *testing.T) {
 // A file size limit makes writes fail as a full disk does, and needs no root.
 func TestNotReadyWhileWritesFail(t *testing.T) {
 	t.Parallel()
+
 	p := harness.Start(t, devCommand(t, t.TempDir(), "--topics", "orders"))
 	banner := p.Await(bannerPattern)
 	checkReady := func() (string, error) {
 		out, err := exec.Command(harness.Program(t, "refbroker"), "ready", "--url", "http://"+banner[4]+"/ready").CombinedOutput()
 		return string(out), err
 	}
+
 	_, err := checkReady()
 	harness.Must(t, err)
 	harness.Must(t, sendOverRemoting(t, banner[1]))
@@ -87,6 +92,7 @@ func sendOverRemoting(t testing.TB, nameServer string) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = admin.At(client, route.BrokerDatas[0].BrokerAddrs[0]).Do(t.Context(), &protocol.Command{
 		Code: protocol.CodeSendMessageV2, Body: []byte("order 1"),
 		Header: &protocol.SendMessageRequestHeader{ProducerGroup: "shop", Topic: "orders", DefaultTopic: protocol.TopicAutoCreate},
@@ -145,6 +151,7 @@ func BenchmarkFirstSend(b *testing.B) {
 				rss = max(rss, status.RssAnon)
 				cpu = append(cpu, p.ProcessState.UserTime()+p.ProcessState.SystemTime())
 			}
+
 			slices.Sort(elapsed)
 			slices.Sort(cpu)
 			b.ReportMetric(0, "ns/op") // it would include the shutdown

@@ -40,16 +40,20 @@ func TestBlind(t *testing.T) {
 	keep, err := filepath.Abs(cmp.Or(*keepFlag, t.TempDir()))
 	harness.Must(t, err)
 	t.Setenv("TMPDIR", "/dev/shm") // a real disk may be slow in a run that counts as healthy
+
 	for name := range strings.SplitSeq(*targetsFlag, ",") {
 		t.Run(name, func(t *testing.T) {
 			byLayout := map[layout][]*scenario{}
 			total := score{matrix: map[string]map[string]int{}}
+
 			for _, s := range drawScenarios(t, target(name)) {
 				byLayout[s.layout] = append(byLayout[s.layout], s)
 			}
+
 			for _, l := range slices.Sorted(maps.Keys(byLayout)) {
 				t.Run(string(l), func(t *testing.T) { runScenarios(t, byLayout[l], filepath.Join(keep, name), &total) })
 			}
+
 			fmt.Printf("\n### %s\n\n%s\n", name, total.formatMatrix())
 			total.checkLimits(t)
 		})
@@ -66,11 +70,13 @@ func drawScenarios(t *testing.T, on target) (all []*scenario) {
 		}
 		return onOthers
 	}
+
 	known := slices.Sorted(maps.Keys(injectors))
 	selected := strings.FieldsFunc(*causesFlag, func(r rune) bool { return r == ',' })
 	for _, name := range selected {
 		harness.Must(t, harness.Expect(slices.Contains(known, results.Cause(name)), "-causes: %q is none of %v", name, known))
 	}
+
 	for i := range count(*seedsFlag, 5, 1) {
 		for _, cause := range known {
 			if on.supports(cause) && (len(selected) == 0 || slices.Contains(selected, string(cause))) {
@@ -78,6 +84,7 @@ func drawScenarios(t *testing.T, on target) (all []*scenario) {
 			}
 		}
 	}
+
 	for i := range count(*healthyFlag, 15, 0) {
 		seed := *fromFlag + i
 		s := newScenario(on, "healthy", seed)
@@ -87,12 +94,14 @@ func drawScenarios(t *testing.T, on target) (all []*scenario) {
 		}
 		all = append(all, s)
 	}
+
 	for i := range count(*pairsFlag, 10, 0) {
 		s := newScenario(on, "pair", *fromFlag+i)
 		first := s.random.IntN(slices.IndexFunc(pairedCauses, results.Cause.IsInLoad))
 		second := pick(s, slices.Delete(slices.Clone(pairedCauses), first, first+1)...)
 		all = append(all, s.addCauses(pairedCauses[first], second))
 	}
+
 	return all
 }
 
@@ -102,6 +111,7 @@ func runScenarios(t *testing.T, all []*scenario, dir string, total *score) {
 	l := all[0].layout
 	began := time.Now()
 	c := startCluster(t, on, l, injectedFaults...)
+
 	// awaitHealthy loads the cluster until no send fails. That warms its JVMs, and lets its slaves connect.
 	awaitHealthy := func(driver string, proxied bool, d time.Duration) {
 		s := newScenario(on, "warm-up", 0)
@@ -111,6 +121,7 @@ func runScenarios(t *testing.T, all []*scenario, dir string, total *score) {
 		s.driver = driver
 		s.proxied = proxied
 		s.duration = d
+
 		harness.Attempt(t, func() error {
 			load := s.run(t, c, t.TempDir()).Phases[1]
 			fmt.Printf("%s: mean ms without a fault (%s):%s\n", on, driver, describeLoad(load))
@@ -126,7 +137,9 @@ func runScenarios(t *testing.T, all []*scenario, dir string, total *score) {
 			awaitHealthy("grpc", true, 15*time.Second)
 		}
 	}
+
 	fmt.Printf("%s: the cluster %s is ready after %.0f s\n", on, l, time.Since(began).Seconds())
+
 	for _, s := range all {
 		t.Run(s.name, func(t *testing.T) {
 			began := time.Now()
@@ -136,12 +149,15 @@ func runScenarios(t *testing.T, all []*scenario, dir string, total *score) {
 			for _, want := range s.Causes {
 				line += fmt.Sprintf(" [%s %s %s: %s]", want.Cause, want.Where, want.Part, want.Size)
 			}
+
 			line += "; found"
 			for _, f := range run.Diagnosis.Findings {
 				line += fmt.Sprintf(" [%s %s %s]", f.Cause, f.Where, f.Part)
 			}
+
 			fmt.Printf("%s; mean ms:%s\n", line, describeLoad(run.Phases[min(1, len(run.Phases)-1)]))
 		})
+
 		if slices.ContainsFunc(s.Causes, func(want *truth) bool { return want.Cause == results.CauseSlaveDown }) {
 			awaitHealthy("wire", false, 500*time.Millisecond)
 		}
@@ -158,5 +174,6 @@ func describeLoad(p results.Phase) (text string) {
 			text += fmt.Sprintf(" %s/%s=%v", o.Broker, o.Name, o.Errors)
 		}
 	}
+
 	return text
 }

@@ -65,6 +65,7 @@ var injectors = map[results.Cause]func(*scenario, *truth){
 			s.layout = oneThreadOnAll
 			want.Where = results.WholeCluster
 		}
+
 		flush := s.drawMillis(3, 5)
 		for _, m := range masters {
 			want.Size = "1 thread, " + s.addFault(faults.Fault{Action: faults.SlowDisk, Target: m, By: flush})
@@ -89,6 +90,7 @@ var injectors = map[results.Cause]func(*scenario, *truth){
 		s.producerKeys = fmt.Sprintf("ordered: true, keys: {kind: zipf, count: 1000, exponent: %.2f, prefix: %s-}", exponent, s.topic)
 		want.Where = s.topic
 		want.Size = fmt.Sprintf("exponent %.2f", exponent)
+
 		s.duringRun = append(s.duringRun, func(t *testing.T, c *cluster, run *harness.Process) {
 			want.Part = c.awaitMessages(t, run, s.topic, 400)
 		})
@@ -122,6 +124,7 @@ var injectors = map[results.Cause]func(*scenario, *truth){
 		if starved {
 			want.Size = fmt.Sprintf("%d hogs", hogs)
 		}
+
 		s.duringRun = append(s.duringRun, func(t *testing.T, c *cluster, run *harness.Process) {
 			c.awaitMessages(t, run, s.topic, 1)
 			if starved {
@@ -194,6 +197,7 @@ func starve(t *testing.T, pid, hogs int) (stopHogs func()) {
 		all[i] = startHog(t)
 		schedule(t, all[i].Process.Pid, cpu, 10)
 	}
+
 	schedule(t, pid, cpu, 19)
 	return func() {
 		for _, hog := range all {
@@ -229,6 +233,7 @@ func schedule(t *testing.T, pid int, cpus string, nice int) {
 func pausePeriodically(t *testing.T, pid int, length, period time.Duration) {
 	process, err := os.FindProcess(pid)
 	harness.Must(t, err)
+
 	signalFor := func(s syscall.Signal, d time.Duration) {
 		_ = process.Signal(s) // fails only if the process has exited
 		select {
@@ -236,6 +241,7 @@ func pausePeriodically(t *testing.T, pid int, length, period time.Duration) {
 		case <-t.Context().Done():
 		}
 	}
+
 	var pauser sync.WaitGroup
 	pauser.Go(func() {
 		for t.Context().Err() == nil {

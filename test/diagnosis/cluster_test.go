@@ -81,6 +81,7 @@ func loadProfile(t *testing.T, on target, l layout) *profiles.Profile {
 		settings["asyncSendEnable"] = "false"
 		settings["sendMessageThreadPoolNums"] = "1"
 	}
+
 	p := harness.Profile(t, writeFile(t, t.TempDir(), "blind.yaml", text), settings)
 	if l == oneThreadOnB {
 		p.Nodes[1].Settings = map[string]string{"sendMessageThreadPoolNums": "16"}
@@ -110,6 +111,7 @@ func startCluster(t *testing.T, on target, l layout, actions ...faults.Action) *
 			t.Skip(why)
 		}
 	}
+
 	access, err := wire.NewAccess("", "", false, "")
 	harness.Must(t, err)
 	return &cluster{harness.StartProfile(t, p, profiles.Options{Admin: access, Faults: actions}), access}
@@ -128,22 +130,27 @@ func (c *cluster) awaitMessages(t *testing.T, run *harness.Process, topic string
 		if run.Exited() {
 			t.Fatalf("the run ended before it had sent %d messages:\n%s", n, run.Output)
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
+
 		topics, err := c.admin("namesrv").Topics(ctx)
 		if err != nil {
 			return err
 		}
+
 		i := slices.IndexFunc(topics, func(name string) bool { return strings.Contains(name, topic) && name[0] != '%' })
 		if i < 0 {
 			return fmt.Errorf("%s is not among the topics %v", topic, topics)
 		}
+
 		var total, maxLength int64
 		for _, m := range masters {
 			stats, err := c.admin(m).TopicStats(ctx, topics[i])
 			if err != nil {
 				return err
 			}
+
 			for q, offsets := range stats.OffsetTable {
 				total += offsets.MaxOffset
 				if offsets.MaxOffset > maxLength {
@@ -152,6 +159,7 @@ func (c *cluster) awaitMessages(t *testing.T, run *harness.Process, topic string
 				}
 			}
 		}
+
 		return harness.Expect(total >= n, "%d of %d messages are stored", total, n)
 	})
 	return longest

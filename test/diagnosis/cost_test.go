@@ -31,6 +31,7 @@ nodes:
 - {name: broker-a, role: broker}
 - {name: broker-a-s, role: broker, settings: {brokerName: broker-a, brokerId: 1, brokerRole: SLAVE}}
 `
+
 			p := harness.Profile(b, writeFile(b, b.TempDir(), "pair.yaml", text), nil)
 			c := &cluster{Cluster: harness.StartProfile(b, p, profiles.Options{})}
 			master := c.node("broker-a").PID
@@ -42,6 +43,7 @@ nodes:
 				time.Sleep(warmUp)
 				return measureCPU(b, master, window)
 			}
+
 			loaded := underLoad("2000/s", 25*time.Second, 15*time.Second)
 			sampled := underLoad("0.1/s", 15*time.Second, costWindow)
 			idle := measureCPU(b, master, costWindow)

@@ -112,31 +112,38 @@ func (s *scenario) run(t *testing.T, c *cluster, dir string) *results.Run {
 	if s.layout == durable && s.syncSlaves {
 		role = "SYNC_MASTER"
 	}
+
 	for _, m := range masters {
 		harness.Must(t, c.admin(m).UpdateConfig(t.Context(), admin.Broker, "brokerRole", role))
 	}
+
 	for _, n := range c.Nodes() {
 		if n.Role == profiles.RoleBroker && n.Kind == profiles.Java {
 			harness.Must(t, c.admin(n.Name).UpdateConfig(t.Context(), admin.Broker, "brokerFastFailureEnable", fmt.Sprint(s.fastFailure)))
 		}
 	}
+
 	if s.Busy {
 		for range runtime.NumCPU() {
 			startHog(t)
 		}
 	}
+
 	for _, step := range s.beforeRun {
 		step(t, c)
 	}
+
 	args := []string{"--driver", s.driver}
 	if s.proxied {
 		args = append(args, "--endpoint", s.endpoint(c))
 	}
+
 	harness.Must(t, os.RemoveAll(dir))
 	p := startRun(t, c, s.workload(), dir, args...)
 	for _, step := range s.duringRun {
 		step(t, c, p)
 	}
+
 	run := awaitRun(t, p, dir)
 	text, err := json.Marshal(s)
 	harness.Must(t, err)

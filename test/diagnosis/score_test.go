@@ -28,12 +28,14 @@ func (sc *score) add(s *scenario, findings []results.Finding) (outcome string) {
 	if len(findings) > 0 {
 		column = string(findings[0].Cause)
 	}
+
 	switch len(s.Causes) {
 	case 0:
 		sc.healthy++
 		if s.Busy {
 			row = "healthy, busy machine"
 		}
+
 		if i := slices.IndexFunc(findings, func(f results.Finding) bool { return !f.Cause.IsInLoad() }); i >= 0 {
 			sc.falseAlarms++
 			column = string(findings[i].Cause)
@@ -63,9 +65,11 @@ func (sc *score) add(s *scenario, findings []results.Finding) (outcome string) {
 		sc.bothFound++
 		return outcome
 	}
+
 	if sc.matrix[row] == nil {
 		sc.matrix[row] = map[string]int{}
 	}
+
 	sc.matrix[row][column]++
 	return outcome
 }
@@ -76,6 +80,7 @@ func (sc *score) formatMatrix() string {
 	for _, row := range sc.matrix {
 		maps.Copy(found, row)
 	}
+
 	columns := slices.Sorted(maps.Keys(found))
 	text := "| injected / found | " + strings.Join(columns, " | ") + " |\n|---|" + strings.Repeat("--:|", len(columns)) + "\n"
 	for _, row := range slices.Sorted(maps.Keys(sc.matrix)) {
@@ -85,6 +90,7 @@ func (sc *score) formatMatrix() string {
 		}
 		text += "\n"
 	}
+
 	return text
 }
 
@@ -92,12 +98,14 @@ func (sc *score) checkLimits(t *testing.T) {
 	if sc.singles+sc.healthy+sc.pairs == 0 {
 		t.Error("no case has run")
 	}
+
 	check := func(what string, n, of, minPercent, maxPercent int) {
 		fmt.Printf("- %s: %d of %d\n", what, n, of)
 		if 100*n < minPercent*of || 100*n > maxPercent*of {
 			t.Errorf("%s: want %d%% to %d%%", what, minPercent, maxPercent)
 		}
 	}
+
 	check("the first finding is right", sc.right, sc.singles, 90, 100)
 	check("the first finding is wrong", sc.wrong, sc.singles, 0, 3)
 	check("a healthy run has a finding against the cluster", sc.falseAlarms, sc.healthy, 0, 0)

@@ -19,6 +19,7 @@ import (
 // TestGrossCauses is the part of the blind test that holds on an overloaded machine, which may add findings of its own.
 func TestGrossCauses(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker, durable, injectedFaults...)
 	for want, fault := range map[truth]faults.Fault{
 		{Cause: results.CauseDisk, Where: "broker-b"}: {
@@ -36,11 +37,13 @@ func TestGrossCauses(t *testing.T) {
 			s.group = "billing"
 			s.rate = 100
 			s.duration = 4 * time.Second
+
 			if fault.Action == "" {
 				s.addCauses(want.Cause)
 			} else {
 				s.addFault(fault)
 			}
+
 			if findings := s.run(t, c, t.TempDir()).Diagnosis.Findings; !slices.ContainsFunc(findings, want.matches) {
 				t.Errorf("%+v is not among the findings %+v", want, findings)
 			}
@@ -57,6 +60,7 @@ phases: {load: {duration: %s, arrivals: 50/s}, drain: {duration: 500ms}}
 // TestRouteFindings loads existing topics whose routes show the cause.
 func TestRouteFindings(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker, plain)
 	for cause, route := range map[results.Cause]struct {
 		brokers              []string
@@ -69,6 +73,7 @@ func TestRouteFindings(t *testing.T) {
 	} {
 		t.Run(string(cause), func(t *testing.T) {
 			t.Parallel()
+
 			topic := string(cause)
 			out := filepath.Join(t.TempDir(), "run")
 			c.updateTopic(t, topic, route.brokers, route.write, route.read)
@@ -78,12 +83,14 @@ func TestRouteFindings(t *testing.T) {
 				c.awaitMessages(t, p, topic, 1)
 				c.updateTopic(t, topic, route.brokers, route.growsTo, route.growsTo)
 			}
+
 			findings := awaitRun(t, p, out).Diagnosis.Findings
 			want := truth{Cause: cause, Where: topic}
 			i := slices.IndexFunc(findings, want.matches)
 			if i < 0 {
 				t.Fatalf("%+v is not among the findings %+v:\n%s", want, findings, p.Output)
 			}
+
 			beforeLoad, _, hasProgress := strings.Cut(strings.Join(strings.Fields(p.Output.String()), " "), "achieved")
 			if what := findings[i].What.Text; route.growsTo == 0 && (what == "" || !hasProgress || !strings.Contains(beforeLoad, what)) {
 				t.Errorf("%q is not printed before the first progress line:\n%s", what, p.Output)
@@ -100,6 +107,7 @@ func (c *cluster) updateTopic(t *testing.T, topic string, brokers []string, writ
 			TopicFilterType: "SINGLE_TAG",
 		}))
 	}
+
 	harness.Eventually(t, func() error {
 		route, err := c.admin("namesrv").Route(t.Context(), topic)
 		return harness.Expect(err == nil && len(route.QueueDatas) == len(brokers), "route %+v: %v", route, err)

@@ -24,6 +24,7 @@ import (
 func clientGoBatches(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 4)
 	p := g.producer(t, topic)
+
 	batch := func(first, size int) []driver.Item {
 		items := make([]driver.Item, size)
 		for i := range items {
@@ -33,13 +34,16 @@ func clientGoBatches(t *testing.T, g *clientGoTarget) {
 				},
 			}
 		}
+
 		return items
 	}
+
 	for first := int64(0); first < 9; first += 3 {
 		if r := p.acked(&driver.Message{Batch: batch(int(first), 3), Queue: 2}); r.Queue != 2 || r.Offset != first {
 			t.Errorf("batch was stored at queue %d, offset %d; want 2, %d", r.Queue, r.Offset, first)
 		}
 	}
+
 	huge := batch(9, 2)
 	huge[1].Body = make([]byte, 5<<20)
 	if r := p.send(&driver.Message{Batch: huge, Queue: 2}); r.Outcome != driver.Rejected || r.Code != 1 || r.Queue != 2 ||
@@ -49,11 +53,13 @@ func clientGoBatches(t *testing.T, g *clientGoTarget) {
 	if r := p.send(&driver.Message{Batch: batch(9, 2), DelayLevel: 1}); r.Outcome != driver.Unsent {
 		t.Errorf("delayed batch: %+v", r)
 	}
+
 	p.acked(&driver.Message{Batch: batch(9, 1), Queue: 2})
 	in := g.consumer(t, topic, g.group(t), func(c *driver.ConsumerConfig) {
 		c.Tags = "t"
 		c.Threads = 1
 	})
+
 	for i := range 10 {
 		if m := in.next(); string(m.Body) != fmt.Sprint(i) || m.Offset != int64(i) || m.Queue != 2 || m.Tag != "t" ||
 			m.Key != fmt.Sprint("k", i) {
@@ -94,6 +100,7 @@ func clientGoTransactions(t *testing.T, g *clientGoTarget) {
 	if r := p.send(&driver.Message{Body: []byte("none"), Queue: -1}); r.Outcome != driver.Unsent {
 		t.Errorf("message without a transaction: %+v", r)
 	}
+
 	in := g.consumer(t, topic, g.group(t))
 	in.ready(harness.Timeout)
 	p.acked(halfMessage("rolled back", driver.TxRollback, driver.TxCommit))
@@ -102,6 +109,7 @@ func clientGoTransactions(t *testing.T, g *clientGoTarget) {
 	if r := p.acked(halfMessage("committed when asked", driver.TxUnknown, driver.TxCommit)); r.Offset != -1 || r.Broker == "" {
 		t.Errorf("result of a half: %+v", r)
 	}
+
 	in.wants("committed", "committed when asked")
 }
 
@@ -112,11 +120,13 @@ func clientGoCheckByAnother(t *testing.T, g *clientGoTarget) {
 		c.Transaction = true
 		c.Group = "cgo-leaving"
 	}
+
 	gone := g.producer(t, topic, own)
 	gone.acked(halfMessage("committed by another", driver.TxUnknown, driver.TxCommit))
 	if err := gone.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	g.producer(t, topic, own)
 	g.consumer(t, topic, g.group(t)).wants("committed by another")
 }
@@ -124,17 +134,21 @@ func clientGoCheckByAnother(t *testing.T, g *clientGoTarget) {
 func clientGoRequests(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 2)
 	alone := g.topic(t, 1)
+
 	asking := func(c *driver.ProducerConfig) {
 		c.Request = true
 		c.Timeout = 30 * time.Second
 	}
+
 	request := func(n int) *driver.Message {
 		return &driver.Message{Body: make([]byte, n), Request: true, Queue: -1}
 	}
+
 	p := g.producer(t, alone, func(c *driver.ProducerConfig) {
 		c.Request = true
 		c.Timeout = time.Second
 	})
+
 	harness.Attempt(t, func() error { // the timeout also applies to the broker's acknowledgement
 		begin := time.Now()
 		if r := p.send(request(3)); r.Outcome != driver.NoReply || r.Broker == "" || time.Since(begin) < time.Second {
@@ -142,9 +156,11 @@ func clientGoRequests(t *testing.T, g *clientGoTarget) {
 		}
 		return nil
 	})
+
 	if r := g.producer(t, alone, asking).send(request(5 << 20)); r.Outcome != driver.Rejected || r.Code != 13 {
 		t.Errorf("request of 5 MiB: %+v", r)
 	}
+
 	replied := make(chan string, 10)
 	in := g.consumer(t, topic, g.group(t), func(c *driver.ConsumerConfig) {
 		c.Reply = func(m *driver.Received) []byte {
@@ -152,11 +168,13 @@ func clientGoRequests(t *testing.T, g *clientGoTarget) {
 			return []byte("an\x01answer\x02")
 		}
 	})
+
 	in.ready(harness.Timeout)
 	p = g.producer(t, topic, asking)
 	for range 3 { // the first at once, before the client's own first heartbeat
 		p.acked(request(3))
 	}
+
 	g.producer(t, topic).text(-1, "asks for nothing")
 	in.texts(4)
 	if len(replied) != 3 {
@@ -174,10 +192,12 @@ func clientGoOrderly(t *testing.T, g *clientGoTarget) error {
 		}
 		return nil
 	}}
+
 	group := g.group(t)
 	g.receiver(t, in, topic, group, orderly, func(c *driver.ConsumerConfig) { c.MaxReconsume = 2 })
 	in.ready(harness.Timeout)
 	g.producer(t, topic).text(0, "one", "bad", "two", "bad for ever", "three")
+
 	var order []string
 	for range 9 {
 		m := in.next()
@@ -186,6 +206,7 @@ func clientGoOrderly(t *testing.T, g *clientGoTarget) error {
 			t.Errorf("%+v", m)
 		}
 	}
+
 	want := []string{"one 0", "bad 0", "bad 1", "bad 2", "two 0", "bad for ever 0", "bad for ever 1", "bad for ever 2", "three 0"}
 	if d := cmp.Diff(want, order); d != "" {
 		return fmt.Errorf("order (-want +got):\n%s", d)
@@ -193,18 +214,21 @@ func clientGoOrderly(t *testing.T, g *clientGoTarget) error {
 	if n := g.deadLetters(t, group); n != 1 {
 		return fmt.Errorf("%d dead letters, want 1", n)
 	}
+
 	return nil
 }
 
 // deadLetters waits until the group has dead letters, and returns their number.
 func (g *clientGoTarget) deadLetters(t *testing.T, group string) (n int) {
 	t.Helper()
+
 	var last string
 	defer func() {
 		if t.Failed() {
 			t.Logf("dead letters: %s", last)
 		}
 	}()
+
 	g.await(t, "dead letters", func() bool {
 		resp, err := g.client.Invoke(t.Context(), g.broker, &protocol.Command{
 			Code: protocol.CodeGetMaxOffset, Language: protocol.LanguageGo, Version: protocol.Version,
@@ -214,6 +238,7 @@ func (g *clientGoTarget) deadLetters(t *testing.T, group string) (n int) {
 			last = err.Error()
 			return false
 		}
+
 		last = fmt.Sprintf("code %d, %v, %s", resp.Status, resp.Fields, resp.Remark)
 		offset, _ := resp.Fields.Get("offset")
 		n, _ = strconv.Atoi(offset)
@@ -248,10 +273,12 @@ func (k *orderChecker) handler(member string) func(*driver.Received) error {
 func (k *orderChecker) begin(member string, m *driver.Received) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	due := k.next[m.Queue]
 	if k.busy[m.Queue] || m.Offset > due || (m.Offset < due && k.owner[m.Queue] == member) {
 		k.t.Errorf("queue %d: %s handles offset %d, %d was due; another at work: %v", m.Queue, member, m.Offset, due, k.busy[m.Queue])
 	}
+
 	k.busy[m.Queue] = true
 	k.next[m.Queue] = m.Offset + 1
 	k.owner[m.Queue] = member
@@ -273,9 +300,11 @@ func (k *orderChecker) wait(offset int64) map[string]int {
 			}
 		}
 		k.mu.Unlock()
+
 		if done == 4 {
 			return owners
 		}
+
 		select {
 		case <-k.moved:
 		case <-timeout:
@@ -293,12 +322,15 @@ func clientGoBroadcast(t *testing.T, g *clientGoTarget) {
 			t.Errorf("offsets are left behind: %v", left)
 		}
 	})
+
 	broadcast := func(c *driver.ConsumerConfig) { c.Broadcast = true }
 	p := g.producer(t, topic)
 	p.text(-1, "a", "b", "c")
+
 	one := g.receiver(t, &clientGoConsumer{got: make(chan driver.Received, 10), fail: func(*driver.Received) error {
 		return errors.New("no use")
 	}}, topic, group, broadcast)
+
 	second := g.name("second")
 	named := func(c *driver.ConsumerConfig) { c.Instance = second }
 	two := g.consumer(t, topic, group, broadcast, named)
@@ -306,12 +338,14 @@ func clientGoBroadcast(t *testing.T, g *clientGoTarget) {
 	two.ready(harness.Timeout)
 	one.wants("a", "b", "c")
 	two.wants("a", "b", "c")
+
 	// Not before: a message that is acknowledged need not be in its queue yet.
 	late := g.consumer(t, topic, group, broadcast, func(c *driver.ConsumerConfig) { c.FromLast = true })
 	late.ready(harness.Timeout)
 	if err := two.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	p.text(-1, "d", "e")
 	one.wants("d", "e")
 	late.wants("d", "e")
@@ -331,6 +365,7 @@ func clientGoSQL(t *testing.T, g *clientGoTarget) {
 				Properties: []driver.Property{{Name: "n", Value: fmt.Sprint(i)}, {Name: "empty"}}})
 		}
 	}
+
 	numbered()
 	in := g.consumer(t, topic, g.group(t), func(c *driver.ConsumerConfig) { c.SQL = "n BETWEEN 5 AND 9 AND TAGS = 'odd'" })
 	in.wants("5", "7", "9")
@@ -342,11 +377,13 @@ func clientGoSQL(t *testing.T, g *clientGoTarget) {
 func clientGoPull(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 2)
 	group := g.group(t)
+
 	pull := func(c *driver.ConsumerConfig) {
 		c.Mode = driver.Pull
 		c.Threads = 2
 		c.PullBatch = 1
 	}
+
 	p := g.producer(t, topic)
 	p.text(-1, "a", "b", "c", "d", "e", "f")
 	var failed atomic.Bool
@@ -356,6 +393,7 @@ func clientGoPull(t *testing.T, g *clientGoTarget) {
 		}
 		return nil
 	}}
+
 	g.receiver(t, in, topic, group, pull)
 	in.wants("a", "b", "c", "d", "e", "f")
 	in.ready(harness.Timeout)
@@ -369,10 +407,12 @@ func clientGoPull(t *testing.T, g *clientGoTarget) {
 	if err := in.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	g.await(t, "the commit", func() bool {
 		lag, err := g.admin.Lag(t.Context(), group, topic)
 		return err == nil && lag == 0
 	})
+
 	p.text(-1, "g")
 	g.consumer(t, topic, group, pull).wants("g")
 }
@@ -380,12 +420,14 @@ func clientGoPull(t *testing.T, g *clientGoTarget) {
 func clientGoRetry(t *testing.T, g *clientGoTarget) error {
 	topic := g.topic(t, 2)
 	group := g.group(t)
+
 	in := &clientGoConsumer{got: make(chan driver.Received, 100), fail: func(m *driver.Received) error {
 		if string(m.Body) == "bad" {
 			return errors.New("never")
 		}
 		return nil
 	}}
+
 	g.receiver(t, in, topic, group, func(c *driver.ConsumerConfig) { c.MaxReconsume = 1 })
 	in.ready(harness.Timeout)
 	p := g.producer(t, topic)
@@ -399,6 +441,7 @@ func clientGoRetry(t *testing.T, g *clientGoTarget) error {
 	if n := g.deadLetters(t, group); n != 1 {
 		return fmt.Errorf("%d dead letters, want 1", n)
 	}
+
 	p.text(-1, "good")
 	if m := in.next(); string(m.Body) != "good" {
 		return fmt.Errorf("after the dead letter: %+v", m)
@@ -413,7 +456,9 @@ func clientGoNoQueueLeft(t *testing.T, g *clientGoTarget) {
 	for _, in := range members {
 		in.ready(harness.Timeout)
 	}
+
 	g.producer(t, topic).text(-1, "a", "b", "c")
+
 	for got := 0; got < 3; got++ {
 		select {
 		case <-members[0].got:
@@ -433,10 +478,12 @@ func clientGoRewind(t *testing.T, g *clientGoTarget) {
 	in.ready(harness.Timeout)
 	g.producer(t, topic).text(-1, "a", "b", "c", "d")
 	in.wants("a", "b", "c", "d")
+
 	g.await(t, "the commit", func() bool {
 		lag, err := g.admin.Lag(t.Context(), group, topic)
 		return err == nil && lag == 0
 	})
+
 	resp, err := g.client.Invoke(t.Context(), g.broker, &protocol.Command{
 		Code: protocol.CodeInvokeBrokerToResetOffset, Language: protocol.LanguageGo, Version: protocol.Version,
 		Fields: protocol.Fields{
@@ -446,6 +493,7 @@ func clientGoRewind(t *testing.T, g *clientGoTarget) {
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("reset: %v, %+v", err, resp)
 	}
+
 	begin := time.Now()
 	in.wants("a", "b", "c", "d")
 	t.Logf("history came after %s", time.Since(begin).Round(100*time.Millisecond))
@@ -458,6 +506,7 @@ func clientGoLeaving(mode driver.Mode) func(*testing.T, *clientGoTarget) {
 		const all, before = 2000, 500
 		topic := g.topic(t, 4)
 		group := g.group(t)
+
 		p := g.producer(t, topic)
 		for first := 0; first < all; first += 50 {
 			m := &driver.Message{Queue: -1}
@@ -466,6 +515,7 @@ func clientGoLeaving(mode driver.Mode) func(*testing.T, *clientGoTarget) {
 			}
 			p.acked(m)
 		}
+
 		times := map[string]int{}
 		half := make(chan struct{})
 		var mu sync.Mutex
@@ -478,37 +528,46 @@ func clientGoLeaving(mode driver.Mode) func(*testing.T, *clientGoTarget) {
 			}
 			return nil
 		}
+
 		member := func() *clientGoConsumer {
 			return g.receiver(t, &clientGoConsumer{got: make(chan driver.Received, 2*all), fail: count}, topic, group,
 				func(c *driver.ConsumerConfig) { c.Mode = mode })
 		}
+
 		one := member()
+
 		select {
 		case <-half:
 		case <-time.After(harness.Timeout):
 			t.Fatal("half of the messages did not come")
 		}
+
 		if err := one.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
+
 		handled := func() int {
 			mu.Lock()
 			defer mu.Unlock()
 			return len(times)
 		}
+
 		t.Logf("%d messages are left for the second member", all-handled())
 		two := member()
 		g.await(t, "all messages", func() bool { return handled() == all })
 		if err := two.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
+
 		for text, n := range times {
 			if n != 1 {
 				return fmt.Errorf("message %s was handled %d times", text, n)
 			}
 		}
+
 		return nil
 	})
 }

@@ -17,6 +17,7 @@ import (
 // TestClientGoDriverOnJava tests each feature of the driver on Java's broker.
 func TestClientGoDriverOnJava(t *testing.T) {
 	t.Parallel()
+
 	// After a rewind, the client commits the new offset one-way and queries it at once. If several of the broker's
 	// threads handle these requests, the query can overtake the commit, and the queue is not rewound.
 	settings := withACL(clientGoSettings)
@@ -25,6 +26,7 @@ func TestClientGoDriverOnJava(t *testing.T) {
 	g := newClientGoTarget(t, c.NameServers()[0], harness.Broker(c), true)
 	var slow sync.WaitGroup
 	defer slow.Wait()
+
 	slow.Go(func() { t.Run("two orderly members", func(t *testing.T) { clientGoTwoOrderly(t, g) }) })
 	runClientGoFeatures(t, g)
 }
@@ -41,6 +43,7 @@ func clientGoTwoOrderly(t *testing.T, g *clientGoTarget) {
 	member := func(name string) *clientGoConsumer {
 		return g.receiver(t, &clientGoConsumer{got: make(chan driver.Received, 1000), fail: k.handler(name)}, topic, group, orderly)
 	}
+
 	p := g.producer(t, topic)
 	round := func(upTo int64, want map[string]int) {
 		t.Helper()
@@ -51,6 +54,7 @@ func clientGoTwoOrderly(t *testing.T, g *clientGoTarget) {
 			t.Errorf("queues of each member (-want +got):\n%s", d)
 		}
 	}
+
 	one := member("one")
 	one.ready(harness.Timeout)
 	round(5, map[string]int{"one": 4})
@@ -61,5 +65,6 @@ func clientGoTwoOrderly(t *testing.T, g *clientGoTarget) {
 	if err := one.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	round(15, map[string]int{"two": 4})
 }

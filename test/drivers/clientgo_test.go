@@ -60,12 +60,14 @@ func runClientGoFeatures(t *testing.T, g *clientGoTarget) {
 		"leaving push": clientGoLeaving(driver.Push), "leaving pull": clientGoLeaving(driver.Pull),
 		"leaving orderly": clientGoLeaving(driver.Orderly),
 	}
+
 	harness.RunConcurrently(t, 6, features, func(t *testing.T, feature func(*testing.T, *clientGoTarget)) { feature(t, g) })
 }
 
 // TestClientGoOffers checks which features the driver lacks.
 func TestClientGoOffers(t *testing.T) {
 	t.Parallel()
+
 	missing := map[workloads.Feature]bool{workloads.PopMode: true}
 	for _, f := range []workloads.Feature{
 		workloads.Batches, workloads.DelayLevels, workloads.Timers, workloads.Transactions, workloads.Requests, workloads.OrderlyMode,
@@ -101,6 +103,7 @@ func newClientGoTarget(t *testing.T, names, broker string, java bool) *clientGoT
 		_ = g.admin.Close()
 		_ = g.Driver.Close()
 	})
+
 	g.await(t, "the broker to be known", func() bool { return g.admin.Ping(t.Context()) == nil })
 	return g
 }
@@ -112,9 +115,11 @@ func (g *clientGoTarget) name(kind string) string {
 // await polls until so returns true.
 func (g *clientGoTarget) await(t *testing.T, what string, so func() bool) {
 	t.Helper()
+
 	tick := time.NewTicker(20 * time.Millisecond)
 	timeout := time.After(harness.Timeout)
 	defer tick.Stop()
+
 	for !so() {
 		select {
 		case <-tick.C:
@@ -163,6 +168,7 @@ type clientGoResult struct {
 
 func (g *clientGoTarget) producer(t *testing.T, topic string, change ...func(*driver.ProducerConfig)) *clientGoProducer {
 	t.Helper()
+
 	s := &clientGoProducer{t: t, topic: topic, results: make(chan clientGoResult, 1000)}
 	cfg := driver.ProducerConfig{
 		Group: "cgo-producers", Instance: g.name("producer"), Topic: topic, MaxInFlight: 8, Timeout: 30 * time.Second,
@@ -171,6 +177,7 @@ func (g *clientGoTarget) producer(t *testing.T, topic string, change ...func(*dr
 	for _, f := range change {
 		f(&cfg)
 	}
+
 	var err error
 	if s.Producer, err = g.NewProducer(t.Context(), cfg); err != nil {
 		t.Fatal(err)
@@ -184,12 +191,14 @@ func (s *clientGoProducer) send(m *driver.Message) driver.Result {
 	s.t.Helper()
 	m.Topic = s.topic
 	s.Send(m)
+
 	select {
 	case r := <-s.results:
 		return r.Result
 	case <-time.After(harness.Timeout):
 		s.t.Fatalf("the outcome of a send was not told")
 	}
+
 	return driver.Result{}
 }
 
@@ -228,11 +237,13 @@ func (g *clientGoTarget) receiver(
 	t *testing.T, r *clientGoConsumer, topic, group string, change ...func(*driver.ConsumerConfig),
 ) *clientGoConsumer {
 	t.Helper()
+
 	r.t = t
 	cfg := driver.ConsumerConfig{Group: group, Instance: g.name("consumer"), Topic: topic, Threads: 4, Handle: r.handle}
 	for _, f := range change {
 		f(&cfg)
 	}
+
 	var err error
 	if r.Consumer, err = g.NewConsumer(t.Context(), cfg); err != nil {
 		t.Fatal(err)
@@ -288,6 +299,7 @@ func (r *clientGoConsumer) wants(texts ...string) {
 	if d := cmp.Diff(texts, r.texts(len(texts))); d != "" {
 		r.t.Errorf("messages (-want +got):\n%s", d)
 	}
+
 	select {
 	case m := <-r.got:
 		r.t.Errorf("one more: %q of queue %d, attempt %d", m.Body, m.Queue, m.Attempt)

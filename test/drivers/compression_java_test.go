@@ -16,6 +16,7 @@ import (
 // Java's consumer reads what the wire driver compresses, and the wire driver what Java's producer does.
 func TestCompressionWithJavaClients(t *testing.T) {
 	t.Parallel()
+
 	names := harness.StartCluster(t, "go-single", map[string]string{"brokerFastFailureEnable": "false"}).NameServers()
 	w := &wireTarget{T: t, nameServers: names}
 	var err error
@@ -27,11 +28,13 @@ func TestCompressionWithJavaClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { w.client.Close() })
+
 	for _, topic := range []string{"ToJava", "FromJava"} {
 		if _, err := w.admin.CreateTopic(t.Context(), topic, 1, ""); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	var want []string
 	for _, algorithm := range []workloads.Compression{workloads.Zlib, workloads.LZ4, workloads.Zstd} {
 		body := strings.Repeat(string(algorithm)+" body ", 30_000) // several blocks of each format
@@ -39,6 +42,7 @@ func TestCompressionWithJavaClients(t *testing.T) {
 			send(&driver.Message{Topic: "ToJava", Tag: string(algorithm), Body: []byte(body), Queue: -1})
 		want = append(want, body)
 	}
+
 	harness.RunJavaClient(t, "Compressed", names[0])
 	var got []string
 	err = w.admin.Messages(t.Context(), "FromJava", func(r *driver.Received) { got = append(got, string(r.Body)) })

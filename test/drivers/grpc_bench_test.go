@@ -31,6 +31,7 @@ func BenchmarkGRPCDrivers(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer admin.Close()
+
 	options := driver.Options{Addresses: cluster.Endpoints(profiles.GRPC)}
 	for _, work := range []string{"send", "send-and-receive"} {
 		b.Run(work, func(b *testing.B) {
@@ -44,12 +45,14 @@ func BenchmarkGRPCDrivers(b *testing.B) {
 				l.run(round / 5) // warms up
 				loads = append(loads, l)
 			}
+
 			var used [2]time.Duration
 			for b.Loop() {
 				for i, l := range loads {
 					used[i] += l.run(round)
 				}
 			}
+
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(float64(b.N*round)/used[0].Seconds(), grpc.Name+"-msgs/core-s")
 			b.ReportMetric(float64(b.N*round)/used[1].Seconds(), clientgrpc.Name+"-msgs/core-s")
@@ -75,14 +78,17 @@ func startClosedLoad(b *testing.B, name string, o driver.Options, topic string, 
 	} else {
 		d, err = clientgrpc.New(o)
 	}
+
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	b.Cleanup(func() { _ = d.Close() })
 	l := &closedLoad{free: make(chan *driver.Message, inFlight), events: 1}
 	for range inFlight {
 		l.free <- &driver.Message{Topic: topic, Queue: -1, Tag: "tag", Key: "key", Body: make([]byte, 1024)}
 	}
+
 	if consume {
 		l.events++
 		c, err := d.NewConsumer(b.Context(), driver.ConsumerConfig{
@@ -96,9 +102,11 @@ func startClosedLoad(b *testing.B, name string, o driver.Options, topic string, 
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		b.Cleanup(func() { _ = c.Close(context.Background()) })
 		<-c.Ready()
 	}
+
 	l.producer, err = d.NewProducer(b.Context(), driver.ProducerConfig{
 		Group: topic, Instance: "p", Topic: topic, MaxInFlight: inFlight, Timeout: time.Minute,
 		Done: func(m *driver.Message, r driver.Result) {
@@ -113,6 +121,7 @@ func startClosedLoad(b *testing.B, name string, o driver.Options, topic string, 
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	b.Cleanup(func() { _ = l.producer.Close(context.Background()) })
 	return l
 }
@@ -121,11 +130,13 @@ func startClosedLoad(b *testing.B, name string, o driver.Options, topic string, 
 func (l *closedLoad) run(n int) time.Duration {
 	begin := processCPUTime()
 	l.pending.Add(n * l.events)
+
 	for range n {
 		m := <-l.free
 		m.Called = time.Now()
 		l.producer.Send(m)
 	}
+
 	l.pending.Wait()
 	runtime.GC()
 	return processCPUTime() - begin

@@ -15,6 +15,7 @@ import (
 // client.
 func TestJavaRepliesOnGo(t *testing.T) {
 	t.Parallel()
+
 	names := harness.StartCluster(t, "go-single", nil).NameServers()
 	w := goReplies(t, names)
 	cmd := harness.Java(t, t.TempDir(), "-Drocketmq.client.logUseSlf4j=true", "Replies", names[0])
@@ -32,6 +33,7 @@ func TestJavaRepliesOnGo(t *testing.T) {
 // goReplies starts a Go consumer that replies on the topic GoReplies.
 func goReplies(t *testing.T, names []string) *wireTarget {
 	t.Helper()
+
 	w := &wireTarget{T: t, nameServers: names}
 	var err error
 	if w.admin, err = wire.NewAdmin(wire.Options{NameServers: names}); err != nil {
@@ -42,11 +44,13 @@ func goReplies(t *testing.T, names []string) *wireTarget {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { w.client.Close() })
+
 	for _, topic := range []string{"GoReplies", "JavaReplies"} {
 		if _, err := w.admin.CreateTopic(t.Context(), topic, 1, ""); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	w.consumer("GoReplies", "go-repliers", &wireInbox{}, func(c *driver.ConsumerConfig) {
 		c.Reply = func(r *driver.Received) []byte { return append([]byte("re: "), r.Body...) }
 	})

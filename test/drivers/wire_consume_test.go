@@ -37,16 +37,20 @@ func (w *wireTarget) consumer(topic, group string, box *wireInbox, change func(*
 	if change != nil {
 		change(&cfg)
 	}
+
 	c, err := w.client.NewConsumer(w.Context(), cfg)
 	if err != nil {
 		w.Fatal(err)
 	}
+
 	w.Cleanup(func() { w.close(c) })
+
 	select {
 	case <-c.Ready():
 	case <-time.After(harness.Timeout):
 		w.Fatal("a consumer is never ready")
 	}
+
 	return c
 }
 
@@ -69,6 +73,7 @@ func (w *wireTarget) orderlyHandover() {
 			c.Instance = w.name(name)
 			c.Mode = driver.Orderly
 			c.Threads = 8
+
 			c.Handle = func(r *driver.Received) error {
 				mu.Lock()
 				at[r.Queue]++
@@ -76,8 +81,10 @@ func (w *wireTarget) orderlyHandover() {
 					w.Errorf("%d handlers in queue %d", at[r.Queue], r.Queue)
 				}
 				mu.Unlock()
+
 				time.Sleep(time.Millisecond) // a handler takes time
 				box.add(r)
+
 				mu.Lock()
 				at[r.Queue]--
 				mu.Unlock()
@@ -85,6 +92,7 @@ func (w *wireTarget) orderlyHandover() {
 			}
 		})
 	}
+
 	one := join("one")
 	p.fill(topic, 100)
 	two := join("two")
@@ -102,6 +110,7 @@ func (w *wireTarget) orderlyHandover() {
 func (b *wireInbox) wantOrder(w *wireTarget, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	next := map[int32]int64{}
 	for _, r := range b.all {
 		if r.Offset != next[r.Queue] {
@@ -109,6 +118,7 @@ func (b *wireInbox) wantOrder(w *wireTarget, n int) {
 		}
 		next[r.Queue]++
 	}
+
 	if len(b.all) != n {
 		w.Errorf("%d messages, want %d", len(b.all), n)
 	}
@@ -126,6 +136,7 @@ func (w *wireTarget) orderlyFailures() {
 		c.Mode = driver.Orderly
 		c.Threads = 4
 		c.MaxReconsume = 2
+
 		c.Handle = func(r *driver.Received) error {
 			box.add(r)
 			if string(r.Body) == "m1" || (string(r.Body) == "m2" && r.Attempt < 1) {
@@ -134,6 +145,7 @@ func (w *wireTarget) orderlyFailures() {
 			return nil
 		}
 	})
+
 	p.fill(topic, 4)
 	w.await("the last one", func() bool { return slices.Contains(box.bodies(), "m3") })
 	if got := box.bodies(); !slices.Equal(got, []string{"m0", "m1", "m1", "m1", "m2", "m2", "m3"}) {
@@ -142,6 +154,7 @@ func (w *wireTarget) orderlyFailures() {
 	if r := box.get(3); r.Attempt != 2 || r.Retry {
 		w.Errorf("third attempt: %+v", r)
 	}
+
 	w.wantDeadLetters(group, topic, 2, "m1")
 }
 
@@ -161,6 +174,7 @@ func (w *wireTarget) wantDeadLetters(group, topic string, attempts int, want ...
 		})
 		return len(got) >= len(want)
 	})
+
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
 		w.Errorf("dead letters %q, want %q", got, want)
@@ -173,6 +187,7 @@ func (w *wireTarget) broadcast() {
 	topic, group := w.setUp(2, driver.GroupConfig{Broadcast: true})
 	p := w.producer(topic, nil)
 	p.fill(topic, 10)
+
 	var boxes [2]wireInbox
 	for i := range boxes {
 		w.consumer(topic, group, &boxes[i], func(c *driver.ConsumerConfig) {
@@ -185,8 +200,10 @@ func (w *wireTarget) broadcast() {
 			}
 		})
 	}
+
 	p.fill(topic, 10)
 	w.await("both have all", func() bool { return boxes[0].len() >= 20 && boxes[1].len() >= 20 })
+
 	for q, at := range w.positionsOf(group, topic) {
 		if at.Committed != -1 || at.Max != 10 {
 			w.Errorf("queue %v: %+v, want nothing committed", q, at)
@@ -236,10 +253,12 @@ func (w *wireTarget) pull() {
 	var once sync.Once
 	free := func() { once.Do(func() { close(release) }) }
 	w.Cleanup(free)
+
 	c := w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
 		c.Mode = driver.Pull
 		c.Threads = 8
 		c.PullBatch = 10
+
 		c.Handle = func(r *driver.Received) error {
 			box.add(r)
 			if r.Offset == 3 {
@@ -248,11 +267,13 @@ func (w *wireTarget) pull() {
 			return nil
 		}
 	})
+
 	w.await("the first batch", func() bool { return box.len() >= 10 })
 	time.Sleep(200 * time.Millisecond) // in which a second batch would come
 	if n := box.len(); n != 10 {
 		w.Errorf("%d messages while one of the first batch is at work, want 10", n)
 	}
+
 	free()
 	w.await("all are handled", func() bool { return box.len() >= 40 })
 	w.close(c)
@@ -273,6 +294,7 @@ func (w *wireTarget) checkRetries(mode driver.Mode) {
 		c.Mode = mode
 		c.Threads = 4
 		c.MaxReconsume = 2
+
 		c.Handle = func(r *driver.Received) error {
 			box.add(r)
 			if string(r.Body) == "m1" || (string(r.Body) == "m2" && r.Attempt < 1) {
@@ -281,6 +303,7 @@ func (w *wireTarget) checkRetries(mode driver.Mode) {
 			return nil
 		}
 	})
+
 	p.fill(topic, 4)
 	w.wantDeadLetters(group, topic, 2, "m1")
 	got := box.bodies()
@@ -288,6 +311,7 @@ func (w *wireTarget) checkRetries(mode driver.Mode) {
 	if !slices.Equal(got, []string{"m0", "m1", "m1", "m1", "m2", "m2", "m3"}) {
 		w.Errorf("received %q", got)
 	}
+
 	for i := range box.len() {
 		r := box.get(i)
 		if r.Topic != topic || r.Retry != (r.Attempt > 0) {
@@ -302,6 +326,7 @@ func (w *wireTarget) pop() {
 	p := w.producer(topic, nil)
 	box := &wireInbox{}
 	p.fill(topic, 50)
+
 	for i := range 2 {
 		w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
 			c.Instance = w.name(fmt.Sprint("member", i))
@@ -309,6 +334,7 @@ func (w *wireTarget) pop() {
 			c.Threads = 4
 			c.MaxReconsume = 1
 			c.Invisible = 20 * time.Second
+
 			c.Handle = func(r *driver.Received) error {
 				box.add(r)
 				if string(r.Body) == "m13" || (string(r.Body) == "m14" && r.Attempt == 0) {
@@ -318,19 +344,23 @@ func (w *wireTarget) pop() {
 			}
 		})
 	}
+
 	p.fill(topic, 50)
 	w.wantDeadLetters(group, topic, 1, "m13", "m13")
 	w.await("what failed has come again", func() bool { return box.len() >= 104 })
+
 	count := map[string]int{}
 	for _, body := range box.bodies() {
 		count[body]++
 	}
+
 	for i := range 50 { // each was sent twice
 		body := fmt.Sprint("m", i)
 		if want := map[string]int{"m13": 4, "m14": 4}[body]; count[body] != max(2, want) {
 			w.Errorf("%s came %d times", body, count[body])
 		}
 	}
+
 	for i := range box.len() {
 		r := box.get(i)
 		if r.Topic != topic || r.Retry != (r.Attempt > 0) {
@@ -355,6 +385,7 @@ func (w *wireTarget) rewindByTime() {
 	if err != nil || !maps.Equal(got, want) {
 		w.Fatalf("rewind: %v, %v; want %v", got, err, want)
 	}
+
 	w.wakePulls(p, topic, 2)
 	w.await("the second half comes again", func() bool { return box.len() >= 32 })
 	box.wantTail(w, 5, 6)
@@ -370,6 +401,7 @@ func (w *wireTarget) rewindByOffset() {
 		c.Mode = driver.Orderly
 		c.Threads = 4
 	})
+
 	p.fill(topic, 20)
 	w.await("all have come", func() bool { return box.len() >= 20 })
 	got, err := w.admin.Rewind(w.Context(), group, topic, driver.Place{Offset: 7}, true)
@@ -377,6 +409,7 @@ func (w *wireTarget) rewindByOffset() {
 	if err != nil || !maps.Equal(got, want) {
 		w.Fatalf("rewind: %v, %v; want %v", got, err, want)
 	}
+
 	w.wakePulls(p, topic, 2)
 	w.await("the rest comes again", func() bool { return box.len() >= 28 })
 	box.wantTail(w, 7, 4)
@@ -390,12 +423,15 @@ func (w *wireTarget) wakePulls(p *wireProducer, topic string, queues int) { p.fi
 // wantTail checks that the last n messages of each queue are those from an offset on.
 func (b *wireInbox) wantTail(w *wireTarget, from, n int64) {
 	w.Helper()
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	offsets := map[int32][]int64{}
 	for _, r := range b.all {
 		offsets[r.Queue] = append(offsets[r.Queue], r.Offset)
 	}
+
 	for q, all := range offsets {
 		tail := all[max(0, len(all)-int(n)):]
 		for i, at := range tail {

@@ -27,18 +27,21 @@ func (w *wireTarget) batches() {
 	p := w.producer(topic, nil)
 	box := &wireInbox{}
 	w.consumer(topic, group, box, func(c *driver.ConsumerConfig) { c.SQL = "size > 1 AND colour = 'red'" })
+
 	m := &driver.Message{Topic: topic, Queue: -1}
 	for i := range 4 {
 		colour := []string{"red", "blue"}[i/3]
 		m.Batch = append(m.Batch, driver.Item{Tag: fmt.Sprint("t", i), Key: fmt.Sprint("k", i), Body: []byte(fmt.Sprint("m", i)),
 			Properties: []driver.Property{{Name: "size", Value: fmt.Sprint(i)}, {Name: "colour", Value: colour}}})
 	}
+
 	if s := p.send(m); s.Offset != 0 {
 		w.Errorf("first offset %d", s.Offset)
 	}
 	if s := p.send(&driver.Message{Topic: topic, Queue: -1, Batch: m.Batch[2:3]}); s.Offset != 4 {
 		w.Errorf("offset after the batch %d", s.Offset)
 	}
+
 	w.await("the one that matches, twice", func() bool { return box.len() == 2 })
 	if r := box.get(0); r.Tag != "t2" || r.Key != "k2" || string(r.Body) != "m2" || r.Offset != 2 || r.Topic != topic {
 		w.Errorf("received %+v", r)
@@ -68,6 +71,7 @@ func (w *wireTarget) timers() {
 	at := time.Now().Add(3 * time.Second)
 	p.send(&driver.Message{Topic: topic, Body: []byte("late"), Queue: -1, DeliverAt: at})
 	w.await("the message comes", func() bool { return box.len() == 1 })
+
 	if off := box.get(0).Stored.Sub(at); off < -200*time.Millisecond {
 		w.Errorf("stored %s early", -off)
 	} else {
@@ -81,6 +85,7 @@ func (w *wireTarget) transactions() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
 	box := &wireInbox{}
 	w.consumer(topic, group, box, nil)
+
 	first := w.producer(topic, func(c *driver.ProducerConfig) { c.Transaction, c.Instance = true, w.name("first") })
 	for _, tx := range []struct {
 		body      string
@@ -94,6 +99,7 @@ func (w *wireTarget) transactions() {
 			w.Errorf("%s: a half message has no offset in the topic, yet %+v", tx.body, s.Result)
 		}
 	}
+
 	w.close(first.Producer) // before the broker's check
 	second := w.producer(topic, func(c *driver.ProducerConfig) { c.Transaction, c.Instance = true, w.name("second") })
 	w.await("both that are committed", func() bool { return slices.Contains(box.bodies(), "committed later") })
@@ -118,18 +124,22 @@ func (w *wireTarget) requests() {
 		c.Threads = 4
 		c.Reply = func(r *driver.Received) []byte { return append([]byte("re: "), r.Body...) }
 	})
+
 	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request = true })
 	for i := range 20 {
 		p.Send(&driver.Message{Topic: topic, Body: []byte(fmt.Sprint("m", i)), Queue: -1, Request: true, Called: time.Now()})
 	}
+
 	for range 20 {
 		if s := p.finish(); s.Outcome != driver.Acked || s.Offset < 0 {
 			w.Errorf("request %q: %+v", s.Body, s.Result)
 		}
 	}
+
 	if n := box.len(); n != 20 {
 		w.Errorf("%d requests were handled", n)
 	}
+
 	p.send(&driver.Message{Topic: topic, Body: []byte("no request"), Queue: -1})
 }
 
@@ -140,6 +150,7 @@ func (w *wireTarget) requestsWithoutReply() {
 		c.Request = true
 		c.Timeout = time.Second
 	})
+
 	harness.Attempt(w.T, func() error { // the timeout also applies to the broker's acknowledgement
 		began := time.Now()
 		p.Send(&driver.Message{Topic: topic, Body: []byte("hello?"), Queue: -1, Request: true, Called: began})

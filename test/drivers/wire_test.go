@@ -94,10 +94,12 @@ func (w *wireTarget) setUp(queues int, g driver.GroupConfig) (topic, group strin
 	topic = w.name("topic")
 	group = w.name("group")
 	g.Name = group
+
 	harness.Eventually(w.T, func() error { // Java's broker may not have registered yet
 		_, err := w.admin.CreateTopic(w.Context(), topic, queues, "")
 		return err
 	})
+
 	harness.Eventually(w.T, func() error {
 		_, err := w.admin.CreateGroup(w.Context(), g)
 		return err
@@ -138,10 +140,12 @@ func (w *wireTarget) producer(topic string, change func(*driver.ProducerConfig))
 	if change != nil {
 		change(&cfg)
 	}
+
 	var err error
 	if p.Producer, err = w.client.NewProducer(w.Context(), cfg); err != nil {
 		w.Fatal(err)
 	}
+
 	w.Cleanup(func() { w.close(p.Producer) })
 	return p
 }
@@ -196,6 +200,7 @@ type wireInbox struct {
 func (b *wireInbox) add(r *driver.Received) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	kept := *r
 	kept.Body = slices.Clone(r.Body)
 	kept.Tag = strings.Clone(r.Tag)
@@ -251,6 +256,7 @@ func (w *wireTarget) rewindOffline() {
 	middle := time.Now()
 	p.fill(topic, 10)
 	w.wantPositions(group, topic, map[driver.Queue]driver.Position{q: {Max: 20, Committed: -1}})
+
 	for _, c := range []struct {
 		to   driver.Place
 		want int64
@@ -263,9 +269,11 @@ func (w *wireTarget) rewindOffline() {
 			got, err = w.admin.Rewind(w.Context(), group, topic, c.to, false)
 			return err
 		})
+
 		if len(got) != 1 || got[q] != c.want {
 			w.Errorf("rewind to %+v: %v; want %d", c.to, got, c.want)
 		}
+
 		w.wantPositions(group, topic, map[driver.Queue]driver.Position{q: {Max: 20, Committed: c.want}})
 	}
 }
@@ -283,6 +291,7 @@ func (w *wireTarget) clock() {
 		uncertain = clocks[0].Uncertain
 		return nil
 	})
+
 	if ahead.Abs() > uncertain {
 		w.Errorf("ahead by %s, give or take %s; it is the same clock", ahead, uncertain)
 	}

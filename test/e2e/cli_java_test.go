@@ -20,6 +20,7 @@ func TestNodeFaultsOnJava(t *testing.T) {
 // TestRunOnJava runs the smoke workload against Java's broker, with access control and TLS.
 func TestRunOnJava(t *testing.T) {
 	t.Parallel()
+
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", "java-single",
 		"--set", "java.heap=512m", "--set", "java.warmUp=false", "--set", "phases.warm-up.duration=1s", "--set",
 		"phases.rush.duration=1s", "--set", "tls=true",

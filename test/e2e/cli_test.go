@@ -35,6 +35,7 @@ func TestNoArguments(t *testing.T) {
 
 func TestHelp(t *testing.T) {
 	t.Parallel()
+
 	for _, name := range []string{"run", "validate", "report", "compare", "list"} {
 		c := rmqbench(t, name, "--help")
 		c.run(t, 0)
@@ -42,6 +43,7 @@ func TestHelp(t *testing.T) {
 			t.Errorf("help of %s has no example:\n%s", name, c.stdout)
 		}
 	}
+
 	c := rmqbench(t, "help")
 	c.run(t, 0)
 	if strings.Contains(c.stdout.String(), "\n  node ") {
@@ -51,6 +53,7 @@ func TestHelp(t *testing.T) {
 
 func TestUsageErrors(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct {
 		name string
 		args []string
@@ -74,19 +77,23 @@ func TestUsageErrors(t *testing.T) {
 		{"report of nothing", []string{"report", "nowhere"}, []string{"nowhere"}},
 		{"compare one", []string{"compare", "nowhere"}, []string{"two"}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+
 			c := rmqbench(t, tt.args...)
 			c.run(t, 2)
 			if c.stdout.String() != "" {
 				t.Errorf("standard output: %s", c.stdout)
 			}
+
 			for _, want := range tt.want {
 				if !strings.Contains(c.stderr.String(), want) {
 					t.Errorf("lacks %q:\n%s", want, c.stderr)
 				}
 			}
+
 			if left, _ := os.ReadDir(c.dir); len(left) != 1 { // its temporary directory
 				t.Errorf("something was made: %v", left)
 			}
@@ -106,17 +113,21 @@ thresholds:
 
 func TestFiveErrors(t *testing.T) {
 	t.Parallel()
+
 	for _, verb := range []string{"run", "validate"} {
 		c := rmqbench(t, verb, "bad.yaml")
 		if err := os.WriteFile(filepath.Join(c.dir, "bad.yaml"), []byte(fiveErrors), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		c.run(t, 2)
+
 		for _, place := range []string{"bad.yaml:2:", "bad.yaml:4:", "bad.yaml:6:", "bad.yaml:8:"} {
 			if !strings.Contains(c.stderr.String(), place) {
 				t.Errorf("%s does not name %s:\n%s", verb, place, c.stderr)
 			}
 		}
+
 		if n := strings.Count(c.stderr.String(), "bad.yaml:"); n < 5 {
 			t.Errorf("%s names %d of 5 errors", verb, n)
 		}
@@ -128,13 +139,16 @@ func TestFiveErrors(t *testing.T) {
 
 func TestValidateAndList(t *testing.T) {
 	t.Parallel()
+
 	c := rmqbench(t, "workloads")
 	c.run(t, 0)
+
 	for _, want := range []string{"flashsale.yaml", "smoke.yaml", "go-single", "java-single", "external"} {
 		if !strings.Contains(c.stdout.String(), want) {
 			t.Errorf("the list lacks %s", want)
 		}
 	}
+
 	c = rmqbench(t, "validate", "flashsale.yaml")
 	c.run(t, 0)
 	if !strings.Contains(c.stdout.String(), "rush") {
@@ -146,9 +160,11 @@ func TestValidateAndList(t *testing.T) {
 // into the run directory.
 func TestRun(t *testing.T) {
 	t.Parallel()
+
 	for _, driver := range []string{"wire", "client-go"} {
 		t.Run(driver, func(t *testing.T) {
 			t.Parallel()
+
 			c := rmqbench(t, smoke("--driver", driver, "--out", "one")...)
 			c.run(t, 0)
 			rec := c.record(t, "one")
@@ -159,6 +175,7 @@ func TestRun(t *testing.T) {
 			if out := c.stdout.String(); !strings.HasPrefix(out, "PASS ") || strings.Count(out, "\n") > 30 {
 				t.Errorf("the summary is\n%s", out)
 			}
+
 			for _, file := range []string{"report.html", "latency.svg", "send.hlog", "nodes/broker-a.log", "nodes/broker-a.conf"} {
 				if info, err := os.Stat(filepath.Join(c.dir, "one", file)); err != nil || info.Size() == 0 {
 					t.Errorf("%s: %v", file, err)
@@ -170,11 +187,13 @@ func TestRun(t *testing.T) {
 
 func checkCompleteRun(t *testing.T, rec *results.Record, driver string) {
 	t.Helper()
+
 	run := rec.Run
 	if run.Driver != driver || run.Profile.Name == "" || run.Environment.Cores == 0 || run.Workload.Name != "smoke" ||
 		run.Tool.Go == "" {
 		t.Errorf("who and what: driver %s, %+v, %+v, %+v", run.Driver, run.Profile, run.Environment, run.Tool)
 	}
+
 	l := run.Ledger
 	if l.Acked == 0 || l.Sent+run.Generator.Dropped < 1000 || l.Acked+l.Failed+l.Unknown != l.Sent || l.Lost != 0 ||
 		l.Received < l.Acked {
@@ -187,6 +206,7 @@ func checkCompleteRun(t *testing.T, rec *results.Record, driver string) {
 
 func TestReportAndCompare(t *testing.T) {
 	t.Parallel()
+
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "runs", "--repeat", "2",
 		"--set", "phases.rush.duration=1s", "--set", "broker.flushDiskType=SYNC_FLUSH")...)
 	c.run(t, 0)
@@ -198,21 +218,25 @@ func TestReportAndCompare(t *testing.T) {
 	if !strings.HasPrefix(c.stdout.String(), "PASS  2 of 2 runs passed.") {
 		t.Errorf("the summary is\n%s", c.stdout)
 	}
+
 	latest := rmqbench(t, "report")
 	latest.Dir = c.dir
 	latest.run(t, 0)
 	if !strings.HasSuffix(latest.stdout.String(), "Report: runs/2/report.html\n") {
 		t.Errorf("the latest run is\n%s", latest.stdout)
 	}
+
 	report := rmqbench(t, "report", filepath.Join(c.dir, "runs", "1"), "--markdown")
 	page := filepath.Join(c.dir, "runs", "1", "report.html")
 	if err := os.Remove(page); err != nil {
 		t.Fatal(err)
 	}
+
 	report.run(t, 0)
 	if _, err := os.Stat(page); err != nil || !strings.Contains(report.stdout.String(), "|") {
 		t.Errorf("%v\n%s", err, report.stdout)
 	}
+
 	compare := rmqbench(t, "compare", filepath.Join(c.dir, "runs", "1"), filepath.Join(c.dir, "runs", "2"))
 	compare.run(t, 0)
 	html, err := os.ReadFile(filepath.Join(compare.dir, "compare.html"))
@@ -226,6 +250,7 @@ func TestReportAndCompare(t *testing.T) {
 
 func TestJSON(t *testing.T) {
 	t.Parallel()
+
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--json", "--set", "phases.rush.duration=1s")...)
 	c.run(t, 0)
 	lines := jsonLines(t, c.stdout.String())
@@ -239,6 +264,7 @@ func TestJSON(t *testing.T) {
 
 func TestThreshold(t *testing.T) {
 	t.Parallel()
+
 	c := rmqbench(t, smoke("--driver", "wire", "--set", "phases.rush.duration=1s", "--set", "thresholds.0=send.p50 <= 1us")...)
 	c.run(t, 99)
 	c.wantStderrLine(t, "threshold failed", "send.p50 <= 1us")
@@ -252,6 +278,7 @@ func TestThreshold(t *testing.T) {
 
 func TestKilledBroker(t *testing.T) {
 	t.Parallel()
+
 	c := rmqbench(t, smoke("--driver", interruptibleDriver(), "--out", "one", "--set", "phases.rush.duration=60s")...)
 	c.start(t)
 	c.awaitLoad(t)
@@ -269,9 +296,11 @@ func TestKilledBroker(t *testing.T) {
 
 func TestInterrupt(t *testing.T) {
 	t.Parallel()
+
 	for name, s := range map[string]syscall.Signal{"Ctrl-C": syscall.SIGINT, "SIGTERM": syscall.SIGTERM} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			c := rmqbench(t, smoke("--driver", interruptibleDriver(), "--out", "one", "--set", "phases.rush.duration=60s")...)
 			c.start(t)
 			c.awaitLoad(t)
@@ -289,6 +318,7 @@ func TestInterrupt(t *testing.T) {
 // A second Ctrl-C kills a broker that does not respond.
 func TestInterruptTwice(t *testing.T) {
 	t.Parallel()
+
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--set", "phases.rush.duration=60s")...)
 	c.start(t)
 	c.awaitLoad(t)
@@ -300,12 +330,14 @@ func TestInterruptTwice(t *testing.T) {
 	if code := c.ProcessState.ExitCode(); code != 1 {
 		t.Errorf("exit code %d\n%s", code, c.stderr)
 	}
+
 	c.awaitNoProcesses(t)
 }
 
 // If the generator is killed, no broker survives it, and what was measured can still be reported.
 func TestKilledGenerator(t *testing.T) {
 	t.Parallel()
+
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--set", "phases.rush.duration=60s")...)
 	c.start(t)
 	c.awaitLoad(t)
@@ -315,12 +347,14 @@ func TestKilledGenerator(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	signal(t, c.Process.Pid, syscall.SIGKILL)
 	_ = c.Wait()
 	_ = conn.SetReadDeadline(time.Now().Add(harness.Timeout))
 	if _, err := conn.Read(make([]byte, 1)); os.IsTimeout(err) {
 		t.Error("the broker outlived the generator")
 	}
+
 	report := rmqbench(t, "report", filepath.Join(c.dir, "one"))
 	report.run(t, 0)
 	rec := c.wantPartialRecord(t, "one")
@@ -332,27 +366,32 @@ func TestKilledGenerator(t *testing.T) {
 // nodeAddress reads the broker's port from its config file.
 func nodeAddress(t *testing.T, c *command) string {
 	t.Helper()
+
 	text, err := os.ReadFile(filepath.Join(c.dir, "one", "nodes", "broker-a.conf"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for line := range strings.Lines(string(text)) {
 		if port, ok := strings.CutPrefix(line, "listenPort="); ok {
 			return "127.0.0.1:" + strings.TrimSpace(port)
 		}
 	}
+
 	t.Fatalf("no port in %s", text)
 	return ""
 }
 
 func TestBusyPort(t *testing.T) {
 	t.Parallel()
+
 	port := strconv.Itoa(harness.BrokerPort(t)) // the broker's other two ports are free
 	l, err := net.Listen("tcp", "127.0.0.1:"+port)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	c := rmqbench(t, smoke("--out", "one", "--set", "broker.listenPort="+port)...)
 	c.run(t, 1)
 	c.wantStderrLine(t, "port "+port+" is in use by another process", "let free ports be chosen")
@@ -376,15 +415,18 @@ func TestUnreachableExternalCluster(t *testing.T) {
 // On an external cluster the run leaves everything as it was.
 func TestExternal(t *testing.T) {
 	t.Parallel()
+
 	cluster := harness.StartCluster(t, "go-single", nil)
 	admin, err := wire.NewAdmin(wire.Options{NameServers: cluster.NameServers()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer admin.Close()
+
 	if _, err := admin.CreateTopic(t.Context(), "orders", 1, ""); err != nil { // the name that the workload uses
 		t.Fatal(err)
 	}
+
 	before := storedTopics(t, cluster.Nodes()[1].Data)
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", "external",
 		"--set", "namesrv="+cluster.NameServers()[0], "--set", "phases.rush.duration=1s")...)
@@ -396,6 +438,7 @@ func TestExternal(t *testing.T) {
 	if exists, err := admin.CreateTopic(t.Context(), "orders", 1, ""); err != nil || !exists {
 		t.Errorf("the topic that was there before is gone: %v", err)
 	}
+
 	for _, name := range storedTopics(t, cluster.Nodes()[1].Data) {
 		if strings.Contains(name, "rmqbench-") {
 			t.Errorf("%s was left behind (before: %v)", name, before)
@@ -406,14 +449,17 @@ func TestExternal(t *testing.T) {
 // storedTopics lists the topics that have consume queues in a broker's store.
 func storedTopics(t *testing.T, data string) []string {
 	t.Helper()
+
 	entries, err := os.ReadDir(filepath.Join(data, "store", "consumequeue"))
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
+
 	var names []string
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
+
 	return names
 }
 
@@ -421,14 +467,17 @@ func storedTopics(t *testing.T, data string) []string {
 // user may not mount one.
 func smallDisk(t *testing.T, kilobytes int, args ...string) *command {
 	t.Helper()
+
 	if err := exec.Command("unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", t.TempDir()).Run(); err != nil {
 		t.Skipf("no file system of its own can be mounted here (unshare -rm): %v", err)
 	}
+
 	c := rmqbench(t, args...)
 	disk := filepath.Join(c.dir, "disk")
 	if err := os.Mkdir(disk, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	script := "mount -t tmpfs -o size=" + strconv.Itoa(kilobytes) + "k tmpfs " + disk + ` && exec "$@"`
 	c.Path = "/usr/bin/unshare"
 	c.Args = append([]string{"unshare", "-rm", "sh", "-c", script, "sh", harness.Program(t, "rmqbench")}, args...)

@@ -52,17 +52,20 @@ type tenant struct {
 
 func newTenant(t *testing.T, name, nameServer, addr string) *tenant {
 	t.Helper()
+
 	n := &tenant{
 		t, name, nameServer, addr, wire.Access{Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"}}, true,
 	}
 	operator, err := wire.NewAdmin(wire.Options{NameServers: []string{nameServer}, Access: n.root})
 	n.must(err)
 	defer operator.Close()
+
 	n.must(n.broker().CreateTopic(t.Context(), &protocol.CreateTopicRequestHeader{
 		Topic: name + "%orders", DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: 2, WriteQueueNums: 2,
 		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
 		Attributes: protocol.Some("+message.type=NORMAL"),
 	}))
+
 	entries := []protocol.PolicyEntryInfo{
 		{Resource: "Topic:" + name + "%orders", Actions: []string{"Pub", "Sub"}, Decision: "Allow"},
 	}
@@ -72,6 +75,7 @@ func newTenant(t *testing.T, name, nameServer, addr string) *tenant {
 		entries = append(entries,
 			protocol.PolicyEntryInfo{Resource: "Group:" + name + "%" + group, Actions: []string{"Sub"}, Decision: "Allow"})
 	}
+
 	n.must(n.broker().CreateUser(t.Context(), &protocol.UserInfo{Username: name, Password: "hush", UserType: "Normal"}))
 	n.must(n.broker().CreateACL(t.Context(),
 		&protocol.ACLInfo{Subject: "User:" + name, Policies: []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}}}))
@@ -109,6 +113,7 @@ func (n *tenant) command(driverName string, sets ...string) *command {
 	for _, set := range append(common, sets...) {
 		args = append(args, "--set", set)
 	}
+
 	c := rmqbench(n.t, args...)
 	c.Env = append(c.Env, "RMQBENCH_SECRET_KEY=hush")
 	n.must(os.WriteFile(filepath.Join(c.dir, "my.yaml"), []byte(clientOnlyWorkload), 0o644))
@@ -149,6 +154,7 @@ func (n *tenant) checkBacklog(driverName string) {
 
 func securedCluster(t *testing.T, proxy bool) *refbroker.Cluster {
 	t.Helper()
+
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: proxy, Broker: map[string]string{
 		"authenticationEnabled": "true", "authorizationEnabled": "true",
 		"initAuthenticationUser":   `{"username":"root","password":"root-secret"}`,
@@ -169,17 +175,21 @@ func securedCluster(t *testing.T, proxy bool) *refbroker.Cluster {
 // TestClientOnly runs both remoting drivers with the rights Pub and Sub, and records every request that they send.
 func TestClientOnly(t *testing.T) {
 	t.Parallel()
+
 	ofClients := []protocol.RequestCode{
 		protocol.CodeGetRouteInfoByTopic, protocol.CodeHeartBeat, protocol.CodeUnregisterClient, protocol.CodeSendMessage,
 		protocol.CodeSendMessageV2, protocol.CodePullMessage, protocol.CodeGetConsumerListByGroup,
 		protocol.CodeQueryConsumerOffset, protocol.CodeUpdateConsumerOffset, protocol.CodeCheckClientConfig,
 		protocol.CodeQueryTopicConsumeByWho, // for the question of consent; it is denied
 	}
+
 	for _, driverName := range []string{"wire", "client-go"} {
 		t.Run(driverName, func(t *testing.T) {
 			t.Parallel()
+
 			c := securedCluster(t, false)
 			n := newTenant(t, "shop", c.NameServer(), c.Brokers()[0].Addr)
+
 			var mu sync.Mutex
 			seen := map[protocol.RequestCode]bool{}
 			for code := range protocol.RequestCode(4000) {
@@ -191,19 +201,24 @@ func TestClientOnly(t *testing.T) {
 					return false
 				})
 			}
+
 			n.checkBacklog(driverName)
 			n.wantComplete(n.command(driverName), 0)
 			const skipping = "consumers={new: {topic: orders, from: last}}"
 			n.wantRefusal(n.command(driverName, skipping), "a backlog of 202 messages")
 			n.wantComplete(n.command(driverName, skipping, "allowSharedGroups=new"), 0)
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			maps.DeleteFunc(seen, func(_ protocol.RequestCode, sent bool) bool { return !sent })
+
 			for code := range seen {
 				if !slices.Contains(ofClients, code) {
 					t.Errorf("the run sent %s", code.Name())
 				}
 			}
+
 			if !seen[protocol.CodePullMessage] {
 				t.Errorf("only %v were recorded", seen)
 			}
@@ -214,6 +229,7 @@ func TestClientOnly(t *testing.T) {
 // TestClientOnlyLeftovers checks that the messages of another command are foreign, even if the group's tags exclude them.
 func TestClientOnlyLeftovers(t *testing.T) {
 	t.Parallel()
+
 	c := securedCluster(t, false)
 	n := newTenant(t, "shop", c.NameServer(), c.Brokers()[0].Addr)
 	sending := n.command("wire", "consumers={}", "producers.shop.tags=[created]")
@@ -227,6 +243,7 @@ func TestClientOnlyLeftovers(t *testing.T) {
 // TestClientOnlyBareNames checks that a run says so if its topic exists only outside the namespace.
 func TestClientOnlyBareNames(t *testing.T) {
 	t.Parallel()
+
 	c := securedCluster(t, true)
 	n := newTenant(t, "shop", c.NameServer(), c.Brokers()[0].Addr)
 	n.must(n.broker().CreateTopic(t.Context(), &protocol.CreateTopicRequestHeader{
@@ -243,6 +260,7 @@ func TestClientOnlyBareNames(t *testing.T) {
 
 func TestClientOnlyRefusals(t *testing.T) {
 	t.Parallel()
+
 	c := securedCluster(t, true)
 	n := newTenant(t, "shop", c.NameServer(), c.Brokers()[0].Addr)
 	newTenant(t, "bank", c.NameServer(), n.addr)
@@ -255,6 +273,7 @@ func TestClientOnlyRefusals(t *testing.T) {
 	if strings.Contains(provisioning.stderr.String(), "may be left on the cluster") {
 		t.Errorf("nothing was created: %s", provisioning.stderr)
 	}
+
 	n.wantRefusal(n.command("wire", "endpoint="+c.RemotingProxy(), "producers.shop.delay={level: 1}"),
 		"accepts messages of type NORMAL", "message.type")
 	n.wantRefusal(n.command("wire", "phases.rush.events=[{rewind: {group: all, to: first}}]"),
@@ -266,8 +285,10 @@ func TestClientOnlyRefusals(t *testing.T) {
 	if _, created := table.TopicConfigTable["typo%orders"]; err != nil || created {
 		t.Errorf("the missing topic was created: %v, %v", created, err)
 	}
+
 	stats, err := n.broker().TopicStats(t.Context(), "shop%orders")
 	n.must(err)
+
 	for q, o := range stats.OffsetTable {
 		if o.MaxOffset != 0 {
 			t.Errorf("the checks stored a message in %v", q)
@@ -278,6 +299,7 @@ func TestClientOnlyRefusals(t *testing.T) {
 // TestClientOnlyMembers checks that other members are refused, stop a run that they join, and are no proof of loss.
 func TestClientOnlyMembers(t *testing.T) {
 	t.Parallel()
+
 	c := securedCluster(t, false)
 	n := newTenant(t, "shop", c.NameServer(), c.Brokers()[0].Addr)
 	running := n.command("wire", "phases.rush.duration=5m", "phases.rush.arrivals=20/s")
@@ -286,16 +308,19 @@ func TestClientOnlyMembers(t *testing.T) {
 	app, err := wire.New(wire.Options{NameServers: []string{c.NameServer()}, Access: n.root})
 	n.must(err)
 	defer app.Close()
+
 	member, err := app.NewConsumer(t.Context(), driver.ConsumerConfig{
 		Group: "shop%all", Instance: "application", Topic: "shop%orders", Handle: func(*driver.Received) error { return nil },
 	})
 	n.must(err)
 	defer member.Close(t.Context())
+
 	running.wait(t, 1)
 	if v := running.record(t, "one").Run.Verdict; v.Status != results.Incomplete ||
 		!strings.Contains(v.Reasons[0], "application joined") {
 		t.Errorf("%+v", v)
 	}
+
 	n.wantRefusal(n.command("wire"), "shop%all has other members", "@application")
 	insisting := n.command("wire", "allowSharedGroups=true", "phases.drain.duration=1s")
 	insisting.run(t, 97)
@@ -321,17 +346,20 @@ func findLoss(t *testing.T) error {
 		r.Reply(r.Response())
 		return true
 	})
+
 	c.Intercept(protocol.CodeUnregisterClient, func(r *remoting.Request) bool {
 		if group, _ := r.Fields.Get("consumerGroup"); group != "" {
 			n.sendForeign("late", 0)
 		}
 		return false
 	})
+
 	run := n.command("wire", "consumers={all: {topic: orders}}", "phases.drain.duration=10s", "thresholds=[dead == 0]")
 	run.run(t, 99)
 	rec := run.record(t, "one").Run
 	if l := rec.Ledger; l.Lost != 1 || l.Left != 0 || !strings.HasPrefix(rec.Thresholds[0].Actual, "not measured") {
 		return fmt.Errorf("%+v, %+v", l, rec.Thresholds)
 	}
+
 	return nil
 }

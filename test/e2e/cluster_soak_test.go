@@ -31,6 +31,7 @@ func TestSoakPartitionedMaster(t *testing.T) {
 	if why := p.Unsupported(string(faults.Partition)).Text; why != "" {
 		t.Skip(why)
 	}
+
 	checkFailover(t, startReplicated(t, "go-controller", faults.Partition),
 		faults.Fault{Action: faults.Partition, Target: "master of broker-a"})
 }
@@ -45,12 +46,14 @@ func TestSoakChaos(t *testing.T) {
 	if why := p.Unsupported(string(faults.Partition)).Text; why != "" {
 		t.Skip(why)
 	}
+
 	c := rmqbench(t, "run", "chaos", "--profile", p.Name, "--driver", "wire", "--out", "one", "--quiet",
 		"--set", "length=10m", "--set", "limits.lateness=1m", "--set", "limits.drops=100%")
 	c.start(t)
 	if err := c.Wait(); err != nil {
 		t.Error(err, c.stderr)
 	}
+
 	run := &c.record(t, "one").Run
 	checkMessages(t, run)
 	t.Logf("%d faults, %d messages acknowledged, %d lost", len(run.Faults), run.Ledger.Acked, run.Ledger.Lost)

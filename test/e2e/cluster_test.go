@@ -21,15 +21,18 @@ func startReplicated(t *testing.T, profile string, prepared ...faults.Action) pr
 // currentGroup returns the current state of the replica group broker-a.
 func currentGroup(t *testing.T, c profiles.Cluster) profiles.Group {
 	t.Helper()
+
 	r, err := c.Roles(t.Context())
 	if err != nil {
 		return profiles.Group{} // in the middle of an election
 	}
+
 	for _, g := range r.Groups {
 		if g.Name == "broker-a" {
 			return g
 		}
 	}
+
 	return profiles.Group{}
 }
 
@@ -66,11 +69,13 @@ func injectFault(t *testing.T, c profiles.Cluster, f faults.Fault) (e *profiles.
 // returns as its slave.
 func checkFailover(t *testing.T, c profiles.Cluster, f faults.Fault) {
 	t.Helper()
+
 	before := awaitGroup(t, c, "both in sync", func(g profiles.Group) bool { return allInSync(g) && g.Epoch > 0 })
 	e := injectFault(t, c, f)
 	if e.Nodes[0].Address != before.Master {
 		t.Errorf("%s has hit %s; the master was %s", f, e.Nodes[0].Address, before.Master)
 	}
+
 	after := awaitGroup(t, c, "another master", func(g profiles.Group) bool { return g.Master != "" && g.Master != before.Master })
 	t.Logf("%s: another master %s later", f, time.Since(e.At).Round(time.Millisecond))
 	if after.Epoch <= before.Epoch {
@@ -79,6 +84,7 @@ func checkFailover(t *testing.T, c profiles.Cluster, f faults.Fault) {
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	awaitGroup(t, c, "both in sync again", allInSync)
 }
 
@@ -95,9 +101,11 @@ func TestGoSlaveIsNotPromoted(t *testing.T) {
 
 func checkNoFailover(t *testing.T, c profiles.Cluster) {
 	t.Helper()
+
 	before := awaitGroup(t, c, "a master and its slave", func(g profiles.Group) bool {
 		return g.Master != "" && len(g.Replicas) == 2
 	})
+
 	e := injectFault(t, c, faults.Fault{Action: faults.Kill, Target: "master of broker-a"})
 	gone := awaitGroup(t, c, "the master is missed", func(g profiles.Group) bool { return g.Master == "" && len(g.Replicas) > 0 })
 	if len(gone.Replicas) != 1 || gone.Replicas[0].ID == 0 {
@@ -106,5 +114,6 @@ func checkNoFailover(t *testing.T, c profiles.Cluster) {
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	awaitGroup(t, c, "the same master again", func(g profiles.Group) bool { return g.Master == before.Master })
 }

@@ -21,6 +21,7 @@ func TestSoakDeriveRoundTrip(t *testing.T) {
 			s := newSource(t, harness.StartCluster(t, profile, nil))
 			s.run(t, s.derive(t), "copy", []string{"reader"},
 				"--set", "topics={copy: {}}", "--set", "producers.to-orders.topic=copy", "--set", "consumers={reader: {}}")
+
 			want := s.read(t, "orders").metrics()
 			got := s.read(t, "copy").metrics()
 			for _, name := range slices.Sorted(maps.Keys(want)) {
@@ -40,11 +41,13 @@ func TestSoakDeriveLargeTopic(t *testing.T) {
 		t.Run(profile, func(t *testing.T) {
 			s := newEmptySource(t, harness.StartCluster(t, profile, nil))
 			s.create(t, "orders", 16)
+
 			s.runText(t, `
 topics: {orders: }
 producers: {shop: {size: 64B, batch: 200, keys: zipf, tags: [new, paid], timeout: 1m}}
 limits: {lateness: 1m}
 phases: {load: {messages: 10_000_000, arrivals: {closedLoop: {concurrency: 4}}}}`, "--driver", "wire")
+
 			began := time.Now()
 			s.derive(t)
 			t.Logf("deriving took %s", time.Since(began).Round(100*time.Millisecond))
@@ -64,12 +67,16 @@ func (all traffic) metrics() map[string]float64 {
 			m[fmt.Sprintf("window %02d", i)]++
 		}
 	}
+
 	slices.Sort(all.sizes)
+
 	for q := 1; q <= 3; q++ {
 		m[fmt.Sprint("quartile ", q)] = float64(all.sizes[q*len(all.sizes)/4])
 	}
+
 	for tag := range all.tags {
 		m["tag "+tag] = float64(all.tags[tag]) / float64(len(all.sizes))
 	}
+
 	return m
 }

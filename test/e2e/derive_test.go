@@ -21,6 +21,7 @@ import (
 // TestDerive checks what does not depend on timing; TestSoakDeriveRoundTrip also runs the result.
 func TestDerive(t *testing.T) {
 	t.Parallel()
+
 	s := newSource(t, harness.StartCluster(t, "go-single", nil), "--set", "scale=0.02", "--set", "phases.warm-up.duration=100ms")
 	stored := s.read(t, "orders")
 	plan, err := workloads.Load(s.derive(t, "--with-messages"), workloads.Options{})
@@ -31,6 +32,7 @@ func TestDerive(t *testing.T) {
 		t.Errorf("%g messages, %d records and the groups %+v, for %d stored messages", planned, len(records), plan.Consumers,
 			len(stored.sizes))
 	}
+
 	for args, want := range map[string]string{
 		"orders --between -2h,-1h": "it has messages from", "order": "the cluster has no topic order",
 	} {
@@ -65,6 +67,7 @@ func (s *source) derive(t *testing.T, args ...string) string {
 		harness.Must(t, err)
 		return offsets, append(topics, groups...)
 	}
+
 	offsets, names := state()
 	c := rmqbench(t, append([]string{"init", "--from-topic", "orders", "--namesrv", s.nameServer}, args...)...)
 	c.run(t, 0)
@@ -73,6 +76,7 @@ func (s *source) derive(t *testing.T, args ...string) string {
 		!slices.Equal(names, namesAfter) {
 		t.Errorf("the broker had %v and %q, and now has %v and %q", offsets, names, offsetsAfter, namesAfter)
 	}
+
 	return filepath.Join(c.dir, "orders.yaml")
 }
 

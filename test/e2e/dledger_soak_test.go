@@ -19,6 +19,7 @@ func TestSoakDLedgerFailover(t *testing.T) {
 		if len(run.Faults) != 1 || run.Faults[0].Gap[results.GapServer] == 0 || len(run.Faults[0].Open) > 0 || run.Ledger.Lost != 0 {
 			t.Fatalf("%s: faults %+v, ledger %+v", version, run.Faults, run.Ledger)
 		}
+
 		t.Logf("%s: gaps in ms %v", version, run.Faults[0].Gap)
 	}
 }

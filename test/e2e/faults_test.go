@@ -30,9 +30,11 @@ func TestNodeFaults(t *testing.T) {
 
 func injectNodeFaults(t *testing.T, c profiles.Cluster, actions ...faults.Action) {
 	t.Helper()
+
 	for _, action := range actions {
 		faultBroker(t, c, action)
 	}
+
 	select {
 	case exit := <-c.Exits():
 		t.Errorf("a death was reported: %+v", exit)
@@ -42,8 +44,10 @@ func injectNodeFaults(t *testing.T, c profiles.Cluster, actions ...faults.Action
 
 func faultBroker(t *testing.T, c profiles.Cluster, action faults.Action) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
 	defer cancel()
+
 	before := c.Nodes()[1]
 	e, err := c.Fault(ctx, faults.Fault{Action: action, Target: "broker-a", For: 100 * time.Millisecond})
 	if err == nil {
@@ -52,17 +56,21 @@ func faultBroker(t *testing.T, c profiles.Cluster, action faults.Action) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	after := c.Nodes()[1]
 	if (before.PID == after.PID) != (action == faults.Freeze) || before.Address != after.Address {
 		t.Errorf("%s: %+v, then %+v", action, before, after)
 	}
+
 	admin, err := wire.NewAdmin(wire.Options{NameServers: c.NameServers()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer admin.Close()
+
 	for err = admin.Ping(ctx); err != nil && ctx.Err() == nil; err = admin.Ping(ctx) {
 	}
+
 	if err != nil {
 		t.Errorf("%s: the broker is not found again: %v", action, err)
 	}
@@ -72,6 +80,7 @@ func faultBroker(t *testing.T, c profiles.Cluster, action faults.Action) {
 // checks that the load finds the node again.
 func TestFaultByCommands(t *testing.T) {
 	t.Parallel()
+
 	cluster := harness.StartCluster(t, "go-single", nil)
 	dir := t.TempDir()
 	node := cluster.Nodes()[1]
@@ -82,6 +91,7 @@ func TestFaultByCommands(t *testing.T) {
 			_ = syscall.Kill(n, syscall.SIGKILL)
 		}
 	})
+
 	// The command waits for the end of the process. Until then it holds its port and the
 	// store's lock, and a broker that is started meanwhile exits at once.
 	kill := fmt.Sprintf("kill -9 %d; while kill -0 %[1]d 2>/dev/null; do sleep 0.05; done", node.PID)
@@ -92,9 +102,11 @@ func TestFaultByCommands(t *testing.T) {
 	if err := os.WriteFile(profile, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", profile, "--json", "--set", "phases.rush.duration=10m",
 		"--set", "phases.rush.events=[{at: 1s, fault: {kill: master of broker-a, for: 100ms}}]")...)
 	c.start(t)
+
 	// How long the restart takes depends on the machine, so the load runs until it is served again.
 	harness.Eventually(t, func() error {
 		if !strings.Contains(c.stdout.String(), `"kind":"served","action":"kill","subject":"producers"`) {
@@ -102,11 +114,13 @@ func TestFaultByCommands(t *testing.T) {
 		}
 		return nil
 	})
+
 	signal(t, c.Process.Pid, syscall.SIGINT)
 	c.wait(t, 1)
 	rec := c.record(t, "one")
 	run := rec.Run
 	live := results.JoinPoints(rec.Points)
+
 	// The outage may begin before the command returns, and is then the first event.
 	injected := func(e results.LiveEvent) bool { return e.Message.Text == "fault injected: kill one (master)" }
 	if !slices.ContainsFunc(live.Events, injected) || !strings.Contains(c.stdout.String(), `"kind":"fault"`) ||

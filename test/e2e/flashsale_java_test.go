@@ -33,8 +33,10 @@ func TestFlashSaleThroughJavaProxy(t *testing.T) {
 func flashSaleThroughProxy(t *testing.T, p *profiles.Profile, drivers []string, args ...string) {
 	endpoint := startShopCluster(t, p)
 	account := []string{"--endpoint", endpoint, "--set", "accessKey=shop", "--set", "allowSharedGroups=true", "--yes"}
+
 	// The account has no other topic.
 	runOnColdJava(t, 2, "no permission", append([]string{"run", "smoke.yaml", "--set", "secretKey=shop-secret"}, account...))
+
 	for _, name := range drivers {
 		home := t.TempDir()
 		harness.Attempt(t, func() error { // the requests of the clients and of the proxy time out after 3 s
@@ -44,14 +46,17 @@ func flashSaleThroughProxy(t *testing.T, p *profiles.Profile, drivers []string, 
 			if err := c.Wait(); err != nil {
 				return fmt.Errorf("%s: %w: %s%s", name, err, c.stdout, c.stderr)
 			}
+
 			t.Logf("%s:\n%s", name, c.stdout)
 			run := c.record(t, "sale").Run
 			if l := run.Ledger; run.Verdict.Status != results.Valid || l.Acked == 0 || l.Lost != 0 ||
 				run.Coverage("", "lost") != results.Checked || len(l.Groups) != 2 || l.Groups[0].Received < l.Acked {
 				return fmt.Errorf("%s: %+v\n%+v", name, run.Verdict, l)
 			}
+
 			return nil
 		})
+
 		if logs, _ := filepath.Glob(filepath.Join(home, "logs")); len(logs) > 0 {
 			t.Errorf("%s wrote %s", name, logs)
 		}
@@ -71,6 +76,7 @@ func startShopCluster(t *testing.T, p *profiles.Profile) string {
 		Timeout: harness.Timeout, Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"},
 	})
 	defer client.Close()
+
 	ctx := t.Context()
 	operator := admin.At(client, harness.Broker(cluster))
 	rights := []protocol.PolicyEntryInfo{{Resource: "Topic:orders", Actions: []string{"Pub", "Sub"}, Decision: "Allow"}}
@@ -82,11 +88,13 @@ func startShopCluster(t *testing.T, p *profiles.Profile) string {
 		errs = append(errs, operator.CreateGroup(ctx, new(protocol.NewSubscriptionGroupConfig(group))))
 		rights = append(rights, protocol.PolicyEntryInfo{Resource: "Group:" + group, Actions: []string{"Sub"}, Decision: "Allow"})
 	}
+
 	errs = append(errs, operator.CreateUser(ctx, &protocol.UserInfo{Username: "shop", Password: "shop-secret", UserType: "Normal"}),
 		operator.CreateACL(ctx, &protocol.ACLInfo{Subject: "User:shop", Policies: []protocol.PolicyInfo{{Entries: rights}}}))
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
+
 	nameServer := admin.At(client, cluster.NameServers()[0])
 	harness.Eventually(t, func() error {
 		_, err := nameServer.Route(ctx, "orders")

@@ -29,13 +29,16 @@ func BenchmarkCoordinatorShare(b *testing.B) {
 			run := harness.Start(b, cmd)
 			run.Await(`achieved [1-9]`)
 			coordinatorBefore, generatorsBefore := readCPUSeconds(b, cmd.Process.Pid)
+
 			for b.Loop() {
 				time.Sleep(time.Second)
 			}
+
 			coordinator, generators := readCPUSeconds(b, cmd.Process.Pid)
 			if generators <= generatorsBefore {
 				b.Fatalf("the generators are not running:\n%s", run.Output)
 			}
+
 			b.ReportMetric((coordinator-coordinatorBefore)/(generators-generatorsBefore), "coordinator/generators")
 			_ = run.Stop(syscall.SIGINT) // an interrupted run exits with 1
 		})
@@ -46,6 +49,7 @@ func BenchmarkCoordinatorShare(b *testing.B) {
 func readCPUSeconds(b *testing.B, pid int) (coordinator, generators float64) {
 	all, err := procfs.AllProcs()
 	harness.Must(b, err)
+
 	for _, p := range all {
 		stat, _ := p.Stat() // both are zero for a process that has just ended
 		args, _ := p.CmdLine()
@@ -55,5 +59,6 @@ func readCPUSeconds(b *testing.B, pid int) (coordinator, generators float64) {
 			generators += stat.CPUTime()
 		}
 	}
+
 	return coordinator, generators
 }

@@ -69,6 +69,7 @@ func totalsOf(r *results.Run) totals {
 	t := totals{map[string]int64{}, map[string]int64{}, map[string]int64{}, r.Ledger}
 	t.Ledger.Violations = nil
 	t.Ledger.Groups = nil
+
 	for _, p := range r.Phases {
 		for _, o := range p.Operations {
 			name := p.Name + " " + o.Group
@@ -81,12 +82,14 @@ func totalsOf(r *results.Run) totals {
 			}
 		}
 	}
+
 	return t
 }
 
 // Four generators and one must send the same messages, and account for them in the same way.
 func TestGeneratorsEqualOne(t *testing.T) {
 	t.Parallel()
+
 	one := startSharedRun(t)
 	four := startSharedRun(t, "--generators", "4")
 	one.wait(t, 0)
@@ -99,6 +102,7 @@ func TestGeneratorsEqualOne(t *testing.T) {
 	if got.Ledger.Lost != 0 || got.Ledger.Sent < 3000 || len(got.Generators) != 4 {
 		t.Errorf("ledger %+v of %d generators", got.Ledger, len(got.Generators))
 	}
+
 	for _, g := range got.Generators {
 		if g.ClockUncertaintyMicros <= 0 || g.ClockDriftMicros == nil {
 			t.Errorf("generator %d does not say how far the clocks are apart: %+v", g.Index, g)
@@ -110,6 +114,7 @@ func TestGeneratorsEqualOne(t *testing.T) {
 // is measured as a first delivery.
 func TestRewindAcrossGenerators(t *testing.T) {
 	t.Parallel()
+
 	const workload = `
 topics:
   payments: {queues: 6}
@@ -132,12 +137,15 @@ phases:
 thresholds: [lost == 0, duplicated == 0, notReplayed == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]
 limits: {lateness: 1m, drops: 100%}
 `
+
 	c := rmqbench(t, "run", "rewound.yaml", "--driver", "wire", "--generators", "3", "--out", "one")
 	if err := os.WriteFile(filepath.Join(c.dir, "rewound.yaml"), []byte(workload), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	c.start(t)
 	c.wait(t, 0)
+
 	run := &c.record(t, "one").Run
 	for _, g := range run.Ledger.Groups {
 		// Messages that move to another generator at a rebalance are measured again.
@@ -145,6 +153,7 @@ limits: {lateness: 1m, drops: 100%}
 			t.Errorf("%d of 400 messages were measured: %+v", n, g)
 		}
 	}
+
 	for _, ev := range run.Events {
 		if r := ev.Rewind; r != nil && (ev.Failed || r.Replayed != r.Expected || (r.Expected > 0 && r.FirstMillis < 0)) {
 			t.Errorf("%s: %s", ev.Group, ev.Result)
@@ -199,6 +208,7 @@ func TestLostGenerator(t *testing.T) {
 // A terminal sends Ctrl-C to the whole process group, and the generators must live on to be collected.
 func TestInterruptGenerators(t *testing.T) {
 	t.Parallel()
+
 	c := startLongLoad(t, "run")
 	signal(t, -c.Process.Pid, syscall.SIGINT)
 	c.wait(t, 1)
@@ -223,6 +233,7 @@ func TestKilledCoordinator(t *testing.T) {
 // One pair of generators serves all runs of a comparison, and a gate accepts those runs.
 func TestCompareWithGenerators(t *testing.T) {
 	t.Parallel()
+
 	c := distributed(t, "compare", "smoke.yaml", "--driver", "wire", "--vary", "intensity=0.5,1", "--repeat", "1",
 		"--cool-down", "0s",
 		"--set", "scale=0.2")
@@ -231,11 +242,13 @@ func TestCompareWithGenerators(t *testing.T) {
 	if len(dirs) != 2 {
 		t.Fatalf("runs: %v", dirs)
 	}
+
 	for _, dir := range dirs {
 		rec, err := runner.Open(dir)
 		if err != nil || len(rec.Run.Generators) != 2 || rec.Run.Ledger.Received == 0 || rec.Run.Ledger.Lost != 0 {
 			t.Fatalf("%s: %v, %+v", dir, err, rec)
 		}
 	}
+
 	rmqbench(t, "gate", dirs[1]).run(t, 0)
 }

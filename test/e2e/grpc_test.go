@@ -37,13 +37,16 @@ limits: {lateness: 1m, drops: 100%}
 // runGRPCWorkload sends and receives every type of message with the driver grpc.
 func runGRPCWorkload(t *testing.T, target ...string) {
 	t.Helper()
+
 	file := filepath.Join(t.TempDir(), "w.yaml")
 	if err := os.WriteFile(file, []byte(grpcWorkload), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	harness.Attempt(t, func() error { // a proxy's requests to the broker may time out on a busy machine
 		cmd := rmqbench(t, append([]string{"run", file, "--out", "out", "--driver", "grpc"}, target...)...)
 		cmd.start(t)
+
 		err := cmd.Wait()
 		if err == nil {
 			for _, g := range cmd.record(t, "out").Run.Ledger.Groups {
@@ -52,6 +55,7 @@ func runGRPCWorkload(t *testing.T, target ...string) {
 				}
 			}
 		}
+
 		if err != nil {
 			return fmt.Errorf("%w: %s%s", err, cmd.stdout, cmd.stderr)
 		}

@@ -23,10 +23,12 @@ var unreachable = []string{"run", "smoke.yaml", "--namesrv", "namesrv.invalid:98
 // wantDeleted checks that the last call deleted both Jobs, if any were created, and in the cluster that has them.
 func (k *fakeCluster) wantDeleted(t *testing.T) {
 	t.Helper()
+
 	var job batchv1.Job
 	if err := decodeStrictly(k.read("coordinator"), &job); err != nil || job.Name == "" {
 		return
 	}
+
 	want := "--context=prod --namespace=bench delete job " + job.Name + " " + strings.Replace(job.Name, "coordinator",
 		"generator", 1)
 	if calls := k.read("calls"); !strings.HasSuffix(calls, want+" --ignore-not-found --wait=false\n") {
@@ -36,6 +38,7 @@ func (k *fakeCluster) wantDeleted(t *testing.T) {
 
 func TestKubernetesDryRun(t *testing.T) {
 	t.Parallel()
+
 	var k fakeCluster
 	c := k.command(t, append(unreachable, "--dry-run", "--set", "accessKey=bench", "--cpu", "3", "--namespace", "on")...)
 	c.Env = append(c.Env, runner.SecretKeyEnv+"=hush")
@@ -46,11 +49,13 @@ func TestKubernetesDryRun(t *testing.T) {
 	if len(manifests) != 3 {
 		t.Fatalf("want 3 manifests:\n%s", c.stdout)
 	}
+
 	err := errors.Join(decodeStrictly(manifests[0], &coordinator), decodeStrictly(manifests[1], &secret),
 		decodeStrictly(manifests[2], &generators))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	spec := generators.Spec
 	pod := generators.Spec.Template.Spec
 	for what, holds := range map[string]bool{
@@ -70,6 +75,7 @@ func TestKubernetesDryRun(t *testing.T) {
 			t.Errorf("want that %s:\n%s", what, c.stdout)
 		}
 	}
+
 	c.wantStderrLine(t, "Nothing was started")
 }
 
@@ -81,6 +87,7 @@ func containerJSON(state string) string {
 
 func TestKubernetesStartErrors(t *testing.T) {
 	t.Parallel()
+
 	coordinator := func(pods string) map[string]string { return map[string]string{"coordinator": pods} }
 	for name, tt := range map[string]struct {
 		k         fakeCluster
@@ -141,6 +148,7 @@ func TestKubernetesStartErrors(t *testing.T) {
 // Ctrl-C ends the wait for a node. If the Jobs cannot be deleted, the user gets the command.
 func TestKubernetesInterruptedStart(t *testing.T) {
 	t.Parallel()
+
 	k := fakeCluster{Pods: map[string]string{"generator": unschedulable}, Fail: map[string]string{"delete": "refused"}}
 	c := k.command(t, unreachable...)
 	c.start(t)
@@ -148,6 +156,7 @@ func TestKubernetesInterruptedStart(t *testing.T) {
 	if err := c.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
+
 	c.wait(t, 1)
 	c.wantStderrLine(t, "interrupted by Ctrl-C")
 	c.wantStderrLine(t, "could not be deleted", "kubectl --context=prod --namespace=bench delete job rmqbench-")
@@ -156,6 +165,7 @@ func TestKubernetesInterruptedStart(t *testing.T) {
 // quickRun returns a run in the cluster k, against a new broker.
 func (k *fakeCluster) quickRun(t *testing.T, duration string) *command {
 	t.Helper()
+
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -165,6 +175,7 @@ func (k *fakeCluster) quickRun(t *testing.T, duration string) *command {
 			t.Error(err)
 		}
 	})
+
 	return k.command(t, "run", "--rate", "100/s", "--duration", duration, "--driver", "wire", "--namesrv",
 		cluster.NameServer(), "--out", "run",
 		"--set", "limits.lateness=1m", "--set", "limits.drops=100%", "--set",
@@ -173,12 +184,14 @@ func (k *fakeCluster) quickRun(t *testing.T, duration string) *command {
 
 func TestKubernetesRun(t *testing.T) {
 	t.Parallel()
+
 	var k fakeCluster
 	c := k.quickRun(t, "1s")
 	c.run(t, 0)
 	if run := c.record(t, "run").Run; len(run.Generators) != 2 {
 		t.Errorf("generators: %+v", run.Generators)
 	}
+
 	const again = "--generators 2 --on kubernetes --image example.com/rmqbench:1"
 	if page, err := os.ReadFile(filepath.Join(c.dir, "run", "report.html")); !strings.Contains(string(page), again) {
 		t.Errorf("the report does not reproduce the run with %s: %v", again, err)
@@ -189,12 +202,14 @@ func TestKubernetesRun(t *testing.T) {
 	if !strings.Contains(k.read("secret"), "uid-of-coordinator") || !strings.Contains(k.read("generator"), "uid-of-coordinator") {
 		t.Error("the coordinator's Job does not own the other objects")
 	}
+
 	k.wantDeleted(t)
 }
 
 // The reason of an incomplete run is the one that Kubernetes knows.
 func TestKubernetesLostPod(t *testing.T) {
 	t.Parallel()
+
 	for name, tt := range map[string]struct {
 		pod        string
 		pods, fail map[string]string
@@ -217,6 +232,7 @@ func TestKubernetesLostPod(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			var k fakeCluster
 			c := k.quickRun(t, "10m")
 			c.start(t)
@@ -226,11 +242,13 @@ func TestKubernetesLostPod(t *testing.T) {
 			if err := errors.Join(k.save(), k.kill(tt.pod)); err != nil {
 				t.Fatal(err)
 			}
+
 			c.wait(t, 1)
 			c.wantStderrLine(t, tt.want)
 			if reasons := c.wantPartialRecord(t, "run").Run.Verdict.Reasons; !strings.Contains(strings.Join(reasons, "\n"), tt.want) {
 				t.Errorf("reasons %q", reasons)
 			}
+
 			k.wantDeleted(t)
 		})
 	}

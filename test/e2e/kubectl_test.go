@@ -43,6 +43,7 @@ const fakeClusterEnv = "FAKE_KUBERNETES"
 // command returns rmqbench with --on kubernetes and two generators, in this cluster.
 func (k *fakeCluster) command(t *testing.T, args ...string) *command {
 	t.Helper()
+
 	self, err := os.Executable()
 	port, portErr := profiles.ReservePort(profiles.RoleNameServer) // a role with one port
 	if err = errors.Join(err, portErr); err != nil {
@@ -55,6 +56,7 @@ func (k *fakeCluster) command(t *testing.T, args ...string) *command {
 	if err := errors.Join(os.Symlink(self, k.path("kubectl")), k.save()); err != nil {
 		t.Fatal(err)
 	}
+
 	c := rmqbench(t, append(args, "--on", "kubernetes", "--generators", "2", "--image", "example.com/rmqbench:1")...)
 	c.Env = append(c.Env, "PATH="+k.Dir, fakeClusterEnv+"="+k.Dir)
 	return c
@@ -105,6 +107,7 @@ func fakeKubectl() {
 		fmt.Fprintf(os.Stderr, "E0101 00:00:00.000000 1 memcache.go:1] a log line\nerror: %v\n", err)
 		os.Exit(1)
 	}
+
 	os.Exit(0)
 }
 
@@ -112,6 +115,7 @@ func (k *fakeCluster) serve(args []string) error {
 	if message, fails := k.Fail[args[0]]; fails {
 		return errors.New(message)
 	}
+
 	switch line := strings.Join(args, " "); {
 	case args[0] == "config":
 		fmt.Print(`{"contexts": [{"name": "prod", "context": {"namespace": "bench"}}]}`)
@@ -142,6 +146,7 @@ func (k *fakeCluster) serve(args []string) error {
 	case !strings.HasPrefix(line, "patch job"):
 		return fmt.Errorf("the fake does not know %q", line)
 	}
+
 	return nil
 }
 
@@ -162,6 +167,7 @@ func (k *fakeCluster) reviewAccess() error {
 			fmt.Printf("%s %s, ", a.Verb, a.Resource)
 		}
 	}
+
 	return nil
 }
 
@@ -171,6 +177,7 @@ func (k *fakeCluster) create() error {
 	if err != nil {
 		return err
 	}
+
 	name, job := "secret", new(batchv1.Job)
 	if strings.Contains(string(text), `"kind":"Secret"`) {
 		err = decodeStrictly(string(text), new(corev1.Secret))
@@ -178,9 +185,11 @@ func (k *fakeCluster) create() error {
 		err = decodeStrictly(string(text), job)
 		name = job.Labels["app.kubernetes.io/component"]
 	}
+
 	if err != nil {
 		return fmt.Errorf("(BadRequest) %w", err)
 	}
+
 	err = os.WriteFile(k.path(name), text, 0o600)
 	if _, given := k.Pods[name]; err == nil && name == "generator" && !given {
 		for i := range int(*job.Spec.Parallelism) {
@@ -192,6 +201,7 @@ func (k *fakeCluster) create() error {
 			}))
 		}
 	}
+
 	fmt.Print("uid-of-" + name)
 	return err
 }
@@ -203,6 +213,7 @@ func (k *fakeCluster) startPod(component string, index int, start func(*exec.Cmd
 	if err := errors.Join(decodeStrictly(k.read(component), &job), decodeStrictly(k.read("secret"), &secret)); err != nil {
 		return err
 	}
+
 	container := job.Spec.Template.Spec.Containers[0]
 	cmd := exec.Command(k.Program,
 		strings.Fields(strings.ReplaceAll(strings.Join(container.Command[1:], " "), ":7070", ":"+k.Port))...)
@@ -212,6 +223,7 @@ func (k *fakeCluster) startPod(component string, index int, start func(*exec.Cmd
 			cmd.Env = append(cmd.Env, key+"="+value)
 		}
 	}
+
 	pid, err := start(cmd)
 	if err != nil {
 		return err

@@ -31,14 +31,17 @@ var unsupportedWorkloads = map[string]string{
 // members, groups and brokers, each message must end as the workload says.
 func TestLibrary(t *testing.T) {
 	t.Parallel()
+
 	if testing.Short() {
 		t.Skip("runs every workload for some seconds")
 	}
+
 	all := map[string]string{}
 	for _, entry := range workloads.Library() {
 		name := strings.TrimSuffix(entry.Name, ".yaml")
 		all[name] = name
 	}
+
 	delete(all, "power-cut")                       // it needs root, and loses messages on purpose
 	harness.RunConcurrently(t, 6, all, libraryRun) // the runs mostly wait
 }
@@ -49,17 +52,21 @@ func libraryRun(t *testing.T, name string) {
 	c := rmqbench(t, args...)
 	c.start(t)
 	err := c.Wait()
+
 	if why := unsupportedWorkloads[name]; why != "" {
 		if code := c.ProcessState.ExitCode(); code != 2 || !strings.Contains(c.stderr.String(), why) {
 			t.Errorf("exit code %d: %s", code, c.stderr)
 		}
 		return
 	}
+
 	if code := c.ProcessState.ExitCode(); code != 0 && code != 98 && code != 99 { // times may be over a threshold
 		t.Fatalf("%v\n%s", err, c.stderr)
 	}
+
 	run := &c.record(t, "one").Run
 	checkMessages(t, run)
+
 	for _, th := range run.Thresholds {
 		timed := strings.Contains(th.Expression, ".p") || strings.Contains(th.Expression, "rate") ||
 			strings.Contains(th.Expression, "catchUp") || strings.Contains(th.Expression, "Rate")
@@ -72,16 +79,19 @@ func libraryRun(t *testing.T, name string) {
 // checkMessages checks what has to hold for every workload.
 func checkMessages(t *testing.T, run *results.Run) {
 	t.Helper()
+
 	l := run.Ledger
 	if run.Verdict.Status == results.Incomplete || l.Acked < 100 ||
 		l.Lost+l.Duplicated+l.Corrupt+l.Foreign+l.NotReplayed+l.Visible+l.Early != 0 {
 		t.Errorf("verdict %+v, ledger %+v", run.Verdict, l)
 	}
+
 	for _, g := range l.Groups {
 		if g.Expected <= 0 { // also for SQL filters, which select on properties that the producers set
 			t.Errorf("nobody can tell what group %s is to receive", g.Name)
 		}
 	}
+
 	for _, ev := range run.Events {
 		if ev.Failed {
 			t.Errorf("%s of %s%s failed: %s", ev.What, ev.Group, ev.Target, ev.Result)

@@ -48,6 +48,7 @@ wait $coordinator
 
 func TestGeneratorsOnOtherMachines(t *testing.T) {
 	t.Parallel()
+
 	isolated := func(script string) *exec.Cmd { // all processes in the namespaces end with the script
 		return exec.CommandContext(t.Context(), "unshare", "--map-root-user", "--net", "--pid", "--mount-proc",
 			"--kill-child", "sh", "-ec", script)
@@ -56,6 +57,7 @@ func TestGeneratorsOnOtherMachines(t *testing.T) {
 		"ip link add type veth; ip link add lan type bridge; mount -t tmpfs tmpfs /run; ip netns add m").CombinedOutput(); err != nil {
 		t.Skipf("this needs ip, and unshare with user namespaces: %v\n%s", err, out)
 	}
+
 	cmd := isolated(onThreeMachines)
 	cmd.Dir = t.TempDir()
 	cmd.Env = append(os.Environ(), "HOME="+cmd.Dir, "RMQBENCH="+harness.Program(t, "rmqbench"),
@@ -64,6 +66,7 @@ func TestGeneratorsOnOtherMachines(t *testing.T) {
 	if err := p.Wait(); err != nil {
 		t.Fatalf("%v\n%s", err, p.Output)
 	}
+
 	record, err := runner.Open(filepath.Join(cmd.Dir, "run"))
 	harness.Must(t, err)
 	if run := record.Run; run.Verdict.Status != results.Valid || run.Ledger.Received != 300 || len(run.Generators) != 2 {

@@ -45,10 +45,12 @@ var relaxedLimits = []string{
 // rmqbench prepares the program with a working directory that also holds its temporary files.
 func rmqbench(t *testing.T, args ...string) *command {
 	t.Helper()
+
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "tmp"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	c := &command{Cmd: exec.Command(harness.Program(t, "rmqbench"), args...), dir: dir, stdout: new(harness.Output)}
 	c.Dir = dir
 	c.Stdout = c.stdout
@@ -79,15 +81,18 @@ func (c *command) wait(t *testing.T, code int) {
 // wantCleanExit checks the exit code of a program that has ended, and that it left nothing behind.
 func (c *command) wantCleanExit(t *testing.T, code int) {
 	t.Helper()
+
 	if strings.Contains(c.stderr.String(), "DATA RACE") {
 		t.Errorf("race in the program:\n%s", c.stderr)
 	}
 	if got := c.ProcessState.ExitCode(); got != code {
 		t.Errorf("exit code %d, want %d\nstdout: %s\nstderr: %s", got, code, c.stdout, c.stderr)
 	}
+
 	for pid, line := range processes(t, c.dir) {
 		t.Errorf("process %d was left behind: %s", pid, line)
 	}
+
 	if left, _ := os.ReadDir(filepath.Join(c.dir, "tmp")); len(left) != 0 {
 		t.Errorf("temporary files were left behind: %v", left)
 	}
@@ -151,6 +156,7 @@ func (c *command) record(t *testing.T, name string) *results.Record {
 // wantStderrLine checks that one line of standard error contains all the words.
 func (c *command) wantStderrLine(t *testing.T, words ...string) {
 	t.Helper()
+
 	for line := range strings.Lines(c.stderr.String()) {
 		all := true
 		for _, w := range words {
@@ -160,16 +166,19 @@ func (c *command) wantStderrLine(t *testing.T, words ...string) {
 			return
 		}
 	}
+
 	t.Errorf("no line of standard error has %q:\n%s", words, c.stderr)
 }
 
 // wantPartialRecord checks that an incomplete run has kept its measurements.
 func (c *command) wantPartialRecord(t *testing.T, name string) *results.Record {
 	t.Helper()
+
 	rec := c.record(t, name)
 	if rec.Run.Verdict.Status != results.Incomplete || len(rec.Run.Verdict.Reasons) == 0 {
 		t.Errorf("verdict %+v, want incomplete with a reason", rec.Run.Verdict)
 	}
+
 	var acked int64
 	for _, p := range rec.Run.Phases {
 		for _, o := range p.Operations {
@@ -178,6 +187,7 @@ func (c *command) wantPartialRecord(t *testing.T, name string) *results.Record {
 			}
 		}
 	}
+
 	if acked == 0 || len(rec.Points) == 0 {
 		t.Errorf("%d acknowledged sends and %d points of the timeline were kept", acked, len(rec.Points))
 	}
@@ -194,6 +204,7 @@ func signal(t *testing.T, pid int, s syscall.Signal) {
 // jsonLines reads one JSON object a line.
 func jsonLines(t *testing.T, text string) []map[string]any {
 	t.Helper()
+
 	var all []map[string]any
 	for line := range strings.Lines(text) {
 		var one map[string]any
@@ -202,5 +213,6 @@ func jsonLines(t *testing.T, text string) []map[string]any {
 		}
 		all = append(all, one)
 	}
+
 	return all
 }

@@ -37,10 +37,12 @@ func TestSoakOutages(t *testing.T) {
 					{faults.Freeze, "broker-a", 5 * time.Second}, {faults.Freeze, "broker-a", 20 * time.Second},
 				}))
 			})
+
 			t.Run("rolling", func(t *testing.T) {
 				harness.Must(t,
 					runDrill(t, cluster, p, []disruption{{faults.Restart, "broker-a", 0}, {faults.Restart, "broker-b", 0}}, "--generators", "2"))
 			})
+
 			t.Run("stall", func(t *testing.T) {
 				c := startDrill(t, cluster, "--set", "rate=300/s", "--set", "limits.drops=100%", "--set",
 					"thresholds.1={threshold: send.errorRate <= 100%, replacesDefault: true}")
@@ -50,10 +52,12 @@ func TestSoakOutages(t *testing.T) {
 					signal(t, c.Process.Pid, syscall.SIGCONT)
 					p.awaitService(t, "broker-a")
 				}
+
 				if run := c.endDrill(t); len(run.Outages) > 0 {
 					t.Errorf("outages %+v", run.Outages)
 				}
 			})
+
 			t.Run("healthy", func(t *testing.T) {
 				for i := range 30 {
 					c := startDrill(t, cluster, "--set", "length=3s", "--set", "rate="+[]string{"5/s", "50/s", "200/s"}[i%3],

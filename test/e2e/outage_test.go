@@ -30,10 +30,12 @@ type probe struct {
 
 func startProbe(t *testing.T, cluster profiles.Cluster) *probe {
 	t.Helper()
+
 	options := wire.Options{NameServers: cluster.NameServers(), Log: slog.New(slog.DiscardHandler)}
 	admin, err := wire.NewAdmin(options)
 	harness.Must(t, err)
 	defer admin.Close()
+
 	_, err = admin.CreateTopics(t.Context(), []string{"probe"}, 1, "")
 	harness.Must(t, err)
 	client, err := wire.New(options)
@@ -48,6 +50,7 @@ func startProbe(t *testing.T, cluster profiles.Cluster) *probe {
 			}
 		},
 	})
+
 	harness.Must(t, err)
 	var sending sync.WaitGroup
 	sending.Go(func() {
@@ -88,9 +91,11 @@ func (p *probe) awaitService(t *testing.T, broker string) {
 // startDrill starts a drill that knows nothing of the cluster but its name server.
 func startDrill(t *testing.T, cluster profiles.Cluster, args ...string) *command {
 	t.Helper()
+
 	if !slices.Contains(args, "--driver") {
 		args = append(args, "--driver", "wire")
 	}
+
 	c := rmqbench(t, append([]string{"run", "drill.yaml", "--namesrv", cluster.NameServers()[0], "--out", "one",
 		"--set", "limits.lateness=1m"}, args...)...)
 	c.start(t)
@@ -110,9 +115,11 @@ func (c *command) endDrill(t *testing.T) *results.Run {
 // awaitReplicas waits until every replica is in sync and has every topic of the run, as an operator would.
 func awaitReplicas(t *testing.T, cluster profiles.Cluster) {
 	t.Helper()
+
 	admin, err := wire.NewAdmin(wire.Options{NameServers: cluster.NameServers()})
 	harness.Must(t, err)
 	defer admin.Close()
+
 	topics, _, err := admin.Names(t.Context())
 	harness.Must(t, err)
 	topics = slices.DeleteFunc(topics, func(name string) bool { return !strings.HasPrefix(name, "rmqbench-") })
@@ -127,6 +134,7 @@ func awaitReplicas(t *testing.T, cluster profiles.Cluster) {
 				}
 			}
 		}
+
 		return err
 	})
 }
@@ -141,8 +149,10 @@ type disruption struct {
 // runDrill returns an error unless each disruption gives one outage, within 100 ms of what the probe saw.
 func runDrill(t *testing.T, cluster profiles.Cluster, p *probe, all []disruption, args ...string) (problems error) {
 	t.Helper()
+
 	c := startDrill(t, cluster, args...) // at a lower rate than its own, the drill's resolution would be coarser than the limit
 	p.awaitService(t, all[0].broker)
+
 	var times []time.Time
 	for _, d := range all {
 		awaitReplicas(t, cluster)
@@ -152,16 +162,19 @@ func runDrill(t *testing.T, cluster profiles.Cluster, p *probe, all []disruption
 		harness.Must(t, effect.Wait(t.Context()))
 		p.awaitService(t, d.broker)
 	}
+
 	times = append(times, time.Now())
 	run := c.endDrill(t)
 	c.wantStderrLine(t, "is the new master of", all[0].broker)
 	if run.Ledger.Duplicated > 0 || !slices.ContainsFunc(run.Events, func(e results.Event) bool { return e.What == "master" }) {
 		t.Errorf("%d duplicates, events %+v", run.Ledger.Duplicated, run.Events)
 	}
+
 	outages := slices.DeleteFunc(run.Outages, func(o results.Outage) bool { return o.Clients != results.Producers })
 	if len(outages) != len(all) {
 		problems = fmt.Errorf("%d disruptions gave %d outages", len(all), len(outages))
 	}
+
 	for k, o := range outages {
 		middle := run.Started.Add(time.Duration(o.AtMillis+o.Millis/2) * time.Millisecond)
 		i := max(0, slices.IndexFunc(times, middle.Before)-1)
@@ -178,6 +191,7 @@ func runDrill(t *testing.T, cluster profiles.Cluster, p *probe, all []disruption
 			t.Errorf("outage %+v", o)
 		}
 	}
+
 	return problems
 }
 

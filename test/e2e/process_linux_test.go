@@ -19,5 +19,6 @@ func commandLines() (map[int]string, error) {
 			lines[pid] = strings.ReplaceAll(string(text), "\x00", " ")
 		}
 	}
+
 	return lines, err
 }

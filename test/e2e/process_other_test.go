@@ -18,5 +18,6 @@ func commandLines() (map[int]string, error) {
 			lines[pid] = command
 		}
 	}
+
 	return lines, err
 }

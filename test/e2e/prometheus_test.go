@@ -43,15 +43,19 @@ func TestDashboardOnPrometheus(t *testing.T) {
 	if harness.Race() {
 		t.Skip("a p99.9 needs 1,000 sends a second, which is too many under the race detector")
 	}
+
 	t.Parallel()
+
 	dashboard, err := os.ReadFile("../../docs/grafana.json")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := rmqbench(t, "run", "w.yaml", "--profile", "go-controller", "--driver", "wire", "--metrics", "127.0.0.1:0")
 	if err := os.WriteFile(filepath.Join(c.dir, "w.yaml"), []byte(dashboardWorkload), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	c.start(t)
 	begin := time.Now().Unix()
 	api := startPrometheus(t, c.process.Await(`http://(\S+)/metrics`)[1])
@@ -62,6 +66,7 @@ func TestDashboardOnPrometheus(t *testing.T) {
 		if err := json.Unmarshal(m[1], &query); err != nil {
 			t.Fatal(err)
 		}
+
 		query = variables.Replace(query)
 		harness.Eventually(t, func() error {
 			path := "query_range?" + url.Values{
@@ -70,15 +75,18 @@ func TestDashboardOnPrometheus(t *testing.T) {
 			if v := labelValues.FindStringSubmatch(query); v != nil {
 				path = "label/" + v[2] + "/values?match[]=" + url.QueryEscape(v[1])
 			}
+
 			n := countSeries(t, api+path)
 			if n == 0 && !strings.Contains(query, "refused") { // a failover need not cause rejections
 				time.Sleep(500 * time.Millisecond) // until the next scrape
 				return fmt.Errorf("no data for %s\n%s", query, c.stderr)
 			}
+
 			t.Logf("%d series: %s", n, query)
 			return nil
 		})
 	}
+
 	c.process.Await(`» \S+ is the new master of broker-a`)
 	signal(t, c.Process.Pid, syscall.SIGINT)
 	c.wait(t, 1)
@@ -88,6 +96,7 @@ func TestDashboardOnPrometheus(t *testing.T) {
 // startPrometheus starts a Prometheus that scrapes target, and returns the URL of its API.
 func startPrometheus(t *testing.T, target string) string {
 	t.Helper()
+
 	cmd := exec.Command("prometheus", "--config.file=p.yml", "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:0")
 	cmd.Dir = t.TempDir()
 	config := fmt.Sprintf("scrape_configs: [{job_name: rmqbench, scrape_interval: 500ms, static_configs: [{targets: [%q]}]}]",
@@ -95,6 +104,7 @@ func startPrometheus(t *testing.T, target string) string {
 	if err := os.WriteFile(filepath.Join(cmd.Dir, "p.yml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	p := harness.Start(t, cmd)
 	p.Await("Server is ready")
 	return "http://" + p.Await(`"Listening on".* address=(\S+)`)[1] + "/api/v1/"
@@ -103,11 +113,13 @@ func startPrometheus(t *testing.T, target string) string {
 // countSeries returns the number of series or label values in a response of Prometheus.
 func countSeries(t *testing.T, url string) int {
 	t.Helper()
+
 	resp, err := http.Get(url)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
+
 	var response struct {
 		Error string
 		Data  any
@@ -118,6 +130,7 @@ func countSeries(t *testing.T, url string) int {
 	if matrix, ok := response.Data.(map[string]any); ok {
 		response.Data = matrix["result"]
 	}
+
 	list, _ := response.Data.([]any)
 	return len(list)
 }

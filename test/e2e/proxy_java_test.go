@@ -29,16 +29,19 @@ limits: {lateness: 1m, drops: 100%}
 // ports are recognized.
 func TestJavaProxyRemotingPort(t *testing.T) {
 	t.Parallel()
+
 	c := harness.StartCluster(t, "java-proxy", nil)
 	file := filepath.Join(t.TempDir(), "w.yaml")
 	if err := os.WriteFile(file, []byte(javaProxyWorkload), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	addresses := strings.NewReplacer("NS", c.NameServers()[0], "BROKER", harness.Broker(c),
 		"GRPC", c.Endpoints(profiles.GRPC)[0], "REMOTING", c.Endpoints(profiles.Remoting)[0])
 	expand := func(args string) []string {
 		return append([]string{"run", file, "--out", "out"}, strings.Fields(addresses.Replace(args))...)
 	}
+
 	for _, driver := range []string{"wire", "client-go"} {
 		harness.Attempt(t, func() error { // the first requests to a cold JVM may time out
 			cmd := rmqbench(t, expand("--namesrv NS --endpoint REMOTING --driver "+driver)...)
@@ -49,7 +52,9 @@ func TestJavaProxyRemotingPort(t *testing.T) {
 			return nil
 		})
 	}
+
 	runGRPCWorkload(t, "--namesrv", c.NameServers()[0], "--endpoint", c.Endpoints(profiles.GRPC)[0])
+
 	for args, want := range map[string]string{
 		"--namesrv GRPC": "is a gRPC proxy", "--namesrv REMOTING": "is the remoting port of a proxy",
 		"--endpoint NS": "is a name server", "--endpoint BROKER": "is a broker",

@@ -46,6 +46,7 @@ func peakRSS(t *testing.T, pid int) (peak uint64) {
 	if err != nil {
 		t.Skipf("the RSS cannot be read: %v", err)
 	}
+
 	for ; ; time.Sleep(100 * time.Millisecond) {
 		status, err := process.NewStatus()
 		if err != nil || status.VmHWM == 0 {
@@ -68,10 +69,12 @@ func runAtScale(t *testing.T, target, size, driver string) {
 			}
 		}()
 	}
+
 	c := rmqbench(t, args...)
 	if err := os.WriteFile(filepath.Join(c.dir, "scale.yaml"), fmt.Appendf(nil, scaleWorkload, size), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	began := time.Now()
 	c.start(t)
 	peak := peakRSS(t, c.Process.Pid)

@@ -24,6 +24,7 @@ import (
 // TestSharedCluster checks that runs do no harm to the other users of a cluster.
 func TestSharedCluster(t *testing.T) {
 	t.Parallel()
+
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: true, Broker: map[string]string{
 		"waitTimeMillsInSendQueue": "60000", "osPageCacheBusyTimeOutMills": "60000", // a busy machine must not cause rejections
 	}})
@@ -31,6 +32,7 @@ func TestSharedCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Stop()
+
 	checkSharedCluster(t, 8, sharedCluster{nameServer: c.NameServer(), broker: c.Brokers()[0].Addr, endpoint: c.Proxy()},
 		"up", "down", "late")
 }
@@ -47,6 +49,7 @@ func checkSharedCluster(t *testing.T, n int, c sharedCluster, states ...string) 
 	checks := map[string]func(*shop){"consent": (*shop).checkConsent, "leftovers": (*shop).checkLeftovers}
 	remoting := "--set provision=false --namesrv " + c.nameServer
 	grpc := "--endpoint " + c.endpoint
+
 	for _, state := range states {
 		for name, run := range map[string]neighborRun{
 			"client-go": {args: remoting},
@@ -55,6 +58,7 @@ func checkSharedCluster(t *testing.T, n int, c sharedCluster, states ...string) 
 			checks[state+"-"+name] = func(s *shop) { s.checkApplication(state, run) }
 		}
 	}
+
 	for name, args := range map[string]string{
 		"grpc":        grpc + " --generators 2",
 		"client-grpc": grpc + " --driver client-grpc",
@@ -63,6 +67,7 @@ func checkSharedCluster(t *testing.T, n int, c sharedCluster, states ...string) 
 	} {
 		checks["pop-"+name] = func(s *shop) { s.checkPopIsRefused(args) }
 	}
+
 	harness.RunConcurrently(t, n, checks, func(t *testing.T, check func(*shop)) {
 		if harness.Race() && (strings.HasSuffix(t.Name(), "grpc") || strings.HasSuffix(t.Name(), "client-go")) {
 			t.Skip("the official clients have data races of their own")
@@ -110,12 +115,14 @@ func (s *shop) sendOrder() {
 	order := fmt.Sprint("order ", len(s.orders))
 	ctx, cancel := context.WithTimeout(s.Context(), time.Minute) // a busy machine may exceed the client's default
 	defer cancel()
+
 	_, err := wire.Access{}.Invoke(ctx, s.broker, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(order),
 		Header: &protocol.SendMessageRequestHeader{
 			ProducerGroup: "shop", Topic: s.topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 1,
 			QueueID: int32(len(s.orders) % 2), BornTimestamp: time.Now().UnixMilli(),
 			Properties: string(protocol.AppendProperty(nil, protocol.PropUniqKey, protocol.NewUniqKey())),
 		}})
+
 	s.must(err)
 	s.orders = append(s.orders, order)
 }
@@ -123,6 +130,7 @@ func (s *shop) sendOrder() {
 func (s *shop) startBilling() {
 	client, err := clientgo.New(driver.Options{Addresses: []string{s.nameServer}})
 	s.must(err)
+
 	member, err := client.NewConsumer(s.Context(), driver.ConsumerConfig{
 		Group: s.group, Instance: s.group, Topic: s.topic,
 		Handle: func(r *driver.Received) error {
@@ -130,11 +138,13 @@ func (s *shop) startBilling() {
 			return nil
 		},
 	})
+
 	s.must(err)
 	s.Cleanup(func() {
 		_ = member.Close(context.Background())
 		_ = client.Close()
 	})
+
 	<-member.Ready()
 }
 
@@ -163,29 +173,36 @@ func (s *shop) checkApplication(state string, n neighborRun) {
 	if state == "up" {
 		s.startBilling()
 	}
+
 	run.start(s.T)
+
 	if state == "up" { // the run sees the other member
 		code = 2
 	} else {
 		run.awaitLoad(s.T)
 	}
+
 	if state == "late" {
 		s.startBilling()
 		reason = "the run was stopped because" // of an order or of the new member, whichever it sees first
 	}
+
 	var ended atomic.Bool
 	go func() {
 		run.wait(s.T, code)
 		ended.Store(true)
 	}()
+
 	s.await("the end of the run", func() bool {
 		s.sendOrder()
 		return ended.Load()
 	})
+
 	run.wantStderrLine(s.T, reason)
 	if state == "down" {
 		s.startBilling()
 	}
+
 	for _, order := range s.orders {
 		s.await(order, func() bool {
 			_, billed := s.billed.Load(order)
@@ -280,6 +297,7 @@ func (n *tenant) checkCleanup() {
 	for _, resource := range []string{"Topic:rmqbench-*", "Topic:%DLQ%rmqbench-*", "Group:rmqbench-*"} {
 		entries = append(entries, protocol.PolicyEntryInfo{Resource: resource, Actions: []string{"All"}, Decision: "Allow"})
 	}
+
 	ctx := n.t.Context()
 	policies := []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}}
 	n.must(n.broker().CreateUser(ctx, &protocol.UserInfo{Username: "bench", Password: "hush", UserType: "Normal"}))

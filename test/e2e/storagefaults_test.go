@@ -30,22 +30,26 @@ broker: {flushDiskType: %s, flushIntervalCommitLog: 600000}
 
 func runStorageFault(t *testing.T, profile, fault, flushDiskType string, args ...string) *results.Run {
 	t.Helper()
+
 	c := rmqbench(t,
 		append([]string{"run", "fault.yaml", "--profile", profile, "--driver", "wire", "--out", "one", "--quiet"}, args...)...)
 	if err := os.WriteFile(filepath.Join(c.dir, "fault.yaml"),
 		fmt.Appendf(nil, storageFaultWorkload, fault, flushDiskType), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	c.start(t)
 	_ = c.Wait() // the exit code depends on what the fault has destroyed
 	run := &c.record(t, "one").Run
 	if len(run.Faults) != 1 || run.Events[0].Failed || run.Ledger.Acked == 0 {
 		t.Fatalf("faults %+v, events %+v, ledger %+v", run.Faults, run.Events, run.Ledger)
 	}
+
 	code := 0
 	if run.Faults[0].MissingCount > 0 || hasReason(run, "did not recover") {
 		code = 99
 	}
+
 	c.wantCleanExit(t, code)
 	return run
 }
@@ -57,13 +61,16 @@ func hasReason(run *results.Run, text string) bool {
 // TestPowerCut loses acknowledged messages unless the broker has synced them.
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
+
 	p, _ := profiles.Load("go-single")
 	if why := p.Unsupported("power-cut"); !why.IsZero() {
 		t.Skip(why)
 	}
+
 	for flushDiskType, loses := range map[string]bool{"SYNC_FLUSH": false, "ASYNC_FLUSH": true} {
 		t.Run(flushDiskType, func(t *testing.T) {
 			t.Parallel()
+
 			harness.Attempt(t, func() error {
 				run := runStorageFault(t, "go-single", "{power-cut: all brokers}", flushDiskType)
 				f := run.Faults[0]
@@ -74,6 +81,7 @@ func TestPowerCut(t *testing.T) {
 				if loses && !missing { // the kernel may write back at any time, as when other processes dirty many pages
 					return fmt.Errorf("no message is missing: %+v", f)
 				}
+
 				return nil
 			})
 		})

@@ -25,6 +25,7 @@ import (
 // TestCapturedMessages sends the same files with every driver, and from two generators.
 func TestCapturedMessages(t *testing.T) {
 	t.Parallel()
+
 	const messages = `{"key": "a", "tag": "paid", "properties": {"region": "cn"}, "body": {"id":"1"}}
 {"key": "b", "tag": "new", "bodyBase64": "Uk1RQv8="}`
 	const workload = `
@@ -46,6 +47,7 @@ limits: {lateness: 1m}`
 		} {
 			harness.Must(t, os.WriteFile(filepath.Join(c.dir, name), []byte(text), 0o600))
 		}
+
 		c.run(t, 0)
 		if l := c.record(t, "run").Run.Ledger; l.Acked != 60 || l.Received != 40 || l.Lost+l.Corrupt+l.Foreign != 0 {
 			t.Errorf("%s: %+v, want 60 acknowledged and 40 received", args, l)
@@ -68,23 +70,28 @@ func writeCertificate(t *testing.T, name string) {
 
 func TestClientCertificate(t *testing.T) {
 	t.Parallel()
+
 	trusted := filepath.Join(t.TempDir(), "trusted")
 	stranger := filepath.Join(t.TempDir(), "stranger")
 	writeCertificate(t, trusted)
 	writeCertificate(t, stranger)
+
 	settings := map[string]string{
 		"tls.server.mode": "enforcing", "tls.test.mode.enable": "false", "tls.server.need.client.auth": "require",
 		"tls.server.certPath": trusted + ".pem", "tls.server.keyPath": trusted + ".key", "tls.server.trustCertPath": trusted + ".pem",
 		"tls.client.certPath": trusted + ".pem", "tls.client.keyPath": trusted + ".key",
 	}
+
 	broker := maps.Clone(patientBroker)
 	maps.Copy(broker, settings)
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{NameServer: settings, Broker: broker})
 	harness.Must(t, err)
 	defer cluster.Stop()
+
 	present := func(name string) string {
 		return " --set tls=true --set tlsCert=" + name + ".pem --set tlsKey=" + name + ".key"
 	}
+
 	run := func(args string, code int) *command {
 		c := rmqbench(t,
 			slices.Concat(strings.Fields("run --messages 25 --rate 100KB/s --size 1KB --out run --namesrv "+cluster.NameServer()+" "+args),
@@ -95,6 +102,7 @@ func TestClientCertificate(t *testing.T) {
 	if l := run("--driver wire --generators 2"+present(trusted), 0).record(t, "run").Run.Ledger; l.Received != 25 {
 		t.Errorf("%+v, want 25 received", l)
 	}
+
 	for args, want := range map[string]string{
 		"--driver wire":                     "requires a client certificate",
 		"--driver wire --set tls=true":      "requires a client certificate",
@@ -109,6 +117,7 @@ func TestClientCertificate(t *testing.T) {
 // TestClientOptions checks what reaches the broker when producers collect batches, send one-way and compress small bodies.
 func TestClientOptions(t *testing.T) {
 	t.Parallel()
+
 	const workload = `
 topics: {orders: }
 producers:
@@ -118,16 +127,20 @@ producers:
 consumers: {billing: }
 phases: {load: {duration: 500ms, arrivals: {collector: 100/s, careless: 60/s, packer: 40/s}}, drain: {duration: 1m}}
 limits: {lateness: 1m}`
+
 	for _, name := range []string{"client-go", "wire"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := newEmptySource(t, harness.StartCluster(t, "go-single", patientBroker))
 			s.create(t, "orders", 1, "billing")
+
 			run := s.runText(t, workload, "--driver", name)
 			sends := map[string]results.Operation{}
 			for _, o := range run.Phases[0].Operations {
 				sends[o.Name+" "+o.Group] = o
 			}
+
 			// The first message of each batch waits for four others, which come every 10 ms.
 			if o := sends["send collector"]; o.Count != 50 || o.Sends != 10 || o.Latency.Max < 40_000 {
 				t.Errorf("batches: %+v", o)
@@ -152,12 +165,14 @@ func (s *source) countCompressed(t *testing.T, topic string) (n int) {
 				ConsumerGroup: protocol.ToolsGroup, Topic: topic, QueueOffset: offset, MaxMsgNums: 1,
 				SysFlag: protocol.PullSubscription, Subscription: "*",
 			}))
+
 		harness.Must(t, err)
 		harness.Must(t, protocol.DecodeMessages(response.Body, func(m *protocol.Message) error {
 			n += int(m.SysFlag & protocol.SysFlagCompressed)
 			return nil
 		}))
 	}
+
 	return n
 }
 

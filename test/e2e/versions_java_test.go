@@ -30,6 +30,7 @@ func startVersion(t *testing.T, profile, version string) (*profiles.Profile, pro
 // JVM may time out.
 func runOnColdJava(t *testing.T, code int, text string, args []string) (c *command) {
 	t.Helper()
+
 	harness.Attempt(t, func() error {
 		c = rmqbench(t, args...)
 		c.start(t)
@@ -39,6 +40,7 @@ func runOnColdJava(t *testing.T, code int, text string, args []string) (c *comma
 		if out := c.stdout.String() + c.stderr.String(); !strings.Contains(out, text) {
 			return fmt.Errorf("no %q in %s", text, out)
 		}
+
 		return nil
 	})
 	return c
@@ -47,9 +49,11 @@ func runOnColdJava(t *testing.T, code int, text string, args []string) (c *comma
 // TestVersionsOnJava starts each tested version in another topology, and loads it as an external cluster.
 func TestVersionsOnJava(t *testing.T) {
 	t.Parallel()
+
 	if os.Getenv("ROCKETMQ_HOME") != "" {
 		t.Skip("ROCKETMQ_HOME has only one version")
 	}
+
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"mine.yaml": "{name: mine, kind: java, java: {version: 5.5.0, heap: 1g}, nodes: [{name: n, role: namesrv}, {name: " +
@@ -62,11 +66,13 @@ func TestVersionsOnJava(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for version, profile := range map[string]string{
 		"4.9.7": "java4-master-slave", "5.3.2": "java4-acl", "5.3.3": "java-dledger", "5.5.0": filepath.Join(dir, "mine.yaml"),
 	} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
+
 			p, cluster := startVersion(t, profile, version)
 			external := []string{"--driver", "wire", "--namesrv", cluster.NameServers()[0]}
 			if p.Access.AccessKey != "" {
@@ -76,6 +82,7 @@ func TestVersionsOnJava(t *testing.T) {
 			if version == "4.9.7" {
 				runOnColdJava(t, 2, "4.9.7 has no pop consumers", append([]string{"run", "pop.yaml"}, external...))
 			}
+
 			c := runOnColdJava(t, 0, "external cluster (RocketMQ "+version+")", smoke(append(external, "--out", "one",
 				"--set", "phases.ramp={duration: 100ms, arrivals: 50/s}", "--set", "phases.rush={duration: 500ms, arrivals: 50/s}",
 				"--set", "producers.shop.timeout=1m")...))
@@ -83,12 +90,14 @@ func TestVersionsOnJava(t *testing.T) {
 			if l := run.Ledger; l.Acked+l.UnknownReceived == 0 || l.Lost != 0 {
 				t.Errorf("ledger %+v", l)
 			}
+
 			brokers := 0
 			for _, n := range run.Nodes {
 				if n.Role == profiles.RoleBroker && n.Version == version {
 					brokers++
 				}
 			}
+
 			if brokers != len(p.Nodes)-1 {
 				t.Errorf("%d brokers have the version: %+v", brokers, run.Nodes)
 			}

@@ -40,6 +40,7 @@ var verdictCodes = []int{0, 97, 98, 99}
 func TestGuides(t *testing.T) {
 	pages, err := filepath.Glob("../../docs/guides/*.md")
 	harness.Must(t, err)
+
 	for _, page := range append(pages, "../../docs/start/tutorial.md") {
 		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
 			text, err := os.ReadFile(page)
@@ -83,17 +84,20 @@ func (r *reader) follow(directive, language, text string) {
 	if strings.HasPrefix(directive, "skip, ") || strings.HasPrefix(text, "NAMESRV=") {
 		return
 	}
+
 	if language == "yaml" {
 		if name := fileForm.FindStringSubmatch(text); name != nil {
 			harness.Must(r.t, os.WriteFile(filepath.Join(r.dir, name[1]), []byte(text), 0o644))
 		}
 		return
 	}
+
 	if pattern, ok := strings.CutPrefix(directive, "background until "); ok {
 		r.background = harness.Start(r.t, r.shell(strings.TrimSpace(text)))
 		r.background.Await(pattern)
 		return
 	}
+
 	codes := verdictCodes
 	pattern, interrupts := strings.CutPrefix(directive, "interrupt after ")
 	if directive != "" && !interrupts {
@@ -103,7 +107,9 @@ func (r *reader) follow(directive, language, text string) {
 		}
 		codes = []int{code}
 	}
+
 	r.finish(harness.Start(r.t, r.shell(text)), codes)
+
 	if interrupts {
 		r.background.Await(pattern)
 		harness.Must(r.t, r.background.Process.Signal(os.Interrupt))
@@ -117,6 +123,7 @@ func (r *reader) finish(p *harness.Process, codes []int) {
 	if _, exited := errors.AsType[*exec.ExitError](err); !exited {
 		harness.Must(r.t, err)
 	}
+
 	script := p.Args[len(p.Args)-1]
 	code := p.ProcessState.ExitCode()
 	r.t.Logf("$ %s%s(exit code %d)", script, p.Output, code)

@@ -47,6 +47,7 @@ func startCluster(dir string, p programs) (*cluster, error) {
 	if c.api, err = c.openRelay("admin.kubeconfig", token); err != nil {
 		return nil, err
 	}
+
 	c.node = exec.Command("/proc/self/exe")
 	c.node.Dir = dir
 	c.node.Stderr = os.Stderr
@@ -63,6 +64,7 @@ func startCluster(dir string, p programs) (*cluster, error) {
 	if err := c.node.Start(); err != nil {
 		return nil, fmt.Errorf("cannot create namespaces (a container must be privileged): %w", err)
 	}
+
 	err = poll(func() error {
 		_, err := output(c.kubectl("wait", "node/node", "--for=condition=Ready"))
 		return err
@@ -70,6 +72,7 @@ func startCluster(dir string, p programs) (*cluster, error) {
 	if err != nil {
 		return c, err
 	}
+
 	sandbox, err := sandboxImage(p)
 	if err != nil {
 		return c, err
@@ -120,6 +123,7 @@ func (c *cluster) writeConfiguration(token string) error {
 	if err != nil {
 		return err
 	}
+
 	variables := strings.NewReplacer("$DIR", c.dir, "$PROGRAMS", string(c.programs), "$NODE_IP", nodeIP, "$TOKEN", token)
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -130,6 +134,7 @@ func (c *cluster) writeConfiguration(token string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -139,6 +144,7 @@ func (c *cluster) writeCertificate() error {
 	if err != nil {
 		return err
 	}
+
 	template := &x509.Certificate{
 		NotAfter: time.Now().Add(24 * time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}}, IsCA: true, BasicConstraintsValid: true,
 	}
@@ -147,6 +153,7 @@ func (c *cluster) writeCertificate() error {
 	if err != nil {
 		return err
 	}
+
 	private, err := x509.MarshalECPrivateKey(key)
 	return errors.Join(err,
 		os.WriteFile(c.file("tls.crt"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), 0o600),
@@ -162,11 +169,13 @@ kind: StorageClass
 metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}
 provisioner: kubernetes.io/no-provisioner
 `)
+
 	for i := range n {
 		dir := c.file(fmt.Sprint("volumes/", i))
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return err
 		}
+
 		fmt.Fprintf(&manifests, `---
 apiVersion: v1
 kind: PersistentVolume
@@ -179,6 +188,7 @@ spec:
   nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]}]}}
 `, i, dir)
 	}
+
 	cmd := c.kubectl("create", "--filename", "-")
 	cmd.Stdin = strings.NewReader(manifests.String())
 	_, err := output(cmd)

@@ -22,31 +22,37 @@ func TestCannotStart(t *testing.T) {
 		l.start("run", "steady.yaml")
 		l.expectError(exitUsage, "kubeconfig")
 	})
+
 	t.Run("no rights", func(t *testing.T) {
 		l := newLaptop(t, nobody)
 		l.start("run", "steady.yaml")
 		l.expectError(exitUsage, "jobs.*secrets.*pods/attach")
 	})
+
 	t.Run("no right to delete pods", func(t *testing.T) {
 		l := newLaptop(t, tester)
 		l.start("run", "peak.yaml", "--allow-pod-faults")
 		l.expectError(exitUsage, "may not delete pods.*role-pod-faults")
 	})
+
 	t.Run("pod faults not allowed", func(t *testing.T) {
 		l := newLaptop(t, faultTester)
 		l.start("run", "peak.yaml")
 		l.expectError(exitUsage, "--allow-pod-faults")
 	})
+
 	t.Run("image cannot be pulled", func(t *testing.T) {
 		l := newLaptop(t, tester)
 		l.start("run", "steady.yaml", "--image", "localhost/missing:1")
 		l.expectError(exitFailed, "pull.*localhost/missing:1")
 	})
+
 	t.Run("pending", func(t *testing.T) {
 		l := newLaptop(t, tester)
 		l.start("run", "steady.yaml", "--cpu", fmt.Sprint(nodeCPUs+1), "--start-timeout", "20s")
 		l.expectError(exitFailed, "Insufficient cpu")
 	})
+
 	t.Run("quota", func(t *testing.T) {
 		l := newLaptop(t, tester)
 		kubectl(t, "create", "quota", "pods", "--hard", "pods=1")
@@ -55,12 +61,14 @@ func TestCannotStart(t *testing.T) {
 		l.start("run", "steady.yaml")
 		l.expectError(exitFailed, "exceeded quota")
 	})
+
 	t.Run("version mismatch", func(t *testing.T) {
 		l := newLaptop(t, tester)
 		harness.Must(t, shared.loadImage("localhost/rmqbench:other", otherBuild(t)))
 		l.start("run", "steady.yaml", "--image", "localhost/rmqbench:other")
 		l.expectError(exitUsage, "build both from one commit")
 	})
+
 	t.Run("Ctrl-C while pending", func(t *testing.T) {
 		l := newLaptop(t, tester)
 		l.start("run", "steady.yaml", "--cpu", fmt.Sprint(nodeCPUs+1))
@@ -109,6 +117,7 @@ func TestCutShort(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("rmqbench killed", func(t *testing.T) {
 		l := newLaptop(t, tester)
 		l.start("run", "steady.yaml")

@@ -38,6 +38,7 @@ func buildImage(dir string) (image, error) {
 	if err != nil {
 		return image{}, err
 	}
+
 	im := image{}
 	final := false
 	for line := range strings.Lines(strings.ReplaceAll(string(text), "\\\n", "")) {
@@ -65,10 +66,12 @@ func buildImage(dir string) (image, error) {
 		default:
 			err = errors.New("this test cannot carry out the instruction")
 		}
+
 		if err != nil {
 			return image{}, fmt.Errorf("deploy/Dockerfile: %s %s: %w", instruction, rest, err)
 		}
 	}
+
 	return im, nil
 }
 
@@ -78,6 +81,7 @@ func (im image) archive(name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	config, err := json.Marshal(map[string]any{
 		"os": "linux", "architecture": runtime.GOARCH, "config": im.config,
 		"rootfs": map[string]any{"type": "layers", "diff_ids": []string{fmt.Sprintf("sha256:%x", sha256.Sum256(layer))}},
@@ -85,6 +89,7 @@ func (im image) archive(name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	manifest := fmt.Appendf(nil, `[{"Config": "config.json", "RepoTags": [%q], "Layers": ["layer.tar"]}]`, name)
 	return tarOf(fstest.MapFS{"layer.tar": {Data: layer}, "config.json": {Data: config}, "manifest.json": {Data: manifest}})
 }

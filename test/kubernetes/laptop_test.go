@@ -89,6 +89,7 @@ func (l *laptop) inventory() ([]string, error) {
 			names = append(names, "topic/"+topic)
 		}
 	}
+
 	return names, errors.Join(err, topicsErr)
 }
 
@@ -119,10 +120,12 @@ func (l *laptop) start(command, workload string, args ...string) {
 	l.cmd.Stdout, l.cmd.Stderr = l.create("stdout"), l.create("stderr")
 	l.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	harness.Must(l.t, l.cmd.Start())
+
 	go func() {
 		_ = l.cmd.Wait() // see wait
 		close(l.end)
 	}()
+
 	l.t.Cleanup(func() {
 		_ = l.cmd.Process.Kill()
 		<-l.end
@@ -154,6 +157,7 @@ func (l *laptop) await(what string, condition func() bool) {
 		}
 		return nil
 	})
+
 	if !held {
 		l.t.Fatalf("waited in vain for %s", what)
 	}

@@ -38,6 +38,7 @@ func TestMain(m *testing.M) {
 	} else {
 		err = runTests(m)
 	}
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -48,10 +49,12 @@ func runTests(m *testing.M) error {
 	if os.Geteuid() != 0 {
 		return errors.New(`these tests start a kubelet and containerd, which needs root: sudo env "PATH=$PATH" make test-kubernetes`)
 	}
+
 	programs, err := installPrograms()
 	if err != nil {
 		return err
 	}
+
 	dir, err := os.MkdirTemp("", "kubernetes")
 	if err != nil {
 		return err
@@ -59,6 +62,7 @@ func runTests(m *testing.M) error {
 	if built, err = buildImage(filepath.Join(dir, "image")); err != nil {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
+
 	before, err := hostState()
 	if err != nil {
 		return err
@@ -69,6 +73,7 @@ func runTests(m *testing.M) error {
 	if err == nil && m.Run() != 0 {
 		err = errors.New("a test failed")
 	}
+
 	// The host is checked while the cluster runs, because a leaked mount or route could go away with it.
 	err = errors.Join(err, checkHost(before))
 	if shared != nil {
@@ -77,6 +82,7 @@ func runTests(m *testing.M) error {
 	if err != nil {
 		return fmt.Errorf("%w\nthe cluster's logs and the runs are kept in %s", err, dir)
 	}
+
 	return os.RemoveAll(dir)
 }
 
@@ -88,11 +94,13 @@ func deploy(c *cluster) error {
 	if err := os.CopyFS(c.file("deploy"), os.DirFS(filepath.Join(repository, "deploy"))); err != nil {
 		return err
 	}
+
 	name, tag, _ := strings.Cut(imageName, ":")
 	overlay := fmt.Appendf(nil, "{resources: [refbroker], images: [{name: rmqbench, newName: %s, newTag: %s}]}", name, tag)
 	if err := os.WriteFile(c.file("deploy/kustomization.yaml"), overlay, 0o644); err != nil {
 		return err
 	}
+
 	for _, line := range []string{
 		"create namespace " + namespace,
 		"label namespace " + namespace + " pod-security.kubernetes.io/enforce=restricted",
@@ -110,6 +118,7 @@ func deploy(c *cluster) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -124,11 +133,13 @@ func hostState() ([]string, error) {
 	for name := range kubeletSysctls {
 		settings = append(settings, name)
 	}
+
 	cmd := exec.Command("sh", "-c", `
 		cd /proc/sys && grep -s -H '' "$@" /proc/self/mounts
 		ip -brief link | sed 's/^/link: /'
 		ip route show table all | sed -E 's/ expires [0-9]+sec//; s/^/route: /'
 		find /sys/fs/cgroup -maxdepth 2 -name 'kube*' -o -name k8s.io`, "sh")
+
 	cmd.Args = append(cmd.Args, settings...)
 	state, err := output(cmd)
 	return strings.Split(state, "\n"), err

@@ -77,13 +77,16 @@ func runNode() error {
 		if err != nil {
 			return err
 		}
+
 		cmd := exec.Command(args[0], args[1:]...)
 		cmd.Stdout = log
 		cmd.Stderr = log
 		if err := cmd.Start(); err != nil {
 			return err
 		}
+
 		names[cmd.Process.Pid] = args[0]
+
 		if args[0] == "kube-apiserver" {
 			// The others exit or back off for many seconds if they find no API server.
 			ready := func() error {
@@ -117,9 +120,11 @@ func isolate() error {
 		mount --bind /proc/sys/net /proc/sys/net
 		mount -o remount,bind,ro /proc/sys
 	`)
+
 	for name, value := range kubeletSysctls {
 		fmt.Fprintf(&script, "file=$(mktemp -p /run); echo %s > $file; mount --bind $file /proc/sys/%s\n", value, name)
 	}
+
 	fmt.Fprintf(&script, `
 		cd /sys/devices/system/cpu
 		for i in $(seq 0 %[1]d); do mkdir cpu$i; done
@@ -132,9 +137,11 @@ func isolate() error {
 		ip link set cni0 up
 		ip route add default dev cni0
 	`, nodeCPUs-1, nodeIP)
+
 	if _, err := output(exec.Command("sh", "-ec", script.String())); err != nil {
 		return err
 	}
+
 	// This includes the cgroups, however the host has mounted them.
 	return unix.MountSetattr(unix.AT_FDCWD, "/sys", unix.AT_RECURSIVE, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
 }

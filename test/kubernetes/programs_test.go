@@ -32,6 +32,7 @@ func installPrograms() (programs, error) {
 	if err != nil {
 		return "", err
 	}
+
 	sum := sha256.Sum256(fmt.Append(nil, condaPackages, debianPackages))
 	dir := filepath.Join(cache, "rmqbench", fmt.Sprintf("kubernetes-%x", sum[:4]))
 	complete := filepath.Join(dir, "complete")
@@ -39,11 +40,13 @@ func installPrograms() (programs, error) {
 	if _, err := os.Stat(complete); err == nil {
 		return programs(dir), nil
 	}
+
 	for _, name := range []string{"micromamba", "apt-get", "dpkg-deb"} {
 		if _, err := exec.LookPath(name); err != nil {
 			return "", fmt.Errorf("%s is needed to download Kubernetes from conda-forge and containerd from Debian: %w", name, err)
 		}
 	}
+
 	fmt.Println("downloading Kubernetes into", dir)
 	if err := os.RemoveAll(dir); err != nil {
 		return "", err
@@ -51,16 +54,19 @@ func installPrograms() (programs, error) {
 	if err := os.MkdirAll(debian, 0o755); err != nil {
 		return "", err
 	}
+
 	create := []string{"create", "--yes", "--prefix", filepath.Join(dir, "conda"), "--override-channels", "--channel", "conda-forge"}
 	if _, err := output(exec.Command("micromamba", slices.Concat(create, condaPackages)...)); err != nil {
 		return "", err
 	}
+
 	const unpack = `apt-get download "$@" && for deb in *.deb; do dpkg-deb --extract "$deb" . && rm "$deb" || exit; done`
 	download := exec.Command("sh", slices.Concat([]string{"-c", unpack, "sh"}, debianPackages)...)
 	download.Dir = debian
 	if _, err := output(download); err != nil {
 		return "", fmt.Errorf("%w\nif a package was not found, run apt-get update", err)
 	}
+
 	return programs(dir), os.WriteFile(complete, nil, 0o644)
 }
 

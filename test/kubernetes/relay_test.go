@@ -35,11 +35,13 @@ func (r *relay) serve() {
 
 func (r *relay) forward(in net.Conn) {
 	defer in.Close()
+
 	out, err := net.Dial(r.network, r.address)
 	if err != nil {
 		return
 	}
 	defer out.Close()
+
 	ctx, cancel := context.WithCancel(r.ctx)
 	go r.copy(in, out, cancel)
 	go r.copy(out, in, cancel)

@@ -61,6 +61,7 @@ func TestCapacity(t *testing.T) {
 	if (code != 0 && code != exitInvalid) || len(search.Steps) < 2 {
 		t.Fatalf("exit code %d after %d steps", code, len(search.Steps))
 	}
+
 	hosts := map[string]bool{}
 	for _, step := range search.Steps {
 		record, err := results.Open(l.file("out/" + step.Dir))
@@ -72,6 +73,7 @@ func TestCapacity(t *testing.T) {
 			hosts[g.Host] = true
 		}
 	}
+
 	if len(hosts) != 2 {
 		t.Errorf("%d steps ran in the pods %v, want two pods", len(search.Steps), hosts)
 	}

@@ -41,6 +41,7 @@ func testExisting(f *fixture) {
 		}
 		return err
 	})
+
 	harness.Eventually(f.T, func() error {
 		exists, err := stranger.(driver.Provisioner).CreateGroup(f.Context(), groupOf(group))
 		if !exists && err == nil {
@@ -48,6 +49,7 @@ func testExisting(f *fixture) {
 		}
 		return err
 	})
+
 	if !f.pops() { // see testCloseCommits
 		f.wantLag(group, 1)
 	}
@@ -57,12 +59,14 @@ func testDelete(f *fixture) {
 	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{})
 	admin := f.admin.(driver.Provisioner)
 	f.newProducer(driver.ProducerConfig{}).sendAll("m")
+
 	if f.keepsTopics {
 		if admin.DeleteGroup(f.Context(), group.Group) == nil || admin.DeleteTopic(f.Context(), f.topic) == nil {
 			f.Error("what is left behind must be reported")
 		}
 		return
 	}
+
 	harness.Eventually(f.T, func() error { return admin.DeleteGroup(f.Context(), group.Group) })
 	harness.Eventually(f.T, func() error { return admin.DeleteTopic(f.Context(), f.topic) })
 	recreated := false // a call may time out after it has created the topic
@@ -74,6 +78,7 @@ func testDelete(f *fixture) {
 		}
 		return nil
 	})
+
 	if exists, err := admin.CreateGroup(f.Context(), groupOf(group)); exists || err != nil {
 		f.Errorf("the group is still there (%v)", err)
 	}
@@ -95,6 +100,7 @@ func testPositions(f *fixture) {
 	m := f.join(group)
 	got := m.want(bodies...)
 	m.leave()
+
 	harness.Eventually(f.T, func() error {
 		positions, err := reader.Positions(f.Context(), group.Group, f.topic)
 		for _, r := range got {
@@ -135,6 +141,7 @@ func testDeadLetters(f *fixture) {
 		}
 		return nil
 	})
+
 	dead.want("m")
 }
 
@@ -145,6 +152,7 @@ func testRewind(byTime, online bool) func(*fixture) {
 		if !ok {
 			f.Fatal("the driver declares rewinds, and its admin client has none")
 		}
+
 		f.createTopic(1, driver.TypeNormal)
 		group := f.createGroup(driver.ConsumerConfig{})
 		p := f.newProducer(driver.ProducerConfig{})
@@ -159,6 +167,7 @@ func testRewind(byTime, online bool) func(*fixture) {
 			m.leave()
 			f.awaitEmpty(group)
 		}
+
 		if byTime {
 			harness.Eventually(f.T, func() error { // see createTopic
 				at, found, err := rewinder.Stored(f.Context(), f.topic, queue, third.Offset)
@@ -169,6 +178,7 @@ func testRewind(byTime, online bool) func(*fixture) {
 				return err
 			})
 		}
+
 		before := len(m.all())
 		harness.Eventually(f.T, func() error {
 			offsets, err := rewinder.Rewind(f.Context(), group.Group, f.topic, to, online)
@@ -177,10 +187,12 @@ func testRewind(byTime, online bool) func(*fixture) {
 			}
 			return err
 		})
+
 		if !online {
 			f.join(group).want("c", "d")
 			return
 		}
+
 		p.sendAll("e") // ends a long poll
 		harness.Eventually(f.T, func() error {
 			if got := slices.Sorted(slices.Values(firstDeliveries(m.all()[before:]))); !slices.Equal(got, []string{"c", "d", "e"}) {
@@ -198,6 +210,7 @@ func (f *fixture) awaitEmpty(group driver.ConsumerConfig) {
 	if f.observer == nil {
 		return
 	}
+
 	harness.Eventually(f.T, func() error {
 		if members, err := f.observer.Members(f.Context(), group.Group, f.topic); len(members) > 0 || err != nil {
 			return fmt.Errorf("the group still has the members %q (%w)", members, err)

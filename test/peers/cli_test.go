@@ -87,6 +87,7 @@ func (c *command) run(code int, texts ...string) {
 		slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(output, text) }) {
 		c.t.Fatalf("%v, want exit code %d and %q:\n%s", err, code, texts, output)
 	}
+
 	c.t.Log(output)
 	harness.Eventually(c.t, c.findProcesses)
 	if left, _ := os.ReadDir(filepath.Join(c.Dir, "tmp")); len(left) > 0 {
@@ -99,12 +100,14 @@ func (c *command) wantDelivered(groups int) *results.Run {
 	c.t.Helper()
 	record, err := runner.Open(filepath.Join(c.Dir, "out"))
 	harness.Must(c.t, err)
+
 	all := record.Run.Ledger.Groups
 	for _, g := range all {
 		if g.Expected == 0 || g.Received < g.Expected {
 			c.t.Errorf("group %s received %d of %d", g.Name, g.Received, g.Expected)
 		}
 	}
+
 	if len(all) != groups {
 		c.t.Errorf("the ledger has %d groups, want %d", len(all), groups)
 	}

@@ -53,6 +53,7 @@ func testContent(f *fixture) {
 			},
 		})
 	}
+
 	got := m.want(bodies...)
 	for i, body := range bodies {
 		r := got[body]
@@ -79,13 +80,16 @@ func testConcurrentSends(f *fixture) {
 	for i, body := range bodies {
 		senders.Go(func() { results[i] = p.start(message(body)) })
 	}
+
 	senders.Wait()
 	p.close(harness.Timeout)
+
 	for _, result := range results {
 		if r := result(); r.Outcome != driver.Acked {
 			f.Fatalf("%s: %+v", r.Outcome, r)
 		}
 	}
+
 	m.want(bodies...)
 }
 
@@ -97,6 +101,7 @@ func testGroups(f *fixture) {
 		shared.add(r)
 		return nil
 	}
+
 	first := f.start(pair)
 	second := f.start(pair)
 	other := f.join(f.createGroup(driver.ConsumerConfig{}))
@@ -135,6 +140,7 @@ func testRedelivery(f *fixture) {
 		again.add(r)
 		return nil
 	}
+
 	f.join(group)
 	f.newProducer(driver.ProducerConfig{}).send(&driver.Message{Body: []byte("m"), Queue: -1, Tag: "tag", Key: "key"})
 	if r := again.want("m")["m"]; r.Attempt != 1 || r.Topic != f.topic || r.Tag != "tag" || r.Key != "key" {
@@ -150,6 +156,7 @@ func testHandover(f *fixture) {
 		time.Sleep(100 * time.Millisecond)
 		return errHandler
 	}
+
 	first := f.join(failing)
 	first.want(f.newProducer(driver.ProducerConfig{}).sendAll("m")...)
 	first.leave()
@@ -163,6 +170,7 @@ func testWrongPassword(f *fixture) {
 		err := f.admin.(driver.Pinger).Ping(f.Context())
 		return harness.Expect(errors.Is(err, driver.ErrUnauthenticated), "Ping: %v, want ErrUnauthenticated", err)
 	})
+
 	if p, err := f.tryProducer(driver.ProducerConfig{}); err == nil {
 		if r := p.start(message("m"))(); r.Outcome != driver.Rejected && r.Outcome != driver.Unsent {
 			f.Errorf("%s: %+v", r.Outcome, r)
@@ -173,6 +181,7 @@ func testWrongPassword(f *fixture) {
 // wantLag waits for the lag of a group, if the Admin can tell it.
 func (f *fixture) wantLag(group driver.ConsumerConfig, want int64) {
 	f.Helper()
+
 	if reader, ok := f.admin.(driver.LagReader); ok {
 		harness.Eventually(f.T, func() error {
 			if lag, err := reader.Lag(f.Context(), group.Group, group.Topics()...); err != nil || lag != want {
@@ -207,6 +216,7 @@ func testDeclined(mode driver.Mode) func(*fixture) {
 			declined <- struct{}{}
 			return driver.ErrDeclined
 		}
+
 		first := f.join(declining)
 		f.newProducer(driver.ProducerConfig{}).sendAll("before", "foreign", "after")
 		await(f.T, "the message", declined)
@@ -222,6 +232,7 @@ func testDeclined(mode driver.Mode) func(*fixture) {
 				}
 				return nil
 			}
+
 			return errors.New("the next member has not received the message")
 		})
 	}

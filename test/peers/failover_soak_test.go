@@ -29,6 +29,7 @@ limits: {lateness: 1m, drops: 100%}
 // TestSoakPeerFailover checks that each fault of the leader has a measured outage that ends, and loses nothing.
 func TestSoakPeerFailover(t *testing.T) {
 	requireServers(t)
+
 	for _, profile := range []string{"kafka-3", "rabbitmq-3", "artemis-ha"} {
 		for _, action := range []string{"kill", "stop"} {
 			t.Run(profile+"/"+action, func(t *testing.T) {
@@ -53,13 +54,16 @@ func TestSoakPeerOrphans(t *testing.T) {
 		log, err := os.Create(filepath.Join(c.Dir, "output"))
 		harness.Must(t, err)
 		defer log.Close()
+
 		c.Stdout = log
 		c.Stderr = log
 		harness.Must(t, c.Start())
+
 		harness.Eventually(t, func() error {
 			output, _ := os.ReadFile(log.Name())
 			return harness.Expect(strings.Contains(string(output), "achieved "), "no load: %s", output)
 		})
+
 		harness.Must(t, c.Process.Kill())
 		_ = c.Wait()
 		harness.Eventually(t, c.findProcesses)

@@ -42,6 +42,7 @@ func testOrder(f *fixture) {
 			p.send(&driver.Message{Body: []byte(key + n), Key: key, Queue: int32(queue), FIFO: f.pops()})
 		}
 	}
+
 	var failed atomic.Bool
 	busy := map[string]*atomic.Bool{"a": {}, "b": {}}
 	handled := &inbox{t: f.T}
@@ -50,15 +51,19 @@ func testOrder(f *fixture) {
 			f.Errorf("%s is handled together with another message of its key", r.Body)
 		}
 		defer busy[r.Key].Store(false)
+
 		time.Sleep(time.Millisecond) // in which another message could overtake
 		if string(r.Body) == "a003" && !f.overtakes && !failed.Swap(true) {
 			return errHandler
 		}
+
 		handled.add(r)
 		return nil
 	}
+
 	f.join(group)
 	handled.want(bodies...)
+
 	for key := range busy {
 		got := slices.DeleteFunc(firstDeliveries(handled.all()), func(body string) bool { return !strings.HasPrefix(body, key) })
 		if !slices.IsSorted(got) {
@@ -93,11 +98,13 @@ func testFilter(c driver.ConsumerConfig) func(*fixture) {
 		m := f.join(f.createGroup(c))
 		p := f.newProducer(driver.ProducerConfig{})
 		p.sendAll("plain")
+
 		for _, color := range [][2]string{{"blue", "cold"}, {"redwood", "dark"}, {"red", "warm"}, {"rose", "warm"}} {
 			p.send(&driver.Message{
 				Body: []byte(color[0]), Queue: -1, Tag: color[0], Properties: []driver.Property{{Name: "shade", Value: color[1]}},
 			})
 		}
+
 		m.want("red", "rose")
 		m.leave()
 		m.want("red", "rose")
@@ -111,7 +118,9 @@ func testBatch(f *fixture) {
 	for _, body := range bodies {
 		batch.Batch = append(batch.Batch, driver.Item{Body: []byte(body), Tag: "tag" + body, Key: "key" + body})
 	}
+
 	f.newProducer(driver.ProducerConfig{Batches: true}).send(batch)
+
 	for body, r := range m.want(bodies...) {
 		if r.Tag != "tag"+body || r.Key != "key"+body {
 			f.Errorf("%+v", r)
@@ -126,9 +135,11 @@ func testWholeBatches(f *fixture) {
 	p := f.newProducer(driver.ProducerConfig{Batches: true})
 	p.awaitAck() // the client has its connections now
 	requests := f.relay.watch("producer-")
+
 	for range batches {
 		p.send(&driver.Message{Batch: slices.Repeat([]driver.Item{{Body: []byte("small")}}, 2000)})
 	}
+
 	if n := len(requests()); n != batches {
 		f.Errorf("%d batches took %d requests", batches, n)
 	}
@@ -150,6 +161,7 @@ func testDelay(delay func(*driver.Message)) func(*fixture) {
 			arrivals <- time.Now()
 			return nil
 		}
+
 		f.join(group)
 		p := f.newProducer(driver.ProducerConfig{})
 		m := message("m")
@@ -168,6 +180,7 @@ func testTransactions(f *fixture) {
 	send := func(body string, now, later driver.TxAction) {
 		p.send(&driver.Message{Body: []byte(body), Queue: -1, Transaction: now, Check: later})
 	}
+
 	send("rolled back", driver.TxRollback, driver.TxRollback)
 	send("rolled back later", driver.TxUnknown, driver.TxRollback)
 	send("committed", driver.TxCommit, driver.TxUnknown) // no check would commit it
@@ -190,20 +203,25 @@ func testPriorities(f *fixture) {
 	if f.lacks(workloads.PopMode).IsZero() {
 		c.Mode = driver.Pop // RocketMQ has priorities only there
 	}
+
 	witness := f.createGroup(c)
 	group := f.createGroup(c)
+
 	p := f.newProducer(driver.ProducerConfig{})
 	for _, priority := range []uint8{1, 8, 5} {
 		p.send(&driver.Message{Body: []byte{'0' + priority}, Queue: -1, HasPriority: true, Priority: priority})
 	}
+
 	f.join(witness).want("8", "5", "1") // a message may become readable some time after its acknowledgement
 	group.Threads = 1
+
 	m := f.join(group)
 	for body, r := range m.want("8", "5", "1") {
 		if r.Priority != body[0]-'0' {
 			f.Errorf("sent with priority %s, received with %d", body, r.Priority)
 		}
 	}
+
 	if got := firstDeliveries(m.all()); !slices.Equal(got, []string{"8", "5", "1"}) {
 		f.Errorf("delivered in the order %s", got)
 	}
@@ -211,6 +229,7 @@ func testPriorities(f *fixture) {
 
 func testTopicCount(f *fixture) {
 	f.topicCount = 3
+
 	if limits := f.capabilities.CheckLimits; limits != nil {
 		plan := &workloads.Plan{
 			Topics: []workloads.Topic{{Name: f.topic, Count: 3, Queues: 2}}, Consumers: []workloads.Consumer{{Topic: f.topic, Members: 1}},
@@ -219,12 +238,15 @@ func testTopicCount(f *fixture) {
 			f.Skip(err)
 		}
 	}
+
 	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{})
 	m := f.join(group)
+
 	p := f.newProducer(driver.ProducerConfig{})
 	for i, topic := range group.Topics() {
 		p.send(&driver.Message{Body: []byte(topic), Queue: -1, TopicIndex: int32(i)})
 	}
+
 	for topic, r := range m.want(group.Topics()...) {
 		if r.Topic != topic {
 			f.Errorf("sent to %s, received from %s", topic, r.Topic)

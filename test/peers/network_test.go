@@ -63,6 +63,7 @@ func testNoLinger(f *fixture) {
 		if delay := passed()[0].Sub(m.Called); delay > time.Millisecond {
 			return fmt.Errorf("no message left within a millisecond, the last after %s", delay)
 		}
+
 		return nil
 	})
 }
@@ -78,6 +79,7 @@ func testLostResponse(cut bool) func(*fixture) {
 			p.resends.Store(0)
 			f.relay.set(mute)
 			result := p.start(m)
+
 			if cut {
 				harness.Eventually(f.T, func() error {
 					return harness.Expect(len(passed()) > 0 || p.pending.Load() <= 0, "the message has not left")
@@ -85,10 +87,12 @@ func testLostResponse(cut bool) func(*fixture) {
 				f.relay.set(down)
 				f.relay.set(open)
 			}
+
 			r := result()
 			resends := int(p.resends.Load())
 			f.relay.set(open)
 			p.awaitAck()
+
 			switch n := len(passed()); {
 			case n == 0:
 				return errors.New("the send timed out before it left") // the machine has stalled
@@ -97,6 +101,7 @@ func testLostResponse(cut bool) func(*fixture) {
 			case !r.Outcome.Unknown() && (resends == 0 || !cut):
 				f.Errorf("%s, want an unknown outcome: %+v", r.Outcome, r)
 			}
+
 			return nil
 		})
 	}
@@ -107,11 +112,14 @@ func testFrozen(f *fixture) {
 	f.createTopic(1, driver.TypeNormal)
 	p := f.connectedProducer(2 * harness.Timeout)
 	f.relay.set(frozen)
+
 	var results []func() driver.Result
 	for range 16 {
 		results = append(results, p.start(message(strings.Repeat("x", 512<<10)))) // more in all than sockets hold
 	}
+
 	p.close(100 * time.Millisecond)
+
 	for _, result := range results {
 		if r := result(); r.Outcome != driver.Broken && r.Outcome != driver.Unsent {
 			f.Errorf("%s: %+v", r.Outcome, r)
@@ -130,11 +138,13 @@ func testUnreachable(f *fixture) {
 	if r := p.start(m)(); r.Outcome != driver.Unsent && !r.Outcome.Unknown() {
 		f.Errorf("%s: %+v", r.Outcome, r)
 	}
+
 	f.relay.set(open)
 	harness.Eventually(f.T, func() error {
 		p.start(message("afterwards"))()
 		return harness.Expect(slices.Contains(firstDeliveries(member.all()), "afterwards"), "nothing arrives after the outage")
 	})
+
 	if len(passed()) > 0 {
 		f.Error("the message was sent after its send had failed")
 	}

@@ -45,6 +45,7 @@ func newRelay(t *testing.T) *relay {
 	harness.Must(t, err)
 	r := &relay{Listener: l, clients: map[net.Conn]bool{}}
 	r.changed.L = &r.mu
+
 	go func() {
 		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
 			go r.serve(client)
@@ -62,13 +63,16 @@ func (r *relay) address() string { return r.Addr().String() }
 func (r *relay) set(state linkState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.state = state
+
 	if state == down {
 		for client := range r.clients {
 			_ = client.Close()
 		}
 		clear(r.clients)
 	}
+
 	r.changed.Broadcast()
 }
 
@@ -76,6 +80,7 @@ func (r *relay) set(state linkState) {
 func (r *relay) watch(needle string) func() []time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.needle = []byte(needle)
 	r.found = nil
 	return func() []time.Time {
@@ -99,37 +104,46 @@ func (r *relay) pass(client net.Conn, toServer bool) bool {
 func (r *relay) search(data []byte) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if len(r.needle) == 0 {
 		return nil
 	}
+
 	for range bytes.Count(data, r.needle) {
 		r.found = append(r.found, time.Now())
 	}
+
 	return data[max(0, len(data)-len(r.needle)+1):]
 }
 
 func (r *relay) serve(client net.Conn) {
 	defer client.Close()
+
 	r.mu.Lock()
 	r.clients[client] = r.state != down
 	r.mu.Unlock()
+
 	address := r.server.Load()
 	if address == nil || !r.pass(client, true) {
 		return
 	}
+
 	server, err := net.Dial("tcp", *address)
 	if err != nil {
 		return
 	}
 	defer server.Close()
+
 	stream := client
 	if config := r.tls.Load(); config != nil {
 		stream = tls.Server(client, config)
 	}
+
 	go func() {
 		defer client.Close()
 		r.copy(client, stream, server, false)
 	}()
+
 	r.copy(client, server, stream, true)
 }
 

@@ -74,6 +74,7 @@ var refbrokerSettings = map[string]string{
 // runOnRefbroker runs the suite. newDriver gets the address of the name server or, with viaProxy, of a gRPC proxy.
 func runOnRefbroker(t *testing.T, s subject, viaProxy bool, newDriver func(address, password string) (driver.Driver, error)) {
 	t.Parallel()
+
 	network := &relayedNetwork{t: t}
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: viaProxy, Network: network, Broker: refbrokerSettings})
 	harness.Must(t, err)
@@ -84,14 +85,17 @@ func runOnRefbroker(t *testing.T, s subject, viaProxy bool, newDriver func(addre
 		address = c.Proxy()
 		sendsTo = c.Proxy()
 	}
+
 	r, _ := network.relays.Load(sendsTo)
 	s.relay = r.(*relay)
+
 	if !viaProxy {
 		observer, err := wire.NewObserver(wireOptions(c.NameServer(), password))
 		harness.Must(t, err)
 		t.Cleanup(func() { harness.Must(t, observer.Close()) })
 		s.observer = observer
 	}
+
 	s.connect = func(password string) (driver.Driver, driver.Admin, error) {
 		d, err := newDriver(address, password)
 		if err != nil {
@@ -100,5 +104,6 @@ func runOnRefbroker(t *testing.T, s subject, viaProxy bool, newDriver func(addre
 		admin, err := wire.NewAdmin(wireOptions(c.NameServer(), password))
 		return d, admin, err
 	}
+
 	runSuite(t, &s)
 }

@@ -90,10 +90,13 @@ func TestPeer(t *testing.T) {
 		for _, name := range slices.Sorted(maps.Keys(p.variants)) {
 			t.Run(name, func(t *testing.T) { runSuite(t, p.subject(t, r, p.variants[name])) })
 		}
+
 		if p.system == "kafka" {
 			p.subject(t, r, nil).runCase(t, testCase{"one request for each batch", workloads.Batches, testWholeBatches})
 		}
+
 		t.Run("external", func(t *testing.T) { testExternal(t, p, r) })
+
 		select {
 		case exit := <-server.Exits():
 			t.Errorf("the server has exited: %v\n%s", exit.Err, exit.Last)
@@ -111,11 +114,13 @@ func (p *peer) start(t *testing.T) (*relay, profiles.Cluster) {
 		profile.Java.Heap = smallHeap
 		profile.Java.Options = harness.QuickJVM
 	}
+
 	r := newRelay(t)
 	options := profiles.Options{}
 	if p.settings != nil {
 		options.Overrides = p.settings(r.address())
 	}
+
 	c := harness.StartProfile(t, profile, options)
 	r.server.Store(&c.Nodes()[0].Address)
 	return r, c
@@ -128,6 +133,7 @@ func (p *peer) subject(t *testing.T, r *relay, client map[string]string) *subjec
 	options := driver.Options{System: p.system, Addresses: []string{r.address()}, User: user, Client: client, CompileSQL: compileSQL}
 	capabilities, err := p.describe(options)
 	harness.Must(t, err)
+
 	return &subject{capabilities: capabilities, relay: r, keepsTopics: p.keepsTopics,
 		connect: func(password string) (driver.Driver, driver.Admin, error) {
 			o := options

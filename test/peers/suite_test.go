@@ -55,17 +55,20 @@ func runSuite(t *testing.T, s *subject) {
 	pprof.Do(t.Context(), pprof.Labels("suite", label), func(context.Context) {
 		var all errgroup.Group
 		all.SetLimit(12)
+
 		for _, c := range s.listCases(t) {
 			all.Go(func() error {
 				s.runCase(t, c)
 				return nil
 			})
 		}
+
 		_ = all.Wait()
 		for _, c := range networkCases { // one at a time, because they share the relay
 			s.runCase(t, c)
 		}
 	})
+
 	t.Run("no goroutine is left", func(t *testing.T) {
 		harness.Eventually(t, func() error { return findGoroutines(label, s.daemons) })
 	})
@@ -90,6 +93,7 @@ func findGoroutines(label string, daemons []string) error {
 	if err := pprof.Lookup("goroutine").WriteTo(&profile, 1); err != nil {
 		return err
 	}
+
 	for stack := range strings.SplitSeq(profile.String(), "\n\n") {
 		if strings.Contains(stack, `"`+label+`"`) && !slices.ContainsFunc(daemons, func(d string) bool {
 			return strings.Contains(stack, d)
@@ -97,6 +101,7 @@ func findGoroutines(label string, daemons []string) error {
 			return fmt.Errorf("still running: %s", stack)
 		}
 	}
+
 	return nil
 }
 
@@ -167,6 +172,7 @@ func (f *fixture) createTopic(queues int, accepts driver.MessageType) {
 		created = append(created, more...)
 		return err
 	})
+
 	slices.Sort(created)
 	if !slices.Equal(slices.Compact(created), topics) {
 		f.Fatalf("created %q of %q", created, topics)
@@ -185,6 +191,7 @@ func (f *fixture) createGroup(c driver.ConsumerConfig) driver.ConsumerConfig {
 	if c.Tags == "" && c.SQL == "" {
 		c.Tags = "*"
 	}
+
 	harness.Eventually(f.T, func() error {
 		c.Group = nextName("group")
 		exists, err := f.admin.(driver.Provisioner).CreateGroup(f.Context(), groupOf(c))
@@ -246,6 +253,7 @@ func (f *fixture) tryProducer(c driver.ProducerConfig) (_ *producer, err error) 
 	if c.Timeout == 0 {
 		c.Timeout = harness.Timeout
 	}
+
 	c.Resend = func(*driver.Message, driver.Result) { p.resends.Add(1) }
 	c.Done = func(m *driver.Message, r driver.Result) {
 		call := m.Token.(*call)
@@ -256,9 +264,11 @@ func (f *fixture) tryProducer(c driver.ProducerConfig) (_ *producer, err error) 
 		p.pending.Add(-1)
 		call.result <- r
 	}
+
 	if p.Producer, err = f.driver.NewProducer(f.Context(), c); err != nil {
 		return nil, err
 	}
+
 	f.Cleanup(func() { p.close(harness.Timeout) })
 	return p, nil
 }
@@ -267,6 +277,7 @@ func (p *producer) close(patience time.Duration) {
 	p.closeProducer.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
+
 		closed := make(chan error, 1)
 		go func() { closed <- p.Close(ctx) }()
 		if err := await(p.f.T, "Close", closed); err != nil && ctx.Err() == nil {
@@ -289,6 +300,7 @@ func (p *producer) start(m *driver.Message) func() driver.Result {
 	m.Called = time.Now()
 	p.pending.Add(1)
 	p.Send(m)
+
 	return func() driver.Result {
 		p.f.Helper()
 		return await(p.f.T, "Done", c.result)
@@ -353,6 +365,7 @@ func (in *inbox) want(bodies ...string) map[string]driver.Received {
 				in.t.Fatalf("received %.40q, want only %.40q", r.Body, bodies)
 			}
 		}
+
 		if len(first) < len(bodies) {
 			return fmt.Errorf("received %.40q, want %.40q", slices.Sorted(maps.Keys(first)), bodies)
 		}
@@ -380,13 +393,16 @@ func (f *fixture) start(c driver.ConsumerConfig) *member {
 		}
 		return nil
 	}
+
 	if f.pops() || c.Mode == driver.Pop {
 		c.Invisible = 10 * time.Second // the least that proxies accept
 	}
+
 	harness.Eventually(f.T, func() (err error) {
 		m.Consumer, err = f.driver.NewConsumer(f.Context(), c)
 		return err
 	})
+
 	m.leave = sync.OnceFunc(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), harness.Timeout)
 		defer cancel()
@@ -394,6 +410,7 @@ func (f *fixture) start(c driver.ConsumerConfig) *member {
 			f.Errorf("Close: %v", err)
 		}
 	})
+
 	f.Cleanup(m.leave)
 	return m
 }

@@ -27,6 +27,7 @@ func (s *scenario) expected(b *groundTruth) results.Ledger {
 		}
 		return 0
 	}
+
 	sends := int64(b.Sends)
 	l := results.Ledger{
 		Sent:       sends,
@@ -36,6 +37,7 @@ func (s *scenario) expected(b *groundTruth) results.Ledger {
 		Duplicated: n(duplicate),
 		Corrupt:    n(corrupt),
 	}
+
 	l.Acked = sends - l.Failed - l.Unknown
 	if s.op != results.OpSend { // else nobody consumes
 		l.Received = sends - l.Failed - l.Lost
@@ -43,6 +45,7 @@ func (s *scenario) expected(b *groundTruth) results.Ledger {
 	if s.fault.anomaly == swap {
 		l.OutOfOrder = int64(len(b.Reordered))
 	}
+
 	l.UnknownReceived = l.Unknown
 	l.Resent = int64(b.Resends)
 	if s.fault.anomaly == loseAck { // every attempt is stored
@@ -51,6 +54,7 @@ func (s *scenario) expected(b *groundTruth) results.Ledger {
 	if s.fault.anomaly == shift && s.fault.shift < 0 {
 		l.Early = n(shift)
 	}
+
 	return l
 }
 
@@ -94,6 +98,7 @@ func (s *scenario) diffCounts(r *report) (out []string) {
 			out = append(out, fmt.Sprintf("%s: reported %d, planted %d", c.name, c.got, c.want))
 		}
 	}
+
 	out = append(out, s.diffViolations(r)...)
 	out = append(out, s.diffConsistency(r)...)
 	return append(out, s.diffRejections(r)...)
@@ -110,26 +115,31 @@ func (s *scenario) diffRejections(r *report) []string {
 	if r.overGRPC() {
 		code = int32(v2.Code_TOO_MANY_REQUESTS)
 	}
+
 	byProxy := s.fault.anomaly == loseAck && len(r.run.Rejections) == 1 && r.run.Rejections[0].Code == int32(v2.Code_PROXY_TIMEOUT)
 	if (planted == 0 && len(r.run.Rejections) == 0) || byProxy { // a proxy may notice the timeout before the client does
 		return nil
 	}
+
 	if len(r.run.Rejections) != 1 {
 		return []string{
 			fmt.Sprintf("%d kinds of rejections, %d rejections planted: %+v", len(r.run.Rejections), planted, r.run.Rejections),
 		}
 	}
+
 	got := r.run.Rejections[0]
 	first := time.Duration(got.First) * time.Millisecond
 	last := time.Duration(got.Last) * time.Millisecond
 	if got.Code != code || got.Kind != rejectionKind || got.Remark != rejectionRemark || got.Count != planted {
 		return []string{fmt.Sprintf("rejections: reported %+v, planted %d of code %d, %s", got, planted, code, rejectionRemark)}
 	}
+
 	if (first-r.truth.First).Abs() > rejectionSlack || (last-r.truth.Last).Abs() > rejectionSlack {
 		return []string{
 			fmt.Sprintf("rejections: reported from %s to %s, planted from %s to %s", first, last, r.truth.First, r.truth.Last),
 		}
 	}
+
 	return nil
 }
 
@@ -146,6 +156,7 @@ func (s *scenario) diffViolations(r *report) (out []string) {
 		}
 		named = append(named, message{v.Producer, v.Sequence})
 	}
+
 	want := sorted(s.violators(&r.truth))
 	if len(want) > results.MaxViolations {
 		want = slices.DeleteFunc(want, func(m message) bool { return !slices.Contains(named, m) })
@@ -153,6 +164,7 @@ func (s *scenario) diffViolations(r *report) (out []string) {
 			out = append(out, fmt.Sprintf("%s: only %d of those planted are named", s.kind, len(want)))
 		}
 	}
+
 	if !slices.Equal(sorted(named), want) {
 		out = append(out, fmt.Sprintf("%s: named %v, planted %v", s.kind, sorted(named), want))
 	}
@@ -169,6 +181,7 @@ func (s *scenario) diffLatencies(r *report, noise time.Duration) (out []string) 
 	if intended.P50 == nil {
 		return []string{"there is no median"}
 	}
+
 	base := time.Duration(*intended.P50) * time.Microsecond
 	for _, f := range s.percentiles {
 		got := intended.At(f.name)
@@ -178,6 +191,7 @@ func (s *scenario) diffLatencies(r *report, noise time.Duration) (out []string) 
 			out = append(out, fmt.Sprintf("%s: reported %s, calculated %s (median %s, noise %s)", f.name, d, f.want, base, noise))
 		}
 	}
+
 	return out
 }
 
@@ -224,6 +238,7 @@ func (q *queue) findAnomalies(found map[string][]position) {
 			slices.SortFunc(found[check], position.compare)
 		}
 	}
+
 	holder := map[int64]message{}
 	for _, e := range slices.Concat(q.history.acked, q.history.served) {
 		if other, ok := holder[e.offset]; ok && other != e.id {
@@ -231,6 +246,7 @@ func (q *queue) findAnomalies(found map[string][]position) {
 		}
 		holder[e.offset] = e.id
 	}
+
 	servedAt := map[message][]int64{}
 	previous, next := int64(-1), int64(0)
 	for _, e := range q.history.served {
@@ -238,15 +254,19 @@ func (q *queue) findAnomalies(found map[string][]position) {
 		if e.offset <= previous {
 			add(results.KindBackwardStep, e.offset)
 		}
+
 		for ; next < e.offset; next++ {
 			add(results.KindSkippedOffset, next)
 		}
+
 		if q.slots[e.offset].lost {
 			add(results.KindDisappeared, e.offset)
 		}
+
 		previous = e.offset
 		next = max(next, e.offset+1)
 	}
+
 	for _, e := range q.history.acked {
 		if at := servedAt[e.id]; len(at) > 0 && !slices.Contains(at, e.offset) {
 			add(results.KindOffsetMismatch, at[0])
@@ -262,6 +282,7 @@ func (s *scenario) canCheck(check string, r *report) bool {
 	if r.overGRPC() && check != results.KindDisappeared { // acknowledgements name no queue, and consumers pop
 		return consumed && check == results.KindOffsetConflict
 	}
+
 	switch check {
 	case results.KindOffsetConflict:
 		return consumed || !delayed
@@ -274,6 +295,7 @@ func (s *scenario) canCheck(check string, r *report) bool {
 		hasConflicts := !r.overGRPC() && len(r.truth.Anomalies[results.KindOffsetConflict]) > 0
 		return consumed && (hasThreshold || hasConflicts || s.fault.anomaly == lose) // each causes a read-back
 	}
+
 	return consumed
 }
 
@@ -287,9 +309,11 @@ func (s *scenario) diffConsistency(r *report) (out []string) {
 				return slices.Contains(r.truth.Anomalies[results.KindBackwardStep], p)
 			})
 		}
+
 		if check == results.KindOffsetConflict && r.overGRPC() { // each planted conflict involves an acknowledgement
 			want = nil
 		}
+
 		switch named := r.named(check); {
 		case (got != nil) != s.canCheck(check, r):
 			out = append(out, fmt.Sprintf("%s: checked is %t, want the opposite", check, got != nil))
@@ -300,6 +324,7 @@ func (s *scenario) diffConsistency(r *report) (out []string) {
 			out = append(out, fmt.Sprintf("%s: named %v, planted %v", check, named, want))
 		}
 	}
+
 	return out
 }
 
@@ -325,5 +350,6 @@ func (s *scenario) consistencyCells(r *report) []string {
 			cells[2] = "exact"
 		}
 	}
+
 	return cells
 }

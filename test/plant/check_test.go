@@ -17,6 +17,7 @@ func (s *scenario) correctReport() *report {
 	for i := range int64(10) {
 		b.plant(message{0, 10 * i}, time.Second)
 	}
+
 	b.Reordered = b.Planted
 	r := &report{run: &results.Run{Ledger: s.expected(&b)}, truth: b}
 	r.driver = wire.Name
@@ -27,23 +28,27 @@ func (s *scenario) correctReport() *report {
 	if s.fault.anomaly == lose { // the run reads back
 		r.run.Ledger.Disappeared = new(int64)
 	}
+
 	if s.kind != "" {
 		for _, m := range b.Planted {
 			r.run.Ledger.Violations = append(r.run.Ledger.Violations,
 				results.Violation{Kind: s.kind, Producer: m.Producer, Sequence: m.Sequence})
 		}
 	}
+
 	if s.fault.anomaly == reject {
 		r.run.Rejections = []results.Rejection{
 			{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1000, Last: 1000},
 		}
 	}
+
 	return r
 }
 
 // TestDifferencesAreSeen: a report that is right passes, and no wrong one does.
 func TestDifferencesAreSeen(t *testing.T) {
 	t.Parallel()
+
 	lies := map[string]func(*results.Ledger){
 		"acked":           func(l *results.Ledger) { l.Acked-- },
 		"lost":            func(l *results.Ledger) { l.Lost++ },
@@ -59,10 +64,12 @@ func TestDifferencesAreSeen(t *testing.T) {
 			l.Violations = append(l.Violations, results.Violation{Kind: "foreign"})
 		},
 	}
+
 	for _, s := range countScenarios() {
 		if diffs := s.diffCounts(s.correctReport()); len(diffs) > 0 {
 			t.Errorf("%s: the truth is called wrong: %v", s.name, diffs)
 		}
+
 		for what, lie := range lies {
 			r := s.correctReport()
 			lie(&r.run.Ledger)
@@ -70,9 +77,11 @@ func TestDifferencesAreSeen(t *testing.T) {
 				t.Errorf("%s: a wrong count of %s was found as %v", s.name, what, diffs)
 			}
 		}
+
 		if s.kind == "" {
 			continue
 		}
+
 		r := s.correctReport()
 		r.run.Ledger.Violations[3].Sequence++
 		if diffs := s.diffCounts(r); len(diffs) != 1 || !strings.Contains(diffs[0], "named") {
@@ -84,6 +93,7 @@ func TestDifferencesAreSeen(t *testing.T) {
 // TestOnlyTheFirstAreNamed: beyond a hundred the names need only be true.
 func TestOnlyTheFirstAreNamed(t *testing.T) {
 	t.Parallel()
+
 	s := scenario{kind: "lost", fault: fault{anomaly: lose}}
 	r := &report{run: &results.Run{}}
 	for i := range int64(150) {
@@ -92,13 +102,16 @@ func TestOnlyTheFirstAreNamed(t *testing.T) {
 			r.run.Ledger.Violations = append(r.run.Ledger.Violations, results.Violation{Kind: "lost", Sequence: i})
 		}
 	}
+
 	if diffs := s.diffViolations(r); len(diffs) > 0 {
 		t.Errorf("true names are called wrong: %v", diffs)
 	}
+
 	r.run.Ledger.Violations[7].Sequence = 1000
 	if diffs := s.diffViolations(r); len(diffs) == 0 {
 		t.Error("a false name was not found")
 	}
+
 	r.run.Ledger.Violations = r.run.Ledger.Violations[:20]
 	if diffs := s.diffViolations(r); len(diffs) == 0 {
 		t.Error("eighty names too few were not found")
@@ -107,6 +120,7 @@ func TestOnlyTheFirstAreNamed(t *testing.T) {
 
 func TestNear(t *testing.T) {
 	t.Parallel()
+
 	const base = time.Millisecond
 	for _, c := range []struct {
 		got, want time.Duration
@@ -123,6 +137,7 @@ func TestNear(t *testing.T) {
 
 func TestRejectionsAreCompared(t *testing.T) {
 	t.Parallel()
+
 	s := scenario{fault: fault{anomaly: reject}}
 	right := results.Rejection{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1010, Last: 1090}
 	for name, c := range map[string]struct {
@@ -143,6 +158,7 @@ func TestRejectionsAreCompared(t *testing.T) {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
+
 	r := s.correctReport()
 	r.run.Rejections = nil
 	if len(s.diffRejections(r)) == 0 {

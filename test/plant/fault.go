@@ -36,10 +36,12 @@ type pendingSwap struct {
 func (t *target) send(r *remoting.Request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	now := time.Now()
 	if t.firstSend.IsZero() {
 		t.firstSend = now
 	}
+
 	w := &pendingSend{r: r, at: now.Sub(t.firstSend)}
 	var hold time.Duration
 	if t.fault.hold != nil {
@@ -49,6 +51,7 @@ func (t *target) send(r *remoting.Request) {
 		t.process(w)
 		return
 	}
+
 	w.releaseAt = now.Add(hold)
 	t.heldSends = append(t.heldSends, w)
 	if len(t.heldSends) == 1 {
@@ -138,6 +141,7 @@ func (t *target) store(q *queue, m protocol.Message) int64 {
 	if s == nil {
 		return q.append(m)
 	}
+
 	delete(t.swaps, key)
 	offset := q.reserve()
 	q.fill(s.offset, m, false)
@@ -191,6 +195,7 @@ func (t *target) applyFault(w *pendingSend, q *queue, m protocol.Message, id mes
 			return // not delayed, so nothing was planted
 		}
 	}
+
 	t.truth.plant(id, w.at)
 }
 
@@ -223,13 +228,16 @@ func (t *target) postpone(w *pendingSend, q *queue, m protocol.Message, miss tim
 	if !delayed {
 		return false
 	}
+
 	t.truth.Delayed++
 	w.replyUnrecorded(q, int64(t.truth.Delayed-1)) // its offset in the schedule topic
+
 	for _, name := range []string{
 		protocol.PropDelay, protocol.PropTimerDeliverMs, protocol.PropTimerDelayMs, protocol.PropTimerDelaySec,
 	} {
 		m.Properties = protocol.RemoveProperty(m.Properties, name)
 	}
+
 	t.after(due+miss, func() { t.store(q, m) })
 	return true
 }
@@ -250,6 +258,7 @@ func dueIn(properties string, now time.Time) (due time.Duration, delayed bool) {
 	if d := time.Duration(value(protocol.PropTimerDelayMs)) * time.Millisecond; d > 0 {
 		return d, true
 	}
+
 	d := time.Duration(value(protocol.PropTimerDelaySec)) * time.Second
 	return d, d > 0
 }

@@ -37,6 +37,7 @@ func (o outage) Roles(context.Context) (*profiles.Roles, error) {
 func (o outage) Fault(context.Context, faults.Fault) (load.Effect, error) {
 	o.t.mu.Lock()
 	defer o.t.mu.Unlock()
+
 	slots := o.t.queue(topicName, 1).slots
 	for i := max(0, len(slots)-goneMessages); i < len(slots); i++ {
 		if id, ok := messageOf(slots[i].Body); ok {
@@ -44,8 +45,10 @@ func (o outage) Fault(context.Context, faults.Fault) (load.Effect, error) {
 			o.gone[id] = int64(i)
 		}
 	}
+
 	at := time.Now()
 	o.t.isClosed = func(topic string, _ int32) bool { return topic == topicName && time.Since(at) < planted }
+
 	return load.Effect{At: at, Over: func(context.Context) error {
 		time.Sleep(time.Until(at.Add(planted)))
 		return nil
@@ -56,6 +59,7 @@ func (o outage) Fault(context.Context, faults.Fault) (load.Effect, error) {
 // record has just that, for senders and for consumers, and names what was lost.
 func TestOutageOfAFault(t *testing.T) {
 	t.Parallel()
+
 	eachDriver(t, func(t *testing.T, name string) {
 		expectExact(t, timedAttempts, func() ([]string, time.Duration) {
 			f, diffs, wait := runOutage(t, name)
@@ -76,14 +80,17 @@ func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait
 		}
 		p.Phases[1].Duration = 10 * time.Second
 	}}
+
 	rig, err := startRig(fault{}, name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer rig.Close()
+
 	target := rig.target
 	o := outage{target, map[message]int64{}}
 	stopMeter := startStallMeter()
+
 	r, err := load.Run(t.Context(), load.Config{
 		Plan: s.plan(), Driver: rig.driver, Admin: rig.admin, Log: quiet, RunID: fmt.Sprintf("outage-%s-%d", name,
 			time.Now().UnixNano()), Faults: o,
@@ -91,6 +98,7 @@ func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait
 			return []profiles.Node{{Name: "one", Role: profiles.RoleBroker, Address: target.addr, PID: os.Getpid()}}
 		},
 	})
+
 	wait = stopMeter()
 	if err != nil {
 		t.Fatal(err)
@@ -98,12 +106,14 @@ func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait
 	if len(r.Faults) != 1 || r.Faults[0].Node != "one" || r.Faults[0].Role != "master" {
 		t.Fatalf("faults %+v, events %+v", r.Faults, r.Events)
 	}
+
 	f = r.Faults[0]
 	for _, m := range f.Missing {
 		if offset, ok := o.gone[message{m.Producer, m.Sequence}]; !ok || m.Broker != brokerName || m.Queue != 1 || m.Offset != offset {
 			diffs = append(diffs, fmt.Sprintf("missing %+v, lost %v", m, o.gone))
 		}
 	}
+
 	if f.MissingCount != goneMessages || len(f.Missing) != goneMessages {
 		diffs = append(diffs, fmt.Sprintf("%d messages missing, lost %v; %v", f.MissingCount, o.gone, f.Notes))
 	}

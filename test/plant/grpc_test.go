@@ -43,6 +43,7 @@ func TestFindsWhatWasPlantedOverGRPC(t *testing.T) {
 			s.fault.last = 83
 			s.fault.every = 7
 		}
+
 		for _, name := range grpcDrivers {
 			if harness.Race() && name == clientgrpc.Name {
 				continue // the official client has data races of its own
@@ -50,6 +51,7 @@ func TestFindsWhatWasPlantedOverGRPC(t *testing.T) {
 			runs.Go(func() { t.Run(s.name+"/"+name, func(t *testing.T) { s.testOverGRPC(t, name) }) })
 		}
 	}
+
 	runs.Wait()
 }
 
@@ -60,6 +62,7 @@ func (s *scenario) testOverGRPC(t *testing.T, name string) {
 		if stall := stopMeter(); err != nil { // the official client's first requests time out after 3 s
 			return []string{err.Error()}, stall
 		}
+
 		diffs := s.diffCounts(r)
 		stall := r.stall
 		if s.op != "" {
@@ -70,6 +73,7 @@ func (s *scenario) testOverGRPC(t *testing.T, name string) {
 				diffs = append(diffs, "too little was planted")
 			}
 		}
+
 		wantResends := 0
 		if name == clientgrpc.Name && (s.fault.anomaly == reject || s.fault.anomaly == loseAck) {
 			wantResends = 2 * len(r.truth.Planted)
@@ -77,6 +81,7 @@ func (s *scenario) testOverGRPC(t *testing.T, name string) {
 		if r.truth.Resends != wantResends {
 			diffs = append(diffs, fmt.Sprintf("the target got %d resends, want %d", r.truth.Resends, wantResends))
 		}
+
 		return diffs, stall
 	})
 }

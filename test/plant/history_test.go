@@ -28,6 +28,7 @@ func TestFindsInconsistentOffsets(t *testing.T) {
 			runs.Go(func() { t.Run(s.name+"/"+name, func(t *testing.T) { s.testConsistency(t, name) }) })
 		}
 	}
+
 	runs.Wait()
 }
 
@@ -38,24 +39,28 @@ func (s *scenario) testConsistency(t *testing.T, name string) {
 		if r, err = s.run(t.Context(), name); err != nil {
 			t.Fatal(err)
 		}
+
 		diffs := s.diffCounts(r)
 		if n := len(r.truth.Anomalies[s.check]); n < 10 {
 			diffs = append(diffs, fmt.Sprintf("%d anomalies in the history, of %d planted", n, len(r.truth.Planted)))
 		}
 		return diffs, r.stall
 	})
+
 	planted := len(r.truth.Anomalies[s.check])
 	want := results.Threshold{Expression: s.check + " == 0", Actual: fmt.Sprint(planted)}
 	if !s.canCheck(s.check, r) {
 		want.Actual = "not measured"
 		want.Open = true
 	}
+
 	isWanted := func(got results.Threshold) bool {
 		return got.Expression == want.Expression && got.Actual == want.Actual && got.State() == want.State()
 	}
 	if !slices.ContainsFunc(r.run.Thresholds, isWanted) {
 		t.Errorf("thresholds %+v, want %+v", r.run.Thresholds, want)
 	}
+
 	reason := fmt.Sprintf("%s is %d;", s.check, planted)
 	if got := strings.Contains(strings.Join(r.run.Verdict.Reasons, "\n"), reason); got == want.Open {
 		t.Errorf("the verdict has %q: %t; %q", reason, got, r.run.Verdict.Reasons)

@@ -30,6 +30,7 @@ func main() {
 	short := flag.Bool("short", false, "run half as long, with half the rate")
 	flag.Parse()
 	slog.SetDefault(slog.New(slog.DiscardHandler))
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	diffs, err := compareDrivers(ctx, remotingDrivers, *short, *markdown)
 	if err == nil {
@@ -37,14 +38,17 @@ func main() {
 		more, err = compareDrivers(ctx, grpcDrivers, *short, *markdown)
 		diffs = append(diffs, more...)
 	}
+
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "plant:", err)
 		os.Exit(1)
 	}
+
 	for _, w := range diffs {
 		fmt.Fprintln(os.Stderr, "differs:", w)
 	}
+
 	if len(diffs) > 0 {
 		os.Exit(1)
 	}
@@ -69,17 +73,21 @@ func compareDrivers(ctx context.Context, drivers []string, short, markdown bool)
 		if err != nil {
 			return nil, err
 		}
+
 		if s.op != "" {
 			times = append(times, rows...)
 		} else {
 			counts = append(counts, rows...)
 		}
+
 		diffs = append(diffs, differs...)
 	}
+
 	format := compare.Table.Text
 	if markdown {
 		format = compare.Table.Markdown
 	}
+
 	_, err = fmt.Printf("%s\n%s\n", format(times), format(counts))
 	return diffs, err
 }
@@ -91,15 +99,19 @@ func (s *scenario) rows(ctx context.Context, drivers []string) (rows [][]string,
 	if s.op != "" {
 		tries = timeTries
 	}
+
 	for _, name := range drivers {
 		r, err := s.quietest(ctx, name, tries)
 		if err != nil {
 			return nil, nil, err
 		}
+
 		fmt.Fprintf(os.Stderr, "%s, %s: longest stall of the machine: %s\n", s.name, name, r.stall)
+
 		for _, w := range s.diff(r) {
 			diffs = append(diffs, fmt.Sprintf("%s, %s: %s", s.name, name, w))
 		}
+
 		if s.check != "" {
 			rows[0] = append(rows[0], s.consistencyCells(r)...)
 			continue
@@ -108,12 +120,15 @@ func (s *scenario) rows(ctx context.Context, drivers []string) (rows [][]string,
 			rows[0] = append(rows[0], s.plantedCell(&r.truth), fmt.Sprint(s.count(&r.run.Ledger)), s.namedCell(r))
 			continue
 		}
+
 		intended, call, err := r.latencies(s.op)
 		if err != nil {
 			return nil, nil, err
 		}
+
 		s.addCells(rows, intended, call)
 	}
+
 	if s.op == "" {
 		return rows, diffs, nil
 	}
@@ -125,10 +140,12 @@ func (s *scenario) leadingCells() [][]string {
 	if s.op == "" {
 		return [][]string{{s.name, s.planted}}
 	}
+
 	rows := make([][]string, len(s.percentiles))
 	for i, f := range s.percentiles {
 		rows[i] = []string{"", f.name, millis(f.want)}
 	}
+
 	rows[0][0] = s.name + ": " + s.planted
 	return rows
 }
@@ -144,8 +161,10 @@ func (s *scenario) addClosed(ctx context.Context, drivers []string, rows [][]str
 				return err
 			}
 		}
+
 		s.addCells(rows, l)
 	}
+
 	return nil
 }
 

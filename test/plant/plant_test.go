@@ -28,11 +28,13 @@ const (
 // A run during which the machine stalled is no attempt.
 func expectExact(t *testing.T, attempts int, measure func() (diffs []string, stall time.Duration)) {
 	t.Helper()
+
 	for stalled := 0; ; {
 		diffs, stall := measure()
 		if len(diffs) == 0 {
 			return
 		}
+
 		if stall >= stallLimit && stalled < maxStalled {
 			stalled++
 		} else {
@@ -42,6 +44,7 @@ func expectExact(t *testing.T, attempts int, measure func() (diffs []string, sta
 				return
 			}
 		}
+
 		t.Logf("repeating the run (longest stall %s): %v", stall, diffs)
 	}
 }
@@ -90,15 +93,18 @@ const crowded = 10 * time.Millisecond
 // runUncrowded repeats s while the machine is overloaded, as long as the test's deadline allows.
 func (s *scenario) runUncrowded(t *testing.T, name string) *report {
 	t.Helper()
+
 	for {
 		r, err := s.run(t.Context(), name)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		median := r.median()
 		if deadline, limited := t.Deadline(); median < crowded || (limited && time.Until(deadline) < 2*time.Minute) {
 			return r
 		}
+
 		t.Logf("run again: half of the sends took %s or more", median)
 	}
 }
@@ -109,6 +115,7 @@ func (s *scenario) testCounts(t *testing.T, name string) {
 		r = s.runUncrowded(t, name)
 		return s.diffCounts(r), max(r.stall, r.slowest())
 	})
+
 	if t.Failed() {
 		t.Logf("errors: %v", r.errors())
 	}
@@ -127,6 +134,7 @@ func (s *scenario) testSwaps(t *testing.T, r *report) {
 	for _, m := range r.truth.Reordered {
 		late[m] = true
 	}
+
 	var undone []message
 	for _, m := range r.truth.Planted {
 		if !late[m] {
@@ -134,6 +142,7 @@ func (s *scenario) testSwaps(t *testing.T, r *report) {
 		}
 		delete(late, m)
 	}
+
 	if len(undone) > len(late) {
 		t.Errorf("swapped and in order: %v; the client reordered %d", undone, len(late))
 	}
@@ -167,6 +176,7 @@ func (s *scenario) checkLatencies(t *testing.T, name string, waits time.Duration
 		if len(diffs) > 0 && r.stall < stallLimit {
 			t.Fatal(strings.Join(diffs, "\n"))
 		}
+
 		return append(diffs, s.diffLatencies(r, waits*r.stall)...), r.stall
 	})
 }
@@ -175,6 +185,7 @@ func (s *scenario) checkLatencies(t *testing.T, name string, waits time.Duration
 // those that come too early are counted.
 func TestDelays(t *testing.T) {
 	t.Parallel()
+
 	for _, s := range delayScenarios() {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
@@ -202,26 +213,31 @@ func (s *scenario) testEarly(t *testing.T, name string) {
 // A target that rejects one send in twenty has no p99, and fails any limit on it.
 func TestRejectedRankLast(t *testing.T) {
 	t.Parallel()
+
 	s := scenario{name: "refused", rate: 500, length: 2 * time.Second, op: results.OpSend, fault: fault{anomaly: reject, every: 20}}
 	s.change = func(p *workloads.Plan) {
 		for _, metric := range []string{"p90", "p99"} {
 			p.Thresholds = append(p.Thresholds, workloads.Threshold{Op: results.OpSend, Metric: metric, Cmp: "<=", Value: 1e9, Unit: "us"})
 		}
 	}
+
 	eachDriver(t, func(t *testing.T, name string) {
 		r, err := s.run(t.Context(), name)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		intended, call, err := r.latencies(results.OpSend)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, l := range []*results.Latency{intended, call} {
 			if l.P90 == nil || l.P99 != nil || !l.AmongFailures("p99") || l.Failed != int64(len(r.truth.Planted)) {
 				t.Errorf("one in twenty was refused: %+v", *l)
 			}
 		}
+
 		if got := r.run.Thresholds; !got[0].Passed || got[1].Passed || got[1].Actual != "n/a: 5% of the messages had errors" {
 			t.Errorf("thresholds on p90 and p99: %+v", got)
 		}
@@ -232,6 +248,7 @@ func TestRejectedRankLast(t *testing.T) {
 // p99, because on a busy machine the loop sends too little for the stall to stay out of p99.9.
 func TestClosedLoopOmits(t *testing.T) {
 	t.Parallel()
+
 	s := latencyScenarios(true)[1]
 	eachDriver(t, func(t *testing.T, name string) {
 		expectExact(t, timedAttempts, func() (diffs []string, stall time.Duration) {
@@ -241,11 +258,13 @@ func TestClosedLoopOmits(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			if time.Duration(l.Max)*time.Microsecond < 400*time.Millisecond || l.P99 == nil {
 				diffs = append(diffs, fmt.Sprintf("no send met the planted stall: %+v", *l))
 			} else if seen := time.Duration(*l.P99) * time.Microsecond; seen >= s.percentiles[0].want/4 {
 				diffs = append(diffs, fmt.Sprintf("p99 of a closed loop is %s, of an open one %s", seen, s.percentiles[0].want))
 			}
+
 			return diffs, stall
 		})
 	})
@@ -254,6 +273,7 @@ func TestClosedLoopOmits(t *testing.T) {
 // The closed form matches a histogram of the same latencies.
 func TestPercentileFormula(t *testing.T) {
 	t.Parallel()
+
 	const whole = 10 * time.Second
 	holds := map[string]struct {
 		hold                 func(time.Duration) time.Duration
@@ -264,6 +284,7 @@ func TestPercentileFormula(t *testing.T) {
 			5 * time.Second},
 		"slow": {slowStart(200*time.Millisecond, 2*time.Second), 200 * time.Millisecond, 2 * time.Second, whole},
 	}
+
 	for name, c := range holds {
 		h := results.NewHistogram()
 		for at := time.Duration(0); at < whole; at += 100 * time.Microsecond {
@@ -271,6 +292,7 @@ func TestPercentileFormula(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		for _, q := range []float64{50, 90, 99, 99.9, 99.99} {
 			got := time.Duration(h.ValueAtPercentile(q)) * time.Microsecond
 			want := percentile(q, c.most, c.length, c.period)
@@ -291,6 +313,7 @@ func (r *report) errors() map[string]map[string]int64 {
 			}
 		}
 	}
+
 	return all
 }
 

@@ -23,12 +23,14 @@ func (t *target) startProxy() (addr string, err error) {
 		return "", err
 	}
 	defer os.RemoveAll(dir) //nolint:errcheck // a temporary file
+
 	file := filepath.Join(dir, "proxy.json")
 	const config = `{"rocketMQClusterName": "` + clusterName +
 		`", "bindAddress": "127.0.0.1", "grpcServerPort": 0, "remotingListenPort": -1}`
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		return "", err
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	output, w := io.Pipe()
 	ended := make(chan struct{})
@@ -37,16 +39,19 @@ func (t *target) startProxy() (addr string, err error) {
 		cli.Run(ctx, []string{"proxy", "-n", t.addr, "-pc", file, "--log", "error"}, w, w)
 		_ = w.Close()
 	}()
+
 	t.stopProxy = func() {
 		cancel()
 		<-ended
 	}
+
 	line, _ := bufio.NewReader(output).ReadString('\n') // the address, or else the error
 	_ = output.Close()
 	_, addr, started := strings.Cut(strings.TrimSpace(line), "startup successfully, address ")
 	if !started {
 		return "", fmt.Errorf("starting the proxy: %s", line)
 	}
+
 	return addr, nil
 }
 
@@ -73,6 +78,7 @@ func (t *target) pop(r *remoting.Request, h *protocol.PopMessageRequestHeader) {
 			body = append(body, q.read(&pull, &next)...)
 			t.offsets[key] = next
 		}
+
 		switch {
 		case len(body) > 0:
 			r.Reply(&protocol.Command{Body: body, Header: &protocol.PopMessageResponseHeader{
@@ -85,6 +91,7 @@ func (t *target) pop(r *remoting.Request, h *protocol.PopMessageRequestHeader) {
 		default:
 			return false
 		}
+
 		return true
 	})
 }

@@ -66,15 +66,18 @@ func (t *target) pull(r *remoting.Request, h *protocol.PullMessageRequestHeader)
 	if h.SysFlag&protocol.PullCommitOffset != 0 {
 		t.offsets[offsetKey(h.ConsumerGroup, h.Topic, h.QueueID)] = h.CommitOffset
 	}
+
 	q := t.queue(h.Topic, h.QueueID)
 	if q == nil {
 		r.Error(protocol.RespTopicNotExist, "no such queue")
 		return
 	}
+
 	var timeout time.Duration
 	if h.SysFlag&protocol.PullSuspend != 0 {
 		timeout = time.Duration(h.SuspendTimeoutMillis) * time.Millisecond
 	}
+
 	t.longPoll(timeout, func(expired bool) bool { return q.serve(r, h, expired) })
 }
 
@@ -96,6 +99,7 @@ func (q *queue) serve(r *remoting.Request, h *protocol.PullMessageRequestHeader,
 	default:
 		return false
 	}
+
 	r.Reply(resp)
 	return true
 }
@@ -111,6 +115,7 @@ func (q *queue) read(h *protocol.PullMessageRequestHeader, next *int64) (body []
 			s.lost = s.once
 		}
 	}
+
 	for offset, count := h.QueueOffset, int32(0); filled(offset) && count < h.MaxMsgNums; offset++ {
 		switch s := &q.slots[offset]; {
 		case s.lost:
@@ -125,8 +130,10 @@ func (q *queue) read(h *protocol.PullMessageRequestHeader, next *int64) (body []
 			serve(s)
 			count += 2
 		}
+
 		*next = offset + 1
 	}
+
 	return body
 }
 
@@ -144,6 +151,7 @@ func (q *queue) reordered() (out []message) {
 		if !s.filled || s.lost || !ok || seen[id] {
 			continue
 		}
+
 		seen[id] = true
 		name, _ := protocol.Property(s.Properties, protocol.PropKeys)
 		k := key{id.Producer, name}
@@ -151,7 +159,9 @@ func (q *queue) reordered() (out []message) {
 			out = append(out, id)
 			continue
 		}
+
 		last[k] = id.Sequence
 	}
+
 	return out
 }

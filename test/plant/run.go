@@ -40,6 +40,7 @@ func startRig(f fault, driverName string) (r rig, err error) {
 	if r.target, err = startTarget(f); err != nil {
 		return r, err
 	}
+
 	r.driver, err = r.target.newDriver(driverName)
 	if err == nil {
 		r.admin, err = wire.NewAdmin(wire.Options{NameServers: []string{r.target.addr}, Log: quiet})
@@ -47,6 +48,7 @@ func startRig(f fault, driverName string) (r rig, err error) {
 	if err != nil { // no client has connected yet
 		r.target.Close()
 	}
+
 	return r, err
 }
 
@@ -57,6 +59,7 @@ func (t *target) newDriver(name string) (driver.Driver, error) {
 	case clientgo.Name:
 		return clientgo.New(driver.Options{Addresses: []string{t.addr}, Log: quiet})
 	}
+
 	proxy, err := t.startProxy()
 	switch {
 	case err != nil:
@@ -64,6 +67,7 @@ func (t *target) newDriver(name string) (driver.Driver, error) {
 	case name == grpc.Name:
 		return grpc.New(driver.Options{Addresses: []string{proxy}})
 	}
+
 	return clientgrpc.New(driver.Options{Addresses: []string{proxy}})
 }
 
@@ -91,6 +95,7 @@ func (s *scenario) run(ctx context.Context, name string) (*report, error) {
 		return nil, err
 	}
 	defer rig.Close()
+
 	stopMeter := startStallMeter()
 	r, err := load.Run(ctx, load.Config{
 		Plan:   s.plan(),
@@ -99,6 +104,7 @@ func (s *scenario) run(ctx context.Context, name string) (*report, error) {
 		Log:    quiet,
 		RunID:  fmt.Sprintf("plant-%s-%s-%d", s.name, name, time.Now().UnixNano()),
 	})
+
 	wait := stopMeter()
 	if err != nil {
 		return nil, fmt.Errorf("%s by %s: %w", s.name, name, err)
@@ -121,6 +127,7 @@ func (s *scenario) quietest(ctx context.Context, name string, tries int) (best *
 			break
 		}
 	}
+
 	return best, nil
 }
 
@@ -173,9 +180,11 @@ func (s *scenario) closedLoop(ctx context.Context, name string) (*results.Latenc
 		return nil, err
 	}
 	defer rig.Close()
+
 	if _, err := rig.admin.CreateTopic(ctx, topicName, topicQueues, ""); err != nil {
 		return nil, err
 	}
+
 	l, err := runClosedLoop(ctx, rig.driver, s.length)
 	if err != nil {
 		return nil, fmt.Errorf("closed loop against %s by %s: %w", s.name, name, err)
@@ -195,6 +204,7 @@ func runClosedLoop(ctx context.Context, d driver.Driver, length time.Duration) (
 	if err != nil {
 		return nil, err
 	}
+
 	end := time.Now().Add(length)
 	hists := make([]*hdrhistogram.Histogram, closedSenders)
 	var senders errgroup.Group
@@ -202,10 +212,13 @@ func runClosedLoop(ctx context.Context, d driver.Driver, length time.Duration) (
 		hists[i] = results.NewHistogram()
 		senders.Go(func() error { return runSender(p, hists[i], end) })
 	}
+
 	err = errors.Join(senders.Wait(), p.Close(ctx))
+
 	for _, h := range hists[1:] {
 		hists[0].Merge(h)
 	}
+
 	return new(results.LatencyOf(hists[0])), err
 }
 
@@ -222,7 +235,9 @@ func runSender(p driver.Producer, h *hdrhistogram.Histogram, end time.Time) erro
 		if err := h.RecordValue(time.Since(m.Called).Microseconds()); err != nil {
 			return err
 		}
+
 		time.Sleep(closedThink)
 	}
+
 	return nil
 }

@@ -54,6 +54,7 @@ func latencyScenarios(short bool) []scenario {
 	if short {
 		scale, rate = 1, 500
 	}
+
 	once := scale * 400 * time.Millisecond
 	whole := scale * 4 * time.Second
 	const every, period = 500 * time.Millisecond, 5 * time.Second
@@ -105,17 +106,21 @@ func countScenarios() []scenario {
 	some := func(d anomaly) fault {
 		return fault{anomaly: d, every: 25, first: 100, last: 699}
 	}
+
 	burst := fault{anomaly: reject, every: 1, first: 750, last: 789} // 80 ms
 	of := func(name, planted, kind string, f fault, count func(*results.Ledger) int64) scenario {
 		return scenario{name: name, planted: planted, fault: f, kind: kind, count: count, rate: 500, length: 3 * time.Second}
 	}
+
 	lostAcks := of("lost ack", "stored and delivered, no response", "", some(loseAck), func(l *results.Ledger) int64 {
 		return l.Unknown
 	})
+
 	lostAcks.change = func(p *workloads.Plan) { p.Producers[0].Timeout = lostAckTimeout }
 	swaps := of("swap", "two messages of a key are swapped", "outOfOrder", some(swap), func(l *results.Ledger) int64 {
 		return l.OutOfOrder
 	})
+
 	swaps.change = enableOrderCheck
 	return []scenario{
 		of("nothing", "no fault", "", fault{}, func(l *results.Ledger) int64 {
@@ -151,10 +156,12 @@ func consistencyScenarios() []scenario {
 			},
 		}
 	}
+
 	conflict := of("offset conflict", "two messages acknowledged at one offset", results.KindOffsetConflict, overwrite)
 	skipped := of("skipped offset", "left out of the pull response", results.KindSkippedOffset, lose)
 	conflict.kind = results.KindLost
 	skipped.kind = results.KindLost
+
 	return []scenario{
 		of("offset mismatch", "acknowledged with a wrong offset", results.KindOffsetMismatch, misreport),
 		conflict,
@@ -171,6 +178,7 @@ func delayScenarios() []scenario {
 	delay := func(p *workloads.Plan) {
 		p.Producers[0].Delay = workloads.Delay{After: fixed(float64(messageDelay.Microseconds())), Share: 1}
 	}
+
 	return []scenario{
 		{
 			name:        "late timer",
@@ -231,6 +239,7 @@ func (s *scenario) plan() *workloads.Plan {
 		// The machine may be busy; the comparison with the ground truth shows whether that mattered.
 		Limits: workloads.Limits{LatenessP99: time.Minute, DropShare: 1, Interval: 500 * time.Millisecond},
 	}
+
 	if s.op != results.OpSend {
 		p.Consumers = []workloads.Consumer{{
 			Name:      groupName,
@@ -241,8 +250,10 @@ func (s *scenario) plan() *workloads.Plan {
 			Threads:   1,
 			PullBatch: 32,
 		}}
+
 		p.Phases = append(p.Phases, workloads.Phase{Name: "drain", Duration: drainTimeout, Drain: true})
 	}
+
 	if s.change != nil {
 		s.change(p)
 	}

@@ -19,6 +19,7 @@ func TestSoakPlantAndFind(t *testing.T) {
 			eachDriver(t, func(t *testing.T, name string) { s.checkLatencies(t, name, 0) })
 		})
 	}
+
 	for _, s := range countScenarios() {
 		s.length *= 10
 		if s.fault.anomaly != reject {

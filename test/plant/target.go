@@ -57,17 +57,21 @@ func startTarget(f fault) (*target, error) {
 		swaps:   map[string]*pendingSwap{},
 		arrived: map[message]int{},
 	}
+
 	t.server = remoting.NewServer(remoting.ServerOptions{Log: quiet})
 	for _, code := range []protocol.RequestCode{protocol.CodeSendMessage, protocol.CodeSendMessageV2} {
 		t.server.Handle(code, t.send, remoting.Inline()) // inline, to keep their order
 	}
+
 	for code, handle := range t.handlers() {
 		t.server.Handle(code, t.locked(handle))
 	}
+
 	addr, err := t.server.Listen("127.0.0.1:0")
 	if err != nil {
 		return nil, fmt.Errorf("target: %w", err)
 	}
+
 	t.addr = addr.String()
 	return t, nil
 }
@@ -128,6 +132,7 @@ func (t *target) route(r *remoting.Request, h *protocol.GetRouteInfoRequestHeade
 		r.Error(protocol.RespTopicNotExist, "no route")
 		return
 	}
+
 	data := protocol.TopicRouteData{
 		QueueDatas:  []protocol.QueueData{{BrokerName: brokerName, ReadQueueNums: n, WriteQueueNums: n, Perm: 6}},
 		BrokerDatas: []protocol.BrokerData{t.broker()},
@@ -166,6 +171,7 @@ func (t *target) createTopic(r *remoting.Request, h *protocol.CreateTopicRequest
 	if name := h.Topic; t.topics[name] == nil {
 		t.topics[name] = newQueues(name, int(n))
 	}
+
 	replyOK(r)
 }
 
@@ -195,8 +201,10 @@ func (t *target) servePolls() {
 func (t *target) GroundTruth() groundTruth {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	b := t.truth
 	b.Planted = sorted(b.Planted)
+
 	b.Anomalies = map[string][]position{}
 	for _, queues := range t.topics {
 		for _, q := range queues {
@@ -204,6 +212,7 @@ func (t *target) GroundTruth() groundTruth {
 			q.findAnomalies(b.Anomalies)
 		}
 	}
+
 	b.Reordered = sorted(b.Reordered)
 	return b
 }

@@ -20,15 +20,18 @@ type peer struct {
 
 func newPeer(t *testing.T, f fault) *peer {
 	t.Helper()
+
 	target, err := startTarget(f)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := &peer{t, target, remoting.NewClient(remoting.ClientOptions{Log: quiet, Encoding: protocol.Binary, Timeout: time.Minute})}
 	t.Cleanup(func() {
 		p.client.Close()
 		target.Close()
 	})
+
 	p.invoke(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Header: &protocol.CreateTopicRequestHeader{
 		Topic: "t", DefaultTopic: "t", WriteQueueNums: 1,
 	}})
@@ -44,6 +47,7 @@ func (p *peer) invoke(c *protocol.Command) *protocol.Command {
 	if resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPullNotFound {
 		p.t.Fatalf("code %d answered: %d %s", c.Code, resp.Status, resp.Remark)
 	}
+
 	return resp
 }
 
@@ -71,6 +75,7 @@ func (p *peer) pull(offset int64, wait time.Duration) (out []message) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	return out
 }
 
@@ -78,6 +83,7 @@ func (p *peer) pull(offset int64, wait time.Duration) (out []message) {
 // one by as much later.
 func TestTargetDelays(t *testing.T) {
 	t.Parallel()
+
 	p := newPeer(t, fault{anomaly: shift, every: 2, shift: 300 * time.Millisecond})
 	for name, c := range map[string]struct {
 		sequence int64
@@ -93,6 +99,7 @@ func TestTargetDelays(t *testing.T) {
 			t.Errorf("%s: got %v after %s, want it after %s at least", name, got, took, c.want)
 		}
 	}
+
 	if b := p.target.GroundTruth(); len(b.Planted) != 1 || b.Planted[0].Sequence != 1 || b.Delayed != 2 {
 		t.Errorf("books: %+v", b)
 	}
@@ -100,6 +107,7 @@ func TestTargetDelays(t *testing.T) {
 
 func TestDueIn(t *testing.T) {
 	t.Parallel()
+
 	now := time.UnixMilli(1_000_000)
 	for properties, want := range map[string]time.Duration{
 		"": 0, "DELAY\x011\x02": time.Second, "DELAY\x0118\x02": 2 * time.Hour, "DELAY\x0199\x02": 2 * time.Hour,
@@ -116,6 +124,7 @@ func TestDueIn(t *testing.T) {
 // nothing after the first is given out until the second has come.
 func TestTargetSwaps(t *testing.T) {
 	t.Parallel()
+
 	p := newPeer(t, fault{anomaly: swap, every: 2})
 	key := func(k string) string { return "KEYS\x01" + k + "\x02" }
 	p.send(1, key("a"))
@@ -123,6 +132,7 @@ func TestTargetSwaps(t *testing.T) {
 	if got := p.pull(0, 0); len(got) != 0 {
 		t.Errorf("given out too early: %v", got)
 	}
+
 	p.send(4, key("a"))
 	p.send(6, key("a"))
 	got := p.pull(0, time.Second)
@@ -130,11 +140,13 @@ func TestTargetSwaps(t *testing.T) {
 	if len(got) != len(want) {
 		t.Fatalf("got %v, want %v", got, want)
 	}
+
 	for i := range want {
 		if got[i].Sequence != want[i] {
 			t.Errorf("got %v, want %v", got, want)
 		}
 	}
+
 	if b := p.target.GroundTruth(); len(b.Reordered) != 1 || b.Reordered[0].Sequence != 1 || len(b.Planted) != 1 {
 		t.Errorf("books: %+v", b)
 	}

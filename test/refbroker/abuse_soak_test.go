@@ -43,6 +43,7 @@ func TestSoakAbuse(t *testing.T) {
 			var next atomic.Int64
 			c := a.newClient()
 			began := time.Now()
+
 			for range 64 {
 				senders.Go(func() {
 					for i := int(next.Add(1) - 1); i < 2*wideQueues && !t.Failed(); i = int(next.Add(1) - 1) {
@@ -52,10 +53,12 @@ func TestSoakAbuse(t *testing.T) {
 					}
 				})
 			}
+
 			senders.Wait()
 			t.Logf("%d new queues took %s", 2*wideQueues, time.Since(began).Round(time.Millisecond))
 		})
 	})
+
 	// One table alone may take nearly all of the tables' memory. Topics have the largest copies, and locks the tightest estimate.
 	for _, table := range []string{"all", "topics", "locks"} {
 		t.Run(table, func(t *testing.T) {
@@ -63,10 +66,12 @@ func TestSoakAbuse(t *testing.T) {
 			a.observe(func() {
 				ctx, cancel := context.WithCancel(t.Context())
 				started := a.fillTables(ctx, table)
+
 				// The connections that fill the tables would be evicted, so the budget is filled later.
 				for began := time.Now(); a.rejected.Load() < started && time.Since(began) < time.Minute; {
 					time.Sleep(100 * time.Millisecond)
 				}
+
 				time.AfterFunc(20*time.Second, cancel)
 				a.fillBudget(ctx)
 				a.abusers.Wait()
@@ -94,9 +99,11 @@ func startAbusedBroker(t *testing.T) *abusedBroker {
 	if err := os.WriteFile(conf, []byte(settings), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	a := &abusedBroker{t: t, addr: "127.0.0.1:" + strconv.Itoa(port)}
 	a.process = harness.StartNode(t, exec.Command(harness.Program(t, "refbroker"), "broker", "-c", conf))
 	t.Cleanup(func() { _ = a.process.Stop(syscall.SIGKILL) }) // a clean shutdown would sync every queue
+
 	c := a.newClient()
 	for _, cmd := range []*protocol.Command{
 		createTopics("Wide", 0, 2, wideQueues), createTopics("Small", 0, 100, 4), createTopics("Good", 0, 1, 1),
@@ -107,6 +114,7 @@ func startAbusedBroker(t *testing.T) *abusedBroker {
 			t.Fatal(err)
 		}
 	}
+
 	return a
 }
 
@@ -132,6 +140,7 @@ func (a *abusedBroker) observe(abuse func()) {
 	if err != nil {
 		a.t.Skipf("the RSS cannot be read: %v", err)
 	}
+
 	var peak uint64
 	var slowestSend, slowestPull time.Duration
 	var observers sync.WaitGroup
@@ -143,6 +152,7 @@ func (a *abusedBroker) observe(abuse func()) {
 			}
 		}
 	})
+
 	c := a.newClient()
 	offset := int64(1)
 	observers.Go(func() {
@@ -152,6 +162,7 @@ func (a *abusedBroker) observe(abuse func()) {
 			began := time.Now()
 			err := a.call(c, sendTo("Good0", 0, 100))
 			sent := time.Now()
+
 			for found := false; err == nil && !found; {
 				var resp *protocol.Command
 				if resp, err = c.Invoke(a.t.Context(), a.addr, longPoll(pullFrom("good", "Good0", 0, offset, "*"))); err == nil {
@@ -161,6 +172,7 @@ func (a *abusedBroker) observe(abuse func()) {
 					}
 				}
 			}
+
 			slowestSend = max(slowestSend, sent.Sub(began))
 			slowestPull = max(slowestPull, time.Since(sent))
 			if err != nil {
@@ -169,6 +181,7 @@ func (a *abusedBroker) observe(abuse func()) {
 			}
 		}
 	})
+
 	abuse()
 	done.Store(true)
 	observers.Wait()
@@ -199,6 +212,7 @@ func (a *abusedBroker) repeat(ctx context.Context, name string, inFlight int, re
 							}
 						}
 					}
+
 					if err != nil {
 						time.Sleep(500 * time.Millisecond)
 					} else {
@@ -207,11 +221,13 @@ func (a *abusedBroker) repeat(ctx context.Context, name string, inFlight int, re
 				}
 			})
 		}
+
 		senders.Wait()
 		var last error
 		if err := rejection.Load(); err != nil {
 			last = *err
 		}
+
 		a.t.Logf("%s: %d requests accepted; last rejection: %.110s", name, accepted.Load(), fmt.Sprint(last))
 	})
 }
@@ -224,26 +240,31 @@ func (a *abusedBroker) fillTables(ctx context.Context, table string) (started in
 			started++
 		}
 	}
+
 	long := strings.Repeat("x", 100)
 	group := func(i int) string { return "g" + strconv.Itoa(i%abuseGroups) }
 	fill("topics", 2, func(i int) *protocol.Command { return createTopics(long, i*5000, 5000, 1) })
 	fill("groups", 2, func(i int) *protocol.Command { return createGroups(long, i*2000, 2000) })
 	fill("queues", 64, sendToWideQueue)
+
 	fill("offsets", 64, func(i int) *protocol.Command {
 		return &protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf(
 			"consumerGroup", group(i/wideQueues), "topic", "Wide0", "queueId", strconv.Itoa(i%wideQueues), "commitOffset", "0")}
 	})
+
 	fill("POP state", 1, func(i int) *protocol.Command {
 		return &protocol.Command{Code: protocol.CodePopMessage,
 			Fields: fieldsOf("consumerGroup", group(i), "topic", "Wide1", "queueId", "-1",
 				"maxMsgNums", "1", "invisibleTime", "600000", "pollTime", "0", "bornTime", "0", "initMode", "0")}
 	})
+
 	fill("subscriptions", 1, func(i int) *protocol.Command {
 		if i >= 100*abuseGroups {
 			time.Sleep(100 * time.Millisecond) // all are known
 		}
 		return pullFrom(group(i), "Small"+strconv.Itoa(i/abuseGroups%100), 1, 0, strings.Repeat(long, 40))
 	})
+
 	fill("filters", 1, func(i int) *protocol.Command {
 		data := protocol.ConsumerData{GroupName: group(i), MessageModel: "CLUSTERING"}
 		for k := range 100 {
@@ -254,6 +275,7 @@ func (a *abusedBroker) fillTables(ctx context.Context, table string) (started in
 		return withJSON(protocol.CodeHeartBeat,
 			&protocol.HeartbeatData{ClientID: "abuser", ConsumerDataSet: []protocol.ConsumerData{data}})
 	})
+
 	fill("locks", 1, func(i int) *protocol.Command {
 		body := protocol.LockBatchBody{ConsumerGroup: group(i), ClientID: "abuser"}
 		for k := range int32(2000) {
@@ -261,6 +283,7 @@ func (a *abusedBroker) fillTables(ctx context.Context, table string) (started in
 		}
 		return withJSON(protocol.CodeLockBatchMQ, &body)
 	})
+
 	fill("cold read thresholds", 1, func(i int) *protocol.Command {
 		var body []byte
 		for k := range 500 {
@@ -268,6 +291,7 @@ func (a *abusedBroker) fillTables(ctx context.Context, table string) (started in
 		}
 		return &protocol.Command{Code: protocol.CodeUpdateColdDataFlowCtrConfig, Body: body}
 	})
+
 	fill("users", 1, func(i int) *protocol.Command {
 		cmd := withJSON(protocol.CodeAuthCreateUser,
 			&protocol.UserInfo{Username: "u" + strconv.Itoa(i), Password: strings.Repeat(long, 5000)})
@@ -284,11 +308,13 @@ func (a *abusedBroker) fillBudget(ctx context.Context) {
 	a.repeat(ctx, "listings", 16, func(i int) *protocol.Command {
 		return &protocol.Command{Code: listings[i%len(listings)], Fields: fieldsOf("topic", "Wide0")}
 	})
+
 	c := a.newClient()
 	for i := range 15_000 {
 		_ = c.GoTimeout(a.addr, longPoll(pullFrom("g0", "Small"+strconv.Itoa(i%100), 1, 0, "*")), time.Minute,
 			func(*protocol.Command, error) {})
 	}
+
 	const frameSize = 15 << 20
 	partial := binary.BigEndian.AppendUint32(nil, frameSize)
 	partial = append(partial, make([]byte, frameSize-1)...)
@@ -307,6 +333,7 @@ func (a *abusedBroker) holdConnections(ctx context.Context, n int, data []byte) 
 	if data == nil {
 		period = time.Hour
 	}
+
 	for range n {
 		a.abusers.Go(func() {
 			for ctx.Err() == nil {

@@ -25,6 +25,7 @@ var accessSettings = harness.WithACL(nil, "root", "root-secret")
 // left out, because Java 5.3.3 lets the shorter one decide.
 func TestACLMatchesJava(t *testing.T) {
 	t.Parallel()
+
 	ours := harness.StartCluster(t, "go-single", accessSettings)
 	brokers := []string{harness.Broker(ours), harness.Broker(harness.StartCluster(t, "java-single", accessSettings))}
 	home := t.TempDir()
@@ -35,12 +36,15 @@ func TestACLMatchesJava(t *testing.T) {
 		0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	a := startAdmin(t, "-Drocketmq.home.dir="+home)
 	all := func(words ...string) []string { return words }
 	for _, user := range []string{"alice", "off"} {
 		a.want(all("create user to "+brokers[0]+" success."), "createUser", "-b", brokers[0], "-u", user, "-p", user+"-secret")
 	}
+
 	a.want(all("update user"), "updateUser", "-b", brokers[0], "-u", "off", "-s", "disable")
+
 	for _, acl := range []struct{ resources, actions, decision string }{
 		{"Topic:T,Topic:order*,Group:g", "Pub,Sub,Get", "Allow"}, {"Topic:order-secret*,Topic:D", "All", "Deny"},
 		{"Cluster:*", "Get", "Allow"},
@@ -48,9 +52,11 @@ func TestACLMatchesJava(t *testing.T) {
 		a.want(all("create acl to "+brokers[0]+" success."), "createAcl", "-b", brokers[0], "-s", "User:alice", "-r",
 			acl.resources, "-a", acl.actions, "-d", acl.decision)
 	}
+
 	a.want(all("SEND_OK"), "sendMessage", "-n", ours.NameServers()[0], "-t", "T", "-p", "m")
 	a.want(all("copy user of alice from "+brokers[0], "copy user of off"), "copyUser", "-f", brokers[0], "-t", brokers[1])
 	a.want(all("copy acl of User:alice from "+brokers[0]), "copyAcl", "-f", brokers[0], "-t", brokers[1])
+
 	for _, command := range [][]string{{"listUser"}, {"listAcl"}, {"getAcl", "-s", "User:alice"}} {
 		lists := [2]string{}
 		for i, addr := range brokers {
@@ -60,6 +66,7 @@ func TestACLMatchesJava(t *testing.T) {
 			t.Errorf("%s (-Java +Go):\n%s\n%s", command[0], diff, lists[0])
 		}
 	}
+
 	if diff := cmp.Diff(aclResponses(t, brokers[1]), aclResponses(t, brokers[0])); diff != "" {
 		t.Errorf("(-Java +Go):\n%s", diff)
 	}
@@ -68,12 +75,14 @@ func TestACLMatchesJava(t *testing.T) {
 // aclResponses sends requests as various users, and returns the responses as text.
 func aclResponses(t *testing.T, addr string) []string {
 	t.Helper()
+
 	send := func(topic string) *protocol.Command {
 		return &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte("m"), Header: &protocol.SendMessageRequestHeader{
 			ProducerGroup: "p", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4,
 			BornTimestamp: time.Now().UnixMilli(),
 		}}
 	}
+
 	about := func(code protocol.RequestCode, kv ...string) *protocol.Command {
 		c := &protocol.Command{Code: code}
 		for i := 0; i < len(kv); i += 2 {
@@ -81,11 +90,13 @@ func aclResponses(t *testing.T, addr string) []string {
 		}
 		return c
 	}
+
 	beat := about(protocol.CodeHeartBeat)
 	beat.Body = protocol.Marshal(&protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{
 		GroupName: "g", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_FIRST_OFFSET",
 		SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "Other", SubString: "*", ExpressionType: "TAG"}},
 	}}})
+
 	var output []string
 	for _, q := range []struct {
 		user, secret string
@@ -110,6 +121,7 @@ func aclResponses(t *testing.T, addr string) []string {
 			// Java has to accept bound signatures
 			who = &protocol.Credentials{AccessKey: q.user, SecretKey: q.secret, Bound: q.user == "root"}
 		}
+
 		client := remoting.NewClient(remoting.ClientOptions{Timeout: harness.Timeout, Credentials: who})
 		resp, err := client.Invoke(t.Context(), addr, q.cmd)
 		if err != nil {
@@ -118,8 +130,10 @@ func aclResponses(t *testing.T, addr string) []string {
 		if resp.Status == protocol.RespSuccess { // Java leaves a stale remark in a successful response
 			resp.Remark = ""
 		}
+
 		output = append(output, fmt.Sprintf("%s %v by %s: %d %s", q.cmd.Code.Name(), q.cmd.Fields, q.user, resp.Status, resp.Remark))
 		client.Close()
 	}
+
 	return output
 }

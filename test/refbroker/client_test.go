@@ -40,6 +40,7 @@ func (n *node) send(addr string, m message) protocol.SendMessageResponseHeader {
 	if err := h.Decode(resp.Fields); err != nil {
 		n.t.Fatalf("%s broker, response to a send: %v", n, err)
 	}
+
 	return h
 }
 
@@ -76,6 +77,7 @@ func (n *node) readQueue(topic string, queue int32, extent protocol.TopicOffset)
 		}
 		all = append(all, record{Message: *m, Bytes: crc32.ChecksumIEEE(b)})
 	})
+
 	n.readUnits(all, topic, queue, extent)
 	return all
 }
@@ -84,6 +86,7 @@ func (n *node) readQueue(topic string, queue int32, extent protocol.TopicOffset)
 // with each and its record.
 func (n *node) pull(topic string, queue int32, extent protocol.TopicOffset, tags string, f func(*protocol.Message, []byte)) {
 	n.t.Helper()
+
 	for at := extent.MinOffset; at < extent.MaxOffset; {
 		resp, err := n.call(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 			ConsumerGroup: "TOOLS_CONSUMER", Topic: topic, QueueID: queue, QueueOffset: at, MaxMsgNums: 32,
@@ -92,11 +95,13 @@ func (n *node) pull(topic string, queue int32, extent protocol.TopicOffset, tags
 		if err != nil {
 			n.t.Fatal(err)
 		}
+
 		var h protocol.PullMessageResponseHeader
 		if err := h.Decode(resp.Fields); err != nil ||
 			(resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPullRetryImmediately) {
 			n.t.Fatalf("%s broker, pull of %s/%d from %d: code %d, %s %v", n, topic, queue, at, resp.Status, resp.Remark, err)
 		}
+
 		for b := resp.Body; len(b) > 0; {
 			var m protocol.Message
 			size, err := protocol.DecodeMessage(b, &m)
@@ -106,9 +111,11 @@ func (n *node) pull(topic string, queue int32, extent protocol.TopicOffset, tags
 			f(&m, b[:size])
 			b = b[size:]
 		}
+
 		if h.NextBeginOffset <= at {
 			n.t.Fatalf("%s broker, pull of %s/%d from %d: next is %d", n, topic, queue, at, h.NextBeginOffset)
 		}
+
 		at = h.NextBeginOffset
 	}
 }
@@ -117,6 +124,7 @@ func (n *node) pull(topic string, queue int32, extent protocol.TopicOffset, tags
 func (n *node) readUnits(all []record, topic string, queue int32, extent protocol.TopicOffset) {
 	n.t.Helper()
 	units := map[int64]protocol.ConsumeQueueData{}
+
 	// An entry of a batch consume queue covers several offsets, so query them one at a time.
 	if slices.ContainsFunc(all, func(r record) bool { return r.SysFlag&protocol.SysFlagInnerBatch != 0 }) {
 		for i := range all {
@@ -132,6 +140,7 @@ func (n *node) readUnits(all []record, topic string, queue int32, extent protoco
 			at += step
 		}
 	}
+
 	for i := range all {
 		u, ok := units[all[i].PhysicalOffset]
 		if !ok || u.PhysicSize != all[i].StoreSize {

@@ -26,11 +26,13 @@ const (
 // newest value of every key, and compact what its predecessor wrote.
 func TestCompactedExchange(t *testing.T) {
 	t.Parallel()
+
 	f := newStoreDir(t, map[string]string{ // files of 19 messages
 		"compactionScheduleInternal": "100", "compactionMappedFileSize": "1", "compactionCqMappedFileSize": "920",
 		"maxOffsetMapSize":         "100000",
 		"flushCommitLogLeastPages": "0", // so that few bytes are flushed soon, too
 	})
+
 	sent := 0
 	for i, rnd := range []round{
 		{write: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, write: true}, {},
@@ -42,7 +44,9 @@ func TestCompactedExchange(t *testing.T) {
 					"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG",
 					"topicSysFlag", "0", "order", "false", "attributes", "+cleanup.policy=COMPACTION")})
 		}
+
 		n.awaitNewest(sent)
+
 		if rnd.write {
 			for range 90 {
 				n.send(n.addr, message{
@@ -52,12 +56,15 @@ func TestCompactedExchange(t *testing.T) {
 				})
 				sent++
 			}
+
 			n.awaitNewest(sent)
 		}
+
 		n.stop(rnd.kill)
 		n.checkLog()
 		n.verify()
 	}
+
 	f.compareDumps(startAdmin(t))
 }
 
@@ -68,10 +75,12 @@ func (f *storeDir) compareDumps(java *mqadmin) {
 	if err != nil || len(files) == 0 {
 		f.t.Fatalf("files %v, %v", files, err)
 	}
+
 	program := harness.Program(f.t, "mqadmin")
 	words := func(text string) []string {
 		return slices.Sorted(strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(" ,{}\n", r) }))
 	}
+
 	for _, file := range files {
 		ours, err := exec.Command(program, "dumpCompactionLog", "-f", file).Output()
 		if err != nil {
@@ -91,6 +100,7 @@ func (n *node) awaitNewest(sent int) {
 	for i := range sent {
 		want[fmt.Sprint("k", i%compactedKeys)] = fmt.Sprint("value ", i)
 	}
+
 	n.await(func() string {
 		got, count, next := n.newest()
 		if d := cmp.Diff(want, got); d != "" || next != int64(sent) {
@@ -119,6 +129,7 @@ func (n *node) newest() (values map[string]string, count int, next int64) {
 		if resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPullRetryImmediately {
 			return values, count, next
 		}
+
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			count++
 			key, _ := protocol.Property(m.Properties, protocol.PropKeys)
@@ -128,6 +139,7 @@ func (n *node) newest() (values map[string]string, count int, next int64) {
 			}
 			return nil
 		})
+
 		var h protocol.PullMessageResponseHeader
 		if err == nil {
 			err = h.Decode(resp.Fields)
@@ -135,6 +147,7 @@ func (n *node) newest() (values map[string]string, count int, next int64) {
 		if err != nil || h.NextBeginOffset <= next {
 			n.t.Fatalf("%s broker, pull from %d: go on at %d, %v", n, next, h.NextBeginOffset, err)
 		}
+
 		next = h.NextBeginOffset
 	}
 }

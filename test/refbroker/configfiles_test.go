@@ -30,6 +30,7 @@ const goldenConfigs = "../../refbroker/internal/broker/testdata/java-config"
 // files, and a Java broker reads them again. Nothing may be lost.
 func TestConfigFiles(t *testing.T) {
 	t.Parallel()
+
 	for _, lmq := range []bool{false, true} {
 		name := map[bool]string{false: "plain", true: "lmq"}[lmq]
 		t.Run(name, func(t *testing.T) {
@@ -76,6 +77,7 @@ func (f *storeDir) checkFilesExist(files map[string]any, lmq bool) {
 	if lmq {
 		without = configNames[1]
 	}
+
 	for _, name := range configNames {
 		if _, ok := files[name]; ok == (name == without) {
 			f.t.Errorf("Java's file %s: there=%v", name, ok)
@@ -95,16 +97,20 @@ func (f *storeDir) configFiles() map[string]any {
 		if err != nil {
 			f.t.Fatal(err)
 		}
+
 		standard, err := fastjson.ToStandard(text)
 		if err != nil {
 			f.t.Fatalf("%s: %v\n%s", name, err, text)
 		}
+
 		var v any
 		if err := json.Unmarshal(standard, &v); err != nil {
 			f.t.Fatalf("%s: %v\n%s", name, err, standard)
 		}
+
 		all[name] = v
 	}
+
 	return all
 }
 
@@ -128,10 +134,12 @@ func missingEntries(a, b any, path string) (all []string) {
 		}
 		return nil
 	}
+
 	is, ok := b.(map[string]any)
 	if !ok {
 		return []string{fmt.Sprintf("%s: %v became %v", path, a, b)}
 	}
+
 	for _, k := range slices.Sorted(maps.Keys(was)) {
 		switch {
 		case path == "$" && k == "groupTopicMap":
@@ -143,6 +151,7 @@ func missingEntries(a, b any, path string) (all []string) {
 			all = append(all, missingEntries(was[k], is[k], path+"."+k)...)
 		}
 	}
+
 	return all
 }
 
@@ -168,6 +177,7 @@ func (f *storeDir) saveGolden(name string) {
 	if err := os.MkdirAll(to, 0o755); err != nil {
 		f.t.Fatal(err)
 	}
+
 	for _, name := range configNames {
 		for _, name := range []string{name, name + ".bak"} {
 			text, err := os.ReadFile(filepath.Join(f.dir, "config", name))
@@ -199,12 +209,14 @@ func (n *node) settings() map[string]any {
 		Delays:  withoutZeros(query[protocol.DelayOffsetTable](n, protocol.CodeGetAllDelayOffset).OffsetTable),
 		Modes:   query[protocol.MessageRequestModeTable](n, protocol.CodeGetAllMessageRequestMode),
 	}
+
 	s.Groups.DataVersion = protocol.DataVersion{}
 	s.Offsets.DataVersion = nil
 	text, err := json.Marshal(s)
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	var v map[string]any
 	if err := json.Unmarshal(text, &v); err != nil {
 		n.t.Fatal(err)
@@ -239,6 +251,7 @@ func (n *node) fillConfig(lmq bool) {
 
 func (n *node) fillTopics() {
 	n.t.Helper()
+
 	for i, fields := range [][]string{
 		{"order", "true", "attributes", "+message.type=FIFO", "perm", "4", "topicSysFlag", "3", "topicFilterType", "MULTI_TAG"},
 		{"order", "false", "attributes", "+message.type=DELAY,+cleanup.policy=COMPACTION", "perm", "6", "topicSysFlag", "1",
@@ -249,6 +262,7 @@ func (n *node) fillTopics() {
 		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: append(fieldsOf(fields...),
 			fieldsOf("topic", fmt.Sprint("Topic", i), "defaultTopic", "TBW102", "readQueueNums", "3", "writeQueueNums", "2")...)})
 	}
+
 	for _, name := range []string{plainTopic, delayTopic, timerTopic, transTopic, crossTopic} {
 		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic,
 			Fields: fieldsOf("order", "false", "attributes", "", "perm", "6",
@@ -281,20 +295,24 @@ func (n *node) fillGroups() {
 	odd.SubscriptionDataSet = []protocol.SimpleSubscriptionData{
 		{Topic: plainTopic, ExpressionType: "TAG", Expression: "TagA || TagB", Version: 1},
 	}
+
 	for _, g := range []protocol.SubscriptionGroupConfig{
 		exponential, customized, odd, protocol.NewSubscriptionGroupConfig(retryGroup),
 	} {
 		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
 	}
+
 	n.mustCall(&protocol.Command{
 		Code: protocol.CodeUpdateAndGetGroupForbidden, Fields: fieldsOf("group", "Odd", "topic", plainTopic, "readable", "false"),
 	})
+
 	for i, mode := range []string{"POP", "PULL"} {
 		m := protocol.MessageRequestMode{
 			Topic: plainTopic, ConsumerGroup: []string{"Odd", "Customized"}[i], Mode: mode, PopShareQueueNum: int32(i + 2),
 		}
 		n.mustCall(&protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&m)})
 	}
+
 	beat := protocol.HeartbeatData{ClientID: "127.0.0.1@filter", ConsumerDataSet: []protocol.ConsumerData{{
 		GroupName: "Exponential", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING",
 		ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
@@ -302,6 +320,7 @@ func (n *node) fillGroups() {
 			{Topic: plainTopic, SubString: "a > 5 AND b = 'x'", ExpressionType: "SQL92", SubVersion: 1},
 		},
 	}}}
+
 	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
 }
 
@@ -314,6 +333,7 @@ func (n *node) fillOffsets(lmq bool) {
 		commits = append(commits, [4]string{"%LMQ%g", "%LMQ%a", "0", "12"}, [4]string{"Odd", "%LMQ%b", "0", "13"},
 			[4]string{"%LMQ%h", plainTopic, "0", "14"})
 	}
+
 	for _, c := range commits {
 		n.mustCall(&protocol.Command{
 			Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", c[0], "topic", c[1], "queueId", c[2],
@@ -334,6 +354,7 @@ func (n *node) fillMappings() {
 			1: {{QueueID: 1, BrokerName: "broker-a", EndOffset: -1, TimeOfStart: -1, TimeOfEnd: -1}},
 		},
 	}
+
 	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateStaticTopic, Body: protocol.Marshal(&d),
 		Fields: fieldsOf("topic", "Static", "defaultTopic", "TBW102",
 			"readQueueNums", "2", "writeQueueNums", "2", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0",
@@ -343,14 +364,17 @@ func (n *node) fillMappings() {
 // fillOrder has a group pop in order, without an acknowledgement.
 func (n *node) fillOrder() {
 	n.t.Helper()
+
 	for i := range 3 {
 		n.send(n.addr, message{topic: plainTopic, body: fmt.Sprint("pop ", i)})
 	}
+
 	pop := &protocol.Command{Code: protocol.CodePopMessage,
 		Fields: fieldsOf("consumerGroup", retryGroup, "topic", plainTopic, "queueId", "0",
 			"maxMsgNums", "2", "invisibleTime", "3600000", "pollTime", "0", "bornTime", fmt.Sprint(time.Now().UnixMilli()),
 			"initMode", "0",
 			"expType", "TAG", "exp", "*", "order", "true", "attemptId", "first")}
+
 	harness.Eventually(n.t, func() error { // no request reports that the messages are dispatched
 		resp, err := n.call(pop)
 		harness.Must(n.t, err)
@@ -375,17 +399,20 @@ func (n *node) changeConfig() {
 		Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", "New", "topic", plainTopic, "queueId", "0",
 			"commitOffset", "1"),
 	})
+
 	beat := protocol.HeartbeatData{ClientID: "127.0.0.1@new", ConsumerDataSet: []protocol.ConsumerData{{
 		GroupName: "New", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
 		SubscriptionDataSet: []protocol.SubscriptionData{
 			{Topic: plainTopic, SubString: "c = 'z'", ExpressionType: "SQL92", SubVersion: 2},
 		},
 	}}}
+
 	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
 	n.send(n.addr, message{
 		topic: "New", body: "half", sysFlag: protocol.SysFlagPrepared, props: map[string]string{"TRAN_MSG": "true", "PGROUP": "P"},
 	})
 	n.send(n.addr, message{topic: "New", body: "timed", props: map[string]string{"TIMER_DELAY_MS": "3600000"}})
+
 	n.await(func() string {
 		for _, name := range []string{"timermetrics", "transactionMetrics"} {
 			if text := fmt.Sprint(n.configFiles()[name]); !strings.Contains(text, "New") {

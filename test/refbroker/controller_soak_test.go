@@ -96,6 +96,7 @@ func (g *javaPair) start(addr string) {
 	g.t.Helper()
 	dir := g.dirs[addr]
 	file := filepath.Join(dir, "broker.conf")
+
 	settings := fmt.Sprintf(
 		"brokerClusterName=DefaultCluster\nbrokerName=broker-a\nbrokerId=-1\nbrokerRole=SLAVE\nenableControllerMode=true\n"+
 			"controllerAddr=%s\nnamesrvAddr=%s\nallAckInSyncStateSet=true\nbrokerIP1=127.0.0.1\nbrokerIP2=127.0.0.1\nlistenPort=%s\n"+
@@ -104,6 +105,7 @@ func (g *javaPair) start(addr string) {
 	if err := os.WriteFile(file, []byte(settings), 0o644); err != nil {
 		g.t.Fatal(err)
 	}
+
 	g.kill[addr] = javaNode(g.t, "org.apache.rocketmq.broker.BrokerStartup", "-c", file)
 }
 
@@ -115,6 +117,7 @@ func (g *javaPair) leader() int {
 			if err != nil {
 				g.t.Fatal(err)
 			}
+
 			var m protocol.GetMetaDataResponseHeader
 			if err := protocol.DecodeHeader(resp.Fields, &m); err != nil {
 				g.t.Fatal(err)

@@ -35,6 +35,7 @@ const replicaName = "broker-r"
 // newReplica applies for an id, registers and begins to send heartbeats.
 func newReplica(t *testing.T, controller string, id int64) *replica {
 	t.Helper()
+
 	quiet := slog.New(slog.DiscardHandler)
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &replica{id: id, client: remoting.NewClient(remoting.ClientOptions{Log: quiet}), stop: cancel}
@@ -43,23 +44,27 @@ func newReplica(t *testing.T, controller string, id int64) *replica {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r.addr = at.String()
 	t.Cleanup(func() {
 		r.kill()
 		l.Close()
 	})
+
 	r.invoke(t, controller, protocol.CodeControllerApplyBrokerID, &protocol.ApplyBrokerIDRequestHeader{
 		ClusterName: "c", BrokerName: replicaName, BrokerID: id, CheckCode: r.addr + ";1",
 	}, nil)
 	r.invoke(t, controller, protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{
 		ClusterName: "c", BrokerName: replicaName, BrokerID: id, BrokerAddress: r.addr,
 	}, nil)
+
 	beat := func() {
 		h := protocol.BrokerHeartbeatRequestHeader{
 			ClusterName: "c", BrokerName: replicaName, BrokerAddr: r.addr, BrokerID: id, TimeoutMillis: 600_000,
 		}
 		r.invoke(t, controller, protocol.CodeBrokerHeartbeat, &h, nil)
 	}
+
 	beat()
 	go func() {
 		for ctx.Err() == nil {
@@ -85,16 +90,19 @@ func (r *replica) invoke(
 	t *testing.T, controller string, code protocol.RequestCode, header protocol.Header, body any,
 ) (resp *protocol.Command) {
 	t.Helper()
+
 	cmd := &protocol.Command{Code: code, Fields: protocol.HeaderFields(header)}
 	if body != nil {
 		cmd.Body = protocol.Marshal(body)
 	}
+
 	harness.Eventually(t, func() (err error) {
 		if resp, err = r.client.Invoke(t.Context(), controller, cmd); err != nil {
 			return err
 		}
 		return harness.Expect(resp.Status != protocol.RespControllerNotLeader, "request %d: there is no leader", code)
 	})
+
 	if resp.Status != protocol.RespSuccess {
 		t.Fatalf("request %d: %+v", code, resp)
 	}

@@ -78,18 +78,22 @@ func runDamageRounds(t *testing.T, java bool, limit time.Duration) (total damage
 			}
 		})
 	}
+
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "damage\trounds\tmessages lost\tdamaged deliveries\tneeded an operator\tdid not rejoin")
+
 	printRow := func(name string, a damageTally) {
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\n", name, a.rounds, a.lost, a.damaged, a.operator, a.outOfSync)
 	}
+
 	for _, inLog := range []bool{true, false} {
 		for _, kind := range damageKinds {
 			name := damagePlan{inLog: inLog, kind: kind}.String()
 			printRow(name, byKind[name])
 		}
 	}
+
 	printRow("total", total)
 	harness.Must(t, w.Flush())
 	t.Logf("%s, seed %d, %v:\n%s", &node{java: java}, *damageSeed, time.Since(began).Round(time.Second), &table)
@@ -156,6 +160,7 @@ func (p damagePlan) candidates(dir string) (names []string, err error) {
 func (p damagePlan) apply(t *testing.T, dir string) string {
 	names, err := p.candidates(dir)
 	harness.Must(t, err)
+
 	for i := range names {
 		name := names[(i+int(p.file*float64(len(names))))%len(names)]
 		path := filepath.Join(dir, name)
@@ -165,6 +170,7 @@ func (p damagePlan) apply(t *testing.T, dir string) string {
 		if used == 0 {
 			continue
 		}
+
 		at := int(p.position * float64(used))
 		switch p.kind {
 		case "bit flip":
@@ -176,8 +182,10 @@ func (p damagePlan) apply(t *testing.T, dir string) string {
 			harness.Must(t, os.Remove(path))
 			return "deletion of " + name
 		}
+
 		return fmt.Sprintf("%s of %s at byte %d of %d", p.kind, name, at, used)
 	}
+
 	p.group = (p.group + 1) % len(otherFiles) // nothing has been written to these files yet
 	return p.apply(t, dir)
 }
@@ -206,6 +214,7 @@ func newDamageGroup(t *testing.T, java bool) *damageGroup {
 		ids: map[string]int64{}, sent: map[string]*sentMessage{}}
 	t.Cleanup(g.client.Close)
 	g.controller = admin.At(g.client, addrs[0])
+
 	settings := map[string]string{
 		"allAckInSyncStateSet": "true", "minInSyncReplicas": "2", "flushDiskType": "SYNC_FLUSH",
 		"namesrvAddr": goNameServer(t), "enableControllerMode": "true", "controllerAddr": addrs[0],
@@ -221,66 +230,81 @@ func newDamageGroup(t *testing.T, java bool) *damageGroup {
 	if java { // no message uses the timer, which only costs CPU time
 		settings["timerWheelEnable"] = "false"
 	}
+
 	for range 3 {
 		f := newStoreDir(t, settings)
 		n := &node{storeDir: f, java: java, home: filepath.Join(filepath.Dir(f.dir), "home")}
 		n.process = harness.Start(t, n.command())
 		g.nodes = append(g.nodes, n)
 	}
+
 	for _, n := range g.nodes {
 		n.process.Await("boot success")
 	}
+
 	harness.Eventually(t, g.checkInSync)
+
 	for _, n := range g.nodes {
 		harness.Must(t, admin.At(g.client, n.addr).CreateTopic(t.Context(), &protocol.CreateTopicRequestHeader{
 			Topic: damageTopic, DefaultTopic: "TBW102", ReadQueueNums: damageQueues, WriteQueueNums: damageQueues, Perm: 6,
 			TopicFilterType: "SINGLE_TAG",
 		}))
 	}
+
 	random := rand.New(rand.NewPCG(*damageSeed, 0))
 	for range initialMessages {
 		harness.Eventually(t, func() error { return g.send(random) })
 	}
+
 	return g
 }
 
 func (g *damageGroup) runRound(p damagePlan) damageTally {
 	began := time.Now()
 	result := damageTally{rounds: 1}
+
 	for range messagesPerRound {
 		harness.Eventually(g.t, func() error { return g.send(p.random) })
 	}
+
 	victim := g.nodes[(g.master+p.victim)%len(g.nodes)]
 	_ = victim.process.Stop(p.signal) // the exit code does not matter
 	what := p.apply(g.t, victim.dir)
 	victim.process = harness.Start(g.t, victim.command())
+
 	err := g.awaitRecovery(p.random)
 	if err == nil && p.elect && victim != g.nodes[g.master] {
 		if err = g.elect(victim); err == nil {
 			err = g.awaitRecovery(p.random)
 		}
 	}
+
 	if err != nil { // the operator stops the replica, and the others must have the messages
 		if errors.Is(err, errOutOfSync) {
 			result.outOfSync++
 		} else {
 			result.operator++
 		}
+
 		what = fmt.Sprintf("%s: no recovery: %v", what, err)
 		victim.process.Kill()
+
 		_ = retryFor(rejoinTimeout, func() error { // without a master, all messages count as lost
 			_, err := g.findMaster()
 			return errors.Join(err, harness.Expect(g.nodes[g.master] != victim, "no failover"))
 		})
 	}
+
 	result.lost, result.damaged = g.readAll()
 	g.t.Logf("round %d (%v): %s %v, elect=%v, %s: %d lost, %d damaged", p.round, time.Since(began).Round(100*time.Millisecond),
 		[]string{"master", "slave", "slave"}[p.victim], p.signal, p.elect, what, result.lost, result.damaged)
+
 	if result.failed() {
 		for _, n := range g.nodes {
 			g.t.Logf("broker at %s, damaged=%v:\n%s", n.addr, n == victim, n.recentLog())
 		}
 	}
+
 	return result
 }
 
@@ -290,11 +314,13 @@ func (n *node) recentLog() string {
 	if !n.java {
 		return strings.Join(lines[max(len(lines)-40, 0):], "")
 	}
+
 	for _, name := range []string{"store.log", "broker.log"} {
 		b, _ := os.ReadFile(filepath.Join(n.home, "logs", "rocketmqlogs", name))
 		warnings := regexp.MustCompile(`(?m)^.* (WARN|ERROR) .*\n`).FindAllString(string(b), -1)
 		lines = append(lines, warnings[max(len(warnings)-4, 0):]...)
 	}
+
 	return strings.Join(lines[max(len(lines)-16, 0):], "")
 }
 
@@ -332,6 +358,7 @@ func (g *damageGroup) elect(master *node) error {
 		harness.Must(g.t, third.process.Process.Signal(syscall.SIGSTOP))
 		defer func() { harness.Must(g.t, third.process.Process.Signal(syscall.SIGCONT)) }()
 	}
+
 	return retryFor(rejoinTimeout, func() error {
 		inSync, err := g.findMaster()
 		switch {
@@ -342,6 +369,7 @@ func (g *damageGroup) elect(master *node) error {
 		case err == nil && g.nodes[g.master] == master:
 			return fmt.Errorf("%w: none follows the new master", errOutOfSync)
 		}
+
 		_, _, err = g.controller.ElectMaster(g.t.Context(), &protocol.ElectMasterRequestHeader{
 			ClusterName: "DefaultCluster", BrokerName: storeSettings["brokerName"], BrokerID: g.ids[master.addr], Designate: true,
 		})
@@ -357,12 +385,14 @@ func (g *damageGroup) findMaster() (inSync int, _ error) {
 	if i < 0 {
 		return 0, errors.Join(errors.New("there is no master"), err)
 	}
+
 	for _, r := range set.InSyncReplicas {
 		if r.Alive {
 			g.ids[r.BrokerAddress] = r.BrokerID
 			inSync++
 		}
 	}
+
 	g.master = i
 	return inSync, nil
 }
@@ -376,6 +406,7 @@ func (g *damageGroup) checkInSync() error {
 	if inSync, err := g.findMaster(); err != nil || inSync < len(g.nodes) {
 		return errors.Join(fmt.Errorf("%w: %d are in the SyncStateSet", errOutOfSync, inSync), err)
 	}
+
 	status, err := admin.At(g.client, g.nodes[g.master].addr).HAStatus(g.t.Context())
 	slaves := slices.DeleteFunc(status.HAConnectionInfo, func(c protocol.HAConnectionRuntimeInfo) bool {
 		return c.SlaveAckOffset < status.MasterCommitLogMaxOffset
@@ -383,6 +414,7 @@ func (g *damageGroup) checkInSync() error {
 	if err == nil && len(slaves) < len(g.nodes)-1 {
 		return fmt.Errorf("%w: %d slaves have the master's log", errOutOfSync, len(slaves))
 	}
+
 	return err
 }
 
@@ -400,6 +432,7 @@ func (g *damageGroup) send(random *rand.Rand) error {
 			protocol.PropKeys: fmt.Sprint("key", n), protocol.PropTags: fmt.Sprint("tag", random.IntN(3)),
 			protocol.PropUniqKey: fmt.Sprintf("%032X", n), "color": fmt.Sprint(random.Uint64()),
 		}}
+
 	h := m.header()
 	sent := &sentMessage{Message: protocol.Message{
 		Topic: m.topic, QueueID: m.queue, Flag: m.flag, BornTimestamp: h.BornTimestamp, Body: []byte(m.body), Properties: h.Properties,
@@ -412,6 +445,7 @@ func (g *damageGroup) send(random *rand.Rand) error {
 	if resp.Status != protocol.RespSuccess {
 		return fmt.Errorf("send: code %d, %s", resp.Status, resp.Remark)
 	}
+
 	var ack protocol.SendMessageResponseHeader
 	harness.Must(g.t, ack.Decode(resp.Fields))
 	sent.acked = true
@@ -447,6 +481,7 @@ func (g *damageGroup) readAll() (lost, damaged int) {
 				end = max(end, s.QueueOffset+1)
 			}
 		}
+
 		for at := int64(0); at < end; {
 			deliveries, next := g.pull(queue, at, 32)
 			if next <= at && time.Now().After(deadline) {
@@ -455,6 +490,7 @@ func (g *damageGroup) readAll() (lost, damaged int) {
 				time.Sleep(20 * time.Millisecond)
 				continue
 			}
+
 			for _, m := range deliveries {
 				s := g.sent[string(m.Body)]
 				if s == nil {
@@ -465,10 +501,13 @@ func (g *damageGroup) readAll() (lost, damaged int) {
 					damaged++
 				}
 			}
+
 			at = next
 		}
+
 		lost += len(missing)
 	}
+
 	return lost, damaged
 }
 
@@ -483,6 +522,7 @@ func (g *damageGroup) pull(queue int32, at int64, limit int32) (all []protocol.M
 	if err != nil || h.Decode(resp.Fields) != nil {
 		return nil, at
 	}
+
 	for b := resp.Body; len(b) > 0; {
 		var m protocol.Message
 		size, err := protocol.DecodeMessage(b, &m)
@@ -493,5 +533,6 @@ func (g *damageGroup) pull(queue int32, at int64, limit int32) (all []protocol.M
 		}
 		all, b = append(all, m), b[size:]
 	}
+
 	return all, h.NextBeginOffset
 }

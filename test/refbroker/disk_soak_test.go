@@ -23,6 +23,7 @@ func TestSoakFullDisk(t *testing.T) {
 		if err := exec.Command("unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", t.TempDir()).Run(); err != nil {
 			t.Skipf("no file system of its own can be mounted here (unshare -rm): %v", err)
 		}
+
 		cmd := exec.Command("unshare", "-rm", os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v")
 		cmd.Env = append(os.Environ(), env+"=1")
 		out, err := cmd.CombinedOutput()
@@ -30,8 +31,10 @@ func TestSoakFullDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		return
 	}
+
 	remarks := map[bool]string{}
 	for _, java := range []bool{true, false} {
 		f := newStoreDir(t,
@@ -47,28 +50,34 @@ func TestSoakFullDisk(t *testing.T) {
 				t.Errorf("%v: %s", err, out)
 			}
 		})
+
 		n := f.start(java)
 		if resp := n.sendOnce("x"); resp.Status != protocol.RespSuccess {
 			t.Fatalf("%s: code %d, %s", n, resp.Status, resp.Remark)
 		}
+
 		ballast := filepath.Join(f.dir, "ballast")
 		if err := os.WriteFile(ballast, make([]byte, 15<<20), 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		began := time.Now()
 		remarks[java] = n.until(protocol.RespServiceNotAvailable).Remark
 		t.Logf("%s after %s: %s", n, time.Since(began).Round(time.Second), remarks[java])
 		if err := os.Remove(ballast); err != nil {
 			t.Fatal(err)
 		}
+
 		n.until(protocol.RespSuccess)
 		n.stop(false)
 	}
+
 	// The two have not written the same number of bytes.
 	percent := regexp.MustCompile(`0\.9\d`)
 	for java, remark := range remarks {
 		remarks[java] = percent.ReplaceAllString(remark, "0.9x")
 	}
+
 	if remarks[true] != remarks[false] || !strings.Contains(remarks[false], "[CL:  0.9x CQ:  0.9x INDEX:  0.9x]") {
 		t.Errorf("Java says %q, Go says %q", remarks[true], remarks[false])
 	}
@@ -94,5 +103,6 @@ func (n *node) sendOnce(body string) *protocol.Command {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	return resp
 }

@@ -10,6 +10,7 @@ import (
 // same store, must deliver the timer messages when they are due and check the transactions.
 func TestExchangePendingDeliveries(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name       string
 		java, kill bool // of the first broker
@@ -19,6 +20,7 @@ func TestExchangePendingDeliveries(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			f := newStoreDir(t,
 				map[string]string{"transactionCheckInterval": "1000", "transactionTimeOut": "1000", "transactionCheckMax": "1000",
 					"timerFlushIntervalMs": "1000"}) // a kill repeats the deliveries since the last checkpoint

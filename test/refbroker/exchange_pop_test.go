@@ -29,6 +29,7 @@ const (
 // them. The next broker must redeliver the others. Messages that were popped in order stay locked.
 func TestExchangePop(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name       string
 		java, kill bool // the first broker; how each ends
@@ -37,6 +38,7 @@ func TestExchangePop(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			f := newStoreDir(t, map[string]string{"reviveInterval": "100"})
 			var left []string
 			for rnd := range 3 {
@@ -44,10 +46,12 @@ func TestExchangePop(t *testing.T) {
 				if rnd == 0 {
 					left = n.sendPopped()
 				}
+
 				left = n.popHalf(left, rnd, row.kill)
 				if !row.kill { // the order info is persisted only periodically
 					n.popHeldInOrder(rnd)
 				}
+
 				n.awaitPopOffsets()
 				n.stop(row.kill)
 			}
@@ -60,6 +64,7 @@ func (n *node) sendPopped() (bodies []string) {
 	n.t.Helper()
 	g := protocol.NewSubscriptionGroupConfig(popGroup)
 	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
+
 	for i := range popCount {
 		body := fmt.Sprint("pop ", i)
 		bodies = append(bodies, body)
@@ -68,6 +73,7 @@ func (n *node) sendPopped() (bodies []string) {
 			n.send(n.addr, message{topic: popOrderTopic, body: body})
 		}
 	}
+
 	return bodies
 }
 
@@ -83,10 +89,12 @@ func (n *node) pop(topic string, kv ...string) (messages []protocol.Message, han
 	if resp.Status == protocol.RespPollingTimeout {
 		return nil, nil
 	}
+
 	var h protocol.PopMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil || resp.Status != protocol.RespSuccess {
 		n.t.Fatalf("%s broker, pop: code %d, %s, %v", n, resp.Status, resp.Remark, err)
 	}
+
 	err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 		info, err := h.Info(m, "broker-a")
 		messages = append(messages, *m)
@@ -115,6 +123,7 @@ func (n *node) popHalf(left []string, rnd int, killed bool) (kept []string) {
 		if time.Now().After(deadline) {
 			n.t.Fatalf("%s broker, round %d: %d of %d messages came: %q", n, rnd, len(seen), len(left), slices.Collect(maps.Keys(seen)))
 		}
+
 		messages, handles := n.pop(popTopic, "maxMsgNums", "8", "pollTime", "2000", "invisibleTime",
 			fmt.Sprint(popInvisibleTime.Milliseconds()))
 		for i := range messages {
@@ -125,6 +134,7 @@ func (n *node) popHalf(left []string, rnd int, killed bool) (kept []string) {
 			if want := int32(rnd); !killed && !seen[body] && messages[i].ReconsumeTimes != want {
 				n.t.Errorf("%s broker, round %d: %s was delivered %d times before", n, rnd, body, messages[i].ReconsumeTimes)
 			}
+
 			if at := slices.Index(left, body); at%2 == 1 && rnd < 2 {
 				if !seen[body] {
 					kept = append(kept, body)
@@ -132,9 +142,11 @@ func (n *node) popHalf(left []string, rnd int, killed bool) (kept []string) {
 			} else {
 				n.ackPopped(popTopic, &handles[i])
 			}
+
 			seen[body] = true
 		}
 	}
+
 	return kept
 }
 
@@ -151,15 +163,18 @@ func (n *node) popHeldInOrder(rnd int) {
 		}
 		return text, handles
 	}
+
 	if rnd > 0 {
 		if got, _ := pop("other"); got != "" {
 			n.t.Errorf("%s broker, round %d: %q is popped while another attempt holds the queue", n, rnd, got)
 		}
 	}
+
 	got, handles := pop("mine")
 	if want := fmt.Sprintf("pop %d;pop %d;", rnd, rnd+1); got != want {
 		n.t.Fatalf("%s broker, round %d: popped %q in order, want %q", n, rnd, got, want)
 	}
+
 	n.ackPopped(popOrderTopic, &handles[0])
 }
 
@@ -171,6 +186,7 @@ func (n *node) awaitPopOffsets() {
 		maps.DeleteFunc(table.OffsetTable, func(k string, _ map[int32]int64) bool { return !strings.Contains(k, popTopic) })
 		return table.OffsetTable
 	}
+
 	n.await(func() string {
 		var file protocol.ConsumerOffsetTable
 		n.configFile("consumerOffset.json", &file)

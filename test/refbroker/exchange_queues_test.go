@@ -29,6 +29,7 @@ const (
 // same records.
 func TestExchangeQueues(t *testing.T) {
 	t.Parallel()
+
 	settings := map[string]string{
 		"enableConsumeQueueExt": "true", "enableLmq": "true", "enableMultiDispatch": "true", "enableCalcFilterBitMap": "true",
 		"messageDelayLevel": "1s 1m", "enabledAppendPropCRC": "false", // as in Java, so that the records can be compared
@@ -44,6 +45,7 @@ func TestExchangeQueues(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			f := newStoreDir(t, settings)
 			l := &queueLedger{}
 			var before map[string][]string
@@ -57,9 +59,11 @@ func TestExchangeQueues(t *testing.T) {
 					l.write(n)
 					now = n.queueResponses()
 				}
+
 				n.stop(rnd.kill)
 				before = now
 			}
+
 			l.check(t)
 		})
 	}
@@ -83,6 +87,7 @@ func (l *queueLedger) write(n *node) {
 				"order", "false",
 				"attributes", "+queue.type=BatchCQ")})
 	}
+
 	for i := range 30 {
 		name := fmt.Sprint("batch ", i)
 		props := map[string]string{
@@ -94,9 +99,11 @@ func (l *queueLedger) write(n *node) {
 				message{topic: batchesTopic, queue: int32(i % 2), body: name, props: map[string]string{"TAGS": "Tag1", "UNIQ_KEY": "u"}})
 		}
 	}
+
 	l.batch(n, "records", message{topic: batchesTopic, props: map[string]string{"KEYS": "k"}}, 3) // no UNIQ_KEY: a record for each
 	l.one(n, "flag",
 		message{topic: batchesTopic, sysFlag: protocol.SysFlagInnerBatch, body: "b", props: map[string]string{"UNIQ_KEY": "u"}})
+
 	for i := range 60 {
 		m := message{
 			topic: taggedName, body: fmt.Sprint("tagged ", i), props: map[string]string{"TAGS": fmt.Sprint("标签", i%3), "UNIQ_KEY": "u"},
@@ -107,8 +114,10 @@ func (l *queueLedger) write(n *node) {
 		case 2:
 			m.props["INNER_MULTI_DISPATCH"] = lightB
 		}
+
 		l.one(n, m.body, m)
 	}
+
 	l.sendInvalid(n)
 	n.awaitQueues()
 }
@@ -116,6 +125,7 @@ func (l *queueLedger) write(n *node) {
 // sendInvalid sends messages that a broker must reject, and records the response codes.
 func (l *queueLedger) sendInvalid(n *node) {
 	n.t.Helper()
+
 	for _, m := range []message{
 		{topic: batchesTopic, body: "b", props: map[string]string{"INNER_NUM": "3"}},
 		{topic: taggedName, body: "b", props: map[string]string{"INNER_NUM": "3"}},
@@ -127,6 +137,7 @@ func (l *queueLedger) sendInvalid(n *node) {
 		}
 		l.stored["refused"] = append(l.stored["refused"], fmt.Sprint(int32(resp.Status)))
 	}
+
 	h := (&message{topic: batchesTopic, props: map[string]string{"UNIQ_KEY": "u", "DELAY": "1"}}).header()
 	h.Batch = true
 	resp, err := n.call(&protocol.Command{
@@ -135,6 +146,7 @@ func (l *queueLedger) sendInvalid(n *node) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	l.stored["refused"] = append(l.stored["refused"], fmt.Sprint(int32(resp.Status)))
 }
 
@@ -145,6 +157,7 @@ func (l *queueLedger) batch(n *node, name string, m message, count int) {
 		body = protocol.AppendBatchItem(body, int32(i), []byte(fmt.Sprint(name, " ", i)),
 			string(protocol.AppendProperty(nil, "TAGS", "TagI")))
 	}
+
 	h := m.header()
 	h.Batch = true
 	l.note(n, name, &m, n.mustCall(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body}))
@@ -162,11 +175,13 @@ func (l *queueLedger) note(n *node, name string, m *message, resp *protocol.Comm
 	if err := h.Decode(resp.Fields); err != nil {
 		n.t.Fatal(err)
 	}
+
 	first, _, _ := strings.Cut(h.MsgID, ",")
 	_, at, err := protocol.ParseOffsetMsgID(first)
 	if err != nil {
 		n.t.Fatalf("%s broker, id of a message: %v", n, err)
 	}
+
 	stored := n.mustCall(&protocol.Command{Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", fmt.Sprint(at))})
 	var r protocol.Message
 	if _, err := protocol.DecodeMessage(stored.Body, &r); err != nil {
@@ -175,23 +190,28 @@ func (l *queueLedger) note(n *node, name string, m *message, resp *protocol.Comm
 	if r.QueueOffset != h.QueueOffset || r.QueueID != m.queue {
 		n.t.Errorf("%s broker: %s was stored at %d of queue %d, the response says %d", n, name, r.QueueOffset, r.QueueID, h.QueueOffset)
 	}
+
 	props := map[string]string{}
 	protocol.EachProperty(r.Properties, func(k, v string) bool {
 		props[k] = v
 		return true
 	})
+
 	if base, ok := props["INNER_BASE"]; ok && base != fmt.Sprint(r.QueueOffset) {
 		n.t.Errorf("%s broker: %s says INNER_BASE=%s at offset %d", n, name, base, r.QueueOffset)
 	}
+
 	for _, k := range []string{"INNER_BASE", "INNER_MULTI_QUEUE_OFFSET"} {
 		if v, ok := props[k]; ok {
 			props[k] = fmt.Sprint(strings.Count(v, ","), " commas")
 		}
 	}
+
 	var names []string
 	for _, f := range resp.Fields {
 		names = append(names, f.Key)
 	}
+
 	slices.Sort(names)
 	l.stored[name] = append(l.stored[name], fmt.Sprint(r.SysFlag, r.Flag, r.ReconsumeTimes, r.PreparedTransactionOffset, r.BodyCRC,
 		" ", string(r.Body), props, h.BatchUniqID, h.TransactionID, strings.Count(h.MsgID, ","), names))
@@ -200,9 +220,11 @@ func (l *queueLedger) note(n *node, name string, m *message, resp *protocol.Comm
 // check compares what the rounds stored.
 func (l *queueLedger) check(t *testing.T) {
 	t.Helper()
+
 	if l.rounds < 3 || len(l.stored) < 90 {
 		t.Fatalf("%d rounds wrote %d kinds of messages", l.rounds, len(l.stored))
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(l.stored)) {
 		texts := l.stored[name]
 		if name == "refused" {
@@ -211,6 +233,7 @@ func (l *queueLedger) check(t *testing.T) {
 				texts = append(texts, fmt.Sprint(some))
 			}
 		}
+
 		for i := range texts {
 			if texts[i] != texts[0] {
 				t.Errorf("%s: one broker stored\n%s\nanother\n%s", name, texts[0], texts[i])
@@ -237,12 +260,15 @@ func (n *node) queueResponses() map[string][]string {
 				lines = append(lines, n.pullResponse(q.topic, q.id, at, many, "*", times))
 			}
 		}
+
 		for _, tags := range []string{"Tag1", "标签1 || 标签2", "none"} {
 			lines = append(lines, n.pullResponse(q.topic, q.id, 0, 32, tags, times))
 		}
+
 		lines = append(lines, n.byTime(q.topic, q.id, times)...)
 		all[queueName(q.topic, q.id)] = append(lines, n.unitResponses(q.topic, q.id, to)...)
 	}
+
 	return all
 }
 
@@ -252,11 +278,13 @@ func (n *node) offset(code protocol.RequestCode, topic string, queue int32) int6
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	text, _ := resp.Fields.Get("offset")
 	at, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
 		n.t.Fatalf("%s broker, offset of %s: %v", n, topic, err)
 	}
+
 	return at
 }
 
@@ -270,6 +298,7 @@ func (n *node) pullResponse(topic string, queue int32, at int64, many int32, tag
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	for b := resp.Body; len(b) > 0; {
 		var m protocol.Message
 		size, err := protocol.DecodeMessage(b, &m)
@@ -279,12 +308,14 @@ func (n *node) pullResponse(topic string, queue int32, at int64, many int32, tag
 		times[m.StoreTimestamp] = true
 		b = b[size:]
 	}
+
 	var h protocol.PullMessageResponseHeader
 	if resp.Status != protocol.RespTopicNotExist {
 		if err := h.Decode(resp.Fields); err != nil {
 			n.t.Fatalf("%s broker, pull of %s/%d from %d: %v", n, topic, queue, at, err)
 		}
 	}
+
 	return fmt.Sprintf("pull %d×%d %s: code %d next %d min %d max %d bytes %d %x", at, many, tags, resp.Status,
 		h.NextBeginOffset, h.MinOffset, h.MaxOffset, len(resp.Body), crc32.ChecksumIEEE(resp.Body))
 }
@@ -292,10 +323,12 @@ func (n *node) pullResponse(topic string, queue int32, at int64, many int32, tag
 // byTime searches around every time that a message has.
 func (n *node) byTime(topic string, queue int32, times map[int64]bool) (lines []string) {
 	n.t.Helper()
+
 	for ms := range maps.Clone(times) {
 		times[ms-1] = true
 		times[ms+1] = true
 	}
+
 	for _, ms := range slices.Sorted(maps.Keys(times)) {
 		for _, bound := range []string{"LOWER", "UPPER"} {
 			resp, err := n.call(&protocol.Command{Code: protocol.CodeSearchOffsetByTimestamp, Fields: fieldsOf(
@@ -307,25 +340,30 @@ func (n *node) byTime(topic string, queue int32, times map[int64]bool) (lines []
 			lines = append(lines, fmt.Sprint("time ", ms, " ", bound, " ", offset))
 		}
 	}
+
 	return lines
 }
 
 // unitResponses describes the entries of a consume queue, with their extensions.
 func (n *node) unitResponses(topic string, queue int32, end int64) (lines []string) {
 	n.t.Helper()
+
 	for at := int64(0); at < end; at += 16 {
 		resp, err := n.call(&protocol.Command{Code: protocol.CodeQueryConsumeQueue, Fields: fieldsOf("topic", topic,
 			"queueId", fmt.Sprint(queue), "index", fmt.Sprint(at), "count", "16")})
 		if err != nil {
 			n.t.Fatal(err)
 		}
+
 		var body protocol.ConsumeQueueBody
 		if err := protocol.Unmarshal(resp.Body, &body); err != nil {
 			n.t.Fatal(err)
 		}
+
 		for _, u := range body.QueueData {
 			lines = append(lines, fmt.Sprintf("unit %+v", u))
 		}
 	}
+
 	return lines
 }

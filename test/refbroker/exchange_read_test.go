@@ -44,7 +44,9 @@ func (n *node) read() *contents {
 		Delayed: query[protocol.DelayOffsetTable](n, protocol.CodeGetAllDelayOffset).OffsetTable,
 		Queues:  map[string][]record{},
 	}
+
 	c.Delayed = withoutZeros(c.Delayed)
+
 	for _, name := range append(slices.Collect(maps.Keys(c.Topics)), n.lightQueues...) {
 		if name == crossTopic { // changes at any moment
 			continue
@@ -55,6 +57,7 @@ func (n *node) read() *contents {
 			}
 		}
 	}
+
 	n.crossCheck(c)
 	return c
 }
@@ -69,12 +72,14 @@ func (n *node) checkTags(queue []record, report func(string, ...any)) {
 			want = append(want, queue[i].QueueOffset)
 		}
 	}
+
 	first := &queue[0]
 	last := &queue[len(queue)-1]
 	extent := protocol.TopicOffset{MinOffset: first.QueueOffset, MaxOffset: last.QueueOffset + 1}
 	n.pull(first.Topic, first.QueueID, extent, strings.Join(wanted, " || "), func(m *protocol.Message, _ []byte) {
 		got = append(got, m.QueueOffset)
 	})
+
 	if !slices.Equal(got, want) {
 		report("%s/%d by tags %v: messages at %v, want %v", first.Topic, first.QueueID, wanted, got, want)
 	}
@@ -88,6 +93,7 @@ func (n *node) crossCheck(c *contents) {
 		defer mu.Unlock()
 		c.Inconsistencies = append(c.Inconsistencies, fmt.Sprintf(format, args...))
 	}
+
 	var wg sync.WaitGroup
 	for name, all := range c.Queues {
 		if topic, _, _ := strings.Cut(name, "/"); topic == plainTopic {
@@ -99,6 +105,7 @@ func (n *node) crossCheck(c *contents) {
 			}
 		})
 	}
+
 	wg.Wait()
 	slices.Sort(c.Inconsistencies)
 }
@@ -107,10 +114,12 @@ func (n *node) checkRecord(r *record, queue []record, report func(string, ...any
 	if !r.VerifyBody() {
 		report("%v: checksum of the body", r)
 	}
+
 	id := protocol.Command{Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", strconv.FormatInt(r.PhysicalOffset, 10))}
 	if resp, err := n.call(&id); err != nil || resp.Status != protocol.RespSuccess || crc32.ChecksumIEEE(resp.Body) != r.Bytes {
 		report("%v: by id: %v %v", r, err, resp)
 	}
+
 	n.checkTime(r, queue, report)
 	uniq, _ := protocol.Property(r.Properties, protocol.PropUniqKey)
 	keys, _ := protocol.Property(r.Properties, protocol.PropKeys)
@@ -126,11 +135,13 @@ func (n *node) checkKey(r *record, key string, unique bool, report func(string, 
 	if unique {
 		f = append(f, fieldsOf(protocol.FieldUniqueKeyQuery, "true")...)
 	}
+
 	resp, err := n.call(&protocol.Command{Code: protocol.CodeQueryMessage, Fields: f})
 	if err != nil || resp.Status != protocol.RespSuccess {
 		report("%v: by key %s: %v %v", r, key, err, resp)
 		return
 	}
+
 	found := 0
 	for b := resp.Body; len(b) > 0; {
 		size, err := protocol.RecordSize(b)
@@ -141,8 +152,10 @@ func (n *node) checkKey(r *record, key string, unique bool, report func(string, 
 		if crc32.ChecksumIEEE(b[:size]) == r.Bytes {
 			found++
 		}
+
 		b = b[size:]
 	}
+
 	// After a crash Java indexes a message again whose keys were at the border of
 	// two index files: it finds it twice by one of them.
 	if found == 0 || (found > 1 && !n.java) {
@@ -156,6 +169,7 @@ func (n *node) checkTime(r *record, queue []record, report func(string, ...any))
 	if last := len(queue) - 1; r.SysFlag&protocol.SysFlagInnerBatch != 0 && r.StoreTimestamp == queue[last].StoreTimestamp {
 		first = last // the behaviour of a batch consume queue
 	}
+
 	resp, err := n.call(&protocol.Command{Code: protocol.CodeSearchOffsetByTimestamp, Fields: fieldsOf(
 		"topic", r.Topic, "queueId", fmt.Sprint(r.QueueID), "timestamp", fmt.Sprint(r.StoreTimestamp))})
 	if err != nil || resp.Status != protocol.RespSuccess {

@@ -31,6 +31,7 @@ type round struct {
 // every earlier message by queue, key, id and time, byte for byte, and store more messages.
 func TestExchange(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name     string
 		settings map[string]string
@@ -53,6 +54,7 @@ func TestExchange(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			f := newStoreDir(t, row.settings)
 			l := newLedger()
 			var before *contents
@@ -77,6 +79,7 @@ func (f *storeDir) runRound(l *ledger, before *contents, rnd round) *contents {
 		l.write(n)
 		c = n.read()
 	}
+
 	l.check(n, c)
 	if more, _ := filepath.Glob(filepath.Join(f.dir, "more", "0*")); f.allFeatures && len(more) == 0 {
 		f.t.Errorf("%s broker: the second path of the log has no files", n)
@@ -84,12 +87,15 @@ func (f *storeDir) runRound(l *ledger, before *contents, rnd round) *contents {
 	if q := queueName(plainTopic, 0); f.allFeatures && c.extended(q) < len(c.Queues[q])-1 {
 		f.t.Errorf("%s broker: only %d of %d messages of %s have an extension with a bit map", n, c.extended(q), len(c.Queues[q]), q)
 	}
+
 	for _, s := range c.Inconsistencies {
 		f.t.Errorf("%s broker: %s", n, s)
 	}
+
 	if rnd.kill && rnd.write {
 		n.awaitFiles(c)
 	}
+
 	n.stop(rnd.kill)
 	n.checkLog()
 	n.verify()
@@ -138,6 +144,7 @@ func (n *node) awaitFiles(c *contents) {
 			maps.Equal(delays.OffsetTable, c.Delayed) && at >= now {
 			return ""
 		}
+
 		return fmt.Sprintf("its offsets in files: %v\n%v\ntimer at %d", cmp.Diff(offsets.OffsetTable, c.Offsets),
 			cmp.Diff(delays.OffsetTable, c.Delayed), at)
 	})
@@ -196,6 +203,7 @@ func (n *node) checkLog() {
 			n.t.Errorf("Java's store.log has no line of the main thread:\n%s", shorten(log))
 		}
 	}
+
 	for line := range strings.Lines(log) {
 		if m := equalOffsets.FindStringSubmatch(line); m != nil && m[1]+m[3] == m[2]+m[4] {
 			continue
@@ -210,10 +218,12 @@ func (n *node) storeLog() string {
 	if !n.java {
 		return n.process.Output.String()
 	}
+
 	var all strings.Builder
 	for _, name := range []string{"store.log", "storeerror.log"} {
 		text, _ := os.ReadFile(filepath.Join(n.home, "logs", "rocketmqlogs", name)) // a missing log has no warnings
 		all.Write(text)
 	}
+
 	return all.String()
 }

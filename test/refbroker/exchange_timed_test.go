@@ -32,6 +32,7 @@ func (n *node) sendTimerMessages() (waiting int) {
 	if n.java {
 		base = time.Now().Add(8 * time.Second)
 	}
+
 	for i := range timerCount {
 		at := base.Add(time.Duration(i*7%timerCount) * 400 * time.Millisecond).UnixMilli()
 		h := n.send(n.addr, message{topic: timerTestTopic, body: fmt.Sprint("later ", i), props: map[string]string{
@@ -40,6 +41,7 @@ func (n *node) sendTimerMessages() (waiting int) {
 			waiting++
 		}
 	}
+
 	return waiting
 }
 
@@ -84,16 +86,19 @@ func (n *node) handleChecks() {
 			n.t.Errorf("%s broker asks about no message: %v", n, err)
 			return
 		}
+
 		field := func(key string) string {
 			v, _ := r.Fields.Get(key)
 			return v
 		}
+
 		fields := fieldsOf("topic", txnTopic, "producerGroup", "Asked", "tranStateTableOffset", field("tranStateTableOffset"),
 			"commitLogOffset", field("commitLogOffset"), "commitOrRollback", strconv.Itoa(int(resolutionOf(string(m.Body)))),
 			"fromTransactionCheck", "true", "msgId", field("msgId"), "transactionId", field("transactionId"))
 		go n.client.Oneway(n.addr, &protocol.Command{Code: protocol.CodeEndTransaction, Language: protocol.LanguageGo, //nolint:errcheck // it is asked again
 			Version: protocol.Version, Fields: fields})
 	})
+
 	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&protocol.HeartbeatData{
 		ClientID: "asked", ProducerDataSet: []protocol.ProducerData{{GroupName: "Asked"}}})})
 }
@@ -135,6 +140,7 @@ func (n *node) checkTimerDeliveries() {
 		if err != nil {
 			n.t.Errorf("%s: %v", m.Body, err)
 		}
+
 		due := time.UnixMilli(ms)
 		came := time.UnixMilli(m.StoreTimestamp)
 		if came.Before(due) {
@@ -144,6 +150,7 @@ func (n *node) checkTimerDeliveries() {
 			n.t.Errorf("%s broker: %s came %v after its time, the brokers served from %v on", n, m.Body, came.Sub(due), n.startTimes)
 		}
 	}
+
 	for i := range timerCount {
 		if k := seen[fmt.Sprint("later ", i)]; k != 1 {
 			n.t.Errorf("%s broker delivered message %d %d times", n, i, k)
@@ -166,10 +173,12 @@ func (n *node) checkTransactions() {
 	harness.Eventually(n.t, func() error {
 		return harness.Expect(!n.hasUncheckedHalfMessages(), "%s broker has unchecked half messages", n)
 	})
+
 	seen := map[string]int{}
 	for _, m := range n.awaitQueue(txnTopic, txnCount/2) {
 		seen[string(m.Body)]++
 	}
+
 	for i := range txnCount {
 		got := seen[fmt.Sprint("half ", i)]
 		want := 1 - i%2

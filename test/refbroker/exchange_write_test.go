@@ -87,14 +87,18 @@ func (l *ledger) create(n *node) {
 			"readQueueNums", queues, "writeQueueNums", queues, "perm", "6", "topicFilterType", "SINGLE_TAG",
 			"topicSysFlag", flag, "order", order, "attributes", attributes)})
 	}
+
 	topic(plainTopic, "4", "", "false", "0")
+
 	for _, name := range []string{batchTopic, delayTopic, timerTopic, transTopic, crossTopic} {
 		topic(name, "1", "", "false", "0")
 	}
+
 	if l.generation == 1 {
 		topic(fifoTopic, "2", "+message.type=FIFO", "true", "1")
 		topic(innerTopic, "1", "+queue.type=BatchCQ", "false", "0")
 	}
+
 	beat := protocol.HeartbeatData{ClientID: "127.0.0.1@exchange", ConsumerDataSet: []protocol.ConsumerData{{
 		GroupName: "Filtering", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING",
 		ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
@@ -102,12 +106,14 @@ func (l *ledger) create(n *node) {
 			{Topic: plainTopic, SubString: "shade = 'dark'", ExpressionType: "SQL92", SubVersion: 1},
 		},
 	}}}
+
 	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
 	g := protocol.NewSubscriptionGroupConfig(fmt.Sprint("Configured", l.generation))
 	g.ConsumeMessageOrderly = true
 	g.RetryMaxTimes = 7
 	g.RetryQueueNums = 3
 	g.ConsumeTimeoutMinute = 9
+
 	g.GroupRetryPolicy = protocol.GroupRetryPolicy{Type: "EXPONENTIAL",
 		ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{Initial: 1000, Max: 60_000, Multiplier: 3}}
 	if n.java {
@@ -115,6 +121,7 @@ func (l *ledger) create(n *node) {
 			Type: "CUSTOMIZED", CustomizedRetryPolicy: &protocol.CustomizedRetryPolicy{Next: []int64{1000, 2000}},
 		}
 	}
+
 	g.SubscriptionDataSet = []protocol.SimpleSubscriptionData{
 		{Topic: plainTopic, ExpressionType: "TAG", Expression: "TagA || TagB", Version: 1},
 	}
@@ -150,10 +157,12 @@ func (l *ledger) sendPlain(n *node) {
 			m.topic = fifoTopic
 			m.queue = 1
 		}
+
 		addr := n.addr
 		if i%8 == 5 && n.v6 {
 			addr = fmt.Sprintf("[::1]:%d", n.port)
 		}
+
 		l.acked(&m, n.send(addr, m))
 	}
 }
@@ -174,10 +183,12 @@ func deflate(s string) string {
 // sendBatches sends batches; an empty body can only be sent as part of one.
 func (l *ledger) sendBatches(n *node) {
 	n.t.Helper()
+
 	for i := range 5 {
 		m := message{topic: batchTopic, props: map[string]string{"KEYS": l.name("batch", i)}}
 		h := m.header()
 		h.Batch = true
+
 		var body []byte
 		var all []sent
 		for j := range 4 + i {
@@ -189,14 +200,17 @@ func (l *ledger) sendBatches(n *node) {
 			body = protocol.AppendBatchItem(body, one.flag, []byte(one.body), one.props)
 			all = append(all, one)
 		}
+
 		resp := n.mustCall(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
 		var got protocol.SendMessageResponseHeader
 		if err := got.Decode(resp.Fields); err != nil {
 			n.t.Fatal(err)
 		}
+
 		for j := range all {
 			all[j].offset = got.QueueOffset + int64(j)
 		}
+
 		l.plain = append(l.plain, all...)
 	}
 }
@@ -204,24 +218,29 @@ func (l *ledger) sendBatches(n *node) {
 // sendInner sends batches that are kept as they are, each one record.
 func (l *ledger) sendInner(n *node) {
 	n.t.Helper()
+
 	for i := range 6 {
 		if n.noAttributes {
 			return
 		}
+
 		m := message{
 			topic: innerTopic, props: map[string]string{"UNIQ_KEY": protocol.NewUniqKey(), "KEYS": l.name("inner", i), "TAGS": "TagI"},
 		}
 		h := m.header()
 		h.Batch = true
+
 		for j := range 2 + i {
 			m.body = string(protocol.AppendBatchItem([]byte(m.body), int32(j), []byte(l.name("inner", i*100+j)), ""))
 		}
+
 		m.sysFlag = protocol.SysFlagInnerBatch | protocol.SysFlagNeedUnwrapInner
 		resp := n.mustCall(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: []byte(m.body)})
 		var got protocol.SendMessageResponseHeader
 		if err := got.Decode(resp.Fields); err != nil {
 			n.t.Fatal(err)
 		}
+
 		l.acked(&m, got)
 	}
 }
@@ -229,21 +248,26 @@ func (l *ledger) sendInner(n *node) {
 // sendLight sends messages that are in light message queues too.
 func (l *ledger) sendLight(n *node) {
 	n.t.Helper()
+
 	for i := range 5 {
 		if !n.allFeatures {
 			return
 		}
+
 		body := l.name("light", i)
 		m := message{
 			topic: plainTopic, queue: 2, body: body, props: map[string]string{
 				"INNER_MULTI_DISPATCH": strings.Join(n.lightQueues, ","), "KEYS": body,
 			},
 		}
+
 		l.acked(&m, n.send(n.addr, m))
+
 		for _, q := range n.lightQueues {
 			l.expect(queueName(q, 0), body)
 		}
 	}
+
 	for i, group := range n.lightQueues {
 		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", group,
 			"topic", n.lightQueues[0], "queueId", "0", "commitOffset", fmt.Sprint(l.generation+i))})
@@ -253,6 +277,7 @@ func (l *ledger) sendLight(n *node) {
 // sendDelayed sends messages that are due in a second, and in two hours.
 func (l *ledger) sendDelayed(n *node) {
 	n.t.Helper()
+
 	for i := range 4 {
 		body := l.name("delayed", i)
 		level := "1"
@@ -270,6 +295,7 @@ func (l *ledger) expect(queue, body string) { l.expected[queue] = append(l.expec
 // sendBack sends messages back: to be tried again in a second by two groups, and to the dead letters.
 func (l *ledger) sendBack(n *node) {
 	n.t.Helper()
+
 	for i, to := range []struct{ group, level, queue string }{
 		{retryGroup, "1", queueName("%RETRY%"+retryGroup, 0)},
 		{longGroup, "1", queueName("%RETRY%"+longGroup, 0)},
@@ -293,6 +319,7 @@ func (n *node) awaitReadable(id string) int64 {
 	if err != nil {
 		n.t.Fatalf("%s broker, id of a message: %v", n, err)
 	}
+
 	n.await(func() string {
 		resp, err := n.call(&protocol.Command{Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", fmt.Sprint(at))})
 		if err != nil || resp.Status != protocol.RespSuccess {
@@ -338,6 +365,7 @@ func (l *ledger) awaitDispatch(n *node) {
 	}
 	h := n.send(n.addr, m)
 	l.acked(&m, h)
+
 	n.await(func() string {
 		resp := n.mustCall(&protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: fieldsOf("topic", plainTopic, "queueId", "3")})
 		if at, _ := resp.Fields.Get("offset"); at != fmt.Sprint(h.QueueOffset+1) {
@@ -362,6 +390,7 @@ func (l *ledger) awaitCrossing(n *node) {
 		}
 		return fmt.Sprintf("%q in %s, which has %q", l.crossing, crossTopic, got)
 	})
+
 	if len(got) != len(l.crossing) && !n.killed {
 		n.t.Errorf("%s broker: %s has %q, want %q", n, crossTopic, got, l.crossing)
 	}
@@ -372,6 +401,7 @@ func (l *ledger) awaitCrossing(n *node) {
 func (l *ledger) transact(n *node) {
 	n.t.Helper()
 	before := l.open
+
 	l.open = nil
 	for i := range 4 {
 		h := half{body: l.name("half", i)}
@@ -381,9 +411,11 @@ func (l *ledger) transact(n *node) {
 			}})
 		l.open = append(l.open, h)
 	}
+
 	for i, h := range append(before, l.open[:2]...) {
 		l.end(n, h, []int32{protocol.SysFlagCommit, protocol.SysFlagRollback}[i%2])
 	}
+
 	l.open = l.open[2:]
 }
 
@@ -422,12 +454,14 @@ func (l *ledger) await(n *node) {
 func (l *ledger) missing(n *node) string {
 	for queue, bodies := range l.expected {
 		topic, id, _ := strings.Cut(queue, "/")
+
 		if queue == "ended" {
 			if ops := strings.Join(n.bodies(opTopic), ""); !hasAll(strings.Split(ops, ","), bodies) {
 				return fmt.Sprintf("the end of halves %v, only %s", bodies, ops)
 			}
 			continue
 		}
+
 		resp, err := n.call(&protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: fieldsOf("topic", topic, "queueId", id)})
 		if err != nil {
 			n.t.Fatal(err)
@@ -436,12 +470,14 @@ func (l *ledger) missing(n *node) string {
 			return fmt.Sprintf("%d messages of %s, only %s", len(bodies), queue, at)
 		}
 	}
+
 	return ""
 }
 
 // bodies returns the bodies of the first queue of a topic.
 func (n *node) bodies(topic string) (all []string) {
 	n.t.Helper()
+
 	for q, at := range query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", topic).OffsetTable {
 		if q.QueueID == 0 && at.MaxOffset > 0 {
 			for _, r := range n.readQueue(topic, 0, at) {
@@ -449,6 +485,7 @@ func (n *node) bodies(topic string) (all []string) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -459,6 +496,7 @@ func hasAll(have, want []string) bool {
 // check compares what a broker serves with what was acknowledged.
 func (l *ledger) check(n *node, c *contents) {
 	n.t.Helper()
+
 	for _, s := range l.plain {
 		all := c.Queues[s.queue]
 		at, ok := slices.BinarySearchFunc(all, s.offset, func(r record, at int64) int { return cmp.Compare(r.QueueOffset, at) })
@@ -466,11 +504,13 @@ func (l *ledger) check(n *node, c *contents) {
 			n.t.Errorf("%s broker: %s@%d is missing", n, s.queue, s.offset)
 			continue
 		}
+
 		r := &all[at]
 		const hosts = protocol.SysFlagBornHostV6 | protocol.SysFlagStoreHostV6
 		if string(r.Body) != s.body || r.Flag != s.flag || r.SysFlag&^hosts != s.sysFlag {
 			n.t.Errorf("%s broker: %v is %+v, want %+v", n, r, r, s)
 		}
+
 		protocol.EachProperty(s.props, func(name, want string) bool {
 			if got, _ := protocol.Property(r.Properties, name); got != want {
 				n.t.Errorf("%s broker: %v: property %s is %q, want %q", n, r, name, got, want)
@@ -478,6 +518,7 @@ func (l *ledger) check(n *node, c *contents) {
 			return true
 		})
 	}
+
 	for queue, bodies := range l.expected {
 		if queue == "ended" {
 			continue
@@ -488,6 +529,7 @@ func (l *ledger) check(n *node, c *contents) {
 			n.t.Errorf("%s broker: %s has %q, want %q", n, queue, got, want)
 		}
 	}
+
 	for key, at := range l.offsets {
 		if got := c.Offsets[key][0]; got != at {
 			n.t.Errorf("%s broker: offset of %s is %d, want %d", n, key, got, at)

@@ -49,10 +49,12 @@ const failoverTopic = "Failover"
 
 func newReplicaSet(t *testing.T, controllers []string, java ...bool) *replicaSet {
 	t.Helper()
+
 	s := &replicaSet{
 		t: t, controllers: controllers, java: java, client: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Second}),
 	}
 	t.Cleanup(s.client.Close)
+
 	s.nameServer = goNameServer(t)
 	for range java {
 		s.dirs = append(s.dirs, newStoreDir(t, map[string]string{
@@ -64,6 +66,7 @@ func newReplicaSet(t *testing.T, controllers []string, java ...bool) *replicaSet
 		}))
 		s.nodes = append(s.nodes, nil)
 	}
+
 	return s
 }
 
@@ -82,14 +85,17 @@ func (s *replicaSet) run(faults ...syscall.Signal) {
 	s.start()
 	s.load = startProducers(s.t, s.dirs)
 	s.checkSlaveLagVisible()
+
 	for _, fault := range faults {
 		old := s.awaitInSync()
 		s.load.await(s.dirs[old].addr, 200)
 		s.injectFault(old, fault)
 	}
+
 	last := s.awaitInSync()
 	s.load.stop()
 	s.load.check(s.nodes[last])
+
 	for _, n := range s.nodes {
 		n.stop(false)
 		n.verify()
@@ -104,6 +110,7 @@ func (s *replicaSet) checkSlaveLagVisible() {
 		s.t.Fatal(err)
 	}
 	defer admin.Close()
+
 	harness.Eventually(s.t, func() error {
 		slaves, err := admin.Slaves(s.t.Context())
 		seen := err == nil && len(slaves) == 1 && slaves[storeSettings["brokerName"]].Confirmed > 0
@@ -120,6 +127,7 @@ func (s *replicaSet) awaitInSync() (leader int) {
 			return i
 		}
 	}
+
 	s.t.Fatalf("the master is none of the brokers: %+v", r)
 	return 0
 }
@@ -134,6 +142,7 @@ func (s *replicaSet) await(what string, f func(*protocol.ReplicasInfo) bool) (ac
 			}
 		}
 	}()
+
 	harness.Eventually(s.t, func() (last error) {
 		for _, addr := range s.controllers {
 			resp, err := s.client.Invoke(s.t.Context(), addr,
@@ -146,8 +155,10 @@ func (s *replicaSet) await(what string, f func(*protocol.ReplicasInfo) bool) (ac
 				accepted = &r
 				return nil
 			}
+
 			last = errors.Join(err, fmt.Errorf("want %s, but %s has %+v", what, addr, body.ReplicasInfoTable))
 		}
+
 		return last
 	})
 	return accepted
@@ -160,6 +171,7 @@ func (s *replicaSet) injectFault(old int, fault syscall.Signal) {
 	next := s.dirs[1-old].addr
 	began := time.Now()
 	count := s.load.count(next)
+
 	switch fault {
 	case syscall.SIGSTOP:
 		if err := s.nodes[old].process.Process.Signal(fault); err != nil {
@@ -168,6 +180,7 @@ func (s *replicaSet) injectFault(old int, fault syscall.Signal) {
 	default:
 		s.nodes[old].stop(fault == syscall.SIGKILL)
 	}
+
 	s.load.await(next, count+1)
 	s.t.Logf("%v of the %s master: the %s one acknowledges %s later", fault, s.nodes[old], s.nodes[1-old],
 		s.load.firstAfter(next, began).Round(time.Millisecond))
@@ -214,6 +227,7 @@ func (s *producerLoad) stop() {
 func (s *producerLoad) send(ctx context.Context, addr string) {
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: 30 * time.Second})
 	defer client.Close()
+
 	for i := 0; ctx.Err() == nil; i++ {
 		m := message{topic: failoverTopic, body: fmt.Sprint(addr, "-", i)}
 		resp, err := client.Invoke(ctx, addr, &protocol.Command{
@@ -224,6 +238,7 @@ func (s *producerLoad) send(ctx context.Context, addr string) {
 			time.Sleep(2 * time.Millisecond) // a slave, or a broker that is gone
 			continue
 		}
+
 		s.mu.Lock()
 		s.acked[addr] = append(s.acked[addr], ack{m.body, time.Now()})
 		s.mu.Unlock()
@@ -260,10 +275,12 @@ func (s *producerLoad) firstAfter(addr string, moment time.Time) time.Duration {
 func (s *producerLoad) check(n *node) {
 	s.t.Helper()
 	n.awaitQueues() // dispatch follows the acknowledgement
+
 	stored := map[string]int{}
 	for q, at := range query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", failoverTopic).OffsetTable {
 		n.pull(failoverTopic, q.QueueID, at, "*", func(m *protocol.Message, _ []byte) { stored[string(m.Body)]++ })
 	}
+
 	acked, lost := 0, 0
 	for addr, all := range s.acked {
 		for _, a := range all {
@@ -276,6 +293,7 @@ func (s *producerLoad) check(n *node) {
 			}
 		}
 	}
+
 	s.t.Logf("%d messages acknowledged, %d of them not there once, %d stored", acked, lost, len(stored))
 }
 
@@ -283,12 +301,14 @@ func (s *producerLoad) check(n *node) {
 // conf/controller in the distribution. It returns the addresses for brokers.
 func controllerConf(t *testing.T, n int) (files, addrs []string) {
 	t.Helper()
+
 	dir := t.TempDir()
 	var peers []string
 	for i := range n {
 		addrs = append(addrs, net.JoinHostPort("127.0.0.1", strconv.Itoa(harness.BrokerPort(t))))
 		peers = append(peers, fmt.Sprintf("n%d-%s", i, addrs[i]))
 	}
+
 	for i := range n {
 		file := filepath.Join(dir, fmt.Sprintf("controller-n%d.conf", i))
 		text := fmt.Sprintf("controllerDLegerGroup = group1\ncontrollerDLegerPeers = %s\ncontrollerDLegerSelfId = n%d\n"+
@@ -299,5 +319,6 @@ func controllerConf(t *testing.T, n int) (files, addrs []string) {
 		}
 		files = append(files, file)
 	}
+
 	return files, addrs
 }

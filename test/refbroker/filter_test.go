@@ -37,23 +37,28 @@ func (s *filterScript) record(format string, args ...any) {
 // responses and consumerFilter.json.
 func TestFilterTranscript(t *testing.T) {
 	t.Parallel()
+
 	for name, settings := range map[string]map[string]string{
 		"on": filterSettings, "off": {"enablePropertyFilter": "false"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			var output [2][]string
 			for i, java := range []bool{true, false} {
 				output[i] = filterTranscript(newStoreDir(t, settings).start(java))
 			}
+
 			for i, want := range output[0] {
 				if i >= len(output[1]) || output[1][i] != want {
 					t.Errorf("Java %s\n  Go %s", want, output[1][min(i, len(output[1])-1)])
 				}
 			}
+
 			if len(output[0]) != len(output[1]) {
 				t.Errorf("Java says %d lines, Go %d", len(output[0]), len(output[1]))
 			}
+
 			t.Logf("%d responses", len(output[0]))
 		})
 	}
@@ -66,22 +71,26 @@ func filterTranscript(n *node) []string {
 			"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0",
 			"order", "false")})
 	}
+
 	topic(filterTopic)
 	topic("%RETRY%even")
 	s.checkConfigs()
 	s.heartbeats(1)
+
 	for i := range 10 {
 		s.send(n.addr, message{
 			topic: filterTopic, body: fmt.Sprint("m", i), props: map[string]string{
 				"n": fmt.Sprint(i), "TAGS": fmt.Sprint("T", i%2), "WAIT": "true",
 			},
 		})
+
 		s.send(n.addr, message{
 			topic: "%RETRY%even", body: fmt.Sprint("r", i), props: map[string]string{
 				"n": fmt.Sprint(i), "RETRY_TOPIC": filterTopic, "WAIT": "true",
 			},
 		})
 	}
+
 	s.dispatched(10)
 	s.pulls()
 	s.heartbeats(2)
@@ -103,8 +112,10 @@ func (s *filterScript) checkConfigs() {
 	} {
 		s.checkConfig(protocol.SubscriptionData{Topic: filterTopic, SubString: e, ExpressionType: protocol.ExpressionSQL92})
 	}
+
 	s.checkConfig(protocol.SubscriptionData{Topic: filterTopic, SubString: "n >", ExpressionType: protocol.ExpressionTag})
 	s.checkConfig(protocol.SubscriptionData{Topic: filterTopic, SubString: "n >"})
+
 	for _, body := range []string{"", "{}", `{"clientId":"c","group":"g"}`, `{"subscriptionData":{}}`} {
 		resp := s.invoke(&protocol.Command{Code: protocol.CodeCheckClientConfig, Body: []byte(body)})
 		s.record("check body %s: code %d %q", body, resp.Status, resp.Remark)
@@ -142,6 +153,7 @@ func (s *filterScript) heartbeats(version int64) {
 	if version == 2 {
 		groups["leaves"] = []protocol.SubscriptionData{{Topic: "TBW102", SubString: "*", ExpressionType: "TAG"}}
 	}
+
 	data := protocol.HeartbeatData{ClientID: "127.0.0.1@filter"}
 	for group, subs := range groups {
 		for i := range subs {
@@ -151,6 +163,7 @@ func (s *filterScript) heartbeats(version int64) {
 		data.ConsumerDataSet = append(data.ConsumerDataSet, protocol.ConsumerData{GroupName: group, ConsumeType: "CONSUME_PASSIVELY",
 			MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_FIRST_OFFSET", SubscriptionDataSet: subs})
 	}
+
 	// Twice, because Java's broker can lose a topic's first filter: the ConsumerFilterManager
 	// is persisted every 10 s, and then drops the entry of a topic whose filter is still compiling.
 	for range 2 {
@@ -175,13 +188,17 @@ func (s *filterScript) pulls() {
 			s.pull(&protocol.PullMessageRequestHeader{ConsumerGroup: group, Topic: filterTopic, SubVersion: version})
 		}
 	}
+
 	s.pull(&protocol.PullMessageRequestHeader{ConsumerGroup: "even", Topic: "%RETRY%even", SubVersion: 1})
+
 	for _, e := range []string{
 		"n > 3", "n > 3.5", "n = 'x'", "n >", "", "missing IS NULL", "n > 'x'", "TAGS = 'T1'", "n BETWEEN 2 AND 4", "UNIQ_KEY > 5",
 	} {
 		s.inline("SQL92", e)
 	}
+
 	s.inline("FOO", "n > 3")
+
 	for _, e := range []string{"||", "||||", "|||", "|| ||", "T1", "T1||", "||T0", "*", "", " ", "nothing", "n > 3"} {
 		s.inline("TAG", e)
 	}
@@ -207,6 +224,7 @@ func (s *filterScript) pull(h *protocol.PullMessageRequestHeader) {
 
 func pulledBodies(t *testing.T, resp *protocol.Command) []string {
 	t.Helper()
+
 	var bodies []string
 	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 		bodies = append(bodies, string(m.Body))
@@ -215,6 +233,7 @@ func pulledBodies(t *testing.T, resp *protocol.Command) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return bodies
 }
 
@@ -222,11 +241,13 @@ func pulledBodies(t *testing.T, resp *protocol.Command) []string {
 func (s *filterScript) longPoll() {
 	var sent sync.WaitGroup
 	defer sent.Wait()
+
 	sent.Go(func() {
 		for _, n := range []string{"1", "2"} {
 			s.send(s.addr, message{topic: filterTopic, body: "late" + n, props: map[string]string{"n": n, "WAIT": "true"}})
 		}
 	})
+
 	h := &protocol.PullMessageRequestHeader{ConsumerGroup: "even", Topic: filterTopic, QueueOffset: 10, MaxMsgNums: 32,
 		SubVersion: 1,
 		SysFlag:    protocol.PullSuspend, SuspendTimeoutMillis: 10_000}
@@ -236,10 +257,12 @@ func (s *filterScript) longPoll() {
 			s.record("long poll: code %d %v", resp.Status, bodies)
 			return
 		}
+
 		var header protocol.PullMessageResponseHeader
 		if err := header.Decode(resp.Fields); err != nil {
 			s.t.Fatal(err)
 		}
+
 		h.QueueOffset = header.NextBeginOffset
 	}
 }
@@ -250,10 +273,12 @@ func (s *filterScript) file() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+
 	var file map[string]any
 	if err := json.Unmarshal(text, &file); err != nil {
 		s.t.Fatalf("%s broker: %v\n%s", s.node, err, text)
 	}
+
 	delete(file, "checksum")
 	sorted, _ := json.MarshalIndent(file, "", " ")
 	s.record("file %s", regexp.MustCompile(`"(bornTime|deadTime)": [1-9]\d+`).ReplaceAllString(string(sorted), `"$1": set`))

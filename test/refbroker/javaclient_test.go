@@ -21,6 +21,7 @@ import (
 // encodings, through TLS and behind a port mapping.
 func TestJavaClientsOnGo(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		name   string
 		flags  []string
@@ -46,16 +47,19 @@ func TestJavaClientsOnGo(t *testing.T) {
 // ours.
 func TestJavaStaticTopic(t *testing.T) {
 	t.Parallel()
+
 	admin := harness.Program(t, "mqadmin")
 	for _, java := range [][]string{nil, {"broker-a"}, {"broker-b"}} {
 		t.Run(fmt.Sprint("Java ", java), func(t *testing.T) {
 			t.Parallel()
+
 			names := goNameServer(t)
 			for _, name := range []string{"broker-a", "broker-b"} {
 				// Consumers in a long poll at a Java broker would see the move only when the poll expires.
 				newStoreDir(t,
 					map[string]string{"namesrvAddr": names, "brokerName": name, "longPollingEnable": "false"}).start(slices.Contains(java, name))
 			}
+
 			// Java's broker reports a successful start even if its first registration has failed.
 			harness.Eventually(t, func() error {
 				out, err := exec.Command(admin, "clusterList", "-n", names).CombinedOutput()
@@ -64,8 +68,10 @@ func TestJavaStaticTopic(t *testing.T) {
 				}
 				return nil
 			})
+
 			mappings := t.TempDir() // where mqadmin keeps them
 			harness.RunJavaClient(t, "-Djava.io.tmpdir="+mappings, "StaticTopics", names)
+
 			for _, c := range [][2]string{
 				{"remappingStaticTopic -b broker-a", "new mapping"}, {"topicStatus", `__syslo__global__ +1 +0 +20000 `},
 			} {

@@ -39,6 +39,7 @@ func killSeed(t *testing.T) uint64 {
 		}
 		seed = n
 	}
+
 	return seed
 }
 
@@ -52,6 +53,7 @@ func killRounds(t *testing.T, flush string, rounds int) {
 	t.Logf("%s: RMQBENCH_SEED=%d", flush, seed)
 	sum := killStats{flush: flush}
 	defer func() { t.Log(sum.String()) }()
+
 	for store := uint64(0); sum.rounds < rounds; store++ {
 		random := rand.New(rand.NewPCG(seed, store))
 		if !killOnOneStore(t, random, min(roundsPerStore, rounds-sum.rounds), &sum) {
@@ -73,13 +75,16 @@ func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats)
 		sum.add(c.ledger.Finish([]bool{true}), v)
 		v.cleanUp()
 	}()
+
 	for round := range rounds {
 		c.load(random, round)
 		v.verify("after SIGKILL", true)
+
 		for random.IntN(3) == 0 { // once more, while it recovers or just after
 			v.startAndKill(time.Duration(random.IntN(60_000)) * time.Microsecond)
 			sum.killsDuringStart++
 		}
+
 		sum.recoveryTimes = append(sum.recoveryTimes, v.start())
 		sum.rounds++
 		c.readNew()
@@ -89,6 +94,7 @@ func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats)
 			break
 		}
 	}
+
 	c.readAll()
 	v.stop()
 	v.verify("after a clean stop", false)
@@ -123,6 +129,7 @@ func (s *killStats) String() string {
 	if len(s.recoveryTimes) == 0 {
 		return s.flush + ": no round"
 	}
+
 	l := &s.ledger
 	return fmt.Sprintf("%s: %d rounds, and %d kills more while starting; sent %d: acknowledged %d, failed %d, unknown %d; "+
 		"read back %d (%d of the unknown), lost %d, duplicated %d, out of order %d, corrupt %d; %d commit log files; "+
@@ -189,10 +196,12 @@ func (v *killedBroker) cleanUp() {
 		_ = os.RemoveAll(filepath.Join(v.dir, "store"))
 		return
 	}
+
 	kept, err := os.MkdirTemp("", "rmqbench-killed-")
 	if err == nil {
 		err = os.Rename(filepath.Join(v.dir, "store"), filepath.Join(kept, "store"))
 	}
+
 	v.t.Logf("the store is kept in %s (%v)", kept, err)
 }
 

@@ -9,6 +9,7 @@ import "testing"
 // Each message has to be there once in the end.
 func TestKillWithPendingDeliveries(t *testing.T) {
 	t.Parallel()
+
 	f := newStoreDir(t, map[string]string{"transactionCheckInterval": "300", "transactionTimeOut": "1"})
 	n := f.start(false)
 	n.sendTimerMessages()

@@ -49,6 +49,7 @@ type killCheck struct {
 
 func newKillCheck(t *testing.T, v *killedBroker, rounds int) *killCheck {
 	t.Helper()
+
 	c := &killCheck{
 		t: t, v: v, run: rand.Uint64(), next: make([]int64, killQueues), acked: make([]map[int64]uint64, killQueues),
 		client: remoting.NewClient(remoting.ClientOptions{Encoding: protocol.Binary, Timeout: 30 * time.Second}),
@@ -59,14 +60,17 @@ func newKillCheck(t *testing.T, v *killedBroker, rounds int) *killCheck {
 	}
 	c.ledger = msgledger.New(config)
 	c.journal = msgledger.NewJournal(config)
+
 	for q := range c.acked {
 		c.acked[q] = map[int64]uint64{}
 	}
+
 	admin, err := wire.NewAdmin(wire.Options{NameServers: []string{v.nameServer}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer admin.Close()
+
 	c.await("the broker is known", func(ctx context.Context) error {
 		_, err := admin.CreateTopic(ctx, killTopic, killQueues, "")
 		return err
@@ -79,11 +83,13 @@ func (c *killCheck) await(what string, f func(context.Context) error) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), harness.Timeout)
 	defer cancel()
+
 	for {
 		err := f(ctx)
 		if err == nil {
 			return
 		}
+
 		select {
 		case <-ctx.Done():
 			c.t.Fatalf("timeout while waiting for: %s: %v", what, err)
@@ -122,6 +128,7 @@ func (c *killCheck) load(random *rand.Rand, round int) {
 		c.t.Fatal(err)
 	}
 	defer d.Close()
+
 	var acks atomic.Int64
 	var senders []*sender
 	for i := range killProducers {
@@ -132,20 +139,24 @@ func (c *killCheck) load(random *rand.Rand, round int) {
 		s.open(d)
 		senders = append(senders, s)
 	}
+
 	for _, s := range senders {
 		s.ended.Add(killWindow)
 		for range killWindow {
 			s.send(new(driver.Message))
 		}
 	}
+
 	c.await("something is acknowledged", func(context.Context) error {
 		if acks.Load() == 0 {
 			return errors.New("nothing yet")
 		}
 		return nil
 	})
+
 	<-time.After(time.Duration(random.IntN(300_000)) * time.Microsecond)
 	c.v.kill()
+
 	for _, s := range senders {
 		s.ended.Wait()
 		_ = s.producer.Close(context.Background()) // nothing is in flight
@@ -178,9 +189,11 @@ func (s *sender) settle(m *driver.Message, r *driver.Result) {
 	members := s.batches[m]
 	delete(s.batches, m)
 	s.mu.Unlock()
+
 	if members == nil {
 		members = []*driver.Message{m}
 	}
+
 	for i, one := range members {
 		at := *r
 		at.Offset += int64(i)
@@ -205,12 +218,14 @@ func (c *killCheck) recordOffset(u uint64, r *driver.Result) {
 func (s *sender) send(m *driver.Message) {
 	s.sendMu.Lock() // responses may arrive while the window is still being filled
 	defer s.sendMu.Unlock()
+
 	if s.batch {
 		s.fillBatch(m)
 	} else {
 		s.fill(m)
 		s.c.journal.RecordSend(m)
 	}
+
 	s.producer.Send(m)
 }
 
@@ -222,10 +237,12 @@ func (s *sender) fill(m *driver.Message) {
 	if s.random.IntN(20) == 0 {
 		size += s.random.IntN(20_000)
 	}
+
 	body := make([]byte, size)
 	for i := payload.IdentitySize; i+8 <= size; i += 8 {
 		binary.LittleEndian.PutUint64(body[i:], uint64(i)*0x9E3779B97F4A7C15^uint64(seq))
 	}
+
 	payload.Stamp(body, payload.Identity{Run: s.c.run, Producer: s.number, Sequence: seq, Intended: time.Now().UnixNano()})
 	*m = driver.Message{
 		Topic: killTopic, Key: keyOf(messageID(s.number, seq)), Body: body, Queue: -1,
@@ -244,9 +261,12 @@ func (s *sender) fillBatch(m *driver.Message) {
 		batch = append(batch, driver.Item{Key: one.Key, Body: one.Body})
 		members = append(members, one)
 	}
+
 	*m = driver.Message{Topic: killTopic, Batch: batch, Queue: -1, Called: time.Now()}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.batches[m] = members
 }
 
@@ -266,6 +286,7 @@ func (c *killCheck) pull(queue int, from int64) (resp *protocol.Command, header 
 	if err != nil {
 		c.t.Fatalf("pull of queue %d from %d: %v", queue, from, err)
 	}
+
 	return resp, header
 }
 
@@ -273,6 +294,7 @@ func (c *killCheck) pull(queue int, from int64) (resp *protocol.Command, header 
 // consecutive offsets.
 func (c *killCheck) read(queue int, from int64, f func(m *protocol.Message)) int64 {
 	c.t.Helper()
+
 	for at := from; ; {
 		resp, header := c.pull(queue, at)
 		if at >= header.MaxOffset {
@@ -282,6 +304,7 @@ func (c *killCheck) read(queue int, from int64, f func(m *protocol.Message)) int
 			c.t.Fatalf("pull of queue %d from %d: code %d %s, min %d, max %d", queue, at, resp.Status, resp.Remark,
 				header.MinOffset, header.MaxOffset)
 		}
+
 		err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			if m.QueueOffset != at || m.QueueID != int32(queue) || !m.VerifyBody() {
 				return fmt.Errorf("queue %d offset %d: found queue %d offset %d, checksum good: %v", queue, at, m.QueueID,
@@ -300,6 +323,7 @@ func (c *killCheck) read(queue int, from int64, f func(m *protocol.Message)) int
 // readNew passes the messages since the last read to the ledger.
 func (c *killCheck) readNew() {
 	c.t.Helper()
+
 	for q := range c.next {
 		c.next[q] = c.read(q, c.next[q], func(m *protocol.Message) {
 			id, own := c.journal.RecordDelivery(0,
@@ -309,6 +333,7 @@ func (c *killCheck) readNew() {
 			}
 		})
 	}
+
 	if err := c.ledger.Import([]*msgledger.Entries{c.journal.Take(0, false)}); err != nil {
 		c.t.Fatal(err)
 	}
@@ -318,6 +343,7 @@ func (c *killCheck) readNew() {
 // at its offset.
 func (c *killCheck) readAll() {
 	c.t.Helper()
+
 	for q := range c.next {
 		found := 0
 		end := c.read(q, 0, func(m *protocol.Message) {
@@ -326,6 +352,7 @@ func (c *killCheck) readAll() {
 			if err != nil || key != keyOf(messageID(id.Producer, id.Sequence)) {
 				c.t.Errorf("queue %d offset %d: %v, key %q of %+v", q, m.QueueOffset, err, key, id)
 			}
+
 			if want, acked := c.acked[q][m.QueueOffset]; acked {
 				found++
 				if want != messageID(id.Producer, id.Sequence) {
@@ -343,6 +370,7 @@ func (c *killCheck) readAll() {
 // lookUpSome looks up a few messages by key.
 func (c *killCheck) lookUpSome(random *rand.Rand) {
 	c.t.Helper()
+
 	for range min(5, len(c.keys)) {
 		u := c.keys[random.IntN(len(c.keys))]
 		resp, err := c.client.Invoke(c.t.Context(), c.v.addr, &protocol.Command{
@@ -355,6 +383,7 @@ func (c *killCheck) lookUpSome(random *rand.Rand) {
 		if err != nil {
 			c.t.Fatalf("query of key %s: %v", keyOf(u), err)
 		}
+
 		found := 0
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			if id, err := payload.ReadIdentity(m.Body); err == nil && messageID(id.Producer, id.Sequence) == u {

@@ -34,15 +34,19 @@ func badSends() []badSend {
 		change(&h)
 		return h
 	}
+
 	topic := func(name string) protocol.SendMessageRequestHeader {
 		return with(func(h *protocol.SendMessageRequestHeader) { h.Topic = name })
 	}
+
 	props := func(s string) protocol.SendMessageRequestHeader {
 		return with(func(h *protocol.SendMessageRequestHeader) { h.Properties = s })
 	}
+
 	queue := func(id int32) protocol.SendMessageRequestHeader {
 		return with(func(h *protocol.SendMessageRequestHeader) { h.QueueID = id })
 	}
+
 	item := func(n, body int, properties string) string {
 		var b []byte
 		for range n {
@@ -50,6 +54,7 @@ func badSends() []badSend {
 		}
 		return string(b)
 	}
+
 	const stored = len("MSG_REGION\x01DefaultRegion\x02TRACE_ON\x01true\x02CLUSTER\x01DefaultCluster\x02")
 	return []badSend{
 		{"blank topic", topic(" "), "b", false},
@@ -89,12 +94,15 @@ func badSends() []badSend {
 // same offsets.
 func TestLimits(t *testing.T) {
 	t.Parallel()
+
 	settings := map[string]string{"maxMessageSize": fmt.Sprint(limitBody), "mappedFileSizeCommitLog": fmt.Sprint(1 << 20)}
 	settings["enabledAppendPropCRC"] = "false" // as in Java, because the checksum counts towards the limit of the properties
+
 	var output [2][]string
 	for i, java := range []bool{true, false} {
 		output[i] = limitTranscript(newStoreDir(t, settings).start(java))
 	}
+
 	if !slices.Equal(output[0], output[1]) {
 		for i, want := range output[0] {
 			if output[1][i] != want {
@@ -109,6 +117,7 @@ func limitTranscript(n *node) (output []string) {
 		Fields: fieldsOf("topic", limitTopic, "defaultTopic", "TBW102",
 			"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0",
 			"order", "false")})
+
 	for _, s := range badSends() {
 		h := s.h
 		h.ProducerGroup = "P"
@@ -120,11 +129,13 @@ func limitTranscript(n *node) (output []string) {
 			h.Batch = true
 			cmd.Code = protocol.CodeSendBatchMessage
 		}
+
 		resp, err := n.call(cmd)
 		if err != nil {
 			output = append(output, fmt.Sprintf("%s: no response", s.name))
 			continue
 		}
+
 		remark := resp.Remark
 		if resp.Status == protocol.RespSystemError {
 			remark = "" // where Java has the text of an exception
@@ -132,8 +143,10 @@ func limitTranscript(n *node) (output []string) {
 		if i := strings.Index(remark, "Producer: "); i >= 0 {
 			remark = remark[:i]
 		}
+
 		at, _ := resp.Fields.Get("queueOffset")
 		output = append(output, fmt.Sprintf("%s: code %d %q, offset %s", s.name, resp.Status, remark, at))
 	}
+
 	return output
 }

@@ -17,6 +17,7 @@ import (
 // The second must fail to start, and the first must keep working.
 func TestLock(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		first, second bool // Java
 		says          string
@@ -27,6 +28,7 @@ func TestLock(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("Java %v then Java %v", row.first, row.second), func(t *testing.T) {
 			t.Parallel()
+
 			f := newStoreDir(t, nil)
 			n := f.start(row.first)
 			m := message{topic: plainTopic, body: "before"}
@@ -34,14 +36,17 @@ func TestLock(t *testing.T) {
 			if output := f.startSecondBroker(row.second); !strings.Contains(output, row.says) {
 				t.Errorf("the second broker says not %q:\n%s", row.says, output)
 			}
+
 			m.body = "after"
 			n.send(n.addr, m)
+
 			n.await(func() string {
 				if got := n.bodies(plainTopic); fmt.Sprint(got) != "[before after]" {
 					return fmt.Sprint("two messages, there are ", got)
 				}
 				return ""
 			})
+
 			n.stop(true)
 		})
 	}
@@ -59,13 +64,16 @@ func (f *storeDir) startSecondBroker(java bool) string {
 			fmt.Appendf(nil, "listenPort=%d", harness.BrokerPort(f.t)), 1)
 		err = os.WriteFile(other.conf, text, 0o644)
 	}
+
 	if err != nil {
 		f.t.Fatal(err)
 	}
+
 	cmd := harness.Start(f.t, other.command())
 	_ = cmd.AwaitExit()
 	if code := cmd.ProcessState.ExitCode(); code <= 0 || (!java && code != 2) {
 		f.t.Errorf("%s broker was not refused: %s", &other, cmd.ProcessState)
 	}
+
 	return cmd.Output.String()
 }

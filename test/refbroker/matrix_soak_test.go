@@ -20,10 +20,13 @@ func TestSoakMatrix(t *testing.T) {
 	pairs := [][2]bool{{false, false}, {false, true}, {true, false}, {true, true}}
 	var table strings.Builder
 	table.WriteString("| master → slave |")
+
 	for _, p := range pairs {
 		fmt.Fprintf(&table, " %s → %s |", names[p[0]], names[p[1]])
 	}
+
 	table.WriteString("\n|---|---|---|---|---|\n")
+
 	for _, row := range []struct {
 		name string
 		pair func(t *testing.T, master, slave bool)
@@ -41,6 +44,7 @@ func TestSoakMatrix(t *testing.T) {
 		}},
 	} {
 		fmt.Fprintf(&table, "| %s |", row.name)
+
 		for _, p := range pairs {
 			name := row.name + "/" + names[p[0]] + " to " + names[p[1]]
 			tried := false // -run may leave some out
@@ -48,6 +52,7 @@ func TestSoakMatrix(t *testing.T) {
 				tried = true
 				row.pair(t, p[0], p[1])
 			})
+
 			switch {
 			case !tried:
 				table.WriteString(" – |")
@@ -57,7 +62,9 @@ func TestSoakMatrix(t *testing.T) {
 				table.WriteString(" FAILS |")
 			}
 		}
+
 		table.WriteString("\n")
 	}
+
 	t.Log("\n" + table.String())
 }

@@ -67,6 +67,7 @@ func (a *mqadmin) readOutput(command string) (out string) {
 		}
 		return harness.Expect(ended, "mqadmin %s does not end:\n%s", command, out)
 	})
+
 	a.read += len(out) + len(end)
 	return strings.ReplaceAll(out, "\r\n", "\n")
 }
@@ -80,6 +81,7 @@ func (a *mqadmin) want(words []string, args ...string) string {
 			a.t.Errorf("mqadmin %s: lacks %q:\n%s", strings.Join(args, " "), w, out)
 		}
 	}
+
 	if strings.Contains(out, "Exception") {
 		a.t.Errorf("mqadmin %s:\n%s", strings.Join(args, " "), out)
 	}

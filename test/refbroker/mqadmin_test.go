@@ -28,15 +28,18 @@ func TestMqadminOnGo(t *testing.T) {
 // after Stop.
 func TestMqadminOnJava(t *testing.T) {
 	t.Parallel()
+
 	c := harness.StartCluster(t, "java-single", nil)
 	mqadminTranscript(t, c)
 	if got := c.Settings()["broker-a.heap"]; got != "512m" {
 		t.Errorf("heap is recorded as %q", got)
 	}
+
 	nodes := c.Nodes()
 	if err := c.Stop(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	for _, n := range nodes {
 		if err := syscall.Kill(n.PID, 0); !errors.Is(err, syscall.ESRCH) {
 			t.Errorf("%s was left behind: %v", n.Name, err)
@@ -123,10 +126,12 @@ func (a *mqadmin) await(word string, args ...string) (out string) {
 // returns how to end it.
 func consumeOne(t *testing.T, c profiles.Cluster) (end func()) {
 	t.Helper()
+
 	d, err := wire.New(wire.Options{NameServers: c.NameServers()})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got := make(chan string, 10)
 	member, err := d.NewConsumer(t.Context(), driver.ConsumerConfig{
 		Group: adminGroup, Instance: "wire", Topic: adminTopic, Tags: "*", Threads: 1,
@@ -138,6 +143,7 @@ func consumeOne(t *testing.T, c profiles.Cluster) (end func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	select {
 	case body := <-got:
 		if body != "hello" {
@@ -146,6 +152,7 @@ func consumeOne(t *testing.T, c profiles.Cluster) (end func()) {
 	case <-time.After(harness.Timeout):
 		t.Error("the message was not consumed")
 	}
+
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), harness.Timeout)
 		defer cancel()

@@ -36,9 +36,11 @@ func brokerTwins(w *twins) {
 		{line: "updateControllerConfig -a CONTROLLER -k enableElectUncleanMaster -v false"},
 		{line: "getControllerConfig -a CONTROLLER", sorted: true},
 	})
+
 	w.run("updateTopic -b MASTER -t TwinStock -r 2 -w 2")
 	w.run("sendMessage -t TwinStock -p one -b broker-a -i 0")
 	defer w.join("TwinShop")()
+
 	w.same([]twin{
 		{line: "queryCq -t TwinStock -q 0 -i 0 -c 1"},
 		{line: "queryCq -t TwinStock -q 0 -i 0 -b MASTER -g TwinShop"},

@@ -19,6 +19,7 @@ func groupTwins(w *twins) {
 	if err := os.WriteFile(file, []byte(`[{"groupName":"TwinListed","retryMaxTimes":3}]`), 0o600); err != nil {
 		w.t.Fatal(err)
 	}
+
 	for _, line := range []string{
 		"updateTopic -c DefaultCluster -t TwinStock -r 2 -w 2",
 		"sendMessage -t TwinStock -p one -b broker-a -i 0",
@@ -31,6 +32,7 @@ func groupTwins(w *twins) {
 	} {
 		w.run(line)
 	}
+
 	w.same([]twin{
 		{line: "updateSubGroup -b MASTER -g TwinShop"},
 		{line: `updateSubGroup -c DefaultCluster -g TwinShop -r 5 -o true -p {"type":"EXPONENTIAL","exponentialRetryPolicy":{"max":60000}}`, sorted: true},
@@ -47,6 +49,7 @@ func groupTwins(w *twins) {
 		{line: "skipAccumulatedMessage -g TwinShop -t TwinStock", sorted: true},
 		{line: "resetOffsetByTime -g TwinShop -t TwinStock -s 2024-02-29#12:00:00:000 -b MASTER -q 0 -o 1"},
 	})
+
 	leave := w.join("TwinShop", "TwinLate")
 	w.same([]twin{
 		{line: "consumerProgress -g TwinShop"},
@@ -63,6 +66,7 @@ func groupTwins(w *twins) {
 		{line: "consumerProgress -g TwinCopy -t TwinStock"},
 		{line: "statsAll -t TwinStock", sampled: true, hide: `\d+\.\d\d`, sorted: true},
 	})
+
 	w.run("updateBrokerConfig -c DefaultCluster -k useServerSideResetOffset -v false")
 	w.same([]twin{
 		{line: "resetOffsetByTime -g TwinLate -t TwinStock -s 0", sorted: true},
@@ -78,6 +82,7 @@ func groupTwins(w *twins) {
 		{line: "skipAccumulatedMessage -g TwinLate -t TwinStock", before: back, sorted: true},
 		{line: "deleteSubGroup -c DefaultCluster -g TwinLate -r true", before: "updateSubGroup -b MASTER -g TwinLate", sorted: true},
 	})
+
 	w.run("updateBrokerConfig -c DefaultCluster -k useServerSideResetOffset -v true")
 }
 
@@ -105,8 +110,10 @@ func (w *twins) join(groups ...string) (leave func()) {
 			},
 			StatusTable: map[string]protocol.ConsumeStatus{"TwinStock": {PullRT: 1.5, ConsumeOKTPS: 20.25, ConsumeFailedMsgs: 4}},
 		})
+
 		r.Reply(resp)
 	})
+
 	beat := protocol.HeartbeatData{ClientID: "10.0.0.7@twin", ProducerDataSet: []protocol.ProducerData{{GroupName: "TwinTill"}}}
 	for _, group := range groups {
 		beat.ConsumerDataSet = append(beat.ConsumerDataSet, protocol.ConsumerData{
@@ -114,6 +121,7 @@ func (w *twins) join(groups ...string) (leave func()) {
 			ConsumeFromWhere: "CONSUME_FROM_FIRST_OFFSET", SubscriptionDataSet: subscriptions,
 		})
 	}
+
 	beat.ConsumerDataSet = append(beat.ConsumerDataSet, protocol.ConsumerData{
 		GroupName: "TwinEverybody", ConsumeType: "CONSUME_ACTIVELY", MessageModel: "BROADCASTING",
 		ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
@@ -128,6 +136,7 @@ func (w *twins) join(groups ...string) (leave func()) {
 			w.t.Fatalf("heartbeat: %v %v", resp, err)
 		}
 	}
+
 	return func() {
 		member.Close()
 		for _, addr := range masters {

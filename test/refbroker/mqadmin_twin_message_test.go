@@ -20,6 +20,7 @@ var table = regexp.MustCompile(`\{[^{}]*=[^{}]*\}`)
 // sameMessages is same for commands that print messages, with their properties.
 func (w *twins) sameMessages(lines ...string) {
 	w.t.Helper()
+
 	for _, line := range lines {
 		var output [2][]string
 		for i, out := range []string{w.java.run(w.args(line)...), w.run(line)} {
@@ -29,6 +30,7 @@ func (w *twins) sameMessages(lines ...string) {
 				return "{" + strings.Join(entries, ", ") + "}"
 			}))
 		}
+
 		if diff := cmp.Diff(output[0], output[1]); diff != "" {
 			w.t.Errorf("%s (-Java +ours):\n%s", line, diff)
 		}
@@ -107,12 +109,15 @@ func exportTwins(w *twins) {
 			if err != nil {
 				w.t.Errorf("%s: %v\n%s", line, err, text)
 			}
+
 			delete(wrote[i], "exportTime")
 			_ = os.Remove(filepath.Join(store, file))
 		}
+
 		if diff := cmp.Diff(wrote[0], wrote[1]); diff != "" {
 			w.t.Errorf("%s (-Java +ours):\n%s", line, diff)
 		}
+
 		w.same([]twin{{line: line}})
 	}
 }

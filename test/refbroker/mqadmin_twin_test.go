@@ -60,6 +60,7 @@ type twins struct {
 
 func newTwins(t *testing.T) *twins {
 	t.Helper()
+
 	path := harness.Program(t, "mqadmin")
 	c, err := refbroker.Start(t.Context(),
 		refbroker.Config{Brokers: 2, Slaves: 1, Controllers: 1, NameServer: map[string]string{"orderMessageEnable": "true"}})
@@ -67,6 +68,7 @@ func newTwins(t *testing.T) *twins {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Stop() })
+
 	w := &twins{t: t, java: startAdmin(t), ours: path, names: c.NameServer(), places: []string{"NAMES", c.NameServer()}}
 	for _, n := range c.Brokers() {
 		switch {
@@ -78,10 +80,12 @@ func newTwins(t *testing.T) *twins {
 			w.places = append(w.places, "SLAVE", n.Addr)
 		}
 	}
+
 	controller := regexp.MustCompile(`(?m)^controllerAddr +=  (.+)$`).FindStringSubmatch(w.run("getBrokerConfig -b MASTER"))
 	if controller == nil {
 		t.Fatal("the master names no controller")
 	}
+
 	w.places = append(w.places, "CONTROLLER", controller[1])
 	return w
 }
@@ -100,11 +104,13 @@ func (w *twins) runJava(line string) string { return w.java.run(w.args(line)...)
 
 func (w *twins) same(table []twin) {
 	w.t.Helper()
+
 	for _, c := range table {
 		var earlier []string
 		if c.sampled {
 			earlier = c.lines(w.run(c.line))
 		}
+
 		var output [2][]string
 		for i, run := range []func(line string) string{w.runJava, w.run} {
 			if c.before != "" {
@@ -112,6 +118,7 @@ func (w *twins) same(table []twin) {
 			}
 			output[i] = c.lines(run(c.line))
 		}
+
 		if diff := cmp.Diff(output[0], output[1]); diff != "" && !slices.Equal(output[0], earlier) {
 			w.t.Errorf("%s (-Java +ours):\n%s", c.line, diff)
 		}
@@ -126,6 +133,7 @@ func (c *twin) lines(out string) []string {
 	if c.hide != "" {
 		out = regexp.MustCompile(c.hide).ReplaceAllString(out, "…")
 	}
+
 	lines := strings.Split(out, "\n")
 	if c.sorted {
 		slices.Sort(lines)
@@ -145,6 +153,7 @@ func helpTwins(w *twins) {
 		out, _ := exec.Command(w.ours, append([]string{"help"}, args...)...).CombinedOutput()
 		return string(out)
 	}
+
 	commands := regexp.MustCompile(`(?m)^   (\w+) `)
 	flags := regexp.MustCompile(`(?m)^ +(?:-\w+,)? *(--\w+)`)
 	found := 0
@@ -154,17 +163,22 @@ func helpTwins(w *twins) {
 			if slices.Contains(unsupportedCommands, name) {
 				continue
 			}
+
 			found++
 			if !slices.ContainsFunc(form.FindAllStringSubmatch(ours, -1), func(m []string) bool { return m[1] == match[1] }) {
 				w.t.Errorf("there is no %s", name)
 			}
+
 			all = append(all, match[1])
 		}
+
 		return all
 	}
+
 	for _, name := range compare("", commands, w.java.run(""), help()) {
 		compare(name+" ", flags, w.java.run("help", name), help(name))
 	}
+
 	if found < 300 {
 		w.t.Errorf("found only %d commands and flags of Java's", found)
 	}
@@ -175,6 +189,7 @@ func topicTwins(w *twins) {
 	if err := os.WriteFile(file, []byte(`[{"topicName":"TwinListed","readQueueNums":1,"writeQueueNums":1}]`), 0o644); err != nil {
 		w.t.Fatal(err)
 	}
+
 	w.run("sendMsgStatus -b broker-a -c 3")
 	w.same([]twin{
 		{line: "updateTopic -b MASTER -t Twin -r 4 -w 3 -p 6 -a +message.type=FIFO"},

@@ -6,6 +6,7 @@ package refbroker_test
 func userTwins(w *twins) {
 	w.t.Helper()
 	w.run("createUser -c DefaultCluster -u root -p 1 -t Super")
+
 	w.same([]twin{
 		{line: "createUser -b MASTER -u twin -p 1", before: "deleteUser -b MASTER -u twin"},
 		{line: "updateUser -b MASTER -u twin -t super"},

@@ -14,6 +14,7 @@ import (
 // mqadmin, and what happens when that broker dies.
 func TestJavaBrokerOnGoNameServer(t *testing.T) {
 	t.Parallel()
+
 	ns := goNameServer(t)
 	a := startAdmin(t)
 	for _, compressed := range []bool{false, true} {
@@ -23,6 +24,7 @@ func TestJavaBrokerOnGoNameServer(t *testing.T) {
 		if !compressed {
 			namesrvTranscript(a, ns, n.addr)
 		}
+
 		n.stop(true)
 		harness.Eventually(t, func() error {
 			listed := strings.Contains(a.run("clusterList", "-n", ns), n.addr)

@@ -55,11 +55,13 @@ var storeSettings = map[string]string{
 // newStoreDir creates a store directory and its config file. In settings, {} stands for the directory's path.
 func newStoreDir(t *testing.T, settings map[string]string) *storeDir {
 	t.Helper()
+
 	f := &storeDir{t: t, dir: filepath.Join(t.TempDir(), "store"), port: harness.BrokerPort(t)}
 	if l, err := net.Listen("tcp", "[::1]:0"); err == nil {
 		f.v6 = true
 		l.Close()
 	}
+
 	all := maps.Clone(harness.JavaSettings)
 	maps.Copy(all, storeSettings)
 	maps.Copy(all, settings)
@@ -67,16 +69,19 @@ func newStoreDir(t *testing.T, settings map[string]string) *storeDir {
 	if f.allFeatures {
 		f.lightQueues = []string{"%LMQ%a", "%LMQ%b"}
 	}
+
 	all["listenPort"] = strconv.Itoa(f.port)
 	all["storePathRootDir"] = f.dir
 	if !f.v6 {
 		all["bindAddress"] = "0.0.0.0"
 	}
+
 	f.addr = net.JoinHostPort(all["brokerIP1"], all["listenPort"])
 	var text strings.Builder
 	for _, k := range slices.Sorted(maps.Keys(all)) {
 		fmt.Fprintf(&text, "%s=%s\n", k, strings.ReplaceAll(all[k], "{}", f.dir))
 	}
+
 	f.conf = filepath.Join(filepath.Dir(f.dir), "broker.conf")
 	if err := os.WriteFile(f.conf, []byte(text.String()), 0o644); err != nil {
 		t.Fatal(err)
@@ -101,6 +106,7 @@ func (f *storeDir) start(java bool) *node {
 	if java {
 		defer harness.AcquireJVMSlot()()
 	}
+
 	n.process = harness.StartNode(f.t, n.command())
 	n.client = remoting.NewClient(remoting.ClientOptions{Timeout: harness.Timeout})
 	f.t.Cleanup(n.client.Close)
@@ -140,6 +146,7 @@ func (n *node) stop(kill bool) {
 		s = syscall.SIGKILL
 		n.killed = true
 	}
+
 	err := n.process.Stop(s)
 	if _, left := os.Stat(filepath.Join(n.dir, "abort")); kill != (left == nil) {
 		n.t.Errorf("%s broker stopped (%v, kill=%v): the file abort: %v\n%s", n, err, kill, left, n.process.Output)
@@ -167,6 +174,7 @@ func (n *node) mustCall(cmd *protocol.Command) *protocol.Command {
 	if resp.Status != protocol.RespSuccess {
 		n.t.Fatalf("%s broker, request %d %v: code %d, %s", n, cmd.Code, cmd.Fields, resp.Status, resp.Remark)
 	}
+
 	return resp
 }
 
@@ -203,6 +211,7 @@ func goNameServer(t *testing.T) string {
 // goNode starts a Go node, which has to stop cleanly when the test ends.
 func goNode(t *testing.T, role, conf string) *harness.Process {
 	t.Helper()
+
 	p := harness.StartNode(t, exec.Command(harness.Program(t, "refbroker"), role, "-c", conf))
 	t.Cleanup(func() {
 		_ = p.Process.Signal(syscall.SIGTERM) // the test may have stopped it

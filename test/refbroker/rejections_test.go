@@ -31,6 +31,7 @@ func checkRejections(t *testing.T, java bool, want int) {
 		"sendThreadPoolQueueCapacity": "50", "enableSlaveActingMaster": "true",
 		"autoCreateSubscriptionGroup": "false",
 	}
+
 	r := &rejector{node: newStoreDir(t, settings).start(java), known: knownRejections(t), seen: map[string]bool{}}
 	r.sends()
 	r.configured()
@@ -43,16 +44,19 @@ func checkRejections(t *testing.T, java bool, want int) {
 
 func knownRejections(t *testing.T) map[string]bool {
 	t.Helper()
+
 	text, err := os.ReadFile(rejectionFile)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	known := map[string]bool{}
 	for line := range strings.Lines(string(text)) {
 		if f := strings.SplitN(strings.TrimRight(line, "\n"), "\t", 3); len(f) == 3 {
 			known[f[0]+"\t"+normalizeRemark(oneLine(f[2]))] = true
 		}
 	}
+
 	return known
 }
 
@@ -85,13 +89,17 @@ func (r *rejector) record(name string, resp *protocol.Command) {
 	if resp.Status == protocol.RespSuccess {
 		return
 	}
+
 	remark := oneLine(resp.Remark)
 	key := fmt.Sprintf("%d\t%s", resp.Status, normalizeRemark(remark))
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.seen[key] {
 		return
 	}
+
 	r.seen[key] = true
 	r.t.Logf("%s: %d\t%s", name, resp.Status, remark)
 	if !r.known[key] {
@@ -139,6 +147,7 @@ func (r *rejector) sends() {
 	queue := sendRequest(rejectionTopic, "", 1)
 	queue.Header.(*protocol.SendMessageRequestHeader).QueueID = 9
 	r.wantRejected("no queue", queue)
+
 	for name, size := range map[string]int{"%RETRY%nobody": 10, rejectionTopic: 70_000} {
 		batch := sendRequest(name, "", 0)
 		batch.Code = protocol.CodeSendBatchMessage
@@ -146,6 +155,7 @@ func (r *rejector) sends() {
 		batch.Header.(*protocol.SendMessageRequestHeader).Batch = true
 		r.wantRejected("batch", batch)
 	}
+
 	r.wantRejected("no such request", &protocol.Command{Code: 9999, Fields: fieldsOf()})
 	r.wantRejected("no half message", &protocol.Command{Code: protocol.CodeEndTransaction, Fields: fieldsOf("producerGroup", "P",
 		"tranStateTableOffset", "0", "commitLogOffset", "999999", "commitOrRollback", "8", "fromTransactionCheck", "false",
@@ -184,11 +194,13 @@ func (r *rejector) floods() {
 		r.configure(settings)
 		r.flood(settings, 3000)
 	}
+
 	r.configure("osPageCacheBusyTimeOutMills=1000")
 	busy := false
 	for key := range r.seen {
 		busy = busy || strings.HasPrefix(key, "2\t[")
 	}
+
 	if r.java && !busy {
 		r.t.Error("the flood was not refused")
 	}
@@ -209,6 +221,7 @@ func (r *rejector) flood(name string, n int) {
 			responded.Done()
 		}
 	}
+
 	responded.Wait()
 }
 

@@ -48,6 +48,7 @@ func (n *node) expectNumbered(from, to int64) {
 		}
 		from++
 	})
+
 	if from != to {
 		n.t.Errorf("%s broker serves messages up to offset %d, want %d", n, from, to)
 	}
@@ -56,6 +57,7 @@ func (n *node) expectNumbered(from, to int64) {
 // TestRepairFromJavaMaster: Java does not know FETCH_COMMIT_LOG, so a Go slave gets the record with VIEW_MESSAGE_BY_ID.
 func TestRepairFromJavaMaster(t *testing.T) {
 	t.Parallel()
+
 	master, slave := newPair(t, nil, nil)
 	m := master.start(true)
 	s := slave.start(false)
@@ -77,6 +79,7 @@ func TestRepairFromJavaMaster(t *testing.T) {
 // know tombstones, and does not respond to a pull that includes one; see docs/internals/format.md.
 func TestJavaOpensStoreWithFiller(t *testing.T) {
 	t.Parallel()
+
 	f := newStoreDir(t, nil)
 	n := f.start(false)
 	offsets := n.sendNumbered(10)

@@ -16,6 +16,7 @@ import (
 // for byte, with topics, groups and offsets, and its store has to be sound.
 func TestReplicate(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name                  string
 		javaMaster, javaSlave bool
@@ -29,6 +30,7 @@ func TestReplicate(t *testing.T) {
 
 func replicate(t *testing.T, javaMaster, javaSlave bool) {
 	t.Helper()
+
 	master, slave := newPair(t, map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2"}, nil)
 	master.noAttributes = javaSlave
 	m := master.start(javaMaster)
@@ -40,6 +42,7 @@ func replicate(t *testing.T, javaMaster, javaSlave bool) {
 	if !javaSlave { // a Java slave copies the tables only once a minute
 		s.awaitCopy(m)
 	}
+
 	m.mustCall(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Body: []byte("inSyncReplicas=1\n")})
 	s.stop(true)
 	l.write(m)
@@ -55,6 +58,7 @@ func replicate(t *testing.T, javaMaster, javaSlave bool) {
 // newPair creates the store directories of a master and its slave.
 func newPair(t *testing.T, both, ofMaster map[string]string) (master, slave *storeDir) {
 	t.Helper()
+
 	settings := map[string]string{
 		"namesrvAddr": goNameServer(t), "slaveReadEnable": "true", "bindAddress": "0.0.0.0",
 		"haSendHeartbeatInterval": "1000",
@@ -88,12 +92,14 @@ func (n *node) awaitCopy(master *node) {
 		if !n.hasTopicsOf(master) {
 			return fmt.Errorf("%s slave lacks topics of its %s master\n%s", n, master, n.process.Output)
 		}
+
 		want := master.read()
 		got := n.read()
 		if n.java { // Java does not copy the forbidden table
 			want.Forbidden = nil
 			got.Forbidden = nil
 		}
+
 		d := differences(want, got)
 		return harness.Expect(d == "", "%s slave serves (+) what its %s master does not (-):\n%s\n%s", n, master, shorten(d),
 			n.process.Output)

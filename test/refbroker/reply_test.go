@@ -37,6 +37,7 @@ func checkReplies(n *node) {
 		r.pushes <- &protocol.Command{Fields: slices.Clone(q.Fields), Body: slices.Clone(q.Body)}
 		q.Error(<-r.clientStatus, "of the test")
 	})
+
 	beat := protocol.HeartbeatData{ClientID: "asks", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}}
 	r.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Fields: fieldsOf(), Body: protocol.Marshal(&beat)})
 	r.checkResponses()
@@ -51,6 +52,7 @@ func (r *replier) reply(v2 bool, kv ...string) *protocol.Command {
 	for i := 0; i < len(kv); i += 2 {
 		properties = protocol.AppendProperty(properties, kv[i], kv[i+1])
 	}
+
 	h := &protocol.SendMessageRequestHeader{
 		ProducerGroup: "R", Topic: replyTopic, DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, SysFlag: protocol.SysFlagCompressed,
 		BornTimestamp: 1700000000000, Flag: 7, ReconsumeTimes: 2, Properties: string(properties),
@@ -60,6 +62,7 @@ func (r *replier) reply(v2 bool, kv ...string) *protocol.Command {
 		cmd.Code = protocol.CodeSendReplyMessageV2
 		cmd.Header = h
 	}
+
 	resp, err := r.call(cmd)
 	if err != nil {
 		r.t.Fatal(err)
@@ -84,6 +87,7 @@ func (r *replier) checkResponses() {
 		if tc.verdict >= 0 {
 			r.clientStatus <- tc.verdict
 		}
+
 		resp := r.reply(n%2 == 0, tc.props...)
 		var out protocol.SendMessageResponseHeader
 		err := out.Decode(resp.Fields)
@@ -93,9 +97,11 @@ func (r *replier) checkResponses() {
 				err, tc.code, tc.remark, n)
 		}
 	}
+
 	if n := len(r.pushes); n != 2 {
 		r.t.Errorf("%d pushes, want 2", n)
 	}
+
 	for range len(r.pushes) {
 		<-r.pushes
 	}
@@ -113,11 +119,13 @@ func (r *replier) checkPush() {
 	if _, err := protocol.DecodeMessage(record.Body, &m); err != nil {
 		r.t.Fatal(err)
 	}
+
 	push := <-r.pushes
 	fields := map[string]string{}
 	for _, f := range push.Fields {
 		fields[f.Key] = f.Value
 	}
+
 	want := map[string]string{
 		"producerGroup": "R", "topic": replyTopic, "defaultTopic": "TBW102", "defaultTopicQueueNums": "4", "queueId": "0",
 		"sysFlag": "1", "bornTimestamp": "1700000000000", "flag": "7", "reconsumeTimes": "2", "unitMode": "false",
@@ -127,11 +135,13 @@ func (r *replier) checkPush() {
 	if d := cmp.Diff(want, fields); d != "" || string(push.Body) != "answer" {
 		r.t.Errorf("pushed %q (-want +got):\n%s", push.Body, d)
 	}
+
 	props := map[string]string{"REPLY_TO_CLIENT": "asks", "CORRELATION_ID": "c", "MSG_REGION": "DefaultRegion", "TRACE_ON": "true"}
 	if d := cmp.Diff(props, propertiesOf(protocol.RemoveProperty(m.Properties, protocol.PropCRC32))); d != "" ||
 		m.SysFlag != 0 || m.Flag != 7 || m.ReconsumeTimes != 2 || string(m.Body) != "answer" {
 		r.t.Errorf("stored %q, system flags %d (-want +got):\n%s", m.Body, m.SysFlag, d)
 	}
+
 	got := propertiesOf(fields["properties"])
 	props["PUSH_REPLY_TIME"] = got["PUSH_REPLY_TIME"]
 	if d := cmp.Diff(props, got); d != "" || got["PUSH_REPLY_TIME"] == "" {
@@ -144,6 +154,7 @@ func (r *replier) checkUnstored() {
 	r.mustCall(&protocol.Command{
 		Code: protocol.CodeUpdateBrokerConfig, Fields: fieldsOf(), Body: []byte("storeReplyMessageEnable=false\n"),
 	})
+
 	for _, tc := range []struct {
 		to   string
 		want string // the response's header fields
@@ -154,10 +165,12 @@ func (r *replier) checkUnstored() {
 		if tc.to == "asks" {
 			r.clientStatus <- 0
 		}
+
 		var got []string
 		for _, f := range r.reply(false, protocol.PropReplyToClient, tc.to).Fields {
 			got = append(got, f.Key+"="+f.Value)
 		}
+
 		slices.Sort(got)
 		if text := strings.Join(got, " "); text != tc.want {
 			r.t.Errorf("not stored, to %s: %q, want %q", tc.to, text, tc.want)

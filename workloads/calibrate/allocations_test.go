@@ -13,6 +13,7 @@ func TestOfferAllocations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a second")
 	}
+
 	d := echoDriver(t)
 	o := offer(t, d, 20_000, time.Second)
 	for range 10 { // a stall fills the slots in flight: each is allocated, and further messages are dropped
@@ -21,6 +22,7 @@ func TestOfferAllocations(t *testing.T) {
 		}
 		o = offer(t, d, 20_000, time.Second)
 	}
+
 	if o.planned < 19_000 || o.acked != o.planned || o.allocs > 2 {
 		t.Errorf("%.2f allocations for each message: %+v", o.allocs, o)
 	}

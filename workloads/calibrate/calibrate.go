@@ -67,10 +67,12 @@ func measure(ctx context.Context, o Options, size effort) (*results.Calibration,
 	if o.Notice == nil {
 		o.Notice = func(i18n.Message) {}
 	}
+
 	dir, err := filepath.Abs(o.Dir)
 	if err != nil {
 		return nil, i18n.Errorf("directory %s: %w", o.Dir, err)
 	}
+
 	c := &results.Calibration{Measured: time.Now().UTC().Truncate(time.Second), Dir: dir, Cores: runtime.NumCPU()}
 	for _, part := range []struct {
 		name i18n.Message
@@ -90,7 +92,9 @@ func measure(ctx context.Context, o Options, size effort) (*results.Calibration,
 		if ctx.Err() != nil {
 			return nil, interrupted(ctx)
 		}
+
 		o.Notice(i18n.Sprintf("measuring the %s …", part.name))
+
 		if err := part.do(); err != nil {
 			if ctx.Err() != nil {
 				err = interrupted(ctx)
@@ -98,6 +102,7 @@ func measure(ctx context.Context, o Options, size effort) (*results.Calibration,
 			return nil, i18n.Errorf("measuring the %s: %w", part.name, err)
 		}
 	}
+
 	return c, nil
 }
 

@@ -28,6 +28,7 @@ func TestMain(m *testing.M) {
 	case slices.Contains(os.Args, "mute"):
 		os.Exit(0)
 	}
+
 	os.Exit(m.Run())
 }
 
@@ -50,6 +51,7 @@ func measureWithRetry(ctx context.Context, o Options, size effort) (*results.Cal
 
 func TestMeasure(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	var parts []string
 	c, err := measureWithRetry(t.Context(),
@@ -57,6 +59,7 @@ func TestMeasure(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, v := range map[string]float64{
 		"loopback": c.LoopbackPerSec, "p50 of it": float64(c.LoopbackP50), "append": c.AppendBytesSec,
 		"syncs": c.SyncsPerSec, "p50 of them": float64(c.SyncP50), "recording": c.RecordNanos, "cores": float64(c.Cores),
@@ -65,6 +68,7 @@ func TestMeasure(t *testing.T) {
 			t.Errorf("%s: %v in %+v", name, v, c)
 		}
 	}
+
 	if c.LoopbackP99 < c.LoopbackP50 || c.SyncP99 < c.SyncP50 || c.TimerP999 < c.TimerP50 {
 		t.Errorf("percentiles fall: %+v", c)
 	}
@@ -81,8 +85,10 @@ func TestMeasure(t *testing.T) {
 
 func TestMeasureFails(t *testing.T) {
 	t.Parallel()
+
 	gone, cancel := context.WithCancelCause(t.Context())
 	cancel(errors.New("enough"))
+
 	for name, tt := range map[string]struct {
 		ctx  context.Context
 		opt  Options
@@ -103,17 +109,20 @@ func TestMeasureFails(t *testing.T) {
 // An interrupt ends the measurement in any of its parts.
 func TestMeasureInterrupted(t *testing.T) {
 	t.Parallel()
+
 	long := tiny
 	long.round = time.Hour
 	long.append = time.Hour
 	long.bytes = 1 << 40
 	long.sync = time.Hour
+
 	for _, part := range []string{"loopback", "disk"} {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		size := long
 		if part != "loopback" {
 			size.round = tiny.round
 		}
+
 		_, err := measureWithRetry(ctx, Options{Dir: t.TempDir(), Command: echo(), Notice: func(s i18n.Message) {
 			if strings.Contains(s.Text, part) {
 				time.AfterFunc(20*time.Millisecond, func() { cancel(errors.New("enough")) })
@@ -128,10 +137,12 @@ func TestMeasureInterrupted(t *testing.T) {
 
 func TestEchoEnds(t *testing.T) {
 	t.Parallel()
+
 	e, err := StartEcho(t.Context(), echo())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pid := e.cmd.Process.Pid
 	e.Close()
 	if err := syscall.Kill(pid, 0); !errors.Is(err, syscall.ESRCH) {
@@ -141,10 +152,12 @@ func TestEchoEnds(t *testing.T) {
 
 func TestFile(t *testing.T) {
 	t.Parallel()
+
 	path, err := File(func(string) string { return "/x/y.json" })
 	if err != nil || path != "/x/y.json" {
 		t.Errorf("%q, %v", path, err)
 	}
+
 	path, err = File(func(string) string { return "" })
 	if err == nil && !strings.HasSuffix(path, "rmqbench/calibration.json") {
 		t.Errorf("%q", path)
@@ -153,32 +166,38 @@ func TestFile(t *testing.T) {
 
 func TestLoad(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	file := filepath.Join(dir, "new", "calibration.json")
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	c := &results.Calibration{Measured: now, LoopbackPerSec: 5, Dir: dir, Cores: 2}
+
 	wantUnusable := func(name string, file, dir string, now time.Time, want string) {
 		t.Helper()
 		if got, why := Load(file, dir, now); got != nil || !strings.Contains(why, want) {
 			t.Errorf("%s: %+v, %q, want %q", name, got, why, want)
 		}
 	}
+
 	wantUnusable("no file", file, dir, now, "were never measured: run `rmqbench calibrate` once")
 	if err := Save(file, c); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, at := range []time.Time{now, now.Add(MaxAge), now.Add(-time.Hour)} {
 		got, why := Load(file, dir, at)
 		if diff := cmp.Diff(c, got); diff != "" || why != "" {
 			t.Errorf("at %s: %q, %s", at, why, diff)
 		}
 	}
+
 	wantUnusable("old", file, dir, now.Add(MaxAge+time.Second), "measured on 2026-03-01, which is too long ago")
 	wantUnusable("of the future", file, dir, now.Add(-2*time.Hour), "in the future")
 	wantUnusable("other filesystem", file, "/proc", now, "of another machine or disk, not of this one")
 	if err := os.WriteFile(file, []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	wantUnusable("broken", file, dir, now, "is not a calibration")
 	if err := Save(file, c); err == nil || !strings.Contains(err.Error(), file+" is not a calibration") {
 		t.Errorf("a file with something else was replaced: %v", err)
@@ -186,6 +205,7 @@ func TestLoad(t *testing.T) {
 	if err := os.WriteFile(file, []byte(`{"schema":"rmqbench.calibration/v9"}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	wantUnusable("of another version", file, dir, now, "not a calibration of this version")
 	if err := Save(file, c); err != nil { // a file of another version is replaced
 		t.Fatal(err)
@@ -204,10 +224,12 @@ func TestLoad(t *testing.T) {
 // The file has one entry a machine; whatever limits depend on is part of its name.
 func TestMachine(t *testing.T) {
 	t.Parallel()
+
 	e := results.Environment{Cores: 2, CPU: "Model X", Kernel: "6.1", Filesystem: "ext4"}
 	if got, want := machine(e).Text, "2 cores, Model X, kernel 6.1, ext4"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
+
 	seen := map[string]bool{machine(e).Text: true}
 	for _, change := range []func(*results.Environment){
 		func(e *results.Environment) { e.Cores = 4 }, func(e *results.Environment) { e.CPU = "" },
@@ -220,6 +242,7 @@ func TestMachine(t *testing.T) {
 		}
 		seen[machine(other).Text] = true
 	}
+
 	file := filepath.Join(t.TempDir(), "c.json")
 	dir := t.TempDir()
 	for _, dir := range []string{dir, "/proc"} {
@@ -227,6 +250,7 @@ func TestMachine(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if c, why := Load(file, dir, time.Now()); c == nil {
 		t.Errorf("the second machine has taken the place of the first: %s", why)
 	}

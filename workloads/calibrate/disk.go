@@ -27,16 +27,19 @@ func measureDisk(ctx context.Context, dir string, size effort, c *results.Calibr
 	if err := unix.Statfs(dir, &st); err != nil {
 		return i18n.Errorf("reading the free space of %s: %w; pass an existing directory with --data", dir, err)
 	}
+
 	usable := int64(st.Bavail) * int64(st.Bsize) / freeSpaceDivisor //nolint:unconvert // the type of Bsize depends on the system
 	if usable < 2*syncFile {
 		return i18n.Errorf("the disk of %s has only %d MB free: free some space, or pass another directory with --data", dir,
 			usable*freeSpaceDivisor>>20)
 	}
+
 	f, err := os.CreateTemp(dir, "calibrate-")
 	if err != nil {
 		return i18n.Errorf("%w; pass a writable directory with --data", err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+
 	if err := os.Remove(f.Name()); err != nil { // an unlinked file disappears even if this process is killed
 		return err
 	}
@@ -56,7 +59,9 @@ func appendRate(ctx context.Context, f *os.File, length time.Duration, maxBytes 
 		if _, err := f.WriteAt(buf, written); err != nil {
 			return 0, err
 		}
+
 		written += appendSize
+
 		if time.Since(synced) >= syncEvery {
 			if err := fdatasync(f); err != nil {
 				return 0, err
@@ -64,6 +69,7 @@ func appendRate(ctx context.Context, f *os.File, length time.Duration, maxBytes 
 			synced = time.Now()
 		}
 	}
+
 	if err := fdatasync(f); err != nil {
 		return 0, err
 	}
@@ -79,6 +85,7 @@ func MeasureSyncs(ctx context.Context, f *os.File, size int64, length time.Durat
 	if err := preallocate(f); err != nil {
 		return err
 	}
+
 	buf := randomBytes(size)
 	hist := results.NewHistogram()
 	began := time.Now()
@@ -92,12 +99,15 @@ func MeasureSyncs(ctx context.Context, f *os.File, size int64, length time.Durat
 		if err := fdatasync(f); err != nil {
 			return err
 		}
+
 		_ = hist.RecordValue(min(time.Since(one).Microseconds(), hist.HighestTrackableValue())) // cannot fail: clamped to the range
 	}
+
 	took := time.Since(began)
 	if ctx.Err() != nil {
 		return interrupted(ctx)
 	}
+
 	c.SyncsPerSec = float64(hist.TotalCount()) / took.Seconds()
 	c.SyncP50 = results.ValueAtPercentile(hist, 50)
 	c.SyncP99 = results.ValueAtPercentile(hist, 99)

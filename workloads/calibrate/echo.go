@@ -34,11 +34,13 @@ func StartEcho(ctx context.Context, command []string) (*Echo, error) {
 	if len(command) == 0 {
 		return nil, i18n.Errorf("no command is given to start the echo server")
 	}
+
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	stdin, err := cmd.StdinPipe() // the server ends when this closes
 	if err != nil {
 		return nil, err
 	}
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -46,6 +48,7 @@ func StartEcho(ctx context.Context, command []string) (*Echo, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, i18n.Errorf("starting the echo server: %w", err)
 	}
+
 	e := &Echo{cmd: cmd, stdin: stdin}
 	line, err := bufio.NewReader(out).ReadString('\n')
 	address, ready := strings.CutPrefix(strings.TrimSpace(line), echoReady)
@@ -56,6 +59,7 @@ func StartEcho(ctx context.Context, command []string) (*Echo, error) {
 		}
 		return nil, i18n.Errorf("the echo server did not start; its output was %q", line)
 	}
+
 	e.Address = address
 	return e, nil
 }
@@ -79,6 +83,7 @@ func ServeEcho(in io.Reader, out io.Writer) error {
 		return i18n.Errorf("the echo server cannot listen: %w", err)
 	}
 	defer s.Shutdown(context.Background()) //nolint:errcheck // the process ends
+
 	address <- bound.String()
 	return AnnounceEcho(bound.String(), in, out)
 }
@@ -101,7 +106,9 @@ func handleEcho(s *remoting.Server, address func() string) {
 			QueueDatas:  []protocol.QueueData{{BrokerName: "echo", ReadQueueNums: echoQueues, WriteQueueNums: echoQueues, Perm: 6}},
 		})})
 	})
+
 	s.Handle(protocol.CodeHeartBeat, func(r *remoting.Request) { r.Reply(&protocol.Command{}) })
+
 	for _, code := range []protocol.RequestCode{protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage} {
 		s.Handle(code, func(r *remoting.Request) {
 			resp := r.Response()

@@ -66,6 +66,7 @@ func Load(file, dir string, now time.Time) (c *results.Calibration, why string) 
 	case err != nil:
 		return nil, fmt.Sprintf("%v: remove it, and run `rmqbench calibrate`", err)
 	}
+
 	this := Machine(dir).Text
 	found, ok := all.Machines[this]
 	if !ok {
@@ -76,6 +77,7 @@ func Load(file, dir string, now time.Time) (c *results.Calibration, why string) 
 		return nil, fmt.Sprintf("the limits of this machine were measured on %s, which is too long ago or in the future: "+
 			"run `rmqbench calibrate` again", found.Measured.Format(time.DateOnly))
 	}
+
 	return &found, ""
 }
 
@@ -86,6 +88,7 @@ func read(file string) (*calibrationFile, error) {
 	if err != nil {
 		return nil, i18n.Errorf("reading the calibration: %w", err)
 	}
+
 	var all calibrationFile
 	if err := json.Unmarshal(text, &all); err != nil {
 		return nil, i18n.Errorf("%s is not a calibration: %w", file, err)
@@ -96,6 +99,7 @@ func read(file string) (*calibrationFile, error) {
 	if all.Schema != schema {
 		return nil, i18n.Errorf("%s %w: its schema is %q", file, errVersion, all.Schema)
 	}
+
 	return &all, nil
 }
 
@@ -105,11 +109,13 @@ func Check(file string) error {
 	if err != nil || (info.Mode().IsRegular() && info.Size() == 0) {
 		return nil //nolint:nilerr // Save makes the file, or says why it cannot
 	}
+
 	if info.Mode().IsRegular() { // reading a pipe could block forever
 		if _, err := read(file); err == nil || errors.Is(err, errVersion) {
 			return nil
 		}
 	}
+
 	return i18n.Errorf("%s is not a calibration file and will not be replaced: choose another file, or remove this one", file)
 }
 
@@ -119,10 +125,12 @@ func Save(file string, c *results.Calibration) error {
 	if err := Check(file); err != nil {
 		return err
 	}
+
 	all, err := read(file)
 	if err != nil || all.Machines == nil {
 		all = &calibrationFile{Schema: schema, Machines: map[string]results.Calibration{}}
 	}
+
 	all.Machines[Machine(c.Dir).Text] = *c
 	text, err := json.MarshalIndent(all, "", "  ")
 	if err != nil {
@@ -134,5 +142,6 @@ func Save(file string, c *results.Calibration) error {
 	if err != nil {
 		return i18n.Errorf("saving the calibration: %w; set %s to a writable file", err, FileEnv)
 	}
+
 	return nil
 }

@@ -27,17 +27,21 @@ func measureLoopback(ctx context.Context, command []string, size effort, c *resu
 		return err
 	}
 	defer echo.Close()
+
 	d, err := wire.New(wire.Options{NameServers: []string{echo.Address}})
 	if err != nil {
 		return err
 	}
 	defer d.Close() //nolint:errcheck // no request is in flight
+
 	one, err := runRound(ctx, d, latencyShape, size)
 	if err != nil {
 		return err
 	}
+
 	c.LoopbackPerSec = one.Rate
 	c.LoopbackP50, c.LoopbackP99 = one.P50.Microseconds(), one.P99.Microseconds()
+
 	for _, s := range throughputShapes {
 		t, err := runRound(ctx, d, s, size)
 		if err != nil {
@@ -45,6 +49,7 @@ func measureLoopback(ctx context.Context, command []string, size effort, c *resu
 		}
 		c.LoopbackPerSec = max(c.LoopbackPerSec, t.Rate)
 	}
+
 	return nil
 }
 
@@ -59,6 +64,7 @@ func runRound(ctx context.Context, d driver.Driver, s shape, size effort) (close
 	if err != nil {
 		return closedloop.Result{}, err
 	}
+
 	r, err := senders.Run(ctx, size.leadIn, size.round)
 	if err == nil && r.Rate == 0 {
 		err = i18n.Errorf("no send was acknowledged")

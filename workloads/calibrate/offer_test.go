@@ -51,6 +51,7 @@ func offer(tb testing.TB, d driver.Driver, rate float64, length time.Duration) o
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	runtime.ReadMemStats(&after)
 	send := r.Phases[0].Operations[0]
 	late := r.Generator.Lateness
@@ -58,6 +59,7 @@ func offer(tb testing.TB, d driver.Driver, rate float64, length time.Duration) o
 	if late.P999 != nil {
 		o.late = time.Duration(*late.P999) * time.Microsecond
 	}
+
 	o.rate = float64(o.acked) / (length + o.behind).Seconds()
 	o.allocs = float64(after.Mallocs-before.Mallocs) / float64(max(1, o.acked))
 	return o
@@ -70,11 +72,13 @@ func echoDriver(tb testing.TB) driver.Driver {
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	tb.Cleanup(e.Close)
 	d, err := wire.New(wire.Options{NameServers: []string{e.Address}, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	tb.Cleanup(func() { _ = d.Close() })
 	return d
 }
@@ -95,6 +99,7 @@ func BenchmarkOffer(b *testing.B) {
 			}
 			limit = max(limit, t.Rate)
 		}
+
 		half := offer(b, d, .3*limit, 2*time.Second)
 		maxBytes := offer(b, d, .6*limit, 2*time.Second)
 		over := offer(b, d, limit, 2*time.Second)
@@ -108,7 +113,9 @@ func BenchmarkOffer(b *testing.B) {
 		note("p99.9-late-at-0.3-µs", half.late.Seconds()*1e6)
 		note("allocs/msg", maxBytes.allocs)
 	}
+
 	b.ReportMetric(0, "ns/op")
+
 	for name, v := range metrics {
 		slices.Sort(v)
 		b.ReportMetric(v[len(v)/2], name)

@@ -118,6 +118,7 @@ func Next(o Options, done []Result) (Step, State) {
 	case step.Length > maxStepLength:
 		end = TooShort
 	}
+
 	at.End = end
 	if end != Running {
 		return Step{}, at
@@ -137,6 +138,7 @@ func (s *bisection) choose(at State) (Step, End) {
 			return s.step(last.Rate, last.Hold), Running
 		}
 	}
+
 	top := at.ceiling()
 	switch {
 	case len(s.done) == 0:
@@ -150,6 +152,7 @@ func (s *bisection) choose(at State) (Step, End) {
 			return s.step(middle, false), Running
 		}
 	}
+
 	switch {
 	case !at.Held && top > 0 && s.needsRecheck(top):
 		return s.step(top, false), Running
@@ -160,6 +163,7 @@ func (s *bisection) choose(at State) (Step, End) {
 	case top == at.Missed:
 		return Step{}, Found
 	}
+
 	return Step{}, Unmeasurable
 }
 
@@ -171,10 +175,12 @@ func (s *bisection) stepDown(top float64, at State) (Step, End) {
 		}
 		return Step{}, NoneMeasurable
 	}
+
 	tried := map[float64]bool{}
 	for _, r := range s.done {
 		tried[r.Rate] = true
 	}
+
 	return s.step(max(s.Min, s.round(top/math.Pow(2, float64(len(tried))))), false), Running
 }
 
@@ -207,11 +213,13 @@ func (s *bisection) step(rate float64, hold bool) Step {
 	if s.Length != nil {
 		length = max(length, s.Length(rate))
 	}
+
 	for _, r := range s.done {
 		if r.Outcome == Short && r.Need > 0 { // a lower rate needs more time
 			length = max(length, r.Need*r.Rate/rate)
 		}
 	}
+
 	if hold {
 		length *= max(1, s.Hold)
 	}
@@ -259,6 +267,7 @@ func (s *bisection) count(rate float64, hold bool) (met, missed, invalid int) {
 		if r.Rate != rate || r.Hold != hold {
 			continue
 		}
+
 		switch r.Outcome {
 		case Met:
 			met++
@@ -268,6 +277,7 @@ func (s *bisection) count(rate float64, hold bool) (met, missed, invalid int) {
 			invalid++
 		}
 	}
+
 	return met, missed, invalid
 }
 
@@ -292,6 +302,7 @@ func (s *bisection) state() State {
 			v = s.verdictOf(r.Rate, false)
 			held = false
 		}
+
 		switch {
 		case v == good:
 			met[r.Rate] = held
@@ -301,6 +312,7 @@ func (s *bisection) state() State {
 			at.Unmeasurable = r.Rate
 		}
 	}
+
 	top := at.ceiling()
 	for rate, held := range met {
 		if rate > at.Rate && (top == 0 || rate < top) {
@@ -308,5 +320,6 @@ func (s *bisection) state() State {
 			at.Held = held
 		}
 	}
+
 	return at
 }

@@ -15,6 +15,7 @@ type target func(s Step, try int) Outcome
 // drive searches until the end, or until more steps were made than are allowed.
 func drive(t testing.TB, o Options, of target) ([]Result, State) {
 	t.Helper()
+
 	var done []Result
 	for {
 		step, at := Next(o, done)
@@ -27,12 +28,14 @@ func drive(t testing.TB, o Options, of target) ([]Result, State) {
 		if step.Rate > o.Max || step.Rate < o.Min || step.Length < 1 || math.IsNaN(step.Rate) {
 			t.Fatalf("step %d is %+v", len(done), step)
 		}
+
 		try := 0
 		for _, r := range done {
 			if r.Rate == step.Rate && r.Hold == step.Hold {
 				try++
 			}
 		}
+
 		done = append(done, Result{Step: step, Outcome: of(step, try)})
 	}
 }
@@ -48,12 +51,14 @@ func below(knee float64) target {
 
 func TestSearchEnds(t *testing.T) {
 	t.Parallel()
+
 	late := func(s Step, _ int) Outcome { // the generator takes 20,000/s
 		if s.Rate > 20_000 {
 			return Invalid
 		}
 		return Met
 	}
+
 	tests := []struct {
 		name         string
 		o            Options
@@ -93,9 +98,11 @@ func TestSearchEnds(t *testing.T) {
 		{"few steps", Options{Start: 1000, Max: 1e6, Min: 1, Grow: 2, Tolerance: 0.01, MaxSteps: 5}, below(50_000),
 			OutOfSteps, 16_000, 5, false, false},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+
 			done, at := drive(t, tt.o, tt.of)
 			if at.End != tt.end || at.Held != tt.held || (at.Missed > 0) != tt.missed {
 				t.Fatalf("ended as %+v after %v", at, done)
@@ -113,20 +120,24 @@ func TestSearchEnds(t *testing.T) {
 // Steps are as long as percentiles need, also when that shows only afterwards.
 func TestStepsGetLonger(t *testing.T) {
 	t.Parallel()
+
 	o := usual
 	o.Length = func(rate float64) float64 { return 4000 / rate }
 	if s, _ := Next(o, nil); s.Length != 4 {
 		t.Errorf("the first step has length %g, wanted 4", s.Length)
 	}
+
 	short := Result{Step: Step{Rate: 1000, Length: 4}, Outcome: Short, Need: 6}
 	again, _ := Next(o, []Result{short})
 	if again.Rate != 1000 || again.Length != 6 {
 		t.Errorf("after a short step comes %+v, wanted the same with length 6", again)
 	}
+
 	short.Need = 1e9
 	if _, at := Next(o, []Result{short}); at.End != TooShort {
 		t.Errorf("a step that cannot be long enough ends the search as %q", at.End)
 	}
+
 	held := Result{Step: Step{Rate: 1e6, Length: 1}, Outcome: Met}
 	if s, _ := Next(o, []Result{held}); !s.Hold || s.Length != 3 {
 		t.Errorf("after the highest rate comes %+v, wanted a hold of length 3", s)
@@ -154,6 +165,7 @@ func (s system) outcome(step Step, _ int) Outcome {
 // TestSimulatedSystems runs the search on many targets whose limit is known.
 func TestSimulatedSystems(t *testing.T) {
 	t.Parallel()
+
 	const runs = 1000
 	for _, tt := range []struct {
 		softness, hiccups, invalid float64
@@ -167,6 +179,7 @@ func TestSimulatedSystems(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("softness %g hiccups %g invalid %g", tt.softness, tt.hiccups, tt.invalid), func(t *testing.T) {
 			t.Parallel()
+
 			right := 0
 			steps := 0
 			most := 0
@@ -180,6 +193,7 @@ func TestSimulatedSystems(t *testing.T) {
 				steps = steps + len(done)
 				most = max(most, len(done))
 			}
+
 			share := float64(right) / runs
 			mean := float64(steps) / runs
 			t.Logf("within 10%% of the knee: %.1f%%; steps: %.1f on average, %d at most", 100*share, mean, most)

@@ -9,11 +9,13 @@ func setFindings(c *results.Capacity) {
 	if s == nil || s.Outcome == string(Met) { // no limit was reached
 		return
 	}
+
 	c.Findings = s.Findings
 	c.Result.MoreBrokers = results.MoreBrokersUnknown
 	if len(s.Findings) == 0 {
 		return
 	}
+
 	// A finding against the cluster is not its limit if the generator's side gave out first.
 	first := s.Findings[0]
 	generatorExhausted := len(c.Resources) > 0 && c.Resources[0].Exhausted && c.Resources[0].GeneratorSide
@@ -40,6 +42,7 @@ func judgeMoreBrokers(f results.Finding, brokers int) results.MoreBrokers {
 		results.CauseUnreadableQueues, results.CauseUnevenRoute, results.CauseRouteChange:
 		return results.MoreBrokersNo
 	}
+
 	if f.Cause.IsInLoad() {
 		return results.MoreBrokersNo
 	}

@@ -8,6 +8,7 @@ import (
 
 func TestLimitFromFindings(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		cause      results.Cause
 		where      string
@@ -35,6 +36,7 @@ func TestLimitFromFindings(t *testing.T) {
 		if c.Result.MoreBrokers != tt.want || c.Result.LowerBound != tt.lowerBound || len(c.Findings) != 2 {
 			t.Errorf("%+v: got %+v", tt, c.Result)
 		}
+
 		setResult(c, State{Rate: 1000, End: MaxReached})
 		if c.Findings != nil || c.Result.MoreBrokers != "" {
 			t.Errorf("without a limit: %+v, %+v", c.Result, c.Findings)

@@ -46,6 +46,7 @@ func rateRange(c *results.Capacity) (low, high float64, outliers int) {
 			low = min(low, s.Rate)
 		}
 	}
+
 	return low, high, outliers
 }
 
@@ -59,6 +60,7 @@ func explainNoPlan(c *results.Capacity) i18n.Message {
 		return i18n.Coded("plan.unmeasurable", "no plan: --target is more than %d times the rate that could be measured",
 			maxBlindFactor)
 	}
+
 	return i18n.None
 }
 
@@ -105,6 +107,7 @@ func planDrain(p *results.CapacityPlan, c *results.Capacity) {
 	if d == nil || d.Rate <= 0 || d.PerMessage <= 0 {
 		return
 	}
+
 	p.DrainRate = d.Rate / d.PerMessage * float64(p.Needed) / float64(max(1, c.Brokers))
 	left := p.DrainRate - p.Target // what remains after new arrivals
 	took := func(messages float64) float64 {
@@ -113,6 +116,7 @@ func planDrain(p *results.CapacityPlan, c *results.Capacity) {
 		}
 		return messages / left
 	}
+
 	p.BacklogIdle, p.BacklogBusy, p.OutageBusy = c.Inputs.Backlog/p.DrainRate, took(c.Inputs.Backlog), took(p.OutageBacklog)
 }
 
@@ -125,6 +129,7 @@ func (s *Search) measureDrain(ctx context.Context) error {
 	if !found || c.Drain != nil || !s.needsDrain() || !explainNoPlan(c).IsZero() {
 		return nil
 	}
+
 	step := Step{Rate: c.Result.Rate, Length: 1}
 	if time.Since(s.began)+s.maxStepTime(step) > s.config.MaxTime {
 		s.notef("No time is left to measure the drain rate: raise --max-time, and continue with --resume.")
@@ -134,6 +139,7 @@ func (s *Search) measureDrain(ctx context.Context) error {
 		s.notef("The drain rate is not measured: %v", err)
 		return nil
 	}
+
 	s.observer.DrainStarting(c.Phase, step.Rate)
 	last := s.lastSendingPhase()
 	rec, _, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverrides(s.loosenedDefaults()), []string{
@@ -148,6 +154,7 @@ func (s *Search) measureDrain(ctx context.Context) error {
 		c.Result.End = string(Interrupted)
 		return nil
 	}
+
 	c.Drain = drainOf(rec, s.job.Plan)
 	switch {
 	case c.Drain != nil:
@@ -157,6 +164,7 @@ func (s *Search) measureDrain(ctx context.Context) error {
 	default:
 		s.notef("  no backlog was left to drain")
 	}
+
 	return nil
 }
 
@@ -204,6 +212,7 @@ func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 	if run.Verdict.Status == results.Incomplete || len(run.Phases) == 0 || run.Ledger.Acked == 0 {
 		return nil
 	}
+
 	d := &results.CapacityDrain{Dir: runDirName(rec), Done: run.Ledger.Left == 0}
 	var worked []results.Point
 	for _, p := range rec.Points {
@@ -213,10 +222,13 @@ func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 			d.Seconds = d.Seconds + float64(p.SpanMillis)/1e3
 		}
 	}
+
 	if d.Backlog < minBacklog {
 		return nil
 	}
+
 	d.Rate = drainRate(worked, d.Backlog)
+
 	for _, g := range run.Ledger.Groups {
 		wanted := g.Expected
 		if wanted < 0 { // the expected number is unknown
@@ -226,6 +238,7 @@ func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 			d.PerMessage += float64(wanted) / float64(run.Ledger.Acked)
 		}
 	}
+
 	return d
 }
 
@@ -245,9 +258,11 @@ func drainRate(worked []results.Point, backlog int64) float64 {
 			millis = millis + p.SpanMillis
 		}
 	}
+
 	if millis == 0 {
 		return float64(backlog) * 1e3 / float64(all)
 	}
+
 	first := worked[0]
 	return 1e3 * max(float64(count)/float64(millis),
 		float64(count+first.Ops[results.OpReceive].Count)/float64(millis+first.SpanMillis))

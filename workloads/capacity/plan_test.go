@@ -13,6 +13,7 @@ import (
 // unknown total are.
 func TestDrainedWithoutBroadcast(t *testing.T) {
 	t.Parallel()
+
 	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "billing"}, {Name: "audit"}, {Name: "caches", Broadcast: true}}}
 	rec := &results.Record{
 		Run: results.Run{Phases: []results.Phase{{Name: "drain"}}, Ledger: results.Ledger{
@@ -28,6 +29,7 @@ func TestDrainedWithoutBroadcast(t *testing.T) {
 // A backlog lasts as long as the slower group needs, not as long as all of them together.
 func TestDrainedBySlowerGroup(t *testing.T) {
 	t.Parallel()
+
 	const backlog = 20_000 // of each group
 	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "billing"}, {Name: "audit"}}}
 	for slower, faster := range map[int64]int64{6000: 10_000, 2500: 10_000, 800: 500_000} { // messages per second
@@ -40,10 +42,12 @@ func TestDrainedBySlowerGroup(t *testing.T) {
 			rec.Points = append(rec.Points,
 				results.Point{Phase: "drain", SpanMillis: 100, Ops: map[string]results.OpPoint{results.OpReceive: {Count: a + b}}})
 		}
+
 		d := drainOf(rec, plan)
 		if d == nil || math.Abs(d.Rate/d.PerMessage/float64(slower)-1) > 0.05 {
 			t.Errorf("one group takes %d a second and the other %d: %+v", slower, faster, d)
 		}
+
 		rec.Run.Verdict.Status = results.Incomplete
 		if d := drainOf(rec, plan); d != nil {
 			t.Errorf("it broke off, maybe before the consumers were back: %+v", d)
@@ -54,6 +58,7 @@ func TestDrainedBySlowerGroup(t *testing.T) {
 // The search found 1,000/s, and the plan is for 76,000/s.
 func TestPlanOfNoisySearch(t *testing.T) {
 	t.Parallel()
+
 	for name, tt := range map[string]struct {
 		steps map[float64]Outcome
 		end   End
@@ -71,6 +76,7 @@ func TestPlanOfNoisySearch(t *testing.T) {
 		for rate, outcome := range tt.steps {
 			c.Steps = append(c.Steps, results.CapacityStep{Rate: rate, Outcome: string(outcome)})
 		}
+
 		err := (&Search{record: c, dir: t.TempDir()}).finish()
 		got := c.NoPlan.Code
 		if c.Plan != nil {

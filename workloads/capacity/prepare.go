@@ -76,6 +76,7 @@ func Prepare(c Config) (*Search, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Search{config: c, job: job, dir: c.Run.Out, began: time.Now()}
 	if err := s.prepare(); err != nil {
 		return nil, runner.UsageError(err)
@@ -97,18 +98,22 @@ func (s *Search) prepare() error {
 	case s.job.Profile.Kind == profiles.External && c.MaxRate == 0:
 		return i18n.Errorf("an external target needs a rate limit: add --max-rate, for example --max-rate 20k/s")
 	}
+
 	if err := s.parseThresholds(); err != nil {
 		return err
 	}
+
 	peak, err := s.chooseReferencePhase()
 	if err != nil {
 		return err
 	}
+
 	s.setBounds(c.MaxRate, c.Tolerance, peak)
 	if s.options.Max < s.minWindowRate() {
 		return i18n.Errorf("at %.0f/s, the highest rate allowed, "+
 			"a threshold `per` window has too few messages for its percentile: use a longer window", s.options.Max)
 	}
+
 	base := s.job.Describe()
 	s.record.Schema = results.CapacitySchema
 	s.record.Tool = base.Tool
@@ -118,11 +123,13 @@ func (s *Search) prepare() error {
 	s.record.Inputs = c.Inputs
 	s.record.Generators = len(base.Generators)
 	s.record.Image = base.Image
+
 	if need := s.maxStepTime(Step{Rate: s.options.Start, Length: s.options.Length(s.options.Start)}); need > c.MaxTime {
 		return i18n.Errorf(
 			"one step takes up to %s, longer than --max-time %s: raise it, or shorten the workload, for example with --set scale=0.2",
 			need.Round(time.Second), c.MaxTime)
 	}
+
 	return nil
 }
 
@@ -133,7 +140,9 @@ func (s *Search) parseThresholds() error {
 		return runner.UsageError(
 			i18n.Errorf("a capacity search needs acknowledged sends, and this workload only consumes or sends one-way"))
 	}
+
 	s.record = &results.Capacity{}
+
 	for _, text := range s.config.Thresholds {
 		one, err := parseThreshold(plan, text)
 		if err != nil {
@@ -144,6 +153,7 @@ func (s *Search) parseThresholds() error {
 		}
 		s.thresholds = append(s.thresholds, one)
 	}
+
 	if len(s.config.Thresholds) == 0 {
 		for _, t := range plan.Thresholds {
 			if !t.Default && !t.Def().Has(results.Volume) { // a limit on what follows from the rate cannot hold at other rates
@@ -151,12 +161,15 @@ func (s *Search) parseThresholds() error {
 			}
 		}
 	}
+
 	if len(s.thresholds) == 0 {
 		return i18n.Errorf("the workload has no thresholds: give one with --threshold, for example --threshold 'send.p99<=20ms'")
 	}
+
 	for _, one := range s.thresholds {
 		s.record.Thresholds = append(s.record.Thresholds, one.Text)
 	}
+
 	return nil
 }
 
@@ -169,6 +182,7 @@ func parseThreshold(plan *workloads.Plan, text string) (threshold, error) {
 		}
 		return threshold{Threshold: t}, err
 	}
+
 	one := threshold{lag: true, Threshold: workloads.Threshold{Text: "lag bounded", Phase: m[1]}}
 	switch p := findPhase(plan, m[1]); {
 	case m[1] != "" && (p == nil || p.Warmup): // reuse the error for thresholds
@@ -181,6 +195,7 @@ func parseThreshold(plan *workloads.Plan, text string) (threshold, error) {
 	case p != nil:
 		one.Text = m[1] + ".lag bounded"
 	}
+
 	return one, nil
 }
 
@@ -199,6 +214,7 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 	for _, o := range s.thresholds {
 		named = append(named, o.Phase)
 	}
+
 	best := false // the current choice is named by a threshold
 	for _, p := range s.job.Plan.Phases {
 		mean, top := p.ScalableRates()
@@ -206,6 +222,7 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 		if p.Warmup || mean <= 0 || p.OpenEnded() {
 			continue
 		}
+
 		is := slices.Contains(named, p.Name)
 		if s.baseRate == 0 || (is && !best) || (is == best && mean > s.baseRate) {
 			s.baseRate = mean
@@ -213,6 +230,7 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 			best = is
 		}
 	}
+
 	if s.baseRate == 0 {
 		return 0, i18n.Errorf("the workload has no arrivals whose rate could be raised: " +
 			"traces, closed loops and `max` have no rate to set; give a phase a rate, for example `arrivals: 500/s`")
@@ -225,6 +243,7 @@ func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 	c.Peak = peak / s.baseRate
 	c.MaxRate = maxRate
 	c.Tolerance = tolerance
+
 	for _, o := range s.thresholds {
 		if t, ok := s.latencyOf(o); ok {
 			c.Latencies = append(c.Latencies, results.CapacityLatency{
@@ -235,10 +254,12 @@ func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 			})
 		}
 	}
+
 	highest := maxWorkloadRate / c.Peak
 	if maxRate > 0 {
 		highest = min(highest, maxRate/c.Peak)
 	}
+
 	lowest := max(min(max(1, s.baseRate/maxRateReduction), s.baseRate), s.minWindowRate())
 	s.options = Options{
 		Start:     s.baseRate,
@@ -272,15 +293,18 @@ func (s *Search) minWindowRate() (lowest float64) {
 		if !ok || o.Window == 0 {
 			continue
 		}
+
 		span := 0.
 		for _, p := range s.job.Plan.Phases {
 			if o.Phase == p.Name || (o.Phase == "" && !p.Warmup && len(p.Arrivals) > 0) {
 				span += p.Duration.Seconds()
 			}
 		}
+
 		const rounding = 1.01
 		lowest = max(lowest, rounding*s.baseRate*float64(results.MinSamples(q))*span/s.plannedMessages(o.Threshold)/o.Window.Seconds())
 	}
+
 	return lowest
 }
 
@@ -295,11 +319,13 @@ func (s *Search) stepLength(rate float64) float64 {
 			need = max(need, (trendSamples+1)*s.job.Plan.Limits.Interval.Seconds()/p.Duration.Seconds())
 			continue
 		}
+
 		if q, ok := results.Percentile(o.Metric); ok {
 			samples := s.plannedMessages(o.Threshold) * rate / s.baseRate
 			need = max(need, samplesBeyond*float64(results.MinSamples(q))/max(samples, 1e-9))
 		}
 	}
+
 	return math.Ceil(need*100) / 100
 }
 
@@ -318,6 +344,7 @@ func (s *Search) plannedMessages(t workloads.Threshold) (n float64) {
 			}
 		}
 	}
+
 	return n
 }
 
@@ -334,6 +361,7 @@ func (s *Search) maxStepTime(step Step) time.Duration {
 			total += p.Duration.Seconds() * step.Length
 		}
 	}
+
 	return time.Duration(total*float64(time.Second)) + s.job.Overhead()
 }
 
@@ -373,13 +401,16 @@ func (s *Search) simulate(limit float64) dryRun {
 		if at.End != Running {
 			break
 		}
+
 		outcome := Met
 		if step.Rate > limit {
 			outcome = Missed
 		}
+
 		done = append(done, Result{Step: step, Outcome: outcome})
 		took += s.maxStepTime(step)
 	}
+
 	if !s.needsDrain() {
 		return dryRun{len(done), took}
 	}

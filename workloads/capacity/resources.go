@@ -51,6 +51,7 @@ func limitingStep(c *results.Capacity) *results.CapacityStep {
 			edge = s
 		}
 	}
+
 	return edge
 }
 
@@ -61,6 +62,7 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 	if s == nil {
 		return nil
 	}
+
 	// Where nothing is acknowledged, the search descends to a few sends, which may all time out just before their
 	// rejection. A step that failed in the same way then has the broker's reason.
 	use := s.Use
@@ -71,6 +73,7 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 			use.Planned = other.Use.Planned
 		}
 	}
+
 	all := append(brokerResources(c, &use), generatorResources(c, s)...)
 	var exhausted, others []results.ResourceUse
 	for _, r := range all {
@@ -81,6 +84,7 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 			others = append(others, r)
 		}
 	}
+
 	return append(exhausted, others...)
 }
 
@@ -92,6 +96,7 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 			kind = k
 		}
 	}
+
 	if u.Planned > 0 {
 		share := float64(rejected) / float64(u.Planned)
 		all = append(all, results.ResourceUse{
@@ -102,10 +107,12 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 			About:     kind,
 		})
 	}
+
 	disk := results.ResourceUse{Name: Disk, Used: u.WriteBytesSec, Unit: "bytes/s"}
 	if c.Calibration != nil {
 		disk.Limit = c.Calibration.AppendBytesSec
 	}
+
 	disk.Exhausted = nearLimit(disk)
 	if u.SyncFlush && u.IOStall != nil {
 		disk = results.ResourceUse{
@@ -116,6 +123,7 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 			Exhausted: *u.IOStall >= stallShare || disk.Exhausted,
 		}
 	}
+
 	delivered := u.DeliveredSec * u.BodyBytes
 	cache := results.ResourceUse{
 		Name:      PageCache,
@@ -123,15 +131,18 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 		Unit:      "bytes/s",
 		Exhausted: delivered > 0 && u.ReadBytesSec > coldShare*delivered,
 	}
+
 	if c.NodeCores == 0 { // an external cluster, whose disks and CPUs are unknown
 		return all
 	}
+
 	broker := results.ResourceUse{
 		Name:  BrokerCPU,
 		Used:  u.BrokerCPU,
 		Limit: min(float64(c.NodeCores), coresOf(&c.Environment)),
 		Unit:  "cores",
 	}
+
 	broker.Exhausted = nearLimit(broker)
 	return append(all, disk, cache, broker)
 }
@@ -148,6 +159,7 @@ func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []res
 		GeneratorSide: true,
 		UsedByRun:     min(u.NodesCPU+u.GeneratorCPU, cores),
 	}
+
 	machine.Exhausted = nearLimit(machine)
 	all = append(all, machine)
 	if c.Calibration != nil && c.NodeCores > 0 {
@@ -158,15 +170,18 @@ func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []res
 			Unit:          "/s",
 			GeneratorSide: true,
 		}
+
 		loop.Exhausted = nearLimit(loop)
 		all = append(all, loop)
 	}
+
 	late := results.ResourceUse{Name: Generator, Unit: "us", GeneratorSide: true, Exhausted: u.Late && s.Outcome == string(Invalid)}
 	if u.Lateness != nil {
 		late.Used = float64(*u.Lateness)
 	} else if !late.Exhausted { // too few messages for a percentile
 		return all
 	}
+
 	return append(all, late)
 }
 
@@ -194,15 +209,18 @@ func setResult(c *results.Capacity, at State) {
 	if s := c.PlanStep(); s != nil {
 		c.Result.Throughput = s.Achieved
 	}
+
 	c.Resources = resourcesOf(c)
 	setFindings(c)
 	bounded := at.Missed > 0 && (at.Unmeasurable == 0 || at.Missed < at.Unmeasurable)
+
 	ours := false
 	if len(c.Resources) > 0 && c.Resources[0].Exhausted {
 		ours = c.Resources[0].GeneratorSide
 	} else if s := limitingStep(c); s != nil { // consumers can miss a threshold without causing a finding
 		ours = s.OnlyConsumers
 	}
+
 	c.Result.LowerBound = at.Rate > 0 && (!bounded || ours || c.Result.Cause.IsInLoad())
 }
 
@@ -220,19 +238,24 @@ func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) result
 		Rejected:   map[string]int{},
 		SyncFlush:  run.Profile.SyncsToDisk(),
 	}
+
 	own, _ := os.Hostname() // without one, generators count as remote
 	u.GeneratorCores = remoteCores(run.Generators, own)
+
 	for _, r := range run.Rejections {
 		u.Rejected[strings.TrimSpace(r.Name+" "+r.Kind)] += int(r.Count)
 	}
+
 	for _, n := range run.Nodes {
 		if n.Role == profiles.RoleBroker {
 			u.PeakAnonBytes = max(u.PeakAnonBytes, n.PeakAnonBytes)
 		}
 	}
+
 	if monitor.span > 0 {
 		u.IOStall = new(float64(monitor.waited) / float64(monitor.span))
 	}
+
 	s.addMessageUsage(run, monitor, &u)
 	addNodeUsage(rec, s.record.Phase, &u)
 	return u
@@ -254,6 +277,7 @@ func (s *Search) addMessageUsage(run *results.Run, monitor *stepMonitor, u *resu
 		if o.Name == results.OpSend && o.Group == "" {
 			u.Planned += o.Planned
 		}
+
 		switch {
 		case p.Name != s.record.Phase || o.Group != "":
 		case o.Name == results.OpReceive:
@@ -262,10 +286,12 @@ func (s *Search) addMessageUsage(run *results.Run, monitor *stepMonitor, u *resu
 			u.BodyBytes, u.SendsSec = float64(o.Bytes)/float64(o.Count), o.SendRate()
 		}
 	}
+
 	if n := len(monitor.logBytes); n > 1 && monitor.logBytes[0] >= 0 && monitor.logBytes[n-1] > monitor.logBytes[0] &&
 		run.Ledger.Acked > 0 {
 		u.StoredBytes = float64(monitor.logBytes[n-1]-monitor.logBytes[0]) / float64(run.Ledger.Acked)
 	}
+
 	for _, p := range s.job.Plan.Producers {
 		keys := 0.
 		if p.Keys.Kind != workloads.KeyNone && p.Keys.Kind != "" {
@@ -286,14 +312,18 @@ func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
 		if p.Phase != phase {
 			continue
 		}
+
 		s := float64(p.SpanMillis) / 1e3
 		span += s
+
 		for name, n := range p.Nodes {
 			if name == results.GeneratorNode {
 				u.GeneratorCPU += n.CPU * s
 				continue
 			}
+
 			u.NodesCPU += n.CPU * s
+
 			if slices.ContainsFunc(rec.Run.Nodes, func(n results.Node) bool { return n.Name == name && n.Role == profiles.RoleBroker }) {
 				brokers[name] += n.CPU * s
 				u.WriteBytesSec += float64(n.WriteBytes)
@@ -301,12 +331,15 @@ func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
 			}
 		}
 	}
+
 	if span <= 0 {
 		return
 	}
+
 	for _, v := range brokers {
 		u.BrokerCPU = max(u.BrokerCPU, v/span)
 	}
+
 	for _, v := range []*float64{&u.GeneratorCPU, &u.NodesCPU, &u.WriteBytesSec, &u.ReadBytesSec} {
 		*v /= span
 	}
@@ -347,12 +380,14 @@ func (w *stepMonitor) Progress(s results.Snapshot) {
 	if w.next != nil {
 		w.next.Progress(s)
 	}
+
 	now := time.Now()
 	stalled := ioStalled()
 	if w.last.Phase == w.phase && s.Phase == w.phase && stalled >= 0 {
 		w.waited += stalled - w.stalled
 		w.span += now.Sub(w.at)
 	}
+
 	w.last = s
 	w.at = now
 	w.stalled = stalled
@@ -365,6 +400,7 @@ func ioStalled() time.Duration {
 	if err != nil {
 		return -1
 	}
+
 	stats, err := fs.PSIStatsForResource("io")
 	if err != nil || stats.Some == nil {
 		return -1

@@ -19,16 +19,19 @@ func edge(outcome Outcome, use results.StepUse) *results.Capacity {
 		{Dir: "02", Rate: 1100, Outcome: string(outcome), Use: use},
 		{Dir: "03", Rate: 1000, Achieved: 1000, Outcome: string(Met), Hold: true, Use: calm},
 	}
+
 	at := State{Rate: 1000, Held: true, Missed: 1100, End: Found}
 	if outcome == Invalid {
 		at = State{Rate: 1000, Held: true, Unmeasurable: 1100, End: Unmeasurable}
 	}
+
 	setResult(c, at)
 	return c
 }
 
 func TestExhaustedResource(t *testing.T) {
 	t.Parallel()
+
 	stalled, late := 0.8, int64(50_000)
 	tests := []struct {
 		name    string
@@ -53,9 +56,11 @@ func TestExhaustedResource(t *testing.T) {
 		{"generator", Invalid, results.StepUse{Lateness: &late, Late: true, GeneratorCPU: 1}, Generator, true},
 		{"a clock that was stepped", Invalid, results.StepUse{GeneratorCPU: 1}, "", true},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+
 			c := edge(tt.outcome, tt.use)
 			got := ""
 			if c.Resources[0].Exhausted {
@@ -71,10 +76,12 @@ func TestExhaustedResource(t *testing.T) {
 // A container may use fewer cores than its machine has.
 func TestContainerCPUExhausted(t *testing.T) {
 	t.Parallel()
+
 	c := edge(Missed, results.StepUse{BrokerCPU: 1, NodesCPU: 1, GeneratorCPU: 0.9, MachineCPU: 0.25})
 	if r := resourcesOf(c)[0]; r.Exhausted {
 		t.Errorf("a quarter of eight cores is busy: %+v", r)
 	}
+
 	c.Environment.CPULimit = 2
 	if r := resourcesOf(c)[0]; r.Name != MachineCPU || !r.Exhausted || r.Limit != 2 {
 		t.Errorf("1.9 cores are busy of 2 that the container has: %+v", r)
@@ -84,6 +91,7 @@ func TestContainerCPUExhausted(t *testing.T) {
 // If the highest rate allowed meets the thresholds, no resource is used up.
 func TestNothingExhausted(t *testing.T) {
 	t.Parallel()
+
 	c := &results.Capacity{NodeCores: 2, Environment: results.Environment{Cores: 2},
 		Steps: []results.CapacityStep{{Rate: 500, Outcome: string(Met), Use: results.StepUse{NodesCPU: 2}}}}
 	setResult(c, State{Rate: 500, Held: true, End: MaxReached})
@@ -97,11 +105,13 @@ func TestNothingExhausted(t *testing.T) {
 
 func TestPlanFor(t *testing.T) {
 	t.Parallel()
+
 	c := edge(Missed, results.StepUse{})
 	c.Replicas = 3
 	c.Drain = &results.CapacityDrain{Rate: 6000, PerMessage: 2, Backlog: 10_000, Done: true}
 	c.Inputs = results.CapacityInputs{Target: 5000, Headroom: 0.5, Retention: 100, Backlog: 60_000, Outage: 60}
 	got := planFor(c)
+
 	want := results.CapacityPlan{
 		Target: 5000, PerBroker: 1000, Needed: 10, Brokers: 11, MinBrokers: 11, MaxBrokers: 11, Nodes: 33, // 5,000 ÷ (1,000 × 50 %)
 		StoredBytes: 1040, DiskUsable: diskUsable, DiskBytes: 500 * 1040 * 100 / diskUsable,
@@ -111,18 +121,22 @@ func TestPlanFor(t *testing.T) {
 	if *got != want {
 		t.Errorf("got  %+v\nwant %+v", *got, want)
 	}
+
 	c.Drain.Rate = 100 // 500/s on ten brokers
 	if p := planFor(c); p.OutageBusy != -1 || p.BacklogIdle != 120 {
 		t.Errorf("a drain that is slower than arrivals: %+v", p)
 	}
+
 	c.Inputs = results.CapacityInputs{}
 	if p := planFor(c); p.Target != 1000 || p.Needed != 1 || p.Brokers != 2 {
 		t.Errorf("without a target: %+v", p)
 	}
+
 	c.Inputs.Target = 1e-7 // rounds to zero brokers
 	if p := planFor(c); p.Needed != 1 || math.IsInf(p.DiskBytes, 0) {
 		t.Errorf("one message in four months: %+v", p)
 	}
+
 	c.Result.Rate = 0
 	if planFor(c) != nil {
 		t.Error("there is a plan without a rate")
@@ -132,6 +146,7 @@ func TestPlanFor(t *testing.T) {
 // A plan is made with the throughput, and is an upper bound unless the target's limit was found.
 func TestPlanClaimsNoMoreThanWasMeasured(t *testing.T) {
 	t.Parallel()
+
 	for name, tt := range map[string]struct {
 		change     func(c *results.Capacity, at *State)
 		needed     int
@@ -166,11 +181,13 @@ func TestPlanClaimsNoMoreThanWasMeasured(t *testing.T) {
 // The loopback limit is compared with sends, where a batch is one.
 func TestSendsOfAStep(t *testing.T) {
 	t.Parallel()
+
 	run := &results.Run{
 		Phases: []results.Phase{
 			{Name: "rush", EndMillis: 2000, Operations: []results.Operation{{Name: results.OpSend, Count: 3220, Rate: 1610, Sends: 120}}},
 		},
 	}
+
 	var u results.StepUse
 	(&Search{job: &runner.Job{Plan: &workloads.Plan{}}, record: &results.Capacity{Phase: "rush"}}).addMessageUsage(run,
 		new(stepMonitor), &u)
@@ -182,6 +199,7 @@ func TestSendsOfAStep(t *testing.T) {
 // The index has an entry for each key, and the official client adds one to every message.
 func TestKeysOfAStep(t *testing.T) {
 	t.Parallel()
+
 	plan := &workloads.Plan{Producers: []workloads.Producer{{Batch: 1, Keys: workloads.Keys{Kind: workloads.KeyUniform}}}}
 	for driver, want := range map[string]float64{"wire": 1, "client-go": 2} {
 		var u results.StepUse
@@ -195,12 +213,14 @@ func TestKeysOfAStep(t *testing.T) {
 
 func TestTimeoutOfTheLastSendDoesNotHideRejections(t *testing.T) {
 	t.Parallel()
+
 	for last, want := range map[*results.Latency]bool{{Failed: 1}: true, {Count: 1}: false} {
 		c := &results.Capacity{Steps: []results.CapacityStep{
 			{Rate: 100, Outcome: string(Missed), Latency: results.Latency{Failed: 100},
 				Use: results.StepUse{Planned: 100, Rejected: map[string]int{"FLUSH_SLAVE_TIMEOUT": 79}}},
 			{Rate: 1, Outcome: string(Missed), Latency: *last, Use: results.StepUse{Planned: 1}},
 		}}
+
 		setResult(c, State{Missed: 1})
 		if r := c.Resources[0]; (r.Exhausted && r.About == "FLUSH_SLAVE_TIMEOUT") != want {
 			t.Errorf("after %+v: %+v", last, r)

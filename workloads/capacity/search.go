@@ -49,6 +49,7 @@ func (s *Search) Run(ctx context.Context, observer Observer) (*results.Capacity,
 	if err := s.openDir(); err != nil {
 		return nil, runner.UsageError(err)
 	}
+
 	err := s.runSteps(ctx)
 	if err == nil {
 		err = s.measureDrain(ctx)
@@ -63,6 +64,7 @@ func (s *Search) finish() error {
 	if c.NoPlan.IsZero() {
 		c.Plan = planFor(c)
 	}
+
 	resumable := slices.Contains([]End{Interrupted, OutOfTime, Failed}, End(c.Result.End))
 	if !resumable && c.Finished.IsZero() { // a new plan does not change when the search ended
 		c.Finished = time.Now().UTC()
@@ -79,6 +81,7 @@ func (s *Search) openDir() (err error) {
 			return err
 		}
 	}
+
 	saved, err := results.OpenCapacity(s.dir)
 	switch {
 	case err == nil && !s.config.Resume:
@@ -88,6 +91,7 @@ func (s *Search) openDir() (err error) {
 	case !errors.Is(err, fs.ErrNotExist):
 		return i18n.Errorf("%w; nothing was changed; choose another directory with --out", err)
 	}
+
 	entries, err := os.ReadDir(s.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return i18n.Errorf("--out %s: %w", s.dir, err)
@@ -98,6 +102,7 @@ func (s *Search) openDir() (err error) {
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {
 		return i18n.Errorf("creating the directory of the search: %w", err)
 	}
+
 	s.record.Started = time.Now().UTC()
 	return s.record.Save(s.dir)
 }
@@ -109,6 +114,7 @@ func (s *Search) resume(saved *results.Capacity) error {
 		generators := make([]results.GeneratorShare, min(max(0, c.Generators), runner.MaxGenerators))
 		return &results.Run{Workload: c.Workload, Profile: c.Profile, Driver: c.Driver, Generators: generators}
 	}
+
 	why := runner.SeriesDiff(asRun(own), asRun(saved))
 	if why.IsZero() && !slices.Equal(own.Thresholds, saved.Thresholds) {
 		why = i18n.Sprintf("its thresholds (%s, requested %s)", strings.Join(saved.Thresholds, ", "),
@@ -117,12 +123,14 @@ func (s *Search) resume(saved *results.Capacity) error {
 	if !why.IsZero() {
 		return i18n.Errorf("%s holds another search: it differs in %s; choose another directory with --out", s.dir, why)
 	}
+
 	for _, step := range saved.Steps {
 		if step.Rate <= 0 || step.Length <= 0 || step.Outcome == "" {
 			return i18n.Errorf("%s in %s is damaged: step %s has no rate or no outcome; choose another directory with --out",
 				results.CapacityFile, s.dir, step.Dir)
 		}
 	}
+
 	saved.Inputs = own.Inputs
 	saved.MaxRate = own.MaxRate
 	saved.Tolerance = own.Tolerance
@@ -133,6 +141,7 @@ func (s *Search) resume(saved *results.Capacity) error {
 	if _, at := Next(s.options, s.stepResults()); at.End != "" { // a finished search can get a new plan on any machine
 		return nil
 	}
+
 	return s.config.Run.CheckSameMachine(s.dir, saved.Environment)
 }
 
@@ -146,6 +155,7 @@ func (s *Search) stepResults() []Result {
 			Violation: step.Violation,
 		})
 	}
+
 	return all
 }
 
@@ -163,11 +173,13 @@ func (s *Search) runSteps(ctx context.Context) error {
 		case time.Since(s.began)+s.maxStepTime(step) > s.config.MaxTime:
 			end = OutOfTime
 		}
+
 		s.record.Result.End = string(end)
 		setResult(s.record, at)
 		if end != Running {
 			return nil
 		}
+
 		s.record.Finished = time.Time{}
 		result, err := s.runStep(ctx, step)
 		if err != nil && !errors.Is(err, runner.ErrUsage) && failures == 0 && ctx.Err() == nil && s.job.Options.Fleet.Err() == nil {
@@ -175,10 +187,12 @@ func (s *Search) runSteps(ctx context.Context) error {
 			s.notef("  could not start, retrying · %v", err)
 			continue
 		}
+
 		if err != nil {
 			s.record.Result.End = string(Failed)
 			return err
 		}
+
 		failures = 0
 		if result != nil {
 			s.record.Steps = append(s.record.Steps, *result)
@@ -198,6 +212,7 @@ func (s *Search) runStep(ctx context.Context, step Step) (*results.CapacityStep,
 	if err != nil || rec == nil {
 		return nil, err
 	}
+
 	result := s.evaluateStep(step, rec, monitor)
 	s.recordTarget(rec, monitor)
 	return result, nil
@@ -237,6 +252,7 @@ func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Re
 			Reason:     cause.Text,
 			ReasonCode: &cause,
 		})
+
 		if ctx.Err() == nil {
 			return nil, nil, cause.Err()
 		}
@@ -267,6 +283,7 @@ func (s *Search) stepOverrides(step Step) []string {
 	if step.Length != 1 {
 		sets = append(sets, "scale="+strconv.FormatFloat(plan.Scale*step.Length, 'g', 12, 64)) // 0.669, not 0.6689999999999999
 	}
+
 	for _, p := range plan.Phases { // a phase with a number of messages keeps its length at other rates
 		if mean, _ := p.ScalableRates(); mean > 0 && p.Messages > 0 && !p.OpenEnded() {
 			n := float64(p.Messages) * factor
@@ -276,6 +293,7 @@ func (s *Search) stepOverrides(step Step) []string {
 			sets = append(sets, fmt.Sprintf("phases.%s.messages=%.0f", p.Name, math.Ceil(n)))
 		}
 	}
+
 	return append(sets, s.inFlightOverrides(factor)...)
 }
 
@@ -299,6 +317,7 @@ func (s *Search) inFlightOverrides(factor float64) (sets []string) {
 			wait = max(wait, 2*o.Value/1e6)
 		}
 	}
+
 	for _, p := range s.job.Plan.Producers {
 		top := 0.
 		for _, ph := range s.job.Plan.Phases {
@@ -308,12 +327,14 @@ func (s *Search) inFlightOverrides(factor float64) (sets []string) {
 				}
 			}
 		}
+
 		need := int(top*wait/float64(max(1, p.Count*p.Batch))) + 1
 		if need > p.MaxInFlight {
 			// A workload without the section has one producer group, which --set may add to.
 			sets = append(sets, fmt.Sprintf("producers.%s.maxInFlight=%d", p.Name, min(need, maxInFlight)))
 		}
 	}
+
 	return sets
 }
 
@@ -403,11 +424,13 @@ func (s *Search) recordTarget(rec *results.Record, monitor *stepMonitor) {
 	if c.Environment.Cores > 0 {
 		return
 	}
+
 	c.Environment = rec.Run.Environment
 	c.Calibration = rec.Run.Calibration
 	c.Profile = rec.Run.Profile
 	c.Brokers = max(1, monitor.masters)
 	c.Replicas = max(1, monitor.replicas)
+
 	if s.job.Profile.Kind != profiles.External {
 		c.NodeCores = c.Environment.Cores
 		if n := s.job.Profile.MaxProcs; n > 0 {

@@ -23,13 +23,16 @@ func queuedRun(
 		if free >= stall[0] && free < stall[1] {
 			free = stall[1]
 		}
+
 		sent++
 		ops[at/interval].Planned++
 		if i := int((free + roundTrip) / interval); i < len(ops) {
 			ops[i].Count++
 		}
+
 		free += time.Duration(1e9 / limit)
 	}
+
 	send := results.Operation{
 		Name: results.OpSend, Planned: sent, Count: sent, Latency: results.Latency{Count: sent, Min: roundTrip.Microseconds()},
 	}
@@ -43,6 +46,7 @@ func queuedRun(
 			Ops: map[string]results.OpPoint{results.OpSend: op},
 		})
 	}
+
 	return rec
 }
 
@@ -50,6 +54,7 @@ func queuedRun(
 // complete. Sends that are merely in flight are not a miss.
 func TestGrowingSendQueueIsAMiss(t *testing.T) {
 	t.Parallel()
+
 	const ms = time.Millisecond
 	constant := func(rate float64) func(float64) float64 { return func(float64) float64 { return rate } }
 	ramp := func(share float64) float64 { return 100 + 400*share }
@@ -91,6 +96,7 @@ func TestGrowingSendQueueIsAMiss(t *testing.T) {
 
 func TestStepInterval(t *testing.T) {
 	t.Parallel()
+
 	const ms = time.Millisecond
 	for _, tt := range []struct{ own, phase, want time.Duration }{
 		{time.Second, time.Minute, time.Second}, {time.Second, 10 * time.Second, 250 * ms}, {time.Second, 2 * time.Second, 100 * ms},

@@ -15,12 +15,14 @@ func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonit
 	result := &results.CapacityStep{Dir: runDirName(rec), Rate: step.Rate, Length: step.Length, Hold: step.Hold}
 	result.Use = s.resourceUsage(rec, monitor)
 	result.Findings = run.Diagnosis.Findings
+
 	for p, o := range run.Operations {
 		if p.Name == s.record.Phase && o.Name == results.OpSend && o.Group == "" {
 			result.Achieved = o.Rate
 			result.Latency = o.Latency
 		}
 	}
+
 	result.Latencies = map[string]results.Latency{}
 	for _, o := range s.thresholds {
 		if t, ok := s.latencyOf(o); ok {
@@ -28,6 +30,7 @@ func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonit
 			result.Latencies[o.Text] = results.LatencyOfDue(sum.Times, sum.Failed, t.Metric)
 		}
 	}
+
 	outcome, reason := s.stepOutcome(rec, result)
 	result.Outcome = string(outcome)
 	result.Verdict = run.Result()
@@ -46,6 +49,7 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 	for _, o := range s.thresholds {
 		t, tooFew := s.evaluateThreshold(rec, o)
 		result.Thresholds = append(result.Thresholds, t)
+
 		switch {
 		case !tooFew.IsZero():
 			short = tooFew
@@ -104,6 +108,7 @@ func findViolation(plan *workloads.Plan, rec *results.Record) i18n.Message {
 			return i18n.Coded("step.violation", "%s in run %s", missed.Miss(), runDirName(rec))
 		}
 	}
+
 	return i18n.Message{}
 }
 
@@ -119,16 +124,19 @@ func (s *Search) evaluateThreshold(rec *results.Record, o threshold) (t results.
 	if o.lag {
 		return s.evaluateLag(rec, o)
 	}
+
 	t = results.Threshold{Expression: o.Text, Open: true}.WithActual(i18n.Coded("actual.unknown", "not known"))
 	for _, judged := range rec.Run.Thresholds {
 		if judged.Expression == o.Text {
 			t = judged
 		}
 	}
+
 	q, isPercentile := results.Percentile(o.Metric)
 	if t.State() != results.Unknown || !isPercentile {
 		return t, i18n.Message{}
 	}
+
 	n := s.sampleCount(rec, o)
 	if need := results.MinSamples(q); n > 0 && n < need && rec.Run.Ledger.Acked > 0 {
 		return t, i18n.Coded("step.fewSamples", "%s needs %d samples and had %d", o.Text, need, n)
@@ -163,6 +171,7 @@ func backlogTrend(rec *results.Record, phase string) trend {
 			span = span + p.SpanMillis
 		}
 	}
+
 	if span == 0 {
 		return trend{}
 	}

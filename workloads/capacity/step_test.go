@@ -14,6 +14,7 @@ import (
 // The backlog is evaluated in the phase that the threshold names, relative to its arrivals.
 func TestLagBounded(t *testing.T) {
 	t.Parallel()
+
 	rec := &results.Record{}
 	for i := range int64(20) {
 		p := results.Point{
@@ -21,11 +22,13 @@ func TestLagBounded(t *testing.T) {
 				results.OpSend: {Count: 200},
 			},
 		}
+
 		calm := p
 		calm.Phase = "calm"
 		calm.Backlog = 500
 		rec.Points = append(rec.Points, p, calm)
 	}
+
 	for phase, want := range map[string]results.Threshold{
 		"rush": {Actual: "+200 messages per second (+10.00% of arrivals)"},
 		"calm": {Actual: "+0 messages per second (+0.00% of arrivals)", Passed: true},
@@ -80,6 +83,7 @@ thresholds: [{threshold: send.errorRate <= 5%, abortOnFail: true, delayAbortEval
 // The outcome of a step is the verdict on its run, also where that rests on a default check.
 func TestOutcomeFollowsVerdict(t *testing.T) {
 	t.Parallel()
+
 	plan := &workloads.Plan{Thresholds: []workloads.Threshold{{Text: "lost == 0", Metric: results.KindLost, Default: true}}}
 	s := &Search{job: &runner.Job{Plan: plan}, record: &results.Capacity{Phase: "rush"}}
 	for _, c := range []struct {
@@ -165,6 +169,7 @@ func TestWorseStepsNeverHelp(t *testing.T) {
 // Failed messages count as samples: a longer run would have no p99 either.
 func TestFailedAreSamples(t *testing.T) {
 	t.Parallel()
+
 	p99 := threshold{Threshold: workloads.Threshold{Text: "send.p99 <= 1ms", Op: results.OpSend, Metric: "p99"}}
 	for failed, want := range map[int64]string{60: "", 10: "send.p99 <= 1ms needs 100 samples and had 20"} {
 		rec := &results.Record{Dir: t.TempDir(), Run: results.Run{Ledger: results.Ledger{Acked: 1}, Phases: []results.Phase{
@@ -181,12 +186,14 @@ func TestFailedAreSamples(t *testing.T) {
 // At another rate, a phase that ends by count is as long as one with a duration.
 func TestStepKeepsTheLengthOfCountedPhases(t *testing.T) {
 	t.Parallel()
+
 	const text = `scale: 2
 phases: {warm-up: {messages: 100, arrivals: 100/s}, fill: {messages: 50, arrivals: max}, rush: {messages: 500, arrivals: 100/s}}`
 	plan, err := workloads.Parse("x.yaml", []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &Search{job: &runner.Job{Plan: plan}, baseRate: 100, record: &results.Capacity{Phase: "rush", Peak: 1}}
 	step, err := workloads.Parse("x.yaml", []byte(text), s.stepOverrides(Step{Rate: 400, Length: 3}))
 	if err != nil {

@@ -49,9 +49,11 @@ func trendOf(samples []sample, rate float64) trend {
 			}
 		}
 	}
+
 	if len(samples) < trendSamples || len(slopes) == 0 {
 		return trend{}
 	}
+
 	slices.Sort(slopes)
 	n := float64(len(samples))
 	pairs := len(slopes)
@@ -66,6 +68,7 @@ func trendOf(samples []sample, rate float64) trend {
 	if rate > 0 {
 		t.Share = t.Slope / rate
 	}
+
 	t.Grows = t.MinSlope > 0 && t.Share > growthShare
 	return t
 }
@@ -123,13 +126,16 @@ func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 		if p.Phase != phase {
 			continue
 		}
+
 		send := p.Ops[results.OpSend]
 		offered = offered + send.Planned
 		completed = completed + send.Count + send.Errors
+
 		// A distant target has rate × round trip in flight without any queue, and more as a ramp rises.
 		inTransit := math.Round(results.PerSecond(send.Planned, time.Duration(p.SpanMillis)*time.Millisecond) * fastest.Seconds())
 		samples = append(samples, sample{Seconds: float64(p.EndMillis) / 1e3, Messages: float64(offered-completed) - inTransit})
 	}
+
 	if growth := queueGrowth(samples, offered); growth > 0 {
 		t.Passed = false
 		t = t.WithActual(i18n.Coded("actual.queueGrowth", "%+.1f pending sends per second", growth))
@@ -145,6 +151,7 @@ func minSendLatency(run *results.Run, phase string) time.Duration {
 			all = append(all, o.Latency.Min)
 		}
 	}
+
 	if len(all) == 0 {
 		return 0
 	}

@@ -7,6 +7,7 @@ import (
 
 func TestTrend(t *testing.T) {
 	t.Parallel()
+
 	const rate = 10_000
 	series := func(n int, f func(i float64) float64) []sample {
 		var all []sample
@@ -15,6 +16,7 @@ func TestTrend(t *testing.T) {
 		}
 		return all
 	}
+
 	r := rand.New(rand.NewPCG(1, 2))
 	tests := []struct {
 		name          string
@@ -43,6 +45,7 @@ func TestTrend(t *testing.T) {
 		{"none", nil, false, false},
 		{"all at one time", make([]sample, 20), false, false},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

@@ -56,18 +56,22 @@ func (c *cluster) findQueues(ctx context.Context, t *topic) (err error) {
 			break
 		}
 	}
+
 	if err != nil {
 		return err
 	}
+
 	for _, b := range route.BrokerDatas {
 		if len(b.BrokerAddrs) == 0 {
 			continue
 		}
+
 		address := b.BrokerAddrs[slices.Min(slices.Collect(maps.Keys(b.BrokerAddrs)))] // the master, or else a slave
 		stats, err := c.node(address).TopicStats(ctx, t.name)
 		if err != nil {
 			return i18n.Errorf("broker %s: %w", b.BrokerName, err)
 		}
+
 		for q, o := range stats.OffsetTable {
 			if !slices.ContainsFunc(route.QueueDatas, func(d protocol.QueueData) bool {
 				return d.BrokerName == q.BrokerName && d.Perm&protocol.PermRead != 0 && q.QueueID < d.ReadQueueNums
@@ -75,13 +79,16 @@ func (c *cluster) findQueues(ctx context.Context, t *topic) (err error) {
 				t.unreadable++
 				continue
 			}
+
 			one := &queue{MessageQueue: q, address: address, minOffset: o.MinOffset, maxOffset: o.MaxOffset}
 			if o.MaxOffset > o.MinOffset {
 				one.newest = time.UnixMilli(o.LastUpdateTimestamp)
 			}
+
 			t.queues = append(t.queues, one)
 		}
 	}
+
 	slices.SortFunc(t.queues, func(a, b *queue) int {
 		return cmp.Or(cmp.Compare(a.BrokerName, b.BrokerName), cmp.Compare(a.QueueID, b.QueueID))
 	})
@@ -102,6 +109,7 @@ func (c *cluster) findRange(ctx context.Context, q *queue, from, to time.Time) (
 	if q.oldest, err = c.storeTime(ctx, q, q.minOffset); err != nil || q.oldest.IsZero() {
 		return err
 	}
+
 	q.mayHaveExpired = q.minOffset > 0 && q.oldest.After(from)
 	if q.begin, err = c.offsetAt(ctx, q, from); err != nil {
 		return err
@@ -116,6 +124,7 @@ func (c *cluster) findRange(ctx context.Context, q *queue, from, to time.Time) (
 	if q.last, err = c.storeTime(ctx, q, q.end-1); err != nil {
 		return err
 	}
+
 	// Version 4 responds with the nearest message, which may be far outside the range.
 	q.first = clampTime(q.first, from, to)
 	q.last = clampTime(q.last, from, to)
@@ -140,6 +149,7 @@ func (c *cluster) offsetAt(ctx context.Context, q *queue, at time.Time) (int64, 
 	case at.After(q.newest):
 		return q.maxOffset, nil
 	}
+
 	offset, err := c.node(q.address).SearchOffset(ctx, &protocol.SearchOffsetRequestHeader{
 		Topic:      q.Topic,
 		QueueID:    q.QueueID,
@@ -175,6 +185,7 @@ func (c *cluster) pull(ctx context.Context, q *queue, offset int64, n int, f fun
 	} else if err != nil {
 		return err
 	}
+
 	return protocol.DecodeMessages(response.Body, func(m *protocol.Message) error {
 		f(m)
 		return nil

@@ -31,6 +31,7 @@ func chooseSteps(topics []*topic) (s steps) {
 			if q.end == q.begin {
 				continue
 			}
+
 			queues++
 			if s.start.IsZero() || q.first.Before(s.start) {
 				s.start = q.first
@@ -40,6 +41,7 @@ func chooseSteps(topics []*topic) (s steps) {
 			}
 		}
 	}
+
 	span := max(0, last.Sub(s.start))
 	for _, s.length = range stepLengths {
 		s.count = int(span/s.length) + 1
@@ -47,6 +49,7 @@ func chooseSteps(topics []*topic) (s steps) {
 			return s
 		}
 	}
+
 	return steps{s.start, span.Truncate(time.Second) + time.Second, 1}
 }
 
@@ -54,6 +57,7 @@ func chooseSteps(topics []*topic) (s steps) {
 func (c *cluster) countMessages(ctx context.Context, queues []*queue, s steps) ([]int64, error) {
 	counts := make([]int64, s.count)
 	var mu sync.Mutex
+
 	// divide counts the messages from offset begin until end, which lie in the steps from i until j. A time without
 	// messages needs no further search.
 	var divide func(ctx context.Context, q *queue, i, j int, begin, end int64) error
@@ -64,17 +68,20 @@ func (c *cluster) countMessages(ctx context.Context, queues []*queue, s steps) (
 			counts[i] += end - begin
 			return nil
 		}
+
 		middle := (i + j) / 2
 		offset, err := c.offsetAt(ctx, q, s.at(middle))
 		if err != nil {
 			return err
 		}
+
 		offset = min(max(offset, begin), end) // store times may go back when a clock is set
 		if err := divide(ctx, q, i, middle, begin, offset); err != nil {
 			return err
 		}
 		return divide(ctx, q, middle, j, offset, end)
 	}
+
 	return counts, driver.ForEach(ctx, len(queues), inFlight, func(ctx context.Context, i int) error {
 		return divide(ctx, queues[i], 0, s.count, queues[i].begin, queues[i].end)
 	})

@@ -79,18 +79,22 @@ func Workload(ctx context.Context, cfg Config) (*Result, error) {
 	if length := cfg.To.Sub(cfg.From); length <= 0 || length > MaxRange {
 		return nil, InputError{i18n.Errorf("the time range must end after it begins, and be at most seven days long")}
 	}
+
 	c := &cluster{nameServers: cfg.NameServers, connect: cfg.Node, pace: time.NewTicker(time.Second / RequestsPerSecond)}
 	defer c.pace.Stop()
+
 	topics, err := c.findTopics(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	steps := chooseSteps(topics)
 	r := &Result{From: steps.start, To: steps.at(steps.count)}
 	for _, t := range topics {
 		if err := c.readTopic(ctx, t, steps, len(topics), cfg.MessagesFile != nil); err != nil {
 			return nil, i18n.Errorf("topic %s: %w", t.name, err)
 		}
+
 		r.Messages = r.Messages + t.messages()
 		r.Sampled = r.Sampled + len(t.sample.sizes)
 		if t.unreadable > 0 {
@@ -102,11 +106,13 @@ func Workload(ctx context.Context, cfg Config) (*Result, error) {
 				i18n.Sprintf("Topic %s may have had more messages before %s, which have expired.", t.name, formatTime(first)))
 		}
 	}
+
 	if err := c.readGroups(ctx, topics); errors.Is(err, ctx.Err()) && err != nil {
 		return nil, err
 	} else if err != nil { // the messages are worth having without the groups, which need more rights
 		r.Notes = append(r.Notes, i18n.Sprintf("Consumer groups may be missing: %s.", err))
 	}
+
 	r.Requests = c.requests.Load()
 	newWriter(r, cfg.MessagesFile).write(topics, steps)
 	return r, nil
@@ -128,8 +134,10 @@ func (c *cluster) findTopics(ctx context.Context, cfg Config) (topics []*topic, 
 		if t.messages() == 0 {
 			return nil, InputError{t.explainEmpty(cfg.From, cfg.To)}
 		}
+
 		topics = append(topics, t)
 	}
+
 	return topics, nil
 }
 
@@ -137,6 +145,7 @@ func (c *cluster) readTopic(ctx context.Context, t *topic, s steps, topics int, 
 	if t.counts, err = c.countMessages(ctx, t.queues, s); err != nil {
 		return err
 	}
+
 	t.sample = newSample(keepMessages)
 	if err := c.takeSample(ctx, t, MaxSampleMessages/topics, MaxSampleBytes/topics); err != nil {
 		return err
@@ -144,6 +153,7 @@ func (c *cluster) readTopic(ctx context.Context, t *topic, s steps, topics int, 
 	if len(t.sample.sizes) == 0 {
 		return i18n.Errorf("the brokers returned none of its messages; they may have just expired")
 	}
+
 	return nil
 }
 
@@ -173,6 +183,7 @@ func (t *topic) explainEmpty(from, to time.Time) error {
 	} else if len(stored) == 0 {
 		return i18n.Errorf("topic %s has no messages; if it had any, they have expired", t.name)
 	}
+
 	oldest := slices.MinFunc(stored, func(a, b *queue) int { return a.oldest.Compare(b.oldest) }).oldest
 	newest := slices.MaxFunc(stored, func(a, b *queue) int { return a.newest.Compare(b.newest) }).newest
 	return i18n.Errorf("topic %s has no messages between %s and %s; it has messages from %s to %s",
@@ -191,14 +202,17 @@ func ParseRange(text string, now time.Time) (from, to time.Time, err error) {
 			seconds, err := workloads.ParseTime(ago)
 			return now.Add(-time.Duration(seconds * float64(time.Second))), err == nil
 		}
+
 		t, ok := workloads.ParseTimestamp(text, now.Location())
 		if text == "now" {
 			return now, true
 		} else if t.Year() == 0 {
 			t = time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), now.Location())
 		}
+
 		return t, ok
 	}
+
 	first, second, _ := strings.Cut(text, ",")
 	from, validFrom := parse(first)
 	to, validTo := parse(second)
@@ -206,5 +220,6 @@ func ParseRange(text string, now time.Time) (from, to time.Time, err error) {
 		return from, to, i18n.Errorf("want two times with a comma, such as \"2026-11-11 20:00,2026-11-11 21:00\" or -2h,now, not %q",
 			text)
 	}
+
 	return from, to, nil
 }

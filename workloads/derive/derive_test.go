@@ -66,6 +66,7 @@ func (b *fakeBroker) invoke(_ context.Context, request *protocol.Command) (*prot
 	default:
 		return b.describeGroups(request)
 	}
+
 	return response, nil
 }
 
@@ -76,6 +77,7 @@ func (b *fakeBroker) pull(h *protocol.PullMessageRequestHeader) (*protocol.Comma
 	if h.QueueID >= b.queues-b.unreadable {
 		return nil, fmt.Errorf("queue %d cannot be read", h.QueueID)
 	}
+
 	response := &protocol.Command{}
 	host := netip.MustParseAddrPort("10.0.0.1:1")
 	for offset := h.QueueOffset; offset < min(h.QueueOffset+int64(h.MaxMsgNums), b.maxOffset); offset++ {
@@ -88,6 +90,7 @@ func (b *fakeBroker) pull(h *protocol.PullMessageRequestHeader) (*protocol.Comma
 		}
 		response.Body = protocol.AppendMessage(response.Body, &m)
 	}
+
 	return response, nil
 }
 
@@ -95,6 +98,7 @@ func (b *fakeBroker) describeGroups(request *protocol.Command) (*protocol.Comman
 	if b.groups == nil {
 		return &protocol.Command{Status: protocol.RespNoPermission, Remark: "denied"}, nil
 	}
+
 	var body any
 	switch request.Code {
 	case protocol.CodeQueryTopicConsumeByWho:
@@ -114,12 +118,14 @@ func (b *fakeBroker) describeGroups(request *protocol.Command) (*protocol.Comman
 	default:
 		panic(fmt.Sprint("request ", request.Code))
 	}
+
 	return &protocol.Command{Body: protocol.Marshal(body)}, nil
 }
 
 // derive returns the result for the first hour, and the plan that it gives. It runs in virtual time.
 func (b *fakeBroker) derive(t *testing.T, change func(*Config)) (r *Result, plan *workloads.Plan, took time.Duration, err error) {
 	t.Helper()
+
 	cfg := Config{
 		NameServers: []string{"n:1"}, Node: func(string) admin.Client { return admin.New(b.invoke) },
 		Topics: []string{"orders"}, From: began, To: began.Add(time.Hour),
@@ -127,20 +133,24 @@ func (b *fakeBroker) derive(t *testing.T, change func(*Config)) (r *Result, plan
 	if change != nil {
 		change(&cfg)
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		r, err = Workload(t.Context(), cfg)
 		took = time.Since(start)
 	})
+
 	if err != nil {
 		return nil, nil, took, err
 	}
+
 	dir := t.TempDir()
 	for name, data := range r.Files {
 		if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if plan, err = workloads.Parse(filepath.Join(dir, "x.yaml"), []byte(r.Text), nil); err != nil {
 		t.Fatalf("%v\nin:\n%s", err, r.Text)
 	}
@@ -168,6 +178,7 @@ func wantNear(t *testing.T, what string, got, want, tolerance float64) {
 
 func TestBillionMessages(t *testing.T) {
 	t.Parallel()
+
 	// Each of 8 queues stores 25,000 messages a second for half an hour, and then 50,000.
 	const calm = 1800 * 25_000
 	keys := random.NewZipf(10_000, 1.1)
@@ -175,11 +186,13 @@ func TestBillionMessages(t *testing.T) {
 	b.storedAt = func(offset int64) time.Duration {
 		return time.Duration(offset+min(offset, calm)) * 20 * time.Microsecond
 	}
+
 	b.fill = func(m *protocol.Message, s *random.Stream) {
 		m.Body = []byte(strings.Repeat("hush", 25+int(s.Uint64N(101))))
 		setProperties(m, "KEYS", fmt.Sprint("hush-", keys.Sample(s)), "TAGS",
 			[]string{"paid", "new", "new", "new"}[s.Uint64N(4)], "card", "hush")
 	}
+
 	r, plan, took, err := b.derive(t, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -191,6 +204,7 @@ func TestBillionMessages(t *testing.T) {
 	if strings.Contains(r.Text, "hush") || r.Files != nil || r.Messages != 8*3*calm {
 		t.Errorf("%d messages, files %v, and:\n%s", r.Messages, r.Files, r.Text)
 	}
+
 	a := plan.Phases[0].Arrivals[0]
 	p := plan.Producers[0]
 	wantNear(t, "the first half hour", a.Planned(30*time.Minute), 8*calm, 1e-5)
@@ -208,6 +222,7 @@ func TestBillionMessages(t *testing.T) {
 
 func TestKindsOfMessages(t *testing.T) {
 	t.Parallel()
+
 	for want, fill := range map[string]func(*protocol.Message, *random.Stream){
 		"transaction: true": func(m *protocol.Message, _ *random.Stream) { m.SysFlag = protocol.SysFlagCommit },
 		"ordered: true": func(m *protocol.Message, s *random.Stream) {
@@ -245,17 +260,20 @@ func TestKindsOfMessages(t *testing.T) {
 
 func TestGroupsAndMessages(t *testing.T) {
 	t.Parallel()
+
 	online := func(members int, consumeType, model, filterType, filter string) protocol.ConsumerConnection {
 		return protocol.ConsumerConnection{
 			ConnectionSet: make([]protocol.Connection, members), ConsumeType: consumeType, MessageModel: model,
 			SubscriptionTable: map[string]protocol.SubscriptionData{"orders": {ExpressionType: filterType, SubString: filter}},
 		}
 	}
+
 	b := smallTopic()
 	b.fill = func(m *protocol.Message, _ *random.Stream) {
 		m.Body = [][]byte{[]byte(`{"a": "<b>"}`), {0xff, 0}}[m.QueueOffset%2]
 		setProperties(m, "TAGS", "paid", "region", "cn", "UNIQ_KEY", "1")
 	}
+
 	b.groups = map[string]protocol.ConsumerConnection{
 		"ns%billing|v2": online(3, "CONSUME_POP", "CLUSTERING", "TAG", "paid || never"),
 		"cache":         online(2, "CONSUME_PASSIVELY", "BROADCASTING", "TAG", "*"),
@@ -264,6 +282,7 @@ func TestGroupsAndMessages(t *testing.T) {
 		"null":          online(1, "CONSUME_PASSIVELY", "CLUSTERING", "TAG", "*"),
 		"offline":       {}, "unrelated": {},
 	}
+
 	for _, sql := range []string{"", "region = 'cn'"} {
 		_, plan, _, err := b.derive(t, func(cfg *Config) {
 			if sql != "" {
@@ -273,15 +292,18 @@ func TestGroupsAndMessages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var got []string
 		for _, c := range plan.Consumers {
 			got = append(got, fmt.Sprintln(c.Name, c.Members, c.Mode, c.Broadcast, c.Tags+c.SQL))
 		}
+
 		want := "cache 2 push true *\nbilling-v2 3 pop false paid\nmy-null 1 push false *\noffline 1 push false *\n" +
 			"orders-2 1 pull false " + cmp.Or(sql, "*") + "\n"
 		if strings.Join(got, "") != want {
 			t.Errorf("got the groups\n%swant\n%s", strings.Join(got, ""), want)
 		}
+
 		if records := plan.Producers[0].Content.Records; sql != "" &&
 			(len(records) != 2000 || string(records[0].Body) != `{"a": "<b>"}` || string(records[4].Body) != "\xff\x00" ||
 				len(records[0].Properties) != 1) {
@@ -292,10 +314,12 @@ func TestGroupsAndMessages(t *testing.T) {
 
 func TestRangesWithoutMessages(t *testing.T) {
 	t.Parallel()
+
 	expired := smallTopic()
 	empty := smallTopic()
 	expired.minOffset = 250
 	empty.minOffset = empty.maxOffset
+
 	available := "it has messages from " + formatTime(began.Add(5*time.Second)) + " to " + formatTime(began.Add(9*time.Second))
 	for _, c := range []struct {
 		broker *fakeBroker
@@ -312,6 +336,7 @@ func TestRangesWithoutMessages(t *testing.T) {
 			t.Errorf("got %v, want %s", err, c.want)
 		}
 	}
+
 	if r, _, _, err := expired.derive(t, nil); err != nil || r.Messages != 1000 ||
 		!strings.Contains(r.Notes[0].Text, "which have expired") {
 		t.Errorf("a range that has expired in part gives %+v, %v", r, err)
@@ -329,12 +354,14 @@ func TestUnreadableQueues(t *testing.T) {
 
 func TestParseRange(t *testing.T) {
 	t.Parallel()
+
 	now := began.In(time.FixedZone("", 8*3600)) // 04:00 on November 12
 	for _, text := range []string{"-2h,now", "02:00, 04:00", "2026-11-12 02:00,2026-11-11T20:00:00Z"} {
 		if from, to, err := ParseRange(text, now); err != nil || !from.Equal(now.Add(-2*time.Hour)) || !to.Equal(now) {
 			t.Errorf("%s: %s to %s, %v", text, from, to, err)
 		}
 	}
+
 	for _, text := range []string{"", "-2h", "friday,now", "-2,now"} {
 		if _, _, err := ParseRange(text, now); err == nil {
 			t.Errorf("%q was accepted", text)

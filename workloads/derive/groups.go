@@ -32,6 +32,7 @@ func (c *cluster) readGroups(ctx context.Context, topics []*topic) error {
 		if err == nil && asked[address] == nil {
 			asked[address], err = c.readBrokerGroups(ctx, address, withOffsets)
 		}
+
 		for _, name := range slices.Sorted(maps.Keys(asked[address])) {
 			g := asked[address][name]
 			subscription, subscribes := g.online.SubscriptionTable[t.name]
@@ -40,10 +41,12 @@ func (c *cluster) readGroups(ctx context.Context, topics []*topic) error {
 				t.groups = append(t.groups, g)
 			}
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -53,6 +56,7 @@ func (c *cluster) readBrokerGroups(ctx context.Context, address string, first []
 	if err != nil {
 		return nil, err
 	}
+
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(table.SubscriptionGroupTable)), workloads.IsSystemName)
 	slices.SortStableFunc(names, func(a, b string) int { return min(0, slices.Index(first, b)) - min(0, slices.Index(first, a)) })
 	groups := map[string]group{}
@@ -70,6 +74,7 @@ func (c *cluster) readBrokerGroups(ctx context.Context, address string, first []
 	if err == nil && len(names) > maxGroups {
 		err = i18n.Errorf("only %d of the broker's %d groups were examined", maxGroups, len(names))
 	}
+
 	return groups, err
 }
 
@@ -82,5 +87,6 @@ func (g *group) mode() workloads.Mode {
 	case g.config.ConsumeMessageOrderly:
 		return workloads.Orderly
 	}
+
 	return workloads.Push
 }

@@ -20,14 +20,17 @@ func fitKeys(counts []int) workloads.Keys {
 	for _, c := range counts {
 		n += c
 	}
+
 	if len(counts) >= n-n/200 {
 		return workloads.Keys{Kind: workloads.KeySequential}
 	}
+
 	k := workloads.Keys{Kind: workloads.KeyUniform}
 	if s := fitExponent(counts); s >= minExponent {
 		k.Kind = workloads.KeyZipf
 		k.S = min(s, 10)
 	}
+
 	// The sample misses rare keys, so the count is the one that would give as many distinct keys as it has.
 	k.Count = len(counts) + sort.Search(maxKeyCount, func(more int) bool {
 		return expectDistinct(len(counts)+more, k.S, n) >= float64(len(counts))-0.5
@@ -51,6 +54,7 @@ func fitExponent(counts []int) float64 {
 			sumXY = sumXY + x*y
 		}
 	}
+
 	if n < 2 {
 		return 0
 	}
@@ -67,6 +71,7 @@ func expectDistinct(count int, exponent float64, n int) (distinct float64) {
 			rank += keys
 		}
 	}
+
 	total := 0.
 	eachBand(func(keys, weight float64) { total += keys * weight })
 	eachBand(func(keys, weight float64) { distinct -= keys * math.Expm1(-float64(n)*weight/total) })

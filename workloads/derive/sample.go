@@ -42,6 +42,7 @@ func chooseStretches(queues []*queue, total int64, limit int) (all []stretch) {
 			}
 		}
 	}
+
 	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return all
 }
@@ -52,12 +53,15 @@ func (c *cluster) takeSample(ctx context.Context, t *topic, maxMessages, maxByte
 	var mu sync.Mutex
 	return driver.ForEach(ctx, len(stretches), inFlight, func(ctx context.Context, i int) error {
 		s := stretches[i]
+
 		mu.Lock()
 		full := t.sample.bytes >= maxBytes
 		mu.Unlock()
+
 		if full {
 			return nil
 		}
+
 		return c.pull(ctx, s.queue, s.offset, s.n, func(m *protocol.Message) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -128,13 +132,16 @@ func (s *sample) add(m *protocol.Message, q *queue) {
 			use.bytes = use.bytes + len(value)
 			r.Properties = append(r.Properties, workloads.RecordProperty{Name: name, Value: value})
 		}
+
 		return true
 	})
+
 	r.Key = cmp.Or(system[protocol.PropShardingKey], system[protocol.PropKeys])
 	r.Tag = system[protocol.PropTags]
 	s.sizes = append(s.sizes, max(workloads.MinSize, len(r.Body)))
 	s.bytes = s.bytes + len(r.Body)
 	s.tags[r.Tag]++
+
 	if r.Key != "" {
 		hash := payload.KeyHash(r.Key)
 		use := cmp.Or(s.keys[hash], &keyUse{queue: q})
@@ -142,6 +149,7 @@ func (s *sample) add(m *protocol.Message, q *queue) {
 		use.count = use.count + 1
 		use.spread = use.spread || use.queue != q
 	}
+
 	s.addKind(m, system)
 	if s.keepsMessages && r.Check() == nil {
 		r.Body, s.bytes = bytes.Clone(r.Body), s.bytes+2*len(m.Properties) // they take room in the file too
@@ -161,6 +169,7 @@ func (s *sample) decompress(m *protocol.Message) []byte {
 	if m.SysFlag&protocol.SysFlagCompressed == 0 {
 		return m.Body
 	}
+
 	s.buffer = rocketmq.Decompress(s.buffer[:0], m.Body)
 	c := &s.compression
 	c.smallest = min(cmp.Or(c.smallest, len(s.buffer)), len(s.buffer))
@@ -178,6 +187,7 @@ func (s *sample) addKind(m *protocol.Message, system map[string]string) {
 	has := func(names ...string) bool {
 		return slices.ContainsFunc(names, func(name string) bool { return system[name] != "" })
 	}
+
 	switch priority, err := strconv.Atoi(system[protocol.PropPriority]); {
 	case m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagCommit || has(protocol.PropTransactionPrepared):
 		s.transactions++
@@ -219,5 +229,6 @@ func (s *sample) isOrdered(queues int) bool {
 			spread++
 		}
 	}
+
 	return s.share(s.sharded) >= 0.5 || (queues > 1 && repeated >= minRepeated && spread <= repeated/100)
 }

@@ -67,6 +67,7 @@ func (w *writer) wrap(prefix, indent string, words []string) {
 		}
 		line += word + " "
 	}
+
 	w.writef("%s\n", strings.TrimRight(line, " "))
 }
 
@@ -86,10 +87,12 @@ func (w *writer) name(original string) string {
 	if workloads.IsSystemName(base) || strings.EqualFold(base, "null") {                           // which is no value in YAML
 		base = "my-" + base
 	}
+
 	name := workloads.ReduceName(base)
 	for i := 2; w.taken[name]; i++ {
 		name = fmt.Sprintf("%.58s-%d", base, i)
 	}
+
 	w.taken[name] = true
 	return name
 }
@@ -122,6 +125,7 @@ func percent(share float64) string { return fmt.Sprintf("%.4g%%", 100*share) }
 func (w *writer) write(topics []*topic, s steps) {
 	var all []*written
 	w.writef("topics:\n")
+
 	for _, t := range topics {
 		one := &written{topic: t, topicName: w.rename(t.name)}
 		one.producer = w.name("to-" + one.topicName)
@@ -130,18 +134,23 @@ func (w *writer) write(topics []*topic, s steps) {
 		w.writef("  %s: {queues: %d}   # on each broker; the source has %d queues on %d\n", one.topicName, queues,
 			len(t.queues), brokers)
 	}
+
 	w.writef("\nproducers:\n")
+
 	for _, t := range all {
 		w.writeProducer(t)
 	}
+
 	if slices.ContainsFunc(topics, func(t *topic) bool { return len(t.groups) > 0 }) {
 		w.writef("\nconsumers:\n")
 	}
+
 	for _, t := range all {
 		for _, g := range t.groups {
 			w.writeConsumer(t, &g)
 		}
 	}
+
 	w.writePhases(all, s)
 	w.note(i18n.Sprintf(
 		"Brokers do not show the number of producers, their batches, the processing times and threads of consumers, " +
@@ -167,20 +176,24 @@ func (w *writer) writeHeader(topics []*written) {
 	for _, t := range topics {
 		names = append(names, t.topicName)
 	}
+
 	w.writef("# The traffic of %s from %s to %s,\n# as `rmqbench init --from-topic` found it: %d messages, of which it "+
 		"sampled %d.\n",
 		strings.Join(names, ", "), formatTime(r.From), formatTime(r.To), r.Messages, r.Sampled)
 	w.writef("#\n# --set intensity=3 sends at three times the rate, and --set scale=0.1 plays the curve in a tenth of " +
 		"the time.\n#\n")
+
 	for _, note := range r.Notes {
 		w.wrap("# - ", "#   ", strings.Fields(oneLine(note.Text)))
 	}
+
 	w.writef("\ndescription: %s\n\n", quote("the traffic of "+strings.Join(names, ", ")+" from "+formatTime(r.From)))
 }
 
 func (w *writer) writeProducer(t *written) {
 	s := &t.sample
 	w.writef("  %s:\n    topic: %s\n    count: 4   # a guess\n", t.producer, t.topicName)
+
 	var hasKeys bool
 	if len(s.messages) > 0 {
 		hasKeys = w.writeMessages(t)
@@ -190,10 +203,12 @@ func (w *writer) writeProducer(t *written) {
 		w.writeTags(t)
 		w.writeProperties(s)
 	}
+
 	if c := s.compression; c.plain > 0 {
 		w.writef("    compression: %s\n    compressFrom: %dB\n", c.algorithm,
 			min(max(c.smallest, workloads.MinSize), workloads.CompressFrom))
 	}
+
 	w.writeKind(t, hasKeys)
 }
 
@@ -203,9 +218,11 @@ func (w *writer) writeMessages(t *written) (hasKeys bool) {
 	slices.SortStableFunc(messages, func(a, b keptMessage) int {
 		return cmp.Or(cmp.Compare(a.stored, b.stored), cmp.Compare(a.offset, b.offset))
 	})
+
 	var file bytes.Buffer
 	t.tags = map[string]string{}
 	t.hasProperties = true
+
 	hasKeys = true
 	for _, m := range messages {
 		// The last message of the sample may exceed its budget by any amount.
@@ -215,10 +232,12 @@ func (w *writer) writeMessages(t *written) (hasKeys bool) {
 			file.Write(line)
 		}
 	}
+
 	name := w.messagesFile(t.topicName)
 	if w.result.Files == nil {
 		w.result.Files = map[string][]byte{}
 	}
+
 	w.result.Files[name] = file.Bytes()
 	w.writef("    content: {kind: messages, path: %s}   # with their keys, tags and properties\n", quote(name))
 	return hasKeys
@@ -233,10 +252,12 @@ func encodeLine(r *workloads.Record) []byte {
 		_ = e.Encode(v) // strings and bytes can always be encoded
 		return b.Bytes()
 	}
+
 	line := workloads.RecordLine{Key: r.Key, Tag: r.Tag, Properties: map[string]string{}, Body: encode(string(r.Body))}
 	for _, p := range r.Properties {
 		line.Properties[p.Name] = p.Value
 	}
+
 	if !utf8.Valid(r.Body) || len(line.Body) > len(r.Body)*4/3+16 {
 		line.Body, line.BodyBase64 = nil, r.Body
 	}
@@ -267,9 +288,11 @@ func (w *writer) writeSizes(s *sample) {
 			}
 			values = append(values, fmt.Sprintf("%dB", sum/len(bin)))
 		}
+
 		w.writef("    size:\n      distribution: empirical\n")
 		w.writeList("      values: ", "[]", values)
 	}
+
 	if c := s.compression; c.plain > 0 {
 		if ratio := max(0.05, float64(c.compressed)/float64(c.plain)); ratio < 1 &&
 			ratio*float64(s.bytes/len(s.sizes)) > 2*workloads.IdentitySize {
@@ -285,9 +308,11 @@ func (w *writer) writeKeys(s *sample) (hasKeys bool) {
 		counts = append(counts, use.count)
 		keyed = keyed + use.count
 	}
+
 	if s.share(keyed) < 0.5 {
 		return false
 	}
+
 	switch k := fitKeys(counts); k.Kind {
 	case workloads.KeyZipf:
 		w.writef("    keys: {kind: zipf, count: %d, exponent: %.2f}", k.Count, k.S)
@@ -296,6 +321,7 @@ func (w *writer) writeKeys(s *sample) (hasKeys bool) {
 	default:
 		w.writef("    keys: sequential")
 	}
+
 	w.writef("   # fitted to %d distinct keys in %d messages\n", len(counts), keyed)
 	return true
 }
@@ -307,6 +333,7 @@ func (w *writer) writeTags(t *written) {
 	if s.tags[""] == len(s.sizes) {
 		return
 	}
+
 	tags := slices.SortedFunc(maps.Keys(s.tags), func(a, b string) int { return cmp.Or(s.tags[b]-s.tags[a], cmp.Compare(a, b)) })
 	var names []string
 	counts := map[string]int{}
@@ -321,17 +348,21 @@ func (w *writer) writeTags(t *written) {
 			name = fmt.Sprint("tag-", i+1)
 			w.note(i18n.Sprintf("%s is called %s in the workload.", oneLine(tag), name))
 		}
+
 		if counts[name] == 0 {
 			names = append(names, name)
 		}
+
 		counts[name] += s.tags[tag]
 		if i < maxTags {
 			t.tags[tag] = name
 		}
 	}
+
 	for i, name := range names {
 		names[i] = fmt.Sprintf("%q: %s", name, percent(s.share(counts[name])))
 	}
+
 	w.writeList("    tags: ", "{}", names)
 }
 
@@ -340,6 +371,7 @@ func (w *writer) writeProperties(s *sample) {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(s.properties)), func(name string) bool {
 		return !workloads.IsPropertyName(name) || s.share(s.properties[name].count) < 0.5
 	})
+
 	for i, name := range names[:min(len(names), workloads.MaxProperties)] {
 		if i == 0 {
 			w.writef("    properties:   # only the lengths of their values are real\n")
@@ -361,6 +393,7 @@ func (w *writer) writeKind(t *written, hasKeys bool) {
 			prioritized = prioritized + s.priorities[p]
 		}
 	}
+
 	missed := s.transactions + s.sharded + len(s.delays) + prioritized
 	switch {
 	case s.share(s.transactions) >= 0.5:
@@ -385,11 +418,13 @@ func (w *writer) writeKind(t *written, hasKeys bool) {
 			delay = fmt.Sprint("level: ", level)
 			median = levels[level]
 		}
+
 		w.writef("    delay: {%s, share: %s}   # the median, %s; the curve shows when these were due\n", delay,
 			percent(s.share(len(s.delays))), median)
 		w.longestDelay = max(w.longestDelay, median)
 		missed = missed - len(s.delays)
 	}
+
 	if s.share(missed) >= 0.01 {
 		w.note(i18n.Sprintf("In topic %s, %s of the messages are of another kind than the workload sends.", t.name,
 			percent(s.share(missed))))
@@ -400,11 +435,13 @@ func (w *writer) writeConsumer(t *written, g *group) {
 	var tags []string
 	selected := workloads.SelectedTags(g.subscription.SubString)
 	isSQL := g.subscription.ExpressionType == protocol.ExpressionSQL92
+
 	for _, tag := range selected {
 		if name := t.tags[tag]; name != "" {
 			tags = append(tags, quote(name))
 		}
 	}
+
 	switch {
 	case !isSQL && selected != nil && tags == nil:
 		w.note(i18n.Sprintf("Group %s is left out, because the sample of topic %s has none of its tags.", g.name, t.name))
@@ -415,9 +452,11 @@ func (w *writer) writeConsumer(t *written, g *group) {
 	case len(g.online.ConnectionSet) == 0:
 		w.note(i18n.Sprintf("Group %s has no member now, so its members, mode and filter are not known.", g.name))
 	}
+
 	w.consumers++
 	w.writef("  %s:\n    topic: %s\n    members: %d\n", w.rename(g.name), t.topicName,
 		min(max(1, len(g.online.ConnectionSet)), maxMembers))
+
 	if mode := g.mode(); mode != workloads.Push && !t.hasPriorities {
 		w.writef("    mode: %s\n", mode)
 		if mode == workloads.Pop {
@@ -426,9 +465,11 @@ func (w *writer) writeConsumer(t *written, g *group) {
 	} else if t.isOrdered {
 		w.writef("    mode: orderly   # a guess, because the messages are ordered\n")
 	}
+
 	if g.online.MessageModel == "BROADCASTING" && !t.hasPriorities {
 		w.writef("    broadcast: true\n")
 	}
+
 	switch {
 	case isSQL && t.hasProperties:
 		w.writef("    sql: %s\n", quote(g.subscription.SubString))
@@ -439,6 +480,7 @@ func (w *writer) writeConsumer(t *written, g *group) {
 	case tags != nil:
 		w.writeList("    tags: ", "[]", tags)
 	}
+
 	w.writef("    processing: 0s   # not known\n")
 }
 
@@ -446,6 +488,7 @@ func (w *writer) writePhases(topics []*written, s steps) {
 	w.writef("\nphases:\n  replay:\n    duration: %s\n    arrivals:   # the mean rate of each %s; `process: poisson` "+
 		"would add random bursts\n",
 		time.Duration(s.count)*s.length, s.length)
+
 	for _, t := range topics {
 		var rates []string
 		for _, n := range t.counts {
@@ -456,6 +499,7 @@ func (w *writer) writePhases(topics []*written, s steps) {
 		w.writef("      %s:\n", t.producer)
 		w.writeList("        steps: ", "[]", rates)
 	}
+
 	if w.consumers > 0 {
 		w.writef("  drain: {duration: %s}   # ends as soon as the consumers have caught up\n", 2*time.Minute+w.longestDelay)
 	}

@@ -9,6 +9,7 @@ import (
 
 func TestCheckNeeds(t *testing.T) {
 	t.Parallel()
+
 	needs := []workloads.Need{
 		{Feature: workloads.PopMode, Who: i18n.Plain("consumer group `a`")}, {Feature: workloads.Timers,
 			Who: i18n.Plain("producer group `b`")},
@@ -16,6 +17,7 @@ func TestCheckNeeds(t *testing.T) {
 	lacks := func(all map[workloads.Feature]string) func(workloads.Feature) i18n.Message {
 		return func(f workloads.Feature) i18n.Message { return i18n.Plain(all[f]) }
 	}
+
 	driver := Capabilities{
 		Provider:    i18n.Plain("the driver x"),
 		Unsupported: lacks(map[workloads.Feature]string{"pop consumers": "it has no call for that", "batches": "never asked for"}),
@@ -25,6 +27,7 @@ func TestCheckNeeds(t *testing.T) {
 			"pop consumers": "it came with 5.0", "timer messages": "timerWheelEnable is off",
 		}),
 	}
+
 	tests := []struct {
 		by   []Capabilities
 		want string
@@ -37,6 +40,7 @@ func TestCheckNeeds(t *testing.T) {
 				"consumer group `a` needs pop consumers, which the target y does not offer: it came with 5.0\n" +
 				"producer group `b` needs timer messages, which the target y does not offer: timerWheelEnable is off"},
 	}
+
 	for _, tt := range tests {
 		err := CheckNeeds(needs, tt.by...)
 		got := ""

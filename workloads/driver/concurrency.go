@@ -12,6 +12,7 @@ import (
 func ForEach(ctx context.Context, n, limit int, request func(ctx context.Context, i int) error) error {
 	calls, ctx := errgroup.WithContext(ctx)
 	calls.SetLimit(limit)
+
 	for i := range n {
 		calls.Go(func() error {
 			if i > 0 && ctx.Err() != nil {
@@ -20,6 +21,7 @@ func ForEach(ctx context.Context, n, limit int, request func(ctx context.Context
 			return request(ctx, i)
 		})
 	}
+
 	return calls.Wait()
 }
 

@@ -72,6 +72,7 @@ func TopicType(plan *workloads.Plan, topic string) MessageType {
 			all = append(all, MessageTypes(&plan.Producers[i])...)
 		}
 	}
+
 	all = slices.Compact(all)
 	switch len(all) {
 	case 0:
@@ -79,6 +80,7 @@ func TopicType(plan *workloads.Plan, topic string) MessageType {
 	case 1:
 		return all[0]
 	}
+
 	return TypeMixed
 }
 
@@ -93,11 +95,13 @@ func MessageTypes(p *workloads.Producer) []MessageType {
 	case p.Ordered:
 		plain = TypeFIFO
 	}
+
 	switch {
 	case p.Delay.Level == 0 && p.Delay.After.Kind == "":
 		return []MessageType{plain}
 	case p.Delay.Share < 1:
 		return []MessageType{plain, TypeDelay}
 	}
+
 	return []MessageType{TypeDelay}
 }

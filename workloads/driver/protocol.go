@@ -143,6 +143,7 @@ func CheckNeeds(needs []workloads.Need, providers ...Capabilities) error {
 			}
 		}
 	}
+
 	return errors.Join(errs...)
 }
 

@@ -68,16 +68,19 @@ func (t *trial) order() i18n.Message {
 			return nil
 		},
 	})
+
 	t.send(sequence(0, total), func(n int, m *driver.Message) {
 		m.Key = strconv.Itoa(n % keys)
 		m.Queue = int32(n % keys)
 		m.FIFO = true
 	})
+
 	var latest [keys]int
 	for _, n := range t.expect(t.consume(c), sequence(0, total)) {
 		t.check(n >= latest[n%keys], i18n.Sprintf("message %d was handled after message %d of the same key", n, latest[n%keys]))
 		latest[n%keys] = n
 	}
+
 	return i18n.Sprintf("each of %d keys was handled in order, by a consumer with %d threads", keys, threads)
 }
 
@@ -92,10 +95,12 @@ func (t *trial) delay() i18n.Message {
 			m.DelayLevel = 2
 		}
 	})
+
 	t.expect(in, firstHalf)
 	if t.err != nil {
 		return i18n.None
 	}
+
 	waited := in.first.Sub(began).Round(100 * time.Millisecond)
 	evidence := i18n.Sprintf("with a delay of %s, the first message arrived after %s", delay, waited)
 	t.check(waited >= delay-maxEarly, evidence)
@@ -129,11 +134,13 @@ func (t *trial) filter() i18n.Message {
 	if t.feature == workloads.SQLFilters {
 		c = driver.ConsumerConfig{SQL: "color = 'red'"}
 	}
+
 	in := t.consume(t.setUp(1, driver.TypeNormal, c))
 	t.send(all, func(n int, m *driver.Message) {
 		m.Tag = []string{"blue", "red"}[2*n/count]
 		m.Properties = []driver.Property{{Name: "color", Value: m.Tag}}
 	})
+
 	t.expect(in, secondHalf)
 	return i18n.Sprintf("%s: only the messages that match `%s` arrived", t.feature, c.Tags+c.SQL)
 }
@@ -146,6 +153,7 @@ func (t *trial) redelivery() i18n.Message {
 		}
 		return i18n.Errorf("the handler fails on purpose")
 	}}))
+
 	t.send(all[:1], nil)
 	t.expect(in, all[:1])
 	return i18n.Sprintf("a message came again after its handler had failed")
@@ -160,6 +168,7 @@ func (t *trial) rewind(byTime bool) i18n.Message {
 	in := t.consume(c)
 	t.expect(in, all)
 	t.step(t.closeConsumers)
+
 	t.step(func(ctx context.Context) (err error) {
 		to := driver.Place{Offset: count / 2}
 		if byTime { // by the broker's clock. Without such a message, At is zero and the rewind is to the start.
@@ -169,9 +178,11 @@ func (t *trial) rewind(byTime bool) i18n.Message {
 				return err
 			}
 		}
+
 		_, err = admin.Rewind(ctx, c.Group, c.Topic, to, false)
 		return err
 	})
+
 	t.expect(t.consume(c), secondHalf)
 	return i18n.Sprintf("after all were consumed, a rewind to the middle replayed exactly the last %d messages", count/2)
 }
@@ -182,12 +193,14 @@ func (t *trial) priority() i18n.Message {
 	if _, why := t.choose([]workloads.Feature{workloads.PopMode}); why.IsZero() { // pulling would bypass the priorities
 		c.Mode = driver.Pop
 	}
+
 	c = t.setUp(workloads.MaxPriority+1, driver.TypePriority, c)
 	t.send(sent, func(n int, m *driver.Message) {
 		m.HasPriority = true
 		m.Priority = uint8(n)
 		m.Queue = -1
 	})
+
 	time.Sleep(settleTime) // a message may become readable after its acknowledgement
 	got := t.expect(t.consume(c), sent)
 	evidence := i18n.Sprintf("priorities were sent as %v and arrived as %v", sent, got)
@@ -200,6 +213,7 @@ func (t *trial) trace() i18n.Message {
 	if t.Tracer == nil {
 		return t.untestable(i18n.Sprintf("rmqbench has no client that records a trace on this target"))
 	}
+
 	traced := t.name + "-traced"
 	key := t.name + "-key"
 	var found atomic.Bool
@@ -207,12 +221,15 @@ func (t *trial) trace() i18n.Message {
 		found.CompareAndSwap(false, bytes.Contains(r.Body, []byte(key)))
 		return nil
 	}}))
+
 	t.createTopic(traced, 1, driver.TypeNormal)
 	t.startProducer(t.Tracer, driver.ProducerConfig{Topic: traced, TraceTopic: t.name})
+
 	t.send(all[:1], func(_ int, m *driver.Message) {
 		m.Topic = traced
 		m.Key = key
 	})
+
 	t.poll(true, func(context.Context) error {
 		if !found.Load() {
 			return i18n.Errorf("no trace record has the key of the message")
@@ -228,6 +245,7 @@ func (t *trial) kill(nodes ...string) func() {
 	if t.err == nil {
 		restart, t.err = t.Kill(t.ctx, nodes...)
 	}
+
 	t.recovering = true
 	return func() {
 		if restart != nil {
@@ -242,10 +260,12 @@ func (t *trial) failover() i18n.Message {
 	} else if !t.Elects {
 		return t.untestable(i18n.Sprintf("no replica takes over from a master in this profile"))
 	}
+
 	c := t.setUp(1, driver.TypeNormal, driver.ConsumerConfig{})
 	t.awaitReplicas()
 	t.send(firstHalf, nil)
 	defer t.kill("any master")()
+
 	killed := time.Now()
 	t.send(secondHalf[:1], nil)
 	gap := time.Since(killed).Round(10 * time.Millisecond)
@@ -262,7 +282,9 @@ func (t *trial) awaitReplicas() {
 	if !ok {
 		return
 	}
+
 	t.createTopic(t.name+"-newest", 1, driver.TypeNormal)
+
 	for name, address := range t.Brokers {
 		t.poll(true, func(ctx context.Context) error {
 			if has, err := admin.HasTopic(ctx, address, t.name+"-newest"); has || err != nil {
@@ -277,6 +299,7 @@ func (t *trial) persistence() i18n.Message {
 	if t.Kill == nil {
 		return t.untestable(neverKilled)
 	}
+
 	c := t.setUp(1, driver.TypeNormal, driver.ConsumerConfig{})
 	time.Sleep(2 * time.Second) // this tests messages, not new topics: RabbitMQ records a quorum queue's files with a delay
 	t.send(all, nil)

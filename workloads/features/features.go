@@ -44,6 +44,7 @@ func Run(ctx context.Context, target *Target, note func(i18n.Message)) (done []r
 			done = append(done, result)
 			continue
 		}
+
 		note(i18n.Sprintf("Testing %s …", e.name))
 		evidence := e.run(t)
 		leftovers = errors.Join(leftovers, t.cleanUp(context.WithoutCancel(ctx)))
@@ -60,11 +61,13 @@ func Run(ctx context.Context, target *Target, note func(i18n.Message)) (done []r
 		default:
 			result.Outcome = results.Works
 		}
+
 		result.Evidence = evidence
 		result.Acked = t.acked
 		result.Delivered = t.delivered.Load()
 		done = append(done, result)
 	}
+
 	return done, leftovers
 }
 
@@ -88,5 +91,6 @@ func (t *Target) choose(alternatives []workloads.Feature) (_ workloads.Feature, 
 			return f, i18n.None
 		}
 	}
+
 	return "", why
 }

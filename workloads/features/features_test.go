@@ -56,6 +56,7 @@ func (f *fake) kill(_ context.Context, nodes ...string) (func() error, error) {
 			}
 		}
 	})
+
 	return func() error {
 		f.locked(func() { f.down = false })
 		return nil
@@ -103,6 +104,7 @@ func (f *fake) Rewind(_ context.Context, group, topic string, to driver.Place, _
 	default:
 		f.groups[group] = slices.IndexFunc(f.topics[topic], func(s stored) bool { return !s.at.Before(to.At) })
 	}
+
 	return nil, nil
 }
 
@@ -126,20 +128,24 @@ func (p fakeProducer) Close(context.Context) error {
 func (p fakeProducer) Send(m *driver.Message) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.down {
 		p.Done(m, driver.Result{Outcome: driver.Unsent})
 		return
 	}
+
 	store := func(topic string, body []byte) {
 		s := stored{*m, time.Now()}
 		s.Body = body
 		p.topics[topic] = append(p.topics[topic], s)
 	}
+
 	for i, item := range m.Batch {
 		if i == 0 || p.defect != "truncates batches" {
 			store(m.Topic, item.Body)
 		}
 	}
+
 	if m.Batch == nil {
 		store(m.Topic, m.Body)
 	}
@@ -149,6 +155,7 @@ func (p fakeProducer) Send(m *driver.Message) {
 	if p.defect != "no priorities" {
 		slices.SortStableFunc(p.topics[m.Topic], func(a, b stored) int { return int(b.Priority) - int(a.Priority) })
 	}
+
 	p.Done(m, driver.Result{})
 }
 
@@ -173,12 +180,14 @@ func (f *fake) NewConsumer(_ context.Context, c driver.ConsumerConfig) (driver.C
 	if !c.Broadcast || f.defect == "shares broadcasts" {
 		own = f.groups
 	}
+
 	f.clients++
 	close(m.ready)
 	threads := 1
 	if f.defect == "concurrent handlers" {
 		threads = c.Threads
 	}
+
 	for range threads {
 		m.running.Go(func() {
 			for {
@@ -187,6 +196,7 @@ func (f *fake) NewConsumer(_ context.Context, c driver.ConsumerConfig) (driver.C
 					return
 				case <-time.After(time.Millisecond):
 				}
+
 				var next []stored
 				f.locked(func() {
 					next = f.topics[c.Topic][own[c.Group]:]
@@ -195,6 +205,7 @@ func (f *fake) NewConsumer(_ context.Context, c driver.ConsumerConfig) (driver.C
 						own[c.Group] = own[c.Group] + 1
 					}
 				})
+
 				if len(next) > 0 {
 					f.deliver(&c, &next[0])
 				} else {
@@ -203,6 +214,7 @@ func (f *fake) NewConsumer(_ context.Context, c driver.ConsumerConfig) (driver.C
 			}
 		})
 	}
+
 	return m, nil
 }
 
@@ -235,6 +247,7 @@ func run(t *testing.T, target *Target) (others map[string]results.Experiment, er
 
 func TestEachDefectFailsItsExperiment(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct{ defect, feature, evidence string }{
 		{"concurrent handlers", "order", "of the same key"},
 		{"no delay", "delayed delivery", "the first message arrived after"},
@@ -264,6 +277,7 @@ func TestEachDefectFailsItsExperiment(t *testing.T) {
 
 func TestExternalClusterIsLeftClean(t *testing.T) {
 	t.Parallel()
+
 	f, target := newFake("no redelivery")
 	f.topics["foreign"] = nil
 	target.Kill = nil
@@ -278,6 +292,7 @@ func TestExternalClusterIsLeftClean(t *testing.T) {
 
 func TestDeclarations(t *testing.T) {
 	t.Parallel()
+
 	_, target := newFake("")
 	target.Capabilities = []driver.Capabilities{{
 		InClient: func(f workloads.Feature) bool { return f == workloads.Redelivery },
@@ -287,6 +302,7 @@ func TestDeclarations(t *testing.T) {
 			}[f]
 		},
 	}, {}}
+
 	got, err := run(t, target)
 	batch := got["batch send"]
 	redelivery := got["redelivery"]

@@ -50,8 +50,10 @@ func (t *trial) poll(repeat bool, f func(context.Context) error) {
 	if t.err != nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(t.ctx, stepTimeout)
 	defer cancel()
+
 	for t.err = f(ctx); t.err != nil && repeat; t.err = f(ctx) {
 		time.Sleep(pollInterval)
 		if ctx.Err() != nil {
@@ -72,6 +74,7 @@ func (t *trial) createTopic(topic string, queues int, accepts driver.MessageType
 	if !t.Proxied && accepts != driver.TypePriority {
 		accepts = ""
 	}
+
 	t.step(func(ctx context.Context) error {
 		created, err := t.Admin.CreateTopics(ctx, []string{topic}, queues, accepts)
 		if len(created) > 0 {
@@ -90,6 +93,7 @@ func (t *trial) setUp(queues int, accepts driver.MessageType, c driver.ConsumerC
 	if c.SQL == "" {
 		c.Tags = cmp.Or(c.Tags, "*")
 	}
+
 	t.createTopic(c.Topic, queues, accepts)
 	t.step(func(ctx context.Context) error {
 		exists, err := t.Admin.CreateGroup(ctx, driver.GroupConfig{
@@ -104,6 +108,7 @@ func (t *trial) setUp(queues int, accepts driver.MessageType, c driver.ConsumerC
 		if !exists {
 			t.deletions = append(t.deletions, func(ctx context.Context) error { return t.Admin.DeleteGroup(ctx, c.Group) })
 		}
+
 		return err
 	})
 	return c
@@ -117,6 +122,7 @@ func (t *trial) startProducer(d driver.Driver, c driver.ProducerConfig) {
 	c.Timeout = sendTimeout
 	c.DelayLevels = []time.Duration{0, time.Second, delay}
 	c.Done = func(_ *driver.Message, r driver.Result) { t.outcomes <- r }
+
 	t.step(func(ctx context.Context) error {
 		p, err := d.NewProducer(ctx, c)
 		if err == nil {
@@ -132,16 +138,19 @@ func (t *trial) send(numbers []int, edit func(n int, m *driver.Message)) {
 	if t.producer == nil {
 		t.startProducer(t.Driver, driver.ProducerConfig{Topic: t.name})
 	}
+
 	for _, n := range numbers {
 		t.step(func(context.Context) error {
 			m := &driver.Message{Topic: t.name, Body: body(n), Called: time.Now()}
 			if edit != nil {
 				edit(n, m)
 			}
+
 			t.producer.Send(m)
 			if r := <-t.outcomes; r.Outcome != driver.Acked {
 				return i18n.Errorf("message %d was not acknowledged: %s %s", n, r.Outcome.String(), r.Remark)
 			}
+
 			t.acked += int64(m.Messages())
 			return t.ctx.Err()
 		})
@@ -171,19 +180,24 @@ func (t *trial) consume(c driver.ConsumerConfig) *inbox {
 	in := &inbox{}
 	handle := c.Handle
 	c.Instance = fmt.Sprintf("%s-member-%d", t.name, len(t.consumers))
+
 	c.Handle = func(r *driver.Received) error {
 		t.delivered.Add(1)
+
 		if handle != nil {
 			if err := handle(r); err != nil {
 				return err
 			}
 		}
+
 		n, err := strconv.Atoi(string(r.Body))
 		if err != nil {
 			n = -1
 		}
+
 		in.mu.Lock()
 		defer in.mu.Unlock()
+
 		in.numbers = append(in.numbers, n)
 		if len(in.numbers) == 1 {
 			in.first = time.Now()
@@ -191,12 +205,15 @@ func (t *trial) consume(c driver.ConsumerConfig) *inbox {
 		}
 		return nil
 	}
+
 	t.step(func(ctx context.Context) error {
 		member, err := t.Driver.NewConsumer(ctx, c)
 		if err != nil {
 			return err
 		}
+
 		t.consumers = append(t.consumers, member)
+
 		select {
 		case <-member.Ready():
 			return nil
@@ -213,6 +230,7 @@ func (t *trial) expect(in *inbox, want []int) (got []int) {
 	read := func() (unwanted int) {
 		in.mu.Lock()
 		defer in.mu.Unlock()
+
 		got = nil
 		for _, n := range in.numbers {
 			if !slices.Contains(want, n) {
@@ -221,8 +239,10 @@ func (t *trial) expect(in *inbox, want []int) (got []int) {
 				got = append(got, n)
 			}
 		}
+
 		return unwanted
 	}
+
 	t.poll(true, func(context.Context) error {
 		read()
 		if len(got) < len(want) {
@@ -231,6 +251,7 @@ func (t *trial) expect(in *inbox, want []int) (got []int) {
 		time.Sleep(settleTime)
 		return nil
 	})
+
 	unwanted := read()
 	t.check(unwanted == 0, i18n.Sprintf("%d messages arrived that should not have", unwanted))
 	return got
@@ -249,6 +270,7 @@ func (t *trial) closeConsumers(ctx context.Context) (err error) {
 func (t *trial) cleanUp(ctx context.Context) (err error) {
 	closing, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
+
 	_ = t.closeConsumers(closing) // their offsets are about to be deleted
 	if t.producer != nil {
 		_ = t.producer.Close(closing) // nothing is in flight
@@ -256,11 +278,14 @@ func (t *trial) cleanUp(ctx context.Context) (err error) {
 	if t.recovering { // the cluster is ours, and may still be electing
 		return nil
 	}
+
 	ctx, cancel = context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
+
 	for _, remove := range t.deletions {
 		err = errors.Join(err, remove(ctx))
 	}
+
 	if err != nil && t.Kill == nil { // a cluster of ours goes away anyway
 		return i18n.Errorf("delete the topics and groups named %s… by hand: %w", t.name, err)
 	}

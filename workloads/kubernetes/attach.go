@@ -34,6 +34,7 @@ func attach(c kubectl.Client, pod string) (a *attachment, err error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	a.close = sync.OnceFunc(func() {
 		_ = cmd.Process.Kill() // it may have exited already
 		_ = cmd.Wait()         // stderr has the reason

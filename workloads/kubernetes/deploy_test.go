@@ -31,10 +31,12 @@ func TestExampleClusterHasRecommendedSettings(t *testing.T) {
 
 func TestExampleClusterIsConfined(t *testing.T) {
 	t.Parallel()
+
 	var kustomization struct{ Resources []string }
 	if err := yaml.Unmarshal([]byte(readRepositoryFile(t, "deploy/refbroker/kustomization.yaml")), &kustomization); err != nil {
 		t.Fatal(err)
 	}
+
 	containers, rules := 0, 0
 	for _, file := range kustomization.Resources {
 		for document := range strings.SplitSeq(readRepositoryFile(t, "deploy/refbroker/"+file), "\n---\n") {
@@ -52,12 +54,14 @@ func TestExampleClusterIsConfined(t *testing.T) {
 			if err := yaml.Unmarshal([]byte(document), &manifest); err != nil {
 				t.Fatal(err)
 			}
+
 			for _, c := range manifest.Spec.Template.Spec.Containers {
 				containers++
 				if c.Resources.Limits["memory"] == "" {
 					t.Errorf("%s has no memory limit", file)
 				}
 			}
+
 			for _, rule := range manifest.Spec.Ingress {
 				replication := len(rule.Ports) == 0 || strings.Contains(fmt.Sprint(rule.Ports), "10912")
 				rules++
@@ -67,6 +71,7 @@ func TestExampleClusterIsConfined(t *testing.T) {
 			}
 		}
 	}
+
 	if containers == 0 || rules == 0 {
 		t.Errorf("found %d containers and %d rules of a NetworkPolicy", containers, rules)
 	}

@@ -67,9 +67,11 @@ func (d *Deployment) Start(ctx context.Context, remote *runner.Remote) (err erro
 	} else if err != nil {
 		return runner.UsageError(err)
 	}
+
 	if err := checkRights(ctx, d.o.Client); err != nil {
 		return err
 	}
+
 	pod, err := d.startCoordinator(ctx)
 	if err != nil {
 		return err
@@ -77,10 +79,12 @@ func (d *Deployment) Start(ctx context.Context, remote *runner.Remote) (err erro
 	if d.stream, err = attach(d.o.Client, pod.Metadata.Name); err != nil {
 		return err
 	}
+
 	remote.Explain = d.explain
 	if err := remote.Attach(ctx, d.stream); err != nil {
 		return err
 	}
+
 	const removeDeadline = `--patch={"spec":{"activeDeadlineSeconds":null}}`
 	if _, err := d.o.Run(ctx, nil, "patch", "job", d.jobName(coordinator), removeDeadline); err != nil {
 		return err
@@ -94,8 +98,10 @@ func (d *Deployment) startCoordinator(ctx context.Context) (pod kubectl.Pod, err
 	if err != nil {
 		return pod, err
 	}
+
 	d.o.Note(i18n.Sprintf("Starting the Jobs %s-* in namespace %s of context %q.", d.name, d.o.Namespace, d.o.Context))
 	d.created = true
+
 	// A request that is interrupted could take effect after Close.
 	if d.ownerUID, err = d.create(context.WithoutCancel(ctx), job); err != nil {
 		return pod, err
@@ -103,6 +109,7 @@ func (d *Deployment) startCoordinator(ctx context.Context) (pod kubectl.Pod, err
 	if _, err := d.create(ctx, d.secret()); err != nil {
 		return pod, err
 	}
+
 	err = d.supervise(ctx, coordinator, 1, func(pods []kubectl.Pod) bool {
 		pod = pods[0]
 		return true
@@ -118,11 +125,13 @@ func (d *Deployment) startGenerators(ctx context.Context, remote *runner.Remote,
 	if _, err := d.create(ctx, job); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	var supervisor sync.WaitGroup
 	supervisor.Go(func() { cancel(d.supervise(ctx, generator, d.o.Generators, func([]kubectl.Pod) bool { return false })) })
 	defer supervisor.Wait()
 	defer cancel(nil)
+
 	return remote.Await(ctx)
 }
 
@@ -147,9 +156,11 @@ func (d *Deployment) Close() error {
 	if !d.created {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeoutCause(context.Background(), deleteTimeout,
 		i18n.Errorf("kubectl %s: no response from the API server within %s", "delete", deleteTimeout))
 	defer cancel()
+
 	args := []string{"delete", "job", d.jobName(coordinator), d.jobName(generator), "--ignore-not-found"}
 	if _, err := d.o.Run(ctx, nil, append(args, "--wait=false")...); err != nil {
 		return i18n.Errorf("the Jobs could not be deleted (%w). Kubernetes deletes them within minutes; to do it now: kubectl %s",

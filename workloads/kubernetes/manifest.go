@@ -59,14 +59,17 @@ func (d *Deployment) Manifests(ctx context.Context) (string, error) {
 	for key := range d.env {
 		d.env[key] = secret.Concealed
 	}
+
 	owner, err := d.coordinatorJob(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	generators, err := d.generatorJob(ctx, "IP_OF_THE_COORDINATOR_POD")
 	if err != nil {
 		return "", err
 	}
+
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
 	for _, manifest := range []object{owner, d.secret(), generators} {
@@ -75,6 +78,7 @@ func (d *Deployment) Manifests(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
+
 	return out.String(), nil
 }
 
@@ -96,6 +100,7 @@ func concealPatch(node any) any {
 			n["value"] = secret.ConcealValue(name, value)
 		}
 	}
+
 	return node
 }
 
@@ -158,6 +163,7 @@ func (d *Deployment) pod(ctx context.Context, c component, args []string) (pod o
 	if err != nil {
 		return nil, err
 	}
+
 	manifest := text.Bytes()
 	if d.o.PodPatch != "" {
 		manifest, err = d.o.Run(ctx, manifest, "patch", "--local", "--filename=-", "--patch-file="+d.o.PodPatch, "--output=json")
@@ -165,6 +171,7 @@ func (d *Deployment) pod(ctx context.Context, c component, args []string) (pod o
 			return nil, cmp.Or(context.Cause(ctx), d.patchError(err))
 		}
 	}
+
 	err = yaml.Unmarshal(manifest, &pod)
 	delete(pod, "apiVersion")
 	delete(pod, "kind")

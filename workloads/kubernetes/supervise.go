@@ -48,6 +48,7 @@ func (d *Deployment) supervise(ctx context.Context, c component, n int, done fun
 		if p.severity < retried {
 			lastGood = time.Now()
 		}
+
 		switch expired := time.Since(start) >= d.o.StartTimeout; {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -64,6 +65,7 @@ func (d *Deployment) supervise(ctx context.Context, c component, n int, done fun
 			noted = true
 			d.o.Note(i18n.Sprintf("Waiting up to %s: %s", d.o.StartTimeout, p.err))
 		}
+
 		sleep(ctx, pollInterval)
 	}
 }
@@ -84,11 +86,13 @@ func (d *Deployment) inspect(ctx context.Context, c component, n int) (pods []ku
 	if len(pods) < n {
 		worst = d.diagnoseJob(ctx, d.jobName(c), len(pods), n)
 	}
+
 	for _, pod := range pods {
 		if p := d.diagnosePod(pod); p.severity > worst.severity {
 			worst = p
 		}
 	}
+
 	return pods, worst
 }
 
@@ -108,6 +112,7 @@ func (d *Deployment) diagnoseJob(ctx context.Context, job string, have, want int
 		return problem{retried, i18n.Errorf("Kubernetes refuses the pods of Job %s (see --cpu, --memory and --pod-patch): %s",
 			job, events.Items[n-1].Message)}
 	}
+
 	return problem{starting, i18n.Errorf("Job %s has %d of %d pods", job, have, want)}
 }
 
@@ -115,12 +120,14 @@ func (d *Deployment) diagnosePod(pod kubectl.Pod) problem {
 	if err := d.terminationError(pod); err != nil {
 		return problem{permanent, err}
 	}
+
 	name := pod.Metadata.Name
 	for _, c := range pod.Status.Conditions {
 		if c.Type == "PodScheduled" && c.Status == "False" {
 			return problem{pending, i18n.Errorf("pod %s is Pending: %s", name, cmp.Or(c.Message, c.Reason))}
 		}
 	}
+
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		switch waiting := c.State.Waiting; {
 		case c.Name == container && c.State.Running != nil && pod.Status.PodIP != "":
@@ -134,6 +141,7 @@ func (d *Deployment) diagnosePod(pod kubectl.Pod) problem {
 			return problem{retried, i18n.Errorf("pod %s cannot start: %s", name, cmp.Or(waiting.Message, waiting.Reason))}
 		}
 	}
+
 	return problem{starting, i18n.Errorf("pod %s is still being created; `kubectl get events` shows why", name)}
 }
 
@@ -142,6 +150,7 @@ func (d *Deployment) terminationError(pod kubectl.Pod) error {
 	if err := d.disruptionError(pod); err != nil {
 		return err
 	}
+
 	switch end := terminationState(pod); {
 	case end != nil && end.Reason == "StartError":
 		return i18n.Errorf("pod %s cannot start rmqbench, which --image must have on its PATH: %s", pod.Metadata.Name, end.Message)
@@ -152,6 +161,7 @@ func (d *Deployment) terminationError(pod kubectl.Pod) error {
 	case pod.Status.Phase == "Failed": // refused by the kubelet, or an init container failed
 		return i18n.Errorf("pod %s failed: %s", pod.Metadata.Name, cmp.Or(pod.Status.Message, pod.Status.Reason, "Init:Error"))
 	}
+
 	return nil
 }
 
@@ -164,11 +174,13 @@ func (d *Deployment) disruptionError(pod kubectl.Pod) error {
 	if pod.Status.Reason == "Evicted" {
 		return i18n.Errorf("pod %s was evicted: %s", name, pod.Status.Message)
 	}
+
 	for _, c := range pod.Status.Conditions {
 		if c.Type == "DisruptionTarget" && c.Status == "True" {
 			return i18n.Errorf("pod %s was evicted: %s", name, cmp.Or(c.Message, c.Reason))
 		}
 	}
+
 	if !pod.Metadata.DeletionTimestamp.IsZero() {
 		return i18n.Errorf("pod %s was deleted", name)
 	}
@@ -202,9 +214,11 @@ func lastText(log string) string {
 func (d *Deployment) explain(ctx context.Context, index int) error {
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
+
 	if index < 0 {
 		return d.explainCoordinator(ctx)
 	}
+
 	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
 		pods, err := d.o.Pods(ctx, d.selector(generator)+","+indexLabel+"="+strconv.Itoa(index))
 		if err != nil {
@@ -217,6 +231,7 @@ func (d *Deployment) explain(ctx context.Context, index int) error {
 			return i18n.Errorf("generator %d: %w", index, err)
 		}
 	}
+
 	return nil
 }
 
@@ -224,6 +239,7 @@ func (d *Deployment) explain(ctx context.Context, index int) error {
 func (d *Deployment) explainCoordinator(ctx context.Context) error {
 	d.stream.close()
 	cause := cmp.Or(lastText(kubectl.Message(string(d.stream.stderr))), "kubectl attach: no response")
+
 	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
 		pods, err := d.o.Pods(ctx, d.selector(coordinator))
 		if err != nil {
@@ -239,5 +255,6 @@ func (d *Deployment) explainCoordinator(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return apiError(errors.New(cause))
 }

@@ -34,11 +34,13 @@ func (c Credentials) resolve(p *profiles.Profile, broker map[string]string) (acc
 	if err := wire.CheckFrameLimit(); err != nil {
 		return access, err
 	}
+
 	a := &p.Access
 	a.AccessKey = cmp.Or(a.AccessKey, c.AccessKey)
 	if a.AccessKey != "" {
 		a.SecretKey = cmp.Or(a.SecretKey, c.SecretKey)
 	}
+
 	switch {
 	case a.AccessKey != "" && a.SecretKey == "":
 		return access, i18n.Errorf("the secret key of %s is missing: put it into the environment variable %s, "+
@@ -52,12 +54,14 @@ func (c Credentials) resolve(p *profiles.Profile, broker map[string]string) (acc
 	case a.Cert != "" && !a.TLS:
 		return access, i18n.Errorf("tlsCert needs TLS: add --set tls=true")
 	}
+
 	if err := p.CheckUser(broker); errors.Is(err, target.ErrNoUser) {
 		return access, i18n.Errorf("%w: add --set accessKey=NAME, and a secret key in %s; the brokers are started with that user",
 			err, SecretKeyEnv)
 	} else if err != nil {
 		return access, err
 	}
+
 	return newAccess(*a)
 }
 
@@ -69,10 +73,12 @@ func newAccess(a profiles.Access) (wire.Access, error) {
 	} else if a.Cert == "" {
 		return access, nil
 	}
+
 	pair, err := tls.LoadX509KeyPair(a.Cert, a.Key)
 	if err != nil {
 		return access, i18n.Errorf("tlsCert and tlsKey must be PEM files with a certificate and its unencrypted key: %w", err)
 	}
+
 	// With Config.Certificates, the client would withhold a certificate whose issuer the server does not list, and the
 	// server would report that the client has no certificate.
 	access.TLS.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
@@ -97,6 +103,7 @@ func connectAdmin(o Options, unsuitable error) (*Job, *wire.Admin, error) {
 		(p.Kind != profiles.External || !p.System.HasNameServers()) {
 		return nil, nil, unsuitable
 	}
+
 	o.Workload, o.Driver = workloads.LibraryPrefix+"smoke", wire.Name // required by Prepare, but never run
 	j, err := Prepare(o)
 	if err != nil {
@@ -104,6 +111,7 @@ func connectAdmin(o Options, unsuitable error) (*Job, *wire.Admin, error) {
 	} else if len(j.Profile.NameServers) == 0 {
 		return nil, nil, unsuitable
 	}
+
 	admin, err := wire.NewAdmin(wire.Options{
 		NameServers: j.Profile.NameServers,
 		Cluster:     j.Profile.Cluster,
@@ -171,6 +179,7 @@ func explainAuthError(err error, p *profiles.Profile) error {
 	default:
 		return err
 	}
+
 	return i18n.Errorf("%s (%w)", help, err)
 }
 

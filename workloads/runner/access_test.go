@@ -29,6 +29,7 @@ func prepareSmoke(secret, profile, driver string, set ...string) (*Job, error) {
 // Inconsistent credentials and TLS settings are rejected by Prepare.
 func TestAccess(t *testing.T) {
 	t.Parallel()
+
 	noCA := "tlsCA=" + writeFile(t, t.TempDir(), "ca.pem", "nothing")
 	const at, user, guarded = "namesrv=h:1", "accessKey=bench", "broker.authenticationEnabled=true"
 	tests := []struct {
@@ -78,19 +79,23 @@ func TestWrongFrameLimit(t *testing.T) {
 // A record has no secrets. A series can be resumed regardless, also with another maxDisk.
 func TestRecordWithoutSecrets(t *testing.T) {
 	t.Parallel()
+
 	sets := []string{"namesrv=h:1", "accessKey=bench", "secretKey=hush", "tls=true"}
 	j, err := prepareSmoke("", "external", "wire", sets...)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text, err := results.Encode(j.Describe())
 	if err != nil || strings.Contains(string(text), "hush") {
 		t.Errorf("%v: %s", err, text)
 	}
+
 	var kept results.Run
 	if err := results.Decode(text, &kept); err != nil {
 		t.Fatal(err)
 	}
+
 	again, err := prepareSmoke("hush", "external", "wire", sets[0], sets[1], sets[3], "maxDisk=90%")
 	if err != nil {
 		t.Fatal(err)
@@ -98,6 +103,7 @@ func TestRecordWithoutSecrets(t *testing.T) {
 	if why := SeriesDiff(again.Describe(), &kept).Text; why != "" {
 		t.Errorf("with the secret key from the environment it is another series: it differs in %s", why)
 	}
+
 	all := (&run{Job: j}).recordedSettings(map[string]string{"initAuthenticationUser": "hush"}, nil)
 	if all["tls"] != "true" || all["accessKey"] != secret.Concealed || all["initAuthenticationUser"] != secret.Concealed {
 		t.Errorf("the report has %v", all)
@@ -106,6 +112,7 @@ func TestRecordWithoutSecrets(t *testing.T) {
 
 func TestExplainAuthError(t *testing.T) {
 	t.Parallel()
+
 	plain := &profiles.Access{}
 	encrypted := &profiles.Access{TLS: true}
 	for _, tt := range []struct {
@@ -139,12 +146,14 @@ func writeFile(t *testing.T, dir, name, text string) string {
 // The admin user of a driver file signs admin requests only, and none in client-only mode.
 func TestAdminUser(t *testing.T) {
 	t.Parallel()
+
 	file := filepath.Join(t.TempDir(), "driver.yaml")
 	text := "{driverClass: RocketMQ5BenchmarkDriver, namesrvAddr: 'h:1', grpcEndpoint: '127.0.0.1:1', " +
 		"accessKey: app, secretKey: a, adminAccessKey: root, adminSecretKey: b}"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for provision, admin := range map[string]string{"true": "root", "false": "app"} {
 		j, err := Prepare(Options{Workload: "quick", Profile: file, Driver: "grpc", Set: []string{"provision=" + provision}})
 		if err != nil {

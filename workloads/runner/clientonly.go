@@ -50,6 +50,7 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 	if err := checkConsumesOnly(plan, p); err != nil {
 		return err
 	}
+
 	switch {
 	case !p.ClientOnly() && p.Kind == profiles.External && p.UsesProxy() && len(p.NameServers) == 0:
 		return i18n.Errorf("provision=true needs a name server, because proxies accept no admin requests: add --namesrv HOST:PORT")
@@ -66,6 +67,7 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 		return i18n.Errorf("the workload has broker settings, which cannot be verified in client-only mode: "+
 			"run without them (--set 'broker={}'), or %s", advice)
 	}
+
 	return driver.CheckNeeds(plan.Needs(),
 		driver.Capabilities{Provider: i18n.Sprintf("client-only mode"), Unsupported: func(f workloads.Feature) i18n.Message {
 			if f == workloads.Rewinds || f.IsFault() {
@@ -85,6 +87,7 @@ func checkConsumesOnly(plan *workloads.Plan, p *profiles.Profile) error {
 		return i18n.Errorf("no phase has `arrivals`, so the workload only consumes, and the topics that a run creates are empty: " +
 			"use existing ones with --namesrv HOST:PORT --set provision=false, or give a phase `arrivals`")
 	}
+
 	var names []string
 	refused := false
 	for _, c := range plan.Consumers {
@@ -93,6 +96,7 @@ func checkConsumesOnly(plan *workloads.Plan, p *profiles.Profile) error {
 			refused = refused || !p.AllowsSharing(c.Name)
 		}
 	}
+
 	if refused {
 		return i18n.Errorf("the workload only consumes, and what it receives is gone for the other users of its groups: "+
 			"if no application needs those messages, allow that with --set allowSharedGroups=%s", strings.Join(names, ","))
@@ -124,6 +128,7 @@ func (r *run) newPreflight(cluster profiles.Cluster, client driver.Driver) (_ dr
 	case own != nil || r.protocol() != profiles.Remoting:
 		return own, func() {}, nil
 	}
+
 	observer, err := r.newObserver(cluster)
 	return observer, func() { _ = observer.Close() }, err
 }
@@ -160,5 +165,6 @@ func explainSetupError(err error, p *profiles.Profile) error {
 	default:
 		return err
 	}
+
 	return i18n.Errorf("%w\n%s", err, help)
 }

@@ -26,10 +26,12 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 	if err := checkClientOnly(plan, p); err != nil {
 		return nil, UsageError(err)
 	}
+
 	capabilities, err := driverCapabilities(driverName, p)
 	if err != nil {
 		return nil, UsageError(err)
 	}
+
 	warnings = omitUnsupportedFaults(plan, p, p.Unsupported)
 	err = cmp.Or(checkProxies(plan, p, driverName), driver.CheckPlan(plan, capabilities, targetCapabilities(p)))
 	if err == nil && !p.IsPeer() {
@@ -41,12 +43,14 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 	if err = cmp.Or(UsageError(err), checkFaults(plan, p)); err != nil {
 		return nil, err
 	}
+
 	for _, n := range plan.Needs() {
 		if capabilities.InClient != nil && capabilities.InClient(n.Feature) {
 			warnings = append(warnings, i18n.Coded("driver.inClient", "%s does not offer %s in the server, so the client does that work",
 				p.System.String(), n.Feature))
 		}
 	}
+
 	if plan.HasFault(faults.PowerCut) {
 		warnings = append(warnings, i18n.Coded("fault.privateDisks", "for power-cut, each node keeps its data in an 8 GiB ext4 image "+
 			"on a loop device, which changes disk latencies; unlike in a real power cut, its connections are closed at once"))
@@ -64,18 +68,21 @@ func warnNoEffect(plan *workloads.Plan, p *profiles.Profile, c driver.Capabiliti
 		warnings = append(warnings,
 			i18n.Coded("queues.existing", "`queues` has no effect: client-only mode uses the queues that exist"))
 	}
+
 	var measured time.Duration
 	for _, phase := range plan.Phases {
 		if !phase.Warmup && !phase.Drain {
 			measured += phase.Duration
 		}
 	}
+
 	for _, g := range plan.Consumers {
 		if period := max(g.Pause.Period, g.Churn.Period); period >= measured && period > 0 {
 			warnings = append(warnings, i18n.Coded("every.tooRare", "`pause` or `churn` of consumer group %s may never happen: "+
 				"its period is %s, and the measured load lasts %s", g.Name, period, measured))
 		}
 	}
+
 	return warnings
 }
 
@@ -92,6 +99,7 @@ func checkPopLimits(plan *workloads.Plan, p *profiles.Profile, overGRPC bool) er
 				c.Name)
 		}
 	}
+
 	return nil
 }
 
@@ -113,6 +121,7 @@ func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []i18n.Message {
 	if p.Elects() || p.Kind == profiles.External || !slices.ContainsFunc(plan.Faults(), ofMaster) {
 		return nil
 	}
+
 	return []i18n.Message{i18n.Coded("fault.noFailover",
 		"no replica takes over from a master on %s, so its faults only show how long it was down: to see a "+
 			"failover, choose a target that elects a new master (`rmqbench list`)", p.Name)}
@@ -147,9 +156,11 @@ func omitUnsupportedFaults(
 			omitted++
 		}
 	}
+
 	if omitted == len(all) {
 		return nil
 	}
+
 	var warnings []i18n.Message
 	for _, action := range slices.Sorted(maps.Keys(of)) {
 		plan.RemoveFaults(action)
@@ -157,6 +168,7 @@ func omitUnsupportedFaults(
 			"%d of %d faults were omitted, because %s is not possible here: %s", of[action], len(all), i18n.Term(string(action)),
 			why[action]))
 	}
+
 	return warnings
 }
 
@@ -180,6 +192,7 @@ func checkRocketMQLimits(plan *workloads.Plan) error {
 				"raise `size`, or leave out `compression`", g.Name, g.MinCompressed())
 		}
 	}
+
 	return plan.CheckPriorityQueues()
 }
 
@@ -196,6 +209,7 @@ func (j *Job) checkVersions(nodes []results.Node) error {
 			return UsageError(err)
 		}
 	}
+
 	return nil
 }
 
@@ -227,6 +241,7 @@ func checkSQL(expression string) error {
 	if err == nil {
 		return nil
 	}
+
 	line, _, _ := strings.Cut(err.Error(), "\n")
 	if class, why, ok := strings.Cut(line, ": "); ok && !strings.Contains(class, " ") {
 		line = why

@@ -17,10 +17,12 @@ import (
 
 func TestCheckFaults(t *testing.T) {
 	t.Parallel()
+
 	target, err := profiles.Load("go-controller")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	of := func(targets ...string) *workloads.Plan {
 		p := &workloads.Plan{Phases: []workloads.Phase{{Name: "rush", Events: []workloads.Event{{}}}}}
 		for _, n := range targets {
@@ -31,6 +33,7 @@ func TestCheckFaults(t *testing.T) {
 	if err := checkFaults(of("namesrv", "master of broker-a", "any slave", "controller leader"), target); err != nil {
 		t.Error(err)
 	}
+
 	err = checkFaults(of("any slave", "nope", "master of broker-z", "nope"), target)
 	if !errors.Is(err, ErrUsage) || strings.Count(err.Error(), "\n") != 1 ||
 		!strings.Contains(err.Error(), "kill nope") || !strings.Contains(err.Error(), "kill master of broker-z") {
@@ -44,41 +47,49 @@ func TestCheckFaults(t *testing.T) {
 // Faults that the machine does not support are omitted with a warning, and the rest runs.
 func TestOmitUnsupportedFaults(t *testing.T) {
 	t.Parallel()
+
 	target, err := profiles.Load("go-controller")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	noLinks := func(feature string) i18n.Message {
 		if feature == "partition" {
 			return i18n.Plain("each node needs a network of its own")
 		}
 		return i18n.None
 	}
+
 	plan, err := workloads.Load("chaos.yaml", workloads.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	warnings := omitUnsupportedFaults(plan, target, noLinks)
 	if len(warnings) != 1 ||
 		warnings[0].Text != "2 of 7 faults were omitted, because partition is not possible here: each node needs a network of its own" {
 		t.Errorf("said %q", warnings)
 	}
+
 	for _, f := range plan.Faults() {
 		if f.Action == "partition" {
 			t.Error("a partition is still planned")
 		}
 	}
+
 	if n := len(plan.Faults()); n != 5 {
 		t.Errorf("%d faults are left of 7", n)
 	}
 	if got := load.Workload(plan, nil).LeftOut; !slices.Equal(got, []string{"partition"}) {
 		t.Errorf("the record of the load leaves out %q", got)
 	}
+
 	a := &run{Job: &Job{Warnings: warnings}, result: &results.Run{}}
 	a.adoptMeasured(&judge.Measurement{Case: judge.Case{Run: new(results.Run)}})
 	if notes := results.Texts(a.measurement.Notes); !slices.Equal(notes, results.Texts(warnings)) {
 		t.Errorf("the judge is told %q", notes)
 	}
+
 	nothing := func(string) i18n.Message { return i18n.Plain("not here") }
 	if warnings := omitUnsupportedFaults(plan, target, nothing); warnings != nil || len(plan.Faults()) != 5 {
 		t.Errorf("nothing would remain, and it is left out: %q", warnings)
@@ -88,17 +99,20 @@ func TestOmitUnsupportedFaults(t *testing.T) {
 // TestPowerCutIsOmittedOnlyIfExternal: on started nodes it stays in the plan, so that checkFaults rejects the run.
 func TestPowerCutIsOmittedOnlyIfExternal(t *testing.T) {
 	t.Parallel()
+
 	onlyKill := func(feature string) i18n.Message {
 		if feature == "kill" {
 			return i18n.None
 		}
 		return i18n.Plain("not here")
 	}
+
 	for kind, want := range map[profiles.Kind]int{profiles.Go: 2, profiles.External: 1} {
 		plan, err := workloads.Load("power-cut.yaml", workloads.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		plan.Phases[0].Events = []workloads.Event{{Fault: &faults.Fault{Action: faults.Kill, Target: "any master"}}}
 		p := new(profiles.Profile)
 		p.Kind = kind

@@ -48,6 +48,7 @@ func (r *run) confirmSending(ctx context.Context, topics []string) error {
 func (r *run) otherGroups(ctx context.Context, topics []string) (all []string, err error) {
 	client := wire.NewInspector(r.adminAccess)
 	defer client.Close()
+
 	for _, topic := range topics {
 		ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 		groups, err := client.GroupsOfTopic(ctx, r.Profile.NameServers, topic)
@@ -57,6 +58,7 @@ func (r *run) otherGroups(ctx context.Context, topics []string) (all []string, e
 		}
 		all = append(all, slices.DeleteFunc(groups, func(group string) bool { return r.consumes(group, topic) })...)
 	}
+
 	slices.Sort(all)
 	return slices.Compact(all), nil
 }
@@ -83,6 +85,7 @@ func (r *run) announceOwnTopics(ctx context.Context, admin driver.Admin) {
 				"to use existing topics and groups, add --set provision=false", r.existingName(t), name))
 		}
 	}
+
 	r.observer.Note(i18n.Sprintf("The run creates its own topics and groups, and deletes them at the end: %s",
 		results.ListNames(names)))
 }

@@ -18,13 +18,16 @@ func Derive(ctx context.Context, o Options, cfg derive.Config) (*derive.Result, 
 		return nil, err
 	}
 	defer func() { _ = admin.Close() }()
+
 	topics := cfg.Topics
 	cfg.NameServers = j.Profile.NameServers
 	cfg.Node = admin.Node
+
 	cfg.Topics = nil
 	for _, name := range topics {
 		cfg.Topics = append(cfg.Topics, load.InNamespace(j.Profile.Namespace, name))
 	}
+
 	r, err := derive.Workload(ctx, cfg)
 	if err = explainAuthError(err, j.Profile); isSetupProblem(err) || errors.As(err, new(derive.InputError)) {
 		err = UsageError(err)

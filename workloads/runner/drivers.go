@@ -84,21 +84,25 @@ func driverCapabilities(name string, p *profiles.Profile) (driver.Capabilities, 
 	if name == "" || name == AutoDriver {
 		name = mostCapableDriver(p)
 	}
+
 	spec := findDriver(name)
 	fitting := driversOf(p)
 	if slices.Contains(fitting, name) {
 		return spec.Describe((&Job{Profile: p}).driverOptions(nil, nil))
 	}
+
 	advice := []string{"--driver " + strings.Join(fitting, "|")}
 	suffix := "-single"
 	if p.Kind == profiles.External {
 		suffix = "-external"
 	}
+
 	for _, system := range spec.Systems {
 		if _, err := profiles.Load(system + suffix); err == nil {
 			advice = append(advice, "--profile "+system+suffix)
 		}
 	}
+
 	return driver.Capabilities{}, i18n.Errorf("profile %s runs %s, which the driver %s cannot reach: use %s",
 		p.Name, p.System, name, i18n.Join(i18n.Plains(advice), " or "))
 }
@@ -115,6 +119,7 @@ func (j *Job) chooseDriver() string {
 	if names := driversOf(j.Profile); !slices.Contains(names, DefaultDriver) {
 		return names[0]
 	}
+
 	onlyGRPC := j.Profile.ServesOnlyGRPC()
 	for _, address := range j.Profile.Endpoints {
 		if j.Options.DryRun || j.Options.Remote != nil {
@@ -124,6 +129,7 @@ func (j *Job) chooseDriver() string {
 			break
 		}
 	}
+
 	if onlyGRPC {
 		return grpc.Name
 	}
@@ -146,6 +152,7 @@ func (r *run) entryPoints(cluster profiles.Cluster) []string {
 		}
 		return addresses
 	}
+
 	if r.Profile.UsesProxy() {
 		return cluster.Endpoints(r.protocol())
 	}
@@ -173,6 +180,7 @@ func (r *run) newClients(cluster profiles.Cluster) (client driver.Driver, admin 
 			return nil, nil, err
 		}
 	}
+
 	client, err = r.driverSpec().New(options)
 	if err != nil {
 		_ = admin.Close()

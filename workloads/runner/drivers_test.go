@@ -11,6 +11,7 @@ import (
 
 func TestValidateForPeers(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct{ profile, driver, set, want string }{
 		{"kafka-3", "", "durability=replicated", ""},
 		{"kafka-3", "", "durability=replicated client.acks=1", "less than replicated"},
@@ -37,6 +38,7 @@ func TestValidateForPeers(t *testing.T) {
 // A Spec names its systems and its protocol as strings, which the compiler does not check.
 func TestDriverSpecs(t *testing.T) {
 	t.Parallel()
+
 	for _, d := range drivers {
 		for _, system := range d.Systems {
 			p, err := profiles.Load(strings.TrimPrefix(system+"-external", "rocketmq-"))
@@ -46,6 +48,7 @@ func TestDriverSpecs(t *testing.T) {
 			if _, err := driverCapabilities(d.Name, p); err != nil {
 				t.Errorf("%s: %v", d.Name, err)
 			}
+
 			hasProtocol := d.Protocol == string(profiles.Remoting) || d.Protocol == string(profiles.GRPC)
 			if hasAdmin := d.NewAdmin != nil && d.Port != 0; d.New == nil || hasProtocol == p.IsPeer() || hasAdmin != p.IsPeer() {
 				t.Errorf("the Spec does not fit %s: %+v", system, d)

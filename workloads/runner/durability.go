@@ -20,11 +20,13 @@ func (s overrides) applyDurability(p *profiles.Profile) error {
 			s.broker[key] = value
 		}
 	}
+
 	for path, value := range s.target {
 		if key, ofClient := strings.CutPrefix(path, "client."); ofClient {
 			p.SetClientOption(key, value)
 		}
 	}
+
 	if err != nil || p.System.ReportsSettings() { // recordDurability checks the settings that the running brokers report
 		return err
 	}
@@ -45,6 +47,7 @@ func (r *run) recordDurability() error {
 			settings = brokerSettings(r.result.Nodes) // DLedger's brokers may all report SLAVE
 		}
 	}
+
 	promise := r.Profile.Promise(nil)
 	want := r.Profile.Durability
 	for i, s := range settings {
@@ -53,15 +56,18 @@ func (r *run) recordDurability() error {
 			promise = p
 		}
 	}
+
 	given := &results.Durability{
 		Level:    string(promise.Level),
 		Settings: secret.ConcealSettings(promise.Settings),
 		Note:     promise.Note,
 	}
+
 	r.result.Profile.Durability = given
 	if err := checkPromise(promise, want); err != nil {
 		return err
 	}
+
 	switch {
 	case want == "" || want == promise.Level:
 	case promise.Level == "":
@@ -71,6 +77,7 @@ func (r *run) recordDurability() error {
 		r.warn(i18n.Coded("durability.differs", "the target gives durability=%s (%s) instead of %s",
 			given.Level, given.SettingsText(), string(want)))
 	}
+
 	return nil
 }
 

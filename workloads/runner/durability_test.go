@@ -13,10 +13,12 @@ import (
 // Every built-in profile gives the durability that is requested, or a stronger one, or refuses it.
 func TestDurabilityOfLibrary(t *testing.T) {
 	t.Parallel()
+
 	for _, p := range profiles.Library() {
 		if p.Kind == profiles.External || (p.HasJavaNodes() && !p.IsPeer()) { // Java's settings are checked against its jars
 			continue
 		}
+
 		for _, level := range []profiles.Durability{"memory", "fsync", "replicated"} {
 			started, opt, err := PrepareCluster(Options{
 				Profile: p.Name, Set: []string{"durability=" + string(level)}, NodeSchema: cli.Schema{},
@@ -30,6 +32,7 @@ func TestDurabilityOfLibrary(t *testing.T) {
 			if p.Controllers() > 0 {
 				opt.Overrides["enableControllerMode"] = "true" // as the running broker reports
 			}
+
 			got := started.Promise(opt.Overrides)
 			if stronger := p.IsPeer() && got.Level != "memory" && level != "replicated"; (got.Level != level && !stronger) ||
 				len(got.Settings) == 0 {
@@ -41,6 +44,7 @@ func TestDurabilityOfLibrary(t *testing.T) {
 
 func TestRecordDurability(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		master      string // the settings that it reports
 		want, level profiles.Durability
@@ -62,17 +66,20 @@ func TestRecordDurability(t *testing.T) {
 			key, value, _ := strings.Cut(setting, "=")
 			master.Settings[key] = value
 		}
+
 		slave := results.Node{
 			Role: profiles.RoleBroker, Settings: map[string]string{"flushDiskType": "ASYNC_FLUSH", "brokerRole": "SLAVE"},
 		}
 		r := (&Job{Profile: &profiles.Profile{Kind: profiles.External, Durability: tt.want}}).newRun(nil, nil)
 		r.result = &results.Run{Nodes: []results.Node{slave, master}}
+
 		outcome := ""
 		if err := r.recordDurability(); errors.Is(err, ErrUsage) {
 			outcome = "error"
 		} else if len(r.found) > 0 {
 			outcome = r.found[0].Code
 		}
+
 		if got := r.result.Profile.Durability.Level; got != string(tt.level) || outcome != tt.outcome {
 			t.Errorf("%s, with durability=%s: %q, %q", tt.master, tt.want, got, outcome)
 		}

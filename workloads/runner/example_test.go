@@ -17,8 +17,10 @@ func Example() {
 		panic(err)
 	}
 	defer cluster.Stop()
+
 	out, _ := os.MkdirTemp("", "run")
 	defer os.RemoveAll(out)
+
 	job, err := runner.Prepare(runner.Options{
 		Workload: "smoke.yaml", Profile: "external", Driver: "wire", Out: out,
 		Set: []string{"namesrv=" + cluster.NameServer(), "scale=0.1", "maxDisk=99%"},
@@ -26,10 +28,12 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
+
 	rec, err := job.Run(ctx, nil)
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println("sent:", rec.Run.Ledger.Sent > 0, "lost:", rec.Run.Ledger.Lost)
 	// Output: sent: true lost: 0
 }

@@ -26,6 +26,7 @@ import (
 func PrepareFeatures(o Options, names []string) (jobs []*Job, err error) {
 	sets := o.Set
 	o.Workload = "smoke" // Prepare needs a workload, and every target supports smoke; it is never run
+
 	for _, o.Profile = range names {
 		o.Set = slices.DeleteFunc(slices.Clone(sets), func(set string) bool { return isForOthers(set, o.Profile, names) })
 		p, err := profiles.Load(o.Profile)
@@ -36,10 +37,12 @@ func PrepareFeatures(o Options, names []string) (jobs []*Job, err error) {
 			path, _, _ := strings.Cut(parsed.workload[0], "=")
 			return nil, usagef("--set %s: the experiments have no workload; set only keys of the target", path)
 		}
+
 		o.Driver = mostCapableDriver(p)
 		if p.TakesRocketMQSettings() {
 			o.Set = slices.Insert(o.Set, 0, "broker.enablePropertyFilter=true")
 		}
+
 		j, err := Prepare(o)
 		if err != nil {
 			return nil, err
@@ -47,9 +50,11 @@ func PrepareFeatures(o Options, names []string) (jobs []*Job, err error) {
 		if j.Profile.ClientOnly() {
 			return nil, usagef("the experiments create topics and groups: add --namesrv, and omit provision=false")
 		}
+
 		j.Profile.Java.Cold = true // the experiments measure no performance, so they need no warm-up
 		jobs = append(jobs, j)
 	}
+
 	return jobs, nil
 }
 
@@ -59,8 +64,10 @@ func (j *Job) Features(ctx context.Context, dir string) (result *results.Feature
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, UsageError(err)
 	}
+
 	r := j.newRun(noteObserver(j.Options.notice), nil)
 	defer r.observer.calls.Flush()
+
 	r.dir, r.result = dir, &results.Run{Started: time.Now().UTC()}
 	err = r.withLog(ctx, func(ctx context.Context) error {
 		return r.withTarget(ctx, func(ctx context.Context, cluster profiles.Cluster) (err error) {
@@ -68,6 +75,7 @@ func (j *Job) Features(ctx context.Context, dir string) (result *results.Feature
 			return explainAuthError(err, r.Profile)
 		})
 	})
+
 	_ = r.owner.Close() // the locked directory is already removed
 	if isSetupProblem(err) {
 		err = UsageError(err)
@@ -89,12 +97,15 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 		_ = client.Close()
 		_ = admin.Close()
 	}()
+
 	if pinger, ok := admin.(driver.Pinger); ok {
 		if err := pinger.Ping(ctx); err != nil {
 			return nil, i18n.Errorf("reaching the target: %w", err)
 		}
 	}
+
 	defer r.claimNames(ctx, admin)()
+
 	result := &results.FeatureTarget{Profile: r.Profile.Name, Driver: r.Options.Driver}
 	ofDriver, _ := driverCapabilities(r.Options.Driver, r.Profile) // Prepare has checked the options
 	target := &features.Target{
@@ -106,6 +117,7 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 		Brokers:      map[string]string{},
 		Capabilities: []driver.Capabilities{ofDriver, targetCapabilities(r.Profile)},
 	}
+
 	for _, n := range r.describeNodes(ctx, cluster) {
 		if n.Role == profiles.RoleBroker {
 			target.Brokers[n.Name] = n.Address
@@ -113,10 +125,12 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 			target.Capabilities = append(target.Capabilities, r.brokerCapabilities(n))
 		}
 	}
+
 	target.Capabilities = append(target.Capabilities, driver.AdminCapabilities(admin))
 	if r.Profile.Kind != profiles.External {
 		target.Kill = faultInjector{Cluster: cluster}.killAll
 	}
+
 	// The driver client-go supports neither a CA file nor a client certificate.
 	if slices.Contains(driversOf(r.Profile), clientgo.Name) && r.Profile.Access.CA+r.Profile.Access.Cert == "" {
 		if target.Tracer, err = clientgo.Spec.New(r.driverOptions(cluster.NameServers(), r.log)); err != nil {
@@ -124,6 +138,7 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 		}
 		defer func() { _ = target.Tracer.Close() }()
 	}
+
 	result.Experiments, err = features.Run(ctx, target, r.observer.Note)
 	if result.Experiments == nil {
 		return nil, err
@@ -155,6 +170,7 @@ func (c faultInjector) killAll(ctx context.Context, nodes ...string) (restart fu
 			effects = append(effects, effect)
 		}
 	}
+
 	return func() error {
 		var all errgroup.Group
 		for _, effect := range effects {

@@ -64,6 +64,7 @@ func (f *Fleet) checkPlan(plan *workloads.Plan) error {
 	if f == nil {
 		return nil
 	}
+
 	n := len(f.generators)
 	for _, ph := range plan.Phases {
 		few := func(a workloads.Arrivals) bool { return a.Concurrency > 0 && a.Concurrency < n }
@@ -71,6 +72,7 @@ func (f *Fleet) checkPlan(plan *workloads.Plan) error {
 			return i18n.Errorf("phase %s has fewer messages or senders than there are generators (%d): use fewer generators", ph.Name, n)
 		}
 	}
+
 	return nil
 }
 
@@ -83,8 +85,10 @@ func (f *Fleet) StartLocal(ctx context.Context, command []string) error {
 		return i18n.Errorf("listening for generators: %w", err)
 	}
 	defer listener.Close()
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	token := rand.Text()
 	for i := range f.generators {
 		cmd := exec.Command(command[0], slices.Concat(command[1:], []string{listener.Addr().String()})...)
@@ -94,14 +98,17 @@ func (f *Fleet) StartLocal(ctx context.Context, command []string) error {
 		if err := cmd.Start(); err != nil {
 			return i18n.Errorf("starting generator %d: %w", i, err)
 		}
+
 		exited := make(chan struct{})
 		f.children = append(f.children, child{cmd.Process, exited})
+
 		go func() {
 			defer close(exited)
 			_ = cmd.Wait() // ProcessState has the result
 			cancel(i18n.Errorf("generator %d ended before the run began: %s", i, cmd.ProcessState.String()))
 		}()
 	}
+
 	return f.Await(ctx, listener, token)
 }
 
@@ -119,12 +126,15 @@ const helloMethod rpc.Method[hello, rpc.None] = "hello"
 // first.
 func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) error {
 	defer listener.Close()
+
 	config, err := fleetTLS(token)
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	type arrival struct {
 		hello
 		conn *rpc.Conn
@@ -137,6 +147,7 @@ func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) 
 				cancel(i18n.Errorf("listening for generators: %w", err))
 				return
 			}
+
 			rpc.New(tls.Server(stream, config), func(conn *rpc.Conn) {
 				helloMethod.Handle(conn, func(_ context.Context, h hello) (rpc.None, error) {
 					select {
@@ -149,6 +160,7 @@ func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) 
 			})
 		}
 	}()
+
 	for f.freeIndex() >= 0 {
 		select {
 		case a := <-arrivals:
@@ -160,6 +172,7 @@ func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) 
 			return context.Cause(ctx)
 		}
 	}
+
 	return nil
 }
 
@@ -176,6 +189,7 @@ func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
 		h.Index = f.freeIndex()
 		f.generators[h.Index] = load.Generator{}
 	}
+
 	switch own := identifyTool(); {
 	case !sameBuild(h.Tool, own):
 		return usagef("generator %d (%s) is rmqbench %s, but the coordinator is %s: use the same build for both",
@@ -184,6 +198,7 @@ func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
 		return i18n.Errorf("generator %d (%s) was not expected: each index from 0 to %d may connect once", h.Index, h.Host,
 			len(f.generators)-1)
 	}
+
 	f.generators[h.Index] = load.Generator{Conn: conn, Host: h.Host}
 	if f.Joined != nil {
 		f.Joined(h.Index, h.Host)
@@ -197,14 +212,17 @@ func fleetTLS(token string) (*tls.Config, error) {
 	if token == "" {
 		return nil, usagef("%s is not set: give it the same value as for the coordinator", TokenEnv)
 	}
+
 	const name = "rmqbench"
 	seed := sha256.Sum256([]byte(token))
 	key := ed25519.NewKeyFromSeed(seed[:])
+
 	cert := &x509.Certificate{
 		SerialNumber: big.NewInt(1),
 		DNSNames:     []string{name},
 		NotAfter:     time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC),
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
 	if err == nil {
 		cert, err = x509.ParseCertificate(der)
@@ -212,8 +230,10 @@ func fleetTLS(token string) (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	trusted := x509.NewCertPool()
 	trusted.AddCert(cert)
+
 	return &tls.Config{
 		MinVersion:   tls.VersionTLS13,
 		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
@@ -229,11 +249,13 @@ func (f *Fleet) Err() error {
 	if f == nil {
 		return nil
 	}
+
 	for i, g := range f.generators {
 		if g.Conn != nil && g.Conn.Context().Err() != nil {
 			return i18n.Errorf("generator %d (%s): %w", i, g.Host, context.Cause(g.Conn.Context()))
 		}
 	}
+
 	return f.lost
 }
 
@@ -254,6 +276,7 @@ func (f *Fleet) Close() {
 			g.Conn.Close()
 		}
 	}
+
 	for _, c := range f.children {
 		_ = c.process.Kill() // a generator has nothing to save, and may have exited already
 		<-c.exited

@@ -14,10 +14,12 @@ import (
 // awaitFleet starts to await n generators with the token "secret", and returns the address and the result.
 func awaitFleet(t *testing.T, n int) (*Fleet, string, <-chan error) {
 	t.Helper()
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	fleet := NewFleet(n)
 	done := make(chan error, 1)
 	t.Cleanup(fleet.Close)
@@ -27,15 +29,18 @@ func awaitFleet(t *testing.T, n int) (*Fleet, string, <-chan error) {
 
 func TestFleetAdmitsOnlyItsToken(t *testing.T) {
 	t.Parallel()
+
 	fleet, address, awaited := awaitFleet(t, 1)
 	if err := ServeGenerator(t.Context(), GeneratorOptions{Coordinator: address, Token: "guess"}); err == nil {
 		t.Fatal("a generator with another token was admitted")
 	}
+
 	served := make(chan error)
 	go func() { served <- ServeGenerator(t.Context(), GeneratorOptions{Coordinator: address, Token: "secret"}) }()
 	if err := errors.Join(<-awaited, fleet.Err()); err != nil {
 		t.Fatal(err)
 	}
+
 	fleet.Close()
 	if err := <-served; err != nil || fleet.Err() == nil {
 		t.Errorf("after the end the generator says %v, and the fleet %v", err, fleet.Err())
@@ -44,10 +49,12 @@ func TestFleetAdmitsOnlyItsToken(t *testing.T) {
 
 func TestFleetRejectsGenerators(t *testing.T) {
 	t.Parallel()
+
 	own := identifyTool()
 	older := identifyTool()
 	older.Version = "v0.0.1"
 	older.Commit = "abc"
+
 	for want, hellos := range map[string][]hello{
 		"generator 0 (pod) is rmqbench v0.0.1":  {{0, "pod", older}},
 		"generator 2 (pod) was not expected":    {{2, "pod", own}},
@@ -58,6 +65,7 @@ func TestFleetRejectsGenerators(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, h := range hellos {
 			stream, err := tls.Dial("tcp", address, config)
 			if err != nil {
@@ -67,6 +75,7 @@ func TestFleetRejectsGenerators(t *testing.T) {
 			t.Cleanup(conn.Close)
 			_, _ = helloMethod.Call(t.Context(), conn, h) // it is the coordinator that reports the error
 		}
+
 		if err := <-awaited; err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
@@ -86,20 +95,24 @@ func TestLocalGeneratorThatExits(t *testing.T) {
 // A generator that has left while others were awaited is replaced by the next one.
 func TestGeneratorJoinsAgain(t *testing.T) {
 	t.Parallel()
+
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
 	joined := make(chan int)
 	fleet := NewFleet(2)
 	fleet.Elsewhere = true
 	fleet.Joined = func(index int, _ string) { joined <- index }
 	defer fleet.Close()
+
 	awaited := make(chan error)
 	go func() { awaited <- fleet.Await(t.Context(), listener, "secret") }()
+
 	join := func(ctx context.Context) int {
 		go func() {
 			_ = ServeGenerator(ctx, GeneratorOptions{Coordinator: listener.Addr().String(), Token: "secret", Index: AnyIndex})
 		}()
 		return <-joined
 	}
+
 	ctx, leave := context.WithCancel(t.Context())
 	first := join(ctx)
 	leave()

@@ -36,31 +36,39 @@ func ServeGenerator(ctx context.Context, o GeneratorOptions) error {
 	if err != nil {
 		return err
 	}
+
 	stream, err := dialCoordinator(ctx, o, config)
 	if err != nil {
 		return i18n.Errorf("connecting to the coordinator: %w", err)
 	}
+
 	g := &generator{runBegins: o.RunBegins}
 	conn := rpc.New(stream, g.handleCalls)
 	defer conn.Close()
+
 	host, _ := os.Hostname() // only for messages
+
 	// A coordinator that rejects the generator reports why, and closes the connection.
 	if _, err := helloMethod.Call(ctx, conn, hello{o.Index, host, identifyTool()}); err != nil && !errors.Is(err, rpc.ErrClosed) {
 		return err
 	}
+
 	select {
 	case <-conn.Context().Done():
 	case <-ctx.Done():
 	}
+
 	ended := make(chan struct{})
 	go func() {
 		g.endRun()
 		close(ended)
 	}()
+
 	select {
 	case <-ended:
 	case <-time.After(exitTimeout): // a client that waits for a dead broker must not keep the process alive
 	}
+
 	return nil
 }
 
@@ -82,6 +90,7 @@ func (g *generator) handleCalls(conn *rpc.Conn) {
 		}
 		return rpc.None{}, err
 	})
+
 	endMethod.Handle(conn, func(context.Context, rpc.None) (rpc.None, error) {
 		g.endRun()
 		return rpc.None{}, nil
@@ -125,6 +134,7 @@ func (a *assignment) serve(conn *rpc.Conn) (stop func(), err error) {
 			release()
 		}
 	}()
+
 	var dir string
 	if len(a.Job.TLSFiles) > 0 { // TLS files are the only files that a job needs on disk
 		if dir, err = os.MkdirTemp("", "rmqbench-generator-"); err != nil {
@@ -132,16 +142,19 @@ func (a *assignment) serve(conn *rpc.Conn) (stop func(), err error) {
 		}
 		undo = append(undo, func() { _ = os.RemoveAll(dir) })
 	}
+
 	job, err := a.Job.unpack(dir)
 	if err != nil {
 		return nil, err
 	}
+
 	log, closeLog := forwardLog(conn, a.Index)
 	undo = append(undo, closeLog)
 	client, err := job.driverSpec().New(job.driverOptions(a.Addresses, log))
 	if err != nil {
 		return nil, err
 	}
+
 	undo = append(undo, func() { _ = client.Close() })
 	cfg := load.Config{
 		Plan:       job.Plan,
@@ -156,10 +169,12 @@ func (a *assignment) serve(conn *rpc.Conn) (stop func(), err error) {
 		Namespace:  job.Profile.Namespace,
 		ClientOnly: job.Profile.ClientOnly(),
 	}
+
 	stopLoad, err := load.Serve(conn, cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	undo = append(undo, stopLoad, handlePprofCalls(conn))
 	return release, nil
 }
@@ -179,6 +194,7 @@ func forwardLog(conn *rpc.Conn, index int) (log *slog.Logger, flush func()) {
 			}
 		}
 	}()
+
 	return log, func() {
 		queue.lines <- "" // the channel stays open, because a client library may still log after its Close
 		<-done

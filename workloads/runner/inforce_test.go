@@ -28,12 +28,14 @@ func prepareOn(nodes []results.Node, workload, profile, driver string, set ...st
 	if err = cmp.Or(planErr, setErr, err); err != nil {
 		return r, err
 	}
+
 	r.Warnings, err = checkCompatible(plan, p, driver)
 	return r, cmp.Or(err, r.verifySettings(nil, nodes))
 }
 
 func TestNoSettingIsIgnoredSilently(t *testing.T) {
 	t.Parallel()
+
 	const fine, local, cloud = "<nil> []", "go-single wire", "external grpc endpoint=127.0.0.1:8081"
 	for _, tt := range []struct{ workload, on, want string }{
 		{"producers: {p: {size: 40B, content: json}}", local, "take up to 151 bytes"},
@@ -68,6 +70,7 @@ func TestNoSettingIsIgnoredSilently(t *testing.T) {
 
 func TestDelayTableIsNotAssumed(t *testing.T) {
 	t.Parallel()
+
 	long := strings.Repeat("1s ", 21) + "6s"
 	for _, tt := range []struct {
 		reported       []string
@@ -80,6 +83,7 @@ func TestDelayTableIsNotAssumed(t *testing.T) {
 		if tt.declared != "" {
 			set = append(set, "broker.messageDelayLevel="+tt.declared)
 		}
+
 		var timing map[string]string
 		r, err := prepareOn(brokersWith(delayTable, tt.reported...), "producers: {p: {delay: {level: 22}}}", "external", "wire", set...)
 		if err == nil {

@@ -138,10 +138,12 @@ func Prepare(o Options) (*Job, error) {
 	if isFile(o.Data) {
 		return nil, usagef("--data %s is a file; name a directory on the disk that brokers should use", o.Data)
 	}
+
 	plan, sets, err := o.loadPlan()
 	if err != nil {
 		return nil, err
 	}
+
 	j := &Job{Options: o, Plan: plan, overrides: sets}
 	if j.Profile, err = sets.runnableProfile(o.Profile); err != nil {
 		return nil, UsageError(err)
@@ -164,6 +166,7 @@ func Prepare(o Options) (*Job, error) {
 	if j.Profile.Access.Cert != "" && j.driverSpec().SkipsTLSVerification {
 		return nil, usagef("tlsCert: the driver %s cannot present a certificate; use --driver wire", j.Options.Driver)
 	}
+
 	// Missing jars are not an error yet. Starting the nodes downloads the jars, or fails.
 	ofFiles, err := o.checkSettings(j.Profile, plan, sets)
 	j.Unchecked = err
@@ -176,10 +179,12 @@ func Prepare(o Options) (*Job, error) {
 	if j.adminAccess, err = adminAccess(j.Profile); err != nil {
 		return nil, UsageError(err)
 	}
+
 	o.Remote.addSecrets(j.Profile)
 	if j.Warnings, err = checkCompatible(plan, j.Profile, j.Options.Driver); err != nil {
 		return nil, err
 	}
+
 	j.Warnings = append(j.Warnings, ofFiles...)
 	if err := o.Fleet.checkPlan(plan); err != nil {
 		return nil, UsageError(err)
@@ -187,6 +192,7 @@ func Prepare(o Options) (*Job, error) {
 	if j.operator, err = j.newOperator(); err != nil {
 		return nil, UsageError(err)
 	}
+
 	return j, nil
 }
 
@@ -202,6 +208,7 @@ func (j *Job) newOperator() (*profiles.LocalOperator, error) {
 	case !o.DryRun:
 		return operator, operator.AllowPodFaults(o.Abort, kubectl.Client{Context: o.KubeContext, Namespace: o.KubeNamespace})
 	}
+
 	return operator, nil
 }
 
@@ -210,10 +217,12 @@ func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
 	if err != nil { // the profile's error is reported later, after the errors of the workload
 		p = new(profiles.Profile)
 	}
+
 	sets, err := parseOverrides(o.Set, p.Kind == profiles.External)
 	if err != nil {
 		return nil, sets, UsageError(err)
 	}
+
 	plan, err := workloads.Load(o.Workload, workloads.Options{
 		Set:       sets.workload,
 		CheckSQL:  checkSQL,
@@ -226,6 +235,7 @@ func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
 		sets.unused = requiredOfExternal(plan)
 		plan.Broker = nil
 	}
+
 	return plan, sets, nil
 }
 
@@ -240,6 +250,7 @@ func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err err
 	if err != nil {
 		return nil, nil, err
 	}
+
 	profile, err := sets.loadProfile(cmp.Or(o.Profile, profiles.DefaultName))
 	switch {
 	case err != nil:
@@ -251,6 +262,7 @@ func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err err
 	default:
 		warnings, err = checkCompatible(plan, profile, o.Driver)
 	}
+
 	if err != nil {
 		return nil, nil, UsageError(err)
 	}
@@ -258,6 +270,7 @@ func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err err
 		return plan, append(warnings, i18n.Sprintf("The broker settings were not checked: "+
 			"a run compares them with those of the external cluster before it begins.")), nil
 	}
+
 	ofFiles, err := o.checkSettings(profile, plan, sets)
 	if err != nil && o.Profile == "" {
 		err = usagef("%w\nThe settings were checked against %s; name another target with --profile", err, profiles.DefaultName)
@@ -273,12 +286,14 @@ func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 	if err != nil {
 		return nil, none, UsageError(err)
 	}
+
 	if len(sets.workload) > 0 {
 		path, _, _ := strings.Cut(sets.workload[0], "=")
 		return nil, none,
 			usagef("--set %s: a cluster accepts only broker.KEY, proxy.KEY, replicas, maxProcs, java.heap, java.version, "+
 				"durability, accessKey and tls", path)
 	}
+
 	p, err := sets.loadProfile(o.Profile)
 	if err != nil {
 		return nil, none, UsageError(err)
@@ -286,13 +301,16 @@ func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 	if p.Kind == profiles.External {
 		return nil, none, usagef("an external cluster is up already: name a profile whose nodes rmqbench starts")
 	}
+
 	warnings, err := o.checkSettings(p, new(workloads.Plan), sets)
 	if err != nil {
 		return nil, none, err
 	}
+
 	for _, w := range warnings {
 		o.notice(w)
 	}
+
 	access, err := o.Credentials.resolve(p, sets.broker)
 	if err != nil {
 		return nil, none, UsageError(err)
@@ -313,8 +331,10 @@ func (j *Job) Describe() *results.Run {
 	if j.Profile.Kind == profiles.External { // a series that ended on full disks may be resumed with another limit
 		set = slices.DeleteFunc(set, func(s string) bool { return strings.HasPrefix(s, "maxDisk=") })
 	}
+
 	workload := load.Workload(j.Plan, set)
 	workload.TargetKeys, workload.LocatorKeys = j.Profile.KeysIn(set)
+
 	return &results.Run{
 		Schema:     results.Schema,
 		Driver:     j.Options.Driver,
@@ -348,12 +368,14 @@ func (j *Job) Overhead() time.Duration {
 	if !j.Profile.HasJavaNodes() {
 		return 5 * time.Second
 	}
+
 	total := 20 * time.Second
 	if j.WarmsUp() {
 		for _, replicas := range j.Profile.Groups() {
 			total += time.Duration(replicas) * 70 * time.Second
 		}
 	}
+
 	return total
 }
 
@@ -364,7 +386,9 @@ func Tool() results.Tool {
 	if !ok {
 		return t
 	}
+
 	t.Version = info.Main.Version
+
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":
@@ -373,6 +397,7 @@ func Tool() results.Tool {
 			t.Modified = s.Value == "true"
 		}
 	}
+
 	return t
 }
 
@@ -399,11 +424,13 @@ var binaryHash = sync.OnceValue(func() string {
 	if err != nil {
 		return ""
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return ""
 	}
 	defer f.Close()
+
 	sum := sha256.New()
 	if _, err := io.Copy(sum, f); err != nil {
 		return ""

@@ -50,6 +50,7 @@ func (j *Job) findLeftovers(ctx context.Context, inventory driver.Inventory) (de
 	if err != nil {
 		return nil, err
 	}
+
 	byRun := map[string]Leftover{}
 	pattern := ownNames(j.Profile.Namespace)
 	for i, name := range slices.Concat(topics, groups) {
@@ -57,19 +58,24 @@ func (j *Job) findLeftovers(ctx context.Context, inventory driver.Inventory) (de
 		if match == nil {
 			continue
 		}
+
 		id := cmp.Or(match[1:]...)
 		l := byRun[id]
 		l.Run = id
+
 		if i < len(topics) {
 			l.Topics = append(l.Topics, name)
 		} else {
 			l.Groups = append(l.Groups, name)
 		}
+
 		byRun[id] = l
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(byRun)) {
 		dead = append(dead, byRun[id])
 	}
+
 	return j.withoutLeased(ctx, inventory, dead)
 }
 
@@ -92,13 +98,16 @@ func (r *run) claimNames(ctx context.Context, admin driver.Admin) (release func(
 	if !ok || r.Profile.Kind != profiles.External {
 		return func() {}
 	}
+
 	endLease := inventory.HoldLease(ctx, r.leaseName(r.targetRunID()))
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	dead, err := r.findLeftovers(ctx, inventory)
 	if err != nil { // the run itself does not need these requests, so the user may lack the permission
 		r.log.Warn("searching for the leftovers of other runs", "error", err)
 	}
+
 	var names []string
 	for _, l := range dead {
 		// A leftover group alone does not indicate a killed run: Java's broker creates a deleted group again when the
@@ -107,10 +116,12 @@ func (r *run) claimNames(ctx context.Context, admin driver.Admin) (release func(
 			names = slices.Concat(names, l.Topics, l.Groups)
 		}
 	}
+
 	if len(names) > 0 {
 		r.warn(i18n.Coded("cluster.leftovers", "runs that were killed have left topics and groups on the cluster; "+
 			"`rmqbench cleanup` with the same target deletes them: %s", results.ListNames(names)))
 	}
+
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), inspectTimeout)
 		defer cancel()
@@ -130,9 +141,11 @@ func Cleanup(ctx context.Context, o Options) (done []Leftover, err error) {
 		return nil, err
 	}
 	defer func() { _ = admin.Close() }()
+
 	if j.Profile.ClientOnly() {
 		return nil, errNothingToClean
 	}
+
 	done, err = j.deleteLeftovers(ctx, admin)
 	if err = explainAuthError(err, j.Profile); isSetupProblem(err) {
 		err = UsageError(err)
@@ -148,15 +161,18 @@ func (j *Job) deleteLeftovers(ctx context.Context, inventory driver.Inventory) (
 	if len(dead) == 0 || j.Options.DryRun {
 		return dead, err
 	}
+
 	time.Sleep(3 * driver.LeaseInterval) // a live run may be about to renew its lease at a broker that has just started
 	if dead, err = j.withoutLeased(ctx, inventory, dead); err != nil {
 		return nil, err
 	}
+
 	for i, l := range dead {
 		if err := cmp.Or(deleteAll(ctx, l.Topics, inventory.DeleteTopic), deleteAll(ctx, l.Groups, inventory.DeleteGroup)); err != nil {
 			return dead[:i], err
 		}
 	}
+
 	return dead, nil
 }
 

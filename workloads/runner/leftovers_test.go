@@ -10,6 +10,7 @@ import (
 
 func TestOwnNames(t *testing.T) {
 	t.Parallel()
+
 	const id = "20260102T150405-0a1b2c"
 	topic := load.OwnName("", "orders", id)
 	group := load.OwnName("", "billing", id)

@@ -39,8 +39,10 @@ func (r *run) placedPlan(ctx context.Context, cluster profiles.Cluster) (*worklo
 	if r.Profile.ClientOnly() || !slices.ContainsFunc(r.Plan.Topics, func(t workloads.Topic) bool { return t.Divided }) {
 		return r.Plan, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	roles, err := cluster.Roles(ctx)
 	if err != nil && len(roles.Groups) == 0 { // if groups were found, the error is about controllers, which do not matter here
 		return nil, i18n.Errorf("counting the masters: %w", explainAuthError(err, r.Profile))

@@ -70,12 +70,15 @@ func (f *finder) walk(dir string, levels int) {
 	if levels == 0 {
 		return
 	}
+
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		f.dirs = append(f.dirs, dir)
 		return
 	}
+
 	slices.SortStableFunc(entries, func(a, b os.DirEntry) int { return runNumber(a) - runNumber(b) })
+
 	for _, e := range entries {
 		switch path := filepath.Join(dir, e.Name()); {
 		case !e.IsDir() && (strings.HasSuffix(path, results.ArchiveSuffix) || holdsRun(path)):

@@ -42,21 +42,25 @@ func (j *Job) pack(plan *workloads.Plan) (p packedJob, err error) {
 		Verbose:  j.Options.Verbose,
 		Pprof:    j.Options.Pprof,
 	}
+
 	for _, producer := range plan.Producers {
 		p.Bodies = append(p.Bodies, producer.Content.Data)
 		p.Records = append(p.Records, producer.Content.Records)
 	}
+
 	for _, phase := range plan.Phases {
 		for _, arrivals := range phase.Arrivals {
 			p.Traces = append(p.Traces, arrivals.Times)
 		}
 	}
+
 	p.TLSFiles = map[string][]byte{}
 	for name, path := range tlsFiles(&p.Profile.Access) {
 		if p.TLSFiles[name], err = os.ReadFile(*path); err != nil {
 			return p, err
 		}
 	}
+
 	return p, nil
 }
 
@@ -70,22 +74,26 @@ func tlsFiles(a *profiles.Access) map[string]*string {
 // unpack returns the job, and writes the job's TLS files to dir, which must exist as long as the job runs.
 func (p *packedJob) unpack(dir string) (j *Job, err error) {
 	p.Plan.Notes = p.Notes
+
 	for i, body := range p.Bodies {
 		p.Plan.Producers[i].Content.Data = body
 		p.Plan.Producers[i].Content.Records = p.Records[i]
 	}
+
 	for _, phase := range p.Plan.Phases {
 		for i := range phase.Arrivals {
 			phase.Arrivals[i].Times = p.Traces[0]
 			p.Traces = p.Traces[1:]
 		}
 	}
+
 	for name, path := range tlsFiles(&p.Profile.Access) {
 		*path = filepath.Join(dir, name)
 		if err := os.WriteFile(*path, p.TLSFiles[name], 0o600); err != nil {
 			return nil, err
 		}
 	}
+
 	j = &Job{
 		Plan:     p.Plan,
 		Profile:  &p.Profile,
@@ -95,6 +103,7 @@ func (p *packedJob) unpack(dir string) (j *Job, err error) {
 	if j.access, err = newAccess(p.Profile.Access); err != nil {
 		return nil, err
 	}
+
 	j.adminAccess, err = adminAccess(j.Profile)
 	return j, err
 }

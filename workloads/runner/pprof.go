@@ -70,8 +70,10 @@ func (p *profiler) startNodes(measuring, abort context.Context) (others []string
 	context.AfterFunc(measuring, func() {
 		time.AfterFunc(pprofTimeout, func() { cancel(i18n.Errorf("nothing was received for %s", pprofTimeout)) })
 	})
+
 	p.measuring = measuring
 	p.deadline = deadline
+
 	for _, n := range p.cluster.Nodes() {
 		if n.Kind == profiles.Go {
 			p.recording.Go(func() { p.profileNode(n.Name) })
@@ -79,6 +81,7 @@ func (p *profiler) startNodes(measuring, abort context.Context) (others []string
 			others = append(others, n.Name)
 		}
 	}
+
 	return others
 }
 
@@ -92,10 +95,12 @@ func (p *profiler) start(measuring context.Context, j *Job) {
 			p.recording.Go(func() { p.profileGenerator(fmt.Sprint("generator-", i), g.Conn) })
 		}
 	}
+
 	p.recording.Go(func() {
 		data, err := profileSelf(measuring)
 		p.save(self, data, err)
 	})
+
 	if j.Profile.Kind == profiles.External {
 		others = []string{j.Profile.Name}
 	}
@@ -110,6 +115,7 @@ func profileSelf(ctx context.Context) (pprofData, error) {
 	if err := pprof.StartCPUProfile(&cpu); err != nil {
 		return pprofData{}, err
 	}
+
 	<-ctx.Done()
 	pprof.StopCPUProfile()
 	runtime.GC() // a heap profile shows the state at the last garbage collection
@@ -147,6 +153,7 @@ func (p *profiler) profileNode(node string) {
 	for process, name := 1, node; ; {
 		var data pprofData
 		var err error
+
 		// The duration of the profile is not known in advance. The endpoint ends the profile when the connection is
 		// half-closed, or when the node stops.
 		data.CPU, err = p.fetch(node, "profile?seconds=1000000000")
@@ -154,14 +161,17 @@ func (p *profiler) profileNode(node string) {
 		if err == nil && last {
 			data.Heap, err = p.fetch(node, "heap?gc=1")
 		}
+
 		if last || !errors.Is(err, errNodeDown) {
 			p.save(name, data, err)
 			process++
 			name = fmt.Sprint(node, ".", process)
 		}
+
 		if last || (err != nil && !errors.Is(err, errNodeDown) && !errors.Is(err, errNodeKilled)) {
 			return
 		}
+
 		time.Sleep(pprofRedial)
 	}
 }
@@ -174,6 +184,7 @@ func (p *profiler) fetch(node, path string) ([]byte, error) {
 	}
 	defer conn.Close() //nolint:errcheck // the response has been read
 	defer context.AfterFunc(p.deadline, func() { _ = conn.Close() })()
+
 	var resp *http.Response
 	var body []byte
 	if _, err = fmt.Fprintf(conn, "GET /debug/pprof/%s HTTP/1.1\r\nHost: localhost\r\n\r\n", path); err == nil {
@@ -183,12 +194,14 @@ func (p *profiler) fetch(node, path string) ([]byte, error) {
 			body, err = io.ReadAll(resp.Body)
 		}
 	}
+
 	switch {
 	case err != nil:
 		return nil, cmp.Or(context.Cause(p.deadline), errNodeKilled)
 	case resp.StatusCode != http.StatusOK:
 		return nil, i18n.Plain(string(bytes.TrimSpace(body))).Err()
 	}
+
 	return body, nil
 }
 
@@ -200,6 +213,7 @@ func (p *profiler) save(name string, data pprofData, err error) {
 			err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644), err)
 		}
 	}
+
 	if err != nil {
 		p.note(i18n.Sprintf("Profiles of %s are missing: %s.", name, i18n.MessageOf(err)))
 	}

@@ -35,26 +35,32 @@ func (r *run) checkPorts(ctx context.Context) error {
 	for _, address := range r.Profile.NameServers {
 		ports = append(ports, port{key: "namesrv", address: address, want: wire.ServiceNameServer})
 	}
+
 	for _, address := range r.Profile.Endpoints {
 		ports = append(ports, port{key: "endpoint", address: address, want: r.proxyService()})
 	}
+
 	var all sync.WaitGroup
 	for i := range ports {
 		p := &ports[i]
 		all.Go(func() { p.found, p.overTLS, p.err = r.access.Identify(ctx, p.address, p.want == wire.ServiceGRPC) })
 	}
+
 	all.Wait()
+
 	for _, p := range ports {
 		if errors.Is(p.err, wire.ErrClientCertificate) {
 			return UsageError(explainAuthError(p.err, r.Profile))
 		} else if p.err != nil { // connecting to the target or the first request reports the error
 			continue
 		}
+
 		hasOther := slices.ContainsFunc(ports, func(other port) bool { return other.key == p.key && other.found == other.want })
 		if advice := r.adviseOn(&p); !advice.IsZero() && (p.found != wire.ServiceUnknown || !hasOther) {
 			return usagef("%s %s is %s: %s", p.key, p.address, p.found, advice)
 		}
 	}
+
 	return nil
 }
 
@@ -87,12 +93,14 @@ func (j *Job) adviseOn(p *port) (advice i18n.Message) {
 	default:
 		return i18n.Sprintf("use --namesrv HOST:PORT for a name server, or --endpoint HOST:PORT for a proxy; %s", defaults)
 	}
+
 	switch {
 	case p.overTLS == j.Profile.Access.TLS:
 		return advice
 	case !advice.IsZero():
 		advice = i18n.Sprintf("%s; ", advice)
 	}
+
 	if p.overTLS {
 		return i18n.Sprintf("%sit requires TLS, so add --set tls=true", advice)
 	}
@@ -104,6 +112,7 @@ func (j *Job) adviseOn(p *port) (advice i18n.Message) {
 func (r *run) checkRoutes(ctx context.Context) error {
 	client := wire.NewInspector(r.access)
 	defer client.Close()
+
 	topics := []string{}
 	masters := map[string]string{}
 	if r.Profile.ClientOnly() {
@@ -120,14 +129,17 @@ func (r *run) checkRoutes(ctx context.Context) error {
 			}
 		}
 	}
+
 	if r.Profile.ClientOnly() && !r.Profile.UsesProxy() {
 		masters = firstRoutes(ctx, r.Profile.NameServers, topics, client.Advertised)
 	}
+
 	if name, err := findUnreachable(ctx, masters); err != nil {
 		return usagef("the name server advertises %s for %s, which cannot be reached from here (%w): start that broker, set its "+
 			"brokerIP1 to an address that clients can reach, or go through a proxy with --endpoint HOST:PORT and no namesrv",
 			masters[name], name, err)
 	}
+
 	advertised := client.Advertised
 	if r.proxyService() == wire.ServiceGRPC {
 		advertised = r.advertisedOverGRPC
@@ -141,10 +153,13 @@ func (r *run) checkProxyFeatures(ctx context.Context, endpoints []string) error 
 	if len(endpoints) == 0 || r.proxyService() == wire.ServiceGRPC {
 		return nil
 	}
+
 	client := wire.NewInspector(r.access)
 	defer client.Close()
+
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	lacks := func(f workloads.Feature) bool {
 		return slices.ContainsFunc(endpoints, func(address string) bool { return client.ProxyLacks(ctx, address, f) })
 	}
@@ -161,6 +176,7 @@ func firstRoutes(ctx context.Context, servers, topics []string,
 ) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	all := map[string]string{}
 	for i := 0; i < len(servers) && len(all) == 0; i++ {
 		for _, topic := range topics {
@@ -168,6 +184,7 @@ func firstRoutes(ctx context.Context, servers, topics []string,
 			maps.Copy(all, addresses)
 		}
 	}
+
 	return all
 }
 
@@ -176,6 +193,7 @@ func (r *run) advertisedOverGRPC(ctx context.Context, endpoint, topic string) (m
 	if err != nil {
 		return nil, err
 	}
+
 	client := proxies.Producer(topic)
 	all := map[string]string{}
 	queues, err := client.Route(ctx, proxies.Resource(topic))
@@ -184,6 +202,7 @@ func (r *run) advertisedOverGRPC(ctx context.Context, endpoint, topic string) (m
 			all[q.GetBroker().GetName()] = address
 		}
 	}
+
 	return all, errors.Join(err, proxies.Close())
 }
 
@@ -193,6 +212,7 @@ func (r *run) checkAdvertised(ctx context.Context, addresses map[string]string) 
 		if slices.Contains(r.Profile.Endpoints, address) {
 			continue
 		}
+
 		found, _, err := r.access.Identify(ctx, address, r.proxyService() == wire.ServiceGRPC)
 		switch {
 		case err == nil && (found == r.proxyService() || found == wire.ServiceSecured):
@@ -202,6 +222,7 @@ func (r *run) checkAdvertised(ctx context.Context, addresses map[string]string) 
 		case err == nil:
 			err = i18n.Errorf("it is %s", found)
 		}
+
 		fix := i18n.Sprintf(
 			"set remotingAccessAddr in its rmq-proxy.json to a host that clients can reach, and publish remotingListenPort " +
 				"under the same number")
@@ -210,8 +231,10 @@ func (r *run) checkAdvertised(ctx context.Context, addresses map[string]string) 
 				"set useEndpointPortFromRequest=true in its rmq-proxy.json or, in local mode, brokerIP1 and grpcServerPort to " +
 					"what clients can reach")
 		}
+
 		return usagef("the proxy advertises %s in its routes, which cannot be reached from here (%w): %s", address, err, fix)
 	}
+
 	return nil
 }
 
@@ -225,6 +248,7 @@ func findUnreachable(ctx context.Context, addresses map[string]string) (name str
 		}
 		_ = conn.Close()
 	}
+
 	return "", nil
 }
 
@@ -258,6 +282,7 @@ func checkProxies(plan *workloads.Plan, p *profiles.Profile, driverName string) 
 	case p.ServesOnlyGRPC():
 		return i18n.Errorf("profile %s cannot serve the driver %s: %s", p.Name, driverName, localModeAdvice())
 	}
+
 	return driver.CheckNeeds(plan.Needs(),
 		remotingProxyCapabilities(i18n.Coded("proxy.ofProfile", "of %s", p.Name), func(f workloads.Feature) bool {
 			return p.HasJavaProxy() && (f == workloads.PopMode || f == workloads.Priorities || f == workloads.Requests)
@@ -277,13 +302,16 @@ func (r *run) checkHandshake(ctx context.Context, cluster profiles.Cluster) erro
 		return err
 	}
 	defer func() { _ = admin.Close() }()
+
 	limited, cancel := context.WithTimeout(ctx, handshakeTimeout*time.Duration(len(options.Addresses)))
 	defer cancel()
+
 	if err = admin.(driver.Pinger).Ping(limited); err == nil || ctx.Err() != nil {
 		return err
 	} else if explained := explainAuthError(err, r.Profile); !errors.Is(err, explained) {
 		return explained
 	}
+
 	return i18n.Errorf("%s accepts connections, but does not respond like a broker of %s: check that this is its port for clients "+
 		"(%d by default), and whether it requires --set tls=true or --set accessKey=NAME (%w)",
 		strings.Join(options.Addresses, ", "), r.Profile.System, d.Port, err)

@@ -89,6 +89,7 @@ func (c *Remote) Attach(ctx context.Context, stream io.ReadWriteCloser) error {
 		return usagef("the image has rmqbench %s, but this is %s: build both from one commit, without modified or untracked files",
 			describeBuild(other), describeBuild(own))
 	}
+
 	return nil
 }
 
@@ -134,41 +135,51 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 	abort := r.Options.Abort
 	operator := r.operator.(*profiles.LocalOperator)
 	serveOperator(remote.conn, operator)
+
 	confirmMethod.Handle(remote.conn, func(_ context.Context, consequences i18n.Message) (rpc.None, error) {
 		return rpc.None{}, r.Options.confirm(ctx, consequences)
 	})
+
 	restore := sync.OnceValue(operator.Restore) // the coordinator can undo its faults only while it is connected
 	defer func() { err = errors.Join(err, restore()) }()
+
 	if r.Options.BeforeExit != nil {
 		r.Options.BeforeExit(func() { _ = restore() })
 	}
+
 	end, err := r.followRemote(ctx)
 	if err != nil {
 		remote.Close() // the load must not go on unobserved
 		if abort.Err() != nil {
 			err = cmp.Or(context.Cause(ctx), err)
 		}
+
 		remote.fleet.lost = remote.explainBroken(abort, err)
 		if errors.Is(err, rpc.ErrClosed) && !r.Profile.ClientOnly() {
 			remote.fleet.lost = i18n.CodedErrorf("coordinator.leftovers",
 				"%w; if the coordinator was killed, the run's topics and groups stay: `rmqbench cleanup` deletes them", remote.fleet.lost)
 		}
+
 		err = remote.fleet.lost
 	} else {
 		err = end.err()
 	}
+
 	mirrored, unread := results.ReadRun(os.DirFS(r.dir), r.dir)
 	if unread != nil {
 		return errors.Join(err, unread)
 	}
+
 	r.result = &mirrored
 	mirrored.Image = remote.image
+
 	if mirrored.Finished.IsZero() {
 		mirrored.Verdict = results.Verdict{} // drop the reason "unfinished"; err is the real reason
 		if timeline, err := os.Stat(filepath.Join(r.dir, results.TimelineFile)); err != nil || timeline.Size() == 0 {
 			mirrored.Phases = nil // these phases were planned, but never measured
 		}
 	}
+
 	switch v := &mirrored.Verdict; {
 	case end.Lost == nil:
 	case err != nil && len(mirrored.Phases) == 0:
@@ -178,6 +189,7 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 		remote.fleet.lost = remote.explain(abort, *end.Lost, v.Cause().Err())
 		judge.Unfinished(&mirrored, i18n.MessageOf(remote.fleet.lost))
 	}
+
 	return err
 }
 
@@ -189,9 +201,11 @@ func (r *run) followRemote(ctx context.Context) (outcome, error) {
 	if err != nil {
 		return outcome{}, err
 	}
+
 	for _, key := range secretKeys(&job.Profile) {
 		*key = secretVariable(slices.Index(remote.secrets, *key))
 	}
+
 	request := startRequest{Job: job, ID: r.result.ID, AutoDriver: r.guessedDriver, Inspect: r.Options.Inspect != nil}
 	if _, err := startMethod.Call(abort, remote.conn, request); err != nil {
 		return outcome{}, err
@@ -202,6 +216,7 @@ func (r *run) followRemote(ctx context.Context) (outcome, error) {
 	defer context.AfterFunc(cmp.Or(r.Options.EndLoad, context.Background()), func() {
 		_, _ = endLoadMethod.Call(abort, remote.conn, rpc.None{}) // if this call fails, the poll fails too
 	})()
+
 	for {
 		u, err := pollMethod.Call(abort, remote.conn, rpc.None{})
 		if err == nil {
@@ -210,6 +225,7 @@ func (r *run) followRemote(ctx context.Context) (outcome, error) {
 		if err != nil {
 			return outcome{}, err
 		}
+
 		for _, e := range u.Events {
 			if e.End != nil {
 				return *e.End, nil

@@ -116,14 +116,18 @@ func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listener n
 		return err
 	}
 	defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory
+
 	if stream, err = awaitAttach(ctx, stream); err != nil {
 		return i18n.Errorf("no rmqbench has attached to the coordinator: %w", err)
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	c := &coordinator{fleet: NewFleet(n), dir: dir}
 	defer c.fleet.Close()
+
 	await := sync.OnceValue(func() error { return c.fleet.Await(ctx, listener, token) })
 	go await() //nolint:errcheck // awaitMethod returns it
+
 	conn := rpc.New(stream, func(conn *rpc.Conn) {
 		versionMethod.Handle(conn, func(context.Context, rpc.None) (results.Tool, error) { return identifyTool(), nil })
 		awaitMethod.Handle(conn, func(context.Context, rpc.None) (outcome, error) { return outcomeOf(await()), nil })
@@ -131,8 +135,10 @@ func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listener n
 			return rpc.None{}, c.start(ctx, conn, request)
 		})
 	})
+
 	<-conn.Context().Done()
 	cancel(context.Cause(conn.Context()))
+
 	c.running.Lock() // waits for the last run; never unlocked
 	_ = await()
 	return nil
@@ -143,12 +149,14 @@ func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listener n
 func awaitAttach(ctx context.Context, stream io.ReadWriteCloser) (io.ReadWriteCloser, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, attachTimeout, i18n.Errorf("nothing was received for %s", attachTimeout))
 	defer cancel()
+
 	in := bufio.NewReader(stream)
 	peeked := make(chan error, 1)
 	go func() {
 		_, err := in.Peek(1)
 		peeked <- err
 	}() // closing standard input would not end the read
+
 	select {
 	case err := <-peeked:
 		return struct {
@@ -173,20 +181,24 @@ func (c *coordinator) start(ctx context.Context, conn *rpc.Conn, request startRe
 	for _, key := range secretKeys(&request.Job.Profile) {
 		*key = os.Getenv(*key)
 	}
+
 	job, err := request.Job.unpack(c.dir)
 	if err != nil {
 		return err
 	}
+
 	events := &eventQueue{make(chan event, 1024), conn.Context()}
 	o := &job.Options
 	o.Out = filepath.Join(c.dir, "run")
 	o.Fleet = c.fleet
 	o.History = &c.history
 	o.Abort = conn.Context()
+
 	o.Confirm = func(ctx context.Context, consequences i18n.Message) error {
 		_, err := confirmMethod.Call(ctx, conn, consequences)
 		return err
 	}
+
 	job.operator = forwardedOperator{conn}
 	if err := os.RemoveAll(o.Out); err != nil {
 		return err
@@ -194,30 +206,36 @@ func (c *coordinator) start(ctx context.Context, conn *rpc.Conn, request startRe
 	if request.Inspect {
 		o.Inspect = func(s BrokerState) { events.push(event{Brokers: &s}) }
 	}
+
 	runCtx, cancel := context.WithCancelCause(ctx)
 	stopMethod.Handle(conn, func(_ context.Context, cause i18n.Message) (rpc.None, error) {
 		cancel(cause.Err())
 		return rpc.None{}, nil
 	})
+
 	var endLoad context.CancelFunc
 	o.EndLoad, endLoad = context.WithCancel(context.Background())
 	endLoadMethod.Handle(conn, func(context.Context, rpc.None) (rpc.None, error) {
 		endLoad()
 		return rpc.None{}, nil
 	})
+
 	files := &mirrorSource{dir: o.Out, sent: map[string]os.FileInfo{}}
 	pollMethod.Handle(conn, func(context.Context, rpc.None) (u update, err error) {
 		u.Events = events.popAll()
 		u.Files, err = files.changes()
 		return u, err
 	})
+
 	c.running.Lock()
 	go func() {
 		defer c.running.Unlock()
 		defer cancel(nil)
+
 		r := job.newRun(events, nil)
 		err := r.measureForRemote(runCtx, request)
 		r.observer.calls.Flush() // the end must be the last event
+
 		end := outcomeOf(err)
 		gone := func(g load.Generator) bool { return g.Conn.Context().Err() != nil }
 		if i := slices.IndexFunc(c.fleet.generators, gone); ctx.Err() != nil {
@@ -225,6 +243,7 @@ func (c *coordinator) start(ctx context.Context, conn *rpc.Conn, request startRe
 		} else if i >= 0 {
 			end.Lost = &i
 		}
+
 		events.push(event{End: &end})
 	}()
 	return nil
@@ -276,6 +295,7 @@ func (q *eventQueue) popAll() (all []event) {
 			return nil
 		}
 	}
+
 	return all
 }
 

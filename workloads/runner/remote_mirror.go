@@ -42,6 +42,7 @@ func (m *mirrorSource) changes() (all []fileChange, err error) {
 			}
 		}
 	}
+
 	slices.Reverse(all)
 	return all, nil
 }
@@ -52,15 +53,18 @@ func (m *mirrorSource) readChange(name string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
 	}
+
 	var from int64
 	if last := m.sent[name]; last != nil && (!slices.Contains(replacedFiles, name) ||
 		(os.SameFile(last, info) && last.ModTime().Equal(info.ModTime()) && last.Size() == info.Size())) {
 		from = last.Size()
 	}
+
 	m.sent[name] = info
 	return io.ReadAll(io.NewSectionReader(f, from, info.Size()-from))
 }
@@ -77,10 +81,12 @@ func applyChanges(dir string, changes []fileChange) error {
 		default:
 			err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), appendFile(path, c.Data))
 		}
+
 		if err != nil {
 			return i18n.Errorf("copying %s from the coordinator: %w", c.Name, err)
 		}
 	}
+
 	return nil
 }
 

@@ -46,6 +46,7 @@ func must[T any](v T, err error) T {
 
 func newRemoteRig(t *testing.T, cfg refbroker.Config) *remoteRig {
 	t.Helper()
+
 	rig := &remoteRig{
 		Remote: NewRemote(2, "rmqbench:1"), cluster: must(refbroker.Start(t.Context(), cfg)), exited: make(chan struct{}),
 	}
@@ -58,6 +59,7 @@ func newRemoteRig(t *testing.T, cfg refbroker.Config) *remoteRig {
 			t.Error(err)
 		}
 	}()
+
 	var generators sync.WaitGroup
 	for i := range 2 {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -73,6 +75,7 @@ func newRemoteRig(t *testing.T, cfg refbroker.Config) *remoteRig {
 		generators.Wait()
 		_ = rig.cluster.Stop()
 	})
+
 	if err := rig.Attach(t.Context(), rig.stream); err != nil {
 		t.Fatal(err)
 	}
@@ -126,6 +129,7 @@ func (w *loadWatcher) Progress(s results.Snapshot) {
 // One coordinator makes several runs, which look like local ones.
 func TestRemoteRuns(t *testing.T) {
 	t.Parallel()
+
 	rig := newRemoteRig(t, refbroker.Config{})
 	for range 2 {
 		o := rig.options(t, "duration: 500ms")
@@ -133,26 +137,31 @@ func TestRemoteRuns(t *testing.T) {
 		var states []BrokerState
 		o.Created = func(dir string) { created = dir }
 		o.Inspect = func(s BrokerState) { states = append(states, s) }
+
 		w := &loadWatcher{underLoad: func() {
 			if f := results.Follow(os.DirFS(o.Out), o.Out); f.Refresh() != nil || len(f.Points) == 0 ||
 				!results.IsRunning(os.DirFS(o.Out)) {
 				t.Errorf("the run cannot be followed: %+v", f.Record)
 			}
 		}}
+
 		rec, err := must(Prepare(o)).Run(t.Context(), w)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		l := rec.Run.Ledger
 		if rec.Dir != o.Out || created != o.Out || rec.Recovered || len(rec.Problems) > 0 || l.Sent != 50 || l.Received != l.Acked {
 			t.Errorf("in %s (created %s): %v, %+v, %+v", rec.Dir, created, rec.Problems, l, rec.Run.Verdict)
 		}
+
 		var relayed int64
 		for _, s := range w.snapshots {
 			if h := s.Latencies[results.OpSend]; h != nil {
 				relayed += h.TotalCount()
 			}
 		}
+
 		if logged := rec.Histogram(results.OpSend, nil).TotalCount(); logged != l.Acked || relayed != l.Acked {
 			t.Errorf("%d sends were acknowledged, the log has %d, and the observer got %d", l.Acked, logged, relayed)
 		}
@@ -165,12 +174,14 @@ func TestRemoteRuns(t *testing.T) {
 // The profiles of a remote run are copied. All its processes are this one, which can record one CPU profile at a time.
 func TestRemotePprof(t *testing.T) {
 	t.Parallel()
+
 	o := newRemoteRig(t, refbroker.Config{}).options(t, "duration: 500ms")
 	w := &loadWatcher{underLoad: func() {}}
 	o.Pprof = true
 	if _, err := must(Prepare(o)).Run(t.Context(), w); err != nil {
 		t.Fatal(err)
 	}
+
 	notes := strings.Join(w.notes, "\n")
 	for _, want := range []string{"--pprof leaves out external", "go tool pprof -http=: " + filepath.Join(o.Out, results.PprofDir)} {
 		if !strings.Contains(notes, want) {
@@ -182,6 +193,7 @@ func TestRemotePprof(t *testing.T) {
 // Whatever ends a run early, what was measured is kept with the reason, and nothing stays on the target.
 func TestRemoteRunEndsEarly(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		name, reason string
 		recovered    bool
@@ -192,14 +204,18 @@ func TestRemoteRunEndsEarly(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			rig := newRemoteRig(t, refbroker.Config{})
 			if c.name != "stream" {
 				rig.Explain = func(_ context.Context, i int) error { return fmt.Errorf("pod %d was evicted", i) }
 			}
+
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)
+
 			abort, cancelAbort := context.WithCancel(t.Context())
 			defer cancelAbort()
+
 			o := rig.options(t, "duration: 1h")
 			o.Abort = abort
 			interrupt := func() { cancel(errors.New("Ctrl-C")) }
@@ -214,12 +230,14 @@ func TestRemoteRunEndsEarly(t *testing.T) {
 			if rec == nil || (err != nil) != c.recovered {
 				t.Fatal(rec, err)
 			}
+
 			rec = must(Open(o.Out))
 			if v := rec.Run.Verdict; v.Status != results.Incomplete || !strings.Contains(v.Cause().Text, c.reason) ||
 				rec.Recovered != c.recovered ||
 				rec.Run.Phases[0].Operations[0].Count == 0 || rec.Run.Ledger.Lost > 0 || results.IsRunning(rec.Files()) {
 				t.Errorf("%+v, recovered: %v, %+v", v, rec.Recovered, rec.Run.Ledger)
 			}
+
 			rig.Close()
 			rig.awaitCleanExit(t)
 		})
@@ -229,18 +247,21 @@ func TestRemoteRunEndsEarly(t *testing.T) {
 // A fault's commands run on the Remote's side, which undoes the fault if the stream breaks.
 func TestRemoteFault(t *testing.T) {
 	t.Parallel()
+
 	rig := newRemoteRig(t, refbroker.Config{})
 	o := rig.options(t, "duration: 1h, events: [{at: 100ms, fault: {freeze: one, for: 30m}}]")
 	log := filepath.Join(t.TempDir(), "commands")
 	o.Profile = writeFile(t, t.TempDir(), "staging.yaml", fmt.Sprintf("name: staging\nkind: external\nnodes:\n"+
 		"- {name: one, role: broker, address: %q, freeze: 'echo freeze >>%s', thaw: 'echo thaw >>%[2]s'}",
 		rig.cluster.Brokers()[0].Addr, log))
+
 	go func() {
 		for !isFile(log) && t.Context().Err() == nil {
 			time.Sleep(10 * time.Millisecond)
 		}
 		_ = rig.stream.Close()
 	}()
+
 	_, err := must(Prepare(o)).Run(t.Context(), nil)
 	rig.awaitCleanExit(t)
 	if commands, _ := os.ReadFile(log); err == nil || string(commands) != "freeze\nthaw\n" {
@@ -258,6 +279,7 @@ func TestRemoteNeedsExternalTarget(t *testing.T) {
 
 func TestRemoteHandshake(t *testing.T) {
 	t.Parallel()
+
 	for want, pod := range map[string]func(net.Conn){
 		"the image has rmqbench v0.9.0 (abc), but this is": func(stream net.Conn) {
 			rpc.New(stream, func(conn *rpc.Conn) {
@@ -281,6 +303,7 @@ func TestRemoteHandshake(t *testing.T) {
 // A laptop's Go is seldom that of the image.
 func TestSameBuild(t *testing.T) {
 	t.Parallel()
+
 	own := results.Tool{Commit: "abc", Go: "go1.26.8"}
 	for other, want := range map[results.Tool]bool{
 		{Commit: "abc", Go: "go1.27.0"}: true, {Commit: "def", Go: own.Go}: false, {Commit: "abc", Go: own.Go, SHA256: "1"}: false,
@@ -293,6 +316,7 @@ func TestSameBuild(t *testing.T) {
 
 func TestCoordinatorGivesUp(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		stream, podEnd := net.Pipe()
 		defer stream.Close()
@@ -306,12 +330,14 @@ func TestCoordinatorGivesUp(t *testing.T) {
 // A job arrives with the contents of its files, and with values that are set to zero.
 func TestPackedJob(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	server := httptest.NewTLSServer(nil)
 	server.Close()
 	ca := writeFile(t, dir, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 	writeFile(t, dir, "body.txt", strings.Repeat("text ", 100))
 	writeFile(t, dir, "arrivals.csv", "0\n0.5\n1.25\n")
+
 	workload := writeFile(t, dir, "files.yaml", `
 topics: {orders: {}}
 producers: {shop: {content: {kind: file, path: body.txt}}, replay: {content: {kind: lines, path: body.txt}}}
@@ -319,6 +345,7 @@ consumers: {audit: {}}
 phases:
   steady: {duration: 1s, arrivals: {shop: 10/s}, events: [{at: 0s, rewind: {group: audit, offset: 0}}]}
   replay: {duration: 2s, arrivals: {replay: {trace: {file: arrivals.csv}}}}`)
+
 	job := must(Prepare(Options{
 		Workload: workload, Profile: "external", Driver: wire.Name, Set: []string{"namesrv=h:1", "tls=true", "tlsCA=" + ca},
 	}))
@@ -326,6 +353,7 @@ phases:
 	if err := errors.Join(json.Unmarshal(must(json.Marshal(must(job.pack(job.Plan)))), &packed), os.RemoveAll(dir)); err != nil {
 		t.Fatal(err)
 	}
+
 	got := must(packed.unpack(t.TempDir()))
 	if !reflect.DeepEqual(got.Plan, job.Plan) || !reflect.DeepEqual(got.Describe(), job.Describe()) ||
 		got.access.TLS.VerifyConnection == nil {
@@ -335,6 +363,7 @@ phases:
 
 func TestPackedLibrary(t *testing.T) {
 	t.Parallel()
+
 	for _, entry := range workloads.Library() {
 		plan := must(workloads.Load(entry.Name, workloads.Options{}))
 		var packed packedJob
@@ -349,6 +378,7 @@ func TestPackedLibrary(t *testing.T) {
 
 func TestMirrorSendsOnlyChanges(t *testing.T) {
 	t.Parallel()
+
 	source := &mirrorSource{dir: t.TempDir(), sent: map[string]os.FileInfo{}}
 	for _, step := range []struct{ run, log, want string }{
 		{"one", "a", "[send.hlog=a run.json=one]"}, {"", "abc", "[send.hlog=bc]"}, {"two", "abc", "[run.json=two]"}, {"", "abc", "[]"},
@@ -356,15 +386,18 @@ func TestMirrorSendsOnlyChanges(t *testing.T) {
 		if step.run != "" && results.ReplaceFileUnsynced(filepath.Join(source.dir, results.RunFile), []byte(step.run)) != nil {
 			t.Fatal(step)
 		}
+
 		writeFile(t, source.dir, "send.hlog", step.log)
 		var got []string
 		for _, c := range must(source.changes()) {
 			got = append(got, c.Name+"="+string(c.Data))
 		}
+
 		if fmt.Sprint(got) != step.want {
 			t.Errorf("got %v, want %s", got, step.want)
 		}
 	}
+
 	if err := applyChanges(t.TempDir(), []fileChange{{"../outside", []byte("x")}}); err == nil {
 		t.Error("a file outside the directory was written")
 	}
@@ -373,18 +406,22 @@ func TestMirrorSendsOnlyChanges(t *testing.T) {
 // A coordinator asks for consent through its Remote, and a refusal is a usage error.
 func TestRemoteAsksForConsent(t *testing.T) {
 	t.Parallel()
+
 	rig := newRemoteRig(t, refbroker.Config{})
 	if err := rig.cluster.CreateTopic(t.Context(), "orders", 2); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, refusal := range []error{errors.New("no"), nil} {
 		o := rig.options(t, "duration: 100ms")
 		asked := make(chan string, 1)
 		o.Set = []string{"namesrv=" + rig.cluster.NameServer(), "provision=false", "consumers={}"}
+
 		o.Confirm = func(_ context.Context, consequences i18n.Message) error {
 			asked <- consequences.Text
 			return refusal
 		}
+
 		rec, err := must(Prepare(o)).Run(t.Context(), nil)
 		if refused := refusal != nil; errors.Is(err, ErrUsage) != refused || (rec == nil) != refused {
 			t.Errorf("with the response %v: %v", refusal, err)

@@ -154,6 +154,7 @@ func (r *run) createRecord() (err error) {
 	r.result = r.Describe()
 	r.result.Started = time.Now().UTC()
 	id := results.ID(r.result.Started, r.Plan.Name, r.Profile.Name)
+
 	// With --out, nothing makes the ID unique, so add a suffix. Baselines and exports identify runs by their IDs.
 	r.dir = r.Options.Out
 	if r.dir != "" {
@@ -161,6 +162,7 @@ func (r *run) createRecord() (err error) {
 	} else if r.dir, err = results.NewDir(id); err != nil {
 		return err
 	}
+
 	if r.writer, err = results.Create(r.dir, r.result); err == nil && r.Options.Created != nil {
 		r.Options.Created(r.dir)
 	}
@@ -175,6 +177,7 @@ func (r *run) finish(problem error) (*results.Record, error) {
 		problem = errors.Join(problem,
 			i18n.Errorf("saving the result in %s: %w; what was written earlier is still there", r.dir, unsaved))
 	}
+
 	if problem != nil && len(r.result.Phases) == 0 {
 		problem = i18n.Errorf("%w\nNothing was measured; logs are in %s", problem, r.dir)
 		if isSetupProblem(problem) {
@@ -182,6 +185,7 @@ func (r *run) finish(problem error) (*results.Record, error) {
 		}
 		return nil, problem
 	}
+
 	rec, err := Open(r.dir)
 	switch {
 	case unsaved != nil: // the directory has only what was known when the load began
@@ -194,6 +198,7 @@ func (r *run) finish(problem error) (*results.Record, error) {
 	case err != nil:
 		return nil, errors.Join(problem, i18n.Errorf("reading the result back: %w", err))
 	}
+
 	return rec, problem
 }
 
@@ -232,6 +237,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 		TLS:       r.access.TLS,
 		Pprof:     r.Options.Pprof,
 	}
+
 	if !external {
 		opt.Overrides = brokerOverrides(r.Plan, r.overrides)
 		isMixed := func(t workloads.Topic) bool { return driver.TopicType(r.Plan, t.Name) == driver.TypeMixed }
@@ -243,18 +249,21 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 			return err
 		}
 	}
+
 	var cluster profiles.Cluster
 	if r.shared != nil {
 		cluster, err = r.shared.acquire(ctx, r, opt)
 	} else {
 		cluster, err = r.startTarget(ctx, opt)
 	}
+
 	if err != nil {
 		return i18n.CodedErrorf("target.startFailed", "the target could not be started: %w", err)
 	}
 	if external && r.Options.BeforeExit != nil { // nothing else would restart the nodes that a fault has stopped
 		r.Options.BeforeExit(func() { _ = cluster.Stop(r.Options.Abort) })
 	}
+
 	// An abort stops the nodes during the load, which also unblocks everything that waits for them.
 	defer context.AfterFunc(r.Options.Abort, func() { _ = cluster.Stop(r.Options.Abort) })()
 	defer func() {
@@ -262,11 +271,13 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 			err = errors.Join(err, i18n.CodedErrorf("target.stopFailed", "stopping the target: %w", serr))
 		}
 	}()
+
 	if external && r.driverSpec().NewAdmin != nil {
 		err = r.checkHandshake(ctx, cluster)
 	} else if external {
 		err = r.checkRoutes(ctx)
 	}
+
 	if err != nil {
 		return err
 	}
@@ -276,6 +287,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 	if err := r.checkProxyFeatures(ctx, r.result.Profile.Endpoints); err != nil {
 		return err
 	}
+
 	data := brokerDataDir(cluster.Nodes(), r.dir)
 	r.result.Environment = results.Probe(data)
 	if external { // the brokers' data is not on this machine
@@ -284,6 +296,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 	} else if text := warnInMemory(r.result.Environment, data); !text.IsZero() {
 		r.observer.Note(text)
 	}
+
 	if r.Options.Calibration != "" {
 		var why string
 		r.result.Calibration, why = calibrate.Load(r.Options.Calibration, data, time.Now())
@@ -291,6 +304,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 			r.log.Info("this machine is not calibrated", "reason", why)
 		}
 	}
+
 	return use(ctx, cluster)
 }
 
@@ -330,13 +344,16 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	}
 	defer func() { _ = admin.Close() }()
 	defer func() { _ = client.Close() }()
+
 	preflight, closePreflight, err := r.newPreflight(cluster, client)
 	if err != nil {
 		return err
 	}
 	defer closePreflight()
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	go watchDisks(ctx, cluster, cancel)
 	exits := watchNodes(ctx, cluster)
 	r.result.Nodes = r.describeNodes(ctx, cluster)
@@ -349,10 +366,12 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	if m := diagnosis.DescribeSettings(r.result.Nodes); !m.IsZero() {
 		r.warn(m)
 	}
+
 	timing, err := r.timingSettings()
 	if err != nil {
 		return err
 	}
+
 	r.result.Profile.Settings = r.recordedSettings(cluster.Settings(), r.result.Nodes)
 	if err := r.recordDurability(); err != nil {
 		return err
@@ -363,6 +382,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	if err := r.warmUp(ctx, cluster, exits); err != nil {
 		return err
 	}
+
 	plan, err := r.placedPlan(ctx, cluster)
 	if err != nil {
 		return err
@@ -371,14 +391,17 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		defer r.claimNames(ctx, admin)()
 		r.announceOwnTopics(ctx, admin)
 	}
+
 	r.observer.LoadStarting(r.result)
 	r.inspect(ctx, cluster)
 	var showErrors func(i18n.Message)
 	if r.Options.Verbose {
 		showErrors = r.observer.Note
 	}
+
 	sampler := sampling.New(r.samplingConfig(cluster))
 	defer sampler.Close()
+
 	measured, err := r.generate(ctx, cluster, load.Config{
 		Plan:         plan,
 		Driver:       client,
@@ -421,12 +444,14 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		r.found = append(r.found, i18n.Coded("group.consumedForeign", "%d messages that the run did not send were received; "+
 			"allowSharedGroups lets it consume them in %s", measured.Run.Ledger.Foreign, results.ListNames(shared)))
 	}
+
 	if exit := exits.firstExit(0); exit != nil && len(exit.Last) > 0 {
 		r.observer.Note(i18n.Sprintf("%s printed last:", exit.Node.Name))
 		for _, line := range exit.Last {
 			r.observer.Note(i18n.Plain("    " + line))
 		}
 	}
+
 	r.inspect(ctx, cluster)
 	r.adoptMeasured(measured)
 	return nil
@@ -437,6 +462,7 @@ func (r *run) samplingConfig(cluster profiles.Cluster) sampling.Config {
 	if !r.Profile.System.HasNameServers() {
 		return sampling.Config{Log: r.log}
 	}
+
 	return sampling.Config{
 		NameServers: cluster.NameServers(),
 		Cluster:     r.Profile.Cluster,

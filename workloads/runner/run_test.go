@@ -17,16 +17,19 @@ import (
 // A result that cannot be saved is still returned.
 func TestUnsavedResult(t *testing.T) {
 	t.Parallel()
+
 	begun := &results.Run{Started: testNow}
 	dir := filepath.Join(t.TempDir(), "run")
 	w, err := results.Create(dir, begun)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(dir, results.RunFile)
 	if err := errors.Join(os.Remove(file), os.MkdirAll(filepath.Join(file, "in-the-way"), 0o700)); err != nil {
 		t.Fatal(err)
 	}
+
 	measured := *begun
 	measured.Finished = testNow.Add(time.Second)
 	measured.Verdict.Status = results.Valid
@@ -44,10 +47,12 @@ func TestUnsavedResult(t *testing.T) {
 // Runs that start in the same second differ in their ID and in the names they use on the target.
 func TestRunIDsAreUnique(t *testing.T) {
 	t.Parallel()
+
 	j, err := prepareSmoke("", "go-single", "wire")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	synctest.Test(t, func(t *testing.T) { // the clock does not advance
 		first := j.WithOut(t.TempDir()).newRun(nil, nil)
 		second := j.WithOut(t.TempDir()).newRun(nil, nil)
@@ -64,10 +69,12 @@ func TestRunIDsAreUnique(t *testing.T) {
 // The record of a killed generator has the planned phases.
 func TestPlannedRecord(t *testing.T) {
 	t.Parallel()
+
 	plan, err := workloads.Load("smoke", workloads.Options{Set: []string{"phases.warm-up.warmup=true"}})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	a := run{Job: &Job{Plan: plan}, result: &results.Run{ID: "x"}}
 	if run := a.plannedRecord(); run.ID != "x" || len(run.Phases) != 4 || !run.Phases[0].Warmup || run.Phases[1].Warmup ||
 		len(a.result.Phases) > 0 {
@@ -79,10 +86,12 @@ func TestPlannedRecord(t *testing.T) {
 // is a new directory too, and is removed afterwards.
 func TestClaimedBeforeStart(t *testing.T) {
 	t.Parallel()
+
 	p, err := profiles.Load("go-single")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	data := t.TempDir()
 	j := &Job{Plan: &workloads.Plan{}, Profile: p, Options: Options{Data: data, NodeCommand: []string{"false"}}}
 	r := j.newRun(nil, nil)
@@ -91,6 +100,7 @@ func TestClaimedBeforeStart(t *testing.T) {
 		t.Fatalf("the start ended with %v, its data was locked by %v", err, r.owner)
 	}
 	defer r.owner.Close()
+
 	if warnings := listDir(t, data); warnings != "" || filepath.Dir(r.owner.Dir()) != data {
 		t.Errorf("the data was in %s, and left is %q", r.owner.Dir(), warnings)
 	}

@@ -83,12 +83,14 @@ func Series(ctx context.Context, jobs []*Job, o SeriesOptions) iter.Seq2[Round, 
 	if o.Observer == nil {
 		o.Observer = nopObserver{}
 	}
+
 	return func(yield func(Round, error) bool) {
 		s := &series{SeriesOptions: o, kept: map[*Job]map[int]bool{}, idle: idleWaiter{limit: o.CoolDown, cpuTimes: readCPUTimes}}
 		if err := s.prepare(ctx, jobs); err != nil {
 			yield(Round{}, err)
 			return
 		}
+
 		variants := groupByVariant(jobs)
 		for i := range o.Repeat {
 			round := Round{Index: i}
@@ -98,10 +100,12 @@ func Series(ctx context.Context, jobs []*Job, o SeriesOptions) iter.Seq2[Round, 
 					break
 				}
 			}
+
 			round.BaseCPU = s.idle.base
 			if !yield(round, err) || err != nil {
 				return
 			}
+
 			slices.Reverse(variants)
 		}
 	}
@@ -121,6 +125,7 @@ func (s *series) prepare(ctx context.Context, jobs []*Job) (err error) {
 			return UsageError(err)
 		}
 	}
+
 	for _, j := range jobs {
 		if len(s.kept[j]) == s.Repeat || len(jobs)*s.Repeat == 1 {
 			continue
@@ -129,6 +134,7 @@ func (s *series) prepare(ctx context.Context, jobs []*Job) (err error) {
 			return i18n.Errorf("%s cannot be started: %w", j.Profile.Name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -142,8 +148,10 @@ func groupByVariant(jobs []*Job) (variants [][]*Job) {
 			i = len(variants)
 			variants = append(variants, nil)
 		}
+
 		variants[i] = append(variants[i], j)
 	}
+
 	return variants
 }
 
@@ -154,6 +162,7 @@ func (s *series) runVariant(ctx context.Context, jobs []*Job, round *Round) erro
 		shared = &SharedTarget{}
 		defer shared.Close(jobs[0].Options.Abort)
 	}
+
 	for _, j := range jobs {
 		dir := s.Dir(j.Options.Out, round.Index)
 		result := Result{Job: j, Kept: s.kept[j][round.Index]}
@@ -169,12 +178,14 @@ func (s *series) runVariant(ctx context.Context, jobs []*Job, round *Round) erro
 			}
 			result.Record, result.Err = j.WithOut(dir).newRun(s.Observer.RunStarting(j), shared).execute(ctx)
 		}
+
 		s.Observer.RunEnded(result)
 		round.Results = append(round.Results, result)
 		if errors.Is(result.Err, ErrUsage) {
 			return result.Err
 		}
 	}
+
 	return nil
 }
 
@@ -209,16 +220,19 @@ func (q *idleWaiter) wait(ctx context.Context) (took time.Duration, idle bool) {
 	if q.limit <= 0 {
 		return 0, true
 	}
+
 	if !q.hasBase {
 		q.hasBase = true
 		q.base, _ = q.sampleCPU(ctx)
 		return 0, true
 	}
+
 	began := time.Now()
 	for consecutive := 0; consecutive < idleSamples; {
 		if time.Since(began) >= q.limit || ctx.Err() != nil {
 			return time.Since(began), false
 		}
+
 		share, ok := q.sampleCPU(ctx)
 		switch {
 		case !ok:
@@ -229,6 +243,7 @@ func (q *idleWaiter) wait(ctx context.Context) (took time.Duration, idle bool) {
 			consecutive = 0
 		}
 	}
+
 	return time.Since(began), true
 }
 
@@ -241,6 +256,7 @@ func (q *idleWaiter) sampleCPU(ctx context.Context) (share float64, ok bool) {
 	if !driver.Sleep(ctx, idleSampleInterval) {
 		return 0, false
 	}
+
 	after, all, err := q.cpuTimes()
 	if err != nil || all <= total {
 		return 0, false
@@ -254,10 +270,12 @@ func readCPUTimes() (busy, total float64, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
+
 	stat, err := fs.Stat()
 	if err != nil {
 		return 0, 0, err
 	}
+
 	c := stat.CPUTotal // guest time is included in User
 	busy = c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ + c.Steal + c.Iowait
 	return busy, busy + c.Idle, nil
@@ -281,10 +299,12 @@ func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, 
 		}
 		return nil, nil
 	}
+
 	kept := map[int]bool{}
 	if _, err := Open(out); o.Repeat > 1 && !errors.Is(err, fs.ErrNotExist) {
 		return nil, i18n.Errorf("%s holds a single run, not a series; choose another directory with --out", out)
 	}
+
 	var incomplete []string
 	var otherMachine error
 	for i := range o.Repeat {
@@ -299,6 +319,7 @@ func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, 
 		case err != nil:
 			return nil, i18n.Errorf("run %d of the series: %w; choose another directory with --out", i+1, err)
 		}
+
 		if why := SeriesDiff(own, &rec.Run); !why.IsZero() {
 			return nil, i18n.Errorf("%s holds a run of another series: it differs in %s; choose another directory with --out", dir, why)
 		}
@@ -306,17 +327,21 @@ func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, 
 			incomplete = append(incomplete, dir)
 			continue
 		}
+
 		kept[i] = true
 		otherMachine = cmp.Or(otherMachine, job.CheckSameMachine(dir, rec.Run.Environment))
 	}
+
 	if len(kept) < o.Repeat && otherMachine != nil {
 		return nil, otherMachine
 	}
+
 	for _, dir := range incomplete {
 		if err := markSuperseded(dir); err != nil {
 			return nil, err
 		}
 	}
+
 	return kept, nil
 }
 
@@ -335,6 +360,7 @@ func SeriesDiff(own, kept *results.Run) i18n.Message {
 	case !sameSets(own.Workload.Set, kept.Workload.Set):
 		return i18n.Sprintf("its settings (%s, requested %s)", settingsText(kept.Workload.Set), settingsText(own.Workload.Set))
 	}
+
 	return i18n.None
 }
 
@@ -370,11 +396,13 @@ func markSuperseded(dir string) error {
 		if n > 1 {
 			to += "-" + strconv.Itoa(n)
 		}
+
 		if _, err := os.Lstat(to); err == nil {
 			continue
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return i18n.Errorf("moving %s aside: %w", dir, err)
 		}
+
 		if err := os.Rename(dir, to); err != nil {
 			return i18n.Errorf("renaming the incomplete run %s: %w", filepath.Base(dir), err)
 		}

@@ -20,6 +20,7 @@ var testNow = time.Date(2030, 1, 2, 3, 0, 0, 0, time.UTC)
 // writeSeries writes runs into the subdirectories 1, 2, … of a new directory.
 func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) string {
 	t.Helper()
+
 	root := t.TempDir()
 	for i, edit := range edits {
 		run := base
@@ -29,6 +30,7 @@ func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) st
 		if edit != nil {
 			edit(&run)
 		}
+
 		w, err := results.Create(filepath.Join(root, string(rune('1'+i))), &run)
 		if err != nil {
 			t.Fatal(err)
@@ -37,37 +39,45 @@ func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) st
 			t.Fatal(err)
 		}
 	}
+
 	return root
 }
 
 func listDir(t *testing.T, dir string) string {
 	t.Helper()
+
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var all []string
 	for _, e := range entries {
 		all = append(all, e.Name())
 	}
+
 	return strings.Join(all, " ")
 }
 
 func TestResume(t *testing.T) {
 	t.Parallel()
+
 	own := results.Run{
 		Driver: "wire", Profile: results.Profile{Name: "p", Kind: "go"}, Workload: results.Workload{
 			SHA256: strings.Repeat("ab", 32), Seed: 1, Set: []string{"a=1", "b=2"},
 		},
 	}
+
 	late := func(r *results.Run) { r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"late"}} }
 	cut := func(r *results.Run) {
 		r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"cut"}}
 	}
+
 	killed := func(r *results.Run) {
 		r.Finished = time.Time{}
 		r.Verdict = results.Verdict{}
 	}
+
 	otherMachine := func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} }
 	tests := []struct {
 		name      string
@@ -83,6 +93,7 @@ func TestResume(t *testing.T) {
 		{"all there, of another machine", []func(*results.Run){otherMachine, nil, nil, nil}, "0123", "1 2 3 4"},
 		{"more than asked for", []func(*results.Run){nil, nil, nil, nil, nil}, "0123", "1 2 3 4 5"},
 	}
+
 	for _, tt := range tests {
 		root := writeSeries(t, own, tt.edits...)
 		kept, err := resume(root, 4, &own)
@@ -92,6 +103,7 @@ func TestResume(t *testing.T) {
 				got += string(rune('0' + i))
 			}
 		}
+
 		if err != nil || got != tt.kept || listDir(t, root) != tt.directory {
 			t.Errorf("%s: kept %q, directory has %q, %v", tt.name, got, listDir(t, root), err)
 		}
@@ -101,6 +113,7 @@ func TestResume(t *testing.T) {
 // A generator may be killed before it wrote anything, and more than once.
 func TestResumeTwiceKilled(t *testing.T) {
 	t.Parallel()
+
 	root := t.TempDir()
 	for i, want := range []string{"1-incomplete", "1-incomplete 1-incomplete-2", "1-incomplete 1-incomplete-2 1-incomplete-3"} {
 		if err := os.Mkdir(filepath.Join(root, "1"), 0o755); err != nil {
@@ -114,6 +127,7 @@ func TestResumeTwiceKilled(t *testing.T) {
 
 func TestResumeRejectsOtherSeries(t *testing.T) {
 	t.Parallel()
+
 	own := results.Run{
 		Driver: "wire", Profile: results.Profile{Name: "p"}, Workload: results.Workload{SHA256: strings.Repeat("ab", 32)},
 	}
@@ -136,10 +150,12 @@ func TestResumeRejectsOtherSeries(t *testing.T) {
 			t.Errorf("something was moved before the series was rejected: %s", listDir(t, root))
 		}
 	}
+
 	if _, err := (&SeriesOptions{Repeat: 2}).keptRuns(&Options{Out: writeSeries(t, own, nil, nil)}, &own); err == nil ||
 		!strings.Contains(err.Error(), "--resume") {
 		t.Errorf("a series that is there, without --resume: %v", err)
 	}
+
 	root := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(root, "1"), 0o755); err != nil {
 		t.Fatal(err)
@@ -155,6 +171,7 @@ func TestResumeRejectsOtherSeries(t *testing.T) {
 // A run waits until the machine is as idle as before the first one, but no longer than the limit.
 func TestIdleWaiter(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		name  string
 		share []float64 // CPU share in each second; the last one repeats
@@ -195,6 +212,7 @@ func resume(out string, repeat int, own *results.Run) (map[int]bool, error) {
 // The variants alternate in order, and the workloads of one variant follow each other.
 func TestSeriesOrder(t *testing.T) {
 	t.Parallel()
+
 	var jobs []*Job
 	for _, workload := range []string{"smoke", "steady"} {
 		for _, driver := range []string{"wire", "client-go"} {
@@ -205,6 +223,7 @@ func TestSeriesOrder(t *testing.T) {
 			jobs = append(jobs, j.WithOut(writeSeries(t, *j.Describe(), nil, nil)))
 		}
 	}
+
 	var order []int
 	for round, err := range Series(t.Context(), jobs, SeriesOptions{Repeat: 2, Resume: true}) {
 		for _, r := range round.Results {
@@ -214,6 +233,7 @@ func TestSeriesOrder(t *testing.T) {
 			order = append(order, slices.Index(jobs, r.Job))
 		}
 	}
+
 	if want := []int{0, 2, 1, 3, 1, 3, 0, 2}; !slices.Equal(order, want) {
 		t.Errorf("order %v, want %v", order, want)
 	}

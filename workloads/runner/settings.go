@@ -42,6 +42,7 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 	if o.NodeSchema == nil && p.Kind != profiles.External {
 		return nil, usagef("profile %s starts nodes: set Options.NodeSchema and Options.NodeCommand", p.Name)
 	}
+
 	warn := func(m i18n.Message) {
 		if !slices.ContainsFunc(warnings, func(w i18n.Message) bool { return w.Text == m.Text }) { // replicas share a file
 			warnings = append(warnings, m)
@@ -51,12 +52,14 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 		warn(i18n.Coded("peer.unusedSettings", "the workload's broker settings are RocketMQ's, so %s runs without them: %s",
 			p.Name, strings.Join(slices.Sorted(maps.Keys(sets.unused)), ", ")))
 	}
+
 	for _, n := range p.Nodes {
 		if len(n.Replaced) > 0 {
 			warn(i18n.Coded("conf.replaced", "the nodes get local addresses, ports and directories, so these keys of %s are not used: %s",
 				n.Conf, strings.Join(n.Replaced, ", ")))
 		}
 	}
+
 	err = p.CheckSettings(context.Background(), profiles.CheckOptions{
 		Overrides: []profiles.Overrides{{Source: i18n.Sprintf("workload %s", plan.Name), Values: plan.Broker},
 			{Source: i18n.Sprintf("command line"), Values: sets.broker}},
@@ -76,6 +79,7 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 	case errors.As(err, new(*profiles.SettingError)):
 		return nil, UsageError(err)
 	}
+
 	return warnings, i18n.Errorf("the settings of the Java nodes cannot be checked: %w", err)
 }
 
@@ -92,6 +96,7 @@ func checkMessageSize(plan *workloads.Plan, node i18n.Message, limit string, ext
 				p.Name, n, node, bytes, advice)
 		}
 	}
+
 	return nil
 }
 
@@ -105,6 +110,7 @@ func checkPullBatch(plan *workloads.Plan, n results.Node) error {
 				c.Name, c.PullBatch, key, n.Name, limit)
 		}
 	}
+
 	return nil
 }
 
@@ -122,18 +128,21 @@ func (r *run) verifySettings(written map[string]string, nodes []results.Node) er
 	if external && len(required) > 0 && brokerSettings(nodes) == nil {
 		return i18n.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
 	}
+
 	var ignored []results.IgnoredSetting
 	for _, n := range nodes {
 		if err := cmp.Or(checkMessageSize(r.Plan, i18n.Plain(n.Name), n.Settings["maxMessageSize"], external),
 			checkPullBatch(r.Plan, n)); err != nil {
 			return err
 		}
+
 		if !external {
 			ignored = append(ignored, ignoredSettings(n, userSettings(n, written))...)
 		} else if n.Role == profiles.RoleBroker && n.Settings != nil {
 			ignored = slices.Concat(ignored, ignoredSettings(n, required), ignoredSettings(n, r.overrides.declared))
 		}
 	}
+
 	r.result.Profile.Ignored = ignored
 	var problems []error
 	for _, s := range ignored {
@@ -144,6 +153,7 @@ func (r *run) verifySettings(written map[string]string, nodes []results.Node) er
 				i18n.Errorf("%w: %s uses %s=%q instead of %q", errNotEffective, s.Node, s.Key, s.Effective, s.Requested))
 		}
 	}
+
 	if external && len(problems) > 0 {
 		problems = append(problems, advice.Err())
 	}
@@ -178,6 +188,7 @@ func ignoredSettings(n results.Node, requested map[string]string) (ignored []res
 			})
 		}
 	}
+
 	return ignored
 }
 
@@ -213,7 +224,9 @@ func (r *run) recordedSettings(written map[string]string, nodes []results.Node) 
 		if n.Role != profiles.RoleBroker || slices.Contains(brokers, name) {
 			continue
 		}
+
 		brokers = append(brokers, name)
+
 		for _, key := range keys {
 			_, set := all[name+"."+key]
 			if value, ok := n.Settings[key]; ok && (set || r.Profile.Kind == profiles.External) {
@@ -221,13 +234,17 @@ func (r *run) recordedSettings(written map[string]string, nodes []results.Node) 
 			}
 		}
 	}
+
 	slices.Sort(brokers)
 	all = foldCommonSettings(all, brokers)
 	recordProducerDefaults(all, r.Profile)
+
 	for key, value := range r.Profile.Client {
 		all["client."+key] = value
 	}
+
 	recordAccess(all, &r.Profile.Access)
+
 	// so that runs with and without the proxy count as runs on different targets
 	if r.Profile.UsesProxy() && r.Profile.Kind == profiles.External {
 		all["throughProxy"] = "true"
@@ -267,12 +284,14 @@ func (r *run) timingSettings() (map[string]string, error) {
 			all[key] = brokers[0][key]
 		}
 	}
+
 	if all[delayTable] == "" {
 		if r.protocol() == profiles.Remoting {
 			return all, nil
 		}
 		delete(all, delayTable) // the driver converts delay levels into delivery times with the default table
 	}
+
 	levels := len(payload.DelayLevels(all[delayTable])) - 1
 	for _, p := range r.Plan.Producers {
 		if p.Delay.Level > levels {
@@ -280,6 +299,7 @@ func (r *run) timingSettings() (map[string]string, error) {
 				p.Delay.Level, levels)
 		}
 	}
+
 	return all, nil
 }
 
@@ -296,6 +316,7 @@ func foldCommonSettings(all map[string]string, brokers []string) map[string]stri
 	if len(brokers) == 0 {
 		return out
 	}
+
 	for name, value := range all {
 		key, first := strings.CutPrefix(name, brokers[0]+".")
 		differs := func(broker string) bool {
@@ -305,11 +326,14 @@ func foldCommonSettings(all map[string]string, brokers []string) map[string]stri
 		if !first || slices.Contains(locationSettings, key) || slices.ContainsFunc(brokers, differs) {
 			continue
 		}
+
 		out[key] = value
+
 		for _, broker := range brokers {
 			delete(out, broker+"."+key)
 		}
 	}
+
 	return out
 }
 
@@ -340,6 +364,7 @@ func parseOverrides(all []string, external bool) (overrides, error) {
 			out.workload = append(out.workload, s)
 		}
 	}
+
 	return out, nil
 }
 
@@ -356,6 +381,7 @@ func (s overrides) runnableProfile(name string) (*profiles.Profile, error) {
 		return nil, i18n.Errorf("profile %s needs the address of a name server or a proxy: "+
 			"add --namesrv HOST:PORT or --endpoint HOST:PORT", p.Name)
 	}
+
 	return p, nil
 }
 
@@ -365,10 +391,12 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for key, value := range s.broker {
 		if err := p.CheckOverride(key); err != nil {
 			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", "broker."+key), err)
 		}
+
 		if form := timingForms[key]; form != nil && p.Kind == profiles.External && !p.IsPeer() {
 			if !form.MatchString(value) {
 				return nil, i18n.Errorf("--set broker.%s: %q is not valid; copy the value from the brokers' configuration", key, value)
@@ -377,24 +405,29 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 			delete(s.broker, key)
 		}
 	}
+
 	if user, set := s.target["accessKey"]; set && p.Access.AccessKey != "" && user != p.Access.AccessKey {
 		p.Access.SecretKey = "" // the secret key belongs to the profile's user
 	}
+
 	for key, value := range s.target {
 		if err := p.Set(key, value); err != nil {
 			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", key), err)
 		}
 	}
+
 	if p.Kind == profiles.External && len(s.broker) > 0 {
 		return nil, i18n.Errorf("the broker settings of an external cluster cannot be changed: omit --set broker.…")
 	}
 	if err := p.CheckPeer(); err != nil {
 		return nil, i18n.Errorf("profile %s: %w", p.Name, err)
 	}
+
 	if p.Durability != "" {
 		if err := s.applyDurability(p); err != nil {
 			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", "durability="+string(p.Durability)), err)
 		}
 	}
+
 	return p, nil
 }

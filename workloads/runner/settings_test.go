@@ -14,6 +14,7 @@ import (
 
 func TestFoldCommonSettings(t *testing.T) {
 	t.Parallel()
+
 	got := foldCommonSettings(map[string]string{
 		"a.flushDiskType": "SYNC_FLUSH", "b.flushDiskType": "SYNC_FLUSH", "a.brokerRole": "SYNC_MASTER", "b.brokerRole": "ASYNC_MASTER",
 		"a.listenPort": "1", "b.listenPort": "1", "a.heap": "2g", "n.heap": "1g", "java.machine": "17",
@@ -30,6 +31,7 @@ func TestFoldCommonSettings(t *testing.T) {
 // A setting that a running node has overridden ends the run, unless it follows from the node's role.
 func TestVerifySettings(t *testing.T) {
 	t.Parallel()
+
 	a := &run{Job: &Job{Profile: &profiles.Profile{Kind: profiles.Java}, Plan: new(workloads.Plan)}, result: new(results.Run)}
 	written := map[string]string{
 		"b.brokerRole": "SLAVE", "b.traceOn": "TRUE", "b.ratio": "1", "b.configStorePath": "/a", "b.timerPrecisionMs": "300",
@@ -53,12 +55,14 @@ func TestVerifySettings(t *testing.T) {
 
 func TestParseOverrides(t *testing.T) {
 	t.Parallel()
+
 	got, err := parseOverrides([]string{
 		"phases.rush.duration=1s", "broker.flushDiskType=SYNC_FLUSH", "namesrv=h:1", "java.heap=1g", "maxProcs=2", "seed", "cluster=c",
 	}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := overrides{
 		workload: []string{"phases.rush.duration=1s", "seed", "cluster=c"}, // the workload parser reports the second
 		broker:   map[string]string{"flushDiskType": "SYNC_FLUSH"},
@@ -71,11 +75,13 @@ func TestParseOverrides(t *testing.T) {
 	if got, err := parseOverrides([]string{"cluster=c"}, true); err != nil || got.target["cluster"] != "c" || got.workload != nil {
 		t.Errorf("the cluster of an external target: %+v, %v", got, err)
 	}
+
 	for _, bad := range []string{"broker.flushDiskType", "namesrv="} {
 		if _, err := parseOverrides([]string{bad}, true); err == nil {
 			t.Errorf("%q was accepted", bad)
 		}
 	}
+
 	for _, bad := range []string{"namesrvAddr", "a b"} {
 		if _, err := (overrides{broker: map[string]string{bad: "1"}}).loadProfile("go-single"); err == nil {
 			t.Errorf("the broker setting %q was accepted", bad)
@@ -85,6 +91,7 @@ func TestParseOverrides(t *testing.T) {
 
 func TestProfileSets(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct {
 		profile, key, value string
 		want                string // in the error; none when empty
@@ -129,11 +136,13 @@ func TestProfileSets(t *testing.T) {
 // A key of a profile that is not classified as the target's would be passed to the workload instead.
 func TestKeysOfProfilesReachTheTarget(t *testing.T) {
 	t.Parallel()
+
 	for _, name := range []string{profiles.ExternalName, "java-single", "go-proxy"} {
 		starts := profiles.SetCompletions(name)
 		if len(starts) == 0 {
 			t.Errorf("%s has no keys", name)
 		}
+
 		for _, start := range starts {
 			if sets, err := parseOverrides([]string{start + "x=1"}, name == profiles.ExternalName); err != nil || len(sets.workload) > 0 {
 				t.Errorf("%s: --set %s is not a key of the target: %v", name, start, err)
@@ -145,12 +154,14 @@ func TestKeysOfProfilesReachTheTarget(t *testing.T) {
 // The record of a run tells apart what changed the workload, what changed the target, and what only locates it.
 func TestRecordClassifiesSets(t *testing.T) {
 	t.Parallel()
+
 	j, err := Prepare(Options{
 		Workload: "smoke", Profile: "external", Driver: "wire", Set: []string{"namesrv=h:1", "cluster=c", "tls=true", "scale=2"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for kind, want := range map[profiles.Kind]string{profiles.External: "scale=2", profiles.Go: "cluster=c scale=2"} {
 		j.Profile.Kind = kind
 		run := j.Describe()

@@ -43,10 +43,12 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 	if fleet == nil {
 		return r.runEngine(ctx, cluster, cfg)
 	}
+
 	job, err := r.pack(cfg.Plan)
 	if err != nil {
 		return nil, err
 	}
+
 	job.Profile.AdminAccess = profiles.Access{} // generators send no admin requests
 	a := assignment{
 		Job:        job,
@@ -57,6 +59,7 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 		Broker:     cfg.Broker,
 	}
 	defer r.endGenerators()
+
 	if err := load.CallAll(fleet.generators, func(i int, conn *rpc.Conn) error {
 		logMethod.Handle(conn, func(_ context.Context, line string) (rpc.None, error) {
 			_, err := r.logFile.Write([]byte(line))
@@ -69,6 +72,7 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 	}); err != nil {
 		return nil, err
 	}
+
 	cfg.Generators = fleet.generators
 	return r.runEngine(ctx, cluster, cfg)
 }
@@ -84,9 +88,11 @@ func (r *run) runEngine(ctx context.Context, cluster profiles.Cluster, cfg load.
 				r.observer.Note(text)
 			},
 		}
+
 		cfg.Measuring = func(measuring context.Context) { p.start(measuring, r.Job) }
 		defer p.recording.Wait()
 	}
+
 	return load.Measure(ctx, cfg)
 }
 

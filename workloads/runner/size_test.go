@@ -13,10 +13,12 @@ import (
 // Sends above a broker's maxMessageSize or above a frame are refused before the load.
 func TestOversizedSends(t *testing.T) {
 	t.Parallel()
+
 	p, err := profiles.Load(profiles.DefaultName)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	nodes := []results.Node{{Name: "broker-a", Role: profiles.RoleBroker, Settings: map[string]string{"maxMessageSize": "4194304"}}}
 	for producer, want := range map[string]string{
 		"size: 4MiB": "", "size: {median: 1KiB}": "", "size: 20MiB, content: zero, compression: zstd": "",

@@ -18,8 +18,10 @@ import (
 
 func TestPeerAtWrongPort(t *testing.T) {
 	t.Parallel()
+
 	server := httptest.NewServer(nil)
 	defer server.Close()
+
 	address := server.Listener.Addr().String()
 	job, err := Prepare(Options{
 		Workload: "quick", Profile: "artemis-external", Set: []string{"endpoint=" + address}, Out: t.TempDir(),
@@ -45,9 +47,11 @@ func TestRemoteCredentialsAndDriver(t *testing.T) {
 	if rec != nil || !errors.Is(err, ErrUsage) || !strings.HasSuffix(err.Error(), "logs are in "+o.Out) {
 		t.Errorf("without the secret: %v", err)
 	}
+
 	for name, value := range rig.Secrets() {
 		t.Setenv(name, value)
 	}
+
 	if rec, err = job.WithOut(t.TempDir()).Run(t.Context(), nil); err != nil {
 		t.Fatal(err)
 	}
@@ -58,6 +62,7 @@ func TestRemoteCredentialsAndDriver(t *testing.T) {
 
 func TestLibrarySettings(t *testing.T) {
 	t.Parallel()
+
 	o := Options{NodeSchema: cli.Schema{}}
 	all := slices.DeleteFunc(profiles.Library(), (*profiles.Profile).HasJavaNodes)
 	for _, entry := range workloads.Library() {

@@ -68,6 +68,7 @@ func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, 
 	if err != nil {
 		return load.Effect{}, err
 	}
+
 	over := func(ctx context.Context) error {
 		undoCtx := ctx
 		if c.external { // the node must be restored even if ctx ends, so that the run can delete its topics
@@ -76,6 +77,7 @@ func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, 
 		if f.For == 0 { // a fault without a duration is undone at once
 			return effect.Undo(undoCtx)
 		}
+
 		err := effect.Wait(ctx)
 		if stopped := faults.Start.Ends(f.Action); ctx.Err() != nil && (c.external || !stopped) {
 			_ = effect.Undo(undoCtx) // messages in flight can be drained only from a running broker
@@ -83,8 +85,10 @@ func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, 
 		if errors.Is(err, context.Canceled) {
 			return i18n.Errorf("the run ended before %s was back", f.Target)
 		}
+
 		return err
 	}
+
 	return load.Effect{
 		At:          effect.At,
 		Uncertainty: effect.Uncertainty,
@@ -125,11 +129,13 @@ func (h *SharedTarget) acquire(ctx context.Context, r *run, opt profiles.Options
 	if h.running != nil && h.config == with && h.allNodesRunning() {
 		return borrowedCluster{h.running}, nil
 	}
+
 	h.Close(r.Options.Abort)
 	up, err := r.startTarget(ctx, opt)
 	if err != nil {
 		return nil, err
 	}
+
 	h.running = up
 	h.config = with
 	h.owner = r.owner
@@ -191,6 +197,7 @@ func (d *exitWatcher) firstExit(grace time.Duration) *profiles.Exit {
 		return &exit
 	default:
 	}
+
 	select {
 	case exit := <-d.seen:
 		return &exit
@@ -211,24 +218,30 @@ const slaveTimeout = 2 * time.Second
 func (r *run) describeNodes(ctx context.Context, cluster profiles.Cluster) []results.Node {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	client := wire.NewInspector(r.adminAccess)
 	defer client.Close()
+
 	var nodes []results.Node
 	for _, n := range cluster.Nodes() {
 		nodes = append(nodes, results.Node{Name: n.Name, Role: n.Role, Address: n.Address, Version: n.Version, Command: n.Command})
 	}
+
 	if !r.Profile.System.ReportsSettings() {
 		return nodes
 	}
 	if r.Profile.Kind == profiles.External {
 		nodes = append(nodes, newNodes(nodes, brokerNodes(r.listBrokers(ctx, client, cluster)))...)
 	}
+
 	r.queryNodes(ctx, client, nodes)
+
 	if r.Profile.Kind == profiles.External {
 		found := newNodes(nodes, controllersOf(nodes))
 		r.queryNodes(ctx, client, found)
 		nodes = append(nodes, found...)
 	}
+
 	return nodes
 }
 
@@ -238,6 +251,7 @@ func (r *run) nodeStates(cluster profiles.Cluster) func(context.Context) []resul
 	if r.Profile.ClientOnly() || (!r.Profile.System.HasNameServers() && r.Profile.Kind == profiles.External) {
 		return nil
 	}
+
 	described := r.result.Nodes
 	return func(ctx context.Context) (all []results.NodeState) {
 		roles, err := cluster.Roles(ctx) // with an error, some roles stay unknown
@@ -247,14 +261,17 @@ func (r *run) nodeStates(cluster profiles.Cluster) func(context.Context) []resul
 			if i := slices.IndexFunc(running, func(n profiles.Node) bool { return n.Name == d.Name }); i >= 0 {
 				n = running[i]
 			}
+
 			s := results.NodeState{Name: d.Name, Type: d.Role, Role: roles.Of(n).Name}
 			if n.Kind != profiles.External {
 				s.Up = new(n.PID != 0)
 			} else if err == nil && n.Role == profiles.RoleBroker {
 				s.Up = new(s.Role != "")
 			}
+
 			all = append(all, s)
 		}
+
 		return all
 	}
 }
@@ -276,8 +293,10 @@ func (r *run) queryNodes(ctx context.Context, client *wire.Inspector, nodes []re
 		if r.Profile.Kind == profiles.External && strings.Contains(n.Name, "/") {
 			timeout = slaveTimeout
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
+
 		if r.Profile.Kind == profiles.External && (n.Role == profiles.RoleBroker || n.Role == profiles.RoleNameServer) {
 			all.Go(func() {
 				var err error
@@ -286,6 +305,7 @@ func (r *run) queryNodes(ctx context.Context, client *wire.Inspector, nodes []re
 				}
 			})
 		}
+
 		if !r.Profile.ClientOnly() && n.Role != profiles.RoleProxy { // a proxy has no request that returns its settings
 			all.Go(func() {
 				var err error
@@ -295,6 +315,7 @@ func (r *run) queryNodes(ctx context.Context, client *wire.Inspector, nodes []re
 			})
 		}
 	}
+
 	all.Wait()
 }
 
@@ -311,6 +332,7 @@ func brokerNodes(brokers map[string]map[int64]string) (all []results.Node) {
 			all = append(all, n)
 		}
 	}
+
 	return all
 }
 
@@ -320,6 +342,7 @@ func controllersOf(brokers []results.Node) (all []results.Node) {
 		if b.Role != profiles.RoleBroker || b.Settings["enableControllerMode"] != "true" {
 			continue
 		}
+
 		for address := range strings.SplitSeq(b.Settings["controllerAddr"], ";") {
 			known := slices.ContainsFunc(all, func(n results.Node) bool { return n.Address == address })
 			if address != "" && !known {
@@ -327,6 +350,7 @@ func controllersOf(brokers []results.Node) (all []results.Node) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -343,6 +367,7 @@ func mergeNodeSettings(watched, reported []results.Node) []results.Node {
 		watched[i].Command = cmp.Or(watched[i].Command, t.Command)
 		watched[i].Version = cmp.Or(watched[i].Version, t.Version)
 	}
+
 	return watched
 }
 
@@ -362,10 +387,13 @@ func (r *run) inspect(ctx context.Context, cluster profiles.Cluster) {
 		r.Options.Inspect(BrokerState{Masters: 1, Replicas: len(cluster.Nodes()), LogBytes: -1})
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	client := wire.NewInspector(r.adminAccess)
 	defer client.Close()
+
 	brokers := r.listBrokers(ctx, client, cluster)
 	state := BrokerState{Masters: len(brokers)}
 	known := len(brokers) > 0
@@ -378,8 +406,10 @@ func (r *run) inspect(ctx context.Context, cluster profiles.Cluster) {
 			known = err == nil
 		}
 	}
+
 	if !known {
 		state.LogBytes = -1
 	}
+
 	r.Options.Inspect(state)
 }

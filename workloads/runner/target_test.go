@@ -23,18 +23,22 @@ import (
 // An interrupted run waits for an external node to come back, because its topics are there.
 func TestInterruptedFault(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	here := l.Addr().String()
 	var away atomic.Int32 // responses of the name server that lack the broker
+
 	p := &profiles.Profile{Name: "staging", Kind: profiles.External, NameServers: []string{here}, Nodes: []profiles.NodeSpec{{
 		Name: "one", Role: profiles.RoleBroker, Address: here, Commands: map[faults.Action]string{
 			faults.Kill: "true", faults.Start: "true",
 		},
 	}}}
+
 	cluster, err := p.Start(t.Context(), profiles.Options{Admin: fakeNameServer(func() []byte {
 		if away.Add(-1) >= 0 {
 			return []byte(`{}`)
@@ -45,12 +49,14 @@ func TestInterruptedFault(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cluster.Stop(t.Context()) //nolint:errcheck // it has nothing to undo
+
 	for _, lasts := range []time.Duration{0, time.Hour} {
 		away.Store(3)
 		effect, err := faultInjector{cluster, true}.Fault(t.Context(), faults.Fault{Action: faults.Kill, Target: "one", For: lasts})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		interrupted, cancel := context.WithCancel(t.Context())
 		cancel()
 		_ = effect.Over(interrupted)
@@ -80,6 +86,7 @@ func (c fakeCluster) Exits() <-chan profiles.Exit { return c.exits }
 
 func TestExitWatcher(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		c := fakeCluster{exits: make(chan profiles.Exit, 1)}
@@ -87,11 +94,13 @@ func TestExitWatcher(t *testing.T) {
 		if got := d.firstExit(exitGrace); got != nil {
 			t.Errorf("a death before any: %+v", got)
 		}
+
 		c.exits <- profiles.Exit{Node: profiles.Node{Name: "broker-a", Log: "b.log"}, Err: errors.New("killed")}
 		exit := d.firstExit(exitGrace)
 		if exit == nil || (<-d.forward).Node.Name != "broker-a" {
 			t.Fatal("the death was not passed on")
 		}
+
 		err := loadStartError(errors.New("connection refused"), exit)
 		if want := "broker-a died before the load began (killed): its log is b.log"; err.Error() != want {
 			t.Errorf("got %q, want %q", err, want)
@@ -99,6 +108,7 @@ func TestExitWatcher(t *testing.T) {
 		if err := loadStartError(errors.New("x"), nil); err.Error() != "the load could not be started: x" {
 			t.Error(err)
 		}
+
 		cancel()
 		watchNodes(t.Context(), fakeCluster{exits: closedExits()}) // ends, or synctest.Test would say so
 	})
@@ -121,6 +131,7 @@ func (f fakeNameServer) Invoke(context.Context, string, *protocol.Command) (*pro
 // brokers.
 func TestDescribeNodes(t *testing.T) {
 	t.Parallel()
+
 	target, err := refbroker.Start(t.Context(), refbroker.Config{
 		Slaves: 1, Controllers: 1, Broker: map[string]string{"flushDiskType": "SYNC_FLUSH", "messageDelayLevel": "1s 2s 3s"},
 	})
@@ -128,11 +139,13 @@ func TestDescribeNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = target.Stop() }()
+
 	p := &profiles.Profile{Name: "external", Kind: profiles.External, NameServers: []string{target.NameServer()}}
 	cluster, err := p.Start(t.Context(), profiles.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	a := &run{Job: &Job{Profile: p}, log: slog.New(slog.NewTextHandler(io.Discard, nil))}
 	nodes := a.describeNodes(t.Context(), cluster)
 	has := map[string]string{
@@ -145,6 +158,7 @@ func TestDescribeNodes(t *testing.T) {
 			t.Errorf("%s %s did not tell %s: %v", n.Role, n.Name, has[n.Role], n.Settings)
 		}
 	}
+
 	if len(seen) != 3 || seen[profiles.RoleBroker] != 2 || seen[profiles.RoleController] != 1 {
 		t.Errorf("asked %v", seen)
 	}
@@ -154,6 +168,7 @@ func TestDescribeNodes(t *testing.T) {
 	if got := brokerSettings(nodes)[0]["messageDelayLevel"]; got != "1s 2s 3s" {
 		t.Errorf("the load is told of the delays %q", got)
 	}
+
 	all := mergeNodeSettings([]results.Node{{Name: "broker-a", CPUSeconds: 3}}, nodes)
 	if len(all) != len(nodes) || all[0].CPUSeconds != 3 || all[0].Settings["flushDiskType"] != "SYNC_FLUSH" {
 		t.Errorf("what was used and what was said do not meet: %+v", all[0])

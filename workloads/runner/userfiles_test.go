@@ -15,18 +15,22 @@ import (
 // prepareWithFiles prepares a run on a profile with the given keys besides name and kind, next to other files.
 func prepareWithFiles(t *testing.T, profile string, files map[string]string, set ...string) (*Job, error) {
 	t.Helper()
+
 	dir := t.TempDir()
 	files["mine.yaml"] = "name: mine\n" + profile
+
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	return Prepare(Options{Workload: "smoke.yaml", Profile: filepath.Join(dir, "mine.yaml"), NodeSchema: cli.Schema{}, Set: set})
 }
 
 func TestOwnConfigurationFiles(t *testing.T) {
 	t.Parallel()
+
 	j, err := prepareWithFiles(t, `kind: go
 settings: {flushDiskType: SYNC_FLUSH, brokerRole: SYNC_MASTER}
 nodes: [{name: n, role: namesrv}, {name: m, role: broker, conf: m.conf, settings: {deleteWhen: "05"}}, {name: s, role: broker, conf: s.conf}]`,
@@ -40,6 +44,7 @@ nodes: [{name: n, role: namesrv}, {name: m, role: broker, conf: m.conf, settings
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	master := j.Profile.Nodes[1]
 	slave := j.Profile.Nodes[2]
 	if m := master.Settings; master.Group() != "east" || m["deleteWhen"] != "05" || m["fileReservedTime"] != "120" ||
@@ -49,6 +54,7 @@ nodes: [{name: n, role: namesrv}, {name: m, role: broker, conf: m.conf, settings
 	if len(slave.Settings) != 3 || slave.Settings["brokerRole"] != "SLAVE" {
 		t.Errorf("slave: %v", slave.Settings)
 	}
+
 	for _, want := range []string{
 		"m.conf are not used: listenPort, storePathCommitLog, abortFile", "s.conf are not used: haMasterAddress, namesrvAddr",
 		"m.conf:9: refbroker has no broker setting mapedFileSizeCommitLog; did you mean mappedFileSizeCommitLog?",
@@ -61,11 +67,13 @@ nodes: [{name: n, role: namesrv}, {name: m, role: broker, conf: m.conf, settings
 
 func TestErrorsInOwnFiles(t *testing.T) {
 	t.Parallel()
+
 	const (
 		nodes  = "nodes: [{name: n, role: namesrv}, {name: b, role: broker, conf: b.conf}]\n"
 		inGo   = "kind: go\n" + nodes
 		inJava = "kind: java\njava: {version: 5.3.3, heap: 1g}\n" + nodes
 	)
+
 	for _, tt := range []struct{ profile, conf, acl, want string }{
 		{strings.Replace(inGo, "b.conf", "c.conf", 1), "", "", "c.conf: no such file or directory; a path is relative to the profile"},
 		{strings.Replace(inGo, "b.conf", ".", 1), "", "", "is not a configuration file"},

@@ -28,6 +28,7 @@ func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
 	if err != nil {
 		return nil, UsageError(err)
 	}
+
 	for _, profile := range m.Profiles {
 		forOthers := func(set string) bool { return isForOthers(set, profile, m.Profiles) }
 		common := slices.DeleteFunc(slices.Clone(base.Set), forOthers)
@@ -37,6 +38,7 @@ func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
 				if err := checkDriver(driver); err != nil || profile == "" { // an empty list element does not mean the default
 					return nil, cmp.Or(err, usagef("--profile lists an empty name"))
 				}
+
 				o := base
 				o.Profile = profile
 				o.Driver = driver
@@ -45,10 +47,12 @@ func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
 				if err != nil {
 					return nil, explainUnknown(vary, err)
 				}
+
 				jobs = append(jobs, j.WithOut(variantDir(profile, j.Options.Driver, sets)))
 			}
 		}
 	}
+
 	return jobs, checkDistinct(jobs)
 }
 
@@ -69,6 +73,7 @@ func variantDir(profile, driver string, sets []string) string {
 	for _, set := range RedactSets(sets) {
 		parts = append(parts, strings.TrimPrefix(set, "broker."))
 	}
+
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || strings.ContainsRune(`/\:*?"<>| `, r) {
 			return '_'
@@ -92,9 +97,11 @@ func checkDistinct(jobs []*Job) error {
 		case byDir[o.Out]:
 			return usagef("two variants would be saved in one directory, %s: rename one of the files", o.Out)
 		}
+
 		byName[name] = o.Profile
 		byDir[o.Out] = true
 	}
+
 	return nil
 }
 
@@ -123,6 +130,7 @@ func combinations(all []axis) [][]string {
 		}
 		out = next
 	}
+
 	return out
 }
 
@@ -135,11 +143,13 @@ func parseAxes(workload string, set, vary []string) ([]axis, error) {
 		if !found || key == "" || len(values) < 2 || slices.Contains(values, "") {
 			return nil, i18n.Errorf("--vary %s: want KEY=VALUE,VALUE, for example flushDiskType=ASYNC_FLUSH,SYNC_FLUSH", key)
 		}
+
 		for i, v := range values {
 			if slices.Contains(values[:i], v) {
 				return nil, i18n.Errorf("--vary %s: %s is listed twice", key, secret.ConcealValue(key, v))
 			}
 		}
+
 		next, err := newAxis(workload, set, key, values)
 		if err != nil {
 			return nil, err
@@ -147,12 +157,15 @@ func parseAxes(workload string, set, vary []string) ([]axis, error) {
 		if slices.ContainsFunc(all, func(a axis) bool { return a.key == next.key }) {
 			return nil, i18n.Errorf("--vary %s is given twice: put all its values into one", next.key)
 		}
+
 		variants *= len(values)
 		if variants > maxVariants {
 			return nil, i18n.Errorf("--vary gives more than %d combinations: vary fewer values at once", maxVariants)
 		}
+
 		all = append(all, next)
 	}
+
 	return all, nil
 }
 
@@ -179,6 +192,7 @@ func splitValues(list string) []string {
 			from = i + 1
 		}
 	}
+
 	return append(out, strings.TrimSpace(list[from:]))
 }
 
@@ -192,6 +206,7 @@ func newAxis(workload string, set []string, key string, values []string) (axis, 
 	if len(own.workload) == 0 {
 		return axis{key: key, values: values}, nil
 	}
+
 	fixed, err := parseOverrides(set, true)
 	if err != nil {
 		return axis{}, err
@@ -199,10 +214,12 @@ func newAxis(workload string, set []string, key string, values []string) (axis, 
 	if _, err := workloads.Load(workload, workloads.Options{Set: fixed.workload, CheckSQL: checkSQL}); err != nil {
 		return axis{}, err
 	}
+
 	_, unknown := workloads.Load(workload, workloads.Options{Set: append(fixed.workload, own.workload...), CheckSQL: checkSQL})
 	if unknown == nil || strings.Contains(key, ".") || !strings.Contains(unknown.Error(), "unknown key") {
 		return axis{key: key, values: values}, unknown
 	}
+
 	a, err := newAxis(workload, set, "broker."+key, values)
 	a.notInWorkload = unknown
 	return a, err
@@ -215,10 +232,12 @@ func explainUnknown(all []axis, err error) error {
 	if !errors.As(err, &setting) || !setting.Unknown || setting.Similar != "" {
 		return err
 	}
+
 	for _, a := range all {
 		if a.key == "broker."+setting.Key && a.notInWorkload != nil {
 			return UsageError(i18n.Errorf("%w\nThe workload does not have it either: %w", err, a.notInWorkload))
 		}
 	}
+
 	return err
 }

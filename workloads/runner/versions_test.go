@@ -27,6 +27,7 @@ func withoutJars(t *testing.T) {
 
 func TestStartedVersionLacksFeature(t *testing.T) {
 	withoutJars(t)
+
 	for _, tt := range []struct{ workload, profile, set, want string }{
 		{"delay.yaml", "java4-master-slave", "java.heap=1g",
 			"4.9.7 has no timer messages; use version 5.0.0 or later, or use a delay level"},
@@ -51,17 +52,20 @@ func TestStartedVersionLacksFeature(t *testing.T) {
 // rejectingNode returns the address of a node that denies one request, in a response with a version number.
 func rejectingNode(t *testing.T, version int32) string {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() })
+
 	go func() {
 		conn, err := l.Accept()
 		if err != nil {
 			return
 		}
 		defer conn.Close()
+
 		var size uint32
 		var request protocol.Command
 		_ = binary.Read(conn, binary.BigEndian, &size)
@@ -77,15 +81,18 @@ func rejectingNode(t *testing.T, version int32) string {
 
 func TestExternalVersions(t *testing.T) {
 	t.Parallel()
+
 	j, err := Prepare(Options{
 		Workload: "pop.yaml", Profile: "external", Driver: "wire", Set: []string{"namesrv=127.0.0.1:1", "provision=false"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := &run{Job: j, log: slog.New(slog.DiscardHandler)}
 	client := wire.NewInspector(j.access)
 	defer client.Close()
+
 	for number, want := range map[int32]string{
 		0: "", 407: "4.9.7", 477: "5.3.2", 513: "5.5.0", 532: "5.6.0-SNAPSHOT", 615: "6.0.1",
 	} {
@@ -101,19 +108,23 @@ func TestExternalVersions(t *testing.T) {
 func TestJavaSettingsInComparison(t *testing.T) {
 	withoutJars(t)
 	base := Options{Workload: "smoke.yaml", Set: []string{"java.heap=512m"}, NodeSchema: cli.Schema{}}
+
 	m := Matrix{
 		Profiles: []string{"go-single", "java-single", "mixed-controller"}, Drivers: []string{"wire"}, Vary: []string{
 			"java.version=5.3.3,5.5.0",
 		},
 	}
+
 	jobs, err := m.Prepare(base)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got []string
 	for _, j := range jobs {
 		got = append(got, strings.Join(append([]string{j.Profile.Name}, j.Options.Set...), " "))
 	}
+
 	want := []string{
 		"go-single", "java-single java.heap=512m java.version=5.3.3", "java-single java.heap=512m java.version=5.5.0",
 		"mixed-controller java.version=5.3.3", "mixed-controller java.version=5.5.0",
@@ -121,6 +132,7 @@ func TestJavaSettingsInComparison(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("variants %q", got)
 	}
+
 	m.Profiles = []string{"go-single", "go-controller"}
 	m.Vary = nil
 	if _, err := m.Prepare(base); !errors.Is(err, ErrUsage) ||

@@ -49,16 +49,19 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 	if !r.WarmsUp() {
 		return nil
 	}
+
 	client, admin, err := r.newClients(cluster)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = admin.Close() }()
 	defer func() { _ = client.Close() }()
+
 	r.observer.Note(i18n.Sprintf("Warming up the Java nodes until their JIT compilers are idle …"))
 	if !measuresJIT {
 		r.observer.Note(i18n.Sprintf("Measuring JIT activity needs Linux, so the warm-up takes a fixed %s.", fixedWarmUp.String()))
 	}
+
 	began := time.Now()
 	idle := true
 	for i, plan := range r.Plan.WarmUp(maxWarmUp) {
@@ -74,6 +77,7 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 			Namespace:  r.Profile.Namespace,
 			Proxied:    r.Profile.UsesProxy(),
 		}
+
 		warm, err := r.loadUntilJITIdle(ctx, cfg, cluster)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -81,17 +85,21 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 		if exit := exits.firstExit(exitGrace); err != nil || exit != nil {
 			return loadStartError(err, exit)
 		}
+
 		idle = idle && warm
 	}
+
 	took := time.Since(began).Round(time.Second)
 	awaitRest(ctx, func() map[string]time.Duration { return javaCPUTimes(cluster.Nodes()) })
 	syscall.Sync() //nolint:errcheck // so that the run does not pay for the warm-up's dirty pages; only macOS returns an error
 	r.result.Profile.Settings["java.warmUp"] = fmt.Sprintf("%s of load before the run", took)
+
 	if !idle {
 		r.warn(i18n.Coded("java.notWarm",
 			"after %s of load the JIT compilers of the Java nodes were still busy, so the nodes may get faster", took))
 		return nil
 	}
+
 	r.observer.Note(i18n.Sprintf("The nodes are warm after %s.", took))
 	return nil
 }
@@ -100,11 +108,13 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 func (r *run) loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster profiles.Cluster) (idle bool, err error) {
 	warming, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	watch := func() {
 		if AwaitWarm(warming, cluster) {
 			cancel(errWarm)
 		}
 	}
+
 	var loaded sync.Once // watch only once the load runs, because the compilers are also idle before the load
 	cfg.Progress = func(results.Snapshot) { loaded.Do(func() { go watch() }) }
 	_, err = r.generate(warming, cluster, cfg)
@@ -128,14 +138,17 @@ func awaitJITIdle(ctx context.Context, spent func() time.Duration, every time.Du
 		if !driver.Sleep(ctx, every) {
 			return false
 		}
+
 		now := spent()
 		if now-before <= time.Duration(jitIdleShare*float64(every)) {
 			consecutive++
 		} else {
 			consecutive = 0
 		}
+
 		before = now
 	}
+
 	return true
 }
 
@@ -146,10 +159,12 @@ func compileTime(nodes []profiles.Node) (total time.Duration) {
 		if n.Kind != profiles.Java || n.PID == 0 {
 			continue
 		}
+
 		threads, err := procfs.AllThreads(n.PID)
 		if err != nil { // the process has just exited
 			continue
 		}
+
 		for _, t := range threads {
 			stat, err := t.Stat()
 			if err != nil || (!strings.HasPrefix(stat.Comm, "C1 Compiler") && !strings.HasPrefix(stat.Comm, "C2 Compiler")) {
@@ -161,6 +176,7 @@ func compileTime(nodes []profiles.Node) (total time.Duration) {
 			}
 		}
 	}
+
 	return total
 }
 
@@ -169,6 +185,7 @@ func compileTime(nodes []profiles.Node) (total time.Duration) {
 func awaitRest(ctx context.Context, used func() map[string]time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, maxRestWait)
 	defer cancel()
+
 	for before, busy := used(), true; busy && driver.Sleep(ctx, restSampleInterval); {
 		now := used()
 		busy = false
@@ -192,5 +209,6 @@ func javaCPUTimes(nodes []profiles.Node) map[string]time.Duration {
 			}
 		}
 	}
+
 	return times
 }

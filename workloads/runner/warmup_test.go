@@ -10,6 +10,7 @@ import (
 // Nodes are warm once their compilers were idle in two consecutive samples.
 func TestAwaitJITIdle(t *testing.T) {
 	t.Parallel()
+
 	const every = time.Millisecond
 	busy, calm := every, every/20
 	looks := []time.Duration{busy, busy, calm, busy, calm, calm, busy}
@@ -24,6 +25,7 @@ func TestAwaitJITIdle(t *testing.T) {
 	if !awaitJITIdle(t.Context(), spent, every) || at != 6 {
 		t.Errorf("at rest after %d looks, want 6", at)
 	}
+
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	if awaitJITIdle(ended, func() time.Duration { return 0 }, time.Hour) {
@@ -34,6 +36,7 @@ func TestAwaitJITIdle(t *testing.T) {
 // The wait after a warm-up ends with the work of the busiest node, and has a limit.
 func TestAwaitRest(t *testing.T) {
 	t.Parallel()
+
 	for busyFor, want := range map[time.Duration]time.Duration{
 		0: time.Second, 12 * time.Second: 13 * time.Second, time.Hour: maxRestWait,
 	} {

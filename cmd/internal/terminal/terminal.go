@@ -47,6 +47,7 @@ func Unwrap(w io.Writer) io.Writer {
 func (w *Writer) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	rest := append(w.pending, p...)
 	tag := []byte(ControlTag)
 	out := make([]byte, 0, len(rest))
@@ -64,8 +65,10 @@ func (w *Writer) Write(p []byte) (int, error) {
 		default:
 			out = fmt.Appendf(out, `\u%04x`, r)
 		}
+
 		rest = next
 	}
+
 	w.pending = bytes.Clone(rest)
 	if _, err := w.w.Write(out); err != nil {
 		return 0, err

@@ -9,6 +9,7 @@ import (
 // TestWriterEscapes also splits each text into writes of every size.
 func TestWriterEscapes(t *testing.T) {
 	t.Parallel()
+
 	for text, want := range map[string]string{
 		"a\tb 消息 µs \ufffd\r\n":    "a\tb 消息 µs \ufffd\r\n",
 		"\x1b]0;title\a\x1b[31m\n": `\u001b]0;title\u0007\u001b[31m` + "\n",
@@ -24,6 +25,7 @@ func TestWriterEscapes(t *testing.T) {
 					t.Fatalf("wrote %d of %d bytes: %v", n, len(part), err)
 				}
 			}
+
 			if got.String() != want {
 				t.Errorf("%q in writes of %d bytes: got %q, want %q", text, size, got.String(), want)
 			}

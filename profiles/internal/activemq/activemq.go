@@ -41,6 +41,7 @@ func (s *server) promise(broker, switches map[string]string) target.Promise {
 	if s.Spec.Kind == target.External {
 		return target.Promise{Note: i18n.Sprintf("it depends on the configuration of the servers, which clients cannot read")}
 	}
+
 	p := target.Promise{Level: target.Fsync, Settings: maps.Clone(switches)}
 	for key, syncing := range switches {
 		if value, set := broker[key]; set && !strings.EqualFold(value, syncing) {
@@ -48,6 +49,7 @@ func (s *server) promise(broker, switches map[string]string) target.Promise {
 			p.Settings[key] = value
 		}
 	}
+
 	return p
 }
 
@@ -73,9 +75,11 @@ func (in inspector) observe(ctx context.Context, isInSync func(target.Node) bool
 				group.Master = n.Address
 			}
 		}
+
 		inSync := n.Address == group.Master || (err != nil && isInSync(n))
 		group.Replicas = append(group.Replicas, target.Replica{Address: n.Address, ID: int64(i), InSync: inSync, Offset: -1})
 	}
+
 	return group
 }
 

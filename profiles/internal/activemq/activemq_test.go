@@ -12,6 +12,7 @@ import (
 // What Tune sets for a level gives that promise, or the one that the topology cannot avoid.
 func TestTuneKeepsItsPromise(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		newAdapter  func(*target.Spec, target.Options) target.Adapter
 		kind        target.Kind
@@ -32,6 +33,7 @@ func TestTuneKeepsItsPromise(t *testing.T) {
 			t.Errorf("%T with %d %s nodes, tuned for %s: %+v, %v", a, tt.nodes, tt.kind, tt.level, got, err)
 		}
 	}
+
 	if _, err := NewClassic(new(target.Spec), target.Options{}).Tune(target.Replicated); err == nil {
 		t.Error("ActiveMQ Classic promises to replicate")
 	}
@@ -40,11 +42,13 @@ func TestTuneKeepsItsPromise(t *testing.T) {
 // The server that listens is the master. The other is in sync only if its present process has said so.
 func TestRolesOfPair(t *testing.T) {
 	t.Parallel()
+
 	active, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer active.Close()
+
 	for _, tt := range []struct {
 		log    string
 		pid    int
@@ -62,6 +66,7 @@ func TestRolesOfPair(t *testing.T) {
 		if err := os.WriteFile(nodes[0].Log, []byte(tt.log), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		roles, err := new(artemis).Inspector(target.Endpoints{Nodes: func() []target.Node { return nodes }}).Roles(t.Context())
 		if g := roles.Groups[0]; err != nil || g.Master != nodes[1].Address || g.Replicas[0].InSync != tt.inSync {
 			t.Errorf("after %s, with PID %d: %+v, %v", tt.log, tt.pid, g, err)

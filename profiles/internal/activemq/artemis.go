@@ -115,10 +115,12 @@ func (a *artemis) Configure(node int, all []target.Placement) target.Launch {
 		pair = fmt.Sprintf(pairXML, at.Address(), all[1-node].Address(), a.pairPassword, elements("cluster."),
 			[]string{primaryXML, backupXML}[node])
 	}
+
 	for _, kind := range []string{"send", "consume", "browse", "manage", "createAddress", "deleteAddress",
 		"createDurableQueue", "deleteDurableQueue", "createNonDurableQueue", "deleteNonDurableQueue"} {
 		permissions += `<permission type="` + kind + `" roles="users"/>`
 	}
+
 	parameters := formatSettings(launch.Settings, "acceptor.", ";%s=%s")
 	config := fmt.Appendf(nil, brokerXML, a.Spec.Nodes[node].Name, user.AccessKey != "", permissions, at.Address(), parameters,
 		elements("address."), pair, elements(""))

@@ -21,6 +21,7 @@ func (s *Sandbox) Corrupt(dir, pattern string, damage faults.Damage) (done []i18
 		return nil, err
 	}
 	defer root.Close()
+
 	matches, err := fs.Glob(root.FS(), pattern)
 	for _, match := range matches {
 		err = errors.Join(err, fs.WalkDir(root.FS(), match, func(name string, entry fs.DirEntry, err error) error {
@@ -34,6 +35,7 @@ func (s *Sandbox) Corrupt(dir, pattern string, damage faults.Damage) (done []i18
 			return err
 		}))
 	}
+
 	if err == nil && len(done) == 0 {
 		return nil, i18n.Errorf("no file with data matches %s in its data directory", pattern)
 	}
@@ -45,15 +47,18 @@ func damageFile(root *os.Root, name string, damage faults.Damage) (i18n.Message,
 	if damage == faults.Delete {
 		return i18n.Sprintf("deleted %s", name), root.Remove(name)
 	}
+
 	f, err := root.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		return i18n.None, err
 	}
 	defer f.Close()
+
 	written, err := writtenLength(f)
 	if err != nil || written == 0 {
 		return i18n.None, err
 	}
+
 	offset := rand.N(written)
 	bit := rand.N(8)
 	b := make([]byte, 1)
@@ -63,6 +68,7 @@ func damageFile(root *os.Root, name string, damage faults.Damage) (i18n.Message,
 	if _, err := f.ReadAt(b, offset); err != nil {
 		return i18n.None, err
 	}
+
 	b[0] ^= 1 << bit
 	_, err = f.WriteAt(b, offset)
 	return i18n.Sprintf("flipped bit %d in %s at byte %d of %d written", bit, name, offset, written), err
@@ -77,10 +83,12 @@ func writtenLength(f io.ReaderAt) (length int64, err error) {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return 0, err
 		}
+
 		data := bytes.TrimRight(block[:n], "\x00")
 		if len(data) == 0 {
 			return length, nil
 		}
+
 		length = offset + int64(len(data))
 	}
 }

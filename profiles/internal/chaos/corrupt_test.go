@@ -15,6 +15,7 @@ import (
 
 func TestCorrupt(t *testing.T) {
 	t.Parallel()
+
 	const written = 100
 	content := append(bytes.Repeat([]byte("x"), written), make([]byte, 3<<20)...)
 	for _, damage := range []faults.Damage{"", faults.Truncate, faults.Delete} {
@@ -26,10 +27,12 @@ func TestCorrupt(t *testing.T) {
 			os.WriteFile(outside, content, 0o600), os.Symlink(outside, log+"/2"), os.WriteFile(dir+"/other", content, 0o600)); err != nil {
 			t.Fatal(err)
 		}
+
 		done, err := (*Sandbox)(nil).Corrupt(dir, "l*", damage)
 		if err != nil || (len(done) != 1 && damage != faults.Delete) {
 			t.Fatalf("%s: %v, %v", damage, done, err)
 		}
+
 		got, err := os.ReadFile(log + "/0")
 		var want []string
 		switch damage {
@@ -46,14 +49,17 @@ func TestCorrupt(t *testing.T) {
 				}
 			}
 		}
+
 		if done[0].Text != strings.Join(want, "; ") {
 			t.Errorf("%s: recorded %q, found %q", damage, done, want)
 		}
+
 		for _, name := range []string{outside, dir + "/other"} {
 			if got, _ := os.ReadFile(name); !bytes.Equal(got, content) {
 				t.Errorf("%s: %s was damaged", damage, name)
 			}
 		}
+
 		if _, err := (*Sandbox)(nil).Corrupt(dir, "nothing", damage); err == nil {
 			t.Errorf("%s: no error without a file", damage)
 		}

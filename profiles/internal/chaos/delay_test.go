@@ -9,6 +9,7 @@ import (
 // Delayed data is released when the faults that delay it end, and not before.
 func TestDelay(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		name   string
 		change time.Duration // after a second
@@ -21,6 +22,7 @@ func TestDelay(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+
 			synctest.Test(t, func(t *testing.T) {
 				var d delay
 				d.add(time.Minute)

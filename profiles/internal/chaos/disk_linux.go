@@ -36,10 +36,12 @@ func newPrivateDisk(dir string, size int64) (*privateDisk, error) {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return nil, i18n.Errorf("making mounts private: %w", err)
 	}
+
 	device, err := attachImage(dir, size)
 	if err != nil {
 		return nil, i18n.Errorf("creating a disk image: %w", err)
 	}
+
 	d := &privateDisk{dir, device}
 	if out, err := proc.Run(context.Background(), "mkfs.ext4", []string{"-q", "-F", "-m", "0", device.Name()}); err != nil {
 		return d, i18n.Errorf("%s: %w: %s", "mkfs.ext4", err, strings.ReplaceAll(strings.TrimSpace(out), "\n", " "))
@@ -52,25 +54,30 @@ func attachImage(dir string, size int64) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
+
 	image, err := os.CreateTemp(dir, "image-")
 	if err != nil {
 		return nil, err
 	}
 	defer image.Close()
+
 	if err := cmp.Or(os.Remove(image.Name()), image.Truncate(size)); err != nil {
 		return nil, err
 	}
+
 	control, err := os.Open("/dev/loop-control")
 	if err != nil {
 		return nil, err
 	}
 	defer control.Close()
+
 	config := &unix.LoopConfig{Fd: uint32(image.Fd()), Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR}}
 	for range 100 { // another process may take the free device first
 		n, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
 			return nil, err
 		}
+
 		device, err := os.OpenFile("/dev/loop"+strconv.Itoa(n), os.O_RDWR, 0)
 		if err != nil {
 			return nil, err
@@ -78,11 +85,13 @@ func attachImage(dir string, size int64) (*os.File, error) {
 		if err = unix.IoctlLoopConfigure(int(device.Fd()), config); err == nil {
 			return device, nil
 		}
+
 		_ = device.Close()
 		if !errors.Is(err, unix.EBUSY) {
 			return nil, err
 		}
 	}
+
 	return nil, unix.EBUSY
 }
 
@@ -100,6 +109,7 @@ func (d *privateDisk) withRoot(f func(fd int) error) error {
 		return err
 	}
 	defer root.Close()
+
 	var mounted, device unix.Stat_t
 	if err := cmp.Or(unix.Fstat(int(root.Fd()), &mounted), unix.Fstat(int(d.device.Fd()), &device)); err != nil {
 		return err
@@ -107,6 +117,7 @@ func (d *privateDisk) withRoot(f func(fd int) error) error {
 	if mounted.Dev != device.Rdev {
 		return i18n.Errorf("%s is not mounted at %s", d.device.Name(), d.dir)
 	}
+
 	return f(int(root.Fd()))
 }
 
@@ -140,6 +151,7 @@ func allocateFreeSpace(file string) error {
 		return err
 	}
 	defer f.Close()
+
 	var at int64
 	for size := int64(diskSize); size >= 4096; {
 		switch err := unix.Fallocate(int(f.Fd()), 0, at, size); {
@@ -151,5 +163,6 @@ func allocateFreeSpace(file string) error {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -23,15 +23,18 @@ func unshareNetwork() error {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return i18n.Errorf("creating a network namespace: %w", err)
 	}
+
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return i18n.Errorf("opening a socket to configure the loopback device: %w", err)
 	}
 	defer unix.Close(fd) //nolint:errcheck // nothing was written
+
 	lo, err := unix.NewIfreq("lo")
 	if err != nil {
 		return err
 	}
+
 	lo.SetUint16(unix.IFF_UP | unix.IFF_RUNNING)
 	if err := unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, lo); err != nil {
 		return i18n.Errorf("bringing the loopback device up: %w", err)
@@ -50,12 +53,15 @@ func (s *Sandbox) dial(port int) (*net.TCPConn, error) {
 		s.Do(func() {
 			inside, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		})
+
 		if err != nil {
 			return err
 		}
+
 		controlErr := raw.Control(func(own uintptr) { err = unix.Dup3(inside, int(own), unix.O_CLOEXEC) })
 		return errors.Join(controlErr, err, unix.Close(inside))
 	}}
+
 	node := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(port))
 	return dialer.DialTCP(context.Background(), "tcp4", netip.AddrPort{}, node)
 }
@@ -66,6 +72,7 @@ func ListeningPorts(pid int) map[int]bool {
 	if err != nil {
 		return nil // the process has exited
 	}
+
 	// Both fail if the process exits now, and the second without IPv6.
 	v4, _ := dir.NetTCP()  //nolint:staticcheck // netlink, its replacement, sees only the caller's namespace
 	v6, _ := dir.NetTCP6() //nolint:staticcheck // the same
@@ -75,6 +82,7 @@ func ListeningPorts(pid int) map[int]bool {
 			ports[int(socket.LocalPort)] = true
 		}
 	}
+
 	return ports
 }
 
@@ -85,11 +93,13 @@ func setPacketLoss(socket syscall.Conn, share float64) {
 	if err != nil {
 		return // closed
 	}
+
 	_ = raw.Control(func(fd uintptr) { // fails only on a closed socket
 		if share == 0 {
 			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) // fails if there is none
 			return
 		}
+
 		const keepAll, random = math.MaxUint32, 0xfffff000 + 56 // SKF_AD_OFF + SKF_AD_RANDOM
 		program := []unix.SockFilter{
 			{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: random},
@@ -100,6 +110,7 @@ func setPacketLoss(socket syscall.Conn, share float64) {
 		if share >= 1 {
 			program = program[3:]
 		}
+
 		_ = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER,
 			&unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]})
 	})

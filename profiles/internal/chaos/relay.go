@@ -75,11 +75,13 @@ func NewRelay(nodes []*Sandbox) *Relay {
 		listeners: map[listenerKey]*net.TCPListener{},
 		conns:     map[*relayedConn]struct{}{},
 	}
+
 	for _, from := range r.ends {
 		for _, to := range r.ends {
 			r.links[direction{from, to}] = new(link)
 		}
 	}
+
 	return r
 }
 
@@ -88,6 +90,7 @@ func NewRelay(nodes []*Sandbox) *Relay {
 func (r *Relay) SetPortOpen(node *Sandbox, port int, open bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for _, from := range r.ends {
 		key := listenerKey{direction{from, node}, port}
 		l := r.listeners[key]
@@ -106,6 +109,7 @@ func (r *Relay) SetPortOpen(node *Sandbox, port int, open bool) error {
 			go r.accept(key, r.listeners[key])
 		}
 	}
+
 	return nil
 }
 
@@ -162,22 +166,27 @@ func (r *Relay) serve(key listenerKey, client *net.TCPConn) {
 		reset(client)
 		return
 	}
+
 	c := &relayedConn{key.direction, client, server}
+
 	r.mu.Lock()
 	if r.closed {
 		r.mu.Unlock()
 		reset(client, server)
 		return
 	}
+
 	r.conns[c] = struct{}{}
 	r.filterConn(c)
 	r.mu.Unlock()
+
 	var both sync.WaitGroup
 	both.Go(func() { r.links[c.direction].forward(server, client) })
 	both.Go(func() { r.links[c.reverse()].forward(client, server) })
 	both.Wait()
 	_ = client.Close()
 	_ = server.Close()
+
 	r.mu.Lock()
 	delete(r.conns, c)
 	r.mu.Unlock()
@@ -214,6 +223,7 @@ func (l *link) forward(dst, src *net.TCPConn) {
 			queue = make(chan delayedChunk, maxDelayedChunks)
 			delivering.Go(func() { l.deliverDelayed(dst, src, queue) })
 		}
+
 		if n > 0 && queue != nil {
 			queue <- delayedChunk{bytes.Clone(buf[:n]), time.Now(), delay}
 		} else if n > 0 {
@@ -222,6 +232,7 @@ func (l *link) forward(dst, src *net.TCPConn) {
 				return
 			}
 		}
+
 		if err == nil {
 			continue
 		}
@@ -232,6 +243,7 @@ func (l *link) forward(dst, src *net.TCPConn) {
 		if errors.Is(err, syscall.ECONNRESET) {
 			reset(src, dst)
 		}
+
 		_ = dst.CloseWrite()
 		return
 	}
@@ -257,6 +269,7 @@ func (r *Relay) Inject(f faults.Fault, node *Sandbox, peers []*Sandbox) (undo fu
 	if len(peers) == 0 {
 		peers = r.ends
 	}
+
 	var affected []direction
 	for _, peer := range peers {
 		if f.Way != faults.In {
@@ -266,10 +279,12 @@ func (r *Relay) Inject(f faults.Fault, node *Sandbox, peers []*Sandbox) (undo fu
 			affected = append(affected, direction{peer, node})
 		}
 	}
+
 	r.updateLinks(affected, func(l *link) {
 		l.faults = append(l.faults, &f)
 		l.delay.add(f.By)
 	})
+
 	return func() {
 		r.updateLinks(affected, func(l *link) {
 			l.faults = slices.DeleteFunc(l.faults, func(other *faults.Fault) bool { return other == &f })
@@ -281,14 +296,17 @@ func (r *Relay) Inject(f faults.Fault, node *Sandbox, peers []*Sandbox) (undo fu
 func (r *Relay) updateLinks(affected []direction, update func(*link)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for _, d := range affected {
 		update(r.links[d])
 	}
+
 	for c := range r.conns {
 		if slices.Contains(affected, c.direction) || slices.Contains(affected, c.reverse()) {
 			r.filterConn(c)
 		}
 	}
+
 	for key := range r.listeners {
 		r.filterListener(key)
 	}
@@ -297,12 +315,16 @@ func (r *Relay) updateLinks(affected []direction, update func(*link)) {
 // Close resets all connections. When it returns, the sandboxes may be closed.
 func (r *Relay) Close() {
 	defer r.dialing.Wait()
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.closed = true
+
 	for _, l := range r.listeners {
 		_ = l.Close()
 	}
+
 	for c := range r.conns {
 		reset(c.client, c.server)
 	}

@@ -43,11 +43,13 @@ func (s *Sandbox) Do(f func()) {
 		f()
 		return
 	}
+
 	done := make(chan struct{})
 	s.work <- func() {
 		defer close(done)
 		f()
 	}
+
 	<-done
 }
 
@@ -91,6 +93,7 @@ func (s *Sandbox) InjectDiskFault(f faults.Fault) (undo func() error, err error)
 	case s != nil && f.Action == faults.FullDisk && s.opt.DiskDir != "":
 		return s.fillDisk()
 	}
+
 	return nil, i18n.Errorf("its disk was not prepared for this fault: use `cluster up --disks` (only brokers have disk faults)")
 }
 
@@ -100,13 +103,16 @@ func (s *Sandbox) fillDisk() (undo func() error, err error) {
 		s.Do(func() { err = os.Remove(ballast) })
 		return err
 	}
+
 	s.Do(func() { err = allocateFreeSpace(ballast) })
+
 	switch {
 	case errors.Is(err, fs.ErrExist):
 		return nil, i18n.Errorf("its disk is full already, by a fault that is not over")
 	case err != nil:
 		return nil, errors.Join(i18n.Errorf("filling the disk: %w", err), undo())
 	}
+
 	return undo, nil
 }
 
@@ -151,6 +157,7 @@ func (d *delay) wait(start time.Time, by time.Duration) {
 		if left <= 0 {
 			return
 		}
+
 		select {
 		case <-time.After(left):
 			return

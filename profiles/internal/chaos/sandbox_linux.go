@@ -26,6 +26,7 @@ func newSandbox(opt Options, diskSize int64) (*Sandbox, error) {
 			f()
 		}
 	})
+
 	var err error
 	s.Do(func() {
 		if opt.Network {
@@ -38,6 +39,7 @@ func newSandbox(opt Options, diskSize int64) (*Sandbox, error) {
 			err = interceptSyncCalls(&s.syncDelay)
 		}
 	})
+
 	if err != nil {
 		s.Close()
 		return nil, err
@@ -55,11 +57,13 @@ func goOnOwnThread(f func()) {
 			return // without unlocking, so that the thread ends
 		}
 		defer runtime.UnlockOSThread()
+
 		started := make(chan struct{})
 		goOnOwnThread(func() {
 			close(started)
 			f()
 		})
+
 		<-started
 	}()
 }
@@ -78,6 +82,7 @@ func Unsupported(a faults.Action) i18n.Message {
 		return i18n.Sprintf("the kernel does not allow delaying system calls with seccomp (%v); other faults do not need that",
 			probeSlowDisk())
 	}
+
 	return i18n.None
 }
 

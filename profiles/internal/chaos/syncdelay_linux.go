@@ -32,13 +32,16 @@ func interceptSyncCalls(d *delay) error {
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return err
 	}
+
 	program := syncFilter()
 	prog := unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]}
+
 	flags := []uintptr{
 		// Linux 5.19: signals do not restart the call
 		unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV,
 		unix.SECCOMP_FILTER_FLAG_NEW_LISTENER,
 	}
+
 	var lastErr unix.Errno
 	for _, flag := range flags {
 		fd, _, errno := unix.RawSyscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flag, uintptr(unsafe.Pointer(&prog)))
@@ -48,6 +51,7 @@ func interceptSyncCalls(d *delay) error {
 		}
 		lastErr = errno
 	}
+
 	return lastErr
 }
 
@@ -64,6 +68,7 @@ func syncFilter() []unix.SockFilter {
 	for i, call := range syncCalls {
 		program = append(program, unix.SockFilter{Code: equal, K: call, Jt: n - uint8(i)})
 	}
+
 	return append(program, unix.SockFilter{Code: ret, K: unix.SECCOMP_RET_ALLOW},
 		unix.SockFilter{Code: ret, K: unix.SECCOMP_RET_USER_NOTIF})
 }
@@ -87,21 +92,25 @@ const flagContinue = 1 // SECCOMP_USER_NOTIF_FLAG_CONTINUE: the kernel makes the
 // filter have exited.
 func serveNotifications(fd int, d *delay) {
 	defer unix.Close(fd) //nolint:errcheck // nothing was written
+
 	for {
 		ready := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
 		if _, err := unix.Poll(ready, -1); err != nil && err != unix.EINTR { //nolint:errorlint // an errno is never wrapped
 			return
 		}
+
 		if ready[0].Revents&unix.POLLIN == 0 {
 			if ready[0].Revents != 0 {
 				return
 			}
 			continue
 		}
+
 		var call notification
 		if ioctl(fd, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&call)) != 0 {
 			continue // the call was interrupted meanwhile
 		}
+
 		if by := d.current(); by > 0 {
 			intercepted := time.Now()
 			go func() {

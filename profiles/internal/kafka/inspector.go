@@ -31,12 +31,14 @@ func (in inspector) fetchMetadata(ctx context.Context) (kadm.Metadata, error) {
 	for _, n := range in.nodes() {
 		seeds = append(seeds, n.Address)
 	}
+
 	options := []kgo.Opt{
 		kgo.SeedBrokers(seeds...), kgo.DialTLSConfig(in.Options.TLS), kgo.DisableClientMetrics(), kgo.DialTimeout(requestTimeout),
 		kgo.RequestTimeoutOverhead(requestTimeout), kgo.RequestRetries(len(seeds)), kgo.RetryBackoffFn(func(int) time.Duration {
 			return 0
 		}),
 	}
+
 	if user := (scram.Auth{User: in.Spec.Access.AccessKey, Pass: in.Spec.Access.SecretKey}); user.User != "" {
 		all := []sasl.Mechanism{
 			plain.Auth{User: user.User, Pass: user.Pass}.AsMechanism(), user.AsSha256Mechanism(), user.AsSha512Mechanism(),
@@ -44,11 +46,13 @@ func (in inspector) fetchMetadata(ctx context.Context) (kadm.Metadata, error) {
 		chosen := slices.IndexFunc(all, func(m sasl.Mechanism) bool { return m.Name() == in.Spec.Client["sasl"] })
 		options = append(options, kgo.SASL(all[max(0, chosen)]))
 	}
+
 	client, err := kgo.NewClient(options...)
 	if err != nil {
 		return kadm.Metadata{}, err
 	}
 	defer client.Close()
+
 	return kadm.NewClient(client).Metadata(ctx)
 }
 
@@ -66,6 +70,7 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 			behind[id] = behind[id] || !slices.Contains(p.ISR, id)
 		}
 	})
+
 	group := target.Group{Name: target.PeerGroup}
 	most := -1
 	for _, b := range metadata.Brokers {
@@ -76,16 +81,19 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 			InSync:  !behind[b.NodeID],
 			Offset:  -1,
 		})
+
 		if led[b.NodeID] > most {
 			group.Master = address
 			most = led[b.NodeID]
 		}
 	}
+
 	if in.Spec.Kind != target.External && len(group.Replicas)-1 <= len(in.nodes())/2 {
 		for i, r := range group.Replicas {
 			group.Replicas[i].InSync = r.InSync && r.Address == group.Master
 		}
 	}
+
 	return &target.Roles{Groups: []target.Group{group}}, err
 }
 

@@ -66,6 +66,7 @@ func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
 	case target.Replicated:
 		return target.Tuning{Broker: map[string]string{minInSyncKey: "2"}, Client: map[string]string{"acks": "all"}}, nil
 	}
+
 	return target.Tuning{Client: map[string]string{"acks": "1"}}, nil
 }
 
@@ -74,11 +75,13 @@ func (a *adapter) Promise(broker map[string]string) target.Promise {
 	if a.Spec.Kind == target.External {
 		return target.Promise{Settings: settings, Note: i18n.Sprintf("it depends on the settings of the brokers and topics")}
 	}
+
 	number := func(key string, byDefault int64) int64 {
 		settings[key] = cmp.Or(broker[key], strconv.FormatInt(byDefault, 10))
 		n, _ := strconv.ParseInt(settings[key], 10, 64) // a broker does not start with another value
 		return n
 	}
+
 	level := target.Memory
 	if number(flushKey, 1<<63-1) == 1 {
 		level = target.Fsync
@@ -86,6 +89,7 @@ func (a *adapter) Promise(broker map[string]string) target.Promise {
 	if min(number(minInSyncKey, 1), number(replicasKey, 1)) > 1 && settings["acks"] == "all" {
 		level = target.Replicated
 	}
+
 	return target.Promise{Level: level, Settings: settings}
 }
 
@@ -101,6 +105,7 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 	for id, at := range all {
 		voters = append(voters, fmt.Sprintf("%d@%s:%d", id, target.Loopback, at.Port+1))
 	}
+
 	at := all[node]
 	settings := a.Spec.BrokerSettings(node, a.Options.Overrides)
 	maps.Copy(settings, map[string]string{
@@ -110,6 +115,7 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 		"controller.quorum.voters":       strings.Join(voters, ","),
 		"listener.security.protocol.map": cmp.Or(settings["listener.security.protocol.map"], "BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT"),
 	})
+
 	launch := a.Launch(node, at, jvmFlags...)
 	launch.Init = slices.Concat(launch.Argv,
 		[]string{"kafka.tools.StorageTool", "format", "--ignore-formatted", "-t", clusterID, "-c", at.ConfigFile})

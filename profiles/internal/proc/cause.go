@@ -37,6 +37,7 @@ func (l *Log) addCause(line string) {
 	for _, known := range knownCauses {
 		isCause = isCause || known.line.MatchString(line)
 	}
+
 	if isCause && utf8.RuneCountInString(line) > maxCauseLength { // an XML parser lists every element that it expected
 		line = string([]rune(line)[:maxCauseLength]) + "…"
 	}
@@ -60,17 +61,20 @@ func (l *Log) Excerpt() i18n.Message {
 	l.mu.Lock()
 	causes := strings.Join(l.causes, "\n    ")
 	l.mu.Unlock()
+
 	cause := i18n.Sprintf("the cause (all output is in %s):\n    %s", l.file.Name(), causes)
 	for _, known := range knownCauses {
 		if slices.ContainsFunc(strings.Split(causes, "\n    "), known.line.MatchString) {
 			return i18n.Sprintf("%s; %s", known.advice, cause)
 		}
 	}
+
 	switch last := l.Tail(); {
 	case causes != "":
 		return cause
 	case len(last) > 0:
 		return i18n.Sprintf("its last lines (all in %s):\n    %s", l.file.Name(), strings.Join(last, "\n    "))
 	}
+
 	return i18n.Sprintf("it printed nothing")
 }

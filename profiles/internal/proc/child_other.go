@@ -26,15 +26,18 @@ func startChild(cmd *exec.Cmd) (wait func() error, err error) {
 	if err != nil {
 		return nil, i18n.Errorf("starting a watchdog: %w", err)
 	}
+
 	stopWatchdog := func() {
 		_ = stdin.Close()
 		_ = watchdog.Wait() // it kills itself
 	}
+
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: watchdog.Process.Pid}
 	if err := cmd.Start(); err != nil {
 		stopWatchdog()
 		return nil, err
 	}
+
 	return func() error {
 		defer stopWatchdog()
 		return cmd.Wait()

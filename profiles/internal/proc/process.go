@@ -36,6 +36,7 @@ const outputTimeout = 10 * time.Second
 func Run(ctx context.Context, program string, args []string, env ...string) (string, error) {
 	runtime.LockOSThread() // see startChild
 	defer runtime.UnlockOSThread()
+
 	var out bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = append(os.Environ(), env...)
@@ -49,6 +50,7 @@ func Run(ctx context.Context, program string, args []string, env ...string) (str
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
+
 	return out.String(), err
 }
 
@@ -93,6 +95,7 @@ func Start(c Config) (*Process, error) {
 	if err != nil {
 		return nil, i18n.Errorf("creating the log of %s: %w", c.Name, err)
 	}
+
 	cmd := exec.Command(c.Argv[0], c.Argv[1:]...)
 	cmd.Env = append(os.Environ(), c.Env...)
 	cmd.Dir = c.Dir
@@ -104,20 +107,24 @@ func Start(c Config) (*Process, error) {
 	go func() {
 		runtime.LockOSThread() // see startChild
 		defer runtime.UnlockOSThread()
+
 		var wait func() error
 		var earlier map[string]int64
 		c.OnThread(func() {
 			earlier = fileSizes(c.Dir, c.OwnLogs)
 			wait, p.err = startChild(cmd)
 		})
+
 		started <- p.err
 		if p.err == nil {
 			p.err = wait()
 			c.OnThread(func() { log.copyErrors(c.Dir, c.OwnLogs, earlier) }) // Dir may be mounted only there
 		}
+
 		_ = log.file.Close()
 		close(p.exited)
 	}()
+
 	if err := <-started; err != nil {
 		return nil, i18n.Errorf("starting %s: %w", c.Name, err)
 	}
@@ -151,6 +158,7 @@ func (p *Process) AwaitReady(ctx context.Context, timeout time.Duration, reachab
 		if signal == nil {
 			continue
 		}
+
 		select {
 		case <-signal:
 		case <-p.exited:
@@ -161,6 +169,7 @@ func (p *Process) AwaitReady(ctx context.Context, timeout time.Duration, reachab
 			return 0, i18n.Errorf("start of %s interrupted: %w", p.name, context.Cause(ctx))
 		}
 	}
+
 	return p.Log.readyAt.Sub(p.started), nil
 }
 
@@ -175,6 +184,7 @@ func (p *Process) ExitError() error {
 	} else if p.err != nil {
 		how = i18n.MessageOf(p.err)
 	}
+
 	return i18n.Errorf("process %d %s", p.PID(), how)
 }
 
@@ -232,6 +242,7 @@ func openLog(c Config) (*Log, error) {
 func (l *Log) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	_, _ = l.file.WriteString(l.filter.Replace(string(b)))
 	l.partial = append(l.partial, b...)
 	for {
@@ -242,6 +253,7 @@ func (l *Log) Write(b []byte) (int, error) {
 		l.addLine(string(line))
 		l.partial = rest
 	}
+
 	if len(l.partial) > maxLineLength {
 		l.partial = nil
 	}
@@ -259,6 +271,7 @@ func (l *Log) addLine(line string) {
 		l.causes = nil // it has survived them
 		close(l.ready)
 	}
+
 	if strings.TrimSpace(line) != "" && !noise.MatchString(line) {
 		line = l.filter.Replace(line)
 		l.addCause(line)
@@ -290,15 +303,18 @@ func (l *Log) copyErrors(dir, pattern string, earlier map[string]int64) {
 	l.mu.Lock()
 	wasReady := !l.readyAt.IsZero()
 	l.mu.Unlock()
+
 	if wasReady || slices.ContainsFunc(l.Tail(), exception.MatchString) {
 		return
 	}
+
 	names, _ := fs.Glob(os.DirFS(dir), pattern) // an empty pattern matches nothing
 	for _, name := range names {
 		file, err := os.Open(filepath.Join(dir, name))
 		if err != nil {
 			continue // the exit code is still reported
 		}
+
 		_, _ = file.Seek(earlier[name], io.SeekStart) // or else it has some errors too many
 		for lines, isError := bufio.NewScanner(file), false; lines.Scan(); {
 			if entry := logEntry.FindStringSubmatch(lines.Text()); entry != nil {
@@ -308,6 +324,7 @@ func (l *Log) copyErrors(dir, pattern string, earlier map[string]int64) {
 				_, _ = fmt.Fprintln(l, lines.Text())
 			}
 		}
+
 		_ = file.Close()
 	}
 }

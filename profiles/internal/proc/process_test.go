@@ -9,6 +9,7 @@ import (
 
 func TestFailedStartShowsTheException(t *testing.T) {
 	t.Parallel()
+
 	frames := strings.Repeat(`\tat org.example.Main.start(Main.java:1)\n`, 20)
 	p, err := Start(Config{
 		Name: "b", LogFile: filepath.Join(t.TempDir(), "log"), ReadyLine: "ready", OnThread: func(f func()) { f() },
@@ -27,6 +28,7 @@ func TestFailedStartShowsTheException(t *testing.T) {
 
 func TestFailedStartShowsLoggedErrors(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	p, err := Start(Config{
 		Name: "b", Dir: dir, LogFile: filepath.Join(dir, "out"), OwnLogs: "*.log", ReadyLine: "ready", OnThread: func(f func()) { f() },
@@ -46,6 +48,7 @@ func TestFailedStartShowsLoggedErrors(t *testing.T) {
 
 func TestExcerptNamesTheCause(t *testing.T) {
 	t.Parallel()
+
 	shutdown := strings.Repeat("INFO shutting down\n", 20)
 	for _, tt := range []struct{ output, advice, cause string }{
 		{"Unrecognized VM option 'Foo'\nError: Could not create the Java Virtual Machine.\n", "java.options",
@@ -60,10 +63,12 @@ func TestExcerptNamesTheCause(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		_, _ = log.Write([]byte(tt.output))
 		if got := log.Excerpt().Text; !strings.Contains(got, tt.advice) || !strings.HasSuffix(got, "):\n    "+tt.cause) {
 			t.Errorf("%q: got %s", tt.output, got)
 		}
+
 		_ = log.file.Close()
 	}
 }

@@ -43,13 +43,16 @@ func (i *inspector) Roles(ctx context.Context) (*target.Roles, error) {
 		responds := n.PID != 0 && (len(nodes) == 1 || i.get(ctx, n, "queues?columns=name,type,node", &queues) == nil)
 		group.Replicas = append(group.Replicas, target.Replica{Address: n.Address, ID: int64(id), InSync: responds, Offset: -1})
 	}
+
 	if slices.ContainsFunc(queues, queue.carriesLoad) {
 		queues = slices.DeleteFunc(queues, func(q queue) bool { return !q.carriesLoad() })
 	}
+
 	led := map[string]int{}
 	for _, q := range queues {
 		led[q.Node]++
 	}
+
 	most, followers := -1, -1
 	for _, r := range group.Replicas {
 		if n := led[nodeName(portOf(r.Address))]; (r.InSync && n > most) || len(nodes) == 1 {
@@ -60,9 +63,11 @@ func (i *inspector) Roles(ctx context.Context) (*target.Roles, error) {
 			followers++
 		}
 	}
+
 	for k, r := range group.Replicas {
 		group.Replicas[k].InSync = r.InSync && (r.Address == group.Master || followers > len(nodes)/2)
 	}
+
 	return &target.Roles{Groups: []target.Group{group}}, nil
 }
 
@@ -75,6 +80,7 @@ func (i *inspector) Pending(ctx context.Context, started []target.Node) i18n.Mes
 			return i18n.Sprintf("%s has not joined the cluster", n.Name)
 		}
 	}
+
 	return i18n.None
 }
 
@@ -86,11 +92,13 @@ func portOf(address string) int {
 func (i *inspector) get(ctx context.Context, n target.Node, path string, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	address := target.Placement{Port: portOf(n.Address) + managementOffset}.Address()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/api/"+path, nil)
 	if err != nil {
 		return err
 	}
+
 	request.SetBasicAuth(i.login())
 	request.Close = true
 	response, err := http.DefaultClient.Do(request)
@@ -98,6 +106,7 @@ func (i *inspector) get(ctx context.Context, n target.Node, path string, into an
 		return err
 	}
 	defer response.Body.Close() //nolint:errcheck // only read
+
 	if response.StatusCode != http.StatusOK {
 		return i18n.Errorf("%s: %s", request.URL, response.Status)
 	}

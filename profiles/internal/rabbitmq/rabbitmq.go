@@ -76,6 +76,7 @@ func (a *adapter) Promise(map[string]string) target.Promise {
 	case queueType == "quorum":
 		p.Level = target.Fsync
 	}
+
 	return p
 }
 
@@ -101,6 +102,7 @@ func findServer() (string, error) {
 	if debian, err := exec.LookPath(filepath.Join(path, "../../lib/rabbitmq/bin", name)); err == nil {
 		path = debian
 	}
+
 	path, err = filepath.EvalSymlinks(path)
 	return filepath.Join(filepath.Dir(path), name), err
 }
@@ -132,6 +134,7 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 	if a.Spec.Client[queueTypeKey] == "stream" { // for rewinds by time
 		settings["message_interceptors.incoming.set_header_timestamp.overwrite"] = "true"
 	}
+
 	user, password := a.login()
 	conf := map[string]string{
 		"listeners.tcp.1": self.Address(), "distribution.listener.interface": target.Loopback, "default_user": user,
@@ -146,11 +149,14 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 			"cluster_formation.classic_config.nodes.1": nodeName(all[0].Port),
 		})
 	}
+
 	if node > 0 {
 		conf["cluster_formation.classic_config.nodes.2"] = nodeName(self.Port)
 	}
+
 	maps.Copy(conf, settings)
 	in := func(name string) string { return filepath.Join(self.Dir, name) }
+
 	// The helper VMs that a node starts inherit these flags. RabbitMQ asks the standard module for its own port.
 	distributionPort := strconv.Itoa(self.Port + distributionOffset)
 	flags := "-noinput -start_epmd false -erl_epmd_port " + distributionPort + " -epmd_module rmqbench_epmd -pa '" +
@@ -159,6 +165,7 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 	if a.Spec.MaxProcs > 0 {
 		flags += fmt.Sprintf(" +S %d", a.Spec.MaxProcs)
 	}
+
 	return target.Launch{
 		Argv: []string{a.server},
 		Env: []string{

@@ -50,10 +50,12 @@ func TestFindServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("PATH", filepath.Join(root, "sbin"))
 	if _, err := findServer(); err == nil || !strings.Contains(err.Error(), "apt-get install rabbitmq-server") {
 		t.Errorf("without a server: %v", err)
 	}
+
 	// Debian's wrapper, and the script that it runs as another user.
 	for _, name := range []string{"sbin/rabbitmq-server", "lib/rabbitmq/bin/rabbitmq-server"} {
 		path := filepath.Join(root, name)
@@ -82,6 +84,7 @@ func TestMasterLeadsTheLoad(t *testing.T) {
 		nodes = append(nodes, target.Node{Address: target.Placement{Port: port}.Address(), PID: 1})
 		names = append(names, nodeName(port))
 	}
+
 	queues = []queue{{"orders", "quorum", names[0]}, {"probe", "quorum", names[0]}, {"shop@orders", "quorum", names[1]}}
 	inspector := New(&target.Spec{}, target.Options{}).Inspector(target.Endpoints{Nodes: func() []target.Node { return nodes }})
 	for _, canElect := range []bool{true, false} {

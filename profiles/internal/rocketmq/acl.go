@@ -38,10 +38,12 @@ func (a *adapter) readACL() []error {
 	if !a.anyBroker("aclEnable") && !a.anyBroker("migrateAuthFromV1Enabled") {
 		return []error{i18n.Errorf("acl: no broker would read it: add aclEnable: true to the settings")}
 	}
+
 	var err error
 	if a.spec.ACLText, err = readUserFile(a.spec.ACL); err != nil {
 		return []error{i18n.Errorf("acl: %w", err)}
 	}
+
 	r := strictyaml.Reader{Noun: i18n.Sprintf("ACL file"), Minimum: i18n.Sprintf("accounts"), Scripts: true}
 	checkKeys := func(n *strictyaml.Node, known []string) {
 		for _, e := range n.Entries {
@@ -50,10 +52,12 @@ func (a *adapter) readACL() []error {
 			}
 		}
 	}
+
 	root := r.ParseFile(a.spec.ACL, a.spec.ACLText)
 	if root != nil {
 		checkKeys(root, aclKeys)
 	}
+
 	if root != nil && root.Get("accounts") != nil {
 		for _, account := range root.Get("accounts").Items {
 			checkKeys(account, accountKeys)
@@ -64,6 +68,7 @@ func (a *adapter) readACL() []error {
 			}
 		}
 	}
+
 	if errs := r.Errors(); errs != nil {
 		return errs.Unwrap()
 	}
@@ -91,5 +96,6 @@ func (a *adapter) CheckUser() error {
 	case generated && min(len(user.AccessKey), len(user.SecretKey)) < minACLKey:
 		return i18n.Errorf("brokers with aclEnable need an accessKey and a secret key of at least %d characters each", minACLKey)
 	}
+
 	return nil
 }

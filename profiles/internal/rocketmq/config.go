@@ -24,6 +24,7 @@ func (a *adapter) userSettings(node int) map[string]string {
 	} else {
 		maps.Copy(all, n.Settings)
 	}
+
 	if isSlave(n.Settings) {
 		all["brokerRole"] = "SLAVE"
 	}
@@ -36,6 +37,7 @@ func (a *adapter) config(node int, all []target.Placement) map[string]string {
 	conf := a.userSettings(node)
 	at := all[node]
 	conf["bindAddress"] = target.Loopback
+
 	switch a.spec.Nodes[node].Role {
 	case target.RoleNameServer:
 		conf["listenPort"] = strconv.Itoa(at.Port)
@@ -63,8 +65,10 @@ func (a *adapter) config(node int, all []target.Placement) map[string]string {
 			conf["dLegerGroup"] = conf["brokerName"]
 			conf["dLegerSelfId"], conf["dLegerPeers"] = dledgerPeers(node, a.replicasOf(node), all, 1)
 		}
+
 		addSuperUser(conf, a.spec.Access)
 	}
+
 	a.addNodeCredentials(conf, node)
 	return conf
 }
@@ -77,6 +81,7 @@ func (a *adapter) addNodeCredentials(conf map[string]string, node int) {
 	if a.spec.KindOf(n) != target.Go || n.Role == target.RoleProxy {
 		return
 	}
+
 	var credentials, allow string
 	for _, broker := range a.spec.WithRole(target.RoleBroker) {
 		settings := a.userSettings(broker)
@@ -87,6 +92,7 @@ func (a *adapter) addNodeCredentials(conf map[string]string, node int) {
 			allow = "true"
 		}
 	}
+
 	if credentials != "" && n.Role != target.RoleBroker {
 		conf[credentialsKey] = cmp.Or(conf[credentialsKey], credentials)
 	}
@@ -138,6 +144,7 @@ func addSuperUser(conf map[string]string, user target.Access) {
 	if user.AccessKey == "" || !Authenticates(conf) {
 		return
 	}
+
 	initial, _ := json.Marshal(map[string]string{"username": user.AccessKey, "password": user.SecretKey}) // cannot fail
 	inner, _ := json.Marshal(map[string]string{"accessKey": user.AccessKey, "secretKey": user.SecretKey})
 	for key, value := range map[string]string{

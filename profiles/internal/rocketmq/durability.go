@@ -14,6 +14,7 @@ func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
 	if level == target.Fsync {
 		broker["flushDiskType"] = "SYNC_FLUSH"
 	}
+
 	switch {
 	case slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool { return a.spec.UsesDLedger(&n) }): // always a majority
 	case a.spec.Controllers() > 0 && replicated:
@@ -29,6 +30,7 @@ func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
 	default:
 		broker["brokerRole"] = "ASYNC_MASTER"
 	}
+
 	return target.Tuning{Broker: broker}, nil
 }
 
@@ -37,6 +39,7 @@ func (a *adapter) Promise(broker map[string]string) target.Promise {
 	if broker["flushDiskType"] == "" {
 		return target.Promise{Note: i18n.Sprintf("no broker reports its settings")}
 	}
+
 	p := target.Promise{Level: target.Memory, Settings: map[string]string{}}
 	cite := func(keys ...string) {
 		for _, key := range keys {
@@ -45,14 +48,17 @@ func (a *adapter) Promise(broker map[string]string) target.Promise {
 			}
 		}
 	}
+
 	cite("flushDiskType")
 	if SameValue(broker["flushDiskType"], "SYNC_FLUSH") {
 		p.Level = target.Fsync
 	}
+
 	isOne := func(key string) bool {
 		n, err := strconv.Atoi(broker[key])
 		return err == nil && n < 2
 	} // 4.x has neither key
+
 	controlled := isTrue(broker, "enableControllerMode")
 	canShrink := false
 	switch {
@@ -69,6 +75,7 @@ func (a *adapter) Promise(broker map[string]string) target.Promise {
 			p.Level, canShrink = target.Replicated, isTrue(broker, "enableAutoInSyncReplicas") && isOne("minInSyncReplicas")
 		}
 	}
+
 	if !controlled && !isTrue(broker, "enableDLegerCommitLog") {
 		cite("brokerRole")
 	}

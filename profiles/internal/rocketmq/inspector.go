@@ -45,15 +45,18 @@ func (v *inspector) Roles(ctx context.Context) (r *target.Roles, err error) {
 	if r.Groups, err = v.Groups(ctx); err != nil {
 		return r, err
 	}
+
 	r.Leader = v.findLeader(ctx)
 	if r.Leader == "" {
 		return r, nil
 	}
+
 	for i := range r.Groups {
 		if err := v.fetchElection(ctx, r.Leader, &r.Groups[i]); err != nil {
 			return r, err
 		}
 	}
+
 	return r, nil
 }
 
@@ -62,25 +65,31 @@ func (v *inspector) Groups(ctx context.Context) (groups []target.Group, errs err
 	if v.transport == nil {
 		return nil, i18n.Errorf("nodes cannot be found by role here: name the node")
 	}
+
 	for _, address := range v.NameServers {
 		info, err := v.at(address).ClusterInfo(ctx)
 		if err != nil {
 			errs = errors.Join(errs, i18n.Errorf("querying name server %s for the brokers: %w", address, err))
 			continue
 		}
+
 		for _, name := range slices.Sorted(maps.Keys(info.BrokerAddrTable)) {
 			broker := info.BrokerAddrTable[name]
 			if v.spec.Cluster != "" && v.spec.Cluster != broker.Cluster {
 				continue
 			}
+
 			g := target.Group{Name: name, Master: broker.BrokerAddrs[0]}
 			for _, id := range slices.Sorted(maps.Keys(broker.BrokerAddrs)) {
 				g.Replicas = append(g.Replicas, target.Replica{Address: broker.BrokerAddrs[id], ID: id, Offset: -1})
 			}
+
 			groups = append(groups, g)
 		}
+
 		return groups, nil
 	}
+
 	return nil, errs
 }
 
@@ -95,6 +104,7 @@ func (v *inspector) FindControllers(ctx context.Context, groups []target.Group) 
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -103,6 +113,7 @@ func (v *inspector) FindControllers(ctx context.Context, groups []target.Group) 
 func (v *inspector) findLeader(ctx context.Context) (leader string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	responses := make([]protocol.GetMetaDataResponseHeader, len(v.Controllers))
 	var all sync.WaitGroup
 	for i, address := range v.Controllers {
@@ -113,13 +124,16 @@ func (v *inspector) findLeader(ctx context.Context) (leader string) {
 			}
 		})
 	}
+
 	all.Wait()
+
 	for i, r := range responses {
 		if r.IsLeader {
 			return v.Controllers[i]
 		}
 		leader = cmp.Or(leader, r.LeaderAddress)
 	}
+
 	return leader
 }
 
@@ -129,14 +143,17 @@ func (v *inspector) fetchElection(ctx context.Context, leader string, g *target.
 	if err != nil {
 		return i18n.Errorf("querying controller %s for the master of %s: %w", leader, g.Name, err)
 	}
+
 	g.Master = master.MasterAddress
 	g.Epoch = int(master.MasterEpoch)
+
 	for i, r := range g.Replicas {
 		if r.Address == g.Master { // its ID is 0 in routes, but not among the controllers
 			r.ID = master.MasterBrokerID
 		}
 		g.Replicas[i].InSync = slices.Contains(set.SyncStateSet, r.ID)
 	}
+
 	return nil
 }
 
@@ -154,6 +171,7 @@ func (v *inspector) FetchOffsets(ctx context.Context, r *target.Roles) {
 			})
 		}
 	}
+
 	all.Wait()
 }
 
@@ -164,6 +182,7 @@ func (v *inspector) DiskUsage(ctx context.Context, address string) (percent, cap
 			percent = max(percent, 100*ratio)
 		}
 	}
+
 	// "Total : 1.8 TiB, Free : 1.1 TiB."
 	total, _, _ := strings.Cut(strings.TrimPrefix(info["commitLogDirCapacity"], "Total : "), ", Free")
 	if size, ok := admin.ParseRuntimeNumber(total); ok {
@@ -179,6 +198,7 @@ func (v *inspector) Pending(ctx context.Context, started []target.Node) i18n.Mes
 			brokers[n.Group] = append(brokers[n.Group], n)
 		}
 	}
+
 	if len(brokers) == 0 {
 		isController := func(n target.Node) bool { return n.Role == target.RoleController }
 		if slices.ContainsFunc(started, isController) && v.findLeader(ctx) == "" {
@@ -186,10 +206,12 @@ func (v *inspector) Pending(ctx context.Context, started []target.Node) i18n.Mes
 		}
 		return i18n.None
 	}
+
 	roles, err := v.Roles(ctx)
 	if err != nil {
 		return i18n.Sprintf("the cluster does not respond (%s)", err)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(brokers)) {
 		g := target.Group{Name: name}
 		if i := slices.IndexFunc(roles.Groups, func(g target.Group) bool { return g.Name == name }); i >= 0 {
@@ -199,6 +221,7 @@ func (v *inspector) Pending(ctx context.Context, started []target.Node) i18n.Mes
 			return pending
 		}
 	}
+
 	return i18n.None
 }
 
@@ -214,11 +237,13 @@ func (v *inspector) countCaughtUp(ctx context.Context, g target.Group) int {
 			DefaultTopic:  protocol.TopicAutoCreate, // 4.x always has the topic
 			BornTimestamp: time.Now().UnixMilli(),
 		}
+
 		_, err := v.at(g.Master).Do(ctx, &protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header, Body: []byte("probe")})
 		if !protocol.IsResponseError(err, protocol.RespSystemError) { // with that, access control denies it: do not wait
 			return 1
 		}
 	}
+
 	return countFunc(g.Replicas, func(r target.Replica) bool { return r.Offset == end })
 }
 
@@ -237,6 +262,7 @@ func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started 
 			inSync++
 		}
 	}
+
 	switch {
 	case slices.ContainsFunc(started, func(n target.Node) bool { return !registered[n.Address] }):
 		return i18n.Sprintf("%d of %d replicas of %s are registered", len(registered), len(started), g.Name)
@@ -254,6 +280,7 @@ func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started 
 		status, _ := v.at(g.Master).HAStatus(ctx)
 		inSync = 1 + int(status.InSyncSlaveNums)
 	}
+
 	if inSync < len(started) {
 		return i18n.Sprintf("%d of %d replicas of %s are in sync", inSync, len(started), g.Name)
 	}

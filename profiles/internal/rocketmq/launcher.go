@@ -46,6 +46,7 @@ func (a *adapter) findJava(ctx context.Context) (*javadist.Distribution, error) 
 	if err := a.checkVersion(); err != nil {
 		return nil, err
 	}
+
 	java, err := javadist.FindVersion(ctx, a.spec.Java.Version, a.opt.Notice)
 	for _, n := range a.spec.Nodes {
 		if err == nil && a.spec.KindOf(&n) == target.Java && java.For(n.Program()) != java.For(n.Role) {
@@ -53,6 +54,7 @@ func (a *adapter) findJava(ctx context.Context) (*javadist.Distribution, error) 
 				"use a proxy in cluster mode (java-proxy), or set ROCKETMQ_HOME", n.Name, java.Version))
 		}
 	}
+
 	return java, err
 }
 
@@ -62,14 +64,17 @@ func (a *adapter) Launcher(ctx context.Context) (target.Launcher, error) {
 			return nil, target.UsageError(i18n.Errorf("--set broker.%s: %w", key, err))
 		}
 	}
+
 	if a.spec.Runs(target.Go) && len(a.opt.Command) == 0 {
 		return nil, i18n.Errorf("profile %s has Go nodes, but Options.Command is empty: "+
 			"set it to the command that starts them, such as `rmqbench node`", a.spec.Name)
 	}
+
 	java, err := a.findJava(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	l := &launcher{adapter: a, java: java}
 	if java != nil {
 		a.opt.Notice(i18n.Sprintf("starting Java nodes, which takes a few seconds"))
@@ -87,6 +92,7 @@ func (l *launcher) Settings() map[string]string {
 		maps.Copy(all, l.java.Settings(l.spec))
 		all["java.rocketmq"] = l.java.Version
 	}
+
 	return all
 }
 
@@ -115,10 +121,12 @@ func (l *launcher) FixedPort(node int) (int, error) {
 		key = "remotingListenPort"
 		settings = l.userProxySettings(node)
 	}
+
 	text, given := settings[key]
 	if !given {
 		return 0, nil
 	}
+
 	port, err := strconv.Atoi(text)
 	if err != nil || port < 3 || port > 65534 {
 		return 0, target.UsageError(i18n.Errorf("%s: %s %q is not a port number", l.spec.Nodes[node].Name, key, text))
@@ -138,9 +146,11 @@ func (l *launcher) StartOrder() [][]int {
 			first[nodes[i].Group()] = i
 		}
 	}
+
 	masters := slices.DeleteFunc(slices.Clone(brokers), func(i int) bool {
 		return first[nodes[i].Group()] != i && !l.spec.UsesDLedger(&nodes[i])
 	})
+
 	others := slices.DeleteFunc(brokers, func(i int) bool { return slices.Contains(masters, i) })
 	with := l.spec.WithRole
 	return [][]int{with(target.RoleNameServer), with(target.RoleController), masters, others, with(target.RoleProxy)}
@@ -162,6 +172,7 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 	} else {
 		launch = l.goLaunch(n, at.Dir)
 	}
+
 	launch.Files = map[string][]byte{}
 	if accounts := l.accounts(settings); accounts != nil && n.Role == target.RoleBroker {
 		launch.Files[filepath.Join(at.Dir, aclFile)] = accounts
@@ -170,6 +181,7 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 			settings["rocketmqHome"] = l.java.Home
 		}
 	}
+
 	if n.Role == target.RoleBroker {
 		launch.Argv = append(launch.Argv, "-n", l.addresses(target.RoleNameServer, all))
 		launch.CommitLog = "store/commitlog"
@@ -177,14 +189,17 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 			launch.CommitLog = "store/dledger-*/data"
 		}
 	}
+
 	launch.Settings = settings
 	launch.Files[at.ConfigFile] = formatProperties(settings)
 	launch.ReadyLine = readyLine
+
 	if n.IsProxy() {
 		l.addProxy(&launch, node, all)
 	} else {
 		launch.Argv = append(launch.Argv, "-c", at.ConfigFile)
 	}
+
 	if at.PprofPort != 0 {
 		launch.Argv = append(launch.Argv, "--pprof", strconv.Itoa(at.PprofPort))
 	}
@@ -205,6 +220,7 @@ func (l *launcher) goLaunch(n *target.NodeSpec, dir string) target.Launch {
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
 		launch.Version += " " + info.Main.Version
 	}
+
 	return launch
 }
 

@@ -44,6 +44,7 @@ func (a *adapter) proxyConfig(node int, all []target.Placement) map[string]strin
 	if !n.WithProxy {
 		conf["proxyMode"], broker = "CLUSTER", a.spec.WithRole(target.RoleBroker)[0]
 	}
+
 	port := all[node].Port + proxyPortOffset(n)
 	ofBroker := a.config(broker, all)
 	conf["remotingListenPort"] = strconv.Itoa(port)
@@ -55,22 +56,26 @@ func (a *adapter) proxyConfig(node int, all []target.Placement) map[string]strin
 	if size, set := ofBroker["maxMessageSize"]; set {
 		conf["maxMessageSize"] = size
 	}
+
 	java := a.spec.KindOf(n) == target.Java
 	if !java { // Java's proxy has no such setting, and listens on all interfaces
 		conf["bindAddress"] = target.Loopback
 	}
+
 	if Authenticates(ofBroker) {
 		for _, key := range []string{"authenticationEnabled", "authorizationEnabled", "innerClientAuthenticationCredentials"} {
 			if value, set := ofBroker[key]; set {
 				conf[key] = value
 			}
 		}
+
 		conf["authenticationMetadataProvider"] = "org.apache.rocketmq.proxy.auth.ProxyAuthenticationMetadataProvider"
 		conf["authorizationMetadataProvider"] = "org.apache.rocketmq.proxy.auth.ProxyAuthorizationMetadataProvider"
 		if java {
 			conf["enableAclRpcHookForClusterMode"] = "true"
 		}
 	}
+
 	maps.Copy(conf, a.userProxySettings(node))
 	return conf
 }
@@ -88,13 +93,16 @@ func (l *launcher) addProxy(launch *target.Launch, node int, all []target.Placem
 		target.Remoting: target.Loopback + ":" + conf["remotingListenPort"],
 		target.GRPC:     target.Loopback + ":" + conf["grpcServerPort"],
 	}
+
 	if !n.WithProxy {
 		delete(launch.Files, at.ConfigFile)
 		launch.Settings = conf
 		launch.RetryLine = proxyRetryLine
 		return
 	}
+
 	launch.Argv = append(launch.Argv, "-bc", at.ConfigFile)
+
 	for key, value := range conf {
 		launch.Settings["proxy."+key] = value
 	}

@@ -49,6 +49,7 @@ func (*adapter) CheckKey(key string, allBrokers bool) error {
 	case slices.Contains(managedKeys, key):
 		return i18n.Errorf("%s is set by rmqbench itself: leave it out", key)
 	}
+
 	return nil
 }
 
@@ -60,11 +61,13 @@ func (a *adapter) checkOverride(key string) error {
 	if key == "enableDLegerCommitLog" {
 		return i18n.Errorf("enableDLegerCommitLog changes the topology: write it into a profile, or use java-dledger")
 	}
+
 	if slices.Contains(electedKeys, key) && slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool {
 		return a.spec.UsesDLedger(&n)
 	}) {
 		return i18n.Errorf("DLedger decides on %s: leave it out", key)
 	}
+
 	return a.CheckKey(key, true)
 }
 
@@ -75,6 +78,7 @@ func (a *adapter) CheckTopology() (errs []error) {
 			fail("nodes: there is no %s among them", role)
 		}
 	}
+
 	local := slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool { return n.WithProxy })
 	for _, n := range a.spec.Nodes {
 		switch isBroker := n.Role == target.RoleBroker; {
@@ -84,9 +88,11 @@ func (a *adapter) CheckTopology() (errs []error) {
 			fail("node %s: in local mode every broker has proxy: true, and no node has the role proxy", n.Name)
 		}
 	}
+
 	if len(a.spec.ProxySettings) > 0 && !a.spec.UsesProxy() {
 		fail("proxy: no node is a proxy or has one")
 	}
+
 	nodeWithID := map[string]string{}
 	clusters := map[string]bool{}
 	for _, i := range a.spec.WithRole(target.RoleBroker) {
@@ -95,11 +101,13 @@ func (a *adapter) CheckTopology() (errs []error) {
 		if a.spec.UsesDLedger(n) && (a.spec.KindOf(n) != target.Java || a.spec.Controllers() > 0) {
 			fail("node %s: enableDLegerCommitLog needs kind java, and a profile without controllers", n.Name)
 		}
+
 		if slices.ContainsFunc(a.replicasOf(i), func(k int) bool {
 			return a.spec.UsesDLedger(&a.spec.Nodes[k]) != a.spec.UsesDLedger(n)
 		}) {
 			fail("%s: either all its replicas have enableDLegerCommitLog, or none", n.Group())
 		}
+
 		if a.spec.Elects(n) {
 			for _, key := range electedKeys {
 				if a.spec.Settings[key]+n.Settings[key] != "" {
@@ -108,22 +116,27 @@ func (a *adapter) CheckTopology() (errs []error) {
 			}
 			continue
 		}
+
 		if n.Entry != "" {
 			fail("node %s: replicas need controllers or DLedger, which elect the master; "+
 				"without them each slave is a node with brokerName, brokerId and brokerRole", n.Entry)
 		}
+
 		brokerID := cmp.Or(n.Settings["brokerId"], "0")
 		id := i18n.Sprintf("%s with brokerId %s", n.Group(), brokerID)
 		if other := nodeWithID[id.Text]; other != "" {
 			fail("nodes %s and %s are both %s", other, n.Name, id)
 		}
+
 		nodeWithID[id.Text] = n.Name
+
 		if isSlave(n.Settings) == (brokerID == "0") {
 			fail("node %s: %w", n.Name, errSlaveID)
 		} else if !slices.ContainsFunc(a.replicasOf(i), func(k int) bool { return !isSlave(a.spec.Nodes[k].Settings) }) {
 			fail("node %s is a slave of %s, which has no master: add one with that brokerName", n.Name, n.Group())
 		}
 	}
+
 	if len(clusters) > 1 {
 		fail("the brokers are in several clusters, %v: give all the same brokerClusterName, as with the profile's settings",
 			slices.Sorted(maps.Keys(clusters)))

@@ -42,18 +42,22 @@ func TestFrozenController(t *testing.T) {
 // users.
 func TestAddSuperUser(t *testing.T) {
 	t.Parallel()
+
 	user := target.Access{AccessKey: "bench", SecretKey: `hu"sh`}
 	open := map[string]string{"flushDiskType": "SYNC_FLUSH"}
 	addSuperUser(open, user)
 	if len(open) != 1 {
 		t.Errorf("a broker that lets everybody in was told %v", open)
 	}
+
 	conf := map[string]string{"authenticationEnabled": "true", "innerClientAuthenticationCredentials": "{}"}
 	addSuperUser(conf, target.Access{})
 	if len(conf) != 2 {
 		t.Errorf("without a user: %v", conf)
 	}
+
 	addSuperUser(conf, user)
+
 	if d := cmp.Diff(map[string]string{
 		"authenticationEnabled": "true", "innerClientAuthenticationCredentials": "{}",
 		"initAuthenticationUser":         `{"password":"hu\"sh","username":"bench"}`,
@@ -66,6 +70,7 @@ func TestAddSuperUser(t *testing.T) {
 // Go nodes get the brokers' credentials, and admit unauthenticated nodes only if a broker is Java's.
 func TestAddNodeCredentials(t *testing.T) {
 	t.Parallel()
+
 	for second, allow := range map[target.Kind]string{target.Go: "", target.Java: "true"} {
 		a := &adapter{spec: &target.Spec{
 			Kind: target.Go, Settings: map[string]string{"authenticationEnabled": "true"}, Access: target.Access{
@@ -76,6 +81,7 @@ func TestAddNodeCredentials(t *testing.T) {
 					Kind: second},
 			},
 		}}
+
 		for node := range 3 {
 			conf := a.config(node, make([]target.Placement, 4))
 			if conf["innerClientAuthenticationCredentials"] != `{"accessKey":"bench","secretKey":"hush"}` ||
@@ -88,6 +94,7 @@ func TestAddNodeCredentials(t *testing.T) {
 
 func TestJavaCommand(t *testing.T) {
 	t.Parallel()
+
 	tests := []struct {
 		major int
 		want  string
@@ -95,6 +102,7 @@ func TestJavaCommand(t *testing.T) {
 		{8, "-XX:ActiveProcessorCount=1 -Xfoo -cp cp org.apache.rocketmq.broker.BrokerStartup -n 127.0.0.1:1 -c b.conf"},
 		{17, "--add-opens=java.base/java.lang=ALL-UNNAMED -XX:ActiveProcessorCount=1 -Xfoo -cp cp"},
 	}
+
 	spec := &target.Spec{
 		Kind: target.Java, MaxProcs: 1, Java: target.JavaSettings{Heap: "2g", Options: []string{"-Xfoo"}},
 		Nodes: []target.NodeSpec{{Role: target.RoleNameServer, Heap: "512m"}, {Role: target.RoleBroker}},
@@ -109,6 +117,7 @@ func TestJavaCommand(t *testing.T) {
 			!strings.Contains(got, tt.want) || broker.Env[0] != "ROCKETMQ_HOME=/h" {
 			t.Errorf("Java %d: %v %s", tt.major, broker.Env, got)
 		}
+
 		got := strings.Join(l.Configure(0, placements).Argv, " ")
 		if !strings.Contains(got, "-Xmx512m") || !strings.HasSuffix(got, "NamesrvStartup -c n.conf") {
 			t.Errorf("name server: %s", got)

@@ -20,36 +20,44 @@ func (a *adapter) CheckSettings(ctx context.Context, opt target.CheckOptions) er
 	// Configuration files are computed with placeholders for ports, directories and the secret key.
 	spec := *a.spec
 	spec.Access.SecretKey = "placeholder"
+
 	dry := &adapter{spec: &spec, opt: target.Options{Overrides: map[string]string{}}}
 	for _, o := range opt.Overrides {
 		maps.Copy(dry.opt.Overrides, o.Values)
 	}
+
 	if err := dry.checkVersion(); err != nil {
 		return err
 	}
+
 	var placements []target.Placement
 	for i, n := range spec.Nodes {
 		placements = append(placements, target.Placement{Port: 10000 + 4*i, Dir: "/" + n.Name})
 	}
+
 	checkers := map[target.Kind]*settingsChecker{target.Go: {dry, "refbroker", opt.Go, opt}}
 	var unchecked error
+
 	// The settings in the library exist in every version, so an unmodified profile needs no jars here.
 	if spec.Runs(target.Java) &&
 		(spec.File != "" || len(dry.opt.Overrides)+len(spec.ProxySettings) > 0 || spec.Java.VersionRequired) {
 		checkers[target.Java], unchecked = dry.javaChecker(ctx, opt)
 	}
+
 	var problems []error
 	for i := range spec.Nodes {
 		checker := checkers[spec.KindOf(&spec.Nodes[i])]
 		if checker == nil {
 			continue
 		}
+
 		for _, problem := range checker.checkNode(i, placements) {
 			if !slices.ContainsFunc(problems, func(e error) bool { return e.Error() == problem.Error() }) {
 				problems = append(problems, problem)
 			}
 		}
 	}
+
 	return cmp.Or(errors.Join(problems...), unchecked)
 }
 
@@ -59,6 +67,7 @@ func (a *adapter) javaChecker(ctx context.Context, opt target.CheckOptions) (*se
 	if err != nil {
 		return nil, err
 	}
+
 	name := "Apache RocketMQ " + java.Version
 	if want.VersionRequired && java.Version != want.Version {
 		return nil, &target.SettingError{
@@ -67,12 +76,14 @@ func (a *adapter) javaChecker(ctx context.Context, opt target.CheckOptions) (*se
 			Reason: i18n.Sprintf("ROCKETMQ_HOME has %s, which would run instead; unset ROCKETMQ_HOME or leave java.version out", name),
 		}
 	}
+
 	schema, err := java.ReadSchema()
 	for _, n := range a.spec.Nodes {
 		if err == nil && a.spec.KindOf(&n) == target.Java && len(schema[n.Role]) == 0 {
 			err = i18n.Errorf("found no configuration classes of %s", javadist.MainClass(n.Role))
 		}
 	}
+
 	if err != nil {
 		return nil, i18n.Errorf("reading the settings of %s from %s: %w", name, java.Home, err)
 	}
@@ -97,6 +108,7 @@ func (k *settingsChecker) checkNode(node int, placements []target.Placement) (pr
 		proxy := &target.NodeSpec{Name: n.Name, Role: target.RoleProxy, Settings: n.Settings} // overrides are for brokers
 		problems = append(problems, k.checkFile(proxy, k.userProxySettings(node), k.proxyConfig(node, placements))...)
 	}
+
 	return problems
 }
 
@@ -104,17 +116,20 @@ func (k *settingsChecker) checkNode(node int, placements []target.Placement) (pr
 func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[string]string) (problems []*target.SettingError) {
 	role := n.Role
 	keys := k.schema.Keys(n.Role)
+
 	if port, fixed := requested["listenPort"]; fixed && role == target.RoleController {
 		delete(requested, "listenPort") // it becomes part of controllerDLegerPeers
 	} else if fixed {
 		file["listenPort"] = port
 	}
+
 	if k.spec.KindOf(n) == target.Java && javadist.Before(javadist.VersionToRun(k.spec.Java.Version), "5.0.0") {
 		delete(requested, "transactionOpBatchInterval") // it shortens a delay that 4.x does not have
 		if requested["inSyncReplicas"] == "2" && file["brokerRole"] != "ASYNC_MASTER" {
 			delete(requested, "inSyncReplicas") // SYNC_MASTER always waits for one slave
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(requested)) {
 		problem := &target.SettingError{Source: k.source(n, key), Key: key}
 		if err := k.checkOverride(key); err != nil && k.findOverride(n, key) != nil { // parsing has checked the others
@@ -128,6 +143,7 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 		} else {
 			continue
 		}
+
 		if !problem.Unknown || n.ConfLines[key] == 0 || k.findOverride(n, key) != nil {
 			problems = append(problems, problem)
 		} else {
@@ -137,9 +153,11 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 			}
 		}
 	}
+
 	if len(problems) > 0 {
 		return problems
 	}
+
 	effective, err := k.schema.Effective(role, file)
 	if err == nil && role == target.RoleBroker && !k.spec.Elects(n) && isSlave(file) == (file["brokerId"] == "0") {
 		err = errSlaveID
@@ -147,6 +165,7 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 	if err != nil {
 		return []*target.SettingError{{Source: i18n.Sprintf("%s would not start as %s", k.name, role), Reason: i18n.MessageOf(err)}}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(requested)) {
 		if !SameValue(requested[key], effective[key]) {
 			problems = append(problems, &target.SettingError{
@@ -157,6 +176,7 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 			})
 		}
 	}
+
 	return problems
 }
 
@@ -178,6 +198,7 @@ func (k *settingsChecker) source(n *target.NodeSpec, key string) i18n.Message {
 	if line := n.ConfLines[key]; line > 0 {
 		return i18n.Sprintf("%s:%d", n.Conf, line)
 	}
+
 	profile := i18n.Sprintf("profile %s", cmp.Or(k.spec.File, k.spec.Name))
 	if _, set := n.Settings[key]; set {
 		return i18n.Sprintf("%s, node %s", profile, cmp.Or(n.Entry, n.Name))

@@ -25,9 +25,11 @@ func (a *adapter) ReadFiles() (errs []error) {
 			errs = append(errs, err)
 		}
 	}
+
 	if len(errs) > 0 {
 		return slices.CompactFunc(errs, func(a, b error) bool { return a.Error() == b.Error() }) // replicas share a file
 	}
+
 	for i, entries := range files {
 		for _, e := range entries {
 			if err := a.checkPeers(&a.spec.Nodes[i], e); err != nil {
@@ -35,6 +37,7 @@ func (a *adapter) ReadFiles() (errs []error) {
 			}
 		}
 	}
+
 	return a.readACL()
 }
 
@@ -47,14 +50,17 @@ func (a *adapter) mergeConf(n *target.NodeSpec) ([]properties.Entry, error) {
 	if n.Role == target.RoleProxy {
 		return nil, i18n.Errorf("node %s: conf applies to brokers, name servers and controllers; a proxy takes settings", n.Name)
 	}
+
 	text, err := readUserFile(n.Conf)
 	if err != nil {
 		return nil, i18n.Errorf("conf: %w", err)
 	}
+
 	entries, err := properties.Parse(n.Conf, text)
 	if err != nil {
 		return nil, err
 	}
+
 	own := n.Settings
 	n.Settings = map[string]string{}
 	n.ConfLines = map[string]int{}
@@ -70,13 +76,16 @@ func (a *adapter) mergeConf(n *target.NodeSpec) ([]properties.Entry, error) {
 			n.ConfLines[e.Key] = e.Line
 		}
 	}
+
 	maps.Copy(n.Settings, own)
+
 	for _, key := range electedKeys {
 		if n.ConfLines[key] > 0 && a.spec.Elects(n) {
 			delete(n.Settings, key)
 			n.Replaced = append(n.Replaced, key)
 		}
 	}
+
 	return entries, nil
 }
 
@@ -91,6 +100,7 @@ func (a *adapter) checkPeers(n *target.NodeSpec, e properties.Entry) error {
 	case e.Key == "enableControllerMode" && strings.EqualFold(strings.TrimSpace(e.Value), "true") && a.spec.Controllers() == 0:
 		return i18n.Errorf("enableControllerMode needs controllers: add the node {name: controller, role: controller, replicas: 3}")
 	}
+
 	return nil
 }
 

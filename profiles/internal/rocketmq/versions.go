@@ -47,6 +47,7 @@ func VersionLacks(version, feature string) i18n.Message {
 		return i18n.Sprintf("Apache RocketMQ %s has no %s; use a version before %s, or %s", version, i18n.Phrase(feature),
 			f.removed, f.instead)
 	}
+
 	return i18n.None
 }
 
@@ -66,6 +67,7 @@ func (a *adapter) checkVersion() error {
 		if a.spec.KindOf(&n) != target.Java {
 			continue
 		}
+
 		settings := a.userSettings(i)
 		needs := map[string]bool{
 			featureControllers: n.Role != target.RoleNameServer && a.spec.Controllers() > 0,
@@ -73,11 +75,13 @@ func (a *adapter) checkVersion() error {
 			featureACL1:        isTrue(settings, "aclEnable"),
 			featureACL2:        Authenticates(settings) || isTrue(settings, "authorizationEnabled"),
 		}
+
 		for _, feature := range slices.Sorted(maps.Keys(needs)) {
 			if why := VersionLacks(version, feature); needs[feature] && !why.IsZero() {
 				return &target.SettingError{Source: i18n.Sprintf("profile %s", a.spec.Name), Key: "java.version", Reason: why}
 			}
 		}
 	}
+
 	return nil
 }

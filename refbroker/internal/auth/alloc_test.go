@@ -13,6 +13,7 @@ func TestCheckAllocates(t *testing.T) {
 	u := openUsers(t)
 	must(t, u.Create(protocol.UserInfo{Username: "alice", Password: "alice-secret"}),
 		u.Grant("User:alice", policies("Allow Pub Topic:T", "Allow Sub *")))
+
 	g := gateOf(t, u, Settings{Authentication: true, Authorization: true})
 	for _, c := range []protocol.Command{
 		{Code: protocol.CodeSendMessageV2, Fields: fields("a", "p", "b", "T"), Body: make([]byte, 1024)},

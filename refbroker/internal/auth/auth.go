@@ -47,6 +47,7 @@ func NewGate(s *Settings, cluster string, find Finder, log *slog.Logger) *Gate {
 	if !s.Authentication && !s.Authorization {
 		return nil
 	}
+
 	return &Gate{
 		settings:       *s,
 		cluster:        cluster,
@@ -84,6 +85,7 @@ func (g *Gate) Check(ctx context.Context, cmd *protocol.Command, from netip.Addr
 	if err == nil && g.settings.Authentication && !isWhitelisted(g.authnWhitelist, cmd.Code) {
 		err = g.checkBinding(user, cmd)
 	}
+
 	if err == nil && !user.isActiveSuper() && g.needsAuthorization(cmd) {
 		var room [4]Permission
 		if required, bad := appendPermissions(room[:0], cmd, g.cluster); bad != nil {
@@ -92,6 +94,7 @@ func (g *Gate) Check(ctx context.Context, cmd *protocol.Command, from netip.Addr
 			err = user.authorize(name, required, from)
 		}
 	}
+
 	return g.logRejection(name, from, err)
 }
 
@@ -127,11 +130,13 @@ func (g *Gate) CheckMessage(ctx context.Context, cmd *protocol.Command, from net
 	if !g.needsAuthorization(cmd) {
 		return nil
 	}
+
 	name, _ := cmd.Fields.Get(protocol.FieldAccessKey)
 	user, err := g.user(ctx, name)
 	if err == nil {
 		err = user.authorize(name, []Permission{permission}, from)
 	}
+
 	return g.logRejection(name, from, err)
 }
 
@@ -163,6 +168,7 @@ func (g *Gate) authenticate(
 	if !signed(user.secret) {
 		return nil, errSignature
 	}
+
 	return user, nil
 }
 
@@ -201,6 +207,7 @@ func (u *User) checkActive(name string) error {
 	case u.disabled():
 		return reject("User:%s is disabled.", name)
 	}
+
 	return nil
 }
 
@@ -215,10 +222,12 @@ func (u *User) authorize(name string, required []Permission, from netip.Addr) er
 	if err := u.checkActive(name); err != nil {
 		return err
 	}
+
 	for i := range required {
 		if required[i].isSuperOnly() {
 			return forbidden(name, required[i], from, "only super users send there.")
 		}
+
 		if rule := u.ruleFor(&required[i], from); rule == nil {
 			return forbidden(name, required[i], from, "no matched policies.")
 		} else if rule.deny {
@@ -227,6 +236,7 @@ func (u *User) authorize(name string, required []Permission, from netip.Addr) er
 			return forbidden(name, required[i], from, "internal resources need an entry with their whole name.")
 		}
 	}
+
 	return nil
 }
 
@@ -261,20 +271,24 @@ type rejectionEntry struct {
 
 func (l *rejectionLog) add(now time.Time, user string, from netip.Addr, why string) {
 	key := rejectionKey{truncate(user), from, truncate(why)}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	last, known := l.entries[key]
 	if known && now.Sub(last.at) < rejectionLogInterval {
 		last.suppressed++
 		l.entries[key] = last
 		return
 	}
+
 	if !known && len(l.entries) >= maxRejections {
 		maps.DeleteFunc(l.entries, func(_ rejectionKey, t rejectionEntry) bool { return now.Sub(t.at) >= rejectionLogInterval })
 		if len(l.entries) >= maxRejections {
 			return
 		}
 	}
+
 	l.entries[key] = rejectionEntry{at: now}
 	l.log.Warn("request rejected", "user", key.user, "from", from, "reason", key.reason, "suppressed", last.suppressed)
 }

@@ -40,6 +40,7 @@ func policies(entries ...string) []protocol.PolicyInfo {
 		}
 		all[at].Entries = append(all[at].Entries, entry(text))
 	}
+
 	return all
 }
 
@@ -92,6 +93,7 @@ func fields(kv ...string) protocol.Fields {
 // TestPrecedence: which entry counts does not depend on the order in which they were made.
 func TestPrecedence(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		entries []string
 		allowed string // topics
@@ -114,6 +116,7 @@ func TestPrecedence(t *testing.T) {
 		for range 2 {
 			u := openUsers(t)
 			must(t, u.Create(protocol.UserInfo{Username: "alice", Password: "alice-secret"}))
+
 			at := slices.Index(tt.entries, "default")
 			for i, text := range tt.entries { // one by one, as with mqadmin
 				if all := policies(text); i > at && at >= 0 {
@@ -122,16 +125,19 @@ func TestPrecedence(t *testing.T) {
 					must(t, u.Grant("User:alice", all))
 				}
 			}
+
 			for _, topic := range strings.Fields(tt.allowed) {
 				if err := u.Find("alice").authorize("alice", []Permission{Publish(topic)}, here); err != nil {
 					t.Errorf("%q: %v", tt.entries, err)
 				}
 			}
+
 			for _, topic := range strings.Fields(tt.denied) {
 				if u.Find("alice").authorize("alice", []Permission{Publish(topic)}, here) == nil {
 					t.Errorf("%q: %s is allowed", tt.entries, topic)
 				}
 			}
+
 			if at < 0 {
 				slices.Reverse(tt.entries)
 			}
@@ -142,10 +148,12 @@ func TestPrecedence(t *testing.T) {
 // TestActions: each of them has its own entry, and a request may need any of several.
 func TestActions(t *testing.T) {
 	t.Parallel()
+
 	u := openUsers(t)
 	must(t, u.Create(protocol.UserInfo{Username: "alice", Password: "1"}),
 		u.Grant("User:alice",
 			policies("Allow Sub,Get Topic:a*", "Deny Pub,Update Topic:a-read", "Deny All Topic:a-none", "Deny Sub,Get Topic:a-1")))
+
 	for topic, want := range map[string]string{
 		"a": "Sub|Get Pub|Sub|Get Sub|Update", "a-read": "Sub|Get Pub|Sub|Get Sub|Update", "a-none": "", "a-1": "",
 	} {
@@ -157,6 +165,7 @@ func TestActions(t *testing.T) {
 				got = append(got, text)
 			}
 		}
+
 		all := strings.Fields(want)
 		slices.Sort(got)
 		if !slices.Equal(got, slices.Sorted(slices.Values(all))) {
@@ -169,6 +178,7 @@ func TestActions(t *testing.T) {
 // the one that it is for.
 func TestReadMessage(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct{ topic, real, group, want string }{
 		{"T", "", "", "Topic:T"}, {"T", "other", "g", "Topic:T"}, {"%DLQ%g", "", "g", "Topic:%DLQ%g"}, {"%RETRY%h", "", "g", "Group:h"},
 		{"%RETRY%g_T", "", "g", "Topic:T"}, {"%RETRY%h_T", "", "h", "Group:h_T"}, {protocol.TopicSchedule, "T", "",
@@ -203,6 +213,7 @@ func TestReadMessageInSharedRetryTopic(t *testing.T) {
 // Each rejection is logged once a minute, with the number of those that were suppressed.
 func TestRejectionLog(t *testing.T) {
 	t.Parallel()
+
 	var out bytes.Buffer
 	l := rejectionLog{log: slog.New(slog.NewTextHandler(&out, nil)), entries: map[rejectionKey]rejectionEntry{}}
 	now := time.Unix(0, 0)
@@ -211,17 +222,21 @@ func TestRejectionLog(t *testing.T) {
 		l.add(now, "alice", here, "b")
 		l.add(now, "alice", here.Next(), "a")
 	}
+
 	if got := strings.Count(out.String(), "\n"); got != 3 {
 		t.Errorf("%d lines:\n%s", got, out.String())
 	}
+
 	out.Reset()
 	l.add(now.Add(rejectionLogInterval), "alice", here, "a")
 	if want := "user=alice from=10.1.2.3 reason=a suppressed=2\n"; !strings.HasSuffix(out.String(), want) {
 		t.Errorf("%s, want %s", out.String(), want)
 	}
+
 	for i := range 2 * maxRejections {
 		l.add(now.Add(rejectionLogInterval), fmt.Sprint(i, strings.Repeat("x", 1000)), here, "a")
 	}
+
 	if len(l.entries) != maxRejections || strings.Contains(out.String(), strings.Repeat("x", maxLoggedBytes)) {
 		t.Errorf("%d are remembered", len(l.entries))
 	}
@@ -230,21 +245,26 @@ func TestRejectionLog(t *testing.T) {
 // Requests are allowed, or rejected in the words of Java's broker.
 func TestGate(t *testing.T) {
 	t.Parallel()
+
 	u := openUsers(t)
 	for _, name := range []string{"alice", "off", "root"} {
 		must(t, u.Create(protocol.UserInfo{Username: name, Password: name + "-secret"}))
 	}
+
 	must(t, u.Update(protocol.UserInfo{Username: "off", UserStatus: "DISABLE"}),
 		u.Update(protocol.UserInfo{Username: "root", UserType: "super"}),
 		u.Grant("user:alice", policies("Allow Pub Topic:T", "Deny Pub Topic:D", "Allow Sub Group:g", "Allow All Topic:rmq_sys*")))
 	proven := Settings{Authentication: true, AuthenticationWhitelist: "26, 105"}
 	asked := Settings{Authorization: true, AuthorizationWhitelist: "10"}
 	both := Settings{Authentication: true, Authorization: true}
+
 	send := func(topic string) protocol.Command {
 		return protocol.Command{Code: protocol.CodeSendMessageV2, Version: protocol.Version, Fields: fields("b", topic)}
 	}
+
 	stolen := signedBy("alice", send("T"))
 	stolen.Body = []byte("other")
+
 	for _, tt := range []struct {
 		settings Settings
 		cmd      *protocol.Command
@@ -280,6 +300,7 @@ func TestGate(t *testing.T) {
 			t.Errorf("%s %v: %q, want %q", tt.cmd.Code.Name(), tt.cmd.Fields, got, tt.want)
 		}
 	}
+
 	if NewGate(&Settings{}, "C", nil, nil) != nil {
 		t.Error("there is a gate though nobody wants one")
 	}
@@ -288,6 +309,7 @@ func TestGate(t *testing.T) {
 // TestPermissions has a request for each way of naming resources.
 func TestPermissions(t *testing.T) {
 	t.Parallel()
+
 	body := func(v any) []byte { return protocol.Marshal(v) }
 	for _, tt := range []struct {
 		code   protocol.RequestCode
@@ -350,6 +372,7 @@ func TestPermissions(t *testing.T) {
 			}
 			got = append(got, strings.Join(names, ",")+" "+required[i].resource())
 		}
+
 		if all := strings.Join(got, "; "); all != tt.want || err != nil {
 			t.Errorf("%s %v needs %q, want %q, %v", tt.code.Name(), tt.fields, all, tt.want, err)
 		}
@@ -359,6 +382,7 @@ func TestPermissions(t *testing.T) {
 // TestChanges makes the changes that administrators can make, and reads them from the file again.
 func TestChanges(t *testing.T) {
 	t.Parallel()
+
 	u := openUsers(t)
 	must(t, u.Create(protocol.UserInfo{Username: "a", Password: "1", UserType: "normal"}),
 		u.Create(protocol.UserInfo{Username: "b", Password: "1", UserType: "SUPER"}),
@@ -366,6 +390,7 @@ func TestChanges(t *testing.T) {
 		u.Grant("User:a", policies("allow sub,PUB topic:T", "Allow Sub Group:g* 10.0.0.1")), u.Grant("User:a",
 			policies("Deny All Topic:T", "default", "Allow Get *")),
 		u.Grant("User:b", policies("Allow Pub Topic:*")), u.Revoke("User:b", "", ""), u.Revoke("User:a", "Custom", "Group:g*"))
+
 	want := []Account{
 		{protocol.UserInfo{Username: "a", Password: "2", UserType: "Normal", UserStatus: "enable"}, []protocol.PolicyInfo{
 			{PolicyType: "Custom", Entries: []protocol.PolicyEntryInfo{entry("Deny All Topic:T")}}, {PolicyType: "Default",
@@ -373,8 +398,10 @@ func TestChanges(t *testing.T) {
 		}},
 		{protocol.UserInfo{Username: "b", Password: "1", UserType: "Super", UserStatus: "enable"}, nil},
 	}
+
 	again := new(Users)
 	must(t, again.Load(u.path))
+
 	for _, users := range []*Users{u, again} {
 		var got []Account
 		for _, user := range users.List("") {
@@ -384,6 +411,7 @@ func TestChanges(t *testing.T) {
 			t.Error(diff)
 		}
 	}
+
 	if info, err := os.Stat(u.path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("others may read the passwords: %v, %v", info.Mode(), err)
 	}
@@ -394,6 +422,7 @@ func TestChanges(t *testing.T) {
 		len(u.ACLs("b", "")) != 0 || len(u.ACLs("", "User")) != 0 {
 		t.Errorf("lists %+v", lists)
 	}
+
 	for want, err := range map[string]error{
 		"The user is existed":                 u.Create(protocol.UserInfo{Username: "a", Password: "1"}),
 		"password can not be blank":           u.Create(protocol.UserInfo{Username: "c"}),
@@ -418,6 +447,7 @@ func TestChanges(t *testing.T) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
+
 	must(t, u.Delete("a"))
 	if u.Find("a") != nil {
 		t.Error("a is still there")
@@ -428,13 +458,16 @@ func TestChanges(t *testing.T) {
 	if err := os.WriteFile(u.path, []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	must(t, new(Users).Load(u.path)) // from the .bak
+
 	for _, path := range []string{u.path, u.path + ".bak"} {
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: %v, %v", path, info, err)
 		}
 		must(t, os.WriteFile(path, []byte("{"), 0o600))
 	}
+
 	if err := new(Users).Load(u.path); err == nil || !strings.Contains(err.Error(), "repair one of them") {
 		t.Errorf("a file that cannot be read: %v", err)
 	}
@@ -442,6 +475,7 @@ func TestChanges(t *testing.T) {
 
 func TestSettings(t *testing.T) {
 	t.Parallel()
+
 	const java = "org.apache.rocketmq.auth.authentication."
 	for want, s := range map[string]Settings{
 		"": {AuthenticationProvider: java + "provider.DefaultAuthenticationProvider",
@@ -461,6 +495,7 @@ func TestSettings(t *testing.T) {
 // TestCreateInitial makes the users of the settings and of ACL 1.0, once.
 func TestCreateInitial(t *testing.T) {
 	t.Parallel()
+
 	u := openUsers(t)
 	home := t.TempDir()
 	must(t, os.MkdirAll(filepath.Join(home, "conf", "acl"), 0o755),
@@ -471,6 +506,7 @@ accounts:
 `), 0o644), os.WriteFile(filepath.Join(home, "conf", "acl", "more.yml"),
 			[]byte("accounts:\n- {accessKey: chief, secretKey: abc, admin: true}\n- {accessKey: root, secretKey: other}\n"+
 				"- {accessKey: 0042, secretKey: 01234567}\n"), 0o644))
+
 	// as Java reads them
 	s := &Settings{
 		InitUser:     `{'username':'root',"password":1234}`,
@@ -479,14 +515,17 @@ accounts:
 	for range 2 {
 		must(t, u.CreateInitial(s, home))
 	}
+
 	var got []string
 	for _, user := range u.List("") {
 		got = append(got, user.Username+" "+user.Password+" "+user.UserType)
 	}
+
 	if want := []string{"0042 01234567 Normal", "chief abc Super", "inner hush Super", "old 12345678 Normal",
 		"root 1234 Super"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
+
 	want := []protocol.PolicyInfo{
 		{PolicyType: "Custom",
 			Entries: []protocol.PolicyEntryInfo{entry("Deny All Topic:a"), entry("Allow Pub,Sub Topic:b"), entry("Allow Sub Group:g")}},

@@ -88,6 +88,7 @@ func (g *NodeGate) Connect(conn net.Conn, stream Stream) error {
 	if !g.requires(stream) {
 		return nil
 	}
+
 	magic, err := exchange(conn, []byte(hello), len(challengeMagic))
 	if err != nil {
 		return err
@@ -95,11 +96,13 @@ func (g *NodeGate) Connect(conn net.Conn, stream Stream) error {
 	if string(magic) != challengeMagic {
 		return ErrUnauthenticated
 	}
+
 	theirs := make([]byte, nonceSize)
 	ours := newNonce()
 	if _, err := io.ReadFull(conn, theirs); err != nil {
 		return err
 	}
+
 	proof, err := exchange(conn, slices.Concat(ours, g.proof(stream, "caller", theirs, ours)), sha256.Size)
 	if err == nil && !hmac.Equal(proof, g.proof(stream, "listener", theirs, ours)) {
 		return ErrWrongCredentials
@@ -113,6 +116,7 @@ func (g *NodeGate) Connect(conn net.Conn, stream Stream) error {
 func (g *NodeGate) Accept(conn net.Conn, stream Stream) (head []byte, err error) {
 	remote, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
 	defer g.addPending(conn, remote.Addr())()
+
 	head = make([]byte, len(hello))
 	n, err := io.ReadAtLeast(conn, head, len(helloMagic))
 	switch {
@@ -123,20 +127,24 @@ func (g *NodeGate) Accept(conn net.Conn, stream Stream) (head []byte, err error)
 	case !IsHello(head):
 		return head[:n], nil
 	}
+
 	if _, err := io.ReadFull(conn, head[n:]); err != nil {
 		return nil, err
 	}
+
 	ours := newNonce()
 	in, err := exchange(conn, append([]byte(challengeMagic), ours...), nonceSize+sha256.Size)
 	if err != nil {
 		return nil, err
 	}
+
 	theirs := in[:nonceSize]
 	proof := in[nonceSize:]
 	if !hmac.Equal(proof, g.proof(stream, "caller", ours, theirs)) {
 		defer conn.Write(make([]byte, sha256.Size)) //nolint:errcheck // it only explains the rejection
 		return nil, g.logRejection(remote.Addr(), ErrWrongCredentials)
 	}
+
 	_, err = conn.Write(g.proof(stream, "listener", ours, theirs))
 	return nil, err
 }
@@ -152,6 +160,7 @@ type pendingConn struct {
 func (g *NodeGate) addPending(conn net.Conn, host netip.Addr) (remove func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if len(g.pending) >= maxPending {
 		counts := map[netip.Addr]int{}
 		most := 0
@@ -159,10 +168,12 @@ func (g *NodeGate) addPending(conn net.Conn, host netip.Addr) (remove func()) {
 			counts[p.host]++
 			most = max(most, counts[p.host])
 		}
+
 		i := slices.IndexFunc(g.pending, func(p pendingConn) bool { return counts[p.host] == most })
 		g.pending[i].conn.Close() //nolint:errcheck // its Accept sees the error
 		g.pending = slices.Delete(g.pending, i, i+1)
 	}
+
 	g.pending = append(g.pending, pendingConn{conn, host})
 	return func() {
 		g.mu.Lock()

@@ -41,6 +41,7 @@ func (v *verbatim) UnmarshalYAML(read func(any) error) error {
 		*v = verbatim(node.GetToken().Value)
 		return nil
 	}
+
 	return read((*string)(v))
 }
 
@@ -50,6 +51,7 @@ func (u *Users) migrate(home string) error {
 		return errors.New("migrateAuthFromV1Enabled is true: " +
 			"set the environment variable ROCKETMQ_HOME to the directory that contains conf/plain_acl.yml")
 	}
+
 	var files []string
 	err := filepath.WalkDir(filepath.Join(home, "conf", "acl"), func(path string, d fs.DirEntry, err error) error {
 		if ext := filepath.Ext(path); err == nil && !d.IsDir() && (ext == ".yml" || ext == ".yaml") {
@@ -60,11 +62,13 @@ func (u *Users) migrate(home string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("migrate users: %w", err)
 	}
+
 	for _, path := range append(files, filepath.Join(home, "conf", "plain_acl.yml")) {
 		if err := u.migrateFile(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("migrate users of %s: %w", path, err)
 		}
 	}
+
 	return nil
 }
 
@@ -73,12 +77,14 @@ func (u *Users) migrateFile(path string) error {
 	if err != nil {
 		return err
 	}
+
 	var old struct {
 		Accounts []v1Account `yaml:"accounts"`
 	}
 	if err := yaml.Unmarshal(text, &old); err != nil {
 		return err
 	}
+
 	for i := range old.Accounts {
 		a := &old.Accounts[i]
 		info := protocol.UserInfo{Username: string(a.AccessKey), Password: string(a.SecretKey)}
@@ -92,6 +98,7 @@ func (u *Users) migrateFile(path string) error {
 			return fmt.Errorf("accessKey %q: %w", a.AccessKey, err)
 		}
 	}
+
 	return nil
 }
 
@@ -113,6 +120,7 @@ func (a *v1Account) policies() []protocol.PolicyInfo {
 			others.Entries = append(others.Entries, v1Entry(of.kind+"*", of.rest))
 		}
 	}
+
 	return slices.DeleteFunc([]protocol.PolicyInfo{own, others}, func(p protocol.PolicyInfo) bool { return len(p.Entries) == 0 })
 }
 
@@ -128,5 +136,6 @@ func v1Entry(resource, rights string) protocol.PolicyEntryInfo {
 	case "PUB|SUB", "SUB|PUB":
 		e.Actions = []string{"Pub", "Sub"}
 	}
+
 	return e
 }

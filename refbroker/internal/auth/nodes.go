@@ -29,15 +29,18 @@ func (s *NodeSettings) Credentials() (*protocol.Credentials, error) {
 	if s.InnerClient == "" {
 		return nil, nil
 	}
+
 	var inner struct {
 		AccessKey     string `json:"accessKey"`
 		SecretKey     string `json:"secretKey"`
 		SecurityToken string `json:"securityToken"`
 	}
+
 	err := protocol.Unmarshal([]byte(s.InnerClient), &inner)
 	if err != nil || protocol.IsBlank(inner.AccessKey) || protocol.IsBlank(inner.SecretKey) {
 		return nil, errors.New(`innerClientAuthenticationCredentials cannot be used, want {"accessKey":"…","secretKey":"…"}`)
 	}
+
 	return &protocol.Credentials{
 		AccessKey:     inner.AccessKey,
 		SecretKey:     inner.SecretKey,
@@ -65,6 +68,7 @@ func NewNodeGate(s NodeSettings, log *slog.Logger) (*NodeGate, error) {
 	if credentials == nil {
 		return nil, err
 	}
+
 	return &NodeGate{
 		credentials: credentials,
 		secret:      protocol.NewSecret(credentials.SecretKey),
@@ -89,6 +93,7 @@ func (g *NodeGate) Check(cmd *protocol.Command, from netip.Addr) error {
 	if !g.Required() {
 		return nil
 	}
+
 	name, _ := cmd.Fields.Get(protocol.FieldAccessKey)
 	switch at, bound := cmd.BoundAt(); {
 	case !bound || name != g.credentials.AccessKey || !cmd.SignedWith(g.secret):
@@ -96,6 +101,7 @@ func (g *NodeGate) Check(cmd *protocol.Command, from netip.Addr) error {
 	case time.Since(at).Abs() > maxClockSkew:
 		return g.logRejection(from, errExpiredSignature)
 	}
+
 	return nil
 }
 

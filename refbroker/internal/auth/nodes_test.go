@@ -17,6 +17,7 @@ import (
 
 func nodeGate(t testing.TB, secret string, allow bool, log io.Writer) *NodeGate {
 	t.Helper()
+
 	settings := NodeSettings{
 		InnerClient: fmt.Sprintf(`{"accessKey":"node","secretKey":%q}`, secret), AllowUnauthenticatedNodes: allow,
 	}
@@ -24,21 +25,26 @@ func nodeGate(t testing.TB, secret string, allow bool, log io.Writer) *NodeGate 
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return g
 }
 
 // Only a fresh, bound signature with the node's own credentials passes, and rejections share a log line.
 func TestNodeGateCheck(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		g := nodeGate(t, "secret", false, &log)
+
 		sign := func(name, secret string, bound bool) *protocol.Command {
 			c := protocol.Credentials{AccessKey: name, SecretKey: secret, Bound: bound}
 			return new(c.Sign(protocol.Command{Code: protocol.CodeBrokerHeartbeat}))
 		}
+
 		otherCode := sign("node", "secret", true)
 		otherCode.Code = protocol.CodeUnregisterBroker
+
 		for name, cmd := range map[string]*protocol.Command{
 			"unsigned": {}, "plain": sign("node", "secret", false), "wrong secret": sign("node", "guess", true),
 			"other user": sign("root", "secret", true), "other code": otherCode,
@@ -48,9 +54,11 @@ func TestNodeGateCheck(t *testing.T) {
 			}
 			must(t, nodeGate(t, "secret", true, io.Discard).Check(cmd, here), (*NodeGate)(nil).Check(cmd, here))
 		}
+
 		if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "=true on the receiver") {
 			t.Errorf("log: %s", text)
 		}
+
 		good := sign("node", "secret", true)
 		must(t, g.Check(good, here))
 		time.Sleep(maxClockSkew + time.Second)
@@ -99,6 +107,7 @@ func shakeHands(caller, listener *NodeGate, dialed, accepted Stream) (errs [2]er
 
 func TestHandshake(t *testing.T) {
 	t.Parallel()
+
 	strict := nodeGate(t, "secret", false, io.Discard)
 	lenient := nodeGate(t, "secret", true, io.Discard)
 	other := nodeGate(t, "other", true, io.Discard)
@@ -117,6 +126,7 @@ func TestHandshake(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, errs, tt.want)
 		}
 	}
+
 	const report = "\x00\x00\x00\x00\x00\x00\x00\x07"
 	if head, err := lenient.Accept(&scriptedConn{in: strings.NewReader(report)}, Replication); err != nil || string(head) != report {
 		t.Errorf("a Java slave: %q, %v", head, err)
@@ -133,6 +143,7 @@ func FuzzHandshake(f *testing.F) {
 	for _, seed := range [][]byte{sent[0], sent[1], []byte(hello), []byte(challengeMagic), make([]byte, 200)} {
 		f.Add(seed)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if _, err := g.Accept(&scriptedConn{in: bytes.NewReader(b)}, Raft); err == nil {
 			t.Error("the listener accepts it")
@@ -146,13 +157,16 @@ func FuzzHandshake(f *testing.F) {
 // A host that opens connections without end loses its own oldest ones, and not that of another host.
 func TestPendingConnections(t *testing.T) {
 	t.Parallel()
+
 	g := nodeGate(t, "secret", false, io.Discard)
 	slave := &scriptedConn{}
 	g.addPending(slave, here)
+
 	flood := make([]scriptedConn, maxPending+10)
 	for i := range flood {
 		g.addPending(&flood[i], here.Next())
 	}
+
 	if slave.closed || !flood[10].closed || flood[11].closed || len(g.pending) != maxPending {
 		t.Errorf("the slave is closed: %t; %d are pending", slave.closed, len(g.pending))
 	}

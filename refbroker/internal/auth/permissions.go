@@ -92,6 +92,7 @@ func permissionOn(k kind, name string, a action) Permission {
 	if !isRetry || k != topicKind {
 		return Permission{k, name, a}
 	}
+
 	group, _, _ = strings.Cut(group, "+")
 	if a&actPub != 0 {
 		a = a&^actPub | actSub
@@ -275,12 +276,14 @@ func appendPermissions(all []Permission, cmd *protocol.Command, cluster string) 
 	if is.fields == nil {
 		return append(all, Permission{clusterKind, cluster, is.actions}), nil
 	}
+
 	group := ""
 	for _, f := range is.fields {
 		value, there := cmd.Fields.Get(f.key)
 		if f.kind == groupKind {
 			group = value
 		}
+
 		switch {
 		case (f.usage == replyTopic || f.usage == routeTopic) && isReplyTopic(value, cluster):
 		case f.usage == routeTopic && value == protocol.TopicAutoCreate:
@@ -302,6 +305,7 @@ func appendPermissions(all []Permission, cmd *protocol.Command, cluster string) 
 			all = append(all, permissionOn(f.kind, value, is.actions))
 		}
 	}
+
 	return all, nil
 }
 
@@ -361,5 +365,6 @@ func bodyPermissions(cmd *protocol.Command) (all []Permission, err error) {
 			all = append(all, permissionOn(groupKind, list.GroupConfigList[i].GroupName, actCreate))
 		}
 	}
+
 	return all, err
 }

@@ -13,6 +13,7 @@ import (
 // TestReplay: a node's signature expires, and no signature of a remoting request authenticates a gRPC call.
 func TestReplay(t *testing.T) {
 	t.Parallel()
+
 	u := openUsers(t)
 	s := Settings{Authentication: true, NodeSettings: NodeSettings{InnerClient: `{"accessKey":"node","secretKey":"node-secret"}`}}
 	must(t, u.CreateInitial(&s, ""))
@@ -26,6 +27,7 @@ func TestReplay(t *testing.T) {
 			t.Errorf("an old request: %v", err)
 		}
 	})
+
 	signature, _ := signedBy("node", protocol.Command{}).Fields.Get("Signature")
 	sum, err := base64.StdEncoding.DecodeString(signature)
 	must(t, err)

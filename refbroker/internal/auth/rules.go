@@ -80,6 +80,7 @@ func parseResource(text string) (r rule, ok bool) {
 	if text == "*" {
 		return rule{pattern: anyName}, true
 	}
+
 	of, name, _ := strings.Cut(text, ":")
 	at := indexFold(kinds, of)
 	if at < 0 {
@@ -88,6 +89,7 @@ func parseResource(text string) (r rule, ok bool) {
 	if kind(at) == anyKind {
 		return rule{pattern: anyName}, true
 	}
+
 	r.kind = kind(at)
 	begin, _, more := strings.Cut(name, "*")
 	switch {
@@ -99,6 +101,7 @@ func parseResource(text string) (r rule, ok bool) {
 	default:
 		r.name = name
 	}
+
 	return r, true
 }
 
@@ -118,6 +121,7 @@ func parseEntry(e *protocol.PolicyEntryInfo) (rule, error) {
 	if !ok {
 		return r, reject("The resource is null.")
 	}
+
 	for _, name := range e.Actions {
 		if protocol.EqualsIgnoreCase(name, "Any") {
 			return r, reject("The actions can not be Any.")
@@ -126,9 +130,11 @@ func parseEntry(e *protocol.PolicyEntryInfo) (rule, error) {
 			r.actions |= 1 << at
 		}
 	}
+
 	if r.actions == 0 {
 		return r, reject("The actions is empty.")
 	}
+
 	for _, text := range e.SourceIPs {
 		prefix, err := parsePrefix(text)
 		if err != nil {
@@ -136,6 +142,7 @@ func parseEntry(e *protocol.PolicyEntryInfo) (rule, error) {
 		}
 		r.from = append(r.from, prefix)
 	}
+
 	r.deny = protocol.EqualsIgnoreCase(e.Decision, deny)
 	if !r.deny && !protocol.EqualsIgnoreCase(e.Decision, allow) {
 		return r, reject("The decision is null or illegal.")
@@ -170,9 +177,11 @@ func parsePolicies(policies []protocol.PolicyInfo) ([]rule, error) {
 				}
 			}
 		}
+
 		slices.SortStableFunc(rules, compareRules)
 		all = append(all, rules...)
 	}
+
 	return all, nil
 }
 
@@ -188,6 +197,7 @@ func compareRules(a, b rule) int {
 	if a.deny {
 		return -1
 	}
+
 	return 1
 }
 
@@ -203,12 +213,14 @@ func (u *User) ruleFor(n *Permission, from netip.Addr) (denied *rule) {
 		if !r.deny {
 			return r
 		}
+
 		denied = r
 		open &^= r.actions
 		if open == 0 || r.actions&actAll != 0 {
 			return denied
 		}
 	}
+
 	return denied
 }
 
@@ -217,12 +229,14 @@ func (r *rule) matches(n *Permission) bool {
 	if r.kind != anyKind && r.kind != n.kind {
 		return false
 	}
+
 	switch r.pattern {
 	case literal:
 		return r.name == n.name
 	case prefixed:
 		return strings.HasPrefix(n.name, r.name)
 	}
+
 	return true
 }
 

@@ -62,12 +62,14 @@ func (s *Settings) Check() error {
 				class.key, class.value, java, strings.Join(class.known, " or "+java))
 		}
 	}
+
 	if s.RequireBinding && !s.Authentication {
 		return errors.New("authenticationRequireBinding is true, but has no effect without authenticationEnabled=true")
 	}
 	if _, err := s.initUser(); err != nil {
 		return err
 	}
+
 	_, err := s.Credentials()
 	return err
 }
@@ -77,11 +79,13 @@ func (s *Settings) initUser() (*protocol.UserInfo, error) {
 	if s.InitUser == "" {
 		return nil, nil
 	}
+
 	var info protocol.UserInfo
 	if err := protocol.Unmarshal([]byte(s.InitUser), &info); err != nil || protocol.IsBlank(info.Username) ||
 		protocol.IsBlank(info.Password) {
 		return nil, fmt.Errorf(`initAuthenticationUser cannot be used, want {"username":"…","password":"…"}`)
 	}
+
 	info.UserType = superType
 	return &info, nil
 }
@@ -109,6 +113,7 @@ func (u *Users) CreateInitial(s *Settings, home string) error {
 	if s.Migrate && err == nil {
 		err = u.migrate(home)
 	}
+
 	return err
 }
 

@@ -86,6 +86,7 @@ func (u *Users) Load(path string) error {
 	if err != nil {
 		return err
 	}
+
 	all := map[string]*User{}
 	for _, a := range saved.Users {
 		user, bad := NewUser(a)
@@ -94,10 +95,12 @@ func (u *Users) Load(path string) error {
 			all[a.Username] = user
 		}
 	}
+
 	if err != nil {
 		return fmt.Errorf("the users in %s cannot be read: %w; fix the file, or remove it and its .bak to start without users", path,
 			err)
 	}
+
 	u.current.Store(&all)
 	u.Memory.Set(tableSize(all))
 	return nil
@@ -131,16 +134,20 @@ func (u *Users) List(filter string) []*User {
 func (u *Users) change(name string, f func(old *Account) (*Account, error)) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	next := maps.Clone(u.all())
 	var old *Account
 	if user := next[name]; user != nil {
 		old = new(user.Account)
 	}
+
 	a, err := f(old)
 	if err != nil {
 		return err
 	}
+
 	delete(next, name)
+
 	if a != nil {
 		if next[name], err = NewUser(*a); err != nil {
 			return err
@@ -149,9 +156,11 @@ func (u *Users) change(name string, f func(old *Account) (*Account, error)) erro
 			return reject("%v", err)
 		}
 	}
+
 	if err := u.save(next); err != nil {
 		return fmt.Errorf("save users: %w", err)
 	}
+
 	u.current.Store(&next)
 	u.Memory.Set(tableSize(next))
 	return nil
@@ -172,6 +181,7 @@ func tableSize(all map[string]*User) int {
 			}
 		}
 	}
+
 	return 4 * size
 }
 
@@ -181,6 +191,7 @@ func (u *Users) save(all map[string]*User) error {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		saved.Users = append(saved.Users, all[name].Account)
 	}
+
 	text, err := json.MarshalIndent(saved, "", "\t")
 	if err != nil {
 		return err
@@ -198,6 +209,7 @@ func (u *Users) create(info protocol.UserInfo, policies []protocol.PolicyInfo) e
 	case protocol.IsBlank(info.Password):
 		return reject("password can not be blank")
 	}
+
 	return u.change(info.Username, func(old *Account) (*Account, error) {
 		if old != nil {
 			return nil, reject("The user is existed")
@@ -247,6 +259,7 @@ func (u *Users) Delete(name string) error {
 	if protocol.IsBlank(name) {
 		return reject("username can not be blank")
 	}
+
 	return u.change(name, func(old *Account) (*Account, error) {
 		if old == nil {
 			return nil, reject("The user is not exist")
@@ -272,6 +285,7 @@ func (u *Users) Grant(subject string, policies []protocol.PolicyInfo) error {
 	if err != nil {
 		return err
 	}
+
 	return u.change(name, func(old *Account) (*Account, error) {
 		if old == nil {
 			return nil, reject("The subject of %s%s is not exist.", subjectKey, name)
@@ -287,12 +301,14 @@ func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, erro
 	if len(more) == 0 {
 		return nil, reject("The policies is empty.")
 	}
+
 	all := slices.Clone(old)
 	for _, p := range more {
 		policy := policyCustom
 		if err := setEnum(&policy, p.PolicyType, policyCustom, policyDefault); err != nil {
 			return nil, err
 		}
+
 		own := policyOf(&all, policy)
 		own.Entries = slices.Clone(own.Entries)
 		for i := range p.Entries {
@@ -300,15 +316,18 @@ func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, erro
 			if err != nil {
 				return nil, err
 			}
+
 			entry := r.normalizeEntry(p.Entries[i])
 			if len(entry.Actions) < len(p.Entries[i].Actions) { // Java's brokers drop unknown actions, even from a Deny
 				return nil, reject("%s has an unknown action.", strings.Join(p.Entries[i].Actions, ","))
 			}
+
 			// Java's brokers accept these, as a name that matches nothing, or as a shorter prefix than intended.
 			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") ||
 				(r.pattern == literal && r.name == "") {
 				return nil, reject("%s is not a resource: want a name, or a prefix with one * at its end.", given)
 			}
+
 			if at := entryOf(own, entry.Resource); at >= 0 {
 				own.Entries[at] = entry
 			} else {
@@ -316,6 +335,7 @@ func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, erro
 			}
 		}
 	}
+
 	return all, nil
 }
 
@@ -341,6 +361,7 @@ func (r *rule) normalizeEntry(e protocol.PolicyEntryInfo) protocol.PolicyEntryIn
 	if r.deny {
 		e.Decision = deny
 	}
+
 	given := e.Actions
 	e.Actions = nil
 	for _, name := range given {
@@ -348,6 +369,7 @@ func (r *rule) normalizeEntry(e protocol.PolicyEntryInfo) protocol.PolicyEntryIn
 			e.Actions = append(e.Actions, actions[at])
 		}
 	}
+
 	return e
 }
 
@@ -359,6 +381,7 @@ func (u *Users) Revoke(subject, policy, resource string) error {
 	if err != nil {
 		return err
 	}
+
 	return u.change(name, func(old *Account) (*Account, error) {
 		switch {
 		case old == nil:
@@ -366,14 +389,17 @@ func (u *Users) Revoke(subject, policy, resource string) error {
 		case len(old.Policies) == 0:
 			return nil, reject("The acl is not exist.")
 		}
+
 		if resource == "" {
 			old.Policies = nil
 			return old, nil
 		}
+
 		r, ok := parseResource(resource)
 		if !ok {
 			return nil, reject("%s is not a resource such as Topic:a", resource)
 		}
+
 		old.Policies, err = removeEntry(old.Policies, policy, r.resource())
 		return old, err
 	})
@@ -389,6 +415,7 @@ func removeEntry(old []protocol.PolicyInfo, policy, resource string) ([]protocol
 			return slices.DeleteFunc(all, func(p protocol.PolicyInfo) bool { return len(p.Entries) == 0 }), nil
 		}
 	}
+
 	return nil, reject("The acl has no entry for %s.", strings.TrimSpace(policy+" "+resource))
 }
 
@@ -398,6 +425,7 @@ func (u *Users) ACL(subject string) (*protocol.ACLInfo, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	user := u.Find(name)
 	switch {
 	case user == nil:
@@ -405,6 +433,7 @@ func (u *Users) ACL(subject string) (*protocol.ACLInfo, error) {
 	case len(user.Policies) == 0:
 		return nil, nil
 	}
+
 	return &protocol.ACLInfo{Subject: subjectKey + name, Policies: user.Policies}, nil
 }
 
@@ -417,6 +446,7 @@ func (u *Users) ACLs(subject, resource string) []protocol.ACLInfo {
 		if !strings.Contains(key, subject) {
 			continue
 		}
+
 		list := protocol.ACLInfo{Subject: key}
 		for _, p := range user.Policies {
 			other := func(e protocol.PolicyEntryInfo) bool { return !strings.Contains(e.Resource, resource) }
@@ -425,9 +455,11 @@ func (u *Users) ACLs(subject, resource string) []protocol.ACLInfo {
 				list.Policies = append(list.Policies, p)
 			}
 		}
+
 		if len(list.Policies) > 0 {
 			all = append(all, list)
 		}
 	}
+
 	return all
 }

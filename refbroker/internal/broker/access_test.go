@@ -39,9 +39,11 @@ func (p *peer) as(name string) *peer {
 // ports.
 func TestAccess(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withACL)
 	root := p.as("root")
 	alice := p.as("alice")
+
 	refused := func(p *peer, code protocol.ResponseCode, want string) {
 		t.Helper()
 		got := p.TrySend(brokertest.SendHeader("T", 0, ""), "m")
@@ -49,23 +51,28 @@ func TestAccess(t *testing.T) {
 			t.Errorf("code %d %s, want %d %s", got.Status, got.Remark, code, want)
 		}
 	}
+
 	refused(p, protocol.RespNoPermission, "username cannot be null.")
 	refused(alice, protocol.RespNoPermission, "User:alice is not found.")
 	user := &protocol.UserInfo{Password: "alice-secret"}
 	root.MustCall(protocol.CodeAuthCreateUser, fields("username", "alice"), user)
 	refused(alice, protocol.RespNoPermission, "User:alice has no permission to access Topic:T from 127.0.0.1, no matched policies.")
+
 	list := &protocol.ACLInfo{Subject: "User:alice", Policies: []protocol.PolicyInfo{{Entries: []protocol.PolicyEntryInfo{
 		{Resource: "Topic:T", Actions: []string{"Pub", "Get"}, Decision: "Allow"}, {Resource: "Cluster:*",
 			Actions: []string{"All"}, Decision: "Allow"},
 		{Resource: "Group:g", Actions: []string{"Sub"}, Decision: "Allow"},
 	}}}}
+
 	root.MustCall(protocol.CodeAuthCreateACL, fields("subject", "User:alice"), list)
 	own := alice.Send("T", 0, "m", "")
 	others := root.Send("Other", 0, "m", "")
+
 	rollBack := func(topic string) protocol.Fields {
 		h := root.sendHalf(topic, "half")
 		return endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagRollback, false)
 	}
+
 	place := func(id string) string {
 		_, at, err := protocol.ParseOffsetMsgID(id)
 		if err != nil {
@@ -73,12 +80,14 @@ func TestAccess(t *testing.T) {
 		}
 		return number(at)
 	}
+
 	const withheld = "User:alice has no permission to access Topic:Other from 127.0.0.1, no matched policies."
 	vip := fmt.Sprintf("127.0.0.1:%d", p.b.listen.Port()-2)
 	if a, err := p.Conn.Invoke(t.Context(), vip, &protocol.Command{Code: protocol.CodeGetBrokerRuntimeInfo}); err != nil ||
 		a.Status != protocol.RespNoPermission {
 		t.Errorf("the other port: %+v, %v", a, err)
 	}
+
 	for _, tt := range []struct {
 		by   *peer
 		code protocol.RequestCode
@@ -129,11 +138,13 @@ func TestAccess(t *testing.T) {
 			t.Errorf("%s %v: code %d %s, want %d %s", tt.code.Name(), tt.f, got.Status, said, tt.want, tt.said)
 		}
 	}
+
 	refused(alice, protocol.RespNoPermission, "no matched policies.")
 	if shown := string(root.MustCall(protocol.CodeGetBrokerConfig, nil, nil).Body); strings.Contains(shown, "-secret") ||
 		!strings.Contains(shown, "authenticationEnabled=true\n") {
 		t.Errorf("settings:\n%s", shown)
 	}
+
 	root.MustCall(protocol.CodeAuthDeleteUser, fields("username", "alice"), nil)
 	refused(alice, protocol.RespNoPermission, "User:alice is not found.")
 	checkUnprotectedRequests(t, p.b.server)
@@ -143,8 +154,10 @@ func TestAccess(t *testing.T) {
 // clients itself.
 func TestUsersOfOpenBroker(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.MustCall(protocol.CodeAuthCreateUser, fields("username", "alice"), &protocol.UserInfo{Password: "alice-secret"})
+
 	for _, by := range []*peer{p, p.as("node")} {
 		for _, code := range []protocol.RequestCode{protocol.CodeAuthGetUser, protocol.CodeAuthListUser} {
 			if got := string(by.MustCall(code, fields("username", "alice"), nil).Body); !strings.Contains(got,
@@ -159,6 +172,7 @@ func TestUsersOfOpenBroker(t *testing.T) {
 // here.
 func checkUnprotectedRequests(t *testing.T, s *remoting.Server) {
 	t.Helper()
+
 	nobody := func(context.Context, string) (*auth.User, error) { return nil, nil }
 	gate := auth.NewGate(&auth.Settings{Authorization: true}, "C", nobody, slog.New(slog.DiscardHandler))
 	body := []byte(`{"consumerDataSet":[{"groupName":"g"}],"consumerGroup":"g","acks":[{"c":"g","t":"T"}],
@@ -170,6 +184,7 @@ func checkUnprotectedRequests(t *testing.T, s *remoting.Server) {
 			free = append(free, code.Name())
 		}
 	}
+
 	want := []string{
 		"GET_ALL_TOPIC_CONFIG", "GET_BROKER_CONFIG", "GET_BROKER_RUNTIME_INFO", "GET_ALL_DELAY_OFFSET", "CHECK_CLIENT_CONFIG",
 		"GET_TIMER_CHECK_POINT", "GET_ALL_SUBSCRIPTIONGROUP_CONFIG", "GET_SYSTEM_TOPIC_LIST_FROM_BROKER",
@@ -185,6 +200,7 @@ func checkUnprotectedRequests(t *testing.T, s *remoting.Server) {
 // can still notify it.
 func TestAccessOfNodes(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t, func(c *controller.Config) { c.ScanInterval = 100 })
 	hour := func(c *Config) { c.SyncBrokerMetadataPeriod = 3_600_000 } // so that only the controller's notification changes the role
 	first := startWith(t, g.ReplicaConfig(withACL, hour))
@@ -201,6 +217,7 @@ func TestAccessOfNodes(t *testing.T) {
 // collide.
 func TestQueryWithHashCollision(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withACL)
 	root := p.as("root")
 	alice := p.as("alice")
@@ -209,10 +226,12 @@ func TestQueryWithHashCollision(t *testing.T) {
 		Entries: []protocol.PolicyEntryInfo{{Resource: "Topic:Aa", Actions: []string{"Sub"}, Decision: "Allow"}},
 	}}})
 	root.Send("BB", 0, "m", props(protocol.PropKeys, "k"))
+
 	query := func(by *peer, topic string) protocol.ResponseCode {
 		return by.Call(protocol.CodeQueryMessage,
 			fields("topic", topic, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"), nil).Status
 	}
+
 	eventually(t, "message in the index", func() bool { return query(root, "BB") == protocol.RespSuccess })
 	if code := query(alice, "Aa"); code != protocol.RespQueryNotFound {
 		t.Errorf("alice gets a message of BB: code %d", code)

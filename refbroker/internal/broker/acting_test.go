@@ -114,29 +114,36 @@ func TestPopActingMaster(t *testing.T) {
 // was not acknowledged is redelivered on a broker that has it.
 func TestPopActingMasterOfOtherTopics(t *testing.T) {
 	t.Parallel()
+
 	names := brokertest.StartNameServer(t)
 	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		c.BrokerName = "broker-u"
 		withFastActingMaster(c)
 	}))
+
 	third := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		c.BrokerName = "broker-v"
 		withFastActingMaster(c)
 	}))
+
 	third.Send("T", 0, "first", "")
 	cfg := brokertest.Config(storetest.TempDir(t))
 	brokertest.WithNameServer(names, withFastActingMaster)(&cfg)
 	master := startWith(t, cfg)
+
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		withFastActingMaster(c)
 		c.ContainerMasters = func() []string { return []string{other.b.Addr()} }
 	}))
+
 	master.b.tables.Groups.GetOrCreate("G")
 	master.Send("T", 0, "again", "")
+
 	eventually(t, "the slave has it all", func() bool {
 		return slave.b.store.MaxOffset("T", 0) == 1 && slave.b.tables.Topics.Get("T") != nil && slave.b.tables.Groups.Get("G") != nil
 	})
+
 	master.kill()
 	eventually(t, "the slave acts", func() bool { return slave.b.pop.ReviveLags() != nil })
 	slave.PopAll("G", "T", 1, func(*protocol.Message, *protocol.PopInfo) {}, "invisibleTime", "1000")

@@ -19,17 +19,21 @@ import (
 // TestResetOffset resets the offset of a group while one of its pulls waits.
 func TestResetOffset(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	for range 4 {
 		p.Send("T", 1, "m", "")
 	}
+
 	all := p.PullAll("T", 1, 4)
 	p.b.tables.Groups.GetOrCreate("g")
 	other := p.goPull(brokertest.PullHeader("h", "T", 1, 4, time.Minute, "*")) // of a group that is not reset
+
 	reset := func(kv ...string) *protocol.Command {
 		return p.Call(protocol.CodeInvokeBrokerToResetOffset,
 			fields(append([]string{"topic", "T", "group", "g", "isForce", "true"}, kv...)...), nil)
 	}
+
 	for _, tc := range []struct {
 		name string
 		kv   []string
@@ -57,11 +61,13 @@ func TestResetOffset(t *testing.T) {
 			t.Errorf("%s: committed %d, want %d", tc.name, at, tc.want)
 		}
 	}
+
 	p.awaitHeldPulls(1)
 	p.Send("T", 1, "m", "")
 	if got := <-other; got.Code != 0 {
 		t.Errorf("pull of another group got code %d", got.Code)
 	}
+
 	for name, tc := range map[string]struct {
 		f    protocol.Fields
 		code protocol.ResponseCode
@@ -80,6 +86,7 @@ func TestResetOffset(t *testing.T) {
 // TestClientSideReset: a client-side reset is sent to the consumers that are online.
 func TestClientSideReset(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) { c.UseServerSideResetOffset = false })
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
@@ -88,6 +95,7 @@ func TestClientSideReset(t *testing.T) {
 	if resp := p.Call(protocol.CodeInvokeBrokerToResetOffset, f, nil); resp.Status != protocol.RespConsumerNotOnline {
 		t.Errorf("nobody online: code %d %s", resp.Status, resp.Remark)
 	}
+
 	told := make(chan string, 1)
 	c := p.member().c
 	c.Handle(protocol.CodeResetConsumerClientOffset, func(r *remoting.Request) {
@@ -98,11 +106,13 @@ func TestClientSideReset(t *testing.T) {
 		}
 		told <- string(r.Body)
 	})
+
 	p.heartbeat(c, "a", "g", "CLUSTERING")
 	p.MustCall(protocol.CodeInvokeBrokerToResetOffset, f, nil)
 	if got := <-told; !strings.Contains(got, `{"brokerName":"broker-t","queueId":0,"topic":"T"}:1`) {
 		t.Errorf("consumer was told %s", got)
 	}
+
 	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "g"}, 0, 0)
 	f.Set("isForce", "false")
 	p.MustCall(protocol.CodeInvokeBrokerToResetOffset, f, nil)
@@ -113,10 +123,12 @@ func TestClientSideReset(t *testing.T) {
 
 func TestConsumeStats(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	for range 5 {
 		p.Send("T", 0, "m", "")
 	}
+
 	all := p.PullAll("T", 0, 5)
 	p.Pull(brokertest.PullHeader("g", "T", 0, 0, 0, "*"))
 	p.MustCall(protocol.CodeUpdateConsumerOffset,
@@ -126,11 +138,13 @@ func TestConsumeStats(t *testing.T) {
 		&stats); err != nil {
 		t.Fatal(err)
 	}
+
 	q := protocol.MessageQueue{Topic: "T", BrokerName: "broker-t"}
 	want := protocol.OffsetWrapper{BrokerOffset: 5, ConsumerOffset: 2, PullOffset: 5, LastTimestamp: all[1].StoreTimestamp}
 	if diff := cmp.Diff(want, stats.OffsetTable[q]); diff != "" || len(stats.OffsetTable) != 4 {
 		t.Errorf("%d queues; %s", len(stats.OffsetTable), diff)
 	}
+
 	var list protocol.ConsumeStatsList
 	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetBrokerConsumeStats, fields("isOrder", "false"), nil).Body,
 		&list); err != nil {
@@ -139,11 +153,13 @@ func TestConsumeStats(t *testing.T) {
 	if list.TotalDiff != 3 || list.TotalInflightDiff != 3 || list.BrokerAddr != p.b.Addr() {
 		t.Errorf("broker: diff %d, in flight %d, %s", list.TotalDiff, list.TotalInflightDiff, list.BrokerAddr)
 	}
+
 	p.b.sampleMeters()
 	var topics protocol.TopicStatsTable
 	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetTopicStatsInfo, fields("topic", "T"), nil).Body, &topics); err != nil {
 		t.Fatal(err)
 	}
+
 	wantTopic := protocol.TopicOffset{MaxOffset: 5, LastUpdateTimestamp: all[4].StoreTimestamp}
 	if diff := cmp.Diff(wantTopic, topics.OffsetTable[q]); diff != "" {
 		t.Error(diff)
@@ -151,6 +167,7 @@ func TestConsumeStats(t *testing.T) {
 	if tps := topics.TopicPutTPS; tps == nil || *tps <= 0 {
 		t.Error("no rate of the messages that were sent")
 	}
+
 	var span protocol.ConsumeTimeSpanBody
 	if err := protocol.Unmarshal(p.MustCall(protocol.CodeQueryConsumeTimeSpan, fields("topic", "T", "group", "g"), nil).Body,
 		&span); err != nil {
@@ -160,6 +177,7 @@ func TestConsumeStats(t *testing.T) {
 		s.MaxTimeStamp != all[4].StoreTimestamp || s.DelayTime < 0 {
 		t.Errorf("time span %+v", s)
 	}
+
 	for code, want := range map[protocol.RequestCode]string{
 		protocol.CodeQueryTopicConsumeByWho: `"g"`, protocol.CodeQueryTopicsByConsumer: `"T"`,
 		protocol.CodeQueryConsumeQueue: `"maxQueueIndex":5`, protocol.CodeQueryCorrectionOffset: `"0":2`,
@@ -169,11 +187,13 @@ func TestConsumeStats(t *testing.T) {
 			t.Errorf("request %d: %s has no %s", code, got, want)
 		}
 	}
+
 	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "behind"}, 0, -1)
 	correction := p.MustCall(protocol.CodeQueryCorrectionOffset, fields("topic", "T", "compareGroup", "behind"), nil)
 	if want := `"0":9223372036854775807`; !strings.Contains(string(correction.Body), want) {
 		t.Errorf("correction for a group that is behind: %s has no %s", correction.Body, want)
 	}
+
 	for _, code := range []protocol.RequestCode{
 		protocol.CodeGetTopicStatsInfo, protocol.CodeQueryConsumeTimeSpan, protocol.CodeGetTopicConfig,
 	} {
@@ -181,6 +201,7 @@ func TestConsumeStats(t *testing.T) {
 			t.Errorf("request %d for an unknown topic: code %d", code, resp.Status)
 		}
 	}
+
 	for _, row := range []struct{ topic, queue, want string }{
 		{"nowhere", "0", "0@nowhere is not exist!"},
 		{"T", "1", "1@T is not exist!"}, // no message yet
@@ -190,6 +211,7 @@ func TestConsumeStats(t *testing.T) {
 			t.Errorf("queue %s of %s: code %d %q, want %q", row.queue, row.topic, resp.Status, resp.Remark, row.want)
 		}
 	}
+
 	p.MustCall(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "copy", "topic", "T", "offline", "true"), nil)
 	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "copy"}, 0); at != 2 {
 		t.Errorf("copied offset %d, want 2", at)
@@ -200,27 +222,34 @@ func TestConsumeStats(t *testing.T) {
 // but not those that it no longer subscribes to.
 func TestTopicsOfConsumeStats(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	for _, topic := range []string{"Left", "Heard", "Pulled"} {
 		p.Send(topic, 0, "m", "")
 		p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: topic, Group: "g"}, 0, 1)
 	}
+
 	p.Pull(brokertest.PullHeader("g", "Pulled", 0, 0, 0, "*"))
 	m := p.member()
+
 	check := func(what string, f protocol.Fields, want ...string) {
 		t.Helper()
+
 		var stats protocol.ConsumeStats
 		if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumeStats, f, nil).Body, &stats); err != nil {
 			t.Fatal(err)
 		}
+
 		topics := map[string]bool{}
 		for q := range stats.OffsetTable {
 			topics[q.Topic] = true
 		}
+
 		if got := slices.Sorted(maps.Keys(topics)); !slices.Equal(got, want) {
 			t.Errorf("%s: topics %v, want %v", what, got, want)
 		}
 	}
+
 	all := fields("consumerGroup", "g")
 	check("nobody is online", all, "Heard", "Left", "Pulled")
 	p.heartbeat(m.c, "a", "g", "CLUSTERING")
@@ -230,6 +259,7 @@ func TestTopicsOfConsumeStats(t *testing.T) {
 	check("a topic that was left", fields("consumerGroup", "g", "topic", "Left"))
 	check("a topic that is pulled", fields("consumerGroup", "g", "topic", "Pulled"), "Pulled")
 	check("a list", fields("consumerGroup", "g", "topicList", "Left;Heard"), "Heard", "Left")
+
 	for offline, want := range map[string]int64{"false": -1, "true": 1} {
 		p.Call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", offline, "topic", "Left", "offline", offline), nil)
 		if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "Left", Group: offline}, 0); at != want {
@@ -241,6 +271,7 @@ func TestTopicsOfConsumeStats(t *testing.T) {
 // TestDeleteTopic: deleting a topic also deletes its queues and offsets.
 func TestDeleteTopic(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	retry := protocol.PopTopic(protocol.PopRetryV1, "T", "g")
 	for _, clear := range []string{"false", "true"} {
@@ -254,15 +285,18 @@ func TestDeleteTopic(t *testing.T) {
 			t.Errorf("with clearRetryTopicWhenDeleteTopic=%s the retry topic is gone: %t", clear, gone)
 		}
 	}
+
 	if p.b.tables.Topics.Get("T") != nil || p.b.store.MaxOffset("T", 0) != 0 ||
 		p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 0) != -1 {
 		t.Error("something of the topic is left")
 	}
+
 	for _, name := range []string{"", "TBW102", "rmq_sys_x"} {
 		if resp := p.Call(protocol.CodeDeleteTopicInBroker, fields("topic", name), nil); resp.Status != protocol.RespInvalidParameter {
 			t.Errorf("delete %q: code %d", name, resp.Status)
 		}
 	}
+
 	p.Send("T", 0, "again", "")
 	if got := p.PullAll("T", 0, 1); string(got[0].Body) != "again" || got[0].QueueOffset != 0 {
 		t.Errorf("after deletion: %s at %d", got[0].Body, got[0].QueueOffset)
@@ -271,11 +305,13 @@ func TestDeleteTopic(t *testing.T) {
 
 func TestTopicAttributes(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	update := func(attributes string) *protocol.Command {
 		return p.Call(protocol.CodeUpdateAndCreateTopic, fields("topic", "T", "readQueueNums", "1", "writeQueueNums", "1",
 			"perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false", "attributes", attributes), nil)
 	}
+
 	for _, tc := range []struct {
 		change string
 		code   protocol.ResponseCode
@@ -297,12 +333,14 @@ func TestTopicAttributes(t *testing.T) {
 		if resp.Status != tc.code {
 			t.Errorf("%s: code %d %s, want %d", tc.change, resp.Status, resp.Remark, tc.code)
 		}
+
 		if tc.want != nil {
 			if diff := cmp.Diff(tc.want, p.b.tables.Topics.Get("T").Attributes); diff != "" {
 				t.Errorf("%s: %s", tc.change, diff)
 			}
 		}
 	}
+
 	// As mqadmin updateTopicList sends them, the attributes of a list are changes too.
 	list := func(attributes string) protocol.ResponseCode {
 		body := `{"topicConfigList":[{"attributes":{` + attributes + `},"order":false,"perm":6,"readQueueNums":2,` +
@@ -312,10 +350,12 @@ func TestTopicAttributes(t *testing.T) {
 	if code := list(`"+message.type":"FIFO"`); code != 0 {
 		t.Errorf("list: code %d", code)
 	}
+
 	want := map[string]string{"message.type": "FIFO", "cleanup.policy": "DELETE"}
 	if diff := cmp.Diff(want, p.b.tables.Topics.Get("T").Attributes); diff != "" {
 		t.Errorf("list: %s", diff)
 	}
+
 	for change, code := range map[string]protocol.ResponseCode{
 		`"+message.type":"ODD"`: 1, `"+message.type":"MIXED"`: protocol.RespInvalidParameter,
 	} {
@@ -323,6 +363,7 @@ func TestTopicAttributes(t *testing.T) {
 			t.Errorf("list with %s: code %d, want %d", change, got, code)
 		}
 	}
+
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("enableMixedMessageType=true\n"))
 	if resp := update("+message.type=MIXED"); resp.Status != 0 {
 		t.Errorf("enableMixedMessageType: code %d %s", resp.Status, resp.Remark)
@@ -344,11 +385,13 @@ func TestTopicList(t *testing.T) {
 // TestUnsupportedRequests sends requests for features that are off by default in Java's broker.
 func TestUnsupportedRequests(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	cold := func(table string) string {
 		return `{"cgColdReadThreshold":3145728,"configTable":` + table +
 			`,"globalAcc":0,"globalColdReadThreshold":104857600,"runtimeTable":{}}`
 	}
+
 	for _, row := range []struct {
 		code       protocol.RequestCode
 		f          protocol.Fields
@@ -388,6 +431,7 @@ func topicFields(filterType string) protocol.Fields {
 // TestGroupNames: an administrator may choose names that clients may not.
 func TestGroupNames(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	for name, want := range map[string]protocol.ResponseCode{
 		"a.b": 0, "a b": 0, "a/../b": 1, "a\tb": 1, "": 1, strings.Repeat("n", 256): 1,
@@ -403,10 +447,12 @@ func TestGroupNames(t *testing.T) {
 // TestGroupAttributes: a list with an unknown one is rejected as a whole.
 func TestGroupAttributes(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	plain := protocol.NewSubscriptionGroupConfig("plain")
 	odd := protocol.NewSubscriptionGroupConfig("odd")
 	odd.Attributes["+a"] = "b"
+
 	list := protocol.SubscriptionGroupList{GroupConfigList: []protocol.SubscriptionGroupConfig{plain, odd}}
 	for code, body := range map[protocol.RequestCode]any{
 		protocol.CodeUpdateAndCreateSubscriptionGroup: &odd, protocol.CodeUpdateAndCreateSubscriptionGroupList: &list,
@@ -416,6 +462,7 @@ func TestGroupAttributes(t *testing.T) {
 			t.Errorf("%s: code %d %q", code.Name(), resp.Status, resp.Remark)
 		}
 	}
+
 	if p.b.tables.Groups.Get("odd") != nil || p.b.tables.Groups.Get("plain") != nil {
 		t.Error("a group was stored")
 	}
@@ -424,6 +471,7 @@ func TestGroupAttributes(t *testing.T) {
 // TestRelay passes requests to a consumer, which responds or does not.
 func TestRelay(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	sent := p.Send("T", 0, "wanted", "")
 	p.PullAll("T", 0, 1)
@@ -438,11 +486,13 @@ func TestRelay(t *testing.T) {
 		resp.Body = []byte(string(m.Body) + " at " + name)
 		r.Reply(resp)
 	})
+
 	c.Handle(protocol.CodeGetConsumerStatusFromClient, func(r *remoting.Request) {
 		resp := r.Response()
 		resp.Body = []byte(`{"messageQueueTable":{{"brokerName":"broker-t","queueId":0,"topic":"T"}:7}}`)
 		r.Reply(resp)
 	})
+
 	p.heartbeat(c, "a", "g", "CLUSTERING")
 	p.heartbeat(p.member().c, "knows no such request", "g", "CLUSTERING")
 	resp := p.MustCall(protocol.CodeConsumeMessageDirectly,
@@ -450,10 +500,12 @@ func TestRelay(t *testing.T) {
 	if string(resp.Body) != "wanted at broker-t" {
 		t.Errorf("consumer responded %s", resp.Body)
 	}
+
 	resp = p.MustCall(protocol.CodeInvokeBrokerToGetConsumerStatus, fields("topic", "T", "group", "g"), nil)
 	if want := `{"consumerTable":{"a":{{"brokerName":"broker-t","queueId":0,"topic":"T"}:7}}}`; string(resp.Body) != want {
 		t.Errorf("status %s, want %s", resp.Body, want)
 	}
+
 	resp = p.Call(protocol.CodeGetConsumerRunningInfo, fields("consumerGroup", "g", "clientId", "b"), nil)
 	if resp.Status != 1 || resp.Remark != "The Consumer <g> <b> not online" {
 		t.Errorf("offline consumer: code %d %s", resp.Status, resp.Remark)
@@ -462,6 +514,7 @@ func TestRelay(t *testing.T) {
 
 func TestConnections(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	m := p.member()
 	p.heartbeat(m.c, "a", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "A", SubVersion: 3})
@@ -470,16 +523,19 @@ func TestConnections(t *testing.T) {
 		&body); err != nil {
 		t.Fatal(err)
 	}
+
 	if len(body.ConnectionSet) != 1 || body.ConnectionSet[0].ClientID != "a" ||
 		body.ConnectionSet[0].Language != protocol.LanguageGo ||
 		body.SubscriptionTable["T"].SubString != "A" || body.MessageModel != "CLUSTERING" ||
 		body.ConsumeType != clients.ConsumePassively {
 		t.Errorf("%+v", body)
 	}
+
 	if resp := p.Call(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "nobody"),
 		nil); resp.Status != protocol.RespConsumerNotOnline {
 		t.Errorf("nobody: code %d", resp.Status)
 	}
+
 	p.MustCall(protocol.CodeHeartBeat, nil,
 		&protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
 	if got := string(p.MustCall(protocol.CodeGetProducerConnectionList, fields("producerGroup", "P"),
@@ -494,6 +550,7 @@ func TestConnections(t *testing.T) {
 // TestMaxQueues: a topic cannot have two billion queues, because some responses have an entry for each queue.
 func TestMaxQueues(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	for n, want := range map[string]protocol.ResponseCode{
 		"65536": protocol.RespSuccess, "2147483647": protocol.RespInvalidParameter,
@@ -509,9 +566,11 @@ func TestMaxQueues(t *testing.T) {
 // TestNoOpRequestsFail: requests that cannot have their effect do not report success.
 func TestNoOpRequestsFail(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) { c.EnableLmq = true })
 	p.Send("T", 0, "m", "")
 	p.MustCall(protocol.CodeAuthCreateUser, fields("username", "ann"), &protocol.UserInfo{Password: "1"})
+
 	acl := func(policy string, resources ...string) *protocol.ACLInfo {
 		list := &protocol.ACLInfo{Subject: "User:ann", Policies: []protocol.PolicyInfo{{PolicyType: policy}}}
 		for _, r := range resources {
@@ -520,12 +579,14 @@ func TestNoOpRequestsFail(t *testing.T) {
 		}
 		return list
 	}
+
 	p.MustCall(protocol.CodeAuthCreateACL, nil, acl("Default", "Topic:a", "Topic:b"))
 	p.MustCall(protocol.CodeAuthDeleteACL, fields("subject", "User:ann", "resource", "Topic:a"), nil) // as Java's mqadmin sends it
 	ann, _ := p.b.User(t.Context(), "ann")
 	if left := ann.Policies[0].Entries; len(left) != 1 {
 		t.Errorf("entries of the default policy after one of two was deleted: %v", left)
 	}
+
 	light := protocol.NewSubscriptionGroupConfig("%LMQ%g")
 	for _, tt := range []struct {
 		code protocol.RequestCode

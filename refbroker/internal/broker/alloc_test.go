@@ -19,6 +19,7 @@ func TestSQLPullAllocates(t *testing.T) {
 	n := testing.AllocsPerRun(100, func() {
 		p.b.store.Get(store.GetQuery{Topic: "T", MaxMessages: 32, Filter: f}, &res)
 	})
+
 	res.Release()
 	if res.Messages != 0 || n > 5 {
 		t.Errorf("%d messages, %v allocations for 50 records", res.Messages, n)

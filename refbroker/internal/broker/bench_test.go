@@ -28,11 +28,13 @@ func BenchmarkSend(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer br.Close() //nolint:errcheck // a benchmark
+
 			clients := make([]*remoting.Client, shape.conns)
 			for i := range clients {
 				clients[i] = remoting.NewClient(remoting.ClientOptions{})
 				defer clients[i].Close()
 			}
+
 			body := make([]byte, 1024)
 			benchSend(b, br.Addr(), clients[:1], 1, 1, body)
 			b.ReportAllocs()
@@ -52,10 +54,12 @@ func benchSend(b *testing.B, addr string, clients []*remoting.Client, inFlight, 
 		if i < n%len(clients) {
 			mine++
 		}
+
 		wg.Go(func() {
 			slots := make(chan struct{}, inFlight)
 			h := brokertest.SendHeader("Bench", int32(i%4), "")
 			cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: h, Body: body}
+
 			done := func(resp *protocol.Command, err error) {
 				if err != nil || resp.Status != 0 {
 					b.Error(err, resp)
@@ -69,11 +73,13 @@ func benchSend(b *testing.B, addr string, clients []*remoting.Client, inFlight, 
 					return
 				}
 			}
+
 			for range inFlight {
 				slots <- struct{}{}
 			}
 		})
 	}
+
 	wg.Wait()
 }
 
@@ -86,6 +92,7 @@ func benchBroker(b *testing.B) *Broker {
 	if err := br.Start(); err != nil {
 		b.Fatal(err)
 	}
+
 	b.Cleanup(func() { _ = br.Close() })
 	return br
 }
@@ -95,6 +102,7 @@ func BenchmarkPull(b *testing.B) {
 	br := benchBroker(b)
 	c := remoting.NewClient(remoting.ClientOptions{})
 	defer c.Close()
+
 	const held = 1000
 	benchSend(b, br.Addr(), []*remoting.Client{c}, 16, held, make([]byte, 1024))
 	done := make(chan int, 1)
@@ -104,11 +112,13 @@ func BenchmarkPull(b *testing.B) {
 		}
 		done <- len(resp.Body)
 	}
+
 	h := brokertest.PullHeader("g", "Bench", 0, 0, 0, "*")
 	cmd := &protocol.Command{Code: protocol.CodePullMessage, Header: h}
 	b.ReportAllocs()
 	b.SetBytes(32 << 10)
 	b.ResetTimer()
+
 	for i := range b.N {
 		h.QueueOffset = int64(i % (held - 32))
 		if err := c.Go(br.Addr(), cmd, callback); err != nil {
@@ -135,8 +145,10 @@ func BenchmarkPop(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer br.Close() //nolint:errcheck // a benchmark
+
 	c := remoting.NewClient(remoting.ClientOptions{})
 	defer c.Close()
+
 	benchSend(b, br.Addr(), []*remoting.Client{c}, 16, b.N, make([]byte, 1024))
 	pop := &protocol.Command{Code: protocol.CodePopMessage, Fields: brokertest.PopFields("g", "Bench", "pollTime", "10000")}
 	acks := make(chan error, 32)
@@ -146,8 +158,10 @@ func BenchmarkPop(b *testing.B) {
 		}
 		acks <- err
 	}
+
 	b.ReportAllocs()
 	b.ResetTimer()
+
 	for n := 0; n < b.N; {
 		resp, err := c.Invoke(b.Context(), br.Addr(), pop)
 		var h protocol.PopMessageResponseHeader
@@ -157,6 +171,7 @@ func BenchmarkPop(b *testing.B) {
 		if err != nil || resp.Status != 0 {
 			b.Fatal(err, resp)
 		}
+
 		before := n
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			n++
@@ -172,6 +187,7 @@ func BenchmarkPop(b *testing.B) {
 				b.Fatal(err)
 			}
 		}
+
 		if err != nil {
 			b.Fatal(err)
 		}

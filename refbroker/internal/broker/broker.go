@@ -128,6 +128,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		log.Info("the broker advertises a loopback address; for clients on other hosts, "+
 			"set brokerIP1 and brokerIP2 to its address", "brokerIP1", cfg.BrokerIP1)
 	}
+
 	cfg.Metrics.Network = cfg.Hooks.Network
 	transport := remoting.ServerOptions{
 		Hooks:  cfg.Hooks,
@@ -138,10 +139,12 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	if err := cfg.TLSSettings.ApplyTo(&transport); err != nil {
 		return nil, err
 	}
+
 	encrypted, err := cfg.ClientConfig(log)
 	if err != nil {
 		return nil, err
 	}
+
 	credentials, _ := cfg.Access.Credentials() // validated above
 	b := &Broker{
 		cfg:          conf.NewLive(&cfg, cfg.File),
@@ -157,11 +160,13 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		ready:        make(chan struct{}),
 		stop:         make(chan struct{}),
 	}
+
 	b.cfg.Check = config.UpdateCheck(b.cfg.Get)
 	b.cfg.Dynamic = config.DynamicKeys
 	if b.tables, err = meta.New(b.fs, b.cfg.Get, log, func(names ...string) { b.registrar.RegisterTopics(names...) }); err != nil {
 		return nil, err
 	}
+
 	b.stats = stats.New(b.tables.Topics.IsSystem)
 	b.role = role.New(b.cfg)
 	if cfg.Metrics.Enabled() {
@@ -170,6 +175,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	if cfg.EnableControllerMode {
 		b.masterRole = config.RoleSyncMaster
 	}
+
 	b.client = peers.Client{Client: remoting.NewClient(remoting.ClientOptions{
 		Network:     vnet.Redirect(vnet.OrTCP(cfg.Hooks.Network), b.ResolveOwn),
 		Log:         log,
@@ -177,6 +183,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		TLS:         encrypted,
 		Credentials: credentials,
 	})}
+
 	b.newServers()
 	return b, nil
 }
@@ -225,6 +232,7 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.bind(cfg); err != nil {
 		return err
 	}
+
 	host, err := b.advertise(cfg, b.dialableAddr().Addr())
 	if err != nil {
 		return err
@@ -232,6 +240,7 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.loadTables(cfg); err != nil {
 		return err
 	}
+
 	delayOffsets, delayErr := delay.LoadOffsets(b.fs, cfg, b.log)
 	orderInfo, orderErr := pop.LoadOrderInfo(b.fs, cfg, b.log)
 	if err := errors.Join(delayErr, orderErr); err != nil {
@@ -246,6 +255,7 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.createParts(cfg); err != nil {
 		return err
 	}
+
 	b.delay.Restore(&delayOffsets)
 	b.pop.RestoreOrderInfo(&orderInfo)
 	b.setHandlers()
@@ -255,10 +265,12 @@ func (b *Broker) start(ctx context.Context) error {
 	if b.timer != nil {
 		b.timer.Start()
 	}
+
 	b.running = true
 	if err := b.startExporter(cfg); err != nil {
 		return err
 	}
+
 	b.startTasks(cfg)
 	return b.startRole(cfg)
 }
@@ -277,6 +289,7 @@ func (b *Broker) loadTables(cfg *Config) (err error) {
 func (b *Broker) openStore(ctx context.Context, cfg *Config, host netip.AddrPort) (err error) {
 	settings := cfg.Storage
 	settings.AccessMessageInMemoryMaxRatio = cfg.InMemoryRatio()
+
 	b.store, err = store.Open(settings, store.Options{
 		FS:              b.fs,
 		Log:             b.log,
@@ -315,6 +328,7 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		Role:   b.role,
 		Stop:   b.stop,
 	})
+
 	b.routes = peers.NewRoutes(b.registrar)
 	b.writer = put.New(put.Deps{
 		Config:  b.cfg,
@@ -333,6 +347,7 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 	if err := b.openTimer(); err != nil {
 		return err
 	}
+
 	b.clients = clients.New(clients.Deps{
 		Config:    b.cfg,
 		Log:       b.log,
@@ -345,6 +360,7 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		Routes:    b.routes,
 		OnLeave:   func(conn *remoting.Conn, group string) { b.pop.CancelPops(conn, group) },
 	})
+
 	b.txn = txn.New(txn.Deps{
 		Config:  b.cfg,
 		Log:     b.log,
@@ -358,6 +374,7 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		Clients: b.clients.Registry,
 		Writer:  b.writer,
 	})
+
 	b.pop = pop.New(pop.Deps{
 		Config:  b.cfg,
 		Log:     b.log,
@@ -378,6 +395,7 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		Started: started,
 		OnHold:  b.checkOrphaned,
 	})
+
 	b.pull = pull.New(pull.Deps{
 		Config:  b.cfg,
 		Log:     b.log,
@@ -393,6 +411,7 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		Stop:    b.stop,
 		OnHold:  b.checkOrphaned,
 	})
+
 	b.send = send.New(send.Deps{
 		Config:    b.cfg,
 		Log:       b.log,
@@ -412,6 +431,7 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		Txn:       b.txn,
 		Deliver:   b.deliver,
 	})
+
 	b.replica = replica.New(replica.Deps{
 		Config:      b.cfg,
 		Log:         b.log,
@@ -431,6 +451,7 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		Transitions: b,
 		Stop:        b.stop,
 	})
+
 	b.admin = admin.New(admin.Deps{
 		Config:    b.cfg,
 		Log:       b.log,
@@ -457,6 +478,7 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		Advertise: b.readvertise,
 		Started:   started,
 	})
+
 	cfg.Memory.BoundTables(&t.Topics.Memory, &t.Groups.Memory, &t.Offsets.Memory, &t.Filters.Memory, &t.Modes.Memory,
 		&b.stats.Memory, &b.clients.Registry.Memory, &b.clients.Locks.Memory,
 		b.store.QueueMemory(), b.acl.Memory(), b.pop.Memory(), b.pull.Memory())
@@ -476,10 +498,12 @@ func (b *Broker) onArrival(a store.Arrival) {
 	if b.admin == nil { // the store is recovering
 		return
 	}
+
 	b.delay.OnArrival(a)
 	if a.Topic == meta.TopicTimer && b.timer != nil {
 		b.timer.NotifyArrival()
 	}
+
 	b.pull.OnArrival(a)
 	b.pop.OnArrival(a)
 }
@@ -500,9 +524,11 @@ func (b *Broker) isAwaited(topic string, queue int32) bool {
 func (b *Broker) startTasks(cfg *Config) {
 	b.wg.Go(b.pull.Run)
 	b.wg.Go(b.dropOrphanedPolls)
+
 	saveEvery := func(ms int64, what string, save func() error) {
 		b.every(protocol.Millis(max(ms, 1)), func() { meta.LogUnsaved(b.log, what, save()) })
 	}
+
 	saveEvery(cfg.FlushConsumerOffsetInterval, "consumer offsets", b.saveOffsets)
 	saveEvery(cfg.FlushDelayOffsetInterval, "delay offsets", b.delay.Save)
 	saveEvery(cfg.TransactionMetricInterval, "transaction metrics", b.txn.Counts.Save)
@@ -510,9 +536,11 @@ func (b *Broker) startTasks(cfg *Config) {
 	saveEvery(meta.FilterSaveInterval.Milliseconds(), "ordered pops", b.pop.SaveOrderInfo)
 	b.every(time.Hour, b.pop.CleanOrderInfo)
 	b.every(clients.NotifyInterval, b.clients.FlushNotifications)
+
 	b.every(10*time.Second, func() {
 		b.clients.Registry.Expire(time.Now().Add(-protocol.Millis(b.cfg.Get().ChannelExpiredTimeout)))
 	})
+
 	b.every(time.Second, func() { b.stats.Sample(time.Now(), b.store.Stats().PutDistribution) })
 	b.every(stats.MeterInterval, b.sampleMeters)
 }
@@ -564,13 +592,16 @@ func (b *Broker) close() error {
 		b.ha.AbortPromotion() // a running promotion would keep holding roleMu
 		b.store.AbortWaits()
 	}
+
 	complete := b.admin != nil // all parts exist
 	if complete && !b.killed {
 		b.replica.HandOver()
 	}
+
 	close(b.stop)
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
+
 	if complete {
 		if b.role.ControllerMode() {
 			b.role.BeginHandover() // even without a successor: the controllers may elect one as soon as this broker disconnects
@@ -578,19 +609,23 @@ func (b *Broker) close() error {
 		b.replica.Disconnect()
 		b.registrar.Close(ctx)
 	}
+
 	b.readyOnce.Do(func() { close(b.ready) })
 	if complete {
 		b.pull.Close()
 		b.pop.Close()
 	}
+
 	for _, s := range []*remoting.Server{b.server, b.vip} {
 		if err := s.Shutdown(ctx); err != nil {
 			b.log.Warn("requests were aborted by the shutdown", "err", err)
 		}
 	}
+
 	b.roleMu.Lock()
 	b.role.Tenure().End()
 	b.roleMu.Unlock()
+
 	b.wg.Wait()
 	var err error
 	if b.running {
@@ -603,6 +638,7 @@ func (b *Broker) close() error {
 	if b.ha != nil {
 		err = errors.Join(err, b.ha.Close())
 	}
+
 	b.client.Close()
 	return errors.Join(err, b.exporter.Close(), b.closeStore()) // the last metrics are read from the store
 }
@@ -620,6 +656,7 @@ func (b *Broker) openTimer() (err error) {
 	if !b.cfg.Get().TimerWheelEnable {
 		return nil
 	}
+
 	b.timer, err = timer.Open(timer.Options{
 		FS:          b.fs,
 		Log:         b.log,
@@ -648,6 +685,7 @@ func (b *Broker) closeStore() error {
 	if b.store == nil {
 		return nil
 	}
+
 	var err error
 	if b.running {
 		err = errors.Join(b.saveOffsets(), b.delay.Save(), b.tables.Filters.Save(), b.pop.SaveOrderInfo())
@@ -655,6 +693,7 @@ func (b *Broker) closeStore() error {
 	if b.identity != nil && b.identity.Unverified() {
 		b.store.KeepAbortFile()
 	}
+
 	return errors.Join(err, b.store.Close())
 }
 
@@ -670,6 +709,7 @@ func (b *Broker) AutoCreateTopic(name string) {
 	if !b.Leads() || meta.TopicNameRemark(name) != "" || topics.IsSystem(name) || topics.AdmitName(name) != nil {
 		return
 	}
+
 	if group, isRetry := strings.CutPrefix(name, protocol.PrefixRetry); isRetry {
 		if g := b.tables.Groups.GetOrCreate(group); g != nil && topics.Get(name) == nil {
 			topics.EnsureRetryTopic(g, false, 0)
@@ -680,6 +720,7 @@ func (b *Broker) AutoCreateTopic(name string) {
 		topics.CreateFromTemplate(name, protocol.TopicAutoCreate, b.cfg.Get().DefaultTopicQueueNums, 0,
 			map[string]string{"message.type": "MIXED"})
 	}
+
 	b.registrar.Await(admin.RouteWait)
 }
 

@@ -49,6 +49,7 @@ func startPeer(t *testing.T, change ...func(*Config)) *peer {
 
 func startWith(t *testing.T, cfg Config) *peer {
 	t.Helper()
+
 	b, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
@@ -56,6 +57,7 @@ func startWith(t *testing.T, cfg Config) *peer {
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	p := newPeer(t, b)
 	if b.role.ControllerMode() { // Start waits for a role only for a limited time
 		eventually(t, "a role", func() bool { return b.replica.HasRole() && (!b.role.IsMaster() || b.role.Lease().Valid()) })
@@ -79,6 +81,7 @@ func (p *peer) close() {
 
 func TestSendAndPull(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	first := p.Send("T", 1, "one", props("TAGS", "A", "KEYS", "k1"))
 	second := p.Send("T", 1, "two", "")
@@ -88,15 +91,18 @@ func TestSendAndPull(t *testing.T) {
 	if first.Region != "DefaultRegion" || !first.TraceOn || len(first.TransactionID) != protocol.UniqKeyLen {
 		t.Errorf("response %+v", first)
 	}
+
 	host, at, err := protocol.ParseOffsetMsgID(first.MsgID)
 	if err != nil || host.String() != p.b.Addr() {
 		t.Errorf("message id %s: host %s, %v; want %s", first.MsgID, host, err, p.b.Addr())
 	}
+
 	all := p.PullAll("T", 1, 2)
 	m := &all[0]
 	if string(m.Body) != "one" || m.PhysicalOffset != at || m.Topic != "T" {
 		t.Errorf("first message %+v", m)
 	}
+
 	for name, want := range map[string]string{
 		"TAGS": "A", "KEYS": "k1", "MSG_REGION": "DefaultRegion", "TRACE_ON": "true", "CLUSTER": "DefaultCluster",
 		"UNIQ_KEY": first.TransactionID,
@@ -142,6 +148,7 @@ func TestRestart(t *testing.T) {
 // have messages.
 func TestTopicsBackup(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	p := startWith(t, cfg)
 	p.Send("T", 0, "m", "")
@@ -151,6 +158,7 @@ func TestTopicsBackup(t *testing.T) {
 	if err := p.b.fs.Remove(path); err != nil {
 		t.Fatal(err)
 	}
+
 	p = startWith(t, cfg)
 	if p.b.tables.Topics.Get("T") == nil {
 		t.Error("topic T is not in the backup")
@@ -158,10 +166,12 @@ func TestTopicsBackup(t *testing.T) {
 	if p.b.tables.Topics.Get("%RETRY%G_T") == nil {
 		t.Error("the retry topic, which is newer than the backup, was not recreated")
 	}
+
 	p.close()
 	if err := vfs.RemoveAll(p.b.fs, cfg.ConfigDir()); err != nil {
 		t.Fatal(err)
 	}
+
 	p = startWith(t, cfg)
 	if made := p.b.tables.Topics.Get("T"); made == nil || made.ReadQueueNums != cfg.DefaultTopicQueueNums {
 		t.Errorf("without any file, topic T is %+v", made)
@@ -170,6 +180,7 @@ func TestTopicsBackup(t *testing.T) {
 
 func TestBusyPort(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.ListenPort = int(p.b.listen.Port())
@@ -197,12 +208,14 @@ func (s *startingFS) MkdirAll(path string) error {
 // TestRejectsConnectionsDuringStart: clients do not wait for a broker's recovery.
 func TestRejectsConnectionsDuringStart(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	brokertest.OwnAddress(t)(&cfg)
 	b, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dial := func(port int) error {
 		conn, err := net.Dial("tcp", net.JoinHostPort(cfg.BindAddress, strconv.Itoa(port)))
 		if err == nil {
@@ -210,6 +223,7 @@ func TestRejectsConnectionsDuringStart(t *testing.T) {
 		}
 		return err
 	}
+
 	b.fs = &startingFS{FS: b.fs, call: func() {
 		for _, port := range []int{cfg.ListenPort, cfg.ListenPort - 2} {
 			if err := dial(port); !errors.Is(err, syscall.ECONNREFUSED) {
@@ -217,6 +231,7 @@ func TestRejectsConnectionsDuringStart(t *testing.T) {
 			}
 		}
 	}}
+
 	if err := errors.Join(b.Start(), dial(cfg.ListenPort), dial(cfg.ListenPort-2), b.Close()); err != nil {
 		t.Error(err)
 	}
@@ -226,6 +241,7 @@ func TestRejectsConnectionsDuringStart(t *testing.T) {
 // keep it from closing its ports.
 func TestClosesWhileClientsWait(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	b, err := New(cfg, brokertest.Log(t))
 	if err == nil {
@@ -234,6 +250,7 @@ func TestClosesWhileClientsWait(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const clients = 10
 	for range clients {
 		conn, err := net.Dial("tcp", b.LocalAddr())
@@ -245,6 +262,7 @@ func TestClosesWhileClientsWait(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	eventually(t, "clients wait", func() bool { return len(b.server.Conns()) == clients })
 	if err := b.Kill(); err != nil {
 		t.Error(err)
@@ -253,8 +271,10 @@ func TestClosesWhileClientsWait(t *testing.T) {
 
 func TestPorts(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
+
 	vip := "127.0.0.1:" + strconv.Itoa(int(p.b.listen.Port())-2)
 	for _, tc := range []struct {
 		code protocol.RequestCode

@@ -30,6 +30,7 @@ func (p *peer) member() *member {
 		group, _ := r.Fields.Get("consumerGroup")
 		m.changed <- strings.Clone(group)
 	})
+
 	p.T.Cleanup(m.c.Close)
 	return m
 }
@@ -37,6 +38,7 @@ func (p *peer) member() *member {
 // awaitNotification waits for one NOTIFY_CONSUMER_IDS_CHANGED.
 func (m *member) awaitNotification(t *testing.T, group string) {
 	t.Helper()
+
 	select {
 	case got := <-m.changed:
 		if got != group {
@@ -53,6 +55,7 @@ func (p *peer) consumers(group string) []string {
 	if resp.Status != 0 {
 		return nil
 	}
+
 	var list protocol.ConsumerList
 	if err := protocol.Unmarshal(resp.Body, &list); err != nil {
 		p.T.Fatal(err)
@@ -109,6 +112,7 @@ func TestMembership(t *testing.T) {
 // TestNotificationsAreCoalesced: several changes cause one notification.
 func TestNotificationsAreCoalesced(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) { c.RealTimeNotifyChange = false })
 	a := p.member()
 	b := p.member()
@@ -137,6 +141,7 @@ func TestBroadcastIsNotNotified(t *testing.T) {
 // TestHeartbeatFingerprint: the response says whether the client must send its subscriptions again.
 func TestHeartbeatFingerprint(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	beat := func(fingerprint int32, withoutSub bool, subs ...protocol.SubscriptionData) string {
 		resp := p.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{
@@ -148,10 +153,13 @@ func TestHeartbeatFingerprint(t *testing.T) {
 		if v, _ := resp.Fields.Get("IS_SUPPORT_HEART_BEAT_V2"); v != "true" || resp.Version != protocol.Version {
 			t.Errorf("response %v, version %d", resp.Fields, resp.Version)
 		}
+
 		changed, _ := resp.Fields.Get("IS_SUB_CHANGE")
 		return changed
 	}
+
 	topic := protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 1}
+
 	// The first one is for a client whose broker has restarted.
 	got := []string{beat(7, true), beat(7, false, topic), beat(7, true), beat(8, false, topic), beat(0, false, topic)}
 	if diff := cmp.Diff([]string{"true", "false", "false", "true", "true"}, got); diff != "" {
@@ -165,6 +173,7 @@ func TestHeartbeatFingerprint(t *testing.T) {
 // TestHeartbeatExpiry closes connections whose heartbeats have stopped.
 func TestHeartbeatExpiry(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	a := p.member()
 	p.heartbeat(a.c, "a", "g", "CLUSTERING")
@@ -172,6 +181,7 @@ func TestHeartbeatExpiry(t *testing.T) {
 	if got := p.consumers("g"); len(got) != 1 {
 		t.Fatalf("expired too early: %v", got)
 	}
+
 	p.b.clients.Registry.Expire(time.Now().Add(time.Minute)) // as if it were a minute later
 	if got := p.consumers("g"); len(got) != 0 {
 		t.Errorf("still there: %v", got)
@@ -182,6 +192,7 @@ func TestHeartbeatExpiry(t *testing.T) {
 // keep their connection.
 func TestSilentConsumerExpires(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	a := p.member()
 	p.heartbeat(a.c, "a", "ended", "CLUSTERING")
@@ -192,6 +203,7 @@ func TestSilentConsumerExpires(t *testing.T) {
 	if ended, left := p.consumers("ended"), p.consumers("g"); len(ended) != 0 || len(left) != 1 || conn.Closed() {
 		t.Errorf("members %v of the group whose consumer has ended, %v of the other; closed: %t", ended, left, conn.Closed())
 	}
+
 	p.b.clients.Registry.Expire(time.Now().Add(time.Minute)) // as if the others had been silent, too
 	if !conn.Closed() {
 		t.Error("a connection without heartbeats stays")
@@ -200,6 +212,7 @@ func TestSilentConsumerExpires(t *testing.T) {
 
 func TestTagFilter(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		expression string
 		match      []string
@@ -217,12 +230,14 @@ func TestTagFilter(t *testing.T) {
 				t.Errorf("%q does not let %q through", tc.expression, tag)
 			}
 		}
+
 		for _, tag := range tc.other {
 			if s.MatchUnit(protocol.TagsCode(tag), nil) {
 				t.Errorf("%q lets %q through", tc.expression, tag)
 			}
 		}
 	}
+
 	// client-go hashes the bytes of a tag, Java its UTF-16: the tag itself counts too.
 	s := meta.NewSubscription(protocol.SubscriptionData{Topic: "T", SubString: "标签", TagsSet: []string{"标签"}, CodeSet: []int32{1}})
 	if !s.MatchUnit(protocol.TagsCode("标签"), nil) {
@@ -232,6 +247,7 @@ func TestTagFilter(t *testing.T) {
 
 func TestLockRequests(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	queues := []protocol.MessageQueue{
 		{Topic: "T", BrokerName: "broker-t", QueueID: 0}, {Topic: "T", BrokerName: "broker-t", QueueID: 1},
@@ -252,6 +268,7 @@ func TestLockRequests(t *testing.T) {
 	if got := lock(protocol.CodeLockBatchMQ, "b"); len(got) != 0 {
 		t.Errorf("b got %v", got)
 	}
+
 	lock(protocol.CodeUnlockBatchMQ, "a")
 	if got := lock(protocol.CodeLockBatchMQ, "b"); len(got) != 2 {
 		t.Errorf("b got %v after a gave back", got)
@@ -261,16 +278,19 @@ func TestLockRequests(t *testing.T) {
 // TestStrictLocks: with lockInStrictMode, a consumer needs the locks of most replicas.
 func TestStrictLocks(t *testing.T) {
 	t.Parallel()
+
 	names := brokertest.StartNameServer(t)
 	strict := func(c *Config) {
 		c.LockInStrictMode = true
 		c.TotalReplicas = 2
 	}
+
 	master := startPeer(t, brokertest.WithNameServer(names, strict))
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		strict(c)
 	}))
+
 	eventually(t, "the name server to know both", func() bool { return len(master.b.registrar.OtherReplicas(t.Context())) == 1 })
 	ask := func(p *peer, code protocol.RequestCode, client string, alone bool) int {
 		var result protocol.LockBatchResult
@@ -279,16 +299,19 @@ func TestStrictLocks(t *testing.T) {
 				{Topic: "T", BrokerName: "broker-t"},
 			},
 		}
+
 		if resp := p.MustCall(code, nil, &body); len(resp.Body) > 0 {
 			if err := protocol.Unmarshal(resp.Body, &result); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		return len(result.LockOKMQSet)
 	}
 	if b, a := ask(slave, protocol.CodeLockBatchMQ, "b", true), ask(master, protocol.CodeLockBatchMQ, "a", false); b != 1 || a != 0 {
 		t.Errorf("b has %d locks of the slave, and a %d of the group", b, a)
 	}
+
 	ask(master, protocol.CodeUnlockBatchMQ, "b", false)
 	eventually(t, "a has the lock", func() bool { return ask(master, protocol.CodeLockBatchMQ, "a", false) == 1 })
 	if b := ask(slave, protocol.CodeLockBatchMQ, "b", true); b != 0 {
@@ -298,27 +321,33 @@ func TestStrictLocks(t *testing.T) {
 
 func TestQueryAssignment(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	a := p.member()
 	b := p.member()
+
 	askFor := func(topic, client, model string) string {
 		resp := p.MustCall(protocol.CodeQueryAssignment, nil, &protocol.QueryAssignmentBody{
 			Topic: topic, ConsumerGroup: "g", ClientID: client, StrategyName: "AVG", MessageModel: model,
 		})
 		return string(resp.Body)
 	}
+
 	ask := func(client, model string) string { return askFor("T", client, model) }
 	if got := ask("a", "CLUSTERING"); got != "{}" {
 		t.Errorf("nobody is online, but: %s", got)
 	}
+
 	p.heartbeat(a.c, "a", "g", "CLUSTERING")
 	p.heartbeat(b.c, "b", "g", "CLUSTERING")
+
 	for client, want := range map[string]int{"a": 2, "b": 2} {
 		if got := strings.Count(ask(client, "CLUSTERING"), `"mode":"PULL"`); got != want {
 			t.Errorf("%s got %d queues, want %d", client, got, want)
 		}
 	}
+
 	light := `{"messageQueueAssignments":[{"messageQueue":{"brokerName":"broker-t","queueId":0,"topic":"%LMQ%x"},"mode":"PULL"}]}`
 	if got := askFor("%LMQ%x", "a", "CLUSTERING"); got != light {
 		t.Errorf("light message queue: %s, want %s", got, light)
@@ -326,16 +355,19 @@ func TestQueryAssignment(t *testing.T) {
 	if got := strings.Count(ask("a", clients.ModelBroadcasting), `"queueId"`); got != 4 {
 		t.Errorf("broadcast got %d queues, want 4", got)
 	}
+
 	p.MustCall(protocol.CodeSetMessageRequestMode, nil,
 		&protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "g", Mode: meta.ModePop, PopShareQueueNum: -1})
 	if got := ask("a", "CLUSTERING"); !strings.Contains(got, `"queueId":-1`) || !strings.Contains(got, `"mode":"POP"`) {
 		t.Errorf("pop: %s", got)
 	}
+
 	resp := p.Call(protocol.CodeSetMessageRequestMode, nil,
 		&protocol.MessageRequestMode{Topic: "%RETRY%g", ConsumerGroup: "g", Mode: meta.ModePop})
 	if resp.Status != protocol.RespNoPermission {
 		t.Errorf("retry topic: code %d", resp.Status)
 	}
+
 	p.Send("U", 0, "m", "")
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("namesrvAddr=127.0.0.1:1\n")) // a port that no test can listen on
 	if got := askFor("U", "a", clients.ModelBroadcasting); got != "{}" {
@@ -346,6 +378,7 @@ func TestQueryAssignment(t *testing.T) {
 // TestCPPClientHeartbeat: the C++ client sends enums as numbers, and a number as a string.
 func TestCPPClientHeartbeat(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.MustCall(protocol.CodeHeartBeat, nil,
 		[]byte(`{"clientID":"cpp","consumerDataSet":[{"consumeFromWhere":0,"consumeType":1,"groupName":"g",`+
@@ -353,11 +386,13 @@ func TestCPPClientHeartbeat(t *testing.T) {
 	if got := p.consumers("g"); !slices.Equal(got, []string{"cpp"}) {
 		t.Errorf("consumers %v", got)
 	}
+
 	var got protocol.ConsumerConnection
 	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "g"), nil).Body,
 		&got); err != nil {
 		t.Fatal(err)
 	}
+
 	names := []string{got.ConsumeType, got.MessageModel, got.ConsumeFromWhere}
 	if diff := cmp.Diff([]string{clients.ConsumePassively, clients.ModelBroadcasting, "CONSUME_FROM_LAST_OFFSET"},
 		names); diff != "" {
@@ -368,6 +403,7 @@ func TestCPPClientHeartbeat(t *testing.T) {
 // TestFiltersOfClients: a group's filters are marked dead when its last member leaves.
 func TestFiltersOfClients(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	a := p.member()
 	b := p.member()
@@ -375,6 +411,7 @@ func TestFiltersOfClients(t *testing.T) {
 		p.heartbeat(a.c, "a", model, model, sqlSub("T", "a > 1", 5))
 		p.heartbeat(b.c, "b", model, model, sqlSub("T", "a > 1", 5))
 	}
+
 	dead := func(group string) bool { return p.b.tables.Filters.Get("T", group).Dead }
 	leave := fields("clientID", "a", "consumerGroup", "CLUSTERING")
 	if _, err := a.c.Invoke(t.Context(), p.b.Addr(),
@@ -384,8 +421,10 @@ func TestFiltersOfClients(t *testing.T) {
 	if dead("CLUSTERING") {
 		t.Error("dead with a member left")
 	}
+
 	a.c.Close()
 	b.c.Close()
+
 	for _, group := range []string{"CLUSTERING", clients.ModelBroadcasting} {
 		eventually(t, "the filter of "+group+" is dead", func() bool { return dead(group) })
 	}

@@ -32,6 +32,7 @@ func (u *usedFS) Usage(path string) (vfs.Usage, error) {
 // startUsed starts a broker whose cleaner runs all the time on a disk that the test fills.
 func startUsed(t *testing.T) (*peer, *usedFS) {
 	t.Helper()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.CleanResourceInterval = 1
 	cfg.FlushIntervalCommitLog = 10
@@ -46,6 +47,7 @@ func startUsed(t *testing.T) (*peer, *usedFS) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	fsys := &usedFS{FS: vfs.OS}
 	fsys.used.Store(500)
 	b.fs = fsys
@@ -53,6 +55,7 @@ func startUsed(t *testing.T) (*peer, *usedFS) {
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	p := newPeer(t, b)
 	return p, fsys
 }
@@ -61,6 +64,7 @@ func startUsed(t *testing.T) (*peer, *usedFS) {
 // the current use of the disk.
 func TestFullDiskRemark(t *testing.T) {
 	t.Parallel()
+
 	p, fsys := startUsed(t)
 	send := func() *protocol.Command { return p.TrySend(brokertest.SendHeader("T", 0, ""), "x") }
 	until := func(code protocol.ResponseCode) *protocol.Command {
@@ -73,6 +77,7 @@ func TestFullDiskRemark(t *testing.T) {
 			}
 		}
 	}
+
 	until(protocol.RespSuccess)
 	fsys.used.Store(941)
 	remark := until(protocol.RespServiceNotAvailable).Remark
@@ -81,6 +86,7 @@ func TestFullDiskRemark(t *testing.T) {
 	if want := before + "CL:  0.95 CQ:  0.95 INDEX: -1.00" + after; remark != want {
 		t.Errorf("remark %q, want %q", remark, want)
 	}
+
 	// The remark has the current usage, not that of the cleaner's last run.
 	if err := os.Mkdir(filepath.Join(p.b.cfg.Get().StorePathRootDir, "index"), 0o755); err != nil {
 		t.Fatal(err)
@@ -89,6 +95,7 @@ func TestFullDiskRemark(t *testing.T) {
 		before+"CL:  0.95 CQ:  0.95 INDEX:  0.95"+after; remark != want {
 		t.Errorf("remark %q, want %q", remark, want)
 	}
+
 	fsys.used.Store(500)
 	until(protocol.RespSuccess)
 }
@@ -96,12 +103,14 @@ func TestFullDiskRemark(t *testing.T) {
 // TestDiskInfo: what mqadmin brokerStatus shows of the disk.
 func TestDiskInfo(t *testing.T) {
 	t.Parallel()
+
 	p, fsys := startUsed(t)
 	fsys.used.Store(1000)
 	var table protocol.KVTable
 	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetBrokerRuntimeInfo, nil, nil).Body, &table); err != nil {
 		t.Fatal(err)
 	}
+
 	for key, want := range map[string]string{
 		"commitLogDiskRatio": "1.0", "consumeQueueDiskRatio": "1.0",
 		"commitLogDiskRatio_" + p.b.cfg.Get().StorePathRootDir + "/commitlog": "1.0",
@@ -116,6 +125,7 @@ func TestDiskInfo(t *testing.T) {
 // TestManualCleanup sends the requests of mqadmin deleteExpiredCommitLog and cleanExpiredCQ.
 func TestManualCleanup(t *testing.T) {
 	t.Parallel()
+
 	p, _ := startUsed(t)
 	eventually := func(what string, is func() bool) {
 		t.Helper()
@@ -125,27 +135,33 @@ func TestManualCleanup(t *testing.T) {
 			}
 		}
 	}
+
 	p.Send("Old", 0, "x", "")
 	idle := protocol.TopicGroup{Topic: "Old", Group: "G"}
 	busy := protocol.TopicGroup{Topic: "T", Group: "G"}
 	p.b.tables.Offsets.Commit(idle, 0, 1)
 	p.b.tables.Offsets.Commit(busy, 0, 7)
+
 	for range 40 {
 		p.Send("T", 0, strings.Repeat("x", 8<<10), "")
 	}
+
 	p.MustCall(protocol.CodeCleanExpiredConsumeQueue, nil, nil)
 	if st := p.b.store.Stats(); st.CommitLogMin != 0 || !slices.Contains(p.b.store.Topics(), "Old") {
 		t.Errorf("nobody has asked to delete, the log begins at %d, topics %v", st.CommitLogMin, p.b.store.Topics())
 	}
+
 	// The commit log is flushed every 10 ms, and only flushed files are deleted.
 	eventually("the log is not deleted", func() bool {
 		p.MustCall(protocol.CodeDeleteExpiredCommitLog, nil, nil)
 		return p.b.store.Stats().CommitLogMin >= 3*64<<10
 	})
+
 	p.MustCall(protocol.CodeCleanExpiredConsumeQueue, nil, nil)
 	if topics := p.b.store.Topics(); slices.Contains(topics, "Old") || !slices.Contains(topics, "T") {
 		t.Errorf("topics %v", topics)
 	}
+
 	// The first new message of Old has offset 0.
 	if a, b := p.b.tables.Offsets.Query(idle, 0), p.b.tables.Offsets.Query(busy, 0); a != 0 || b != 7 {
 		t.Errorf("the group goes on at %d and %d, want 0 and 7", a, b)

@@ -37,6 +37,7 @@ func (p *peer) awaitInSync(n int) {
 // messages, and an old master that comes back follows it.
 func TestFailover(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	configs := []Config{g.ReplicaConfig(), g.ReplicaConfig()}
 	peers := []*peer{startWith(t, configs[0]), nil}
@@ -45,14 +46,17 @@ func TestFailover(t *testing.T) {
 	if !peers[0].isMaster() || peers[1].isMaster() {
 		t.Fatal("the first is to lead and the second to follow")
 	}
+
 	for _, kill := range []bool{true, false, true} {
 		old := peers[leader]
 		next := peers[1-leader]
 		old.awaitInSync(2)
+
 		for range 10 {
 			old.Send("T", 0, fmt.Sprint("m", sent), "")
 			sent++
 		}
+
 		old.MustCall(protocol.CodeUpdateConsumerOffset,
 			fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", fmt.Sprint(sent)), nil)
 		end := old.close
@@ -62,6 +66,7 @@ func TestFailover(t *testing.T) {
 			})
 			end = old.kill
 		}
+
 		began := time.Now()
 		var ending sync.WaitGroup
 		ending.Go(end)
@@ -70,20 +75,25 @@ func TestFailover(t *testing.T) {
 		ending.Wait()
 		t.Logf("kill=%v: another master after %s", kill, took.Round(time.Millisecond))
 		next.WantBodies(brokertest.NumberedBodies(0, sent))
+
 		// otherwise the new master's request may have timed out
 		if at := next.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0); at != int64(sent) &&
 			(kill || took < 200*time.Millisecond) {
 			t.Errorf("kill=%v: the group's offset is %d, want %d", kill, at, sent)
 		}
+
 		next.Send("T", 0, fmt.Sprint("m", sent), "")
 		sent++
+
 		eventually(t, "the name server knows the new master", func() bool {
 			members, err := next.b.registrar.MemberGroup(t.Context(), g.NameServer.Addr().String())
 			return err == nil && members.BrokerAddrs[protocol.MasterID] == next.b.Addr()
 		})
+
 		peers[leader] = startWith(t, configs[leader])
 		leader = 1 - leader
 	}
+
 	peers[leader].awaitInSync(2)
 }
 
@@ -98,11 +108,13 @@ func (p *peer) kill() {
 // does not count as being in sync.
 func TestMasterWithoutADisk(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	b, err := New(g.ReplicaConfig(func(c *Config) { c.FlushDiskType = store.SyncFlush }), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var broken atomic.Bool
 	b.fs = vfstest.Inject(vfs.OS, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpSync && broken.Load() && strings.Contains(path, "commitlog") {
@@ -110,14 +122,17 @@ func TestMasterWithoutADisk(t *testing.T) {
 		}
 		return nil
 	})
+
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	old := &peer{brokertest.NewClient(t, b, b.store), b}
 	t.Cleanup(func() {
 		old.Conn.Close()
 		b.Close()
 	}) //nolint:errcheck // its store cannot be closed cleanly
+
 	next := startWith(t, g.ReplicaConfig())
 	old.awaitInSync(2)
 	old.Send("T", 0, "m0", "")
@@ -125,6 +140,7 @@ func TestMasterWithoutADisk(t *testing.T) {
 	if code := old.TrySend(brokertest.SendHeader("T", 1, ""), "lost").Status; code == protocol.RespSuccess {
 		t.Error("a message was acknowledged that is not on the disk")
 	}
+
 	eventually(t, "another master", next.isMaster)
 	eventually(t, "the old one follows", func() bool { return !b.role.IsMaster() })
 	next.WantBodies(brokertest.NumberedBodies(0, 1))
@@ -136,21 +152,26 @@ func TestMasterWithoutADisk(t *testing.T) {
 // possible successor has, and later none.
 func TestFence(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	p := startWith(t, g.ReplicaConfig(func(c *Config) {
 		c.ControllerHeartbeatTimeout = 60_000
 		c.SlaveTimeout = 50
 		c.AllAckInSyncStateSet = false
 	}))
+
 	eventually(t, "a lease", func() bool {
 		return p.TrySend(brokertest.SendHeader("T", 0, ""), "m0").Status == protocol.RespSuccess
 	})
+
 	m := p.PullAll("T", 0, 1)[0]
 	if err := g.Controller.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	set, epoch := p.b.ha.SyncStateSet()
 	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // a replica that never responds
+
 	eventually(t, "no acknowledgement", func() bool {
 		code := p.TrySend(brokertest.SendHeader("T", 0, ""), "m").Status
 		if code == protocol.RespServiceNotAvailable {
@@ -158,9 +179,11 @@ func TestFence(t *testing.T) {
 		}
 		return code == protocol.RespFlushSlaveTimeout
 	})
+
 	if got := p.sendBack(&m, "g", 3); got.Status != protocol.RespSystemError {
 		t.Errorf("a message that was sent back, and that the next master may lack: code %d", got.Status)
 	}
+
 	p.b.role.Lease().BeforeHeartbeat(0) // the lease has expired
 	eventually(t, "the fence", func() bool {
 		resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "m")
@@ -172,6 +195,7 @@ func TestFence(t *testing.T) {
 // broker, or if its log cannot be compared with the master's. The rejection does not remove the abort file.
 func TestRejectedStoreDirectories(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	for name, tc := range map[string]struct {
 		file, text string // the new content of a file whose copy is lost; "" deletes it
@@ -183,6 +207,7 @@ func TestRejectedStoreDirectories(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			cfg := g.ReplicaConfig(func(c *Config) { c.BrokerName = strings.ReplaceAll(name, " ", "-") })
 			p := startWith(t, cfg)
 			p.Send("T", 0, "m0", "")
@@ -192,10 +217,12 @@ func TestRejectedStoreDirectories(t *testing.T) {
 			if tc.text != "" {
 				err = os.WriteFile(path, []byte(tc.text), 0o600)
 			}
+
 			abort := filepath.Join(cfg.StorePathRootDir, "abort")
 			if err := errors.Join(err, os.WriteFile(abort, nil, 0o600)); err != nil {
 				t.Fatal(err)
 			}
+
 			b, err := New(cfg, brokertest.Log(t))
 			if err != nil {
 				t.Fatal(err)
@@ -217,6 +244,7 @@ func TestRejectedStoreDirectories(t *testing.T) {
 // would be master.
 func TestCopiedStoreDirectory(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	master := startWith(t, g.ReplicaConfig())
 	cfg := g.ReplicaConfig(func(c *Config) { c.ControllerHeartbeatTimeout = 100 })
@@ -224,6 +252,7 @@ func TestCopiedStoreDirectory(t *testing.T) {
 		0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	b, err := New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -240,12 +269,14 @@ func TestCopiedStoreDirectory(t *testing.T) {
 // stopped before it has a role.
 func TestUncleanMarkSurvivesStop(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	cfg := g.ReplicaConfig()
 	startWith(t, cfg).close()
 	if err := os.WriteFile(filepath.Join(cfg.StorePathRootDir, "abort"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	busy := cfg
 	busy.HAListenPort = int(g.Controller.Addr().Port())
 	b, err := New(busy, brokertest.Log(t))
@@ -255,6 +286,7 @@ func TestUncleanMarkSurvivesStop(t *testing.T) {
 	if err := b.Start(); err == nil || !b.running {
 		t.Fatalf("the start ended with %v", err)
 	}
+
 	for _, clean := range []bool{false, true} {
 		p := startWith(t, cfg)
 		eventually(t, "a role", p.isMaster)
@@ -269,9 +301,11 @@ func TestUncleanMarkSurvivesStop(t *testing.T) {
 // table that a new topic is in.
 func TestNewTopicOutlivesItsMaster(t *testing.T) {
 	t.Parallel()
+
 	for _, heard := range []bool{true, false} {
 		t.Run(fmt.Sprint("heard=", heard), func(t *testing.T) {
 			t.Parallel()
+
 			g := brokertest.StartGroup(t)
 			never := func(c *Config) { c.SlaveSyncInterval = time.Hour.Milliseconds() }
 			configs := []Config{g.ReplicaConfig(never), g.ReplicaConfig(never)}
@@ -288,6 +322,7 @@ func TestNewTopicOutlivesItsMaster(t *testing.T) {
 			if _, err := old.b.tables.Topics.SetMapping(c, m, false); err != nil {
 				t.Fatal(err)
 			}
+
 			old.Send("New", 11, "m0", "")
 			eventually(t, "the message on the replica", func() bool { return next.b.store.MaxOffset("New", 11) == 1 })
 			eventually(t, "its topic", func() bool { return next.b.tables.Topics.Get("New") != nil })
@@ -295,6 +330,7 @@ func TestNewTopicOutlivesItsMaster(t *testing.T) {
 				next.b.tables.Topics.Remove("New")
 				next.b.tables.Topics.MarkUnresolved("New")
 			}
+
 			old.kill()
 			eventually(t, "another master", next.isMaster)
 			made := next.b.tables.Topics.Get("New")
@@ -304,6 +340,7 @@ func TestNewTopicOutlivesItsMaster(t *testing.T) {
 			if heard && made.Mapping == nil {
 				t.Error("the topic is not static any more")
 			}
+
 			again := startWith(t, configs[0])
 			next.awaitInSync(2)
 			again.close()
@@ -317,6 +354,7 @@ func TestNewTopicOutlivesItsMaster(t *testing.T) {
 // TestSlaveLeaves: no send fails when a slave stops or dies, even with allAckInSyncStateSet.
 func TestSlaveLeaves(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	master := startWith(t, g.ReplicaConfig())
 	cfg := g.ReplicaConfig()
@@ -332,6 +370,7 @@ func TestSlaveLeaves(t *testing.T) {
 				slave.close()
 			}
 		}()
+
 		slowest := time.Duration(0)
 		for sent := 0; ; sent++ {
 			began := time.Now()
@@ -343,6 +382,7 @@ func TestSlaveLeaves(t *testing.T) {
 				break
 			}
 		}
+
 		<-gone
 	}
 }

@@ -76,15 +76,18 @@ var javaFiles = map[string]string{
 // TestJavaFiles starts on the files of a Java broker and again on its own.
 func TestJavaFiles(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	if err := os.MkdirAll(cfg.ConfigDir(), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, text := range javaFiles {
 		if err := os.WriteFile(filepath.Join(cfg.ConfigDir(), name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for _, whose := range []string{"Java's", "own"} {
 		p := startWith(t, cfg)
 		b := p.b
@@ -106,6 +109,7 @@ func TestJavaFiles(t *testing.T) {
 		if mode.Mode != meta.ModePop || mode.PopShareQueueNum != 2 {
 			t.Errorf("%s request modes: %+v", whose, mode)
 		}
+
 		// Every file is written again, in our own form.
 		b.tables.Offsets.Commit(k, 1, 7)
 		b.tables.Groups.Update(*g)
@@ -114,8 +118,10 @@ func TestJavaFiles(t *testing.T) {
 		if err := b.tables.Modes.Set(mode); err != nil {
 			t.Error(err)
 		}
+
 		p.close()
 	}
+
 	for name := range javaFiles {
 		text, err := os.ReadFile(filepath.Join(cfg.ConfigDir(), name))
 		if err != nil || text[0] != '{' || !strings.Contains(string(text), "\n\t\"") {
@@ -130,6 +136,7 @@ func TestJavaFiles(t *testing.T) {
 // TestBadConfigFile: the broker does not start if a file is unreadable and has no backup.
 func TestBadConfigFile(t *testing.T) {
 	t.Parallel()
+
 	for name := range javaFiles {
 		cfg := brokertest.Config(storetest.TempDir(t))
 		if err := os.MkdirAll(cfg.ConfigDir(), 0o755); err != nil {
@@ -138,6 +145,7 @@ func TestBadConfigFile(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(cfg.ConfigDir(), name), []byte(`{"broken":`), 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		b, err := New(cfg, brokertest.Log(t))
 		if err != nil {
 			t.Fatal(err)
@@ -151,6 +159,7 @@ func TestBadConfigFile(t *testing.T) {
 
 func TestInvalidSettings(t *testing.T) {
 	t.Parallel()
+
 	for name, change := range map[string]func(*Config){
 		"brokerRole": func(c *Config) { c.BrokerRole = "KING" },
 		"brokerId": func(c *Config) {
@@ -167,6 +176,7 @@ func TestInvalidSettings(t *testing.T) {
 	} {
 		cfg := brokertest.Config(storetest.TempDir(t))
 		change(&cfg)
+
 		b, err := New(cfg, brokertest.Log(t))
 		if err == nil {
 			b.client.Close()
@@ -180,10 +190,12 @@ func TestInvalidSettings(t *testing.T) {
 // TestFilterSettings: invalid bloom filter settings are rejected, as in Java.
 func TestFilterSettings(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	if err := cfg.Validate(); err != nil || cfg.BitMapLengthConsumeQueueExt != 112 {
 		t.Errorf("%v, bitMapLengthConsumeQueueExt=%d, want 112", err, cfg.BitMapLengthConsumeQueueExt)
 	}
+
 	for _, change := range []func(*Config){
 		func(c *Config) { c.MaxErrorRateOfBloomFilter = 0 },
 		func(c *Config) { c.MaxErrorRateOfBloomFilter = 100 },
@@ -200,6 +212,7 @@ func TestFilterSettings(t *testing.T) {
 // TestDamagedFileStopsStart: the start ends before the store is opened, which would change its files.
 func TestDamagedFileStopsStart(t *testing.T) {
 	t.Parallel()
+
 	for _, name := range []string{"topics.json", "delayOffset.json", "consumerOrderInfo.json"} {
 		cfg := brokertest.Config(storetest.TempDir(t))
 		if err := os.MkdirAll(cfg.ConfigDir(), 0o750); err != nil {
@@ -208,6 +221,7 @@ func TestDamagedFileStopsStart(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(cfg.ConfigDir(), name), []byte("{"), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		b, err := New(cfg, brokertest.Log(t))
 		if err != nil {
 			t.Fatal(err)
@@ -224,6 +238,7 @@ func TestDamagedFileStopsStart(t *testing.T) {
 // TestOffsetPastTheEnd: after a crash, a group must not skip the messages that take the offsets of lost messages.
 func TestOffsetPastTheEnd(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	k := protocol.TopicGroup{Topic: "T", Group: "G"}
 	p := startWith(t, cfg)
@@ -234,6 +249,7 @@ func TestOffsetPastTheEnd(t *testing.T) {
 	if at := p.b.tables.Offsets.Query(k, 0); at != 5 {
 		t.Errorf("after a clean shutdown the offset is %d, want 5", at)
 	}
+
 	p.close()
 	if err := os.WriteFile(filepath.Join(cfg.StorePathRootDir, "abort"), nil, 0o600); err != nil {
 		t.Fatal(err)

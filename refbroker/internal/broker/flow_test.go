@@ -20,21 +20,25 @@ import (
 // startHanging starts a broker whose commit log writes block from hold.Store(true) until release is closed.
 func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release chan struct{}) {
 	t.Helper()
+
 	hold = new(atomic.Bool)
 	release = make(chan struct{})
 	b, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b.fs = vfstest.Inject(vfs.OS, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpWrite && strings.Contains(path, "commitlog") && hold.Load() {
 			<-release
 		}
 		return nil
 	})
+
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	p = newPeer(t, b)
 	return p, hold, release
 }
@@ -43,6 +47,7 @@ func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release
 // answered when it ends.
 func TestBusyDisk(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.OSPageCacheBusyTimeOutMills = 20
 	cfg.BrokerFastFailureEnable = false
@@ -52,6 +57,7 @@ func TestBusyDisk(t *testing.T) {
 	hung := make(chan string, 1)
 	other := remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute})
 	defer other.Close()
+
 	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: brokertest.SendHeader("T", 0, ""), Body: []byte("hangs")}
 	err := other.Go(p.b.Addr(), cmd, func(resp *protocol.Command, err error) {
 		if err != nil || resp.Status != 0 {
@@ -62,26 +68,31 @@ func TestBusyDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	eventually(t, "the disk is busy", p.b.store.IsPageCacheBusy)
 	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "refused"); resp.Status != 2 ||
 		resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
+
 	back := fields("group", "g", "offset", "0", "delayLevel", "0")
 	if resp := p.Call(protocol.CodeConsumerSendMsgBack, back, nil); resp.Status != 2 ||
 		!strings.HasPrefix(resp.Remark, "[REJECTREQUEST]") {
 		t.Errorf("sent back: code %d %q", resp.Status, resp.Remark)
 	}
+
 	hold.Store(false)
 	close(release)
 	if problem := <-hung; problem != "" {
 		t.Errorf("the send that hung: %s", problem)
 	}
+
 	p.Send("T", 0, "after", "")
 	var bodies []string
 	for _, m := range p.PullAll("T", 0, 3) {
 		bodies = append(bodies, string(m.Body))
 	}
+
 	if got := strings.Join(bodies, " "); got != "first hangs after" {
 		t.Errorf("stored %s", got)
 	}
@@ -91,21 +102,26 @@ func TestBusyDisk(t *testing.T) {
 // cannot be written.
 func TestHangingDiskAndConsumers(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.OSPageCacheBusyTimeOutMills = 20
 	cfg.ConsumerManageThreads = 1
 	p, hold, release := startHanging(t, cfg)
 	defer close(release)
+
 	p.Send("T", 0, "m", "")
 	hold.Store(true)
+
 	if err := p.Conn.Oneway(p.b.Addr(),
 		&protocol.Command{Code: protocol.CodeConsumerSendMsgBack,
 			Fields: fields("group", "g", "offset", "0", "delayLevel", "0")}); err != nil {
 		t.Fatal(err)
 	}
+
 	eventually(t, "the disk is busy", p.b.store.IsPageCacheBusy)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+
 	cmd := &protocol.Command{
 		Code: protocol.CodeQueryConsumerOffset, Fields: fields("consumerGroup", "g", "topic", "T", "queueId", "0"),
 	}
@@ -117,6 +133,7 @@ func TestHangingDiskAndConsumers(t *testing.T) {
 // TestFlowControl compares the remarks with Java's.
 func TestFlowControl(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		name   string
 		change func(*Config)
@@ -138,17 +155,20 @@ func TestFlowControl(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			cfg := brokertest.Config(storetest.TempDir(t))
 			cfg.OSPageCacheBusyTimeOutMills = 1
 			cfg.BrokerFastFailureEnable = true
 			if tc.change != nil {
 				tc.change(&cfg)
 			}
+
 			p, hold, release := startHanging(t, cfg)
 			if tc.busy {
 				eventually(t, "the first message", func() bool {
 					return p.TrySend(brokertest.SendHeader("T", 0, ""), "first").Status == protocol.RespSuccess
 				})
+
 				hold.Store(true)
 				cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: brokertest.SendHeader("T", 0, ""), Body: []byte("hangs")}
 				eventually(t, "the disk is busy", func() bool { // on a busy machine flow control may reject the first ones
@@ -158,12 +178,14 @@ func TestFlowControl(t *testing.T) {
 					return p.b.store.IsPageCacheBusy()
 				})
 			}
+
 			var got string
 			eventually(t, "a call during which the test does not stall", func() bool {
 				began := time.Now()
 				got = p.b.writer.FlowControl(&remoting.Request{Conn: &remoting.Conn{}, Arrived: began.Add(-tc.waited)})
 				return time.Since(began) < 5*time.Millisecond
 			})
+
 			close(release)
 			if (tc.want == "" && got != "") || !strings.HasPrefix(got, tc.want) {
 				t.Errorf("%q, want %q", got, tc.want)
@@ -178,6 +200,7 @@ func TestFlowControl(t *testing.T) {
 // TestTransientStorePoolEmpty: with transientStorePoolEnable sends are rejected when no buffer is left.
 func TestTransientStorePoolEmpty(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.MappedFileSizeCommitLog = 64 << 10
 		c.TransientStorePoolEnable = true
@@ -185,20 +208,24 @@ func TestTransientStorePoolEmpty(t *testing.T) {
 		c.CommitIntervalCommitLog = 3_600_000
 		c.WakeCommitWhenPutMessage = false
 	})
+
 	left := func(want string) {
 		t.Helper()
 		if got := p.runtimeInfo()["remainTransientStoreBufferNumbs"]; got != want {
 			t.Errorf("remainTransientStoreBufferNumbs is %s, want %s", got, want)
 		}
 	}
+
 	left("2") // one is written to
 	if got := p.runtimeInfo()["remainHowManyDataToCommit"]; got != "0 B" {
 		t.Errorf("remainHowManyDataToCommit is %q of an empty log", got)
 	}
+
 	resp := &protocol.Command{}
 	for i := 0; i < 200 && resp.Status == 0; i++ {
 		resp = p.TrySend(brokertest.SendHeader("T", 0, ""), strings.Repeat("x", 1000))
 	}
+
 	left("0")
 	if got := p.runtimeInfo()["remainHowManyDataToCommit"]; !strings.HasSuffix(got, " KiB") {
 		t.Errorf("remainHowManyDataToCommit is %q", got)
@@ -211,22 +238,27 @@ func TestTransientStorePoolEmpty(t *testing.T) {
 // TestPipelinedSendsShareAWrite: requests that were read together are written to the log together.
 func TestPipelinedSendsShareAWrite(t *testing.T) {
 	t.Parallel()
+
 	var writes atomic.Int64
 	b, err := New(brokertest.Config(storetest.TempDir(t)), brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b.fs = vfstest.Inject(vfs.OS, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpWrite && strings.Contains(path, "commitlog") {
 			writes.Add(1)
 		}
 		return nil
 	})
+
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	p := newPeer(t, b)
 	p.Send("T", 0, "first", "")
+
 	const n = 10
 	var frames []byte
 	for i := range n {
@@ -237,20 +269,24 @@ func TestPipelinedSendsShareAWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	nc, err := net.Dial("tcp", b.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer nc.Close() //nolint:errcheck // the test is over
+
 	before := writes.Load()
 	if _, err := nc.Write(frames); err != nil {
 		t.Fatal(err)
 	}
+
 	for i, m := range p.PullAll("T", 0, n+1)[1:] {
 		if want := fmt.Sprint("m", i); string(m.Body) != want {
 			t.Errorf("message %d is %s", i, m.Body)
 		}
 	}
+
 	if took := writes.Load() - before; took >= n/2 {
 		t.Errorf("%d writes for %d messages that came together", took, n)
 	}

@@ -28,15 +28,18 @@ const goldenConfigs = "testdata/java-config"
 // many delayed messages in the log as the Java broker had delivered.
 func goldenConfig(t *testing.T, which string) Config {
 	t.Helper()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.EnableLmq = which == "lmq"
 	cfg.BrokerName = "broker-a"
 	cfg.EnablePropertyFilter = true
 	cfg.FilterDataCleanTimeSpan = 1 << 50 // filters of a day ago are not forgotten
+
 	p := startWith(t, cfg)
 	for range 3 {
 		p.Send("T", 0, "x", "DELAY\x011\x02")
 	}
+
 	p.close()
 	if err := os.RemoveAll(cfg.ConfigDir()); err != nil {
 		t.Fatal(err)
@@ -44,15 +47,18 @@ func goldenConfig(t *testing.T, which string) Config {
 	if err := os.CopyFS(cfg.ConfigDir(), os.DirFS(filepath.Join(goldenConfigs, which))); err != nil {
 		t.Fatal(err)
 	}
+
 	return cfg
 }
 
 func readJSON(t *testing.T, path string) (v any) {
 	t.Helper()
+
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	standard, err := fastjson.ToStandard(text)
 	if err == nil {
 		err = json.Unmarshal(standard, &v)
@@ -60,6 +66,7 @@ func readJSON(t *testing.T, path string) (v any) {
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", path, err, text)
 	}
+
 	return v
 }
 
@@ -71,6 +78,7 @@ func (p *peer) changeAllTables() {
 	if _, err := b.tables.Topics.SetMapping(protocol.NewTopicConfig("NewStatic"), &statictopic.Mapping{}, false); err != nil {
 		p.T.Error(err)
 	}
+
 	b.tables.Groups.Update(protocol.NewSubscriptionGroupConfig("New"))
 	b.tables.Groups.SetReadable("New", "T", false)
 	b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "New"}, 0, 1)
@@ -88,6 +96,7 @@ func (p *peer) changeAllTables() {
 // their content, and so must the .bak files.
 func TestJavaFilesLoseNothing(t *testing.T) {
 	t.Parallel()
+
 	for _, which := range []string{"plain", "lmq"} {
 		cfg := goldenConfig(t, which)
 		p := startWith(t, cfg)
@@ -97,17 +106,20 @@ func TestJavaFilesLoseNothing(t *testing.T) {
 		if err != nil || len(golden) < 10 {
 			t.Fatalf("%v %v", golden, err)
 		}
+
 		rewritten := 0
 		for _, file := range golden {
 			name := filepath.Base(file)
 			if strings.HasSuffix(name, ".bak") {
 				continue
 			}
+
 			before := readJSON(t, file)
 			after := readJSON(t, filepath.Join(cfg.ConfigDir(), name))
 			for _, what := range missingPaths(before, after, "$") {
 				t.Errorf("%s/%s lost %s", which, name, what)
 			}
+
 			if !cmp.Equal(before, after) {
 				rewritten++
 				if bak := missingPaths(before, readJSON(t, filepath.Join(cfg.ConfigDir(), name+".bak")), "$"); bak != nil {
@@ -115,6 +127,7 @@ func TestJavaFilesLoseNothing(t *testing.T) {
 				}
 			}
 		}
+
 		if rewritten < 5 {
 			t.Errorf("%s: only %d files were rewritten", which, rewritten)
 		}
@@ -132,6 +145,7 @@ func missingPaths(a, b any, path string) (all []string) {
 		}
 		return nil
 	}
+
 	for _, k := range slices.Sorted(maps.Keys(was)) {
 		switch {
 		case path == "$" && k == "groupTopicMap":
@@ -143,6 +157,7 @@ func missingPaths(a, b any, path string) (all []string) {
 			all = append(all, missingPaths(was[k], is[k], path+"."+k)...)
 		}
 	}
+
 	return all
 }
 
@@ -160,6 +175,7 @@ func version(v any) []float64 {
 // TestBackups starts on each file of a Java broker damaged in each way.
 func TestBackups(t *testing.T) {
 	t.Parallel()
+
 	const missing, empty, torn = "missing", "empty", "torn"
 	damage := func(path, how string) {
 		text, err := os.ReadFile(path)
@@ -171,6 +187,7 @@ func TestBackups(t *testing.T) {
 		case torn:
 			err = os.WriteFile(path, text[:len(text)/2], 0o644)
 		}
+
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -190,6 +207,7 @@ func TestBackups(t *testing.T) {
 		} {
 			t.Run(name+" "+row.file+" bak "+row.bak, func(t *testing.T) {
 				t.Parallel()
+
 				cfg := goldenConfig(t, "plain")
 				path := filepath.Join(cfg.ConfigDir(), name)
 				content, err := os.ReadFile(path)
@@ -199,12 +217,14 @@ func TestBackups(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				damage(path, row.file)
 				damage(path+".bak", row.bak)
 				b, err := New(cfg, brokertest.Log(t))
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				p := &peer{brokertest.Client{T: t}, b}
 				err = b.Start()
 				if !row.starts {
@@ -213,13 +233,16 @@ func TestBackups(t *testing.T) {
 					}
 					return
 				}
+
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				p.changeAllTables()
 				if err := b.Close(); err != nil {
 					t.Error(err)
 				}
+
 				var was any = map[string]any{}
 				if row.content {
 					was = readJSON(t, filepath.Join(goldenConfigs, "plain", name))

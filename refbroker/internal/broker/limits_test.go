@@ -18,11 +18,13 @@ import (
 // TestTagsAreTrimmedAsInJava: Java's trim removes control characters and the ASCII space, and no other white space.
 func TestTagsAreTrimmedAsInJava(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	tags := []string{"sale", "sale\u3000", "\u00a0", "\u0085sale"}
 	for _, tag := range tags {
 		p.Send("T", 0, tag, props(protocol.PropTags, tag))
 	}
+
 	for _, tag := range tags {
 		expression := "\x1f " + tag + "\t || other"
 		if got := p.Pull(brokertest.PullHeader("g", "T", 0, 0, 0, expression)).Bodies(); !slices.Equal(got, []string{tag}) {
@@ -34,6 +36,7 @@ func TestTagsAreTrimmedAsInJava(t *testing.T) {
 // TestExtremeTimes: a time from a client does not wrap around before its range is checked.
 func TestExtremeTimes(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	const huge = "9223372036854775807"
 	for _, tc := range []struct {
@@ -50,19 +53,23 @@ func TestExtremeTimes(t *testing.T) {
 			t.Errorf("%s=%s: code %d, want %d", tc.name, tc.value, resp.Status, tc.want)
 		}
 	}
+
 	p.Send("T", 0, "m", "")
 	if got := p.Pop("g", "T", "invisibleTime", huge); got.Code != 13 {
 		t.Errorf("pop with the largest invisible time: code %d", got.Code)
 	}
+
 	got := p.Pop("g", "T", "pollTime", huge, "bornTime", "-"+huge)
 	if got.Code != protocol.RespPollingTimeout && len(got.Messages) == 0 {
 		t.Errorf("pop with extreme poll times: code %d", got.Code)
 	}
+
 	info := p.Pop("h", "T").Info[0]
 	if resp := p.Call(protocol.CodeChangeMessageInvisibleTime,
 		brokertest.AckFields("h", "T", &info, "invisibleTime", huge), nil); resp.Status != 13 {
 		t.Errorf("change to the largest invisible time: code %d", resp.Status)
 	}
+
 	p.Pop("ordered", "T", "order", "true", "invisibleTime", huge)
 	if got := p.Pop("ordered", "T", "order", "true"); len(got.Messages) > 0 {
 		t.Error("a message that is held for ever is delivered again at once")
@@ -71,6 +78,7 @@ func TestExtremeTimes(t *testing.T) {
 
 func TestLargestReconsumeTimes(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	h := brokertest.SendHeader("T", 0, "")
 	h.ReconsumeTimes = math.MaxInt32
@@ -90,6 +98,7 @@ func (p *peer) fillTables() (undo func()) {
 	for i := range pairs {
 		master.OffsetTable["X@"+strconv.Itoa(i)] = map[int32]int64{0: 1}
 	}
+
 	p.b.tables.Offsets.Merge(&master)
 	if n := len(p.b.tables.Offsets.GroupsOf("X")); n != pairs {
 		p.T.Errorf("%d of another broker's offsets were copied", n)
@@ -203,6 +212,7 @@ func TestTablesShareOneBound(t *testing.T) {
 // TestEveryTableCounts: each kind of entry that clients add takes room from the bound until it is rejected.
 func TestEveryTableCounts(t *testing.T) {
 	t.Parallel()
+
 	long := strings.Repeat("x", 100)
 	for name, add := range map[string]func(p *peer, i int) *protocol.Command{
 		"topics": func(p *peer, i int) *protocol.Command {
@@ -238,8 +248,10 @@ func TestEveryTableCounts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			p := startPeer(t, withSmallBudget, func(c *Config) { c.EnableLmq = true })
 			p.b.tables.Groups.GetOrCreate("g")
+
 			for i := range 20 {
 				if resp := add(p, i); strings.Contains(resp.Remark, budget.ErrTablesFull.Error()) && i > 0 {
 					return
@@ -247,6 +259,7 @@ func TestEveryTableCounts(t *testing.T) {
 					t.Fatalf("request %d: code %d, %.200s", i, resp.Status, resp.Remark)
 				}
 			}
+
 			t.Error("no request was rejected")
 		})
 	}
@@ -255,14 +268,17 @@ func TestEveryTableCounts(t *testing.T) {
 // TestWarmUpIsNotRejected: a send that has waited for the file of a new queue does not get SYSTEM_BUSY.
 func TestWarmUpIsNotRejected(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.BrokerFastFailureEnable = true
 		c.WaitTimeMillsInSendQueue = 3_600_000
 	})
+
 	waiting := &remoting.Request{Conn: &remoting.Conn{}, Arrived: time.Now().Add(-2 * time.Hour)}
 	if p.b.writer.FlowControl(waiting) == "" {
 		t.Error("a send that has waited for something else is accepted")
 	}
+
 	p.Send("T", 0, "m", "")
 	if remark := p.b.writer.FlowControl(waiting); remark != "" {
 		t.Error(remark)

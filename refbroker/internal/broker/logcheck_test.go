@@ -30,25 +30,31 @@ const outageMessages = 10
 // newOutage starts n replicas, of which the first is master, and sends outageMessages.
 func newOutage(t *testing.T, n int) *outage {
 	t.Parallel()
+
 	o := &outage{
 		Group: brokertest.StartGroup(t, func(c *controller.Config) {
 			c.ConfigStorePath = filepath.Join(t.TempDir(), "controller.properties")
 		}),
 	}
+
 	for i := range n {
 		o.configs = append(o.configs, o.ReplicaConfig(brokertest.OwnAddress(t), func(c *Config) { c.SyncBrokerMetadataPeriod = 50 }))
 		o.peers = append(o.peers, startWith(t, o.configs[i]))
 	}
+
 	o.peers[0].awaitInSync(n)
+
 	for i, body := range brokertest.NumberedBodies(0, outageMessages) {
 		if i == outageMessages/2 {
 			o.half = o.peers[0].b.store.MaxPhysical()
 		}
 		o.peers[0].Send("T", 0, body, "")
 	}
+
 	for _, p := range o.peers {
 		eventually(t, "the topic on each replica", func() bool { return p.b.tables.Topics.Get("T") != nil })
 	}
+
 	return o
 }
 
@@ -77,8 +83,10 @@ func (o *outage) crashAll() {
 			})
 		})
 	}
+
 	o.crash(0)
 	eventually(o.T, "no master", func() bool { return o.info(o.peers[1]).MasterBrokerID == nil })
+
 	for i := range o.peers[1:] {
 		o.crash(i + 1)
 	}
@@ -95,6 +103,7 @@ func (o *outage) info(p *peer) protocol.ReplicasInfo {
 	if err != nil {
 		o.T.Fatal(err)
 	}
+
 	return all.ReplicasInfoTable[p.b.Name()]
 }
 
@@ -146,10 +155,12 @@ func (o *outage) restart(i int) *peer {
 	if err != nil {
 		o.T.Fatal(err)
 	}
+
 	b.roleWait = 0
 	if err := b.Start(); err != nil {
 		o.T.Fatal(err)
 	}
+
 	o.peers[i] = newPeer(o.T, b)
 	eventually(o.T, "a role, or a reason to wait", func() bool {
 		// A replica outside the SyncStateSet silently waits for a master. That is the case with a new id, and if
@@ -188,6 +199,7 @@ func (o *outage) awaitRecovery() {
 // TestOutageWithDataLoss: the replicas that have lost data start first after a full outage.
 func TestOutageWithDataLoss(t *testing.T) {
 	t.Parallel()
+
 	remove := func(names ...string) func(*outage, int) error {
 		return func(o *outage, i int) (err error) {
 			for _, name := range names {
@@ -210,6 +222,7 @@ func TestOutageWithDataLoss(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o := newOutage(t, 3)
 			o.crashAll()
+
 			for _, i := range tc.damaged {
 				if err := tc.damage(o, i); err != nil {
 					t.Fatal(err)
@@ -218,9 +231,11 @@ func TestOutageWithDataLoss(t *testing.T) {
 					t.Fatalf("replica %d has lost data and is master", i)
 				}
 			}
+
 			for _, i := range tc.intact {
 				o.restart(i)
 			}
+
 			o.awaitRecovery()
 		})
 	}
@@ -235,17 +250,21 @@ func TestOutageWithDamagedTail(t *testing.T) {
 	eventually(t, "the slave knows that its whole log is confirmed", func() bool {
 		return o.peers[1].b.store.ConfirmOffset() == end
 	})
+
 	o.crashAll()
 	if err := errors.Join(o.zeroTail(1), os.Remove(o.path(1, "abort"))); err != nil {
 		t.Fatal(err)
 	}
+
 	p := o.restart(1)
 	eventually(t, "the replica is elected, unless it has left the SyncStateSet", func() bool {
 		return p.isMaster() || !o.isMember(p)
 	})
+
 	if s := p.b.store.Stats(); s.CommitLogMax != end || s.LostMessages > 0 {
 		t.Fatalf("the log ends at %d and has lost %d messages, want %d and none", s.CommitLogMax, s.LostMessages, end)
 	}
+
 	o.restart(2)
 	o.restart(0)
 	o.awaitRecovery()
@@ -262,10 +281,12 @@ func TestLastReplicaStandingLosesData(t *testing.T) {
 	if err := o.loseTail(0); err != nil {
 		t.Fatal(err)
 	}
+
 	o.restart(0).close()
 	if o.restart(0).isMaster() {
 		t.Fatal("the replica has lost data and is master")
 	}
+
 	o.restart(1)
 	o.awaitRecovery()
 }
@@ -285,6 +306,7 @@ func TestLastReplicaStandingRestarts(t *testing.T) {
 // TestReplicaNeverReturns: the operator ends the wait for a replica that is gone for good.
 func TestReplicaNeverReturns(t *testing.T) {
 	t.Parallel()
+
 	for name, request := range map[string]*protocol.Command{
 		"cleanBrokerMetadata": {
 			Code:   protocol.CodeCleanBrokerData,
@@ -300,10 +322,12 @@ func TestReplicaNeverReturns(t *testing.T) {
 			if p.isMaster() {
 				t.Fatal("the replica is master without having seen the other log")
 			}
+
 			resp, err := p.Conn.Invoke(t.Context(), o.Controller.Addr().String(), request)
 			if err != nil || resp.Err() != nil {
 				t.Fatal(resp, err)
 			}
+
 			o.awaitRecovery()
 		})
 	}

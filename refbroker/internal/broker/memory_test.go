@@ -23,6 +23,7 @@ func (p *peer) flood(n int, cmd *protocol.Command) (*remoting.Client, chan proto
 	c := remoting.NewClient(remoting.ClientOptions{DialTimeout: 2 * time.Minute})
 	codes := make(chan protocol.ResponseCode, n)
 	p.T.Cleanup(func() { c.Close() })
+
 	for range n {
 		err := c.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(resp *protocol.Command, err error) {
 			if err == nil {
@@ -33,6 +34,7 @@ func (p *peer) flood(n int, cmd *protocol.Command) (*remoting.Client, chan proto
 			p.T.Fatal(err)
 		}
 	}
+
 	return c, codes
 }
 
@@ -49,6 +51,7 @@ func (p *peer) wantReleased() {
 
 func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 	t.Parallel()
+
 	body := make([]byte, 1000)
 	pop := brokertest.PopFields("g", "T", "queueId", "1", "pollTime", "3600000")
 	for name, cmd := range map[string]*protocol.Command{
@@ -58,19 +61,23 @@ func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			p := startPeer(t, withSmallBudget)
 			p.Send("T", 0, "m", "")
 			const n = 100
 			abuser, codes := p.flood(1, cmd)
 			eventually(t, "the first poll held", func() bool { return p.heldPolls() == 1 })
+
 			for range n {
 				abuser.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(*protocol.Command, error) {})
 			}
+
 			conn, _ := abuser.Conn(p.b.Addr())
 			eventually(t, "polls held or rejected", func() bool { return conn.InFlight() < 10 && conn.InFlight() == p.heldPolls() })
 			if used := p.b.transport.Budget.Used(); used > smallBudget/2 || len(codes) > 0 {
 				t.Errorf("%d bytes are used; the first poll got a response: %t", used, len(codes) > 0)
 			}
+
 			p.Send("T", 0, "another client is served", "")
 			abuser.Close()
 			p.wantReleased()
@@ -80,6 +87,7 @@ func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 
 func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	const n = pull.FullQueue + pull.CrowdedQueue
@@ -93,6 +101,7 @@ func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 	if code := <-codes; code != protocol.RespSystemBusy {
 		t.Errorf("the others get code %d", code)
 	}
+
 	other := p.goPull(brokertest.PullHeader("other", "T", 1, 0, time.Hour, "*"))
 	p.awaitHeldPulls(int64(held) + 1)
 	p.Send("T", 1, "m", "")
@@ -106,6 +115,7 @@ func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 
 func TestBatchReservesWhatItDecodesTo(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withSmallBudget)
 	batch := func(count int, shared string) *protocol.Command {
 		h := brokertest.SendHeader("T", 0, props("shared", shared))
@@ -122,19 +132,23 @@ func TestBatchReservesWhatItDecodesTo(t *testing.T) {
 	if resp := batch(100, "x"); resp.Status != protocol.RespSuccess {
 		t.Errorf("an ordinary batch: code %d, %s", resp.Status, resp.Remark)
 	}
+
 	p.wantReleased()
 }
 
 func TestGroupMembershipCountsAgainstTheBudget(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	beat := protocol.HeartbeatData{ClientID: "c"}
 	for i := range clients.MaxGroupsPerConn + 1 {
 		beat.ProducerDataSet = append(beat.ProducerDataSet, protocol.ProducerData{GroupName: "group-" + strconv.Itoa(i)})
 	}
+
 	if resp := p.Call(protocol.CodeHeartBeat, nil, &beat); resp.Status != protocol.RespSystemError {
 		t.Errorf("too many groups: code %d", resp.Status)
 	}
+
 	beat.ProducerDataSet = beat.ProducerDataSet[:1000]
 	p.MustCall(protocol.CodeHeartBeat, nil, &beat)
 	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: strings.Repeat("x", 100_000)})
@@ -143,11 +157,13 @@ func TestGroupMembershipCountsAgainstTheBudget(t *testing.T) {
 	if held := conn.Account().Held(); held < 1000*clients.MemberCost+100_000 {
 		t.Errorf("the connection is charged %d bytes", held)
 	}
+
 	p.wantReleased()
 }
 
 func TestBudgetSettingIsChecked(t *testing.T) {
 	t.Parallel()
+
 	cfg := DefaultConfig()
 	cfg.Memory.MaxRequestMemory = 256
 	if _, err := New(cfg, brokertest.Log(t)); err == nil || !strings.Contains(err.Error(), "maxRequestMemoryBytes is 256") {

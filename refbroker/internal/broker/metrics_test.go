@@ -30,10 +30,12 @@ var additionalMetrics = []string{
 
 func TestMetricsAreNamedAsInJava(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.Metrics.Type = "PROM"
 		c.Metrics.Port = 0
 	})
+
 	p.heartbeat(p.Conn, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "orders", SubString: "*"})
 	p.MustCall(protocol.CodeHeartBeat, nil,
 		&protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
@@ -41,6 +43,7 @@ func TestMetricsAreNamedAsInJava(t *testing.T) {
 	p.Send("orders", 0, "two", protocol.PropShardingKey+"\x01k\x02")
 	p.PullAll("orders", 0, 2) // they are in the queue
 	p.Pull(brokertest.PullHeader("G", "orders", 0, 0, 0, "*"))
+
 	scrape := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, name := range additionalMetrics {
 		if scrape[name] == nil {
@@ -48,20 +51,25 @@ func TestMetricsAreNamedAsInJava(t *testing.T) {
 		}
 		delete(scrape, name)
 	}
+
 	scrape.SameAsJava(t, "testdata/metrics-5.3.3.txt", unsupportedMetrics...)
 }
 
 func TestMetricsCount(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.Metrics.Type = "2"
 		c.Metrics.Port = 0
 		c.Metrics.Label = "room:b12"
 	})
+
 	p.heartbeat(p.Conn, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "orders", SubString: "*"})
+
 	for range 5 {
 		p.Send("orders", 0, "body", "")
 	}
+
 	p.Send("orders", 1, "body", protocol.PropShardingKey+"\x01k\x02")
 	p.endTransaction(p.sendHalf("orders", "half"), protocol.SysFlagCommit)
 	p.sendHalf("orders", "open")
@@ -76,10 +84,12 @@ func TestMetricsCount(t *testing.T) {
 	ordered := brokertest.SendHeader("%RETRY%G", 0, "") // as an orderly consumer does when it gives up a message
 	ordered.ReconsumeTimes = 17
 	p.TrySend(ordered, "body")
+
 	for _, queue := range []string{"0", "1"} { // without an offset, a group is not behind
 		p.MustCall(protocol.CodeUpdateConsumerOffset,
 			fields("consumerGroup", "G", "topic", "orders", "queueId", queue, "commitOffset", "0"), nil)
 	}
+
 	p.Pull(brokertest.PullHeader("G", "orders", 0, 0, 0, "*"))
 	got := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, c := range []struct {
@@ -120,10 +130,12 @@ func TestMetricsCount(t *testing.T) {
 // topic that it was sent to.
 func TestMetricsOfGroups(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, brokertest.WithFastRevive, withManualRevive, func(c *Config) {
 		c.Metrics.Type = "PROM"
 		c.Metrics.Port = 0
 	})
+
 	p.Send("T", 0, "one", "")
 	p.Send("T", 0, "two", "")
 	p.heartbeat(p.Conn, "c1", "B", clients.ModelBroadcasting, protocol.SubscriptionData{Topic: "T", SubString: "*"},
@@ -134,6 +146,7 @@ func TestMetricsOfGroups(t *testing.T) {
 	if again := p.Pop("G", "T"); len(again.Messages) != 2 {
 		t.Fatalf("%q come again, want both", again.Bodies())
 	}
+
 	got := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, c := range []struct {
 		name   string
@@ -153,6 +166,7 @@ func TestMetricsOfGroups(t *testing.T) {
 			t.Errorf("%s%v is %v, want %v", c.name, c.labels, have, c.want)
 		}
 	}
+
 	for _, m := range got["rocketmq_consumer_lag_messages"].Metric {
 		if slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return meta.IsRetryTopic(l.GetValue()) }) {
 			t.Errorf("a retry topic has a value of its own: %v", m)
@@ -164,19 +178,23 @@ func TestMetricsOfGroups(t *testing.T) {
 // the broker.
 func TestMetricsOfAnyName(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.Metrics.Type = "PROM"
 		c.Metrics.Port = 0
 	})
+
 	p.Send("orders", 0, "body", props(protocol.PropRetryTopic, "\xff"))
 	failed := p.PullAll("orders", 0, 1)[0]
 	if resp := p.sendBack(&failed, "G", -1); resp.Status != protocol.RespSuccess {
 		t.Errorf("send back: %d %s", resp.Status, resp.Remark)
 	}
+
 	in := strconv.FormatInt(time.Now().Add(time.Hour).Truncate(time.Second).UnixMilli(), 10)
 	p.Send(meta.TopicTimer, 0, "body",
 		props(protocol.PropTimerOutMs, in, protocol.PropRealTopic, "\xff", protocol.PropRealQueueID, "0"))
 	eventually(t, "the timer to know its message", func() bool { return p.b.timer.State().QueueBehind == 0 })
+
 	got := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, name := range []string{
 		"rocketmq_send_to_dlq_messages_total", "rocketmq_timing_messages", "rocketmq_timer_enqueue_total",
@@ -190,16 +208,20 @@ func TestMetricsOfAnyName(t *testing.T) {
 // TestLagOfSubscribedTags: messages that a group does not want are not counted as its lag.
 func TestLagOfSubscribedTags(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) { c.MappedFileSizeConsumeQueue = 20 * 10 })
 	for i := range 25 { // the consume queue has two files and a half
 		p.Send("T", 0, "m", props(protocol.PropTags, []string{"a", "b", "b", "b", "b"}[i%5]))
 	}
+
 	p.PullAll("T", 0, 25)
 	p.heartbeat(p.Conn, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "a", TagsSet: []string{"a"}})
+
 	lag := func(settings string) int64 {
 		p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte(settings))
 		return p.b.admin.EstimateMatches(protocol.TopicGroup{Topic: "T", Group: "G"}, 0, 0, 25)
 	}
+
 	for _, tc := range []struct {
 		settings string
 		want     int64
@@ -215,18 +237,22 @@ func TestLagOfSubscribedTags(t *testing.T) {
 
 func TestCollectorGetsMetrics(t *testing.T) {
 	t.Parallel()
+
 	c := exportertest.NewCollector(t)
 	p := startPeer(t, func(cfg *Config) {
 		cfg.Metrics.Type = "OTLP_GRPC"
 		cfg.Metrics.Target = c.URL
 		cfg.Metrics.Interval = 20
 	})
+
 	p.Send("orders", 0, "one", "")
 	p.Send("orders", 0, "two", "")
+
 	got := c.Next()
 	for got.Value("rocketmq_messages_in_total") != 2 {
 		got = c.Next()
 	}
+
 	if can := got.Value("rocketmq_broker_permission"); can != 6 {
 		t.Errorf("permission %d, want 6", can)
 	}
@@ -234,6 +260,7 @@ func TestCollectorGetsMetrics(t *testing.T) {
 
 func TestBadMetricSettings(t *testing.T) {
 	t.Parallel()
+
 	for want, change := range map[string]func(*Config){
 		"metricsExporterType is \"PROMETHEUS\"":  func(c *Config) { c.Metrics.Type = "PROMETHEUS" },
 		"metricsPromExporterPort is 70000":       func(c *Config) { c.Metrics.Port = 70000 },

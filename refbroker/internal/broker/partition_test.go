@@ -26,10 +26,12 @@ type relay struct {
 
 func startRelay(t *testing.T, to string) *relay {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := &relay{addr: l.Addr().String()}
 	var mu sync.Mutex
 	var conns []net.Conn
@@ -38,18 +40,21 @@ func startRelay(t *testing.T, to string) *relay {
 		defer mu.Unlock()
 		conns = append(conns, c)
 	}
+
 	r.wg.Go(func() {
 		for {
 			in, err := l.Accept()
 			if err != nil {
 				return
 			}
+
 			keep(in)
 			out, err := net.Dial("tcp", to)
 			if err != nil {
 				in.Close()
 				continue
 			}
+
 			keep(out)
 			r.wg.Go(func() { r.forward(in, out) })
 			r.wg.Go(func() { r.forward(out, in) })
@@ -78,6 +83,7 @@ func (r *relay) forward(from io.Reader, to io.WriteCloser) {
 			}
 			continue
 		}
+
 		if err != nil {
 			to.Close()
 			return
@@ -115,6 +121,7 @@ func TestPartition(t *testing.T) {
 		} else {
 			refused++
 		}
+
 		time.Sleep(time.Millisecond)
 		if i > 1_000_000 {
 			t.Fatal("nobody else is elected")
@@ -158,5 +165,6 @@ func compareNumbered(a, b string) int {
 	if a > b {
 		return 1
 	}
+
 	return 0
 }

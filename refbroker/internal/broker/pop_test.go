@@ -38,10 +38,12 @@ func (p *peer) reviveUntil(topic string, n int64) {
 // the group has used another master meanwhile.
 func TestPopThreshold(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.PopThresholdEnable = true
 		c.PopThreshold = 1
 	})
+
 	p.SendAll("T", "a", "-", "-", "-", "b")
 	held := p.Pop("G", "T", "queueId", "0")
 	p.SendAll("T", "c")
@@ -54,6 +56,7 @@ func TestPopThreshold(t *testing.T) {
 	if got := <-waiting; fmt.Sprint(got.Bodies()) != "[c]" {
 		t.Errorf("code %d %s, %q", got.Code, got.Remark, got.Bodies())
 	}
+
 	p.SendAll("T", "d")
 	if err := errors.Join(p.b.BecomeSlave(0, 1, ""), p.b.BecomeMaster(0, func() {})); err != nil {
 		t.Fatal(err)

@@ -16,11 +16,14 @@ import (
 // TestPullOutcomes compares the code, the status and the next offset of pulls with Java's.
 func TestPullOutcomes(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	for range 3 {
 		p.Send("T", 0, "m", props("TAGS", "A"))
 	}
+
 	p.PullAll("T", 0, 3)
+
 	for _, tc := range []struct {
 		name       string
 		queue      int32
@@ -51,6 +54,7 @@ func TestPullOutcomes(t *testing.T) {
 // TestPullRejections compares the codes of rejected pulls with Java's.
 func TestPullRejections(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.b.tables.Topics.Update(protocol.TopicConfig{TopicName: "W", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 2})
@@ -59,14 +63,17 @@ func TestPullRejections(t *testing.T) {
 	p.b.tables.Groups.Update(off)
 	p.heartbeat(p.Conn, "c1", "joined", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 5})
 	p.b.tables.Groups.SetReadable("joined", "U", false)
+
 	sub := func(group, topic string, version int64) *protocol.PullMessageRequestHeader {
 		h := brokertest.PullHeader(group, topic, 0, 0, 0, "")
 		h.SysFlag = 0
 		h.SubVersion = version
 		return h
 	}
+
 	sql := brokertest.PullHeader("g", "T", 0, 0, 0, "a > 1")
 	sql.ExpressionType = protocol.ExpressionSQL92
+
 	for _, tc := range []struct {
 		name      string
 		h         *protocol.PullMessageRequestHeader
@@ -90,6 +97,7 @@ func TestPullRejections(t *testing.T) {
 				tc.code, tc.forbidden)
 		}
 	}
+
 	if got := p.Pull(sub("joined", "T", 5)); got.Code != 0 {
 		t.Errorf("subscribed by heartbeat: code %d %s", got.Code, got.Remark)
 	}
@@ -99,6 +107,7 @@ func TestPullRejections(t *testing.T) {
 // Fields that Java does not always need may be missing.
 func TestPullFields(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
@@ -106,6 +115,7 @@ func TestPullFields(t *testing.T) {
 	if resp := p.Call(protocol.CodePullMessage, fields(required...), nil); resp.Status != 0 {
 		t.Errorf("without the optional fields: code %d %s", resp.Status, resp.Remark)
 	}
+
 	for i := 0; i < len(required); i += 2 {
 		left := append(append([]string(nil), required[:i]...), required[i+2:]...)
 		if resp := p.Call(protocol.CodePullMessage, fields(left...), nil); resp.Status != 1 ||
@@ -113,6 +123,7 @@ func TestPullFields(t *testing.T) {
 			t.Errorf("without %s: code %d %q", required[i], resp.Status, resp.Remark)
 		}
 	}
+
 	for _, bad := range []string{"queueId=2147483648", "queueId=abc", "queueOffset=", "maxMsgNums=x", "sysFlag=1.5",
 		"commitOffset=abc", "suspendTimeoutMillis=9223372036854775808", "subVersion=-"} {
 		key, value, _ := strings.Cut(bad, "=")
@@ -135,6 +146,7 @@ func (p *peer) heartbeat(c *remoting.Client, id, group, model string, subs ...pr
 	if err != nil || resp.Status != 0 {
 		p.T.Fatalf("heartbeat of %s: %v, %+v", id, err, resp)
 	}
+
 	return resp
 }
 
@@ -154,6 +166,7 @@ func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *brokertest.P
 	if err != nil {
 		p.T.Fatal(err)
 	}
+
 	return response
 }
 
@@ -166,6 +179,7 @@ func (p *peer) awaitHeldPulls(n int64) {
 // TestLongPoll: a held pull completes when a matching message arrives, and not for other messages.
 func TestLongPoll(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m0", props("TAGS", "A"))
 	p.PullAll("T", 0, 1)
@@ -178,6 +192,7 @@ func TestLongPoll(t *testing.T) {
 	if got := <-all; got.Code != 0 || got.Bodies()[0] != "m1" {
 		t.Errorf("code %d %s, %v", got.Code, got.Remark, got.Bodies())
 	}
+
 	p.awaitHeldPulls(2)
 	p.Send("T", 0, "m2", props("TAGS", "B"))
 	if got := <-tagged; got.Code != 0 || len(got.Messages) != 1 || got.Bodies()[0] != "m2" {
@@ -186,6 +201,7 @@ func TestLongPoll(t *testing.T) {
 	if d := time.Since(began); d > 30*time.Second { // half of what they would be held for
 		t.Errorf("woken after %s, want at once", d)
 	}
+
 	p.Send("T", 1, "m3", "")
 	if got := <-other; got.Code != 0 {
 		t.Errorf("other queue: code %d %s", got.Code, got.Remark)
@@ -195,6 +211,7 @@ func TestLongPoll(t *testing.T) {
 // TestLongPollTimeout: a held pull gets a response at its deadline.
 func TestLongPollTimeout(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
@@ -208,6 +225,7 @@ func TestLongPollTimeout(t *testing.T) {
 // TestStopCompletesHeldPulls stops a broker that holds a pull.
 func TestStopCompletesHeldPulls(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
@@ -223,6 +241,7 @@ func TestStopCompletesHeldPulls(t *testing.T) {
 
 func TestPiggyBackCommit(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
@@ -233,6 +252,7 @@ func TestPiggyBackCommit(t *testing.T) {
 	if at := p.b.tables.Offsets.Query(k, 0); at != -1 {
 		t.Errorf("committed %d without being asked to", at)
 	}
+
 	h.SysFlag |= protocol.PullCommitOffset
 	p.Pull(h)
 	if at := p.b.tables.Offsets.Query(k, 0); at != 1 {
@@ -246,10 +266,12 @@ func TestPiggyBackCommit(t *testing.T) {
 // TestResetIsPulledOnce: only the next pull gets the reset offset.
 func TestResetIsPulledOnce(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	for range 3 {
 		p.Send("T", 0, "m", "")
 	}
+
 	p.PullAll("T", 0, 3)
 	k := protocol.TopicGroup{Topic: "T", Group: "g"}
 	p.b.tables.Groups.GetOrCreate("g")
@@ -259,6 +281,7 @@ func TestResetIsPulledOnce(t *testing.T) {
 	if commit.Remark != "Offset has been previously reset" {
 		t.Errorf("commit during a reset: %q", commit.Remark)
 	}
+
 	first := brokertest.PullHeader("g", "T", 0, 3, 0, "*")
 	first.SysFlag = first.SysFlag | protocol.PullCommitOffset
 	first.CommitOffset = 3
@@ -277,11 +300,14 @@ func TestResetIsPulledOnce(t *testing.T) {
 // consumer gets all messages of the new topic, and its offsets of the old one are ignored.
 func TestRecreatedTopic(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 1})
+
 	for range 3 {
 		p.Send("T", 0, "old", "")
 	}
+
 	p.PullAll("T", 0, 3)
 	next := p.Pull(brokertest.PullHeader("g", "T", 0, 0, 0, "*")).Header.NextBeginOffset
 	p.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
@@ -300,6 +326,7 @@ func TestRecreatedTopic(t *testing.T) {
 // TestQueryOffset checks the responses for groups without an offset.
 func TestQueryOffset(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
@@ -308,10 +335,12 @@ func TestQueryOffset(t *testing.T) {
 	if at, _ := resp.Fields.Get("offset"); resp.Status != 0 || at != "0" {
 		t.Errorf("code %d, offset %s; want 0, 0", resp.Status, at)
 	}
+
 	resp = p.Call(protocol.CodeQueryConsumerOffset, fields(append(base, "setZeroIfNotFound", "false")...), nil)
 	if resp.Status != protocol.RespQueryNotFound || resp.Fields == nil {
 		t.Errorf("code %d, fields %#v; want 22 and an empty object", resp.Status, resp.Fields)
 	}
+
 	for name, tc := range map[string]struct {
 		f    protocol.Fields
 		code protocol.ResponseCode
@@ -329,10 +358,12 @@ func TestQueryOffset(t *testing.T) {
 // TestQueueOffsets queries the min and max offset of a queue, and offsets by time.
 func TestQueueOffsets(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	for range 3 {
 		p.Send("T", 0, "m", "")
 	}
+
 	all := p.PullAll("T", 0, 3)
 	queue := []string{"topic", "T", "queueId", "0"}
 	last := strconv.FormatInt(all[2].StoreTimestamp, 10)
@@ -360,22 +391,27 @@ func TestQueueOffsets(t *testing.T) {
 
 func TestQueries(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	sent := p.Send("T", 0, "wanted", props("KEYS", "k1 k2"))
 	p.PullAll("T", 0, 1)
+
 	query := func(key string, extra ...string) *protocol.Command {
 		f := fields(append([]string{"topic", "T", "key", key, "maxNum", "5", "beginTimestamp", "0", "endTimestamp", "9999999999999"},
 			extra...)...)
 		return p.Call(protocol.CodeQueryMessage, f, nil)
 	}
+
 	for _, key := range []string{"k1", "k2", sent.TransactionID} {
 		if got := brokertest.DecodePull(t, query(key)); got.Code != 0 || len(got.Messages) != 1 {
 			t.Errorf("key %s: code %d, %d messages", key, got.Code, len(got.Messages))
 		}
 	}
+
 	if resp := query("k3"); resp.Status != protocol.RespQueryNotFound || !strings.Contains(resp.Remark, "can not find message") {
 		t.Errorf("unknown key: code %d %s", resp.Status, resp.Remark)
 	}
+
 	_, at, _ := protocol.ParseOffsetMsgID(sent.MsgID)
 	got := brokertest.DecodePull(t, p.Call(protocol.CodeViewMessageByID, fields("offset", strconv.FormatInt(at, 10)), nil))
 	if got.Code != 0 || len(got.Messages) != 1 || got.Bodies()[0] != "wanted" {

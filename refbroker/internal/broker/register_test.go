@@ -29,6 +29,7 @@ func (p *peer) route(names *namesrv.NameServer, topic string) (queues []protocol
 	if err != nil || resp.Status != protocol.RespSuccess {
 		return nil
 	}
+
 	var data protocol.TopicRouteData
 	if err := protocol.Unmarshal(resp.Body, &data); err != nil {
 		p.T.Fatal(err)
@@ -36,18 +37,21 @@ func (p *peer) route(names *namesrv.NameServer, topic string) (queues []protocol
 	if len(data.BrokerDatas) == 1 && data.BrokerDatas[0].BrokerAddrs[0] != p.b.Addr() {
 		p.T.Errorf("name server says the broker is at %v, want %s", data.BrokerDatas[0].BrokerAddrs, p.b.Addr())
 	}
+
 	return data.QueueDatas
 }
 
 // TestRegistration follows topics to two name servers.
 func TestRegistration(t *testing.T) {
 	t.Parallel()
+
 	one := brokertest.StartNameServer(t)
 	two := brokertest.StartNameServer(t)
 	began := time.Now()
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = one.Addr().String() + ";" + two.Addr().String() })
 	knows := func(topic string, limit time.Duration) { // by the time the broker responds, unless its wait has timed out
 		t.Helper()
+
 		gaveUp := time.Since(began) >= limit
 		for i, n := range []*namesrv.NameServer{one, two} {
 			if !gaveUp && p.route(n, topic) == nil {
@@ -55,20 +59,24 @@ func TestRegistration(t *testing.T) {
 			}
 			eventually(t, "the route of "+topic, func() bool { return p.route(n, topic) != nil })
 		}
+
 		began = time.Now()
 	}
+
 	knows(protocol.TopicAutoCreate, startupTimeout)
 	p.Send("T", 0, "m", "")
 	knows("T", peers.RouteWait)
 	p.MustCall(protocol.CodeUpdateAndCreateTopic, fields("topic", "U", "defaultTopic", "TBW102", "readQueueNums", "3",
 		"writeQueueNums", "5", "perm", "4", "topicFilterType", "SINGLE_TAG", "order", "false"), nil)
 	knows("U", admin.RouteWait)
+
 	want := protocol.QueueData{BrokerName: "broker-t", ReadQueueNums: 3, WriteQueueNums: 5, Perm: 4}
 	for i, n := range []*namesrv.NameServer{one, two} {
 		if got := p.route(n, "U"); !slices.Equal(got, []protocol.QueueData{want}) {
 			t.Errorf("name server %d: %+v, want %+v", i, got, want)
 		}
 	}
+
 	p.close()
 	p = &peer{p.WithConn(p.member().c), p.b}
 	eventually(t, "broker unregistered", func() bool { return p.route(one, "T") == nil && p.route(two, "T") == nil })
@@ -81,6 +89,7 @@ func TestZone(t *testing.T) {
 	names := brokertest.StartNameServer(t)
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
 	eventually(t, "the broker in the routes", func() bool { return p.route(names, protocol.TopicAutoCreate) != nil })
+
 	for zone, want := range map[string]int{"a": 1, "b": 0} {
 		resp, err := p.Conn.Invoke(t.Context(), names.Addr().String(), &protocol.Command{
 			Code: protocol.CodeGetRouteInfoByTopic, Fields: fields("topic", protocol.TopicAutoCreate, "__ZONE_MODE", "true",
@@ -89,6 +98,7 @@ func TestZone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var data protocol.TopicRouteData
 		if err := protocol.Unmarshal(resp.Body, &data); err != nil || len(data.BrokerDatas) != want {
 			t.Errorf("zone %s: brokers %+v, %v, want %d", zone, data.BrokerDatas, err, want)
@@ -100,6 +110,7 @@ func TestZone(t *testing.T) {
 // restarts.
 func TestLateNameServer(t *testing.T) {
 	t.Parallel()
+
 	var own Config
 	brokertest.OwnAddress(t)(&own) // where no other test listens
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = fmt.Sprintf("%s:%d", own.BindAddress, own.ListenPort) })
@@ -109,6 +120,7 @@ func TestLateNameServer(t *testing.T) {
 	if err := names.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	names = brokertest.StartNameServerAt(t, own.BindAddress, own.ListenPort)
 	began := time.Now()
 	eventually(t, "restarted name server knows the topic", func() bool { return p.route(names, "T") != nil })
@@ -120,15 +132,18 @@ func TestLateNameServer(t *testing.T) {
 // TestOtherNameServers changes namesrvAddr while the broker runs.
 func TestOtherNameServers(t *testing.T) {
 	t.Parallel()
+
 	old := brokertest.StartNameServer(t)
 	kept := brokertest.StartNameServer(t)
 	added := brokertest.StartNameServer(t)
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = old.Addr().String() + ";" + kept.Addr().String() })
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "namesrvAddr=%s;%s\n", kept.Addr(), added.Addr()))
 	p.Send("T", 0, "m", "")
+
 	eventually(t, "the name servers of now know the topic", func() bool {
 		return p.route(kept, "T") != nil && p.route(added, "T") != nil
 	})
+
 	if p.route(old, "T") != nil {
 		t.Error("the one that is left out is told of new topics")
 	}
@@ -137,20 +152,24 @@ func TestOtherNameServers(t *testing.T) {
 // TestNameServersOfAddressServer follows a list of name servers that changes.
 func TestNameServersOfAddressServer(t *testing.T) {
 	t.Parallel()
+
 	one := brokertest.StartNameServer(t)
 	two := brokertest.StartNameServer(t)
 	var list atomic.Value
 	list.Store("")
+
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, map[string]any{"/rocketmq/nsaddr": list.Load()}[r.URL.Path])
 	}))
 	t.Cleanup(web.Close)
+
 	p := startPeer(t, func(c *Config) {
 		c.NamesrvAddr = ""
 		c.ByAddressServer = true
 		c.AddressServer = web.Listener.Addr().String()
 		c.LocateInterval = 10
 	})
+
 	list.Store(one.Addr().String())
 	eventually(t, "registered with the one that is listed", func() bool { return p.route(one, protocol.TopicAutoCreate) != nil })
 	list.Store(one.Addr().String() + ";" + two.Addr().String() + "\n")
@@ -163,6 +182,7 @@ func TestNameServersOfAddressServer(t *testing.T) {
 // TestAddressServer: the broker's file names the address server, or else the options of the JVM do.
 func TestAddressServer(t *testing.T) {
 	t.Parallel()
+
 	for file, want := range map[string]string{
 		"":                                "jmenv.tbsite.net/nsaddr",
 		"rmqAddressServerDomain=names:80": "names:80/nsaddr",
@@ -174,6 +194,7 @@ func TestAddressServer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		problems := conf.Apply(p, &c)
 		if server, page := c.ListedAt(); server+"/"+page != want || len(problems) > 0 {
 			t.Errorf("%q leads to %s/%s, want %s; %v", file, server, page, want, problems)
@@ -184,14 +205,17 @@ func TestAddressServer(t *testing.T) {
 // TestRegisteredPermission: topics are registered without the rights that the broker does not have.
 func TestRegisteredPermission(t *testing.T) {
 	t.Parallel()
+
 	names := brokertest.StartNameServer(t)
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
 	p.Send("T", 0, "m", "")
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerPermission=4\n"))
+
 	eventually(t, "a route with perm 4", func() bool {
 		got := p.route(names, "T")
 		return len(got) == 1 && got[0].Perm == 4
 	})
+
 	if resp := p.Call(protocol.CodeUpdateBrokerConfig, nil,
 		[]byte("brokerConfigPath=/x\n")); resp.Status != protocol.RespNoPermission {
 		t.Errorf("blacklisted key: code %d", resp.Status)
@@ -201,12 +225,15 @@ func TestRegisteredPermission(t *testing.T) {
 // TestLongRegistration: a registration that is too long for a frame is compressed.
 func TestLongRegistration(t *testing.T) {
 	t.Parallel()
+
 	skipHugeIfShort(t)
 	p := startPeer(t)
+
 	var long []protocol.TopicConfig
 	for digit := range 9 {
 		long = append(long, protocol.NewTopicConfig(strings.Repeat(strconv.Itoa(digit), 1<<20)))
 	}
+
 	p.b.tables.Topics.Update(long...)
 	all, _ := p.b.tables.Topics.Snapshot()
 	cmd := p.b.registrar.RegisterCommand(nil)
@@ -214,6 +241,7 @@ func TestLongRegistration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if flag, _ := protocol.HeaderFields(cmd.Header).Get("compressed"); flag != "true" ||
 		len(cmd.Body) > protocol.MaxFrame || len(got.TopicConfigs.TopicConfigTable) != len(all) {
 		t.Errorf("compressed=%s, %d bytes with %d topics, want %d", flag, len(cmd.Body),

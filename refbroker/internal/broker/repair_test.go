@@ -60,9 +60,11 @@ func startSafeGroup(t *testing.T, fsys vfs.FS, change ...func(*Config)) *outage 
 		if err := b.Start(); err != nil {
 			t.Fatal(err)
 		}
+
 		o.peers = append(o.peers, newPeer(t, b))
 		o.peers[0].awaitInSync(i + 1)
 	}
+
 	return o
 }
 
@@ -77,6 +79,7 @@ func (p *peer) sendNumbered() []protocol.Message {
 			}
 		})
 	}
+
 	senders.Wait()
 	return p.PullAll("T", 0, repairMessages)
 }
@@ -84,11 +87,13 @@ func (p *peer) sendNumbered() []protocol.Message {
 // flipBit damages the byte at a physical offset of a broker's log.
 func flipBit(t *testing.T, cfg *Config, at int64) {
 	t.Helper()
+
 	base := at - at%cfg.MappedFileSizeCommitLog
 	f, err := os.OpenFile(filepath.Join(cfg.StorePathRootDir, "commitlog", fmt.Sprintf("%020d", base)), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b := make([]byte, 1)
 	if _, err = f.ReadAt(b, at-base); err == nil {
 		_, err = f.WriteAt([]byte{b[0] ^ 1}, at-base)
@@ -110,6 +115,7 @@ func (p *peer) wantIntact(want []protocol.Message) {
 		}
 		return at > want[len(want)-1].QueueOffset
 	})
+
 	for i := range want {
 		if !bytes.Equal(protocol.AppendMessage(nil, &got[i]), protocol.AppendMessage(nil, &want[i])) {
 			p.T.Fatalf("%s serves %+v, want %+v", p.b.Addr(), got[i], want[i])
@@ -133,6 +139,7 @@ func (p *peer) awaitDamageMetrics(damagedBytes, repairedBytes, lostMessages int3
 // and every replica serves every message intact.
 func TestSafeGroupRepairsMaster(t *testing.T) {
 	t.Parallel()
+
 	for name, tc := range map[string]struct {
 		message int
 		at      int64 // in its record
@@ -150,23 +157,30 @@ func TestSafeGroupRepairsMaster(t *testing.T) {
 		} {
 			t.Run(name+"/"+how, func(t *testing.T) {
 				t.Parallel()
+
 				o := startSafeGroup(t, nil)
 				sent := o.peers[0].sendNumbered()
+
 				for _, p := range o.peers {
 					eventually(t, "the topic on each replica", func() bool { return p.b.tables.Topics.Get("T") != nil })
 				}
+
 				stop(o)
 				flipBit(t, &o.configs[0], sent[tc.message].PhysicalOffset+tc.at)
+
 				for i := range o.peers {
 					o.restart(i)
 				}
+
 				master := o.awaitMaster()
 				if at := master.Send("T", 0, "next", "").QueueOffset; at != repairMessages {
 					t.Errorf("the next message has offset %d", at)
 				}
+
 				for _, p := range o.peers {
 					p.wantIntact(sent)
 				}
+
 				o.peers[0].awaitDamageMetrics(0, sent[tc.message].StoreSize, 0)
 			})
 		}
@@ -177,6 +191,7 @@ func TestSafeGroupRepairsMaster(t *testing.T) {
 // which then follows it again.
 func TestSyncMasterRepairsFromSlave(t *testing.T) {
 	t.Parallel()
+
 	for _, dispatched := range []bool{true, false} {
 		t.Run(fmt.Sprint("dispatched=", dispatched), func(t *testing.T) {
 			t.Parallel()
@@ -245,10 +260,12 @@ func TestSyncMasterRepairsFromSlave(t *testing.T) {
 // TestDamageWithoutReplica: a single broker counts a damaged message as lost, and serves the others.
 func TestDamageWithoutReplica(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withRepairSettings)
 	for _, body := range brokertest.NumberedBodies(0, 3) {
 		p.Send("T", 0, body, "")
 	}
+
 	sent := p.PullAll("T", 0, 3)
 	p.awaitDamageMetrics(0, 0, 0)
 	flipBit(t, p.b.cfg.Get(), sent[1].PhysicalOffset+bodyOffset)
@@ -263,6 +280,7 @@ func removeCheckpoint(store string) error {
 // TestFrozenSlaves: consumers get no message that only the master has, also after the slaves have left the SyncStateSet.
 func TestFrozenSlaves(t *testing.T) {
 	t.Parallel()
+
 	var frozen sync.RWMutex
 	o := startSafeGroup(t, vfstest.Inject(vfs.OS, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpWrite && strings.Contains(path, "commitlog") {
@@ -271,14 +289,18 @@ func TestFrozenSlaves(t *testing.T) {
 		}
 		return nil
 	}), func(c *Config) { c.CheckSyncStateSetPeriod = 20 })
+
 	master := o.peers[0]
 	master.Send("T", 0, "m0", "")
+
 	frozen.Lock()
 	thaw := sync.OnceFunc(frozen.Unlock)
 	defer thaw()
+
 	for _, body := range brokertest.NumberedBodies(1, 10) {
 		master.Send("T", 0, body, props(protocol.PropWait, "false"))
 	}
+
 	checkHidden := func() {
 		t.Helper()
 		if got := master.Pull(brokertest.PullHeader("reader", "T", 0, 0, 0, "*")); len(got.Messages) != 1 ||
@@ -286,6 +308,7 @@ func TestFrozenSlaves(t *testing.T) {
 			t.Fatalf("a consumer gets %q, and continues at %d", got.Bodies(), got.Header.NextBeginOffset)
 		}
 	}
+
 	checkHidden()
 	master.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("haMaxTimeSlaveNotCatchup=100\n"))
 	master.awaitInSync(1)
@@ -299,12 +322,14 @@ func TestFrozenSlaves(t *testing.T) {
 // TestPullAfterSendOK: a pull that does not wait finds the message that was just acknowledged, while other queues are busy.
 func TestPullAfterSendOK(t *testing.T) {
 	t.Parallel()
+
 	for name, start := range map[string]func(*testing.T) *peer{
 		"single broker": func(t *testing.T) *peer { return startPeer(t) },
 		"safe group":    func(t *testing.T) *peer { return startSafeGroup(t, nil).peers[0] },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			p := start(t)
 			var clients sync.WaitGroup
 			for i := range int32(20) {
@@ -318,6 +343,7 @@ func TestPullAfterSendOK(t *testing.T) {
 					}
 				})
 			}
+
 			clients.Wait()
 		})
 	}
@@ -327,6 +353,7 @@ func TestPullAfterSendOK(t *testing.T) {
 // intact, but lacks the messages, so it must not be elected.
 func TestTwoDamagedMembers(t *testing.T) {
 	t.Parallel()
+
 	o := startSafeGroup(t, nil, func(c *Config) { c.CheckSyncStateSetPeriod = 20 })
 	o.peers[0].Send("U", 0, "on all replicas", "")
 	o.crash(2)
@@ -334,25 +361,30 @@ func TestTwoDamagedMembers(t *testing.T) {
 	stored := o.peers[0].sendNumbered()
 	eventually(t, "the topic on the slave", func() bool { return o.peers[1].b.tables.Topics.Get("T") != nil })
 	o.crash(1, 0)
+
 	for i := range 2 {
 		if err := removeCheckpoint(o.path(i, "")); err != nil { // it has the confirm offset
 			t.Fatal(err)
 		}
 		flipBit(t, &o.configs[i], stored[len(stored)-10-i].PhysicalOffset+bodyOffset)
 	}
+
 	for _, i := range []int{2, 1, 0} {
 		o.restart(i)
 	}
+
 	master := o.awaitMaster()
 	if n := master.b.store.MaxOffset("T", 0); n != repairMessages {
 		t.Fatalf("the master has %d of %d acknowledged messages", n, repairMessages)
 	}
+
 	master.wantIntact(stored)
 }
 
 // TestOffsetsWaitForTheReplicas: a master does not save offsets that depend on a record of which it has the only copy.
 func TestOffsetsWaitForTheReplicas(t *testing.T) {
 	t.Parallel()
+
 	o := startSafeGroup(t, nil)
 	b := o.peers[0].b
 	k := protocol.TopicGroup{Topic: "T", Group: "waiting"}
@@ -363,16 +395,19 @@ func TestOffsetsWaitForTheReplicas(t *testing.T) {
 		text, _ := os.ReadFile(o.path(0, "config/consumerOffset.json")) // it may not exist yet
 		return strings.Contains(string(text), k.String())
 	}
+
 	o.peers[0].Send("T", 0, "on all replicas", "")
 	o.crash(1, 2)
 	if res := b.store.Append(&protocol.Message{Topic: "T", Body: []byte("only on the master")}); res.Status != store.PutOK {
 		t.Fatal(res.Status)
 	}
+
 	b.tables.Offsets.RequireLogFlush()
 	b.tables.Offsets.Commit(k, 0, 1)
 	if isSaved() {
 		t.Fatal("the offset was saved while no replica had the record")
 	}
+
 	o.restart(1)
 	o.restart(2)
 	eventually(t, "the offset is saved", isSaved)

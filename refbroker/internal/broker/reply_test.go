@@ -33,6 +33,7 @@ func (p *peer) requester(id string, code protocol.ResponseCode, groups ...string
 		q.pushes <- push
 		r.Error(code, "of the test")
 	})
+
 	q.heartbeat(id, groups...)
 	return q
 }
@@ -67,6 +68,7 @@ func (p *peer) reply(v2 bool, h *protocol.SendMessageRequestHeader, body string)
 		cmd.Code = protocol.CodeSendReplyMessageV2
 		cmd.Header = h
 	}
+
 	return p.Invoke(cmd)
 }
 
@@ -78,6 +80,7 @@ func replyHeader(to string, more ...string) *protocol.SendMessageRequestHeader {
 // TestReply: a reply is pushed to the client that waits for it, and stored.
 func TestReply(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	asks := p.requester("asks", 0, "P")
 	for n, v2 := range []bool{false, true} {
@@ -90,6 +93,7 @@ func TestReply(t *testing.T) {
 		if err := out.Decode(resp.Fields); err != nil || resp.Status != 0 || resp.Remark != "" {
 			t.Fatalf("%d %q, %v", resp.Status, resp.Remark, err)
 		}
+
 		stored := p.PullAll(replyTopic, 0, n+1)[n]
 		want := protocol.SendMessageResponseHeader{
 			MsgID: protocol.OffsetMsgID(p.b.store.Host(), stored.PhysicalOffset), QueueOffset: int64(n), Region: "DefaultRegion",
@@ -98,11 +102,13 @@ func TestReply(t *testing.T) {
 		if d := cmp.Diff(want, out, cmpopts.EquateComparable(netip.AddrPort{})); d != "" {
 			t.Errorf("response: %s", d)
 		}
+
 		push := <-asks.pushes
 		var got protocol.ReplyMessageRequestHeader
 		if err := got.Decode(push.Fields); err != nil || string(push.Body) != "answer" {
 			t.Errorf("pushed %q: %v", push.Body, err)
 		}
+
 		when, _ := protocol.Property(got.Properties, protocol.PropPushReplyTime)
 		marked := props(protocol.PropMessageType, "reply", protocol.PropReplyToClient, "asks", protocol.PropCorrelationID, "c",
 			protocol.PropMsgRegion, "DefaultRegion", protocol.PropTraceOn, "true")
@@ -110,6 +116,7 @@ func TestReply(t *testing.T) {
 			when != strconv.FormatInt(got.StoreTimestamp, 10) {
 			t.Errorf("pushed properties: %s", d)
 		}
+
 		h.Properties = got.Properties
 		if d := cmp.Diff(*h, got.SendMessageRequestHeader); d != "" || got.StoreHost != p.b.Addr() ||
 			got.BornHost != stored.BornHost.String() {
@@ -125,6 +132,7 @@ func TestReply(t *testing.T) {
 // TestReplyFailures sends replies that reach no client, or cannot be stored.
 func TestReplyFailures(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.requester("takes", 0, "P")
 	p.requester("refuses", 1, "P")
@@ -135,6 +143,7 @@ func TestReplyFailures(t *testing.T) {
 	gone := p.requester("gone", 0, "P")
 	gone.c.Close()
 	eventually(t, "its connection is gone", func() bool { return p.b.clients.Registry.ReplyConn("gone") == nil })
+
 	large := make([]byte, p.b.cfg.Get().MaxMessageSize+1)
 	for _, tc := range []struct {
 		name, body string
@@ -171,15 +180,18 @@ func TestReplyFailures(t *testing.T) {
 			t.Errorf("%s: response %v", tc.name, resp.Fields)
 		}
 	}
+
 	other := replyHeader("takes")
 	other.QueueID = 1
 	if resp := p.reply(false, other, "b"); resp.Status != protocol.RespInvalidParameter {
 		t.Errorf("no such queue: %d %q", resp.Status, resp.Remark)
 	}
+
 	leaves.do(protocol.CodeUnregisterClient, fields("clientID", "leaves", "producerGroup", "Q"), nil)
 	if resp := p.reply(false, replyHeader("leaves"), "b"); resp.Status != 1 {
 		t.Errorf("to a client without producers: %d %q", resp.Status, resp.Remark)
 	}
+
 	for id, want := range map[string]bool{
 		"takes": true, "refuses": true, "other": true, "leaves": false, "renamed": false, "gone": false,
 	} {
@@ -192,14 +204,17 @@ func TestReplyFailures(t *testing.T) {
 // TestReplyNotStored passes replies on without storing them.
 func TestReplyNotStored(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) { c.StoreReplyMessageEnable = false })
 	asks := p.requester("asks", 0, "P")
+
 	for _, tc := range []struct{ to, id string }{{"asks", "0"}, {"nobody", ""}} {
 		resp := p.reply(true, replyHeader(tc.to), "b")
 		if id, _ := resp.Fields.Get("msgId"); id != tc.id || (resp.Status == 0) != (tc.id != "") {
 			t.Errorf("to %s: %d %q, id %q, want %q", tc.to, resp.Status, resp.Remark, id, tc.id)
 		}
 	}
+
 	if n := p.b.store.MaxOffset(replyTopic, 0); n != 0 || len(asks.pushes) != 1 {
 		t.Errorf("%d replies are stored, %d pushed", n, len(asks.pushes))
 	}

@@ -87,6 +87,7 @@ func TestSendBack(t *testing.T) {
 
 func TestSendBackRejections(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) { c.AutoCreateSubscription = false })
 	none := protocol.NewSubscriptionGroupConfig("none")
 	none.RetryQueueNums = 0
@@ -112,10 +113,12 @@ func TestSendBackRejections(t *testing.T) {
 	if resp := p.sendBack(&m, "g", -1); resp.Status != 0 {
 		t.Errorf("negative level: code %d %s", resp.Status, resp.Remark)
 	}
+
 	p.PullAll("%DLQ%g", 0, 1)
 	if resp := p.sendBack(&m, long, -1); resp.Status != 0 {
 		t.Fatalf("group with the longest name: code %d %s", resp.Status, resp.Remark)
 	}
+
 	p.PullAll(meta.DLQTopic(long), 0, 1)
 }
 
@@ -123,6 +126,7 @@ func TestSendBackRejections(t *testing.T) {
 // consumers.
 func TestSendToRetryTopic(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	h := brokertest.SendHeader("%RETRY%g", 0, props("DELAY", "2", "TAGS", "A"))
 	h.ReconsumeTimes = 4
@@ -131,16 +135,19 @@ func TestSendToRetryTopic(t *testing.T) {
 	if resp := p.TrySend(h, "often"); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
+
 	p.MustCall(protocol.CodeLockBatchMQ, nil,
 		&protocol.LockBatchBody{ConsumerGroup: "ordered", ClientID: "c1", MQSet: []protocol.MessageQueue{{Topic: "T"}}})
 	h = brokertest.SendHeader("%RETRY%ordered", 0, "")
 	if resp := p.TrySend(h, "ordered"); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
+
 	dead := p.PullAll("%DLQ%g", 0, 1)[0]
 	if delay, _ := protocol.Property(dead.Properties, "DELAY"); delay != "-1" || string(dead.Body) != "often" {
 		t.Errorf("dead letter %s with DELAY %s", dead.Body, delay)
 	}
+
 	p.PullAll("%DLQ%ordered", 0, 1)
 }
 
@@ -148,32 +155,39 @@ func TestSendToRetryTopic(t *testing.T) {
 // delay.TestDeliveryTimes checks on a fake clock that they are not late.
 func TestDelayLevels(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	began := time.Now()
+
 	for i := range 3 {
 		resp := p.Send("T", 2, fmt.Sprint("m", i), props("DELAY", "1", "TIMER_DELAY_SEC", "9"))
 		if resp.QueueID != 2 {
 			t.Errorf("response names queue %d, want 2", resp.QueueID)
 		}
 	}
+
 	got := p.Pull(brokertest.PullHeader("g", "SCHEDULE_TOPIC_XXXX", 0, 0, 5*time.Second, "*"))
 	if len(got.Messages) == 0 || got.Messages[0].Topic != "SCHEDULE_TOPIC_XXXX" {
 		t.Fatalf("schedule topic: code %d %s", got.Code, got.Remark)
 	}
+
 	all := p.PullAll("T", 2, 3)
 	if d := time.Since(began); d < 990*time.Millisecond {
 		t.Errorf("delivered after %s", d)
 	}
+
 	for i := range all {
 		m := &all[i]
 		if want := fmt.Sprint("m", i); string(m.Body) != want || m.QueueOffset != int64(i) {
 			t.Errorf("message %d is %s at %d", i, m.Body, m.QueueOffset)
 		}
+
 		for name, want := range map[string]string{"REAL_TOPIC": "T", "REAL_QID": "2", "DELAY": "1", "TIMER_DELAY_SEC": ""} {
 			if v, _ := protocol.Property(m.Properties, name); v != want {
 				t.Errorf("property %s is %q, want %q", name, v, want)
 			}
 		}
+
 		if wait := m.StoreTimestamp - m.BornTimestamp; wait < 995 {
 			t.Errorf("message %d was stored %d ms after it was born, want 1000 at least", i, wait)
 		}
@@ -182,6 +196,7 @@ func TestDelayLevels(t *testing.T) {
 
 func TestDelayAboveTheHighestLevel(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withShortDelays)
 	p.Send("T", 0, "m", props("DELAY", "99"))
 	m := p.PullAll("T", 0, 1)[0]
@@ -222,12 +237,14 @@ func TestDelayAcrossRestart(t *testing.T) {
 // TestStatusCodes compares the response for each status of the store with Java's.
 func TestStatusCodes(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	want := map[store.Status]protocol.ResponseCode{
 		store.PutOK: 0, store.FlushDiskTimeout: 10, store.SlaveNotAvailable: 11, store.FlushSlaveTimeout: 12,
 		store.ServiceNotAvailable: 14, store.CreateMappedFileFailed: 1, store.MessageIllegal: 13,
 		store.PropertiesSizeExceeded: 13, store.PageCacheBusy: 2, store.UnknownError: 1, store.InSyncReplicasNotEnough: 1,
 	}
+
 	for status, code := range want {
 		got, stored := put.StoredCode(status)
 		remark := ""
@@ -238,6 +255,7 @@ func TestStatusCodes(t *testing.T) {
 			t.Errorf("%s: code %d %q, want %d", status, got, remark, code)
 		}
 	}
+
 	if _, remark := p.b.writer.Rejection(store.ServiceNotAvailable); !strings.Contains(remark, "the broker's disk is full [CL: ") {
 		t.Errorf("remark %q", remark)
 	}
@@ -258,6 +276,7 @@ func TestDelayedBeforeReplicas(t *testing.T) {
 // TestGroupNameWithAt: the offset of such a group in its retry topic survives the key topic@group.
 func TestGroupNameWithAt(t *testing.T) {
 	t.Parallel()
+
 	for _, want := range []protocol.TopicGroup{
 		{Topic: "%RETRY%a@b", Group: "a@b"}, {Topic: "%RETRY%a@b_T", Group: "a@b"}, {Topic: "%DLQ%a@b", Group: "a@b"},
 		{Topic: "%RETRY%a", Group: "b@c"}, {Topic: "T", Group: "a@b"},
@@ -271,12 +290,14 @@ func TestGroupNameWithAt(t *testing.T) {
 // TestSendBackMalformedNumber: a malformed maxReconsumeTimes counts as 0, but a required field must be a number.
 func TestSendBackMalformedNumber(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	m := p.PullAll("T", 0, 1)[0]
 	if resp := p.sendBack(&m, "g", 1, "maxReconsumeTimes", "many"); resp.Status != protocol.RespSuccess {
 		t.Fatalf("code %d, %s", resp.Status, resp.Remark)
 	}
+
 	p.PullAll(protocol.PrefixDLQ+"g", 0, 1)
 	resp := p.Call(protocol.CodeConsumerSendMsgBack, fields("group", "g", "offset", "first", "delayLevel", "1"), nil)
 	if resp.Status != protocol.RespSystemError {
@@ -287,6 +308,7 @@ func TestSendBackMalformedNumber(t *testing.T) {
 // TestSendBackOfReplacedMessage: after a truncation, another message may be at the offset that a consumer sends back.
 func TestSendBackOfReplacedMessage(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	sent := p.Send("T", 0, "m", "")
 	other := p.Send("T", 0, "other", "")
@@ -305,8 +327,10 @@ func TestSendBackOfReplacedMessage(t *testing.T) {
 // another master.
 func TestSendBackOfReplacedMessageWithoutKey(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "creates the topic", "")
+
 	stored := p.b.store.Append(&protocol.Message{Topic: "T", Body: []byte("no key")})
 	m := p.PullAll("T", 0, 2)[1]
 	formerMaster := netip.MustParseAddrPort("192.0.2.1:10911")

@@ -20,6 +20,7 @@ func (b *Broker) startRole(cfg *Config) (err error) {
 	if b.ha, err = b.replica.OpenReplication(b.listen.Port()); err != nil {
 		return err
 	}
+
 	b.registrar.Refresh()
 	b.every(protocol.Millis(max(cfg.LocateInterval, 1)), b.registrar.Refresh)
 	if err := b.replica.CheckTopology(b.topologyWait); err != nil {
@@ -31,6 +32,7 @@ func (b *Broker) startRole(cfg *Config) (err error) {
 	if err := b.replica.Start(b.roleWait); err != nil {
 		return err
 	}
+
 	b.readyOnce.Do(func() { close(b.ready) })
 	if err := b.replica.AwaitRole(b.roleWait); err != nil {
 		return err
@@ -38,6 +40,7 @@ func (b *Broker) startRole(cfg *Config) (err error) {
 	if b.replica.HasRole() { // a broker without a role does not register
 		b.registrar.Await(startupTimeout)
 	}
+
 	b.replica.WatchMemberGroup()
 	b.log.Info("serving", "broker", b.Name(), "address", b.Addr(), "leads", b.role.IsMaster())
 	return nil
@@ -47,25 +50,31 @@ func (b *Broker) startRole(cfg *Config) (err error) {
 func (b *Broker) BecomeMaster(epoch int32, before func()) error {
 	b.roleMu.Lock()
 	defer b.roleMu.Unlock()
+
 	if b.isClosing() {
 		return replica.ErrClosing
 	}
+
 	began := time.Now()
 	wasMaster := b.role.IsMaster()
 	if !wasMaster {
 		b.role.Tenure().End()
 		b.replica.PreparePromotion()
 	}
+
 	before()
 	if err := b.ha.BecomeMaster(epoch); err != nil {
 		return fmt.Errorf("become master in epoch %d: %w", epoch, err)
 	}
+
 	b.replica.RestoreTables()
+
 	if !wasMaster {
 		if err := b.promote(); err != nil {
 			return err
 		}
 	}
+
 	b.announceRole(began, epoch)
 	return nil
 }
@@ -86,11 +95,13 @@ func (b *Broker) clampOffsets() {
 	if !b.store.StoppedCleanly() || b.cfg.Get().EnableControllerMode {
 		groups = offsets.Keys()
 	}
+
 	moved := 0
 	for _, k := range groups {
 		if t := topics.Get(k.Topic); t != nil && t.Mapping != nil { // a static topic's offsets are not those of the local queue
 			continue
 		}
+
 		for queue, at := range offsets.Committed(k) {
 			end := b.store.MaxOffset(k.Topic, queue)
 			if k == revive { // this group commits its last record, not the next one
@@ -102,6 +113,7 @@ func (b *Broker) clampOffsets() {
 			}
 		}
 	}
+
 	if moved > 0 {
 		b.log.Warn("committed offsets were past the end of their queues, and now point to the end", "offsets", moved)
 		meta.LogUnsaved(b.log, "consumer offsets", offsets.Save(b.store.Flush))
@@ -113,10 +125,12 @@ func (b *Broker) promote() error {
 	b.clampOffsets()
 	b.role.SetPromoting(true)
 	defer b.role.SetPromoting(false)
+
 	t := role.NewTenure(true, protocol.MasterID)
 	if err := b.StartMasterServices(t); err != nil {
 		return fmt.Errorf("become master: %w", err)
 	}
+
 	b.role.SetTenure(t)
 	return nil
 }
@@ -128,12 +142,14 @@ func (b *Broker) StartMasterServices(t *role.Tenure) error {
 			return err
 		}
 	}
+
 	b.txn.Start(t)
 	meta.LogUnsaved(b.log, "delay offsets", b.delay.ClampOffsets())
 	t.Go(b.delay.Run)
 	if b.timer != nil {
 		b.pop.Start(t)
 	}
+
 	return nil
 }
 
@@ -141,9 +157,11 @@ func (b *Broker) StartMasterServices(t *role.Tenure) error {
 func (b *Broker) BecomeSlave(epoch int32, id int64, master string) error {
 	b.roleMu.Lock()
 	defer b.roleMu.Unlock()
+
 	if b.isClosing() {
 		return replica.ErrClosing
 	}
+
 	began := time.Now()
 	wasMaster := b.role.IsMaster()
 	old := b.role.Tenure()
@@ -153,10 +171,12 @@ func (b *Broker) BecomeSlave(epoch int32, id int64, master string) error {
 	if b.timer != nil && wasMaster {
 		b.timer.Pause()
 	}
+
 	b.role.Master().Reset(master)
 	if err := b.ha.BecomeSlave(epoch, ""); err != nil { // no address yet: FollowMaster verifies the master first
 		return fmt.Errorf("become slave in epoch %d: %w", epoch, err)
 	}
+
 	t.Go(b.replica.FollowMaster)
 	b.announceRole(began, epoch)
 	return nil
@@ -170,6 +190,7 @@ func (b *Broker) announceRole(began time.Time, epoch int32) {
 	if b.role.IsMaster() {
 		name = b.masterRole
 	}
+
 	p := &conf.Properties{Name: "role"}
 	p.Set("brokerRole", name)
 	p.Set("brokerId", fmt.Sprint(b.role.BrokerID()))
@@ -177,6 +198,7 @@ func (b *Broker) announceRole(began time.Time, epoch int32) {
 	if epoch > 0 {
 		b.tables.Topics.SetEpoch(int64(epoch))
 	}
+
 	b.registrar.AnnounceRole()
 	b.log.Info("role changed", "broker", b.Name(), "role", name, "id", b.role.BrokerID(), "epoch", epoch,
 		"end", b.store.MaxPhysical(), "took", time.Since(began).Round(time.Microsecond))
@@ -198,9 +220,11 @@ func (b *Broker) SlavesInSync() int {
 func (b *Broker) StopMasterServices() {
 	b.roleMu.Lock()
 	defer b.roleMu.Unlock()
+
 	if b.timer != nil {
 		b.timer.Pause()
 	}
+
 	b.role.Tenure().End()
 	if err := b.txn.WriteOps(0); err != nil {
 		b.log.Warn("cannot write op messages; their transactions will be checked again", "err", err)

@@ -14,9 +14,11 @@ import (
 // one value is missing or has another form.
 func TestRuntimeInfo(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
+
 	table := p.runtimeInfo()
 	const size = `[\d.]+ ([KMGTPE]i)?B`
 	for pattern, keys := range map[string][]string{
@@ -67,14 +69,17 @@ func (p *peer) runtimeInfo() map[string]string {
 // TestSettingsForTools: the settings for mqadmin override those from a Java broker's file.
 func TestSettingsForTools(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.File, _ = conf.Parse("f", []byte("useTLS=false"))
 		c.Enable = "true"
 	})
+
 	got, err := conf.Parse("answer", p.MustCall(protocol.CodeGetBrokerConfig, nil, nil).Body)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for key, want := range map[string]string{"useTLS": "true", "clientCallbackExecutorThreads": strconv.Itoa(runtime.NumCPU())} {
 		if value, _ := got.Get(key); value != want {
 			t.Errorf("%s is %q, want %q", key, value, want)

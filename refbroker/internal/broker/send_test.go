@@ -15,6 +15,7 @@ import (
 // breaks two rules, the response is that for the one which Java checks first.
 func TestSendRejections(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) { c.MaxMessageSize = 1 << 20 })
 	p.b.tables.Topics.Update(
 		protocol.TopicConfig{
@@ -23,6 +24,7 @@ func TestSendRejections(t *testing.T) {
 		protocol.TopicConfig{TopicName: "Closed", ReadQueueNums: 2, WriteQueueNums: 0, Perm: 6},
 		protocol.TopicConfig{TopicName: "NoTemplate", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6},
 	)
+
 	big := strings.Repeat("b", 1<<20+1)
 	long := strings.Repeat("x", 128)
 	for _, tc := range []struct {
@@ -64,6 +66,7 @@ func TestSendRejections(t *testing.T) {
 			}
 		})
 	}
+
 	for _, topic := range []string{"Tx", "Ti", "Big"} {
 		if end := p.b.store.MaxOffset(topic, 0); end != 0 {
 			t.Errorf("%s holds %d rejected messages", topic, end)
@@ -101,6 +104,7 @@ func TestReadOnlyBroker(t *testing.T) {
 
 func TestAutoCreatedTopics(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	for _, tc := range []struct {
 		topic, template string
@@ -141,10 +145,12 @@ func withChecksum(properties, stored string) string {
 // TestStoredProperties checks which of a client's properties reach the log.
 func TestStoredProperties(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.TraceOn = false
 		c.RegionID = "here"
 	})
+
 	for i, tc := range []struct{ name, sent, want string }{
 		{"plain", props("a", "1"),
 			props("a", "1", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster", "UNIQ_KEY", "*")},
@@ -163,6 +169,7 @@ func TestStoredProperties(t *testing.T) {
 			key, _ := protocol.Property(got, protocol.PropUniqKey)
 			want = strings.Replace(want, "*", key, 1)
 		}
+
 		want = withChecksum(want, got)
 		if got != want {
 			t.Errorf("%s: stored %q, want %q", tc.name, got, want)
@@ -172,21 +179,26 @@ func TestStoredProperties(t *testing.T) {
 
 func TestBatch(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	var body []byte
 	for i := range 3 {
 		body = protocol.AppendBatchItem(body, int32(i), fmt.Append(nil, "m", i), props("TAGS", fmt.Sprint("t", i)))
 	}
+
 	h := brokertest.SendHeader("T", 2, props("b", "common"))
 	h.Batch = true
+
 	send := func(h *protocol.SendMessageRequestHeader, body []byte) *protocol.Command {
 		return p.Invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
 	}
+
 	resp := send(h, body)
 	var got protocol.SendMessageResponseHeader
 	if err := got.Decode(resp.Fields); err != nil || resp.Status != 0 {
 		t.Fatalf("code %d %s, %v", resp.Status, resp.Remark, err)
 	}
+
 	ids := strings.Split(got.MsgID, ",")
 	all := p.PullAll("T", 2, 3)
 	for i := range all {
@@ -195,6 +207,7 @@ func TestBatch(t *testing.T) {
 		if err != nil || at != m.PhysicalOffset {
 			t.Errorf("id %d is %s, message is at %d", i, ids[i], m.PhysicalOffset)
 		}
+
 		tag, _ := protocol.Property(m.Properties, "TAGS")
 		common, _ := protocol.Property(m.Properties, "b")
 		if string(m.Body) != fmt.Sprint("m", i) || m.Flag != int32(i) || tag != fmt.Sprint("t", i) || common != "common" ||
@@ -202,20 +215,24 @@ func TestBatch(t *testing.T) {
 			t.Errorf("message %d: %+v", i, m)
 		}
 	}
+
 	retry := brokertest.SendHeader("%RETRY%g", 0, "")
 	retry.Batch = true
 	delayed := brokertest.SendHeader("T", 0, props("DELAY", "1"))
 	delayed.Batch = true
+
 	for name, resp := range map[string]*protocol.Command{"retry topic": send(retry, body), "delay": send(delayed, body)} {
 		if resp.Status != protocol.RespMessageIllegal {
 			t.Errorf("%s: code %d %s, want 13", name, resp.Status, resp.Remark)
 		}
 	}
+
 	// Each message gets a copy of the header's properties, which may be more than there is memory.
 	var many []byte
 	for len(many) < 4<<20-100 {
 		many = protocol.AppendBatchItem(many, 0, nil, "")
 	}
+
 	wide := brokertest.SendHeader("T", 0, props("b", strings.Repeat("x", 30_000)))
 	wide.Batch = true
 	if resp := send(wide, many); resp.Status != protocol.RespMessageIllegal {
@@ -230,16 +247,19 @@ func TestBatch(t *testing.T) {
 // another. Consumers see the ids that the producer was told.
 func TestBatchIDs(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	var body []byte
 	for _, id := range []string{"first", "second"} {
 		body = protocol.AppendBatchItem(body, 0, []byte("m"), props("UNIQ_KEY", id))
 	}
+
 	h := brokertest.SendHeader("T", 1, props("UNIQ_KEY", "all", "WAIT", "true"))
 	h.Batch = true
 	if resp := p.Invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body}); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
+
 	all := p.PullAll("T", 1, 2)
 	for i, want := range []string{"first", "second"} {
 		id, _ := protocol.Property(all[i].Properties, "UNIQ_KEY")
@@ -253,8 +273,10 @@ func TestBatchIDs(t *testing.T) {
 // responds when they are on disk.
 func TestSyncFlush(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) { c.FlushDiskType = "SYNC_FLUSH" })
 	p.Send("T", 0, "first", "")
+
 	const n = 200
 	done := make(chan string, n)
 	for i := range n {
@@ -275,16 +297,19 @@ func TestSyncFlush(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for range n {
 		if problem := <-done; problem != "" {
 			t.Fatal(problem)
 		}
 	}
+
 	for i, m := range p.PullAll("T", 0, n+1)[1:] {
 		if want := fmt.Sprint("m", i); string(m.Body) != want {
 			t.Fatalf("message %d is %s: order of one connection is lost", i, m.Body)
 		}
 	}
+
 	if s := p.b.store.Stats(); s.Flushed != s.CommitLogMax {
 		t.Errorf("flushed %d of %d", s.Flushed, s.CommitLogMax)
 	}
@@ -303,6 +328,7 @@ func TestWaitProperty(t *testing.T) {
 
 func TestOnewaySend(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "first", "")
 	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: brokertest.SendHeader("T", 0, ""), Body: []byte("quiet")}
@@ -318,25 +344,30 @@ func TestOnewaySend(t *testing.T) {
 // offset inside one.
 func TestInnerBatch(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.b.tables.Topics.Update(protocol.TopicConfig{
 		TopicName: "B", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Attributes: map[string]string{"queue.type": "BatchCQ"},
 	})
+
 	send := func(uniq string, n int) protocol.SendMessageResponseHeader {
 		var body []byte
 		for i := range n {
 			body = protocol.AppendBatchItem(body, 0, []byte(fmt.Sprint("item ", i)), "")
 		}
+
 		h := brokertest.SendHeader("B", 0, "")
 		h.Batch = true
 		if uniq != "" {
 			h.Properties = props("UNIQ_KEY", uniq)
 		}
+
 		resp := p.Invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
 		var out protocol.SendMessageResponseHeader
 		if err := out.Decode(resp.Fields); resp.Status != protocol.RespSuccess || err != nil {
 			t.Fatalf("code %d %s, %v", resp.Status, resp.Remark, err)
 		}
+
 		return out
 	}
 	if got := send("first", 3); got.QueueOffset != 0 || got.BatchUniqID != "first" || got.TransactionID != "first" {
@@ -348,6 +379,7 @@ func TestInnerBatch(t *testing.T) {
 	if got := send("last", 4); got.QueueOffset != 5 || got.BatchUniqID != "last" {
 		t.Errorf("last batch: %+v", got)
 	}
+
 	pull := func(offset int64) (out protocol.PullMessageResponseHeader, m protocol.Message) {
 		h := &protocol.PullMessageRequestHeader{
 			ConsumerGroup: "TOOLS_CONSUMER", Topic: "B", QueueOffset: offset, MaxMsgNums: 1,
@@ -360,21 +392,26 @@ func TestInnerBatch(t *testing.T) {
 		if _, err := protocol.DecodeMessage(resp.Body, &m); err != nil {
 			t.Fatalf("pull from %d: code %d %s, %v", offset, resp.Status, resp.Remark, err)
 		}
+
 		return out, m
 	}
+
 	var offsets []int64
 	for at := int64(0); at < 9; { // each waits for its message
 		out, m := pull(at)
 		offsets = append(offsets, m.QueueOffset)
 		at = out.NextBeginOffset
 	}
+
 	if fmt.Sprint(offsets) != "[0 3 4 5]" {
 		t.Errorf("records at %v", offsets)
 	}
+
 	out, m := pull(6)
 	if out.NextBeginOffset != 9 || out.MaxOffset != 9 {
 		t.Errorf("pull from inside a batch: %+v", out)
 	}
+
 	base, _ := protocol.Property(m.Properties, protocol.PropInnerBase)
 	num, _ := protocol.Property(m.Properties, protocol.PropInnerNum)
 	if m.QueueOffset != 5 || m.SysFlag != 0xC0 || base != "5" || num != "4" {
@@ -383,6 +420,7 @@ func TestInnerBatch(t *testing.T) {
 	if n, err := protocol.BatchCount(m.Body); n != 4 || err != nil {
 		t.Errorf("its body holds %d messages, %v", n, err)
 	}
+
 	refused := p.TrySend(brokertest.SendHeader("B", 0, props("INNER_NUM", "2")), "b")
 	if refused.Status != protocol.RespMessageIllegal {
 		t.Errorf("a single message that claims to be two: code %d", refused.Status)

@@ -32,6 +32,7 @@ func (b *Broker) newServers() {
 			case <-c.Done():
 			}
 		})
+
 		if b.metrics != nil {
 			s.OnResponse(b.metrics.ObserveResponse)
 		}
@@ -66,6 +67,7 @@ func routeOf(
 	on := func(pool *remoting.Pool, more ...remoting.RouteOption) []remoting.RouteOption {
 		return append(more, remoting.On(pool))
 	}
+
 	switch code {
 	case protocol.CodeSendMessage, protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage,
 		protocol.CodeAckMessage, protocol.CodeBatchAckMessage, protocol.CodeChangeMessageInvisibleTime,
@@ -101,6 +103,7 @@ func routeOf(
 		protocol.CodeUpdateAndCreateTopicList, protocol.CodeUpdateAndCreateSubscriptionGroupList:
 		return on(p.Bulk), false
 	}
+
 	return on(p.Admin), false
 }
 
@@ -114,15 +117,18 @@ func (b *Broker) bind(cfg *Config) error {
 			break
 		}
 	}
+
 	if err != nil {
 		return err
 	}
+
 	if cfg.ListenPort != 0 {
 		if err := errors.Join(b.server.Close(), b.vip.Close()); err != nil {
 			return err
 		}
 		b.newServers()
 	}
+
 	return nil
 }
 
@@ -142,6 +148,7 @@ func (b *Broker) advertise(cfg *Config, fallback netip.Addr) (storeHost netip.Ad
 		b.log.Warn("brokerIP1 cannot be resolved here, so offset message ids have another address", "address", fallback, "err", err)
 		return netip.AddrPortFrom(fallback, port), nil
 	}
+
 	ip, _ := netip.AddrFromSlice(resolved.IP)
 	return netip.AddrPortFrom(ip.Unmap(), port), nil
 }
@@ -184,12 +191,14 @@ func (b *Broker) bindPair(cfg *Config) error {
 	if err != nil {
 		return err
 	}
+
 	b.listen = main
 	_, err = b.vip.Listen(net.JoinHostPort(cfg.BindAddress, strconv.Itoa(int(main.Port())-2)))
 	if err != nil && cfg.ListenPort == 0 {
 		b.server.Close() //nolint:errcheck // nothing was served yet
 		b.newServers()
 	}
+
 	return err
 }
 

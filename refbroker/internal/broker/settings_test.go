@@ -22,6 +22,7 @@ import (
 // time, and not written to its file.
 func TestRejectedSettings(t *testing.T) {
 	t.Parallel()
+
 	path := filepath.Join(storetest.TempDir(t), "broker.conf")
 	p := startPeer(t, func(c *Config) { c.BrokerConfigPath = path })
 	for _, tc := range []struct{ setting, remark string }{
@@ -44,6 +45,7 @@ func TestRejectedSettings(t *testing.T) {
 			t.Errorf("%s: code %d %s", tc.setting, resp.Status, resp.Remark)
 		}
 	}
+
 	if _, err := os.Stat(path); !os.IsNotExist(err) || !p.b.cfg.Get().TraceOn {
 		t.Errorf("a rejected change is kept: %v", err)
 	}
@@ -52,11 +54,13 @@ func TestRejectedSettings(t *testing.T) {
 // Some changes of dynamic settings would have no effect in a broker, because of its other settings.
 func TestUpdatesWithoutEffect(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.AutoCreateTopicEnable = false
 		c.TimerWheelEnable = false
 		c.AdvertisedPort = 7
 	})
+
 	for setting, remark := range map[string]string{
 		"autoCreateTopicEnable=true": "false at the start", "timerWheelEnable=true": "false at the start",
 		"listenPort=8": "change advertisedPort",
@@ -65,6 +69,7 @@ func TestUpdatesWithoutEffect(t *testing.T) {
 			t.Errorf("%s: %v", setting, err)
 		}
 	}
+
 	if err := p.b.cfg.Update(mustParse(t, "listenPort=8\nadvertisedPort=0")); err != nil {
 		t.Error(err)
 	}
@@ -82,6 +87,7 @@ func mustParse(t *testing.T, text string) *conf.Properties {
 // TestJavaSettings: a broker starts with the settings of a Java broker.
 func TestJavaSettings(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.BrokerName = "mq1.example.com"
 	cfg.BrokerClusterName = "all.of.us"
@@ -118,6 +124,7 @@ func TestJavaSettings(t *testing.T) {
 // TestLoopbackAddressWarning: a broker that advertises a loopback address to other hosts logs a warning.
 func TestLoopbackAddressWarning(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	for bind, want := range map[string]bool{"127.0.0.1": false, "0.0.0.0": true} {
 		cfg.BindAddress = bind
@@ -138,6 +145,7 @@ func TestLoopbackAddressWarning(t *testing.T) {
 // TestTLSSettings: the keys tls.server.* reach the listener.
 func TestTLSSettings(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		mode       string
 		encrypted  bool
@@ -149,6 +157,7 @@ func TestTLSSettings(t *testing.T) {
 	} {
 		t.Run(c.mode, func(t *testing.T) {
 			t.Parallel()
+
 			p := startPeer(t, func(cfg *Config) { cfg.Mode = c.mode })
 			conn, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", p.b.Addr(), &tls.Config{InsecureSkipVerify: true}) //nolint:gosec // a self-signed certificate is what is tested
 			if err == nil {

@@ -26,64 +26,80 @@ import (
 // read from, also when its master is gone.
 func TestSlave(t *testing.T) {
 	t.Parallel()
+
 	names := brokertest.StartNameServer(t)
 	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
 	}))
+
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		c.SlaveSyncInterval = 20
 	}))
+
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
+
 	for _, body := range []string{"one", "two", "three"} {
 		master.Send("T", 1, body, "")
 	}
+
 	if _, err := master.b.tables.Topics.SetMapping(protocol.NewTopicConfig("Static"), &statictopic.Mapping{}, false); err != nil {
 		t.Fatal(err)
 	}
+
 	eventually(t, "a static topic on the slave", func() bool {
 		static := slave.b.tables.Topics.Get("Static")
 		return static != nil && static.Mapping != nil
 	})
+
 	master.PullAll("T", 1, 3)
 	eventually(t, "messages from the master", func() bool {
 		records, next, err := slave.b.replica.FetchCompacted("T", 1, 1)
 		size, _ := protocol.RecordSize(records)
 		return err == nil && next == 3 && len(records) > size && size > 0
 	})
+
 	if records, next, err := slave.b.replica.FetchCompacted("T", 1, 3); len(records) > 0 || next != store.NoLimit || err != nil {
 		t.Errorf("after the last message: %d bytes, go on at %d, %v", len(records), next, err)
 	}
+
 	master.MustCall(protocol.CodeUpdateConsumerOffset,
 		fields("consumerGroup", "reader", "topic", "T", "queueId", "1", "commitOffset", "2"), nil)
 	master.Send("T2", 0, "m", "")
 	master.MustCall(protocol.CodeUpdateConsumerOffset,
 		fields("consumerGroup", "reader", "topic", "T2", "queueId", "0", "commitOffset", "1"), nil)
+
 	eventually(t, "offsets on the slave", func() bool {
 		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "reader"}, 1) == 2 &&
 			slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T2", Group: "reader"}, 0) == 1
 	})
+
 	master.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T2"), nil)
 	eventually(t, "no offset of a deleted topic on the slave", func() bool {
 		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T2", Group: "reader"}, 0) == -1
 	})
+
 	if got := slave.TrySend(brokertest.SendHeader("T", 1, ""), "four"); got.Status != protocol.RespSystemBusy {
 		t.Errorf("a send to the slave: code %d %s", got.Status, got.Remark)
 	}
 	if !master.b.ha.Status().Master || slave.b.ha.Status().Master {
 		t.Error("who is master?")
 	}
+
 	eventually(t, "a consumer that is ahead of the slave is sent to the master", func() bool {
 		return slave.Pull(brokertest.PullHeader("reader", "T", 1, 9, 0, "*")).Code == protocol.RespPullRetryImmediately
 	})
+
 	if got := slave.Pull(brokertest.PullHeader("reader", "T", 1, 3, time.Millisecond, "*")); got.Code != protocol.RespPullNotFound {
 		t.Errorf("a consumer that has read everything gets code %d, want it to wait", got.Code)
 	}
+
 	master.close()
 	if got := slave.PullAll("T", 1, 3); string(got[2].Body) != "three" {
 		t.Errorf("the slave has %s", got[2].Body)
 	}
+
 	slave.checkNoOffsetCorrection()
 	if m, s := master.bytesInMemory(), slave.bytesInMemory(); m <= 0 || m/40 != s/30 {
 		t.Errorf("taken to be in memory: %d of the master, %d of the slave, want 40 to 30", m, s)
@@ -101,6 +117,7 @@ func (p *peer) bytesInMemory() int {
 func (p *peer) checkNoOffsetCorrection() {
 	p.T.Helper()
 	eventually(p.T, "the master's end", func() bool { return !p.b.role.MasterReachable() })
+
 	for _, row := range []struct {
 		queue    int32
 		at, next int64
@@ -125,15 +142,18 @@ func (p *peer) checkNoOffsetCorrection() {
 // deleted meanwhile. It deletes these queues, and no others.
 func TestSlaveDeletesOrphanQueues(t *testing.T) {
 	t.Parallel()
+
 	names := brokertest.StartNameServer(t)
 	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
 	}))
+
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		c.SlaveSyncInterval = 20
 	}))
+
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.Send("T", 0, "stays", "")
 	master.Send("T", 0, "later", props("DELAY", "18"))
@@ -141,6 +161,7 @@ func TestSlaveDeletesOrphanQueues(t *testing.T) {
 	if res := master.b.store.Append(m); res.Status != store.PutOK { // as of a topic whose settings are deleted
 		t.Fatal(res.Status)
 	}
+
 	eventually(t, "the queue of the record", func() bool { return master.b.store.MaxOffset("Gone", 0) == 1 })
 	eventually(t, "all but the forgotten topic", func() bool {
 		return slave.b.store.Stats().Dispatched == master.b.store.MaxPhysical() &&
@@ -201,6 +222,7 @@ func TestMasterWithoutItsStore(t *testing.T) {
 // TestSyncMasterAlone: a synchronous master without a slave stores a message, and the response says that no slave has it.
 func TestSyncMasterAlone(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
@@ -209,6 +231,7 @@ func TestSyncMasterAlone(t *testing.T) {
 	if got := p.TrySend(brokertest.SendHeader("T", 0, ""), "alone"); got.Status != protocol.RespFlushSlaveTimeout {
 		t.Errorf("code %d %s, want %d", got.Status, got.Remark, protocol.RespFlushSlaveTimeout)
 	}
+
 	p.Send("T", 0, "does not wait", props(protocol.PropWait, "false"))
 	got := p.PullAll("T", 0, 2)
 	if string(got[0].Body) != "alone" {
@@ -217,6 +240,7 @@ func TestSyncMasterAlone(t *testing.T) {
 	if got := p.sendBack(&got[0], "g", 3); got.Status != protocol.RespSuccess {
 		t.Errorf("sent back: code %d %s, and the consumer stores it once more", got.Status, got.Remark)
 	}
+
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=ASYNC_MASTER\n"))
 	p.Send("T", 0, "asynchronous", "")
 	if got := p.Call(protocol.CodeUpdateBrokerConfig, nil,
@@ -233,12 +257,14 @@ func TestSyncMasterAlone(t *testing.T) {
 // because that one may be its successor.
 func TestLeavingMaster(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	p := startWith(t, g.ReplicaConfig(func(c *Config) {
 		c.AllAckInSyncStateSet = false
 		c.SlaveTimeout = 50
 		c.RecallMessageEnable = true
 	}))
+
 	other := startWith(t, g.ReplicaConfig())
 	p.awaitInSync(2)
 	p.Send("T", 0, "m", "")
@@ -265,6 +291,7 @@ func TestLeavingMaster(t *testing.T) {
 // nor a recall blocks the only worker. The consumer is answered before it gives up.
 func TestSendBackHoldsNoWorker(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withFineTimer, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
@@ -273,8 +300,10 @@ func TestSendBackHoldsNoWorker(t *testing.T) {
 		c.RecallMessageEnable = true
 		c.BrokerFastFailureEnable = false
 	})
+
 	timed := p.Send("T", 0, "timed", props(protocol.PropWait, "false", protocol.PropTimerDelaySec, "1000"))
 	p.Send("T", 0, "m", props(protocol.PropWait, "false"))
+
 	m := p.PullAll("T", 0, 1)[0]
 	back := fields("group", "g", "offset", number(m.PhysicalOffset), "delayLevel", "3")
 	for _, cmd := range []*protocol.Command{
@@ -285,12 +314,15 @@ func TestSendBackHoldsNoWorker(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+
 	resp, err := p.Conn.Invoke(ctx, p.b.Addr(), &protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: back})
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
 	}
+
 	eventually(t, "both that were sent back", func() bool { return p.b.store.MaxOffset(protocol.TopicSchedule, 2) == 2 })
 }
 
@@ -298,6 +330,7 @@ func TestSendBackHoldsNoWorker(t *testing.T) {
 // one has stopped.
 func TestSecondMaster(t *testing.T) {
 	t.Parallel()
+
 	names := brokertest.StartNameServer(t)
 	first := startPeer(t, brokertest.WithNameServer(names, func(*Config) {}))
 	eventually(t, "the name server knows it", func() bool { return first.b.Known(t.Context()) })
@@ -307,10 +340,12 @@ func TestSecondMaster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	second.topologyWait = time.Minute
 	if err := second.Start(); err == nil || !strings.Contains(err.Error(), "has a master already, at "+first.b.Addr()) {
 		t.Errorf("started: %v", err)
 	}
+
 	first.close()
 	startWith(t, cfg)
 }
@@ -319,6 +354,7 @@ func TestSecondMaster(t *testing.T) {
 // with its name belongs to another cluster.
 func TestSlaveOfAnotherCluster(t *testing.T) {
 	t.Parallel()
+
 	names := brokertest.StartNameServer(t)
 	master := startPeer(t, brokertest.WithNameServer(names, brokertest.OwnAddress(t)))
 	eventually(t, "the name server knows it", func() bool { return master.b.Known(t.Context()) })
@@ -330,6 +366,7 @@ func TestSlaveOfAnotherCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	foreign.topologyWait = time.Minute
 	if err := foreign.Start(); !errors.Is(err, ErrTopology) ||
 		!strings.Contains(err.Error(), "is broker-t of cluster DefaultCluster") {
@@ -341,14 +378,18 @@ func TestSlaveOfAnotherCluster(t *testing.T) {
 func TestManyTopics(t *testing.T) {
 	skipHugeIfShort(t) // on a busy machine, encoding a page may then take longer than the slave's timeout
 	t.Parallel()
+
 	names := brokertest.StartNameServer(t)
 	master := startPeer(t, brokertest.WithNameServer(names, func(*Config) {}))
+
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		c.SlaveSyncInterval = 20
 	}))
+
 	many := brokertest.NumberedTopics(0, meta.PageSize)
 	master.b.tables.Topics.Update(slices.Collect(maps.Values(many))...)
+
 	eventually(t, "all topics on the slave", func() bool {
 		known := slave.b.tables.Topics.Names()
 		maps.DeleteFunc(many, func(name string, _ protocol.TopicConfig) bool { return known[name] })
@@ -370,6 +411,7 @@ func TestPageTotal(t *testing.T) {
 // A former master that has lost its config directory must not tell its successor that there are no topics.
 func TestLostTopicsAreNotServed(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	p := startWith(t, cfg)
 	p.SendAll("T", "kept")
@@ -377,6 +419,7 @@ func TestLostTopicsAreNotServed(t *testing.T) {
 	if err := os.RemoveAll(cfg.ConfigDir()); err != nil {
 		t.Fatal(err)
 	}
+
 	brokertest.AsSlave(&cfg)
 	if resp := startWith(t, cfg).Call(protocol.CodeGetAllTopicConfig, nil, nil); resp.Status != protocol.RespSystemError {
 		t.Errorf("%v: %s", resp.Status, resp.Body)
@@ -387,22 +430,26 @@ func TestLostTopicsAreNotServed(t *testing.T) {
 // fewer than minInSyncReplicas remain. It waits for another slave until slaveTimeout.
 func TestSetShrinksDuringSend(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	p := startWith(t, g.ReplicaConfig(func(c *Config) {
 		c.MinInSyncReplicas = 2
 		c.SlaveTimeout = 500
 	}))
+
 	p.Send("T", 0, "creates the topic", props(protocol.PropWait, "false"))
 	set, epoch := p.b.ha.SyncStateSet()
 	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1)
 	before := p.b.store.MaxPhysical()
 	var sender sync.WaitGroup
 	defer sender.Wait()
+
 	sender.Go(func() {
 		if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "m"); resp.Status != protocol.RespFlushSlaveTimeout {
 			t.Errorf("only the master has the message, and the response is %s %s", resp.Status, resp.Remark)
 		}
 	})
+
 	brokertest.Eventually(t, "the message is appended", func() bool { return p.b.store.MaxPhysical() > before })
 	p.b.ha.SetSyncStateSet(set, epoch+2)
 }

@@ -112,35 +112,43 @@ func TestActingMaster(t *testing.T) {
 // delivers the others, and none twice.
 func TestDelayedMessagesAcrossFailover(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	soon := func(c *Config) {
 		c.MessageDelayLevel = "1s 8s"
 		c.SlaveSyncInterval = 20
 	}
+
 	master := startWith(t, g.ReplicaConfig(soon))
 	slave := startWith(t, g.ReplicaConfig(soon))
 	master.awaitInSync(2)
+
 	send := func(when, level string, after time.Duration) {
 		master.Send("T", 0, "delayed "+when, props("DELAY", level))
 		master.Send("T", 0, "timed "+when,
 			props("TIMER_DELIVER_MS", number(time.Now().Add(after).UnixMilli()), "UNIQ_KEY", protocol.NewUniqKey()))
 	}
+
 	send("early", "1", time.Second)
 	want := []string{"delayed early", "delayed late", "timed early", "timed late"}
 	eventually(t, "the early ones", func() bool { return master.b.store.MaxOffset("T", 0) == 2 })
+
 	eventually(t, "the slave knows that", func() bool {
 		next, _ := slave.b.delay.Progress(0)
 		return next == 1 && slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
 	})
+
 	send("late", "2", 8*time.Second)
 	master.kill()
 	eventually(t, "another master", slave.isMaster)
 	eventually(t, "the late ones", func() bool { return slave.b.store.MaxOffset("T", 0) >= 4 })
 	time.Sleep(100 * time.Millisecond) // time for duplicates to arrive
+
 	var got []string
 	for _, m := range slave.Pull(brokertest.PullHeader("reader", "T", 0, 0, 0, "*")).Messages {
 		got = append(got, string(m.Body))
 	}
+
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
 		t.Errorf("delivered %q, want %q", got, want)
@@ -151,23 +159,29 @@ func TestDelayedMessagesAcrossFailover(t *testing.T) {
 // do not wait for that name server one after the other, which would take minutes.
 func TestBlackHoleNameServer(t *testing.T) {
 	t.Parallel()
+
 	hole, err := net.Listen("tcp", "127.0.0.1:0") // never accepts
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer hole.Close() //nolint:errcheck // of no use
+
 	good := brokertest.StartNameServer(t)
 	began := time.Now()
+
 	p := startPeer(t, func(c *Config) {
 		c.NamesrvAddr = hole.Addr().String() + ";" + good.Addr().String()
 		c.RegisterBrokerTimeoutMills = 600_000 // so that any wait for it fails the test
 	})
+
 	if d := time.Since(began); d > startupTimeout+time.Minute {
 		t.Errorf("started after %s", d)
 	}
+
 	eventually(t, "the good name server knows the broker", func() bool { return p.route(good, protocol.TopicAutoCreate) != nil })
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second) // a second for each group would be 100
 	defer cancel()
+
 	ask := func(code protocol.RequestCode, body any) string {
 		t.Helper()
 		resp, err := p.Conn.Invoke(ctx, p.b.Addr(),
@@ -177,15 +191,18 @@ func TestBlackHoleNameServer(t *testing.T) {
 		}
 		return string(resp.Body)
 	}
+
 	beat := &protocol.HeartbeatData{ClientID: "a"}
 	for i := range 100 {
 		beat.ConsumerDataSet = append(beat.ConsumerDataSet,
 			protocol.ConsumerData{GroupName: fmt.Sprint("g", i), MessageModel: "CLUSTERING"})
 	}
+
 	ask(protocol.CodeHeartBeat, beat)
 	if got := p.consumers("g99"); len(got) != 1 {
 		t.Errorf("members of the last group: %v", got)
 	}
+
 	q := &protocol.QueryAssignmentBody{
 		Topic: "%RETRY%g0", ConsumerGroup: "g0", ClientID: "a", StrategyName: "AVG", MessageModel: "CLUSTERING",
 	}
@@ -197,6 +214,7 @@ func TestBlackHoleNameServer(t *testing.T) {
 // sync have it under its own topic.
 func TestDeliveryWaitsForReplicas(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	master := startWith(t, g.ReplicaConfig())
 	startWith(t, g.ReplicaConfig())
@@ -206,16 +224,19 @@ func TestDeliveryWaitsForReplicas(t *testing.T) {
 	master.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // a replica that never responds
 	before := master.b.store.MaxPhysical()
 	eventually(t, "a delivery", func() bool { return master.b.store.MaxPhysical() > before })
+
 	for end := time.Now().Add(100 * time.Millisecond); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if next, _ := master.b.delay.Progress(1); next != 0 {
 			t.Fatal("it counts as delivered before all in sync have it")
 		}
 	}
+
 	master.b.ha.SetSyncStateSet(set, epoch+2)
 	eventually(t, "the end of the delivery", func() bool {
 		next, _ := master.b.delay.Progress(1)
 		return next == 1
 	})
+
 	master.WantBodies([]string{"later"})
 }
 
@@ -231,6 +252,7 @@ func TestLostConfigWithAbsentReplica(t *testing.T) {
 	if err := os.RemoveAll(o.path(0, "config")); err != nil {
 		t.Fatal(err)
 	}
+
 	master := o.restart(0)
 	eventually(t, "a master", master.isMaster)
 	master.close()
@@ -246,9 +268,11 @@ func TestLostConfigWithAbsentReplica(t *testing.T) {
 // A consumer whose offset is reset sends a smaller offset directly after the last one.
 func TestOffsetsStayInOrder(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.MustCall(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, map[string]any{"groupName": "g"})
+
 	commit := func(offset int) {
 		t.Helper()
 		err := p.Conn.Oneway(p.b.Addr(), &protocol.Command{Code: protocol.CodeUpdateConsumerOffset,
@@ -273,6 +297,7 @@ func TestOffsetsStayInOrder(t *testing.T) {
 // it gives up.
 func TestStartOnFullDiskAfterRepair(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	withRepairSettings(&cfg)
 	p := startWith(t, cfg)
@@ -283,6 +308,7 @@ func TestStartOnFullDiskAfterRepair(t *testing.T) {
 		os.RemoveAll(filepath.Join(cfg.StorePathRootDir, "consumequeue"))); err != nil {
 		t.Fatal(err)
 	}
+
 	flipBit(t, &cfg, bodyOffset)
 	var hasRoom atomic.Bool
 	cfg.FS = vfstest.Inject(vfs.OS, func(op vfstest.Op, path string) error {
@@ -291,14 +317,17 @@ func TestStartOnFullDiskAfterRepair(t *testing.T) {
 		}
 		return nil
 	})
+
 	b, err := New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b.roleWait /= 100
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	p = newPeer(t, b)
 	hasRoom.Store(true)
 	eventually(t, "the broker is the master", p.isMaster)

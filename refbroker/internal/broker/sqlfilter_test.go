@@ -48,6 +48,7 @@ func (p *peer) sendNumbers(topic string, n int) {
 // TestSQLPull filters by the expression of heartbeats and by that of the pull.
 func TestSQLPull(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withSQL)
 	p.sendNumbers("T", 6)
 	p.heartbeat(p.Conn, "c", "joined", "CLUSTERING", sqlSub("T", "n > 3 OR n = 0", 5))
@@ -56,6 +57,7 @@ func TestSQLPull(t *testing.T) {
 		protocol.SubscriptionData{Topic: "T", SubString: "x", SubVersion: 5, ExpressionType: "FOO"})
 	unknown := inlinePull("T", "n = 1")
 	unknown.ExpressionType = "FOO"
+
 	for _, tc := range []struct {
 		name   string
 		h      *protocol.PullMessageRequestHeader
@@ -83,12 +85,14 @@ func TestSQLPull(t *testing.T) {
 			t.Errorf("%s: code %d %s, %q; want %d, %q", tc.name, got.Code, got.Remark, bodies, tc.code, tc.bodies)
 		}
 	}
+
 	// removes the filter, then adds an old one
 	for _, s := range []protocol.SubscriptionData{sqlSub("T", "((", 100), sqlSub("T", "n > 1", 4)} {
 		if err := p.b.tables.Filters.Register("joined", []protocol.SubscriptionData{s}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if got := p.Pull(heartbeatPull("joined", "T", 0, 5, 0)); got.Code != protocol.RespFilterDataNotLatest {
 		t.Errorf("filter of an older version: code %d %s, want 28", got.Code, got.Remark)
 	}
@@ -97,9 +101,11 @@ func TestSQLPull(t *testing.T) {
 // TestSQLOff: SQL expressions are rejected with the default settings.
 func TestSQLOff(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n > 3", 5))
+
 	const remark = "The broker does not support consumer to filter message by SQL92"
 	for _, h := range []*protocol.PullMessageRequestHeader{
 		heartbeatPull("g", "T", 0, 5, 0), inlinePull("T", "n > 3"), inlinePull("T", "n >"),
@@ -113,6 +119,7 @@ func TestSQLOff(t *testing.T) {
 // TestCheckClientConfig: clients are told whether their expression is valid.
 func TestCheckClientConfig(t *testing.T) {
 	t.Parallel()
+
 	on := startPeer(t, withSQL)
 	off := startPeer(t)
 	tag := protocol.SubscriptionData{Topic: "T", SubString: "a >", ExpressionType: protocol.ExpressionTag}
@@ -136,11 +143,13 @@ func TestCheckClientConfig(t *testing.T) {
 			t.Errorf("%s: code %d, %q; want %d, %q", tc.sub.SubString, resp.Status, resp.Remark, tc.code, tc.remark)
 		}
 	}
+
 	for _, body := range []any{nil, &protocol.CheckClientBody{ClientID: "c"}} {
 		if resp := on.Call(protocol.CodeCheckClientConfig, nil, body); resp.Status != 0 {
 			t.Errorf("no subscription in %v: code %d %s", body, resp.Status, resp.Remark)
 		}
 	}
+
 	if resp := on.Call(protocol.CodeCheckClientConfig, nil, []byte("{")); resp.Status != 1 {
 		t.Errorf("half a body: code %d", resp.Status)
 	}
@@ -149,13 +158,16 @@ func TestCheckClientConfig(t *testing.T) {
 // TestSQLLongPoll: a waiting pull is woken only by a message that it wants.
 func TestSQLLongPoll(t *testing.T) {
 	t.Parallel()
+
 	for name, bits := range map[string]bool{"properties": false, "bit maps": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			p := startPeer(t, withSQL, func(c *Config) {
 				c.EnableCalcFilterBitMap = bits
 				c.EnableConsumeQueueExt = bits
 			})
+
 			p.sendNumbers("T", 1)
 			p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n = 2", 5))
 			response := p.goPull(heartbeatPull("g", "T", 1, 5, time.Minute))
@@ -178,19 +190,23 @@ func TestSQLLongPoll(t *testing.T) {
 // TestBitMapsOfPulls: dispatch computes the groups' filter bits, and pulls use them.
 func TestBitMapsOfPulls(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withSQL, func(c *Config) {
 		c.EnableCalcFilterBitMap = true
 		c.EnableConsumeQueueExt = true
 	})
+
 	p.heartbeat(p.Conn, "c", "even", "CLUSTERING", sqlSub("T", "n IN ('0', '2')", 5))
 	p.heartbeat(p.Conn, "c", "odd", "CLUSTERING", sqlSub("T", "n IN ('1', '3')", 5))
 	born := max(p.b.tables.Filters.Get("T", "even").BornTime, p.b.tables.Filters.Get("T", "odd").BornTime)
 	eventually(t, "a later millisecond", func() bool { return time.Now().UnixMilli() > born+1 })
 	p.sendNumbers("T", 4)
+
 	for group, want := range map[string][]string{"even": {"m0", "m2"}, "odd": {"m1", "m3"}} {
 		if got := p.Pull(heartbeatPull(group, "T", 0, 5, 0)); !slices.Equal(got.Bodies(), want) {
 			t.Errorf("%s: code %d, %v, want %v", group, got.Code, got.Bodies(), want)
 		}
+
 		// The bits alone give the same result: use a filter that accepts every record.
 		d := *p.b.tables.Filters.Get("T", group)
 		d.Compiled, _ = filter.Compile("TRUE")
@@ -200,6 +216,7 @@ func TestBitMapsOfPulls(t *testing.T) {
 		if res.Messages != 2 {
 			t.Errorf("%s: the bits let %d messages through, want 2", group, res.Messages)
 		}
+
 		res.Release()
 		p.checkQueryConsumeQueue(group, want)
 	}
@@ -214,12 +231,14 @@ func (p *peer) checkQueryConsumeQueue(group string, want []string) {
 	if err := protocol.Unmarshal(resp.Body, &body); err != nil {
 		p.T.Fatal(err)
 	}
+
 	var wanted []string
 	for i, u := range body.QueueData {
 		if u.Eval {
 			wanted = append(wanted, "m"+strconv.Itoa(i))
 		}
 	}
+
 	if !slices.Equal(wanted, want) || !strings.Contains(body.FilterData, `"bitPos"`) ||
 		!strings.Contains(body.FilterData, "n IN (") {
 		p.T.Errorf("%s wants units %v, want %v; filter %s", group, wanted, want, body.FilterData)
@@ -230,12 +249,15 @@ func (p *peer) checkQueryConsumeQueue(group string, want []string) {
 // the filter for their original topic.
 func TestFilterOfRetries(t *testing.T) {
 	t.Parallel()
+
 	for _, retry := range []bool{false, true} {
 		p := startPeer(t, withSQL, func(c *Config) { c.FilterSupportRetry = retry })
 		p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n = 1", 5), sqlSub("%RETRY%g", "n IS NOT NULL", 5))
+
 		for i := range 3 {
 			p.Send("%RETRY%g", 0, "m"+strconv.Itoa(i), props("n", strconv.Itoa(i), "RETRY_TOPIC", "T"))
 		}
+
 		p.Send("%RETRY%g", 0, "other", props("n", "7", "RETRY_TOPIC", "U"))
 		p.PullAll("%RETRY%g", 0, 4)
 		want := []string{"m0", "m1", "m2", "other"}
@@ -246,6 +268,7 @@ func TestFilterOfRetries(t *testing.T) {
 			t.Errorf("filterSupportRetry=%v: code %d %s, %v, want %v", retry, got.Code, got.Remark, got.Bodies(), want)
 		}
 	}
+
 	for topic, want := range map[string]string{
 		"%RETRY%g": "g", "%RETRY%g+T": "g", "%RETRY%g_T": "g_T", "%RETRY%g+": "g+", "%RETRY%g+T+": "g", "%RETRY%a+b+c": "a+b+c",
 	} {

@@ -35,6 +35,7 @@ type pair struct {
 // startPair starts them. broker-a leads both queues of T.
 func startPair(t *testing.T) (s *pair, a, b *peer) {
 	t.Helper()
+
 	s = &pair{t: t, names: brokertest.StartNameServer(t), peers: map[string]*peer{}, brokers: statictopic.Brokers{}}
 	for _, name := range []string{"broker-a", "broker-b"} {
 		s.peers[name] = startPeer(t, brokertest.WithNameServer(s.names, func(c *Config) {
@@ -45,10 +46,12 @@ func startPair(t *testing.T) (s *pair, a, b *peer) {
 			c.AdminThreads = 1
 		}))
 	}
+
 	p, err := s.brokers.Grow("T", 2, []string{"broker-a"}, time.Now().UnixMilli())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p.AddBrokers("broker-b")
 	s.sendMappings("broker-a", "broker-b")
 	return s, s.peers["broker-a"], s.peers["broker-b"]
@@ -94,27 +97,32 @@ func (p *peer) queryNumber(code protocol.RequestCode, about ...string) int64 {
 	if code == protocol.CodeGetEarliestMsgStoreTime {
 		key = "timestamp"
 	}
+
 	text, _ := resp.Fields.Get(key)
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
 		p.T.Fatal(err)
 	}
+
 	return n
 }
 
 // TestStaticTopic follows a queue from one broker to the other.
 func TestStaticTopic(t *testing.T) {
 	t.Parallel()
+
 	s, a, b := startPair(t)
 	for want := range int64(3) {
 		if got := a.Send("T", 1, "old", ""); got.QueueID != 1 || got.QueueOffset != want {
 			t.Errorf("sent to %d of queue %d, want %d of 1", got.QueueOffset, got.QueueID, want)
 		}
 	}
+
 	half := a.sendHalf("T", "half")
 	a.Pull(brokertest.PullHeader("idle", "T", 0, 0, 0, "*"))
 	a.MustCall(protocol.CodeUpdateConsumerOffset,
 		fields("topic", "T", "consumerGroup", "idle", "queueId", "0", "commitOffset", "0"), nil)
+
 	refused := func(p *peer, when string) {
 		t.Helper()
 		if got := p.TrySend(brokertest.SendHeader("T", 1, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
@@ -124,6 +132,7 @@ func TestStaticTopic(t *testing.T) {
 			t.Errorf("%s: a pull gets the response %d %s", when, got.Code, got.Remark)
 		}
 	}
+
 	pulled := func(offset int64, code protocol.ResponseCode, next int64, delta int64, bodies int) {
 		t.Helper()
 		got := b.Pull(brokertest.PullHeader("g", "T", 1, offset, 0, "*"))
@@ -131,12 +140,14 @@ func TestStaticTopic(t *testing.T) {
 			t.Errorf("pull from %d: code %d %s, %d messages, %+v", offset, got.Code, got.Remark, len(got.Messages), got.Header)
 		}
 	}
+
 	refused(b, "before")
 	p := s.planMove()
 	s.sendMappings("broker-b")
 	if got := b.Send("T", 1, "new", ""); got.QueueID != 1 || got.QueueOffset != -1 {
 		t.Errorf("sent to %d of queue %d, want -1 of 1 while it is not decided where the part begins", got.QueueOffset, got.QueueID)
 	}
+
 	pulled(0, protocol.RespSuccess, 3, 0, 3)
 	pulled(3, protocol.RespPullNotFound, 3, 0, 0)
 	early := b.goPull(brokertest.PullHeader("g", "T", 1, 3, time.Hour, "*"))
@@ -146,12 +157,14 @@ func TestStaticTopic(t *testing.T) {
 	if got := <-waits; got.Code != protocol.RespPullNotFound {
 		t.Errorf("a consumer that waits at the old leader gets %d %s", got.Code, got.Remark)
 	}
+
 	refused(a, "after")
 	s.setLogicalOffsets(p)
 	s.sendMappings("broker-b")
 	if got := <-early; got.Code != protocol.RespPullRetryImmediately || got.Header.NextBeginOffset != 10_000 {
 		t.Errorf("a consumer that came too early gets the response %d %s: %+v", got.Code, got.Remark, got.Header)
 	}
+
 	pulled(0, protocol.RespSuccess, 3, 0, 3)
 	pulled(3, protocol.RespPullRetryImmediately, 10_000, 0, 0)
 	pulled(10_000, protocol.RespSuccess, 10_001, 10_000, 1)
@@ -168,6 +181,7 @@ func TestStaticTopic(t *testing.T) {
 	if err := s.names.Close(); err != nil {
 		t.Error(err)
 	}
+
 	b.b.routes.InvalidateMaster("broker-a")
 	pulled(0, protocol.RespSuccess, 3, 0, 3)
 }
@@ -176,6 +190,7 @@ func TestStaticTopic(t *testing.T) {
 // topics.
 func TestUnresponsivePartOwner(t *testing.T) {
 	t.Parallel()
+
 	s, _, b := startPair(t)
 	s.planMove()
 	s.sendMappings("broker-b")
@@ -188,9 +203,11 @@ func TestUnresponsivePartOwner(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close() //nolint:errcheck // the test is over
+
 	about := func(topic string) protocol.Fields {
 		return fields("topic", topic, "consumerGroup", "g", "queueId", "0", "queueOffset", "0", "maxMsgNums", "1", "sysFlag", "4")
 	}
+
 	for _, code := range []protocol.RequestCode{
 		protocol.CodePullMessage, protocol.CodeQueryConsumerOffset, protocol.CodeGetMinOffset,
 	} {
@@ -212,18 +229,22 @@ func TestUnresponsivePartOwner(t *testing.T) {
 // to those that pop. A slave that acts as master sends its messages to a logical queue.
 func TestQueuesOfStaticTopic(t *testing.T) {
 	t.Parallel()
+
 	s, a, b := startPair(t)
 	if _, err := s.brokers.Grow("T", 3, []string{"broker-b"}, time.Now().UnixMilli()); err != nil {
 		t.Fatal(err)
 	}
+
 	s.sendMappings("broker-a", "broker-b")
 	a.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("enableRemoteEscape=true\n"))
 	if addr, queue, err := a.b.writer.EscapeTarget(t.Context(), &protocol.Message{Topic: "T"}); addr != b.b.Addr() ||
 		queue != 2 || err != nil {
 		t.Errorf("a message for another broker goes to queue %d of %s, want 2 of %s: %v", queue, addr, b.b.Addr(), err)
 	}
+
 	a.MustCall(protocol.CodeSetMessageRequestMode, nil,
 		&protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "pops", Mode: meta.ModePop, PopShareQueueNum: -1})
+
 	for group, want := range map[string]string{"pulls": statictopic.LogicalBroker, "pops": "broker-a"} {
 		eventually(t, "queues of "+want, func() bool {
 			resp := a.MustCall(protocol.CodeQueryAssignment, nil, &protocol.QueryAssignmentBody{
@@ -238,6 +259,7 @@ func TestQueuesOfStaticTopic(t *testing.T) {
 // written is written with the next change.
 func TestMappingFile(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	p := startWith(t, cfg)
 	path := filepath.Join(p.b.cfg.Get().ConfigDir(), "topicQueueMapping.json")
@@ -250,15 +272,18 @@ func TestMappingFile(t *testing.T) {
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
+
 	p.b.tables.Topics.Update(protocol.NewTopicConfig("U"))
 	if _, err := os.Stat(path); err != nil {
 		t.Error(err)
 	}
+
 	p.close()
 	const others = `{"topicQueueMappingInfoMap":{"T":{"topic":"T","bname":"other","hostedQueues":{"0":[{"bname":"other"}]}}}}`
 	if err := os.WriteFile(path, []byte(others), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	p = startWith(t, cfg)
 	if got := p.TrySend(brokertest.SendHeader("T", 0, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
 		t.Errorf("a message for another broker's queue gets the response %d %s", got.Status, got.Remark)
@@ -277,6 +302,7 @@ func (s *pair) checkLateMessages(a, b *peer, half protocol.SendMessageResponseHe
 	if resp := a.endTransaction(half, protocol.SysFlagCommit); resp.Status != protocol.RespSuccess {
 		s.t.Errorf("a transaction: code %d %s", resp.Status, resp.Remark)
 	}
+
 	for _, c := range []struct {
 		queue  int32
 		offset int64
@@ -294,6 +320,7 @@ func (s *pair) checkOffsets(a, b *peer) {
 	s.t.Helper()
 	const search = protocol.CodeSearchOffsetByTimestamp
 	later := number(time.Now().Add(time.Hour).UnixMilli())
+
 	// of the new part: it has the same number
 	began := b.queryNumber(protocol.CodeGetEarliestMsgStoreTime, "queueId", "1", "lo", "false")
 	for _, c := range []struct {
@@ -315,10 +342,12 @@ func (s *pair) checkOffsets(a, b *peer) {
 			s.t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
+
 	if got := b.Call(protocol.CodeQueryConsumerOffset, fields("topic", "T", "consumerGroup", "g", "queueId", "1"),
 		nil); got.Status != protocol.RespQueryNotFound {
 		s.t.Errorf("offset of a new group: code %d %v", got.Status, got.Fields)
 	}
+
 	for _, c := range []struct {
 		offset   int64
 		at       *peer
@@ -339,6 +368,7 @@ func (s *pair) checkOffsets(a, b *peer) {
 // the move.
 func TestSendsWhileQueueMoves(t *testing.T) {
 	t.Parallel()
+
 	s, a, _ := startPair(t)
 	var acked atomic.Int64
 	var senders sync.WaitGroup
@@ -355,6 +385,7 @@ func TestSendsWhileQueueMoves(t *testing.T) {
 			}
 		})
 	}
+
 	eventually(t, "some messages", func() bool { return acked.Load() > 100 })
 	s.planMove()
 	next := s.brokers["broker-a"]
@@ -362,6 +393,7 @@ func TestSendsWhileQueueMoves(t *testing.T) {
 	if err != nil || !a.b.admin.AwaitDispatch(old) {
 		t.Fatalf("messages are not in the queue in time, or %v", err)
 	}
+
 	end := a.b.store.MaxOffset("T", 0)
 	senders.Wait()
 	if acked.Load() != end {

@@ -23,6 +23,7 @@ func (p *peer) tenant(name string, entries ...string) *peer {
 		policy.Entries = append(policy.Entries,
 			protocol.PolicyEntryInfo{Decision: parts[0], Actions: strings.Split(parts[1], ","), Resource: parts[2]})
 	}
+
 	root := p.as("root")
 	root.MustCall(protocol.CodeAuthCreateUser, fields("username", name), &protocol.UserInfo{Password: name + "-secret"})
 	root.MustCall(protocol.CodeAuthCreateACL, fields("subject", "User:"+name),
@@ -38,6 +39,7 @@ func (p *peer) joinProducers(clientID string) <-chan protocol.Fields {
 		checks <- r.Fields
 		r.Ignore()
 	})
+
 	p.MustCall(protocol.CodeHeartBeat, nil,
 		&protocol.HeartbeatData{ClientID: clientID, ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
 	return checks
@@ -54,6 +56,7 @@ func (p *peer) sendCheck(h protocol.SendMessageResponseHeader) {
 	if err != nil {
 		p.T.Fatal(err)
 	}
+
 	p.b.txn.CheckProducer(&half)
 }
 
@@ -61,6 +64,7 @@ func (p *peer) sendCheck(h protocol.SendMessageResponseHeader) {
 // END_TRANSACTION. That is the real topic here, and the half topic if a Java broker has asked.
 func TestCheckedTransactionNeedsOnlyPub(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withACL)
 	alice := p.tenant("alice", "Allow Pub Topic:pay")
 	checks := alice.joinProducers("alice")
@@ -71,10 +75,12 @@ func TestCheckedTransactionNeedsOnlyPub(t *testing.T) {
 	if topic != "pay" {
 		t.Errorf("the check names topic %q, want pay", topic)
 	}
+
 	commit := func(h protocol.SendMessageResponseHeader, topic string) {
 		f := append(endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, true), fields("topic", topic)...)
 		alice.MustCall(protocol.CodeEndTransaction, f, nil)
 	}
+
 	commit(first, topic)
 	commit(second, protocol.TopicHalf)
 	p.as("root").awaitMessages("pay", 2)
@@ -93,6 +99,7 @@ func (p *peer) forge(topic string, m *protocol.Message, extra int) (phys int64) 
 		p.Send(topic, 0, string(record), "")
 		return phys
 	}
+
 	p.Send(topic, 0, string(record[:bodyAt+1]), "")
 	p.as("root").Send("secret", 0, "confidential", "")
 	gap := phys + bodyAt + int64(len(m.Body)) - (p.b.store.MaxPhysical() + bodyAt)
@@ -115,6 +122,7 @@ func (p *peer) byOffset(queueOffset, phys int64) map[protocol.RequestCode]protoc
 // TestForgedRecord: a body that is laid out as a record is no record, whatever it claims to be.
 func TestForgedRecord(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withACL)
 	eve := p.tenant("eve", "Allow All Topic:own", "Allow Sub Group:g")
 	bob := p.tenant("bob", "Allow Pub Topic:pay")
@@ -131,10 +139,12 @@ func TestForgedRecord(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: the forgery does not look like a record: %v", name, err)
 			}
+
 			// A forger cannot know the checksum of other tenants' messages.
 			if err := p.b.store.Lookup(phys, func([]byte) error { return nil }); (err == nil) != (extra == 0) {
 				t.Fatalf("%s: the lookup of the forgery returns %v", name, err)
 			}
+
 			for code, f := range p.byOffset(pending.QueueOffset, phys) {
 				if got := eve.Call(code, f, nil); got.Status != protocol.RespSystemError || strings.Contains(got.Remark, "not online") {
 					t.Errorf("%s of a forged record of %s %s: code %d %s", code.Name(), topic, name, got.Status, got.Remark)
@@ -142,6 +152,7 @@ func TestForgedRecord(t *testing.T) {
 			}
 		}
 	}
+
 	bob.endTransaction(pending, protocol.SysFlagCommit)
 	bob.Send("pay", 0, "next", "")
 	if got := string(p.as("root").awaitMessages("pay", 1)[0].Body); got != "payment" {
@@ -152,6 +163,7 @@ func TestForgedRecord(t *testing.T) {
 // TestRecordOfOtherTenant: a real record is authorized on its real topic, also while it waits in an internal one.
 func TestRecordOfOtherTenant(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withACL)
 	eve := p.tenant("eve", "Allow All Topic:*", "Deny All Topic:pay", "Allow All Group:*")
 	root := p.as("root")
@@ -161,12 +173,14 @@ func TestRecordOfOtherTenant(t *testing.T) {
 			t.Errorf("%s: code %d %s", code.Name(), got.Status, got.Remark)
 		}
 	}
+
 	for _, topic := range []string{protocol.TopicHalf, protocol.TopicSchedule, protocol.TopicMaxChecks, meta.TopicTimer} {
 		pull := &protocol.Command{Code: protocol.CodePullMessage, Header: brokertest.PullHeader("g", topic, 0, 0, 0, "*")}
 		if got := eve.Invoke(pull); got.Status != protocol.RespNoPermission {
 			t.Errorf("pull from %s: code %d %s", topic, got.Status, got.Remark)
 		}
 	}
+
 	skip := fields("topic", protocol.TopicHalf, "consumerGroup", txn.SystemGroup, "queueId", "0", "commitOffset", "1")
 	if got := eve.Call(protocol.CodeUpdateConsumerOffset, skip, nil); got.Status != protocol.RespNoPermission {
 		t.Errorf("moving the offset of the transaction check: code %d %s", got.Status, got.Remark)
@@ -177,6 +191,7 @@ func TestRecordOfOtherTenant(t *testing.T) {
 // neither its transaction checks nor its replies.
 func TestProducerGroupOfOtherTenant(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withACL)
 	bob := p.tenant("bob", "Allow Pub Topic:pay")
 	eve := p.tenant("eve", "Allow Pub Topic:own")
@@ -186,6 +201,7 @@ func TestProducerGroupOfOtherTenant(t *testing.T) {
 	if p.b.clients.Registry.ReplyConn("bob") != conn {
 		t.Error("replies go to the other tenant")
 	}
+
 	half := bob.sendHalf("pay", "m")
 	for range 30 { // the producer is chosen at random
 		p.sendCheck(half)
@@ -200,11 +216,13 @@ func TestProducerGroupOfOtherTenant(t *testing.T) {
 // TestPropertiesThatNameOtherMessages: a producer cannot refer to another tenant's message in the properties of its own.
 func TestPropertiesThatNameOtherMessages(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withFineTimer)
 	p.sendHalf("own", "m", protocol.PropPreparedQueueOffset, "7")
 	if origin, ok := protocol.Property(p.awaitMessages(protocol.TopicHalf, 1)[0].Properties, protocol.PropPreparedQueueOffset); ok {
 		t.Errorf("the half message passes for a copy of the one at offset %s", origin)
 	}
+
 	for {
 		at := time.Now().Add(300 * time.Millisecond).UnixMilli()
 		due := func(kv ...string) string { return props(append(kv, protocol.PropTimerDeliverMs, number(at))...) }
@@ -214,6 +232,7 @@ func TestPropertiesThatNameOtherMessages(t *testing.T) {
 			"m").Status != protocol.RespSuccess {
 			continue // the time has passed on a busy machine
 		}
+
 		p.Send(topic, 0, "next", props(protocol.PropTimerDeliverMs, number(at+200)))
 		if got := string(p.awaitMessages(topic, 1)[0].Body); got != "payment" {
 			p.awaitMessages(topic, 2) // on a busy machine the second message may have skipped the timer

@@ -26,6 +26,7 @@ func (p *peer) awaitMessages(topic string, n int) []protocol.Message {
 // TestTimer sends messages with each kind of time.
 func TestTimer(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withFineTimer)
 	at := time.Now().Add(4 * time.Second).UnixMilli()
 	for _, tc := range []struct {
@@ -41,6 +42,7 @@ func TestTimer(t *testing.T) {
 			t.Errorf("%s: recall handle %q", tc.body, out.RecallHandle)
 		}
 	}
+
 	sent := time.Now()
 	ms := p.awaitMessages("T", 4)
 	var bodies []string
@@ -50,11 +52,13 @@ func TestTimer(t *testing.T) {
 		if i == 0 {
 			continue
 		}
+
 		out, _ := protocol.Property(m.Properties, protocol.PropTimerOutMs)
 		due, err := strconv.ParseInt(out, 10, 64)
 		if late := m.StoreTimestamp - due - 100; err != nil || late < 0 {
 			t.Errorf("%s: stored %d ms after its time (%v)", m.Body, late, err)
 		}
+
 		for _, name := range []string{
 			protocol.PropTimerEnqueueMs, protocol.PropTimerDequeueMs, protocol.PropRealTopic, protocol.PropRealQueueID,
 		} {
@@ -63,22 +67,26 @@ func TestTimer(t *testing.T) {
 			}
 		}
 	}
+
 	if got := strings.Join(bodies, " "); got != "passed first second last" {
 		t.Errorf("delivered %s", got)
 	}
 	if took := time.Since(sent); took < time.Second {
 		t.Errorf("the last came after %v already", took)
 	}
+
 	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
 }
 
 // TestTimerRejections checks the responses to messages that the timer does not take.
 func TestTimerRejections(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withFineTimer, func(c *Config) {
 		c.TimerMaxDelaySec = 100
 		c.TimerCongestNumEachSlot = 2
 	})
+
 	off := startPeer(t, func(c *Config) { c.TimerWheelEnable = false })
 	past := strconv.FormatInt(time.Now().UnixMilli()-1000, 10)
 	const illegal = "timer message illegal, the delay time should not be bigger than the max delay 100000ms; " +
@@ -103,21 +111,25 @@ func TestTimerRejections(t *testing.T) {
 			t.Errorf("%s: %d %q, want %d %q", tc.name, resp.Status, resp.Remark, tc.code, tc.remark)
 		}
 	}
+
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("timerWheelEnable=false\n"))
 	resp := p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDelaySec, "1")), "b")
 	if resp.Status != 1 || resp.Remark != "accurate timer message is not enabled, timerWheelEnable is false" {
 		t.Errorf("turned off while it runs: %d %q", resp.Status, resp.Remark)
 	}
+
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("timerWheelEnable=true\n"))
 	at := strconv.FormatInt((time.Now().UnixMilli()+50_000)/100*100, 10)
 	for n := int64(1); n <= 5; n++ { // the fourth and the fifth may be rejected, by chance
 		p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
 		eventually(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	}
+
 	for p.b.timer.State().Waiting < 4 {
 		p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
 		eventually(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	}
+
 	resp = p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
 	const congested = "timer message is under flow control, max num limit is 4 or the current value is greater than 2 " +
 		"and less than 4, trigger random flow control"
@@ -129,6 +141,7 @@ func TestTimerRejections(t *testing.T) {
 // TestRecall recalls one of two messages.
 func TestRecall(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withFineTimer, func(c *Config) { c.RecallMessageEnable = true })
 	at := strconv.FormatInt(time.Now().UnixMilli()+5000, 10)
 	var handles []string
@@ -136,33 +149,40 @@ func TestRecall(t *testing.T) {
 		out := p.Send("T", 0, body, props(protocol.PropTimerDeliverMs, at))
 		handles = append(handles, out.RecallHandle)
 	}
+
 	h, err := protocol.ParseRecallHandle(handles[1])
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	resp := p.MustCall(protocol.CodeRecallMessage, fields("topic", "T", "producerGroup", "G", "recallHandle", handles[1]), nil)
 	if id, _ := resp.Fields.Get("msgId"); id != h.MessageID || id == "" {
 		t.Errorf("response has msgId %q, the message %q", id, h.MessageID)
 	}
+
 	p.Send("T", 0, "after", props(protocol.PropTimerDelayMs, "5300"))
 	ms := p.awaitMessages("T", 2)
 	if string(ms[0].Body) != "stays" || string(ms[1].Body) != "after" || p.b.store.MaxOffset("T", 0) != 2 {
 		t.Errorf("delivered %q and %q", ms[0].Body, ms[1].Body)
 	}
+
 	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
 }
 
 // TestRecallRejections checks the responses to requests that recall nothing.
 func TestRecallRejections(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) { c.RecallMessageEnable = true })
 	p.Send("T", 0, "b", "")
 	future := strconv.FormatInt(time.Now().UnixMilli()+60_000, 10)
 	past := "1000"
+
 	handle := func(topic, broker, at string) string {
 		h := protocol.RecallHandle{Topic: topic, BrokerName: broker, Time: at, MessageID: "id"}
 		return h.String()
 	}
+
 	name := p.b.Name()
 	for _, tc := range []struct {
 		topic, handle string
@@ -186,6 +206,7 @@ func TestRecallRejections(t *testing.T) {
 			t.Errorf("%+v: region %q", tc, region)
 		}
 	}
+
 	closed := startPeer(t)
 	if resp := closed.Call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); resp.Status != 16 {
 		t.Errorf("without recallMessageEnable: %d %q", resp.Status, resp.Remark)
@@ -195,6 +216,7 @@ func TestRecallRejections(t *testing.T) {
 // TestTimerRestart stops a broker with messages that wait, and lets the next one deliver them.
 func TestTimerRestart(t *testing.T) {
 	t.Parallel()
+
 	dir := storetest.TempDir(t)
 	cfg := brokertest.Config(dir)
 	withFineTimer(&cfg)
@@ -208,14 +230,17 @@ func TestTimerRestart(t *testing.T) {
 	if string(ms[0].Body) != "early" || string(ms[1].Body) != "late" {
 		t.Errorf("got %q, %q", ms[0].Body, ms[1].Body)
 	}
+
 	eventually(t, "nothing to wait", func() bool { return q.b.timer.State().Waiting == 0 })
 	if n := q.b.store.MaxOffset("T", 0); n != 2 {
 		t.Errorf("%d messages were delivered", n)
 	}
+
 	resp := q.MustCall(protocol.CodeGetTimerCheckPoint, nil, nil)
 	if len(resp.Body) != 56 {
 		t.Errorf("checkpoint of %d bytes", len(resp.Body))
 	}
+
 	resp = q.MustCall(protocol.CodeGetTimerMetrics, nil, nil)
 	if !strings.Contains(string(resp.Body), `"timingCount":{"T":{"count":0,"timeStamp":`) {
 		t.Errorf("metrics %s", resp.Body)

@@ -51,6 +51,7 @@ func endFields(group string, offset, phys int64, verdict int32, checked bool) pr
 // TestTransaction commits one message and rolls another back.
 func TestTransaction(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) { c.TransactionOpBatchInterval = 10 })
 	first := p.sendHalf("T", "first", protocol.PropTags, "A", protocol.PropUniqKey, "uniq")
 	second := p.sendHalf("T", "second")
@@ -60,6 +61,7 @@ func TestTransaction(t *testing.T) {
 	if n := p.b.txn.Counts.Get("T"); n != 2 {
 		t.Errorf("%d transactions are open, want 2", n)
 	}
+
 	for _, step := range []struct {
 		h       protocol.SendMessageResponseHeader
 		verdict int32
@@ -68,12 +70,14 @@ func TestTransaction(t *testing.T) {
 			t.Errorf("end: %d %s", resp.Status, resp.Remark)
 		}
 	}
+
 	m := p.awaitMessages("T", 1)[0]
 	tags, _ := protocol.Property(m.Properties, protocol.PropTags)
 	if string(m.Body) != "first" || tags != "A" || m.SysFlag&protocol.SysFlagTransaction != protocol.SysFlagCommit ||
 		m.PreparedTransactionOffset != p.physicalOffset(first) {
 		t.Errorf("committed %q %q, system flags %x, prepared at %d", m.Body, tags, m.SysFlag, m.PreparedTransactionOffset)
 	}
+
 	for _, name := range []string{
 		protocol.PropRealTopic, protocol.PropRealQueueID, protocol.PropTransactionPrepared, protocol.PropTransactionID,
 	} {
@@ -81,10 +85,12 @@ func TestTransaction(t *testing.T) {
 			t.Errorf("the committed message lacks %s", name)
 		}
 	}
+
 	half := p.awaitMessages(protocol.TopicHalf, 2)[0]
 	if half.SysFlag&protocol.SysFlagTransaction != 0 || string(half.Body) != "first" {
 		t.Errorf("half message %q has system flags %x", half.Body, half.SysFlag)
 	}
+
 	var ends string
 	eventually(t, "records of both ends", func() bool {
 		ends = ""
@@ -95,6 +101,7 @@ func TestTransaction(t *testing.T) {
 		}
 		return len(ends) >= 4
 	})
+
 	if ends != "0,1," {
 		t.Errorf("records of ends: %q", ends)
 	}
@@ -104,6 +111,7 @@ func TestTransaction(t *testing.T) {
 	if got := p.runtimeInfo()["msgPutTotalTodayNow"]; got != "1" {
 		t.Errorf("%s messages put today, want 1: those of the broker's own topics do not count", got)
 	}
+
 	var all, users int64
 	p.b.stats.EachConsumed(func(_ protocol.TopicGroup, messages, _ int64) { all += messages })
 	users, _ = strconv.ParseInt(p.runtimeInfo()["msgGetTotalTodayNow"], 10, 64)
@@ -128,11 +136,13 @@ func TestEndBeforeReplicas(t *testing.T) {
 // it again.
 func TestEndTwiceAtOnce(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
 		c.SlaveTimeout = 1000
 	})
+
 	h := p.sendHalf("T", "once", protocol.PropWait, "false")
 	first := make(chan protocol.ResponseCode, 1)
 	go func() { first <- p.endTransaction(h, protocol.SysFlagCommit).Status }()
@@ -140,6 +150,7 @@ func TestEndTwiceAtOnce(t *testing.T) {
 	if again, code := p.endTransaction(h, protocol.SysFlagCommit).Status, <-first; again != 0 || code != 0 {
 		t.Errorf("codes %d and %d", code, again)
 	}
+
 	p.Send("T", 0, "the next", props(protocol.PropWait, "false"))
 	if got := p.awaitMessages("T", 2); string(got[1].Body) != "the next" {
 		t.Errorf("committed again: %q", got[1].Body)
@@ -151,6 +162,7 @@ func TestEndTwiceAtOnce(t *testing.T) {
 // put back are on disk.
 func TestCheckDuringCommits(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
@@ -160,14 +172,17 @@ func TestCheckDuringCommits(t *testing.T) {
 		c.EndTransactionThreads = 1
 		c.FlushConsumerOffsetInterval = 3_600_000 // only the check saves how far it got
 	})
+
 	asks := p.sendHalf("T", "waits for an answer", protocol.PropWait, "false")
 	h := p.sendHalf("T", "waits", protocol.PropWait, "false")
 	p.sendHalf("T", "open", protocol.PropWait, "false")
+
 	commit := func(h protocol.SendMessageResponseHeader) *protocol.Command {
 		return &protocol.Command{
 			Code: protocol.CodeEndTransaction, Fields: endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false),
 		}
 	}
+
 	err := p.Conn.Go(p.b.Addr(), commit(asks), func(resp *protocol.Command, err error) {
 		if err == nil { // the client is closed at the end
 			t.Errorf("responded before the replica has the commit: %+v", resp)
@@ -176,11 +191,13 @@ func TestCheckDuringCommits(t *testing.T) {
 	if err := errors.Join(err, p.Conn.Oneway(p.b.Addr(), commit(h))); err != nil {
 		t.Fatal(err)
 	}
+
 	eventually(t, "the commits", func() bool { return p.b.store.MaxOffset("T", 0) == 2 })
 	eventually(t, "a copy of the open one", func() bool {
 		p.b.txn.CheckNow(t.Context().Done())
 		return p.b.store.MaxOffset(protocol.TopicHalf, 0) > 3
 	})
+
 	if s := p.b.store.Stats(); s.Flushed != p.b.store.MaxPhysical() {
 		t.Errorf("%d bytes are on disk, the log has %d", s.Flushed, p.b.store.MaxPhysical())
 	}
@@ -189,6 +206,7 @@ func TestCheckDuringCommits(t *testing.T) {
 // Java acknowledges these messages, and then loses them or needs a feature that this broker lacks.
 func TestUndeliverableMessages(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	const half = protocol.PropTransactionPrepared
 	for _, tc := range []struct {
@@ -214,6 +232,7 @@ func TestUndeliverableMessages(t *testing.T) {
 			}
 		}
 	}
+
 	if end := p.b.store.MaxPhysical(); end != 0 {
 		t.Errorf("the log has %d bytes", end)
 	}
@@ -222,6 +241,7 @@ func TestUndeliverableMessages(t *testing.T) {
 // TestFewerQueues: a message for a queue that no longer exists is delivered to another one.
 func TestFewerQueues(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withShortDelays, withFineTimer)
 	p.Send("T", 0, "makes the topic", "")
 	c := p.b.tables.Topics.Get("T").TopicConfig
@@ -231,9 +251,11 @@ func TestFewerQueues(t *testing.T) {
 	p.Send("T", 3, "timed", props(protocol.PropTimerDelayMs, "900"))
 	h := p.Send("T", 3, "committed", props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P"))
 	p.endTransaction(h, protocol.SysFlagCommit)
+
 	eventually(t, "all three messages", func() bool {
 		return p.b.store.MaxOffset("T", 1)+p.b.store.MaxOffset("T", 3) == 3
 	})
+
 	if n := p.b.store.MaxOffset("T", 3); n != 0 {
 		t.Errorf("%d messages are in a queue that nobody reads", n)
 	}
@@ -242,6 +264,7 @@ func TestFewerQueues(t *testing.T) {
 // TestEndTransactionRejections checks the responses to wrong END_TRANSACTION requests.
 func TestEndTransactionRejections(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *Config) { c.TransactionTimeOut = 0 })
 	h := p.sendHalf("T", "b")
 	old := brokertest.SendHeader("T", 0,
@@ -251,6 +274,7 @@ func TestEndTransactionRejections(t *testing.T) {
 	if err := immune.Decode(p.TrySend(old, "b").Fields); err != nil {
 		t.Fatal(err)
 	}
+
 	plain := p.Send("T", 0, "plain", props(protocol.PropProducerGroup, "P"))
 	for _, tc := range []struct {
 		name   string
@@ -278,6 +302,7 @@ func TestEndTransactionRejections(t *testing.T) {
 			t.Errorf("%s: %d %q, want %d %q", tc.name, resp.Status, resp.Remark, tc.code, tc.remark)
 		}
 	}
+
 	closed := startPeer(t, func(c *Config) { c.RejectTransactionMessage = true })
 	resp := closed.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTransactionPrepared, "true")), "b")
 	if resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending transaction message is forbidden" {
@@ -296,6 +321,7 @@ func (p *peer) producer(decide func(body string) int32) (asked chan string) {
 			p.T.Errorf("asked about a message that is none: %v", err)
 			return
 		}
+
 		var h protocol.CheckTransactionStateRequestHeader
 		err := h.Decode(r.Fields)
 		offset := h.TranStateTableOffset
@@ -303,6 +329,7 @@ func (p *peer) producer(decide func(body string) int32) (asked chan string) {
 		if err != nil || m.Topic != "T" || m.QueueOffset != offset || m.PhysicalOffset != phys {
 			p.T.Errorf("asked with %v about %s, offset %d at %d", r.Fields, m.Topic, m.QueueOffset, m.PhysicalOffset)
 		}
+
 		body := string(m.Body)
 		verdict := decide(body)
 		go func() {
@@ -315,6 +342,7 @@ func (p *peer) producer(decide func(body string) int32) (asked chan string) {
 			}
 		}()
 	})
+
 	resp, err := c.Invoke(context.Background(), p.b.Addr(), &protocol.Command{
 		Code: protocol.CodeHeartBeat, Version: protocol.Version, Language: protocol.LanguageGo,
 		Body: protocol.Marshal(&protocol.HeartbeatData{
@@ -355,6 +383,7 @@ func (p *peer) checkUntilDiscarded(n int) []protocol.Message {
 // TestTransactionCheck: a producer is asked about transactions that it has not ended.
 func TestTransactionCheck(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withManualChecks, func(c *Config) { c.TransactionCheckMax = 4 })
 	asked := p.producer(func(body string) int32 {
 		switch body {
@@ -365,9 +394,11 @@ func TestTransactionCheck(t *testing.T) {
 		}
 		return 0
 	})
+
 	for _, body := range []string{"commits", "rolls back", "never knows"} {
 		p.sendHalf("T", body)
 	}
+
 	p.checkTransactions()
 	eventually(t, "the end of two transactions", func() bool { return p.b.txn.Counts.Get("T") == 1 })
 	given := p.checkUntilDiscarded(1)[0]
@@ -378,6 +409,7 @@ func TestTransactionCheck(t *testing.T) {
 	if got := p.awaitMessages("T", 1); string(got[0].Body) != "commits" {
 		t.Errorf("committed %q", got[0].Body)
 	}
+
 	counts := map[string]int{}
 	eventually(t, "all responses", func() bool {
 		select {
@@ -387,6 +419,7 @@ func TestTransactionCheck(t *testing.T) {
 		}
 		return counts["never knows"] == 4 && counts["commits"] == 1 && counts["rolls back"] == 1
 	})
+
 	p.checkUntilSettled()
 	if n := p.b.store.MaxOffset("T", 0); n != 1 {
 		t.Errorf("%d messages were committed", n)
@@ -394,6 +427,7 @@ func TestTransactionCheck(t *testing.T) {
 	if n := p.b.txn.Counts.Get("T"); n != 0 {
 		t.Errorf("%d transactions are open", n)
 	}
+
 	p.resumeCheck(&given, asked)
 }
 
@@ -407,7 +441,9 @@ func (p *peer) resumeCheck(given *protocol.Message, asked <-chan string) {
 	if resp := resume(given); resp.Status != 0 {
 		p.T.Fatalf("resume: code %d %s", resp.Status, resp.Remark)
 	}
+
 	again := p.checkUntilDiscarded(2)[1]
+
 	for range 4 {
 		select {
 		case body := <-asked:
@@ -418,9 +454,11 @@ func (p *peer) resumeCheck(given *protocol.Message, asked <-chan string) {
 			p.T.Fatal("nobody is asked")
 		}
 	}
+
 	if times, _ := protocol.Property(again.Properties, protocol.PropTransactionChecks); times != "4" {
 		p.T.Errorf("given up again after %s checks", times)
 	}
+
 	p.checkUntilSettled()
 	if n := p.b.txn.Counts.Get("T"); n != 0 {
 		p.T.Errorf("%d transactions are open after another check", n)
@@ -434,14 +472,17 @@ func (p *peer) resumeCheck(given *protocol.Message, asked <-chan string) {
 // of checks does not hold up the messages after it.
 func TestNoRoomForChecks(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withManualChecks)
 	p.producer(func(string) int32 { return protocol.SysFlagCommit })
+
 	for n := 32_767; ; n -= 10 {
 		full := props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", "filler", strings.Repeat("x", n))
 		if p.TrySend(brokertest.SendHeader("T", 0, full), "full").Status == 0 {
 			break
 		}
 	}
+
 	p.sendHalf("T", "the next")
 	p.checkTransactions()
 	p.awaitMessages("T", 2)
@@ -465,15 +506,19 @@ func (p *peer) checkUntilSettled() {
 // commit is accepted once.
 func TestImmunity(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withManualChecks, func(c *Config) { c.TransactionCheckMax = 2 })
 	asked := p.producer(func(string) int32 { return protocol.SysFlagCommit })
 	h := p.sendHalf("T", "slow", protocol.PropCheckImmunityTime, "600")
+
 	for range 5 {
 		p.checkTransactions()
 	}
+
 	if resp := p.endTransaction(h, protocol.SysFlagCommit); resp.Status != 0 {
 		t.Fatalf("end: %d %s", resp.Status, resp.Remark)
 	}
+
 	p.endTransaction(h, protocol.SysFlagCommit) // and once more, as a client does that got no response
 	p.checkUntilSettled()
 	if n := p.b.store.MaxOffset("T", 0); n != 1 || len(asked) != 0 || p.b.store.MaxOffset(protocol.TopicMaxChecks, 0) != 0 {
@@ -485,6 +530,7 @@ func TestImmunity(t *testing.T) {
 // it wrote a record of what had ended.
 func TestTransactionsAfterKill(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.TransactionOpBatchInterval = 3_600_000
 	cfg.TransactionCheckInterval = 3_600_000
@@ -493,6 +539,7 @@ func TestTransactionsAfterKill(t *testing.T) {
 		protocol.SysFlagCommit); resp.Status != 0 {
 		t.Fatalf("end: %d %s", resp.Status, resp.Remark)
 	}
+
 	p.sendHalf("T", "open", protocol.PropUniqKey, "twice") // a different message with the same key
 	p.awaitMessages("T", 1)
 	var image Config
@@ -504,6 +551,7 @@ func TestTransactionsAfterKill(t *testing.T) {
 		}
 		return err == nil
 	})
+
 	withManualChecks(&image)
 	q := startWith(t, image)
 	asked := q.producer(func(string) int32 { return protocol.SysFlagCommit })
@@ -522,8 +570,10 @@ func TestTransactionsAfterKill(t *testing.T) {
 // messages are redelivered.
 func TestLostLog(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	withManualChecks(&cfg)
+
 	p := startWith(t, cfg)
 	for _, k := range []protocol.TopicGroup{
 		{Topic: protocol.TopicHalf, Group: txn.SystemGroup}, {Topic: protocol.TopicOpHalf, Group: txn.SystemGroup},
@@ -531,17 +581,21 @@ func TestLostLog(t *testing.T) {
 	} {
 		p.b.tables.Offsets.Commit(k, 0, 5000)
 	}
+
 	p.close()
+
 	for _, dir := range []string{"commitlog", "consumequeue", "index"} {
 		if err := os.RemoveAll(filepath.Join(cfg.StorePathRootDir, dir)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	p = startWith(t, cfg)
 	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: p.b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup},
 		0); at != -1 {
 		t.Errorf("popped messages count as done up to %d", at)
 	}
+
 	p.producer(func(string) int32 { return protocol.SysFlagCommit })
 	p.sendHalf("T", "open")
 	p.checkTransactions()

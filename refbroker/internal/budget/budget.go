@@ -134,10 +134,13 @@ func (b *Budget) Open(fixed int64, evict func()) *Account {
 	if b == nil {
 		return nil
 	}
+
 	a := &Account{budget: b, evict: evict, closed: make(chan struct{})}
 	a.active.Store(b.opened.Add(1))
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.accounts[a] = struct{}{}
 	b.addFixed(a, fixed)
 	return a
@@ -159,12 +162,16 @@ func (a *Account) TryAddFixed(n int64) bool {
 	if a == nil {
 		return true
 	}
+
 	b := a.budget
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.fixed+n > b.limit/4 || b.used.Load()+n > b.limit/2 {
 		return false
 	}
+
 	b.addFixed(a, n)
 	return true
 }
@@ -173,9 +180,11 @@ func (b *Budget) addFixed(a *Account, n int64) {
 	if _, open := b.accounts[a]; !open {
 		return
 	}
+
 	a.fixed += n
 	b.fixed += n
 	b.notePeak(b.used.Add(n))
+
 	for b.fixed > b.limit/4*3 {
 		idlest := a
 		for other := range b.accounts {
@@ -185,6 +194,7 @@ func (b *Budget) addFixed(a *Account, n int64) {
 		}
 		b.evict(idlest)
 	}
+
 	b.evictExcess()
 }
 
@@ -259,10 +269,12 @@ func (a *Account) Charge(n int64) {
 	if a == nil {
 		return
 	}
+
 	b := a.budget
 	a.touch()
 	used := a.add(n)
 	b.notePeak(used)
+
 	if used > b.limit && used-b.closedBytes.Load() > b.limit {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -279,9 +291,11 @@ func (b *Budget) evictExcess() {
 				heaviest = a
 			}
 		}
+
 		if heaviest == nil {
 			return
 		}
+
 		b.evict(heaviest)
 	}
 }
@@ -291,7 +305,9 @@ func (a *Account) Release(n int64) {
 	if a == nil || n == 0 {
 		return
 	}
+
 	a.add(-n)
+
 	if b := a.budget; b.waiting.Load() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -311,10 +327,12 @@ func (a *Account) TryReserve(n int64) bool {
 		a.touch()
 		return true
 	}
+
 	// The overdraft covers memory that evicted accounts have not released yet.
 	if b := a.budget; a.Held()+n > b.limit/lightShare || b.used.Load() > b.limit+b.limit/8 {
 		return false
 	}
+
 	a.Charge(n)
 	return true
 }
@@ -326,6 +344,7 @@ func (a *Account) take(n, room int64) bool {
 		if used+room > b.limit {
 			return false
 		}
+
 		if b.used.CompareAndSwap(used, used+n) {
 			a.addHeld(n)
 			b.notePeak(used + n)
@@ -349,22 +368,27 @@ func (a *Account) Reserve(n int64, cancel <-chan struct{}) error {
 	if a.TryReserve(n) {
 		return nil
 	}
+
 	b := a.budget
 	w := &waiter{account: a, n: n, room: a.roomFor(n), granted: make(chan struct{})}
 	b.enqueue(w)
+
 	select {
 	case <-w.granted:
 		return nil
 	case <-cancel:
 	case <-a.closed:
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if i := slices.Index(b.waiters, w); i >= 0 {
 		b.waiters = slices.Delete(b.waiters, i, i+1)
 	} else {
 		a.add(-n)
 	}
+
 	b.grant()
 	return ErrCanceled
 }
@@ -376,11 +400,13 @@ func (a *Account) AwaitRoom() error {
 	if a == nil {
 		return nil
 	}
+
 	b := a.budget
 	n := min(a.Held(), b.limit/4)
 	if b.used.Load()+a.roomFor(n) <= b.limit {
 		return nil
 	}
+
 	err := a.Reserve(n, nil)
 	if err == nil {
 		a.Release(n)
@@ -391,6 +417,7 @@ func (a *Account) AwaitRoom() error {
 func (b *Budget) enqueue(w *waiter) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	i, _ := slices.BinarySearchFunc(b.waiters, w.room+1, func(w *waiter, room int64) int { return cmp.Compare(w.room, room) })
 	b.waiters = slices.Insert(b.waiters, i, w)
 	b.waiting.Store(true) // before grant reads used, so that no Release is missed
@@ -412,6 +439,7 @@ func (b *Budget) grant() {
 		b.granted = true
 		close(w.granted)
 	}
+
 	b.waiting.Store(len(b.waiters) > 0)
 }
 
@@ -430,10 +458,12 @@ func (b *Budget) startStallPeriod() {
 func (b *Budget) checkStall() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.watching = false
 	if len(b.waiters) == 0 {
 		return
 	}
+
 	b.rounds++
 	if !b.granted || b.rounds%starvationRounds == 0 {
 		held := make(map[*Account]int64, len(b.accounts))
@@ -442,6 +472,7 @@ func (b *Budget) checkStall() {
 			held[a] = a.minHeld.Load()
 			sum += held[a]
 		}
+
 		for _, a := range slices.SortedFunc(maps.Keys(held), func(x, y *Account) int { return cmp.Compare(held[y], held[x]) }) {
 			if sum <= (b.limit-b.fixed)/2 {
 				break
@@ -449,7 +480,9 @@ func (b *Budget) checkStall() {
 			sum -= held[a]
 			b.evict(a)
 		}
+
 		b.grant()
 	}
+
 	b.startStallPeriod()
 }

@@ -40,10 +40,12 @@ func TestHeavyAccountsWaitWhileLightOnesAreServed(t *testing.T) {
 		if !light.TryReserve(10 * kib) {
 			t.Fatal("the light account has to wait")
 		}
+
 		first.Release(400 * kib)
 		if err := <-done; err != nil || b.Used() != 520*kib || heavy.Held() != 510*kib {
 			t.Errorf("after a release: %v, %d bytes used, %d by the heavy account", err, b.Used(), heavy.Held())
 		}
+
 		time.Sleep(2 * stallTimeout)
 		if first.Evicted() || heavy.Evicted() || light.Evicted() {
 			t.Error("an account was evicted although back-pressure sufficed")
@@ -79,10 +81,12 @@ func TestChargeBeyondTheLimitEvictsTheHeaviest(t *testing.T) {
 	if !heavy.Evicted() || light.Evicted() {
 		t.Fatalf("evicted: heavy %t, light %t", heavy.Evicted(), light.Evicted())
 	}
+
 	light.Charge(kib)
 	if light.Evicted() || b.Used() != 1102*kib || light.TryReserve(kib) {
 		t.Errorf("memory of a closed account must count, but evict nobody: %d bytes used, evicted %t", b.Used(), light.Evicted())
 	}
+
 	heavy.Release(900 * kib)
 	light.Release(201 * kib)
 	light.Close()
@@ -121,6 +125,7 @@ func TestReserveFails(t *testing.T) {
 		if err := a.Reserve(800*kib, nil); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("most of the budget: %v", err)
 		}
+
 		done := reserveAsync(a, 500*kib)
 		a.Close()
 		if err := <-done; !errors.Is(err, ErrCanceled) || b.Used() != 500*kib {

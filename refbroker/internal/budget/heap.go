@@ -43,8 +43,10 @@ func ManageHeap(ctx context.Context) {
 	if setLimit {
 		defer debug.SetMemoryLimit(math.MaxInt64)
 	}
+
 	ticker := time.NewTicker(heapPeriod)
 	defer ticker.Stop()
+
 	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	var burst int64 // the highest usage since memory was last returned
 	for calm := 0; ; {
@@ -53,12 +55,14 @@ func ManageHeap(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
+
 		limit, peak := sampleBudgets()
 		if setLimit && limit > 0 {
 			metrics.Read(heap)
 			live := int64(heap[0].Value.Uint64() + heap[1].Value.Uint64())
 			debug.SetMemoryLimit(softLimit(max(limit, minHeap), live))
 		}
+
 		burst = max(burst, peak)
 		if burst < minBurst || peak > burst/4 {
 			calm = 0
@@ -89,11 +93,13 @@ const (
 func sampleBudgets() (limit, peak int64) {
 	process.mu.Lock()
 	defer process.mu.Unlock()
+
 	for _, p := range process.budgets {
 		if b := p.Value(); b != nil {
 			limit += min(b.limit, 1<<50) // the sum must not overflow
 			peak += b.peak.Swap(b.used.Load())
 		}
 	}
+
 	return limit, peak
 }

@@ -27,26 +27,32 @@ var errUnreadable = errors.New("no message can be read")
 func (l *Log) Compact(ctx context.Context, done int64) (int64, error) {
 	l.compactMu.Lock()
 	defer l.compactMu.Unlock()
+
 	if l.closed.Load() {
 		return done, ErrClosed
 	}
+
 	l.mu.RLock()
 	segments := l.segments
 	broken := l.fatalErr
 	l.mu.RUnlock()
+
 	if broken != nil || len(segments) < 2 {
 		return done, broken
 	}
+
 	old := segments[:len(segments)-1]
 	boundary := segments[len(segments)-1].base
 	last := old[len(old)-1].last
 	if last <= done {
 		return done, nil
 	}
+
 	newest, err := l.newestOffsets(ctx, old, done)
 	if err != nil {
 		return done, fmt.Errorf("read keys to compact: %w", err)
 	}
+
 	kept, err := l.rewrite(ctx, old, done, newest)
 	if err != nil { // the new files may be what has filled the disk
 		return done, errors.Join(fmt.Errorf("compact: %w", err), l.files.removeStaged())
@@ -54,6 +60,7 @@ func (l *Log) Compact(ctx context.Context, done int64) (int64, error) {
 	if err := l.replaceSegments(kept, boundary); err != nil {
 		return done, fmt.Errorf("replace compacted files: %w", err)
 	}
+
 	return last, nil
 }
 
@@ -81,6 +88,7 @@ func (l *Log) rewrite(ctx context.Context, old []segment, done int64, newest map
 	if err := l.files.removeStaged(); err != nil {
 		return nil, err
 	}
+
 	to := l.files.staging()
 	w := writer{Dirs: &to}
 	var last Record
@@ -97,11 +105,13 @@ func (l *Log) rewrite(ctx context.Context, old []segment, done int64, newest map
 	if last.Bytes == nil {
 		return nil, errUnreadable
 	}
+
 	if len(w.segments) == 0 {
 		if err := w.add(&last.Message, last.Bytes); err != nil {
 			return nil, err
 		}
 	}
+
 	return w.segments, w.seal()
 }
 
@@ -119,18 +129,22 @@ func (l *Log) each(ctx context.Context, segments []segment, from int64, f func(r
 			if l.interrupters.Load() > 0 || ctx.Err() != nil {
 				return errInterrupted
 			}
+
 			records, next, err := l.load(s, from, batchMessages, batchBytes)
 			if err != nil {
 				return err
 			}
+
 			for j := range records {
 				if err := f(&records[j]); err != nil {
 					return err
 				}
 			}
+
 			from = next
 		}
 	}
+
 	return nil
 }
 
@@ -161,15 +175,20 @@ func (l *Log) replaceSegments(kept []segment, boundary int64) error {
 	if err := l.files.markSwitch(end, boundary); err != nil {
 		return err
 	}
+
 	l.filesMu.Lock()
 	defer l.filesMu.Unlock()
+
 	err := l.files.finishSwitch()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if err != nil {
 		l.fatalErr = fmt.Errorf("files of a compacted queue are partly replaced; the next start will finish that: %w", err)
 		return l.fatalErr
 	}
+
 	i := slices.IndexFunc(l.segments, func(s segment) bool { return s.base == boundary })
 	l.segments = slices.Concat(kept, l.segments[i:])
 	return nil
@@ -189,6 +208,7 @@ func (f *Dirs) finishSwitch() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(f.removeStaged(), vfs.RemoveAll(f.FS, marker+".tmp"))
 	}
+
 	var end, boundary int64
 	if err == nil {
 		_, err = fmt.Sscan(string(text), &end, &boundary)
@@ -199,11 +219,13 @@ func (f *Dirs) finishSwitch() error {
 	if err := f.FS.SyncDir(f.Records); err != nil { // the marker must be durable before old files are deleted
 		return err
 	}
+
 	for _, dir := range []string{f.Units, f.Records} {
 		if err := f.installStaged(dir, end, boundary); err != nil {
 			return err
 		}
 	}
+
 	if err := f.FS.Remove(marker); err != nil {
 		return err
 	}
@@ -216,6 +238,7 @@ func (f *Dirs) installStaged(dir string, end, boundary int64) error {
 	if err != nil {
 		return err
 	}
+
 	for _, e := range entries {
 		if base, err := strconv.ParseInt(e.Name(), 10, 64); err != nil || base < end || base >= boundary {
 			continue
@@ -224,15 +247,18 @@ func (f *Dirs) installStaged(dir string, end, boundary int64) error {
 			return err
 		}
 	}
+
 	from := filepath.Join(dir, stagingDir)
 	if entries, err = vfs.ListDir(f.FS, from); err != nil {
 		return err
 	}
+
 	for _, e := range entries {
 		if err := f.FS.Rename(filepath.Join(from, e.Name()), filepath.Join(dir, e.Name())); err != nil {
 			return err
 		}
 	}
+
 	if err := f.FS.SyncDir(dir); err != nil {
 		return err
 	}

@@ -23,6 +23,7 @@ import (
 // TestSizes has the lengths that a Java broker gave its files.
 func TestSizes(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range [][4]int64{ // settings, lengths
 		{100 << 20, 10 << 20, 104857460, 10485746},
 		{131072, 4600, 128800, 4600},
@@ -112,6 +113,7 @@ func replay(l *Log) (values, int, error) {
 		if err != nil || next <= at {
 			return v, count, fmt.Errorf("read at %d goes on at %d: %w", at, next, err)
 		}
+
 		for _, r := range records {
 			i := int(r.QueueOffset)
 			if r.QueueOffset <= before || string(r.Body) != bodyOf(i) {
@@ -121,14 +123,17 @@ func replay(l *Log) (values, int, error) {
 			v.apply(keyOf(i), string(r.Body))
 			count++
 		}
+
 		at = next
 	}
+
 	return v, count, nil
 }
 
 // holds checks that a log has the values of the messages that it took.
 func holds(t *testing.T, l *Log) (count int) {
 	t.Helper()
+
 	got, count, err := replay(l)
 	if err != nil {
 		t.Fatal(err)
@@ -136,6 +141,7 @@ func holds(t *testing.T, l *Log) (count int) {
 	if d := cmp.Diff(expected(l.Next()), got); d != "" {
 		t.Fatalf("after %d messages, -want +got:\n%s", l.Next(), d)
 	}
+
 	return count
 }
 
@@ -151,6 +157,7 @@ func fill(l *Log, n int) error {
 
 func TestCompact(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	l := open(t, disk)
 	done := int64(-1)
@@ -158,11 +165,13 @@ func TestCompact(t *testing.T) {
 		if err := fill(l, n); err != nil {
 			t.Fatal(err)
 		}
+
 		before := holds(t, l)
 		now, err := l.Compact(context.Background(), done)
 		if err != nil || now < done {
 			t.Fatal(now, err)
 		}
+
 		done = now
 		if after := holds(t, l); n > 100 && (after >= before || after > 40) {
 			t.Errorf("%d of %d messages are left, of %d", after, before, n)
@@ -172,13 +181,16 @@ func TestCompact(t *testing.T) {
 			holds(t, l)
 		}
 	}
+
 	if again, err := l.Compact(context.Background(), done); again != done || err != nil {
 		t.Errorf("with nothing new: %d after %d, %v", again, done, err)
 	}
+
 	records, _, err := l.Read(0, 1, 1)
 	if err != nil || len(records) != 1 || records[0].QueueOffset != l.First() {
 		t.Fatalf("%d messages from the first one, %d, on: %v", len(records), l.First(), err)
 	}
+
 	want := record(int(l.First()))
 	protocol.PatchMessage(want, l.First(), 0, records[0].StoreTimestamp) // it is the first one in the file
 	if !bytes.Equal(records[0].Bytes, want) || records[0].Tags != protocol.TagsCode("tag") {
@@ -189,6 +201,7 @@ func TestCompact(t *testing.T) {
 // TestAllDeleted: the first file is never left empty.
 func TestAllDeleted(t *testing.T) {
 	t.Parallel()
+
 	l := open(t, vfstest.NewDisk(1, 0))
 	for i := range 30 {
 		b := protocol.AppendMessage(nil, &protocol.Message{Topic: "T", Properties: "KEYS\x01k\x02", BornHost: host, StoreHost: host})
@@ -197,12 +210,14 @@ func TestAllDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := l.Compact(context.Background(), -1); err != nil {
 		t.Fatal(err)
 	}
+
 	records, _, err := l.Read(0, 100, 1<<20)
 	if err != nil || len(records) != 1 || records[0].QueueOffset == 0 {
 		t.Errorf("%d messages in the first file, %v", len(records), err)
@@ -212,10 +227,12 @@ func TestAllDeleted(t *testing.T) {
 // TestCompactAfterTruncate: a position from before a truncation does not resurrect a deleted key.
 func TestCompactAfterTruncate(t *testing.T) {
 	t.Parallel()
+
 	l := open(t, vfstest.NewDisk(1, 0))
 	if err := fill(l, 75); err != nil {
 		t.Fatal(err)
 	}
+
 	done, err := l.Compact(context.Background(), -1)
 	if done < 62 || done >= 93 { // where "rare" is deleted, and set again
 		t.Fatalf("compacted up to %d", done)
@@ -226,22 +243,26 @@ func TestCompactAfterTruncate(t *testing.T) {
 	if _, err := l.Compact(context.Background(), done); err != nil {
 		t.Fatal(err)
 	}
+
 	holds(t, l)
 }
 
 // TestCompactOnFullDisk: a compaction that runs out of space frees what it has written.
 func TestCompactOnFullDisk(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	l := open(t, disk)
 	if err := fill(l, 60); err != nil {
 		t.Fatal(err)
 	}
+
 	used := disk.Used()
 	disk.SetSpace(used + 4096)
 	if _, err := l.Compact(context.Background(), -1); !errors.Is(err, syscall.ENOSPC) || disk.Used() != used {
 		t.Errorf("%d bytes are used after %d: %v", disk.Used(), used, err)
 	}
+
 	holds(t, l)
 }
 
@@ -258,11 +279,13 @@ func stride() int {
 // survive with their values.
 func TestCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
+
 	for name, end := range map[string]func(*vfstest.Disk){
 		"killed": (*vfstest.Disk).Kill, "power cut": (*vfstest.Disk).Crash, "only what was synced": (*vfstest.Disk).CrashHard,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			for k := int64(0); ; k += int64(stride()) {
 				disk := vfstest.NewDisk(uint64(k), 0.3)
 				disk.DieAfter(k)
@@ -273,6 +296,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 				if l.Next() < flushed {
 					t.Fatalf("operation %d: %d messages are left, and %d were durable", k, l.Next(), flushed)
 				}
+
 				holds(t, l)
 				if err := fill(l, 90); err != nil {
 					t.Fatal(err)
@@ -280,6 +304,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 				if _, err := l.Compact(context.Background(), -1); err != nil {
 					t.Fatal(err)
 				}
+
 				holds(t, l)
 				if ended {
 					t.Logf("%d operations", k)
@@ -299,32 +324,39 @@ func runUntilCrash(disk *vfstest.Disk) (flushed int64) {
 		if err = fill(l, n); err != nil {
 			break
 		}
+
 		flushed = l.Next()
+
 		if n%25 == 0 {
 			if done, err = l.Compact(context.Background(), done); err == nil {
 				l, err = Open(small(disk), slog.New(slog.DiscardHandler))
 			}
 		}
 	}
+
 	return flushed
 }
 
 func TestTruncate(t *testing.T) {
 	t.Parallel()
+
 	for _, at := range []int{0, 1, 11, 12, 29, 30, 31} {
 		disk := vfstest.NewDisk(1, 0)
 		l := open(t, disk)
 		if err := errors.Join(fill(l, 30), l.Truncate(int64(at))); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, l := range []*Log{l, open(t, disk)} {
 			if want := int64(min(at, 30)); l.Next() != want || holds(t, l) != int(want) {
 				t.Errorf("cut at %d: goes on at %d", at, l.Next())
 			}
 		}
+
 		if err := fill(l, 40); err != nil {
 			t.Fatal(err)
 		}
+
 		holds(t, l)
 	}
 }
@@ -332,10 +364,12 @@ func TestTruncate(t *testing.T) {
 // TestDamagedUnits: records whose units are damaged get them back.
 func TestDamagedUnits(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	if err := fill(open(t, disk), 8); err != nil {
 		t.Fatal(err)
 	}
+
 	file, err := disk.Open("/units/T/0/00000000000000000000")
 	if err != nil {
 		t.Fatal(err)
@@ -351,6 +385,7 @@ func TestDamagedUnits(t *testing.T) {
 // TestInvalidDirectories: invalid files give a one-sentence error, and nothing is removed.
 func TestInvalidDirectories(t *testing.T) {
 	t.Parallel()
+
 	const first = "/00000000000000000000"
 	for _, row := range []struct {
 		name string
@@ -369,10 +404,12 @@ func TestInvalidDirectories(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			disk := vfstest.NewDisk(1, 0)
 			if err := errors.Join(fill(open(t, disk), 40), row.do(disk)); err != nil {
 				t.Fatal(err)
 			}
+
 			before := disk.Files()
 			_, err := Open(small(disk), slog.New(slog.DiscardHandler))
 			if !errors.Is(err, ErrFiles) || !strings.Contains(err.Error(), row.want) {
@@ -388,6 +425,7 @@ func TestInvalidDirectories(t *testing.T) {
 // TestReadWhileCompacting is for the race detector.
 func TestReadWhileCompacting(t *testing.T) {
 	t.Parallel()
+
 	l := open(t, vfstest.NewDisk(1, 0))
 	stop := make(chan struct{})
 	ended := make(chan error, 1)
@@ -399,12 +437,14 @@ func TestReadWhileCompacting(t *testing.T) {
 				return
 			default:
 			}
+
 			if _, _, err := replay(l); err != nil {
 				ended <- err
 				return
 			}
 		}
 	}()
+
 	done := int64(-1)
 	for n := 20; n < 300; n += 20 {
 		err := fill(l, n)
@@ -415,10 +455,12 @@ func TestReadWhileCompacting(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	close(stop)
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
+
 	l.Close()
 	if err := l.Add(record(300)); !errors.Is(err, ErrClosed) {
 		t.Errorf("after Close: %v", err)
@@ -428,15 +470,18 @@ func TestReadWhileCompacting(t *testing.T) {
 // TestNextWhileFilesAreReplaced: Next does not block during a switch, so readers of newer messages do not wait.
 func TestNextWhileFilesAreReplaced(t *testing.T) {
 	t.Parallel()
+
 	var l *Log
 	removed := 0
 	l = open(t, vfstest.Inject(vfstest.NewDisk(1, 0), func(op vfstest.Op, _ string) error {
 		if op != vfstest.OpRemove {
 			return nil
 		}
+
 		removed++
 		known := make(chan int64)
 		go func() { known <- l.Next() - l.First() }()
+
 		select {
 		case <-known:
 			return nil

@@ -31,6 +31,7 @@ func (f *Dirs) rebuild(log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
+
 	moving, more, err := f.scanRecords(filepath.Join(f.Records, javaTempDir))
 	if err != nil {
 		return err
@@ -39,12 +40,14 @@ func (f *Dirs) rebuild(log *slog.Logger) error {
 		log.Error("MESSAGES OF A COMPACTED TOPIC CANNOT BE READ: their records are damaged and were dropped",
 			"dir", f.Records, "messages", damaged+more)
 	}
+
 	places = append(places, moving...)
 	slices.SortStableFunc(places, func(a, b recordLocation) int { return cmp.Compare(a.offset, b.offset) })
 	places = slices.CompactFunc(places, func(a, b recordLocation) bool { return a.offset == b.offset })
 	if len(places) == 0 {
 		return f.fileError(f.Records, "has no readable message: restore the files from a backup")
 	}
+
 	end, err := f.copyAll(places)
 	if err != nil {
 		return err
@@ -55,6 +58,7 @@ func (f *Dirs) rebuild(log *slog.Logger) error {
 	if err := f.finishSwitch(); err != nil {
 		return err
 	}
+
 	return f.removeJavaLeftovers()
 }
 
@@ -66,12 +70,15 @@ func (f *Dirs) hasJavaLeftovers() (bool, error) {
 		if err != nil || len(old) > 0 {
 			return len(old) > 0, err
 		}
+
 		entries, err := vfs.ListDir(f.FS, filepath.Join(dir, javaTempDir))
 		if err != nil {
 			return false, err
 		}
+
 		waiting[i] = len(entries)
 	}
+
 	return waiting[0] == 0 && waiting[1] > 0, nil
 }
 
@@ -81,11 +88,13 @@ func (f *Dirs) listJavaOld(dir string) (old []string, _ error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), javaOldSuffix) {
 			old = append(old, filepath.Join(dir, e.Name()))
 		}
 	}
+
 	return old, nil
 }
 
@@ -105,6 +114,7 @@ func (f *Dirs) scanRecords(dir string) (all []recordLocation, damaged int, _ err
 	if err != nil {
 		return nil, 0, err
 	}
+
 	for _, base := range bases {
 		for s := (segment{base: base}); ; {
 			r, ok, err := in.recordAfter(&s)
@@ -114,14 +124,17 @@ func (f *Dirs) scanRecords(dir string) (all []recordLocation, damaged int, _ err
 			if len(r.Bytes) == 0 {
 				break
 			}
+
 			if !ok {
 				damaged++
 			} else {
 				all = append(all, recordLocation{r.QueueOffset, dir, base, s.end, len(r.Bytes)})
 			}
+
 			s.end += int64(len(r.Bytes))
 		}
 	}
+
 	return all, damaged, nil
 }
 
@@ -134,6 +147,7 @@ func (f *Dirs) copyAll(places []recordLocation) (end int64, _ error) {
 		if err := f.read(p.dir, p.base, p.at, b); err != nil {
 			return 0, err
 		}
+
 		var m protocol.Message
 		if _, err := protocol.DecodeMessage(b, &m); err != nil {
 			return 0, err
@@ -142,6 +156,7 @@ func (f *Dirs) copyAll(places []recordLocation) (end int64, _ error) {
 			return 0, err
 		}
 	}
+
 	return w.segments[len(w.segments)-1].base + f.RecordsSize, w.flush()
 }
 
@@ -151,11 +166,13 @@ func (f *Dirs) removeJavaLeftovers() error {
 		if err != nil {
 			return err
 		}
+
 		for _, path := range append(old, filepath.Join(dir, javaTempDir)) {
 			if err := vfs.RemoveAll(f.FS, path); err != nil {
 				return err
 			}
 		}
 	}
+
 	return nil
 }

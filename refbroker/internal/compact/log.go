@@ -81,14 +81,17 @@ func (l *Log) Add(record []byte) error {
 	if _, err := protocol.DecodeMessage(record, &m); err != nil {
 		return err
 	}
+
 	l.addMu.Lock()
 	defer l.addMu.Unlock()
+
 	if l.closed.Load() {
 		return ErrClosed
 	}
 	if m.QueueOffset < l.added {
 		return nil
 	}
+
 	switch {
 	case keysOf(&m) == "":
 		l.keyless++
@@ -100,6 +103,7 @@ func (l *Log) Add(record []byte) error {
 			return err
 		}
 	}
+
 	l.added = m.QueueOffset + 1
 	return nil
 }
@@ -124,28 +128,34 @@ func keysOf(m *protocol.Message) string {
 func (l *Log) Flush() error {
 	l.addMu.Lock()
 	defer l.addMu.Unlock()
+
 	if l.closed.Load() {
 		return ErrClosed
 	}
 	if err := l.tail.flush(); err != nil {
 		return err
 	}
+
 	if l.keyless > 0 {
 		l.log.Warn("messages of a compacted topic have no key and are not retained",
 			"dir", l.files.Records, "messages", l.keyless, "before", l.added)
 		l.keyless = 0
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.next = l.added
 	written := l.tail.segments
 	if len(written) == 0 {
 		return nil
 	}
+
 	kept := slices.IndexFunc(l.segments, func(s segment) bool { return s.base >= written[0].base })
 	if kept < 0 {
 		kept = len(l.segments)
 	}
+
 	l.segments = slices.Concat(l.segments[:kept], written)
 	l.tail.segments = slices.Clone(written[len(written)-1:])
 	return nil
@@ -156,14 +166,17 @@ func (l *Log) Flush() error {
 func (l *Log) Read(offset int64, limit int, bytes int64) (records []Record, next int64, err error) {
 	l.filesMu.RLock()
 	defer l.filesMu.RUnlock()
+
 	l.mu.RLock()
 	segments := l.segments
 	end := l.next
 	broken := l.fatalErr
 	l.mu.RUnlock()
+
 	if broken != nil {
 		return nil, offset, broken
 	}
+
 	i := sort.Search(len(segments), func(i int) bool { return segments[i].last >= offset })
 	if i == len(segments) {
 		return nil, max(end, offset), nil
@@ -185,19 +198,25 @@ func (l *Log) load(s *segment, offset int64, limit int, bytes int64) ([]Record, 
 func (l *Log) Truncate(offset int64) error {
 	l.interrupt()
 	defer l.compactMu.Unlock()
+
 	l.addMu.Lock()
 	defer l.addMu.Unlock()
+
 	if l.added <= offset {
 		return nil
 	}
+
 	l.filesMu.Lock()
 	defer l.filesMu.Unlock()
+
 	kept, err := l.files.truncate(l.segments, offset) // nothing else can change l.segments now
 	if err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.segments = kept
 	l.next = min(l.next, offset)
 	l.added = l.next

@@ -39,16 +39,20 @@ func Open(f Dirs, log *slog.Logger) (*Log, error) {
 			segments, err = f.loadSegments()
 		}
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	l := &Log{files: f, log: log, segments: segments}
 	l.tail.Dirs = &l.files
+
 	if n := len(segments); n > 0 {
 		l.tail.segments = slices.Clone(segments[n-1:])
 		l.next = segments[n-1].last + 1
 		l.added = l.next
 	}
+
 	return l, nil
 }
 
@@ -57,10 +61,12 @@ func (f *Dirs) loadSegments() ([]segment, error) {
 	if err := f.finishSwitch(); err != nil {
 		return nil, fmt.Errorf("replace compacted files: %w", err)
 	}
+
 	bases, err := f.listPairs()
 	if err != nil {
 		return nil, err
 	}
+
 	var segments []segment
 	for i, base := range bases {
 		s, err := f.recoverSegment(base)
@@ -73,10 +79,12 @@ func (f *Dirs) loadSegments() ([]segment, error) {
 		default: // a file without messages would confuse Java's readers
 			err = f.remove(base)
 		}
+
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	return segments, nil
 }
 
@@ -86,24 +94,29 @@ func (f *Dirs) listPairs() ([]int64, error) {
 	if left, err := f.hasJavaLeftovers(); left || err != nil {
 		return nil, cmp.Or(err, errMismatched)
 	}
+
 	records, err := f.list(f.Records, f.RecordsSize, "compactionMappedFileSize")
 	if err != nil {
 		return nil, err
 	}
+
 	units, err := f.list(f.Units, f.UnitsSize, "compactionCqMappedFileSize")
 	if err != nil {
 		return nil, err
 	}
+
 	n := min(len(records), len(units))
 	alone := slices.Concat(records[n:], units[n:])
 	if len(alone) > 1 || !slices.Equal(records[:n], units[:n]) {
 		return nil, errMismatched
 	}
+
 	for _, base := range alone {
 		if err := f.remove(base); err != nil {
 			return nil, err
 		}
 	}
+
 	return records[:n], nil
 }
 
@@ -113,9 +126,11 @@ func (f *Dirs) list(dir string, size int64, key string) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
 		return e.IsDir() || strings.HasSuffix(e.Name(), javaOldSuffix)
 	})
+
 	var bases []int64
 	for i, e := range entries {
 		file := filepath.Join(dir, e.Name())
@@ -123,6 +138,7 @@ func (f *Dirs) list(dir string, size int64, key string) ([]int64, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		base, err := strconv.ParseInt(e.Name(), 10, 64)
 		switch {
 		case err != nil || base < 0:
@@ -134,8 +150,10 @@ func (f *Dirs) list(dir string, size int64, key string) ([]int64, error) {
 			return nil, f.fileError(file, "has %d bytes, but %s requires %d: "+
 				"set it to the value that the files were created with", info.Size(), key, size)
 		}
+
 		bases = append(bases, base)
 	}
+
 	return bases, nil
 }
 
@@ -149,6 +167,7 @@ func (f *Dirs) remove(base int64) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -160,10 +179,12 @@ func (f *Dirs) truncate(segments []segment, offset int64) ([]segment, error) {
 			return segments, err
 		}
 	}
+
 	kept := slices.Clone(segments[:n])
 	if n == 0 || kept[n-1].last < offset {
 		return kept, nil
 	}
+
 	s := &kept[n-1]
 	count, err := f.find(s, offset)
 	if err == nil {
@@ -172,6 +193,7 @@ func (f *Dirs) truncate(segments []segment, offset int64) ([]segment, error) {
 	if err != nil {
 		return segments, err
 	}
+
 	return kept, f.zeroTail(s)
 }
 
@@ -186,12 +208,14 @@ func (f *Dirs) zeroTail(s *segment) error {
 		if err != nil {
 			return err
 		}
+
 		err = errors.Join(file.PunchHole(part.at, part.size-part.at), file.Sync())
 		file.Close()
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -211,6 +235,7 @@ func (f *Dirs) recoverSegment(base int64) (segment, error) {
 			return s, err
 		}
 	}
+
 	for s.count > 0 {
 		if whole, err := f.hasLastRecord(&s); whole || err != nil {
 			return s, err
@@ -219,6 +244,7 @@ func (f *Dirs) recoverSegment(base int64) (segment, error) {
 			return s, err
 		}
 	}
+
 	return s, nil
 }
 
@@ -231,6 +257,7 @@ func (f *Dirs) scanUnits(s *segment) error {
 		if err != nil || len(units) == 0 {
 			return err
 		}
+
 		for i := range units {
 			u := &units[i]
 			if u.at != s.base+s.end || !f.canFollow(s, u) {
@@ -258,14 +285,17 @@ func (f *Dirs) repairUnits(s *segment) (bool, error) {
 		if err := f.shorten(&from, s.count-back); err != nil {
 			return false, err
 		}
+
 		units, err := f.readUnits(s.base, from.count, unitsPerRead)
 		if err != nil {
 			return false, err
 		}
+
 		for i := 1; i < len(units); i++ {
 			if !f.canFollow(&from, &units[i]) {
 				continue
 			}
+
 			to, index, err := f.rebuildUnits(from, &units[i])
 			if err != nil {
 				return false, err
@@ -276,6 +306,7 @@ func (f *Dirs) repairUnits(s *segment) (bool, error) {
 			}
 		}
 	}
+
 	return false, nil
 }
 
@@ -288,13 +319,16 @@ func (f *Dirs) rebuildUnits(s segment, next *unit) (to segment, index []byte, _ 
 		if err != nil || !ok {
 			return s, nil, err
 		}
+
 		u := unitOf(&r.Message, to.base+to.end, len(r.Bytes))
 		if !f.canFollow(&to, &u) || u.offset >= next.offset {
 			return s, nil, nil
 		}
+
 		index = appendUnit(index, u)
 		to.addUnit(&u)
 	}
+
 	if to.base+to.end != next.at {
 		return s, nil, nil
 	}
@@ -308,14 +342,17 @@ func (f *Dirs) recordAfter(s *segment) (r Record, ok bool, _ error) {
 	if err := f.read(f.Records, s.base, s.end, size[:]); err != nil {
 		return r, false, err
 	}
+
 	n := int64(be.Uint32(size[:]))
 	if n == 0 || s.end+n+blankSize > f.RecordsSize {
 		return r, false, nil
 	}
+
 	r.Bytes = make([]byte, n)
 	if err := f.read(f.Records, s.base, s.end, r.Bytes); err != nil {
 		return r, false, err
 	}
+
 	got, err := protocol.DecodeMessage(r.Bytes, &r.Message)
 	return r, err == nil && int64(got) == n && r.PhysicalOffset == s.base+s.end && r.VerifyBody(), nil
 }
@@ -326,11 +363,13 @@ func (f *Dirs) hasLastRecord(s *segment) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	u := &units[0]
 	b := make([]byte, u.size)
 	if err := f.read(f.Records, s.base, u.at-s.base, b); err != nil {
 		return false, err
 	}
+
 	_, ok := u.record(b)
 	return ok, nil
 }
@@ -344,10 +383,12 @@ func (f *Dirs) shorten(s *segment, count int64) error {
 		*s = segment{base: s.base}
 		return nil
 	}
+
 	units, err := f.readUnits(s.base, count-1, 1)
 	if err != nil {
 		return err
 	}
+
 	s.count = count
 	s.end = units[0].end() - s.base
 	s.last = units[0].offset

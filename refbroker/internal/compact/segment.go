@@ -145,6 +145,7 @@ func (f *Dirs) read(dir string, base, at int64, b []byte) error {
 		return err
 	}
 	defer file.Close()
+
 	if n, err := file.ReadAt(b, at); n < len(b) {
 		return fmt.Errorf("read %s at byte %d: %w", filePath(dir, base), at, err)
 	}
@@ -158,18 +159,22 @@ func (f *Dirs) load(s *segment, offset int64, limit int, bytes int64) (records [
 	if err != nil {
 		return nil, 0, next, err
 	}
+
 	units, err := f.readUnits(s.base, n, min(int64(max(limit, 1)), s.count-n))
 	if err != nil {
 		return nil, 0, next, err
 	}
+
 	units = f.contiguousPrefix(s, units, bytes)
 	if len(units) == 0 { // the unit is invalid
 		return nil, 1, offset + 1, nil
 	}
+
 	b := make([]byte, units[len(units)-1].end()-units[0].at)
 	if err := f.read(f.Records, s.base, units[0].at-s.base, b); err != nil {
 		return nil, 0, next, err
 	}
+
 	for _, u := range units {
 		next = max(next, u.offset+1)
 		if r, ok := u.record(b[:u.size:u.size]); ok {
@@ -179,6 +184,7 @@ func (f *Dirs) load(s *segment, offset int64, limit int, bytes int64) (records [
 		}
 		b = b[u.size:]
 	}
+
 	return records, damaged, next, nil
 }
 
@@ -187,11 +193,13 @@ func (f *Dirs) find(s *segment, offset int64) (int64, error) {
 	if offset <= s.first {
 		return 0, nil
 	}
+
 	file, err := f.FS.Open(filePath(f.Units, s.base))
 	if err != nil {
 		return 0, err
 	}
 	defer file.Close()
+
 	var b [unitSize]byte
 	n := sort.Search(int(s.count), func(i int) bool {
 		if err != nil {
@@ -212,10 +220,12 @@ func (f *Dirs) readUnits(base, n, limit int64) ([]unit, error) {
 	if err := f.read(f.Units, base, n*unitSize, b); err != nil {
 		return nil, err
 	}
+
 	units := make([]unit, 0, len(b)/unitSize)
 	for ; len(b) > 0; b = b[unitSize:] {
 		units = append(units, decodeUnit(b))
 	}
+
 	return units, nil
 }
 
@@ -251,11 +261,13 @@ func (w *writer) add(m *protocol.Message, record []byte) error {
 			return err
 		}
 	}
+
 	if !w.fits(int64(len(record))) {
 		if err := w.roll(); err != nil {
 			return err
 		}
 	}
+
 	s := &w.segments[len(w.segments)-1]
 	u := unitOf(m, s.base+s.end, len(record))
 	w.records = append(w.records, record...)
@@ -279,6 +291,7 @@ func (w *writer) flush() error {
 	if len(w.unitBuf) == 0 {
 		return nil
 	}
+
 	s := &w.segments[len(w.segments)-1]
 	if err := w.write(w.Records, s.base, s.end-int64(len(w.records)), w.records); err != nil {
 		return err
@@ -286,6 +299,7 @@ func (w *writer) flush() error {
 	if err := w.write(w.Units, s.base, s.count*unitSize-int64(len(w.unitBuf)), w.unitBuf); err != nil {
 		return err
 	}
+
 	w.records = nil
 	w.unitBuf = nil
 	return nil
@@ -300,9 +314,11 @@ func (w *writer) roll() error {
 		}
 		base = w.segments[n-1].base + w.RecordsSize
 	}
+
 	if err := errors.Join(w.create(w.Records, base, w.RecordsSize), w.create(w.Units, base, w.UnitsSize)); err != nil {
 		return err
 	}
+
 	w.segments = append(w.segments, segment{base: base})
 	return nil
 }
@@ -312,12 +328,14 @@ func (w *writer) seal() error {
 	if err := w.flush(); err != nil {
 		return err
 	}
+
 	s := &w.segments[len(w.segments)-1]
 	blank := be.AppendUint32(nil, uint32(w.RecordsSize-s.end))
 	blank = be.AppendUint32(blank, protocol.MagicBlank)
 	if err := w.write(w.Records, s.base, s.end, blank); err != nil {
 		return err
 	}
+
 	return w.write(w.Units, s.base, s.count*unitSize, endMarkerUnit())
 }
 
@@ -328,6 +346,7 @@ func (f *Dirs) write(dir string, base, at int64, b []byte) error {
 		return err
 	}
 	defer file.Close()
+
 	if _, err := file.WriteAt(b, at); err != nil {
 		return fmt.Errorf("write compacted queue: %w", err)
 	}
@@ -340,11 +359,13 @@ func (f *Dirs) create(dir string, base, size int64) error {
 	if err := vfs.MakeDirs(f.FS, dir); err != nil {
 		return err
 	}
+
 	file, err := f.FS.Create(filePath(dir, base))
 	if err != nil {
 		return fmt.Errorf("create compacted queue file: %w", err)
 	}
 	defer file.Close()
+
 	if err := errors.Join(file.Truncate(0), file.Truncate(size)); err != nil {
 		return fmt.Errorf("create compacted queue file: %w", err)
 	}

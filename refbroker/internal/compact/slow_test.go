@@ -20,6 +20,7 @@ import (
 // accepts more, even after a power loss during Open.
 func TestJavaStopsWhileItReplacesFiles(t *testing.T) {
 	t.Parallel()
+
 	for _, reader := range []bool{false, true} {
 		for steps, done := 0, false; !done; steps++ {
 			var disk *vfstest.Disk
@@ -35,6 +36,7 @@ func TestJavaStopsWhileItReplacesFiles(t *testing.T) {
 					break
 				}
 			}
+
 			checkAndAppend(t, disk)
 			if t.Failed() {
 				t.Fatalf("after %d steps, with a reader: %t", steps, reader)
@@ -47,12 +49,15 @@ func TestJavaStopsWhileItReplacesFiles(t *testing.T) {
 // nothing but its messages, without the two or three that are damaged.
 func TestDamageAnywhere(t *testing.T) {
 	t.Parallel()
+
 	whole := vfstest.NewDisk(1, 0)
 	if err := fill(open(t, whole), 60); err != nil {
 		t.Fatal(err)
 	}
+
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
+
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 / stride() {
 		disk := whole.Clone()
@@ -62,17 +67,21 @@ func TestDamageAnywhere(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		junk := make([]byte, 1+random.IntN(60))
 		for i := range junk {
 			junk[i] = []byte{0, 0xFF, byte(random.Uint32())}[random.IntN(3)]
 		}
+
 		if _, err := file.WriteAt(junk, random.Int64N(int64(len(files[name])-len(junk)))); err != nil {
 			t.Fatal(err)
 		}
+
 		l, err := Open(small(disk), slog.New(slog.DiscardHandler))
 		if errors.Is(err, ErrFiles) {
 			continue
 		}
+
 		count := 0
 		if err == nil {
 			_, count, err = replay(l)

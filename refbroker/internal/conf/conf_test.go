@@ -17,6 +17,7 @@ import (
 
 func TestParse(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		name, in string
 		want     []Entry
@@ -84,6 +85,7 @@ type inner struct {
 
 func TestApply(t *testing.T) {
 	t.Parallel()
+
 	p, err := Parse("b.conf", []byte(`
 brokerName = a \
 
@@ -99,16 +101,19 @@ unknown=1
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := sample{Role: "ASYNC_MASTER"}
 	problems := Apply(p, &s)
 	want := sample{Name: "a", Role: "ASYNC_MASTER", Port: 10911, Size: 99999999999, On: true, Ratio: 0.25, Inner: inner{"/x", 10911}}
 	if diff := cmp.Diff(want, s, cmp.AllowUnexported(sample{}, inner{})); diff != "" {
 		t.Error(diff)
 	}
+
 	var got []string
 	for _, pr := range problems {
 		got = append(got, pr.Error())
 	}
+
 	wantProblems := []string{
 		`b.conf:4: brokerRole: "MASTER" is none of ASYNC_MASTER, SLAVE`,
 		"b.conf:10: hidden: not a setting of this version",
@@ -122,6 +127,7 @@ unknown=1
 // TestWarn: all settings without effect are in one line, and wrong values have a line each.
 func TestWarn(t *testing.T) {
 	t.Parallel()
+
 	var out strings.Builder
 	p, _ := Parse("b.conf", []byte("warmMapedFileEnable=true\nlistenPort=none\ntransferMsgByHeap=false"))
 	Warn(slog.New(slog.NewTextHandler(&out, nil)), Apply(p, &sample{}))
@@ -134,6 +140,7 @@ func TestWarn(t *testing.T) {
 
 func TestApplyKeepsWhatCannotBeParsed(t *testing.T) {
 	t.Parallel()
+
 	for _, in := range []string{
 		"listenPort=1 ", "listenPort=0x10", "listenPort=99999999999", "listenPort=", "fileSize=1.5", "ratio=much",
 	} {
@@ -144,6 +151,7 @@ func TestApplyKeepsWhatCannotBeParsed(t *testing.T) {
 			t.Errorf("%q: %v, %+v", in, problems, s)
 		}
 	}
+
 	s := sample{On: true}
 	p, _ := Parse("f", []byte("enabled=yes\nbrokerRole=slave"))
 	if problems := Apply(p, &s); len(problems) != 1 || s.On || s.Role != "SLAVE" {
@@ -153,6 +161,7 @@ func TestApplyKeepsWhatCannotBeParsed(t *testing.T) {
 
 func TestFormat(t *testing.T) {
 	t.Parallel()
+
 	s := sample{Name: "a", Port: 1, Size: 2, On: true, Ratio: 3}
 	want := "brokerName=a\nbrokerRole=\nenabled=true\nfileSize=2\nlistenPort=1\npath=\nratio=3.0\nzz=top\n"
 	if got := Format(map[string]string{"zz": "top"}, &s); got != want {
@@ -165,12 +174,14 @@ func TestFormat(t *testing.T) {
 
 func TestLive(t *testing.T) {
 	t.Parallel()
+
 	file, _ := Parse("f", []byte("listenPort=1\nstrange=x"))
 	s := sample{}
 	Apply(file, &s)
 	l := NewLive(&s, file)
 	before := l.Get()
 	l.Dynamic = []string{"brokerName"}
+
 	for update, want := range map[string]string{
 		"other=z": "other: not a setting", "strange=y": "strange: not a setting",
 		"listenPort=2": "listenPort does not change at run time",
@@ -180,6 +191,7 @@ func TestLive(t *testing.T) {
 			t.Errorf("%s: %v, now %+v", update, err, l.Get())
 		}
 	}
+
 	p, _ := Parse("request", []byte("brokerName=n\nstrange=x\nlistenPort=1")) // tools may send back what they have read
 	if err := l.Update(p, "configBlackList"); err != nil {
 		t.Fatal(err)
@@ -196,11 +208,13 @@ func TestLive(t *testing.T) {
 	if err := l.Update(p, BlackList("a;brokerName")...); !errors.Is(err, ErrBlacklisted) {
 		t.Errorf("blacklisted: %v", err)
 	}
+
 	before = l.Get()
 	p, _ = Parse("request", []byte("brokerName=m\nlistenPort=no"))
 	if err := l.Update(p); err == nil || err.Error() != `listenPort: "no" is not a whole number of 32 bits` || l.Get() != before {
 		t.Errorf("a value that cannot be read: %v, now %+v", err, l.Get())
 	}
+
 	l.Check = func(s *sample) error { return errors.New(s.Name + " is rejected") }
 	p, _ = Parse("request", []byte("brokerName=m"))
 	if err := l.Update(p); err == nil || err.Error() != "m is rejected" || l.Get() != before ||
@@ -212,11 +226,13 @@ func TestLive(t *testing.T) {
 // TestLines: settings that nobody has set are not in the lines.
 func TestLines(t *testing.T) {
 	t.Parallel()
+
 	type shared struct {
 		Own  sample
 		Mode string `conf:"tls.server.mode" oneof:"permissive|enforcing"`
 		Cert string `conf:"tls.server.certPath"`
 	}
+
 	s := shared{Mode: "permissive", Cert: "x"}
 	file, _ := Parse("f",
 		[]byte("path=\ntls.server.certPath=x\ntls.server.keyPassword=x\ninitAuthenticationUser=x\nmetricsGrpcExporterHeader=x"))
@@ -229,6 +245,7 @@ func TestLines(t *testing.T) {
 	if text := formatEscaped(l.values()); !strings.Contains(text, "tls.server.keyPassword=x\n") {
 		t.Errorf("saved without the password:\n%s", text)
 	}
+
 	for _, update := range []string{"brokerName=", "tls.server.mode=enforced", "tls.server.mode=enforcing"} {
 		p, _ := Parse("request", []byte(update))
 		err := l.Update(p)
@@ -242,11 +259,13 @@ func TestLines(t *testing.T) {
 // TestSave: links and modes of the file stay, even if it cannot be replaced by another file.
 func TestSave(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	own := filepath.Join(dir, "own")
 	link := filepath.Join(dir, "link")
 	next := filepath.Join(dir, "own.tmp")
 	l := NewLive(&sample{Name: "n"}, nil)
+
 	check := func(what, want string) {
 		t.Helper()
 		to, _ := os.Readlink(link)
@@ -255,14 +274,17 @@ func TestSave(t *testing.T) {
 			t.Errorf("%s: %v, link to %q, %v, %s", what, err, to, info.Mode(), got)
 		}
 	}
+
 	if err := errors.Join(os.WriteFile(own, nil, 0o600), os.Symlink(own, link), l.Save(link)); err != nil {
 		t.Fatal(err)
 	}
+
 	check("replaced", l.Lines())
 	if err := errors.Join(os.WriteFile(own, []byte("old"), 0o600), os.MkdirAll(filepath.Join(next, "full"), 0o755),
 		l.Save(link)); err != nil {
 		t.Fatal(err)
 	}
+
 	check("written into", l.Lines())
 	if err := errors.Join(os.WriteFile(own, []byte("old"), 0o600), os.RemoveAll(next), os.Symlink("/dev/full", next)); err != nil {
 		t.Fatal(err)
@@ -270,6 +292,7 @@ func TestSave(t *testing.T) {
 	if err := l.Save(link); err == nil {
 		t.Error("saved on a full disk")
 	}
+
 	check("full disk", "old")
 	if path := filepath.Join(dir, "deep", "f.properties"); l.Save(path) != nil {
 		t.Error("no file in a new directory")
@@ -280,17 +303,20 @@ func TestSave(t *testing.T) {
 // another setting.
 func TestSavedIsLoaded(t *testing.T) {
 	t.Parallel()
+
 	want := Properties{Name: filepath.Join(t.TempDir(), "f")}
 	for i, value := range []string{
 		`{"password":"a\"b\\c"}`, "x\nenabled=true", `ends in \`, "  blanks  ", "\t\r\f\x00", "=:#!", "#", "中文 é 😀", `\u0041`, "",
 	} {
 		want.Entries = append(want.Entries, Entry{Key: fmt.Sprint(i), Value: value, Line: i + 1})
 	}
+
 	want.Entries = append(want.Entries, Entry{Key: "a key: #=\n!中", Value: "1", Line: len(want.Entries) + 1})
 	l := NewLive(&struct{}{}, &want)
 	if err := l.Save(want.Name); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := Load(want.Name)
 	if err != nil {
 		t.Fatal(err)
@@ -308,6 +334,7 @@ func TestHome(t *testing.T) {
 	if got := Home(); got != "/of/mine" {
 		t.Errorf("home %q, want $HOME", got)
 	}
+
 	t.Setenv("HOME", "")
 	want := ""
 	if u, err := user.LookupId(strconv.Itoa(os.Getuid())); err == nil {
@@ -325,6 +352,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		for _, e := range p.Entries {
 			if e.Line < 1 {
 				t.Errorf("line %d", e.Line)
@@ -335,10 +363,12 @@ func FuzzParse(f *testing.F) {
 
 func TestCutComments(t *testing.T) {
 	t.Parallel()
+
 	p, err := Parse("f", []byte("a=0 # master\nb=1s 5s\t#levels # more\nc=x#y\ntls.server.keyPassword=x #y\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []Entry{
 		{Key: "a", Value: "0", Line: 1}, {Key: "b", Value: "1s 5s", Line: 2}, {Key: "c", Value: "x#y", Line: 3},
 		{Key: "tls.server.keyPassword", Value: "x #y", Line: 4},

@@ -24,33 +24,40 @@ func FetchNameServers(ctx context.Context, network vnet.Network, domain, environ
 	if !strings.Contains(domain, ":") {
 		domain += ":8080"
 	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+domain+"/rocketmq/"+environment, http.NoBody)
 	if err != nil {
 		return nil, err
 	}
+
 	req.Close = true
 	client := http.DefaultClient // honors HTTP_PROXY
 	if network != nil {
 		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return network.Dial(ctx, addr) }
 		client = &http.Client{Transport: &http.Transport{DialContext: dial}}
 	}
+
 	resp, err := client.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read from
+
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s responded with %s", req.URL, resp.Status)
 	}
+
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAddressList))
 	if err != nil {
 		return nil, fmt.Errorf("response of %s: %w", req.URL, err)
 	}
+
 	first, _, _ := strings.Cut(strings.TrimSpace(string(body)), "\n")
 	list := strings.FieldsFunc(first, func(r rune) bool { return r == ';' || r == '\r' || r == ' ' })
 	if len(list) == 0 {
 		return nil, fmt.Errorf("%s lists no name servers", req.URL)
 	}
+
 	return list, nil
 }
 
@@ -64,6 +71,7 @@ func LoadTLS(log *slog.Logger, own *Properties, targets ...any) error {
 	if !named {
 		path = tlsFile
 	}
+
 	p, err := Load(path)
 	switch {
 	case err != nil && named:
@@ -71,6 +79,7 @@ func LoadTLS(log *slog.Logger, own *Properties, targets ...any) error {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		log.Warn("TLS settings have no effect", "err", err)
 	}
+
 	Warn(log, Apply(p, targets...))
 	return nil
 }

@@ -42,6 +42,7 @@ func Warn(log *slog.Logger, problems []Problem) {
 		}
 		log.Warn("configuration entry ignored", "file", p.File, "line", p.Line, "key", p.Key, "reason", p.Reason)
 	}
+
 	if len(unknown) > 0 {
 		log.Warn("these settings have no effect in this version", "file", problems[0].File, "keys", strings.Join(unknown, " "))
 	}
@@ -58,6 +59,7 @@ func Apply(p *Properties, targets ...any) []Problem {
 	if p == nil {
 		return nil
 	}
+
 	known := indexFields(targets)
 	var problems []Problem
 	for _, e := range p.Entries {
@@ -66,6 +68,7 @@ func Apply(p *Properties, targets ...any) []Problem {
 			problems = append(problems, Problem{p.Name, e.Line, e.Key, unknownKey})
 			continue
 		}
+
 		for _, f := range fields {
 			if err := f.set(e.Value); err != nil {
 				problems = append(problems, Problem{p.Name, e.Line, e.Key, err.Error()})
@@ -73,6 +76,7 @@ func Apply(p *Properties, targets ...any) []Problem {
 			}
 		}
 	}
+
 	return problems
 }
 
@@ -191,10 +195,12 @@ func (f field) set(s string) error {
 		if f.value.Kind() == reflect.Int64 {
 			bits, want = 64, "a whole number"
 		}
+
 		n, err := strconv.ParseInt(s, 10, bits)
 		if err != nil {
 			return fmt.Errorf("%q is not %s", s, want)
 		}
+
 		f.value.SetInt(n)
 	case reflect.Float64, reflect.Float32:
 		x, err := strconv.ParseFloat(protocol.Trim(s), 64)
@@ -205,6 +211,7 @@ func (f field) set(s string) error {
 	default:
 		return fmt.Errorf("settings of type %s cannot be set", f.value.Type())
 	}
+
 	return nil
 }
 
@@ -225,6 +232,7 @@ func (f field) setString(s string) error {
 		}
 		s = allowed[i]
 	}
+
 	f.value.SetString(s)
 	return nil
 }
@@ -254,5 +262,6 @@ func DelayLevels(s string) ([]time.Duration, error) {
 		}
 		levels = append(levels, time.Duration(n)*unit)
 	}
+
 	return levels, nil
 }

@@ -44,6 +44,7 @@ func NewLive[T any](v *T, file *Properties) *Live[T] {
 	l := &Live[T]{extra: map[string]string{}, explicit: map[string]bool{}}
 	own := *v
 	l.current.Store(&own)
+
 	if file != nil {
 		known := indexFields([]any{&own})
 		for _, e := range file.Entries {
@@ -54,6 +55,7 @@ func NewLive[T any](v *T, file *Properties) *Live[T] {
 			}
 		}
 	}
+
 	return l
 }
 
@@ -69,8 +71,10 @@ func (l *Live[T]) Update(p *Properties, blacklist ...string) error {
 			return fmt.Errorf("%s: %w", e.Key, ErrBlacklisted)
 		}
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	next := *l.current.Load()
 	for _, problem := range Apply(p, &next) {
 		value, _ := p.Get(problem.Key)
@@ -78,20 +82,25 @@ func (l *Live[T]) Update(p *Properties, blacklist ...string) error {
 			return fmt.Errorf("%s: %s", problem.Key, problem.Reason)
 		}
 	}
+
 	before, after := Values(l.Get()), Values(&next) // before Check normalizes them
+
 	if l.Check != nil {
 		if err := l.Check(&next); err != nil {
 			return err
 		}
 	}
+
 	for _, e := range p.Entries {
 		if before[e.Key] != after[e.Key] && !slices.Contains(l.Dynamic, e.Key) {
 			return StaticError(e.Key)
 		}
 	}
+
 	for _, e := range p.Entries {
 		l.explicit[e.Key] = true
 	}
+
 	l.current.Store(&next)
 	return nil
 }
@@ -110,10 +119,12 @@ func (l *Live[T]) ServeUpdate(
 	if len(body) == 0 {
 		return &protocol.Command{}
 	}
+
 	p, err := Parse("request of "+remote.String(), body)
 	if err != nil {
 		return &protocol.Command{Status: protocol.RespSystemError, Remark: "string2Properties error"}
 	}
+
 	err = l.Update(p, blacklist...)
 	if errors.Is(err, ErrBlacklisted) {
 		return &protocol.Command{Status: protocol.RespNoPermission, Remark: "Can not update config in black list."}
@@ -121,11 +132,13 @@ func (l *Live[T]) ServeUpdate(
 	if err != nil {
 		return &protocol.Command{Status: protocol.RespInvalidParameter, Remark: err.Error()}
 	}
+
 	if path != "" {
 		if err := l.Save(path); err != nil {
 			log.Error("configuration not saved", "err", err)
 		}
 	}
+
 	return &protocol.Command{}
 }
 
@@ -155,8 +168,10 @@ func (l *Live[T]) Save(path string) error {
 	if path == "" {
 		return errors.New("save configuration: no path is set")
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	values := l.values()
 	mode := fs.FileMode(0o644)
 	for key, value := range values {
@@ -164,6 +179,7 @@ func (l *Live[T]) Save(path string) error {
 			mode = 0o600
 		}
 	}
+
 	if err := overwrite(path, []byte(formatEscaped(values)), mode); err != nil {
 		return fmt.Errorf("save configuration: %w", err)
 	}
@@ -188,6 +204,7 @@ func overwrite(path string, data []byte, mode fs.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
+
 	err := Replace(path, data, mode)
 	if err == nil || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return err
@@ -207,6 +224,7 @@ func Replace(path string, data []byte, mode fs.FileMode) error {
 		}
 		err = errors.Join(err, f.Sync(), f.Close())
 	}
+
 	if err == nil {
 		err = os.Rename(next, path)
 	}

@@ -30,11 +30,13 @@ func (p *Properties) Get(key string) (string, bool) {
 	if p == nil {
 		return "", false
 	}
+
 	for _, e := range slices.Backward(p.Entries) {
 		if e.Key == key {
 			return e.Value, true
 		}
 	}
+
 	return "", false
 }
 
@@ -91,19 +93,23 @@ func ParseJSON(name string, data []byte) (*Properties, error) {
 	if err := json.Unmarshal(data, &members); err != nil {
 		return nil, fmt.Errorf("%s is not a JSON object: %w", name, err)
 	}
+
 	p := &Properties{Name: name}
 	for _, key := range slices.Sorted(maps.Keys(members)) {
 		value := members[key]
 		if bytes.Equal(value, []byte("null")) {
 			continue
 		}
+
 		text := string(value)
 		if value[0] == '"' {
 			if err := json.Unmarshal(value, &text); err != nil {
 				return nil, fmt.Errorf("%s: %s: %w", name, key, err)
 			}
 		}
+
 		p.Set(key, text)
 	}
+
 	return p, nil
 }

@@ -20,10 +20,12 @@ func withCredentials(c *Config) {
 // Heartbeats and changes need the nodes' credentials. Queries do not, and reveal no secret.
 func TestRequestsNeedCredentials(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, withCredentials)
 	credentials, _ := g.cfgs[0].Nodes.Credentials()
 	node := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout, Credentials: credentials})
 	defer node.Close()
+
 	invoke := func(client *remoting.Client, code protocol.RequestCode, body string) *protocol.Command {
 		resp, err := client.Invoke(t.Context(), g.addr(g.leader()), &protocol.Command{Code: code, Body: []byte(body)})
 		if err != nil {
@@ -43,11 +45,13 @@ func TestRequestsNeedCredentials(t *testing.T) {
 			t.Errorf("%v of a node: %v", code, resp.Err())
 		}
 	}
+
 	for _, key := range auth.NodeKeys() {
 		if resp := invoke(node, protocol.CodeUpdateControllerConfig, key+"=true"); resp.Status != protocol.RespNoPermission {
 			t.Errorf("changing %s: %v", key, resp.Err())
 		}
 	}
+
 	if resp := invoke(g.client, protocol.CodeGetControllerConfig, ""); resp.Err() != nil ||
 		strings.Contains(string(resp.Body), "node-secret") {
 		t.Errorf("settings: %v %s", resp.Err(), resp.Body)
@@ -58,15 +62,18 @@ func TestRequestsNeedCredentials(t *testing.T) {
 // Both ends log what to set.
 func TestStrangerOnRaftPort(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 3, func(c *Config) {
 		withCredentials(c)
 		c.Nodes.AllowUnauthenticatedNodes = true
 	})
+
 	g.leader()
 	names := func(log *events, msg string) bool {
 		lines := log.find(msg)
 		return len(lines) == 1 && strings.Contains(lines[0]["reason"], "innerClientAuthenticationCredentials")
 	}
+
 	for credentials, logged := range map[string]string{
 		"": "controller settings do not match", `{"accessKey":"node","secretKey":"guess"}`: "request rejected",
 	} {
@@ -78,9 +85,11 @@ func TestStrangerOnRaftPort(t *testing.T) {
 				t.Errorf("a caller with the credentials %q is accepted", credentials)
 			}
 		}
+
 		if !names(log, "controller settings do not match") || !names(g.log, logged) {
 			t.Errorf("credentials %q: the caller logs %v", credentials, log.all)
 		}
+
 		_ = stranger.Close()
 	}
 }

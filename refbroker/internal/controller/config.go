@@ -173,12 +173,14 @@ func (c *Config) group() (*group, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for i, p := range g.peers {
 		for _, addr := range []string{p.raft, p.addr} {
 			if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
 				return nil, configErrorf("%s names %q as address of %s: want host:port", keys.peers, addr, p.id)
 			}
 		}
+
 		for _, o := range g.peers[:i] {
 			if o.id == p.id || o.raft == p.raft || o.addr == p.addr {
 				return nil, configErrorf("%s names %s at %s and %s at %s: give each controller an id and an address of its own",
@@ -186,10 +188,12 @@ func (c *Config) group() (*group, error) {
 			}
 		}
 	}
+
 	self, ok := g.find(keys.selfID)
 	if !ok {
 		return nil, configErrorf("%s is %q, which %s lacks: it has %s", keys.self, keys.selfID, keys.peers, strings.Join(g.ids(), ", "))
 	}
+
 	g.self = self
 	return g, nil
 }
@@ -204,6 +208,7 @@ func (c *Config) groupOfDLedger() (*group, peerKeys, error) {
 			configErrorf("controllerDLegerPeers is %q and controllerDLegerSelfId %q: both are needed, such as n0-127.0.0.1:9878 and n0",
 				c.Peers, c.SelfID)
 	}
+
 	g := &group{name: c.Group}
 	for _, entry := range strings.Split(strings.Trim(c.Peers, "; "), ";") {
 		id, addr, ok := strings.Cut(strings.TrimSpace(entry), "-")
@@ -212,6 +217,7 @@ func (c *Config) groupOfDLedger() (*group, peerKeys, error) {
 		}
 		g.peers = append(g.peers, peer{id, addr, addr})
 	}
+
 	return g, keys, nil
 }
 
@@ -223,9 +229,11 @@ func (c *Config) groupOfJRaft() (*group, peerKeys, error) {
 		return nil, keys, configErrorf("jRaftInitConf has %d addresses and jRaftControllerRPCAddr %d: "+
 			"each controller needs one in both, in the same order", len(peers), len(addrs))
 	}
+
 	g := &group{name: c.JRaftGroup}
 	for i := range peers {
 		g.peers = append(g.peers, peer{strings.TrimSpace(peers[i]), strings.TrimSpace(peers[i]), strings.TrimSpace(addrs[i])})
 	}
+
 	return g, keys, nil
 }

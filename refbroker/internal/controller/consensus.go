@@ -51,12 +51,14 @@ const singleNodeTimeout = 20 * time.Millisecond
 func raftConfig(cfg *Config, g *group, log *slog.Logger) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(g.self.id)
+
 	rc.HeartbeatTimeout = electionTimeout
 	if len(g.peers) == 1 {
 		rc.HeartbeatTimeout = singleNodeTimeout
 	} else if cfg.Type == typeJRaft && cfg.JRaftElectionTimeout > 0 {
 		rc.HeartbeatTimeout = time.Duration(cfg.JRaftElectionTimeout) * time.Millisecond
 	}
+
 	rc.ElectionTimeout = rc.HeartbeatTimeout
 	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout
 	rc.TrailingLogs = trailingLogs
@@ -64,6 +66,7 @@ func raftConfig(cfg *Config, g *group, log *slog.Logger) *raft.Config {
 	if cfg.Type == typeJRaft && cfg.JRaftSnapshotSeconds > 0 {
 		rc.SnapshotInterval = time.Duration(cfg.JRaftSnapshotSeconds) * time.Second
 	}
+
 	rc.Logger = raftLog(log)
 	return rc
 }
@@ -93,6 +96,7 @@ func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, onLeade
 	rc := raftConfig(cfg, s.group.Load(), log)
 	changes := make(chan bool, 16) // Raft blocks when it is full
 	rc.NotifyCh = changes
+
 	c.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  s,
 		MaxPool: 3,
@@ -102,6 +106,7 @@ func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, onLeade
 		// forever, and with it the replication to that follower and the shutdown.
 		MaxRPCsInFlight: 1,
 	})
+
 	guard := &requestGuard{
 		NetworkTransport: c.transport,
 		voters:           f.voters,
@@ -110,6 +115,7 @@ func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, onLeade
 		stop:             c.stop,
 		log:              log,
 	}
+
 	var transport raft.Transport = guard
 	if f.isNew() && len(s.group.Load().peers) > 1 {
 		n := &voteGuard{
@@ -119,15 +125,18 @@ func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, onLeade
 			rpcs:             make(chan raft.RPC),
 			stop:             c.stop,
 		}
+
 		c.wg.Go(func() { n.run(guard.Consumer()) })
 		transport = n
 	}
+
 	var err error
 	if c.raft, err = raft.NewRaft(rc, c.fsm, f.logs, &retryingStableStore{f.logs, log, c.stop}, f.snaps, transport); err != nil {
 		close(c.stop)
 		c.wg.Wait()
 		return nil, errors.Join(damagedErrorf(f.path, "%w", err), c.transport.Close())
 	}
+
 	c.wg.Go(func() { guard.run(c.raft.AppliedIndex) })
 	c.wg.Go(func() { c.watchLeadership(changes, log, onLeadership) })
 	return c, nil
@@ -181,10 +190,12 @@ func (c *consensus) propose(e *event) (applyResult, error) {
 	if !c.leading.Load() {
 		return applyResult{}, errNotLeader
 	}
+
 	text, err := json.Marshal(e)
 	if err != nil {
 		return applyResult{}, err
 	}
+
 	f := c.raft.Apply(text, applyTimeout)
 	if err := c.await(f); err != nil {
 		return applyResult{}, leaderError(err)
@@ -207,11 +218,13 @@ func (c *consensus) checkReadable(verified bool) error {
 	if !c.leading.Load() {
 		return errNotLeader
 	}
+
 	if verified {
 		if err := c.await(c.raft.VerifyLeader()); err != nil {
 			return leaderError(err)
 		}
 	}
+
 	return nil
 }
 
@@ -222,6 +235,7 @@ func (c *consensus) close() error {
 		defer time.AfterFunc(rpcTimeout, stop).Stop() // Raft may be waiting in retryingStableStore
 		_ = c.raft.LeadershipTransfer().Error()       // fails if there is no other controller
 	}
+
 	stop()
 	err := c.raft.Shutdown().Error()
 	close(c.ended)
@@ -246,6 +260,7 @@ func (p *retryingStableStore) SetUint64(key []byte, n uint64) error {
 	if old, err := p.GetUint64(key); err == nil && old == n {
 		return nil // raft.NewRaft writes the term that it has read, and nothing could stop that wait
 	}
+
 	for tries := 0; ; tries++ {
 		err := p.StableStore.SetUint64(key, n)
 		if err == nil {

@@ -27,6 +27,7 @@ func (f *fullDisk) SetUint64(key []byte, n uint64) error {
 
 func TestRetryingStableStore(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		stop := make(chan struct{})
 		log := &events{}
@@ -37,10 +38,12 @@ func TestRetryingStableStore(t *testing.T) {
 		if n, err := p.GetUint64([]byte("term")); n != 7 || err != nil || len(log.find("cannot write Raft's term; retrying")) != 1 {
 			t.Errorf("%d, %v", n, err)
 		}
+
 		p.StableStore.(*fullDisk).failures = 1000
 		if began := time.Now(); p.SetUint64([]byte("term"), 7) != nil || time.Since(began) > 0 {
 			t.Error("writing the same term again has waited for the disk")
 		}
+
 		close(stop)
 		p = &retryingStableStore{&fullDisk{raft.NewInmemStore(), 1}, slog.New(log), stop}
 		if err := p.SetUint64([]byte("term"), 7); err != nil {

@@ -70,6 +70,7 @@ func New(cfg Config, log *slog.Logger) *Controller {
 		client: remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, TLS: clientTLS}),
 		stop:   make(chan struct{}),
 	}
+
 	c.config.Dynamic = DynamicKeys
 	g, err := cfg.group()
 	gate, gateErr := auth.NewNodeGate(cfg.Nodes, log)
@@ -80,18 +81,22 @@ func New(cfg Config, log *slog.Logger) *Controller {
 		c.err = err
 		return c
 	}
+
 	options := remoting.ServerOptions{Hooks: cfg.Hooks, Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
 	c.err = errors.Join(tlsErr, cfg.TLSSettings.ApplyTo(&options))
 	c.server = remoting.NewServer(options)
 	c.stream = newRaftStream(vnet.OrTCP(cfg.Hooks.Network), g, gate, strconv.FormatUint(rand.Uint64(), 36), log, c.hasLog)
 	c.server.HandleOther(magic[0], c.stream.handleConn)
+
 	c.server.OnConnect(func(conn *remoting.Conn) {
 		conn.OnClose(func() { c.handleLosses(c.live.removeConn(conn)) })
 	})
+
 	if cfg.Metrics.Enabled() {
 		c.metrics = newMetrics(c)
 		c.server.OnResponse(c.metrics.recordResponse)
 	}
+
 	c.registerHandlers(cfg, gate)
 	return c
 }
@@ -111,19 +116,23 @@ func (c *Controller) Start() error {
 	if err := c.stream.probe(); err != nil {
 		return configErrorf("%w; fix the settings of one of them", err)
 	}
+
 	cfg := c.config.Get()
 	f, err := openStorage(cfg, c.group())
 	if err != nil {
 		return err
 	}
+
 	cons, err := startRaft(cfg, f, c.stream, c.log, c.onLeadership)
 	if err != nil {
 		return errors.Join(err, f.close())
 	}
+
 	c.consensus.Store(cons)
 	if err := c.startExporter(); err != nil {
 		return err
 	}
+
 	c.scanMasters() // this controller may have become leader before c.consensus was set
 	c.wg.Go(c.watch)
 	c.log.Info("controller started", "id", c.group().self.id, "addr", c.addr, "group", c.group().name, "dir", f.path)
@@ -137,11 +146,13 @@ func (c *Controller) listen() error {
 	if c.addr, err = c.bind(g.self.addr); err != nil {
 		return err
 	}
+
 	if host, port, _ := net.SplitHostPort(g.self.addr); port == "0" && len(g.peers) == 1 { // any free port
 		g.self.addr = net.JoinHostPort(host, strconv.Itoa(int(c.addr.Port())))
 		g.self.raft, g.peers = g.self.addr, []peer{g.self}
 		c.stream.group.Store(&g)
 	}
+
 	if g.self.raft != g.self.addr {
 		_, err = c.bind(g.self.raft)
 	}
@@ -177,25 +188,30 @@ func (c *Controller) Close() error {
 	again := c.closed
 	c.closed = true
 	c.mu.Unlock()
+
 	if again {
 		return nil
 	}
+
 	close(c.stop)
 	var err error
 	if cons := c.consensus.Load(); cons != nil {
 		err = cons.close()
 	}
+
 	if c.server != nil {
 		c.stream.Close() //nolint:errcheck // it has no error
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		c.server.Shutdown(ctx) //nolint:errcheck // brokers retry at another controller
 	}
+
 	c.client.Close()
 	c.wg.Wait()
 	if err = errors.Join(err, c.exporter.Close()); err != nil {
 		return fmt.Errorf("stop controller: %w", err)
 	}
+
 	return nil
 }
 
@@ -256,6 +272,7 @@ func (c *Controller) registerHandlers(cfg Config, gate *auth.NodeGate) {
 		protocol.CodeControllerGetNextBrokerID:  remoting.WithHeader(c.nextBrokerID),
 		protocol.CodeGetControllerConfig:        c.getConfig,
 	})
+
 	changes := handlers{
 		protocol.CodeControllerAlterSyncStateSet: c.alterSyncStateSet,
 		protocol.CodeControllerElectMaster:       remoting.WithHeader(c.electMaster),
@@ -264,6 +281,7 @@ func (c *Controller) registerHandlers(cfg Config, gate *auth.NodeGate) {
 		protocol.CodeCleanBrokerData:             remoting.WithHeader(c.cleanBrokerData),
 		protocol.CodeUpdateControllerConfig:      c.updateConfig,
 	}
+
 	c.handleOn(remoting.NewPool("changes", cfg.Threads, cfg.QueueCapacity), changes)
 	c.server.Guard(func(r *remoting.Request) error {
 		if changes[r.Code] == nil && r.Code != protocol.CodeBrokerHeartbeat {

@@ -78,13 +78,17 @@ func (e *events) Handle(_ context.Context, r slog.Record) error {
 	for _, a := range e.with {
 		line[a.Key] = a.Value.String()
 	}
+
 	r.Attrs(func(a slog.Attr) bool {
 		line[a.Key] = a.Value.String()
 		return true
 	})
+
 	root := e.root()
+
 	root.mu.Lock()
 	defer root.mu.Unlock()
+
 	root.all = append(root.all, line)
 	return nil
 }
@@ -106,8 +110,10 @@ func (e *events) dump(t *testing.T) {
 	if !t.Failed() {
 		return
 	}
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	for _, line := range e.all {
 		if !strings.HasPrefix(line["msg"], "raft:") {
 			t.Log(line)
@@ -127,9 +133,11 @@ type testGroup struct {
 // newTestGroup starts n controllers. Each has an address in 127.0.0.0/8 that no other test has.
 func newTestGroup(t *testing.T, n int, set func(*Config)) *testGroup {
 	t.Helper()
+
 	if runtime.GOOS != "linux" {
 		t.Skip("loopback addresses other than 127.0.0.1 need Linux")
 	}
+
 	g := &testGroup{
 		t: t, log: &events{},
 		client: remoting.NewClient(remoting.ClientOptions{Log: slog.New(slog.DiscardHandler), Timeout: testTimeout}),
@@ -140,6 +148,7 @@ func newTestGroup(t *testing.T, n int, set func(*Config)) *testGroup {
 		hosts = append(hosts, fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(250), rand.IntN(250), 2+rand.IntN(250)))
 		peers = append(peers, fmt.Sprintf("n%d-%s:9878", i, hosts[i]))
 	}
+
 	dir := storetest.TempDir(t)
 	for i := range n {
 		cfg := DefaultConfig()
@@ -152,6 +161,7 @@ func newTestGroup(t *testing.T, n int, set func(*Config)) *testGroup {
 		if set != nil {
 			set(&cfg)
 		}
+
 		g.cfgs = append(g.cfgs, cfg)
 		g.nodes = append(g.nodes, nil)
 	}
@@ -162,10 +172,12 @@ func newTestGroup(t *testing.T, n int, set func(*Config)) *testGroup {
 		g.client.Close()
 		g.log.dump(t)
 	})
+
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() { g.start(i) })
 	}
+
 	wg.Wait()
 	if t.Failed() {
 		t.FailNow()
@@ -225,22 +237,26 @@ func (g *testGroup) invoke(
 	if body != nil {
 		cmd.Body = protocol.Marshal(body)
 	}
+
 	var resp *protocol.Command
 	await(g.t, fmt.Sprintf("response to %d", code), func() bool {
 		var err error
 		resp, err = g.client.Invoke(context.Background(), g.addr(g.leader()), cmd)
 		return err == nil && resp.Status != protocol.RespControllerNotLeader
 	})
+
 	if result != nil {
 		if err := protocol.DecodeHeader(resp.Fields, result); err != nil {
 			g.t.Error(err)
 		}
 	}
+
 	if resultBody != nil && len(resp.Body) > 0 {
 		if err := protocol.Unmarshal(resp.Body, resultBody); err != nil {
 			g.t.Error(err)
 		}
 	}
+
 	return resp.Status
 }
 
@@ -273,22 +289,26 @@ func (g *testGroup) broker(id, offset int64) *fakeBroker {
 		b.told <- m
 		r.Reply(r.Response())
 	})
+
 	at, err := b.server.Listen("127.0.0.1:0")
 	if err != nil {
 		g.t.Fatal(err)
 	}
+
 	b.addr = at.String()
 	g.t.Cleanup(b.kill)
 	apply := protocol.ApplyBrokerIDRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id, CheckCode: b.addr + ";1"}
 	if code := g.invoke(protocol.CodeControllerApplyBrokerID, &apply, nil, nil, nil); code != 0 {
 		g.t.Fatalf("apply for id %d: %d", id, code)
 	}
+
 	register := protocol.RegisterBrokerToControllerRequestHeader{
 		ClusterName: "c", BrokerName: "b", BrokerID: id, BrokerAddress: b.addr,
 	}
 	if code := g.invoke(protocol.CodeControllerRegisterBroker, &register, nil, nil, nil); code != 0 {
 		g.t.Fatalf("register id %d: %d", id, code)
 	}
+
 	b.beat(long)
 	b.wg.Go(func() {
 		for t := time.NewTicker(50 * time.Millisecond); ; {
@@ -300,6 +320,7 @@ func (g *testGroup) broker(id, offset int64) *fakeBroker {
 			}
 		}
 	})
+
 	await(g.t, "heartbeats", func() bool {
 		return g.nodes[g.leader()].live.isAlive(identity{"c", "b", id, b.addr})
 	})
@@ -337,6 +358,7 @@ func (b *fakeBroker) kill() {
 // awaitMaster waits until the broker has been told that id is master, and returns the master's epoch.
 func (b *fakeBroker) awaitMaster(id int64) int32 {
 	b.g.t.Helper()
+
 	for timeout := time.After(testTimeout); ; {
 		select {
 		case m := <-b.told:
@@ -371,6 +393,7 @@ func (g *testGroup) sync(ids ...int64) {
 		if slices.Equal(set.SyncStateSet, ids) {
 			return true
 		}
+
 		q := protocol.AlterSyncStateSetRequestHeader{
 			BrokerName: "b", MasterBrokerID: info.MasterBrokerID, MasterEpoch: info.MasterEpoch,
 		}
@@ -385,6 +408,7 @@ const long = 10 * time.Minute // a heartbeat timeout that never expires: only a 
 // master may still hear from that one.
 func TestDeadMemberStays(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, nil)
 	g.broker(1, 0)
 	g.broker(2, 0)
@@ -399,11 +423,13 @@ func TestDeadMemberStays(t *testing.T) {
 // TestDelayedHandover: a master's request for a successor is valid only in its own epoch.
 func TestDelayedHandover(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, nil)
 	g.broker(1, 0)
 	g.broker(2, 0)
 	g.broker(3, 0)
 	g.elect(1)
+
 	for i, want := range []protocol.ResponseCode{protocol.RespSuccess, protocol.RespControllerElectMasterFailed} {
 		g.sync(1, 2, 3)
 		q := protocol.ElectMasterRequestHeader{
@@ -419,6 +445,7 @@ func TestDelayedHandover(t *testing.T) {
 // replicas are told.
 func TestFailover(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		cause string
 		end   func(*fakeBroker)
@@ -431,6 +458,7 @@ func TestFailover(t *testing.T) {
 	} {
 		t.Run(tc.cause, func(t *testing.T) {
 			t.Parallel()
+
 			g := newTestGroup(t, 3, nil)
 			one := g.broker(1, 100)
 			two := g.broker(2, 50)
@@ -438,19 +466,23 @@ func TestFailover(t *testing.T) {
 			if m, code := g.elect(1); code != 0 || m.MasterBrokerID != 1 || m.MasterAddress != one.addr || m.MasterEpoch != 1 {
 				t.Fatalf("first election: %+v, %d", m, code)
 			}
+
 			g.sync(1, 2, 3)
 			if _, code := g.elect(2); code != protocol.RespControllerMasterStillExist {
 				t.Errorf("election beside a master: %d", code)
 			}
+
 			tc.end(one)
 			if e2, e3 := two.awaitMaster(3), three.awaitMaster(3); e2 != 2 || e3 != 2 {
 				t.Errorf("epochs %d and %d, want 2", e2, e3)
 			}
+
 			another := func() bool { return len(g.log.find("controller leads")) > 1 } // leader, after a stall of half a second
 			await(t, "events in the log", func() bool {
 				// two elections, two living replicas at least
 				return another() || (len(g.log.find(logChanged)) >= 4 && len(g.log.find(logNotified)) == 2)
 			})
+
 			lost := g.log.find(logLost)
 			elected := g.log.find(logElected)
 			notified := g.log.find(logNotified)
@@ -463,6 +495,7 @@ func TestFailover(t *testing.T) {
 			if lost[0]["cause"] != tc.cause || lost[0]["id"] != "1" || elected[1]["id"] != "3" || notified[1]["replicas"] != "3" {
 				t.Errorf("%v\n%v\n%v", lost[0], elected[1], notified[1])
 			}
+
 			t.Logf("silent for %s, elected after %s, notified after %s", lost[0]["silent"], elected[1]["sinceLoss"],
 				notified[1]["sinceLoss"])
 		})
@@ -472,6 +505,7 @@ func TestFailover(t *testing.T) {
 // The leader of the controllers and the master die together: the next leader replaces the master.
 func TestLeaderAndMasterDie(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 3, nil)
 	one := g.broker(1, 100)
 	two := g.broker(2, 50)
@@ -485,8 +519,10 @@ func TestLeaderAndMasterDie(t *testing.T) {
 	if epoch := two.awaitMaster(2); epoch != 2 {
 		t.Errorf("epoch %d, want 2", epoch)
 	}
+
 	t.Logf("another master after %s", time.Since(began))
 	g.start(dead)
+
 	await(t, "the controller that came back to know all", func() bool {
 		s := g.nodes[dead].consensus.Load().fsm.get("b")
 		return s != nil && s.Master == 2
@@ -497,21 +533,26 @@ func TestLeaderAndMasterDie(t *testing.T) {
 // time for a heartbeat yet is not replaced.
 func TestRestart(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 3, func(c *Config) { c.VerifiedReads = true })
 	one := g.broker(1, 100)
 	two := g.broker(2, 50)
 	g.elect(1)
 	g.sync(1, 2)
 	two.awaitMaster(1)
+
 	for i := range g.nodes {
 		if err := g.nodes[i].consensus.Load().raft.Snapshot().Error(); err != nil && i == g.leader() {
 			t.Error(err)
 		}
 	}
+
 	one.hang()
+
 	for i := range g.nodes {
 		g.stop(i)
 	}
+
 	for i := range g.nodes {
 		wasUp := g.nodes[i] != nil
 		g.start(i)
@@ -519,6 +560,7 @@ func TestRestart(t *testing.T) {
 			t.Error("it was still there")
 		}
 	}
+
 	var registered protocol.RegisterBrokerToControllerResponseHeader
 	g.invoke(protocol.CodeControllerRegisterBroker,
 		&protocol.RegisterBrokerToControllerRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: 2,
@@ -527,6 +569,7 @@ func TestRestart(t *testing.T) {
 		m.MasterAddress != one.addr {
 		t.Errorf("a replica that starts now finds %+v, and asks to be master: code %d, %+v", registered, code, m)
 	}
+
 	var info protocol.BrokerReplicasInfo
 	g.invoke(protocol.CodeControllerGetSyncStateData, nil, []string{"b", "unknown"}, nil, &info)
 	b := info.ReplicasInfoTable["b"]
@@ -542,6 +585,7 @@ func TestRestart(t *testing.T) {
 // A set without a master gets one as soon as a replica appears that may be it.
 func TestMasterComesBack(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, nil)
 	one := g.broker(1, 100)
 	two := g.broker(2, 50)
@@ -551,8 +595,10 @@ func TestMasterComesBack(t *testing.T) {
 	if _, code := g.elect(2); code != protocol.RespControllerElectMasterFailed {
 		t.Errorf("who lacks messages asks: %d", code)
 	}
+
 	again := &fakeBroker{g: g, id: 1, addr: one.addr, client: remoting.NewClient(remoting.ClientOptions{})}
 	defer again.client.Close()
+
 	again.beat(long)
 	if epoch := two.awaitMaster(1); epoch != 1 {
 		t.Errorf("first master's epoch is %d", epoch)
@@ -565,6 +611,7 @@ func TestMasterComesBack(t *testing.T) {
 // With enableElectUncleanMaster, set at run time, a replica that lacks messages takes over.
 func TestUncleanAtRunTime(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, func(c *Config) { c.ScanMasterInterval = 50 })
 	one := g.broker(1, 100)
 	two := g.broker(2, 50)
@@ -576,6 +623,7 @@ func TestUncleanAtRunTime(t *testing.T) {
 	if err != nil || resp.Status != 0 {
 		t.Fatalf("%+v, %v", resp, err)
 	}
+
 	two.awaitMaster(2)
 	if saved, err := os.ReadFile(g.cfgs[0].ConfigStorePath); err != nil ||
 		!strings.Contains(string(saved), "enableElectUncleanMaster=true") {
@@ -585,6 +633,7 @@ func TestUncleanAtRunTime(t *testing.T) {
 
 func TestNotLeader(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 3, nil)
 	for code := range map[protocol.RequestCode]bool{
 		protocol.CodeControllerAlterSyncStateSet: true, protocol.CodeControllerElectMaster: true,
@@ -599,21 +648,25 @@ func TestNotLeader(t *testing.T) {
 		if code == protocol.CodeControllerAlterSyncStateSet {
 			cmd.Body = []byte(`{"syncStateSet":[1],"syncStateSetEpoch":1}`)
 		}
+
 		await(t, fmt.Sprintf("%d to be rejected by a follower", code), func() bool { // leadership may change at any time
 			resp, err := g.client.Invoke(t.Context(), g.addr((g.leader()+1)%3), cmd)
 			return err == nil && resp.Status == protocol.RespControllerNotLeader
 		})
 	}
+
 	await(t, "all to know the leader", func() bool {
 		leader := g.leader()
 		resp, err := g.client.Invoke(t.Context(), g.addr((leader+1)%3), &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var m protocol.GetMetaDataResponseHeader
 		if err := protocol.DecodeHeader(resp.Fields, &m); err != nil {
 			t.Fatal(err)
 		}
+
 		want := fmt.Sprintf("n0:%s;n1:%s;n2:%s;", g.addr(0), g.addr(1), g.addr(2))
 		return m == protocol.GetMetaDataResponseHeader{
 			Group: "group1", LeaderID: fmt.Sprintf("n%d", leader), LeaderAddress: g.addr(leader), Peers: want,
@@ -624,6 +677,7 @@ func TestNotLeader(t *testing.T) {
 // The settings of Java's other kind of controller, with a port for brokers and one for controllers.
 func TestJRaftSettings(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 3, func(c *Config) {
 		at := regexp.MustCompile(`n\d-([0-9.]+):\d+;?`)
 		c.Type = typeJRaft
@@ -634,19 +688,23 @@ func TestJRaftSettings(t *testing.T) {
 		c.JRaftSelf = c.BindAddress + ":9880"
 		c.Peers = ""
 	})
+
 	g.broker(1, 100)
 	if m, code := g.elect(1); code != 0 || m.MasterBrokerID != 1 {
 		t.Errorf("%+v, %d", m, code)
 	}
+
 	leader := g.leader()
 	resp, err := g.client.Invoke(t.Context(), g.addr(leader), &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var m protocol.GetMetaDataResponseHeader
 	if err := protocol.DecodeHeader(resp.Fields, &m); err != nil {
 		t.Fatal(err)
 	}
+
 	host := g.cfgs[leader].BindAddress
 	want := protocol.GetMetaDataResponseHeader{Group: "jRaft-Controller", LeaderID: host + ":9880",
 		LeaderAddress: host + ":9770", IsLeader: true,
@@ -659,6 +717,7 @@ func TestJRaftSettings(t *testing.T) {
 // Bytes that are not a handshake close their connection and nothing else.
 func TestGarbageOnThePort(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, nil)
 	for _, garbage := range []string{
 		"RAFT\xff\xff{", "RAFT\x00\x02{}", "RAFT\x00\x02[]", "RUST\x00\x02{}", "R", "GET / HTTP/1.1\r\n\r\n",
@@ -671,20 +730,25 @@ func TestGarbageOnThePort(t *testing.T) {
 		if _, err := io.WriteString(nc, garbage); err != nil {
 			t.Fatal(err)
 		}
+
 		_ = nc.(*net.TCPConn).CloseWrite()
 		if resp, err := io.ReadAll(nc); err == nil && len(resp) == 2 {
 			t.Errorf("%q was welcomed", garbage)
 		}
+
 		nc.Close()
 	}
+
 	g.broker(1, 1)
 }
 
 // Requests that cannot be granted, and the code that says why.
 func TestBadRequests(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, nil)
 	g.broker(1, 1)
+
 	name := protocol.Field{Key: "brokerName", Value: "b"}
 	for _, tc := range []struct {
 		code   protocol.RequestCode

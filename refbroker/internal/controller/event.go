@@ -36,6 +36,7 @@ func (e *event) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	case e.Clean != nil:
 		return e.Clean.apply(s)
 	}
+
 	return s, rejected(protocol.RespRequestCodeNotSupported, "unknown event, probably from a newer version")
 }
 
@@ -64,21 +65,25 @@ func (a *applyIDEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 		return s, rejected(protocol.RespControllerBrokerIDInvalid,
 			"brokers of this name are of cluster %s, not %s; fix brokerClusterName or brokerName", s.Cluster, a.Cluster)
 	}
+
 	if has, taken := s.Replicas[a.ID]; taken {
 		if has.CheckCode == a.CheckCode {
 			return s, statusOK
 		}
 		return s, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d belongs to %s", a.ID, has.Addr)
 	}
+
 	next := s.clone()
 	if next.Replicas == nil {
 		next.Replicas = map[int64]replica{}
 	}
+
 	for id, r := range s.Replicas {
 		if r.Addr == a.Addr {
 			next.setReplaced(id, true)
 		}
 	}
+
 	next.Replicas[a.ID] = a.replica
 	next.NextID = max(next.NextID, a.ID+1)
 	return next, statusOK
@@ -96,12 +101,14 @@ func (r *registerEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	if v := checkRegistered(s, r.ID); v != statusOK {
 		return s, v
 	}
+
 	switch was := s.Replicas[r.ID].Addr; {
 	case was == r.Addr && !slices.Contains(s.Replaced, r.ID):
 		return s, statusOK
 	case was != r.Addr && r.LiveAddr != "" && was == r.LiveAddr:
 		return s, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d is alive at %s", r.ID, r.LiveAddr)
 	}
+
 	next := s.clone()
 	next.Replicas[r.ID] = replica{r.Addr, s.Replicas[r.ID].CheckCode}
 	next.setReplaced(r.ID, false)
@@ -152,6 +159,7 @@ func (a *alterEvent) check(s *syncStateInfo, ids []int64) status {
 	case s.SetEpoch != a.SetEpoch:
 		return rejected(protocol.RespControllerFencedSyncStateSetEpoch, "the set's epoch is %d, not %d", s.SetEpoch, a.SetEpoch)
 	}
+
 	for _, id := range ids {
 		if _, ok := s.Replicas[id]; !ok {
 			return rejected(protocol.RespControllerInvalidReplicas, "broker id %d is not known", id)
@@ -160,6 +168,7 @@ func (a *alterEvent) check(s *syncStateInfo, ids []int64) status {
 			return rejected(protocol.RespControllerBrokerNotAlive, "broker id %d is not alive", id)
 		}
 	}
+
 	if !slices.Contains(ids, s.Master) {
 		return rejected(protocol.RespControllerAlterSyncStateSetFailed, "the set %v lacks the master %d", ids, s.Master)
 	}
@@ -177,23 +186,27 @@ func (c *cleanEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	if s == nil {
 		return nil, rejected(protocol.RespControllerInvalidCleanBrokerMetadata, "no broker of this name is known")
 	}
+
 	if len(c.IDs) == 0 {
 		if s.Master != 0 && !c.EvenIfAlive {
 			return s, rejected(protocol.RespControllerInvalidCleanBrokerMetadata, "broker id %d is still the master", s.Master)
 		}
 		return nil, statusOK
 	}
+
 	if !slices.ContainsFunc(c.IDs, func(id int64) bool {
 		_, known := s.Replicas[id]
 		return known
 	}) {
 		return s, rejected(protocol.RespControllerInvalidCleanBrokerMetadata, "no replica has broker id %d", c.IDs[0])
 	}
+
 	for _, id := range c.IDs {
 		if slices.Contains(c.Alive, id) && !c.EvenIfAlive {
 			return s, rejected(protocol.RespControllerInvalidCleanBrokerMetadata, "broker id %d is still alive", id)
 		}
 	}
+
 	return c.removeReplicas(s), statusOK
 }
 
@@ -204,12 +217,14 @@ func (c *cleanEvent) removeReplicas(s *syncStateInfo) *syncStateInfo {
 		delete(next.Replicas, id)
 		next.setReplaced(id, false)
 	}
+
 	if len(next.Replicas) == 0 {
 		return nil
 	}
 	if slices.Contains(c.IDs, s.Master) {
 		next.dropMaster()
 	}
+
 	gone := func(id int64) bool { return slices.Contains(c.IDs, id) }
 	if slices.ContainsFunc(s.InSync, gone) {
 		next.setInSync(slices.DeleteFunc(next.InSync, gone))
@@ -239,6 +254,7 @@ func (e *electEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	if s == nil {
 		return nil, checkRegistered(nil, e.ID)
 	}
+
 	master := e.choose(s)
 	switch {
 	case master != 0 && master == s.Master:
@@ -250,10 +266,12 @@ func (e *electEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	case e.ID != protocol.AnyBroker:
 		return s, rejected(protocol.RespControllerElectMasterFailed, "no live broker can be master; the SyncStateSet is %v", s.InSync)
 	}
+
 	if s.Master != 0 {
 		s = s.clone()
 		s.dropMaster()
 	}
+
 	return s, rejected(protocol.RespControllerMasterNotAvailable,
 		"the master is gone and no live broker can replace it; the SyncStateSet is %v", s.InSync)
 }
@@ -284,6 +302,7 @@ func (e *electEvent) chooseAmong(s *syncStateInfo, eligible func(id int64) bool)
 			fit = append(fit, c)
 		}
 	}
+
 	wanted := s.Master
 	if e.Designate {
 		wanted = e.ID
@@ -294,6 +313,7 @@ func (e *electEvent) chooseAmong(s *syncStateInfo, eligible func(id int64) bool)
 	if e.Designate || len(fit) == 0 {
 		return 0
 	}
+
 	return slices.MinFunc(fit, candidate.compare).ID
 }
 

@@ -45,6 +45,7 @@ func candidates(ids ...int64) []candidate {
 
 func TestEvents(t *testing.T) {
 	t.Parallel()
+
 	became := func(master int64) *syncStateInfo {
 		return with(func(s *syncStateInfo) {
 			s.Master = master
@@ -53,6 +54,7 @@ func TestEvents(t *testing.T) {
 			s.SetEpoch = s.SetEpoch + 1
 		})
 	}
+
 	first := &syncStateInfo{Cluster: "c", NextID: 2, Replicas: map[int64]replica{1: {"a:1", "a"}}}
 	elected := &syncStateInfo{
 		Cluster: "c", NextID: 2, Replicas: first.Replicas, Master: 1, MasterEpoch: 1, InSync: []int64{1}, SetEpoch: 1,
@@ -149,6 +151,7 @@ func TestEvents(t *testing.T) {
 	} {
 		before := snapshot(tc.before)
 		after, v := tc.event.apply(tc.before)
+
 		want := tc.after
 		switch want {
 		case nil:
@@ -156,6 +159,7 @@ func TestEvents(t *testing.T) {
 		case gone:
 			want = nil
 		}
+
 		if d := cmp.Diff(want, after, cmpopts.EquateEmpty()); d != "" || v.Code != tc.code || (v.Remark == "") != (v.Code == 0) {
 			t.Errorf("%s: %d %q, want %d\n%s", tc.name, v.Code, v.Remark, tc.code, d)
 		}
@@ -172,11 +176,13 @@ func snapshot(s *syncStateInfo) string { return string(protocol.Marshal(s)) }
 
 func TestElectPolicy(t *testing.T) {
 	t.Parallel()
+
 	s := &syncStateInfo{Replicas: map[int64]replica{}, MasterEpoch: 1}
 	for id := int64(1); id <= 4; id++ {
 		s.Replicas[id] = replica{}
 		s.InSync = append(s.InSync, id)
 	}
+
 	for i, tc := range []struct {
 		a, b candidate // a is better
 	}{

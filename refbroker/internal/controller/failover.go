@@ -38,6 +38,7 @@ func (c *Controller) watch() {
 			c.log.Warn("controller was stalled", "for", pause)
 			c.live.extendTimeouts(pause)
 		}
+
 		last = now
 		c.handleLosses(c.live.expire())
 		if now.Sub(scanned) >= time.Duration(c.config.Get().ScanMasterInterval)*time.Millisecond {
@@ -67,6 +68,7 @@ func (c *Controller) scanMasters() {
 	if cons == nil {
 		return
 	}
+
 	for name, s := range cons.fsm.all() {
 		if l, dead := c.live.checkDead(s.identity(name, s.Master)); s.Master != 0 && dead {
 			c.spawn(func() { c.replaceMaster(l) })
@@ -130,11 +132,13 @@ func (c *Controller) runElection(name string, since time.Time) {
 		if s == nil {
 			return
 		}
+
 		o, err := c.propose(&event{Broker: name, Elect: c.newElection(name, s)})
 		if err == nil {
 			c.announceElection(name, o, since)
 			return
 		}
+
 		c.log.Warn("election failed", "broker", name, "err", err)
 		if errors.Is(err, errNotLeader) {
 			return // the next leader elects one
@@ -150,15 +154,18 @@ func (c *Controller) announceElection(name string, o applyResult, since time.Tim
 		}
 		return
 	}
+
 	s := o.after
 	c.log.Info(logElected, "cluster", s.Cluster, "broker", name, "id", s.Master, "addr", s.Replicas[s.Master].Addr,
 		"epoch", s.MasterEpoch, "sinceLoss", time.Since(since))
 	if !c.config.Get().Notify {
 		return
 	}
+
 	for id := range s.Replicas {
 		c.notify(name, id, s, since)
 	}
+
 	c.log.Info(logNotified, "cluster", s.Cluster, "broker", name, "id", s.Master, "epoch", s.MasterEpoch,
 		"replicas", len(s.Replicas), "sinceLoss", time.Since(since))
 }
@@ -172,6 +179,7 @@ func (c *Controller) notify(name string, id int64, s *syncStateInfo, since time.
 		Header: new(s.masterInfo()),
 		Body:   protocol.Marshal(s.syncState()),
 	}
+
 	log := c.log.With("cluster", s.Cluster, "broker", name, "id", id, "addr", addr, "epoch", s.MasterEpoch)
 	done := func(resp *protocol.Command, err error) {
 		switch {

@@ -60,10 +60,12 @@ func (v *victim) start() {
 	if err != nil {
 		v.t.Fatal(err)
 	}
+
 	own := newRaftStream(pipeNetwork{}, g, nil, "n0", log, func() bool { return true })
 	if v.consensus, err = startRaft(&v.cfg, f, own, log, func() {}); err != nil {
 		v.t.Fatal(err)
 	}
+
 	v.stream = newRaftStream(pipeNetwork{to: own}, &group{g.name, g.peers, g.peers[1]}, nil, "n1", log, nil)
 	v.leader = raft.NewNetworkTransportWithLogger(v.stream, 1, testTimeout, raftLog(log))
 }
@@ -118,11 +120,13 @@ const (
 // Each of these requests would make Raft panic, or keep the controller from starting again.
 func TestInvalidRaftRequests(t *testing.T) {
 	t.Parallel()
+
 	v := startVictim(t)
 	if !v.installSnapshot(10, 2, v.voters(), validSnapshot) ||
 		!v.appendEntries(10, 2, &raft.Log{Index: 11, Term: 2, Data: []byte(validEvent)}) {
 		t.Fatal("valid requests are rejected")
 	}
+
 	for name, l := range map[string]*raft.Log{
 		"nil":                 nil,
 		"unknown type":        {Index: 12, Term: 2, Type: 99},
@@ -137,6 +141,7 @@ func TestInvalidRaftRequests(t *testing.T) {
 			t.Errorf("an entry is accepted: %s", name)
 		}
 	}
+
 	for name, accepted := range map[string]bool{
 		"unreadable voters": v.installSnapshot(20, 2, []byte("x"), validSnapshot),
 		"unreadable state":  v.installSnapshot(20, 2, v.voters(), `{"version":1,"sets":null}`),
@@ -147,6 +152,7 @@ func TestInvalidRaftRequests(t *testing.T) {
 			t.Errorf("a snapshot is accepted: %s", name)
 		}
 	}
+
 	v.restart()
 	if !v.appendEntries(11, 2, &raft.Log{Index: 12, Term: 2, Type: raft.LogNoop}) || v.fsm.get("b") == nil {
 		t.Error("the controller does not go on after a restart")
@@ -156,6 +162,7 @@ func TestInvalidRaftRequests(t *testing.T) {
 // A log that already has such an entry is reported as damaged.
 func TestInvalidEntryInLog(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, nil)
 	g.leader()
 	g.stop(0)
@@ -167,6 +174,7 @@ func TestInvalidEntryInLog(t *testing.T) {
 	if err := errors.Join(f.logs.StoreLog(&raft.Log{Index: 2, Term: 2, Type: 99}), f.close()); err != nil {
 		t.Fatal(err)
 	}
+
 	g.wantStartError("unexpected type 99")
 }
 
@@ -178,6 +186,7 @@ func FuzzRaftRequests(f *testing.F) {
 	f.Add([]byte{snapshot, 0, 0, 100, 2, 1, 100, 2, 101, 2, snapshot, 0, 0, 50, 3, restart, 0, 0, 0, 0, 1, 101, 2, 102, 3},
 		validSnapshot)
 	f.Add([]byte{99, 1, 1, 2, 2, 5, 1, 1, 2, 2, 5, 0, 0, 1, 2, 1, 1, 1, 9, 2, snapshot, 0, 0, 9, 2}, "x")
+
 	f.Fuzz(func(t *testing.T, steps []byte, data string) {
 		v := startVictim(t)
 		for s := range slices.Chunk(steps[:min(len(steps)/5, 12)*5], 5) {
@@ -194,6 +203,7 @@ func FuzzRaftRequests(f *testing.F) {
 				v.appendEntries(uint64(s[1]), uint64(s[2]), &raft.Log{Index: index, Term: term, Type: raft.LogType(s[0]), Data: []byte(data)})
 			}
 		}
+
 		v.restart()
 	})
 }
@@ -210,6 +220,7 @@ func FuzzRaftPort(f *testing.F) {
 	f.Add("\x03\x82"+header+"\x04\x82"+header, true)
 	f.Add("\x00\x81\xa1x"+strings.Repeat("\x91", 2000), true)
 	f.Add("\x00\x81\xa7Entries\xdd\x7f\xff\xff\xff", true)
+
 	f.Fuzz(func(t *testing.T, b string, shakeHands bool) {
 		v := startVictim(t)
 		nc, err := v.stream.network.Dial(t.Context(), "")
@@ -220,6 +231,7 @@ func FuzzRaftPort(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		go io.Copy(io.Discard, nc) //nolint:errcheck // until it is closed
 		_ = nc.SetDeadline(time.Now().Add(testTimeout))
 		_, _ = io.WriteString(nc, b)
@@ -238,6 +250,7 @@ func FuzzStateMachine(f *testing.F) {
 		f.Add(validSnapshot, entry)
 		f.Add(`{"version":1,"sets":{"b":{"cluster":"c","master":7,"inSync":[9]}}}`, entry)
 	}
+
 	f.Fuzz(func(t *testing.T, snapshot, entry string) {
 		m := newStateMachine(slog.New(slog.DiscardHandler))
 		_ = m.Restore(io.NopCloser(strings.NewReader(snapshot))) // or it stays empty

@@ -42,6 +42,7 @@ func (c *Controller) heartbeat(r *remoting.Request, h *protocol.BrokerHeartbeatR
 	if h.BrokerID == 0 {
 		return fail(protocol.RespControllerInvalidRequest, "a heartbeat needs the broker id that a controller assigned")
 	}
+
 	who := identity{h.ClusterName, h.BrokerName, h.BrokerID, h.BrokerAddr}
 	if err := c.admitHeartbeat(who); err != nil {
 		return fail(protocol.RespControllerInvalidRequest, err.Error())
@@ -49,6 +50,7 @@ func (c *Controller) heartbeat(r *remoting.Request, h *protocol.BrokerHeartbeatR
 	if c.live.recordHeartbeat(h, r.Conn) {
 		c.onBrokerAlive(who)
 	}
+
 	return r.Response()
 }
 
@@ -62,6 +64,7 @@ func (c *Controller) metadata(*remoting.Request) *protocol.Command {
 		}
 		m.Peers += p.addr + ";"
 	}
+
 	if cons := c.consensus.Load(); cons != nil {
 		_, id := cons.raft.LeaderWithID()
 		leader, _ := g.find(string(id))
@@ -69,6 +72,7 @@ func (c *Controller) metadata(*remoting.Request) *protocol.Command {
 		m.LeaderAddress = leader.addr
 		m.IsLeader = leader.id == g.self.id
 	}
+
 	return newResponse(statusOK, &m, nil)
 }
 
@@ -77,10 +81,12 @@ func (c *Controller) nextBrokerID(_ *remoting.Request, q *protocol.GetNextBroker
 	if err != nil {
 		return consensusError(err)
 	}
+
 	next := int64(firstID)
 	if s := cons.fsm.get(q.BrokerName); s != nil {
 		next = s.NextID
 	}
+
 	return newResponse(statusOK, &protocol.GetNextBrokerIDResponseHeader{
 		ClusterName:  q.ClusterName,
 		BrokerName:   q.BrokerName,
@@ -101,11 +107,13 @@ func (c *Controller) applyBrokerID(_ *remoting.Request, q *protocol.ApplyBrokerI
 	if err := c.admitID(q); err != nil {
 		return fail(protocol.RespControllerInvalidRequest, err.Error())
 	}
+
 	addr, _, _ := strings.Cut(q.CheckCode, ";")
 	o, err := c.propose(&event{Broker: q.BrokerName, Apply: &applyIDEvent{q.ClusterName, q.BrokerID, replica{addr, q.CheckCode}}})
 	if err != nil {
 		return consensusError(err)
 	}
+
 	return newResponse(o.status, &protocol.ApplyBrokerIDResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName}, nil)
 }
 
@@ -113,19 +121,23 @@ func (c *Controller) registerBroker(_ *remoting.Request, q *protocol.RegisterBro
 	if len(q.BrokerAddress) > maxNameBytes {
 		return fail(protocol.RespControllerInvalidRequest, errLongName.Error())
 	}
+
 	e := &registerEvent{ID: q.BrokerID, Addr: q.BrokerAddress}
 	if s := c.leaderState(q.BrokerName); s != nil && c.live.isAlive(s.identity(q.BrokerName, q.BrokerID)) {
 		e.LiveAddr = s.Replicas[q.BrokerID].Addr
 	}
+
 	o, err := c.propose(&event{Broker: q.BrokerName, Register: e})
 	if err != nil {
 		return consensusError(err)
 	}
+
 	result := protocol.RegisterBrokerToControllerResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName}
 	s := o.after
 	if o.status != statusOK {
 		return newResponse(o.status, &result, nil)
 	}
+
 	if s.Master != 0 && c.live.mayBeAlive(s.identity(q.BrokerName, s.Master)) {
 		m := s.masterInfo()
 		result.MasterBrokerID = m.MasterBrokerID
@@ -133,6 +145,7 @@ func (c *Controller) registerBroker(_ *remoting.Request, q *protocol.RegisterBro
 		result.MasterEpoch = m.MasterEpoch
 		result.SyncStateSetEpoch = m.SyncStateSetEpoch
 	}
+
 	return newResponse(statusOK, &result, s.syncState())
 }
 
@@ -142,6 +155,7 @@ func (c *Controller) alterSyncStateSet(r *remoting.Request) *protocol.Command {
 	if err := errors.Join(protocol.DecodeHeader(r.Fields, &q), protocol.UnmarshalRequest(r.Body, &wanted)); err != nil {
 		return systemError(err)
 	}
+
 	a := &alterEvent{
 		Master:      q.MasterBrokerID,
 		MasterEpoch: q.MasterEpoch,
@@ -152,6 +166,7 @@ func (c *Controller) alterSyncStateSet(r *remoting.Request) *protocol.Command {
 		// Remaining members need not be alive; otherwise one dead member would keep all others from leaving.
 		a.Alive = append(c.aliveIDs(q.BrokerName), s.InSync...)
 	}
+
 	o, err := c.propose(&event{Broker: q.BrokerName, Alter: a})
 	if err != nil {
 		return consensusError(err)
@@ -159,6 +174,7 @@ func (c *Controller) alterSyncStateSet(r *remoting.Request) *protocol.Command {
 	if o.status != statusOK {
 		return newResponse(o.status, &protocol.AlterSyncStateSetResponseHeader{}, nil)
 	}
+
 	c.log.Info("replicas in sync", "broker", q.BrokerName, "ids", o.after.InSync, "before", o.before.InSync, "epoch",
 		o.after.SetEpoch)
 	return newResponse(statusOK, &protocol.AlterSyncStateSetResponseHeader{NewSyncStateSetEpoch: o.after.SetEpoch},
@@ -178,6 +194,7 @@ func (c *Controller) aliveIDs(name string) []int64 {
 func (c *Controller) electMaster(_ *remoting.Request, q *protocol.ElectMasterRequestHeader) *protocol.Command {
 	since := time.Now()
 	defer c.lockElection(q.BrokerName)()
+
 	e := &electEvent{ID: q.BrokerID, Designate: q.Designate, Unclean: c.config.Get().Unclean}
 	if s := c.leaderState(q.BrokerName); s != nil {
 		// A request that a partition has delayed must not depose a later master, whose lease is still valid.
@@ -189,10 +206,12 @@ func (c *Controller) electMaster(_ *remoting.Request, q *protocol.ElectMasterReq
 			e.Alive = append(e.Alive, candidate{ID: s.Master})
 		}
 	}
+
 	o, err := c.propose(&event{Broker: q.BrokerName, Elect: e})
 	if err != nil {
 		return consensusError(err)
 	}
+
 	switch o.Code {
 	case protocol.RespSuccess:
 		c.announceElection(q.BrokerName, o, since)
@@ -202,19 +221,23 @@ func (c *Controller) electMaster(_ *remoting.Request, q *protocol.ElectMasterReq
 	case protocol.RespControllerMasterStillExist:
 		return newResponse(o.status, new(o.after.masterInfo()), &protocol.ElectMasterBody{SyncStateSet: o.after.InSync})
 	}
+
 	return newResponse(o.status, nil, nil)
 }
 
 func (c *Controller) replicaInfo(_ *remoting.Request, q *protocol.GetReplicaInfoRequestHeader) *protocol.Command {
 	defer c.lockElection(q.BrokerName)() // a master that is being replaced must not renew its lease by this response
+
 	cons, err := c.readableConsensus()
 	if err != nil {
 		return consensusError(err)
 	}
+
 	s := cons.fsm.get(q.BrokerName)
 	if s == nil {
 		return fail(protocol.RespControllerBrokerMetadataNotExist, "no broker of this name is known")
 	}
+
 	m := s.masterInfo()
 	return newResponse(statusOK, &protocol.GetReplicaInfoResponseHeader{
 		MasterBrokerID: m.MasterBrokerID,
@@ -230,16 +253,19 @@ func (c *Controller) syncStateData(r *remoting.Request) *protocol.Command {
 			return systemError(err)
 		}
 	}
+
 	cons, err := c.readableConsensus()
 	if err != nil {
 		return consensusError(err)
 	}
+
 	info := protocol.BrokerReplicasInfo{ReplicasInfoTable: map[string]protocol.ReplicasInfo{}}
 	for _, name := range names {
 		if s := cons.fsm.get(name); s != nil {
 			info.ReplicasInfoTable[name] = c.replicasInfo(name, s)
 		}
 	}
+
 	return newResponse(statusOK, nil, &info)
 }
 
@@ -252,11 +278,13 @@ func (c *Controller) cleanBrokerData(_ *remoting.Request, q *protocol.CleanContr
 		}
 		e.IDs = append(e.IDs, id)
 	}
+
 	e.Alive = c.aliveIDs(q.BrokerName)
 	o, err := c.propose(&event{Broker: q.BrokerName, Clean: e})
 	if err != nil {
 		return consensusError(err)
 	}
+
 	return newResponse(o.status, nil, nil)
 }
 
@@ -267,6 +295,7 @@ func (c *Controller) replicasInfo(name string, s *syncStateInfo) protocol.Replic
 	if s.Master != 0 {
 		info.MasterBrokerID = &m.MasterBrokerID
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(s.Replicas)) {
 		r := protocol.ReplicaIdentity{
 			BrokerName:    name,
@@ -274,12 +303,14 @@ func (c *Controller) replicasInfo(name string, s *syncStateInfo) protocol.Replic
 			BrokerAddress: s.Replicas[id].Addr,
 			Alive:         c.live.isAlive(s.identity(name, id)),
 		}
+
 		if slices.Contains(s.InSync, id) {
 			info.InSyncReplicas = append(info.InSyncReplicas, r)
 		} else {
 			info.NotInSyncReplicas = append(info.NotInSyncReplicas, r)
 		}
 	}
+
 	return info
 }
 

@@ -36,15 +36,18 @@ func (c *Controller) admitID(q *protocol.ApplyBrokerIDRequestHeader) error {
 func (t *stateMachine) hasRoom(name string, id int64) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	if s := t.sets[name]; s != nil {
 		if _, ok := s.Replicas[id]; ok {
 			return true
 		}
 	}
+
 	n := 0
 	for _, s := range t.sets {
 		n += len(s.Replicas)
 	}
+
 	return n < maxBrokers
 }
 
@@ -65,10 +68,12 @@ func (c *Controller) isRegistered(who identity) bool {
 	if cons == nil {
 		return false
 	}
+
 	s := cons.fsm.get(who.name)
 	if s == nil {
 		return false
 	}
+
 	_, ok := s.Replicas[who.id]
 	return ok && s.identity(who.name, who.id) == who
 }
@@ -78,12 +83,14 @@ func (c *Controller) isRegistered(who identity) bool {
 func (l *liveness) makeRoom(who identity, registered func(identity) bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.live[who] != nil || len(l.live)+len(l.lost) < maxBrokers {
 		return true
 	}
 	if !registered(who) {
 		return false
 	}
+
 	maps.DeleteFunc(l.live, func(other identity, _ *lastHeartbeat) bool { return !registered(other) })
 	maps.DeleteFunc(l.lost, func(other identity, _ brokerLoss) bool { return !registered(other) })
 	return true

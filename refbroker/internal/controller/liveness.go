@@ -59,8 +59,10 @@ func newLiveness() *liveness {
 // recordHeartbeat records a heartbeat. appeared is true if the broker was not alive before it.
 func (l *liveness) recordHeartbeat(h *protocol.BrokerHeartbeatRequestHeader, conn *remoting.Conn) (appeared bool) {
 	who := identity{h.ClusterName, h.BrokerName, h.BrokerID, h.BrokerAddr}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	p := l.live[who]
 	if p == nil {
 		p = &lastHeartbeat{}
@@ -69,10 +71,12 @@ func (l *liveness) recordHeartbeat(h *protocol.BrokerHeartbeatRequestHeader, con
 		l.live[identity{strings.Clone(who.cluster), strings.Clone(who.name), who.id, strings.Clone(who.addr)}] = p
 		delete(l.lost, who)
 	}
+
 	other := p.other
 	if !appeared && p.conn != conn {
 		other = &lastHeartbeat{conn: p.conn, last: p.last, candidate: p.candidate, timeout: p.timeout}
 	}
+
 	*p = lastHeartbeat{
 		conn:      conn,
 		last:      time.Now(),
@@ -98,6 +102,7 @@ func (l *liveness) removeConn(conn *remoting.Conn) []brokerLoss {
 			p.candidate = other.candidate
 			p.other = nil
 		}
+
 		return p.conn == conn
 	})
 }
@@ -110,8 +115,10 @@ func (l *liveness) expire() []brokerLoss {
 
 func (l *liveness) remove(cause string, dead func(*lastHeartbeat) bool) []brokerLoss {
 	now := time.Now()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	var all []brokerLoss
 	for who, p := range l.live {
 		if dead(p) {
@@ -121,6 +128,7 @@ func (l *liveness) remove(cause string, dead func(*lastHeartbeat) bool) []broker
 			all = append(all, lost)
 		}
 	}
+
 	return all
 }
 
@@ -131,10 +139,12 @@ func (l *liveness) remove(cause string, dead func(*lastHeartbeat) bool) []broker
 func (l *liveness) restartTimeouts() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.since = time.Now()
 	for _, p := range l.live {
 		p.last = l.since
 	}
+
 	for who, lost := range l.lost {
 		if l.since.Sub(lost.at) > lost.timeout {
 			lost.cause = causeHeartbeatTimeout
@@ -157,12 +167,14 @@ func (l *liveness) extendTimeouts(pause time.Duration) {
 func (l *liveness) alive(name string, s *syncStateInfo, recentOnly bool) []candidate {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	var all []candidate
 	for id := range s.Replicas {
 		if p := l.live[s.identity(name, id)]; p != nil && !(recentOnly && time.Since(p.last) > p.timeout/2) {
 			all = append(all, p.candidate)
 		}
 	}
+
 	slices.SortFunc(all, func(a, b candidate) int { return cmp.Compare(a.ID, b.ID) })
 	return all
 }
@@ -193,14 +205,17 @@ const defaultTimeout = 10 * time.Second
 func (l *liveness) checkDead(who identity) (brokerLoss, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.live[who] != nil {
 		return brokerLoss{}, false
 	}
+
 	now := time.Now()
 	lost, seen := l.lost[who]
 	if !seen {
 		lost = brokerLoss{identity: who, cause: causeHeartbeatTimeout, silent: now.Sub(l.since), at: now, timeout: defaultTimeout}
 	}
+
 	return lost, lost.cause != causeHeartbeatTimeout || now.Sub(l.since) > lost.timeout
 }
 

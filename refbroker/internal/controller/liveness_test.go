@@ -12,18 +12,22 @@ import (
 // Which brokers count as dead, and from when on a leader may act on it.
 func TestLiveness(t *testing.T) {
 	t.Parallel()
+
 	beat := func(l *liveness, id int64, life time.Duration, conn *remoting.Conn) {
 		l.recordHeartbeat(&protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id,
 			TimeoutMillis: life.Milliseconds()}, conn)
 	}
+
 	one := identity{"c", "b", 1, ""}
 	two := identity{"c", "b", 2, ""}
+
 	dead := func(t *testing.T, l *liveness, who identity, want bool) {
 		t.Helper()
 		if _, got := l.checkDead(who); got != want {
 			t.Errorf("dead: %v, want %v", got, want)
 		}
 	}
+
 	for name, f := range map[string]func(t *testing.T, l *liveness){
 		"silence": func(t *testing.T, l *liveness) {
 			beat(l, 1, 3*time.Second, nil)
@@ -31,10 +35,12 @@ func TestLiveness(t *testing.T) {
 			if lost := l.expire(); len(lost) != 0 {
 				t.Errorf("lost too early: %v", lost)
 			}
+
 			time.Sleep(time.Millisecond)
 			if lost := l.expire(); len(lost) != 1 || lost[0].identity != one || lost[0].cause != causeHeartbeatTimeout {
 				t.Errorf("lost %v", lost)
 			}
+
 			dead(t, l, one, true)
 			beat(l, 1, 3*time.Second, nil)
 			dead(t, l, one, false)
@@ -58,6 +64,7 @@ func TestLiveness(t *testing.T) {
 			if lost := l.expire(); len(lost) != 0 { // 4 s have passed since its heartbeat, not since there is a leader
 				t.Errorf("lost %v", lost)
 			}
+
 			dead(t, l, two, false)
 		},
 		"a new leader believes what it saw": func(t *testing.T, l *liveness) {
@@ -93,6 +100,7 @@ func TestLiveness(t *testing.T) {
 			if lost := l.removeConn(old); len(lost) != 0 {
 				t.Errorf("lost %v", lost)
 			}
+
 			dead(t, l, one, false)
 			l.removeConn(now)
 			dead(t, l, one, true)
@@ -129,6 +137,7 @@ func TestLiveness(t *testing.T) {
 // its timeout is not over yet.
 func TestLostTogether(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, nil)
 	one := g.broker(1, 100)
 	two := g.broker(2, 70)
@@ -136,15 +145,19 @@ func TestLostTogether(t *testing.T) {
 	g.elect(1)
 	g.sync(1, 2, 3)
 	two.hang()
+
 	// its last heartbeat has arrived
 	if _, err := two.client.Invoke(t.Context(), g.addr(0),
 		&protocol.Command{Code: protocol.CodeControllerGetMetadataInfo}); err != nil {
 		t.Fatal(err)
 	}
+
 	l := g.nodes[0].live
+
 	l.mu.Lock()
 	l.live[identity{"c", "b", 2, two.addr}].last = time.Now().Add(-long * 2 / 3)
 	l.mu.Unlock()
+
 	one.kill()
 	if epoch := three.awaitMaster(3); epoch != 2 {
 		t.Errorf("it leads in epoch %d, want 2", epoch)

@@ -32,6 +32,7 @@ func newMetrics(c *Controller) *metrics {
 	histogram := func(name, help string, labels ...string) *prometheus.HistogramVec {
 		return exporter.Histogram(name, help, latencyBuckets, labels...)
 	}
+
 	return &metrics{
 		c:        c,
 		requests: exporter.Counter("request_total", "Requests handled.", "request_type", "request_handle_status"),
@@ -62,6 +63,7 @@ func (m *metrics) recordResponse(r *remoting.Request, code protocol.ResponseCode
 	if code != protocol.RespSuccess {
 		status = "failed"
 	}
+
 	m.requests.WithLabelValues(name, status).Inc()
 	m.latency.WithLabelValues(name).Observe(float64(time.Since(r.Arrived)) / 1e3)
 }
@@ -71,12 +73,14 @@ func (m *metrics) recordProposal(e *event, o *applyResult, took time.Duration, e
 	if m == nil {
 		return
 	}
+
 	status := "success"
 	if err != nil {
 		status = "failed"
 	} else if e.Elect != nil {
 		m.recordElection(e.Broker, o)
 	}
+
 	m.proposals.WithLabelValues("append", status).Inc()
 	m.proposalLatency.WithLabelValues("append", status).Observe(float64(took.Nanoseconds()) / 1e3)
 }
@@ -87,12 +91,14 @@ func (m *metrics) recordElection(name string, o *applyResult) {
 	if o.after != nil {
 		cluster = o.after.Cluster
 	}
+
 	switch o.Code {
 	case protocol.RespSuccess:
 		result = "new_master_elected"
 	case protocol.RespControllerMasterStillExist:
 		result = "keep_current_master"
 	}
+
 	m.elections.WithLabelValues(cluster, name, result).Inc()
 }
 
@@ -104,12 +110,15 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	for _, c := range []prometheus.Collector{m.requests, m.latency, m.proposals, m.proposalLatency, m.elections} {
 		c.Collect(ch)
 	}
+
 	gauge := func(name, help string, value float64, labels ...string) {
 		ch <- exporter.Value(prometheus.GaugeValue, name, help, value, labels...)
 	}
+
 	for set, n := range m.c.live.countByName() {
 		gauge("active_broker_num", "Live replicas.", float64(n), "cluster", set.cluster, "broker_set", set.name)
 	}
+
 	gauge("role", "1 candidate, 2 follower, 3 leader.", m.c.role())
 	gauge("dledger_disk_usage_bytes", "Size of the controller's directory.", float64(dirSize(m.c.config.Get().storePath())))
 }

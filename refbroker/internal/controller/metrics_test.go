@@ -10,18 +10,22 @@ import (
 
 func TestMetrics(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, func(c *Config) {
 		c.Metrics.Type = "PROM"
 		c.Metrics.Port = 0
 	})
+
 	g.broker(1, 0)
 	g.broker(2, 0)
 	if _, code := g.elect(1); code != protocol.RespSuccess {
 		t.Fatalf("no master: code %d", code)
 	}
+
 	g.elect(2)
 	got := exportertest.Fetch(t, g.nodes[0].exporter.Addr())
 	got.SameAsJava(t, "testdata/metrics-5.3.3.txt")
+
 	for _, c := range []struct {
 		name   string
 		labels []string
@@ -43,10 +47,12 @@ func TestMetrics(t *testing.T) {
 // controller still has metrics.
 func TestMetricsOfAnyName(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, func(c *Config) {
 		c.Metrics.Type = "PROM"
 		c.Metrics.Port = 0
 	})
+
 	h := protocol.BrokerHeartbeatRequestHeader{
 		ClusterName: "c", BrokerName: "\xff", BrokerAddr: "127.0.0.1:1", BrokerID: 1, TimeoutMillis: time.Hour.Milliseconds(),
 	}

@@ -25,6 +25,7 @@ type history struct {
 func (h *history) check(e *event, after *syncStateInfo) error {
 	before := h.last
 	h.last = after
+
 	if after == nil {
 		h.masters = map[int32]int64{}
 		if before != nil && e.Clean == nil {
@@ -32,6 +33,7 @@ func (h *history) check(e *event, after *syncStateInfo) error {
 		}
 		return nil
 	}
+
 	if before != nil && (after.MasterEpoch < before.MasterEpoch || after.SetEpoch < before.SetEpoch) {
 		return errors.New("an epoch went back")
 	}
@@ -41,12 +43,15 @@ func (h *history) check(e *event, after *syncStateInfo) error {
 	if m, seen := h.masters[after.MasterEpoch]; seen && m != after.Master {
 		return fmt.Errorf("epoch %d has masters %d and %d", after.MasterEpoch, m, after.Master)
 	}
+
 	h.masters[after.MasterEpoch] = after.Master
+
 	for _, id := range append([]int64{after.Master}, after.InSync...) {
 		if _, known := after.Replicas[id]; !known && id != 0 {
 			return fmt.Errorf("%d is not a replica", id)
 		}
 	}
+
 	if after.Master != 0 && !slices.Contains(after.InSync, after.Master) {
 		return errors.New("the master is not in sync")
 	}
@@ -58,6 +63,7 @@ func (h *history) checkMaster(e *event, before, after *syncStateInfo) error {
 	if after.Master == 0 || (before != nil && after.Master == before.Master) {
 		return nil
 	}
+
 	switch {
 	case e.Elect == nil:
 		return errors.New("a master without an election")
@@ -66,6 +72,7 @@ func (h *history) checkMaster(e *event, before, after *syncStateInfo) error {
 	case before.MasterEpoch > 0 && !e.Elect.Unclean && !slices.Contains(before.InSync, after.Master):
 		return fmt.Errorf("%d lacks messages and became master", after.Master)
 	}
+
 	return nil
 }
 
@@ -74,6 +81,7 @@ func randomEvent(r *rand.Rand, s *syncStateInfo) *event {
 	if s == nil {
 		s = &syncStateInfo{NextID: firstID}
 	}
+
 	id := func() int64 { return r.Int64N(6) }
 	some := func() (ids []int64) {
 		for i := int64(1); i < 6; i++ {
@@ -83,6 +91,7 @@ func randomEvent(r *rand.Rand, s *syncStateInfo) *event {
 		}
 		return ids
 	}
+
 	near := func(n int32) int32 { return n - int32(max(0, r.IntN(8)-6)) }
 	switch n := r.IntN(100); {
 	case n < 15:
@@ -103,6 +112,7 @@ func randomEvent(r *rand.Rand, s *syncStateInfo) *event {
 		}
 		return &event{Elect: e}
 	}
+
 	return &event{Clean: &cleanEvent{some(), r.IntN(2) == 0, some()}}
 }
 
@@ -117,6 +127,7 @@ func run(m machine, seed uint64, steps int) error {
 			return fmt.Errorf("seed %d, event %d, %s: %w", seed, i, protocol.Marshal(e), err)
 		}
 	}
+
 	return nil
 }
 
@@ -132,6 +143,7 @@ func TestRandomEvents(t *testing.T) {
 // Rules with one planted bug each: the same events must find it.
 func TestPlantedBugs(t *testing.T) {
 	t.Parallel()
+
 	for name, m := range map[string]machine{
 		"a term keeps its number": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {
 			after, v := e.apply(s)
@@ -167,6 +179,7 @@ func TestPlantedBugs(t *testing.T) {
 					return after, v
 				}
 			}
+
 			return e.apply(s)
 		},
 		"the master may leave the set": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {

@@ -54,11 +54,13 @@ func (g *requestGuard) run(applied func() uint64) {
 func forwardRPC(rpc raft.RPC, to chan<- raft.RPC, stop <-chan struct{}) (resp raft.RPCResponse, ok bool) {
 	responses := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = responses
+
 	select {
 	case to <- rpc:
 	case <-stop:
 		return resp, false
 	}
+
 	select {
 	case resp = <-responses:
 		return resp, true
@@ -79,6 +81,7 @@ func (g *requestGuard) check(rpc *raft.RPC, applied func() uint64) error {
 		rpc.Reader = bytes.NewReader(data)
 		return g.checkSnapshot(q, data, applied())
 	}
+
 	return nil
 }
 
@@ -99,6 +102,7 @@ func (g *requestGuard) checkEntries(q *raft.AppendEntriesRequest) error {
 		index, term = l.Index, l.Term
 		l.AppendedAt = time.Time{} // only for metrics, and the store cannot encode every time that was decoded
 	}
+
 	return nil
 }
 
@@ -112,6 +116,7 @@ func checkEntry(l *raft.Log, voters raft.Configuration) error {
 	case l.Index > firstEntry && (l.Type == raft.LogNoop || l.Type == raft.LogBarrier):
 		return nil
 	}
+
 	return fmt.Errorf("an entry has the unexpected type %d", l.Type)
 }
 
@@ -122,6 +127,7 @@ func checkVoters(data []byte, voters raft.Configuration) (err error) {
 			err = errors.New("the list of controllers cannot be read")
 		}
 	}()
+
 	if !slices.Equal(raft.DecodeConfiguration(data).Servers, voters.Servers) {
 		return errors.New("the list of controllers is not that of this group")
 	}
@@ -140,6 +146,7 @@ func (g *requestGuard) checkSnapshot(q *raft.InstallSnapshotRequest, data []byte
 	case q.LastLogIndex < applied || (len(stored) > 0 && q.LastLogTerm < stored[0].Term):
 		return errors.New("a snapshot is older than the state of this controller")
 	}
+
 	_, err = decodeSnapshot(bytes.NewReader(data))
 	return errors.Join(err, checkVoters(q.Configuration, g.voters))
 }

@@ -14,6 +14,7 @@ import (
 // no leader, and checks that no living leader loses its role.
 func TestSoakLeaders(t *testing.T) {
 	g := newTestGroup(t, 3, nil)
+
 	for range 2 * runtime.GOMAXPROCS(0) {
 		hog := exec.Command("sh", "-c", "while :; do :; done")
 		if err := hog.Start(); err != nil {
@@ -24,6 +25,7 @@ func TestSoakLeaders(t *testing.T) {
 			_ = hog.Wait()
 		}()
 	}
+
 	var gaps []time.Duration
 	for range 12 {
 		leader := g.leader()
@@ -32,6 +34,7 @@ func TestSoakLeaders(t *testing.T) {
 		if now := len(g.log.find("controller leads")); now != terms {
 			t.Errorf("%d elections though nobody died", now-terms)
 		}
+
 		// As if its process ended: it does not hand over, and the others hear nothing more.
 		g.nodes[leader].consensus.Load().leading.Store(false)
 		began := time.Now()
@@ -40,6 +43,7 @@ func TestSoakLeaders(t *testing.T) {
 		gaps = append(gaps, time.Since(began))
 		g.start(leader)
 	}
+
 	slices.Sort(gaps)
 	t.Logf("nobody led for %s in the middle, %s at most: %s", gaps[len(gaps)/2], gaps[len(gaps)-1], gaps)
 }

@@ -19,12 +19,14 @@ import (
 
 func TestGroupSettings(t *testing.T) {
 	t.Parallel()
+
 	dledger := func(peers, self string) func(*Config) {
 		return func(c *Config) {
 			c.Peers = peers
 			c.SelfID = self
 		}
 	}
+
 	jraft := func(peers, addrs, self string) func(*Config) {
 		return func(c *Config) {
 			c.Type = typeJRaft
@@ -33,6 +35,7 @@ func TestGroupSettings(t *testing.T) {
 			c.JRaftSelf = self
 		}
 	}
+
 	for _, tc := range []struct {
 		set  func(*Config)
 		want string // of the error; empty: none
@@ -62,6 +65,7 @@ func TestGroupSettings(t *testing.T) {
 // files returns the names and contents of all files in a directory.
 func files(t *testing.T, dir string) map[string]string {
 	t.Helper()
+
 	all := map[string]string{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -75,12 +79,14 @@ func files(t *testing.T, dir string) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return all
 }
 
 // mustNotStart checks that a controller does not start, and changes nothing on disk.
 func mustNotStart(t *testing.T, cfg Config, kind error, words ...string) {
 	t.Helper()
+
 	before := files(t, cfg.StorePath)
 	c := newController(cfg, slog.New(slog.DiscardHandler))
 	err := c.Start()
@@ -90,17 +96,20 @@ func mustNotStart(t *testing.T, cfg Config, kind error, words ...string) {
 	if !errors.Is(err, kind) {
 		t.Fatalf("%v, want %v", err, kind)
 	}
+
 	for _, w := range words {
 		if !strings.Contains(err.Error(), w) {
 			t.Errorf("%q lacks %q", err, w)
 		}
 	}
+
 	after := files(t, cfg.StorePath)
 	for path, text := range before {
 		if after[path] != text {
 			t.Errorf("%s was changed", path)
 		}
 	}
+
 	if len(after) != len(before) {
 		t.Errorf("%d files and directories, were %d", len(after), len(before))
 	}
@@ -108,6 +117,7 @@ func mustNotStart(t *testing.T, cfg Config, kind error, words ...string) {
 
 func TestRejectedDirectories(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		name   string
 		damage func(t *testing.T, dir string, cfg *Config) // dir is the controller's own
@@ -142,13 +152,16 @@ func TestRejectedDirectories(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			g := newTestGroup(t, 1, nil)
 			g.leader()
+
 			for id := range int64(20) {
 				if _, err := g.nodes[0].propose(&event{Broker: "b", Apply: &applyIDEvent{"c", id + 1, replica{"a", "b"}}}); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			g.stop(0)
 			cfg := g.cfgs[0]
 			tc.damage(t, filepath.Join(cfg.StorePath, "raft-n0"), &cfg)
@@ -160,6 +173,7 @@ func TestRejectedDirectories(t *testing.T) {
 // A directory that could not be completed is not renamed. The next start would find it damaged.
 func TestUnfinishedDirectory(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	path := filepath.Join(dir, "raft-n0")
 	if err := createStorage(&Config{StorePath: dir}, path, &owner{}); err == nil { // there is no first entry without voters
@@ -180,14 +194,17 @@ func remove(t *testing.T, dir, name string) {
 // damage overwrites a file with garbage from an offset on.
 func damage(t *testing.T, dir, name string, from int) {
 	t.Helper()
+
 	path := filepath.Join(dir, name)
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := from; i < len(text); i++ {
 		text[i] = 0xA5
 	}
+
 	if err := os.WriteFile(path, text, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -238,27 +255,33 @@ func TestLostSnapshots(t *testing.T) {
 // after the snapshot. It starts, unless an entry is missing that no snapshot has.
 func TestLogWithAGap(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, nil)
 	g.leader()
+
 	var ends []uint64
 	for id := range int64(6) {
 		if _, err := g.nodes[0].propose(&event{Broker: "b", Apply: &applyIDEvent{"c", id + 1, replica{"a", "b"}}}); err != nil {
 			t.Fatal(err)
 		}
+
 		r := g.nodes[0].consensus.Load().raft
 		ends = append(ends, r.LastIndex())
+
 		if id == 2 {
 			if err := r.Snapshot().Error(); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
+
 	g.lose(firstEntry+1, ends[2])
 	g.start(0)
 	g.leader()
 	if s := g.nodes[0].consensus.Load().fsm.get("b"); s == nil || len(s.Replicas) != 6 {
 		t.Errorf("it has %+v", s)
 	}
+
 	g.lose(ends[4], ends[4])
 	g.wantStartError(fmt.Sprintf("entry %d of the log", ends[4]))
 }
@@ -266,6 +289,7 @@ func TestLogWithAGap(t *testing.T) {
 // Controllers of different groups notice that at once, and so do two with the same id.
 func TestRejectedByPeers(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 2, nil)
 	elsewhere := func(change func(*Config)) Config {
 		cfg := g.cfgs[0]
@@ -273,13 +297,16 @@ func TestRejectedByPeers(t *testing.T) {
 		change(&cfg)
 		return cfg
 	}
+
 	mustNotStart(t, elsewhere(func(*Config) {}), syscall.EADDRINUSE)
 	twin := elsewhere(func(c *Config) { c.BindAddress = "127.0.0.1" })
 	mustNotStart(t, twin, ErrConfig, "controller n0 runs already")
+
 	moved := elsewhere(func(c *Config) { // its own address differs from the one in the others' settings
 		c.Peers = strings.Replace(c.Peers, "n0-"+c.BindAddress, "n0-127.9.9.8", 1)
 		c.BindAddress = "127.9.9.8"
 	})
+
 	mustNotStart(t, moved, ErrConfig, "controller n0 runs already, at "+g.addr(0)+" and not at 127.9.9.8:9878", "fix")
 	g.stop(0)
 	c := newController(moved, slog.New(g.log))
@@ -293,12 +320,14 @@ func TestRejectedByPeers(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
+
 	g.start(0)
 	more := elsewhere(func(c *Config) {
 		c.Peers = c.Peers + ";n2-127.9.9.9:9878"
 		c.SelfID = "n2"
 		c.BindAddress = "127.9.9.9"
 	})
+
 	mustNotStart(t, more, ErrConfig, "name the controllers [n0 n1], not [n0 n1 n2]", "fix")
 	other := elsewhere(func(c *Config) {
 		c.Group = "group2"
@@ -306,12 +335,14 @@ func TestRejectedByPeers(t *testing.T) {
 		c.BindAddress = g.cfgs[1].BindAddress
 		g.stop(1)
 	})
+
 	mustNotStart(t, other, ErrConfig, `its group is "group1", not "group2"`)
 }
 
 // Two controllers with the same directory but different ports: the second does not start.
 func TestLockedDirectory(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 1, nil)
 	cfg := g.cfgs[0]
 	cfg.Peers = "n0-127.9.9.9:9879"
@@ -324,6 +355,7 @@ func TestLockedDirectory(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
+
 	var tls remoting.TLSSettings
 	tls.Mode = "enforcing"
 	tls.CertPath = "/none"

@@ -146,8 +146,10 @@ func (t *stateMachine) Apply(l *raft.Log) any {
 	if err := json.Unmarshal(l.Data, &e); err != nil {
 		return applyResult{status: rejected(protocol.RespSystemError, "entry %d of the log: %v", l.Index, err)}
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	o := applyResult{before: t.sets[e.Broker]}
 	o.after, o.status = e.apply(o.before)
 	if o.after == nil {
@@ -156,6 +158,7 @@ func (t *stateMachine) Apply(l *raft.Log) any {
 		t.sets[e.Broker] = o.after
 		t.logApplied(l.Index, e.Broker, o.after)
 	}
+
 	return o
 }
 
@@ -206,12 +209,15 @@ func (s *snapshotData) Release() {}
 // Restore implements raft.FSM.
 func (t *stateMachine) Restore(r io.ReadCloser) error {
 	defer r.Close() //nolint:errcheck // only read from
+
 	sets, err := decodeSnapshot(r)
 	if err != nil {
 		return fmt.Errorf("read snapshot: %w", err)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.sets = sets
 	return nil
 }
@@ -225,11 +231,13 @@ func decodeSnapshot(r io.Reader) (map[string]*syncStateInfo, error) {
 	if s.Version != snapshotVersion {
 		return nil, fmt.Errorf("its version is %d, not %d", s.Version, snapshotVersion)
 	}
+
 	for name, one := range s.Sets {
 		if one == nil {
 			return nil, fmt.Errorf("the state of %s is null", name)
 		}
 	}
+
 	if s.Sets == nil {
 		return nil, errors.New("its table of broker names is null")
 	}

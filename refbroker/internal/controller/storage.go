@@ -99,10 +99,12 @@ func openStorage(cfg *Config, g *group) (*storage, error) {
 	if err := vfs.MakeDirs(cfg.fs(), path); err != nil { // on every start: its creator may have died before this sync
 		return nil, fmt.Errorf("sync the controller's directory: %w", err)
 	}
+
 	f, err := openRaftFiles(cfg, path)
 	if err != nil {
 		return nil, err
 	}
+
 	f.voters = want.voters()
 	if err := f.verify(); err != nil {
 		return nil, errors.Join(damagedErrorf(path, "%w", err), f.close())
@@ -120,10 +122,12 @@ func createStorage(cfg *Config, path string, want *owner) error {
 				"move it away to start empty, or set controllerStorePath", java)
 		}
 	}
+
 	draftPath := path + draftSuffix
 	if err := errors.Join(vfs.RemoveAll(fsys, draftPath), vfs.MakeDirs(fsys, draftPath)); err != nil {
 		return fmt.Errorf("create the controller's directory: %w", err)
 	}
+
 	text, err := json.Marshal(want)
 	if err == nil {
 		err = vfs.WriteFile(fsys, filepath.Join(draftPath, ownerFile), text, true)
@@ -131,10 +135,12 @@ func createStorage(cfg *Config, path string, want *owner) error {
 	if err != nil {
 		return fmt.Errorf("create the controller's directory: %w", err)
 	}
+
 	f, err := openRaftFiles(cfg, draftPath)
 	if err != nil {
 		return err
 	}
+
 	err = errors.Join(f.bootstrap(want), f.close(), fsys.SyncDir(draftPath))
 	if err == nil {
 		err = fsys.Rename(draftPath, path)
@@ -142,6 +148,7 @@ func createStorage(cfg *Config, path string, want *owner) error {
 	if err != nil {
 		return fmt.Errorf("create the controller's directory: %w", err)
 	}
+
 	return nil
 }
 
@@ -164,10 +171,12 @@ func checkOwner(fsys vfs.FS, path string, want *owner) error {
 	if err != nil {
 		return fmt.Errorf("read the controller's directory: %w", err)
 	}
+
 	var o owner
 	if err := json.Unmarshal(text, &o); err != nil {
 		return damagedErrorf(path, "%s: %w", ownerFile, err)
 	}
+
 	switch {
 	case o.Version != ownerVersion:
 		return storeErrorf("%s has version %d, this program knows %d: use the program that wrote it", path, o.Version, ownerVersion)
@@ -178,6 +187,7 @@ func checkOwner(fsys vfs.FS, path string, want *owner) error {
 		return storeErrorf("%s was made for the controllers %v, the settings name %v; "+
 			"fix the settings, or move the directories of all controllers away to start empty", path, o.Peers, want.Peers)
 	}
+
 	return nil
 }
 
@@ -187,14 +197,17 @@ const lockTimeout = time.Second
 func openRaftFiles(cfg *Config, path string) (f *storage, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // a truncated file causes a fault
 	defer recoverDamage(path, &err)
+
 	name := filepath.Join(path, logFile)
 	if info, missing := cfg.fs().Stat(name); !strings.HasSuffix(path, draftSuffix) && (missing != nil || info.Size() == 0) {
 		return nil, damagedErrorf(path, "it lacks %s, or that is empty", logFile)
 	}
+
 	open := cfg.OpenRaftStores
 	if open == nil {
 		open = openBolt
 	}
+
 	logs, snaps, err := open(name)
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return nil, storeErrorf(
@@ -206,6 +219,7 @@ func openRaftFiles(cfg *Config, path string) (f *storage, err error) {
 	if err != nil {
 		return nil, damagedErrorf(path, "%s: %w", logFile, err)
 	}
+
 	return &storage{path: path, logs: logs, snaps: snaps}, nil
 }
 
@@ -214,6 +228,7 @@ func openBolt(path string) (RaftStore, raft.SnapshotStore, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	snaps, err := raft.NewFileSnapshotStore(filepath.Dir(path), retainedSnapshots, io.Discard)
 	if err != nil {
 		return nil, nil, errors.Join(err, logs.Close())
@@ -236,12 +251,14 @@ func (f *storage) verify() (err error) {
 			err = fmt.Errorf("%v", p)
 		}
 	}()
+
 	first, err1 := f.logs.FirstIndex()
 	last, err2 := f.logs.LastIndex()
 	covered, err3 := f.snapshotIndex()
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
+
 	for i := first; i != 0 && i <= last; i++ {
 		var l raft.Log
 		err := f.logs.GetLog(i, &l)
@@ -255,12 +272,14 @@ func (f *storage) verify() (err error) {
 			return fmt.Errorf("entry %d of the log: %w", i, err)
 		}
 	}
+
 	switch {
 	case last == 0 && covered == 0:
 		return errors.New("the log is empty")
 	case first > covered+1:
 		return fmt.Errorf("the log begins with entry %d, and no snapshot has the entries before it", first)
 	}
+
 	return nil
 }
 
@@ -278,6 +297,7 @@ func (f *storage) snapshotIndex() (uint64, error) {
 			return s.Index, nil
 		}
 	}
+
 	return 0, err
 }
 

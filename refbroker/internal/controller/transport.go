@@ -94,6 +94,7 @@ func newRaftStream(
 		conns:        map[net.Conn]struct{}{},
 		warned:       map[string]bool{},
 	}
+
 	s.group.Store(g)
 	return s
 }
@@ -126,13 +127,17 @@ func (s *raftStream) Accept() (net.Conn, error) {
 func (s *raftStream) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !s.closed {
 		close(s.stop)
 	}
+
 	s.closed = true
+
 	for nc := range s.conns {
 		nc.Close() //nolint:errcheck // no data is pending
 	}
+
 	clear(s.conns)
 	return nil
 }
@@ -169,15 +174,18 @@ func (s *raftStream) Dial(id raft.ServerAddress, timeout time.Duration) (net.Con
 	if !ok {
 		return nil, fmt.Errorf("controller %s has no address in the settings", id)
 	}
+
 	nc, resp, err := s.dialAndHandshake(p.raft, s.newHandshake(p.id), timeout)
 	if err != nil {
 		return nil, fmt.Errorf("controller %s at %s: %w", p.id, p.raft, err)
 	}
+
 	if resp != "" {
 		err = fmt.Errorf("controller %s at %s: %w: %s", p.id, p.raft, errRejected, resp)
 		s.warnOnce(err.Error())
 		return nil, errors.Join(err, nc.Close())
 	}
+
 	return nc, nil
 }
 
@@ -190,14 +198,17 @@ func (s *raftStream) newHandshake(to string) handshake {
 func (s *raftStream) dialAndHandshake(addr string, g handshake, timeout time.Duration) (nc net.Conn, resp string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+
 	socket, err := s.network.Dial(ctx, addr)
 	if err != nil {
 		return nil, "", err
 	}
+
 	nc, ok := s.track(socket)
 	if !ok {
 		return nil, "", errors.Join(net.ErrClosed, socket.Close())
 	}
+
 	if resp, err = s.sendHandshake(nc, &g, timeout); err != nil {
 		// Unlike errRejected, this does not stop a start, so credentials can be changed one controller at a time.
 		if errors.As(err, new(auth.Error)) {
@@ -205,6 +216,7 @@ func (s *raftStream) dialAndHandshake(addr string, g handshake, timeout time.Dur
 		}
 		return nil, "", errors.Join(err, nc.Close())
 	}
+
 	return nc, resp, nil
 }
 
@@ -217,8 +229,10 @@ func (s *raftStream) warnOnce(text string) {
 	if len(s.warned) >= maxWarnings { // texts quote what callers have sent
 		clear(s.warned)
 	}
+
 	s.warned[text] = true
 	s.mu.Unlock()
+
 	if !again {
 		s.log.Warn("controller settings do not match", "reason", text)
 	}
@@ -232,6 +246,7 @@ func (s *raftStream) sendHandshake(nc net.Conn, g *handshake, timeout time.Durat
 	if err := nc.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return "", err
 	}
+
 	start := []byte(magic)
 	if s.gate != nil {
 		if _, err := io.WriteString(nc, authMagic); err != nil {
@@ -242,9 +257,11 @@ func (s *raftStream) sendHandshake(nc net.Conn, g *handshake, timeout time.Durat
 		}
 		start = nil
 	}
+
 	if _, err := nc.Write(appendText(start, text)); err != nil {
 		return "", err
 	}
+
 	text, err = readText(nc)
 	if err != nil {
 		return "", fmt.Errorf("it does not respond like a refbroker controller: %w", err)
@@ -277,6 +294,7 @@ func (s *raftStream) handleConn(socket net.Conn) {
 		nc.Close() //nolint:errcheck // it is of no use
 		return
 	}
+
 	select {
 	case s.accepted <- nc:
 	case <-s.stop:
@@ -291,20 +309,24 @@ func (s *raftStream) acceptHandshake(nc net.Conn) error {
 	if err := s.authenticate(nc); err != nil {
 		return err
 	}
+
 	text, err := readText(nc)
 	if err != nil {
 		return err
 	}
+
 	var g handshake
 	if err := json.Unmarshal(text, &g); err != nil {
 		return err
 	}
+
 	reason := s.checkHandshake(&g)
 	if reason == "" && g.QueryLog && s.hasLog() {
 		reason = hasLogResponse
 	} else if reason == "" && !g.QueryLog {
 		reason = s.checkDuplicateID(&g)
 	}
+
 	if _, err := nc.Write(appendText(nil, []byte(reason))); err != nil || reason != "" {
 		return errors.Join(err, errRejected)
 	}
@@ -317,6 +339,7 @@ func (s *raftStream) authenticate(nc net.Conn) error {
 	if _, err := io.ReadFull(nc, start); err != nil {
 		return err
 	}
+
 	var reason string
 	switch {
 	case string(start) == magic && s.gate == nil:
@@ -329,12 +352,14 @@ func (s *raftStream) authenticate(nc net.Conn) error {
 	default:
 		return fmt.Errorf("handshake begins with %q", start)
 	}
+
 	host, _, _ := net.SplitHostPort(nc.RemoteAddr().String())
 	s.warnOnce("caller at " + host + ": " + reason)
 	_, err := nc.Write(appendText(nil, []byte(reason)))
 	if err == nil {
 		_, err = io.CopyN(io.Discard, nc, math.MaxUint16) // until the caller closes: a reset could discard the reason
 	}
+
 	return errors.Join(err, errRejected)
 }
 
@@ -352,6 +377,7 @@ func (s *raftStream) checkHandshake(g *handshake) string {
 	case g.From == self && g.Token != s.token:
 		return alreadyRunning(self)
 	}
+
 	return ""
 }
 
@@ -377,8 +403,10 @@ func (s *raftStream) checkDuplicateID(g *handshake) string {
 	if g.From == own.self.id || g.Addr == "" || g.Addr == has.raft {
 		return ""
 	}
+
 	forward := *g
 	forward.To = g.From
+
 	resp, err := s.lookUp(has.raft, forward)
 	switch {
 	case err == nil && resp == "":
@@ -386,6 +414,7 @@ func (s *raftStream) checkDuplicateID(g *handshake) string {
 	case resp == alreadyRunning(g.From):
 		return fmt.Sprintf("%s, at %s and not at %s", resp, has.raft, g.Addr)
 	}
+
 	s.warnOnce(fmt.Sprintf(
 		"controller %s says that it is at %s, the settings here have it at %s, where it does not respond: correct them",
 		g.From, g.Addr, has.raft))
@@ -407,6 +436,7 @@ func (s *raftStream) queryPeerLogs(except string) (logs peerLogs) {
 		if p.id == except || p.id == g.self.id {
 			continue
 		}
+
 		queries.Go(func() {
 			query := s.newHandshake(p.id)
 			query.QueryLog = true
@@ -417,6 +447,7 @@ func (s *raftStream) queryPeerLogs(except string) (logs peerLogs) {
 			logs.unknown = logs.unknown || err != nil
 		})
 	}
+
 	queries.Wait()
 	return logs
 }
@@ -438,6 +469,7 @@ func (s *raftStream) probe() error {
 			}
 		})
 	}
+
 	wg.Wait()
 	return cmp.Or(errs...) // one is enough to act on
 }

@@ -59,6 +59,7 @@ func (n *voteGuard) rejectVote(rpc *raft.RPC) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -79,11 +80,13 @@ func (n *voteGuard) forward(rpc raft.RPC) {
 	if !ok {
 		return
 	}
+
 	q, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if ok && !n.caughtUp && a.Error == nil && a.Response.(*raft.AppendEntriesResponse).Success &&
 		q.PrevLogEntry+uint64(len(q.Entries)) >= max(q.LeaderCommitIndex, firstEntry+1) {
 		n.caughtUp = true
 		n.log.Info("new controller has caught up with the log")
 	}
+
 	rpc.RespChan <- a
 }

@@ -13,6 +13,7 @@ import (
 // Which candidates a controller with a new directory votes for, and until when.
 func TestVoteGuard(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		from := make(chan raft.RPC)
 		stop := make(chan struct{})
@@ -22,6 +23,7 @@ func TestVoteGuard(t *testing.T) {
 			rpcs: make(chan raft.RPC), stop: stop,
 		}
 		go n.run(from)
+
 		go func() {
 			for {
 				select {
@@ -32,6 +34,7 @@ func TestVoteGuard(t *testing.T) {
 				}
 			}
 		}()
+
 		query := func(what string, command any, want bool) {
 			t.Helper()
 			resp := make(chan raft.RPCResponse, 1)
@@ -40,6 +43,7 @@ func TestVoteGuard(t *testing.T) {
 				t.Errorf("%s: %v", what, a.Error)
 			}
 		}
+
 		query("only the candidate has a log", &raft.RequestVoteRequest{LastLogIndex: 9}, true)
 		others = peerLogs{unknown: true}
 		query("a third may have a longer one", &raft.RequestVoteRequest{LastLogIndex: 9}, false)
@@ -61,13 +65,16 @@ func TestVoteGuard(t *testing.T) {
 // empty group without it.
 func TestLostDirectories(t *testing.T) {
 	t.Parallel()
+
 	g := newTestGroup(t, 3, nil)
 	g.broker(1, 100)
 	g.elect(1)
 	keeper := g.leader()
+
 	for i := range g.nodes {
 		g.stop(i)
 	}
+
 	for n := range g.nodes {
 		i := (keeper + n) % len(g.nodes)
 		if i != keeper {
@@ -75,11 +82,13 @@ func TestLostDirectories(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		g.nodes[i] = newController(g.cfgs[i], slog.New(g.log).With("controller", i))
 		if err := g.nodes[i].Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if s := g.nodes[g.leader()].consensus.Load().fsm.get("b"); s == nil || s.Master != 1 {
 		t.Errorf("the controllers have forgotten everything: %+v", s)
 	}

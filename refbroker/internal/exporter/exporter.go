@@ -67,6 +67,7 @@ func (s *Settings) Check() error {
 	if s.Port < 0 || s.Port > 65535 {
 		return fmt.Errorf("metricsPromExporterPort is %d, want 0 to 65535", s.Port)
 	}
+
 	for _, t := range []struct {
 		key            string
 		value, minimum int64
@@ -79,12 +80,14 @@ func (s *Settings) Check() error {
 			return fmt.Errorf("%s is %d, want at least %d", t.key, t.value, t.minimum)
 		}
 	}
+
 	_, labelErr := s.labels()
 	_, headerErr := s.headers()
 	_, targetErr := s.endpoint()
 	if s.Target == "" {
 		targetErr = nil
 	}
+
 	return cmp.Or(labelErr, headerErr, targetErr)
 }
 
@@ -124,6 +127,7 @@ func parsePairs(key, list string, names *regexp.Regexp) (map[string]string, erro
 		}
 		all[name] = value
 	}
+
 	return all, nil
 }
 
@@ -149,6 +153,7 @@ func Start(s *Settings, host string, labels prometheus.Labels, log *slog.Logger,
 		}
 		return nil, nil
 	}
+
 	all, err := s.labels()
 	if err != nil {
 		return nil, err
@@ -156,15 +161,18 @@ func Start(s *Settings, host string, labels prometheus.Labels, log *slog.Logger,
 	if s.Delta {
 		all["aggregation"] = "delta"
 	}
+
 	maps.Copy(all, labels) // the node's own labels override those in the settings, and those of a metric override both
 	registry := prometheus.NewRegistry()
 	if err := registry.Register(source); err != nil {
 		return nil, fmt.Errorf("metrics: %w", err)
 	}
+
 	metrics := newLabelGatherer(registry, all, s.kind() == prom, log)
 	if s.kind() != prom {
 		return s.push(labels[scopeLabel], metrics, log)
 	}
+
 	l, err := vnet.OrTCP(s.Network).Listen(net.JoinHostPort(cmp.Or(s.Host, host), strconv.Itoa(s.Port)))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrListen, err)
@@ -188,8 +196,10 @@ func serve(l net.Listener, metrics prometheus.Gatherer, log *slog.Logger) *Expor
 		WriteTimeout:   30 * time.Second,
 		MaxHeaderBytes: 8 << 10,
 	}
+
 	go func() { served <- server.Serve(netutil.LimitListener(l, maxConns)) }()
 	log.Info("serving metrics", "url", "http://"+addr+"/metrics")
+
 	return &Exporter{addr, func() error {
 		err := stop(server)
 		if ended := <-served; !errors.Is(ended, http.ErrServerClosed) {

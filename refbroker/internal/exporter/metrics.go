@@ -72,6 +72,7 @@ func newLabelGatherer(source prometheus.Gatherer, labels map[string]string, forP
 		}
 		g.labels = append(g.labels, &dto.LabelPair{Name: &name, Value: &text})
 	}
+
 	return g
 }
 
@@ -82,11 +83,13 @@ func (g *labelGatherer) Gather() ([]*dto.MetricFamily, error) {
 		g.logOnce.Do(func() { g.log.Error("some metrics are not exported; this is logged only once", "err", err) })
 		err = nil
 	}
+
 	for _, f := range all {
 		for _, m := range f.Metric {
 			m.Label = g.join(m.Label)
 		}
 	}
+
 	return all, err
 }
 

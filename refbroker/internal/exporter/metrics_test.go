@@ -14,6 +14,7 @@ import (
 // serveLabelled serves metrics for Prometheus, with the labels of a setting.
 func serveLabelled(t *testing.T, setting string, log *slog.Logger, source prometheus.Collector) exportertest.Scrape {
 	t.Helper()
+
 	s := DefaultSettings()
 	s.Type = "PROM"
 	s.Port = 0
@@ -21,17 +22,20 @@ func serveLabelled(t *testing.T, setting string, log *slog.Logger, source promet
 	if err := s.Check(); err != nil {
 		t.Fatal(err)
 	}
+
 	e, err := Start(&s, "127.0.0.1", prometheus.Labels{"node_id": "broker-a"}, log, source)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer e.Close() //nolint:errcheck // nothing is under way
+
 	return exportertest.Fetch(t, e.Addr())
 }
 
 // TestLabelsOfSettings: they may have any name, as in Java, also one that a metric or the node has.
 func TestLabelsOfSettings(t *testing.T) {
 	t.Parallel()
+
 	got := serveLabelled(t, "service..name:shop, room:b12,9th:x,topic:none,node_id:none", slog.New(slog.DiscardHandler),
 		newExample())
 	for name, labels := range map[string][]string{
@@ -47,6 +51,7 @@ func TestLabelsOfSettings(t *testing.T) {
 // TestCollectorGetsAnyName: OpenTelemetry allows more than Prometheus.
 func TestCollectorGetsAnyName(t *testing.T) {
 	t.Parallel()
+
 	var said bytes.Buffer
 	s := DefaultSettings()
 	s.Type = "LOG"
@@ -79,6 +84,7 @@ func (o odd) Collect(ch chan<- prometheus.Metric) {
 // the same.
 func TestInvalidUTF8Labels(t *testing.T) {
 	t.Parallel()
+
 	var said bytes.Buffer
 	o := odd{Counter("seen_total", "Requests.", "group")}
 	o.seen.WithLabelValues("a\xffb").Inc()

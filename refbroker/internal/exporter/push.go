@@ -54,6 +54,7 @@ func (s *Settings) push(meter string, source prometheus.Gatherer, log *slog.Logg
 		}
 		every = time.Duration(s.Interval) * time.Millisecond
 	}
+
 	p.timeout = cmp.Or(time.Duration(s.Timeout)*time.Millisecond, every)
 	log.Info("pushing metrics", "metricsExporterType", s.Type, "every", every)
 	return p.start(every), nil
@@ -71,6 +72,7 @@ func (p *pusher) start(every time.Duration) *Exporter {
 			p.export(ctx)
 		}
 	}()
+
 	return &Exporter{shutdown: func() error {
 		defer cancel()
 		defer time.AfterFunc(closeTimeout, cancel).Stop()
@@ -84,12 +86,14 @@ func (p *pusher) start(every time.Duration) *Exporter {
 func (p *pusher) export(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
+
 	err := p.exportOnce(ctx)
 	if err != nil && !p.failed {
 		p.log.Warn("metrics export failed; further failures are not logged until it succeeds", "err", err)
 	} else if err == nil && p.failed {
 		p.log.Info("metrics export recovered")
 	}
+
 	p.failed = err != nil
 }
 
@@ -98,6 +102,7 @@ func (p *pusher) exportOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	now := time.Now()
 	if err := p.send(ctx, p.message(all, now)); err != nil {
 		return err
@@ -106,6 +111,7 @@ func (p *pusher) exportOnce(ctx context.Context) error {
 		p.since = now
 		p.sent = countersByKey(all)
 	}
+
 	return nil
 }
 
@@ -125,31 +131,37 @@ func (s *Settings) toCollector() (func(context.Context, *otlp.ResourceMetrics) e
 	if err != nil {
 		return nil, err
 	}
+
 	headers, err := s.headers()
 	if err != nil {
 		return nil, err
 	}
+
 	security := credentials.NewTLS(nil)
 	if to.Scheme == "http" {
 		security = insecure.NewCredentials()
 	}
+
 	target := "dns:///" + to.Host
 	options := []grpc.DialOption{grpc.WithTransportCredentials(security), grpc.WithDisableServiceConfig()}
 	if s.Network != nil { // only then: gRPC's own dialer honors HTTPS_PROXY
 		target = "passthrough:///" + to.Host
 		options = append(options, grpc.WithContextDialer(s.Network.Dial))
 	}
+
 	return func(ctx context.Context, all *otlp.ResourceMetrics) error {
 		conn, err := grpc.NewClient(target, options...)
 		if err != nil {
 			return err
 		}
 		defer conn.Close() //nolint:errcheck // nothing is under way
+
 		ctx = metadata.NewOutgoingContext(ctx, metadata.New(headers))
 		request := &collector.ExportMetricsServiceRequest{ResourceMetrics: []*otlp.ResourceMetrics{all}}
 		if _, err = collector.NewMetricsServiceClient(conn).Export(ctx, request); err != nil {
 			return fmt.Errorf("%s: %w", to, err)
 		}
+
 		return nil
 	}, nil
 }
@@ -160,10 +172,12 @@ func (s *Settings) endpoint() (*url.URL, error) {
 	if !strings.Contains(text, "://") {
 		text = "https://" + text
 	}
+
 	u, err := url.Parse(text)
 	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil, fmt.Errorf("metricsGrpcExporterTarget is %q, want http://host:port, or https://host:port for TLS", s.Target)
 	}
+
 	u.Host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme]))
 	return u, nil
 }
@@ -197,6 +211,7 @@ func (p *pusher) changedSeries(f *dto.MetricFamily, now time.Time) (all []series
 		}
 		all = append(all, series{m, sent, uint64(p.since.UnixNano()), uint64(now.UnixNano())})
 	}
+
 	return all
 }
 
@@ -210,6 +225,7 @@ func countersByKey(all []*dto.MetricFamily) map[string]*dto.Metric {
 			}
 		}
 	}
+
 	return found
 }
 
@@ -234,6 +250,7 @@ func (p *pusher) metric(f *dto.MetricFamily, changed []series) *otlp.Metric {
 	if p.delta {
 		counted = otlp.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA
 	}
+
 	switch f.GetType() {
 	case dto.MetricType_COUNTER:
 		m.Data = &otlp.Metric_Sum{Sum: &otlp.Sum{
@@ -249,6 +266,7 @@ func (p *pusher) metric(f *dto.MetricFamily, changed []series) *otlp.Metric {
 	default:
 		m.Data = &otlp.Metric_Gauge{Gauge: &otlp.Gauge{DataPoints: points(changed, series.number)}}
 	}
+
 	return m
 }
 
@@ -274,6 +292,7 @@ func otlpNameAndUnit(metric string) (string, string) {
 			return name, unit
 		}
 	}
+
 	return metric, ""
 }
 
@@ -300,6 +319,7 @@ func (s series) histogram() *otlp.HistogramDataPoint {
 		Count:             now.GetSampleCount() - sent.GetSampleCount(),
 		Sum:               &sum,
 	}
+
 	var lower uint64
 	for i, b := range now.Bucket {
 		below := b.GetCumulativeCount()
@@ -310,6 +330,7 @@ func (s series) histogram() *otlp.HistogramDataPoint {
 		h.BucketCounts = append(h.BucketCounts, below-lower)
 		lower = below
 	}
+
 	h.BucketCounts = append(h.BucketCounts, h.Count-lower)
 	return h
 }
@@ -329,7 +350,9 @@ func attributes(m *dto.Metric) (all []*common.KeyValue) {
 		default:
 			a.Value.Value = &common.AnyValue_StringValue{StringValue: l.GetValue()}
 		}
+
 		all = append(all, a)
 	}
+
 	return all
 }

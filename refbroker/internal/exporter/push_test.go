@@ -39,6 +39,7 @@ func newExample() *example {
 			[]string{"topic", "is_system"}),
 		prometheus.NewHistogram(prometheus.HistogramOpts{Name: "rocketmq_message_size", Help: "Bytes.", Buckets: []float64{2, 5}}),
 	}
+
 	late := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "rocketmq_pop_revive_latency_milliseconds", Help: "Overdue."},
 		[]string{"queue_id"})
 	late.WithLabelValues("3").Set(70)
@@ -81,10 +82,12 @@ func start(t *testing.T, s Settings, log *slog.Logger) *Exporter {
 // compare compares an export with the example.
 func compare(t *testing.T, exported []byte) {
 	t.Helper()
+
 	var text bytes.Buffer
 	if err := json.Compact(&text, exported); err != nil {
 		t.Fatal(err)
 	}
+
 	got := strings.ReplaceAll(times.ReplaceAllString(text.String(), ""), `{"name":"rocketmq`, "\n"+`{"name":"rocketmq`)
 	if diff := cmp.Diff(strings.ReplaceAll(asJSON, "NODE", node), got); diff != "" {
 		t.Error(diff)
@@ -93,6 +96,7 @@ func compare(t *testing.T, exported []byte) {
 
 func TestCollectorGetsMetrics(t *testing.T) {
 	t.Parallel()
+
 	c := exportertest.NewCollector(t)
 	s := DefaultSettings()
 	s.Type = "OTLP_GRPC"
@@ -107,33 +111,39 @@ func TestCollectorGetsMetrics(t *testing.T) {
 	if h := fmt.Sprint(got.Header["authorization"], got.Header["tenant"]); h != "[Basic YTpi] [shop]" {
 		t.Errorf("headers %s", h)
 	}
+
 	text, err := protojson.MarshalOptions{UseEnumNumbers: true}.Marshal(got.Metrics)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	compare(t, text)
 }
 
 // TestLogGetsMetrics: at the latest when the node stops.
 func TestLogGetsMetrics(t *testing.T) {
 	t.Parallel()
+
 	var said bytes.Buffer
 	s := DefaultSettings()
 	s.Type = "LOG"
 	if err := start(t, s, slog.New(slog.NewTextHandler(&said, nil))).Close(); err != nil {
 		t.Error(err)
 	}
+
 	_, quoted, _ := strings.Cut(said.String(), "msg=metrics otlp=")
 	text, err := strconv.Unquote(strings.TrimSpace(quoted))
 	if err != nil {
 		t.Fatalf("%v in %s", err, &said)
 	}
+
 	compare(t, []byte(text))
 }
 
 // TestDelta: each export has what was counted since the last one that arrived.
 func TestDelta(t *testing.T) {
 	t.Parallel()
+
 	var said bytes.Buffer
 	var got *otlp.ResourceMetrics
 	var lost error
@@ -143,6 +153,7 @@ func TestDelta(t *testing.T) {
 			got = m
 			return lost
 		}}
+
 	from := p.since
 	for i, step := range []struct {
 		change func()
@@ -170,6 +181,7 @@ func TestDelta(t *testing.T) {
 			from = time.Unix(0, int64(ended))
 		}
 	}
+
 	if lines := strings.Count(said.String(), "\n"); lines != 2 {
 		t.Errorf("want a line for the failures and one for their end: %s", &said)
 	}
@@ -181,20 +193,24 @@ func countsOf(all *otlp.ResourceMetrics) (counted string, from, to uint64) {
 		for _, d := range m.GetHistogram().GetDataPoints() {
 			counted += fmt.Sprint(d.BucketCounts, " ")
 		}
+
 		for _, d := range m.GetSum().GetDataPoints() {
 			counted += fmt.Sprint(d.GetAsInt(), " ")
 		}
+
 		for _, d := range m.GetGauge().GetDataPoints() {
 			from = d.StartTimeUnixNano
 			to = d.TimeUnixNano
 		}
 	}
+
 	return counted, from, to
 }
 
 // A collector that does not respond blocks nothing, and is logged once.
 func TestUnresponsiveCollector(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
 		exports := 0
@@ -204,6 +220,7 @@ func TestUnresponsiveCollector(t *testing.T) {
 				<-ctx.Done()
 				return ctx.Err()
 			}}
+
 		e := p.start(time.Minute)
 		time.Sleep(time.Hour + time.Second) // of the test's own clock; the last export runs
 		began := time.Now()
@@ -219,11 +236,13 @@ func TestUnresponsiveCollector(t *testing.T) {
 // Without http:// the connection uses TLS, and the collector's certificate is verified.
 func TestCollectorCertificateIsVerified(t *testing.T) {
 	t.Parallel()
+
 	other := httptest.NewUnstartedServer(nil)
 	other.EnableHTTP2 = true
 	other.Config.ErrorLog = log.New(io.Discard, "", 0)
 	other.StartTLS()
 	defer other.Close()
+
 	s := Settings{Target: other.Listener.Addr().String()}
 	send, err := s.toCollector()
 	if err != nil {
@@ -237,6 +256,7 @@ func TestCollectorCertificateIsVerified(t *testing.T) {
 // TestOTLPNameAndUnit: names and units are those of Java's nodes.
 func TestOTLPNameAndUnit(t *testing.T) {
 	t.Parallel()
+
 	for metric, want := range map[string][2]string{
 		"rocketmq_rpc_latency_milliseconds":            {"rocketmq_rpc_latency", "milliseconds"},
 		"rocketmq_finish_message_latency_milliseconds": {"rocketmq_finish_message_latency", "ms"},
@@ -250,6 +270,7 @@ func TestOTLPNameAndUnit(t *testing.T) {
 
 func TestEndpoint(t *testing.T) {
 	t.Parallel()
+
 	for target, want := range map[string]string{
 		"collector:4317": "https://collector:4317", "http://collector": "http://collector:80", "https://[::1]": "https://[::1]:443",
 		"ftp://collector:4317": "", ":4317": "", "http://:4317": "", "http://collector:port": "",

@@ -14,6 +14,7 @@ import (
 // does not count towards maxLinks. The timeout is haHousekeepingInterval, because a Java slave is silent at first.
 func (n *Node) authenticateSlave(conn net.Conn) {
 	defer context.AfterFunc(n.ctx, func() { conn.Close() })()
+
 	var head []byte
 	err := n.withHandshakeDeadline(conn, func() (err error) {
 		head, err = n.opt.Gate.Accept(conn, auth.Replication)

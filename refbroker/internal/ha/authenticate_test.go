@@ -15,6 +15,7 @@ import (
 
 func nodeGate(t *testing.T, secret string, allow bool) *auth.NodeGate {
 	t.Helper()
+
 	settings := auth.NodeSettings{
 		InnerClient: fmt.Sprintf(`{"accessKey":"node","secretKey":%q}`, secret), AllowUnauthenticatedNodes: allow,
 	}
@@ -22,6 +23,7 @@ func nodeGate(t *testing.T, secret string, allow bool) *auth.NodeGate {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return g
 }
 
@@ -39,12 +41,14 @@ func TestStrangerOnReplicationPort(t *testing.T) {
 	inBothModes(t, func(t *testing.T, id func(int64) int64) {
 		master := start(t, replicaOptions{id: id(1), gate: nodeGate(t, "secret", false), change: keepSet})
 		master.lead(1)
+
 		end := master.put("m", 20)
 		for _, offset := range []int64{0, end} {
 			var report []byte
 			if id(2) != 0 {
 				report = be.AppendUint32((&handshakeRequest{id: 2}).encode(), stateTransfer)
 			}
+
 			conn := dial(t, master.addr)
 			_, _ = conn.Write(be.AppendUint64(report, uint64(offset)))
 			_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
@@ -52,14 +56,17 @@ func TestStrangerOnReplicationPort(t *testing.T) {
 				t.Errorf("the stranger got %d bytes, and then %v", n, err)
 			}
 		}
+
 		master.mu.Lock()
 		if len(master.seenSlaves) > 0 {
 			t.Error("the master has counted the stranger's report")
 		}
 		master.mu.Unlock()
+
 		for range maxLinks {
 			dial(t, master.addr) // silent
 		}
+
 		slave := start(t, replicaOptions{id: id(2), gate: nodeGate(t, "secret", false)})
 		slave.follow(1, master)
 		slave.sameAs(master)

@@ -24,14 +24,17 @@ type controller struct {
 func (c *controller) change(master int64, want []int64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.master != master {
 		return errors.New("not the master")
 	}
+
 	c.ids = slices.Clone(want)
 	c.epoch++
 	for _, r := range c.all {
 		r.SetSyncStateSet(c.ids, c.epoch)
 	}
+
 	return nil
 }
 
@@ -42,12 +45,14 @@ func (c *controller) handle(master int64, want []int64) error {
 	same := slices.Equal(c.ids, want)
 	c.silent = max(0, c.silent-1)
 	c.mu.Unlock()
+
 	switch {
 	case silent:
 		return errors.New("no response")
 	case same, slices.Contains(want, c.reject):
 		return ErrRejected
 	}
+
 	return c.change(master, want)
 }
 
@@ -70,13 +75,17 @@ func (c *controller) node(t *testing.T, s replicaOptions) *replica {
 // elect makes one replica the master of the others.
 func (c *controller) elect(t *testing.T, epoch int32, master *replica, slaves ...*replica) {
 	t.Helper()
+
 	c.mu.Lock()
 	c.master = master.opt.ID()
 	c.mu.Unlock()
+
 	if err := c.change(c.master, []int64{c.master}); err != nil {
 		t.Fatal(err)
 	}
+
 	master.lead(epoch)
+
 	for _, s := range slaves {
 		s.follow(epoch, master)
 	}
@@ -91,6 +100,7 @@ func allAck(c *Config) { c.AllAckInSyncStateSet = true }
 
 func TestFailover(t *testing.T) {
 	t.Parallel()
+
 	for name, cfg := range map[string]func(*store.Config){
 		"ASYNC_FLUSH": func(*store.Config) {},
 		"SYNC_FLUSH":  func(c *store.Config) { c.FlushDiskType = store.SyncFlush },
@@ -201,23 +211,28 @@ func TestSlaveLeavesTheSet(t *testing.T) {
 // request. If it has disconnected, messages do not wait for it forever.
 func TestControllerDoesNotRespond(t *testing.T) {
 	t.Parallel()
+
 	var c controller
 	quick := func(cfg *Config) {
 		cfg.AllAckInSyncStateSet = true
 		cfg.CheckSyncStateSetPeriod = 100
 	}
+
 	a := c.node(t, replicaOptions{id: 1, cfg: quick})
 	b := c.node(t, replicaOptions{id: 2, cfg: quick})
 	c.elect(t, 1, a)
+
 	c.mu.Lock()
 	c.silent = 1
 	c.mu.Unlock()
+
 	b.follow(1, a)
 	eventually(t, "the controller was asked", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return c.silent == 0
 	})
+
 	b.stopFollower()
 	w := make(waiter, 1)
 	a.AwaitAcks(a.put("m", 1), AllAcks, w)
@@ -229,11 +244,13 @@ func TestControllerDoesNotRespond(t *testing.T) {
 // TestRejectedSlave: other slaves join and leave although the controller rejects one.
 func TestRejectedSlave(t *testing.T) {
 	t.Parallel()
+
 	c := controller{reject: 2}
 	quick := func(cfg *Config) {
 		cfg.AllAckInSyncStateSet = true
 		cfg.CheckSyncStateSetPeriod = 100
 	}
+
 	a := c.node(t, replicaOptions{id: 1, cfg: quick})
 	b := c.node(t, replicaOptions{id: 2, cfg: quick})
 	d := c.node(t, replicaOptions{id: 3, cfg: quick})
@@ -248,18 +265,22 @@ func TestRejectedSlave(t *testing.T) {
 
 func TestLearnerNeverJoins(t *testing.T) {
 	t.Parallel()
+
 	var c controller
 	a := c.node(t, replicaOptions{id: 1})
+
 	b := c.node(t, replicaOptions{id: 2, cfg: func(cfg *Config) {
 		cfg.AsyncLearner = true
 		cfg.SyncFromLastFile = true
 	}})
+
 	a.startAsMaster(t, &c, 1000)
 	b.follow(1, a)
 	b.sameAs(a)
 	if b.st.MinPhysical() == 0 {
 		t.Error("it copied more than the last file")
 	}
+
 	d := c.node(t, replicaOptions{id: 3})
 	d.follow(1, a)
 	c.waitFor(t, 1, 3)
@@ -270,6 +291,7 @@ func TestLearnerNeverJoins(t *testing.T) {
 	if err := c.change(1, []int64{1, 2, 3}); err != nil { // it was a member before its settings changed
 		t.Fatal(err)
 	}
+
 	c.waitFor(t, 1, 3)
 }
 
@@ -326,6 +348,7 @@ func TestExpiredLog(t *testing.T) {
 // A member that is elected before it has a record still makes the former master truncate its log.
 func TestEmptySlaveIsElected(t *testing.T) {
 	t.Parallel()
+
 	var c controller
 	a := c.node(t, replicaOptions{id: 1})
 	b := c.node(t, replicaOptions{id: 2})

@@ -14,6 +14,7 @@ import (
 // and the real slaves are not affected.
 func TestGarbageOnThePort(t *testing.T) {
 	t.Parallel()
+
 	classic := func(end int64) []byte { return be.AppendUint64(nil, uint64(end)) }
 	for _, row := range []struct {
 		name string
@@ -32,14 +33,17 @@ func TestGarbageOnThePort(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			var c controller
 			master := c.node(t, replicaOptions{id: row.id})
 			slave := c.node(t, replicaOptions{id: row.id * 2})
+
 			if row.id == 0 {
 				master.lead(0)
 			} else {
 				c.elect(t, 1, master)
 			}
+
 			master.put("m", 50)
 			conn := dial(t, master.addr)
 			if _, err := conn.Write(row.says); err != nil {
@@ -51,6 +55,7 @@ func TestGarbageOnThePort(t *testing.T) {
 			if _, err := io.Copy(io.Discard, conn); err != nil && strings.Contains(err.Error(), "timeout") {
 				t.Error("the connection stays open")
 			}
+
 			if strings.HasPrefix(row.name, "http") {
 				eventually(t, "a complaint that it is another protocol", func() bool {
 					master.logLimiter.mu.Lock()
@@ -63,6 +68,7 @@ func TestGarbageOnThePort(t *testing.T) {
 					return false
 				})
 			}
+
 			slave.follow(1, master)
 			slave.sameAs(master)
 		})
@@ -72,11 +78,13 @@ func TestGarbageOnThePort(t *testing.T) {
 // badMaster is a fake master that runs says on each connection.
 func badMaster(t *testing.T, says func(conn net.Conn)) string {
 	t.Helper()
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { listener.Close() })
+
 	go func() {
 		for {
 			conn, err := listener.Accept()
@@ -135,14 +143,17 @@ func TestBadMaster(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			var c controller
 			master := c.node(t, replicaOptions{id: row.id / 2})
 			slave := c.node(t, replicaOptions{id: row.id})
+
 			if row.id == 0 {
 				master.lead(0)
 			} else {
 				c.elect(t, 1, master)
 			}
+
 			master.put("m", 20)
 			slave.follow(1, master)
 			slave.sameAs(master)
@@ -158,11 +169,13 @@ func TestBadMaster(t *testing.T) {
 			if err := slave.BecomeSlave(1, addr); err != nil {
 				t.Fatal(err)
 			}
+
 			<-said
 			<-said // it tries again
 			if got := slave.st.MaxPhysical(); got != end || len(slave.Epochs()) != epochs {
 				t.Errorf("the log went from %d to %d", end, got)
 			}
+
 			slave.SetMaster(master.addr)
 			master.put("m", 20)
 			slave.sameAs(master)
@@ -174,6 +187,7 @@ func TestBadMaster(t *testing.T) {
 // its disk is full, does not reconnect fifty times a second.
 func TestUselessConnectionsBecomeRare(t *testing.T) {
 	t.Parallel()
+
 	slave := start(t, replicaOptions{})
 	attempts := make(chan time.Time, 100)
 	addr := badMaster(t, func(conn net.Conn) {
@@ -185,10 +199,13 @@ func TestUselessConnectionsBecomeRare(t *testing.T) {
 	if err := slave.BecomeSlave(0, addr); err != nil {
 		t.Fatal(err)
 	}
+
 	began := <-attempts
+
 	for range 4 {
 		<-attempts
 	}
+
 	// A slow machine only makes it longer. Half of the pauses: the first may have begun before.
 	if took, want := (<-attempts).Sub(began), minReconnectDelay*(1+2+4+8+16)/2; took < want {
 		t.Errorf("5 more attempts within %s, want at least %s", took, want)
@@ -199,12 +216,14 @@ func TestUselessConnectionsBecomeRare(t *testing.T) {
 // unsolicited data from the master.
 func TestFirstReport(t *testing.T) {
 	t.Parallel()
+
 	record := protocol.AppendMessage(nil, &protocol.Message{Topic: "T", Body: make([]byte, 8)})
 	for atOnce, want := range map[bool]uint64{true: 0, false: 100} {
 		slave := start(t, replicaOptions{cfg: func(c *Config) {
 			c.HaReportAtOnce = atOnce
 			c.HaSendHeartbeatInterval = 3_600_000
 		}})
+
 		first := make(chan uint64, 100)
 		addr := badMaster(t, func(conn net.Conn) {
 			b := make([]byte, reportSize)
@@ -229,6 +248,7 @@ func TestFirstReport(t *testing.T) {
 // reads never time out. A master disconnects a silent slave.
 func TestReportsDespiteHeartbeats(t *testing.T) {
 	t.Parallel()
+
 	const interval = 3000 // ms: no machine is busy for as long as that
 	slave := start(t, replicaOptions{cfg: func(c *Config) { c.HaSendHeartbeatInterval = interval }})
 	reports := make(chan struct{}, 100)
@@ -240,6 +260,7 @@ func TestReportsDespiteHeartbeats(t *testing.T) {
 				}
 			}
 		}()
+
 		alive := (&frame{}).appendTo(nil, false)
 		for err := error(nil); err == nil && len(reports) < 3; time.Sleep(interval / 30 * time.Millisecond) {
 			_, err = conn.Write(alive)
@@ -248,5 +269,6 @@ func TestReportsDespiteHeartbeats(t *testing.T) {
 	if err := slave.BecomeSlave(0, addr); err != nil {
 		t.Fatal(err)
 	}
+
 	eventually(t, "the slave has reported again, and again", func() bool { return len(reports) >= 3 })
 }

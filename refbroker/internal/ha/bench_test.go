@@ -21,6 +21,7 @@ func benchReplica(b *testing.B) *replica {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	b.Cleanup(func() { os.RemoveAll(dir) })
 	return start(b, replicaOptions{dir: dir, cfg: func(c *Config) {
 		c.HaTransferBatchSize = DefaultConfig().HaTransferBatchSize
@@ -47,16 +48,19 @@ func (r *replica) load(senders int, stop <-chan struct{}, count *atomic.Int64, e
 					return
 				default:
 				}
+
 				res := r.st.Append(m)
 				if res.Status != store.PutOK {
 					r.t.Error(res.Status)
 					return
 				}
+
 				count.Add(1)
 				each(res.End)
 			}
 		})
 	}
+
 	return &wait
 }
 
@@ -79,6 +83,7 @@ func BenchmarkLag(b *testing.B) {
 			stop := make(chan struct{})
 			waiters := sync.Pool{New: func() any { return make(waiter, 1) }}
 			b.ResetTimer()
+
 			wait := master.load(row.senders, stop, &count, func(end int64) {
 				w := waiters.Get().(waiter)
 				began := time.Now()
@@ -86,14 +91,18 @@ func BenchmarkLag(b *testing.B) {
 				if s := <-w; s != store.PutOK {
 					b.Error(s)
 				}
+
 				mu.Lock()
 				took = append(took, time.Since(began))
 				mu.Unlock()
+
 				waiters.Put(w)
 			})
+
 			for count.Load() < int64(b.N) {
 				time.Sleep(time.Millisecond)
 			}
+
 			close(stop)
 			wait.Wait()
 			b.StopTimer()
@@ -166,6 +175,7 @@ func timed(b *testing.B, f func()) (took, cpu time.Duration) {
 		}
 		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 	}
+
 	began := time.Now()
 	before := used()
 	f()
@@ -179,6 +189,7 @@ func loopback(b *testing.B, st *store.Store) {
 		b.Fatal(err)
 	}
 	defer listener.Close()
+
 	done := make(chan error, 1)
 	go func() {
 		conn, err := listener.Accept()
@@ -187,10 +198,12 @@ func loopback(b *testing.B, st *store.Store) {
 		}
 		done <- err
 	}()
+
 	conn, err := net.Dial("tcp", listener.Addr().String())
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	for at := int64(0); at < st.MaxPhysical(); {
 		v := st.View(at, 512<<10)
 		if _, err := conn.Write(v.Bytes); err != nil {
@@ -199,6 +212,7 @@ func loopback(b *testing.B, st *store.Store) {
 		at += int64(len(v.Bytes))
 		v.Release()
 	}
+
 	conn.Close()
 	if err := <-done; err != nil {
 		b.Fatal(err)

@@ -14,6 +14,7 @@ import (
 // records have the same boundaries and there are no epochs to compare.
 func TestAnotherLog(t *testing.T) {
 	t.Parallel()
+
 	for name, id := range map[string]int64{"classic": 0, "auto-switch": 1} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -44,6 +45,7 @@ func TestAnotherLog(t *testing.T) {
 			}
 			rejected := func(when string) {
 				t.Helper()
+
 				if err := other.currentFollower().session(master.addr); !errors.Is(err, ErrLogMismatch) {
 					t.Errorf("%s: %v", when, err)
 				}
@@ -69,6 +71,7 @@ func TestAnotherLog(t *testing.T) {
 // log, neither while the master's log is shorter nor after it has grown again.
 func TestMasterLostTheEnd(t *testing.T) {
 	t.Parallel()
+
 	master := start(t, replicaOptions{cfg: func(c *Config) { c.HaSendHeartbeatInterval = 20 }})
 	slave := start(t, replicaOptions{})
 	master.lead(0)
@@ -81,6 +84,7 @@ func TestMasterLostTheEnd(t *testing.T) {
 	if err := slave.BecomeSlave(0, ""); err != nil {
 		t.Fatal(err)
 	}
+
 	for range 5 { // the master's log becomes longer than the slave's
 		if err := slave.currentFollower().session(master.addr); !errors.Is(err, ErrLogMismatch) || slave.st.MaxPhysical() != end {
 			t.Errorf("master at %d, slave at %d: %v", master.st.MaxPhysical(), end, err)
@@ -93,12 +97,14 @@ func TestMasterLostTheEnd(t *testing.T) {
 // the master, and less is left than is usually compared.
 func TestMasterHasTheLastFileOnly(t *testing.T) {
 	t.Parallel()
+
 	master, slave := start(t, replicaOptions{store: func(cfg *store.Config) {
 		cfg.CleanResourceInterval = 5
 		cfg.FileReservedTime = 0
 		cfg.DeleteCommitLogFilesInterval = 1
 		cfg.DeleteWhen = "" // otherwise files would expire at 04:00
 	}}), start(t, replicaOptions{})
+
 	master.lead(0)
 	master.put("m", 2)
 	slave.follow(0, master)
@@ -109,10 +115,12 @@ func TestMasterHasTheLastFileOnly(t *testing.T) {
 	if err := master.st.Flush(); err != nil { // what is not durable does not expire
 		t.Fatal(err)
 	}
+
 	master.st.DeleteExpired()
 	eventually(t, "only the last file is left", func() bool {
 		return master.st.MaxPhysical()-master.st.MinPhysical() < testFileSize
 	})
+
 	end := master.put("n", 1)
 	slave.follow(0, master)
 	eventually(t, "the next message", func() bool { return slave.st.MaxPhysical() == end })
@@ -122,6 +130,7 @@ func TestMasterHasTheLastFileOnly(t *testing.T) {
 // sends a heartbeat before the first bytes of the log.
 func TestHeartbeatFirst(t *testing.T) {
 	t.Parallel()
+
 	master := start(t, replicaOptions{})
 	slave := start(t, replicaOptions{})
 	master.lead(0)
@@ -130,6 +139,7 @@ func TestHeartbeatFirst(t *testing.T) {
 	slave.sameAs(master)
 	slave.stopFollower()
 	master.put("m", 10)
+
 	addr := badMaster(t, func(conn net.Conn) {
 		b := make([]byte, reportSize)
 		_, _ = io.ReadFull(conn, b)
@@ -143,5 +153,6 @@ func TestHeartbeatFirst(t *testing.T) {
 	if err := slave.BecomeSlave(0, addr); err != nil {
 		t.Fatal(err)
 	}
+
 	slave.sameAs(master)
 }

@@ -78,6 +78,7 @@ func (c *Config) Check() error {
 			return fmt.Errorf("%s is %d, want %d to %d", v.key, v.n, v.min, v.max)
 		}
 	}
+
 	return nil
 }
 

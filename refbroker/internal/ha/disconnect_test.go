@@ -16,6 +16,7 @@ type cutter struct {
 
 func newCutter(t *testing.T, master string, next func(n int64) int64) *cutter {
 	t.Helper()
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -28,15 +29,18 @@ func newCutter(t *testing.T, master string, next func(n int64) int64) *cutter {
 			if err != nil {
 				return
 			}
+
 			to, err := net.Dial("tcp", master)
 			if err != nil {
 				slave.Close()
 				continue
 			}
+
 			go func() {
 				_, _ = io.Copy(to, slave)
 				to.Close()
 			}()
+
 			_, _ = io.CopyN(slave, to, next(c.cuts.Load())) // ends with either side
 			c.cuts.Add(1)
 			slave.Close()
@@ -50,12 +54,14 @@ func newCutter(t *testing.T, master string, next func(n int64) int64) *cutter {
 // begins its epoch there when it becomes master.
 func TestBecomeMasterWithPartialRecord(t *testing.T) {
 	t.Parallel()
+
 	for k := range int64(40) {
 		var c controller
 		master := c.node(t, replicaOptions{id: 1})
 		slave := c.node(t, replicaOptions{id: 2})
 		c.elect(t, 1, master)
 		master.put("m", 20)
+
 		cut := newCutter(t, master.addr, func(n int64) int64 {
 			if n > 0 {
 				return 0
@@ -65,6 +71,7 @@ func TestBecomeMasterWithPartialRecord(t *testing.T) {
 		if err := slave.BecomeSlave(1, cut.addr); err != nil {
 			t.Fatal(err)
 		}
+
 		var whole int64 // end of the last record that arrives completely
 		for {
 			view := master.st.View(whole, 4)
@@ -75,6 +82,7 @@ func TestBecomeMasterWithPartialRecord(t *testing.T) {
 			}
 			whole = next
 		}
+
 		eventually(t, "the whole records", func() bool { return slave.st.MaxPhysical() >= whole })
 		slave.stopFollower()
 		end := slave.st.MaxPhysical()
@@ -82,6 +90,7 @@ func TestBecomeMasterWithPartialRecord(t *testing.T) {
 		if start := slave.Epochs()[1].Start; end != whole || start != whole {
 			t.Errorf("the log ended at %d, and the new epoch begins at %d, want %d", end, start, whole)
 		}
+
 		slave.put("n", 20)
 		master.sameAs(slave)
 		master.stop()

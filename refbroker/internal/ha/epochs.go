@@ -41,11 +41,13 @@ func openEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 			return nil, vfs.Repairablef("read epochs: %w; if the log belongs to this broker, move both files away; "+
 				"its epochs are then no longer compared with the master's", errors.Join(err, bakErr))
 		}
+
 		if err != nil && len(all) == 0 {
 			return nil, vfs.Repairablef("read epochs: %w; move the file away; "+
 				"the log's epochs are then no longer compared with the master's", err)
 		}
 	}
+
 	e.all = all
 	if len(all) > 0 {
 		_ = e.write(all) // a full disk must not prevent the start, and the next change writes both files
@@ -66,6 +68,7 @@ func (e *epochCache) write(all []Epoch) error {
 			return vfs.WriteWithBackup(e.fs, e.path, text)
 		}
 	}
+
 	return e.fs.SyncDir(filepath.Dir(e.path))
 }
 
@@ -74,6 +77,7 @@ func readEpochs(fsys vfs.FS, path string) ([]Epoch, error) {
 	if err != nil {
 		return nil, vfs.IgnoreNotExist(err)
 	}
+
 	all, err := parseEpochs(b)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
@@ -88,6 +92,7 @@ func parseEpochs(b []byte) ([]Epoch, error) {
 	if err != nil {
 		return nil, fmt.Errorf("line 1 is not a number of epochs: %q", clip(count))
 	}
+
 	want, err := strconv.ParseUint(string(bytes.TrimSpace(sum)), 10, 32)
 	if err != nil {
 		return nil, fmt.Errorf("line 2 is not a checksum: %q", clip(sum))
@@ -95,6 +100,7 @@ func parseEpochs(b []byte) ([]Epoch, error) {
 	if got := checksum(rest); want != 0 && uint32(want) != got {
 		return nil, fmt.Errorf("its checksum is %d, and line 2 says %d", got, want)
 	}
+
 	var all []Epoch
 	for line := range strings.Lines(string(rest)) {
 		epoch, start, _ := strings.Cut(strings.TrimSpace(line), "-")
@@ -105,6 +111,7 @@ func parseEpochs(b []byte) ([]Epoch, error) {
 		}
 		all = append(all, Epoch{Epoch: int32(e), Start: s})
 	}
+
 	if len(all) != n {
 		return nil, fmt.Errorf("it has %d epochs, and line 1 says %d", len(all), n)
 	}
@@ -168,6 +175,7 @@ func (e *epochCache) set(all []Epoch) error {
 func (e *epochCache) begin(epoch int32, begin, end int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	all := slices.Clone(e.all)
 	if n := len(all); n > 0 && all[n-1].Epoch == epoch {
 		return nil
@@ -175,6 +183,7 @@ func (e *epochCache) begin(epoch int32, begin, end int64) error {
 	if len(all) == 0 {
 		end = begin // a log without epochs was all written by this master
 	}
+
 	return e.set(append(all, Epoch{Epoch: epoch, Start: end}))
 }
 
@@ -183,6 +192,7 @@ func (e *epochCache) begin(epoch int32, begin, end int64) error {
 func (e *epochCache) appendFromMaster(masters []Epoch, next Epoch) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	all := slices.Clone(e.all)
 	add := func(m Epoch) {
 		n := len(all)
@@ -190,9 +200,11 @@ func (e *epochCache) appendFromMaster(masters []Epoch, next Epoch) error {
 			all = append(all, Epoch{Epoch: m.Epoch, Start: m.Start})
 		}
 	}
+
 	for _, m := range masters {
 		add(m)
 	}
+
 	add(next)
 	return e.set(all)
 }
@@ -202,12 +214,14 @@ func (e *epochCache) appendFromMaster(masters []Epoch, next Epoch) error {
 func (e *epochCache) adopt(masters []Epoch, end int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	var all []Epoch
 	for _, m := range masters {
 		if m.Start <= end {
 			all = append(all, Epoch{Epoch: m.Epoch, Start: m.Start})
 		}
 	}
+
 	return e.set(all)
 }
 
@@ -234,18 +248,22 @@ func (e *epochCache) truncatePrefix(begin int64) error {
 func (e *epochCache) at(offset int64) (Epoch, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	i := len(e.all) - 1
 	for i > 0 && e.all[i].Start > offset {
 		i--
 	}
+
 	if i < 0 {
 		return Epoch{}, false
 	}
+
 	found := e.all[i]
 	found.End = math.MaxInt64
 	if i+1 < len(e.all) {
 		found.End = e.all[i+1].Start
 	}
+
 	return found, true
 }
 

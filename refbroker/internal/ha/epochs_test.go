@@ -12,12 +12,14 @@ import (
 // TestEpochFilesHeal damages either file in every way. The epochs are loaded, and both files are restored.
 func TestEpochFilesHeal(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	want := []Epoch{{Epoch: 7, Start: 7000}, {Epoch: 8, Start: 8000}}
 	e := &epochCache{fs: disk, path: "/epochs"}
 	if err := e.set(want); err != nil {
 		t.Fatal(err)
 	}
+
 	good := formatEpochs(want)
 	for _, path := range []string{e.path, e.path + ".bak"} {
 		for _, damaged := range vfstest.Damaged(good) {
@@ -30,6 +32,7 @@ func TestEpochFilesHeal(t *testing.T) {
 			}
 		}
 	}
+
 	if err := e.set(nil); err != nil || len(disk.Files()) > 0 {
 		t.Errorf("without epochs: %q, %v", disk.Files(), err)
 	}
@@ -38,6 +41,7 @@ func TestEpochFilesHeal(t *testing.T) {
 // TestFirstEpochWithDamagedBackup: the broker was killed before the first epoch's file had its name.
 func TestFirstEpochWithDamagedBackup(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	want := []Epoch{{Epoch: 1}}
 	e := &epochCache{fs: disk, path: "/epochs"}

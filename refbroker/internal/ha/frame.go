@@ -78,6 +78,7 @@ func (f *frame) appendTo(b []byte, auto bool) []byte {
 	if !auto {
 		return be.AppendUint32(be.AppendUint64(b, uint64(f.offset)), uint32(f.size))
 	}
+
 	b = be.AppendUint32(b, stateTransfer)
 	b = be.AppendUint32(b, uint32(f.size))
 	b = be.AppendUint64(b, uint64(f.offset))
@@ -101,9 +102,11 @@ func decodeFrame(b []byte, auto bool) (f frame, err error) {
 	} else {
 		f.offset, size = int64(be.Uint64(b)), be.Uint32(b[8:])
 	}
+
 	if size > maxReceived || f.offset < -1 || (f.offset < 0 && size > 0) || f.offset > math.MaxInt64-maxReceived {
 		return f, fmt.Errorf("%w: %d bytes at offset %d", errProtocol, size, f.offset)
 	}
+
 	f.size = int(size)
 	return f, nil
 }
@@ -121,6 +124,7 @@ func (h *handshakeRequest) encode() []byte {
 		}
 		return 0
 	}
+
 	b := be.AppendUint32(make([]byte, 0, slaveHandshake), stateHandshake)
 	b = be.AppendUint16(b, flag(h.lastFile))
 	b = be.AppendUint16(b, flag(h.learner))
@@ -147,6 +151,7 @@ func (w *handshakeResponse) encode() []byte {
 	for _, e := range epochs {
 		b = be.AppendUint64(be.AppendUint32(b, uint32(e.Epoch)), uint64(e.Start))
 	}
+
 	return b
 }
 
@@ -155,11 +160,13 @@ func decodeHandshakeResponse(b []byte) (w handshakeResponse, size int, err error
 	if state := be.Uint32(b); state != stateHandshake {
 		return w, 0, fmt.Errorf("%w: state %d instead of %d", errProtocol, state, stateHandshake)
 	}
+
 	n := be.Uint32(b[4:])
 	w.end, w.last = int64(be.Uint64(b[8:])), int32(be.Uint32(b[16:]))
 	if n%epochSize != 0 || n > epochSize*maxReceivedEpochs || w.end < 0 {
 		return w, 0, fmt.Errorf("%w: %d bytes of epochs, log to %d", errProtocol, n, w.end)
 	}
+
 	return w, int(n), nil
 }
 
@@ -172,5 +179,6 @@ func decodeEpochs(b []byte) ([]Epoch, error) {
 		}
 		epochs = append(epochs, e)
 	}
+
 	return epochs, nil
 }

@@ -23,17 +23,20 @@ func FuzzMaster(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 0, 0, 0, 0, 0}, false)
 	f.Add((&handshakeRequest{id: 2}).encode(), true)
 	f.Add(append((&handshakeRequest{id: 2}).encode(), 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0), true)
+
 	masters := map[bool]*replica{false: start(f, replicaOptions{}), true: start(f, replicaOptions{id: 1})}
 	for _, master := range masters {
 		master.lead(1)
 		master.put("m", 20)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte, auto bool) {
 		conn := dial(t, masters[auto].addr)
 		_, _ = conn.Write(b) // it may be closed by now
 		if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 			return
 		}
+
 		_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
 		if n, err := io.Copy(io.Discard, conn); os.IsTimeout(err) || n > 1<<20 {
 			t.Errorf("the master sent %d bytes, and then %v", n, err)
@@ -47,6 +50,7 @@ func FuzzFrames(f *testing.F) {
 	f.Add((&frame{offset: 5, size: 100}).appendTo(nil, false), false)
 	f.Add((&frame{offset: 5, size: 100, epoch: 1, epochStart: 3, confirmed: 4}).appendTo(nil, true), true)
 	f.Add((&handshakeResponse{epochs: []Epoch{{Epoch: 1}, {Epoch: 2, Start: 7}}, last: 2}).encode(), true)
+
 	f.Fuzz(func(t *testing.T, b []byte, auto bool) {
 		if len(b) >= headerSize(auto) {
 			h, err := decodeFrame(b, auto)
@@ -54,9 +58,11 @@ func FuzzFrames(f *testing.F) {
 				t.Errorf("%x is %+v", b, h)
 			}
 		}
+
 		if len(b) < masterHandshake {
 			return
 		}
+
 		_, size, err := decodeHandshakeResponse(b)
 		if err != nil || size > len(b)-masterHandshake {
 			return
@@ -72,17 +78,20 @@ func FuzzFrames(f *testing.F) {
 // master's, and it can be opened again.
 func TestSlaveReadsAnything(t *testing.T) {
 	t.Parallel()
+
 	master := start(t, replicaOptions{id: 1})
 	master.lead(1)
 	master.put("m", 60)
 	w := master.handshakeResponse(2).encode()
 	v := master.st.View(0, 1<<20)
 	defer v.Release()
+
 	good := w
 	for at := 0; at < len(v.Bytes); at += 1000 {
 		piece := v.Bytes[at:min(at+1000, len(v.Bytes))]
 		good = append((&frame{offset: int64(at), size: len(piece), epoch: 1, confirmed: 1 << 40}).appendTo(good, true), piece...)
 	}
+
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		b := slices.Clone(good)
@@ -100,6 +109,7 @@ func TestSlaveReadsAnything(t *testing.T) {
 				b = b[:at+100]
 			}
 		}
+
 		slave := start(t, replicaOptions{id: 2})
 		slave.id.Store(2)
 		feed(slave, b, 1+r.IntN(3000))
@@ -126,17 +136,20 @@ func feed(slave *replica, b []byte, piece int) {
 		}
 		there.Close()
 	}()
+
 	s := &stream{f: &follower{n: slave.Node}, conn: here, auto: true, buf: make([]byte, 4096)}
 	err := s.handshake()
 	for err == nil {
 		err = s.receive()
 	}
+
 	here.Close()
 }
 
 func FuzzEpochFile(f *testing.F) {
 	f.Add([]byte("2\n0\n7-7000\n8-8000\n"))
 	f.Add(formatEpochs([]Epoch{{1, 0, 0}, {2, 500, 0}}))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		all, err := parseEpochs(b)
 		if err != nil || len(all) == 0 {
@@ -152,10 +165,12 @@ func FuzzEpochFile(f *testing.F) {
 // TestEpochFile: Java's example, and what is left when the file is damaged.
 func TestEpochFile(t *testing.T) {
 	t.Parallel()
+
 	java := "2\n773307083\n7-7000\n8-8000\n"
 	if got := string(formatEpochs([]Epoch{{Epoch: 7, Start: 7000}, {Epoch: 8, Start: 8000}})); got != java {
 		t.Errorf("epochs are written as %q", got)
 	}
+
 	path := filepath.Join(storetest.TempDir(t), "epochs")
 	for _, row := range []struct {
 		name, file, bak string
@@ -179,6 +194,7 @@ func TestEpochFile(t *testing.T) {
 				}
 			}
 		}
+
 		e, err := openEpochs(vfs.OS, path)
 		if (err != nil) != row.fails || (err == nil && e.last().Epoch != row.last) {
 			t.Errorf("%s: %+v, %v", row.name, e, err)

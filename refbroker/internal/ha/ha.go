@@ -140,11 +140,13 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, fmt.Errorf("replication: %w", err)
 	}
+
 	opt.FS = cmp.Or(opt.FS, vfs.OS)
 	opt.Log = cmp.Or(opt.Log, slog.Default())
 	if opt.Settings == nil {
 		opt.Settings = func() *Config { return &cfg }
 	}
+
 	n := &Node{
 		st:            st,
 		opt:           opt,
@@ -155,6 +157,7 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 		seenSlaves:    map[int64]bool{},
 		endAfterCrash: math.MaxInt64,
 	}
+
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.acks.n = n
 	n.acks.list.TimeoutStatus = store.FlushSlaveTimeout
@@ -163,6 +166,7 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 	if err := n.open(&cfg); err != nil {
 		return nil, fmt.Errorf("replication: %w", err)
 	}
+
 	st.OnGrowth(n.notifyLinks)
 	return n, nil
 }
@@ -172,6 +176,7 @@ func (n *Node) open(cfg *Config) (err error) {
 	if !n.st.StoppedCleanly() {
 		n.endAfterCrash = end
 	}
+
 	if n.opt.AutoSwitch {
 		if n.epochs, err = openEpochs(n.opt.FS, cfg.EpochFile(n.st.Root())); err != nil {
 			return err
@@ -180,6 +185,7 @@ func (n *Node) open(cfg *Config) (err error) {
 			return err
 		}
 	}
+
 	return n.st.BecomeSlave()
 }
 
@@ -202,9 +208,11 @@ func (n *Node) RequiredAcks(alive int) (acks int, enough bool) {
 		}
 		return acks, len(n.set.current.Load().ids) >= cfg.MinInSyncReplicas
 	}
+
 	if alive <= 0 {
 		return acks, true
 	}
+
 	inSync := min(alive, 1+n.countInSync())
 	if cfg.EnableAutoInSyncReplicas {
 		acks = max(min(acks, inSync), cfg.MinInSyncReplicas)
@@ -241,11 +249,14 @@ func (n *Node) updateConfirmOffset() {
 	if !n.opt.AutoSwitch {
 		return
 	}
+
 	n.confirmMu.Lock()
 	defer n.confirmMu.Unlock()
+
 	if !n.isMaster.Load() {
 		return
 	}
+
 	end := int64(store.NoLimit)
 	if n.cfg().AllAckInSyncStateSet {
 		end = n.ackedByAll(*n.links.Load())
@@ -253,6 +264,7 @@ func (n *Node) updateConfirmOffset() {
 	if end < 0 { // the offset stays until the members are enough, and all are connected
 		end = n.st.ConfirmOffset()
 	}
+
 	n.st.SetConfirmOffset(end)
 }
 
@@ -313,19 +325,24 @@ type Log interface {
 func (n *Node) Listen(addr string) (netip.AddrPort, error) {
 	n.roleMu.Lock()
 	defer n.roleMu.Unlock()
+
 	if n.closed {
 		return netip.AddrPort{}, ErrClosed
 	}
+
 	listener, err := vnet.OrTCP(n.opt.Network).Listen(addr)
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("listen for slaves: %w", err)
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.listener != nil {
 		listener.Close()
 		return netip.AddrPort{}, fmt.Errorf("the port for slaves is already open at %s", n.listener.Addr())
 	}
+
 	n.listener = listener
 	n.wg.Go(func() { n.accept(listener) })
 	return listener.Addr().(*net.TCPAddr).AddrPort(), nil
@@ -339,6 +356,7 @@ func (n *Node) checkEpoch(epoch int32) error {
 	if !n.opt.AutoSwitch {
 		return nil
 	}
+
 	n.id.Store(n.opt.ID())
 	if last := max(n.epochs.last().Epoch, n.epoch); epoch < last {
 		return fmt.Errorf("%w: %d after %d", ErrStaleEpoch, epoch, last)
@@ -353,11 +371,14 @@ func (n *Node) checkEpoch(epoch int32) error {
 func (n *Node) BecomeMaster(epoch int32) error {
 	n.roleMu.Lock()
 	defer n.roleMu.Unlock()
+
 	if err := n.checkEpoch(epoch); err != nil {
 		return fmt.Errorf("become master: %w", err)
 	}
+
 	n.stopFollower()
 	n.acks.setOpen(true) // before the first message
+
 	err := n.st.BecomeMaster(n.ctx, func(end int64) error {
 		if n.epochs == nil {
 			return nil
@@ -368,18 +389,22 @@ func (n *Node) BecomeMaster(epoch int32) error {
 		n.acks.setOpen(n.isMaster.Load())
 		return fmt.Errorf("become master: %w", err)
 	}
+
 	n.epoch = epoch
 	if n.isMaster.Load() {
 		return nil
 	}
+
 	n.mu.Lock()
 	clear(n.seenSlaves)
 	n.mu.Unlock()
+
 	n.isMaster.Store(true)
 	n.updateConfirmOffset()
 	if n.opt.AutoSwitch && n.opt.AlterSyncStateSet != nil {
 		n.startSetLoop()
 	}
+
 	n.log.Info("this broker is the master", "epoch", epoch, "end", n.st.MaxPhysical())
 	return nil
 }
@@ -392,6 +417,7 @@ func (n *Node) startSetLoop() {
 	done := make(chan struct{})
 	n.setStop = stop
 	n.setDone = done
+
 	go func() {
 		defer close(done)
 		if before != nil {
@@ -407,6 +433,7 @@ func (n *Node) startSetLoop() {
 func (n *Node) BecomeSlave(epoch int32, master string) error {
 	n.roleMu.Lock()
 	defer n.roleMu.Unlock()
+
 	if err := n.checkEpoch(epoch); err != nil {
 		return fmt.Errorf("become slave: %w", err)
 	}
@@ -414,17 +441,21 @@ func (n *Node) BecomeSlave(epoch int32, master string) error {
 		n.SetMaster(master)
 		return nil
 	}
+
 	n.stopFollower()
 	n.stopMaster()
 	if err := n.st.BecomeSlave(); err != nil {
 		return fmt.Errorf("become slave: %w", err)
 	}
+
 	n.epoch = epoch
 	f := n.startFollower(master)
+
 	n.mu.Lock()
 	n.follower = f
 	n.endAfterCrash = math.MaxInt64 // the master sends again what was lost
 	n.mu.Unlock()
+
 	n.log.Info("this broker is a slave", "epoch", epoch, "master", master, "end", n.st.MaxPhysical())
 	return nil
 }
@@ -453,11 +484,13 @@ func (n *Node) stopMaster() {
 		close(n.setStop)
 		n.setStop = nil
 	}
+
 	if n.opt.AutoSwitch { // the confirmed offset stays until a master sends a new one
 		n.confirmMu.Lock()
 		n.st.SetConfirmOffset(n.st.ConfirmOffset())
 		n.confirmMu.Unlock()
 	}
+
 	n.closeLinks()
 	n.acks.setOpen(false)
 }
@@ -486,27 +519,34 @@ func (n *Node) AbortPromotion() { n.stop() }
 // Close ends the role of the node and closes all connections.
 func (n *Node) Close() error {
 	n.AbortPromotion()
+
 	n.roleMu.Lock()
 	defer n.roleMu.Unlock()
+
 	if n.closed {
 		return nil
 	}
+
 	n.closed = true
 	n.st.OnGrowth(nil)
 	n.stopFollower()
 	n.stopMaster()
+
 	n.mu.Lock()
 	listener := n.listener
 	n.mu.Unlock()
+
 	var err error
 	if listener != nil {
 		err = listener.Close()
 	}
+
 	n.closeLinks()
 	n.wg.Wait()
 	if n.setDone != nil {
 		<-n.setDone
 	}
+
 	return err
 }
 
@@ -519,11 +559,14 @@ func (n *Node) Close() error {
 func (n *Node) handshakeResponse(id int64) *handshakeResponse {
 	epochs := n.Epochs()
 	w := &handshakeResponse{end: n.st.MaxPhysical(), last: n.epochs.last().Epoch, epochs: epochs}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.seenSlaves[id] || w.end <= n.endAfterCrash {
 		return w
 	}
+
 	w.end = n.endAfterCrash
 	w.epochs = slices.DeleteFunc(w.epochs, func(e Epoch) bool { return e.Start > w.end })
 	return w
@@ -544,6 +587,7 @@ type logLimiter struct {
 func (c *logLimiter) allow(text string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := time.Now()
 	if now.Sub(c.logged[text]) < logRepeatInterval {
 		return false
@@ -551,6 +595,7 @@ func (c *logLimiter) allow(text string) bool {
 	if c.logged == nil || len(c.logged) >= maxLogLimiterKeys {
 		c.logged = map[string]time.Time{}
 	}
+
 	c.logged[text] = now
 	return true
 }

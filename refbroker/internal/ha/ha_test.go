@@ -9,11 +9,13 @@ import (
 
 func TestClassic(t *testing.T) {
 	t.Parallel()
+
 	master := start(t, replicaOptions{})
 	slave := start(t, replicaOptions{})
 	if res := master.st.Append(message("T", 0, "early")); res.Status != store.ServiceNotAvailable {
 		t.Fatalf("a node without a role took a message: %v", res.Status)
 	}
+
 	master.lead(0)
 	master.put("before", 50)
 	slave.follow(0, master)
@@ -28,6 +30,7 @@ func TestClassic(t *testing.T) {
 // TestEmptyClassicSlaveBeginsWithTheLastFile: as Java's does.
 func TestEmptyClassicSlaveBeginsWithTheLastFile(t *testing.T) {
 	t.Parallel()
+
 	master := start(t, replicaOptions{})
 	slave := start(t, replicaOptions{})
 	master.lead(0)
@@ -37,14 +40,17 @@ func TestEmptyClassicSlaveBeginsWithTheLastFile(t *testing.T) {
 	if got, want := slave.st.MinPhysical(), master.st.MaxPhysical()/testFileSize*testFileSize; got != want || want == 0 {
 		t.Fatalf("the slave's log begins at %d, want %d", got, want)
 	}
+
 	master.put("n", 500)
 	slave.sameAs(master)
 }
 
 func TestAwait(t *testing.T) {
 	t.Parallel()
+
 	master := start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 50 }})
 	master.lead(0)
+
 	end := master.put("m", 1)
 	for _, row := range []struct {
 		acks int
@@ -60,22 +66,28 @@ func TestAwait(t *testing.T) {
 
 func TestAwaitSlave(t *testing.T) {
 	t.Parallel()
+
 	master := start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 30_000 }})
 	slave := start(t, replicaOptions{})
 	master.lead(0)
+
 	w := make(waiter, 300)
 	for range 100 {
 		master.AwaitAcks(master.put("m", 1), 2, w)
 	}
+
 	slave.follow(0, master)
+
 	for range 200 {
 		master.AwaitAcks(master.put("m", 1), 2, w)
 	}
+
 	for range 300 {
 		if got := <-w; got != store.PutOK {
 			t.Fatal(got)
 		}
 	}
+
 	master.AwaitAcks(master.put("m", 1), 3, w)
 	master.Close()
 	if got := <-w; got != store.FlushSlaveTimeout {
@@ -97,9 +109,11 @@ func TestReplicationAllocatesNothing(t *testing.T) {
 			t.Fatal(got)
 		}
 	}
+
 	for range 1000 {
 		put()
 	}
+
 	if n := testing.AllocsPerRun(3000, put); n > 0 && !raceEnabled {
 		t.Errorf("%v allocations for a message", n)
 	}
@@ -109,6 +123,7 @@ func TestReplicationAllocatesNothing(t *testing.T) {
 // it from the SyncStateSet.
 func TestCaughtUpAtFirstReport(t *testing.T) {
 	t.Parallel()
+
 	master := start(t, replicaOptions{})
 	master.lead(0)
 	l := &link{n: master.Node, opened: time.Now()}

@@ -57,14 +57,17 @@ type replicaOptions struct {
 // start makes a replica without a role.
 func start(t testing.TB, s replicaOptions) *replica {
 	t.Helper()
+
 	if s.dir == "" {
 		s.dir = storetest.TempDir(t)
 	}
+
 	log := slog.New(slog.NewTextHandler(testWriter{t, s.id}, nil))
 	storeCfg := testStoreConfig(s.dir)
 	if s.store != nil {
 		s.store(&storeCfg)
 	}
+
 	st, err := store.Open(storeCfg,
 		store.Options{Log: log, Host: netip.MustParseAddrPort("127.0.0.1:10911"), FirstCleanDelay: time.Millisecond})
 	if err != nil {
@@ -73,20 +76,24 @@ func start(t testing.TB, s replicaOptions) *replica {
 	if err := st.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	cfg := DefaultConfig()
 	cfg.HaTransferBatchSize = 5000
 	if s.cfg != nil {
 		s.cfg(&cfg)
 	}
+
 	n, err := New(cfg, st,
 		Options{Log: log, Gate: s.gate, AutoSwitch: s.id != 0, ID: func() int64 { return s.id }, AlterSyncStateSet: s.change})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	addr, err := n.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := &replica{Node: n, st: st, dir: s.dir, t: t, addr: addr.String()}
 	t.Cleanup(r.stop)
 	return r
@@ -96,6 +103,7 @@ func (r *replica) stop() {
 	if r.stopped {
 		return
 	}
+
 	r.stopped = true
 	if err := r.Close(); err != nil {
 		r.t.Errorf("close node: %v", err)
@@ -150,6 +158,7 @@ func (r *replica) put(name string, n int) int64 {
 		}
 		end = res.End
 	}
+
 	eventually(r.t, "the messages are in the log", func() bool { return r.st.MaxPhysical() >= end }) // with a pool they come later
 	return end
 }
@@ -157,8 +166,10 @@ func (r *replica) put(name string, n int) int64 {
 // eventually waits for a condition, for as long as a slow machine may need.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
+
 	for !ok() {
 		if ctx.Err() != nil {
 			t.Fatalf("not within five minutes: %s", what)
@@ -174,6 +185,7 @@ func (r *replica) sameAs(master *replica) {
 		end := master.st.MaxPhysical()
 		return r.st.MaxPhysical() == end && r.st.Stats().Dispatched == end && master.st.Stats().Dispatched == end
 	})
+
 	for at := r.st.MinPhysical(); at < r.st.MaxPhysical(); {
 		a := r.st.View(at, 1<<20)
 		b := master.st.View(at, 1<<20)
@@ -184,6 +196,7 @@ func (r *replica) sameAs(master *replica) {
 		a.Release()
 		b.Release()
 	}
+
 	for queue := range int32(2) {
 		if got, want := r.bodies(queue), master.bodies(queue); len(got) > len(want) ||
 			fmt.Sprint(got) != fmt.Sprint(want[len(want)-len(got):]) || len(got) == 0 {
@@ -196,11 +209,13 @@ func (r *replica) sameAs(master *replica) {
 func (r *replica) bodies(queue int32) (all []string) {
 	var res store.GetResult
 	defer res.Release()
+
 	for next := r.st.MinOffset("T", queue); ; next = res.Next {
 		r.st.Get(store.GetQuery{Topic: "T", Queue: queue, Offset: next, MaxMessages: 32}, &res)
 		if res.Status != store.Found {
 			return all
 		}
+
 		for _, b := range res.Segments {
 			err := protocol.DecodeMessages(b, func(m *protocol.Message) error {
 				all = append(all, string(m.Body))

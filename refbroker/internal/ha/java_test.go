@@ -35,6 +35,7 @@ const javaHeartbeat = "200" // ms; a Java slave is silent for that long at first
 
 func startJava(t testing.TB, id int64) *oracle {
 	t.Helper()
+
 	peer := profilestest.JavaPeer(t)
 	o := &oracle{t: t, dir: storetest.TempDir(t)}
 	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home=" + storetest.TempDir(t), "-Dfile.encoding=UTF-8"},
@@ -47,20 +48,24 @@ func startJava(t testing.TB, id int64) *oracle {
 	if o.in, err = o.cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := o.cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o.out = bufio.NewScanner(out)
 	if err := o.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	deadline := time.AfterFunc(5*time.Minute, func() { _ = o.cmd.Process.Kill() })
 	t.Cleanup(func() {
 		o.in.Close()
 		_ = o.cmd.Wait()
 		deadline.Stop()
 	})
+
 	o.addr = "127.0.0.1:" + strings.TrimPrefix(o.line("listens on "), "listens on ")
 	return o
 }
@@ -100,32 +105,38 @@ func (o *oracle) sameAs(r *replica) {
 		end := fmt.Sprint(r.st.MaxPhysical(), " ", r.st.MaxPhysical())
 		return o.call("end") == end && r.st.Stats().Dispatched == r.st.MaxPhysical()
 	})
+
 	for queue := range int32(2) {
 		eventually(o.t, "both see the same messages", func() bool {
 			return o.call("queue", queue) == fmt.Sprint(r.st.MaxOffset("T", queue))
 		})
 	}
+
 	for at := r.st.MinPhysical(); at < r.st.MaxPhysical(); at += testFileSize {
 		java, err := os.ReadFile(filepath.Join(o.dir, "commitlog", fmt.Sprintf("%020d", at)))
 		if err != nil {
 			o.t.Fatal(err)
 		}
+
 		v := r.st.View(at, testFileSize)
 		if !bytes.Equal(java[:len(v.Bytes)], v.Bytes) {
 			o.t.Errorf("the file at %d differs from Java's", at)
 		}
+
 		v.Release()
 	}
 }
 
 func TestJavaMasterClassic(t *testing.T) {
 	t.Parallel()
+
 	o := startJava(t, 0)
 	r := start(t, replicaOptions{})
 	o.want("true", "lead", 0)
 	if err := r.BecomeSlave(0, o.addr); err != nil {
 		t.Fatal(err)
 	}
+
 	o.want("500", "put", 500, 600) // each is acknowledged by this slave
 	o.sameAs(r)
 	r.stopFollower()
@@ -135,11 +146,13 @@ func TestJavaMasterClassic(t *testing.T) {
 
 func TestJavaSlaveClassic(t *testing.T) {
 	t.Parallel()
+
 	o := startJava(t, 0)
 	r := start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 30_000 }})
 	r.lead(0)
 	r.put("go", 100)
 	o.want("true", "follow", 0, r.addr)
+
 	w := make(waiter, 1)
 	for range 10 {
 		r.AwaitAcks(r.put("go", 100), 2, w)
@@ -147,6 +160,7 @@ func TestJavaSlaveClassic(t *testing.T) {
 			t.Fatal(got)
 		}
 	}
+
 	o.sameAs(r)
 }
 
@@ -212,6 +226,7 @@ func BenchmarkLagBesideJava(b *testing.B) {
 	slave := benchReplica(b)
 	master.lead(0)
 	slave.follow(0, master)
+
 	var ours, javas [2]float64 // median and 99th percentile, µs
 	for range b.N {
 		took := make([]float64, count)
@@ -225,14 +240,17 @@ func BenchmarkLagBesideJava(b *testing.B) {
 			}
 			took[i] = float64(time.Since(began).Microseconds())
 		}
+
 		slices.Sort(took)
 		ours[0], ours[1] = ours[0]+took[count/2], ours[1]+took[count*99/100]
 		var p50, p99 float64
 		if _, err := fmt.Sscan(javaMaster.call("lag", count), &p50, &p99); err != nil {
 			b.Fatal(err)
 		}
+
 		javas[0], javas[1] = javas[0]+p50, javas[1]+p99
 	}
+
 	n := float64(b.N)
 	b.ReportMetric(ours[0]/n, "p50-µs")
 	b.ReportMetric(ours[1]/n, "p99-µs")

@@ -63,11 +63,13 @@ func (n *Node) accept(listener net.Listener) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
+
 		if err != nil {
 			n.log.Warn("accept a slave", "err", err)
 			time.Sleep(10 * time.Millisecond)
 			continue
 		}
+
 		if n.opt.Gate != nil {
 			n.wg.Go(func() { n.authenticateSlave(conn) })
 		} else if !n.admit(conn, nil) {
@@ -81,6 +83,7 @@ func (n *Node) accept(listener net.Listener) {
 func (n *Node) admit(conn net.Conn, head []byte) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if !n.isMaster.Load() {
 		return false
 	}
@@ -88,10 +91,12 @@ func (n *Node) admit(conn net.Conn, head []byte) bool {
 		n.warnSlave(conn.RemoteAddr(), "rejected a slave: too many connections", nil)
 		return false
 	}
+
 	l := &link{n: n, conn: conn, addr: conn.RemoteAddr().String(), wake: task.NewSignal(), opened: time.Now(), markTime: never}
 	l.ack.Store(-1)
 	l.caughtUp.Store(int64(never))
 	n.conns[l] = struct{}{}
+
 	n.wg.Go(func() {
 		err := l.serve(head)
 		n.removeLink(l)
@@ -114,6 +119,7 @@ func (n *Node) warnSlave(from net.Addr, what string, err error) {
 func (n *Node) addLink(l *link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	links := make([]*link, 0, len(*n.links.Load())+1)
 	for _, old := range *n.links.Load() {
 		if n.opt.AutoSwitch && old.slave.id == l.slave.id {
@@ -122,6 +128,7 @@ func (n *Node) addLink(l *link) {
 		}
 		links = append(links, old)
 	}
+
 	links = append(links, l)
 	n.links.Store(&links)
 	n.seenSlaves[l.slave.id] = true
@@ -147,11 +154,13 @@ func (l *link) close() {
 func (l *link) serve(head []byte) error {
 	r := reportReader{l: l}
 	r.to = copy(r.buf[:], head)
+
 	if l.n.opt.AutoSwitch {
 		if err := l.handshake(&r); err != nil {
 			return err
 		}
 	}
+
 	first, err := r.next()
 	if err != nil {
 		return err
@@ -159,6 +168,7 @@ func (l *link) serve(head []byte) error {
 	if err := l.chooseStart(first); err != nil {
 		return err
 	}
+
 	l.n.addLink(l)
 	l.recordAck(first)
 	var failed error
@@ -168,17 +178,20 @@ func (l *link) serve(head []byte) error {
 		failed = l.send()
 		l.close()
 	}()
+
 	for err == nil {
 		var ack int64
 		if ack, err = r.next(); err == nil {
 			err = l.handleReport(ack)
 		}
 	}
+
 	l.close()
 	<-sender
 	if failed != nil && errors.Is(err, net.ErrClosed) {
 		err = failed
 	}
+
 	return err
 }
 
@@ -192,6 +205,7 @@ func (l *link) handshake(r *reportReader) error {
 		return fmt.Errorf("%w: it begins with %#x; if it is a slave, "+
 			"enableControllerMode must be the same on all brokers", errProtocol, b)
 	}
+
 	l.slave = decodeHandshakeRequest(b)
 	w := l.n.handshakeResponse(l.slave.id)
 	l.setDeadline(time.Now())
@@ -214,6 +228,7 @@ func (l *link) chooseStart(end int64) error {
 			from = max(begin, masterEnd/st.LogFileSize()*st.LogFileSize())
 		}
 	}
+
 	switch {
 	case end < 0 || end > maxLogOffset:
 		return fmt.Errorf("%w: a log that ends at %d", errProtocol, end)
@@ -222,6 +237,7 @@ func (l *link) chooseStart(end int64) error {
 	case from < begin:
 		return fmt.Errorf("the slave's log ends at %d, before the beginning of this master's at %d: %w", end, begin, ErrLogGap)
 	}
+
 	l.next.Store(from)
 	l.n.log.Info("replicating to a slave", "slave", l.addr, "id", l.slave.id, "from", from, "behind", masterEnd-from)
 	return nil
@@ -248,10 +264,12 @@ func (l *link) recordAck(ack int64) {
 		l.mark = end
 		l.markTime = now
 	}
+
 	l.ack.Store(ack)
 	if l.n.opt.AutoSwitch {
 		l.n.onSlaveReport(l) // first, so that consumers can read what is acknowledged
 	}
+
 	l.n.acks.completeAcked()
 }
 
@@ -274,6 +292,7 @@ const repairPollInterval = 100 * time.Millisecond
 func (l *link) send() error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
+
 	var cursor store.Cursor
 	rested := false
 	work := func() bool { return l.closed.Load() || l.n.st.MaxPhysical() > l.next.Load() }
@@ -283,6 +302,7 @@ func (l *link) send() error {
 			time.Sleep(repairPollInterval)
 			continue
 		}
+
 		if len(view.Bytes) > 0 {
 			err := l.sendPiece(view.Bytes)
 			view.Release()
@@ -292,10 +312,12 @@ func (l *link) send() error {
 			last, rested = time.Now(), false
 			continue
 		}
+
 		if next := l.next.Load(); next < l.n.st.MinPhysical() {
 			return fmt.Errorf("the slave was too slow: it needs the log from %d on, which has expired: the log now begins at %d",
 				next, l.n.st.MinPhysical())
 		}
+
 		beat := ms(l.n.cfg().HaSendHeartbeatInterval)
 		rest := beat - time.Since(last)
 		if rest <= 0 || (rested && l.n.opt.AutoSwitch && l.n.ConfirmOffset() != l.confirmed) {
@@ -305,13 +327,16 @@ func (l *link) send() error {
 			last, rested = time.Now(), false
 			continue
 		}
+
 		if l.n.opt.AutoSwitch && l.confirmed < l.next.Load() {
 			rest = min(rest, confirmPollInterval)
 		}
+
 		timer.Reset(rest)
 		l.wake.Wait(work, nil, timer.C)
 		rested = true
 	}
+
 	return net.ErrClosed
 }
 
@@ -321,6 +346,7 @@ func (l *link) sendPiece(b []byte) error {
 	if len(b) == 0 {
 		return nil
 	}
+
 	at := l.next.Load()
 	if l.n.opt.AutoSwitch {
 		e, ok := l.n.epochs.at(at)
@@ -329,6 +355,7 @@ func (l *link) sendPiece(b []byte) error {
 		}
 		b = b[:min(int64(len(b)), e.End-at)]
 	}
+
 	l.next.Store(at + int64(len(b)))
 	return l.write(at, b)
 }
@@ -344,6 +371,7 @@ func (l *link) write(at int64, b []byte) error {
 		f.epochStart = e.Start
 		f.confirmed = l.confirmed
 	}
+
 	now := time.Now()
 	l.setDeadline(now)
 	l.head = f.appendTo(l.head[:0], auto)
@@ -352,12 +380,14 @@ func (l *link) write(at int64, b []byte) error {
 	if len(b) == 0 {
 		l.frames = l.parts[:1]
 	}
+
 	_, err := l.frames.WriteTo(l.conn)
 	l.parts = [2][]byte{}
 	l.sent.add(len(l.head)+len(b), now)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		err = fmt.Errorf("the slave has stopped reading: %w", err)
 	}
+
 	return err
 }
 
@@ -377,16 +407,19 @@ func (l *link) throttle(n int) int {
 	if !cfg.HaFlowControlEnable {
 		return n
 	}
+
 	now := time.Now()
 	if now.Sub(l.window) >= time.Second {
 		l.window = now
 		l.inWindow = 0
 	}
+
 	left := cfg.MaxHaTransferByteInSecond - l.inWindow
 	if left <= 0 {
 		time.Sleep(min(time.Second-now.Sub(l.window), 50*time.Millisecond))
 		return 0
 	}
+
 	n = int(min(int64(n), left))
 	l.inWindow += int64(n)
 	return n
@@ -401,6 +434,7 @@ func (n *Node) ackedOffset(acks int) int64 {
 		}
 		return n.ackedByAll(links)
 	}
+
 	acked := int64(-1)
 	for _, l := range links {
 		ack := l.ack.Load()
@@ -410,10 +444,12 @@ func (n *Node) ackedOffset(acks int) int64 {
 				replicas++
 			}
 		}
+
 		if replicas >= acks {
 			acked = max(acked, ack)
 		}
 	}
+
 	return acked
 }
 
@@ -425,18 +461,22 @@ func (n *Node) ackedByAll(links []*link) int64 {
 	if len(set.ids) < n.cfg().MinInSyncReplicas {
 		return -1
 	}
+
 	for _, id := range set.all {
 		if id == n.id.Load() {
 			continue
 		}
+
 		ack := int64(-1)
 		for _, l := range links {
 			if l.slave.id == id {
 				ack = l.ack.Load()
 			}
 		}
+
 		covered = min(covered, ack)
 	}
+
 	return covered
 }
 
@@ -453,6 +493,7 @@ func (a *ackWaiters) await(end int64, acks int, w store.Waiter) {
 		w.Stored(store.PutOK)
 		return
 	}
+
 	a.list.Add(end, acks, ms(a.n.cfg().SlaveTimeout), w, func() (store.Status, bool) {
 		if !a.open.Load() {
 			return store.FlushSlaveTimeout, true
@@ -500,6 +541,7 @@ func (r *reportReader) fill() error {
 			return err
 		}
 	}
+
 	copy(r.buf[:], r.buf[r.from:r.to])
 	r.from, r.to = 0, r.to-r.from
 	n, err := r.l.conn.Read(r.buf[r.to:])
@@ -514,6 +556,7 @@ func (r *reportReader) fill() error {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("the slave was silent for %s", limit)
 	}
+
 	return err
 }
 
@@ -550,6 +593,7 @@ func (r *reportReader) parse() (ack int64, found bool, err error) {
 	if r.l.n.opt.AutoSwitch {
 		size = slaveReport
 	}
+
 	for r.to-r.from >= size && (r.begun || !found) {
 		b := r.buf[r.from:r.to]
 		if !r.l.n.opt.AutoSwitch {
@@ -558,6 +602,7 @@ func (r *reportReader) parse() (ack int64, found bool, err error) {
 			r.from += size
 			continue
 		}
+
 		switch state := be.Uint32(b); {
 		case state == stateTransfer:
 			ack = int64(be.Uint64(b[4:]))
@@ -571,5 +616,6 @@ func (r *reportReader) parse() (ack int64, found bool, err error) {
 			return 0, false, fmt.Errorf("%w: state %d", errProtocol, state)
 		}
 	}
+
 	return ack, found, nil
 }

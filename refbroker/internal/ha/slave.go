@@ -62,13 +62,16 @@ func (f *follower) close() {
 func (f *follower) setMaster(address string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if address == "" || address == f.address {
 		return
 	}
+
 	f.address = address
 	if f.conn != nil {
 		f.conn.Close()
 	}
+
 	task.Notify(f.changed)
 }
 
@@ -80,6 +83,7 @@ func (f *follower) master() string {
 
 func (f *follower) run() {
 	defer close(f.done)
+
 	pause := minReconnectDelay
 	for f.ctx.Err() == nil {
 		if address := f.master(); address != "" {
@@ -91,6 +95,7 @@ func (f *follower) run() {
 			}
 			f.warnDisconnect(address, err)
 		}
+
 		select {
 		case <-f.ctx.Done():
 		case <-f.changed:
@@ -112,13 +117,16 @@ func (f *follower) warnDisconnect(address string, err error) {
 func (f *follower) dial(address string) (net.Conn, func(), error) {
 	ctx, cancel := context.WithTimeout(f.ctx, dialTimeout)
 	defer cancel()
+
 	conn, err := vnet.OrTCP(f.n.opt.Network).Dial(ctx, address)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	f.mu.Lock()
 	f.conn = conn
 	f.mu.Unlock()
+
 	undo := context.AfterFunc(f.ctx, func() { conn.Close() })
 	return conn, func() {
 		undo()
@@ -134,37 +142,46 @@ func (f *follower) session(address string) error {
 	if err := f.n.st.FatalError(); err != nil { // otherwise the master would consider this broker in sync
 		return err
 	}
+
 	conn, end, err := f.dial(address)
 	if err != nil {
 		return err
 	}
 	defer end()
+
 	f.progressed = false
 	if err := f.n.authenticateMaster(conn); err != nil {
 		return err
 	}
+
 	buf := buffers.Get().(*[bufferSize]byte)
 	defer buffers.Put(buf)
+
 	s := &stream{f: f, conn: conn, auto: f.n.opt.AutoSwitch, buf: buf[:]}
 	if s.auto {
 		if err := s.handshake(); err != nil {
 			return err
 		}
 	}
+
 	begin := f.n.st.MaxPhysical()
 	s.startComparison(f.n.st.MinPhysical(), begin)
+
 	if f.n.cfg().HaReportAtOnce {
 		if err := s.report(s.verifiedEnd()); err != nil {
 			return err
 		}
 	}
+
 	f.active.Store(s.verifiedTo == s.compareEnd) // otherwise compare does it
 	f.n.log.Info("connected to the master", "master", address, "end", begin)
+
 	for err == nil {
 		if err = s.receive(); err == nil {
 			err = f.n.st.FatalError()
 		}
 	}
+
 	f.progressed = f.n.st.MaxPhysical() > begin
 	return err
 }
@@ -203,14 +220,17 @@ func (s *stream) handshake() error {
 	if _, err := s.conn.Write(h.encode()); err != nil {
 		return err
 	}
+
 	head := make([]byte, masterHandshake)
 	if _, err := io.ReadFull(s.conn, head); err != nil {
 		return handshakeError(err)
 	}
+
 	w, size, err := decodeHandshakeResponse(head)
 	if err != nil {
 		return err
 	}
+
 	body := make([]byte, size)
 	if _, err := io.ReadFull(s.conn, body); err != nil {
 		return handshakeError(err)
@@ -218,11 +238,13 @@ func (s *stream) handshake() error {
 	if w.epochs, err = decodeEpochs(body); err != nil {
 		return err
 	}
+
 	s.epochs = w.epochs
 	s.epoch = Epoch{Epoch: -1}
 	if err := s.conn.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
+
 	err = n.truncateToMaster(s.f.ctx, &w)
 	s.confirmed = n.ConfirmOffset()
 	return err
@@ -244,16 +266,19 @@ func (n *Node) truncateToMaster(ctx context.Context, w *handshakeResponse) error
 	if begin == end { // nothing to compare
 		return n.epochs.adopt(w.epochs, end)
 	}
+
 	if last.Epoch < 0 {
 		if w.end < end {
 			return errSlaveAhead(w.end, end)
 		}
 		return nil // the end of the log will be compared
 	}
+
 	if w.last < last.Epoch {
 		return fmt.Errorf("the other broker is at epoch %d, but this log is already at %d: "+
 			"that broker is no longer the master, or does not yet know that it is", w.last, last.Epoch)
 	}
+
 	same, ok := findConsistentPoint(n.epochs.list(end), withEnds(w.epochs, w.end))
 	if !ok && len(w.epochs) > 0 && w.epochs[0].Start > end {
 		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: %w", w.epochs[0].Start, end, ErrLogGap)
@@ -262,12 +287,14 @@ func (n *Node) truncateToMaster(ctx context.Context, w *handshakeResponse) error
 		return fmt.Errorf("the master's epochs %v and this log's %v have none in common: %w",
 			w.epochs, n.epochs.list(end), ErrLogMismatch)
 	}
+
 	if same < end {
 		if n.opt.BeforeTruncate != nil {
 			if err := n.opt.BeforeTruncate(ctx, same); err != nil {
 				return err
 			}
 		}
+
 		if err := n.st.Truncate(same); err != nil {
 			return fmt.Errorf("this log ends at %d, but agrees with the master's only up to %d, "+
 				"and cannot be truncated there: %w", end, same, err)
@@ -276,6 +303,7 @@ func (n *Node) truncateToMaster(ctx context.Context, w *handshakeResponse) error
 			n.opt.OnTruncated(same)
 		}
 	}
+
 	if same == begin {
 		return n.epochs.adopt(w.epochs, same)
 	}
@@ -287,10 +315,12 @@ func (s *stream) report(end int64) error {
 	if err := s.f.n.st.AwaitDurable(); err != nil {
 		return err
 	}
+
 	b := s.out[:0]
 	if s.auto {
 		b = be.AppendUint32(b, stateTransfer)
 	}
+
 	b = be.AppendUint64(b, uint64(end))
 	s.lastReport = time.Now()
 	s.f.lastWrite.Store(s.lastReport.UnixMilli())
@@ -304,11 +334,13 @@ func (s *stream) receive() error {
 	if err != nil || n == 0 {
 		return err
 	}
+
 	s.have += n
 	end := s.verifiedEnd()
 	if err := s.processBuffer(); err != nil {
 		return err
 	}
+
 	now := s.verifiedEnd()
 	if quiet := s.lastRead.Sub(s.lastReport); now > end || quiet > ms(s.f.n.cfg().HaSendHeartbeatInterval)/2 {
 		return s.report(now) // read does not report while the master's heartbeats arrive in time
@@ -327,12 +359,14 @@ func (s *stream) read() (int, error) {
 		s.lastRead = now
 		hint = authenticationHint
 	}
+
 	if s.deadline.Sub(now) < beat/2 { // setting it for each read would cost too much
 		s.deadline = now.Add(beat)
 		if err := s.conn.SetReadDeadline(s.deadline); err != nil {
 			return 0, err
 		}
 	}
+
 	n, err := io.ReadAtLeast(s.conn, s.buf[s.have:], s.minRead())
 	if n > 0 {
 		s.lastRead = time.Now()
@@ -340,12 +374,14 @@ func (s *stream) read() (int, error) {
 		s.f.received.add(n, s.lastRead)
 		return n, nil
 	}
+
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return 0, fmt.Errorf("the master closed the connection: %w%s", err, hint)
 	}
 	if silent := time.Since(s.lastRead); silent > ms(cfg.HaHousekeepingInterval) {
 		return 0, fmt.Errorf("the master was silent for %s", silent.Round(time.Millisecond))
 	}
+
 	s.deadline = time.Time{}
 	return 0, s.report(s.verifiedEnd())
 }
@@ -370,35 +406,44 @@ func (s *stream) processBuffer() error {
 			if s.have-p < header {
 				break
 			}
+
 			f, err := decodeFrame(s.buf[p:], s.auto)
 			if err != nil {
 				return err
 			}
+
 			p += header
+
 			if f.offset != s.at || (s.auto && f.epoch != s.epoch.Epoch) {
 				run, err = nil, s.write(run)
 				if err != nil {
 					return err
 				}
 			}
+
 			if err := s.beginFrame(&f); err != nil {
 				return err
 			}
+
 			continue
 		}
+
 		k := min(s.left, s.have-p)
 		if run == nil {
 			run = s.buf[p : p+k]
 		} else {
 			run = append(run, s.buf[p:p+k]...) // overwrites the headers in between
 		}
+
 		p = p + k
 		s.left = s.left - k
 		s.at = s.at + int64(k)
 	}
+
 	if err := s.write(run); err != nil {
 		return err
 	}
+
 	s.have = copy(s.buf, s.buf[p:s.have])
 	if s.auto && s.verifiedTo == s.compareEnd {
 		s.f.n.st.SetConfirmOffset(s.confirmed)
@@ -416,9 +461,11 @@ func (s *stream) write(run []byte) error {
 		}
 		at, run = at+int64(n), run[n:]
 	}
+
 	if len(run) == 0 {
 		return nil
 	}
+
 	err := s.f.n.st.Replicate(at, run)
 	if errors.Is(err, store.ErrOffsetMismatch) {
 		return errWrongOffset(err)
@@ -432,6 +479,7 @@ func errWrongOffset(err error) error {
 
 func (s *stream) beginFrame(f *frame) error {
 	s.left = f.size
+
 	if f.size > 0 {
 		s.at = f.offset
 	} else if s.verifiedTo < s.compareEnd && f.offset >= 0 && f.offset < s.compareEnd {
@@ -440,13 +488,16 @@ func (s *stream) beginFrame(f *frame) error {
 		}
 		s.heartbeatAt = s.verifiedTo // a Java master sends one first if it has waited for the slave's report
 	}
+
 	if !s.auto {
 		return nil
 	}
+
 	s.confirmed = f.confirmed
 	if f.epoch == s.epoch.Epoch || f.offset < 0 {
 		return nil
 	}
+
 	s.epoch = Epoch{Epoch: f.epoch, Start: f.epochStart}
 	return s.recordEpoch()
 }
@@ -506,6 +557,7 @@ func (s *stream) compare(at int64, piece []byte) (int, error) {
 	if len(piece) > 0 && at != s.verifiedTo {
 		return 0, errWrongOffset(fmt.Errorf("%d instead of %d", at, s.verifiedTo))
 	}
+
 	n := int(min(int64(len(piece)), s.compareEnd-at))
 	for rest := piece[:n]; len(rest) > 0; {
 		k, err := s.countEqual(rest)
@@ -515,9 +567,11 @@ func (s *stream) compare(at int64, piece []byte) (int, error) {
 		s.verifiedTo = s.verifiedTo + int64(k)
 		rest = rest[k:]
 	}
+
 	if s.verifiedTo < s.compareEnd {
 		return n, nil
 	}
+
 	s.f.active.Store(true)
 	return n, s.recordEpoch()
 }
@@ -527,9 +581,11 @@ func (s *stream) countEqual(b []byte) (int, error) {
 	st := s.f.n.st
 	v := st.View(s.verifiedTo, len(b))
 	defer v.Release()
+
 	if len(v.Bytes) == 0 {
 		return 0, errors.New("this log was truncated during the comparison")
 	}
+
 	equal := 0
 	_ = vfs.Guard(func() error { // MayDiffer reports an unreadable page
 		for equal < len(v.Bytes) && v.Bytes[equal] == b[equal] {
@@ -537,9 +593,11 @@ func (s *stream) countEqual(b []byte) (int, error) {
 		}
 		return nil
 	})
+
 	if equal > 0 {
 		return equal, nil
 	}
+
 	until, err := st.MayDiffer(s.verifiedTo)
 	if err == nil && until == s.verifiedTo {
 		err = fmt.Errorf("the master's log differs from this broker's at offset %d: %w", until, ErrLogMismatch)

@@ -12,6 +12,7 @@ import (
 // there.
 func TestDisconnectAnywhere(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name string
 		id   int64
@@ -19,33 +20,40 @@ func TestDisconnectAnywhere(t *testing.T) {
 	}{{"classic", 0, classicHeader}, {"auto-switch", 1, masterHandshake + epochSize + autoHeader}} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			var c controller
 			master := c.node(t, replicaOptions{id: row.id})
 			slave := c.node(t, replicaOptions{id: 2 * row.id})
+
 			if row.id == 0 {
 				master.lead(0)
 			} else {
 				c.elect(t, 1, master)
 			}
+
 			master.put("m", 200)
 			cut := newCutter(t, master.addr, func(n int64) int64 {
 				known := min(max(slave.st.MaxPhysical()-1, 0)%slave.st.LogFileSize(), compareBytes) // is sent once more
 				known += known / 5000 * int64(headerSize(row.id != 0))
+
 				switch {
 				case n >= 400:
 					return 1 << 40
 				case n%4 == 0:
 					return n / 4 % row.head // before there is any log
 				}
+
 				if master.st.MaxPhysical()-slave.st.MaxPhysical() < 2000 { // the connection must have more to carry than it may
 					master.put("more", 30)
 				}
+
 				// the slave keeps only whole records, and reconnects at once only if it has got one
 				return row.head + known + n%130 + 500*(n%2)
 			})
 			if err := slave.BecomeSlave(1, cut.addr); err != nil {
 				t.Fatal(err)
 			}
+
 			eventually(t, "400 cuts", func() bool { return cut.cuts.Load() >= 400 })
 			master.put("n", 200)
 			slave.sameAs(master)

@@ -51,10 +51,13 @@ func (n *Node) Status() Status {
 			Activated:      f.active.Load(),
 		}
 	}
+
 	if !s.Master {
 		return s
 	}
+
 	s.End, s.InSync = end, n.countInSync()
+
 	for _, l := range *n.links.Load() {
 		s.Connections = append(s.Connections, SlaveStatus{
 			Addr:           l.addr,
@@ -65,6 +68,7 @@ func (n *Node) Status() Status {
 			Sent:           l.next.Load(),
 		})
 	}
+
 	return s
 }
 
@@ -92,6 +96,7 @@ func (n *Node) countInSync() int {
 	if n.opt.AutoSwitch {
 		return max(len(n.set.current.Load().ids)-1, 0)
 	}
+
 	count := 0
 	end := n.st.MaxPhysical()
 	for _, l := range *n.links.Load() {
@@ -99,6 +104,7 @@ func (n *Node) countInSync() int {
 			count++
 		}
 	}
+
 	return count
 }
 
@@ -116,10 +122,12 @@ func (m *meter) rotate(now time.Time) {
 	if was == second {
 		return
 	}
+
 	last := int64(0)
 	if second == was+1 {
 		last = m.now.Load()
 	}
+
 	m.last.Store(last)
 	m.now.Store(0)
 	m.second.Store(second)

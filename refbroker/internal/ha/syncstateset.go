@@ -43,12 +43,14 @@ func (s *syncStateSet) publish(ids []int64) {
 func (s *syncStateSet) set(ids []int64, epoch int32) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if epoch < s.epoch {
 		return false
 	}
 	if epoch > s.epoch {
 		s.undecided = nil
 	}
+
 	s.epoch = epoch
 	s.publish(union(ids))
 	return true
@@ -79,12 +81,14 @@ const (
 func (s *syncStateSet) endRequest(end int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch end {
 	case responded:
 		s.undecided = nil
 	case noResponse:
 		s.undecided = union(s.undecided, s.requested)
 	}
+
 	s.requested = nil
 	s.publish(s.current.Load().ids)
 }
@@ -105,6 +109,7 @@ func (n *Node) runSetLoop(stop <-chan struct{}) {
 	began := time.Now()
 	timer := time.NewTimer(connectGrace)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-stop:
@@ -112,6 +117,7 @@ func (n *Node) runSetLoop(stop <-chan struct{}) {
 		case <-n.setWake:
 		case <-timer.C:
 		}
+
 		wait := n.nextCheck(time.Now())
 		if want := n.wantedSet(began); want != nil {
 			if err := n.alterSet(want); err != nil {
@@ -120,13 +126,16 @@ func (n *Node) runSetLoop(stop <-chan struct{}) {
 					return
 				}
 			}
+
 			if n.set.hasUndecided() {
 				wait = min(wait, time.Second) // messages may be waiting for a slave that has gone
 			}
 		}
+
 		if grace := time.Until(began.Add(connectGrace)); grace > 0 {
 			wait = min(wait, grace)
 		}
+
 		timer.Reset(wait)
 	}
 }
@@ -150,6 +159,7 @@ func (n *Node) nextCheck(now time.Time) time.Duration {
 func (n *Node) alterSet(want []int64) error {
 	n.set.beginRequest(want)
 	n.updateConfirmOffset()
+
 	end := n.st.MaxPhysical()
 	for began := time.Now(); ; time.Sleep(time.Millisecond) {
 		missing := int64(-1)
@@ -161,6 +171,7 @@ func (n *Node) alterSet(want []int64) error {
 				missing = id
 			}
 		}
+
 		if missing < 0 {
 			err := n.opt.AlterSyncStateSet(slices.Clone(want))
 			end := noResponse
@@ -170,6 +181,7 @@ func (n *Node) alterSet(want []int64) error {
 			n.endAlterRequest(end)
 			return err
 		}
+
 		if !n.isMaster.Load() || time.Since(began) > joinTimeout {
 			n.endAlterRequest(notSent)
 			return fmt.Errorf("slave %d fell behind again before it could join", missing)
@@ -219,14 +231,17 @@ func (n *Node) wantedSet(began time.Time) []int64 {
 			n.log.Warn("a slave leaves the SyncStateSet", "slave", id, "connected", l != nil)
 			continue
 		}
+
 		want = append(want, id)
 	}
+
 	// A join that was rejected before must not block a removal.
 	if l := n.nextToJoin(now, want); l != nil && (len(want) == len(ids) || l.joinRequestedAt.IsZero()) {
 		n.log.Info("a slave has caught up and joins the SyncStateSet", "slave", l.slave.id, "addr", l.addr)
 		l.joinRequestedAt = now
 		want = append(want, l.slave.id)
 	}
+
 	slices.Sort(want)
 	if slices.Equal(want, ids) && !n.set.hasUndecided() {
 		return nil

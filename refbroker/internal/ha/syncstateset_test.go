@@ -9,14 +9,17 @@ import (
 // if another set arrives meanwhile. The controller may still accept and elect it.
 func TestUndecidedRequest(t *testing.T) {
 	t.Parallel()
+
 	var s syncStateSet
 	s.current.Store(&members{})
+
 	counts := func(want ...int64) {
 		t.Helper()
 		if got := s.current.Load().all; !slices.Equal(got, want) {
 			t.Errorf("%v count, want %v", got, want)
 		}
 	}
+
 	s.set([]int64{1}, 1)
 	s.beginRequest([]int64{1, 2})
 	counts(1, 2)

@@ -43,8 +43,10 @@ func newGoStore(t *testing.T) *goStore {
 				Properties: fmt.Sprintf("KEYS\x01k%d\x02", i)})
 		}
 	})
+
 	f, err := Open(g.Settings)
 	must(t, err)
+
 	_, _, err = f.Records(0, func(r *Record) error {
 		g.records = append(g.records, r.Message)
 		return nil
@@ -102,6 +104,7 @@ func (g *goStore) expect(damaged, lost MessageRanges) {
 		r.Sound != (len(damaged) == 0) {
 		g.t.Fatalf("sound %v, %+v\n-want +got:\n%s", r.Sound, r.Findings, d)
 	}
+
 	if slices.ContainsFunc(r.Findings, func(f Finding) bool {
 		return (!strings.HasPrefix(f.File, "commitlog") && f.File != "cut") || strings.Contains(f.What, "a recovery")
 	}) {
@@ -112,6 +115,7 @@ func (g *goStore) expect(damaged, lost MessageRanges) {
 // TestEveryByteOfARecord: a flipped bit in any field affects exactly that message, also at the end of the log.
 func TestEveryByteOfARecord(t *testing.T) {
 	t.Parallel()
+
 	g := newGoStore(t)
 	for _, m := range []protocol.Message{g.records[20], g.records[59]} {
 		for at := m.PhysicalOffset; at < m.PhysicalOffset+int64(m.StoreSize); at++ {
@@ -126,6 +130,7 @@ func TestEveryByteOfARecord(t *testing.T) {
 // are then reported as lost, and the store is sound.
 func TestDamagedThenLost(t *testing.T) {
 	t.Parallel()
+
 	flip := func(record int) func(*goStore) (int64, int64) {
 		return func(g *goStore) (from, to int64) {
 			at := g.records[record].PhysicalOffset + protocol.OffBornHost
@@ -133,6 +138,7 @@ func TestDamagedThenLost(t *testing.T) {
 			return at, at + 1
 		}
 	}
+
 	truncate := func(record int) func(*goStore) (int64, int64) {
 		return func(g *goStore) (from, to int64) {
 			at := g.records[record].PhysicalOffset + int64(g.records[record].StoreSize) - 5
@@ -140,12 +146,14 @@ func TestDamagedThenLost(t *testing.T) {
 			return at, at - at%logFileSize + logFileSize
 		}
 	}
+
 	remove := func(at int64) func(*goStore) (int64, int64) {
 		return func(g *goStore) (from, to int64) {
 			must(g.t, os.Remove(g.logFile(at)))
 			return at, at + logFileSize
 		}
 	}
+
 	for name, damage := range map[string]func(*goStore) (from, to int64){
 		"flipped bit": flip(55), "flipped bit in the last record": flip(59),
 		"truncated file": truncate(20), "truncated last file": truncate(55),
@@ -153,12 +161,15 @@ func TestDamagedThenLost(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			g := newGoStore(t)
 			want := g.between(damage(g))
 			g.expect(want, nil)
+
 			g.run(func(s *store.Store) {
 				must(t, s.Repair(t.Context(), func(context.Context) ([]store.Replica, error) { return nil, nil }))
 			})
+
 			g.expect(nil, want)
 			if got := statsOf(t, g.Settings).Messages; got != 60-want.Count() {
 				t.Errorf("the statistics count %d messages, and %d are lost", got, want.Count())
@@ -169,6 +180,7 @@ func TestDamagedThenLost(t *testing.T) {
 
 func TestCheckpointOffsets(t *testing.T) {
 	t.Parallel()
+
 	g := newGoStore(t)
 	f, err := Open(g.Settings)
 	end := g.records[59].PhysicalOffset + int64(g.records[59].StoreSize)
@@ -177,6 +189,7 @@ func TestCheckpointOffsets(t *testing.T) {
 	if d := cmp.Diff(&Offsets{Log: end, Queues: end}, c.Offsets); d != "" {
 		t.Errorf("-want +got:\n%s", d)
 	}
+
 	poke(t, f.Root, "checkpoint", 464, "X")
 	if r := verify(t, g.Settings); !r.Sound || r.Warnings != 1 || r.Findings[0].File != "checkpoint" {
 		t.Errorf("damaged offsets: %+v", r.Findings)

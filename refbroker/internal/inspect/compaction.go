@@ -14,12 +14,14 @@ func (v *verifier) checkCompaction() error {
 	if err != nil {
 		return err
 	}
+
 	for _, dir := range queues {
 		units := v.f.path("compaction", "compactionCq", filepath.Base(filepath.Dir(dir)), filepath.Base(dir))
 		if err := v.checkCompactedQueue(dir, units); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -28,16 +30,19 @@ func (v *verifier) checkCompactedQueue(records, units string) error {
 	if err != nil {
 		return err
 	}
+
 	if old := javaLeftovers(records, units); old != "" {
 		v.addFinding(Warning, old, -1, "a Java broker stopped while it replaced files of a compacted queue: "+
 			"refbroker finishes that when it starts, but a Java broker cannot read the queue")
 		return nil
 	}
+
 	last := int64(-1)
 	for _, e := range entries {
 		if e.IsDir() || e.Name() == "switch.tmp" { // a crash may leave it, and the next start removes it
 			continue
 		}
+
 		path := filepath.Join(records, e.Name())
 		base, err := strconv.ParseInt(e.Name(), 10, 64)
 		switch {
@@ -49,6 +54,7 @@ func (v *verifier) checkCompactedQueue(records, units string) error {
 			v.addFinding(Error, path, -1, "its name is not an offset, so no broker can read the queue; move it away")
 			return nil //nolint:nilerr // reported, not returned
 		}
+
 		info, err := e.Info()
 		if err != nil {
 			return err
@@ -57,6 +63,7 @@ func (v *verifier) checkCompactedQueue(records, units string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -67,6 +74,7 @@ func javaLeftovers(records, units string) string {
 			return old[0]
 		}
 	}
+
 	const below = "compacting"
 	waiting := func(dir string) bool {
 		entries, _ := os.ReadDir(filepath.Join(dir, below)) // usually there is none
@@ -75,6 +83,7 @@ func javaLeftovers(records, units string) string {
 	if waiting(units) && !waiting(records) { // records are replaced first
 		return filepath.Join(units, below)
 	}
+
 	return ""
 }
 
@@ -86,27 +95,33 @@ func (v *verifier) checkCompactedFile(p seqFile, size int64, unitsPath string, l
 		v.addFinding(v.crashLevel(), p.path, -1, "its units cannot be read: %v", err)
 		return last, nil
 	}
+
 	r := newReader(p, size)
 	for at := 0; at+batchUnit <= len(units); at += batchUnit {
 		u := decodeUnit(units[at:], 0, true)
 		if u.Size <= 0 {
 			break
 		}
+
 		found, err := r.hasRecord(&u)
 		if err != nil {
 			return last, err
 		}
+
 		if !found {
 			v.addFinding(v.crashLevel(), unitsPath, int64(at), "unit %d points to no compacted message with queue offset %d",
 				at/batchUnit, u.Offset)
 			continue
 		}
+
 		if u.Offset <= last {
 			v.addFinding(Error, unitsPath, int64(at), "a compacted message has queue offset %d, and the one before it %d",
 				u.Offset, last)
 		}
+
 		last = u.Offset
 	}
+
 	return last, nil
 }
 
@@ -116,10 +131,12 @@ func (r *reader) hasRecord(u *Unit) (bool, error) {
 	if u.Phys < r.base || u.Phys > r.end()-int64(u.Size) {
 		return false, nil
 	}
+
 	b, err := r.peek(u.Phys, int(u.Size))
 	if err != nil {
 		return false, err
 	}
+
 	var m protocol.Message
 	n, err := protocol.DecodeMessage(b, &m)
 	return err == nil && n == int(u.Size) && m.PhysicalOffset == u.Phys && m.QueueOffset == u.Offset &&

@@ -45,6 +45,7 @@ func (p *printer) line(v any, text func() string) error {
 	} else {
 		_, err = fmt.Fprintln(p.to, text())
 	}
+
 	if err == nil && p.left == 0 {
 		err = errStop
 	}
@@ -106,10 +107,12 @@ func newRecordLine(r *Record, body bool) recordLine {
 		BodySize:       len(r.Body),
 		Properties:     map[string]string{},
 	}
+
 	protocol.EachProperty(r.Properties, func(name, value string) bool {
 		l.Properties[name] = value
 		return true
 	})
+
 	if body {
 		l.Body = r.Body
 	}
@@ -120,18 +123,22 @@ func (l *recordLine) text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d +%d v%d %s/%d@%d stored %s born %s %s",
 		l.At, l.Size, l.Version, l.Topic, l.Queue, l.Offset, formatMillis(l.StoreTime), formatMillis(l.BornTime), l.BornHost)
+
 	for i, v := range []int64{int64(l.SysFlag), int64(l.Flag), int64(l.ReconsumeTimes), l.Prepared} {
 		if v != 0 {
 			fmt.Fprintf(&b, " %s=%d", [...]string{"sysFlag", "flag", "reconsumed", "prepared"}[i], v)
 		}
 	}
+
 	properties, _ := json.Marshal(l.Properties) // maps of strings always marshal, in order
 	fmt.Fprintf(&b, " %s body %d bytes", properties, l.BodySize)
+
 	if l.Body != nil && utf8.Valid(l.Body) {
 		fmt.Fprintf(&b, " %q", l.Body)
 	} else if l.Body != nil {
 		fmt.Fprintf(&b, " %x", l.Body)
 	}
+
 	return b.String()
 }
 
@@ -142,6 +149,7 @@ func (d *Dump) Records(f *Directory, to io.Writer) (end int64, why, err error) {
 	if err != nil {
 		return 0, nil, err
 	}
+
 	end, why, err = f.Records(from, func(r *Record) error {
 		if r.At < d.From || (d.Topic != "" && r.Topic != d.Topic) || (d.Queue >= 0 && r.QueueID != d.Queue) {
 			return nil
@@ -157,6 +165,7 @@ func (f *Directory) startAt(at int64) (int64, error) {
 	if at > f.log.end() {
 		return 0, fmt.Errorf("--from is %d, the commit log has bytes %d to %d", at, f.log.first(), f.log.end())
 	}
+
 	p, ok := f.log.next(at)
 	if !ok || at < p.base {
 		return max(at, p.base), nil
@@ -164,6 +173,7 @@ func (f *Directory) startAt(at int64) (int64, error) {
 	if newReader(p, f.log.size).isRecord(at, new(Record)) {
 		return at, nil
 	}
+
 	return p.base, nil
 }
 
@@ -187,6 +197,7 @@ func (l *unitLine) text() string {
 	if l.Ext != nil {
 		s += fmt.Sprintf(" ext tags %d stored %s bits %x", l.Ext.Tags, formatMillis(l.Ext.StoreTime), l.Ext.Bits)
 	}
+
 	return s
 }
 
@@ -196,11 +207,13 @@ func (d *Dump) Units(f *Directory, to io.Writer) error {
 	if q == nil {
 		return cmp.Or(err, fmt.Errorf("topic %s has no queue %d in %s", d.Topic, d.Queue, f.Root))
 	}
+
 	p := d.printer(to)
 	n, _ := q.bounds()
 	if !q.batch() {
 		n = max(n, d.From)
 	}
+
 	_, err = q.eachUnit(n, func(_ int64, u Unit) error {
 		if q.batch() && u.Offset+int64(u.Count) <= d.From {
 			return nil
@@ -241,6 +254,7 @@ func (d *Dump) entries(f *Directory, x *IndexFile, p *printer) error {
 	if err := x.checkLength(); err != nil && x.length > 0 { // an empty file has no entries
 		return fmt.Errorf("%s %w", x.Path, err)
 	}
+
 	topic, key, _ := strings.Cut(d.Key, "#")
 	hash := keyHash(topic, key)
 	for n := max(d.From, 1); n < min(int64(x.Count), x.limit); n++ { // a damaged count may be larger
@@ -251,11 +265,13 @@ func (d *Dump) entries(f *Directory, x *IndexFile, p *printer) error {
 		if d.Key != "" && e.Hash != hash {
 			continue
 		}
+
 		l := entryLine{f.rel(x.Path), e, x.BeginTime + int64(e.Seconds)*1000}
 		if err := p.line(&l, l.text); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -265,6 +281,7 @@ func (d *Dump) Checkpoint(f *Directory, to io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	return ignoreStop(d.printer(to).line(&c, func() string {
 		s := fmt.Sprintf("physicMsgTimestamp  %s\nlogicsMsgTimestamp  %s\nindexMsgTimestamp   %s\n"+
 			"masterFlushedOffset %d\nconfirmPhyOffset    %d",

@@ -48,6 +48,7 @@ func (f *Directory) eachIndex(fn func(x *IndexFile, last bool) error) error {
 	if err != nil {
 		return err
 	}
+
 	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool {
 		_, err := strconv.ParseInt(e.Name(), 10, 64)
 		return err != nil || e.IsDir()
@@ -61,6 +62,7 @@ func (f *Directory) eachIndex(fn func(x *IndexFile, last bool) error) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -69,12 +71,14 @@ func (f *Directory) openIndex(path string) (*IndexFile, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	x := &IndexFile{Path: path, length: info.Size(), slots: int64(f.cfg.MaxHashSlotNum), limit: int64(f.cfg.MaxIndexNum)}
 	x.data = reader{seqFile: seqFile{path: path}, size: x.entryOffset(x.limit), ahead: 4096 * indexUnit}
 	b, err := x.data.peek(0, indexHeader)
 	if err != nil {
 		return nil, err
 	}
+
 	x.BeginTime = int64(be.Uint64(b))
 	x.EndTime = int64(be.Uint64(b[8:]))
 	x.BeginPhys = int64(be.Uint64(b[16:]))
@@ -138,6 +142,7 @@ func (v *verifier) loadIndexFile(x *IndexFile, last bool) error {
 		v.index.end = x.EndPhys
 		return v.checkChains(x, last)
 	}
+
 	return nil
 }
 
@@ -153,13 +158,16 @@ func (v *verifier) checkChains(x *IndexFile, last bool) error {
 			v.addFinding(v.crashLevel(), x.Path, x.entryOffset(n), "entry %d has the negative key hash %d", n, e.Hash)
 			continue
 		}
+
 		slot := int64(e.Hash) % x.slots
 		if e.Prev != heads[slot] {
 			v.addFinding(v.crashLevel(), x.Path, x.entryOffset(n),
 				"entry %d links to entry %d, but its predecessor in the slot is %d: queries miss keys", n, e.Prev, heads[slot])
 		}
+
 		heads[slot] = int32(n)
 	}
+
 	if last && v.f.Crashed {
 		return nil // the slots of the open file are written when it is closed
 	}
@@ -175,6 +183,7 @@ func (v *verifier) checkSlots(x *IndexFile, heads []int32) error {
 		if err != nil {
 			return err
 		}
+
 		n := int32(be.Uint32(b))
 		if n < 0 || n > x.Count {
 			n = 0
@@ -183,6 +192,7 @@ func (v *verifier) checkSlots(x *IndexFile, heads []int32) error {
 			v.addFinding(Error, x.Path, at, "slot %d links to entry %d, but its newest is %d: queries miss keys", slot, n, newest)
 		}
 	}
+
 	return nil
 }
 
@@ -207,20 +217,24 @@ func (v *verifier) checkIndexed(rec *Record, p *properties) error {
 	if p.uniqKey != "" {
 		v.expectKey(rec, p.uniqKey)
 	}
+
 	for key := range strings.SplitSeq(p.keys, " ") {
 		if key != "" {
 			v.expectKey(rec, key)
 		}
 	}
+
 	if p.tags != "" { // an entry for the tag may be there or not
 		hash := keyHash(rec.Topic, protocol.TagIndexKey(p.tags))
 		x.entryHashes = slices.DeleteFunc(x.entryHashes, func(h int32) bool { return h == hash })
 	}
+
 	for range x.entryHashes {
 		file, n := x.files[x.file], x.next-1
 		v.addFinding(Error, file.Path, file.entryOffset(n),
 			"an entry near number %d points to byte %d of the log, whose record has no such key", n, rec.At)
 	}
+
 	return nil
 }
 
@@ -236,9 +250,11 @@ func (v *verifier) expectKey(rec *Record, key string) {
 		v.report.Keys++
 		return
 	}
+
 	if x.missing == 0 {
 		x.lossFrom = rec.At
 	}
+
 	x.missing++
 }
 
@@ -248,6 +264,7 @@ func (v *verifier) collectEntries(rec *Record) error {
 	x := v.index
 	x.entryHashes = x.entryHashes[:0]
 	clear(x.matched)
+
 	for x.file < len(x.files) {
 		file := x.files[x.file]
 		if x.next >= int64(file.Count) {
@@ -258,10 +275,12 @@ func (v *verifier) collectEntries(rec *Record) error {
 			x.next = 1
 			continue
 		}
+
 		e, err := file.entry(x.next)
 		if err != nil {
 			return err
 		}
+
 		switch {
 		case e.Phys > rec.At:
 			return nil
@@ -272,8 +291,10 @@ func (v *verifier) collectEntries(rec *Record) error {
 			v.addFinding(Error, file.Path, file.entryOffset(x.next),
 				"entry %d points to byte %d of the log, where no record starts", x.next, e.Phys)
 		}
+
 		x.next++
 	}
+
 	return nil
 }
 
@@ -292,6 +313,7 @@ func (v *verifier) finishIndex() error {
 		v.addFinding(Warning, v.f.path("index"), -1,
 			"%d keys of records from byte %d of the log on are not in the index: queries by key miss them", x.missing, x.lossFrom)
 	}
+
 	for ; x.file < len(x.files); x.file, x.next = x.file+1, 1 {
 		file := x.files[x.file]
 		for ; x.next < int64(file.Count); x.next++ {
@@ -302,11 +324,13 @@ func (v *verifier) finishIndex() error {
 			if v.isInHole(e.Phys) {
 				continue
 			}
+
 			v.addFinding(v.crashLevel(), file.Path, file.entryOffset(x.next),
 				"%d entries from number %d on point past the end of the log, the first to byte %d",
 				int64(file.Count)-x.next, x.next, e.Phys)
 			break
 		}
 	}
+
 	return nil
 }

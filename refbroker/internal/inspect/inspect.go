@@ -57,6 +57,7 @@ func (s *Settings) MoveTo(root string) {
 		}
 		*list = strings.Join(dirs, ",")
 	}
+
 	s.StorePathRootDir = root
 }
 
@@ -86,6 +87,7 @@ func Open(cfg Settings) (*Directory, error) {
 	if !info.IsDir() {
 		return nil, fmt.Errorf("%w: %s is a file, want the directory that storePathRootDir names", ErrNoStore, f.Root)
 	}
+
 	dirs := splitDirs(cfg.StorePathCommitLog, cfg.ReadOnlyCommitLogStorePaths)
 	if cfg.StorePathCommitLog == "" {
 		dirs = append([]string{f.path("commitlog")}, dirs...)
@@ -94,12 +96,14 @@ func Open(cfg Settings) (*Directory, error) {
 		return nil, fmt.Errorf("%w in %s: it has no %s; pass the directory that storePathRootDir names, "+
 			"or the broker's config file with -c", ErrNoStore, f.Root, dirs[0])
 	}
+
 	c, _ := f.Checkpoint() // Verify reports the error
 	f.logDirs = dirs
 	f.offsets = c.Offsets
 	if f.log, err = openSequence(dirs...); err != nil {
 		return nil, err
 	}
+
 	f.Running = locked(f.path("lock"))
 	_, err = os.Stat(f.path("abort"))
 	f.Crashed = err == nil || (f.offsets != nil && f.offsets.Running)
@@ -173,6 +177,7 @@ func openSequence(dirs ...string) (sequence, error) {
 		if err != nil {
 			return s, err
 		}
+
 		for _, e := range entries {
 			if e.IsDir() {
 				continue
@@ -182,6 +187,7 @@ func openSequence(dirs ...string) (sequence, error) {
 			}
 		}
 	}
+
 	slices.SortFunc(s.files, func(a, b seqFile) int { return cmp.Compare(a.base, b.base) })
 	s.checkSizes(sizes)
 	return s, nil
@@ -196,10 +202,12 @@ func (s *sequence) addFile(path string, e fs.DirEntry, sizes map[string]int64) e
 		s.addAnomaly(Error, path, "its name is not an offset: it does not belong here; move it away")
 		return nil //nolint:nilerr // reported, not returned
 	}
+
 	info, err := e.Info()
 	if err != nil {
 		return err
 	}
+
 	s.files = append(s.files, seqFile{base, path})
 	sizes[path] = info.Size()
 	s.size = max(s.size, info.Size())
@@ -213,6 +221,7 @@ func (s *sequence) checkSizes(sizes map[string]int64) {
 		s.addAnomaly(Warning, s.files[n-1].path, "it is empty: a broker deletes it when it starts")
 		s.files = s.files[:n-1]
 	}
+
 	for i, p := range s.files {
 		if sizes[p.path] != s.size {
 			s.addAnomaly(Error, p.path, "it has %d bytes, but other files here have %d", sizes[p.path], s.size)
@@ -271,6 +280,7 @@ func (p seqFile) readAt(b []byte, at int64) (int, error) {
 		return 0, err
 	}
 	defer file.Close()
+
 	k, err := file.ReadAt(b, at-p.base)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return k, fmt.Errorf("read at byte %d: %w", at-p.base, err)

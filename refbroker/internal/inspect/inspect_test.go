@@ -30,10 +30,12 @@ func javaStore(t *testing.T, name string) Settings {
 
 func verify(t *testing.T, cfg Settings) *Report {
 	t.Helper()
+
 	f, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := Verify(t.Context(), f, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -43,6 +45,7 @@ func verify(t *testing.T, cfg Settings) *Report {
 
 func TestJavaStoresAreSound(t *testing.T) {
 	t.Parallel()
+
 	for _, name := range []string{"java-write", "java-crash"} {
 		r := verify(t, javaStore(t, name))
 		got := fmt.Sprint(r.Sound, r.Crashed, r.End, r.Records, r.Queues, r.Units, r.Keys, r.Warnings)
@@ -68,15 +71,18 @@ func TestStoreOfJava55IsSound(t *testing.T) {
 // poke changes bytes of a file under dir whose path matches pattern.
 func poke(t *testing.T, dir, pattern string, at int64, b string) {
 	t.Helper()
+
 	paths, err := filepath.Glob(filepath.Join(dir, pattern))
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("%s: %v, %v", pattern, paths, err)
 	}
+
 	file, err := os.OpenFile(paths[0], os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
+
 	if _, err := file.WriteAt([]byte(b), at); err != nil {
 		t.Fatal(err)
 	}
@@ -93,6 +99,7 @@ func write(t *testing.T, dir, name, content string) {
 // compacted adds a compacted topic with one message, whose unit says that it is at a place.
 func compacted(t *testing.T, dir string, at byte) {
 	t.Helper()
+
 	host := netip.MustParseAddrPort("127.0.0.1:10911")
 	record := protocol.AppendMessage(nil,
 		&protocol.Message{Topic: "C", Body: []byte("b"), Properties: "KEYS\x01k\x02", BornHost: host, StoreHost: host})
@@ -245,11 +252,14 @@ var damages = []struct {
 
 func TestDamageIsFound(t *testing.T) {
 	t.Parallel()
+
 	for _, d := range damages {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			cfg := javaStore(t, "java-write")
 			d.harm(t, cfg.StorePathRootDir)
+
 			r := verify(t, cfg)
 			if d.says == "" {
 				if len(r.Findings) > 0 {
@@ -257,12 +267,14 @@ func TestDamageIsFound(t *testing.T) {
 				}
 				return
 			}
+
 			for _, f := range r.Findings {
 				if f.Level == d.level && strings.Contains(f.What, d.says) && !strings.HasPrefix(f.File, "/") &&
 					r.Sound == (d.level != Error) {
 					return
 				}
 			}
+
 			t.Fatalf("sound %v, found %+v", r.Sound, r.Findings)
 		})
 	}
@@ -271,6 +283,7 @@ func TestDamageIsFound(t *testing.T) {
 // TestRecordsAfterMissingFile: what follows a missing file of the log is verified and printed.
 func TestRecordsAfterMissingFile(t *testing.T) {
 	t.Parallel()
+
 	cfg := javaStore(t, "java-write")
 	if err := os.Remove(filepath.Join(cfg.StorePathRootDir, "commitlog/00000000000000016384")); err != nil {
 		t.Fatal(err)
@@ -278,15 +291,18 @@ func TestRecordsAfterMissingFile(t *testing.T) {
 	if r := verify(t, cfg); r.End != 132537 || r.Records < 250 || r.Records == 300 {
 		t.Errorf("%d records up to byte %d", r.Records, r.End)
 	}
+
 	f, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var b strings.Builder
 	if _, _, err := (&Dump{Queue: -1, From: 20_000, Limit: 1}).Records(f, &b); err != nil ||
 		!strings.HasPrefix(b.String(), "32768 +") {
 		t.Errorf("%v, %s", err, &b)
 	}
+
 	end, why, err := (&Dump{Queue: -1}).Records(f, io.Discard)
 	if end != 16384 || why == nil || err != nil {
 		t.Errorf("from the beginning: %d, %v, %v", end, why, err)
@@ -297,18 +313,21 @@ func TestRecordsAfterMissingFile(t *testing.T) {
 // a queue with units for those from one on.
 func storeOf(t *testing.T, kind string, first int, offsets ...int64) Settings {
 	t.Helper()
+
 	dir := t.TempDir()
 	host := netip.MustParseAddrPort("127.0.0.1:10911")
 	var log, units []byte
 	for i, offset := range offsets {
 		record := protocol.AppendMessage(nil, &protocol.Message{Topic: "B", Body: []byte("body"), BornHost: host, StoreHost: host})
 		protocol.PatchMessage(record, offset, int64(len(log)), 1)
+
 		unit := make([]byte, plainUnit)
 		if kind == batchQueues {
 			unit = make([]byte, batchUnit)
 			unit[35] = byte(offset)
 			unit[37] = 1
 		}
+
 		binary.BigEndian.PutUint64(unit, uint64(len(log)))
 		unit[11] = byte(len(record))
 		log = append(log, record...)
@@ -316,10 +335,12 @@ func storeOf(t *testing.T, kind string, first int, offsets ...int64) Settings {
 			units = append(units, unit...)
 		}
 	}
+
 	size := 2 * len(log) / len(offsets)
 	for at := 0; at < len(log); at += size {
 		write(t, dir, fmt.Sprintf("commitlog/%020d", at), string(log[at:at+size]))
 	}
+
 	write(t, dir, kind+"/B/0/00000000000000000000", string(units)+strings.Repeat("\x00", 20*batchUnit))
 	return Settings{StorePathRootDir: dir, MaxHashSlotNum: 100, MaxIndexNum: 1000}
 }
@@ -328,11 +349,13 @@ func storeOf(t *testing.T, kind string, first int, offsets ...int64) Settings {
 // damage.
 func TestSoundQueues(t *testing.T) {
 	t.Parallel()
+
 	for _, kind := range []string{plainQueues, batchQueues} {
 		again := storeOf(t, kind, 5, 0, 1, 2, 3, 4, 0)
 		if r := verify(t, again); len(r.Findings) > 0 || r.Units != 1 {
 			t.Errorf("%s, topic recreated: %d units, %+v", kind, r.Units, r.Findings)
 		}
+
 		expired := storeOf(t, kind, 0, 0, 1, 2, 3, 4, 5)
 		if err := os.Remove(filepath.Join(expired.StorePathRootDir, log0)); err != nil {
 			t.Fatal(err)
@@ -358,11 +381,13 @@ func TestDamageIsContained(t *testing.T) {
 // TestLookalikeRecords: bytes that merely look like a record header are not decoded.
 func TestLookalikeRecords(t *testing.T) {
 	t.Parallel()
+
 	b := make([]byte, 100)
 	copy(b[20:], "\x3f\xff\xff\xff\xda\xa3\x20\xa7")
 	if i := startIn(b, 1000); i != -1 {
 		t.Errorf("a record starts at %d", i)
 	}
+
 	binary.BigEndian.PutUint64(b[20+28:], 1020)
 	if i := startIn(b, 1000); i != 20 {
 		t.Errorf("a record starts at %d, want 20", i)
@@ -371,10 +396,12 @@ func TestLookalikeRecords(t *testing.T) {
 
 func TestVerifyStopsWithItsContext(t *testing.T) {
 	t.Parallel()
+
 	f, err := Open(javaStore(t, "java-write"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	v := &verifier{ctx: ctx, f: f}
@@ -385,10 +412,12 @@ func TestVerifyStopsWithItsContext(t *testing.T) {
 
 func TestDump(t *testing.T) {
 	t.Parallel()
+
 	f, err := Open(javaStore(t, "java-write"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		name string
 		dump func(io.Writer) error
@@ -415,6 +444,7 @@ func TestDump(t *testing.T) {
 		if err := c.dump(&b); err != nil {
 			t.Fatal(c.name, err)
 		}
+
 		lines := strings.Split(strings.TrimSpace(b.String()), "\n")
 		if c.name == "key" {
 			_, lines[0], _ = strings.Cut(lines[0], " ")
@@ -423,6 +453,7 @@ func TestDump(t *testing.T) {
 			t.Errorf("%s: -want +got:\n%s", c.name, d)
 		}
 	}
+
 	poke(t, f.Root, "index/*", 36, "\x7f") // far more entries than the file has room for
 	if err := new(Dump).Index(f, io.Discard); err != nil {
 		t.Errorf("index with a damaged count: %v", err)
@@ -431,10 +462,12 @@ func TestDump(t *testing.T) {
 
 func statsOf(t *testing.T, cfg Settings) *Stats {
 	t.Helper()
+
 	f, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := f.Stats()
 	if err != nil {
 		t.Fatal(err)
@@ -444,6 +477,7 @@ func statsOf(t *testing.T, cfg Settings) *Stats {
 
 func TestStats(t *testing.T) {
 	t.Parallel()
+
 	cfg := javaStore(t, "java-write")
 	write(t, cfg.StorePathRootDir, "config/consumerOffset.json", `{"offsetTable":{"T0@G":{0:10,1:50}}}`)
 	s := statsOf(t, cfg)
@@ -453,6 +487,7 @@ func TestStats(t *testing.T) {
 		Groups        []GroupStats
 		Keys          int32
 	}{s.End, s.Messages, s.Topics[0], s.Groups, s.Indexes[0].Count})
+
 	want := `{"End":132537,"Messages":300,"Topic":{"topic":"T0","kind":"consumequeue","queues":3,"messages":150,"bytes":63397,` +
 		`"first":1795369883016,"last":1795369883415},"Groups":[{"group":"G","topic":"T0","lag":40}],"Keys":1000}`
 	if d := cmp.Diff(want, string(b)); err != nil || d != "" {
@@ -463,19 +498,24 @@ func TestStats(t *testing.T) {
 // TestOffsetsOfLightQueues: group offsets come from the file that a broker with these settings would load.
 func TestOffsetsOfLightQueues(t *testing.T) {
 	t.Parallel()
+
 	cfg := javaStore(t, "java-write")
 	write(t, cfg.StorePathRootDir, "config/consumerOffset.json", `{"offsetTable":{"T0@Old":{0:10}}}`)
+
 	expect := func(enableLmq bool, want string) {
 		t.Helper()
+
 		cfg.EnableLmq = enableLmq
 		var got []string
 		for _, g := range statsOf(t, cfg).Groups {
 			got = append(got, fmt.Sprint(g.Group, " ", g.Topic, " ", g.Lag))
 		}
+
 		if got := strings.Join(got, ", "); got != want {
 			t.Errorf("enableLmq=%v: %s, want %s", enableLmq, got, want)
 		}
 	}
+
 	expect(true, "Old T0 40")
 	write(t, cfg.StorePathRootDir, "config/lmqConsumerOffset.json",
 		`{"offsetTable":{"T0@G@x":{0:20}},"lmqOffsetTable":{"T0@%LMQ%g@1":51,"%LMQ%a@b@%LMQ%g":5}}`)
@@ -489,6 +529,7 @@ func TestOffsetsOfLightQueues(t *testing.T) {
 // TestStatsCountFilesOnce, wherever the settings and links say that they are.
 func TestStatsCountFilesOnce(t *testing.T) {
 	t.Parallel()
+
 	cfg := javaStore(t, "java-write")
 	log := filepath.Join(cfg.StorePathRootDir, "commitlog")
 	named, linked := cfg, cfg
@@ -497,15 +538,18 @@ func TestStatsCountFilesOnce(t *testing.T) {
 	if err := os.Symlink(cfg.StorePathRootDir, linked.StorePathRootDir); err != nil {
 		t.Fatal(err)
 	}
+
 	want := usage(t, cfg)
 	if want["commitlog"].Files != 9 || want["consumequeue"].Files == 0 {
 		t.Errorf("%+v", want)
 	}
+
 	for name, cfg := range map[string]Settings{"log in the settings": named, "link to the store": linked} {
 		if d := cmp.Diff(want, usage(t, cfg)); d != "" {
 			t.Errorf("%s: -want +got:\n%s", name, d)
 		}
 	}
+
 	elsewhere := filepath.Join(t.TempDir(), "log")
 	if err := errors.Join(os.Rename(log, elsewhere), os.Symlink(elsewhere, log)); err != nil {
 		t.Fatal(err)
@@ -527,6 +571,7 @@ func usage(t *testing.T, cfg Settings) map[string]Usage {
 // TestMoveTo: of a copy the copy's log is read, but a log that lies elsewhere stays there.
 func TestMoveTo(t *testing.T) {
 	t.Parallel()
+
 	s := Settings{
 		StorePathRootDir: "/a/store", StorePathCommitLog: "/a/store/commitlog, /b/log", ReadOnlyCommitLogStorePaths: "/a/storey",
 	}

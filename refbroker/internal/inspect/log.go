@@ -43,10 +43,12 @@ func (r *reader) peek(at int64, want int) ([]byte, error) {
 	if at >= r.at && at+int64(want) <= r.at+int64(len(r.buf)) {
 		return r.buf[at-r.at : at-r.at+int64(want)], nil
 	}
+
 	n := int(min(int64(max(want, r.ahead)), r.end()-at))
 	if cap(r.buf) < n {
 		r.buf = make([]byte, n)
 	}
+
 	r.buf = r.buf[:n]
 	r.at = at
 	k, err := r.readAt(r.buf, at)
@@ -54,6 +56,7 @@ func (r *reader) peek(at int64, want int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return r.buf[:want], nil
 }
 
@@ -68,6 +71,7 @@ func (r *reader) record(at int64, rec *Record) (blank bool, err error) {
 		return false, fmt.Errorf("%w: %d bytes left in the file, no room for the blank that ends it",
 			protocol.ErrBadRecord, len(head))
 	}
+
 	size := int64(int32(be.Uint32(head)))
 	if be.Uint32(head[protocol.OffMagic:]) == protocol.MagicBlank && size == r.end()-at {
 		return true, nil
@@ -75,10 +79,12 @@ func (r *reader) record(at int64, rec *Record) (blank bool, err error) {
 	if size <= 0 || size > r.end()-at {
 		return false, fmt.Errorf("%w: size %d with %d bytes left in the file", protocol.ErrBadRecord, size, r.end()-at)
 	}
+
 	b, err := r.peek(at, int(size)+blankSize)
 	if err != nil {
 		return false, err
 	}
+
 	b, after := b[:size], b[size:]
 	if _, err := protocol.DecodeMessage(b, &rec.Message); err != nil {
 		return false, err
@@ -86,6 +92,7 @@ func (r *reader) record(at int64, rec *Record) (blank bool, err error) {
 	if hasLostEnd(rec.Properties, after) {
 		return false, fmt.Errorf("%w: the end of its properties is overwritten", protocol.ErrBadRecord)
 	}
+
 	rec.At = at
 	rec.Bytes = b
 	return false, rec.check()
@@ -104,6 +111,7 @@ func hasLostEnd(properties string, after []byte) bool {
 	case be.Uint64(after) == 0:
 		return strings.HasSuffix(properties, "\x00")
 	}
+
 	magic := be.Uint32(after[protocol.OffMagic:])
 	return magic != protocol.MagicV1 && magic != protocol.MagicV2 && magic != protocol.MagicBlank
 }
@@ -125,6 +133,7 @@ func (r *Record) check() error {
 	if protocol.VerifyMessageCRC(r.Bytes) == protocol.CRCInvalid {
 		return fmt.Errorf("%w: checksum property does not match", protocol.ErrBadRecord)
 	}
+
 	return nil
 }
 
@@ -135,17 +144,21 @@ func (r *reader) next(at int64, rec *Record) (int64, bool, error) {
 		if err != nil {
 			return 0, false, err
 		}
+
 		i := startIn(b, at)
 		if i < 0 {
 			at += int64(max(len(b)-positionEnd+1, 1))
 			continue
 		}
+
 		found := at + int64(i)
 		if r.isRecord(found, rec) {
 			return found, true, nil
 		}
+
 		at = found + 1
 	}
+
 	return 0, false, nil
 }
 
@@ -166,6 +179,7 @@ func startIn(b []byte, at int64) int {
 			be.Uint64(b[start+protocol.OffPhysicalOffset:]) == uint64(at)+uint64(start) {
 			return start
 		}
+
 		from += i + 1
 	}
 }
@@ -188,6 +202,7 @@ func (f *Directory) Records(from int64, fn func(*Record) error) (end int64, why,
 		if at < p.base {
 			return at, fmt.Errorf("no file has bytes %d to %d of the log", at, p.base), nil
 		}
+
 		for r := newReader(p, f.log.size); at < r.end(); {
 			switch blank, err := r.record(at, &rec); {
 			case errors.Is(err, protocol.ErrBadRecord):
@@ -204,5 +219,6 @@ func (f *Directory) Records(from int64, fn func(*Record) error) (end int64, why,
 			}
 		}
 	}
+
 	return at, nil, nil
 }

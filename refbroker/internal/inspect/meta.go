@@ -58,6 +58,7 @@ func (f *Directory) readCheckpoint(name string) (c Checkpoint, err error) {
 	if len(b) < offsetsEnd {
 		return c, fmt.Errorf("%s has %d bytes, want 4096: refbroker writes it again when it starts", f.path(name), len(b))
 	}
+
 	field := func(at int) int64 { return int64(be.Uint64(b[at:])) }
 	c = Checkpoint{Log: field(0), Queues: field(8), Index: field(16), MasterFlushedOffset: field(24), ConfirmOffset: field(32)}
 	if ours := b[offsetsAt:offsetsEnd]; be.Uint32(ours[60:]) != crc32.ChecksumIEEE(ours[:60]) {
@@ -65,6 +66,7 @@ func (f *Directory) readCheckpoint(name string) (c Checkpoint, err error) {
 	} else if bytes.Equal(ours[:16], b[:16]) {
 		c.Offsets = &Offsets{Log: field(464), Queues: field(472), LogStart: field(480), Running: field(488) != 0}
 	}
+
 	return c, nil
 }
 
@@ -78,11 +80,13 @@ func (v *verifier) checkCheckpoint() error {
 		v.addFinding(Warning, v.f.path("checkpoint"), offsetsAt,
 			"its offsets do not match their checksum: refbroker uses those in checkpoint.bak, if it can")
 	}
+
 	if c.Offsets == nil && !v.endsInFiller && v.report.Records > 0 && !v.f.Running && c.Log > v.lastTime {
 		v.addFinding(v.crashLevel(), v.f.path("checkpoint"), 0,
 			"it says that records up to %d ms are on disk, but the last one in the log is from %d ms: "+
 				"the records after it are lost", c.Log, v.lastTime)
 	}
+
 	if c.ConfirmOffset > max(v.f.log.end(), v.durable) {
 		v.addFinding(Warning, v.f.path("checkpoint"), 32, "it confirms the log up to byte %d, the log's files end at %d",
 			c.ConfirmOffset, v.f.log.end())
@@ -103,6 +107,7 @@ func (v *verifier) checkConfigs() error {
 		if !exists(path) && !exists(path+".bak") {
 			continue
 		}
+
 		main := checkJSON(path)
 		bak := checkJSON(path + ".bak")
 		switch {
@@ -116,6 +121,7 @@ func (v *verifier) checkConfigs() error {
 				"repair it, or move both away to start without their content", main, bak)
 		}
 	}
+
 	return v.checkConsumerOffsets()
 }
 
@@ -136,6 +142,7 @@ func checkJSON(path string) error {
 	if b, err = fastjson.ToStandard(b); err != nil {
 		return err
 	}
+
 	return json.Unmarshal(b, new(map[string]json.RawMessage)) // all of them are objects
 }
 
@@ -150,11 +157,13 @@ func (f *Directory) groups() (path string, all []GroupStats) {
 		path = f.path("config", "consumerOffset.json")
 		table = offsetsIn(path)
 	}
+
 	for key, offsets := range table {
 		if topic, group, ok := protocol.CutOffsetKey(key); ok {
 			all = append(all, GroupStats{Group: group, Topic: topic, offsets: offsets})
 		}
 	}
+
 	return path, all
 }
 
@@ -169,13 +178,17 @@ func offsetsIn(path string) map[string]map[int32]int64 {
 		if err != nil || protocol.Unmarshal(b, &file) != nil {
 			continue
 		}
+
 		all := map[string]map[int32]int64{}
 		maps.Copy(all, file.OffsetTable)
+
 		for key, offset := range file.LmqOffsetTable {
 			all[key] = map[int32]int64{0: offset}
 		}
+
 		return all
 	}
+
 	return nil
 }
 
@@ -192,6 +205,7 @@ func (v *verifier) checkConsumerOffsets() error {
 			if err != nil {
 				return err
 			}
+
 			if offset > end {
 				v.addFinding(v.crashLevel(), path, -1,
 					"group %s is at offset %d of queue %d of %s, which ends at %d: "+
@@ -199,6 +213,7 @@ func (v *verifier) checkConsumerOffsets() error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -209,10 +224,12 @@ func (q *queueFiles) endOffset() (int64, error) {
 	if n := len(q.seq.files); n > 0 {
 		from = q.seq.files[max(n-3, 0)].base / q.unit
 	}
+
 	last := first // a queue whose records have all expired may have nothing but an empty file
 	if q.batch() {
 		last = 0
 	}
+
 	_, err := q.eachUnit(from, func(_ int64, u Unit) error {
 		last = u.Offset + int64(max(u.Count, 1))
 		return nil

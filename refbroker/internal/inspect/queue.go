@@ -62,6 +62,7 @@ func (f *Directory) openQueue(kind, topic string, id int32) (*queueFiles, error)
 	if kind == batchQueues {
 		q.unit = batchUnit
 	}
+
 	var err error
 	if q.seq, err = openSequence(q.dir); err != nil {
 		return nil, err
@@ -69,6 +70,7 @@ func (f *Directory) openQueue(kind, topic string, id int32) (*queueFiles, error)
 	if q.ext, err = openSequence(f.path(extDir, topic, name)); err != nil {
 		return nil, err
 	}
+
 	return q, nil
 }
 
@@ -89,12 +91,14 @@ func (f *Directory) eachQueue(fn func(*queueFiles) error) error {
 		if err != nil {
 			return err
 		}
+
 		for _, topic := range topics {
 			if err := f.eachQueueOf(kind, topic.Name(), fn); err != nil {
 				return err
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -105,6 +109,7 @@ func (f *Directory) eachQueueOf(kind, topic string, fn func(*queueFiles) error) 
 		if err != nil || !dir.IsDir() {
 			continue
 		}
+
 		q, err := f.openQueue(kind, topic, int32(id))
 		if err == nil {
 			err = fn(q)
@@ -113,6 +118,7 @@ func (f *Directory) eachQueueOf(kind, topic string, fn func(*queueFiles) error) 
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -124,15 +130,18 @@ func (q *queueFiles) nth(n int64) (Unit, bool, error) {
 	if first, end := q.bounds(); n < first || n >= end {
 		return Unit{}, false, nil
 	}
+
 	at := n * q.unit
 	if at < q.at || at+q.unit > q.at+int64(len(q.buf)) {
 		if err := q.fill(at); err != nil {
 			return Unit{}, false, err
 		}
 	}
+
 	if at+q.unit > q.at+int64(len(q.buf)) {
 		return Unit{}, false, nil
 	}
+
 	u := decodeUnit(q.buf[at-q.at:], n, q.batch())
 	return u, u.valid(), nil
 }
@@ -199,12 +208,14 @@ func (v *verifier) loadQueues() error {
 	v.orphans = map[string]int64{}
 	v.lost = map[queueKey]int64{}
 	v.topics = map[string]int64{}
+
 	return v.f.eachQueue(func(files *queueFiles) error {
 		if v.queues[files.queueKey] != nil {
 			v.addFinding(Error, files.dir, -1, "topic %s has a directory under both %s and %s, which no broker can open; "+
 				"move away the one that its queue.type does not name", files.topic, plainQueues, batchQueues)
 			return nil
 		}
+
 		q := &queueCheck{queueFiles: files}
 		v.queues[q.queueKey] = q
 		v.reportAnomalies(q.seq.anomalies)
@@ -225,9 +236,11 @@ func (v *verifier) scanUnits(q *queueCheck) error {
 			q.cursor = n + 1
 			return nil
 		}
+
 		if u.Phys < v.begin {
 			q.cursor = n + 1 // its record has expired
 		}
+
 		v.checkUnitOrder(q, n, before, u)
 		before = u
 		return nil
@@ -235,11 +248,13 @@ func (v *verifier) scanUnits(q *queueCheck) error {
 	if err != nil {
 		return err
 	}
+
 	if u, ok, err := q.nth(q.begin); err == nil && ok {
 		if first, known := v.topics[q.topic]; !known || u.Phys < first {
 			v.topics[q.topic] = u.Phys
 		}
 	}
+
 	q.last, v.knownEnd = n, max(v.knownEnd, before.end())
 	return v.checkQueueTail(q)
 }
@@ -267,6 +282,7 @@ func (v *verifier) checkQueueTail(q *queueCheck) error {
 		if err != nil {
 			return err
 		}
+
 		switch {
 		case ok && !u.blank():
 			path, at := q.unitPosition(n)
@@ -279,6 +295,7 @@ func (v *verifier) checkQueueTail(q *queueCheck) error {
 			n = (q.at+int64(len(q.buf)))/q.unit - 1
 		}
 	}
+
 	return nil
 }
 
@@ -290,11 +307,13 @@ func (v *verifier) checkQueued(rec *Record, p *properties) error {
 	if p.lmqNames == "" || p.lmqOffsets == "" {
 		return nil
 	}
+
 	offsets := strings.Split(p.lmqOffsets, ",")
 	for i, name := range strings.Split(p.lmqNames, ",") {
 		if i >= len(offsets) || v.queues[queueKey{name, 0}] == nil {
 			continue
 		}
+
 		offset, err := strconv.ParseInt(offsets[i], 10, 64)
 		if err != nil {
 			continue
@@ -303,6 +322,7 @@ func (v *verifier) checkQueued(rec *Record, p *properties) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -316,10 +336,12 @@ func (v *verifier) checkUnitIn(rec *Record, p *properties, key queueKey, offset 
 		q.before++
 		return nil
 	}
+
 	n, err := q.unitNumber(rec, offset)
 	if err != nil {
 		return err
 	}
+
 	u, ok, err := q.nth(n)
 	switch {
 	case err != nil:
@@ -334,6 +356,7 @@ func (v *verifier) checkUnitIn(rec *Record, p *properties, key queueKey, offset 
 		v.addFinding(Error, path, at, "unit of queue offset %d points to byte %d of the log, its record lies at %d",
 			offset, u.Phys, rec.At)
 	}
+
 	return nil
 }
 
@@ -352,12 +375,14 @@ func (q *queueCheck) unitNumber(rec *Record, offset int64) (int64, error) {
 	if !q.batch() {
 		return offset, nil
 	}
+
 	n := q.cursor
 	for ; n < q.last; n++ {
 		if u, _, err := q.nth(n); err != nil || u.Phys >= rec.At {
 			return n, err
 		}
 	}
+
 	return n, nil
 }
 
@@ -377,6 +402,7 @@ func (v *verifier) compareUnit(q *queueCheck, n int64, u Unit, rec *Record, p *p
 	if err := v.checkDanglingUnits(q, n); err != nil {
 		return err
 	}
+
 	v.report.Units++
 	q.cursor = max(q.cursor, n+1)
 	path, at := q.unitPosition(n)
@@ -386,6 +412,7 @@ func (v *verifier) compareUnit(q *queueCheck, n int64, u Unit, rec *Record, p *p
 	if u.Offset != offset {
 		v.addFinding(Error, path, at, "batch unit says queue offset %d, its record %d", u.Offset, offset)
 	}
+
 	v.checkTagsCode(q, n, u, rec, p)
 	return nil
 }
@@ -399,6 +426,7 @@ func (v *verifier) checkTagsCode(q *queueCheck, n int64, u Unit, rec *Record, p 
 	if p.tags != "" {
 		want = protocol.TagsCode(p.tags)
 	}
+
 	if tags <= firstExtAddress {
 		ext, err := q.extUnit(tags)
 		if err != nil || ext == nil {
@@ -408,6 +436,7 @@ func (v *verifier) checkTagsCode(q *queueCheck, n int64, u Unit, rec *Record, p 
 		}
 		tags = ext.Tags
 	}
+
 	if rec.Topic == protocol.TopicSchedule {
 		if tags != want && tags < rec.StoreTimestamp {
 			v.addFinding(Error, path, at, "unit says delivery at %d ms, before its record was stored at %d",
@@ -415,6 +444,7 @@ func (v *verifier) checkTagsCode(q *queueCheck, n int64, u Unit, rec *Record, p 
 		}
 		return
 	}
+
 	if tags != want {
 		v.addFinding(Error, path, at, "unit has tags code %d, the tag %q of its record has %d", tags, p.tags, want)
 	}
@@ -434,11 +464,13 @@ func (q *queueFiles) extUnit(address int64) (*Ext, error) {
 	if k, err := q.ext.read(head, at); err != nil || k < len(head) {
 		return nil, err
 	}
+
 	size := int(int16(be.Uint16(head)))
 	bits := int(int16(be.Uint16(head[18:])))
 	if size < 20 || bits < 0 || size != 20+bits {
 		return nil, nil
 	}
+
 	e := &Ext{Tags: int64(be.Uint64(head[2:])), StoreTime: int64(be.Uint64(head[10:])), Bits: make([]byte, bits)}
 	if k, err := q.ext.read(e.Bits, at+20); err != nil || k < bits {
 		return nil, err
@@ -449,6 +481,7 @@ func (q *queueFiles) extUnit(address int64) (*Ext, error) {
 // finishQueues reports records without a unit, and units without a record.
 func (v *verifier) finishQueues() error {
 	v.report.Queues = len(v.queues)
+
 	for _, q := range v.queues {
 		if q.missing > 0 {
 			v.addFinding(v.crashLevel(), q.dir, -1, "%d records at the end of queue %d of %s have no unit: "+
@@ -462,16 +495,19 @@ func (v *verifier) finishQueues() error {
 			return err
 		}
 	}
+
 	for key, n := range v.lost {
 		v.addFinding(v.crashLevel(), v.f.path(plainQueues, key.topic, strconv.Itoa(int(key.id))), -1,
 			"%d records belong to this queue, which has no directory, "+
 				"although other queues of %s are older: no consumer gets them until the queue is rebuilt",
 			n, key.topic)
 	}
+
 	for topic, n := range v.orphans {
 		v.addFinding(Note, v.f.path(plainQueues, topic), -1, "%d records belong to topic %s, which has no consume queue: "+
 			"it was deleted, or the next recovery builds it", n, topic)
 	}
+
 	return nil
 }
 
@@ -488,6 +524,7 @@ func (v *verifier) adviseOnQueues() error {
 		v.addFinding(Note, v.f.path(plainQueues), -1, "to rebuild all queues from the commit log, "+
 			"move this directory and %s away while the broker is stopped", batchQueues)
 	}
+
 	return nil
 }
 
@@ -498,11 +535,13 @@ func (v *verifier) checkDanglingUnits(q *queueCheck, end int64) error {
 		if err != nil {
 			return err
 		}
+
 		h, _ := v.holeAt(u.Phys)
 		if u.isTombstone() || h.kind != paddingHole {
 			v.addAffected(q, u.Offset, int64(max(u.Count, 1)), h.kind == damagedHole && !u.isTombstone())
 			continue
 		}
+
 		var rec Record
 		if !v.f.recordOf(u, &rec) || (!strings.HasPrefix(q.topic, protocol.PrefixLMQ) &&
 			(rec.Topic != q.topic || rec.QueueID != q.id || rec.QueueOffset != u.Offset)) {
@@ -514,5 +553,6 @@ func (v *verifier) checkDanglingUnits(q *queueCheck, end int64) error {
 				"where there is no record of that offset of queue %d of %s", u.Offset, u.Phys, q.id, q.topic)
 		}
 	}
+
 	return nil
 }

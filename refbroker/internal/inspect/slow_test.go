@@ -14,6 +14,7 @@ import (
 // TestNothingPanics garbles any byte of any file.
 func TestNothingPanics(t *testing.T) {
 	t.Parallel()
+
 	cfg := javaStore(t, "java-write")
 	var paths []string
 	filepath.Walk(cfg.StorePathRootDir, func(path string, info os.FileInfo, err error) error { //nolint:errcheck // it exists
@@ -22,6 +23,7 @@ func TestNothingPanics(t *testing.T) {
 		}
 		return nil
 	})
+
 	const seed = 1 // fixed, so that an unrelated change cannot fail by chance
 	r := rand.New(rand.NewPCG(seed, 1))
 	for round := range 200 {
@@ -30,10 +32,12 @@ func TestNothingPanics(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		b := bytes.Clone(was)
 		for range 1 + r.IntN(4) {
 			b[r.IntN(len(b))] ^= byte(1 + r.IntN(255))
 		}
+
 		write(t, "/", path, string(b))
 		f, err := Open(cfg)
 		if err == nil {
@@ -51,6 +55,7 @@ func TestNothingPanics(t *testing.T) {
 		if err != nil {
 			t.Fatalf("seed %d, round %d, %s: %v", seed, round, path, err)
 		}
+
 		write(t, "/", path, string(was))
 	}
 }

@@ -69,13 +69,16 @@ func (f *Directory) Stats() (*Stats, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, t := range topics {
 		s.Topics = append(s.Topics, *t)
 		s.Messages += t.Messages
 	}
+
 	slices.SortFunc(s.Topics, func(a, b TopicStats) int {
 		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.Topic, b.Topic))
 	})
+
 	s.addGroups(f, ends)
 	err = f.eachIndex(func(x *IndexFile, _ bool) error {
 		x.Path = f.rel(x.Path)
@@ -85,6 +88,7 @@ func (f *Directory) Stats() (*Stats, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s.addDiskUsage(f)
 	s.Checkpoint, err = f.Checkpoint()
 	return s, err
@@ -98,14 +102,17 @@ func (s *Stats) addQueue(f *Directory, q *queueFiles, t *TopicStats, ends map[qu
 		if u.blank() || u.Phys < s.Begin {
 			return nil
 		}
+
 		last = u
 		if u.isTombstone() {
 			return nil
 		}
+
 		t.Messages += int64(max(u.Count, 1))
 		if first.Size == 0 {
 			first = u
 		}
+
 		t.Bytes += int64(u.Size)
 		return nil
 	})
@@ -113,6 +120,7 @@ func (s *Stats) addQueue(f *Directory, q *queueFiles, t *TopicStats, ends map[qu
 		delete(ends, q.queueKey)
 		return err
 	}
+
 	ends[q.queueKey] = last.Offset + int64(max(last.Count, 1))
 	s.End = max(s.End, last.end())
 	t.First, t.Last = earlier(t.First, f.storeTime(first)), max(t.Last, f.storeTime(last))
@@ -144,6 +152,7 @@ func (s *Stats) addGroups(f *Directory, ends map[queueKey]int64) {
 			g.Lag += max(ends[queueKey{g.Topic, id}]-offset, 0)
 		}
 	}
+
 	slices.SortFunc(s.Groups, func(a, b GroupStats) int {
 		return cmp.Or(cmp.Compare(b.Lag, a.Lag), cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic))
 	})
@@ -156,6 +165,7 @@ func (s *Stats) addDiskUsage(f *Directory) {
 	for _, p := range f.log.files {
 		d.add("commitlog", p.path)
 	}
+
 	_ = filepath.WalkDir(f.Root+string(filepath.Separator), func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.Type().IsRegular() { // a running broker may delete files meanwhile
 			part, _, nested := strings.Cut(f.rel(path), string(filepath.Separator))
@@ -169,6 +179,7 @@ func (s *Stats) addDiskUsage(f *Directory) {
 	for _, u := range d.parts {
 		s.Disk = append(s.Disk, *u)
 	}
+
 	slices.SortFunc(s.Disk, func(a, b Usage) int { return cmp.Compare(a.Part, b.Part) })
 }
 
@@ -183,17 +194,20 @@ func (d *usages) add(part, path string) {
 	if err != nil {
 		return
 	}
+
 	st := info.Sys().(*syscall.Stat_t)
 	id := fmt.Sprint(st.Dev, " ", st.Ino)
 	if d.seen[id] {
 		return
 	}
+
 	d.seen[id] = true
 	u := d.parts[part]
 	if u == nil {
 		u = &Usage{Part: part}
 		d.parts[part] = u
 	}
+
 	u.Files++
 	u.Length += info.Size()
 	u.Blocks += st.Blocks * 512

@@ -32,6 +32,7 @@ func (f *Directory) Timers(fn func(Timer) error) (end int64, err error) {
 	if err != nil || seq.size == 0 {
 		return 0, err
 	}
+
 	var b [timerUnit]byte
 	at := int64(0)
 	for p, ok := seq.next(at); ok; p, ok = seq.next(at) {
@@ -42,6 +43,7 @@ func (f *Directory) Timers(fn func(Timer) error) (end int64, err error) {
 			at = p.base + seq.size
 			continue
 		}
+
 		t, ok := timerAt(b[:], at)
 		if !ok {
 			return at, nil
@@ -49,8 +51,10 @@ func (f *Directory) Timers(fn func(Timer) error) (end int64, err error) {
 		if err := fn(t); err != nil {
 			return at, err
 		}
+
 		at += timerUnit
 	}
+
 	return at, nil
 }
 
@@ -64,6 +68,7 @@ func timerAt(b []byte, at int64) (Timer, bool) {
 		Size:     int32(be.Uint32(b[36:])),
 		HashCode: int32(be.Uint32(b[40:])),
 	}
+
 	t.Deliver = t.Written + int64(int32(be.Uint32(b[24:])))
 	return t, be.Uint32(b) == timerUnit && t.Magic|timerMagic == timerMagic && t.Magic != 0
 }
@@ -73,6 +78,7 @@ func (v *verifier) checkTimer() error {
 	if err != nil {
 		return err
 	}
+
 	v.reportAnomalies(seq.anomalies)
 	end, err := v.f.Timers(func(t Timer) error {
 		p, _ := seq.find(t.At)
@@ -80,16 +86,19 @@ func (v *verifier) checkTimer() error {
 			v.addFinding(v.crashLevel(), p.path, t.At-p.base,
 				"timer unit links to byte %d of the timer log, which is not before it", t.Prev)
 		}
+
 		if t.Phys+int64(t.Size) > v.report.End {
 			v.addFinding(v.crashLevel(), p.path, t.At-p.base,
 				"timer unit points to bytes %d to %d of the commit log, which ends at %d",
 				t.Phys, t.Phys+int64(t.Size), v.report.End)
 		}
+
 		return nil
 	})
 	if err != nil {
 		return err
 	}
+
 	return v.checkWheel(seq.first(), end)
 }
 
@@ -104,6 +113,7 @@ func (v *verifier) checkWheel(first, end int64) error {
 		v.addFinding(Warning, path, -1, "it has %d bytes, want %d: refbroker rebuilds it from the timer log", len(b), wheelSize)
 		return nil
 	}
+
 	for at := 0; at < len(b); at += wheelSlot {
 		s := b[at : at+wheelSlot]
 		last := int64(be.Uint64(s[16:]))
@@ -112,5 +122,6 @@ func (v *verifier) checkWheel(first, end int64) error {
 			v.addFinding(v.crashLevel(), path, int64(at), "slot links to byte %d of the timer log, which ends at %d", last, end)
 		}
 	}
+
 	return nil
 }

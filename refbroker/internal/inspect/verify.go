@@ -61,6 +61,7 @@ type Progress func(done, total int64)
 func Verify(ctx context.Context, f *Directory, progress Progress) (*Report, error) {
 	v := &verifier{ctx: ctx, f: f, kinds: map[string]int{}, progress: progress, lastProgress: time.Now()}
 	v.report = &Report{Dir: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), Findings: []Finding{}}
+
 	v.begin = f.log.first()
 	if f.offsets != nil {
 		v.durable = f.offsets.Log
@@ -68,6 +69,7 @@ func Verify(ctx context.Context, f *Directory, progress Progress) (*Report, erro
 			v.begin = f.offsets.LogStart
 		}
 	}
+
 	for _, step := range []func() error{
 		v.checkState, v.checkConfigs, v.loadQueues, v.loadIndex, v.checkLog,
 		v.finishQueues, v.adviseOnQueues, v.finishAffected, v.finishIndex, v.checkCheckpoint, v.checkTimer, v.checkCompaction,
@@ -76,6 +78,7 @@ func Verify(ctx context.Context, f *Directory, progress Progress) (*Report, erro
 			return nil, err
 		}
 	}
+
 	v.report.Sound = v.report.Errors == 0
 	return v.report, nil
 }
@@ -114,10 +117,12 @@ func (v *verifier) addFinding(level Level, path string, at int64, format string,
 	case Warning:
 		v.report.Warnings++
 	}
+
 	v.kinds[format]++
 	if v.kinds[format] > maxPerKind {
 		return
 	}
+
 	finding := Finding{Level: level, File: v.f.rel(path), What: fmt.Sprintf(format, args...)}
 	if at >= 0 {
 		finding.Offset = &at
@@ -125,6 +130,7 @@ func (v *verifier) addFinding(level Level, path string, at int64, format string,
 	if v.kinds[format] == maxPerKind {
 		finding.What += "; further ones of this kind are counted, not shown"
 	}
+
 	v.report.Findings = append(v.report.Findings, finding)
 }
 
@@ -157,16 +163,19 @@ func (v *verifier) reportAnomalies(all []anomaly) {
 func (v *verifier) checkLog() error {
 	at := v.f.log.first()
 	v.scanned = v.begin
+
 	if v.begin < at {
 		v.addFinding(Error, v.f.log.files[0].path, -1, "the files with bytes %d to %d of the log are missing before it: "+
 			"refbroker copies them from a replica; in a broker without replicas they count as expired", v.begin, at)
 		v.addHole(at, damagedHole)
 	}
+
 	for {
 		end, why, err := v.f.Records(at, v.checkRecord)
 		if err != nil {
 			return err
 		}
+
 		v.report.End = max(v.report.End, end)
 		v.addHole(end, paddingHole)
 		again, ok, err := v.resync(end)
@@ -180,6 +189,7 @@ func (v *verifier) checkLog() error {
 		if !ok {
 			return v.checkTail(end)
 		}
+
 		v.reportGap(end, again, why)
 		at = again
 	}
@@ -192,6 +202,7 @@ func (v *verifier) reportGap(from, to int64, why error) {
 	if p, ok := v.f.log.find(from); ok {
 		path, at = p.path, from-p.base
 	}
+
 	advice := "start refbroker while the other replicas run: it copies the range from one of them, or else gives up only " +
 		"these messages; " +
 		"Java's broker may truncate the log here"
@@ -199,6 +210,7 @@ func (v *verifier) reportGap(from, to int64, why error) {
 		advice = "the checkpoint does not show that the range was durable, so a recovery may truncate the log here; " +
 			"copy the directory before a broker opens it"
 	}
+
 	v.addFinding(Error, path, at, "no record for %d bytes from offset %d of the log (%v): %s", to-from, from, why, advice)
 }
 
@@ -211,12 +223,15 @@ func (v *verifier) resync(from int64) (int64, bool, error) {
 		if !ok {
 			break
 		}
+
 		r := newReader(p, v.f.log.size)
 		if found, ok, err := r.next(max(at, from+1, p.base), new(Record)); err != nil || ok {
 			return found, ok && found < limit, err
 		}
+
 		at = r.end()
 	}
+
 	return 0, false, nil
 }
 
@@ -226,19 +241,23 @@ func (v *verifier) checkTail(end int64) error {
 	if !ok {
 		return nil
 	}
+
 	r := newReader(p, v.f.log.size)
 	for at := end; at < r.end(); {
 		b, err := r.peek(at, readAhead)
 		if err != nil {
 			return err
 		}
+
 		if i := firstNonZero(b); i >= 0 {
 			v.addFinding(Warning, p.path, at+int64(i)-p.base, "nonzero bytes past the end of the log at byte %d: "+
 				"the remains of an incomplete record, or of what a recovery truncated", end-p.base)
 			return nil
 		}
+
 		at += int64(len(b))
 	}
+
 	return nil
 }
 
@@ -253,15 +272,18 @@ func (v *verifier) checkRecord(rec *Record) error {
 		v.addHole(rec.At+int64(rec.StoreSize), fillerHole)
 		return nil
 	}
+
 	v.scanned = rec.At + int64(rec.StoreSize)
 	v.report.Records++
 	v.report.Bytes += int64(rec.StoreSize)
 	v.lastTime = max(v.lastTime, rec.StoreTimestamp)
+
 	if v.report.Records%4096 == 0 {
 		if err := v.reportProgress(rec.At); err != nil {
 			return err
 		}
 	}
+
 	p := readProperties(rec.Properties)
 	kind := rec.SysFlag & protocol.SysFlagTransaction
 	if kind == 0 || kind == protocol.SysFlagCommit {
@@ -269,6 +291,7 @@ func (v *verifier) checkRecord(rec *Record) error {
 			return err
 		}
 	}
+
 	if kind == protocol.SysFlagRollback {
 		return nil
 	}
@@ -300,6 +323,7 @@ func readProperties(s string) (p properties) {
 		case protocol.PropInnerMultiQueueOff:
 			p.lmqOffsets = value
 		}
+
 		return true
 	})
 	return p

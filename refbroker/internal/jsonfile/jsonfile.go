@@ -70,6 +70,7 @@ func LoadBytes(fsys vfs.FS, log *slog.Logger, path string, decode func([]byte) e
 		return vfs.Repairablef("config file %s is missing or empty and its .bak cannot be read: %w; "+
 			"repair the .bak, or remove both to start without their content", path, bak.err)
 	}
+
 	return vfs.Repairablef("config file cannot be read: %w, nor its .bak: %w; "+
 		"repair one of them, or remove both to start without their content", file.err, bak.err)
 }
@@ -87,12 +88,14 @@ func heal(fsys vfs.FS, log *slog.Logger, want []byte, versions ...*version) erro
 		} else if v.err != nil && filepath.Ext(v.path) != ".bak" {
 			log.Info("config file is missing or empty: using its .bak", "file", v.path) // as after a kill of Java during a save
 		}
+
 		if want != nil && !bytes.Equal(v.stored, want) {
 			if err := errors.Join(vfs.WriteFile(fsys, v.path, want, true), fsys.SyncDir(filepath.Dir(v.path))); err != nil {
 				log.Warn("config file cannot be rewritten", "file", v.path, "err", err)
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -119,6 +122,7 @@ func readVersion(fsys vfs.FS, path string) *version {
 			v.err = fmt.Errorf("%s: %w", path, v.err)
 		}
 	}
+
 	return v
 }
 
@@ -140,6 +144,7 @@ func addChecksum(b []byte) []byte {
 	if !ok {
 		return b
 	}
+
 	comma := ","
 	if bytes.HasPrefix(bytes.TrimSpace(members), []byte("}")) {
 		comma = ""
@@ -153,11 +158,13 @@ func Verify(stored []byte) ([]byte, error) {
 	if !ok {
 		return stored, nil
 	}
+
 	_, rest, _ = bytes.Cut(rest, []byte(`"`))
 	content := append([]byte("{"), bytes.TrimPrefix(rest, []byte(","))...)
 	if !bytes.Equal(addChecksum(content), stored) {
 		return nil, errors.New(`its checksum does not match (to edit the file by hand, remove its "checksum" member)`)
 	}
+
 	return content, nil
 }
 
@@ -187,14 +194,17 @@ func SaveIfDirty(mu sync.Locker, dirty *bool, save func() error) error {
 	changed := *dirty
 	*dirty = false
 	mu.Unlock()
+
 	if !changed {
 		return nil
 	}
+
 	err := save()
 	if err != nil {
 		mu.Lock()
 		*dirty = true
 		mu.Unlock()
 	}
+
 	return err
 }

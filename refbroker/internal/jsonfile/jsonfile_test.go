@@ -16,6 +16,7 @@ import (
 
 func TestLoadBytes(t *testing.T) {
 	t.Parallel()
+
 	const missing = "\x00"
 	for _, row := range []struct {
 		name, file, bak, want string
@@ -34,12 +35,14 @@ func TestLoadBytes(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			path := filepath.Join(t.TempDir(), "topics.json")
 			for name, content := range map[string]string{path: row.file, path + ".bak": row.bak} {
 				if content != missing {
 					os.WriteFile(name, []byte(content), 0o644)
 				}
 			}
+
 			got := ""
 			err := LoadBytes(vfs.OS, slog.Default(), path, func(b []byte) error {
 				if string(b) == "bad" {
@@ -55,6 +58,7 @@ func TestLoadBytes(t *testing.T) {
 				strings.Contains(err.Error(), "\n")) {
 				t.Errorf("not one sentence that says what to do: %v", err)
 			}
+
 			aside, _ := os.ReadFile(path + ".broken")
 			if kept := string(aside) == "bad"; kept != (row.file == "bad" && !row.fails) {
 				t.Errorf("kept aside: %q", aside)
@@ -68,17 +72,20 @@ func TestLoadBytes(t *testing.T) {
 
 func TestSaveBytesKeepsBackup(t *testing.T) {
 	t.Parallel()
+
 	path := filepath.Join(t.TempDir(), "topics.json")
 	for _, content := range []string{"one", "two", "three"} {
 		if err := SaveBytes(vfs.OS, path, []byte(content)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for name, want := range map[string]string{path: "three", path + ".bak": "three"} {
 		if b, err := os.ReadFile(name); err != nil || string(b) != want {
 			t.Errorf("%s has %q, %v", name, b, err)
 		}
 	}
+
 	for _, failing := range []vfstest.Op{vfstest.OpCreate, vfstest.OpWrite, vfstest.OpRename} {
 		bad := vfstest.Inject(vfs.OS, func(op vfstest.Op, _ string) error {
 			if op == failing {
@@ -92,6 +99,7 @@ func TestSaveBytesKeepsBackup(t *testing.T) {
 		if b, _ := os.ReadFile(path); string(b) != "three" {
 			t.Errorf("%v fails: file has %q", failing, b)
 		}
+
 		os.Remove(path + ".bak.tmp")
 	}
 }
@@ -100,12 +108,15 @@ func TestSaveBytesKeepsBackup(t *testing.T) {
 // content must be durable before the rename.
 func TestSaveBytesSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	path := "/config/topics.json"
 	must(t, vfs.MakeDirs(disk, "/config"))
+
 	for _, content := range []string{"one", "two"} {
 		must(t, SaveBytes(disk, path, []byte(content)))
 	}
+
 	must(t, disk.SyncDir("/config"))
 	disk.CrashHard()
 	got := ""
@@ -113,6 +124,7 @@ func TestSaveBytesSurvivesPowerLoss(t *testing.T) {
 		got = string(b)
 		return nil
 	}))
+
 	if got != "two" {
 		t.Errorf("loaded %q after the crash", got)
 	}
@@ -129,10 +141,12 @@ func must(t *testing.T, err error) {
 
 func TestSaveSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	if err := SaveBytes(disk, "/topics.json", []byte("[]")); err != nil {
 		t.Fatal(err)
 	}
+
 	disk.CrashHard()
 	if text := disk.Files()["/topics.json"]; string(text) != "[]" {
 		t.Errorf("the file has %q", text)
@@ -142,6 +156,7 @@ func TestSaveSurvivesPowerLoss(t *testing.T) {
 // TestAnyDamageHeals flips each bit of either file, truncates it to each length, and deletes it.
 func TestAnyDamageHeals(t *testing.T) {
 	t.Parallel()
+
 	log := slog.New(slog.DiscardHandler)
 	type file struct {
 		Offsets map[string]int64 `json:"offsets"`
@@ -150,6 +165,7 @@ func TestAnyDamageHeals(t *testing.T) {
 	want := file{map[string]int64{"T@G": 1234}}
 	disk := vfstest.NewDisk(1, 0)
 	must(t, Save(disk, path, &want))
+
 	good := string(disk.Files()[path])
 	for _, name := range []string{path, path + ".bak"} {
 		for _, damaged := range vfstest.Damaged([]byte(good)) {
@@ -170,18 +186,22 @@ func TestAnyDamageHeals(t *testing.T) {
 // TestFileWithoutChecksumWins: a file that Java or a person wrote replaces the content of the .bak.
 func TestFileWithoutChecksumWins(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	must(t, SaveBytes(disk, "/f", []byte(`{"a":1}`)))
 	must(t, vfs.WriteFile(disk, "/f", []byte(`{ }`), true))
+
 	for range 2 {
 		got := ""
 		must(t, LoadBytes(disk, slog.Default(), "/f", func(b []byte) error {
 			got = string(b)
 			return nil
 		}))
+
 		if got != `{ }` {
 			t.Errorf("loaded %q", got)
 		}
+
 		must(t, disk.Remove("/f"))
 	}
 }
@@ -189,6 +209,7 @@ func TestFileWithoutChecksumWins(t *testing.T) {
 // TestDamageAfterInterruptedFirstSave cuts the power at each step of the first save, and then damages one of the remaining files.
 func TestDamageAfterInterruptedFirstSave(t *testing.T) {
 	t.Parallel()
+
 	const path, content = "/topics.json", `{"a":1}`
 	for steps, saved := 0, false; !saved; steps++ {
 		for seed := range uint64(20) {
@@ -202,10 +223,12 @@ func TestDamageAfterInterruptedFirstSave(t *testing.T) {
 					}
 					return nil
 				}), path, []byte(content)) == nil
+
 				disk.Crash()
 				if b := disk.Files()[victim]; len(b) > 0 {
 					must(t, vfstest.Replace(disk, victim, b[:len(b)-1]))
 				}
+
 				got := ""
 				err := LoadBytes(disk, slog.New(slog.DiscardHandler), path, func(b []byte) error {
 					got = string(b)

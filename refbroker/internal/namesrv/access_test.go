@@ -25,12 +25,15 @@ func (g *rig) asNode() *rig {
 
 func TestChangesNeedCredentials(t *testing.T) {
 	t.Parallel()
+
 	stranger := start(t, withCredentials)
 	node := stranger.asNode()
+
 	java := start(t, func(c *Config) {
 		withCredentials(c)
 		c.Nodes.AllowUnauthenticatedNodes = true
 	})
+
 	for _, code := range []protocol.RequestCode{
 		protocol.CodePutKVConfig, protocol.CodeDeleteKVConfig, protocol.CodeRegisterBroker, protocol.CodeUnregisterBroker,
 		protocol.CodeQueryDataVersion, protocol.CodeBrokerHeartbeat, protocol.CodeWipeWritePermOfBroker,
@@ -47,17 +50,20 @@ func TestChangesNeedCredentials(t *testing.T) {
 // The credentials cannot be read or changed by a request, and other users cannot read the file with them.
 func TestCredentialsStaySecret(t *testing.T) {
 	t.Parallel()
+
 	stranger := start(t, withCredentials)
 	node := stranger.asNode()
 	if resp := stranger.call(protocol.CodeGetNamesrvConfig, ""); resp.Err() != nil ||
 		strings.Contains(string(resp.Body), "node-secret") {
 		t.Errorf("settings: %v %s", resp.Err(), resp.Body)
 	}
+
 	for _, key := range auth.NodeKeys() {
 		if resp := node.call(protocol.CodeUpdateNamesrvConfig, key+"=true"); resp.Status != protocol.RespNoPermission {
 			t.Errorf("changing %s: %v", key, resp.Err())
 		}
 	}
+
 	node.call(protocol.CodeUpdateNamesrvConfig, "orderMessageEnable=true")
 	if info, err := os.Stat(node.ns.config.Get().ConfigStorePath); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the saved settings: %v, %v", info, err)

@@ -46,6 +46,7 @@ func TestActingMaster(t *testing.T) {
 	master.extra = acting
 	hear := func(want string) {
 		t.Helper()
+
 		select {
 		case got := <-told:
 			if got != want {
@@ -82,6 +83,7 @@ func (g *rig) addrs(topic string) map[int64]string {
 // TestZones: a client gets the brokers of its zone, and those that have no master.
 func TestZones(t *testing.T) {
 	t.Parallel()
+
 	led := map[int64]string{masterID: "a:1"}
 	d := &protocol.TopicRouteData{
 		BrokerDatas: []protocol.BrokerData{
@@ -90,6 +92,7 @@ func TestZones(t *testing.T) {
 		},
 		QueueDatas: []protocol.QueueData{{BrokerName: "far"}, {BrokerName: "near"}, {BrokerName: "bereft"}},
 	}
+
 	filterByZone("east", d)
 	if len(d.BrokerDatas) != 2 || d.BrokerDatas[0].BrokerName != "near" || len(d.QueueDatas) != 2 ||
 		d.QueueDatas[0].BrokerName != "near" {

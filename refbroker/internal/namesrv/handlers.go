@@ -29,6 +29,7 @@ func (n *NameServer) getRoute(r *remoting.Request) *protocol.Command {
 	if cfg.NeedWaitForService && time.Since(n.started) < time.Duration(cfg.WaitSecondsForService)*time.Second {
 		return fail(protocol.RespSystemError, "name server not ready")
 	}
+
 	var h protocol.GetRouteInfoRequestHeader
 	_ = h.Decode(r.Fields) // no field is required, and a malformed one counts as absent
 	topic := h.Topic
@@ -49,11 +50,13 @@ func (n *NameServer) getRoute(r *remoting.Request) *protocol.Command {
 	if zone := h.ZoneName.Value; strings.EqualFold(h.ZoneMode.Value, "true") && !protocol.IsBlank(zone) {
 		filterByZone(zone, d)
 	}
+
 	if cfg.OrderMessageEnable || n.remoteEnv != nil {
 		if order, ok := n.kv.get(orderTopics, topic); ok {
 			d.OrderTopicConf = order
 		}
 	}
+
 	if r.Version >= protocol.VersionStandardJSON || h.AcceptStandardJSONOnly {
 		return success(escapeNonASCII(d.Marshal(true)))
 	}
@@ -77,6 +80,7 @@ func escapeNonASCII(json []byte) []byte {
 	if !slices.ContainsFunc(json, func(b byte) bool { return b >= 0x80 }) {
 		return json
 	}
+
 	var out []byte
 	for _, r := range string(json) {
 		if r < 0x80 {
@@ -87,6 +91,7 @@ func escapeNonASCII(json []byte) []byte {
 			out = fmt.Appendf(out, `\u%04X`, unit)
 		}
 	}
+
 	return out
 }
 
@@ -110,10 +115,12 @@ func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBro
 		n.log.Warn("registration has a wrong checksum", "broker", reg.name, "remote", r.Conn.Remote())
 		return fail(protocol.RespSystemError, "crc32 not match")
 	}
+
 	body, err := protocol.DecodeRegisterBrokerBody(r.Body, r.Version)
 	if err != nil {
 		return systemError(err)
 	}
+
 	reg.topics = body.TopicConfigs
 	reg.filters = body.FilterServerList
 	master, change, err := n.table.register(&reg)
@@ -126,6 +133,7 @@ func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBro
 	if master.isNew { // failover measurements read this log line
 		n.log.Info("broker registered", "cluster", reg.key.cluster, "broker", reg.name, "id", reg.id, "addr", reg.key.addr)
 	}
+
 	n.notifyMinID(change)
 	resp := &protocol.Command{}
 	if master.masterAddr != "" {
@@ -134,6 +142,7 @@ func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBro
 	if table := n.kv.namespace(orderTopics); table != nil && n.config.Get().ReturnOrderConfig {
 		resp.Body = protocol.Marshal(&protocol.KVTable{Table: table})
 	}
+
 	return resp
 }
 
@@ -146,6 +155,7 @@ func (n *NameServer) unregisterBroker(r *remoting.Request, h *protocol.Unregiste
 	}) {
 		return fail(protocol.RespSystemError, "")
 	}
+
 	return success(nil)
 }
 
@@ -156,12 +166,14 @@ func (n *NameServer) queryDataVersion(r *remoting.Request, h *protocol.QueryData
 	if err := protocol.UnmarshalRequest(r.Body, &theirs); err != nil {
 		return systemError(err)
 	}
+
 	ours := n.table.version(key)
 	n.table.refresh(key)
 	resp := protocol.NewResponse(&protocol.QueryDataVersionResponseHeader{Changed: ours == nil || *ours != theirs})
 	if ours != nil {
 		resp.Body = protocol.Marshal(ours)
 	}
+
 	return resp
 }
 
@@ -204,12 +216,14 @@ func (n *NameServer) putKV(r *remoting.Request, h *protocol.KVConfigRequestHeade
 	if !h.Value.Set {
 		return fail(protocol.RespSystemError, "value is null")
 	}
+
 	namespace := h.Namespace.Value
 	key := h.Key.Value
 	value := h.Value.Value
 	if err := n.kv.put(namespace, key, value); err != nil {
 		return systemError(err)
 	}
+
 	n.log.Info("key-value put", "namespace", namespace, "key", key, "value", value, "remote", r.Conn.Remote())
 	return success(nil)
 }
@@ -245,6 +259,7 @@ func (n *NameServer) registerTopic(r *remoting.Request, h *protocol.TopicRequest
 			return systemError(err)
 		}
 	}
+
 	if err := n.table.addTopic(h.Topic, route.QueueDatas); err != nil {
 		return systemError(err)
 	}
@@ -261,6 +276,7 @@ func (n *NameServer) deleteTopic(r *remoting.Request, h *protocol.DeleteTopicFro
 		return fail(protocol.RespNoPermission,
 			"the topic still has a route, which its brokers remove when they delete it; otherwise "+err.Error())
 	}
+
 	n.table.deleteTopic(h.Topic, h.ClusterName)
 	return success(nil)
 }

@@ -36,15 +36,18 @@ func loadKV(path string, log *slog.Logger) (*kvTable, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read kvConfigPath: %w", err)
 	}
+
 	var file protocol.KVConfig
 	if err := protocol.Unmarshal(data, &file); err != nil {
 		return nil, fmt.Errorf("kvConfigPath %s is not a key-value table; fix it or move it away: %w", path, err)
 	}
+
 	for namespace, values := range file.ConfigTable {
 		if values != nil {
 			k.table[namespace] = values
 		}
 	}
+
 	return k, nil
 }
 
@@ -66,12 +69,14 @@ func (k *kvTable) namespace(namespace string) map[string]string {
 func (k *kvTable) put(namespace, key, value string) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if growth := k.growth(namespace, key, value); growth > 0 && k.size()+growth > maxKVBytes {
 		return errKVLimit
 	}
 	if k.table[namespace] == nil {
 		k.table[namespace] = map[string]string{}
 	}
+
 	k.table[namespace][key] = value
 	k.save()
 	return nil

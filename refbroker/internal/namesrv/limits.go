@@ -66,6 +66,7 @@ func (t *routeTable) reserve(growth int) error {
 	if t.size+growth > maxRouteBytes {
 		return errRouteLimit
 	}
+
 	t.size += growth
 	return nil
 }
@@ -76,24 +77,29 @@ func (t *routeTable) measure() int {
 	for _, names := range t.clusters {
 		n += len(names) * brokerSize
 	}
+
 	for _, g := range t.groups {
 		n += (1 + len(g.BrokerAddrs)) * brokerSize
 	}
+
 	for _, servers := range t.filters {
 		n += filtersSize(servers)
 	}
+
 	for topic, queues := range t.topics {
 		n += mapSize + len(topic)
 		for name := range queues {
 			n += entrySize + len(name)
 		}
 	}
+
 	for topic, mappings := range t.mappings {
 		n += mapSize + len(topic)
 		for _, m := range mappings {
 			n += mappingSize(&m)
 		}
 	}
+
 	return n
 }
 
@@ -105,9 +111,11 @@ func (t *routeTable) growth(r *registration) int {
 		!t.clusters[r.key.cluster][r.name] {
 		n += 4 * brokerSize
 	}
+
 	for _, c := range r.topics.TopicConfigTable {
 		n += t.routeGrowth(c.TopicName, r.name)
 	}
+
 	for topic, m := range r.topics.TopicQueueMappingInfoMap {
 		if old, ok := t.mappings[topic][m.BrokerName]; ok {
 			n += max(0, mappingSize(&m)-mappingSize(&old))
@@ -115,6 +123,7 @@ func (t *routeTable) growth(r *registration) int {
 			n += mapSize + len(topic) + mappingSize(&m)
 		}
 	}
+
 	return n
 }
 

@@ -61,6 +61,7 @@ func New(cfg Config, log *slog.Logger) *NameServer {
 		queue:  make(chan unregistration, max(cfg.UnregisterQueueCapacity, 1)),
 		stop:   make(chan struct{}),
 	}
+
 	n.config.Dynamic = DynamicKeys
 	options := remoting.ServerOptions{Hooks: cfg.Hooks, Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
 	clientTLS, err := cfg.ClientConfig(log)
@@ -72,6 +73,7 @@ func New(cfg Config, log *slog.Logger) *NameServer {
 	if cfg.ClusterTest {
 		n.remoteEnv = newRemoteEnv(cfg, log, clientTLS)
 	}
+
 	n.registerHandlers(cfg)
 	return n
 }
@@ -84,11 +86,13 @@ func (n *NameServer) Start() error {
 	if n.err != nil {
 		return n.err
 	}
+
 	cfg := n.config.Get()
 	var err error
 	if n.kv, err = loadKV(cfg.KVConfigPath, n.log); err != nil {
 		return err
 	}
+
 	n.started = time.Now()
 	n.client = remoting.NewClient(remoting.ClientOptions{
 		Network:     cfg.Hooks.Network,
@@ -100,6 +104,7 @@ func (n *NameServer) Start() error {
 		n.client.Close()
 		return err
 	}
+
 	n.wg.Go(n.unregisterLoop)
 	n.wg.Go(func() { task.Every(n.stop, time.Duration(max(cfg.ScanInterval, 1))*time.Millisecond, n.scan) })
 	return nil
@@ -115,10 +120,12 @@ func (n *NameServer) Kill() error { return errors.Join(n.server.Close(), n.Close
 func (n *NameServer) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
+
 	n.server.Shutdown(ctx) //nolint:errcheck // only the timeout, after which it has closed the connections
 	if task.Stopped(n.stop) {
 		return nil
 	}
+
 	close(n.stop)
 	n.wg.Wait()
 	if n.client != nil {
@@ -127,6 +134,7 @@ func (n *NameServer) Close() error {
 	if n.remoteEnv != nil {
 		n.remoteEnv.client.Close()
 	}
+
 	return nil
 }
 
@@ -188,6 +196,7 @@ func (n *NameServer) registerHandlers(cfg Config) {
 		n.server.HandleDefault(remoting.Responder(n.getRoute).Handle, rest)
 		return
 	}
+
 	changes := map[protocol.RequestCode]remoting.Responder{
 		protocol.CodePutKVConfig:            remoting.WithHeader(n.putKV),
 		protocol.CodeDeleteKVConfig:         remoting.WithHeader(n.deleteKV),
@@ -200,12 +209,14 @@ func (n *NameServer) registerHandlers(cfg Config) {
 		protocol.CodeRegisterTopicInNamesrv: remoting.WithHeader(n.registerTopic),
 		protocol.CodeUpdateNamesrvConfig:    n.updateConfig,
 	}
+
 	n.server.Guard(func(r *remoting.Request) error {
 		if changes[r.Code] == nil {
 			return nil
 		}
 		return n.gate.Check(&r.Command, r.Conn.Remote().Addr())
 	})
+
 	all := map[protocol.RequestCode]remoting.Responder{
 		protocol.CodeGetKVConfig:                   remoting.WithHeader(n.getKV),
 		protocol.CodeGetKVListByNamespace:          remoting.WithHeader(n.listKV),
@@ -220,7 +231,9 @@ func (n *NameServer) registerHandlers(cfg Config) {
 		protocol.CodeGetHasUnitSubUnunitTopicList:  n.topicsByFlags(flagUnit|flagUnitSub, flagUnitSub),
 		protocol.CodeGetNamesrvConfig:              n.getConfig,
 	}
+
 	maps.Copy(all, changes)
+
 	for code, h := range all {
 		n.server.Handle(code, h.Handle, rest)
 	}
@@ -341,10 +354,12 @@ func newRemoteEnv(cfg Config, log *slog.Logger, clientTLS *tls.Config) *remoteEn
 func (o *remoteEnv) route(topic string) *protocol.TopicRouteData {
 	ctx, cancel := context.WithTimeout(context.Background(), remoteEnvTimeout)
 	defer cancel()
+
 	addrs, err := conf.FetchNameServers(ctx, o.network, o.domain, o.environment)
 	if err != nil {
 		o.log.Warn("other environment not found", "err", err)
 	}
+
 	for _, addr := range addrs {
 		d, err := o.query(addr, topic)
 		if err == nil {
@@ -352,6 +367,7 @@ func (o *remoteEnv) route(topic string) *protocol.TopicRouteData {
 		}
 		o.log.Info("route not found in the other environment", "topic", topic, "namesrv", addr, "err", err)
 	}
+
 	return nil
 }
 

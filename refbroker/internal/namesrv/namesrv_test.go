@@ -50,6 +50,7 @@ func start(t *testing.T, change func(*Config)) *rig {
 
 func startConfig(t *testing.T, cfg Config) *rig {
 	t.Helper()
+
 	g := &rig{
 		t: t, ns: New(cfg, slog.New(slog.DiscardHandler)), client: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute}),
 	}
@@ -78,6 +79,7 @@ func (g *rig) callVersion(version int32, code protocol.RequestCode, body []byte,
 		k, v, _ := strings.Cut(f, "=")
 		cmd.Fields.Set(k, v)
 	}
+
 	resp, err := g.client.Invoke(context.Background(), g.ns.Addr().String(), cmd)
 	if err != nil {
 		g.t.Fatalf("code %d: %v", code, err)
@@ -126,6 +128,7 @@ func (b broker) table() protocol.TopicConfigTable {
 		c.TopicSysFlag = flag
 		t.TopicConfigTable[name] = c
 	}
+
 	return t
 }
 
@@ -163,11 +166,13 @@ func eventually(t *testing.T, what string, ok func() bool) {
 
 func TestRouteDialects(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	uml := brokerA
 	uml.name = "ä😀"
 	uml.topics = []string{"T:6", "U:6"}
 	g.mustRegister(uml)
+
 	bare := `{"brokerDatas":[{"brokerAddrs":{0:"10.0.0.1:10911"},"brokerName":"ä😀","cluster":"C","enableActingMaster":false}],` +
 		`"filterServerTable":{},"queueDatas":[{"brokerName":"ä😀","perm":6,"readQueueNums":4,"topicSysFlag":0,"writeQueueNums":4}]}`
 	standard := strings.NewReplacer(`{0:`, `{"0":`, "ä😀", `\u00E4\uD83D\uDE00`).Replace(bare)
@@ -187,6 +192,7 @@ func TestRouteDialects(t *testing.T) {
 			t.Errorf("%s: %d\n got %s\nwant %s", tc.name, resp.Status, resp.Body, tc.want)
 		}
 	}
+
 	for _, fields := range [][]string{{"topic=none"}, {}} {
 		resp := g.call(protocol.CodeGetRouteInfoByTopic, "", fields...)
 		if resp.Status != protocol.RespTopicNotExist ||
@@ -198,11 +204,13 @@ func TestRouteDialects(t *testing.T) {
 
 func TestWaitForService(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, func(c *Config) { c.NeedWaitForService = true })
 	g.mustRegister(brokerA)
 	if resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T"); resp.Status != 1 || resp.Remark != "name server not ready" {
 		t.Errorf("%d %s", resp.Status, resp.Remark)
 	}
+
 	g.call(protocol.CodeUpdateNamesrvConfig, "waitSecondsForService=0")
 	if resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T"); resp.Status != 0 {
 		t.Errorf("after the wait: %d %s", resp.Status, resp.Remark)
@@ -250,30 +258,37 @@ func (g *rig) perms(topic string) string {
 	if resp.Status != 0 {
 		return fmt.Sprintf("code %d", resp.Status)
 	}
+
 	var d protocol.TopicRouteData
 	if err := protocol.Unmarshal(resp.Body, &d); err != nil {
 		g.t.Fatal(err)
 	}
+
 	var all []string
 	for _, q := range d.QueueDatas {
 		all = append(all, fmt.Sprintf("%s:%d", q.BrokerName, q.Perm))
 	}
+
 	return strings.Join(all, " ")
 }
 
 func TestWritePerm(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	g.mustRegister(brokerA, brokerB)
+
 	check := func(when, topic, want string) {
 		t.Helper()
 		if got := g.perms(topic); got != want {
 			t.Errorf("%s: %s is %s, want %s", when, topic, got, want)
 		}
 	}
+
 	if n, _ := g.call(protocol.CodeWipeWritePermOfBroker, "", "brokerName=a").Fields.Get("wipeTopicCount"); n != "3" {
 		t.Errorf("wiped %s topics, want 3", n)
 	}
+
 	check("wiped", "T", "a:4 b:6")
 	check("wiped", "a", "a:5")
 	g.mustRegister(brokerA)
@@ -281,6 +296,7 @@ func TestWritePerm(t *testing.T) {
 	if n, _ := g.call(protocol.CodeAddWritePermOfBroker, "", "brokerName=a").Fields.Get("addTopicCount"); n != "3" {
 		t.Errorf("added to %s topics, want 3", n)
 	}
+
 	check("added", "a", "a:6")
 	g.call(protocol.CodeWipeWritePermOfBroker, "", "brokerName=a")
 	changed := brokerA
@@ -291,11 +307,14 @@ func TestWritePerm(t *testing.T) {
 
 func TestTopicRequests(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	g.mustRegister(brokerA, brokerB, brokerD)
+
 	queue := func(name string) string {
 		return fmt.Sprintf(`{"brokerName":%q,"perm":6,"readQueueNums":2,"topicSysFlag":0,"writeQueueNums":2}`, name)
 	}
+
 	for _, step := range []struct {
 		do          string
 		code        protocol.RequestCode
@@ -327,11 +346,13 @@ func TestTopicRequests(t *testing.T) {
 
 func TestRegistrationRules(t *testing.T) {
 	t.Parallel()
+
 	slave := broker{cluster: "C", name: "a", addr: "10.0.0.9:10911", id: 1, counter: 1, topics: []string{"T:6", "W:6"}}
 	with := func(b broker, change func(*broker)) broker {
 		change(&b)
 		return b
 	}
+
 	for _, tc := range []struct {
 		name  string
 		steps []broker
@@ -372,6 +393,7 @@ func TestRegistrationRules(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			g := start(t, nil)
 			for i, b := range tc.steps {
 				resp := g.register(b)
@@ -379,8 +401,10 @@ func TestRegistrationRules(t *testing.T) {
 					t.Errorf("response %d %s, want %d", resp.Status, resp.Remark, tc.code)
 				}
 			}
+
 			g.body(`{"brokerMemberGroup":{"brokerAddrs":`+tc.addrs+`,"brokerName":"a","cluster":"C"}}`,
 				protocol.CodeGetBrokerMemberGroup, "clusterName=C", "brokerName=a")
+
 			for topic, want := range tc.perms {
 				if got := g.perms(topic); got != want {
 					t.Errorf("%s is %s, want %s", topic, got, want)
@@ -392,11 +416,13 @@ func TestRegistrationRules(t *testing.T) {
 
 func TestRegisterConflict(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	body := func(state int) string {
 		return fmt.Sprintf(
 			`{"topicConfigSerializeWrapper":{"dataVersion":{"counter":1,"stateVersion":%d,"timestamp":1},"topicConfigTable":{}}}`, state)
 	}
+
 	other := brokerA
 	other.addr = "10.0.0.5:10911"
 	for _, step := range []struct {
@@ -418,12 +444,14 @@ func TestRegisterConflict(t *testing.T) {
 
 func TestRegisterResponseToSlave(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	slave := broker{cluster: "C", name: "a", addr: "10.0.0.9:10911", id: 1}
 	resp := g.register(slave)
 	if _, ok := resp.Fields.Get("masterAddr"); ok || resp.Fields == nil {
 		t.Errorf("without a master: %v", resp.Fields)
 	}
+
 	g.mustRegister(brokerA)
 	resp = g.register(slave)
 	want := protocol.Fields{{Key: "haServerAddr", Value: "ha-10.0.0.1:10911"}, {Key: "masterAddr", Value: "10.0.0.1:10911"}}
@@ -434,12 +462,14 @@ func TestRegisterResponseToSlave(t *testing.T) {
 
 func TestDeleteTopicWithRegistration(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, func(c *Config) { c.DeleteTopicWithBroker = true })
 	g.mustRegister(brokerA, brokerB)
 	changed := brokerA
 	changed.topics = []string{"U:6", "N:6"}
 	changed.counter = 2
 	g.mustRegister(changed)
+
 	for topic, want := range map[string]string{"T": "b:6", "U": "a:6", "N": "a:6", "a": "code 17"} {
 		if got := g.perms(topic); got != want {
 			t.Errorf("%s is %s, want %s", topic, got, want)
@@ -450,22 +480,27 @@ func TestDeleteTopicWithRegistration(t *testing.T) {
 // compressed is a registration as a broker with compressedRegister=true sends it.
 func compressed(t *testing.T, b broker, mappings bool) []byte {
 	t.Helper()
+
 	var plain bytes.Buffer
 	text := func(s string) {
 		binary.Write(&plain, binary.BigEndian, int32(len(s)))
 		plain.WriteString(s)
 	}
+
 	table := b.table()
 	text(string(protocol.Marshal(&table.DataVersion)))
 	binary.Write(&plain, binary.BigEndian, int32(len(table.TopicConfigTable)))
+
 	for _, c := range table.TopicConfigTable {
 		text(fmt.Sprintf(`%s %d %d %d SINGLE_TAG {"+k":"v w"}`, c.TopicName, c.ReadQueueNums, c.WriteQueueNums, c.Perm))
 	}
+
 	text(`["fs:1"]`)
 	if mappings {
 		binary.Write(&plain, binary.BigEndian, int32(1))
 		text(`{"bname":"a","currIdMap":{0:1},"dirty":false,"epoch":7,"scope":"__global__","topic":"T","totalQueues":8}`)
 	}
+
 	var out bytes.Buffer
 	z, _ := zlib.NewWriterLevel(&out, 9)
 	z.Write(plain.Bytes())
@@ -475,10 +510,12 @@ func compressed(t *testing.T, b broker, mappings bool) []byte {
 
 func TestRegisterBodies(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	queues := func(name string) string {
 		return `"queueDatas":[{"brokerName":"` + name + `","perm":6,"readQueueNums":4,"topicSysFlag":0,"writeQueueNums":4}]`
 	}
+
 	old := brokerD.table()
 	for _, tc := range []struct {
 		name        string
@@ -503,6 +540,7 @@ func TestRegisterBodies(t *testing.T) {
 		}
 		g.body(tc.want, protocol.CodeGetRouteInfoByTopic, "topic="+tc.topic)
 	}
+
 	// A static topic that is deleted may come back as an ordinary one.
 	g.call(protocol.CodeDeleteTopicInNamesrv, "", "topic=T")
 	g.mustRegister(brokerA)
@@ -514,6 +552,7 @@ func TestRegisterBodies(t *testing.T) {
 
 func TestInvalidRegistrations(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	good := `{"topicConfigSerializeWrapper":{"dataVersion":{},"topicConfigTable":{}}}`
 	sum := int32(crc32.ChecksumIEEE([]byte(good)) & 0x7fffffff)
@@ -546,23 +585,28 @@ func (g *rig) names() string {
 
 func TestUnregister(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	slave := broker{cluster: "C", name: "a", addr: "10.0.0.9:10911", id: 1}
 	g.mustRegister(brokerA, slave, brokerB)
 	if resp := g.call(protocol.CodeUnregisterBroker, "", brokerA.fields()...); resp.Status != 0 {
 		t.Fatalf("%d %s", resp.Status, resp.Remark)
 	}
+
 	eventually(t, "the master leaves, its name stays with the slave", func() bool {
 		return len(g.ns.table.members("C", "a").BrokerAddrs) == 1
 	})
+
 	if got := g.perms("U"); got != "a:6" {
 		t.Errorf("U is %s, want a:6: the group is not one of acting masters", got)
 	}
+
 	g.call(protocol.CodeUnregisterBroker, "", slave.fields()...)
 	eventually(t, "the name goes with the last", func() bool { return g.names() == "C b" })
 	if got := g.perms("U") + " " + g.perms("T"); got != "code 17 b:6" {
 		t.Errorf("U and T are %s", got)
 	}
+
 	g.call(protocol.CodeUnregisterBroker, "", brokerB.fields()...)
 	eventually(t, "the cluster goes", func() bool { return g.names() == "" })
 }
@@ -580,12 +624,15 @@ func TestUnregisterLocksActingGroup(t *testing.T) {
 
 func TestConnectionEndUnregisters(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	other := remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute})
 	defer other.Close()
+
 	g.mustRegister(brokerA, brokerB)
 	second := &rig{t: t, ns: g.ns, client: other}
 	second.mustRegister(brokerD)
+
 	// A heartbeat over another connection does not bind the broker to it.
 	second.call(protocol.CodeBrokerHeartbeat, "", brokerA.fields()...)
 	second.mustRegister(brokerB) // but a registration does
@@ -596,9 +643,11 @@ func TestConnectionEndUnregisters(t *testing.T) {
 
 func TestLateUnregistration(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	restarted := &rig{t: t, ns: g.ns, client: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute})}
 	defer restarted.client.Close()
+
 	g.mustRegister(brokerA, brokerB)
 	restarted.mustRegister(brokerD, brokerB)
 	g.call(protocol.CodeUnregisterBroker, "", brokerB.fields()...)
@@ -633,6 +682,7 @@ func TestExpiry(t *testing.T) {
 		if step.refresh {
 			tbl.refresh(a)
 		}
+
 		var got []string
 		for _, name := range []string{"a", "b"} {
 			for _, u := range tbl.expired() {
@@ -641,6 +691,7 @@ func TestExpiry(t *testing.T) {
 				}
 			}
 		}
+
 		if strings.Join(got, " ") != step.want {
 			t.Errorf("after %v: %v, want %s", step.after, got, step.want)
 		}
@@ -660,8 +711,10 @@ func TestExpiry(t *testing.T) {
 
 func TestHeartbeatKeepsAlive(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	g.mustRegister(brokerA)
+
 	key := brokerKey{"C", brokerA.addr}
 	past := time.Now().Add(-time.Hour)
 	for _, beat := range []struct {
@@ -671,15 +724,18 @@ func TestHeartbeatKeepsAlive(t *testing.T) {
 		g.ns.table.mu.Lock()
 		g.ns.table.live[key].updated = past
 		g.ns.table.mu.Unlock()
+
 		if resp := g.call(beat.code, beat.body, brokerA.fields()...); resp.Status != 0 {
 			t.Errorf("%d: %d %s", beat.code, resp.Status, resp.Remark)
 		}
+
 		g.ns.table.mu.RLock()
 		if updated := g.ns.table.live[key].updated; !updated.After(past) {
 			t.Errorf("code %d did not refresh", beat.code)
 		}
 		g.ns.table.mu.RUnlock()
 	}
+
 	if resp := g.call(protocol.CodeBrokerHeartbeat, "", brokerB.fields()...); resp.Status != 0 {
 		t.Errorf("of an unknown broker: %d", resp.Status)
 	}

@@ -18,8 +18,10 @@ import (
 
 func TestQueryDataVersion(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	g.mustRegister(brokerA)
+
 	for _, tc := range []struct {
 		b       broker
 		body    string
@@ -39,12 +41,14 @@ func TestQueryDataVersion(t *testing.T) {
 
 func TestKV(t *testing.T) {
 	t.Parallel()
+
 	cfg := testConfig(t)
 	g := startConfig(t, cfg)
 	put := func(fields ...string) *protocol.Command { return g.call(protocol.CodePutKVConfig, "", fields...) }
 	if resp := put("namespace=N", "key=k", "value=v"); resp.Status != 0 {
 		t.Fatalf("%d %s", resp.Status, resp.Remark)
 	}
+
 	put("namespace=N", "key=k", "value=w")
 	put("namespace=N", "key=l", "value=x")
 	if resp := put("namespace=N", "value=x"); resp.Status != 1 || resp.Remark != "namespace or key is null" {
@@ -53,23 +57,28 @@ func TestKV(t *testing.T) {
 	if v, _ := g.call(protocol.CodeGetKVConfig, "", "namespace=N", "key=k").Fields.Get("value"); v != "w" {
 		t.Errorf("value %s", v)
 	}
+
 	for _, fields := range [][]string{{"namespace=N", "key=none"}, {"namespace=M", "key=k"}} {
 		if resp := g.call(protocol.CodeGetKVConfig, "", fields...); resp.Status != protocol.RespQueryNotFound {
 			t.Errorf("%v: %d %s", fields, resp.Status, resp.Remark)
 		}
 	}
+
 	g.body(`{"table":{"k":"w","l":"x"}}`, protocol.CodeGetKVListByNamespace, "namespace=N")
 	if resp := g.call(protocol.CodeGetKVListByNamespace, "", "namespace=M"); resp.Status != protocol.RespQueryNotFound {
 		t.Errorf("unknown namespace: %d", resp.Status)
 	}
+
 	for _, fields := range [][]string{{"namespace=N", "key=l"}, {"namespace=M", "key=l"}} {
 		if resp := g.call(protocol.CodeDeleteKVConfig, "", fields...); resp.Status != 0 {
 			t.Errorf("delete %v: %d", fields, resp.Status)
 		}
 	}
+
 	if data, _ := os.ReadFile(cfg.KVConfigPath); string(data) != `{"configTable":{"N":{"k":"w"}}}` {
 		t.Errorf("file %s", data)
 	}
+
 	again := startConfig(t, cfg)
 	again.body(`{"table":{"k":"w"}}`, protocol.CodeGetKVListByNamespace, "namespace=N")
 }
@@ -77,9 +86,11 @@ func TestKV(t *testing.T) {
 // TestKVFileKeepsModeAndLink: another user's name server may have to read it, and it may be a link.
 func TestKVFileKeepsModeAndLink(t *testing.T) {
 	t.Parallel()
+
 	for name, file := range map[string]string{"new": "", "link": "mounted.json"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			cfg := testConfig(t)
 			is := cfg.KVConfigPath
 			if file != "" {
@@ -88,6 +99,7 @@ func TestKVFileKeepsModeAndLink(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			startConfig(t, cfg).call(protocol.CodePutKVConfig, "", "namespace=N", "key=k", "value=v")
 			info, err := os.Lstat(is)
 			if err != nil || info.Mode() != 0o644 {
@@ -113,21 +125,25 @@ func TestMalformedKVFile(t *testing.T) {
 
 func TestOrderTopics(t *testing.T) {
 	t.Parallel()
+
 	g := start(t, nil)
 	g.mustRegister(brokerA)
 	if resp := g.register(brokerA); resp.Body != nil {
 		t.Errorf("registration returned %s though there are no ordered topics", resp.Body)
 	}
+
 	g.call(protocol.CodePutKVConfig, "", "namespace=ORDER_TOPIC_CONFIG", "key=T", "value=a:4")
 	if resp := g.register(brokerA); string(resp.Body) != `{"table":{"T":"a:4"}}` {
 		t.Errorf("registration returned %s", resp.Body)
 	}
+
 	ordered := func() bool {
 		return strings.Contains(string(g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T").Body), `"orderTopicConf":"a:4"`)
 	}
 	if ordered() {
 		t.Error("route is ordered though orderMessageEnable=false")
 	}
+
 	g.call(protocol.CodeUpdateNamesrvConfig, "orderMessageEnable=true\nreturnOrderTopicConfigToBroker=false")
 	if !ordered() {
 		t.Error("route is not ordered though orderMessageEnable=true")
@@ -139,6 +155,7 @@ func TestOrderTopics(t *testing.T) {
 
 func TestConfig(t *testing.T) {
 	t.Parallel()
+
 	cfg := testConfig(t)
 	cfg.File, _ = conf.Parse("f", []byte("strange=1"))
 	g := startConfig(t, cfg)
@@ -150,6 +167,7 @@ func TestConfig(t *testing.T) {
 			t.Errorf("lacks %q:\n%s", want, lines)
 		}
 	}
+
 	for body, code := range map[string]protocol.ResponseCode{
 		"": 0, "enableTopicList=false": 0, "unknown=1": 29, "unknown=1\nenableTopicList=true": 29, "listenPort=1": 29,
 		"scanNotActiveBrokerInterval=x": 29,
@@ -161,6 +179,7 @@ func TestConfig(t *testing.T) {
 			t.Errorf("%q: %d %s, want %d", body, resp.Status, resp.Remark, code)
 		}
 	}
+
 	lines = string(g.call(protocol.CodeGetNamesrvConfig, "").Body)
 	if !strings.Contains(lines, "enableTopicList=false\n") || strings.Contains(lines, "unknown") {
 		t.Errorf("after the updates:\n%s", lines)
@@ -181,8 +200,10 @@ func TestUnknownCode(t *testing.T) {
 
 func TestClusterTest(t *testing.T) {
 	t.Parallel()
+
 	other := start(t, nil)
 	other.mustRegister(brokerA)
+
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/rocketmq/nsaddr-center" {
 			http.NotFound(w, r)
@@ -191,9 +212,11 @@ func TestClusterTest(t *testing.T) {
 		fmt.Fprintf(w, "127.0.0.1:1;%s\nmore", other.ns.Addr())
 	}))
 	t.Cleanup(web.Close)
+
 	g := start(t, func(c *Config) {
 		c.ClusterTest, c.AddressServerDomain = true, web.Listener.Addr().String()
 	})
+
 	eventually(t, "U is where the other environment says", func() bool { return g.perms("U") == "a:6" })
 	if got := g.perms("none"); got != "code 17" {
 		t.Errorf("none is %s", got)
@@ -205,11 +228,13 @@ func TestClusterTest(t *testing.T) {
 
 func TestBusyPort(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	cfg := testConfig(t)
 	cfg.ListenPort = l.Addr().(*net.TCPAddr).Port
 	n := New(cfg, slog.New(slog.DiscardHandler))

@@ -59,6 +59,7 @@ func newRouteTable(now func() time.Time) *routeTable {
 func (t *routeTable) route(topic string) *protocol.TopicRouteData {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	d := &protocol.TopicRouteData{FilterServerTable: map[string][]string{}}
 	for _, name := range slices.Sorted(maps.Keys(t.topics[topic])) {
 		d.QueueDatas = append(d.QueueDatas, *t.topics[topic][name])
@@ -66,16 +67,20 @@ func (t *routeTable) route(topic string) *protocol.TopicRouteData {
 		if !ok {
 			continue
 		}
+
 		d.BrokerDatas = append(d.BrokerDatas, cloneGroup(group))
+
 		for _, addr := range group.BrokerAddrs {
 			if servers, ok := t.filters[brokerKey{group.Cluster, addr}]; ok {
 				d.FilterServerTable[addr] = servers
 			}
 		}
 	}
+
 	if len(d.BrokerDatas) == 0 {
 		return nil
 	}
+
 	d.TopicQueueMappingByBroker = maps.Clone(t.mappings[topic])
 	return d
 }
@@ -90,6 +95,7 @@ func cloneGroup(g *protocol.BrokerData) protocol.BrokerData {
 func (t *routeTable) clusterInfo() *protocol.ClusterInfo {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	info := &protocol.ClusterInfo{
 		BrokerAddrTable:  map[string]protocol.BrokerData{},
 		ClusterAddrTable: map[string][]string{},
@@ -97,9 +103,11 @@ func (t *routeTable) clusterInfo() *protocol.ClusterInfo {
 	for name, g := range t.groups {
 		info.BrokerAddrTable[name] = cloneGroup(g)
 	}
+
 	for cluster, names := range t.clusters {
 		info.ClusterAddrTable[cluster] = slices.Sorted(maps.Keys(names))
 	}
+
 	return info
 }
 
@@ -118,12 +126,14 @@ func (t *routeTable) members(cluster, name string) *protocol.BrokerMemberGroup {
 func (t *routeTable) topicList(keep func(map[string]*protocol.QueueData) bool) *protocol.TopicList {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	list := &protocol.TopicList{}
 	for topic, queues := range t.topics {
 		if keep(queues) {
 			list.TopicList = append(list.TopicList, topic)
 		}
 	}
+
 	slices.Sort(list.TopicList)
 	return list
 }
@@ -132,11 +142,13 @@ func (t *routeTable) topicList(keep func(map[string]*protocol.QueueData) bool) *
 func (t *routeTable) systemTopics() *protocol.TopicList {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	all := map[string]bool{}
 	for cluster, names := range t.clusters {
 		all[cluster] = true
 		maps.Copy(all, names)
 	}
+
 	list := &protocol.TopicList{TopicList: slices.Sorted(maps.Keys(all))}
 	for _, name := range slices.Sorted(maps.Keys(t.groups)) {
 		if addrs := t.groups[name].BrokerAddrs; len(addrs) > 0 {
@@ -144,6 +156,7 @@ func (t *routeTable) systemTopics() *protocol.TopicList {
 			break
 		}
 	}
+
 	return list
 }
 
@@ -152,6 +165,7 @@ func (t *routeTable) clusterTopics(cluster string) *protocol.TopicList {
 	t.mu.RLock()
 	names := maps.Clone(t.clusters[cluster])
 	t.mu.RUnlock()
+
 	return t.topicList(func(queues map[string]*protocol.QueueData) bool {
 		for name := range queues {
 			if names[name] {
@@ -166,6 +180,7 @@ func (t *routeTable) clusterTopics(cluster string) *protocol.TopicList {
 func (t *routeTable) addTopic(topic string, queues []protocol.QueueData) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	growth := 0
 	for _, q := range queues {
 		if t.groups[q.BrokerName] == nil {
@@ -173,12 +188,15 @@ func (t *routeTable) addTopic(topic string, queues []protocol.QueueData) error {
 		}
 		growth += t.routeGrowth(topic, q.BrokerName)
 	}
+
 	if err := t.reserve(growth); err != nil {
 		return err
 	}
+
 	for _, q := range queues {
 		t.setQueues(topic, q)
 	}
+
 	return nil
 }
 
@@ -193,11 +211,13 @@ func (t *routeTable) setQueues(topic string, q protocol.QueueData) {
 func (t *routeTable) deleteTopic(topic, cluster string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if cluster == "" {
 		delete(t.topics, topic)
 		delete(t.mappings, topic)
 		return
 	}
+
 	for name := range t.brokerNames(cluster) {
 		t.deleteQueues(topic, name)
 		delete(t.mappings[topic], name)
@@ -208,12 +228,14 @@ func (t *routeTable) deleteTopic(topic, cluster string) {
 func (t *routeTable) hasQueues(topic, cluster string) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	names := t.brokerNames(cluster)
 	for name := range t.topics[topic] {
 		if cluster == "" || names[name] {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -238,6 +260,7 @@ func (t *routeTable) deleteQueues(topic, name string) {
 func (t *routeTable) setPerm(name string, change func(perm int32) int32) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	n := 0
 	for _, queues := range t.topics {
 		if q := queues[name]; q != nil {
@@ -245,6 +268,7 @@ func (t *routeTable) setPerm(name string, change func(perm int32) int32) int {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -318,27 +342,33 @@ type registerResult struct {
 func (t *routeTable) register(r *registration) (_ registerResult, _ *minIDChange, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if err := t.reserve(t.growth(r)); err != nil {
 		return registerResult{}, nil, err
 	}
+
 	g, first := t.group(r)
 	before := maps.Clone(g.BrokerAddrs)
+
 	// A slave that has become master is still listed under its old id.
 	maps.DeleteFunc(g.BrokerAddrs, func(id int64, addr string) bool { return addr == r.key.addr && id != r.id })
 	if t.conflicts(g, r) {
 		delete(t.live, r.key)
 		return registerResult{}, nil, nil
 	}
+
 	old, known := g.BrokerAddrs[r.id]
 	if !known && len(r.topics.TopicConfigTable) == 1 {
 		return registerResult{}, nil, errNotRegistered
 	}
+
 	g.BrokerAddrs[r.id] = r.key.addr
 	first = first || old == ""
 	prime := r.isV5 && r.id != masterID && r.id == minID(g.BrokerAddrs)
 	if r.id == masterID || prime {
 		t.applyTopics(r, g, first, prime)
 	}
+
 	t.setLive(r)
 	resp := t.master(g, r)
 	resp.isNew = before[r.id] != r.key.addr
@@ -350,12 +380,14 @@ func (t *routeTable) group(r *registration) (*protocol.BrokerData, bool) {
 	if t.clusters[r.key.cluster] == nil {
 		t.clusters[r.key.cluster] = map[string]bool{}
 	}
+
 	t.clusters[r.key.cluster][r.name] = true
 	g, known := t.groups[r.name]
 	if !known {
 		g = &protocol.BrokerData{Cluster: r.key.cluster, BrokerName: r.name, BrokerAddrs: map[int64]string{}}
 		t.groups[r.name] = g
 	}
+
 	g.EnableActingMaster = r.acting
 	g.ZoneName = r.zone
 	return g, !known
@@ -375,16 +407,19 @@ func (t *routeTable) applyTopics(r *registration, g *protocol.BrokerData, first,
 	if r.deleteMissingTopics && len(r.topics.TopicQueueMappingInfoMap) == 0 {
 		t.deleteMissingTopics(r)
 	}
+
 	l := t.live[r.key]
 	changed := first || l == nil || l.version != r.topics.DataVersion
 	for _, c := range r.topics.TopicConfigTable {
 		if !changed && t.topics[c.TopicName][r.name] != nil {
 			continue
 		}
+
 		perm := c.Perm
 		if prime && g.EnableActingMaster {
 			perm &^= protocol.PermWrite
 		}
+
 		t.setQueues(c.TopicName, protocol.QueueData{
 			BrokerName:     r.name,
 			ReadQueueNums:  c.ReadQueueNums,
@@ -393,6 +428,7 @@ func (t *routeTable) applyTopics(r *registration, g *protocol.BrokerData, first,
 			TopicSysFlag:   c.TopicSysFlag,
 		})
 	}
+
 	t.applyMappings(r)
 }
 
@@ -421,7 +457,9 @@ func (t *routeTable) setLive(r *registration) {
 	} else if l != nil {
 		former = l.conn
 	}
+
 	t.live[r.key] = &liveBroker{t.now(), cmp.Or(r.timeout, defaultTimeout), r.topics.DataVersion, r.conn, former, r.haAddr}
+
 	switch {
 	case len(r.filters) > 0:
 		t.filters[r.key] = r.filters
@@ -436,6 +474,7 @@ func (t *routeTable) master(g *protocol.BrokerData, r *registration) registerRes
 	if r.id == masterID || !ok {
 		return registerResult{}
 	}
+
 	l := t.live[brokerKey{r.key.cluster, addr}]
 	if l == nil {
 		return registerResult{}
@@ -448,12 +487,14 @@ func (t *routeTable) master(g *protocol.BrokerData, r *registration) registerRes
 func (t *routeTable) unregister(batch []unregistration) (changes []*minIDChange) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	for _, u := range batch {
 		// The broker may have registered again on another connection. A partition can also delay the request of a
 		// process until the next one has registered.
 		if l := t.live[u.key]; l != nil && ((u.conn != nil && u.conn != l.conn) || (u.from != nil && u.from == l.former)) {
 			continue
 		}
+
 		delete(t.live, u.key)
 		delete(t.filters, u.key)
 		g := t.groups[u.name]
@@ -462,6 +503,7 @@ func (t *routeTable) unregister(batch []unregistration) (changes []*minIDChange)
 			minimum = g.BrokerAddrs[minID(g.BrokerAddrs)] == u.key.addr
 			maps.DeleteFunc(g.BrokerAddrs, func(_ int64, addr string) bool { return addr == u.key.addr })
 		}
+
 		switch {
 		case g == nil:
 		case len(g.BrokerAddrs) == 0:
@@ -469,10 +511,12 @@ func (t *routeTable) unregister(batch []unregistration) (changes []*minIDChange)
 		case g.EnableActingMaster && minID(g.BrokerAddrs) > masterID:
 			t.wipeWrite(u.name)
 		}
+
 		if minimum && g.EnableActingMaster && len(g.BrokerAddrs) > 0 {
 			changes = append(changes, &minIDChange{members: maps.Clone(g.BrokerAddrs), offline: u.key.addr})
 		}
 	}
+
 	return changes
 }
 
@@ -511,11 +555,13 @@ func (t *routeTable) brokersOnConn(c *remoting.Conn) []unregistration {
 func (t *routeTable) find(match func(*liveBroker) bool) []unregistration {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	var found []unregistration
 	for key, l := range t.live {
 		if !match(l) {
 			continue
 		}
+
 		for name, g := range t.groups {
 			for id, addr := range g.BrokerAddrs {
 				if g.Cluster == key.cluster && addr == key.addr {
@@ -524,6 +570,7 @@ func (t *routeTable) find(match func(*liveBroker) bool) []unregistration {
 			}
 		}
 	}
+
 	return found
 }
 
@@ -544,10 +591,12 @@ func exposeActingMaster(topic string, d *protocol.TopicRouteData) {
 	if strings.HasPrefix(topic, protocol.PrefixMembers) {
 		return
 	}
+
 	writable := map[string]bool{}
 	for _, q := range d.QueueDatas {
 		writable[q.BrokerName] = q.Perm&protocol.PermWrite != 0
 	}
+
 	for _, b := range d.BrokerDatas {
 		if _, has := b.BrokerAddrs[masterID]; has || !b.EnableActingMaster || writable[b.BrokerName] || len(b.BrokerAddrs) == 0 {
 			continue
@@ -579,11 +628,13 @@ func (n *NameServer) notifyMinID(c *minIDChange) {
 	if c == nil || !n.config.Get().NotifyMinBrokerIDChanged || len(c.members) == 0 {
 		return
 	}
+
 	minimum := minID(c.members)
 	for id, addr := range c.members {
 		if id == minimum && c.offline == "" && len(c.members) > 1 {
 			continue
 		}
+
 		cmd := protocol.NewRequest(protocol.CodeNotifyMinBrokerIDChange, &protocol.NotifyMinBrokerIDChangeRequestHeader{
 			MinBrokerID:       minimum,
 			MinBrokerAddr:     c.members[minimum],

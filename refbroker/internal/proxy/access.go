@@ -57,11 +57,13 @@ func (p *Proxy) fetchUser(ctx context.Context, name string) (*auth.User, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	err = errors.New("no broker has an address")
 	for _, broker := range slices.Sorted(slices.Values(rt.brokers())) {
 		if rt.anyAddr(broker) == "" {
 			continue
 		}
+
 		cmd := protocol.NewRequest(protocol.CodeAuthGetUser, &protocol.UserRequestHeader{Username: name})
 		resp, addr, failed := p.invokeBroker(ctx, rt, broker, cmd)
 		switch {
@@ -73,6 +75,7 @@ func (p *Proxy) fetchUser(ctx context.Context, name string) (*auth.User, error) 
 			err = failed
 		}
 	}
+
 	return nil, err
 }
 
@@ -83,17 +86,20 @@ func (p *Proxy) fetchACL(ctx context.Context, addr, name string, response *proto
 	if err != nil {
 		return nil, err
 	}
+
 	resp, err := p.invoke(ctx, addr,
 		protocol.NewRequest(protocol.CodeAuthGetACL, &protocol.ACLRequestHeader{Subject: "User:" + name}))
 	if err != nil {
 		return nil, err
 	}
+
 	var list protocol.ACLInfo
 	if len(resp.Body) > 0 {
 		if err := protocol.Unmarshal(resp.Body, &list); err != nil {
 			return nil, err
 		}
 	}
+
 	return auth.NewUser(auth.Account{UserInfo: *info, Policies: list.Policies})
 }
 
@@ -147,14 +153,17 @@ func (p *Proxy) authorizeFor(ctx context.Context, request any, required []auth.P
 	if p.gate == nil {
 		return nil
 	}
+
 	signature, err := signatureFromMetadata(headersOf(ctx))
 	if err != nil {
 		return toUnauthorized(err)
 	}
+
 	var from netip.AddrPort
 	if client, ok := peer.FromContext(ctx); ok {
 		from, _ = netip.ParseAddrPort(client.Addr.String()) // without a valid address, no rule with addresses matches
 	}
+
 	name := ""
 	if m, ok := request.(proto.Message); ok {
 		name = string(proto.MessageName(m))
@@ -193,15 +202,18 @@ func parseSignature(authorization, dateTime string) (*auth.Signature, error) {
 	if dateTime == "" {
 		return nil, auth.Error("datetime is null.")
 	}
+
 	_, items, ok := strings.Cut(authorization, " ")
 	if !ok {
 		return nil, auth.Error("authentication header is incorrect.")
 	}
+
 	for item := range strings.SplitSeq(items, ",") {
 		key, value, ok := strings.Cut(protocol.Trim(item), "=")
 		if !ok {
 			return nil, auth.Error("authentication keyValues length is incorrect, actual length=1.")
 		}
+
 		switch key {
 		case "Credential":
 			signature.User, _, _ = strings.Cut(value, "/")
@@ -212,6 +224,7 @@ func parseSignature(authorization, dateTime string) (*auth.Signature, error) {
 			}
 		}
 	}
+
 	return signature, nil
 }
 
@@ -220,12 +233,14 @@ func permissionsOf(request any) []auth.Permission {
 	consuming := func(group, topic *v2.Resource) []auth.Permission {
 		return []auth.Permission{auth.JoinGroup(group.GetName()), auth.Subscribe(topic.GetName())}
 	}
+
 	joining := func(group *v2.Resource) []auth.Permission {
 		if group.GetName() == "" { // a producer
 			return nil
 		}
 		return []auth.Permission{auth.JoinGroup(group.GetName())}
 	}
+
 	switch r := request.(type) {
 	case *v2.SendMessageRequest:
 		if all := r.GetMessages(); len(all) > 0 { // they have one topic
@@ -256,6 +271,7 @@ func permissionsOf(request any) []auth.Permission {
 	case *v2.TelemetryCommand:
 		return settingsPermissions(r.GetSettings())
 	}
+
 	return nil
 }
 
@@ -263,12 +279,14 @@ func settingsPermissions(s *v2.Settings) (all []auth.Permission) {
 	for _, topic := range s.GetPublishing().GetTopics() {
 		all = append(all, auth.Publish(topic.GetName()))
 	}
+
 	if sub := s.GetSubscription(); sub != nil {
 		all = append(all, auth.JoinGroup(sub.GetGroup().GetName()))
 		for _, entry := range sub.GetSubscriptions() {
 			all = append(all, auth.Subscribe(entry.GetTopic().GetName()))
 		}
 	}
+
 	return all
 }
 
@@ -302,6 +320,7 @@ func (p *Proxy) rejectUnauthorizedOffset(ctx context.Context, r *remoting.Reques
 	if !p.config.Access.Authorization {
 		return false
 	}
+
 	var phys int64
 	var permission func(*protocol.Message) auth.Permission
 	switch r.Code {
@@ -318,6 +337,7 @@ func (p *Proxy) rejectUnauthorizedOffset(ctx context.Context, r *remoting.Reques
 	default:
 		return false
 	}
+
 	m, err := p.viewMessage(ctx, &receiptHandle{PopInfo: protocol.PopInfo{BrokerName: broker}, physicalOffset: phys})
 	if err != nil {
 		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy cannot find the message: %v", err))
@@ -327,6 +347,7 @@ func (p *Proxy) rejectUnauthorizedOffset(ctx context.Context, r *remoting.Reques
 		r.Error(protocol.RespNoPermission, err.Error())
 		return true
 	}
+
 	return false
 }
 
@@ -336,15 +357,19 @@ func (s *session) canReceiveCheck(check *remoting.Request) bool {
 	if !s.p.config.Access.Authorization {
 		return true
 	}
+
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(check.Body, &m); err != nil {
 		return false
 	}
+
 	s.mu.Lock()
 	user := s.user
 	s.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(context.Background(), s.p.requestTimeout)
 	defer cancel()
+
 	return s.p.gate.CanEndTransaction(ctx, user, s.down.Remote().Addr(), m.Topic)
 }
 

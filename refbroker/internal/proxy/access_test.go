@@ -33,11 +33,13 @@ func (f *fake) serveUser(name string, entries ...protocol.PolicyEntryInfo) {
 	if !r.SignedWith(protocol.NewSecret("node-secret")) {
 		f.t.Error("the proxy does not sign")
 	}
+
 	r.Reply(&protocol.Command{
 		Body: protocol.Marshal(&protocol.UserInfo{
 			Username: name, Password: name + "-secret", UserType: "Normal", UserStatus: "enable",
 		}),
 	})
+
 	f.next(protocol.CodeAuthGetACL, "subject", "User:"+name).Reply(&protocol.Command{
 		Body: protocol.Marshal(&protocol.ACLInfo{
 			Subject: "User:" + name, Policies: []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}},
@@ -51,11 +53,14 @@ var unimplementedMethods = []string{"PullMessage", "UpdateOffset", "GetOffset", 
 // Calls are rejected if the client does not identify itself, or lacks a permission.
 func TestAccess(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startGuarded(t, f)
 	nobody := dial(t, p.Addr(), "c")
+
 	rejection := func(method string, call func(path string, response any) error) {
 		t.Helper()
+
 		var response v2.HeartbeatResponse // all begin with the status
 		err := call("/"+v2.MessagingService_ServiceDesc.ServiceName+"/"+method, &response)
 		if slices.Contains(unimplementedMethods, method) {
@@ -72,6 +77,7 @@ func TestAccess(t *testing.T) {
 			return nobody.conn.Invoke(t.Context(), path, &v2.HeartbeatRequest{}, response)
 		})
 	}
+
 	for _, d := range v2.MessagingService_ServiceDesc.Streams {
 		rejection(d.StreamName, func(path string, response any) error {
 			s, err := nobody.conn.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, path)
@@ -81,8 +87,10 @@ func TestAccess(t *testing.T) {
 			return errors.Join(s.SendMsg(&v2.HeartbeatRequest{}), s.CloseSend(), s.RecvMsg(response))
 		})
 	}
+
 	go f.serveUser("alice", protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Pub"}, Decision: "Allow"})
 	alice := dial(t, p.Addr(), "c", proxytest.Signed("alice", "alice-secret"))
+
 	status := func(c *testClient, topic string) *v2.Status {
 		t.Helper()
 		response, err := c.SendMessage(t.Context(), send(message(topic, "m", nil)))
@@ -98,9 +106,11 @@ func TestAccess(t *testing.T) {
 	if s := status(dial(t, p.Addr(), "c", proxytest.Signed("alice", "guessed")), "T"); s.GetMessage() != "check signature failed." {
 		t.Errorf("with another secret: %v", s)
 	}
+
 	go func() {
 		f.next(protocol.CodeSendMessageV2, protocol.FieldAccessKey, "node").Error(protocol.RespSystemBusy, "so")
 	}()
+
 	if s := status(alice, "T"); s.GetCode() != v2.Code_TOO_MANY_REQUESTS {
 		t.Errorf("a topic of hers: %v", s)
 	}
@@ -131,17 +141,21 @@ func (f *fake) serveUsers(known, failing string) {
 // A broker that was down or joined later lacks users. The ACL comes from the broker that knows the user.
 func TestUserOfBrokers(t *testing.T) {
 	t.Parallel()
+
 	first := startFake(t)
 	second := startFake(t)
 	first.second = second.addr
+
 	p := startProxy(t, first.addr, func(c *Config) {
 		c.ClusterName = "wide"
 		c.Access.Authentication = true
 		c.Access.InnerClient = `{"accessKey":"node","secretKey":"node-secret"}`
 	})
+
 	long := strings.Repeat("x", maxUserName+1)
 	go first.serveUsers("", "bob trent victor")
 	go second.serveUsers("alice bob "+long, "mallory victor")
+
 	for _, tc := range []struct {
 		name          string
 		exists, fails bool
@@ -167,12 +181,15 @@ func TestUserOfBrokers(t *testing.T) {
 // TestAccessOfRelay: the proxy signs the allowed requests of remoting clients itself.
 func TestAccessOfRelay(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startGuarded(t, f)
 	invoke := func(credentials *protocol.Credentials, topic string) *protocol.Command {
 		t.Helper()
+
 		client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout, Credentials: credentials})
 		defer client.Close()
+
 		a, err := client.Invoke(t.Context(), p.RemotingAddr(),
 			&protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: protocol.Fields{{Key: "topic", Value: topic}}})
 		if err != nil {
@@ -183,6 +200,7 @@ func TestAccessOfRelay(t *testing.T) {
 	if a := invoke(nil, "T"); a.Status != protocol.RespNoPermission || a.Remark != "username cannot be null." {
 		t.Errorf("nobody: %+v", a)
 	}
+
 	go func() {
 		f.serveUser("alice", protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Get"}, Decision: "Allow"})
 		r := f.next(protocol.CodeGetMaxOffset, protocol.FieldAccessKey, "node")
@@ -191,6 +209,7 @@ func TestAccessOfRelay(t *testing.T) {
 		}
 		r.Reply(&protocol.Command{Remark: "of the broker"})
 	}()
+
 	alice := &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"}
 	if a := invoke(alice, "T"); a.Remark != "of the broker" {
 		t.Errorf("alice: %+v", a)
@@ -204,6 +223,7 @@ func TestAccessOfRelay(t *testing.T) {
 // by its queue. It gets no message that it may not read.
 func TestMessagesOfOthers(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startGuarded(t, f)
 	go f.serveUser("alice", protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Sub"}, Decision: "Allow"},
@@ -211,17 +231,20 @@ func TestMessagesOfOthers(t *testing.T) {
 	if _, err := p.user(t.Context(), "alice"); err != nil {
 		t.Fatal(err)
 	}
+
 	client := remoting.NewClient(remoting.ClientOptions{
 		Timeout: testTimeout, Credentials: &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"},
 	})
 	t.Cleanup(client.Close)
 	alice := dial(t, p.Addr(), "c", proxytest.Signed("alice", "alice-secret"))
 	const receipt = "0 0 0 0 0 broker-a 0 0 7"
+
 	sentBack := func() *protocol.Command {
 		return &protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: protocol.Fields{
 			{Key: "group", Value: "g"}, {Key: "offset", Value: "7"}, {Key: "delayLevel", Value: "0"}, {Key: "bname", Value: "broker-a"},
 		}}
 	}
+
 	for topic, want := range map[string]string{"T": "of the broker", "other": "User:alice has no permission to access Topic:other"} {
 		for name, sendBack := range map[string]func() (string, error){
 			"remoting": func() (string, error) {
@@ -245,25 +268,30 @@ func TestMessagesOfOthers(t *testing.T) {
 					f.next(protocol.CodeConsumerSendMsgBack, "offset", "7").Error(protocol.RespSystemError, "of the broker")
 				}
 			}()
+
 			if got, err := sendBack(); err != nil || !strings.Contains(got, want) {
 				t.Errorf("%s, a message of %s: %q, %v", name, topic, got, err)
 			}
 		}
 	}
+
 	route := func() (fetched time.Time, asking bool) {
 		p.routes.mu.Lock()
 		defer p.routes.mu.Unlock()
 		e := p.routes.entries["broker-a"]
 		return e.fetched, e.loading != nil
 	}
+
 	before, _ := route()
 	go func() {
 		f.next(protocol.CodeViewMessageByID, "offset", "7").Error(protocol.RespServiceNotAvailable, "no master any more")
 	}()
+
 	back, err := client.Invoke(t.Context(), p.RemotingAddr(), sentBack())
 	if after, asking := route(); err != nil || back.Status != protocol.RespSystemError || (!asking && !after.After(before)) {
 		t.Errorf("a broker that is no master any more: %+v, %v; the old route stays", back, err)
 	}
+
 	a, err := alice.ChangeInvisibleDuration(t.Context(),
 		&v2.ChangeInvisibleDurationRequest{Topic: named("other"), Group: named("g"), ReceiptHandle: receipt})
 	if err != nil || a.GetStatus().GetCode() != v2.Code_UNAUTHORIZED {

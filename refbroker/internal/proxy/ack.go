@@ -34,6 +34,7 @@ func (p *Proxy) invokeMaster(ctx context.Context, broker string, cmd *protocol.C
 	if err != nil {
 		return nil, fmt.Errorf("the broker of the receipt handle: %w", err)
 	}
+
 	resp, err := p.invoke(ctx, addr, cmd)
 	if err != nil {
 		p.refreshRoutesOnError(err, broker)
@@ -58,12 +59,14 @@ func (p *Proxy) changeInvisible(
 	if err := h.checkExpired(); err != nil {
 		return receiptHandle{}, err
 	}
+
 	header := h.ChangeInvisibleTimeHeader(topic, group, d)
 	header.Suspend = suspend
 	resp, err := p.invokeForHandle(ctx, h, protocol.CodeChangeMessageInvisibleTime, header)
 	if err != nil {
 		return receiptHandle{}, err
 	}
+
 	var changed protocol.ChangeInvisibleTimeResponseHeader
 	err = changed.Decode(resp.Fields)
 	next := *h
@@ -80,11 +83,13 @@ func (p *Proxy) AckMessage(ctx context.Context, r *v2.AckMessageRequest) (*v2.Ac
 	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup())); err != nil {
 		return &v2.AckMessageResponse{Status: statusOf(err)}, nil
 	}
+
 	entries := make([]*v2.AckMessageResultEntry, len(r.GetEntries()))
 	for i, err := range p.ackEntries(ctx, &c, r) {
 		e := r.GetEntries()[i]
 		entries[i] = &v2.AckMessageResultEntry{MessageId: e.GetMessageId(), ReceiptHandle: e.GetReceiptHandle(), Status: statusOf(err)}
 	}
+
 	return &v2.AckMessageResponse{Status: combinedStatus(entries), Entries: entries}, nil
 }
 
@@ -97,6 +102,7 @@ func (p *Proxy) runConcurrently(n int, f func(i int)) {
 		p.runRecovered(func() { f(0) })
 		return
 	}
+
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxConcurrentRequests)
 	for i := range n {
@@ -106,14 +112,17 @@ func (p *Proxy) runConcurrently(n int, f func(i int)) {
 			p.runRecovered(func() { f(i) })
 		})
 	}
+
 	wg.Wait()
 }
 
 func (p *Proxy) ackEntry(ctx context.Context, c *caller, r *v2.AckMessageRequest, e *v2.AckMessageEntry) (err error) {
 	defer p.recoverPanic("AckMessage", &err)
+
 	if err := checkNoLiteTopic(e.GetLiteTopic()); err != nil {
 		return err
 	}
+
 	topic := r.GetTopic().GetName()
 	group := r.GetGroup().GetName()
 	return p.withReceipt(c.id, group, topic, e.GetReceiptHandle(), func(h *receiptHandle) error {
@@ -128,18 +137,22 @@ func (p *Proxy) withReceipt(client, group, topic, text string, request func(*rec
 	if err != nil {
 		return err
 	}
+
 	one := p.clients.findHeld(client, keyOf(group, topic, &h))
 	if one == nil {
 		return request(&h)
 	}
+
 	one.mu.Lock()
 	defer one.mu.Unlock()
+
 	h = one.handle
 	if err = request(&h); err == nil || isFinal(err) {
 		p.clients.endRenewal(one)
 	} else if errors.Is(err, errNoBroker) { // not final: the broker exists, because the message came from it
 		err = fmt.Errorf("the broker %s is currently unavailable", h.BrokerName)
 	}
+
 	return err
 }
 
@@ -161,6 +174,7 @@ func (p *Proxy) changeInvisibleDuration(ctx context.Context, r *v2.ChangeInvisib
 		p.checkInvisible(wait, 0)); err != nil {
 		return receiptHandle{}, err
 	}
+
 	topic := r.GetTopic().GetName()
 	group := r.GetGroup().GetName()
 	var next receiptHandle
@@ -198,6 +212,7 @@ func (p *Proxy) ForwardMessageToDeadLetterQueue(
 			return p.toDeadLetter(ctx, h, topic, group, r.GetMessageId())
 		})
 	}
+
 	return &v2.ForwardMessageToDeadLetterQueueResponse{Status: statusOf(err)}, nil
 }
 
@@ -206,6 +221,7 @@ func (p *Proxy) toDeadLetter(ctx context.Context, h *receiptHandle, topic, group
 	if h.physicalOffset < 0 {
 		return statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle lacks the commit log offset")
 	}
+
 	_, err := p.invokeForHandle(ctx, h, protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
 		Offset:            h.physicalOffset,
 		Group:             group,
@@ -221,6 +237,7 @@ func (p *Proxy) toDeadLetter(ctx context.Context, h *receiptHandle, topic, group
 	if err := p.ack(ctx, h, topic, group); err != nil { // the message will be delivered again, and become a dead letter twice
 		p.log.Warn("dead-lettered message could not be acknowledged", "topic", topic, "group", group, "handle", h.String(), "err", err)
 	}
+
 	return nil
 }
 
@@ -262,6 +279,7 @@ func parseHandle(text string) (h receiptHandle, err error) {
 		}
 		text = text[:at]
 	}
+
 	if h.PopInfo, err = protocol.ParsePopInfo(text); err != nil {
 		return h, statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle cannot be read: %v", err)
 	}

@@ -27,10 +27,12 @@ type ackBatch struct {
 func (b *ackBatch) add(entry int, h protocol.PopInfo, topic, group string) {
 	bit := h.QueueOffset - h.StartOffset
 	h.QueueOffset = 0
+
 	at, ok := b.pops[h]
 	if !ok {
 		at = len(b.Acks)
 		b.pops[h] = len(b.Acks)
+
 		b.Acks = append(b.Acks, protocol.BatchAck{
 			ConsumerGroup: group,
 			Topic:         topic,
@@ -42,10 +44,12 @@ func (b *ackBatch) add(entry int, h protocol.PopInfo, topic, group string) {
 			InvisibleTime: h.InvisibleTime,
 		})
 	}
+
 	a := &b.Acks[at]
 	for int64(len(a.BitSet)) <= bit/8 {
 		a.BitSet = append(a.BitSet, 0)
 	}
+
 	a.BitSet[bit/8] |= 1 << (bit % 8)
 	b.entries = append(b.entries, entry)
 }
@@ -56,6 +60,7 @@ func (p *Proxy) ackEntries(ctx context.Context, c *caller, r *v2.AckMessageReque
 	ackEach := func(entries []int) {
 		p.runConcurrently(len(entries), func(i int) { errs[entries[i]] = p.ackEntry(ctx, c, r, r.GetEntries()[entries[i]]) })
 	}
+
 	batches, others := p.planAcks(c, r)
 	jobs := len(batches) + min(len(others), 1)
 	p.runConcurrently(jobs, func(i int) {
@@ -63,12 +68,14 @@ func (p *Proxy) ackEntries(ctx context.Context, c *caller, r *v2.AckMessageReque
 			ackEach(others)
 			return
 		}
+
 		b := batches[i]
 		err := p.sendAckBatch(ctx, b)
 		if protocol.IsResponseError(err) { // the error may concern only one entry, and brokers before 5.1.1 have no batches
 			ackEach(b.entries)
 			return
 		}
+
 		for _, entry := range b.entries {
 			errs[entry] = err
 		}
@@ -88,6 +95,7 @@ func (p *Proxy) planAcks(c *caller, r *v2.AckMessageRequest) (batches []*ackBatc
 	if len(r.GetEntries()) == 1 {
 		return nil, []int{0}
 	}
+
 	topic := r.GetTopic().GetName()
 	group := r.GetGroup().GetName()
 	open := map[string]*ackBatch{} // by broker
@@ -98,13 +106,16 @@ func (p *Proxy) planAcks(c *caller, r *v2.AckMessageRequest) (batches []*ackBatc
 			others = append(others, i)
 			continue
 		}
+
 		b := open[h.BrokerName]
 		if b == nil || len(b.entries) == maxAckBatch {
 			b = &ackBatch{BatchAckBody: protocol.BatchAckBody{BrokerName: h.BrokerName}, pops: map[protocol.PopInfo]int{}}
 			open[h.BrokerName] = b
 			batches = append(batches, b)
 		}
+
 		b.add(i, h.PopInfo, topic, group)
 	}
+
 	return batches, others
 }

@@ -24,13 +24,16 @@ func TestAcksAreBatched(t *testing.T) {
 	ack := func(handles ...string) (wantCodes func(...v2.Code)) {
 		r := &v2.AckMessageRequest{Topic: named("T"), Group: named("g")}
 		responses := make(chan *v2.AckMessageResponse, 1)
+
 		for _, h := range handles {
 			r.Entries = append(r.Entries, &v2.AckMessageEntry{ReceiptHandle: h})
 		}
+
 		go func() {
 			response, _ := c.AckMessage(t.Context(), r)
 			responses <- response
 		}()
+
 		return func(want ...v2.Code) {
 			t.Helper()
 			var got []v2.Code

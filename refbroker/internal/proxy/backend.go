@@ -94,6 +94,7 @@ func (p *Proxy) invokeAnyBroker(ctx context.Context, r *route, cmd *protocol.Com
 	if own := slices.Index(names, p.localBroker); own > 0 {
 		names[0], names[own] = names[own], names[0]
 	}
+
 	for _, name := range names {
 		if r.anyAddr(name) == "" {
 			continue
@@ -103,6 +104,7 @@ func (p *Proxy) invokeAnyBroker(ctx context.Context, r *route, cmd *protocol.Com
 			return resp, err
 		}
 	}
+
 	return nil, err
 }
 
@@ -116,10 +118,12 @@ func (p *Proxy) invokeBroker(
 	if resp, err = p.invoke(ctx, addr, cmd); !isUnreachable(err) {
 		return resp, addr, err
 	}
+
 	fresh, noRoute := p.routes.reload(ctx, r.topic)
 	if noRoute != nil || fresh.anyAddr(name) == "" || fresh.anyAddr(name) == addr {
 		return nil, addr, err
 	}
+
 	addr = fresh.anyAddr(name)
 	resp, err = p.invoke(ctx, addr, cmd)
 	return resp, addr, err
@@ -150,11 +154,13 @@ func (p *Proxy) fetchType(ctx context.Context, topic string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	cmd := protocol.NewRequest(protocol.CodeGetTopicConfig, &protocol.GetTopicConfigRequestHeader{Topic: topic})
 	config, err := decodeBody[protocol.TopicConfigAndMapping](p.invokeAnyBroker(ctx, rt, cmd))
 	if err != nil {
 		return "", err
 	}
+
 	return cmp.Or(config.Attributes["message.type"], typeNormal), nil
 }
 
@@ -179,6 +185,7 @@ func (p *Proxy) group(ctx context.Context, name string) (*protocol.SubscriptionG
 	if err == nil && p.config.MaxRetryDelay > 0 {
 		config = withMaxRetryDelay(*config, p.config.MaxRetryDelay.Milliseconds())
 	}
+
 	return config, err
 }
 
@@ -193,10 +200,12 @@ func withMaxRetryDelay(group protocol.SubscriptionGroupConfig, limit int64) *pro
 		}
 		return &group
 	}
+
 	short := new(protocol.CustomizedRetryPolicy)
 	for _, delay := range delaysOf(policy) {
 		short.Next = append(short.Next, min(delay.Milliseconds(), limit))
 	}
+
 	policy.CustomizedRetryPolicy = short
 	return &group
 }
@@ -240,6 +249,7 @@ func retryBackoff(policy *protocol.GroupRetryPolicy, times int32) time.Duration 
 		}
 		return ms(int64(min(wait, float64(protocol.ClampMillis(e.Max)))))
 	}
+
 	delays := delaysOf(policy)
 	return delays[min(int(max(times, 0))+2, len(delays)-1)]
 }

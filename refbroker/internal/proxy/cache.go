@@ -71,11 +71,13 @@ func (c *cache[V]) get(ctx context.Context, name string) (V, error) {
 func (c *cache[V]) wait(ctx context.Context, e *cacheEntry[V]) (none V, err error) {
 	loading := e.loading
 	c.mu.Unlock()
+
 	select {
 	case <-loading:
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
+
 	c.mu.Lock()
 	if err != nil {
 		return none, err
@@ -93,6 +95,7 @@ func (c *cache[V]) entry(name string, now time.Time) *cacheEntry[V] {
 	if e == nil {
 		e = c.valueless[name]
 	}
+
 	if e == nil {
 		e, name = &cacheEntry[V]{}, strings.Clone(name) // so that the name does not keep its frame in memory
 		if c.valueless == nil {
@@ -101,6 +104,7 @@ func (c *cache[V]) entry(name string, now time.Time) *cacheEntry[V] {
 		}
 		c.valueless[name] = e
 	}
+
 	e.used = now
 	old := c.refresh
 	if c.strict {
@@ -109,6 +113,7 @@ func (c *cache[V]) entry(name string, now time.Time) *cacheEntry[V] {
 	if e.err == nil && now.Sub(e.fetched) > old {
 		c.startLoad(name, e)
 	}
+
 	return e
 }
 
@@ -125,7 +130,9 @@ func (c *cache[V]) evict(now time.Time) {
 	if len(c.entries) < max(c.maxEntries, 1) {
 		return
 	}
+
 	maps.DeleteFunc(c.entries, func(_ string, e *cacheEntry[V]) bool { return now.Sub(e.used) > c.expire })
+
 	for name := range c.entries { // evict several at random, because the scan above is slow
 		if len(c.entries) < max(c.maxEntries-c.maxEntries/16, 1) {
 			return
@@ -147,6 +154,7 @@ func (c *cache[V]) load(name string, e *cacheEntry[V]) {
 func (c *cache[V]) finishLoad(name string, e *cacheEntry[V], started time.Time, value V, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch first := e.fetched.IsZero(); {
 	case err == nil:
 		if first {
@@ -167,6 +175,7 @@ func (c *cache[V]) finishLoad(name string, e *cacheEntry[V], started time.Time, 
 	default: // an old value is better than none
 		e.fetched = started
 	}
+
 	close(e.loading)
 	e.loading = nil
 }
@@ -178,6 +187,7 @@ func (c *cache[V]) dropValueless(name string, err error) {
 		delete(c.valueless, name)
 		return
 	}
+
 	time.AfterFunc(c.negativeTTL, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()

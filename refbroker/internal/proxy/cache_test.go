@@ -14,6 +14,7 @@ import (
 
 func TestCache(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		started := 0
 		failure := error(nil)
@@ -26,6 +27,7 @@ func TestCache(t *testing.T) {
 			spawn:      func(f func()) { go f() },
 			refresh:    20 * time.Second, expire: time.Minute, maxEntries: 2,
 		}
+
 		want := func(name string, value int) {
 			t.Helper()
 			if got, err := c.get(t.Context(), name); got != value || err != nil {
@@ -33,6 +35,7 @@ func TestCache(t *testing.T) {
 			}
 			synctest.Wait()
 		}
+
 		want("a", 1)
 		want("a", 1)
 		time.Sleep(21 * time.Second)
@@ -50,13 +53,16 @@ func TestCache(t *testing.T) {
 		if _, err := c.get(t.Context(), "a"); !errors.Is(err, io.EOF) {
 			t.Errorf("what is gone: %v", err)
 		}
+
 		failure = nil
+
 		for i, name := range []string{"a", "b", "c", "d"} {
 			want(name, started+1)
 			if len(c.entries) > 2 {
 				t.Errorf("%d entries after %d names", len(c.entries), i+1)
 			}
 		}
+
 		failure = errors.New("no")
 		c.refreshAsync("d")
 		synctest.Wait()
@@ -71,21 +77,25 @@ func TestCache(t *testing.T) {
 // Decoded strings point into their frames, which may be large. The proxy keeps only copies.
 func TestNoFrameIsKept(t *testing.T) {
 	t.Parallel()
+
 	frame, err := protocol.AppendCommand(nil,
 		&protocol.Command{Fields: protocol.Fields{{Key: "topic", Value: "T"}, {Key: "extraInfo", Value: "0 0 0 0 0 b 0 7"}}},
 		protocol.MaxFrame)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var cmd protocol.Command
 	if err := protocol.DecodeCommand(frame[4:], &cmd); err != nil {
 		t.Fatal(err)
 	}
+
 	topic := cmd.Fields[0].Value
 	popped, err := protocol.ParsePopInfo(cmd.Fields[1].Value)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	names := cache[int]{
 		fetch: func(context.Context, string) (int, error) { return 5, nil }, spawn: func(f func()) { go f() },
 		refresh: time.Hour, expire: time.Hour, maxEntries: 2,
@@ -93,6 +103,7 @@ func TestNoFrameIsKept(t *testing.T) {
 	if n, err := names.get(t.Context(), topic); n != 5 || err != nil {
 		t.Errorf("%d, %v", n, err)
 	}
+
 	halves := halfMessages{ttl: time.Hour, maxPerTransaction: 1}
 	halves.add(halfKey{topic, topic}, halfMessage{broker: popped.BrokerName})
 	var c clients
@@ -113,6 +124,7 @@ func TestNoFrameIsKept(t *testing.T) {
 // others.
 func TestStrictCache(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		started := 0
 		failure := error(nil)
@@ -128,6 +140,7 @@ func TestStrictCache(t *testing.T) {
 			spawn:      func(f func()) { go f() },
 			refresh:    20 * time.Second, expire: time.Minute, maxEntries: 2, strict: true, negativeTTL: 3 * time.Second,
 		}
+
 		want := func(name string, value int, why error) {
 			t.Helper()
 			if got, err := c.get(t.Context(), name); (err == nil && got != value) || !errors.Is(err, why) {
@@ -135,11 +148,13 @@ func TestStrictCache(t *testing.T) {
 			}
 			synctest.Wait()
 		}
+
 		strangers := func() int {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			return len(c.valueless)
 		}
+
 		want("a", 1, nil)
 		time.Sleep(11 * time.Second)
 		want("a", 1, nil) // and starts a refresh
@@ -151,9 +166,11 @@ func TestStrictCache(t *testing.T) {
 		want("a", 3, nil)
 		failure = nil
 		want("b", 5, nil)
+
 		for i := range 2 * maxNegativeEntries {
 			want(strconv.Itoa(i), 0, io.EOF)
 		}
+
 		before := started
 		want("0", 0, io.EOF)
 		want("a", 3, nil)
@@ -161,10 +178,12 @@ func TestStrictCache(t *testing.T) {
 		if n := strangers(); started != before || n != maxNegativeEntries {
 			t.Errorf("asked %d times again; %d strangers", started-before, n)
 		}
+
 		time.Sleep(4 * time.Second)
 		if n := strangers(); n > 0 {
 			t.Errorf("%d strangers stay", n)
 		}
+
 		failure = io.EOF
 		time.Sleep(21 * time.Second)
 		want("a", 0, io.EOF) // evicted at once
@@ -185,6 +204,7 @@ func BenchmarkFullCache(b *testing.B) {
 	for name := range c.maxEntries {
 		get(name)
 	}
+
 	for name := c.maxEntries; b.Loop(); name++ {
 		get(name)
 	}

@@ -56,6 +56,7 @@ func (c *clients) getOrAdd(id string) *client {
 		c.byID = map[string]*client{}
 		c.producers = map[string]map[*client]bool{}
 	}
+
 	m := c.byID[id]
 	if m == nil {
 		if len(c.byID) >= maxClients {
@@ -64,6 +65,7 @@ func (c *clients) getOrAdd(id string) *client {
 		m = &client{id: id, held: map[heldKey]*heldMessage{}, waiting: map[*popRequest]context.CancelFunc{}}
 		c.byID[id] = m
 	}
+
 	m.lastSeen = time.Now()
 	return m
 }
@@ -73,18 +75,23 @@ func (c *clients) storeSettings(from *caller, settings *v2.Settings, commands ch
 	if size := proto.Size(settings); size > maxSettingsBytes {
 		return statusErrorf(v2.Code_BAD_REQUEST, "the settings have %d bytes, at most %d are allowed", size, maxSettingsBytes)
 	}
+
 	encoded, err := proto.Marshal(settings)
 	if err != nil {
 		return err
 	}
+
 	// Twice, for the entries in producers.
 	cost := maxMetadata + int64(len(encoded)) + 2*decodedCost(encoded, settings.ProtoReflect().Descriptor(), math.MaxInt64)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	m := c.getOrAdd(from.id)
 	if m == nil {
 		return statusErrorf(v2.Code_TOO_MANY_REQUESTS, "the proxy has %d clients already", maxClients)
 	}
+
 	c.releaseSettings(m)
 	m.cost = cost
 	m.account = from.account
@@ -92,12 +99,14 @@ func (c *clients) storeSettings(from *caller, settings *v2.Settings, commands ch
 	m.from = *from
 	m.settings = settings
 	m.commands = commands
+
 	for _, topic := range settings.GetPublishing().GetTopics() {
 		if c.producers[topic.GetName()] == nil {
 			c.producers[topic.GetName()] = map[*client]bool{}
 		}
 		c.producers[topic.GetName()][m] = true
 	}
+
 	return nil
 }
 
@@ -107,9 +116,11 @@ func (c *clients) releaseSettings(m *client) {
 	if m.account == nil {
 		c.detached -= m.cost
 	}
+
 	m.account.Release(m.cost)
 	m.cost = 0
 	m.account = nil
+
 	for _, topic := range m.settings.GetPublishing().GetTopics() {
 		delete(c.producers[topic.GetName()], m)
 		if len(c.producers[topic.GetName()]) == 0 {
@@ -127,13 +138,16 @@ func (c *clients) deleteLocked(m *client) {
 func (c *clients) detachStream(id string, commands chan *v2.TelemetryCommand) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	m := c.byID[id]
 	if m == nil || m.commands != commands {
 		return
 	}
+
 	m.account.Release(m.cost)
 	m.commands = nil
 	m.account = nil
+
 	c.detached += m.cost
 	if c.detached > maxDetached {
 		c.releaseSettings(m)
@@ -172,12 +186,15 @@ func (c *clients) requestTimeout(id string) time.Duration {
 // returned function when the pop is over.
 func (c *clients) trackPop(ctx context.Context, q *popRequest) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	m := c.getOrAdd(q.caller.id)
 	if m == nil {
 		return ctx, cancel
 	}
+
 	m.waiting[q] = cancel
 	return ctx, func() {
 		cancel()
@@ -191,6 +208,7 @@ func (c *clients) trackPop(ctx context.Context, q *popRequest) (context.Context,
 func (c *clients) remove(id string) (gone []*client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if m := c.byID[id]; m != nil {
 		for _, cancel := range m.waiting {
 			cancel()
@@ -198,6 +216,7 @@ func (c *clients) remove(id string) (gone []*client) {
 		gone = append(gone, m)
 		c.deleteLocked(m)
 	}
+
 	return gone
 }
 
@@ -205,12 +224,14 @@ func (c *clients) remove(id string) (gone []*client) {
 func (c *clients) removeInactive(since time.Time) (gone []*client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, m := range c.byID {
 		if m.lastSeen.Before(since) {
 			gone = append(gone, m)
 			c.deleteLocked(m)
 		}
 	}
+
 	return gone
 }
 
@@ -229,6 +250,7 @@ func (c *clients) producedTopics() map[string]bool {
 func (c *clients) sendToProducer(topic string, command *v2.TelemetryCommand) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for m := range c.producers[topic] { // in random order
 		select {
 		case m.commands <- command: // a nil channel is never ready
@@ -236,6 +258,7 @@ func (c *clients) sendToProducer(topic string, command *v2.TelemetryCommand) boo
 		default:
 		}
 	}
+
 	return false
 }
 
@@ -258,6 +281,7 @@ func callerOf(ctx context.Context) (caller, error) {
 	if err, rejected := ctx.Value(authErrorKey{}).(error); rejected {
 		return caller{}, err
 	}
+
 	fields := headersOf(ctx)
 	first := func(key string) string {
 		if values := fields.Get(key); len(values) > 0 {
@@ -265,6 +289,7 @@ func callerOf(ctx context.Context) (caller, error) {
 		}
 		return ""
 	}
+
 	c := caller{clientID: first("x-mq-client-id"), version: first("x-mq-client-version"), language: first("x-mq-language")}
 	if from, ok := peer.FromContext(ctx); ok {
 		c.remote = from.Addr.String()
@@ -278,6 +303,7 @@ func callerOf(ctx context.Context) (caller, error) {
 	if protocol.IsBlank(c.clientID) {
 		return c, statusErrorf(v2.Code_CLIENT_ID_REQUIRED, "client id cannot be empty")
 	}
+
 	c.id = c.clientID
 	if signature, err := signatureFromMetadata(fields); err == nil && signature.User != "" {
 		c.id = strconv.Quote(signature.User) + c.clientID
@@ -303,12 +329,14 @@ func (s *session) connections(ctx context.Context, r *remoting.Request) {
 		s.forwardToAny(ctx, r)
 		return
 	}
+
 	var theirs protocol.ConsumerConnection
 	response, _ := s.invokeAny(ctx, r)
 	if response != nil && response.Status == protocol.RespSuccess && protocol.Unmarshal(response.Body, &theirs) == nil {
 		body.ConnectionSet = append(body.ConnectionSet, theirs.ConnectionSet...)
 		maps.Copy(body.SubscriptionTable, theirs.SubscriptionTable)
 	}
+
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&body)})
 }
 
@@ -319,22 +347,27 @@ func (c *clients) consumerConnections(group string) protocol.ConsumerConnection 
 		MessageModel:      "CLUSTERING",
 		ConsumeFromWhere:  "CONSUME_FROM_LAST_OFFSET",
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, m := range c.byID {
 		sub := m.settings.GetSubscription()
 		if sub == nil || sub.GetGroup().GetName() != group {
 			continue
 		}
+
 		body.ConnectionSet = append(body.ConnectionSet, m.from.connection())
 		body.ConsumeType = "CONSUME_PASSIVELY"
 		if m.settings.GetClientType() == v2.ClientType_SIMPLE_CONSUMER {
 			body.ConsumeType = "CONSUME_ACTIVELY"
 		}
+
 		for _, e := range sub.GetSubscriptions() {
 			body.SubscriptionTable[e.GetTopic().GetName()] = subscriptionOf(e)
 		}
 	}
+
 	return body
 }
 
@@ -349,12 +382,14 @@ func (c *caller) connection() protocol.Connection {
 func subscriptionOf(e *v2.SubscriptionEntry) protocol.SubscriptionData {
 	var q popRequest
 	_ = q.setFilter(e.GetExpression()) // validated when the client sent it
+
 	d := protocol.SubscriptionData{
 		Topic:          e.GetTopic().GetName(),
 		SubString:      q.Expression,
 		ExpressionType: q.ExpressionType,
 		TagsSet:        q.tags,
 	}
+
 	d.RecomputeCodes()
 	return d
 }

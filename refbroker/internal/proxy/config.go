@@ -128,6 +128,7 @@ func DefaultConfig() Config {
 	if err != nil || name == "" {
 		name = "DEFAULT_PROXY"
 	}
+
 	return Config{
 		ClusterName:                 "DefaultCluster",
 		ProxyClusterName:            "DefaultCluster",
@@ -211,6 +212,7 @@ func (c *Config) Check() error {
 			"grpcClientConsumerMinLongPollingTimeoutMillis is %d, more than grpcClientConsumerMaxLongPollingTimeoutMillis, %d",
 			c.ConsumerMinPolling, c.ConsumerMaxPolling)
 	}
+
 	for _, positive := range []struct {
 		key   string
 		value int64
@@ -223,6 +225,7 @@ func (c *Config) Check() error {
 			return fmt.Errorf("%s is %d, want more than 0", positive.key, positive.value)
 		}
 	}
+
 	if levels, err := conf.DelayLevels(c.MessageDelayLevel); err != nil || len(levels) == 0 {
 		return fmt.Errorf("messageDelayLevel %q cannot be used: %w", c.MessageDelayLevel, err)
 	}

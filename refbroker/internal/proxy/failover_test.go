@@ -17,23 +17,29 @@ const deadAddr = "127.0.0.1:1"
 // the name server has a new master that accepts everything. No route expires during the test.
 func startAfterFailover(t *testing.T, stale map[int64]string) *Proxy {
 	t.Helper()
+
 	successor := startFake(t)
 	respondAll(successor, protocol.RespSuccess)
+
 	p := startProxy(t, successor.addr, func(c *Config) {
 		c.RouteRefreshSeconds = 3600
 		c.RouteExpiredSeconds = 3600
 	})
+
 	for _, topic := range []string{"T", "broker-a", p.config.ClusterName} {
 		current, err := p.routes.get(t.Context(), topic)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		data := current.data
 		data.BrokerDatas = []protocol.BrokerData{{BrokerName: "broker-a", BrokerAddrs: stale}}
+
 		p.routes.mu.Lock()
 		p.routes.entries[topic].value = newRoute(topic, &data, "")
 		p.routes.mu.Unlock()
 	}
+
 	return p
 }
 
@@ -56,6 +62,7 @@ func respondAll(f *fake, code protocol.ResponseCode) {
 // Users, topic types and groups are looked up on the new master at the first attempt.
 func TestLookupsAfterFailover(t *testing.T) {
 	t.Parallel()
+
 	dead := map[int64]string{0: deadAddr}
 	if user, err := startAfterFailover(t, dead).user(t.Context(), "alice"); user != nil || err != nil {
 		t.Errorf("user: %v, %v; want the new master's response that there is none", user, err)
@@ -71,14 +78,17 @@ func TestLookupsAfterFailover(t *testing.T) {
 // Whatever a client keeps trying, the proxy finds the new master without waiting for its cache to expire.
 func TestRequestsAfterFailover(t *testing.T) {
 	t.Parallel()
+
 	slave := startFake(t)
 	emptySlave := startFake(t)
 	respondAll(emptySlave, protocol.RespPullNotFound)
 	respondAll(slave, protocol.RespSystemBusy) // as brokers reject sends while they are slaves
+
 	relayed := func(code protocol.RequestCode, kv ...string) func(*testing.T, *Proxy) func() bool {
 		return func(t *testing.T, p *Proxy) func() bool {
 			client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 			t.Cleanup(client.Close)
+
 			return func() bool {
 				resp := relayInvoker(t, client, p)(code, kv...)
 				var route protocol.TopicRouteData
@@ -89,6 +99,7 @@ func TestRequestsAfterFailover(t *testing.T) {
 			}
 		}
 	}
+
 	for _, tc := range []struct {
 		name    string
 		stale   map[int64]string

@@ -45,6 +45,7 @@ func noAutoRenew(c *Config) {
 // Messages of two topics have the same queue and offset.
 func TestHeldOfTwoTopics(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	c := dial(t, startProxy(t, f.addr, noAutoRenew).Addr(), "c")
 	at := popNow()
@@ -58,6 +59,7 @@ func TestHeldOfTwoTopics(t *testing.T) {
 			got[topic] = a.messages[0]
 		}
 	}
+
 	for i, topic := range []string{"T", "U"} {
 		ack := acking(got[topic])
 		ack.Topic = named(topic)
@@ -66,10 +68,12 @@ func TestHeldOfTwoTopics(t *testing.T) {
 			_, err := c.AckMessage(context.Background(), ack)
 			acked <- err
 		}()
+
 		r := f.next(protocol.CodeAckMessage, "topic", topic)
 		if info, _ := r.Fields.Get("extraInfo"); !strings.HasPrefix(info, fmt.Sprintf("0 %d ", at+int64(i))) {
 			t.Errorf("acknowledged with %s, want the time %d", info, at+int64(i))
 		}
+
 		done(r)
 		if err := <-acked; err != nil { // unacknowledged messages are released at the end
 			t.Error(err)
@@ -81,6 +85,7 @@ func TestHeldOfTwoTopics(t *testing.T) {
 // proxy has renewed the message meanwhile.
 func TestAckAgain(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	names, down := startNames(t, map[string]string{"broker-a": f.addr})
 	p := startProxy(t, names, noAutoRenew)
@@ -96,25 +101,31 @@ func TestAckAgain(t *testing.T) {
 		response, _ := c.AckMessage(context.Background(), acking(m))
 		acked <- response.GetStatus().GetCode()
 	}
+
 	go ack()
 	f.next(protocol.CodeAckMessage).Error(protocol.RespSystemError, "so it is")
 	if code := <-acked; code != v2.Code_INTERNAL_SERVER_ERROR {
 		t.Errorf("the broker failed: %s", code)
 	}
+
 	down.Store(int32(protocol.RespTopicNotExist)) // the broker starts again, and is not known yet
+
 	p.routes.mu.Lock()
 	clear(p.routes.entries)
 	p.routes.mu.Unlock()
+
 	go ack()
 	if code := <-acked; code != v2.Code_INTERNAL_SERVER_ERROR { // clients do not retry after INVALID_RECEIPT_HANDLE
 		t.Errorf("the broker is not there: %s", code)
 	}
+
 	down.Store(0)
 	go ack()
 	r := f.next(protocol.CodeAckMessage)
 	if info, _ := r.Fields.Get("extraInfo"); !strings.HasPrefix(info, fmt.Sprintf("0 %d ", at+7)) {
 		t.Errorf("acknowledged with %s, want the time %d", info, at+7)
 	}
+
 	done(r)
 	if code := <-acked; code != v2.Code_OK {
 		t.Errorf("acknowledged: %s", code)
@@ -124,6 +135,7 @@ func TestAckAgain(t *testing.T) {
 // Clients adopt the receipt handle of every response, even if ChangeInvisibleDuration failed.
 func TestFailedChangeInvisibleKeepsHandle(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	c := dial(t, startProxy(t, f.addr, nil).Addr(), "c")
 	handle := fmt.Sprintf("0 %d 60000 0 0 broker-a 0 0 0", popNow())
@@ -135,6 +147,7 @@ func TestFailedChangeInvisibleKeepsHandle(t *testing.T) {
 		})
 		responses <- response
 	}()
+
 	f.next(protocol.CodeChangeMessageInvisibleTime).Error(protocol.RespSystemBusy, "so")
 	if a := <-responses; a.GetStatus().GetCode() != v2.Code_TOO_MANY_REQUESTS || a.GetReceiptHandle() != handle {
 		t.Errorf("got %v, want TOO_MANY_REQUESTS and the handle %s", a, handle)
@@ -144,6 +157,7 @@ func TestFailedChangeInvisibleKeepsHandle(t *testing.T) {
 // Requests may be compressed, but a small one must not take all memory. Responses are never compressed.
 func TestCompressedRequests(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, func(c *Config) { c.GrpcMaxInbound = 1 << 20 })
 	c := dial(t, p.Addr(), "c", grpc.WithCompressor(grpc.NewGZIPCompressor())) //nolint:staticcheck // as in newServer
@@ -152,8 +166,10 @@ func TestCompressedRequests(t *testing.T) {
 		_, err := c.SendMessage(context.Background(), send(message("T", body, nil)))
 		responses <- err
 	}
+
 	body := strings.Repeat("a", 1000)
 	go try(body)
+
 	select {
 	case r := <-f.requests:
 		if string(r.Body) != body {
@@ -163,9 +179,11 @@ func TestCompressedRequests(t *testing.T) {
 	case err := <-responses:
 		t.Fatalf("rejected: %v", err)
 	}
+
 	if err := <-responses; err != nil {
 		t.Error(err)
 	}
+
 	go try(strings.Repeat("a", 1<<20))
 	if err := <-responses; grpcstatus.Code(err) != codes.ResourceExhausted {
 		t.Errorf("too long when unpacked: %v", err)
@@ -175,9 +193,11 @@ func TestCompressedRequests(t *testing.T) {
 // After a broker has not responded to a send, other brokers get the next ones.
 func TestIsolatedBroker(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	names, _ := startNames(t, map[string]string{"broker-a": f.addr, "gone": "127.0.0.1:1"})
 	c := dial(t, startProxy(t, names, nil, func(p *Proxy) { p.isolationPeriod = testTimeout }).Addr(), "c")
+
 	go func() {
 		for {
 			select {
@@ -188,6 +208,7 @@ func TestIsolatedBroker(t *testing.T) {
 			}
 		}
 	}()
+
 	failed := 0
 	for range 8 {
 		response, err := c.SendMessage(t.Context(), send(message("T", "a", nil)))
@@ -198,6 +219,7 @@ func TestIsolatedBroker(t *testing.T) {
 			failed++
 		}
 	}
+
 	if failed > 1 {
 		t.Errorf("%d of 8 messages went to the broker that is gone", failed)
 	}
@@ -226,6 +248,7 @@ func (s *brokenStream) Send(*v2.ReceiveMessageResponse) error {
 // Clients discard an incomplete response, so all its messages are released.
 func TestIncompleteResponse(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, noAutoRenew)
 	broken := errors.New("broken")
@@ -238,7 +261,9 @@ func TestIncompleteResponse(t *testing.T) {
 		go func() {
 			ended <- p.ReceiveMessage(renewing(), &brokenStream{ctx: ctx, leave: cancel, left: tc.at, err: tc.err})
 		}()
+
 		f.give(f.next(protocol.CodePopMessage), popNow(), nil, nil)
+
 		for i := range 2 {
 			select {
 			case r := <-f.requests:
@@ -250,6 +275,7 @@ func TestIncompleteResponse(t *testing.T) {
 				t.Fatalf("%+v: %d messages were released, %v", tc, i, err)
 			}
 		}
+
 		if err := <-ended; !errors.Is(err, tc.err) {
 			t.Errorf("%+v: %v", tc, err)
 		}
@@ -262,6 +288,7 @@ func TestIncompleteResponse(t *testing.T) {
 // If one message cannot be read, the client gets none of those that came with it.
 func TestUnreadableMessage(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	c := dial(t, startProxy(t, f.addr, noAutoRenew).Addr(), "c")
 	responses := c.receiveSoon(renewing())
@@ -269,12 +296,14 @@ func TestUnreadableMessage(t *testing.T) {
 	response := f.popped(r, popNow(), nil)
 	response.Body = append(response.Body, "nonsense"...)
 	r.Reply(response)
+
 	select {
 	case r := <-f.requests:
 		renewed(r, popNow())
 	case got := <-responses:
 		t.Fatalf("nothing was released: %+v", got)
 	}
+
 	if got := <-responses; got.status.GetCode() != v2.Code_INTERNAL_SERVER_ERROR || len(got.messages) > 0 {
 		t.Errorf("%+v", got)
 	}
@@ -284,6 +313,7 @@ func TestUnreadableMessage(t *testing.T) {
 // sends any more.
 func TestProducerConnection(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	c := dial(t, startProxy(t, f.addr, nil).Addr(), "c")
 	var conn *remoting.Conn
@@ -293,6 +323,7 @@ func TestProducerConnection(t *testing.T) {
 		if conn != nil && beat.Conn != conn {
 			t.Fatal("heartbeats come on several connections")
 		}
+
 		conn = beat.Conn
 		done(beat)
 		if i > 0 {
@@ -304,6 +335,7 @@ func TestProducerConnection(t *testing.T) {
 // Close waits for requests that still have to be sent to brokers.
 func TestCloseWaits(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	c := dial(t, p.Addr(), "c")
@@ -317,11 +349,13 @@ func TestCloseWaits(t *testing.T) {
 	ack.Conn.OnClose(func() { close(cut) })
 	closed := make(chan error, 1)
 	go func() { closed <- p.Close() }()
+
 	select {
 	case <-cut:
 		t.Error("the connection was closed before the broker had responded")
 	case <-time.After(200 * time.Millisecond): // Close would have returned by now
 	}
+
 	done(ack)
 	if err := <-closed; err != nil {
 		t.Error(err)
@@ -332,6 +366,7 @@ func TestCloseWaits(t *testing.T) {
 // must be released, because their clients do not know the new handles.
 func TestHeldAtClose(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, noAutoRenew)
 	holding(p, "c", "broker-a", 1)
@@ -350,12 +385,14 @@ func TestHeldAtClose(t *testing.T) {
 // are told that the proxy ends.
 func TestCloseDropsSilentConnections(t *testing.T) {
 	t.Parallel()
+
 	for received, cut := range map[string]bool{"P": true, "PRI * ": true, strings.Repeat("x", prefaceBytes): false} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			ours, theirs := net.Pipe()
 			defer ours.Close()
 			defer theirs.Close()
+
 			go io.WriteString(theirs, received)
 			began := time.Now()
 			time.AfterFunc(time.Second, stop)
@@ -384,16 +421,19 @@ func (c *countedConn) Close() error {
 // Nothing is kept of a connection that has ended before it spoke HTTP/2.
 func TestEndBeforeHTTP2(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		ours, theirs := net.Pipe()
 		defer theirs.Close()
+
 		go io.WriteString(theirs, "GET / HTTP/1.1\r\n")
 		c := &countedConn{Conn: ours}
 		nc, _, err := (&transportCredentials{running: ctx}).ServerHandshake(c)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		nc.Close()
 		stop()
 		synctest.Wait()
@@ -406,6 +446,7 @@ func TestEndBeforeHTTP2(t *testing.T) {
 // Close does not wait for the route lookups of all topics.
 func TestCloseWithoutNameServer(t *testing.T) {
 	t.Parallel()
+
 	started := make(chan *remoting.Request, 100)
 	s := remoting.NewServer(remoting.ServerOptions{})
 	s.HandleDefault(func(r *remoting.Request) { started <- r })
@@ -418,12 +459,14 @@ func TestCloseWithoutNameServer(t *testing.T) {
 	if err := p.clients.storeSettings(&caller{id: "c"}, producer("A", "B", "C", "D"), nil); err != nil {
 		t.Fatal(err)
 	}
+
 	task.Notify(p.newProducer)
 	first := <-started
 	closed := make(chan error, 1)
 	go func() { closed <- p.Close() }()
 	<-p.running.Done()
 	first.Error(protocol.RespSystemError, "so it is")
+
 	select {
 	case r := <-started:
 		t.Errorf("the proxy is closed and asks for %v", r.Fields)
@@ -437,11 +480,13 @@ func TestCloseWithoutNameServer(t *testing.T) {
 // If a broker accepts requests and never responds, messages from other brokers are still renewed and released.
 func TestHungBroker(t *testing.T) {
 	t.Parallel()
+
 	hung, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer hung.Close()
+
 	f := startFake(t)
 	names, _ := startNames(t, map[string]string{"hung": hung.Addr().String(), "broker-a": f.addr})
 	p := startProxy(t, names, func(c *Config) {
@@ -449,31 +494,40 @@ func TestHungBroker(t *testing.T) {
 		c.RenewAheadTime = 24 * 3600_000
 	},
 		func(p *Proxy) { p.requestTimeout = 5 * time.Second })
+
 	holding(p, "c", "hung", 20*maxConcurrentRequests) // enough for 100 s
 	holding(p, "c", "broker-a", 1)
+
 	for _, wait := range []string{"60000", "180000"} {
 		renewed(f.next(protocol.CodeChangeMessageInvisibleTime, "invisibleTime", wait), popNow())
 	}
+
 	if _, busy := p.renewing.Load("hung"); !busy {
 		t.Error("it waited for the broker that hangs")
 	}
+
 	ended := make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	start := time.Now()
 	go func() {
 		p.releaseHeldUntil(ctx, p.clients.remove("c"))
 		close(ended)
 	}()
+
 	for wait := ""; wait != "1000"; {
 		r := f.next(protocol.CodeChangeMessageInvisibleTime)
 		wait, _ = r.Fields.Get("invisibleTime")
 		renewed(r, popNow())
 	}
+
 	if time.Since(start) > time.Minute {
 		t.Error("the release waited for the stalled broker")
 	}
+
 	cancel()
+
 	select {
 	case <-ended:
 	case <-time.After(time.Minute):
@@ -484,8 +538,10 @@ func TestHungBroker(t *testing.T) {
 // The settings of a group come from any broker that responds. While none does, the defaults are not used.
 func TestGroupOfDeadBroker(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	f.group.ConsumeMessageOrderly = true
+
 	names, _ := startNames(t, map[string]string{"dead": "127.0.0.1:1", "broker-a": f.addr})
 	p := startProxy(t, names, nil)
 	for i := range 10 {
@@ -493,11 +549,13 @@ func TestGroupOfDeadBroker(t *testing.T) {
 			t.Fatalf("%+v, %v", g, err)
 		}
 	}
+
 	names, down := startNames(t, map[string]string{"dead": "127.0.0.1:1"})
 	p = startProxy(t, names, nil)
 	if g, err := p.group(t.Context(), "g"); err == nil {
 		t.Errorf("without a broker: %+v", g)
 	}
+
 	p = startProxy(t, names, nil)
 	down.Store(int32(protocol.RespTopicNotExist))
 	if g, err := p.group(t.Context(), "g"); err == nil || !strings.Contains(err.Error(), "check rocketMQClusterName") {
@@ -508,9 +566,11 @@ func TestGroupOfDeadBroker(t *testing.T) {
 // In mode local, a group consumes in order if the broker in the same process says so, whatever others say.
 func TestGroupOfOwnBroker(t *testing.T) {
 	t.Parallel()
+
 	own := startFake(t)
 	other := startFake(t)
 	own.group.ConsumeMessageOrderly = true
+
 	names, _ := startNames(t, map[string]string{"own": own.addr, "other": other.addr})
 	p := startProxy(t, names, nil, func(p *Proxy) { p.localBroker = "own" })
 	for i := range 10 {
@@ -533,6 +593,7 @@ func (panicking) Recv() (*v2.TelemetryCommand, error) { panic("planted") }
 // A panic outside the handlers does not end the proxy, and nobody waits for ever.
 func TestPanics(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	p.types.fetch = func(context.Context, string) (string, error) { panic("planted") }
@@ -540,6 +601,7 @@ func TestPanics(t *testing.T) {
 	if err != nil || response.GetStatus().GetCode() != v2.Code_INTERNAL_SERVER_ERROR {
 		t.Errorf("%v, %v", response, err)
 	}
+
 	p.runConcurrently(1, func(int) { panic("planted") })
 	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs("x-mq-client-id", "c"))
 	if err := p.Telemetry(panicking{ctx: ctx}); grpcstatus.Code(err) != codes.Internal {
@@ -550,6 +612,7 @@ func TestPanics(t *testing.T) {
 // Ended tells when a proxy can no longer accept connections.
 func TestEnded(t *testing.T) {
 	t.Parallel()
+
 	cfg := DefaultConfig()
 	cfg.NamesrvAddr = "127.0.0.1:1"
 	cfg.BindAddress = "127.0.0.1"
@@ -562,6 +625,7 @@ func TestEnded(t *testing.T) {
 	if err := p.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	p.listener.Close()
 	<-p.Ended()
 	if err := p.Close(); !errors.Is(err, net.ErrClosed) {
@@ -572,6 +636,7 @@ func TestEnded(t *testing.T) {
 // A client that watches the health of the proxy does not delay its end.
 func TestHealthWatch(t *testing.T) {
 	t.Parallel()
+
 	p := startProxy(t, "127.0.0.1:1", func(c *Config) { c.GrpcShutdownSeconds = 10 })
 	watch, err := healthv1.NewHealthClient(dial(t, p.Addr(), "").conn).Watch(t.Context(), &healthv1.HealthCheckRequest{})
 	if err != nil {
@@ -590,6 +655,7 @@ func TestHealthWatch(t *testing.T) {
 
 func TestLimits(t *testing.T) {
 	t.Parallel()
+
 	for want, change := range map[string]func(*Config){
 		"": func(c *Config) {
 			c.UserPropertyMaxNum = 0
@@ -604,20 +670,24 @@ func TestLimits(t *testing.T) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
+
 	long := producer(strings.Repeat("T", maxSettingsBytes))
 	if err := new(clients).storeSettings(&caller{id: "c"}, long, nil); err == nil {
 		t.Error("settings may be of any length")
 	}
+
 	addr := startProxy(t, "127.0.0.1:1", nil).Addr()
 	if _, err := dial(t, addr, strings.Repeat("c", maxMetadata)).Heartbeat(t.Context(), &v2.HeartbeatRequest{}); err == nil {
 		t.Error("the id of a client may be of any length")
 	}
+
 	c := dial(t, addr, "c")
 	far := endpointsOf(strings.Repeat("h", maxRouteRequest) + ":1")
 	if a, err := c.QueryRoute(t.Context(), &v2.QueryRouteRequest{Topic: named("T"), Endpoints: far}); err != nil ||
 		a.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
 		t.Errorf("a question for a route with long endpoints: %v, %v", a, err)
 	}
+
 	if a, err := c.QueryAssignment(t.Context(),
 		&v2.QueryAssignmentRequest{Topic: named("T"), Group: named("g"), Endpoints: far}); err != nil ||
 		a.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
@@ -629,10 +699,12 @@ func TestLimits(t *testing.T) {
 // topic.
 func TestLiteConsumer(t *testing.T) {
 	t.Parallel()
+
 	stream, err := dial(t, startProxy(t, startFake(t).addr, nil).Addr(), "c").Telemetry(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const lite = 5
 	if err := stream.Send(
 		&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: consumer(lite, "g", "T", "*")}}); err != nil {
@@ -645,8 +717,10 @@ func TestLiteConsumer(t *testing.T) {
 
 func TestProducersOfTopic(t *testing.T) {
 	t.Parallel()
+
 	var c clients
 	commands := make(chan *v2.TelemetryCommand, 10)
+
 	started := func(want map[string]bool) {
 		t.Helper()
 		for topic, want := range want {
@@ -655,11 +729,13 @@ func TestProducersOfTopic(t *testing.T) {
 			}
 		}
 	}
+
 	for _, topics := range [][]string{{"A", "B"}, {"B", "C"}} {
 		if err := c.storeSettings(&caller{id: "c"}, producer(topics...), commands); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	started(map[string]bool{"A": false, "B": true, "C": true})
 	c.remove("c")
 	started(map[string]bool{"A": false, "B": false, "C": false})
@@ -667,6 +743,7 @@ func TestProducersOfTopic(t *testing.T) {
 
 func TestOrderCount(t *testing.T) {
 	t.Parallel()
+
 	counts := orderCounts("0 1 5;0 qo1%7 2;nonsense;0 2 x;")
 	for _, tc := range []struct {
 		queue  int32

@@ -26,17 +26,21 @@ type fake struct {
 
 func startFake(t testing.TB) *fake {
 	t.Helper()
+
 	f := &fake{t: t, requests: make(chan *remoting.Request, 100), kind: typeMixed, group: protocol.NewSubscriptionGroupConfig("g")}
 	s := remoting.NewServer(remoting.ServerOptions{})
 	s.Handle(protocol.CodeGetRouteInfoByTopic, f.route)
+
 	s.Handle(protocol.CodeGetTopicConfig, func(r *remoting.Request) {
 		c := protocol.NewTopicConfig("T")
 		c.Attributes["message.type"] = f.kind
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&c)})
 	})
+
 	s.Handle(protocol.CodeGetSubscriptionGroupConfig, func(r *remoting.Request) {
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&f.group)})
 	})
+
 	s.Handle(protocol.CodeCancelPop, func(r *remoting.Request) {
 		if f.cannotCancel.Load() {
 			r.Error(protocol.RespRequestCodeNotSupported, "")
@@ -44,11 +48,13 @@ func startFake(t testing.TB) *fake {
 		}
 		done(r)
 	})
+
 	s.HandleDefault(func(r *remoting.Request) { f.requests <- r })
 	addr, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f.addr = addr.String()
 	t.Cleanup(func() { _ = s.Close() })
 	return f
@@ -59,6 +65,7 @@ func (f *fake) route(r *remoting.Request) {
 		r.Error(protocol.RespTopicNotExist, "No topic route info in name server for the topic: missing")
 		return
 	}
+
 	var data protocol.TopicRouteData
 	addr := f.addr
 	for _, name := range []string{"broker-a", "broker-b"} {
@@ -70,22 +77,26 @@ func (f *fake) route(r *remoting.Request) {
 		}
 		addr = cmp.Or(f.second, f.addr)
 	}
+
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&data)})
 }
 
 // next returns the next request, which must have a code, and fields with these values.
 func (f *fake) next(code protocol.RequestCode, kv ...string) *remoting.Request {
 	f.t.Helper()
+
 	select {
 	case r := <-f.requests:
 		if r.Code != code {
 			f.t.Fatalf("got %s %v, want %s", r.Code.Name(), r.Fields, code.Name())
 		}
+
 		for i := 0; i < len(kv); i += 2 {
 			if v, _ := r.Fields.Get(kv[i]); v != kv[i+1] {
 				f.t.Errorf("%s has %s %q, want %q", code.Name(), kv[i], v, kv[i+1])
 			}
 		}
+
 		return r
 	case <-time.After(testTimeout):
 		f.t.Fatalf("no %s came", code.Name())
@@ -108,6 +119,7 @@ func (f *fake) popped(r *remoting.Request, at int64, messages ...[]string) *prot
 		for j := 0; j < len(kv); j += 2 {
 			text = protocol.AppendProperty(text, kv[j], kv[j+1])
 		}
+
 		m := &protocol.Message{
 			Topic: "T", Body: []byte(strconv.Itoa(i)), Properties: string(text), StoreHost: netip.MustParseAddrPort(f.addr),
 		}
@@ -115,10 +127,12 @@ func (f *fake) popped(r *remoting.Request, at int64, messages ...[]string) *prot
 			times, _ := strconv.Atoi(n)
 			m.ReconsumeTimes = int32(times)
 		}
+
 		from := len(body)
 		body = protocol.AppendMessage(body, m)
 		protocol.PatchMessage(body[from:], int64(i), int64(1000+i), at)
 	}
+
 	invisible, _ := r.Fields.Get("invisibleTime")
 	return &protocol.Command{Body: body, Fields: protocol.Fields{
 		{Key: "popTime", Value: strconv.FormatInt(at, 10)}, {Key: "invisibleTime", Value: invisible}, {Key: "reviveQid", Value: "3"},

@@ -25,6 +25,7 @@ const testTimeout = 2 * time.Minute
 // startProxy starts a proxy for the brokers of a name server.
 func startProxy(t testing.TB, names string, change func(*Config), more ...func(*Proxy)) *Proxy {
 	t.Helper()
+
 	cfg := DefaultConfig()
 	cfg.NamesrvAddr = names
 	cfg.BindAddress = "127.0.0.1"
@@ -36,6 +37,7 @@ func startProxy(t testing.TB, names string, change func(*Config), more ...func(*
 	if change != nil {
 		change(&cfg)
 	}
+
 	p, err := New(cfg, "", slog.New(slog.NewTextHandler(newTestLog(t), &slog.HandlerOptions{Level: slog.LevelWarn})))
 	if err != nil {
 		t.Fatal(err)
@@ -45,9 +47,11 @@ func startProxy(t testing.TB, names string, change func(*Config), more ...func(*
 			t.Error(err)
 		}
 	})
+
 	for _, change := range more {
 		change(p)
 	}
+
 	if err := p.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -106,6 +110,7 @@ func message(topic, body string, change func(*v2.SystemProperties)) *v2.Message 
 	if change != nil {
 		change(system)
 	}
+
 	return &v2.Message{
 		Topic: named(topic), Body: []byte(body), UserProperties: map[string]string{"colour": "blue"}, SystemProperties: system,
 	}
@@ -123,6 +128,7 @@ func (c *testClient) sendSettings(s *v2.Settings) (*v2.Settings, v2.MessagingSer
 	if err := stream.Send(&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: s}}); err != nil {
 		c.t.Fatal(err)
 	}
+
 	response, err := stream.Recv()
 	if err != nil {
 		c.t.Fatal(err)
@@ -156,10 +162,12 @@ func tags(expression string) *v2.FilterExpression {
 func (c *testClient) receive(r *v2.ReceiveMessageRequest) (*v2.Status, []*v2.Message, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
+
 	stream, err := c.ReceiveMessage(ctx, r)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var status *v2.Status
 	var messages []*v2.Message
 	for timed := false; ; {
@@ -170,9 +178,11 @@ func (c *testClient) receive(r *v2.ReceiveMessageRequest) (*v2.Status, []*v2.Mes
 			}
 			return status, messages, nil
 		}
+
 		if err != nil {
 			return status, messages, err
 		}
+
 		timed = false
 		switch {
 		case response.GetStatus() != nil:
@@ -201,12 +211,15 @@ func mustInvoke(t testing.TB, addr string, code protocol.RequestCode, kv ...stri
 
 func mustInvokeBody(t testing.TB, addr string, code protocol.RequestCode, body []byte, kv ...string) *protocol.Command {
 	t.Helper()
+
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	defer client.Close()
+
 	cmd := &protocol.Command{Code: code, Body: body}
 	for i := 0; i < len(kv); i += 2 {
 		cmd.Fields.Set(kv[i], kv[i+1])
 	}
+
 	resp, err := client.Invoke(context.Background(), addr, cmd)
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("request %d: %+v, %v", code, resp, err)

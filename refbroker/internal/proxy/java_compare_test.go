@@ -63,25 +63,30 @@ type twinRow struct {
 // The same requests to this proxy and to Java's, with one Java broker.
 func TestSameAsJava(t *testing.T) {
 	t.Parallel()
+
 	peer, names, broker := javaCluster(t)
 	clients := map[string]*twin{}
 	for name, addr := range map[string]string{"java": javaProxy(t, peer, names), "go": startProxy(t, names, nil).Addr()} {
 		clients[name] = &twin{dial(t, addr, name), t.Context(), name}
+
 		for topic, kind := range map[string]string{
 			"N": typeNormal, "F": typeFIFO, "D": typeDelay, "X": typeTransaction, "M": typeMixed, "W": typeNormal,
 		} {
 			makeTopic(t, broker, topic+"-"+name, kind)
 		}
+
 		clients[name].warmUp(addr)
 		group := protocol.NewSubscriptionGroupConfig("ordered-" + name)
 		group.ConsumeMessageOrderly = true
 		group.RetryMaxTimes = 3
 		mustInvokeBody(t, broker, protocol.CodeUpdateAndCreateSubscriptionGroup, protocol.Marshal(&group))
 	}
+
 	var rows []twinRow
 	for _, some := range [][]twinRow{routeRows(), settingsRows(), sendRows(), receiveRows(), receiptRows(), endRows()} {
 		rows = append(rows, some...)
 	}
+
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
 			clients["java"].t = t
@@ -91,6 +96,7 @@ func TestSameAsJava(t *testing.T) {
 			if (err == nil) != (javaErr == nil) {
 				t.Fatalf("errors %v, Java's %v", err, javaErr)
 			}
+
 			diff := cmp.Diff(java, ours, alike)
 			if row.want == 0 {
 				if diff != "" {
@@ -98,6 +104,7 @@ func TestSameAsJava(t *testing.T) {
 				}
 				return
 			}
+
 			if code := ours.(interface{ GetStatus() *v2.Status }).GetStatus().GetCode(); diff == "" || code != row.want {
 				t.Errorf("%s: code %s, want %s, and not as Java: %s", row.why, code, row.want, java)
 			}
@@ -110,6 +117,7 @@ func (w *twin) warmUp(addr string) {
 	w.t.Helper()
 	first := &twin{dial(w.t, addr, "first"), w.ctx, w.name}
 	first.sendSettings(consumer(v2.ClientType_SIMPLE_CONSUMER, w.own("first"), w.own("W"), "*"))
+
 	for end := time.Now().Add(testTimeout); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		response, err := first.SendMessage(w.ctx, send(message(w.own("W"), "first", nil)))
 		if err != nil || response.GetStatus().GetCode() != v2.Code_OK {
@@ -120,6 +128,7 @@ func (w *twin) warmUp(addr string) {
 			return
 		}
 	}
+
 	w.t.Fatalf("%s takes or gives no message", w.name)
 }
 
@@ -129,17 +138,20 @@ func routeRows() (rows []twinRow) {
 			return w.QueryRoute(w.ctx, &v2.QueryRouteRequest{Topic: named(w.own(topic)), Endpoints: endpointsOf("127.0.0.1:1")})
 		}})
 	}
+
 	for _, topic := range []string{"", " ", "a b", "TBW102", "rmq_sys_x", strings.Repeat("x", 128)} {
 		rows = append(rows, twinRow{name: "route of a bad topic " + topic, do: func(w *twin) (proto.Message, error) {
 			return w.QueryRoute(w.ctx, &v2.QueryRouteRequest{Topic: named(topic), Endpoints: endpointsOf("127.0.0.1:1")})
 		}})
 	}
+
 	for _, pair := range [][2]string{{"N", "g"}, {"N", "ordered"}, {"missing", "g"}} {
 		rows = append(rows, twinRow{name: fmt.Sprint("assignment of ", pair), do: func(w *twin) (proto.Message, error) {
 			return w.QueryAssignment(w.ctx,
 				&v2.QueryAssignmentRequest{Topic: named(w.own(pair[0])), Group: named(w.own(pair[1])), Endpoints: endpointsOf("127.0.0.1:1")})
 		}})
 	}
+
 	return append(rows, twinRow{name: "assignment of a system group", do: func(w *twin) (proto.Message, error) {
 		return w.QueryAssignment(w.ctx,
 			&v2.QueryAssignmentRequest{Topic: named(w.own("N")), Group: named("CID_RMQ_SYS_x"), Endpoints: endpointsOf("127.0.0.1:1")})
@@ -162,19 +174,24 @@ func settingsRows() (rows []twinRow) {
 			return stream.Recv()
 		}})
 	}
+
 	settings("a producer", func(w *twin) *v2.Settings { return producer(w.own("N"), w.own("F")) })
 	settings("a push consumer", func(w *twin) *v2.Settings {
 		return consumer(v2.ClientType_PUSH_CONSUMER, w.own("g"), w.own("N"), "a || b")
 	})
+
 	settings("a consumer in order", func(w *twin) *v2.Settings {
 		return consumer(v2.ClientType_SIMPLE_CONSUMER, w.own("ordered"), w.own("N"), "*")
 	})
+
 	settings("nobody", func(*twin) *v2.Settings { return &v2.Settings{} })
 	settings("a producer of a bad topic", func(*twin) *v2.Settings { return producer("a b") })
 	settings("a consumer without a group", func(*twin) *v2.Settings { return consumer(v2.ClientType_PUSH_CONSUMER, "", "N", "*") })
+
 	settings("a consumer of another kind", func(w *twin) *v2.Settings {
 		return consumer(v2.ClientType_PULL_CONSUMER, w.own("g"), w.own("N"), "*")
 	})
+
 	rows = append(rows, twinRow{name: "heartbeat of a stranger", do: func(w *twin) (proto.Message, error) {
 		return dial(w.t, w.conn.Target(), w.own("stranger")).Heartbeat(w.ctx, &v2.HeartbeatRequest{ClientType: v2.ClientType_PRODUCER})
 	}})
@@ -185,6 +202,7 @@ func settingsRows() (rows []twinRow) {
 			return c.Heartbeat(w.ctx, &v2.HeartbeatRequest{ClientType: v2.ClientType_SIMPLE_CONSUMER, Group: named(group)})
 		}})
 	}
+
 	return append(rows, twinRow{name: "the end of a client", do: func(w *twin) (proto.Message, error) {
 		c := dial(w.t, w.conn.Target(), w.own("ending"))
 		c.sendSettings(producer(w.own("N")))
@@ -195,16 +213,20 @@ func settingsRows() (rows []twinRow) {
 func sendRows() []twinRow {
 	type change = func(*v2.SystemProperties)
 	kind := func(k v2.MessageType) change { return func(s *v2.SystemProperties) { s.MessageType = k } }
+
 	text := func(set func(*v2.SystemProperties, *string), v string) change {
 		return func(s *v2.SystemProperties) { set(s, &v) }
 	}
+
 	tag := func(s *v2.SystemProperties, v *string) { s.Tag = v }
 	group := func(s *v2.SystemProperties, v *string) { s.MessageGroup = v }
+
 	in := func(d time.Duration) change {
 		return func(s *v2.SystemProperties) {
 			s.MessageType, s.DeliveryTimestamp = v2.MessageType_DELAY, timestamppb.New(time.Now().Add(d))
 		}
 	}
+
 	rows := []twinRow{}
 	add := func(name, topic, body string, f change, user map[string]string, want v2.Code, why string) {
 		rows = append(rows, twinRow{"send " + name, func(w *twin) (proto.Message, error) {
@@ -215,11 +237,13 @@ func sendRows() []twinRow {
 			return w.SendMessage(w.ctx, send(m))
 		}, want, why})
 	}
+
 	add("nothing special", "N", "x", nil, nil, 0, "")
 	add("with tag and keys", "N", "x", func(s *v2.SystemProperties) {
 		text(tag, "a")(s)
 		s.Keys = []string{"k1", "k2"}
 	}, nil, 0, "")
+
 	add("an empty body", "N", "", nil, nil, 0, "")
 	add("a body that is too large", "N", strings.Repeat("x", 4<<20+1), nil, nil, 0, "")
 	add("a blank tag", "N", "x", text(tag, " "), nil, 0, "")
@@ -231,19 +255,23 @@ func sendRows() []twinRow {
 	add("large properties", "N", "x", nil, map[string]string{"a": strings.Repeat("x", 16<<10)}, 0, "")
 	add("a group to a plain topic", "N", "x", text(group, "g"), nil, 0, "")
 	add("no group to a FIFO topic", "F", "x", nil, nil, 0, "")
+
 	add("a group", "F", "x", func(s *v2.SystemProperties) {
 		text(group, "g")(s)
 		kind(v2.MessageType_FIFO)(s)
 	}, nil, 0, "")
+
 	add("a long group", "F", "x", text(group, strings.Repeat("g", 64)), nil, 0, "")
 	add("later", "D", "x", in(time.Hour), nil, 0, "")
 	add("much too late", "D", "x", in(25*time.Hour), nil, 0, "")
 	add("a transaction to a plain topic", "N", "x", kind(v2.MessageType_TRANSACTION), nil, 0, "")
 	add("a half message", "X", "x", kind(v2.MessageType_TRANSACTION), nil, 0, "")
+
 	add("a transaction recovered late", "X", "x", func(s *v2.SystemProperties) {
 		kind(v2.MessageType_TRANSACTION)(s)
 		s.OrphanedTransactionRecoveryDuration = durationpb.New(2 * time.Hour)
 	}, nil, 0, "")
+
 	add("to a topic that is missing", "missing", "x", nil, nil, v2.Code_TOPIC_NOT_FOUND, "Java finds that its type is another")
 	return append(rows,
 		twinRow{name: "send nothing", do: func(w *twin) (proto.Message, error) { return w.SendMessage(w.ctx, send()) }},
@@ -265,11 +293,13 @@ func (w *twin) one(topic, group string, change func(*v2.SystemProperties)) *v2.M
 // next receives until a message with the body comes, and acknowledges others.
 func (w *twin) next(topic, group, body string) *v2.Message {
 	w.t.Helper()
+
 	for end := time.Now().Add(testTimeout); time.Now().Before(end); {
 		status, all, err := w.receive(receiving(w.own(topic), w.own(group)))
 		if code := status.GetCode(); err != nil || (code != v2.Code_OK && code != v2.Code_MESSAGE_NOT_FOUND) {
 			w.t.Fatalf("%s receives %v, %v", w.name, status, err)
 		}
+
 		var found *v2.Message
 		for _, m := range all {
 			if string(m.Body) == body {
@@ -278,10 +308,12 @@ func (w *twin) next(topic, group, body string) *v2.Message {
 			}
 			w.ack(topic, group, m)
 		}
+
 		if found != nil {
 			return found
 		}
 	}
+
 	w.t.Fatalf("%s: %q does not come", w.name, body)
 	return nil
 }
@@ -293,6 +325,7 @@ func (w *twin) ack(topic, group string, messages ...*v2.Message) *v2.AckMessageR
 		r.Entries = append(r.Entries,
 			&v2.AckMessageEntry{MessageId: m.SystemProperties.MessageId, ReceiptHandle: m.SystemProperties.GetReceiptHandle()})
 	}
+
 	response, err := w.AckMessage(w.ctx, r)
 	if err != nil {
 		w.t.Fatal(err)
@@ -309,12 +342,14 @@ func receiveRows() []twinRow {
 			return &v2.HeartbeatResponse{Status: status}, err
 		}, want, why}
 	}
+
 	got := func(name, topic string, change func(*v2.SystemProperties)) twinRow {
 		return twinRow{name: "receive " + name, do: func(w *twin) (proto.Message, error) {
 			m := w.one(topic, strings.ReplaceAll(name, " ", "_"), change)
 			return m, nil
 		}}
 	}
+
 	group, tag := "g", "t"
 	return []twinRow{
 		started("before the settings are known", func(*v2.ReceiveMessageRequest) {}, v2.Code_MESSAGE_NOT_FOUND, "Java fails"),

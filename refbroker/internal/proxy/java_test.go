@@ -24,6 +24,7 @@ import (
 // addresses.
 func javaCluster(t *testing.T) (peer *javadist.Distribution, names, broker string) {
 	t.Helper()
+
 	peer = profilestest.JavaPeer(t)
 	p, err := profiles.Load("java-single")
 	if err != nil {
@@ -32,7 +33,9 @@ func javaCluster(t *testing.T) (peer *javadist.Distribution, names, broker strin
 	if err := p.Java.SetHeap("512m"); err != nil {
 		t.Fatal(err)
 	}
+
 	p.Java.Options = []string{"-XX:TieredStopAtLevel=1", "-XX:-UseG1GC", "-XX:+UseSerialGC", "-Dtls.server.mode=disabled"}
+
 	for key, value := range map[string]string{
 		"recallMessageEnable": "true", "enableMixedMessageType": "true",
 		"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "120000",
@@ -41,6 +44,7 @@ func javaCluster(t *testing.T) (peer *javadist.Distribution, names, broker strin
 	} {
 		p.Settings[key] = value
 	}
+
 	c, err := p.Start(t.Context(),
 		profiles.Options{Dir: t.TempDir(), Data: t.TempDir(), Notice: func(text i18n.Message) { t.Log(text) }})
 	if err != nil {
@@ -51,11 +55,13 @@ func javaCluster(t *testing.T) (peer *javadist.Distribution, names, broker strin
 			t.Error(err)
 		}
 	})
+
 	for _, n := range c.Nodes() {
 		if n.Role == profiles.RoleBroker {
 			broker = n.Address
 		}
 	}
+
 	return peer, c.NameServers()[0], broker
 }
 
@@ -76,6 +82,7 @@ func javaProxy(t *testing.T, peer *javadist.Distribution, names string) string {
 // tryJavaProxy returns nothing if the proxy ends before it serves.
 func tryJavaProxy(t *testing.T, peer *javadist.Distribution, names string) string {
 	t.Helper()
+
 	ports := freePorts(t, 2)
 	config := filepath.Join(t.TempDir(), "rmq-proxy.json")
 	text := fmt.Sprintf(`{"grpcServerPort": %d, "remotingListenPort": %d, "grpcClientConsumerMinLongPollingTimeoutMillis": %d}`,
@@ -83,6 +90,7 @@ func tryJavaProxy(t *testing.T, peer *javadist.Distribution, names string) strin
 	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Duser.home=" + t.TempDir()},
 		peer.ModuleFlags()...)
 	args = append(args, "-cp", peer.Classpath, "org.apache.rocketmq.proxy.ProxyStartup", "-n", names, "-pc", config,
@@ -97,23 +105,27 @@ func tryJavaProxy(t *testing.T, peer *javadist.Distribution, names string) strin
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	stuck := time.AfterFunc(5*testTimeout, func() { _ = cmd.Process.Kill() })
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill() // it would wait for the end of its transactions
 		_ = cmd.Wait()
 		stuck.Stop()
 	})
+
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if strings.Contains(lines.Text(), "startup successfully") {
 			return fmt.Sprintf("127.0.0.1:%d", ports[0])
 		}
 		t.Log(lines.Text())
 	}
+
 	return ""
 }
 
 func freePorts(t *testing.T, n int) (ports []int) {
 	t.Helper()
+
 	for range n {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -122,5 +134,6 @@ func freePorts(t *testing.T, n int) (ports []int) {
 		defer l.Close()
 		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
 	}
+
 	return ports
 }

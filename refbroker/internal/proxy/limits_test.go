@@ -15,14 +15,17 @@ import (
 // TestUnicodeSpaces: tags and keys keep white space that Java does not trim or split at.
 func TestUnicodeSpaces(t *testing.T) {
 	t.Parallel()
+
 	var q popRequest
 	if err := q.setFilter(tags("sale\u3000 || \u00a0")); err != nil || !slices.Equal(q.tags, []string{"sale\u3000", "\u00a0"}) {
 		t.Errorf("tags %q, %v", q.tags, err)
 	}
+
 	m := toMessage(&protocol.Message{Properties: "KEYS\x01a\u3000b c\x02"}, "T", "")
 	if got := m.GetSystemProperties().GetKeys(); !slices.Equal(got, []string{"a\u3000b", "c"}) {
 		t.Errorf("keys %q", got)
 	}
+
 	for tag, legal := range map[string]bool{"\u00a0": true, "\u202f": true, "\u3000": false} {
 		b := propertyBuilder{p: &Proxy{}}
 		if err := b.addTagAndKeys(&v2.SystemProperties{Tag: &tag}); (err == nil) != legal {
@@ -33,10 +36,12 @@ func TestUnicodeSpaces(t *testing.T) {
 
 func TestExtremeNumbers(t *testing.T) {
 	t.Parallel()
+
 	b := propertyBuilder{p: &Proxy{config: DefaultConfig()}}
 	if err := b.addDelivery(&v2.SystemProperties{DeliveryTimestamp: &timestamppb.Timestamp{Seconds: math.MaxInt64}}); err == nil {
 		t.Errorf("the largest delivery time becomes %q", b.text)
 	}
+
 	policy := &protocol.GroupRetryPolicy{
 		Type: "EXPONENTIAL", ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{
 			Initial: 1 << 40, Max: math.MaxInt64, Multiplier: 1 << 30,

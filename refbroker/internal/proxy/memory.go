@@ -100,6 +100,7 @@ func (s *frameScanner) scan(b []byte, f func(frameHeader)) {
 		if s.filled < frameHeaderLen {
 			return
 		}
+
 		h := s.header[:]
 		s.skip = int(binary.BigEndian.Uint32(h) >> 8)
 		s.filled = 0
@@ -111,12 +112,16 @@ func (c *meteredConn) Read(b []byte) (int, error) {
 	if err := c.account.AwaitRoom(); err != nil {
 		return 0, err
 	}
+
 	n, err := c.Conn.Read(b)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.streams == nil || c.account.Evicted() {
 		return 0, net.ErrClosed
 	}
+
 	c.in.scan(b[:n], c.received)
 	return n, err
 }
@@ -169,10 +174,13 @@ func (c *meteredConn) end(stream uint32) {
 func (c *meteredConn) addResponse(n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.streams == nil {
 		return
 	}
+
 	c.responses += n
+
 	if n > 0 {
 		c.account.Charge(n)
 	} else {
@@ -186,10 +194,12 @@ func (c *meteredConn) Close() error {
 	for stream := range c.streams {
 		c.end(stream)
 	}
+
 	c.account.Release(c.responses)
 	c.streams = nil
 	c.responses = 0
 	c.mu.Unlock()
+
 	c.account.Close()
 	return c.Conn.Close()
 }
@@ -239,6 +249,7 @@ func (deferredGzip) Do(r io.Reader) ([]byte, error) {
 	if !bytes.HasPrefix(b.Bytes(), gzipMagic) {
 		return nil, gzip.ErrHeader
 	}
+
 	return b.Bytes(), nil
 }
 
@@ -252,6 +263,7 @@ func (s meteredServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	d := *desc
 	d.Methods = slices.Clone(d.Methods)
 	d.Streams = slices.Clone(d.Streams)
+
 	for i, m := range d.Methods {
 		d.Methods[i].Handler = func(srv any, ctx context.Context, receive func(any) error,
 			intercept grpc.UnaryServerInterceptor) (any, error) {
@@ -264,6 +276,7 @@ func (s meteredServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
 			return call.encode(response)
 		}
 	}
+
 	s.Server.RegisterService(&d, impl)
 }
 
@@ -336,11 +349,13 @@ func (p *Proxy) beginCall(ctx context.Context) *meteredCall {
 		maxCost:  p.budget.Limit() / messageShare,
 		overhead: handlerCost,
 	}
+
 	for key, values := range headersOf(ctx) {
 		for _, v := range values {
 			c.overhead += int64(len(key) + len(v) + fieldCost)
 		}
 	}
+
 	c.conn.account.Charge(c.overhead)
 	return c
 }
@@ -364,14 +379,17 @@ func (c *meteredCall) receive(next func(any) error, m any) error {
 		return err
 	}
 	defer data.Free()
+
 	size, compressed, err := c.plainSize(data)
 	if err != nil {
 		return err
 	}
+
 	// Three copies: the contiguous one, the decoded strings, and the request to the broker.
 	if err := c.reserve(3 * int64(size)); err != nil {
 		return err
 	}
+
 	var plain []byte
 	switch {
 	case compressed:
@@ -387,6 +405,7 @@ func (c *meteredCall) receive(next func(any) error, m any) error {
 	default:
 		plain = data.Materialize()
 	}
+
 	message := m.(proto.Message)
 	cost := decodedCost(plain, message.ProtoReflect().Descriptor(), c.maxCost)
 	if cost > c.maxCost {
@@ -399,6 +418,7 @@ func (c *meteredCall) receive(next func(any) error, m any) error {
 	if err := proto.Unmarshal(plain, message); err != nil {
 		return grpcstatus.Errorf(codes.Internal, "the request cannot be decoded: %v", err)
 	}
+
 	return nil
 }
 
@@ -423,12 +443,14 @@ func (c *meteredCall) plainSize(data mem.BufferSlice) (size int, compressed bool
 	if !bytes.Equal(magic[:], gzipMagic) {
 		return data.Len(), false, nil
 	}
+
 	// Reserving for the worst case also bounds how many requests are decompressed at once.
 	limit := min(c.limit, maxDeflateRatio*data.Len())
 	if err := c.reserve(int64(inflaterCost + limit)); err != nil {
 		return 0, true, err
 	}
 	defer c.setRequest(0)
+
 	var n int64
 	err = inflate(data, func(r io.Reader) (err error) {
 		n, err = io.Copy(io.Discard, io.LimitReader(r, int64(limit)+1))
@@ -437,6 +459,7 @@ func (c *meteredCall) plainSize(data mem.BufferSlice) (size int, compressed bool
 	if n > int64(limit) {
 		err = grpcstatus.Errorf(codes.ResourceExhausted, "the request has more than %d bytes after decompression", limit)
 	}
+
 	return int(n), true, err
 }
 
@@ -447,6 +470,7 @@ const maxDeflateRatio = 1032
 func inflate(data mem.BufferSlice, read func(io.Reader) error) error {
 	compressed := data.Reader()
 	defer compressed.Close() //nolint:errcheck // it only drops references
+
 	z, err := gzip.NewReader(compressed)
 	if err == nil {
 		err = read(z)
@@ -454,6 +478,7 @@ func inflate(data mem.BufferSlice, read func(io.Reader) error) error {
 	if err != nil {
 		return grpcstatus.Errorf(codes.Internal, "the request cannot be decompressed: %v", err)
 	}
+
 	return nil
 }
 
@@ -473,6 +498,7 @@ func decodedCost(b []byte, desc protoreflect.MessageDescriptor, limit int64) int
 		if n < 0 {
 			break
 		}
+
 		cost += fieldCost
 		if field := desc.Fields().ByNumber(number); field != nil && kind == protowire.BytesType && field.Message() != nil {
 			_, _, tag := protowire.ConsumeTag(b)
@@ -482,8 +508,10 @@ func decodedCost(b []byte, desc protoreflect.MessageDescriptor, limit int64) int
 				cost -= messageCost - fieldCost // an entry is not kept as a message
 			}
 		}
+
 		b = b[n:]
 	}
+
 	return cost
 }
 
@@ -499,6 +527,7 @@ func (c *meteredCall) encode(m any) (*mem.BufferSlice, error) {
 	if c.responses == nil {
 		c.responses = newResponsePool(c.conn)
 	}
+
 	c.responses.charge.add(int64(cap(b)))
 	return &mem.BufferSlice{mem.NewBuffer(&b, c.responses)}, nil
 }

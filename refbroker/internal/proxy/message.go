@@ -30,6 +30,7 @@ func toMessage(m *protocol.Message, topic, handle string) *v2.Message {
 	if m.SysFlag&protocol.SysFlagCompressed != 0 {
 		encoding = v2.Encoding_GZIP
 	}
+
 	attempt := protocol.Increment(m.ReconsumeTimes)
 	offset := m.QueueOffset
 	system := &v2.SystemProperties{
@@ -48,6 +49,7 @@ func toMessage(m *protocol.Message, topic, handle string) *v2.Message {
 	if handle != "" {
 		system.ReceiptHandle = &handle
 	}
+
 	user := fromProperties(m.Properties, system)
 	if system.MessageId == "" {
 		system.MessageId = protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset)
@@ -71,6 +73,7 @@ func fromProperties(text string, system *v2.SystemProperties) map[string]string 
 		if !systemProperties[name] {
 			user[strings.ToValidUTF8(name, "�")] = value
 		}
+
 		switch name {
 		case protocol.PropTags:
 			system.Tag = &value
@@ -101,8 +104,10 @@ func fromProperties(text string, system *v2.SystemProperties) map[string]string 
 		case protocol.PropDLQOriginMessageID:
 			dead.MessageId = value
 		}
+
 		return true
 	})
+
 	if dead.Topic != "" && dead.MessageId != "" {
 		system.DeadLetterQueue = dead
 	}
@@ -161,6 +166,7 @@ func (p *Proxy) propertiesOf(c *caller, m *v2.Message) (string, error) {
 	); err != nil {
 		return "", err
 	}
+
 	b.set(protocol.PropReconsumeTime, strconv.Itoa(int(system.GetDeliveryAttempt())))
 	b.set(protocol.PropProducerGroup, m.GetTopic().GetName())
 	b.set(protocol.PropBornTimestamp, strconv.FormatInt(bornAt(system), 10))
@@ -168,6 +174,7 @@ func (p *Proxy) propertiesOf(c *caller, m *v2.Message) (string, error) {
 		return "", statusErrorf(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "properties of %d bytes, at most %d fit",
 			len(b.text), protocol.MaxPropertiesLen)
 	}
+
 	return string(b.text), nil
 }
 
@@ -183,6 +190,7 @@ func (b *propertyBuilder) addUser(user map[string]string) error {
 	if limit := b.p.config.UserPropertyMaxNum; limit > 0 && len(user) > limit {
 		return statusErrorf(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "%d user properties, at most %d are allowed", len(user), limit)
 	}
+
 	for _, name := range sortedKeys(user) {
 		value := user[name]
 		switch {
@@ -191,20 +199,24 @@ func (b *propertyBuilder) addUser(user map[string]string) error {
 		case hasControl(name), hasControl(value):
 			return statusErrorf(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the property %q has a control character", name)
 		}
+
 		b.set(name, value)
 		b.size += len(name) + len(value)
 	}
+
 	return nil
 }
 
 func (b *propertyBuilder) addTagAndKeys(system *v2.SystemProperties) error {
 	tag := system.GetTag()
 	keys := system.GetKeys()
+
 	switch {
 	case tag == "":
 	case protocol.IsBlank(tag), strings.Contains(tag, "|"), hasControl(tag):
 		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_TAG, "the tag %q is blank, or has a | or a control character", tag)
 	}
+
 	b.set(protocol.PropTags, tag)
 	b.size += len(tag)
 	for _, key := range keys {
@@ -213,6 +225,7 @@ func (b *propertyBuilder) addTagAndKeys(system *v2.SystemProperties) error {
 		}
 		b.size += len(key)
 	}
+
 	b.set(protocol.PropKeys, strings.Join(keys, " "))
 	if limit := b.p.config.MaxUserPropertySize; limit > 0 && b.size > limit {
 		return statusErrorf(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "user properties, tag and keys have %d bytes, at most %d are allowed",
@@ -236,15 +249,18 @@ func (b *propertyBuilder) addTransaction(system *v2.SystemProperties) error {
 	if system.GetDeliveryTimestamp() != nil { // Java's brokers would acknowledge it, and never deliver it
 		return statusErrorf(v2.Code_BAD_REQUEST, "a transactional message cannot be delayed; send it without a delivery time")
 	}
+
 	b.set(protocol.PropTransactionPrepared, "true")
 	if system.GetOrphanedTransactionRecoveryDuration() == nil {
 		return nil
 	}
+
 	wait := system.GetOrphanedTransactionRecoveryDuration().GetSeconds()
 	limit := b.p.config.MaxTransactionRecovery
 	if limit > 0 && wait > limit {
 		return statusErrorf(v2.Code_BAD_REQUEST, "the transaction is to be recovered after %d s, at most %d are allowed", wait, limit)
 	}
+
 	b.set(protocol.PropCheckImmunityTime, strconv.FormatInt(wait, 10))
 	return nil
 }
@@ -256,6 +272,7 @@ func (b *propertyBuilder) addDelivery(system *v2.SystemProperties) error {
 	if err := system.GetDeliveryTimestamp().CheckValid(); err != nil {
 		return statusErrorf(v2.Code_ILLEGAL_DELIVERY_TIME, "the delivery time is out of range: %v", err)
 	}
+
 	at := system.GetDeliveryTimestamp().AsTime()
 	wait := time.Until(at)
 	limit := ms(b.p.config.MaxDelayTime)
@@ -265,6 +282,7 @@ func (b *propertyBuilder) addDelivery(system *v2.SystemProperties) error {
 	if b.p.config.UseDelayLevel {
 		b.set(protocol.PropDelay, strconv.Itoa(b.p.delayLevel(wait)))
 	}
+
 	b.set(protocol.PropTimerDeliverMs, strconv.FormatInt(at.UnixMilli(), 10))
 	return nil
 }
@@ -285,11 +303,13 @@ func (b *propertyBuilder) addGroup(system *v2.SystemProperties) error {
 	if group == "" {
 		return nil
 	}
+
 	if protocol.IsBlank(group) || hasControl(group) || (limit > 0 && len(group) >= limit) {
 		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_GROUP,
 			"the message group %q is blank, has a control character, or has %d bytes or more",
 			group, limit)
 	}
+
 	b.set(protocol.PropShardingKey, group)
 	return nil
 }
@@ -313,6 +333,7 @@ func (b *propertyBuilder) addOrigin(system *v2.SystemProperties, remote string) 
 	if hasControl(host) || hasControl(trace) {
 		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the born host or the trace context has a control character")
 	}
+
 	b.set(protocol.PropBornHost, host)
 	b.set(protocol.PropTraceContext, trace)
 	return nil
@@ -339,6 +360,7 @@ func typeOf(properties string) string {
 				kind = typePriority
 			}
 		}
+
 		return true
 	})
 	return kind
@@ -389,6 +411,7 @@ func nameProblem(name string, maximum int) string {
 	case protocol.HasIllegalRune(name):
 		return "has characters other than ^[%|a-zA-Z0-9_-]+$"
 	}
+
 	return ""
 }
 
@@ -411,5 +434,6 @@ func resource(name string) *v2.Resource {
 		}
 		break
 	}
+
 	return &v2.Resource{Name: name}
 }

@@ -95,10 +95,12 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, err
 	}
+
 	cfg.Metrics.Network = cfg.Hooks.Network
 	if cfg.ResolveLocal == nil {
 		cfg.ResolveLocal = func(string) string { return "" }
 	}
+
 	p := &Proxy{
 		config:          cfg,
 		log:             log,
@@ -112,6 +114,7 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 		registered:      map[string]map[string]bool{},
 		halfMessages:    halfMessages{ttl: ms(cfg.TransactionDataExpire), maxPerTransaction: cfg.TransactionDataMaxNum},
 	}
+
 	p.running, p.stop = context.WithCancel(context.Background())
 	p.popCtx, p.stopPops = context.WithCancel(context.Background())
 	names := cfg.nameServers()
@@ -119,6 +122,7 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 	if strings.EqualFold(cfg.Mode, Local) {
 		p.localBroker = broker
 	}
+
 	p.delays, _ = conf.DelayLevels(cfg.MessageDelayLevel) // validated above
 	p.routes = newCache(p, "route of", p.fetchRoute, cfg.RouteRefreshSeconds, cfg.RouteExpiredSeconds, cfg.RouteMaxNum)
 	p.types = newCache(p, "settings of topic", p.fetchType, cfg.TopicRefreshSeconds, cfg.TopicExpiredSeconds, cfg.TopicMaxNum)
@@ -131,6 +135,7 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 	if find == nil {
 		find = p.user
 	}
+
 	p.gate = auth.NewGate(&cfg.Access, cfg.ClusterName, find, p.log)
 	return p, nil
 }
@@ -141,6 +146,7 @@ func (p *Proxy) Start() error {
 	if err != nil {
 		return err
 	}
+
 	credentials, _ := p.config.Access.Credentials() // validated by New
 	network := vnet.Redirect(vnet.OrTCP(p.config.Hooks.Network), p.config.ResolveLocal)
 	options := remoting.ClientOptions{Network: network, Log: p.log, TLS: clientTLS, Credentials: credentials}
@@ -156,6 +162,7 @@ func (p *Proxy) Start() error {
 	if p.transport, err = p.newTransportCredentials(); err != nil {
 		return err
 	}
+
 	p.server = p.newServer()
 	addr := net.JoinHostPort(p.config.BindAddress, strconv.Itoa(p.config.GrpcServerPort))
 	if p.listener, err = network.Listen(addr); err != nil {
@@ -164,10 +171,12 @@ func (p *Proxy) Start() error {
 	if err := errors.Join(p.startRelay(options), p.startExporter()); err != nil {
 		return err
 	}
+
 	go func() {
 		p.serveErr = p.server.Serve(p.listener)
 		close(p.ended)
 	}()
+
 	p.work.Go(p.heartbeatLoop)
 	p.every(ms(p.config.RenewSchedulePeriod), p.renewAll)
 	p.every(min(ms(p.config.ChannelExpired), 10*time.Second), p.removeExpired)
@@ -237,19 +246,24 @@ func (p *Proxy) close() error {
 	if p.relay != nil {
 		p.relay.close()
 	}
+
 	all := p.clients.removeInactive(time.Now().Add(time.Hour))
 	for _, m := range all {
 		maps.DeleteFunc(m.held, func(_ heldKey, one *heldMessage) bool { return one.neverRenewed() })
 	}
+
 	p.releaseHeld(releaseTimeout, all...)
 	late := time.AfterFunc(p.popDrainTimeout-time.Since(began), p.stopPops)
 	defer late.Stop()
+
 	p.work.Wait() // before the clients are closed, because this work still sends requests to brokers
+
 	for _, c := range []*remoting.Client{p.client, p.producer} {
 		if c != nil {
 			c.Close()
 		}
 	}
+
 	return errors.Join(err, p.exporter.Close())
 }
 
@@ -257,7 +271,9 @@ func (p *Proxy) close() error {
 func (p *Proxy) stopServing() error {
 	late := time.AfterFunc(seconds(p.config.GrpcShutdownSeconds), p.server.Stop)
 	defer late.Stop()
+
 	p.server.GracefulStop()
+
 	select {
 	case <-p.ended:
 		if p.serveErr != nil && !errors.Is(p.serveErr, grpc.ErrServerStopped) {
@@ -266,6 +282,7 @@ func (p *Proxy) stopServing() error {
 	default: // the server never started
 		p.listener.Close() //nolint:errcheck // it may be closed already
 	}
+
 	return nil
 }
 
@@ -275,6 +292,7 @@ func (p *Proxy) startExporter() (err error) {
 	if p.localBroker != "" {
 		return nil
 	}
+
 	up := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "rocketmq_proxy_up", Help: "1 while the proxy is running."},
 		func() float64 { return 1 })
 	p.exporter, err = exporter.Start(&p.config.Metrics, p.config.BindAddress, prometheus.Labels{

@@ -60,11 +60,13 @@ func acking(m *v2.Message) *v2.AckMessageRequest {
 // A received message stays invisible to others, and is released when its consumer terminates.
 func TestRenewal(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, func(c *Config) {
 		c.RenewSchedulePeriod = 5
 		c.RenewAheadTime = 24 * 3600_000
 	})
+
 	c := dial(t, p.Addr(), "c")
 	responses := c.receiveSoon(renewing())
 	at := popNow()
@@ -74,12 +76,14 @@ func TestRenewal(t *testing.T) {
 	if len(got.messages) != 2 || got.err != nil {
 		t.Fatalf("%+v", got)
 	}
+
 	for i, wait := range []string{"60000", "180000", "300000"} { // each of both
 		for range 2 {
 			r := f.next(protocol.CodeChangeMessageInvisibleTime, "invisibleTime", wait, "topic", "T", "consumerGroup", "g")
 			renewed(r, at+int64(i)+1)
 		}
 	}
+
 	// One renewal of each is under way. The acknowledgement of the first waits for its.
 	waiting := map[string]*remoting.Request{}
 	for range 2 {
@@ -87,46 +91,56 @@ func TestRenewal(t *testing.T) {
 		offset, _ := r.Fields.Get("offset")
 		waiting[offset] = r
 	}
+
 	acked := make(chan *v2.AckMessageResponse, 1)
 	go func() {
 		response, _ := c.AckMessage(context.Background(), acking(got.messages[0]))
 		acked <- response
 	}()
+
 	renewed(waiting["0"], at+100)
 	renewed(waiting["1"], at+100)
+
 	for acks := 0; acks < 1; { // the other one is still renewed
 		r := <-f.requests
 		if r.Code != protocol.CodeAckMessage {
 			renewed(r, at+101)
 			continue
 		}
+
 		acks++
 		if info, _ := r.Fields.Get("extraInfo"); info != fmt.Sprintf("0 %d 600000 4 0 broker-a 0 0", at+100) &&
 			!strings.Contains(info, fmt.Sprint(at+101)) {
 			t.Errorf("acknowledged with %s", info)
 		}
+
 		done(r)
 	}
+
 	if a := <-acked; a.GetStatus().GetCode() != v2.Code_OK {
 		t.Errorf("acknowledged: %v", a)
 	}
+
 	ended := make(chan struct{})
 	go func() {
 		c.NotifyClientTermination(context.Background(), &v2.NotifyClientTerminationRequest{})
 		close(ended)
 	}()
+
 	for back := false; !back; {
 		r := f.next(protocol.CodeChangeMessageInvisibleTime, "offset", "1")
 		wait, _ := r.Fields.Get("invisibleTime")
 		back = wait == "1000"
 		renewed(r, at+102)
 	}
+
 	<-ended
 }
 
 // Messages that arrive for a consumer that has left are released.
 func TestMessagesForDepartedConsumer(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	c := dial(t, p.Addr(), "c")
@@ -135,6 +149,7 @@ func TestMessagesForDepartedConsumer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// shortPoll, and 50 ms because brokers respond early
 	r := f.next(protocol.CodePopMessage, "invisibleTime", "20000", "pollTime", "350")
 	cancel()
@@ -147,12 +162,15 @@ func TestMessagesForDepartedConsumer(t *testing.T) {
 // Java's broker keeps the pops of a consumer that has left, so a message stays invisible until they have ended.
 func TestPopsThatCannotBeCanceled(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	f.cannotCancel.Store(true)
+
 	p := startProxy(t, f.addr, func(c *Config) {
 		c.ConsumerMinPolling = 3_600_000
 		c.ConsumerMaxPolling = 3_600_000
 	})
+
 	c := dial(t, p.Addr(), "c")
 	var pops []*remoting.Request
 	for range 2 {
@@ -161,16 +179,20 @@ func TestPopsThatCannotBeCanceled(t *testing.T) {
 		}
 		pops = append(pops, f.next(protocol.CodePopMessage))
 	}
+
 	c.conn.Close()
+
 	for p.abandoned.Load() < 2 {
 		time.Sleep(time.Millisecond)
 	}
+
 	f.give(pops[0], popNow(), nil)
 	r := f.next(protocol.CodeChangeMessageInvisibleTime, "suspend", "true")
 	var h protocol.ChangeInvisibleTimeRequestHeader
 	if err := h.Decode(r.Fields); err != nil || h.InvisibleTime < 3_000_000 {
 		t.Errorf("invisible for %d ms, %v; want about the polling time", h.InvisibleTime, err)
 	}
+
 	renewed(r, popNow())
 	pops[1].Error(protocol.RespPollingTimeout, "")
 }
@@ -178,6 +200,7 @@ func TestPopsThatCannotBeCanceled(t *testing.T) {
 // A client may say that it ends while it waits for messages. Those that come are for others.
 func TestEndWhileWaiting(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	c := dial(t, startProxy(t, f.addr, noAutoRenew).Addr(), "c")
 	responses := c.receiveSoon(renewing())
@@ -186,7 +209,9 @@ func TestEndWhileWaiting(t *testing.T) {
 		a.GetStatus().GetCode() != v2.Code_OK {
 		t.Errorf("%v, %v", a, err)
 	}
+
 	f.give(r, popNow(), nil)
+
 	select {
 	case r := <-f.requests:
 		if wait, _ := r.Fields.Get("invisibleTime"); wait != "1000" {
@@ -206,6 +231,7 @@ func TestEndWhileWaiting(t *testing.T) {
 // those that were tried too often.
 func TestFilteredMessages(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	f.group.RetryMaxTimes = 2
 	p := startProxy(t, f.addr, nil)
@@ -218,6 +244,7 @@ func TestFilteredMessages(t *testing.T) {
 	if got := <-responses; len(got.messages) != 1 || got.messages[0].SystemProperties.GetDeliveryAttempt() != 3 {
 		t.Errorf("%+v", got)
 	}
+
 	seen := map[protocol.RequestCode]int{}
 	for range 3 {
 		r := <-f.requests
@@ -227,6 +254,7 @@ func TestFilteredMessages(t *testing.T) {
 		}
 		done(r)
 	}
+
 	if seen[protocol.CodeAckMessage] != 2 || seen[protocol.CodeConsumerSendMsgBack] != 1 {
 		t.Errorf("requests by code: %v", seen)
 	}
@@ -235,6 +263,7 @@ func TestFilteredMessages(t *testing.T) {
 // A broker checks a half message, and a producer of the topic ends it.
 func TestOrphanedTransaction(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	c := dial(t, p.Addr(), "c")
@@ -243,6 +272,7 @@ func TestOrphanedTransaction(t *testing.T) {
 	if !strings.Contains(string(beat.Body), `"groupName":"T"`) {
 		t.Errorf("heartbeat %s", beat.Body)
 	}
+
 	done(beat)
 	m := &protocol.Message{Topic: "T", Body: []byte("half"), Properties: "PGROUP\x01T\x02UNIQ_KEY\x01tx\x02TRAN_MSG\x01true\x02"}
 	err := beat.Conn.Oneway(&protocol.Command{Code: protocol.CodeCheckTransactionState,
@@ -253,15 +283,18 @@ func TestOrphanedTransaction(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	started, err := stream.Recv()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	orphan := started.GetRecoverOrphanedTransactionCommand()
 	if string(orphan.GetMessage().GetBody()) != "half" ||
 		orphan.GetMessage().GetSystemProperties().GetMessageType() != v2.MessageType_TRANSACTION {
 		t.Errorf("asked %v", started)
 	}
+
 	for _, want := range []v2.Code{v2.Code_OK, v2.Code_INTERNAL_SERVER_ERROR} { // it ends once
 		response, err := c.EndTransaction(t.Context(), &v2.EndTransactionRequest{
 			Topic: named("T"), MessageId: "tx", TransactionId: orphan.GetTransactionId(), Resolution: v2.TransactionResolution_ROLLBACK,
@@ -271,6 +304,7 @@ func TestOrphanedTransaction(t *testing.T) {
 			t.Errorf("%v, %v, want %s", response, err, want)
 		}
 	}
+
 	f.next(protocol.CodeEndTransaction, "tranStateTableOffset", "5", "commitLogOffset", "77", "commitOrRollback", "12",
 		"fromTransactionCheck", "true", "producerGroup", "T")
 }
@@ -278,6 +312,7 @@ func TestOrphanedTransaction(t *testing.T) {
 // Several messages of one request become one batch, with an outcome for each.
 func TestBatch(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	c := dial(t, p.Addr(), "c")
@@ -286,6 +321,7 @@ func TestBatch(t *testing.T) {
 		response, _ := c.SendMessage(context.Background(), send(message("T", "a", nil), message("T", "b", nil)))
 		responses <- response
 	}()
+
 	r := f.next(protocol.CodeSendBatchMessage, "m", "true", "b", "T")
 	ids := []string{}
 	if err := protocol.DecodeBatch(r.Body, func(_ int32, _ []byte, properties string) error {
@@ -295,6 +331,7 @@ func TestBatch(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
+
 	r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x,y", QueueOffset: 7}})
 	response := <-responses
 	entries := response.GetEntries()
@@ -302,6 +339,7 @@ func TestBatch(t *testing.T) {
 		!slices.Equal(ids, []string{entries[0].MessageId, entries[1].MessageId}) {
 		t.Errorf("%v for %v", response, ids)
 	}
+
 	for name, change := range map[string]func(*v2.SystemProperties){
 		"a transaction":       func(s *v2.SystemProperties) { s.MessageType = v2.MessageType_TRANSACTION },
 		"a priority":          func(s *v2.SystemProperties) { s.Priority = new(int32(1)) },
@@ -317,11 +355,14 @@ func TestBatch(t *testing.T) {
 // Messages of a group go to its queue, also when a client sends several at once.
 func TestBatchesOfGroup(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	c := dial(t, startProxy(t, f.addr, nil).Addr(), "c")
+
 	of := func(group string) *v2.Message {
 		return message("wide", "m", func(s *v2.SystemProperties) { s.MessageGroup = &group })
 	}
+
 	brokers := make(chan string, 4)
 	go func() {
 		for range cap(brokers) {
@@ -331,17 +372,20 @@ func TestBatchesOfGroup(t *testing.T) {
 			r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x,y"}})
 		}
 	}()
+
 	for range cap(brokers) {
 		if a, err := c.SendMessage(t.Context(), send(of("g"), of("g"))); err != nil || a.GetStatus().GetCode() != v2.Code_OK {
 			t.Fatalf("%v, %v", a, err)
 		}
 	}
+
 	first := <-brokers
 	for range cap(brokers) - 1 {
 		if next := <-brokers; next != first {
 			t.Errorf("a group is on %s and on %s", first, next)
 		}
 	}
+
 	if a, err := c.SendMessage(t.Context(), send(of("g"), of("h"))); err != nil || a.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
 		t.Errorf("messages of two groups: %v, %v", a, err)
 	}
@@ -350,6 +394,7 @@ func TestBatchesOfGroup(t *testing.T) {
 // The codes of brokers for messages that they have stored or not.
 func TestSendOutcomes(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	c := dial(t, p.Addr(), "c")
@@ -373,6 +418,7 @@ func TestSendOutcomes(t *testing.T) {
 // A client that has stopped sending requests is removed, and its messages go to others.
 func TestSilentClient(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, func(c *Config) { c.ChannelExpired = 100 })
 	c := dial(t, p.Addr(), "c")
@@ -388,6 +434,7 @@ func TestSilentClient(t *testing.T) {
 // One port accepts plain connections and TLS, each with or without a PROXY protocol header.
 func TestTransports(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	secure := credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})
 	for _, tc := range []struct {
@@ -413,22 +460,26 @@ func TestTransports(t *testing.T) {
 					}
 					return conn, err
 				}))
+
 			responses := make(chan error, 1)
 			go func() {
 				_, err := c.SendMessage(context.Background(), send(message("T", "a", func(s *v2.SystemProperties) { s.BornHost = "" })))
 				responses <- err
 			}()
+
 			if tc.host == "" {
 				if err := <-responses; grpcstatus.Code(err) != codes.Unavailable {
 					t.Errorf("%v, want no connection", err)
 				}
 				return
 			}
+
 			r := f.next(protocol.CodeSendMessageV2)
 			text, _ := r.Fields.Get("i")
 			if host, _ := protocol.Property(text, protocol.PropBornHost); !strings.HasPrefix(host, tc.host) {
 				t.Errorf("the message comes from %s, want %s", host, tc.host)
 			}
+
 			r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x"}})
 			if err := <-responses; err != nil {
 				t.Error(err)
@@ -440,19 +491,23 @@ func TestTransports(t *testing.T) {
 // The server has gRPC's standard health and reflection services.
 func TestStandardServices(t *testing.T) {
 	t.Parallel()
+
 	p := startProxy(t, "127.0.0.1:1", func(c *Config) {
 		c.Metrics.Type = "PROM"
 		c.Metrics.Port = 0
 	})
+
 	c := dial(t, p.Addr(), "")
 	if h, err := healthv1.NewHealthClient(c.conn).Check(t.Context(), &healthv1.HealthCheckRequest{}); err != nil ||
 		h.Status != healthv1.HealthCheckResponse_SERVING {
 		t.Errorf("health: %v, %v", h, err)
 	}
+
 	stream, err := reflectionv1.NewServerReflectionClient(c.conn).ServerReflectionInfo(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, name := range []string{
 		"apache.rocketmq.v2.MessagingService", "apache.rocketmq.v2.SystemProperties", "grpc.channelz.v1.Channelz",
 	} {
@@ -464,6 +519,7 @@ func TestStandardServices(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, response, err)
 		}
 	}
+
 	exportertest.Fetch(t, p.exporter.Addr()).SameAsJava(t, "testdata/metrics-5.3.3.txt")
 }
 
@@ -484,16 +540,20 @@ func TestNoGoroutineLeak(t *testing.T) {
 	if got := <-responses; got.err != nil || got.status.GetCode() != v2.Code_INTERNAL_SERVER_ERROR {
 		t.Errorf("who waited for messages got %+v", got)
 	}
+
 	f.give(r, popNow(), nil)
+
 	select {
 	case r := <-f.requests:
 		renewed(r, popNow())
 	case err := <-closed:
 		t.Fatalf("a message that came late was not released, %v", err)
 	}
+
 	if err := <-closed; err != nil {
 		t.Error(err)
 	}
+
 	c.conn.Close()
 	err := leaktest.Check(before, goleak.IgnoreAnyFunction("rmqbench/refbroker/remoting.(*Server).sweepLoop"),
 		goleak.IgnoreAnyFunction("rmqbench/refbroker/remoting.(*Server).acceptLoop"))
@@ -505,6 +565,7 @@ func TestNoGoroutineLeak(t *testing.T) {
 // As Guava's Hashing.consistentHash has them.
 func TestJumpHash(t *testing.T) {
 	t.Parallel()
+
 	for key, want := range map[string][]int{
 		"g": {0, 1, 1, 12, 223}, "order-1": {0, 0, 3, 3, 489}, "order-2": {0, 0, 2, 11, 184}, "客户": {0, 0, 3, 3, 671}, "": {0,
 			0, 0, 0, 0},
@@ -520,6 +581,7 @@ func TestJumpHash(t *testing.T) {
 
 func TestRoute(t *testing.T) {
 	t.Parallel()
+
 	data := &protocol.TopicRouteData{
 		QueueDatas: []protocol.QueueData{
 			{BrokerName: "b", ReadQueueNums: 2, WriteQueueNums: 1, Perm: 6}, {BrokerName: "a", ReadQueueNums: 1,
@@ -532,12 +594,14 @@ func TestRoute(t *testing.T) {
 			{BrokerName: "read", BrokerAddrs: map[int64]string{0: "r0"}},
 		},
 	}
+
 	ordered, static := *data, *data
 	ordered.OrderTopicConf = "a:1;nonsense;none:4"
 	static.TopicQueueMappingByBroker = map[string]protocol.TopicQueueMappingInfo{
 		"a": {Epoch: 1, CurrIDMap: map[int32]int32{0: 0, 1: 1, 2: 2}}, "read": {Epoch: 2, CurrIDMap: map[int32]int32{1: 0}},
 		"dead": {CurrIDMap: map[int32]int32{3: 0}},
 	}
+
 	for _, tc := range []struct {
 		name            string
 		data            *protocol.TopicRouteData
@@ -561,6 +625,7 @@ func TestRoute(t *testing.T) {
 
 func TestRetryBackoff(t *testing.T) {
 	t.Parallel()
+
 	doubling := protocol.GroupRetryPolicy{
 		Type: "EXPONENTIAL", ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{Initial: 1000, Max: 5000, Multiplier: 2},
 	}
@@ -586,11 +651,13 @@ func TestRetryBackoff(t *testing.T) {
 
 func TestHandle(t *testing.T) {
 	t.Parallel()
+
 	for text, log := range map[string]int64{"1 2 3 4 0 broker-a 5 6 7": 7, "1 2 3 4 0 broker-a 5 6": -1} {
 		if h, err := parseHandle(text); err != nil || h.physicalOffset != log || h.BrokerName != "broker-a" || h.QueueOffset != 6 {
 			t.Errorf("%s: %+v, %v", text, h, err)
 		}
 	}
+
 	for _, bad := range []string{"", "x", "1 2 3 4 0 broker-a 5", "1 2 3 4 0 broker-a 5 6 x"} {
 		if h, err := parseHandle(bad); err == nil {
 			t.Errorf("%q: %+v", bad, h)
@@ -600,6 +667,7 @@ func TestHandle(t *testing.T) {
 
 func TestInvisibleTime(t *testing.T) {
 	t.Parallel()
+
 	p := &Proxy{config: DefaultConfig()}
 	for d, want := range map[time.Duration]string{
 		10*time.Second - 1: "the invisibleTime is too small", 10 * time.Second: "", 12 * time.Hour: "",
@@ -614,6 +682,7 @@ func TestInvisibleTime(t *testing.T) {
 
 func TestConfigCheck(t *testing.T) {
 	t.Parallel()
+
 	for want, change := range map[string]func(*Config){
 		"":                          func(*Config) {},
 		"proxyMode":                 func(c *Config) { c.Mode = "both" },

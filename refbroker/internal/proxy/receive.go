@@ -33,22 +33,28 @@ func (p *Proxy) ReceiveMessage(r *v2.ReceiveMessageRequest, s v2.MessagingServic
 	if err != nil {
 		return deliver(s, statusOf(err), q, nil)
 	}
+
 	ctx, done := p.clients.trackPop(s.Context(), q)
 	defer done()
+
 	messages, err := p.pop(ctx, q)
 	if err == nil && len(messages) == 0 {
 		err = statusErrorf(v2.Code_MESSAGE_NOT_FOUND, "no new message")
 	}
+
 	size := int64(0) // held for as long as the client takes to read the messages
 	for i := range messages {
 		size += int64(messages[i].StoreSize)
 	}
+
 	q.caller.account.Charge(size)
 	defer q.caller.account.Release(size)
+
 	var all []*heldMessage
 	if len(messages) > 0 && q.renew {
 		all = p.clients.hold(q, messages)
 	}
+
 	err = deliver(s, statusOf(err), q, messages)
 	if len(messages) > 0 && (err != nil || ctx.Err() != nil) { // clients discard an incomplete response
 		p.releaseUndelivered(q, messages, all)
@@ -60,12 +66,14 @@ func deliver(s v2.MessagingService_ReceiveMessageServer, status *v2.Status, q *p
 	if err := s.Send(&v2.ReceiveMessageResponse{Content: &v2.ReceiveMessageResponse_Status{Status: status}}); err != nil {
 		return err
 	}
+
 	for i := range messages {
 		m := toMessage(&messages[i].Message, q.Topic, messages[i].handle.String())
 		if err := s.Send(&v2.ReceiveMessageResponse{Content: &v2.ReceiveMessageResponse_Message{Message: m}}); err != nil {
 			return err
 		}
 	}
+
 	return s.Send(&v2.ReceiveMessageResponse{
 		Content: &v2.ReceiveMessageResponse_DeliveryTimestamp{DeliveryTimestamp: timestamppb.Now()},
 	})
@@ -102,6 +110,7 @@ func (p *Proxy) newPopRequest(ctx context.Context, r *v2.ReceiveMessageRequest) 
 	if err = cmp.Or(err, checkTopicAndGroup(topic, group)); err != nil {
 		return nil, err
 	}
+
 	q := &popRequest{
 		caller: c,
 		renew:  p.config.EnableProxyAutoRenew && r.GetAutoRenew(),
@@ -117,20 +126,24 @@ func (p *Proxy) newPopRequest(ctx context.Context, r *v2.ReceiveMessageRequest) 
 	if err := cmp.Or(p.setTimes(ctx, q, r), q.setFilter(r.GetFilterExpression())); err != nil {
 		return nil, err
 	}
+
 	settings, err := p.group(ctx, q.ConsumerGroup)
 	if err != nil {
 		return nil, err
 	}
+
 	q.Order = settings.ConsumeMessageOrderly
 	q.attempts = protocol.Increment(settings.RetryMaxTimes)
 	rt, err := p.routes.get(ctx, q.Topic)
 	if err != nil {
 		return nil, err
 	}
+
 	from, err := rt.selectForPop(r.GetMessageQueue().GetBroker().GetName())
 	if err != nil {
 		p.routes.refreshAsync(q.Topic)
 	}
+
 	q.QueueID = from.queue
 	q.BrokerName = from.broker
 	q.addr = from.addr
@@ -145,6 +158,7 @@ func (p *Proxy) setTimes(ctx context.Context, q *popRequest, r *v2.ReceiveMessag
 	} else if err := p.checkInvisible(invisible, ms(p.config.MinInvisibleTimeForRecv)); err != nil {
 		return err
 	}
+
 	q.InvisibleTime = invisible.Milliseconds()
 	minimum := ms(p.config.ConsumerMinPolling)
 	limit := ms(p.config.ConsumerMaxPolling)
@@ -153,7 +167,9 @@ func (p *Proxy) setTimes(ctx context.Context, q *popRequest, r *v2.ReceiveMessag
 	if r.GetLongPollingTimeout() != nil {
 		wait = r.GetLongPollingTimeout().AsDuration()
 	}
+
 	wait = min(max(wait, minimum), limit)
+
 	if q.timeLeft < minimum {
 		code := v2.Code_ILLEGAL_POLLING_TIME
 		if q.caller.version < "5.0.3" { // older clients do not know the code
@@ -162,6 +178,7 @@ func (p *Proxy) setTimes(ctx context.Context, q *popRequest, r *v2.ReceiveMessag
 		return statusErrorf(code, "%s are left of the request's time, want at least %s to wait for messages; check the network",
 			q.timeLeft, minimum)
 	}
+
 	q.PollTime = min(wait+popEarly, q.timeLeft).Milliseconds()
 	return nil
 }
@@ -180,10 +197,12 @@ func (q *popRequest) setFilter(e *v2.FilterExpression) error {
 		}
 		return nil
 	}
+
 	if q.Expression == "" || q.Expression == "*" {
 		q.Expression = "*"
 		return nil
 	}
+
 	q.tags = protocol.SplitTags(q.Expression)
 	if len(q.tags) == 0 {
 		return statusErrorf(v2.Code_ILLEGAL_FILTER_EXPRESSION, "the expression %q has no tag", q.Expression)
@@ -204,6 +223,7 @@ func (p *Proxy) pop(ctx context.Context, q *popRequest) ([]poppedMessage, error)
 	if p.running.Err() != nil {
 		return nil, errStopping
 	}
+
 	type response struct {
 		messages []poppedMessage
 		err      error
@@ -213,6 +233,7 @@ func (p *Proxy) pop(ctx context.Context, q *popRequest) ([]poppedMessage, error)
 	own, cancel := context.WithTimeout(p.popCtx, q.timeLeft+p.requestTimeout)
 	p.work.Go(func() {
 		defer cancel()
+
 		messages, err := p.invokePop(own, q)
 		select {
 		case responses <- response{messages, err}:
@@ -223,6 +244,7 @@ func (p *Proxy) pop(ctx context.Context, q *popRequest) ([]poppedMessage, error)
 			p.releaseMessages(messages, &q.PopMessageRequestHeader, time.Until(until))
 		}
 	})
+
 	select {
 	case a := <-responses:
 		return p.filterPopped(q, a.messages), a.err
@@ -252,6 +274,7 @@ func (p *Proxy) cancelPop(q *popRequest) (heldUntil time.Time) {
 
 func (p *Proxy) invokePop(ctx context.Context, q *popRequest) (_ []poppedMessage, err error) {
 	defer p.recoverPanic("ReceiveMessage", &err)
+
 	cmd := &protocol.Command{Code: protocol.CodePopMessage, Header: &q.PopMessageRequestHeader}
 	resp, err := p.client.Invoke(ctx, q.addr, cmd)
 	resp, err = checkResponse(resp, err, protocol.RespPollingTimeout, protocol.RespPullNotFound)
@@ -264,6 +287,7 @@ func (p *Proxy) invokePop(ctx context.Context, q *popRequest) (_ []poppedMessage
 	case resp.Status != protocol.RespSuccess:
 		return nil, nil
 	}
+
 	return p.decodePopped(&q.PopMessageRequestHeader, resp)
 }
 
@@ -273,6 +297,7 @@ func (p *Proxy) decodePopped(q *protocol.PopMessageRequestHeader, resp *protocol
 	if err := header.Decode(resp.Fields); err != nil {
 		return nil, err
 	}
+
 	counts := orderCounts(header.OrderCountInfo)
 	var messages []poppedMessage
 	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
@@ -283,6 +308,7 @@ func (p *Proxy) decodePopped(q *protocol.PopMessageRequestHeader, resp *protocol
 		if q.Order && info.Retry == protocol.PopNormal {
 			m.ReconsumeTimes = max(m.ReconsumeTimes, orderCount(counts, m))
 		}
+
 		messages = append(messages, poppedMessage{*m, receiptHandle{info, m.PhysicalOffset}})
 		return nil
 	})
@@ -290,6 +316,7 @@ func (p *Proxy) decodePopped(q *protocol.PopMessageRequestHeader, resp *protocol
 		p.releaseMessages(messages, q, 0)
 		return nil, fmt.Errorf("messages of %s: %w", q.BrokerName, err)
 	}
+
 	return messages, nil
 }
 
@@ -306,6 +333,7 @@ func orderCounts(info string) map[string]int32 {
 			counts[parts[1]] = int32(n)
 		}
 	}
+
 	return counts
 }
 
@@ -333,6 +361,7 @@ func (p *Proxy) filterPopped(q *popRequest, messages []poppedMessage) []poppedMe
 		default:
 			return false
 		}
+
 		p.spawn(func() {
 			if err := remove(context.Background()); err != nil {
 				p.log.Warn("filtered message could not be acknowledged and will be redelivered",

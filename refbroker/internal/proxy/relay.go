@@ -75,11 +75,13 @@ func (p *Proxy) startRelay(upstream remoting.ClientOptions) error {
 	if p.config.RemotingListenPort < 0 {
 		return nil
 	}
+
 	options := remoting.ServerOptions{Hooks: p.config.Hooks, Log: p.log, Budget: p.budget}
 	options.TLS, options.TLSConfig = p.transport.mode, p.transport.config.Clone()
 	if options.TLSConfig != nil {
 		options.TLSConfig.NextProtos = nil // "h2" is for the gRPC port
 	}
+
 	upstream.Budget = p.budget
 	r := &relay{p: p, server: remoting.NewServer(options), client: remoting.NewClient(upstream)}
 	p.relay = r
@@ -91,13 +93,16 @@ func (p *Proxy) startRelay(upstream remoting.ClientOptions) error {
 	r.handle(all, (*session).forwardToAny, protocol.CodeCheckClientConfig)
 	r.handle(all, (*session).connections, protocol.CodeGetConsumerConnectionList)
 	r.handle(all, (*session).route, protocol.CodeGetRouteInfoByTopic)
+
 	// These wait for the slowest broker, so they have a pool of their own.
 	slow := remoting.NewPool("relay to all", relayWorkers, 10_000)
 	r.handle(slow, (*session).forwardToAll, protocol.CodeHeartBeat, protocol.CodeUnregisterClient)
 	r.handle(slow, (*session).consumerList, protocol.CodeGetConsumerListByGroup)
+
 	for _, code := range brokerRequestCodes {
 		r.client.Handle(code, func(r *remoting.Request) { r.Conn.Value().(*session).forwardToClient(r) })
 	}
+
 	r.server.OnConnect(r.startSession)
 	r.server.Guard(func(q *remoting.Request) error { // in the reader, so before the session can close
 		if q.IsOneway() && r.server.Handles(q.Code) {
@@ -105,6 +110,7 @@ func (p *Proxy) startRelay(upstream remoting.ClientOptions) error {
 		}
 		return nil
 	})
+
 	var err error
 	r.addr, err = r.server.Listen(net.JoinHostPort(p.config.BindAddress, strconv.Itoa(p.config.RemotingListenPort)))
 	return err
@@ -117,12 +123,15 @@ func (r *relay) handle(pool *remoting.Pool, f relayHandler, codes ...protocol.Re
 			if q.IsOneway() {
 				defer s.oneways.Add(-1)
 			}
+
 			ctx, cancel := context.WithDeadline(context.Background(), q.Arrived.Add(r.timeout(&q.Command)))
 			defer cancel()
+
 			if err := r.p.authorizeRemoting(ctx, q); err != nil {
 				q.Error(protocol.RespNoPermission, err.Error())
 				return
 			}
+
 			f(s, ctx, q)
 		}, remoting.On(pool))
 	}
@@ -147,6 +156,7 @@ func (r *relay) timeout(cmd *protocol.Command) time.Duration {
 	default:
 		return r.p.relayTimeout
 	}
+
 	return min(max(ms(poll), 0), maxPollTime) + pollGrace + r.p.relayTimeout
 }
 
@@ -199,16 +209,20 @@ type upstream struct {
 func (s *session) close() {
 	ctx, cancel := context.WithTimeout(s.p.running, s.p.relayTimeout)
 	defer cancel()
+
 	wait := func(busy func() bool) {
 		for busy() && task.Sleep(ctx.Done(), time.Millisecond) {
 		}
 	}
+
 	wait(func() bool { return s.oneways.Load() > 0 })
 	s.closed.Store(true)
+
 	s.mu.Lock()
 	all := slices.Collect(maps.Values(s.up))
 	clear(s.up)
 	s.mu.Unlock()
+
 	for _, u := range all {
 		<-u.ready
 		if u.err == nil {
@@ -227,14 +241,17 @@ func (s *session) conn(ctx context.Context, addr string) (*remoting.Conn, error)
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%s: %w", addr, remoting.ErrTimeout)
 		}
+
 		if u.err == nil && !u.conn.Closed() {
 			return u.conn, nil
 		}
+
 		s.mu.Lock()
 		if s.up[addr] == u {
 			delete(s.up, addr)
 		}
 		s.mu.Unlock()
+
 		if u.err != nil { // otherwise the connection has closed: dial again
 			return nil, u.err
 		}
@@ -245,28 +262,35 @@ func (s *session) conn(ctx context.Context, addr string) (*remoting.Conn, error)
 func (s *session) upstream(addr string) *upstream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	u := s.up[addr]
 	if u == nil {
 		u = &upstream{ready: make(chan struct{})}
 		s.up[addr] = u
 		go s.dial(addr, u)
 	}
+
 	return u
 }
 
 func (s *session) dial(addr string, u *upstream) {
 	defer close(u.ready)
+
 	ctx, cancel := context.WithTimeout(context.Background(), s.p.requestTimeout)
 	defer cancel()
+
 	if u.conn, u.err = s.client.Dial(ctx, addr); u.err != nil {
 		return
 	}
+
 	u.conn.SetValue(s)
+
 	if s.closed.Load() { // close may have missed this connection
 		u.conn.Close()
 		u.err = remoting.ErrClosed
 		return
 	}
+
 	s.replayHeartbeat(ctx, addr, u.conn)
 }
 
@@ -277,6 +301,7 @@ func (s *session) replayHeartbeat(ctx context.Context, addr string, c *remoting.
 	s.mu.Lock()
 	beat := s.lastHeartbeat
 	s.mu.Unlock()
+
 	if beat == nil || s.down.Closed() {
 		return
 	}
@@ -302,11 +327,13 @@ func (s *session) brokerOf(ctx context.Context, r *remoting.Request) (string, er
 	if name := firstOf(r.Fields, "bname", "n"); name != "" {
 		return name, nil
 	}
+
 	if r.Code == protocol.CodeEndTransaction { // see forwardToClient
 		if h, known := s.p.halfMessages.take(halfKey{transaction: firstOf(r.Fields, "transactionId")}); known && h.broker != "" {
 			return h.broker, nil
 		}
 	}
+
 	var names []string
 	var unknown error
 	if topic := firstOf(r.Fields, "topic", "b", "originTopic"); topic != "" {
@@ -317,12 +344,14 @@ func (s *session) brokerOf(ctx context.Context, r *remoting.Request) (string, er
 			unknown = err
 		}
 	}
+
 	if len(names) == 0 {
 		var err error
 		if names, err = s.knownBrokers(ctx); err != nil {
 			unknown = err
 		}
 	}
+
 	if len(names) != 1 {
 		return "", unknown
 	}
@@ -362,6 +391,7 @@ func (s *session) forwardTo(ctx context.Context, name string, r *remoting.Reques
 			return
 		}
 	}
+
 	if err == nil {
 		left := max(timeLeft(ctx, 0), time.Millisecond)
 		err = c.Go(&r.Command, left, func(response *protocol.Command, err error) { s.reply(name, r, response, err) })
@@ -378,12 +408,14 @@ func (s *session) reply(name string, r *remoting.Request, response *protocol.Com
 		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy got no response from %s: %v", name, err))
 		return
 	}
+
 	if slices.Contains(staleRouteCodes, response.Status) {
 		s.p.routes.refreshAsync(name)
 	}
 	if r.Code == protocol.CodePopMessage && response.Status == protocol.RespSuccess && s.down.Closed() {
 		s.releasePopped(name, r, response)
 	}
+
 	r.Reply(response)
 }
 
@@ -407,6 +439,7 @@ func (s *session) brokerConn(ctx context.Context, name string) (*remoting.Conn, 
 	if err != nil {
 		return nil, err
 	}
+
 	addr := rt.anyAddr(name)
 	if addr == "" {
 		return nil, fmt.Errorf("the broker %s has no address", name)
@@ -418,11 +451,13 @@ func (s *session) brokerConn(ctx context.Context, name string) (*remoting.Conn, 
 func (s *session) send(ctx context.Context, r *remoting.Request) {
 	var h protocol.SendMessageRequestHeader
 	_ = h.DecodeOf(r.Code, r.Fields) // the broker rejects a malformed header
+
 	if h.Topic != "" {
 		if rt, err := s.p.routes.get(ctx, h.Topic); err == nil {
 			s.addKnownBrokers(rt) // these brokers need the client's heartbeats, to send it transaction checks
 		}
 	}
+
 	if h.Topic != "" {
 		err := s.p.checkType(ctx, h.Topic, typeOf(h.Properties))
 		if rejection, ok := errors.AsType[*statusError](err); ok {
@@ -430,6 +465,7 @@ func (s *session) send(ctx context.Context, r *remoting.Request) {
 			return
 		}
 	}
+
 	s.forward(ctx, r)
 }
 
@@ -450,6 +486,7 @@ func (s *session) queryAssignment(ctx context.Context, r *remoting.Request) {
 	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
 		return
 	}
+
 	rt, err := s.p.routes.get(ctx, body.Topic)
 	if err == nil && len(rt.data.BrokerDatas) == 0 {
 		err = fmt.Errorf("no broker has %s", body.Topic)
@@ -458,6 +495,7 @@ func (s *session) queryAssignment(ctx context.Context, r *remoting.Request) {
 		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy cannot find the broker of the request: %v", err))
 		return
 	}
+
 	names := rt.brokers()
 	s.forwardTo(ctx, names[rand.IntN(len(names))], r)
 }
@@ -468,9 +506,11 @@ func (s *session) knownBrokers(ctx context.Context) ([]string, error) {
 	s.mu.Lock()
 	names := sortedKeys(s.brokers)
 	s.mu.Unlock()
+
 	if len(names) > 0 {
 		return names, nil
 	}
+
 	rt, err := s.p.cluster(ctx)
 	if err != nil {
 		return nil, err
@@ -494,14 +534,17 @@ func (s *session) forwardToAll(ctx context.Context, r *remoting.Request) {
 		s.user = strings.Clone(firstOf(r.Fields, protocol.FieldAccessKey))
 		s.mu.Unlock()
 	}
+
 	s.addSubscribedBrokers(ctx, r)
 	responses, err := s.invokeAll(ctx, r)
 	s.rememberHeartbeat(r)
 	if r.FailOn(err) {
 		return
 	}
+
 	succeeded := slices.IndexFunc(responses, func(a *protocol.Command) bool { return a.Status == protocol.RespSuccess })
 	response := responses[max(succeeded, 0)]
+
 	// A broker's response fields allow later heartbeats to omit the subscriptions. Another broker that restarts
 	// would then not get them.
 	response.Fields = nil
@@ -514,16 +557,19 @@ func (s *session) invokeAll(ctx context.Context, r *remoting.Request) ([]*protoc
 	if err != nil {
 		return nil, err
 	}
+
 	responses := make([]*protocol.Command, len(names))
 	var wg sync.WaitGroup
 	for i, name := range names {
 		wg.Go(func() { responses[i], _ = s.invoke(ctx, name, r) })
 	}
+
 	wg.Wait()
 	responses = slices.DeleteFunc(responses, func(a *protocol.Command) bool { return a == nil })
 	if len(responses) == 0 {
 		return nil, errors.New("no broker responds to the proxy")
 	}
+
 	return responses, nil
 }
 
@@ -534,6 +580,7 @@ func (s *session) consumerList(ctx context.Context, r *remoting.Request) {
 	if r.FailOn(err) {
 		return
 	}
+
 	var ids []string
 	for _, a := range responses {
 		var list protocol.ConsumerList
@@ -541,10 +588,12 @@ func (s *session) consumerList(ctx context.Context, r *remoting.Request) {
 			ids = append(ids, list.ConsumerIDList...)
 		}
 	}
+
 	if len(ids) == 0 {
 		r.Reply(responses[0])
 		return
 	}
+
 	slices.Sort(ids)
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ConsumerList{ConsumerIDList: slices.Compact(ids)})})
 }
@@ -556,6 +605,7 @@ func (s *session) addSubscribedBrokers(ctx context.Context, r *remoting.Request)
 	if r.Code != protocol.CodeHeartBeat || protocol.UnmarshalRequest(r.Body, &beat) != nil {
 		return
 	}
+
 	for _, c := range beat.ConsumerDataSet {
 		for _, sub := range c.SubscriptionDataSet {
 			if ctx.Err() != nil { // there may be any number, and each unknown one is a request to the name servers
@@ -590,11 +640,13 @@ func (s *session) invokeAny(ctx context.Context, r *remoting.Request) (response 
 			err = failed
 			continue
 		}
+
 		response = received
 		if response.Status == protocol.RespSuccess {
 			break
 		}
 	}
+
 	return response, err
 }
 
@@ -619,6 +671,7 @@ func (s *session) route(ctx context.Context, r *remoting.Request) {
 	if r.FailOn(err) {
 		return
 	}
+
 	s.addKnownBrokers(rt)
 	data := rt.data
 	access := s.accessAddr()
@@ -630,6 +683,7 @@ func (s *session) route(ctx context.Context, r *remoting.Request) {
 		}
 		data.BrokerDatas[i].BrokerAddrs = addrs
 	}
+
 	r.Reply(&protocol.Command{Body: data.Marshal(r.Version >= protocol.VersionStandardJSON || h.AcceptStandardJSONOnly)})
 }
 
@@ -656,12 +710,15 @@ func (s *session) forwardToClient(r *remoting.Request) {
 		// client-go does not name the broker in the END_TRANSACTION that follows.
 		s.p.halfMessages.add(halfKey{transaction: firstOf(r.Fields, "transactionId")}, halfMessage{broker: firstOf(r.Fields, "bname")})
 	}
+
 	r.Fields = r.Fields.Unsigned() // Java's brokers pass the administrator's signature on
+
 	if r.IsOneway() {
 		_ = s.down.Oneway(&r.Command) // fails only if the client is gone, which the broker learns too
 		r.Ignore()
 		return
 	}
+
 	reply := func(response *protocol.Command, err error) {
 		if err != nil {
 			r.Error(protocol.RespSystemError, "the client of the proxy does not respond")

@@ -23,10 +23,12 @@ func relayInvoker(
 ) func(code protocol.RequestCode, kv ...string) *protocol.Command {
 	return func(code protocol.RequestCode, kv ...string) *protocol.Command {
 		t.Helper()
+
 		cmd := &protocol.Command{Code: code, Version: 449}
 		for i := 0; i < len(kv); i += 2 {
 			cmd.Fields.Set(kv[i], kv[i+1])
 		}
+
 		response, err := client.Invoke(t.Context(), p.RemotingAddr(), cmd)
 		if err != nil {
 			t.Fatal(err)
@@ -38,6 +40,7 @@ func relayInvoker(
 // What a broker sees of a remoting client that uses the proxy.
 func TestRelay(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	f.kind = typeNormal
 	p := startProxy(t, f.addr, nil)
@@ -45,6 +48,7 @@ func TestRelay(t *testing.T) {
 	t.Cleanup(client.Close)
 	client.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) { r.Reply(&protocol.Command{Remark: "running"}) })
 	invoke := relayInvoker(t, client, p)
+
 	// the client may have got its routes on another connection
 	for _, code := range []protocol.RequestCode{protocol.CodeHeartBeat, protocol.CodeCheckClientConfig, protocol.CodeGetMaxOffset} {
 		go func() { f.next(code).Reply(&protocol.Command{Remark: "of the broker"}) }()
@@ -52,6 +56,7 @@ func TestRelay(t *testing.T) {
 			t.Fatalf("%s before there was a route: %+v", code.Name(), a)
 		}
 	}
+
 	if a := invoke(protocol.CodeGetMaxOffset, "topic", "wide"); a.Status != protocol.RespVersionNotSupported {
 		t.Errorf("for one of two brokers without a name: %+v", a)
 	}
@@ -70,6 +75,7 @@ func TestRelay(t *testing.T) {
 		"__SHARDINGKEY\x011\x02"); a.Status != protocol.RespMessageIllegal {
 		t.Errorf("a FIFO batch to a plain topic: %+v", a)
 	}
+
 	for _, kv := range [][]string{{"topic", "T"}, {"topic", "T", "bname", "broker-a"}} { // it knows one broker by now
 		go func() {
 			f.next(protocol.CodeGetMaxOffset, "topic", "T").Reply(&protocol.Command{Status: 19, Remark: "so", Body: []byte("it is")})
@@ -78,6 +84,7 @@ func TestRelay(t *testing.T) {
 			t.Errorf("response %+v", a)
 		}
 	}
+
 	if a := invoke(protocol.CodeGetMaxOffset, "bname", "missing"); a.Status != protocol.RespSystemError {
 		t.Errorf("for a broker that is missing: %+v", a)
 	}
@@ -85,6 +92,7 @@ func TestRelay(t *testing.T) {
 		&protocol.Command{Code: protocol.CodeEndTransaction, Fields: protocol.Fields{{Key: "bname", Value: "broker-a"}}}); err != nil {
 		t.Fatal(err)
 	}
+
 	f.next(protocol.CodeEndTransaction)
 	conns := make(chan *remoting.Conn, 1)
 	go func() {
@@ -92,20 +100,24 @@ func TestRelay(t *testing.T) {
 		conns <- r.Conn
 		r.Reply(&protocol.Command{Fields: protocol.Fields{{Key: "IS_SUPPORT_HEART_BEAT_V2", Value: "true"}}})
 	}()
+
 	// what one broker has, another may lack
 	if a := invoke(protocol.CodeHeartBeat); a.Status != protocol.RespSuccess || len(a.Fields) > 0 {
 		t.Errorf("heartbeat: %+v", a)
 	}
+
 	known := <-conns
 	if a, err := known.Invoke(t.Context(), &protocol.Command{Code: protocol.CodeGetConsumerRunningInfo}); err != nil ||
 		a.Remark != "running" {
 		t.Errorf("the broker asks the client: %+v, %v", a, err)
 	}
+
 	ended := make(chan struct{})
 	known.OnClose(func() { close(ended) })
 	client.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
+
 	select {
 	case <-ended:
 	case <-ctx.Done():
@@ -116,9 +128,11 @@ func TestRelay(t *testing.T) {
 // Clients are told the address of the machine if the settings have it: the proxy may be behind another one.
 func TestRelayAddress(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
+
 	for want, access := range map[string]string{"192.0.2.1:": "", "192.0.2.2:": "192.0.2.2", `192.0.2.3:7"`: "192.0.2.3:7"} {
 		p := startProxy(t, f.addr, func(c *Config) {
 			c.LocalServeAddr = "192.0.2.1"
@@ -134,6 +148,7 @@ func TestRelayAddress(t *testing.T) {
 // Members of a group get the same list, although some brokers know only one of them.
 func TestConsumerList(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	names, _ := startNames(t, map[string]string{"broker-a": f.addr, "broker-b": f.addr})
 	p := startProxy(t, names, nil)
@@ -141,6 +156,7 @@ func TestConsumerList(t *testing.T) {
 	t.Cleanup(client.Close)
 	invoke := relayInvoker(t, client, p)
 	invoke(protocol.CodeGetRouteInfoByTopic, "topic", "T") // now the client knows both brokers
+
 	for want, lists := range map[string][][]string{
 		"[here there]": {{"here"}, {"here", "there"}}, "[there]": {nil, {"there"}}, "[]": {nil, nil},
 	} {
@@ -154,6 +170,7 @@ func TestConsumerList(t *testing.T) {
 				r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ConsumerList{ConsumerIDList: ids})})
 			}
 		}()
+
 		a := invoke(protocol.CodeGetConsumerListByGroup, "consumerGroup", "g")
 		var got protocol.ConsumerList
 		if a.Status == protocol.RespSuccess {
@@ -161,6 +178,7 @@ func TestConsumerList(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if fmt.Sprint(got.ConsumerIDList) != want || (want == "[]") != (a.Status == protocol.RespSystemError) {
 			t.Errorf("members %v, want %s: %+v", got.ConsumerIDList, want, a)
 		}
@@ -170,6 +188,7 @@ func TestConsumerList(t *testing.T) {
 // client-go's END_TRANSACTION after a transaction check does not name the broker.
 func TestRelayedTransaction(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
@@ -179,21 +198,26 @@ func TestRelayedTransaction(t *testing.T) {
 		r.Ignore()
 		close(started)
 	})
+
 	invoke := relayInvoker(t, client, p)
 	conns := make(chan *remoting.Conn, 2)
 	served := func(code protocol.RequestCode, kv ...string) {
 		t.Helper()
+
 		go func() {
 			r := <-f.requests
 			conns <- r.Conn
 			r.Reply(&protocol.Command{Remark: "of the broker"})
 		}()
+
 		if a := invoke(code, kv...); a.Remark != "of the broker" {
 			t.Fatalf("%s: %+v", code.Name(), a)
 		}
 	}
+
 	invoke(protocol.CodeGetRouteInfoByTopic, "topic", "wide") // now the client knows two brokers
 	served(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a")
+
 	question := &protocol.Command{
 		Code: protocol.CodeCheckTransactionState, Fields: protocol.Fields{
 			{Key: "transactionId", Value: "id"}, {Key: "bname", Value: "broker-a"},
@@ -202,6 +226,7 @@ func TestRelayedTransaction(t *testing.T) {
 	if err := (<-conns).Oneway(question); err != nil {
 		t.Fatal(err)
 	}
+
 	<-started
 	served(protocol.CodeEndTransaction, "transactionId", "id", "bname", "")
 }
@@ -209,6 +234,7 @@ func TestRelayedTransaction(t *testing.T) {
 // A restarted broker or a new master gets the client's heartbeat before its pull.
 func TestRelayReplaysHeartbeat(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
@@ -216,15 +242,18 @@ func TestRelayReplaysHeartbeat(t *testing.T) {
 	invoke := relayInvoker(t, client, p)
 	served := func(code protocol.RequestCode) *remoting.Conn {
 		t.Helper()
+
 		conns := make(chan *remoting.Conn, 1)
 		go func() {
 			r := f.next(code)
 			conns <- r.Conn
 			done(r)
 		}()
+
 		invoke(code)
 		return <-conns
 	}
+
 	for _, tc := range []struct {
 		last protocol.RequestCode // request before the broker starts again
 		want []protocol.RequestCode
@@ -237,6 +266,7 @@ func TestRelayReplaysHeartbeat(t *testing.T) {
 		pulled := make(chan *protocol.Command, 1)
 		pull := func() { pulled <- invoke(protocol.CodePullMessage, "bname", "broker-a") }
 		go pull()
+
 		var got []protocol.RequestCode
 		for over := false; !over; {
 			select {
@@ -252,6 +282,7 @@ func TestRelayReplaysHeartbeat(t *testing.T) {
 				}
 			}
 		}
+
 		if !slices.Equal(got, tc.want) {
 			t.Errorf("after the request %d the broker gets %v, want %v", tc.last, got, tc.want)
 		}
@@ -261,6 +292,7 @@ func TestRelayReplaysHeartbeat(t *testing.T) {
 // After a broker has said that it is no master any more, requests go to its successor.
 func TestRelayToOldMaster(t *testing.T) {
 	t.Parallel()
+
 	old := startFake(t)
 	successor := startFake(t)
 	before, _ := startNames(t, map[string]string{"broker-a": old.addr})
@@ -269,6 +301,7 @@ func TestRelayToOldMaster(t *testing.T) {
 	if _, err := p.routes.get(t.Context(), "broker-a"); err != nil {
 		t.Fatal(err)
 	}
+
 	p.nameServers.Store(&[]string{now})
 	go func() {
 		for {
@@ -282,8 +315,10 @@ func TestRelayToOldMaster(t *testing.T) {
 			}
 		}
 	}()
+
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
+
 	invoke := relayInvoker(t, client, p)
 	for end := time.Now().Add(testTimeout); invoke(protocol.CodeSendMessageV2, "b", "T", "n",
 		"broker-a").Status != protocol.RespSuccess; {
@@ -296,6 +331,7 @@ func TestRelayToOldMaster(t *testing.T) {
 // A request without a broker name gets another error if the name servers do not respond.
 func TestRelayWithoutRoutes(t *testing.T) {
 	t.Parallel()
+
 	names, down := startNames(t, nil)
 	down.Store(int32(protocol.RespSystemError))
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
@@ -310,6 +346,7 @@ func TestRelayWithoutRoutes(t *testing.T) {
 // The proxy stops looking up routes for a heartbeat that has timed out.
 func TestLongHeartbeat(t *testing.T) {
 	t.Parallel()
+
 	started := 0
 	p := &Proxy{}
 	p.routes = cache[*route]{spawn: func(func()) { started++ }} // the fetch never ends
@@ -329,9 +366,11 @@ func TestLongHeartbeat(t *testing.T) {
 // wait.
 func TestRelayToSilentBroker(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
+
 	p := startProxy(t, f.addr, nil)
 	beats := make(chan error, 100)
 	for range cap(beats) {
@@ -342,6 +381,7 @@ func TestRelayToSilentBroker(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	answered := make(chan error, 1)
 	err := client.Go(p.RemotingAddr(), &protocol.Command{Code: protocol.CodeGetMaxOffset}, func(_ *protocol.Command, err error) {
 		answered <- err
@@ -349,6 +389,7 @@ func TestRelayToSilentBroker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var waiting []*remoting.Request
 	for over := false; !over; {
 		select {
@@ -367,10 +408,12 @@ func TestRelayToSilentBroker(t *testing.T) {
 			t.Fatal("a request waited for others until they were given up")
 		}
 	}
+
 	for ended := 0; ended < cap(beats); {
 		for _, r := range waiting {
 			done(r)
 		}
+
 		waiting = nil
 		select {
 		case r := <-f.requests:
@@ -379,6 +422,7 @@ func TestRelayToSilentBroker(t *testing.T) {
 			ended++
 		}
 	}
+
 	impatient := startProxy(t, f.addr, nil, func(p *Proxy) { p.relayTimeout = 50 * time.Millisecond })
 	for _, code := range []protocol.RequestCode{
 		protocol.CodeGetMaxOffset, protocol.CodeLockBatchMQ, protocol.CodeHeartBeat, protocol.CodeGetConsumerListByGroup,
@@ -396,14 +440,17 @@ func TestRelayToSilentBroker(t *testing.T) {
 // A group's connection list has the gRPC clients, which only the proxy knows, and the remoting clients.
 func TestConnections(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	dial(t, p.Addr(), "push-1").sendSettings(consumer(v2.ClientType_PUSH_CONSUMER, "g", "T", "a||b"))
 	dial(t, p.Addr(), "other").sendSettings(consumer(v2.ClientType_SIMPLE_CONSUMER, "other", "U", "*"))
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
+
 	list := func(group string, broker *protocol.Command) protocol.ConsumerConnection {
 		t.Helper()
+
 		go func() { f.next(protocol.CodeGetConsumerConnectionList, "consumerGroup", group).Reply(broker) }()
 		cmd := &protocol.Command{
 			Code: protocol.CodeGetConsumerConnectionList, Fields: protocol.Fields{{Key: "consumerGroup", Value: group}},
@@ -412,14 +459,17 @@ func TestConnections(t *testing.T) {
 		if err != nil || (response.Status != broker.Status && response.Status != protocol.RespSuccess) {
 			t.Fatalf("%+v, %v", response, err)
 		}
+
 		var body protocol.ConsumerConnection
 		if response.Status == protocol.RespSuccess {
 			if err := protocol.Unmarshal(response.Body, &body); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		return body
 	}
+
 	offline := &protocol.Command{Status: protocol.RespConsumerNotOnline}
 	got := list("g", offline)
 	if len(got.ConnectionSet) != 1 || got.ConnectionSet[0].ClientID != "push-1" ||
@@ -427,6 +477,7 @@ func TestConnections(t *testing.T) {
 		got.ConsumeType != "CONSUME_PASSIVELY" || got.SubscriptionTable["T"].SubString != "a||b" || len(got.SubscriptionTable) != 1 {
 		t.Errorf("one gRPC consumer: %+v", got)
 	}
+
 	theirs := protocol.Marshal(&protocol.ConsumerConnection{ConnectionSet: []protocol.Connection{{ClientID: "remoting-1"}}})
 	if got := list("g", &protocol.Command{Body: theirs}); len(got.ConnectionSet) != 2 {
 		t.Errorf("consumers of both kinds: %+v", got)
@@ -439,6 +490,7 @@ func TestConnections(t *testing.T) {
 // client-go commits its offsets with one-way requests, and then closes its connection at once.
 func TestRelayForwardsOnewaysOfClosedClient(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil, func(p *Proxy) { p.relayTimeout = testTimeout })
 	const commits = 16
@@ -447,6 +499,7 @@ func TestRelayForwardsOnewaysOfClosedClient(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := net.Dial("tcp", p.RemotingAddr())
 	if err != nil {
 		t.Fatal(err)
@@ -454,10 +507,12 @@ func TestRelayForwardsOnewaysOfClosedClient(t *testing.T) {
 	if _, err = c.Write(bytes.Repeat(frame, commits)); errors.Join(err, c.Close()) != nil {
 		t.Fatal("writing and closing:", err)
 	}
+
 	var last *remoting.Request
 	for range commits {
 		last = f.next(protocol.CodeUpdateConsumerOffset)
 	}
+
 	select {
 	case <-last.Conn.Done():
 	case <-time.After(testTimeout):
@@ -469,6 +524,7 @@ func TestRelayForwardsOnewaysOfClosedClient(t *testing.T) {
 // get in that time are released.
 func TestRelayReleasesPopOfClosedClient(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	sessions := make(chan *session, 1)
 	interceptors := new(remoting.Interceptors)
@@ -476,6 +532,7 @@ func TestRelayReleasesPopOfClosedClient(t *testing.T) {
 		sessions <- r.Conn.Value().(*session)
 		return false
 	})
+
 	p := startProxy(t, f.addr, func(c *Config) { c.Hooks.Interceptors = interceptors })
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	h := &protocol.PopMessageRequestHeader{ConsumerGroup: "g", Topic: "T", InvisibleTime: 600_000, BrokerName: "broker-a"}
@@ -483,10 +540,12 @@ func TestRelayReleasesPopOfClosedClient(t *testing.T) {
 		func(*protocol.Command, error) {}); err != nil {
 		t.Fatal(err)
 	}
+
 	pop := f.next(protocol.CodePopMessage)
 	s := <-sessions
 	s.oneways.Add(1)
 	defer s.oneways.Add(-1)
+
 	client.Close()
 	<-s.down.Done()
 	f.give(pop, popNow(), nil)

@@ -40,10 +40,12 @@ type heldMessage struct {
 func (c *clients) hold(q *popRequest, messages []poppedMessage) []*heldMessage {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	m := c.getOrAdd(q.caller.id)
 	if m == nil {
 		return nil // they are redelivered when their invisible time is over
 	}
+
 	all := make([]*heldMessage, len(messages))
 	for i := range messages {
 		h := messages[i].handle
@@ -56,8 +58,10 @@ func (c *clients) hold(q *popRequest, messages []poppedMessage) []*heldMessage {
 			since:          time.UnixMilli(h.PopTime),
 			handle:         h,
 		}
+
 		m.held[key] = all[i]
 	}
+
 	return all
 }
 
@@ -85,6 +89,7 @@ func (c *clients) endRenewal(one *heldMessage) {
 func (c *clients) due(within time.Duration) map[string][]*heldMessage {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	all := map[string][]*heldMessage{}
 	for _, m := range c.byID {
 		for _, one := range m.held {
@@ -93,6 +98,7 @@ func (c *clients) due(within time.Duration) map[string][]*heldMessage {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -133,15 +139,18 @@ func (p *Proxy) renewAll() {
 func (p *Proxy) renew(one *heldMessage) {
 	one.mu.Lock()
 	defer one.mu.Unlock()
+
 	if p.running.Err() != nil || p.clients.findHeld(one.client, one.heldKey) != one {
 		return
 	}
+
 	wait := renewalSteps[min(one.renewed, len(renewalSteps)-1)]
 	last := false
 	if time.Since(one.since) >= ms(p.config.RenewMaxTime) { // as if the client had failed to consume it
 		wait = p.retryDelay(one)
 		last = true
 	}
+
 	next, err := p.changeInvisible(context.Background(), &one.handle, one.topic, one.group, wait, false)
 	if err == nil {
 		one.handle = next
@@ -152,6 +161,7 @@ func (p *Proxy) renew(one *heldMessage) {
 		p.log.Warn("cannot renew the invisible time of a message", "topic", one.topic, "group", one.group, "times",
 			one.failed, "err", err)
 	}
+
 	if last || (one.failed >= p.config.MaxRenewRetryTimes && err != nil) || isFinal(err) {
 		p.clients.endRenewal(one)
 	}
@@ -190,10 +200,12 @@ func (p *Proxy) releaseHeldUntil(ctx context.Context, gone []*client) {
 			byBroker[one.broker] = append(byBroker[one.broker], one)
 		}
 	}
+
 	var wg sync.WaitGroup
 	for _, all := range byBroker {
 		wg.Go(func() { p.runConcurrently(len(all), func(i int) { p.releaseHeldMessage(ctx, all[i], false) }) })
 	}
+
 	wg.Wait()
 }
 
@@ -203,8 +215,10 @@ func (p *Proxy) releaseHeldMessage(ctx context.Context, one *heldMessage, undeli
 	if ctx.Err() != nil {
 		return
 	}
+
 	one.mu.Lock()
 	defer one.mu.Unlock()
+
 	if !one.done {
 		p.clients.endRenewal(one)
 		p.makeVisible(ctx, &one.handle, one.topic, one.group, 0, undelivered)

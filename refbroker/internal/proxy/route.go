@@ -45,6 +45,7 @@ type route struct {
 func newRoute(topic string, data *protocol.TopicRouteData, only string) *route {
 	r := &route{topic: topic, data: *data}
 	r.next.Store(rand.Uint32())
+
 	for _, q := range data.QueueDatas {
 		if only != "" && q.BrokerName != only {
 			continue
@@ -56,17 +57,20 @@ func newRoute(topic string, data *protocol.TopicRouteData, only string) *route {
 			r.addWritable(q.BrokerName, q.WriteQueueNums)
 		}
 	}
+
 	for one := range strings.SplitSeq(data.OrderTopicConf, ";") { // "broker:queues"
 		name, count, _ := strings.Cut(one, ":")
 		if n, err := strconv.ParseInt(count, 10, 32); err == nil && (only == "" || name == only) {
 			r.addWritable(name, int32(n))
 		}
 	}
+
 	slices.SortFunc(r.readable, compareTargets)
 	slices.SortFunc(r.writable, compareTargets)
 	if leaders := statictopic.Leaders(data); len(leaders) > 0 {
 		r.writable = r.logicalQueues(leaders)
 	}
+
 	return r
 }
 
@@ -81,6 +85,7 @@ func (r *route) logicalQueues(leaders map[int32]string) (queues []queueTarget) {
 			queues = append(queues, to)
 		}
 	}
+
 	return queues
 }
 
@@ -139,6 +144,7 @@ func (r *route) selectForPop(broker string) (queueTarget, error) {
 			return t, nil
 		}
 	}
+
 	if len(r.readable) == 0 {
 		return queueTarget{}, statusErrorf(v2.Code_FORBIDDEN, "no readable queue of %s", r.topic)
 	}
@@ -154,12 +160,14 @@ func (r *route) selectForSend(group string, isIsolated func(broker string) bool)
 	if group != "" {
 		return r.writable[jumpHash(int64(protocol.JavaHash(group)), len(r.writable))], nil
 	}
+
 	for range r.writable {
 		to = r.writable[int(r.next.Add(1))%len(r.writable)]
 		if !isIsolated(to.broker) {
 			break
 		}
 	}
+
 	return to, nil
 }
 
@@ -183,6 +191,7 @@ func (p *Proxy) fetchRoute(ctx context.Context, topic string) (*route, error) {
 		h.ZoneName = protocol.Some(p.config.Zone)
 		h.ZoneMode = protocol.Some(p.config.ZoneMode)
 	}
+
 	data, err := decodeBody[protocol.TopicRouteData](p.invokeNameServers(ctx,
 		protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, h)))
 	if err != nil {
@@ -225,6 +234,7 @@ func (p *Proxy) invokeNameServers(ctx context.Context, cmd *protocol.Command) (r
 			first++
 		}
 	}
+
 	err = errNoNameServer
 	for i := range names {
 		one := &nameServer{index: (first + i) % len(names)}
@@ -234,6 +244,7 @@ func (p *Proxy) invokeNameServers(ctx context.Context, cmd *protocol.Command) (r
 			return resp, err
 		}
 	}
+
 	return nil, err
 }
 
@@ -257,6 +268,7 @@ func (p *Proxy) brokerAddr(ctx context.Context, name string) (string, error) {
 	if addr := r.masterAddr(name); addr != "" {
 		return addr, nil
 	}
+
 	p.routes.refreshAsync(name) // another master may be elected at any moment
 	return "", fmt.Errorf("the broker %s has no master", name)
 }
@@ -284,14 +296,17 @@ func (p *Proxy) queues(ctx context.Context, r *v2.QueryRouteRequest) ([]*v2.Mess
 	if err = cmp.Or(err, checkTopic(r.GetTopic()), checkRouteRequestSize(r)); err != nil {
 		return nil, err
 	}
+
 	rt, err := p.routes.get(ctx, r.GetTopic().GetName())
 	if err != nil {
 		return nil, err
 	}
+
 	accepted, err := p.types.get(ctx, r.GetTopic().GetName())
 	if err != nil {
 		return nil, err
 	}
+
 	var all []*v2.MessageQueue
 	for i := range rt.data.QueueDatas {
 		q := &rt.data.QueueDatas[i]
@@ -305,6 +320,7 @@ func (p *Proxy) queues(ctx context.Context, r *v2.QueryRouteRequest) ([]*v2.Mess
 			})
 		}
 	}
+
 	return all, nil
 }
 
@@ -339,6 +355,7 @@ func appendQueues(all []*v2.MessageQueue, q *protocol.QueueData, template *v2.Me
 	default:
 		counts[permission] = max(1, reads, writes)
 	}
+
 	id := int32(0)
 	for _, permission := range []v2.Permission{
 		v2.Permission_READ, v2.Permission_WRITE, v2.Permission_READ_WRITE, v2.Permission_NONE,
@@ -354,6 +371,7 @@ func appendQueues(all []*v2.MessageQueue, q *protocol.QueueData, template *v2.Me
 			id++
 		}
 	}
+
 	return all
 }
 
@@ -366,6 +384,7 @@ func permissionOf(perm int32) v2.Permission {
 	case protocol.PermWrite:
 		return v2.Permission_WRITE
 	}
+
 	return v2.Permission_NONE
 }
 
@@ -376,6 +395,7 @@ func (p *Proxy) endpoints(requested *v2.Endpoints, broker string) *v2.Endpoints 
 	if p.config.UseEndpointPort && (p.localBroker == "" || p.config.ResolveLocal(broker) != "") {
 		return requested
 	}
+
 	port := p.Port()
 	if p.localBroker != "" {
 		host, _, err := net.SplitHostPort(broker)
@@ -384,10 +404,12 @@ func (p *Proxy) endpoints(requested *v2.Endpoints, broker string) *v2.Endpoints 
 		}
 		return endpointsOf(net.JoinHostPort(host, strconv.Itoa(port)))
 	}
+
 	e := &v2.Endpoints{Scheme: requested.GetScheme()}
 	for _, a := range requested.GetAddresses() {
 		e.Addresses = append(e.Addresses, &v2.Address{Host: a.GetHost(), Port: int32(port)})
 	}
+
 	return e
 }
 
@@ -402,31 +424,37 @@ func (p *Proxy) assignments(ctx context.Context, r *v2.QueryAssignmentRequest) (
 	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup()), checkRouteRequestSize(r)); err != nil {
 		return nil, err
 	}
+
 	rt, err := p.routes.get(ctx, r.GetTopic().GetName())
 	if err != nil {
 		return nil, err
 	}
+
 	group, err := p.group(ctx, r.GetGroup().GetName())
 	if err != nil {
 		return nil, err
 	}
+
 	var all []*v2.Assignment
 	for _, q := range rt.data.QueueDatas {
 		addr := rt.anyAddr(q.BrokerName)
 		if q.Perm&protocol.PermRead == 0 || q.ReadQueueNums <= 0 || addr == "" {
 			continue
 		}
+
 		broker := &v2.Broker{Name: q.BrokerName, Endpoints: p.endpoints(r.GetEndpoints(), addr)}
 		first, end := int32(-1), int32(0)
 		if group.ConsumeMessageOrderly {
 			first = 0
 			end = min(q.ReadQueueNums, maxQueues)
 		}
+
 		for id := first; id < end; id++ {
 			queue := &v2.MessageQueue{Topic: r.GetTopic(), Id: id, Permission: permissionOf(q.Perm), Broker: broker}
 			all = append(all, &v2.Assignment{MessageQueue: queue})
 		}
 	}
+
 	if len(all) == 0 {
 		return nil, statusErrorf(v2.Code_FORBIDDEN, "no readable queue of %s", r.GetTopic().GetName())
 	}

@@ -18,6 +18,7 @@ import (
 // TestZone: a proxy says in which zone it is, so that name servers leave out the brokers of others.
 func TestZone(t *testing.T) {
 	t.Parallel()
+
 	started := make(chan string, 1)
 	names := remoting.NewServer(remoting.ServerOptions{})
 	names.Handle(protocol.CodeGetRouteInfoByTopic, func(r *remoting.Request) {
@@ -27,11 +28,13 @@ func TestZone(t *testing.T) {
 		}
 		r.Error(protocol.RespTopicNotExist, "so it is")
 	})
+
 	at, err := names.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = names.Close() })
+
 	for mode, want := range map[string]string{"true": "east true", "": "none none"} {
 		p := startProxy(t, at.String(), func(c *Config) {
 			c.Zone = "east"
@@ -49,11 +52,13 @@ func TestZone(t *testing.T) {
 // startNames starts a name server for brokers by name. While down holds a code, it responds with that.
 func startNames(t *testing.T, brokers map[string]string) (addr string, down *atomic.Int32) {
 	t.Helper()
+
 	var data protocol.TopicRouteData
 	for name, addr := range brokers {
 		data.QueueDatas = append(data.QueueDatas, protocol.QueueData{BrokerName: name, ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6})
 		data.BrokerDatas = append(data.BrokerDatas, protocol.BrokerData{BrokerName: name, BrokerAddrs: map[int64]string{0: addr}})
 	}
+
 	down = new(atomic.Int32)
 	s := remoting.NewServer(remoting.ServerOptions{})
 	s.Handle(protocol.CodeGetRouteInfoByTopic, func(r *remoting.Request) {
@@ -63,6 +68,7 @@ func startNames(t *testing.T, brokers map[string]string) (addr string, down *ato
 		}
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&data)})
 	})
+
 	at, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -74,6 +80,7 @@ func startNames(t *testing.T, brokers map[string]string) (addr string, down *ato
 // A proxy gets its name servers from an address server.
 func TestAddressServer(t *testing.T) {
 	t.Parallel()
+
 	names, _ := startNames(t, map[string]string{"broker-a": "127.0.0.1:1"})
 	var list atomic.Pointer[string]
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -84,6 +91,7 @@ func TestAddressServer(t *testing.T) {
 		http.NotFound(w, r)
 	}))
 	t.Cleanup(web.Close)
+
 	p := startProxy(t, "", func(c *Config) {
 		c.NamesrvDomain = web.Listener.Addr().String()
 		c.NamesrvPage = "nsaddr"
@@ -91,6 +99,7 @@ func TestAddressServer(t *testing.T) {
 	if _, err := p.fetchRoute(t.Context(), "T"); !errors.Is(err, errNoNameServer) {
 		t.Errorf("without a list: %v", err)
 	}
+
 	list.Store(&names)
 	p.findNameServers()
 	if _, err := p.fetchRoute(t.Context(), "T"); err != nil {
@@ -101,6 +110,7 @@ func TestAddressServer(t *testing.T) {
 // A route is kept while no name server has a newer one.
 func TestNoNameServer(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	names, down := startNames(t, map[string]string{"broker-a": f.addr})
 	c := dial(t, startProxy(t, names, nil).Addr(), "c")
@@ -110,12 +120,14 @@ func TestNoNameServer(t *testing.T) {
 			response, _ := c.SendMessage(context.Background(), send(message("T", "a", nil)))
 			responses <- response
 		}()
+
 		select {
 		case r := <-f.requests:
 			r.Error(protocol.RespServiceNotAvailable, "so it is")
 		case response := <-responses:
 			t.Fatalf("message %d did not reach the broker: %v", i, response)
 		}
+
 		<-responses
 		down.Store(int32(protocol.RespSystemError))
 	}
@@ -124,6 +136,7 @@ func TestNoNameServer(t *testing.T) {
 // A restarted name server does not know all brokers yet, so the next one is queried.
 func TestNameServerRestart(t *testing.T) {
 	t.Parallel()
+
 	first, down := startNames(t, map[string]string{"broker-a": "127.0.0.1:1"})
 	second, _ := startNames(t, map[string]string{"broker-a": "127.0.0.1:1"})
 	p := startProxy(t, first+";"+second, nil)

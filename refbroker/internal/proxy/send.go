@@ -38,10 +38,12 @@ func (p *Proxy) send(ctx context.Context, messages []*v2.Message) ([]*v2.SendRes
 	if err != nil {
 		return nil, err
 	}
+
 	o, err := p.newSendRequest(&c, messages)
 	if err != nil {
 		return nil, err
 	}
+
 	r, err := p.routes.get(ctx, o.topic)
 	if err != nil {
 		return nil, err
@@ -49,11 +51,13 @@ func (p *Proxy) send(ctx context.Context, messages []*v2.Message) ([]*v2.SendRes
 	if err := p.checkType(ctx, o.topic, o.kind); err != nil {
 		return nil, err
 	}
+
 	to, err := r.selectForSend(groupOf(messages[0]), p.isIsolated)
 	if err != nil {
 		p.routes.refreshAsync(o.topic) // another master may be elected at any moment
 		return nil, err
 	}
+
 	resp, err := p.invoke(ctx, to.addr, o.command(&to), protocol.RespFlushDiskTimeout, protocol.RespFlushSlaveTimeout,
 		protocol.RespSlaveNotAvailable)
 	if err != nil {
@@ -63,6 +67,7 @@ func (p *Proxy) send(ctx context.Context, messages []*v2.Message) ([]*v2.SendRes
 		}
 		return nil, fmt.Errorf("send to %s: %w", to.broker, err)
 	}
+
 	return p.sendResults(o, &to, resp)
 }
 
@@ -90,10 +95,12 @@ func (p *Proxy) newSendRequest(c *caller, messages []*v2.Message) (*sendRequest,
 	if len(messages) == 0 {
 		return nil, statusErrorf(v2.Code_MESSAGE_CORRUPTED, "no message to send")
 	}
+
 	topic := messages[0].GetTopic()
 	if err := checkTopic(topic); err != nil {
 		return nil, err
 	}
+
 	o := &sendRequest{topic: topic.GetName(), messages: messages}
 	for _, m := range messages {
 		if m.GetTopic().GetName() != topic.GetName() || m.GetTopic().GetResourceNamespace() != topic.GetResourceNamespace() {
@@ -110,17 +117,21 @@ func (p *Proxy) newSendRequest(c *caller, messages []*v2.Message) (*sendRequest,
 		if err := p.checkBody(m.GetBody()); err != nil {
 			return nil, err
 		}
+
 		text, err := p.propertiesOf(c, m)
 		if err != nil {
 			return nil, err
 		}
+
 		o.properties = append(o.properties, text)
+
 		// A batch has one queue and one type. The message group is the same, so only these types could differ.
 		o.kind = typeOf(text)
 		if len(messages) > 1 && o.kind != typeNormal && o.kind != typeFIFO {
 			return nil, statusErrorf(v2.Code_BAD_REQUEST, "messages of type %s are sent one by one", o.kind)
 		}
 	}
+
 	return o, nil
 }
 
@@ -140,6 +151,7 @@ func (p *Proxy) checkType(ctx context.Context, topic, kind string) error {
 		strings.HasPrefix(topic, protocol.PrefixDLQ) {
 		return nil
 	}
+
 	accepted, err := p.types.get(ctx, topic)
 	if err == nil && accepted != kind && accepted != typeMixed {
 		err = statusErrorf(v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "the topic %s accepts messages of type %s, and this one is %s",
@@ -174,11 +186,13 @@ func (o *sendRequest) command(to *queueTarget) *protocol.Command {
 		h.Properties = o.properties[0]
 		return &protocol.Command{Code: protocol.CodeSendMessageV2, Header: h, Body: o.messages[0].GetBody()}
 	}
+
 	h.Batch = true
 	var body []byte
 	for i, m := range o.messages {
 		body = protocol.AppendBatchItem(body, 0, m.GetBody(), o.properties[i])
 	}
+
 	return &protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body}
 }
 
@@ -190,16 +204,19 @@ func (p *Proxy) sendResults(o *sendRequest, to *queueTarget, resp *protocol.Comm
 		protocol.RespFlushSlaveTimeout: v2.Code_SLAVE_PERSISTENCE_TIMEOUT,
 		protocol.RespSlaveNotAvailable: v2.Code_HA_NOT_AVAILABLE,
 	}[resp.Status]
+
 	if code != 0 {
 		for i := range entries {
 			entries[i] = &v2.SendResultEntry{Status: status(code)}
 		}
 		return entries, nil
 	}
+
 	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
 		return nil, fmt.Errorf("response of %s to a send: %w", to.broker, err)
 	}
+
 	for i, m := range o.messages {
 		entries[i] = &v2.SendResultEntry{
 			Status:        statusOK(),
@@ -209,6 +226,7 @@ func (p *Proxy) sendResults(o *sendRequest, to *queueTarget, resp *protocol.Comm
 			RecallHandle:  h.RecallHandle,
 		}
 	}
+
 	if o.kind == typeTransaction {
 		if _, at, err := protocol.ParseOffsetMsgID(h.MsgID); err == nil {
 			p.halfMessages.add(halfKey{o.topic, h.TransactionID}, halfMessage{
@@ -218,6 +236,7 @@ func (p *Proxy) sendResults(o *sendRequest, to *queueTarget, resp *protocol.Comm
 			})
 		}
 	}
+
 	return entries, nil
 }
 
@@ -232,24 +251,29 @@ func (p *Proxy) recall(ctx context.Context, r *v2.RecallMessageRequest) (string,
 	if err = cmp.Or(err, checkTopic(r.GetTopic())); err != nil {
 		return "", err
 	}
+
 	topic := r.GetTopic().GetName()
 	if err := p.checkType(ctx, topic, typeDelay); err != nil {
 		return "", err
 	}
+
 	handle, err := protocol.ParseRecallHandle(r.GetRecallHandle())
 	if err != nil {
 		return "", statusErrorf(v2.Code_INTERNAL_SERVER_ERROR, "the %v", err)
 	}
+
 	addr, err := p.brokerAddr(ctx, handle.BrokerName)
 	if err != nil {
 		return "", statusErrorf(v2.Code_BAD_REQUEST, "recall of a message on %s: %v", handle.BrokerName, err)
 	}
+
 	h := &protocol.RecallMessageRequestHeader{Topic: topic, RecallHandle: r.GetRecallHandle(), BrokerName: handle.BrokerName}
 	resp, err := p.invoke(ctx, addr, protocol.NewRequest(protocol.CodeRecallMessage, h))
 	if err != nil {
 		p.refreshRoutesOnError(err, handle.BrokerName)
 		return "", err
 	}
+
 	var recalled protocol.RecallMessageResponseHeader
 	err = recalled.Decode(resp.Fields)
 	return recalled.MsgID, err

@@ -56,6 +56,7 @@ func (p *Proxy) newServer() *grpc.Server {
 		grpc.ChainUnaryInterceptor(p.recoverUnary, p.authorizeUnary), grpc.ChainStreamInterceptor(p.meterStream,
 			p.recoverStream, p.authorizeStream),
 	)
+
 	s := meteredServer{server, p}
 	v2.RegisterMessagingServiceServer(s, p)
 	healthv1.RegisterHealthServer(s, health.NewServer())
@@ -123,6 +124,7 @@ func (p *Proxy) newTransportCredentials() (*transportCredentials, error) {
 	if f.mode == remoting.TLSDisabled {
 		return f, nil
 	}
+
 	if p.config.TLSTestMode {
 		remoting.WarnIgnored(p.log, p.config.TLSCertPath, p.config.TLSKeyPath)
 		var err error
@@ -137,6 +139,7 @@ func (p *Proxy) newTransportCredentials() (*transportCredentials, error) {
 		f.config = &tls.Config{MinVersion: tls.VersionTLS12}
 		f.config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return cert(), nil }
 	}
+
 	f.config.NextProtos = []string{"h2"}
 	return f, nil
 }
@@ -157,12 +160,14 @@ func (f *transportCredentials) ServerHandshake(nc net.Conn) (net.Conn, credentia
 		f.log.Warn("connection closed", "remote", nc.RemoteAddr(), "err", budget.ErrEvicted)
 		nc.Close() //nolint:errcheck // gRPC sees the error
 	})
+
 	inner, err := remoting.Unwrap(nc, f.mode, f.config)
 	if err != nil {
 		prefaceDone()
 		account.Close()
 		return nil, nil, err
 	}
+
 	conn := newMeteredConn(inner, account)
 	return &prefaceConn{conn, prefaceBytes, prefaceDone}, authInfo{conn: conn}, nil
 }
@@ -230,6 +235,7 @@ func statusOf(err error) *v2.Status {
 	if err == nil {
 		return statusOK()
 	}
+
 	code := v2.Code_INTERNAL_SERVER_ERROR
 	var rejection *statusError
 	var response *protocol.ResponseError
@@ -241,6 +247,7 @@ func statusOf(err error) *v2.Status {
 	case errors.Is(err, remoting.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
 		code = v2.Code_PROXY_TIMEOUT
 	}
+
 	return &v2.Status{Code: code, Message: err.Error()}
 }
 
@@ -258,6 +265,7 @@ func codeOf(code protocol.ResponseCode) v2.Code {
 	case protocol.RespSubscriptionGroupNotExist:
 		return v2.Code_CONSUMER_GROUP_NOT_FOUND
 	}
+
 	return v2.Code_INTERNAL_SERVER_ERROR
 }
 
@@ -266,11 +274,13 @@ func combinedStatus[E interface{ GetStatus() *v2.Status }](entries []E) *v2.Stat
 	if len(entries) == 0 {
 		return &v2.Status{Code: v2.Code_INTERNAL_SERVER_ERROR, Message: "the request has no entries"}
 	}
+
 	code := entries[0].GetStatus().GetCode()
 	for _, e := range entries {
 		if e.GetStatus().GetCode() != code {
 			return status(v2.Code_MULTIPLE_RESULTS)
 		}
 	}
+
 	return status(code)
 }

@@ -30,11 +30,14 @@ func (p *Proxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 	if err != nil {
 		return s.Send(&v2.TelemetryCommand{Status: statusOf(err)})
 	}
+
 	commands := make(chan *v2.TelemetryCommand, maxQueuedCommands)
 	ended := make(chan error, 1)
 	responses := make(chan *v2.TelemetryCommand) // unbuffered: a client that does not read them is not read from
 	defer p.clients.detachStream(c.id, commands)
+
 	go func() { ended <- p.receiveTelemetry(s, &c, commands, responses) }() // ends when this method returns, at the latest
+
 	for {
 		var next *v2.TelemetryCommand
 		select {
@@ -45,6 +48,7 @@ func (p *Proxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 		case <-p.running.Done():
 			return grpcstatus.Error(codes.Unavailable, errStopping.Error())
 		}
+
 		if err := s.Send(next); err != nil {
 			return err
 		}
@@ -66,6 +70,7 @@ func (p *Proxy) receiveTelemetry(
 	s v2.MessagingService_TelemetryServer, c *caller, commands, responses chan *v2.TelemetryCommand,
 ) (err error) {
 	defer p.recoverPanic("Telemetry", &err)
+
 	for {
 		received, err := s.Recv()
 		if errors.Is(err, io.EOF) {
@@ -74,6 +79,7 @@ func (p *Proxy) receiveTelemetry(
 		if err != nil {
 			return err
 		}
+
 		if err := p.authorize(s.Context(), received); err != nil {
 			select {
 			case responses <- &v2.TelemetryCommand{Status: statusOf(err)}:
@@ -81,13 +87,16 @@ func (p *Proxy) receiveTelemetry(
 			}
 			return nil
 		}
+
 		if received.GetSettings() == nil { // responses to commands that this proxy never sends
 			continue
 		}
+
 		response, err := p.applySettings(s.Context(), c, received.GetSettings(), commands)
 		if err != nil {
 			return telemetryError(err)
 		}
+
 		select {
 		case responses <- &v2.TelemetryCommand{Status: statusOK(), Command: &v2.TelemetryCommand_Settings{Settings: response}}:
 		case <-s.Context().Done():
@@ -125,6 +134,7 @@ func (p *Proxy) applySettings(
 		if err := checkGroup(settings.GetSubscription().GetGroup()); err != nil {
 			return nil, err
 		}
+
 		for _, s := range settings.GetSubscription().GetSubscriptions() {
 			if err := new(popRequest).setFilter(s.GetExpression()); err != nil {
 				return nil, err
@@ -133,6 +143,7 @@ func (p *Proxy) applySettings(
 	default:
 		return nil, statusErrorf(v2.Code_BAD_REQUEST, "there is no publishing or subscription data in settings")
 	}
+
 	if err := p.clients.storeSettings(c, settings, commands); err != nil {
 		return nil, err
 	}
@@ -152,6 +163,7 @@ func (p *Proxy) heartbeat(ctx context.Context, r *v2.HeartbeatRequest) error {
 	if err != nil {
 		return err
 	}
+
 	settings := p.clients.touch(c.id)
 	switch {
 	case settings == nil:
@@ -159,6 +171,7 @@ func (p *Proxy) heartbeat(ctx context.Context, r *v2.HeartbeatRequest) error {
 	case settings.GetSubscription() != nil:
 		return checkGroup(r.GetGroup())
 	}
+
 	return nil
 }
 
@@ -181,6 +194,7 @@ func (p *Proxy) settingsFor(ctx context.Context, sent *v2.Settings) (*v2.Setting
 	} else if err := p.setConsumer(ctx, s); err != nil {
 		return nil, err
 	}
+
 	s.Metric = &v2.Metric{}
 	switch p.config.MetricCollectorMode {
 	case "on":
@@ -188,6 +202,7 @@ func (p *Proxy) settingsFor(ctx context.Context, sent *v2.Settings) (*v2.Setting
 	case "proxy":
 		s.Metric = &v2.Metric{On: true, Endpoints: s.GetAccessPoint()}
 	}
+
 	return s, nil
 }
 
@@ -204,6 +219,7 @@ func (p *Proxy) setConsumer(ctx context.Context, s *v2.Settings) error {
 	if err != nil {
 		return err
 	}
+
 	sub.Fifo = &group.ConsumeMessageOrderly
 	sub.ReceiveBatchSize = &p.config.ConsumerBatchSize
 	sub.LongPollingTimeout = durationpb.New(ms(p.config.ConsumerMaxPolling))
@@ -212,10 +228,12 @@ func (p *Proxy) setConsumer(ctx context.Context, s *v2.Settings) error {
 		s.BackoffPolicy.Strategy = exponential(ms(e.Initial), ms(e.Max), float32(e.Multiplier))
 		return nil
 	}
+
 	delays := &v2.CustomizedBackoff{}
 	for _, d := range delaysOf(&group.GroupRetryPolicy) {
 		delays.Next = append(delays.Next, durationpb.New(d))
 	}
+
 	s.BackoffPolicy.Strategy = &v2.RetryPolicy_CustomizedBackoff{CustomizedBackoff: delays}
 	return nil
 }

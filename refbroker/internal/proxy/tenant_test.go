@@ -42,8 +42,10 @@ func TestRelayedTransactionOfOtherTenant(t *testing.T) {
 				}
 				r = f.next(protocol.CodeEndTransaction)
 			}
+
 			done(r)
 		}()
+
 		if got := invoke(protocol.CodeEndTransaction, "commitLogOffset", "7", "bname", "broker-a"); got.Status != want {
 			t.Errorf("a transaction of %s: code %d %s, want %d", topic, got.Status, got.Remark, want)
 		}
@@ -74,6 +76,7 @@ func TestRelayedTransactionOfOtherTenant(t *testing.T) {
 // TestClientIDOfOtherTenant: a user cannot end another user's client by using its id.
 func TestClientIDOfOtherTenant(t *testing.T) {
 	t.Parallel()
+
 	f := startFake(t)
 	p := startGuarded(t, f)
 	f.addProducer(p, "alice")

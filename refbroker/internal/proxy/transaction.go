@@ -40,11 +40,14 @@ type halfMessages struct {
 func (t *halfMessages) add(key halfKey, h halfMessage) {
 	key = halfKey{strings.Clone(key.topic), strings.Clone(key.transaction)} // so that they do not keep their frame in memory
 	h.broker, h.until = strings.Clone(h.broker), time.Now().Add(t.ttl)
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.all == nil {
 		t.all = map[halfKey][]halfMessage{}
 	}
+
 	list := append(t.all[key], h)
 	t.all[key] = list[max(0, len(list)-t.maxPerTransaction):]
 }
@@ -53,15 +56,18 @@ func (t *halfMessages) add(key halfKey, h halfMessage) {
 func (t *halfMessages) take(key halfKey) (halfMessage, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	list := t.all[key]
 	if len(list) == 0 {
 		return halfMessage{}, false
 	}
+
 	h := list[len(list)-1]
 	t.all[key] = list[:len(list)-1]
 	if len(list) == 1 {
 		delete(t.all, key)
 	}
+
 	return h, time.Now().Before(h.until)
 }
 
@@ -85,6 +91,7 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 	if protocol.IsBlank(r.GetTransactionId()) {
 		return statusErrorf(v2.Code_INVALID_TRANSACTION_ID, "transaction id cannot be empty")
 	}
+
 	topic := r.GetTopic().GetName()
 	h, found := p.halfMessages.take(halfKey{topic, r.GetTransactionId()})
 	if !found {
@@ -92,10 +99,12 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 			"the proxy does not know the transaction %s any more; the broker will check it later",
 			r.GetTransactionId())
 	}
+
 	addr, err := p.brokerAddr(ctx, h.broker)
 	if err != nil {
 		return statusErrorf(v2.Code_BAD_REQUEST, "the broker of the transaction: %v", err)
 	}
+
 	end := map[v2.TransactionResolution]int32{
 		v2.TransactionResolution_COMMIT: protocol.SysFlagCommit, v2.TransactionResolution_ROLLBACK: protocol.SysFlagRollback,
 	}
@@ -110,6 +119,7 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 		TransactionID:        r.GetTransactionId(),
 		BrokerName:           h.broker,
 	})
+
 	cmd.Remark = "end transaction from proxy"
 	return p.client.Oneway(addr, cmd)
 }
@@ -118,6 +128,7 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 // gets no response: the producer ends the transaction instead.
 func (p *Proxy) checkTransaction(r *remoting.Request) {
 	defer r.Ignore()
+
 	var m protocol.Message
 	var h protocol.CheckTransactionStateRequestHeader
 	_, err := protocol.DecodeMessage(bytes.Clone(r.Body), &m)
@@ -125,12 +136,14 @@ func (p *Proxy) checkTransaction(r *remoting.Request) {
 		p.log.Warn("malformed transaction check", "remote", r.Conn.Remote(), "broker", h.BrokerName, "err", err)
 		return
 	}
+
 	id := h.TransactionID
 	p.halfMessages.add(halfKey{m.Topic, id}, halfMessage{
 		broker:      h.BrokerName,
 		queueOffset: h.TranStateTableOffset,
 		logOffset:   h.CommitLogOffset,
 	})
+
 	command := &v2.TelemetryCommand{Command: &v2.TelemetryCommand_RecoverOrphanedTransactionCommand{
 		RecoverOrphanedTransactionCommand: &v2.RecoverOrphanedTransactionCommand{
 			Message:       toMessage(&m, m.Topic, ""),
@@ -149,6 +162,7 @@ const producerClientID = "rmq-proxy-producer-client"
 func (p *Proxy) heartbeatLoop() {
 	t := time.NewTicker(seconds(p.config.TransactionHeartbeatSeconds))
 	defer t.Stop()
+
 	for {
 		select {
 		case <-t.C:
@@ -171,18 +185,21 @@ func (p *Proxy) heartbeatProducers(ctx context.Context) {
 		if p.registered[addr] == nil {
 			p.registered[addr] = map[string]bool{}
 		}
+
 		for some := range slices.Chunk(topics, p.config.TransactionHeartbeatBatch) {
 			beat := protocol.HeartbeatData{ClientID: producerClientID, ConsumerDataSet: []protocol.ConsumerData{}}
 			for _, topic := range some {
 				beat.ProducerDataSet = append(beat.ProducerDataSet, protocol.ProducerData{GroupName: topic})
 				p.registered[addr][topic] = true
 			}
+
 			cmd := &protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)}
 			if err := p.invokeAsProducer(ctx, addr, cmd); err != nil && ctx.Err() == nil {
 				p.log.Warn("cannot register at a broker for transaction checks", "broker", addr, "err", err)
 			}
 		}
 	}
+
 	for addr := range p.registered {
 		p.unregisterProducers(ctx, addr, produced)
 	}
@@ -197,16 +214,19 @@ func (p *Proxy) transactionTopicsByMaster(ctx context.Context, topics []string) 
 		if kind, err := p.types.get(ctx, topic); err != nil || (kind != typeTransaction && kind != typeMixed) {
 			continue
 		}
+
 		rt, err := p.routes.get(ctx, topic)
 		if err != nil {
 			continue
 		}
+
 		for _, b := range rt.data.BrokerDatas {
 			if addr := rt.masterAddr(b.BrokerName); addr != "" {
 				all[addr] = append(all[addr], topic)
 			}
 		}
 	}
+
 	return all
 }
 
@@ -223,6 +243,7 @@ func (p *Proxy) unregisterProducers(ctx context.Context, addr string, produced m
 			err = p.invokeAsProducer(ctx, addr, protocol.NewRequest(protocol.CodeUnregisterClient, h))
 		}
 	}
+
 	if len(p.registered[addr]) == 0 {
 		delete(p.registered, addr)
 	}

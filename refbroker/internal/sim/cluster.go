@@ -96,6 +96,7 @@ var operatorIP = netip.AddrFrom4([4]byte{10, 0, 1, 1})
 func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 	r := newRand(s.Seed, networkStream)
 	t := s.Topology
+
 	c := &cluster{
 		began:    time.Now(),
 		log:      log,
@@ -105,6 +106,7 @@ func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 		network:  vnettest.New(r.Uint64(), pick(r, 100*time.Microsecond, time.Millisecond, 5*time.Millisecond)),
 		triggers: map[Trigger]*event{Failover: newEvent(), Start: newEvent()},
 	}
+
 	c.changed.L = &c.mu
 	add := func(kind Target, name string, port uint16) *node {
 		n := &node{kind: kind, ip: netip.AddrFrom4([4]byte{10, 0, 0, byte(1 + len(c.nodes))}), claimed: map[history.FaultKind]bool{}}
@@ -115,17 +117,21 @@ func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 		c.nodes = append(c.nodes, n)
 		return n
 	}
+
 	for i := range t.NameServers {
 		add(NameServer, fmt.Sprint("namesrv", i), nameServerPort).launch = launchNameServer
 	}
+
 	for i := range t.Controllers {
 		n := add(Controller, fmt.Sprint("controller", i), controllerPort)
 		n.launch = c.controllerLauncher(n, t.UncleanElection)
 	}
+
 	cfg, err := c.brokerConfig(s)
 	if err != nil {
 		return nil, err
 	}
+
 	for name := range t.BrokerNames {
 		for id := range t.Replicas {
 			n := add(Broker, fmt.Sprintf("broker-%c%d", 'a'+name, id), brokerPort)
@@ -134,9 +140,11 @@ func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 			n.launch = brokerLauncher(n, cfg, id)
 		}
 	}
+
 	for i := range clientHosts {
 		add(Client, fmt.Sprint("clients", i), 0)
 	}
+
 	c.client = remoting.NewClient(remoting.ClientOptions{Network: c.network.Attach(operatorIP), Log: slog.New(slog.DiscardHandler)})
 	c.history.Config = history.Config{
 		Replication:       t.Replication,
@@ -152,9 +160,11 @@ func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 		CatchUpTime:    protocol.Millis(cfg.HaHousekeepingInterval) + 5*time.Second, // a slave reconnects within 5 s
 		OffsetInterval: protocol.Millis(2*cfg.FlushConsumerOffsetInterval + cfg.SlaveSyncInterval),
 	}
+
 	for _, n := range c.servers() {
 		c.history.Config.Nodes = append(c.history.Config.Nodes, n.Node)
 	}
+
 	return c, nil
 }
 
@@ -202,10 +212,12 @@ func brokerLauncher(n *node, common broker.Config, id int) func(machine.Env, *sl
 			cfg.BrokerRole = broker.RoleSlave
 			cfg.BrokerID = int64(id)
 		}
+
 		b, err := broker.New(cfg, log)
 		if err != nil {
 			return nil, err
 		}
+
 		n.leads.Store(new(b.Leads))
 		return b, b.Start()
 	}
@@ -217,6 +229,7 @@ func (c *cluster) controllerLauncher(n *node, unclean bool) func(machine.Env, *s
 		for _, peer := range c.ofKind(Controller) {
 			cfg.Peers += peer.Name + "-" + peer.Addr + ";"
 		}
+
 		cfg.SelfID = n.Name
 		cfg.StorePath = dataDir
 		cfg.ConfigStorePath = ""
@@ -229,6 +242,7 @@ func (c *cluster) controllerLauncher(n *node, unclean bool) func(machine.Env, *s
 		if err := ctl.Start(); err != nil {
 			return nil, errors.Join(err, ctl.Close())
 		}
+
 		return ctl, nil
 	}
 }
@@ -255,9 +269,11 @@ func (c *cluster) workloadConfig(s *Scenario) workload.Config {
 		Origin:      c.began,
 		Log:         slog.New(slog.DiscardHandler),
 	}
+
 	for _, n := range c.ofKind(Client) {
 		cfg.Hosts = append(cfg.Hosts, workload.Host{Name: n.Name, Network: c.network.Attach(n.ip)})
 	}
+
 	return cfg
 }
 

@@ -45,15 +45,18 @@ func Draw(seed uint64) Scenario {
 		t.Controllers = cmp.Or(t.Controllers, 3)
 		t.UncleanElection = false
 	}
+
 	timeout := between(r, time.Second, 3*time.Second)
 	if oneIn(r, 50) {
 		timeout = javaTimeout
 	}
+
 	s.Settings = drawSettings(r, s.Topology, timeout)
 	if recommended {
 		maps.Copy(s.Settings,
 			map[string]string{"allAckInSyncStateSet": "true", "minInSyncReplicas": "2", "flushDiskType": "SYNC_FLUSH"})
 	}
+
 	s.Faults, s.Duration = drawFaults(newRand(seed, faultStream), s.Topology, timeout)
 	if oneIn(r, 10) {
 		s.Duration += calmTime
@@ -80,6 +83,7 @@ func drawTopology(r *rand.Rand) Topology {
 		t.Controllers = pick(r, 1, 3, 3)
 		t.UncleanElection = oneIn(r, 12)
 	}
+
 	if t.Replicas < 3 && oneIn(r, 4) {
 		t.BrokerNames = 2
 	}
@@ -99,6 +103,7 @@ func drawSettings(r *rand.Rand, t Topology, timeout time.Duration) map[string]st
 		}
 		settings[key] = fmt.Sprint(value)
 	}
+
 	set("mappedFileSizeCommitLog", pick(r, 8, 32, 128)<<10)
 	set("mappedFileSizeConsumeQueue", 20*pick(r, 16, 200))
 	set("mappedFileSizeTimerLog", pick(r, 1, 8)<<10)
@@ -107,6 +112,7 @@ func drawSettings(r *rand.Rand, t Topology, timeout time.Duration) map[string]st
 	set("timerPrecisionMs", pick(r, 200, 500, 1000))
 	set("flushDiskType", pick(r, "SYNC_FLUSH", "ASYNC_FLUSH"))
 	set("transientStorePoolEnable", oneIn(r, 12))
+
 	switch t.Replication {
 	case history.Controller:
 		set("allAckInSyncStateSet", !oneIn(r, 6))
@@ -118,9 +124,11 @@ func drawSettings(r *rand.Rand, t Topology, timeout time.Duration) map[string]st
 	case history.AsyncMaster:
 		set("enableSlaveActingMaster", oneIn(r, 4))
 	}
+
 	if timeout == javaTimeout {
 		return settings
 	}
+
 	set("controllerHeartBeatTimeoutMills", timeout)
 	set("brokerNotActiveTimeoutMillis", 2*timeout)
 	set("syncBrokerMetadataPeriod", timeout)
@@ -158,12 +166,14 @@ func drawFaults(r *rand.Rand, t Topology, timeout time.Duration) (faults []Fault
 		}
 		kinds = slices.DeleteFunc(slices.Clone(faultKinds), func(k history.FaultKind) bool { return !enabled[k] })
 	}
+
 	for count := 18 + r.IntN(9); len(faults) < count; {
 		at := end + between(r, timeout/4, timeout)
 		for range 1 + r.IntN(10) {
 			f := Fault{Kind: pick(r, kinds...), At: at, For: between(r, 30*time.Millisecond, 5*timeout/2), Seed: r.Uint32()}
 			f.Target = pick(r, targetsOf(f.Kind, t)...)
 			f.After = pick(r, "", "", "", "", "", "", Failover, Start)
+
 			if (f.Kind == history.Partition || f.Kind == history.Pause) && oneIn(r, 4) {
 				f.For = between(r, 3*timeout/2, 3*timeout) // until a silent master has been replaced
 				if f.Kind == history.Partition && !oneIn(r, 3) {
@@ -171,11 +181,13 @@ func drawFaults(r *rand.Rand, t Topology, timeout time.Duration) (faults []Fault
 					f.Isolate = true
 				}
 			}
+
 			faults = append(faults, f)
 			end = max(end, at+f.For)
 			at += between(r, time.Millisecond, timeout)
 		}
 	}
+
 	return faults, end
 }
 
@@ -188,6 +200,7 @@ func targetsOf(kind history.FaultKind, t Topology) []Target {
 	if t.Controllers > 0 {
 		targets = append(targets, Leader, Controller)
 	}
+
 	switch kind {
 	case history.Restart, history.Kill, history.PowerCut, history.Pause, history.ClockJump:
 		targets = append(targets, NameServer, Replicas, Everything)
@@ -204,5 +217,6 @@ func targetsOf(kind history.FaultKind, t Topology) []Target {
 	case history.Admin:
 		return []Target{Master}
 	}
+
 	return targets
 }

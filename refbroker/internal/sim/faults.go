@@ -53,6 +53,7 @@ func (c *cluster) inject(f Fault) {
 	if len(in.targets) == 0 {
 		return
 	}
+
 	switch f.Kind {
 	case history.Restart, history.Kill, history.PowerCut:
 		in.crash()
@@ -80,8 +81,10 @@ func (in *injection) awaitTrigger() *node {
 	if in.After == "" {
 		return nil
 	}
+
 	var e *event
 	in.update(func() { e = in.triggers[in.After] })
+
 	select {
 	case <-e.happened:
 		time.Sleep(between(in.random, 100*time.Microsecond, 500*time.Millisecond))
@@ -107,6 +110,7 @@ func (c *cluster) candidates(role Target) []*node {
 	case Everything:
 		return c.servers()
 	}
+
 	return c.ofKind(role)
 }
 
@@ -117,6 +121,7 @@ func (in *injection) chooseTargets(preferred *node) []*node {
 	if len(nodes) == 0 {
 		nodes = in.ofKind(map[Target]Target{Master: Broker, Slave: Broker, Leader: Controller}[in.Target])
 	}
+
 	switch {
 	case len(nodes) == 0, in.Target == Everything, in.Target == Controllers:
 		return nodes
@@ -125,6 +130,7 @@ func (in *injection) chooseTargets(preferred *node) []*node {
 	case slices.Contains(nodes, preferred):
 		return []*node{preferred}
 	}
+
 	return []*node{pick(in.random, nodes...)}
 }
 
@@ -162,6 +168,7 @@ func (c *cluster) keepDown(fault history.Fault, nodes []*node, f func(*node)) {
 			})
 		}
 	})
+
 	calls.Wait()
 }
 
@@ -173,6 +180,7 @@ func (c *cluster) stop(n *node, how history.FaultKind, diskOps int) {
 		p = n.process
 		n.lostWrites = n.lostWrites || how == history.PowerCut || c.history.Config.TransientPool
 	})
+
 	switch {
 	case p == nil:
 	case how == history.Restart:
@@ -187,6 +195,7 @@ func (c *cluster) stop(n *node, how history.FaultKind, diskOps int) {
 		n.machine.PowerCutAfter(diskOps - 1)
 		endsWithin(p, 300*time.Millisecond)
 	}
+
 	if how == history.PowerCut {
 		c.update(n.machine.PowerCut) // not in the middle of a removal by the operator
 	}
@@ -212,6 +221,7 @@ func (in *injection) crash() {
 	for i, n := range in.random.Perm(len(in.targets)) {
 		downtime[in.targets[n]] = in.For * time.Duration(i+1) / time.Duration(len(in.targets))
 	}
+
 	in.keepDown(history.Fault{Kind: in.Kind}, in.targets, func(n *node) {
 		in.stop(n, in.Kind, diskOps)
 		time.Sleep(downtime[n])
@@ -246,6 +256,7 @@ func (in *injection) pause() {
 		return
 	}
 	defer in.update(func() { in.markClaimed(false) })
+
 	for _, n := range in.targets {
 		var p *machine.Process
 		in.update(func() { p = n.process })
@@ -254,6 +265,7 @@ func (in *injection) pause() {
 			defer p.Resume()
 		}
 	}
+
 	in.hold(history.Fault{}, in.targets)
 }
 
@@ -262,11 +274,13 @@ func (in *injection) jumpClocks() {
 		return
 	}
 	defer in.update(func() { in.markClaimed(false) })
+
 	jump := pick[time.Duration](in.random, -1, 1) * between(in.random, 100*time.Millisecond, 20*time.Second)
 	for _, n := range in.targets {
 		n.machine.SetClockOffset(jump)
 		defer n.machine.SetClockOffset(0)
 	}
+
 	in.hold(history.Fault{Jump: jump}, in.targets)
 }
 
@@ -283,10 +297,12 @@ func (in *injection) disturbNetwork() {
 	if in.Isolate {
 		isPeer = isServer
 	}
+
 	peers := filter(in.nodes, func(n *node) bool { return !slices.Contains(in.targets, n) && isPeer(n) })
 	if len(peers) == 0 {
 		return
 	}
+
 	direction := pick(r, "<->", "<->", "->", "<-")
 	delay := between(r, 10*time.Millisecond, 2*time.Second)
 	detail := fmt.Sprintf("(%d hosts %s %d)", len(in.targets), direction, len(peers))
@@ -303,6 +319,7 @@ func (in *injection) disturbNetwork() {
 			return func() {}
 		}
 	}
+
 	for _, n := range in.targets {
 		for _, peer := range peers {
 			if direction != "<-" {
@@ -313,6 +330,7 @@ func (in *injection) disturbNetwork() {
 			}
 		}
 	}
+
 	in.hold(history.Fault{Detail: detail}, slices.Concat(in.targets, peers))
 }
 
@@ -322,12 +340,15 @@ func (in *injection) impairDisk() {
 	if in.Kind == history.SlowDisk && !process.Deterministic() {
 		return
 	}
+
 	n := in.targets[0]
 	rate := pick(in.random, 0.05, 0.3, 1)
+
 	in.update(func() {
 		n.diskFaults = n.diskFaults + 1
 		n.excused = n.excused || in.Kind != history.SlowDisk
 	})
+
 	var undo func()
 	var detail string
 	failsSyncs := in.Kind == history.DiskFailure && oneIn(in.random, 2)
@@ -346,6 +367,7 @@ func (in *injection) impairDisk() {
 		undo = n.machine.FailWrites(rate)
 		detail = fmt.Sprint("of writes, with probability ", rate)
 	}
+
 	in.hold(history.Fault{Detail: detail}, in.targets)
 	undo()
 	var readOnly bool
@@ -353,6 +375,7 @@ func (in *injection) impairDisk() {
 		n.diskFaults = n.diskFaults - 1
 		readOnly = n.readOnly
 	})
+
 	if failsSyncs || (readOnly && in.Kind == history.DiskFailure) {
 		in.keepDown(history.Fault{Kind: history.Restart, Detail: "by the operator"}, in.targets, func(n *node) {
 			in.stop(n, history.Restart, 0)
@@ -368,12 +391,14 @@ func (in *injection) damage() {
 	if len(replicas) == 1 && n.kind != Broker {
 		return
 	}
+
 	in.update(func() {
 		if i := slices.IndexFunc(replicas, func(n *node) bool { return n.victim }); i >= 0 {
 			n = replicas[i]
 		}
 		n.victim = true
 	})
+
 	how := pick(in.random, history.Restart, history.Kill)
 	in.keepDown(history.Fault{Kind: how}, []*node{n}, func(n *node) {
 		in.stop(n, how, 0)
@@ -388,10 +413,12 @@ func (in *injection) damageFile(n *node) {
 	if len(files) == 0 {
 		return
 	}
+
 	path := pick(in.random, files...)
 	if logs := slices.DeleteFunc(files, isNotLog); len(logs) > 0 && oneIn(in.random, 3) {
 		path = pick(in.random, logs...)
 	}
+
 	var at int64
 	var err error
 	switch in.Kind {
@@ -403,6 +430,7 @@ func (in *injection) damageFile(n *node) {
 		path = pick(in.random, path, path, path, filepath.Dir(path), dataDir)
 		err = n.machine.Remove(path)
 	}
+
 	mustSucceed(err)
 	f := history.Fault{Kind: in.Kind, Part: partOf(path), Detail: fmt.Sprint(path, " at ", at)}
 	n.damaged, n.newDamage, n.outages = true, n.newDamage+1, append(n.outages, in.record(f, []*node{n}))
@@ -417,6 +445,7 @@ func partOf(path string) history.StorePart {
 	case strings.HasPrefix(name, "commitlog"):
 		return history.CommitLog
 	}
+
 	return ""
 }
 
@@ -447,6 +476,7 @@ func (in *injection) administer() {
 	name := fmt.Sprint("other", in.random.IntN(2))
 	operation := pick(in.random, "updateTopic", "deleteTopic", "updateSubGroup", "deleteSubGroup", "updateBrokerConfig")
 	defer in.begin(history.Fault{Kind: in.Kind, Detail: operation}, in.targets)()
+
 	switch operation {
 	case "updateTopic":
 		in.updateTopic(at, pick(in.random, name, workload.Topic))

@@ -48,9 +48,11 @@ func (l nodeLog) WithAttrs(attrs []slog.Attr) slog.Handler {
 func (l nodeLog) Handle(_ context.Context, r slog.Record) (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if !l.alive() || task.Stopped(l.closing) {
 		return nil
 	}
+
 	for a := range r.Attrs {
 		switch v := a.Value.Any().(type) {
 		case controller.Applied:
@@ -63,6 +65,7 @@ func (l nodeLog) Handle(_ context.Context, r slog.Record) (err error) {
 			l.repairReplication(l.subject(&r), v)
 		}
 	}
+
 	if r.Level < slog.LevelInfo {
 		return nil
 	}
@@ -72,6 +75,7 @@ func (l nodeLog) Handle(_ context.Context, r slog.Record) (err error) {
 	if l.log != nil {
 		_, err = fmt.Fprintf(l.log, "%8.3f  %-14s %-5s %s\n", l.now().Seconds(), l.node.Name, r.Level, l.format(&r))
 	}
+
 	return err
 }
 
@@ -80,12 +84,14 @@ func (c *cluster) recordSyncState(a controller.Applied) {
 	if a.Index <= c.applied {
 		return
 	}
+
 	isElection := a.Master != "" && !slices.ContainsFunc(c.history.SyncStates, func(s history.SyncState) bool {
 		return s.Broker == a.Broker && s.MasterEpoch == a.MasterEpoch
 	})
 	if isElection {
 		c.fire(Failover, c.nodeAt(a.Master))
 	}
+
 	c.applied, c.history.SyncStates = a.Index, append(c.history.SyncStates, history.SyncState{
 		At:          c.now(),
 		Broker:      a.Broker,

@@ -40,15 +40,18 @@ func (c *cluster) supervise(n *node) {
 		case <-p.Ended():
 		case <-c.closing:
 		}
+
 		select {
 		case <-p.Ended():
 		case <-c.closing:
 			return
 		}
+
 		c.update(func() {
 			n.process = nil
 			n.serving = false
 		})
+
 		if err := p.Err(); err != nil && !c.handleRefusal(n, err) {
 			return
 		}
@@ -59,12 +62,15 @@ func (c *cluster) supervise(n *node) {
 func (c *cluster) start(n *node) (p *machine.Process) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for n.holds > 0 && !task.Stopped(c.closing) {
 		c.changed.Wait()
 	}
+
 	if task.Stopped(c.closing) {
 		return nil
 	}
+
 	log := c.newLogger(n, func() bool { return !task.Stopped(p.Ended()) })
 	p = n.machine.Start(func(env machine.Env) (io.Closer, error) { return n.launch(env, log) })
 	n.process = p
@@ -103,6 +109,7 @@ func (c *cluster) handleRefusal(n *node, err error) (retry bool) {
 		hadDiskFault = n.excused
 		c.note(n, "does not start: "+err.Error())
 	})
+
 	switch {
 	case hadDiskFault: // the operator has seen the disk's errors, and waits
 	case errors.Is(err, vfs.ErrRepairable) || errors.Is(err, broker.ErrTopology) || errors.Is(err, controller.ErrStore):
@@ -112,6 +119,7 @@ func (c *cluster) handleRefusal(n *node, err error) (retry bool) {
 		c.violate(noStart, "%s does not say what to do: %v", n.Name, err)
 		return false
 	}
+
 	return task.Sleep(c.closing, restartDelay)
 }
 
@@ -135,6 +143,7 @@ func (c *cluster) repairReplication(slave *node, err error) {
 	if !errors.Is(err, ha.ErrLogMismatch) && !errors.Is(err, store.ErrNotRecords) && !errors.Is(err, ha.ErrLogGap) {
 		return
 	}
+
 	var simulator *process.Process // the caller belongs to a node, which may be paused
 	simulator.Run(func() {
 		c.operator.Go(func() {
@@ -167,6 +176,7 @@ func (c *cluster) replaceLostMasters() {
 			if len(info.InSyncReplicas) != 1 || !isReplaced(info.InSyncReplicas[0], info.NotInSyncReplicas) {
 				continue
 			}
+
 			c.requireCause(needsOperator, n, errors.New("its group needs an unclean election"), isVictim)
 			end := c.begin(history.Fault{Kind: history.ElectUnclean}, c.replicasOf(n))
 			c.electUnclean(leader, n)
@@ -179,6 +189,7 @@ func (c *cluster) replaceLostMasters() {
 func (c *cluster) recreateTopic(n *node) {
 	var masters []*node
 	c.update(func() { masters = filter(c.replicasOf(n), (*node).isLeading) })
+
 	for _, m := range masters {
 		at := admin.At(c.client, m.Addr)
 		_, err := at.TopicMapping(context.Background(), workload.Topic)
@@ -222,6 +233,7 @@ func (c *cluster) electUnclean(leader admin.Client, n *node) {
 			BrokerID:    protocol.AnyBroker,
 		})
 	}
+
 	for allow(c.history.Config.UncleanElection) != nil {
 		if !task.Sleep(c.closing, restartDelay) {
 			return
@@ -234,12 +246,14 @@ func (c *cluster) electUnclean(leader admin.Client, n *node) {
 func (c *cluster) querySyncStateSet(n *node) (leader admin.Client, info protocol.ReplicasInfo) {
 	var leaders []*node
 	c.update(func() { leaders = c.candidates(Leader) })
+
 	for _, l := range leaders {
 		leader = admin.At(c.client, l.Addr)
 		if all, err := leader.SyncStateSets(context.Background(), n.Broker); err == nil {
 			return leader, all[n.Broker]
 		}
 	}
+
 	return leader, info
 }
 

@@ -16,6 +16,7 @@ func TestRegressions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			var s Scenario
@@ -26,6 +27,7 @@ func TestRegressions(t *testing.T) {
 			if err = cmp.Or(err, s.Validate()); err != nil {
 				t.Fatal(err)
 			}
+
 			mustPass(t, s)
 		})
 	}

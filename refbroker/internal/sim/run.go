@@ -46,14 +46,17 @@ func Run(t *testing.T, s Scenario, log io.Writer) (result Result) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		err = c.run(&s)
 		c.close()
 		result.History = c.history
+
 		if err != nil {
 			c.violate(noStart, "before any fault: %v", err)
 		} else {
 			result.Report = check.Run(c.history)
 		}
+
 		result.Violations = append(c.violations, result.Violations...)
 	})
 	return result

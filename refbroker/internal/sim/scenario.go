@@ -30,6 +30,7 @@ func (s *Scenario) Validate() error {
 	if problems := conf.Apply(conf.FromMap("Settings", s.Settings), new(broker.DefaultConfig())); len(problems) > 0 {
 		return problems[0]
 	}
+
 	targets := []Target{Master, Slave, Broker, Leader, Controller, NameServer, Client, Replicas, Controllers, Everything}
 	for i, f := range s.Faults {
 		switch {
@@ -39,6 +40,7 @@ func (s *Scenario) Validate() error {
 			return fmt.Errorf("fault %d: the target %q is none of %v", i+1, f.Target, targets)
 		}
 	}
+
 	return nil
 }
 

@@ -36,6 +36,7 @@ func TestNoFaults(t *testing.T) {
 		if !missing[s.Topology.Replication] {
 			continue
 		}
+
 		delete(missing, s.Topology.Replication)
 		s.Faults = nil
 		s.Duration = 8 * time.Second

@@ -62,8 +62,10 @@ func (s *Store) beginAppend(m *protocol.Message, inline bool) (res PutResult) {
 	if status != PutOK {
 		return s.reject(status)
 	}
+
 	buf := buffers.Get().(*buffer)
 	defer buf.free()
+
 	buf.b = buf.b[:0]
 	s.encode(buf, m, props == nil)
 	if props != nil {
@@ -73,13 +75,16 @@ func (s *Store) beginAppend(m *protocol.Message, inline bool) (res PutResult) {
 		int64(len(buf.b)+blankSize)+props.maxAdded() > s.cfg.MappedFileSizeCommitLog {
 		return s.reject(MessageIllegal)
 	}
+
 	s.stageRecords(encodedRecords{bytes: buf.b, hasPropCRC: s.needsPropCRC(m), inline: inline, props: props}, m, &res)
+
 	if res.Status == PutOK {
 		m.QueueOffset = res.QueueOffset
 		m.PhysicalOffset = res.PhysicalOffset
 		m.StoreTimestamp = res.StoreTimestamp
 		m.StoreSize = res.Size
 	}
+
 	return res
 }
 
@@ -89,8 +94,10 @@ func (s *Store) BeginAppendBatch(ms []protocol.Message) (res PutResult) {
 	if len(ms) == 0 {
 		return s.reject(MessageIllegal)
 	}
+
 	buf := buffers.Get().(*buffer)
 	defer buf.free()
+
 	buf.b = buf.b[:0]
 	e := encodedRecords{starts: make([]int, 0, len(ms))}
 	for i := range ms {
@@ -108,17 +115,21 @@ func (s *Store) BeginAppendBatch(ms []protocol.Message) (res PutResult) {
 		if i > 0 {
 			e.starts = append(e.starts, len(buf.b))
 		}
+
 		e.hasPropCRC = e.hasPropCRC || s.needsPropCRC(m)
 		s.encode(buf, m, true)
 	}
+
 	if int64(len(buf.b)+blankSize) > s.cfg.MappedFileSizeCommitLog { // Java acknowledges such a batch and stores nothing
 		return s.reject(MessageIllegal)
 	}
+
 	e.bytes = buf.b
 	s.stageRecords(e, &ms[0], &res)
 	if res.Status == PutOK {
 		fillBatch(ms, &res)
 	}
+
 	return res
 }
 
@@ -147,6 +158,7 @@ func (s *Store) validate(m *protocol.Message) Status {
 	if strings.HasPrefix(m.Topic, protocol.PrefixRetry) || strings.HasPrefix(m.Topic, protocol.PrefixDLQ) {
 		limit = maxRetryTopic
 	}
+
 	switch {
 	case s.CheckWritable() != nil || s.log.mode.Load() != modeMaster:
 		return ServiceNotAvailable
@@ -159,6 +171,7 @@ func (s *Store) validate(m *protocol.Message) Status {
 	case s.IsPageCacheBusy():
 		return PageCacheBusy
 	}
+
 	return PutOK
 }
 
@@ -226,11 +239,13 @@ func (s *Store) stageRecords(e encodedRecords, m *protocol.Message, res *PutResu
 		}
 		err = s.log.stage(e, s.queues.getForAppend(m.Topic, m.QueueID), isQueued(m), res)
 	}
+
 	if err != nil {
 		s.logAppendError(err, "topic", m.Topic, "queue", m.QueueID, "bytes", len(e.bytes))
 		*res = PutResult{Status: statusForError(err)}
 		return
 	}
+
 	res.Pending = true
 	if s.syncMode {
 		wait, _ := protocol.Property(m.Properties, protocol.PropWait)
@@ -244,6 +259,7 @@ func (s *Store) FinishAppend(res *PutResult) {
 	if !res.Pending {
 		return
 	}
+
 	g := res.batch
 	res.batch = nil
 	res.Pending = res.needsFlush
@@ -313,10 +329,12 @@ func (s *Store) offsetProps(m *protocol.Message) (*offsetProps, Status) {
 	if !inner && !strings.Contains(m.Properties, innerPropPrefix) {
 		return nil, PutOK
 	}
+
 	num, has := protocol.Property(m.Properties, protocol.PropInnerNum)
 	if (has && !inner) || (inner && !s.queues.kindOf(m.Topic).batch) {
 		return nil, MessageIllegal
 	}
+
 	l := &offsetProps{inner: inner, count: 1, hasPropCRC: s.needsPropCRC(m)}
 	if has {
 		n, err := strconv.ParseInt(num, 10, 16)
@@ -325,6 +343,7 @@ func (s *Store) offsetProps(m *protocol.Message) (*offsetProps, Status) {
 		}
 		l.count = max(int(n), 1)
 	}
+
 	l.names = s.multiDispatchNames(m)
 	if l.names == nil {
 		removeMultiOffsets(m)
@@ -332,6 +351,7 @@ func (s *Store) offsetProps(m *protocol.Message) (*offsetProps, Status) {
 	if !inner && l.names == nil {
 		return nil, PutOK
 	}
+
 	l.prepare(m)
 	if int64(len(m.Properties))+l.maxGrowth > protocol.MaxPropertiesLen {
 		return nil, PropertiesSizeExceeded
@@ -422,6 +442,7 @@ func (l *offsetProps) fill(record []byte, q *queue, plain bool) []byte {
 	if from > l.lengthAt+2 && record[from-1] != 2 {
 		record = append(record, 2)
 	}
+
 	if l.inner {
 		base := int64(0)
 		if plain {
@@ -430,6 +451,7 @@ func (l *offsetProps) fill(record []byte, q *queue, plain bool) []byte {
 		record = append(record, protocol.PropInnerBase+"\x01"...)
 		record = append(strconv.AppendInt(record, base, 10), 2)
 	}
+
 	if l.names != nil {
 		record = append(record, protocol.PropInnerMultiQueueOff+"\x01"...)
 		for i, lq := range l.queues {
@@ -440,11 +462,14 @@ func (l *offsetProps) fill(record []byte, q *queue, plain bool) []byte {
 				record = strconv.AppendInt(record, lq.next, 10)
 			}
 		}
+
 		record = append(record, 2)
 	}
+
 	if l.hasPropCRC {
 		record = protocol.AppendCRCProperty(record)
 	}
+
 	binary.BigEndian.PutUint32(record, uint32(len(record)))
 	binary.BigEndian.PutUint16(record[l.lengthAt:], uint16(len(record)-l.lengthAt-2))
 	return record

@@ -15,8 +15,10 @@ import (
 
 func TestLimits(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.MaxMessageSize = 8 << 10
+
 	s := open(t, cfg, Options{})
 	long := strings.Repeat("p", 100_000)
 	for _, row := range []struct {
@@ -48,6 +50,7 @@ func TestLimits(t *testing.T) {
 			t.Errorf("%s: %v, want %v", row.name, res.Status, row.want)
 		}
 	}
+
 	s.awaitDispatch()
 	equal(t, len(s.bodies("T", 0, 0)), 4)
 	equal(t, s.MaxOffset(protocol.PrefixRetry+long[:248], 0), 1)
@@ -55,6 +58,7 @@ func TestLimits(t *testing.T) {
 
 func TestBatch(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	body := strings.Repeat("b", 900)
@@ -63,6 +67,7 @@ func TestBatch(t *testing.T) {
 		for i := range batch {
 			batch[i] = *message("T", 0, fmt.Sprint(n, "/", i, body))
 		}
+
 		res := s.appendBatch(batch)
 		equal(t, []any{res.Status, res.Count, res.QueueOffset, len(res.Offsets)}, []any{PutOK, 10, int64(10 * n), 10})
 		first := res.Offsets[0]
@@ -70,28 +75,34 @@ func TestBatch(t *testing.T) {
 		if first/cfg.MappedFileSizeCommitLog != (res.End-1)/cfg.MappedFileSizeCommitLog {
 			t.Errorf("batch from %d to %d lies in two files", first, res.End)
 		}
+
 		equal(t, []int64{batch[9].PhysicalOffset, batch[9].QueueOffset, int64(batch[9].StoreSize)},
 			[]int64{last, int64(10*n + 9), res.End - last})
 		equal(t, res.PhysicalOffset, first)
 	}
+
 	bodies := s.awaitDispatch().bodies("T", 0, 0)
 	for i, got := range bodies {
 		equal(t, got, fmt.Sprint(i/10, "/", i%10, body))
 	}
+
 	equal(t, len(bodies), 120)
 	other := []protocol.Message{*message("T", 0, "x"), *message("U", 0, "x")}
 	equal(t, s.appendBatch(other).Status, MessageIllegal)
 	equal(t, s.appendBatch(nil).Status, MessageIllegal)
+
 	huge := make([]protocol.Message, 20)
 	for i := range huge {
 		huge[i] = *message("T", 0, body)
 	}
+
 	equal(t, s.appendBatch(huge).Status, MessageIllegal) // more than a file
 	equal(t, s.MaxOffset("T", 0), 120)
 }
 
 func TestRecordKeepsItsFields(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	for _, host := range []string{"10.0.0.1:1", "[2001:db8::5]:65535"} {
 		for _, store := range []string{"", "192.168.0.9:10911", "[::1]:10911"} {
@@ -105,6 +116,7 @@ func TestRecordKeepsItsFields(t *testing.T) {
 				want = netip.MustParseAddrPort(store)
 				m.StoreHost = want
 			}
+
 			s.put(m)
 			err := s.Lookup(m.PhysicalOffset, func(record []byte) error {
 				var got protocol.Message
@@ -125,18 +137,21 @@ func TestRecordKeepsItsFields(t *testing.T) {
 
 func TestBusyDisk(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	s.log.writeStartedAt.Store(time.Now().UnixMilli() - 200_000)
 	equal(t, s.Append(message("T", 0, "x")).Status, PageCacheBusy)
 	if ms := s.Stats().PutLockMillis; ms < 200_000 || ms > 260_000 {
 		t.Errorf("lock is held for %d ms", ms)
 	}
+
 	s.log.writeStartedAt.Store(0)
 	equal(t, s.Append(message("T", 0, "x")).Status, PutOK)
 }
 
 func TestAppendAfterClose(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	var wait sync.WaitGroup
 	for range 4 {
@@ -145,14 +160,17 @@ func TestAppendAfterClose(t *testing.T) {
 			}
 		})
 	}
+
 	s.awaitMessages(50)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	wait.Wait()
 	if err := s.CheckWritable(); !errors.Is(err, ErrClosed) {
 		t.Errorf("Writable says %v", err)
 	}
+
 	equal(t, s.append(message("T", 0, "x")).Status, ServiceNotAvailable)
 	if err := s.Close(); err != nil {
 		t.Errorf("second close: %v", err)
@@ -163,6 +181,7 @@ func TestAppendAllocatesNothing(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector drops pooled buffers")
 	}
+
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.MappedFileSizeCommitLog = 64 << 20
 	cfg.MappedFileSizeConsumeQueue = 1 << 20
@@ -170,9 +189,11 @@ func TestAppendAllocatesNothing(t *testing.T) {
 	s := open(t, cfg, Options{})
 	m := message("T", 0, strings.Repeat("x", 1024), protocol.PropKeys, "key", protocol.PropTags, "tag")
 	m.StoreHost = testHost
+
 	for range 1000 {
 		s.Append(m)
 	}
+
 	s.awaitDispatch()
 	if n := testing.AllocsPerRun(5000, func() { s.Append(m) }); n > 0.5 {
 		t.Errorf("%v allocations for an append with its dispatch", n)
@@ -185,6 +206,7 @@ func (s *testStore) lightQueueBodies(name string) (bodies []string) {
 	var res GetResult
 	s.Get(GetQuery{Topic: name, MaxMessages: 32}, &res)
 	defer res.Release()
+
 	for _, b := range res.Segments {
 		for len(b) > 0 {
 			var m protocol.Message
@@ -196,12 +218,14 @@ func (s *testStore) lightQueueBodies(name string) (bodies []string) {
 			b = b[n:]
 		}
 	}
+
 	return bodies
 }
 
 // TestLightQueues: messages are dispatched to the light queues that they name.
 func TestLightQueues(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.EnableLmq = true
 	cfg.EnableMultiDispatch = true
@@ -209,6 +233,7 @@ func TestLightQueues(t *testing.T) {
 	put := func(names string, want string) {
 		m := message("T", 1, "to "+names, protocol.PropInnerMultiDispatch, names, protocol.PropInnerMultiQueueOff, "9")
 		s.put(m)
+
 		s.Lookup(m.PhysicalOffset, func(record []byte) error {
 			var m protocol.Message
 			_, err := protocol.DecodeMessage(record, &m)
@@ -217,17 +242,20 @@ func TestLightQueues(t *testing.T) {
 			return err
 		})
 	}
+
 	put("%LMQ%a,%LMQ%b", "0,0")
 	put("%LMQ%b", "1")
 	put("plain,%LMQ%b", ",2")
 	put("%LMQ%a/x,%LMQ%a", "0,1")
 	s.awaitDispatch()
+
 	check := func(s *testStore) {
 		equal(t, s.lightQueueBodies("%LMQ%a"), []string{"to %LMQ%a,%LMQ%b", "to %LMQ%a/x,%LMQ%a"})
 		equal(t, s.lightQueueBodies("%LMQ%b"), []string{"to %LMQ%a,%LMQ%b", "to %LMQ%b", "to plain,%LMQ%b"})
 		equal(t, len(s.bodies("T", 1, 0)), 4)
 		equal(t, s.Topics(), []string{"%LMQ%a", "%LMQ%b", "T"})
 	}
+
 	check(s)
 	killed := cfg
 	killed.StorePathRootDir = killImage(t, cfg)
@@ -243,6 +271,7 @@ func TestLightQueues(t *testing.T) {
 // TestCopiedLMQOffsets: LMQ offsets that a client copied from another message change no queue.
 func TestCopiedLMQOffsets(t *testing.T) {
 	t.Parallel()
+
 	for _, light := range []bool{false, true} {
 		cfg := smallConfig(storetest.TempDir(t))
 		cfg.EnableLmq = light
@@ -254,6 +283,7 @@ func TestCopiedLMQOffsets(t *testing.T) {
 		if !light {
 			s.put(m)
 		}
+
 		equal(t, s.awaitDispatch().lightQueueBodies("%LMQ%a"), []string{"one", "two"})
 	}
 }

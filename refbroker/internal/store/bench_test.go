@@ -30,6 +30,7 @@ func benchStoreOn(b *testing.B, mode string, fsys vfs.FS) *Store {
 	if err := s.Start(); err != nil {
 		b.Fatal(err)
 	}
+
 	b.Cleanup(func() { s.Close() })
 	return s
 }
@@ -55,6 +56,7 @@ func BenchmarkAppend(b *testing.B) {
 				b.ReportAllocs()
 				var left atomic.Int64
 				left.Store(int64(b.N))
+
 				var wait sync.WaitGroup
 				for g := range senders {
 					wait.Go(func() {
@@ -70,6 +72,7 @@ func BenchmarkAppend(b *testing.B) {
 						}
 					})
 				}
+
 				wait.Wait()
 				b.ReportMetric(float64(s.Stats().Flushes)/b.Elapsed().Seconds(), "fsync/s")
 				b.ReportMetric(float64(s.Stats().DispatchBehind), "behind-B")
@@ -82,12 +85,15 @@ func BenchmarkAppend(b *testing.B) {
 func BenchmarkDispatch(b *testing.B) {
 	s := benchStore(b, AsyncFlush)
 	s.dispatcher.mu.lock()
+
 	for i := range b.N {
 		s.Append(benchMessage(i % 8))
 	}
+
 	b.ResetTimer()
 	b.ReportAllocs()
 	s.dispatcher.mu.Unlock()
+
 	for s.dispatcher.offset.Load() < s.log.writeOffset.Load() {
 		time.Sleep(10 * time.Microsecond)
 	}
@@ -100,18 +106,22 @@ func BenchmarkGet(b *testing.B) {
 	for range 10_000 {
 		s.Append(benchMessage(0))
 	}
+
 	for s.dispatcher.offset.Load() < s.log.writeOffset.Load() {
 		time.Sleep(time.Millisecond)
 	}
+
 	b.Run("new", func(b *testing.B) { s.benchGet(b) })
 	if err := s.Close(); err != nil {
 		b.Fatal(err)
 	}
+
 	s, err := Open(s.cfg, Options{Host: testHost, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer s.Close()
+
 	b.Run("old", func(b *testing.B) { s.benchGet(b) })
 }
 
@@ -119,6 +129,7 @@ func (s *Store) benchGet(b *testing.B) {
 	var res GetResult
 	b.ReportAllocs()
 	b.ResetTimer()
+
 	for i := range b.N {
 		s.Get(GetQuery{Topic: "BenchmarkTest", Offset: int64(i*32) % 9000, MaxMessages: 32}, &res)
 		if res.Messages != 32 {
@@ -132,10 +143,12 @@ func (s *Store) benchGet(b *testing.B) {
 func BenchmarkFlushIdle(b *testing.B) {
 	cfg := DefaultConfig()
 	cfg.StorePathRootDir = b.TempDir()
+
 	t := newQueueTable(&cfg, vfs.OS, nil)
 	for i := range 400_000 {
 		t.create(simpleQueue, fmt.Sprint("topic-", i/8), int32(i%8)).end.Store(10)
 	}
+
 	for b.Loop() {
 		if err := t.sync(cfg.FlushConsumeQueueLeastPages); err != nil {
 			b.Fatal(err)
@@ -157,6 +170,7 @@ func BenchmarkBoot(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		b.StopTimer()
 		s.Close()
 	}
@@ -166,6 +180,7 @@ func BenchmarkBoot(b *testing.B) {
 func BenchmarkRecover(b *testing.B) {
 	cfg := DefaultConfig()
 	cfg.StorePathRootDir = b.TempDir()
+
 	open := func() *testStore {
 		s, err := Open(cfg, Options{Host: testHost, Log: slog.New(slog.DiscardHandler)})
 		if err == nil {
@@ -176,13 +191,16 @@ func BenchmarkRecover(b *testing.B) {
 		}
 		return &testStore{Store: s}
 	}
+
 	s := open()
 	for i := range 100_000 {
 		s.Append(benchMessage(i % 8))
 	}
+
 	b.SetBytes(s.Stats().CommitLogMax)
 	s.kill()
 	b.ResetTimer()
+
 	for range b.N {
 		open().kill()
 	}

@@ -66,16 +66,20 @@ func (t *checkpointData) encode() []byte {
 	for i, p := range t.fields() {
 		binary.BigEndian.PutUint64(b[8*i:], uint64(*p))
 	}
+
 	if t.durableOffset() == unknownOffset {
 		return b
 	}
+
 	ours := b[offsetsAt:]
 	for i, v := range []int64{t.logTime, t.queueTime, t.logOffset, t.queueOffset, t.logStart} {
 		binary.BigEndian.PutUint64(ours[8*i:], uint64(v))
 	}
+
 	if t.running {
 		binary.BigEndian.PutUint64(ours[40:], 1)
 	}
+
 	binary.BigEndian.PutUint64(ours[48:], uint64(t.confirmPhysical))
 	binary.BigEndian.PutUint32(ours[56:], t.geometry)
 	binary.BigEndian.PutUint32(ours[60:], crc32.ChecksumIEEE(ours[:60]))
@@ -86,6 +90,7 @@ func (t *checkpointData) decode(b []byte) {
 	for i, p := range t.fields() {
 		*p = int64(binary.BigEndian.Uint64(b[8*i:]))
 	}
+
 	t.logOffset = unknownOffset
 	t.queueOffset = unknownOffset
 	ours := b[offsetsAt:]
@@ -93,7 +98,9 @@ func (t *checkpointData) decode(b []byte) {
 		t.damaged = !bytes.Equal(ours, zeros[:offsetsSize])
 		return
 	}
+
 	t.confirmPhysical = min(t.confirmPhysical, int64(binary.BigEndian.Uint64(ours[48:])))
+
 	if bytes.Equal(ours[:16], b[:16]) {
 		t.geometry = binary.BigEndian.Uint32(ours[56:])
 		t.logOffset, t.queueOffset = int64(binary.BigEndian.Uint64(ours[16:])), int64(binary.BigEndian.Uint64(ours[24:]))
@@ -133,15 +140,18 @@ func openCheckpoint(fsys vfs.FS, path string) (*checkpoint, error) {
 	if err != nil {
 		return nil, errors.Join(err, c.close())
 	}
+
 	original, truncated, err := c.openFile(fsys, path)
 	if err != nil {
 		return nil, errors.Join(err, c.close())
 	}
+
 	c.data.decode(original)
 	c.data.damaged = c.data.damaged || truncated
 	if c.data.durableOffset() != unknownOffset || (!c.data.damaged && isWrittenByJava(original, backup)) {
 		return c, nil
 	}
+
 	var restored checkpointData
 	copy(backup, backup[offsetsAt:][:16]) // only these times have a checksum
 	restored.decode(backup)
@@ -149,6 +159,7 @@ func openCheckpoint(fsys vfs.FS, path string) (*checkpoint, error) {
 		restored.damaged = true
 		c.data = restored
 	}
+
 	return c, nil
 }
 
@@ -172,6 +183,7 @@ func (c *checkpoint) openFile(fsys vfs.FS, path string) (content []byte, truncat
 	if err != nil {
 		return nil, false, fmt.Errorf("open checkpoint: %w", err)
 	}
+
 	c.files = append(c.files, file)
 	content = make([]byte, offsetsAt+offsetsSize)
 	size, err := file.Size()
@@ -184,6 +196,7 @@ func (c *checkpoint) openFile(fsys vfs.FS, path string) (content []byte, truncat
 	if err != nil {
 		return nil, false, fmt.Errorf("read %s: %w", path, err)
 	}
+
 	return content, size > 0 && size < int64(len(content)), nil
 }
 
@@ -216,11 +229,14 @@ func (c *checkpoint) update(f func(*checkpointData)) {
 func (c *checkpoint) write() error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
+
 	times := c.current()
 	if c.written != nil && times == *c.written {
 		return nil
 	}
+
 	c.written = nil // after a failure, the file may have either version
+
 	for _, file := range c.files {
 		if _, err := file.WriteAt(times.encode(), 0); err != nil {
 			return fmt.Errorf("write checkpoint: %w", err)
@@ -229,6 +245,7 @@ func (c *checkpoint) write() error {
 			return fmt.Errorf("flush checkpoint: %w", err)
 		}
 	}
+
 	c.written = &times
 	return nil
 }

@@ -44,20 +44,24 @@ func corruptMagic(t *testing.T, disk *vfstest.Disk, size, phys int64) {
 // TestDamagedLastRecordOfAnIdleQueue: it does not end the log.
 func TestDamagedLastRecordOfAnIdleQueue(t *testing.T) {
 	t.Parallel()
+
 	for _, stop := range []bool{true, false} {
 		disk := vfstest.NewDisk(1, 0)
 		cfg := smallConfig("/store")
 		s := openWithoutLoops(t, disk, cfg)
 		idle := message("T", 0, "b", protocol.PropKeys, "k")
 		s.put(message("T", 0, "a", protocol.PropKeys, "k"), idle)
+
 		for i := range 600 {
 			s.put(message("T", 1, fmt.Sprint("m", i), protocol.PropKeys, "k"))
 		}
+
 		s.allDurable()
 		end := s.MaxPhysical()
 		if stop {
 			must(t, s.Close())
 		}
+
 		disk.Kill()
 		corruptMagic(t, disk, s.LogFileSize(), idle.PhysicalOffset)
 		s = openWithoutLoops(t, disk, cfg)
@@ -70,6 +74,7 @@ func TestDamagedLastRecordOfAnIdleQueue(t *testing.T) {
 // TestDamagedRecordBeforeWhatIsReplayed: the messages after it keep their offsets.
 func TestDamagedRecordBeforeWhatIsReplayed(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	s := openWithoutLoops(t, disk, cfg)
@@ -83,6 +88,7 @@ func TestDamagedRecordBeforeWhatIsReplayed(t *testing.T) {
 			last = m
 		}
 	}
+
 	s.allDurable()
 	disk.Kill()
 	corruptMagic(t, disk, size, last.PhysicalOffset)
@@ -99,12 +105,14 @@ func TestDamagedRecordBeforeWhatIsReplayed(t *testing.T) {
 // of that record appears in the messages that replaced it.
 func TestPartialRecordDoesNotReappear(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig("/store")
 	cfg.MappedFileSizeCommitLog = 64 << 10
 	m := openWithoutLoops(t, vfstest.NewDisk(1, 0), cfg)
 	m.put(message("T", 0, "first"))
 	end := m.MaxPhysical()
 	m.put(message("T", 0, strings.Repeat("x", 30<<10)))
+
 	log := m.logBytes()
 	for seed := uint64(0); seed < 300; seed += stride {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -114,12 +122,14 @@ func TestPartialRecordDoesNotReappear(t *testing.T) {
 		must(t, s.copyLog(r, log[:end+25<<10]))
 		s.allDurable()
 		must(t, s.BecomeMaster(context.Background(), noopBegin))
+
 		want := map[string]string{}
 		for i := range 10 {
 			x := message("T", 0, fmt.Sprint("new", i), "p", strings.Repeat("y", 1000+r.IntN(1000)))
 			s.put(x)
 			want[string(x.Body)] = x.Properties
 		}
+
 		disk.Crash()
 		s = openWithoutLoops(t, disk, cfg)
 		for at := end; at < s.MaxPhysical(); {
@@ -138,6 +148,7 @@ func TestPartialRecordDoesNotReappear(t *testing.T) {
 // succeeds. The checkpoint must not advance.
 func TestConcurrentSyncFailure(t *testing.T) {
 	t.Parallel()
+
 	for seed := range uint64(8) {
 		disk := vfstest.NewDisk(seed, 0)
 		cfg := smallConfig("/store")
@@ -161,15 +172,19 @@ func TestConcurrentSyncFailure(t *testing.T) {
 			case beside && b && failed && op == vfstest.OpWrite:
 				return syscall.ENOSPC
 			}
+
 			return nil
 		})
+
 		s = openWithoutLoops(t, fsys, cfg)
 		for i := range 50 { // a full file
 			s.put(message("B", 0, fmt.Sprint("b", i)))
 		}
+
 		for s.MaxPhysical() < 3*s.LogFileSize()+100 {
 			s.put(message("A", 0, "a"))
 		}
+
 		s.dispatcher.drain(context.Background())
 		s.flusher.flushOnce()
 		s.put(message("B", 0, "b50"))
@@ -187,12 +202,15 @@ func TestConcurrentSyncFailure(t *testing.T) {
 // TestCrashWhereAFileBegins: the last store time is recovered.
 func TestCrashWhereAFileBegins(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig("/store")
 	cfg.MessageIndexEnable = false
+
 	m := openWithoutLoops(t, vfstest.NewDisk(1, 0), cfg)
 	for m.MaxPhysical() < 2*m.LogFileSize() {
 		m.put(message("T", 0, "a"))
 	}
+
 	disk := vfstest.NewDisk(1, 0)
 	s := openWithoutLoops(t, disk, cfg)
 	must(t, s.BecomeSlave())
@@ -208,9 +226,11 @@ func TestCrashWhereAFileBegins(t *testing.T) {
 // TestSecondCrash: a kill soon after a recovery does not cause a scan of the whole log.
 func TestSecondCrash(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig("/store")
 	cfg.MappedFileSizeConsumeQueue = 2000 * cqUnitSize
 	cfg.MaxIndexNum = 5000
+
 	whole := 0
 	for seed := uint64(0); seed < 50; seed += stride {
 		disk := vfstest.NewDisk(seed, 0)
@@ -221,6 +241,7 @@ func TestSecondCrash(t *testing.T) {
 				s.allDurable()
 			}
 		}
+
 		s.dispatcher.drain(context.Background())
 		s.flusher.flushOnce()
 		disk.Crash()
@@ -228,6 +249,7 @@ func TestSecondCrash(t *testing.T) {
 			whole++
 		}
 	}
+
 	if whole > 0 {
 		t.Errorf("it does after %d losses of power", whole)
 	}
@@ -237,14 +259,17 @@ func TestSecondCrash(t *testing.T) {
 // key is still found.
 func TestTornIndexEntry(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	cfg.MaxHashSlotNum = 111
 	s := openWithoutLoops(t, disk, cfg)
 	s.put(message("T", 0, "no key")) // else the rest of the entry is zero too
+
 	for i := range 5 {
 		s.put(message("T", 0, fmt.Sprint("m", i), protocol.PropKeys, fmt.Sprint("k", i)))
 	}
+
 	s.allDurable()
 	first := s.index.Files()[0]
 	disk.Kill()
@@ -259,13 +284,16 @@ func TestTornIndexEntry(t *testing.T) {
 // TestDamagedHeaderOfAnOlderIndexFile: its keys are still found.
 func TestDamagedHeaderOfAnOlderIndexFile(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	cfg.MaxIndexNum = 50
+
 	s := openWithoutLoops(t, disk, cfg)
 	for i := range 120 {
 		s.put(message("T", 0, fmt.Sprint("m", i), protocol.PropKeys, fmt.Sprint("k", i)))
 	}
+
 	s.allDurable()
 	path := s.index.Files()[0].Path
 	must(t, s.Close())

@@ -85,6 +85,7 @@ func newCommitLog(cfg *Config, fsys vfs.FS, logger *slog.Logger) *commitLog {
 		clock:            time.Now,
 		maxFree:          maxFreeBatches,
 	}
+
 	l.writeDone.L = &l.mu
 	l.files.Store(&[]*segment{})
 	return l
@@ -98,12 +99,15 @@ func (l *commitLog) load() error {
 			return fmt.Errorf("create commit log directory: %w", err)
 		}
 	}
+
 	found, err := findFiles(l.fs, l.fileSize, "mappedFileSizeCommitLog", l.paths.all()...)
 	if err != nil {
 		return fmt.Errorf("load commit log: %w", err)
 	}
+
 	var files []*segment
 	defer func() { l.files.Store(&files) }() // also after an error, so that close releases them
+
 	for i, file := range found {
 		var f *segment
 		switch {
@@ -114,11 +118,14 @@ func (l *commitLog) load() error {
 		default:
 			f, err = openSegment(l.fs, filepath.Dir(file.path), file.base, l.fileSize)
 		}
+
 		if err != nil {
 			return fmt.Errorf("load commit log: %w", err)
 		}
+
 		files = append(files, f)
 	}
+
 	return nil
 }
 
@@ -136,12 +143,14 @@ func (l *commitLog) removeIfBlank() error {
 	if l.minOffset() == 0 || slices.ContainsFunc(files, hasData) {
 		return nil
 	}
+
 	l.files.Store(&[]*segment{})
 	var errs []error
 	for _, f := range slices.Backward(files) {
 		f.release()
 		errs = append(errs, l.fs.Remove(f.path), l.fs.SyncDir(filepath.Dir(f.path)))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -158,6 +167,7 @@ func (l *commitLog) find(offset int64) *segment {
 	if len(files) == 0 || offset < files[0].base {
 		return nil
 	}
+
 	i := (offset - files[0].base) / l.fileSize
 	if i >= int64(len(files)) || !files[i].acquire() {
 		return nil
@@ -182,11 +192,13 @@ func (l *commitLog) write(f *segment, b []byte, at int64) error {
 			return err
 		}
 	}
+
 	if _, err := f.file.WriteAt(b, at-f.base); err != nil {
 		l.tornBytes = max(l.tornBytes, int64(len(b)))
 		_ = l.clearTornWrite(f, at) // retried before the next write
 		return fmt.Errorf("write commit log: %w", err)
 	}
+
 	return nil
 }
 
@@ -196,11 +208,13 @@ func (l *commitLog) clearTornWrite(f *segment, at int64) error {
 	if err := zeroRange(f.file, at-f.base, min(l.tornBytes, f.end()-at)); err != nil {
 		return fmt.Errorf("clear a failed write in the commit log: %w", err)
 	}
+
 	if err := f.file.Sync(); err != nil {
 		err = fmt.Errorf("flush commit log after a failed write: %w", err)
 		l.onSyncError(err)
 		return err
 	}
+
 	l.tornBytes = 0
 	return nil
 }
@@ -211,6 +225,7 @@ func zeroRange(f vfs.File, off, n int64) error {
 	if err == nil {
 		return nil
 	}
+
 	for n > 0 {
 		k := min(n, int64(len(zeros)))
 		if _, e := f.WriteAt(zeros[:k], off); e != nil {
@@ -218,6 +233,7 @@ func zeroRange(f vfs.File, off, n int64) error {
 		}
 		off, n = off+k, n-k
 	}
+
 	return nil
 }
 
@@ -244,10 +260,12 @@ func (l *commitLog) nextFile(base int64) (*segment, error) {
 		}
 		l.discard(spare)
 	}
+
 	f, err := openSegment(l.fs, l.paths.dir(base, l.fileSize), base, l.fileSize)
 	if err != nil {
 		return nil, createFileError{fmt.Errorf("create commit log file: %w", err)}
 	}
+
 	// A crash must not lose this file and keep the next file.
 	if err := l.syncDirEntry(f); err != nil {
 		f.release()
@@ -261,12 +279,15 @@ func (l *commitLog) takeSpare() *segment {
 	if !l.sparePending {
 		return nil
 	}
+
 	l.sparePending = false
+
 	select {
 	case f := <-l.spare:
 		return f
 	default:
 	}
+
 	select {
 	case f := <-l.spare:
 		return f
@@ -285,6 +306,7 @@ func (l *commitLog) returnSpare(f *segment) {
 	if next := l.takeSpare(); next != nil {
 		l.discard(next)
 	}
+
 	select {
 	case <-l.stopped: // the following segment may still arrive
 		f.release()
@@ -319,6 +341,7 @@ func (l *commitLog) removeUnused(base int64) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -326,6 +349,7 @@ func (l *commitLog) removeUnused(base int64) error {
 func (l *commitLog) startSpares(stop <-chan struct{}, done *sync.WaitGroup) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.stagedOffset = l.writeOffset.Load()
 	l.writeTime.Store(l.storeTime)
 	l.spare = make(chan *segment, 1)
@@ -336,6 +360,7 @@ func (l *commitLog) startSpares(stop <-chan struct{}, done *sync.WaitGroup) {
 	if files := *l.files.Load(); len(files) > 0 {
 		base = files[len(files)-1].end()
 	}
+
 	l.spareRequests <- base
 	done.Go(func() { l.serveSpares(stop) })
 }
@@ -350,6 +375,7 @@ func (l *commitLog) serveSpares(stop <-chan struct{}) {
 			if err != nil {
 				l.logger.Warn("cannot create the next commit log file in advance", "err", err)
 			}
+
 			ahead := err == nil && f.acquire()
 			l.spare <- f
 			if ahead {
@@ -374,6 +400,7 @@ func (l *commitLog) syncDirEntry(f *segment) error {
 func (l *commitLog) dropSpare() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	select {
 	case f := <-l.spare:
 		l.sparePending = false
@@ -391,14 +418,17 @@ func (l *commitLog) sync(end int64) error {
 		if f.end() <= from || f.base >= end || !f.acquire() {
 			continue
 		}
+
 		err := f.sync(l.fs)
 		f.release()
+
 		if err != nil {
 			err = fmt.Errorf("flush commit log: %w", err)
 			l.onSyncError(err)
 			return err
 		}
 	}
+
 	l.flushed.Store(end)
 	return nil
 }
@@ -413,6 +443,7 @@ func (f *segment) sync(fsys vfs.FS) error {
 	if err := fsys.SyncDir(filepath.Dir(f.path)); err != nil {
 		return err
 	}
+
 	f.dirSynced.Store(true)
 	return nil
 }
@@ -430,11 +461,13 @@ func (l *commitLog) view(offset, limit int64, f func(b []byte)) bool {
 	if offset < 0 || offset >= limit {
 		return false
 	}
+
 	file := l.find(offset)
 	if file == nil {
 		return false
 	}
 	defer file.release()
+
 	f(file.data[offset-file.base : min(limit, file.end())-file.base])
 	return true
 }
@@ -454,14 +487,17 @@ func (l *commitLog) hasRecord(u unit) bool {
 	if !u.valid() {
 		return false
 	}
+
 	f := l.find(u.phys)
 	if f == nil {
 		return false
 	}
 	defer f.release()
+
 	if u.end() > f.end() || f.touch(u.phys, u.end()) != nil {
 		return false
 	}
+
 	// If the next record starts where the unit says, the unit is right and its record is damaged.
 	return isRecord(f.data[u.phys-f.base:u.end()-f.base], &u) ||
 		(f.touchRecord(u.end(), f.end()) == nil && startsRecord(f.data[u.end()-f.base:], u.end()))
@@ -487,22 +523,26 @@ func (l *commitLog) truncate(end int64, remove func(*segment) error) error {
 		}
 		files[n-1].release()
 	}
+
 	kept := files[:n:n]
 	l.files.Store(&kept)
 	l.writeOffset.Store(end)
 	last := kept[n-1]
 	last.preallocatedTo = 0 // the hole removes the preallocated blocks
+
 	if end < last.end() {
 		if err := last.file.PunchHole(end-last.base, last.end()-end); err != nil {
 			return fmt.Errorf("truncate commit log: %w", err)
 		}
 	}
+
 	// Truncated data must not reappear behind later records.
 	if err := last.file.Sync(); err != nil {
 		err = fmt.Errorf("flush truncated commit log: %w", err)
 		l.onSyncError(err)
 		return err
 	}
+
 	return nil
 }
 
@@ -554,11 +594,13 @@ func (l *commitLog) preallocate(f *segment, end int64) {
 	if !l.preallocEnabled || end+preallocLowWater <= f.preallocatedTo || end-l.flushed.Load() > preallocMaxDirty {
 		return
 	}
+
 	from := max(f.preallocatedTo, (end+preallocPage-1)/preallocPage*preallocPage)
 	to := min(from+preallocChunk, f.end())
 	if from >= to {
 		return
 	}
+
 	f.preallocatedTo = to
 	if _, err := f.file.WriteAt(zeros[:to-from], from-f.base); err != nil {
 		f.preallocatedTo = f.end()

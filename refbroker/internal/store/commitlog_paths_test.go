@@ -12,6 +12,7 @@ import (
 // TestLogPathOfAFile: the rules of Java's MultiPathMappedFileQueue.
 func TestLogPathOfAFile(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name, write, read string
 		full              []string
@@ -32,10 +33,12 @@ func TestLogPathOfAFile(t *testing.T) {
 		cfg.ReadOnlyCommitLogStorePaths = row.read
 		p := newLogPaths(&cfg)
 		p.full.Store(&row.full)
+
 		var got []string
 		for i := range row.want {
 			got = append(got, p.dir(int64(i)<<30, 1<<30))
 		}
+
 		if !equalStrings(got, row.want) {
 			t.Errorf("%s: files lie in %v, want %v", row.name, got, row.want)
 		}
@@ -46,11 +49,13 @@ func equalStrings(a, b []string) bool {
 	if len(a) != len(b) {
 		return false
 	}
+
 	for i := range a {
 		if a[i] != b[i] {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -58,6 +63,7 @@ func equalStrings(a, b []string) bool {
 // expired everywhere.
 func TestLogOfSeveralPaths(t *testing.T) {
 	t.Parallel()
+
 	dir := storetest.TempDir(t)
 	a := filepath.Join(dir, "a")
 	b := filepath.Join(dir, "b")
@@ -73,35 +79,45 @@ func TestLogOfSeveralPaths(t *testing.T) {
 		}
 		s.awaitDispatch()
 	}
+
 	fill(s)
+
 	for i, f := range *s.log.files.Load() {
 		equal(t, filepath.Dir(f.path), []string{a, b}[i%2])
 	}
+
 	// Nearly full: the segments after the spare go elsewhere.
 	full := []string{a}
 	s.log.paths.full.Store(&full)
 	have := len(*s.log.files.Load())
 	fill(s)
+
 	for _, f := range (*s.log.files.Load())[have+1:] {
 		equal(t, filepath.Dir(f.path), b)
 	}
+
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	cfg.StorePathCommitLog = c
 	cfg.ReadOnlyCommitLogStorePaths = a + "," + b
 	again := open(t, cfg, Options{FirstCleanDelay: time.Hour})
 	have = len(*again.log.files.Load())
 	fill(again)
+
 	for _, f := range (*again.log.files.Load())[have:] {
 		equal(t, filepath.Dir(f.path), c)
 	}
+
 	for q := range int32(2) {
 		equal(t, len(again.bodies("T", q, 0)), n/2)
 	}
+
 	again.flushedAll().age(have)
 	again.DeleteExpired()
 	again.cleaner.runOnce(t.Context())
+
 	for _, path := range []string{a, b} {
 		entries, err := os.ReadDir(path)
 		if err != nil || len(entries) > 0 {

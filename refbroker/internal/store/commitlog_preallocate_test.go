@@ -80,6 +80,7 @@ func blocksOf(t *testing.T, path string) int64 {
 // segment, and no record is harmed, before or after a restart.
 func TestPreallocation(t *testing.T) {
 	t.Parallel()
+
 	for _, mode := range []string{SyncFlush, AsyncFlush} {
 		var writes atomic.Int64
 		cfg := smallConfig(storetest.TempDir(t))
@@ -91,6 +92,7 @@ func TestPreallocation(t *testing.T) {
 		if got := blocksOf(t, first); (mode == SyncFlush && got < preallocChunk) || (mode == AsyncFlush && got > 1<<16) {
 			t.Errorf("%s: %d bytes are allocated for one record", mode, got)
 		}
+
 		var all sync.WaitGroup
 		for q := range int32(4) {
 			all.Go(func() {
@@ -101,22 +103,27 @@ func TestPreallocation(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
+
 		// At most two writes for each segment.
 		files := int64(len(*s.log.files.Load()))
 		if n := writes.Load(); (mode == AsyncFlush && n != 0) || (mode == SyncFlush && (n < files || n > 2*files)) {
 			t.Errorf("%s: %d writes ahead for %d files", mode, n, files)
 		}
+
 		s.awaitDispatch()
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
+
 		s = open(t, cfg, Options{})
 		for q := range int32(4) {
 			bodies := s.bodies("T", q+1, 0)
 			if len(bodies) != 400 {
 				t.Fatalf("%s: queue %d has %d messages", mode, q+1, len(bodies))
 			}
+
 			for i, b := range bodies {
 				if want := fmt.Sprint(i, strings.Repeat("x", 2000)); b != want {
 					t.Fatalf("%s: queue %d, message %d is %.20q", mode, q+1, i, b)
@@ -129,16 +136,19 @@ func TestPreallocation(t *testing.T) {
 // TestPreallocationOnFullDisk: appends succeed on a disk that has space for the records but not for preallocation.
 func TestPreallocationOnFullDisk(t *testing.T) {
 	t.Parallel()
+
 	var writes atomic.Int64
 	var log preallocLog
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.FlushDiskType = SyncFlush
 	cfg.MappedFileSizeCommitLog = 1 << 20
+
 	full := func() error { return &os.PathError{Op: "write", Path: "commitlog", Err: syscall.ENOSPC} }
 	s := open(t, cfg, Options{FS: preallocWrites(&writes, full), Log: slog.New(&log)})
 	for i := range 20 {
 		s.put(message("T", 0, fmt.Sprint(i)))
 	}
+
 	if writes.Load() != 1 || !log.failed.Load() {
 		t.Errorf("%d attempts, warned: %v", writes.Load(), log.failed.Load())
 	}

@@ -42,6 +42,7 @@ func openSegment(fsys vfs.FS, dir string, base, size int64) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f := &segment{base: base, size: size, path: path, file: file}
 	if err := f.init(); err != nil {
 		file.Close()
@@ -55,17 +56,20 @@ func (f *segment) init() error {
 	if err != nil {
 		return err
 	}
+
 	if have == 0 {
 		err = f.file.Truncate(f.size)
 	} else if have != f.size {
 		err = fmt.Errorf("%s has %d bytes, but mappedFileSizeCommitLog is %d", f.path, have, f.size)
 	}
+
 	if err != nil {
 		return err
 	}
 	if f.mapping, err = f.file.Map(f.size); err != nil {
 		return err
 	}
+
 	f.data = f.mapping.Bytes()
 	f.refs.Store(1)
 	return nil
@@ -110,6 +114,7 @@ func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
 	if phys < l.minOffset() {
 		return true
 	}
+
 	l.view(phys, 1<<62, func(b []byte) {
 		var m protocol.Message
 		if err := vfs.Guard(func() error {
@@ -118,8 +123,10 @@ func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
 		}); err != nil {
 			return
 		}
+
 		var p dispatchProps
 		p.parse(m.Properties)
+
 		prefix := protocol.JavaHash(m.Topic + "#")
 		has = index.KeyHash(prefix, p.uniqKey) == hash || (p.tags != "" &&
 			index.KeyHash(prefix, protocol.TagIndexKey(p.tags)) == hash)
@@ -161,6 +168,7 @@ func (f *segment) touch(from, to int64) error {
 	if err := vfs.Touch(f.path, f.data[from-f.base:to-f.base], from-f.base); err != nil {
 		return fmt.Errorf("read commit log: %w", err)
 	}
+
 	return nil
 }
 
@@ -173,6 +181,7 @@ func (f *segment) touchRecord(at, limit int64) error {
 	if err := f.touch(at, at+4); err != nil {
 		return err
 	}
+
 	size := int64(binary.BigEndian.Uint32(f.data[at-f.base:]))
 	return f.touch(at, min(at+size, limit))
 }
@@ -195,6 +204,7 @@ func newLogPaths(cfg *Config) *logPaths {
 			p.write = append(p.write, path)
 		}
 	}
+
 	slices.Sort(p.write)
 	p.full.Store(new([]string))
 	return p
@@ -231,13 +241,16 @@ func findFiles(fsys vfs.FS, size int64, key string, dirs ...string) ([]foundFile
 		if err != nil {
 			return nil, err
 		}
+
 		for _, e := range entries {
 			if !e.IsDir() {
 				files = append(files, foundFile{path: filepath.Join(dir, e.Name())})
 			}
 		}
 	}
+
 	slices.SortFunc(files, func(a, b foundFile) int { return cmp.Compare(filepath.Base(a.path), filepath.Base(b.path)) })
+
 	for i := range files {
 		gone, err := files[i].check(fsys, size, key, i == len(files)-1)
 		if err != nil {
@@ -251,6 +264,7 @@ func findFiles(fsys vfs.FS, size int64, key string, dirs ...string) ([]foundFile
 				files[i].path, files[i-1].path)
 		}
 	}
+
 	return files, nil
 }
 
@@ -271,30 +285,36 @@ func restoreSequence(
 		if err != nil {
 			return nil, err
 		}
+
 		for _, e := range entries {
 			if base, err := strconv.ParseInt(e.Name(), 10, 64); err == nil && base >= 0 && base%size == 0 {
 				paths[base] = filepath.Join(dir, e.Name())
 			}
 		}
 	}
+
 	if len(paths) == 0 {
 		return nil, nil
 	}
+
 	bases := slices.Sorted(maps.Keys(paths))
 	from = min(from, bases[0])
 	to = max(to, bases[len(bases)-1]+1)
 	if (to-from)/size-int64(len(bases)) > maxRestoredFiles {
 		return nil, nil
 	}
+
 	for base := from; base < to; base += size {
 		path := cmp.Or(paths[base], filepath.Join(dirOf(base), fileName(base)))
 		if info, err := fsys.Stat(path); err == nil && info.Size() >= size {
 			continue
 		}
+
 		file, err := fsys.Create(path)
 		if err != nil {
 			return nil, err
 		}
+
 		have, err := file.Size()
 		if err == nil {
 			missing = append(missing, base+have)
@@ -304,6 +324,7 @@ func restoreSequence(
 			return nil, err
 		}
 	}
+
 	return missing, nil
 }
 
@@ -316,11 +337,13 @@ func (f *foundFile) check(fsys vfs.FS, size int64, key string, last bool) (gone 
 	if info.Size() == 0 && last {
 		return true, fsys.Remove(f.path)
 	}
+
 	name := filepath.Base(f.path)
 	if f.base, err = strconv.ParseInt(name, 10, 64); err != nil || f.base < 0 {
 		return false, vfs.Repairablef("%s does not belong here: files in this directory are named by their 20-digit offset; "+
 			"move it away", f.path)
 	}
+
 	f.empty = info.Size() == 0
 	if !f.empty && info.Size() != size {
 		return false, f.sizeError(info.Size(), size, key)

@@ -22,6 +22,7 @@ import (
 // TestBounds checks the log's offsets and last store time, before and after a restart.
 func TestBounds(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	s.put(message("T", 0, "one"))
@@ -30,6 +31,7 @@ func TestBounds(t *testing.T) {
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	end := m.PhysicalOffset + int64(m.StoreSize)
 	if s.MinPhysical() != 0 || s.MaxPhysical() != end || s.LastStoreTime() != m.StoreTimestamp || s.Stats().Flushed != end {
 		t.Errorf("log from %d to %d, flushed to %d, last message of %d; want 0, %d, %d", s.MinPhysical(), s.MaxPhysical(),
@@ -62,6 +64,7 @@ func TestClockIsSetBack(t *testing.T) {
 	s := store(ahead)
 	stored := func(want time.Duration) {
 		t.Helper()
+
 		m := message(protocol.TopicSchedule, 2, "x", protocol.PropDelay, "3", protocol.PropKeys, "k")
 		s.put(m)
 		s.awaitDispatch()
@@ -71,6 +74,7 @@ func TestClockIsSetBack(t *testing.T) {
 		s.QueryKeys(protocol.TopicSchedule, "k", 1, m.StoreTimestamp-2000, m.StoreTimestamp+2000, func(b []byte) {
 			found = physicalOffset(b)
 		})
+
 		equal(t, found, m.PhysicalOffset)
 	}
 	stored(ahead)
@@ -107,12 +111,14 @@ func TestClockIsSetBack(t *testing.T) {
 // that time.
 func TestKeysAfterTheClockWasWrong(t *testing.T) {
 	t.Parallel()
+
 	now := time.Now()
 	s := clocked(t, vfstest.NewDisk(1, 0), true, now)
 	for i, ahead := range []time.Duration{-10 * time.Minute, -5 * time.Hour, 0} {
 		s.log.clock = func() time.Time { return now.Add(ahead) }
 		s.put(message("T", 0, "x", protocol.PropKeys, fmt.Sprint("k", i)))
 	}
+
 	s.dispatcher.drain(context.Background())
 	found := 0
 	s.QueryKeys("T", "k0", 10, now.Add(-11*time.Minute).UnixMilli(), now.UnixMilli(), func([]byte) { found++ })
@@ -123,6 +129,7 @@ func TestKeysAfterTheClockWasWrong(t *testing.T) {
 // yet.
 func TestCheckpointCoversOnlyWrittenUnits(t *testing.T) {
 	t.Parallel()
+
 	var full atomic.Bool
 	fsys := vfstest.Inject(vfstest.NewDisk(1, 0), func(op vfstest.Op, path string) error {
 		if full.Load() && op == vfstest.OpWrite && strings.Contains(path, "/consumequeue/") {
@@ -130,11 +137,13 @@ func TestCheckpointCoversOnlyWrittenUnits(t *testing.T) {
 		}
 		return nil
 	})
+
 	s, err := Open(smallConfig("/store"), Options{FS: fsys, Host: testHost, Log: slog.New(slog.DiscardHandler)})
 	must(t, err)
 	must(t, s.startQuiet())
 	stopped, cancel := context.WithCancel(context.Background())
 	cancel()
+
 	covered := func() int64 {
 		(&testStore{s, t}).put(message("T", 0, "x"))
 		s.dispatcher.runRound(stopped)
@@ -144,6 +153,7 @@ func TestCheckpointCoversOnlyWrittenUnits(t *testing.T) {
 	if covered() == 0 {
 		t.Error("the checkpoint does not go on")
 	}
+
 	before := s.checkpoint.current().queueTime
 	s.log.clock = func() time.Time { return time.Now().Add(time.Minute) }
 	full.Store(true)
@@ -152,6 +162,7 @@ func TestCheckpointCoversOnlyWrittenUnits(t *testing.T) {
 	if covered() <= before {
 		t.Error("the checkpoint has stalled")
 	}
+
 	must(t, s.Close())
 }
 
@@ -188,6 +199,7 @@ func masterLog(t *testing.T, at time.Time, n int) (log []byte, ends []int64) {
 		m.put(x)
 		ends = append(ends, x.PhysicalOffset+int64(x.StoreSize))
 	}
+
 	return m.logBytes(), ends
 }
 
@@ -195,6 +207,7 @@ func masterLog(t *testing.T, at time.Time, n int) (log []byte, ends []int64) {
 // was behind that of the truncated log.
 func TestSlaveCrashWithClockSkew(t *testing.T) {
 	t.Parallel()
+
 	now := time.Now().Truncate(time.Second)
 	log, ends := masterLog(t, now.Add(-48*time.Hour), 200)
 	for seed := uint64(0); seed < 40; seed += stride {
@@ -207,11 +220,14 @@ func TestSlaveCrashWithClockSkew(t *testing.T) {
 		must(t, s.Close())
 		files, err := disk.ReadDir(s.cfg.StorePathCommitLog)
 		must(t, err)
+
 		for _, f := range files {
 			must(t, disk.Remove(filepath.Join(s.cfg.StorePathCommitLog, f.Name())))
 		}
+
 		s = clocked(t, disk, index, now)
 		must(t, s.BecomeSlave())
+
 		for _, part := range []int64{ends[100], ends[199], ends[200+r.IntN(200)]} {
 			must(t, s.copyLog(r, log[:part]))
 			if r.IntN(2) == 0 {
@@ -221,13 +237,16 @@ func TestSlaveCrashWithClockSkew(t *testing.T) {
 				s.flusher.flushOnce()
 				s.flushQueues(r.IntN(2) == 0)
 			}
+
 			must(t, s.checkpoint.write())
 		}
+
 		if r.IntN(2) == 0 {
 			disk.Crash()
 		} else {
 			disk.Kill()
 		}
+
 		s = clocked(t, disk, index, now)
 		end := s.MaxPhysical()
 		want := int64(0)
@@ -236,6 +255,7 @@ func TestSlaveCrashWithClockSkew(t *testing.T) {
 				want++
 			}
 		}
+
 		if got := s.MaxOffset("T", 0) + s.MaxOffset("T", 1) + s.MaxOffset("T", 2); got != want ||
 			!bytes.Equal(s.logBytes(), log[:end]) {
 			t.Errorf("seed %d: %d of %d messages are in queues, of a log up to %d", seed, got, want, end)

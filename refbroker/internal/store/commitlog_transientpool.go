@@ -93,6 +93,7 @@ func (s *Store) MaxAppended() int64 {
 func (l *commitLog) commitAll() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	end := l.stagedOffset
 	for l.writeOffset.Load() < end {
 		l.writeOrWait()
@@ -100,6 +101,7 @@ func (l *commitLog) commitAll() error {
 			return l.pool.err
 		}
 	}
+
 	return nil
 }
 
@@ -107,6 +109,7 @@ func (l *commitLog) commitAll() error {
 func (s *Store) commitLoop(ctx context.Context) {
 	interval := time.NewTicker(ms(s.settings().CommitIntervalCommitLog))
 	defer interval.Stop()
+
 	var last time.Time
 	l := s.log
 	for {
@@ -115,6 +118,7 @@ func (s *Store) commitLoop(ctx context.Context) {
 		if now := time.Now(); now.Sub(last) >= ms(cfg.CommitCommitLogThoroughInterval) {
 			minPages, last = 0, now
 		}
+
 		if s.commitDue(minPages) {
 			if err := l.commitAll(); err != nil {
 				s.logAppendError(fmt.Errorf("commit the transient store pool, will retry: %w", err))
@@ -122,6 +126,7 @@ func (s *Store) commitLoop(ctx context.Context) {
 				last = time.Now()
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return

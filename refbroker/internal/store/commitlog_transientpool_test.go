@@ -47,6 +47,7 @@ func (s *testStore) inMemory(n, size int) []string {
 		equal(s.t, []any{res.Status, res.Pending, res.QueueOffset}, []any{PutOK, false, int64(i)})
 		want = append(want, body)
 	}
+
 	return want
 }
 
@@ -65,6 +66,7 @@ func TestPoolShowsOnlyCommitted(t *testing.T) {
 // TestPoolIsCommittedByClose: a clean shutdown loses nothing; a kill loses the uncommitted messages.
 func TestPoolIsCommittedByClose(t *testing.T) {
 	t.Parallel()
+
 	for _, kill := range []bool{false, true} {
 		cfg := quietPool(t)
 		s := openPool(t, cfg, Options{})
@@ -72,8 +74,10 @@ func TestPoolIsCommittedByClose(t *testing.T) {
 		if err := s.log.commitAll(); err != nil {
 			t.Fatal(err)
 		}
+
 		lost := s.Append(message("T", 0, "in memory"))
 		equal(t, lost.Status, PutOK)
+
 		if kill {
 			s.kill()
 		} else if err := s.Close(); err != nil {
@@ -81,6 +85,7 @@ func TestPoolIsCommittedByClose(t *testing.T) {
 		} else {
 			want = append(want, "in memory")
 		}
+
 		again := open(t, cfg, Options{})
 		equal(t, again.bodies("T", 0, 0), want)
 		equal(t, again.Append(message("T", 0, "next")).QueueOffset, int64(len(want)))
@@ -102,6 +107,7 @@ func TestPoolIsCommittedByFlush(t *testing.T) {
 // committed when an append wakes the loop, or else every commitIntervalCommitLog.
 func TestPoolIntervals(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name     string
 		messages int // of about 1 KiB
@@ -117,6 +123,7 @@ func TestPoolIntervals(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			synctest.Test(t, func(t *testing.T) {
 				cfg := poolConfig(t)
 				cfg.CommitCommitLogThoroughInterval = row.thorough
@@ -126,16 +133,19 @@ func TestPoolIntervals(t *testing.T) {
 				time.Sleep(50 * time.Millisecond) // the first thorough commit was at the start
 				began := time.Now()
 				s.inMemory(row.messages, 1000)
+
 				if row.not >= 0 {
 					time.Sleep(row.not)
 					synctest.Wait()
 					equal(t, s.Stats().CommitLogMax, 0)
 				}
+
 				time.Sleep(row.yes - time.Since(began))
 				synctest.Wait()
 				if n := s.MaxOffset("T", 0); n < row.least {
 					t.Errorf("%d messages are copied, want %d", n, row.least)
 				}
+
 				s.Close()
 			})
 		})
@@ -146,9 +156,11 @@ func TestPoolIntervals(t *testing.T) {
 // commit themselves.
 func TestFreeBuffers(t *testing.T) {
 	t.Parallel()
+
 	for _, fast := range []bool{false, true} {
 		t.Run(fmt.Sprint("fastFail ", fast), func(t *testing.T) {
 			t.Parallel()
+
 			cfg := quietPool(t)
 			cfg.TransientStorePoolSize = 3
 			cfg.FastFailIfNoBufferInStorePool = fast
@@ -156,6 +168,7 @@ func TestFreeBuffers(t *testing.T) {
 			equal(t, s.FreeBuffers() > 0, true)
 			want := s.inMemory(20, 1000) // more than one file of 16 KiB
 			equal(t, s.FreeBuffers(), 0)
+
 			status := PutOK
 			for len(want) < 100 && status == PutOK {
 				body := fmt.Sprint("more ", len(want), strings.Repeat(".", 1000))
@@ -164,19 +177,23 @@ func TestFreeBuffers(t *testing.T) {
 					want = append(want, body)
 				}
 			}
+
 			if fast {
 				equal(t, status, CreateMappedFileFailed)
 			} else {
 				equal(t, status, PutOK)
 			}
+
 			if err := s.log.commitAll(); err != nil {
 				t.Fatal(err)
 			}
+
 			equal(t, s.FreeBuffers() > 0, true)
 			s.put(message("T", 0, "after"))
 			if err := s.log.commitAll(); err != nil {
 				t.Fatal(err)
 			}
+
 			equal(t, s.awaitDispatch().bodies("T", 0, 0), append(want, "after"))
 		})
 	}
@@ -185,6 +202,7 @@ func TestFreeBuffers(t *testing.T) {
 // fullPool returns a store whose disk is full until the flag is cleared.
 func fullPool(t *testing.T) (*testStore, *atomic.Bool) {
 	t.Helper()
+
 	var writes atomic.Int64
 	var full atomic.Bool
 	s := openPool(t, quietPool(t), Options{FS: logWrites(&writes, func() error {
@@ -193,6 +211,7 @@ func fullPool(t *testing.T) (*testStore, *atomic.Bool) {
 		}
 		return nil
 	})})
+
 	full.Store(true)
 	return s, &full
 }
@@ -201,31 +220,38 @@ func fullPool(t *testing.T) (*testStore, *atomic.Bool) {
 // rejected meanwhile.
 func TestPoolOnAFullDisk(t *testing.T) {
 	t.Parallel()
+
 	s, full := fullPool(t)
 	want := s.inMemory(20, 1000)
+
 	for range 2 {
 		if err := s.log.commitAll(); err == nil {
 			t.Fatal("copied to a full disk")
 		}
 		equal(t, s.Append(message("T", 0, "refused")).Status, ServiceNotAvailable)
 	}
+
 	if err := s.DeleteTopic("U"); err == nil {
 		t.Error("a topic is deleted while messages are not copied")
 	}
+
 	full.Store(false)
 	if err := s.log.commitAll(); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, s.Append(message("T", 0, "after")).Status, PutOK)
 	if err := s.log.commitAll(); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, s.awaitDispatch().bodies("T", 0, 0), append(want, "after"))
 }
 
 // TestPoolWithSyncFlush: waiting for the flush includes waiting for the commit.
 func TestPoolWithSyncFlush(t *testing.T) {
 	t.Parallel()
+
 	cfg := quietPool(t)
 	cfg.FlushDiskType = SyncFlush
 	s := openPool(t, cfg, Options{})
@@ -233,14 +259,17 @@ func TestPoolWithSyncFlush(t *testing.T) {
 	equal(t, []any{res.Status, res.Pending}, []any{PutOK, true})
 	done := make(waitFor, 1)
 	s.AwaitFlush(res.End, done)
+
 	select {
 	case status := <-done:
 		t.Fatalf("%v before it was copied", status)
 	default:
 	}
+
 	if err := s.log.commitAll(); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, <-done, PutOK)
 	equal(t, s.awaitDispatch().bodies("T", 0, 0), []string{"x"})
 }
@@ -267,13 +296,16 @@ func TestPoolTooSmall(t *testing.T) {
 // master again with all of them.
 func TestPoolOfAMasterThatFollows(t *testing.T) {
 	t.Parallel()
+
 	s, full := fullPool(t)
 	want := s.inMemory(20, 1000)
+
 	for range 2 {
 		if err := s.BecomeSlave(); err == nil {
 			t.Fatal("it follows, and its messages are not copied")
 		}
 	}
+
 	full.Store(false)
 	must(t, s.BecomeMaster(t.Context(), noopBegin))
 	equal(t, s.awaitDispatch().bodies("T", 0, 0), want)
@@ -283,6 +315,7 @@ func TestPoolOfAMasterThatFollows(t *testing.T) {
 // on shutdown.
 func TestPoolOfAMasterThatStopsInstead(t *testing.T) {
 	t.Parallel()
+
 	s, full := fullPool(t)
 	full.Store(false)
 	want := s.inMemory(20, 1000)
@@ -295,5 +328,6 @@ func TestPoolOfAMasterThatStopsInstead(t *testing.T) {
 	if err := s.Close(); err == nil {
 		t.Error("a clean stop, and its messages are not copied")
 	}
+
 	equal(t, open(t, s.cfg, Options{}).bodies("T", 0, 0), want)
 }

@@ -57,10 +57,12 @@ func (c *compaction) queues() []*queue {
 	if c.topics == nil {
 		return nil
 	}
+
 	topics := c.topics()
 	if len(topics) == 0 {
 		return nil
 	}
+
 	return c.s.queues.filter(func(q *queue) bool {
 		_, found := slices.BinarySearch(topics, q.topic)
 		return found
@@ -79,22 +81,26 @@ func (c *compaction) load() error {
 	if c.topics == nil {
 		return nil
 	}
+
 	err := jsonfile.Load(c.s.fs, c.s.logger, c.positionsPath(), func(file *compactionPositions) {
 		maps.Copy(c.compactedTo, file.QueueOffsetMap)
 	})
 	if err != nil { // the file is only an optimization
 		c.s.logger.Warn("cannot read the compaction positions: the next compaction reads all messages", "err", err)
 	}
+
 	for _, topic := range c.topics() {
 		if err := c.restoreQueues(topic); err != nil {
 			return err
 		}
 	}
+
 	for _, q := range c.queues() {
 		if _, err := c.logOf(q); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -105,6 +111,7 @@ func (c *compaction) restoreQueues(topic string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, dir := range dirs {
 		id, err := strconv.ParseInt(dir.Name(), 10, 32)
 		if err != nil || c.s.queues.find(topic, int32(id)) != nil || c.s.queues.kindOf(topic).batch {
@@ -114,6 +121,7 @@ func (c *compaction) restoreQueues(topic string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -127,6 +135,7 @@ func (c *compaction) resumeQueue(q *queue) error {
 	if err != nil {
 		return err
 	}
+
 	q.next = q.max.Load()
 	var dirs dirSet
 	return errors.Join(q.sync(0, &dirs), dirs.sync(c.s.fs))
@@ -143,6 +152,7 @@ func (c *compaction) openFiles(q *queue) (*compact.Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open compacted queue %d of %s: %w", q.id, q.topic, err)
 	}
+
 	return compacted, nil
 }
 
@@ -152,12 +162,14 @@ func (c *compaction) openFiles(q *queue) (*compact.Log, error) {
 func (c *compaction) logOf(q *queue) (*compact.Log, error) {
 	q.compactMu.Lock()
 	defer q.compactMu.Unlock()
+
 	if c.s.queues.find(q.topic, q.id) != q {
 		return nil, nil
 	}
 	if compacted := q.compacted.Load(); compacted != nil {
 		return compacted, nil
 	}
+
 	compacted, err := c.openFiles(q)
 	if err != nil {
 		return nil, err
@@ -168,6 +180,7 @@ func (c *compaction) logOf(q *queue) (*compact.Log, error) {
 	if compacted.First() < 0 {
 		c.resetPositions(q) // the files may have been moved away
 	}
+
 	q.compacted.Store(compacted)
 	return compacted, nil
 }
@@ -177,11 +190,13 @@ func (c *compaction) start(ctx context.Context) {
 	if c.topics == nil {
 		return
 	}
+
 	c.s.running.Go(func() {
 		for task.Sleep(ctx.Done(), time.Second) {
 			c.ingestAll(ctx)
 		}
 	})
+
 	c.s.running.Go(func() {
 		interval := ms(c.s.cfg.CompactionScheduleInternal)
 		for task.Sleep(ctx.Done(), interval+time.Second+rand.N(interval)) { // Java's jitter
@@ -210,13 +225,16 @@ func (c *compaction) ingest(q *queue) (more bool, err error) {
 	if err != nil || compacted == nil {
 		return false, err
 	}
+
 	from := compacted.Next()
 	older, next, err := c.fetchOlder(q, from)
 	if err != nil {
 		return false, fmt.Errorf("fetch older messages from the master: %w", err)
 	}
+
 	q.compactMu.Lock()
 	defer q.compactMu.Unlock()
+
 	switch {
 	case c.s.queues.find(q.topic, q.id) != q:
 		return false, nil
@@ -225,6 +243,7 @@ func (c *compaction) ingest(q *queue) (more bool, err error) {
 	case next > 0:
 		return true, addOlder(compacted, older, next)
 	}
+
 	n, err := c.firstNotIngested(q)
 	if err != nil || n >= q.end.Load() {
 		return false, err
@@ -244,7 +263,9 @@ func (c *compaction) ingestFromLog(q *queue, compacted *compact.Log, n int64) (m
 		if u.end() > limit && u.end() <= c.s.log.writeOffset.Load() { // a damaged unit may point anywhere
 			return false, compacted.Flush()
 		}
+
 		bytes += int64(u.size)
+
 		switch {
 		case q.isLost(&u) || q.hasExpired(&u, n):
 		case !q.leadsToRecord(&u, n):
@@ -255,8 +276,10 @@ func (c *compaction) ingestFromLog(q *queue, compacted *compact.Log, n int64) (m
 				return false, err
 			}
 		}
+
 		compacted.Skip(u.nextOffset()) // a record may hold several messages
 	}
+
 	return true, compacted.Flush()
 }
 
@@ -267,6 +290,7 @@ func (c *compaction) fetchOlder(q *queue, from int64) (records []byte, next int6
 	if c.fetchFromMaster == nil || from >= to {
 		return nil, 0, nil
 	}
+
 	records, next, err = c.fetchFromMaster(q.topic, q.id, from)
 	if err == nil && next <= from {
 		err = fmt.Errorf("the response for offset %d continues at %d", from, next)
@@ -281,13 +305,16 @@ func addOlder(compacted *compact.Log, records []byte, next int64) error {
 		if err != nil {
 			return err
 		}
+
 		if int64(binary.BigEndian.Uint64(records[protocol.OffQueueOffset:])) < next {
 			if err := compacted.Add(records[:n]); err != nil {
 				return err
 			}
 		}
+
 		records = records[n:]
 	}
+
 	compacted.Skip(next)
 	return compacted.Flush()
 }
@@ -298,6 +325,7 @@ func (c *compaction) firstNotIngested(q *queue) (int64, error) {
 	if compacted := q.compacted.Load(); compacted != nil {
 		next = compacted.Next()
 	}
+
 	next = max(next, q.min.Load())
 	if next >= q.max.Load() {
 		return q.end.Load(), nil
@@ -313,6 +341,7 @@ func (c *compaction) minNeededOffset() int64 {
 		if err == nil && n >= q.end.Load() {
 			continue
 		}
+
 		var u unit
 		if err == nil {
 			u, err = q.unit(n)
@@ -321,8 +350,10 @@ func (c *compaction) minNeededOffset() int64 {
 			c.s.logRetryable(fmt.Errorf("no commit log file expires while the compaction position is unknown: %w", err))
 			return 0
 		}
+
 		first = min(first, u.phys)
 	}
+
 	return first
 }
 
@@ -342,22 +373,28 @@ func positionKey(q *queue) string { return q.topic + "_" + strconv.Itoa(int(q.id
 
 func (c *compaction) compactQueue(ctx context.Context, q *queue) error {
 	name := positionKey(q)
+
 	c.mu.Lock()
 	done, ok := c.compactedTo[name]
 	c.mu.Unlock()
+
 	compacted := q.compacted.Load()
 	if !ok || done >= compacted.Next() { // the position belongs to a deleted queue of the same name
 		done = -1
 	}
+
 	now, err := compacted.Compact(ctx, done)
 	if err != nil || now == done {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.s.queues.find(q.topic, q.id) != q {
 		return nil
 	}
+
 	c.compactedTo[name] = now
 	return c.savePositions()
 }
@@ -384,10 +421,13 @@ func (c *compaction) closeQueues(gone []*queue) {
 func (c *compaction) resetPositions(queues ...*queue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	known := len(c.compactedTo)
+
 	for _, q := range queues {
 		delete(c.compactedTo, positionKey(q))
 	}
+
 	if len(c.compactedTo) < known {
 		c.s.logRetryable(c.savePositions())
 	}
@@ -399,17 +439,21 @@ func (s *Store) getCompacted(q *GetQuery, cq *queue, res *GetResult) bool {
 	if compacted == nil {
 		return false
 	}
+
 	end := min(compacted.Next(), cq.max.Load())
 	if q.Offset >= end {
 		return false
 	}
+
 	bytes := s.settings().MaxTransferBytesOnMessageInMemory
 	if q.MaxBytes > 0 {
 		bytes = min(bytes, int64(max(q.MaxBytes, 100)))
 	}
+
 	res.Min = cq.firstReadable()
 	res.Max = cq.max.Load()
 	res.Next = q.Offset
+
 	res.Status = NoMatchedMessage
 	records, next, err := compacted.Read(q.Offset, min(q.MaxMessages, s.settings().MaxTransferCountOnMessageInMemory), bytes)
 	if err != nil {
@@ -418,7 +462,9 @@ func (s *Store) getCompacted(q *GetQuery, cq *queue, res *GetResult) bool {
 		res.Status = OffsetFoundNull
 		return true
 	}
+
 	res.Next = min(next, end)
+
 	for i := range records {
 		if r := &records[i]; r.QueueOffset < end && (q.Filter == nil || (q.Filter.MatchUnit(r.Tags, nil) &&
 			q.Filter.MatchRecord(r.Bytes))) {
@@ -431,6 +477,7 @@ func (s *Store) getCompacted(q *GetQuery, cq *queue, res *GetResult) bool {
 			res.Segments = append(res.Segments, r.Bytes)
 		}
 	}
+
 	return true
 }
 
@@ -460,6 +507,7 @@ func (s *Store) compactedTimeAt(topic string, queue int32, offset int64) int64 {
 	if q == nil || q.compacted.Load() == nil || offset < 0 {
 		return -1
 	}
+
 	records, _, err := q.compacted.Load().Read(offset, 1, 1)
 	if err != nil || len(records) == 0 {
 		return -1

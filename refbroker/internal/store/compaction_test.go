@@ -42,6 +42,7 @@ func (s *testStore) putKeyUpdates(n int) {
 	for i := from; i < from+n; i++ {
 		s.put(message("C", 0, fmt.Sprint("value ", i), protocol.PropKeys, fmt.Sprint("k", i%7)))
 	}
+
 	s.awaitDispatch()
 	if err := s.Flush(); err != nil {
 		s.t.Fatal(err)
@@ -57,11 +58,13 @@ func (s *testStore) newest() (values map[string]string, count int) {
 	values = map[string]string{}
 	var res GetResult
 	defer res.Release()
+
 	for at := int64(0); at < s.next("C"); at = res.Next {
 		s.Get(GetQuery{Topic: "C", Offset: at, MaxMessages: 5}, &res)
 		if (res.Status != Found && res.Status != NoMatchedMessage) || res.Next <= at {
 			s.t.Fatalf("at %d: %v, go on at %d", at, res.Status, res.Next)
 		}
+
 		n := 0
 		for _, segment := range res.Segments {
 			if err := protocol.DecodeMessages(segment, func(m *protocol.Message) error {
@@ -76,8 +79,10 @@ func (s *testStore) newest() (values map[string]string, count int) {
 				s.t.Fatal(err)
 			}
 		}
+
 		count += n
 	}
+
 	return values, count
 }
 
@@ -86,6 +91,7 @@ func (s *testStore) checkPhysicalOffset(m *protocol.Message) error {
 	if _, _, _, there := s.ConsumeQueueUnit("C", 0, m.QueueOffset); !there && m.PhysicalOffset == -1 {
 		return nil
 	}
+
 	return s.Lookup(m.PhysicalOffset, func(record []byte) error {
 		if at := int64(binary.BigEndian.Uint64(record[protocol.OffQueueOffset:])); at != m.QueueOffset {
 			return fmt.Errorf("message %d says that it is where message %d is", m.QueueOffset, at)
@@ -119,22 +125,26 @@ func (s *testStore) checkNewestValues() (count int) {
 // even after the log has expired and the store was opened again.
 func TestCompaction(t *testing.T) {
 	t.Parallel()
+
 	dir := storetest.TempDir(t)
 	ctx := context.Background()
 	s := compactedStore(t, dir)
 	s.put(message("other", 0, "first"))
 	s.putKeyUpdates(1)
 	q := s.queues.find("C", 0)
+
 	q.compactMu.Lock() // blocks ingestion
 	s.putKeyUpdates(199)
 	taken := int64(0)
 	if compacted := q.compacted.Load(); compacted != nil {
 		taken = compacted.Next()
 	}
+
 	first, _, _, _ := s.ConsumeQueueUnit("C", 0, taken)
 	needed := s.compaction.minNeededOffset()
 	mayExpire := len(s.cleaner.readDiskState().ages)
 	q.compactMu.Unlock()
+
 	equal(t, needed, first)
 	equal(t, mayExpire, 0)
 	equal(t, s.checkNewestValues(), 200)
@@ -146,21 +156,26 @@ func TestCompaction(t *testing.T) {
 	if n := s.checkNewestValues(); n > 30 {
 		t.Errorf("after compaction there are %d messages for 7 keys", n)
 	}
+
 	s.expire()
 	s.checkNewestValues()
 	s.putKeyUpdates(3)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(dir, compactionLogDir, "C/0", fileName(0))
 	must(t, os.Rename(file, file+".old"))
 	if _, err := tryOpen(t, compactedConfig(dir), Options{CompactedTopics: onlyTopicC}); !errors.Is(err, vfs.ErrRepairable) {
 		t.Errorf("opened with a file that does not belong there: %v", err)
 	}
+
 	must(t, os.Rename(file+".old", file))
+
 	for _, end := range []string{"", ".bak"} { // damaged by a loss of power
 		must(t, os.WriteFile(s.compaction.positionsPath()+end, []byte(`{"queueOffsetMap":`), 0o644))
 	}
+
 	s = compactedStore(t, dir)
 	equal(t, s.compaction.minNeededOffset(), math.MaxInt64) // Close has ingested the last ones
 	s.checkNewestValues()
@@ -180,6 +195,7 @@ func (s *testStore) checkIngested(next int64) {
 // time.
 func (s *testStore) newReplica(t *testing.T, meanwhile func(r *testStore, offset int64)) *testStore {
 	t.Helper()
+
 	var r *testStore
 	r = open(t, compactedConfig(storetest.TempDir(t)),
 		Options{CompactedTopics: onlyTopicC, FetchCompacted: func(topic string, queue int32, offset int64) ([]byte, int64, error) {
@@ -189,6 +205,7 @@ func (s *testStore) newReplica(t *testing.T, meanwhile func(r *testStore, offset
 			meanwhile(r, offset)
 			return slices.Concat(res.Segments...), res.Next, nil
 		}})
+
 	must(t, r.BecomeSlave())
 	must(t, r.Replicate(s.MinPhysical(), s.logBytes()))
 	r.awaitDispatch()
@@ -200,6 +217,7 @@ func (s *testStore) newReplica(t *testing.T, meanwhile func(r *testStore, offset
 // TestCompactionFollowsQueue: messages of a truncated queue or a deleted topic do not come back.
 func TestCompactionFollowsQueue(t *testing.T) {
 	t.Parallel()
+
 	s := compactedStore(t, storetest.TempDir(t))
 	ctx := context.Background()
 	s.putKeyUpdates(60)
@@ -209,18 +227,22 @@ func TestCompactionFollowsQueue(t *testing.T) {
 	s.dispatcher.mu.lock()
 	err := q.truncate(40)
 	s.dispatcher.mu.Unlock()
+
 	if err != nil || compacted.Next() != 40 {
 		t.Fatalf("the queue ends at 40, what was taken at %d: %v", compacted.Next(), err)
 	}
+
 	s.compaction.compactAll(ctx)
 	if err := s.DeleteTopic("C"); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, dir := range []string{compactionLogDir, compactionQueueDir} {
 		if exists(t, filepath.Join(s.cfg.StorePathRootDir, dir, "C")) {
 			t.Errorf("%s still has the topic", dir)
 		}
 	}
+
 	s.compaction.ingestAll(ctx)
 	s.putKeyUpdates(20)
 	s.compaction.ingestAll(ctx)
@@ -230,6 +252,7 @@ func TestCompactionFollowsQueue(t *testing.T) {
 // TestCompactedBatches: all messages of an inner batch count as ingested.
 func TestCompactedBatches(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, compactedConfig(storetest.TempDir(t)),
 		Options{CompactedTopics: onlyTopicC, IsBatchTopic: func(string) bool { return true }})
 	m := message("C", 0, "three", protocol.PropKeys, "k")
@@ -245,14 +268,17 @@ func TestCompactedBatches(t *testing.T) {
 // deleting expired queues, or all queue files, does not remove them.
 func TestOnlyCompacted(t *testing.T) {
 	t.Parallel()
+
 	dir := storetest.TempDir(t)
 	s := compactedStore(t, dir)
 	s.putKeyUpdates(60)
 	s.compaction.ingestAll(t.Context())
 	s.compaction.compactAll(t.Context())
+
 	for range 2 { // each needs a file of its own
 		s.put(message("other", 0, strings.Repeat("x", 15_000)))
 	}
+
 	must(t, s.awaitDispatch().Flush())
 	s.expire()
 	must(t, s.DeleteExpiredQueues(func(string) bool { return false }, func(string, int32) {}))
@@ -261,6 +287,7 @@ func TestOnlyCompacted(t *testing.T) {
 	if s.EarliestTime("C", 0) <= 0 {
 		t.Error("the first message has no time")
 	}
+
 	must(t, s.Close())
 	must(t, os.RemoveAll(filepath.Join(dir, "consumequeue")))
 	s = compactedStore(t, dir)
@@ -270,6 +297,7 @@ func TestOnlyCompacted(t *testing.T) {
 	s.compaction.ingestAll(t.Context())
 	s.checkNewestValues()
 	s.newReplica(t, func(*testStore, int64) {}).checkNewestValues()
+
 	s.newReplica(t, func(r *testStore, offset int64) {
 		if offset > 0 { // the topic was deleted and recreated meanwhile
 			r.dispatcher.mu.lock()
@@ -283,12 +311,15 @@ func TestOnlyCompacted(t *testing.T) {
 // next master has others in their place.
 func TestCompactedUnconfirmed(t *testing.T) {
 	t.Parallel()
+
 	master := compactedStore(t, storetest.TempDir(t))
 	master.putKeyUpdates(40)
 	confirmed := master.MaxPhysical()
+
 	for range 20 {
 		master.put(message("C", 0, "never confirmed", protocol.PropKeys, "k"))
 	}
+
 	cfg := compactedConfig(storetest.TempDir(t))
 	opt := Options{CompactedTopics: onlyTopicC, RequireConfirm: true}
 	s := open(t, cfg, opt)
@@ -310,6 +341,7 @@ func TestCompactedUnconfirmed(t *testing.T) {
 // TestCompactedAgain: a topic gets messages while an earlier one of the same name is being deleted.
 func TestCompactedAgain(t *testing.T) {
 	t.Parallel()
+
 	var s *testStore
 	var deleting atomic.Bool
 	s = open(t, compactedConfig(storetest.TempDir(t)),
@@ -320,6 +352,7 @@ func TestCompactedAgain(t *testing.T) {
 			}
 			return nil
 		})})
+
 	s.putKeyUpdates(60)
 	s.compaction.ingestAll(t.Context())
 	deleting.Store(true)
@@ -333,13 +366,16 @@ func TestCompactedAgain(t *testing.T) {
 // TestDamagedUnitOfCompacted: compaction skips a unit that points beyond the log.
 func TestDamagedUnitOfCompacted(t *testing.T) {
 	t.Parallel()
+
 	s := compactedStore(t, storetest.TempDir(t))
 	s.putKeyUpdates(1)
 	q := s.queues.find("C", 0)
+
 	q.compactMu.Lock() // blocks ingestion
 	s.putKeyUpdates(9)
 	err := q.write(q.kind.encode(nil, unit{phys: 1 << 40, size: 100, base: 5, count: 1}), 5)
 	q.compactMu.Unlock()
+
 	must(t, err)
 	s.compaction.ingestAll(t.Context())
 	s.checkIngested(10)
@@ -348,6 +384,7 @@ func TestDamagedUnitOfCompacted(t *testing.T) {
 // TestStuckCompaction: the log retains what compaction cannot ingest, but not until the disk is full.
 func TestStuckCompaction(t *testing.T) {
 	t.Parallel()
+
 	s, disk := cleanedStore(t,
 		Options{CompactedTopics: func() []string { return []string{"T"} },
 			FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
@@ -356,8 +393,10 @@ func TestStuckCompaction(t *testing.T) {
 				}
 				return nil
 			})}, nil)
+
 	files := len(*s.log.files.Load())
 	s.age(files - 1)
+
 	for _, row := range [][2]int{{80, files}, {87, files - 1}} {
 		disk.percent.Store(int64(row[0]))
 		s.cleaner.runOnce(t.Context())

@@ -183,6 +183,7 @@ func (c *Config) Check() error {
 	if c.StorePathRootDir == "" {
 		return fmt.Errorf("storePathRootDir is empty")
 	}
+
 	if c.StorePathCommitLog == "" {
 		if strings.Contains(c.StorePathRootDir, pathSplitter) {
 			return fmt.Errorf("storePathRootDir is %q: its comma would split the commit log path in two; "+
@@ -190,9 +191,11 @@ func (c *Config) Check() error {
 		}
 		c.StorePathCommitLog = c.StorePathRootDir + "/commitlog"
 	}
+
 	if c.FlushDiskType != AsyncFlush && c.FlushDiskType != SyncFlush {
 		return fmt.Errorf("flushDiskType is %q, want %s or %s", c.FlushDiskType, AsyncFlush, SyncFlush)
 	}
+
 	c.MappedFileSizeConsumeQueue = (c.MappedFileSizeConsumeQueue + cqUnitSize - 1) / cqUnitSize * cqUnitSize
 	c.MapperFileSizeBatchConsumeQueue = (c.MapperFileSizeBatchConsumeQueue + bcqUnitSize - 1) / bcqUnitSize * bcqUnitSize
 	for _, v := range []struct {
@@ -219,6 +222,7 @@ func (c *Config) Check() error {
 			return fmt.Errorf("%s is %d, want at least %d", v.key, v.n, v.min)
 		}
 	}
+
 	if len(newLogPaths(c).write) == 0 {
 		return fmt.Errorf("storePathCommitLog is %q: all its paths are also in readOnlyCommitLogStorePaths; "+
 			"at least one must be writable", c.StorePathCommitLog)
@@ -230,6 +234,7 @@ func (c *Config) Check() error {
 		return fmt.Errorf("transientStorePoolSize is %d, want at least 3: the current and the next commit log file "+
 			"use one buffer each, and messages are rejected when none is free", c.TransientStorePoolSize)
 	}
+
 	_, err := conf.DelayLevels(c.MessageDelayLevel)
 	return err
 }

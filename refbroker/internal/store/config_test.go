@@ -4,6 +4,7 @@ import "testing"
 
 func TestConfigCheck(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name   string
 		change func(c *Config)
@@ -32,6 +33,7 @@ func TestConfigCheck(t *testing.T) {
 			t.Errorf("%s: %v", row.name, err)
 		}
 	}
+
 	c := DefaultConfig()
 	c.StorePathRootDir = "/a"
 	c.MappedFileSizeConsumeQueue = 61

@@ -62,6 +62,7 @@ func (q *queue) load(clean, restore bool) error {
 	if err != nil {
 		return err
 	}
+
 	if n := len(q.files); n > 0 {
 		from := min(q.files[max(n-3, 0)].base/q.unitSize, lost)
 		end, err := q.findEnd(from, clean && lost == math.MaxInt64)
@@ -72,6 +73,7 @@ func (q *queue) load(clean, restore bool) error {
 			return err
 		}
 	}
+
 	if q.ext != nil {
 		return q.ext.load(q, clean, restore)
 	}
@@ -82,6 +84,7 @@ func (q *queue) load(clean, restore bool) error {
 func (q *queue) setEnd(end int64) error {
 	q.end.Store(end)
 	q.pending = q.pending[:0]
+
 	first := q.firstUnit()
 	top := end
 	bottom := min(max(q.min.Load(), first), end)
@@ -94,13 +97,16 @@ func (q *queue) setEnd(end int64) error {
 		if err != nil {
 			return err
 		}
+
 		u, err := q.unit(first)
 		if err != nil {
 			return err
 		}
+
 		top = last.nextOffset()
 		bottom = min(max(q.min.Load(), u.base), last.nextOffset())
 	}
+
 	q.max.Store(top)
 	q.pendingMax = top
 	q.min.Store(bottom)
@@ -122,6 +128,7 @@ func (q *queue) scan(from int64) (int64, error) {
 		if k == 0 {
 			return n, nil
 		}
+
 		for i := range k {
 			var u unit
 			q.kind.decode(buf[i*size:], n+int64(i), &u)
@@ -132,8 +139,10 @@ func (q *queue) scan(from int64) (int64, error) {
 				// Either this unit or the previous unit is wrong.
 				return max(n+int64(i)-1, from), nil
 			}
+
 			q.maxPhys = max(q.maxPhys, u.endOrZero())
 		}
+
 		n += int64(k)
 	}
 }
@@ -155,6 +164,7 @@ func (q *queue) truncate(end int64) error {
 	if q.ext != nil {
 		return q.ext.alignWithQueue(q, false)
 	}
+
 	return nil
 }
 
@@ -184,6 +194,7 @@ func (q *queue) truncateFromPhys(phys int64) error {
 			return err
 		}
 	}
+
 	q.maxPhys = 0
 	if n > first {
 		last, err := q.unit(n - 1)
@@ -192,6 +203,7 @@ func (q *queue) truncateFromPhys(phys int64) error {
 		}
 		q.maxPhys = last.endOrZero()
 	}
+
 	if n == end {
 		return nil
 	}
@@ -224,6 +236,7 @@ func (q *queue) setMin(logMin int64) error {
 		q.min.Store(u.base)
 		return err
 	}
+
 	n, _, err := q.search(func(u unit) bool { return !u.blank() && u.phys >= logMin })
 	if err == nil {
 		n, err = q.backToExpired(n, logMin)
@@ -231,6 +244,7 @@ func (q *queue) setMin(logMin int64) error {
 	if err != nil {
 		return err
 	}
+
 	found := n < q.end.Load()
 	switch {
 	case !q.kind.batch:
@@ -244,6 +258,7 @@ func (q *queue) setMin(logMin int64) error {
 	case n > first:
 		q.min.Store(q.max.Load())
 	}
+
 	return nil
 }
 
@@ -273,11 +288,13 @@ func (q *queue) locate(offset int64) (int64, error) {
 	if !q.kind.batch {
 		return offset, nil
 	}
+
 	if n := q.readHint.Load(); n >= q.firstUnit() && n < q.end.Load() {
 		if u, err := q.unit(n); err == nil && u.base <= offset && offset < u.nextOffset() {
 			return n, nil
 		}
 	}
+
 	n, _, err := q.search(func(u unit) bool { return u.nextOffset() > offset })
 	return n, err
 }
@@ -311,26 +328,32 @@ func (q *queue) add(u unit, ext *ExtUnit) (bool, error) {
 	if !q.isNew(u) {
 		return false, nil
 	}
+
 	if q.restartsAtZero(u) || q.lostLeadingBlanks(u) {
 		if err := q.truncate(0); err != nil {
 			return false, err
 		}
 	}
+
 	if q.pendingEnd() == 0 && u.base > 0 && u.base < maxQueueOffset {
 		if err := q.startAt(u.base); err != nil {
 			return false, err
 		}
 	}
+
 	if q.ext != nil && ext != nil {
 		u.tags = q.ext.add(ext)
 	}
+
 	q.pending = q.kind.encode(q.pending, u)
 	q.maxPhys = u.end()
+
 	if q.kind.batch {
 		q.pendingMax = u.nextOffset()
 	} else {
 		q.pendingMax++
 	}
+
 	return true, nil
 }
 
@@ -379,11 +402,13 @@ func (q *queue) padTo(offset, file int64) error {
 	for range offset - first {
 		blanks = q.kind.encode(blanks, blankUnit)
 	}
+
 	if len(blanks) > 0 {
 		if err := q.write(blanks, first); err != nil {
 			return err
 		}
 	}
+
 	q.end.Store(offset)
 	q.pendingMax = offset
 	q.max.Store(offset)
@@ -397,24 +422,29 @@ func (q *queue) flushUnits(share int) error {
 	if len(q.pending) == 0 {
 		return nil
 	}
+
 	if q.ext != nil {
 		if err := q.ext.flush(); err != nil {
 			return err
 		}
 	}
+
 	at := q.end.Load()
 	if err := q.append(q.pending, at, share); err != nil {
 		return err
 	}
+
 	q.end.Store(at + int64(len(q.pending))/q.unitSize)
 	if q.kind.batch && q.min.Load() < 0 {
 		q.min.Store(0) // otherwise startAt would have set it
 	}
+
 	q.max.Store(q.pendingMax)
 	q.pending = q.pending[:0]
 	if cap(q.pending) > share {
 		q.pending = nil
 	}
+
 	return nil
 }
 
@@ -466,6 +496,7 @@ func (q *queue) removeBefore(start int64) (int, error) {
 		if end-first < 2*q.unitsPerFile() {
 			break
 		}
+
 		last, err := q.unit(first + q.unitsPerFile() - 1)
 		if err != nil {
 			return n, err
@@ -477,13 +508,16 @@ func (q *queue) removeBefore(start int64) (int, error) {
 			return n, err
 		}
 	}
+
 	if q.ext == nil {
 		return n, nil
 	}
+
 	first, found, err := q.search(func(u unit) bool { return !u.blank() && u.phys >= start })
 	if err != nil || !found {
 		return n, err
 	}
+
 	u, err := q.unit(first)
 	if err != nil {
 		return n, err
@@ -518,11 +552,13 @@ func (q *queue) findEnd(from int64, clean bool) (int64, error) {
 			return n, err
 		}
 	}
+
 	q.maxPhys = 0
 	end, err := q.scan(from)
 	if err != nil {
 		return 0, err
 	}
+
 	was, err := q.usedEnd(end)
 	if err != nil {
 		return 0, err
@@ -534,6 +570,7 @@ func (q *queue) findEnd(from int64, clean bool) (int64, error) {
 		q.damage = &queueDamage{end, was}
 		return end, nil // repairQueues truncates
 	}
+
 	return end, q.unitFiles.truncate(end)
 }
 
@@ -551,6 +588,7 @@ func (q *queue) trimDangling(end int64) (int64, error) {
 			break
 		}
 	}
+
 	return end, nil
 }
 
@@ -568,11 +606,13 @@ func (q *queue) findCleanEnd(from int64) (n int64, ok bool, err error) {
 	if was, err := q.usedEnd(n); err != nil || was > n {
 		return 0, false, err
 	}
+
 	if n-from <= maxCheckedUnits {
 		if end, err := q.scan(from); err != nil || end != n {
 			return 0, false, err
 		}
 	}
+
 	q.synced.Store(n)
 	if limit-n > q.unitsPerFile() || n == 0 { // getForAppend may have left a file without units
 		err = q.unitFiles.truncate(n)
@@ -580,6 +620,7 @@ func (q *queue) findCleanEnd(from int64) (n int64, ok bool, err error) {
 	if err != nil || n == from {
 		return n, true, err
 	}
+
 	last, err := q.unit(n - 1)
 	q.maxPhys = last.endOrZero()
 	return n, q.log.hasRecord(last), err
@@ -594,8 +635,10 @@ func (q *queue) usedEnd(n int64) (int64, error) {
 		if f == nil {
 			return used, err
 		}
+
 		last, err := lastUsed(f.file, at-f.base, q.fileSize)
 		q.mu.RUnlock()
+
 		if err != nil {
 			return 0, err
 		}
@@ -603,6 +646,7 @@ func (q *queue) usedEnd(n int64) (int64, error) {
 			used = (f.base+last)/q.unitSize + 1
 		}
 	}
+
 	return used, nil
 }
 
@@ -620,6 +664,7 @@ func lastUsed(f vfs.File, at, size int64) (int64, error) {
 		}
 		at += int64(len(b))
 	}
+
 	return last, nil
 }
 
@@ -674,14 +719,17 @@ func (q *queue) baseByTime(ms int64, upper bool) (int64, error) {
 	if err != nil || from >= to {
 		return -1, err
 	}
+
 	last, err := q.unit(to - 1)
 	if err != nil || ms >= last.time {
 		return last.base, err
 	}
+
 	n, err := q.searchTime(from, to-1, ms, upper)
 	if err != nil || n < 0 {
 		return -1, err
 	}
+
 	u, err := q.unit(n)
 	return u.base, err
 }
@@ -700,6 +748,7 @@ func (q *queue) fileByTime(ms int64) (from, to int64, err error) {
 		u, err = q.unit(first + int64(i)*per)
 		return u.time > ms
 	})
+
 	from = first + int64(max(k-1, 0))*per
 	return from, min(from+per, end), err
 }
@@ -713,6 +762,7 @@ func (q *queue) searchTime(left, right, ms int64, upper bool) (int64, error) {
 		if err != nil {
 			return -1, err
 		}
+
 		switch newer := u.time >= ms; {
 		case (mid == right || mid == left) && newer:
 			return mid, nil
@@ -730,5 +780,6 @@ func (q *queue) searchTime(left, right, ms int64, upper bool) (int64, error) {
 			left = mid + 1
 		}
 	}
+
 	return -1, nil
 }

@@ -48,11 +48,13 @@ func (s *testStore) putBatches(records int) (bases []int64) {
 			n = i%5 + 1
 			m = innerBatch("Batch", 0, fmt.Sprint("batch ", i), n, protocol.PropTags, fmt.Sprint("tag", i%2))
 		}
+
 		s.put(m)
 		equal(s.t, m.QueueOffset, next)
 		bases = append(bases, next)
 		next += int64(n)
 	}
+
 	s.awaitDispatch()
 	equal(s.t, s.MaxOffset("Batch", 0), next)
 	return bases
@@ -64,6 +66,7 @@ func (s *testStore) records(offset int64, q GetQuery) (bases []int64, res GetRes
 	q.Topic = "Batch"
 	q.Offset = offset
 	s.Get(q, &res)
+
 	for _, b := range res.Segments {
 		for len(b) > 0 {
 			var m protocol.Message
@@ -75,10 +78,12 @@ func (s *testStore) records(offset int64, q GetQuery) (bases []int64, res GetRes
 				base, _ := protocol.Property(m.Properties, protocol.PropInnerBase)
 				equal(s.t, base, fmt.Sprint(m.QueueOffset))
 			}
+
 			bases = append(bases, m.QueueOffset)
 			b = b[n:]
 		}
 	}
+
 	res.Release()
 	return bases, res
 }
@@ -86,8 +91,10 @@ func (s *testStore) records(offset int64, q GetQuery) (bases []int64, res GetRes
 // TestBatchQueueGet reads from every offset, also from inside of batches.
 func TestBatchQueueGet(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, batchConfig(storetest.TempDir(t)), Options{IsBatchTopic: batchTopic})
 	equal(t, s.MinOffset("Batch", 0), -1)
+
 	bases := s.putBatches(25)
 	end := s.MaxOffset("Batch", 0)
 	for i, base := range bases {
@@ -95,6 +102,7 @@ func TestBatchQueueGet(t *testing.T) {
 		if i+1 < len(bases) {
 			after = bases[i+1]
 		}
+
 		for offset := base; offset < after; offset++ {
 			got, res := s.records(offset, GetQuery{MaxMessages: 1})
 			equal(t, got, []int64{base})
@@ -104,6 +112,7 @@ func TestBatchQueueGet(t *testing.T) {
 			}
 		}
 	}
+
 	// No more messages than requested, except for the first record, and only to the end of the queue file (10
 	// units).
 	got, res := s.records(0, GetQuery{MaxMessages: 32})
@@ -122,6 +131,7 @@ func TestBatchQueueGet(t *testing.T) {
 // after a kill, and without its queues.
 func TestBatchQueueRecovers(t *testing.T) {
 	t.Parallel()
+
 	cfg := batchConfig(storetest.TempDir(t))
 	opt := Options{IsBatchTopic: batchTopic}
 	s := open(t, cfg, opt)
@@ -134,14 +144,17 @@ func TestBatchQueueRecovers(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, dir := range []string{"batchconsumequeue", "consumequeue", "checkpoint", "checkpoint.bak"} {
 		if err := os.RemoveAll(filepath.Join(bare.StorePathRootDir, dir)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for name, cfg := range map[string]Config{"clean": cfg, "killed": killed, "without queues": bare} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			cfg.StorePathCommitLog = ""
 			s := open(t, cfg, opt)
 			equal(t, []int64{s.MinOffset("Batch", 0), s.MaxOffset("Batch", 0)}, []int64{0, end})
@@ -159,19 +172,23 @@ func TestBatchQueueRecovers(t *testing.T) {
 // last unit of a file for all that is newer.
 func TestBatchQueueByTime(t *testing.T) {
 	t.Parallel()
+
 	table := newQueueTable(&Config{MapperFileSizeBatchConsumeQueue: 4 * bcqUnitSize}, unsynced, batchTopic)
 	table.cfg.StorePathRootDir = storetest.TempDir(t)
 	q := table.get("Batch", 0)
 	t.Cleanup(q.close)
+
 	for i, time := range []int64{10, 20, 20, 30 /* file */, 50, 60, 70, 70 /* file */, 90} {
 		u := unit{phys: int64(100 * i), size: 100, time: time, base: int64(2 * i), count: 2}
 		if _, err := q.add(u, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := q.flushUnits(0); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tc := range []struct{ ms, lower, upper int64 }{
 		{0, 0, 0}, {10, 0, 0}, {15, 2, 0}, {20, 2, 4}, {30, 6, 6}, {40, 6, 6}, {50, 8, 8}, {55, 10, 0}, {70, 14, 14}, {80, 14,
 			14}, {90, 16, 16}, {99, 16, 16},
@@ -183,6 +200,7 @@ func TestBatchQueueByTime(t *testing.T) {
 // TestInnerBatchRules: the store rejects what Java rejects.
 func TestInnerBatchRules(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, batchConfig(storetest.TempDir(t)), Options{IsBatchTopic: batchTopic})
 	for _, tc := range []struct {
 		name string
@@ -203,6 +221,7 @@ func TestInnerBatchRules(t *testing.T) {
 	} {
 		equal(t, fmt.Sprint(tc.name, ": ", s.append(tc.m).Status), fmt.Sprint(tc.name, ": ", tc.want))
 	}
+
 	s.awaitDispatch()
 	got, res := s.records(0, GetQuery{MaxMessages: 32})
 	equal(t, got, []int64{0, 3})
@@ -212,6 +231,7 @@ func TestInnerBatchRules(t *testing.T) {
 // TestWrongKindOfQueue: Open rejects a topic's queues if they should be of the other kind.
 func TestWrongKindOfQueue(t *testing.T) {
 	t.Parallel()
+
 	for _, batch := range []bool{true, false} {
 		cfg := batchConfig(storetest.TempDir(t))
 		s := open(t, cfg, Options{IsBatchTopic: func(string) bool { return batch }})
@@ -220,6 +240,7 @@ func TestWrongKindOfQueue(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
+
 		_, err := tryOpen(t, cfg, Options{IsBatchTopic: func(string) bool { return !batch }})
 		if err == nil || !strings.Contains(err.Error(), "consumequeue/T holds queues of kind") {
 			t.Errorf("opened with %v", err)
@@ -230,6 +251,7 @@ func TestWrongKindOfQueue(t *testing.T) {
 // TestBatchQueueLosesItsStart: the minimum offset advances past expired records.
 func TestBatchQueueLosesItsStart(t *testing.T) {
 	t.Parallel()
+
 	cfg := batchConfig(storetest.TempDir(t))
 	cfg.MappedFileSizeCommitLog = 2 << 10
 	s := open(t, cfg, Options{IsBatchTopic: batchTopic})
@@ -242,13 +264,16 @@ func TestBatchQueueLosesItsStart(t *testing.T) {
 			break
 		}
 	}
+
 	if _, err := s.expireQueue(q, 3*cfg.MappedFileSizeCommitLog); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, s.MinOffset("Batch", 0), first.base)
 	if at := q.firstUnit(); at == 0 || at%10 != 0 {
 		t.Errorf("the first unit is %d", at)
 	}
+
 	got, _ := s.records(first.base, GetQuery{MaxMessages: 1})
 	equal(t, got, []int64{first.base})
 	_, res := s.records(0, GetQuery{MaxMessages: 1})
@@ -259,6 +284,7 @@ func TestBatchQueueLosesItsStart(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(cfg.StorePathRootDir, "batchconsumequeue", "Batch")); !os.IsNotExist(err) {
 		t.Errorf("the directory of a deleted topic: %v", err)
 	}
+
 	s.put(innerBatch("Batch", 0, "new", 3))
 	s.awaitDispatch()
 	equal(t, []int64{s.MinOffset("Batch", 0), s.MaxOffset("Batch", 0)}, []int64{0, 3})

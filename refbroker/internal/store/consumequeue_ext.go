@@ -48,6 +48,7 @@ func (x *extension) add(e *ExtUnit) int64 {
 	if size > extMaxSize || size > x.fileSize-extFree {
 		return e.Tags
 	}
+
 	at := x.end.Load() + int64(len(x.pending))
 	if left := x.fileSize - at%x.fileSize; size > left-extFree {
 		rest := make([]byte, left)
@@ -57,6 +58,7 @@ func (x *extension) add(e *ExtUnit) int64 {
 		x.pending = append(x.pending, rest...)
 		at += left
 	}
+
 	x.pending = binary.BigEndian.AppendUint16(x.pending, uint16(size))
 	x.pending = binary.BigEndian.AppendUint64(x.pending, uint64(e.Tags))
 	x.pending = binary.BigEndian.AppendUint64(x.pending, uint64(e.StoreTime))
@@ -87,11 +89,13 @@ func (x *extension) get(address int64, e *ExtUnit, buf *[]byte) (bool, error) {
 	if len(*buf) < 256 {
 		*buf = make([]byte, 256)
 	}
+
 	at := address - math.MinInt64
 	n, err := x.read(*buf, at)
 	if err != nil || n < ExtHeaderSize {
 		return false, err
 	}
+
 	size := extSize(*buf)
 	if size == 0 {
 		return false, nil
@@ -99,16 +103,19 @@ func (x *extension) get(address int64, e *ExtUnit, buf *[]byte) (bool, error) {
 	if size > len(*buf) {
 		*buf = make([]byte, size)
 	}
+
 	if size > n {
 		if n, err = x.read((*buf)[:size], at); err != nil || n < size {
 			return false, err
 		}
 	}
+
 	b := *buf
 	*e = ExtUnit{Tags: int64(binary.BigEndian.Uint64(b[2:])), StoreTime: int64(binary.BigEndian.Uint64(b[10:]))}
 	if size > ExtHeaderSize {
 		e.BitMap = b[ExtHeaderSize:size:size]
 	}
+
 	return true, nil
 }
 
@@ -133,6 +140,7 @@ func (x *extension) load(q *queue, clean, restore bool) error {
 		_, limit := x.bounds()
 		x.end.Store(limit)
 	}
+
 	if err != nil {
 		return fmt.Errorf("consume queue extension: %w", err)
 	}
@@ -146,12 +154,14 @@ func (x *extension) alignWithQueue(q *queue, clean bool) error {
 	if err != nil {
 		return err
 	}
+
 	x.pending = x.pending[:0]
 	x.end.Store(end)
 	if clean {
 		x.synced.Store(end)
 		return nil
 	}
+
 	return x.truncate(end)
 }
 
@@ -161,12 +171,14 @@ func (x *extension) findEnd(q *queue) (int64, error) {
 	if end == q.firstUnit() || limit == first {
 		return first, nil
 	}
+
 	from := max(q.firstUnit(), end-3*q.unitsPerFile())
 	for n := end - 1; n >= from; n-- {
 		u, err := q.unit(n)
 		if err != nil {
 			return 0, err
 		}
+
 		var e ExtUnit
 		var buf []byte
 		if ok, err := x.get(u.tags, &e, &buf); err != nil {
@@ -175,6 +187,7 @@ func (x *extension) findEnd(q *queue) (int64, error) {
 			return u.tags - math.MinInt64 + ExtHeaderSize + int64(len(e.BitMap)), nil
 		}
 	}
+
 	if from == q.firstUnit() {
 		return first, nil // no queue unit points into the extension
 	}
@@ -189,6 +202,7 @@ func (x *extension) scanFile(base int64) (int64, error) {
 		if err != nil {
 			return 0, err
 		}
+
 		size := 0
 		if n == ExtHeaderSize {
 			size = extSize(buf)
@@ -196,6 +210,7 @@ func (x *extension) scanFile(base int64) (int64, error) {
 		if size == 0 {
 			return at, nil
 		}
+
 		at += int64(size)
 	}
 }
@@ -205,6 +220,7 @@ func (x *extension) expire(address int64) error {
 	if !isExtAddress(address) {
 		return nil
 	}
+
 	for {
 		first, end := x.bounds()
 		if end-first < 2*x.fileSize || first+x.fileSize >= address-math.MinInt64 {

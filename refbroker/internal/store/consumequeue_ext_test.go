@@ -66,8 +66,10 @@ func (s *testStore) checkFilterInput(count int) {
 		}
 		at = res.Next
 	}
+
 	// No unit is shown twice across calls.
 	equal(s.t, len(f.ext), count)
+
 	for n, ext := range f.ext {
 		tag := protocol.TagsCode(fmt.Sprint("tag", n%2))
 		want := ExtUnit{Tags: tag, StoreTime: s.StoreTimeAt("T", 0, int64(n)), BitMap: bitsOf("", fmt.Sprint("n\x01", n, "\x02"))}
@@ -82,6 +84,7 @@ func (s *testStore) checkFilterInput(count int) {
 // clean stop and a kill.
 func TestExtension(t *testing.T) {
 	t.Parallel()
+
 	cfg := extConfig(storetest.TempDir(t))
 	opt := Options{BitMap: bitsOf}
 	s := open(t, cfg, opt)
@@ -94,6 +97,7 @@ func TestExtension(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, cfg := range map[string]Config{"clean": cfg, "killed": killed} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -115,11 +119,13 @@ func (s *testStore) checkExtension(count int) {
 	if err != nil || len(names) < 3 {
 		s.t.Fatal(names, err)
 	}
+
 	for i, name := range names {
 		b, err := os.ReadFile(name)
 		if err != nil {
 			s.t.Fatal(err)
 		}
+
 		equal(s.t, filepath.Base(name), fileName(int64(i)*s.cfg.MappedFileSizeConsumeQueueExt))
 		at := 0
 		for {
@@ -132,6 +138,7 @@ func (s *testStore) checkExtension(count int) {
 				}
 				break
 			}
+
 			bits := bitsOf("", fmt.Sprint("n\x01", units, "\x02"))
 			equal(s.t, []int{size, int(binary.BigEndian.Uint16(b[at+18:]))}, []int{20 + len(bits), len(bits)})
 			equal(s.t, b[at+20:at+size], append([]byte{}, bits...))
@@ -144,18 +151,21 @@ func (s *testStore) checkExtension(count int) {
 			}
 		}
 	}
+
 	equal(s.t, units, count)
 }
 
 // TestExtensionLost: messages whose extension is lost match every filter, and a crash recovery rebuilds it.
 func TestExtensionLost(t *testing.T) {
 	t.Parallel()
+
 	cfg := extConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{BitMap: bitsOf})
 	s.putExt(0, 100)
 	killed := cfg
 	killed.StorePathRootDir = killImage(t, cfg)
 	killed.StorePathCommitLog = ""
+
 	first := filepath.Join("consumequeue_ext/T/0", fileName(0))
 	for _, dir := range []string{cfg.StorePathRootDir, killed.StorePathRootDir} {
 		f, err := os.OpenFile(filepath.Join(dir, first), os.O_RDWR, 0)
@@ -167,6 +177,7 @@ func TestExtensionLost(t *testing.T) {
 		}
 		f.Close()
 	}
+
 	var f recordingFilter
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", MaxMessages: 32, Filter: &f}, &res)
@@ -175,6 +186,7 @@ func TestExtensionLost(t *testing.T) {
 	if len(f.ext) >= 32 || len(f.ext) < 10 {
 		t.Errorf("the filter saw %d units", len(f.ext))
 	}
+
 	(&tail{t: t, cfg: killed}).remove("checkpoint")
 	again := open(t, killed, Options{BitMap: bitsOf})
 	again.checkFilterInput(100)
@@ -184,14 +196,17 @@ func TestExtensionLost(t *testing.T) {
 // TestExtensionOnAndOff reads queues whose units have addresses only in part.
 func TestExtensionOnAndOff(t *testing.T) {
 	t.Parallel()
+
 	cfg := extConfig(storetest.TempDir(t))
 	off := cfg
 	off.EnableConsumeQueueExt = false
+
 	for i, cfg := range []Config{off, cfg, off, cfg} {
 		s, err := tryOpen(t, cfg, Options{BitMap: bitsOf})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		s.putExt(30*i, 30*i+30)
 		got := 0
 		for at := int64(0); at < s.MaxOffset("T", 0); {
@@ -201,6 +216,7 @@ func TestExtensionOnAndOff(t *testing.T) {
 			at = res.Next
 			res.Release()
 		}
+
 		equal(t, got, 30*i+30)
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
@@ -219,6 +235,7 @@ func (anyTag) MatchRecord([]byte) bool { return true }
 // TestExtensionExpires deletes the files of the extension with those of the queue.
 func TestExtensionExpires(t *testing.T) {
 	t.Parallel()
+
 	cfg := extConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{BitMap: bitsOf})
 	s.putExt(0, 300)
@@ -230,6 +247,7 @@ func TestExtensionExpires(t *testing.T) {
 	if _, err := s.expireQueue(q, u.phys); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, []int64{q.firstUnit(), q.min.Load()}, []int64{200, 220})
 	at := u.tags - math.MinInt64
 	if first := q.ext.firstUnit(); first == 0 || first > at {

@@ -101,12 +101,14 @@ func (k *queueKind) decode(b []byte, n int64, u *unit) {
 	u.phys = int64(binary.BigEndian.Uint64(b))
 	u.size = int32(binary.BigEndian.Uint32(b[8:]))
 	u.tags = int64(binary.BigEndian.Uint64(b[12:]))
+
 	if !k.batch {
 		u.time = 0
 		u.base = n
 		u.count = 1
 		return
 	}
+
 	u.time = int64(binary.BigEndian.Uint64(b[20:]))
 	u.base = int64(binary.BigEndian.Uint64(b[28:]))
 	u.count = int32(int16(binary.BigEndian.Uint16(b[36:])))
@@ -168,15 +170,18 @@ func (u *unitFiles) list(restore bool) (lost int64, err error) {
 			return lost, fmt.Errorf("recreate missing parts of a consume queue: %w", err)
 		}
 	}
+
 	root := filepath.Dir(filepath.Dir(u.dir))
 	found, err := findFiles(u.fs, u.fileSize, fileSizeKeys[filepath.Base(root)], u.dir)
 	if err != nil {
 		return lost, err
 	}
+
 	for i, f := range found {
 		if f.base%u.fileSize != 0 || (i > 0 && f.base != found[i-1].base+u.fileSize) {
 			return lost, vfs.Repairablef("%s does not follow the previous file; move it away, or %s", f.path, rebuildAdvice(root))
 		}
+
 		u.files = append(u.files, &cqFile{base: f.base, owner: u})
 		if f.empty {
 			lost = min(lost, f.base/u.unitSize)
@@ -185,6 +190,7 @@ func (u *unitFiles) list(restore bool) (lost int64, err error) {
 			}
 		}
 	}
+
 	return lost, nil
 }
 
@@ -248,11 +254,13 @@ func (u *unitFiles) readFile(buf []byte, n int64) (int, error) {
 		return 0, err
 	}
 	defer u.mu.RUnlock()
+
 	at := n*u.unitSize - f.base
 	buf = buf[:min(int64(len(buf)), u.fileSize-at)]
 	if err := vfs.ReadFull(f.file, buf, at); err != nil {
 		return 0, fmt.Errorf("read consume queue: %w", err)
 	}
+
 	return int(int64(len(buf)) / u.unitSize), nil
 }
 
@@ -274,6 +282,7 @@ func (u *unitFiles) writeSome(units []byte, at int64) (int64, error) {
 		return 0, err
 	}
 	defer u.mu.RUnlock()
+
 	k := min(int64(len(units)), f.base+u.fileSize-at)
 	if _, err := f.file.WriteAt(units[:k], at-f.base); err != nil {
 		return 0, fmt.Errorf("write consume queue: %w", err)
@@ -295,6 +304,7 @@ func (u *unitFiles) rlockFile(at int64, create bool) (*cqFile, error) {
 			return f, nil
 		}
 		u.mu.RUnlock()
+
 		if i < 0 && !create {
 			return nil, nil
 		}
@@ -307,6 +317,7 @@ func (u *unitFiles) rlockFile(at int64, create bool) (*cqFile, error) {
 func (u *unitFiles) openOrCreate(at int64, create bool) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	if u.closed {
 		return errQueueGone
 	}
@@ -316,10 +327,12 @@ func (u *unitFiles) openOrCreate(at int64, create bool) error {
 	if !create {
 		return nil
 	}
+
 	f := &cqFile{base: at / u.fileSize * u.fileSize, owner: u}
 	if err := u.create(f); err != nil {
 		return fmt.Errorf("create consume queue file: %w", err)
 	}
+
 	u.files = append(u.files, f)
 	return nil
 }
@@ -341,11 +354,13 @@ func (u *unitFiles) open(f *cqFile) error {
 	if f.file != nil {
 		return nil
 	}
+
 	u.opened.evictIfFull()
 	file, err := u.fs.Open(filepath.Join(u.dir, fileName(f.base)))
 	if err != nil {
 		return fmt.Errorf("open consume queue: %w", err)
 	}
+
 	f.file = file
 	u.opened.add(f)
 	return nil
@@ -362,11 +377,13 @@ func (u *unitFiles) syncLastFile() error {
 	if err := u.open(u.files[n-1]); err != nil {
 		return err
 	}
+
 	synced := u.files[n-1].file.Sync()
 	named := u.fs.SyncDir(u.dir)
 	if err := errors.Join(synced, named); err != nil {
 		u.onSyncError(fmt.Errorf("flush consume queue: %w", err))
 	}
+
 	return named
 }
 
@@ -374,6 +391,7 @@ func (u *unitFiles) create(f *cqFile) error {
 	if err := u.syncLastFile(); err != nil {
 		return err
 	}
+
 	// unitFiles.sync makes the directory entries inside root durable, but not the entry of root itself.
 	root := filepath.Dir(filepath.Dir(u.dir))
 	if _, err := u.fs.Stat(root); errors.Is(err, fs.ErrNotExist) {
@@ -381,14 +399,17 @@ func (u *unitFiles) create(f *cqFile) error {
 			return err
 		}
 	}
+
 	if err := u.fs.MkdirAll(u.dir); err != nil {
 		return err
 	}
+
 	u.opened.evictIfFull()
 	file, err := u.fs.Create(filepath.Join(u.dir, fileName(f.base)))
 	if err != nil {
 		return err
 	}
+
 	// An orphaned file may exist: an extension whose queue was lost in a crash.
 	have, err := file.Size()
 	if err == nil && have > 0 {
@@ -401,6 +422,7 @@ func (u *unitFiles) create(f *cqFile) error {
 		file.Close()
 		return err
 	}
+
 	f.file = file
 	u.opened.add(f)
 	return nil
@@ -419,8 +441,10 @@ func (f *cqFile) close() {
 // can reappear. It deletes the first file only if end is 0.
 func (u *unitFiles) truncate(end int64) error {
 	u.truncateTail(end)
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	last := func(n int) bool { return n == 0 || u.files[n-1].base < end*u.unitSize || (n == 1 && end != 0) }
 	for n := len(u.files); !last(n); n-- {
 		err := u.remove(n - 1)
@@ -431,18 +455,21 @@ func (u *unitFiles) truncate(end int64) error {
 			return fmt.Errorf("truncate consume queue: %w", err)
 		}
 	}
+
 	if n := len(u.files); n > 0 {
 		last := u.files[n-1]
 		last.summary.Store(nil)
 		if err := u.open(last); err != nil {
 			return err
 		}
+
 		if at := max(end*u.unitSize-last.base, 0); at < u.fileSize {
 			if err := last.file.PunchHole(at, u.fileSize-at); err != nil {
 				return fmt.Errorf("truncate consume queue: %w", err)
 			}
 		}
 	}
+
 	u.synced.Store(min(u.synced.Load(), end))
 	return nil
 }
@@ -453,11 +480,13 @@ func (u *unitFiles) remove(i int) error {
 	if err := u.fs.Remove(filepath.Join(u.dir, fileName(u.files[i].base))); err != nil {
 		return err
 	}
+
 	if i == 0 {
 		u.files = u.files[1:]
 	} else {
 		u.files = u.files[:i]
 	}
+
 	return nil
 }
 
@@ -465,6 +494,7 @@ func (u *unitFiles) remove(i int) error {
 func (u *unitFiles) removeFirst() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	if u.closed {
 		return errQueueGone
 	}
@@ -494,11 +524,13 @@ func (u *unitFiles) sync(to int64, leastPages int, dirs *dirSet) error {
 	if !u.needsSync(to, leastPages) {
 		return nil
 	}
+
 	for at := from * u.unitSize; at < to*u.unitSize; at = (at/u.fileSize + 1) * u.fileSize {
 		if err := u.syncFile(at, dirs); err != nil && !errors.Is(err, errQueueGone) {
 			return fmt.Errorf("flush consume queue: %w", err)
 		}
 	}
+
 	u.synced.Store(to)
 	return nil
 }
@@ -511,6 +543,7 @@ func (u *unitFiles) syncFile(at int64, dirs *dirSet) error {
 		return err
 	}
 	defer u.mu.RUnlock()
+
 	if err := f.file.Sync(); err != nil {
 		return err
 	}
@@ -595,15 +628,18 @@ func (o *openFiles) changeLimit(by int) {
 func (o *openFiles) evictIfFull() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for range 2 * len(o.files) {
 		if len(o.files) < max(o.limit, minOpenFiles) {
 			return
 		}
+
 		o.hand = (o.hand + 1) % len(o.files)
 		f := o.files[o.hand]
 		if f.used.Swap(false) || !f.owner.mu.TryLock() {
 			continue
 		}
+
 		f.file.Close()
 		f.file = nil
 		o.removeLocked(f)

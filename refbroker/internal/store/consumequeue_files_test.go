@@ -14,12 +14,14 @@ import (
 // TestFewOpenFiles uses more queues concurrently than files may be open, and leaves none open.
 func TestFewOpenFiles(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.MappedFileSizeConsumeQueue = 5 * cqUnitSize
 	cfg.EnableConsumeQueueExt = true
 	s := open(t, cfg, Options{})
 	opened := s.queues.opened
 	opened.limit = minOpenFiles
+
 	const queues, messages = 60, 12
 	var wg sync.WaitGroup
 	for w := range 4 {
@@ -34,22 +36,27 @@ func TestFewOpenFiles(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 	s.awaitDispatch()
+
 	for q := range int32(queues) {
 		if got := s.bodies("T", q, 0); len(got) != messages || got[0] != "0" || got[messages-1] != fmt.Sprint(messages-1) {
 			t.Fatalf("queue %d: %v", q, got)
 		}
 	}
+
 	opened.mu.Lock()
 	n := len(opened.files)
 	opened.mu.Unlock()
+
 	if n > minOpenFiles+4 || n < minOpenFiles/2 { // each goroutine may hold one more
 		t.Errorf("%d files are open, limit %d", n, minOpenFiles)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, len(opened.files), 0)
 	again := open(t, cfg, Options{})
 	equal(t, len(again.bodies("T", queues-1, 0)), messages)
@@ -57,32 +64,39 @@ func TestFewOpenFiles(t *testing.T) {
 
 func TestConnectionsDisplaceQueueFiles(t *testing.T) {
 	t.Parallel()
+
 	const descriptors, connections = 40, 20
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	opened := s.queues.opened
 	opened.changeLimit(descriptors - opened.limit)
+
 	countFiles := func() int {
 		opened.mu.Lock()
 		defer opened.mu.Unlock()
 		return len(opened.files)
 	}
+
 	useQueues := func(topic string) {
 		for q := range int32(descriptors) {
 			equal(t, s.Append(message(topic, q, "m")).Status, PutOK)
 		}
 		s.awaitDispatch()
 	}
+
 	useQueues("before")
 	var releases []func()
 	for range connections {
 		releases = append(releases, s.ReserveDescriptor())
 	}
+
 	if n := countFiles(); n > descriptors-connections {
 		t.Errorf("%d files are open beside %d connections, and there are %d descriptors", n, connections, descriptors)
 	}
+
 	for _, release := range releases {
 		release()
 	}
+
 	useQueues("after")
 	if n := countFiles(); n < descriptors {
 		t.Errorf("only %d files are open after the connections have ended, want %d", n, descriptors)
@@ -92,6 +106,7 @@ func TestConnectionsDisplaceQueueFiles(t *testing.T) {
 // TestAppendCreatesFirstFile: dispatch creates no file for a new queue, so new queues do not delay the others.
 func TestAppendCreatesFirstFile(t *testing.T) {
 	t.Parallel()
+
 	var created atomic.Int64
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpCreate && strings.Contains(path, "/consumequeue/") {
@@ -99,13 +114,17 @@ func TestAppendCreatesFirstFile(t *testing.T) {
 		}
 		return nil
 	})})
+
 	const queues = 5
 	s.dispatcher.mu.lock()
+
 	for id := range int32(queues) {
 		s.put(message("T", id, "m"))
 	}
+
 	equal(t, created.Load(), queues)
 	s.dispatcher.mu.Unlock()
+
 	s.dispatcher.drain(t.Context())
 	equal(t, created.Load(), queues)
 	equal(t, s.MaxOffset("T", queues-1), 1)
@@ -114,6 +133,7 @@ func TestAppendCreatesFirstFile(t *testing.T) {
 // TestEmptyFirstFile: a queue whose first append has failed can still start in a later file, as on a slave.
 func TestEmptyFirstFile(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	q := s.queues.getForAppend("T", 0)
 	start := 3 * q.unitsPerFile()
@@ -123,5 +143,6 @@ func TestEmptyFirstFile(t *testing.T) {
 	if err := q.flushUnits(0); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, q.firstUnit(), start)
 }

@@ -95,9 +95,12 @@ func (t *queueTable) get(topic string, id int32) *queue {
 	if q := t.find(topic, id); q != nil {
 		return q
 	}
+
 	kind := t.kindOf(topic)
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if q := t.queues[queueKey{topic, id}]; q != nil {
 		return q
 	}
@@ -123,8 +126,10 @@ func (t *queueTable) createFirstFile(q *queue) {
 	if q.end.Load() > 0 {
 		return
 	}
+
 	t.creating <- struct{}{}
 	defer func() { <-t.creating }()
+
 	if _, end := q.bounds(); end == 0 {
 		_ = q.openOrCreate(0, true) // dispatch tries again, and handles the error
 		t.lastCreation.Store(time.Now().UnixNano())
@@ -140,6 +145,7 @@ func (t *queueTable) create(kind *queueKind, topic string, id int32) *queue {
 	q := &queue{topic: topic, id: id, kind: kind, log: t.log, createdAtPhys: t.deleted[topic]}
 	q.hash = protocol.JavaHash(topic + "#")
 	q.watched.Store(1)
+
 	fileSize := t.cfg.MappedFileSizeConsumeQueue
 	if kind.batch {
 		fileSize = t.cfg.MapperFileSizeBatchConsumeQueue
@@ -148,10 +154,12 @@ func (t *queueTable) create(kind *queueKind, topic string, id int32) *queue {
 		q.ext = &extension{}
 		t.initFiles(&q.ext.unitFiles, t.extDir(), q, 1, t.cfg.MappedFileSizeConsumeQueueExt)
 	}
+
 	t.initFiles(&q.unitFiles, t.dir(kind), q, kind.size, fileSize)
 	if t.queues[queueKey{topic, id}] == nil {
 		t.memory.Add(QueueSize(topic))
 	}
+
 	t.queues[queueKey{topic, id}] = q
 	t.count.Store(int64(len(t.queues)))
 	return q
@@ -181,10 +189,12 @@ func (t *queueTable) load(clean bool) error {
 		}
 		queues = append(queues, found...)
 	}
+
 	workers := 0
 	if t.cfg.RecoverConcurrently {
 		workers = max(t.cfg.RecoverThreadPoolNums, 1)
 	}
+
 	t.progress.begin("loading consume queues", "queues", int64(len(queues)))
 	load := func(q *queue) error {
 		defer t.progress.add(1)
@@ -196,6 +206,7 @@ func (t *queueTable) load(clean bool) error {
 	if err := forEachParallel(workers, queues, load); err != nil {
 		return fmt.Errorf("load consume queues: %w", err)
 	}
+
 	return t.progress.checkStopped()
 }
 
@@ -205,20 +216,24 @@ func (t *queueTable) list(kind *queueKind) ([]*queue, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var queues []*queue
 	for _, topic := range topics {
 		if !topic.IsDir() {
 			continue
 		}
+
 		dirs, err := t.fs.ReadDir(filepath.Join(t.dir(kind), topic.Name()))
 		if err != nil {
 			return nil, err
 		}
+
 		for _, dir := range dirs {
 			id, err := strconv.ParseInt(dir.Name(), 10, 32)
 			if !dir.IsDir() || err != nil {
 				continue
 			}
+
 			if want := t.kindOf(topic.Name()); want != kind {
 				w := kindMismatch{filepath.Join(t.dir(kind), topic.Name()), topic.Name(), kind.name, want.name}
 				if !t.rebuild {
@@ -227,9 +242,11 @@ func (t *queueTable) list(kind *queueKind) ([]*queue, error) {
 				t.mismatched = append(t.mismatched, w)
 				break
 			}
+
 			queues = append(queues, t.create(kind, topic.Name(), int32(id)))
 		}
 	}
+
 	return queues, nil
 }
 
@@ -249,6 +266,7 @@ func forEachParallel[T any](workers int, all []T, f func(T) error) error {
 	default:
 		workers = 1
 	}
+
 	errs := make([]error, workers)
 	var wg sync.WaitGroup
 	for w := range workers {
@@ -258,6 +276,7 @@ func forEachParallel[T any](workers int, all []T, f func(T) error) error {
 			}
 		})
 	}
+
 	wg.Wait()
 	return errors.Join(errs...)
 }
@@ -278,6 +297,7 @@ func (t *queueTable) all() []*queue { return t.filter(func(*queue) bool { return
 // filter returns the queues that wanted accepts, sorted by topic and ID.
 func (t *queueTable) filter(wanted func(*queue) bool) []*queue {
 	var queues []*queue
+
 	t.mu.RLock()
 	for _, q := range t.queues {
 		if wanted(q) {
@@ -285,6 +305,7 @@ func (t *queueTable) filter(wanted func(*queue) bool) []*queue {
 		}
 	}
 	t.mu.RUnlock()
+
 	slices.SortFunc(queues, func(a, b *queue) int {
 		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.id, b.id))
 	})
@@ -315,6 +336,7 @@ func (t *queueTable) maxPhys() int64 {
 func (t *queueTable) removeTopic(topic string, end int64) []*queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	var gone []*queue
 	for key, q := range t.queues {
 		if key.topic == topic {
@@ -322,6 +344,7 @@ func (t *queueTable) removeTopic(topic string, end int64) []*queue {
 			gone = append(gone, q)
 		}
 	}
+
 	t.deleted[strings.Clone(topic)] = end
 	return gone
 }
@@ -385,6 +408,7 @@ func (s *Store) lockQueues() bool {
 			return true
 		}
 		s.flushMu.Unlock()
+
 		if !s.dispatcher.mu.lock() {
 			return false
 		}
@@ -404,25 +428,32 @@ func (s *Store) DeleteTopic(topic string) error {
 		return errDispatchBlocked
 	}
 	defer s.unlockQueues()
+
 	if err := s.invalidateManifest(topic); err != nil {
 		return fmt.Errorf("delete topic %s: %w", topic, err)
 	}
+
 	s.log.mu.Lock()
 	if err := s.log.drain(); err != nil {
 		s.log.mu.Unlock()
 		return fmt.Errorf("delete topic %s: %w", topic, err)
 	}
+
 	gone := s.queues.removeTopic(topic, s.log.writeOffset.Load())
 	s.log.mu.Unlock()
+
 	for _, q := range gone {
 		q.close()
 	}
+
 	s.compaction.closeQueues(gone)
+
 	for _, dir := range s.queues.dirs() {
 		if err := vfs.RemoveAll(s.fs, filepath.Join(dir, topic)); err != nil {
 			return fmt.Errorf("delete topic %s: %w", topic, err)
 		}
 	}
+
 	return nil
 }
 
@@ -433,11 +464,13 @@ func IsValidDirName(topic string) bool {
 	if topic == "" || topic == "." || topic == ".." || len(topic) > maxRetryTopic {
 		return false
 	}
+
 	for i := range len(topic) {
 		if c := topic[i]; c == '/' || c < ' ' || c == 0x7F {
 			return false
 		}
 	}
+
 	return utf8.ValidString(topic)
 }
 
@@ -471,6 +504,7 @@ func (r *recovery) dropMismatchedQueues() (int64, error) {
 	if err := r.replayFrom(0); err != nil {
 		return 0, err
 	}
+
 	for _, w := range wrong {
 		r.s.logger.Warn("rebuilding queues of the wrong kind from the commit log",
 			"dir", w.dir, "topic", w.topic, "queue.type", w.wants)
@@ -478,6 +512,7 @@ func (r *recovery) dropMismatchedQueues() (int64, error) {
 			return 0, fmt.Errorf("delete queues of the wrong kind: %w", err)
 		}
 	}
+
 	return 0, nil
 }
 
@@ -489,17 +524,21 @@ func (s *Store) RebuildQueues(topic string) error {
 		return errDispatchBlocked
 	}
 	defer s.unlockQueues()
+
 	wrong := s.queues.filter(func(q *queue) bool { return q.topic == topic && q.kind != kind })
 	if len(wrong) == 0 {
 		return nil
 	}
+
 	s.logger.Warn("rebuilding queues of the wrong kind from the commit log",
 		"topic", topic, "queue.type", kind.name, "queues", len(wrong))
+
 	if err := s.rebuildQueues(kind, wrong); err != nil {
 		err = fmt.Errorf("rebuild the queues of %s: %w", topic, err)
 		s.fail(err) // some queues may be incomplete, and only recovery can finish them
 		return err
 	}
+
 	return nil
 }
 
@@ -510,36 +549,45 @@ func (s *Store) rebuildQueues(kind *queueKind, wrong []*queue) error {
 		t.queueTime = 0
 		t.queueOffset = 0
 	})
+
 	if err := s.checkpoint.write(); err != nil {
 		return err
 	}
+
 	for _, q := range wrong {
 		records, err := q.recordOffsets()
 		if err != nil {
 			return err
 		}
+
 		next := s.replaceQueue(q, kind)
 		if err := vfs.RemoveAll(s.fs, q.dir); err != nil {
 			return err
 		}
+
 		if q.ext != nil {
 			if err := vfs.RemoveAll(s.fs, q.ext.dir); err != nil {
 				return err
 			}
 		}
+
 		if err := s.refillQueue(next, records); err != nil {
 			return err
 		}
 	}
+
 	if err := vfs.RemoveAll(s.fs, filepath.Dir(wrong[0].dir)); err != nil {
 		return err
 	}
+
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
+
 	for _, old := range wrong {
 		q := s.queues.find(old.topic, old.id)
 		q.next = max(q.next, q.max.Load())
 	}
+
 	return nil
 }
 
@@ -554,6 +602,7 @@ func (q *queue) recordOffsets() (all []int64, _ error) {
 			all = append(all, u.phys)
 		}
 	}
+
 	return all, nil
 }
 
@@ -561,8 +610,10 @@ func (q *queue) recordOffsets() (all []int64, _ error) {
 func (s *Store) replaceQueue(q *queue, kind *queueKind) *queue {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
+
 	s.queues.mu.Lock()
 	defer s.queues.mu.Unlock()
+
 	q.deleted = true
 	q.close()
 	next := s.queues.create(kind, q.topic, q.id)
@@ -581,10 +632,12 @@ func (s *Store) refillQueue(q *queue, records []int64) error {
 		if f == nil {
 			continue
 		}
+
 		err := f.touchRecord(phys, f.end())
 		if err == nil {
 			_, err = protocol.DecodeMessage(f.data[phys-f.base:], &m)
 		}
+
 		if err == nil {
 			m.PhysicalOffset = phys
 			p.parse(m.Properties)
@@ -592,6 +645,7 @@ func (s *Store) refillQueue(q *queue, records []int64) error {
 				_, err = q.add(u, &ext)
 			}
 		}
+
 		f.release()
 		if err == nil && len(q.pending) > roundMessages*bcqUnitSize {
 			err = q.flushUnits(s.queues.tailShare())
@@ -600,5 +654,6 @@ func (s *Store) refillQueue(q *queue, records []int64) error {
 			return err
 		}
 	}
+
 	return q.flushUnits(s.queues.tailShare())
 }

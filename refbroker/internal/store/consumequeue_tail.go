@@ -36,25 +36,30 @@ func (t *queueTable) tailShare() int { return tailBudget / int(max(t.count.Load(
 // retried after an error.
 func (u *unitFiles) append(units []byte, n int64, share int) error {
 	t := &u.tail
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	from := n * u.unitSize % u.fileSize
 	to := from + int64(len(units))
 	inLastPage := from > 0 && to <= u.fileSize && (from-1)/pageSize == (to-1)/pageSize
 	if inLastPage && t.units == nil {
 		t.units = make([]byte, 0, min(share, pageSize))
 	}
+
 	if !inLastPage || len(t.units)+len(units) > cap(t.units) {
 		if err := u.writeTailLocked(); err != nil {
 			return err
 		}
 	}
+
 	if !inLastPage || len(units) > cap(t.units) {
 		return u.write(units, n)
 	}
 	if len(t.units) == 0 {
 		t.start = n
 	}
+
 	t.units = append(t.units, units...)
 	return nil
 }
@@ -104,6 +109,7 @@ func (u *unitFiles) firstUnwritten() int64 {
 func (u *unitFiles) read(buf []byte, n int64) (int, error) {
 	t := &u.tail
 	buf = buf[:int64(len(buf))/u.unitSize*u.unitSize]
+
 	t.mu.Lock()
 	switch at := (n - t.start) * u.unitSize; {
 	case len(t.units) == 0 || at >= int64(len(t.units)):

@@ -29,23 +29,27 @@ func isQueueWrite(op vfstest.Op, path string) bool {
 // be read meanwhile, and survive a kill.
 func TestTailSavesWrites(t *testing.T) {
 	t.Parallel()
+
 	for queues, want := range map[int64]int{1: 3, 100_000: 75, 1_000_000: 300} {
 		disk := vfstest.NewDisk(1, 0)
 		cfg := smallConfig("/store")
 		writes := 0
 		cfg.MappedFileSizeConsumeQueue = 1000 * cqUnitSize
+
 		s := openWithoutLoops(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
 			if isQueueWrite(op, path) {
 				writes++
 			}
 			return nil
 		}), cfg)
+
 		s.ReserveQueue("T", 0)
 		s.queues.count.Store(queues)
 		bodies := s.putEach(300)
 		if q := s.queues.find("T", 0); writes > want+1 || int64(cap(q.tail.units))*queues > tailBudget {
 			t.Errorf("%d queues: %d writes, want %d; the tail has %d bytes", queues, writes, want, cap(q.tail.units))
 		}
+
 		equal(t, s.bodies("T", 0, 0), bodies)
 		disk.Kill()
 		equal(t, openWithoutLoops(t, disk, cfg).bodies("T", 0, 0), bodies)
@@ -55,6 +59,7 @@ func TestTailSavesWrites(t *testing.T) {
 // TestCheckpointWaitsForTail: a tail that cannot be written holds the checkpoint back, and is not fatal.
 func TestCheckpointWaitsForTail(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	broken := false
@@ -64,11 +69,14 @@ func TestCheckpointWaitsForTail(t *testing.T) {
 		}
 		return nil
 	}), cfg)
+
 	bodies := s.putEach(10)
 	s.flushQueues(false) // must not count the tail as synced
+
 	for range 300 {
 		s.put(message("other", 0, "so that recovery starts in a later segment"))
 	}
+
 	s.dispatcher.drain(context.Background())
 	broken = true
 	s.allDurable()
@@ -84,13 +92,16 @@ func TestCheckpointWaitsForTail(t *testing.T) {
 // TestTailIsWrittenBeforeExpiry: a kill must not make a queue reuse the offsets of expired messages.
 func TestTailIsWrittenBeforeExpiry(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	s := openWithoutLoops(t, disk, cfg)
 	s.putEach(10)
+
 	for s.MaxPhysical() < s.LogFileSize() {
 		s.put(message("other", 0, "filler"))
 	}
+
 	s.dispatcher.drain(context.Background())
 	must(t, s.cleaner.removeOldestSegment("test"))
 	disk.Kill()
@@ -100,6 +111,7 @@ func TestTailIsWrittenBeforeExpiry(t *testing.T) {
 // TestTruncateInTail: truncated units are neither read nor written later.
 func TestTruncateInTail(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	s := openWithoutLoops(t, disk, cfg)

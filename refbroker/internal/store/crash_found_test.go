@@ -20,12 +20,14 @@ import (
 // store was opened and closed, even if it could not be started in between.
 func TestStartThatFailed(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	s := openWithoutLoops(t, disk, cfg)
 	for range 30 { // the log has several files
 		s.put(message("T", 0, strings.Repeat("x", 1000)))
 	}
+
 	disk.Kill()
 	opened, err := Open(cfg, crashOptions(disk))
 	must(t, err)
@@ -37,13 +39,16 @@ func TestStartThatFailed(t *testing.T) {
 // TestTornFirstEntryOfAnIndexFile: the entry is checked against the previous file, and rebuilt.
 func TestTornFirstEntryOfAnIndexFile(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	cfg.MaxIndexNum = 50
+
 	s := openWithoutLoops(t, disk, cfg)
 	for i := range 60 {
 		s.put(message("T", 0, fmt.Sprint("m", i), protocol.PropKeys, fmt.Sprint("k", i)))
 	}
+
 	s.allDurable()
 	second := s.index.Files()[1]
 	disk.Kill()
@@ -51,6 +56,7 @@ func TestTornFirstEntryOfAnIndexFile(t *testing.T) {
 	must(t, err)
 	_, err = f.WriteAt(make([]byte, 8), firstIndexEntry(cfg)+4) // where its record is
 	must(t, errors.Join(err, f.Close()))
+
 	s = openWithoutLoops(t, disk, cfg)
 	for i := range 60 {
 		equal(t, s.byKey("T", fmt.Sprint("k", i)), []string{fmt.Sprint("m", i)})
@@ -61,15 +67,18 @@ func TestTornFirstEntryOfAnIndexFile(t *testing.T) {
 // durable, but that does not make all records before it durable.
 func TestClockIsSetBackWhereAFileBegins(t *testing.T) {
 	t.Parallel()
+
 	now := time.Now()
 	disk := vfstest.NewDisk(1, 0)
 	s := clocked(t, disk, false, now)
 	m := message("T", 0, "x")
 	s.put(m)
 	s.allDurable()
+
 	for s.MaxPhysical()+int64(m.StoreSize)+blankSize <= s.LogFileSize() {
 		s.put(message("T", 0, "x"))
 	}
+
 	s.log.clock = func() time.Time { return now.Add(-time.Hour) }
 	s.put(message("T", 0, "x"), message("T", 0, "x"))
 	s.dispatcher.drain(context.Background())
@@ -82,12 +91,14 @@ func TestClockIsSetBackWhereAFileBegins(t *testing.T) {
 // TestCheckpointInThePageCache: a checkpoint that a killed process lowered but did not sync is written again.
 func TestCheckpointInThePageCache(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	open := func() *checkpoint {
 		c, err := openCheckpoint(disk, "/checkpoint")
 		must(t, err)
 		return c
 	}
+
 	c := open()
 	c.data.logOffset = 200
 	c.data.queueOffset = 200
@@ -105,6 +116,7 @@ func TestCheckpointInThePageCache(t *testing.T) {
 // store still opens, and rebuilds the units.
 func TestQueueFileAfterAFailedSync(t *testing.T) {
 	t.Parallel()
+
 	for _, unasked := range []bool{true, false} { // the system made the file durable, but not its name
 		empty := 0
 		for seed := uint64(0); seed < 120; seed += stride {
@@ -121,6 +133,7 @@ func TestQueueFileAfterAFailedSync(t *testing.T) {
 				failed = true
 				return syscall.EIO
 			}), cfg)
+
 			put := func(n int) {
 				for range n {
 					s.put(message("T", 0, "x"))
@@ -128,14 +141,17 @@ func TestQueueFileAfterAFailedSync(t *testing.T) {
 				s.flusher.flushOnce()
 				s.dispatcher.drain(context.Background())
 			}
+
 			put(1)
 			s.allDurable()
 			put(59) // a file takes 50
+
 			if unasked {
 				f, err := disk.Open(second)
 				must(t, err)
 				must(t, errors.Join(f.Sync(), f.Close()))
 			}
+
 			put(60)
 			disk.Crash()
 			if b, ok := disk.Files()[second]; ok && len(b) == 0 {
@@ -145,6 +161,7 @@ func TestQueueFileAfterAFailedSync(t *testing.T) {
 				t.Errorf("seed %d: failed %v, %d of 120 messages are in their queue", seed, failed, n)
 			}
 		}
+
 		if !unasked && empty == 0 {
 			t.Error("no file has lost its length")
 		}
@@ -155,6 +172,7 @@ func TestQueueFileAfterAFailedSync(t *testing.T) {
 // leave a gap.
 func TestQueueFileWithoutADurableName(t *testing.T) {
 	t.Parallel()
+
 	for seed := uint64(0); seed < 200; seed += stride {
 		disk := vfstest.NewDisk(seed, 0)
 		cfg := smallConfig("/store")
@@ -166,7 +184,9 @@ func TestQueueFileWithoutADurableName(t *testing.T) {
 			}
 			return nil
 		}), cfg)
+
 		s.dispatcher.retryDelay = 0
+
 		for i := range 120 { // a file takes 50
 			s.put(message("T", 0, "x"))
 			switch i {
@@ -176,6 +196,7 @@ func TestQueueFileWithoutADurableName(t *testing.T) {
 				s.dispatcher.drain(context.Background())
 			}
 		}
+
 		s.flusher.flushOnce()
 		fails = true
 		s.dispatcher.drain(context.Background())
@@ -188,6 +209,7 @@ func TestQueueFileWithoutADurableName(t *testing.T) {
 // TestUnsyncedDirectoryEntry: the next attempt does not assume that it is durable.
 func TestUnsyncedDirectoryEntry(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	cfg.EnableConsumeQueueExt = true
@@ -200,14 +222,18 @@ func TestUnsyncedDirectoryEntry(t *testing.T) {
 		}
 		return nil
 	}), cfg)
+
 	s.dispatcher.retryDelay = 0
+
 	for s.MaxPhysical() < 2*s.LogFileSize() {
 		s.put(message("T", 0, strings.Repeat("x", 1000)))
 	}
+
 	fails = true
 	s.allDurable()
 	equal(t, fails, false)
 	disk.CrashHard()
+
 	must(t, openWithoutLoops(t, disk, cfg).EachUnit("T", 0, 0, func(u *Unit) bool {
 		if u.ExtLost() {
 			t.Errorf("the extension of message %d is lost", u.Offset)

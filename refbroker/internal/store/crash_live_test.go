@@ -25,10 +25,12 @@ func (c *trial) underLoad(t *testing.T) error {
 	if err := c.open(); err != nil {
 		return err
 	}
+
 	c.disk.DieAfter(20 + c.r.Int64N(600))
 	if err := c.s.Start(); err != nil && !c.disk.Down() {
 		return err
 	}
+
 	var mu sync.Mutex
 	var wait sync.WaitGroup
 	for range 4 {
@@ -41,6 +43,7 @@ func (c *trial) underLoad(t *testing.T) error {
 			}
 		})
 	}
+
 	wait.Wait()
 	(&testStore{Store: c.s, t: t}).kill()
 	slices.SortFunc(c.model.log, func(a, b *sent) int { return cmp.Compare(a.PhysicalOffset, b.PhysicalOffset) })
@@ -52,6 +55,7 @@ func (c *trial) underLoad(t *testing.T) error {
 // send appends a message and waits for its flush.
 func (c *trial) send(m *sent, mu *sync.Mutex) {
 	res := c.s.Append(&m.Message)
+
 	mu.Lock()
 	switch {
 	case res.Status == PutOK:
@@ -60,11 +64,14 @@ func (c *trial) send(m *sent, mu *sync.Mutex) {
 		c.model.recordAppend(m, rejected)
 	}
 	mu.Unlock()
+
 	if res.Status != PutOK || !res.Pending {
 		return
 	}
+
 	w := make(waitFor, 1)
 	c.s.AwaitFlush(res.End, w)
+
 	if <-w == PutOK {
 		mu.Lock()
 		c.model.recordFlushed(res.End)

@@ -117,13 +117,16 @@ func (m *model) compareLog(s *Store, log []protocol.Message, power bool) error {
 		case known.fate == gone || known.fate == rejected:
 			return fmt.Errorf("log has %s at %d, which was %s", known.name(), r.PhysicalOffset, fateNames[known.fate])
 		}
+
 		if err := known.sameAs(r); err != nil {
 			return fmt.Errorf("%s at %d: %w", known.name(), r.PhysicalOffset, err)
 		}
+
 		seen[known.name()] = true
 		known.fate = stored
 		m.log = append(m.log, known)
 	}
+
 	for _, old := range before {
 		if seen[old.name()] {
 			continue
@@ -137,11 +140,13 @@ func (m *model) compareLog(s *Store, log []protocol.Message, power bool) error {
 				s.log.writeOffset.Load())
 		}
 	}
+
 	for _, sent := range m.sent {
 		if !seen[sent.name()] && sent.fate != rejected {
 			sent.fate = gone
 		}
 	}
+
 	return m.compareOffsets()
 }
 
@@ -153,6 +158,7 @@ func (m *sent) sameAs(r *protocol.Message) error {
 		m.StoreTimestamp = r.StoreTimestamp
 		m.StoreSize = r.StoreSize
 	}
+
 	for _, field := range []struct {
 		name      string
 		want, got any
@@ -170,6 +176,7 @@ func (m *sent) sameAs(r *protocol.Message) error {
 			return fmt.Errorf("%s is %.80q, was sent as %.80q", field.name, fmt.Sprint(field.got), fmt.Sprint(field.want))
 		}
 	}
+
 	return nil
 }
 
@@ -206,10 +213,12 @@ func (m *model) compareOffsets() error {
 		} else {
 			next[key] += s.messages()
 		}
+
 		if s.QueueOffset != want {
 			return fmt.Errorf("%s has queue offset %d, want %d in %v", s.name(), s.QueueOffset, want, key)
 		}
 	}
+
 	return nil
 }
 
@@ -228,9 +237,11 @@ func readLog(s *Store) (log []protocol.Message, err error) {
 			return nil, fmt.Errorf("log cannot be read at %d of %d", at, end)
 		}
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	s.log.view(end, 1<<62, func(b []byte) {
 		if n := slices.IndexFunc(b, func(c byte) bool { return c != 0 }); n >= 0 {
 			err = fmt.Errorf("byte %d past the end of the log, %d, is %#x", n, end, b[n])
@@ -244,6 +255,7 @@ func readFile(b []byte, at, end, fileSize int64) (log []protocol.Message, next i
 		if isEndOfFile(b) {
 			return log, at/fileSize*fileSize + fileSize, nil
 		}
+
 		var m protocol.Message
 		n, err := protocol.DecodeMessage(b, &m)
 		if err == nil && (m.PhysicalOffset != at || !m.VerifyBody()) {
@@ -252,12 +264,14 @@ func readFile(b []byte, at, end, fileSize int64) (log []protocol.Message, next i
 		if err != nil {
 			return nil, at, fmt.Errorf("log has no record at %d: %w", at, err)
 		}
+
 		m.Body = slices.Clone(m.Body)
 		m.Topic = strings.Clone(m.Topic)
 		m.Properties = strings.Clone(m.Properties)
 		log = append(log, m)
 		b, at = b[n:], at+int64(n)
 	}
+
 	return log, at, nil
 }
 
@@ -281,16 +295,19 @@ func (m *model) compareQueues(s *Store) error {
 			queues[key] = append(queues[key], msg)
 		}
 	}
+
 	for _, q := range s.queues.all() {
 		if key := (queueKey{q.topic, q.id}); queues[key] == nil && q.max.Load() != 0 {
 			return fmt.Errorf("queue %v has %d units, no message is in it", key, q.max.Load())
 		}
 	}
+
 	for key, want := range queues {
 		if err := compareQueue(s, key, want); err != nil {
 			return fmt.Errorf("queue %.40v: %w", key, err)
 		}
 	}
+
 	return nil
 }
 
@@ -303,6 +320,7 @@ func compareQueue(s *Store, key queueKey, want []*sent) error {
 	if got := s.queues.find(key.topic, key.id).next; got != end {
 		return fmt.Errorf("next offset is %d, want %d", got, end)
 	}
+
 	for i, m := range want {
 		phys, size, tags, ok := s.ConsumeQueueUnit(key.topic, key.id, m.QueueOffset+m.messages()-1)
 		if !ok || phys != m.PhysicalOffset || size != m.StoreSize || tags != m.tags() {
@@ -313,14 +331,17 @@ func compareQueue(s *Store, key queueKey, want []*sent) error {
 			return err
 		}
 	}
+
 	var res GetResult
 	defer res.Release()
+
 	n := 0
 	for at := int64(0); at < end; at = res.Next {
 		s.Get(GetQuery{Topic: key.topic, Queue: key.id, Offset: at, MaxMessages: 32}, &res)
 		if res.Status != Found || res.Next <= at {
 			return fmt.Errorf("get at %d of %d: %v, next is %d", at, end, res.Status, res.Next)
 		}
+
 		for _, segment := range res.Segments {
 			err := protocol.DecodeMessages(segment, func(r *protocol.Message) error {
 				n++
@@ -331,6 +352,7 @@ func compareQueue(s *Store, key queueKey, want []*sent) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -339,6 +361,7 @@ func compareBits(s *Store, key queueKey, m *sent) error {
 	if !s.cfg.EnableConsumeQueueExt || batchTopic(key.topic) {
 		return nil
 	}
+
 	var record []byte
 	if err := s.Lookup(m.PhysicalOffset, func(b []byte) error {
 		record = slices.Clone(b)
@@ -346,10 +369,12 @@ func compareBits(s *Store, key queueKey, m *sent) error {
 	}); err != nil {
 		return err
 	}
+
 	var r protocol.Message
 	if _, err := protocol.DecodeMessage(record, &r); err != nil {
 		return err
 	}
+
 	want := fmt.Sprint(ExtUnit{Tags: m.tags(), StoreTime: m.StoreTimestamp, BitMap: crashBits("", r.Properties)})
 	got := "none"
 	err := s.EachUnit(key.topic, key.id, m.QueueOffset, func(u *Unit) bool {
@@ -364,6 +389,7 @@ func compareBits(s *Store, key queueKey, m *sent) error {
 	if got != want {
 		return fmt.Errorf("extension of unit %d is %s, want %s", m.QueueOffset, got, want)
 	}
+
 	return nil
 }
 
@@ -373,6 +399,7 @@ func (m *model) compareIndex(s *Store) error {
 	for _, msg := range m.log {
 		in[msg.name()] = true
 	}
+
 	for name, msg := range m.sent {
 		for _, key := range msg.keys {
 			var got []string
@@ -382,12 +409,14 @@ func (m *model) compareIndex(s *Store) error {
 					got = append(got, bodyName(r.Body))
 				}
 			})
+
 			indexed := in[name] && msg.SysFlag&protocol.SysFlagTransaction != protocol.SysFlagRollback
 			if (indexed && !slices.Equal(got, []string{name})) || (!indexed && len(got) > 0) {
 				return fmt.Errorf("index has %q for key %s of %s, which is %s", got, key, name, fateNames[msg.fate])
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -413,6 +442,7 @@ func (m *model) newMessage(r *rand.Rand) *sent {
 		s.keys = append(s.keys, "u"+name)
 		p = protocol.AppendProperty(p, protocol.PropUniqKey, "u"+name)
 	}
+
 	if n := r.IntN(4); n > 0 {
 		var keys []string
 		for i := range n {
@@ -421,10 +451,12 @@ func (m *model) newMessage(r *rand.Rand) *sent {
 		s.keys = append(s.keys, keys...)
 		p = protocol.AppendProperty(p, protocol.PropKeys, strings.Join(keys, " "))
 	}
+
 	if r.IntN(2) == 0 {
 		s.tag = fmt.Sprint("tag", r.IntN(5))
 		p = protocol.AppendProperty(p, protocol.PropTags, s.tag)
 	}
+
 	if s.Topic == protocol.TopicSchedule {
 		s.level = 1 + r.IntN(18)
 		p = protocol.AppendProperty(p, protocol.PropDelay, strconv.Itoa(s.level))
@@ -432,9 +464,11 @@ func (m *model) newMessage(r *rand.Rand) *sent {
 		s.SysFlag = []int32{protocol.SysFlagPrepared, protocol.SysFlagCommit, protocol.SysFlagRollback}[r.IntN(3)]
 		s.PreparedTransactionOffset = r.Int64N(1 << 40)
 	}
+
 	if r.IntN(3) == 0 {
 		p = protocol.AppendProperty(p, "filler", filler(r, sizeOf(r, 9000)))
 	}
+
 	s.Properties = string(p)
 	m.sent[name] = s
 	return s

@@ -17,6 +17,7 @@ var oneSeed = flag.Uint64("seed", 0, "the one seed that TestCrashSeeds tries, wi
 // TestSeedRepeats: a seed is reproducible, so that its failure can be debugged.
 func TestSeedRepeats(t *testing.T) {
 	t.Parallel()
+
 	for seed := range uint64(5) {
 		var did [2][]string
 		var files [2]map[string][]byte
@@ -27,6 +28,7 @@ func TestSeedRepeats(t *testing.T) {
 			}
 			did[i], files[i] = c.did, c.disk.Files()
 		}
+
 		equal(t, did[1], did[0])
 		if !maps.EqualFunc(files[1], files[0], bytes.Equal) {
 			t.Errorf("seed %d leaves other files the second time", seed)
@@ -41,9 +43,11 @@ func trySeeds(t *testing.T, first uint64, n int64) {
 	var mu sync.Mutex
 	var counts trialCounts
 	t.Cleanup(func() { t.Logf("%d seeds: %v", tried.Load(), counts) })
+
 	for worker := range runtime.GOMAXPROCS(0) {
 		t.Run(fmt.Sprint(worker), func(t *testing.T) {
 			t.Parallel()
+
 			for i := tried.Add(1); i <= n && !t.Failed(); i = tried.Add(1) {
 				seed := first + uint64(i)
 				c, err := trySeed(t, seed)

@@ -16,6 +16,7 @@ func crashAt(mode string, power bool, k int64) (ended bool, err error) {
 	if err = c.open(); err == nil {
 		err = c.runToShutdown()
 	}
+
 	ended = !c.disk.Down()
 	if ended && err != nil {
 		return ended, err
@@ -23,12 +24,14 @@ func crashAt(mode string, power bool, k int64) (ended bool, err error) {
 	if c.s != nil {
 		c.model.recordFlushed(c.s.log.flushed.Load())
 	}
+
 	if power {
 		c.losePower()
 	} else {
 		c.cancel()
 		c.disk.Kill()
 	}
+
 	if err := c.begin(); err != nil {
 		return ended, fmt.Errorf("%w, after:\n%s", err, strings.Join(c.did, "\n"))
 	}
@@ -40,8 +43,10 @@ func (c *trial) runToShutdown() error {
 	if err := c.s.startQuiet(); err != nil {
 		return err
 	}
+
 	for i := 0; i < 24 && !c.disk.Down(); i++ {
 		c.append()
+
 		switch i % 6 {
 		case 1:
 			c.appendBatch()
@@ -56,6 +61,7 @@ func (c *trial) runToShutdown() error {
 			time.Sleep(1500 * time.Millisecond)
 		}
 	}
+
 	if c.disk.Down() {
 		return nil
 	}

@@ -33,6 +33,7 @@ func killImage(t testing.TB, cfg Config) string {
 
 func copyTree(t testing.TB, from, to string) {
 	t.Helper()
+
 	info, err := os.Stat(from)
 	if os.IsNotExist(err) {
 		return
@@ -40,19 +41,24 @@ func copyTree(t testing.TB, from, to string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if info.IsDir() {
 		if err := os.MkdirAll(to, 0o755); err != nil {
 			t.Fatal(err)
 		}
+
 		entries, err := os.ReadDir(from)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, e := range entries {
 			copyTree(t, filepath.Join(from, e.Name()), filepath.Join(to, e.Name()))
 		}
+
 		return
 	}
+
 	b, err := os.ReadFile(from)
 	if os.IsNotExist(err) {
 		return
@@ -94,13 +100,16 @@ func (a *acked) snapshot() map[queueKey][]string {
 // queue in order. Messages that nobody acknowledged may be there once as well.
 func (s *testStore) checkAcked(acked map[queueKey][]string) {
 	s.t.Helper()
+
 	for key, want := range acked {
 		var got []string
 		seen := map[string]bool{}
+
 		acked := map[string]bool{}
 		for _, body := range want {
 			acked[body] = true
 		}
+
 		for _, body := range s.bodies(key.topic, key.id, 0) {
 			if seen[body] {
 				s.t.Fatalf("%v has %q twice", key, body)
@@ -110,6 +119,7 @@ func (s *testStore) checkAcked(acked map[queueKey][]string) {
 				got = append(got, body)
 			}
 		}
+
 		equal(s.t, got, want)
 	}
 }
@@ -127,17 +137,21 @@ func (s *testStore) produce(n int, id int32, a *acked) {
 // TestKillUnderLoad opens what a kill leaves at several moments of a load.
 func TestKillUnderLoad(t *testing.T) {
 	t.Parallel()
+
 	for _, mode := range []string{AsyncFlush, SyncFlush} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
+
 			cfg := smallConfig(storetest.TempDir(t))
 			cfg.FlushDiskType = mode
+
 			s := open(t, cfg, Options{})
 			var a acked
 			var wait sync.WaitGroup
 			for q := range int32(3) {
 				wait.Go(func() { s.produce(1500, q, &a) })
 			}
+
 			for i := range 6 {
 				s.awaitMessages(int64(i+1) * 300)
 				before := a.snapshot()
@@ -149,6 +163,7 @@ func TestKillUnderLoad(t *testing.T) {
 					t.Error(err)
 				}
 			}
+
 			wait.Wait()
 			s.awaitDispatch().checkAcked(a.snapshot())
 		})
@@ -187,6 +202,7 @@ func child(dir, round string) {
 		fmt.Println(err)
 		os.Exit(1)
 	}
+
 	for i := 0; ; i++ {
 		body := fmt.Sprint("round ", round, " message ", i)
 		if s.Append(message("T", 0, body, protocol.PropKeys, keyOf(body))).Status == PutOK {
@@ -201,6 +217,7 @@ func keyOf(body string) string { return strings.ReplaceAll(body, " ", "-") }
 // all that it had when it died.
 func runAndKill(t *testing.T, dir string, round, n int) []string {
 	t.Helper()
+
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), childEnv+"="+dir, fmt.Sprint(childRound, "=", round))
 	out, err := cmd.StdoutPipe()
@@ -210,6 +227,7 @@ func runAndKill(t *testing.T, dir string, round, n int) []string {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	var lines []string
 	scanner := bufio.NewScanner(out)
 	for scanner.Scan() {
@@ -220,6 +238,7 @@ func runAndKill(t *testing.T, dir string, round, n int) []string {
 			}
 		}
 	}
+
 	if err := cmd.Wait(); err == nil || len(lines) < n {
 		t.Fatalf("child ended early, %v: %q", err, lines)
 	}
@@ -235,6 +254,7 @@ func killAgain(t *testing.T, rounds, limit int) {
 	cfg := smallConfig(storetest.TempDir(t))
 	seed := time.Now().UnixNano()
 	t.Logf("seed %d", seed)
+
 	random := rand.New(rand.NewPCG(uint64(seed), 0))
 	var all []string
 	for round := range rounds {
@@ -243,11 +263,14 @@ func killAgain(t *testing.T, rounds, limit int) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		s.checkAcked(map[queueKey][]string{{"T", 0}: all})
+
 		for range 20 {
 			body := all[random.IntN(len(all))]
 			equal(t, s.byKey("T", keyOf(body)), []string{body})
 		}
+
 		if extra := int(s.MaxOffset("T", 0)) - len(all); extra > 2*(round+1) {
 			t.Errorf("%d messages more than were acknowledged one after the other in %d lives", extra, round+1)
 		}

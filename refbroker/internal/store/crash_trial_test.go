@@ -86,6 +86,7 @@ func newTrial(seed uint64) *trial {
 	if seed%3 == 1 {
 		c.other = rand.New(rand.NewPCG(seed, 3))
 	}
+
 	return c
 }
 
@@ -107,17 +108,21 @@ func crashConfig(r *rand.Rand) Config {
 	if r.IntN(3) == 0 {
 		cfg.MappedFileSizeConsumeQueue = (200 + r.Int64N(800)) * cqUnitSize
 	}
+
 	cfg.MaxHashSlotNum = 5 + r.IntN(200)
 	cfg.MaxIndexNum = 5 + r.IntN(400)
 	if r.IntN(2) == 0 {
 		cfg.FlushDiskType = SyncFlush
 	}
+
 	cfg.MapperFileSizeBatchConsumeQueue = (3 + r.Int64N(40)) * bcqUnitSize
+
 	if r.IntN(3) == 0 {
 		cfg.EnableConsumeQueueExt = true
 		cfg.EnableCalcFilterBitMap = true
 		cfg.MappedFileSizeConsumeQueueExt = 100 + r.Int64N(5000)
 	}
+
 	return cfg
 }
 
@@ -137,30 +142,37 @@ func (c *trial) run() error {
 		}
 		c.counts.lives++
 	}
+
 	if err := c.begin(); err != nil {
 		return err
 	}
+
 	c.counts.messages = len(c.model.sent)
+
 	for _, s := range c.model.sent {
 		if s.fate == gone {
 			c.counts.lost++
 		}
 	}
+
 	return nil
 }
 
 // begin opens the store, through crashes during recovery, and compares it.
 func (c *trial) begin() error {
 	c.changeSettings()
+
 	if c.java {
 		if err := c.forgetOffsets(); err != nil {
 			return err
 		}
 	}
+
 	for attempts := 0; ; attempts++ {
 		if attempts < 3 && c.r.IntN(3) == 0 {
 			c.disk.DieAfter(c.r.Int64N(40))
 		}
+
 		c.fault = nil
 		err := c.open()
 		if err == nil {
@@ -169,13 +181,16 @@ func (c *trial) begin() error {
 		if !errors.Is(err, vfstest.ErrDown) {
 			return fmt.Errorf("open: %w", err)
 		}
+
 		c.counts.recoveryCrashes++
 		c.die()
 	}
+
 	c.disk.DieAfter(-1)
 	if err := c.model.recovered(c.s, c.power); err != nil {
 		return err
 	}
+
 	c.logf("recovered %d messages, log %d…%d", len(c.model.log), c.s.log.minOffset(), c.s.log.writeOffset.Load())
 	c.power = false
 	c.model.cache = true
@@ -183,6 +198,7 @@ func (c *trial) begin() error {
 	if c.r.IntN(2) == 0 {
 		return nil
 	}
+
 	return c.openAgain()
 }
 
@@ -196,6 +212,7 @@ func (c *trial) forgetOffsets() error {
 		_, err = f.WriteAt(make([]byte, offsetsSize), offsetsAt)
 		err = errors.Join(err, f.Sync(), f.Close())
 	}
+
 	return err
 }
 
@@ -220,10 +237,12 @@ func (c *trial) injectFault(op vfstest.Op, path string) error {
 		c.cancel()
 		return nil
 	}
+
 	f := c.fault
 	if f == nil || f.op != op || f.healed.Load() {
 		return nil
 	}
+
 	f.n--
 	if f.n == 0 || (f.n < 0 && f.forever) {
 		f.hit = true
@@ -231,6 +250,7 @@ func (c *trial) injectFault(op vfstest.Op, path string) error {
 		c.logf("%v of %s fails", op, strings.TrimPrefix(path, "/store"))
 		return f.err
 	}
+
 	return nil
 }
 
@@ -243,11 +263,13 @@ func (c *trial) openAgain() error {
 	if err != nil {
 		return fmt.Errorf("open again: %w", err)
 	}
+
 	after := disk.Files()
 	err = c.model.recovered(s, false)
 	if err := errors.Join(err, s.release()); err != nil {
 		return fmt.Errorf("second open: %w", err)
 	}
+
 	for path, b := range after {
 		if strings.HasPrefix(path, "/store/index/") {
 			continue
@@ -256,17 +278,20 @@ func (c *trial) openAgain() error {
 			return fmt.Errorf("a second open changes %s (%d to %d bytes, was there %v)", path, len(old), len(b), ok)
 		}
 	}
+
 	for path := range before {
 		if _, ok := after[path]; !ok && !strings.HasPrefix(path, "/store/index/") {
 			return fmt.Errorf("a second open deletes %s", path)
 		}
 	}
+
 	return nil
 }
 
 // load starts the store and does random things until something ends it.
 func (c *trial) load() {
 	defer c.disk.SetSpace(1 << 40)
+
 	if c.r.IntN(2) == 0 {
 		c.disk.DieAfter(c.r.Int64N(250))
 	}
@@ -277,6 +302,7 @@ func (c *trial) load() {
 		c.logf("start: %v", err)
 		return
 	}
+
 	for range 5 + c.r.IntN(120) {
 		if c.disk.Down() {
 			return
@@ -348,6 +374,7 @@ func (c *trial) append() {
 		m.count = 1 + c.r.IntN(20)
 		markInnerBatch(&m.Message, m.count)
 	}
+
 	before := c.s.CheckWritable()
 	res := c.s.Append(&m.Message)
 	c.recordResult(m, &res, before)
@@ -401,21 +428,25 @@ func (c *trial) appendBatch() {
 			delete(c.model.sent, m.name())
 			break
 		}
+
 		m.Topic = first.Topic
 		m.QueueID = first.QueueID
 		m.SysFlag = first.SysFlag
 		batch = append(batch, m)
 	}
+
 	messages := make([]protocol.Message, len(batch))
 	for i, m := range batch {
 		messages[i] = m.Message
 	}
+
 	before := c.s.CheckWritable()
 	res := c.s.appendBatch(messages)
 	for i, m := range batch {
 		m.Message = messages[i]
 		c.recordResult(m, &res, before)
 	}
+
 	c.await(&res)
 }
 
@@ -449,6 +480,7 @@ func (c *trial) heal() *time.Timer {
 // end ends the store's run in a random way.
 func (c *trial) end() error {
 	defer c.cancel()
+
 	c.model.recordFlushed(c.s.log.flushed.Load())
 	if err := c.checkFault(); err != nil {
 		return err
@@ -456,18 +488,21 @@ func (c *trial) end() error {
 	if err := c.checkCheckpoint(); err != nil {
 		return err
 	}
+
 	if !c.disk.Down() && c.r.IntN(3) == 0 {
 		timer := c.heal()
 		err := c.s.Close()
 		timer.Stop()
 		c.logf("closed: %v", err)
 		c.model.recordFlushed(c.s.log.flushed.Load())
+
 		if err == nil {
 			c.counts.stops++
 			c.model.recordFlushed(c.s.log.writeOffset.Load())
 		} else if (c.fault == nil || !c.fault.hit) && !c.disk.Down() {
 			return fmt.Errorf("close: %w", err)
 		}
+
 		if err := c.checkCheckpoint(); err != nil {
 			return err
 		}
@@ -476,6 +511,7 @@ func (c *trial) end() error {
 			return nil
 		}
 	}
+
 	if c.fault != nil && c.fault.synced {
 		c.model.cache = false // pages that a failed sync dropped may be evicted
 		if c.disk.Down() {
@@ -483,6 +519,7 @@ func (c *trial) end() error {
 			return nil
 		}
 	}
+
 	c.die()
 	return nil
 }
@@ -492,12 +529,14 @@ func (c *trial) checkFault() error {
 	if c.fault == nil || !c.fault.hit || c.fault.op != vfstest.OpSync || c.disk.Down() {
 		return nil
 	}
+
 	last := c.did[len(c.did)-1]
 	did := strings.Join(c.did, "\n")
 	rewritten := strings.Contains(did, "sync of /checkpoint") || strings.Contains(did, "sync of /"+manifestFile)
 	if c.s.CheckWritable() == nil && !rewritten {
 		return fmt.Errorf("a sync failed and the store goes on; last: %s", last)
 	}
+
 	return nil
 }
 
@@ -531,11 +570,13 @@ func (c *trial) checkCheckpoint() error {
 	if len(b) < checkpointSize {
 		return nil
 	}
+
 	var times checkpointData
 	times.decode(b)
 	if err := c.checkCovered(&times, durable, seen); err != nil || c.turns != nil || times.durableOffset() == unknownOffset {
 		return err
 	}
+
 	times.logOffset, times.queueOffset = unknownOffset, unknownOffset // what Java would make of it
 	return c.checkCovered(&times, durable, seen)
 }
@@ -550,6 +591,7 @@ func (c *trial) checkCovered(times *checkpointData, durable, seen map[string][]b
 			trusted = m.PhysicalOffset
 		}
 	}
+
 	units := map[queueKey]int64{}
 	for _, m := range c.model.log {
 		at := m.PhysicalOffset % size
@@ -561,12 +603,14 @@ func (c *trial) checkCovered(times *checkpointData, durable, seen map[string][]b
 		if !m.plain() || m.PhysicalOffset >= trusted {
 			continue
 		}
+
 		kind := simpleQueue
 		file := c.cfg.MappedFileSizeConsumeQueue
 		if batchTopic(m.Topic) {
 			kind = batchQueue
 			file = c.cfg.MapperFileSizeBatchConsumeQueue
 		}
+
 		key := queueKey{m.Topic, m.QueueID}
 		unit := units[key] * kind.size
 		units[key]++
@@ -576,6 +620,7 @@ func (c *trial) checkCovered(times *checkpointData, durable, seen map[string][]b
 				*times, trusted, m.QueueOffset, m.name(), m.PhysicalOffset)
 		}
 	}
+
 	return nil
 }
 

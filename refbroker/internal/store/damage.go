@@ -39,16 +39,19 @@ func (l *commitLog) verify(b []byte, at int64) int64 {
 		}
 		return 0
 	}
+
 	size, err := protocol.RecordSize(b)
 	if err != nil || physicalOffset(b) != at {
 		return 0
 	}
+
 	switch crc := protocol.VerifyMessageCRC(b[:size]); {
 	case crc == protocol.CRCValid:
 		return int64(size)
 	case crc == protocol.CRCInvalid, crc == protocol.CRCForeign && l.trustsForeignCRC:
 		return 0
 	}
+
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(b, &m); err != nil || (len(m.Body) > 0 && !m.VerifyBody()) {
 		return 0
@@ -56,6 +59,7 @@ func (l *commitLog) verify(b []byte, at int64) int64 {
 	if hasLostEnd(m.Properties, b[size:]) {
 		return 0
 	}
+
 	return int64(size)
 }
 
@@ -73,6 +77,7 @@ func hasLostEnd(properties string, after []byte) bool {
 	case binary.BigEndian.Uint64(after) == 0:
 		return strings.HasSuffix(properties, "\x00")
 	}
+
 	magic := binary.BigEndian.Uint32(after[protocol.OffMagic:])
 	return magic != protocol.MagicV1 && magic != protocol.MagicV2 && magic != protocol.MagicBlank
 }
@@ -103,6 +108,7 @@ func (f *segment) seek(offset, end int64) int64 {
 func (l *commitLog) nextIntact(f *segment, damaged, end int64) int64 {
 	end = min(end, f.end())
 	from := damaged + 1
+
 	// A message body can imitate a record, so scanning for the next record is the last resort. The record's size field equals the
 	// sum of its other lengths, so either the size or the sum usually still leads to the next record.
 	if b := f.slice(damaged, end); len(b) >= minRecordSize {
@@ -113,10 +119,12 @@ func (l *commitLog) nextIntact(f *segment, damaged, end int64) int64 {
 				return next
 			}
 		}
+
 		if size == sum || (physicalOffset(b) == damaged && bodyEnd < size && size-bodyEnd <= maxBytesAfterBody) {
 			from = max(from, damaged+size)
 		}
 	}
+
 	marker := end // an end marker counts only if no record follows it
 	for at := from; at+blankSize <= end; at++ {
 		if (at-f.base)%pageSize == 0 { // a record may begin with zeros, which a sparse file need not store
@@ -132,6 +140,7 @@ func (l *commitLog) nextIntact(f *segment, damaged, end int64) int64 {
 			marker = at
 		}
 	}
+
 	return marker
 }
 
@@ -145,20 +154,24 @@ func sumLengths(b []byte) (bodyEnd, size int64) {
 	if binary.BigEndian.Uint32(b[protocol.OffMagic:]) == protocol.MagicV2 {
 		topicWidth = 2
 	}
+
 	size = int64(protocol.OffBodyLength(int32(binary.BigEndian.Uint32(b[protocol.OffSysFlag:]))))
 	for i, width := range []int64{4, topicWidth, 2} {
 		if size+width > int64(len(b)) {
 			return size, 0
 		}
+
 		var length int64
 		for _, c := range b[size : size+width] {
 			length = length<<8 | int64(c)
 		}
+
 		size += width + length
 		if i == 0 {
 			bodyEnd = size
 		}
 	}
+
 	return bodyEnd, size
 }
 
@@ -174,6 +187,7 @@ func (l *commitLog) walk(f *segment, at, end int64, visit func(part span, intact
 			}
 			at, more = part.to, visit(part, intact)
 		}
+
 		return nil
 	})
 }
@@ -193,6 +207,7 @@ func (l *commitLog) examine(f *segment, offset, end int64) (around span, damaged
 	if err != nil {
 		err = fmt.Errorf("read %s: %w", f.path, err)
 	}
+
 	return around, damaged, err
 }
 
@@ -203,9 +218,11 @@ func (l *commitLog) isDamagedAt(offset, end int64) bool {
 		return false
 	}
 	defer f.release()
+
 	if offset >= end {
 		return false
 	}
+
 	around, damaged, err := l.examine(f, offset, end)
 	return err == nil && slices.Contains(damaged, around)
 }
@@ -230,14 +247,18 @@ func (s *Store) checkLastSegment() {
 		return
 	}
 	defer f.release()
+
 	if _, err := s.fs.Stat(f.path); !errors.Is(err, fs.ErrNotExist) || s.FatalError() != nil {
 		return
 	}
+
 	s.cleaner.mu.Lock()
 	defer s.cleaner.mu.Unlock()
+
 	if !slices.Contains(*s.log.files.Load(), f) { // the store itself has removed it
 		return
 	}
+
 	s.fail(fmt.Errorf("%s was deleted while in use", f.path))
 	err := vfs.Guard(func() error { return writeSparseFile(s.fs, f.path, f.slice(f.base, s.log.writeOffset.Load())) })
 	if err != nil {
@@ -304,6 +325,7 @@ func (s *Store) ViewIntact(offset int64, limit int, c *Cursor) (View, error) {
 	if len(v.Bytes) == 0 {
 		return v, nil
 	}
+
 	f := v.file
 	end := s.log.writeOffset.Load()
 	to := offset + int64(len(v.Bytes))
@@ -314,28 +336,35 @@ func (s *Store) ViewIntact(offset int64, limit int, c *Cursor) (View, error) {
 			}
 			c.to = c.from
 		}
+
 		for c.to < to {
 			b := f.slice(c.to, end)
 			size := s.log.verify(b, c.to)
 			if isEndOfFile(b) && (size != int64(len(b)) || len(bytes.TrimLeft(b[blankSize:], "\x00")) > 0) {
 				size = 0 // the marker may be part of a body, and would hide the rest of the segment
 			}
+
 			c.to += size
 			if size > 0 {
 				continue
 			}
+
 			around, err := s.recordAround(f, max(c.to, offset))
 			if err != nil {
 				return err
 			}
+
 			c.to = around.to
 		}
+
 		return nil
 	})
+
 	if c.to > offset {
 		v.Bytes = v.Bytes[:min(c.to, to)-offset]
 		return v, nil
 	}
+
 	v.Release()
 	*c = Cursor{}
 	s.damage.reportOffset(offset)
@@ -351,6 +380,7 @@ func (s *Store) MayDiffer(offset int64) (until int64, _ error) {
 		return offset, nil
 	}
 	defer f.release()
+
 	around, err := s.recordAround(f, offset)
 	if err != nil {
 		return 0, err
@@ -358,5 +388,6 @@ func (s *Store) MayDiffer(offset int64) (until int64, _ error) {
 	if b := f.slice(around.from, around.to); isFiller(b) || (isEndOfFile(b) && offset >= around.from+blankSize) {
 		return around.to, nil
 	}
+
 	return offset, nil
 }

@@ -40,6 +40,7 @@ func damageables(t *testing.T) []damageable {
 		}
 		all = append(all, d)
 	}
+
 	for _, how := range []string{"write", "crash"} {
 		d := damageable{name: "java " + how, dir: unpack(t, "testdata/java-"+how+".tar.zst"), cfg: smallConfig, loose: true}
 		for _, m := range oracleMessages(oracleCount) {
@@ -47,6 +48,7 @@ func damageables(t *testing.T) []damageable {
 		}
 		all = append(all, d)
 	}
+
 	return all
 }
 
@@ -55,12 +57,14 @@ func (d *damageable) expect(t *testing.T, topic string, m *protocol.Message) {
 		d.bodies = map[queueKey][]string{}
 		d.keys = map[[2]string]string{}
 	}
+
 	key := queueKey{topic, m.QueueID}
 	d.bodies[key] = append(d.bodies[key], string(m.Body))
 	uniq, ok := protocol.Property(m.Properties, protocol.PropUniqKey)
 	if !ok {
 		t.Fatal("message without a unique key")
 	}
+
 	d.keys[[2]string{topic, uniq}] = string(m.Body)
 }
 
@@ -68,6 +72,7 @@ func (d *damageable) expect(t *testing.T, topic string, m *protocol.Message) {
 // reports it as lost and keeps its offsets, and the other logs the mismatch. Only records without a checksum can do this.
 func TestMovedMessage(t *testing.T) {
 	t.Parallel()
+
 	d := damagedStore(t, true)
 	d.log(d.ends[20]+protocol.OffQueueID+3, func(b []byte) { b[0] ^= 1 })
 	d.remove("consumequeue")
@@ -84,6 +89,7 @@ func (d *damageable) round(t *testing.T, round int, random *rand.Rand) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
+
 	what := garble(t, dir, random)
 	log, text := logged()
 	defer func() {
@@ -92,16 +98,19 @@ func (d *damageable) round(t *testing.T, round int, random *rand.Rand) {
 			t.FailNow()
 		}
 	}()
+
 	for range 2 { // the second time checks that the repair lasts
 		s, err := tryOpen(t, d.cfg(dir), Options{Log: log})
 		if err != nil {
 			t.Errorf("does not open: %v", err)
 			return
 		}
+
 		s.repairAll(replicas(), func() (stalled bool) {
 			d.missing(s)
 			return len(s.DamageFound()) > 0 && <-s.DamageFound() == struct{}{}
 		})
+
 		bodies, keys, moved := d.missing(s)
 		if len(moved) > d.unguardedBodies(what) {
 			t.Errorf("%v are in another queue", moved)
@@ -152,15 +161,18 @@ func garble(t *testing.T, dir string, random *rand.Rand) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := paths[random.IntN(len(paths))]
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	at := random.IntN(len(b))
 	if random.IntN(2) == 0 { // where something is
 		at = random.IntN(max(len(bytes.TrimRight(b, "\x00")), 1))
 	}
+
 	old := slices.Clone(b)
 	to := min(at+1+random.IntN(maxGarbled), len(b))
 	switch how := random.IntN(4); {
@@ -173,9 +185,11 @@ func garble(t *testing.T, dir string, random *rand.Rand) string {
 	default:
 		b[at] ^= 1 << random.IntN(8)
 	}
+
 	if err := os.WriteFile(path, b, 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	from := firstDifference(b, old)
 	return fmt.Sprintf("%s byte %d: % x instead of % x", path, from, b[from:min(from+64, len(b))], old[from:min(from+64, len(old))])
 }
@@ -185,10 +199,12 @@ func garble(t *testing.T, dir string, random *rand.Rand) string {
 func (d *damageable) missing(s *testStore) (bodies, keys, moved []string) {
 	var res GetResult
 	defer res.Release()
+
 	for key, want := range d.bodies {
 		got := map[string]bool{}
 		for at := s.MinOffset(key.topic, key.id); at < s.MaxOffset(key.topic, key.id); at = max(res.Next, at+1) {
 			s.Get(GetQuery{Topic: key.topic, Queue: key.id, Offset: at, MaxMessages: 1}, &res)
+
 			for _, segment := range res.Segments {
 				var m protocol.Message
 				n, err := protocol.DecodeMessage(segment, &m)
@@ -199,22 +215,27 @@ func (d *damageable) missing(s *testStore) (bodies, keys, moved []string) {
 				} else if err != nil || n != len(segment) || !slices.Contains(want, string(m.Body)) || m.Topic != key.topic {
 					s.t.Errorf("%v at %d: garbage %q, %v", key, at, segment, err)
 				}
+
 				if got[string(m.Body)] {
 					s.t.Errorf("%v at %d: %q a second time", key, at, m.Body)
 				}
+
 				got[string(m.Body)] = true
 			}
 		}
+
 		for i, body := range want {
 			if !got[body] {
 				bodies = append(bodies, fmt.Sprint(key, " ", i))
 			}
 		}
 	}
+
 	for key, body := range d.keys {
 		if found := s.byKey(key[0], key[1]); !slices.Contains(found, body) {
 			keys = append(keys, fmt.Sprint(key))
 		}
 	}
+
 	return bodies, keys, moved
 }

@@ -165,10 +165,12 @@ func (d *dispatcher) continueRound(ctx context.Context) (err error) {
 	if err := d.retry(ctx, d.touchRound(limit), func() error { return d.touchRound(limit) }); err != nil {
 		return err
 	}
+
 	d.log.view(d.next, limit, func(b []byte) { err = d.dispatchRecords(ctx, b) })
 	if err != nil {
 		return err
 	}
+
 	if d.next == d.offset.Load() {
 		d.partialLimit.Store(limit)
 		if !d.endsInRecord(limit) {
@@ -176,6 +178,7 @@ func (d *dispatcher) continueRound(ctx context.Context) (err error) {
 		}
 		return nil
 	}
+
 	return d.finishRound(ctx)
 }
 
@@ -189,17 +192,20 @@ func (d *dispatcher) finishRound(ctx context.Context) error {
 		q.touched = false
 		d.countWatchedRound(q)
 	}
+
 	clear(d.touched)
 	d.touched = d.touched[:0]
 	d.offset.Store(d.next)
 	d.storeTime.Store(d.roundTime)
 	d.log.setDispatchedTime(d.roundTime)
+
 	if d.onArrival != nil {
 		for _, a := range d.arrivals {
 			a.Inline = d.inline
 			d.onArrival(a)
 		}
 	}
+
 	clear(d.arrivals)
 	d.arrivals = d.arrivals[:0]
 	return nil
@@ -252,6 +258,7 @@ func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) error {
 			}
 			break
 		}
+
 		m := &d.message
 		size, err := protocol.DecodeMessage(b, m)
 		if err == nil && (d.next < d.recoveredEnd || m.StoreTimestamp < fresh) {
@@ -260,16 +267,20 @@ func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) error {
 			}
 			size, err = protocol.DecodeMessage(b, m) // Repair may have replaced the record since it was decoded
 		}
+
 		if err != nil {
 			break
 		}
+
 		m.PhysicalOffset = d.next
 		if err := d.dispatchRecord(ctx, m); err != nil {
 			return err
 		}
+
 		d.next += int64(size)
 		b = b[size:]
 	}
+
 	return nil //nolint:nilerr // the caller reports a damaged record when a round makes no progress
 }
 
@@ -297,6 +308,7 @@ func (p *dispatchProps) parse(properties string) {
 		case protocol.PropInnerMultiQueueOff:
 			p.multiOffsets = value
 		}
+
 		return true
 	})
 }
@@ -306,25 +318,30 @@ func (d *dispatcher) dispatchRecord(ctx context.Context, m *protocol.Message) er
 	if IsFiller(m) {
 		return d.dispatchFiller(ctx, m)
 	}
+
 	if !IsValidDirName(m.Topic) {
 		d.logger.Error("A MESSAGE IS IN NO QUEUE: its topic is not a valid directory name; "+
 			"a Java broker accepted it, or the record is damaged", "topic", m.Topic, "offset", m.PhysicalOffset)
 		return nil
 	}
+
 	var p dispatchProps
 	p.parse(m.Properties)
+
 	q := d.queues.get(m.Topic, m.QueueID)
 	if isQueued(m) {
 		if err := d.enqueue(ctx, m, q, &p); err != nil {
 			return err
 		}
 	}
+
 	if d.index != nil {
 		add := func() error { return d.index.Add(m, q.hash, p.uniqKey, p.keys) }
 		if err := d.retry(ctx, d.index.Add(m, q.hash, p.uniqKey, p.keys), add); err != nil {
 			return err
 		}
 	}
+
 	d.roundTime = m.StoreTimestamp
 	return nil
 }
@@ -352,6 +369,7 @@ func (d *dispatcher) enqueue(ctx context.Context, m *protocol.Message, q *queue,
 	if d.multi && p.multi != "" && p.multiOffsets != "" && allowsLMQ(m.Topic) {
 		return d.multiDispatch(ctx, m, u, p)
 	}
+
 	return nil
 }
 
@@ -365,6 +383,7 @@ func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, p *dispatchProps) (
 		base:  m.QueueOffset,
 		count: 1,
 	}
+
 	if q.kind.batch {
 		p.applyInnerBatch(&u)
 		if u.base < 0 || u.count < 0 {
@@ -372,6 +391,7 @@ func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, p *dispatchProps) (
 			return u, ext, false
 		}
 	}
+
 	ext = ExtUnit{Tags: u.tags, StoreTime: u.time}
 	if d.bitMap != nil {
 		ext.BitMap = d.bitMap(q.topic, m.Properties)
@@ -386,13 +406,16 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 			"its topic was deleted and recreated, or the record is damaged",
 			"topic", q.topic, "queue", q.id, "messages", q.max.Load(), "record", u.phys)
 	}
+
 	lost := q.lostBefore(u)
 	d.onLost(q, lost)
+
 	for _, tombstone := range lost {
 		if err := d.addUnit(ctx, m, q, tombstone, nil); err != nil {
 			return err
 		}
 	}
+
 	added, err := q.add(u, ext)
 	err = d.retry(ctx, err, func() (err error) {
 		added, err = q.add(u, ext)
@@ -401,12 +424,14 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 	if err != nil || !added {
 		return err
 	}
+
 	if q.checkMisplaced(u) {
 		// In a record from Java no checksum covers queue ID and offset, so it is unknown which record is wrong.
 		d.logger.Error("a message is not at its record's queue offset: "+
 			"the queue ID or offset of this or an earlier record is damaged",
 			"topic", q.topic, "queue", q.id, "at", q.pendingMax-1, "has", u.base, "record", u.phys)
 	}
+
 	if !q.touched {
 		q.touched = true
 		d.touched = append(d.touched, q)
@@ -414,10 +439,12 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 	if d.onArrival == nil || d.recovering {
 		return nil
 	}
+
 	a := Arrival{Topic: q.topic, Queue: q.id, Offset: q.pendingMax, TagsCode: u.tags, Properties: m.Properties}
 	if ext != nil && ext.BitMap != nil {
 		a.Ext = &ExtUnit{Tags: ext.Tags, StoreTime: ext.StoreTime, BitMap: ext.BitMap}
 	}
+
 	d.arrivals = append(d.arrivals, a)
 	return nil
 }
@@ -432,20 +459,24 @@ func (d *dispatcher) multiDispatch(ctx context.Context, m *protocol.Message, u u
 			"topic", m.Topic, "at", u.phys, "queues", p.multi, "offsets", p.multiOffsets)
 		return nil
 	}
+
 	for i, name := range names {
 		offset, err := strconv.ParseInt(offsets[i], 10, 64)
 		if err != nil || offset < 0 || !IsValidDirName(name) {
 			continue
 		}
+
 		id := m.QueueID
 		if d.lmq && strings.HasPrefix(name, protocol.PrefixLMQ) {
 			id = lmqQueue
 		}
+
 		u.base = offset
 		if err := d.addUnit(ctx, m, d.queues.get(name, id), u, nil); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -454,6 +485,7 @@ func (p *dispatchProps) applyInnerBatch(u *unit) {
 	if p.innerNum == "" || p.innerBase == "" {
 		return
 	}
+
 	base, err := strconv.ParseInt(p.innerBase, 10, 64)
 	count, err2 := strconv.ParseInt(p.innerNum, 10, 16)
 	if err == nil && err2 == nil {
@@ -469,6 +501,7 @@ func (d *dispatcher) tagsCode(m *protocol.Message, p *dispatchProps) int64 {
 			return m.StoreTimestamp + d.levels[min(level, len(d.levels))-1].Milliseconds()
 		}
 	}
+
 	if p.tags == "" {
 		return 0
 	}
@@ -484,6 +517,7 @@ func (d *dispatcher) retry(ctx context.Context, err error, do func() error) erro
 	if err == nil || d.recovering || d.inline {
 		return err
 	}
+
 	for failures := 1; err != nil; failures++ {
 		d.logger.Error("dispatch failed, will retry", "err", err, "failures", failures)
 		if failures >= maxDispatchFailures {
@@ -493,9 +527,11 @@ func (d *dispatcher) retry(ctx context.Context, err error, do func() error) erro
 		if !d.mu.rejectFor(ctx, d.retryDelay) {
 			return err
 		}
+
 		d.deleteExpired()
 		err = do()
 	}
+
 	d.stallErr.Store(nil)
 	return nil
 }
@@ -508,6 +544,7 @@ func (d *dispatcher) deleteExpired() {
 		_, err := q.expire(start)
 		errs = append(errs, err)
 	}
+
 	if d.index != nil {
 		errs = append(errs, d.index.DeleteExpired(start))
 	}
@@ -523,6 +560,7 @@ func (d *dispatcher) touchRound(limit int64) error {
 		return nil
 	}
 	defer f.release()
+
 	err := f.touch(d.next, min(limit, d.next+2*roundBytes))
 	if err != nil { // the file may have lost its end
 		err = errors.Join(err, restoreSize(f.file, f.size))

@@ -99,11 +99,13 @@ func (d *dispatcher) schedule(q *queue, end int64, offered bool) (inline bool) {
 			return false
 		}
 	}
+
 	if done := d.offset.Load(); offered && max(d.inlineEnd, d.dueOffset.Load()) <= done && end-done <= maxInlineBytes {
 		d.inlineEnd = end
 		d.deferUntilTimer(end)
 		return true
 	}
+
 	if d.dueOffset.Load() < end {
 		d.dueOffset.Store(end) // a concurrent makeDue stores only the offsets of earlier records
 	}
@@ -116,6 +118,7 @@ func (d *dispatcher) schedule(q *queue, end int64, offered bool) (inline bool) {
 func (s *Store) Dispatch() {
 	d := s.dispatcher
 	end := d.deferredEnd.Load()
+
 	if d.keepsUp.Load() && d.mu.tryLock() {
 		if !s.closed.Load() && d.isBehind() && d.limit()-d.offset.Load() <= maxInlineBytes {
 			d.runInlineRound()
@@ -123,6 +126,7 @@ func (s *Store) Dispatch() {
 			d.mu.Unlock()
 		}
 	}
+
 	d.makeDue(end)
 }
 
@@ -136,6 +140,7 @@ func (d *dispatcher) runInlineRound() {
 		d.endRound(f)
 		return
 	}
+
 	go func() {
 		defer d.endRound(f)
 		_ = d.continueRound(d.running) // as in runRound
@@ -144,6 +149,7 @@ func (d *dispatcher) runInlineRound() {
 
 func (d *dispatcher) deferUntilTimer(end int64) {
 	d.deferredEnd.Store(end)
+
 	switch {
 	case d.timerSet.Load() || d.timerSet.Swap(true):
 	case d.timer == nil:
@@ -189,14 +195,17 @@ func (d *dispatcher) catchUp(end int64) {
 	if d.offset.Load() >= end {
 		return
 	}
+
 	d.makeDue(end)
 	end = min(end, d.limit())
 	mustWait := func() bool { return d.offset.Load() < end && d.isBehind() && d.keepsUp.Load() }
 	if !mustWait() {
 		return
 	}
+
 	timeout := time.NewTimer(maxCatchUpWait)
 	defer timeout.Stop()
+
 	for ended := d.nextRoundEnd(); mustWait(); ended = d.nextRoundEnd() {
 		select {
 		case <-ended:

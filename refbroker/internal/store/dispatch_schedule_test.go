@@ -35,6 +35,7 @@ func (s *testStore) putIsDeferred(body string) bool {
 
 func TestDeferralEnds(t *testing.T) {
 	t.Parallel()
+
 	for _, mode := range []string{AsyncFlush, SyncFlush} {
 		withUnwatchedQueue(t, mode, Options{}, func(t *testing.T, s *testStore) {
 			for range 2 {
@@ -49,6 +50,7 @@ func TestDeferralEnds(t *testing.T) {
 
 func TestReadsSeeDeferredMessages(t *testing.T) {
 	t.Parallel()
+
 	for name, sees := range map[string]func(s *testStore) bool{
 		"Get":          func(s *testStore) bool { return len(s.bodies("T", 0, 1)) == 1 },
 		"MaxOffset":    func(s *testStore) bool { return s.MaxOffset("T", 0) == 2 },
@@ -73,6 +75,7 @@ func TestReadsSeeDeferredMessages(t *testing.T) {
 
 func TestQueueIsWatchedWhileAwaited(t *testing.T) {
 	t.Parallel()
+
 	var awaited atomic.Bool
 	opt := Options{IsAwaited: func(string, int32) bool { return awaited.Load() }}
 	withUnwatchedQueue(t, AsyncFlush, opt, func(t *testing.T, s *testStore) {
@@ -88,15 +91,19 @@ func TestQueueIsWatchedWhileAwaited(t *testing.T) {
 
 func TestStalledDispatchDelaysReadersOnce(t *testing.T) {
 	t.Parallel()
+
 	withUnwatchedQueue(t, AsyncFlush, Options{}, func(t *testing.T, s *testStore) {
 		s.dispatcher.mu.lock()
 		equal(t, s.putIsDeferred("x"), true)
 		began := time.Now()
+
 		for range 3 {
 			equal(t, s.MaxOffset("T", 0), 1)
 		}
+
 		equal(t, time.Since(began), maxCatchUpWait)
 		s.dispatcher.mu.Unlock()
+
 		synctest.Wait()
 		equal(t, s.dispatcher.keepsUp.Load(), true)
 	})
@@ -113,6 +120,7 @@ func (s *testStore) putInline(body string) (mustDispatch bool) {
 
 func TestInlineDispatch(t *testing.T) {
 	t.Parallel()
+
 	arrivals := make(chan bool, 10) // whether they were inline
 	opt := Options{OnArrival: func(a Arrival) { arrivals <- a.Inline }}
 	withUnwatchedQueue(t, AsyncFlush, opt, func(t *testing.T, s *testStore) {
@@ -150,21 +158,25 @@ func TestInlineDispatch(t *testing.T) {
 		equal(t, s.putInline(strings.Repeat("x", maxInlineBytes)), false)
 		equal(t, s.dispatcher.isBehind(), false)
 	})
+
 	withUnwatchedQueue(t, SyncFlush, Options{}, func(t *testing.T, s *testStore) { equal(t, s.putInline("x"), false) })
 }
 
 // An appender does not wait for a queue that cannot be written, and the message arrives once when it can.
 func TestInlineDispatchOnFullDisk(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		var full atomic.Bool
 		var arrivals atomic.Int64
+
 		fsys := vfstest.Inject(vfstest.NewDisk(1, 0), func(op vfstest.Op, path string) error {
 			if full.Load() && op == vfstest.OpWrite && strings.Contains(path, "/consumequeue/") {
 				return syscall.ENOSPC
 			}
 			return nil
 		})
+
 		s := open(t, smallConfig("/store"), Options{FS: fsys, OnArrival: func(Arrival) { arrivals.Add(1) }})
 		synctest.Wait()
 		full.Store(true)
@@ -186,14 +198,17 @@ func TestInlineDispatchOnFullDisk(t *testing.T) {
 
 func TestIsAtTail(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig("/store")
 	opt := Options{FS: vfstest.NewDisk(1, 0)}
 	s := open(t, cfg, opt)
 	s.put(message("T", 0, "a"), message("T", 0, "b"))
 	s.awaitDispatch()
+
 	for offset, want := range []bool{false, true, true} {
 		equal(t, s.IsAtTail("T", 0, int64(offset)), want)
 	}
+
 	s.Close()
 	s = open(t, cfg, opt)
 	equal(t, s.IsAtTail("T", 0, 1), false) // it may be on the disk only

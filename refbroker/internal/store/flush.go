@@ -50,10 +50,12 @@ func (f *flusher) flushOnce() {
 func (f *flusher) syncLog() (int64, error) {
 	f.log.syncMu.Lock()
 	defer f.log.syncMu.Unlock()
+
 	end, storeTime := f.log.position()
 	if err := f.log.sync(end); err != nil {
 		return 0, err
 	}
+
 	f.checkpoint.update(func(t *checkpointData) {
 		t.logTime = storeTime
 		t.logOffset = end
@@ -78,6 +80,7 @@ func (f *flusher) runSync(ctx context.Context) {
 func (f *flusher) runAsync(ctx context.Context) {
 	interval := time.NewTicker(ms(f.settings().FlushIntervalCommitLog))
 	defer interval.Stop()
+
 	thorough := time.Now()
 	for {
 		cfg := f.settings()
@@ -92,9 +95,11 @@ func (f *flusher) runAsync(ctx context.Context) {
 		case <-f.flushNow:
 			minPages = 0
 		}
+
 		if time.Since(thorough) >= ms(cfg.FlushCommitLogThoroughInterval) {
 			minPages, thorough = 0, time.Now()
 		}
+
 		pages := f.log.writeOffset.Load()>>12 - f.log.flushed.Load()>>12
 		if f.isDirty() && pages >= int64(minPages) {
 			f.flushOnce()
@@ -120,16 +125,19 @@ func (s *Store) Flush() error {
 			return fmt.Errorf("commit the transient store pool: %w", err)
 		}
 	}
+
 	end := s.log.writeOffset.Load()
 	if s.log.flushed.Load() >= end {
 		return nil
 	}
+
 	task.Notify(s.flusher.flushNow)
 	done := make(WaitChan, 1)
 	s.flusher.await(end, done)
 	if status := <-done; status != PutOK {
 		return fmt.Errorf("flush the commit log: %s", status)
 	}
+
 	return nil
 }
 
@@ -143,8 +151,10 @@ func (c WaitChan) Stored(s Status) { c <- s }
 func (s *Store) runHousekeeping(ctx context.Context) {
 	queues := time.NewTicker(ms(s.settings().FlushIntervalConsumeQueue))
 	defer queues.Stop()
+
 	second := time.NewTicker(time.Second)
 	defer second.Stop()
+
 	thorough := time.Now()
 	for {
 		select {
@@ -190,12 +200,15 @@ func (s *Store) writeIndex(slots bool) error {
 func (s *Store) flushQueues(full bool) {
 	s.flushMu.Lock()
 	defer s.flushMu.Unlock()
+
 	if s.fatalErr.Load() != nil {
 		return
 	}
+
 	minPages := s.settings().FlushConsumeQueueLeastPages
 	storeTime := s.dispatcher.storeTime.Load()
 	dispatched := s.dispatcher.offset.Load()
+
 	if full {
 		minPages = 0
 		if err := s.queues.writeTails(); err != nil {
@@ -203,6 +216,7 @@ func (s *Store) flushQueues(full bool) {
 			return
 		}
 	}
+
 	if err := s.queues.sync(minPages); err != nil {
 		s.fail(err)
 		return
@@ -210,6 +224,7 @@ func (s *Store) flushQueues(full bool) {
 	if !full {
 		return
 	}
+
 	if s.index != nil {
 		if err := s.writeIndex(false); err != nil {
 			s.logRetryable(err)
@@ -220,6 +235,7 @@ func (s *Store) flushQueues(full bool) {
 			return
 		}
 	}
+
 	if err := s.writeManifest(dispatched); err != nil {
 		s.logRetryable(err)
 		return
@@ -227,6 +243,7 @@ func (s *Store) flushQueues(full bool) {
 	if s.fatalErr.Load() != nil {
 		return // a concurrent sync has failed, so the success of the syncs above proves nothing
 	}
+
 	s.checkpoint.update(func(t *checkpointData) {
 		t.queueTime = storeTime
 		t.queueOffset = dispatched
@@ -251,6 +268,7 @@ func (s *Store) recordFlushFailure(reason error) {
 		}
 		err = errors.Join(err, f.Close())
 	}
+
 	if err != nil {
 		s.logger.Error("cannot record the failed flush in the abort file; if the broker is killed, reboot before restarting it", "err",
 			err)
@@ -263,10 +281,12 @@ func (s *Store) rereadAfterFailedFlush() error {
 	if err != nil {
 		return fmt.Errorf("read abort file: %w", err)
 	}
+
 	_, reason, found := bytes.Cut(b, []byte("\n"))
 	if !found || len(reason) == 0 {
 		return nil
 	}
+
 	s.logger.Error("A FLUSH OF THIS STORE FAILED: data written after the last successful flush may be lost; "+
 		"dropping the store's cached pages; check the disk", "reason", string(bytes.TrimSpace(reason)))
 	return s.dropAllCaches()
@@ -291,6 +311,7 @@ func dropCaches(fsys vfs.FS, dir string) error {
 		}
 		err = errors.Join(err, drop(fsys, filepath.Join(dir, e.Name())))
 	}
+
 	return err
 }
 
@@ -339,5 +360,6 @@ func (s *Store) CheckWritable() error {
 	if err := s.diskFull.Load(); err != nil {
 		return *err
 	}
+
 	return nil
 }

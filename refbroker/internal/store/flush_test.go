@@ -14,6 +14,7 @@ import (
 // next process must not trust it.
 func TestReopenAfterFailedFlush(t *testing.T) {
 	t.Parallel()
+
 	lost := 0
 	for seed := range uint64(20) {
 		cfg := smallConfig("/store")
@@ -63,6 +64,7 @@ func TestReopenAfterFailedFlush(t *testing.T) {
 			t.Errorf("after a stop: %v", err)
 		}
 	}
+
 	if lost == 0 {
 		t.Error("the disk kept everything, this proves nothing")
 	}

@@ -15,6 +15,7 @@ import (
 // skips without them.
 func onSmallDisk(t *testing.T, mebibytes int) string {
 	t.Helper()
+
 	const env = "RMQBENCH_SMALL_DISK"
 	if dir := os.Getenv(env); dir != "" {
 		if err := exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%dm", mebibytes), "tmpfs", dir).Run(); err != nil {
@@ -22,15 +23,18 @@ func onSmallDisk(t *testing.T, mebibytes int) string {
 		}
 		return dir
 	}
+
 	if err := exec.Command("unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", t.TempDir()).Run(); err != nil {
 		t.Skipf("no file system of its own can be mounted here (unshare -rm): %v", err)
 	}
+
 	cmd := exec.Command("unshare", "-rm", os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v", "-test.timeout=60s")
 	cmd.Env = append(os.Environ(), env+"="+t.TempDir())
 	out, err := cmd.CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()) {
 		t.Fatalf("%v\n%s", err, out)
 	}
+
 	return ""
 }
 
@@ -56,6 +60,7 @@ func TestSmallDiskIsNeverFull(t *testing.T) {
 	if dir == "" {
 		return
 	}
+
 	s := open(t, smallDiskConfig(dir), Options{FirstCleanDelay: time.Millisecond})
 	for i := range 64 << 20 / (4 << 10) {
 		for tries := 0; s.filler(i) != PutOK; tries++ {
@@ -65,13 +70,16 @@ func TestSmallDiskIsNeverFull(t *testing.T) {
 			time.Sleep(time.Millisecond) // lets the cleaner run
 		}
 	}
+
 	s.awaitDispatch()
 	st := s.Stats()
 	if st.CommitLogMin < 50<<20 || st.CommitLogMax < 64<<20 {
 		t.Errorf("the log goes from %d to %d", st.CommitLogMin, st.CommitLogMax)
 	}
+
 	s.cleaner.mu.Lock() // a run of the cleaner removes files before it advances the queues
 	defer s.cleaner.mu.Unlock()
+
 	from := s.MinOffset("T", 0)
 	n := int64(len(s.bodies("T", 0, from)))
 	if n != s.MaxOffset("T", 0)-from || n < 100 {
@@ -86,6 +94,7 @@ func TestSmallDiskFull(t *testing.T) {
 	if dir == "" {
 		return
 	}
+
 	cfg := smallDiskConfig(dir)
 	cfg.CleanFileForciblyEnable = false
 	s := open(t, cfg, Options{FirstCleanDelay: time.Millisecond})
@@ -98,12 +107,15 @@ func TestSmallDiskFull(t *testing.T) {
 			}
 		}
 	}
+
 	fill(5)
 	s.awaitDispatch()
+
 	for step, size := range []int{15 << 19, 8 << 20} {
 		if err := os.WriteFile(ballast, make([]byte, size), 0o644); err != nil && step == 0 {
 			t.Fatal(err)
 		}
+
 		s.eventually(func() bool { return s.diskFull.Load() != nil })
 		before := stored
 		fill(20)
@@ -111,20 +123,24 @@ func TestSmallDiskFull(t *testing.T) {
 		if use := s.DiskUsage(); use.CommitLog <= 0.90 || use.ConsumeQueue != use.CommitLog {
 			t.Errorf("rejected at %+v", use)
 		}
+
 		// Without the cleaner's flag, the write itself must fail.
 		s.diskFull.Store(nil)
 		fill(400)
 		if err := os.Remove(ballast); err != nil {
 			t.Fatal(err)
 		}
+
 		s.eventually(func() bool { return s.CheckWritable() == nil })
 		before = stored
 		fill(20)
 		equal(t, stored, before+20)
 	}
+
 	equal(t, len(s.awaitDispatch().bodies("T", 0, 0)), stored)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, len(open(t, cfg, Options{}).bodies("T", 0, 0)), stored)
 }

@@ -18,13 +18,16 @@ var fuzzFiles = sync.OnceValues(func() (map[string][]byte, []string) {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
+
 	s, err := tryOpen(t, tailConfig(dir), Options{})
 	if err != nil {
 		panic(err)
 	}
+
 	for i := range tailMessages {
 		s.Append(tailMessage(i))
 	}
+
 	s.awaitDispatch().writeIndex(false)
 	content := map[string][]byte{}
 	var names []string
@@ -36,6 +39,7 @@ var fuzzFiles = sync.OnceValues(func() (map[string][]byte, []string) {
 		}
 		return nil
 	})
+
 	s.kill()
 	slices.Sort(names)
 	return content, names
@@ -50,6 +54,7 @@ func FuzzRecovery(f *testing.F) {
 		f.Add(uint8(i), uint16(450), []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, true)
 		f.Add(uint8(i), uint16(20), []byte{0x7f, 0xff, 0xff, 0xff, 0xff, 0xff}, false)
 	}
+
 	f.Fuzz(func(t *testing.T, file uint8, at uint16, with []byte, abort bool) {
 		content, names := fuzzFiles()
 		name := names[int(file)%len(names)]
@@ -60,6 +65,7 @@ func FuzzRecovery(f *testing.F) {
 		case len(changed) > 0:
 			copy(changed[int(at)%len(changed):], with)
 		}
+
 		dir := storetest.TempDir(t)
 		for n, b := range content {
 			if n == name {
@@ -68,12 +74,14 @@ func FuzzRecovery(f *testing.F) {
 			if n == "abort" && !abort {
 				continue
 			}
+
 			path := filepath.Join(dir, n)
 			os.MkdirAll(filepath.Dir(path), 0o755)
 			if err := os.WriteFile(path, b, 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		exerciseStore(t, tailConfig(dir))
 	})
 }
@@ -84,6 +92,7 @@ func exerciseStore(t *testing.T, cfg Config) {
 		return
 	}
 	defer s.Close()
+
 	var res GetResult
 	for _, topic := range s.Topics() {
 		for _, q := range s.Queues(topic) {
@@ -93,18 +102,23 @@ func exerciseStore(t *testing.T, cfg Config) {
 			s.OffsetByTime(topic, q, 1, false)
 		}
 	}
+
 	res.Release()
+
 	for _, key := range []string{"all", "unique3"} {
 		s.QueryKeys("T", key, 32, 0, 1<<62, func([]byte) {})
 	}
+
 	for at := int64(0); at < 1000; at += 7 {
 		s.Lookup(at, func([]byte) error { return nil })
 	}
+
 	s.repairAll(replicas(), func() bool { return false })
 	m := tailMessage(0)
 	if res := s.Append(m); res.Status != PutOK {
 		t.Fatalf("append: %v", res.Status)
 	}
+
 	s.awaitDispatch()
 	if err := s.Close(); err != nil {
 		t.Fatalf("close: %v", err)

@@ -80,6 +80,7 @@ func (l *commitLog) stage(e encodedRecords, q *queue, plain bool, res *PutResult
 		now = l.clock()
 	}
 	defer l.mu.Unlock()
+
 	n := int64(len(e.bytes))
 	f, err := l.waitForRoom(q, n+e.props.maxAdded())
 	if err == nil && e.props != nil && e.props.anyDeleted() {
@@ -89,24 +90,29 @@ func (l *commitLog) stage(e encodedRecords, q *queue, plain bool, res *PutResult
 		l.counts.failed++
 		return err
 	}
+
 	count := 1 + len(e.starts)
 	if e.props != nil {
 		e.bytes = e.props.fill(e.bytes, q, plain)
 		count = e.props.count
 		n = int64(len(e.bytes))
 	}
+
 	l.storeTime = l.nextStoreTime(now)
 	*res = PutResult{PhysicalOffset: l.stagedOffset, StoreTimestamp: l.storeTime, Size: int32(n), Count: count}
+
 	g := l.batchFor(f, n, began)
 	if plain {
 		res.QueueOffset = q.next
 		q.next += int64(res.Count)
 		g.reservations = append(g.reservations, offsetReservation{q, int64(res.Count)})
 	}
+
 	if e.props != nil {
 		e.props.reserveOffsets(g)
 		q = nil // light queues may get the record too
 	}
+
 	res.MustDispatch = l.onStage(q, l.stagedOffset+n, e.inline)
 	l.appendToBatch(g, e, plain, res)
 	return nil
@@ -114,11 +120,13 @@ func (l *commitLog) stage(e encodedRecords, q *queue, plain bool, res *PutResult
 
 func (l *commitLog) appendToBatch(g *writeBatch, e encodedRecords, plain bool, res *PutResult) {
 	at := len(g.buf)
+
 	if g.direct {
 		g.buf = e.bytes
 	} else {
 		g.buf = append(g.buf, e.bytes...)
 	}
+
 	e.bytes = g.buf[at:]
 	g.hasPropCRC = g.hasPropCRC || e.hasPropCRC
 	patchOffsets(e, plain, res)
@@ -132,8 +140,10 @@ func (l *commitLog) appendToBatch(g *writeBatch, e encodedRecords, plain bool, r
 		l.pool.countAppend(l, g.began, res)
 		return
 	}
+
 	res.batch = g
 	g.refs.Add(1)
+
 	for g.direct && !g.done.Load() {
 		l.writeOrWait()
 	}
@@ -145,6 +155,7 @@ func patchOffsets(e encodedRecords, plain bool, res *PutResult) {
 	if e.starts == nil {
 		return
 	}
+
 	res.Offsets = append(make([]int64, 0, res.Count), res.PhysicalOffset)
 	next := res.QueueOffset
 	for _, start := range e.starts {
@@ -169,6 +180,7 @@ func (l *commitLog) batchFor(f *segment, n int64, began time.Time) *writeBatch {
 	if l.fitsLastBatch(n) {
 		return l.pending[len(l.pending)-1]
 	}
+
 	var g *writeBatch
 	if n := len(l.free); n > 0 {
 		g = l.free[n-1]
@@ -176,6 +188,7 @@ func (l *commitLog) batchFor(f *segment, n int64, began time.Time) *writeBatch {
 	} else {
 		g = &writeBatch{}
 	}
+
 	g.file = f
 	g.at = l.stagedOffset
 	g.buf = g.storage[:0]
@@ -227,6 +240,7 @@ func (l *commitLog) roll() error {
 	if p := l.pool; p != nil && p.fastFail && l.buffersUsed() > p.size {
 		return createFileError{errors.New("transientStorePoolSize buffers are in use, and fastFailIfNoBufferInStorePool is set")}
 	}
+
 	files := *l.files.Load()
 	if len(files) == 0 || l.stagedOffset == files[len(files)-1].end() {
 		next, err := l.nextFile(l.stagedOffset)
@@ -235,11 +249,13 @@ func (l *commitLog) roll() error {
 		}
 		return err
 	}
+
 	last := files[len(files)-1]
 	next, err := l.nextFile(last.end())
 	if err != nil {
 		return err
 	}
+
 	g := l.batchFor(last, blankSize, time.Now())
 	g.buf = binary.BigEndian.AppendUint32(g.buf, uint32(last.end()-l.stagedOffset))
 	g.buf = binary.BigEndian.AppendUint32(g.buf, protocol.MagicBlank)
@@ -276,17 +292,20 @@ func (l *commitLog) writeOrWait() {
 // mu.
 func (l *commitLog) drain() error {
 	l.drains++
+
 	for l.writing || len(l.pending) > 0 {
 		l.writeOrWait()
 		if l.pool != nil && l.pool.err != nil {
 			break
 		}
 	}
+
 	l.drains--
 	l.writeDone.Broadcast()
 	if l.pool != nil {
 		return l.pool.err
 	}
+
 	return nil
 }
 
@@ -300,9 +319,11 @@ func (l *commitLog) writeFirstBatch() {
 		l.writeStartedAt.Store(nowMillis())
 	}
 	l.mu.Unlock()
+
 	if g.hasPropCRC {
 		sealPropCRCs(g.buf)
 	}
+
 	err := l.write(g.file, g.buf, g.at)
 	if err == nil {
 		l.writeOffset.Store(g.next)
@@ -311,10 +332,12 @@ func (l *commitLog) writeFirstBatch() {
 		}
 		l.onWrite()
 	}
+
 	l.writeStartedAt.Store(0)
 	if err == nil {
 		l.preallocate(g.file, g.next)
 	}
+
 	l.mu.Lock()
 	l.writing = false
 	l.finishWrite(g, err)
@@ -339,20 +362,24 @@ func (l *commitLog) finishWrite(g *writeBatch, err error) {
 			return // the write is retried
 		}
 	}
+
 	if err != nil {
 		for _, g := range l.pending {
 			l.counts.failed += g.appends
 			g.revert(err)
 		}
+
 		clear(l.pending)
 		l.pending = l.pending[:0]
 		l.stagedOffset = l.writeOffset.Load()
 		l.unroll()
 		return
 	}
+
 	if l.pool == nil {
 		l.counts.add(g.appends, g.messages, int64(len(g.buf)), g.began)
 	}
+
 	g.done.Store(true)
 	l.pending = slices.Delete(l.pending, 0, 1)
 }
@@ -367,12 +394,15 @@ func (l *commitLog) awaitBatch(g *writeBatch) error {
 		}
 		l.mu.Unlock()
 	}
+
 	err := g.err
+
 	if g.refs.Add(-1) == 0 {
 		l.mu.Lock()
 		l.recycleBatch(g)
 		l.mu.Unlock()
 	}
+
 	return err
 }
 
@@ -391,6 +421,7 @@ func (l *commitLog) recycleBatch(g *writeBatch) {
 	if !g.direct && cap(g.buf) <= 2*maxBatchBytes {
 		g.storage = g.buf[:0]
 	}
+
 	clear(g.reservations)
 	*g = writeBatch{storage: g.storage, reservations: g.reservations[:0]}
 	l.free = append(l.free, g)
@@ -413,9 +444,11 @@ func (c *putCounts) add(appends, messages, bytes int64, began time.Time) {
 	c.bytes += bytes
 	took := time.Since(began).Milliseconds()
 	c.maxMillis = max(c.maxMillis, took)
+
 	i := 0
 	for i < len(putBuckets) && took > putBuckets[i] {
 		i++
 	}
+
 	c.distribution[i] += appends
 }

@@ -40,29 +40,35 @@ func (s *testStore) stageAll(ms ...*protocol.Message) []PutResult {
 		}
 		all = append(all, res)
 	}
+
 	return all
 }
 
 // TestStagedTogetherIsOneWrite also checks that nothing is visible before the write.
 func TestStagedTogetherIsOneWrite(t *testing.T) {
 	t.Parallel()
+
 	var writes atomic.Int64
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: logWrites(&writes, never)})
+
 	var ms []*protocol.Message
 	var want []string
 	for i := range 20 {
 		want = append(want, fmt.Sprint("message ", i))
 		ms = append(ms, message("T", 0, want[i]))
 	}
+
 	all := s.stageAll(ms...)
 	equal(t, writes.Load(), 0)
 	equal(t, s.Stats().CommitLogMax, 0)
 	equal(t, s.Stats().PutMessages, 0)
+
 	for i := range all {
 		s.FinishAppend(&all[i])
 		equal(t, []any{all[i].Status, all[i].Pending, all[i].QueueOffset}, []any{PutOK, false, int64(i)})
 		equal(t, writes.Load(), 1)
 	}
+
 	equal(t, s.Stats().CommitLogMax, all[19].End)
 	equal(t, s.Stats().PutMessages, 20)
 	equal(t, s.awaitDispatch().bodies("T", 0, 0), want)
@@ -71,6 +77,7 @@ func TestStagedTogetherIsOneWrite(t *testing.T) {
 // TestFollowersShareALeadersWrite: appends that arrive during a write share the next one.
 func TestFollowersShareALeadersWrite(t *testing.T) {
 	t.Parallel()
+
 	var writes atomic.Int64
 	entered := make(chan struct{}, 1)
 	hold := make(chan struct{})
@@ -81,13 +88,16 @@ func TestFollowersShareALeadersWrite(t *testing.T) {
 		}
 		return nil
 	})})
+
 	var wait sync.WaitGroup
 	wait.Go(func() { s.append(message("T", 0, "leader")) })
 	<-entered
+
 	all := s.stageAll(message("T", 0, "a"), message("T", 0, "b"))
 	for i := range all {
 		wait.Go(func() { s.FinishAppend(&all[i]) })
 	}
+
 	close(hold)
 	wait.Wait()
 	equal(t, writes.Load(), 2)
@@ -98,6 +108,7 @@ func TestFollowersShareALeadersWrite(t *testing.T) {
 // takes their offset.
 func TestFailedWriteBatch(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name   string
 		staged int
@@ -108,6 +119,7 @@ func TestFailedWriteBatch(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			var writes atomic.Int64
 			var full atomic.Bool
 			s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: logWrites(&writes, func() error {
@@ -116,19 +128,24 @@ func TestFailedWriteBatch(t *testing.T) {
 				}
 				return nil
 			})})
+
 			s.put(message("T", 0, "before"))
 			end := s.Stats().CommitLogMax
+
 			var ms []*protocol.Message
 			for i := range row.staged {
 				ms = append(ms, message("T", int32(i%2), strings.Repeat("x", row.size)))
 			}
+
 			all := s.stageAll(ms...)
 			s.log.spare <- <-s.log.spare // when the file after the last one is there
 			full.Store(true)
+
 			for i := range all {
 				s.FinishAppend(&all[i])
 				equal(t, []any{all[i].Status, all[i].Pending}, []any{ServiceNotAvailable, false})
 			}
+
 			equal(t, s.Stats().CommitLogMax, end)
 			equal(t, s.names("commitlog"), []string{fileName(0), fileName(s.cfg.MappedFileSizeCommitLog)}) // no gap between them
 			equal(t, s.Stats().PutFailed, int64(row.staged))
@@ -137,9 +154,11 @@ func TestFailedWriteBatch(t *testing.T) {
 			again := s.Append(message("T", 0, "after"))
 			equal(t, []int64{again.PhysicalOffset, again.QueueOffset}, []int64{end, 1})
 			equal(t, s.Append(message("T", 1, "other")).QueueOffset, 0)
+
 			for range 10 {
 				s.put(message("T", 0, strings.Repeat("y", 7000)))
 			}
+
 			equal(t, s.awaitDispatch().bodies("T", 0, 0)[:2], []string{"before", "after"})
 			equal(t, s.MaxOffset("T", 0), 12)
 		})
@@ -150,6 +169,7 @@ func TestFailedWriteBatch(t *testing.T) {
 // the reported offsets.
 func TestLogOfManySendersOnABadDisk(t *testing.T) {
 	t.Parallel()
+
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 1))
@@ -164,11 +184,13 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 		}
 		return nil
 	})})
+
 	type place struct {
 		topic string
 		queue int32
 		at    int64
 	}
+
 	completed := map[place]string{}
 	var wait sync.WaitGroup
 	for g := range 6 {
@@ -179,6 +201,7 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 				for j := range 1 + sizes.IntN(4) {
 					ms = append(ms, message("T", int32(g%3), fmt.Sprint(g, "/", i, "/", j, strings.Repeat(".", sizes.IntN(3000)))))
 				}
+
 				for k, res := range s.stageSome(ms) {
 					s.FinishAppend(&res)
 					if res.Status != PutOK {
@@ -191,8 +214,10 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 			}
 		})
 	}
+
 	wait.Wait()
 	s.awaitDispatch()
+
 	seen := 0
 	for q := range int32(3) {
 		for i, body := range s.bodies("T", q, 0) {
@@ -200,6 +225,7 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 			seen++
 		}
 	}
+
 	equal(t, seen, len(completed))
 	if failed := s.Stats().PutFailed; failed == 0 || seen == 0 {
 		t.Errorf("%d appends failed, %d did not", failed, seen)
@@ -218,11 +244,13 @@ func (s *testStore) stageSome(ms []*protocol.Message) []PutResult {
 // TestDeleteTopicWhileStaged: staged messages belong to the deleted topic.
 func TestDeleteTopicWhileStaged(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	all := s.stageAll(message("T", 0, "old"))
 	if err := s.DeleteTopic("T"); err != nil {
 		t.Fatal(err)
 	}
+
 	s.FinishAppend(&all[0])
 	equal(t, all[0].Status, PutOK)
 	s.put(message("T", 0, "new"))
@@ -232,12 +260,14 @@ func TestDeleteTopicWhileStaged(t *testing.T) {
 // TestCloseWritesWhatIsStaged: a FinishAppend after Close gets the true result.
 func TestCloseWritesWhatIsStaged(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	all := s.stageAll(message("T", 0, "staged"))
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	s.FinishAppend(&all[0])
 	equal(t, all[0].Status, PutOK)
 	equal(t, open(t, cfg, Options{}).bodies("T", 0, 0), []string{"staged"})
@@ -245,8 +275,10 @@ func TestCloseWritesWhatIsStaged(t *testing.T) {
 
 func TestLargeRecordsInBetween(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.MappedFileSizeCommitLog = 1 << 20
+
 	s := open(t, cfg, Options{})
 	var want []string
 	for i := range 30 {
@@ -258,6 +290,7 @@ func TestLargeRecordsInBetween(t *testing.T) {
 			equal(t, res[0].Status, PutOK)
 		}
 	}
+
 	s.put(message("T", 0, "last"))
 	equal(t, s.awaitDispatch().bodies("T", 0, 0), append(want, "last"))
 }
@@ -266,6 +299,7 @@ func TestLargeRecordsInBetween(t *testing.T) {
 // segment succeeds.
 func TestRollFailure(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	var broken atomic.Bool
 	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
@@ -274,13 +308,16 @@ func TestRollFailure(t *testing.T) {
 		}
 		return nil
 	})
+
 	s := open(t, cfg, Options{FS: fsys})
 	s.put(message("T", 0, strings.Repeat("a", 10_000)))
 	broken.Store(true)
+
 	var last Status
 	for last == PutOK { // there is one spare
 		last = s.append(message("T", 0, strings.Repeat("b", 10_000))).Status
 	}
+
 	equal(t, last, CreateMappedFileFailed)
 	small := s.Append(message("T", 0, "still fits"))
 	equal(t, small.Status, PutOK)

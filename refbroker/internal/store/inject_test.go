@@ -31,6 +31,7 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 			t.Logf("operation %d was made to fail: %v", k, what.Load())
 		}
 	}()
+
 	var gone atomic.Bool // the process is over: later operations are the test's
 	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if i := n.Add(1); !gone.Load() && (i == k || (forever && i > k)) {
@@ -39,6 +40,7 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 		}
 		return nil
 	})
+
 	var a acked
 	var log preallocLog
 	s, err := tryOpen(t, cfg, Options{FS: fsys, Log: slog.New(&log)})
@@ -48,6 +50,7 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 		if err == nil {
 			reported = s.fill(&a) || s.CheckWritable() != nil
 		}
+
 		if forever {
 			// A store that cannot be closed cleanly is killed.
 			s.kill()
@@ -56,12 +59,14 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 			reported = s.Close() != nil || reported
 		}
 	}
+
 	gone.Store(true)
 	failed := n.Load() >= k
 	reported = reported || log.failed.Load() // a failed preallocation
 	if w, _ := what.Load().(string); !reported && onLog(w) && (strings.HasPrefix(w, "write") || strings.HasPrefix(w, "sync ")) {
 		t.Errorf("operation %d failed, and nobody was told: %s", k, w)
 	}
+
 	again := open(t, cfg, Options{})
 	again.checkAcked(a.snapshot())
 	again.put(message("T", 0, "works again"))
@@ -69,6 +74,7 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 	if err := again.Close(); err != nil {
 		t.Fatalf("failure %d: next close: %v", k, err)
 	}
+
 	return failed
 }
 
@@ -83,19 +89,23 @@ func (s *testStore) fill(a *acked) (anyRejected bool) {
 		}
 		a.add(queueKey{"T", m.QueueID}, body)
 	}
+
 	return anyRejected
 }
 
 // kill stops the loops and releases the lock, without any other cleanup.
 func (s *testStore) kill() {
 	s.closed.Store(true)
+
 	s.log.mu.Lock()
 	s.log.closed = true
 	s.log.mu.Unlock()
+
 	if s.stop != nil {
 		s.stop()
 		s.running.Wait()
 	}
+
 	s.release()
 }
 
@@ -108,6 +118,7 @@ func onLog(path string) bool { return strings.Contains(path, "commitlog") }
 // not retried.
 func TestFailedFlushIsFinal(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.FlushDiskType = SyncFlush
 	var broken atomic.Bool
@@ -119,6 +130,7 @@ func TestFailedFlushIsFinal(t *testing.T) {
 		syncs.Add(1)
 		return syscall.EIO
 	})
+
 	s := open(t, cfg, Options{FS: fsys})
 	s.put(message("T", 0, "on disk"))
 	s.log.spare <- <-s.log.spare // waits for the spare, after which the first segment gets no directory sync
@@ -128,16 +140,19 @@ func TestFailedFlushIsFinal(t *testing.T) {
 	if err := s.CheckWritable(); !errors.Is(err, syscall.EIO) {
 		t.Errorf("Writable says %v", err)
 	}
+
 	s.AwaitFlush(1<<40, waitFor(make(chan Status, 1)))
 	if err := s.Close(); !errors.Is(err, syscall.EIO) {
 		t.Errorf("Close says %v", err)
 	}
+
 	equal(t, syncs.Load(), 1)
 	equal(t, exists(t, filepath.Join(cfg.StorePathRootDir, "abort")), true)
 }
 
 func TestUnflushedIsUnread(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.FlushDiskType = SyncFlush
 	cfg.SyncFlushTimeout = 20
@@ -149,6 +164,7 @@ func TestUnflushedIsUnread(t *testing.T) {
 		}
 		return nil
 	})
+
 	s := open(t, cfg, Options{FS: fsys})
 	s.put(message("T", 0, "first", protocol.PropWait, "false")) // the short timeout is meant for the later messages
 	s.awaitDispatch()
@@ -165,6 +181,7 @@ func TestUnflushedIsUnread(t *testing.T) {
 // TestGroupCommit: what arrives during a flush shares the next one.
 func TestGroupCommit(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.FlushDiskType = SyncFlush
 	inSync := make(chan struct{}, 100)
@@ -177,21 +194,26 @@ func TestGroupCommit(t *testing.T) {
 		}
 		return nil
 	})
+
 	s := open(t, cfg, Options{FS: fsys})
 	s.put(message("T", 0, "first"))
 	before := s.Stats().Flushes
 	holding.Store(true)
 	var wait sync.WaitGroup
+
 	send := func() {
 		if status := s.append(message("T", 0, "x")).Status; status != PutOK {
 			t.Error(status)
 		}
 	}
+
 	wait.Go(send)
 	<-inSync // this flush has one message
+
 	for range 20 {
 		wait.Go(send)
 	}
+
 	s.awaitMessages(22)
 	holding.Store(false)
 	close(hold)
@@ -204,6 +226,7 @@ func TestGroupCommit(t *testing.T) {
 // space.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	var full atomic.Bool
 	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
@@ -212,14 +235,17 @@ func TestFullDisk(t *testing.T) {
 		}
 		return nil
 	})
+
 	s := open(t, cfg, Options{FS: fsys})
 	s.put(message("T", 0, "before"))
 	s.awaitDispatch()
 	full.Store(true)
 	end := s.Stats().CommitLogMax
+
 	for range 3 {
 		equal(t, s.append(message("T", 0, strings.Repeat("does not fit", 100))).Status, ServiceNotAvailable)
 	}
+
 	equal(t, s.Stats().CommitLogMax, end)
 	equal(t, s.Stats().PutFailed, 3)
 	s.isZeroPastEnd()
@@ -231,6 +257,7 @@ func TestFullDisk(t *testing.T) {
 // TestDispatchRetries: an unwritable consume queue stalls consumers, then producers, and loses nothing.
 func TestDispatchRetries(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	var broken atomic.Bool
 	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
@@ -239,22 +266,28 @@ func TestDispatchRetries(t *testing.T) {
 		}
 		return nil
 	})
+
 	s := open(t, cfg, Options{FS: fsys})
 	broken.Store(true)
 	s.put(message("T", 0, "first"))
+
 	deadline := time.Now().Add(time.Minute)
 	for s.CheckWritable() == nil && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
+
 	if err := s.CheckWritable(); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("Writable says %v", err)
 	}
+
 	equal(t, s.append(message("T", 0, "refused")).Status, ServiceNotAvailable)
 	equal(t, s.MaxOffset("T", 0), 0)
 	broken.Store(false)
 	equal(t, s.awaitDispatch().bodies("T", 0, 0), []string{"first"})
+
 	for s.CheckWritable() != nil && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
+
 	s.put(message("T", 0, "second"))
 }

@@ -39,6 +39,7 @@ func TestJavaOpensOurStore(t *testing.T) {
 // TestJavaOpensStoreWithSavedTails: a Java broker ignores the directory cut.
 func TestJavaOpensStoreWithSavedTails(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	s.put(oracleMessages(oracleCount)...)
@@ -50,10 +51,12 @@ func TestJavaOpensStoreWithSavedTails(t *testing.T) {
 	if len(savedTailsOf(t, d.cfg)) != 2 {
 		t.Fatalf("cuts: %v", savedTailsOf(t, d.cfg))
 	}
+
 	want := again.describe()
 	if err := again.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, java(t, "read="+d.cfg.StorePathRootDir)[d.cfg.StorePathRootDir], want)
 }
 

@@ -43,10 +43,12 @@ func (s *Store) writeManifest(before int64) error {
 		q.mu.RLock()
 		files := slices.Clone(q.files)
 		q.mu.RUnlock()
+
 		end, err := q.countBefore(before)
 		if err != nil {
 			return fmt.Errorf("write %s: %w", manifestFile, err)
 		}
+
 		for _, f := range files {
 			e, err := q.summarize(f, end)
 			if err != nil {
@@ -57,12 +59,14 @@ func (s *Store) writeManifest(before int64) error {
 			}
 		}
 	}
+
 	if slices.Equal(entries, s.manifest) {
 		return nil
 	}
 	if err := jsonfile.SaveBytes(s.fs, s.path(manifestFile), protocol.Marshal(&manifest{entries})); err != nil {
 		return err
 	}
+
 	s.manifest = entries
 	return nil
 }
@@ -94,14 +98,17 @@ func (q *queue) summarize(f *cqFile, end int64) (e manifestEntry, err error) {
 	if known := f.summary.Load(); known != nil && known.Units <= units {
 		e = *known
 	}
+
 	if e.FirstRecord == math.MaxInt64 || e.FirstRecord < q.log.minOffset() {
 		if e.FirstRecord, err = q.firstRecordIn(f); err != nil {
 			return e, err
 		}
 	}
+
 	if e.CRC, err = q.checksum(e.CRC, first+e.Units, first+units); err != nil {
 		return e, err
 	}
+
 	e.Units = units
 	f.summary.Store(&e)
 	return e, nil
@@ -118,6 +125,7 @@ func (q *queue) checksum(crc uint32, n, end int64) (uint32, error) {
 		crc = crc32.Update(crc, crc32.IEEETable, b)
 		n = n + int64(len(b))/q.unitSize
 	}
+
 	return crc, nil
 }
 
@@ -131,6 +139,7 @@ func (q *queue) firstRecordIn(f *cqFile) (int64, error) {
 	if n >= end {
 		return math.MaxInt64, nil
 	}
+
 	u, err := q.unit(n)
 	return u.phys, err
 }
@@ -141,11 +150,13 @@ func (s *Store) invalidateManifest(topic string) error {
 	if !slices.ContainsFunc(s.manifest, func(e manifestEntry) bool { return e.Topic == topic }) {
 		return nil
 	}
+
 	for _, name := range []string{manifestFile + ".bak", manifestFile} {
 		if err := vfs.IgnoreNotExist(s.fs.Remove(s.path(name))); err != nil {
 			return err
 		}
 	}
+
 	s.manifest = nil
 	return s.fs.SyncDir(s.cfg.StorePathRootDir)
 }
@@ -161,6 +172,7 @@ func (r *recovery) checkManifest() (int64, error) {
 	} else if err != nil {
 		return 0, err
 	}
+
 	var headless []*queue
 	for _, e := range s.manifest {
 		q := s.queues.find(e.Topic, e.Queue)
@@ -170,9 +182,11 @@ func (r *recovery) checkManifest() (int64, error) {
 			}
 			continue
 		}
+
 		if e.FirstRecord < s.log.minOffset() || e.FirstRecord >= r.checkpoint.durableOffset() {
 			continue
 		}
+
 		s.logger.Warn("a consume queue file is missing: rebuilding it from the commit log",
 			"topic", e.Topic, "queue", e.Queue, "file", fileName(e.Base))
 		from = min(from, e.FirstRecord)
@@ -181,12 +195,14 @@ func (r *recovery) checkManifest() (int64, error) {
 			from = s.log.minOffset()
 		}
 	}
+
 	if from == math.MaxInt64 {
 		return from, nil
 	}
 	if err := r.replayFrom(from); err != nil {
 		return 0, err
 	}
+
 	for _, q := range headless {
 		q.maxPhys = 0
 		q.damage = nil
@@ -194,6 +210,7 @@ func (r *recovery) checkManifest() (int64, error) {
 			return 0, err
 		}
 	}
+
 	return from, nil
 }
 
@@ -209,14 +226,17 @@ func (q *queue) verifyFile(e manifestEntry) error {
 		q.files[q.fileIndex(e.Base)].summary.Store(&e)
 		return nil
 	}
+
 	oldEnd := max(q.end.Load(), first+e.Units)
 	if q.damage != nil {
 		oldEnd = max(oldEnd, q.damage.oldEnd)
 	}
+
 	end, err := q.trimDangling(min(first, q.end.Load()))
 	if err != nil {
 		return err
 	}
+
 	q.damage = &queueDamage{end, oldEnd}
 	return q.setEnd(end)
 }

@@ -42,6 +42,7 @@ func oracleMessages(n int) []*protocol.Message {
 		if i%7 == 3 {
 			host = "[2001:db8::1]:4567"
 		}
+
 		m := message(topic, int32(i%3), fmt.Sprint("message ", i, " ", strings.Repeat("x", i*7%500)),
 			protocol.PropTags, tag, protocol.PropKeys, fmt.Sprintf("key%d  odd%d 键%d", i, i%2, i),
 			protocol.PropUniqKey, fmt.Sprintf("7F0000010000000000000000%08X", i), protocol.PropWait, "true")
@@ -51,6 +52,7 @@ func oracleMessages(n int) []*protocol.Message {
 		m.BornHost = netip.MustParseAddrPort(host)
 		ms = append(ms, m)
 	}
+
 	return ms
 }
 
@@ -59,9 +61,11 @@ const oracleCount = 300
 // java runs the oracle and returns its lines by store.
 func java(t *testing.T, commands ...string) map[string][]string {
 	t.Helper()
+
 	peer := profilestest.JavaPeer(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
+
 	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home=" + storetest.TempDir(t), "-Dfile.encoding=UTF-8"},
 		peer.ModuleFlags()...)
 	args = append(args, "-cp", peer.Classpath, "testdata/oracle/StoreOracle.java")
@@ -72,6 +76,7 @@ func java(t *testing.T, commands ...string) map[string][]string {
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("oracle %v: %v\n%s%s", commands, err, out.String(), logs.String())
 	}
+
 	return byStore(out.String())
 }
 
@@ -88,6 +93,7 @@ func byStore(out string) map[string][]string {
 			lines[dir] = append(lines[dir], word+" "+rest)
 		}
 	}
+
 	return lines
 }
 
@@ -95,6 +101,7 @@ func byStore(out string) map[string][]string {
 // kill; the stores are kept in testdata.
 func TestWeOpenJavasStore(t *testing.T) {
 	t.Parallel()
+
 	for _, how := range []string{"write", "crash"} {
 		golden := filepath.Join("testdata", "java-"+how+".tar.zst")
 		if *updateGolden {
@@ -102,8 +109,10 @@ func TestWeOpenJavasStore(t *testing.T) {
 			java(t, fmt.Sprintf("%s=%s,%d", how, dir, oracleCount))
 			pack(t, golden, dir)
 		}
+
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
+
 			cfg := smallConfig(unpack(t, golden))
 			s := open(t, cfg, Options{})
 			s.isOracle(oracleMessages(oracleCount))
@@ -112,6 +121,7 @@ func TestWeOpenJavasStore(t *testing.T) {
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
+
 			again := open(t, cfg, Options{})
 			equal(t, again.bodies("T0", 0, again.MaxOffset("T0", 0)-1), []string{"one more"})
 		})
@@ -122,19 +132,23 @@ func TestWeOpenJavasStore(t *testing.T) {
 // every byte of consume queues and index with what Java made of it.
 func TestOurQueuesAndIndexAreJavas(t *testing.T) {
 	t.Parallel()
+
 	theirs := unpack(t, "testdata/java-write.tar.zst")
 	ours := storetest.TempDir(t)
 	if err := os.CopyFS(filepath.Join(ours, "commitlog"), os.DirFS(filepath.Join(theirs, "commitlog"))); err != nil {
 		t.Fatal(err)
 	}
+
 	s := open(t, smallConfig(ours), Options{})
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, dir := range []string{"consumequeue", "index", "commitlog"} {
 		want := files(t, filepath.Join(theirs, dir))
 		got := files(t, filepath.Join(ours, dir))
 		equal(t, len(got), len(want))
+
 		for i := range want {
 			if dir != "index" { // named by the time of creation
 				equal(t, got[i].name, want[i].name)
@@ -165,6 +179,7 @@ type namedFile struct {
 // files returns the files below a directory, sorted by name.
 func files(t *testing.T, dir string) []namedFile {
 	t.Helper()
+
 	var all []namedFile
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -178,6 +193,7 @@ func files(t *testing.T, dir string) []namedFile {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return all
 }
 
@@ -189,18 +205,22 @@ func (s *testStore) isOracle(ms []*protocol.Message) {
 		key := queueKey{m.Topic, m.QueueID}
 		want[key] = append(want[key], string(m.Body))
 	}
+
 	got := map[queueKey][]string{}
 	for _, topic := range s.Topics() {
 		for _, q := range s.Queues(topic) {
 			got[queueKey{topic, q}] = s.bodies(topic, q, s.MinOffset(topic, q))
 		}
 	}
+
 	if d := len(got) - len(want); d != 0 {
 		s.t.Fatalf("%d queues, want %d", len(got), len(want))
 	}
+
 	for key := range want {
 		equal(s.t, got[key], want[key])
 	}
+
 	for _, m := range ms {
 		uniq, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
 		keys, _ := protocol.Property(m.Properties, protocol.PropKeys)
@@ -218,6 +238,7 @@ func (s *testStore) byKey(topic, key string) []string {
 		if _, err := protocol.DecodeMessage(record, &m); err != nil {
 			s.t.Error(err)
 		}
+
 		keys, _ := protocol.Property(m.Properties, protocol.PropKeys)
 		uniq, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
 		if uniq == key || slices.Contains(strings.Split(keys, " "), key) {
@@ -239,6 +260,7 @@ func (s *testStore) describe() []string {
 			tags, _ := protocol.Property(m.Properties, protocol.PropTags)
 			lines = append(lines, fmt.Sprintf("message %s %d %d %d %d %d %d %s %d %s", m.Topic, m.QueueID, m.QueueOffset,
 				m.PhysicalOffset, n, m.StoreTimestamp, m.BodyCRC, javaHost(m.BornHost), m.ReconsumeTimes, tags))
+
 			all, _ := protocol.Property(m.Properties, protocol.PropKeys)
 			uniq, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
 			for key := range strings.SplitSeq(all+" "+uniq, " ") {
@@ -246,6 +268,7 @@ func (s *testStore) describe() []string {
 					keys = append(keys, fmt.Sprintf("key %s %s 1", m.Topic, key))
 				}
 			}
+
 			return err
 		})
 		if errors.Is(err, ErrNotFound) {
@@ -254,6 +277,7 @@ func (s *testStore) describe() []string {
 			s.t.Fatal(err)
 		}
 	}
+
 	return append(append(lines, keys...), fmt.Sprint("end ", end))
 }
 
@@ -266,12 +290,14 @@ func javaHost(host netip.AddrPort) string {
 		}
 		return fmt.Sprintf("/[%s]:%d", strings.Join(words, ":"), host.Port())
 	}
+
 	return "/" + host.String()
 }
 
 // pack archives a store directory.
 func pack(t *testing.T, name, dir string) {
 	t.Helper()
+
 	var b bytes.Buffer
 	z, _ := zstd.NewWriter(&b, zstd.WithEncoderLevel(zstd.SpeedBestCompression))
 	w := tar.NewWriter(z)

@@ -21,17 +21,20 @@ func checksumConfig(dir string) Config {
 // checksum, and only one.
 func (s *testStore) checksums() (n int) {
 	s.t.Helper()
+
 	for at := int64(0); at < s.Stats().CommitLogMax; n++ {
 		err := s.Lookup(at, func(record []byte) error {
 			if protocol.VerifyMessageCRC(record) != protocol.CRCValid {
 				return fmt.Errorf("the checksum is in state %d", protocol.VerifyMessageCRC(record))
 			}
+
 			var m protocol.Message
 			size, err := protocol.DecodeMessage(record, &m)
 			at += int64(size)
 			if c := strings.Count(m.Properties, protocol.PropCRC32); err == nil && c != 1 {
 				err = fmt.Errorf("%d checksums", c)
 			}
+
 			return err
 		})
 		if errors.Is(err, ErrNotFound) { // the end of a file
@@ -41,6 +44,7 @@ func (s *testStore) checksums() (n int) {
 			s.t.Fatalf("record %d: %v", n, err)
 		}
 	}
+
 	return n
 }
 
@@ -48,6 +52,7 @@ func (s *testStore) checksums() (n int) {
 // bit that flips in properties is found, which the checksum of the body does not.
 func TestPropertyChecksum(t *testing.T) {
 	t.Parallel()
+
 	cfg := checksumConfig(storetest.TempDir(t))
 	cfg.MappedFileSizeCommitLog = 256 << 10
 	s := open(t, cfg, Options{})
@@ -66,6 +71,7 @@ func TestPropertyChecksum(t *testing.T) {
 		equal(t, b[0], 'v')
 		b[0] = 'w'
 	})
+
 	cfg.ForceVerifyPropCRC = false // that setting concerns only records from Java
 	s = open(t, cfg, Options{})
 	got := s.bodies("T", 0, 0)
@@ -79,6 +85,7 @@ func TestPropertyChecksum(t *testing.T) {
 // TestChecksumsAreTurnedOn: earlier messages without a checksum survive, even a crash.
 func TestChecksumsAreTurnedOn(t *testing.T) {
 	t.Parallel()
+
 	dir := storetest.TempDir(t)
 	s := open(t, smallConfig(dir), Options{})
 	s.put(message("T", 0, "before", "k", "v"), message("T", 0, "no properties"))
@@ -93,8 +100,10 @@ func TestChecksumsAreTurnedOn(t *testing.T) {
 // TestPropertiesWithChecksumAreLimited: the checksum counts.
 func TestPropertiesWithChecksumAreLimited(t *testing.T) {
 	t.Parallel()
+
 	cfg := checksumConfig(storetest.TempDir(t))
 	cfg.MappedFileSizeCommitLog = 256 << 10
+
 	s := open(t, cfg, Options{})
 	for _, row := range []struct {
 		size int
@@ -112,5 +121,6 @@ func TestPropertiesWithChecksumAreLimited(t *testing.T) {
 			t.Errorf("%d bytes that end with %q: %v, want %v", row.size, row.end, got, row.want)
 		}
 	}
+
 	equal(t, s.checksums(), 2)
 }

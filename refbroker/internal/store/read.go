@@ -22,6 +22,7 @@ func (s *Store) Get(q GetQuery, res *GetResult) {
 	if cq == nil || s.getCompacted(&q, cq, res) {
 		return
 	}
+
 	res.Min, res.Max = cq.min.Load(), cq.max.Load()
 	res.Next = q.Offset
 	switch {
@@ -79,12 +80,14 @@ func (g *getter) run() {
 		g.handleUnreadableQueue(from, err)
 		return
 	}
+
 	fileEnd := (from/g.cq.unitsPerFile() + 1) * g.cq.unitsPerFile()
 	g.stop = min(g.res.Max, g.query.Offset+g.maxScanned())
 	g.readUnits(from, min(g.units, from+g.maxScanned(), fileEnd))
 	if g.segment != nil {
 		g.segment.release()
 	}
+
 	g.res.SuggestSlave = g.end-g.lastPhys > g.s.inMemoryBytes
 }
 
@@ -106,12 +109,14 @@ func (g *getter) readUnits(n, stop int64) {
 		if need := int(want * size); cap(g.res.units) < need {
 			g.res.units = make([]byte, need)
 		}
+
 		buf := g.res.units[:want*size]
 		k, err := g.cq.read(buf, n)
 		if err != nil || k == 0 {
 			g.handleUnreadableQueue(n, err)
 			return
 		}
+
 		for i := range int64(k) {
 			if g.rejected && i%warmUnits == 0 {
 				g.warmRecords(buf[i*size : min(i+warmUnits, int64(k))*size])
@@ -122,8 +127,10 @@ func (g *getter) readUnits(n, stop int64) {
 				return
 			}
 		}
+
 		n += int64(k)
 	}
+
 	g.stopAt(n)
 }
 
@@ -136,6 +143,7 @@ func (g *getter) warmRecords(units []byte) {
 	const line = 64 // of the CPU's cache
 	f := g.segment
 	g.rejected = false
+
 	_ = vfs.Guard(func() error { // touchRecord reports unreadable pages
 		for ; len(units) > 0; units = units[g.cq.unitSize:] {
 			var u unit
@@ -146,6 +154,7 @@ func (g *getter) warmRecords(units []byte) {
 				g.warmSum += b[0] + b[line] + b[2*line] + b[last-3*line] + b[last-2*line] + b[last-line] + b[last]
 			}
 		}
+
 		return nil
 	})
 }
@@ -161,6 +170,7 @@ func (g *getter) handleUnreadableQueue(n int64, err error) {
 	if g.res.Messages > 0 {
 		return
 	}
+
 	cq := g.cq
 	g.s.logger.Warn("consume queue not readable", "topic", cq.topic, "queue", cq.id, "offset", g.res.Next, "err", err)
 	g.res.Status = OffsetFoundNull
@@ -172,6 +182,7 @@ func (g *getter) handleUnreadableQueue(n int64, err error) {
 		g.res.Next = 0 // as in Java
 		return
 	}
+
 	g.res.Next = (n/cq.unitsPerFile() + 1) * cq.unitsPerFile()
 }
 
@@ -188,6 +199,7 @@ func (g *getter) matchUnit(u *unit) bool {
 	if g.cq.ext == nil {
 		return true
 	}
+
 	found, err := g.cq.ext.get(u.tags, &g.res.extUnit, &g.res.ext)
 	if err != nil || !found {
 		return true
@@ -204,11 +216,13 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 	if u.valid() && u.end() > g.end && u.end() <= g.s.log.writeOffset.Load() { // dispatched, but not confirmed
 		return g.stall()
 	}
+
 	if g.cq.isLost(u) || (u.valid() && (u.phys < g.skipTo || !g.matchUnit(u))) {
 		res.Next = u.nextOffset()
 		g.lastPhys = u.phys
 		return true
 	}
+
 	f := g.findSegment(u.phys)
 	if f == nil && g.cq.hasExpired(u, n) {
 		res.Next = u.nextOffset()
@@ -216,6 +230,7 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 		g.handleExpired(u)
 		return true
 	}
+
 	var record []byte
 	if f != nil && g.touchRecord(f, u) == nil { // Repair reports the cause of a read error
 		record = g.cq.checkedRecord(f, u, n, g.end)
@@ -224,13 +239,16 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 		g.s.damage.reportUnit(g.cq, n)
 		return g.stall()
 	}
+
 	res.Next = u.nextOffset()
 	g.lastPhys = u.phys
+
 	if g.query.Filter == nil || g.query.Filter.MatchRecord(record) {
 		g.addRecord(f, u)
 	} else {
 		g.rejected = true
 	}
+
 	return true
 }
 
@@ -248,6 +266,7 @@ func (g *getter) findSegment(phys int64) *segment {
 	if f := g.segment; f != nil && phys >= f.base && phys < f.end() {
 		return f
 	}
+
 	f := g.s.log.find(phys)
 	if f != nil {
 		if g.segment != nil {
@@ -255,6 +274,7 @@ func (g *getter) findSegment(phys int64) *segment {
 		}
 		g.segment = f
 	}
+
 	return f
 }
 
@@ -274,6 +294,7 @@ func (g *getter) addRecord(f *segment, u *unit) {
 	res.Bytes += int(u.size)
 	res.Offsets = append(res.Offsets, u.base)
 	g.skipTo = 0
+
 	from, n := u.phys, len(res.files)
 	switch {
 	case n == 0 || res.files[n-1] != f:
@@ -285,6 +306,7 @@ func (g *getter) addRecord(f *segment, u *unit) {
 	default:
 		res.Segments = append(res.Segments, nil)
 	}
+
 	g.segmentStart, g.segmentEnd = from, u.end()
 	res.Segments[len(res.Segments)-1] = f.data[from-f.base : u.end()-f.base : u.end()-f.base]
 }
@@ -299,17 +321,20 @@ func (g *getter) isBatchFull(u *unit) bool {
 	if res.Messages == 0 {
 		return false
 	}
+
 	cfg := g.cfg
 	allowed := int64(maxGetBytes)
 	if g.query.MaxBytes > 0 {
 		allowed = min(allowed, int64(max(g.query.MaxBytes, 100)))
 	}
+
 	bytes := cfg.MaxTransferBytesOnMessageInDisk
 	count := cfg.MaxTransferCountOnMessageInDisk
 	if g.end-u.phys <= g.s.inMemoryBytes {
 		bytes = cfg.MaxTransferBytesOnMessageInMemory
 		count = cfg.MaxTransferCountOnMessageInMemory
 	}
+
 	return res.Messages+int(u.count) > g.query.MaxMessages || res.Messages >= count ||
 		int64(res.Bytes)+int64(u.size) > min(allowed, bytes)
 }
@@ -320,16 +345,19 @@ func (q *queue) checkedRecord(f *segment, u *unit, n, end int64) []byte {
 	if !u.valid() || u.end() > min(end, f.end()) {
 		return nil
 	}
+
 	b := f.slice(u.phys, end)
 	if q.log.verify(b, u.phys) != int64(u.size) {
 		return nil
 	}
+
 	b = b[:u.size:u.size]
 	m, ok := protocol.PeekPlacement(b)
 	if !ok || !isQueuedKind(m.SysFlag) ||
 		(!q.isLight() && (m.Topic != q.topic || m.QueueID != q.id || (m.QueueOffset != u.base && !q.isBetweenNeighbors(u, n)))) {
 		return nil
 	}
+
 	return b
 }
 
@@ -363,6 +391,7 @@ func recordAt(b []byte, phys int64) []byte {
 	if err != nil || physicalOffset(b) != phys {
 		return nil
 	}
+
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(b, &m); err != nil {
 		return nil
@@ -408,6 +437,7 @@ func (g *getter) touchRecord(f *segment, u *unit) error {
 	if u.phys >= g.touchedFrom && u.end() <= g.touchedTo {
 		return nil
 	}
+
 	to := min(u.end(), g.end, f.end())
 	if to > g.loadedTo {
 		g.prefetchFrom(f, u)
@@ -415,6 +445,7 @@ func (g *getter) touchRecord(f *segment, u *unit) error {
 	if err := f.touch(u.phys, to); err != nil {
 		return err
 	}
+
 	g.touchedFrom, g.touchedTo = u.phys, min(to+(f.base-to)&(pageSize-1), f.end())
 	return nil
 }
@@ -455,11 +486,13 @@ func (s *Store) IsCold(phys int64) bool {
 	if !cfg.ColdDataScanEnable {
 		return true
 	}
+
 	f := s.log.find(phys)
 	if f == nil {
 		return false
 	}
 	defer f.release()
+
 	t := f.residency.Load()
 	if t == nil || time.Since(t.at) >= ms(cfg.TimerColdDataCheckIntervalMs) {
 		t = s.sampleResidency(f, int64(max(cfg.SampleSteps, 1))*4096)
@@ -479,5 +512,6 @@ func (s *Store) sampleResidency(f *segment, step int64) *residencySample {
 		}
 		t.evicted[i] = !in
 	}
+
 	return t
 }

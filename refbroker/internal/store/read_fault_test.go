@@ -27,31 +27,37 @@ func (s *testStore) truncateFirstFile(size int64) {
 // is lost.
 func TestUnreadablePages(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: vfs.OS})
 	var ms []*protocol.Message
 	for range 20 {
 		ms = append(ms, message("T", 0, strings.Repeat("x", 600), protocol.PropKeys, "k"))
 	}
+
 	s.put(ms...)
 	s.awaitDispatch()
 	last := ms[19]
 	s.truncateFirstFile(8 << 10)
 	var res GetResult
 	defer res.Release()
+
 	s.Get(GetQuery{Topic: "T", MaxMessages: 32}, &res)
 	if res.Status != Found || res.Messages == 0 || res.Messages == 20 || res.Next != int64(res.Messages) {
 		t.Errorf("get of what is partly readable: %v, %d messages, next %d", res.Status, res.Messages, res.Next)
 	}
+
 	s.Get(GetQuery{Topic: "T", Offset: 19, MaxMessages: 32}, &res)
 	if res.Status != OffsetFoundNull || res.Next != 19 {
 		t.Errorf("get of what is not readable: %v, next %d", res.Status, res.Next)
 	}
+
 	for _, phys := range []int64{last.PhysicalOffset, ms[18].PhysicalOffset} {
 		err := s.Lookup(phys, func([]byte) error { return nil })
 		if !errors.Is(err, vfs.ErrFault) || !strings.Contains(err.Error(), fileName(0)) {
 			t.Errorf("lookup: %v", err)
 		}
 	}
+
 	equal(t, s.StoreTimeAt("T", 0, 19), -1)
 	s.QueryKeys("T", "k", 32, 0, 1<<60, func([]byte) {})
 	s.truncateFirstFile(16 << 10)
@@ -62,16 +68,19 @@ func TestUnreadablePages(t *testing.T) {
 // TestDispatchOfUnreadablePages: dispatch stalls at a file that has lost its end, until Repair has dealt with it.
 func TestDispatchOfUnreadablePages(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: vfs.OS})
 	s.dispatcher.mu.lock()
 	s.put(message("T", 0, strings.Repeat("x", 9000)))
 	s.truncateFirstFile(0)
 	s.dispatcher.mu.Unlock()
+
 	select {
 	case <-s.DamageFound():
 	case <-time.After(time.Minute):
 		t.Fatal("no damage is reported")
 	}
+
 	equal(t, s.MaxOffset("T", 0), 0)
 	must(t, s.Repair(t.Context(), replicas()))
 	s.awaitDispatch().put(message("T", 0, "next"))
@@ -82,6 +91,7 @@ func TestDispatchOfUnreadablePages(t *testing.T) {
 // TestPrefetch: readers prefetch uncached pages before they touch them.
 func TestPrefetch(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	s := openWithoutLoops(t, disk, cfg)
@@ -91,6 +101,7 @@ func TestPrefetch(t *testing.T) {
 	s = openWithoutLoops(t, disk, cfg)
 	var res GetResult
 	defer res.Release()
+
 	for name, read := range map[string]func(){
 		"Get":    func() { s.Get(GetQuery{Topic: "T", MaxMessages: 1}, &res) },
 		"Lookup": func() { must(t, s.Lookup(0, func([]byte) error { return nil })) },
@@ -107,6 +118,7 @@ func TestPrefetch(t *testing.T) {
 // A record that this process has appended may have left the page cache too, once it is not among the newest.
 func TestPrefetchOfAppendedRecord(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	cfg.MappedFileSizeCommitLog = 16 << 20
@@ -114,13 +126,16 @@ func TestPrefetchOfAppendedRecord(t *testing.T) {
 	s := openWithoutLoops(t, disk, cfg)
 	s.hotBytes = 2 * residentTail
 	s.put(message("T", 0, "x"))
+
 	for body := strings.Repeat("x", 1<<20); s.log.writeOffset.Load() <= residentTail; {
 		s.put(message("T", 1, body))
 	}
+
 	s.allDurable()
 	must(t, disk.Evict("/store/commitlog/"+fileName(0), 0, 50))
 	var res GetResult
 	defer res.Release()
+
 	s.Get(GetQuery{Topic: "T", MaxMessages: 1}, &res)
 	if in := isResident((*s.log.files.Load())[0], 0); !in || res.Messages != 1 {
 		t.Errorf("got %d messages; prefetched: %t", res.Messages, in)

@@ -50,10 +50,12 @@ func (s *Store) ConsumeQueueUnit(topic string, queue int32, offset int64) (phys 
 	if q == nil || offset < q.min.Load() || offset >= q.max.Load() {
 		return 0, 0, 0, false
 	}
+
 	n, err := q.locate(offset)
 	if err != nil {
 		return 0, 0, 0, false
 	}
+
 	u, err := q.unit(n)
 	if err == nil && q.ext != nil && isExtAddress(u.tags) {
 		var e ExtUnit
@@ -62,6 +64,7 @@ func (s *Store) ConsumeQueueUnit(topic string, queue int32, offset int64) (phys 
 			u.tags = e.Tags
 		}
 	}
+
 	if u.lost() {
 		u.phys = -1
 	}
@@ -88,10 +91,12 @@ func (s *Store) EachUnit(topic string, queue int32, offset int64, f func(*Unit) 
 	if q == nil || offset < q.min.Load() || offset >= q.max.Load() {
 		return nil
 	}
+
 	n, err := q.locate(offset)
 	if err != nil {
 		return err
 	}
+
 	stop := min((n/q.unitsPerFile()+1)*q.unitsPerFile(), q.end.Load())
 	storage := make([]byte, min(max(stop-n, 0), chunkUnits)*q.unitSize)
 	var chunk, buf []byte
@@ -103,8 +108,10 @@ func (s *Store) EachUnit(topic string, queue int32, offset int64, f func(*Unit) 
 				return err
 			}
 		}
+
 		var u unit
 		q.kind.decode(chunk, n, &u)
+
 		out = Unit{Phys: u.phys, Size: u.size, Tags: u.tags, Offset: u.base, Count: u.count}
 		if q.ext != nil && isExtAddress(u.tags) {
 			found, err := q.ext.get(u.tags, &ext, &buf)
@@ -116,10 +123,12 @@ func (s *Store) EachUnit(topic string, queue int32, offset int64, f func(*Unit) 
 				out.Ext = &ext
 			}
 		}
+
 		if !f(&out) {
 			return nil
 		}
 	}
+
 	return nil
 }
 
@@ -129,11 +138,13 @@ func (s *Store) StoreTimeAt(topic string, queue int32, offset int64) int64 {
 	if !ok {
 		return s.compactedTimeAt(topic, queue, offset)
 	}
+
 	f := s.log.find(phys)
 	if f == nil {
 		return -1
 	}
 	defer f.release()
+
 	s.prefetch(f, phys, phys+readAhead/4)
 	if t, ok := f.storeTimeAt(phys); ok {
 		return t
@@ -153,6 +164,7 @@ func (s *Store) OffsetByTime(topic string, queue int32, ms int64, upper bool) in
 	if q := s.findForRead(topic, queue); q != nil && q.kind.batch {
 		return q.offsetByTime(ms, upper)
 	}
+
 	lo := s.MinOffset(topic, queue)
 	hi := s.MaxOffset(topic, queue)
 	n := lo + int64(sort.Search(int(hi-lo), func(i int) bool {
@@ -165,6 +177,7 @@ func (s *Store) OffsetByTime(topic string, queue int32, ms int64, upper bool) in
 	if upper {
 		return max(n-1, lo)
 	}
+
 	return n
 }
 
@@ -194,6 +207,7 @@ func (s *Store) LookupUntrusted(phys int64, f func(record []byte) error) error {
 		if m.Topic != protocol.TopicHalf && phys+int64(len(record)) > s.ConfirmOffset() {
 			return ErrNotFound
 		}
+
 		verify := s.verifyQueued
 		if phys >= s.dispatcher.offset.Load() {
 			verify = s.verifyUndispatched
@@ -201,6 +215,7 @@ func (s *Store) LookupUntrusted(phys int64, f func(record []byte) error) error {
 		if err := verify(&m); err != nil {
 			return err
 		}
+
 		return f(record)
 	})
 }
@@ -211,15 +226,18 @@ func (s *Store) verifyQueued(m *protocol.Message) error {
 	if phys, size, _, ok := s.ConsumeQueueUnit(m.Topic, m.QueueID, m.QueueOffset); ok && pointsAt(phys, size) {
 		return nil
 	}
+
 	// The unit may be at a different queue offset than the record says; see queue.checkMisplaced.
 	q := s.queues.find(m.Topic, m.QueueID)
 	if q == nil {
 		return ErrNotFound
 	}
+
 	n, found, err := q.search(func(u unit) bool { return u.valid() && u.phys >= m.PhysicalOffset })
 	if err != nil || !found {
 		return cmp.Or(err, ErrNotFound)
 	}
+
 	u, err := q.unit(n)
 	if err != nil || !pointsAt(u.phys, u.size) {
 		return cmp.Or(err, ErrNotFound)
@@ -235,15 +253,18 @@ func (s *Store) verifyUndispatched(m *protocol.Message) error {
 	if at > phys {
 		return s.verifyQueued(m)
 	}
+
 	f := s.log.find(phys)
 	if f == nil {
 		return ErrNotFound
 	}
 	defer f.release()
+
 	at = max(at, f.base)
 	if err := f.touch(at, phys+4); err != nil {
 		return err
 	}
+
 	for at < phys {
 		size := int64(binary.BigEndian.Uint32(f.data[at-f.base:]))
 		if size == 0 { // the log was truncated meanwhile
@@ -251,6 +272,7 @@ func (s *Store) verifyUndispatched(m *protocol.Message) error {
 		}
 		at += size
 	}
+
 	if at != phys {
 		return ErrNotFound
 	}
@@ -265,15 +287,18 @@ func (s *Store) lookup(phys, end int64, trusted bool, found func(record []byte) 
 		return ErrNotFound
 	}
 	defer f.release()
+
 	if phys >= end {
 		return ErrNotFound
 	}
+
 	s.prefetch(f, phys, phys+readAhead/4)
 	err := f.touchRecord(phys, end)
 	if err != nil {
 		s.damage.reportOffset(phys)
 		return err
 	}
+
 	b := f.slice(phys, end)
 	size := s.log.verify(b, phys)
 	if size == 0 && trusted {
@@ -285,6 +310,7 @@ func (s *Store) lookup(phys, end int64, trusted bool, found func(record []byte) 
 			size = around.to - phys
 		}
 	}
+
 	if size == 0 || isEndOfFile(b) || isFiller(b) {
 		return ErrNotFound
 	}
@@ -298,12 +324,14 @@ func (s *Store) QueryKeys(topic, key string, limit int, begin, end int64, f func
 	if s.index == nil {
 		return 0, 0
 	}
+
 	s.dispatcher.catchUp(s.dispatcher.deferredEnd.Load())
 	limit = min(limit, s.settings().MaxMsgsNumBatch)
 	found, lastTime, lastPhys, err := s.index.Query(topic, key, limit, begin, end)
 	if err != nil {
 		s.logger.Error("query by key", "topic", topic, "key", key, "err", err)
 	}
+
 	for _, phys := range found {
 		err := s.Lookup(phys, func(record []byte) error {
 			if hasTopicAndKey(record, topic, key) {
@@ -311,11 +339,13 @@ func (s *Store) QueryKeys(topic, key string, limit int, begin, end int64, f func
 			}
 			return nil
 		})
+
 		// An expired record simply counts as not found.
 		if err != nil && phys >= s.log.minOffset() {
 			s.logger.Error("query by key", "topic", topic, "key", key, "record", phys, "err", errors.Join(err, index.ErrDamaged))
 		}
 	}
+
 	return lastTime, lastPhys
 }
 
@@ -344,6 +374,7 @@ func (s *Store) Stats() Stats {
 		RepairedBytes:     s.damage.repairedBytes.Load(),
 		LostMessages:      s.damage.lostMessages.Load(),
 	}
+
 	st.DispatchBehind = max(st.Confirmed-st.Dispatched, 0)
 	if since := s.log.writeStartedAt.Load(); since != 0 {
 		st.PutLockMillis = max(nowMillis()-since, 0)
@@ -351,9 +382,11 @@ func (s *Store) Stats() Stats {
 	if t, ok := s.log.StoreTimeAt(st.CommitLogMin); ok {
 		st.EarliestStoreTime = t
 	}
+
 	s.log.mu.Lock()
 	c := s.log.counts
 	s.log.mu.Unlock()
+
 	st.PutMessages = c.messages
 	st.PutBytes = c.bytes
 	st.PutFailed = c.failed + s.rejected.Load()

@@ -19,10 +19,12 @@ func (s *testStore) stamp(m *protocol.Message, ms int64) {
 	s.t.Helper()
 	f := s.log.find(m.PhysicalOffset)
 	defer f.release()
+
 	var b [8]byte
 	for i := range b {
 		b[i] = byte(ms >> (56 - 8*i))
 	}
+
 	at := m.PhysicalOffset - f.base + int64(protocol.OffStoreTimestamp(m.SysFlag))
 	if _, err := f.file.WriteAt(b[:], at); err != nil {
 		s.t.Fatal(err)
@@ -31,6 +33,7 @@ func (s *testStore) stamp(m *protocol.Message, ms int64) {
 
 func TestOffsetByTime(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	for _, ms := range []int64{10, 10, 20, 20, 20, 40} {
 		m := message("T", 0, "x")
@@ -38,12 +41,14 @@ func TestOffsetByTime(t *testing.T) {
 		s.awaitDispatch()
 		s.stamp(m, ms)
 	}
+
 	for _, row := range []struct{ ms, lower, upper int64 }{
 		{5, 0, 0}, {10, 0, 1}, {15, 2, 1}, {20, 2, 4}, {30, 5, 4}, {40, 5, 5}, {50, 6, 5},
 	} {
 		equal(t, [3]int64{row.ms, s.OffsetByTime("T", 0, row.ms, false), s.OffsetByTime("T", 0, row.ms, true)},
 			[3]int64{row.ms, row.lower, row.upper})
 	}
+
 	equal(t, s.EarliestTime("T", 0), 10)
 	equal(t, s.StoreTimeAt("T", 0, 5), 40)
 	equal(t, s.StoreTimeAt("T", 0, 6), -1)
@@ -54,10 +59,12 @@ func TestOffsetByTime(t *testing.T) {
 
 func TestLookup(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	inner := protocol.AppendMessage(nil, message("fake", 0, "a record inside a body"))
 	m := message("T", 0, string(inner))
 	s.put(message("T", 0, "first"), m)
+
 	var body string
 	if err := s.Lookup(m.PhysicalOffset, func(record []byte) error {
 		var got protocol.Message
@@ -67,6 +74,7 @@ func TestLookup(t *testing.T) {
 	}); err != nil || body != string(inner) {
 		t.Errorf("%q, %v", body, err)
 	}
+
 	for at := int64(-1); at < s.Stats().CommitLogMax+100; at++ {
 		err := s.Lookup(at, func([]byte) error { return nil })
 		if is := at == 0 || at == m.PhysicalOffset; is != (err == nil) || (!is && !errors.Is(err, ErrNotFound)) {
@@ -79,8 +87,10 @@ func TestLookup(t *testing.T) {
 // and after it is dispatched, whichever queue position it claims.
 func TestLookupUntrusted(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	s.SetConfirmOffset(0) // holds dispatch back
+
 	var stored, forged []int64
 	for offset := range int64(3) {
 		const bodyAt = 88
@@ -90,10 +100,12 @@ func TestLookupUntrusted(t *testing.T) {
 		stored = append(stored, s.append(message(protocol.TopicHalf, 0, string(inner))).PhysicalOffset)
 		forged = append(forged, at)
 	}
+
 	plain := s.append(message("T", 0, "plain")).PhysicalOffset
 	ignore := func([]byte) error { return nil }
 	check := func(when string, wantPlain error) {
 		t.Helper()
+
 		for i := range stored {
 			if err := errors.Join(s.LookupUntrusted(stored[i], ignore), s.LookupUnconfirmed(forged[i], ignore)); err != nil {
 				t.Errorf("%s: %v", when, err)
@@ -102,10 +114,12 @@ func TestLookupUntrusted(t *testing.T) {
 				t.Errorf("%s: forged record %d: %v", when, i, err)
 			}
 		}
+
 		if err := s.LookupUntrusted(plain, ignore); !errors.Is(err, wantPlain) {
 			t.Errorf("%s: plain message: %v, want %v", when, err, wantPlain)
 		}
 	}
+
 	check("unconfirmed", ErrNotFound)
 	s.SetConfirmOffset(NoLimit)
 	s.awaitDispatch()
@@ -114,18 +128,22 @@ func TestLookupUntrusted(t *testing.T) {
 
 func TestKeysShareASlotAndAHash(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.MaxHashSlotNum = 1
 	s := open(t, cfg, Options{})
+
 	// "Aa" and "BB" have one Java hash.
 	s.put(message("T", 0, "one", protocol.PropKeys, "Aa other"))
 	s.put(message("T", 0, "two", protocol.PropKeys, "BB"))
 	s.put(message("U", 0, "three", protocol.PropKeys, "Aa"))
 	s.awaitDispatch()
+
 	found := func(topic, key string, limit int) (n int) {
 		s.QueryKeys(topic, key, limit, 0, 1<<62, func([]byte) { n++ })
 		return n
 	}
+
 	equal(t, found("T", "Aa", 32), 1)
 	equal(t, found("T", "BB", 32), 1)
 	equal(t, found("T", "BB", 1), 1)
@@ -139,8 +157,10 @@ func TestKeysShareASlotAndAHash(t *testing.T) {
 // after a stop and after a kill, newest files first and only in their time.
 func TestIndexRollsOver(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.MaxIndexNum = 40
+
 	s := open(t, cfg, Options{})
 	var times []int64
 	const n = 150
@@ -149,15 +169,19 @@ func TestIndexRollsOver(t *testing.T) {
 		s.put(m)
 		times = append(times, m.StoreTimestamp)
 	}
+
 	s.awaitDispatch()
 	check := func(s *testStore) {
 		t.Helper()
+
 		if len(s.index.Files()) != 8 { // 39 keys each
 			t.Errorf("%d index files", len(s.index.Files()))
 		}
+
 		for i := range n {
 			equal(t, s.byKey("T", fmt.Sprint("key", i)), []string{fmt.Sprint("body", i)})
 		}
+
 		common := 0
 		lastTime, lastPhys := s.QueryKeys("T", "common", 1000, 0, 1<<62, func([]byte) { common++ })
 		equal(t, common, 64) // maxMsgsNumBatch
@@ -165,10 +189,12 @@ func TestIndexRollsOver(t *testing.T) {
 		if phys, _, _, _ := s.ConsumeQueueUnit("T", 0, n-1); phys != lastPhys {
 			t.Errorf("last offset %d, want %d", lastPhys, phys)
 		}
+
 		common = 0
 		s.QueryKeys("T", "common", 1000, times[n-1]+5000, 1<<62, func([]byte) { common++ })
 		equal(t, common, 0)
 	}
+
 	check(s)
 	image := smallConfig(killImage(t, cfg))
 	image.MaxIndexNum = 40
@@ -176,6 +202,7 @@ func TestIndexRollsOver(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	again := open(t, cfg, Options{})
 	check(again)
 	again.put(message("T", 0, "later", protocol.PropKeys, "new"))
@@ -184,6 +211,7 @@ func TestIndexRollsOver(t *testing.T) {
 
 func TestDelayedMessagesHaveTheirTime(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	for _, row := range []struct {
 		topic, level string
@@ -208,6 +236,7 @@ func TestDelayedMessagesHaveTheirTime(t *testing.T) {
 
 func TestArrivals(t *testing.T) {
 	t.Parallel()
+
 	arrivals := make(chan Arrival, 10)
 	var s *testStore
 	s = open(t, smallConfig(storetest.TempDir(t)), Options{OnArrival: func(a Arrival) {
@@ -216,6 +245,7 @@ func TestArrivals(t *testing.T) {
 		}
 		arrivals <- a
 	}})
+
 	m := message("T", 3, "x", protocol.PropTags, "tag")
 	s.put(message("T", 3, "before"))
 	<-arrivals
@@ -232,22 +262,26 @@ func TestArrivals(t *testing.T) {
 
 func TestDeleteTopic(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	for i := range 20 {
 		s.put(message("T", 0, fmt.Sprint("old ", i)), message("U", 0, fmt.Sprint(i)))
 	}
+
 	s.awaitDispatch()
 	equal(t, s.Topics(), []string{"T", "U"})
 	if err := s.DeleteTopic("T"); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, s.Topics(), []string{"U"})
 	equal(t, s.Queues("T"), []int32(nil))
 	equal(t, exists(t, filepath.Join(cfg.StorePathRootDir, "consumequeue", "T")), false)
 	s.put(message("T", 0, "new"))
 	s.awaitDispatch()
 	equal(t, s.bodies("T", 0, 0), []string{"new"})
+
 	// The log still has the old records; replaying it must not bring them back.
 	image := smallConfig(killImage(t, cfg))
 	r := open(t, image, Options{})
@@ -256,11 +290,13 @@ func TestDeleteTopic(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, open(t, cfg, Options{}).bodies("T", 0, 0), []string{"new"})
 }
 
 func TestStats(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	s.put(message("T", 0, "x"), message("T", 0, "y"))
 	s.Append(&protocol.Message{Topic: "T"})
@@ -268,10 +304,12 @@ func TestStats(t *testing.T) {
 	st := s.Stats()
 	equal(t, []int64{st.PutMessages, st.PutFailed, st.DispatchBehind, st.CommitLogMin}, []int64{2, 1, 0, 0})
 	equal(t, st.PutBytes, st.CommitLogMax)
+
 	sum := int64(0)
 	for _, n := range st.PutDistribution {
 		sum += n
 	}
+
 	equal(t, sum, 2)
 	if use := s.DiskUsage(); use.CommitLog < 0 || use.CommitLog > 1 || use.Index != -1 ||
 		st.EarliestStoreTime < time.Now().UnixMilli()-60_000 {
@@ -291,6 +329,7 @@ func TestUsedRatioRoundsUp(t *testing.T) {
 
 func TestTopicsAndQueuesAfterRestart(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	s.put(message("B", 2, "x"), message("A", 0, "x"), message("B", 0, "x"))

@@ -13,13 +13,16 @@ import (
 
 func TestGetStatus(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	for i := range 10 {
 		s.put(message("T", 0, fmt.Sprint(i), protocol.PropTags, "a"))
 	}
+
 	s.awaitDispatch()
 	s.queues.find("T", 0).min.Store(2) // as if the first two had expired
 	s.queues.get("T", 1)               // a queue without messages
+
 	for _, row := range []struct {
 		name          string
 		q             GetQuery
@@ -45,12 +48,14 @@ func TestGetStatus(t *testing.T) {
 			var res GetResult
 			s.Get(row.q, &res)
 			defer res.Release()
+
 			equal(t, [5]int64{int64(res.Status), res.Next, int64(res.Messages), res.Min, res.Max},
 				[5]int64{int64(row.status), row.next, int64(row.messages), row.first, row.beyond})
 			total := 0
 			for _, segment := range res.Segments {
 				total += len(segment)
 			}
+
 			equal(t, res.Bytes, total)
 		})
 	}
@@ -77,10 +82,12 @@ func (f excludeWord) MatchRecord(record []byte) bool {
 
 func TestGetFilters(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	for i := range 60 {
 		s.put(message("T", 0, fmt.Sprint("number ", i%3), protocol.PropTags, fmt.Sprint("tag", i%2)))
 	}
+
 	s.awaitDispatch()
 	count := func(f Filter) (n int) {
 		var res GetResult
@@ -91,8 +98,10 @@ func TestGetFilters(t *testing.T) {
 				t.Fatalf("no progress at %d: %v", at, res.Status)
 			}
 		}
+
 		return n
 	}
+
 	equal(t, count(nil), 60)
 	equal(t, count(tagIs("tag1")), 30)
 	equal(t, count(tagIs("tag2")), 0)
@@ -137,10 +146,12 @@ func TestGetStops(t *testing.T) {
 // TestSegmentsJoin: records next to each other are one segment.
 func TestSegmentsJoin(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	for _, q := range []int32{0, 0, 0, 1, 0, 0} {
 		s.put(message("T", q, "x"))
 	}
+
 	s.awaitDispatch()
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", MaxMessages: 32}, &res)
@@ -151,6 +162,7 @@ func TestSegmentsJoin(t *testing.T) {
 // TestViewsOutliveTheStore: what was handed out stays readable until released.
 func TestViewsOutliveTheStore(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	s.put(message("T", 0, "still here"))
 	s.awaitDispatch()
@@ -162,6 +174,7 @@ func TestViewsOutliveTheStore(t *testing.T) {
 	if !strings.Contains(string(res.Segments[0]), "still here") {
 		t.Error("view has changed")
 	}
+
 	file := res.files[0]
 	equal(t, file.refs.Load(), 1)
 	res.Release()
@@ -171,16 +184,19 @@ func TestViewsOutliveTheStore(t *testing.T) {
 
 func TestMessageWasRemoving(t *testing.T) {
 	t.Parallel()
+
 	cfg := tailConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	for i := range 60 {
 		s.put(message("T", 0, fmt.Sprint(i, strings.Repeat(".", 100))))
 	}
+
 	s.awaitDispatch()
 	files := *s.log.files.Load()
 	kept := files[1:]
 	s.log.files.Store(&kept) // the first file expired a moment ago
 	defer s.log.files.Store(&files)
+
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", MaxMessages: 1}, &res)
 	equal(t, res.Status, Found) // units of the expired segment are skipped
@@ -189,6 +205,7 @@ func TestMessageWasRemoving(t *testing.T) {
 	if _, size, _, ok := s.ConsumeQueueUnit("T", 0, 0); !ok || size == 0 {
 		t.Error("unit is gone")
 	}
+
 	equal(t, s.StoreTimeAt("T", 0, 0), -1)
 }
 
@@ -196,6 +213,7 @@ func TestMessageWasRemoving(t *testing.T) {
 // no message may be skipped.
 func TestGetSkipsNothing(t *testing.T) {
 	t.Parallel()
+
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	const messages = 60_000 / stride
 	var readers sync.WaitGroup
@@ -211,16 +229,19 @@ func TestGetSkipsNothing(t *testing.T) {
 			}
 		})
 	}
+
 	m := message("T", 0, "x")
 	for range messages {
 		s.put(m)
 	}
+
 	readers.Wait()
 }
 
 // TestCold: data far from the end of the log is cold, unless the last sample found it cached.
 func TestCold(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	cfg.AccessMessageInMemoryHotRatio = 0
@@ -230,10 +251,12 @@ func TestCold(t *testing.T) {
 	s.put(message("T", 0, strings.Repeat("x", 9000)))
 	end := s.MaxPhysical()
 	file := "/store/commitlog/" + fileName(0)
+
 	cold := func(pages ...bool) {
 		t.Helper()
 		equal(t, []bool{s.IsCold(0), s.IsCold(4096), s.IsCold(8192), s.IsCold(end)}, pages)
 	}
+
 	cold(true, true, true, false)
 	s.cfg.ColdDataScanEnable = true
 	cold(false, false, false, false)

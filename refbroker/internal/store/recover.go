@@ -50,7 +50,9 @@ func (s *Store) recover(clean bool) error {
 	if err := r.markIfShorter(s.log.FileEnd()); err != nil {
 		return err
 	}
+
 	s.checkpoint.update(func(t *checkpointData) { t.logStart = s.log.minOffset() })
+
 	if len(files) == 0 {
 		s.checkpoint.update(func(t *checkpointData) {
 			t.logTime = 0
@@ -60,16 +62,19 @@ func (s *Store) recover(clean bool) error {
 		})
 		return s.checkpoint.write() // a new log must not inherit the lost log's checkpoint
 	}
+
 	began := time.Now()
 	trusted, first, err := r.prepare()
 	if err != nil {
 		return err
 	}
+
 	r.trusted = trusted.base
 	needed, err := r.dropUnits(r.trusted)
 	if err != nil {
 		return err
 	}
+
 	r.from = max(min(first.base, needed-needed%s.log.fileSize), s.log.minOffset())
 	r.at = r.from
 	s.progress.begin("scanning the log", "byte", s.log.FileEnd()-r.from)
@@ -82,11 +87,13 @@ func (s *Store) recover(clean bool) error {
 	if err := r.finish(); err != nil {
 		return err
 	}
+
 	if took := time.Since(began); took > time.Second || !clean {
 		rate := float64(r.at-r.from) / 1e9 / max(took.Seconds(), 1e-6)
 		s.logger.Info("store recovered", "clean", clean, "end", r.at, "records", r.records, "took", took,
 			"GB/s", math.Round(100*rate)/100)
 	}
+
 	return nil
 }
 
@@ -102,14 +109,17 @@ func (r *recovery) dropUnits(phys int64) (from int64, err error) {
 	if r.clean {
 		return from, nil
 	}
+
 	r.s.checkpoint.update(func(t *checkpointData) {
 		t.queueTime = min(t.queueTime, t.logTime)
 		t.queueOffset = min(t.queueOffset, phys)
 	})
+
 	err = r.s.queues.each(func(q *queue) error {
 		if err := q.truncateFromPhys(phys); err != nil {
 			return err
 		}
+
 		end, err := q.trimDangling(q.end.Load())
 		if err == nil && end < q.end.Load() {
 			from = min(from, q.maxPhys)
@@ -117,6 +127,7 @@ func (r *recovery) dropUnits(phys int64) (from int64, err error) {
 				err = q.truncate(end)
 			}
 		}
+
 		if err == nil && q.ext != nil {
 			err = q.ext.alignWithQueue(q, false)
 		}
@@ -130,12 +141,14 @@ func (r *recovery) prepare() (trusted, first *segment, _ error) {
 	if err := r.s.checkCheckpoint(); err != nil {
 		return nil, nil, err
 	}
+
 	r.checkpoint = r.s.checkpoint.current()
 	queueEnd := r.s.queues.maxPhys()
 	needed, err := r.repairQueues()
 	if err != nil {
 		return nil, nil, fmt.Errorf("repair consume queues: %w", err)
 	}
+
 	if r.s.index != nil {
 		r.s.progress.begin("checking the index", "entries", int64(r.s.cfg.MaxIndexNum))
 		indexNeeds, err := r.s.index.Recover(r.clean, r.markCrashed)
@@ -144,10 +157,12 @@ func (r *recovery) prepare() (trusted, first *segment, _ error) {
 		}
 		needed = min(needed, indexNeeds)
 	}
+
 	r.rebuildFrom = needed
 	if r.clean {
 		r.dispatchFrom = min(needed, queueEnd)
 	}
+
 	trusted, first = r.chooseStart(queueEnd, min(needed, r.confirmed)) // the unconfirmed records must be found
 	return trusted, first, nil
 }
@@ -164,8 +179,10 @@ func (s *Store) checkCheckpoint() error {
 		if t.durableOffset() != unknownOffset && t.logOffset <= s.log.FileEnd() {
 			return
 		}
+
 		t.logOffset = unknownOffset
 		t.queueOffset = unknownOffset
+
 		for _, v := range []*int64{&t.logTime, &t.queueTime, &t.indexTime} {
 			if *v < 0 || *v > latest {
 				s.logger.Warn("ignoring an implausible time in the checkpoint: recovery scans more of the log",
@@ -185,10 +202,13 @@ func (r *recovery) chooseStart(queueEnd, needed int64) (trusted, first *segment)
 	for i > 0 && ((r.clean && files[i].base > queueEnd) || (!r.clean && !r.isDurableBefore(files[i]))) {
 		i--
 	}
+
 	trusted = files[i]
+
 	for i > 0 && files[i].base > needed {
 		i--
 	}
+
 	if _, ok := r.s.log.StoreTimeAt(files[i].base); !ok && i > 0 {
 		i-- // to find the last record and its time
 	}
@@ -200,11 +220,13 @@ func (r *recovery) isDurableBefore(f *segment) bool {
 	if at := r.checkpoint.durableOffset(); at != unknownOffset {
 		return f.base <= at
 	}
+
 	var m protocol.Message
 	err := f.touchRecord(f.base, f.end()) // the scan reports a read error when it gets there
 	if err == nil {
 		_, err = protocol.DecodeMessage(f.data, &m)
 	}
+
 	return err == nil && m.StoreTimestamp != 0 && m.StoreTimestamp <= r.checkpoint.replayStartTime()
 }
 
@@ -212,6 +234,7 @@ func (r *recovery) isDurableBefore(f *segment) bool {
 func (r *recovery) scan() error {
 	d := r.s.dispatcher
 	d.next = r.at
+
 	for f := r.s.log.find(r.at); f != nil; f = r.s.log.find(r.at) {
 		err := r.scanFile(f)
 		more := err == nil && r.at == f.end()
@@ -223,6 +246,7 @@ func (r *recovery) scan() error {
 			break
 		}
 	}
+
 	if err := r.flush(); err != nil {
 		return err
 	}
@@ -251,6 +275,7 @@ func (r *recovery) scanFile(f *segment) error {
 			r.at = f.end()
 			return nil
 		}
+
 		ok, err := r.recoverRecord(b)
 		if err == nil && !ok {
 			err = vfs.Guard(func() error {
@@ -258,6 +283,7 @@ func (r *recovery) scanFile(f *segment) error {
 				return nil
 			})
 		}
+
 		if err != nil || !ok {
 			return err
 		}
@@ -270,6 +296,7 @@ func (r *recovery) skipDamage(f *segment) bool {
 	if to == r.at {
 		return false
 	}
+
 	r.s.logger.Warn("the commit log is damaged", "file", f.path, "offset", r.at, "bytes", to-r.at)
 	r.s.damage.reportOffset(r.at)
 	r.s.damagedUntil = max(r.s.damagedUntil, to)
@@ -277,6 +304,7 @@ func (r *recovery) skipDamage(f *segment) bool {
 		r.firstUnconfirmed = min(r.firstUnconfirmed, r.at)
 		r.s.log.mode.Store(modeSlave) // the ends of the queues are not known
 	}
+
 	r.at = to
 	return true
 }
@@ -295,18 +323,21 @@ func (r *recovery) endOfDamage(f *segment) int64 {
 	if binary.BigEndian.Uint64(f.slice(r.at, f.end())) == 0 {
 		return r.at
 	}
+
 	var m protocol.Message
 	to := l.nextIntact(f, r.at, f.end())
 	if _, err := protocol.DecodeMessage(f.slice(to, f.end()), &m); err == nil &&
 		m.StoreTimestamp < r.time-ClockSlack.Milliseconds() {
 		return r.at
 	}
+
 	if to == f.end() {
 		to = r.at + damagedRecordSize(f.slice(r.at, to), r.at)
 		if to == r.at || f.data[to-1-f.base] == 0 {
 			return r.at
 		}
 	}
+
 	// A complete record begins with the leading zeros of its size, which prove nothing if they end a sector.
 	leadingZeros := int64(bits.LeadingZeros32(uint32(to-r.at)) / 8)
 	for from := r.at; from < to; {
@@ -316,6 +347,7 @@ func (r *recovery) endOfDamage(f *segment) int64 {
 		}
 		from = next
 	}
+
 	return to
 }
 
@@ -330,12 +362,14 @@ func damagedRecordSize(b []byte, at int64) int64 {
 	if len(b) < minRecordSize {
 		return 0
 	}
+
 	_, sum := sumLengths(b)
 	for _, size := range []int64{sum, int64(binary.BigEndian.Uint32(b))} {
 		if size <= int64(len(b)) && protocol.VerifyMessageCRC(b[:size]) == protocol.CRCInvalid {
 			return size
 		}
 	}
+
 	return 0
 }
 
@@ -346,6 +380,7 @@ func (r *recovery) recoverRecord(b []byte) (bool, error) {
 	if size == 0 {
 		return false, nil
 	}
+
 	if r.at+int64(size) > r.confirmed || r.at > r.firstUnconfirmed {
 		r.firstUnconfirmed = min(r.firstUnconfirmed, r.at)
 	} else if r.at >= r.dispatchFrom {
@@ -353,16 +388,19 @@ func (r *recovery) recoverRecord(b []byte) (bool, error) {
 			return false, err
 		}
 	}
+
 	r.last = r.at
 	if !IsFiller(m) {
 		r.time = m.StoreTimestamp
 	}
+
 	r.at += int64(size)
 	r.records++
 	if r.records%roundMessages == 0 {
 		r.s.progress.set(r.at - r.from)
 		return true, r.flush()
 	}
+
 	return true, nil
 }
 
@@ -379,6 +417,7 @@ func (r *recovery) decode(b []byte, m *protocol.Message) int {
 	if hasZeros(m) && r.hasUnwrittenSector(b[:size], b[size:], m) {
 		return 0
 	}
+
 	return size
 }
 
@@ -390,6 +429,7 @@ func (r *recovery) hasUnwrittenSector(record, after []byte, m *protocol.Message)
 	if crc := protocol.VerifyMessageCRC(record); crc == protocol.CRCValid || crc == protocol.CRCInvalid {
 		return crc == protocol.CRCInvalid
 	}
+
 	durable := r.at+int64(len(record)) <= r.checkpoint.logOffset
 	if r.checkpoint.durableOffset() == unknownOffset {
 		durable = m.StoreTimestamp < r.checkpoint.logTime
@@ -397,6 +437,7 @@ func (r *recovery) hasUnwrittenSector(record, after []byte, m *protocol.Message)
 	if (r.clean || durable) && startsRecord(after, r.at+int64(len(record))) {
 		return false
 	}
+
 	n := len(record)
 	at := r.at % r.s.log.fileSize
 	for i := protocol.OffBodyLength(m.SysFlag) + 4 + len(m.Body); i < n; i++ {
@@ -405,6 +446,7 @@ func (r *recovery) hasUnwrittenSector(record, after []byte, m *protocol.Message)
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -415,6 +457,7 @@ func (r *recovery) dispatchOne(m *protocol.Message) error {
 			return err
 		}
 	}
+
 	if err := r.s.dispatcher.dispatchRecord(context.Background(), m); err != nil {
 		return fmt.Errorf("recover consume queue and index: %w", err)
 	}
@@ -427,11 +470,13 @@ func (r *recovery) finish() error {
 	if err := r.markIfShorter(r.at); err != nil {
 		return err
 	}
+
 	dispatched := min(r.at, r.firstUnconfirmed)
 	s.checkpoint.update(func(t *checkpointData) { t.clampOffsets(r.at, dispatched) })
 	if err := s.checkpoint.write(); err != nil { // before anything replaces the truncated data
 		return err
 	}
+
 	c := &truncatedTail{s: s, end: r.at, reason: "There is no complete record, so the log ends there."}
 	if err := vfs.Guard(func() error { return c.saveDamaged(r.clean) }); err != nil {
 		return fmt.Errorf("save the truncated tail of the commit log: %w", err)
@@ -439,12 +484,15 @@ func (r *recovery) finish() error {
 	if err := s.log.truncate(c.end, c.removeSegment); err != nil {
 		return err
 	}
+
 	s.log.storeTime = r.time
 	s.log.writeTime.Store(r.time)
 	if r.firstUnconfirmed == math.MaxInt64 { // everything is dispatched
 		s.dispatcher.setTime(r.time)
 	}
+
 	s.log.flushed.Store(r.at)
+
 	if !r.clean {
 		// What a killed process wrote may be in the page cache only.
 		s.log.flushed.Store(r.from)
@@ -454,18 +502,22 @@ func (r *recovery) finish() error {
 			}
 		}
 	}
+
 	if err := r.upgradeCheckpoint(); err != nil {
 		return err
 	}
+
 	s.endAtOpen = r.at
 	s.dispatcher.recoveredEnd = r.at
 	s.log.cleanEnd = 0
 	s.dispatcher.offset.Store(dispatched)
+
 	if s.index != nil {
 		if err := s.index.FinishRecovery(dispatched); err != nil {
 			return err
 		}
 	}
+
 	err := r.finishQueues(dispatched)
 	if err == nil {
 		s.refreshManifest()
@@ -473,6 +525,7 @@ func (r *recovery) finish() error {
 	if r.confirmed == NoLimit {
 		s.checkpoint.update(func(t *checkpointData) { t.confirmPhysical = r.last })
 	}
+
 	return err
 }
 
@@ -484,9 +537,11 @@ func (r *recovery) finishQueues(dispatched int64) error {
 				return err
 			}
 		}
+
 		if err := q.restoreEnd(); err != nil {
 			return err
 		}
+
 		q.next = q.max.Load()
 		if !r.clean {
 			q.markUnsynced()
@@ -505,6 +560,7 @@ func (r *recovery) upgradeCheckpoint() error {
 	if err := s.log.sync(r.at); err != nil {
 		return err
 	}
+
 	s.checkpoint.update(func(t *checkpointData) {
 		t.logOffset = r.at
 		if t.queueOffset == unknownOffset {
@@ -525,13 +581,16 @@ func (r *recovery) repairQueues() (int64, error) {
 		from = 0
 		err = r.replayFrom(0)
 	}
+
 	if err != nil {
 		return 0, err
 	}
+
 	deletedFrom, err := r.checkManifest()
 	if err != nil {
 		return 0, err
 	}
+
 	from = min(from, deletedFrom)
 	var damaged []*queue
 	for _, q := range r.s.queues.all() {
@@ -541,12 +600,14 @@ func (r *recovery) repairQueues() (int64, error) {
 			r.s.logger.Warn("a consume queue is damaged: rebuilding its later units from the commit log", q.damageAttrs()...)
 		}
 	}
+
 	if len(damaged) == 0 {
 		return from, nil
 	}
 	if err := r.replayFrom(from); err != nil {
 		return 0, err
 	}
+
 	for _, q := range damaged {
 		end := q.end.Load()
 		if q.maxPhys <= r.s.log.minOffset() {
@@ -556,6 +617,7 @@ func (r *recovery) repairQueues() (int64, error) {
 			return 0, err
 		}
 	}
+
 	return from, nil
 }
 
@@ -571,6 +633,7 @@ func (r *recovery) replayFrom(from int64) error {
 	if err := r.markCrashed(); err != nil { // first, because a recovery after a clean shutdown ignores the lowered offset
 		return err
 	}
+
 	r.replayMarked = true
 	from -= from % r.s.log.fileSize
 	r.s.checkpoint.update(func(t *checkpointData) {
@@ -610,11 +673,13 @@ func (r *recovery) touchRecord(f *segment) error {
 			return err
 		}
 	}
+
 	size := int64(binary.BigEndian.Uint32(f.data[r.at-f.base:]))
 	need = min(r.at+size+blankSize, f.end())
 	if need <= r.touched {
 		return nil
 	}
+
 	from := r.touched
 	r.touched = min(need+readAhead, f.end())
 	return f.touch(from, r.touched)

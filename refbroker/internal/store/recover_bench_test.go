@@ -35,6 +35,7 @@ func BenchmarkRecovery(b *testing.B) {
 		} {
 			b.Run(fmt.Sprintf("%s/%dB", row.name, body), func(b *testing.B) {
 				b.SetBytes(256 << 20)
+
 				for b.Loop() {
 					b.StopTimer()
 					row.before()
@@ -43,6 +44,7 @@ func BenchmarkRecovery(b *testing.B) {
 					if err != nil {
 						b.Fatal(err)
 					}
+
 					b.StopTimer()
 					if got := s.Stats().Dispatched; got < 200<<20 {
 						b.Fatalf("%d bytes", got)
@@ -50,6 +52,7 @@ func BenchmarkRecovery(b *testing.B) {
 					if err := s.Close(); err != nil {
 						b.Fatal(err)
 					}
+
 					os.Remove(filepath.Join(cfg.StorePathRootDir, "abort"))
 					b.StartTimer()
 				}
@@ -84,6 +87,7 @@ func recoveryStore(b *testing.B, bytes int64, body int) Config {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	text := strings.Repeat("x", body)
 	for i := 0; s.Stats().CommitLogMax < bytes-int64(body)-1024; i++ {
 		m := message("Orders", int32(i%8), text, protocol.PropUniqKey, fmt.Sprintf("7F000001000000000000%012X", i),
@@ -92,6 +96,7 @@ func recoveryStore(b *testing.B, bytes int64, body int) Config {
 			b.Fatal(res.Status)
 		}
 	}
+
 	if err := s.Close(); err != nil {
 		b.Fatal(err)
 	}

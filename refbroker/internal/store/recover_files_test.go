@@ -18,15 +18,18 @@ func stoppedStore(t *testing.T) Config {
 	for i := range 120 {
 		s.put(message("T", 0, fmt.Sprint(i)))
 	}
+
 	for range 400 {
 		s.put(message("later", 0, "body"))
 	}
+
 	must(t, s.Close())
 	return cfg
 }
 
 func TestDeletedQueueFilesAreRebuilt(t *testing.T) {
 	t.Parallel()
+
 	for _, name := range []string{"", "0/" + fileName(0), "0/" + fileName(100*cqUnitSize)} {
 		for _, crashed := range []bool{false, true} {
 			cfg := stoppedStore(t)
@@ -54,8 +57,10 @@ func TestDeletedFirstSegment(t *testing.T) {
 
 func TestLossOutlastsAnUnfinishedStart(t *testing.T) {
 	t.Parallel()
+
 	cfg := stoppedStore(t)
 	must(t, os.RemoveAll(filepath.Join(cfg.StorePathRootDir, "commitlog")))
+
 	for range 2 {
 		s, err := Open(cfg, Options{FS: unsynced, Log: slog.New(slog.DiscardHandler)})
 		must(t, err)
@@ -66,6 +71,7 @@ func TestLossOutlastsAnUnfinishedStart(t *testing.T) {
 
 func TestLeftoverSpareLeavesNoGap(t *testing.T) {
 	t.Parallel()
+
 	cfg := stoppedStore(t)
 	s := open(t, cfg, Options{})
 	leftover := fileName(s.log.FileEnd() + cfg.MappedFileSizeCommitLog) // after the spare

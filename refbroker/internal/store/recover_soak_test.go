@@ -24,8 +24,10 @@ func TestSoakTenGiB(t *testing.T) {
 	began := time.Now()
 	fillStore(t, cfg, size, body)
 	t.Logf("written in %s", time.Since(began).Round(time.Millisecond))
+
 	opened := func(name string, limit time.Duration) {
 		t.Helper()
+
 		log, text := logged()
 		began := time.Now()
 		s, err := Open(cfg, Options{Log: log})
@@ -36,6 +38,7 @@ func TestSoakTenGiB(t *testing.T) {
 		if got := s.Stats().Dispatched; got < size-body-1024 {
 			t.Fatalf("%s: the log ends at %d", name, got)
 		}
+
 		t.Logf("%s: %s, %d progress lines", name, took.Round(time.Millisecond), strings.Count(text.String(), "recovering the store"))
 		if limit > 0 && took > limit {
 			t.Errorf("%s takes %s, want %s at most", name, took, limit)
@@ -44,22 +47,26 @@ func TestSoakTenGiB(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	crash := func() {
 		if err := os.WriteFile(filepath.Join(cfg.StorePathRootDir, "abort"), nil, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	opened("after a clean stop", 10*time.Second)
 	crash()
 	opened("after a crash, fresh checkpoint", 10*time.Second)
 	dropLogCache(t, cfg)
 	crash()
 	opened("after a crash, fresh checkpoint, log not in memory", 0)
+
 	for _, name := range []string{"checkpoint", "checkpoint.bak", "consumequeue", "index"} {
 		if err := os.RemoveAll(filepath.Join(cfg.StorePathRootDir, name)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	crash()
 	dropLogCache(t, cfg)
 	opened("everything rebuilt, log not in memory", 0)
@@ -67,6 +74,7 @@ func TestSoakTenGiB(t *testing.T) {
 
 func fillStore(t *testing.T, cfg Config, size int64, body int) {
 	t.Helper()
+
 	s, err := Open(cfg, Options{FS: vfs.OS, Host: testHost, Log: slog.New(slog.DiscardHandler)})
 	if err == nil {
 		err = s.Start()
@@ -74,6 +82,7 @@ func fillStore(t *testing.T, cfg Config, size int64, body int) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := strings.Repeat("x", body)
 	for i := 0; s.Stats().CommitLogMax < size-int64(body)-1024; i++ {
 		m := message("Orders", int32(i%8), text, protocol.PropUniqKey, fmt.Sprintf("7F000001000000000000%012X", i),
@@ -82,6 +91,7 @@ func fillStore(t *testing.T, cfg Config, size int64, body int) {
 			time.Sleep(time.Millisecond) // the disk is behind
 		}
 	}
+
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -90,6 +100,7 @@ func fillStore(t *testing.T, cfg Config, size int64, body int) {
 // dropLogCache drops the log from the page cache.
 func dropLogCache(t *testing.T, cfg Config) {
 	t.Helper()
+
 	for _, name := range (&testStore{t: t, Store: &Store{cfg: cfg}}).names("commitlog") {
 		f, err := vfs.OS.Open(filepath.Join(cfg.StorePathRootDir, "commitlog", name))
 		if err == nil {

@@ -41,6 +41,7 @@ func (d *tail) edit(name string, at int64, change func(b []byte)) {
 	if err != nil {
 		d.t.Fatal(err)
 	}
+
 	change(b[at:])
 	f, err := os.OpenFile(d.path(name), os.O_WRONLY, 0) // in place, because the store may be open
 	must(d.t, err)
@@ -186,14 +187,17 @@ func damagedStore(t *testing.T, abort bool) *tail {
 		s.put(m)
 		d.ends = append(d.ends, m.PhysicalOffset+int64(m.StoreSize))
 	}
+
 	s.awaitDispatch()
 	must(t, s.queues.writeTails()) // so that the files have all units
 	must(t, s.writeIndex(false))
+
 	if !abort {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	d.cfg = tailConfig(killImage(t, cfg))
 	return d
 }
@@ -213,10 +217,12 @@ func (s *testStore) checkMessages(n int) {
 		equal(s.t, s.byKey("T", fmt.Sprint("unique", i)), []string{string(tailMessage(i).Body)})
 		equal(s.t, s.byKey("T", fmt.Sprint("key", i)), []string{string(tailMessage(i).Body)})
 	}
+
 	for q, bodies := range want {
 		equal(s.t, s.bodies("T", q, 0), bodies)
 		equal(s.t, s.MaxOffset("T", q), int64(len(bodies)))
 	}
+
 	for i := n; i < tailMessages; i++ {
 		equal(s.t, s.byKey("T", fmt.Sprint("unique", i)), []string(nil))
 	}
@@ -237,6 +243,7 @@ func (s *testStore) isZeroPastEnd() {
 
 func TestRecoveryAfterKill(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range slices.Concat(logTails, otherTails) {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
@@ -261,6 +268,7 @@ func (d *tail) recoverFrom(damage func(*tail), lost int) {
 	d.t.Helper()
 	intact := tailConfig(killImage(d.t, d.cfg))
 	damage(d)
+
 	if lost == needsRepair {
 		s := open(d.t, d.cfg, Options{})
 		equal(d.t, s.MaxPhysical(), d.end())
@@ -268,6 +276,7 @@ func (d *tail) recoverFrom(damage func(*tail), lost int) {
 		equal(d.t, s.Stats().RepairedBytes > 0, true)
 		must(d.t, s.Close())
 	}
+
 	d.surviveTwice(tailMessages - max(lost, 0))
 }
 
@@ -278,20 +287,24 @@ func (d *tail) surviveTwice(n int) {
 	s := open(d.t, d.cfg, Options{})
 	s.checkMessages(n)
 	s.isZeroPastEnd()
+
 	for i := n; i < tailMessages; i++ {
 		s.put(tailMessage(i))
 	}
+
 	s.awaitDispatch().checkMessages(tailMessages)
 	second := tailConfig(killImage(d.t, d.cfg))
 	if err := s.Close(); err != nil {
 		d.t.Fatal(err)
 	}
+
 	open(d.t, second, Options{}).checkMessages(tailMessages)
 	open(d.t, d.cfg, Options{}).checkMessages(tailMessages)
 }
 
 func TestRecoveryAfterStop(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range logTails {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
@@ -307,11 +320,13 @@ func TestRecoveryAfterStop(t *testing.T) {
 // log.
 func TestOddTopicInTheLog(t *testing.T) {
 	t.Parallel()
+
 	for _, abort := range []bool{true, false} {
 		cfg := tailConfig(storetest.TempDir(t))
 		s := open(t, cfg, Options{})
 		equal(t, s.Append(message("%RETRY%a/b", 0, "x")).Status, MessageIllegal)
 		equal(t, s.Append(message("a\tb", 0, "x")).Status, MessageIllegal)
+
 		odd := message("%RETRY%a_b", 0, "odd")
 		for i := range tailMessages {
 			if i == tailMessages-2 {
@@ -319,10 +334,12 @@ func TestOddTopicInTheLog(t *testing.T) {
 			}
 			s.put(tailMessage(i))
 		}
+
 		s.awaitDispatch()
 		if !abort {
 			must(t, s.Close())
 		}
+
 		d := &tail{t: t, cfg: tailConfig(killImage(t, cfg)), size: cfg.MappedFileSizeCommitLog}
 		d.remove("checkpoint")
 		d.remove("consumequeue/%RETRY%a_b")
@@ -335,19 +352,23 @@ func TestOddTopicInTheLog(t *testing.T) {
 
 func TestLogIsGone(t *testing.T) {
 	t.Parallel()
+
 	d := damagedStore(t, true)
 	d.remove("commitlog")
 	s := open(t, d.cfg, Options{})
 	s.checkMessages(0)
 	equal(t, s.Topics(), []string{})
+
 	for i := range tailMessages {
 		s.put(tailMessage(i))
 	}
+
 	s.awaitDispatch().checkMessages(tailMessages)
 }
 
 func TestStrangeFilesAreRejected(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name, file string
 		size       int64
@@ -361,6 +382,7 @@ func TestStrangeFilesAreRejected(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			d := damagedStore(t, true)
 			if err := os.WriteFile(d.path(row.file), make([]byte, row.size), 0o644); err != nil {
 				t.Fatal(err)
@@ -369,6 +391,7 @@ func TestStrangeFilesAreRejected(t *testing.T) {
 				s.Close()
 				t.Fatal("store opens")
 			}
+
 			os.Remove(d.path(row.file))                    // and the lock is free again
 			if !strings.HasSuffix(row.file, fileName(0)) { // what was overwritten stays lost
 				open(t, d.cfg, Options{}).checkMessages(tailMessages)
@@ -380,6 +403,7 @@ func TestStrangeFilesAreRejected(t *testing.T) {
 // TestFirstOffsetOfALostQueue: consume queues are gone and the log begins late.
 func TestFirstOffsetOfALostQueue(t *testing.T) {
 	t.Parallel()
+
 	d := damagedStore(t, true)
 	d.remove("consumequeue")
 	d.remove("index")
@@ -387,6 +411,7 @@ func TestFirstOffsetOfALostQueue(t *testing.T) {
 	d.remove("commitlog/" + fileName(0))
 	s := open(t, d.cfg, Options{})
 	s.checkExpiredStart()
+
 	for _, blank := range []int64{0, 3} { // that a loss of power has left before the first unit
 		lost := &tail{t: t, cfg: tailConfig(killImage(t, d.cfg))}
 		lost.remove("checkpoint")
@@ -401,11 +426,13 @@ func TestFirstOffsetOfALostQueue(t *testing.T) {
 func (s *testStore) checkExpiredStart() {
 	t := s.t
 	t.Helper()
+
 	for q := range int32(2) {
 		first := s.MinOffset("T", q)
 		if first == 0 {
 			t.Fatal("queue begins at 0 although the log does not")
 		}
+
 		bodies := s.bodies("T", q, first)
 		equal(t, bodies[0], string(tailMessage(int(2*first)+int(q)).Body))
 		equal(t, first+int64(len(bodies)), int64(tailMessages/2))
@@ -420,6 +447,7 @@ func (s *testStore) checkExpiredStart() {
 // only the damage can trigger a rebuild.
 func TestDamagedQueuesAreRebuilt(t *testing.T) {
 	t.Parallel()
+
 	queueFile := "consumequeue/T/1/" + fileName(0)
 	for _, row := range []struct {
 		name   string
@@ -439,6 +467,7 @@ func TestDamagedQueuesAreRebuilt(t *testing.T) {
 		for _, abort := range []bool{true, false} {
 			t.Run(fmt.Sprint(row.name, "/abort=", abort), func(t *testing.T) {
 				t.Parallel()
+
 				d := damagedStore(t, abort)
 				row.damage(d)
 				log, text := logged()
@@ -447,6 +476,7 @@ func TestDamagedQueuesAreRebuilt(t *testing.T) {
 				if !strings.Contains(text.String(), "consume queue is damaged") || !strings.Contains(text.String(), queueFile) {
 					t.Errorf("nobody says so: %s", text.String())
 				}
+
 				s.put(message("T", 1, "next"))
 				equal(t, s.awaitDispatch().bodies("T", 1, tailMessages/2), []string{"next"})
 			})
@@ -457,22 +487,27 @@ func TestDamagedQueuesAreRebuilt(t *testing.T) {
 // TestEmptyQueueFile: an empty file that is not the last is rebuilt from the log, however old it is.
 func TestEmptyQueueFile(t *testing.T) {
 	t.Parallel()
+
 	for _, stopped := range []bool{true, false} {
 		cfg := tailConfig(storetest.TempDir(t))
 		cfg.MappedFileSizeConsumeQueue = 5 * cqUnitSize
+
 		s := open(t, cfg, Options{})
 		for i := range tailMessages {
 			s.put(tailMessage(i))
 		}
+
 		s.awaitDispatch().flushQueues(true)
 		if stopped {
 			must(t, s.Close())
 		}
+
 		for _, file := range []int64{0, 2} {
 			for _, expired := range []bool{false, true} {
 				d := &tail{t: t, cfg: tailConfig(killImage(t, cfg))}
 				d.cfg.MappedFileSizeConsumeQueue = cfg.MappedFileSizeConsumeQueue
 				must(t, os.Truncate(d.path("consumequeue/T/0/"+fileName(file*cfg.MappedFileSizeConsumeQueue)), 0))
+
 				if expired { // with the first 13 messages of each queue
 					d.remove("commitlog/" + fileName(0))
 					open(t, d.cfg, Options{}).checkExpiredStart()
@@ -487,20 +522,24 @@ func TestEmptyQueueFile(t *testing.T) {
 // TestDamagedQueueOfExpiredRecords: a queue whose records have all expired does not reuse its offsets.
 func TestDamagedQueueOfExpiredRecords(t *testing.T) {
 	t.Parallel()
+
 	cfg := tailConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{FirstCleanDelay: time.Hour})
 	for range 10 {
 		s.put(message("Old", 0, "x"))
 	}
+
 	for i := range tailMessages {
 		s.put(tailMessage(i))
 	}
+
 	s.awaitDispatch().flushedAll().age(1)
 	s.DeleteExpired()
 	s.cleaner.runOnce(t.Context())
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	d := &tail{t: t, cfg: cfg, size: cfg.MappedFileSizeCommitLog}
 	d.edit("consumequeue/Old/0/"+fileName(0), 4*cqUnitSize, func(b []byte) { clear(b[:cqUnitSize]) })
 	again := open(t, cfg, Options{})
@@ -513,6 +552,7 @@ func TestDamagedQueueOfExpiredRecords(t *testing.T) {
 // TestDamagedIndexAfterAStop: the newest index file is rebuilt if it is missing or inconsistent.
 func TestDamagedIndexAfterAStop(t *testing.T) {
 	t.Parallel()
+
 	for name, damage := range map[string]func(d *tail){
 		"no index":   func(d *tail) { d.remove("index") },
 		"count":      func(d *tail) { d.edit(d.index(), 39, func(b []byte) { b[0] ^= 1 }) },
@@ -525,6 +565,7 @@ func TestDamagedIndexAfterAStop(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			d := damagedStore(t, false)
 			damage(d)
 			s := open(t, d.cfg, Options{})
@@ -532,6 +573,7 @@ func TestDamagedIndexAfterAStop(t *testing.T) {
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
+
 			open(t, d.cfg, Options{}).checkMessages(tailMessages)
 		})
 	}
@@ -541,6 +583,7 @@ func TestDamagedIndexAfterAStop(t *testing.T) {
 // the log.
 func TestStopWhileOpening(t *testing.T) {
 	t.Parallel()
+
 	for _, gone := range []string{"checkpoint", "consumequeue"} {
 		d := damagedStore(t, true)
 		d.remove(gone)
@@ -561,6 +604,7 @@ func TestStopWhileOpening(t *testing.T) {
 		if !errors.Is(err, ErrStopped) {
 			t.Fatalf("without %s: %v", gone, err)
 		}
+
 		open(t, d.cfg, Options{}).checkMessages(tailMessages)
 	}
 }
@@ -568,18 +612,22 @@ func TestStopWhileOpening(t *testing.T) {
 // TestProgressEverySecond: a step that takes longer than a second logs its progress.
 func TestProgressEverySecond(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		log, text := logged()
 		p := &progress{logger: log, began: time.Now()}
 		p.begin("scanning the log", "byte", 4000)
+
 		for i := range int64(26) {
 			p.set(100 * i)
 			time.Sleep(100 * time.Millisecond)
 		}
+
 		lines := strings.Split(strings.TrimSpace(text.String()), "\n")
 		if len(lines) != 2 {
 			t.Fatalf("%d lines: %v", len(lines), lines)
 		}
+
 		for i, want := range []string{`doing="scanning the log" byte=1000 of=4000 percent=25`, "byte=2000 of=4000 percent=50"} {
 			if !strings.Contains(lines[i], want) {
 				t.Errorf("line %d: %s", i, lines[i])
@@ -591,14 +639,17 @@ func TestProgressEverySecond(t *testing.T) {
 // TestRecoveryLogsProgress: each step of a recovery counts up to its total.
 func TestRecoveryLogsProgress(t *testing.T) {
 	t.Parallel()
+
 	d := damagedStore(t, true)
 	log, text := logged()
+
 	slow := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpOpen && strings.Contains(path, "consumequeue/T/1") {
 			time.Sleep(1100 * time.Millisecond)
 		}
 		return nil
 	})
+
 	synctest.Test(t, func(t *testing.T) {
 		s, err := Open(d.cfg, Options{FS: slow, Log: log})
 		if err != nil {
@@ -606,6 +657,7 @@ func TestRecoveryLogsProgress(t *testing.T) {
 		}
 		s.release()
 	})
+
 	if want := `msg="recovering the store" doing="loading consume queues" queues=`; !strings.Contains(text.String(), want) {
 		t.Errorf("log has no %s: %s", want, text)
 	}
@@ -614,6 +666,7 @@ func TestRecoveryLogsProgress(t *testing.T) {
 // TestCheckpointFromTheFuture: it is ignored, and not carried forward.
 func TestCheckpointFromTheFuture(t *testing.T) {
 	t.Parallel()
+
 	d := damagedStore(t, true)
 	d.edit("checkpoint", 0, func(b []byte) { copy(b, strings.Repeat("\x7f", 24)) })
 	log, text := logged()

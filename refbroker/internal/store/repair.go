@@ -44,6 +44,7 @@ func (s *Store) ReadIntact(from, to int64) (found Records, _ error) {
 		return found, nil
 	}
 	defer f.release()
+
 	err := s.log.walk(f, from, end, func(part span, intact bool) bool {
 		b := f.slice(part.from, part.to)
 		switch {
@@ -57,9 +58,11 @@ func (s *Store) ReadIntact(from, to int64) (found Records, _ error) {
 		case isEndOfFile(b):
 			b = b[:blankSize]
 		}
+
 		if found.Bytes == nil {
 			found.Offset = part.from
 		}
+
 		found.Bytes = append(found.Bytes, b...)
 		return len(found.Bytes) < maxRecordsBytes
 	})
@@ -78,12 +81,14 @@ func (s *Store) Repair(ctx context.Context, find FindReplicas) error {
 			s.damage.reportOffset(offset)
 		}
 	}
+
 	for _, u := range units {
 		if err := r.repairUnit(u.queue, u.number); err != nil && !errors.Is(err, errQueueGone) {
 			errs = append(errs, err)
 			s.damage.reportUnit(u.queue, u.number)
 		}
 	}
+
 	s.damage.unrepairedBytes.Store(r.unrepairedBytes())
 	s.dispatcher.resume()
 	return cmp.Or(errs...)
@@ -99,12 +104,14 @@ func (s *Store) Extend(ctx context.Context, replica Replica) error {
 		if err != nil {
 			return err
 		}
+
 		from := end - int64(len(last))
 		found, err := replica(ctx, from, NoLimit)
 		if err == nil && len(found.Bytes) == len(last) && bytes.Equal(found.Bytes, last) { // the response had no room for more
 			from, last = end, nil
 			found, err = replica(ctx, from, NoLimit)
 		}
+
 		more, continues := bytes.CutPrefix(found.Bytes, last)
 		if err != nil || found.Offset != from || !continues || len(more) == 0 {
 			if end > began {
@@ -112,6 +119,7 @@ func (s *Store) Extend(ctx context.Context, replica Replica) error {
 			}
 			return err
 		}
+
 		if marker := more[max(len(more)-blankSize, 0):]; isEndOfFile(marker) &&
 			s.log.verify(marker, end+int64(len(more)-blankSize)) > 0 {
 			more = append(more, make([]byte, binary.BigEndian.Uint32(marker)-blankSize)...)
@@ -129,9 +137,11 @@ func (s *Store) lastRecord(end int64) ([]byte, error) {
 		return nil, nil
 	}
 	defer f.release()
+
 	if end == f.end() {
 		return nil, nil
 	}
+
 	last, err := s.recordAround(f, end-1)
 	if err != nil {
 		return nil, err
@@ -166,13 +176,16 @@ func (r *repair) repairLogAt(offset int64) error {
 	f := r.log.find(offset)
 	end := r.log.writeOffset.Load()
 	r.cleaner.mu.Unlock()
+
 	if f == nil {
 		return nil
 	}
 	defer f.release()
+
 	if err := restoreSize(f.file, f.size); err != nil || offset >= end {
 		return err
 	}
+
 	_, damaged, err := r.log.examine(f, offset, end)
 	r.repaired = span{}
 	errs := []error{err}
@@ -180,6 +193,7 @@ func (r *repair) repairLogAt(offset int64) error {
 		if part.from > r.repaired.from && part.from < r.repaired.to { // the range began after an imitated record
 			return r.repairLogAt(offset)
 		}
+
 		if slices.Contains(r.unrepaired, part) {
 			errs = append(errs, ErrDamaged)
 		} else if err := r.repairRange(f, part); err != nil {
@@ -188,6 +202,7 @@ func (r *repair) repairLogAt(offset int64) error {
 				fmt.Errorf("%d bytes at offset %d of the log (%s) are damaged: %w", part.to-part.from, part.from, f.path, err))
 		}
 	}
+
 	return cmp.Or(errs...)
 }
 
@@ -213,6 +228,7 @@ func (r *repair) repairRange(f *segment, damaged span) error {
 				return err
 			}
 		}
+
 		from = part.to
 		if len(found) == 0 {
 			continue
@@ -220,10 +236,12 @@ func (r *repair) repairRange(f *segment, damaged span) error {
 		if err := r.overwrite(f, part.from, found); err != nil {
 			return err
 		}
+
 		r.repaired = part
 		r.damage.repairedBytes.Add(part.to - part.from)
 		r.logger.Warn("damaged records were replaced with a replica's", "file", f.path, "offset", part.from, "bytes", part.to-part.from)
 	}
+
 	return pending
 }
 
@@ -234,15 +252,18 @@ func (r *repair) fetch(f *segment, damaged span) (found []byte, part span) {
 		r.replicas, r.absent = r.find(r.ctx)
 		r.find = nil
 	}
+
 	part = span{damaged.to, damaged.to}
 	r.replicas = slices.DeleteFunc(r.replicas, func(read Replica) bool {
 		if part.from == damaged.from {
 			return false
 		}
+
 		records, err := read(r.ctx, damaged.from, damaged.to)
 		if b, covered := r.accept(f, records, damaged); err == nil && len(b) > 0 && covered.from < part.from {
 			found, part = b, covered
 		}
+
 		r.absent = cmp.Or(r.absent, err)
 		return err != nil
 	})
@@ -260,6 +281,7 @@ func (r *repair) accept(f *segment, records Records, damaged span) ([]byte, span
 	if part.from < damaged.from {
 		return nil, span{}
 	}
+
 	for len(b) > 0 && part.to < damaged.to {
 		size := r.log.verify(b, part.to)
 		if size == 0 {
@@ -268,6 +290,7 @@ func (r *repair) accept(f *segment, records Records, damaged span) ([]byte, span
 		b = b[min(size, int64(len(b))):]
 		part.to = part.to + size
 	}
+
 	accepted := records.Bytes[:len(records.Bytes)-len(b)]
 	after := records.Bytes[min(max(damaged.to-part.from, 0), int64(len(records.Bytes))):]
 	sameLog := part.to <= damaged.to
@@ -281,6 +304,7 @@ func (r *repair) accept(f *segment, records Records, damaged span) ([]byte, span
 			return false
 		})
 	}
+
 	if !sameLog {
 		return nil, span{}
 	}
@@ -293,12 +317,14 @@ var errTruncated = errors.New("the log was truncated meanwhile")
 func (r *repair) overwrite(f *segment, at int64, b []byte) error {
 	r.cleaner.mu.Lock()
 	defer r.cleaner.mu.Unlock()
+
 	if r.truncations != r.Store.truncations {
 		return errTruncated
 	}
 	if _, err := f.file.WriteAt(b, at-f.base); err != nil {
 		return err
 	}
+
 	err := f.sync(r.fs)
 	if err != nil {
 		r.fail(fmt.Errorf("flush repaired commit log: %w", err))
@@ -320,10 +346,12 @@ func (r *repair) abandon(f *segment, lost span) error {
 	if err != nil {
 		return fmt.Errorf("save them in %s: %w", dir, err)
 	}
+
 	known, err := r.findLostMessages(f, lost)
 	if err != nil {
 		return err
 	}
+
 	for at := lost.from; at < lost.to; {
 		m := lostMessage{topic: fillerTopic, offset: fillerOffset}
 		to := lost.to
@@ -334,6 +362,7 @@ func (r *repair) abandon(f *segment, lost span) error {
 			to = known[0].to
 			known = known[1:]
 		}
+
 		filler, size := makeFiller(f, span{at, to}, m)
 		if size == 0 {
 			return errors.New("they are fewer than any record has")
@@ -341,8 +370,10 @@ func (r *repair) abandon(f *segment, lost span) error {
 		if err := r.overwrite(f, at, filler); err != nil {
 			return err
 		}
+
 		at += size
 	}
+
 	r.logger.Error("A DAMAGED PART OF THE LOG WAS GIVEN UP", "because", ErrNoIntactCopy, "file", f.path, "offset", lost.from,
 		"bytes", lost.to-lost.from, "kept", dir)
 	return r.markUnitsLost(lost)
@@ -374,6 +405,7 @@ func makeFiller(f *segment, lost span, of lostMessage) (b []byte, size int64) {
 	if lost.to == f.end() {
 		return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(size)), protocol.MagicBlank), size
 	}
+
 	m := protocol.Message{
 		Topic:                     of.topic,
 		QueueID:                   of.queue,
@@ -381,17 +413,21 @@ func makeFiller(f *segment, lost span, of lostMessage) (b []byte, size int64) {
 		SysFlag:                   protocol.SysFlagRollback,
 		PreparedTransactionOffset: fillerOffset,
 	}
+
 	if size > 2*maxRecordsBytes && of.offset == fillerOffset {
 		size = maxRecordsBytes
 	}
+
 	// The lost record may have come from Java, and be too short for a filler with a checksum, or even for the full topic name.
 	short := m
 	short.Topic = m.Topic[:1]
+
 	for i, m := range []protocol.Message{m, m, short} {
 		encode := protocol.AppendMessage
 		if i == 0 {
 			encode = protocol.AppendMessageCRC
 		}
+
 		if room := size - int64(len(encode(nil, &m))); room >= 0 {
 			m.Body = make([]byte, room)
 			b = encode(nil, &m)
@@ -400,5 +436,6 @@ func makeFiller(f *segment, lost span, of lostMessage) (b []byte, size int64) {
 			return b, size
 		}
 	}
+
 	return nil, 0
 }

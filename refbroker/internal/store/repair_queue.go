@@ -26,6 +26,7 @@ func (q *queue) isLost(u *unit) bool {
 	if !u.lost() {
 		return false
 	}
+
 	hidesRecord := false
 	q.log.view(u.phys, q.log.writeOffset.Load(), func(b []byte) {
 		_ = vfs.Guard(func() error { // an unreadable record is lost too
@@ -62,9 +63,11 @@ func (q *queue) lostBefore(u unit) (all []unit) {
 	if q.kind.batch || !q.isNew(u) || mayHaveExpired || u.base-next > (u.phys-q.maxPhys)/minRecordSize {
 		return nil
 	}
+
 	for ; next < u.base; next++ {
 		all = append(all, unit{phys: u.phys - (u.base - next), size: tombstoneSize, base: next, count: 1})
 	}
+
 	return all
 }
 
@@ -86,11 +89,13 @@ func (r *repair) markUnitsLost(lost span) error {
 		return errDispatchBlocked
 	}
 	defer r.unlockQueues()
+
 	return r.queues.each(func(q *queue) error {
 		first, units, err := q.unitsIn(lost)
 		if err != nil {
 			return err
 		}
+
 		from := 0 // index of the first unit that is not reported yet
 		for i := range units {
 			if units[i].lost() { // already reported, for example by dispatch, which may have found the filler first
@@ -99,6 +104,7 @@ func (r *repair) markUnitsLost(lost span) error {
 			}
 			units[i].size = tombstoneSize
 		}
+
 		r.reportLost(q, units[from:])
 		return q.overwrite(first, units)
 	})
@@ -114,6 +120,7 @@ func (q *queue) unitsIn(part span) (first int64, units []unit, err error) {
 		}
 		units = append(units, u)
 	}
+
 	return first, units, err
 }
 
@@ -135,6 +142,7 @@ func (r *repair) findLostMessages(f *segment, lost span) (known []lostMessage, _
 		return nil, errDispatchBlocked
 	}
 	defer r.unlockQueues()
+
 	var all []lostMessage
 	err := r.queues.each(func(q *queue) error {
 		_, units, err := q.unitsIn(lost)
@@ -145,6 +153,7 @@ func (r *repair) findLostMessages(f *segment, lost span) (known []lostMessage, _
 		}
 		return err
 	})
+
 	slices.SortFunc(all, func(a, b lostMessage) int { return cmp.Compare(a.from, b.from) })
 	fits := func(gap int64) bool { return gap == 0 || gap >= minRecordSize }
 	at := lost.from
@@ -153,6 +162,7 @@ func (r *repair) findLostMessages(f *segment, lost span) (known []lostMessage, _
 			known, at = append(known, m), m.to
 		}
 	}
+
 	return known, err
 }
 
@@ -163,6 +173,7 @@ func (r *repair) decodeLostMessage(f *segment, lost span) []lostMessage {
 	if size := lost.to - lost.from; size < minRecordSize || size > int64(r.cfg.MaxMessageSize)+maxRecordsBytes {
 		return nil
 	}
+
 	var m protocol.Message
 	err := vfs.Guard(func() error {
 		b := bytes.Clone(f.slice(lost.from, lost.to))
@@ -173,22 +184,26 @@ func (r *repair) decodeLostMessage(f *segment, lost span) []lostMessage {
 	if err != nil || !IsValidDirName(m.Topic) || !isQueued(&m) {
 		return nil
 	}
+
 	isLast := true
 	for at, end := lost.to, r.log.writeOffset.Load(); isLast && at < end; {
 		later := r.log.find(at)
 		if later == nil {
 			return nil
 		}
+
 		err := r.log.walk(later, at, end, func(part span, intact bool) bool {
 			var next protocol.Message
 			_, err := protocol.DecodeMessage(later.slice(part.from, part.to), &next)
 			isLast = !intact || err != nil || next.Topic != m.Topic || next.QueueID != m.QueueID
 			return isLast
 		})
+
 		at = later.end()
 		isLast = isLast && err == nil
 		later.release()
 	}
+
 	if !isLast {
 		return nil
 	}
@@ -200,13 +215,16 @@ func (q *queue) overwrite(first int64, units []unit) error {
 	if len(units) == 0 {
 		return nil
 	}
+
 	var b []byte
 	for _, u := range units {
 		b = q.kind.encode(b, u)
 	}
+
 	if err := q.writeTail(); err != nil {
 		return err
 	}
+
 	q.forgetSummaries(first)
 	q.synced.Store(min(q.synced.Load(), first))
 	return q.write(b, first)
@@ -217,15 +235,18 @@ func (r *repair) repairUnit(q *queue, n int64) error {
 	if err := q.restoreFileSize(n); err != nil {
 		return err
 	}
+
 	if u, err := q.unit(n); err == nil && !u.lost() && !q.leadsToRecord(&u, n) {
 		if err := r.repairLogAt(u.phys); err != nil {
 			return err
 		}
 	}
+
 	if !r.lockQueues() {
 		return errDispatchBlocked
 	}
 	defer r.unlockQueues()
+
 	return r.rebuildUnits(q, n)
 }
 
@@ -250,6 +271,7 @@ func (r *repair) rebuildUnits(q *queue, n int64) error {
 	if u, right := isRight(n); right || q.isLost(&u) || n < q.firstUnit() || n >= q.end.Load() {
 		return nil
 	}
+
 	first, end := n, n+1
 	for ; first > q.firstUnit(); first-- {
 		if u, right := isRight(first - 1); right {
@@ -257,22 +279,26 @@ func (r *repair) rebuildUnits(q *queue, n int64) error {
 			break
 		}
 	}
+
 	for ; end < q.end.Load(); end++ {
 		if u, right := isRight(end); right {
 			between.to = u.phys
 			break
 		}
 	}
+
 	found, err := r.findUnits(q, between)
 	if err != nil {
 		return err
 	}
+
 	units := found
 	if int64(len(found)) != end-first { // some records are lost
 		if units, err = r.addTombstones(q, found, first, end, between.from); err != nil {
 			return err
 		}
 	}
+
 	r.logger.Warn("damaged units of a consume queue were rebuilt from the log", "topic", q.topic, "queue", q.id, "unit",
 		first, "units", len(units))
 	return q.overwrite(first, units)
@@ -286,6 +312,7 @@ func (r *repair) addTombstones(q *queue, found []unit, first, end, from int64) (
 		if err != nil {
 			return nil, err
 		}
+
 		if len(found) > 0 && found[0].base == u.base {
 			u, found = found[0], found[1:]
 		} else {
@@ -296,9 +323,11 @@ func (r *repair) addTombstones(q *queue, found []unit, first, end, from int64) (
 				r.reportLost(q, []unit{u})
 			}
 		}
+
 		units = append(units, u)
 		from = u.end()
 	}
+
 	return units, nil
 }
 
@@ -311,6 +340,7 @@ func (r *repair) findUnits(q *queue, in span) (units []unit, err error) {
 		if f == nil {
 			return nil, errors.New("a commit log file expired meanwhile")
 		}
+
 		var damaged error
 		err = r.log.walk(f, at, in.to, func(part span, intact bool) bool {
 			if !intact {
@@ -326,11 +356,14 @@ func (r *repair) findUnits(q *queue, in span) (units []unit, err error) {
 					}
 				}
 			}
+
 			return intact
 		})
+
 		at = f.end()
 		err = errors.Join(err, damaged)
 		f.release()
 	}
+
 	return units, err
 }

@@ -17,6 +17,7 @@ var repairSeeds = flag.Uint64("repair.seeds", 40, "seeds of TestRepairOfRandomDa
 // store must end up equal to the original. A seed takes a small fraction of the time that one of the simulator takes.
 func TestRepairOfRandomDamage(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	for seed := range *repairSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -31,6 +32,7 @@ func TestRepairOfRandomDamage(t *testing.T) {
 				v.damageRandomly(random)
 				v.open()
 			}
+
 			v.repair(o.asReplica())
 			v.checkRestored()
 		})
@@ -51,9 +53,11 @@ func (v *victim) damageRandomly(random *rand.Rand) {
 			}
 			return err
 		}))
+
 		if len(names) == 0 {
 			continue
 		}
+
 		name := names[random.IntN(len(names))]
 		b, err := os.ReadFile(v.files.path(name))
 		must(t, err)
@@ -61,6 +65,7 @@ func (v *victim) damageRandomly(random *rand.Rand) {
 		if used == 0 {
 			continue
 		}
+
 		at := random.IntN(used)
 		switch kind := random.IntN(3); {
 		case kind == 0 && prefix != "index/": // the entries of the index have no checksum
@@ -75,5 +80,6 @@ func (v *victim) damageRandomly(random *rand.Rand) {
 			must(t, os.Remove(v.files.path(name)))
 		}
 	}
+
 	t.Log("restarted")
 }

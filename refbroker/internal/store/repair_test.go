@@ -47,6 +47,7 @@ func newOriginal(t *testing.T, edit func(i int, m *protocol.Message, end int64))
 		s.put(m)
 		o.messages = append(o.messages, m)
 	}
+
 	must(t, s.Close())
 	copyTree(t, cfg.StorePathRootDir, o.stopped)
 	o.testStore = open(t, cfg, Options{})
@@ -87,17 +88,21 @@ type victim struct {
 // damaged returns an open copy of o that was damaged in one of damageStates.
 func (o *original) damaged(t *testing.T, state string, damage func(v *victim)) *victim {
 	t.Helper()
+
 	v := &victim{o: o, files: &tail{t: t, cfg: repairConfig(storetest.TempDir(t)), size: o.LogFileSize()}}
 	copyTree(t, o.stopped, v.files.cfg.StorePathRootDir)
+
 	if state == afterKill {
 		v.files.editCheckpoint(func(c *checkpointData) {
 			c.running = true
 			c.queueOffset = 0
 		})
 	}
+
 	if state != whileOpen {
 		damage(v)
 	}
+
 	v.open()
 	if state == whileOpen {
 		damage(v)
@@ -151,15 +156,18 @@ func (v *victim) consume() (got []int, stalled bool) {
 	v.t.Helper()
 	var res GetResult
 	defer res.Release()
+
 	log := v.o.logBytes()
 	for q := range int32(2) {
 		for at := int64(0); at < v.MaxOffset("T", q); at = res.Next {
 			v.Get(GetQuery{Topic: "T", Queue: q, Offset: at, MaxMessages: 1, Filter: tagIs("tag")}, &res)
+
 			if res.Next == at {
 				equal(v.t, res.Status, OffsetFoundNull)
 				stalled = true
 				break
 			}
+
 			for _, offset := range res.Offsets {
 				i := int(2*offset) + int(q)
 				if i >= tailMessages || !bytes.Equal(res.Segments[0], log[v.o.start(i):v.o.end(i)]) {
@@ -169,6 +177,7 @@ func (v *victim) consume() (got []int, stalled bool) {
 			}
 		}
 	}
+
 	slices.Sort(got)
 	return got, stalled
 }
@@ -198,6 +207,7 @@ func (s *testStore) repairAll(find FindReplicas, read func() (stalled bool)) {
 			return
 		}
 	}
+
 	s.t.Fatalf("the store is still damaged: %v", err)
 }
 
@@ -219,6 +229,7 @@ func (v *victim) checkServes(lost ...int) {
 			missing = append(missing, i)
 		}
 	}
+
 	ends := []int64{v.MaxOffset("T", 0), v.MaxOffset("T", 1)}
 	if stalled || !slices.Equal(missing, lost) || ends[0] != tailMessages/2 || ends[1] != tailMessages/2 {
 		v.t.Fatalf("messages %v are missing, want %v; stalled: %t; the queues end at %v\n%s", missing, lost, stalled, ends, v.output)
@@ -228,6 +239,7 @@ func (v *victim) checkServes(lost ...int) {
 // checkRestored checks that the store equals the original, also after a restart.
 func (v *victim) checkRestored() {
 	v.t.Helper()
+
 	for range 2 {
 		v.checkServes()
 		v.checkMessages(tailMessages)
@@ -237,6 +249,7 @@ func (v *victim) checkRestored() {
 		equal(v.t, []int64{v.Stats().DamagedBytes, v.Stats().LostMessages}, []int64{0, 0})
 		v.reopen()
 	}
+
 	equal(v.t, exists(v.t, v.files.path(truncatedDir)), false)
 }
 
@@ -258,6 +271,7 @@ func recordFields(m *protocol.Message) map[string]int64 {
 
 func TestRepairOfFlippedBits(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	second := o.inFile(1)
 	victims := []int{0, second[len(second)-1], tailMessages - 4, tailMessages - 1}
@@ -271,6 +285,7 @@ func TestRepairOfFlippedBits(t *testing.T) {
 						size += o.end(i) - o.start(i)
 					}
 				})
+
 				v.repair(o.asReplica())
 				equal(t, v.Stats().RepairedBytes, size)
 				v.checkRestored()
@@ -281,6 +296,7 @@ func TestRepairOfFlippedBits(t *testing.T) {
 
 func TestRepairOfFiles(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	marker := o.end(o.inFile(1)[0] - 1)
 	for name, damage := range map[string]func(v *victim){
@@ -306,6 +322,7 @@ func TestRepairOfFiles(t *testing.T) {
 			if state == whileOpen && name == "last file deleted" {
 				continue // see TestLastSegmentDeletedWhileOpen
 			}
+
 			t.Run(name+"/"+state, func(t *testing.T) {
 				v := o.damaged(t, state, damage)
 				if state == whileOpen && strings.HasSuffix(name, "deleted") { // the file stays mapped
@@ -334,6 +351,7 @@ func TestLastSegmentDeletedWhileOpen(t *testing.T) {
 // TestRepairWithDamagedCheckpoint: only the checkpoint shows that a missing first file has not expired.
 func TestRepairWithDamagedCheckpoint(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	for name, damage := range map[string]func(d *tail){
 		"deleted":             func(d *tail) { must(d.t, os.Remove(d.path("checkpoint"))) },
@@ -361,6 +379,7 @@ func TestRepairWithDamagedCheckpoint(t *testing.T) {
 // TestRepairBeyondCheckpoint: a record that the checkpoint does not cover may have been acknowledged too.
 func TestRepairBeyondCheckpoint(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	for field := range recordFields(o.messages[0]) {
 		t.Run(field, func(t *testing.T) {
@@ -379,6 +398,7 @@ func TestRepairBeyondCheckpoint(t *testing.T) {
 // TestSizeFieldAtEndOfSector: the leading zeros of a damaged record's size do not make it a torn write.
 func TestSizeFieldAtEndOfSector(t *testing.T) {
 	t.Parallel()
+
 	const n = 3
 	padded := func(size int64) *original {
 		return newOriginal(t, func(i int, m *protocol.Message, _ int64) {
@@ -387,6 +407,7 @@ func TestSizeFieldAtEndOfSector(t *testing.T) {
 			}
 		})
 	}
+
 	start := padded(0).start(n)
 	for _, inSector := range []int64{1, 2, 3, 4} {
 		o := padded(vfs.SectorSize - (start+inSector)%vfs.SectorSize)
@@ -403,6 +424,7 @@ func TestSizeFieldAtEndOfSector(t *testing.T) {
 // TestInterruptedRebuildOfQueue: whichever operation fails while a deleted queue is rebuilt, the next Open rebuilds the queue.
 func TestInterruptedRebuildOfQueue(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	for n, failed := int64(1), true; failed; n++ {
 		v := o.damaged(t, afterStop, func(v *victim) {
@@ -415,12 +437,15 @@ func TestInterruptedRebuildOfQueue(t *testing.T) {
 				}
 				return nil
 			})})
+
 			failed = writes.Load() >= n
 			if err == nil {
 				_ = s.Close() // it may be the operation that fails
 			}
+
 			must(t, os.RemoveAll(v.files.path("abort")))
 		})
+
 		v.checkMessages(tailMessages)
 		must(t, v.Close())
 	}
@@ -429,6 +454,7 @@ func TestInterruptedRebuildOfQueue(t *testing.T) {
 // TestRepairFromDamagedReplicas: each record is intact on one replica only.
 func TestRepairFromDamagedReplicas(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	flipAll := func(field string, numbers ...int) func(*victim) {
 		return func(v *victim) {
@@ -437,12 +463,14 @@ func TestRepairFromDamagedReplicas(t *testing.T) {
 			}
 		}
 	}
+
 	for _, state := range damageStates {
 		a := o.damaged(t, whileOpen, flipAll("size", 3, 5, 6, 9))
 		b := o.damaged(t, whileOpen, flipAll("body", 4, 7, 8))
 		v := o.damaged(t, state, func(v *victim) {
 			v.files.log(o.start(3), func(b []byte) { clear(b[:o.end(9)-o.start(3)]) })
 		})
+
 		v.repair(a.asReplica(), b.asReplica())
 		v.checkRestored()
 		a.repair(b.asReplica())
@@ -453,6 +481,7 @@ func TestRepairFromDamagedReplicas(t *testing.T) {
 // TestRepairWaitsForAbsentReplica: a record is neither served nor given up while a replica may have it.
 func TestRepairWaitsForAbsentReplica(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	const damaged = tailMessages - 10
 	flip := func(v *victim) { v.flip(o.start(damaged) + 100) }
@@ -472,10 +501,12 @@ func TestRepairWaitsForAbsentReplica(t *testing.T) {
 					equal(t, v.Stats().DamagedBytes, o.end(damaged)-o.start(damaged))
 					equal(t, v.MaxPhysical(), o.MaxPhysical())
 				}
+
 				if state == afterKill {
 					equal(t, errors.Is(v.BecomeMaster(t.Context(), noopBegin), ErrDamaged), true)
 					equal(t, v.Append(tailMessage(0)).Status != PutOK, true)
 				}
+
 				_ = v.Close() // it fails if the damage blocks dispatch
 				v.open()
 				v.repair(absentReplica, o.asReplica())
@@ -488,6 +519,7 @@ func TestRepairWaitsForAbsentReplica(t *testing.T) {
 // TestRepairRejectsDivergedReplica: valid records of another log do not replace damaged ones.
 func TestRepairRejectsDivergedReplica(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	for name, edit := range map[string]func(int, *protocol.Message, int64){
 		"same sizes": func(_ int, m *protocol.Message, _ int64) { m.Body[0] = 'M' },
@@ -520,6 +552,7 @@ func (v *victim) checkLoses(lost ...int) {
 	v.t.Helper()
 	v.repair()
 	v.checkServes(lost...)
+
 	var reported []int
 	for line := range strings.Lines(v.output.String()) {
 		var q, first, last int
@@ -531,6 +564,7 @@ func (v *victim) checkLoses(lost ...int) {
 			}
 		}
 	}
+
 	slices.Sort(reported)
 	equal(v.t, reported, lost)
 	equal(v.t, []int64{v.Stats().DamagedBytes, v.Stats().LostMessages}, []int64{0, int64(len(lost))})
@@ -546,6 +580,7 @@ func (v *victim) checkLoses(lost ...int) {
 
 func TestRecordWithoutCopy(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	for _, field := range []string{"size", "queue ID", "queue offset", "body", "topic"} {
 		for _, i := range []int{0, 10, o.inFile(1)[0] - 1, tailMessages - 1} {
@@ -563,6 +598,7 @@ func TestRecordWithoutCopy(t *testing.T) {
 
 func TestRangeWithoutCopy(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	for _, state := range damageStates {
 		t.Run("records/"+state, func(t *testing.T) {
@@ -570,11 +606,13 @@ func TestRangeWithoutCopy(t *testing.T) {
 				v.files.log(o.start(3)+50, func(b []byte) { clear(b[:o.start(7)-o.start(3)]) })
 			}).checkLoses(3, 4, 5, 6, 7)
 		})
+
 		if state == whileOpen { // only the units tell how many messages the end of a queue had
 			t.Run("end/"+state, func(t *testing.T) {
 				o.damaged(t, state, func(v *victim) { v.files.log(o.start(65), func(b []byte) { clear(b) }) }).checkLoses(65, 66, 67, 68, 69)
 			})
 		}
+
 		t.Run("file/"+state, func(t *testing.T) {
 			o.damaged(t, state, func(v *victim) { v.truncateFile(v.logFile(1), 0) }).checkLoses(o.inFile(1)...)
 		})
@@ -583,11 +621,13 @@ func TestRangeWithoutCopy(t *testing.T) {
 
 func TestRepairOfQueues(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	file := func(n int64) string { return "consumequeue/T/1/" + fileName(n/10*10*cqUnitSize) }
 	edit := func(n int64, change func(b []byte)) func(*victim) {
 		return func(v *victim) { v.files.edit(file(n), n%10*cqUnitSize, change) }
 	}
+
 	rows := map[string]func(*victim){
 		"zeroed units":          edit(12, func(b []byte) { clear(b[:3*cqUnitSize]) }),
 		"copy of the next unit": edit(12, func(b []byte) { copy(b, b[cqUnitSize:2*cqUnitSize]) }),
@@ -598,11 +638,13 @@ func TestRepairOfQueues(t *testing.T) {
 		"middle file deleted":   func(v *victim) { v.files.remove(file(10)) },
 		"last file deleted":     func(v *victim) { v.files.remove(file(30)) },
 	}
+
 	for _, n := range []int64{0, 14, tailMessages/2 - 1} {
 		for field, at := range map[string]int{"offset": 7, "offset, high byte": 1, "size": 11, "size, high byte": 8, "tag code": 19} {
 			rows[fmt.Sprint(field, " of unit ", n)] = edit(n, func(b []byte) { b[at] ^= 1 })
 		}
 	}
+
 	for name, damage := range rows {
 		for _, state := range damageStates {
 			t.Run(name+"/"+state, func(t *testing.T) {
@@ -620,6 +662,7 @@ func TestRepairOfQueues(t *testing.T) {
 // TestRepairOfQueueAndLog: a queue is not rebuilt past damage, wherever that begins, before the log has been repaired.
 func TestRepairOfQueueAndLog(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	for _, state := range []string{afterStop, afterKill} {
 		for _, cut := range []int{3, 20} { // before and after the last record that the queue keeps
@@ -638,6 +681,7 @@ func TestRepairOfQueueAndLog(t *testing.T) {
 // TestUnitPointsBeforeTheLog: a damaged unit is not mistaken for that of an expired message.
 func TestUnitPointsBeforeTheLog(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	cfg := repairConfig(o.stopped)
 	files := &tail{t: t, cfg: cfg}
@@ -654,6 +698,7 @@ func TestUnitPointsBeforeTheLog(t *testing.T) {
 // TestExtend: a log that has lost its unflushed end gets it back from a replica, but not from a diverged one.
 func TestExtend(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	diverged := newOriginal(t, func(_ int, m *protocol.Message, _ int64) { m.Body[0] = 'M' })
 	first := o.inFile(1)[0]
@@ -665,10 +710,12 @@ func TestExtend(t *testing.T) {
 				v.files.remove(v.logFile(n))
 			}
 		})
+
 		must(t, v.BecomeSlave())
 		if end%o.LogFileSize() > 0 { // at the start of a file, Extend has no record to compare
 			must(t, v.Extend(t.Context(), diverged.asReplica()))
 		}
+
 		equal(t, v.MaxPhysical(), end)
 		must(t, v.Extend(t.Context(), o.asReplica()))
 		v.repair()
@@ -679,6 +726,7 @@ func TestExtend(t *testing.T) {
 // TestViewIntact: from any offset, a master sends exactly the bytes before the next damaged record.
 func TestViewIntact(t *testing.T) {
 	t.Parallel()
+
 	o := newOriginal(t, nil)
 	log := o.logBytes()
 	i := o.inFile(1)[2]
@@ -696,6 +744,7 @@ func (v *victim) checkSends(log []byte, from int64, damaged span) {
 	if from < damaged.to {
 		want = log[from:max(from, damaged.from)]
 	}
+
 	got, err := v.send(from, 700)
 	if !bytes.Equal(got, want) || errors.Is(err, ErrDamaged) != (from < damaged.to) {
 		v.t.Fatalf("from offset %d, with damage in %v: sent %d bytes, want %d; %v", from, damaged, len(got), len(want), err)
@@ -706,6 +755,7 @@ func (v *victim) checkSends(log []byte, from int64, damaged span) {
 // into the body.
 func TestBodyImitatesRecord(t *testing.T) {
 	t.Parallel()
+
 	const carrier, padding = tailMessages - 10, 20
 	for name, imitate := range map[string]func(at int64) []byte{
 		"record": func(at int64) []byte {
@@ -724,12 +774,14 @@ func TestBodyImitatesRecord(t *testing.T) {
 				m.Body = slices.Concat(pad, imitate(end+int64(protocol.OffBodyLength(0))+4+padding), pad)
 			}
 		})
+
 		repair := func(t *testing.T, state string, damage func(*victim)) {
 			v := o.damaged(t, state, damage)
 			v.repair(o.asReplica())
 			v.checkServes()
 			equal(t, bytes.Equal(v.logBytes(), o.logBytes()), true)
 		}
+
 		for _, state := range damageStates {
 			for _, field := range []string{"size", "magic", "body length", "body", "properties length"} {
 				flip := func(v *victim) { v.flip(o.start(carrier) + recordFields(o.messages[carrier])[field]) }
@@ -740,10 +792,12 @@ func TestBodyImitatesRecord(t *testing.T) {
 					v.checkServes(carrier)
 				})
 			}
+
 			t.Run(name+"/zeroed header/"+state, func(t *testing.T) {
 				repair(t, state, func(v *victim) { v.files.log(o.start(carrier), func(b []byte) { clear(b[:90]) }) })
 			})
 		}
+
 		t.Run(name+"/torn write", func(t *testing.T) {
 			v := o.damaged(t, afterKill, func(v *victim) {
 				v.files.editCheckpoint(func(c *checkpointData) { c.logOffset = o.start(carrier) })
@@ -751,6 +805,7 @@ func TestBodyImitatesRecord(t *testing.T) {
 			})
 			equal(t, v.MaxPhysical(), o.start(carrier))
 		})
+
 		t.Run(name+"/send", func(t *testing.T) {
 			v := o.damaged(t, whileOpen, func(v *victim) { v.flip(o.start(carrier+2) + 100) })
 			log := o.logBytes()

@@ -99,11 +99,13 @@ func (s *Store) FlushConfirmed() error {
 	if err := s.Flush(); err != nil {
 		return err
 	}
+
 	for deadline := time.Now().Add(confirmTimeout); s.confirmOffset.Load() < end; time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			return ErrUnconfirmed
 		}
 	}
+
 	return nil
 }
 
@@ -135,10 +137,12 @@ func (s *Store) View(offset int64, limit int) View {
 	if offset < 0 || offset >= end {
 		return View{}
 	}
+
 	f := s.log.find(offset)
 	if f == nil {
 		return View{}
 	}
+
 	end = min(end, f.end())
 	return View{f.data[offset-f.base : end-f.base : end-f.base], f}
 }
@@ -147,15 +151,19 @@ func (s *Store) View(offset int64, limit int) View {
 // returns.
 func (s *Store) BecomeSlave() error {
 	l := s.log
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.mode.Load() == modeSlave {
 		return nil
 	}
+
 	l.mode.Store(modeDraining)
 	if err := l.drain(); err != nil {
 		return fmt.Errorf("write the staged messages: %w", err) // the next call resumes here
 	}
+
 	s.demotedEnd.Store(l.writeOffset.Load())
 	l.mode.Store(modeSlave)
 	return nil
@@ -174,6 +182,7 @@ func (s *Store) BecomeMaster(ctx context.Context, begin func(end int64) error) e
 	if err := s.BecomeSlave(); err != nil { // an earlier call may have failed halfway
 		return err
 	}
+
 	s.promotedEnd.Store(s.log.writeOffset.Load())
 	if err := s.dispatchAll(ctx); err != nil {
 		return fmt.Errorf("dispatch the log: %w", err)
@@ -185,12 +194,16 @@ func (s *Store) BecomeMaster(ctx context.Context, begin func(end int64) error) e
 		return errDispatchBlocked
 	}
 	defer s.dispatcher.mu.Unlock()
+
 	l := s.log
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, q := range s.queues.all() {
 		q.next = q.max.Load()
 	}
+
 	l.storeTime = s.dispatcher.storeTime.Load()
 	l.stagedOffset = l.writeOffset.Load()
 	l.writeTime.Store(l.storeTime)
@@ -206,6 +219,7 @@ func (s *Store) dispatchAll(ctx context.Context) error {
 			return err
 		}
 	}
+
 	s.dispatcher.drain(ctx)
 	if err := context.Cause(ctx); err != nil {
 		return err
@@ -213,6 +227,7 @@ func (s *Store) dispatchAll(ctx context.Context) error {
 	if at, end := s.dispatcher.offset.Load(), s.log.writeOffset.Load(); at < end {
 		return fmt.Errorf("offset %d of %d: %w", at, end, ErrDamaged)
 	}
+
 	return nil
 }
 
@@ -238,9 +253,11 @@ func (s *Store) Replicate(at int64, b []byte) error {
 	if err := s.fatalErr.Load(); err != nil {
 		return *err
 	}
+
 	l := s.log
 	partial := l.partial
 	l.partial = nil
+
 	if wrote := l.writeOffset.Load(); len(partial) > 0 && at == wrote+int64(len(partial)) {
 		partial = append(partial, b...)
 		at, b = wrote, partial
@@ -249,6 +266,7 @@ func (s *Store) Replicate(at int64, b []byte) error {
 			return err
 		}
 	}
+
 	for len(b) > 0 {
 		n, err := l.replicate(at, b)
 		if err != nil {
@@ -259,6 +277,7 @@ func (s *Store) Replicate(at int64, b []byte) error {
 		}
 		at, b = at+n, b[n:]
 	}
+
 	if len(b) > 0 || cap(partial) <= maxBatchBytes {
 		l.partial = append(partial[:0], b...)
 	}
@@ -275,12 +294,16 @@ func (s *Store) beginAt(at int64) error {
 		return errDispatchBlocked
 	}
 	defer s.dispatcher.mu.Unlock()
+
 	l := s.log
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.mode.Load() != modeSlave || l.closed {
 		return l.notSlaveError()
 	}
+
 	l.close() // the log has no records, so all its files are unused
 	if err := s.dropSpareNow(); err != nil {
 		return err
@@ -288,6 +311,7 @@ func (s *Store) beginAt(at int64) error {
 	if err := s.checkpoint.setLogStart(at); err != nil {
 		return err
 	}
+
 	s.dispatcher.offset.Store(at)
 	l.flushed.Store(at)
 	l.stagedOffset = at
@@ -306,37 +330,45 @@ func (l *commitLog) notSlaveError() error {
 func (l *commitLog) replicate(at int64, b []byte) (int64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for l.writing {
 		l.writeDone.Wait()
 	}
+
 	if l.mode.Load() != modeSlave || l.closed {
 		return 0, l.notSlaveError()
 	}
 	if wrote := l.writeOffset.Load(); at != wrote {
 		return 0, fmt.Errorf("%w: they start at %d, but the log ends at %d", ErrOffsetMismatch, at, wrote)
 	}
+
 	n, err := l.countIntact(at, b)
 	if n == 0 {
 		return 0, err
 	}
+
 	f, err := l.fileFor(at)
 	if err != nil {
 		return 0, err
 	}
+
 	b = b[:n]
 	l.writing = true
 	l.mu.Unlock()
+
 	if err = l.write(f, b, at); err == nil {
 		l.writeOffset.Store(at + int64(len(b)))
 		l.onWrite()
 		l.preallocate(f, at+int64(len(b)))
 	}
+
 	l.mu.Lock()
 	l.writing = false
 	l.writeDone.Broadcast()
 	if err != nil {
 		return 0, err
 	}
+
 	l.stagedOffset = at + n
 	return n, nil
 }
@@ -347,6 +379,7 @@ func (l *commitLog) fileFor(at int64) (*segment, error) {
 	if n := len(files); n > 0 && at < files[n-1].end() {
 		return files[n-1], nil
 	}
+
 	f, err := l.nextFile(at)
 	if err == nil {
 		l.addSegment(f)
@@ -370,8 +403,10 @@ func (l *commitLog) countIntact(at int64, b []byte) (n int64, _ error) {
 		case l.verify(b[:size], at+n) == 0:
 			return n, fmt.Errorf("the master has sent offset %d of its log: %w", at+n, ErrDamaged)
 		}
+
 		b, n = b[size:], n+size
 	}
+
 	return n, nil
 }
 

@@ -79,6 +79,7 @@ func (c *cleaner) cleanLog(ctx context.Context, cfg *Config) {
 	if state.manual {
 		c.manualRunsLeft.Add(-1)
 	}
+
 	deleted := 0
 	for ; deleted < p.expire; deleted++ {
 		if deleted > 0 && !task.Sleep(ctx.Done(), ms(cfg.DeleteCommitLogFilesInterval)) {
@@ -89,6 +90,7 @@ func (c *cleaner) cleanLog(ctx context.Context, cfg *Config) {
 			break
 		}
 	}
+
 	c.s.deleteOldTails(truncatedRetention(cfg, &p))
 	if deleted == 0 && p.lowSpace {
 		c.s.logger.Warn("disk space is low and no commit log file may be deleted", "because", p.reason)
@@ -119,6 +121,7 @@ func (c *cleaner) readDiskState() diskState {
 	if cfg := c.s.settings(); cfg.ReplicasPerDiskPartition > 1 {
 		state.stored, state.partition = s.storedBytes(), s.partitionSize(state.log)
 	}
+
 	safe := min(s.dispatcher.offset.Load(), s.log.flushed.Load())
 	needed := s.compaction.minNeededOffset()
 	files := *s.log.files.Load()
@@ -133,14 +136,17 @@ func (c *cleaner) readDiskState() diskState {
 		default:
 			age = state.now.Sub(info.ModTime())
 		}
+
 		if files[i].end() > needed {
 			if i == 0 && age > maxCompactionHold {
 				state.ages = append(state.ages, -1) // deleted only if age is ignored
 			}
 			return state
 		}
+
 		state.ages = append(state.ages, age)
 	}
+
 	return state
 }
 
@@ -172,24 +178,30 @@ func (s *Store) partitionSize(log []pathUsage) int64 {
 func (c *cleaner) removeOldestSegment(reason string) error {
 	log := c.s.log
 	f := (*log.files.Load())[0]
+
 	// A full disk must not prevent the removal.
 	if c.s.checkpoint.current().queueOffset < f.end() {
 		c.s.logRetryable(c.s.queues.writeTails()) // recovery cannot rebuild these units without the segment
 	}
+
 	c.s.logRetryable(c.s.checkpoint.setLogStart(f.end()))
 	if err := vfs.IgnoreNotExist(log.fs.Remove(f.path)); err != nil {
 		return err
 	}
+
 	// A crash may persist unsynced removals in any order, so sync each before the next.
 	err := log.fs.SyncDir(filepath.Dir(f.path))
+
 	log.mu.Lock()
 	files := (*log.files.Load())[1:]
 	log.files.Store(&files)
 	log.mu.Unlock()
+
 	f.release()
 	if f.refs.Load() > 0 {
 		c.held = append(c.held, heldFile{f, c.now()})
 	}
+
 	c.s.logger.Info("commit log file expired", "file", f.path, "because", reason)
 	return err
 }
@@ -201,6 +213,7 @@ func (c *cleaner) cleanQueuesAndIndex(ctx context.Context, cfg *Config) {
 	if start <= c.lastLogMin {
 		return
 	}
+
 	c.lastLogMin = start
 	for _, q := range s.queues.all() {
 		n, err := s.expireQueue(q, start)
@@ -208,15 +221,18 @@ func (c *cleaner) cleanQueuesAndIndex(ctx context.Context, cfg *Config) {
 			c.lastLogMin = 0
 			return
 		}
+
 		if err != nil {
 			s.logRetryable(fmt.Errorf("delete expired consume queue files: %w", err))
 			c.lastLogMin = 0 // retry in the next run
 			continue
 		}
+
 		if n > 0 && !task.Sleep(ctx.Done(), ms(cfg.DeleteConsumeQueueFilesInterval)) {
 			return
 		}
 	}
+
 	if s.index != nil {
 		if err := s.expireIndex(start); err != nil {
 			s.logRetryable(fmt.Errorf("delete expired index files: %w", err))
@@ -231,6 +247,7 @@ func (c *cleaner) warnHeldFiles(cfg *Config) {
 	if now.Sub(c.lastHeldCheck) < ms(cfg.RedeleteHangedFileInterval) {
 		return
 	}
+
 	c.lastHeldCheck = now
 	c.held = slices.DeleteFunc(c.held, func(h heldFile) bool { return h.file.refs.Load() <= 0 })
 	for _, h := range c.held {
@@ -271,6 +288,7 @@ func (s *Store) DeleteExpiredQueues(keep func(topic string) bool, gone func(topi
 			return fmt.Errorf("delete expired queue %d of %s: %w", q.id, q.topic, err)
 		}
 	}
+
 	return nil
 }
 
@@ -279,17 +297,21 @@ func (s *Store) deleteExpiredQueue(q *queue, start int64, gone func(string, int3
 		return errDispatchBlocked
 	}
 	defer s.dispatcher.mu.Unlock()
+
 	if q.maxPhys == 0 || q.maxPhys >= start || q.compacted.Load() != nil || !s.dropQueue(q) {
 		return nil
 	}
+
 	gone(q.topic, q.id)
 	q.close()
 	s.logger.Info("expired queue deleted", "topic", q.topic, "queue", q.id, "logBegins", start)
+
 	for _, dir := range s.queues.dirs() {
 		if err := vfs.RemoveAll(s.fs, q.dirIn(dir)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -297,11 +319,14 @@ func (s *Store) deleteExpiredQueue(q *queue, start int64, gone func(string, int3
 func (s *Store) dropQueue(q *queue) bool {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
+
 	if q.deleted || q.next > q.max.Load() {
 		return false
 	}
+
 	s.queues.mu.Lock()
 	defer s.queues.mu.Unlock()
+
 	s.queues.remove(q)
 	return true
 }
@@ -316,6 +341,7 @@ func (s *Store) expireQueue(q *queue, start int64) (int, error) {
 		return 0, errDispatchBlocked
 	}
 	defer s.dispatcher.mu.Unlock()
+
 	n, err := q.expire(start)
 	if errors.Is(err, errQueueGone) {
 		return 0, nil
@@ -377,12 +403,15 @@ func parseHours(when string) ([]int, error) {
 		if word == "" {
 			continue
 		}
+
 		hour, err := strconv.Atoi(word)
 		if err != nil || hour < 0 || hour > 23 {
 			return hours, fmt.Errorf("deleteWhen has %q, want hours from 00 to 23 separated by semicolons", word)
 		}
+
 		hours = append(hours, hour)
 	}
+
 	return hours, nil
 }
 
@@ -428,21 +457,25 @@ func (r *diskRules) plan(s *diskState) diskPlan {
 	if !p.lowSpace && !p.deleteHour && !s.manual {
 		return p
 	}
+
 	p.ignoreAge = p.ignoreAge && r.force
 	for p.expire < min(len(s.ages), r.batch) && (p.ignoreAge || s.ages[p.expire] >= r.reserved) {
 		p.expire++
 	}
+
 	return p
 }
 
 // checkLowSpace reports whether space is low, and records the consequences in p.
 func (r *diskRules) checkLowSpace(s *diskState, p *diskPlan) bool {
 	leastUse := leastUsed(s.log)
+
 	for _, use := range s.log {
 		if use.ratio > r.forcibly {
 			p.fullPaths = append(p.fullPaths, use.path)
 		}
 	}
+
 	return r.checkUpperLevels(p, "commit log, "+leastUse.path, leastUse.ratio) ||
 		r.checkUpperLevels(p, "consume queues", s.queues) ||
 		r.checkMaxUsed(s, p, leastUse)
@@ -462,6 +495,7 @@ func (r *diskRules) checkUpperLevels(p *diskPlan, what string, ratio float64) bo
 		p.reason = ""
 		return false
 	}
+
 	return true
 }
 
@@ -479,8 +513,10 @@ func (r *diskRules) checkMaxUsed(s *diskState, p *diskPlan, leastUse pathUsage) 
 				return true
 			}
 		}
+
 		return false
 	}
+
 	share := float64(s.stored) / float64(max(s.partition/r.replicas, 1))
 	if share > r.logical {
 		p.ignoreAge = true
@@ -489,6 +525,7 @@ func (r *diskRules) checkMaxUsed(s *diskState, p *diskPlan, leastUse pathUsage) 
 		p.reason = fmt.Sprintf("%.0f%% of this broker's share of the partition is used", share*100)
 		return true
 	}
+
 	return false
 }
 

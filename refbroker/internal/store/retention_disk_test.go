@@ -12,15 +12,18 @@ import (
 // CleanCommitLogService, branch by branch.
 func TestDiskPlan(t *testing.T) {
 	t.Parallel()
+
 	noon := time.Date(2024, 5, 6, 12, 0, 0, 0, time.Local)
 	four := time.Date(2024, 5, 6, 4, 59, 0, 0, time.Local)
 	old, young := 100*time.Hour, time.Hour
+
 	log := func(ratios ...float64) (uses []pathUsage) {
 		for i, ratio := range ratios {
 			uses = append(uses, pathUsage{string(rune('a' + i)), ratio})
 		}
 		return uses
 	}
+
 	type want struct {
 		full   bool
 		paths  string
@@ -28,6 +31,7 @@ func TestDiskPlan(t *testing.T) {
 		space  bool
 		atOnce bool
 	}
+
 	for _, row := range []struct {
 		name string
 		set  func(*Config)
@@ -119,16 +123,19 @@ func TestDiskPlan(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			cfg := DefaultConfig()
 			if row.set != nil {
 				row.set(&cfg)
 			}
+
 			rules := cfg.diskRules()
 			p := rules.plan(&row.in)
 			got := want{full: p.full, expire: p.expire, space: p.lowSpace, atOnce: p.ignoreAge}
 			for _, path := range p.fullPaths {
 				got.paths += path
 			}
+
 			if d := cmp.Diff(row.want, got, cmp.AllowUnexported(want{})); d != "" {
 				t.Errorf("-want +got:\n%s", d)
 			}
@@ -141,6 +148,7 @@ func TestDiskPlan(t *testing.T) {
 
 func TestHoursOfDeleteWhen(t *testing.T) {
 	t.Parallel()
+
 	for _, when := range []string{"24", "-1", "four", "04:00", "4,5"} {
 		cfg := smallConfig(t.TempDir())
 		cfg.DeleteWhen = when
@@ -148,6 +156,7 @@ func TestHoursOfDeleteWhen(t *testing.T) {
 			t.Errorf("deleteWhen=%s is taken", when)
 		}
 	}
+
 	hours, err := parseHours("04;16; 0;")
 	equal(t, err, nil)
 	equal(t, hours, []int{4, 16, 0})

@@ -38,6 +38,7 @@ func cleanedStore(t *testing.T, opt Options, set func(*Config)) (*testStore, *us
 	if opt.FS == nil {
 		opt.FS = unsynced
 	}
+
 	fsys := &usedFS{FS: opt.FS}
 	fsys.percent.Store(20)
 	opt.FS = fsys
@@ -50,10 +51,12 @@ func cleanedStore(t *testing.T, opt Options, set func(*Config)) (*testStore, *us
 	if set != nil {
 		set(&cfg)
 	}
+
 	s := open(t, cfg, opt)
 	for i := range cleanedMessages {
 		s.put(tailMessage(i))
 	}
+
 	return s.awaitDispatch().flushedAll(), fsys
 }
 
@@ -84,10 +87,12 @@ func (s *testStore) names(dir string) []string {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+
 	var names []string
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
+
 	return names
 }
 
@@ -133,9 +138,11 @@ func (s *testStore) describeQueues() []string {
 		lines = append(lines, fmt.Sprint(s.MinOffset("T", q), s.MaxOffset("T", q)))
 		lines = append(lines, s.bodies("T", q, s.MinOffset("T", q))...)
 	}
+
 	for i := range cleanedMessages {
 		lines = append(lines, s.byKey("T", fmt.Sprint("key", i))...)
 	}
+
 	return lines
 }
 
@@ -149,6 +156,7 @@ func (s *testStore) beginsAt(id int32, start int64) {
 	if err != nil || u.phys < start {
 		s.t.Fatalf("queue %d begins with %+v, %v; the log with %d", id, u, err, start)
 	}
+
 	bodies := s.bodies("T", id, first)
 	equal(s.t, bodies[0], string(tailMessage(int(2*first)+int(id)).Body))
 	var res GetResult
@@ -161,8 +169,10 @@ func (s *testStore) beginsAt(id int32, start int64) {
 // TestLastFileStays: the active segment is never deleted, and no run deletes more than deleteFileBatchMax.
 func TestLastFileStays(t *testing.T) {
 	t.Parallel()
+
 	s, fsys := cleanedStore(t, Options{}, func(c *Config) { c.DeleteFileBatchMax = 3 })
 	fsys.percent.Store(95)
+
 	have := len(*s.log.files.Load())
 	for have > 1 {
 		s.cleaner.runOnce(t.Context())
@@ -170,14 +180,17 @@ func TestLastFileStays(t *testing.T) {
 		equal(t, now, max(have-3, 1))
 		have = now
 	}
+
 	s.cleaner.runOnce(t.Context())
 	equal(t, len(*s.log.files.Load()), 1)
+
 	for q := range int32(2) {
 		equal(t, len(s.names(fmt.Sprint("consumequeue/T/", q))), 1)
 		if n := len(s.bodies("T", q, s.MinOffset("T", q))); n == 0 {
 			t.Errorf("queue %d is empty", q)
 		}
 	}
+
 	if first := s.index.Files()[0]; first.EndPhys < s.log.minOffset() {
 		t.Errorf("the first index file ends at %d, the log begins at %d", first.EndPhys, s.log.minOffset())
 	}
@@ -187,6 +200,7 @@ func TestLastFileStays(t *testing.T) {
 // there is space.
 func TestFullDiskRejectsAppends(t *testing.T) {
 	t.Parallel()
+
 	s, fsys := cleanedStore(t, Options{}, nil)
 	for _, step := range []struct {
 		percent int64
@@ -200,11 +214,13 @@ func TestFullDiskRejectsAppends(t *testing.T) {
 			t.Errorf("%d%%: %v", step.percent, err)
 		}
 	}
+
 	u := s.DiskUsage()
 	equal(t, []float64{u.CommitLog, u.ConsumeQueue, u.Index}, []float64{0.1, 0.1, 0.1})
 	if err := os.RemoveAll(s.path("index")); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, s.DiskUsage().Index, -1)
 }
 
@@ -212,6 +228,7 @@ func TestFullDiskRejectsAppends(t *testing.T) {
 // too long.
 func TestExpiredWhileRead(t *testing.T) {
 	t.Parallel()
+
 	s, _ := cleanedStore(t, Options{}, nil)
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", Queue: 0, MaxMessages: 5}, &res)
@@ -243,11 +260,14 @@ func TestNotDispatchedStays(t *testing.T) {
 // TestManualRuns: DeleteExpired affects twenty runs.
 func TestManualRuns(t *testing.T) {
 	t.Parallel()
+
 	s, _ := cleanedStore(t, Options{}, nil)
 	s.DeleteExpired()
+
 	for range manualRuns {
 		s.cleaner.runOnce(t.Context())
 	}
+
 	s.age(1)
 	s.cleaner.runOnce(t.Context())
 	equal(t, s.Stats().CommitLogMin, 0)
@@ -259,6 +279,7 @@ func TestManualRuns(t *testing.T) {
 // TestUndeletable: a file that cannot be deleted stays part of the log.
 func TestUndeletable(t *testing.T) {
 	t.Parallel()
+
 	var failing atomic.Bool
 	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if failing.Load() && op == vfstest.OpRemove {
@@ -266,10 +287,12 @@ func TestUndeletable(t *testing.T) {
 		}
 		return nil
 	})
+
 	s := open(t, tailConfig(storetest.TempDir(t)), Options{FS: fsys, FirstCleanDelay: time.Hour})
 	for i := range tailMessages {
 		s.put(tailMessage(i))
 	}
+
 	s.awaitDispatch().flushedAll().age(2)
 	failing.Store(true)
 	s.DeleteExpired()
@@ -283,6 +306,7 @@ func TestUndeletable(t *testing.T) {
 // TestSettingsAtRunTime: the cleaner uses the current settings.
 func TestSettingsAtRunTime(t *testing.T) {
 	t.Parallel()
+
 	var live Config
 	s, _ := cleanedStore(t, Options{Settings: func() *Config { return &live }}, func(c *Config) { live = *c })
 	s.DeleteExpired()
@@ -298,6 +322,7 @@ func TestSettingsAtRunTime(t *testing.T) {
 // TestLimitsAtRunTime: message and transfer limits follow the current settings.
 func TestLimitsAtRunTime(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	var live atomic.Pointer[Config]
 	live.Store(&cfg)
@@ -312,6 +337,7 @@ func TestLimitsAtRunTime(t *testing.T) {
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", MaxMessages: 32}, &res)
 	defer res.Release()
+
 	equal(t, res.Messages, 2)
 }
 
@@ -319,6 +345,7 @@ func TestLimitsAtRunTime(t *testing.T) {
 // without a body.
 func TestBodyIsCheckedOnce(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.MappedFileSizeCommitLog = 256 << 10
 	var live atomic.Pointer[Config]
@@ -332,6 +359,7 @@ func TestBodyIsCheckedOnce(t *testing.T) {
 	next := cfg
 	next.MaxMessageSize = 3
 	live.Store(&next)
+
 	for _, at := range []int64{long.PhysicalOffset, batch[0].PhysicalOffset} {
 		var m protocol.Message
 		err := s.Lookup(at, func(record []byte) error {
@@ -341,12 +369,14 @@ func TestBodyIsCheckedOnce(t *testing.T) {
 		equal(t, err, nil)
 		equal(t, s.append(&m).Status, PutOK)
 	}
+
 	equal(t, len(s.awaitDispatch().bodies("T", 0, 0)), 4)
 }
 
 // TestCleanerRunsByItself: the loop runs after FirstCleanDelay and then at every interval.
 func TestCleanerRunsByItself(t *testing.T) {
 	t.Parallel()
+
 	fsys := &usedFS{FS: unsynced}
 	fsys.percent.Store(95)
 	cfg := smallConfig(storetest.TempDir(t))
@@ -370,14 +400,17 @@ func (s *testStore) eventually(true_ func() bool) {
 // kept topics.
 func TestDeleteExpiredQueues(t *testing.T) {
 	t.Parallel()
+
 	fsys := &usedFS{FS: unsynced}
 	cfg := tailConfig(storetest.TempDir(t))
 	cfg.DeleteWhen = ""
 	s := open(t, cfg, Options{FS: fsys, FirstCleanDelay: time.Hour})
 	s.put(message("Old", 0, "x"), message("System", 3, "x"))
+
 	for i := range tailMessages {
 		s.put(tailMessage(i))
 	}
+
 	s.awaitDispatch().flushedAll().age(1)
 	keep := func(topic string) bool { return topic == "System" }
 	var gone []string
@@ -412,6 +445,7 @@ func TestDeletedByHand(t *testing.T) {
 // TestFullQueueDisk: when the queues' disk is full, dispatch retries and deletes their expired files itself.
 func TestFullQueueDisk(t *testing.T) {
 	t.Parallel()
+
 	var full atomic.Bool
 	insists := make(chan struct{}, 1)
 	s, _ := cleanedStore(t, Options{FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
@@ -421,6 +455,7 @@ func TestFullQueueDisk(t *testing.T) {
 		if op == vfstest.OpRemove {
 			full.Store(false)
 		}
+
 		if op == vfstest.OpWrite && full.Load() {
 			select {
 			case insists <- struct{}{}:
@@ -428,16 +463,20 @@ func TestFullQueueDisk(t *testing.T) {
 			}
 			return syscall.ENOSPC
 		}
+
 		return nil
 	})}, func(c *Config) { c.DeleteFileBatchMax = 1 })
+
 	full.Store(true)
 	s.put(message("T", 2, "the first unit of a queue is written at once"))
 	<-insists
 	s.age(8)
+
 	for range 8 { // the first files of the log free none of a queue
 		s.DeleteExpired()
 		s.cleaner.runOnce(t.Context())
 	}
+
 	s.awaitDispatch()
 	equal(t, full.Load(), false)
 }
@@ -445,6 +484,7 @@ func TestFullQueueDisk(t *testing.T) {
 // TestRoundLock: lockUnlessBlocked does not wait for a round that cannot write.
 func TestRoundLock(t *testing.T) {
 	t.Parallel()
+
 	l := newRoundLock()
 	l.lock()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -453,15 +493,18 @@ func TestRoundLock(t *testing.T) {
 	if l.lockUnlessBlocked() {
 		t.Error("two have the lock")
 	}
+
 	close(l.stopping)
 	if l.lock() {
 		t.Error("two have the lock while the broker stops")
 	}
+
 	cancel()
 	if <-held {
 		t.Error("the pause is over before its time")
 	}
 	l.Unlock()
+
 	if !l.lockUnlessBlocked() {
 		t.Error("nobody has the lock, but it cannot be had")
 	}

@@ -15,6 +15,7 @@ import (
 // crash_found_test.go.
 func TestCrashSeeds(t *testing.T) {
 	t.Parallel()
+
 	if *oneSeed != 0 {
 		c, err := trySeed(t, *oneSeed)
 		t.Logf("%s\n%v", strings.Join(c.did, "\n"), c.disk)
@@ -23,6 +24,7 @@ func TestCrashSeeds(t *testing.T) {
 		}
 		return
 	}
+
 	trySeeds(t, uint64(time.Now().UnixNano()), 200/stride)
 }
 
@@ -31,10 +33,12 @@ func TestCrashSeeds(t *testing.T) {
 // full index file, the checkpoint and a clean shutdown.
 func TestCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
+
 	for _, mode := range []string{AsyncFlush, SyncFlush} {
 		for _, power := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/power=%v", mode, power), func(t *testing.T) {
 				t.Parallel()
+
 				for k := int64(0); ; k += stride {
 					ended := false
 					err := error(nil)
@@ -56,6 +60,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 // and log if it cannot serve them all.
 func TestDamageAnywhere(t *testing.T) {
 	t.Parallel()
+
 	for _, d := range damageables(t) {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
@@ -73,6 +78,7 @@ func TestDamageAnywhere(t *testing.T) {
 // message may be lost or duplicated, and the store must work after a restart.
 func TestEveryFailure(t *testing.T) {
 	t.Parallel()
+
 	for _, mode := range []string{AsyncFlush, SyncFlush} {
 		for _, forever := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/forever=%v", mode, forever), func(t *testing.T) {

@@ -112,6 +112,7 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
+
 	opt.FS = cmp.Or(opt.FS, vfs.OS)
 	opt.Log = cmp.Or(opt.Log, slog.Default())
 	s := &Store{cfg: cfg, fs: opt.FS, logger: opt.Log, syncMode: cfg.FlushDiskType == SyncFlush}
@@ -120,6 +121,7 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	if s.settings == nil {
 		s.settings = func() *Config { return &s.cfg }
 	}
+
 	s.appendErrorLog.Interval = time.Second
 	s.damage.wakeup = make(chan struct{}, 1)
 	s.confirmOffset.Store(NoLimit)
@@ -128,6 +130,7 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	if err := s.takeLock(); err != nil {
 		return nil, err
 	}
+
 	s.cleaner = newCleaner(s, opt)
 	s.progress = &progress{logger: s.logger, began: time.Now(), stop: opt.Stop}
 	s.requireConfirm = opt.RequireConfirm
@@ -137,6 +140,7 @@ func Open(cfg Config, opt Options) (*Store, error) {
 		err = fmt.Errorf("open store %s: %w", cfg.StorePathRootDir, err)
 		return nil, errors.Join(err, s.release())
 	}
+
 	return s, nil
 }
 
@@ -148,10 +152,12 @@ func (s *Store) takeLock() error {
 	if err := vfs.MakeDirs(s.fs, s.cfg.StorePathRootDir); err != nil {
 		return fmt.Errorf("create store directory: %w", err)
 	}
+
 	f, err := s.fs.Create(s.path("lock"))
 	if err != nil {
 		return fmt.Errorf("open lock file: %w", err)
 	}
+
 	err = f.Lock()
 	if errors.Is(err, vfs.ErrLocked) {
 		err = fmt.Errorf("%w: %s", ErrLocked, s.cfg.StorePathRootDir)
@@ -163,6 +169,7 @@ func (s *Store) takeLock() error {
 		f.Close()
 		return fmt.Errorf("lock store: %w", err)
 	}
+
 	s.lock = f
 	return nil
 }
@@ -174,12 +181,14 @@ func (s *Store) build(opt *Options) {
 	if s.cfg.TransientStorePoolEnable && !opt.Slave {
 		s.log.usePool(&s.cfg)
 	}
+
 	s.queues = newQueueTable(&s.cfg, s.fs, opt.IsBatchTopic)
 	s.queues.onSyncError = s.fail
 	s.queues.rebuild = opt.Rebuild
 	s.queues.log = s.log
 	s.queues.progress = s.progress
 	levels, _ := conf.DelayLevels(s.cfg.MessageDelayLevel)
+
 	if s.cfg.MessageIndexEnable {
 		s.index = index.New(s.log, index.Options{
 			FS:          s.fs,
@@ -192,6 +201,7 @@ func (s *Store) build(opt *Options) {
 			Progress:    s.progress.set,
 		})
 	}
+
 	s.dispatcher = &dispatcher{
 		mu:               newRoundLock(),
 		log:              s.log,
@@ -212,9 +222,11 @@ func (s *Store) build(opt *Options) {
 	if s.cfg.EnableCalcFilterBitMap {
 		s.dispatcher.bitMap = opt.BitMap
 	}
+
 	s.compaction = newCompaction(s, opt)
 	s.log.onStage = s.dispatcher.schedule
 	s.log.onWrite = s.notifyGrowth
+
 	s.flusher = &flusher{
 		waiters:   Waiters{TimeoutStatus: FlushDiskTimeout},
 		settings:  s.settings,
@@ -237,9 +249,11 @@ func (s *Store) load() (err error) {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	if s.checkpoint, err = openCheckpoint(s.fs, s.path("checkpoint")); err != nil {
 		return err
 	}
+
 	s.flusher.checkpoint = s.checkpoint
 	recorded := s.checkpoint.current()
 	clean = clean && !recorded.running
@@ -252,29 +266,36 @@ func (s *Store) load() (err error) {
 	if err := s.log.load(); err != nil {
 		return err
 	}
+
 	if s.requireConfirm && recorded.logOffset < s.log.minOffset() {
 		if err := s.log.removeIfBlank(); err != nil {
 			return fmt.Errorf("remove the files of an empty commit log: %w", err)
 		}
 	}
+
 	if len(*s.log.files.Load()) == 0 {
 		if err := s.moveOrphanedDirs(); err != nil {
 			return fmt.Errorf("move away the queues and index of a missing commit log: %w", err)
 		}
 	}
+
 	if err := s.queues.load(clean); err != nil {
 		return err
 	}
+
 	if s.index != nil {
 		if err := s.index.Load(); err != nil {
 			return err
 		}
 	}
+
 	if err := s.recover(clean); err != nil {
 		return err
 	}
+
 	end := s.log.writeOffset.Load()
 	s.lostFiles = s.lostFiles || end < recorded.logOffset
+
 	// Java's checkpoint has only the time.
 	s.stoppedCleanly = clean && !recorded.damaged && end >= recorded.logOffset && (end > 0 || recorded.logTime == 0)
 	if err := s.compaction.load(); err != nil {
@@ -283,6 +304,7 @@ func (s *Store) load() (err error) {
 	if err := vfs.MakeDirs(s.fs, s.queues.dir(simpleQueue)); err != nil { // as in Java; the cleaner checks its disk usage
 		return fmt.Errorf("create consume queue directory: %w", err)
 	}
+
 	return nil
 }
 
@@ -292,20 +314,24 @@ func (s *Store) restoreFiles(recorded checkpointData, clean bool) error {
 	if recorded.durableOffset() == unknownOffset || recorded.geometry != s.cfg.geometry() {
 		return nil
 	}
+
 	s.queues.restoresFiles = true
 	if clean {
 		s.log.cleanEnd = recorded.durableOffset()
 	}
+
 	l, start := s.log, recorded.logStart
 	if !s.replicated { // operators delete the oldest files to free space, and no replica could restore them
 		start = NoLimit
 	}
+
 	missing, err := restoreSequence(s.fs, l.fileSize, l.paths.all(), start, recorded.logOffset, func(base int64) string {
 		return l.paths.dir(base, l.fileSize)
 	})
 	if err != nil {
 		return fmt.Errorf("recreate missing parts of the commit log: %w", err)
 	}
+
 	for _, offset := range missing {
 		if offset < recorded.logOffset || offset%l.fileSize > 0 { // a crash can leave an empty spare
 			s.lostFiles = true
@@ -313,6 +339,7 @@ func (s *Store) restoreFiles(recorded checkpointData, clean bool) error {
 		}
 		s.damage.reportOffset(offset)
 	}
+
 	return nil
 }
 
@@ -322,12 +349,14 @@ func (s *Store) Start() error {
 	if err := errors.Join(s.writeAbortFile(false), s.checkpoint.write()); err != nil {
 		return fmt.Errorf("start store: %w", err)
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.started = true
 	if s.log.pool != nil {
 		s.running.Go(func() { s.commitLoop(ctx) })
 	}
+
 	s.log.startSpares(ctx.Done(), &s.running)
 	s.dispatcher.makeDue(s.log.writeOffset.Load()) // recovery has left out the unconfirmed records
 	s.dispatcher.running = ctx
@@ -335,11 +364,13 @@ func (s *Store) Start() error {
 	s.running.Go(func() { s.runHousekeeping(ctx) })
 	s.running.Go(func() { s.cleaner.run(ctx) })
 	s.compaction.start(ctx)
+
 	if s.syncMode {
 		s.running.Go(func() { s.flusher.runSync(ctx) })
 	} else {
 		s.running.Go(func() { s.flusher.runAsync(ctx) })
 	}
+
 	return nil
 }
 
@@ -370,6 +401,7 @@ func (s *Store) notifyGrowth() {
 	} else {
 		s.dispatcher.wakeIfDue()
 	}
+
 	s.flusher.wakeup.Notify()
 	if grown := s.onGrowth.Load(); grown != nil {
 		(*grown)()
@@ -389,10 +421,12 @@ func (s *Store) Close() error {
 	if s.closed.Swap(true) {
 		return nil
 	}
+
 	s.log.mu.Lock()
 	s.log.closed = true
 	err := s.log.drain()
 	s.log.mu.Unlock()
+
 	if s.started {
 		if err = s.shutDown(err); err != nil {
 			err = fmt.Errorf("close store: %w", err)
@@ -402,6 +436,7 @@ func (s *Store) Close() error {
 		// recovers again.
 		err = s.log.sync(s.log.writeOffset.Load())
 	}
+
 	return errors.Join(err, s.release())
 }
 
@@ -412,6 +447,7 @@ func (s *Store) shutDown(unwritten error) error {
 	if s.flusher.isDirty() {
 		s.flusher.flushOnce()
 	}
+
 	s.flusher.waiters.Stop()
 	s.log.dropSpare()
 	s.checkpointConfirmOffset(true)
@@ -419,16 +455,20 @@ func (s *Store) shutDown(unwritten error) error {
 	if unwritten != nil {
 		return unwritten
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
+
 	s.dispatcher.drain(ctx)
 	if s.dispatcher.offset.Load() < s.log.writeOffset.Load() && s.fatalErr.Load() == nil {
 		return fmt.Errorf("%d bytes of the commit log are not dispatched", s.log.writeOffset.Load()-s.dispatcher.offset.Load())
 	}
+
 	s.compaction.ingestAll(ctx) // a Java broker that opens this store would not ingest these messages
 	if err := s.writeIndex(true); err != nil {
 		return err
 	}
+
 	s.flushQueues(true)
 	if err := s.FatalError(); err != nil {
 		return err
@@ -436,6 +476,7 @@ func (s *Store) shutDown(unwritten error) error {
 	if s.checkpoint.current().queueOffset < s.dispatcher.offset.Load() { // flushQueues has logged why
 		return errors.New("the checkpoint does not cover the consume queues")
 	}
+
 	s.checkpoint.update(func(t *checkpointData) {
 		t.running = false
 		// StoppedCleanly needs the exact end of the log. If only recovery has synced the log, the flusher has not recorded that
@@ -444,6 +485,7 @@ func (s *Store) shutDown(unwritten error) error {
 			t.logOffset = end
 		}
 	})
+
 	if err := s.checkpoint.write(); err != nil || s.keepAbortFile {
 		return err
 	}
@@ -460,6 +502,7 @@ func (s *Store) release() error {
 	if s.checkpoint != nil {
 		_ = s.checkpoint.close() // each write has been synced
 	}
+
 	var err error
 	if s.fatalErr.Load() != nil { // the disk may have refused recordFlushFailure too
 		err = s.dropAllCaches()

@@ -55,10 +55,12 @@ func tryOpen(t *testing.T, cfg Config, opt Options) (*testStore, error) {
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}
+
 	s, err := Open(cfg, opt)
 	if err != nil {
 		return nil, err
 	}
+
 	s.dispatcher.retryDelay = time.Millisecond
 	ts.Store = s
 	return ts, s.Start()
@@ -116,6 +118,7 @@ func (s *testStore) awaitDispatch() *testStore {
 		}
 		time.Sleep(100 * time.Microsecond)
 	}
+
 	return s
 }
 
@@ -124,12 +127,14 @@ func (s *testStore) bodies(topic string, queue int32, from int64) []string {
 	s.t.Helper()
 	var res GetResult
 	defer res.Release()
+
 	var got []string
 	for {
 		s.Get(GetQuery{Topic: topic, Queue: queue, Offset: from, MaxMessages: 32}, &res)
 		if res.Status != Found {
 			return got
 		}
+
 		at := from
 		for _, segment := range res.Segments {
 			err := protocol.DecodeMessages(segment, func(m *protocol.Message) error {
@@ -144,20 +149,25 @@ func (s *testStore) bodies(topic string, queue int32, from int64) []string {
 				s.t.Fatal(err)
 			}
 		}
+
 		if at != res.Next {
 			s.t.Fatalf("read %d…%d, next offset is %d", from, at, res.Next)
 		}
+
 		from = res.Next
 	}
 }
 
 func TestAppendAndGet(t *testing.T) {
 	t.Parallel()
+
 	for _, mode := range []string{AsyncFlush, SyncFlush} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
+
 			cfg := smallConfig(storetest.TempDir(t))
 			cfg.FlushDiskType = mode
+
 			s := open(t, cfg, Options{})
 			want := map[int32][]string{}
 			for i := range 300 {
@@ -166,18 +176,23 @@ func TestAppendAndGet(t *testing.T) {
 				s.put(message("T", q, body))
 				want[q] = append(want[q], body)
 			}
+
 			s.awaitDispatch()
+
 			for q, bodies := range want {
 				equal(t, s.bodies("T", q, 0), bodies)
 				equal(t, s.MaxOffset("T", q), 100)
 			}
+
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
+
 			again := open(t, cfg, Options{})
 			for q, bodies := range want {
 				equal(t, again.bodies("T", q, 0), bodies)
 			}
+
 			again.put(message("T", 1, "one more"))
 			equal(t, again.awaitDispatch().bodies("T", 1, 100), []string{"one more"})
 		})
@@ -186,11 +201,14 @@ func TestAppendAndGet(t *testing.T) {
 
 func TestConcurrentAppends(t *testing.T) {
 	t.Parallel()
+
 	for _, mode := range []string{AsyncFlush, SyncFlush} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
+
 			cfg := smallConfig(storetest.TempDir(t))
 			cfg.FlushDiskType = mode
+
 			s := open(t, cfg, Options{})
 			var wait sync.WaitGroup
 			for g := range 8 {
@@ -202,14 +220,17 @@ func TestConcurrentAppends(t *testing.T) {
 					}
 				})
 			}
+
 			wait.Wait()
 			s.awaitDispatch()
+
 			seen := map[string]int{}
 			for q := range int32(2) {
 				for _, body := range s.bodies("T", q, 0) {
 					seen[body]++
 				}
 			}
+
 			for g := range 8 {
 				for i := range 100 {
 					if n := seen[fmt.Sprint(g, "/", i)]; n != 1 {
@@ -239,6 +260,7 @@ func exists(t *testing.T, path string) bool {
 
 func TestFilesOfARunningAndAStoppedStore(t *testing.T) {
 	t.Parallel()
+
 	cfg := smallConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	s.put(message("T", 0, "x", protocol.PropKeys, "k"))
@@ -247,6 +269,7 @@ func TestFilesOfARunningAndAStoppedStore(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	equal(t, exists(t, filepath.Join(cfg.StorePathRootDir, "abort")), false)
 	names, _ := vfs.OS.ReadDir(filepath.Join(cfg.StorePathRootDir, "commitlog"))
 	equal(t, len(names), 1)

@@ -41,6 +41,7 @@ func BenchmarkSyncFlush(b *testing.B) {
 				p50s = append(p50s, float64(p50.Microseconds()))
 				bareRate = append(bareRate, calls/turn.Seconds())
 			}
+
 			b.ReportMetric(median(syncs), "syncs/bare")
 			b.ReportMetric(median(busy), "busy")
 			b.ReportMetric(median(messages), "msg/bare")
@@ -71,6 +72,7 @@ func newBareLoop(b *testing.B) *bareLoop {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	b.Cleanup(func() { f.Close() }) //nolint:errcheck // a benchmark
 	return &bareLoop{file: f, record: protocol.AppendMessage(nil, benchMessage(0))}
 }
@@ -88,6 +90,7 @@ func (l *bareLoop) run(b *testing.B, length time.Duration) float64 {
 		}
 		l.at += int64(len(l.record))
 	}
+
 	return n
 }
 
@@ -112,6 +115,7 @@ func appendFor(s *Store, inFlight int, length time.Duration) (int64, time.Durati
 			}
 		})
 	}
+
 	wait.Wait()
 	return sent.Load(), time.Duration(median(slices.Concat(times...)))
 }
@@ -156,6 +160,7 @@ func BenchmarkRoll(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer s.Close() //nolint:errcheck // a benchmark
+
 	m := benchMessage(0)
 	var rolls, others []float64
 	for range max(b.N, 10_000) {
@@ -165,12 +170,14 @@ func BenchmarkRoll(b *testing.B) {
 		if res.Status != PutOK {
 			b.Fatal(res.Status)
 		}
+
 		if res.PhysicalOffset%cfg.MappedFileSizeCommitLog == 0 {
 			rolls = append(rolls, took)
 		} else {
 			others = append(others, took)
 		}
 	}
+
 	b.ReportMetric(float64(len(rolls)), "rolls")
 	b.ReportMetric(median(rolls), "roll-p50-µs")
 	b.ReportMetric(slices.Max(rolls), "roll-max-µs")

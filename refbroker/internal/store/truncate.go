@@ -21,16 +21,21 @@ import (
 func (s *Store) Truncate(end int64) error {
 	s.cleaner.mu.Lock()
 	defer s.cleaner.mu.Unlock()
+
 	s.flushMu.Lock()
 	defer s.flushMu.Unlock()
+
 	if !s.dispatcher.mu.lockUnlessBlocked() {
 		return errDispatchBlocked
 	}
 	defer s.dispatcher.mu.Unlock()
+
 	s.log.syncMu.Lock()
 	defer s.log.syncMu.Unlock()
+
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
+
 	return s.truncate(end)
 }
 
@@ -39,6 +44,7 @@ func (s *Store) truncate(end int64) error {
 	for l.writing {
 		l.writeDone.Wait()
 	}
+
 	switch wrote := l.writeOffset.Load(); {
 	case s.truncateFailed.Load():
 		return *s.fatalErr.Load()
@@ -49,9 +55,11 @@ func (s *Store) truncate(end int64) error {
 	case end > wrote || end < l.minOffset():
 		return fmt.Errorf("%w: %d is outside the log, which spans %d to %d", ErrDiverged, end, l.minOffset(), wrote)
 	}
+
 	if err := s.checkBoundary(end); err != nil {
 		return err
 	}
+
 	s.truncations++
 	if err := s.dropSpareNow(); err != nil {
 		return err
@@ -59,16 +67,19 @@ func (s *Store) truncate(end int64) error {
 	if err := s.rollBackCheckpoint(end); err != nil {
 		return err
 	}
+
 	c := &truncatedTail{s: s, end: end, reason: "The new master did not have the later records, so its own replace them."}
 	if err := c.saveDiverged(); err != nil {
 		return err
 	}
+
 	if err := s.truncateAll(c); err != nil {
 		// Only recovery can finish a partial truncation.
 		s.fail(fmt.Errorf("truncate the records that the master does not have: %w", err))
 		s.truncateFailed.Store(true)
 		return err
 	}
+
 	s.refreshManifest()
 	return nil
 }
@@ -77,6 +88,7 @@ func (s *Store) truncate(end int64) error {
 func (s *Store) checkBoundary(offset int64) error {
 	f := s.log.find(offset)
 	defer f.release()
+
 	if _, whole := f.storeTimeAt(offset); whole {
 		return nil
 	}
@@ -95,6 +107,7 @@ func (s *Store) truncateAll(c *truncatedTail) error {
 	if gate := s.confirmOffset.Load(); gate != NoLimit {
 		s.confirmOffset.Store(min(gate, end)) // the replacement records are not confirmed yet
 	}
+
 	l.partial = nil
 	l.stagedOffset = end
 	s.promotedEnd.Store(0)
@@ -113,6 +126,7 @@ func (s *Store) rollBackCheckpoint(end int64) error {
 		t.queueTime = min(t.queueTime, stored)
 		t.clampOffsets(end, end)
 	})
+
 	s.log.writeTime.Store(min(s.log.writeTime.Load(), stored))
 	s.dispatcher.setTime(min(s.dispatcher.storeTime.Load(), stored))
 	return s.checkpoint.write()
@@ -141,11 +155,13 @@ func (s *Store) truncateQueues(end int64) error {
 	if err != nil {
 		return fmt.Errorf("truncate consume queues: %w", err)
 	}
+
 	if s.index != nil {
 		if err := s.index.Truncate(end, s.dispatcher.offset.Load()); err != nil {
 			return fmt.Errorf("truncate index: %w", err)
 		}
 	}
+
 	return nil
 }
 
@@ -158,11 +174,13 @@ func (c *truncatedTail) saveDiverged() error {
 	if err := c.scan(); err != nil || len(c.parts) == 0 {
 		return err
 	}
+
 	dir := c.s.newTruncatedDir(c.end)
 	if err := c.copyTo(dir); err != nil {
 		return fmt.Errorf("%d messages after offset %d, which the master does not have, cannot be saved in %s: %w; "+
 			"free some disk space", c.records, c.end, dir, err)
 	}
+
 	c.s.logger.Warn("truncated records that the master does not have", "offset", c.end, "bytes", c.bytes, "messages", c.records,
 		"from", formatMillis(c.first), "to", formatMillis(c.last), "kept", dir, "took", time.Since(began))
 	return nil
@@ -209,22 +227,26 @@ type truncatedPart struct {
 func (c *truncatedTail) scan() error {
 	progress := c.s.progress
 	progress.begin("scanning past the end of the log", "byte", max(c.s.log.FileEnd()-c.end, 0))
+
 	for _, f := range *c.s.log.files.Load() {
 		if f.end() <= c.end {
 			continue
 		}
+
 		progress.set(max(f.base-c.end, 0))
 		part := truncatedPart{file: f, begin: max(c.end-f.base, 0)}
 		var err error
 		if part.from, part.to, err = usedRange(f, part.begin); err != nil {
 			return err
 		}
+
 		if part.from < part.to {
 			c.parts = append(c.parts, part)
 			c.bytes += part.to - part.from
 			c.countRecords(part)
 		}
 	}
+
 	return nil
 }
 
@@ -239,18 +261,22 @@ func usedRange(f *segment, at int64) (from, to int64, _ error) {
 				return 0, 0, err
 			}
 		}
+
 		chunk := f.data[at:min(at+step, touched)]
 		if bytes.Equal(chunk, zeros[:len(chunk)]) {
 			at = vfs.NextData(f.file, at+int64(len(chunk)), f.size)
 			continue
 		}
+
 		used := bytes.TrimRight(chunk, "\x00")
 		if to == 0 {
 			from = at + int64(len(chunk)-len(bytes.TrimLeft(chunk, "\x00")))
 		}
+
 		to = at + int64(len(used))
 		at += int64(len(chunk))
 	}
+
 	return from, to, nil
 }
 
@@ -265,11 +291,13 @@ func (c *truncatedTail) countRecords(part truncatedPart) {
 		if i < 0 {
 			return
 		}
+
 		start := at + int64(i) - protocol.OffMagic
 		at += int64(i) + 1
 		if start < part.begin {
 			continue
 		}
+
 		record := recordAt(part.file.data[start:], part.file.base+start)
 		var m protocol.Message
 		if record == nil {
@@ -281,6 +309,7 @@ func (c *truncatedTail) countRecords(part truncatedPart) {
 		if c.records == 0 {
 			c.first = m.StoreTimestamp
 		}
+
 		c.records++
 		c.first = min(c.first, m.StoreTimestamp)
 		c.last = max(c.last, m.StoreTimestamp)
@@ -294,6 +323,7 @@ func (c *truncatedTail) saveDamaged(clean bool) error {
 	if err := c.scan(); err != nil || len(c.parts) == 0 {
 		return err
 	}
+
 	s := c.s
 	dir := s.newTruncatedDir(c.end)
 	err := c.copyTo(dir)
@@ -306,14 +336,17 @@ func (c *truncatedTail) saveDamaged(clean bool) error {
 		level = s.logger.Error
 		msg = "MESSAGES WERE TRUNCATED: the log is damaged, and the readable records after the damage were removed"
 	}
+
 	if err != nil && c.records > 0 {
 		return fmt.Errorf("the log is damaged at offset %d (%s), and the %d readable messages after it "+
 			"cannot be saved in %s: %w; free some disk space or repair the directory, and restart",
 			c.end, c.endFile(), c.records, dir, err)
 	}
+
 	if err != nil {
 		s.logger.Error("cannot save the truncated bytes", "dir", dir, "err", err)
 	}
+
 	level(msg, "file", c.endFile(), "offset", c.end, "bytes", c.bytes, "readable", c.records,
 		"from", formatMillis(c.first), "to", formatMillis(c.last), "kept", dir)
 	return nil
@@ -351,22 +384,26 @@ func (c *truncatedTail) copyTo(dir string) error {
 	if err := writeSparseFile(fsys, filepath.Join(dir, "README.txt"), []byte(c.readme())); err != nil {
 		return err
 	}
+
 	for i := range c.parts {
 		part := &c.parts[i]
 		if part.file.base > c.end {
 			part.movedTo = filepath.Join(log, fileName(part.file.base)) // removeSegment moves the file
 			continue
 		}
+
 		to := filepath.Join(log, fileName(part.file.base+part.from))
 		if err := writeSparseFile(fsys, to, part.file.data[part.from:part.to]); err != nil {
 			return err
 		}
 	}
+
 	for _, d := range []string{log, dir, filepath.Dir(dir), filepath.Dir(filepath.Dir(dir))} {
 		if err := fsys.SyncDir(d); err != nil {
 			return err
 		}
 	}
+
 	c.s.deleteOldTails(0)
 	return nil
 }
@@ -379,6 +416,7 @@ func (c *truncatedTail) readme() string {
 	if c.records > 0 {
 		fmt.Fprintf(&b, ", stored from %s to %s", formatMillis(c.first), formatMillis(c.last))
 	}
+
 	b.WriteString(".\n\nThe files in commitlog are named by the offset of their first byte. Consumers do not receive these\n" +
 		"messages. If you need them, read them from here and send them again; then delete this directory.\n")
 	return b.String()
@@ -390,6 +428,7 @@ func writeSparseFile(fsys vfs.FS, path string, b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	err = f.Truncate(int64(len(b)))
 	const step = len(zeros)
 	for at := 0; err == nil && at < len(b); at += step {
@@ -398,6 +437,7 @@ func writeSparseFile(fsys vfs.FS, path string, b []byte) error {
 			_, err = f.WriteAt(chunk, int64(at))
 		}
 	}
+
 	if err == nil {
 		err = f.Sync()
 	}
@@ -412,18 +452,22 @@ func (s *Store) moveOrphanedDirs() error {
 			orphans = append(orphans, dir)
 		}
 	}
+
 	if len(orphans) == 0 {
 		return nil
 	}
+
 	cut := s.newTruncatedDir(0)
 	if err := s.fs.MkdirAll(cut); err != nil {
 		return err
 	}
+
 	for _, dir := range orphans {
 		if err := s.fs.Rename(dir, filepath.Join(cut, filepath.Base(dir))); err != nil {
 			return err
 		}
 	}
+
 	s.logger.Error("THE COMMIT LOG IS GONE: its directory is empty, so the consume queues and the index were moved away; "+
 		"if the log is elsewhere, stop the broker and set storePathCommitLog", "log", s.cfg.StorePathCommitLog, "kept", cut)
 	return errors.Join(s.fs.SyncDir(filepath.Dir(cut)), s.fs.SyncDir(s.cfg.StorePathRootDir))
@@ -442,6 +486,7 @@ func (s *Store) savedTails() []savedTail {
 	if err != nil {
 		return nil // there are none
 	}
+
 	var all []savedTail
 	for _, e := range entries {
 		dir := s.path(truncatedDir, e.Name())
@@ -451,6 +496,7 @@ func (s *Store) savedTails() []savedTail {
 			all = append(all, savedTail{dir, made, treeSize(s.fs, dir)})
 		}
 	}
+
 	slices.Reverse(all)
 	return all
 }
@@ -468,6 +514,7 @@ func (s *Store) deleteOldTails(age time.Duration) {
 			s.logger.Warn("cannot delete a saved tail of the log", "dir", c.dir, "err", err)
 			continue
 		}
+
 		s.logger.Info("deleted a saved tail of the log", "dir", c.dir, "bytes", c.bytes)
 	}
 }
@@ -481,11 +528,13 @@ func treeSize(fsys vfs.FS, path string) int64 {
 	if !info.IsDir() {
 		return info.Size()
 	}
+
 	entries, _ := fsys.ReadDir(path) // an unreadable directory counts as empty
 	n := int64(0)
 	for _, e := range entries {
 		n += treeSize(fsys, filepath.Join(path, e.Name()))
 	}
+
 	return n
 }
 
@@ -506,9 +555,11 @@ func (c *truncatedTail) removeSegment(f *segment) error {
 			return err
 		}
 	}
+
 	if err := fsys.Remove(f.path); err != nil {
 		return err
 	}
+
 	// A crash may persist unsynced removals in any order, which could leave a gap in the log.
 	return fsys.SyncDir(filepath.Dir(f.path))
 }

@@ -34,6 +34,7 @@ func savedTailsOf(t *testing.T, cfg Config) []string {
 // saved.
 func TestTruncatedBytesAreSaved(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name     string
 		damage   func(d *tail)
@@ -52,6 +53,7 @@ func TestTruncatedBytesAreSaved(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			d := damagedStore(t, true)
 			d.uncoverLastFile()
 			row.damage(d)
@@ -64,11 +66,13 @@ func TestTruncatedBytesAreSaved(t *testing.T) {
 			if want := fmt.Sprintf("readable=%d ", row.readable); !strings.Contains(text.String(), want) {
 				t.Errorf("log has no %s: %s", want, text.String())
 			}
+
 			loud := strings.Contains(text.String(), "level=ERROR")
 			equal(t, loud, row.readable > 0)
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
+
 			have := savedTailsOf(t, d.cfg)
 			open(t, d.cfg, Options{})
 			equal(t, savedTailsOf(t, d.cfg), have) // nothing is left to cut
@@ -96,17 +100,21 @@ func (d *tail) checkSavedTail(before []byte, end int64, want int) {
 	got := bytes.Clone(before)
 	n := 0
 	clear(got[end:])
+
 	for _, f := range files(d.t, d.path(truncatedDir)) {
 		if !strings.Contains(f.name, "commitlog/") {
 			continue
 		}
+
 		var base int64
 		if _, err := fmt.Sscanf(filepath.Base(f.name), "%d", &base); err != nil {
 			d.t.Fatal(err)
 		}
+
 		copy(got[base:], f.data)
 		n++
 	}
+
 	equal(d.t, n, want)
 	if !bytes.Equal(got, before) {
 		d.t.Errorf("byte %d of the log was cut and is nowhere", firstDifference(got, before))
@@ -129,21 +137,25 @@ func TestNoTailAfterCleanShutdown(t *testing.T) {
 // nothing.
 func TestTailCannotBeSaved(t *testing.T) {
 	t.Parallel()
+
 	d := damagedStore(t, true)
 	d.uncoverLastFile()
 	d.unwrite(tailMessages - 3)
 	before := d.logBytes()
+
 	full := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpWrite && strings.Contains(path, "/"+truncatedDir+"/") {
 			return errors.New("no space")
 		}
 		return nil
 	})
+
 	_, err := tryOpen(t, d.cfg, Options{FS: full})
 	if err == nil || !strings.Contains(err.Error(), "2 readable messages after it cannot be saved") ||
 		!strings.Contains(err.Error(), "free some disk space") {
 		t.Errorf("open says %v", err)
 	}
+
 	// The kill may have come between the creation of the spare segment and its extension, which Open completes.
 	equal(t, bytes.Equal(bytes.TrimRight(d.logBytes(), "\x00"), bytes.TrimRight(before, "\x00")), true)
 	open(t, d.cfg, Options{}).checkMessages(tailMessages - 3)
@@ -152,34 +164,41 @@ func TestTailCannotBeSaved(t *testing.T) {
 // TestMissingLogIsLogged: the queues and index of a missing log are moved, not deleted.
 func TestMissingLogIsLogged(t *testing.T) {
 	t.Parallel()
+
 	d := damagedStore(t, false)
 	want := files(t, d.path("consumequeue"))
 	if err := os.Rename(d.path("commitlog"), d.path("elsewhere")); err != nil {
 		t.Fatal(err)
 	}
+
 	log, text := logged()
 	s := open(t, d.cfg, Options{Log: log})
 	s.checkMessages(0)
 	if !strings.Contains(text.String(), "level=ERROR") || !strings.Contains(text.String(), "set storePathCommitLog") {
 		t.Errorf("log: %s", text.String())
 	}
+
 	s.Close()
 	cuts, err := os.ReadDir(d.path(truncatedDir))
 	if err != nil || len(cuts) != 1 {
 		t.Fatalf("cuts: %v, %v", cuts, err)
 	}
+
 	equal(t, len(files(t, filepath.Join(d.path(truncatedDir), cuts[0].Name(), "consumequeue"))), len(want))
+
 	// With the log back, everything is there again.
 	d.remove("commitlog")
 	if err := os.Rename(d.path("elsewhere"), d.path("commitlog")); err != nil {
 		t.Fatal(err)
 	}
+
 	open(t, d.cfg, Options{}).checkMessages(tailMessages)
 }
 
 // TestOldTailsAreDeleted: saved tails are limited in number and age, and the newest is exempt from the count.
 func TestOldTailsAreDeleted(t *testing.T) {
 	t.Parallel()
+
 	d := damagedStore(t, false)
 	for i := range maxTruncatedDirs + 3 {
 		dir := d.path(fmt.Sprintf("%s/202401%02dT000000.000Z-%s", truncatedDir, i+1, fileName(0)))
@@ -190,6 +209,7 @@ func TestOldTailsAreDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	d.log(d.end(), func(b []byte) { copy(b, "garbage") })
 	s := open(t, d.cfg, Options{FirstCleanDelay: time.Hour})
 	cuts := s.savedTails()

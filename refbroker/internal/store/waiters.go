@@ -35,6 +35,7 @@ const maxScratch = 16 << 10
 // at once.
 func (l *Waiters) Add(end int64, acks int, timeout time.Duration, w Waiter, alreadyDone func() (Status, bool)) {
 	l.count.Add(1)
+
 	l.mu.Lock()
 	if status, ok := alreadyDone(); ok {
 		l.mu.Unlock()
@@ -42,6 +43,7 @@ func (l *Waiters) Add(end int64, acks int, timeout time.Duration, w Waiter, alre
 		w.Stored(status)
 		return
 	}
+
 	l.waiting = append(l.waiting, WaitEntry{end, acks, time.Now().Add(timeout), w})
 	if len(l.waiting) == 1 {
 		l.arm(timeout)
@@ -72,13 +74,17 @@ func (l *Waiters) Complete(status Status, pick func(*WaitEntry) bool) {
 	if l.count.Load() == 0 {
 		return
 	}
+
 	completed := l.take(pick)
 	for _, w := range completed {
 		w.Stored(status)
 	}
+
 	clear(completed)
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if n := cap(completed); n > cap(l.scratch) && n <= maxScratch {
 		l.scratch = completed[:0]
 	}
@@ -88,8 +94,10 @@ func (l *Waiters) Complete(status Status, pick func(*WaitEntry) bool) {
 func (l *Waiters) take(pick func(*WaitEntry) bool) []Waiter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	completed := l.scratch
 	l.scratch = nil // a concurrent Complete must not share the scratch slice
+
 	kept := l.waiting[:0]
 	for i := range l.waiting {
 		if w := &l.waiting[i]; pick(w) {
@@ -98,6 +106,7 @@ func (l *Waiters) take(pick func(*WaitEntry) bool) []Waiter {
 			kept = append(kept, *w)
 		}
 	}
+
 	clear(l.waiting[len(kept):])
 	l.waiting = kept
 	l.count.Add(-int64(len(completed)))

@@ -11,8 +11,10 @@ import (
 // TestWaiters: Complete examines each waiter once, in order.
 func TestWaiters(t *testing.T) {
 	t.Parallel()
+
 	l := Waiters{TimeoutStatus: FlushDiskTimeout}
 	defer l.Stop()
+
 	const n = 1000
 	var completed []int
 	for i := range n {
@@ -20,8 +22,10 @@ func TestWaiters(t *testing.T) {
 			return PutOK, i%4 == 3
 		})
 	}
+
 	equal(t, len(completed), n/4)
 	completed = completed[:0]
+
 	for _, end := range []int64{n / 2, n} {
 		left := int(l.count.Load())
 		always := 0
@@ -31,7 +35,9 @@ func TestWaiters(t *testing.T) {
 		})
 		equal(t, always, left)
 	}
+
 	equal(t, len(completed), n*3/4)
+
 	for i, k := range completed {
 		equal(t, k, i/3*4+i%3)
 	}
@@ -41,6 +47,7 @@ func TestWaiters(t *testing.T) {
 // flushed afterwards.
 func TestFatalErrorFailsWaiters(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		cfg := smallConfig("/store")
 		cfg.FlushDiskType = SyncFlush
@@ -49,6 +56,7 @@ func TestFatalErrorFailsWaiters(t *testing.T) {
 		s.AwaitFlush(s.Append(message("T", 0, "x")).End, completed)
 		s.fail(errBroken)
 		synctest.Wait()
+
 		select {
 		case status := <-completed:
 			equal(t, status, FlushDiskTimeout)

@@ -14,12 +14,15 @@ type Mutex struct {
 func (m *Mutex) Lock() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.released.L == nil {
 		m.released.L = &m.mu
 	}
+
 	for m.held {
 		m.released.Wait()
 	}
+
 	m.held = true
 }
 

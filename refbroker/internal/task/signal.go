@@ -31,7 +31,9 @@ func (s *Signal) Wait(hasWork func() bool, stop <-chan struct{}, timeout <-chan 
 	if Stopped(stop) {
 		return false
 	}
+
 	s.asleep.Store(true)
+
 	if !hasWork() {
 		select {
 		case <-s.wakeup:
@@ -41,6 +43,7 @@ func (s *Signal) Wait(hasWork func() bool, stop <-chan struct{}, timeout <-chan 
 		case <-timeout:
 		}
 	}
+
 	if !s.asleep.CompareAndSwap(true, false) {
 		<-s.wakeup
 	}

@@ -12,6 +12,7 @@ func RangeLocked[K comparable, V any](lock sync.Locker, table map[K]V) iter.Seq2
 	return func(yield func(K, V) bool) {
 		lock.Lock()
 		defer lock.Unlock()
+
 		for k, v := range table {
 			if !yield(k, v) {
 				return
@@ -46,12 +47,15 @@ func (b *Batcher[F]) Join(f F) []F {
 	b.waiting = append(b.waiting, f)
 	own := b.taken + len(b.waiting)
 	b.mu.Unlock()
+
 	b.Lock()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.taken >= own {
 		return nil
 	}
+
 	all := b.waiting
 	b.waiting = nil
 	b.taken = b.taken + len(all)

@@ -15,6 +15,7 @@ import (
 func Every(stop <-chan struct{}, interval time.Duration, f func()) {
 	t := time.NewTicker(interval)
 	defer t.Stop()
+
 	for {
 		select {
 		case <-stop:
@@ -30,6 +31,7 @@ func Sleep(stop <-chan struct{}, d time.Duration) bool {
 	if d <= 0 {
 		return !Stopped(stop)
 	}
+
 	select {
 	case <-stop:
 		return false

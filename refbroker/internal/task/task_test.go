@@ -20,13 +20,16 @@ func TestPendingNotificationDoesNotBlockTheNext(t *testing.T) {
 
 func TestStopEndsEverySleepAndUntil(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		stop, calls := make(chan struct{}), 0
 		ctx, cancel := Until(stop)
 		defer cancel()
+
 		if !Sleep(stop, time.Second) || Stopped(stop) || ctx.Err() != nil {
 			t.Error("stopped before stop was closed")
 		}
+
 		time.AfterFunc(3500*time.Millisecond, func() { close(stop) })
 		Every(stop, time.Second, func() { calls++ })
 		<-ctx.Done()
@@ -48,16 +51,19 @@ func (w blockedWaker) Wake() {
 
 func TestWakeListLimitsItsWorkers(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		var l WakeList[blockedWaker]
 		w := blockedWaker{new(atomic.Int32), make(chan struct{})}
 		for range 20 {
 			l.Add(w)
 		}
+
 		synctest.Wait()
 		if n := w.started.Load(); n != maxWakeWorkers {
 			t.Errorf("%d requests run at once", n)
 		}
+
 		close(w.release)
 		l.Wait()
 		if n := w.started.Load(); n != 20 {

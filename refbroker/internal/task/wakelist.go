@@ -19,9 +19,12 @@ func (l *WakeList[T]) Add(calls ...T) {
 	if len(calls) == 0 {
 		return
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.calls = append(l.calls, calls...)
+
 	for range min(len(calls), maxWakeWorkers-l.running) {
 		l.running++
 		go l.work()
@@ -39,8 +42,10 @@ func (l *WakeList[T]) Wait() {
 	if l.idle == nil {
 		l.idle = make(chan struct{})
 	}
+
 	idle := l.idle
 	l.mu.Unlock()
+
 	<-idle
 }
 
@@ -56,10 +61,12 @@ func (l *WakeList[T]) work() {
 			l.mu.Unlock()
 			return
 		}
+
 		c := l.calls[0]
 		clear(l.calls[:1])
 		l.calls = l.calls[1:]
 		l.mu.Unlock()
+
 		c.Wake()
 	}
 }

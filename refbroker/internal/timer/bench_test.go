@@ -21,9 +21,11 @@ func BenchmarkDeliver(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer s.Close() //nolint:errcheck // a benchmark
+
 	if err := s.Start(); err != nil {
 		b.Fatal(err)
 	}
+
 	tm, err := Open(Options{Root: cfg.StorePathRootDir, Log: slog.New(slog.DiscardHandler), Store: s, Settings: func() *Settings {
 		return &set
 	},
@@ -32,6 +34,7 @@ func BenchmarkDeliver(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer tm.Close() //nolint:errcheck // a benchmark
+
 	for i := range b.N {
 		props := []byte(nil)
 		for _, p := range [][2]string{
@@ -42,20 +45,24 @@ func BenchmarkDeliver(b *testing.B) {
 		}
 		s.Append(&protocol.Message{Topic: Topic, Body: make([]byte, 200), Properties: string(props), BornHost: anyHost})
 	}
+
 	for s.Stats().Dispatched < s.MaxPhysical() {
 		time.Sleep(time.Millisecond)
 	}
+
 	for n := 1; n > 0; {
 		if n, err = tm.enqueue(); err != nil {
 			b.Fatal(err)
 		}
 	}
+
 	now = start + 10_000 + int64(b.N/5000)*1000
 	b.ReportAllocs()
 	b.ResetTimer()
 	if _, err := tm.dequeue(); err != nil {
 		b.Fatal(err)
 	}
+
 	b.StopTimer()
 	if n := tm.Metrics().Get("T"); n != 0 {
 		b.Fatalf("%d of %d messages wait", n, b.N)

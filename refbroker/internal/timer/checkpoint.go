@@ -63,6 +63,7 @@ func decodeCheckpointFile(b []byte) (Checkpoint, error) {
 			changed++
 		}
 	}
+
 	if changed == 1 && crc32.ChecksumIEEE(copied) == be.Uint32(b[copyOffset+checkpointSize:]) {
 		return ParseCheckpoint(copied)
 	}
@@ -82,6 +83,7 @@ func openCheckpointFile(fsys vfs.FS, path string) (*checkpointFile, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c := &checkpointFile{file: f}
 	size, err := f.Size()
 	if err == nil && 0 < size && size < checkpointSize {
@@ -90,6 +92,7 @@ func openCheckpointFile(fsys vfs.FS, path string) (*checkpointFile, error) {
 	if err == nil && size < checkpointFileSize {
 		err = f.Truncate(checkpointFileSize)
 	}
+
 	b := make([]byte, checkpointUsed)
 	if err == nil {
 		err = vfs.ReadFull(f, b, 0)
@@ -101,6 +104,7 @@ func openCheckpointFile(fsys vfs.FS, path string) (*checkpointFile, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("read %s: %w", path, err), f.Close())
 	}
+
 	return c, nil
 }
 
@@ -113,12 +117,14 @@ func (f *checkpointFile) write(c Checkpoint, sync bool) error {
 		}
 		f.written = c
 	}
+
 	if f.durable || !sync {
 		return nil
 	}
 	if err := syncFile(f.file); err != nil {
 		return fmt.Errorf("flush the timer's checkpoint: %w", err)
 	}
+
 	f.durable = true
 	return nil
 }

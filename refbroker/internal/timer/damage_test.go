@@ -25,11 +25,13 @@ func stoppedWorld(t *testing.T, seed uint64) *world {
 			}
 		}
 	}
+
 	if seed%2 == 0 {
 		w.disk.Kill()
 	} else if err := w.timer.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	return w
 }
 
@@ -37,9 +39,11 @@ func stoppedWorld(t *testing.T, seed uint64) *world {
 // delivered, and not early, even if the first start after the damage is killed at once.
 func TestOneDamagedFile(t *testing.T) {
 	t.Parallel()
+
 	for seed := range 4 * crashSeeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
+
 			w := stoppedWorld(t, seed)
 			files := w.disk.Files()
 			paths := slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(p string) bool { return strings.Contains(p, "metrics") })
@@ -49,6 +53,7 @@ func TestOneDamagedFile(t *testing.T) {
 			for content[at] == 0 && content[at^7] == 0 && w.r.IntN(1000) > 0 {
 				at = w.r.IntN(len(content))
 			}
+
 			switch w.r.IntN(4) {
 			case 0:
 				content = nil
@@ -57,15 +62,18 @@ func TestOneDamagedFile(t *testing.T) {
 			default:
 				content[at] ^= 1 << w.r.IntN(8)
 			}
+
 			t.Logf("%s is damaged at %d, and has %d bytes", path, at, len(content))
 			if err := vfstest.Replace(w.disk, path, content); err != nil {
 				t.Fatal(err)
 			}
+
 			w.open()
 			if w.r.IntN(2) == 0 {
 				w.disk.Kill()
 				w.open()
 			}
+
 			w.drain()
 			w.check()
 		})
@@ -75,6 +83,7 @@ func TestOneDamagedFile(t *testing.T) {
 // TestDamagedCheckpoint: no flipped bit changes the checkpoint, and Java's progress is not taken for damage.
 func TestDamagedCheckpoint(t *testing.T) {
 	t.Parallel()
+
 	want := Checkpoint{LastReadTimeMs: start, LastTimerLogFlushPos: 520, LastTimerQueueOffset: 10, MasterTimerQueueOffset: 10}
 	b := encodeCheckpointFile(want)
 	for _, damaged := range vfstest.Damaged(b) {
@@ -85,6 +94,7 @@ func TestDamagedCheckpoint(t *testing.T) {
 			t.Fatalf("% x: %+v, %v", damaged, got, err)
 		}
 	}
+
 	want.LastReadTimeMs += 1000
 	want.DataVersion.Next(0, start)
 	want.Append(b[:0])
@@ -96,6 +106,7 @@ func TestDamagedCheckpoint(t *testing.T) {
 // TestRecordsUnderRepair: the timer starts while the store cannot read its records, and skips none of them.
 func TestRecordsUnderRepair(t *testing.T) {
 	t.Parallel()
+
 	for seed := range uint64(2) {
 		w := stoppedWorld(t, seed)
 		w.put()
@@ -108,6 +119,7 @@ func TestRecordsUnderRepair(t *testing.T) {
 		if _, err := w.timer.dequeue(); err == nil {
 			t.Error("dequeue did not fail")
 		}
+
 		w.store.unreadable = nil
 		w.drain()
 		w.check()

@@ -28,6 +28,7 @@ func (w *world) bodies() (all []string) {
 // nothing retryable is dropped.
 func TestRejectedDelivery(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		status store.Status
 		skip   bool // timerSkipUnknownError
@@ -43,17 +44,21 @@ func TestRejectedDelivery(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(tc.status, tc.skip), func(t *testing.T) {
 			t.Parallel()
+
 			w := newWorld(t, 1)
 			w.timer.precision = 100
 			w.set.TimerSkipUnknownError = tc.skip
 			w.timer.wheel.precision = 100
+
 			for i := range 3 {
 				w.putAt(start+1000, fmt.Sprint("m", i), "")
 			}
+
 			w.putAt(start+2000, "next", "")
 			if _, err := w.timer.enqueue(); err != nil {
 				t.Fatal(err)
 			}
+
 			w.now = start + 1100
 			w.store.rejectAfter(1, tc.status)
 			before := w.store.appends
@@ -68,12 +73,14 @@ func TestRejectedDelivery(t *testing.T) {
 			if w.store.together != 2 {
 				t.Errorf("%d messages were written together, want those up to the rejected one", w.store.together)
 			}
+
 			w.store.fail = store.PutOK
 			w.store.spare = 0
 			w.now = start + 2100
 			if _, err := w.timer.dequeue(); err != nil {
 				t.Fatal(err)
 			}
+
 			want := "[m0 m1 m2 next]"
 			if tc.lost {
 				want = "[m0 next]"
@@ -91,6 +98,7 @@ func TestRejectedDelivery(t *testing.T) {
 // TestDeletions: a deletion cancels its target in the same slot, and nothing else.
 func TestDeletions(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	w.putAt(start+1000, "stays", "")
 	w.putAt(start+1000, "goes", "")
@@ -103,6 +111,7 @@ func TestDeletions(t *testing.T) {
 	if _, err := w.timer.enqueue(); err != nil {
 		t.Fatal(err)
 	}
+
 	w.now = start + 3000
 	if _, err := w.timer.dequeue(); err != nil {
 		t.Fatal(err)
@@ -119,12 +128,14 @@ func TestDeletions(t *testing.T) {
 // unique key.
 func TestSameKeyAfterAKill(t *testing.T) {
 	t.Parallel()
+
 	kill := func(w *world) string {
 		w.disk.Kill()
 		w.open()
 		w.drain()
 		return fmt.Sprint(w.bodies())
 	}
+
 	w := newWorld(t, 1)
 	w.putKeyed(start+1000, "key", "first", "")
 	w.pass(w.timer)
@@ -134,13 +145,16 @@ func TestSameKeyAfterAKill(t *testing.T) {
 	if got := kill(w); got != "[first second]" {
 		t.Errorf("delivered %s", got)
 	}
+
 	w = newWorld(t, 1)
 	w.putAt(start+50_000, "recalled", "")
 	w.now += 1000
 	w.putKeyed(start+50_000, "recalled", "recall", "T+recalled")
+
 	for ; w.now <= start+21_000; w.now += 1000 { // by then the first is rolled and the second is due
 		w.pass(w.timer)
 	}
+
 	w.putAt(w.now, "other", "")
 	if got := kill(w); got != "[other]" {
 		t.Errorf("delivered %s, though it was recalled", got)
@@ -163,6 +177,7 @@ func TestMessagesExpire(t *testing.T) {
 // TestUnreadable: invalid messages in the timer topic are skipped.
 func TestUnreadable(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	for _, props := range []string{
 		"", "TIMER_OUT_MS\x01soon\x02", "TIMER_OUT_MS\x015\x02REAL_TOPIC\x01T\x02",
@@ -170,6 +185,7 @@ func TestUnreadable(t *testing.T) {
 	} {
 		w.store.Append(&protocol.Message{Topic: Topic, Body: []byte("?"), Properties: props})
 	}
+
 	w.putAt(start-1, "late", "")
 	if n, err := w.timer.enqueue(); n != 5 || err != nil {
 		t.Errorf("%d messages, %v", n, err)
@@ -183,21 +199,26 @@ func TestUnreadable(t *testing.T) {
 // also after a pause.
 func TestTornDelivery(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	w.timer.precision = 100
 	w.timer.wheel.precision = 100
+
 	for i := range 3 {
 		w.putAt(start+1000, fmt.Sprint("m", i), "")
 	}
+
 	if _, err := w.timer.enqueue(); err != nil {
 		t.Fatal(err)
 	}
+
 	w.now = start + 1100
 	w.store.torn = 4 // all three, and the first once more
 	w.store.rejectAfter(4, store.UnknownError)
 	if _, err := w.timer.dequeue(); err == nil {
 		t.Error("nobody is told that the disk fails")
 	}
+
 	w.store.fail = store.PutOK
 	if _, err := w.timer.dequeue(); err != nil {
 		t.Fatal(err)
@@ -211,18 +232,21 @@ func TestTornDelivery(t *testing.T) {
 // them again while it waits. A slave leaves them to its master.
 func TestDeliveryOnReplicas(t *testing.T) {
 	t.Parallel()
+
 	for _, deposed := range []bool{false, true} {
 		w := newWorld(t, 1)
 		w.putAt(start+1000, "m", "")
 		if _, err := w.timer.enqueue(); err != nil {
 			t.Fatal(err)
 		}
+
 		w.now = start + 3000
 		w.store.late = 3
 		slot := w.timer.readTime + 1000
 		if deposed {
 			w.store.deposed = w.timer.Pause
 		}
+
 		_, err := w.timer.dequeue()
 		if deposed != errors.Is(err, errNotReplicated) || deposed != (w.timer.readTime == slot) {
 			t.Errorf("deposed %t: %v, read time is %d ms after the slot", deposed, err, w.timer.readTime-slot)
@@ -237,15 +261,19 @@ func TestDeliveryOnReplicas(t *testing.T) {
 // read again, and no message is duplicated.
 func TestLateDeliveries(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	w.store.slow = true
+
 	for i := range 10 {
 		w.putAt(start-1000, fmt.Sprint("late", i), "")
 		w.putAt(start+5000, fmt.Sprint("soon", i), "")
 	}
+
 	if n, err := w.timer.enqueue(); n != 20 || err != nil || w.store.awaited != 1 || w.timer.position().next != 20 {
 		t.Errorf("%d messages, %v, the disk was awaited %d times", n, err, w.store.awaited)
 	}
+
 	w.putAt(start-1000, "late", "")
 	w.putAt(start+5000, "soon", "")
 	w.store.late = 1
@@ -256,6 +284,7 @@ func TestLateDeliveries(t *testing.T) {
 	if err := w.timer.BecomeMaster(); err != nil {
 		t.Fatal(err)
 	}
+
 	w.drain()
 	w.check()
 }
@@ -264,6 +293,7 @@ func TestLateDeliveries(t *testing.T) {
 // a later crash loses nothing.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
+
 	for room := range int64(6) {
 		w := newWorld(t, 1)
 		w.putAt(start+5000, "a", "")
@@ -275,6 +305,7 @@ func TestFullDisk(t *testing.T) {
 		if err := w.timer.flush(false); err != nil {
 			t.Fatalf("with room for %d pages: %v", room, err)
 		}
+
 		w.disk.Crash()
 		w.open()
 		w.drain()
@@ -286,6 +317,7 @@ func TestFullDisk(t *testing.T) {
 // message is delivered.
 func TestTornUnit(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	w.putAt(start+5000, "short", "")
 	w.putAt(start+5000, strings.Repeat("long", 40), "")
@@ -294,6 +326,7 @@ func TestTornUnit(t *testing.T) {
 	if _, err := f.WriteAt(make([]byte, unitSize-39), unitSize+39); err != nil { // its size ends at 40
 		t.Fatal(err)
 	}
+
 	w.disk.Kill()
 	w.open()
 	w.drain()
@@ -303,14 +336,17 @@ func TestTornUnit(t *testing.T) {
 // TestCountsSurvivePowerLoss: after a power loss the counts are the last saved ones, and are not recomputed.
 func TestCountsSurvivePowerLoss(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	path := "/config/timermetrics"
+
 	err := vfs.MakeDirs(disk, "/config")
 	c, unread := OpenCounts(disk, slog.Default(), path, "timingCount")
 	for range 2 {
 		c.Add("T", 1, 5)
 		err = errors.Join(err, c.Save())
 	}
+
 	err = errors.Join(err, unread, disk.SyncDir("/config"))
 	disk.CrashHard()
 	c, unread = OpenCounts(disk, slog.Default(), path, "timingCount")
@@ -322,15 +358,18 @@ func TestCountsSurvivePowerLoss(t *testing.T) {
 // TestCountsCopyTopic: a topic may alias a buffer that is reused later, also if the topic is already counted.
 func TestCountsCopyTopic(t *testing.T) {
 	t.Parallel()
+
 	c, err := OpenCounts(vfstest.NewDisk(1, 0), slog.Default(), "/timermetrics", "timingCount")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for range 2 {
 		buf := []byte("Orders")
 		c.Add(unsafe.String(&buf[0], len(buf)), 1, 5)
 		clear(buf)
 	}
+
 	if c.Get("Orders") != 2 {
 		t.Errorf("the counts are %q, want 2 for Orders", c.JSON())
 	}

@@ -42,10 +42,12 @@ func (t *Timer) dequeue() (time.Duration, error) {
 		if t.slot != nil && !t.advanceReadTime(t.slot, 0) {
 			t.slot = nil
 		}
+
 		p := t.position()
 		if p.slave {
 			return step / 10, nil
 		}
+
 		if t.slot == nil {
 			units, ms, err := t.dueUnits()
 			if errors.Is(err, errBrokenChain) && t.lastRebuiltSlot != ms { // rebuilding twice for one slot would not help
@@ -56,17 +58,21 @@ func (t *Timer) dequeue() (time.Duration, error) {
 					continue
 				}
 			}
+
 			if err != nil {
 				return 0, err
 			}
 			if units == nil { // capped, in case the clock was set back
 				return min(time.UnixMilli(ms).Add(step).Sub(t.opt.Now()), step), nil
 			}
+
 			t.slot = &slotWork{ms: ms, units: units, generation: p.generation}
 		}
+
 		if err := t.deliverSlot(t.slot); err != nil {
 			return 0, err
 		}
+
 		t.advanceReadTime(t.slot, t.precision)
 		t.slot = nil
 	}
@@ -90,11 +96,14 @@ func (t *Timer) advanceReadTime(w *slotWork, by int64) bool {
 func (t *Timer) dueUnits() ([]unit, int64, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.incomplete {
 		return nil, t.readTime, errIncomplete
 	}
+
 	t.followClockBack()
 	t.advanceWriteTime()
+
 	end := max(t.readTime, min(t.writeTime, t.floor(t.now()))) // after a small step back, closed slots may not be due
 	for {
 		t.readTime = t.wheel.next(t.readTime, end)
@@ -102,10 +111,12 @@ func (t *Timer) dueUnits() ([]unit, int64, error) {
 		if !ok || t.readTime >= end {
 			return nil, t.readTime, nil
 		}
+
 		units, err := t.readChain(t.readTime, s)
 		if err != nil || len(units) > 0 {
 			return units, t.readTime, err
 		}
+
 		t.readTime += t.precision
 	}
 }
@@ -121,12 +132,14 @@ func (t *Timer) followClockBack() {
 	if t.slave || back <= store.ClockSlack.Milliseconds() || back > t.wheel.slots/2*t.precision {
 		return
 	}
+
 	t.log.Warn("the clock was set back, or a former master's was ahead; the timer follows it", "from", t.writeTime, "to", now)
 	t.wheel.each(now, func(ms int64, _ slot) {
 		if ms < read {
 			t.wheel.put(ms, emptySlot)
 		}
 	})
+
 	t.loadedFrom = max(t.loadedFrom, read)
 	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, t.writeTime)
 	t.readTime = min(read, now)
@@ -145,9 +158,11 @@ func (t *Timer) readChain(ms int64, s slot) ([]unit, error) {
 		if !ok || pos >= before || t.floor(u.due()) != ms {
 			return nil, fmt.Errorf("%w: slot %d, position %d", errBrokenChain, ms, pos)
 		}
+
 		units = append(units, u)
 		before, pos = pos, u.prev
 	}
+
 	return units, nil
 }
 
@@ -176,9 +191,11 @@ func (t *Timer) deliverSlot(w *slotWork) (err error) {
 		}
 		w.deletionsLoaded = true
 	}
+
 	if err := t.finishStaged(w); err != nil { // left by an earlier attempt
 		return err
 	}
+
 	for n := len(w.units); n > 0; n = len(w.units) {
 		u := &w.units[n-1]
 		if !u.deletes() || u.rolls() {
@@ -186,18 +203,22 @@ func (t *Timer) deliverSlot(w *slotWork) (err error) {
 				return errors.Join(err, t.finishStaged(w))
 			}
 		}
+
 		w.units = w.units[:n-1]
+
 		if k := len(w.staged); k == maxStaged || (k > 0 && (n == 1 || w.staged[k-1].res.Status != store.PutOK)) {
 			if err := t.finishStaged(w); err != nil {
 				return err
 			}
 		}
 	}
+
 	for _, d := range w.deleted {
 		if !d.matched {
 			t.addCount(&d.request, false, 1) // undo the decrement at enqueue
 		}
 	}
+
 	w.deleted = nil
 	return t.awaitAck(&w.last)
 }
@@ -216,17 +237,21 @@ func (t *Timer) loadDeletions(units []unit) (map[string]*deletion, error) {
 		if !u.deletes() || u.rolls() {
 			continue
 		}
+
 		d := &deletion{}
 		if ok, err := t.loadRequest(u, &d.request); err != nil {
 			return nil, err
 		} else if !ok || d.deleteKey == "" {
 			continue
 		}
+
 		if all == nil {
 			all = map[string]*deletion{}
 		}
+
 		all[d.deleteKey] = d
 	}
+
 	return all, nil
 }
 
@@ -241,6 +266,7 @@ func (t *Timer) loadRequest(u *unit, c *request) (bool, error) {
 		t.log.Error("skipping a timer message that can never be delivered", "physical", u.phys, "size", u.size, "err", err)
 		return false, nil
 	}
+
 	return err == nil, err
 }
 
@@ -249,12 +275,14 @@ func (t *Timer) deliverUnit(w *slotWork, u *unit) error {
 	if ok, err := t.loadRequest(u, &c); !ok {
 		return err
 	}
+
 	if w.deleted != nil && c.uniqKey != "" && !u.rolls() {
 		if d := w.deleted[deleteKey(c.realTopic, c.uniqKey)]; d != nil {
 			d.matched = true
 			return nil
 		}
 	}
+
 	// A unit that Java wrote has no checksum, so the message has the last word on whether it is due.
 	c.slot = w.ms
 	c.roll = u.rolls() || t.floor(c.deliverAt) > w.ms
@@ -263,6 +291,7 @@ func (t *Timer) deliverUnit(w *slotWork, u *unit) error {
 		w.staged = append(w.staged, delivery{request: c})
 		t.beginDelivery(&w.staged[len(w.staged)-1])
 	}
+
 	return nil
 }
 
@@ -271,12 +300,14 @@ func (t *Timer) finishStaged(w *slotWork) error {
 	for i := range w.staged {
 		t.opt.Store.FinishAppend(&w.staged[i].res)
 	}
+
 	for i := range w.staged {
 		if err := t.finishDelivery(&w.staged[i], &w.last); err != nil {
 			w.staged = slices.Delete(w.staged, 0, i)
 			return err
 		}
 	}
+
 	clear(w.staged)
 	w.staged = w.staged[:0]
 	return nil
@@ -312,6 +343,7 @@ func (t *Timer) awaitAck(f *pendingAck) error {
 			return errStopped
 		}
 	}
+
 	return nil
 }
 
@@ -350,19 +382,24 @@ func (c *request) parse() error {
 		case protocol.PropTimerRollTimes:
 			c.rollCount, _ = strconv.Atoi(value) // 0 if it is not a number
 		}
+
 		return true
 	})
+
 	ms, err := strconv.ParseInt(out, 10, 64)
 	if err != nil || ms < 0 {
 		return fmt.Errorf("%w: %s is %q", errNotTimerMessage, protocol.PropTimerOutMs, out)
 	}
+
 	id, err := strconv.ParseInt(queue, 10, 32)
 	if err != nil || id < 0 || c.realTopic == "" || c.realTopic == Topic {
 		return fmt.Errorf("%w: its destination is %q, queue %q", errNotTimerMessage, c.realTopic, queue)
 	}
+
 	c.deliverAt = ms
 	c.slot = ms
 	c.realQueue = int32(id)
+
 	// The sender of a deletion is authorized for that topic only.
 	if c.deleteKey != "" && !strings.HasPrefix(c.deleteKey, deleteKey(c.realTopic, "")) {
 		c.deleteKey = deleteKey(c.realTopic, c.deleteKey)
@@ -380,6 +417,7 @@ func (c *request) isDeliveredCopy(m *protocol.Message) bool {
 	if m.BornTimestamp != c.m.BornTimestamp || m.BodyCRC != c.m.BodyCRC {
 		return false
 	}
+
 	uniq, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
 	out, _ := protocol.Property(m.Properties, protocol.PropTimerOutMs)
 	_, dequeued := protocol.Property(m.Properties, protocol.PropTimerDequeueMs)
@@ -395,13 +433,16 @@ func (c *request) buildMessage(now int64) *protocol.Message {
 	set := func(name string, value int64) {
 		m.Properties = protocol.SetProperty(m.Properties, name, strconv.FormatInt(value, 10))
 	}
+
 	set(protocol.PropTimerEnqueueMs, c.enqueueMs)
+
 	if c.roll {
 		set(protocol.PropTimerRollTimes, int64(c.rollCount+1))
 	} else {
 		m.Topic = c.realTopic
 		m.QueueID = c.realQueue
 	}
+
 	set(protocol.PropTimerDequeueMs, now)
 	m.PreparedTransactionOffset = 0
 	return &m
@@ -459,12 +500,14 @@ func (t *Timer) finishDelivery(d *delivery, last *pendingAck) error {
 			t.countDequeued(d)
 			return nil
 		}
+
 		if try >= maxAttempts && !t.opt.Settings().TimerEnableRetryUntilSuccess {
 			return fmt.Errorf("store a message of %s: %s", d.realTopic, d.res.Status)
 		}
 		if !task.Sleep(t.stop, time.Duration(retryStep*t.precision/1000)*time.Millisecond) {
 			return errStopped
 		}
+
 		t.beginDelivery(d)
 		t.opt.Store.FinishAppend(&d.res)
 	}
@@ -499,6 +542,7 @@ func (t *Timer) classifyStatus(status store.Status) appendOutcome {
 			return outcomeDrop
 		}
 	}
+
 	return outcomeRetry
 }
 
@@ -522,9 +566,11 @@ func (t *Timer) rolledBefore(c *request) bool {
 	t.mu.Lock()
 	again := c.m.PhysicalOffset < t.rereadBefore
 	t.mu.Unlock()
+
 	if !again {
 		return false
 	}
+
 	copied := *c
 	copied.roll = true
 	return t.hasCopy(&copied, Topic, c.m.StoreTimestamp)
@@ -535,6 +581,7 @@ func (t *Timer) hasCopy(c *request, topic string, from int64) bool {
 	if c.uniqKey == "" {
 		return false
 	}
+
 	const margin = 2000 // index times have a precision of one second
 	found := false
 	t.opt.Store.QueryKeys(topic, c.uniqKey, 64, from-margin, t.duplicateHorizon()+margin, func(record []byte) {

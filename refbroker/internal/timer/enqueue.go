@@ -21,6 +21,7 @@ const (
 func (t *Timer) runEnqueue() {
 	wait := time.NewTimer(0)
 	defer wait.Stop()
+
 	pause := minRetryDelay
 	for {
 		var wakeup <-chan struct{}
@@ -36,7 +37,9 @@ func (t *Timer) runEnqueue() {
 		default:
 			wakeup, pause = t.wakeup, minRetryDelay
 		}
+
 		wait.Reset(delay)
+
 		select {
 		case <-t.stop:
 			return
@@ -52,31 +55,37 @@ func (t *Timer) enqueue() (n int, err error) {
 	if t.opt.Settings().TimerStopEnqueue || t.FatalError() != nil {
 		return 0, nil //nolint:nilerr // fail has logged it
 	}
+
 	p := t.position()
 	if lowest := t.opt.Store.MinOffset(Topic, 0); p.next < lowest {
 		t.log.Warn("timer messages expired before they were enqueued", "offset", p.next, "min", lowest)
 		t.moveTo(&p, lowest, -1)
 	}
+
 	next, seen := p.next, int64(-1)
 	var last pendingAck // of the overdue messages
 	readErr := t.opt.Store.EachUnit(Topic, 0, next, func(u *store.Unit) bool {
 		if (p.slave && next >= p.masterOffset) || u.Phys < 0 || u.Size <= 0 || task.Stopped(t.stop) {
 			return false
 		}
+
 		if !t.isEnqueued(u.Phys) {
 			if err = t.enqueueMessage(u.Phys, u.Size, p.generation, &last); err != nil {
 				return false
 			}
 		}
+
 		n = n + 1
 		next = next + 1
 		seen = u.Phys
 		return n < enqueueBatch
 	})
+
 	err = cmp.Or(err, readErr)
 	if late := t.awaitAck(&last); late != nil {
 		return 0, errors.Join(err, late)
 	}
+
 	t.moveTo(&p, next, seen)
 	if errors.Is(err, errRepositioned) || errors.Is(err, errNotDue) {
 		err = nil
@@ -105,9 +114,11 @@ var errRepositioned = errors.New("the timer's position in its topic was reset")
 func (t *Timer) moveTo(p *position, next, phys int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.generation != p.generation {
 		return
 	}
+
 	p.next = next
 	t.next = next
 	i, _ := t.searchEnqueued(phys + 1)
@@ -123,6 +134,7 @@ func (t *Timer) enqueueMessage(phys int64, size int32, generation int, last *pen
 	if ok, err := t.loadRequest(&unit{phys: phys, size: size}, &c); !ok {
 		return err
 	}
+
 	now := t.now()
 	t.lastEnqueued.Store(c.m.StoreTimestamp)
 	t.lastEnqueueAt.Store(now)
@@ -133,6 +145,7 @@ func (t *Timer) enqueueMessage(phys int64, size int32, generation int, last *pen
 	if t.opt.OnEnqueued != nil {
 		t.opt.OnEnqueued(c.realTopic, c.deliverAt-c.m.BornTimestamp)
 	}
+
 	return nil
 }
 
@@ -140,10 +153,12 @@ func (t *Timer) routeRequest(c *request, phys int64, size int32, generation int,
 	if !t.position().slave && t.rolledBefore(c) {
 		return nil
 	}
+
 	fate, err := t.addToSlot(c, phys, size, generation)
 	if err != nil || fate != overdue {
 		return err
 	}
+
 	c.enqueueMs = neverEnqueued
 	if c.deleteKey != "" && !c.roll {
 		t.log.Warn("a timer message to be deleted was already delivered", "key", c.deleteKey)
@@ -177,12 +192,14 @@ const (
 func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (placement, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.generation != generation {
 		return 0, errRepositioned
 	}
 	if t.incomplete {
 		return 0, errIncomplete
 	}
+
 	t.advanceWriteTime()
 	late, open := overdue, t.writeTime
 	if t.slave { // the next master may be behind this one, and its deliveries may replace this one's
@@ -191,15 +208,18 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 	} else if open > c.deliverAt && c.deliverAt >= t.floor(t.now()) {
 		return 0, errNotDue
 	}
+
 	if c.deliverAt < open {
 		return late, nil
 	}
+
 	at, roll := rollTo(c.deliverAt, t.floor(c.m.StoreTimestamp), t.maxSlotDistance(), t.precision)
 	if at < open {
 		c.slot = at
 		c.roll = true
 		return late, nil
 	}
+
 	u := unit{
 		magic:     magicDefault,
 		writeTime: min(t.writeTime, at),
@@ -219,6 +239,7 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 	if t.wheel.isOccupied(at, t.loadedFrom) { // by a delivered time
 		t.loadedFrom = t.checkpoint.LastReadTimeMs
 	}
+
 	s, _ := t.wheel.get(at)
 	u.prev = s.last
 	u.delay = int32(at - u.writeTime)
@@ -226,12 +247,14 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 	if err != nil {
 		return 0, err
 	}
+
 	i, _ := t.searchEnqueued(phys)
 	t.enqueuedAhead = slices.Insert(t.enqueuedAhead, i, entry{phys, at})
 	t.wheel.add(at, pos, u.deletes())
 	if !t.slave { // a slave copies the master's counts
 		t.addCount(c, u.deletes(), 1)
 	}
+
 	return placedInSlot, nil
 }
 

@@ -47,6 +47,7 @@ func writeGolden(t *testing.T, golden string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	home := t.TempDir()
 	dir := filepath.Join(home, "store")
 	conf := filepath.Join(home, "broker.conf")
@@ -57,6 +58,7 @@ func writeGolden(t *testing.T, golden string) {
 	if err := os.WriteFile(conf, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.Command(peer.Java, "-Duser.home="+home, "-Xmx256m", "--add-opens=java.base/java.nio=ALL-UNNAMED",
 		"--add-exports=java.base/jdk.internal.ref=ALL-UNNAMED", "--add-exports=java.base/sun.nio.ch=ALL-UNNAMED",
 		"--add-opens=java.base/sun.nio.ch=ALL-UNNAMED", "-cp", peer.Classpath, "org.apache.rocketmq.broker.BrokerStartup", "-c", conf)
@@ -65,11 +67,13 @@ func writeGolden(t *testing.T, golden string) {
 		t.Fatal(err)
 	}
 	defer cmd.Process.Kill() //nolint:errcheck // it is gone by then, when all went well
+
 	sendGolden(t)
 	awaitCheck(t, filepath.Join(dir, "config", "timercheck"), goldenMessages)
 	if err := errors.Join(cmd.Process.Signal(syscall.SIGTERM), ignoreExit(cmd.Wait())); err != nil {
 		t.Fatal(err)
 	}
+
 	pack(t, golden, dir, "commitlog", "consumequeue", "timerlog", "timerwheel", "checkpoint", "index",
 		"config/timercheck", "config/timermetrics")
 }
@@ -86,6 +90,7 @@ func ignoreExit(err error) error {
 func sendGolden(t *testing.T) {
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: 5 * time.Second})
 	defer client.Close()
+
 	addr := fmt.Sprint("127.0.0.1:", goldenPort)
 	base := time.Now().Add(time.Minute).UnixMilli()
 	uniq := ""
@@ -104,10 +109,12 @@ func sendGolden(t *testing.T) {
 		case i >= goldenMessages-2:
 			at = time.Now().UnixMilli() + 1500
 		}
+
 		id := fmt.Sprintf("7F000001000000000000%012X", i)
 		if i%20 == 2 {
 			uniq = id
 		}
+
 		props := protocol.AppendProperty([]byte(h.Properties), protocol.PropUniqKey, id)
 		h.Properties = string(protocol.AppendProperty(props, protocol.PropTimerDeliverMs, fmt.Sprint(at)))
 		send(t, client, addr, h, fmt.Sprint("message ", i))
@@ -124,11 +131,13 @@ func send(t *testing.T, client *remoting.Client, addr string, h *protocol.SendMe
 		if err == nil && resp.Status == 0 {
 			return
 		}
+
 		last = err
 		if err == nil {
 			last = resp.Remark
 		}
 	}
+
 	t.Fatalf("not sent: %v", last)
 }
 
@@ -141,6 +150,7 @@ func awaitCheck(t *testing.T, path string, offset int64) {
 			return
 		}
 	}
+
 	t.Fatal("Java does not take the messages in")
 }
 
@@ -154,14 +164,17 @@ func pack(t *testing.T, name, dir string, paths ...string) {
 			if err != nil || info.IsDir() {
 				return err
 			}
+
 			content, err := os.ReadFile(path)
 			if err != nil {
 				return err
 			}
+
 			rel, _ := filepath.Rel(dir, path)
 			if err := w.WriteHeader(&tar.Header{Name: rel, Size: int64(len(content)), Mode: 0o644}); err != nil {
 				return err
 			}
+
 			_, err = w.Write(content)
 			return err
 		})
@@ -169,6 +182,7 @@ func pack(t *testing.T, name, dir string, paths ...string) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := errors.Join(w.Close(), z.Close(), os.WriteFile(name, b.Bytes(), 0o644)); err != nil {
 		t.Fatal(err)
 	}
@@ -187,6 +201,7 @@ const golden = "testdata/java.tar.zst"
 // javaStore opens the store that Java wrote.
 func javaStore(t *testing.T, dir string) *store.Store {
 	t.Helper()
+
 	cfg := store.DefaultConfig()
 	cfg.StorePathRootDir = dir
 	cfg.MappedFileSizeCommitLog = 65536
@@ -210,9 +225,11 @@ func javaStore(t *testing.T, dir string) *store.Store {
 // log and wheel byte by byte, except for the checksums.
 func TestOurFilesAreJavas(t *testing.T) {
 	t.Parallel()
+
 	if *updateGolden {
 		writeGolden(t, golden)
 	}
+
 	theirs := unpack(t, golden)
 	ours := unpack(t, golden)
 	for _, name := range []string{"timerlog", "timerwheel", "config"} {
@@ -220,14 +237,17 @@ func TestOurFilesAreJavas(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	var times []int64
 	logOf(t, theirs, func(_ int64, u unit) bool {
 		times = append(times, u.writeTime)
 		return true
 	})
+
 	if len(times) < goldenMessages {
 		t.Fatalf("Java's timer log has %d units", len(times))
 	}
+
 	s := javaStore(t, ours)
 	set := javaSettings()
 	noted := 0
@@ -236,6 +256,7 @@ func TestOurFilesAreJavas(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for at := int64(0); at < s.MaxOffset(Topic, 0); at++ {
 		phys, size, _, _ := s.ConsumeQueueUnit(Topic, 0, at)
 		p := tm.position()
@@ -245,27 +266,33 @@ func TestOurFilesAreJavas(t *testing.T) {
 		tm.moveTo(&p, at+1, phys)
 		noted++
 	}
+
 	if err := tm.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	names, _ := filepath.Glob(filepath.Join(theirs, "timerlog", "*"))
 	mine, _ := filepath.Glob(filepath.Join(ours, "timerlog", "*"))
 	if len(names) < 3 || len(mine) != len(names) {
 		t.Errorf("Java's log has %d files, ours %d", len(names), len(mine))
 	}
+
 	for _, path := range append(names, filepath.Join(theirs, "timerwheel")) {
 		want, err := os.ReadFile(path)
 		got, err2 := os.ReadFile(strings.Replace(path, theirs, ours, 1))
 		if err := errors.Join(err, err2); err != nil {
 			t.Error(err)
 		}
+
 		step := unitSize
 		if filepath.Base(path) == "timerwheel" {
 			step = slotSize
 		}
+
 		for end := step; end <= len(got); end += step {
 			clear(got[end-4 : end])
 		}
+
 		if i := firstDifference(got, want); i >= 0 {
 			t.Errorf("%s differs from byte %d on: % x, want % x", filepath.Base(path), i, cutAt(got, i), cutAt(want, i))
 		}
@@ -276,11 +303,13 @@ func firstDifference(a, b []byte) int {
 	if bytes.Equal(a, b) { // much faster than to look at each
 		return -1
 	}
+
 	for i := range min(len(a), len(b)) {
 		if a[i] != b[i] {
 			return i
 		}
 	}
+
 	if len(a) != len(b) {
 		return min(len(a), len(b))
 	}
@@ -292,11 +321,13 @@ func cutAt(b []byte, i int) []byte { return b[i:min(i+8, len(b))] }
 // logOf calls f with the units of a store's timer log.
 func logOf(t *testing.T, dir string, f func(pos int64, u unit) bool) {
 	t.Helper()
+
 	l, err := openLog(vfs.OS, filepath.Join(dir, "timerlog"), 1040)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.close()
+
 	if _, err := l.scan(0, f); err != nil {
 		t.Fatal(err)
 	}

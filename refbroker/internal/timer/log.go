@@ -45,27 +45,33 @@ func (l *unitLog) load() error {
 	if err := l.fs.MkdirAll(l.dir); err != nil {
 		return err
 	}
+
 	entries, err := l.fs.ReadDir(l.dir)
 	if err != nil {
 		return err
 	}
+
 	var bases []int64
 	for _, e := range entries {
 		if e.IsDir() {
 			continue
 		}
+
 		base, err := strconv.ParseInt(e.Name(), 10, 64)
 		if err != nil || len(e.Name()) != 20 || base%l.fileSize != 0 {
 			return fmt.Errorf("%s is not a timer log file for mappedFileSizeTimerLog=%d; "+
 				"move it away or correct the setting", filepath.Join(l.dir, e.Name()), l.fileSize)
 		}
+
 		bases = append(bases, base)
 	}
+
 	for _, base := range bases {
 		if err := l.loadFile(base); err != nil {
 			return err
 		}
 	}
+
 	if n := len(l.files); n > 0 {
 		l.writePos = l.files[n-1].base + l.fileSize
 	}
@@ -79,6 +85,7 @@ func (l *unitLog) loadFile(base int64) error {
 	if err != nil {
 		return err
 	}
+
 	size, err := f.Size()
 	if err != nil {
 		return errors.Join(err, f.Close())
@@ -90,11 +97,13 @@ func (l *unitLog) loadFile(base int64) error {
 		f.Close()
 		return l.fs.Remove(path)
 	}
+
 	if size > l.fileSize {
 		f.Close()
 		return fmt.Errorf("%s has %d bytes, but mappedFileSizeTimerLog is %d; "+
 			"correct the setting or restore the file", path, size, l.fileSize)
 	}
+
 	l.files = append(l.files, &unitFile{base: base, file: f})
 	if size < l.fileSize {
 		return errors.Join(f.Truncate(size-size%unitSize), f.Truncate(l.fileSize))
@@ -138,16 +147,19 @@ func (l *unitLog) append(u *unit) (int64, error) {
 		l.writePos = f.base + l.fileSize
 		f = nil
 	}
+
 	if f == nil {
 		var err error
 		if f, err = l.create(); err != nil {
 			return 0, fmt.Errorf("create a file of the timer log: %w", err)
 		}
 	}
+
 	l.buf = u.append(l.buf[:0])
 	if _, err := f.file.WriteAt(l.buf, l.writePos-f.base); err != nil {
 		return 0, fmt.Errorf("write the timer log: %w", err)
 	}
+
 	pos := l.writePos
 	l.writePos += unitSize
 	return pos, nil
@@ -172,6 +184,7 @@ func (l *unitLog) create() (*unitFile, error) {
 	if err := file.Truncate(l.fileSize); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
+
 	f := &unitFile{base: l.writePos, file: file}
 	l.files = append(l.files, f)
 	l.newFiles = true
@@ -186,19 +199,23 @@ func (l *unitLog) syncFrom(pos int64) func() error {
 			files = append(files, f)
 		}
 	}
+
 	dir := l.newFiles
 	l.newFiles = false
+
 	return func() error {
 		for _, f := range files {
 			if err := syncFile(f.file); err != nil {
 				return fmt.Errorf("flush the timer log: %w", err)
 			}
 		}
+
 		if dir {
 			if err := l.fs.SyncDir(l.dir); err != nil {
 				return fmt.Errorf("sync the directory of the timer log: %w", err)
 			}
 		}
+
 		return nil
 	}
 }
@@ -213,6 +230,7 @@ func (l *unitLog) truncate(pos int64) error {
 		}
 		dropped = true
 	}
+
 	if f := l.find(pos); f != nil {
 		if err := f.file.PunchHole(pos-f.base, l.fileSize-(pos-f.base)); err != nil {
 			return fmt.Errorf("truncate the timer log: %w", err)
@@ -221,11 +239,13 @@ func (l *unitLog) truncate(pos int64) error {
 			return fmt.Errorf("flush the truncated timer log: %w", err)
 		}
 	}
+
 	if dropped {
 		if err := l.fs.SyncDir(l.dir); err != nil {
 			return fmt.Errorf("sync the directory of the timer log: %w", err)
 		}
 	}
+
 	l.writePos = pos
 	return nil
 }
@@ -266,8 +286,10 @@ func (l *unitLog) expire(minPhys int64) (removed int, err error) {
 		if err := l.removeFile(0); err != nil {
 			return removed, err
 		}
+
 		removed++
 	}
+
 	return removed, nil
 }
 
@@ -299,9 +321,11 @@ func (r *unitReader) unit(pos int64) (unit, bool, error) {
 			return unit{}, false, err
 		}
 	}
+
 	if pos < r.base || pos+unitSize > r.base+int64(len(r.buf)) {
 		return unit{}, false, nil
 	}
+
 	u, ok := decodeUnit(r.buf[pos-r.base:])
 	return u, ok, nil
 }
@@ -313,14 +337,17 @@ func (r *unitReader) fill(pos int64) error {
 	if f == nil || pos+unitSize > r.log.writePos || pos+unitSize > f.base+r.log.fileSize {
 		return nil
 	}
+
 	from := max(pos+unitSize-readAhead, f.base)
 	if cap(r.buf) < readAhead {
 		r.buf = make([]byte, 0, readAhead)
 	}
+
 	b := r.buf[:pos+unitSize-from]
 	if _, err := f.file.ReadAt(b, from-f.base); err != nil {
 		return fmt.Errorf("read the timer log: %w", err)
 	}
+
 	r.base = from
 	r.buf = b
 	return nil
@@ -340,6 +367,7 @@ func (l *unitLog) scan(pos int64, f func(pos int64, u unit) bool) (int64, error)
 			return end, err
 		}
 	}
+
 	return end, nil
 }
 
@@ -351,6 +379,7 @@ func (l *unitLog) scanFile(file *unitFile, at int64, f func(pos int64, u unit) b
 		if _, err := file.file.ReadAt(b, at-file.base); err != nil {
 			return at, false, fmt.Errorf("read the timer log: %w", err)
 		}
+
 		for {
 			if isBlank(b) {
 				return fileEnd, true, nil
@@ -358,12 +387,15 @@ func (l *unitLog) scanFile(file *unitFile, at int64, f func(pos int64, u unit) b
 			if len(b) < unitSize {
 				break
 			}
+
 			u, ok := decodeUnit(b)
 			if !ok || !f(at, u) {
 				return at, false, nil
 			}
+
 			b, at = b[unitSize:], at+unitSize
 		}
+
 		if fileEnd-at < unitSize {
 			return at, false, nil // the file has no end marker
 		}
@@ -445,6 +477,7 @@ func decodeUnit(b []byte) (unit, bool) {
 	if len(b) < unitSize || be.Uint32(b) != unitSize || !checksumMatches(b, offUnitCRC) {
 		return unit{}, false
 	}
+
 	u := unit{
 		prev:      int64(be.Uint64(b[4:])),
 		magic:     int32(be.Uint32(b[offMagic:])),

@@ -99,6 +99,7 @@ func escape(b []byte) []byte {
 			out = fmt.Appendf(out, "\\u%04X", unit)
 		}
 	}
+
 	return out
 }
 
@@ -108,6 +109,7 @@ func (c *Counts) Replace(text []byte) error {
 	if err := protocol.Unmarshal(text, &parts); err != nil {
 		return err
 	}
+
 	var version protocol.DataVersion
 	var table map[string]Count
 	for name, into := range map[string]any{"dataVersion": &version, c.field: &table} {
@@ -117,11 +119,14 @@ func (c *Counts) Replace(text []byte) error {
 			}
 		}
 	}
+
 	if table == nil { // missing or null
 		table = map[string]Count{}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.dirty = c.dirty || version != c.version
 	c.version = version
 	c.table = table

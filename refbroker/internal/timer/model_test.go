@@ -87,6 +87,7 @@ func (s *logStore) Lookup(phys int64, f func(b []byte) error) error {
 	if s.unreadable != nil {
 		return s.unreadable
 	}
+
 	i, ok := slices.BinarySearchFunc(s.records, phys, func(r record, at int64) int { return int(r.phys - at) })
 	if !ok || (s.kept > 0 && *s.now-s.records[i].m.StoreTimestamp > s.kept) {
 		return store.ErrNotFound
@@ -111,6 +112,7 @@ func (s *logStore) Append(m *protocol.Message) store.PutResult {
 	if s.fail != store.PutOK && s.spare < 0 {
 		return store.PutResult{Status: s.fail}
 	}
+
 	m.StoreTimestamp = *s.now
 	m.StoreHost = anyHost
 	m.BornHost = anyHost
@@ -120,12 +122,14 @@ func (s *logStore) Append(m *protocol.Message) store.PutResult {
 		m.QueueOffset = int64(len(s.queue))
 		s.queue = append(s.queue, len(s.records))
 	}
+
 	b := protocol.AppendMessage(nil, m)
 	protocol.PatchMessage(b, m.QueueOffset, m.PhysicalOffset, m.StoreTimestamp)
 	r := record{phys: s.end, b: b}
 	if _, err := protocol.DecodeMessage(b, &r.m); err != nil {
 		s.t.Fatal(err)
 	}
+
 	s.records = append(s.records, r)
 	s.end += int64(len(b))
 	return store.PutResult{PhysicalOffset: r.phys, End: s.end, Count: 1, Size: int32(len(b)), Pending: s.slow || s.late > 0}
@@ -156,6 +160,7 @@ func (s *logStore) AwaitFlush(_ int64, w store.Waiter) {
 		w.Stored(store.FlushSlaveTimeout)
 		return
 	}
+
 	w.Stored(store.PutOK)
 }
 
@@ -218,6 +223,7 @@ func (w *world) open() {
 		}
 		return nil
 	})
+
 	tm, err := Open(Options{
 		FS: fsys, Log: testLog(w.t), Root: "store", Settings: func() *Settings { return &w.set }, Store: w.store,
 		Now: func() time.Time { return time.UnixMilli(w.now) }, Retention: func() int64 { return w.store.kept }, slots: 2 * chunkSlots,
@@ -258,6 +264,7 @@ func (w *world) putKeyed(out int64, key, body, deletes string) {
 	if deletes != "" {
 		set(protocol.PropTimerDelUniqKey, deletes)
 	}
+
 	w.store.Append(&protocol.Message{Topic: Topic, Body: []byte(body), Properties: string(props)})
 }
 
@@ -295,10 +302,12 @@ func (w *world) down() {
 		}
 		w.store.flushed = w.store.end
 	}
+
 	w.timer = nil
 	if w.r.IntN(3) == 0 {
 		w.now += w.r.Int64N(30 * 24 * 3600 * 1000) // longer than the wheel is
 	}
+
 	for w.timer == nil {
 		w.open()
 		if w.timer == nil {
@@ -346,11 +355,13 @@ func (w *world) check() {
 			}
 			continue
 		}
+
 		f := fates[id]
 		if f == nil {
 			w.t.Errorf("%s is delivered, and was not sent", id)
 			continue
 		}
+
 		f.delivered++
 		if m.Topic != "T" || m.QueueID != 3 {
 			w.t.Errorf("%s went to %s, queue %d", id, m.Topic, m.QueueID)
@@ -359,6 +370,7 @@ func (w *world) check() {
 			w.t.Errorf("%s came %d ms before its time", id, f.out+1000-m.StoreTimestamp)
 		}
 	}
+
 	for id, f := range fates {
 		if f.delivered != 1 {
 			for i := range w.store.records {
@@ -369,6 +381,7 @@ func (w *world) check() {
 			w.t.Errorf("%s, for %d, is delivered %d times", id, f.out-start, f.delivered)
 		}
 	}
+
 	if n := w.timer.State().Waiting; n != 0 && !w.t.Failed() {
 		w.t.Logf("%d messages still count as waiting", n)
 	}
@@ -380,10 +393,12 @@ const crashSeeds uint64 = 100 // soak_test.go has more
 // log kept is delivered, not early, and exactly once as long as the index is intact.
 func TestCrashes(t *testing.T) {
 	t.Parallel()
+
 	seeds := crashSeeds
 	if testing.Short() { // as under the race detector, which is slow and learns nothing from one goroutine
 		seeds /= 10
 	}
+
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
@@ -404,6 +419,7 @@ func run(t *testing.T, seed uint64) {
 		}
 		w.down()
 	}
+
 	w.disk.DieAfter(1 << 40)
 	w.drain()
 	w.check()

@@ -29,6 +29,7 @@ func goldenStop(t *testing.T, dir string) int64 {
 // openGolden opens Java's timer files with the clock *now.
 func openGolden(t *testing.T, dir string, s Store, now *int64) *Timer {
 	t.Helper()
+
 	set := javaSettings()
 	tm, err := Open(Options{Root: dir, Log: testLog(t), Store: s, Settings: func() *Settings { return &set },
 		Now: func() time.Time { return time.UnixMilli(*now) }})
@@ -47,6 +48,7 @@ func openGolden(t *testing.T, dir string, s Store, now *int64) *Timer {
 // from what is left when some of them are lost.
 func TestWeOpenJavas(t *testing.T) {
 	t.Parallel()
+
 	remove := func(names ...string) func(t *testing.T, dir string) {
 		return func(t *testing.T, dir string) {
 			for _, name := range names {
@@ -85,6 +87,7 @@ func TestWeOpenJavas(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			dir := unpack(t, golden)
 			stop := goldenStop(t, dir)
 			tc.lose(t, dir)
@@ -92,9 +95,11 @@ func TestWeOpenJavas(t *testing.T) {
 			if err := s.Start(); err != nil {
 				t.Fatal(err)
 			}
+
 			// The last two, which Java delivered, are in the store and must not be duplicated.
 			tm := openGolden(t, dir, s, &stop)
 			begin := s.MaxPhysical()
+
 			for range 200 {
 				if _, err := tm.enqueue(); err != nil {
 					t.Fatal(err)
@@ -105,6 +110,7 @@ func TestWeOpenJavas(t *testing.T) {
 				stop += 1000
 				waitDispatch(t, s)
 			}
+
 			checkGolden(t, s, begin, tc.late)
 			if n := tm.State().Waiting; n != 0 {
 				t.Errorf("%d messages still wait", n)
@@ -117,6 +123,7 @@ func TestWeOpenJavas(t *testing.T) {
 // was set back: what waited is delivered, and nothing comes twice.
 func TestDamage(t *testing.T) {
 	t.Parallel()
+
 	const unkeyed = "" // its copy cannot be found
 	write := func(w *world, path string, b []byte, at int64) {
 		f, err := w.disk.Create("store/" + path)
@@ -127,6 +134,7 @@ func TestDamage(t *testing.T) {
 			w.t.Fatal(err)
 		}
 	}
+
 	noCheckpoint := func(w *world) { write(w, "config/timercheck", make([]byte, checkpointSize), 0) }
 	for _, tc := range []struct {
 		name   string
@@ -152,6 +160,7 @@ func TestDamage(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			w := newWorld(t, 1)
 			for i := range tc.slots {
 				id := fmt.Sprint("used", i)
@@ -162,19 +171,24 @@ func TestDamage(t *testing.T) {
 				w.pass(w.timer)
 				w.now += 1000
 			}
+
 			for range 3 {
 				w.pass(w.timer)
 				w.now += 1000
 			}
+
 			if err := w.timer.flush(true); err != nil {
 				t.Fatal(err)
 			}
+
 			w.putAt(w.now+5000, "soon", "")
 			w.putAt(w.now+50_000, "far", "")
+
 			for range tc.late {
 				w.pass(w.timer)
 				w.now += 1000
 			}
+
 			w.disk.Kill()
 			tc.damage(w)
 			w.now += tc.down
@@ -191,11 +205,13 @@ func TestDamage(t *testing.T) {
 // TestPrecisionChanges reopens a timer with another precision. Each message is delivered once, and on time.
 func TestPrecisionChanges(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct{ before, after, down int64 }{
 		{100, 1000, 0}, {100, 200, 500}, {1000, 100, 0}, {200, 100, 27_000}, {1000, 500, 100_000},
 	} {
 		t.Run(fmt.Sprintf("%d to %d after %d ms", tc.before, tc.after, tc.down), func(t *testing.T) {
 			t.Parallel()
+
 			w := newWorld(t, 1)
 			w.set.TimerRollWindowSlot = 200 // the wheel of 256 has less at a finer precision
 			w.reopen(tc.before)
@@ -206,15 +222,19 @@ func TestPrecisionChanges(t *testing.T) {
 					w.putAt((w.now+delay)/precision*precision, want[len(want)-1], "")
 				}
 			}
+
 			send(tc.before)
+
 			for w.timer.State().QueueBehind > 0 {
 				w.pass(w.timer)
 			}
+
 			w.now += tc.down
 			w.reopen(tc.after)
 			w.disk.Crash() // before anything of it is flushed
 			w.open()
 			send(tc.after)
+
 			again := w.now
 			for ; w.now < again+55_000; w.now += 100 {
 				w.pass(w.timer)
@@ -222,12 +242,14 @@ func TestPrecisionChanges(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			got := w.bodies()
 			slices.Sort(got)
 			slices.Sort(want)
 			if !slices.Equal(got, want) {
 				t.Errorf("delivered %q\nwant %q", got, want)
 			}
+
 			for i := range w.store.records {
 				m := &w.store.records[i].m
 				out, _ := protocol.Property(m.Properties, protocol.PropTimerOutMs)
@@ -264,6 +286,7 @@ func overwrite(t *testing.T, path string, at int, with byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b[at] = with
 	if with == 0 {
 		clear(b[at:])
@@ -277,12 +300,14 @@ func overwrite(t *testing.T, path string, at int, with byte) {
 // others delete, and those after begin in the order of their times unless late.
 func checkGolden(t *testing.T, s *store.Store, begin int64, late bool) {
 	t.Helper()
+
 	var want []string
 	for i := range goldenMessages {
 		if i != 2 && i%20 != 9 { // the others that are to be deleted have another slot
 			want = append(want, fmt.Sprint("message ", i))
 		}
 	}
+
 	var got []string
 	var before int64
 	for at, n := int64(0), 0; at < s.MaxPhysical(); at += int64(n) {
@@ -298,6 +323,7 @@ func checkGolden(t *testing.T, s *store.Store, begin int64, late bool) {
 		if !strings.HasPrefix(m.Topic, "T") || strings.Contains(m.Topic, "_") {
 			continue
 		}
+
 		got = append(got, string(m.Body))
 		value, _ := protocol.Property(m.Properties, protocol.PropTimerOutMs)
 		out, err := strconv.ParseInt(value, 10, 64)
@@ -308,6 +334,7 @@ func checkGolden(t *testing.T, s *store.Store, begin int64, late bool) {
 			before = out
 		}
 	}
+
 	slices.Sort(want)
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
@@ -319,20 +346,24 @@ func checkGolden(t *testing.T, s *store.Store, begin int64, late bool) {
 // time, and those that were delivered already do not come once more, after a restart either.
 func TestClockIsSetBack(t *testing.T) {
 	t.Parallel()
+
 	for i, downtime := range []int64{0, 0, 40_000, 40_000} {
 		w := newWorld(t, 1)
 		flushed := i%2 == 1
+
 		seconds := func(n int) {
 			for range n {
 				w.pass(w.timer)
 				w.now += 1000
 			}
 		}
+
 		flush := func() {
 			if err := w.timer.flush(false); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		w.putAt(w.now+5000, "a", "")
 		seconds(10)
 		flush()
@@ -344,6 +375,7 @@ func TestClockIsSetBack(t *testing.T) {
 		if flushed {
 			flush()
 		}
+
 		w.disk.Kill()
 		w.now += downtime
 		w.open()
@@ -351,6 +383,7 @@ func TestClockIsSetBack(t *testing.T) {
 		if got := strings.Join(w.bodies(), " "); got != "a b c" {
 			t.Errorf("delivered %s", got)
 		}
+
 		w.check()
 	}
 }
@@ -358,6 +391,7 @@ func TestClockIsSetBack(t *testing.T) {
 // TestClockIsSetBackBeforeEnqueue: a message arrives for a closed slot before the dequeue loop has seen the step.
 func TestClockIsSetBackBeforeEnqueue(t *testing.T) {
 	t.Parallel()
+
 	for _, step := range []int64{1000, 60_000} {
 		w := newWorld(t, 1)
 		w.now += step

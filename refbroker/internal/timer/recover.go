@@ -25,6 +25,7 @@ func (t *Timer) recover(fresh bool) error {
 	case at > t.writeTime: // the clock was set back
 		c.LastReadTimeMs = t.writeTime
 	}
+
 	damaged := 0
 	if !fresh {
 		var err error
@@ -32,16 +33,19 @@ func (t *Timer) recover(fresh bool) error {
 			return err
 		}
 	}
+
 	if damaged > 0 {
 		t.log.Error("slots of the timer wheel are damaged or have invalid times, as after a change of timerPrecisionMs; "+
 			"rebuilding them from the timer log", "slots", damaged)
 	}
+
 	if t.oldestChain(c.LastReadTimeMs) < t.units.minPos() {
 		t.log.Error("the timer log lacks its first file: rereading all timer messages from the commit log")
 		if err := t.units.clear(); err != nil {
 			return err
 		}
 	}
+
 	from := t.units.minPos()
 	if !fresh && damaged == 0 {
 		from = t.recoveryStart(c.LastTimerLogFlushPos)
@@ -49,6 +53,7 @@ func (t *Timer) recover(fresh bool) error {
 	if err := t.loadUnits(from, t.opt.Store.MaxPhysical()); err != nil {
 		return err
 	}
+
 	// The clock may have been set back since the checkpoint.
 	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, delivered, c.DataVersion.Timestamp)
 	t.loadedFrom = t.floor(c.LastReadTimeMs)
@@ -67,8 +72,10 @@ func (t *Timer) saveLoweredOffset() {
 	if c.MasterTimerQueueOffset <= t.opt.Store.MaxOffset(Topic, 0) {
 		return
 	}
+
 	c.LastTimerQueueOffset = t.next
 	c.MasterTimerQueueOffset = t.next
+
 	// a failing disk must not prevent the start, and the next flush tries again
 	if err := t.checkpointFile.write(c, true); err != nil {
 		t.log.Error("the timer's corrected offset is not saved", "err", err)
@@ -88,6 +95,7 @@ func (t *Timer) loadUnits(from, logEnd int64) error {
 	if err := r.repairSlots(); err != nil {
 		return err
 	}
+
 	c := &t.checkpoint
 	t.flushed = min(c.LastTimerLogFlushPos, r.end) // the rest may be in the page cache only
 	t.setOffset(&r)
@@ -159,6 +167,7 @@ func (r *recovery) findEnd(limit int64) error {
 			lost++
 			return false
 		}
+
 		before.last = r.last
 		before.found = r.found
 		at = pos
@@ -169,15 +178,18 @@ func (r *recovery) findEnd(limit int64) error {
 	if err != nil {
 		return err
 	}
+
 	if r.found && t.isTorn(&r.last) {
 		end = at
 		r.last = before.last
 		r.found = before.found
 	}
+
 	r.end = end
 	if lost > 0 {
 		t.log.Warn("truncating the timer log at a message that the commit log has lost", "position", end, "commitLogEnd", limit)
 	}
+
 	r.damaged = end < t.checkpoint.LastTimerLogFlushPos
 	if r.damaged && lost == 0 {
 		t.log.Error("the timer log is damaged: truncating it and rereading the later messages from the commit log",
@@ -217,6 +229,7 @@ func (r *recovery) repairSlots() error {
 			w.put(ms, emptySlot)
 		}
 	})
+
 	from = max(from, r.t.units.minPos())
 	var failed error
 	_, err := r.t.units.scan(from, func(pos int64, u unit) bool {
@@ -228,6 +241,7 @@ func (r *recovery) repairSlots() error {
 	if err = errors.Join(err, failed); err != nil || !r.changed {
 		return err
 	}
+
 	return r.t.units.syncFrom(from)()
 }
 
@@ -244,6 +258,7 @@ func (r *recovery) placeUnit(pos int64, u unit) error {
 	if (at != due && at > t.writeTime) || at >= t.writeTime+w.slots/2*w.precision {
 		at = w.occupant(t.writeTime, pending)
 	}
+
 	if at != due {
 		if due > t.writeTime {
 			u.magic |= magicRoll
@@ -251,15 +266,18 @@ func (r *recovery) placeUnit(pos int64, u unit) error {
 		u.writeTime = at
 		u.delay = 0
 	}
+
 	if s, _ := w.get(u.due()); max(s.last, u.prev) >= t.units.minPos() {
 		u.prev = s.last
 	}
+
 	if u != was {
 		r.changed = true
 		if err := t.units.replace(pos, &u); err != nil {
 			return err
 		}
 	}
+
 	w.add(u.due(), pos, u.deletes())
 	return nil
 }
@@ -271,17 +289,20 @@ func (t *Timer) setOffset(r *recovery) {
 	if r.damaged {
 		next = 0
 	}
+
 	if r.found {
 		if at, ok := t.offsetOf(&r.last); ok {
 			next = at + 1
 		}
 	}
+
 	next = min(next, t.checkpoint.MasterTimerQueueOffset)
 	lowest := t.opt.Store.MinOffset(Topic, 0)
 	highest := t.opt.Store.MaxOffset(Topic, 0)
 	if (next < lowest && !r.damaged) || next > highest {
 		t.log.Warn("the timer's saved offset is outside its topic", "saved", next, "min", lowest, "max", highest)
 	}
+
 	t.next = max(lowest, min(next, highest))
 }
 
@@ -294,11 +315,13 @@ func (t *Timer) offsetOf(u *unit) (int64, bool) {
 	if !ok {
 		return 0, false
 	}
+
 	for at := m.QueueOffset; at >= 0 && at > m.QueueOffset-offsetSearch; at-- {
 		if phys, _, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, at); ok && phys == u.phys {
 			return at, true
 		}
 	}
+
 	return 0, false
 }
 
@@ -322,12 +345,14 @@ func (r *recovery) collectEnqueued() error {
 	if err != nil {
 		return err
 	}
+
 	_, err = t.units.scan(min(from, r.from), func(_ int64, u unit) bool {
 		if u.phys >= first {
 			t.enqueuedAhead = append(t.enqueuedAhead, entry{u.phys, u.due()})
 		}
 		return true
 	})
+
 	slices.SortFunc(t.enqueuedAhead, func(a, b entry) int { return cmp.Compare(a.phys, b.phys) })
 	return err
 }
@@ -373,6 +398,7 @@ func (t *Timer) readMessage(phys int64, size int32, m *protocol.Message) error {
 	case m.Topic != Topic || (m.StoreSize != size && m.StoreSize != 0):
 		return fmt.Errorf("%w: at %d is a message of %s", errMessageGone, phys, m.Topic)
 	}
+
 	return nil
 }
 
@@ -395,6 +421,7 @@ func (t *Timer) countWaiting() error {
 		if err != nil {
 			last = err
 		}
+
 		for i := range units {
 			var c request
 			if ok, err := t.loadRequest(&units[i], &c); ok && err == nil {

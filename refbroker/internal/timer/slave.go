@@ -25,18 +25,22 @@ func (t *Timer) Truncate(end int64) error {
 
 func (t *Timer) dropUnits(end int64) error {
 	defer t.lockAll()()
+
 	if t.closed {
 		return nil
 	}
 	if t.incomplete {
 		return errIncomplete
 	}
+
 	from, err := t.units.searchStart(end)
 	if err != nil {
 		return err
 	}
+
 	t.enqueuedAhead = nil
 	t.checkpoint.LastReadTimeMs = min(t.checkpoint.LastReadTimeMs, t.loadedFrom)
+
 	err = t.loadUnits(from, end)
 	for ; ; t.next-- { // overdue messages have no units
 		if phys, _, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, t.next-1); !ok || phys < end {
@@ -49,18 +53,22 @@ func (t *Timer) dropUnits(end int64) error {
 // master's.
 func (t *Timer) SyncCheckpoint(master Checkpoint) error {
 	defer t.lockAll()()
+
 	if t.closed || !t.slave {
 		return nil
 	}
+
 	read := t.floor(max(master.LastReadTimeMs, 0))
 	if read < t.loadedFrom {
 		if err := t.rebuildSlots(read); err != nil {
 			return err
 		}
 	}
+
 	if err := t.rereadFrom(master.MasterTimerQueueOffset); err != nil {
 		return err
 	}
+
 	t.masterOffset = master.MasterTimerQueueOffset
 	t.delivered = t.delivered || read > t.readTime // the master's deliveries must be on disk before this time
 	t.readTime = read
@@ -85,10 +93,13 @@ func (t *Timer) Rewind(master Checkpoint) error {
 // BecomeMaster resumes deliveries from the last synced checkpoint.
 func (t *Timer) BecomeMaster() error {
 	defer t.lockAll()()
+
 	if t.closed || !t.slave {
 		return nil
 	}
+
 	t.slave = false
+
 	// The store's time alone is not enough, because a truncation lowers it.
 	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, t.opt.Store.LastStoreTime(), t.checkpoint.DataVersion.Timestamp, t.now())
 	t.rereadBefore = t.opt.Store.MaxPhysical()
@@ -102,9 +113,11 @@ func (t *Timer) BecomeMaster() error {
 func (t *Timer) rebuildSlots(from int64) error {
 	var all []int64
 	t.wheel.each(from, func(ms int64, _ slot) { all = append(all, ms) })
+
 	for _, ms := range all {
 		t.wheel.put(ms, emptySlot)
 	}
+
 	t.readTime = from
 	t.loadedFrom = from
 	t.checkpoint.LastReadTimeMs = from
@@ -119,6 +132,7 @@ func (t *Timer) rereadFrom(next int64) error {
 	if next >= t.next {
 		return nil
 	}
+
 	t.generation++
 	t.next = next
 	t.enqueuedAhead = nil

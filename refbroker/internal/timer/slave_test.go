@@ -39,6 +39,7 @@ func (w *world) promoteAndCheck() {
 // away than the window: it is delivered once, whenever the slave read it.
 func TestRollOnSlave(t *testing.T) {
 	t.Parallel()
+
 	const out, rolled = 30_000, 20_000 // ms after the start
 	for _, tc := range []struct {
 		name        string
@@ -51,6 +52,7 @@ func TestRollOnSlave(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			w := newWorld(t, 1)
 			w.putAt(start+out, "m", "")
 			master := w.timer
@@ -58,6 +60,7 @@ func TestRollOnSlave(t *testing.T) {
 			w.open()
 			slave := w.timer
 			slave.Pause()
+
 			for ; w.now < start+tc.dies; w.now += 1000 {
 				w.pass(master)
 				if w.now < start+tc.joins {
@@ -68,9 +71,11 @@ func TestRollOnSlave(t *testing.T) {
 				}
 				w.pass(slave)
 			}
+
 			if err := slave.BecomeMaster(); err != nil {
 				t.Fatal(err)
 			}
+
 			w.drain()
 			w.check()
 		})
@@ -81,21 +86,27 @@ func TestRollOnSlave(t *testing.T) {
 // ones when it is master again.
 func TestTruncated(t *testing.T) {
 	t.Parallel()
+
 	for _, name := range []string{"b", "longer "} { // b1 stands where a1 did
 		w := newWorld(t, 1)
 		w.putAt(start+18_000, "a0", "")
 		common := w.store.end
+
 		for i := range 5 {
 			w.putAt(start+10_000, fmt.Sprint("a", i+1), "")
 		}
+
 		w.pass(w.timer)
 		if err := w.timer.flush(false); err != nil {
 			t.Fatal(err)
 		}
+
 		w.truncate(common)
+
 		for i := range 8 {
 			w.putAt(start+15_000, fmt.Sprint(name, i+1), "")
 		}
+
 		w.follow(Checkpoint{LastReadTimeMs: start, MasterTimerQueueOffset: 9})
 		w.pass(w.timer)
 		w.promoteAndCheck()
@@ -106,16 +117,19 @@ func TestTruncated(t *testing.T) {
 // deliver that message, because its master has not.
 func TestBecomeMasterDuringEnqueue(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	w.timer.Pause()
 	w.putAt(start+3000, "m", "")
 	w.follow(Checkpoint{LastReadTimeMs: start, MasterTimerQueueOffset: 1})
 	w.now = start + 10_000
+
 	w.store.looked = func() {
 		if err := w.timer.BecomeMaster(); err != nil {
 			t.Error(err)
 		}
 	}
+
 	w.drain()
 	w.check()
 }
@@ -124,27 +138,33 @@ func TestBecomeMasterDuringEnqueue(t *testing.T) {
 // scanning the timer log. What the successor left undelivered is delivered, even after a truncation.
 func TestHandOver(t *testing.T) {
 	t.Parallel()
+
 	for _, cut := range []bool{false, true} {
 		w := newWorld(t, 1)
 		for i := range 30 { // in several files
 			w.putAt(start+int64(i%10)*1000, fmt.Sprint("m", i), "")
 		}
+
 		for range 5 {
 			w.pass(w.timer)
 			w.now += 1000
 		}
+
 		before := w.store.end
 		successor := w.timer.Progress()
+
 		for range 3 {
 			w.pass(w.timer)
 			w.now += 1000
 		}
+
 		if err := w.timer.flush(false); err != nil {
 			t.Fatal(err)
 		}
 		if cut {
 			w.truncate(before)
 		}
+
 		w.timer.Pause()
 		changes := w.disk.Operations()
 		w.follow(successor)
@@ -154,6 +174,7 @@ func TestHandOver(t *testing.T) {
 		if n := w.disk.Operations() - changes; n > 0 { // as for a truncation
 			t.Errorf("the disk had %d changes", n)
 		}
+
 		w.drain()
 		w.check()
 	}
@@ -162,6 +183,7 @@ func TestHandOver(t *testing.T) {
 // TestSuccessorBehindInTopic: a successor has passed the slot of a message, but has not enqueued the message yet.
 func TestSuccessorBehindInTopic(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	w.putAt(start+1000, "m", "")
 	w.pass(w.timer)
@@ -170,6 +192,7 @@ func TestSuccessorBehindInTopic(t *testing.T) {
 	if err := errors.Join(w.timer.SyncCheckpoint(Checkpoint{LastReadTimeMs: w.now}), w.timer.BecomeMaster()); err != nil {
 		t.Fatal(err)
 	}
+
 	w.drain()
 	w.check()
 }
@@ -177,6 +200,7 @@ func TestSuccessorBehindInTopic(t *testing.T) {
 // TestRewind: a delivery is truncated, and the broker is elected again before it has synced with its successor.
 func TestRewind(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	w.putAt(start+1000, "m", "")
 	w.pass(w.timer)
@@ -188,6 +212,7 @@ func TestRewind(t *testing.T) {
 	if err := w.timer.Rewind(successor); err != nil {
 		t.Fatal(err)
 	}
+
 	w.truncate(before)
 	w.promoteAndCheck()
 }
@@ -195,6 +220,7 @@ func TestRewind(t *testing.T) {
 // TestRewindBehindInTopic: a delivery is truncated, and the successor has passed its slot without the message.
 func TestRewindBehindInTopic(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	w.putAt(start+1000, "m", "")
 	w.pass(w.timer)
@@ -205,6 +231,7 @@ func TestRewindBehindInTopic(t *testing.T) {
 	if err := w.timer.Rewind(Checkpoint{LastReadTimeMs: w.now}); err != nil {
 		t.Fatal(err)
 	}
+
 	w.truncate(before)
 	w.promoteAndCheck()
 }
@@ -212,26 +239,31 @@ func TestRewindBehindInTopic(t *testing.T) {
 // TestLateSlave: a slave reads a message after the master has delivered it, and then follows one that has not.
 func TestLateSlave(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	w.timer.Pause()
 	w.putAt(start+1000, "m", "")
+
 	w.now = start + 5000
 	for _, read := range []int64{w.now, start} {
 		w.follow(Checkpoint{LastReadTimeMs: read, MasterTimerQueueOffset: 1})
 		w.pass(w.timer)
 	}
+
 	w.promoteAndCheck()
 }
 
 // TestFailedRebuild: a slave cannot rebuild its slots for a master that is behind, and is then elected.
 func TestFailedRebuild(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	w.putAt(start+10_000, "m", "")
 	w.pass(w.timer)
 	if err := w.timer.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	w.open()
 	w.timer.Pause()
 	w.diskErr = syscall.EIO
@@ -239,10 +271,12 @@ func TestFailedRebuild(t *testing.T) {
 		syscall.EIO) {
 		t.Fatal(err)
 	}
+
 	w.diskErr = nil
 	if err := errors.Join(w.timer.BecomeMaster(), w.timer.flush(false)); err != nil {
 		t.Fatal(err)
 	}
+
 	w.drain()
 	w.check()
 }
@@ -251,6 +285,7 @@ func TestFailedRebuild(t *testing.T) {
 // its dequeue loop notices. It must deliver what its successor did not.
 func TestSlotOfFormerTerm(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1)
 	w.putAt(start+1000, "early", "")
 	w.putAt(start+3000, "late", "")
@@ -265,6 +300,7 @@ func TestSlotOfFormerTerm(t *testing.T) {
 	if _, err := w.timer.dequeue(); !errors.Is(err, errNotReplicated) {
 		t.Fatal(err)
 	}
+
 	w.truncate(before)
 	w.follow(successor)
 	w.promoteAndCheck()
@@ -274,15 +310,18 @@ func TestSlotOfFormerTerm(t *testing.T) {
 // into the queues only later. The timer must not add those messages to their slots a second time.
 func TestRestartBeforeDispatch(t *testing.T) {
 	t.Parallel()
+
 	for _, undispatched := range []int{2, 3} {
 		w := newWorld(t, 1)
 		for i := range 3 {
 			w.putAt(start+10_000, fmt.Sprint("m", i), "")
 		}
+
 		w.pass(w.timer)
 		if err := w.timer.flush(true); err != nil {
 			t.Fatal(err)
 		}
+
 		w.disk.Kill()
 		w.store.undispatched = undispatched
 		w.open()

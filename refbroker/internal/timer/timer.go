@@ -143,6 +143,7 @@ func Open(opt Options) (*Timer, error) {
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
+
 	set := opt.Settings()
 	t := &Timer{
 		opt:       opt,
@@ -157,6 +158,7 @@ func Open(opt Options) (*Timer, error) {
 		t.release()
 		return nil, fmt.Errorf("open the timer of %s: %w", opt.Root, err)
 	}
+
 	return t, nil
 }
 
@@ -168,6 +170,7 @@ func (t *Timer) open(set *Settings) (err error) {
 	if t.checkpointFile, err = openCheckpointFile(t.opt.FS, filepath.Join(config, "timercheck")); err != nil {
 		return err
 	}
+
 	t.checkpoint = t.checkpointFile.written
 	var uncounted error
 	t.counts, uncounted = OpenCounts(t.opt.FS, t.opt.Log, filepath.Join(config, "timermetrics"), "timingCount")
@@ -185,6 +188,7 @@ func (t *Timer) open(set *Settings) (err error) {
 	if err != nil || uncounted == nil {
 		return err
 	}
+
 	t.log.Warn("cannot read the timer metrics: recounting them", "err", uncounted)
 	return t.recount()
 }
@@ -239,9 +243,11 @@ func (t *Timer) NotifyArrival() { task.Notify(t.wakeup) }
 // DeleteExpired removes the timer log files whose messages all lie before minPhys, the start of the commit log.
 func (t *Timer) DeleteExpired(minPhys int64) {
 	defer t.lockAll()()
+
 	if t.closed {
 		return
 	}
+
 	n, err := t.units.expire(minPhys)
 	if err != nil {
 		t.log.Error("cannot remove expired files of the timer log", "err", err)
@@ -262,9 +268,11 @@ func (t *Timer) IsCongested(ms int64) bool {
 	if limit >= math.MaxInt32 {
 		return false
 	}
+
 	t.mu.Lock()
 	s, _ := t.wheel.get(ms)
 	t.mu.Unlock()
+
 	n := int64(s.num)
 	switch {
 	case n <= limit:
@@ -272,6 +280,7 @@ func (t *Timer) IsCongested(ms int64) bool {
 	case n >= 2*limit:
 		return true
 	}
+
 	return float64(rand.IntN(1000)) > float64(1000*(n-limit))/(float64(limit)+0.1)
 }
 
@@ -324,12 +333,14 @@ const lookBack = 600_000
 func (t *Timer) flush(final bool) error {
 	t.flushMu.Lock()
 	defer t.flushMu.Unlock()
+
 	if err := t.FatalError(); err != nil {
 		return err
 	}
 	if err := t.retryRebuild(); err != nil {
 		return err
 	}
+
 	c, moved := t.capture()
 	worked, err := t.flushFiles(moved)
 	if err != nil {
@@ -338,16 +349,19 @@ func (t *Timer) flush(final bool) error {
 		t.mu.Unlock()
 		return err
 	}
+
 	c.LastTimerLogFlushPos = t.flushed
 	if err := t.checkpointFile.write(c, moved || worked || final); err != nil {
 		return err
 	}
+
 	t.mu.Lock()
 	t.checkpoint = c
 	past := min(c.LastReadTimeMs, t.readTime) - lookBack // the clock may have been set back meanwhile
 	t.wheel.evict(t.evictedBefore, past)
 	t.loadedFrom = max(t.loadedFrom, past)
 	t.mu.Unlock()
+
 	t.evictedBefore = past
 	return t.counts.Save()
 }
@@ -357,6 +371,7 @@ func (t *Timer) flush(final bool) error {
 func (t *Timer) capture() (Checkpoint, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	c := t.checkpoint
 	moved := t.delivered || c.MasterTimerQueueOffset != t.next || t.units.writePos > t.flushed
 	t.delivered = false
@@ -364,6 +379,7 @@ func (t *Timer) capture() (Checkpoint, bool) {
 		// The time tells the next start or master how far to check for duplicates.
 		c.DataVersion.Next(0, max(t.now(), t.checkDuplicatesUntil))
 	}
+
 	c.LastReadTimeMs = t.readTime
 	c.LastTimerQueueOffset = t.next
 	c.MasterTimerQueueOffset = t.next
@@ -378,11 +394,13 @@ func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 			return false, fmt.Errorf("flush the commit log for the timer: %w", err)
 		}
 	}
+
 	t.mu.Lock()
 	wrote := t.units.writePos
 	slots := t.wheel.takeDirty()
 	sync := t.units.syncFrom(t.flushed)
 	t.mu.Unlock()
+
 	if wrote > t.flushed {
 		if err := sync(); err != nil {
 			return false, t.fail(err)
@@ -390,14 +408,17 @@ func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 		t.flushed = wrote
 		worked = true
 	}
+
 	if err := t.wheel.write(slots, &t.mu); err != nil {
 		return false, err // not fatal: a full disk may have space later
 	}
+
 	if len(slots) > 0 || !t.dirsSynced {
 		if err := syncFile(t.wheel.file); err != nil {
 			return false, t.fail(fmt.Errorf("flush the timer wheel: %w", err))
 		}
 	}
+
 	if !t.dirsSynced {
 		if err := t.syncDirs(); err != nil {
 			return false, t.fail(err)
@@ -405,6 +426,7 @@ func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 		t.dirsSynced = true
 		worked = true
 	}
+
 	return worked || len(slots) > 0, nil
 }
 
@@ -439,8 +461,10 @@ type State struct {
 // State returns the current lag and rates.
 func (t *Timer) State() State {
 	now := t.now()
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	s := State{
 		ReadBehind:  time.Duration(now-t.readTime) * time.Millisecond,
 		QueueBehind: t.opt.Store.MaxOffset(Topic, 0) - t.next,
@@ -549,12 +573,14 @@ func (s *Settings) Check() error {
 	case s.TimerCongestNumEachSlot < 0:
 		return fmt.Errorf("timerCongestNumEachSlot is %d, want at least 0", s.TimerCongestNumEachSlot)
 	}
+
 	precision := int64(minPrecisionMs)
 	for _, p := range []int64{200, 500, 1000} {
 		if s.TimerPrecisionMs >= p {
 			precision = p
 		}
 	}
+
 	s.TimerPrecisionMs = precision
 	if limit := int64(daysSlots - blankSlots); s.TimerRollWindowSlot < 2 || s.TimerRollWindowSlot > limit {
 		s.TimerRollWindowSlot = limit

@@ -57,6 +57,7 @@ func openWheel(fsys vfs.FS, path string, precision, slots int64) (w *wheel, fres
 	if err != nil {
 		return nil, false, err
 	}
+
 	w = &wheel{file: f, precision: precision, slots: slots, chunks: make([]*chunk, slots/chunkSlots)}
 	size, err := f.Size()
 	fresh = size != slots*slotSize
@@ -67,6 +68,7 @@ func openWheel(fsys vfs.FS, path string, precision, slots int64) (w *wheel, fres
 		f.Close()
 		return nil, false, err
 	}
+
 	return w, fresh, nil
 }
 
@@ -84,6 +86,7 @@ func (w *wheel) load(from, now int64) (damaged int, _ error) {
 		if _, err := w.file.ReadAt(b, int64(at)*chunkSize); err != nil {
 			return damaged, fmt.Errorf("read the timer wheel: %w", err)
 		}
+
 		for i := at; len(b) > 0; i, b = i+1, b[chunkSize:] {
 			if bytes.Equal(b[:chunkSize], emptyChunk[:]) {
 				continue
@@ -95,6 +98,7 @@ func (w *wheel) load(from, now int64) (damaged int, _ error) {
 			}
 		}
 	}
+
 	return damaged, nil
 }
 
@@ -109,6 +113,7 @@ func (w *wheel) clearInvalid(b []byte, first, now int64) (damaged int) {
 			damaged++
 		}
 	}
+
 	return damaged
 }
 
@@ -160,6 +165,7 @@ func (w *wheel) put(ms int64, s slot) {
 		c = &chunk{}
 		w.chunks[i] = c
 	}
+
 	c.dirty = true
 	b := c.b[off:][:slotSize]
 	be.PutUint64(b, uint64(ms/w.precision))
@@ -190,12 +196,15 @@ func (w *wheel) add(ms, pos int64, deletes bool) {
 	if s.first == -1 {
 		s.first = pos
 	}
+
 	s.last = pos
+
 	if deletes {
 		s.num--
 	} else {
 		s.num++
 	}
+
 	w.put(ms, s)
 }
 
@@ -239,11 +248,13 @@ func (w *wheel) next(from, limit int64) int64 {
 		w.each(from, func(ms int64, _ slot) { next = min(next, ms) })
 		return next
 	}
+
 	for ms := from; ms < limit; ms += w.precision {
 		if _, ok := w.get(ms); ok {
 			return ms
 		}
 	}
+
 	return limit
 }
 
@@ -277,6 +288,7 @@ func (w *wheel) write(changes []dirtyChunk, lock sync.Locker) error {
 			return fmt.Errorf("write the timer wheel: %w", err)
 		}
 	}
+
 	return nil
 }
 

@@ -36,6 +36,7 @@ func Guard(f func() error) (err error) {
 			panic(r)
 		}
 	}()
+
 	return f()
 }
 
@@ -48,6 +49,7 @@ func Touch(path string, b []byte, off int64) error {
 	if len(b) == 0 {
 		return nil
 	}
+
 	err := Guard(func() error {
 		touch(b)
 		return nil
@@ -55,6 +57,7 @@ func Touch(path string, b []byte, off int64) error {
 	if err == nil {
 		return nil
 	}
+
 	start := uintptr(unsafe.Pointer(unsafe.SliceData(b)))
 	at := off + int64(err.(*fault).addr-start)
 	return fmt.Errorf("byte %d: %w", at, &fs.PathError{Op: "read", Path: path, Err: err})

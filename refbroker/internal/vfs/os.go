@@ -58,6 +58,7 @@ func (osFS) SyncDir(path string) error {
 		return err
 	}
 	defer d.Close()
+
 	if err = d.Sync(); errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOTSUP) {
 		return nil
 	}
@@ -69,6 +70,7 @@ func (osFS) Usage(path string) (Usage, error) {
 	if err := unix.Statfs(path, &st); err != nil {
 		return Usage{}, &fs.PathError{Op: "statfs", Path: path, Err: err}
 	}
+
 	size := int64(st.Bsize) //nolint:unconvert // uint32 on macOS
 	return Usage{
 		Total:     int64(st.Blocks) * size,
@@ -106,6 +108,7 @@ func (f *osFile) writeZeros(off, n int64) error {
 	if err != nil || n <= 0 { // the length must not change
 		return err
 	}
+
 	zeros := make([]byte, min(n, 1<<20))
 	b := make([]byte, min(n, 1<<20))
 	for n > 0 {
@@ -117,6 +120,7 @@ func (f *osFile) writeZeros(off, n int64) error {
 		}
 		off, n = off+k, n-k
 	}
+
 	return nil
 }
 
@@ -128,6 +132,7 @@ func (f *osFile) Lock() error {
 	if errors.Is(err, unix.EINVAL) {
 		err = f.setLock(unix.F_SETLK, unix.F_WRLCK)
 	}
+
 	f.locked = err == nil
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
 		return fmt.Errorf("%s: %w", f.Name(), ErrLocked)

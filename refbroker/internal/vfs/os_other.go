@@ -35,6 +35,7 @@ func (f *osFile) DropCache() error {
 	if err != nil || size == 0 {
 		return err
 	}
+
 	m, err := f.Map(size)
 	if err != nil {
 		return err

@@ -131,6 +131,7 @@ func MakeDirs(fsys FS, path string) error {
 			return err
 		}
 	}
+
 	if err := fsys.MkdirAll(path); err != nil {
 		return err
 	}
@@ -161,10 +162,12 @@ func ReadFile(fsys FS, path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	n, err := f.Size()
 	if err != nil {
 		return nil, err
 	}
+
 	b := make([]byte, n)
 	return b, ReadFull(f, b, 0)
 }
@@ -210,6 +213,7 @@ func WriteWithBackup(fsys FS, path string, b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	return fsys.SyncDir(dir)
 }
 
@@ -227,6 +231,7 @@ func writeNew(fsys FS, path string, b []byte, sync bool) error {
 		return err
 	}
 	defer f.Close()
+
 	if err := f.Truncate(0); err != nil {
 		return err
 	}
@@ -236,6 +241,7 @@ func writeNew(fsys FS, path string, b []byte, sync bool) error {
 	if sync {
 		return f.Sync()
 	}
+
 	return nil
 }
 
@@ -245,17 +251,20 @@ func RemoveAll(fsys FS, path string) error {
 	if err != nil {
 		return IgnoreNotExist(err)
 	}
+
 	if info.IsDir() {
 		entries, err := fsys.ReadDir(path)
 		if err != nil {
 			return err
 		}
+
 		for _, e := range entries {
 			if err := RemoveAll(fsys, path+"/"+e.Name()); err != nil {
 				return err
 			}
 		}
 	}
+
 	return IgnoreNotExist(fsys.Remove(path))
 }
 
@@ -272,6 +281,7 @@ func NextData(f File, off, size int64) int64 {
 			return min(at, size)
 		}
 	}
+
 	return off
 }
 

@@ -24,15 +24,18 @@ func create(t *testing.T, fsys FS, path string) File {
 
 func TestMappingSeesWrites(t *testing.T) {
 	t.Parallel()
+
 	f := create(t, OS, filepath.Join(t.TempDir(), "f"))
 	if err := f.Truncate(1 << 20); err != nil {
 		t.Fatal(err)
 	}
+
 	m, err := f.Map(1 << 20)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer m.Unmap()
+
 	for _, off := range []int64{0, 4090, 1<<20 - 5} {
 		if _, err := f.WriteAt([]byte("hello"), off); err != nil {
 			t.Fatal(err)
@@ -40,11 +43,13 @@ func TestMappingSeesWrites(t *testing.T) {
 		if got := m.Bytes()[off : off+5]; string(got) != "hello" {
 			t.Errorf("mapping has %q at %d", got, off)
 		}
+
 		m.Load(off, 5)
 		if in, err := m.Resident(off); !errors.Is(err, errors.ErrUnsupported) && (!in || err != nil) {
 			t.Errorf("what was just read at %d is said not to be in memory: %v, %v", off, in, err)
 		}
 	}
+
 	if err := f.PunchHole(4000, 1000); err != nil {
 		t.Fatal(err)
 	}
@@ -58,6 +63,7 @@ func TestMappingSeesWrites(t *testing.T) {
 
 func TestDropCache(t *testing.T) {
 	t.Parallel()
+
 	f := create(t, OS, filepath.Join(t.TempDir(), "f"))
 	if _, err := f.WriteAt([]byte("data"), 0); err != nil {
 		t.Fatal(err)
@@ -72,6 +78,7 @@ func TestDropCache(t *testing.T) {
 
 func TestFallbackOfPunchHole(t *testing.T) {
 	t.Parallel()
+
 	f := create(t, OS, filepath.Join(t.TempDir(), "f")).(*osFile)
 	want := bytes.Repeat([]byte{1}, 3<<20)
 	if _, err := f.WriteAt(want, 0); err != nil {
@@ -80,6 +87,7 @@ func TestFallbackOfPunchHole(t *testing.T) {
 	if err := f.writeZeros(100, 2<<20+7); err != nil {
 		t.Fatal(err)
 	}
+
 	clear(want[100 : 100+2<<20+7])
 	got, err := ReadFile(OS, f.Name())
 	if err != nil || !bytes.Equal(got, want) {
@@ -90,11 +98,13 @@ func TestFallbackOfPunchHole(t *testing.T) {
 // TestHolesStay: the fallback for PunchHole allocates no space for existing holes.
 func TestHolesStay(t *testing.T) {
 	t.Parallel()
+
 	f := create(t, OS, filepath.Join(t.TempDir(), "f")).(*osFile)
 	const size = 16 << 20
 	if err := errors.Join(f.Truncate(size), f.writeZeros(100, size-100), f.Sync()); err != nil {
 		t.Fatal(err)
 	}
+
 	info, err := f.Stat()
 	if err != nil {
 		t.Fatal(err)
@@ -107,6 +117,7 @@ func TestHolesStay(t *testing.T) {
 // TestLockOfOldSystems: a lock that belongs to the process keeps others out, too.
 func TestLockOfOldSystems(t *testing.T) {
 	t.Parallel()
+
 	path := filepath.Join(t.TempDir(), "lock")
 	first := create(t, OS, path).(*osFile)
 	second := create(t, OS, path)
@@ -120,6 +131,7 @@ func TestLockOfOldSystems(t *testing.T) {
 
 func TestLockExcludes(t *testing.T) {
 	t.Parallel()
+
 	path := filepath.Join(t.TempDir(), "lock")
 	first := create(t, OS, path)
 	second := create(t, OS, path)
@@ -129,6 +141,7 @@ func TestLockExcludes(t *testing.T) {
 	if err := second.Lock(); !errors.Is(err, ErrLocked) {
 		t.Fatalf("second lock: %v", err)
 	}
+
 	// Java takes a traditional record lock, which has to see ours.
 	lock := syscall.Flock_t{Type: syscall.F_WRLCK, Start: 0, Len: 1}
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
@@ -136,14 +149,17 @@ func TestLockExcludes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
+
 	if err := syscall.FcntlFlock(file.Fd(), syscall.F_SETLK, &lock); err != syscall.EAGAIN && err != syscall.EACCES {
 		t.Fatalf("record lock as Java takes it: %v", err)
 	}
+
 	copied, err := unix.Dup(int(first.(*osFile).Fd())) // as in a forked child
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer unix.Close(copied)
+
 	first.Close()
 	if err := second.Lock(); err != nil {
 		t.Fatalf("lock after the first file was closed: %v", err)
@@ -152,11 +168,13 @@ func TestLockExcludes(t *testing.T) {
 
 func TestRemoveAll(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	deep := filepath.Join(dir, "a", "b", "c")
 	if err := OS.MkdirAll(deep); err != nil {
 		t.Fatal(err)
 	}
+
 	create(t, OS, filepath.Join(deep, "f"))
 	if err := RemoveAll(OS, filepath.Join(dir, "a")); err != nil {
 		t.Fatal(err)
@@ -191,6 +209,7 @@ func must(t *testing.T, errs ...error) {
 
 func TestNextData(t *testing.T) {
 	t.Parallel()
+
 	f := create(t, OS, filepath.Join(t.TempDir(), "f"))
 	const size = 8 << 20
 	if err := f.Truncate(size); err != nil {
@@ -202,11 +221,13 @@ func TestNextData(t *testing.T) {
 	if _, err := f.WriteAt([]byte("x"), 5<<20); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, off := range []int64{0, 1 << 20, 5 << 20} {
 		if got := NextData(f, off, size); got > 5<<20 || got < off {
 			t.Errorf("data after %d is at %d, written was %d", off, got, 5<<20)
 		}
 	}
+
 	if got := NextData(struct{ File }{f}, 77, size); got != 77 {
 		t.Errorf("a file that cannot tell has data at %d", got)
 	}

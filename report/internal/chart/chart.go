@@ -121,6 +121,7 @@ func (c *Chart) SVG(s Size, id string, standalone bool) []byte {
 	if standalone {
 		s.height += rowHeight + 8
 	}
+
 	p := c.plot(s)
 	_, sketch := s.newCanvas()
 	data := p.DataCanvas(sketch)
@@ -130,6 +131,7 @@ func (c *Chart) SVG(s Size, id string, standalone bool) []byte {
 	if len(c.stacks) > 0 { // their rows must not shrink, but their axis has no labels
 		room = barAxis - 12
 	}
+
 	s.height += float64(max(0, c.drawLegend(sketch)+phases.height+markers.height-room))
 	canvas, area := s.newCanvas()
 	if standalone {
@@ -137,12 +139,14 @@ func (c *Chart) SVG(s Size, id string, standalone bool) []byte {
 		area.FillText(title, vg.Point{X: area.Min.X, Y: area.Max.Y}, fitLabel(c.Title, title, area.Size().X))
 		area.Max.Y -= rowHeight + 8
 	}
+
 	area.Max.Y -= c.drawLegend(area) + phases.height
 	phases.draw(area)
 	area.Max.Y -= markers.height
 	markers.draw(area)
 	data = p.DataCanvas(area)
 	p.Draw(area)
+
 	tx, ty := p.Transforms(&data)
 	for _, l := range c.Series {
 		for i, link := range l.Links {
@@ -151,6 +155,7 @@ func (c *Chart) SVG(s Size, id string, standalone bool) []byte {
 			}
 		}
 	}
+
 	return c.frame(canvas.Bytes(), s, data.Rectangle, id, standalone)
 }
 
@@ -160,19 +165,24 @@ func (c *Chart) plot(s Size) *plot.Plot {
 	p.BackgroundColor = nil
 	x := c.X(s.ticks)
 	setAxis(&p.X, x)
+
 	y := c.Y
 	y.ticks = slices.Clone(y.ticks)
 	for i, t := range y.ticks { // long names of rows must leave room for the bars
 		y.ticks[i].Label = fitLabel(t.Label, textStyle(inkText, fontTick), vg.Length(s.width-120))
 	}
+
 	setAxis(&p.Y, y)
 	p.Add(backdrop{c})
+
 	for _, l := range c.Series {
 		l.addTo(p)
 	}
+
 	for _, l := range c.peaks {
 		l.addTo(p)
 	}
+
 	// Adding a line widens the axes, so restore them.
 	p.X.Min = x.Min
 	p.X.Max = x.Max
@@ -224,10 +234,12 @@ func (c *Chart) Legend() (all []LegendEntry) {
 		_, ink := appearance(l.Style)
 		all = append(all, LegendEntry{Label: l.Label, Class: ink.class, Hidden: l.Hidden, drawSample: l.drawSample})
 	}
+
 	for _, l := range c.peaks {
 		_, ink := appearance(l.Style)
 		all = append(all, LegendEntry{Label: l.Label, Class: ink.class, Fixed: true, drawSample: l.drawSample})
 	}
+
 	for _, s := range c.Shades {
 		_, ink := appearance(s.Style)
 		all = append(all,
@@ -240,6 +252,7 @@ func (c *Chart) Legend() (all []LegendEntry) {
 				},
 			})
 	}
+
 	if len(c.Rejected) > 0 {
 		all = append(all, LegendEntry{
 			Label:      c.Rejected[0].Label,
@@ -248,6 +261,7 @@ func (c *Chart) Legend() (all []LegendEntry) {
 			drawSample: func(area draw.Canvas, x, y, width vg.Length) { area.StrokeLine2(rejectedLine, x, y, x+width, y) },
 		})
 	}
+
 	return slices.DeleteFunc(all, func(e LegendEntry) bool { return e.Label == "" })
 }
 
@@ -258,6 +272,7 @@ func (c *Chart) drawLegend(area draw.Canvas) vg.Length {
 	if len(entries) == 0 {
 		return 0
 	}
+
 	const sample, gap = 30, 14
 	st := textStyle(inkText, fontLegend)
 	x, y := area.Min.X, area.Max.Y
@@ -271,6 +286,7 @@ func (c *Chart) drawLegend(area draw.Canvas) vg.Length {
 		area.FillText(st, vg.Point{X: x + sample, Y: y}, name)
 		x += w + gap
 	}
+
 	return area.Max.Y - y + rowHeight + 2
 }
 

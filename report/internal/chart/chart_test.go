@@ -17,6 +17,7 @@ import (
 
 func TestRateScale(t *testing.T) {
 	t.Parallel()
+
 	for _, r := range [][2]float64{{0.5, 0.6}, {1, 1e6}, {900, 1100}, {1100, 4200}, {1000, 80_000}} {
 		for _, n := range []int{5, 12} {
 			s := RateScale(r[0], r[1], n)
@@ -29,6 +30,7 @@ func TestRateScale(t *testing.T) {
 					named++
 				}
 			}
+
 			if named < 1 || named > 14 {
 				t.Errorf("%v with room for %d: %d names", r, n, named)
 			}
@@ -39,8 +41,10 @@ func TestRateScale(t *testing.T) {
 // The data lies within each axis, ticks ascend, and there are neither too few labels nor too many.
 func TestAxes(t *testing.T) {
 	t.Parallel()
+
 	check := func(name string, s Scale, low, high float64) {
 		t.Helper()
+
 		labels := 0
 		last := math.Inf(-1)
 		for _, tick := range s.ticks {
@@ -52,15 +56,18 @@ func TestAxes(t *testing.T) {
 				labels++
 			}
 		}
+
 		if labels < 2 || labels > 13 {
 			t.Errorf("%s: %d labels: %v", name, labels, s.ticks)
 		}
+
 		for _, v := range []float64{low, high} {
 			if n := s.Normalize(s.Min, s.Max, v); n < -1e-9 || n > 1+1e-9 || math.IsNaN(n) {
 				t.Errorf("%s: %v is at %v", name, v, n)
 			}
 		}
 	}
+
 	for exp := -2; exp < 13; exp++ {
 		for _, m := range []float64{1, 1.9, 3, 7.77} {
 			v := m * math.Pow(10, float64(exp))
@@ -71,6 +78,7 @@ func TestAxes(t *testing.T) {
 			}
 		}
 	}
+
 	// runs of about the same height share an axis
 	for high, want := range map[float64]float64{
 		0.97: 2, 1.5: 2, 2: 3, 1960: 3000, 2100: 3000, 2800: 3000, 4700: 5000, 4900: 10_000, 96: 100,
@@ -85,8 +93,10 @@ func TestAxes(t *testing.T) {
 				t.Errorf("%s: the axis for %v ends at %v, want %v", name, high, s.Max, want)
 			}
 		}
+
 		check(fmt.Sprint("shared ", high), LinearScale(RoundTop(high), 5, ShortCount), 0, high)
 	}
+
 	for top := range 100 {
 		for _, tick := range CountScale(float64(top), 5).ticks {
 			if tick.Value != math.Trunc(tick.Value) {
@@ -94,11 +104,13 @@ func TestAxes(t *testing.T) {
 			}
 		}
 	}
+
 	for _, end := range []float64{0, 1, 5, 74, 90, 179, 181, 3600, 7300, 86400, 60 * 86400, 1e10} { // the last is in a damaged run
 		for _, n := range []int{5, 12} {
 			check(fmt.Sprintf("time %v in %d", end, n), TimeAxis{To: end}.Scale(n), 0, end)
 		}
 	}
+
 	for _, n := range []int64{1, 10, 100, 12345, 10_000_000} {
 		s := PercentileScale(n)
 		if p := s.Normalize(s.Min, s.Max, PercentileX(100*(1-1/float64(max(n, 2))))); p < 0 || p > 1+1e-9 {
@@ -110,6 +122,7 @@ func TestAxes(t *testing.T) {
 // Every colour has the WCAG AA contrast of 4.5 to 1 with the background and the bands.
 func TestContrast(t *testing.T) {
 	t.Parallel()
+
 	for _, i := range append([]palette{inkMuted, inkBad, inkWarn}, inkSeries...) {
 		for _, c := range []struct{ fg, bg string }{
 			{i.light, inkPaper.light}, {i.light, inkBand.light}, {i.dark, inkPaper.dark}, {i.dark, inkBand.dark},
@@ -123,6 +136,7 @@ func TestContrast(t *testing.T) {
 
 func TestSeriesStylesDiffer(t *testing.T) {
 	t.Parallel()
+
 	seen := map[string]int{}
 	for i := range 56 {
 		st, colour := appearance(i)
@@ -136,12 +150,14 @@ func TestSeriesStylesDiffer(t *testing.T) {
 
 func TestLinesBreakAtGaps(t *testing.T) {
 	t.Parallel()
+
 	y := func(vs ...float64) (pts plotter.XYs) {
 		for i, v := range vs {
 			pts = append(pts, plotter.XY{X: float64(i), Y: v})
 		}
 		return pts
 	}
+
 	for _, c := range []struct {
 		pts   plotter.XYs
 		parts string
@@ -156,14 +172,17 @@ func TestLinesBreakAtGaps(t *testing.T) {
 		l := Series{Points: c.pts}
 		parts := []int{}
 		standalone := []int{}
+
 		for _, p := range l.segments() {
 			parts = append(parts, len(p))
 		}
+
 		for i, p := range c.pts {
 			if !math.IsNaN(p.Y) && l.isIsolated(i) {
 				standalone = append(standalone, i)
 			}
 		}
+
 		if fmt.Sprint(parts) != c.parts || fmt.Sprint(standalone) != c.alone {
 			t.Errorf("%v: parts %v, want %s; alone %v, want %s", c.pts, parts, c.parts, standalone, c.alone)
 		}
@@ -173,6 +192,7 @@ func TestLinesBreakAtGaps(t *testing.T) {
 // A long legend does not shrink the plot, even on a phone.
 func TestLongLegend(t *testing.T) {
 	t.Parallel()
+
 	axis := LinearScale(1, 5, ShortCount)
 	c := &Chart{Name: "many", X: func(int) Scale { return axis }, Y: axis}
 	for i := range 24 {
@@ -180,6 +200,7 @@ func TestLongLegend(t *testing.T) {
 			Label: fmt.Sprintf("java-single 16KiB queues=%d SYNC_FLUSH", i), Style: i, Points: plotter.XYs{{X: 0, Y: 0}, {X: 1, Y: 1}},
 		})
 	}
+
 	svg := c.SVG(Narrow, "many", false)
 	var width, height, left, top, right, bottom float64
 	_, frame, _ := strings.Cut(string(svg), `viewBox="0 0 `)
@@ -191,6 +212,7 @@ func TestLongLegend(t *testing.T) {
 
 func TestLongRowNamesLeaveRoomForBars(t *testing.T) {
 	t.Parallel()
+
 	c := &Chart{X: func(int) Scale { return LinearScale(1, 5, ShortCount) }}
 	c.AddBar(strings.Repeat("long-", 20), 0, 1, 0)
 	c.Y = RowScale(c.Rows)
@@ -206,18 +228,21 @@ func TestLongRowNamesLeaveRoomForBars(t *testing.T) {
 // Phase labels neither overlap nor leave the chart, however many there are.
 func TestLabelsDoNotTouch(t *testing.T) {
 	t.Parallel()
+
 	st := textStyle(inkMuted, fontTick)
 	for n := 1; n < 60; n += 3 {
 		c := &Chart{X: TimeAxis{To: float64(n)}.Scale, Y: LinearScale(1, 5, ShortCount)}
 		for i := range n {
 			c.Bands = append(c.Bands, Band{fmt.Sprintf("phase number %d", i), float64(i), float64(i + 1)})
 		}
+
 		for _, width := range []float64{300, 800} {
 			area := newTestCanvas(width, 200)
 			placed := c.placeLabels(c.Bands, inkMuted, area)
 			if len(placed.labels) == 0 {
 				t.Errorf("%d phases in %v: none is named", n, width)
 			}
+
 			ends := map[int]float64{}
 			for _, l := range placed.labels {
 				if float64(l.x) < ends[l.row] || float64(l.x) < 0 || float64(l.x+st.Width(l.text)) > width+1e-6 {
@@ -232,12 +257,15 @@ func TestLabelsDoNotTouch(t *testing.T) {
 // The names of events at nearly the same time are not drawn over each other.
 func TestMarkerLabelsAreStacked(t *testing.T) {
 	t.Parallel()
+
 	c := &Chart{Markers: []Marker{{"kill", 9}, {"a leaves", 3}, {"b leaves", 3}, {"", 3.1}, {"cut", 3.1}}}
 	c.SetTime(TimeAxis{To: 10})
+
 	var got []string
 	for _, l := range c.placeLabels(c.markerBands(), inkText, newTestCanvas(400, 200)).labels {
 		got = append(got, fmt.Sprint(l.text, " ", l.row))
 	}
+
 	if want := []string{"a leaves 0", "b leaves 1", "cut 2", "kill 0"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

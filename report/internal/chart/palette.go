@@ -88,6 +88,7 @@ func StatisticStyle(name string) int {
 	case q < 99.9:
 		return p99
 	}
+
 	return p999
 }
 

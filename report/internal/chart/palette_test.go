@@ -12,23 +12,28 @@ import (
 
 func linearRGB(t *testing.T, hex string) (c [3]float64) {
 	t.Helper()
+
 	var rgb [3]int
 	if _, err := fmt.Sscanf(hex, "#%02X%02X%02X", &rgb[0], &rgb[1], &rgb[2]); err != nil {
 		t.Fatal(err)
 	}
+
 	for i, v := range rgb {
 		c[i] = math.Pow(float64(v)/255, 2.2)
 	}
+
 	return c
 }
 
 // Nothing in a chart is green, so no failure is. Red is the page's colour of failures, and nothing else has it.
 func TestColoursHaveOneMeaning(t *testing.T) {
 	t.Parallel()
+
 	css, err := os.ReadFile("../doc/page.css")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, ink := range allInks {
 		for _, hex := range []string{ink.light, ink.dark} {
 			if c := linearRGB(t, hex); c[1] > 1.1*max(c[0], c[2]) {
@@ -39,6 +44,7 @@ func TestColoursHaveOneMeaning(t *testing.T) {
 			}
 		}
 	}
+
 	for style := Failures(20); style < 100; style++ {
 		_, ink := appearance(style)
 		if bad := style == Failure || style == Cluster || style <= Failures(0); bad != (ink == inkBad) {
@@ -54,6 +60,7 @@ func TestColoursHaveOneMeaning(t *testing.T) {
 // those of Machado, Oliveira and Fernandes (2009); a distance of 2 in CIELAB is just noticeable.
 func TestColourBlindReadersCanTellSeriesApart(t *testing.T) {
 	t.Parallel()
+
 	visions := map[string][3][3]float64{
 		"protanopia":   {{0.152, 1.053, -0.205}, {0.115, 0.786, 0.099}, {-0.004, -0.048, 1.052}},
 		"deuteranopia": {{0.367, 0.861, -0.228}, {0.280, 0.673, 0.047}, {-0.012, 0.043, 0.969}},
@@ -64,6 +71,7 @@ func TestColourBlindReadersCanTellSeriesApart(t *testing.T) {
 		}
 		return out
 	}
+
 	distance := func(vision [3][3]float64, a, b string) float64 {
 		var d [3]float64
 		toXYZ := [3][3]float64{{0.434, 0.376, 0.190}, {0.213, 0.715, 0.072}, {0.018, 0.109, 0.873}} // relative to white
@@ -74,6 +82,7 @@ func TestColourBlindReadersCanTellSeriesApart(t *testing.T) {
 		}
 		return math.Hypot(116*d[1], math.Hypot(500*(d[0]-d[1]), 200*(d[1]-d[2])))
 	}
+
 	// The thin lines of a run's charts cross each other, so they must differ at a glance with normal vision.
 	for _, together := range [][]int{{Send, Receive, Reference, Failure}, {mean, p50, p95, p99, p999}} {
 		for i, one := range together {
@@ -87,6 +96,7 @@ func TestColourBlindReadersCanTellSeriesApart(t *testing.T) {
 			}
 		}
 	}
+
 	for _, together := range [][]int{
 		{Send, Receive, Reference, Failure}, {mean, p50, p95, p99, p999, maximum}, {0, 1, 2, 3, 4, 5, 6},
 	} {
@@ -108,6 +118,7 @@ func TestColourBlindReadersCanTellSeriesApart(t *testing.T) {
 
 func TestWallClock(t *testing.T) {
 	t.Parallel()
+
 	start := time.Date(2025, 11, 10, 18, 20, 7, 5e8, time.UTC)
 	for _, c := range []struct {
 		axis TimeAxis

@@ -27,6 +27,7 @@ func (c *Chart) ClipPeaks(l locale.Language, u Unit) {
 			usual = max(usual, values[len(values)-1])
 		}
 	}
+
 	top := 0.0
 	for _, s := range c.Series {
 		for _, p := range s.Points {
@@ -35,11 +36,14 @@ func (c *Chart) ClipPeaks(l locale.Language, u Unit) {
 			}
 		}
 	}
+
 	if top == 0 { // the peaks are all there is to see
 		return
 	}
+
 	c.Y = u.Axis(0, top)
 	c.Y.Format = u.Format
+
 	for _, s := range c.Series {
 		_, high := Range([]Series{s})
 		marks := Series{
@@ -48,11 +52,13 @@ func (c *Chart) ClipPeaks(l locale.Language, u Unit) {
 			Dots:  true,
 			Rings: true,
 		}
+
 		for _, p := range s.Points {
 			if p.Y > c.Y.Max {
 				marks.Points = append(marks.Points, plotter.XY{X: p.X, Y: c.Y.Max})
 			}
 		}
+
 		if len(marks.Points) > 0 {
 			c.peaks = append(c.peaks, marks)
 		}

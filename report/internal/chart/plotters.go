@@ -28,10 +28,13 @@ func (d backdrop) Plot(c draw.Canvas, p *plot.Plot) {
 		d.drawStacks(c, tx, ty)
 		return
 	}
+
 	d.drawGrid(c, ty)
+
 	for _, shade := range d.Shades {
 		shade.Plot(c, p)
 	}
+
 	d.drawRejected(c, tx)
 	d.drawMarkers(c, tx)
 	d.drawBars(c, tx, ty)
@@ -47,6 +50,7 @@ func (d backdrop) drawBands(c draw.Canvas, x *plot.Axis, tx transform) {
 				{X: left, Y: c.Min.Y}, {X: right, Y: c.Min.Y}, {X: right, Y: c.Max.Y}, {X: left, Y: c.Max.Y},
 			})
 		}
+
 		if ph.From > x.Min && ph.From < x.Max {
 			c.StrokeLine2(draw.LineStyle{Color: inkGrid, Width: 0.8}, left, c.Min.Y, left, c.Max.Y)
 		}
@@ -93,6 +97,7 @@ const barAxis = 44 // of the axis below them
 func (d backdrop) drawBars(c draw.Canvas, tx, ty transform) {
 	st := textStyle(inkText, fontTick-1)
 	st.YAlign = draw.YCenter
+
 	for _, one := range d.Bars {
 		middle := ty(float64(len(d.Rows)-one.row) - 0.5)
 		text := middle + 1.5 // as the labels of the axis
@@ -107,12 +112,14 @@ func (d backdrop) drawBars(c draw.Canvas, tx, ty transform) {
 		if x+st.Width(one.Label) > c.Max.X {
 			x = left - 4 - st.Width(one.Label)
 		}
+
 		if x < c.Min.X { // no room on either side: on the bar
 			inside := st
 			inside.Color = inkPaper
 			c.FillText(inside, vg.Point{X: right - 4 - st.Width(one.Label), Y: text}, one.Label)
 			continue
 		}
+
 		c.FillText(st, vg.Point{X: x, Y: text}, one.Label)
 	}
 }
@@ -165,6 +172,7 @@ func (c *Chart) placeEvery(nth int, bands []Band, data draw.Canvas) (labelStrip,
 		if to < from || (to == from && bands[i].To > bands[i].From) {
 			continue
 		}
+
 		mid := data.Min.X + data.Size().X*vg.Length(span.Normalize(span.Min, span.Max, (from+to)/2))
 		name := fitLabel(bands[i].Label, st, data.Size().X/2)
 		w := st.Width(name)
@@ -173,13 +181,16 @@ func (c *Chart) placeEvery(nth int, bands []Band, data draw.Canvas) (labelStrip,
 		for row < maxRows && ends[row] > x {
 			row++
 		}
+
 		if row == maxRows {
 			return out, false
 		}
+
 		ends[row] = x + w + 6
 		out.labels = append(out.labels, placedLabel{name, x, row, mid})
 		out.height = max(out.height, vg.Length(row+1)*(fontTick+3)+3)
 	}
+
 	return out, true
 }
 
@@ -187,12 +198,14 @@ func (c *Chart) placeEvery(nth int, bands []Band, data draw.Canvas) (labelStrip,
 func (l labelStrip) draw(area draw.Canvas) {
 	st := textStyle(l.ink, fontTick)
 	st.YAlign = draw.YBottom
+
 	for _, p := range l.labels {
 		y := area.Max.Y + vg.Length(p.row)*(fontTick+3) + 3
 		if p.row > 0 {
 			area.StrokeLine2(draw.LineStyle{Color: inkGrid, Width: 0.8}, p.tick, area.Max.Y, p.tick, y)
 		}
 	}
+
 	for _, p := range l.labels {
 		area.FillText(st, vg.Point{X: p.x, Y: area.Max.Y + vg.Length(p.row)*(fontTick+3) + 3}, p.text)
 	}
@@ -215,6 +228,7 @@ func (h wideText) Box(txt string, f font.Font) (width, height, depth vg.Length) 
 		}
 		return r
 	}, txt)
+
 	width, height, depth = h.Handler.Box(narrow, f)
 	return width + vg.Length(wide)*f.Size, height, depth
 }

@@ -87,12 +87,14 @@ func steppedScale(top float64, n int, name func(float64) string, round func(floa
 	if top <= 0 || math.IsNaN(top) || math.IsInf(top, 0) {
 		top = 1
 	}
+
 	step := round(top / float64(n))
 	s := Scale{Max: math.Ceil(top*Headroom/step-1e-9) * step, Format: name}
 	for i := 0; float64(i)*step <= s.Max*(1+1e-9); i++ {
 		v := float64(i) * step
 		s.ticks = append(s.ticks, plot.Tick{Value: v, Label: Tick(name(v))})
 	}
+
 	return s
 }
 
@@ -149,6 +151,7 @@ func (s Scale) withLogTicks(wide bool, name func(float64) string) Scale {
 			}
 		}
 	}
+
 	return s
 }
 
@@ -216,6 +219,7 @@ func ShortCount(v float64) string {
 	case v >= 1e3:
 		return locale.Count(int64(v))
 	}
+
 	return formatTick(v)
 }
 
@@ -234,10 +238,12 @@ func RateScale(from, to float64, n int) Scale {
 	if s.Log {
 		return s.withLogTicks(math.Log10(to/from) > max(2, float64(n)/3), ShortRate)
 	}
+
 	step := niceStep((to - from) / float64(max(2, n/2)))
 	for v := math.Ceil(from/step) * step; v <= to; v += step {
 		s.ticks = append(s.ticks, plot.Tick{Value: v, Label: ShortRate(v)})
 	}
+
 	return s
 }
 

@@ -39,6 +39,7 @@ func (l Series) styles() (draw.LineStyle, draw.GlyphStyle) {
 	} else if l.Dots && len(l.Points) > 40 { // they would run together
 		mark.Radius = 1.6
 	}
+
 	return draw.LineStyle{Color: color, Width: st.width, Dashes: st.dashes}, mark
 }
 
@@ -49,6 +50,7 @@ func (l Series) addTo(p *plot.Plot) {
 	for _, part := range l.segments() {
 		p.Add(&plotter.Line{XYs: part, LineStyle: line})
 	}
+
 	marks := &plotter.Scatter{GlyphStyle: mark}
 	every := max(1, len(l.Points)/8)
 	for i, pt := range l.Points {
@@ -56,6 +58,7 @@ func (l Series) addTo(p *plot.Plot) {
 			marks.XYs = append(marks.XYs, pt)
 		}
 	}
+
 	p.Add(marks)
 }
 
@@ -77,6 +80,7 @@ func (l Series) segments() (parts []plotter.XYs) {
 			parts = append(parts, l.Points[from:i+1])
 		}
 	}
+
 	return parts
 }
 
@@ -111,6 +115,7 @@ func Range(lines []Series) (low, high float64) {
 			}
 		}
 	}
+
 	return low, high
 }
 
@@ -167,6 +172,7 @@ func (g glyph) path(r vg.Length, at vg.Point) vg.Path {
 		p.Close()
 		return p
 	}
+
 	for i := range g.sides {
 		sin, cos := math.Sincos(g.rotation + 2*math.Pi*float64(i)/float64(g.sides))
 		corner := vg.Point{X: at.X + 1.2*r*vg.Length(cos), Y: at.Y + 1.2*r*vg.Length(sin)}
@@ -176,6 +182,7 @@ func (g glyph) path(r vg.Length, at vg.Point) vg.Path {
 			p.Line(corner)
 		}
 	}
+
 	p.Close()
 	return p
 }
@@ -205,10 +212,12 @@ func (c *Chart) Hover() *Hover {
 	if c.X == nil || c.Y.Format == nil || len(c.Series) == 0 {
 		return nil
 	}
+
 	axis := c.X(Wide.ticks)
 	if axis.Format == nil {
 		return nil
 	}
+
 	place := func(x float64) int { return int(math.Round(fullAxis * axis.Normalize(axis.Min, axis.Max, x))) }
 	h := &Hover{}
 	for _, l := range c.Series {
@@ -218,15 +227,18 @@ func (c *Chart) Hover() *Hover {
 			}
 		}
 	}
+
 	slices.Sort(h.X)
 	h.X = thinOut(h.X)
 	h.At = make([]string, len(h.X))
 	if len(h.X) == 0 {
 		return nil
 	}
+
 	for _, l := range c.Series {
 		h.add(l, place, axis.Format, c.Y.Format)
 	}
+
 	return h
 }
 
@@ -248,6 +260,7 @@ func (h *Hover) add(l Series, place func(float64) int, at, name func(float64) st
 		_, ink := appearance(l.Style)
 		h.Lines = append(h.Lines, hoverSeries{Label: l.Label, Class: "f-" + ink.class, Values: make([]string, len(h.X))})
 	}
+
 	values := h.Lines[len(h.Lines)-1].Values
 	last := -1
 	for _, p := range l.Points {
@@ -255,10 +268,12 @@ func (h *Hover) add(l Series, place func(float64) int, at, name func(float64) st
 		if math.IsNaN(p.Y) || i == last {
 			continue
 		}
+
 		last = i
 		if values[i] != "" {
 			values[i] += " / "
 		}
+
 		values[i] += name(p.Y)
 		if h.At[i] == "" {
 			h.At[i] = at(p.X)

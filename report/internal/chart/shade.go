@@ -41,8 +41,10 @@ func (s Shade) Plot(c draw.Canvas, p *plot.Plot) {
 		default:
 			r.Max.X = max(r.Max.X, r.Min.X+minBand)
 		}
+
 		all = append(all, r)
 	}
+
 	s.fill(c, all...)
 }
 
@@ -54,6 +56,7 @@ func (s Shade) fill(c draw.Canvas, all ...vg.Rectangle) {
 	if s.Hatched {
 		step, width = 3.3, 1.2
 	}
+
 	for _, r := range all {
 		area = append(area, r.Path()...)
 		for y := r.Min.Y + 2; (s.Hatched || s.Style == Client) && y < r.Max.Y; y += step {
@@ -61,6 +64,7 @@ func (s Shade) fill(c draw.Canvas, all ...vg.Rectangle) {
 			hatch.Line(vg.Point{X: r.Max.X, Y: y})
 		}
 	}
+
 	_, ink := appearance(s.Style)
 	c.SetColor(tint{ink, 1 - s.Opacity})
 	c.Fill(area)

@@ -36,6 +36,7 @@ func (d backdrop) drawStacks(c draw.Canvas, tx, ty transform) {
 	const half = barRow/2 - 2
 	st := textStyle(inkText, fontTick-1)
 	st.YAlign = draw.YCenter
+
 	for panel, p := range d.stacks {
 		bars := p.bars
 		totals := make([]float64, len(bars))
@@ -46,6 +47,7 @@ func (d backdrop) drawStacks(c draw.Canvas, tx, ty transform) {
 			}
 			longest = max(longest, totals[row])
 		}
+
 		labelRoom := st.Width(p.format(longest)) + 14
 		for row, bar := range bars {
 			x := tx(float64(panel))
@@ -56,6 +58,7 @@ func (d backdrop) drawStacks(c draw.Canvas, tx, ty transform) {
 				d.Shades[s.Shade].fill(c, vg.Rectangle{Min: vg.Point{X: x, Y: y - half}, Max: vg.Point{X: x + width - gap, Y: y + half}})
 				x += width
 			}
+
 			if len(bar) > 0 {
 				c.FillText(st, vg.Point{X: x + 4, Y: y + 1.5}, p.format(totals[row]))
 			}

@@ -87,6 +87,7 @@ func (c *svgCanvas) FillString(f font.Face, at vg.Point, text string) {
 // writePath opens a path element. An arc is always a whole circle.
 func (c *svgCanvas) writePath(p vg.Path) {
 	c.WriteString(`<path d="`)
+
 	for _, part := range p {
 		switch part.Type {
 		case vg.MoveComp, vg.LineComp:
@@ -130,10 +131,12 @@ func (c *Chart) frame(drawing []byte, s Size, data vg.Rectangle, id string, stan
 	} else {
 		b = fmt.Appendf(b, ` data-area="%.1f %.1f %.1f %.1f"`, data.Min.X, h-data.Max.Y, data.Max.X, h-data.Min.Y)
 	}
+
 	if c.Time != nil {
 		x := c.X(s.ticks)
 		b = fmt.Appendf(b, ` data-range="%g %g"`, x.Min, x.Max)
 	}
+
 	return fmt.Appendf(b, ` role="img" aria-labelledby="%[1]s-title %[1]s-desc" font-family="%[2]s">
 <title id="%[1]s-title">%[3]s</title>
 <desc id="%[1]s-desc">%[4]s</desc>

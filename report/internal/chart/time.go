@@ -31,6 +31,7 @@ func (a TimeAxis) Scale(n int) Scale {
 	if i := slices.IndexFunc(timeSteps, func(step float64) bool { return length/step <= float64(n) }); i >= 0 {
 		step = timeSteps[i]
 	}
+
 	shift := 0.0
 	label := func(v float64) string { return formatElapsed(int(v), s.Max, step) }
 	if !a.Start.IsZero() {
@@ -42,18 +43,22 @@ func (a TimeAxis) Scale(n int) Scale {
 				return start.Add(time.Duration(v * 1e9)).Round(time.Millisecond).Format(layout)
 			}
 		}
+
 		shift, label = float64(start.UnixMicro())/1e6+float64(offset), clock(time.TimeOnly)
 		if length > 86400 {
 			label = clock("01-02 15:04")
 		} else if step >= 60 {
 			label = clock("15:04")
 		}
+
 		s.Format, s.title = clock(time.DateTime), clock("2006-01-02, UTCZ07:00")(a.From)
 		s.title = strings.TrimSuffix(s.title, "Z")
 	}
+
 	for v := math.Ceil((s.Min+shift)/step)*step - shift; v <= s.Max; v += step {
 		s.ticks = append(s.ticks, plot.Tick{Value: v, Label: label(v)})
 	}
+
 	return s
 }
 

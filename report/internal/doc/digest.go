@@ -49,15 +49,18 @@ func NewDigest(v *Document, o tty.Options) *Digest {
 	o.Lang = v.Lang
 	d := &Digest{Options: o}
 	d.Block("", false)
+
 	d.Lines(Always, d.renderAtMost(verdictLines, func(w *TextWriter) {
 		w.hangingIndent(o.Paint(StatusStyle(v.Status), v.Verdict), v.Sentence, tty.Width(v.Verdict)+2)
 	})...)
+
 	title := tty.Truncate(v.Title, o.Columns())
 	for _, f := range v.Facts {
 		if longer := title + " · " + o.Lang.Lower(f.Name) + " " + f.Value; tty.Width(longer) <= o.Columns() {
 			title = longer
 		}
 	}
+
 	d.Lines(Always, o.Paint(tty.Faint, title))
 	return d
 }
@@ -100,6 +103,7 @@ func (d *Digest) Notes(first, rest Rank, sentences ...string) {
 	if first >= Essential {
 		most = verdictLines
 	}
+
 	for _, s := range sentences {
 		if s != "" {
 			d.Lines(first, d.renderAtMost(most, func(w *TextWriter) { w.hangingIndent("·", s, 2) })...)
@@ -133,10 +137,12 @@ func (d *Digest) Table(name string, t *Table) {
 	if t == nil {
 		return
 	}
+
 	widths, fits := fitColumns(*t, d.Options.Columns())
 	if fits && !t.HiddenHead {
 		d.last().head = d.render(func(w *TextWriter) { w.writeRow(*t, t.Head, widths, tty.Faint) })
 	}
+
 	for _, r := range t.Rows {
 		d.Write(rankOf(r.Bad), func(w *TextWriter) { w.writeBody(*t, r, widths) })
 	}
@@ -147,14 +153,17 @@ func (d *Digest) Thresholds(t *Table) {
 	if t == nil {
 		return
 	}
+
 	l := d.Options.Lang
 	own := *t
 	folded := map[string][]string{}
 	own.Rows = nil
+
 	width := 0
 	for _, r := range t.Rows {
 		width = max(width, tty.Width(r.Cells[0].Text))
 	}
+
 	for _, r := range t.Rows {
 		r.Cells = slices.Clone(r.Cells)
 		r.Cells[0].Text += strings.Repeat(" ", width-tty.Width(r.Cells[0].Text))
@@ -164,7 +173,9 @@ func (d *Digest) Thresholds(t *Table) {
 			own.Rows = append(own.Rows, r)
 		}
 	}
+
 	d.thresholdRows(&own)
+
 	for _, word := range slices.Backward(slices.Sorted(maps.Keys(folded))) {
 		d.Write(Detail, func(w *TextWriter) {
 			w.hangingIndent("  "+word, l.Sprintf("defaults: %s", strings.Join(folded[word], ", ")), width+4)
@@ -181,9 +192,11 @@ func (d *Digest) thresholdRows(t *Table) {
 		d.Table(name, t)
 		return
 	}
+
 	passed := *t
 	passed.Rows = slices.DeleteFunc(slices.Clone(t.Rows), func(r Row) bool { return r.Bad })
 	d.Table(name, &passed)
+
 	var packed []entry
 	for _, r := range t.BadRows() {
 		mark, _, _ := strings.Cut(r.Cells[0].Text, " ")
@@ -195,6 +208,7 @@ func (d *Digest) thresholdRows(t *Table) {
 			packed = append(packed, entry{[]string{text}, Failure, 1})
 		}
 	}
+
 	d.last().entries = append(packed, d.last().entries...)
 }
 
@@ -207,9 +221,11 @@ func (d *Digest) End(footer ...string) string {
 		for _, line := range lines {
 			height += 1 + max(0, tty.Width(line)-1)/d.Options.Columns()
 		}
+
 		if height <= DigestLines || rank == Always {
 			return strings.Join(lines, "\n") + "\n"
 		}
+
 		switch {
 		case gaps > 2: // the empty lines around the conclusion are worth more than details
 			gaps--
@@ -234,19 +250,23 @@ func (d *Digest) omit(rank Rank) bool {
 				lines, last = lines+len(e.lines), i
 			}
 		}
+
 		if lines > most {
 			longest = b
 			most = lines
 			at = last
 		}
 	}
+
 	if longest == nil {
 		return false
 	}
+
 	longest.omitted += longest.entries[at].items
 	if rank == Failure {
 		longest.failed += longest.entries[at].items
 	}
+
 	longest.entries = slices.Delete(longest.entries, at, at+1)
 	return true
 }
@@ -261,15 +281,18 @@ func (d *Digest) layout(gaps int) (lines []string) {
 		if len(b.entries) > 0 {
 			lines = append(lines, b.head...)
 		}
+
 		for _, e := range b.entries {
 			lines = append(lines, e.lines...)
 		}
+
 		if b.failed > 0 {
 			omitted = append(omitted, l.Sprintf("%s %d (%d with failures)", l.Lower(b.name), b.omitted, b.failed))
 		} else if b.omitted > 0 {
 			omitted = append(omitted, l.Sprintf("%s %d", l.Lower(b.name), b.omitted))
 		}
 	}
+
 	if len(omitted) == 0 {
 		return lines
 	}

@@ -249,6 +249,7 @@ func (t *Table) AddIf(bad bool, values ...any) {
 		}
 		row.Cells = append(row.Cells, cell)
 	}
+
 	t.Rows = append(t.Rows, row)
 }
 
@@ -318,6 +319,7 @@ func (t *Table) addThresholdAs(l locale.Language, word string, bad bool, th resu
 		t.AddIf(bad, word, name, detail)
 		return
 	}
+
 	t.AddIf(bad, word, l.Sprintf("%s (default)", name), detail)
 	isQualifiedPass := th.Passed && th.ActualCode != nil
 	if !bad && !isQualifiedPass {

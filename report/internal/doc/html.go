@@ -67,6 +67,7 @@ func cellClass(t Table, c Cell, i int) string {
 	case c.Style == StyleSpark:
 		return "spark"
 	}
+
 	return ""
 }
 
@@ -88,6 +89,7 @@ func markFlags(s string) string {
 			parts[i+1] = `<span class="flag">--` + name + "</span>" + rest
 		}
 	}
+
 	return strings.Join(parts, "")
 }
 
@@ -97,6 +99,7 @@ func proseHTML(s string) template.HTML {
 	if len(parts)%2 == 0 { // unbalanced backticks
 		return template.HTML(strings.Join(parts, "`"))
 	}
+
 	for i := range parts {
 		if i%2 == 1 {
 			parts[i] = "<code>" + parts[i] + "</code>"
@@ -104,6 +107,7 @@ func proseHTML(s string) template.HTML {
 			parts[i] = markFlags(parts[i])
 		}
 	}
+
 	return template.HTML(strings.Join(parts, ""))
 }
 
@@ -119,6 +123,7 @@ func breakableHTML(s string) template.HTML {
 		}
 		b.WriteRune(r)
 	}
+
 	return template.HTML(b.String())
 }
 
@@ -173,6 +178,7 @@ func (v *Document) FailureTables() []Table {
 	if len(t.Rows) <= maxOpenFailures+1 {
 		return []Table{*t}
 	}
+
 	more := *t
 	t.Rows, more.Rows = t.Rows[:maxOpenFailures], t.Rows[maxOpenFailures:]
 	more.Caption = v.Lang.Sprintf("%d more", len(more.Rows))
@@ -202,6 +208,7 @@ func inlineCharts(v *Document, charts []*chart.Chart) map[string][]inlineChart {
 	for _, c := range charts {
 		unplaced[c.Name] = c
 	}
+
 	for _, s := range append([]Section{{Charts: v.Charts}}, v.Sections...) {
 		names := slices.DeleteFunc(slices.Clone(s.Charts), func(name string) bool { return unplaced[name] == nil })
 		paired := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return s.ID != "" && needsRow(unplaced[name]) })
@@ -212,13 +219,16 @@ func inlineCharts(v *Document, charts []*chart.Chart) map[string][]inlineChart {
 			if i >= len(alone) {
 				size = chart.Half
 			}
+
 			w := c.SVG(size, name+"-wide", false)
 			n := c.SVG(chart.Narrow, name+"-narrow", false)
+
 			// Package chart has escaped every name in the SVG.
 			out[s.ID] = append(out[s.ID], inlineChart{name, c.Title, c.Hover(), size == chart.Half, template.HTML(w), template.HTML(n)})
 			delete(unplaced, name)
 		}
 	}
+
 	return out
 }
 
@@ -237,6 +247,7 @@ func WritePage(w io.Writer, v *Document, tool results.Tool, charts []*chart.Char
 	if err := Templates(v.Lang).ExecuteTemplate(w, "run", p); err != nil {
 		return i18n.Errorf("write the report: %w", err)
 	}
+
 	return nil
 }
 
@@ -248,10 +259,12 @@ func SavePage(dir string, v *Document, tool results.Tool, charts []*chart.Chart)
 			return "", i18n.Errorf("save the plot: %w", err)
 		}
 	}
+
 	var b bytes.Buffer
 	if err := WritePage(&b, v, tool, charts); err != nil {
 		return "", err
 	}
+
 	path := filepath.Join(dir, results.ReportFile)
 	if err := results.ReplaceFile(path, b.Bytes()); err != nil {
 		return "", i18n.Errorf("save the report: %w", err)

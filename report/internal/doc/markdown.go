@@ -13,34 +13,43 @@ func Markdown(v *Document) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "## %s\n\n", EscapeMarkdown(v.Title))
 	fmt.Fprintf(&b, "**%s %s** – %s\n\n", v.Mark, v.Verdict, EscapeMarkdown(v.Sentence))
+
 	for _, r := range v.Reasons {
 		fmt.Fprintf(&b, "- %s\n", EscapeMarkdown(locale.Clean(r)))
 	}
+
 	if v.Summary != "" {
 		fmt.Fprintf(&b, "\n**%s**\n", EscapeMarkdown(v.Summary))
 	}
+
 	b.WriteByte('\n')
 	if v.Thresholds != nil {
 		WriteMarkdownTable(&b, *v.Thresholds)
 	}
+
 	for _, n := range v.Headlines {
 		fmt.Fprintf(&b, "- %s: **%s** %s\n", EscapeMarkdown(n.Label), EscapeMarkdown(n.Value), EscapeMarkdown(n.Note))
 	}
+
 	b.WriteByte('\n')
 	writeMarkdownNotes(&b, v.Findings)
+
 	for _, s := range v.Sections {
 		if s.Brief || s.ID == "reproduce" {
 			writeMarkdownSection(&b, s)
 		}
 	}
+
 	return b.String()
 }
 
 func writeMarkdownSection(b *strings.Builder, s Section) {
 	fmt.Fprintf(b, "### %s\n\n", EscapeMarkdown(s.Title))
+
 	for _, p := range slices.Concat(s.Lead, s.Caveats) {
 		fmt.Fprintf(b, "%s\n\n", EscapeMarkdown(p))
 	}
+
 	for _, t := range s.Tables {
 		if t.PageOnly {
 			continue
@@ -48,8 +57,10 @@ func writeMarkdownSection(b *strings.Builder, s Section) {
 		fmt.Fprintf(b, "%s:\n\n", EscapeMarkdown(t.Caption))
 		WriteMarkdownTable(b, t)
 	}
+
 	writeMarkdownFacts(b, s.Facts)
 	writeMarkdownNotes(b, s.Notes)
+
 	for _, c := range s.Code {
 		if !c.Collapsed {
 			fence := "```"
@@ -85,7 +96,9 @@ func WriteMarkdownTable(b *strings.Builder, t Table) {
 		}
 		b.WriteString("|\n")
 	}
+
 	write(t.Head)
+
 	for i := range t.Head {
 		if isTextColumn(t, i) {
 			b.WriteString("|:--")
@@ -93,10 +106,13 @@ func WriteMarkdownTable(b *strings.Builder, t Table) {
 			b.WriteString("|--:")
 		}
 	}
+
 	b.WriteString("|\n")
+
 	for _, r := range t.Rows {
 		write(r.Texts())
 	}
+
 	b.WriteByte('\n')
 }
 

@@ -12,6 +12,7 @@ import (
 // TestPageContrast is TestContrast for the colours of the style sheet.
 func TestPageContrast(t *testing.T) {
 	t.Parallel()
+
 	for n, vars := range cssVars(styleSheet) {
 		for _, p := range [][2]string{{"ink", "paper"}, {"muted", "paper"}, {"muted", "card"}, {"ink", "card"},
 			{"link", "paper"}, {"good", "paper"}, {"bad", "paper"},
@@ -36,11 +37,13 @@ func cssVars(css string) []map[string]string {
 		}
 		out = append(out, vars)
 	}
+
 	return out
 }
 
 func TestProse(t *testing.T) {
 	t.Parallel()
+
 	for text, want := range map[string]string{
 		"run `rmqbench gate <run>` again": "run <code>rmqbench gate &lt;run&gt;</code> again",
 		"one ` alone":                     "one ` alone",
@@ -56,9 +59,11 @@ func TestProse(t *testing.T) {
 
 func TestCell(t *testing.T) {
 	t.Parallel()
+
 	if got := cellHTML(Cell{Text: "0.51× (0.4 to 0.6)", Style: StyleInterval}); got != "0.51× <span>(0.4 to 0.6)</span>" {
 		t.Errorf("a ratio with its interval is %q", got)
 	}
+
 	for text, want := range map[string]string{
 		"p99 ↓":           "p99\u00a0↓",
 		"<i>":             "&lt;i&gt;",
@@ -74,6 +79,7 @@ func TestCell(t *testing.T) {
 // TestSortKey: the cells of each column are given from the least to the greatest.
 func TestSortKey(t *testing.T) {
 	t.Parallel()
+
 	for _, column := range [][]Cell{
 		{NoValue, Micros(850.0), Millis(12).WithText("▲ 12 ms"), Millis(83_000), Plain("never")},
 		{Bytes(-1), Bytes(900), Bytes(1 << 20)},
@@ -90,6 +96,7 @@ func TestSortKey(t *testing.T) {
 			}
 		}
 	}
+
 	if key := sortKey(Table{TextColumns: 1, Head: []string{"Since"}}, Plain("2025-11-12 00:00"), 0); key != "" {
 		t.Errorf("a column of text has the key %q", key)
 	}

@@ -54,6 +54,7 @@ func (w *TextWriter) hangingIndent(head, text string, column int) {
 		w.Line(tty.Truncate(head, w.Options.Columns()))
 		head, column = "", 4
 	}
+
 	room := max(10, w.Options.Columns()-column)
 	head = tty.Pad(head, column)
 	for _, l := range tty.Wrap(text, room) {
@@ -72,6 +73,7 @@ func StatusStyle(s results.Status) string {
 	case StatusNeutral:
 		return tty.Bold
 	}
+
 	return tty.Warn
 }
 
@@ -81,9 +83,11 @@ func (w *TextWriter) writeHeader(v *Document) {
 	w.Line("")
 	word := v.Mark + " " + v.Verdict + "  "
 	w.hangingIndent(w.Options.Paint(StatusStyle(v.Status), word), v.Sentence, tty.Width(word))
+
 	for _, r := range v.Reasons {
 		w.Paragraph(locale.Clean(r), "  ")
 	}
+
 	style := tty.Bold
 	switch {
 	case v.Failed:
@@ -91,18 +95,23 @@ func (w *TextWriter) writeHeader(v *Document) {
 	case v.Thresholds != nil && v.Status == results.Valid:
 		style = tty.Good
 	}
+
 	for _, l := range tty.Wrap(v.Summary, w.Options.Columns()) {
 		if l != "" {
 			w.Line(w.Options.Paint(style, l))
 		}
 	}
+
 	if v.Thresholds != nil {
 		w.Table(*v.Thresholds)
 	}
+
 	w.Line("")
+
 	for _, h := range v.Headlines {
 		w.writeHeadline(h, v.Headlines)
 	}
+
 	w.writeFindings(v.Findings)
 }
 
@@ -121,24 +130,29 @@ func (w *TextWriter) writeHeadline(h Headline, all []Headline) {
 		label = max(label, tty.Width(n.Label))
 		value = max(value, tty.Width(n.Value))
 	}
+
 	style := tty.Bold
 	if h.Bad {
 		style = tty.Bad
 	}
+
 	w.hangingIndent(tty.Pad(h.Label, label)+"  "+w.Options.Paint(style, tty.Pad(h.Value, value))+"  ", h.Note, label+value+4)
 }
 
 func (w *TextWriter) writeSection(s Section) {
 	w.Line("")
 	w.Line(w.Options.Paint(tty.Bold, s.Title))
+
 	if !s.HasData() {
 		for _, p := range s.Lead {
 			w.Paragraph(p, "  ")
 		}
 	}
+
 	for _, p := range s.Caveats {
 		w.Paragraph(p, "  ")
 	}
+
 	for i, t := range s.Tables {
 		if t.PageOnly {
 			continue
@@ -149,9 +163,11 @@ func (w *TextWriter) writeSection(s Section) {
 		w.Line("  " + w.Options.Paint(tty.Faint, tty.Truncate(t.Caption, w.Options.Columns()-2)))
 		w.Table(t)
 	}
+
 	if len(s.Facts) > 0 {
 		w.writeFacts(s.Facts, "  ")
 	}
+
 	for _, n := range s.Notes {
 		w.Paragraph(w.Options.Paint(tty.Bold, n.Title), "  ")
 		for _, f := range n.Facts {
@@ -178,11 +194,13 @@ func (w *TextWriter) writeBody(t Table, r Row, widths []int) {
 		w.writeRow(t, r.Texts(), widths, map[bool]string{true: tty.Bad}[r.Bad])
 		return
 	}
+
 	w.Paragraph(r.Cells[0].Text, "  ")
 	var parts []string
 	for i := 1; i < len(r.Cells); i++ {
 		parts = append(parts, w.Options.Lang.Lower(t.Head[i])+" "+r.Cells[i].Text)
 	}
+
 	w.Paragraph(strings.Join(parts, " · "), "    ")
 }
 
@@ -193,6 +211,7 @@ func (w *TextWriter) writeRow(t Table, cells []string, widths []int, style strin
 		lines[i] = wrapCell(c, widths[i], isProseColumn(t, i))
 		height = max(height, len(lines[i]))
 	}
+
 	for at := range height {
 		var b strings.Builder
 		for i, own := range lines {
@@ -205,6 +224,7 @@ func (w *TextWriter) writeRow(t Table, cells []string, widths []int, style strin
 			}
 			b.WriteString("  " + tty.Pad(text, n))
 		}
+
 		w.Line(w.Options.Paint(style, strings.TrimRight(b.String(), " ")))
 	}
 }
@@ -215,6 +235,7 @@ func wrapCell(cell string, n int, prose bool) []string {
 	if tty.Width(cell) <= n {
 		return []string{cell}
 	}
+
 	all := strings.Fields(bindArrows.Replace(cell))
 	for i, word := range all {
 		if prose {
@@ -225,6 +246,7 @@ func wrapCell(cell string, n int, prose bool) []string {
 			all[i] = tty.TruncateMiddle(word, n)
 		}
 	}
+
 	all = tty.Wrap(strings.Join(all, " "), n)
 	all[len(all)-1] = unbindArrows.Replace(all[len(all)-1])
 	return all
@@ -262,6 +284,7 @@ func fitColumns(t Table, room int) (widths []int, ok bool) {
 			minWidths[i] = max(minWidths[i], longestUnbreakable(c))
 		}
 	}
+
 	widths = slices.Clone(body)
 	for i, h := range t.Head {
 		if !t.HiddenHead {
@@ -273,9 +296,11 @@ func fitColumns(t Table, room int) (widths []int, ok bool) {
 			minWidths[i] = body[i]
 		}
 	}
+
 	if totalWidth(widths) > room {
 		widths = body
 	}
+
 	for totalWidth(widths) > room {
 		widest := -1
 		for i, n := range widths {
@@ -283,11 +308,14 @@ func fitColumns(t Table, room int) (widths []int, ok bool) {
 				widest = i
 			}
 		}
+
 		if widest < 0 {
 			return nil, false
 		}
+
 		widths[widest]--
 	}
+
 	return widths, true
 }
 

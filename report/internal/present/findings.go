@@ -20,6 +20,7 @@ func Findings(l locale.Language, all []results.Finding) (notes []doc.Note) {
 			{l.Sprintf("Evidence"), l.Message(f.Evidence)}, {l.Sprintf("Next step"), l.Message(f.NextStep)},
 		})})
 	}
+
 	return notes
 }
 

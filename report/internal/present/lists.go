@@ -19,6 +19,7 @@ func Group[T any](all []T, key func(T) string) (groups [][]T) {
 		}
 		groups[index[k]] = append(groups[index[k]], one)
 	}
+
 	return groups
 }
 

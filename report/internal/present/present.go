@@ -57,6 +57,7 @@ func Operation(p results.Phase, name string) *results.Operation {
 			only = o
 		}
 	}
+
 	return only
 }
 
@@ -80,6 +81,7 @@ func BusiestPhase(run *results.Run) (results.Phase, *results.Operation) {
 			best, op = p, o
 		}
 	}
+
 	return best, op
 }
 
@@ -153,6 +155,7 @@ func MetricOrError(l locale.Language, m results.Metric, v float64) doc.Cell {
 	case m.Def().Scope == results.OfFault, m.Def().Scope == results.OfRun:
 		return doc.Plain(l.Sprintf("not over"))
 	}
+
 	return doc.Plain(l.Sprintf("n/a (errors)"))
 }
 
@@ -170,6 +173,7 @@ func MetricValue(m results.Metric, v float64) doc.Cell {
 	case "bytes":
 		return doc.Bytes(int64(math.Round(v)))
 	}
+
 	if v != math.Trunc(v) {
 		return doc.Number(locale.Decimal(v), v)
 	}
@@ -217,6 +221,7 @@ func Change(l locale.Language, ratio float64) doc.Cell {
 	case ratio < 1:
 		return doc.Number("−"+locale.Percent(1-ratio), ratio)
 	}
+
 	return doc.Number("+"+locale.Percent(ratio-1), ratio)
 }
 
@@ -237,17 +242,20 @@ func RunsChart(l locale.Language, name, title string, m results.Metric, lines []
 	if math.IsInf(low, 0) || math.IsInf(high, 0) {
 		return nil
 	}
+
 	last := 1.0
 	for _, l := range lines {
 		for _, p := range l.Points {
 			last = max(last, p.X)
 		}
 	}
+
 	unit := chart.Latencies
 	if m.Unit != "us" {
 		unit.Format = func(v float64) string { return MetricValue(m, v).Text }
 		unit.Axis = func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, unit.Format) }
 	}
+
 	c := &chart.Chart{
 		Name:   name,
 		Title:  title,

@@ -54,6 +54,7 @@ func SumThresholds(recs []*results.Record) []ThresholdSum {
 			sums[i].add(own)
 		}
 	}
+
 	return sums
 }
 

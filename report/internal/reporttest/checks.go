@@ -29,29 +29,35 @@ func Contrast(t *testing.T, a, b string) float64 {
 
 func luminance(t *testing.T, hex string) float64 {
 	t.Helper()
+
 	if len(hex) != 7 {
 		t.Fatalf("no colour: %q", hex)
 	}
+
 	var sum float64
 	for i, weight := range []float64{0.2126, 0.7152, 0.0722} {
 		n, err := strconv.ParseUint(hex[1+2*i:3+2*i], 16, 8)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c := float64(n) / 255
 		if c <= 0.04045 {
 			c /= 12.92
 		} else {
 			c = math.Pow((c+0.055)/1.055, 2.4)
 		}
+
 		sum += weight * c
 	}
+
 	return sum
 }
 
 // CheckPage checks that a page is well-formed, self-contained and accessible, and returns its text.
 func CheckPage(t *testing.T, name string, b []byte) string {
 	t.Helper()
+
 	body := strings.TrimPrefix(string(b), "<!DOCTYPE html>\n")
 	text, ids := WellFormed(t, name, []byte(body))
 	for id, n := range ids {
@@ -59,6 +65,7 @@ func CheckPage(t *testing.T, name string, b []byte) string {
 			t.Errorf("%s: id %q %d times", name, id, n)
 		}
 	}
+
 	for _, ref := range regexp.MustCompile(`aria-labelledby="([^"]*)"|href="#([^"]*)"`).FindAllStringSubmatch(body, -1) {
 		for _, id := range strings.Fields(ref[1] + ref[2]) {
 			if ids[id] != 1 {
@@ -66,14 +73,17 @@ func CheckPage(t *testing.T, name string, b []byte) string {
 			}
 		}
 	}
+
 	if cell := regexp.MustCompile(`data-sort="1\.79[^>]*>[−+≥▲▼ ]*\d[^<]*`).FindString(body); cell != "" {
 		t.Errorf("%s: a numeric cell does not carry its number: %s", name, cell)
 	}
+
 	for _, want := range []string{`<html lang="en">`, `name="viewport"`, "prefers-color-scheme:dark", "@media print"} {
 		if !strings.Contains(body, want) {
 			t.Errorf("%s: no %s", name, want)
 		}
 	}
+
 	return text
 }
 
@@ -81,6 +91,7 @@ func CheckPage(t *testing.T, name string, b []byte) string {
 // runs nothing, and returns its text and its ids.
 func WellFormed(t *testing.T, name string, b []byte) (string, map[string]int) {
 	t.Helper()
+
 	var text strings.Builder
 	ids := map[string]int{}
 	dec := xml.NewDecoder(bytes.NewReader(bytes.ReplaceAll(b, []byte("<wbr/>"), nil))) // it does not split a word
@@ -92,6 +103,7 @@ func WellFormed(t *testing.T, name string, b []byte) (string, map[string]int) {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
+
 		switch v := tok.(type) {
 		case xml.CharData:
 			text.Write(v)
@@ -113,6 +125,7 @@ func WellFormed(t *testing.T, name string, b []byte) (string, map[string]int) {
 // checkInside rejects elements and attributes that load or run something.
 func checkInside(t *testing.T, name string, el xml.StartElement) {
 	t.Helper()
+
 	switch el.Name.Local {
 	case "script": // the page's own script or data; neither may have a source
 		for _, a := range el.Attr {
@@ -123,6 +136,7 @@ func checkInside(t *testing.T, name string, el xml.StartElement) {
 	case "iframe", "object", "embed", "link", "img", "image", "use", "foreignObject", "base", "form":
 		t.Errorf("%s: element %s", name, el.Name.Local)
 	}
+
 	for _, a := range el.Attr {
 		switch k := strings.ToLower(a.Name.Local); {
 		case k == "xmlns":
@@ -140,12 +154,14 @@ var Update = flag.Bool("update", false, "rewrite the golden texts in testdata")
 // Golden compares got with a file in testdata, or rewrites the file with -update.
 func Golden(t *testing.T, name, got string) {
 	t.Helper()
+
 	path := filepath.Join("testdata", name)
 	if *Update {
 		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

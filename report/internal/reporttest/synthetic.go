@@ -61,6 +61,7 @@ func Healthy() Spec {
 func Stalled() Spec {
 	m := Healthy()
 	m.stallAt = 24
+
 	m.Edit = func(r *results.Run) {
 		r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{
 			"The generator was late: p99 lateness 41.2 ms, allowed 10 ms. Give it more processor time or lower the rate."}}
@@ -69,11 +70,13 @@ func Stalled() Spec {
 		r.Thresholds[0].Blame = results.PartyGenerator
 		r.Ledger.Lost = 2
 		r.Ledger.Duplicated = 1
+
 		r.Ledger.Violations = []results.Violation{
 			{Kind: "lost", Group: "orders", Producer: 3, Sequence: 71_234, Broker: "broker-a", Queue: 2, Offset: 9_120},
 			{Kind: "lost", Group: "orders", Producer: 0, Sequence: 71_235, Broker: "broker-a", Queue: 3, Offset: 9_121},
 			{Kind: "duplicated", Group: "audit", Producer: 1, Sequence: 12, Broker: "broker-a", Queue: 0, Offset: 3},
 		}
+
 		r.Faults = []results.Fault{{
 			Action:   "freeze",
 			Target:   "broker-a",
@@ -97,22 +100,26 @@ func Main(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+
 	code := m.Run()
 	if err := os.RemoveAll(runsDir); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = 1
 	}
+
 	os.Exit(code)
 }
 
 // Open returns a fresh copy of the run, writing it first if name is new.
 func (m Spec) Open(t testing.TB, name string) *results.Record {
 	t.Helper()
+
 	dir := filepath.Join(runsDir, strings.ReplaceAll(name, " ", "-"), results.ID(Epoch, m.Workload, m.Profile))
 	write, _ := written.LoadOrStore(name, sync.OnceValue(func() error { return m.writeTo(dir) }))
 	if err := write.(func() error)(); err != nil {
 		t.Fatal(err)
 	}
+
 	rec, err := results.Open(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -135,6 +142,7 @@ func (m Spec) writeTo(dir string) error {
 	if m.Slower == 0 {
 		m.Slower = 1
 	}
+
 	k := &specWriter{
 		Spec: m,
 		rnd:  rand.New(rand.NewPCG(m.seed, 1)),
@@ -169,10 +177,12 @@ func (m Spec) writeTo(dir string) error {
 			},
 		},
 	}
+
 	w, err := results.Create(dir, k.run)
 	if err != nil {
 		return err
 	}
+
 	k.w = w
 	if err := k.all(); err != nil {
 		return errors.Join(err, w.Close())
@@ -186,24 +196,29 @@ func (k *specWriter) all() error {
 	for _, p := range k.Phases {
 		k.sums = map[string]*hdrhistogram.Histogram{}
 		ph := results.Phase{Name: p.Name, Warmup: p.warmup, StartMillis: int64(second) * 1000}
+
 		var planned, count int64
 		for i := range p.Seconds {
 			if k.DieAt > 0 && second >= k.DieAt {
 				return nil
 			}
+
 			rate := p.From + (p.To-p.From)*float64(i)/float64(max(1, p.Seconds-1))
 			n, err := k.second(second, p.Name, rate, late)
 			if err != nil {
 				return err
 			}
+
 			planned = planned + int64(rate)
 			count = count + n
 			second = second + 1
 		}
+
 		ph.EndMillis = int64(second) * 1000
 		ph.Operations = k.operations(planned, count, float64(p.Seconds))
 		k.run.Phases = append(k.run.Phases, ph)
 	}
+
 	return k.finish(second, late)
 }
 
@@ -211,6 +226,7 @@ func (k *specWriter) operations(planned, count int64, seconds float64) []results
 	if planned == 0 {
 		return nil
 	}
+
 	send := results.Operation{
 		Name:           results.OpSend,
 		Planned:        planned,
@@ -226,6 +242,7 @@ func (k *specWriter) operations(planned, count int64, seconds float64) []results
 	if d := planned - count; d > 0 {
 		send.Errors = map[string]int64{"timeout": d}
 	}
+
 	ops := []results.Operation{send}
 	if len(k.Groups) > 0 {
 		n := count * int64(len(k.Groups))
@@ -239,6 +256,7 @@ func (k *specWriter) operations(planned, count int64, seconds float64) []results
 			Latency:        results.LatencyOf(k.sums[results.LogReceive]),
 		})
 	}
+
 	return ops
 }
 
@@ -254,22 +272,26 @@ func (k *specWriter) second(at int, phase string, rate float64, late *hdrhistogr
 	case after:
 		count = 2*n - 7
 	}
+
 	hs := map[string]*hdrhistogram.Histogram{}
 	for _, name := range []string{results.LogSend, results.LogSendService, results.LogReceive, results.LogLateness} {
 		hs[name] = results.NewHistogram()
 	}
+
 	for i := range count {
 		us := 300 * k.Slower * math.Exp(k.rnd.NormFloat64()*0.5+rate/1000)
 		intended := us
 		if after {
 			intended += 1e6 * float64(count-i) / float64(count)
 		}
+
 		err := errors.Join(hs[results.LogSend].RecordValue(int64(intended)), hs[results.LogSendService].RecordValue(int64(us)),
 			hs[results.LogReceive].RecordValue(int64(intended*1.5+400)), hs[results.LogLateness].RecordValue(int64(20+us/20)))
 		if err != nil {
 			return 0, err
 		}
 	}
+
 	late.Merge(hs[results.LogLateness])
 	if err := k.point(at, phase, n, count, hs); err != nil {
 		return 0, err
@@ -303,15 +325,18 @@ func (k *specWriter) point(at int, phase string, planned, count int64, hs map[st
 			"generator": {CPU: 0.15 + float64(count)/2400, AnonBytes: 64 << 20},
 		},
 	}
+
 	for i, g := range k.Groups {
 		p.Lag[g] = k.lag * factor / int64(i+1)
 	}
+
 	k.total.Sent += planned
 	k.total.Acked += count
 	k.total.Received += count * groups
 	if k.Spec.Point != nil {
 		k.Spec.Point(&p)
 	}
+
 	return k.w.Point(p)
 }
 
@@ -321,6 +346,7 @@ func (k *specWriter) intervals(at int, hs map[string]*hdrhistogram.Histogram) er
 		if k.sums[name] == nil {
 			k.sums[name] = results.NewHistogram()
 		}
+
 		k.sums[name].Merge(hs[name])
 		if hs[name].TotalCount() == 0 || (name == results.LogReceive && len(k.Groups) == 0) {
 			continue
@@ -329,6 +355,7 @@ func (k *specWriter) intervals(at int, hs map[string]*hdrhistogram.Histogram) er
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -342,6 +369,7 @@ func (k *specWriter) finish(seconds int, late *hdrhistogram.Histogram) error {
 	}
 	r.Ledger = k.total
 	r.Ledger.Unknown = r.Ledger.Sent - r.Ledger.Acked
+
 	r.Nodes = []results.Node{
 		{
 			Name:          "namesrv",
@@ -368,6 +396,7 @@ func (k *specWriter) finish(seconds int, late *hdrhistogram.Histogram) error {
 			Command:       "rmqbench node broker -c broker.conf",
 		},
 	}
+
 	r.Generator = results.Generator{
 		Lateness:      results.LatencyOf(late),
 		CPUSeconds:    18.2,
@@ -375,14 +404,17 @@ func (k *specWriter) finish(seconds int, late *hdrhistogram.Histogram) error {
 		GCPauseMillis: 4.21,
 		MaxProcs:      1,
 	}
+
 	if k.Extra != nil {
 		if err := k.Extra(k.w); err != nil {
 			return err
 		}
 	}
+
 	if k.Edit != nil {
 		k.Edit(r)
 	}
+
 	rankFailures(r)
 	return k.w.Save(r)
 }
@@ -393,6 +425,7 @@ func rankFailures(r *results.Run) {
 		for o, m := range p.TimedOperations {
 			l := m.Of(o)
 			l.Failed = max(l.Failed, p.FailedCount(o, m.From))
+
 			for name, us := range map[string]**int64{
 				"p50": &l.P50, "p90": &l.P90, "p95": &l.P95, "p99": &l.P99, "p99.9": &l.P999, "p99.99": &l.P9999,
 			} {
@@ -431,6 +464,7 @@ func Hostile() Spec {
 // latencies are multiplied by slower.
 func Short(t *testing.T, profile string, slower float64, minute int) *results.Record {
 	t.Helper()
+
 	m := Healthy()
 	m.Profile = profile
 	m.Slower = slower
@@ -459,6 +493,7 @@ func FailHalfOfRush(r *results.Run) {
 func Failover() Spec {
 	m := Healthy()
 	m.stallAt = 24
+
 	m.Edit = func(r *results.Run) {
 		f := results.Fault{
 			Action:    "kill",
@@ -488,6 +523,7 @@ func Failover() Spec {
 			MissingCount: 1,
 			Missing:      []results.Missing{{Producer: 2, Sequence: 4711, Broker: "broker-a", Queue: 3, Offset: 9_120, Consumed: true}},
 		}
+
 		r.Faults = []results.Fault{f}
 		r.Outages = []results.Outage{
 			{
@@ -515,6 +551,7 @@ func RunsWithP99(profile string, day int, p99s ...float64) (recs []*results.Reco
 			latency.P99 = nil
 			latency.Failed = 10
 		}
+
 		recs = append(recs, &results.Record{Run: results.Run{
 			ID:      fmt.Sprint(profile, day, "-", i),
 			Started: time.Date(2025, 1, day, 0, i, 0, 0, time.UTC),
@@ -527,6 +564,7 @@ func RunsWithP99(profile string, day int, p99s ...float64) (recs []*results.Reco
 			}},
 		}})
 	}
+
 	return recs
 }
 

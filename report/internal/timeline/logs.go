@@ -34,6 +34,7 @@ func NewLatencyColumn(counts results.Counts) (c LatencyColumn) {
 		c.Bins[len(c.Bins)-1] += n
 		c.Mean += float64(micros) * float64(n)
 	}
+
 	c.Mean /= float64(c.Count)
 	return c
 }
@@ -67,10 +68,12 @@ func (r *logReader) read(g *Timeline, name string, edges []float64) {
 		if middle < edges[0] && g.Zoomed {
 			return nil
 		}
+
 		for len(r.closed)+2 < len(edges) && middle > edges[len(r.closed)+1] {
 			r.closed = append(r.closed, NewLatencyColumn(r.last))
 			r.last = r.last[:0]
 		}
+
 		if !g.isMeasured(g.PhaseOf(i)) {
 			return r.decoder.Add(encoded, &r.last)
 		}
@@ -87,9 +90,11 @@ func (r *logReader) columns(edges []float64) []LatencyColumn {
 	for len(all)+1 < len(edges) {
 		all = append(all, LatencyColumn{Mean: chart.Gap})
 	}
+
 	for n := range all {
 		all[n].Time = (edges[n] + edges[n+1]) / 2
 		all[n].Span = edges[n+1] - edges[n]
 	}
+
 	return all
 }

@@ -51,6 +51,7 @@ type Column struct {
 func newColumn(part []results.Point) Column {
 	p := results.JoinPoints(part)
 	from := float64(p.EndMillis-p.SpanMillis) / 1000
+
 	to := float64(p.EndMillis) / 1000
 	c := Column{Point: p, Time: (from + to) / 2, Span: to - from, BrokerP99: map[string]int64{}, failed: map[string]int64{}}
 	for i := range part {
@@ -60,6 +61,7 @@ func newColumn(part []results.Point) Column {
 			c.BrokerP99[broker] = max(c.BrokerP99[broker], ops[results.OpSend].P99)
 		}
 	}
+
 	return c
 }
 
@@ -108,6 +110,7 @@ func (r *Reader) Read(l locale.Language, rec *results.Record, from, to float64) 
 		if summed {
 			g.Totals[logs[i]] = rec.Samples(logs[i], "", g.isMeasured)
 		}
+
 		if errors.Is(log.err, results.ErrTorn) {
 			g.Problems = append(g.Problems, l.Sprintf("The log %s ends in the middle of a line: its last interval is ignored.", file))
 		} else if log.err != nil {
@@ -127,6 +130,7 @@ func (r *Reader) joinColumns(g *Timeline, points []results.Point) {
 	for width*MaxColumns < len(points) {
 		width += max(1, width/4)
 	}
+
 	continues := r.started.Equal(g.Run.Started) && r.zoomed == g.Zoomed
 	for part := range slices.Chunk(points, width) {
 		if n, end := len(g.Columns), part[len(part)-1].EndMillis; continues && n < len(r.columns) {
@@ -137,11 +141,14 @@ func (r *Reader) joinColumns(g *Timeline, points []results.Point) {
 				continue
 			}
 		}
+
 		g.Columns = append(g.Columns, newColumn(part))
 	}
+
 	if !continues || len(r.columns) == 0 || len(g.Columns) < len(r.columns) {
 		*r = Reader{started: g.Run.Started, zoomed: g.Zoomed}
 	}
+
 	r.columns = g.Columns
 }
 
@@ -152,19 +159,23 @@ func (g *Timeline) edges() []float64 {
 	if len(g.Columns) > 0 {
 		edges[0] = g.Columns[0].Time - g.Columns[0].Span/2
 	}
+
 	for _, c := range g.Columns {
 		edges = append(edges, float64(c.EndMillis)/1000)
 	}
+
 	end := 0.0
 	for _, p := range g.Run.Phases {
 		if !g.Zoomed && !g.Run.Finished.IsZero() {
 			end = max(end, float64(p.EndMillis)/1000)
 		}
 	}
+
 	for at := edges[len(edges)-1]; at < end || len(edges) < 2; {
 		at = min(at+math.Ceil(max(1, end)/MaxColumns), max(1, end))
 		edges = append(edges, at)
 	}
+
 	return edges
 }
 
@@ -211,6 +222,7 @@ func (g *Timeline) FailedSends(log string) (n int64) {
 	if log != results.LogSend && log != results.LogSendService {
 		return 0
 	}
+
 	if g.Zoomed || g.Run.Finished.IsZero() {
 		for i := range g.Columns {
 			for phase, failed := range g.Columns[i].failed {
@@ -221,11 +233,13 @@ func (g *Timeline) FailedSends(log string) (n int64) {
 		}
 		return max(0, n)
 	}
+
 	for _, p := range g.Run.Phases {
 		if o := present.Operation(p, results.OpSend); o != nil && !p.Warmup {
 			n += o.Latency.Failed
 		}
 	}
+
 	return n
 }
 
@@ -241,5 +255,6 @@ func PercentileCurve(h *hdrhistogram.Histogram, failed int64) plotter.XYs {
 		share := (1 - math.Pow(10, -x)) * all / float64(h.TotalCount())
 		pts = append(pts, plotter.XY{X: x, Y: max(1, float64(results.ValueAtPercentile(h, 100*share)))})
 	}
+
 	return append(pts, plotter.XY{X: end, Y: max(1, float64(h.Max()))})
 }

@@ -16,14 +16,17 @@ import (
 // settings that make them cheap to start and to keep.
 func Profile(t testing.TB, name string, settings map[string]string) *profiles.Profile {
 	t.Helper()
+
 	p, err := profiles.Load(name)
 	Must(t, err)
+
 	if p.Kind == profiles.Java {
 		p.Java.Heap = "512m"
 		p.Java.Options = slices.Concat(p.Java.Options, []string{"-XX:-UseG1GC", "-XX:+UseSerialGC", "-XX:-AlwaysPreTouch"},
 			JVMOptions(t))
 		maps.Copy(p.Settings, JavaSettings)
 	}
+
 	maps.Copy(p.Settings, settings)
 	return p
 }
@@ -50,6 +53,7 @@ func awaitRegistration(t testing.TB, nameServer string) {
 // directories and the command of the options.
 func StartProfile(t testing.TB, p *profiles.Profile, o profiles.Options) profiles.Cluster {
 	t.Helper()
+
 	o.Dir = t.TempDir()
 	o.Data = t.TempDir()
 	o.Command = []string{Program(t, "rmqbench"), "node"}
@@ -58,9 +62,11 @@ func StartProfile(t testing.TB, p *profiles.Profile, o profiles.Options) profile
 		defer AcquireJVMSlot()()
 		stopContext = t.Context() // it has ended by then, so the nodes are killed: Java's clean stop takes half a minute
 	}
+
 	c, err := p.Start(t.Context(), o)
 	Must(t, err)
 	t.Cleanup(func() { Must(t, c.Stop(stopContext)) })
+
 	// with Admin, Start has waited
 	if p.Kind == profiles.Java && len(c.NameServers()) > 0 && o.Admin == nil && p.Settings["namesrvAddr"] == "" {
 		awaitRegistration(t, c.NameServers()[0])
@@ -92,6 +98,7 @@ func WithACL(settings map[string]string, user, password string) map[string]strin
 		"initAuthenticationUser":               fmt.Sprintf(`{"username":%q,"password":%q}`, user, password),
 		"innerClientAuthenticationCredentials": fmt.Sprintf(`{"accessKey":%q,"secretKey":%q}`, user, password),
 	}
+
 	maps.Copy(all, settings)
 	return all
 }

@@ -61,6 +61,7 @@ func Expect(ok bool, format string, args ...any) error {
 // A stalled machine spoils single attempts; a defect fails all of them.
 func Attempt(t testing.TB, scenario func() error) {
 	t.Helper()
+
 	const maxAttempts = 5
 	for n := 1; ; n++ {
 		err := scenario()
@@ -79,11 +80,13 @@ func Attempt(t testing.TB, scenario func() error) {
 func RunConcurrently[F any](t *testing.T, n int, parts map[string]F, run func(*testing.T, F)) {
 	var all errgroup.Group
 	all.SetLimit(n)
+
 	for name, part := range parts {
 		all.Go(func() error {
 			t.Run(name, func(t *testing.T) { run(t, part) })
 			return nil
 		})
 	}
+
 	_ = all.Wait()
 }

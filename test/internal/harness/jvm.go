@@ -90,18 +90,22 @@ var prepareJava = sync.OnceValues(func() (b *javaBuild, err error) {
 		if b.Distribution, err = javadist.Find(context.Background()); err != nil {
 			return err
 		}
+
 		cache, cacheErr := os.UserCacheDir()
 		lib, err := os.Stat(filepath.Join(b.Home, "lib"))
 		if err = errors.Join(cacheErr, err); err != nil {
 			return err
 		}
+
 		sum := fnv.New64a()
 		fmt.Fprintln(sum, b.JVM, b.Classpath, lib.ModTime().UnixNano(), QuickJVM)
+
 		sources, _ := filepath.Glob(repository("test/java/*.java"))
 		for _, path := range sources {
 			text, _ := os.ReadFile(path) // the compiler reports a file that cannot be read
 			sum.Write(text)
 		}
+
 		b.dir = filepath.Join(cache, "rmqbench", fmt.Sprintf("tests-%x", sum.Sum64()))
 		if _, err := os.Stat(b.dir); err == nil {
 			return nil
@@ -114,6 +118,7 @@ var prepareJava = sync.OnceValues(func() (b *javaBuild, err error) {
 func (b *javaBuild) compile(sources []string) error {
 	work := fmt.Sprint(b.dir, "-", os.Getpid())
 	defer os.RemoveAll(work)
+
 	made := filepath.Join(work, "made")
 	jars, _ := filepath.Glob(filepath.Join(b.Home, "lib", "*.jar"))
 	javac := []string{
@@ -122,11 +127,13 @@ func (b *javaBuild) compile(sources []string) error {
 	if err := run(b.command(work, append(javac, sources...)...)); err != nil {
 		return err
 	}
+
 	if b.Major >= 13 { // Archive runs from source, because an archive's class path cannot contain a directory
 		archive := "-XX:ArchiveClassesAtExit=" + filepath.Join(made, archiveName)
 		if err := run(b.command(work, archive, "-cp", b.Classpath, repository("test/java/Archive.java"))); err != nil {
 			return err
 		}
 	}
+
 	return os.Rename(made, b.dir)
 }

@@ -44,6 +44,7 @@ type Process struct {
 // Start starts a command, which is killed when the test ends.
 func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
+
 	p := &Process{Cmd: cmd, Output: new(Output), t: t, exited: make(chan struct{})}
 	cmd.Stdout = cmp.Or[io.Writer](cmd.Stdout, p.Output)
 	cmd.Stderr = p.Output
@@ -56,6 +57,7 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 		p.err = cmd.Wait()
 		close(p.exited)
 	}()
+
 	Must(t, <-started)
 	t.Cleanup(p.Kill)
 	return p
@@ -79,6 +81,7 @@ func (p *Process) Await(pattern string) (match []string) {
 		match = re.FindStringSubmatch(p.Output.String())
 		return Expect(match != nil || exited, "no %s in the output:\n%s", pattern, p.Output)
 	})
+
 	if match == nil {
 		p.t.Fatalf("%s has exited (%v) without printing %s:\n%s", p.Args[0], p.err, pattern, p.Output)
 	}

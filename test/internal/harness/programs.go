@@ -58,11 +58,13 @@ func exclusively(name string, f func() error) error {
 	if err := os.MkdirAll(path, 0o755); err != nil {
 		return err
 	}
+
 	lock, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
+
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		return err
 	}

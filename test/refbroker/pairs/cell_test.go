@@ -68,6 +68,7 @@ func newCell(t *testing.T, client client, k kind, cond condition, delay time.Dur
 		}
 		c.stop()
 	})
+
 	c.cleanups = append(c.cleanups, cancel)
 	c.startCluster()
 	c.createUsers()
@@ -116,6 +117,7 @@ func (c *cell) startCluster() {
 			"defaultMessageRequestMode": "POP", "reviveInterval": "200", "reviveQueueNum": "1",
 		},
 	}
+
 	c.configure(&cfg)
 	var err error
 	c.cluster, err = refbroker.Start(c.ctx, cfg)
@@ -127,6 +129,7 @@ func (c *cell) startCluster() {
 			c.t.Error(err)
 		}
 	})
+
 	master, err := c.cluster.Master(c.ctx, brokerName)
 	c.must(err)
 	c.master = master.Addr
@@ -173,6 +176,7 @@ func (c *cell) awaitSuccess(what, addr string, cmd *protocol.Command) {
 func (c *cell) createTopicAndGroup() {
 	group := protocol.NewSubscriptionGroupConfig(consumerGroup)
 	c.operate(c.master, command(protocol.CodeUpdateAndCreateSubscriptionGroup, protocol.Marshal(&group)))
+
 	for _, created := range []struct {
 		name, attributes string
 		queues           int
@@ -183,10 +187,12 @@ func (c *cell) createTopicAndGroup() {
 			"SINGLE_TAG", "order", "false"))
 		c.awaitSuccess("the topic has a route", c.cluster.NameServer(),
 			command(protocol.CodeGetRouteInfoByTopic, nil, "topic", created.name))
+
 		for _, b := range c.cluster.Brokers() {
 			c.awaitSuccess("each replica has the topic", b.Addr, command(protocol.CodeGetTopicConfig, nil, "topic", created.name))
 		}
 	}
+
 	for _, b := range c.cluster.Brokers() {
 		c.awaitSuccess("each replica has the group", b.Addr,
 			command(protocol.CodeGetSubscriptionGroupConfig, nil, "group", consumerGroup))
@@ -220,6 +226,7 @@ func (c *cell) send(m message) sent {
 		}
 		return err
 	})
+
 	c.acknowledged()
 	return s
 }
@@ -235,6 +242,7 @@ func (c *cell) consume(o consumerOptions, handle func(delivery) bool) {
 	c.t.Helper()
 	o.Topic = topic
 	o.Group = consumerGroup
+
 	stop, err := c.client.newConsumer(c.ctx, c.endpoint(subscriber), o, func(d delivery) bool {
 		c.mu.Lock()
 		d.at = time.Now()
@@ -242,6 +250,7 @@ func (c *cell) consume(o consumerOptions, handle func(delivery) bool) {
 		c.mu.Unlock()
 		return handle == nil || handle(d)
 	})
+
 	c.must(err)
 	c.cleanups = append(c.cleanups, stop)
 }
@@ -308,6 +317,7 @@ func (c *cell) stored() (n int64) {
 // offset only when it has the master's log up to that moment.
 func (c *cell) awaitCommitted(offset int64) {
 	c.t.Helper()
+
 	for _, b := range c.cluster.Brokers() {
 		c.await("each replica has the consumer offset", func() error {
 			resp, err := c.invoke(c.admin, b.Addr, command(protocol.CodeQueryConsumerOffset, nil,
@@ -315,6 +325,7 @@ func (c *cell) awaitCommitted(offset int64) {
 			if err != nil {
 				return err
 			}
+
 			var h protocol.OffsetResponseHeader
 			if h.Decode(resp.Fields) != nil || h.Offset < offset {
 				return errors.New("the offset is too low")
@@ -356,6 +367,7 @@ func (l *clusterLog) String() string {
 func (l *clusterLog) denials() (reasons []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, r := range l.records {
 		for a := range r.Attrs {
 			if r.Message == "request rejected" && a.Key == "reason" {
@@ -363,5 +375,6 @@ func (l *clusterLog) denials() (reasons []string) {
 			}
 		}
 	}
+
 	return reasons
 }

@@ -52,11 +52,14 @@ func (cond condition) configure(cfg *refbroker.Config) {
 		cfg.Broker["initAuthenticationUser"] = fmt.Sprintf(`{"username":%q,"password":%q}`, operator, password(operator))
 		cfg.Broker["innerClientAuthenticationCredentials"] = `{"accessKey":"node","secretKey":"node-secret"}`
 	}
+
 	if cond.tls {
 		cfg.Broker["tls.server.mode"] = "enforcing"
 		cfg.NameServer["tls.server.mode"] = "enforcing"
 	}
+
 	cfg.Proxy = cond.proxy
+
 	if cond.failover {
 		cfg.Slaves = 1
 		cfg.Controllers = 1
@@ -71,6 +74,7 @@ func (c *cell) createUsers() {
 	if !c.acl {
 		return
 	}
+
 	for _, b := range c.cluster.Brokers() {
 		for user, entries := range rights {
 			info := protocol.UserInfo{Username: user, Password: password(user), UserType: "Normal"}
@@ -90,6 +94,7 @@ func (c *cell) endpoint(user string) endpoint {
 		e.User = user
 		e.Password = password(user)
 	}
+
 	return e
 }
 
@@ -121,6 +126,7 @@ func (c *cell) failOver() {
 	if !c.failover {
 		return
 	}
+
 	c.must(c.cluster.Kill(c.master))
 	c.oldMaster = c.master
 	c.killedAt = time.Now()
@@ -142,6 +148,7 @@ func (c *cell) reservePort(addr string) {
 	if err := syscall.Bind(fd, &syscall.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())}); err != nil {
 		c.t.Logf("the port of the old master is already in use again: %v", err)
 	}
+
 	// The option was needed because of the old connections. If it stayed on, a listener that names the port could
 	// share it, as a broker's VIP channel does: its port is 2 below the main one.
 	c.must(syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 0))
@@ -224,6 +231,7 @@ func (c *cell) checkTLS() {
 	plain.TLS = false
 	from := plain.dial()
 	defer from.Close()
+
 	for _, addr := range []string{plain.NameServer, c.master} {
 		cmd := command(protocol.CodeGetRouteInfoByTopic, nil, "topic", topic)
 		if _, err := c.admin.Invoke(c.ctx, addr, cmd); err != nil {
@@ -243,10 +251,12 @@ func (c *cell) checkProxy() {
 			c.t.Errorf("the route has the address %s, want that of the proxy, %s", addr, c.cluster.RemotingProxy())
 		}
 	}
+
 	wrongType := message{Bodies: []string{"probe"}}
 	if c.kind.topicType == typeNormal {
 		wrongType.DelayLevel = 1
 	}
+
 	_, err := c.producer.send(c.ctx, wrongType)
 	c.wantRefusal("a message of the wrong type", err, protocol.RespMessageIllegal, "accepts messages of type "+c.kind.topicType)
 }
@@ -260,6 +270,7 @@ func (c *cell) checkFailover() {
 	if routed := c.route(c.cluster.NameServer())[0]; routed != c.master {
 		c.t.Errorf("the route has the master %s, want %s", routed, c.master)
 	}
+
 	late := func(d delivery) bool { return strings.HasPrefix(d.Body, before) && d.at.After(c.killedAt) }
 	if c.firstAck.After(c.killedAt) || !slices.ContainsFunc(c.delivered(), late) {
 		c.t.Error("the master was not killed between a send and its delivery")

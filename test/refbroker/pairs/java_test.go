@@ -67,6 +67,7 @@ func startAgent(t *testing.T) *javaClient {
 	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
 		t.Fatal(err)
 	}
+
 	j := &javaClient{in: json.NewEncoder(in), exited: make(chan struct{})}
 	var readErr error
 	go func() {
@@ -83,6 +84,7 @@ func startAgent(t *testing.T) *javaClient {
 			t.Logf("standard error of the Java agent:\n%s", &stderr)
 		}
 	})
+
 	if _, err := j.call(t.Context(), agentCommand{Op: "ping"}); err != nil { // so that no cell's timeout includes the start
 		t.Fatal(err)
 	}
@@ -95,6 +97,7 @@ func (j *javaClient) read(out io.Reader) error {
 		if err := dec.Decode(&e); err != nil {
 			return err
 		}
+
 		if handle, ok := j.handlers.Load(e.Consumer); ok {
 			go func() { // an error means that the agent has exited, which the cleanup reports
 				success := handle.(func(delivery) bool)(e.Delivery)
@@ -104,6 +107,7 @@ func (j *javaClient) read(out io.Reader) error {
 			result.(chan agentEvent) <- e
 		}
 	}
+
 	return nil
 }
 
@@ -112,14 +116,18 @@ func (j *javaClient) call(ctx context.Context, cmd agentCommand) (agentEvent, er
 	if cmd.ID == 0 {
 		cmd.ID = j.ids.Add(1)
 	}
+
 	result := make(chan agentEvent, 1)
 	j.results.Store(cmd.ID, result)
+
 	j.mu.Lock()
 	err := j.in.Encode(cmd)
 	j.mu.Unlock()
+
 	if err != nil {
 		return agentEvent{}, err
 	}
+
 	select {
 	case <-ctx.Done():
 		return agentEvent{}, ctx.Err()

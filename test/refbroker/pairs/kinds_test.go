@@ -35,10 +35,12 @@ func (c *cell) sendAround(size int) (want []delivery) {
 				want = append(want, delivery{Body: body, Queue: m.Queue, Offset: ack.Offset + int64(j)})
 			}
 		}
+
 		if phase == before {
 			c.failOver()
 		}
 	}
+
 	return want
 }
 
@@ -87,9 +89,11 @@ func testOrdered(c *cell) error {
 	failing := want[0]
 	want = slices.Insert(want, 1, delivery{Body: failing.Body, Queue: failing.Queue, Attempt: 1})
 	c.consume(consumerOptions{Orderly: true}, func(d delivery) bool { return d.Body != failing.Body || d.Attempt > 0 })
+
 	for _, w := range want {
 		c.awaitDelivery(w.Body, w.Attempt)
 	}
+
 	for queue := range int32(queues) {
 		elsewhere := func(d delivery) bool { return d.Queue != queue }
 		got := labels(slices.DeleteFunc(c.delivered(), elsewhere))
@@ -98,6 +102,7 @@ func testOrdered(c *cell) error {
 			c.t.Errorf("queue %d was delivered as %v, want %v", queue, got, sent)
 		}
 	}
+
 	c.must(c.checkDelivered(int64(len(want)-1), labels(want)...))
 	return nil
 }
@@ -124,6 +129,7 @@ func (c *cell) testScheduled(send func(message) (due time.Time)) error {
 	if err := c.failOverBefore(firstDue); err != nil {
 		return err
 	}
+
 	secondDue := send(one(after))
 	c.wantNotBefore(c.awaitDelivery(before, 0), firstDue)
 	c.wantNotBefore(c.awaitDelivery(after, 0), secondDue)
@@ -141,12 +147,14 @@ func testTransaction(c *cell) error {
 	if err := c.failOverBefore(oldest.at.Add(c.delay)); err != nil {
 		return err
 	}
+
 	second := c.send(message{Bodies: []string{after}, Check: commit})
 	c.wantNotBefore(c.awaitDelivery(before, 0), first.at.Add(c.delay))
 	c.wantNotBefore(c.awaitDelivery(after, 0), second.at.Add(c.delay))
 	if slices.Contains(labels(c.delivered()), rolledBack) {
 		c.t.Error("a message was delivered although its transaction was rolled back")
 	}
+
 	return inconclusive(c.checkDelivered(2, before, after))
 }
 
@@ -161,6 +169,7 @@ func testRetry(c *cell) error {
 	if err := c.failOverBefore(due); err != nil {
 		return err
 	}
+
 	c.send(one(after))
 	c.awaitDelivery(after, 0)
 	second := c.awaitDelivery(before, 1)
@@ -168,6 +177,7 @@ func testRetry(c *cell) error {
 	if err := c.checkDelivered(2, before, before+"#1", before+"#2", after); err != nil {
 		return inconclusive(err)
 	}
+
 	c.wantNotBefore(second, due)
 	c.wantNotBefore(third, second.at.Truncate(time.Millisecond).Add(c.delay))
 	return nil
@@ -184,6 +194,7 @@ func testPop(c *cell) error {
 		}
 		return true
 	})
+
 	c.cleanups = append(c.cleanups, func() { close(end) })
 	first := c.send(one(before))
 	c.awaitDelivery(before, 0)
@@ -191,6 +202,7 @@ func testPop(c *cell) error {
 	if err := c.failOverBefore(first.at.Add(c.delay)); err != nil {
 		return err
 	}
+
 	c.send(one(after))
 	c.awaitDelivery(after, 0)
 	again := c.awaitDelivery(before, 1)
@@ -199,6 +211,7 @@ func testPop(c *cell) error {
 	if err := c.checkDelivered(3, before, before+"#1", after, last, last+"#1"); err != nil {
 		return inconclusive(err)
 	}
+
 	c.wantNotBefore(again, first.at.Add(c.delay))
 	return nil
 }
@@ -213,14 +226,17 @@ func testRequest(c *cell) error {
 		command(protocol.CodeGetProducerConnectionList, nil, "producerGroup", producerGroup))
 	release := make(chan struct{})
 	letFirstReply := sync.OnceFunc(func() { close(release) })
+
 	c.consume(consumerOptions{Reply: true}, func(d delivery) bool {
 		if d.Body == before {
 			<-release
 		}
 		return true
 	})
+
 	c.cleanups = append(c.cleanups, letFirstReply)
 	c.wantReply(<-second, after)
+
 	if len(first) > 0 {
 		r := <-first
 		if c.failover && r.err != nil {
@@ -228,6 +244,7 @@ func testRequest(c *cell) error {
 		}
 		c.t.Fatalf("the first request ended before it was handled: %+v", r)
 	}
+
 	letFirstReply()
 	c.wantReply(<-first, before)
 	c.must(c.checkDelivered(2, before, after))
@@ -248,6 +265,7 @@ func (c *cell) request(body string, n int64) <-chan reply {
 		r, err := c.producer.send(c.ctx, message{Bodies: []string{body}, Request: true})
 		done <- reply{r.Reply, err}
 	}
+
 	go start()
 	c.await("the request is stored", func() error {
 		select {
@@ -259,11 +277,13 @@ func (c *cell) request(body string, n int64) <-chan reply {
 			return r.err
 		default:
 		}
+
 		if c.stored() < n {
 			return errors.New("the topic has no new message")
 		}
 		return nil
 	})
+
 	c.acknowledged()
 	return done
 }

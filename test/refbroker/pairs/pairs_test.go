@@ -72,6 +72,7 @@ func runTable(t *testing.T, client client, firstDelay time.Duration, parallel in
 			})
 		}
 	}
+
 	cells.Wait()
 }
 
@@ -86,6 +87,7 @@ func runCell(t *testing.T, client client, k kind, cond condition, delay time.Dur
 		if attempt == maxAttempts {
 			t.Fatalf("with a delay of %v: %v", delay, err)
 		}
+
 		t.Logf("with a delay of %v: %v", delay, err)
 		c.stop()
 		delay *= delayFactor

@@ -46,6 +46,7 @@ func (w *wireClient) newProducer(ctx context.Context, e endpoint, o producerOpti
 	if err != nil {
 		return nil, err
 	}
+
 	p, err := d.NewProducer(ctx, driver.ProducerConfig{
 		Group: o.Group, Instance: instance, Topic: o.Topic, Timeout: timeout, Transaction: true, Request: true,
 		Done: func(m *driver.Message, r driver.Result) { m.Token.(chan driver.Result) <- r },
@@ -67,9 +68,11 @@ func (p *wireProducer) send(ctx context.Context, m message) (sendResult, error) 
 			out.Batch = append(out.Batch, driver.Item{Body: []byte(body)})
 		}
 	}
+
 	if m.DeliverAtMs != 0 {
 		out.DeliverAt = time.UnixMilli(m.DeliverAtMs)
 	}
+
 	switch m.Check {
 	case commit:
 		out.Transaction = driver.TxUnknown
@@ -78,7 +81,9 @@ func (p *wireProducer) send(ctx context.Context, m message) (sendResult, error) 
 		out.Transaction = driver.TxUnknown
 		out.Check = driver.TxRollback
 	}
+
 	p.producer.Send(out)
+
 	select {
 	case <-ctx.Done():
 		return sendResult{}, ctx.Err()
@@ -103,6 +108,7 @@ func (w *wireClient) newConsumer(ctx context.Context, e endpoint, o consumerOpti
 	if err != nil {
 		return nil, err
 	}
+
 	cfg := driver.ConsumerConfig{Group: o.Group, Instance: instance, Topic: o.Topic, Threads: 4}
 	cfg.Handle = func(r *driver.Received) error {
 		if !handle(delivery{Body: string(r.Body), Attempt: r.Attempt, Queue: r.Queue, Offset: r.Offset}) {
@@ -110,6 +116,7 @@ func (w *wireClient) newConsumer(ctx context.Context, e endpoint, o consumerOpti
 		}
 		return nil
 	}
+
 	switch {
 	case o.Orderly:
 		cfg.Mode = driver.Orderly
@@ -119,10 +126,12 @@ func (w *wireClient) newConsumer(ctx context.Context, e endpoint, o consumerOpti
 	case o.Reply:
 		cfg.Reply = func(r *driver.Received) []byte { return append([]byte(replyPrefix), r.Body...) }
 	}
+
 	c, err := d.NewConsumer(ctx, cfg)
 	if err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
+
 	return func() {
 		_ = c.Close(canceled())
 		_ = d.Close()

@@ -38,6 +38,7 @@ func TestPriorities(t *testing.T) {
 func testCluster(t *testing.T, nameServer, proxy string) {
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: timeout})
 	defer client.Close()
+
 	cluster, err := admin.At(client, nameServer).ClusterInfo(t.Context())
 	harness.Must(t, err)
 	master := admin.At(client, cluster.BrokerAddrTable["broker-a"].BrokerAddrs[protocol.MasterID])
@@ -46,6 +47,7 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 	run("order", testOrder)
 	run("factor", testFactor)
 	run("retries", testRetries)
+
 	log := slog.New(slog.DiscardHandler)
 	proxies := driver.Options{Addresses: []string{proxy}}
 	for name, open := range map[string]func() (driver.Driver, error){
@@ -59,15 +61,19 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 			if name == clientgrpc.Name && harness.Race() {
 				b.t.Skip("the official client has data races of its own")
 			}
+
 			b.createTopic(name, "PRIORITY", 8)
 			b.createTopic(name+"-normal", "NORMAL", 1)
+
 			harness.Eventually(b.t, func() error {
 				_, err := admin.At(client, nameServer).Route(t.Context(), name+"-normal")
 				return err
 			})
+
 			d, err := open()
 			harness.Must(b.t, err)
 			defer d.Close()
+
 			testDriver(b, d, name)
 		})
 	}
@@ -78,6 +84,7 @@ func testQueue(b broker) {
 	for _, kind := range []string{"PRIORITY", "NORMAL"} {
 		topic := "queue-" + kind
 		b.createTopic(topic, kind, 4)
+
 		want := map[string]string{} // the queue and the stored priority, by body
 		for _, c := range []struct{ priority, key, want string }{
 			{"0", "", "0/0"}, {"3", "", "3/3"}, {"100", "", "3/100"}, {"", "", "1/"}, {"-1", "", "1/-1"}, {"high", "", "1/high"},
@@ -89,6 +96,7 @@ func testQueue(b broker) {
 				b.t.Errorf("%s: %q is acknowledged in queue %d, want %s", kind, body, queue, c.want)
 			}
 		}
+
 		for _, m := range b.pop("queue", topic, len(want), 1) {
 			priority, _ := protocol.Property(m.Properties, protocol.PropPriority)
 			if got := fmt.Sprint(m.QueueID, "/", priority); got != want[string(m.Body)] {
@@ -119,8 +127,10 @@ func testFactor(b broker) {
 			b.t.Errorf("the factor %s is accepted", value)
 		}
 	}
+
 	harness.Must(b.t, update(map[string]string{"+priority.factor": "0"}))
 	harness.Must(b.t, update(map[string]string{})) // keeps the factor
+
 	const n = 128
 	for _, kind := range []string{"PRIORITY", "NORMAL"} {
 		b.createTopic(kind, kind, 4)
@@ -128,6 +138,7 @@ func testFactor(b broker) {
 			b.send(kind, 0, "m", fmt.Sprint(i%4), "")
 		}
 	}
+
 	// Among random pops, about 44 have a higher priority than the one before. By priority none should have, but Java
 	// skips a queue while a background thread commits its offset (PopBufferMergeService.commitOffset has the lock).
 	// The limit is so far from both that chance does not cross it.
@@ -139,17 +150,21 @@ func testFactor(b broker) {
 				rises++
 			}
 		}
+
 		if got := rises <= n/8; got != want {
 			b.t.Errorf("group %s pops from %s by priority: %t; the priority rose %d times", group, topic, got, rises)
 		}
 	}
+
 	wantSorted("fair", "PRIORITY", false)
 	wantSorted("strict", "PRIORITY", true)
 	wantSorted("strict", "NORMAL", false)
 	harness.Must(b.t, update(map[string]string{"-priority.factor": ""}))
+
 	for i := range n {
 		b.send("PRIORITY", 0, "m", fmt.Sprint(i%4), "")
 	}
+
 	wantSorted("fair", "PRIORITY", true)
 }
 
@@ -157,11 +172,13 @@ func testFactor(b broker) {
 func testRetries(b broker) {
 	b.createTopic("retries", "PRIORITY", 2)
 	b.send("retries", 0, "new", "0", "")
+
 	for _, group := range []string{"last", "first"} {
 		topic := protocol.PopTopic(protocol.PopRetryV1, "retries", group)
 		b.createTopic(topic, "NORMAL", 1)
 		b.send(topic, 0, "retry", "1", "")
 	}
+
 	b.set("popFromRetryProbability", "100", "20")
 	b.wantOrder("last", "retries", "new retry")
 	b.set("popFromRetryProbabilityForPriority", "100", "0")
@@ -172,9 +189,11 @@ func testRetries(b broker) {
 func testDriver(b broker, d driver.Driver, topic string) {
 	t := b.t
 	results := make(chan driver.Result, 1)
+
 	if proxy, ok := d.(driver.Preflight); ok {
 		priority := []driver.MessageType{driver.TypePriority}
 		harness.Eventually(t, func() error { return proxy.CheckSend(t.Context(), "", topic, priority) })
+
 		harness.Eventually(t, func() error {
 			err := proxy.CheckSend(t.Context(), "", topic+"-normal", priority)
 			if err == nil {
@@ -185,6 +204,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 			return err
 		})
 	}
+
 	var p driver.Producer
 	harness.Eventually(t, func() (err error) { // clients have timeouts that a stall exceeds
 		p, err = d.NewProducer(t.Context(), driver.ProducerConfig{
@@ -194,6 +214,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 		return err
 	})
 	defer p.Close(context.Background())
+
 	for _, priority := range []uint8{1, 5, 0, 7, 3} {
 		harness.Eventually(t, func() error { // a proxy's requests to the broker may time out on a busy machine
 			p.Send(&driver.Message{Topic: topic, Queue: -1, Body: []byte("m"), Called: time.Now(), HasPriority: true, Priority: priority})
@@ -204,6 +225,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 		})
 		b.awaitOffset(topic, int32(priority), 0)
 	}
+
 	group := protocol.NewSubscriptionGroupConfig(topic)
 	harness.Must(t, b.CreateGroup(t.Context(), &group))
 	received := make(chan uint8, 100)
@@ -220,6 +242,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 		return err
 	})
 	defer c.Close(context.Background())
+
 	var got []uint8
 	harness.Eventually(t, func() error {
 		for len(received) > 0 {
@@ -230,6 +253,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 		}
 		return nil
 	})
+
 	if want := []uint8{7, 5, 3, 1, 0}; !slices.Equal(got, want) {
 		t.Errorf("received %v, want %v", got, want)
 	}
@@ -263,6 +287,7 @@ func (b broker) send(topic string, queue int32, body, priority, shardingKey stri
 			properties = protocol.AppendProperty(properties, name, value)
 		}
 	}
+
 	resp, err := b.Do(b.t.Context(),
 		&protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
 			ProducerGroup: "p", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, QueueID: queue, Properties: string(properties),
@@ -292,11 +317,13 @@ func (b broker) pop(group, topic string, n int, batch int32) (all []protocol.Mes
 			BornTime: time.Now().UnixMilli(), PollTime: timeout.Milliseconds(), InitMode: protocol.PopFromMin,
 		}))
 		harness.Must(b.t, err)
+
 		harness.Must(b.t, protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			all = append(all, *m)
 			return nil
 		}))
 	}
+
 	return all
 }
 

@@ -191,22 +191,27 @@ func (s *series) add(round int, r *results.Record, columns []column, expected []
 		remark("the run did not finish, and gives no sample: " + run.Verdict.Cause().Problem().Text)
 		return
 	}
+
 	for _, reason := range run.Verdict.Messages() {
 		if problem := reason.Problem(); !slices.Contains(expected, problem.Code) && problem.Code != unusedSettings {
 			remark(problem.Text)
 		}
 	}
+
 	for _, t := range run.MissedThresholds() {
 		remark(fmt.Sprintf("the check `%s` failed with %s", t.Expression, t.Actual))
 	}
+
 	if run.Verdict.Status == results.Incomplete {
 		remark("the run failed before its end, and gives no sample")
 		return
 	}
+
 	s.addMeasurement(run.Started, run.Environment)
 	s.Version = run.Nodes[len(run.Nodes)-1].Version
 	s.Driver = run.Driver
 	s.Durability = run.Profile.Durability.SettingsText()
+
 	for _, m := range r.Metrics() {
 		if slices.ContainsFunc(columns, func(c column) bool { return c.metric == m.Name }) {
 			s.Samples[m.Name] = append(s.Samples[m.Name], min(m.Value, unbounded))
@@ -240,6 +245,7 @@ func runComparison(ctx context.Context, args []string, pages ...comparisonPage) 
 	flags.IntVar(&j.rounds, "rounds", minSamples, "runs of each system in each experiment")
 	flags.DurationVar(&j.length, "length", 30*time.Second, "of the measured phase of a run")
 	_ = flags.Parse(args) // exits after an error
+
 	j.only = strings.FieldsFunc(*only, func(r rune) bool { return r == ',' })
 	if flags.NArg() > 0 || j.rounds%2 != 1 || slices.ContainsFunc(j.only, func(p string) bool {
 		return !slices.Contains(parts, p)
@@ -248,37 +254,44 @@ func runComparison(ctx context.Context, args []string, pages ...comparisonPage) 
 			"want only flags, -only with names from %s, and an odd number of -rounds, so that each median is a measured value",
 			strings.Join(parts, ","))
 	}
+
 	node, err := filepath.Abs(*program)
 	if err != nil {
 		return err
 	}
+
 	j.options = runner.Options{
 		NodeCommand: []string{node, "node"},
 		NodeSchema:  cli.Schema{},
 		Download:    true,
 		Notice:      func(i18n.Message) {},
 	}
+
 	measured, err := j.measure(ctx, pages[0])
 	if err != nil {
 		return err
 	}
+
 	for _, p := range pages {
 		stored, err := readJSON[comparison](p.dataFile(), "restore it from the repository")
 		if err != nil {
 			return err
 		}
+
 		p.update(&stored, measured)
 		files, err := p.generate(os.DirFS("."), stored)
 		if err := errors.Join(err, writeJSON(p.dataFile(), stored), replaceFiles(".", files)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
 // measure runs the chosen experiments for the systems of a page.
 func (j *comparisonJob) measure(ctx context.Context, p comparisonPage) (c comparison, err error) {
 	c.Results = map[string]map[string]*series{}
+
 	for round := 1; round <= j.rounds; round++ {
 		for _, e := range experiments {
 			if !slices.Contains(j.only, e.name) {
@@ -289,6 +302,7 @@ func (j *comparisonJob) measure(ctx context.Context, p comparisonPage) (c compar
 			}
 		}
 	}
+
 	if slices.Contains(j.only, featuresPart) && p.hasFeatures {
 		c.Features, err = j.tryFeatures(ctx)
 	}
@@ -302,6 +316,7 @@ func (j *comparisonJob) runRound(ctx context.Context, e experiment, entrants []e
 	if round%2 == 0 {
 		slices.Reverse(entrants)
 	}
+
 	var jobs []*runner.Job
 	seriesOf := map[*runner.Job]*series{}
 	for _, en := range entrants {
@@ -315,10 +330,12 @@ func (j *comparisonJob) runRound(ctx context.Context, e experiment, entrants []e
 		if err != nil {
 			return fmt.Errorf("%s: %w", en.name, err)
 		}
+
 		jobs = append(jobs, job)
 		seriesOf[job] = c.ensureSeries(e.name, en.name)
 		seriesOf[job].Length = j.length
 	}
+
 	for done, err := range runner.Series(ctx, jobs, runner.SeriesOptions{
 		Repeat:   1,
 		Resume:   true,
@@ -328,6 +345,7 @@ func (j *comparisonJob) runRound(ctx context.Context, e experiment, entrants []e
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
+
 		for _, r := range done.Results {
 			if r.Record == nil {
 				return fmt.Errorf("%s: %w", r.Job.Options.Out, r.Err)
@@ -335,6 +353,7 @@ func (j *comparisonJob) runRound(ctx context.Context, e experiment, entrants []e
 			seriesOf[r.Job].add(round, r.Record, e.columns, e.expected)
 		}
 	}
+
 	return nil
 }
 
@@ -359,11 +378,14 @@ func (j *comparisonJob) tryFeatures(ctx context.Context) (map[string][]results.F
 				err = writeJSON(dir+".json", target)
 			}
 		}
+
 		if err != nil {
 			return nil, fmt.Errorf("features of %s: %w", en.profile, err)
 		}
+
 		all[en.name] = append(all[en.name], *target)
 	}
+
 	return all, nil
 }
 

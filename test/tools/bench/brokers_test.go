@@ -18,16 +18,19 @@ import (
 // The published comparisons are what their data generates.
 func TestComparisonsAgreeWithData(t *testing.T) {
 	t.Parallel()
+
 	const root = "../../.."
 	for _, p := range []comparisonPage{brokersPage, javaPage} {
 		data, err := readJSON[comparison](filepath.Join(root, p.dataFile()), "restore it from the repository")
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		files, err := p.generate(os.DirFS(root), data)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for name, want := range files {
 			if got, err := fs.ReadFile(os.DirFS(root), name); string(got) != want {
 				t.Errorf("%s differs from what %s generates (%v): run `make compare-brokers BENCHFLAGS=-only=`", name, p.dataFile(), err)
@@ -39,6 +42,7 @@ func TestComparisonsAgreeWithData(t *testing.T) {
 // Every system can run the workloads of its experiments.
 func TestExperimentsAreValid(t *testing.T) {
 	t.Parallel()
+
 	for _, e := range experiments {
 		for _, en := range e.entrants {
 			_, err := runner.Prepare(runner.Options{
@@ -105,6 +109,7 @@ func TestComparisonPage(t *testing.T) {
 // An invalid run counts and is named. Only a run that did not finish gives no sample.
 func TestSeriesKeepsInvalidRuns(t *testing.T) {
 	t.Parallel()
+
 	s := series{Samples: map[string][]float64{}}
 	for i, status := range []results.Status{results.Invalid, results.Incomplete} {
 		s.add(i+1, &results.Record{Run: results.Run{
@@ -112,6 +117,7 @@ func TestSeriesKeepsInvalidRuns(t *testing.T) {
 			Profile: results.Profile{Durability: new(results.Durability)},
 		}}, []column{{metric: "nodes.peakAnonBytes"}}, nil)
 	}
+
 	want := []string{"round 1: late", "round 2: the run did not finish, and gives no sample: late"}
 	if !slices.Equal(s.Samples["nodes.peakAnonBytes"], []float64{7}) || !slices.Equal(s.Remarks, want) {
 		t.Errorf("got %+v", s)

@@ -57,6 +57,7 @@ func (p comparisonPage) update(stored *comparison, measured comparison) {
 		stored.Results[name] = maps.Clone(bySystem)
 		maps.DeleteFunc(stored.Results[name], func(system string, _ *series) bool { return !p.shows(system) })
 	}
+
 	if measured.Features != nil && p.hasFeatures {
 		stored.Features = measured.Features
 	}
@@ -68,24 +69,30 @@ func (p comparisonPage) generate(repository fs.FS, c comparison) (map[string]str
 	if len(all) == 0 {
 		return nil, fmt.Errorf("%s has no results: run at least one experiment", p.dataFile())
 	}
+
 	parts := map[string]string{"summary": summarize(all), "circumstances": describeCircumstances(all)}
 	for _, name := range p.experiments {
 		parts[name] = "This experiment has not been measured with the present method.\n"
 	}
+
 	for _, o := range all {
 		parts[o.name] = o.table(p.inReadme).Markdown() + o.remarks()
 	}
+
 	if p.hasFeatures {
 		parts[featuresPart] = c.featureTable().Markdown()
 	}
+
 	files, err := replaceParts(repository, map[string]map[string]string{"docs/" + p.name + ".md": parts})
 	if err != nil {
 		return nil, err
 	}
+
 	files["docs/images/"+p.name+".svg"] = string(drawHeadlines(all))
 	if !p.inReadme {
 		return files, nil
 	}
+
 	readmes, err := replaceParts(repository, map[string]map[string]string{
 		"README.md":       {p.name: readmeTable(all, englishReadme).Markdown()},
 		"README.zh-CN.md": {p.name: readmeTable(all, chineseReadme).Markdown()},
@@ -110,10 +117,12 @@ func (c comparison) outcomes() (all []outcome) {
 				o.systems = append(o.systems, en.name)
 			}
 		}
+
 		if len(o.systems) > 0 {
 			all = append(all, o)
 		}
 	}
+
 	return all
 }
 
@@ -187,6 +196,7 @@ func (o outcome) remarks() (list string) {
 			list += fmt.Sprintf("- %s, %s.\n", system, remark)
 		}
 	}
+
 	if list != "" {
 		return "\n" + list
 	}
@@ -214,9 +224,11 @@ func summarize(all []outcome) string {
 			losses.WriteString(o.describeLoss(c))
 		}
 	}
+
 	if losses.Len() == 0 {
 		return b.String() + "\n**Where refbroker loses.** No system has a better median than refbroker in the results on this page.\n"
 	}
+
 	return b.String() +
 		"\n**Where refbroker loses.** These are all results in which another system has a better median:\n\n" + losses.String()
 }
@@ -228,6 +240,7 @@ func (o outcome) describeHeadline() string {
 	if len(ranked) < 2 {
 		return ""
 	}
+
 	first, second := ranked[0], ranked[1]
 	sentence := fmt.Sprintf("%s, %s has the %s %s: %s against %s for %s.", locale.Capitalize(o.situation), first,
 		map[results.Direction]string{results.Lower: "lowest", results.Higher: "highest"}[c.better], c.title,
@@ -238,6 +251,7 @@ func (o outcome) describeHeadline() string {
 	if slices.Index(ranked, rocketmq) > 1 {
 		sentence += fmt.Sprintf(" RocketMQ has %s.", c.text(o.median(rocketmq, c)))
 	}
+
 	return sentence
 }
 
@@ -247,11 +261,13 @@ func (o outcome) describeLoss(c column) string {
 	if slices.Index(ranked, refbroker) < 1 {
 		return ""
 	}
+
 	e, _ := o.contrast(ranked[0], refbroker, c)
 	noise := ", which is within the noise"
 	if e.Result == stats.Worse {
 		noise = ""
 	}
+
 	return fmt.Sprintf("- %s, refbroker's %s is %s against %s for %s. The ratio is %s%s.\n",
 		locale.Capitalize(o.situation), c.title, c.text(e.Other), c.text(e.Base), ranked[0], ratioText(e), noise)
 }
@@ -269,8 +285,10 @@ func drawHeadlines(all []outcome) []byte {
 				panel.Values[system] = o.median(system, c)
 			}
 		}
+
 		panels = append(panels, panel)
 	}
+
 	return compare.BarsSVG("Medians. Shorter is better for times, and longer for rates. A system without a bar did not take part.",
 		rows, panels)
 }
@@ -286,15 +304,19 @@ func describeCircumstances(all []outcome) string {
 			if s == nil {
 				continue
 			}
+
 			row := []string{en.name, "`" + en.profile + "`", s.Version, "`" + s.Driver + "`", s.Durability}
 			if !slices.ContainsFunc(t, func(other []string) bool { return slices.Equal(row, other) }) {
 				t = append(t, row)
 			}
+
 			when.merge(s.provenance)
 		}
+
 		fmt.Fprintf(&b, "- \"%s\" was measured for %s in each run, on %s: %s.\n",
 			o.title, o.series[o.systems[0]].Length, formatDays(when.From, when.To), strings.Join(when.Machines, "; "))
 	}
+
 	return t.Markdown() + "\n" + b.String()
 }
 
@@ -332,6 +354,7 @@ func mergeFeatures(targets []results.FeatureTarget) (merged []results.Experiment
 	rank := func(e results.Experiment) int {
 		return slices.Index([]results.Support{results.NotOffered, results.Works, results.Fails}, e.Outcome)
 	}
+
 	for _, target := range targets {
 		for i, e := range target.Experiments {
 			if i == len(merged) {
@@ -341,6 +364,7 @@ func mergeFeatures(targets []results.FeatureTarget) (merged []results.Experiment
 			}
 		}
 	}
+
 	return merged
 }
 
@@ -355,5 +379,6 @@ func (c comparison) featureTable() compare.Table {
 			return "not measured"
 		})...))
 	}
+
 	return t
 }

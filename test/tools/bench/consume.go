@@ -49,6 +49,7 @@ func newReceipts(messages int) *receipts {
 func (r *receipts) add(body []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	switch number := numberOf(body); {
 	case number < 0 || number >= len(r.seen):
 		r.endLocked(errors.New("a message was delivered that had not been sent"))
@@ -116,6 +117,7 @@ func (t *target) newGroup(ctx context.Context, topic string, offset int64) (stri
 	if _, err := t.admin.CreateGroup(ctx, driver.GroupConfig{Name: group}); err != nil {
 		return "", err
 	}
+
 	_, err := t.admin.Rewind(ctx, group, topic, driver.Place{Offset: offset}, false)
 	return group, err
 }
@@ -127,14 +129,17 @@ func (t *target) consume(ctx context.Context, cfg driver.ConsumerConfig, members
 			r.fail(fmt.Errorf("an acknowledgement failed (code %d %s)", e.Code, e.Text))
 		}
 	})
+
 	cfg.Handle = func(m *driver.Received) error {
 		r.add(m.Body)
 		return nil
 	}
+
 	var running errgroup.Group
 	for i := range members {
 		cfg := cfg
 		cfg.Instance = fmt.Sprint(cfg.Group, "-", i)
+
 		running.Go(func() error {
 			c, err := t.driver.NewConsumer(ctx, cfg)
 			r.fail(err)
@@ -145,6 +150,7 @@ func (t *target) consume(ctx context.Context, cfg driver.ConsumerConfig, members
 			return c.Close(ctx)
 		})
 	}
+
 	r.fail(running.Wait())
 	return r.status()
 }
@@ -157,11 +163,13 @@ func (t *target) measureOrders(
 	if err != nil {
 		return sample{}, err
 	}
+
 	r := newReceipts(messages)
 	cpu, err := t.measureCPU(ctx, func() (int64, error) { return consume(group, r) })
 	if err != nil {
 		return sample{}, err
 	}
+
 	return sample{Value: r.rate(), CPU: cpu}, nil
 }
 
@@ -192,6 +200,7 @@ func measurePop(ctx context.Context, t *target, _ int) (sample, error) {
 func (t *target) popUntilOver(group string, r *receipts) {
 	client := remoting.NewClient(remoting.ClientOptions{Encoding: protocol.JSON}) // the codes do not fit in a binary header
 	defer client.Close()
+
 	var pending sync.WaitGroup
 	request := func(cmd *protocol.Command, handle func(*protocol.Command) error) {
 		done := func(resp *protocol.Command, err error) {
@@ -201,19 +210,23 @@ func (t *target) popUntilOver(group string, r *receipts) {
 			r.fail(err)
 			pending.Done()
 		}
+
 		pending.Add(1)
 		if err := client.GoTimeout(t.broker.Address, cmd, time.Minute, done); err != nil {
 			done(nil, err)
 		}
 	}
+
 	acknowledge := func(resp *protocol.Command) error {
 		if resp.Status == protocol.RespPollingTimeout || resp.Status == protocol.RespPullNotFound {
 			return nil // the queues are empty, or other pops have locked them
 		}
+
 		var header protocol.PopMessageResponseHeader
 		if err := errors.Join(checkSuccess(resp), header.Decode(resp.Fields)); err != nil {
 			return err
 		}
+
 		return protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			info, err := header.Info(m, t.broker.Name)
 			if err == nil {
@@ -253,6 +266,7 @@ func measureFilter(cfg driver.ConsumerConfig) measureFunc {
 	cfg.Instance = cfg.Group
 	cfg.FromLast = true
 	cfg.Handle = func(*driver.Received) error { return nil }
+
 	return func(ctx context.Context, t *target, _ int) (sample, error) {
 		// An idle member registers the filter. If each pull brought it along, Java's broker would compile it each time.
 		member, err := t.driver.NewConsumer(ctx, cfg)
@@ -277,6 +291,7 @@ func filterLoop(cfg *driver.ConsumerConfig, queue int32) requestLoop {
 	if cfg.SQL != "" {
 		header.ExpressionType = protocol.ExpressionSQL92
 	}
+
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &header}
 	var response protocol.PullMessageResponseHeader
 	var matched []int // the numbers of this pass
@@ -288,6 +303,7 @@ func filterLoop(cfg *driver.ConsumerConfig, queue int32) requestLoop {
 		matched = append(matched, number)
 		return nil
 	}
+
 	count := func(resp *protocol.Command) (int64, error) {
 		if response.Decode(resp.Fields) != nil || response.NextBeginOffset <= header.QueueOffset {
 			return 0, fmt.Errorf("pull of queue %d from %d: the broker responded with %s %s", queue, header.QueueOffset,
@@ -296,6 +312,7 @@ func filterLoop(cfg *driver.ConsumerConfig, queue int32) requestLoop {
 		if err := protocol.DecodeMessages(resp.Body, addMatch); err != nil {
 			return 0, err
 		}
+
 		scanned := response.NextBeginOffset - header.QueueOffset
 		header.QueueOffset += scanned
 		if header.QueueOffset >= length {
@@ -305,6 +322,7 @@ func filterLoop(cfg *driver.ConsumerConfig, queue int32) requestLoop {
 			header.QueueOffset = 0
 			matched = matched[:0]
 		}
+
 		return scanned, nil
 	}
 	return requestLoop{next: func() *protocol.Command { return &cmd }, count: count}

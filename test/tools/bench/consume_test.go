@@ -26,6 +26,7 @@ func TestReceiptsWantEachMessageOnce(t *testing.T) {
 			for _, number := range c.numbers {
 				r.add(numberedMessage(number, 8).Body)
 			}
+
 			r.wait(t.Context())
 			r.fail(c.afterLast)
 			if _, err := r.status(); (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {

@@ -31,10 +31,12 @@ func serveForwarder() (string, error) {
 		r.Conn.AfterResponses(flush)
 		f.send(r)
 	}, remoting.Inline())
+
 	s.Handle(protocol.CodePullMessage, f.pull, remoting.Inline())
 	s.Handle(protocol.CodeGetMaxOffset, func(r *remoting.Request) {
 		r.Reply(&protocol.Command{Fields: protocol.Fields{{Key: "offset", Value: "0"}}})
 	})
+
 	bound, err := s.Listen("127.0.0.1:0")
 	return bound.String(), err
 }
@@ -53,8 +55,10 @@ func (f *forwarder) send(r *remoting.Request) {
 	if r.FailOn(h.DecodeOf(r.Code, r.Fields)) {
 		return
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	q := &f.queues[h.QueueID]
 	q.records = protocol.AppendMessage(q.records, &protocol.Message{
 		Topic:      h.Topic,
@@ -62,11 +66,13 @@ func (f *forwarder) send(r *remoting.Request) {
 		Properties: h.Properties,
 		Body:       r.Body,
 	})
+
 	if q.held != nil {
 		q.held.Conn.Gather()
 		f.gathered = append(f.gathered, q.held.Conn)
 		f.deliver(h.QueueID)
 	}
+
 	resp := r.Response()
 	resp.Header = forwarderAck
 	r.Reply(resp)
@@ -77,12 +83,15 @@ func (f *forwarder) pull(r *remoting.Request) {
 	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	q := &f.queues[h.QueueID]
 	if q.held != nil { // of an earlier measurement
 		q.held.Ignore()
 	}
+
 	q.held = r
 	if len(q.records) > 0 {
 		f.deliver(h.QueueID)

@@ -52,6 +52,7 @@ func curveRows(c *curve, point func(x int) row, xs ...int) (rows []row) {
 		r.warm = i == 0 || i == len(xs)-1
 		rows = append(rows, r)
 	}
+
 	return rows
 }
 
@@ -84,6 +85,7 @@ func connectionsPoint(conns int) row {
 		if needed := uint64(conns + otherFiles); files.Cur < needed {
 			return sample{}, fmt.Errorf("a process may open %d files, and needs %d: raise the limit with ulimit -n", files.Cur, needed)
 		}
+
 		return t.measureLoops(ctx, int32(inFlight), func(int32) requestLoop { return rotatingSends(conns / inFlight) },
 			t.bench.duration)
 	}
@@ -99,6 +101,7 @@ func rotatingSends(conns int) requestLoop {
 		DefaultTopic:          protocol.TopicAutoCreate,
 		DefaultTopicQueueNums: benchQueues,
 	})}
+
 	cmd := protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header, Body: make([]byte, 1024)}
 	var key, properties []byte
 	return requestLoop{
@@ -114,6 +117,7 @@ func rotatingSends(conns int) requestLoop {
 			if err == nil {
 				_, err = broker.Do(ctx, &protocol.Command{Code: protocol.CodeSendMessageV2, Header: new(header), Body: []byte("first")})
 			}
+
 			return err
 		},
 		next: func() *protocol.Command {
@@ -147,10 +151,12 @@ func prepareGroups(ctx context.Context, t *target) error {
 	if err := t.startWithTopic(ctx, groupsTopic); err != nil {
 		return err
 	}
+
 	var list protocol.SubscriptionGroupList
 	for _, name := range groupNames(maxGroups) {
 		list.GroupConfigList = append(list.GroupConfigList, protocol.NewSubscriptionGroupConfig(name))
 	}
+
 	request := protocol.NewRequest(protocol.CodeUpdateAndCreateSubscriptionGroupList, nil).WithJSON(&list)
 	if _, err := admin.At(t.client, t.broker.Address).Do(ctx, request); err != nil {
 		return fmt.Errorf("creating %d groups: %w", maxGroups, err)

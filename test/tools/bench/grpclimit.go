@@ -54,6 +54,7 @@ func (*grpcLimit) QueryRoute(_ context.Context, r *v2.QueryRouteRequest) (*v2.Qu
 			AcceptMessageTypes: []v2.MessageType{v2.MessageType_NORMAL},
 		})
 	}
+
 	return route, nil
 }
 
@@ -103,16 +104,19 @@ func (l *grpcLimit) ReceiveMessage(r *v2.ReceiveMessageRequest, s v2.MessagingSe
 	to := min(from+int(r.BatchSize), receiveMessages)
 	l.next[r.Group.Name] = to
 	l.mu.Unlock()
+
 	if from == to {
 		<-s.Context().Done()
 		return nil
 	}
+
 	err := s.Send(&v2.ReceiveMessageResponse{Content: &v2.ReceiveMessageResponse_Status{Status: grpcOK}})
 	m := &v2.Message{Topic: r.MessageQueue.Topic, SystemProperties: limitProperties, Body: make([]byte, 1024)}
 	for number := from; number < to && err == nil; number++ {
 		binary.BigEndian.PutUint32(m.Body, uint32(number))
 		err = s.Send(&v2.ReceiveMessageResponse{Content: &v2.ReceiveMessageResponse_Message{Message: m}})
 	}
+
 	return err
 }
 
@@ -125,5 +129,6 @@ func (*grpcLimit) AckMessage(_ context.Context, r *v2.AckMessageRequest) (*v2.Ac
 			Status:        grpcOK,
 		})
 	}
+
 	return response, nil
 }

@@ -58,6 +58,7 @@ func measureSmallestHeap(ctx context.Context, t *target) (sample, error) {
 	if _, err := fmt.Sscanf(full, "%dg", &fullGiB); err != nil {
 		return sample{}, err
 	}
+
 	withHeap := func(heap string) *target {
 		jvm := *t
 		jvm.heap = heap
@@ -65,15 +66,19 @@ func measureSmallestHeap(ctx context.Context, t *target) (sample, error) {
 		jvm.dir = t.dir + "-" + heap
 		return &jvm
 	}
+
 	reference := withHeap(full)
 	defer reference.remove()
+
 	if err := t.bench.prepare(ctx, &heapTrial, reference); err != nil {
 		return sample{}, err
 	}
+
 	var notes []string
 	heap, err := searchHeap(fullGiB<<10, func(heap int) (bool, error) {
 		small := withHeap(fmt.Sprint(heap, "m"))
 		defer small.remove()
+
 		share, anon, err := t.bench.tryHeap(ctx, reference, small)
 		if err != nil {
 			fmt.Fprintf(os.Stderr, "heap: %s failed: %v\n", small.heap, err)
@@ -82,10 +87,12 @@ func measureSmallestHeap(ctx context.Context, t *target) (sample, error) {
 			err = t.bench.addRates(ctx, map[*target]float64{}, reference) // if that fails too, the heap was not the cause
 			return false, err
 		}
+
 		note := fmt.Sprintf("kept %.0f%% of its rate with -Xmx%s (anonymous RSS %.0f MB)", 100*share, small.heap, anon)
 		if len(small.notWarm) > 0 {
 			note += " but was still warming up"
 		}
+
 		notes = append(notes, note)
 		return share >= minShareOfMax, nil
 	})
@@ -99,6 +106,7 @@ func searchHeap(full int, isEnough func(heap int) (bool, error)) (smallest int, 
 	for heap := minHeap; heap < full; heap *= 2 {
 		heaps = append(heaps, heap)
 	}
+
 	i := sort.Search(len(heaps), func(i int) (enough bool) {
 		if err == nil {
 			enough, err = isEnough(heaps[i])
@@ -113,6 +121,7 @@ func (b *bench) tryHeap(ctx context.Context, reference, small *target) (share, a
 	if err := b.prepare(ctx, &heapTrial, small); err != nil {
 		return 0, 0, err
 	}
+
 	// Noise alone can cost a few percent, and would overstate what Java needs. So a near miss gets more rounds.
 	const maxSeries, nearMiss = 3, 0.8
 	sums := map[*target]float64{}
@@ -125,6 +134,7 @@ func (b *bench) tryHeap(ctx context.Context, reference, small *target) (share, a
 			break
 		}
 	}
+
 	anon, _, err := small.memory()
 	return share, anon, err
 }
@@ -142,5 +152,6 @@ func (b *bench) addRates(ctx context.Context, sums map[*target]float64, targets 
 		}
 		slices.Reverse(targets)
 	}
+
 	return nil
 }

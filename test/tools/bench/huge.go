@@ -135,6 +135,7 @@ func measureHugeBacklog(ctx context.Context, t *target, _ int) (sample, error) {
 	if err := t.startWithTopic(ctx, hugeTopic); err != nil {
 		return sample{}, err
 	}
+
 	var s sample
 	anon, err := t.peakAnonRSS(func() (err error) {
 		s, err = h.fillAndDrain(ctx, t)
@@ -143,6 +144,7 @@ func measureHugeBacklog(ctx context.Context, t *target, _ int) (sample, error) {
 	if err != nil {
 		return sample{}, err
 	}
+
 	for _, restart := range []struct {
 		row  string
 		stop func() error
@@ -150,27 +152,33 @@ func measureHugeBacklog(ctx context.Context, t *target, _ int) (sample, error) {
 		if err := restart.stop(); err != nil {
 			return sample{}, err
 		}
+
 		_, abortErr := os.Stat(filepath.Join(t.store(), "abort"))
 		took, err := t.startToReadable(ctx, hugeTopic, h.messages)
 		if err != nil {
 			return sample{}, fmt.Errorf("%s: %w", restart.row, err)
 		}
+
 		result := sample{Value: float64(took.Microseconds()) / 1000}
 		if restart.row == "huge-restart" && !errors.Is(abortErr, fs.ErrNotExist) {
 			result.Invalid = true
 			result.Note = "it did not stop cleanly in time"
 		}
+
 		recovered, _, err := t.memory()
 		if err != nil {
 			return sample{}, err
 		}
+
 		s.derived[restart.row] = result
 		anon = max(anon, recovered)
 	}
+
 	memory := sample{Value: anon}
 	if t.isJava() {
 		memory.Note = "includes the whole heap that it was given"
 	}
+
 	s.derived["huge-anon"] = memory
 	return s, t.stop()
 }
@@ -180,30 +188,36 @@ func (h hugeBacklog) fillAndDrain(ctx context.Context, t *target) (s sample, err
 	if err := h.warmUp(ctx, t); err != nil {
 		return s, err
 	}
+
 	before, err := t.probeSends(ctx, h.size, func() error { return sleep(ctx, 10*t.bench.duration) })
 	if err != nil {
 		return s, err
 	}
+
 	for stored := int64(0); stored < h.messages; stored += fillStep {
 		fmt.Fprintf(os.Stderr, "%s huge: %s has %s messages\n", time.Now().Format(time.TimeOnly), t.name, locale.Whole(float64(stored)))
 		if err := t.fill(ctx, hugeTopic, min(fillStep, h.messages-stored), h.size, true); err != nil {
 			return s, err
 		}
 	}
+
 	if err := h.warmUp(ctx, t); err != nil { // minutes of batches have changed what the JVM compiles
 		return s, err
 	}
+
 	first := min(int64(10*t.bench.duration.Seconds()*pacedRate), h.messages/2) / fillUnit * fillBatch // of each queue
 	paced, _, err := t.probePulls(ctx, pulls{topic: hugeTopic, size: h.size, to: first, rate: pacedRate}, 0)
 	if err != nil {
 		return s, err
 	}
+
 	echo, err := startEcho(ctx, t.bench)
 	if err != nil {
 		return s, err
 	}
 	defer echo.stopLimit()
 	defer echo.remove()
+
 	// The limit gets the same sends at the same time, so it waits for a CPU as long as the broker does. These sends
 	// add to the load of the machine, and thereby to huge-p99 and huge-p99-growth.
 	var during sample
@@ -211,6 +225,7 @@ func (h hugeBacklog) fillAndDrain(ctx context.Context, t *target) (s sample, err
 		s, during, err = h.drain(ctx, t, first)
 		return err
 	})
+
 	s.derived = map[string]sample{
 		"huge-p99-before": before,
 		"huge-p99":        during, "huge-p99-growth": latencyGrowth(before, during), "huge-p99-limit": latencyGrowth(limit, during),
@@ -235,6 +250,7 @@ func (h hugeBacklog) warmUp(ctx context.Context, t *target) error {
 	if err := t.startWithMessages(ctx, warmTopic, messages, h.size, false); err != nil {
 		return err
 	}
+
 	measure := func(ctx context.Context, t *target, _ int) (s sample, err error) {
 		s, _, err = t.probePulls(ctx, pulls{topic: warmTopic, size: h.size, to: messages / benchQueues, repeat: true}, t.bench.duration)
 		return s, err
@@ -248,16 +264,19 @@ func (h hugeBacklog) drain(ctx context.Context, t *target, from int64) (s, sends
 	if err != nil {
 		return s, sends, err
 	}
+
 	logBytes, err := strconv.ParseFloat(info["commitLogMaxOffset"], 64)
 	if err != nil {
 		return s, sends, fmt.Errorf("reading the size of the commit log: %w", err)
 	}
+
 	usage := sysmon.New(t.servers)
 	var pulled closedloop.Result
 	cpu, err := t.measureCPU(ctx, func() (_ int64, err error) {
 		sends, pulled, err = t.probePulls(ctx, pulls{topic: hugeTopic, size: h.size, from: from, to: h.messages / benchQueues}, 0)
 		return pulled.Messages, err
 	})
+
 	s = loadSample(pulled, cpu)
 	s.Note = fmt.Sprintf("had %s messages of %d B in a log of %.1f GB, and read %.1f GB from the disk",
 		locale.Whole(float64(h.messages)), h.size, logBytes/1e9, float64(t.diskReads(usage))/1e9)

@@ -82,10 +82,12 @@ func measureRecovery(ctx context.Context, t *target, _ int) (sample, error) {
 	if err := t.restoreCheckpoint(); err != nil {
 		return sample{}, err
 	}
+
 	took, err := t.startToReadable(ctx, benchTopic, recoveryMessages)
 	if err != nil {
 		return sample{}, err
 	}
+
 	s := sample{
 		Value: recoveryRate(took),
 		Note:  fmt.Sprintf("took %.2f s, and was ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds()),
@@ -126,6 +128,7 @@ func fillQueues(ctx context.Context, t *target) error {
 		if err := t.createTopic(ctx, topic, manyQueues); err != nil {
 			return err
 		}
+
 		err := t.sendEach(ctx, topic, messages, func(number int) *driver.Message {
 			return &driver.Message{Body: make([]byte, 128), Queue: int32(number % manyQueues)}
 		})
@@ -136,6 +139,7 @@ func fillQueues(ctx context.Context, t *target) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -144,15 +148,18 @@ func fillQueues(ctx context.Context, t *target) error {
 func memoryStage(name, content string, fill func(ctx context.Context, t *target) error) stage {
 	measure := func(ctx context.Context, t *target, _ int) (sample, error) {
 		defer t.remove()
+
 		if err := t.start(ctx); err != nil {
 			return sample{}, err
 		}
 		if err := fill(ctx, t); err != nil {
 			return sample{}, err
 		}
+
 		anon, file, err := t.memory()
 		return sample{Value: anon, derived: map[string]sample{name + "-file": {Value: file}}}, err
 	}
+
 	return stage{
 		name:   name,
 		goOnly: true,

@@ -21,6 +21,7 @@ func serveLimit(kind string) error {
 	if serve == nil {
 		return calibrate.ServeEcho(os.Stdin, os.Stdout)
 	}
+
 	address, err := serve()
 	if err != nil {
 		return err
@@ -34,16 +35,19 @@ func startLimit(ctx context.Context, b *bench, kind string) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	echo, err := calibrate.StartEcho(ctx, []string{self, "limit", kind})
 	if err != nil {
 		return nil, err
 	}
+
 	t := &target{name: limitName, bench: b, stopLimit: echo.Close}
 	t.broker = profiles.Node{Name: limitName, Address: echo.Address, PID: echo.PID()}
 	if err := t.connect([]string{echo.Address}); err != nil {
 		echo.Close()
 		return nil, err
 	}
+
 	return t, nil
 }
 

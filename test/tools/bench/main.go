@@ -60,9 +60,11 @@ func main() {
 	default:
 		err = run(ctx, parse(os.Args[1:]))
 	}
+
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("interrupted: %w", err)
 	}
+
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -92,6 +94,7 @@ func parse(args []string) options {
 		fmt.Fprintln(os.Stderr, "bench: want only flags, and positive values for -rounds, -duration and -huge; -h lists them")
 		os.Exit(2)
 	}
+
 	o.java = strings.FieldsFunc(*java, func(r rune) bool { return r == ',' })
 	return o
 }
@@ -102,16 +105,19 @@ func run(ctx context.Context, o options) error {
 		listRows(os.Stdout, stages)
 		return nil
 	}
+
 	chosen, err := choose(stages, o.rows)
 	if err != nil {
 		return err
 	}
+
 	began := time.Now()
 	b, err := newBench(ctx, o)
 	if err != nil {
 		return err
 	}
 	defer b.close()
+
 	var lines []line
 	for i := 0; i < len(chosen) && err == nil; i++ {
 		var more []line
@@ -120,6 +126,7 @@ func run(ctx context.Context, o options) error {
 		}
 		lines = append(lines, more...)
 	}
+
 	headers := map[bool]string{false: "JSON", true: "binary"}[o.binary]
 	fmt.Printf("\nMedians of %d interleaved rounds of %s, with %s headers, after %s in all.\n%s\n%s\n%s%s",
 		o.rounds, o.duration, headers, time.Since(began).Round(time.Second), legend,

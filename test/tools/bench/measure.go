@@ -47,15 +47,18 @@ func (t *target) measureCPU(ctx context.Context, work func() (messages int64, er
 		_, err := work()
 		return 0, err
 	}
+
 	before, _, err := t.awaitIdle(ctx, 0)
 	if err != nil {
 		return 0, err
 	}
+
 	if t.isProfiled() {
 		defer runner.ProfileNodes(ctx, t.cluster, filepath.Join(t.bench.pprof, t.label), func(m i18n.Message) {
 			fmt.Fprintln(os.Stderr, m.Text)
 		})()
 	}
+
 	messages, err := work()
 	if err == nil && messages == 0 {
 		err = errors.New("no message was completed")
@@ -63,6 +66,7 @@ func (t *target) measureCPU(ctx context.Context, work func() (messages int64, er
 	if err != nil {
 		return 0, err
 	}
+
 	after, polling, err := t.awaitIdle(ctx, flushInterval)
 	return (after - polling - before) / time.Duration(messages), err
 }
@@ -110,12 +114,14 @@ func (t *target) awaitIdle(ctx context.Context, atLeast time.Duration) (used, po
 		if err := sleep(ctx, idleInterval); err != nil {
 			return 0, 0, err
 		}
+
 		used, err = t.cpuTime()
 		quietest = min(quietest, used-before)
 		if (waited >= atLeast && used-before <= idle) || waited >= idleTimeout {
 			return used, quietest * (waited / idleInterval), err
 		}
 	}
+
 	return 0, 0, err
 }
 
@@ -164,10 +170,12 @@ func (t *target) discardLog(ctx context.Context) error {
 	if _, _, err := t.awaitIdle(ctx, 0); err != nil { // dispatch and replication have reached the last file
 		return err
 	}
+
 	for _, n := range t.servers() {
 		if err := emptyOldLogFiles(n.Data); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -36,17 +36,20 @@ var everydayStage = stage{
 func pacedRows(rate int) []row {
 	name := fmt.Sprint("paced-", rate)
 	title := fmt.Sprintf("send and consume at %s/s, ", formatNumber(float64(rate), 0))
+
 	measure := func(ctx context.Context, t *target, round int) (sample, error) {
 		cpu, latencies, err := t.measurePaced(ctx, rate, round)
 		if err != nil {
 			return sample{}, err
 		}
+
 		percentile := func(p int) sample { return sample{Value: float64(latencies[len(latencies)*p/100]) / 1e3} }
 		return sample{
 			Value:   float64(cpu) / 1e3,
 			derived: map[string]sample{name + "-p50": percentile(50), name + "-p99": percentile(99)},
 		}, nil
 	}
+
 	return []row{
 		{
 			name:    name,
@@ -74,6 +77,7 @@ func (t *target) measurePaced(ctx context.Context, rate, round int) (time.Durati
 	producer := t.newClient()
 	defer consumer.Close()
 	defer producer.Close()
+
 	for queue := range int32(benchQueues) {
 		err := t.followQueue(ctx, consumer, queue, r, func(body []byte) {
 			latencies = append(latencies, time.Since(start)-time.Duration(binary.BigEndian.Uint64(body[sentAtOffset:])))
@@ -83,6 +87,7 @@ func (t *target) measurePaced(ctx context.Context, rate, round int) (time.Durati
 			return 0, nil, err
 		}
 	}
+
 	cpu, err := t.measureCPU(ctx, func() (int64, error) {
 		random := rand.New(rand.NewPCG(uint64(rate), uint64(round)))
 		t.sendPaced(producer, r, start, func() time.Duration { return time.Duration(random.ExpFloat64() * 1e9 / float64(rate)) })
@@ -92,6 +97,7 @@ func (t *target) measurePaced(ctx context.Context, rate, round int) (time.Durati
 	if err != nil {
 		return 0, nil, err
 	}
+
 	slices.Sort(latencies)
 	return cpu, latencies, nil
 }
@@ -107,6 +113,7 @@ const maxPacedInFlight = 4096
 func (t *target) sendPaced(client *remoting.Client, r *receipts, start time.Time, nextGap func() time.Duration) {
 	var pending sync.WaitGroup
 	defer pending.Wait()
+
 	window := make(chan struct{}, maxPacedInFlight)
 	done := func(resp *protocol.Command, err error) {
 		if err == nil {
@@ -116,6 +123,7 @@ func (t *target) sendPaced(client *remoting.Client, r *receipts, start time.Time
 		<-window
 		pending.Done()
 	}
+
 	header := protocol.SendMessageRequestHeader{ProducerGroup: "bench", Topic: benchTopic, DefaultTopic: protocol.TopicAutoCreate}
 	cmd := protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header, Body: make([]byte, 1024)}
 	for number, due := 0, time.Now(); number < len(r.seen) && !r.isOver(); number++ {
@@ -148,6 +156,7 @@ func (t *target) followQueue(
 	if err != nil {
 		return err
 	}
+
 	header := protocol.PullMessageRequestHeader{
 		ConsumerGroup:        "bench",
 		Topic:                benchTopic,
@@ -159,12 +168,14 @@ func (t *target) followQueue(
 		Subscription:         "*",
 		ExpressionType:       protocol.ExpressionTag,
 	}
+
 	var response protocol.PullMessageResponseHeader
 	var onResponse remoting.Callback
 	pull := func() error {
 		return client.GoTimeout(t.broker.Address, &protocol.Command{Code: protocol.CodePullMessage, Header: &header},
 			time.Minute, onResponse)
 	}
+
 	read := func(resp *protocol.Command) error {
 		if resp.Status == protocol.RespPullNotFound {
 			return nil
@@ -172,12 +183,14 @@ func (t *target) followQueue(
 		if err := errors.Join(checkSuccess(resp), response.Decode(resp.Fields)); err != nil {
 			return err
 		}
+
 		header.QueueOffset = response.NextBeginOffset
 		return protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			handle(m.Body)
 			return nil
 		})
 	}
+
 	onResponse = func(resp *protocol.Command, err error) {
 		if r.isOver() {
 			return
@@ -188,6 +201,7 @@ func (t *target) followQueue(
 		if err == nil {
 			err = pull()
 		}
+
 		r.fail(err)
 	}
 	return pull()
@@ -198,6 +212,7 @@ func measureIdle(ctx context.Context, t *target, _ int) (sample, error) {
 	const held = 1000
 	r := newReceipts(1)
 	defer r.end()
+
 	for range held / benchQueues {
 		client := t.newClient()
 		defer client.Close()
@@ -207,14 +222,17 @@ func measureIdle(ctx context.Context, t *target, _ int) (sample, error) {
 			}
 		}
 	}
+
 	before, _, err := t.awaitIdle(ctx, flushInterval)
 	if err != nil {
 		return sample{}, err
 	}
+
 	began := time.Now()
 	if err := sleep(ctx, pullSuspend); err != nil {
 		return sample{}, err
 	}
+
 	after, err := t.cpuTime()
 	_, failure := r.status()
 	return sample{Value: 100 * float64(after-before) / float64(time.Since(began))}, errors.Join(err, failure)

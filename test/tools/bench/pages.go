@@ -33,6 +33,7 @@ func (p pages) circumstances() string {
 	for _, s := range p.data {
 		all.merge(s.provenance)
 	}
+
 	return fmt.Sprintf("Measured on %s at commit %s.\nMachine: %s.\nJVM: %s.\n"+
 		"Length of a measurement: %s. Heap of a Java broker: %s.\n", formatDays(all.From, all.To),
 		p.distinct(", ", func(s stageRecord) string { return s.Commit }),
@@ -61,9 +62,11 @@ func (p pages) plots() map[string]string {
 			}
 			curves = append(curves, c)
 		}
+
 		svg := compare.CurvesSVG(g.title(), curves)
 		files["docs/"+g.file()] = string(svg)
 	}
+
 	return files
 }
 
@@ -83,5 +86,6 @@ func (p pages) growth() string {
 			points = append(points, point.line)
 		}
 	}
+
 	return images.String() + "\n" + growthTable(p.lines).Markdown() + "\n" + notesList(points)
 }

@@ -17,16 +17,19 @@ import (
 // The published pages and plots are what the data generates. `make bench-page` generates them again.
 func TestPagesAgreeWithData(t *testing.T) {
 	t.Parallel()
+
 	const root = "../../.."
 	repository := os.DirFS(root)
 	data, err := readJSON[dataset](filepath.Join(root, dataFile), "restore it from the repository")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	files, err := data.generate(repository, stages)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, want := range files {
 		if got, err := fs.ReadFile(repository, name); string(got) != want {
 			t.Errorf("%s differs from what %s generates (%v): run `make bench-page`", name, dataFile, err)
@@ -36,6 +39,7 @@ func TestPagesAgreeWithData(t *testing.T) {
 
 func TestRowsAreConsistent(t *testing.T) {
 	t.Parallel()
+
 	names := map[string]bool{}
 	for _, s := range stages {
 		for i, r := range s.rows {
@@ -59,6 +63,7 @@ func pageWithParts(names ...string) *fstest.MapFile {
 
 func TestGenerate(t *testing.T) {
 	t.Parallel()
+
 	topics := &curve{name: "topics", axis: "topics", maxGrowth: 2}
 	all := []stage{{name: "one", rows: []row{
 		{name: "async-256", title: "send", unit: perSecond},
@@ -68,6 +73,7 @@ func TestGenerate(t *testing.T) {
 		{name: "few", unit: perSecond, curve: topics, x: 1},
 		{name: "many", unit: perSecond, curve: topics, x: 10_000},
 	}}}
+
 	record := stageRecord{Commit: "0123abcd", JVM: "Some JVM", Heap: "5g", Duration: 2 * time.Second,
 		Samples: map[string]map[string][]sample{
 			"async-256": {
@@ -83,31 +89,37 @@ func TestGenerate(t *testing.T) {
 			"few":   {goName: samplesOf(2, 1), "java-5.3.3": samplesOf(10, 1)},
 			"many":  {goName: samplesOf(5, 1), "java-5.3.3": samplesOf(15, 1)},
 		}}
+
 	record.addMeasurement(time.Date(2026, 1, 2, 3, 4, 0, 0, time.UTC), results.Environment{CPU: "Some CPU", Cores: 2})
 	stored := filepath.Join(t.TempDir(), "data.json")
 	if err := writeJSON(stored, dataset{"one": record}); err != nil {
 		t.Fatal(err)
 	}
+
 	data, err := readJSON[dataset](stored, "")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	page := pageWithParts("rows", "growth", "circumstances")
 	repository := fstest.MapFS{benchmarksPage: page}
 	files, err := data.generate(repository, all)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	wantInOrder(t, files[benchmarksPage], "before\n", "| send | 302 msg/s | 92 msg/s | 102 msg/s | 2.96× (",
 		"| … CPU per message | 2.0 µs |",
 		"| highest lag | 202 | 102 |  | too few rounds (4) |", "| RSS | 70 MB | 9,000 MB |  |  |\n",
 		"Go has an invalid round, which is left out (late)", "(../images/growth-topics.svg)",
 		"| topics, 1 to 10,000 | 2 µs to 5 µs (2.50×) | 10 µs to 15 µs (1.50×) | 1 | at most 2×: MISSED |",
 		"2026-01-02 at commit 0123abcd", "Some CPU", "Some JVM", "measurement: 2s", "broker: 5g", endMarker+"after\n")
+
 	wantInOrder(t, files["docs/images/growth-topics.svg"], "<svg", "CPU per message by topics", "Java 5.3.3", "10k")
 	if strings.Contains(files[benchmarksPage], "stale") {
 		t.Error("the page keeps an old part")
 	}
+
 	page.Data = []byte("no markers\n")
 	if _, err := data.generate(repository, all); err == nil {
 		t.Error("a page without markers is accepted")
@@ -117,11 +129,13 @@ func TestGenerate(t *testing.T) {
 // A measurement resumes with the stages that lack a row, and patterns select whole stages, measured or not.
 func TestDue(t *testing.T) {
 	t.Parallel()
+
 	all := []stage{
 		{name: "done", rows: []row{{name: "a"}, {name: "b"}}},
 		{name: "grown", rows: []row{{name: "c"}, {name: "d"}}},
 		{name: "new", long: true, rows: []row{{name: "e"}}},
 	}
+
 	data := dataset{
 		"done":  {Samples: map[string]map[string][]sample{"a": {}, "b": {}}},
 		"grown": {Samples: map[string]map[string][]sample{"c": {}}},
@@ -140,6 +154,7 @@ func TestDue(t *testing.T) {
 
 func TestInvalidWorkloadGivesNoResult(t *testing.T) {
 	t.Parallel()
+
 	wanted := []workloadResult{{row: "first", metric: "nodes.peakAnonBytes", scale: 2}, {row: "second", metric: "unknown"}}
 	r := &results.Record{
 		Run: results.Run{Verdict: results.Verdict{Status: results.Valid}, Nodes: []results.Node{{PeakAnonBytes: 7}}},
@@ -147,6 +162,7 @@ func TestInvalidWorkloadGivesNoResult(t *testing.T) {
 	if s := workloadSample(r, wanted); s.Invalid || s.Value != 14 || len(s.derived) != 1 || !s.derived["second"].Invalid {
 		t.Errorf("a valid run gives %+v", s)
 	}
+
 	r.Run.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"late"}}
 	if s := workloadSample(r, wanted); !s.Invalid || s.Note != "late" {
 		t.Errorf("an invalid run gives %+v", s)

@@ -24,6 +24,7 @@ func replaceParts(repository fs.FS, parts map[string]map[string]string) (map[str
 		if err != nil {
 			return nil, err
 		}
+
 		files[page] = string(content)
 		for name, text := range byName {
 			begin := fmt.Sprintf(beginMarker, name)
@@ -35,6 +36,7 @@ func replaceParts(repository fs.FS, parts map[string]map[string]string) (map[str
 			files[page] = before + begin + text + "\n" + endMarker + after
 		}
 	}
+
 	return files, nil
 }
 

@@ -48,10 +48,12 @@ func grpcStage(profile, prefix, through string) stage {
 			measureStored(load{shape: shape{8, 32}, size: 1024, grpc: true})),
 		pathRow(prefix+"receive", "gRPC receive with acknowledgement through "+through+", 8 consumers", perSecond, measureReceive),
 	}
+
 	for i := range rows {
 		rows[i].limited = true
 		rows[i].goal = goal{value: 2.5}
 	}
+
 	return stage{name: profile, profile: profile, limit: startGRPCLimit, prepare: prepareProxy, rows: rows}
 }
 
@@ -112,16 +114,19 @@ func prepareReplication(ctx context.Context, t *target) error {
 	if err := t.createTopic(ctx, probeTopic, 1); err != nil {
 		return err
 	}
+
 	probe := func() error {
 		return t.sendEach(ctx, probeTopic, 1, func(int) *driver.Message { return &driver.Message{Body: []byte("probe")} })
 	}
 	if err := retry(ctx, probe); err != nil {
 		return fmt.Errorf("waiting for the slave: %w", err)
 	}
+
 	freeze, err := t.cluster.Fault(ctx, faults.Fault{Action: faults.Freeze, Target: t.servers()[1].Name})
 	if err != nil {
 		return err
 	}
+
 	err = sleep(ctx, 100*time.Millisecond) // the signal takes effect asynchronously
 	if err == nil && probe() == nil {
 		err = errors.New("the master acknowledged a send while its slave was frozen")
@@ -136,10 +141,12 @@ func measureStored(l load) measureFunc {
 		if t.name == limitName {
 			return t.measureSends(ctx, l)
 		}
+
 		before, err := t.countMessages(ctx, t.broker, benchTopic, benchQueues)
 		if err != nil {
 			return sample{}, err
 		}
+
 		s, err := t.measureSends(ctx, l)
 		if err != nil {
 			return s, err
@@ -165,6 +172,7 @@ func (t *target) startWithOrders(ctx context.Context, messages int) error {
 	if err := t.startWithTopic(ctx, ordersTopic); err != nil {
 		return err
 	}
+
 	err := t.sendEach(ctx, ordersTopic, messages, func(number int) *driver.Message {
 		m := numberedMessage(number, 1024)
 		m.Properties = append(m.Properties,

@@ -27,8 +27,10 @@ func (t *target) probeSends(ctx context.Context, size int, work func() error) (s
 	if err != nil {
 		return sample{}, err
 	}
+
 	untilDone, stop := context.WithCancel(ctx)
 	defer stop()
+
 	var working errgroup.Group
 	cfg := engine.Config{
 		Plan:   plan,
@@ -43,16 +45,19 @@ func (t *target) probeSends(ctx context.Context, size int, work func() error) (s
 	if t.name != limitName { // the limit serves no administrative requests
 		cfg.Admin = t.admin
 	}
+
 	run, err := engine.Run(untilDone, cfg)
 	if err = errors.Join(err, working.Wait(), ctx.Err()); err != nil {
 		return sample{}, err
 	}
+
 	s := metricSample(&results.Record{Run: *run}, "probe.send.p99", 1)
 	for _, op := range run.Operations {
 		if op.Failures() > 0 {
 			s.Note = fmt.Sprintf("failed %d of %d sends: %v", op.Failures(), op.Planned, op.Errors)
 		}
 	}
+
 	return s, nil
 }
 
@@ -81,7 +86,9 @@ func (t *target) peakAnonRSS(work func() error) (peak float64, _ error) {
 			if err != nil {
 				return fmt.Errorf("reading the broker's RSS: %w", err)
 			}
+
 			peak = max(peak, anon)
+
 			select {
 			case <-over:
 				return nil
@@ -89,6 +96,7 @@ func (t *target) peakAnonRSS(work func() error) (peak float64, _ error) {
 			}
 		}
 	})
+
 	err := work()
 	close(over)
 	err = errors.Join(err, sampler.Wait())

@@ -63,17 +63,20 @@ func publish(ctx context.Context, o options) (failed error) {
 	if o.binary || o.old != "" || o.pprof != "" || len(o.java) == 0 {
 		return errors.New("the pages compare refbroker with Java, on JSON headers: leave out -binary, -old, -pprof and an empty -java")
 	}
+
 	b, err := newBench(ctx, o)
 	if err != nil {
 		return err
 	}
 	defer b.close()
+
 	data, err := readJSON[dataset](filepath.Join(b.root, dataFile), "remove it to measure everything again")
 	if errors.Is(err, fs.ErrNotExist) {
 		data = dataset{}
 	} else if err != nil {
 		return err
 	}
+
 	due, err := data.due(stages, o.rows)
 	if err != nil {
 		return err
@@ -81,10 +84,12 @@ func publish(ctx context.Context, o options) (failed error) {
 	if len(due) == 0 {
 		return data.save(b.root)
 	}
+
 	commit, err := b.commit(ctx)
 	if err != nil {
 		return err
 	}
+
 	for i := 0; i < len(due) && ctx.Err() == nil; i++ {
 		record, err := b.recordStage(ctx, &due[i])
 		if err != nil {
@@ -92,13 +97,16 @@ func publish(ctx context.Context, o options) (failed error) {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", due[i].name, err))
 			continue
 		}
+
 		record.Commit = commit
 		data[due[i].name] = record
 		if err := data.save(b.root); err != nil {
 			return errors.Join(failed, err)
 		}
+
 		fmt.Fprintf(os.Stderr, "%s is saved, after %s\n", due[i].name, record.To.Sub(record.From))
 	}
+
 	return cmp.Or(failed, ctx.Err())
 }
 
@@ -109,16 +117,19 @@ func (b *bench) recordStage(ctx context.Context, s *stage) (r stageRecord, err e
 	if err != nil {
 		return r, err
 	}
+
 	r.addMeasurement(time.Now().UTC().Truncate(time.Second), b.machine)
 	lines, err := b.runStage(ctx, s)
 	r.addMeasurement(time.Now().UTC().Truncate(time.Second), b.machine)
 	r.JVM = b.jvm
 	r.Heap = java.Java.Heap
 	r.Duration = b.duration
+
 	r.Samples = map[string]map[string][]sample{}
 	for _, l := range lines {
 		r.Samples[l.row.name] = l.samples
 	}
+
 	return r, err
 }
 
@@ -128,6 +139,7 @@ func (b *bench) commit(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	changes, err := output(ctx, b.root, "git", "status", "--porcelain", "--", "*.go")
 	if changes != "" {
 		commit += "-dirty"

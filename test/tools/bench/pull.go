@@ -59,6 +59,7 @@ func prepareBacklog(ctx context.Context, t *target) error {
 	if err := t.startWithTopic(ctx, warmTopic); err != nil {
 		return err
 	}
+
 	// A cold read cannot be repeated, so its code is warmed up on the other topic.
 	return t.bench.warmUp(ctx, &row{name: "pull-cold", measure: pullWarm}, t)
 }
@@ -73,12 +74,14 @@ func pullCold(ctx context.Context, t *target, round int) (sample, error) {
 	if err := dropCache(t.dir); err != nil { // drops what earlier rounds have read ahead
 		return sample{}, err
 	}
+
 	usage := sysmon.New(t.servers)
 	s, err := t.measureLoops(ctx, benchQueues, pulls{topic: coldTopic, size: backlogSize, from: from, to: to}.loop, 0)
 	if share := float64(t.diskReads(usage)) / float64((to-from)*benchQueues*backlogSize); share < 0.9 {
 		s.Invalid = true
 		s.Note = fmt.Sprintf("not cold: only %.0f%% was read from a disk", 100*share)
 	}
+
 	return s, err
 }
 
@@ -115,6 +118,7 @@ func (p pulls) loop(queue int32) requestLoop {
 		header.MaxMsgNums = 1
 		header.SysFlag = header.SysFlag | protocol.PullCommitOffset
 	}
+
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &header}
 	var response protocol.PullMessageResponseHeader
 	began := time.Now()
@@ -124,12 +128,14 @@ func (p pulls) loop(queue int32) requestLoop {
 				due := (header.QueueOffset-p.from)*benchQueues + int64(queue*header.MaxMsgNums)
 				time.Sleep(time.Until(began.Add(time.Duration(due) * time.Second / time.Duration(p.rate))))
 			}
+
 			if header.QueueOffset >= p.to {
 				if !p.repeat {
 					return nil
 				}
 				header.QueueOffset = p.from
 			}
+
 			if p.groups != nil {
 				header.ConsumerGroup = p.groups[header.QueueOffset%int64(len(p.groups))]
 			}
@@ -143,10 +149,12 @@ func (p pulls) loop(queue int32) requestLoop {
 				return 0, fmt.Errorf("pull of queue %d from %d: the broker responded with %d %s, next %d",
 					queue, header.QueueOffset, resp.Status, resp.Remark, response.NextBeginOffset)
 			}
+
 			n := response.NextBeginOffset - header.QueueOffset
 			if int64(len(resp.Body)) < n*int64(p.size) {
 				return 0, fmt.Errorf("pull of queue %d from %d: %d bytes for %d messages", queue, header.QueueOffset, len(resp.Body), n)
 			}
+
 			header.QueueOffset = response.NextBeginOffset
 			return n, nil
 		},

@@ -40,6 +40,7 @@ func (l *requestLoop) Run(m *closedloop.Meter) error {
 			done <- err
 		}
 	}
+
 	onResponse = func(resp *protocol.Command, err error) {
 		if err == nil && resp.Status == protocol.RespSystemBusy {
 			m.RecordRejection()
@@ -48,12 +49,15 @@ func (l *requestLoop) Run(m *closedloop.Meter) error {
 			n, err = l.count(resp)
 			m.RecordSuccess(began, n)
 		}
+
 		if err != nil {
 			done <- err
 			return
 		}
+
 		sendNext()
 	}
+
 	sendNext()
 	return <-done
 }
@@ -80,10 +84,12 @@ func (t *target) connectLoops(ctx context.Context, n int32, newLoop func(int32) 
 				return l.register(ctx, admin.New(l.conns[i].Invoke))
 			})
 		}
+
 		if err := connecting.Wait(); err != nil {
 			return nil, errors.Join(fmt.Errorf("connecting client %d: %w", number, err), all.Close())
 		}
 	}
+
 	return all, nil
 }
 

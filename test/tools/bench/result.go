@@ -65,6 +65,7 @@ func (r result) values(target string) (all []float64) {
 			all = append(all, v)
 		}
 	}
+
 	return all
 }
 
@@ -111,6 +112,7 @@ func (r result) leadOver(target string) lead {
 	if r.unit().lower {
 		base, other = other, base
 	}
+
 	return lead{stats.Compare(base, other, stats.Options{Better: results.Higher}), min(len(base), len(other))}
 }
 
@@ -134,6 +136,7 @@ func (r result) verdict() string {
 	case r.metric == valueMetric && g.atMost > 0 && len(r.values(goName)) > 0:
 		return fmt.Sprintf("at most %s: %s", formatNumber(g.atMost, r.unit().digits), metOrMissed(r.median(goName) <= g.atMost))
 	}
+
 	return ""
 }
 
@@ -159,6 +162,7 @@ func (l line) notes() (all []string) {
 				note, distance = s.Note, d
 			}
 		}
+
 		if rejected > 0 {
 			all = append(all, fmt.Sprintf("%s rejected %s requests with SYSTEM_BUSY", heading(name), locale.Count(rejected)))
 		}
@@ -166,6 +170,7 @@ func (l line) notes() (all []string) {
 			all = append(all, heading(name)+" "+note)
 		}
 	}
+
 	return all
 }
 
@@ -182,14 +187,17 @@ func growths(lines []line) (all []growth) {
 		if l.row.curve == nil || len(point.values(goName)) == 0 {
 			continue
 		}
+
 		i := slices.IndexFunc(all, func(g growth) bool { return g.name == l.row.curve.name })
 		if i < 0 {
 			i = len(all)
 			all = append(all, growth{curve: l.row.curve})
 		}
+
 		all[i].points = append(all[i].points, point)
 		slices.SortFunc(all[i].points, func(a, b result) int { return cmp.Compare(a.row.x, b.row.x) })
 	}
+
 	return slices.DeleteFunc(all, func(g growth) bool { return len(g.points) < 2 })
 }
 
@@ -204,6 +212,7 @@ func (g growth) factor(target string) (factor float64) {
 		lowest = min(lowest, p.median(target))
 		factor = max(factor, p.median(target)/lowest)
 	}
+
 	return factor
 }
 

@@ -136,6 +136,7 @@ func choose(all []stage, patterns string) ([]stage, error) {
 	if patterns == "" {
 		return slices.DeleteFunc(slices.Clone(all), func(s stage) bool { return s.long }), nil
 	}
+
 	var chosen []stage
 	unmatched := strings.Split(patterns, ",")
 	for _, s := range all {
@@ -149,13 +150,16 @@ func choose(all []stage, patterns string) ([]stage, error) {
 				wanted[r.name] = true
 				wanted[r.from] = true
 			}
+
 			unmatched = slices.DeleteFunc(unmatched, matches)
 		}
+
 		s.rows = slices.DeleteFunc(slices.Clone(s.rows), func(r row) bool { return !wanted[r.name] })
 		if len(s.rows) > 0 {
 			chosen = append(chosen, s)
 		}
 	}
+
 	if len(unmatched) > 0 {
 		return nil, fmt.Errorf("no row is called %q; -list shows them all", unmatched[0])
 	}

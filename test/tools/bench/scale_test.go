@@ -9,6 +9,7 @@ import (
 
 func TestHugeBacklogExceedsMemory(t *testing.T) {
 	t.Parallel()
+
 	for _, memory := range []int64{4 << 30, 24 << 30, 256 << 30} {
 		h := planBacklog(hugeMessages, memory)
 		if log := h.messages * int64(h.size+recordOverhead); h.messages != hugeMessages || log <= memory {
@@ -33,6 +34,7 @@ func TestHugeBacklogLeavesATenthOfTheDisk(t *testing.T) {
 
 func TestSearchHeap(t *testing.T) {
 	t.Parallel()
+
 	for needed, want := range map[int]int{1: 64, 100: 128, 256: 256, 1025: 2048, 4096: 4096, 5000: 8192} {
 		var tried []int
 		got, err := searchHeap(8192, func(heap int) (bool, error) {
@@ -43,6 +45,7 @@ func TestSearchHeap(t *testing.T) {
 			t.Errorf("%d MiB are needed: got %d, %v after trying %v; want %d", needed, got, err, tried, want)
 		}
 	}
+
 	broken := errors.New("the reference has failed")
 	if _, err := searchHeap(8192, func(int) (bool, error) { return false, broken }); !errors.Is(err, broken) {
 		t.Errorf("got %v, want %v", err, broken)

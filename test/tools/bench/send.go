@@ -98,13 +98,16 @@ func (t *target) measureSends(ctx context.Context, l load) (sample, error) {
 	if t.disk != nil {
 		return t.measureDisk(ctx, l)
 	}
+
 	cfg := driver.ProducerConfig{Group: "bench", Topic: l.topic(), TopicCount: l.topics, MaxInFlight: l.window}
 	cfg.Transaction = l.transaction != driver.TxNone
+
 	if l.topics > 0 && t.cluster != nil {
 		if _, err := t.admin.CreateTopics(ctx, cfg.Topics(), l.queues, ""); err != nil {
 			return sample{}, err
 		}
 	}
+
 	senders, err := closedloop.ConnectSenders(ctx, t.driver, cfg, l.conns, l.messages())
 	if err != nil {
 		return sample{}, err
@@ -120,6 +123,7 @@ func (l load) messages() closedloop.NextMessage {
 		m.Body = body
 		m.Batch = batch
 		m.Transaction = l.transaction
+
 		// Real clients give each message a unique key, which brokers index. The wire driver does that only in transactions.
 		if l.transaction == driver.TxNone && !l.grpc && l.batch == 0 {
 			if m.Token == nil {
@@ -129,6 +133,7 @@ func (l load) messages() closedloop.NextMessage {
 			key := m.Token.(*[protocol.UniqKeyLen]byte) // the driver has copied the previous one
 			m.Properties[0].Value = protocol.UnsafeString(protocol.AppendUniqKey(key[:0]))
 		}
+
 		return true
 	}
 }
@@ -152,10 +157,12 @@ func (t *target) fill(ctx context.Context, topic string, messages int64, size in
 	if err != nil {
 		return err
 	}
+
 	body := make([]byte, size)
 	err = t.sendAll(ctx, topic, 16, func(m *driver.Message, number int) bool {
 		m.Batch = m.Batch[:0]
 		m.Queue = int32(number % benchQueues)
+
 		for i := int64(number) * fillBatch; i < messages && len(m.Batch) < fillBatch; i++ {
 			item := driver.Item{Body: body}
 			if keys {
@@ -163,11 +170,13 @@ func (t *target) fill(ctx context.Context, topic string, messages int64, size in
 			}
 			m.Batch = append(m.Batch, item)
 		}
+
 		return len(m.Batch) > 0
 	})
 	if err != nil {
 		return err
 	}
+
 	return t.awaitReadable(ctx, topic, benchQueues, stored+messages)
 }
 
@@ -192,6 +201,7 @@ func (t *target) sendAll(ctx context.Context, topic string, window int, next clo
 	if err = errors.Join(err, sender.Close()); err != nil {
 		return fmt.Errorf("sending to %s: %w", topic, err)
 	}
+
 	return nil
 }
 

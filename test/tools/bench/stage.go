@@ -37,14 +37,17 @@ func newBench(ctx context.Context, o options) (*bench, error) {
 	if load := calibrate.LoadAverage(); load > quietLoad*float64(runtime.NumCPU()) {
 		fmt.Fprintf(os.Stderr, "The machine is not quiet: it has a load average of %.1f on %d CPUs.\n", load, runtime.NumCPU())
 	}
+
 	parent, err := filepath.Abs(cmp.Or(o.dir, os.TempDir()))
 	if err != nil {
 		return nil, err
 	}
+
 	dir, err := os.MkdirTemp(parent, "bench-")
 	if err != nil {
 		return nil, fmt.Errorf("creating a directory for the brokers' data: %w; choose one with -dir", err)
 	}
+
 	b := &bench{options: o, dir: dir, machine: results.Probe(dir)}
 	if err := b.build(ctx); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
@@ -75,6 +78,7 @@ func (b *bench) build(ctx context.Context) (err error) {
 	if _, err := output(ctx, b.root, "go", "build", "-o", b.program(goName), "./cmd/refbroker"); err != nil || b.old == "" {
 		return err
 	}
+
 	source := filepath.Join(b.dir, "source")
 	if _, err := output(ctx, b.root, "git", "archive", "--prefix=source/", "-o", source+".tar", b.old); err != nil {
 		return err
@@ -82,6 +86,7 @@ func (b *bench) build(ctx context.Context) (err error) {
 	if _, err := output(ctx, b.dir, "tar", "-xf", source+".tar"); err != nil {
 		return err
 	}
+
 	// Without -trimpath, the build cache would be of no use in a new directory.
 	_, err = output(ctx, source, "go", "build", "-trimpath", "-buildvcs=false", "-o", b.program(oldName), "./cmd/refbroker")
 	return err
@@ -100,6 +105,7 @@ func output(ctx context.Context, dir string, argv ...string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%s: %w\n%s", strings.Join(argv, " "), err, &stderr)
 	}
+
 	return strings.TrimSpace(string(out)), nil
 }
 
@@ -108,19 +114,23 @@ func (b *bench) runStage(ctx context.Context, s *stage) (lines []line, err error
 	for _, r := range s.rows {
 		lines = append(lines, line{r, map[string][]sample{}})
 	}
+
 	if len(b.kept) == 0 || b.kept[0].stage.name != s.follows {
 		removeTargets(b.kept)
 		b.kept = b.brokers(s)
 	}
+
 	for _, t := range b.kept {
 		t.stage = s
 	}
+
 	defer func() {
 		if err != nil {
 			removeTargets(b.kept)
 			b.kept = nil
 		}
 	}()
+
 	targets := slices.Clone(b.kept)
 	if s.limit != nil {
 		limit, err := s.limit(ctx, b)
@@ -131,10 +141,12 @@ func (b *bench) runStage(ctx context.Context, s *stage) (lines []line, err error
 		defer limit.stopLimit()
 		defer limit.remove()
 	}
+
 	together := len(targets)
 	if s.serial {
 		together = 1
 	}
+
 	for group := range slices.Chunk(targets, together) {
 		if err := b.measureTogether(ctx, s, group, lines); err != nil {
 			return lines, err
@@ -143,6 +155,7 @@ func (b *bench) runStage(ctx context.Context, s *stage) (lines []line, err error
 			removeTargets(group)
 		}
 	}
+
 	return lines, nil
 }
 
@@ -152,6 +165,7 @@ func (b *bench) brokers(s *stage) []*target {
 	if b.old != "" && !s.long {
 		all = append(all, &target{name: oldName, kind: profiles.Go})
 	}
+
 	versions := b.java
 	switch {
 	case s.goOnly:
@@ -159,9 +173,11 @@ func (b *bench) brokers(s *stage) []*target {
 	case s.oneJava:
 		versions = versions[:min(1, len(versions))]
 	}
+
 	for _, version := range versions {
 		all = append(all, &target{name: javaPrefix + version, kind: profiles.Java, version: version})
 	}
+
 	for _, t := range all {
 		t.bench = b
 		t.stage = s
@@ -172,6 +188,7 @@ func (b *bench) brokers(s *stage) []*target {
 			t.peers = 1
 		}
 	}
+
 	return all
 }
 
@@ -182,6 +199,7 @@ func (b *bench) measureTogether(ctx context.Context, s *stage, targets []*target
 			return fmt.Errorf("preparing %s: %w", t.name, err)
 		}
 	}
+
 	order := slices.Clone(targets)
 	for round := range min(b.rounds, cmp.Or(s.rounds, b.rounds)) {
 		for i := range lines {
@@ -193,6 +211,7 @@ func (b *bench) measureTogether(ctx context.Context, s *stage, targets []*target
 		}
 		slices.Reverse(order) // so that a drift of the machine affects all alike
 	}
+
 	return nil
 }
 
@@ -202,21 +221,25 @@ func (b *bench) prepare(ctx context.Context, s *stage, t *target) error {
 	if err := t.resume(ctx); err != nil {
 		return err
 	}
+
 	if s.prepare != nil && t.name != limitName {
 		if err := s.prepare(ctx, t); err != nil {
 			return err
 		}
 	}
+
 	rows := slices.DeleteFunc(slices.Clone(s.rows), func(r row) bool { return !r.warm || !r.applies(t) })
 	if t.isJava() && len(rows) > 1 {
 		// A new kind of load makes the JVM discard code that it has compiled for the earlier ones.
 		rows = slices.Concat(rows, rows[:len(rows)-1])
 	}
+
 	for _, r := range rows {
 		if err := b.warmUp(ctx, &r, t); err != nil {
 			return fmt.Errorf("warming up for %s: %w", r.name, err)
 		}
 	}
+
 	return t.pause(ctx)
 }
 
@@ -230,13 +253,16 @@ func (r *row) applies(t *target) bool {
 func (b *bench) warmUp(ctx context.Context, r *row, t *target) error {
 	t.warming = true
 	defer func() { t.warming = false }()
+
 	warming, cancel := context.WithTimeout(ctx, b.warm)
 	defer cancel()
+
 	began := time.Now()
 	isWarm := make(chan bool, 1)
 	if cluster := t.cluster; t.isJava() {
 		go func() { isWarm <- runner.AwaitWarm(warming, cluster) }()
 	}
+
 	for over := false; !over; over = len(isWarm) > 0 {
 		if _, err := r.measure(ctx, t, warmUpRound); err != nil {
 			return err
@@ -245,12 +271,14 @@ func (b *bench) warmUp(ctx context.Context, r *row, t *target) error {
 			return err
 		}
 	}
+
 	warm := <-isWarm
 	fmt.Fprintf(os.Stderr, "warm-up  %-20s %-10s %s, warm: %t\n", r.name, t.name, time.Since(began).Round(time.Second), warm)
 	t.notWarm = slices.DeleteFunc(t.notWarm, func(name string) bool { return name == r.name })
 	if !warm {
 		t.notWarm = append(t.notWarm, r.name)
 	}
+
 	return nil
 }
 
@@ -262,6 +290,7 @@ func (b *bench) addSample(ctx context.Context, lines []line, l *line, t *target,
 	if err := t.resume(ctx); err != nil {
 		return err
 	}
+
 	t.label = fmt.Sprintf("%s.%d", l.row.name, round+1)
 	s, err := l.row.measure(ctx, t, round)
 	if err != nil {
@@ -270,14 +299,17 @@ func (b *bench) addSample(ctx context.Context, lines []line, l *line, t *target,
 	if slices.Contains(t.notWarm, l.row.name) {
 		s.Note = strings.TrimSuffix("was still warming up, "+s.Note, ", ")
 	}
+
 	fmt.Fprintf(os.Stderr, "round %d  %-20s %-10s %12s %-9s  %-13s %-13s %s\n", round+1, l.row.name, t.name,
 		formatNumber(s.Value, l.row.unit.digits), l.row.unit.name, ifMeasured("CPU", s.CPU), ifMeasured("p99", s.P99), s.Note)
 	l.samples[t.name] = append(l.samples[t.name], s)
+
 	for _, other := range lines {
 		if derived, ok := s.derived[other.row.name]; ok {
 			other.samples[t.name] = append(other.samples[t.name], derived)
 		}
 	}
+
 	if err := t.discardLog(ctx); err != nil {
 		return err
 	}

@@ -54,6 +54,7 @@ func forLogFiles(dir, action string, skipLast int, apply func(*os.File) error) e
 	if err != nil {
 		return err
 	}
+
 	for _, path := range paths[:max(0, len(paths)-skipLast)] {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		if err != nil {
@@ -63,6 +64,7 @@ func forLogFiles(dir, action string, skipLast int, apply func(*os.File) error) e
 			return fmt.Errorf("%s %s: %w", action, path, err)
 		}
 	}
+
 	return nil
 }
 

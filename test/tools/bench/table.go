@@ -29,15 +29,18 @@ func resultsTable(lines []line, further ...metric) compare.Table {
 			if m != valueMetric && len(r.values(goName)) == 0 {
 				continue
 			}
+
 			title := [...]string{l.row.title, "… CPU per message", "… p99"}[m]
 			share := ""
 			if limit := r.leadOver(limitName); m == valueMetric && limit.rounds >= minSamples {
 				share = fmt.Sprintf("%.2f", limit.Ratio)
 			}
+
 			t = append(t, slices.Concat([]string{title}, mapSlice(targets, r.text),
 				[]string{r.leadOver(r.bestJava()).String(), r.verdict(), r.leadOver(oldName).String(), share}))
 		}
 	}
+
 	return withoutEmptyColumns(t)
 }
 
@@ -59,12 +62,15 @@ func growthTable(lines []line) compare.Table {
 			}
 			return ends + " (" + locale.Ratio(g.factor(target)) + ")"
 		})
+
 		verdict := ""
 		if g.maxGrowth > 0 {
 			verdict = fmt.Sprintf("at most %g×: %s", g.maxGrowth, metOrMissed(g.factor(goName) <= g.maxGrowth))
 		}
+
 		t = append(t, slices.Concat([]string{title}, factors, []string{fmt.Sprint(len(g.points[0].values(goName))), verdict}))
 	}
+
 	return withoutEmptyColumns(t)
 }
 
@@ -73,6 +79,7 @@ func withoutEmptyColumns(t compare.Table) compare.Table {
 	if len(t) == 1 {
 		return nil
 	}
+
 	for column := len(t[0]) - 1; column > 0; column-- {
 		if !slices.ContainsFunc(t[1:], func(row []string) bool { return row[column] != "" }) {
 			for i := range t {
@@ -80,6 +87,7 @@ func withoutEmptyColumns(t compare.Table) compare.Table {
 			}
 		}
 	}
+
 	return t
 }
 
@@ -95,6 +103,7 @@ func notesList(lines []line) string {
 			fmt.Fprintf(&b, "- %s: %s.\n", l.row.title, notes)
 		}
 	}
+
 	return b.String()
 }
 

@@ -17,6 +17,7 @@ func samplesOf(cpu float64, values ...float64) (all []sample) {
 // wantInOrder checks that a text contains the parts, one after the other.
 func wantInOrder(t *testing.T, text string, parts ...string) {
 	t.Helper()
+
 	rest := text
 	for _, part := range parts {
 		var found bool
@@ -30,6 +31,7 @@ func wantInOrder(t *testing.T, text string, parts ...string) {
 // Leads and targets refer to the version of Java that is better at that metric, and need five valid samples.
 func TestResultsTable(t *testing.T) {
 	t.Parallel()
+
 	invalid := sample{Value: 1, Invalid: true, Note: "late"}
 	fiveOf := func(cpu, v float64) []sample { return samplesOf(cpu, v-2, v-1, v, v+1, 30*v) }
 	lines := []line{
@@ -43,6 +45,7 @@ func TestResultsTable(t *testing.T) {
 		{row{title: "memory", unit: megabytes, goal: goal{atMost: 200}},
 			map[string][]sample{goName: samplesOf(0, 201), "java-5.3.3": {invalid}}},
 	}
+
 	const want = `|  | Go | old Go | Java 5.3.3 | Java 5.5.0 | lead over Java | target | over old Go | Go / limit |
 |:--|--:|--:|--:|--:|--:|--:|--:|--:|
 | send | 3,000 msg/s | 2,000 msg/s | 1,000 msg/s | 1,500 msg/s | 2× (0.067–60.0) | 2×: met | 1.50× (0.050–45.0) | 0.50 |
@@ -53,12 +56,14 @@ func TestResultsTable(t *testing.T) {
 	if got := resultsTable(lines, cpuMetric, p99Metric).Markdown(); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
+
 	wantInOrder(t, notesList(lines), "- lateness: Go has an invalid round, which is left out (late)",
 		"- memory: Java 5.3.3 has an invalid")
 }
 
 func TestChoose(t *testing.T) {
 	t.Parallel()
+
 	all := []stage{
 		{rows: []row{{name: "a-1"}, {name: "a-2"}, {name: "net", from: "a-2"}}},
 		{long: true, rows: []row{{name: "b-1"}}},
@@ -73,6 +78,7 @@ func TestChoose(t *testing.T) {
 			t.Errorf("%q: %s, %v; want %s", patterns, got, err, want)
 		}
 	}
+
 	if _, err := choose(all, "a-1,nope"); err == nil || !strings.Contains(err.Error(), `"nope"`) {
 		t.Errorf("got %v", err)
 	}

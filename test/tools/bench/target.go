@@ -83,10 +83,12 @@ func (t *target) profile() (*profiles.Profile, error) {
 	if !t.isJava() {
 		return p, nil
 	}
+
 	servers := len(p.Nodes) - 1 // all but the name server
 	if servers == 1 {
 		keepRegistered(p)
 	}
+
 	p.Java.Heap = cmp.Or(t.heap, defaultHeap(t.bench.machine.MemoryBytes, t.peers*servers))
 	return p, p.Java.SetVersion(t.version)
 }
@@ -103,6 +105,7 @@ func (t *target) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	o := profiles.Options{
 		Command:   []string{t.bench.program(t.name)},
 		Data:      t.dir,
@@ -115,6 +118,7 @@ func (t *target) start(ctx context.Context) error {
 	if t.cluster, err = p.Start(ctx, o); err != nil {
 		return err
 	}
+
 	t.bench.jvm = cmp.Or(t.cluster.Settings()["java.machine"], t.bench.jvm)
 	nodes := t.nodes()
 	t.broker = nodes[slices.IndexFunc(nodes, func(n profiles.Node) bool { return n.Role == profiles.RoleBroker })]
@@ -163,11 +167,14 @@ func (t *target) stopWithin(timeout time.Duration) error {
 		t.admin.Close()  //nolint:errcheck // the same
 		t.client = nil
 	}
+
 	if t.cluster == nil {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+
 	err := t.cluster.Stop(ctx)
 	t.cluster = nil
 	t.freeze = nil
@@ -219,6 +226,7 @@ func (t *target) awaitReadable(ctx context.Context, topic string, queues int, me
 		if n.Role != profiles.RoleBroker {
 			continue
 		}
+
 		err := retry(ctx, func() error {
 			sum, err := t.countMessages(ctx, n, topic, queues)
 			if err == nil && sum != messages {
@@ -230,6 +238,7 @@ func (t *target) awaitReadable(ctx context.Context, topic string, queues int, me
 			return fmt.Errorf("waiting until all messages of %s are readable: %w", topic, err)
 		}
 	}
+
 	return nil
 }
 

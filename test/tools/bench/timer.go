@@ -39,10 +39,12 @@ func (t *target) measureTimersOnce(ctx context.Context) (s sample, _ error) {
 	if err != nil {
 		return s, err
 	}
+
 	before, err := t.countMessages(ctx, t.broker, timerTopic, benchQueues)
 	if err != nil {
 		return s, err
 	}
+
 	r := newReceipts(timerMessages)
 	var due time.Time
 	s.CPU, err = t.measureCPU(ctx, func() (int64, error) {
@@ -51,6 +53,7 @@ func (t *target) measureTimersOnce(ctx context.Context) (s sample, _ error) {
 		if err := t.scheduleTimers(ctx, due); err != nil {
 			return 0, err
 		}
+
 		t.timerScheduling = time.Since(began)
 		if time.Until(due) < timerMargin {
 			s.Invalid = true
@@ -64,6 +67,7 @@ func (t *target) measureTimersOnce(ctx context.Context) (s sample, _ error) {
 	if early := due.Sub(r.arrived[0]); early > 0 {
 		return s, fmt.Errorf("a timer message was delivered %s early", early)
 	}
+
 	s.Value = float64(r.arrived[timerMessages*99/100-1].Sub(due)) / float64(time.Millisecond)
 	return s, t.awaitReadable(ctx, timerTopic, benchQueues, before+timerMessages) // no duplicate has followed
 }
@@ -78,6 +82,7 @@ func (t *target) scheduleTimers(ctx context.Context, due time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	return retry(ctx, func() error {
 		if err := sleep(ctx, idleInterval); err != nil { // the request is too costly to be repeated at once
 			return err

@@ -44,11 +44,14 @@ func workloadStage(workload string, wanted ...workloadResult) stage {
 		t.settings = plan.Broker
 		return t.startWithTopic(ctx, benchTopic) // a topic can be created once the broker has registered
 	}
+
 	for _, w := range wanted {
 		s.rows = append(s.rows, row{name: w.row, title: "`" + s.name + "`: " + w.title, unit: w.unit, from: wanted[0].row})
 	}
+
 	s.rows[0].from = ""
 	s.rows[0].warm = true
+
 	s.rows[0].measure = func(ctx context.Context, t *target, _ int) (sample, error) {
 		record, err := t.runWorkload(ctx, workload)
 		if err != nil {
@@ -74,19 +77,23 @@ func (t *target) runWorkload(ctx context.Context, workload string) (*results.Rec
 	if t.warming {
 		o.Set = append(o.Set, "scale=0.2")
 	}
+
 	for attempt := 1; ; attempt++ {
 		if err := os.RemoveAll(o.Out); err != nil {
 			return nil, err
 		}
+
 		job, err := runner.Prepare(o)
 		if err != nil {
 			return nil, err
 		}
+
 		record, err := job.Run(ctx, nil)
 		err = cmp.Or(ctx.Err(), err)
 		if err != nil || !record.Run.Result().IsRepeatable() || t.warming || attempt == 3 {
 			return record, err
 		}
+
 		fmt.Fprintf(os.Stderr, "%s on %s is repeated: %s\n", workload, t.name, record.Run.Verdict.Cause().Problem())
 	}
 }
@@ -110,6 +117,7 @@ func workloadSample(r *results.Record, wanted []workloadResult) sample {
 			all[w.row] = sample{Invalid: true, Note: r.Run.Verdict.Cause().Problem().Text}
 		}
 	}
+
 	first := all[wanted[0].row]
 	delete(all, wanted[0].row)
 	first.derived = all

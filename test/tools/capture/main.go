@@ -29,8 +29,10 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+
 	if err := capture(ctx, *log, *out); err != nil {
 		slog.Error("capture failed", "err", err)
 		os.Exit(1)
@@ -44,16 +46,19 @@ func capture(ctx context.Context, logFile, out string) error {
 	if err != nil {
 		return err
 	}
+
 	work, err := os.MkdirTemp("", "capture")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(work)
+
 	log, err := os.Create(logFile)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
+
 	rec := newRecorder(work)
 	sessions := []*session{
 		{encoding: "JSON"},
@@ -68,5 +73,6 @@ func capture(ctx context.Context, logFile, out string) error {
 			return fmt.Errorf("session with %s headers: %w", s.encoding, err)
 		}
 	}
+
 	return rec.write(out)
 }

@@ -76,11 +76,14 @@ func (r *recorder) add(g golden, frame []byte, hasBody bool) {
 	if g.Request == protocol.CodeGetRouteInfoByTopic { // the format of the response depends on the client
 		kind += g.To
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.count[kind] == maxKept(g) || len(frame) > maxKeptSize {
 		return
 	}
+
 	r.count[kind]++
 	g.frame = bytes.ReplaceAll(frame, []byte(r.work), []byte(r.home))
 	r.kept = append(r.kept, g)
@@ -90,16 +93,19 @@ func (r *recorder) add(g golden, frame []byte, hasBody bool) {
 func (r *recorder) write(dir string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	slices.SortStableFunc(r.kept, func(a, b golden) int {
 		return cmp.Or(cmp.Compare(a.Encoding, b.Encoding), cmp.Compare(a.Request, b.Request),
 			cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.From, b.From), cmp.Compare(a.Code, b.Code))
 	})
+
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
+
 	for i := range r.kept {
 		g := &r.kept[i]
 		g.File = fmt.Sprintf("%03d-%s-%d-%s.bin", i, g.Encoding, g.Request, g.Kind)
@@ -107,10 +113,12 @@ func (r *recorder) write(dir string) error {
 			return err
 		}
 	}
+
 	index, err := json.MarshalIndent(r.kept, "", " ")
 	if err != nil {
 		return err
 	}
+
 	fmt.Printf("%d frames in %s\n", len(r.kept), dir)
 	return os.WriteFile(filepath.Join(dir, "index.json"), append(index, '\n'), 0o644)
 }
@@ -129,11 +137,13 @@ func (p *proxy) serve(l net.Listener) {
 		if err != nil {
 			return
 		}
+
 		server, err := net.Dial("tcp", p.target)
 		if err != nil {
 			client.Close()
 			continue
 		}
+
 		c := &conversation{proxy: p, client: p.rec.label.Load().(string), pending: [2]map[int32]protocol.RequestCode{{}, {}}}
 		go c.pump(client, server, 0)
 		go c.pump(server, client, 1)
@@ -152,6 +162,7 @@ type conversation struct {
 func (c *conversation) pump(from, to net.Conn, direction int) {
 	defer from.Close()
 	defer to.Close()
+
 	for {
 		frame, err := readFrame(from)
 		if errors.Is(err, protocol.ErrBadFrame) {
@@ -160,6 +171,7 @@ func (c *conversation) pump(from, to net.Conn, direction int) {
 		if err != nil {
 			return
 		}
+
 		c.record(frame, direction)
 		if _, err := to.Write(frame); err != nil {
 			return
@@ -173,10 +185,12 @@ func readFrame(r io.Reader) ([]byte, error) {
 	if _, err := io.ReadFull(r, frame); err != nil {
 		return nil, err
 	}
+
 	n, err := protocol.FrameSize(frame, protocol.MaxFrame)
 	if err != nil {
 		return nil, err
 	}
+
 	frame = append(frame, make([]byte, n)...)
 	_, err = io.ReadFull(r, frame[4:])
 	return frame, err
@@ -187,6 +201,7 @@ func (c *conversation) record(frame []byte, direction int) {
 	if err := protocol.DecodeCommand(bytes.Clone(frame[4:]), &cmd); err != nil {
 		fmt.Fprintln(os.Stderr, c.client, c.name, err)
 	}
+
 	g := golden{From: c.client, To: c.name, Kind: "request", Request: cmd.Code, Code: cmd.WireCode(), Encoding: "json"}
 	if binary.BigEndian.Uint32(frame[4:])>>24 == uint32(protocol.Binary) {
 		g.Encoding = "rocketmq"
@@ -194,6 +209,7 @@ func (c *conversation) record(frame []byte, direction int) {
 	if direction == 1 {
 		g.From, g.To = g.To, g.From
 	}
+
 	c.mu.Lock()
 	switch {
 	case cmd.IsResponse():
@@ -205,5 +221,6 @@ func (c *conversation) record(frame []byte, direction int) {
 		c.pending[direction][cmd.Opaque] = cmd.Code
 	}
 	c.mu.Unlock()
+
 	c.rec.add(g, frame, len(cmd.Body) > 0)
 }

@@ -36,6 +36,7 @@ func (s *session) run(ctx context.Context) error {
 	ctx, stopNodes := context.WithCancel(ctx)
 	defer s.close()
 	defer stopNodes()
+
 	s.rec.label.Store("java broker")
 	if err := s.startNamesrv(ctx); err != nil {
 		return err
@@ -43,6 +44,7 @@ func (s *session) run(ctx context.Context) error {
 	if err := s.startBroker(ctx); err != nil {
 		return err
 	}
+
 	steps := []struct {
 		label string
 		do    func(context.Context) error
@@ -62,6 +64,7 @@ func (s *session) run(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", step.label, err)
 		}
 	}
+
 	return nil
 }
 
@@ -70,10 +73,12 @@ func (s *session) startNamesrv(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	conf := fmt.Sprintf("listenPort=%d\nbindAddress=127.0.0.1\n", port)
 	if err := s.startNode(ctx, profiles.RoleNameServer, conf); err != nil {
 		return err
 	}
+
 	s.namesrv, err = s.startProxy("java namesrv", fmt.Sprintf("127.0.0.1:%d", port), "127.0.0.2:0")
 	return err
 }
@@ -84,10 +89,12 @@ func (s *session) startBroker(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	local := fmt.Sprintf("127.0.0.1:%d", port)
 	if s.broker, err = s.startProxy("java broker", local, fmt.Sprintf("127.0.0.2:%d", port)); err != nil {
 		return err
 	}
+
 	conf := fmt.Sprintf("listenPort=%d\nbindAddress=127.0.0.1\nbrokerIP1=127.0.0.2\nbrokerIP2=127.0.0.2\n"+
 		"namesrvAddr=%s\nbrokerClusterName=DefaultCluster\nbrokerName=broker-a\nbrokerId=0\n"+
 		"mappedFileSizeCommitLog=67108864\nenablePropertyFilter=true\nlongPollingEnable=true\n%s", port, s.namesrv, s.settings)
@@ -115,6 +122,7 @@ func (s *session) startNode(ctx context.Context, name, conf string) error {
 	if err != nil {
 		return err
 	}
+
 	cmd := s.java(ctx, filepath.Dir(file), nil, javadist.MainClass(name), "-c", file)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 20 * time.Second
@@ -126,6 +134,7 @@ func (s *session) startNode(ctx context.Context, name, conf string) error {
 	if err != nil {
 		return err
 	}
+
 	var ready atomic.Bool
 	s.nodes.Go(func() {
 		for lines := bufio.NewScanner(io.TeeReader(output, s.log)); lines.Scan(); {
@@ -155,8 +164,10 @@ func (s *session) runDriver(ctx context.Context, mode string, options ...string)
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
+
 	cmd := s.java(ctx, filepath.Dir(source), options, source, mode, s.namesrv, s.broker)
 	cmd.Stdout = s.log
 	cmd.Stderr = s.log
@@ -180,6 +191,7 @@ func (s *session) close() {
 func waitFor(ctx context.Context, what string, ok func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	for tick := time.NewTicker(200 * time.Millisecond); !ok(); {
 		select {
 		case <-tick.C:
@@ -187,5 +199,6 @@ func waitFor(ctx context.Context, what string, ok func() bool) error {
 			return fmt.Errorf("waiting for %s: %w", what, ctx.Err())
 		}
 	}
+
 	return nil
 }

@@ -28,11 +28,13 @@ func (s *session) runClientGo(ctx context.Context) error {
 	if err := s.goProduce(ctx); err != nil {
 		return fmt.Errorf("producer: %w", err)
 	}
+
 	for _, orderly := range []bool{false, true} {
 		if err := s.goConsume(ctx, orderly); err != nil {
 			return fmt.Errorf("consumer, orderly %v: %w", orderly, err)
 		}
 	}
+
 	return nil
 }
 
@@ -42,6 +44,7 @@ func (s *session) goAdmin(ctx context.Context) error {
 		return err
 	}
 	defer a.Close()
+
 	if err := a.CreateTopic(ctx, admin.WithTopicCreate(goTopic), admin.WithBrokerAddrCreate(s.broker)); err != nil {
 		return err
 	}
@@ -51,6 +54,7 @@ func (s *session) goAdmin(ctx context.Context) error {
 	if s.encoding == "JSON" { // client-go cannot decode the binary response in time
 		_, err = a.GetAllSubscriptionGroup(ctx, s.broker, 3*time.Second)
 	}
+
 	return err
 }
 
@@ -64,12 +68,14 @@ func (s *session) goProduce(ctx context.Context) error {
 		return err
 	}
 	defer p.Shutdown()
+
 	if err := waitFor(ctx, "route of the topic", func() bool {
 		_, err := p.SendSync(ctx, primitive.NewMessage(goTopic, []byte("first")))
 		return err == nil
 	}); err != nil {
 		return err
 	}
+
 	message := primitive.NewMessage(goTopic, []byte(strings.Repeat("compress me ", 600))).WithTag("tag-é").WithKeys([]string{
 		"k1", "k2",
 	})
@@ -77,6 +83,7 @@ func (s *session) goProduce(ctx context.Context) error {
 	if _, err := p.SendSync(ctx, message); err != nil {
 		return err
 	}
+
 	batch := []*primitive.Message{primitive.NewMessage(goTopic, []byte("b1")), primitive.NewMessage(goTopic, []byte("b2"))}
 	if _, err := p.SendSync(ctx, batch...); err != nil {
 		return err
@@ -92,6 +99,7 @@ func (s *session) goConsume(ctx context.Context, orderly bool) error {
 	if err != nil {
 		return err
 	}
+
 	var taken atomic.Int64
 	take := func(_ context.Context, m ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
 		if n := taken.Add(int64(len(m))); n == 1 && !orderly {
@@ -99,6 +107,7 @@ func (s *session) goConsume(ctx context.Context, orderly bool) error {
 		}
 		return consumer.ConsumeSuccess, nil
 	}
+
 	all := consumer.MessageSelector{Type: consumer.TAG, Expression: "*"}
 	if err := c.Subscribe(goTopic, all, take); err != nil {
 		return err
@@ -107,6 +116,7 @@ func (s *session) goConsume(ctx context.Context, orderly bool) error {
 		return err
 	}
 	defer c.Shutdown()
+
 	return waitFor(ctx, "messages", func() bool { return taken.Load() >= 4 })
 }
 
@@ -120,10 +130,12 @@ func call(addr string, c *protocol.Command) (*protocol.Command, error) {
 		return nil, err
 	}
 	defer conn.Close()
+
 	frame, err := protocol.AppendCommand(nil, c, protocol.MaxFrame)
 	if err != nil {
 		return nil, err
 	}
+
 	_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
 	if _, err := conn.Write(frame); err != nil {
 		return nil, err
@@ -131,6 +143,7 @@ func call(addr string, c *protocol.Command) (*protocol.Command, error) {
 	if frame, err = readFrame(conn); err != nil {
 		return nil, err
 	}
+
 	response := new(protocol.Command)
 	return response, protocol.DecodeCommand(frame[4:], response)
 }
@@ -175,10 +188,12 @@ func (s *session) runRaw(context.Context) error {
 		{s.broker, request(protocol.CodeGetEarliestMsgStoreTime, protocol.Version, queue)},
 		{s.broker, request(9999, protocol.Version, nil)},
 	}
+
 	for _, r := range requests {
 		if _, err := call(r.addr, r.command); err != nil {
 			return fmt.Errorf("request %d: %w", r.command.Code, err)
 		}
 	}
+
 	return nil
 }

@@ -53,6 +53,7 @@ func (o *options) draw(command []string) error {
 	if len(command) == 0 {
 		return errors.New("want a command after --")
 	}
+
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Env = append(os.Environ(), "TERM=xterm-256color", "NO_COLOR=")
 	terminal, err := pty.StartWithSize(cmd, &pty.Winsize{Rows: uint16(o.rows), Cols: uint16(o.columns)})
@@ -60,6 +61,7 @@ func (o *options) draw(command []string) error {
 		return fmt.Errorf("starting %s on a terminal: %w", command[0], err)
 	}
 	defer terminal.Close()
+
 	output, _ := io.ReadAll(terminal) // on Linux, a terminal that the program has closed ends with an error
 	shot, whole := o.replay("$ " + strings.Join(command, " ") + "\n" + string(output))
 	_ = cmd.Wait() // a run that missed a threshold is worth a picture too
@@ -69,6 +71,7 @@ func (o *options) draw(command []string) error {
 	if o.whole != "" {
 		err = o.writeSVG(o.whole, whole)
 	}
+
 	return errors.Join(err, o.writeSVG(o.out, shot))
 }
 
@@ -93,6 +96,7 @@ func (o *options) replay(output string) (shot, whole string) {
 			shot = screen
 		}
 	}
+
 	return shot, strings.Join(lines, "")
 }
 

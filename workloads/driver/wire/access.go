@@ -61,9 +61,11 @@ func (e accessError) Is(target error) bool {
 	case driver.ErrMessageType:
 		return wrongTypeRemark.MatchString(e.Remark)
 	}
+
 	if e.Code != protocol.RespNoPermission && e.Code != protocol.RespSystemError {
 		return false
 	}
+
 	return (target == driver.ErrUnauthenticated && unauthenticatedRemark.MatchString(e.Remark)) ||
 		(target == driver.ErrForbidden && forbiddenRemark.MatchString(e.Remark))
 }
@@ -131,12 +133,15 @@ func (i *Inspector) Brokers(ctx context.Context, nameServers []string, cluster s
 		if err != nil {
 			continue
 		}
+
 		brokers, _ := brokersOfCluster(&info, cluster)
 		for name, b := range brokers {
 			all[name] = b.BrokerAddrs
 		}
+
 		break
 	}
+
 	return all
 }
 
@@ -151,6 +156,7 @@ func (i *Inspector) BrokersOfTopic(ctx context.Context, nameServers []string, to
 			break
 		}
 	}
+
 	return all
 }
 
@@ -161,6 +167,7 @@ func (i *Inspector) GroupsOfTopic(ctx context.Context, nameServers []string, top
 	if len(brokers) == 0 {
 		return nil, i18n.Errorf("only the brokers know them, and no name server lists the brokers")
 	}
+
 	for name, replicas := range brokers {
 		more, err := admin.At(i.client, replicas[0]).GroupsOfTopic(ctx, topic)
 		if err != nil {
@@ -168,6 +175,7 @@ func (i *Inspector) GroupsOfTopic(ctx context.Context, nameServers []string, top
 		}
 		groups = append(groups, more...)
 	}
+
 	slices.Sort(groups)
 	return slices.Compact(groups), nil
 }
@@ -189,10 +197,12 @@ func (i *Inspector) Version(ctx context.Context, role, address string) (string, 
 			Fields: protocol.Fields{{Key: "topic", Value: protocol.TopicAutoCreate}},
 		}
 	}
+
 	resp, err := i.client.Invoke(ctx, address, request)
 	if err != nil {
 		return "", err
 	}
+
 	name, known := strings.CutPrefix(protocol.VersionName(resp.Version), "V")
 	if !known {
 		return "", nil

@@ -16,6 +16,7 @@ import (
 // requests that one user has signed.
 func TestAccess(t *testing.T) {
 	t.Parallel()
+
 	hush := protocol.NewSecret("hush")
 	f := startFakeCluster(t, remoting.ServerOptions{TLS: remoting.TLSEnforcing, Log: slog.New(slog.DiscardHandler)},
 		func(s *remoting.Server) {
@@ -26,6 +27,7 @@ func TestAccess(t *testing.T) {
 				return nil
 			})
 		})
+
 	f.addTopic("orders", 1)
 	opts := f.options()
 	admin := func() *Admin {
@@ -39,13 +41,16 @@ func TestAccess(t *testing.T) {
 	if err := admin().Ping(t.Context()); !errors.Is(err, remoting.ErrClosed) {
 		t.Errorf("without TLS: %v", err)
 	}
+
 	opts.Access.TLS = &tls.Config{InsecureSkipVerify: true}
+
 	for _, user := range []*protocol.Credentials{nil, {AccessKey: "bench", SecretKey: "x"}, {AccessKey: "x", SecretKey: "hush"}} {
 		opts.Access.Credentials = user
 		if err := admin().Ping(t.Context()); !errors.Is(err, driver.ErrUnauthenticated) {
 			t.Errorf("%+v: %v", user, err)
 		}
 	}
+
 	opts.Access.Credentials = &protocol.Credentials{AccessKey: "bench", SecretKey: "hush"}
 	if _, err := admin().CreateGroup(t.Context(), driver.GroupConfig{Name: "cg"}); err != nil {
 		t.Error(err)
@@ -53,6 +58,7 @@ func TestAccess(t *testing.T) {
 	if _, err := opts.Access.Invoke(t.Context(), f.addr, protocol.NewRequest(protocol.CodeGetBrokerRuntimeInfo, nil)); err != nil {
 		t.Error(err)
 	}
+
 	d, err := New(opts)
 	if err != nil {
 		t.Fatal(err)
@@ -63,11 +69,13 @@ func TestAccess(t *testing.T) {
 	g := p.(driver.BufferedProducer)
 	g.Enqueue(&driver.Message{Topic: "orders", Key: "k", Body: []byte("2"), Queue: -1})
 	g.Flush()
+
 	for range 2 {
 		if o := await(t, done); o.r.Outcome != driver.Acked {
 			t.Errorf("result %+v", o.r)
 		}
 	}
+
 	for _, mode := range []driver.Mode{driver.Push, driver.Orderly} {
 		got := make(chan string, 2)
 		c, err := d.NewConsumer(t.Context(), driver.ConsumerConfig{
@@ -86,6 +94,7 @@ func TestAccess(t *testing.T) {
 		if err := c.Close(context.Background()); err != nil {
 			t.Error(err)
 		}
+
 		f.mu.Lock()
 		clear(f.offsets)
 		f.mu.Unlock()
@@ -95,6 +104,7 @@ func TestAccess(t *testing.T) {
 // TestAccessErrors distinguishes failed authentication, missing permission and other errors.
 func TestAccessErrors(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		response protocol.Command
 		want     error

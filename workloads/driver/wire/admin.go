@@ -68,6 +68,7 @@ func (a *Admin) Close() error {
 func (a *Admin) awaitRoute(ctx context.Context, topic string, masters map[string]string) error {
 	ctx, cancel := context.WithTimeout(ctx, routeAwaitTimeout)
 	defer cancel()
+
 	for {
 		r, err := a.nameServers.route(ctx, topic)
 		if err == nil && coversAll(r, masters) {
@@ -109,6 +110,7 @@ func (a *Admin) deleteAtMasters(ctx context.Context, remove func(admin.Client) e
 	if err != nil {
 		return err
 	}
+
 	var calls errgroup.Group
 	for name, addr := range masters {
 		calls.Go(func() error {
@@ -116,16 +118,19 @@ func (a *Admin) deleteAtMasters(ctx context.Context, remove func(admin.Client) e
 			if _, frozen := a.frozen.Load(addr); frozen {
 				timeout = frozenTimeout
 			}
+
 			if err := remove(a.nodeWithin(addr, timeout)); err != nil {
 				if ctx.Err() != nil {
 					a.frozen.Store(addr, true)
 				}
 				return i18n.Errorf("broker %s: %w", name, err)
 			}
+
 			a.frozen.Delete(addr)
 			return nil
 		})
 	}
+
 	return calls.Wait()
 }
 
@@ -135,12 +140,14 @@ func (a *Admin) forMasters(ctx context.Context, f func(admin.Client) error) erro
 	if err != nil {
 		return err
 	}
+
 	var failed error
 	for name, addr := range masters {
 		if err := f(a.nodeWithin(addr, bulkTimeout)); err != nil {
 			failed = errors.Join(failed, i18n.Errorf("broker %s: %w", name, err))
 		}
 	}
+
 	return failed
 }
 
@@ -165,6 +172,7 @@ func (a *Admin) Ping(ctx context.Context) error {
 	} else if err != nil {
 		return i18n.Errorf("the cluster does not respond: %w", err)
 	}
+
 	var failed error
 	for name, addr := range masters {
 		_, err := a.Node(addr).Do(ctx, protocol.NewRequest(protocol.CodeGetBrokerConfig, nil))
@@ -175,6 +183,7 @@ func (a *Admin) Ping(ctx context.Context) error {
 			failed = errors.Join(failed, i18n.Errorf("broker %s: %w", name, err))
 		}
 	}
+
 	if failed != nil {
 		return i18n.Errorf("the cluster does not respond: %w", failed)
 	}
@@ -189,17 +198,21 @@ func (a *Admin) completeRoute(ctx context.Context, topic string) (*route, error)
 	if err != nil {
 		return nil, err
 	}
+
 	now := brokerNames(r.readable)
 	if err := r.checkReadable(topic); err != nil {
 		return nil, err
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for _, b := range a.knownBrokers[topic] {
 		if !slices.Contains(now, b) {
 			return nil, i18n.Errorf("broker %s has no master now, and had queues of topic %s", b, topic)
 		}
 	}
+
 	a.knownBrokers[topic] = now
 	return r, nil
 }
@@ -225,6 +238,7 @@ func (a *Admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists b
 	if err != nil {
 		return false, i18n.Errorf("creating group %s: %w", group, err)
 	}
+
 	config := groupConfig(&g)
 	for name, addr := range masters {
 		all, err := a.Node(addr).GroupConfigs(ctx) // a request for this group alone would create it
@@ -235,8 +249,10 @@ func (a *Admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists b
 		if err != nil {
 			return exists, i18n.Errorf("creating group %s on broker %s: %w", group, name, err)
 		}
+
 		exists = exists || has
 	}
+
 	if !g.Broadcast { // otherwise the first retry creates the topic, and clients discover it up to 30 s late
 		_, err = a.CreateTopic(ctx, protocol.PrefixRetry+group, 1, "")
 	}
@@ -269,18 +285,22 @@ func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
 	if err != nil {
 		return nil, i18n.Errorf("replication of the cluster: %w", err)
 	}
+
 	out := map[string]driver.Slave{}
 	var mu sync.Mutex
 	var requested sync.WaitGroup
 	for name, addr := range masters {
 		requested.Go(func() { // a frozen master must not use up the time of the others
 			status, failed := a.Node(addr).HAStatus(ctx)
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			if failed != nil {
 				err = i18n.Errorf("replication of broker %s: %w", name, failed)
 				return
 			}
+
 			for _, s := range status.HAConnectionInfo {
 				if have, ok := out[name]; s.SlaveAckOffset >= 0 && (!ok || s.Diff > have.Behind) { // negative: the slave has not reported yet
 					out[name] = driver.Slave{Confirmed: s.SlaveAckOffset, Behind: s.Diff}
@@ -288,6 +308,7 @@ func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
 			}
 		})
 	}
+
 	requested.Wait()
 	return out, err
 }
@@ -306,6 +327,7 @@ func (a *Admin) Clocks(ctx context.Context) ([]driver.Clock, error) {
 	if err != nil {
 		return nil, i18n.Errorf("clocks of the cluster: %w", err)
 	}
+
 	names := slices.Sorted(maps.Keys(masters))
 	all := make([]driver.Clock, len(names))
 	errs := make([]error, len(names))
@@ -313,6 +335,7 @@ func (a *Admin) Clocks(ctx context.Context) ([]driver.Clock, error) {
 	for i, name := range names {
 		requested.Go(func() { all[i], errs[i] = a.clock(ctx, masters[name]) })
 	}
+
 	requested.Wait()
 	unknown := func(c driver.Clock) bool { return c.Uncertain == 0 }
 	return slices.DeleteFunc(all, unknown), errors.Join(errs...)
@@ -324,6 +347,7 @@ func (a *Admin) Clocks(ctx context.Context) ([]driver.Clock, error) {
 func (a *Admin) clock(ctx context.Context, addr string) (best driver.Clock, err error) {
 	id := clientID("clock-" + protocol.NewUniqKey())
 	defer a.unregisterClockClient(ctx, addr, id)
+
 	for range clockTries {
 		ahead, uncertain, err := a.clockOnce(ctx, addr, id)
 		if err != nil {
@@ -333,6 +357,7 @@ func (a *Admin) clock(ctx context.Context, addr string) (best driver.Clock, err 
 			best = driver.Clock{Ahead: ahead, Uncertain: uncertain}
 		}
 	}
+
 	return best, nil
 }
 
@@ -342,17 +367,20 @@ func (a *Admin) clockOnce(ctx context.Context, addr, id string) (ahead, uncertai
 	if _, err = a.Node(addr).Do(ctx, &protocol.Command{Code: protocol.CodeHeartBeat, Body: body}); err != nil {
 		return 0, 0, err
 	}
+
 	trip := time.Since(requested)
 	table, err := a.Node(addr).Producers(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
+
 	for _, p := range table.Data[clockGroup] {
 		if p.ClientID == id {
 			then := time.UnixMilli(p.LastUpdateTimestamp).Add(clockStep / 2)
 			return then.Sub(requested.Add(trip / 2)), (trip + clockStep) / 2, nil
 		}
 	}
+
 	return 0, 0, errNoTime
 }
 

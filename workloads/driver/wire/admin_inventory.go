@@ -26,6 +26,7 @@ func (a *Admin) Names(ctx context.Context) (topics, groups []string, err error) 
 		groups = slices.AppendSeq(groups, maps.Keys(ofGroups.SubscriptionGroupTable))
 		return err
 	})
+
 	slices.Sort(topics)
 	slices.Sort(groups)
 	return slices.Compact(topics), slices.Compact(groups), err
@@ -47,6 +48,7 @@ func (a *Admin) HoldLease(ctx context.Context, name string) (release func(contex
 			SubscriptionDataSet: []protocol.SubscriptionData{},
 		}},
 	})}
+
 	var created sync.Map // has the addresses of the masters that have the group
 	renew := func() {
 		masters, err := a.nameServers.masters(ctx)
@@ -64,6 +66,7 @@ func (a *Admin) HoldLease(ctx context.Context, name string) (release func(contex
 			a.nameServers.log.Debug("renewing a lease failed", "lease", name, "error", err)
 		}
 	}
+
 	renew()
 	stop := make(chan struct{})
 	go func() {
@@ -76,6 +79,7 @@ func (a *Admin) HoldLease(ctx context.Context, name string) (release func(contex
 			}
 		}
 	}()
+
 	return func(ctx context.Context) error {
 		<-stop // a heartbeat in flight would create the group again
 		return a.DeleteGroup(ctx, name)

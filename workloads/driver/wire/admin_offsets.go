@@ -25,6 +25,7 @@ func (a *Admin) Positions(ctx context.Context, group, topic string) (map[driver.
 			return err
 		})
 	}
+
 	if err != nil {
 		return nil, i18n.Errorf("positions of group %s in topic %s: %w", group, topic, err)
 	}
@@ -48,6 +49,7 @@ func (a *Admin) eachQueue(ctx context.Context, r *route, f func(routedQueue, pro
 			return i18n.Errorf("broker %s: %w", q.BrokerName, err)
 		}
 	}
+
 	return nil
 }
 
@@ -80,15 +82,18 @@ func (a *Admin) rewind(ctx context.Context, group, topic string, to driver.Place
 	if err != nil {
 		return nil, err
 	}
+
 	out := map[driver.Queue]int64{}
 	if online && !to.At.IsZero() {
 		return out, a.resetByTime(ctx, r.readable, group, to.At, out)
 	}
+
 	if online {
 		if err := a.checkServerSideReset(ctx, r.readable); err != nil {
 			return nil, err
 		}
 	}
+
 	for _, q := range r.readable {
 		at, err := a.resolveOffset(ctx, q, to)
 		if err == nil && online {
@@ -96,11 +101,14 @@ func (a *Admin) rewind(ctx context.Context, group, topic string, to driver.Place
 		} else if err == nil {
 			err = a.setCommitted(ctx, q, group, at)
 		}
+
 		if err != nil {
 			return out, i18n.Errorf("%s queue %d: %w", q.BrokerName, q.QueueID, err)
 		}
+
 		out[queueOf(q.MessageQueue)] = at
 	}
+
 	return out, nil
 }
 
@@ -113,6 +121,7 @@ func (a *Admin) resetByTime(
 		if requested[q.Addr] {
 			continue
 		}
+
 		requested[q.Addr] = true
 		table, err := a.Node(q.Addr).ResetOffset(ctx, &protocol.ResetOffsetRequestHeader{
 			Topic:     q.Topic,
@@ -123,10 +132,12 @@ func (a *Admin) resetByTime(
 		if err != nil {
 			return err
 		}
+
 		for q, offset := range table {
 			out[queueOf(q)] = offset
 		}
 	}
+
 	return nil
 }
 
@@ -142,6 +153,7 @@ func (a *Admin) checkServerSideReset(ctx context.Context, queues []routedQueue) 
 		if i > 0 && q.Addr == queues[i-1].Addr {
 			continue // this broker was checked with the previous queue
 		}
+
 		config, err := a.Node(q.Addr).Config(ctx, admin.Broker)
 		if err != nil {
 			return err
@@ -151,6 +163,7 @@ func (a *Admin) checkServerSideReset(ctx context.Context, queues []routedQueue) 
 				"set useServerSideResetOffset=true on it, or rewind by time or while no member runs", q.BrokerName)
 		}
 	}
+
 	return nil
 }
 
@@ -164,10 +177,12 @@ func (a *Admin) resolveOffset(ctx context.Context, q routedQueue, to driver.Plac
 			Timestamp:  storeTime(to.At),
 		})
 	}
+
 	end, err := a.Node(q.Addr).MaxOffset(ctx, q.header())
 	if err != nil || to.Offset < 0 {
 		return end, err
 	}
+
 	begin, err := a.Node(q.Addr).MinOffset(ctx, q.header())
 	return max(begin, min(to.Offset, end)), err
 }
@@ -190,6 +205,7 @@ func (a *Admin) setCommitted(ctx context.Context, q routedQueue, group string, o
 	if err != nil {
 		return err
 	}
+
 	at, err := a.committedOffset(ctx, q, group)
 	if err == nil && at != offset {
 		err = a.resetQueue(ctx, q, group, offset)
@@ -205,11 +221,13 @@ func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Re
 	if err != nil {
 		return i18n.Errorf("dead letters of group %s: %w", group, err)
 	}
+
 	for name, addr := range masters {
 		stats, err := a.Node(addr).TopicStats(ctx, protocol.PrefixDLQ+group)
 		if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			continue
 		}
+
 		for q, extent := range stats.OffsetTable {
 			if err == nil {
 				err = a.readQueue(ctx, protocol.ToolsGroup, routedQueue{q, addr}, extent, func(r *driver.Received) {
@@ -218,10 +236,12 @@ func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Re
 				})
 			}
 		}
+
 		if err != nil {
 			return i18n.Errorf("dead letters of group %s on broker %s: %w", group, name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -247,6 +267,7 @@ func (a *Admin) readQueue(
 		if header.NextBeginOffset <= at {
 			return i18n.Errorf("queue %d: no message at offset %d of %d (%s)", q.QueueID, at, extent.MaxOffset, resp.Remark)
 		}
+
 		var r driver.Received
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			if m.QueueOffset < extent.MaxOffset {
@@ -258,8 +279,10 @@ func (a *Admin) readQueue(
 		if err != nil {
 			return i18n.Errorf("queue %d: %w", q.QueueID, err)
 		}
+
 		at = header.NextBeginOffset
 	}
+
 	return nil
 }
 
@@ -269,6 +292,7 @@ func (a *Admin) pull(
 ) (h protocol.PullMessageResponseHeader, _ *protocol.Command, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
+
 	resp, err := a.client.Invoke(ctx, q.Addr,
 		&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 			ConsumerGroup:  cmp.Or(group, protocol.ToolsGroup),
@@ -286,6 +310,7 @@ func (a *Admin) pull(
 	} else if err == nil {
 		err = h.Decode(resp.Fields)
 	}
+
 	if err != nil {
 		return h, nil, i18n.Errorf("pulling from %s: %w", q.Addr, err)
 	}
@@ -307,11 +332,13 @@ func (a *Admin) Stored(ctx context.Context, topic string, q driver.Queue, offset
 	if err != nil {
 		return at, false, i18n.Errorf("message %d of topic %s: %w", offset, topic, err)
 	}
+
 	from := routedQueue{protocol.MessageQueue{Topic: topic, BrokerName: q.Broker, QueueID: q.ID}, masters[q.Broker]}
 	_, resp, err := a.pull(ctx, protocol.ToolsGroup, from, offset, 1)
 	if err != nil {
 		return at, false, i18n.Errorf("message %d of topic %s: %w", offset, topic, err)
 	}
+
 	err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 		if m.QueueOffset == offset {
 			at = time.UnixMilli(m.StoreTimestamp)

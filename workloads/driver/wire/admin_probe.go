@@ -27,9 +27,11 @@ func (a *Admin) Masters(ctx context.Context, topic string) (map[string]string, e
 	if err != nil {
 		return nil, err
 	}
+
 	for _, q := range r.writable {
 		masters[q.BrokerName] = q.Addr
 	}
+
 	return masters, nil
 }
 
@@ -52,14 +54,17 @@ func (a *Admin) Replicas(ctx context.Context, controller, broker string) (driver
 	if err != nil {
 		return driver.Replicas{}, i18n.Errorf("replicas of %s: %w", broker, err)
 	}
+
 	r := sets[broker]
 	out := driver.Replicas{Master: r.MasterAddress}
 	for _, one := range r.InSyncReplicas {
 		out.All = append(out.All, driver.Replica{Address: one.BrokerAddress, Alive: one.Alive, InSync: true})
 	}
+
 	for _, one := range r.NotInSyncReplicas {
 		out.All = append(out.All, driver.Replica{Address: one.BrokerAddress, Alive: one.Alive})
 	}
+
 	return out, nil
 }
 
@@ -70,6 +75,7 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 		return err
 	}
 	defer conn.Close()
+
 	header := protocol.SendMessageRequestHeader{
 		ProducerGroup:         probeGroup,
 		Topic:                 topic,
@@ -79,6 +85,7 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 		BrokerName:            broker,
 		Properties:            string(appendProperties(nil, "", "")),
 	}
+
 	resp, err := conn.Invoke(ctx, &protocol.Command{
 		Code:   protocol.CodeSendMessageV2,
 		Header: &header,
@@ -90,6 +97,7 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 	if err != nil {
 		return i18n.Errorf("sending to %s: %w", addr, err)
 	}
+
 	return nil
 }
 

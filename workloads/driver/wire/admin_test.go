@@ -17,6 +17,7 @@ import (
 // is not known, which is not the same as 0.
 func TestRouteWithoutMaster(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	a, err := NewAdmin(f.options())
@@ -28,14 +29,17 @@ func TestRouteWithoutMaster(t *testing.T) {
 	if _, err := a.completeRoute(t.Context(), "orders"); err != nil {
 		t.Fatal(err)
 	}
+
 	f.override(func(r *remoting.Request) bool { // another broker is left, and the slave of this one
 		if r.Code != protocol.CodeGetRouteInfoByTopic {
 			return false
 		}
+
 		slave := f.brokerData()
 		slave.BrokerAddrs = map[int64]string{1: f.addr}
 		other := f.brokerData()
 		other.BrokerName = "broker-b"
+
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.TopicRouteData{
 			BrokerDatas: []protocol.BrokerData{slave, other},
 			QueueDatas: []protocol.QueueData{
@@ -45,6 +49,7 @@ func TestRouteWithoutMaster(t *testing.T) {
 		})})
 		return true
 	})
+
 	_, lag := a.Lag(t.Context(), "g", "orders")
 	for what, err := range map[string]error{"messages": a.Messages(t.Context(), "orders", ignore), "lag": lag} {
 		if err == nil || !strings.Contains(err.Error(), "broker-a has no master now") {
@@ -56,6 +61,7 @@ func TestRouteWithoutMaster(t *testing.T) {
 // A read-back that began before the broker had made its messages readable would make them seem lost.
 func TestMessagesAwaitsTheDispatch(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct{ behind, slaveAck int64 }{
 		"the dispatcher is behind": {40, 100}, "a slave is behind": {0, 60},
 	} {
@@ -82,6 +88,7 @@ func TestMessagesAwaitsTheDispatch(t *testing.T) {
 				default:
 					return false
 				}
+
 				return true
 			})
 
@@ -100,6 +107,7 @@ func TestMessagesAwaitsTheDispatch(t *testing.T) {
 // TestOneOfSeveralClusters: topics and groups are only created in the chosen cluster.
 func TestOneOfSeveralClusters(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.override(func(r *remoting.Request) bool {
 		table := map[string]protocol.BrokerData{}
@@ -109,6 +117,7 @@ func TestOneOfSeveralClusters(t *testing.T) {
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{BrokerAddrTable: table})})
 		return true
 	})
+
 	for cluster, want := range map[string]string{
 		"blue": "map[a:a:1 b:b:1]", "green": "map[c:c:1]", "": "several clusters, blue, green",
 		"red": "no cluster red, only blue, green",
@@ -120,6 +129,7 @@ func TestOneOfSeveralClusters(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer names.client.Close()
+
 		got, err := names.masters(t.Context())
 		if said := fmt.Sprint(got, err); !strings.Contains(said, want) {
 			t.Errorf("cluster %q: %s, want %q", cluster, said, want)
@@ -131,8 +141,10 @@ func TestOneOfSeveralClusters(t *testing.T) {
 // not sent a reset to an offset.
 func TestOnlineRewindNeedsServerSideReset(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 2)
+
 	f.override(func(r *remoting.Request) bool {
 		if r.Code == protocol.CodeGetBrokerConfig {
 			r.Reply(&protocol.Command{Body: []byte("a=b\nuseServerSideResetOffset=false\n")})
@@ -140,6 +152,7 @@ func TestOnlineRewindNeedsServerSideReset(t *testing.T) {
 		}
 		return false
 	})
+
 	a, err := NewAdmin(f.options())
 	if err != nil {
 		t.Fatal(err)
@@ -152,6 +165,7 @@ func TestOnlineRewindNeedsServerSideReset(t *testing.T) {
 	if n := f.count(protocol.CodeInvokeBrokerToResetOffset); n != 0 {
 		t.Errorf("%d resets were requested", n)
 	}
+
 	fill(f, 10, "")
 	got, err := a.Rewind(t.Context(), "cg", "orders", driver.Place{Offset: 3}, false)
 	if err != nil || got[driver.Queue{Broker: "broker-a"}] != 3 || f.offset("cg", "orders", 1) != 3 {
@@ -165,6 +179,7 @@ func TestOnlineRewindNeedsServerSideReset(t *testing.T) {
 // TestClocks: each master's clock is read separately.
 func TestClocks(t *testing.T) {
 	t.Parallel()
+
 	two := []*fakeCluster{newFakeCluster(t), newFakeCluster(t)}
 	for i, f := range two {
 		var client atomic.Value
@@ -192,9 +207,11 @@ func TestClocks(t *testing.T) {
 			default:
 				return false
 			}
+
 			return true
 		})
 	}
+
 	a, err := NewAdmin(two[0].options())
 	if err != nil {
 		t.Fatal(err)
@@ -209,11 +226,13 @@ func TestClocks(t *testing.T) {
 // TestTopicOnAReadOnlyBroker: a broker that is being drained does not prevent creating a topic.
 func TestTopicOnAReadOnlyBroker(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	var made atomic.Int32
 	f.override(func(r *remoting.Request) bool {
 		other := f.brokerData()
 		other.BrokerName = "broker-b"
+
 		switch {
 		case r.Code == protocol.CodeGetBrokerClusterInfo:
 			r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{
@@ -231,8 +250,10 @@ func TestTopicOnAReadOnlyBroker(t *testing.T) {
 		default:
 			return false
 		}
+
 		return true
 	})
+
 	a, err := NewAdmin(f.options())
 	if err != nil {
 		t.Fatal(err)
@@ -245,6 +266,7 @@ func TestTopicOnAReadOnlyBroker(t *testing.T) {
 
 func TestAdmin(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	a, err := NewAdmin(f.options())
 	if err != nil {
@@ -255,6 +277,7 @@ func TestAdmin(t *testing.T) {
 	if err := a.Ping(ctx); err != nil {
 		t.Error(err)
 	}
+
 	for _, exists := range []bool{false, true} {
 		if got, err := a.CreateTopic(ctx, "orders", 3, ""); err != nil || got != exists {
 			t.Errorf("create topic: exists %v, %v; want %v", got, err, exists)
@@ -263,6 +286,7 @@ func TestAdmin(t *testing.T) {
 			t.Errorf("create group: exists %v, %v; want %v", got, err, exists)
 		}
 	}
+
 	fill(f, 30, "")
 	f.offsets["cg|orders|1"] = 4
 	if lag, err := a.Lag(ctx, "cg", "orders"); err != nil || lag != 26 {
@@ -284,16 +308,19 @@ func TestAdmin(t *testing.T) {
 
 func TestDeletionWaitsOnceForAFrozenMaster(t *testing.T) {
 	t.Parallel()
+
 	healthy := newFakeCluster(t)
 	frozen := newFakeCluster(t)
 	frozen.override(func(*remoting.Request) bool { return true })
 	ctx, giveUp := context.WithCancel(t.Context())
 	defer giveUp()
+
 	healthy.override(func(r *remoting.Request) bool {
 		if r.Code != protocol.CodeGetBrokerClusterInfo {
 			giveUp() // the deletion has reached this master
 			return false
 		}
+
 		other := frozen.brokerData()
 		other.BrokerName = "frozen"
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{
@@ -301,6 +328,7 @@ func TestDeletionWaitsOnceForAFrozenMaster(t *testing.T) {
 		})})
 		return true
 	})
+
 	a, err := NewAdmin(healthy.options())
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 // TestSendBatch: a batch is one request, and its result is the position of its first message.
 func TestSendBatch(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	bodies := make(chan []string, 1)
@@ -19,6 +20,7 @@ func TestSendBatch(t *testing.T) {
 		if r.Code != protocol.CodeSendBatchMessage {
 			return false
 		}
+
 		var got []string
 		err := protocol.DecodeBatch(r.Body, func(_ int32, body []byte, _ string) error {
 			got = append(got, string(body))
@@ -27,10 +29,12 @@ func TestSendBatch(t *testing.T) {
 		if err != nil || h.Decode(r.Fields) != nil || !h.Batch {
 			t.Errorf("batch %v: %v", h, err)
 		}
+
 		bodies <- got
 		r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{StoreHost: fakeHost, QueueOffset: 7}})
 		return true
 	})
+
 	p, done := newProducer(t, open(t, f), testTimeout)
 	p.Send(&driver.Message{Topic: "orders", Batch: []driver.Item{{Body: []byte("a")}, {Body: []byte("b")}}, Queue: -1})
 	if o := await(t, done); o.r.Outcome != driver.Acked || o.r.Offset != 7 {

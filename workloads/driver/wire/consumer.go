@@ -75,6 +75,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 	for i := 0; err == nil && i < len(routes); i++ {
 		err = routes[i].checkReadable(c.topics[i])
 	}
+
 	if err == nil {
 		c.routes = routes
 		err = c.checkExpression(ctx)
@@ -82,14 +83,17 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 	if err == nil {
 		err = c.fatalError(c.sendToBrokers(ctx, c.heartbeatRequest())) // maintain retries the brokers that failed
 	}
+
 	if err != nil {
 		c.client.Close()
 		d.nameServers.reportError(driver.OpSubscribe, err) // during the load the engine retries without reporting
 		return nil, i18n.Errorf("consumer %s: %w", cfg.Instance, err)
 	}
+
 	for range cap(c.work) {
 		c.workers.Go(c.runWorker)
 	}
+
 	c.nameServers.watchers.add(c.topics[0], c.needRebalance)
 	c.maintainer.Go(c.maintain)
 	return c, nil
@@ -105,6 +109,7 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 	if cfg.Invisible <= 0 {
 		cfg.Invisible = driver.DefaultInvisible
 	}
+
 	c := &consumer{
 		cfg:           cfg,
 		nameServers:   d.nameServers,
@@ -128,6 +133,7 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 		locating:      make(chan struct{}, maxConcurrent),
 		localOffsets:  map[protocol.MessageQueue]int64{},
 	}
+
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	opts := d.opts
 	if cfg.Mode == driver.Pop {
@@ -136,6 +142,7 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 	if cfg.Mode != driver.Pop && !cfg.Broadcast {
 		c.retryTopic = protocol.PrefixRetry + cfg.Group
 	}
+
 	c.client = opts.client(0)
 	c.client.Handle(protocol.CodeNotifyConsumerIDsChanged, c.onConsumersChanged, remoting.Inline())
 	c.client.Handle(protocol.CodeResetConsumerClientOffset, c.onResetOffset, remoting.Inline())
@@ -152,16 +159,19 @@ func (c *consumer) checkReady() {
 	if c.isReady || !c.balanced {
 		return
 	}
+
 	for _, p := range c.owned {
 		if !p.located {
 			return
 		}
 	}
+
 	for _, p := range c.poppers {
 		if !p.started {
 			return
 		}
 	}
+
 	c.isReady = true
 	close(c.ready)
 }
@@ -178,16 +188,19 @@ func (c *consumer) onConsumersChanged(r *remoting.Request) {
 // onResetOffset handles RESET_CONSUMER_CLIENT_OFFSET.
 func (c *consumer) onResetOffset(r *remoting.Request) {
 	defer r.Ignore()
+
 	var body protocol.ResetOffsetBody
 	if err := protocol.Unmarshal(r.Body, &body); err != nil {
 		c.nameServers.log.Warn("malformed offset reset from a broker", "remote", r.Conn.Remote(), "error", err)
 		return
 	}
+
 	var h protocol.ResetOffsetRequestHeader
 	_ = h.Decode(r.Fields) // only the group is needed
 	if h.Group != c.cfg.Group {
 		return
 	}
+
 	for q, offset := range body.OffsetTable {
 		c.mu.Lock()
 		p := c.owned[q]
@@ -206,6 +219,7 @@ func (c *consumer) maintain() {
 	retry, relock := time.NewTimer(0), time.NewTimer(0) // the first rebalance and lock
 	defer retry.Stop()
 	defer relock.Stop()
+
 	for {
 		var rebalanced error
 		select {
@@ -231,6 +245,7 @@ func (c *consumer) maintain() {
 		case <-balance:
 			rebalanced = c.runStep(driver.OpMembership, c.rebalance)
 		}
+
 		if rebalanced != nil {
 			retry.Reset(rebalanceRetry)
 		}
@@ -264,20 +279,24 @@ func (c *consumer) Close(ctx context.Context) error {
 		c.mu.Unlock()
 		return nil //nolint:nilerr // the consumer was closed before this call
 	}
+
 	c.cancel()
 	c.mu.Unlock()
+
 	c.nameServers.watchers.remove(c.topics[0], c.needRebalance)
 	finished := make(chan struct{})
 	go func() {
 		c.workers.Wait()
 		close(finished)
 	}()
+
 	var err error
 	select {
 	case <-finished:
 	case <-ctx.Done():
 		err = i18n.Errorf("consumer %s: handlers still running: %w", c.cfg.Instance, ctx.Err())
 	}
+
 	c.maintainer.Wait() // returns promptly, because c.ctx cancels its step
 	c.releases.Wait()
 	err = errors.Join(err, c.leave(ctx))
@@ -293,12 +312,15 @@ func (c *consumer) leave(ctx context.Context) error {
 		errs[i] = owned[i].commitNow(ctx)
 		return nil // the other queues may be on a broker that works
 	})
+
 	failed := cmp.Or(errs...)
 	c.unlock(ctx, owned)
+
 	header := &protocol.UnregisterClientRequestHeader{ClientID: c.id, ConsumerGroup: c.cfg.Group}
 	for _, err := range c.sendToBrokers(ctx, protocol.NewRequest(protocol.CodeUnregisterClient, header)) {
 		c.nameServers.log.Debug("leaving a group failed", "group", c.cfg.Group, "error", err)
 	}
+
 	return failed
 }
 

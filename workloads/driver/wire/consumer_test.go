@@ -29,12 +29,15 @@ func (b *inbox) handler(member string) func(*driver.Received) error {
 	return func(r *driver.Received) error {
 		b.mu.Lock()
 		defer b.mu.Unlock()
+
 		b.last = *r
+
 		if b.fail != nil {
 			if err := b.fail(r); err != nil {
 				return err
 			}
 		}
+
 		b.got[member+"|"+string(r.Body)]++
 		return nil
 	}
@@ -62,12 +65,14 @@ func (b *inbox) member(name string) (n int) {
 
 func join(t *testing.T, d *Driver, b *inbox, name, tags string) driver.Consumer {
 	t.Helper()
+
 	c, err := d.NewConsumer(t.Context(), driver.ConsumerConfig{
 		Group: "cg", Instance: name, Topic: "orders", Tags: tags, Threads: 3, Handle: b.handler(name),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	await(t, c.Ready())
 	return c
 }
@@ -82,6 +87,7 @@ func fill(f *fakeCluster, n int, properties string) {
 
 func TestConsumeFromTheFirst(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 4).base = 100
 	fill(f, 500, "KEYS\x01k9\x02TAGS\x01paid\x02")
@@ -93,15 +99,19 @@ func TestConsumeFromTheFirst(t *testing.T) {
 	if b.last.Broker != "broker-a" || b.last.Offset != 225 || b.last.Attempt > 0 || time.Since(b.last.Stored) > time.Minute {
 		t.Errorf("last received %+v", b.last)
 	}
+
 	closeWithin(t, c)
+
 	for q, want := range []int64{226, 225, 225, 225} {
 		if got := f.offset("cg", "orders", q); got != want {
 			t.Errorf("committed offset of queue %d is %d, want %d", q, got, want)
 		}
 	}
+
 	if len(f.groups["cg"]) != 0 {
 		t.Error("the member is still in the group")
 	}
+
 	// The next one goes on where this one ended.
 	fill(f, 4, "")
 	c = join(t, open(t, f), b, "two", "*")
@@ -111,6 +121,7 @@ func TestConsumeFromTheFirst(t *testing.T) {
 
 func TestMembersShareTheQueues(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 4)
 	d := open(t, f)
@@ -120,11 +131,13 @@ func TestMembersShareTheQueues(t *testing.T) {
 	waitFor(t, "both own two queues", func() bool {
 		return ownedQueues(one) == 2 && ownedQueues(two) == 2
 	})
+
 	fill(f, 400, "")
 	waitFor(t, "all received", func() bool { return b.total() == 400 })
 	if b.member("one") != 200 || b.member("two") != 200 {
 		t.Errorf("one got %d, two got %d", b.member("one"), b.member("two"))
 	}
+
 	closeWithin(t, two) // the broker tells the other at once
 	waitFor(t, "the survivor owns all", func() bool { return ownedQueues(one) == 4 })
 	fill(f, 400, "")
@@ -135,6 +148,7 @@ func TestMembersShareTheQueues(t *testing.T) {
 // TestMembersStartTogether: the first member takes no queue before the other one is there.
 func TestMembersStartTogether(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 4)
 	d := open(t, f)
@@ -147,11 +161,13 @@ func TestMembersStartTogether(t *testing.T) {
 		}
 		return c
 	}
+
 	one := start("one")
 	waitFor(t, "it has requested the members again", func() bool { return f.count(protocol.CodeGetConsumerListByGroup) > 1 })
 	if n := ownedQueues(one); n > 0 && time.Since(one.(*consumer).started) < assemblyTimeout {
 		t.Errorf("alone it owns %d queues", n)
 	}
+
 	two := start("two")
 	await(t, one.Ready())
 	await(t, two.Ready())
@@ -164,16 +180,19 @@ func TestMembersStartTogether(t *testing.T) {
 // are not handled, even if the goroutine that gives the queue away runs late.
 func TestLostQueueStopsImmediately(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 4)
 	c := join(t, open(t, f), &inbox{got: map[string]int{}}, "one", "*").(*consumer)
 	had := c.pullers()
 	c.updateAssignment(nil, nil)
+
 	for _, p := range had {
 		if !p.stopped() {
 			t.Errorf("%v goes on", p.q)
 		}
 	}
+
 	closeWithin(t, c)
 }
 
@@ -189,6 +208,7 @@ func ownedQueues(c driver.Consumer) (n int) {
 
 func TestTagsAreCheckedAgain(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	fill(f, 10, "TAGS\x01Aa\x02") // "Aa" and "BB" have the same hash
@@ -198,9 +218,11 @@ func TestTagsAreCheckedAgain(t *testing.T) {
 	waitFor(t, "all looked at", func() bool {
 		return c.(*consumer).pullers()[0].processedOffset() >= 15 || f.offset("cg", "orders", 0) == 15
 	})
+
 	if b.total() != 5 || b.last.Tag != "BB" {
 		t.Errorf("received %d, last %+v", b.total(), b.last)
 	}
+
 	closeWithin(t, c)
 	if got := f.offset("cg", "orders", 0); got != 15 {
 		t.Errorf("committed %d, want 15", got)
@@ -209,24 +231,29 @@ func TestTagsAreCheckedAgain(t *testing.T) {
 
 func TestFailedMessagesAreRetried(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 2)
+
 	b := &inbox{got: map[string]int{}, fail: func(r *driver.Received) error {
 		if r.Attempt == 0 && r.Offset%10 == 3 {
 			return errors.New("not now")
 		}
 		return nil
 	}}
+
 	c := join(t, open(t, f), b, "one", "*")
 	waitFor(t, "the retry topic is read", func() bool { return len(c.(*consumer).pullers()) == 3 })
 	begun := time.Now()
 	fill(f, 100, "")
 	waitFor(t, "all received", func() bool { return b.member("one") == 100 })
+
 	// A request that times out on a stalled machine is repeated.
 	if n := f.count(protocol.CodeConsumerSendMsgBack); n < 10 ||
 		((n > 10 || b.total() > 100) && time.Since(begun) < requestTimeout) {
 		t.Errorf("%d sent back, want 10", n)
 	}
+
 	closeWithin(t, c)
 	if got := f.offset("cg", "orders", 0); got != 50 {
 		t.Errorf("committed %d, want 50: what was sent back is dealt with", got)
@@ -235,6 +262,7 @@ func TestFailedMessagesAreRetried(t *testing.T) {
 
 func TestUnfinishedWorkIsNotCommitted(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	release := make(chan struct{})
@@ -253,6 +281,7 @@ func TestUnfinishedWorkIsNotCommitted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	await(t, c.Ready())
 	fill(f, 20, "")
 	await(t, reached)
@@ -269,26 +298,32 @@ func TestUnfinishedWorkIsNotCommitted(t *testing.T) {
 // and consuming goes on.
 func TestRestartOfTheBroker(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 2)
 	b := &inbox{got: map[string]int{}}
 	c := join(t, open(t, f), b, "one", "*")
 	fill(f, 10, "")
 	waitFor(t, "the first ten", func() bool { return b.total() == 10 })
+
 	f.mu.Lock()
 	clear(f.groups)
 	f.waiting = nil
 	f.mu.Unlock()
+
 	for _, conn := range f.server.Conns() {
 		conn.Close()
 	}
+
 	fill(f, 10, "")
 	waitFor(t, "the next ten", func() bool { return b.total() >= 20 })
+
 	waitFor(t, "membership again", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return len(f.groups["cg"]) == 1
 	})
+
 	closeWithin(t, c)
 }
 
@@ -296,13 +331,16 @@ func TestRestartOfTheBroker(t *testing.T) {
 // for a while, and then another broker is master. The consumer goes on there at once.
 func TestFailover(t *testing.T) {
 	t.Parallel()
+
 	old := newFakeCluster(t)
 	successor := newFakeCluster(t)
 	for _, f := range []*fakeCluster{old, successor} {
 		f.addTopic("orders", 1)
 	}
+
 	var masters atomic.Pointer[map[string]string]
 	masters.Store(&map[string]string{"broker-a": old.addr})
+
 	old.override(func(r *remoting.Request) bool { // it is the name server as well
 		switch {
 		case r.Code == protocol.CodeGetRouteInfoByTopic:
@@ -312,20 +350,24 @@ func TestFailover(t *testing.T) {
 		default:
 			return false
 		}
+
 		return true
 	})
+
 	d := open(t, old)
 	b := &inbox{got: map[string]int{}}
 	c := join(t, d, b, "one", "*")
 	fill(old, 3, "")
 	waitFor(t, "what the first master had", func() bool { return b.total() == 3 })
 	fill(successor, 5, "") // it has a copy of the first three
+
 	for _, now := range []map[string]string{nil, {"broker-a": successor.addr}} {
 		masters.Store(&now)
 		if _, err := d.nameServers.route(t.Context(), "orders"); err != nil { // as a producer does whose send failed
 			t.Fatal(err)
 		}
 	}
+
 	waitFor(t, "what the other master has", func() bool { return b.total() == 5 })
 	closeWithin(t, c)
 }
@@ -335,6 +377,7 @@ func TestFailover(t *testing.T) {
 // sets the member to an offset after it.
 func TestNewMasterHasShorterLog(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	s := &transcript{}
 	release := make(chan struct{})
@@ -350,15 +393,19 @@ func TestNewMasterHasShorterLog(t *testing.T) {
 		})
 		return true
 	})
+
 	free := sync.OnceFunc(func() { close(release) })
 	defer free()
+
 	c := joinAs(t, f, driver.ConsumerConfig{Threads: 1, Handle: func(r *driver.Received) error {
 		<-release
 		return s.take(r)
 	}})
+
 	waitFor(t, "the queue goes on from another offset", func() bool {
 		return slices.ContainsFunc(c.pullers(), func(p *puller) bool { return p.predecessor != nil })
 	})
+
 	free()
 	waitFor(t, "all are committed", func() bool { return f.offset("cg", "orders", 0) == 20 })
 	got := s.all() // the first message may have been at work
@@ -371,6 +418,7 @@ func TestNewMasterHasShorterLog(t *testing.T) {
 // member from joining.
 func TestSilentBroker(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	silent := newFakeCluster(t)
 	f.override(func(r *remoting.Request) bool {
@@ -382,18 +430,23 @@ func TestSilentBroker(t *testing.T) {
 		default:
 			return false
 		}
+
 		return true
 	})
+
 	silent.override(func(r *remoting.Request) bool {
 		r.Ignore()
 		return true
 	})
+
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
+
 	c, err := open(t, f).NewConsumer(ctx, driver.ConsumerConfig{Group: "cg", Instance: "one", Topic: "orders", SQL: "a > 1"})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cancel()
 	_ = c.Close(ctx) // the silent broker does not respond
 }
@@ -403,24 +456,29 @@ func TestSilentBroker(t *testing.T) {
 // take the queues of the others.
 func TestMembersOfAllBrokers(t *testing.T) {
 	t.Parallel()
+
 	restarted := newFakeCluster(t)
 	other := newFakeCluster(t)
 	hangs := newFakeCluster(t)
 	nobody := newFakeCluster(t)
 	restarted.groups["cg"] = map[string]*remoting.Conn{"one": nil}
 	other.groups["cg"] = map[string]*remoting.Conn{"two": nil, "one": nil}
+
 	hangs.override(func(r *remoting.Request) bool {
 		r.Ignore()
 		return true
 	})
+
 	c := open(t, other).newConsumer(driver.ConsumerConfig{Group: "cg"})
 	defer c.client.Close()
+
 	var got []string
 	var err error
 	waitFor(t, "both are known", func() bool { // a busy broker may respond after the timeout
 		got, err = c.members(t.Context(), []string{restarted.addr, hangs.addr, nobody.addr, other.addr})
 		return len(got) > 1
 	})
+
 	if d := cmp.Diff([]string{"one", "two"}, got); d != "" || err != nil {
 		t.Errorf("%v, members (-want +got):\n%s", err, d)
 	}
@@ -433,26 +491,32 @@ func TestMembersOfAllBrokers(t *testing.T) {
 // and it is no longer tried first.
 func TestHangingNameServer(t *testing.T) {
 	t.Parallel()
+
 	hangs := newFakeCluster(t)
 	alive := newFakeCluster(t)
 	alive.addTopic("orders", 2)
+
 	hangs.override(func(r *remoting.Request) bool {
 		r.Ignore()
 		return true
 	})
+
 	names, err := newNameServers(&Options{NameServers: []string{hangs.addr, alive.addr}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer names.client.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
+
 	if r, err := names.route(ctx, "orders"); err != nil || len(r.readable) != 2 {
 		t.Fatalf("%v, route %+v", err, r)
 	}
 	if first := names.addrs[names.next.Load()]; first != alive.addr {
 		t.Errorf("the next request goes to %s first, want %s", first, alive.addr)
 	}
+
 	waitFor(t, "the first request has arrived", func() bool { return hangs.count(protocol.CodeGetRouteInfoByTopic) > 0 })
 	if n := hangs.count(protocol.CodeGetRouteInfoByTopic); n != 1 {
 		t.Errorf("the hanging name server got %d requests", n)
@@ -461,6 +525,7 @@ func TestHangingNameServer(t *testing.T) {
 
 func TestAllocate(t *testing.T) {
 	t.Parallel()
+
 	queues := routedQueues("t", "b", "a", 8)
 	for _, c := range []struct {
 		members []string
@@ -481,6 +546,7 @@ func TestAllocate(t *testing.T) {
 			}
 		}
 	}
+
 	if got := allocateAveragely(queues, []string{"a"}, "outsider"); got != nil {
 		t.Errorf("a client outside the group gets %v", got)
 	}

@@ -14,16 +14,19 @@ import (
 // their calls, also those of enqueued sends, whose opaque is written into the encoded frame.
 func TestHeaderEncodings(t *testing.T) {
 	t.Parallel()
+
 	for _, want := range []protocol.Encoding{protocol.Binary, protocol.JSON} {
 		f := newFakeCluster(t)
 		f.jsonHeaders = want == protocol.JSON
 		f.addTopic("orders", 1)
+
 		f.override(func(r *remoting.Request) bool {
 			if r.Encoding != want {
 				t.Errorf("%v has encoding %d, want %d", r.Code, r.Encoding, want)
 			}
 			return false
 		})
+
 		d := open(t, f)
 		p, done := newProducer(t, d, testTimeout)
 		const n = 30
@@ -35,7 +38,9 @@ func TestHeaderEncodings(t *testing.T) {
 				p.(driver.BufferedProducer).Enqueue(m)
 			}
 		}
+
 		p.(driver.BufferedProducer).Flush()
+
 		for range n {
 			o := await(t, done)
 			f.mu.Lock()
@@ -44,6 +49,7 @@ func TestHeaderEncodings(t *testing.T) {
 			}
 			f.mu.Unlock()
 		}
+
 		b := &inbox{got: map[string]int{}}
 		c := join(t, d, b, "one", "*")
 		waitFor(t, "all received", func() bool { return b.total() == n })
@@ -57,6 +63,7 @@ func TestHeaderEncodings(t *testing.T) {
 // (refbroker/protocol/testdata/golden).
 func TestJSONSendHeader(t *testing.T) {
 	t.Parallel()
+
 	p := &producer{cfg: driver.ProducerConfig{Group: "pg"}}
 	to := p.newMaster(&routedQueue{MessageQueue: protocol.MessageQueue{Topic: "orders", BrokerName: "broker-a"}}, nil)
 	var f requestBuffer
@@ -64,6 +71,7 @@ func TestJSONSendHeader(t *testing.T) {
 		to: writeQueue{to, 3}}); err != nil {
 		t.Fatal(err)
 	}
+
 	f.command.Opaque = 6
 	f.command.Version = 479
 	frame, _ := protocol.AppendCommand(nil, &f.command, protocol.MaxFrame)

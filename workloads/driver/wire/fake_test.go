@@ -51,6 +51,7 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 // an allocation.
 func newFastCluster(t testing.TB) *fakeCluster {
 	t.Helper()
+
 	return startFakeCluster(t, remoting.ServerOptions{}, func(s *remoting.Server) {
 		header := &protocol.SendMessageResponseHeader{StoreHost: fakeHost, TraceOn: true}
 		for _, code := range []protocol.RequestCode{protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage} {
@@ -65,11 +66,13 @@ func newFastCluster(t testing.TB) *fakeCluster {
 
 func startFakeCluster(t testing.TB, opts remoting.ServerOptions, handle func(*remoting.Server)) *fakeCluster {
 	t.Helper()
+
 	f := &fakeCluster{
 		t: t, topics: map[string]*fakeTopic{}, groups: map[string]map[string]*remoting.Conn{}, known: map[string]bool{},
 		offsets: map[string]int64{}, seen: map[protocol.RequestCode]int{}, producer: map[string]bool{},
 		locks: map[string]string{},
 	}
+
 	f.server = remoting.NewServer(opts)
 	f.server.HandleDefault(f.serve)
 	handle(f.server)
@@ -77,6 +80,7 @@ func startFakeCluster(t testing.TB, opts remoting.ServerOptions, handle func(*re
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f.addr = addr.String()
 	t.Cleanup(func() { _ = f.server.Close() })
 	return f
@@ -117,11 +121,14 @@ func (f *fakeCluster) serve(r *remoting.Request) {
 	f.seen[r.Code]++
 	response := f.respond
 	f.mu.Unlock()
+
 	if response != nil && response(r) {
 		return
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	h := map[protocol.RequestCode]func(*remoting.Request){
 		protocol.CodeGetRouteInfoByTopic: f.route, protocol.CodeGetBrokerClusterInfo: f.cluster,
 		protocol.CodeSendMessageV2: f.send, protocol.CodePullMessage: f.pull, protocol.CodeHeartBeat: f.heartbeat,
@@ -138,6 +145,7 @@ func (f *fakeCluster) serve(r *remoting.Request) {
 		r.Error(protocol.RespRequestCodeNotSupported, fmt.Sprint(r.Code))
 		return
 	}
+
 	h(r)
 }
 
@@ -163,6 +171,7 @@ func (f *fakeCluster) route(r *remoting.Request) {
 		r.Error(protocol.RespTopicNotExist, "no route")
 		return
 	}
+
 	n := int32(len(t.queues))
 	d := protocol.TopicRouteData{
 		QueueDatas:  []protocol.QueueData{{BrokerName: "broker-a", ReadQueueNums: n, WriteQueueNums: n, Perm: 6}},
@@ -196,6 +205,7 @@ func (f *fakeCluster) send(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
+
 	offset := f.append(strings.Clone(h.Topic), int(h.QueueID), protocol.Message{
 		Body: slices.Clone(r.Body), Properties: strings.Clone(h.Properties), BornTimestamp: h.BornTimestamp,
 	})
@@ -217,9 +227,11 @@ func (f *fakeCluster) append(topic string, queue int, m protocol.Message) int64 
 	t.queues[queue] = append(t.queues[queue], m)
 	waiting := f.waiting
 	f.waiting = nil
+
 	for _, r := range waiting {
 		f.pull(r)
 	}
+
 	return m.QueueOffset
 }
 
@@ -232,6 +244,7 @@ func (f *fakeCluster) pull(r *remoting.Request) {
 	if h.SysFlag&protocol.PullCommitOffset != 0 {
 		f.t.Error("a pull commits an offset: it may overtake the commit after it")
 	}
+
 	t := f.topics[h.Topic]
 	q := t.queues[h.QueueID]
 	end := t.base + int64(len(q))
@@ -258,10 +271,13 @@ func (f *fakeCluster) heartbeat(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
+
 	for _, p := range d.ProducerDataSet {
 		f.producer[p.GroupName] = true
 	}
+
 	r.Reply(&protocol.Command{})
+
 	for _, c := range d.ConsumerDataSet {
 		g := f.groups[c.GroupName]
 		if g == nil {
@@ -271,6 +287,7 @@ func (f *fakeCluster) heartbeat(r *remoting.Request) {
 				f.topics[protocol.PrefixRetry+c.GroupName] = &fakeTopic{queues: make([][]protocol.Message, 1)}
 			}
 		}
+
 		if g[d.ClientID] == nil {
 			g[d.ClientID] = r.Conn
 			f.notify(c.GroupName)
@@ -298,10 +315,12 @@ func (f *fakeCluster) members(r *remoting.Request) {
 	for id := range f.groups[get(r, "consumerGroup")] {
 		list.ConsumerIDList = append(list.ConsumerIDList, id)
 	}
+
 	if len(list.ConsumerIDList) == 0 {
 		r.Error(protocol.RespSystemError, "nobody")
 		return
 	}
+
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&list)})
 }
 
@@ -340,12 +359,14 @@ func (f *fakeCluster) lock(r *remoting.Request) {
 	if err := protocol.Unmarshal(r.Body, &body); err != nil {
 		f.t.Error(err)
 	}
+
 	for _, q := range body.MQSet {
 		if owner := f.locks[lockKey(q)]; owner == "" || owner == body.ClientID {
 			f.locks[lockKey(q)] = body.ClientID
 			result.LockOKMQSet = append(result.LockOKMQSet, q)
 		}
 	}
+
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&result)})
 }
 
@@ -354,11 +375,13 @@ func (f *fakeCluster) unlock(r *remoting.Request) {
 	if err := protocol.Unmarshal(r.Body, &body); err != nil {
 		f.t.Error(err)
 	}
+
 	for _, q := range body.MQSet {
 		if f.locks[lockKey(q)] == body.ClientID {
 			delete(f.locks, lockKey(q))
 		}
 	}
+
 	f.ok(r)
 }
 
@@ -421,6 +444,7 @@ func (f *fakeCluster) stats(r *remoting.Request) {
 			ConsumerOffset: f.offsets[fmt.Sprintf("%s|%s|%d", get(r, "consumerGroup"), topic, q)],
 		}
 	}
+
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&stats)})
 }
 

@@ -52,13 +52,16 @@ func (a Access) Identify(ctx context.Context, addr string, preferGRPC bool) (_ S
 	if a.TLS == nil {
 		other.TLS = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // only to learn that the port requires TLS
 	}
+
 	probes := []func(Access, context.Context, string) (Service, error){Access.probeRemoting, Access.probeHTTP2}
 	if preferGRPC {
 		probes[0], probes[1] = probes[1], probes[0]
 	}
+
 	for _, access := range []Access{a, other} {
 		silent := true
 		askedForCertificate := access.watchCertificateRequests()
+
 		for _, probe := range probes {
 			attempt, cancel := context.WithTimeout(ctx, identifyTimeout)
 			service, err := probe(access, attempt, addr)
@@ -71,6 +74,7 @@ func (a Access) Identify(ctx context.Context, addr string, preferGRPC bool) (_ S
 				return "", false, err
 			}
 		}
+
 		if !silent && askedForCertificate.Load() {
 			return "", true, i18n.Errorf("%s: %w", addr, ErrClientCertificate)
 		}
@@ -78,6 +82,7 @@ func (a Access) Identify(ctx context.Context, addr string, preferGRPC bool) (_ S
 			break
 		}
 	}
+
 	return ServiceUnknown, a.TLS != nil, nil
 }
 
@@ -91,6 +96,7 @@ func (a *Access) watchCertificateRequests() *atomic.Bool {
 	if a.TLS == nil {
 		return asked
 	}
+
 	get := a.TLS.GetClientCertificate
 	a.TLS = a.TLS.Clone()
 	a.TLS.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
@@ -117,23 +123,28 @@ func (a Access) probeRemoting(ctx context.Context, addr string) (Service, error)
 		Log:         slog.New(slog.DiscardHandler),
 	})
 	defer client.Close()
+
 	request := func(cmd *protocol.Command) func() (*protocol.Command, error) {
 		call := sync.OnceValues(func() (*protocol.Command, error) { return client.Invoke(ctx, addr, cmd) })
 		go call() //nolint:errcheck // the caller gets the result
 		return call
 	}
+
 	routeResponse := request(protocol.NewRequest(protocol.CodeGetRouteInfoByTopic,
 		&protocol.GetRouteInfoRequestHeader{Topic: protocol.TopicAutoCreate}))
 	clientResponse := request(protocol.NewRequest(protocol.CodeUnregisterClient,
 		&protocol.UnregisterClientRequestHeader{ClientID: clientID("rmqbench-identify")}))
+
 	// Version 4 has no proxies, and its nodes do not respond to requests that they lack.
 	isVersion4 := func(r *protocol.Command) bool {
 		return r != nil && strings.HasPrefix(protocol.VersionName(r.Version), "V4_")
 	}
+
 	first, err := routeResponse()
 	if isVersion4(first) && (first.Status == protocol.RespSuccess || first.Status == protocol.RespTopicNotExist) {
 		return ServiceNameServer, nil
 	}
+
 	second, secondErr := clientResponse()
 	if first == nil && isVersion4(second) {
 		return ServiceBroker, nil
@@ -141,6 +152,7 @@ func (a Access) probeRemoting(ctx context.Context, addr string) (Service, error)
 	if err = cmp.Or(err, secondErr); err != nil {
 		return "", err
 	}
+
 	switch routes, clients := responseError(first), responseError(second); {
 	case isUnsupported(routes) && isUnsupported(clients):
 		return ServiceController, nil
@@ -151,6 +163,7 @@ func (a Access) probeRemoting(ctx context.Context, addr string) (Service, error)
 	case errors.Is(routes, driver.ErrUnauthenticated):
 		return ServiceSecured, nil
 	}
+
 	return ServiceProxy, nil
 }
 
@@ -168,6 +181,7 @@ func (a Access) probeHTTP2(ctx context.Context, addr string) (Service, error) {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })()
+
 	stream := io.ReadWriter(conn)
 	if a.TLS != nil {
 		config := a.TLS.Clone()
@@ -175,10 +189,12 @@ func (a Access) probeHTTP2(ctx context.Context, addr string) (Service, error) {
 		config.ServerName, _, _ = net.SplitHostPort(addr)
 		stream = tls.Client(conn, config)
 	}
+
 	head := make([]byte, len(emptySettings))
 	if _, err = io.WriteString(stream, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"+emptySettings); err == nil {
 		_, err = io.ReadFull(stream, head)
 	}
+
 	switch {
 	case err != nil:
 		return "", err
@@ -187,6 +203,7 @@ func (a Access) probeHTTP2(ctx context.Context, addr string) (Service, error) {
 	case bytes.HasPrefix(head, []byte("HTTP/")):
 		return ServiceHTTP, nil
 	}
+
 	return "", i18n.Errorf("the response is not HTTP")
 }
 

@@ -96,6 +96,7 @@ func (o *Observer) CheckSend(ctx context.Context, group, topic string, types []d
 	if len(r.writable) == 0 {
 		return i18n.Errorf("topic %s has no queue that can be written: check the topic's perm and brokerPermission", topic)
 	}
+
 	for _, q := range firstOfEachBroker(r.writable) {
 		for _, kind := range types {
 			property := typeProperties[kind]
@@ -118,6 +119,7 @@ func (o *Observer) CheckSend(ctx context.Context, group, topic string, types []d
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -127,6 +129,7 @@ func (o *Observer) CheckReceive(ctx context.Context, c driver.ConsumerConfig) er
 	if err != nil {
 		return err
 	}
+
 	for _, q := range firstOfEachBroker(r.readable) {
 		if _, err := o.position(ctx, c.Group, q); err != nil {
 			return err
@@ -138,6 +141,7 @@ func (o *Observer) CheckReceive(ctx context.Context, c driver.ConsumerConfig) er
 			return i18n.Errorf("a broadcast group that begins at the end also needs the permission Get on its topic: %w", err)
 		}
 	}
+
 	return nil
 }
 
@@ -160,6 +164,7 @@ func (o *Observer) eachPosition(ctx context.Context, group, topic string, f func
 	if err != nil {
 		return err
 	}
+
 	return driver.ForEach(ctx, len(r.readable), observerWorkers, func(ctx context.Context, i int) error {
 		p, err := o.position(ctx, group, r.readable[i])
 		if err != nil {
@@ -210,6 +215,7 @@ func (o *Observer) Members(ctx context.Context, group, topic string) (all []stri
 	if err != nil {
 		return nil, err
 	}
+
 	for _, q := range firstOfEachBroker(r.readable) {
 		ids, err := o.admin.Node(q.Addr).ConsumerIDs(ctx, group)
 		// Brokers and proxies report a group without members as an error, each in its own words.
@@ -219,6 +225,7 @@ func (o *Observer) Members(ctx context.Context, group, topic string) (all []stri
 		}
 		all = append(all, ids...)
 	}
+
 	slices.Sort(all)
 	return slices.Compact(all), nil
 }
@@ -232,6 +239,7 @@ func (o *Observer) Commit(ctx context.Context, group, topic string, offsets map[
 	if err != nil {
 		return err
 	}
+
 	for _, q := range r.readable {
 		if at, ok := offsets[queueOf(q.MessageQueue)]; ok {
 			if _, err := o.admin.Node(q.Addr).Do(ctx, commitCommand(group, q.MessageQueue, at)); err != nil {
@@ -239,6 +247,7 @@ func (o *Observer) Commit(ctx context.Context, group, topic string, offsets map[
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -251,6 +260,7 @@ func (o *Observer) Uncommitted(
 		if at, ok := from[queueOf(q.MessageQueue)]; ok {
 			p.Committed = at
 		}
+
 		extent := protocol.TopicOffset{MinOffset: p.Max - p.Lag(), MaxOffset: p.Max}
 		return o.admin.readQueue(ctx, group, q, extent, func(r *driver.Received) {
 			mu.Lock()

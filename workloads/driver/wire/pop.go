@@ -51,13 +51,16 @@ type popBatch struct {
 func (c *consumer) updatePoppers(queues []routedQueue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.ctx.Err() != nil {
 		return
 	}
+
 	there := map[popSource]bool{}
 	for _, q := range queues {
 		from := popSource{q.Topic, q.BrokerName}
 		there[from] = true
+
 		p := c.poppers[from]
 		if p == nil {
 			p = &popper{c: c, popSource: from, moved: make(chan struct{}, 1)}
@@ -66,16 +69,19 @@ func (c *consumer) updatePoppers(queues []routedQueue) {
 			p.addr.Store(&q.Addr)
 			c.loops.Go(p.run)
 		}
+
 		if *p.addr.Swap(&q.Addr) != q.Addr {
 			driver.Notify(p.moved)
 		}
 	}
+
 	for name, p := range c.poppers {
 		if !there[name] {
 			delete(c.poppers, name)
 			p.halt()
 		}
 	}
+
 	c.balanced = true
 	c.checkReady()
 }
@@ -105,10 +111,12 @@ func (p *popper) sendPop() *popBatch {
 	if p.c.cfg.FromLast {
 		mode = protocol.PopFromMax
 	}
+
 	born := int64(0)
 	if p.c.signsRequests { // with access control, Java's broker does not accept 0 as "now"
 		born = time.Now().UnixMilli()
 	}
+
 	cmd := protocol.Command{Code: protocol.CodePopMessage, Header: &protocol.PopMessageRequestHeader{
 		ConsumerGroup:  p.c.cfg.Group,
 		Topic:          p.topic,
@@ -122,13 +130,16 @@ func (p *popper) sendPop() *popBatch {
 		Expression:     text,
 		BrokerName:     p.broker,
 	}}
+
 	b := &popBatch{p: p, addr: *p.addr.Load(), done: make(chan struct{})}
 	if err := p.c.client.GoTimeout(b.addr, &cmd, pullTimeout, b.complete); err != nil {
 		b.complete(nil, err)
 		return b
 	}
+
 	p.c.mu.Lock()
 	defer p.c.mu.Unlock()
+
 	p.started = true
 	p.c.checkReady()
 	return b
@@ -153,10 +164,12 @@ func (b *popBatch) read(resp *protocol.Command) error {
 	default:
 		return responseError(resp)
 	}
+
 	var header protocol.PopMessageResponseHeader
 	if err := header.Decode(resp.Fields); err != nil {
 		return err
 	}
+
 	err := protocol.DecodeMessages(bytes.Clone(resp.Body), func(m *protocol.Message) error {
 		info, err := header.Info(m, b.p.broker)
 		b.msgs = append(b.msgs, *m)
@@ -175,6 +188,7 @@ func (p *popper) deliver(b *popBatch) bool {
 	if b.err != nil {
 		return p.handleFailure(b.err)
 	}
+
 	for i := range b.msgs {
 		select {
 		case p.c.work <- workItem{b, i}:
@@ -182,6 +196,7 @@ func (p *popper) deliver(b *popBatch) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -225,9 +240,11 @@ func (b *popBatch) end(i int, failed error) {
 		b.reportResult(protocol.CodeChangeMessageInvisibleTime, info.ChangeInvisibleTimeHeader(p.topic, cfg.Group, wait))
 		return
 	}
+
 	if failed != nil && !p.sendToDeadLetters(m, info) {
 		return // it is redelivered when its invisible time is over
 	}
+
 	b.reportResult(protocol.CodeAckMessage, info.AckHeader(p.topic, cfg.Group))
 }
 
@@ -244,6 +261,7 @@ func (p *popper) sendToDeadLetters(m *protocol.Message, info *protocol.PopInfo) 
 			break
 		}
 	}
+
 	return false
 }
 

@@ -15,11 +15,13 @@ import (
 // pop outstanding. While there is no master, it keeps looking for one.
 func TestPopFailover(t *testing.T) {
 	t.Parallel()
+
 	old := newFakeCluster(t)
 	successor := newFakeCluster(t)
 	old.addTopic("orders", 1)
 	var masters atomic.Pointer[map[string]string]
 	masters.Store(&map[string]string{"broker-a": old.addr})
+
 	for _, f := range []*fakeCluster{old, successor} {
 		f.override(func(r *remoting.Request) bool {
 			switch r.Code {
@@ -30,9 +32,11 @@ func TestPopFailover(t *testing.T) {
 			default:
 				return false
 			}
+
 			return true
 		})
 	}
+
 	begun := time.Now()
 	c := joinAs(t, old, driver.ConsumerConfig{Mode: driver.Pop, Threads: 1, Handle: (&transcript{}).take})
 	await(t, c.Ready())
@@ -42,6 +46,7 @@ func TestPopFailover(t *testing.T) {
 	if took := time.Since(begun); took >= pullTimeout {
 		t.Errorf("the new master got a pop after %s, when the first pop had ended", took)
 	}
+
 	masters.Store(&map[string]string{})
 	driver.Notify(c.needRebalance)
 	requested := old.count(protocol.CodeGetRouteInfoByTopic)
@@ -52,10 +57,12 @@ func TestPopFailover(t *testing.T) {
 // another member. The time that the pop itself waited does not count.
 func TestPoppedMessagesExpire(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		b := &popBatch{p: &popper{c: &consumer{cfg: driver.ConsumerConfig{Invisible: time.Second}}}, done: make(chan struct{})}
 		time.Sleep(pullSuspend)
 		b.complete(&protocol.Command{Status: protocol.RespPullNotFound}, nil)
+
 		for _, want := range []bool{true, false} {
 			if got := b.begin(); got != want {
 				t.Errorf("a message is handled: %v, want %v", got, want)
@@ -78,6 +85,7 @@ func TestFailedAckIsRepeated(t *testing.T) {
 		default:
 			return false
 		}
+
 		return true
 	})
 	c := joinAs(t, f, driver.ConsumerConfig{Mode: driver.Pop, Threads: 1, Handle: (&transcript{}).take})

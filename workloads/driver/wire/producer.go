@@ -49,6 +49,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = driver.DefaultTimeout
 	}
+
 	topics := cfg.Topics()
 	routes, err := d.nameServers.routes(ctx, topics)
 	if err != nil {
@@ -57,6 +58,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	if i := slices.IndexFunc(routes, func(r *route) bool { return len(r.writable) == 0 }); i >= 0 {
 		return nil, i18n.Errorf("producer %s: topic %s has no queue that can be written", cfg.Instance, topics[i])
 	}
+
 	p := &producer{
 		cfg:           cfg,
 		nameServers:   d.nameServers,
@@ -69,6 +71,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 		seenBrokers:   brokerLastSeen{},
 		topics:        topics,
 	}
+
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.applyRoutes(routes) //nolint:errcheck // nothing can be missing yet
 	p.client.Handle(protocol.CodeCheckTransactionState, p.onCheckTransaction, remoting.Inline())
@@ -77,11 +80,13 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 		p.client.Close()
 		return nil, i18n.Errorf("producer %s: %w", cfg.Instance, err)
 	}
+
 	p.loops.Go(p.routeLoop)
 	p.loops.Go(p.heartbeatLoop)
 	if cfg.Request {
 		p.loops.Go(p.sweepRequests)
 	}
+
 	return p, nil
 }
 
@@ -100,13 +105,16 @@ func (p *producer) send(m *driver.Message, buffer bool) {
 		p.requestRoute()
 		return
 	}
+
 	if len(p.topics) > 1 { // each pass over the topics moves on by one queue, and they begin at different queues
 		n = n/int64(len(p.topics)) + int64(m.TopicIndex)
 	}
+
 	n += int64(p.cfg.Stagger * float64(len(queues)))
 	if m.Queue >= 0 {
 		n = int64(m.Queue)
 	}
+
 	c.to = queues[n%int64(len(queues))]
 	if err := p.transmit(c, buffer); err != nil {
 		p.requests.drop(c)
@@ -119,6 +127,7 @@ func (p *producer) send(m *driver.Message, buffer bool) {
 func (p *producer) transmit(c *sendCall, buffer bool) error {
 	f := requestBuffers.Get().(*requestBuffer)
 	defer requestBuffers.Put(f)
+
 	err := f.fill(c)
 	switch {
 	case err != nil:
@@ -131,6 +140,7 @@ func (p *producer) transmit(c *sendCall, buffer bool) error {
 	case buffer:
 		return p.buffer(c, &f.command)
 	}
+
 	return p.client.GoTimeout(c.to.addr, &f.command, p.cfg.Timeout, c.done)
 }
 
@@ -182,6 +192,7 @@ func (p *producer) heartbeatLoop() {
 		case <-beat:
 		case <-p.needHeartbeat:
 		}
+
 		if p.runStep(p.heartbeat) != nil {
 			p.requestRoute()
 		}
@@ -219,6 +230,7 @@ func (p *producer) heartbeat(ctx context.Context) error {
 			first = i18n.Errorf("heartbeat: %w", err)
 		}
 	}
+
 	return first
 }
 
@@ -236,6 +248,7 @@ func (p *producer) Close(ctx context.Context) error {
 	if !p.inFlight.close() {
 		return nil
 	}
+
 	p.cancel()
 	var err error
 	select {
@@ -246,6 +259,7 @@ func (p *producer) Close(ctx context.Context) error {
 	case <-ctx.Done():
 		err = i18n.Errorf("producer %s: %d sends without a response: %w", p.cfg.Instance, p.inFlight.count(), ctx.Err())
 	}
+
 	close(p.closed)
 	p.client.Close()
 	p.loops.Wait()
@@ -295,6 +309,7 @@ func (p *producer) newWriteQueues(routes []*route) *writeQueues {
 			o.byTopic[t] = append(o.byTopic[t], writeQueue{m, q.QueueID})
 		}
 	}
+
 	return o
 }
 
@@ -306,6 +321,7 @@ func (p *producer) newMaster(q *routedQueue, buffer *sendBuffer) *master {
 		DefaultTopicQueueNums: defaultQueueNums,
 		BrokerName:            q.BrokerName,
 	}
+
 	m := &master{topic: q.Topic, name: q.BrokerName, addr: q.Addr, single: protocol.NewSendTemplate(h), sendBuffer: buffer}
 	h.Batch = true
 	m.batch = protocol.NewSendTemplate(h)

@@ -84,9 +84,11 @@ func newPuller(c *consumer, t routedQueue) *puller {
 		locked:        make(chan struct{}, 1),
 		moved:         make(chan struct{}, 1),
 	}
+
 	p.ctx, p.halt = context.WithCancel(c.ctx)
 	p.addr.Store(&t.Addr)
 	p.previous.Store(-1)
+
 	p.header = protocol.PullMessageRequestHeader{
 		ConsumerGroup:        c.cfg.Group,
 		Topic:                t.Topic,
@@ -112,7 +114,9 @@ func (p *puller) run() {
 	if !p.awaitLock() || !p.locate() || !p.awaitPredecessor() {
 		return
 	}
+
 	p.frontier = p.next
+
 	for p.sendPull(); ; {
 		b, ok := p.awaitResponse()
 		if !ok {
@@ -156,12 +160,14 @@ func (p *puller) locate() bool {
 			p.setStartOffset(offset)
 			return true
 		}
+
 		p.c.nameServers.reportError(driver.OpQueryOffset, err)
 		driver.Notify(p.c.needRebalance)
 		if !p.pause(p.c.backoff) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -185,8 +191,10 @@ func (p *puller) setStartOffset(offset int64) {
 func (p *puller) fetchStartOffset() (int64, error) {
 	p.c.locating <- struct{}{}
 	defer func() { <-p.c.locating }()
+
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
+
 	q := routedQueue{p.q, *p.addr.Load()}
 	if p.c.cfg.Broadcast {
 		if at, ok := p.c.localOffset(p.q); ok {
@@ -194,18 +202,21 @@ func (p *puller) fetchStartOffset() (int64, error) {
 		}
 		return p.defaultOffset(ctx, q)
 	}
+
 	at, err := nodeAt(p.c.client, q.Addr).CommittedOffset(ctx, p.c.cfg.Group, p.q)
 	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		at, err = p.defaultOffset(ctx, q)
 	} else if at > 0 { // 0 is also the response for a group without an offset, if the queue is young
 		return at, err
 	}
+
 	if err == nil && !p.stopped() {
 		// If a group's first commits for a topic arrive together, Java's broker acknowledges all of them but may keep only one
 		// (ConsumerOffsetManager.commitOffset in 5.3.3). The first commits therefore carry the start offsets, which are repeated.
 		_, failed := invoke(ctx, p.c.client, q.Addr, commitCommand(p.c.cfg.Group, p.q, at))
 		p.c.nameServers.reportError(driver.OpCommit, failed)
 	}
+
 	return at, err
 }
 
@@ -232,11 +243,13 @@ func (p *puller) awaitPredecessor() bool {
 	if p.predecessor == nil || !p.c.strategy.sequential {
 		return true
 	}
+
 	for p.predecessor.busy() {
 		if !p.pause(time.Millisecond) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -256,11 +269,13 @@ func (p *puller) sendPull() {
 func (p *puller) newBatch() *pullBatch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if n := len(p.spare); n > 0 {
 		b := p.spare[n-1]
 		p.spare = p.spare[:n-1]
 		return b
 	}
+
 	b := &pullBatch{p: p}
 	b.done = b.complete
 	return b
@@ -271,6 +286,7 @@ func (b *pullBatch) complete(resp *protocol.Command, err error) {
 	if !b.state.CompareAndSwap(pullPending, pullCompleted) {
 		return
 	}
+
 	b.err = err
 	b.code = 0
 	b.buf = b.buf[:0]
@@ -281,6 +297,7 @@ func (b *pullBatch) complete(resp *protocol.Command, err error) {
 		b.code = resp.Status
 		b.read(resp)
 	}
+
 	if b.err == nil && b.code == protocol.RespPullOffsetMoved {
 		if b.next != b.p.header.QueueOffset {
 			b.p.c.restart(b.p, b.p.resumeOffset(b.next))
@@ -288,6 +305,7 @@ func (b *pullBatch) complete(resp *protocol.Command, err error) {
 		}
 		b.err = errNotMoved
 	}
+
 	b.p.responses <- b // never blocks: only one pull is outstanding
 }
 
@@ -308,13 +326,16 @@ func (b *pullBatch) read(resp *protocol.Command) {
 	if b.err = b.response.Decode(resp.Fields); b.err != nil {
 		return
 	}
+
 	b.next = b.response.NextBeginOffset
 	b.response = protocol.PullMessageResponseHeader{}
 	if resp.Status != protocol.RespSuccess {
 		return
 	}
+
 	b.buf = append(b.buf, resp.Body...)
 	b.fetched = time.Now()
+
 	for at := 0; at < len(b.buf); {
 		b.msgs = append(b.msgs, protocol.Message{})
 		n, err := protocol.DecodeMessage(b.buf[at:], &b.msgs[len(b.msgs)-1])
@@ -334,6 +355,7 @@ func (p *puller) accept(b *pullBatch) (wait time.Duration) {
 		b.next = p.next
 		return p.c.backoff
 	}
+
 	p.recordFetches(b)
 	p.next = b.next
 	return 0
@@ -351,9 +373,11 @@ func (p *puller) recordFetches(b *pullBatch) {
 			Previous: previous,
 			Gap:      max(0, offset-p.frontier),
 		})
+
 		previous = offset
 		p.frontier = max(p.frontier, offset+1)
 	}
+
 	p.previous.Store(previous)
 }
 
@@ -362,12 +386,14 @@ func (p *puller) handleFailure(err error) {
 	if p.stopped() {
 		return
 	}
+
 	if protocol.IsResponseError(err) {
 		driver.Notify(p.c.needHeartbeat) // after a restart the broker does not know this member
 	} else if !errors.Is(err, remoting.ErrTimeout) {
 		driver.Notify(p.c.needHeartbeat)
 		driver.Notify(p.c.needRebalance)
 	}
+
 	p.c.nameServers.reportError(driver.OpPull, err)
 }
 

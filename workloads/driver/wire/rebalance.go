@@ -35,16 +35,19 @@ func (c *consumer) subscriptions() []protocol.SubscriptionData {
 		SubVersion:     c.subVersion,
 		ExpressionType: protocol.ExpressionTag,
 	}
+
 	own := all
 	own.ExpressionType, own.SubString = c.expression()
 	if c.cfg.SQL == "" && c.tags != nil {
 		own.TagsSet = c.tags
 		own.RecomputeCodes()
 	}
+
 	out := make([]protocol.SubscriptionData, 0, len(c.topics)+1)
 	for _, own.Topic = range c.topics {
 		out = append(out, own)
 	}
+
 	all.Topic = c.retryTopic
 	if all.Topic != "" {
 		out = append(out, all)
@@ -66,6 +69,7 @@ func (c *consumer) checkExpression(ctx context.Context) error {
 	if c.cfg.SQL == "" {
 		return nil
 	}
+
 	body := protocol.Marshal(&protocol.CheckClientBody{
 		ClientID:         c.id,
 		Group:            c.cfg.Group,
@@ -100,18 +104,21 @@ func (c *consumer) heartbeatRequest() *protocol.Command {
 		ConsumeFromWhere:    "CONSUME_FROM_FIRST_OFFSET",
 		SubscriptionDataSet: c.subscriptions(),
 	}
+
 	switch c.cfg.Mode {
 	case driver.Pull:
 		data.ConsumeType = "CONSUME_ACTIVELY"
 	case driver.Pop:
 		data.ConsumeType = "CONSUME_POP"
 	}
+
 	if c.cfg.Broadcast {
 		data.MessageModel = "BROADCASTING"
 	}
 	if c.cfg.FromLast {
 		data.ConsumeFromWhere = "CONSUME_FROM_LAST_OFFSET"
 	}
+
 	return &protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&protocol.HeartbeatData{
 		ClientID:        c.id,
 		ProducerDataSet: []protocol.ProducerData{},
@@ -135,16 +142,20 @@ func (c *consumer) rebalance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	c.routes = routes
+
 	if c.retryTopic != "" {
 		if r, err := c.nameServers.route(ctx, c.retryTopic); err == nil { // it may not exist yet
 			c.retryRoute = r
 		}
 	}
+
 	var queues []routedQueue
 	for _, r := range routes {
 		queues = append(queues, r.readable...)
 	}
+
 	missing := c.seenBrokers.missing(queues, time.Now())
 	if c.cfg.Mode == driver.Pop {
 		c.updatePoppers(queues)
@@ -155,6 +166,7 @@ func (c *consumer) rebalance(ctx context.Context) error {
 		}
 		c.updateAssignment(mine, missing)
 	}
+
 	if len(missing) > 0 {
 		return errNoMaster
 	}
@@ -178,6 +190,7 @@ func (c *consumer) allocateQueues(ctx context.Context) (map[protocol.MessageQueu
 			return nil, i18n.Errorf("group %s has %d of the %d members that start together", c.cfg.Group, len(members), c.cfg.Together)
 		}
 	}
+
 	mine := map[protocol.MessageQueue]routedQueue{}
 	for i, r := range append(slices.Clip(c.routes), c.retryRoute) {
 		queues := r.readable
@@ -188,6 +201,7 @@ func (c *consumer) allocateQueues(ctx context.Context) (map[protocol.MessageQueu
 			mine[q.MessageQueue] = q
 		}
 	}
+
 	return mine, nil
 }
 
@@ -211,6 +225,7 @@ func fanOut(
 ) (failed []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	for addr := range addrs {
@@ -225,6 +240,7 @@ func fanOut(
 			failed = append(failed, err)
 		})
 	}
+
 	all.Wait()
 	return failed
 }
@@ -245,6 +261,7 @@ func (c *consumer) members(ctx context.Context, brokers []string) ([]string, err
 	if len(ids) == 0 {
 		return nil, i18n.Errorf("members of group %s: %w", c.cfg.Group, errors.Join(failed...))
 	}
+
 	slices.SortFunc(ids, protocol.CompareUTF16) // the order of Java's members
 	return slices.Compact(ids), nil
 }
@@ -256,12 +273,14 @@ func allocateAveragely(queues []routedQueue, members []string, me string) []rout
 	if index < 0 || len(queues) == 0 {
 		return nil
 	}
+
 	share := len(queues) / len(members)
 	rest := len(queues) % len(members)
 	from := index*share + min(index, rest)
 	if index < rest {
 		share++
 	}
+
 	return queues[from : from+share]
 }
 
@@ -271,9 +290,11 @@ func allocateAveragely(queues []routedQueue, members []string, me string) []rout
 func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, missing map[string]bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.ctx.Err() != nil {
 		return
 	}
+
 	for q, p := range c.owned {
 		if t, ok := mine[q]; ok {
 			p.setMaster(t.Addr)
@@ -282,16 +303,19 @@ func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, 
 		if missing[q.BrokerName] {
 			continue
 		}
+
 		delete(c.owned, q)
 		c.releasing[q] = true
 		p.halt() // immediately: another member may already consume the queue
 		c.releases.Go(p.release)
 	}
+
 	for q, t := range mine {
 		if c.owned[q] == nil && !c.releasing[q] {
 			c.start(newPuller(c, t))
 		}
 	}
+
 	c.balanced = true
 	c.checkReady()
 }
@@ -306,13 +330,16 @@ func (c *consumer) start(p *puller) {
 func (c *consumer) restart(p *puller, offset int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.ctx.Err() != nil || c.owned[p.q] != p {
 		return
 	}
+
 	level := slog.LevelDebug
 	if offset > p.processedOffset() {
 		level = slog.LevelInfo // messages are skipped
 	}
+
 	c.nameServers.log.Log(context.Background(), level, "queue restarts at another offset",
 		"topic", p.q.Topic, "queue", p.q.QueueID, "offset", offset)
 	next := newPuller(c, routedQueue{p.q, *p.addr.Load()})
@@ -364,20 +391,24 @@ func (c *consumer) lockAt(ctx context.Context, addr string, pullers []*puller) e
 	if err != nil {
 		return err
 	}
+
 	var result protocol.LockBatchResult
 	if err := protocol.Unmarshal(resp.Body, &result); err != nil {
 		return i18n.Errorf("queues locked at %s: %w", addr, err)
 	}
+
 	locked := map[protocol.MessageQueue]bool{}
 	for _, q := range result.LockOKMQSet {
 		locked[q] = true
 	}
+
 	missing := 0
 	for _, p := range pullers {
 		if !p.recordLock(locked[p.q], requested) {
 			missing++
 		}
 	}
+
 	if missing > 0 {
 		return i18n.Errorf("group %s: %d queues of %s are locked by others", c.cfg.Group, missing, addr)
 	}
@@ -405,6 +436,7 @@ func (p *puller) recordLock(held bool, requested time.Time) bool {
 		p.lockedAt.Store(&requested)
 		driver.Notify(p.locked)
 	}
+
 	return held
 }
 
@@ -442,6 +474,7 @@ func (c *consumer) unlock(ctx context.Context, pullers []*puller) {
 	if !c.strategy.locks {
 		return
 	}
+
 	byName := byBroker(pullers)
 	for _, err := range fanOut(ctx, stragglerTimeout, maps.Keys(byName), func(ctx context.Context, name string) error {
 		unlock := &protocol.Command{Code: protocol.CodeUnlockBatchMQ, Body: c.lockBody(byName[name])}

@@ -33,12 +33,15 @@ type pendingRequest struct {
 // add registers a call as a request, and appends the properties that Java's client sets for one.
 func (q *pendingRequests) add(c *sendCall, b []byte) []byte {
 	c.correlationID = protocol.NewUniqKey()
+
 	q.mu.Lock()
 	if q.waiting == nil {
 		q.waiting = map[string]*pendingRequest{}
 	}
+
 	q.waiting[c.correlationID] = &pendingRequest{c: c, deadline: time.Now().Add(c.p.cfg.Timeout)}
 	q.mu.Unlock()
+
 	b = appendUniqKey(b)
 	b = protocol.AppendProperty(b, protocol.PropCorrelationID, c.correlationID)
 	b = protocol.AppendProperty(b, protocol.PropReplyToClient, c.p.id)
@@ -66,9 +69,11 @@ func (q *pendingRequests) onSendResult(c *sendCall, res driver.Result) {
 	if r.replied {
 		res.Outcome = driver.Acked
 	}
+
 	r.stored = true
 	r.res = res
 	q.mu.Unlock()
+
 	if over {
 		c.finish(res)
 	}
@@ -96,6 +101,7 @@ func (q *pendingRequests) reply(id string) {
 		r.replied = true
 	}
 	q.mu.Unlock()
+
 	if over {
 		r.c.finish(r.res)
 	}
@@ -105,6 +111,7 @@ func (q *pendingRequests) reply(id string) {
 func (p *producer) sweepRequests() {
 	tick := time.NewTicker(requestTick)
 	defer tick.Stop()
+
 	for {
 		select {
 		case now := <-tick.C:
@@ -136,12 +143,14 @@ func (q *pendingRequests) abandon() {
 func (q *pendingRequests) removeIf(f func(*pendingRequest) bool) (out []*pendingRequest) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for id, r := range q.waiting {
 		if f(r) {
 			delete(q.waiting, id)
 			out = append(out, r)
 		}
 	}
+
 	return out
 }
 
@@ -151,10 +160,12 @@ func (c *consumer) reply(m *protocol.Message, r *driver.Received, addr string) {
 	if c.cfg.Reply == nil {
 		return
 	}
+
 	cmd, ok := replyTo(m, c.cfg.Group, r.Broker)
 	if !ok {
 		return
 	}
+
 	cmd.Body = c.cfg.Reply(r)
 	if cmd.Body != nil {
 		c.invokeAsync(driver.OpReply, addr, cmd)
@@ -172,10 +183,12 @@ func replyTo(m *protocol.Message, group, broker string) (cmd *protocol.Command, 
 		}
 		props = protocol.AppendProperty(props, name, v)
 	}
+
 	cluster, there := protocol.Property(m.Properties, protocol.PropCluster)
 	if !there {
 		return nil, false
 	}
+
 	props = appendUniqKey(protocol.AppendProperty(props, protocol.PropWait, "true"))
 	return &protocol.Command{Code: protocol.CodeSendReplyMessageV2, Header: &protocol.SendMessageRequestHeader{
 		ProducerGroup:         group,

@@ -13,20 +13,25 @@ import (
 // requestCluster hands every send to take, which decides when to respond.
 func requestCluster(t *testing.T, take func(r *remoting.Request, id string)) *fakeCluster {
 	t.Helper()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
+
 	f.override(func(r *remoting.Request) bool {
 		if r.Code != protocol.CodeSendMessageV2 {
 			return false
 		}
+
 		var h protocol.SendMessageRequestHeader
 		if err := h.Decode(r.Fields); err != nil {
 			t.Error(err)
 		}
+
 		id, _ := protocol.Property(h.Properties, protocol.PropCorrelationID)
 		if ttl, _ := protocol.Property(h.Properties, protocol.PropTTL); id == "" || ttl == "" {
 			t.Errorf("properties %q", h.Properties)
 		}
+
 		take(r, id)
 		return true
 	})
@@ -37,6 +42,7 @@ func requestCluster(t *testing.T, take func(r *remoting.Request, id string)) *fa
 func pushReply(t *testing.T, conn *remoting.Conn, id string) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
+
 	resp, err := conn.Invoke(ctx, &protocol.Command{
 		Code:   protocol.CodePushReplyMessageToClient,
 		Fields: protocol.Fields{field("properties", "CORRELATION_ID\x01"+id+"\x02MSG_TYPE\x01reply\x02")}, Body: []byte("yes"),
@@ -52,6 +58,7 @@ func stored(r *remoting.Request) {
 
 func TestRequests(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		name string
 		take func(t *testing.T, r *remoting.Request, id string)
@@ -82,11 +89,13 @@ func TestRequests(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			f := requestCluster(t, func(r *remoting.Request, id string) { c.take(t, r, id) })
 			wait := testTimeout
 			if c.want.Outcome == driver.NoReply {
 				wait = 500 * time.Millisecond // the reply never comes
 			}
+
 			for ; ; wait *= 2 {
 				p, done := newRequester(t, f, wait)
 				p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1, Request: true})
@@ -97,6 +106,7 @@ func TestRequests(t *testing.T) {
 				if got != c.want {
 					t.Errorf("result %+v, want %+v", got, c.want)
 				}
+
 				return
 			}
 		})
@@ -105,6 +115,7 @@ func TestRequests(t *testing.T) {
 
 func newRequester(t *testing.T, f *fakeCluster, timeout time.Duration) (driver.Producer, chan outcome) {
 	t.Helper()
+
 	done := make(chan outcome, 10)
 	p, err := open(t, f).NewProducer(t.Context(), driver.ProducerConfig{
 		Group: "pg", Instance: "p-" + t.Name(), Topic: "orders", MaxInFlight: 4, Timeout: timeout, Request: true,
@@ -120,16 +131,19 @@ func newRequester(t *testing.T, f *fakeCluster, timeout time.Duration) (driver.P
 // TestCloseEndsRequests: one that still waits for its reply comes back as broken.
 func TestCloseEndsRequests(t *testing.T) {
 	t.Parallel()
+
 	acked := make(chan struct{})
 	f := requestCluster(t, func(r *remoting.Request, _ string) {
 		stored(r)
 		close(acked)
 	})
+
 	p, done := newRequester(t, f, time.Hour)
 	p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1, Request: true})
 	await(t, acked)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
+
 	if err := p.Close(ctx); err == nil {
 		t.Error("close with a request that waits was no error")
 	}

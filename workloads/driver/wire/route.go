@@ -43,6 +43,7 @@ func newRoute(topic string, data *protocol.TopicRouteData) *route {
 			r.brokers = append(r.brokers, addr)
 		}
 	}
+
 	for _, q := range data.QueueDatas {
 		addr := masters[q.BrokerName]
 		if addr == "" {
@@ -55,9 +56,11 @@ func newRoute(topic string, data *protocol.TopicRouteData) *route {
 			r.readable = append(r.readable, routedQueues(topic, q.BrokerName, addr, q.ReadQueueNums)...)
 		}
 	}
+
 	for _, q := range r.writable {
 		r.masters = append(r.masters, q.Addr)
 	}
+
 	slices.Sort(r.masters)
 	r.masters = slices.Compact(r.masters)
 	slices.Sort(r.brokers)
@@ -116,11 +119,14 @@ func (w *routeWatchers) remove(topic string, c chan<- struct{}) {
 func (w *routeWatchers) observe(topic string, r *route) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	now := strings.Join(r.masters, ";")
 	if len(w.channels[topic]) == 0 || w.masters[topic] == now {
 		return
 	}
+
 	w.masters[topic] = now
+
 	for _, c := range w.channels[topic] {
 		driver.Notify(c)
 	}
@@ -135,6 +141,7 @@ func (m brokerLastSeen) missing(queues []routedQueue, now time.Time) map[string]
 	for i := range queues {
 		m[queues[i].BrokerName] = now
 	}
+
 	missing := map[string]bool{}
 	for name, last := range m {
 		if now.Sub(last) > masterAbsenceLimit {
@@ -143,6 +150,7 @@ func (m brokerLastSeen) missing(queues []routedQueue, now time.Time) map[string]
 			missing[name] = true
 		}
 	}
+
 	return missing
 }
 
@@ -170,11 +178,13 @@ func newNameServers(opts *Options) (*nameServers, error) {
 	if len(opts.NameServers) == 0 {
 		return nil, i18n.Errorf("wire: no name server given")
 	}
+
 	for _, a := range opts.NameServers {
 		if _, _, err := net.SplitHostPort(a); err != nil {
 			return nil, i18n.Errorf("wire: name server %q: %w", a, err)
 		}
 	}
+
 	if opts.Log == nil {
 		opts.Log = slog.Default()
 	}
@@ -194,6 +204,7 @@ func (n *nameServers) invoke(ctx context.Context, cmd *protocol.Command) (*proto
 		n.next.CompareAndSwap(k, (k+1)%uint32(len(n.addrs)))
 		failed = errors.Join(failed, err)
 	}
+
 	return nil, failed
 }
 
@@ -209,6 +220,7 @@ func (n *nameServers) invokeOne(ctx context.Context, addr string, left int, cmd 
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
+
 	return invoke(ctx, n.client, addr, cmd)
 }
 
@@ -237,6 +249,7 @@ func brokersOfCluster(info *protocol.ClusterInfo, cluster string) (map[string]pr
 		}
 		found[b.Cluster][name] = b
 	}
+
 	names := strings.Join(slices.Sorted(maps.Keys(found)), ", ")
 	switch {
 	case len(found) == 0:
@@ -248,6 +261,7 @@ func brokersOfCluster(info *protocol.ClusterInfo, cluster string) (map[string]pr
 	case found[cluster] == nil:
 		return nil, i18n.Errorf("the name server knows no cluster %s, only %s: %w", cluster, names, ErrCluster)
 	}
+
 	return found[cluster], nil
 }
 
@@ -257,16 +271,19 @@ func (n *nameServers) masters(ctx context.Context) (map[string]string, error) {
 	if err != nil {
 		return nil, i18n.Errorf("brokers of the cluster: %w", err)
 	}
+
 	brokers, err := brokersOfCluster(&info, n.cluster)
 	if err != nil {
 		return nil, err
 	}
+
 	out := map[string]string{}
 	for name, b := range brokers {
 		if addr := b.BrokerAddrs[protocol.MasterID]; addr != "" {
 			out[name] = addr
 		}
 	}
+
 	if len(out) == 0 {
 		return nil, i18n.Errorf("brokers of the cluster: %w", driver.ErrNoBroker)
 	}

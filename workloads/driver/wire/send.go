@@ -58,11 +58,13 @@ func (c *sendCall) result(resp *protocol.Command, response *protocol.SendMessage
 		res.Outcome, res.Remark = outcomeOf(err), err.Error()
 		return res
 	}
+
 	res.Outcome = rocketmq.OutcomeOf(int32(resp.Status))
 	res.Code = int32(resp.Status)
 	if res.Outcome != driver.Acked && resp.Remark != "" {
 		res.Remark = strings.Clone(resp.Remark)
 	}
+
 	switch res.Outcome {
 	case driver.Acked, driver.FlushDiskTimeout, driver.FlushSlaveTimeout, driver.SlaveNotAvailable:
 		if err := response.Decode(resp.Fields); err == nil {
@@ -75,6 +77,7 @@ func (c *sendCall) result(resp *protocol.Command, response *protocol.SendMessage
 	case driver.Rejected, driver.Busy: // a master that has become a slave reports busy
 		c.p.requestRoute()
 	}
+
 	return res
 }
 
@@ -124,6 +127,7 @@ func (f *requestBuffer) fill(c *sendCall) error {
 		BornTimestamp: m.Called.UnixMilli(),
 		Properties:    defaultProperties,
 	}
+
 	f.command = protocol.Command{Code: protocol.CodeSendMessageV2, Header: &f.header, Body: m.Body}
 	if len(m.Batch) > 0 {
 		return f.fillBatch(c)
@@ -131,11 +135,13 @@ func (f *requestBuffer) fill(c *sendCall) error {
 	if m.Transaction != driver.TxNone {
 		f.header.SysFlag = protocol.SysFlagPrepared
 	}
+
 	if body, ok := rocketmq.Compress(f.batch[:0], m.Body, c.p.cfg.Compression, c.p.cfg.CompressFrom); ok {
 		f.batch = body
 		f.command.Body = body
 		f.header.SysFlag |= protocol.SysFlagCompressed | compressionFlags[c.p.cfg.Compression]
 	}
+
 	if b := f.properties(c); len(b) > 0 {
 		f.header.Properties = protocol.UnsafeString(b)
 	}
@@ -149,6 +155,7 @@ func (f *requestBuffer) properties(c *sendCall) []byte {
 	if plain && m.DeliverAt.IsZero() && m.Transaction == driver.TxNone && !m.Request {
 		return nil
 	}
+
 	b := appendProperties(f.props[:0], m.Key, m.Tag)
 	if m.FIFO {
 		b = protocol.AppendProperty(b, protocol.PropShardingKey, m.Key)
@@ -168,6 +175,7 @@ func (f *requestBuffer) properties(c *sendCall) []byte {
 	if m.Request {
 		b = c.p.requests.add(c, b)
 	}
+
 	f.props = appendUser(b, m.Properties)
 	return f.props
 }
@@ -184,6 +192,7 @@ func (f *requestBuffer) fillBatch(c *sendCall) error {
 		}
 		f.batch = protocol.AppendBatchItem(f.batch, 0, item.Body, protocol.UnsafeString(f.props))
 	}
+
 	f.header.SendTemplate = c.to.batch
 	f.command.Code = protocol.CodeSendBatchMessage
 	f.command.Body = f.batch

@@ -15,10 +15,12 @@ import (
 // nothing is committed over it meanwhile.
 func TestSendBackFails(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	s := &transcript{}
 	f.addTopic("orders", 1)
 	fill(f, 3, "")
+
 	f.override(func(r *remoting.Request) bool {
 		if r.Code == protocol.CodeConsumerSendMsgBack {
 			r.Error(protocol.RespSystemError, "no")
@@ -26,6 +28,7 @@ func TestSendBackFails(t *testing.T) {
 		}
 		return false
 	})
+
 	attempts := make(chan int, 10)
 	joinAs(t, f, driver.ConsumerConfig{Threads: 2, Handle: func(r *driver.Received) error {
 		if r.Offset == 1 {
@@ -36,11 +39,13 @@ func TestSendBackFails(t *testing.T) {
 		}
 		return s.take(r)
 	}})
+
 	if first := await(t, attempts); first != 0 {
 		t.Errorf("first attempt is called %d", first)
 	}
 	if second := await(t, attempts); second != 1 {
 		t.Errorf("second attempt is called %d", second)
 	}
+
 	waitFor(t, "all committed", func() bool { return f.offset("cg", "orders", 0) == 3 })
 }

@@ -45,6 +45,7 @@ func strategyFor(cfg *driver.ConsumerConfig) consumeStrategy {
 		w.deliver = (*puller).deliverAndCommit
 		w.prefetch = false
 	}
+
 	if cfg.Broadcast && !w.sequential {
 		w.onFailure = skipMessage
 	}
@@ -89,6 +90,7 @@ func (c *consumer) handle(it workItem, r *driver.Received) error {
 	if !c.matchesTag(m.Topic, r.Tag) {
 		return nil
 	}
+
 	err := c.cfg.Handle(r)
 	if err == nil {
 		c.reply(m, r, addr)
@@ -123,6 +125,7 @@ func (p *puller) deliverAndCommit(b *pullBatch) bool {
 	if !p.deliverConcurrently(b) {
 		return false
 	}
+
 	for !p.empty() {
 		select {
 		case <-p.emptied:
@@ -130,6 +133,7 @@ func (p *puller) deliverAndCommit(b *pullBatch) bool {
 			return false
 		}
 	}
+
 	p.commit()
 	return true
 }
@@ -151,11 +155,13 @@ func (p *puller) handleOnce(b *pullBatch, i int) bool {
 	if !p.awaitLock() || !p.dispatch(b, i) {
 		return false
 	}
+
 	select {
 	case done := <-p.orderlyResult:
 		return done
 	case <-p.ctx.Done():
 	}
+
 	return false
 }
 
@@ -171,6 +177,7 @@ func (p *puller) deadLetterIfExhausted(b *pullBatch, i int) bool {
 		p.markDone(b, i)
 		return true
 	}
+
 	m.ReconsumeTimes++
 	return false
 }
@@ -187,6 +194,7 @@ func (p *puller) sendBack(m *protocol.Message) bool {
 			break
 		}
 	}
+
 	return false
 }
 
@@ -196,6 +204,7 @@ func (p *puller) sendBack(m *protocol.Message) bool {
 func (c *consumer) sendBack(addr, broker string, m *protocol.Message, topic string, level int32) error {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
+
 	_, err := invoke(ctx, c.client, addr,
 		protocol.NewRequest(protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
 			Offset:            m.PhysicalOffset,
@@ -219,9 +228,11 @@ func (p *puller) sendToRetry(m *protocol.Message) bool {
 	if _, ok := protocol.Property(props, protocol.PropRetryTopic); !ok {
 		props = protocol.SetProperty(props, protocol.PropRetryTopic, m.Topic)
 	}
+
 	b := appendNumber([]byte(props), protocol.PropDelay, int64(3+m.ReconsumeTimes))
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
+
 	_, err := invoke(ctx, p.c.client, *p.addr.Load(), &protocol.Command{
 		Code: protocol.CodeSendMessageV2,
 		Body: m.Body,
@@ -240,6 +251,7 @@ func (p *puller) sendToRetry(m *protocol.Message) bool {
 			BrokerName:            p.q.BrokerName,
 		},
 	})
+
 	p.c.nameServers.reportError(driver.OpSendBack, err)
 	return err == nil
 }
@@ -253,6 +265,7 @@ func fillReceived(r *driver.Received, m *protocol.Message, broker string) {
 		r.Buffer = rocketmq.Decompress(r.Buffer[:0], body)
 		body = r.Buffer
 	}
+
 	*r = driver.Received{
 		Topic:   m.Topic,
 		Broker:  broker,
@@ -265,6 +278,7 @@ func fillReceived(r *driver.Received, m *protocol.Message, broker string) {
 		Attempt: int(m.ReconsumeTimes),
 		Retry:   strings.HasPrefix(m.Topic, protocol.PrefixRetry),
 	}
+
 	r.Tag, _ = protocol.Property(m.Properties, protocol.PropTags)
 	r.Key, _ = protocol.Property(m.Properties, protocol.PropKeys)
 	r.MessageGroup, _ = protocol.Property(m.Properties, protocol.PropShardingKey)
@@ -272,6 +286,7 @@ func fillReceived(r *driver.Received, m *protocol.Message, broker string) {
 	r.Identity, _ = protocol.Property(m.Properties, driver.IdentityProperty)
 	priority, _ := protocol.Property(m.Properties, protocol.PropPriority)
 	r.Priority = rocketmq.ParsePriority(priority)
+
 	if r.Retry || strings.HasPrefix(m.Topic, protocol.PrefixDLQ) {
 		if origin, ok := protocol.Property(m.Properties, protocol.PropRetryTopic); ok {
 			r.Topic = origin

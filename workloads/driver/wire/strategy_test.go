@@ -35,6 +35,7 @@ func (s *transcript) all() []string {
 
 func joinAs(t *testing.T, f *fakeCluster, cfg driver.ConsumerConfig) *consumer {
 	t.Helper()
+
 	cfg.Group = "cg"
 	cfg.Instance = "one"
 	cfg.Topic = "orders"
@@ -57,6 +58,7 @@ func numbers(from, to int) (out []string) {
 // queue, and at the end the queue is free.
 func TestOrderlyWaitsForTheLock(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	s := &transcript{}
 	f.addTopic("orders", 1)
@@ -64,14 +66,17 @@ func TestOrderlyWaitsForTheLock(t *testing.T) {
 	fill(f, 10, "")
 	c := joinAs(t, f, driver.ConsumerConfig{Mode: driver.Orderly, Threads: 4, Handle: s.take})
 	waitFor(t, "the lock was requested again", func() bool { return f.count(protocol.CodeLockBatchMQ) > 2 })
+
 	select {
 	case <-c.Ready():
 		t.Error("ready without the lock")
 	default:
 	}
+
 	if got := s.all(); len(got) > 0 {
 		t.Errorf("handled without the lock: %q", got)
 	}
+
 	f.setLock("orders|0", "")
 	await(t, c.Ready())
 	waitFor(t, "all handled", func() bool { return len(s.all()) == 10 })
@@ -87,13 +92,16 @@ func TestOrderlyWaitsForTheLock(t *testing.T) {
 // TestLocksOfAllBrokers: lock requests go to all brokers concurrently.
 func TestLocksOfAllBrokers(t *testing.T) {
 	t.Parallel()
+
 	c := open(t, newFakeCluster(t)).newConsumer(driver.ConsumerConfig{Group: "cg", Topic: "orders", Mode: driver.Orderly})
 	defer c.client.Close()
+
 	all := make(chan struct{})
 	left := atomic.Int32{}
 	for range 2 {
 		f := newFakeCluster(t)
 		left.Add(1)
+
 		f.override(func(*remoting.Request) bool {
 			if left.Add(-1) == 0 {
 				close(all)
@@ -104,11 +112,14 @@ func TestLocksOfAllBrokers(t *testing.T) {
 			}
 			return false
 		})
+
 		q := routedQueue{protocol.MessageQueue{Topic: "orders", BrokerName: f.addr}, f.addr}
 		c.owned[q.MessageQueue] = newPuller(c, q)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
+
 	if err := c.lockAll(ctx); err != nil {
 		t.Error(err)
 	}
@@ -118,6 +129,7 @@ func TestLocksOfAllBrokers(t *testing.T) {
 // again, it begins where the group is by then.
 func TestLostLock(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	s := &transcript{}
 	f.addTopic("orders", 1)
@@ -128,9 +140,11 @@ func TestLostLock(t *testing.T) {
 	waitFor(t, "their commit, which would overwrite the other member's", func() bool { return f.offset("cg", "orders", 0) == 5 })
 	f.setLock("orders|0", "other")
 	waitFor(t, "a lost lock is an error", func() bool { return c.lockAll(t.Context()) != nil })
+
 	f.mu.Lock()
 	f.offsets["cg|orders|0"] = 8 // the other did some
 	f.mu.Unlock()
+
 	fill(f, 5, "")
 	f.setLock("orders|0", "")
 	waitFor(t, "the rest", func() bool { return len(s.all()) >= 7 })
@@ -144,6 +158,7 @@ func TestLostLock(t *testing.T) {
 // twice.
 func TestQueueReassignedDuringRelease(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	s := &transcript{}
 	other := &transcript{}
@@ -157,6 +172,7 @@ func TestQueueReassignedDuringRelease(t *testing.T) {
 		}
 		return s.take(r)
 	}})
+
 	await(t, one.Ready())
 	fill(f, 10, "") // the odd ones are in queue 1
 	await(t, reached)
@@ -166,27 +182,33 @@ func TestQueueReassignedDuringRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	waitFor(t, "the queue is being given away", func() bool { return ownedQueues(one) == 1 })
 	closeWithin(t, two)
+
 	waitFor(t, "the group is alone again", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return len(f.groups["cg"]) == 1
 	})
+
 	requested := f.count(protocol.CodeLockBatchMQ) // a rebalance ends with the locks
 	driver.Notify(one.needRebalance)
 	waitFor(t, "the member has its share again", func() bool { return f.count(protocol.CodeLockBatchMQ) > requested })
 	close(release)
 	waitFor(t, "all are handled", func() bool { return len(s.all()) >= 10 })
+
 	var odd []string
 	for _, body := range s.all() {
 		if body[1]%2 == 1 {
 			odd = append(odd, body)
 		}
 	}
+
 	if want := []string{"m1", "m3", "m5", "m7", "m9"}; !slices.Equal(odd, want) || len(s.all()) != 10 || len(other.all()) != 0 {
 		t.Errorf("queue 1 was handled as %q, all as %q, by the other %q", odd, s.all(), other.all())
 	}
+
 	waitFor(t, "all are committed", func() bool { return f.offset("cg", "orders", 1) == 5 })
 }
 
@@ -194,6 +216,7 @@ func TestQueueReassignedDuringRelease(t *testing.T) {
 // are being handled do not overwrite it with their commits.
 func TestResetByTheBroker(t *testing.T) {
 	t.Parallel()
+
 	for _, mode := range []driver.Mode{driver.Push, driver.Orderly} {
 		f := newFakeCluster(t)
 		s := &transcript{}
@@ -201,16 +224,19 @@ func TestResetByTheBroker(t *testing.T) {
 		reached := make(chan struct{})
 		f.addTopic("orders", 1)
 		fill(f, 20, "")
+
 		once := sync.OnceFunc(func() {
 			close(reached)
 			<-release
 		})
+
 		c := joinAs(t, f, driver.ConsumerConfig{Mode: mode, Threads: 1, Handle: func(r *driver.Received) error {
 			if r.Offset == 9 {
 				once()
 			}
 			return s.take(r)
 		}})
+
 		await(t, reached)
 		conn := f.memberConn(c.id)
 		body := protocol.ResetOffsetBody{OffsetTable: map[protocol.MessageQueue]int64{{Topic: "orders", BrokerName: "broker-a"}: 6}}
@@ -221,6 +247,7 @@ func TestResetByTheBroker(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		waitFor(t, "the new offset is committed", func() bool { return f.offset("cg", "orders", 0) == 6 })
 		close(release)
 		waitFor(t, "the rest came again", func() bool { return len(s.all()) == 24 })
@@ -242,6 +269,7 @@ func (f *fakeCluster) memberConn(id string) *remoting.Conn {
 
 func TestFromLast(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	s := &transcript{}
 	f.addTopic("orders", 1)
@@ -259,8 +287,10 @@ func TestFromLast(t *testing.T) {
 // TestSQLIsChecked: an expression that the brokers cannot use is an error at once.
 func TestSQLIsChecked(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
+
 	f.override(func(r *remoting.Request) bool {
 		if r.Code == protocol.CodeCheckClientConfig {
 			r.Error(protocol.RespSystemError, "SQL92 is off")
@@ -268,6 +298,7 @@ func TestSQLIsChecked(t *testing.T) {
 		}
 		return false
 	})
+
 	_, err := open(t, f).NewConsumer(t.Context(), driver.ConsumerConfig{Group: "cg", Instance: "one", Topic: "orders", SQL: "a > 1"})
 	if err == nil || !strings.Contains(err.Error(), "SQL92 is off") {
 		t.Errorf("error %v", err)

@@ -10,6 +10,7 @@ import (
 
 func TestTickerIsStaggered(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		tick := staggeredTicks(t.Context(), 4*time.Second, 0.25)
@@ -24,6 +25,7 @@ func TestTickerIsStaggered(t *testing.T) {
 
 func TestFirstQueueIsStaggered(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 4)
 	queues := make(chan int32, 1)
@@ -35,6 +37,7 @@ func TestFirstQueueIsStaggered(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer p.Close(t.Context()) //nolint:errcheck // nothing is in flight
+
 	p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 	if q := <-queues; q != 2 {
 		t.Errorf("the first message went to queue %d, want 2", q)

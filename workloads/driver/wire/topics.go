@@ -40,6 +40,7 @@ func (n *nameServers) routes(ctx context.Context, topics []string) ([]*route, er
 	if err != nil || len(topics) == 1 {
 		return []*route{first}, err
 	}
+
 	entry, _ := n.routeCaches.LoadOrStore(topics[len(topics)-1], &routeCache{busy: make(chan struct{}, 1)})
 	c := entry.(*routeCache)
 	select {
@@ -48,6 +49,7 @@ func (n *nameServers) routes(ctx context.Context, topics []string) ([]*route, er
 	case <-ctx.Done():
 		return nil, i18n.Errorf("routes of %d topics: %w", len(topics), context.Cause(ctx))
 	}
+
 	if time.Now().After(c.expires) || !first.equal(c.routes[0]) {
 		c.routes, c.expires = make([]*route, len(topics)), time.Now().Add(routeInterval)
 		c.routes[0] = first
@@ -55,6 +57,7 @@ func (n *nameServers) routes(ctx context.Context, topics []string) ([]*route, er
 	if !slices.Contains(c.routes, nil) {
 		return c.routes, nil
 	}
+
 	return c.routes, driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) (err error) {
 		if c.routes[i] == nil {
 			c.routes[i], err = n.route(ctx, topics[i])
@@ -87,20 +90,24 @@ func (a *Admin) CreateTopics(
 		created[i] = ""
 		return err
 	})
+
 	created = slices.DeleteFunc(created, func(topic string) bool { return topic == "" })
 	if err != nil || len(created) == 0 {
 		return nil, err
 	}
+
 	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	config := protocol.NewTopicConfig("")
 	config.ReadQueueNums = int32(queues)
 	config.WriteQueueNums = int32(queues)
 	if accepts != "" {
 		config.Attributes = map[string]string{"+message.type": string(accepts)}
 	}
+
 	names := slices.Collect(maps.Keys(masters))
 	var accepted atomic.Bool
 	err = driver.ForEach(ctx, len(names), maxConcurrent, func(ctx context.Context, i int) error {
@@ -118,6 +125,7 @@ func (a *Admin) CreateTopics(
 	if err != nil {
 		return created, err
 	}
+
 	return created, driver.ForEach(ctx, len(created), maxConcurrent, func(ctx context.Context, i int) error {
 		return a.awaitRoute(ctx, created[i], masters)
 	})
@@ -130,12 +138,14 @@ func (a *Admin) createBatch(ctx context.Context, addr string, topics []string, c
 		for _, config.TopicName = range topics {
 			list.TopicConfigList = append(list.TopicConfigList, config)
 		}
+
 		_, err := a.nodeWithin(addr, bulkTimeout).Do(ctx,
 			&protocol.Command{Code: protocol.CodeUpdateAndCreateTopicList, Body: protocol.Marshal(&list)})
 		if !protocol.IsResponseError(err, protocol.RespRequestCodeNotSupported) {
 			return err
 		}
 	}
+
 	header := protocol.CreateTopicRequestHeader{
 		DefaultTopic:    protocol.TopicAutoCreate,
 		ReadQueueNums:   config.ReadQueueNums,
@@ -143,14 +153,17 @@ func (a *Admin) createBatch(ctx context.Context, addr string, topics []string, c
 		Perm:            config.Perm,
 		TopicFilterType: config.TopicFilterType,
 	}
+
 	for change, value := range config.Attributes { // there is at most one
 		header.Attributes = protocol.Some(change + "=" + value)
 	}
+
 	for _, header.Topic = range topics {
 		if err := a.Node(addr).CreateTopic(ctx, &header); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -163,6 +176,7 @@ func (a *Admin) Lag(ctx context.Context, group string, topics ...string) (int64,
 	if err != nil {
 		return 0, err
 	}
+
 	var total atomic.Int64
 	err = driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) (err error) {
 		lag, listed := lags[topics[i]]
@@ -191,6 +205,7 @@ func (a *Admin) eachLag(ctx context.Context, group string, topics []string, f fu
 	if err != nil {
 		return err
 	}
+
 	header := &protocol.GetConsumeStatsRequestHeader{ConsumerGroup: group, Topic: topics[0]}
 	timeout := adminTimeout
 	if len(topics) > 1 {
@@ -198,6 +213,7 @@ func (a *Admin) eachLag(ctx context.Context, group string, topics []string, f fu
 		header.TopicList = strings.Join(topics, ";")
 		timeout = bulkTimeout
 	}
+
 	var mu sync.Mutex
 	masters := firstOfEachBroker(r.readable)
 	return driver.ForEach(ctx, len(masters), maxConcurrent, func(ctx context.Context, i int) error {
@@ -205,11 +221,14 @@ func (a *Admin) eachLag(ctx context.Context, group string, topics []string, f fu
 		if err != nil {
 			return i18n.Errorf("lag of group %s in topic %s: %w", group, topics[0], err)
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
+
 		for q, o := range stats.OffsetTable {
 			f(q, max(0, o.BrokerOffset-max(0, o.ConsumerOffset)))
 		}
+
 		return nil
 	})
 }

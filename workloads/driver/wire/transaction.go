@@ -34,17 +34,20 @@ func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMess
 	default:
 		action = driver.TxNone
 	}
+
 	half := res.Offset
 	res.Offset = -1 // the offset of the final message is not known yet
 	if transactionFlags[action] == 0 {
 		c.finish(res)
 		return
 	}
+
 	_, logOffset, err := protocol.ParseOffsetMsgID(response.MsgID)
 	if err != nil {
 		c.finish(unresolvedResult(res, i18n.Errorf("response to a half message: %w", err)))
 		return
 	}
+
 	cmd := protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
 		Topic:                c.to.topic,
 		ProducerGroup:        c.p.cfg.Group,
@@ -55,6 +58,7 @@ func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMess
 		TransactionID:        response.TransactionID,
 		BrokerName:           c.to.name,
 	})
+
 	complete := func(resp *protocol.Command, err error) {
 		if err == nil {
 			err = responseError(resp)
@@ -86,17 +90,20 @@ func unresolvedResult(res driver.Result, err error) driver.Result {
 // sends nothing.
 func (p *producer) onCheckTransaction(r *remoting.Request) {
 	defer r.Ignore()
+
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(r.Body, &m); err != nil {
 		p.nameServers.reportError(driver.OpEndTransaction, err)
 		return
 	}
+
 	group, _ := protocol.Property(m.Properties, protocol.PropProducerGroup)
 	name, _ := protocol.Property(m.Properties, driver.CheckProperty)
 	action := driver.TxActionNamed(name)
 	if group != p.cfg.Group || transactionFlags[action] == 0 {
 		return
 	}
+
 	var h protocol.CheckTransactionStateRequestHeader
 	err := h.Decode(r.Fields)
 	if err == nil {
@@ -113,5 +120,6 @@ func (p *producer) onCheckTransaction(r *remoting.Request) {
 			BrokerName:           h.BrokerName,
 		}))
 	}
+
 	p.nameServers.reportError(driver.OpEndTransaction, err)
 }

@@ -27,9 +27,11 @@ func endOf(r *remoting.Request) ended {
 // halfCluster responds to half messages with code, and to END_TRANSACTION with endCode.
 func halfCluster(t *testing.T, code, endCode protocol.ResponseCode) (*fakeCluster, chan ended) {
 	t.Helper()
+
 	f := newFakeCluster(t)
 	ends := make(chan ended, 10)
 	f.addTopic("orders", 1)
+
 	f.override(func(r *remoting.Request) bool {
 		switch r.Code {
 		case protocol.CodeSendMessageV2:
@@ -47,6 +49,7 @@ func halfCluster(t *testing.T, code, endCode protocol.ResponseCode) (*fakeCluste
 		default:
 			return false
 		}
+
 		return true
 	})
 	return f, ends
@@ -54,6 +57,7 @@ func halfCluster(t *testing.T, code, endCode protocol.ResponseCode) (*fakeCluste
 
 func TestTransactionOutcomes(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		name      string
 		code, end protocol.ResponseCode
@@ -70,12 +74,14 @@ func TestTransactionOutcomes(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			f, ends := halfCluster(t, c.code, c.end)
 			p, done := newProducer(t, open(t, f), testTimeout)
 			p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1, Transaction: c.action, Check: driver.TxCommit})
 			if o := await(t, done); o.r.Outcome != c.want || o.r.Offset != -1 {
 				t.Errorf("result %+v, want %v", o.r, c.want)
 			}
+
 			if c.flag == 0 {
 				if len(ends) != 0 {
 					t.Errorf("the broker was told %+v", <-ends)
@@ -92,6 +98,7 @@ func TestTransactionOutcomes(t *testing.T) {
 // message says. It ignores checks for another group, and messages without a result.
 func TestTransactionCheck(t *testing.T) {
 	t.Parallel()
+
 	f, ends := halfCluster(t, 0, 0)
 	conns := make(chan *remoting.Conn, 1)
 	response := f.respond
@@ -101,6 +108,7 @@ func TestTransactionCheck(t *testing.T) {
 		}
 		return response(r)
 	})
+
 	newProducer(t, open(t, f), testTimeout)
 	conn := await(t, conns)
 	for _, check := range []struct{ group, action string }{
@@ -118,6 +126,7 @@ func TestTransactionCheck(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	got := []ended{await(t, ends), await(t, ends)}
 	if want := []ended{{12, 5, 500, "true", "T"}, {8, 5, 500, "true", "T"}}; !slices.Equal(got, want) {
 		t.Errorf("results %+v, want %+v", got, want)
@@ -130,6 +139,7 @@ func TestTransactionCheck(t *testing.T) {
 // TestHeartbeatAfterBrokerRestart: after a failure the producer sends heartbeats until one succeeds.
 func TestHeartbeatAfterBrokerRestart(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	done := make(chan outcome, 1)
@@ -141,9 +151,11 @@ func TestHeartbeatAfterBrokerRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closeWithin(t, p) })
+
 	f.mu.Lock()
 	clear(f.producer)
 	f.mu.Unlock()
+
 	beats := 0
 	f.override(func(r *remoting.Request) bool {
 		switch r.Code {
@@ -157,12 +169,15 @@ func TestHeartbeatAfterBrokerRestart(t *testing.T) {
 				return true
 			}
 		}
+
 		return false
 	})
+
 	p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1, Transaction: driver.TxCommit})
 	if o := await(t, done); o.r.Outcome != driver.Broken {
 		t.Errorf("result %+v", o.r)
 	}
+
 	waitFor(t, "the broker knows the producer", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -174,6 +189,7 @@ func TestHeartbeatAfterBrokerRestart(t *testing.T) {
 // outstanding.
 func TestHeartbeatDelaysNoRoute(t *testing.T) {
 	t.Parallel()
+
 	frozen := newFakeCluster(t)
 	next := newFakeCluster(t)
 	frozen.addTopic("orders", 1)
@@ -196,8 +212,10 @@ func TestHeartbeatDelaysNoRoute(t *testing.T) {
 		default:
 			return false
 		}
+
 		return true
 	})
+
 	own := p.(*producer)
 	own.requestRoute()
 	await(t, held)

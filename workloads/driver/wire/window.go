@@ -24,11 +24,14 @@ const (
 func (p *puller) addToWindow(b *pullBatch) int {
 	n := len(b.msgs)
 	b.left = n
+
 	for range b.msgs {
 		b.finished = append(b.finished, false)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.window = append(p.window, b)
 	p.advance()
 	return n
@@ -44,6 +47,7 @@ func (p *puller) advance() {
 			p.spare = append(p.spare, b)
 		}
 	}
+
 	if len(p.window) == 0 {
 		driver.Notify(p.emptied)
 	}
@@ -61,12 +65,14 @@ func (p *puller) processedOffsetLocked() int64 {
 	if len(p.window) == 0 {
 		return p.position
 	}
+
 	b := p.window[0]
 	for i, done := range b.finished {
 		if !done {
 			return b.msgs[i].QueueOffset
 		}
 	}
+
 	return b.next
 }
 
@@ -111,17 +117,20 @@ func (b *pullBatch) end(i int, failed error) {
 	if declined {
 		p.halt() // the message stays in the window, so no commit passes it
 	}
+
 	done := failed == nil || (!declined && p.c.strategy.onFailure(p, &b.msgs[i]))
 	if !done && !declined && !p.c.strategy.sequential {
 		b.msgs[i].ReconsumeTimes++
 		time.AfterFunc(localRetryDelay, func() { p.dispatch(b, i) })
 	}
+
 	p.mu.Lock()
 	p.active-- // under the same lock: once the queue is idle, a commit includes this message
 	if done {
 		p.markDoneLocked(b, i)
 	}
 	p.mu.Unlock()
+
 	if p.c.strategy.sequential {
 		p.orderlyResult <- done
 	}
@@ -155,6 +164,7 @@ func (p *puller) commit() {
 	if done == nil {
 		return
 	}
+
 	complete := func(resp *protocol.Command, err error) {
 		if err == nil {
 			err = responseError(resp)
@@ -171,12 +181,15 @@ func (p *puller) commit() {
 // the channel that endCommit closes, or nil.
 func (p *puller) beginCommit() (next offsetCommit, done chan struct{}) {
 	located := p.isLocated()
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	next = offsetCommit{*p.addr.Load(), p.processedOffsetLocked()}
 	if !located || p.commitDone != nil || next == p.lastCommitted || p.c.cfg.Broadcast {
 		return next, nil
 	}
+
 	p.commitDone = make(chan struct{})
 	return next, p.commitDone
 }
@@ -196,6 +209,7 @@ func (p *puller) commitNow(ctx context.Context) error {
 	if !p.isLocated() || p.c.cfg.Broadcast {
 		return nil
 	}
+
 	err := p.awaitCommit(ctx)
 	if err == nil {
 		_, err = invoke(ctx, p.c.client, *p.addr.Load(), commitCommand(p.c.cfg.Group, p.q, p.processedOffset()))
@@ -203,6 +217,7 @@ func (p *puller) commitNow(ctx context.Context) error {
 	if err != nil {
 		return i18n.Errorf("committing the offset of %s queue %d: %w", p.q.Topic, p.q.QueueID, err)
 	}
+
 	return nil
 }
 
@@ -211,9 +226,11 @@ func (p *puller) awaitCommit(ctx context.Context) error {
 	p.mu.Lock()
 	done := p.commitDone
 	p.mu.Unlock()
+
 	if done == nil {
 		return nil
 	}
+
 	select {
 	case <-done:
 		return nil
@@ -229,10 +246,13 @@ func (p *puller) release() {
 	p.awaitIdle()
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
+
 	p.c.nameServers.reportError(driver.OpCommit, p.commitNow(ctx))
 	p.c.unlock(ctx, []*puller{p})
+
 	p.c.mu.Lock()
 	defer p.c.mu.Unlock()
+
 	p.c.localOffsets[p.q] = p.processedOffset()
 	delete(p.c.releasing, p.q)
 	driver.Notify(p.c.needRebalance) // the queue may belong to this member again
@@ -243,6 +263,7 @@ func (p *puller) release() {
 func (p *puller) awaitIdle() {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
+
 	limit := time.Now().Add(releaseTimeout)
 	for stop := p.c.ctx.Done(); p.busy(); {
 		select {
@@ -251,6 +272,7 @@ func (p *puller) awaitIdle() {
 			limit = time.Now().Add(releaseTimeout)
 		case <-tick.C:
 		}
+
 		if time.Now().After(limit) && (stop == nil || !p.c.strategy.sequential) {
 			return
 		}

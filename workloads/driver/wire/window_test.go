@@ -17,6 +17,7 @@ import (
 // so a member that leaves has its last commit wait for the response to the previous one.
 func TestCommitsAreNotReordered(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	fill(f, 1, "")
@@ -31,6 +32,7 @@ func TestCommitsAreNotReordered(t *testing.T) {
 		}
 		return true // no response
 	})
+
 	b := &inbox{got: map[string]int{}}
 	begun := time.Now()
 	c := join(t, open(t, f), b, "one", "*")
@@ -39,6 +41,7 @@ func TestCommitsAreNotReordered(t *testing.T) {
 	waitFor(t, "both received", func() bool { return b.total() == 2 })
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
+
 	err := c.Close(ctx)
 	alone := err != nil && strings.Contains(err.Error(), "previous commit is still outstanding") && commits.Load() == 1
 	if !alone && time.Since(begun) < requestTimeout { // later the first one has been given up, and the next may leave
@@ -50,6 +53,7 @@ func TestCommitsAreNotReordered(t *testing.T) {
 // start after the messages that were handled.
 func TestFirstCommitsAreLost(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 4)
 	fill(f, 100, "")
@@ -61,10 +65,12 @@ func TestFirstCommitsAreLost(t *testing.T) {
 		}
 		return lost
 	})
+
 	b := &inbox{got: map[string]int{}}
 	c := join(t, open(t, f), b, "one", "*")
 	waitFor(t, "all received", func() bool { return b.total() == 100 })
 	closeWithin(t, c)
+
 	for q := range 4 {
 		if got := f.offset("cg", "orders", q); got != 25 {
 			t.Errorf("committed offset of queue %d is %d, want 25", q, got)
@@ -75,15 +81,18 @@ func TestFirstCommitsAreLost(t *testing.T) {
 // An offset that has not changed is committed again only to a new master.
 func TestNewMasterGetsTheOffset(t *testing.T) {
 	t.Parallel()
+
 	p := newPuller(&consumer{ctx: t.Context()}, routedQueue{Addr: "old"})
 	p.located = true
 	p.position = 45
+
 	for _, master := range []string{"old", "new"} {
 		p.setMaster(master)
 		next, done := p.beginCommit()
 		if done == nil || next != (offsetCommit{master, 45}) {
 			t.Fatalf("the %s master does not get offset 45: %v, begun=%t", master, next, done != nil)
 		}
+
 		p.endCommit(next, true, done)
 		if _, done := p.beginCommit(); done != nil {
 			t.Fatalf("the %s master gets the offset twice", master)
@@ -95,11 +104,13 @@ func TestNewMasterGetsTheOffset(t *testing.T) {
 // messages that they have processed.
 func TestIdleMeansProcessed(t *testing.T) {
 	t.Parallel()
+
 	c := &consumer{
 		cfg: driver.ConsumerConfig{Group: "cg"}, topics: []string{"orders"}, ctx: t.Context(), strategy: consumeStrategy{
 			prefetch: true,
 		},
 	}
+
 	for round := range int64(3000) {
 		p := newPuller(c, routedQueue{MessageQueue: protocol.MessageQueue{Topic: "orders"}})
 		b := &pullBatch{p: p, msgs: make([]protocol.Message, 1), next: round + 1}
@@ -108,13 +119,17 @@ func TestIdleMeansProcessed(t *testing.T) {
 		if !b.begin() {
 			t.Fatal("the handler may not begin")
 		}
+
 		var wg sync.WaitGroup
 		wg.Go(func() { b.end(0, nil) })
+
 		for p.busy() {
 		}
+
 		if at := p.processedOffset(); at != b.next {
 			t.Fatalf("idle with everything before %d processed, want %d", at, b.next)
 		}
+
 		wg.Wait()
 	}
 }

@@ -79,6 +79,7 @@ func describe(o driver.Options) (driver.Capabilities, error) {
 			return Capabilities, i18n.Errorf("client.%s: want JSON or ROCKETMQ (binary), not %q", key, value)
 		}
 	}
+
 	return Capabilities, nil
 }
 
@@ -122,6 +123,7 @@ func (n *nameServers) reportError(op driver.Op, err error) {
 	if err == nil {
 		return
 	}
+
 	n.log.Debug("a request failed", "request", op, "error", err)
 	failure := driver.ClientError{Op: op, Text: err.Error()}
 	if r, ok := errors.AsType[*protocol.ResponseError](err); ok {
@@ -138,6 +140,7 @@ func (o *Options) client(inFlight int) *remoting.Client {
 	if o.JSONHeaders {
 		e = protocol.JSON
 	}
+
 	return remoting.NewClient(remoting.ClientOptions{
 		Network:     o.Network,
 		Log:         o.Log,

@@ -44,6 +44,7 @@ func open(t testing.TB, f *fakeCluster) *Driver {
 
 func newProducer(t *testing.T, d *Driver, timeout time.Duration) (driver.Producer, chan outcome) {
 	t.Helper()
+
 	done := make(chan outcome, 10_000)
 	p, err := d.NewProducer(t.Context(), driver.ProducerConfig{
 		Group: "pg", Instance: "p-" + t.Name(), Topic: "orders", MaxInFlight: 64, Timeout: timeout,
@@ -88,14 +89,17 @@ func waitFor(t *testing.T, what string, f func() bool) {
 
 func TestSendSpreadsOverQueues(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	topic := f.addTopic("orders", 4)
+
 	p, done := newProducer(t, open(t, f), testTimeout)
 	for i := range 8 {
 		p.Send(&driver.Message{
 			Topic: "orders", Tag: "paid", Key: "k1", Body: []byte(fmt.Sprint(i)), Queue: -1, Called: time.UnixMilli(77),
 		})
 	}
+
 	p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: 6})
 	var offsets []int64
 	for range 9 {
@@ -105,14 +109,17 @@ func TestSendSpreadsOverQueues(t *testing.T) {
 		}
 		offsets = append(offsets, o.r.Offset)
 	}
+
 	slices.Sort(offsets)
 	if !slices.Equal(offsets, []int64{0, 0, 0, 0, 1, 1, 1, 1, 2}) {
 		t.Errorf("offsets %v: not round robin", offsets)
 	}
+
 	m := topic.queues[1][0]
 	if want := "KEYS\x01k1\x02WAIT\x01true\x02TAGS\x01paid\x02"; m.Properties != want || m.BornTimestamp != 77 {
 		t.Errorf("properties %q, born %d", m.Properties, m.BornTimestamp)
 	}
+
 	named := slices.ContainsFunc(topic.queues[2], func(m protocol.Message) bool { return string(m.Body) == "x" })
 	if len(topic.queues[2]) != 3 || !named {
 		t.Errorf("queue 6 of 4 is queue 2: %+v", topic.queues[2])
@@ -124,6 +131,7 @@ func TestSendSpreadsOverQueues(t *testing.T) {
 
 func TestOutcomes(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		name    string
 		respond func(r *remoting.Request) bool
@@ -142,12 +150,14 @@ func TestOutcomes(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			f := newFakeCluster(t)
 			f.addTopic("orders", 1)
 			wait := testTimeout
 			if c.want.Outcome == driver.Timeout {
 				wait = time.Second // the response never comes
 			}
+
 			p, done := newProducer(t, open(t, f), wait)
 			f.override(func(r *remoting.Request) bool { return r.Code == protocol.CodeSendMessageV2 && c.respond(r) })
 			p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
@@ -162,6 +172,7 @@ func TestOutcomes(t *testing.T) {
 			if d := cmp.Diff(c.want, got); d != "" {
 				t.Errorf("result (-want +got):\n%s", d)
 			}
+
 			waitFor(t, "the broker has the send", func() bool { return f.count(protocol.CodeSendMessageV2) > 0 })
 			if n := f.count(protocol.CodeSendMessageV2); n != 1 {
 				t.Errorf("%d requests for one send", n)
@@ -185,16 +196,19 @@ func respondWith(n protocol.ResponseCode) func(*remoting.Request) bool {
 // at once, and a broker that came back elsewhere is used.
 func TestFailureLooksUpTheRoute(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	g := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	g.addTopic("orders", 1)
 	p, done := newProducer(t, open(t, f), testTimeout)
+
 	moved := sync.OnceFunc(func() {
 		f.mu.Lock()
 		f.addr = g.addr // what the name server says from now on
 		f.mu.Unlock()
 	})
+
 	f.override(func(r *remoting.Request) bool {
 		if r.Code == protocol.CodeSendMessageV2 {
 			moved()
@@ -203,14 +217,17 @@ func TestFailureLooksUpTheRoute(t *testing.T) {
 		}
 		return false
 	})
+
 	p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 	if o := await(t, done); o.r.Outcome != driver.Broken {
 		t.Errorf("result %+v", o.r)
 	}
+
 	waitFor(t, "the new route is used", func() bool {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("y"), Queue: -1})
 		return await(t, done).r.Outcome == driver.Acked
 	})
+
 	if g.count(protocol.CodeSendMessageV2) == 0 {
 		t.Error("the other broker got nothing")
 	}
@@ -219,6 +236,7 @@ func TestFailureLooksUpTheRoute(t *testing.T) {
 // TestRejectionLooksUpTheRoute: after any rejection, another broker may be master.
 func TestRejectionLooksUpTheRoute(t *testing.T) {
 	t.Parallel()
+
 	for code, want := range map[protocol.ResponseCode]int{
 		protocol.RespSuccess: 0, protocol.RespSystemBusy: 1, protocol.RespServiceNotAvailable: 1,
 	} {
@@ -235,6 +253,7 @@ func TestRejectionLooksUpTheRoute(t *testing.T) {
 // keeps polling the route, though no send fails, and uses the broker once it is back.
 func TestReturningBrokerIsUsed(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	g := newFakeCluster(t)
 	f.addTopic("orders", 1)
@@ -242,6 +261,7 @@ func TestReturningBrokerIsUsed(t *testing.T) {
 	both := map[string]string{"broker-a": f.addr, "broker-b": g.addr}
 	var masters atomic.Pointer[map[string]string]
 	masters.Store(&both)
+
 	f.override(func(r *remoting.Request) bool {
 		if r.Code == protocol.CodeGetRouteInfoByTopic {
 			replyRoute(r, *masters.Load())
@@ -249,12 +269,14 @@ func TestReturningBrokerIsUsed(t *testing.T) {
 		}
 		return false
 	})
+
 	p, done := newProducer(t, open(t, f), testTimeout)
 	masters.Store(&map[string]string{"broker-a": f.addr})
 	p.(*producer).requestRoute() // as a send does that failed
 	requested := f.count(protocol.CodeGetRouteInfoByTopic)
 	waitFor(t, "the route is polled", func() bool { return f.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
 	masters.Store(&both)
+
 	waitFor(t, "the broker is used again", func() bool {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 		return await(t, done).r.Broker == "broker-b"
@@ -263,12 +285,14 @@ func TestReturningBrokerIsUsed(t *testing.T) {
 
 func TestUnsentWhenNobodyListens(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	p, done := newProducer(t, open(t, f), testTimeout)
 	if err := f.server.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	waitFor(t, "the send fails before anything leaves", func() bool {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 		return await(t, done).r.Outcome == driver.Unsent
@@ -278,23 +302,29 @@ func TestUnsentWhenNobodyListens(t *testing.T) {
 // TestCloseIsBounded: what is in flight comes back as broken when ctx ends.
 func TestCloseIsBounded(t *testing.T) {
 	t.Parallel()
+
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	p, done := newProducer(t, open(t, f), time.Hour)
 	f.override(func(r *remoting.Request) bool { return r.Code == protocol.CodeSendMessageV2 })
+
 	for range 3 {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
+
 	if err := p.Close(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("close: %v", err)
 	}
+
 	for range 3 {
 		if o := await(t, done); o.r.Outcome != driver.Broken {
 			t.Errorf("result %+v", o.r)
 		}
 	}
+
 	p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 	if o := await(t, done); o.r.Outcome != driver.Unsent {
 		t.Errorf("after close: %+v", o.r)
@@ -303,12 +333,14 @@ func TestCloseIsBounded(t *testing.T) {
 
 func TestNewProducerErrors(t *testing.T) {
 	t.Parallel()
+
 	if _, err := New(Options{}); err == nil {
 		t.Error("no name server was no error")
 	}
 	if _, err := New(Options{NameServers: []string{"nowhere"}}); err == nil {
 		t.Error("an address without port was no error")
 	}
+
 	f := newFakeCluster(t)
 	if _, err := open(t, f).NewProducer(t.Context(),
 		driver.ProducerConfig{Topic: "missing"}); !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
@@ -324,6 +356,7 @@ type pipeline struct {
 
 func newPipeline(t testing.TB, window int, jsonHeaders bool, change func(*driver.Message)) *pipeline {
 	t.Helper()
+
 	f := newFastCluster(t)
 	f.jsonHeaders = jsonHeaders
 	f.addTopic("orders", 4)
@@ -342,11 +375,13 @@ func newPipeline(t testing.TB, window int, jsonHeaders bool, change func(*driver
 	}
 	t.Cleanup(func() { _ = p.Close(context.Background()) })
 	l.p = p
+
 	for range window {
 		m := &driver.Message{Topic: "orders", Tag: "paid", Key: "k1", Body: make([]byte, 1024), Queue: -1}
 		change(m)
 		l.free <- m
 	}
+
 	return l
 }
 

@@ -63,9 +63,11 @@ func (b *Batcher) Next() (a Arrival, ok bool) {
 				return b.take(oldest, due), true
 			}
 		}
+
 		if !b.more {
 			return Arrival{}, false
 		}
+
 		a = b.next
 		b.next, b.more = b.schedule.Next()
 		to := &b.batches[a.Number/b.schedule.shards%int64(len(b.batches))]
@@ -73,6 +75,7 @@ func (b *Batcher) Next() (a Arrival, ok bool) {
 			to.first = a
 			b.order.MoveToBack(to.element)
 		}
+
 		to.items, to.bytes = append(to.items, Item{Index: a.Index, at: a.At}), to.bytes+b.sizeOf(a.Index)
 		if len(to.items) >= b.limits.Messages || to.bytes >= b.limits.Bytes {
 			return b.take(to, a.At), true
@@ -91,6 +94,7 @@ func (b *Batcher) take(from *batch, at time.Duration) Arrival {
 	for i := range from.items {
 		from.items[i].Waited = at - from.items[i].at
 	}
+
 	a := from.first
 	a.At = at
 	a.Messages = len(from.items)
@@ -111,6 +115,7 @@ func (b *Batcher) SkipPhase() {
 		dropped.bytes = 0
 		b.order.MoveBefore(e, b.boundary)
 	}
+
 	if b.more && b.next.Phase == b.phase {
 		b.schedule.SkipPhase()
 		b.next, b.more = b.schedule.Next()

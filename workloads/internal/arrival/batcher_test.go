@@ -14,6 +14,7 @@ func tenBytes(int64) int { return 10 }
 
 func TestBatcher(t *testing.T) {
 	t.Parallel()
+
 	const ms = time.Millisecond
 	plan := planOf(1, trace(100*ms, 0, 1*ms, 2*ms, 3*ms, 40*ms, 95*ms), trace(100*ms, 0))
 	for _, c := range []struct {
@@ -40,6 +41,7 @@ func TestBatcher(t *testing.T) {
 			}
 			got = append(got, text)
 		}
+
 		if diff := cmp.Diff(c.want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.name, diff)
 		}
@@ -48,14 +50,17 @@ func TestBatcher(t *testing.T) {
 
 func TestBatcherSkipsPhase(t *testing.T) {
 	t.Parallel()
+
 	plan := planOf(1, flat(time.Second, 1000), flat(time.Second, 1000))
 	b := NewBatcher(NewSchedule(plan, 0), workloads.AutoBatch{Linger: time.Second, Bytes: 1000, Messages: 4}, 3, tenBytes)
 	b.Next()
 	b.SkipPhase()
+
 	var messages [2]int
 	for a, ok := b.Next(); ok; a, ok = b.Next() {
 		messages[a.Phase] += a.Messages
 	}
+
 	if messages != [2]int{0, 1000} {
 		t.Errorf("the phases have %v more messages, want only all of the second", messages)
 	}

@@ -98,6 +98,7 @@ func NewSchedule(plan *workloads.Plan, g int) *Schedule { return NewShardSchedul
 func NewShardSchedule(plan *workloads.Plan, g, shard, of int) *Schedule {
 	s := &Schedule{batch: BatchSize(plan, g), shard: int64((shard + g) % max(1, of)), shards: int64(max(1, of))}
 	s.offset = random.Stagger(g) * float64(s.batch)
+
 	start := time.Duration(0)
 	for i := range plan.Phases {
 		p := &plan.Phases[i]
@@ -106,7 +107,9 @@ func NewShardSchedule(plan *workloads.Plan, g, shard, of int) *Schedule {
 			length: p.Duration,
 			seed:   random.NewStream(plan.Seed, random.PurposeGaps, uint64(g), uint64(i)),
 		}
+
 		start += p.Duration
+
 		if a := InPhase(plan, g, p); a != nil {
 			d.setArrivals(a)
 			d.messages = a.Messages
@@ -114,8 +117,10 @@ func NewShardSchedule(plan *workloads.Plan, g, shard, of int) *Schedule {
 				d.reserved = p.Messages
 			}
 		}
+
 		s.phases = append(s.phases, d)
 	}
+
 	s.enterPhase(0, s.offset)
 	return s
 }
@@ -161,15 +166,18 @@ func FirstClosed(plan *workloads.Plan, g int) int64 {
 		if a == nil || a.Process == workloads.Closed {
 			continue
 		}
+
 		sends := a.Planned(p.Duration) / batch
 		if p.OpenEnded() {
 			sends = float64(p.Messages)
 		}
+
 		bound += math.Ceil(sends) + 1
 		if a.Process == workloads.Poisson {
 			bound += poissonSigmas * (math.Sqrt(sends) + poissonSigmas)
 		}
 	}
+
 	count := int64(max(1, plan.Producers[g].Count))
 	return (int64(bound)/count + 1) * count
 }
@@ -187,6 +195,7 @@ func (d *phaseCurve) setRate(points []workloads.RatePoint) {
 			end = points[i+1].At
 			rate = points[i+1].PerSecond
 		}
+
 		d.addSegment(from, end, d.length, p.PerSecond, rate)
 	}
 }
@@ -196,6 +205,7 @@ func (d *phaseCurve) addSegment(a, b, limit time.Duration, p, q float64) {
 	if a >= b || a >= limit {
 		return
 	}
+
 	seg := segment{start: a.Seconds(), from: p, slope: (q - p) / (b - a).Seconds(), before: d.total}
 	seg.length = (min(b, limit) - a).Seconds()
 	end := p + float64(seg.slope*seg.length)
@@ -210,11 +220,13 @@ func (s *Schedule) enterPhase(i int, carry float64) {
 		s.number = s.first + s.phases[i-1].reserved
 		carry = s.offset
 	}
+
 	s.phase = i
 	s.segment = 0
 	s.sum = carry
 	s.first = s.number
 	s.sent = 0
+
 	switch {
 	case i == len(s.phases):
 	case s.phases[i].messages > 0:
@@ -253,11 +265,13 @@ func (s *Schedule) nextCounted(p *phaseCurve) (a Arrival) {
 	} else {
 		s.sum = (float64(s.sent) + s.offset*float64(n)/float64(batch)) * p.total / float64(p.messages)
 	}
+
 	if len(p.trace) > 0 {
 		a = s.newArrival(p.start + max(0, p.trace[s.sent]))
 	} else {
 		a = s.newArrival(s.currentTime(p))
 	}
+
 	a.Messages = int(n)
 	s.sent += n
 	return a
@@ -278,6 +292,7 @@ func (s *Schedule) nextOfAll() (a Arrival, ok bool) {
 			s.sum += float64(s.batch)
 			return s.newArrival(p.start + max(0, p.trace[i])), true
 		}
+
 		if s.sum < p.total-roundingSlack || (p.poisson && s.sum < p.total) {
 			at := s.currentTime(p)
 			if p.poisson {
@@ -287,6 +302,7 @@ func (s *Schedule) nextOfAll() (a Arrival, ok bool) {
 			}
 			return s.newArrival(at), true
 		}
+
 		carry := 0.
 		if !p.poisson && s.sum-p.total > roundingSlack {
 			carry = s.sum - p.total
@@ -294,8 +310,10 @@ func (s *Schedule) nextOfAll() (a Arrival, ok bool) {
 		if p.poisson || len(p.trace) > 0 {
 			carry = max(carry, s.offset)
 		}
+
 		s.enterPhase(s.phase+1, carry)
 	}
+
 	return Arrival{}, false
 }
 

@@ -57,12 +57,14 @@ func countByPhase(plan *workloads.Plan) []int {
 
 func TestConstantCounts(t *testing.T) {
 	t.Parallel()
+
 	step := phaseOf(4*time.Second, workloads.Constant, workloads.RatePoint{PerSecond: 100},
 		workloads.RatePoint{At: time.Second, PerSecond: 100}, workloads.RatePoint{At: time.Second, PerSecond: 400})
 	late := phaseOf(2*time.Second, workloads.Constant, workloads.RatePoint{At: time.Second, PerSecond: 10},
 		workloads.RatePoint{At: 2 * time.Second, PerSecond: 30})
 	drain := flat(time.Second, 100)
 	drain.Drain = true
+
 	for _, c := range []struct {
 		name   string
 		phases []workloads.Phase
@@ -99,6 +101,7 @@ func TestConstantCounts(t *testing.T) {
 
 func TestConstantTimesAreExact(t *testing.T) {
 	t.Parallel()
+
 	all := arrivalsOf(planOf(1, flat(time.Second, 1000), silence(time.Second), flat(time.Second, 500)))
 	for i, a := range all {
 		want := time.Duration(i) * time.Millisecond
@@ -109,12 +112,14 @@ func TestConstantTimesAreExact(t *testing.T) {
 			t.Fatalf("arrival %d: %+v, want %s", i, a, want)
 		}
 	}
+
 	// A long run ends where it should: nothing adds up.
 	s := NewSchedule(planOf(1, flat(1000*time.Second, 3000)), 0)
 	last := Arrival{}
 	for a, ok := s.Next(); ok; a, ok = s.Next() {
 		last = a
 	}
+
 	if want := 1000*time.Second - time.Second/3000; last.Index != 2_999_999 || (last.At-want).Abs() > time.Microsecond {
 		t.Errorf("last arrival is %+v, want number 2999999 at %s", last, want)
 	}
@@ -130,14 +135,17 @@ func integral(points []workloads.RatePoint, t time.Duration) float64 {
 		if i < len(points) {
 			to = min(t, points[i].At)
 		}
+
 		dt := float64(to-from) / steps
 		for k := range steps {
 			if dt > 0 {
 				sum += rateAt(points, from+time.Duration((float64(k)+.5)*dt)) * dt / 1e9
 			}
 		}
+
 		from = max(from, to)
 	}
+
 	return sum
 }
 
@@ -153,11 +161,13 @@ func rateAt(points []workloads.RatePoint, at time.Duration) float64 {
 			rate += (q.PerSecond - p.PerSecond) * float64(at-p.At) / float64(q.At-p.At)
 		}
 	}
+
 	return rate
 }
 
 func TestConstantTimesAgainstIntegration(t *testing.T) {
 	t.Parallel()
+
 	const length = 10 * time.Second
 	for name, points := range map[string][]workloads.RatePoint{
 		"up":   {{PerSecond: 20}, {At: length, PerSecond: 300}},
@@ -172,11 +182,13 @@ func TestConstantTimesAgainstIntegration(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			all := arrivalsOf(planOf(1, phaseOf(length, workloads.Constant, points...)))
 			total := workloads.Arrivals{Rate: points}.Planned(length)
 			if math.Abs(float64(len(all))-total) > 1 || math.Abs(total-integral(points, length)) > .001 {
 				t.Errorf("%d arrivals; Planned says %g, the integral is %g", len(all), total, integral(points, length))
 			}
+
 			for i := 0; i < len(all); i += 37 {
 				if got := integral(points, all[i].At); math.Abs(got-float64(i)) > .001 {
 					t.Errorf("at arrival %d (%s) the integral of the rate is %g", i, all[i].At, got)
@@ -209,6 +221,7 @@ func sine(length time.Duration, mean, swing float64, pieces int) (points []workl
 
 func TestScheduleProperties(t *testing.T) {
 	t.Parallel()
+
 	rapid.Check(t, func(t *rapid.T) {
 		plan := planOf(rapid.Uint64().Draw(t, "seed"), rapid.SliceOfN(rapid.Custom(drawPhase), 1, 6).Draw(t, "phases")...)
 		all := arrivalsOf(plan)
@@ -222,9 +235,11 @@ func TestScheduleProperties(t *testing.T) {
 				}
 				count++
 			}
+
 			start += p.Duration
 			checkCount(t, p, count)
 		}
+
 		if i != len(all) {
 			t.Fatalf("arrival %d goes back to phase %d", i, all[i].Phase)
 		}
@@ -239,6 +254,7 @@ func drawPhase(t *rapid.T) workloads.Phase {
 	if rapid.Bool().Draw(t, "tiny") {
 		length /= 1e6
 	}
+
 	p := phaseOf(length, rapid.SampledFrom([]workloads.Process{workloads.Constant, workloads.Poisson}).Draw(t, "process"))
 	at := time.Duration(0)
 	for range rapid.IntRange(1, 4).Draw(t, "points") {
@@ -246,6 +262,7 @@ func drawPhase(t *rapid.T) workloads.Phase {
 		p.Arrivals[0].Rate = append(p.Arrivals[0].Rate, workloads.RatePoint{At: at, PerSecond: rate})
 		at += time.Duration(rapid.Int64Range(0, int64(length)).Draw(t, "gap"))
 	}
+
 	return p
 }
 
@@ -266,6 +283,7 @@ func checkCount(t *rapid.T, p workloads.Phase, count int) {
 // independent.
 func TestPoissonGaps(t *testing.T) {
 	t.Parallel()
+
 	const length = 20 * time.Second
 	for _, c := range []struct {
 		name     string
@@ -273,11 +291,13 @@ func TestPoissonGaps(t *testing.T) {
 	}{{"flat", 2000, 2000}, {"up", 0, 4000}, {"down", 4000, 10}} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			all := arrivalsOf(planOf(42, ramp(length, workloads.Poisson, c.from, c.to)))
 			cumulative := func(at time.Duration) float64 {
 				x := at.Seconds()
 				return c.from*x + (c.to-c.from)*x*x/(2*length.Seconds())
 			}
+
 			gaps := make([]float64, 0, len(all))
 			before := 0.
 			for _, a := range all {
@@ -285,6 +305,7 @@ func TestPoissonGaps(t *testing.T) {
 				gaps = append(gaps, now-before)
 				before = now
 			}
+
 			n := float64(len(gaps))
 			if want := cumulative(length); math.Abs(n-want) > 4*math.Sqrt(want) {
 				t.Errorf("%g arrivals, expected %g", n, want)
@@ -292,12 +313,14 @@ func TestPoissonGaps(t *testing.T) {
 			if r := correlation(gaps); math.Abs(r) > 4/math.Sqrt(n) {
 				t.Errorf("neighbouring gaps are correlated by %g", r)
 			}
+
 			slices.Sort(gaps)
 			worst := 0.
 			for i, g := range gaps {
 				p := 1 - math.Exp(-g)
 				worst = max(worst, math.Abs(p-float64(i)/n), math.Abs(p-float64(i+1)/n))
 			}
+
 			if limit := 1.95 / math.Sqrt(n); worst > limit { // one in a thousand
 				t.Errorf("Kolmogorov-Smirnov distance to the exponential distribution is %g, limit %g", worst, limit)
 			}
@@ -309,28 +332,34 @@ func correlation(x []float64) float64 {
 	mean := 0.
 	product := 0.
 	square := 0.
+
 	for _, v := range x {
 		mean += v / float64(len(x))
 	}
+
 	for i := range x[1:] {
 		product += (x[i] - mean) * (x[i+1] - mean)
 		square += (x[i] - mean) * (x[i] - mean)
 	}
+
 	return product / square
 }
 
 // TestPoissonCounts: counts of disjoint seconds have variance equal to mean.
 func TestPoissonCounts(t *testing.T) {
 	t.Parallel()
+
 	const seconds, rate = 400, 50.
 	counts := make([]float64, seconds)
 	for _, a := range arrivalsOf(planOf(7, phaseOf(seconds*time.Second, workloads.Poisson, workloads.RatePoint{PerSecond: rate}))) {
 		counts[a.At/time.Second]++
 	}
+
 	chi := 0.
 	for _, c := range counts {
 		chi += (c - rate) * (c - rate) / rate
 	}
+
 	if sd := math.Sqrt(2 * seconds); math.Abs(chi-seconds) > 4*sd {
 		t.Errorf("dispersion of the counts is %g, expected %d ± %g", chi, seconds, sd)
 	}
@@ -338,6 +367,7 @@ func TestPoissonCounts(t *testing.T) {
 
 func TestPoissonSeeds(t *testing.T) {
 	t.Parallel()
+
 	phases := []workloads.Phase{
 		phaseOf(time.Second, workloads.Poisson, workloads.RatePoint{PerSecond: 500}),
 		phaseOf(time.Second, workloads.Poisson, workloads.RatePoint{PerSecond: 500}),
@@ -347,10 +377,12 @@ func TestPoissonSeeds(t *testing.T) {
 	if one[0].At == other[0].At && one[1].At == other[1].At {
 		t.Error("seeds 1 and 2 give the same arrivals")
 	}
+
 	i := slices.IndexFunc(one, func(a Arrival) bool { return a.Phase == 1 })
 	if one[0].At == one[i].At-time.Second {
 		t.Error("both phases have the same arrivals")
 	}
+
 	two := planOf(1, phases[0])
 	two.Producers = append(two.Producers, workloads.Producer{Name: "q"})
 	two.Phases[0].Arrivals = append(two.Phases[0].Arrivals, two.Phases[0].Arrivals[0])
@@ -365,11 +397,13 @@ func TestPoissonSeeds(t *testing.T) {
 // The arrivals of a seed must never change, so that runs are comparable across versions and machines.
 func TestScheduleIsPinned(t *testing.T) {
 	t.Parallel()
+
 	var got []time.Duration
 	for _, a := range arrivalsOf(planOf(3, ramp(time.Second, workloads.Poisson, 2, 8),
 		ramp(time.Second, workloads.Constant, 1, 9))) {
 		got = append(got, a.At)
 	}
+
 	want := []time.Duration{
 		421543167, 435531138, 535281985, 827267056, 868212205, 874746657, 882392037,
 		1000000000, 1390388203, 1593070330, 1750000000, 1882782218,

@@ -24,6 +24,7 @@ func closedLoop(length time.Duration) workloads.Phase {
 // and those after the end of the phase are left out.
 func TestTraceIsExact(t *testing.T) {
 	t.Parallel()
+
 	plan := planOf(1, flat(time.Second, 2.5), trace(time.Second, 0, 3, 3, 999_999_999, time.Second, 2*time.Second),
 		flat(time.Second, 2))
 	want := []Arrival{
@@ -41,9 +42,11 @@ func TestTraceIsExact(t *testing.T) {
 // demand is lost or gained where phases do not divide by the batch.
 func TestBatches(t *testing.T) {
 	t.Parallel()
+
 	plan := planOf(1, flat(time.Second, 10), flat(time.Second, 10), closedLoop(time.Second), trace(time.Second, 5, 6),
 		flat(time.Second, 10))
 	plan.Producers[0].Batch = 4
+
 	all := arrivalsOf(plan)
 	messages := make([]int, 5)
 	for i, a := range all {
@@ -52,6 +55,7 @@ func TestBatches(t *testing.T) {
 			t.Errorf("arrival %d is %+v", i, a)
 		}
 	}
+
 	if diff := cmp.Diff([]int{12, 8, 0, 4, 8}, messages); diff != "" {
 		t.Errorf("messages by phase (-want +got):\n%s", diff)
 	}
@@ -64,6 +68,7 @@ func TestBatches(t *testing.T) {
 // the batch.
 func TestPoissonBatches(t *testing.T) {
 	t.Parallel()
+
 	const rate, batch, seconds = 5000., 10, 40
 	plan := planOf(9, phaseOf(seconds*time.Second, workloads.Poisson, workloads.RatePoint{PerSecond: rate}))
 	plan.Producers[0].Batch = batch
@@ -71,15 +76,18 @@ func TestPoissonBatches(t *testing.T) {
 	if want := rate / batch * seconds; math.Abs(float64(len(all))-want) > 4*math.Sqrt(want) {
 		t.Errorf("%d sends, expected %g", len(all), want)
 	}
+
 	var gaps []float64
 	for i := range all[1:] {
 		gaps = append(gaps, (all[i+1].At-all[i].At).Seconds()*rate/batch)
 	}
+
 	slices.Sort(gaps)
 	worst, n := 0., float64(len(gaps))
 	for i, g := range gaps {
 		worst = max(worst, math.Abs(1-math.Exp(-g)-float64(i)/n))
 	}
+
 	if limit := 1.95 / math.Sqrt(n); worst > limit {
 		t.Errorf("Kolmogorov-Smirnov distance of the gaps is %g, limit %g", worst, limit)
 	}
@@ -89,11 +97,13 @@ func TestPoissonBatches(t *testing.T) {
 // one sends that does it all.
 func TestShardsAreTheWhole(t *testing.T) {
 	t.Parallel()
+
 	rapid.Check(t, func(t *rapid.T) {
 		phases := rapid.SliceOfN(rapid.Custom(drawPhase), 1, 4).Draw(t, "phases")
 		phases = append(phases, closedLoop(time.Second), trace(time.Second, 1, 2, 3, 4, 5, 6, 7))
 		plan := planOf(rapid.Uint64().Draw(t, "seed"), phases...)
 		plan.Producers[0].Batch = rapid.IntRange(0, 5).Draw(t, "batch")
+
 		of := rapid.SampledFrom([]int{4, 1, 3, 7}).Draw(t, "of")
 		var merged []Arrival
 		for i := range of {
@@ -105,6 +115,7 @@ func TestShardsAreTheWhole(t *testing.T) {
 				merged = append(merged, a)
 			}
 		}
+
 		slices.SortFunc(merged, func(a, b Arrival) int { return int(a.Number - b.Number) })
 		if diff := cmp.Diff(arrivalsOf(plan), merged); diff != "" {
 			t.Fatalf("(-whole +shards):\n%s", diff)
@@ -117,6 +128,7 @@ func TestShardsAreTheWhole(t *testing.T) {
 // numbers between.
 func TestClosedIndices(t *testing.T) {
 	t.Parallel()
+
 	for seed := range uint64(50) {
 		poisson := phaseOf(time.Second, workloads.Poisson, workloads.RatePoint{PerSecond: 3000})
 		plan := planOf(seed, poisson, closedLoop(time.Second), flat(time.Second, 100.5), trace(time.Second, 1, 2, 3), poisson)
@@ -129,6 +141,7 @@ func TestClosedIndices(t *testing.T) {
 			t.Errorf("seed %d: closed loops begin with send %d, the last of the schedule is %d", seed, first, last.Number)
 		}
 	}
+
 	if first := FirstClosed(planOf(1, closedLoop(time.Second)), 0); first > 1 {
 		t.Errorf("a plan of a closed loop alone begins with send %d", first)
 	}

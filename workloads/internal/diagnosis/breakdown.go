@@ -83,11 +83,13 @@ func (s *sendPath) measureLink() float64 {
 	if p.run.isProxied() {
 		ends = p.nodesWith(results.RoleProxy)
 	}
+
 	var base mean
 	for _, n := range ends {
 		s.link = s.link.Plus(p.connections[cmp.Or(n.Resolved, n.Address)])
 		base = base.plus(n.baseRoundTrip(), min(1, n.roundTrips.above(0).weight))
 	}
+
 	if len(p.nodes) == 0 { // the busiest address is that of the load
 		for _, address := range sortedKeys(p.connections) {
 			if c := p.connections[address]; c.Sent > s.link.Sent {
@@ -95,6 +97,7 @@ func (s *sendPath) measureLink() float64 {
 			}
 		}
 	}
+
 	return cmp.Or(base.value(), float64(s.link.MinRoundTrip))
 }
 
@@ -106,6 +109,7 @@ func (s *sendPath) mayWaitForSlave() bool {
 func (s *sendPath) breakdown() results.Breakdown {
 	var anywhere []results.Stage // these stages may have a share in the time on either side of the store timestamp
 	after := []results.Stage{results.StageStore}
+
 	// such a generator also reads responses late
 	if s.phase.pacerLateness() >= minDelay || (s.phase.isMachineBusy() && s.inside >= minDivisible) {
 		anywhere = append(anywhere, results.StageGenerator)
@@ -119,6 +123,7 @@ func (s *sendPath) breakdown() results.Breakdown {
 	if s.mayWaitForSlave() {
 		after = append(after, results.StageReplication)
 	}
+
 	b := results.Breakdown{
 		Phase:  s.phase.Name,
 		Broker: s.name,
@@ -127,6 +132,7 @@ func (s *sendPath) breakdown() results.Breakdown {
 	if s.network > 0 {
 		b.Send = append(b.Send, part(s.network, results.StageNetwork))
 	}
+
 	before := append(slices.Clip(anywhere), results.StageQueue)
 	if !s.isDivided {
 		b.Send = append(b.Send, part(s.inside, slices.Concat(before, after)...))
@@ -140,6 +146,7 @@ func (s *sendPath) breakdown() results.Breakdown {
 		}
 		b.Send = append(b.Send, part(s.beforeStore, before...), part(s.afterStore, slices.Concat(anywhere, after)...))
 	}
+
 	b.Receive = s.receiveParts()
 	return b
 }
@@ -152,6 +159,7 @@ func (s *sendPath) receiveParts() []results.LatencyPart {
 			endToEnd = endToEnd.plus(o.Latency.Mean, float64(o.Latency.Count))
 		}
 	}
+
 	t := s.received
 	untilHandler := max(0, endToEnd.value()-s.sends.Latency.Mean)
 	processing := part(ratio(t.Processing, t.Count), results.StageProcessing)
@@ -161,6 +169,7 @@ func (s *sendPath) receiveParts() []results.LatencyPart {
 	case t.Fetched == 0:
 		return []results.LatencyPart{part(untilHandler, results.StageDelivery, results.StageConsumer), processing}
 	}
+
 	waiting := min(ratio(t.Waiting, t.Fetched), untilHandler)
 	return []results.LatencyPart{part(untilHandler-waiting, results.StageDelivery), part(waiting, results.StageConsumer), processing}
 }

@@ -32,6 +32,7 @@ type brokerReview struct {
 
 func (b *brokerReview) findings() []candidate {
 	b.checkNetwork()
+
 	switch {
 	case b.isLossy(), b.master.isSilent(), b.mayWaitForSlave() && slices.ContainsFunc(b.slaves, (*nodeEvidence).isSilent):
 	default:
@@ -40,6 +41,7 @@ func (b *brokerReview) findings() []candidate {
 		b.checkBeforeStore()
 		b.checkRest()
 	}
+
 	return b.found
 }
 
@@ -71,6 +73,7 @@ func (b *brokerReview) compare(delayOf func(*sendPath) float64) (text i18n.Messa
 			limit = min(limit, max(minDelay+noise, total/4, peerFactor*delayOf(peer)))
 		}
 	}
+
 	return text, own >= limit+noiseFactor*b.explained
 }
 
@@ -87,6 +90,7 @@ func (b *brokerReview) checkNetwork() {
 				i18n.Percent(ratio(c.Retransmitted, c.Sent)), i18n.Percent(ratio(c.OutOfOrder, c.Received))),
 			i18n.Sprintf("find the hop that drops them with mtr, and check the interfaces with ip -s link"))
 	}
+
 	// A starved process delays even the fastest probes, but the others much more, and not the kernel's acknowledgements.
 	isSteady := b.master.stall() < b.network || float64(b.link.MinRoundTrip) >= b.network/2
 	if trip, notable := b.compare(func(s *sendPath) float64 { return s.network }); notable && isSteady {
@@ -103,10 +107,12 @@ func (b *brokerReview) checkStalls() {
 	if len(b.found) > 0 { // the network explains why the fastest probes are slow
 		wait = func(s *sendPath) float64 { return s.master.stall() }
 	}
+
 	stall, notable := b.compare(func(s *sendPath) float64 { return min(wait(s), 2*s.inside) })
 	if !notable {
 		return
 	}
+
 	trips := b.master.roundTrips
 	long := trips.above(b.network + longStall)
 	all := trips.above(0)
@@ -120,6 +126,7 @@ func (b *brokerReview) checkStalls() {
 			i18n.Sprintf("trivial requests wait %s, although the fastest take only %s", stall, i18n.Micros(b.master.baseRoundTrip())),
 			i18n.Sprintf("check its CPU usage, its container's throttling, and the other processes on its machine"))
 	}
+
 	b.explained = max(b.explained, wait(b.sendPath), b.beforeStore/2)
 }
 
@@ -164,6 +171,7 @@ func (b *brokerReview) checkAfterStore() {
 	if !b.isDivided && b.settings == nil {
 		disk, slave = false, false
 	}
+
 	if lag, unflushed := b.phase.replicationLag[b.name], b.master.stats[results.StatUnflushed]; disk && slave {
 		switch {
 		case lag.weight > 0 && unflushed.weight > 0 && b.timeOf(lag) >= b.storeTime()/3:
@@ -177,6 +185,7 @@ func (b *brokerReview) checkAfterStore() {
 			slave = !disk
 		}
 	}
+
 	network := i18n.Sprintf("the network's round trip is %s", i18n.Micros(b.network))
 	switch {
 	case b.failsWith("SLAVE_NOT_AVAILABLE") || b.isRejectedWith("in-sync replicas not enough"):

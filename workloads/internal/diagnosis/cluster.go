@@ -35,6 +35,7 @@ func (p *phaseEvidence) clusterFindings(paths []*sendPath) []candidate {
 		}
 		all = append(all, b.findings()...)
 	}
+
 	return slices.Concat(proxies, p.joinCommon(all, paths), p.silentNodeFindings(paths))
 }
 
@@ -47,12 +48,15 @@ func (p *phaseEvidence) joinCommon(all []candidate, paths []*sendPath) []candida
 		count[c.Cause] = count[c.Cause] + 1
 		impact[c.Cause] = impact[c.Cause] + c.impact
 	}
+
 	for i := range all {
 		c := &all[i]
 		if count[c.Cause] < brokers && (c.Cause != results.CauseUnexplained || !areEquallySlow(paths)) {
 			continue
 		}
+
 		c.impact = impact[c.Cause]
+
 		switch {
 		case p.isMachineBusy() && (c.Cause == results.CauseUnexplained || (c.Cause == results.CauseBrokerCPU && p.sharesMachine())):
 			c.Finding = p.busyMachineFinding()
@@ -63,6 +67,7 @@ func (p *phaseEvidence) joinCommon(all []candidate, paths []*sendPath) []candida
 			c.Where, c.Evidence = results.WholeCluster, i18n.Sprintf("on %s, %s", c.Where, c.Evidence)
 		}
 	}
+
 	return all
 }
 
@@ -90,6 +95,7 @@ func (p *phaseEvidence) proxyFindings() (all []candidate) {
 			direct = append(direct, n.roundTrips.above(0).value())
 		}
 	}
+
 	proxies := p.nodesWith(results.RoleProxy)
 	for _, n := range proxies {
 		trip := n.roundTrips.above(0).value()
@@ -104,6 +110,7 @@ func (p *phaseEvidence) proxyFindings() (all []candidate) {
 			all = append(all, candidate{proxyFinding(n.Name, evidence), trip * float64(p.sends.Planned) / float64(len(proxies))})
 		}
 	}
+
 	return all
 }
 
@@ -118,10 +125,12 @@ func (n *nodeEvidence) isSilent() bool { return n.unanswered >= minUnanswered }
 func (p *phaseEvidence) silentNodeFindings(paths []*sendPath) (all []candidate) {
 	for _, name := range sortedKeys(p.nodes) {
 		n := p.nodes[name]
+
 		// The brokers behind a proxy are often out of the clients' reach.
 		if !n.isSilent() || n.Role == results.RoleNameServer || (n.Broker != "" && p.run.isProxied() && !p.run.reachesBrokers) {
 			continue
 		}
+
 		c := candidate{Finding: newFinding(results.CauseNoResponse, name, i18n.Sprintf("it did not respond"),
 			i18n.Sprintf("%d of %d trivial requests to %s had no response", n.unanswered, n.probes(), n.Address),
 			i18n.Sprintf("check that its process runs, and read its log and its garbage collection log"))}
@@ -131,12 +140,15 @@ func (p *phaseEvidence) silentNodeFindings(paths []*sendPath) (all []candidate) 
 			c.Part = name
 			c.What = i18n.Sprintf("its slave %s did not respond", name)
 		}
+
 		for _, s := range paths {
 			if (n.Broker == "" || s.covers(n.Broker)) && !s.isLossy() && (n.Role != results.RoleSlave || s.mayWaitForSlave()) {
 				c.impact, c.Evidence = c.impact+s.cost(s.inside), c.Evidence.And(s.describeFailures())
 			}
 		}
+
 		all = append(all, c)
 	}
+
 	return all
 }

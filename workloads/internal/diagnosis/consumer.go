@@ -35,6 +35,7 @@ func (p *phaseEvidence) consumerFindings() (all []candidate) {
 			members:       map[int]results.DeliveryTimes{},
 			queues:        map[string]results.DeliveryTimes{},
 		}
+
 		for key, t := range p.deliveries {
 			if key.group != name {
 				continue
@@ -45,10 +46,12 @@ func (p *phaseEvidence) consumerFindings() (all []candidate) {
 				addTimes(g.queues, fmt.Sprint(key.broker, "/", key.queue), t)
 			}
 		}
+
 		if f, ok := g.explain(); ok {
 			all = append(all, candidate{f, p.waitAfterAck(g.total)})
 		}
 	}
+
 	return all
 }
 
@@ -90,14 +93,17 @@ func (g *groupLoad) explain() (f results.Finding, ok bool) {
 	if !lacksThreads && (!g.Serial || !g.saturates(busiest, 1)) {
 		return f, false
 	}
+
 	name, queue := highest(g.queues, func(t results.DeliveryTimes) int64 { return t.Count })
 	each := ratio(member.Processing, member.Count)
 	eachOfOthers := ratio(g.total.Processing-member.Processing, g.total.Count-member.Count)
+
 	route := routeOf(g.phase.run.topology, g.Topic)
 	queues := 0
 	for _, q := range route.Brokers {
 		queues += q.Write
 	}
+
 	queues = max(queues, len(g.queues))
 	isHot := queues > 1 && float64(queue.Count) >= outlierFactor*ratio(g.total.Count-queue.Count, int64(queues-1))
 	switch idle := checkMembers(g.GroupTopology, route); {
@@ -127,6 +133,7 @@ func (g *groupLoad) explain() (f results.Finding, ok bool) {
 				g.threadsNeeded(busiest), i18n.Micros(g.meanWait(busiest))),
 			i18n.Sprintf("give topic %s more queues", g.Topic))
 	}
+
 	return f, true
 }
 

@@ -41,18 +41,22 @@ func Of(rec *results.Record) (d results.Diagnosis) {
 				d.Breakdown = append(d.Breakdown, path.breakdown())
 			}
 		}
+
 		for _, c := range slices.Concat(p.generatorFindings(), p.clusterFindings(paths), p.consumerFindings()) {
 			c.Phase = p.Name
 			all = append(all, c)
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(b.impact, a.impact) })
+
 	for _, c := range all {
 		repeats := func(f results.Finding) bool { return f.Cause == c.Cause && f.Where == c.Where }
 		if len(d.Findings) < maxFindings && !slices.ContainsFunc(d.Findings, repeats) {
 			d.Findings = append(d.Findings, c.Finding)
 		}
 	}
+
 	if len(run.phases) > 0 {
 		d.Limitation = run.limitation()
 	}
@@ -73,6 +77,7 @@ func (r *runEvidence) limitation() i18n.Message {
 	case !r.HasConsumers():
 		return i18n.Sprintf("without consumers there are no store timestamps, which tell the broker's queue from its store")
 	}
+
 	return i18n.None
 }
 

@@ -41,6 +41,7 @@ func (m *model) record(t *testing.T) *results.Record {
 	all := results.Operation{Name: results.OpSend, Planned: 2000, Count: 2000, Completed: 2000, Sends: 2000, Rate: 200}
 	route := results.TopicRoute{Name: "t", Brokers: map[string]results.QueueCounts{}}
 	point := results.Point{Phase: "load"}
+
 	s := results.Samples{
 		Nodes:       []results.NodeSample{{Name: "n", Role: results.RoleNameServer, RoundTrips: []int64{100, 100 + 2*m.noise}}},
 		Connections: map[string]results.Connections{}, ReplicationLag: map[string]int64{}, Lateness: map[string]int64{},
@@ -48,6 +49,7 @@ func (m *model) record(t *testing.T) *results.Record {
 			Masters: []string{"a", "b"}, Topics: []results.TopicRoute{route}, Groups: []results.GroupTopology{m.group},
 		},
 	}
+
 	for member, b := range []brokerModel{m.a, m.b} {
 		name := s.Topology.Masters[member]
 		trips := slices.Repeat([]int64{b.network}, 20)
@@ -55,6 +57,7 @@ func (m *model) record(t *testing.T) *results.Record {
 			trips[i] = trips[i] + stall
 			b.queue = b.queue + stall/20
 		}
+
 		latency := m.lateness + b.network + b.queue + max(b.flush, b.replication)
 		send := results.Operation{
 			Name: results.OpSend, Broker: name, Planned: 1000, Count: 1000, Completed: 1000, CompletedBytes: 800_000,
@@ -71,6 +74,7 @@ func (m *model) record(t *testing.T) *results.Record {
 		if b.slaveFrozen {
 			slave.Unanswered = 20
 		}
+
 		s.Nodes = append(s.Nodes, slave,
 			results.NodeSample{Name: name, Role: results.RoleMaster, Broker: name, Address: name, RoundTrips: trips,
 				Stats: map[string]float64{results.StatSendQueueWait: b.headWait, results.StatUnflushed: float64(b.flush / 10)}})
@@ -86,6 +90,7 @@ func (m *model) record(t *testing.T) *results.Record {
 				Stored: n, UntilStored: n * (fastest + m.lateness + b.queue - 500), MinUntilStored: fastest - 1000,
 			}})
 	}
+
 	all.ServiceTime = results.Latency{Count: 2000, Mean: all.Latency.Mean - float64(m.lateness)}
 	phase.Operations = []results.Operation{all}
 	run.Generator.Lateness = results.Latency{Count: 2000, Mean: float64(m.lateness)}
@@ -100,6 +105,7 @@ func (m *model) record(t *testing.T) *results.Record {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return rec
 }
 
@@ -123,6 +129,7 @@ func withoutRights(run *results.Run, s *results.Samples) {
 
 func TestFindings(t *testing.T) {
 	t.Parallel()
+
 	starved := slices.Repeat([]int64{40_000}, 15)
 	for name, c := range map[string]struct {
 		change func(*model)
@@ -265,6 +272,7 @@ func TestFindings(t *testing.T) {
 
 func TestBreakdown(t *testing.T) {
 	t.Parallel()
+
 	d := diagnose(t, func(m *model) {
 		m.b.network = 3000
 		m.b.queue = 7000
@@ -272,6 +280,7 @@ func TestBreakdown(t *testing.T) {
 		m.b.processing = 900
 		m.b.clockAhead = 5e6
 	})
+
 	for i, want := range []string{
 		"{load a [{[generator] 100} {[network] 200} {[queue store replication] 800}] [{[delivery consumer] 700} {[processing] 0}]}",
 		"{load b [{[generator] 100} {[network] 3000} {[queue] 7000} {[store replication] 20000}] [{[delivery consumer] 700} " +
@@ -281,6 +290,7 @@ func TestBreakdown(t *testing.T) {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
+
 	d = diagnose(t, func(m *model) { m.finish = withoutRights })
 	if !strings.Contains(d.Limitation.Text, "admin rights") {
 		t.Errorf("the limitation is %q", d.Limitation)
@@ -289,6 +299,7 @@ func TestBreakdown(t *testing.T) {
 
 func TestChangesOfTheRoute(t *testing.T) {
 	t.Parallel()
+
 	topology := func(queues ...int) *results.Topology {
 		route := results.TopicRoute{Name: "t", Brokers: map[string]results.QueueCounts{}}
 		for i, n := range queues {
@@ -307,9 +318,11 @@ func TestChangesOfTheRoute(t *testing.T) {
 
 func TestDescribeSettings(t *testing.T) {
 	t.Parallel()
+
 	node := func(name, id, flush string) results.Node {
 		return results.Node{Name: name, Settings: map[string]string{"brokerId": id, "flushDiskType": flush, "listenPort": name}}
 	}
+
 	nodes := []results.Node{node("a", "0", "SYNC_FLUSH"), node("a/1", "1", "ASYNC_FLUSH"), node("b", "0", "ASYNC_FLUSH")}
 	if got := DescribeSettings(nodes).Text; !strings.HasSuffix(got,
 		": flushDiskType=ASYNC_FLUSH on b; flushDiskType=SYNC_FLUSH on a") ||

@@ -72,9 +72,11 @@ func readEvidence(rec *results.Record) *runEvidence {
 				groups:         map[string]results.GroupTopology{},
 				rejections:     map[string]int64{},
 			}
+
 			r.phases = append(r.phases, byName[phase.Name])
 		}
 	}
+
 	_ = rec.EachPoint(func(point results.Point) error { // the callback never fails
 		r.add(&point.Samples, byName)
 		if p := byName[point.Phase]; p != nil {
@@ -91,10 +93,12 @@ func (r *runEvidence) add(s *results.Samples, phases map[string]*phaseEvidence) 
 		r.ofTopology = append(r.ofTopology, withoutKnown(OfTopology(r.topology, s.Topology), r.ofTopology)...)
 		r.topology = s.Topology
 	}
+
 	for _, n := range s.Nodes {
 		r.reachesBrokers = r.reachesBrokers || (n.Broker != "" && n.RoundTrips != nil)
 		r.hasStats = r.hasStats || n.Stats != nil
 	}
+
 	for _, d := range s.Deliveries {
 		if fastest, ok := r.fastestStore[d.Broker]; d.Stored > 0 && (!ok || d.MinUntilStored < fastest) {
 			r.fastestStore[d.Broker] = d.MinUntilStored
@@ -103,6 +107,7 @@ func (r *runEvidence) add(s *results.Samples, phases map[string]*phaseEvidence) 
 			addTimes(p.deliveries, deliveryKey{d.Group, d.Broker, d.Member, d.Queue}, d.DeliveryTimes)
 		}
 	}
+
 	for _, w := range s.SendWindows {
 		if p := phases[w.Phase]; p != nil {
 			p.windows = append(p.windows, w)
@@ -122,23 +127,29 @@ func (p *phaseEvidence) add(point *results.Point) {
 			n.stats.add(name, v, 1)
 		}
 	}
+
 	for address, c := range s.Connections {
 		p.connections[address] = p.connections[address].Plus(c)
 	}
+
 	for broker, lag := range s.ReplicationLag {
 		p.replicationLag.add(broker, float64(lag), 1)
 	}
+
 	for broker, late := range s.Lateness {
 		p.lateness.add(broker, float64(late), float64(point.Brokers[broker][results.OpSend].Count))
 	}
+
 	for key, n := range point.Rejections {
 		p.rejections[key] += n
 	}
+
 	for _, g := range cmp.Or(p.run.topology, new(results.Topology)).Groups {
 		if g.Members > p.groups[g.Name].Members {
 			p.groups[g.Name] = g
 		}
 	}
+
 	p.generatorCPU = p.generatorCPU.plus(point.Nodes[results.GeneratorNode].CPU, 1)
 }
 

@@ -22,23 +22,27 @@ func (p *phaseEvidence) generatorFindings() (all []candidate) {
 		all = append(all,
 			candidate{newFinding(results.CauseGenerator, results.GeneratorNode, what, evidence, next), delay * float64(p.sends.Planned)})
 	}
+
 	more := results.WithLighterDriver(i18n.Sprintf("give it more CPU, or use several generators (--generators)"), p.run.Driver)
 	if late := p.pacerLateness(); late >= minDelay {
 		add(late, i18n.Sprintf("rmqbench could not keep its schedule"),
 			i18n.Sprintf("messages left %s late on average, of %s in all", i18n.Micros(late), i18n.Micros(p.sends.Latency.Mean)), more)
 	}
+
 	if c := p.run.Calibration; c != nil && p.sharesMachine() && p.Length().Seconds() >= 1 {
 		if share := ratio(p.sends.SendRate(), c.LoopbackPerSec); share >= limitReached {
 			add(p.sends.Latency.Mean, i18n.Sprintf("this machine was measured, not the broker"),
 				i18n.Sprintf("the sends reached %s of its loopback limit of %s", i18n.Percent(share), i18n.Rate(c.LoopbackPerSec)),
 				i18n.Sprintf("lower the rate, or use larger machines"))
 		}
+
 		if share := ratio(results.PerSecond(p.sends.CompletedBytes, p.Length()), c.AppendBytesSec); share >= limitReached {
 			all = append(all, candidate{newFinding(results.CauseDisk, results.WholeCluster, i18n.Sprintf("the disk is at its limit"),
 				i18n.Sprintf("the messages reached %s of the %s that it can write", i18n.Percent(share), i18n.ByteRate(c.AppendBytesSec)),
 				i18n.Sprintf("lower the rate, or use a faster disk")), p.sends.Latency.Mean * float64(p.sends.Planned)})
 		}
 	}
+
 	byGroup := map[string]results.SendWindow{}
 	for _, w := range p.windows {
 		sum := byGroup[w.Group]
@@ -51,6 +55,7 @@ func (p *phaseEvidence) generatorFindings() (all []candidate) {
 			CPUs:        sum.CPUs + w.CPUs,
 		}
 	}
+
 	for _, group := range sortedKeys(byGroup) {
 		switch w, what := byGroup[group],
 			i18n.Sprintf("rmqbench limited the rate of producer group %s, and the target may take more", group); {
@@ -61,6 +66,7 @@ func (p *phaseEvidence) generatorFindings() (all []candidate) {
 				i18n.Sprintf("raise maxInFlight or count"))
 		}
 	}
+
 	return all
 }
 

@@ -23,6 +23,7 @@ func commonSettings(reported []results.Node, masters []*nodeEvidence) (common se
 			maps.DeleteFunc(common, func(key, value string) bool { return n.Settings[key] != value })
 		}
 	}
+
 	return common
 }
 
@@ -60,12 +61,14 @@ func DescribeSettings(nodes []results.Node) (differences i18n.Message) {
 				byValue[value] = append(byValue[value], n.Name)
 			}
 		}
+
 		for _, value := range sortedKeys(byValue) {
 			if len(byValue) > 1 {
 				differences = differences.And(i18n.Sprintf("%s=%s on %s", key, value, results.ListNames(byValue[value])))
 			}
 		}
 	}
+
 	if differences.IsZero() {
 		return differences
 	}

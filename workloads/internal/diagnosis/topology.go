@@ -18,11 +18,13 @@ func OfTopology(before, now *results.Topology) (found []results.Finding) {
 			found = append(found, checkChange(routeOf(before, t.Name), t)...)
 		}
 	}
+
 	for _, g := range now.Groups {
 		if route := routeOf(now, g.Topic); before == nil || len(route.Brokers) >= len(routeOf(before, g.Topic).Brokers) {
 			found = append(found, checkMembers(g, route)...)
 		}
 	}
+
 	if before == nil {
 		return found
 	}
@@ -52,6 +54,7 @@ func checkReadable(t results.TopicRoute) []results.Finding {
 				i18n.Sprintf("run mqadmin updateTopic with -w %d -r %d -p 6", q.Write, q.Write))}
 		}
 	}
+
 	return nil
 }
 
@@ -60,6 +63,7 @@ func checkSpread(t results.TopicRoute, masters []string) []results.Finding {
 	if len(masters) < 2 {
 		return nil
 	}
+
 	byQueues := func(a, b string) int { return t.Brokers[a].Write - t.Brokers[b].Write }
 	low := slices.MinFunc(masters, byQueues)
 	high := slices.MaxFunc(masters, byQueues)
@@ -73,6 +77,7 @@ func checkSpread(t results.TopicRoute, masters []string) []results.Finding {
 		what = i18n.Sprintf("its load is spread unevenly")
 		evidence = i18n.Sprintf("it has %d write queues on %s, and %d on %s", t.Brokers[high].Write, high, t.Brokers[low].Write, low)
 	}
+
 	return []results.Finding{newFinding(results.CauseUnevenRoute, t.Name, what, evidence,
 		i18n.Sprintf("give it the same queues on all brokers with mqadmin updateTopic -c CLUSTER, and check brokerPermission"))}
 }
@@ -88,6 +93,7 @@ func checkChange(before, now results.TopicRoute) []results.Finding {
 				i18n.Sprintf("raise the read queues a minute before the write queues, or run again on the new route"))}
 		}
 	}
+
 	return nil
 }
 
@@ -96,9 +102,11 @@ func checkMembers(g results.GroupTopology, t results.TopicRoute) []results.Findi
 	for _, q := range t.Brokers {
 		queues += min(q.Read, q.Write)
 	}
+
 	if !g.Exclusive || queues == 0 || g.Members <= queues {
 		return nil
 	}
+
 	return []results.Finding{newFinding(results.CauseIdleMembers, g.Name,
 		i18n.Sprintf("%d of its %d members have no queue", g.Members-queues, g.Members),
 		i18n.Sprintf("topic %s has %d queues, and each goes to one member", t.Name, queues),
@@ -116,10 +124,13 @@ func (r *runEvidence) topologyFindings() (all []candidate) {
 				}
 			}
 		}
+
 		if f.Cause == results.CauseUnreadableQueues {
 			c.impact = math.Inf(1)
 		}
+
 		all = append(all, c)
 	}
+
 	return all
 }

@@ -121,6 +121,7 @@ func (r *review) survivesDisturbance(t workloads.Threshold, value float64) bool 
 	case t.Unit == "us":
 		return !t.Holds(value - float64(r.longestGeneratorDelay().Microseconds()))
 	}
+
 	return false
 }
 

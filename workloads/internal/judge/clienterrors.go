@@ -71,5 +71,6 @@ func (r *review) clientErrorNotes() (notes []i18n.Message) {
 			notes = append(notes, k.Note())
 		}
 	}
+
 	return notes
 }

@@ -239,6 +239,7 @@ func TestOtherAnomalies(t *testing.T) {
 			w.Run.Ledger.OffsetsCompared = n
 		}
 	}
+
 	tell(t, []story{
 		{
 			name:    "a body is altered",

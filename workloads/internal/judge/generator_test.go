@@ -145,6 +145,7 @@ func TestBrieflyLateGenerator(t *testing.T) {
 		w.change("", second, second+1, func(b *batch) { b.All = 5 })
 		w.lateGenerator(second, second+1, lateness)
 	}
+
 	tell(t, []story{
 		{
 			name:     "only the lateness misses the limit",

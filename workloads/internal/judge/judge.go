@@ -193,6 +193,7 @@ func (c *Case) value(t workloads.Threshold) (v float64, text i18n.Message, ok bo
 		v, ok = s.Value(t.Metric)
 		return v, s.Format(t, v), ok
 	}
+
 	return v, FormatValue(t, v), ok
 }
 
@@ -203,6 +204,7 @@ func (c *Case) backlogValue(t workloads.Threshold) (v float64, ok bool) {
 	if i < 0 || (c.Run.Phases[i].CatchUp == nil && c.Run.Ledger.Received == 0) {
 		return 0, false
 	}
+
 	switch p := &c.Run.Phases[i]; {
 	case p.CatchUp != nil:
 		if v, ok = p.Metric(t.Metric); ok {
@@ -211,6 +213,7 @@ func (c *Case) backlogValue(t workloads.Threshold) (v float64, ok bool) {
 	case t.Def().Better == results.Lower:
 		return float64(p.TransitMillis) * 1000, true
 	}
+
 	return math.Inf(1), true
 }
 
@@ -221,6 +224,7 @@ func (c *Case) Sum(t workloads.Threshold) *Sum {
 	if t.ServiceTime {
 		log = serviceLogs[t.Op]
 	}
+
 	s := &Sum{Times: c.Samples(log, group, t.Broker, func(phase string) bool { return c.appliesTo(phase, t.Phase) })}
 	for i := range c.Run.Phases {
 		p := &c.Run.Phases[i]
@@ -230,6 +234,7 @@ func (c *Case) Sum(t workloads.Threshold) *Sum {
 		if t.Phase != "" || !c.isDrain(p.Name) {
 			s.Span += p.Length()
 		}
+
 		for _, o := range slices.Concat(p.Operations, p.Brokers) {
 			if o.Name == t.Op && o.Group == group && o.Broker == t.Broker {
 				if t.ServiceTime {
@@ -239,6 +244,7 @@ func (c *Case) Sum(t workloads.Threshold) *Sum {
 			}
 		}
 	}
+
 	return s
 }
 
@@ -310,6 +316,7 @@ func FormatValue(t workloads.Threshold, v float64) i18n.Message {
 	case t.Unit == "us":
 		return i18n.Coded("actual.notCaughtUp", "not within the phase")
 	}
+
 	return i18n.Coded("actual.noBacklog", "no backlog")
 }
 
@@ -360,6 +367,7 @@ func (s *Sum) Format(t workloads.Threshold, v float64) i18n.Message {
 		}
 		return i18n.Coded("actual.errors", "n/a: %s of the messages had errors", share)
 	}
+
 	if t.Metric == "rate" && s.Offered > 0 {
 		return i18n.Coded("actual.ofOffered", "%s of %s offered", t.FormatValue(v),
 			t.FormatValue(results.PerSecond(s.Offered, s.Span)))
@@ -383,11 +391,13 @@ func (s *Sum) add(o *results.Operation, metric string) {
 	s.Omitted += o.Omitted()
 	s.Completed += o.Completed
 	s.Bytes += o.CompletedBytes
+
 	if metric != "errorRate" {
 		s.Planned += o.Planned
 		s.Failed += o.Latency.Failed
 		return
 	}
+
 	s.Failed += o.Failures()
 	s.Planned += o.Count + o.Failures() + o.OneWay // without the sends that a dead generator had in flight
 }

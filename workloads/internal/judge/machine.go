@@ -48,9 +48,11 @@ func (r *review) disturbances(g *Generator, invalidating bool) (out []i18n.Messa
 			out = append(out, reason)
 		}
 	}
+
 	limit := r.Plan.Limits.LatenessP99
 	cpu := &g.Interference.CPU
 	add(steppedClock(g.ClockStep), true)
+
 	// With `arrivals: max`, pauses are to be expected. In the other phases they show as lateness.
 	add(gcPauseReason(g.Interference.GC, g.Interference.Span, limit), !slices.ContainsFunc(r.Plan.Phases, saturatesTarget))
 	add(saturationReason(cpu), false)
@@ -73,11 +75,13 @@ func (r *review) generatorReasons(pick func(*Generator) []i18n.Message) (reasons
 			names[i] = append(names[i], fmt.Sprintf("%d (%s)", g.Index, g.Host))
 		}
 	}
+
 	for i, m := range reasons {
 		if len(r.Run.Generators) > 0 {
 			reasons[i] = m.WithProblem(i18n.Coded("generator.named", "%s, on generator %s", m.Problem(), results.ListNames(names[i])))
 		}
 	}
+
 	return reasons
 }
 

@@ -15,10 +15,12 @@ func TestNotes(t *testing.T) {
 		byCount    = "phases: {load: {messages: 2000, duration: 10s, arrivals: {closedLoop: {concurrency: 4}}, events: " +
 			"[{at: 8s, members: {billing: 2}}]}}\n"
 	)
+
 	sendOneWay := func(w *world) {
 		w.oneWay = true
 		w.Plan.Thresholds = nil
 	}
+
 	tell(t, []story{
 		{name: "one-way sends", happens: sendOneWay, want: pass, says: lines{oneWay + "…consumers received 0 of the 2,000"}},
 		{
@@ -82,6 +84,7 @@ func TestNotesOnClientErrors(t *testing.T) {
 	failing := func(op driver.Op, from, to int, isPermanent bool) func(*world) {
 		return func(w *world) { w.ClientErrors = failingRequests(op, from, to, isPermanent) }
 	}
+
 	tell(t, []story{
 		{name: "requests fail before the load", happens: failing(driver.OpPull, -5, -1, true), want: pass},
 		{name: "the client retries sends", happens: failing(driver.OpRetriedSend, 3, 4, false), want: pass, says: lines{noted}},

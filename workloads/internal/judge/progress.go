@@ -111,6 +111,7 @@ func (j *Judge) SoFar(counts map[string]int64, open func(threshold int) *Window)
 			all = append(all, unknown(t, i18n.Coded("actual.atEnd", "at the end"), i18n.None).Threshold)
 		}
 	}
+
 	return all
 }
 
@@ -133,6 +134,7 @@ func (j *Judge) Abort(open func(threshold int) *Window) Abort {
 		return Abort{i18n.Coded("run.outage",
 			"the run was stopped after %s because most sends had failed for %s (limits.abortAfter)", i18n.Tenths(j.now), limit), &t}
 	}
+
 	for i, t := range j.plan.Thresholds {
 		if !t.AbortOnFail || j.now < t.DelayAbortEval {
 			continue
@@ -154,5 +156,6 @@ func (j *Judge) Abort(open func(threshold int) *Window) Abort {
 			}
 		}
 	}
+
 	return Abort{}
 }

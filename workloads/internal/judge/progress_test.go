@@ -122,6 +122,7 @@ func TestAbortAfter(t *testing.T) {
 			s.happens(w)
 		}
 	}
+
 	tell(t, stories)
 }
 
@@ -129,6 +130,7 @@ func TestAbortOnFail(t *testing.T) {
 	abortOn := func(threshold string) string {
 		return "thresholds: [{threshold: " + threshold + ", abortOnFail: true}]"
 	}
+
 	// suspect lets each ledger of the run in progress have one violation.
 	suspect := func(violation func(second int) results.Violation) func(*world) {
 		return func(w *world) {
@@ -137,6 +139,7 @@ func TestAbortOnFail(t *testing.T) {
 			}
 		}
 	}
+
 	tell(t, []story{
 		{name: "the threshold holds", workload: abortOn("send.p99 <= 5ms"), want: pass},
 		{
@@ -203,6 +206,7 @@ func TestAsksOnlyForWhatItUses(t *testing.T) {
 	if judge.New(w.Plan, 0).NeedsLedger() {
 		t.Error("the judge asks for the ledger")
 	}
+
 	for _, threshold := range w.Plan.Thresholds {
 		if threshold.Default && judge.HasRunningValue(threshold) {
 			t.Errorf("the judge asks for the open window of %s", threshold.Text)

@@ -277,6 +277,7 @@ func TestDrills(t *testing.T) {
 		w.outage(results.Producers, brokerA, 2, 4)
 		w.reject(brokerA, 2, 4, 100)
 	}
+
 	tell(t, []story{
 		{name: "an outage in a drill", workload: "drill: true", happens: outage, want: pass},
 		{name: "the same outage in another run", happens: outage, want: fail, says: lines{tooManyErrors}},
@@ -326,13 +327,16 @@ func failingRequests(op driver.Op, from, to int, isPermanent bool) []judge.Clien
 func TestServingAtTheEnd(t *testing.T) {
 	const pullErrors = "failed client requests (pull): 7"
 	const allowsAnyErrors = "thresholds: [{threshold: send.errorRate <= 100%, replacesDefault: true}]"
+
 	leaveNameServerDown := func(w *world) {
 		w.faults = append(w.faults, span{noBroker, 5, theEnd})
 		w.probe = map[string]judge.SendCount{noBroker: {All: 100, Failed: 100}}
 	}
+
 	lastSendFails := func(w *world) {
 		w.change(brokerA, 9, theEnd, func(b *batch) { b.SendCount = judge.SendCount{All: 1, Failed: 1} })
 	}
+
 	tell(t, []story{
 		{name: "the last send fails, but a new producer is served", happens: lastSendFails, want: pass},
 		{

@@ -105,6 +105,7 @@ func (h *sendHistory) add(in sendInterval, lastFaultEnd time.Duration) {
 			return
 		}
 	}
+
 	h.intervals = append(h.intervals, in)
 }
 
@@ -196,6 +197,7 @@ func (j *Judge) accountErrors(faults []fault) (a errorAccount) {
 			a.add(in.checked, best[i])
 		}
 	}
+
 	return a
 }
 

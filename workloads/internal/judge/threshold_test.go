@@ -208,6 +208,7 @@ func TestBlame(t *testing.T) {
 	kill := func(gaps map[string]int64, open ...string) func(*world) {
 		return func(w *world) { w.Run.Faults = []results.Fault{{Action: "kill", Gap: gaps, Open: open}} }
 	}
+
 	const (
 		limitsOutages   = "thresholds: [outage.max <= 5s]"
 		outageIsTooLong = "refuted outage.max <= 5s…Blame the target"
@@ -220,6 +221,7 @@ func TestBlame(t *testing.T) {
 		w.Run.OutageTotals[o.Clients] = w.Run.OutageTotals[o.Clients].Plus(one)
 		w.Run.Outages = append(w.Run.Outages, o)
 	}
+
 	tell(t, []story{
 		{
 			name:     "a new client is served soon, but the workload's client is not",

@@ -61,11 +61,13 @@ func (w *windowResults) failureSoFar(open *Window) i18n.Message {
 	if w.targetMissed {
 		return w.result().Message()
 	}
+
 	if open != nil {
 		if v, ok := open.Value(w.Metric); ok && !w.Holds(v) && w.explainGeneratorLag(open).IsZero() {
 			return open.Format(w.Threshold, v)
 		}
 	}
+
 	return i18n.Message{}
 }
 
@@ -74,6 +76,7 @@ func (w *windowResults) soFar(open *Window) results.Threshold {
 	if w.hasSamples {
 		return evaluated(w.Threshold, w.worst, w.worstText).Threshold
 	}
+
 	if open != nil {
 		if v, ok := open.Value(w.Metric); ok {
 			out := evaluated(w.Threshold, v, open.Format(w.Threshold, v)).Threshold
@@ -83,6 +86,7 @@ func (w *windowResults) soFar(open *Window) results.Threshold {
 			return out
 		}
 	}
+
 	return unknown(w.Threshold, i18n.Coded("actual.noneYet", "no value yet"), i18n.None).Threshold
 }
 

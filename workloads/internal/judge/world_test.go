@@ -177,6 +177,7 @@ func (w *world) run() {
 		if phase.Drain {
 			length = time.Second
 		}
+
 		for ; seconds(second-from) < length && w.Abort.Reason.IsZero(); second++ {
 			for _, f := range w.faults {
 				switch second {
@@ -186,8 +187,10 @@ func (w *world) run() {
 					endFault[f]()
 				}
 			}
+
 			w.playSecond(phase, second)
 		}
+
 		if second > from {
 			w.recordPhase(phase, from, second)
 		}
@@ -300,10 +303,12 @@ func (w *world) sumSends(keep func(*batch) bool) results.Operation {
 			o.Errors["SYSTEM_BUSY"] += b.Failed - b.timedOut - b.LateDrops
 		}
 	}
+
 	if w.oneWay {
 		o.OneWay = o.Count
 		o.Count = 0
 	}
+
 	o.Completed = o.Count
 	o.Latency = results.Latency{Count: o.Count, Failed: o.Failures()}
 	o.ServiceTime = results.Latency{Count: o.Count, Failed: o.Failures() - o.Errors["dropped"]}
@@ -373,13 +378,16 @@ func (w *world) recordDeliveries() {
 			if len(l.Groups) > 1 {
 				p.Operations = append(p.Operations, w.deliveries(g.Name, "", due, missing)...)
 			}
+
 			allDue += due
 			allMissing += missing
 		}
+
 		if allDue > 0 {
 			p.Operations = append(p.Operations, w.deliveries("", "", allDue, allMissing)...)
 			p.Brokers = append(p.Brokers, w.deliveries("", w.brokers[0], allDue, allMissing)...)
 		}
+
 		p.SetRates()
 	}
 }

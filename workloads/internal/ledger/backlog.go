@@ -33,10 +33,12 @@ func (h *heldBack) countFrom(step int64) int64 {
 			h.current = min(h.current, earlier)
 		}
 	}
+
 	for ; h.current < step; h.current++ {
 		h.sum -= h.byStep[h.current]
 		delete(h.byStep, h.current)
 	}
+
 	return h.sum
 }
 
@@ -64,10 +66,12 @@ func (v *subscription) release(e *receipt) {
 func (l *Ledger) Backlog(group int, now time.Time) (due, received int64) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	l.forEachSubscription(group, func(v *subscription) {
 		due = due + v.outstanding - v.excused.Len()
 		received = received + v.received
 	})
+
 	for _, i := range l.byGroup[group] {
 		due -= l.subscribers[i].heldBack.countFrom(now.UnixMilli() / dueStepMillis)
 		if v := l.subscribers[i]; l.consumesOnly() {
@@ -75,5 +79,6 @@ func (l *Ledger) Backlog(group int, now time.Time) (due, received int64) {
 			received = received + v.consumption.received
 		}
 	}
+
 	return max(0, due), received
 }

@@ -36,9 +36,11 @@ func BenchmarkLedger(b *testing.B) {
 			s.body, s.idle = make([]byte, max(0, c.body)), c.body < 0
 			b.ReportAllocs()
 			before := cpuTime(b)
+
 			for range b.N {
 				s.one()
 			}
+
 			l.sync(nil)
 			b.StopTimer()
 			b.ReportMetric(float64(cpuTime(b)-before)/float64(b.N), "cpu-ns/op")
@@ -95,10 +97,12 @@ func (s *streams) one() {
 		s.l.Journal.RecordSend(&s.m)
 		s.l.Journal.RecordResult(&s.m, &s.result, 0)
 	}
+
 	s.next++
 	if s.next%2000 == 0 { // a round at 100,000 messages a second
 		s.l.sync(nil)
 	}
+
 	q := s.turn / 32 * 7 % s.queues
 	s.turn++
 	if index := s.reads[q]; index*s.queues+q < s.next-s.back {
@@ -117,9 +121,11 @@ func (s *streams) receive(q, index int64) {
 	if s.missing != nil && s.missing(seq) {
 		return
 	}
+
 	id := payload.Identity{Run: 1, Producer: s.producer, Sequence: seq}
 	s.r = driver.Received{Topic: "t", Broker: "broker-a", Queue: int32(q), Offset: s.offset(index), Body: s.body}
 	s.r.Fetch = driver.Fetch{Known: true, Previous: s.r.Offset - 1}
+
 	switch {
 	case s.idle:
 		return
@@ -127,6 +133,7 @@ func (s *streams) receive(q, index int64) {
 		s.l.addDelivery(s.l.Journal.subscribers[0], &s.r, &id, 0, s.next)
 		return
 	}
+
 	payload.Stamp(s.body, id)
 	s.l.Journal.RecordDelivery(0, &s.r, s.next)
 }
@@ -149,6 +156,7 @@ func BenchmarkLedgerParallel(b *testing.B) {
 			for range producers * runtime.GOMAXPROCS(0) {
 				c.Producers = append(c.Producers, Producer{Topic: "t"})
 			}
+
 			l := newDirect(c)
 			b.SetParallelism(producers)
 			b.ReportAllocs()
@@ -172,6 +180,7 @@ func BenchmarkImport(b *testing.B) {
 			n := c.rate / c.generators / 10
 			f.importAll(f.interval(n)) // so that the sample is chosen
 			f.importAll(f.interval(n))
+
 			var cpu time.Duration
 			size := 0
 			for range b.N {
@@ -182,10 +191,12 @@ func BenchmarkImport(b *testing.B) {
 				b.StartTimer()
 				f.importAll(journals)
 				cpu += cpuTime(b) - before
+
 				for _, journal := range journals {
 					size += len(journal)
 				}
 			}
+
 			b.StopTimer()
 			messages := float64(b.N * n * c.generators)
 			b.ReportMetric(float64(cpu)/messages, "cpu-ns/message")
@@ -193,6 +204,7 @@ func BenchmarkImport(b *testing.B) {
 			if got := f.finish(); got.Received != got.Sent || got.Duplicated != 0 {
 				b.Errorf("ledger %+v", got)
 			}
+
 			f.generators = nil
 			b.ReportMetric(float64(heapInUse())/(1<<20), "MiB")
 			runtime.KeepAlive(f)
@@ -209,9 +221,11 @@ func BenchmarkLedgerMemory(b *testing.B) {
 	s := newStreams(l, 0, 8)
 	rnd := rand.New(rand.NewPCG(3, 4))
 	s.missing = func(int64) bool { return rnd.Uint64N(10_000) == 0 }
+
 	for range b.N {
 		s.one()
 	}
+
 	b.StopTimer()
 	s.drain()
 	l.sync(nil)

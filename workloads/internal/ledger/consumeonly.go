@@ -61,11 +61,13 @@ func (j *Journal) recordDeliveryOfOthers(v *subscriber, r *driver.Received, id *
 			due = id.Due * int64(time.Millisecond)
 			e.flags = e.flags | isDelayed
 		}
+
 		e.sequence = id.Sequence
 		e.key = senderKey(id)
 		e.latencyMicros = time.Duration(at - due).Microseconds()
 		e.flags = e.flags | hasKey
 	}
+
 	s := j.lockStripe(int(e.producer))
 	s.receipts = append(s.receipts, e)
 	s.Unlock()
@@ -80,6 +82,7 @@ func (w *worker) recordConsumed(q *queueState, e *receipt) {
 	if q != nil && !before {
 		q.recordFirst(offset)
 	}
+
 	from := v.consumption.senderOf(e)
 	first := !before
 	if from != nil {
@@ -89,11 +92,13 @@ func (w *worker) recordConsumed(q *queueState, e *receipt) {
 		w.corrupt++
 		w.reportViolationOfOthers(results.KindCorrupt, e)
 	}
+
 	switch c := &v.consumption; {
 	case first:
 		c.received = c.received + 1
 		c.identified = c.identified + boolToInt(from != nil)
 		c.unproven = c.unproven || e.flags.has(isDelayed)
+
 		w.first = FirstDelivery{
 			Group:   v.group,
 			Worker:  w.first.Worker,
@@ -126,6 +131,7 @@ func (c *consumption) senderOf(e *receipt) *sender {
 	if !e.flags.has(hasKey) || uint64(e.sequence) > maxNumber {
 		return nil
 	}
+
 	s := c.senders[e.key]
 	if s == nil && len(c.senders) < maxSenders {
 		s = &sender{byQueue: map[*queueState]*sequenceRange{}}
@@ -145,6 +151,7 @@ func (s *sender) add(q *queueState, sequence int64) (first bool) {
 		r.lowest = min(r.lowest, sequence)
 		r.highest = max(r.highest, sequence)
 	}
+
 	return s.seen.Add(sequence)
 }
 
@@ -161,13 +168,16 @@ func (s *sender) countGaps(consumedAll bool) (missing int64) {
 		to = min(to, r.highest)
 		highest = max(highest, r.highest)
 	}
+
 	if consumedAll || len(s.byQueue) == 0 {
 		to = highest
 	}
+
 	missing = max(0, to-from)
 	for a, b := range s.seen.RangesFrom(from) {
 		missing -= max(0, min(b, to)-a)
 	}
+
 	return missing
 }
 
@@ -179,6 +189,7 @@ func (v *subscriber) countGaps() {
 	if c.unproven || c.identified == 0 || v.hasFilter() || v.filterUnknown || (v.member == popMember && !v.consumedAll) {
 		return
 	}
+
 	c.gaps = 0
 	for _, s := range c.senders {
 		c.gaps += s.countGaps(v.consumedAll)
@@ -200,6 +211,7 @@ func (f *summarizer) addConsumption(sub int, c *consumption) {
 func (l *Ledger) SetPositions(group int, positions map[driver.Queue]driver.Position) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	for _, sub := range l.byGroup[group] {
 		for id, p := range positions {
 			if q := l.queueOf(l.subscribers[sub], internBroker(&l.brokers, id.Broker), id.ID, false); q != nil {

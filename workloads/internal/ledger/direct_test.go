@@ -44,23 +44,28 @@ func (d *direct) sync(v *subscription) delivery {
 	if d.clock != nil {
 		return Foreign
 	}
+
 	d.importMu.Lock()
 	defer d.importMu.Unlock()
+
 	before := d.countsOf(v)
 	if err := d.Import([]*Entries{d.Take(never-1, false)}); err != nil {
 		panic(err)
 	}
+
 	for kind, n := range d.countsOf(v) {
 		if n > before[kind] {
 			return delivery(kind)
 		}
 	}
+
 	return Foreign
 }
 
 func (d *direct) countsOf(v *subscription) (n [Duplicated + 1]int64) {
 	d.callMu.Lock()
 	defer d.callMu.Unlock()
+
 	if v != nil {
 		n[First] = v.received
 		n[Retried] = v.retried
@@ -70,6 +75,7 @@ func (d *direct) countsOf(v *subscription) (n [Duplicated + 1]int64) {
 			n[Redelivered] += q.redelivered
 		}
 	}
+
 	return n
 }
 

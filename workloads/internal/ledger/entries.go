@@ -53,10 +53,12 @@ func (e *Entries) recycle() {
 		s.results = s.results[:0]
 		s.receipts = s.receipts[:0]
 	}
+
 	select {
 	case e.home <- e.stripes:
 	default:
 	}
+
 	e.stripes = nil
 }
 
@@ -102,6 +104,7 @@ func appendMerged(all []sendEntry, e *sendEntry) []sendEntry {
 			return all
 		}
 	}
+
 	return append(all, *e)
 }
 
@@ -174,6 +177,7 @@ func (e *Entries) code(c coder) {
 	codeBool(c, &e.final)
 	e.sample = sample(c.relative(int64(e.sample), 0))
 	codeList(c, &e.newBrokers, c.text)
+
 	lastSend := new(sendEntry)
 	lastReceipt := &receipt{at: e.at}
 	for i := range codeLength(c, &e.stripes) {
@@ -184,6 +188,7 @@ func (e *Entries) code(c coder) {
 				lastSend = &(*list)[k]
 			}
 		}
+
 		for k := range codeLength(c, &s.receipts) {
 			s.receipts[k].code(c, lastReceipt)
 			lastReceipt = &s.receipts[k]
@@ -228,7 +233,9 @@ func (e *sendEntry) code(c coder, last *sendEntry) {
 		e.delayed = last.delayed
 		e.phase = last.phase
 	}
+
 	e.sequence = c.relative(e.sequence, last.sequence)
+
 	if e.kind == kindAcked {
 		e.at.code(c, &last.at)
 	} else {
@@ -250,6 +257,7 @@ func (e *receipt) code(c coder, last *receipt) {
 		e.phase = last.phase
 		e.priority = last.priority
 	}
+
 	e.sequence = c.relative(e.sequence, last.sequence)
 	e.at = c.relative(e.at, last.at)
 	e.latencyMicros = c.relative(e.latencyMicros, last.latencyMicros)

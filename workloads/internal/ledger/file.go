@@ -149,10 +149,12 @@ func (q *queueState) code(c coder) {
 	codeSets(c, &q.foreign, &q.fetchGaps)
 	codeInts(c, &q.minOffset, &q.maxOffset, &q.backwardSteps)
 	codeBool(c, &q.fetchOrderKnown)
+
 	codeList(c, &q.windows, func(w *redeliveryWindow) {
 		codeInts(c, &w.event, &w.lo, &w.hi, &w.growUntil)
 		codeSets(c, &w.used, new(SequenceSet))
 	})
+
 	codeList(c, &q.rewinds, func(r *rewind) {
 		codeInts(c, &r.event, &r.from, &r.to, &r.position)
 		codeBool(c, &r.pending)
@@ -170,6 +172,7 @@ func (a *account) code(c coder, subscribers int) {
 	codeList(c, (*[]SequenceSet)(&a.resent), c.set)
 	codeSets(c, &a.unsubscribed, &a.deferred, &a.gone, &a.unread)
 	a.locations.code(c)
+
 	codeList(c, &a.subs, func(v *subscription) {
 		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, &v.unacknowledged)
 		codeSets(c, &v.seen, &v.filtered, &v.retryAllowed, new(SequenceSet), &v.pendingRetries, new(SequenceSet), &v.dead)
@@ -189,7 +192,9 @@ func (p *locationTable) code(c coder) {
 	for sequence, at := range p.All() {
 		all = append(all, storedLocation{sequence, int64(at.Broker), int64(at.Queue), at.Offset})
 	}
+
 	codeList(c, &all, func(a *storedLocation) { codeInts(c, &a.sequence, &a.broker, &a.queue, &a.offset) })
+
 	if r, ok := c.(*reader); ok && r.err == nil {
 		p.maxOverflow = len(all)
 		for _, a := range all {
@@ -246,10 +251,12 @@ func readStateFS(files fs.FS, dir string) (*state, error) {
 	if info.Size() > maxFileSize || info.Mode()&fs.ModeType != 0 {
 		return nil, i18n.Errorf("read the ledger %s of %d bytes: %w", path, info.Size(), errBadFile)
 	}
+
 	b, err := fs.ReadFile(files, results.LedgerFile)
 	if err != nil {
 		return nil, i18n.Errorf("read the ledger: %w", err)
 	}
+
 	s, err := decodeState(b)
 	if err != nil {
 		return nil, i18n.Errorf("read the ledger %s: %w", path, err)
@@ -268,6 +275,7 @@ func decodeState(b []byte) (*state, error) {
 	if end < len(fileMagic) || string(b[:len(fileMagicPrefix)]) != fileMagicPrefix {
 		return nil, i18n.Errorf("%w: it does not begin with %s", errBadFile, fileMagicPrefix)
 	}
+
 	switch {
 	case string(b[:len(fileMagic)]) != fileMagic:
 		return nil, i18n.Errorf("%w: its format is %q, and this one reads %q; use the rmqbench that wrote it",
@@ -275,6 +283,7 @@ func decodeState(b []byte) (*state, error) {
 	case crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]):
 		return nil, i18n.Errorf("%w: its checksum does not match", errBadFile)
 	}
+
 	s := new(state)
 	r := &reader{b: b[len(fileMagic):end]}
 	s.code(r)
@@ -284,6 +293,7 @@ func decodeState(b []byte) (*state, error) {
 	if r.err != nil {
 		return nil, i18n.Errorf("%w: %w", errBadFile, r.err)
 	}
+
 	return s, nil
 }
 
@@ -322,6 +332,7 @@ func (w *setWriter) piece(p *piece) {
 		w.runs.add(p.from<<pageShift, p.to<<pageShift)
 		return
 	}
+
 	var words pageWords
 	p.words(&words)
 	base := p.from << pageShift
@@ -329,13 +340,16 @@ func (w *setWriter) piece(p *piece) {
 		eachRun(&words, base, w.runs.add)
 		return
 	}
+
 	w.runs.flush()
 	w.runs.from = 0
 	w.runs.to = 0
 	w.head(base, 1)
+
 	for _, word := range words {
 		w.out = binary.LittleEndian.AppendUint64(w.out, word)
 	}
+
 	w.end = base + pageSize
 }
 
@@ -395,6 +409,7 @@ func (c *reader) relative(_, base int64) int64 {
 	if len(c.b) <= 4 || binary.LittleEndian.Uint32(c.b)&moreBits == moreBits {
 		return base + c.varint()
 	}
+
 	word := binary.LittleEndian.Uint32(c.b)
 	ends := ^word & moreBits
 	word &= ends ^ (ends - 1)
@@ -427,6 +442,7 @@ func (c *reader) set(s *SequenceSet) {
 			c.fail(errSet)
 			return
 		}
+
 		at := end + int64(head>>1)
 		if head&1 == 0 {
 			end = c.readRun(s, at)
@@ -451,10 +467,12 @@ func (c *reader) page(s *SequenceSet, at int64) int64 {
 		c.fail(errSet)
 		return at
 	}
+
 	var words pageWords
 	for w := range words {
 		words[w] = binary.LittleEndian.Uint64(c.b[8*w:])
 	}
+
 	c.b = c.b[pageSize/8:]
 	eachRun(&words, at, func(from, to int64) bool {
 		s.AddRange(from, to)

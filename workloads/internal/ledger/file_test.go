@@ -35,13 +35,16 @@ func sampleState() *state {
 	a.locations.Put(3, location{Offset: 33, Queue: 1})
 	a.subs[0].seen.AddRange(0, 3)
 	a.subs[0].seen.Add(4)
+
 	for i := int64(100_000); i < 110_000; i += 3 {
 		a.subs[0].filtered.Add(i)
 	}
+
 	q := &queueState{
 		broker: "b", id: 1, highest: 40, windows: []redeliveryWindow{{event: 1, hi: 3}}, rewinds: []rewind{{event: 2, from: 1, to: 2}},
 	}
 	q.received.AddRange(30, 41)
+
 	return &state{
 		run: 1<<63 + 5, brokers: []string{"b"}, accounts: []*account{a}, foreign: 2, corrupt: 1,
 		subscribers: []*subscriber{{groupName: "g", member: -1, consumedAll: true, queues: []*queueState{q}}},
@@ -53,16 +56,19 @@ func sampleState() *state {
 
 func TestLedgerFile(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	now := time.Unix(1_700_000_000, 5).UTC()
 	s := &Ledger{state: *sampleState()}
 	if err := s.Save(filepath.Join(dir, results.LedgerFile), now); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := readState(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w := &writer{}
 	again := &writer{}
 	s.code(w)
@@ -70,6 +76,7 @@ func TestLedgerFile(t *testing.T) {
 	if string(w.b) != string(again.b) || got.savedAt != now || got.run != s.run {
 		t.Errorf("%d bytes became %d, saved %v, run %x", len(w.b), len(again.b), got.savedAt, got.run)
 	}
+
 	l := got.summarize()
 	if l.Sent != 7 || l.Acked != 5 || l.Lost != 1 || l.Foreign != 2 ||
 		l.Violations[1] != (results.Violation{Kind: results.KindLost, Group: "g", Sequence: 3, Broker: "b", Queue: 1, Offset: 33}) {
@@ -92,11 +99,13 @@ func encodedLedger(body []byte) []byte {
 // Each damaged file is rejected with a clear error.
 func TestDamagedLedgerFiles(t *testing.T) {
 	t.Parallel()
+
 	w := &writer{}
 	sampleState().code(w)
 	whole := encodedLedger(w.b)
 	flipped := append([]byte{}, whole...)
 	flipped[len(flipped)/2] ^= 4
+
 	for name, c := range map[string]struct {
 		file []byte
 		want string
@@ -127,11 +136,13 @@ func FuzzReadLedger(f *testing.F) {
 	sampleState().code(w)
 	f.Add(w.b)
 	f.Add([]byte{})
+
 	f.Fuzz(func(t *testing.T, body []byte) {
 		s, err := decodeState(encodedLedger(body))
 		if err != nil {
 			return
 		}
+
 		first := &writer{}
 		second := &writer{}
 		s.code(first)
@@ -139,6 +150,7 @@ func FuzzReadLedger(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		again.code(second)
 		if len(first.b) != len(second.b) {
 			t.Errorf("%d bytes became %d", len(first.b), len(second.b))
@@ -149,9 +161,11 @@ func FuzzReadLedger(f *testing.F) {
 // saved saves the ledger and returns how large its file is.
 func saved(t testing.TB, l *direct, path string) int64 {
 	t.Helper()
+
 	if err := l.Save(path, time.Unix(1_800_000_000, 0)); err != nil {
 		t.Fatal(err)
 	}
+
 	info, err := os.Stat(path)
 	if err != nil {
 		t.Fatal(err)
@@ -174,6 +188,7 @@ func heapInUse() int64 {
 // skipped or come late.
 func TestSentCountDuringBurst(t *testing.T) {
 	t.Parallel()
+
 	const looks = 30
 	l := oneLedger("*")
 	path := filepath.Join(t.TempDir(), results.LedgerFile)
@@ -182,6 +197,7 @@ func TestSentCountDuringBurst(t *testing.T) {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
+
 		one := func(sequence int64) {
 			m := &driver.Message{Topic: "t", Sequence: sequence}
 			begun.Add(1)
@@ -190,6 +206,7 @@ func TestSentCountDuringBurst(t *testing.T) {
 			l.RecordResult(m, &driver.Result{Broker: "b", Offset: sequence})
 			take(l, 0, sequence, "")
 		}
+
 		for base := int64(0); !over.Load(); base += 20 { // of 20 the last is dropped
 			for i := range int64(16) {
 				one(base + i)
@@ -200,6 +217,7 @@ func TestSentCountDuringBurst(t *testing.T) {
 			runtime.Gosched()
 		}
 	}()
+
 	last := int64(0)
 	for i := range looks {
 		least := done.Load()
@@ -215,11 +233,14 @@ func TestSentCountDuringBurst(t *testing.T) {
 			counts, _ := l.Counts()
 			got = counts.Sent
 		}
+
 		if most := begun.Load(); got < max(last, least) || got > most {
 			t.Errorf("%d are said to be sent, after %d: there were %d to %d", got, last, least, most)
 		}
+
 		last = got
 	}
+
 	over.Store(true)
 	<-stopped
 }

@@ -63,6 +63,7 @@ var errJournal = i18n.Errorf("an entry refers to an unknown producer or broker")
 func (l *Ledger) Import(round []*Entries) error {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	for i, e := range round {
 		g := &l.generators[i]
 		if e == nil || g.abandoned {
@@ -72,15 +73,19 @@ func (l *Ledger) Import(round []*Entries) error {
 			l.invalidEntry.Store(true)
 			continue
 		}
+
 		l.round[i] = e
+
 		for _, name := range e.newBrokers {
 			g.brokers = append(g.brokers, internBroker(&l.brokers, name))
 		}
+
 		g.reportedUntil = max(g.reportedUntil, e.at)
 		if e.final {
 			g.reportedUntil = never
 		}
 	}
+
 	l.applyRound(l.heldCount() > maxHeld)
 	if l.invalidEntry.Swap(false) {
 		return i18n.Errorf("read the ledger's journal: %w", errJournal)
@@ -126,10 +131,12 @@ func (l *Ledger) applyRound(flush bool) {
 			receipts += len(e.stripes[i].receipts)
 		}
 	}
+
 	l.holdAfter = l.watermark
 	if flush || len(l.generators) == 1 {
 		l.holdAfter = never
 	}
+
 	l.nextStripe.Store(0)
 	workers := min(receipts/receiptsPerWorker, runtime.GOMAXPROCS(0), len(l.workers))
 	l.concurrent = workers > 1
@@ -142,13 +149,16 @@ func (l *Ledger) applyRound(flush bool) {
 	} else {
 		l.workers[0].importStripes()
 	}
+
 	for g, e := range l.round {
 		l.round[g] = nil
 		if e != nil {
 			e.recycle()
 		}
 	}
+
 	l.checkWaitingOrder(flush)
+
 	for i := 0; (l.abandoned || l.watermark == never) && i < len(l.accounts); i++ {
 		a := l.accounts[i]
 		a.complete = !l.abandoned
@@ -211,9 +221,11 @@ func (w *worker) importStripes() {
 		w.stillHeld = w.stillHeld[:0]
 		w.marks = w.marks[:0]
 		w.needsSort = false
+
 		for k := range w.held[i] {
 			w.addReceipt(&w.held[i][k])
 		}
+
 		for g, e := range w.round {
 			if e != nil {
 				w.importSends(g, i, e.stripes[i].sends)
@@ -221,14 +233,17 @@ func (w *worker) importStripes() {
 				w.collectReceipts(g, i, e.stripes[i].receipts)
 			}
 		}
+
 		if w.needsSort {
 			w.sortReceipts()
 		}
+
 		for _, r := range w.order {
 			if !w.applyReceipt(r.e) {
 				w.stillHeld = append(w.stillHeld, *r.e)
 			}
 		}
+
 		w.held[i] = append(w.held[i][:0], w.stillHeld...)
 	}
 }
@@ -244,11 +259,13 @@ func (w *worker) importSends(generator, stripe int, all []sendEntry) {
 			w.invalidEntry.Store(true)
 			continue
 		}
+
 		if a != w.accounts[e.producer] {
 			a = w.accounts[e.producer]
 			a.sender = g
 			a.locations.reserve(a.inFlight(), w.round[generator].sample)
 		}
+
 		w.applySendEntry(a, e)
 	}
 }
@@ -278,6 +295,7 @@ func (w *worker) addReceipt(e *receipt) {
 	if v.marksIndex >= len(w.marks) || w.marks[v.marksIndex].of != v {
 		v.marksIndex, w.marks = len(w.marks), append(w.marks, sequenceMarks{of: v})
 	}
+
 	word := &w.marks[v.marksIndex].words[uint8(e.sequence>>6)]
 	bit := uint64(1) << (e.sequence & 63)
 	w.needsSort = *word&bit != 0 || v.order != nil
@@ -294,21 +312,26 @@ func (w *worker) sortReceipts() {
 	for _, r := range w.order {
 		first, last, sorted = min(first, r.at), max(last, r.at), sorted && r.at >= last
 	}
+
 	for shift := uint(0); !sorted && uint64(last-first)>>shift > 0; shift += digitBits {
 		from := w.order
 		to := slices.Grow(w.spare[:0], len(w.order))[:len(w.order)]
+
 		var next [digits + 1]int32
 		for _, r := range from {
 			next[uint64(r.at-first)>>shift%digits+1]++
 		}
+
 		for d := range digits {
 			next[d+1] += next[d]
 		}
+
 		for _, r := range from {
 			d := uint64(r.at-first) >> shift % digits
 			to[next[d]] = r
 			next[d]++
 		}
+
 		w.order = to
 		w.spare = from
 	}
@@ -324,6 +347,7 @@ func (w *worker) applyReceipt(e *receipt) (done bool) {
 		q.Lock()
 		defer q.Unlock()
 	}
+
 	v := w.subscriptionOf(int(e.producer), int(e.subscriber))
 	switch {
 	case w.consumesOnly():
@@ -342,6 +366,7 @@ func (w *worker) applyReceipt(e *receipt) (done bool) {
 	case (v.subscriber.match != nil || e.flags.has(isCorrupt)) && v.filtered.Has(e.sequence):
 		e.flags |= isForeign | isMisrouted
 	}
+
 	switch ahead := e.at > w.holdAfter; {
 	case !e.flags.has(handlerFailed | isForeign):
 		return w.recordDelivery(v, q, e, ahead)
@@ -352,5 +377,6 @@ func (w *worker) applyReceipt(e *receipt) (done bool) {
 	case !e.flags.has(isForeign):
 		v.recordHandlerFailure(e.sequence)
 	}
+
 	return true
 }

@@ -26,13 +26,16 @@ func newFleet(t testing.TB, c Config, generators int) *fleet {
 	f := &fleet{t: t, now: time.Unix(1_000_000, 0)}
 	c.Generators = generators
 	f.coordinator = &direct{Ledger: New(c)}
+
 	clock := func() int64 {
 		f.now = f.now.Add(time.Microsecond)
 		return f.now.UnixNano()
 	}
+
 	for range generators {
 		f.generators = append(f.generators, &direct{Ledger: f.coordinator.Ledger, Journal: NewJournal(c), clock: clock})
 	}
+
 	return f
 }
 
@@ -51,6 +54,7 @@ func (f *fleet) tryImport(journals ...[]byte) error {
 			}
 		}
 	}
+
 	return f.coordinator.Import(round)
 }
 
@@ -125,10 +129,12 @@ func newShardedRun(t *testing.T, seed uint64) *shardedRun {
 		{Name: "fan", Topic: "t", Members: shardCount},
 		{Name: "matched", Topic: "t", SQL: "TAGS = 'b'", Match: func(tag string, _ []driver.Property) bool { return tag == "b" }},
 	}}
+
 	countIn := func(calls map[call]int) {
 		c.OnExpected = func(group, phase int, _ bool) { calls[call{group, phase, false}]++ }
 		c.OnFirst = func(d *FirstDelivery) { calls[call{d.Group, d.Phase, true}]++ }
 	}
+
 	c.Ordered = seed%2 == 1
 	countIn(f.expected)
 	f.fleet = newFleet(t, c, shardCount)
@@ -164,6 +170,7 @@ func (f *shardedRun) pass(d time.Duration) {
 		f.syncAll(false)
 		f.each(func(l *direct) { l.Tick(f.now) })
 	}
+
 	_, want := f.all.Counts()
 	if _, got := f.coordinator.Counts(); got != want {
 		f.t.Errorf("pending: %+v, want %+v", got, want)
@@ -179,10 +186,12 @@ func (f *shardedRun) send() {
 	if f.rnd.IntN(10) == 0 {
 		m.Batch = []driver.Item{{Tag: "a"}, {Tag: "b"}, {Tag: "a"}}
 	}
+
 	n := int64(m.Messages())
 	if m.Sequence%phaseLength > phaseLength-5 { // keeps a batch within one phase
 		m.Sequence += 5
 	}
+
 	m.Phase = int(m.Sequence / phaseLength)
 	f.next[p] = m.Sequence + n
 	stored := f.rnd.IntN(2) == 0
@@ -199,15 +208,18 @@ func (f *shardedRun) send() {
 	default:
 		stored = true
 	}
+
 	f.both(p, func(l *direct) {
 		l.RecordSend(m)
 		l.RecordResult(m, &r)
 	})
+
 	for i := int64(0); stored && i < n; i++ {
 		tag := m.Tag
 		if len(m.Batch) > 0 {
 			tag = m.Batch[i].Tag
 		}
+
 		body := make([]byte, payload.IdentitySize+1)
 		payload.Stamp(body, payload.Identity{
 			Run: 1, Producer: p, Sequence: m.Sequence + i, Intended: m.Sequence + 1, Phase: uint8(m.Sequence / phaseLength),
@@ -267,6 +279,7 @@ func (f *shardedRun) deliver(sub, q int, r *driver.Received) {
 		again.Queue = 0
 		again.Offset = f.retry
 		f.retry++
+
 		switch f.rnd.IntN(3) {
 		case 0:
 			f.get(sub, q+1, &again)
@@ -308,30 +321,37 @@ func (f *shardedRun) run() {
 	for range 2000 {
 		f.send()
 	}
+
 	f.consume([shardedQueues]int64{})
 	f.pass(40 * time.Second)
 	from := f.ends
+
 	for range 500 {
 		f.send()
 	}
+
 	f.consume(from)
 	f.pass(2 * clockDrift)
 	f.each(func(l *direct) { l.ExpectRedelivery(0, f.now) })
 	f.moved++
+
 	for q := range shardedQueues { // the new member gets the last ones again
 		for _, r := range f.log[q][f.ends[q]-20:] {
 			f.get(0, q, r)
 		}
 	}
+
 	f.pass(40 * time.Second)
 	f.rewind(0, 60)
 }
 
 func (f *shardedRun) rewind(group int, back int64) {
 	from := f.ends
+
 	for range 200 {
 		f.send()
 	}
+
 	inProgress := func(odd int) { // every other message is still in progress
 		for q := range shardedQueues {
 			for i, r := range f.log[q][from[q]:] {
@@ -341,15 +361,18 @@ func (f *shardedRun) rewind(group int, back int64) {
 			}
 		}
 	}
+
 	inProgress(1)
 	set := map[driver.Queue]int64{}
 	for q := range shardedQueues {
 		set[driver.Queue{Broker: fmt.Sprintf("b%d", q/4), ID: int32(q % 4)}] = f.ends[q] - back
 	}
+
 	f.pass(time.Second)
 	f.each(func(l *direct) { l.BeginRewind(group, f.now) })
 	inProgress(0)
 	f.moved++
+
 	for q := range shardedQueues {
 		for i, r := range f.log[q][f.ends[q]-back:] {
 			if i == 10 {
@@ -366,10 +389,12 @@ func (f *shardedRun) rewind(group int, back int64) {
 // their journals.
 func TestImportedJournalsAreOneLedger(t *testing.T) {
 	t.Parallel()
+
 	for seed := range uint64(4) {
 		f := newShardedRun(t, seed)
 		f.run()
 		got := f.finish()
+
 		want := f.all.finish(consumedAll)
 		for _, n := range []int64{
 			want.Lost, want.Duplicated, want.Corrupt, want.Foreign, want.Failed, want.Retried, want.Replayed, want.Redelivered,
@@ -380,6 +405,7 @@ func TestImportedJournalsAreOneLedger(t *testing.T) {
 				t.Fatalf("not everything went wrong: %+v", want)
 			}
 		}
+
 		want.Violations = nil
 		got.Violations = nil
 		if d := cmp.Diff(want, got) + cmp.Diff(f.expectedOfAll, f.expected); d != "" {
@@ -401,6 +427,7 @@ func twoGenerators(t testing.TB) *fleet {
 // A generator that died may have received any message, and may have failed on it.
 func TestAbandonedGeneratorLosesNothing(t *testing.T) {
 	t.Parallel()
+
 	const n = 2 * maxOvertaking
 	for _, died := range []bool{false, true} {
 		f := twoGenerators(t)
@@ -410,12 +437,14 @@ func TestAbandonedGeneratorLosesNothing(t *testing.T) {
 		h.receive(0, driver.Received{Retry: true, Attempt: 1})
 		offsetHistory{h.l, 1}.receiveAt(0, n) // whose send was not reported
 		f.sync(0, true)
+
 		want := [...]int64{n - 2, 0, 1, 1}
 		if died {
 			want = [...]int64{0, n - 2, 0, 0}
 		} else {
 			f.sync(1, true)
 		}
+
 		f.coordinator.Abandon(1)
 		l := f.coordinator.Finish([]bool{true})
 		if got := [...]int64{l.Lost, l.Left, l.Duplicated, l.Foreign}; got != want || died != (len(l.Violations) == 0) {
@@ -427,6 +456,7 @@ func TestAbandonedGeneratorLosesNothing(t *testing.T) {
 // Order and the order of fetching are checked; a copy that another generator received first is not out of order.
 func TestOrderInJournals(t *testing.T) {
 	t.Parallel()
+
 	f := twoGenerators(t)
 	a := offsetHistory{f.generators[0], 0}
 	b := offsetHistory{f.generators[1], 0}
@@ -445,6 +475,7 @@ func TestOrderInJournals(t *testing.T) {
 // After a rewind a queue goes to a generator that has not read it, and the replay is no first delivery.
 func TestReplayOnAnotherGenerator(t *testing.T) {
 	t.Parallel()
+
 	f := twoGenerators(t)
 	var replayedAt int64
 	f.coordinator.Ledger.config.OnReplay = func(_ int, at int64) { replayedAt = at }
@@ -468,6 +499,7 @@ func TestReplayOnAnotherGenerator(t *testing.T) {
 // A redelivery that a stalled generator reports late still lies in the window of its event.
 func TestWindowWaitsForStalledGenerator(t *testing.T) {
 	t.Parallel()
+
 	f := twoGenerators(t)
 	h := offsetHistory{f.generators[1], 1}
 	f.coordinator.ExpectRedelivery(0, f.now)
@@ -490,6 +522,7 @@ func TestWindowWaitsForStalledGenerator(t *testing.T) {
 // the counts are the same.
 func TestFirstDeliveryAcrossGenerators(t *testing.T) {
 	t.Parallel()
+
 	for _, behind := range []bool{false, true} {
 		var got []FirstDelivery
 		f := newFleet(t, Config{
@@ -506,6 +539,7 @@ func TestFirstDeliveryAcrossGenerators(t *testing.T) {
 			f.sync(0, false)
 			want = FirstDelivery{Phase: 2, Broker: "c", At: f.now.UnixNano(), Latency: 3 * time.Microsecond}
 		}
+
 		f.syncAll(false)
 		if l, pending := f.coordinator.Counts(); len(got) != 1 || got[0] != want || l.Retried != 1 || l.Duplicated != 0 ||
 			pending != (Pending{}) {
@@ -516,6 +550,7 @@ func TestFirstDeliveryAcrossGenerators(t *testing.T) {
 
 func TestKeyOrderAcrossGenerators(t *testing.T) {
 	t.Parallel()
+
 	for apart, want := range map[time.Duration]int64{time.Millisecond / 2: 0, 2 * time.Millisecond: 1} {
 		f := twoGenerators(t)
 		f.coordinator.Ledger.config.ClockUncertainty = time.Millisecond
@@ -536,6 +571,7 @@ func TestKeyOrderAcrossGenerators(t *testing.T) {
 // Received messages of a dead generator are expected once, whether or not it had reported their sends.
 func TestDeliveriesFromDeadSender(t *testing.T) {
 	t.Parallel()
+
 	f := twoGenerators(t)
 	expected := 0
 	f.coordinator.Ledger.config.OnExpected = func(int, int, bool) { expected++ }
@@ -551,6 +587,7 @@ func TestDeliveriesFromDeadSender(t *testing.T) {
 
 func TestSkippedMessagesAreNotOutstanding(t *testing.T) {
 	t.Parallel()
+
 	s := newFixture(t, Group{})
 	check := func(want int64) {
 		t.Helper()
@@ -559,6 +596,7 @@ func TestSkippedMessagesAreNotOutstanding(t *testing.T) {
 			t.Errorf("%d pending and %d outstanding, want %d", pending.Deliveries, due, want)
 		}
 	}
+
 	s.send(0, 5)
 	s.rewind(7)
 	s.send(5, 10)
@@ -591,6 +629,7 @@ func (f *busyFleet) interval(n int) (journals [][]byte) {
 	for i := range (f.queues + 31) / 32 {
 		brokers = append(brokers, fmt.Sprint("broker-", i))
 	}
+
 	m := new(driver.Message)
 	result := new(driver.Result)
 	r := new(driver.Received)
@@ -602,6 +641,7 @@ func (f *busyFleet) interval(n int) (journals [][]byte) {
 			f.offsets[q]++
 			l.RecordSend(m)
 			l.RecordResult(m, result)
+
 			if f.skip == nil || !f.skip(p, seq) {
 				*r = driver.Received{Broker: result.Broker, Queue: result.Queue, Offset: result.Offset}
 				r.Fetch = driver.Fetch{Known: true, Previous: r.Offset - 1}
@@ -612,6 +652,7 @@ func (f *busyFleet) interval(n int) (journals [][]byte) {
 			}
 		}
 	}
+
 	f.next, f.now = f.next+int64(n), f.now.Add(100*time.Millisecond)
 	return f.exportAll(false)
 }
@@ -622,6 +663,7 @@ func TestHighRate(t *testing.T) {
 	const generators, perInterval, intervals = 8, 5000, 12
 	f := newBusyFleet(t, generators)
 	f.skip = func(p int, seq int64) bool { return p == 3 && seq%1000 == 500 }
+
 	var before int64
 	for i := range intervals {
 		f.importAll(f.interval(perInterval))
@@ -629,13 +671,16 @@ func TestHighRate(t *testing.T) {
 			before = heapInUse()
 		}
 	}
+
 	if grown := heapInUse() - before; grown > 1<<20 {
 		t.Errorf("the heap grew by %d bytes", grown)
 	}
+
 	const sent, lost = generators * perInterval * intervals, perInterval * intervals / 1000
 	if _, pending := f.coordinator.Progress(); pending != (Pending{Deliveries: lost}) {
 		t.Errorf("pending: %+v", pending)
 	}
+
 	got := f.finish()
 	if got.Acked != sent || got.Lost != lost || *got.SkippedOffsets != lost || *got.OffsetMismatches+*got.OffsetConflicts != 0 ||
 		got.OffsetsCompared < sent/4 || got.OffsetsCompared > sent*3/4 {
@@ -646,11 +691,13 @@ func TestHighRate(t *testing.T) {
 // A journal that is cut short is an error, and no damage makes Import panic.
 func TestDamagedJournal(t *testing.T) {
 	t.Parallel()
+
 	f := twoGenerators(t)
 	h := offsetHistory{f.generators[0], 0}
 	h.ackAll(2)
 	h.receiveAll(0, 0)
 	h.l.RecordDelivery(0, &driver.Received{Broker: "b"})
+
 	journal := f.export(0, true)
 	for i := range journal {
 		if err := twoGenerators(t).tryImport(journal[:i]); err == nil {

@@ -56,9 +56,11 @@ func NewJournal(c Config) *Journal {
 	j.stripes = make([]journalStripe, stripesFor(&c))
 	j.recycled = make(chan []stripe, 1)
 	j.brokers.Store(new([]string))
+
 	for i := range j.stripes {
 		j.stripes[i].excluded = map[exclusion]bool{}
 	}
+
 	for i := range j.producers {
 		p := &j.producers[i]
 		for _, v := range j.subscribers {
@@ -71,6 +73,7 @@ func NewJournal(c Config) *Journal {
 			}
 		}
 	}
+
 	return j
 }
 
@@ -103,12 +106,14 @@ func (j *Journal) RecordSend(m *driver.Message) {
 	e := newSendEntry(kindSent, m)
 	s := j.lockStripe(m.Producer)
 	defer s.Unlock()
+
 	s.sends = appendMerged(s.sends, &e)
 	for _, v := range j.producers[m.Producer].filtering {
 		for i := range m.Messages() {
 			if v.wants(m, i) {
 				continue
 			}
+
 			e.kind = kindFiltered
 			e.subscriber = int32(v.index)
 			e.sequence = m.Sequence + int64(i)
@@ -142,9 +147,12 @@ func (j *Journal) RecordResult(m *driver.Message, r *driver.Result, heldUntil in
 	case r.Outcome.Unknown():
 		e.kind = kindUnknown
 	}
+
 	s := j.lockStripe(m.Producer)
 	defer s.Unlock()
+
 	s.results = append(s.results, e)
+
 	for _, v := range j.producers[m.Producer].subscribers {
 		for i := range m.Messages() {
 			if (v.hasFilter() && s.takeExclusion(v, m, i)) || e.kind != kindAcked || v.filterUnknown {
@@ -156,6 +164,7 @@ func (j *Journal) RecordResult(m *driver.Message, r *driver.Result, heldUntil in
 			}
 		}
 	}
+
 	return expected
 }
 
@@ -191,6 +200,7 @@ func (j *Journal) RecordDelivery(sub int, r *driver.Received, at int64) (id payl
 	default:
 		flags = j.compareWithSend(v, r, &id, err)
 	}
+
 	j.addDelivery(v, r, named, flags, at)
 	return id, !flags.has(isForeign)
 }
@@ -229,6 +239,7 @@ func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Ide
 	if f := &r.Fetch; f.Known && ((f.Gap > 0 && v.contiguous) || r.Offset <= f.Previous) {
 		flags |= fetchIrregular | fetchMoved.when(f.Moved)
 	}
+
 	due := id.Intended
 	key := uint64(0)
 	broker := j.brokerIndex(r.Broker)
@@ -240,6 +251,7 @@ func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Ide
 		key = payload.KeyHash(r.Key)
 		flags = flags | hasKey
 	}
+
 	s := j.lockStripe(id.Producer)
 	s.receipts = append(s.receipts, receipt{
 		at:            at,
@@ -265,6 +277,7 @@ func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Ide
 func (j *Journal) RecordHandlerFailure(sub int, id payload.Identity, at int64) {
 	s := j.lockStripe(id.Producer)
 	defer s.Unlock()
+
 	s.receipts = append(s.receipts, receipt{
 		flags:      handlerFailed,
 		at:         at,
@@ -278,8 +291,10 @@ func (j *Journal) brokerIndex(name string) int32 {
 	if i := slices.Index(*j.brokers.Load(), name); i >= 0 {
 		return int32(i)
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	all := *j.brokers.Load()
 	i := internBroker(&all, name)
 	j.brokers.Store(&all)
@@ -292,20 +307,24 @@ func (j *Journal) brokerIndex(name string) int32 {
 func (j *Journal) Take(now int64, final bool) *Entries {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	out := &Entries{at: now, final: final, generators: j.config.Generators, span: time.Duration(now - j.takenAt)}
 	out.reuse(j.recycled)
 	if out.stripes == nil {
 		out.stripes = make([]stripe, len(j.stripes))
 	}
+
 	// Lock all stripes together, so that no queue appears to have skipped a message of another stripe.
 	for i := range j.stripes {
 		j.stripes[i].Lock()
 	}
+
 	for i := range j.stripes {
 		s := &j.stripes[i]
 		s.stripe, out.stripes[i] = out.stripes[i], s.stripe
 		s.Unlock()
 	}
+
 	out.newBrokers = (*j.brokers.Load())[j.brokersTaken:]
 	j.brokersTaken = j.brokersTaken + len(out.newBrokers)
 	j.takenAt = now
@@ -324,6 +343,7 @@ func (e *Entries) sampleLocations() {
 			n += int64(r.count)
 		}
 	}
+
 	// A short burst must not count as a high rate, and a long span must not need much memory.
 	d := min(max(e.span, time.Second/10), time.Second)
 	e.sample = sample(bits.Len(uint(results.PerSecond(n*int64(e.generators), d) / maxLocationRate)))

@@ -153,22 +153,27 @@ func New(c Config) *Ledger {
 		topics:    map[string]*topicRings{},
 		ringShift: ringShift(c.Queues),
 	}
+
 	l.generators = make([]generatorState, c.Generators)
 	l.round = make([]*Entries, c.Generators)
 	l.held = make([][]receipt, stripesFor(&c))
+
 	l.workers = make([]worker, stripesFor(&c))
 	for i := range l.workers {
 		l.workers[i].Ledger = l
 		l.workers[i].first.Worker = i
 	}
+
 	l.subscribers, l.byGroup = newSubscribers(c.Groups)
 	for i := 0; len(c.Producers) == 0 && i < len(l.subscribers); i++ {
 		l.subscribers[i].contiguous = false
 		l.subscribers[i].consumption = consumption{gaps: -1, senders: map[int64]*sender{}}
 	}
+
 	for i := range c.Producers {
 		l.addAccount(&c.Producers[i])
 	}
+
 	return l
 }
 
@@ -187,20 +192,24 @@ func newSubscribers(groups []Group) (all []*subscriber, byGroup [][]int) {
 				invisibleTime: g.InvisibleTime,
 				heldBack:      heldBack{byStep: map[int64]int64{}},
 			}
+
 			if g.Members > 0 {
 				v.member = int64(m)
 			} else if g.InvisibleTime > 0 {
 				v.member = popMember
 			}
+
 			if g.SQL == "" {
 				v.filter = workloads.SelectedTags(g.Tags)
 			}
+
 			v.contiguous = g.SQL == "" && v.filter == nil && g.InvisibleTime == 0 && !g.MaySkip
 			v.name = v.displayName()
 			all = append(all, v)
 			byGroup[i] = append(byGroup[i], v.index)
 		}
 	}
+
 	return all, byGroup
 }
 
@@ -213,11 +222,13 @@ func (l *Ledger) addAccount(p *Producer) {
 		locations:     newLocationTable(max(64, recentLocations/n), max(1024, maxLocations/n)),
 		transactional: p.Transactional,
 	}
+
 	for i, v := range l.subscribers {
 		if v.topic != p.Topic {
 			a.subIndex = append(a.subIndex, -1)
 			continue
 		}
+
 		a.subIndex = append(a.subIndex, len(a.subs))
 		a.subs = append(a.subs, subscription{
 			subscriberIndex: int64(i),
@@ -229,11 +240,13 @@ func (l *Ledger) addAccount(p *Producer) {
 			undecided:       map[int64]int64{},
 			furtherRetries:  map[int64]int{},
 		})
+
 		a.filtered = a.filtered || v.hasFilter()
 		if perKey := v.messagesPerKey(p); l.config.Ordered && !p.Unordered && perKey != 1 {
 			a.subs[len(a.subs)-1].order = newKeyOrder(perKey)
 		}
 	}
+
 	l.accounts = append(l.accounts, a)
 }
 
@@ -293,6 +306,7 @@ func (v *subscriber) wants(m *driver.Message, i int) bool {
 	if v.match != nil {
 		return v.match(tag, properties)
 	}
+
 	return v.filter.matches(tag)
 }
 
@@ -306,12 +320,14 @@ func (v *subscriber) messagesPerKey(p *Producer) int {
 	case v.filter == nil:
 		return p.MessagesPerKey
 	}
+
 	n := 0
 	for _, tag := range p.Steps {
 		if v.filter.matches(tag) {
 			n++
 		}
 	}
+
 	return n
 }
 

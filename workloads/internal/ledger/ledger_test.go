@@ -38,6 +38,7 @@ func TestLedgerMemory(t *testing.T) {
 		payload.Stamp(body, payload.Identity{Run: 1, Sequence: seq})
 		l.Journal.RecordDelivery(0, &driver.Received{Body: body, Broker: "b", Offset: seq}, 0)
 	}
+
 	rnd := rand.New(rand.NewPCG(1, 2))
 	m := &driver.Message{}
 	var late []int64
@@ -45,6 +46,7 @@ func TestLedgerMemory(t *testing.T) {
 		m.Sequence = seq
 		l.Journal.RecordSend(m)
 		l.Journal.RecordResult(m, &driver.Result{Broker: "b", Offset: seq}, 0)
+
 		late = append(late, seq)
 		if len(late) == window {
 			rnd.Shuffle(window, func(i, j int) { late[i], late[j] = late[j], late[i] })
@@ -55,9 +57,11 @@ func TestLedgerMemory(t *testing.T) {
 			l.sync(nil)
 		}
 	}
+
 	if n := l.accounts[0].locations.Len(); n != 5 {
 		t.Errorf("%d places for 5 lost messages", n)
 	}
+
 	got := l.finish(func(int) bool { return true })
 	if got.Lost != 5 || got.Received != n-5 || got.Violations[2].Sequence != 80_077 || got.Violations[2].Offset != 80_077 {
 		t.Errorf("lost %d, received %d, violations %+v", got.Lost, got.Received, got.Violations)
@@ -67,13 +71,16 @@ func TestLedgerMemory(t *testing.T) {
 // If nothing is received, the ledger forgets locations but not messages.
 func TestLocationsAreBounded(t *testing.T) {
 	t.Parallel()
+
 	l := oneLedger("*")
 	l.accounts[0].locations = newLocationTable(64, 36)
+
 	for seq := range int64(1000) {
 		m := &driver.Message{Sequence: seq}
 		l.RecordSend(m)
 		l.RecordResult(m, &driver.Result{Broker: "b", Offset: seq})
 	}
+
 	got := l.finish(func(int) bool { return true })
 	if got.Lost != 1000 || len(got.Violations) != results.MaxViolations || l.accounts[0].locations.Len() != 100 {
 		t.Errorf("lost %d, %d named, %d places", got.Lost, len(got.Violations), l.accounts[0].locations.Len())
@@ -85,6 +92,7 @@ func TestLocationsAreBounded(t *testing.T) {
 // may one without an offset. The retry of one that failed may come in any case.
 func TestLostOrNotReached(t *testing.T) {
 	t.Parallel()
+
 	const n = 5000
 	for _, all := range []bool{false, true} {
 		l := oneLedger("*", "other")
@@ -93,6 +101,7 @@ func TestLostOrNotReached(t *testing.T) {
 			if seq == 200 {
 				at = -1
 			}
+
 			put(l, &driver.Message{Sequence: seq, Tag: "other"}, driver.Result{Broker: "b", Offset: at})
 			if seq < 4500 && seq != 100 && seq != 200 && seq != 4000 {
 				take(l, 0, seq, "other")
@@ -101,6 +110,7 @@ func TestLostOrNotReached(t *testing.T) {
 				take(l, 1, seq, "other")
 			}
 		}
+
 		l.RecordHandlerFailure(0, payload.Identity{Run: 1, Sequence: 300})
 		got := l.finish(func(int) bool { return all })
 		if want := map[bool]int64{false: 2, true: 504}[all]; got.Lost != want || got.Left != 505-want ||
@@ -114,6 +124,7 @@ func TestLostOrNotReached(t *testing.T) {
 // others are far ahead.
 func TestPoppedIsNotPassed(t *testing.T) {
 	t.Parallel()
+
 	l := newDirect(Config{
 		Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t", InvisibleTime: time.Minute}},
 	})
@@ -123,6 +134,7 @@ func TestPoppedIsNotPassed(t *testing.T) {
 			take(l, 0, seq, "")
 		}
 	}
+
 	if got := l.finish(consumedAll); got.Lost != 0 || got.Left != 1 {
 		t.Errorf("lost %d, left %d, want 0 and 1", got.Lost, got.Left)
 	}
@@ -131,6 +143,7 @@ func TestPoppedIsNotPassed(t *testing.T) {
 // A delivery often precedes the acknowledgement.
 func TestReceivedBeforeAcknowledged(t *testing.T) {
 	t.Parallel()
+
 	l := oneLedger("*", "a || b")
 	body := make([]byte, payload.IdentitySize)
 	payload.Stamp(body, payload.Identity{Run: 1})
@@ -143,6 +156,7 @@ func TestReceivedBeforeAcknowledged(t *testing.T) {
 	if _, st := l.Counts(); st != (Pending{Sends: 0, Deliveries: 1}) {
 		t.Errorf("state %+v", st)
 	}
+
 	l.RecordDelivery(1, &driver.Received{Body: body, Tag: "b"})
 	if _, st := l.Counts(); st != (Pending{}) || l.accounts[0].locations.Len() != 0 {
 		t.Errorf("state %+v, places %v", st, l.accounts[0].locations.Len())
@@ -165,21 +179,26 @@ func take(l *direct, sub int, seq int64, tag string) delivery {
 // TestLedgerOfBatches: a batch stands for as many messages, each with a tag and a place of its own.
 func TestLedgerOfBatches(t *testing.T) {
 	t.Parallel()
+
 	l := oneLedger("*", "a")
 	batch := []driver.Item{{Tag: "a"}, {Tag: "b"}, {Tag: "a"}, {Tag: "b"}}
 	if n := put(l, &driver.Message{Sequence: 10, Batch: batch}, driver.Result{Broker: "b", Queue: 2, Offset: 100}); n != 6 {
 		t.Errorf("expected %d times, want 6", n)
 	}
+
 	put(l, &driver.Message{Sequence: 14, Batch: batch}, driver.Result{Outcome: driver.Rejected, Offset: -1})
 	put(l, &driver.Message{Sequence: 18, Batch: batch[:2]}, driver.Result{Outcome: driver.Timeout, Offset: -1})
 	put(l, &driver.Message{Sequence: 20, Batch: batch[:2]}, driver.Result{Broker: "b", Offset: -1})
+
 	for _, seq := range []int64{10, 11, 13, 19, 20, 21} {
 		take(l, 0, seq, "")
 	}
+
 	take(l, 1, 10, "a")
 	take(l, 1, 20, "a")
 	got := l.finish(consumedAll)
 	got = withoutConsistency(got)
+
 	want := results.Ledger{Sent: 12, Acked: 6, Failed: 4, Unknown: 2, UnknownReceived: 1, Received: 8, Lost: 2,
 		Violations: []results.Violation{
 			{Kind: results.KindLost, Group: "g", Sequence: 12, Broker: "b", Queue: 2, Offset: 102},
@@ -196,6 +215,7 @@ func TestLedgerOfBatches(t *testing.T) {
 // before or after the result.
 func TestOutcomesAreKeptApart(t *testing.T) {
 	t.Parallel()
+
 	for _, early := range []bool{false, true} {
 		l := oneLedger("*", "*")
 		promised := int64(0)
@@ -206,33 +226,41 @@ func TestOutcomesAreKeptApart(t *testing.T) {
 			{Sequence: 4, Transaction: driver.TxUnknown, Check: driver.TxCommit}, {Sequence: 5, Transaction: driver.TxUnknown,
 				Check: driver.TxRollback}}
 		outcomes := []driver.Outcome{driver.FlushDiskTimeout, driver.NoReply, driver.Acked, driver.Acked, driver.Acked, driver.Acked}
+
 		receive := func() {
 			for seq := range int64(5) {
 				take(l, 0, seq, "")
 				take(l, 1, seq, "")
 			}
 		}
+
 		for _, m := range messages {
 			l.RecordSend(m)
 		}
+
 		if early {
 			receive()
 		}
+
 		for i, m := range messages {
 			l.RecordResult(m, &driver.Result{Outcome: outcomes[i], Broker: "b", Offset: int64(i)})
 		}
+
 		if !early {
 			receive()
 		}
+
 		got := l.finish(consumedAll)
 		for _, v := range got.Violations {
 			if v.Kind != results.KindVisible || v.Sequence != 2 {
 				t.Errorf("early %v: violation %+v", early, v)
 			}
 		}
+
 		if len(got.Violations) == 0 || promised != got.Received {
 			t.Errorf("early %v: %d are named; %d were to be received, and %d were", early, len(got.Violations), promised, got.Received)
 		}
+
 		got.Violations = nil
 		got.Groups = nil
 		got.Consistency = results.Consistency{}
@@ -250,6 +278,7 @@ func TestOutcomesAreKeptApart(t *testing.T) {
 // foreign.
 func TestExpressions(t *testing.T) {
 	t.Parallel()
+
 	match := func(_ string, p []driver.Property) bool { return p[0].Value == "eu" }
 	l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{
 		{Name: "open", Topic: "t", SQL: "region = 'eu'"}, {Name: "known", Topic: "t", SQL: "region = 'eu'", Match: match},
@@ -260,6 +289,7 @@ func TestExpressions(t *testing.T) {
 			t.Errorf("message %d is expected %d times", seq, n)
 		}
 	}
+
 	for i, c := range []struct {
 		view int
 		seq  int64
@@ -269,9 +299,11 @@ func TestExpressions(t *testing.T) {
 			t.Errorf("%d: is %d, want %d", i, d, c.want)
 		}
 	}
+
 	if _, st := l.Counts(); st.Deliveries != 1 {
 		t.Errorf("%d are outstanding", st.Deliveries)
 	}
+
 	got := l.finish(consumedAll)
 	want := []results.GroupLedger{
 		{Name: "open", Expected: -1, Received: 1, Duplicated: 1}, {Name: "known", Expected: 2, Received: 1, Lost: 1},
@@ -284,6 +316,7 @@ func TestExpressions(t *testing.T) {
 // TestBroadcast: every member is to receive every message.
 func TestBroadcast(t *testing.T) {
 	t.Parallel()
+
 	l := newDirect(Config{
 		Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "one", Topic: "t"}, {Name: "fan", Topic: "t", Members: 3}},
 	})
@@ -291,13 +324,16 @@ func TestBroadcast(t *testing.T) {
 		if n := put(l, &driver.Message{Sequence: seq}, driver.Result{Broker: "b", Offset: seq}); n != 4 {
 			t.Errorf("expected %d times, want 4", n)
 		}
+
 		take(l, l.SubscriberOf(0, 7), seq, "")
+
 		for member := range 3 {
 			if seq != 2 || member != 1 {
 				take(l, l.SubscriberOf(1, member), seq, "")
 			}
 		}
 	}
+
 	take(l, l.SubscriberOf(1, 2), 3, "")
 	got := l.finish(consumedAll)
 	got = withoutConsistency(got)
@@ -316,8 +352,10 @@ func TestBroadcast(t *testing.T) {
 // TestEarly: only a first delivery beyond the tolerance is early.
 func TestEarly(t *testing.T) {
 	t.Parallel()
+
 	l := oneLedger("*")
 	l.Ledger.config.EarlyTolerance = time.Millisecond
+
 	for seq := range int64(2) {
 		put(l, &driver.Message{Sequence: seq}, driver.Result{Broker: "b", Offset: -1})
 		id := payload.Identity{Run: 1, Sequence: seq, Due: seq + 1}
@@ -325,6 +363,7 @@ func TestEarly(t *testing.T) {
 		l.RecordHandlerFailure(0, id)
 		l.recordOwn(0, &driver.Received{Broker: "b", Retry: true, Offset: seq}, id)
 	}
+
 	got := l.finish(consumedAll)
 	if got.Early != 1 || len(got.Violations) != 1 || got.Violations[0].Kind != results.KindEarly || got.Violations[0].Queue != 3 {
 		t.Errorf("%d early, %+v", got.Early, got.Violations)
@@ -334,13 +373,16 @@ func TestEarly(t *testing.T) {
 // Producers, consumers, ticks, events, saves and counts run concurrently, and nothing is missed.
 func TestLedgerFromManyGoroutines(t *testing.T) {
 	t.Parallel()
+
 	const producers, each = 4, 3000
 	c := Config{Run: 1, Groups: []Group{{Name: "g", Topic: "t"}, {Name: "h", Topic: "t"}}, Ordered: true}
 	for range producers {
 		c.Producers = append(c.Producers, Producer{Topic: "t"})
 	}
+
 	l := newDirect(c)
 	path := filepath.Join(t.TempDir(), results.LedgerFile)
+
 	var working, watching sync.WaitGroup
 	progress := make(chan struct{}, 1) // a watcher that never paused would hold the ledger's locks most of the time
 	for p := range producers {
@@ -353,6 +395,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 				sent <- seq
 			}
 		})
+
 		working.Go(func() {
 			for seq := range sent {
 				id := payload.Identity{Run: 1, Producer: p, Sequence: seq}
@@ -368,6 +411,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 			}
 		})
 	}
+
 	over := make(chan struct{})
 	watching.Go(func() {
 		for now := time.Unix(1_000_000, 0); ; now = now.Add(time.Second) {
@@ -376,6 +420,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 				return
 			case <-progress:
 			}
+
 			l.Tick(now)
 			l.ExpectRedelivery(0, now)
 			l.BeginRewind(1, now)
@@ -387,6 +432,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 			}
 		}
 	})
+
 	working.Wait()
 	close(over)
 	watching.Wait()
@@ -403,11 +449,13 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
+
 	saved(t, l, path)
 	s, err := readState(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	again := s.summarize()
 	again.Groups = nil
 	if d := cmp.Diff(want, again); d != "" || !s.savedAt.Equal(time.Unix(1_800_000_000, 0)) {
@@ -417,16 +465,19 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 
 func TestFindsPlantedAnomalies(t *testing.T) {
 	t.Parallel()
+
 	l := newDirect(Config{
 		Run: 9, Ordered: true, Groups: []Group{{Name: "reader", Topic: "orders"}}, Producers: []Producer{
 			{Topic: "orders"}, {Topic: "orders"},
 		},
 	})
+
 	body := func(seq int64) []byte {
 		b := make([]byte, 100)
 		payload.Stamp(b, payload.Identity{Run: 9, Producer: 1, Sequence: seq})
 		return b
 	}
+
 	outcomes := []driver.Outcome{
 		driver.Acked, driver.Acked, driver.Acked, driver.Acked, driver.Rejected, driver.Broken, driver.Timeout,
 	}
@@ -435,18 +486,22 @@ func TestFindsPlantedAnomalies(t *testing.T) {
 		l.RecordSend(m)
 		l.RecordResult(m, &driver.Result{Outcome: o, Broker: "b", Offset: int64(seq)})
 	}
+
 	spoilt := body(3)
 	spoilt[80] ^= 1
+
 	for i, b := range [][]byte{body(2), body(1), body(1), body(5), spoilt, make([]byte, 100)} { // 0 is lost, 6 did not arrive
 		id, d := l.RecordDelivery(0, &driver.Received{Topic: "orders", Broker: "b", Offset: int64(i), Body: b})
 		if first, want := d == First, i != 2 && i != 5; first != want || (first && id.Producer != 1) {
 			t.Errorf("reading %d: first %v of %+v", i, first, id)
 		}
 	}
+
 	got := withoutConsistency(l.Finish([]bool{true}))
 	if len(got.Violations) != 5 {
 		t.Errorf("named are %+v", got.Violations)
 	}
+
 	got.Violations = nil
 	got.Groups = nil
 	want := results.Ledger{

@@ -72,6 +72,7 @@ func (r *offsetRing) observe(offset int64, message uint64) (other uint64) {
 	if lap >= laps || message > maxMessage {
 		return 0
 	}
+
 	slot := &r.slots[int(offset)&(len(r.slots)-1)]
 	word := lap<<messageBits | message
 	for {
@@ -125,9 +126,11 @@ func (l *Ledger) ring(t *topicRings, at location) *offsetRing {
 func (l *Ledger) addRing(t *topicRings, at location) *offsetRing {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	l.mu.Lock()
 	l.offsetsObserved = true
 	l.mu.Unlock()
+
 	return t.rings.getOrAdd(tableKey(at.Broker, at.Queue, false), func() *offsetRing {
 		shift := min(l.ringShift, ringShift(t.rings.used)) // existing topics may have more queues than planned
 		return &offsetRing{
@@ -165,9 +168,11 @@ func (l *Ledger) reportConflict(r *offsetRing, second results.Observation, other
 	l.mu.Lock()
 	isNew := l.conflictsOf(r.topicQueue).Add(second.Offset)
 	l.mu.Unlock()
+
 	if !isNew {
 		return
 	}
+
 	v := violation(results.KindOffsetConflict, group, second)
 	if other != 0 {
 		id := l.identityOf(other)
@@ -175,6 +180,7 @@ func (l *Ledger) reportConflict(r *offsetRing, second results.Observation, other
 		v.Earlier.Producer = id.Producer
 		v.Earlier.Sequence = id.Sequence
 	}
+
 	l.addViolation(v)
 }
 
@@ -216,11 +222,14 @@ func (l *Ledger) compareOffsets(v *subscription, seq int64, acked, received loca
 	if acked.Offset < 0 || received.Offset < 0 {
 		return
 	}
+
 	a := v.account
 	if acked != received && a.wasResent(seq) { // the acknowledgement names only the copy of the last attempt
 		return
 	}
+
 	a.offsetsCompared++
+
 	if acked != received && a.mismatched.Add(seq) {
 		out := violation(results.KindOffsetMismatch, v.subscriber.name, l.observation(a.producer, seq, received))
 		out.Earlier = l.observation(a.producer, seq, acked)
@@ -235,6 +244,7 @@ func (l *Ledger) checkFirst(v *subscription, seq int64, at location, occupied bo
 	if !occupied && !a.tracksLocation(seq) {
 		return
 	}
+
 	switch acked, located := a.ackedLocation(seq); {
 	case at.Offset < 0:
 	case located && acked == at && !occupied: // the acknowledgement already went through the ring
@@ -245,6 +255,7 @@ func (l *Ledger) checkFirst(v *subscription, seq int64, at location, occupied bo
 			l.compareOffsets(v, seq, acked, at)
 		}
 	}
+
 	if len(v.early) > 0 {
 		v.setEarlyLocation(seq, at)
 	}
@@ -279,11 +290,13 @@ func (l *Ledger) checkRepeat(v *subscription, seq int64, at location, before boo
 	if at.Offset < 0 {
 		return
 	}
+
 	a := v.account
 	l.checkConflict(a, seq, at, v.subscriber.name, false)
 	if before {
 		return
 	}
+
 	v.setEarlyLocation(seq, noLocation)
 	if a.mismatched.Remove(seq) {
 		l.removeViolations(results.KindOffsetMismatch, int(a.producer), seq)
@@ -305,11 +318,13 @@ func (l *Ledger) checkFetch(q *queueState, e *receipt, duplicate bool) {
 	if e.gap > 0 && l.subscribers[e.subscriber].contiguous {
 		q.fetchGaps.AddRange(e.place.Offset-e.gap, e.place.Offset)
 	}
+
 	// Every event of the group opens a window, so a queue with a window has seen an event that may explain the backward
 	// step.
 	if e.place.Offset > e.previous || (e.flags.has(fetchMoved) && len(q.windows) > 0 && !duplicate) {
 		return
 	}
+
 	q.backwardSteps++
 	step := l.violationOf(results.KindBackwardStep, e)
 	step.Earlier = results.Observation{Producer: -1, Sequence: -1, Broker: step.Broker, Queue: step.Queue, Offset: e.previous}
@@ -321,6 +336,7 @@ func (l *Ledger) checkFetch(q *queueState, e *receipt, duplicate bool) {
 func (l *Ledger) NeedsOffsetRanges(group int) (needs bool) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
 		if !v.contiguous || q.retry {
 			return
@@ -402,9 +418,11 @@ func (f *summarizer) countConsistency() {
 	for _, offsets := range f.conflicts {
 		conflicts += offsets.Len()
 	}
+
 	c.OffsetConflicts = ifChecked(conflicts, f.s.offsetsObserved)
 	c.OffsetMismatches = ifChecked(f.mismatches, c.OffsetsCompared > 0)
 	c.Disappeared = ifChecked(f.disappeared, f.s.readAll && f.complete)
+
 	for i := range f.out.Groups {
 		c.ConsumerOrder.Add(&f.out.Groups[i].ConsumerOrder)
 	}
@@ -416,15 +434,18 @@ func (f *summarizer) consumerOrder(v *subscriber, q *queueState) (c results.Cons
 	if !v.contiguous || q.retry || q.highest < 0 {
 		return c
 	}
+
 	var skipped SequenceSet
 	skipped.Union(&q.fetchGaps)
 	if f.complete { // otherwise a generator that died may have received the rest
 		union(&skipped, q.holes(v.consumedAll))
 	}
+
 	end := q.maxOffset
 	if end == 0 {
 		end = math.MaxInt64
 	}
+
 	var n int64
 	for from, to := range skipped.RangesFrom(q.minOffset) {
 		to = min(to, end, from+f.out.Sent-n) // a garbage offset must not count as more than was sent
@@ -433,6 +454,7 @@ func (f *summarizer) consumerOrder(v *subscriber, q *queueState) (c results.Cons
 		}
 		n += max(0, to-from)
 	}
+
 	c.SkippedOffsets = ifChecked(n, f.complete)
 	return c
 }
@@ -449,12 +471,15 @@ func (q *queueState) holes(consumedAll bool) iter.Seq2[int64, int64] {
 	default:
 		end -= maxOvertaking
 	}
+
 	var between, explained SequenceSet
 	if lowest := q.lowest(); lowest >= 0 {
 		between.AddRange(lowest, end)
 	}
+
 	for _, s := range []*SequenceSet{&q.received, &q.foreign, &q.skipped} {
 		explained.Union(s)
 	}
+
 	return between.Minus(&explained)
 }

@@ -72,11 +72,13 @@ func consistencyOf(l *results.Ledger) string {
 			out = append(out, "-")
 		}
 	}
+
 	for _, v := range l.Violations {
 		if slices.Contains(results.ConsistencyChecks, v.Kind) {
 			out = append(out, fmt.Sprintf("%s@%d", v.Kind, v.Offset))
 		}
 	}
+
 	return strings.Join(out, " ")
 }
 
@@ -88,6 +90,7 @@ func withoutConsistency(l results.Ledger) results.Ledger {
 	for i := range l.Groups {
 		l.Groups[i].ConsumerOrder = results.ConsumerOrder{}
 	}
+
 	l.Violations = slices.DeleteFunc(slices.Clone(l.Violations), func(v results.Violation) bool {
 		return slices.Contains(results.ConsistencyChecks, v.Kind)
 	})
@@ -97,10 +100,12 @@ func withoutConsistency(l results.Ledger) results.Ledger {
 // reloaded returns the state of a closed ledger as it is read from its file.
 func reloaded(t *testing.T, l *direct) *state {
 	t.Helper()
+
 	path := filepath.Join(t.TempDir(), results.LedgerFile)
 	if err := l.Save(path, time.Unix(1, 0)); err != nil {
 		t.Fatal(err)
 	}
+
 	state, err := readState(path)
 	if err != nil {
 		t.Fatal(err)
@@ -126,6 +131,7 @@ type offsetCase struct {
 
 func checkOffsetCases(t *testing.T, cases []offsetCase) {
 	t.Helper()
+
 	for _, c := range cases {
 		c.group.Name = "g"
 		c.group.Topic = "t"
@@ -142,6 +148,7 @@ func checkOffsetCases(t *testing.T, cases []offsetCase) {
 
 func TestOffsetMismatchesAndConflicts(t *testing.T) {
 	t.Parallel()
+
 	checkOffsetCases(t, []offsetCase{
 		{name: "nothing", want: "- - - - -", history: func(offsetHistory) {}},
 		{name: "nothing received", want: "- 0 - - -", history: func(h offsetHistory) { h.ackAll(3) }},
@@ -201,10 +208,12 @@ func TestOffsetMismatchesAndConflicts(t *testing.T) {
 
 func TestSkipsAndBackwardSteps(t *testing.T) {
 	t.Parallel()
+
 	hole := func(h offsetHistory) {
 		h.ackAll(5)
 		h.receiveAll(4, 0, 3)
 	}
+
 	back := func(moved bool, event func(offsetHistory)) func(offsetHistory) {
 		return func(h offsetHistory) {
 			h.ackAll(2)
@@ -215,6 +224,7 @@ func TestSkipsAndBackwardSteps(t *testing.T) {
 			h.fetch(1, driver.Fetch{Previous: 0})
 		}
 	}
+
 	fault := func(h offsetHistory) { h.l.ExpectRedelivery(0, time.Unix(100, 0)) }
 	checkOffsetCases(t, []offsetCase{
 		{name: "hole", want: "0 0 2 - - skippedOffsets@1 skippedOffsets@2", history: hole},
@@ -253,10 +263,12 @@ func TestSkipsAndBackwardSteps(t *testing.T) {
 // explains only as many messages as it left out.
 func TestRewindForwardOverMessagesWithoutOffset(t *testing.T) {
 	t.Parallel()
+
 	h := offsetHistory{l: oneLedger("*")}
 	for seq, offset := range []int64{0, -1, -1, -1, 3, 4} {
 		h.ack(int64(seq), offset)
 	}
+
 	h.receiveAt(0, 0)
 	h.rewind(1, 4)
 	h.receiveAt(5, 4)
@@ -268,6 +280,7 @@ func TestRewindForwardOverMessagesWithoutOffset(t *testing.T) {
 // Two generators have one producer each. The coordinator finds what only both together show.
 func TestConsistencyAcrossGenerators(t *testing.T) {
 	t.Parallel()
+
 	f := twoGenerators(t)
 	a := offsetHistory{f.generators[0], 0}
 	b := offsetHistory{f.generators[1], 1}
@@ -292,10 +305,12 @@ func TestConsistencyAcrossGenerators(t *testing.T) {
 // TestFilteredMessagesDoNotDisappear: a message that a tag filter left out was never received.
 func TestFilteredMessagesDoNotDisappear(t *testing.T) {
 	t.Parallel()
+
 	l := oneLedger("a")
 	for seq, tag := range []string{"a", "b"} {
 		put(l, &driver.Message{Sequence: int64(seq), Tag: tag}, driver.Result{Broker: "b", Offset: int64(seq)})
 	}
+
 	take(l, 0, 0, "a")
 	l.RecordReadBack(&ReadBack{Found: make([]SequenceSet, 1), Complete: true})
 	if got := l.finish(consumedAll); consistencyOf(&got) != "0 0 - - 1 disappeared@0" {
@@ -322,9 +337,11 @@ func TestOffsetChecksDoNotAllocate(t *testing.T) {
 			if m.Sequence%100 == 50 {
 				l.sync(nil)
 			}
+
 			l.Journal.RecordResult(&m, &result, 0)
 			m.Sequence++
 		}
+
 		l.sync(nil)
 	}
 	if n := testing.AllocsPerRun(1000, hundred); n > 2 { // the Entries of each round

@@ -9,6 +9,7 @@ import (
 // Message 1 is delivered before message 0, and both before their results are known.
 func TestOnlyAcknowledgedMessagesHaveAnOrder(t *testing.T) {
 	t.Parallel()
+
 	const none = -1
 	for name, c := range map[string]struct {
 		outcomes        [2]driver.Outcome

@@ -85,10 +85,12 @@ func (t *queueTable[T]) getOrAdd(key uint64, create func() *T) *T {
 	if value := t.get(key); value != nil || t.used == maxTableQueues {
 		return value
 	}
+
 	var slots []atomic.Pointer[queueEntry[T]]
 	if p := t.slots.Load(); p != nil {
 		slots = *p
 	}
+
 	t.used++
 	if 2*t.used > len(slots) {
 		old := slots
@@ -100,6 +102,7 @@ func (t *queueTable[T]) getOrAdd(key uint64, create func() *T) *T {
 			}
 		}
 	}
+
 	e := &queueEntry[T]{key, create()}
 	at, _ := findSlot(slots, key)
 	slots[at].Store(e)

@@ -11,6 +11,7 @@ import (
 
 func TestQueueTableGrows(t *testing.T) {
 	t.Parallel()
+
 	var table queueTable[int]
 	key := func(i int) uint64 { return tableKey(int32(i%3), QueueID(i/6, 0), i%6 >= 3) }
 	const n = 6000
@@ -19,6 +20,7 @@ func TestQueueTableGrows(t *testing.T) {
 			t.Fatalf("queue %d has the value %d", i%n, got)
 		}
 	}
+
 	if got := len(slices.Collect(table.all)); got != n || table.get(key(n)) != nil {
 		t.Errorf("%d values, want %d and none for another key", got, n)
 	}
@@ -27,6 +29,7 @@ func TestQueueTableGrows(t *testing.T) {
 // A violation names the topic and the real queue, up to the limits of the workload language.
 func TestViolationNamesTopicOfCount(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct{ topic, queue int }{{0, 0}, {workloads.MaxQueues - 1, 0}, {1, workloads.MaxQueues/2 - 1}} {
 		l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t"}}})
 		m := &driver.Message{}

@@ -22,10 +22,12 @@ func (a *account) received() *SequenceSet {
 	if len(a.subs) == 1 {
 		return &a.subs[0].seen
 	}
+
 	all := new(SequenceSet)
 	for k := range a.subs {
 		all.Union(&a.subs[k].seen)
 	}
+
 	return all
 }
 
@@ -133,6 +135,7 @@ func (l *Ledger) recordDisappeared(stored []SequenceSet) {
 			}
 		}
 	}
+
 	for _, t := range l.topics {
 		for r := range t.rings.all {
 			for offset, message := range r.all {
@@ -144,9 +147,11 @@ func (l *Ledger) recordDisappeared(stored []SequenceSet) {
 			}
 		}
 	}
+
 	for _, o := range examples {
 		l.addViolation(violation(results.KindDisappeared, "", o))
 	}
+
 	l.readAll = !l.exceedsMaxTracked()
 }
 
@@ -174,6 +179,7 @@ func (l *Ledger) SnapshotAcked() []SequenceSet {
 func (l *Ledger) Locate(producer int, seq int64) results.Missing {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	a := l.accounts[producer]
 	m := results.Missing{Producer: producer, Sequence: seq, Offset: -1, Consumed: a.received().Has(seq)}
 	if at, ok := a.locations.Get(seq); ok {
@@ -181,5 +187,6 @@ func (l *Ledger) Locate(producer int, seq int64) results.Missing {
 		m.Offset = at.Offset
 		m.TopicIndex, m.Queue = SplitQueueID(int(at.Queue))
 	}
+
 	return m
 }

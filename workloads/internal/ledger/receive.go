@@ -21,6 +21,7 @@ func (l *Ledger) queueOf(v *subscriber, broker, number int32, retry bool) *queue
 func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool) *queueState {
 	v.Lock()
 	defer v.Unlock()
+
 	return v.queueTable.getOrAdd(tableKey(broker, number, retry), func() *queueState {
 		q := &queueState{
 			position: -1,
@@ -35,6 +36,7 @@ func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool) *queu
 		if v.pendingRewind > 0 && !retry {
 			q.rewinds = []rewind{{event: v.pendingRewind, pending: true}}
 		}
+
 		v.queues = append(v.queues, q)
 		return q
 	})
@@ -50,6 +52,7 @@ func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahea
 	if first {
 		w.countFirst(v, e)
 	}
+
 	switch {
 	case !ahead:
 		first = first || v.unverified.Remove(seq)
@@ -59,15 +62,18 @@ func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahea
 	case !first && (e.flags.has(isRetry) || !q.awaitsReplay(offset) || v.unverified.Has(seq)):
 		return false
 	}
+
 	if e.flags.has(isCorrupt) {
 		v.account.corrupt++
 		v.account.altered.Add(seq)
 		w.reportViolation(results.KindCorrupt, e)
 	}
+
 	before := q != nil && offset >= 0 && !q.received.Add(offset) // whether this offset was delivered before
 	if q != nil && (first || !before) {
 		q.recordFirst(offset)
 	}
+
 	duplicate := false
 	if first {
 		w.checkFirst(v, seq, e.location(), before)
@@ -78,6 +84,7 @@ func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahea
 		w.checkRepeat(v, seq, e.location(), before)
 		duplicate = !w.explainRepeat(v, q, e, before)
 	}
+
 	if q != nil && !q.inOrder(e) {
 		w.checkFetch(q, e, before && duplicate)
 	}
@@ -102,6 +109,7 @@ func (w *worker) countFirst(v *subscription, e *receipt) {
 	if a.filtered && seq < maxTracked {
 		a.readFiltered.Add(seq)
 	}
+
 	switch {
 	case !a.acked.Has(seq):
 		v.unacknowledged++
@@ -118,6 +126,7 @@ func (w *worker) countFirst(v *subscription, e *receipt) {
 			v.release(e)
 		}
 	}
+
 	if d.Delayed && d.Latency < -w.config.EarlyTolerance {
 		a.early++
 		w.reportViolation(results.KindEarly, e)
@@ -135,6 +144,7 @@ func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, befor
 	if retry && l.abandoned { // the handler failure may be in entries that never arrived
 		v.recordHandlerFailure(seq)
 	}
+
 	isCopy := !retry && !before && q != nil && e.place.Offset >= 0 // a copy is not the retry, so a retry is still expected
 	if !isCopy && v.pendingRetries.Remove(seq) && !v.dead.Has(seq) {
 		v.account.pendingRetries--
@@ -146,15 +156,18 @@ func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, befor
 		v.retried++
 		return true
 	}
+
 	revived := e.place.Offset < 0 || (retry && v.subscriber.invisibleTime > 0)
 	if revived && q != nil && v.allowRevive(seq, l.now) {
 		q.redelivered++
 		return true
 	}
+
 	v.duplicated++
 	if !before && v.recordCopy(seq) {
 		return true
 	}
+
 	l.reportViolation(results.KindDuplicated, e)
 	return false
 }
@@ -166,10 +179,12 @@ func (l *Ledger) explainByEvent(q *queueState, e *receipt) bool {
 	if c == causeNone {
 		return false
 	}
+
 	q.recordRepeat(e.place.Offset)
 	if c == causeRewind {
 		q.beginReplay(l.now)
 	}
+
 	// A message that was in progress at the last rewind may be the replay of an earlier rewind.
 	if ofLastRewind := awaited && !q.awaitsReplay(e.place.Offset); ofLastRewind && l.config.OnReplay != nil {
 		l.config.OnReplay(l.subscribers[e.subscriber].group, e.at)
@@ -185,6 +200,7 @@ func (l *Ledger) recordForeign(q *queueState, e *receipt) {
 	if q != nil && !q.inOrder(e) {
 		l.checkFetch(q, e, false)
 	}
+
 	kind := results.KindForeign
 	count := &l.foreign
 	if e.flags.has(isMisrouted) {
@@ -194,9 +210,11 @@ func (l *Ledger) recordForeign(q *queueState, e *receipt) {
 		kind = results.KindCorrupt
 		count = &l.corrupt
 	}
+
 	l.mu.Lock()
 	*count++
 	l.mu.Unlock()
+
 	if ofOthers := kind == results.KindForeign && e.producer < 0; !ofOthers || !l.config.SharedTopics {
 		l.reportViolation(kind, e)
 	}
@@ -289,6 +307,7 @@ func (l *Ledger) markUnordered(groups []results.GroupLedger) {
 			}
 		}
 	}
+
 	for i := range groups {
 		groups[i].Unordered = !checked[groups[i].Name]
 	}

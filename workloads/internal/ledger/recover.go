@@ -15,6 +15,7 @@ func Recover(rec *results.Record) {
 	if !rec.Recovered || rec.Run.Ledger.Sent > 0 {
 		return
 	}
+
 	s, err := readStateFS(rec.Files(), rec.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
@@ -23,18 +24,22 @@ func Recover(rec *results.Record) {
 		rec.AddProblem("ledger.unreadable", "The ledger could not be read: %v.", err)
 		return
 	}
+
 	rec.Run.Ledger = s.summarizeUnfinished()
 	if rec.Run.Ledger.Groups == nil {
 		rec.Run.Ledger.Groups = []results.GroupLedger{} // an empty list in JSON, not null
 	}
+
 	// The file does not store whether order was checked, but the timeline has an out-of-order count only if
 	// order was checked.
 	ordered := slices.ContainsFunc(rec.Points, func(p results.Point) bool {
 		_, ok := p.Ledger[results.KindOutOfOrder]
 		return ok
 	})
+
 	for i := range rec.Run.Ledger.Groups {
 		rec.Run.Ledger.Groups[i].Unordered = !ordered
 	}
+
 	rec.LedgerAsOf = s.savedAt
 }

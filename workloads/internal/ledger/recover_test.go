@@ -16,6 +16,7 @@ var savedAt = time.Unix(1_800_000_000, 0)
 // written: what had not come is not lost.
 func TestRecoverLedger(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	h := offsetHistory{oneLedger("*"), 0}
 	h.ackAll(10)
@@ -23,11 +24,13 @@ func TestRecoverLedger(t *testing.T) {
 	if err := h.l.Save(filepath.Join(dir, results.LedgerFile), savedAt); err != nil {
 		t.Fatal(err)
 	}
+
 	r := &results.Record{Dir: dir, Recovered: true}
 	Recover(r)
 	if l := r.Run.Ledger; len(r.Problems) > 0 || l.Sent != 10 || l.Received != 3 || l.Lost != 0 || !r.LedgerAsOf.Equal(savedAt) {
 		t.Errorf("%+v as of %v: %v", l, r.LedgerAsOf, r.Problems)
 	}
+
 	for count, want := range map[string]results.Coverage{"sent": results.NotChecked, "outOfOrder": results.Checked} {
 		r = &results.Record{Dir: dir, Recovered: true, Points: []results.Point{{Ledger: map[string]int64{count: 0}}}}
 		Recover(r)
@@ -35,9 +38,11 @@ func TestRecoverLedger(t *testing.T) {
 			t.Errorf("with only %s in the timeline, the groups are %+v", count, r.Run.Ledger.Groups)
 		}
 	}
+
 	if err := os.WriteFile(filepath.Join(dir, results.LedgerFile), []byte("RMQBLDG6torn"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	r = &results.Record{Dir: dir, Recovered: true}
 	Recover(r)
 	if len(r.Problems) != 1 || !strings.Contains(r.Problems[0].Text, "ledger could not be read") || r.Run.Ledger.Sent != 0 {

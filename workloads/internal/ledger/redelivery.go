@@ -57,11 +57,13 @@ func (q *queueState) recordFirst(offset int64) {
 	if offset < 0 {
 		return
 	}
+
 	for i := range q.rewinds {
 		if r := &q.rewinds[i]; r.from <= offset && (offset < r.to || i == len(q.rewinds)-1) {
 			r.fresh.Add(offset)
 		}
 	}
+
 	q.highest = max(q.highest, offset)
 	if q.growing == 0 || !q.extendWindows(offset) {
 		q.position = max(q.position, offset)
@@ -97,6 +99,7 @@ func (q *queueState) openWindow(event, lo, until int64) bool {
 	if n == MaxEvents {
 		q.windows = append(q.windows[:0], q.windows[1:]...)
 	}
+
 	q.windows = append(q.windows, redeliveryWindow{event: event, lo: lo, hi: q.position, growUntil: until})
 	q.countGrowing()
 	return true
@@ -121,9 +124,11 @@ func (q *queueState) tick(now, recordedUntil int64) {
 		}
 		q.countGrowing()
 	}
+
 	if q.checkpointCount > 0 && now-q.checkpoints[(q.checkpointCount-1)%maxCheckpoints].at < int64(checkpointInterval) {
 		return
 	}
+
 	q.checkpoints[q.checkpointCount%maxCheckpoints] = checkpoint{now, q.position}
 	q.checkpointCount++
 }
@@ -145,6 +150,7 @@ func (q *queueState) beginReplay(now int64) {
 	if q.growing == 0 {
 		return
 	}
+
 	event := q.rewinds[len(q.rewinds)-1].event
 	for i := range q.windows {
 		if w := &q.windows[i]; w.event == event && w.growUntil > 0 {
@@ -197,21 +203,25 @@ func (v *subscription) allowRevive(sequence, now int64) bool {
 		v.allowedUntil = until
 		v.allowedRedeliveries = SequenceSet{}
 	}
+
 	return v.allowedRedeliveries.Add(sequence)
 }
 
 // beginEvent starts a new event. Queues that are first read before the time until also get the event's window.
 func (l *Ledger) beginEvent(group int, now time.Time, until int64, rewinding bool) {
 	l.now = max(l.now, now.UnixNano())
+
 	for _, i := range l.byGroup[group] {
 		v := l.subscribers[i]
 		v.event++
 		v.rebalanceUntil = until
+
 		if v.invisibleTime > 0 {
 			v.reviveUntil = now.Add(v.invisibleTime + reviveDelay).UnixNano()
 		} else {
 			v.reviveUntil = now.Add(requeueWindow).UnixNano()
 		}
+
 		if rewinding {
 			v.pendingRewind = v.event
 		}
@@ -230,10 +240,12 @@ func (v *subscription) recordHandlerFailure(seq int64) {
 func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	id, own := payload.SentBy(l.run, r)
 	if !own || id.Sequence < 0 {
 		return
 	}
+
 	for _, sub := range l.byGroup[group] {
 		v := l.subscriptionOf(id.Producer, sub)
 		if v == nil || !v.dead.Add(id.Sequence) {
@@ -287,12 +299,14 @@ func (q *queueState) takeCause(offset int64) cause {
 			return causeRewind
 		}
 	}
+
 	for i := range q.windows {
 		if w := &q.windows[i]; w.lo < offset && (offset <= w.hi || w.growUntil > 0) && w.used.Add(offset) {
 			q.redelivered++
 			return causeEvent
 		}
 	}
+
 	return causeNone
 }
 
@@ -301,9 +315,11 @@ func (q *queueState) takeCause(offset int64) cause {
 func (l *Ledger) BeginRewind(group int, now time.Time) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	l.applyRound(true) // the held receipts precede the rewind
 	until := now.Add(rewindWindow).UnixNano()
 	l.beginEvent(group, now, until, true)
+
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
 		q.openRewindWindow(v.event, until)
 		n := len(q.rewinds)
@@ -314,6 +330,7 @@ func (l *Ledger) BeginRewind(group int, now time.Time) {
 			q.notReplayed += q.countNotReplayed(0, true, nil)
 			q.rewinds = append(q.rewinds[:0], q.rewinds[1:]...)
 		}
+
 		q.rewinds = append(q.rewinds, rewind{event: v.event, to: q.highest + 1, pending: true})
 	})
 }
@@ -335,6 +352,7 @@ func (q *queueState) openRewindWindow(event, until int64) {
 func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver.Queue]driver.Position) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	for _, i := range l.byGroup[group] {
 		v := l.subscribers[i]
 		for at := range set { // messages may also be skipped in a queue that was never read
@@ -342,28 +360,34 @@ func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver
 		}
 		v.pendingRewind = 0
 	}
+
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
 		if q.retry {
 			return
 		}
+
 		at := driver.Queue{Broker: q.broker, ID: int32(q.id)}
 		to, ok := set[at]
 		if !ok {
 			q.completeRewind(q.highest + 1)
 			return
 		}
+
 		q.completeRewind(to)
 		q.resetPosition(to, l.now)
 		from := q.highest + 1 // the previous position
 		if p, known := was[at]; known && p.Committed >= 0 {
 			from = p.Committed
 		}
+
 		for offset := range eachNumber(copyWithin(&q.skipped, to, math.MaxInt64)) { // skipped by an earlier rewind
 			q.skipped.Remove(offset)
 		}
+
 		q.skipped.AddRange(from, to)
 		v.hasSkipped = v.hasSkipped || from < to
 	})
+
 	l.forEachSubscription(group, func(v *subscription) {
 		v.sentAtRewind = new(v.account.next)
 		v.excused = (SequenceSet{})
@@ -393,13 +417,16 @@ func (q *queueState) completeRewind(to int64) {
 	if n == 0 || !q.rewinds[n-1].pending {
 		return
 	}
+
 	r := &q.rewinds[n-1]
 	r.from = to
 	r.pending = false
+
 	for offset := range eachNumber(copyWithin(&r.replayed, 0, to)) {
 		r.replayed.Remove(offset)
 		q.duplicated += boolToInt(q.takeCause(offset) == causeNone)
 	}
+
 	q.replayed += r.replayed.Len()
 }
 
@@ -417,10 +444,12 @@ func (q *queueState) resetPosition(to, now int64) {
 	if to > q.position {
 		return
 	}
+
 	q.position = to - 1
 	if n := len(q.rewinds); n > 0 {
 		q.resetBy = q.rewinds[n-1].event
 	}
+
 	q.checkpoints[0] = checkpoint{now - int64(commitDelay), q.position}
 	q.checkpointCount = 1
 }
@@ -429,6 +458,7 @@ func (q *queueState) resetPosition(to, now int64) {
 func (l *Ledger) ReplayProgress(group int) (expected, replayed int64) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	l.forEachQueue(group, func(_ *subscriber, q *queueState) {
 		n := len(q.rewinds)
 		if n == 0 || q.rewinds[n-1].pending {

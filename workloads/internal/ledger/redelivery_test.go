@@ -84,6 +84,7 @@ func (s *fixture) rewind(to int64) {
 // There is one case for each rule that classifies a repeated delivery.
 func TestRepeatedDeliveries(t *testing.T) {
 	t.Parallel()
+
 	type counts struct{ Received, Lost, Duplicated, Retried, Replayed, Redelivered, NotReplayed, Dead, Left, Skipped int64 }
 	tests := []struct {
 		name string
@@ -339,9 +340,11 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(80, 100, First)
 		}, counts{Received: 60, Skipped: 40}},
 	}
+
 	for _, c := range tests {
 		t.Run(strings.ReplaceAll(c.name, " ", "_"), func(t *testing.T) {
 			t.Parallel()
+
 			s := newFixture(t, Group{})
 			s.send(0, 100)
 			c.run(s)
@@ -356,11 +359,13 @@ func TestRepeatedDeliveries(t *testing.T) {
 			if named := g.Lost + g.Duplicated + g.NotReplayed + min(g.Lost, *g.SkippedOffsets); int64(len(got.Violations)) > named {
 				t.Errorf("%d violations are named, %d counted", len(got.Violations), named)
 			}
+
 			saved(t, s.l, path)
 			state, err := readState(path)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			again := state.summarize()
 			if d := cmp.Diff(got, again); d != "" {
 				t.Errorf("read back (-before +after):\n%s", d)
@@ -373,6 +378,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 // acknowledgement got lost. An event explains that once, for as long as brokers wait.
 func TestLostAcknowledgements(t *testing.T) {
 	t.Parallel()
+
 	s := newFixture(t, Group{InvisibleTime: time.Minute})
 	s.send(0, 10)
 	s.get(0, 10, First)
@@ -390,8 +396,10 @@ func TestLostAcknowledgements(t *testing.T) {
 // Without offsets, an event explains one repeat of each message, for a limited time.
 func TestRedeliveryWithoutOffsets(t *testing.T) {
 	t.Parallel()
+
 	s := newFixture(t, Group{})
 	s.send(0, 3)
+
 	get := func(seq int64, want delivery) {
 		t.Helper()
 		_, r := s.at(seq)
@@ -400,9 +408,11 @@ func TestRedeliveryWithoutOffsets(t *testing.T) {
 			t.Errorf("message %d is %d, want %d", seq, d, want)
 		}
 	}
+
 	for seq := range int64(3) {
 		get(seq, First)
 	}
+
 	get(0, Duplicated)
 	s.l.ExpectRedelivery(0, s.now)
 	get(1, Redelivered)
@@ -414,6 +424,7 @@ func TestRedeliveryWithoutOffsets(t *testing.T) {
 // A replay is pending, not failed, until the group has passed it.
 func TestMissingReplay(t *testing.T) {
 	t.Parallel()
+
 	for all, want := range map[bool][2]int64{false: {0, 90}, true: {90, 0}} {
 		s := newFixture(t, Group{})
 		s.send(0, 100)
@@ -430,19 +441,23 @@ func TestMissingReplay(t *testing.T) {
 // A run that is rewound every minute keeps only a few rewinds, but all counts.
 func TestRewindsAndEventsAreBounded(t *testing.T) {
 	t.Parallel()
+
 	s := newFixture(t, Group{})
 	s.send(0, 100)
 	s.get(0, 100, First)
+
 	for i := range int64(50) {
 		s.l.ExpectRedelivery(0, s.now)
 		s.rewind(0)
 		s.get(i%2, 100, Replayed) // what one leaves out the next brings
 		s.pass(time.Minute)
 	}
+
 	got := s.l.finish(func(int) bool { return true })
 	if got.Replayed != 50*100-25 || got.NotReplayed != 1 || got.Duplicated != 0 {
 		t.Errorf("replayed %d, not %d, duplicated %d", got.Replayed, got.NotReplayed, got.Duplicated)
 	}
+
 	q := s.l.Ledger.subscribers[0].queues[0]
 	if len(q.rewinds) != maxRewinds || len(q.windows) != MaxEvents {
 		t.Errorf("%d rewinds and %d windows are kept", len(q.rewinds), len(q.windows))
@@ -452,6 +467,7 @@ func TestRewindsAndEventsAreBounded(t *testing.T) {
 // TestReplayIsFollowed: how far a replay has come.
 func TestReplayIsFollowed(t *testing.T) {
 	t.Parallel()
+
 	s := newFixture(t, Group{})
 	s.send(0, 100)
 	s.get(0, 100, First)
@@ -465,12 +481,14 @@ func TestReplayIsFollowed(t *testing.T) {
 // TestOrder: the order of each key, or of each queue, of first deliveries.
 func TestOrder(t *testing.T) {
 	t.Parallel()
+
 	type got struct {
 		seq        int64
 		key        string
 		queue      int32
 		outOfOrder bool
 	}
+
 	for name, c := range map[string]struct {
 		producer Producer
 		tags     string
@@ -493,6 +511,7 @@ func TestOrder(t *testing.T) {
 		})
 		l.accounts[0].recordSend(0, 10)
 		l.accounts[0].acked.AddRange(0, 10)
+
 		for i, m := range c.in {
 			before, _ := l.Counts()
 			r := &driver.Received{Key: m.key, Tag: "x", Broker: "b", Queue: m.queue, Offset: int64(i)}
@@ -502,6 +521,7 @@ func TestOrder(t *testing.T) {
 				t.Errorf("%s: message %d (%+v) is out of order: %v", name, i, m, out)
 			}
 		}
+
 		if n := len(l.accounts[0].subs[0].order.young); n != c.keys {
 			t.Errorf("%s: %d keys are remembered, want %d", name, n, c.keys)
 		}
@@ -512,12 +532,15 @@ func TestOrder(t *testing.T) {
 // not seen for longest are forgotten, and the others are still checked.
 func TestKeysWithoutEndAreBounded(t *testing.T) {
 	t.Parallel()
+
 	const limit = 1000
 	o := newKeyOrder(0)
 	o.limit = limit
+
 	for seq := range int64(3 * limit) {
 		o.check(&receipt{flags: hasKey, key: seq, sequence: seq}, true, 0)
 	}
+
 	if n := len(o.young) + len(o.old); n > 2*limit {
 		t.Errorf("%d keys are remembered", n)
 	}

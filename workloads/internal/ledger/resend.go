@@ -21,6 +21,7 @@ func (m *multiset) add(seq int64) (before int) {
 			break
 		}
 	}
+
 	return before
 }
 

@@ -10,10 +10,12 @@ import (
 // Each resend explains one copy at an offset of its own, and no more, whichever generators receive the copies.
 func TestResendsExplainCopies(t *testing.T) {
 	t.Parallel()
+
 	type delivery struct {
 		shard  int
 		offset int64
 	}
+
 	for name, c := range map[string]struct {
 		shards, resends    int
 		deliveries         []delivery
@@ -32,12 +34,15 @@ func TestResendsExplainCopies(t *testing.T) {
 		shards := f.generators
 		m := &driver.Message{Topic: "t"}
 		shards[0].RecordSend(m)
+
 		for range c.resends {
 			shards[0].RecordResend(m)
 		}
+
 		for _, d := range c.deliveries { // before the result of the last attempt
 			shards[d.shard].recordOwn(0, &driver.Received{Topic: "t", Broker: "b", Offset: d.offset}, payload.Identity{Run: 1})
 		}
+
 		shards[0].RecordResult(m, &driver.Result{Offset: -1})
 		f.syncAll(true)
 		f.coordinator.finish(consumedAll)

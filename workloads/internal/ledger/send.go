@@ -19,6 +19,7 @@ func (l *Ledger) applySendEntry(a *account, e *sendEntry) {
 		a.byPhase[e.phase].AddRange(e.sequence, e.sequence+int64(e.count))
 		return
 	}
+
 	at := e.at
 	for seq := e.sequence; seq < e.sequence+int64(e.count); seq++ {
 		switch e.kind {
@@ -87,6 +88,7 @@ func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 				v.excuseIfSkipped(seq, at)
 			}
 		}
+
 		v.sampleAck(seq, at.Broker, e.dueStep)
 		subscribed = true
 		v.expected += boolToInt(!v.filterUnknown)
@@ -112,6 +114,7 @@ func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 // for the message's deliveries so far.
 func (l *Ledger) recordUnacked(a *account, seq int64, outcome *SequenceSet) {
 	outcome.Add(seq)
+
 	for k := range a.subs {
 		v := &a.subs[k]
 		if d, received := v.early[seq]; received {
@@ -138,6 +141,7 @@ func (l *Ledger) resolveDelivery(v *subscription, seq int64, d earlyDelivery) {
 		v.early[seq] = d
 		return
 	}
+
 	l.notifyExpected(v, &d)
 }
 

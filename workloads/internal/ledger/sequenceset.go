@@ -71,22 +71,26 @@ func (s *SequenceSet) Add(i int64) bool {
 	if uint64(i) > maxNumber {
 		return false
 	}
+
 	page := i >> pageShift
 	c := &s.cache[page&7]
 	if c.bits == nil || c.page != page {
 		return s.addSlow(page, uint16(i&(pageSize-1)))
 	}
+
 	word := &c.bits.words[i&(pageSize-1)>>6]
 	bit := uint64(1) << (i & 63)
 	if *word&bit != 0 {
 		return false
 	}
+
 	*word |= bit
 	s.n++
 	c.bits.n++
 	if c.bits.n == pageSize {
 		s.filled(page)
 	}
+
 	return true
 }
 
@@ -121,6 +125,7 @@ func (p *piece) has(i uint16) bool {
 		_, there := slices.BinarySearch(p.few, i)
 		return there
 	}
+
 	return true
 }
 
@@ -133,6 +138,7 @@ func (s *SequenceSet) find(page int64) (int, bool) {
 		hi = lo
 		lo -= step
 	}
+
 	lo = max(lo, -1) // pieces[lo] begins at page or before it, pieces[hi] after it
 	for lo+1 < hi {
 		if mid := int(uint(lo+hi) / 2); s.pieces[mid].from <= page {
@@ -141,6 +147,7 @@ func (s *SequenceSet) find(page int64) (int, bool) {
 			hi = mid
 		}
 	}
+
 	if lo >= 0 && page < s.pieces[lo].to {
 		return lo, true
 	}
@@ -153,6 +160,7 @@ func (s *SequenceSet) addSlow(page int64, i uint16) bool {
 	if !ok {
 		s.insert(j, page)
 	}
+
 	p := &s.pieces[j]
 	switch p.kind {
 	case isFull:
@@ -168,6 +176,7 @@ func (s *SequenceSet) addSlow(page int64, i uint16) bool {
 		}
 		s.inflate(p)
 	}
+
 	p.bits.touched = true
 	s.cache[page&7] = cached{page, p.bits}
 	return s.Add(page<<pageShift | int64(i))
@@ -190,11 +199,13 @@ func (s *SequenceSet) fillHole(j int, i uint16) bool {
 	if !missing {
 		return false
 	}
+
 	s.n++
 	p.few = slices.Delete(p.few, at, at+1)
 	if len(p.few) == 0 {
 		s.becomeFull(j)
 	}
+
 	return true
 }
 
@@ -226,6 +237,7 @@ func (s *SequenceSet) recycle(p *piece) {
 		*p.bits = bitmap{}
 		s.spare = append(s.spare, p.bits)
 	}
+
 	p.bits = nil
 }
 
@@ -233,9 +245,11 @@ func (s *SequenceSet) recycle(p *piece) {
 func (s *SequenceSet) inflate(p *piece) {
 	b := s.newBitmap()
 	p.words(&b.words)
+
 	for _, w := range b.words {
 		b.n += bits.OnesCount64(w)
 	}
+
 	b.touched = true
 	p.bits = b
 	p.few = nil
@@ -255,6 +269,7 @@ func (p *piece) words(out *pageWords) {
 			out[w] = ^uint64(0)
 		}
 	}
+
 	for _, i := range p.few { // clears holes, or sets members
 		out[i>>6] ^= 1 << (i & 63)
 	}
@@ -281,6 +296,7 @@ func (s *SequenceSet) becomeFull(j int) {
 		p.to = s.pieces[to].to
 		to++
 	}
+
 	s.pieces[from] = p
 	s.pieces = slices.Delete(s.pieces, from+1, to)
 }
@@ -291,11 +307,13 @@ func (s *SequenceSet) sweep() {
 	if s.bitmaps < max(minSweep, s.sweepAt) {
 		return
 	}
+
 	for j := range s.pieces {
 		if p := &s.pieces[j]; p.kind == isBitmap {
 			s.compact(p)
 		}
 	}
+
 	s.cache = [8]cached{} // so that the next touch is seen
 	s.sweepAt = 2 * s.bitmaps
 }
@@ -309,6 +327,7 @@ func (s *SequenceSet) compact(p *piece) {
 	case n > pageFew && n < pageSize-pageFew:
 		return
 	}
+
 	p.kind = isFew
 	flip := uint64(0)
 	if n > pageFew {
@@ -316,12 +335,14 @@ func (s *SequenceSet) compact(p *piece) {
 		flip = ^uint64(0)
 		n = pageSize - n
 	}
+
 	p.few = make([]uint16, 0, n)
 	for w, word := range p.bits.words {
 		for m := word ^ flip; m != 0; m &= m - 1 {
 			p.few = append(p.few, uint16(w<<6|bits.TrailingZeros64(m)))
 		}
 	}
+
 	s.recycle(p)
 }
 
@@ -330,10 +351,12 @@ func (s *SequenceSet) Remove(i int64) bool {
 	if !s.Has(i) {
 		return false
 	}
+
 	s.n--
 	s.full = piece{}
 	page := i >> pageShift
 	at := uint16(i & (pageSize - 1))
+
 	j, _ := s.find(page)
 	switch p := &s.pieces[j]; p.kind {
 	case isFull:
@@ -344,6 +367,7 @@ func (s *SequenceSet) Remove(i int64) bool {
 			s.inflate(p)
 		}
 	}
+
 	s.takeFrom(j, at)
 	return true
 }
@@ -355,10 +379,12 @@ func (s *SequenceSet) split(j int, page int64) {
 	if p.from < page {
 		parts = append(parts, piece{from: p.from, to: page})
 	}
+
 	parts = append(parts, piece{from: page, to: page + 1, kind: isHoles})
 	if page+1 < p.to {
 		parts = append(parts, piece{from: page + 1, to: p.to})
 	}
+
 	s.pieces = slices.Replace(s.pieces, j, j+1, parts...)
 }
 
@@ -379,6 +405,7 @@ func (s *SequenceSet) takeFrom(j int, at uint16) {
 			p.kind = isFew
 		}
 	}
+
 	if p.kind == isFew && len(p.few) == 0 {
 		s.pieces = slices.Delete(s.pieces, j, j+1)
 	}
@@ -426,6 +453,7 @@ func (r *runs) add(from, to int64) bool {
 		r.to = to
 		return true
 	}
+
 	ok := r.flush()
 	r.from = from
 	r.to = to
@@ -455,6 +483,7 @@ func eachRun(w *pageWords, base int64, f func(from, to int64) bool) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -489,6 +518,7 @@ func (s *SequenceSet) combine(t *SequenceSet, both bool) iter.Seq2[int64, int64]
 				page = next
 			}
 		}
+
 		r.flush()
 	}
 }
@@ -507,20 +537,24 @@ func (p *piece) combine(t *SequenceSet, page int64, both bool, r *runs) (next in
 		if there != both {
 			return next, true
 		}
+
 		part := *p
 		part.from = page
 		part.to = next
 		return next, part.each(r)
 	}
+
 	var a, b pageWords
 	p.words(&a)
 	t.pieces[j].words(&b)
+
 	for w := range a {
 		if !both {
 			b[w] = ^b[w]
 		}
 		a[w] &= b[w]
 	}
+
 	return page + 1, eachRun(&a, page<<pageShift, r.add)
 }
 
@@ -536,10 +570,12 @@ func (s *SequenceSet) AddRange(from, to int64) (added int64) {
 			from = whole << pageShift
 			continue
 		}
+
 		for end := min(to, (page+1)<<pageShift); from < end; from++ {
 			s.Add(from)
 		}
 	}
+
 	return s.n - before
 }
 
@@ -559,6 +595,7 @@ func (s *SequenceSet) addPages(from, to int64) {
 			page = s.pieces[j].to
 			s.fillPiece(j)
 		}
+
 		j, _ = s.find(page - 1)
 		s.becomeFull(j)
 	}
@@ -575,6 +612,7 @@ func (s *SequenceSet) fillPiece(j int) {
 	case isFew:
 		s.n += int64(pageSize - len(p.few))
 	}
+
 	p.kind = isFull
 	p.few = nil
 }

@@ -18,6 +18,7 @@ func numbers(t *rapid.T) (from, to, step int64) {
 	if rapid.IntRange(0, 9).Draw(t, "far") == 0 {
 		from += 1 << 40
 	}
+
 	to = from + 1
 	if rapid.Bool().Draw(t, "stretch") {
 		to = from + rapid.Int64Range(1, 3*pageSize).Draw(t, "n")
@@ -35,6 +36,7 @@ func flat(ranges iter.Seq2[int64, int64]) (out []int64) {
 			out = append(out, from)
 		}
 	}
+
 	return out
 }
 
@@ -72,6 +74,7 @@ func draw(t *rapid.T) (*SequenceSet, map[int64]bool) {
 				}
 			}
 		}
+
 		s.sweepAt = rapid.IntRange(0, 3).Draw(t, "sweep") // lists come early
 		if s.bitmaps >= s.sweepAt {
 			for j := range s.pieces {
@@ -82,11 +85,13 @@ func draw(t *rapid.T) (*SequenceSet, map[int64]bool) {
 			s.cache = [8]cached{}
 		}
 	}
+
 	return s, model
 }
 
 func TestSequenceSetIsASet(t *testing.T) {
 	t.Parallel()
+
 	rapid.Check(t, func(t *rapid.T) {
 		s, model := draw(t)
 		o, other := draw(t)
@@ -94,11 +99,13 @@ func TestSequenceSetIsASet(t *testing.T) {
 		if got := flat(s.Ranges()); !slices.Equal(got, want) || s.Len() != int64(len(want)) {
 			t.Fatalf("%d numbers (Len %d), want %d", len(got), s.Len(), len(want))
 		}
+
 		for i := range int64(16 * pageSize) {
 			if s.Has(i-1) != model[i-1] {
 				t.Fatalf("Has(%d) is %v", i-1, !model[i-1])
 			}
 		}
+
 		both := map[int64]bool{}
 		minus := map[int64]bool{}
 		for i := range model {
@@ -108,24 +115,29 @@ func TestSequenceSetIsASet(t *testing.T) {
 				minus[i] = true
 			}
 		}
+
 		if got := flat(s.And(o)); !slices.Equal(got, sorted(both)) {
 			t.Fatalf("%d in both, want %d", len(got), len(both))
 		}
 		if got := flat(s.Minus(o)); !slices.Equal(got, sorted(minus)) {
 			t.Fatalf("%d in the first alone, want %d", len(got), len(minus))
 		}
+
 		from, to, _ := numbers(t)
 		n := int64(0)
 		for i := range model {
 			n += boolToInt(from <= i && i < to)
 		}
+
 		var got int64
 		for a, b := range s.RangesFrom(from) {
 			got += max(0, min(b, to)-a)
 		}
+
 		if got != n {
 			t.Fatalf("%d between %d and %d, want %d", got, from, to, n)
 		}
+
 		b := appendSet(nil, s)
 		c := reader{b: b}
 		again := new(SequenceSet)
@@ -133,11 +145,13 @@ func TestSequenceSetIsASet(t *testing.T) {
 		if c.err != nil || len(c.b) != 0 || !slices.Equal(flat(again.Ranges()), want) {
 			t.Fatalf("read back: %d numbers, want %d, %d bytes left, %v", again.Len(), len(want), len(c.b), c.err)
 		}
+
 		sum := s.Len() + o.Len()
 		s.Union(o)
 		if twice := sum - s.Len(); twice != int64(len(both)) {
 			t.Fatalf("%d twice, want %d", twice, len(both))
 		}
+
 		maps.Copy(model, other)
 		if got := flat(s.Ranges()); !slices.Equal(got, sorted(model)) {
 			t.Fatalf("the union has %d, want %d", len(got), len(model))
@@ -148,11 +162,14 @@ func TestSequenceSetIsASet(t *testing.T) {
 func FuzzReadSet(f *testing.F) {
 	s := new(SequenceSet)
 	s.AddRange(3, 9000)
+
 	for i := int64(20_000); i < 30_000; i += 3 {
 		s.Add(i)
 	}
+
 	f.Add(appendSet(nil, s))
 	f.Add([]byte{2, 0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 5, 1, 1})
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c := reader{b: b}
 		s := new(SequenceSet)
@@ -160,6 +177,7 @@ func FuzzReadSet(f *testing.F) {
 		if c.err != nil {
 			return
 		}
+
 		again := new(SequenceSet)
 		if c := (reader{b: appendSet(nil, s)}); c.err == nil {
 			c.set(again)
@@ -194,12 +212,14 @@ func TestSequenceSetMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("millions of numbers, one after the other: the race detector has nothing to find")
 	}
+
 	const n, missing = 4_000_000, 400 // 0.01 %
 	rnd := rand.New(rand.NewPCG(1, 2))
 	away := map[int64]bool{}
 	for len(away) < missing {
 		away[rnd.Int64N(n)] = true
 	}
+
 	before := heap()
 	s := new(SequenceSet)
 	var next [8]int64
@@ -216,9 +236,11 @@ func TestSequenceSetMemory(t *testing.T) {
 			}
 		}
 	}
+
 	if used := heap() - before; used > 256<<10 || s.Len() != n-missing {
 		t.Errorf("%d bytes for %d numbers of %d: %d pieces, %d bitmaps", used, s.Len(), n, len(s.pieces), s.bitmaps)
 	}
+
 	runtime.KeepAlive(s)
 }
 

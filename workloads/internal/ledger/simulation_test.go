@@ -71,10 +71,12 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 	for range storyProducers {
 		c.Producers = append(c.Producers, Producer{Topic: "t"})
 	}
+
 	for g := range storyGroups {
 		c.Groups = append(c.Groups, Group{Name: fmt.Sprint("g", g), Topic: "t"})
 		s.groups[g] = &simGroup{index: g, seen: map[payload.Identity]bool{}, left: map[payload.Identity]bool{}}
 	}
+
 	s.l = newDirect(c)
 	return s
 }
@@ -93,6 +95,7 @@ func (s *simulation) send() {
 	put(s.l, &driver.Message{Topic: "t", Producer: p, Sequence: m.Sequence},
 		driver.Result{Broker: at.Broker, Queue: at.ID, Offset: int64(len(s.log[q]))})
 	s.acked++
+
 	switch s.rnd.IntN(200) {
 	case 0:
 		s.gone++
@@ -101,6 +104,7 @@ func (s *simulation) send() {
 		s.log[q] = append(s.log[q], m)
 		m.twice = true
 	}
+
 	s.log[q] = append(s.log[q], m)
 }
 
@@ -111,6 +115,7 @@ func (s *simulation) deliver(g *simGroup, q, offset int, planted bool) {
 	if g.left[m.Identity] {
 		return
 	}
+
 	r := &driver.Received{Topic: "t", Broker: at.Broker, Queue: at.ID, Offset: int64(offset)}
 	d := s.l.recordOwn(g.index, r, m.Identity)
 	place := payload.Identity{Run: uint64(q), Sequence: int64(offset), Hidden: true} // apart from those of messages
@@ -125,6 +130,7 @@ func (s *simulation) deliver(g *simGroup, q, offset int, planted bool) {
 		s.expect(g, q, offset, d, Replayed, Redelivered)
 		g.again++
 	}
+
 	g.seen[m.Identity] = true
 	g.seen[place] = true
 }
@@ -150,12 +156,14 @@ func (s *simulation) read() (more bool) {
 	s.step++
 	s.now = s.now.Add(time.Second)
 	s.l.Tick(s.now)
+
 	for _, g := range s.groups {
 		for q := range g.queues {
 			s.consume(g, q)
 			more = more || g.queues[q].position < len(s.log[q]) || len(g.queues[q].hand) > 0
 		}
 	}
+
 	return more
 }
 
@@ -165,12 +173,15 @@ func (s *simulation) consume(g *simGroup, q int) {
 		at.hand = append(at.hand, inProgress{at.position, s.step})
 		at.position++
 	}
+
 	at.pulled = max(at.pulled, at.position)
 	s.work(g, q, func(h inProgress) bool { return s.step-h.since >= simMaxHold-1 || s.rnd.IntN(3) > 0 })
+
 	committed := at.position
 	for _, h := range at.hand {
 		committed = min(committed, h.offset)
 	}
+
 	at.committed[s.step%simMaxHold] = committed
 }
 
@@ -180,6 +191,7 @@ func (s *simulation) work(g *simGroup, q int, done func(inProgress) bool) {
 	hand := at.hand
 	at.hand = nil
 	s.rnd.Shuffle(len(hand), func(i, j int) { hand[i], hand[j] = hand[j], hand[i] })
+
 	for _, h := range hand {
 		if !done(h) {
 			at.hand = append(at.hand, h)
@@ -196,10 +208,12 @@ func (s *simulation) plant(g *simGroup, q, offset int) {
 	if first && s.rnd.IntN(300) == 0 {
 		g.left[id] = true // never comes
 	}
+
 	s.deliver(g, q, offset, false)
 	if !first || g.left[id] || s.step < g.calm || offset < g.queues[q].top {
 		return
 	}
+
 	switch s.rnd.IntN(100) {
 	case 0:
 		s.deliver(g, q, offset, true)
@@ -244,9 +258,11 @@ func (s *simulation) failover() {
 		s.l.ExpectRedelivery(g.index, s.now)
 		g.expectRedelivery(s.step)
 	}
+
 	for range s.rnd.IntN(3) {
 		s.second()
 	}
+
 	for _, g := range s.groups {
 		s.l.ExpectRedelivery(g.index, s.now)
 		g.expectRedelivery(s.step)
@@ -257,6 +273,7 @@ func (s *simulation) failover() {
 func (s *simulation) rewind(g *simGroup) {
 	s.l.BeginRewind(g.index, s.now)
 	g.expectRedelivery(s.step)
+
 	set := map[driver.Queue]int64{}
 	for q := range g.queues {
 		at := &g.queues[q]
@@ -267,18 +284,22 @@ func (s *simulation) rewind(g *simGroup) {
 		if s.rnd.IntN(2) == 0 {
 			at.position = max(0, at.position-1)
 		}
+
 		set[s.place(q)] = int64(at.position)
 		at.committed = [simMaxHold]int{}
 		for i := range at.committed {
 			at.committed[i] = at.position
 		}
+
 		if s.rnd.IntN(2) == 0 {
 			s.consume(g, q) // the replay begins before the response arrives
 		}
+
 		for _, h := range late {
 			s.deliver(g, q, h.offset, false)
 		}
 	}
+
 	s.l.EndRewind(g.index, set, nil)
 }
 
@@ -286,10 +307,12 @@ func (s *simulation) rewind(g *simGroup) {
 // groups, the ledger finds what was planted and nothing else.
 func TestSimulatedRun(t *testing.T) {
 	t.Parallel()
+
 	seeds := uint64(24)
 	if testing.Short() { // as under the race detector, which is slow and learns nothing from one goroutine
 		seeds = 1
 	}
+
 	for seed := range seeds {
 		s := newSimulation(t, seed)
 		for range 400 {
@@ -306,6 +329,7 @@ func TestSimulatedRun(t *testing.T) {
 				s.failover()
 			}
 		}
+
 		s.end()
 		if t.Failed() {
 			t.Fatalf("seed %d", seed)
@@ -317,6 +341,7 @@ func TestSimulatedRun(t *testing.T) {
 func (s *simulation) end() {
 	for s.read() {
 	}
+
 	got := s.l.finish(consumedAll)
 	for i, g := range s.groups {
 		have, want := got.Groups[i], g.want
@@ -324,10 +349,12 @@ func (s *simulation) end() {
 		want.Expected = s.acked
 		want.Lost = s.gone + int64(len(g.left))
 		want.Replayed, want.Redelivered = have.Replayed, g.again-have.Replayed
+
 		// Only the messages that never come are passed over, and the rewinds hide none of them.
 		if n := *have.SkippedOffsets; n != s.offsetsOf(g.left) {
 			s.t.Errorf("group %d skipped %d offsets, and %d messages were left out", i, n, len(g.left))
 		}
+
 		want.SkippedOffsets = have.SkippedOffsets
 		if have != want {
 			s.t.Errorf("group %d:\nhave %+v\nwant %+v", i, have, want)
@@ -350,6 +377,7 @@ func (s *simulation) offsetsOf(messages map[payload.Identity]bool) (n int64) {
 			}
 		}
 	}
+
 	return n
 }
 
@@ -357,6 +385,7 @@ func (s *simulation) offsetsOf(messages map[payload.Identity]bool) (n int64) {
 // rewound. What they finish meanwhile, and the replay, are no duplicates.
 func TestRewindDuringDeliveries(t *testing.T) {
 	t.Parallel()
+
 	const n, handlers = 1200, 4
 	for range 20 {
 		s := newFixture(t, Group{})
@@ -364,10 +393,12 @@ func TestRewindDuringDeliveries(t *testing.T) {
 		var next atomic.Int64
 		var gone atomic.Bool
 		var working sync.WaitGroup
+
 		duplicates := func() int64 {
 			l, _ := s.l.Counts()
 			return l.Duplicated
 		}
+
 		read := func(until func() bool) {
 			for !until() {
 				if seq := next.Add(1) - 1; seq < n {
@@ -376,20 +407,25 @@ func TestRewindDuringDeliveries(t *testing.T) {
 				}
 			}
 		}
+
 		for range handlers {
 			working.Go(func() { read(gone.Load) })
 		}
+
 		for next.Load() < n/2 {
 			time.Sleep(0)
 		}
+
 		s.l.BeginRewind(0, s.now)
 		gone.Store(true)
 		working.Wait()
 		s.l.EndRewind(0, map[driver.Queue]int64{{Broker: "b"}: 0}, nil)
 		next.Store(0)
+
 		for range handlers {
 			working.Go(func() { read(func() bool { return next.Load() >= n }) })
 		}
+
 		working.Wait()
 		got := s.l.finish(consumedAll)
 		if got.Received != n || got.Lost+got.Duplicated+got.NotReplayed != 0 || duplicates() != 0 {

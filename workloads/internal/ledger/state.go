@@ -119,9 +119,11 @@ func (c *kindCounts) appendTo(list []results.Violation, v results.Violation) []r
 			(*c)[list[i].Kind]++
 		}
 	}
+
 	if (*c)[v.Kind] >= results.MaxViolations {
 		return list
 	}
+
 	(*c)[v.Kind]++
 	return append(list, v)
 }
@@ -339,9 +341,11 @@ func (p *locationTable) reserve(n int64, s sample) {
 	if slots <= p.slots && s == p.sample {
 		return
 	}
+
 	old := *p
 	*p = newLocationTable(max(slots, p.slots), p.maxOverflow)
 	p.sample = s
+
 	for sequence, at := range old.All() {
 		if s.has(sequence) {
 			p.Put(sequence, at)
@@ -382,6 +386,7 @@ func (p *locationTable) Take(sequence int64) (at location, ok bool) {
 	if len(p.overflow) == 0 {
 		return at, false
 	}
+
 	at, ok = p.overflow[sequence]
 	delete(p.overflow, sequence)
 	return at, ok
@@ -405,6 +410,7 @@ func (p *locationTable) All() iter.Seq2[int64, location] {
 				return
 			}
 		}
+
 		for sequence, at := range p.overflow {
 			if !yield(sequence, at) {
 				return

@@ -12,15 +12,18 @@ import (
 func (s *state) summarize() results.Ledger {
 	f := newSummarizer(s)
 	f.countUnclaimed()
+
 	for _, a := range s.accounts {
 		f.addAccount(a)
 	}
+
 	for i, v := range s.subscribers {
 		f.addQueues(i, v)
 		if s.consumesOnly() {
 			f.addConsumption(i, &v.consumption)
 		}
 	}
+
 	f.finish()
 	return f.out
 }
@@ -62,10 +65,12 @@ func newSummarizer(s *state) *summarizer {
 	f.out.Corrupt = s.corrupt
 	f.out.Misrouted = s.misrouted
 	f.out.Violations = append([]results.Violation{}, s.violations...)
+
 	for _, c := range s.conflicts {
 		f.conflicts[c.topicQueue] = new(SequenceSet)
 		f.conflicts[c.topicQueue].Union(&c.Offsets)
 	}
+
 	for i, v := range s.subscribers {
 		f.group = append(f.group, f.groupOf(v))
 		f.queueOf = append(f.queueOf, map[queueKey]*queueState{})
@@ -73,6 +78,7 @@ func newSummarizer(s *state) *summarizer {
 			f.queueOf[i][queueKey{q.broker, q.id, q.retry}] = q
 		}
 	}
+
 	return f
 }
 
@@ -82,10 +88,12 @@ func (f *summarizer) groupOf(v *subscriber) int {
 			return i
 		}
 	}
+
 	g := results.GroupLedger{Name: v.groupName}
 	if v.filterUnknown {
 		g.Expected = -1
 	}
+
 	f.out.Groups = append(f.out.Groups, g)
 	return len(f.out.Groups) - 1
 }
@@ -99,12 +107,14 @@ func (f *summarizer) countUnclaimed() {
 			}
 		}
 	}
+
 	for _, a := range f.s.accounts {
 		for k := range a.subs {
 			sub := a.subs[k].subscriberIndex
 			if f.unclaimed[sub] == 0 {
 				continue
 			}
+
 			for _, p := range a.locations.All() {
 				if q := f.queueAt(sub, p); q != nil && q.skipped.Has(p.Offset) && !q.received.Has(p.Offset) {
 					f.unclaimed[sub]--
@@ -131,6 +141,7 @@ func (f *summarizer) addAccount(a *account) {
 	if !f.s.interim {
 		f.out.Unknown += max(0, a.inFlight()) // more results than sends must remain visible as an imbalance
 	}
+
 	for k := range a.subs {
 		f.addSubscription(a, &a.subs[k])
 	}
@@ -175,6 +186,7 @@ func (f *summarizer) addSubscription(a *account, v *subscription) {
 	if g.Expected >= 0 {
 		g.Expected += v.expected
 	}
+
 	g.Received += v.received
 	g.Duplicated += v.duplicated
 	g.Copies += v.countCopies(a)
@@ -182,6 +194,7 @@ func (f *summarizer) addSubscription(a *account, v *subscription) {
 	g.Retried += v.retried
 	g.Dead += v.dead.Len()
 	g.Unacknowledged += v.unacknowledged
+
 	if !f.s.subscribers[v.subscriberIndex].filterUnknown {
 		for seq := range eachNumber(a.acked.Minus(&v.seen)) {
 			if v.dead.Has(seq) || !f.classify(a, v, g, seq) {
@@ -190,6 +203,7 @@ func (f *summarizer) addSubscription(a *account, v *subscription) {
 			}
 		}
 	}
+
 	for seq := range eachNumber(v.pendingRetries.Minus(&v.dead)) {
 		g.Unretried += boolToInt(f.classify(a, v, g, seq))
 	}
@@ -272,6 +286,7 @@ func (f *summarizer) isLost(a *account, v *subscription, q *queueState, sequence
 		isOvertaken := q != nil && offset >= 0 && q.highest > offset && !a.deferred.Has(sequence)
 		return sub.consumedAll && (isOvertaken || f.wasFound(a, sequence))
 	}
+
 	return sub.consumedAll && !a.deferred.Has(sequence)
 }
 
@@ -292,6 +307,7 @@ func (f *summarizer) addQueues(sub int, v *subscriber) {
 		g.Duplicated += q.duplicated
 		g.NotReplayed += q.notReplayed
 		g.ConsumerOrder.Add(new(f.consumerOrder(v, q)))
+
 		for i := range q.rewinds {
 			var missed int64
 			if f.complete {
@@ -299,6 +315,7 @@ func (f *summarizer) addQueues(sub int, v *subscriber) {
 					f.addViolation(v.offsetViolation(results.KindNotReplayed, q, offset))
 				})
 			}
+
 			g.NotReplayed += missed
 			if i == len(q.rewinds)-1 { // a later rewind has replaced what the others still owed
 				g.NotReached += q.countNotReplayed(i, true, nil) - missed
@@ -336,6 +353,7 @@ func (q *queueState) countNotReplayed(i int, isOver bool, f func(offset int64)) 
 				}
 			}
 		}
+
 		if to >= end {
 			break
 		}
@@ -358,6 +376,7 @@ func (r *rewind) replayStart() int64 {
 func (f *summarizer) finish() {
 	f.countConsistency()
 	splitQueueIDs(f.out.Violations)
+
 	f.out.Lost = f.out.LostUnsubscribed
 	for i := range f.out.Groups {
 		g := &f.out.Groups[i]
@@ -376,6 +395,7 @@ func (f *summarizer) finish() {
 		f.out.LeftAsPlanned += g.LeftAsPlanned
 		f.out.NotReached += g.NotReached
 	}
+
 	if f.out.Duplicated == 0 { // a copy is listed as a duplicate if it is imported before its resend
 		f.out.Violations = slices.DeleteFunc(f.out.Violations, func(v results.Violation) bool {
 			return v.Kind == results.KindDuplicated
@@ -393,8 +413,10 @@ type Pending struct {
 // Counts returns the running totals. Lost includes all deliveries that are still pending.
 func (l *Ledger) Counts() (results.Ledger, Pending) {
 	out, st := l.Progress()
+
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	for g := range l.byGroup {
 		l.forEachQueue(g, func(_ *subscriber, q *queueState) {
 			out.Replayed += q.replayed
@@ -402,6 +424,7 @@ func (l *Ledger) Counts() (results.Ledger, Pending) {
 			out.Duplicated += q.duplicated
 		})
 	}
+
 	return out, st
 }
 
@@ -410,10 +433,12 @@ func (l *Ledger) Counts() (results.Ledger, Pending) {
 func (l *Ledger) Progress() (results.Ledger, Pending) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	var out results.Ledger
 	st := Pending{Retries: int64(l.heldCount())}
 	for _, a := range l.accounts {
 		a.addOutcomes(&out)
+
 		for k := range a.subs {
 			v := &a.subs[k]
 			out.Received += v.received
@@ -425,9 +450,11 @@ func (l *Ledger) Progress() (results.Ledger, Pending) {
 			out.Dead += v.dead.Len()
 			st.Deliveries += v.outstanding - v.excused.Len()
 		}
+
 		st.Retries += a.pendingRetries
 		st.Sends += a.inFlight()
 	}
+
 	for i := 0; l.consumesOnly() && i < len(l.subscribers); i++ {
 		v := l.subscribers[i]
 		out.ConsumesOnly = true
@@ -435,6 +462,7 @@ func (l *Ledger) Progress() (results.Ledger, Pending) {
 		out.Duplicated = out.Duplicated + v.consumption.duplicated
 		st.Deliveries += v.countUnread()
 	}
+
 	out.Lost = st.Deliveries
 	out.Foreign += l.foreign
 	out.Corrupt += l.corrupt
@@ -449,10 +477,12 @@ func (l *Ledger) Interim() (results.Ledger, error) {
 	l.callMu.Lock()
 	b := l.encode()
 	l.callMu.Unlock()
+
 	s, err := decodeState(b)
 	if err != nil {
 		return results.Ledger{}, err
 	}
+
 	s.interim = true
 	return s.summarizeUnfinished(), nil
 }
@@ -470,10 +500,13 @@ func (l *Ledger) Finish(consumedAll []bool) results.Ledger {
 func (l *Ledger) finish(consumedAll func(sub int) bool) results.Ledger {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
 	l.applyRound(true)
+
 	for _, a := range l.accounts {
 		l.giveUpResults(a)
 	}
+
 	for i, v := range l.subscribers {
 		v.consumedAll = consumedAll(i)
 		if l.consumesOnly() {
@@ -481,5 +514,6 @@ func (l *Ledger) finish(consumedAll func(sub int) bool) results.Ledger {
 			v.countGaps()
 		}
 	}
+
 	return l.summarize()
 }

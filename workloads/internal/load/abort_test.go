@@ -78,6 +78,7 @@ func loosen(thresholds ...string) string {
 
 func TestDefaultAndPartialChecks(t *testing.T) {
 	t.Parallel()
+
 	const (
 		publish = "phases: {a: {duration: 1s, arrivals: 100/s}, b: {duration: 1s, arrivals: 100/s}}\n"
 		consume = publish + "consumers: {c: }\n"
@@ -121,6 +122,7 @@ func TestDefaultAndPartialChecks(t *testing.T) {
 
 func TestStopEarly(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		threshold, options, rate string
 		plant                    between
@@ -141,6 +143,7 @@ func TestStopEarly(t *testing.T) {
 		if c.missed == "" {
 			c.missed = c.threshold
 		}
+
 		runPlanted(t, c.missed, text, c.plant, c.missed, func(t *testing.T, r *results.Run, tg *target) {
 			if end := r.Phases[0].EndMillis / 1000; end != c.seconds {
 				t.Errorf("stopped after %d s, want %d", end, c.seconds)
@@ -157,11 +160,13 @@ func TestStopEarly(t *testing.T) {
 
 func TestDrillNeedsEveryBrokerBack(t *testing.T) {
 	t.Parallel()
+
 	const text = `
 drill: true
 consumers: {c: }
 phases: {a: {duration: 4s, arrivals: 20/s}, pause: {duration: 3s, arrivals: 0/s}, b: {duration: 1s, arrivals: 20/s}}
 `
+
 	says := func(want string) func(*testing.T, *results.Run, *target) {
 		return func(t *testing.T, r *results.Run, _ *target) {
 			if got := fmt.Sprint(r.Thresholds); !strings.Contains(got, want) || !r.Outages[0].Open {
@@ -169,6 +174,7 @@ phases: {a: {duration: 4s, arrivals: 20/s}, pause: {duration: 3s, arrivals: 0/s}
 			}
 		}
 	}
+
 	runPlanted(t, "never back", text, between{reject, 1, 2, 99}, "outage.unrecovered == 0",
 		says("broker-a did not serve at the end"))
 	runPlanted(t, "back in a pause", text, between{reject, 1, 2, 5}, "", says("errors during faults (40)"))

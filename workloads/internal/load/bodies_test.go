@@ -14,14 +14,17 @@ import (
 // limit lets the compressed ones pass only if they really are.
 func TestBodySizesAndCompression(t *testing.T) {
 	t.Parallel()
+
 	for name := range drivers {
 		t.Run(name, func(t *testing.T) {
 			skipUnderRace(t, name)
 			t.Parallel()
+
 			lz4, zstd := "lz4", "zstd"
 			if name != "wire" {
 				lz4, zstd = "zlib", "zlib"
 			}
+
 			plan, err := workloads.Parse("test.yaml", fmt.Appendf(nil, `
 producers:
   tiny: {size: 1B, properties: {region: cn}, keys: uniform, timeout: 1m}
@@ -39,20 +42,24 @@ thresholds: [lost == 0, corrupt == 0, foreign == 0, disappeared == 0, acked == 2
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			c := start(t, refbroker.Config{
 				Broker: map[string]string{
 					"maxMessageSize": "5500000", "brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "600000",
 				},
 			})
+
 			r, err := load.Run(t.Context(), configFor(t, name, []string{c.NameServer()}, plan))
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for _, th := range r.Thresholds {
 				if th.State() == results.Refuted {
 					t.Errorf("%+v; rejections %+v", th, r.Rejections)
 				}
 			}
+
 			for p, o := range r.Operations {
 				if p.Name == "big" && o.Group == "" && o.Bytes != 23<<20 {
 					t.Errorf("%s counts %d bytes, want those before compression", o.Name, o.Bytes)

@@ -74,21 +74,25 @@ func TestBrokers(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		rec, err := results.Open(dir)
 		if err != nil || rec.Recovered != killed {
 			t.Fatal(rec, err)
 		}
+
 		for i, th := range plan.Thresholds {
 			if got := judge.Of(plan, rec).Threshold(th); !th.Default && th.Window == 0 && th.Metric != "errorRate" &&
 				got.Passed != (i < len(pass)) {
 				t.Errorf("killed: %v: %+v", killed, got)
 			}
 		}
+
 		rec.AddPercentiles("p75")
 		got := map[string]float64{}
 		for _, m := range rec.Metrics() {
 			got[m.Name] = m.Value
 		}
+
 		if got["rush.send@broker-a.p75"] != 1000 || got["rush.send@broker-b.p75"] < 21_000 {
 			t.Errorf("killed: %v: %v", killed, got)
 		}
@@ -107,9 +111,11 @@ func (listsBrokers) Brokers(context.Context, string) ([]string, error) {
 
 func TestUnknownBrokerEndsSetup(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	cfg := configOf(tg, parsePlan(t, "phases: {rush: {duration: 2s, arrivals: 200/s}}\nthresholds: [send@broker-z.p50 < 1s]"))
 	cfg.Admin = listsBrokers{fakeAdmin{t: tg}}
+
 	synctest.Test(t, func(t *testing.T) {
 		if _, err := Run(context.Background(), cfg); !errors.Is(err, workloads.ErrUnknownBroker) || tg.offset > 0 {
 			t.Errorf("%v after %d sends", err, tg.offset)
@@ -120,6 +126,7 @@ func TestUnknownBrokerEndsSetup(t *testing.T) {
 // The engine judges metrics that come from its timeline, its summary and its service times.
 func TestThresholdsAtEnd(t *testing.T) {
 	t.Parallel()
+
 	pass := []string{"lag.max <= 1000", "generator.lateness.p99 < 1s", "send.serviceTime.p99 < 1s", "send.offeredRate > 190/s"}
 	fail := []string{"lag.max > 1000", "send.serviceTime.p99 < 1us", "nodes.peakAnonBytes < 1GiB"}
 	plan := parsePlan(t, "producers: {p: }\nconsumers: {c: }\nphases: {rush: {duration: 5s, arrivals: 200/s}}\n"+

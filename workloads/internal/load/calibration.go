@@ -17,6 +17,7 @@ import (
 func SleepLateness(n int, d time.Duration) *hdrhistogram.Histogram {
 	var precise clock.Precise
 	defer precise.Pin()()
+
 	late := results.NewHistogram()
 	for range n {
 		at := time.Now().Add(d)
@@ -25,6 +26,7 @@ func SleepLateness(n int, d time.Duration) *hdrhistogram.Histogram {
 		}
 		_ = late.RecordValue(max(0, time.Since(at).Microseconds())) // cannot fail: no sleep takes an hour
 	}
+
 	return late
 }
 
@@ -49,6 +51,7 @@ func RecordNanos(n int) float64 {
 			receiver.RecordDelivery(0, 0, &received)
 		}
 	}
+
 	record(spread) // allocates the histograms
 	began := time.Now()
 	record(n)

@@ -7,6 +7,7 @@ import (
 
 func TestSleepLateness(t *testing.T) {
 	t.Parallel()
+
 	begin := time.Now()
 	late := SleepLateness(20, 200*time.Microsecond)
 	if late.TotalCount() != 20 || time.Since(begin) < 20*200*time.Microsecond {
@@ -19,10 +20,12 @@ func TestSleepLateness(t *testing.T) {
 
 func TestRecordNanos(t *testing.T) {
 	t.Parallel()
+
 	ns := RecordNanos(10_000)
 	for end := time.Now().Add(time.Minute); ns > 100_000 && time.Now().Before(end); { // the machine was busy
 		ns = RecordNanos(10_000)
 	}
+
 	if ns < 1 || ns > 100_000 {
 		t.Errorf("%v ns a message", ns)
 	}

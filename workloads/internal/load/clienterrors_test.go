@@ -34,6 +34,7 @@ func (t *failingTarget) ReportErrors(report func(driver.ClientError)) {
 
 func TestClientErrors(t *testing.T) {
 	t.Parallel()
+
 	const moreTime = "give the drain phase more time"
 	rejected := driver.ClientError{Op: driver.OpPull, Code: 16, Text: "pulling is\x1b[2J forbidden"}
 	for _, tt := range []struct {
@@ -93,6 +94,7 @@ func (a laggingAdmin) Lag(ctx context.Context, _ string, _ ...string) (int64, er
 // Without a read-back, only a lag of 0 shows that what idle members have not received is lost.
 func TestLostWithoutLag(t *testing.T) {
 	t.Parallel()
+
 	for lag, want := range map[int64]int64{unknownLag: 0, 1: 0, 0: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			fake := newTarget()
@@ -102,6 +104,7 @@ func TestLostWithoutLag(t *testing.T) {
 				}
 				return a
 			}
+
 			plan := simplePlan(50, time.Second)
 			plan.Phases[1].Duration = 2 * idleAfter
 			cfg := configOf(fake, plan)
@@ -120,6 +123,7 @@ func TestLostWithoutLag(t *testing.T) {
 // Consumers that are rejected during setup keep the load from starting.
 func TestRejectedDuringSetup(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		fake := newTarget()
 		fake.unready = true
@@ -128,6 +132,7 @@ func TestRejectedDuringSetup(t *testing.T) {
 			fake, driver.ClientError{Op: driver.OpPull, Code: 1, Text: "no SQL92"}, 3 * time.Second, time.Hour, t.Context(),
 		}
 		begin := time.Now()
+
 		// the timeout for getting queues
 		if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "no SQL92") ||
 			time.Since(begin) >= 30*time.Second {
@@ -139,6 +144,7 @@ func TestRejectedDuringSetup(t *testing.T) {
 // A lag that remains after the drain, as it may with a tag filter, is not a failed request.
 func TestRemainingLagIsNoClientError(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		cfg := configOf(newTarget(), simplePlan(50, time.Second))
 		cfg.Admin = laggingAdmin{cfg.Admin.(fakeAdmin), 1}

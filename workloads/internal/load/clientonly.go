@@ -64,6 +64,7 @@ func (co *coordinator) checkMembers(ctx context.Context) error {
 	if !co.seesGroups() {
 		return nil
 	}
+
 	return co.eachGroup(func(g *consumerGroup) error {
 		for deadline := time.Now().Add(memberLinger); ; {
 			others, _, err := g.listMembers(ctx)
@@ -77,6 +78,7 @@ func (co *coordinator) checkMembers(ctx context.Context) error {
 			case !g.sharing.consumable:
 				return g.refuse(i18n.Sprintf("consumer group %s has other members (%d, such as %s)", g.name(), len(others), others[0]))
 			}
+
 			g.sharing.others = others
 			g.sharing.shared.Store(true)
 			return nil
@@ -103,6 +105,7 @@ func (g *consumerGroup) updateMembers(ctx context.Context) {
 	if err != nil || !ownListed || slices.Equal(others, g.sharing.others) {
 		return
 	}
+
 	g.sharing.others = others
 	g.sharing.shared.Store(true)
 	g.collector.record(func(a *accounting.Aggregator) { a.ExpectRedelivery(g.index, 1) })
@@ -127,6 +130,7 @@ func (co *coordinator) checkBacklogs(ctx context.Context) error {
 	if !co.seesGroups() {
 		return nil
 	}
+
 	ends := make([]topicOffsets, len(co.groups))
 	err := co.eachGroup(func(g *consumerGroup) (err error) {
 		if g.sharing.backlog, ends[g.index], err = g.findBacklog(ctx); err != nil {
@@ -140,6 +144,7 @@ func (co *coordinator) checkBacklogs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return co.eachGroup(func(g *consumerGroup) error {
 		for topic, offsets := range ends[g.index] {
 			if err := co.admin.groups.Commit(ctx, g.name(), topic, offsets); err != nil {
@@ -156,6 +161,7 @@ func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends to
 	if g.spec.Broadcast && g.spec.FromLast {
 		return 0, nil, nil
 	}
+
 	ends = topicOffsets{}
 	for _, topic := range g.subscribedTopics() {
 		positions, err := g.admin.Positions(ctx, g.name(), topic)
@@ -181,6 +187,7 @@ func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends to
 		}
 		backlog += lag
 	}
+
 	return backlog, ends, nil
 }
 
@@ -190,6 +197,7 @@ func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends to
 func (co *coordinator) settleGroup(g *consumerGroup) (consumedAll bool, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), co.layout.ScaleTimeout(cleanupTimeout))
 	defer cancel()
+
 	consumedAll = true
 	for _, topic := range g.subscribedTopics() {
 		offsets := map[driver.Queue]int64{}
@@ -209,10 +217,12 @@ func (co *coordinator) settleGroup(g *consumerGroup) (consumedAll bool, err erro
 			err = errors.Join(err, co.admin.groups.Commit(commitCtx, g.name(), topic, offsets))
 			cancel()
 		}
+
 		if err != nil && !errors.Is(err, driver.ErrNoTopic) {
 			return false, err
 		}
 	}
+
 	return consumedAll, nil
 }
 
@@ -221,6 +231,7 @@ func (co *coordinator) clientOnlyNotes() []i18n.Message {
 	if !co.cfg.ClientOnly {
 		return nil
 	}
+
 	notes := []i18n.Message{i18n.Coded("clientOnly.notMeasured", "not measured in client-only mode, because it needs "+
 		"admin rights: broker settings, disk usage, replication lag, clock offsets, dead letters and disappeared messages")}
 	notes = append(co.guardNotes(), notes...)
@@ -228,17 +239,20 @@ func (co *coordinator) clientOnlyNotes() []i18n.Message {
 		notes = append(notes, i18n.Coded("clientOnly.groupsUnseen", "not measured, because this driver's protocol does not show it: "+
 			"consumer lag, and whether the groups have other members; so a missing message counts as not consumed, not as lost"))
 	}
+
 	if !co.plan.ConsumesOnly() && slices.ContainsFunc(co.groups, func(g *consumerGroup) bool {
 		return g.sharing.lists > 0 && !g.sharing.ownSeen
 	}) {
 		notes = append(notes, i18n.Coded("clientOnly.membersUnseen", "not measured, because the brokers do not list this "+
 			"driver's consumers: whether the groups have other members like them; what those received would count as lost"))
 	}
+
 	for _, g := range co.groups {
 		if g.sharing.shared.Load() && !g.spec.Broadcast {
 			notes = append(notes, i18n.Coded("group.shared",
 				"consumer group %s had other members; what they received counts as not consumed, and its losses are unknown", g.name()))
 		}
 	}
+
 	return notes
 }

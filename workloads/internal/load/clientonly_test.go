@@ -44,6 +44,7 @@ func clientOnlyCoordinator(t *testing.T, workload string, groups *scriptedGroups
 // A message whose identity is in a property is not taken for lost while it is unconsumed.
 func TestTinyMessageIsOwn(t *testing.T) {
 	t.Parallel()
+
 	groups := new(scriptedGroups)
 	co := clientOnlyCoordinator(t, "producers: {p: {size: 1B, request: true}}\nconsumers: {c: {reply: 64B}}", groups)
 	var m driver.Message
@@ -57,11 +58,13 @@ func TestTinyMessageIsOwn(t *testing.T) {
 
 func TestOtherMemberJoinsAndLeaves(t *testing.T) {
 	t.Parallel()
+
 	groups := new(scriptedGroups)
 	co := clientOnlyCoordinator(t, "consumers: {c: }", groups)
 	for _, groups.members = range [][]string{{co.layout.RunMark(), "app"}, {co.layout.RunMark()}} {
 		co.groups[0].updateMembers(t.Context())
 	}
+
 	if co.end.cause().Reason.Code != "group.joined" {
 		t.Errorf("%+v", co.end.cause().Reason)
 	}

@@ -14,6 +14,7 @@ import (
 // The bound is far above the clock's real precision, because other processes share the machine.
 func TestSleepIsPrecise(t *testing.T) {
 	defer clock.Precise{}.Pin()()
+
 	p50 := int64(math.MaxInt64)
 	for end := time.Now().Add(time.Minute); p50 > 500 && time.Now().Before(end); {
 		late := results.NewHistogram()
@@ -24,6 +25,7 @@ func TestSleepIsPrecise(t *testing.T) {
 		}
 		p50 = late.ValueAtPercentile(50)
 	}
+
 	if p50 > 500 {
 		t.Errorf("half of the sleeps end more than %d µs late", p50)
 	}

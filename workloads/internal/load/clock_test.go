@@ -45,6 +45,7 @@ func BenchmarkPacing(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		b.ReportMetric(float64(*r.Generator.Lateness.P50), "p50-late-µs")
 		b.ReportMetric(float64(*r.Generator.Lateness.P99), "p99-late-µs")
 		b.ReportMetric(float64(r.Generator.Lateness.Max), "max-late-µs")
@@ -56,6 +57,7 @@ func BenchmarkPacing(b *testing.B) {
 // TestTargetsClock: a timed message is due by the clock of the broker that delivers it.
 func TestTargetsClock(t *testing.T) {
 	t.Parallel()
+
 	for ahead, want := range map[time.Duration]time.Duration{
 		0: 0, ms / 2: 0, 100 * ms: 100 * ms, -3 * time.Second: -3 * time.Second,
 	} {
@@ -63,6 +65,7 @@ func TestTargetsClock(t *testing.T) {
 		plan := simplePlan(10, time.Second)
 		plan.Producers[0].Delay = workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: 1e6}, Share: 1}
 		tg.ahead = ahead
+
 		tg.plant = func(m *driver.Message) anomaly {
 			if string(m.Body) == probeBody {
 				return noAnomaly
@@ -74,6 +77,7 @@ func TestTargetsClock(t *testing.T) {
 			}
 			return noAnomaly
 		}
+
 		run(t, configOf(tg, plan), tg, func(*results.Run) {})
 	}
 }
@@ -82,6 +86,7 @@ func TestTargetsClock(t *testing.T) {
 // clocks differ.
 func TestClocksOfSeveralMasters(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		ahead      []time.Duration // of each master, ±1 ms
 		skew, blur time.Duration
@@ -114,11 +119,13 @@ func TestSleepEndsWhenTheRunDoes(t *testing.T) {
 
 func TestClockSteps(t *testing.T) {
 	t.Parallel()
+
 	steps := clock.NewSteps()
 	steps.Check()
 	if steps.Largest != 0 {
 		t.Fatal("a step where none was")
 	}
+
 	// A test cannot set the system clock, so it changes the last reading, as if the wall clock had gained 3 s since.
 	wall := (*time.Time)(reflect.ValueOf(&steps).Elem().FieldByName("wall").Addr().UnsafePointer())
 	*wall = wall.Add(-3 * time.Second)
@@ -126,6 +133,7 @@ func TestClockSteps(t *testing.T) {
 	if steps.Largest < 2*time.Second {
 		t.Errorf("largest %s", steps.Largest)
 	}
+
 	plan := simplePlan(1, time.Second)
 	c := &judge.Measurement{Case: judge.Case{Plan: plan, Run: new(results.Run)}, Judge: judge.New(plan, 0)}
 	c.Generators = []judge.Generator{{ClockStep: steps.Largest}}

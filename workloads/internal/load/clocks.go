@@ -36,6 +36,7 @@ func (g *link) measureClock(ctx context.Context, c *clock.Run) (best clockOffset
 			best = clockOffset{theirs.Sub(sent.Add(half)), half}
 		}
 	}
+
 	return best, nil
 }
 
@@ -76,17 +77,21 @@ func (co *coordinator) compareClocks(ctx context.Context) (c targetClock) {
 	if co.admin.clocks == nil {
 		return c
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
+
 	clocks, err := co.admin.clocks.Clocks(ctx)
 	if err != nil {
 		co.log.Info("cannot read the target's clock", "error", err)
 	}
+
 	if len(clocks) > 0 {
 		c.ahead = clocks[0].Ahead
 		c.known = err == nil
 		c.skew, c.tolerance = timerSkew(clocks)
 	}
+
 	return c
 }
 
@@ -112,11 +117,14 @@ func timerSkew(clocks []driver.Clock) (skew, tolerance time.Duration) {
 			skew = 0
 		}
 	}
+
 	if ours { // no clock differs measurably from this machine's
 		return 0, 0
 	}
+
 	for _, c := range clocks {
 		tolerance = max(tolerance, (c.Ahead-skew).Abs()+c.Uncertain+time.Millisecond)
 	}
+
 	return skew, tolerance
 }

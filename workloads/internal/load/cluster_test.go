@@ -76,10 +76,12 @@ func start(t *testing.T, cfg refbroker.Config) *refbroker.Cluster {
 
 func configFor(t *testing.T, name string, ns []string, plan *workloads.Plan) load.Config {
 	t.Helper()
+
 	d, err := drivers[name](ns)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	admin, err := wire.NewAdmin(wire.Options{NameServers: ns, Log: quiet})
 	if err != nil {
 		t.Fatal(err)
@@ -95,10 +97,12 @@ func configFor(t *testing.T, name string, ns []string, plan *workloads.Plan) loa
 // everything that is acknowledged arrives, once, at every group that wants it.
 func TestRealCluster(t *testing.T) {
 	t.Parallel()
+
 	for name := range drivers {
 		t.Run(name, func(t *testing.T) {
 			skipUnderRace(t, name)
 			t.Parallel()
+
 			c := start(t, refbroker.Config{Brokers: 2})
 			cfg := configFor(t, name, []string{c.NameServer()}, shop(300))
 			topic := "rmqbench-orders-run-" + strings.ReplaceAll(t.Name(), "/", "-")
@@ -107,10 +111,12 @@ func TestRealCluster(t *testing.T) {
 				_, err := cfg.Admin.(driver.LagReader).Lag(context.Background(), "x", topic)
 				seen = seen || err == nil
 			}
+
 			r, err := load.Run(t.Context(), cfg)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			l := r.Ledger
 			if l.Sent < 500 || l.Acked != l.Sent || l.Failed+l.Unknown+l.Lost+l.Duplicated+l.Corrupt+l.Foreign != 0 {
 				t.Errorf("ledger %+v, errors %v", l, r.Phases[0].Operations[0].Errors)
@@ -118,6 +124,7 @@ func TestRealCluster(t *testing.T) {
 			if l.Received <= l.Acked*3/2 || l.Received >= 2*l.Acked { // all for one group, three quarters for the other
 				t.Errorf("received %d of %d by two groups", l.Received, l.Acked)
 			}
+
 			stepped := strings.Contains(strings.Join(r.Verdict.Reasons, "\n"), "the system clock was stepped")
 			if r.Verdict.Status != results.Valid && !stepped { // a real step of the clock is not the cluster's fault
 				t.Errorf("verdict %+v", r.Verdict)
@@ -133,10 +140,12 @@ func TestRealCluster(t *testing.T) {
 // in time.
 func TestClusterStops(t *testing.T) {
 	t.Parallel()
+
 	for name := range drivers {
 		t.Run(name, func(t *testing.T) {
 			skipUnderRace(t, name)
 			t.Parallel()
+
 			var r *results.Run
 			for length, stopped := 3*time.Second, false; !stopped; length *= 2 {
 				if length > time.Minute {
@@ -144,6 +153,7 @@ func TestClusterStops(t *testing.T) {
 				}
 				r, stopped = runWhileClusterStops(t, name, length)
 			}
+
 			l := r.Ledger
 			if l.Sent < 500 || l.Acked == 0 || l.Failed+l.Unknown == 0 || l.Lost > 0 || l.Acked+l.Failed+l.Unknown != l.Sent {
 				l.Violations = nil
@@ -160,6 +170,7 @@ func TestClusterStops(t *testing.T) {
 // done while at least a second of load remained, which a stalled machine can prevent.
 func runWhileClusterStops(t *testing.T, name string, length time.Duration) (*results.Run, bool) {
 	t.Helper()
+
 	c := start(t, refbroker.Config{})
 	plan := shop(300)
 	plan.Producers[0].Timeout = 500 * time.Millisecond
@@ -180,6 +191,7 @@ func runWhileClusterStops(t *testing.T, name string, length time.Duration) (*res
 			})
 		}
 	}
+
 	begin := time.Now()
 	r, err := load.Run(t.Context(), cfg)
 	if err != nil {
@@ -188,6 +200,7 @@ func runWhileClusterStops(t *testing.T, name string, length time.Duration) (*res
 	if took := time.Since(begin); took > length+time.Minute {
 		t.Errorf("took %s", took)
 	}
+
 	stopping.Wait()
 	return r, !stopped.IsZero() && stopped.Sub(r.Started) < length-time.Second
 }
@@ -231,6 +244,7 @@ func TestWriteOnlyBroker(t *testing.T) {
 // Each priority has the latencies of its own messages, and only topics with priorities have any.
 func TestLatencyByPriority(t *testing.T) {
 	t.Parallel()
+
 	plan, err := workloads.Parse("jobs.yaml", []byte(`
 topics: {jobs: , logs: }
 producers: {low: {topic: jobs, priority: [0, 2], timeout: 1m}, high: {topic: jobs, priority: 7, timeout: 1m}, logger: {topic: logs}}
@@ -241,10 +255,12 @@ phases:
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := load.Run(t.Context(), configFor(t, wire.Name, []string{start(t, refbroker.Config{}).NameServer()}, plan))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n := map[int]int64{}
 	for _, o := range r.Phases[0].Operations {
 		for _, p := range o.Priorities {
@@ -253,6 +269,7 @@ phases:
 			}
 		}
 	}
+
 	if len(n) != 3 || n[0]+n[2] != 100 || n[7] != 10 {
 		t.Errorf("received by priority: %v", n)
 	}

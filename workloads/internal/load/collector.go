@@ -122,9 +122,11 @@ func (c *collector) round(request observation.Request) time.Duration {
 	if c.clock.HasStart() {
 		request.At = c.clock.Elapsed()
 	}
+
 	// If a remote generator dies, its tallies must cover the same time as its journal and the phase. So every round
 	// requests tallies.
 	request.Tallies = request.Tallies || c.generators.isRemote()
+
 	for stale := true; stale; {
 		var round []*observation.Report
 		round, stale = c.generators.pull(request, func(g *link, err error) { c.abandon(g, request.At, err) })
@@ -133,10 +135,12 @@ func (c *collector) round(request observation.Request) time.Duration {
 				c.declined <- r.Declined
 			}
 		}
+
 		if err := c.accounting.Add(request.At, round); err != nil {
 			c.end.fail(i18n.MessageOf(err))
 		}
 	}
+
 	return request.At
 }
 
@@ -181,11 +185,13 @@ func (c *collector) sleep(d time.Duration) bool {
 	if !c.clock.HasStart() || c.clock.IsStopped() {
 		return clock.Sleep(d, c.quit)
 	}
+
 	now := c.clock.Elapsed()
 	phase := c.clock.PhaseAt(now)
 	if now >= c.clock.To(phase) { // the last phase is over
 		return clock.Sleep(d, c.quit)
 	}
+
 	remaining := func() time.Duration { return min(now+d, c.clock.To(phase)) - c.clock.Elapsed() }
 	return clock.Sleep(remaining(), c.clock.PhaseEnded(phase)) || clock.Sleep(remaining(), c.quit)
 }
@@ -218,10 +224,12 @@ func (c *collector) runIntervals(length time.Duration) {
 	clock.Sleep(-c.clock.Elapsed()-startLead/2, c.quit)
 	c.samplers.usage.Sample() // discard the time before the load, here and in the generators
 	c.view(func(*accounting.Aggregator) { c.round(observation.Request{EndsInterval: true}) })
+
 	for from, last := time.Duration(0), false; !last; {
 		var wakeup time.Duration
 		next := from.Truncate(length) + length
 		c.view(func(a *accounting.Aggregator) { wakeup = a.NextWindowEnd(next) })
+
 		last = !c.sleep(wakeup - c.clock.Elapsed())
 		switch {
 		case last || c.clock.Elapsed() >= next:
@@ -243,6 +251,7 @@ func (c *collector) runIntervals(length time.Duration) {
 func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := c.round(observation.Request{EndsInterval: true})
 	c.accounting.Collect(last, c.judge.AddWindow)
 	c.samplers.live.addObserved(c.accounting.TakeOutageEvents()...)
@@ -251,13 +260,16 @@ func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
 		snapshot.Point.Thresholds = c.judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow)
 		c.nextThresholds = now + thresholdsInterval
 	}
+
 	c.judge.AddInterval(ended)
+
 	if now < c.clock.LoadEnd() && !c.clock.IsStopped() {
 		c.updateInterim()
 		if abort := c.judge.Abort(c.accounting.OpenWindow); !abort.Reason.IsZero() {
 			c.end.stop(abort)
 		}
 	}
+
 	return snapshot, ended
 }
 
@@ -268,10 +280,12 @@ func (c *collector) updateInterim() {
 	if !c.judge.NeedsLedger() || began.Before(c.nextInterim) || (!c.lastInterim.IsZero() && !c.ledger.RecordedUntil(c.lastInterim)) {
 		return
 	}
+
 	l, err := c.ledger.Interim()
 	if err != nil {
 		c.end.abort(i18n.MessageOf(err))
 	}
+
 	c.judge.AddLedger(l)
 	c.lastInterim, c.nextInterim = c.clock.Timestamp(), began.Add(ledgerSaveFactor*c.clock.Since(began))
 }

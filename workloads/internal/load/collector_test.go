@@ -28,6 +28,7 @@ const ms = time.Millisecond
 // Rejections and failed requests are on the timeline, which is all that remains if the generator is killed.
 func TestTimelineHasRejections(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	tg.plant = every(map[int64]anomaly{7: reject})
 	cfg := configOf(tg, simplePlan(100, 2*time.Second))
@@ -43,6 +44,7 @@ func TestTimelineHasRejections(t *testing.T) {
 			}
 		}
 	}
+
 	run(t, cfg, tg, func(r *results.Run) {
 		if n := operation(t, r, "rush", results.OpSend).Errors["SERVICE_NOT_AVAILABLE"]; n == 0 || n != told {
 			t.Errorf("%d rejected, %d on the timeline", n, told)
@@ -56,16 +58,19 @@ func TestTimelineHasRejections(t *testing.T) {
 // Results classify failures by name in the same way as the ledger does by outcome.
 func TestFailedSends(t *testing.T) {
 	t.Parallel()
+
 	for o := range driver.NumOutcomes {
 		one := new(recorder.Tally)
 		one.Outcomes[o] = 1
 		if o == driver.Rejected {
 			one.AddRejections(13, 1)
 		}
+
 		byOutcome := map[results.Outcome]int64{}
 		for kind, n := range one.ErrorsByName(rocketmq.Protocol{}) {
 			byOutcome[results.OutcomeOf(kind)] += n
 		}
+
 		failed := byOutcome[results.OutcomeFailed]
 		unknown := byOutcome[results.OutcomeUnknown] + one.Outcomes[driver.OneWay]
 		c := ledger.Config{Producers: []ledger.Producer{{Topic: "t"}}, Generators: 1}
@@ -75,6 +80,7 @@ func TestFailedSends(t *testing.T) {
 			j.RecordSend(&m)
 			j.RecordResult(&m, &driver.Result{Outcome: o}, 0)
 		}
+
 		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
 		if want := l.Finish(nil); failed != want.Failed || unknown != want.Unknown {
 			t.Errorf("%v: %d failed, %d unknown; in the ledger %d and %d", o, failed, unknown, want.Failed, want.Unknown)

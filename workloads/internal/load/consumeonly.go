@@ -32,6 +32,7 @@ func (co *coordinator) readBacklogs(ctx context.Context) error {
 		if err != nil {
 			return i18n.Errorf("finding the backlog of consumer group %s: %w", g.name(), err)
 		}
+
 		for q, p := range positions {
 			if g.spec.Broadcast { // the members of a broadcast group keep their own offsets
 				p.Committed = -1
@@ -41,6 +42,7 @@ func (co *coordinator) readBacklogs(ctx context.Context) error {
 			}
 			positions[q] = p
 		}
+
 		co.collector.ledger.SetPositions(g.index, positions)
 		return nil
 	})

@@ -76,9 +76,11 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 		clientsClosed: make(chan struct{}),
 		deadLetters:   deadLetterPoll{reading: newLock()},
 	}
+
 	for _, id := range cfg.EarlierRuns {
 		co.earlierRuns = append(co.earlierRuns, layout.Hash(id))
 	}
+
 	out := newOutput(cfg, c, co.end)
 	samplers := &samplers{
 		lag:        newLagPoller(co.admin.lag, l),
@@ -88,6 +90,7 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 		nodeStates: cfg.NodeStates,
 		target:     cfg.Sampler,
 	}
+
 	co.collector = newCollector(generators, c, co.end, judge.New(cfg.Plan, cfg.AbortAfter), samplers, out)
 	for i := range cfg.Plan.Consumers {
 		spec := &cfg.Plan.Consumers[i]
@@ -107,6 +110,7 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 			sharing:    groupSharing{consumable: slices.Contains(cfg.SharedGroups, spec.Name)},
 		})
 	}
+
 	samplers.groups = co.groups
 	co.faultMonitor = co.newFaultMonitor()
 	return co
@@ -166,11 +170,13 @@ func (co *coordinator) startLoad(ctx context.Context) error {
 	if co.generators.isRemote() || slices.ContainsFunc(co.plan.Consumers, func(c workloads.Consumer) bool { return c.Members > 1 }) {
 		lead = longStartLead
 	}
+
 	co.collector.setStart(lead)
 	err := co.generators.each(func(g *link) error { return g.Start(ctx, co.clock.Start) })
 	if err == nil {
 		co.collector.startIntervals(cmp.Or(max(0, co.plan.Limits.Interval), time.Second))
 	}
+
 	return err
 }
 
@@ -186,6 +192,7 @@ func (co *coordinator) runActions(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(co.clock.Context(), cancel)()
+
 	var acting sync.WaitGroup
 	for _, g := range co.groups {
 		if co.seesGroups() {
@@ -195,6 +202,7 @@ func (co *coordinator) runActions(ctx context.Context) {
 			acting.Go(func() { co.churn(ctx, g) })
 		}
 	}
+
 	co.runEvents(ctx)
 	co.events.running.Wait()
 	co.events.done.Store(true)

@@ -71,8 +71,10 @@ func newSimulation(b *testing.B, rate int) *simulation {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(b, err)
 	defer listener.Close()
+
 	cfg := configOf(newTarget(), plan)
 	cfg.Clock = s.time
+
 	for range simulatedGenerators {
 		dialed, err := net.Dial("tcp", listener.Addr().String())
 		must(b, err)
@@ -83,20 +85,25 @@ func newSimulation(b *testing.B, rate int) *simulation {
 		b.Cleanup(near.Close)
 		g := new(preparedGenerator)
 		g.reports = gob.NewEncoder(&g.encoded)
+
 		rpc.Method[observation.Request, []byte]("load.report").Handle(far, func(context.Context, observation.Request) ([]byte, error) {
 			return *g.next.Load(), nil
 		})
+
 		s.prepared = append(s.prepared, g)
 		cfg.Generators = append(cfg.Generators, Generator{Conn: near})
 	}
+
 	writer, err := results.Create(b.TempDir()+"/run", &results.Run{})
 	must(b, err)
 	cfg.Out = writer
 	l, err := cfg.complete()
 	must(b, err)
+
 	for _, g := range s.prepared {
 		g.journal = ledger.NewJournal(l.LedgerConfig())
 	}
+
 	s.coordinator = newCoordinator(cfg, l, remoteFleet(cfg.Generators))
 	c := s.collector
 	c.accounting = accounting.New(accounting.Config{
@@ -124,6 +131,7 @@ func simulatedReport(messages int) observation.Report {
 		rec.Lane(0, 0).RecordResult(&m, &driver.Result{Broker: broker}, now.Add(around(time.Millisecond)), 0)
 		rec.RecordExpected(0, 0, false)
 	}
+
 	rec.Cut()
 	return observation.Report{
 		Tallies:   rec.Export(func(int, *recorder.Tally) {}),
@@ -147,6 +155,7 @@ func (s *simulation) fillJournals() {
 	for i := range brokers {
 		brokers[i] = fmt.Sprint("broker-", i)
 	}
+
 	m := driver.Message{Topic: "orders", Body: make([]byte, payload.IdentitySize)}
 	for k := range s.rate / int(time.Second/longRound) {
 		received := s.time.now.Add(time.Duration(k)*time.Second/time.Duration(s.rate) - longRound)
@@ -162,6 +171,7 @@ func (s *simulation) fillJournals() {
 			r := driver.Received{Topic: m.Topic, Broker: at.Broker, Queue: at.Queue, Offset: at.Offset, Body: m.Body}
 			s.prepared[q].journal.RecordDelivery(0, &r, received.UnixNano())
 		}
+
 		s.sequence++
 	}
 }
@@ -180,12 +190,14 @@ func (s *simulation) prepareReports(b *testing.B, r observation.Report) {
 func (s *simulation) round(b *testing.B, endsInterval bool) time.Duration {
 	c := s.collector
 	before := processCPU(b)
+
 	if endsInterval {
 		snapshot, ended := c.endInterval(false)
 		c.out.writeInterval(snapshot, ended.From, ended.To, c.ledger)
 	} else {
 		c.record(func(*accounting.Aggregator) {})
 	}
+
 	for _, g := range s.generators { // a busy machine may exceed reportTimeout, and no report must be fetched twice
 		if g.owed != nil {
 			late := make([]*observation.Report, simulatedGenerators)
@@ -194,6 +206,7 @@ func (s *simulation) round(b *testing.B, endsInterval bool) time.Duration {
 			must(b, c.accounting.Add(s.clock.Elapsed(), late))
 		}
 	}
+
 	return processCPU(b) - before
 }
 
@@ -222,15 +235,18 @@ func BenchmarkCoordinator(b *testing.B) {
 					cpu += s.round(b, step == 0)
 				}
 			}
+
 			if l, _ := s.collector.ledger.Counts(); l.Received != int64(b.N*rate*simulatedGenerators) || l.Duplicated != 0 {
 				b.Fatalf("%+v", l)
 			}
+
 			for _, g := range s.prepared {
 				g.journal = nil
 				g.reports = nil
 				g.encoded = bytes.Buffer{}
 				g.next.Store(nil)
 			}
+
 			var memory runtime.MemStats
 			runtime.GC()
 			runtime.ReadMemStats(&memory)
@@ -254,6 +270,7 @@ func BenchmarkMerge(b *testing.B) {
 				s.prepareReports(b, second)
 				merging += s.round(b, true)
 			}
+
 			s.fillJournals()
 			s.prepareReports(b, observation.Report{Final: new(observation.Final)})
 			merged := processCPU(b)
@@ -265,6 +282,7 @@ func BenchmarkMerge(b *testing.B) {
 			if run := measured.Run; run.Phases[0].Operations[0].Count != int64(b.N*rate*simulatedGenerators) || run.Ledger.Lost != 0 {
 				b.Fatalf("%+v, %+v", run.Phases[0], run.Ledger)
 			}
+
 			b.ReportMetric(merging.Seconds()/float64(b.N)*3600, "cpu-s/hour")
 			b.ReportMetric((processCPU(b) - merged).Seconds(), "summary-s")
 		})

@@ -38,6 +38,7 @@ func (f *testFleet) serve(t *testing.T, cfg Config) Config {
 		if f.wrap != nil {
 			b = f.wrap(i, b)
 		}
+
 		near := rpc.New(a)
 		far := rpc.New(b)
 		own := cfg
@@ -48,25 +49,30 @@ func (f *testFleet) serve(t *testing.T, cfg Config) Config {
 		if f.adjust != nil {
 			f.adjust(i, &own)
 		}
+
 		stop, err := Serve(far, own)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		f.stops = append(f.stops, stop)
 		context.AfterFunc(far.Context(), stop)
 		t.Cleanup(func() {
 			near.Close()
 			stop()
 		})
+
 		f.conns = append(f.conns, far)
 		cfg.Generators = append(cfg.Generators, Generator{near, fmt.Sprint("pod-", i)})
 	}
+
 	return cfg
 }
 
 // run makes a run in a bubble, and calls meanwhile, if it is not nil, beside it.
 func (f *testFleet) run(t *testing.T, cfg Config, meanwhile func()) (r *results.Run) {
 	t.Helper()
+
 	synctest.Test(t, func(t *testing.T) {
 		cfg = f.serve(t, cfg)
 		if meanwhile != nil {
@@ -77,6 +83,7 @@ func (f *testFleet) run(t *testing.T, cfg Config, meanwhile func()) (r *results.
 			t.Fatal(err)
 		}
 	})
+
 	if open := cfg.Driver.(*target).open; open != 0 {
 		t.Errorf("%d producers and consumers were not closed", open)
 	}
@@ -86,6 +93,7 @@ func (f *testFleet) run(t *testing.T, cfg Config, meanwhile func()) (r *results.
 // idleCoordinator returns a coordinator with a local generator, before the set-up.
 func idleCoordinator(t *testing.T, cfg Config) *coordinator {
 	t.Helper()
+
 	l, err := cfg.complete()
 	must(t, err)
 	local := cfg.newGenerator(l)
@@ -100,6 +108,7 @@ func idleCoordinator(t *testing.T, cfg Config) *coordinator {
 
 func TestGeneratorsEqualOne(t *testing.T) {
 	t.Parallel()
+
 	const text = `
 producers:
   a: {count: 2}
@@ -115,6 +124,7 @@ phases:
     events: [{at: 500ms, members: {d: 4}}, {at: 1s, pause: {group: d, for: 500ms}}]
 thresholds: [first.send.rate >= 200/s per 1s, next.receive.p99 <= 100ms per 1s, lost == 0]
 `
+
 	type outcome struct {
 		Ledger     [7]int64
 		Operations []string
@@ -124,17 +134,20 @@ thresholds: [first.send.rate >= 200/s per 1s, next.receive.p99 <= 100ms per 1s, 
 		Rejections []results.Rejection
 		Verdict    results.Verdict
 	}
+
 	measure := func(generators int) (o outcome) {
 		tg := newTarget()
 		sink := &memorySink{}
 		cfg := configOf(tg, parsePlan(t, text))
 		cfg.Out = sink
+
 		tg.plant = func(m *driver.Message) anomaly { // by time, because sequence numbers depend on the number of producers
 			if m.Phase == 0 {
 				return noAnomaly
 			}
 			return []anomaly{lose, reject, noAnomaly, noAnomaly}[m.Intended.UnixMilli()/50%4]
 		}
+
 		r := (&testFleet{size: generators}).run(t, cfg, nil)
 		l := &r.Ledger
 		o = outcome{
@@ -143,19 +156,23 @@ thresholds: [first.send.rate >= 200/s per 1s, next.receive.p99 <= 100ms per 1s, 
 		for p, op := range r.Operations {
 			o.Operations = append(o.Operations, fmt.Sprint(p.Name, op.Name, op.Group, op.Planned, op.Count, op.Errors, op.Latency.Count))
 		}
+
 		for _, ev := range r.Events {
 			_, result, _ := strings.Cut(ev.Result, " ") // without the name: either of the first members may be the oldest
 			o.Events = append(o.Events, fmt.Sprint(ev.AtMillis, ev.What, result))
 		}
+
 		for _, p := range sink.points {
 			o.Points = append(o.Points, fmt.Sprint(p.Phase, p.Ops[results.OpSend].Planned))
 		}
+
 		o.Thresholds = r.Thresholds
 		o.Verdict = r.Verdict
 		o.Points = o.Points[:5]
 		if l.Lost == 0 || l.Failed == 0 || len(r.Generators) != generators {
 			t.Errorf("%d generators: %+v, %+v", generators, l, r.Generators)
 		}
+
 		return o
 	}
 	if d := cmp.Diff(measure(0), measure(3)); d != "" {
@@ -175,21 +192,25 @@ func (c *skewedClock) SleepUntil(t time.Time, done <-chan struct{}) {
 
 func TestSkewedClocks(t *testing.T) {
 	t.Parallel()
+
 	ahead := []time.Duration{time.Hour, -3 * time.Second, 0}
 	clocks := make([]skewedClock, 3)
 	f := &testFleet{size: 3, adjust: func(i int, cfg *Config) {
 		clocks[i].ahead.Store(int64(ahead[i]))
 		cfg.Clock = &clocks[i]
 	}}
+
 	tg := newTarget()
 	r := f.run(t, configOf(tg, simplePlan(300, time.Second)), func() {
 		time.Sleep(1500 * time.Millisecond) // in the drain
 		clocks[2].ahead.Add(int64(time.Millisecond))
 	})
+
 	receive := operation(t, r, "rush", results.OpReceive)
 	if l := receive.Latency; l.Count != 300 || l.Mean != 1000 || receive.NegativeTime != 0 || r.Verdict.Status != results.Valid {
 		t.Errorf("the target takes 1 ms: %+v, %+v", receive, r.Verdict)
 	}
+
 	for i, g := range r.Generators {
 		if g.ClockOffsetMicros != ahead[i].Microseconds() || *g.ClockDriftMicros != []int64{0, 0, 1000}[i] {
 			t.Errorf("generator %d is %d µs ahead, and drifted by %d", i, g.ClockOffsetMicros, *g.ClockDriftMicros)
@@ -206,6 +227,7 @@ func TestOffsetWithinUncertaintyIsNotCorrected(t *testing.T) {
 
 func TestOneLateGenerator(t *testing.T) {
 	t.Parallel()
+
 	plan := simplePlan(300, time.Second)
 	f := &testFleet{size: 3, adjust: func(i int, cfg *Config) { cfg.Clock = plainClock{late: time.Duration(i%2) * 5 * ms} }}
 	r := f.run(t, configOf(newTarget(), plan), nil)
@@ -222,6 +244,7 @@ func TestOneLateGenerator(t *testing.T) {
 // A pod that is evicted closes its clients before its connection.
 func TestGeneratorIsShutDown(t *testing.T) {
 	t.Parallel()
+
 	f := &testFleet{size: 2}
 	r := f.run(t, configOf(newTarget(), simplePlan(100, 5*time.Second)), func() {
 		time.Sleep(2 * time.Second)
@@ -234,19 +257,23 @@ func TestGeneratorIsShutDown(t *testing.T) {
 
 func TestGeneratorDies(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(300, 5*time.Second)
 	f := &testFleet{size: 3}
 	plan.Consumers[0].Members = 3
+
 	r := f.run(t, configOf(tg, plan), func() {
 		time.Sleep(2900 * time.Millisecond)
 		f.conns[1].Close()
 	})
+
 	cause := r.Verdict.Cause()
 	if r.Verdict.Status != results.Incomplete || cause.Code != "generator.died" ||
 		!strings.HasPrefix(cause.Text, "generator 1 (pod-1)") {
 		t.Errorf("%+v", r.Verdict)
 	}
+
 	// The others have sent for 2.5 s, and the dead one has reported 2 s.
 	if n := operation(t, r, "rush", results.OpSend).Count; n < 700 || r.Ledger.Lost != 0 || r.Ledger.Acked < 750 {
 		t.Errorf("%d sends are kept; %+v", n, r.Ledger)
@@ -272,12 +299,15 @@ func (c stallingConn) Write(p []byte) (int, error) {
 
 func TestStalledGeneratorDoesNotStallTheTimeline(t *testing.T) {
 	t.Parallel()
+
 	sink := &memorySink{}
 	cfg := configOf(newTarget(), simplePlan(200, 5*time.Second))
 	cfg.Out = sink
+
 	f := &testFleet{size: 2, wrap: func(i int, c net.Conn) net.Conn {
 		return stallingConn{c, time.Now(), 2 * time.Second, time.Duration(i) * 4 * time.Second}
 	}}
+
 	r := f.run(t, cfg, nil)
 	var acked []int64
 	for i, p := range sink.points[:5] {
@@ -286,6 +316,7 @@ func TestStalledGeneratorDoesNotStallTheTimeline(t *testing.T) {
 			t.Errorf("interval %d ends at %d ms", i, p.EndMillis)
 		}
 	}
+
 	// The stall begins in the second interval, whose rest is reported in the fourth.
 	if !slices.Equal(acked, []int64{200, acked[1], 100, 500 - acked[1], 200}) || r.Ledger.Received != 1000 ||
 		r.Verdict.Status != results.Valid {
@@ -295,6 +326,7 @@ func TestStalledGeneratorDoesNotStallTheTimeline(t *testing.T) {
 
 func TestErrorsOfGenerators(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	tg.plant = func(*driver.Message) anomaly { return reject }
 	cfg := configOf(tg, simplePlan(30, time.Second))
@@ -305,6 +337,7 @@ func TestErrorsOfGenerators(t *testing.T) {
 		defer mu.Unlock()
 		shown = append(shown, m.Text)
 	}
+
 	(&testFleet{size: 3}).run(t, cfg, nil)
 	if len(shown) != 2 || sumShown(shown) != 30 { // the load spans two seconds of the feed
 		t.Errorf("shown: %q", shown)
@@ -320,6 +353,7 @@ func (failingDriver) NewProducer(context.Context, driver.ProducerConfig) (driver
 
 func TestSetupFailsInAGenerator(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		tg := newTarget()
 		f := &testFleet{size: 3, adjust: func(i int, cfg *Config) {
@@ -327,6 +361,7 @@ func TestSetupFailsInAGenerator(t *testing.T) {
 				cfg.Driver = failingDriver{tg}
 			}
 		}}
+
 		_, err := Run(context.Background(), f.serve(t, configOf(tg, simplePlan(10, time.Second))))
 		if !errors.Is(err, driver.ErrForbidden) || errors.Is(err, ErrGroupInUse) || tg.open != 0 ||
 			!strings.HasPrefix(err.Error(), "generator 2 (pod-2): starting producer") {
@@ -338,10 +373,12 @@ func TestSetupFailsInAGenerator(t *testing.T) {
 // A client-only run that cannot see its groups learns of a backlog from a generator's first delivery.
 func TestGeneratorFindsBacklog(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	cfg := configOf(tg, simplePlan(10, 5*time.Second))
 	cfg.ClientOnly = true
 	cfg.Admin = nil
+
 	r := (&testFleet{size: 2}).run(t, cfg, func() {
 		time.Sleep(3 * time.Second)
 		tg.mu.Lock()
@@ -383,10 +420,12 @@ func (c slowConn) Write(p []byte) (int, error) {
 // A generator whose every report takes longer than a round waits is late in the timeline, but not missing from it.
 func TestDistantGeneratorIsInTheTimeline(t *testing.T) {
 	t.Parallel()
+
 	sink := &memorySink{}
 	cfg := configOf(newTarget(), simplePlan(100, 10*time.Second))
 	cfg.Out = sink
 	slowFleet(1<<20, reportTimeout+20*ms).run(t, cfg, nil)
+
 	var acked int64
 	for _, p := range sink.points[:10] {
 		acked += p.Ops[results.OpSend].Count

@@ -23,20 +23,24 @@ func runLocalAndRemoteAs(t *testing.T, want results.Status, workload string, adj
 	for _, generators := range []int{0, 2} {
 		t.Run(fmt.Sprint(generators, " generators"), func(t *testing.T) {
 			t.Parallel()
+
 			synctest.Test(t, func(t *testing.T) {
 				tg := newTarget()
 				cfg := configOf(tg, parsePlan(t, workload))
 				for _, c := range cfg.Plan.Consumers { // a group gets a backlog before its first member joins
 					tg.groups[c.Name] = &fakeGroup{topic: c.Topic, queue: make(chan *driver.Received, 1<<13)}
 				}
+
 				if adjust != nil {
 					adjust(tg, &cfg)
 				}
+
 				r, err := Run(t.Context(), (&testFleet{size: generators}).serve(t, cfg))
 				must(t, err)
 				if r.Verdict.Status != want {
 					t.Errorf("%+v", r.Verdict)
 				}
+
 				check(t, r)
 			})
 		})
@@ -52,6 +56,7 @@ func (l lostPops) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (d
 		if r.Offset%10 != 0 {
 			return handle(r)
 		}
+
 		again := *r
 		again.Attempt = 1
 		again.Retry = true
@@ -65,6 +70,7 @@ func (l lostPops) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (d
 // The first delivery to a handler has a latency, whatever attempt the broker takes it for.
 func TestFirstDeliveryMayBeARedelivery(t *testing.T) {
 	t.Parallel()
+
 	runLocalAndRemote(t, `
 consumers: {c: {mode: pop, invisible: 5s, members: 2}}
 phases: {load: {duration: 1s, arrivals: 200/s}}
@@ -81,6 +87,7 @@ thresholds: [receive.p99 <= 3s]`, func(tg *target, cfg *Config) { cfg.Driver = l
 // A message is received once, also if members in different generators get it.
 func TestRepeatedDeliveryCountsOnce(t *testing.T) {
 	t.Parallel()
+
 	twice := func(tg *target, _ *Config) { tg.plant = func(*driver.Message) anomaly { return duplicate } }
 	runLocalAndRemote(t, `
 consumers: {c: {members: 2, threads: 1, processing: 1ms, churn: {every: 1s, for: 200ms}}}

@@ -59,15 +59,18 @@ func (co *coordinator) drain() {
 func (co *coordinator) checkDrain(d *drain) (at time.Duration, ok bool) {
 	l, st := co.collector.ledger.Progress()
 	d.observeDeliveries(l.Received, co.clock.Elapsed())
+
 	timeout := co.layout.MaxSendTimeout() + generator.CloseTimeout
 	if co.clock.HasDrain() {
 		timeout = co.clock.Phases[len(co.clock.Phases)-1].Duration
 	} else if st.Sends == 0 {
 		return co.clock.Elapsed(), true
 	}
+
 	if st.Deliveries == 0 && st.Retries > 0 {
 		co.pollDeadLetters()
 	}
+
 	mayCome := !co.knowsOutstanding() && len(co.groups) > 0 && co.clock.Elapsed()-d.lastDelivery < idleAfter
 	awaitsDue := co.canReadBack() && co.clock.Since(co.collector.ledger.LastUnsubscribedDue()) < timerSlack
 	if st.Sends > 0 || st.Deliveries > 0 || st.Retries > 0 || mayCome || awaitsDue || !co.events.done.Load() {
@@ -75,10 +78,12 @@ func (co *coordinator) checkDrain(d *drain) (at time.Duration, ok bool) {
 	} else if d.settled.IsZero() {
 		d.settled = co.clock.Timestamp()
 	}
+
 	now := co.clock.Elapsed()
 	if !d.settled.IsZero() && co.clock.Now().Sub(d.settled) >= drainLinger && co.collector.ledger.RecordedUntil(d.settled) {
 		return now, true
 	}
+
 	d.addWaitTime(now)
 	return now, d.waited >= timeout
 }
@@ -122,16 +127,19 @@ func (co *coordinator) readDeadLetters() (unread []bool) {
 			unread[g] = true
 			continue
 		}
+
 		ctx, cancel := context.WithTimeout(context.Background(), deadLetterTimeout)
 		err := co.admin.deadLetters.DeadLetters(ctx, co.layout.Name(c.Name), func(r *driver.Received) {
 			co.collector.ledger.RecordDeadLetter(g, r)
 		})
+
 		cancel()
 		if err != nil {
 			unread[g] = true
 			co.requestFailed(driver.OpDeadLetters, err)
 		}
 	}
+
 	return unread
 }
 
@@ -179,6 +187,7 @@ func (co *coordinator) awaitCommits(c *workloads.Consumer, until time.Time) (lag
 	if co.admin.lag == nil {
 		return unknownLag, nil
 	}
+
 	for {
 		ctx, cancel := context.WithTimeout(context.Background(), co.layout.ScaleTimeout(lagTimeout))
 		lag, err = co.admin.lag.Lag(ctx, co.layout.Name(c.Name), co.layout.Topics[c.Topic].Names...)

@@ -18,6 +18,7 @@ import (
 
 func TestDrain(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		name     string
 		work     time.Duration // for each message
@@ -34,11 +35,13 @@ func TestDrain(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			tg := newTarget()
 			plan := simplePlan(100, time.Second)
 			tg.plant = every(c.plant)
 			plan.Consumers[0].Broadcast = c.all
 			plan.Consumers[0].Processing = workloads.Dist{Kind: workloads.DistFixed, A: float64(c.work.Microseconds())}
+
 			run(t, configOf(tg, plan), tg, func(r *results.Run) {
 				end := time.Duration(r.Phases[len(r.Phases)-1].EndMillis) * time.Millisecond
 				if end < c.from || end > c.to {
@@ -71,6 +74,7 @@ func backlogIsNotLost(t *testing.T, broadcast bool) {
 	tg.lagging = 50
 	plan.Consumers[0].Broadcast = broadcast
 	plan.Consumers[0].Processing = workloads.Dist{Kind: workloads.DistFixed, A: 50_000}
+
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		missing := r.Ledger.Acked - r.Ledger.Received
 		if missing < 50 || r.Ledger.Lost != 0 || r.Verdict.Status != results.Valid {
@@ -85,6 +89,7 @@ func backlogIsNotLost(t *testing.T, broadcast bool) {
 // A message that the broker holds back may only be late, however long the run has waited for it.
 func TestHeldBackIsNotLost(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct {
 		delay       workloads.Delay
 		transaction workloads.Transaction
@@ -129,6 +134,7 @@ func TestAwaitedRetryIsNotLost(t *testing.T) {
 
 func TestEndsEarly(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		name   string
 		end    func(cfg *Config, cancel context.CancelCauseFunc, exits chan profiles.Exit)
@@ -148,6 +154,7 @@ func TestEndsEarly(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			synctest.Test(t, func(t *testing.T) {
 				tg := newTarget()
 				cfg := configOf(tg, simplePlan(100, 10*time.Second))
@@ -162,6 +169,7 @@ func TestEndsEarly(t *testing.T) {
 					tg.mu.Unlock()
 					c.end(&cfg, cancel, exits)
 				}()
+
 				begin := time.Now()
 				r, err := Run(ctx, cfg)
 				if err != nil {
@@ -173,6 +181,7 @@ func TestEndsEarly(t *testing.T) {
 				if r.Verdict.Status != results.Incomplete || !strings.Contains(r.Verdict.Reasons[0], c.reason) {
 					t.Errorf("verdict %+v, want incomplete, %q", r.Verdict, c.reason)
 				}
+
 				send := operation(t, r, "rush", results.OpSend)
 				if send.Planned < 299 || send.Planned > 301 || send.Count < 295 || len(r.Phases) != 1 || r.Phases[0].EndMillis != 3000 {
 					t.Errorf("kept %+v of %+v", send, r.Phases)
@@ -190,9 +199,11 @@ func TestEndsEarly(t *testing.T) {
 
 func TestSinkFailureEndsTheRun(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	cfg := configOf(tg, simplePlan(100, 10*time.Second))
 	cfg.Out = &memorySink{fail: 2}
+
 	run(t, cfg, tg, func(r *results.Run) {
 		if r.Verdict.Status != results.Incomplete ||
 			!strings.Contains(r.Verdict.Reasons[0], "could not be written 2s into the run (no space left on device)") {
@@ -208,16 +219,19 @@ func TestSinkFailureEndsTheRun(t *testing.T) {
 // consumed, the run is still valid.
 func TestEndBeforeAMemberIsBack(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		tg := newTarget()
 		plan := simplePlan(10, 3*time.Second)
 		plan.Consumers[0].Members = 2
 		plan.Consumers[0].Churn = workloads.Every{Period: 2 * time.Second, For: 100 * time.Millisecond}
+
 		time.AfterFunc(time.Second, func() {
 			tg.mu.Lock()
 			defer tg.mu.Unlock()
 			tg.unready = true
 		})
+
 		r, err := Run(context.Background(), configOf(tg, plan))
 		if err != nil {
 			t.Fatal(err)
@@ -234,28 +248,34 @@ func TestEndBeforeAMemberIsBack(t *testing.T) {
 // a minute, and others have to leave before that.
 func TestMembersKeepTheirTimes(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		tg := newTarget()
 		plan := simplePlan(10, 5*time.Second)
 		plan.Consumers[0].Members = 2
+
 		plan.Phases[0].Events = []workloads.Event{
 			{At: 2 * time.Second, Members: map[string]int{"billing": 3}},
 			{At: 3 * time.Second, Members: map[string]int{"billing": 1}},
 			{At: 4 * time.Second, Members: map[string]int{"billing": 2}},
 		}
+
 		time.AfterFunc(time.Second, func() {
 			tg.mu.Lock()
 			defer tg.mu.Unlock()
 			tg.unready = true
 		})
+
 		r, err := Run(context.Background(), configOf(tg, plan))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var got []string
 		for _, ev := range r.Events {
 			got = append(got, fmt.Sprintf("%d s, %v: %s", (ev.AtMillis+ev.TookMillis)/1000, ev.Failed, ev.Result))
 		}
+
 		want := []string{
 			"3 s, false: 3 members now, 2 before", "3 s, false: 1 members now, 3 before",
 			"15 s, false: 2 members now, 1 before; the run ended before the new members had queues",
@@ -269,12 +289,14 @@ func TestMembersKeepTheirTimes(t *testing.T) {
 // A stall of the machine does not count against the drain's timeout.
 func TestDrainIgnoresStalls(t *testing.T) {
 	t.Parallel()
+
 	var d drain
 	for _, at := range []time.Duration{
 		10 * time.Second, 10*time.Second + shortRound, 70 * time.Second, 70*time.Second + shortRound,
 	} {
 		d.addWaitTime(at)
 	}
+
 	if want := 2*shortRound + maxDrainStep; d.waited != want {
 		t.Errorf("the drain waited %s, want %s", d.waited, want)
 	}
@@ -282,11 +304,13 @@ func TestDrainIgnoresStalls(t *testing.T) {
 
 func TestInterruptionAbandonsSends(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		tg := newTarget()
 		tg.service = time.Hour
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		r, err := Run(ctx, configOf(tg, simplePlan(10, time.Minute)))
 		if err != nil {
 			t.Fatal(err)

@@ -55,12 +55,14 @@ func (n *ending) isAborted() bool { return !n.cause().Reason.IsZero() }
 func (co *coordinator) abortOnNodeExit(exit profiles.Exit) {
 	at := exit.At.Sub(co.clock.Start)
 	co.live.markDown(exit.Node.Name)
+
 	co.nodeDeath = &results.Fault{
 		Action:   results.Died,
 		Target:   exit.Node.Name,
 		AtMillis: max(0, at.Milliseconds()),
 		Gap:      map[string]int64{},
 	}
+
 	co.end.abort(i18n.Coded("node.died",
 		"%s died %s into the run (%s): its log is %s; the results up to then are kept",
 		exit.Node.Name, i18n.Tenths(at), exitCause(exit), exit.Node.Log))

@@ -28,6 +28,7 @@ func startErrorFeed(all *recorder.Errors, p driver.Protocol, show func(i18n.Mess
 			}
 		}
 	})
+
 	return func() {
 		close(done)
 		running.Wait()
@@ -50,8 +51,10 @@ func showErrors(counts []recorder.ErrorCount, p driver.Protocol, show func(i18n.
 		case k.Outcome != driver.Acked:
 			outcome = k.Outcome.String()
 		}
+
 		show(i18n.Sprintf("%s client error (%s) ×%d: %s", now, k.Op, k.Count, accounting.DescribeError(outcome, k.LastText)))
 	}
+
 	if others > 0 {
 		show(i18n.Sprintf("%s other client errors ×%d", now, others))
 	}

@@ -18,6 +18,7 @@ import (
 
 func TestShowErrors(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		fake := newTarget()
 		cfg := configOf(fake, simplePlan(50, 5*time.Second))
@@ -28,6 +29,7 @@ func TestShowErrors(t *testing.T) {
 		if _, err := Run(t.Context(), cfg); err != nil {
 			t.Fatal(err)
 		}
+
 		// The errors of the last round in a second may be shown in the next one.
 		first := regexp.MustCompile(`01 client error \(pull\) ×1(39|4[0-3]): NO_PERMISSION: not for you$`)
 		if len(lines) != 2 || !first.MatchString(lines[0]) || !strings.Contains(lines[1], "02 client error (pull) ×") ||
@@ -51,6 +53,7 @@ func sumShown(lines []string) (sum int) {
 // The errors just before a set-up fails are those that explain it.
 func TestErrorsOfFailedSetupAreShown(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		fake := newTarget()
 		fake.unready = true
@@ -60,6 +63,7 @@ func TestErrorsOfFailedSetupAreShown(t *testing.T) {
 		cfg.ShowErrors = func(m i18n.Message) { lines = append(lines, m.Text) }
 		ctx, cancel := context.WithTimeout(t.Context(), shortRound/2)
 		defer cancel()
+
 		if _, err := Run(ctx, cfg); err == nil || sumShown(lines) != 1 {
 			t.Errorf("%v: %q", err, lines)
 		}
@@ -71,9 +75,11 @@ func TestErrorFeedIsBounded(t *testing.T) {
 	for range 11 {
 		f.Add(recorder.ErrorKey{Op: driver.OpSend, Outcome: driver.Timeout}, "", 0, time.Unix(1, 0))
 	}
+
 	for code := range int32(99) {
 		f.Add(recorder.ErrorKey{Op: driver.OpSend, Code: 1 + code}, "", 1, time.Unix(1, 0))
 	}
+
 	var lines []string
 	showErrors(f.Totals(), newTarget(), func(m i18n.Message) { lines = append(lines, m.Text) })
 	if len(lines) != maxFeedKinds+1 || !strings.HasSuffix(lines[0], "(send) ×11: timeout") ||

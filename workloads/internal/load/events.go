@@ -38,12 +38,14 @@ func (co *coordinator) runSequence(ctx context.Context, ofFaults bool, lead time
 		if len(p.Events) > 0 && !co.clock.AwaitLayout(i) {
 			return
 		}
+
 		for k := range p.Events {
 			ev := &p.Events[k]
 			at := co.clock.From(i) + p.Events[k].At
 			if (ev.Fault != nil) != ofFaults {
 				continue
 			}
+
 			co.clock.SleepUntil(at-lead, co.clock.PhaseEnded(i))
 			if co.clock.IsStopped() || co.cfg.EndLoad.Err() != nil {
 				return
@@ -68,6 +70,7 @@ func (co *coordinator) applyEvent(ctx context.Context, at time.Duration, ev *wor
 	case ev.Fault != nil:
 		co.scheduleFault(ctx, at, ev.Fault)
 	}
+
 	for name, n := range ev.Members {
 		g := co.groupOf(name)
 		if at == 0 {
@@ -92,8 +95,10 @@ func (co *coordinator) runEvent(at time.Duration, ev results.Event, do func() (i
 		ev.Failed = true
 		text = i18n.MessageOf(err)
 	}
+
 	ev.SetResult(text)
 	co.events.add(ev)
+
 	switch {
 	case ev.Failed && co.clock.IsStopped(): // the event was only interrupted by the end of the run
 	case ev.Failed, ev.What == "members": // churn is too frequent to announce, and a fault announces its own steps
@@ -118,10 +123,12 @@ func (co *coordinator) groupOf(name string) *consumerGroup {
 func (co *coordinator) pauseGroup(at time.Duration, p *workloads.Pause) {
 	g := co.groupOf(p.Group)
 	pause := generator.Pause{Group: g.index, Until: at + p.For}
+
 	// The call fails only if the load has stopped or a generator has died, and a dead generator stops the load.
 	co.events.running.Go(func() {
 		_ = co.generators.each(func(l *link) error { return l.Pause(co.clock.Context(), pause) })
 	})
+
 	co.collector.record(func(a *accounting.Aggregator) { a.Pause(g.index, pause.Until) })
 	ev := results.Event{AtMillis: at.Milliseconds(), What: "pause", Group: p.Group, TookMillis: p.For.Milliseconds()}
 	ev.SetResult(i18n.Coded("event.paused", "consumed nothing for %s", p.For))
@@ -157,10 +164,12 @@ func (co *coordinator) sampleLagPeak(at time.Duration, c *workloads.Consumer) {
 func (co *coordinator) churn(ctx context.Context, g *consumerGroup) {
 	var doing sync.WaitGroup
 	defer doing.Wait()
+
 	every := g.spec.Churn
 	isDue := func(at time.Duration) bool { // the load may end early
 		return at < co.clock.LoadEnd() && co.clock.WaitUntil(at) && at < co.clock.LoadEnd()
 	}
+
 	co.clock.AwaitLayout(co.clock.FirstMeasured())
 	replace := func() (i18n.Message, error) { return g.replace(ctx, every.For) }
 	for at := co.clock.FirstChurn(g.index); isDue(at); at += every.Period {
@@ -171,16 +180,19 @@ func (co *coordinator) churn(ctx context.Context, g *consumerGroup) {
 func (d *eventLog) results() ([]results.Event, []results.Fault) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for i := range d.events {
 		ev := &d.events[i]
 		if ev.Rewind != nil && !ev.Failed {
 			ev.SetResult(ev.Message().And(rewindResult(ev.Rewind)))
 		}
 	}
+
 	faults := make([]results.Fault, len(d.faults))
 	for i := range d.faults {
 		faults[i] = d.faults[i].Fault
 	}
+
 	slices.SortStableFunc(faults, func(a, b results.Fault) int { return int(a.AtMillis - b.AtMillis) })
 	return append([]results.Event{}, d.events...), faults
 }

@@ -168,6 +168,7 @@ func TestEvidenceOfLoss(t *testing.T) {
 // Others use an external cluster, so the read-back must not load it more than the run has done.
 func TestReadBackIsBoundedInRate(t *testing.T) {
 	t.Parallel()
+
 	for external, want := range map[bool]time.Duration{false: 0, true: 3 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			tg := newTarget()
@@ -202,6 +203,7 @@ func (lastingFault) Fault(_ context.Context, f faults.Fault) (Effect, error) {
 
 func TestEveryBrokerServesAtTheEnd(t *testing.T) {
 	t.Parallel()
+
 	const workload = "phases: {a: {duration: 20s, arrivals: 50/s, events: [%s]}, drain: {duration: 1s}}"
 	for _, c := range []struct {
 		name, event   string

@@ -161,6 +161,7 @@ func (t *target) take(p *fakeProducer, m *driver.Message) driver.Result {
 		t.mu.Unlock()
 		return driver.Result{Outcome: driver.Unsent}
 	}
+
 	offset := t.offset
 	t.offset++
 	stored := &driver.Received{
@@ -170,13 +171,16 @@ func (t *target) take(p *fakeProducer, m *driver.Message) driver.Result {
 	if m.FIFO {
 		stored.MessageGroup = stored.Key
 	}
+
 	if what != lose {
 		if !t.keepsNothing {
 			t.stored = append(t.stored, stored)
 		}
 	}
+
 	t.deliverAs(what, m.Producer, stored)
 	t.mu.Unlock()
+
 	r := driver.Result{Broker: "broker-a", Queue: 3, Offset: offset}
 	switch what {
 	case loseAck:
@@ -186,6 +190,7 @@ func (t *target) take(p *fakeProducer, m *driver.Message) driver.Result {
 		r.Outcome = driver.FlushDiskTimeout
 		r.Code = 10
 	}
+
 	return r
 }
 
@@ -200,6 +205,7 @@ func cloneProperties(all []driver.Property) (out driver.PropertyList) {
 func (t *target) deliverAs(what anomaly, producer int, r *driver.Received) {
 	late := t.held[producer]
 	delete(t.held, producer)
+
 	switch what {
 	case lose, withhold:
 	case delay:
@@ -226,6 +232,7 @@ func (t *target) deliverAs(what anomaly, producer int, r *driver.Received) {
 	default:
 		t.deliver(r, what == misroute)
 	}
+
 	if late != nil {
 		t.deliver(late, false)
 	}
@@ -260,18 +267,22 @@ func (t *target) NewConsumer(_ context.Context, cfg driver.ConsumerConfig) (driv
 		t.mu.Unlock()
 		return nil, errors.New("no route")
 	}
+
 	t.open++
 	g := t.groups[cfg.Group]
 	if g == nil {
 		g = &fakeGroup{topic: cfg.Topic, tags: cfg.Tags, queue: make(chan *driver.Received, 1<<16)}
 		t.groups[cfg.Group] = g
 	}
+
 	unready := t.unready
 	t.mu.Unlock()
+
 	c := &fakeConsumer{t: t, stop: make(chan struct{}), ready: make(chan struct{})}
 	if !unready {
 		close(c.ready)
 	}
+
 	for range cfg.Threads {
 		c.wg.Go(func() {
 			for {
@@ -284,6 +295,7 @@ func (t *target) NewConsumer(_ context.Context, cfg driver.ConsumerConfig) (driv
 			}
 		})
 	}
+
 	return c, nil
 }
 
@@ -364,8 +376,10 @@ func (a fakeAdmin) Lag(ctx context.Context, group string, _ ...string) (int64, e
 		<-ctx.Done()
 		return 0, ctx.Err()
 	}
+
 	a.t.mu.Lock()
 	defer a.t.mu.Unlock()
+
 	if a.t.lagging < 0 {
 		return 0, errors.New("no response")
 	}

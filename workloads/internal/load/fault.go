@@ -41,11 +41,13 @@ func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
 	if ef.Damage != nil {
 		f.AddNotes(ef.Damage()...)
 	}
+
 	if ef.Uncertainty > maxUnstatedUncertainty {
 		f.AddNotes(i18n.Coded("fault.uncertain",
 			"injecting the fault took %s, which the times of its steps include, but not its outages",
 			ef.Uncertainty.Round(time.Millisecond)))
 	}
+
 	if !ef.DeletedPod {
 		return
 	}
@@ -57,6 +59,7 @@ func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
 		f.AddNotes(i18n.Coded("fault.podReplaced", "Kubernetes replaces a deleted pod at once, so the fault lasted %s and not %s",
 			i18n.Tenths(lasted), time.Duration(f.ForMillis)*time.Millisecond))
 	}
+
 	f.ForMillis = lasted.Milliseconds()
 }
 
@@ -80,14 +83,17 @@ func (co *coordinator) scheduleFault(ctx context.Context, at time.Duration, f *f
 			return i18n.Message{},
 				i18n.CodedErrorf("fault.foreignTarget", "the run did not start this target, so no fault was injected")
 		}
+
 		target, err := co.chooseTarget(ctx, f)
 		deadline := co.clock.Elapsed() + failoverReadyTimeout
 		for err != nil && f.ByRole() && co.clock.Elapsed() < deadline && co.clock.WaitUntil(co.clock.Elapsed()+faultPollInterval) {
 			target, err = co.chooseTarget(ctx, f) // there may be no master at the moment
 		}
+
 		if err != nil {
 			return i18n.Message{}, err
 		}
+
 		waited := co.awaitInSyncSlave(ctx, &target)
 		err = co.injectFault(ctx, f, target, max(at, co.clock.Elapsed()+faultLead/2))
 		if errors.Is(err, errLeftDown) {
@@ -99,6 +105,7 @@ func (co *coordinator) scheduleFault(ctx context.Context, at time.Duration, f *f
 		if faults.SelectsAll(f.Target) {
 			return i18n.Coded("fault.allRecovered", "%s are back", i18n.Term(f.Target)).And(waited), err
 		}
+
 		return i18n.Coded("fault.recovered", "%s is back", target.Name).And(waited), err
 	})
 }
@@ -166,20 +173,25 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 		watch.Stop()
 		return errTooLate
 	}
+
 	excusing, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { co.expectRedeliveryOnFailover(excusing, watch) })
+
 	stop := func() {
 		cancel()
 		wg.Wait()
 		watch.Stop()
 	}
+
 	co.expectRedelivery(1)
 	if co.plan.SkipFaultProbes { // nothing else shows a failover that is too short to stall the clients
 		co.expectRedelivery(ledger.MaxEvents / 4)
 	}
+
 	resolved := *f
 	resolved.Target = target.Name
+
 	endFault := co.collector.beginFault(co.affectedBroker(target.Name))
 	effect, err := co.cfg.Faults.Fault(ctx, resolved)
 	if err != nil {
@@ -187,12 +199,14 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 		stop()
 		return err
 	}
+
 	co.collector.view(func(a *accounting.Aggregator) { a.AddFault(target.Broker, effect.At.Sub(co.clock.Start)) })
 	live := &liveFault{action: string(f.Action), node: target.Name}
 	co.live.beginFault(live, target.Role, effect.At.Sub(co.clock.Start))
 	if err = effect.Over(ctx); err == nil {
 		co.live.undoFault(live, co.clock.Elapsed())
 	}
+
 	lasted := co.clock.Since(effect.At)
 	if err != nil && co.clock.IsStopped() && lasted < f.For {
 		co.events.addLeftDown(co.brokersStoppedBy(target))
@@ -201,11 +215,13 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 		endFault()
 		wg.Go(func() { co.collector.followRecovery(excusing) })
 	}
+
 	co.expectRedelivery(1)
 	co.events.running.Go(func() {
 		co.awaitRecovery(watch)
 		stop()
 		co.live.endFault(live)
+
 		result := results.Fault{
 			Action:    string(f.Action),
 			Target:    f.Target,
@@ -217,10 +233,12 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 			ForMillis: f.For.Milliseconds(),
 			Ready:     target.InSyncSlaves,
 		}
+
 		effect.qualify(&result, lasted)
 		if err != nil {
 			result.AddNotes(i18n.MessageOf(err))
 		}
+
 		watch.AddProbeResults(&result, effect.At)
 		co.collector.awaitJournals()
 		co.events.addFault(result, co.collector.ledger.SnapshotAcked())
@@ -234,17 +252,20 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 func (co *coordinator) expectRedeliveryOnFailover(ctx context.Context, watch *failover.Watch) {
 	tick := time.NewTicker(faultPollInterval)
 	defer tick.Stop()
+
 	for wasStalled, wasPublished := false, false; ; {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
+
 		stalled := co.clientsStalled(watch)
 		published := watch.MasterPublished()
 		if (wasStalled && !stalled) || (published && !wasPublished) {
 			co.expectRedelivery(ledger.MaxEvents / 4)
 		}
+
 		wasStalled = stalled
 		wasPublished = published
 	}
@@ -298,6 +319,7 @@ func (co *coordinator) awaitInSyncSlave(ctx context.Context, a *failover.Target)
 	case a.Controller == "" || co.admin.prober == nil:
 		return i18n.Message{}
 	}
+
 	begin := co.clock.Elapsed()
 	for co.clock.Elapsed()-begin < failoverReadyTimeout && ctx.Err() == nil {
 		ready, alone := count(ctx, a)
@@ -306,6 +328,7 @@ func (co *coordinator) awaitInSyncSlave(ctx context.Context, a *failover.Target)
 			break
 		}
 	}
+
 	switch waited := co.clock.Elapsed() - begin; {
 	case a.InSyncSlaves == 0:
 		return i18n.Coded("fault.noReplica", "no replica was ready to take over, even after %s", i18n.Tenths(waited))
@@ -313,6 +336,7 @@ func (co *coordinator) awaitInSyncSlave(ctx context.Context, a *failover.Target)
 		return i18n.Coded("fault.delayed",
 			"the fault was injected %s late, once a replica was ready to take over", i18n.Tenths(waited))
 	}
+
 	return i18n.Message{}
 }
 
@@ -326,6 +350,7 @@ func (co *coordinator) countInSyncByRoles(ctx context.Context, a *failover.Targe
 			}
 		}
 	}
+
 	return ready, false
 }
 
@@ -349,9 +374,11 @@ func (co *coordinator) newFaultMonitor() *failover.Monitor {
 		ProbeTopic: co.layout.Name(probeTopic),
 		SkipProbes: co.plan.SkipFaultProbes,
 	}
+
 	for _, t := range co.plan.Topics {
 		c.Topics = append(c.Topics, co.layout.Topics[t.Name].Names[max(1, t.Count)-1]) // the last of a count is created last
 	}
+
 	c.OnLeader = func(address string) {
 		node := co.nodeName(address)
 		co.live.addObserved(results.LiveEvent{
@@ -361,6 +388,7 @@ func (co *coordinator) newFaultMonitor() *failover.Monitor {
 			Message:  i18n.Coded("live.leader", "%s is the new controller leader", node),
 		})
 	}
+
 	c.TrackLocations = func(on bool) {
 		// The call fails only if the load has stopped or a generator has died, and a dead generator stops the load.
 		_ = co.generators.each(func(g *link) error { return g.TrackLocations(context.Background(), on) })

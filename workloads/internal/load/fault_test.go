@@ -61,6 +61,7 @@ func (t fakeCluster) choose(seed uint64, target string) (failover.Target, error)
 // A node that is down has no role, so "any slave" chooses one that is up.
 func TestChooseTarget(t *testing.T) {
 	t.Parallel()
+
 	a := []string{"a:1", "a:2", "a:3"}
 	silent := errors.New("no response")
 	for _, tt := range []struct {
@@ -97,6 +98,7 @@ func TestChooseTarget(t *testing.T) {
 // Of several masters the seed chooses one, and always the same.
 func TestTargetFollowsSeed(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) { // the choice also depends on the time of the run
 		faulted := map[string]bool{}
 		for seed := range uint64(20) {
@@ -107,6 +109,7 @@ func TestTargetFollowsSeed(t *testing.T) {
 			}
 			faulted[first.Name] = true
 		}
+
 		if len(faulted) != 2 {
 			t.Errorf("20 seeds choose only %v", faulted)
 		}
@@ -129,20 +132,25 @@ func (p *lateBackup) Roles(context.Context) (*profiles.Roles, error) {
 // a replica can take over.
 func TestFaultWithoutProber(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	pair := &lateBackup{deletedPod: deletedPod{fakeAdmin: fakeAdmin{t: tg}}}
+
 	cfg := configOf(tg, parsePlan(t, `
 producers: {a: {}}
 consumers: {c: {}}
 phases:
   only: {duration: 8s, arrivals: 100/s, events: [{at: 1s, fault: {kill: master of broker-a}}]}
 `))
+
 	tg.plant = pair.plant
 	cfg.Faults = pair
 	cfg.Admin = nil
+
 	cfg.Nodes = func() []profiles.Node {
 		return []profiles.Node{{Name: "broker-a-1", Group: "broker-a", Address: "a:1", PID: 1}}
 	}
+
 	pair.inSyncAt = time.Date(2000, 1, 1, 0, 0, 3, 0, time.UTC) // synctest's clock begins at midnight
 	r := new(testFleet).run(t, cfg, nil)
 	if len(r.Faults) != 1 {
@@ -156,23 +164,28 @@ phases:
 // With faultProbes: false, a target that could be probed gets no probes, and the gaps of its clients are still measured.
 func TestFaultProbesCanBeTurnedOff(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	pod := &deletedPod{fakeAdmin: fakeAdmin{t: tg}}
+
 	cfg := configOf(tg, parsePlan(t, `
 faultProbes: false
 producers: {a: {}}
 phases:
   only: {duration: 4s, arrivals: 100/s, events: [{at: 1s, fault: {kill: broker-a-1}}]}
 `))
+
 	tg.plant = pod.plant
 	cfg.Faults = pod
 	cfg.Admin = struct {
 		*deletedPod
 		driver.Prober // nil, so that a probe panics
 	}{deletedPod: pod}
+
 	cfg.Nodes = func() []profiles.Node {
 		return []profiles.Node{{Name: "broker-a-1", Group: "broker-a", Address: "a:1", PID: 1}}
 	}
+
 	r := new(testFleet).run(t, cfg, nil)
 	if len(r.Faults) != 1 || r.Faults[0].Probed() || r.Faults[0].Gap[results.GapClient] < 700 {
 		t.Errorf("faults %+v, events %+v", r.Faults, r.Events)
@@ -220,15 +233,18 @@ func (p *deletedPod) Messages(_ context.Context, _ string, f func(*driver.Receiv
 // Generators with different clocks see the gaps, the live events and the missing messages that one process sees.
 func TestFaultWithGenerators(t *testing.T) {
 	t.Parallel()
+
 	measure := func(generators int) (f results.Fault, live []results.LiveEvent) {
 		tg := newTarget()
 		pod := &deletedPod{fakeAdmin: fakeAdmin{t: tg}}
+
 		cfg := configOf(tg, parsePlan(t, `
 producers: {a: {}}
 consumers: {c: {members: 3}}
 phases:
   only: {duration: 4s, arrivals: 100/s, events: [{at: 1s, fault: {kill: mq-0, for: 10s}}]}
 `))
+
 		tg.plant = pod.plant
 		cfg.Admin = pod
 		cfg.Faults = pod
@@ -244,22 +260,28 @@ phases:
 		if len(r.Faults) != 1 {
 			t.Fatalf("faults %+v, events %+v", r.Faults, r.Events)
 		}
+
 		f = r.Faults[0]
 		for i := range f.Missing { // each generator has producers of its own
 			f.Missing[i].Producer = 0
 			f.Missing[i].Sequence = 0
 		}
+
 		slices.SortFunc(f.Missing, func(a, b results.Missing) int { return int(a.Offset - b.Offset) })
+
 		for _, p := range sink.points {
 			live = append(live, p.Events...)
 		}
+
 		return f, live
 	}
+
 	want, wantLive := measure(0)
 	got, gotLive := measure(3)
 	if diff := cmp.Diff(want, got) + cmp.Diff(wantLive, gotLive); diff != "" {
 		t.Errorf("(-one process +generators):\n%s", diff)
 	}
+
 	if got.Gap[results.GapClient] < 700 || got.Gap[results.GapConsume] < 700 || got.MissingCount != 3 ||
 		got.Missing[0].Broker != "broker-a" ||
 		got.ForMillis != 2000 || len(got.Notes) != 3 || len(gotLive) < 4 {

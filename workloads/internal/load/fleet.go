@@ -92,19 +92,23 @@ func (f fleet) pull(request observation.Request, died func(*link, error)) (round
 			g.final = r.report.Final != nil
 		}
 	}
+
 	var asked fleet
+
 	for _, g := range f {
 		if len(g.owed) > 0 {
 			take(g, <-g.owed)
 			stale = true
 		}
 	}
+
 	for _, g := range f {
 		g.next = observation.Request{
 			At:           request.At,
 			Tallies:      g.next.Tallies || request.Tallies,
 			EndsInterval: g.next.EndsInterval || request.EndsInterval,
 		}
+
 		if g.owed == nil && !g.dead && !stale {
 			owed := make(chan reportResult, 1)
 			request := g.next
@@ -115,8 +119,10 @@ func (f fleet) pull(request observation.Request, died func(*link, error)) (round
 			}()
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
 	defer cancel()
+
 	for _, g := range asked {
 		select {
 		case r := <-g.owed:
@@ -127,5 +133,6 @@ func (f fleet) pull(request observation.Request, died func(*link, error)) (round
 			}
 		}
 	}
+
 	return round, stale
 }

@@ -99,10 +99,12 @@ func (g *consumerGroup) awaitJoined(ctx context.Context, text i18n.Message, join
 func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, joined []*member, err error) {
 	g.changing.Lock()
 	defer g.changing.Unlock()
+
 	have := g.size()
 	if n >= have {
 		g.announceSize(n)
 	}
+
 	g.want = n
 	var uncommitted i18n.Message
 	for g.size() > n {
@@ -112,6 +114,7 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, j
 		g.mu.Unlock()
 		uncommitted = uncommitted.And(g.describeCommitFailure(m, g.leave(m)))
 	}
+
 	for range n - g.size() {
 		m, err := g.joinWithRetry(ctx)
 		if err != nil {
@@ -119,6 +122,7 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, j
 		}
 		joined = append(joined, m)
 	}
+
 	return i18n.Coded("members.resized", "%d members now, %d before", g.size(), have).And(uncommitted), joined, nil
 }
 
@@ -147,8 +151,10 @@ func (g *consumerGroup) join(ctx context.Context, together int) (*member, error)
 		}
 		return nil, i18n.Errorf("starting consumer %s: %w", m.name, err)
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.members = append(g.members, m)
 	slices.SortFunc(g.members, func(a, b *member) int { return a.Number - b.Number })
 	return m, nil
@@ -168,10 +174,12 @@ func (g *consumerGroup) joinWithRetry(ctx context.Context) (*member, error) {
 func (g *consumerGroup) newMember(together int) *member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	position := g.started
 	for _, earlier := range g.layout.Plan.Consumers[:g.index] {
 		position += earlier.Members
 	}
+
 	m := &member{name: g.layout.MemberName(g.spec, g.started), host: g.generators[position%len(g.generators)]}
 	m.Group = g.index
 	m.Number = g.started
@@ -182,6 +190,7 @@ func (g *consumerGroup) newMember(together int) *member {
 		g.slow++
 		m.Slowdown = g.spec.Slow.Factor
 	}
+
 	return m
 }
 
@@ -214,6 +223,7 @@ func (g *consumerGroup) awaitReady(ctx context.Context, members []*member) error
 				own = append(own, m.MemberID)
 			}
 		}
+
 		if len(own) == 0 {
 			return nil
 		}
@@ -226,6 +236,7 @@ func (g *consumerGroup) awaitReady(ctx context.Context, members []*member) error
 			}
 		}
 	}
+
 	return err
 }
 
@@ -245,16 +256,20 @@ func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (tex
 	if !g.clock.WaitUntil(g.clock.Elapsed() + d) {
 		return i18n.Coded("churn.runEnded", "%s left; the run ended before another member joined", m.name), nil, nil
 	}
+
 	g.changing.Lock()
 	defer g.changing.Unlock()
+
 	if g.size() >= g.want {
 		return i18n.Coded("churn.resized", "%s left; no replacement was needed, because the group was resized", m.name), nil, nil
 	}
+
 	g.announceSize(g.size() + 1)
 	n, err := g.joinWithRetry(ctx)
 	if err != nil {
 		return i18n.Coded("churn.left", "%s left", m.name), nil, err
 	}
+
 	return i18n.Coded("churn.replaced", "%s left, and %s joined %s later", m.name, n.name, d).
 		And(g.describeCommitFailure(m, left)), []*member{n}, nil
 }
@@ -264,14 +279,17 @@ func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (tex
 func (g *consumerGroup) removeOldest() (m *member, err error) {
 	g.changing.Lock()
 	defer g.changing.Unlock()
+
 	g.mu.Lock()
 	if len(g.members) > 0 {
 		m = g.members[0]
 	}
 	g.mu.Unlock()
+
 	if m == nil {
 		return nil, nil
 	}
+
 	g.announceSize(g.size() - 1)
 	return m, g.leave(m)
 }

@@ -17,11 +17,13 @@ import (
 // TestLeavingWithoutCommit: members leave when the plan says so, even if they cannot commit.
 func TestLeavingWithoutCommit(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(10, 2*time.Second)
 	tg.closeErr = errors.New("no response")
 	plan.Consumers[0].Members = 3
 	plan.Phases[0].Events = []workloads.Event{{At: time.Second, Members: map[string]int{"billing": 1}}}
+
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if len(r.Events) != 1 || !strings.HasPrefix(r.Events[0].Result, "1 members now, 3 before; billing-") ||
 			r.Verdict.Status != results.Valid {
@@ -34,11 +36,13 @@ func TestLeavingWithoutCommit(t *testing.T) {
 // member does not come back if its place is taken.
 func TestEventsDuringChurn(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(10, 5*time.Second)
 	plan.Consumers[0].Members = 2
 	plan.Consumers[0].Churn = workloads.Every{Period: 3 * time.Second, For: 1900 * ms}
 	plan.Phases[0].Events = []workloads.Event{{At: 3500 * ms, Members: map[string]int{"billing": 1}}}
+
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if len(r.Events) != 2 || r.Events[1].TookMillis > 100 || r.Events[1].Result != "1 members now, 1 before" ||
 			!strings.Contains(r.Events[0].Result, "the group was resized") {
@@ -50,6 +54,7 @@ func TestEventsDuringChurn(t *testing.T) {
 // TestJoinWhileBrokerIsDown: they join when it is back, and may wait long for their queues.
 func TestJoinWhileBrokerIsDown(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		away    int
 		unready bool
@@ -72,6 +77,7 @@ func TestJoinWhileBrokerIsDown(t *testing.T) {
 				tg.unready = c.unready
 			})
 		}
+
 		run(t, cfg, tg, func(r *results.Run) {
 			if len(r.Events) != 1 || r.Events[0].TookMillis/1000 != c.took || r.Events[0].Result != c.result ||
 				r.Verdict.Status != results.Valid {
@@ -85,12 +91,14 @@ func TestJoinWhileBrokerIsDown(t *testing.T) {
 // plan has no fault.
 func TestBrokersRestartedByOthers(t *testing.T) {
 	t.Parallel()
+
 	for _, restarted := range []bool{false, true} {
 		tg := newTarget()
 		want := [2]int64{1, 0}
 		if restarted {
 			want = [2]int64{0, 1}
 		}
+
 		tg.plant = func(m *driver.Message) anomaly {
 			switch {
 			case restarted && m.Sequence == 100:
@@ -100,6 +108,7 @@ func TestBrokersRestartedByOthers(t *testing.T) {
 			}
 			return noAnomaly
 		}
+
 		run(t, configOf(tg, simplePlan(100, 5*time.Second)), tg, func(r *results.Run) {
 			if got := [2]int64{r.Ledger.Duplicated, r.Ledger.Redelivered}; got != want {
 				t.Errorf("restarted: %v; duplicated and redelivered are %v, want %v", restarted, got, want)
@@ -112,6 +121,7 @@ func TestBrokersRestartedByOthers(t *testing.T) {
 // others come.
 func TestSlowMembersComeBack(t *testing.T) {
 	t.Parallel()
+
 	const want = 1
 	synctest.Test(t, func(t *testing.T) {
 		plan := simplePlan(10, time.Second)
@@ -120,6 +130,7 @@ func TestSlowMembersComeBack(t *testing.T) {
 		cfg := configOf(newTarget(), plan)
 		co := idleCoordinator(t, cfg)
 		must(t, co.prepareGenerators(t.Context()))
+
 		g := co.groups[0]
 		err := g.start(context.Background())
 		for range 3 {
@@ -129,9 +140,11 @@ func TestSlowMembersComeBack(t *testing.T) {
 					slow++
 				}
 			}
+
 			if err != nil || slow != want {
 				t.Errorf("%d of %d members are slow, want %d: %v", slow, g.size(), want, err)
 			}
+
 			_, left := g.removeOldest()
 			_, joined := g.join(context.Background(), 0)
 			err = errors.Join(left, joined)

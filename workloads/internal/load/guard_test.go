@@ -18,6 +18,7 @@ type unusablePreflight struct{ driver.Preflight }
 // The refusal precedes the preflight, which may pop, and the first member.
 func TestPopIsRefusedInAnExistingGroup(t *testing.T) {
 	t.Parallel()
+
 	for consumer, overGRPC := range map[string]bool{"mode: pop": false, "mode: push": true, "broadcast: true": true} {
 		tg := newTarget()
 		tg.topics["c"] = true

@@ -24,6 +24,7 @@ func (c contains) Properties() []string         { return c.names }
 // A group's SQL filter is evaluated locally only if it uses no system property.
 func TestMatcher(t *testing.T) {
 	t.Parallel()
+
 	plan := &workloads.Plan{Producers: []workloads.Producer{
 		{Topic: "orders", Properties: []workloads.Property{{Name: "amount"}}},
 		{Topic: "others", Properties: []workloads.Property{{Name: "colour"}}},
@@ -36,10 +37,12 @@ func TestMatcher(t *testing.T) {
 		}
 		return rocketmq.NewSelector(contains{"TAGS\x01paid\x02amount\x017\x02", strings.Fields(expression)}), nil
 	}}
+
 	matcher := func(expression string) func(string, []driver.Property) bool {
 		plan.Consumers = []workloads.Consumer{{Topic: "orders", SQL: expression}}
 		return layout.New(c).LedgerConfig().Groups[0].Match
 	}
+
 	for expression, known := range map[string]bool{
 		"amount": true, "TAGS amount": true, "": false, "KEYS": false, "amount colour": true, "amount KEYS": false,
 		"__STARTDELIVERTIME": false, "(": false,
@@ -49,14 +52,17 @@ func TestMatcher(t *testing.T) {
 			t.Errorf("%q: can be told is %v", expression, match != nil)
 			continue
 		}
+
 		seven := []driver.Property{{Name: "amount", Value: "7"}}
 		if known && (!match("paid", seven) || match("", seven) || match("paid", nil)) {
 			t.Errorf("%q is evaluated on other properties", expression)
 		}
 	}
+
 	if slices.Contains(compiled, "") {
 		t.Error("a group without an expression has one compiled")
 	}
+
 	c.CompileSQL = nil
 	if matcher("amount") != nil {
 		t.Error("an expression is evaluated by nobody")

@@ -54,15 +54,18 @@ func (co *coordinator) announce(ev results.Event, text i18n.Message) {
 		Action:   ev.What,
 		Subject:  ev.Group + ev.Target,
 	}
+
 	subject := i18n.Message{Text: ev.Group}
 	if ev.Target != "" {
 		subject = i18n.Term(ev.Target)
 	}
+
 	live.Message = i18n.Coded("live.action", "%s %s: %s", i18n.Term(ev.What), subject, text)
 	if ev.Failed {
 		live.Kind = results.LiveFailed
 		live.Message = i18n.Coded("live.failed", "%s %s failed: %s", i18n.Term(ev.What), subject, text)
 	}
+
 	co.live.add(live)
 }
 
@@ -72,8 +75,10 @@ func (l *liveLog) beginFault(f *liveFault, role string, at time.Duration) {
 	if role != "" {
 		text = i18n.Coded("live.faultOfRole", "fault injected: %s %s (%s)", i18n.Term(f.action), f.node, i18n.Term(role))
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.faults = append(l.faults, f)
 	l.events = append(l.events,
 		results.LiveEvent{AtMillis: at.Milliseconds(), Kind: results.LiveFault, Action: f.action, Subject: f.node, Message: text})
@@ -82,11 +87,13 @@ func (l *liveLog) beginFault(f *liveFault, role string, at time.Duration) {
 func (l *liveLog) undoFault(f *liveFault, at time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	f.undone = true
 	text := i18n.Coded("live.undone", "fault undone: %s is back after %s", f.node, i18n.Term(f.action))
 	if faults.SelectsAll(f.node) {
 		text = i18n.Coded("fault.allRecovered", "%s are back", i18n.Term(f.node))
 	}
+
 	l.events = append(l.events, results.LiveEvent{
 		AtMillis: at.Milliseconds(),
 		Kind:     results.LiveUndone,
@@ -116,18 +123,22 @@ func (l *liveLog) markDown(name string) {
 func (l *liveLog) take() (events []results.LiveEvent, nodes []results.NodeState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	events = l.events
 	nodes = slices.Clone(l.nodes)
 	l.events = nil
+
 	for _, f := range l.faults {
 		if i := slices.IndexFunc(nodes, func(n results.NodeState) bool { return n.Name == f.node }); i >= 0 && !f.undone {
 			nodes[i].Fault = f.action
 		}
 	}
+
 	slices.SortStableFunc(events, func(a, b results.LiveEvent) int { return cmp.Compare(a.AtMillis, b.AtMillis) })
 	if reflect.DeepEqual(nodes, l.reported) {
 		return events, nil
 	}
+
 	l.reported = nodes
 	return events, nodes
 }
@@ -145,10 +156,13 @@ func (l *liveLog) pollNodes(ctx context.Context, poll func(context.Context) []re
 		l.mu.Lock()
 		watching := len(l.faults) > 0
 		l.mu.Unlock()
+
 		if !watching && time.Since(last) < nodeIdleInterval {
 			continue
 		}
+
 		nodes := poll(ctx)
+
 		l.mu.Lock()
 		l.nodes = nodes
 		last = time.Now()

@@ -18,6 +18,7 @@ import (
 // not wait for a poll that hangs.
 func TestLiveTimeline(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(10, 20*time.Second)
 	out := &memorySink{}
@@ -28,6 +29,7 @@ func TestLiveTimeline(t *testing.T) {
 	cfg := configOf(tg, plan)
 	polls := 0
 	cfg.Out = out
+
 	cfg.NodeStates = func(ctx context.Context) []results.NodeState {
 		polls++
 		if polls > 3 {
@@ -35,6 +37,7 @@ func TestLiveTimeline(t *testing.T) {
 		}
 		return []results.NodeState{{Name: "a", Up: new(polls < 3)}}
 	}
+
 	run(t, cfg, tg, func(r *results.Run) {
 		var got []string
 		for _, p := range out.points {
@@ -45,6 +48,7 @@ func TestLiveTimeline(t *testing.T) {
 				got = append(got, fmt.Sprint(p.EndMillis, " ", n.Name, " ", *n.Up))
 			}
 		}
+
 		want := []string{
 			"1000 a true", "2000 1500 action billing: pause billing: consumes nothing for 1s",
 			"4000 3200 failed any master: kill any master failed: the run did not start this target, so no fault was injected",
@@ -62,20 +66,24 @@ func TestLiveTimeline(t *testing.T) {
 
 func TestLiveFault(t *testing.T) {
 	t.Parallel()
+
 	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
 	must(t, co.prepareGenerators(t.Context()))
 	l := co.live
 	want := func(kinds string, nodes ...results.NodeState) {
 		t.Helper()
+
 		events, changed := l.take()
 		got := ""
 		for _, ev := range events {
 			got += ev.Kind
 		}
+
 		if got != kinds || !cmp.Equal(changed, nodes) {
 			t.Errorf("events %q and nodes %+v, want %q and %+v", got, changed, kinds, nodes)
 		}
 	}
+
 	l.nodes = []results.NodeState{{Name: "a"}}
 	f := &liveFault{action: "freeze", node: "a"}
 	l.beginFault(f, "", 0)

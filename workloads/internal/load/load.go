@@ -147,12 +147,14 @@ func Measure(ctx context.Context, cfg Config) (*judge.Measurement, error) {
 	if err := driver.CheckNeeds(cfg.Plan.Needs(), driver.AdminCapabilities(cfg.Admin)); err != nil {
 		return nil, err
 	}
+
 	generators := remoteFleet(cfg.Generators)
 	if len(generators) == 0 {
 		local := cfg.newGenerator(l)
 		defer local.Close()
 		generators = fleet{{Control: local}}
 	}
+
 	return newCoordinator(cfg, l, generators).run(ctx)
 }
 
@@ -177,14 +179,17 @@ func (c *Config) complete() (*layout.Layout, error) {
 	if c.Plan == nil || c.Driver == nil {
 		return nil, i18n.Errorf("load: Plan and Driver are required")
 	}
+
 	c.Log = cmp.Or(c.Log, slog.Default())
 	if c.Nodes == nil {
 		c.Nodes = func() []profiles.Node { return nil }
 	}
+
 	c.Sampler = cmp.Or[Sampler](c.Sampler, noSampler{})
 	if c.Notice == nil {
 		c.Notice = func(i18n.Message) {}
 	}
+
 	c.EndLoad = cmp.Or(c.EndLoad, context.Background())
 	_, pops := c.Driver.(driver.Popper)
 	return layout.New(layout.Config{

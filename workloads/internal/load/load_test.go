@@ -21,6 +21,7 @@ import (
 // ends if all goroutines have.
 func run(t *testing.T, cfg Config, tg *target, check func(*results.Run)) {
 	t.Helper()
+
 	synctest.Test(t, func(t *testing.T) {
 		ctx := context.Background()
 		r, err := Run(ctx, cfg)
@@ -30,6 +31,7 @@ func run(t *testing.T, cfg Config, tg *target, check func(*results.Run)) {
 		if tg.open != 0 {
 			t.Errorf("%d producers and consumers were not closed", tg.open)
 		}
+
 		check(r)
 		possible := map[string]bool{}
 		for _, m := range (&results.Record{Run: *r}).Metrics() {
@@ -47,6 +49,7 @@ func run(t *testing.T, cfg Config, tg *target, check func(*results.Run)) {
 
 func operation(t *testing.T, r *results.Run, phase, op string) results.Operation {
 	t.Helper()
+
 	for _, p := range r.Phases {
 		for _, o := range p.Operations {
 			if p.Name == phase && o.Name == op {
@@ -54,6 +57,7 @@ func operation(t *testing.T, r *results.Run, phase, op string) results.Operation
 			}
 		}
 	}
+
 	t.Fatalf("no operation %s in phase %s: %+v", op, phase, r.Phases)
 	return results.Operation{}
 }
@@ -65,6 +69,7 @@ func every(deeds map[int64]anomaly) func(*driver.Message) anomaly {
 
 func TestPlantAndFind(t *testing.T) {
 	t.Parallel()
+
 	const sent = 1000
 	clean := results.Ledger{Sent: sent, Acked: sent, Received: sent, Violations: []results.Violation{}}
 	for _, c := range []struct {
@@ -109,22 +114,27 @@ func TestPlantAndFind(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			tg := newTarget()
 			plan := simplePlan(500, 2*time.Second)
 			tg.plant = every(c.plant)
 			plan.Thresholds = []workloads.Threshold{{Text: "outOfOrder == 0", Metric: "outOfOrder", Cmp: "=="}}
+
 			run(t, configOf(tg, plan), tg, func(r *results.Run) {
 				want := clean
 				c.want(&want)
+
 				got := r.Ledger
 				for i, n := range []*int64{new(int64), new(int64), &want.Lost, nil, nil} {
 					if check := results.ConsistencyChecks[i]; !cmp.Equal(got.Count(check), n) {
 						t.Errorf("%s (-want +got):\n%s", check, cmp.Diff(n, got.Count(check)))
 					}
 				}
+
 				violations := slices.DeleteFunc(slices.Clone(got.Violations), func(v results.Violation) bool {
 					return slices.Contains(results.ConsistencyChecks, v.Kind)
 				})
+
 				got.Violations = nil
 				want.Violations = nil
 				got.Groups = nil
@@ -136,11 +146,13 @@ func TestPlantAndFind(t *testing.T) {
 					results.MaxViolations) {
 					t.Errorf("%d violations are named, %d counted", len(violations), total)
 				}
+
 				for _, v := range violations {
 					if c.kind != "" && v.Kind != c.kind {
 						t.Errorf("violation %+v, want kind %s", v, c.kind)
 					}
 				}
+
 				if passed := r.Thresholds[0].Passed; passed != (got.OutOfOrder == 0) {
 					t.Errorf("threshold outOfOrder == 0: passed %v with %d", passed, got.OutOfOrder)
 				}
@@ -152,23 +164,28 @@ func TestPlantAndFind(t *testing.T) {
 // TestViolationsAreNamed shows that a planted loss is found under its own name and place.
 func TestViolationsAreNamed(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(100, time.Second)
 	plan.Producers[0].Count = 2
+
 	tg.plant = func(m *driver.Message) anomaly {
 		if m.Producer == 1 && m.Sequence == 20 {
 			return lose
 		}
 		return noAnomaly
 	}
+
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if len(r.Ledger.Violations) != 2 || r.Ledger.Violations[1].Kind != results.KindSkippedOffset {
 			t.Fatalf("violations: %+v", r.Ledger.Violations)
 		}
+
 		v := r.Ledger.Violations[0]
 		if v.Offset < 40 || v.Offset > 42 { // two producers in turn
 			t.Errorf("offset %d, want the one acknowledged, about 41", v.Offset)
 		}
+
 		v.Offset = 0
 		want := results.Violation{Kind: results.KindLost, Group: "billing", Producer: 1, Sequence: 20, Broker: "broker-a", Queue: 3}
 		if v != want {
@@ -181,12 +198,14 @@ func TestViolationsAreNamed(t *testing.T) {
 // stall waits 700 ms, whether or not the generator could have sent it.
 func TestStallShowsInLatency(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		name  string
 		slots int
 	}{{"slots to spare", 2000}, {"slots run out", 100}} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			tg := newTarget()
 			plan := simplePlan(1000, 10*time.Second)
 			plan.Producers[0].MaxInFlight = c.slots
@@ -200,6 +219,7 @@ func TestStallShowsInLatency(t *testing.T) {
 				}
 				return 0
 			}
+
 			run(t, configOf(tg, plan), tg, func(r *results.Run) { checkStall(t, r, c.slots) })
 		})
 	}
@@ -210,6 +230,7 @@ func checkStall(t *testing.T, r *results.Run, slots int) {
 	if send.Planned != 10_000 || send.Count+send.Errors["dropped"] != send.Planned {
 		t.Errorf("planned %d, acknowledged %d, dropped %d", send.Planned, send.Count, send.Errors["dropped"])
 	}
+
 	if slots == 100 {
 		if d := send.Errors["dropped"]; d < 890 || d > 910 || r.Generator.Dropped != d {
 			t.Errorf("dropped %d (generator: %d), want about 900: a full second less 100 slots", d, r.Generator.Dropped)
@@ -219,6 +240,7 @@ func checkStall(t *testing.T, r *results.Run, slots int) {
 		}
 		return
 	}
+
 	// A tenth of the messages are due during the stall and wait 500 ms on average.
 	if p99 := *send.Latency.P99; p99 < 850_000 || p99 > 950_000 {
 		t.Errorf("p99 is %d µs, want about 900 ms", p99)
@@ -234,10 +256,12 @@ func checkStall(t *testing.T, r *results.Run, slots int) {
 // A stall of the generator shows in the latency from the intended time, and makes the run invalid.
 func TestLateCallsCount(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(100, 2*time.Second)
 	cfg := configOf(tg, plan)
 	cfg.Clock = plainClock{late: 5 * time.Millisecond}
+
 	run(t, cfg, tg, func(r *results.Run) {
 		send := operation(t, r, "rush", results.OpSend)
 		if p50 := *send.Latency.P50; p50 < 5900 || p50 > 6100 {
@@ -272,6 +296,7 @@ func (c stallingClock) SleepUntil(t time.Time, done <-chan struct{}) {
 // slow too.
 func TestMissedByGeneratorLag(t *testing.T) {
 	t.Parallel()
+
 	midnight := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // when bubbles begin
 	for _, c := range []struct {
 		name          string
@@ -280,6 +305,7 @@ func TestMissedByGeneratorLag(t *testing.T) {
 	}{{"generator", true, false, results.Invalid}, {"target", false, true, results.Valid}, {"both", true, true, results.Valid}} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			tg := newTarget()
 			plan := simplePlan(1000, 10*time.Second)
 			plan.Thresholds = []workloads.Threshold{
@@ -289,6 +315,7 @@ func TestMissedByGeneratorLag(t *testing.T) {
 			if c.late {
 				cfg.Clock = stallingClock{from: midnight.Add(4100 * time.Millisecond), to: midnight.Add(4150 * time.Millisecond)}
 			}
+
 			if c.stalled {
 				tg.stall = func(at time.Time) time.Duration {
 					if in := at.Sub(midnight) - 7100*time.Millisecond; in >= 0 && in < 50*time.Millisecond {
@@ -297,6 +324,7 @@ func TestMissedByGeneratorLag(t *testing.T) {
 					return 0
 				}
 			}
+
 			run(t, cfg, tg, func(r *results.Run) {
 				if r.Thresholds[0].Passed || r.Thresholds[1].Passed {
 					t.Errorf("thresholds %+v", r.Thresholds)
@@ -312,6 +340,7 @@ func TestMissedByGeneratorLag(t *testing.T) {
 
 func TestPointsAddUp(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(200, 3*time.Second)
 	tg.plant = every(map[int64]anomaly{5: reject, 6: loseAck})
@@ -324,6 +353,7 @@ func TestPointsAddUp(t *testing.T) {
 	cfg := configOf(tg, plan)
 	cfg.Out = sink
 	cfg.Progress = func(s results.Snapshot) { last = s }
+
 	run(t, cfg, tg, func(r *results.Run) {
 		var sum results.OpPoint
 		for _, p := range sink.points[:5] {
@@ -333,16 +363,19 @@ func TestPointsAddUp(t *testing.T) {
 				t.Errorf("point %+v", p)
 			}
 		}
+
 		for _, p := range sink.points {
 			sum.Count += p.Ops[results.OpSend].Count
 			sum.Errors += p.Ops[results.OpSend].Errors
 		}
+
 		if want := (results.OpPoint{Planned: 1000, Count: 980, Errors: 20}); sum != want {
 			t.Errorf("timeline adds up to %+v, want %+v", sum, want)
 		}
 		if a, b := sink.points[0].Phase, sink.points[4].Phase; a != "warm-up" || b != "rush" {
 			t.Errorf("phases of the points: %s … %s", a, b)
 		}
+
 		warm := operation(t, r, "warm-up", results.OpSend)
 		rush := operation(t, r, "rush", results.OpSend)
 		if warm.Count != 392 || rush.Count != 588 || rush.Errors["SERVICE_NOT_AVAILABLE"] != 6 || rush.Errors["timeout"] != 6 {
@@ -365,6 +398,7 @@ func TestPointsAddUp(t *testing.T) {
 
 func TestTagsAndGroups(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(1000, time.Second)
 	plan.Producers[0].Tags = []workloads.Tag{{Name: "paid", Weight: 1}, {Name: "open", Weight: 1}}
@@ -377,6 +411,7 @@ func TestTagsAndGroups(t *testing.T) {
 		if m.Tag == "paid" {
 			paid++
 		}
+
 		switch {
 		case m.Sequence == 500 && m.Tag != "paid":
 			return misroute
@@ -387,17 +422,21 @@ func TestTagsAndGroups(t *testing.T) {
 			}
 			return lose
 		}
+
 		return noAnomaly
 	}
+
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if want := 1000 + paid - lost; r.Ledger.Received != want || r.Ledger.Lost != lost || r.Ledger.Duplicated != 0 {
 			t.Errorf("received %d (want %d), lost %d (want %d), duplicated %d", r.Ledger.Received, want, r.Ledger.Lost, lost,
 				r.Ledger.Duplicated)
 		}
+
 		receive := operation(t, r, "rush", results.OpReceive)
 		if receive.Planned != 1000+paid || receive.Count != 1000+paid-lost {
 			t.Errorf("receive: planned %d, count %d; paid %d", receive.Planned, receive.Count, paid)
 		}
+
 		for _, v := range r.Ledger.Violations {
 			if v.Sequence == 500 && (v.Kind != results.KindMisrouted || v.Group != "paid") {
 				t.Errorf("violation %+v", v)
@@ -408,9 +447,11 @@ func TestTagsAndGroups(t *testing.T) {
 
 func TestProcessingTimeIsKept(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(100, time.Second)
 	plan.Consumers[0].Processing = workloads.Dist{Kind: workloads.DistFixed, A: 20_000}
+
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		// One worker, 20 ms each: the last of 100 messages begins after 99 × 20 ms,
 		// having been due at 990 ms.
@@ -423,9 +464,11 @@ func TestProcessingTimeIsKept(t *testing.T) {
 
 func TestThresholds(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(500, 4*time.Second)
 	tg.plant = every(map[int64]anomaly{5: reject, 6: lose})
+
 	want := []results.Threshold{}
 	for _, c := range []struct {
 		t      workloads.Threshold
@@ -457,6 +500,7 @@ func TestThresholds(t *testing.T) {
 		plan.Thresholds = append(plan.Thresholds, c.t)
 		want = append(want, results.Threshold{Expression: c.t.Text, Actual: c.actual, Passed: c.passed})
 	}
+
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if d := cmp.Diff(want, r.Thresholds,
 			cmpopts.IgnoreFields(results.Threshold{}, "ActualCode", "Open", "Blame", "Advice")); d != "" {
@@ -468,11 +512,13 @@ func TestThresholds(t *testing.T) {
 // TestUsersDoNotSpin: when nobody can be reached, users do not use up the machine.
 func TestUsersDoNotSpin(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(1, time.Second)
 	tg.service = 10 * time.Microsecond
 	tg.plant = func(*driver.Message) anomaly { return unsent }
 	plan.Phases[0].Arrivals[0] = workloads.Arrivals{Producer: "shop", Process: workloads.Closed, Concurrency: 2}
+
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if n := operation(t, r, "rush", results.OpSend).Planned; n < 190 || n > 202 {
 			t.Errorf("two users tried %d times in a second, want 200", n)
@@ -483,12 +529,14 @@ func TestUsersDoNotSpin(t *testing.T) {
 // Deliveries of unacknowledged messages do not offset lost ones.
 func TestLossesShowInErrorRate(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(500, 2*time.Second)
 	tg.plant = every(map[int64]anomaly{2: lose, 13: loseAck, 19: flushLate})
 	plan.Thresholds = []workloads.Threshold{
 		{Text: "receive.errorRate <= 0%", Op: results.OpReceive, Metric: "errorRate", Cmp: "<=", Unit: "ratio"},
 	}
+
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if got := r.Thresholds[0]; got.Passed || got.Actual != "1%" {
 			t.Errorf("%+v, want 1%%", got)
@@ -499,11 +547,13 @@ func TestLossesShowInErrorRate(t *testing.T) {
 // A driver without an Admin and without a Protocol runs a plain workload.
 func TestRunWithoutAdmin(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	tg.plant = every(map[int64]anomaly{7: reject})
 	cfg := configOf(tg, simplePlan(100, 2*time.Second))
 	cfg.Driver = struct{ driver.Driver }{tg}
 	cfg.Admin = nil
+
 	run(t, cfg, tg, func(r *results.Run) {
 		l := r.Ledger
 		errs := operation(t, r, "rush", results.OpSend).Errors
@@ -528,6 +578,7 @@ func TestPlanNeedsAdmin(t *testing.T) {
 
 func TestFewSamplesAreNoted(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	run(t, configOf(tg, simplePlan(50, time.Second)), tg, func(r *results.Run) {
 		send := operation(t, r, "rush", results.OpSend)

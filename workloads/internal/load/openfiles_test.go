@@ -50,6 +50,7 @@ func (u unconnectedTarget) NewProducer(ctx context.Context, cfg driver.ProducerC
 
 func TestShortageIsNoOutage(t *testing.T) {
 	t.Parallel()
+
 	for errno, outages := range map[syscall.Errno]int{syscall.ECONNREFUSED: 1, syscall.EMFILE: 0, syscall.EADDRNOTAVAIL: 0} {
 		t.Run(errno.Error(), func(t *testing.T) {
 			setUp := func(tg *target, cfg *Config) {
@@ -61,10 +62,12 @@ func TestShortageIsNoOutage(t *testing.T) {
 					return noAnomaly
 				}
 			}
+
 			status := results.Invalid
 			if outages > 0 {
 				status = results.Valid
 			}
+
 			runLocalAndRemoteAs(t, status, `
 phases:
   before: {duration: 2s, arrivals: 100/s}

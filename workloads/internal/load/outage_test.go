@@ -38,17 +38,20 @@ func (m movingMaster) plant(msg *driver.Message) anomaly {
 		m.deletedPod.plant(msg)
 		return duplicate
 	}
+
 	return m.deletedPod.plant(msg)
 }
 
 func TestDrill(t *testing.T) {
 	t.Parallel()
+
 	const text = `
 drill: true
 consumers: {c: }
 phases: {load: {duration: 1h, arrivals: 100/s}, later: {duration: 1h, arrivals: max}}
 thresholds: [outage.max <= 2s, outage.consumers.count == 1]
 `
+
 	for _, generators := range []int{0, 2} {
 		synctest.Test(t, func(t *testing.T) {
 			tg := newTarget()
@@ -56,6 +59,7 @@ thresholds: [outage.max <= 2s, outage.consumers.count == 1]
 			broker := movingMaster{&deletedPod{fakeAdmin: fakeAdmin{t: tg}}, time.Now()}
 			ended, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
+
 			tg.plant = broker.plant
 			cfg.Admin = broker
 			cfg.EndLoad = ended
@@ -63,17 +67,21 @@ thresholds: [outage.max <= 2s, outage.consumers.count == 1]
 			if err != nil || len(r.Outages) != 2 {
 				t.Fatalf("%v, %+v", err, r)
 			}
+
 			got := []string{fmt.Sprint(r.Verdict.Status, " ", r.Finished.Sub(r.Started).Round(5*time.Second)),
 				fmt.Sprint("missing ", r.CountMissing(), ", redelivered ", r.Ledger.Redelivered, ", duplicated ", r.Ledger.Duplicated)}
 			for _, o := range r.Outages {
 				got = append(got, fmt.Sprint(o.Clients, " ", o.Broker, " ", o.Millis))
 			}
+
 			for _, e := range r.Events {
 				got = append(got, e.What+": "+e.Result)
 			}
+
 			for _, missed := range r.MissedThresholds() {
 				got = append(got, missed.Expression)
 			}
+
 			want := []string{
 				string(results.Valid) + " 10s", "missing 3, redelivered 1, duplicated 0", "producers broker-a 3000",
 				"consumers broker-a 3000",

@@ -40,6 +40,7 @@ func (p copyingProducer) Send(m *driver.Message) {
 		p.c.arrays[&m.Body[0]] = true
 	}
 	p.c.mu.Unlock()
+
 	own := *m
 	own.Body = slices.Clone(m.Body)
 	own.Token = m
@@ -51,6 +52,7 @@ func (p copyingProducer) Send(m *driver.Message) {
 // reads them later, each has its own.
 func TestBodiesAreShared(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct {
 		change func(*workloads.Plan)
 		lent   bool
@@ -60,12 +62,14 @@ func TestBodiesAreShared(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			plan := simplePlan(5000, time.Second)
 			plan.Producers[0].Keys = workloads.Keys{Kind: workloads.KeySequential}
 			c.change(plan)
 			tg := &copier{target: newTarget(), arrays: map[*byte]bool{}}
 			cfg := configOf(tg.target, plan)
 			cfg.Driver = tg
+
 			run(t, cfg, tg.target, func(r *results.Run) {
 				if l := r.Ledger; l.Acked != 5000 || l.Received != l.Acked || l.Corrupt+l.Foreign+l.Duplicated+l.Lost > 0 {
 					t.Errorf("ledger %+v", l)

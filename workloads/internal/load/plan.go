@@ -28,6 +28,7 @@ func PossibleMetrics(plan *workloads.Plan, wanted string) (all []results.Metric)
 			}
 		}
 	}
+
 	return slices.DeleteFunc(all, func(m results.Metric) bool {
 		return m.Name == results.KindOutOfOrder && !layout.ChecksOrder(plan)
 	})
@@ -37,12 +38,15 @@ func PossibleMetrics(plan *workloads.Plan, wanted string) (all []results.Metric)
 func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
 	producers := []string{""}
 	consumers := []string{""}
+
 	for _, p := range plan.Producers {
 		producers = append(producers, p.Name+".")
 	}
+
 	for _, c := range plan.Consumers {
 		consumers = append(consumers, c.Name+".")
 	}
+
 	switch {
 	case d.Has(results.ByGroup):
 		return consumers
@@ -54,6 +58,7 @@ func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
 		}
 		return append(all, results.Died+".")
 	}
+
 	add := func(phase, op string, groups []string) {
 		for _, group := range groups {
 			if judge.GroupName(plan, op, group) == group { // a single group has no metrics of its own
@@ -61,6 +66,7 @@ func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
 			}
 		}
 	}
+
 	for _, p := range plan.Phases {
 		switch {
 		case p.Warmup:
@@ -75,6 +81,7 @@ func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
 			add(p.Name, results.OpDelivery, consumers)
 		}
 	}
+
 	return all
 }
 

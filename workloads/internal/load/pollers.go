@@ -46,6 +46,7 @@ func (s *samplers) poll() (stop func()) {
 	polling.Go(func() { s.lag.run(ctx) })
 	polling.Go(func() { s.slaves.run(ctx) })
 	polling.Go(func() { s.live.pollNodes(ctx, s.nodeStates) })
+
 	return func() {
 		cancel()
 		polling.Wait()
@@ -121,6 +122,7 @@ func (r *replicaPoller) run(ctx context.Context) {
 	if r.reader == nil {
 		return
 	}
+
 	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); {
 		pause = slowReplicaInterval
 		if r.poll(ctx) {
@@ -133,11 +135,14 @@ func (r *replicaPoller) run(ctx context.Context) {
 func (r *replicaPoller) poll(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
+
 	slaves, _ := r.reader.Slaves(ctx)
 	now := r.clock.Elapsed()
 	measured := now >= 0 && !r.clock.IsStopped() && r.clock.IsMeasured(now)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for broker, s := range slaves {
 		if r.byBroker[broker] == nil {
 			r.byBroker[broker] = &replication{all: hdrhistogram.New(1, maxReplicationLag, 3)}
@@ -145,6 +150,7 @@ func (r *replicaPoller) poll(ctx context.Context) bool {
 		r.lags[broker] = append(r.lags[broker], max(0, s.Behind))
 		r.byBroker[broker].add(s, r.clock.Now(), measured)
 	}
+
 	return len(slaves) > 0
 }
 
@@ -152,6 +158,7 @@ func (r *replication) add(s driver.Slave, now time.Time, measured bool) {
 	if measured {
 		_ = r.all.RecordValue(min(max(s.Behind, 0), maxReplicationLag))
 	}
+
 	switch {
 	case r.from.IsZero() && s.Behind >= farBehind:
 		r.from = now
@@ -168,6 +175,7 @@ func (r *replication) add(s driver.Slave, now time.Time, measured bool) {
 func (r *replicaPoller) take() (highest, mean map[string]int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	highest = map[string]int64{}
 	mean = map[string]int64{}
 	for broker, lags := range r.lags {
@@ -177,6 +185,7 @@ func (r *replicaPoller) take() (highest, mean map[string]int64) {
 		highest[broker] = slices.Max(lags)
 		mean[broker] = mean[broker] / int64(len(lags))
 	}
+
 	clear(r.lags)
 	return highest, mean
 }
@@ -184,6 +193,7 @@ func (r *replicaPoller) take() (highest, mean map[string]int64) {
 func (r *replicaPoller) summary() (all []results.Replication) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for _, broker := range slices.Sorted(maps.Keys(r.byBroker)) {
 		b := r.byBroker[broker]
 		l := results.LatencyOf(b.all)
@@ -193,6 +203,7 @@ func (r *replicaPoller) summary() (all []results.Replication) {
 		}
 		all = append(all, one)
 	}
+
 	return all
 }
 
@@ -222,11 +233,13 @@ func newLagPoller(reader driver.LagReader, of *layout.Layout) *lagPoller {
 		peaks:   map[string]int64{},
 		queues:  map[string]map[string][]int64{},
 	}
+
 	for _, c := range of.Plan.Consumers {
 		if !c.Broadcast {
 			l.byGroup[c.Name] = unknownLag
 		}
 	}
+
 	return l
 }
 
@@ -243,6 +256,7 @@ func (l *lagPoller) poll(ctx context.Context) {
 		if c.Broadcast {
 			continue // the members of a broadcast group keep their own offsets
 		}
+
 		all.Go(func() {
 			n := l.query(ctx, &c)
 			l.mu.Lock()
@@ -250,6 +264,7 @@ func (l *lagPoller) poll(ctx context.Context) {
 			l.byGroup[c.Name] = n
 		})
 	}
+
 	all.Wait()
 }
 
@@ -265,6 +280,7 @@ func (l *lagPoller) samplePeak(ctx context.Context, c *workloads.Consumer) {
 func (l *lagPoller) query(ctx context.Context, c *workloads.Consumer) int64 {
 	ctx, cancel := context.WithTimeout(ctx, l.layout.ScaleTimeout(lagTimeout))
 	defer cancel()
+
 	if reader, ok := l.reader.(driver.QueueLagReader); ok && l.layout.Topics[c.Topic].Count == 0 {
 		lags, err := reader.QueueLags(ctx, l.layout.Name(c.Name), l.layout.Name(c.Topic))
 		if err != nil {
@@ -272,6 +288,7 @@ func (l *lagPoller) query(ctx context.Context, c *workloads.Consumer) int64 {
 		}
 		return l.keepQueues(c.Name, lags)
 	}
+
 	n, err := l.reader.Lag(ctx, l.layout.Name(c.Name), l.layout.Topics[c.Topic].Names...)
 	if err != nil {
 		return unknownLag
@@ -297,8 +314,10 @@ func (l *lagPoller) keepQueues(group string, lags map[driver.Queue]int64) (sum i
 			byBroker[q.Broker][q.ID] = n
 		}
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.queues[group] = byBroker
 	return sum
 }

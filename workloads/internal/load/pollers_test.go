@@ -17,14 +17,17 @@ import (
 
 func TestReplication(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	tg.slaves = func() map[string]driver.Slave {
 		return map[string]driver.Slave{"a": {Confirmed: 5, Behind: 1000}, "b": {Confirmed: 9}}
 	}
+
 	run(t, configOf(tg, simplePlan(100, 10*time.Second)), tg, func(r *results.Run) {
 		if len(r.Replication) != 2 {
 			t.Fatalf("replication of %+v, want of a and b", r.Replication)
 		}
+
 		for i, want := range []int64{1000, 0} {
 			b := r.Replication[i]
 			if b.Samples < 100 || b.P99 == nil || *b.P99 != want || b.Max != want || b.CaughtUp != nil {
@@ -37,12 +40,14 @@ func TestReplication(t *testing.T) {
 // An external cluster is spared the frequent samples, unless a threshold needs them.
 func TestReplicationSampleRate(t *testing.T) {
 	t.Parallel()
+
 	for metric, perSecond := range map[string]int64{"lag.max": 1, "replication.p99": 20} {
 		tg := newTarget()
 		tg.slaves = func() map[string]driver.Slave { return map[string]driver.Slave{"a": {}} }
 		cfg := configOf(tg, simplePlan(10, time.Minute))
 		cfg.External = true
 		cfg.Plan.Thresholds = []workloads.Threshold{{Metric: metric, Cmp: "<=", Value: 1e6}}
+
 		run(t, cfg, tg, func(r *results.Run) {
 			if got := r.Replication[0].Samples; got < 40*perSecond || got > 90*perSecond {
 				t.Errorf("with a threshold on %s: %d samples in a minute, want about %d", metric, got, 60*perSecond)
@@ -55,6 +60,7 @@ func TestReplicationSampleRate(t *testing.T) {
 // again is written.
 func TestCaughtUp(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	var start time.Time
 	tg.slaves = func() map[string]driver.Slave {
@@ -65,6 +71,7 @@ func TestCaughtUp(t *testing.T) {
 		const away, written = 1 << 30, 1 << 29
 		return map[string]driver.Slave{"a": {Confirmed: int64(share * (away + written)), Behind: int64((1 - share) * away)}}
 	}
+
 	run(t, configOf(tg, simplePlan(100, 10*time.Second)), tg, func(r *results.Run) {
 		if len(r.Replication) != 1 || r.Replication[0].CaughtUp == nil {
 			t.Fatalf("replication %+v, want a slave that caught up", r.Replication)
@@ -92,6 +99,7 @@ func (a peakingAdmin) Lag(context.Context, string, ...string) (int64, error) {
 // The timeline has the lag at the moment when a group resumes, in one interval.
 func TestLagAtItsPeak(t *testing.T) {
 	t.Parallel()
+
 	for name, resume := range map[string]workloads.Event{
 		"members": {At: 2200 * ms, Members: map[string]int{"billing": 2}},
 		"pause":   {At: 200 * ms, Pause: &workloads.Pause{Group: "billing", For: 2 * time.Second}},
@@ -106,6 +114,7 @@ func TestLagAtItsPeak(t *testing.T) {
 			admin.peak.Store(new(time.Now().Add(2200*ms - s.Elapsed)))
 			lags = append(lags, s.Point.MaxLag())
 		}
+
 		run(t, cfg, tg, func(*results.Run) {
 			if d := cmp.Diff([]int64{0, 0, 5000, 0}, lags[:4]); d != "" {
 				t.Errorf("%s: lag (-want +got):\n%s", name, d)
@@ -117,6 +126,7 @@ func TestLagAtItsPeak(t *testing.T) {
 // TestLagOfManyGroups: a group whose lag is slow to get does not delay the others.
 func TestLagOfManyGroups(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		tg := newTarget()
 		plan := simplePlan(10, time.Second)

@@ -29,8 +29,10 @@ func (co *coordinator) preflight(ctx context.Context) error {
 	if co.cfg.Preflight == nil {
 		return nil
 	}
+
 	checks, ctx := errgroup.WithContext(ctx)
 	checks.SetLimit(maxChecks)
+
 	check := func(who i18n.Message, name, topic string, f func() error) {
 		checks.Go(func() error {
 			if err := f(); err != nil {
@@ -48,6 +50,7 @@ func (co *coordinator) preflight(ctx context.Context) error {
 			})
 		}
 	}
+
 	for _, g := range co.groups {
 		for _, topic := range co.topicsToCheck(g.spec.Topic) {
 			c := g.config()
@@ -57,6 +60,7 @@ func (co *coordinator) preflight(ctx context.Context) error {
 			check(i18n.Sprintf("consumer group"), c.Group, topic, func() error { return co.cfg.Preflight.CheckReceive(ctx, c) })
 		}
 	}
+
 	return checks.Wait()
 }
 
@@ -68,6 +72,7 @@ func (co *coordinator) checkBrokers(ctx context.Context) error {
 	}) {
 		return nil
 	}
+
 	var all []string
 	for _, t := range co.plan.Topics {
 		for _, topic := range co.topicsToCheck(t.Name) {
@@ -78,5 +83,6 @@ func (co *coordinator) checkBrokers(ctx context.Context) error {
 			all = append(all, names...)
 		}
 	}
+
 	return co.plan.CheckBrokers(all)
 }

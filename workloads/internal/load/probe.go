@@ -128,11 +128,13 @@ func (co *coordinator) probe(
 		for attempt := 1; err != nil && attempt < maxProbeStarts; attempt++ {
 			err = co.sendProbes(ctx, groups[i], schedule, record)
 		}
+
 		if err != nil {
 			for range schedule.sends {
 				record(driver.Result{Outcome: driver.Unsent, Remark: err.Error()})
 			}
 		}
+
 		return nil // the error is a result of the probe
 	})
 	return byBroker, lastError

@@ -119,6 +119,7 @@ func (co *coordinator) chargeMissing(ctx context.Context, unplanned []*results.O
 	for i := range co.events.faults {
 		f := &co.events.faults[i]
 		chargeOutages(f.AtMillis)
+
 		f.Unread = err != nil
 		switch {
 		case f.Unread && !errors.Is(err, errNoTopicReader):
@@ -127,6 +128,7 @@ func (co *coordinator) chargeMissing(ctx context.Context, unplanned []*results.O
 			f.AddNotes(i18n.Coded("readBack.notOffered",
 				"the topics cannot be read again, so a missing message is noticed only if it never arrives"))
 		}
+
 		co.recordMissing(ctx, f, found) // found is empty after an error
 		if f.MissingCount > 0 {
 			co.events.notes = append(co.events.notes, i18n.Coded("fault.missing",
@@ -145,6 +147,7 @@ func (co *coordinator) chargeOutage(ctx context.Context, o *results.Outage, foun
 	co.collector.view(func(a *accounting.Aggregator) { f.acked = a.AckedBy(o) })
 	co.recordMissing(ctx, &f, found)
 	o.Missing = new(f.MissingCount)
+
 	if f.MissingCount > 0 {
 		co.events.notes = append(co.events.notes, i18n.Coded("outage.missing",
 			"%d acknowledged messages were missing after the outage of %s at %s", f.MissingCount, o.BrokerName(),
@@ -173,11 +176,13 @@ func (co *coordinator) readOffsetRangesForSkips(ctx context.Context) {
 		if !co.collector.ledger.NeedsOffsetRanges(i) {
 			continue
 		}
+
 		ranges, err := co.positions(ctx, g)
 		if err != nil {
 			co.log.Warn("reading the offset range of queues", "group", g.spec.Name, "error", err)
 			continue
 		}
+
 		co.collector.ledger.SetOffsetRanges(i, ranges)
 	}
 }
@@ -199,6 +204,7 @@ func (co *coordinator) sentTopics() (readers map[string]string) {
 			readers[topic] = reader
 		}
 	}
+
 	return readers
 }
 
@@ -360,9 +366,11 @@ func newTopicScan(l *layout.Layout, limit rate.Limit, cancel func()) *topicScan 
 	s.stalled = time.AfterFunc(l.ScaleTimeout(readStallTimeout), cancel)
 	s.read.Found = make([]ledger.SequenceSet, producers)
 	s.read.Altered = make([]ledger.SequenceSet, producers)
+
 	for range producers {
 		s.latest = append(s.latest, map[string]int64{})
 	}
+
 	return s
 }
 
@@ -417,6 +425,7 @@ func (co *coordinator) recordMissing(ctx context.Context, f *watchedFault, found
 		if layout.HoldsBack(co.groupOfProducer(p)) {
 			continue
 		}
+
 		for from, to := range f.acked[p].Minus(&found[p]) {
 			for seq := from; seq < to; seq++ {
 				f.MissingCount++
@@ -425,6 +434,7 @@ func (co *coordinator) recordMissing(ctx context.Context, f *watchedFault, found
 				}
 			}
 		}
+
 		found[p].Union(&f.acked[p])
 	}
 }
@@ -442,6 +452,7 @@ func (co *coordinator) groupOfProducer(producer int) *workloads.Producer {
 func (co *coordinator) locateMissing(ctx context.Context, producer int, seq int64) results.Missing {
 	m := co.collector.ledger.Locate(producer, seq)
 	sender := co.generators[producer/co.layout.Producers()]
+
 	// If the generator does not know the location, the ledger's location is kept.
 	if at, _ := sender.Locate(ctx, generator.MessageID{Producer: producer, Sequence: seq}); at != nil {
 		m.Broker = at.Queue.Broker
@@ -451,5 +462,6 @@ func (co *coordinator) locateMissing(ctx context.Context, producer int, seq int6
 			m.TopicIndex = &at.TopicIndex
 		}
 	}
+
 	return m
 }

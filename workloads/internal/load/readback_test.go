@@ -22,16 +22,19 @@ import (
 // although the faults are listed in the order in which they began.
 func TestFaultsWithinFaults(t *testing.T) {
 	t.Parallel()
+
 	var d eventLog
 	d.addFault(results.Fault{Action: "kill", AtMillis: 15_000}, nil)
 	d.addFault(results.Fault{Action: "partition", AtMillis: 10_000}, nil)
 	d.addFault(results.Fault{Action: "stop", AtMillis: 50_000}, nil)
+
 	var ended, faulted []string
 	_, listed := d.results()
 	for i, f := range d.faults {
 		ended = append(ended, f.Action)
 		faulted = append(faulted, listed[i].Action)
 	}
+
 	if ended[0] != "kill" || ended[1] != "partition" || faulted[0] != "partition" || faulted[1] != "kill" {
 		t.Errorf("over %v, faulted %v", ended, faulted)
 	}
@@ -57,11 +60,13 @@ func (a trimmedTopic) Positions(context.Context, string, string) (map[driver.Que
 // TestAbortSkipsReadBack: an interrupted run ends without reading its topics.
 func TestAbortSkipsReadBack(t *testing.T) {
 	t.Parallel()
+
 	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
 	co.end.abort(i18n.Message{Text: "interrupted"})
 	if _, err := co.readStored(t.Context()); !errors.Is(err, generator.ErrStopped) {
 		t.Errorf("error %v", err)
 	}
+
 	co.collector.ledger = ledger.New(co.layout.LedgerConfig())
 	co.events.addFault(results.Fault{Action: "kill"}, nil)
 	co.readBack(t.Context(), nil)
@@ -74,6 +79,7 @@ func TestAbortSkipsReadBack(t *testing.T) {
 // nor been lost by a fault. After a corruption, retention is no excuse.
 func TestRetentionIsNoDisappearance(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		action             faults.Action
 		minOffset, missing int64
@@ -88,6 +94,7 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 		l := ledger.New(co.layout.LedgerConfig())
 		j := ledger.NewJournal(co.layout.LedgerConfig())
 		co.collector.ledger = l
+
 		for seq := range int64(2) {
 			m := &driver.Message{Sequence: seq, Body: make([]byte, payload.IdentitySize)}
 			payload.Stamp(m.Body, payload.Identity{Run: 1, Sequence: seq})
@@ -95,6 +102,7 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 			j.RecordResult(m, &driver.Result{Broker: "b", Offset: seq}, 0)
 			j.RecordDelivery(0, &driver.Received{Broker: "b", Offset: seq, Body: m.Body}, 1)
 		}
+
 		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
 		co.events.addFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
 		co.readBack(t.Context(), nil)

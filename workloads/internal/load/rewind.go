@@ -108,6 +108,7 @@ func (co *coordinator) rewindTarget(r *workloads.Rewind, at time.Duration) (driv
 		return driver.Place{At: co.clock.Start.Add(co.clock.From(i) + co.targetClock.ahead)},
 			i18n.Coded("rewind.phase", "the start of phase %s", r.Phase)
 	}
+
 	return driver.Place{At: co.clock.Start.Add(at - r.Back + co.targetClock.ahead)}, i18n.Coded("rewind.earlier",
 		"%s earlier", r.Back)
 }
@@ -123,12 +124,14 @@ func (co *coordinator) isExactRewind(
 	case to.At.IsZero():
 		return offset == min(max(to.Offset, p.Min), max(p.Max, offset)), nil
 	}
+
 	if offset > p.Min {
 		earlier, found, err := co.admin.rewinder.Stored(ctx, topic, q, offset-1)
 		if err != nil || (found && !earlier.Before(to.At.Truncate(time.Millisecond))) {
 			return false, err
 		}
 	}
+
 	first, found, err := co.admin.rewinder.Stored(ctx, topic, q, offset)
 	return err == nil && (!found || !first.Before(to.At.Truncate(time.Millisecond))), err
 }
@@ -147,6 +150,7 @@ func (co *coordinator) awaitReplay(g *consumerGroup, r *replay) {
 		if g.size() > 0 {
 			timeout -= shortRound
 		}
+
 		co.collector.view(func(a *accounting.Aggregator) {
 			if g.replay == r {
 				a.UpdateRewind(g.index, r.began, r.Rewind)
@@ -156,6 +160,7 @@ func (co *coordinator) awaitReplay(g *consumerGroup, r *replay) {
 			}
 			over = g.replay != r
 		})
+
 		if over {
 			return
 		}

@@ -39,6 +39,7 @@ func (co *coordinator) watchRoute(ctx context.Context) {
 	if co.admin.routes == nil || len(co.plan.Producers) == 0 {
 		return
 	}
+
 	r := &co.route
 	topic := co.layout.Topics[co.plan.Producers[0].Topic].Names[0]
 	var since time.Duration
@@ -49,6 +50,7 @@ func (co *coordinator) watchRoute(ctx context.Context) {
 		if err != nil && !failing && ctx.Err() == nil {
 			co.log.Warn("polling the route", "topic", topic, "error", err)
 		}
+
 		failing = err != nil
 		if failing {
 			continue
@@ -57,15 +59,18 @@ func (co *coordinator) watchRoute(ctx context.Context) {
 			r.masters = masters
 			r.last = map[string]string{}
 		}
+
 		at := co.clock.Elapsed()
 		earlier := maps.Clone(r.last)
 		maps.Copy(r.last, masters)
+
 		for _, broker := range slices.Sorted(maps.Keys(r.last)) {
 			if before, after := r.masters[broker], masters[broker]; before != after {
 				co.collector.view(func(a *accounting.Aggregator) { a.AddRouteChange(broker, before, after, since, at) })
 				co.announceRoute(at, broker, earlier[broker], after)
 			}
 		}
+
 		r.masters = masters
 		since = at
 	}
@@ -87,6 +92,7 @@ func (co *coordinator) announceRoute(at time.Duration, broker, last, master stri
 		live.Subject = node
 		live.Message = i18n.Coded("live.master", "%s is the new master of %s", node, broker)
 	}
+
 	co.live.addObserved(live)
 	co.route.changes++
 	if co.route.changes <= maxRouteEvents {

@@ -41,6 +41,7 @@ type createdResources struct{ topics, groups []string }
 func (co *coordinator) setupUnlessStopped(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	over := make(chan struct{})
 	var watching sync.WaitGroup
 	watching.Go(func() {
@@ -48,6 +49,7 @@ func (co *coordinator) setupUnlessStopped(ctx context.Context) error {
 			cancel(err)
 		}
 	})
+
 	err := co.setup(ctx)
 	close(over)
 	watching.Wait()
@@ -75,6 +77,7 @@ func (co *coordinator) watchSetup(over <-chan struct{}) error {
 		case <-over:
 		}
 	}
+
 	return nil
 }
 
@@ -84,11 +87,13 @@ func (co *coordinator) setup(ctx context.Context) error {
 	if err := co.awaitTarget(ctx); err != nil {
 		return i18n.Errorf("reaching the target: %w", err)
 	}
+
 	for _, t := range co.plan.Topics {
 		if err := co.createTopic(ctx, t); err != nil {
 			return err
 		}
 	}
+
 	for _, g := range co.groups {
 		if err := co.createGroup(ctx, g); err != nil {
 			return err
@@ -97,6 +102,7 @@ func (co *coordinator) setup(ctx context.Context) error {
 			return err
 		}
 	}
+
 	for _, step := range []func(context.Context) error{
 		co.checkMembers, co.preflight, co.checkBrokers, co.checkFileLimits,
 		co.announceTopology, co.confirmSending, co.checkBacklogs, co.skipToEnd, co.findTopicEnds,
@@ -105,6 +111,7 @@ func (co *coordinator) setup(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if co.cfg.Faults != nil && len(co.plan.Faults()) > 0 && co.admin.prober != nil {
 		// This topic is created last, so that a replica with this topic has copied the groups as well.
 		if err := co.createTopic(ctx, workloads.Topic{Name: probeTopic, Queues: 1}); err != nil {
@@ -114,6 +121,7 @@ func (co *coordinator) setup(ctx context.Context) error {
 			return err
 		}
 	}
+
 	co.targetClock = co.compareClocks(ctx)
 	if err := co.prepareGenerators(ctx); err != nil {
 		return err
@@ -124,6 +132,7 @@ func (co *coordinator) setup(ctx context.Context) error {
 	if err := co.generators.each(func(g *link) error { return g.StartProducers(ctx) }); err != nil {
 		return err
 	}
+
 	co.collector.awaitJournals() // nothing is sent if a member has just declined a message
 	return nil
 }
@@ -141,6 +150,7 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 		}
 		common.Groups = append(common.Groups, state)
 	}
+
 	err := co.generators.each(func(g *link) (err error) {
 		if g.offset, err = g.measureClock(ctx, co.clock); err != nil {
 			return err
@@ -152,6 +162,7 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	cfg := accounting.Config{
 		Layout:           co.layout,
 		Timeline:         co.clock.Timeline,
@@ -161,19 +172,23 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 		Unknown:          co.unknownTiming(),
 		OmitLogs:         co.cfg.Out == nil && co.cfg.Progress == nil,
 	}
+
 	cfg.EarlyTolerance = co.targetClock.tolerance + cfg.ClockUncertainty
 	if cfg.Unknown.DelayLevels || cfg.Unknown.Clock {
 		cfg.EarlyTolerance = unknownDelay
 	}
+
 	for _, g := range co.cfg.Generators {
 		cfg.Hosts = append(cfg.Hosts, g.Host)
 	}
+
 	cfg.IsShared = func(group int) bool { return co.groups[group].sharing.shared.Load() }
 	cfg.Unknown.Backlog = co.plan.ConsumesOnly() && !co.readsBacklog()
 	co.collector.open(accounting.New(cfg))
 	if co.readsBacklog() {
 		return co.readBacklogs(ctx)
 	}
+
 	return nil
 }
 
@@ -182,8 +197,10 @@ func (co *coordinator) awaitTarget(ctx context.Context) error {
 	if co.admin.pinger == nil {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
+
 	for {
 		err := co.admin.pinger.Ping(ctx)
 		if !errors.Is(err, driver.ErrNoBroker) || !clock.Sleep(setupPollInterval, ctx.Done()) {
@@ -196,6 +213,7 @@ func (co *coordinator) createTopic(ctx context.Context, t workloads.Topic) error
 	if co.admin.provisioner == nil {
 		return nil
 	}
+
 	name := co.layout.Name(t.Name)
 	names := workloads.TopicNames(name, t.Count)
 	created, err := co.admin.provisioner.CreateTopics(ctx, names, t.Queues, co.topicType(t.Name))
@@ -210,6 +228,7 @@ func (co *coordinator) createTopic(ctx context.Context, t workloads.Topic) error
 	if len(created) < len(names) {
 		co.log.Info("using an existing topic unchanged", "topic", name, "count", len(names)-len(created))
 	}
+
 	return nil
 }
 
@@ -225,6 +244,7 @@ func (co *coordinator) createGroup(ctx context.Context, g *consumerGroup) error 
 	if co.admin.provisioner == nil {
 		return nil
 	}
+
 	c := g.spec
 	name := g.name()
 	exists, err := co.admin.provisioner.CreateGroup(ctx, driver.GroupConfig{
@@ -243,6 +263,7 @@ func (co *coordinator) createGroup(ctx context.Context, g *consumerGroup) error 
 	if err != nil {
 		return i18n.Errorf("creating consumer group %s: %w", name, err)
 	}
+
 	return nil
 }
 
@@ -254,9 +275,11 @@ func (co *coordinator) confirmSending(ctx context.Context) error {
 			existing[topic] = true
 		}
 	}
+
 	for _, topic := range co.created.topics {
 		delete(existing, topic)
 	}
+
 	if len(existing) == 0 || co.cfg.Confirm == nil {
 		return nil
 	}
@@ -274,6 +297,7 @@ func (co *coordinator) awaitReplicas(ctx context.Context) error {
 	if err != nil { // controllers may be down while the name servers still list the replicas
 		co.log.Warn("listing replicas", "error", err)
 	}
+
 	deadline := co.clock.Now().Add(topicSyncTimeout)
 	for _, g := range roles.Groups {
 		for _, r := range g.Replicas {
@@ -285,18 +309,21 @@ func (co *coordinator) awaitReplicas(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 
 // awaitTopics returns when the replica at addr has the run's topics, or turns out to be down.
 func (co *coordinator) awaitTopics(ctx context.Context, addr string, deadline time.Time) error {
 	co.log.Info("waiting for a replica to copy the topics", "address", addr)
+
 	for failures := 0; ; {
 		has, err := co.faultMonitor.HasTopics(ctx, addr)
 		failures++
 		if err == nil {
 			failures = 0
 		}
+
 		switch {
 		case has:
 			return nil
@@ -306,6 +333,7 @@ func (co *coordinator) awaitTopics(ctx context.Context, addr string, deadline ti
 		case co.clock.Now().After(deadline):
 			return i18n.Errorf("it does not have them after %s; check that it replicates from its master", topicSyncTimeout)
 		}
+
 		if !clock.Sleep(setupPollInterval, ctx.Done()) {
 			return context.Cause(ctx)
 		}
@@ -318,6 +346,7 @@ func (co *coordinator) skipToEnd(ctx context.Context) error {
 	if co.admin.rewinder == nil {
 		return nil // rely on ConsumerConfig.FromLast
 	}
+
 	for _, g := range co.groups {
 		// A proxy starts a new group at the end offset at the time of the group's first pop, which would skip what was
 		// sent before members joined.
@@ -329,6 +358,7 @@ func (co *coordinator) skipToEnd(ctx context.Context) error {
 			return i18n.Errorf("setting consumer group %s to the end of its topic: %w", g.spec.Name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -339,6 +369,7 @@ func (co *coordinator) removeCreated() (leftovers i18n.Message) {
 	if !co.cfg.Isolate || len(co.created.topics)+len(co.created.groups) == 0 {
 		return i18n.Message{}
 	}
+
 	topics := slices.Concat(co.created.topics, co.popRetryTopics())
 	left := append(co.removeAll(topics, co.admin.provisioner.DeleteTopic),
 		co.removeAll(co.created.groups, co.admin.provisioner.DeleteGroup)...)
@@ -348,6 +379,7 @@ func (co *coordinator) removeCreated() (leftovers i18n.Message) {
 	if len(left) == 0 {
 		return i18n.Message{}
 	}
+
 	return i18n.Coded("cleanup.failed",
 		"topics and groups of this run may be left on the cluster; when all brokers are back, use `rmqbench cleanup` "+
 			"(RocketMQ only) or remove them by hand: %s",
@@ -364,6 +396,7 @@ func (co *coordinator) popRetryTopics() (names []string) {
 			names = append(names, co.protocol.PopRetryTopics(co.layout.Name(c.Name), topic)...)
 		}
 	}
+
 	return names
 }
 
@@ -372,13 +405,17 @@ func (co *coordinator) popRetryTopics() (names []string) {
 func (co *coordinator) removeAll(names []string, remove func(context.Context, string) error) (left []string) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
+
 	timeout := cleanupTimeout + time.Duration(min(len(names), cleanupConcurrency))*cleanupStep
+
 	// With many queues, a single deletion may have to remove the files of all queues.
 	if queues := co.layout.TotalQueues(); queues > layout.OrdinaryQueues {
 		timeout += time.Duration(queues) * cleanupQueueStep
 	}
+
 	stalled := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
 	defer stalled.Stop()
+
 	errs := make([]error, len(names))
 	_ = driver.ForEach(context.Background(), len(names), cleanupConcurrency, func(_ context.Context, i int) error {
 		errs[i] = remove(ctx, names[i])
@@ -387,6 +424,7 @@ func (co *coordinator) removeAll(names []string, remove func(context.Context, st
 		}
 		return nil // a failure must not stop the other deletions
 	})
+
 	for i, err := range errs {
 		if err == nil {
 			continue
@@ -396,6 +434,7 @@ func (co *coordinator) removeAll(names []string, remove func(context.Context, st
 			co.log.Warn("removing what the run created", "name", names[i], "error", err)
 		}
 	}
+
 	return left
 }
 
@@ -405,10 +444,12 @@ func (co *coordinator) startConsumers(ctx context.Context) error {
 			return err
 		}
 	}
+
 	for _, g := range co.groups {
 		if err := g.awaitReady(ctx, g.members); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

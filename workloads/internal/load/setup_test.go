@@ -45,10 +45,12 @@ func (l lateFollowers) HasTopic(_ context.Context, addr, _ string) (bool, error)
 // The verdict lists topics and groups that could not be deleted.
 func TestLeftoversAreReported(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	tg.deleteGroupErr = errors.New("no response")
 	cfg := configOf(tg, simplePlan(10, time.Second))
 	cfg.Isolate = true
+
 	run(t, cfg, tg, func(r *results.Run) {
 		if told := strings.Join(r.Verdict.Reasons, "\n"); !strings.Contains(told, "rmqbench-billing-") ||
 			strings.Contains(told, "rmqbench-orders-") {
@@ -59,6 +61,7 @@ func TestLeftoversAreReported(t *testing.T) {
 
 func TestIsolation(t *testing.T) {
 	t.Parallel()
+
 	const topic, group = "rmqbench-orders-20260101T000000Z-simple-fake", "rmqbench-billing-20260101T000000Z-simple-fake"
 	for _, c := range []struct {
 		name    string
@@ -73,11 +76,13 @@ func TestIsolation(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			tg := newTarget()
 			tg.topics[topic] = c.exists
 			tg.topics[group] = c.exists
 			cfg := configOf(tg, simplePlan(10, time.Second))
 			cfg.Isolate = c.isolate
+
 			run(t, cfg, tg, func(r *results.Run) {
 				if d := cmp.Diff(c.want, tg.calls); d != "" {
 					t.Errorf("calls (-want +got):\n%s", d)
@@ -93,10 +98,12 @@ func TestIsolation(t *testing.T) {
 // Brokers create POP retry topics, and name servers would keep their routes forever.
 func TestPopRetryTopicsAreDeleted(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	cfg := configOf(tg, simplePlan(10, time.Second))
 	cfg.Isolate = true
 	cfg.Plan.Consumers[0].Mode = workloads.Pop
+
 	run(t, cfg, tg, func(*results.Run) {
 		for _, between := range []string{"_", "+"} {
 			want := "delete topic %RETRY%rmqbench-billing-" + cfg.RunID + between + "rmqbench-orders-" + cfg.RunID
@@ -109,6 +116,7 @@ func TestPopRetryTopicsAreDeleted(t *testing.T) {
 
 func TestSetupFailureLeavesNothing(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		tg := newTarget()
 		tg.unready = true
@@ -126,6 +134,7 @@ func TestSetupFailureLeavesNothing(t *testing.T) {
 
 func TestReachingTheTarget(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		name    string
 		pings   int
@@ -139,6 +148,7 @@ func TestReachingTheTarget(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			synctest.Test(t, func(t *testing.T) {
 				tg := newTarget()
 				tg.unregistered = c.pings
@@ -158,6 +168,7 @@ func TestReachingTheTarget(t *testing.T) {
 
 func TestDeathDuringSetup(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		tg := newTarget()
 		tg.unready = true
@@ -179,6 +190,7 @@ func TestDeathDuringSetup(t *testing.T) {
 // The load of a run with faults begins only when every replica that could take over has its topics.
 func TestSetupAwaitsReplicas(t *testing.T) {
 	t.Parallel()
+
 	for name, tt := range map[string]struct {
 		copies  map[string]time.Duration
 		want    time.Duration
@@ -196,10 +208,12 @@ func TestSetupAwaitsReplicas(t *testing.T) {
 				plan.Phases[0].Events = []workloads.Event{
 					{At: 5 * time.Second, Fault: &faults.Fault{Action: faults.Kill, Target: "master of broker-a"}},
 				}
+
 				group := lateFollowers{fakeAdmin: fakeAdmin{t: fake}, copies: map[string]time.Time{}}
 				for addr, after := range tt.copies {
 					group.copies[addr] = begin.Add(after)
 				}
+
 				cfg := configOf(fake, plan)
 				cfg.Admin = group
 				cfg.Faults = group

@@ -24,6 +24,7 @@ func TestMemoryStaysFlat(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes some seconds")
 	}
+
 	tg := newTarget()
 	tg.keepsNothing = true
 	cfg := configOf(tg, simplePlan(50, time.Hour))
@@ -38,6 +39,7 @@ func TestMemoryStaysFlat(t *testing.T) {
 			}
 		}
 	}
+
 	run(t, cfg, tg, func(r *results.Run) {
 		if n := operation(t, r, "rush", results.OpSend).Count; n != 180_000 {
 			t.Errorf("%d messages", n)
@@ -59,6 +61,7 @@ func TestRunStopsWhenReportsFallBehind(t *testing.T) {
 
 func TestMaxFindsSaturation(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct {
 		limit      int           // sends a second; 0: none
 		roundTrip  time.Duration // without load
@@ -74,6 +77,7 @@ func TestMaxFindsSaturation(t *testing.T) {
 	} {
 		tg := newTarget()
 		tg.service = c.roundTrip
+
 		if c.limit > 0 {
 			var free time.Time
 			rejections := 0
@@ -86,6 +90,7 @@ func TestMaxFindsSaturation(t *testing.T) {
 				free = at.Add(wait + time.Second/time.Duration(c.limit))
 				return wait
 			}
+
 			tg.plant = func(m *driver.Message) anomaly {
 				if rejections > 0 && time.Since(m.Called) == c.roundTrip {
 					rejections--
@@ -94,10 +99,12 @@ func TestMaxFindsSaturation(t *testing.T) {
 				return noAnomaly
 			}
 		}
+
 		cfg := configOf(tg, parsePlan(t, `producers: {p: {count: 2, maxInFlight: 40}}
 phases: {top: {duration: 10s, arrivals: max}, calm: {duration: 1s, arrivals: 5/s}}`))
 		var windows []results.SendWindow
 		cfg.Progress = func(s results.Snapshot) { windows = append(windows, s.Point.Samples.SendWindows...) }
+
 		run(t, cfg, tg, func(r *results.Run) {
 			send := operation(t, r, "top", "send")
 			calm := operation(t, r, "calm", "send")
@@ -119,6 +126,7 @@ phases: {top: {duration: 10s, arrivals: max}, calm: {duration: 1s, arrivals: 5/s
 // A stall of half a second is small over ten seconds, and large in its own window.
 func TestWindowsFindTheStall(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	plan := simplePlan(1000, 10*time.Second)
 	begin := time.Time{}
@@ -131,6 +139,7 @@ func TestWindowsFindTheStall(t *testing.T) {
 		}
 		return 0
 	}
+
 	cases := []struct {
 		threshold workloads.Threshold
 		actual    string // begins so, and names the window
@@ -146,10 +155,12 @@ func TestWindowsFindTheStall(t *testing.T) {
 		{windowed("rush", "count", ">=", 1, "", 11*time.Second), "no samples", "", false},
 		{windowed("rush", "p99.99", "<=", 1, "us", time.Second), "no samples", "", false},
 	}
+
 	for _, c := range cases {
 		c.threshold.Text = c.threshold.Metric + " " + c.threshold.Cmp
 		plan.Thresholds = append(plan.Thresholds, c.threshold)
 	}
+
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		for i, c := range cases {
 			got := r.Thresholds[i]
@@ -164,6 +175,7 @@ func TestWindowsFindTheStall(t *testing.T) {
 // catch-up, but not of its rate.
 func TestDrainRateCountsOnlyConsuming(t *testing.T) {
 	t.Parallel()
+
 	const absent, returns = "members: {c: 0}", "members: {c: 0}, events: [{at: 2s, members: {c: 1}}]"
 	for name, c := range map[string]struct {
 		other, away, back string
@@ -196,6 +208,7 @@ phases:
 // A backlog of few messages is measured like any other.
 func TestSmallBacklog(t *testing.T) {
 	t.Parallel()
+
 	runLocalAndRemote(t, `
 consumers: {c: {threads: 1, processing: 200ms}}
 phases:
@@ -212,6 +225,7 @@ thresholds: [back.catchUp <= 1s, back.drainRate >= 1000/s]`, func(*target, *Conf
 // A phase says so if it has to wait for the messages of the warm-up.
 func TestInheritedBacklogIsNoted(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct {
 		processing, service time.Duration
 		backlog             int64
@@ -242,11 +256,13 @@ phases:
 // A phase sends exactly its messages, also with several generators, and so does the one after it.
 func TestExactCount(t *testing.T) {
 	t.Parallel()
+
 	trace := filepath.Join(t.TempDir(), "trace.csv")
 	if err := os.WriteFile(trace, []byte(strings.Repeat("0\n", 100)+strings.Repeat("1\n", 100)+strings.Repeat("2\n", 900)),
 		0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, c := range map[string]struct {
 		a, b   string
 		millis int64 // of the phase; 0 if it depends on the target

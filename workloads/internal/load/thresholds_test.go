@@ -15,6 +15,7 @@ func windowed(phase, metric, cmp string, value float64, unit string, length time
 
 func TestWorse(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		cmp         string
 		value, a, b float64 // a is worse than b, not the other way round

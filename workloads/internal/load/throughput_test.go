@@ -37,7 +37,9 @@ func parsePlan(t *testing.T, text string) *workloads.Plan {
 // Throughput is what completed in a phase or window, whenever it was due.
 func TestThroughputByCompletionTime(t *testing.T) {
 	t.Parallel()
+
 	type rates map[string]float64 // by phase.operation
+
 	for name, c := range map[string]struct {
 		limit      int // sends a second; 0: none
 		workload   string
@@ -76,6 +78,7 @@ func TestThroughputByCompletionTime(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			text := fmt.Sprintf("%s\nthresholds: [%s]", c.workload, strings.Join(append(c.pass, c.fail...), ", "))
 			tg := newTarget()
 			plan := parsePlan(t, text)
@@ -83,6 +86,7 @@ func TestThroughputByCompletionTime(t *testing.T) {
 			if c.limit > 0 {
 				tg.throttle(c.limit)
 			}
+
 			run(t, configOf(tg, plan), tg, func(r *results.Run) {
 				for of, want := range c.want {
 					phase, op, _ := strings.Cut(of, ".")
@@ -90,6 +94,7 @@ func TestThroughputByCompletionTime(t *testing.T) {
 						t.Errorf("%s.rate is %v, want %v", of, got, want)
 					}
 				}
+
 				for i, th := range r.Thresholds {
 					if !th.Default && th.Passed != (i < len(c.pass)) {
 						t.Errorf("%+v", th)
@@ -103,6 +108,7 @@ func TestThroughputByCompletionTime(t *testing.T) {
 // Many producer groups at the same low rate make an even load, not one burst a period.
 func TestProducerGroupsAreStaggered(t *testing.T) {
 	t.Parallel()
+
 	const groups, interval = 100, 100 * time.Millisecond
 	for name, c := range map[string]struct {
 		before     workloads.Process // of the phase before the one that is checked
@@ -122,6 +128,7 @@ func TestProducerGroupsAreStaggered(t *testing.T) {
 			producer := fmt.Sprint("p", g)
 			rate := []workloads.RatePoint{{PerSecond: 2 * float64(c.batch)}}
 			plan.Producers = append(plan.Producers, workloads.Producer{Name: producer, Batch: c.batch})
+
 			for i, process := range []workloads.Process{c.before, workloads.Constant} {
 				if g >= c.firstGroup {
 					plan.Phases[i].Arrivals = append(plan.Phases[i].Arrivals,
@@ -129,6 +136,7 @@ func TestProducerGroupsAreStaggered(t *testing.T) {
 				}
 			}
 		}
+
 		var sends [20]int
 		total := 0
 		for g := range groups {
@@ -140,6 +148,7 @@ func TestProducerGroupsAreStaggered(t *testing.T) {
 				}
 			}
 		}
+
 		want := (groups - c.firstGroup) / 5 / c.shards
 		for _, n := range sends {
 			if n < want-3 || n > want+3 || total != want*len(sends) {
@@ -153,6 +162,7 @@ func TestProducerGroupsAreStaggered(t *testing.T) {
 // The users of closed loops do not send together, whether they are of one group or of many.
 func TestClosedLoopUsersAreStaggered(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		groups, users int
 		think         string
@@ -162,12 +172,14 @@ func TestClosedLoopUsersAreStaggered(t *testing.T) {
 			producers = append(producers, fmt.Sprintf("p%d: {}", g))
 			arrivals = append(arrivals, fmt.Sprintf("p%d: {closedLoop: {concurrency: %d, think: %s}}", g, c.users, c.think))
 		}
+
 		plan := parsePlan(t, fmt.Sprintf("producers: {%s}\nphases: {load: {duration: 2s, arrivals: {%s}}}\nlimits: {interval: 100ms}",
 			strings.Join(producers, ", "), strings.Join(arrivals, ", ")))
 		tg := newTarget()
 		sink := new(memorySink)
 		cfg := configOf(tg, plan)
 		cfg.Out = sink
+
 		run(t, cfg, tg, func(*results.Run) {
 			for _, p := range sink.points {
 				if n := p.Ops[results.OpSend].Count; n > 35 {

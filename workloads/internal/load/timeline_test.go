@@ -16,15 +16,19 @@ func hasReason(r *results.Run, part string) bool {
 // Events, windows, deliveries, the timeline and the progress follow a phase whose end the target decides.
 func TestAfterOpenEndedPhase(t *testing.T) {
 	t.Parallel()
+
 	tg := newTarget()
 	tg.service = 10 * time.Millisecond
+
 	cfg := configOf(tg, parsePlan(t, `consumers: {c: }
 phases:
   fill: {messages: 350, arrivals: {closedLoop: 1}, events: [{at: 1h, members: {c: 0}}]}
   rush: {duration: 2s, arrivals: 100/s, events: [{at: 1s, members: {c: 2}}], thresholds: [send.rate >= 95/s per 1s]}
   cut: {messages: 1000, duration: 1s, arrivals: {closedLoop: 1}}`))
+
 	var progress []results.Snapshot
 	cfg.Progress = func(s results.Snapshot) { progress = append(progress, s) }
+
 	run(t, cfg, tg, func(r *results.Run) {
 		for phase, want := range map[string]int64{"fill": 350, "rush": 200, "cut": 101} {
 			if sent, got := operation(t, r, phase, "send").Count, operation(t, r, phase, "receive").Count; sent < want-1 ||
@@ -32,6 +36,7 @@ phases:
 				t.Errorf("%s: sent %d and received %d, want %d", phase, sent, got, want)
 			}
 		}
+
 		if len(r.Events) != 1 || r.Events[0].AtMillis != 4500 || !r.Thresholds[0].Passed {
 			t.Errorf("events %+v, thresholds %+v", r.Events, r.Thresholds)
 		}

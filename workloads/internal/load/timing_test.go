@@ -11,6 +11,7 @@ import (
 // The target delivers delayed messages at once. That is a finding only if the run knows when they were due.
 func TestEarlyNeedsKnownTiming(t *testing.T) {
 	t.Parallel()
+
 	level := workloads.Delay{Share: 1, Level: 1}
 	timer := workloads.Delay{Share: 1, After: workloads.Dist{Kind: workloads.DistFixed, A: 1e6}}
 	for name, c := range map[string]struct {
@@ -26,6 +27,7 @@ func TestEarlyNeedsKnownTiming(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			tg := newTarget()
 			plan := simplePlan(100, time.Second)
 			plan.Producers[0].Delay = c.delay
@@ -34,6 +36,7 @@ func TestEarlyNeedsKnownTiming(t *testing.T) {
 			cfg.Admin = nil
 			cfg.External = c.external
 			cfg.Broker = map[string]string{"messageDelayLevel": c.table}
+
 			run(t, cfg, tg, func(r *results.Run) {
 				if got := r.Thresholds[0]; got.Actual != c.want || got.Passed || r.Ledger.Early != c.early ||
 					r.Verdict.Status != results.Valid {

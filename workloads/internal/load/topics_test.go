@@ -26,6 +26,7 @@ func (a *inspectingAdmin) DeleteTopic(ctx context.Context, topic string) error {
 	if strings.HasPrefix(topic, "rmqbench-") {
 		a.mu.Lock()
 		defer a.mu.Unlock()
+
 		a.queues[topic] = map[driver.Queue]int{}
 		err := a.Messages(ctx, topic, func(r *driver.Received) {
 			a.queues[topic][driver.Queue{Broker: strings.Clone(r.Broker), ID: r.Queue}]++
@@ -40,6 +41,7 @@ func (a *inspectingAdmin) DeleteTopic(ctx context.Context, topic string) error {
 			return err
 		}
 	}
+
 	return a.Admin.DeleteTopic(ctx, topic)
 }
 
@@ -62,14 +64,17 @@ limits: {lateness: 1m}
 // the topics apart, results have one row for each group, and the run removes all topics.
 func TestTopicCount(t *testing.T) {
 	t.Parallel()
+
 	for name, mode := range map[string]string{"wire": "mode: pop", "client-go": "members: 1"} {
 		t.Run(name, func(t *testing.T) {
 			skipUnderRace(t, name)
 			t.Parallel()
+
 			plan, err := workloads.Parse("many.yaml", []byte(strings.Replace(manyTopics, "MODE", mode, 1)), nil)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			// a stall rejects nothing
 			patient := map[string]string{"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "600000"}
 			cfg := configFor(t, name, []string{start(t, refbroker.Config{Brokers: 2, Broker: patient}).NameServer()}, plan)
@@ -82,17 +87,21 @@ func TestTopicCount(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			l := r.Ledger
 			if l.Acked != l.Sent || l.Received != 2*l.Acked || l.Lost+l.Foreign != 0 || len(l.Groups) != 2 {
 				t.Errorf("ledger %+v", l)
 			}
+
 			for _, n := range []*int64{l.OffsetConflicts, l.OffsetMismatches, l.SkippedOffsets, l.Disappeared} {
 				if n == nil || *n != 0 {
 					t.Errorf("consistency %+v, violations %+v", l.Consistency, l.Violations)
 				}
 			}
+
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
+
 			for _, topic := range workloads.TopicNames("rmqbench-orders-run", 12) {
 				if len(admin.queues[topic]) != 4 {
 					t.Errorf("%s had messages in %v, want in 4 queues", topic, admin.queues[topic])
@@ -101,6 +110,7 @@ func TestTopicCount(t *testing.T) {
 					t.Errorf("%s still exists", topic)
 				}
 			}
+
 			for key, topics := range admin.topics {
 				if len(topics) != 1 {
 					t.Errorf("key %s is in %v", key, topics)

@@ -35,14 +35,18 @@ func (co *coordinator) announceTopology(ctx context.Context) error {
 			topics[t.Name] = co.layout.Name(t.Name)
 		}
 	}
+
 	t := co.cfg.Sampler.Discover(ctx, topics)
 	for _, g := range co.groups {
 		t.Groups = append(t.Groups, g.describe(co.layout.MembersAtStart(g.spec)))
 	}
+
 	co.collector.samplers.topology = &t
+
 	for _, f := range diagnosis.OfTopology(nil, &t) {
 		co.collector.out.show(func() { co.cfg.Notice(f.Message()) })
 	}
+
 	return nil
 }
 
@@ -65,6 +69,7 @@ func (s *samplers) addNodeSamples(p *results.Point) {
 	for _, g := range s.groups {
 		t.Groups = append(t.Groups, g.describe(g.size()))
 	}
+
 	switch {
 	case !s.topologyRecorded: // the first point has the topology from before the load, as the reference for later changes
 		p.Samples.Topology = s.topology
@@ -78,6 +83,7 @@ func (s *samplers) addNodeSamples(p *results.Point) {
 				Message:  f.Message(),
 			})
 		}
+
 		s.topology = &t
 		p.Samples.Topology = &t
 	}

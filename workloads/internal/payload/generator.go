@@ -70,18 +70,22 @@ func NewGenerator(plan *workloads.Plan, g int) *Generator {
 		after:      random.NewDist(p.Delay.After),
 		priority:   random.NewPicker(p.Priority),
 	}
+
 	gen.tags, gen.tag = pickerOfTags(p.Tags)
+
 	for _, q := range p.Properties {
 		t := property{name: q.Name, number: random.NewDist(q.Number)}
 		t.values, t.picker = pickerOfTags(q.Values)
 		gen.properties = append(gen.properties, t)
 	}
+
 	switch p.Content.Kind {
 	case workloads.ContentJSON:
 		gen.json = newJSONTemplate(p.Content.Template)
 	case workloads.ContentTemplate:
 		gen.template = newTemplate(p.Content.Template)
 	}
+
 	if p.Content.Kind.IsVerbatim() { // the content decides the size, and sampling it could take long
 		gen.size = random.NewDist(workloads.Dist{Kind: workloads.DistFixed})
 	}
@@ -106,6 +110,7 @@ func (g *Generator) Fill(m *driver.Message, index int64, n int) {
 		g.FillBatch(m, n, func(i int) (int64, time.Duration) { return index + int64(i), 0 })
 		return
 	}
+
 	g.intended = m.Intended
 	g.setDelivery(m, index)
 	one := driver.Item{Body: m.Body, Properties: m.Properties}
@@ -126,6 +131,7 @@ func (g *Generator) FillBatch(m *driver.Message, n int, item func(i int) (index 
 	m.Key = ""
 	m.Tag = ""
 	m.Properties = m.Properties[:0]
+
 	m.Batch = slices.Grow(m.Batch[:0], n)[:n] // items that it had before keep their arrays
 	for i := range m.Batch {
 		index, waited := item(i)
@@ -144,6 +150,7 @@ func (g *Generator) Size(index int64) int {
 		g.fillItem(&g.measured, index)
 		return len(g.measured.Body)
 	}
+
 	s := g.root.Sub(uint64(index))
 	return int(g.size.Sample(&s))
 }
@@ -153,11 +160,13 @@ func (g *Generator) Key(index int64) string {
 	if g.key.Kind == workloads.KeyRecorded {
 		return g.record(index).Key
 	}
+
 	s := g.root.Sub(uint64(index))
 	if g.key.isRandom() { // skip what is drawn before the key
 		g.size.Sample(&s)
 		g.tag.Pick(&s)
 	}
+
 	g.scratch = g.key.append(g.scratch[:0], &s, index)
 	return aliasString(g.scratch)
 }
@@ -192,10 +201,12 @@ func (g *Generator) fillItem(it *driver.Item, index int64) {
 	if i := g.tag.Pick(&s); i >= 0 {
 		it.Tag = g.tags[i]
 	}
+
 	g.scratch = g.key.append(g.scratch[:0], &s, index)
 	b := it.Body[:0]
 	it.Properties = it.Properties[:0]
 	it.Waited = 0
+
 	switch {
 	case g.group.Content.Records != nil:
 		b = g.appendRecord(it, b, index)
@@ -208,15 +219,18 @@ func (g *Generator) fillItem(it *driver.Item, index int64) {
 	default:
 		b = g.appendPlain(b, size, &s)
 	}
+
 	end := len(b)
 	b = append(b, g.scratch...)
 	it.Key = aliasString(b[end:])
+
 	b = g.fillProperties(it, b, index)
 	if end < IdentitySize || g.group.Content.Kind.IsVerbatim() {
 		from := len(b)
 		b = slices.Grow(b, 2*IdentitySize)[:from+2*IdentitySize]
 		it.Properties = append(it.Properties, driver.Property{Name: driver.IdentityProperty, Value: aliasString(b[from:])})
 	}
+
 	it.Body = b[:end]
 }
 
@@ -245,8 +259,10 @@ func (g *Generator) fillProperties(it *driver.Item, b []byte, index int64) []byt
 			b = strconv.AppendInt(b, t.number.SampleInt(&s), 10)
 			value = aliasString(b[from:])
 		}
+
 		it.Properties = append(it.Properties, driver.Property{Name: t.name, Value: value})
 	}
+
 	return b
 }
 
@@ -264,6 +280,7 @@ func (g *Generator) placeholders(index int64, step string) placeholders {
 		v.producer = number % g.count
 		v.sequence = number/g.count*g.batch + index%g.batch
 	}
+
 	return v
 }
 
@@ -275,6 +292,7 @@ func (g *Generator) setDelivery(m *driver.Message, index int64) {
 	m.DeliverAt = time.Time{}
 	m.Transaction = driver.TxNone
 	m.Check = driver.TxNone
+
 	s := g.attributes.Sub(uint64(index)).Sub(1)
 	if g.group.Delay.Share > 0 && s.Uniform() < g.group.Delay.Share {
 		m.DelayLevel = int32(g.group.Delay.Level)
@@ -286,9 +304,11 @@ func (g *Generator) setDelivery(m *driver.Message, index int64) {
 			m.DeliverAt = m.Intended.Add(after).Round(time.Millisecond)
 		}
 	}
+
 	if g.group.Transaction.Enabled() {
 		m.Transaction, m.Check = g.drawTransaction(&s)
 	}
+
 	priority := g.priority.Pick(&s)
 	m.HasPriority = priority >= 0
 	m.Priority = uint8(max(0, priority))
@@ -303,6 +323,7 @@ func (g *Generator) drawTransaction(s *random.Stream) (action, check driver.TxAc
 	case u < t.Commit+t.Rollback:
 		return driver.TxRollback, driver.TxRollback
 	}
+
 	if s.Uniform() < t.CheckCommit {
 		return driver.TxUnknown, driver.TxCommit
 	}
@@ -353,6 +374,7 @@ func (k *keyChooser) append(b []byte, s *random.Stream, index int64) []byte {
 	default:
 		return b
 	}
+
 	return strconv.AppendUint(append(b, k.Prefix...), number, 10)
 }
 
@@ -380,6 +402,7 @@ func (g *Generator) appendPlain(b []byte, size int, s *random.Stream) []byte {
 	default:
 		fillIncompressible(b, s)
 	}
+
 	return b
 }
 
@@ -428,9 +451,11 @@ func fillRandom(b []byte, s *random.Stream) {
 		binary.LittleEndian.PutUint64(b, at.Uint64())
 		b = b[8:]
 	}
+
 	for u := at.Uint64(); len(b) > 0; b, u = b[1:], u>>8 {
 		b[0] = byte(u)
 	}
+
 	*s = at
 }
 

@@ -61,6 +61,7 @@ func messagesArePure(t *testing.T, p workloads.Producer) {
 			t.Fatalf("message %d differs: %s", i, cmp.Diff(m, n))
 		}
 	}
+
 	generatorOf(p, 2).Fill(&n, 499, 1)
 	if bytes.Equal(m.Body, n.Body) {
 		t.Error("another seed gives the same message")
@@ -70,6 +71,7 @@ func messagesArePure(t *testing.T, p workloads.Producer) {
 // The messages of a seed must never change.
 func TestMessagesArePinned(t *testing.T) {
 	t.Parallel()
+
 	p := everything()
 	for _, c := range []struct {
 		kind workloads.ContentKind
@@ -101,6 +103,7 @@ func TestFillAllocatesNothing(t *testing.T) {
 		m := driver.Message{Body: make([]byte, 0, 16<<10)}
 		i := int64(0)
 		g.Fill(&m, i, 1)
+
 		if n := testing.AllocsPerRun(2000, func() {
 			i++
 			g.Fill(&m, i, 1)
@@ -113,10 +116,12 @@ func TestFillAllocatesNothing(t *testing.T) {
 // Every body is a JSON object with the right members and size, before and after stamping.
 func TestJSON(t *testing.T) {
 	t.Parallel()
+
 	least := len(IdentityJSONPrefix) + 2*IdentitySize
 	for _, text := range []string{order, "{}", " { } ", `{"a":[{"b":"}"}]}`, `{"k":"{{key}}{{key}}-{{sequence}}"}`} {
 		p := everything()
 		p.Content.Template = text
+
 		for size := workloads.MinSize; size < least+220; size++ {
 			p.Size = fixed(float64(size))
 			var m driver.Message
@@ -149,11 +154,13 @@ func checkJSON(t *testing.T, body []byte, text string) {
 
 func TestJSONFields(t *testing.T) {
 	t.Parallel()
+
 	p := everything()
 	g := generatorOf(p, 1)
 	for i := range int64(30) {
 		var m driver.Message
 		g.Fill(&m, i, 1)
+
 		var o struct {
 			Sku           string
 			Order, Server int64
@@ -170,15 +177,18 @@ func TestJSONFields(t *testing.T) {
 
 func TestKeyAndBodyShareNothing(t *testing.T) {
 	t.Parallel()
+
 	p := everything()
 	p.Content.Kind = workloads.ContentRandom
 	g := generatorOf(p, 1)
 	var m driver.Message
 	g.Fill(&m, 1, 1)
 	key := strings.Clone(m.Key)
+
 	for i := range m.Body {
 		m.Body[i] = 0xff
 	}
+
 	if m.Key != key {
 		t.Errorf("writing the body changed the key from %q to %q", key, m.Key)
 	}
@@ -186,11 +196,13 @@ func TestKeyAndBodyShareNothing(t *testing.T) {
 
 func TestCompressible(t *testing.T) {
 	t.Parallel()
+
 	for _, size := range []int{256, 512, 1 << 10, 2 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10} {
 		for _, ratio := range []float64{.05, .1, .25, .5, .75, .9, .97, 1} {
 			if ratio*float64(size) < IdentitySize {
 				continue // the identity alone takes more
 			}
+
 			p := workloads.Producer{
 				Size: fixed(float64(size)), Content: workloads.Content{Kind: workloads.ContentCompressible, Ratio: ratio},
 			}
@@ -204,6 +216,7 @@ func TestCompressible(t *testing.T) {
 				in = in + len(m.Body)
 				out = out + deflated(t, m.Body)
 			}
+
 			if got := float64(out) / float64(in); math.Abs(got-ratio) > max(.032*ratio, .006) {
 				t.Errorf("%d bytes asked to compress to %g of their size compress to %.3f", size, ratio, got)
 			}
@@ -225,15 +238,18 @@ func deflated(t *testing.T, body []byte) int {
 
 func TestOtherContent(t *testing.T) {
 	t.Parallel()
+
 	m := driver.Message{Body: bytes.Repeat([]byte{7}, 4096)}
 	generatorOf(workloads.Producer{Size: fixed(4096), Content: workloads.Content{Kind: workloads.ContentZero}}, 1).Fill(&m, 3, 1)
 	if len(m.Body) != 4096 || len(bytes.Trim(m.Body, "\x00")) != 0 || m.Key != "" || m.Tag != "" {
 		t.Errorf("zero content is %d bytes with %d others, key %q, tag %q", len(m.Body), len(bytes.Trim(m.Body, "\x00")), m.Key, m.Tag)
 	}
+
 	generatorOf(workloads.Producer{Size: fixed(4096), Content: workloads.Content{Kind: workloads.ContentRandom}}, 1).Fill(&m, 3, 1)
 	if n := deflated(t, m.Body); n < 4096 {
 		t.Errorf("random content compresses to %d of 4096 bytes", n)
 	}
+
 	generatorOf(workloads.Producer{Size: fixed(1)}, 1).Fill(&m, 3, 1)
 	m.Sequence = 7
 	StampMessage(&m, 9, nil)
@@ -241,6 +257,7 @@ func TestOtherContent(t *testing.T) {
 	if id, err := IdentityOf(&r); len(m.Body) != 1 || err != nil || id.Run != 9 || id.Sequence != 7 {
 		t.Errorf("a body of 1 byte has %d, and the identity %+v: %v", len(m.Body), id, err)
 	}
+
 	r.Body[0]++
 	if _, err := IdentityOf(&r); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("a changed byte gives %v", err)
@@ -249,6 +266,7 @@ func TestOtherContent(t *testing.T) {
 
 func TestTimersAtOneInstant(t *testing.T) {
 	t.Parallel()
+
 	g := generatorOf(workloads.Producer{Size: fixed(64), Delay: workloads.Delay{After: fixed(5e6), Share: 1, FromStart: true}}, 1)
 	g.Start = time.Unix(1000, 123456789)
 	for sent, due := range map[time.Duration]int64{0: 1005123, 1700 * time.Microsecond: 1005123, 6 * time.Second: 1006123} {
@@ -262,15 +280,18 @@ func TestTimersAtOneInstant(t *testing.T) {
 
 func TestKeys(t *testing.T) {
 	t.Parallel()
+
 	const draws, keys = 100_000, 50
 	p := workloads.Producer{
 		Size: fixed(64), Content: workloads.Content{Kind: workloads.ContentZero}, Keys: workloads.Keys{
 			Kind: workloads.KeyUniform, Count: keys, Prefix: "k:",
 		},
 	}
+
 	g := generatorOf(p, 1)
 	counts := make([]float64, keys)
 	expected := make([]float64, keys)
+
 	var m driver.Message
 	for i := range int64(draws) {
 		g.Fill(&m, i, 1)
@@ -280,12 +301,15 @@ func TestKeys(t *testing.T) {
 		}
 		counts[n]++
 	}
+
 	for i := range expected {
 		expected[i] = draws / keys
 	}
+
 	if chi, limit := chiSquare(counts, expected); chi > limit {
 		t.Errorf("uniform keys: chi-square is %.1f, limit %.1f", chi, limit)
 	}
+
 	p.Keys.Kind = workloads.KeySequential
 	generatorOf(p, 1).Fill(&m, 4711, 1)
 	if m.Key != "k:4711" {
@@ -295,6 +319,7 @@ func TestKeys(t *testing.T) {
 
 func TestTagShares(t *testing.T) {
 	t.Parallel()
+
 	const draws = 100_000
 	g := generatorOf(everything(), 1)
 	counts := map[string]float64{}
@@ -303,11 +328,13 @@ func TestTagShares(t *testing.T) {
 		g.Fill(&m, i, 1)
 		counts[m.Tag]++
 	}
+
 	for tag, share := range map[string]float64{"a": .8, "b": .15, "c": .05, "never": 0} {
 		if sd := math.Sqrt(draws * share * (1 - share)); math.Abs(counts[tag]-draws*share) > 4*sd {
 			t.Errorf("tag %s: %g of %d, expected %g ± %g", tag, counts[tag], draws, draws*share, sd)
 		}
 	}
+
 	if len(counts) != 3 {
 		t.Errorf("tags drawn: %v", counts)
 	}
@@ -325,6 +352,7 @@ func BenchmarkFill(b *testing.B) {
 			m := driver.Message{}
 			i := int64(0)
 			b.ReportAllocs()
+
 			for b.Loop() {
 				i++
 				g.Fill(&m, i, 1)
@@ -348,10 +376,12 @@ func chiSquare(counts, expected []float64) (chi, limit float64) {
 			e = 0
 		}
 	}
+
 	if e > 0 {
 		chi += (c - e) * (c - e) / max(e, 1)
 		cells++
 	}
+
 	k := max(cells-1, 1)
 	f := 2 / (9 * k)
 	return chi, k * math.Pow(1-f+3.8*math.Sqrt(f), 3)

@@ -89,10 +89,12 @@ func Stamp(body []byte, id Identity) {
 		}
 		return
 	}
+
 	end := len(IdentityJSONPrefix) + 2*IdentitySize
 	if len(body) < end {
 		return
 	}
+
 	encodeHex(body[len(IdentityJSONPrefix):end], id, body[end:])
 }
 
@@ -195,6 +197,7 @@ func decodeIdentity(raw []byte, sum uint32, content []byte) (Identity, error) {
 	if sum != binary.BigEndian.Uint32(raw[offSum:]) {
 		return Identity{}, ErrDamaged
 	}
+
 	due := binary.BigEndian.Uint64(raw[offDue:])
 	producer := binary.BigEndian.Uint32(raw[offProducer:])
 	sequence := binary.BigEndian.Uint64(raw[offSequence:])
@@ -218,6 +221,7 @@ func decodeIdentity(raw []byte, sum uint32, content []byte) (Identity, error) {
 	if crc32.Checksum(content, castagnoli) != binary.BigEndian.Uint32(raw[offContent:]) {
 		return id, ErrCorrupt
 	}
+
 	return id, nil
 }
 
@@ -250,6 +254,7 @@ func StampMessage(m *driver.Message, run uint64, levels []time.Duration) {
 		stampItem(m, &driver.Item{Tag: m.Tag, Key: m.Key, Body: m.Body, Properties: m.Properties}, id)
 		return
 	}
+
 	for i := range m.Batch {
 		id.Intended = m.Intended.UnixNano() - int64(m.Batch[i].Waited)
 		stampItem(m, &m.Batch[i], id)
@@ -276,12 +281,14 @@ func DelayLevels(text string) []time.Duration {
 	if text == "" {
 		text = defaultLevels
 	}
+
 	levels := []time.Duration{0}
 	for _, word := range strings.Fields(text) {
 		days, inDays := strings.CutSuffix(word, "d")
 		if inDays {
 			word = days + "h"
 		}
+
 		d, err := time.ParseDuration(word)
 		if err != nil {
 			return DelayLevels("") // as brokers do
@@ -289,7 +296,9 @@ func DelayLevels(text string) []time.Duration {
 		if inDays {
 			d *= 24
 		}
+
 		levels = append(levels, d)
 	}
+
 	return levels
 }

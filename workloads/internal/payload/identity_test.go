@@ -30,6 +30,7 @@ func raw(body []byte) []byte {
 
 func TestIdentity(t *testing.T) {
 	t.Parallel()
+
 	id := Identity{Run: 0xfeedbeef12345678, Producer: 70_000, Sequence: 1 << 39, Intended: 1_800_000_000_123_456_789}
 	for name, body := range bodies() {
 		b := body()
@@ -37,6 +38,7 @@ func TestIdentity(t *testing.T) {
 		if got, err := ReadIdentity(b); err != nil || got != id {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
+
 		for i := range b {
 			for bit := range 8 {
 				b[i] ^= 1 << bit
@@ -46,14 +48,17 @@ func TestIdentity(t *testing.T) {
 				b[i] ^= 1 << bit
 			}
 		}
+
 		if sum := crc32.Checksum(raw(b)[:offSum], castagnoli); sum != binary.BigEndian.Uint32(raw(b)[offSum:]) {
 			t.Errorf("%s: the checksum is not the CRC-32C %x", name, sum)
 		}
+
 		b[len(b)-1] ^= 1
 		if got, err := ReadIdentity(b); len(b) > IdentitySize && (!errors.Is(err, ErrCorrupt) || got != id) {
 			t.Errorf("%s: damaged content: %+v, %v", name, got, err)
 		}
 	}
+
 	small := []byte("too small")
 	Stamp(small, id)
 	if string(small) != "too small" {
@@ -67,12 +72,14 @@ func FuzzReadIdentity(f *testing.F) {
 		Stamp(b, Identity{Run: 1, Sequence: 2})
 		f.Add(b)
 	}
+
 	f.Add([]byte(IdentityJSONPrefix))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		id, err := ReadIdentity(b)
 		if err != nil {
 			return
 		}
+
 		again := bytes.Clone(b)
 		Stamp(again, id)
 		if got, err := ReadIdentity(again); err != nil || got != id {
@@ -91,6 +98,7 @@ func BenchmarkIdentity(b *testing.B) {
 				Stamp(body, Identity{Run: 1})
 			}
 		})
+
 		b.Run(name+"/read", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

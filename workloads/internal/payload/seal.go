@@ -90,6 +90,7 @@ func hashKeys(h uint64, keys string) uint64 {
 		}
 		from = i + 1
 	}
+
 	return h
 }
 

@@ -53,6 +53,7 @@ func (t template) append(b []byte, of *placeholders, s *random.Stream) []byte {
 			b = append(b, segment.Choices[s.Uint64N(uint64(len(segment.Choices)))]...)
 		}
 	}
+
 	return b
 }
 
@@ -62,10 +63,12 @@ func appendUUID(b []byte, s *random.Stream) []byte {
 	binary.BigEndian.PutUint64(id[:], s.Uint64())
 	binary.BigEndian.PutUint64(id[8:], s.Uint64())
 	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // version and variant
+
 	b = hex.AppendEncode(b, id[:4])
 	for _, part := range [][]byte{id[4:6], id[6:8], id[8:10], id[10:]} {
 		b = hex.AppendEncode(append(b, '-'), part)
 	}
+
 	return b
 }
 
@@ -89,10 +92,12 @@ func newJSONTemplate(text string) jsonTemplate {
 	if inner != "" {
 		t.members = newTemplate("," + inner)
 	}
+
 	s := random.NewStream(random.PurposePadding)
 	for i := range t.padding {
 		t.padding[i] = letters[s.Uint64()%64]
 	}
+
 	return t
 }
 
@@ -104,6 +109,7 @@ func (t *jsonTemplate) append(b []byte, of *placeholders, size int, s *random.St
 	for range 2 * IdentitySize / 8 {
 		b = append(b, "00000000"...)
 	}
+
 	b = t.members.append(append(b, '"'), of, s)
 	const prefix, suffix = `,"pad":"`, `"}`
 	rest := size - (len(b) - start)
@@ -113,6 +119,7 @@ func (t *jsonTemplate) append(b []byte, of *placeholders, size int, s *random.St
 		}
 		return append(b, '}')
 	}
+
 	b = append(b, prefix...)
 	b = t.pad(b, rest-len(prefix)-len(suffix), s)
 	return append(b, suffix...)

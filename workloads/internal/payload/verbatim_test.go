@@ -35,6 +35,7 @@ func templateProducer() workloads.Producer {
 
 func TestRecordsAreSentUnchanged(t *testing.T) {
 	t.Parallel()
+
 	g := generatorOf(capturedProducer(false), 1)
 	m := &driver.Message{}
 	for i := range int64(7) {
@@ -47,10 +48,12 @@ func TestRecordsAreSentUnchanged(t *testing.T) {
 			len(m.Properties) != len(want.Properties)+1 || identity.Name != driver.IdentityProperty {
 			t.Fatalf("message %d is %+v", i, m)
 		}
+
 		received := &driver.Received{Tag: m.Tag, Key: m.Key, Body: m.Body, Identity: identity.Value}
 		if id, err := IdentityOf(received); err != nil || id.Run != 9 || id.Sequence != i {
 			t.Errorf("message %d has the identity %+v, %v", i, id, err)
 		}
+
 		m.Body[len(m.Body)-1] ^= 1
 		if _, err := IdentityOf(received); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("a flipped bit in message %d gives %v", i, err)
@@ -60,6 +63,7 @@ func TestRecordsAreSentUnchanged(t *testing.T) {
 
 func TestRecordsAtRandom(t *testing.T) {
 	t.Parallel()
+
 	const draws = 3000
 	g := generatorOf(capturedProducer(true), 1)
 	m := &driver.Message{}
@@ -72,11 +76,13 @@ func TestRecordsAtRandom(t *testing.T) {
 			inTurn++
 		}
 	}
+
 	checkShare(t, "records that are drawn in their turn", inTurn, draws, 1./3)
 }
 
 func TestTemplate(t *testing.T) {
 	t.Parallel()
+
 	uuid := regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
 	price := regexp.MustCompile(`^(0\.[5-9][0-9]|[1-9]\.[0-9][0-9])$`)
 	intended := time.UnixMilli(1_700_000_000_050).In(time.FixedZone("", 8*3600))
@@ -92,21 +98,25 @@ func TestTemplate(t *testing.T) {
 		g.Fill(a, i, 1)
 		same.Fill(b, i, 1)
 		other.Fill(c, i, 1)
+
 		var got [1]struct {
 			ID, At, Via     string
 			Ms, N, Sequence int64
 			Price           json.Number
 		}
+
 		err := json.Unmarshal(a.Body, &got)
 		o := got[0]
 		if err != nil || !uuid.MatchString(o.ID) || o.At != "2023-11-14T22:13:20.050Z" || o.Ms != intended.UnixMilli() ||
 			!price.MatchString(o.Price.String()) || o.Sequence != i || !slices.Equal(a.Body, b.Body) || slices.Equal(a.Body, c.Body) {
 			t.Fatalf("%s: %v", a.Body, err)
 		}
+
 		seen[o.ID] = true
 		seen[o.N] = true
 		seen[o.Via] = true
 	}
+
 	if len(seen) != draws+5+2 || !seen[int64(-2)] || !seen[int64(2)] || !seen["point of sale"] {
 		t.Errorf("the messages have these values: %v", seen)
 	}

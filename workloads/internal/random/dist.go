@@ -35,6 +35,7 @@ func (d *Dist) Sample(s *Stream) float64 {
 			return v
 		}
 	}
+
 	if v < d.Min {
 		return d.Min
 	}
@@ -55,6 +56,7 @@ func (d *Dist) sampleUnbounded(s *Stream) float64 {
 		}
 		return 0
 	}
+
 	return d.A
 }
 
@@ -77,12 +79,14 @@ type Picker struct {
 func NewPicker(weights []float64) (p Picker) {
 	total := 0.
 	sum := 0.
+
 	last := -1
 	for i, w := range weights {
 		if w > 0 {
 			total, last = total+w, i
 		}
 	}
+
 	for i, w := range weights[:last+1] {
 		sum += max(0, w)
 		cut := uint64(math.MaxUint64)
@@ -91,6 +95,7 @@ func NewPicker(weights []float64) (p Picker) {
 		}
 		p.cuts = append(p.cuts, cut)
 	}
+
 	return p
 }
 

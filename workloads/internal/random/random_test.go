@@ -10,6 +10,7 @@ import (
 // TestZipf compares draws with the exact distribution by chi-square.
 func TestZipf(t *testing.T) {
 	t.Parallel()
+
 	const draws = 200_000
 	for _, c := range []struct {
 		n int
@@ -21,14 +22,17 @@ func TestZipf(t *testing.T) {
 		for range draws {
 			counts[z.Sample(&s)]++
 		}
+
 		total := 0.
 		for k := range c.n {
 			total += math.Pow(float64(k+1), -c.s)
 		}
+
 		expected := make([]float64, c.n)
 		for k := range expected {
 			expected[k] = draws * math.Pow(float64(k+1), -c.s) / total
 		}
+
 		if chi, limit := chiSquare(counts, expected); chi > limit {
 			t.Errorf("n=%d s=%g: chi-square is %.1f, limit %.1f", c.n, c.s, chi, limit)
 		}
@@ -50,10 +54,12 @@ func chiSquare(counts, expected []float64) (chi, limit float64) {
 			e = 0
 		}
 	}
+
 	if e > 0 {
 		chi += (c - e) * (c - e) / max(e, 1)
 		cells++
 	}
+
 	k := max(cells-1, 1)
 	f := 2 / (9 * k)
 	return chi, k * math.Pow(1-f+3.8*math.Sqrt(f), 3)
@@ -61,6 +67,7 @@ func chiSquare(counts, expected []float64) (chi, limit float64) {
 
 func TestZipfLarge(t *testing.T) {
 	t.Parallel()
+
 	for _, exponent := range []float64{.01, .99, 1, 1.5, 10} {
 		z := NewZipf(1_000_000_000, exponent)
 		s := NewStream(1)
@@ -75,6 +82,7 @@ func TestZipfLarge(t *testing.T) {
 // TestMoments compares mean, median and bounds of samples with theory.
 func TestMoments(t *testing.T) {
 	t.Parallel()
+
 	const n = 200_000
 	for _, c := range []struct {
 		name       string
@@ -98,6 +106,7 @@ func TestMoments(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			s := NewSampler(c.dist, 9)
 			sum := 0.
 			below := 0.
@@ -111,6 +120,7 @@ func TestMoments(t *testing.T) {
 					below++
 				}
 			}
+
 			if mean := sum / n; math.Abs(mean-c.mean) > 4*c.sd/math.Sqrt(n)+1e-9*c.mean {
 				t.Errorf("mean is %g, expected %g", mean, c.mean)
 			}
@@ -137,11 +147,13 @@ func TestSamplersAreReproducible(t *testing.T) {
 
 func TestUint64N(t *testing.T) {
 	t.Parallel()
+
 	s := NewStream(1)
 	counts := map[uint64]float64{}
 	for range 30_000 {
 		counts[s.Uint64N(3)]++
 	}
+
 	if len(counts) != 3 || math.Abs(counts[0]-10_000) > 400 || math.Abs(counts[2]-10_000) > 400 {
 		t.Errorf("below(3) drew %v", counts)
 	}
@@ -149,6 +161,7 @@ func TestUint64N(t *testing.T) {
 
 func TestLogarithm(t *testing.T) {
 	t.Parallel()
+
 	s := NewStream(3)
 	for range 100_000 {
 		x := s.Uniform()
@@ -156,6 +169,7 @@ func TestLogarithm(t *testing.T) {
 			t.Fatalf("logarithm(%v) = %v, want %v", x, got, want)
 		}
 	}
+
 	for _, x := range []float64{0x1p-54, 0.5, math.Sqrt2 / 2, 1 - 0x1p-53} {
 		if got, want := logarithm(x), math.Log(x); math.Abs(got-want) > 4e-16*max(1, math.Abs(want)) {
 			t.Errorf("logarithm(%v) = %v, want %v", x, got, want)

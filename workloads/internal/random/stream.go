@@ -84,12 +84,14 @@ func logarithm(x float64) float64 {
 	if m < math.Sqrt2/2 {
 		m, e = m*2, e-1
 	}
+
 	z := (m - 1) / (m + 1)
 	w := float64(z * z)
 	sum := 0.
 	for k := 21; k >= 1; k -= 2 {
 		sum = float64(sum*w) + reciprocals[k]
 	}
+
 	return float64(2*z*sum) + float64(float64(e)*math.Ln2)
 }
 

@@ -55,9 +55,11 @@ func New(stream io.ReadWriteCloser, setup ...func(*Conn)) *Conn {
 	c := &Conn{out: make(chan frame), handlers: map[string]func([]byte) ([]byte, error){}, calls: map[uint64]chan frame{}}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	context.AfterFunc(c.ctx, func() { _ = stream.Close() }) // unblocks read and write
+
 	for _, f := range setup {
 		f(c)
 	}
+
 	go c.read(stream)
 	go c.write(stream)
 	return c
@@ -75,11 +77,13 @@ func (c *Conn) fail(err error) { c.cancel(i18n.Errorf("%w: %w", ErrClosed, err))
 func (m Method[Request, Response]) Handle(c *Conn, handle func(context.Context, Request) (Response, error)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.handlers[string(m)] = func(body []byte) ([]byte, error) {
 		request, err := decode[Request](body)
 		if err != nil {
 			return nil, err
 		}
+
 		response, err := handle(c.ctx, request)
 		if err != nil {
 			return nil, err
@@ -103,6 +107,7 @@ func (m Method[Request, Response]) Call(ctx context.Context, c *Conn, request Re
 
 func (c *Conn) call(ctx context.Context, method string, body []byte) ([]byte, error) {
 	done := make(chan frame, 1)
+
 	c.mu.Lock()
 	c.lastID++
 	request := frame{ID: c.lastID, Method: method, Body: body}
@@ -113,6 +118,7 @@ func (c *Conn) call(ctx context.Context, method string, body []byte) ([]byte, er
 		defer c.mu.Unlock()
 		delete(c.calls, request.ID)
 	}()
+
 	for out := c.out; ; {
 		select {
 		case out <- request:
@@ -135,16 +141,19 @@ func (c *Conn) call(ctx context.Context, method string, body []byte) ([]byte, er
 func (c *Conn) read(stream io.Reader) {
 	idle := time.AfterFunc(IdleTimeout, func() { c.fail(i18n.Errorf("nothing was received for %s", IdleTimeout)) })
 	defer idle.Stop()
+
 	for in := gob.NewDecoder(bufio.NewReader(activityReader{stream, idle})); ; {
 		var f frame
 		if err := in.Decode(&f); err != nil {
 			c.fail(err)
 			return
 		}
+
 		c.mu.Lock()
 		handle := c.handlers[f.Method]
 		done := c.calls[f.ID]
 		c.mu.Unlock()
+
 		if f.Method != "" {
 			go c.serve(f, handle)
 		} else if done != nil && len(done) == 0 {
@@ -172,6 +181,7 @@ func (c *Conn) serve(request frame, handle func([]byte) ([]byte, error)) {
 	} else if response.Body, err = handle(request.Body); err != nil {
 		response.Error = i18n.MessageOf(err)
 	}
+
 	select {
 	case c.out <- response:
 	case <-c.ctx.Done():
@@ -181,6 +191,7 @@ func (c *Conn) serve(request frame, handle func([]byte) ([]byte, error)) {
 func (c *Conn) write(stream io.Writer) {
 	heartbeat := time.NewTicker(IdleTimeout / 10)
 	defer heartbeat.Stop()
+
 	for out := gob.NewEncoder(stream); ; {
 		var f frame
 		select {
@@ -189,6 +200,7 @@ func (c *Conn) write(stream io.Writer) {
 		case <-c.ctx.Done():
 			return
 		}
+
 		if err := out.Encode(&f); err != nil {
 			c.fail(err)
 			return

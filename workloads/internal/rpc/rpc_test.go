@@ -24,6 +24,7 @@ func connect(t *testing.T) (a, b *Conn) {
 	b = New(y)
 	t.Cleanup(a.Close)
 	t.Cleanup(b.Close)
+
 	wait.Handle(b, func(ctx context.Context, _ None) (None, error) {
 		<-ctx.Done()
 		return None{}, nil
@@ -35,10 +36,12 @@ func TestHandlerCallsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := connect(t)
 		double.Handle(a, func(_ context.Context, n int) (int, error) { return 2 * n, nil })
+
 		echo.Handle(b, func(ctx context.Context, raw []byte) ([]byte, error) {
 			n, err := double.Call(ctx, b, len(raw))
 			return append(raw, byte(n)), err
 		})
+
 		time.Sleep(10 * IdleTimeout) // heartbeats keep it open
 		if got, err := echo.Call(t.Context(), a, []byte{0xff, 0}); err != nil || string(got) != "\xff\x00\x04" {
 			t.Errorf("got %q, %v", got, err)
@@ -52,6 +55,7 @@ func TestErrorsStayTranslatable(t *testing.T) {
 		if _, err := double.Call(t.Context(), a, 1); err == nil || errors.Is(err, ErrClosed) {
 			t.Errorf("without a handler: %v", err)
 		}
+
 		double.Handle(b, func(_ context.Context, n int) (int, error) { return 0, i18n.Errorf("%d is odd", n) })
 		_, err := double.Call(t.Context(), a, 3)
 		if m := i18n.MessageOf(err); m.Code != "%d is odd" || m.Text != "3 is odd" || len(m.Args) != 1 {
@@ -65,14 +69,17 @@ func TestCallEnds(t *testing.T) {
 		a, b := connect(t)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		if _, err := wait.Call(ctx, a, None{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("after the deadline: %v", err)
 		}
+
 		wait.Handle(b, func(context.Context, None) (None, error) {
 			b.Close()
 			synctest.Wait()
 			return None{}, nil
 		})
+
 		if _, err := wait.Call(t.Context(), a, None{}); !errors.Is(err, ErrClosed) {
 			t.Errorf("after the other end has closed: %v", err)
 		}

@@ -67,6 +67,7 @@ func (s *Sampler) sendProbe(ctx context.Context, role, address string) error {
 		request = protocol.NewRequest(protocol.CodeGetRouteInfoByTopic,
 			&protocol.GetRouteInfoRequestHeader{Topic: protocol.TopicAutoCreate})
 	}
+
 	_, err := client.Invoke(ctx, address, request)
 	return err
 }
@@ -84,16 +85,19 @@ func (s *Sampler) checkHealth(ctx context.Context, address string) error {
 	if s.cfg.ProxyTLS != nil {
 		scheme = "https://"
 	}
+
 	const emptyMessage = "\x00\x00\x00\x00\x00"
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, scheme+address+"/grpc.health.v1.Health/Check",
 		strings.NewReader(emptyMessage))
 	if err != nil {
 		return err
 	}
+
 	request.Header = http.Header{"Content-Type": {"application/grpc"}, "Te": {"trailers"}}
 	response, err := s.http.RoundTrip(request)
 	if err != nil {
 		return err
 	}
+
 	return response.Body.Close()
 }

@@ -96,11 +96,13 @@ func (s *Sampler) Close() {
 func (s *Sampler) Run(ctx context.Context) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
+
 	requests.Go(func() {
 		for driver.Sleep(ctx, discoveryInterval) {
 			s.refresh(ctx)
 		}
 	})
+
 	for pause := time.Duration(0); driver.Sleep(ctx, pause); {
 		s.mu.Lock()
 		now, mean := time.Now(), probeInterval
@@ -108,6 +110,7 @@ func (s *Sampler) Run(ctx context.Context) {
 		if watching {
 			mean = closeProbeInterval
 		}
+
 		for address, n := range s.nodes {
 			role := n.sample.Role
 			connected := n.connected
@@ -117,6 +120,7 @@ func (s *Sampler) Run(ctx context.Context) {
 			}
 		}
 		s.mu.Unlock()
+
 		pause = mean/4 + rand.N(3*mean/2)
 	}
 }
@@ -125,11 +129,13 @@ func (s *Sampler) Run(ctx context.Context) {
 func (s *Sampler) Take(p *results.Point) (samples []results.NodeSample, _ results.Topology) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, ops := range p.Brokers {
 		if send := ops[results.OpSend]; send.Errors > 0 || send.Mean >= slowMean.Microseconds() || send.Max >= slowMax.Microseconds() {
 			s.watchUntil = time.Now().Add(closeWatch)
 		}
 	}
+
 	byName := func(a, b *node) int { return cmp.Compare(a.sample.Name, b.sample.Name) }
 	for _, n := range slices.SortedFunc(maps.Values(s.nodes), byName) {
 		samples = append(samples, n.sample)
@@ -138,5 +144,6 @@ func (s *Sampler) Take(p *results.Point) (samples []results.NodeSample, _ result
 		n.sample.Stats = nil
 		n.sample.PutTimes = nil
 	}
+
 	return samples, s.topology
 }

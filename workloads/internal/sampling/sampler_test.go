@@ -18,6 +18,7 @@ import (
 
 func startCluster(t *testing.T, cfg refbroker.Config) *refbroker.Cluster {
 	t.Helper()
+
 	c, err := refbroker.Start(t.Context(), cfg)
 	if err == nil {
 		t.Cleanup(func() { _ = c.Stop() })
@@ -26,21 +27,27 @@ func startCluster(t *testing.T, cfg refbroker.Config) *refbroker.Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return c
 }
 
 // sampleUntil returns when each of a number of nodes has had a sample that done accepts.
 func sampleUntil(t *testing.T, cfg Config, nodes int, done func(results.NodeSample) bool) results.Topology {
 	t.Helper()
+
 	cfg.Log = slog.New(slog.DiscardHandler)
 	s := New(cfg)
 	defer s.Close()
+
 	var running sync.WaitGroup
 	defer running.Wait()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	s.Discover(ctx, map[string]string{"orders": "on-target"})
 	running.Go(func() { s.Run(ctx) })
+
 	slow := results.Point{Brokers: map[string]map[string]results.OpPoint{"broker-a": {results.OpSend: {Errors: 1}}}}
 	for seen := map[string]bool{}; ; time.Sleep(10 * time.Millisecond) {
 		samples, topology := s.Take(&slow)
@@ -49,6 +56,7 @@ func sampleUntil(t *testing.T, cfg Config, nodes int, done func(results.NodeSamp
 				seen[n.Name] = true
 			}
 		}
+
 		if len(seen) == nodes {
 			return topology
 		}
@@ -60,11 +68,13 @@ func sampleUntil(t *testing.T, cfg Config, nodes int, done func(results.NodeSamp
 
 func TestSamplesEveryNode(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{Brokers: 2, Slaves: 1, Proxy: true})
 	got := sampleUntil(t, Config{NameServers: []string{"127.0.0.1:1", c.NameServer()}, Proxies: []string{c.Proxy()}, GRPC: true}, 6,
 		func(n results.NodeSample) bool {
 			return (n.Broker == "" && n.RoundTrips != nil) || len(n.Stats) == len(statNames)
 		})
+
 	queues := results.QueueCounts{Write: 3, Read: 3}
 	want := results.Topology{Masters: []string{"broker-a", "broker-b"}, Topics: []results.TopicRoute{
 		{Name: "orders", Brokers: map[string]results.QueueCounts{"broker-a": queues, "broker-b": queues}},
@@ -76,11 +86,13 @@ func TestSamplesEveryNode(t *testing.T) {
 
 func TestClientOnlySendsNoAdminRequest(t *testing.T) {
 	t.Parallel()
+
 	c := startCluster(t, refbroker.Config{Proxy: true})
 	c.Intercept(protocol.CodeGetBrokerRuntimeInfo, func(*remoting.Request) bool {
 		t.Error("the statistics were requested")
 		return false
 	})
+
 	probes := map[string]int{}
 	sampleUntil(t, Config{NameServers: []string{c.NameServer()}, Proxies: []string{c.RemotingProxy()}, ClientOnly: true}, 3,
 		func(n results.NodeSample) bool {
@@ -92,6 +104,7 @@ func TestClientOnlySendsNoAdminRequest(t *testing.T) {
 // serve starts a node that responds to each request with the body for its code. Without any bodies it never responds.
 func serve(t *testing.T, bodies map[protocol.RequestCode]any) string {
 	t.Helper()
+
 	s := remoting.NewServer(remoting.ServerOptions{Log: slog.New(slog.DiscardHandler)})
 	s.HandleDefault(func(r *remoting.Request) {
 		if bodies == nil {
@@ -100,6 +113,7 @@ func serve(t *testing.T, bodies map[protocol.RequestCode]any) string {
 			r.ReplyJSON(bodies[r.Code])
 		}
 	}, remoting.Inline())
+
 	address, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -110,6 +124,7 @@ func serve(t *testing.T, bodies map[protocol.RequestCode]any) string {
 
 func TestFiftyBrokersOfWhichOneIsFrozen(t *testing.T) {
 	t.Parallel()
+
 	info := protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{}}
 	for i := range 50 {
 		name := fmt.Sprint("broker-", i)
@@ -120,10 +135,12 @@ func TestFiftyBrokersOfWhichOneIsFrozen(t *testing.T) {
 		if i == 0 {
 			bodies = nil
 		}
+
 		info.BrokerAddrTable[name] = protocol.BrokerData{
 			BrokerName: name, BrokerAddrs: map[int64]string{protocol.MasterID: serve(t, bodies)},
 		}
 	}
+
 	nameServer := serve(t, map[protocol.RequestCode]any{
 		protocol.CodeGetBrokerClusterInfo: &info, protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{},
 	})
@@ -134,6 +151,7 @@ func TestFiftyBrokersOfWhichOneIsFrozen(t *testing.T) {
 
 func TestParseStats(t *testing.T) {
 	t.Parallel()
+
 	got := parseStats(map[string]string{
 		"remainHowManyDataToFlush": "6,5 KiB", "dispatchBehindBytes": "12 B", "commitLogDiskRatio": "-1.0",
 		"pageCacheLockTimeMills": "NaN",
@@ -146,6 +164,7 @@ func TestParseStats(t *testing.T) {
 
 func TestExpensiveStatsAreRare(t *testing.T) {
 	t.Parallel()
+
 	for watching, want := range map[bool]int{false: 2, true: 30} {
 		s := statsSchedule{cost: 40 * time.Millisecond}
 		got := 0
@@ -155,6 +174,7 @@ func TestExpensiveStatsAreRare(t *testing.T) {
 				got = got + 1
 			}
 		}
+
 		if got != want {
 			t.Errorf("watching %v: %d requests in a minute, want %d", watching, got, want)
 		}

@@ -38,6 +38,7 @@ func (s *statsSchedule) begin(now time.Time, watching bool) bool {
 	if s.pending || now.Sub(s.last) < min(max(pause, minStatsInterval), maxStatsInterval) {
 		return false
 	}
+
 	s.last = now
 	s.pending = true
 	return true

@@ -29,6 +29,7 @@ func (s *Sampler) refresh(ctx context.Context) {
 			s.cfg.Log.Debug("fetching routes", "address", address, "error", err)
 			continue
 		}
+
 		found := []results.NodeSample{{Name: address, Role: results.RoleNameServer, Address: address}}
 		for name, b := range brokers {
 			for id, address := range b.BrokerAddrs {
@@ -40,6 +41,7 @@ func (s *Sampler) refresh(ctx context.Context) {
 				found = append(found, n)
 			}
 		}
+
 		s.mu.Lock()
 		s.topology = topology
 		s.setNodes(found)
@@ -54,6 +56,7 @@ func (s *Sampler) fetchTopology(
 ) (map[string]protocol.BrokerData, results.Topology, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	brokers := map[string]protocol.BrokerData{}
 	t := results.Topology{}
 	if !s.cfg.ClientOnly {
@@ -66,6 +69,7 @@ func (s *Sampler) fetchTopology(
 			return s.cfg.Cluster != "" && b.Cluster != s.cfg.Cluster
 		})
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
 		data, err := nameServer.Route(ctx, s.topics[name])
 		if err != nil {
@@ -76,14 +80,17 @@ func (s *Sampler) fetchTopology(
 			brokers[b.BrokerName] = b
 		}
 	}
+
 	if s.cfg.ClientOnly {
 		addClusterMembers(ctx, nameServer, brokers)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(brokers)) {
 		if brokers[name].BrokerAddrs[protocol.MasterID] != "" {
 			t.Masters = append(t.Masters, name)
 		}
 	}
+
 	return brokers, t, nil
 }
 
@@ -94,6 +101,7 @@ func addClusterMembers(ctx context.Context, nameServer admin.Client, brokers map
 	for _, b := range brokers {
 		clusters[b.Cluster] = true
 	}
+
 	for cluster := range clusters {
 		data, _ := nameServer.Route(ctx, cluster) // without it, the others remain unknown
 		for _, b := range data.BrokerDatas {
@@ -114,6 +122,7 @@ func countQueues(topic string, queues []protocol.QueueData) results.TopicRoute {
 		}
 		route.Brokers[q.BrokerName] = counts
 	}
+
 	return route
 }
 
@@ -122,10 +131,12 @@ func (s *Sampler) setNodes(found []results.NodeSample) {
 	for _, address := range s.cfg.Proxies {
 		found = append(found, results.NodeSample{Name: address, Role: results.RoleProxy, Address: address})
 	}
+
 	nodes := map[string]*node{}
 	for _, f := range found {
 		n := cmp.Or(s.nodes[f.Address], &node{sample: f})
 		n.sample.Name, n.sample.Role, nodes[f.Address] = f.Name, f.Role, n
 	}
+
 	s.nodes = nodes
 }

@@ -76,6 +76,7 @@ func (a *Manager) CreateInitialUsers(cfg *config.Config) error {
 		a.log.Warn("authorizationEnabled is true without authenticationEnabled: " +
 			"a client gets the permissions of any user that it names, without a password")
 	}
+
 	return nil
 }
 
@@ -125,6 +126,7 @@ func (a *Manager) ResolveOffset(
 	if err != nil {
 		return nil, nil, err
 	}
+
 	return record, m, nil
 }
 
@@ -194,6 +196,7 @@ func (a *Manager) updateUser(r *remoting.Request) {
 		a.respond(r, superOnly)
 		return
 	}
+
 	a.respond(r, a.users.Update(info))
 }
 
@@ -210,6 +213,7 @@ func (a *Manager) decodeUser(r *remoting.Request, notSuper string) (info protoco
 	if r.FailOn(protocol.UnmarshalRequest(r.Body, &info)) {
 		return info, false
 	}
+
 	info.Username = name
 	if strings.EqualFold(info.UserType, "Super") && !a.isFromSuperuser(r) {
 		r.Error(protocol.RespSystemError, notSuper)
@@ -254,11 +258,13 @@ func (a *Manager) replyUsers(r *remoting.Request, users []protocol.UserInfo, bod
 			}
 		}
 	}
+
 	resp := r.Response()
 	resp.Body = protocol.Marshal(body)
 	if _, bound := r.BoundAt(); bound && reader != nil && r.FailOn(resp.Seal(reader.Password)) {
 		return
 	}
+
 	r.Reply(resp)
 }
 
@@ -282,10 +288,12 @@ func (a *Manager) listUsers(r *remoting.Request, h *protocol.ListUsersRequestHea
 	for _, user := range a.users.List(h.Filter.Or("")) {
 		all = append(all, user.UserInfo)
 	}
+
 	if len(all) == 0 {
 		r.Reply(r.Response())
 		return
 	}
+
 	a.replyUsers(r, all, all)
 }
 
@@ -299,6 +307,7 @@ func (a *Manager) grant(r *remoting.Request, h *protocol.ACLRequestHeader) {
 	if list.Subject == "" {
 		list.Subject = strings.Clone(h.Subject)
 	}
+
 	a.respond(r, a.users.Grant(list.Subject, list.Policies))
 }
 

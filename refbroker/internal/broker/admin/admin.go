@@ -144,6 +144,7 @@ func (p *Processor) cleanUnusedTopics(r *remoting.Request) {
 		}
 		p.Log.Info("queues of an unknown topic deleted", "topic", name)
 	}
+
 	r.Reply(r.Response())
 }
 
@@ -200,13 +201,16 @@ func (p *Processor) updateConfig(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, "string2Properties error")
 		return
 	}
+
 	p.updating.Lock()
 	defer p.updating.Unlock()
+
 	before := p.Config.Get()
 	if remark := p.roleChangeRemark(changes); remark != "" {
 		r.Error(protocol.RespInvalidParameter, remark)
 		return
 	}
+
 	err = p.Config.Update(changes,
 		conf.BlackList(before.ConfigBlackList, "rocketmqHome", "configBlackList", "brokerConfigPath")...)
 	if errors.Is(err, conf.ErrBlacklisted) {
@@ -217,6 +221,7 @@ func (p *Processor) updateConfig(r *remoting.Request) {
 		r.Error(protocol.RespInvalidParameter, err.Error())
 		return
 	}
+
 	after := p.Config.Get()
 	p.Pools.SetMaxWaits(after)
 	p.configVersion.Add(1)
@@ -226,15 +231,18 @@ func (p *Processor) updateConfig(r *remoting.Request) {
 	if after.NamesrvAddr != before.NamesrvAddr || after.LocateSettings != before.LocateSettings {
 		p.Registrar.Refresh()
 	}
+
 	moved := after.AddressDiffers(before)
 	if moved {
 		p.Advertise()
 	}
+
 	if moved || after.BrokerPermission != before.BrokerPermission {
 		p.Topics.NextVersion()
 		p.Registrar.RegisterAll()
 		p.Registrar.Await(RouteWait)
 	}
+
 	r.Reply(r.Response())
 }
 
@@ -266,5 +274,6 @@ func (p *Processor) roleChangeRemark(changes *conf.Properties) string {
 		return "brokerRole and brokerId do not change at run time: change them in the configuration file and start the broker again, " +
 			"or run it with enableControllerMode and use mqadmin electMaster"
 	}
+
 	return ""
 }

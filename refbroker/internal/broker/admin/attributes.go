@@ -47,6 +47,7 @@ func attributeChanges(text string) map[string]string {
 func alterAttributes(defined map[string]attribute, old, changes map[string]string, exists bool) (map[string]string, error) {
 	now := map[string]string{}
 	maps.Copy(now, old)
+
 	for change, value := range changes {
 		key := strings.TrimLeft(change, "+-")
 		kind, known := defined[key]
@@ -76,6 +77,7 @@ func alterAttributes(defined map[string]attribute, old, changes map[string]strin
 			now[key] = value
 		}
 	}
+
 	return now, nil
 }
 

@@ -60,6 +60,7 @@ func (p *Processor) consumeDirectly(r *remoting.Request, h *protocol.ConsumeMess
 	if g := p.Groups.GetOrCreate(h.ConsumerGroup); g != nil {
 		fields.Set("groupSysFlag", number(g.GroupSysFlag))
 	}
+
 	record, _, err := p.ACL.ResolveMsgID(p.Store, r, h.MsgID, acl.ReadBy(h.ConsumerGroup))
 	switch {
 	case acl.RejectIfDenied(r, err):
@@ -74,6 +75,7 @@ func (p *Processor) consumeDirectly(r *remoting.Request, h *protocol.ConsumeMess
 func (p *Processor) relay(r *remoting.Request, fields protocol.Fields, body []byte) {
 	var h protocol.GetConsumerRunningInfoRequestHeader
 	_ = h.Decode(fields)
+
 	group, id := h.ConsumerGroup, h.ClientID
 	c, ok := p.Clients.FindConsumer(group, id)
 	switch {
@@ -85,8 +87,10 @@ func (p *Processor) relay(r *remoting.Request, fields protocol.Fields, body []by
 			"please upgrade it to V3_1_8_SNAPSHOT", id, c.Version))
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), relayTimeout)
 	defer cancel()
+
 	reply, err := c.Conn.Invoke(ctx, &protocol.Command{
 		Code:   r.Code,
 		Fields: fields.Unsigned(),
@@ -111,24 +115,29 @@ func (p *Processor) consumerStatus(r *remoting.Request, h *protocol.GetConsumerS
 		r.Error(protocol.RespSystemError, "No Any Consumer online in the consumer group: ["+group+"]")
 		return
 	}
+
 	body := protocol.ConsumerStatusBody{ConsumerTable: map[string]map[protocol.MessageQueue]int64{}}
 	for _, c := range members {
 		if h.ClientAddr != "" && h.ClientAddr != c.ID {
 			continue
 		}
+
 		table, err := fetchConsumerStatus(c.Conn, topic, group)
 		if err != nil {
 			p.Log.Warn("cannot fetch a consumer's offsets", "group", group, "client", c.ID, "err", err)
 			continue
 		}
+
 		body.ConsumerTable[c.ID] = table
 	}
+
 	r.ReplyJSON(&body)
 }
 
 func fetchConsumerStatus(conn *remoting.Conn, topic, group string) (map[protocol.MessageQueue]int64, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
+
 	resp, err := conn.Invoke(ctx, protocol.NewRequest(protocol.CodeGetConsumerStatusFromClient,
 		&protocol.GetConsumerStatusRequestHeader{Topic: topic, Group: group}))
 	if err != nil {
@@ -137,6 +146,7 @@ func fetchConsumerStatus(conn *remoting.Conn, topic, group string) (map[protocol
 	if resp.Status != protocol.RespSuccess || len(resp.Body) == 0 {
 		return nil, fmt.Errorf("response has code %d and %d bytes: %s", resp.Status, len(resp.Body), resp.Remark)
 	}
+
 	var status protocol.ConsumerStatusBody
 	err = protocol.UnmarshalRequest(resp.Body, &status)
 	return status.MessageQueueTable, err
@@ -152,10 +162,12 @@ func (p *Processor) resetOffset(r *remoting.Request, h *protocol.ResetOffsetRequ
 		queue:  h.QueueID.Or(-1),
 		offset: h.Offset.Or(-1),
 	}
+
 	server := p.Config.Get().UseServerSideResetOffset
 	if !server {
 		q.queue = -1
 	}
+
 	table, code, remark := p.resetOffsets(&q)
 	if code != protocol.RespSuccess {
 		r.Error(code, remark)
@@ -164,16 +176,19 @@ func (p *Processor) resetOffset(r *remoting.Request, h *protocol.ResetOffsetRequ
 	if !server && !h.IsForce {
 		p.limitToRewind(q.k, table)
 	}
+
 	body := protocol.ResetOffsetBody{OffsetTable: map[protocol.MessageQueue]int64{}}
 	for queue, at := range table {
 		body.OffsetTable[protocol.MessageQueue{Topic: q.k.Topic, BrokerName: p.Config.Get().BrokerName, QueueID: queue}] = at
 	}
+
 	if server {
 		for queue := range table {
 			if r.FailOn(p.Offsets.Admit(q.k, queue)) {
 				return
 			}
 		}
+
 		for queue, at := range table {
 			p.Offsets.SetReset(q.k, queue, at)
 			p.Pull.WakeGroup(q.k, queue)
@@ -184,6 +199,7 @@ func (p *Processor) resetOffset(r *remoting.Request, h *protocol.ResetOffsetRequ
 			q.k.Group+" Topic: "+q.k.Topic+" Timestamp: "+number(q.time))
 		return
 	}
+
 	p.Log.Info("offsets reset", "group", q.k.Group, "topic", q.k.Topic, "queues", len(table), "by", r.Conn.Remote())
 	r.ReplyJSON(&body)
 }
@@ -207,6 +223,7 @@ func (p *Processor) resetOffsets(q *resetQuery) (map[int32]int64, protocol.Respo
 	case p.Groups.Get(q.k.Group) == nil:
 		return nil, protocol.RespSubscriptionGroupNotExist, "Group " + q.k.Group + " does not exist"
 	}
+
 	table := map[int32]int64{}
 	if q.queue >= 0 {
 		lowest := p.Store.MinOffset(q.k.Topic, q.queue)
@@ -222,11 +239,14 @@ func (p *Processor) resetOffsets(q *resetQuery) (map[int32]int64, protocol.Respo
 		default:
 			table[q.queue] = q.offset
 		}
+
 		return table, protocol.RespSuccess, ""
 	}
+
 	for queue := range t.ReadQueueNums {
 		table[queue] = p.offsetAt(q.k.Topic, queue, q.time)
 	}
+
 	if len(table) == 0 {
 		return nil, protocol.RespSystemError, "No queues to reset."
 	}
@@ -262,6 +282,7 @@ func (p *Processor) notifyReset(q *resetQuery, body *protocol.ResetOffsetBody) b
 			p.Log.Warn("cannot notify a consumer of an offset reset", "group", q.k.Group, "client", c.ID, "err", err)
 		}
 	}
+
 	return len(members) > 0
 }
 
@@ -275,6 +296,7 @@ func resetForC(body *protocol.ResetOffsetBody) *protocol.ResetOffsetBodyForC {
 			Offset:     at,
 		})
 	}
+
 	return list
 }
 
@@ -288,22 +310,27 @@ func (p *Processor) cloneOffset(r *remoting.Request, h *protocol.CloneGroupOffse
 	if only == "" {
 		topics = slices.Collect(maps.Keys(p.Offsets.OfGroup(from)))
 	}
+
 	copied := false
 	for _, name := range topics {
 		source := protocol.TopicGroup{Topic: name, Group: from}
 		if p.Topics.Get(name) == nil || (!h.Offline && !p.Clients.MayConsume(source)) {
 			continue
 		}
+
 		for queue := range p.Offsets.Committed(source) {
 			if r.FailOn(p.Offsets.Admit(protocol.TopicGroup{Topic: name, Group: to}, queue)) {
 				return
 			}
 		}
+
 		copied = p.Offsets.Clone(name, from, to) || copied
 	}
+
 	if !copied {
 		r.Error(protocol.RespQueryNotFound, "Group "+from+" has no offsets to clone")
 		return
 	}
+
 	r.Reply(r.Response())
 }

@@ -20,6 +20,7 @@ func (p *Processor) topicStats(r *remoting.Request, h *protocol.TopicRequestHead
 	if t == nil {
 		return
 	}
+
 	table := protocol.TopicStatsTable{
 		TopicPutTPS: new(t.Stats.PutTPS()),
 		OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{},
@@ -33,6 +34,7 @@ func (p *Processor) topicStats(r *remoting.Request, h *protocol.TopicRequestHead
 		}
 		table.OffsetTable[p.messageQueue(t, id)] = o
 	}
+
 	r.ReplyJSON(&table)
 }
 
@@ -68,10 +70,12 @@ func (p *Processor) statsTopics(group, one, list string) []string {
 	if len(names) > 0 {
 		return names
 	}
+
 	names = []string{one}
 	if one == "" {
 		names = slices.Collect(maps.Keys(p.Offsets.OfGroup(group)))
 	}
+
 	return slices.DeleteFunc(names,
 		func(name string) bool { return !p.Clients.MayConsume(protocol.TopicGroup{Topic: name, Group: group}) })
 }
@@ -84,12 +88,15 @@ func (p *Processor) addConsumeStats(stats *protocol.ConsumeStats, group string, 
 		if t.Mapping == nil { // for a static topic, -1 means that the group has committed in another part
 			o.ConsumerOffset = max(0, o.ConsumerOffset)
 		}
+
 		o.PullOffset = max(o.ConsumerOffset, p.Offsets.PullOffset(k, id))
 		if o.ConsumerOffset > 0 {
 			o.LastTimestamp = max(0, p.Store.StoreTimeAt(k.Topic, id, o.ConsumerOffset-1))
 		}
+
 		stats.OffsetTable[p.messageQueue(t, id)] = o
 	}
+
 	stats.ConsumeTPS += p.Stats.ConsumeTPS(k)
 }
 
@@ -103,16 +110,21 @@ func (p *Processor) brokerConsumeStats(r *remoting.Request, h *protocol.GetConsu
 			if t == nil || (h.IsOrder && !t.Order) {
 				continue
 			}
+
 			stats := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
 			p.addConsumeStats(&stats, group, t, t.WriteQueueNums)
+
 			for _, o := range stats.OffsetTable {
 				list.TotalDiff += o.BrokerOffset - o.ConsumerOffset
 				list.TotalInflightDiff += o.PullOffset - o.ConsumerOffset
 			}
+
 			all = append(all, stats)
 		}
+
 		list.ConsumeStatsList = append(list.ConsumeStatsList, map[string][]protocol.ConsumeStats{group: all})
 	}
+
 	r.ReplyJSON(&list)
 }
 
@@ -122,6 +134,7 @@ func (p *Processor) consumeTimeSpan(r *remoting.Request, h *protocol.QueryConsum
 	if t == nil {
 		return
 	}
+
 	k := protocol.TopicGroup{Topic: t.TopicName, Group: h.Group}
 	body := protocol.ConsumeTimeSpanBody{ConsumeTimeSpanSet: []protocol.QueueTimeSpan{}}
 	for id := range t.WriteQueueNums {
@@ -132,6 +145,7 @@ func (p *Processor) consumeTimeSpan(r *remoting.Request, h *protocol.QueryConsum
 			MinTimeStamp: p.Store.EarliestTime(k.Topic, id),
 			MaxTimeStamp: p.Store.StoreTimeAt(k.Topic, id, end-1),
 		}
+
 		at := p.Offsets.Query(k, id)
 		span.ConsumeTimeStamp = span.MinTimeStamp
 		if at > 0 {
@@ -140,8 +154,10 @@ func (p *Processor) consumeTimeSpan(r *remoting.Request, h *protocol.QueryConsum
 		if at < end {
 			span.DelayTime = time.Now().UnixMilli() - p.Store.StoreTimeAt(k.Topic, id, max(at, 0))
 		}
+
 		body.ConsumeTimeSpanSet = append(body.ConsumeTimeSpanSet, span)
 	}
+
 	r.ReplyJSON(&body)
 }
 
@@ -173,6 +189,7 @@ func (p *Processor) subscriptionOfGroup(r *remoting.Request, h *protocol.QuerySu
 func (p *Processor) correctionOffsets(r *remoting.Request, h *protocol.QueryCorrectionOffsetHeader) {
 	topic := h.Topic
 	compare := h.CompareGroup
+
 	excluded := strings.Split(h.FilterGroups, ",")
 	lowest := map[int32]int64{}
 	for _, group := range p.Offsets.GroupsOf(topic) {
@@ -185,11 +202,13 @@ func (p *Processor) correctionOffsets(r *remoting.Request, h *protocol.QueryCorr
 			}
 		}
 	}
+
 	for queue, at := range p.Offsets.Committed(protocol.TopicGroup{Topic: topic, Group: compare}) {
 		if own, ok := lowest[queue]; ok && own > at {
 			lowest[queue] = math.MaxInt64
 		}
 	}
+
 	r.ReplyJSON(&protocol.CorrectionOffsets{CorrectionOffsets: lowest})
 }
 
@@ -204,11 +223,13 @@ func (p *Processor) consumeQueue(r *remoting.Request, h *protocol.QueryConsumeQu
 		r.Error(protocol.RespSystemError, fmt.Sprintf("%d@%s is not exist!", queue, topic))
 		return
 	}
+
 	body := protocol.ConsumeQueueBody{
 		MaxQueueIndex: end,
 		MinQueueIndex: p.Store.MinOffset(topic, queue),
 		QueueData:     []protocol.ConsumeQueueData{},
 	}
+
 	var filter store.Filter
 	if group := h.ConsumerGroup; group != "" {
 		if s, _, _ := p.Clients.Subscription(group, topic); s != nil {
@@ -219,6 +240,7 @@ func (p *Processor) consumeQueue(r *remoting.Request, h *protocol.QueryConsumeQu
 			body.FilterData = group + "@" + topic + " is not online!"
 		}
 	}
+
 	stop := h.Index + int64(min(h.Count, maxUnits))
 	err := p.Store.EachUnit(topic, queue, h.Index, func(u *store.Unit) bool {
 		if u.Offset >= stop {
@@ -232,6 +254,7 @@ func (p *Processor) consumeQueue(r *remoting.Request, h *protocol.QueryConsumeQu
 	if r.FailOn(err) {
 		return
 	}
+
 	r.ReplyJSON(&body)
 }
 
@@ -243,12 +266,14 @@ func describeUnit(u *store.Unit) protocol.ConsumeQueueData {
 	if u.Ext == nil {
 		return d
 	}
+
 	d.ExtendDataJSON = string(protocol.Marshal(&extendData{
 		FilterBitMap: u.Ext.BitMap,
 		MsgStoreTime: u.Ext.StoreTime,
 		Size:         store.ExtHeaderSize + len(u.Ext.BitMap),
 		TagsCode:     u.Ext.Tags,
 	}))
+
 	d.BitMap = bitString(u.Ext.BitMap)
 	return d
 }

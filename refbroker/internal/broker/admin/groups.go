@@ -35,9 +35,11 @@ func (p *Processor) storeGroups(r *remoting.Request, all ...protocol.Subscriptio
 			return
 		}
 	}
+
 	if r.FailOn(p.Groups.Admit(0, all...)) {
 		return
 	}
+
 	p.Groups.Update(all...)
 	r.Reply(r.Response())
 }
@@ -102,6 +104,7 @@ func (p *Processor) deleteGroup(r *remoting.Request, h *protocol.DeleteSubscript
 	if p.Config.Get().AutoDeleteUnusedStats {
 		p.Stats.Drop(ofGroup)
 	}
+
 	p.Log.Info("subscription group deleted", "group", name, "by", r.Conn.Remote())
 	r.Reply(r.Response())
 }

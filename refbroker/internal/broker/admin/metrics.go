@@ -75,6 +75,7 @@ func (s scrape) node() {
 	s.gauge("broker_permission", "Permission bits: 2 write, 4 read.", int64(s.p.Config.Get().BrokerPermission))
 	s.gauge("topic_number", "Topics.", int64(s.p.Topics.Count()))
 	s.gauge("consumer_group_number", "Subscription groups.", int64(len(s.p.Groups.Names())))
+
 	for name, pool := range map[string]*remoting.Pool{
 		"send": nil, "async_put": nil, "ack": nil, // handled as they are read, so none ever waits
 		"pull": p.Pull, "lite_pull": p.LitePull, "query_message": p.Query, "client_manager": p.ClientManage, "heartbeat": p.Heartbeat,
@@ -120,9 +121,11 @@ func (s scrape) deliveries() {
 		case meta.IsRetryOrDLQTopic(k.Topic):
 			return
 		}
+
 		sum := all[one] // there may be retry topics of both versions
 		all[one] = counts{sum.nums + nums, sum.bytes + bytes}
 	})
+
 	for one, sum := range all {
 		labels := s.consumerLabels(one.TopicGroup)
 		if one.retry != "" {
@@ -183,9 +186,11 @@ func (s scrape) lags() {
 	for _, k := range s.p.Clients.Subscriptions() {
 		groups[k] = false
 	}
+
 	for k := range s.p.Pop.Consumers() {
 		groups[protocol.TopicGroup{Topic: meta.OriginalTopic(k.Topic, k.Group), Group: k.Group}] = true
 	}
+
 	for k, pops := range groups {
 		if meta.IsRetryTopic(k.Topic) || s.p.Topics.Get(k.Topic) == nil {
 			continue
@@ -208,6 +213,7 @@ func (s scrape) lag(k protocol.TopicGroup, retry bool, topics ...string) {
 			}
 		}
 	}
+
 	labels := append(s.consumerLabels(k), "is_retry", strconv.FormatBool(retry))
 	s.gauge("consumer_lag_messages", "Messages that a group has not acknowledged.", l.messages, labels...)
 	s.gauge("consumer_lag_latency_milliseconds", "Age of the oldest unacknowledged message.", l.age, labels...)
@@ -235,6 +241,7 @@ func (l *backlog) add(p *Processor, k pop.QueueKey) {
 	if next < 0 {
 		next = end
 	}
+
 	all := p.EstimateMatches(k.TopicGroup, k.Queue, at, end)
 	ready := p.EstimateMatches(k.TopicGroup, k.Queue, next, end)
 	l.messages += all + popped
@@ -259,11 +266,13 @@ func (p *Processor) EstimateMatches(k protocol.TopicGroup, queue int32, at, end 
 	if at >= end {
 		return 0
 	}
+
 	cfg := p.Config.Get()
 	s, _, _ := p.Clients.Subscription(k.Group, k.Topic)
 	if !cfg.EstimateAccumulation || s == nil || (meta.IsTagType(s.ExpressionType) && s.MatchesAll()) {
 		return end - at
 	}
+
 	filter := p.Filters.StoreFilter(s, p.Filters.Get(k.Topic, k.Group))
 	var seen, match int64
 	next := max(at, p.Store.MinOffset(k.Topic, queue))
@@ -273,11 +282,13 @@ func (p *Processor) EstimateMatches(k protocol.TopicGroup, queue int32, at, end 
 			if u.Offset >= end || seen >= cfg.MaxConsumeQueueScan || match > cfg.SampleCountThreshold {
 				return false
 			}
+
 			seen = seen + 1
 			next = u.Offset + int64(u.Count)
 			if filter.MatchUnit(u.Tags, u.Ext) {
 				match++
 			}
+
 			return true
 		})
 		if err != nil {
@@ -285,6 +296,7 @@ func (p *Processor) EstimateMatches(k protocol.TopicGroup, queue int32, at, end 
 			break
 		}
 	}
+
 	if seen == 0 {
 		return end - at
 	}

@@ -18,8 +18,10 @@ func (p *Processor) queryMessage(r *remoting.Request, h *protocol.QueryMessageRe
 	if h.UniqueKeyQuery == "true" {
 		limit = p.Config.Get().DefaultQueryMaxNum
 	}
+
 	var records []byte
 	resp := r.Response()
+
 	last, phys := p.Store.QueryKeys(h.Topic, h.Key, limit, h.BeginTimestamp, h.EndTimestamp, func(record []byte) {
 		var m protocol.Message
 		_, err := protocol.DecodeMessage(record, &m)
@@ -27,11 +29,13 @@ func (p *Processor) queryMessage(r *remoting.Request, h *protocol.QueryMessageRe
 			records = append(records, record...)
 		}
 	})
+
 	resp.Header = &protocol.QueryMessageResponseHeader{IndexLastUpdateTimestamp: last, IndexLastUpdatePhyOffset: phys}
 	if len(records) == 0 {
 		resp.Status = protocol.RespQueryNotFound
 		resp.Remark = "can not find message, maybe time range not correct"
 	}
+
 	resp.Body = records
 	r.Reply(resp)
 }

@@ -20,11 +20,13 @@ func (p *Processor) brokerStats(r *remoting.Request, h *protocol.ViewBrokerStats
 	if t := p.Topics.Get(h.StatsKey); t != nil {
 		topic = t.Stats
 	}
+
 	data := p.Stats.Lookup(h.StatsName, h.StatsKey, topic)
 	if data == nil {
 		r.Error(protocol.RespSystemError, fmt.Sprintf("The stats <%s> <%s> not exist", h.StatsName, h.StatsKey))
 		return
 	}
+
 	r.ReplyJSON(data)
 }
 
@@ -71,6 +73,7 @@ func (p *Processor) storeInfo(st *store.Stats) map[string]string {
 	if staged, pooled := p.Store.UncommittedBytes(); pooled {
 		info["remainHowManyDataToCommit"] = formatBytes(staged)
 	}
+
 	return info
 }
 
@@ -84,6 +87,7 @@ func (p *Processor) diskInfo() map[string]string {
 	for path, used := range use.Paths {
 		info["commitLogDiskRatio_"+path] = javaNumber(used, 64)
 	}
+
 	if u, err := p.FS.Usage(p.Config.Get().StorePathRootDir); err == nil {
 		info["commitLogDirCapacity"] = fmt.Sprintf("Total : %s, Free : %s.", formatBytes(u.Total), formatBytes(u.Total-u.Used))
 	}
@@ -105,10 +109,12 @@ func formatBytes(n int64) string {
 	if n < unit {
 		return number(n) + " B"
 	}
+
 	v, exponent := float64(n)/unit, 0
 	for ; v >= unit && exponent < 5; exponent++ {
 		v /= unit
 	}
+
 	return fmt.Sprintf("%.1f %ciB", v, "KMGTPE"[exponent])
 }
 
@@ -121,11 +127,13 @@ func (p *Processor) poolInfo() map[string]string {
 		"EndTransactionQueueSize":               number(p.Pools.EndTransaction.Len()),
 		"EndTransactionThreadPoolQueueCapacity": number(p.Pools.EndTransaction.Cap()),
 	}
+
 	for _, pool := range []*remoting.Pool{p.Pools.Send, p.Pools.Pull, p.Pools.LitePull, p.Pools.Query} {
 		info[pool.Name()+"ThreadPoolQueueSize"] = number(pool.Len())
 		info[pool.Name()+"ThreadPoolQueueCapacity"] = number(pool.Cap())
 		info[pool.Name()+"ThreadPoolQueueHeadWaitTimeMills"] = number(pool.HeadWait().Milliseconds())
 	}
+
 	return info
 }
 
@@ -146,6 +154,7 @@ func (p *Processor) timerInfo() map[string]string {
 	if p.Timer != nil && p.Config.Get().TimerWheelEnable {
 		s = p.Timer.State()
 	}
+
 	return map[string]string{
 		"timerReadBehind":   number(int64(s.ReadBehind / time.Second)),
 		"timerOffsetBehind": number(s.QueueBehind),

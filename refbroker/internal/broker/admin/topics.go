@@ -37,6 +37,7 @@ func (p *Processor) topicConfigOf(r *remoting.Request, h *protocol.CreateTopicRe
 	c.TopicFilterType = h.TopicFilterType
 	c.Order = h.Order
 	c.Attributes = attributeChanges(h.Attributes.Or(""))
+
 	// Java's name servers cannot read other types.
 	if c.TopicFilterType != protocol.SingleTag && c.TopicFilterType != protocol.MultiTag {
 		r.Error(protocol.RespSystemError, "topicFilterType = ["+c.TopicFilterType+"] value invalid")
@@ -46,6 +47,7 @@ func (p *Processor) topicConfigOf(r *remoting.Request, h *protocol.CreateTopicRe
 		r.Error(code, remark)
 		return c, false
 	}
+
 	ok := !r.FailOn(p.alterTopicAttributes(&c))
 	return c, ok
 }
@@ -76,6 +78,7 @@ func (p *Processor) checkTopic(c *protocol.TopicConfig) (protocol.ResponseCode, 
 	if c.Attributes["+message.type"] == "MIXED" && !p.Config.Get().EnableMixedMessageType {
 		return protocol.RespInvalidParameter, "MIXED message type is not supported."
 	}
+
 	return protocol.RespSuccess, ""
 }
 
@@ -102,14 +105,17 @@ func (p *Processor) updateTopicList(r *remoting.Request, body *protocol.TopicCon
 			return
 		}
 	}
+
 	for i := range body.TopicConfigList {
 		if r.FailOn(p.alterTopicAttributes(&body.TopicConfigList[i])) {
 			return
 		}
 	}
+
 	if r.FailOn(p.Topics.Admit(nil, body.TopicConfigList...)) {
 		return
 	}
+
 	p.Topics.Update(body.TopicConfigList...)
 	p.Registrar.Await(RouteWait)
 	r.Reply(r.Response())
@@ -127,6 +133,7 @@ func (p *Processor) deleteTopic(r *remoting.Request, h *protocol.TopicRequestHea
 		r.Error(protocol.RespInvalidParameter, "The topic["+name+"] is conflict with system topic.")
 		return
 	}
+
 	names := []string{name}
 	if p.Config.Get().ClearPopRetryTopics {
 		for _, group := range p.Offsets.GroupsOf(name) { // the retry topics for pops
@@ -139,6 +146,7 @@ func (p *Processor) deleteTopic(r *remoting.Request, h *protocol.TopicRequestHea
 			}
 		}
 	}
+
 	for batch := p.deletions.add(deletion{r, names}); len(batch) > 0; batch = p.deletions.next() {
 		p.deleteBatch(batch)
 	}
@@ -185,8 +193,10 @@ func (p *Processor) deleteBatch(batch []deletion) {
 	for _, d := range batch {
 		names = append(names, d.names...)
 	}
+
 	removed := p.Topics.Remove(names...)
 	p.Registrar.DeleteRoutes(names)
+
 	for _, d := range batch {
 		var failed error
 		for _, name := range d.names {
@@ -195,10 +205,12 @@ func (p *Processor) deleteBatch(batch []deletion) {
 				failed = errors.Join(failed, p.dropTopicData(name))
 			}
 		}
+
 		if failed != nil {
 			d.r.Error(protocol.RespSystemError, "the topic is deleted, but its queues are not: "+failed.Error())
 			continue
 		}
+
 		p.Log.Info("topic deleted", "topic", d.names[0], "by", d.r.Conn.Remote())
 		d.r.Reply(d.r.Response())
 	}
@@ -223,6 +235,7 @@ func (p *Processor) allTopics(r *remoting.Request, h *protocol.GetAllTopicConfig
 		r.Error(protocol.RespSystemError, "this broker has lost topics.json, and has not copied it from another replica yet")
 		return
 	}
+
 	// Read the mappings before the topics. A slave applies each version of the mappings only once, and must already have their
 	// topics at that time.
 	mappings, mappingVersion := p.Topics.Mappings()
@@ -232,10 +245,12 @@ func (p *Processor) allTopics(r *remoting.Request, h *protocol.GetAllTopicConfig
 		_, has := page[name]
 		return !has
 	})
+
 	resp := r.Response()
 	if h.Seq.Set {
 		resp.Header = &protocol.GetAllTopicConfigResponseHeader{TotalNum: int32(len(all))}
 	}
+
 	r.Reply(resp.WithJSON(&protocol.TopicConfigTable{
 		DataVersion:                version,
 		TopicConfigTable:           page,
@@ -251,10 +266,12 @@ func (p *Processor) topicConfig(r *remoting.Request, h *protocol.GetTopicConfigR
 		r.Error(protocol.RespTopicNotExist, "No topic in this broker. topic: "+h.Topic)
 		return
 	}
+
 	resp := protocol.TopicConfigAndMapping{TopicConfig: t.TopicConfig}
 	if t.Mapping != nil && h.Logical {
 		resp.MappingDetail = &t.Mapping.Mapping
 	}
+
 	r.ReplyJSON(&resp)
 }
 
@@ -270,6 +287,7 @@ func (p *Processor) updateStaticTopic(r *remoting.Request, h *protocol.CreateTop
 	if !ok {
 		return
 	}
+
 	var next statictopic.Mapping
 	err := protocol.UnmarshalRequest(r.Body, &next)
 	if err == nil && (next.Topic != c.TopicName || next.BrokerName != p.Config.Get().BrokerName) {
@@ -279,6 +297,7 @@ func (p *Processor) updateStaticTopic(r *remoting.Request, h *protocol.CreateTop
 	if err == nil {
 		err = p.Topics.Admit(&next, c)
 	}
+
 	var old *meta.Mapping
 	if err == nil {
 		old, err = p.Topics.SetMapping(c, &next, h.Force.Value)
@@ -286,12 +305,14 @@ func (p *Processor) updateStaticTopic(r *remoting.Request, h *protocol.CreateTop
 	if r.FailOn(err) {
 		return
 	}
+
 	p.Log.Info("static topic updated", "topic", meta.DescribeTopic(&c), "epoch", next.Epoch, "by", r.Conn.Remote())
 	p.Registrar.Await(RouteWait)
 	if old != nil && !p.AwaitDispatch(old) {
 		p.Log.Warn("messages of a static topic are not in their queues yet: "+
 			"consumers may miss them if their queue has moved", "topic", c.TopicName)
 	}
+
 	p.Pull.WakeTopic(c.TopicName) // held pulls must find the new leaders
 	r.Reply(r.Response())
 }
@@ -325,6 +346,7 @@ func (p *Processor) sharesRetryTopic(k protocol.TopicGroup) bool {
 			return true
 		}
 	}
+
 	// A send-back retry topic of that name counts only if its group has an offset there, because any send to the topic creates
 	// the group.
 	return p.Offsets.Query(protocol.TopicGroup{Topic: meta.RetryTopic(name), Group: name}, 0) >= 0

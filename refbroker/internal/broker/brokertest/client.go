@@ -52,6 +52,7 @@ func (c *Client) Call(code protocol.RequestCode, f protocol.Fields, body any) *p
 	default:
 		cmd.Body = protocol.Marshal(v)
 	}
+
 	return c.Invoke(cmd)
 }
 
@@ -107,11 +108,13 @@ func (c *Client) Send(topic string, queue int32, body, props string) protocol.Se
 	if resp.Status != protocol.RespSuccess {
 		c.T.Fatalf("send to %s: code %d, %s", topic, resp.Status, resp.Remark)
 	}
+
 	Eventually(c.T, "message in its queue", func() bool { return c.store.Stats().DispatchBehind == 0 })
 	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
 		c.T.Fatal(err)
 	}
+
 	return h
 }
 
@@ -123,6 +126,7 @@ func (c *Client) SendAll(topic string, bodies ...string) {
 		h := c.Send(topic, int32(i%4), body, Props("TAGS", body[:1], "size", strconv.Itoa(len(body))))
 		sent[h.QueueID] = h.QueueOffset + 1
 	}
+
 	Eventually(c.T, "messages in their queues", func() bool {
 		for queue, end := range sent {
 			if c.store.MaxOffset(topic, queue) < end {
@@ -151,6 +155,7 @@ func PullHeader(
 		h.SysFlag |= protocol.PullSuspend
 		h.SuspendTimeoutMillis = wait.Milliseconds()
 	}
+
 	return h
 }
 
@@ -174,8 +179,10 @@ func (m *PullResult) Bodies() []string {
 // DecodePull decodes the response to a pull.
 func DecodePull(t *testing.T, resp *protocol.Command) *PullResult {
 	t.Helper()
+
 	p := &PullResult{Code: resp.Status, Remark: resp.Remark}
 	p.Header.Decode(resp.Fields) //nolint:errcheck // errors have no header
+
 	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 		p.Messages = append(p.Messages, *m)
 		return nil
@@ -210,6 +217,7 @@ func (c *Client) PullAll(topic string, queue int32, n int) []protocol.Message {
 		all = append(all, got.Messages...)
 		at = got.Header.NextBeginOffset
 	}
+
 	return all
 }
 

@@ -58,6 +58,7 @@ func (c *Client) DecodePop(resp *protocol.Command) *PopResult {
 	if err := got.Header.Decode(resp.Fields); err != nil {
 		c.T.Fatal(err)
 	}
+
 	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 		info, err := got.Header.Info(m, c.broker.Name())
 		got.Messages = append(got.Messages, *m)
@@ -102,5 +103,6 @@ func (c *Client) GoPop(f protocol.Fields) <-chan *PopResult {
 	if err != nil {
 		c.T.Fatal(err)
 	}
+
 	return response
 }

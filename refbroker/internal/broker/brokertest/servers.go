@@ -19,6 +19,7 @@ func StartNameServer(t *testing.T) *namesrv.NameServer {
 // StartNameServerAt starts a name server on a port, 0 for any.
 func StartNameServerAt(t *testing.T, host string, port int) *namesrv.NameServer {
 	t.Helper()
+
 	cfg := namesrv.DefaultConfig()
 	cfg.BindAddress = host
 	cfg.ListenPort = port
@@ -36,11 +37,13 @@ func StartNameServerAt(t *testing.T, host string, port int) *namesrv.NameServer 
 // StartClosingServer starts a server that closes each connection at once, and returns its address.
 func StartClosingServer(t *testing.T) string {
 	t.Helper()
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { listener.Close() }) //nolint:errcheck // of no use
+
 	go func() {
 		for {
 			conn, err := listener.Accept()
@@ -64,15 +67,18 @@ type Group struct {
 // StartGroup starts a Group. change may adjust the controller's settings.
 func StartGroup(t *testing.T, change ...func(*controller.Config)) *Group {
 	t.Helper()
+
 	g := &Group{T: t, NameServer: StartNameServer(t), Settings: controller.DefaultConfig()}
 	cfg := &g.Settings
 	cfg.BindAddress = "127.0.0.1"
 	cfg.Peers = "n0-127.0.0.1:0"
 	cfg.SelfID = "n0"
 	cfg.StorePath = storetest.TempDir(t)
+
 	for _, f := range change {
 		f(cfg)
 	}
+
 	g.StartController()
 	return g
 }
@@ -97,8 +103,10 @@ func (g *Group) ReplicaConfig(change ...func(*config.Config)) config.Config {
 	cfg.AllAckInSyncStateSet = true
 	cfg.SlaveSyncInterval = 50
 	cfg.SlaveTimeout = 60_000
+
 	for _, f := range change {
 		f(&cfg)
 	}
+
 	return cfg
 }

@@ -36,6 +36,7 @@ func (m *Manager) queryAssignment(r *remoting.Request, q *protocol.QueryAssignme
 		m.replyAssignment(r, q)
 		return
 	}
+
 	go func() {
 		select {
 		case <-loading:
@@ -54,6 +55,7 @@ func (m *Manager) replyAssignment(r *remoting.Request, q *protocol.QueryAssignme
 	if !ok {
 		mode = m.defaultMode(q.Topic)
 	}
+
 	result := protocol.AssignmentResult{}
 	if queues, ok := m.assign(q, &mode); ok {
 		list := []protocol.MessageQueueAssignment{}
@@ -62,6 +64,7 @@ func (m *Manager) replyAssignment(r *remoting.Request, q *protocol.QueryAssignme
 		}
 		result.MessageQueueAssignments = &list
 	}
+
 	r.ReplyJSON(&result)
 }
 
@@ -85,9 +88,11 @@ func (m *Manager) assign(q *protocol.QueryAssignmentBody, mode *protocol.Message
 			return nil, false
 		}
 	}
+
 	if broadcast || !m.Config.Get().ServerLoadBalancerEnable {
 		return queues, true
 	}
+
 	allocate := allocators[q.StrategyName]
 	members := m.Registry.ConsumerIDs(q.ConsumerGroup)
 	if allocate == nil || len(members) == 0 {
@@ -96,6 +101,7 @@ func (m *Manager) assign(q *protocol.QueryAssignmentBody, mode *protocol.Message
 	if mode.Mode == meta.ModePop {
 		return allocatePop(allocate, q.ClientID, queues, members, int(mode.PopShareQueueNum)), true
 	}
+
 	return allocate(q.ClientID, queues, members), true
 }
 
@@ -123,10 +129,12 @@ func allocateByCircle(member string, queues []protocol.MessageQueue, members []s
 	if at < 0 {
 		return nil
 	}
+
 	var mine []protocol.MessageQueue
 	for i := at; i < len(queues); i += len(members) {
 		mine = append(mine, queues[i])
 	}
+
 	return mine
 }
 
@@ -145,6 +153,7 @@ func allocatePop(
 		}
 		return perBroker
 	}
+
 	at := slices.Index(members, member)
 	if at < 0 {
 		return nil
@@ -152,9 +161,11 @@ func allocatePop(
 	if len(members) > len(queues) {
 		return []protocol.MessageQueue{queues[at%len(queues)]}
 	}
+
 	var mine []protocol.MessageQueue
 	for i := range sharing + 1 {
 		mine = append(mine, allocate(members[(at+i)%len(members)], queues, members)...)
 	}
+
 	return mine
 }

@@ -11,6 +11,7 @@ import (
 
 func TestAllocation(t *testing.T) {
 	t.Parallel()
+
 	queues := peers.AppendQueues(nil, "T", "b", 5)
 	ids := func(qs []protocol.MessageQueue) (n []int32) {
 		for _, q := range qs {
@@ -18,6 +19,7 @@ func TestAllocation(t *testing.T) {
 		}
 		return n
 	}
+
 	members := []string{"a", "b", "c"}
 	for _, tc := range []struct {
 		name   string
@@ -33,6 +35,7 @@ func TestAllocation(t *testing.T) {
 			t.Errorf("%s: %s", tc.name, diff)
 		}
 	}
+
 	if diff := cmp.Diff([]int32{-1}, ids(allocatePop(allocateAveragely, "a", queues, members, -1))); diff != "" {
 		t.Error(diff)
 	}

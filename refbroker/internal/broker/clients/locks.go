@@ -54,10 +54,12 @@ func sizeOf(q protocol.MessageQueue, client string) int {
 func (l *QueueLocks) lock(group, client string, queues []protocol.MessageQueue) (got []protocol.MessageQueue, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	now := l.now()
 	if now.Sub(l.swept) >= lockSweepInterval {
 		l.sweep(now)
 	}
+
 	held := l.groups[group]
 	for _, q := range queues {
 		growth := sizeOf(q, client)
@@ -69,6 +71,7 @@ func (l *QueueLocks) lock(group, client string, queues []protocol.MessageQueue) 
 		} else if held == nil {
 			growth += groupLocksSize + len(group)
 		}
+
 		if full := l.Memory.Admit(growth); full != nil {
 			err = full
 			continue
@@ -77,10 +80,12 @@ func (l *QueueLocks) lock(group, client string, queues []protocol.MessageQueue) 
 			held = map[protocol.MessageQueue]lockHolder{}
 			l.groups[strings.Clone(group)] = held
 		}
+
 		l.Memory.Add(growth)
 		held[q] = lockHolder{client: client, renewed: now}
 		got = append(got, q)
 	}
+
 	return got, err
 }
 
@@ -97,11 +102,13 @@ func (l *QueueLocks) sweep(now time.Time) {
 				size += sizeOf(q, h.client)
 			}
 		}
+
 		if len(valid) > 0 {
 			groups[group] = valid
 			size += groupLocksSize + len(group)
 		}
 	}
+
 	l.groups = groups
 	l.swept = now
 	l.Memory.Set(size)
@@ -111,12 +118,14 @@ func (l *QueueLocks) sweep(now time.Time) {
 func (l *QueueLocks) unlock(group, client string, queues []protocol.MessageQueue) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	held := l.groups[group]
 	for _, q := range queues {
 		if held[q].client == client {
 			delete(held, q)
 		}
 	}
+
 	if len(held) == 0 {
 		delete(l.groups, group)
 	}
@@ -126,12 +135,14 @@ func (l *QueueLocks) unlock(group, client string, queues []protocol.MessageQueue
 func (l *QueueLocks) HasLocks(group string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	now := l.now()
 	for _, h := range l.groups[group] {
 		if !h.expired(now) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -149,10 +160,12 @@ func (m *Manager) lockQueues(r *remoting.Request, body *protocol.LockBatchBody) 
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
+
 	held := append([]protocol.MessageQueue{}, got...) // never null in JSON
 	if m.Config.Get().LockInStrictMode && !body.OnlyThisBroker {
 		held = m.lockOnQuorum(*body, held)
 	}
+
 	r.ReplyJSON(&protocol.LockBatchResult{LockOKMQSet: held})
 }
 
@@ -167,21 +180,26 @@ func (m *Manager) lockOnQuorum(body protocol.LockBatchBody, held []protocol.Mess
 	if quorum <= 1 || len(held) == 0 {
 		return held
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), replicaLockTimeout)
 	defer cancel()
+
 	body.OnlyThisBroker = true
 	body.MQSet = held
+
 	others := m.Registrar.OtherReplicas(ctx)
 	grants := make(chan []protocol.MessageQueue)
 	for _, addr := range others {
 		go func() { grants <- m.lockAt(ctx, addr, &body) }()
 	}
+
 	locks := map[protocol.MessageQueue]int{}
 	for range others {
 		for _, q := range <-grants {
 			locks[q]++
 		}
 	}
+
 	return slices.DeleteFunc(held, func(q protocol.MessageQueue) bool { return 1+locks[q] < quorum })
 }
 
@@ -195,6 +213,7 @@ func (m *Manager) lockAt(ctx context.Context, addr string, body *protocol.LockBa
 	if err != nil {
 		m.Log.Debug("cannot lock queues on a replica", "err", err)
 	}
+
 	return result.LockOKMQSet
 }
 
@@ -211,7 +230,9 @@ func (m *Manager) unlockQueues(r *remoting.Request, body *protocol.LockBatchBody
 func (m *Manager) unlockOthers(body protocol.LockBatchBody) {
 	ctx, cancel := context.WithTimeout(context.Background(), replicaLockTimeout)
 	defer cancel()
+
 	body.OnlyThisBroker = true
+
 	for _, addr := range m.Registrar.OtherReplicas(ctx) {
 		if err := m.Client.Oneway(addr,
 			&protocol.Command{Code: protocol.CodeUnlockBatchMQ, Body: protocol.Marshal(&body)}); err != nil {

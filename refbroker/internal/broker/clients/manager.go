@@ -73,6 +73,7 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, "a connection may be in at most "+strconv.Itoa(MaxGroupsPerConn)+" groups")
 		return
 	}
+
 	user, _ := r.Fields.Get(protocol.FieldAccessKey)
 	member := Member{
 		ID:            data.ClientID,
@@ -82,6 +83,7 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 		Version:       r.Version,
 		lastHeartbeat: time.Now(),
 	}
+
 	changed := data.HeartbeatFingerprint == 0
 	created := false
 	rejection := "" // reported at the end, so that the client stays in its other groups
@@ -93,19 +95,23 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 		changed = changed || other
 		created = created || isNew
 	}
+
 	for _, p := range data.ProducerDataSet {
 		m.Registry.registerProducer(p.GroupName, member)
 	}
+
 	resp := r.Response()
 	if rejection != "" {
 		resp.Status = protocol.RespSystemError
 		resp.Remark = rejection
 	}
+
 	resp.Header = &protocol.HeartbeatResponseHeader{SupportsV2: true, SubscriptionChanged: changed}
 	if !created {
 		r.Reply(resp)
 		return
 	}
+
 	go func() {
 		m.Registrar.Await(peers.RouteWait)
 		r.Reply(resp)
@@ -121,8 +127,10 @@ func (m *Manager) joinConsumers(
 	if m.Config.Get().RejectPullConsumerEnable && c.ConsumeType == consumeActively {
 		return false, false, nil
 	}
+
 	last, known := m.Registry.fingerprintOf(c.GroupName)
 	keep := data.HeartbeatFingerprint != 0 && data.WithoutSub
+
 	// A restarted broker does not know the group's subscriptions. If the heartbeat omits them, changed tells the client
 	// to send them again.
 	changed = (known && last != data.HeartbeatFingerprint) || (!known && keep)
@@ -130,10 +138,12 @@ func (m *Manager) joinConsumers(
 	if g == nil {
 		return changed, false, m.Groups.LimitError(c.GroupName)
 	}
+
 	ordered := slices.ContainsFunc(c.SubscriptionDataSet, func(s protocol.SubscriptionData) bool {
 		t := m.Topics.Get(s.Topic)
 		return t != nil && t.Order
 	})
+
 	_, created = m.Topics.EnsureRetryTopic(g, ordered, meta.UnitSysFlag(false, c.UnitMode))
 	notify := g.NotifyConsumerIDsChangedEnable
 	if !keep { // before the subscriptions, because pulls with a subscription look for its filter
@@ -142,6 +152,7 @@ func (m *Manager) joinConsumers(
 	if m.Registry.register(member, c, data.HeartbeatFingerprint, keep, notify) {
 		m.Log.Debug("consumer group changed", "group", c.GroupName, "client", member.ID, "remote", member.Conn.Remote())
 	}
+
 	return changed, created, err
 }
 
@@ -150,11 +161,13 @@ func (m *Manager) unregisterClient(r *remoting.Request, h *protocol.UnregisterCl
 	if group := h.ProducerGroup; group != "" {
 		m.Registry.unregisterProducer(group, r.Conn)
 	}
+
 	if group := h.ConsumerGroup; group != "" {
 		m.OnLeave(r.Conn, group)
 		g := m.Groups.GetOrCreate(group)
 		m.Registry.unregister(group, r.Conn, g == nil || g.NotifyConsumerIDsChangedEnable)
 	}
+
 	r.Reply(r.Response())
 }
 
@@ -164,6 +177,7 @@ func (m *Manager) checkClientConfig(r *remoting.Request) {
 	if len(r.Body) > 0 && r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
 		return
 	}
+
 	s := body.SubscriptionData
 	switch {
 	case s == nil || meta.IsTagType(s.ExpressionType):
@@ -176,6 +190,7 @@ func (m *Manager) checkClientConfig(r *remoting.Request) {
 			return
 		}
 	}
+
 	r.Reply(r.Response())
 }
 

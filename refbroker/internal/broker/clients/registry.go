@@ -143,17 +143,20 @@ func (g *consumerGroup) chargeTo(payer *remoting.Conn) {
 	if g.payer != nil {
 		g.payer.Account().Release(g.cost)
 	}
+
 	g.payer = payer
 	g.cost = 0
 	if payer == nil {
 		return
 	}
+
 	for _, s := range g.subscriptions {
 		g.cost += int64(subscriptionCost + len(s.Topic) + len(s.SubString) + len(s.ExpressionType) + tagCost*len(s.CodeSet))
 		for _, tag := range s.TagsSet {
 			g.cost += int64(tagCost + len(tag))
 		}
 	}
+
 	payer.Account().Charge(g.cost)
 }
 
@@ -179,6 +182,7 @@ func (t *Registry) register(c Member, data *protocol.ConsumerData, fingerprint i
 		}
 		t.consumers[g.name] = g
 	}
+
 	g.consumeType = data.ConsumeType
 	g.messageModel = data.MessageModel
 	g.consumeFromWhere = data.ConsumeFromWhere
@@ -191,12 +195,14 @@ func (t *Registry) register(c Member, data *protocol.ConsumerData, fingerprint i
 		changed = g.subscribe(data.SubscriptionDataSet) || changed
 		g.chargeTo(c.Conn)
 	}
+
 	watch := t.recordHeartbeat(&c)
 	var recipients []*remoting.Conn
 	if changed && notify && data.MessageModel != ModelBroadcasting {
 		recipients = g.conns()
 	}
 	t.mu.Unlock()
+
 	if watch {
 		c.Conn.OnClose(func() { t.removeConn(c.Conn) })
 	}
@@ -219,12 +225,14 @@ func (g *consumerGroup) subscribe(subs []protocol.SubscriptionData) bool {
 		}
 		changed = changed || old == nil
 	}
+
 	for topic := range g.subscriptions {
 		if !wanted[topic] {
 			delete(g.subscriptions, topic)
 			changed = true
 		}
 	}
+
 	return changed
 }
 
@@ -245,14 +253,17 @@ func (t *Registry) registerProducer(group string, c Member) {
 	if members[c.Conn] == nil {
 		t.producing[producerID{c.Conn, c.ID}]++
 	}
+
 	t.producers[group] = members
 	members[c.Conn] = &c
 	t.addMembership(&c, membership{group, true})
 	if owner := t.replies[c.ID]; owner == nil || owner.User == c.User { // another user must not take over the id
 		t.replies[c.ID] = &c
 	}
+
 	watch := t.recordHeartbeat(&c)
 	t.mu.Unlock()
+
 	if watch {
 		c.Conn.OnClose(func() { t.removeConn(c.Conn) })
 	}
@@ -277,16 +288,19 @@ func (t *Registry) leaveProducers(group string, conn *remoting.Conn) {
 	if c == nil {
 		return
 	}
+
 	delete(members, conn)
 	t.removeMembership(conn, membership{group, true})
 	if len(members) == 0 {
 		delete(t.producers, group)
 	}
+
 	who := producerID{conn, c.ID}
 	t.producing[who]--
 	if t.producing[who] > 0 {
 		return
 	}
+
 	delete(t.producing, who)
 	if owner := t.replies[c.ID]; owner != nil && owner.Conn == conn {
 		delete(t.replies, c.ID)
@@ -300,6 +314,7 @@ func (t *Registry) unregister(group string, conn *remoting.Conn, notify bool) {
 	conns, removed := t.leaveConsumers(g, conn)
 	notify = notify && removed && g.messageModel != ModelBroadcasting
 	t.mu.Unlock()
+
 	if removed && len(conns) == 0 {
 		t.onGroupEmpty(group)
 	}
@@ -313,17 +328,20 @@ func (t *Registry) leaveConsumers(g *consumerGroup, conn *remoting.Conn) (left [
 	if g == nil || g.clients[conn] == nil {
 		return nil, false
 	}
+
 	delete(g.clients, conn)
 	t.removeMembership(conn, membership{g.name, false})
 	if len(g.clients) == 0 {
 		delete(t.consumers, g.name)
 	}
+
 	left = g.conns()
 	if len(left) == 0 {
 		g.chargeTo(nil)
 	} else if g.payer == conn {
 		g.chargeTo(left[0])
 	}
+
 	return left, true
 }
 
@@ -350,6 +368,7 @@ func (t *Registry) removeWhere(conn *remoting.Conn, ended func(*Member) bool) {
 	}
 	var changes []change
 	var emptied []string
+
 	t.mu.Lock()
 	for in := range t.memberships[conn] {
 		if in.producer {
@@ -358,10 +377,12 @@ func (t *Registry) removeWhere(conn *remoting.Conn, ended func(*Member) bool) {
 			}
 			continue
 		}
+
 		g := t.consumers[in.group]
 		if !ended(g.clients[conn]) {
 			continue
 		}
+
 		left, _ := t.leaveConsumers(g, conn)
 		if len(left) == 0 {
 			emptied = append(emptied, g.name)
@@ -371,9 +392,11 @@ func (t *Registry) removeWhere(conn *remoting.Conn, ended func(*Member) bool) {
 		}
 	}
 	t.mu.Unlock()
+
 	for _, group := range emptied {
 		t.onGroupEmpty(group)
 	}
+
 	for _, c := range changes {
 		t.notify(c.group, c.left)
 	}
@@ -384,19 +407,24 @@ func (t *Registry) removeWhere(conn *remoting.Conn, ended func(*Member) bool) {
 // producers in a process stops, while the others still use the connection.
 func (t *Registry) Expire(limit time.Time) {
 	var expired, idle []*remoting.Conn
+
 	t.mu.Lock()
 	now := t.now()
+
 	for _, g := range t.consumers {
 		expired = appendExpired(expired, g.clients, limit)
 	}
+
 	for _, members := range t.producers {
 		expired = appendExpired(expired, members, limit)
 	}
+
 	for _, conn := range expired {
 		if t.lastHeartbeat[conn].Before(limit) {
 			idle = append(idle, conn)
 		}
 	}
+
 	for k, s := range t.inline {
 		if now.Sub(s.Created) > inlineTTL {
 			delete(t.inline, k)
@@ -404,9 +432,11 @@ func (t *Registry) Expire(limit time.Time) {
 		}
 	}
 	t.mu.Unlock()
+
 	for _, conn := range idle {
 		conn.Close()
 	}
+
 	for _, conn := range expired {
 		t.removeWhere(conn, func(c *Member) bool { return c.lastHeartbeat.Before(limit) })
 	}
@@ -459,18 +489,22 @@ func (t *Registry) InlineSubscription(k protocol.TopicGroup, expression, kind st
 	s := t.inline[k]
 	now := t.now()
 	t.mu.RUnlock()
+
 	if s != nil && s.RawExpression == expression && s.RawType == kind && now.Sub(s.Created) < inlineTTL/2 {
 		return s
 	}
 	if (meta.IsTagType(kind) && meta.HasOnlySeparators(expression)) || (!meta.IsTagType(kind) && expression == "") {
 		return nil
 	}
+
 	s = meta.ParseSubscription(strings.Clone(k.Topic), strings.Clone(expression), strings.Clone(kind), now)
 	if len(expression)+len(kind) > maxCachedExpression {
 		return s
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	growth := inlineSize(k, s) - inlineSize(k, t.inline[k])
 	if growth <= 0 || t.Memory.HasSpareRoom() {
 		t.inline[k.Clone()] = s
@@ -504,12 +538,14 @@ func (t *Registry) fingerprintOf(group string) (int32, bool) {
 func (t *Registry) Subscriptions() []protocol.TopicGroup {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	var all []protocol.TopicGroup
 	for name, g := range t.consumers {
 		for topic := range g.subscriptions {
 			all = append(all, protocol.TopicGroup{Topic: topic, Group: name})
 		}
 	}
+
 	return all
 }
 
@@ -517,12 +553,14 @@ func (t *Registry) Subscriptions() []protocol.TopicGroup {
 func (t *Registry) GroupsOf(topic string) []string {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	var names []string
 	for name, g := range t.consumers {
 		if g.subscriptions[topic] != nil {
 			names = append(names, name)
 		}
 	}
+
 	return names
 }
 
@@ -543,10 +581,12 @@ func (t *Registry) MayConsume(k protocol.TopicGroup) bool {
 func (t *Registry) ConsumerConnection(group string) (body protocol.ConsumerConnection, ok bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	g := t.consumers[group]
 	if g == nil {
 		return body, false
 	}
+
 	body = protocol.ConsumerConnection{
 		ConnectionSet:     describeConnections(g.clients),
 		SubscriptionTable: map[string]protocol.SubscriptionData{},
@@ -554,9 +594,11 @@ func (t *Registry) ConsumerConnection(group string) (body protocol.ConsumerConne
 		MessageModel:      g.messageModel,
 		ConsumeFromWhere:  g.consumeFromWhere,
 	}
+
 	for topic, s := range g.subscriptions {
 		body.SubscriptionTable[topic] = s.SubscriptionData
 	}
+
 	return body, true
 }
 
@@ -578,6 +620,7 @@ func describeConnections(members map[*remoting.Conn]*Member) []protocol.Connecti
 			Version:    c.Version,
 		})
 	}
+
 	slices.SortFunc(all, func(a, b protocol.Connection) int {
 		return strings.Compare(a.ClientID+a.ClientAddr, b.ClientID+b.ClientAddr)
 	})
@@ -588,14 +631,17 @@ func describeConnections(members map[*remoting.Conn]*Member) []protocol.Connecti
 func (t *Registry) Consumers(group string) []Member {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	g := t.consumers[group]
 	if g == nil {
 		return nil
 	}
+
 	var all []Member
 	for _, c := range g.clients {
 		all = append(all, *c)
 	}
+
 	slices.SortFunc(all, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
 	return all
 }
@@ -620,15 +666,18 @@ type Kind struct{ Group, Mode, Language, Version string }
 func (t *Registry) CountByKind() map[Kind]int64 {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	count := map[Kind]int64{}
 	of := func(group, mode string, c *Member) Kind {
 		return Kind{group, mode, strings.ToLower(c.Language.String()), strings.ToLower(protocol.VersionName(c.Version))}
 	}
+
 	for _, members := range t.producers {
 		for _, c := range members {
 			count[of("", "", c)]++
 		}
 	}
+
 	for name, g := range t.consumers {
 		mode := "pull"
 		if g.consumeType == ConsumePassively {
@@ -638,6 +687,7 @@ func (t *Registry) CountByKind() map[Kind]int64 {
 			count[of(name, mode, c)]++
 		}
 	}
+
 	return count
 }
 
@@ -651,6 +701,7 @@ func (t *Registry) ProducerConnections(group string) []protocol.Connection {
 // ProducerTable returns the members of all producer groups.
 func (t *Registry) ProducerTable() *protocol.ProducerTable {
 	table := protocol.ProducerTable{Data: map[string][]protocol.ProducerInfo{}}
+
 	t.mu.RLock()
 	for group, members := range t.producers {
 		for c := range maps.Values(members) {

@@ -41,6 +41,7 @@ func localAddress() string {
 			others = append(others, addressesOf(&link)...)
 		}
 	}
+
 	best := chooseAddress(likely, others)
 	if best.Is6() {
 		return "[" + best.String() + "]"
@@ -71,6 +72,7 @@ func addressesOf(link *net.Interface) []netip.Addr {
 			all = append(all, addr.Unmap())
 		}
 	}
+
 	return all
 }
 
@@ -91,10 +93,12 @@ func chooseAddress(likely, others []netip.Addr) netip.Addr {
 		case a.Is4():
 			r = 3
 		}
+
 		if r > rank || r == 3 {
 			best, rank = a, r
 		}
 	}
+
 	if rank == 0 && len(others) > 0 {
 		return chooseAddress(others, nil)
 	}
@@ -135,6 +139,7 @@ func (c *Config) FindNameServers(ctx context.Context, find Resolver, known map[s
 	case !c.ByDNS:
 		return named, nil
 	}
+
 	return find.resolveAll(ctx, named, known)
 }
 
@@ -170,6 +175,7 @@ func (resolve Resolver) resolveAll(ctx context.Context, named []string, known ma
 	for i, addr := range named { // concurrently, so that a slow look-up does not delay the others
 		wg.Go(func() { found[i], errs[i] = resolve.resolve(ctx, addr) })
 	}
+
 	wg.Wait()
 	var all []string
 	for i, addr := range named {
@@ -178,6 +184,7 @@ func (resolve Resolver) resolveAll(ctx context.Context, named []string, known ma
 		}
 		all = append(all, known[addr]...)
 	}
+
 	return all, errors.Join(errs...)
 }
 
@@ -187,11 +194,13 @@ func (resolve Resolver) resolve(ctx context.Context, addr string) ([]string, err
 	if err != nil {
 		return nil, err
 	}
+
 	ips, err := resolve(ctx, host)
 	var all []string
 	for _, ip := range ips {
 		all = append(all, net.JoinHostPort(ip, port))
 	}
+
 	return all, err
 }
 

@@ -191,6 +191,7 @@ func Default() Config {
 	ip := localAddress()
 	storage := store.DefaultConfig()
 	storage.EnabledAppendPropCRC = true // unlike in Java
+
 	c := Config{
 		Storage:         storage,
 		Settings:        timer.DefaultSettings(),
@@ -291,6 +292,7 @@ func Default() Config {
 		ReplyThreads:                      16 + 2*cpus,
 		ReplyQueueCapacity:                10_000,
 	}
+
 	c.StorePathRootDir = filepath.Join(conf.Home(), "store")
 	return c
 }
@@ -331,20 +333,24 @@ func (c *Config) validateRunning() error {
 	case c.BrokerIP1 == "":
 		return fmt.Errorf("brokerIP1 is empty, want the address or name that clients reach this broker at")
 	}
+
 	for _, a := range protocol.SplitList(c.NamesrvAddr, ";") {
 		if _, _, err := net.SplitHostPort(a); err != nil {
 			return fmt.Errorf("namesrvAddr has %q, want host:port: %w", a, err)
 		}
 	}
+
 	stored := c.Storage // a copy, because Check changes it
 	if err := errors.Join(c.validateRole(), c.validateRocksDB(), stored.Check(), c.Settings.Check(),
 		c.Metrics.Check(), c.Access.Check(), c.Memory.Check()); err != nil {
 		return err
 	}
+
 	bloom, err := c.Bloom()
 	if err != nil {
 		return err
 	}
+
 	c.BitMapLengthConsumeQueueExt = bloom.Bits
 	c.RegisterNameServerPeriod = min(max(c.RegisterNameServerPeriod, 10_000), 60_000)
 	return nil
@@ -444,6 +450,7 @@ func (c *Config) validateRocksDB() error {
 	case c.PopConsumerKVService:
 		return errors.New("popConsumerKVServiceEnable is true: popped messages that nobody has acknowledged are " + instead)
 	}
+
 	return nil
 }
 

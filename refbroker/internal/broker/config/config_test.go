@@ -9,6 +9,7 @@ import (
 
 func TestChosenAddress(t *testing.T) {
 	t.Parallel()
+
 	for all, want := range map[string]string{ // the addresses of other interfaces follow a slash
 		"127.0.0.1 ::1 169.254.20.10 fe80::1":         "127.0.0.1",
 		"::1 fe80::1 fd00::5 2001:db8::1":             "fd00::5",
@@ -23,10 +24,12 @@ func TestChosenAddress(t *testing.T) {
 				addrs[i] = append(addrs[i], netip.MustParseAddr(a))
 			}
 		}
+
 		if got := chooseAddress(addrs[0], addrs[1]); got.String() != want {
 			t.Errorf("of %s: %s, want %s", all, got, want)
 		}
 	}
+
 	if !isRoutable(net.FlagUp|net.FlagBroadcast, false) || isRoutable(net.FlagUp, true) ||
 		isRoutable(net.FlagUp|net.FlagPointToPoint, false) {
 		t.Error("reachable is wrong about an interface")

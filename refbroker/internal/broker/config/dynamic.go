@@ -69,6 +69,7 @@ func UpdateCheck(current func() *Config) func(*Config) error {
 		case next.ListenPort != now.ListenPort && next.AdvertisedPort != 0:
 			return errors.New("listenPort would not change the route, because advertisedPort is set: change advertisedPort instead")
 		}
+
 		return next.validateRunning()
 	}
 }

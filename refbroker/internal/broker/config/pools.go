@@ -33,6 +33,7 @@ func NewPools(c *Config) Pools {
 		LoadBalance:    remoting.NewPool("loadBalance", c.LoadBalanceThreads, c.LoadBalanceQueueCapacity),
 		Reply:          remoting.NewPool("reply", c.ReplyThreads, c.ReplyQueueCapacity),
 	}
+
 	p.SetMaxWaits(c)
 	return p
 }

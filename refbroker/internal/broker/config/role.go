@@ -79,6 +79,7 @@ func (c *Config) setInitialRole() error {
 	case c.BrokerID <= 0:
 		return fmt.Errorf("brokerId is %d, a slave's must be greater than 0", c.BrokerID)
 	}
+
 	return nil
 }
 
@@ -98,17 +99,20 @@ func (c *Config) validateRole() error {
 			"so the broker would have no replicas; remove it, and set either enableControllerMode=true " +
 			"and controllerAddr for automatic failover, or brokerRole and brokerId")
 	}
+
 	if err := c.Replication.Check(); err != nil {
 		return err
 	}
 	if c.EnableControllerMode && len(c.controllerAddrs()) == 0 {
 		return fmt.Errorf("enableControllerMode is true and controllerAddr is empty, want the controllers as host:port;host:port")
 	}
+
 	for _, a := range append(c.controllerAddrs(), c.StaticHAMaster()...) {
 		if _, _, err := net.SplitHostPort(a); err != nil {
 			return fmt.Errorf("controllerAddr or haMasterAddress has %q, want host:port: %w", a, err)
 		}
 	}
+
 	for _, v := range []struct {
 		key string
 		n   int64
@@ -121,6 +125,7 @@ func (c *Config) validateRole() error {
 			return fmt.Errorf("%s is %d, want at least 1", v.key, v.n)
 		}
 	}
+
 	return nil
 }
 

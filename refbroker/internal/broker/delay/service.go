@@ -82,6 +82,7 @@ func New(
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Service{
 		fs:          fs,
 		path:        offsetsPath(cfg),
@@ -92,10 +93,12 @@ func New(
 		levels:      make([]level, len(delays)),
 		version:     protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 	}
+
 	for i := range s.levels {
 		s.levels[i].delay = delays[i]
 		s.levels[i].wakeup = make(chan struct{}, 1)
 	}
+
 	return s, nil
 }
 
@@ -146,9 +149,11 @@ func (s *Service) ClampOffsets() error {
 			moved = true
 		}
 	}
+
 	if !moved {
 		return nil
 	}
+
 	s.mu.Lock()
 	s.dirty = true
 	s.mu.Unlock()
@@ -159,8 +164,10 @@ func (s *Service) ClampOffsets() error {
 func (s *Service) runLevel(i int, stop <-chan struct{}) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	failures := 0
 	s.levels[i].cappedEnd = 0
+
 	for {
 		wait, err := s.deliverDue(i, stop)
 		if err != nil {
@@ -170,11 +177,13 @@ func (s *Service) runLevel(i int, stop <-chan struct{}) {
 		} else {
 			failures = 0
 		}
+
 		timer.Reset(wait)
 		wakeup := s.levels[i].wakeup
 		if wait > 0 && err != nil {
 			wakeup = nil
 		}
+
 		select {
 		case <-stop:
 			return
@@ -205,6 +214,7 @@ func (s *Service) deliverDue(i int, stop <-chan struct{}) (time.Duration, error)
 			return d.wait, err
 		}
 	}
+
 	return 0, nil
 }
 
@@ -217,6 +227,7 @@ func (s *Service) awaitDurable(end int64, stop <-chan struct{}) bool {
 	for {
 		done := make(put.StatusChan, 1)
 		s.store.AwaitFlush(end, done)
+
 		status := store.FlushSlaveTimeout
 		select {
 		case status = <-done:
@@ -226,6 +237,7 @@ func (s *Service) awaitDurable(end int64, stop <-chan struct{}) bool {
 			case <-time.After(stopGrace):
 			}
 		}
+
 		if status != store.FlushSlaveTimeout {
 			return true
 		}
@@ -269,6 +281,7 @@ func (d *delivery) run() error {
 			d.wait = idleWait
 			return nil
 		}
+
 		if wait := d.waitFor(due); wait > 0 {
 			d.wait = wait
 			return nil
@@ -276,9 +289,11 @@ func (d *delivery) run() error {
 		if err := d.deliver(phys, size); err != nil {
 			return err
 		}
+
 		d.at++
 		d.count++
 	}
+
 	return nil
 }
 
@@ -294,6 +309,7 @@ func (d *delivery) waitFor(due int64) time.Duration {
 	if d.at < l.cappedEnd {
 		return min(wait, time.Until(l.cappedAt))
 	}
+
 	return wait
 }
 
@@ -301,6 +317,7 @@ func (d *delivery) waitFor(due int64) time.Duration {
 func (d *delivery) deliver(phys int64, size int32) error {
 	var m protocol.Message
 	var res store.PutResult
+
 	found := false
 	err := d.s.store.Lookup(phys, func(record []byte) error {
 		if _, err := protocol.DecodeMessage(record, &m); err != nil {
@@ -309,6 +326,7 @@ func (d *delivery) deliver(phys int64, size int32) error {
 		if !restoreTopic(&m) {
 			return nil
 		}
+
 		found = true
 		res = d.s.store.Append(&m)
 		return nil
@@ -321,6 +339,7 @@ func (d *delivery) deliver(phys int64, size int32) error {
 			"level", d.level+1, "offset", d.at, "physical", phys, "size", size, "err", err)
 		return nil
 	}
+
 	switch _, ok := put.StoredCode(res.Status); {
 	case res.Status == store.MessageIllegal || res.Status == store.PropertiesSizeExceeded:
 		d.s.log.Error("delayed message can never be stored and is skipped",
@@ -329,6 +348,7 @@ func (d *delivery) deliver(phys int64, size int32) error {
 	case !ok:
 		return fmt.Errorf("store a message of %s: %s", m.Topic, res.Status)
 	}
+
 	d.end = max(d.end, res.End)
 	d.pending = d.pending || res.Pending
 	d.s.count(m.Topic, &res)
@@ -342,11 +362,13 @@ func restoreTopic(m *protocol.Message) bool {
 	if !ok || topic == protocol.TopicHalf || topic == protocol.TopicSchedule {
 		return false
 	}
+
 	queue, _ := protocol.Property(m.Properties, protocol.PropRealQueueID)
 	id, err := strconv.ParseInt(queue, 10, 32)
 	if err != nil || id < 0 {
 		return false
 	}
+
 	m.Topic = strings.Clone(topic)
 	m.QueueID = int32(id)
 	m.PreparedTransactionOffset = 0
@@ -363,8 +385,10 @@ func (s *Service) Snapshot() protocol.DelayOffsetTable {
 	s.mu.Lock()
 	version := s.version
 	s.mu.Unlock()
+
 	f := protocol.DelayOffsetTable{DataVersion: &version, OffsetTable: map[int32]int64{}}
 	maps.Copy(f.OffsetTable, s.loaded)
+
 	for i := range s.levels {
 		at := s.levels[i].next.Load()
 		n := int32(i + 1)
@@ -372,6 +396,7 @@ func (s *Service) Snapshot() protocol.DelayOffsetTable {
 			f.OffsetTable[n] = at
 		}
 	}
+
 	return f
 }
 
@@ -408,11 +433,13 @@ func (s *Service) Restore(f *protocol.DelayOffsetTable) {
 func (s *Service) SyncFromMaster(f *protocol.DelayOffsetTable) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for i := range s.levels {
 		if at := f.OffsetTable[int32(i+1)]; s.levels[i].next.Swap(at) != at { // the table omits levels that are at 0
 			s.dirty = true
 		}
 	}
+
 	if f.DataVersion != nil {
 		s.version = *f.DataVersion
 	}

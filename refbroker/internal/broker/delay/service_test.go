@@ -41,10 +41,12 @@ func (f *fakeStore) add(body, topic string, due time.Time) {
 		Topic: protocol.TopicSchedule, Body: []byte(body), Properties: brokertest.Props("REAL_TOPIC", topic, "REAL_QID", "0",
 			"DELAY", "1"),
 	}
+
 	f.mu.Lock()
 	f.records = append(f.records, protocol.AppendMessage(nil, m))
 	f.due = append(f.due, due)
 	f.mu.Unlock()
+
 	if f.s != nil {
 		f.s.OnArrival(store.Arrival{Topic: protocol.TopicSchedule, Queue: 0})
 	}
@@ -85,6 +87,7 @@ func (f *fakeStore) Append(m *protocol.Message) store.PutResult {
 			return store.PutResult{Status: status}
 		}
 	}
+
 	f.appended = append(f.appended, string(m.Body)+" to "+m.Topic)
 	f.at = append(f.at, time.Now())
 	return store.PutResult{End: int64(len(f.appended)), Count: 1, Pending: f.flush > 0}
@@ -106,12 +109,14 @@ func (f *fakeStore) AwaitFlush(end int64, w store.Waiter) {
 // runSchedule runs level 1, of one second, on f for as long as run says.
 func runSchedule(t *testing.T, f *fakeStore, run time.Duration) {
 	t.Helper()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.MessageDelayLevel = "1s"
 	s, err := New(vfs.OS, &cfg, brokertest.Log(t), f, func(string, *store.PutResult) {})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f.s = s
 	stop := make(chan struct{})
 	time.AfterFunc(run, func() { close(stop) })
@@ -122,6 +127,7 @@ func runSchedule(t *testing.T, f *fakeStore, run time.Duration) {
 // store rejects them.
 func TestFailedDelivery(t *testing.T) {
 	t.Parallel()
+
 	full := store.ServiceNotAvailable
 	illegal := store.MessageIllegal
 	for _, tc := range []struct {
@@ -143,9 +149,11 @@ func TestFailedDelivery(t *testing.T) {
 				for i := range 3 {
 					f.add(fmt.Sprint("m", i), "T", time.Now())
 				}
+
 				if tc.gone >= 0 {
 					f.records[tc.gone] = nil
 				}
+
 				runSchedule(t, f, time.Minute)
 				if !slices.Equal(f.appended, tc.want) {
 					t.Errorf("stored %v, want %v", f.appended, tc.want)
@@ -161,6 +169,7 @@ func TestFailedDelivery(t *testing.T) {
 // TestPermanentRejection: a level waits at a message that the store rejects.
 func TestPermanentRejection(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeStore{refuse: slices.Repeat([]store.Status{store.ServiceNotAvailable}, 1000)}
 		f.add("m", "T", time.Now())
@@ -179,6 +188,7 @@ func TestPermanentRejection(t *testing.T) {
 // wait for their level's delay, and do so together.
 func TestDeliveryTimes(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeStore{}
 		begin := time.Now()
@@ -192,6 +202,7 @@ func TestDeliveryTimes(t *testing.T) {
 		if len(f.at) != len(want) {
 			t.Fatalf("stored %v", f.appended)
 		}
+
 		for i, at := range f.at {
 			if d := at.Sub(begin) - want[i]; d < 0 || d > time.Millisecond {
 				t.Errorf("%s after %s, want %s", f.appended[i], at.Sub(begin), want[i])
@@ -203,6 +214,7 @@ func TestDeliveryTimes(t *testing.T) {
 // TestDeliveryOnDisk moves a level on only when what it stored is on disk.
 func TestDeliveryOnDisk(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeStore{flush: 50 * time.Millisecond}
 		for range 3 * maxBatch {
@@ -219,6 +231,7 @@ func TestDeliveryOnDisk(t *testing.T) {
 // stored, and does not store it again meanwhile.
 func TestDeliveryOnReplicas(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		late int
 		want int64
@@ -239,6 +252,7 @@ func TestDeliveryOnReplicas(t *testing.T) {
 // delivered messages are on disk.
 func TestDelayOffsetsBehindLog(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeStore{broken: errors.New("not on disk yet")}
 		f.add("m", "T", time.Now())
@@ -246,10 +260,12 @@ func TestDelayOffsetsBehindLog(t *testing.T) {
 		if err := os.MkdirAll(filepath.Dir(f.s.path), 0o755); err != nil {
 			t.Fatal(err)
 		}
+
 		err := f.s.Save()
 		if _, missing := os.Stat(f.s.path); err == nil || missing == nil {
 			t.Errorf("saved before the log: %v", err)
 		}
+
 		f.broken = nil
 		if err := f.s.Save(); err != nil {
 			t.Error(err)
@@ -263,6 +279,7 @@ func TestDelayOffsetsBehindLog(t *testing.T) {
 // TestClampedOffsetIsSaved: a restart must not bring back an offset that the queue has meanwhile grown past.
 func TestClampedOffsetIsSaved(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	f := &fakeStore{}
 	cfg.MessageDelayLevel = "1s"
@@ -271,6 +288,7 @@ func TestClampedOffsetIsSaved(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.Restore(&protocol.DelayOffsetTable{OffsetTable: map[int32]int64{1: 5}})
 	if err := errors.Join(os.MkdirAll(cfg.ConfigDir(), 0o755), s.ClampOffsets()); err != nil {
 		t.Fatal(err)
@@ -283,6 +301,7 @@ func TestClampedOffsetIsSaved(t *testing.T) {
 // TestRestoreOfForeignRecords skips records that do not name their own topic.
 func TestRestoreOfForeignRecords(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		props string
 		ok    bool

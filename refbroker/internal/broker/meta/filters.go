@@ -75,6 +75,7 @@ func newConsumerFilters(fs vfs.FS, cfg func() *config.Config, log *slog.Logger) 
 	if err != nil {
 		return nil, err
 	}
+
 	return &Filters{
 		fs:        fs,
 		path:      filepath.Join(c.ConfigDir(), consumerFilterFile),
@@ -114,22 +115,27 @@ func (t *Filters) ofTopic(topic string) groupFilters {
 func (t *Filters) set(topic, group string, d *FilterData) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if d != nil && d.BornTime == 0 {
 		d.BornTime = t.now().UnixMilli()
 	}
+
 	groups := maps.Clone(t.topics[topic])
 	if groups == nil {
 		groups = groupFilters{}
 	}
+
 	t.Memory.Add(d.size() - groups[group].size())
 	groups[group] = d
 	if d == nil {
 		delete(groups, group)
 	}
+
 	t.topics[topic] = groups
 	if len(groups) == 0 {
 		delete(t.topics, topic)
 	}
+
 	t.dirty = true
 }
 
@@ -138,6 +144,7 @@ func (t *Filters) set(topic, group string, d *FilterData) {
 func (t *Filters) Register(group string, subs []protocol.SubscriptionData) (err error) {
 	t.changes.Lock()
 	defer t.changes.Unlock()
+
 	for i := range subs {
 		if s := &subs[i]; !IsTagType(s.ExpressionType) && s.SubString != "" {
 			if t.fits(group, s) {
@@ -147,6 +154,7 @@ func (t *Filters) Register(group string, subs []protocol.SubscriptionData) (err 
 			}
 		}
 	}
+
 	t.markDead(group, func(topic string) bool {
 		return !slices.ContainsFunc(subs, func(s protocol.SubscriptionData) bool { return s.Topic == topic })
 	})
@@ -178,6 +186,7 @@ func (t *Filters) registerOne(group string, s *protocol.SubscriptionData) {
 		t.set(s.Topic, group, old.revived(s.SubVersion))
 		return
 	}
+
 	compiled, err := CompileFilter(s.ExpressionType, s.SubString)
 	if err != nil {
 		t.log.Warn("consumer group has an invalid filter", "group", group, "topic", s.Topic, "filter", s.SubString, "err", err)
@@ -186,6 +195,7 @@ func (t *Filters) registerOne(group string, s *protocol.SubscriptionData) {
 		}
 		return
 	}
+
 	t.set(s.Topic, group, &FilterData{Compiled: compiled, ConsumerFilterData: protocol.ConsumerFilterData{
 		Topic:           s.Topic,
 		ConsumerGroup:   group,
@@ -221,6 +231,7 @@ func (t *Filters) markDead(group string, which func(topic string) bool) {
 		}
 	}
 	t.mu.RUnlock()
+
 	for _, d := range dead {
 		d.Dead, d.DeadTime = true, t.now().UnixMilli()
 		t.set(d.Topic, group, &d)
@@ -233,12 +244,14 @@ func (t *Filters) BitMap(topic, properties string) []byte {
 	if len(groups) == 0 {
 		return nil
 	}
+
 	bits := make([]byte, t.bloom.Bits/8)
 	for _, d := range groups {
 		if d.Compiled != nil && d.Compiled.Match(properties) {
 			t.bloom.Set(bits, d.BloomFilterData.BitPos)
 		}
 	}
+
 	return bits
 }
 
@@ -246,7 +259,9 @@ func (t *Filters) BitMap(topic, properties string) []byte {
 func (t *Filters) removeExpired() {
 	t.changes.Lock()
 	defer t.changes.Unlock()
+
 	limit := t.now().Add(-t.retention()).UnixMilli()
+
 	t.mu.RLock()
 	var old []*FilterData
 	for _, groups := range t.topics {
@@ -257,6 +272,7 @@ func (t *Filters) removeExpired() {
 		}
 	}
 	t.mu.RUnlock()
+
 	for _, d := range old {
 		t.set(d.Topic, d.ConsumerGroup, nil)
 	}
@@ -272,6 +288,7 @@ func (t *Filters) Save() error {
 func (t *Filters) snapshot() *protocol.ConsumerFilterTable {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	f := &protocol.ConsumerFilterTable{FilterDataByTopic: map[string]*protocol.ConsumerFilterTopic{}}
 	for topic, groups := range t.topics {
 		data := map[string]*protocol.ConsumerFilterData{}
@@ -280,6 +297,7 @@ func (t *Filters) snapshot() *protocol.ConsumerFilterTable {
 		}
 		f.FilterDataByTopic[topic] = &protocol.ConsumerFilterTopic{Topic: topic, GroupFilterData: data}
 	}
+
 	return f
 }
 
@@ -292,24 +310,29 @@ func (t *Filters) load() error {
 			if groups == nil {
 				continue
 			}
+
 			for group, d := range groups.GroupFilterData {
 				if d == nil {
 					continue
 				}
+
 				if b := d.BloomFilterData; b == nil || !t.bloom.Valid(b.BitNum, b.BitPos) {
 					t.log.Info("the layout of the filter bitmaps has changed: all filters in the file are ignored",
 						"path", t.path, "bits", t.bloom.Bits)
 					return
 				}
+
 				if topics[topic] == nil {
 					topics[topic] = groupFilters{}
 				}
+
 				d.Topic = topic
 				d.ConsumerGroup = group
 				topics[topic][group] = t.restore(d)
 				size += topics[topic][group].size()
 			}
 		}
+
 		t.topics = topics
 		t.Memory.Set(size)
 	})
@@ -319,11 +342,13 @@ func (t *Filters) restore(d *protocol.ConsumerFilterData) *FilterData {
 	if d.DeadTime == 0 {
 		d.DeadTime = max(t.now().Add(-deadSinceLoad).UnixMilli(), d.BornTime)
 	}
+
 	d.Dead = d.DeadTime >= d.BornTime
 	compiled, err := CompileFilter(d.ExpressionType, d.Expression)
 	if err != nil {
 		t.log.Error("a filter in the file is invalid",
 			"path", t.path, "group", d.ConsumerGroup, "topic", d.Topic, "filter", d.Expression, "err", err)
 	}
+
 	return &FilterData{*d, compiled}
 }

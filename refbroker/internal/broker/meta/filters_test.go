@@ -32,18 +32,22 @@ type testFilters struct {
 
 func newTestFilters(t *testing.T, dir string, change ...func(*config.Config)) *testFilters {
 	t.Helper()
+
 	cfg := brokertest.Config(dir)
 	for _, f := range change {
 		f(&cfg)
 	}
+
 	if err := os.MkdirAll(cfg.ConfigDir(), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	f := &testFilters{cfg: &cfg, clock: time.UnixMilli(1_700_000_000_000)}
 	var err error
 	if f.Filters, err = newConsumerFilters(vfs.OS, func() *config.Config { return f.cfg }, brokertest.Log(t)); err != nil {
 		t.Fatal(err)
 	}
+
 	f.now = func() time.Time { return f.clock }
 	return f
 }
@@ -56,6 +60,7 @@ func (f *testFilters) state(topic, group string) string {
 	if d == nil {
 		return "none"
 	}
+
 	s := fmt.Sprintf("%s v%d born %d", d.Expression, d.ClientVersion, d.BornTime-1_700_000_000_000)
 	if d.Dead {
 		s += fmt.Sprintf(" dead %d", d.DeadTime-1_700_000_000_000)
@@ -63,12 +68,14 @@ func (f *testFilters) state(topic, group string) string {
 	if d.Compiled == nil {
 		s += " not compiled"
 	}
+
 	return s
 }
 
 // TestRegisterFilters follows the filter of a group through its heartbeats.
 func TestRegisterFilters(t *testing.T) {
 	t.Parallel()
+
 	f := newTestFilters(t, storetest.TempDir(t))
 	tags := protocol.SubscriptionData{Topic: "T", SubString: "A", SubVersion: 99}
 	for _, step := range []struct {
@@ -109,6 +116,7 @@ func TestRegisterFilters(t *testing.T) {
 			t.Errorf("%s: %s, want %s", step.what, got, step.want)
 		}
 	}
+
 	if got := f.state("U", "G"); got != "x v7 born 8 dead 9" {
 		t.Errorf("topic U: %s", got)
 	}
@@ -165,10 +173,12 @@ func TestFilterFile(t *testing.T) {
 // TestFilterFileByJava reads what a Java broker wrote, and what is odd in such a file.
 func TestFilterFileByJava(t *testing.T) {
 	t.Parallel()
+
 	entry := func(group, expression, bloom string) string {
 		return `"` + group + `":{"bloomFilterData":` + bloom + `,"bornTime":1699999999999,"clientVersion":5,"consumerGroup":"` + group +
 			`","dead":false,"deadTime":0,"expression":"` + expression + `","expressionType":"SQL92","topic":"T"}`
 	}
+
 	const good = `{"bitNum":112,"bitPos":[24,26,83]}`
 	for name, tc := range map[string]struct {
 		text string
@@ -191,6 +201,7 @@ func TestFilterFileByJava(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			f := newTestFilters(t, storetest.TempDir(t))
 			f.log = slog.New(slog.DiscardHandler)
 			f.clock = time.UnixMilli(1_700_000_000_000)
@@ -203,6 +214,7 @@ func TestFilterFileByJava(t *testing.T) {
 			if got := f.state("T", "G"); got != tc.want {
 				t.Errorf("%s, want %s", got, tc.want)
 			}
+
 			f.BitMap("T", "a\x012")
 			if err := f.Save(); err != nil {
 				t.Error(err)
@@ -214,6 +226,7 @@ func TestFilterFileByJava(t *testing.T) {
 // TestDeadFiltersExpire drops groups that are dead for too long.
 func TestDeadFiltersExpire(t *testing.T) {
 	t.Parallel()
+
 	f := newTestFilters(t, storetest.TempDir(t), func(c *config.Config) { c.FilterDataCleanTimeSpan = 1000 })
 	f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a > 1", 5), sqlSub("U", "a > 1", 5)})
 	f.Register("H", []protocol.SubscriptionData{sqlSub("T", "a > 1", 5)})
@@ -224,6 +237,7 @@ func TestDeadFiltersExpire(t *testing.T) {
 	if f.Get("T", "G") == nil {
 		t.Error("forgotten too early")
 	}
+
 	f.after(time.Millisecond)
 	f.removeExpired()
 	if f.Get("T", "G") != nil || f.Get("U", "G") != nil || f.Get("T", "H") == nil {
@@ -238,6 +252,7 @@ func TestDeadFiltersExpire(t *testing.T) {
 // table. That message's bits would wrongly say that the filter rejects it.
 func TestFilterBirthIsAtomic(t *testing.T) {
 	t.Parallel()
+
 	f := newTestFilters(t, storetest.TempDir(t))
 	f.now = func() time.Time {
 		if f.mu.TryRLock() {
@@ -246,6 +261,7 @@ func TestFilterBirthIsAtomic(t *testing.T) {
 		}
 		return f.clock
 	}
+
 	f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a > 1", 5)})
 	if got := f.state("T", "G"); got != "a > 1 v5 born 0" {
 		t.Error(got)
@@ -255,13 +271,16 @@ func TestFilterBirthIsAtomic(t *testing.T) {
 // TestBitMap has the bits of the groups that want a message, dead ones too.
 func TestBitMap(t *testing.T) {
 	t.Parallel()
+
 	f := newTestFilters(t, storetest.TempDir(t))
 	if f.BitMap("T", "a\x015") != nil {
 		t.Error("bits of a topic without filters")
 	}
+
 	f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a = 5", 5)})
 	f.Register("H", []protocol.SubscriptionData{sqlSub("T", "a = 6", 5)})
 	f.Unregister("H")
+
 	for properties, want := range map[string][]int32{
 		"a\x015": f.bloom.Of("G#T"), "a\x016": f.bloom.Of("H#T"), "a\x017": nil, "": nil,
 	} {
@@ -273,6 +292,7 @@ func TestBitMap(t *testing.T) {
 				}
 			}
 		}
+
 		want = slices.Compact(slices.Sorted(slices.Values(want)))
 		if !slices.Equal(got, want) {
 			t.Errorf("%q: bits %v, want %v", properties, got, want)
@@ -282,15 +302,18 @@ func TestBitMap(t *testing.T) {
 
 func TestFilterLimit(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(t.TempDir())
 	f, err := newConsumerFilters(vfs.OS, func() *config.Config { return &cfg }, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	register := func(topic string, version int64) error {
 		return f.Register("g",
 			[]protocol.SubscriptionData{{Topic: topic, ExpressionType: protocol.ExpressionSQL92, SubString: "a > 1", SubVersion: version}})
 	}
+
 	budget.Settings{MaxRequestMemory: budget.MinLimit}.BoundTables(&f.Memory)
 	long := strings.Repeat("x", budget.MinLimit/16)
 	if err := errors.Join(register(long, 1), register(long[1:], 1)); err != nil {
@@ -302,6 +325,7 @@ func TestFilterLimit(t *testing.T) {
 	if err := register(long, 2); err != nil {
 		t.Errorf("existing filter: %v", err)
 	}
+
 	f.set(long, "g", nil)
 	if err := register(long[2:], 1); err != nil {
 		t.Errorf("after removal: %v", err)
@@ -311,6 +335,7 @@ func TestFilterLimit(t *testing.T) {
 // TestMatchUnit trusts bits only where dispatch had computed them for the group.
 func TestMatchUnit(t *testing.T) {
 	t.Parallel()
+
 	filters, err := newConsumerFilters(nil, func() *config.Config {
 		c := config.Default()
 		return &c
@@ -318,14 +343,17 @@ func TestMatchUnit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	compiled, err := filter.Compile("a = 1")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	positions := filters.bloom.Of("G#T")
 	set := make([]byte, 14)
 	none := make([]byte, 14)
 	filters.bloom.Set(set, positions)
+
 	data := func(change func(*FilterData)) *FilterData {
 		d := &FilterData{Compiled: compiled}
 		d.BornTime = 100
@@ -335,6 +363,7 @@ func TestMatchUnit(t *testing.T) {
 		}
 		return d
 	}
+
 	for _, tc := range []struct {
 		name string
 		data *FilterData

@@ -49,9 +49,11 @@ func newGroups(fs vfs.FS, cfg func() *config.Config, log *slog.Logger) *Groups {
 		forbidden: map[string]map[string]int32{},
 		version:   protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 	}
+
 	for _, name := range DefaultGroups {
 		g.table[name] = new(protocol.NewSubscriptionGroupConfig(name))
 	}
+
 	return g
 }
 
@@ -75,6 +77,7 @@ func (g *Groups) GetOrCreate(name string) *protocol.SubscriptionGroupConfig {
 	if !g.mayCreate(name) || g.LimitError(name) != nil {
 		return nil
 	}
+
 	var result *protocol.SubscriptionGroupConfig
 	g.change(func() bool {
 		result = g.table[name]
@@ -99,15 +102,19 @@ func (g *Groups) mayCreate(name string) bool {
 func (g *Groups) change(f func() bool) {
 	all := g.changing.Join(f)
 	defer g.changing.Unlock()
+
 	changed := false
+
 	g.mu.Lock()
 	for _, f := range all {
 		changed = f() || changed
 	}
+
 	if changed {
 		g.version.Next(g.version.StateVersion, time.Now().UnixMilli())
 	}
 	g.mu.Unlock()
+
 	if changed {
 		g.save()
 	}
@@ -158,11 +165,13 @@ func (g *Groups) SetReadable(group, topic string, readable bool) {
 			bits = map[string]int32{}
 			g.forbidden[group] = bits
 		}
+
 		if readable {
 			bits[topic] &^= forbidRead
 		} else {
 			bits[topic] |= forbidRead
 		}
+
 		if bits[topic] == 0 {
 			delete(bits, topic)
 		}
@@ -184,32 +193,40 @@ func (g *Groups) Names() []string {
 func (g *Groups) Snapshot() protocol.SubscriptionGroupTable {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
+
 	f := protocol.SubscriptionGroupTable{
 		DataVersion:            g.version,
 		ForbiddenTable:         map[string]map[string]int32{},
 		SubscriptionGroupTable: make(map[string]protocol.SubscriptionGroupConfig, len(g.table)),
 	}
+
 	for name, c := range g.table {
 		f.SubscriptionGroupTable[name] = *c
 	}
+
 	for group, bits := range g.forbidden {
 		f.ForbiddenTable[group] = maps.Clone(bits)
 	}
+
 	return f
 }
 
 func (g *Groups) load() error {
 	defer g.measure()
+
 	return jsonfile.Load(g.fs, g.log, g.path, func(f *protocol.SubscriptionGroupTable) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
+
 		for name, c := range f.SubscriptionGroupTable {
 			c.GroupName = name
 			g.table[name] = &c
 		}
+
 		if f.ForbiddenTable != nil {
 			g.forbidden = f.ForbiddenTable
 		}
+
 		g.version = f.DataVersion
 	})
 }
@@ -237,21 +254,25 @@ func (g *Groups) HasVersion(v Versions) bool {
 func (g *Groups) SyncFromMaster(f *protocol.SubscriptionGroupTable) {
 	g.changing.Lock()
 	defer g.changing.Unlock()
+
 	g.mu.Lock()
 	if g.version == f.DataVersion || len(f.SubscriptionGroupTable) == 0 {
 		g.mu.Unlock()
 		return
 	}
+
 	table := make(map[string]*protocol.SubscriptionGroupConfig, len(f.SubscriptionGroupTable))
 	for name, c := range f.SubscriptionGroupTable {
 		c.GroupName = name
 		table[name] = &c
 	}
+
 	g.table = table
 	g.version = f.DataVersion
 	g.forbidden = map[string]map[string]int32{}
 	maps.Copy(g.forbidden, f.ForbiddenTable)
 	g.mu.Unlock()
+
 	g.save()
 }
 

@@ -46,6 +46,7 @@ func (t *Topics) measure() {
 func (t *Topics) Admit(next *protocol.TopicQueueMappingDetail, all ...protocol.TopicConfig) error {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	growth := mappingSize(next)
 	replaced := map[*Topic]bool{} // a list may name a topic twice
 	for i := range all {
@@ -58,6 +59,7 @@ func (t *Topics) Admit(next *protocol.TopicQueueMappingDetail, all ...protocol.T
 			}
 		}
 	}
+
 	return t.Memory.Admit(growth)
 }
 
@@ -65,15 +67,18 @@ func (t *Topics) Admit(next *protocol.TopicQueueMappingDetail, all ...protocol.T
 func (g *Groups) measure() {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
+
 	size := 0
 	for _, c := range g.table {
 		size += groupSize(c)
 	}
+
 	for group, topics := range g.forbidden {
 		for topic := range topics {
 			size += SavedPairSize(topic, group)
 		}
 	}
+
 	g.Memory.Set(size)
 }
 
@@ -85,6 +90,7 @@ func SavedPairSize(topic, group string) int { return config.SavedCost * config.P
 func (g *Groups) Admit(growth int, all ...protocol.SubscriptionGroupConfig) error {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
+
 	replaced := map[string]bool{} // a list may name a group twice
 	for i := range all {
 		growth += groupSize(&all[i])
@@ -93,6 +99,7 @@ func (g *Groups) Admit(growth int, all ...protocol.SubscriptionGroupConfig) erro
 			growth -= groupSize(old)
 		}
 	}
+
 	return g.Memory.Admit(growth)
 }
 
@@ -122,16 +129,20 @@ func (o *Offsets) Admit(k protocol.TopicGroup, queue int32) error {
 	if o.Memory.Admit(offsetCost) == nil {
 		return nil
 	}
+
 	o.mu.RLock()
 	defer o.mu.RUnlock()
+
 	if _, ok := o.lmq[k]; ok {
 		return nil
 	}
+
 	for _, queues := range [...]map[int32]int64{o.committed[k], o.pulled[k]} {
 		if _, ok := queues[queue]; ok || (queue < 0 && queues != nil) {
 			return nil
 		}
 	}
+
 	return budget.ErrTablesFull
 }
 
@@ -147,8 +158,10 @@ func (o *Offsets) measure() {
 			size += pairSize(k) + offsetCost*len(queues)
 		}
 	}
+
 	for k := range o.lmq {
 		size += pairSize(k)
 	}
+
 	o.Memory.Set(size)
 }

@@ -46,6 +46,7 @@ func (t *Topics) SetMapping(c protocol.TopicConfig, next *statictopic.Mapping, f
 		if err = statictopic.Update(was, next, force); err != nil {
 			return nil, false
 		}
+
 		result := t.place(c)
 		result.Mapping = &Mapping{Mapping: *next}
 		t.mappings.changed()
@@ -58,12 +59,14 @@ func (t *Topics) SetMapping(c protocol.TopicConfig, next *statictopic.Mapping, f
 func (t *Topics) Mappings() (map[string]statictopic.Mapping, protocol.DataVersion) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	all := map[string]statictopic.Mapping{}
 	for name, topic := range t.table {
 		if topic.Mapping != nil {
 			all[name] = topic.Mapping.Mapping
 		}
 	}
+
 	return all, t.mappings.version
 }
 
@@ -71,12 +74,14 @@ func (t *Topics) Mappings() (map[string]statictopic.Mapping, protocol.DataVersio
 func (t *Topics) MappingInfos(some map[string]protocol.TopicConfig) map[string]protocol.TopicQueueMappingInfo {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	infos := map[string]protocol.TopicQueueMappingInfo{}
 	for name := range some {
 		if topic := t.table[name]; topic != nil && topic.Mapping != nil {
 			infos[name] = statictopic.Info(&topic.Mapping.Mapping)
 		}
 	}
+
 	return infos
 }
 
@@ -105,12 +110,14 @@ func (t *Topics) loadMappings() error {
 func (t *Topics) SyncMappings(f *protocol.TopicConfigTable) {
 	t.changing.Lock()
 	defer t.changing.Unlock()
+
 	t.mu.Lock()
 	if f.MappingDataVersion != nil && *f.MappingDataVersion != t.mappings.version {
 		t.replaceMappings(f.TopicQueueMappingDetailMap, *f.MappingDataVersion)
 		t.mappings.unsaved = true
 	}
 	t.mu.Unlock()
+
 	t.saveMappings()
 }
 
@@ -122,14 +129,17 @@ func (t *Topics) replaceMappings(all map[string]statictopic.Mapping, version pro
 		if !static && old.Mapping == nil {
 			continue
 		}
+
 		next := *old
 		next.Mapping = nil
 		if static {
 			m.BrokerName = t.cfg().BrokerName
 			next.Mapping = &Mapping{Mapping: m}
 		}
+
 		t.table[name] = &next
 	}
+
 	t.mappings.version = version
 }
 
@@ -165,6 +175,7 @@ func (t *Topics) SwapMapping(name string, old *Mapping, next statictopic.Mapping
 		if topic == nil || topic.Mapping != old {
 			return nil, false
 		}
+
 		changed := *topic
 		changed.Mapping = &Mapping{Mapping: next}
 		t.table[name] = &changed
@@ -178,12 +189,14 @@ func mappingSize(m *protocol.TopicQueueMappingDetail) int {
 	if m == nil {
 		return 0
 	}
+
 	size := len(m.Scope) + config.EntryCost*(len(m.CurrIDMap)+len(m.HostedQueues))
 	for _, items := range m.HostedQueues {
 		for i := range items {
 			size += config.EntryCost + len(items[i].BrokerName)
 		}
 	}
+
 	return config.SavedCost * size
 }
 

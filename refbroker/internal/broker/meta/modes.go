@@ -44,14 +44,17 @@ func (m *RequestModes) Get(topic, group string) (protocol.MessageRequestMode, bo
 func (m *RequestModes) Set(mode protocol.MessageRequestMode) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if _, known := m.table[mode.Topic][mode.ConsumerGroup]; !known {
 		if err := m.Memory.Admit(SavedPairSize(mode.Topic, mode.ConsumerGroup)); err != nil {
 			return err
 		}
 	}
+
 	if m.table[mode.Topic] == nil {
 		m.table[mode.Topic] = map[string]protocol.MessageRequestMode{}
 	}
+
 	m.table[mode.Topic][mode.ConsumerGroup] = mode
 	return m.save()
 }

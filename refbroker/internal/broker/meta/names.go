@@ -42,6 +42,7 @@ func TopicNameRemark(topic string) string {
 	case len(topic) > protocol.MaxTopicName:
 		return "The specified topic is longer than topic max length."
 	}
+
 	return ""
 }
 

@@ -60,6 +60,7 @@ func newOffsets(fs vfs.FS, cfg *config.Config) *Offsets {
 		o.path = filepath.Join(cfg.ConfigDir(), lmqOffsetFile)
 		o.lmq = map[protocol.TopicGroup]int64{}
 	}
+
 	return o
 }
 
@@ -71,6 +72,7 @@ func putOffset(table map[protocol.TopicGroup]map[int32]int64, k protocol.TopicGr
 		growth = pairSize(k)
 		table[k.Clone()] = queues
 	}
+
 	had := len(queues)
 	queues[queue] = offset
 	return growth + offsetCost*(len(queues)-had)
@@ -87,13 +89,16 @@ func (o *Offsets) put(table map[protocol.TopicGroup]map[int32]int64, k protocol.
 func (o *Offsets) Commit(k protocol.TopicGroup, queue int32, offset int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	o.dirty = true
+
 	if o.isLMQ(k) {
 		had := len(o.lmq)
 		o.lmq[k.Clone()] = offset
 		o.Memory.Add((len(o.lmq) - had) * pairSize(k))
 		return
 	}
+
 	o.put(o.committed, k, queue, offset)
 	o.commits++
 	if o.commits%o.versionStep == 0 {
@@ -112,6 +117,7 @@ func (o *Offsets) SetPullOffset(k protocol.TopicGroup, queue int32, next int64) 
 func (o *Offsets) Query(k protocol.TopicGroup, queue int32) int64 {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
+
 	if at, ok := o.reset[k][queue]; ok {
 		return at
 	}
@@ -121,6 +127,7 @@ func (o *Offsets) Query(k protocol.TopicGroup, queue int32) int64 {
 	if at, ok := o.committed[k][queue]; ok {
 		return at
 	}
+
 	return -1
 }
 
@@ -158,11 +165,14 @@ func (o *Offsets) TakeReset(k protocol.TopicGroup, queue int32) (int64, bool) {
 	o.mu.RLock()
 	none := len(o.reset) == 0
 	o.mu.RUnlock()
+
 	if none {
 		return 0, false
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	at, ok := o.reset[k][queue]
 	if ok {
 		delete(o.reset[k], queue)
@@ -172,6 +182,7 @@ func (o *Offsets) TakeReset(k protocol.TopicGroup, queue int32) (int64, bool) {
 			o.Memory.Add(-pairSize(k))
 		}
 	}
+
 	return at, ok
 }
 
@@ -179,17 +190,20 @@ func (o *Offsets) TakeReset(k protocol.TopicGroup, queue int32) (int64, bool) {
 func (o *Offsets) OfGroup(group string) map[string]map[int32]int64 {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
+
 	topics := map[string]map[int32]int64{}
 	for k, queues := range o.committed {
 		if k.Group == group {
 			topics[k.Topic] = maps.Clone(queues)
 		}
 	}
+
 	for k, at := range o.lmq {
 		if k.Group == group {
 			topics[k.Topic] = map[int32]int64{0: at}
 		}
 	}
+
 	return topics
 }
 
@@ -197,12 +211,14 @@ func (o *Offsets) OfGroup(group string) map[string]map[int32]int64 {
 func (o *Offsets) GroupsOf(topic string) []string {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
+
 	var groups []string
 	for k := range o.committed {
 		if k.Topic == topic && !strings.Contains(k.Group, "@") {
 			groups = append(groups, k.Group)
 		}
 	}
+
 	return groups
 }
 
@@ -227,14 +243,17 @@ func (o *Offsets) Committed(k protocol.TopicGroup) map[int32]int64 {
 func (o *Offsets) Clone(topic, from, to string) (copied bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	queues, ok := o.committed[protocol.TopicGroup{Topic: topic, Group: from}]
 	if !ok {
 		return false
 	}
+
 	k := protocol.TopicGroup{Topic: topic, Group: to}.Clone()
 	if o.committed[k] == nil {
 		o.Memory.Add(pairSize(k))
 	}
+
 	o.Memory.Add(offsetCost * (len(queues) - len(o.committed[k])))
 	o.committed[k] = maps.Clone(queues)
 	o.dirty = true
@@ -245,10 +264,13 @@ func (o *Offsets) Clone(topic, from, to string) (copied bool) {
 func (o *Offsets) Drop(match func(protocol.TopicGroup) bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	had := len(o.committed) + len(o.lmq)
+
 	for _, table := range []map[protocol.TopicGroup]map[int32]int64{o.committed, o.pulled, o.reset} {
 		maps.DeleteFunc(table, func(k protocol.TopicGroup, _ map[int32]int64) bool { return match(k) })
 	}
+
 	maps.DeleteFunc(o.lmq, func(k protocol.TopicGroup, _ int64) bool { return match(k) })
 	o.dirty = o.dirty || len(o.committed)+len(o.lmq) < had
 	o.measure()
@@ -268,9 +290,12 @@ func (o *Offsets) DropTopic(name string, online []string) {
 		}
 	}
 	o.mu.RUnlock()
+
 	o.Drop(func(k protocol.TopicGroup) bool { return k.Topic == name })
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if len(begin) > 0 && o.Memory.Admit(offsetCost) == nil {
 		maps.Copy(o.reset, begin)
 		o.measure()
@@ -282,6 +307,7 @@ func (o *Offsets) DropTopic(name string, online []string) {
 func (o *Offsets) RestartQueue(topic string, queue int32, online []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for k, at := range o.committed {
 		if k.Topic != topic || at[queue] <= 0 {
 			continue
@@ -292,6 +318,7 @@ func (o *Offsets) RestartQueue(topic string, queue int32, online []string) {
 			o.put(o.reset, k, queue, 0)
 		}
 	}
+
 	for k := range o.lmq {
 		if k.Topic == topic {
 			o.lmq[k] = 0
@@ -315,6 +342,7 @@ func (o *Offsets) Snapshot() protocol.ConsumerOffsetTable {
 func (o *Offsets) Save(flushLog func() error) error {
 	o.saving.Lock()
 	defer o.saving.Unlock()
+
 	return jsonfile.SaveIfDirty(&o.mu, &o.dirty, func() error {
 		f := o.Snapshot()
 		if o.needsFlush.Swap(false) { // after the snapshot, so that the flush covers all its offsets
@@ -340,12 +368,15 @@ func (o *Offsets) loadFrom(log *slog.Logger, path string) (found bool, err error
 	err = jsonfile.Load(o.fs, log, path, func(f *protocol.ConsumerOffsetTable) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
+
 		found = true
+
 		for name, queues := range f.OffsetTable {
 			if k, ok := protocol.ParseTopicGroup(name); ok && queues != nil {
 				o.committed[k] = queues
 			}
 		}
+
 		o.mergeLMQ(f.LmqOffsetTable)
 		o.measure()
 		if f.DataVersion != nil {
@@ -377,6 +408,7 @@ func (o *Offsets) SyncFromMaster(f *protocol.ConsumerOffsetTable) {
 func (o *Offsets) Merge(f *protocol.ConsumerOffsetTable) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for name, queues := range f.OffsetTable {
 		k, ok := protocol.ParseTopicGroup(name)
 		if !ok || queues == nil || maps.Equal(o.committed[k], queues) {
@@ -385,6 +417,7 @@ func (o *Offsets) Merge(f *protocol.ConsumerOffsetTable) {
 		o.committed[k] = queues
 		o.dirty = true
 	}
+
 	o.mergeLMQ(f.LmqOffsetTable)
 	o.measure()
 	if f.DataVersion != nil && *f.DataVersion != o.version {

@@ -27,13 +27,16 @@ func NewSubscription(d protocol.SubscriptionData) *Subscription {
 	if d.ClassFilterMode || d.SubString == "*" || !IsTagType(d.ExpressionType) {
 		return s
 	}
+
 	s.codes = make(map[int32]struct{}, len(d.TagsSet))
 	for _, code := range d.CodeSet {
 		s.codes[code] = struct{}{}
 	}
+
 	for _, tag := range d.TagsSet { // not CodeSet: for tags that are not ASCII, client-go's codes differ from Java's
 		s.codes[protocol.JavaHash(tag)] = struct{}{}
 	}
+
 	return s
 }
 
@@ -46,6 +49,7 @@ func ParseSubscription(topic, expression, kind string, now time.Time) *Subscript
 		SubVersion:     now.UnixMilli(),
 		ExpressionType: cmp.Or(kind, protocol.ExpressionTag),
 	}
+
 	var inline *FilterData
 	switch {
 	case !IsTagType(kind):
@@ -58,6 +62,7 @@ func ParseSubscription(topic, expression, kind string, now time.Time) *Subscript
 		d.TagsSet = protocol.SplitTags(expression)
 		d.RecomputeCodes()
 	}
+
 	s := NewSubscription(d)
 	s.Created = now
 	s.RawExpression = expression
@@ -100,6 +105,7 @@ func (f *SQLFilter) MatchUnit(_ int64, ext *store.ExtUnit) bool {
 	if d == nil || d.Compiled == nil || d.BloomFilterData == nil {
 		return true
 	}
+
 	bits := d.BloomFilterData
 	if ext == nil || ext.StoreTime <= d.BornTime || len(ext.BitMap) == 0 || len(ext.BitMap)*8 != bits.BitNum ||
 		!f.Filters.bloom.Valid(bits.BitNum, bits.BitPos) {

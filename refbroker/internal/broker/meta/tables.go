@@ -45,6 +45,7 @@ func (t *Tables) Load() error {
 	if err := checkNoRocksDB(fs, dir); err != nil {
 		return err
 	}
+
 	return errors.Join(t.Topics.load(), t.Groups.load(), t.Offsets.load(t.Topics.log), t.Modes.load(), t.Filters.load())
 }
 
@@ -65,12 +66,14 @@ func checkNoRocksDB(fsys vfs.FS, dir string) error {
 			saved = info.ModTime()
 		}
 	}
+
 	for _, name := range []string{"topics", "rdb"} { // of storeType=defaultRocksDB and configManagerVersion=v2
 		if info, err := fsys.Stat(filepath.Join(dir, name, "CURRENT")); err == nil && info.ModTime().After(saved) {
 			return fmt.Errorf("%w: %s has the topics of a Java broker in RocksDB, which this broker does not read; "+
 				"run it with Java, or set storePathRootDir to another directory", vfs.ErrRepairable, filepath.Join(dir, name))
 		}
 	}
+
 	return nil
 }
 
@@ -95,22 +98,26 @@ func Page[V any](h protocol.GetAllTopicConfigRequestHeader, version protocol.Dat
 	if !h.Seq.Set {
 		return table
 	}
+
 	first := int(h.Seq.Value)
 	limit := int(h.MaxNum.Or(PageSize))
 	var begun protocol.DataVersion
 	if err := protocol.UnmarshalRequest([]byte(h.DataVersion), &begun); err != nil || begun != version {
 		first = 0
 	}
+
 	total := len(table)
 	first = min(max(first, 0), total)
 	end := min(first+min(max(limit, 1), PageSize), total)
 	if end == total-1 {
 		end = total // Java's slaves do not request a last page of one entry
 	}
+
 	page := make(map[string]V, end-first)
 	for _, name := range slices.Sorted(maps.Keys(table))[first:end] {
 		page[name] = table[name]
 	}
+
 	return page
 }
 

@@ -31,6 +31,7 @@ import (
 // until Java has exported them. A topics.json from before that time does not count.
 func TestTopicsInRocksDB(t *testing.T) {
 	t.Parallel()
+
 	for _, dbDir := range []string{"topics", "rdb"} {
 		dir := storetest.TempDir(t)
 		write := func(name string) {
@@ -39,17 +40,21 @@ func TestTopicsInRocksDB(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if err := checkNoRocksDB(vfs.OS, dir); err != nil {
 			t.Errorf("a new directory: %v", err)
 		}
+
 		write(filepath.Join(dbDir, "CURRENT"))
 		if err := checkNoRocksDB(vfs.OS, dir); !errors.Is(err, vfs.ErrRepairable) || !strings.Contains(err.Error(), "in RocksDB") {
 			t.Errorf("%s: %v", dbDir, err)
 		}
+
 		write("topics.json")
 		if err := checkNoRocksDB(vfs.OS, dir); err != nil {
 			t.Errorf("%s, exported: %v", dbDir, err)
 		}
+
 		before := time.Now().Add(-time.Hour)
 		if err := os.Chtimes(filepath.Join(dir, "topics.json"), before, before); err != nil {
 			t.Fatal(err)
@@ -64,10 +69,12 @@ func TestTopicsInRocksDB(t *testing.T) {
 // up with the last commit.
 func TestConcurrentOffsetSaves(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	if err := vfs.OS.MkdirAll(cfg.ConfigDir()); err != nil {
 		t.Fatal(err)
 	}
+
 	o := newOffsets(vfs.OS, &cfg)
 	k := protocol.TopicGroup{Topic: "T", Group: "g"}
 	var savers sync.WaitGroup
@@ -82,6 +89,7 @@ func TestConcurrentOffsetSaves(t *testing.T) {
 			}
 		})
 	}
+
 	savers.Wait()
 	saved := newOffsets(vfs.OS, &cfg)
 	if err := saved.load(slog.Default()); err != nil {
@@ -95,12 +103,14 @@ func TestConcurrentOffsetSaves(t *testing.T) {
 // TestCommitDuringCopy: a commit waits until one entry of the table is copied, not until all are.
 func TestCommitDuringCopy(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(t.TempDir())
 	o := newOffsets(vfs.OS, &cfg)
 	first := protocol.TopicGroup{Topic: "T", Group: "1"}
 	committed := make(chan struct{})
 	o.Commit(first, 0, 1)
 	o.Commit(protocol.TopicGroup{Topic: "T", Group: "2"}, 0, 1)
+
 	turn := 0
 	for range task.RangeLocked(o.mu.RLocker(), o.committed) {
 		turn++
@@ -110,20 +120,24 @@ func TestCommitDuringCopy(t *testing.T) {
 			}
 			break
 		}
+
 		go func() {
 			o.Commit(first, 0, 2)
 			close(committed)
 		}()
+
 		for o.mu.TryRLock() { // until the commit waits for the lock
 			o.mu.RUnlock()
 			runtime.Gosched()
 		}
 	}
+
 	<-committed
 }
 
 func TestOffsetLimits(t *testing.T) {
 	t.Parallel()
+
 	known := protocol.TopicGroup{Topic: "T", Group: "g"}
 	unknown := protocol.TopicGroup{Topic: "T", Group: "new"}
 	for name, add := range map[string]func(o *Offsets, i int){
@@ -138,22 +152,27 @@ func TestOffsetLimits(t *testing.T) {
 		o := newOffsets(vfs.OS, &cfg)
 		o.Commit(known, 0, 1)
 		budget.Settings{MaxRequestMemory: budget.MinLimit}.BoundTables(&o.Memory)
+
 		const few, many = 100, budget.MinLimit / offsetCost
 		for i := range few {
 			add(o, i)
 		}
+
 		if err := o.Admit(unknown, 0); err != nil {
 			t.Errorf("%s, below the limit: %v", name, err)
 		}
+
 		for i := range many {
 			add(o, i)
 		}
+
 		if !errors.Is(o.Admit(unknown, 0), budget.ErrTablesFull) || !errors.Is(o.Admit(known, many), budget.ErrTablesFull) {
 			t.Errorf("%s: a full table admits new offsets", name)
 		}
 		if err := errors.Join(o.Admit(known, 0), o.Admit(known, -1)); err != nil {
 			t.Errorf("%s, existing offset: %v", name, err)
 		}
+
 		o.Drop(func(protocol.TopicGroup) bool { return true })
 		if err := o.Admit(unknown, 0); err != nil {
 			t.Errorf("%s, after deletion: %v", name, err)
@@ -168,6 +187,7 @@ func TestOffsetLimits(t *testing.T) {
 // TestPage compares pages of a table of 7 topics with those of Java's broker.
 func TestPage(t *testing.T) {
 	t.Parallel()
+
 	version := protocol.DataVersion{Timestamp: 5, Counter: 3}
 	same := string(protocol.Marshal(&version))
 	other := string(protocol.Marshal(&protocol.DataVersion{Counter: 4}))
@@ -201,10 +221,12 @@ func TestPage(t *testing.T) {
 // the mappings of static topics.
 func TestKnownTopics(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(t.TempDir())
 	own := newTopics(vfs.OS, func() *config.Config { return &cfg }, slog.Default(), func(...string) {})
 	next := own.version
 	next.Next(0, next.Timestamp)
+
 	for _, tc := range []struct {
 		data    protocol.DataVersion
 		mapping *protocol.DataVersion
@@ -222,11 +244,13 @@ func TestKnownTopics(t *testing.T) {
 // TestCreateTogether: topics that are created while the file is being written share the next write.
 func TestCreateTogether(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(t.TempDir())
 	table := newTopics(vfs.OS, func() *config.Config { return &cfg }, slog.Default(), func(...string) {})
 	told := [][]string{}
 	table.onChange = func(names ...string) { told = append(told, names) }
 	var clients sync.WaitGroup
+
 	table.changing.Lock()
 	for name, c := range brokertest.NumberedTopics(0, 20) {
 		clients.Go(func() {
@@ -236,10 +260,12 @@ func TestCreateTogether(t *testing.T) {
 			}
 		})
 	}
+
 	brokertest.Eventually(t, "all clients wait", func() bool {
 		return table.changing.Len() == 20
 	})
 	table.changing.Unlock()
+
 	clients.Wait()
 	if len(told) != 1 || len(told[0]) != 20 {
 		t.Errorf("registered %v, want all together", told)
@@ -252,6 +278,7 @@ func BenchmarkCreateTopics(b *testing.B) {
 	t := newTopics(vfs.OS, func() *config.Config { return &cfg }, slog.Default(), func(...string) {})
 	t.Update(slices.Collect(maps.Values(brokertest.NumberedTopics(0, 5000)))...)
 	b.ResetTimer()
+
 	var wg sync.WaitGroup
 	for client := range 100 {
 		wg.Go(func() {
@@ -260,6 +287,7 @@ func BenchmarkCreateTopics(b *testing.B) {
 			}
 		})
 	}
+
 	wg.Wait()
 }
 
@@ -270,6 +298,7 @@ func BenchmarkCommitDuringCopy(b *testing.B) {
 	for i := range 50_000 {
 		o.Commit(protocol.TopicGroup{Topic: "T", Group: fmt.Sprint("group-", i)}, 0, 1)
 	}
+
 	var over atomic.Bool
 	var wg sync.WaitGroup
 	began := make(chan struct{})
@@ -279,10 +308,13 @@ func BenchmarkCommitDuringCopy(b *testing.B) {
 			o.Snapshot()
 		}
 	})
+
 	<-began
+
 	for b.Loop() {
 		o.Commit(protocol.TopicGroup{Topic: "T", Group: "group-1"}, 0, 2)
 	}
+
 	over.Store(true)
 	wg.Wait()
 }

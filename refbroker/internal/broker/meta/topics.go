@@ -72,6 +72,7 @@ func newTopics(fs vfs.FS, cfg func() *config.Config, log *slog.Logger, changed f
 		version:  protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 		mappings: mappingFile{path: filepath.Join(cfg().ConfigDir(), "topicQueueMapping.json")},
 	}
+
 	t.addSystemTopics()
 	return t
 }
@@ -84,6 +85,7 @@ func newTopic(c protocol.TopicConfig, stat *stats.Topic) *Topic {
 	if stat == nil {
 		stat = &stats.Topic{}
 	}
+
 	return &Topic{
 		TopicConfig: c,
 		Stats:       stat,
@@ -98,6 +100,7 @@ func newTopic(c protocol.TopicConfig, stat *stats.Topic) *Topic {
 func (t *Topics) addSystemTopics() {
 	cfg := t.cfg()
 	const rw = protocol.PermRead | protocol.PermWrite
+
 	add := func(name string, queues, perm int32) {
 		c := protocol.NewTopicConfig(name)
 		c.ReadQueueNums = queues
@@ -106,16 +109,19 @@ func (t *Topics) addSystemTopics() {
 		t.table[name] = newTopic(c, nil)
 		t.system[name] = true
 	}
+
 	inherit := func(enabled bool) int32 {
 		if enabled {
 			return rw | protocol.PermInherit
 		}
 		return protocol.PermInherit
 	}
+
 	add(protocol.TopicSelfTest, 1, rw)
 	if cfg.AutoCreateTopicEnable {
 		add(protocol.TopicAutoCreate, cfg.DefaultTopicQueueNums, inherit(true))
 	}
+
 	add(protocol.TopicBenchmark, 1024, rw)
 	add(cfg.BrokerClusterName, 16, inherit(cfg.ClusterTopicEnable))
 	add(cfg.BrokerName, 1, inherit(cfg.BrokerTopicEnable))
@@ -124,6 +130,7 @@ func (t *Topics) addSystemTopics() {
 	if cfg.TraceTopicEnable {
 		add(cfg.MsgTraceTopicName, 1, rw)
 	}
+
 	add(cfg.BrokerClusterName+protocol.SuffixReplyTopic, 1, rw)
 	add(t.revive, cfg.ReviveQueueNum, rw)
 	add(protocol.PrefixMembers+cfg.BrokerName, 1, protocol.PermInherit)
@@ -132,6 +139,7 @@ func (t *Topics) addSystemTopics() {
 	if cfg.TimerWheelEnable {
 		add(TopicTimer, 1, rw)
 	}
+
 	for _, name := range []string{protocol.TopicAutoCreate, protocol.TopicTrace, protocol.TopicMaxChecks, protocol.TopicCheckpoint} {
 		t.system[name] = true
 	}
@@ -167,21 +175,26 @@ func (t *Topics) HasBatchQueues(name string) bool {
 func (t *Topics) change(f func() (names []string, changed bool)) {
 	all := t.changing.Join(f)
 	defer t.changing.Unlock()
+
 	var names []string
 	changed := false
+
 	t.mu.Lock()
 	for _, f := range all {
 		more, did := f()
 		names = append(names, more...)
 		changed = changed || did
 	}
+
 	if changed {
 		t.version.Next(t.version.StateVersion, time.Now().UnixMilli())
 	}
 	t.mu.Unlock()
+
 	if !changed {
 		return
 	}
+
 	t.save()
 	if len(names) > 0 {
 		t.onChange(names...)
@@ -198,6 +211,7 @@ func (t *Topics) CreateFromTemplate(
 		if result != nil {
 			return nil, false
 		}
+
 		parent := t.table[template]
 		if parent == nil || parent.Perm&protocol.PermInherit == 0 {
 			return nil, false
@@ -205,6 +219,7 @@ func (t *Topics) CreateFromTemplate(
 		if template == protocol.TopicAutoCreate && !t.cfg().AutoCreateTopicEnable {
 			return nil, false
 		}
+
 		c := protocol.NewTopicConfig(name)
 		c.WriteQueueNums = max(0, min(queues, parent.WriteQueueNums))
 		c.ReadQueueNums = c.WriteQueueNums
@@ -225,6 +240,7 @@ func (t *Topics) Ensure(name string, queues, perm int32, order bool, sysFlag int
 	if old := t.Get(name); old != nil && old.Order == order {
 		return old, false
 	}
+
 	t.change(func() ([]string, bool) {
 		c := protocol.NewTopicConfig(name)
 		c.ReadQueueNums = queues
@@ -235,6 +251,7 @@ func (t *Topics) Ensure(name string, queues, perm int32, order bool, sysFlag int
 		if old != nil {
 			c = old.TopicConfig
 		}
+
 		isNew = old == nil
 		c.Order = order
 		result = t.place(c)
@@ -250,11 +267,13 @@ func (t *Topics) EnsureRetryTopic(g *protocol.SubscriptionGroupConfig, order boo
 	if result.ReadQueueNums >= g.RetryQueueNums {
 		return result, isNew
 	}
+
 	t.change(func() ([]string, bool) {
 		old := t.table[result.TopicName]
 		if old == nil || old.ReadQueueNums >= g.RetryQueueNums {
 			return nil, false
 		}
+
 		c := old.TopicConfig
 		c.ReadQueueNums = g.RetryQueueNums
 		c.WriteQueueNums = max(c.WriteQueueNums, g.RetryQueueNums)
@@ -294,6 +313,7 @@ func (t *Topics) place(c protocol.TopicConfig) *Topic {
 	if old == nil {
 		old = &Topic{}
 	}
+
 	n := newTopic(c, old.Stats)
 	n.Mapping = old.Mapping
 	t.anyCompacted = t.anyCompacted || n.Compacted
@@ -313,9 +333,11 @@ func (t *Topics) Remove(names ...string) (removed map[string]bool) {
 			if old.Mapping != nil {
 				t.mappings.changed()
 			}
+
 			removed[name] = true
 			delete(t.table, name)
 		}
+
 		return nil, len(removed) > 0
 	})
 	return removed
@@ -326,6 +348,7 @@ func (t *Topics) SetOrdered(ordered map[string]string) {
 	if len(ordered) == 0 {
 		return
 	}
+
 	t.change(func() (names []string, changed bool) {
 		for name := range ordered {
 			if old := t.table[name]; old != nil && !old.Order {
@@ -353,14 +376,17 @@ func (t *Topics) Snapshot() (map[string]protocol.TopicConfig, protocol.DataVersi
 func (t *Topics) Select(names []string) (map[string]protocol.TopicConfig, protocol.DataVersion) {
 	t.changing.Lock() // so that onChange has been called for all changes up to this version
 	defer t.changing.Unlock()
+
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	found := map[string]protocol.TopicConfig{}
 	for _, name := range names {
 		if n := t.table[name]; n != nil {
 			found[name] = n.TopicConfig
 		}
 	}
+
 	return found, t.version
 }
 
@@ -396,18 +422,22 @@ func (t *Topics) save() {
 
 func (t *Topics) load() error {
 	defer t.measure()
+
 	intact := false // a damaged key is still valid JSON
 	err := jsonfile.Load(t.fs, t.log, t.path, func(file *topicsFile) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
+
 		intact = len(file.Topics) > 0 && !file.Lost
 		for name, c := range file.Topics {
 			intact = intact && c.TopicName == name
 			c.TopicName = name
 			t.place(c)
 		}
+
 		t.version, t.unverified = file.DataVersion, t.cfg().EnableControllerMode || t.cfg().BrokerRole == config.RoleSlave
 	})
+
 	info, absent := t.fs.Stat(t.path) // Load has renamed a damaged file that it could not restore
 	t.lost.Store(!intact || absent != nil || info.Size() == 0)
 	return errors.Join(err, t.loadMappings())
@@ -418,15 +448,18 @@ func (t *Topics) load() error {
 func (t *Topics) CompactedTopics() []string {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	if !t.anyCompacted {
 		return nil
 	}
+
 	var names []string
 	for name, topic := range t.table {
 		if topic.Compacted {
 			names = append(names, name)
 		}
 	}
+
 	slices.Sort(names)
 	return names
 }
@@ -525,6 +558,7 @@ func (t *Topics) Restore(f *protocol.TopicConfigTable, overwrite bool) (retyped 
 			if old != nil && !overwrite {
 				continue
 			}
+
 			c.TopicName = name
 			topic := t.place(c)
 			if m, static := f.TopicQueueMappingDetailMap[name]; static {
@@ -534,8 +568,10 @@ func (t *Topics) Restore(f *protocol.TopicConfigTable, overwrite bool) (retyped 
 			if topic.BatchCQ != (old != nil && old.BatchCQ) {
 				retyped = append(retyped, name)
 			}
+
 			names = append(names, name)
 		}
+
 		return names, len(names) > 0
 	})
 	return retyped
@@ -553,21 +589,25 @@ func (t *Topics) HasVersion(v Versions) bool {
 func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]bool) (deleted, retyped []string) {
 	t.changing.Lock()
 	defer t.changing.Unlock()
+
 	t.mu.Lock()
 	if (t.version == f.DataVersion && !t.unverified) || len(f.TopicConfigTable) == 0 {
 		t.mu.Unlock()
 		return nil, nil
 	}
+
 	for name := range t.table {
 		if _, has := f.TopicConfigTable[name]; !has && known[name] && !t.system[name] {
 			deleted = append(deleted, name)
 			delete(t.table, name)
 		}
 	}
+
 	t.unresolved = slices.DeleteFunc(t.unresolved, func(name string) bool {
 		_, has := f.TopicConfigTable[name]
 		return has
 	})
+
 	for name, c := range f.TopicConfigTable {
 		old := t.table[name]
 		c.TopicName = name
@@ -575,9 +615,11 @@ func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]b
 			retyped = append(retyped, name)
 		}
 	}
+
 	t.version = f.DataVersion
 	t.unverified = false
 	t.mu.Unlock()
+
 	t.lost.Store(false)
 	t.save()
 	return deleted, retyped
@@ -597,6 +639,7 @@ func (t *Topics) SetEpoch(epoch int64) {
 func (t *Topics) AddFromMaster(c *protocol.TopicConfigAndMapping) {
 	t.changing.Lock()
 	defer t.changing.Unlock()
+
 	t.mu.Lock()
 	isNew := t.table[c.TopicName] == nil
 	if isNew {
@@ -607,6 +650,7 @@ func (t *Topics) AddFromMaster(c *protocol.TopicConfigAndMapping) {
 		}
 	}
 	t.mu.Unlock()
+
 	if isNew {
 		t.save()
 	}

@@ -34,6 +34,7 @@ func (c Client) Query(ctx context.Context, addr string, code protocol.RequestCod
 func (c Client) Call(ctx context.Context, addr string, cmd *protocol.Command) (*protocol.Command, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
+
 	resp, err := c.Invoke(ctx, addr, cmd)
 	if err == nil {
 		err = resp.Err()
@@ -41,6 +42,7 @@ func (c Client) Call(ctx context.Context, addr string, cmd *protocol.Command) (*
 	if err != nil {
 		return resp, fmt.Errorf("request %d to %s: %w", cmd.Code, addr, err)
 	}
+
 	return resp, nil
 }
 

@@ -64,6 +64,7 @@ func NewRegistrar(d Deps) *Registrar {
 		period:   protocol.Millis(cfg.RegisterNameServerPeriod),
 		timeout:  protocol.Millis(max(cfg.RegisterBrokerTimeoutMills, 100)),
 	}
+
 	n.request = n.RegisterCommand
 	n.suspended.Store(true)
 	return n
@@ -104,9 +105,11 @@ var errNoNameServer = errors.New("no name server")
 func (n *Registrar) setAddresses(addrs []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if task.Stopped(n.Stop) {
 		return
 	}
+
 	var links []*nameServerLink
 	for _, addr := range addrs {
 		if findLink(links, addr) != nil {
@@ -118,11 +121,13 @@ func (n *Registrar) setAddresses(addrs []string) {
 		}
 		links = append(links, l)
 	}
+
 	for _, l := range n.links {
 		if findLink(links, l.addr) == nil {
 			l.cancel()
 		}
 	}
+
 	n.links = links
 }
 
@@ -190,8 +195,10 @@ func (n *Registrar) Await(limit time.Duration) {
 	for _, l := range links {
 		l.addWaiter(done)
 	}
+
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
+
 	for range links {
 		select {
 		case <-done:
@@ -224,6 +231,7 @@ func (l *nameServerLink) requestAll() {
 func (l *nameServerLink) run(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	failing := false
 	for {
 		select {
@@ -233,14 +241,17 @@ func (l *nameServerLink) run(ctx context.Context) {
 		case <-timer.C:
 			l.requestAll()
 		}
+
 		if l.registrar.suspended.Load() {
 			continue
 		}
+
 		err := l.register(ctx)
 		wait := l.registrar.period
 		if err != nil {
 			wait = registerRetry
 		}
+
 		l.logResult(err, &failing)
 		timer.Reset(wait)
 	}
@@ -256,6 +267,7 @@ func (l *nameServerLink) logResult(err error, failing *bool) {
 		l.registrar.Log.Info("registered with name server",
 			"address", l.addr, "broker", fmt.Sprint(l.registrar.Config.Get().BrokerName, "/", l.registrar.Role.BrokerID()))
 	}
+
 	*failing = err != nil
 }
 
@@ -277,25 +289,31 @@ func (l *nameServerLink) register(ctx context.Context) error {
 	if whole {
 		names = nil
 	}
+
 	l.all = false
 	l.names = nil
 	l.mu.Unlock()
+
 	if !whole && len(names) == 0 {
 		return nil
 	}
+
 	cmd, change := l.buildCommand(names, change)
 	err := l.send(ctx, cmd)
 	if !whole && protocol.IsResponseError(err) { // the name server may have forgotten the broker
 		err = l.send(ctx, l.registrar.request(nil))
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if err != nil {
 		l.all = true
 		l.failed = change
 	} else {
 		l.done = change
 	}
+
 	l.wakeWaiters()
 	return err
 }
@@ -306,12 +324,14 @@ func (l *nameServerLink) register(ctx context.Context) error {
 func (l *nameServerLink) buildCommand(names []string, change uint64) (*protocol.Command, uint64) {
 	for {
 		cmd := l.registrar.request(names)
+
 		l.mu.Lock()
 		late := l.names
 		if names == nil || len(late) == 0 {
 			l.mu.Unlock()
 			return cmd, change
 		}
+
 		names = append(names, late...)
 		change = l.requested
 		l.names = nil
@@ -329,16 +349,19 @@ func (l *nameServerLink) wakeWaiters() {
 			kept = append(kept, w)
 		}
 	}
+
 	l.waiting = kept
 }
 
 func (l *nameServerLink) send(ctx context.Context, cmd *protocol.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, l.registrar.timeout)
 	defer cancel()
+
 	conn, err := l.connect(ctx)
 	if err != nil {
 		return err
 	}
+
 	resp, err := conn.Invoke(ctx, cmd)
 	if err != nil {
 		return fmt.Errorf("register with %s: %w", l.addr, err)
@@ -346,10 +369,12 @@ func (l *nameServerLink) send(ctx context.Context, cmd *protocol.Command) error 
 	if err := resp.Err(); err != nil {
 		return fmt.Errorf("register with %s: rejected with %w", l.addr, err)
 	}
+
 	l.watcher.Watch(conn, func() {
 		l.requestAll()
 		task.Notify(l.wakeup)
 	})
+
 	l.registrar.handleResponse(resp)
 	return nil
 }
@@ -359,10 +384,12 @@ func (l *nameServerLink) connect(ctx context.Context) (*remoting.Conn, error) {
 	if l.conn != nil && !l.conn.Closed() {
 		return l.conn, nil
 	}
+
 	conn, err := l.registrar.Client.Dial(ctx, l.addr)
 	if err != nil {
 		return nil, fmt.Errorf("register with %s: %w", l.addr, err)
 	}
+
 	l.conn = conn
 	return conn, nil
 }
@@ -371,6 +398,7 @@ func (l *nameServerLink) connect(ctx context.Context) (*remoting.Conn, error) {
 func (n *Registrar) Close(ctx context.Context) {
 	links := n.currentLinks()
 	n.wg.Wait()
+
 	var leaving sync.WaitGroup
 	for _, l := range links {
 		if l.conn == nil || l.conn.Closed() {
@@ -382,6 +410,7 @@ func (n *Registrar) Close(ctx context.Context) {
 			}
 		})
 	}
+
 	leaving.Wait()
 }
 
@@ -394,16 +423,19 @@ func (n *Registrar) RegisterCommand(names []string) *protocol.Command {
 	cfg := n.Config.Get()
 	var all map[string]protocol.TopicConfig
 	var version protocol.DataVersion
+
 	// With enableSingleTopicRegister, Java keeps the other topics registered. A full registration has the same effect.
 	if names == nil || cfg.EnableSingleTopicRegister {
 		all, version = n.Topics.Snapshot()
 	} else {
 		all, version = n.Topics.Select(names)
 	}
+
 	for name, c := range all { // mask with brokerPermission
 		c.Perm &= cfg.BrokerPermission | protocol.PermInherit
 		all[name] = c
 	}
+
 	table := protocol.RegisterBrokerBody{
 		FilterServerList: []string{},
 		TopicConfigs: protocol.TopicConfigTable{
@@ -414,12 +446,14 @@ func (n *Registrar) RegisterCommand(names []string) *protocol.Command {
 			TopicQueueMappingInfoMap:   n.Topics.MappingInfos(all),
 		},
 	}
+
 	body := table.Encode(cfg.CompressedRegister)
 	compressed := cfg.CompressedRegister
 	if !compressed && len(body) > maxUncompressedBody {
 		body = table.Encode(true)
 		compressed = true
 	}
+
 	h := &protocol.RegisterBrokerRequestHeader{
 		ClusterName:        cfg.BrokerClusterName,
 		BrokerAddr:         n.Role.Addr(),
@@ -457,14 +491,17 @@ func (n *Registrar) handleResponse(resp *protocol.Command) {
 		n.Role.Master().Report(strings.Clone(r.MasterAddr), strings.Clone(r.HAServerAddr), n.Config.Get().EnableControllerMode)
 		return
 	}
+
 	if len(resp.Body) == 0 {
 		return
 	}
+
 	var order protocol.KVTable
 	if err := protocol.Unmarshal(resp.Body, &order); err != nil {
 		n.Log.Warn("cannot decode a name server's response", "err", err)
 		return
 	}
+
 	n.Topics.SetOrdered(order.Table)
 }
 
@@ -472,10 +509,13 @@ func (n *Registrar) handleResponse(resp *protocol.Command) {
 func (n *Registrar) Refresh() {
 	n.refreshing.Lock()
 	defer n.refreshing.Unlock()
+
 	ctx, cancel := task.Until(n.Stop)
 	defer cancel()
+
 	ctx, cancel = context.WithTimeout(ctx, Timeout)
 	defer cancel()
+
 	addrs, err := n.Config.Get().FindNameServers(ctx, n.resolve, n.resolved)
 	if err != nil {
 		n.Log.Warn("name servers not found", "err", err)
@@ -483,6 +523,7 @@ func (n *Registrar) Refresh() {
 			return
 		}
 	}
+
 	n.setAddresses(addrs)
 }
 
@@ -505,6 +546,7 @@ func (n *Registrar) SendHeartbeats() {
 		cmd.Code = protocol.CodeQueryDataVersion
 		cmd.Body = protocol.Marshal(&version)
 	}
+
 	for _, ns := range n.Addresses() {
 		if err := n.Client.Oneway(ns, cmd); err != nil {
 			n.Log.Debug("cannot send a heartbeat to a name server", "address", ns, "err", err)
@@ -523,8 +565,10 @@ func (n *Registrar) DeleteRoutes(topics []string) {
 	if cfg.Access.InnerClient == "" || !n.Role.IsMaster() {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), deleteRoutesTimeout)
 	defer cancel()
+
 	var wg sync.WaitGroup
 	for _, addr := range n.Addresses() {
 		wg.Go(func() {
@@ -536,6 +580,7 @@ func (n *Registrar) DeleteRoutes(topics []string) {
 			}
 		})
 	}
+
 	wg.Wait()
 }
 
@@ -549,6 +594,7 @@ func (n *Registrar) MemberGroup(ctx context.Context, nameServer string) (*protoc
 	if err == nil && body.BrokerMemberGroup == nil {
 		err = errors.New("no group")
 	}
+
 	return body.BrokerMemberGroup, err
 }
 

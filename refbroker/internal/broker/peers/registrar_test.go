@@ -20,6 +20,7 @@ import (
 // newTestRegistrar returns a Registrar that has not registered yet, and its topics.
 func newTestRegistrar(t *testing.T, nameServer string) (n *Registrar, all *meta.Topics) {
 	t.Helper()
+
 	cfg := brokertest.Config(t.TempDir())
 	stop := make(chan struct{})
 	cfg.NamesrvAddr = nameServer
@@ -29,6 +30,7 @@ func newTestRegistrar(t *testing.T, nameServer string) (n *Registrar, all *meta.
 	if err != nil || tabs.Load() != nil {
 		t.Fatal("no tables: ", err)
 	}
+
 	n = NewRegistrar(Deps{
 		Config: live, Log: brokertest.Log(t), Client: Client{client}, Topics: tabs.Topics, Role: role.New(live), Stop: stop,
 	})
@@ -47,6 +49,7 @@ func newTestRegistrar(t *testing.T, nameServer string) (n *Registrar, all *meta.
 // Without a name server the cached ones stay.
 func TestRouteCache(t *testing.T) {
 	t.Parallel()
+
 	server := brokertest.StartNameServer(t)
 	n, all := newTestRegistrar(t, server.Addr().String())
 	n.Refresh()
@@ -62,34 +65,41 @@ func TestRouteCache(t *testing.T) {
 			return len(readableQueues("T", route)) == int(queues)
 		})
 	}
+
 	get := func(age time.Duration) (waits bool, queues int) {
 		cache.mu.Lock()
 		if known := cache.cache["T"]; known != nil {
 			known.fetched = time.Now().Add(-age)
 		}
 		cache.mu.Unlock()
+
 		loading := cache.Refresh("T")
 		if loading != nil {
 			<-loading
 		}
 		return loading != nil, len(cache.Queues("T", false))
 	}
+
 	resize(4)
 	brokertest.Eventually(t, "the queues", func() bool {
 		_, queues := get(0)
 		return queues == 4
 	})
+
 	resize(9)
 	if waits, queues := get(0); waits || queues != 4 {
 		t.Errorf("fetched just now: waits %t, %d queues", waits, queues)
 	}
+
 	brokertest.Eventually(t, "the current queues after an hour", func() bool {
 		waits, queues := get(time.Hour)
 		return waits && queues == 9
 	})
+
 	if waits, queues := get(40 * time.Second); waits || queues != 9 {
 		t.Errorf("fetched 40 s ago: waits %t, %d queues", waits, queues)
 	}
+
 	n.setAddresses([]string{"127.0.0.1:1"})
 	if _, queues := get(time.Hour); queues != 9 || cache.Refresh("T") != nil {
 		t.Errorf("without a name server: %d queues, or each caller waits for it", queues)
@@ -99,14 +109,17 @@ func TestRouteCache(t *testing.T) {
 // TestNameServerClosesConnections: a name server that ends each connection is not called again without a pause.
 func TestNameServerClosesConnections(t *testing.T) {
 	t.Parallel()
+
 	client := remoting.NewClient(remoting.ClientOptions{})
 	n := &Registrar{Deps: Deps{Client: Client{client}}, timeout: time.Minute, request: func([]string) *protocol.Command {
 		return &protocol.Command{Code: protocol.CodeRegisterBroker}
 	}}
+
 	l := &nameServerLink{registrar: n, addr: brokertest.StartClosingServer(t), wakeup: make(chan struct{}, 1), all: true}
 	if err := l.register(t.Context()); err == nil {
 		t.Error("it has registered the broker")
 	}
+
 	client.Close() // waits until all OnClose callbacks have run
 	if len(l.wakeup) > 0 {
 		t.Error("the next attempt comes at once")
@@ -117,15 +130,18 @@ func TestNameServerClosesConnections(t *testing.T) {
 // its last addresses stay, and those of the others too.
 func TestNameServersOfDNS(t *testing.T) {
 	t.Parallel()
+
 	find := func(_ context.Context, host string) ([]string, error) {
 		if host != "names" {
 			return nil, &net.DNSError{Name: host, IsNotFound: true}
 		}
 		return []string{"10.0.0.1", "fd00::5"}, nil
 	}
+
 	n, _ := newTestRegistrar(t, "")
 	n.resolve = find
 	n.resolved = map[string][]string{"gone:9876": {"10.0.0.2:9876"}, "names:9876": {"10.0.0.3:9876"}}
+
 	for _, tc := range []struct {
 		named string
 		dns   bool
@@ -150,10 +166,12 @@ func TestNameServersOfDNS(t *testing.T) {
 // registered with it: their table's new version would hide it from then on.
 func TestChangeWhileRegistering(t *testing.T) {
 	t.Parallel()
+
 	n := &Registrar{}
 	told := []string(nil)
 	l := &nameServerLink{registrar: n, wakeup: make(chan struct{}, 1)}
 	n.links = []*nameServerLink{l}
+
 	n.request = func(names []string) *protocol.Command {
 		told = names
 		if len(names) == 1 {
@@ -161,6 +179,7 @@ func TestChangeWhileRegistering(t *testing.T) {
 		}
 		return nil
 	}
+
 	if _, change := l.buildCommand([]string{"X"}, 0); change != 1 || !slices.Equal(told, []string{"X", "Y"}) {
 		t.Errorf("change %d with %v", change, told)
 	}

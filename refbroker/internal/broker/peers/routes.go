@@ -42,8 +42,10 @@ func (t *Routes) Queues(topic string, pop bool) []protocol.MessageQueue {
 	if t.registrar.Config.Get().IsStandalone() {
 		return t.localQueues(topic)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	known := t.cache[topic]
 	switch {
 	case known == nil:
@@ -51,6 +53,7 @@ func (t *Routes) Queues(topic string, pop bool) []protocol.MessageQueue {
 	case known.logical != nil && !pop:
 		return known.logical
 	}
+
 	return known.queues
 }
 
@@ -64,13 +67,16 @@ func (t *Routes) Refresh(topic string) <-chan struct{} {
 	if cfg.IsStandalone() || strings.HasPrefix(topic, protocol.PrefixLMQ) { // name servers do not know light message queues
 		return nil
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	known := t.cache[topic]
 	if known == nil {
 		known = &cachedRoute{}
 		t.cache[topic] = known
 	}
+
 	age := time.Since(known.fetched)
 	interval := protocol.Millis(cfg.LoadBalancePollInterval)
 	if known.loading == nil && (age >= interval || known.queues == nil) {
@@ -80,6 +86,7 @@ func (t *Routes) Refresh(topic string) <-chan struct{} {
 	if known.queues != nil && age < 2*interval {
 		return nil
 	}
+
 	return known.loading
 }
 
@@ -87,9 +94,12 @@ func (t *Routes) Refresh(topic string) <-chan struct{} {
 func (t *Routes) load(topic string, known *cachedRoute) {
 	ctx, cancel := task.Until(t.registrar.Stop)
 	defer cancel()
+
 	route, err := t.Fetch(ctx, topic)
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	known.fetched = time.Now()
 	if err == nil {
 		known.queues = readableQueues(topic, route)
@@ -98,6 +108,7 @@ func (t *Routes) load(topic string, known *cachedRoute) {
 	if len(known.queues) == 0 {
 		delete(t.cache, topic)
 	}
+
 	close(known.loading)
 	known.loading = nil
 }
@@ -135,11 +146,13 @@ func (t *Routes) Fetch(ctx context.Context, topic string) (*protocol.TopicRouteD
 		if resp.Status == protocol.RespTopicNotExist {
 			return nil, nil
 		}
+
 		var route protocol.TopicRouteData
 		if err = protocol.Unmarshal(resp.Body, &route); err == nil {
 			return &route, nil
 		}
 	}
+
 	return nil, err
 }
 
@@ -148,12 +161,14 @@ func readableQueues(topic string, route *protocol.TopicRouteData) []protocol.Mes
 	if route == nil {
 		return nil
 	}
+
 	var queues []protocol.MessageQueue
 	for _, d := range route.QueueDatas {
 		if d.Perm&protocol.PermRead != 0 {
 			queues = AppendQueues(queues, topic, d.BrokerName, d.ReadQueueNums)
 		}
 	}
+
 	slices.SortFunc(queues, protocol.MessageQueue.Compare)
 	return queues
 }
@@ -174,6 +189,7 @@ func (t *Routes) OtherMasters(route *protocol.TopicRouteData) (all, near map[str
 			near[d.BrokerName] = addr
 		}
 	}
+
 	return all, near
 }
 
@@ -186,21 +202,25 @@ func (t *Routes) WritableQueue(
 			return masters[name], id
 		}
 	}
+
 	var open []protocol.QueueData
 	for _, q := range route.QueueDatas {
 		if q.Perm&protocol.PermWrite != 0 && q.WriteQueueNums > 0 && masters[q.BrokerName] != "" {
 			open = append(open, q)
 		}
 	}
+
 	if len(open) == 0 {
 		return "", 0
 	}
+
 	if topic == t.registrar.Topics.ReviveTopic() { // acknowledgements must go to the same queue as their checkpoints
 		slices.SortFunc(open, func(a, b protocol.QueueData) int { return strings.Compare(a.BrokerName, b.BrokerName) })
 		n := int32(len(t.registrar.Config.Get().BrokerName))
 		q := open[n%int32(len(open))]
 		return masters[q.BrokerName], n % q.WriteQueueNums
 	}
+
 	q := open[rand.IntN(len(open))]
 	return masters[q.BrokerName], rand.Int32N(q.WriteQueueNums)
 }
@@ -210,11 +230,13 @@ func masterAddr(route *protocol.TopicRouteData, name string) string {
 	if route == nil {
 		return ""
 	}
+
 	for _, d := range route.BrokerDatas {
 		if d.BrokerName == name {
 			return d.BrokerAddrs[protocol.MasterID]
 		}
 	}
+
 	return ""
 }
 
@@ -225,12 +247,14 @@ func (t *Routes) CallPartOwner(topic string, p *statictopic.Part, cmd *protocol.
 	if err != nil {
 		return nil, err
 	}
+
 	cmd.Fields.Set("lo", "false")
 	cmd.Fields.Set("bname", p.BrokerName)
 	resp, err := t.registrar.Client.Call(context.Background(), addr, cmd)
 	if resp == nil {
 		t.InvalidateMaster(p.BrokerName)
 	}
+
 	return resp, err
 }
 
@@ -249,9 +273,11 @@ func (t *Routes) masterOf(topic, broker string) (string, error) {
 	t.mu.Lock()
 	known := t.masters[broker]
 	t.mu.Unlock()
+
 	if time.Since(known.fetched) < masterCacheTTL {
 		return known.addr, nil
 	}
+
 	addr := known.addr
 	route, err := t.Fetch(context.Background(), topic)
 	switch {
@@ -260,9 +286,11 @@ func (t *Routes) masterOf(topic, broker string) (string, error) {
 	case addr == "":
 		return "", err
 	}
+
 	if addr == "" {
 		return "", fmt.Errorf("no name server knows a master of %s, which has a part of static topic %s", broker, topic)
 	}
+
 	t.CacheMaster(broker, addr, time.Now())
 	return addr, nil
 }
@@ -280,6 +308,7 @@ func (t *Routes) StaticQueueLeader(ctx context.Context, topic string, queue int3
 	if err != nil {
 		return "", err
 	}
+
 	if route != nil {
 		for id, name := range statictopic.Leaders(route) {
 			if addr := masterAddr(route, name); addr != "" && (id == queue || queue < 0) {
@@ -287,6 +316,7 @@ func (t *Routes) StaticQueueLeader(ctx context.Context, topic string, queue int3
 			}
 		}
 	}
+
 	return "", fmt.Errorf("no name server knows a master that leads queue %d of static topic %s", queue, topic)
 }
 

@@ -61,6 +61,7 @@ func (c *ackCall) run(f func(*ackCall) (code protocol.ResponseCode, remark strin
 	if remark == "" {
 		code, remark = f(c)
 	}
+
 	switch {
 	case code != protocol.RespSuccess:
 		for i := range c.stored {
@@ -79,6 +80,7 @@ func (c *ackCall) writeRecord(queue int32, due int64, tag string, what any) {
 	if c.status != store.PutOK {
 		return
 	}
+
 	var res store.PutResult
 	res.Status = c.record.build(c.p, queue, due, tag, what)
 	if res.Status == store.PutOK {
@@ -88,11 +90,13 @@ func (c *ackCall) writeRecord(queue int32, due int64, tag string, what any) {
 			res = c.p.Store.BeginAppend(&c.record.m)
 		}
 	}
+
 	c.p.Metrics.CountReviveWrite(tag, c.ack.Group, c.ack.Topic, res.Status)
 	if _, ok := put.StoredCode(res.Status); !ok {
 		c.status = res.Status
 		return
 	}
+
 	c.stored = append(c.stored, res)
 }
 
@@ -107,10 +111,12 @@ func (c *ackCall) Finish() {
 		}
 		last = *res
 	}
+
 	if c.status == store.PutOK && (last.Pending || (c.p.Role.ControllerMode() && last.End > 0)) {
 		c.p.Writer.Bridge().AwaitFlush(last.End, c)
 		return
 	}
+
 	c.Stored(c.status)
 }
 
@@ -133,10 +139,12 @@ func (c *ackCall) ackMessage() (protocol.ResponseCode, string) {
 	if code, remark := c.decodeTarget(); code != protocol.RespSuccess {
 		return code, remark
 	}
+
 	c.p.Stats.CountAcks(c.key.TopicGroup, 1)
 	if c.info.ReviveQueueID == protocol.OrderedReviveQueue {
 		return c.ackOrdered(c.info.QueueOffset, c.info.StartOffset, c.info.PopTime)
 	}
+
 	c.ackOne()
 	if c.info.PopTime >= c.p.Started.UnixMilli() {
 		c.p.releaseInFlight(c.key, 1)
@@ -166,17 +174,21 @@ func (c *ackCall) decodeTarget() (code protocol.ResponseCode, remark string) {
 	if err != nil {
 		return protocol.RespSystemError, err.Error()
 	}
+
 	code, remark = c.resolveQueue(topic, group, queue, c.info.ReviveQueueID)
 	if code != protocol.RespSuccess {
 		return code, remark
 	}
+
 	if first, end := c.p.Store.MinOffset(c.key.Topic, queue), c.p.Store.MaxOffset(c.key.Topic, queue); offset < first ||
 		offset >= end {
 		return protocol.RespNoMessage, fmt.Sprintf("offset is illegal, key:%s@%d, commit:%d, store:%d~%d",
 			topic, queue, offset, first, end)
 	}
+
 	c.info.QueueID = queue
 	c.info.QueueOffset = offset
+
 	c.ack = protocol.PopAck{
 		BrokerName:  c.info.BrokerName,
 		Group:       c.key.Group,
@@ -204,11 +216,13 @@ func (c *ackCall) resolveQueue(topic, group string, queue, revive int32) (protoc
 	case revive != protocol.OrderedReviveQueue && (revive < 0 || revive >= c.p.reviveQueues()):
 		return protocol.RespMessageIllegal, fmt.Sprintf("there is no revive queue %d", revive)
 	}
+
 	if revive == protocol.OrderedReviveQueue { // creates state and an offset for the queue
 		if err := c.p.admit(t, g.GroupName, queue); err != nil {
 			return protocol.RespSystemError, err.Error()
 		}
 	}
+
 	c.key = QueueKey{protocol.TopicGroup{Topic: t.TopicName, Group: g.GroupName}, queue}
 	return protocol.RespSuccess, ""
 }
@@ -218,8 +232,10 @@ func (c *ackCall) resolveQueue(topic, group string, queue, revive int32) (protoc
 func (c *ackCall) ackOrdered(offset, start, popTime int64) (protocol.ResponseCode, string) {
 	p, k := c.p, c.key
 	q := p.queues.queue(k)
+
 	q.order.Lock()
 	defer q.order.Unlock()
+
 	at := p.Offsets.Query(k.TopicGroup, k.Queue)
 	if at < 0 { // only the previous master knew the offset
 		at = start
@@ -227,6 +243,7 @@ func (c *ackCall) ackOrdered(offset, start, popTime int64) (protocol.ResponseCod
 	if offset < at {
 		return protocol.RespSuccess, ""
 	}
+
 	next := p.orders.ack(k, offset, popTime, at)
 	switch next {
 	case orderUnknown:
@@ -239,6 +256,7 @@ func (c *ackCall) ackOrdered(offset, start, popTime int64) (protocol.ResponseCod
 			p.Offsets.Commit(k.TopicGroup, k.Queue, next)
 		}
 	}
+
 	p.releaseInFlight(k, 1)
 	if !p.orders.isBlocked(k, "", next) {
 		p.heldPops.wakeQueue(k)
@@ -254,15 +272,18 @@ func (c *ackCall) ackBatch() (protocol.ResponseCode, string) {
 			return protocol.RespSystemError, err.Error()
 		}
 	}
+
 	if len(body.Acks) == 0 {
 		return protocol.RespNoMessage, ""
 	}
+
 	code, remark := protocol.RespSuccess, ""
 	for i := range body.Acks { // an error in one entry must not keep the others from being acknowledged
 		if bad, cause := c.ackPop(&body.Acks[i], body.BrokerName); bad != protocol.RespSuccess {
 			code, remark = bad, cause
 		}
 	}
+
 	return code, remark
 }
 
@@ -273,17 +294,21 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.Response
 	if err != nil || retry < 0 || retry > int64(protocol.PopRetryV2) {
 		return protocol.RespSystemError, fmt.Sprintf("retry of a batch is %q, want 0, 1 or 2", a.Retry)
 	}
+
 	topic := protocol.PopTopic(int32(retry), a.Topic, a.ConsumerGroup)
 	if code, remark := c.resolveQueue(topic, a.ConsumerGroup, a.QueueID, a.ReviveQueueID); code == protocol.RespTopicNotExist {
 		return protocol.RespSuccess, ""
 	} else if code != protocol.RespSuccess {
 		return code, remark
 	}
+
 	offsets, ok := batchOffsets(a, c.p.Store.MinOffset(topic, a.QueueID), c.p.Store.MaxOffset(topic, a.QueueID))
 	if !ok {
 		return protocol.RespMessageIllegal, fmt.Sprintf("a pop has %d messages at most", protocol.MaxPopMessages)
 	}
+
 	c.p.Stats.CountAcks(c.key.TopicGroup, int64(len(offsets)))
+
 	if a.ReviveQueueID == protocol.OrderedReviveQueue {
 		code, remark := protocol.RespSuccess, ""
 		for _, offset := range offsets {
@@ -293,9 +318,11 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.Response
 		}
 		return code, remark
 	}
+
 	if len(offsets) == 0 {
 		return protocol.RespSuccess, ""
 	}
+
 	c.ack = protocol.PopAck{
 		AckOffset:   -1,
 		AckOffsets:  offsets,
@@ -306,6 +333,7 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.Response
 		PopTime:     a.PopTime,
 		StartOffset: a.StartOffset,
 	}
+
 	c.writeRecord(a.ReviveQueueID, protocol.ClampMillis(a.PopTime)+protocol.ClampMillis(a.InvisibleTime),
 		protocol.TagPopBatchAck, &c.ack)
 	if a.PopTime >= c.p.Started.UnixMilli() {
@@ -323,12 +351,14 @@ func batchOffsets(a *protocol.BatchAck, first, end int64) (offsets []int64, ok b
 		if count > protocol.MaxPopMessages {
 			return nil, false
 		}
+
 		for ; b != 0; b &= b - 1 {
 			if at := a.StartOffset + int64(i*8+bits.TrailingZeros8(b)); at >= first && at < end {
 				offsets = append(offsets, at)
 			}
 		}
 	}
+
 	return offsets, true
 }
 
@@ -339,10 +369,12 @@ func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 	if err := h.Decode(c.r.Fields); err != nil {
 		return protocol.RespSystemError, err.Error()
 	}
+
 	invisible := protocol.ClampMillis(h.InvisibleTime)
 	if code, remark := c.decodeTarget(); code != protocol.RespSuccess {
 		return code, remark
 	}
+
 	now := time.Now().UnixMilli()
 	info := &c.info
 	if info.ReviveQueueID == protocol.OrderedReviveQueue {
@@ -350,6 +382,7 @@ func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 		c.changeOrdered(now+invisible, h.Suspend)
 		return protocol.RespSuccess, ""
 	}
+
 	now = max(now, info.PopTime+1) // a pop is identified by its time and its first message, so the new time must differ
 	c.ck = protocol.PopCheckpoint{
 		BrokerName:    info.BrokerName,
@@ -365,6 +398,7 @@ func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 		LogEnd:        c.p.Store.MaxPhysical(),
 		Suspend:       h.Suspend,
 	}
+
 	c.p.Stats.CountCheckpoint(c.key.TopicGroup)
 	c.writeRecord(info.ReviveQueueID, c.ck.Due()-checkpointLead, protocol.TagPopCheckpoint, &c.ck)
 	c.p.Stats.CountAcks(c.key.TopicGroup, 1)

@@ -46,6 +46,7 @@ type testBroker struct {
 
 func startBroker(t testing.TB, cfg config.Config, log *slog.Logger) *testBroker {
 	t.Helper()
+
 	b, p, err := StartBroker(cfg, log)
 	if err != nil {
 		t.Fatal(err)
@@ -113,6 +114,7 @@ func (p *peer) member() *member {
 		group, _ := r.Fields.Get("consumerGroup")
 		m.changed <- strings.Clone(group)
 	})
+
 	p.T.Cleanup(m.c.Close)
 	return m
 }

@@ -84,11 +84,13 @@ func (l *messageProbe) topicHasMessages(name string) bool {
 	if t == nil {
 		return false
 	}
+
 	for id := range t.ReadQueueNums {
 		if l.queueHasMessages(QueueKey{protocol.TopicGroup{Topic: t.TopicName, Group: l.k.Group}, id}) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -101,6 +103,7 @@ func (l *messageProbe) queueHasMessages(k QueueKey) bool {
 	if at < 0 {
 		at = p.Store.MinOffset(k.Topic, k.Queue)
 	}
+
 	return at < p.Store.MaxOffset(k.Topic, k.Queue)
 }
 
@@ -122,19 +125,23 @@ func (w *waitTable) hold(p poller, probe messageProbe, end time.Time, runs int) 
 		return protocol.RespPollingFull
 	}
 	defer w.p.OnHold(p.request().Conn)
+
 	probe.attempt = strings.Clone(probe.attempt)
 	x := &waiter{poller: p}
+
 	w.mu.Lock()
 	code = w.admit(QueueKey{probe.k, probe.queue})
 	if code != protocol.RespSuccess {
 		w.mu.Unlock()
 		return code
 	}
+
 	x.list = w.listFor(QueueKey{probe.k, probe.queue})
 	x.list.waiters = append(x.list.waiters, x)
 	w.count.Add(1)
 	x.timer = time.AfterFunc(left, func() { w.wakeWaiter(x) })
 	w.mu.Unlock()
+
 	// A message that arrived since the request last read the queue has woken nobody.
 	switch {
 	case !probe.hasMessages():
@@ -143,6 +150,7 @@ func (w *waitTable) hold(p poller, probe messageProbe, end time.Time, runs int) 
 	default:
 		time.AfterFunc(min(fruitlessPause, left), func() { w.wakeWaiter(x) })
 	}
+
 	return protocol.RespSuccess
 }
 
@@ -157,6 +165,7 @@ func (w *waitTable) admit(k QueueKey) protocol.ResponseCode {
 		list == nil && len(w.lists) >= cfg.PopPollingMapSize:
 		return protocol.RespPollingFull
 	}
+
 	return protocol.RespSuccess
 }
 
@@ -168,6 +177,7 @@ func (w *waitTable) listFor(k QueueKey) *waitList {
 			k.Topic, protocol.PopTopic(protocol.PopRetryV1, k.Topic, k.Group), protocol.PopTopic(protocol.PopRetryV2, k.Topic, k.Group),
 		}}
 		w.lists[k] = list
+
 		for _, name := range list.topics {
 			if w.topics[name] == nil {
 				w.topics[name] = map[*waitList]bool{}
@@ -175,6 +185,7 @@ func (w *waitTable) listFor(k QueueKey) *waitList {
 			w.topics[name][list] = true
 		}
 	}
+
 	return list
 }
 
@@ -198,6 +209,7 @@ func (w *waitTable) wakeAt(list *waitList, i int) {
 	list.waiters = slices.Delete(list.waiters, i, i+1)
 	w.count.Add(-1)
 	x.timer.Stop()
+
 	if len(list.waiters) == 0 {
 		delete(w.lists, list.key)
 		for _, name := range list.topics {
@@ -207,6 +219,7 @@ func (w *waitTable) wakeAt(list *waitList, i int) {
 			}
 		}
 	}
+
 	w.ready.Add(x)
 }
 
@@ -214,6 +227,7 @@ func (w *waitTable) wakeAt(list *waitList, i int) {
 func (w *waitTable) dropOrphans() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	for _, list := range w.lists {
 		for i, x := range slices.Backward(list.waiters) {
 			if x.poller.request().Conn.Closed() {
@@ -265,11 +279,13 @@ func (w *waitTable) wakeFirst(list *waitList, matches func(*waiter) bool) {
 		if w.newestFirst {
 			i = len(list.waiters) - 1 - passed
 		}
+
 		x := list.waiters[i]
 		if !matches(x) {
 			passed++
 			continue
 		}
+
 		orphaned := x.poller.request().Conn.Closed()
 		w.wakeAt(list, i)
 		if !orphaned {
@@ -282,8 +298,10 @@ func (w *waitTable) arrived(a *store.Arrival) {
 	if w.count.Load() == 0 {
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	every := w.p.Config.Get().PopPollingForce // so that a group's offset also moves past messages that it filters out
 	force := every > 0 && a.Offset%every == 0
 	filters := 0 // evaluated so far; see maxFiltersPerArrival
@@ -298,6 +316,7 @@ func (w *waitTable) arrived(a *store.Arrival) {
 				if force || f == nil || filters > maxFiltersPerArrival || (f != rejected && x.poller.matches(a)) {
 					return true
 				}
+
 				rejected = f
 				return false
 			})
@@ -322,12 +341,15 @@ func (w *waitTable) wakeQueue(k QueueKey) {
 	if w.count.Load() == 0 {
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	name := k.Topic
 	if !meta.IsRetryTopic(name) { // the group's retry topic leads to the same lists, but not to other groups' lists
 		name = protocol.PopTopic(protocol.PopRetryV2, name, k.Group)
 	}
+
 	for list := range w.topics[name] {
 		if list.key.Group == k.Group && list.matches(k.Topic, k.Queue) {
 			w.wakeFirst(list, func(*waiter) bool { return true })
@@ -356,12 +378,14 @@ func (w *waitTable) waiting(k QueueKey) int {
 func (w *waitTable) close() {
 	w.mu.Lock()
 	w.closed = true
+
 	for _, list := range w.lists {
 		for len(list.waiters) > 0 {
 			w.wakeAt(list, 0)
 		}
 	}
 	w.mu.Unlock()
+
 	w.ready.Wait()
 }
 

@@ -30,15 +30,18 @@ type popModel struct {
 // Acknowledged messages are redelivered only after a kill.
 func TestPopModel(t *testing.T) {
 	t.Parallel()
+
 	for _, kill := range []bool{false, true} {
 		t.Run(fmt.Sprint("killed ", kill), func(t *testing.T) {
 			t.Parallel()
+
 			seed := rand.Uint64()
 			t.Logf("seed %d", seed)
 			random := rand.New(rand.NewPCG(seed, 0))
 			cfg := brokertest.Config(storetest.TempDir(t))
 			brokertest.WithFastRevive(&cfg)
 			cfg.FlushConsumerOffsetInterval = 100
+
 			m := &popModel{left: map[string]bool{}, late: map[string]bool{}}
 			for life := range 4 {
 				p := startWith(t, cfg)
@@ -47,12 +50,15 @@ func TestPopModel(t *testing.T) {
 					m.left[body] = true
 					p.Send("T", int32(i%4), body, "")
 				}
+
 				var members sync.WaitGroup
 				for range 4 {
 					r := rand.New(rand.NewPCG(random.Uint64(), 0))
 					members.Go(func() { m.consume(p, r, life == 3) })
 				}
+
 				members.Wait()
+
 				if kill && life < 3 {
 					m.killed = true
 					p.Conn.Close()
@@ -61,8 +67,10 @@ func TestPopModel(t *testing.T) {
 					}
 					continue
 				}
+
 				p.close()
 			}
+
 			if len(m.left) > 0 || len(m.wrong) > 0 {
 				t.Errorf("never acknowledged: %v; acknowledged, and came again: %v", slices.Sorted(maps.Keys(m.left)), m.wrong)
 			}
@@ -74,13 +82,16 @@ func TestPopModel(t *testing.T) {
 func (m *popModel) consume(p *peer, r *rand.Rand, toTheEnd bool) {
 	own := &peer{p.WithConn(p.member().c), p.b}
 	defer own.Conn.Close()
+
 	for i := 0; i < 12 || toTheEnd; i++ {
 		m.mu.Lock()
 		done := toTheEnd && len(m.left) == 0
 		m.mu.Unlock()
+
 		if done {
 			return
 		}
+
 		got := own.Pop("G", "T", "maxMsgNums", number(r.IntN(8)+1), "invisibleTime", number(r.IntN(1000)+1), "pollTime", "200")
 		for j := range got.Messages {
 			m.handle(own, string(got.Messages[j].Body), &got.Info[j], r.IntN(10))
@@ -98,8 +109,10 @@ func (m *popModel) handle(p *peer, body string, info *protocol.PopInfo, dice int
 	case dice < 8:
 		p.Call(protocol.CodeChangeMessageInvisibleTime, brokertest.AckFields("G", "T", info, "invisibleTime", "300"), nil)
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	now := time.Now().UnixMilli()
 	if !m.left[body] && !m.late[body] && !m.killed && now < info.PopTime+info.InvisibleTime {
 		m.wrong = append(m.wrong, body)

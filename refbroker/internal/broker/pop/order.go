@@ -77,6 +77,7 @@ func (o *orderInfoTable) recordPop(
 ) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	old := o.table[k]
 	p := &protocol.PopOrder{
 		AttemptID:     strings.Clone(h.AttemptID),
@@ -85,12 +86,15 @@ func (o *orderInfoTable) recordPop(
 		PopTime:       popTime,
 		Offsets:       slices.Clone(offsets),
 	}
+
 	for i := range p.Offsets[1:] {
 		p.Offsets[i+1] -= p.Offsets[0]
 	}
+
 	if old != nil {
 		p.Delivered = deliveryCounts(old, p)
 	}
+
 	o.table[k] = p
 	o.dirty = true
 	o.armTimer(k, p)
@@ -103,6 +107,7 @@ func deliveryCounts(old, p *protocol.PopOrder) map[int64]int32 {
 	if old.AttemptID != "" && old.AttemptID == p.AttemptID {
 		return old.Delivered
 	}
+
 	count := map[int64]int32{}
 	for i := range p.Offsets {
 		for j := range old.Offsets {
@@ -111,6 +116,7 @@ func deliveryCounts(old, p *protocol.PopOrder) map[int64]int32 {
 			}
 		}
 	}
+
 	return count
 }
 
@@ -122,6 +128,7 @@ func appendDeliveryCounts(text []byte, k QueueKey, p *protocol.PopOrder) []byte 
 		if i == 0 || n < first {
 			first = n
 		}
+
 		if n > 0 {
 			if len(text) > 0 {
 				text = append(text, ';')
@@ -130,6 +137,7 @@ func appendDeliveryCounts(text []byte, k QueueKey, p *protocol.PopOrder) []byte 
 			text = appendNumber(appendNumber(text, '%', at), ' ', int64(n))
 		}
 	}
+
 	return appendNumber(appendPopQueue(text, protocol.PopNormal, k.Queue), ' ', int64(first))
 }
 
@@ -143,6 +151,7 @@ const (
 func (o *orderInfoTable) ack(k QueueKey, offset, popTime, at int64) int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	p := o.table[k]
 	switch {
 	case p == nil || p.PopTime < popTime: // the message was popped from another master, or after the file was saved
@@ -154,6 +163,7 @@ func (o *orderInfoTable) ack(k QueueKey, offset, popTime, at int64) int64 {
 	case p.PopTime > popTime:
 		return orderStale
 	}
+
 	next := p.Offset(len(p.Offsets)-1) + 1
 	found := false
 	for i := len(p.Offsets) - 1; i >= 0; i-- {
@@ -166,9 +176,11 @@ func (o *orderInfoTable) ack(k QueueKey, offset, popTime, at int64) int64 {
 			next = at
 		}
 	}
+
 	if !found {
 		return orderUnknown
 	}
+
 	o.dirty = true
 	o.armTimer(k, p)
 	return next
@@ -179,10 +191,12 @@ func (o *orderInfoTable) ack(k QueueKey, offset, popTime, at int64) int64 {
 func (o *orderInfoTable) setVisibleTime(k QueueKey, offset, popTime, at int64, suspend bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	p := o.table[k]
 	if p == nil || p.PopTime != popTime {
 		return
 	}
+
 	for i := range p.Offsets {
 		if p.Offset(i) != offset {
 			continue
@@ -190,12 +204,14 @@ func (o *orderInfoTable) setVisibleTime(k QueueKey, offset, popTime, at int64, s
 		if p.NextVisible == nil {
 			p.NextVisible = map[int64]int64{}
 		}
+
 		p.NextVisible[offset] = at
 		o.dirty = true
 		p.Suspended &^= 1 << i
 		if suspend {
 			p.Suspended |= 1 << i
 		}
+
 		o.armTimer(k, p)
 	}
 }
@@ -255,6 +271,7 @@ func (o *orderInfoTable) clean() {
 	o.mu.Lock()
 	keys := slices.Collect(maps.Keys(o.table))
 	o.mu.Unlock()
+
 	limit := o.now().Add(-orderInfoTTL).UnixMilli()
 	for _, k := range keys {
 		exists := o.exists(k)
@@ -283,6 +300,7 @@ func (o *orderInfoTable) snapshot() *protocol.PopOrderTable {
 		now.NextVisible = maps.Clone(p.NextVisible)
 		queues[k.Queue] = &now
 	}
+
 	return f
 }
 
@@ -300,6 +318,7 @@ func orderInfoPath(cfg *config.Config) string {
 func (o *orderInfoTable) restore(f *protocol.PopOrderTable) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for name, queues := range f.Table {
 		key, ok := protocol.ParseTopicGroup(name)
 		for queue, p := range queues {

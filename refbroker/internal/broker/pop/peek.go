@@ -34,19 +34,23 @@ func (p *Processor) peek(r *remoting.Request) {
 	if !ok {
 		return
 	}
+
 	c := peekCall{p: p, group: g.GroupName, limit: min(int(h.MaxMsgNums), protocol.MaxPopMessages), body: newPopBody()}
 	if h.QueueID >= 0 {
 		c.peekQueue(t, h.QueueID)
 	} else {
 		c.peekTopic(t)
 	}
+
 	for _, version := range p.Config.Get().RetryTopicVersions() {
 		if retry := p.Topics.Get(protocol.PopTopic(version, t.TopicName, g.GroupName)); retry != nil {
 			c.peekTopic(retry)
 		}
 	}
+
 	resp := r.Response()
 	resp.Header = &protocol.PopMessageResponseHeader{RestNum: c.rest}
+
 	resp.Remark = store.Found.String()
 	if c.body.messages == 0 {
 		c.body.release()
@@ -54,6 +58,7 @@ func (p *Processor) peek(r *remoting.Request) {
 		r.Reply(resp)
 		return
 	}
+
 	c.body.reply(r, resp)
 }
 
@@ -80,6 +85,7 @@ func (c *peekCall) peekQueue(t *meta.Topic, id int32) {
 	if c.body.messages >= c.limit {
 		return
 	}
+
 	res := c.body.next()
 	c.p.Store.Get(store.GetQuery{
 		Topic:       k.Topic,
@@ -89,10 +95,12 @@ func (c *peekCall) peekQueue(t *meta.Topic, id int32) {
 		MaxBytes:    maxResponseBytes,
 		Filter:      new(meta.RetryFilter).Restrict(c.p.Groups, nil, k.Topic, k.Group),
 	}, res)
+
 	if res.Status != store.Found || !c.body.fits(res) {
 		c.body.dropLast()
 		return
 	}
+
 	c.p.Stats.CountGet(k, int64(res.Messages), int64(res.Bytes), true)
 	c.body.add(res)
 	c.body.segments = append(c.body.segments, res.Segments...)
@@ -114,6 +122,7 @@ func (p *Processor) notification(r *remoting.Request) {
 	if !ok {
 		return
 	}
+
 	now := time.Now()
 	c := &notificationCall{
 		r:        r,
@@ -126,6 +135,7 @@ func (p *Processor) notification(r *remoting.Request) {
 			attempt: h.AttemptID,
 		},
 	}
+
 	c.Wake()
 }
 
@@ -141,6 +151,7 @@ func (c *notificationCall) Wake() {
 		}
 		full = code == protocol.RespPollingFull
 	}
+
 	c.r.Reply(protocol.NewResponse(&protocol.NotificationResponseHeader{HasMsg: has, PollingFull: full}))
 }
 

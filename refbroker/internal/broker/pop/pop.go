@@ -25,11 +25,13 @@ func (p *Processor) admit(t *meta.Topic, group string, queue int32) error {
 	if queue < 0 {
 		first, last = 0, t.ReadQueueNums-1
 	}
+
 	growth := int(last-first+1) * stateSize(k)
 	stateErr := p.queues.memory.Admit(growth)
 	if stateErr == nil && p.Offsets.Memory.Admit(growth) == nil {
 		return p.Offsets.Admit(k, queue)
 	}
+
 	for id := first; id <= last; id++ {
 		if err := p.Offsets.Admit(k, id); err != nil {
 			return err
@@ -38,6 +40,7 @@ func (p *Processor) admit(t *meta.Topic, group string, queue int32) error {
 			return stateErr
 		}
 	}
+
 	return nil
 }
 
@@ -47,11 +50,13 @@ func (p *Processor) admitRetryTopic(k protocol.TopicGroup, queue int32) error {
 	if p.Topics.AdmitName(k.Topic) == nil || meta.IsRetryTopic(k.Topic) || p.queues.find(QueueKey{k, max(queue, 0)}) != nil {
 		return nil
 	}
+
 	for _, version := range p.Config.Get().RetryTopicVersions() {
 		if p.Topics.Get(protocol.PopTopic(version, k.Topic, k.Group)) != nil {
 			return nil
 		}
 	}
+
 	return budget.ErrTablesFull
 }
 
@@ -65,6 +70,7 @@ func decodeHeader(h *protocol.PopMessageRequestHeader, fields protocol.Fields, n
 	if h.Expression == "" { // all messages, whatever the type of the expression
 		h.ExpressionType = ""
 	}
+
 	return err
 }
 
@@ -120,11 +126,13 @@ func newPopBody() *popBody {
 	if p, ok := popBodies.Get().(*popBody); ok {
 		return p
 	}
+
 	p := &popBody{}
 	p.release = func() {
 		for i := range p.results[:p.used] {
 			p.results[i].Release()
 		}
+
 		clear(p.segments)
 		p.used = 0
 		p.segments = p.segments[:0]
@@ -183,6 +191,7 @@ func (p *Processor) pop(r *remoting.Request) {
 		c.reply(code, remark)
 		return
 	}
+
 	c.deadline = pollDeadline(now, c.h.BornTime, c.h.PollTime)
 	c.run()
 }
@@ -229,6 +238,7 @@ func (c *popCall) validate(now int64) (protocol.ResponseCode, string) {
 		return protocol.RespInvalidParameter,
 			fmt.Sprintf("the names of group %s and topic %s are too long for a retry topic", h.ConsumerGroup, h.Topic)
 	}
+
 	return protocol.RespSuccess, ""
 }
 
@@ -240,6 +250,7 @@ func (p *Processor) resolveTarget(
 	if cfg.BrokerPermission&protocol.PermRead == 0 {
 		return nil, nil, protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] pop message is forbidden"
 	}
+
 	t = p.Topics.Get(name)
 	switch {
 	case t == nil:
@@ -249,6 +260,7 @@ func (p *Processor) resolveTarget(
 	case queue >= t.ReadQueueNums:
 		return nil, nil, protocol.RespInvalidParameter, meta.IllegalQueueRemark(t, queue, r.Conn.Remote())
 	}
+
 	g = p.Groups.GetOrCreate(group)
 	switch {
 	case g == nil:
@@ -256,6 +268,7 @@ func (p *Processor) resolveTarget(
 	case !g.ConsumeEnable:
 		return nil, nil, protocol.RespNoPermission, "subscription group no permission, " + group
 	}
+
 	if err := p.admit(t, group, queue); err != nil {
 		return nil, nil, protocol.RespSystemError, err.Error()
 	}
@@ -268,6 +281,7 @@ func (c *popCall) subscribe() (protocol.ResponseCode, string) {
 	if sub == nil || (!meta.IsTagType(sub.ExpressionType) && sub.InlineFilter == nil) {
 		return protocol.RespSubscriptionParseFailed, "parse the consumer's subscription failed"
 	}
+
 	c.selected = nil
 	if !meta.IsTagType(sub.ExpressionType) {
 		c.sql = meta.SQLFilter{Topic: c.topic.TopicName, Data: sub.InlineFilter, Filters: c.p.Filters}
@@ -275,6 +289,7 @@ func (c *popCall) subscribe() (protocol.ResponseCode, string) {
 	} else if !sub.MatchesAll() {
 		c.selected = sub
 	}
+
 	return protocol.RespSuccess, ""
 }
 
@@ -304,6 +319,7 @@ func (c *popCall) run() {
 		c.reply(protocol.RespServiceNotAvailable, remark)
 		return
 	}
+
 	c.runs++
 	c.begin()
 	c.collect()
@@ -312,11 +328,13 @@ func (c *popCall) run() {
 		c.replyFound()
 		return
 	}
+
 	c.body.release()
 	if c.status != store.PutOK {
 		c.reply(c.p.Writer.Rejection(c.status))
 		return
 	}
+
 	probe := messageProbe{p: c.p, k: c.key(), queue: c.h.QueueID, order: c.h.Order, attempt: c.h.AttemptID}
 	if code := c.p.heldPops.hold(c, probe, c.deadline, c.runs); code != protocol.RespSuccess {
 		c.p.Stats.CountGet(c.key(), 0, 0, false)
@@ -368,11 +386,13 @@ func (c *popCall) begin() {
 	if !c.h.Order {
 		revive = int32(c.p.queues.nextReviveQueue.Add(1) % uint32(c.p.reviveQueues()))
 	}
+
 	c.body = newPopBody()
 	c.status = store.PutOK
 	c.starts = c.starts[:0]
 	c.offsets = c.offsets[:0]
 	c.counts = c.counts[:0]
+
 	c.out = protocol.PopMessageResponseHeader{
 		PopTime:       time.Now().UnixMilli(),
 		InvisibleTime: c.h.InvisibleTime,
@@ -394,11 +414,13 @@ func (c *popCall) collect() {
 	if early && !c.h.Order {
 		c.popRetryTopics(chance)
 	}
+
 	if c.h.QueueID >= 0 {
 		c.popQueue(c.topic, c.h.QueueID, protocol.PopNormal)
 	} else {
 		c.popTopic(c.topic, protocol.PopNormal)
 	}
+
 	if !early && !c.h.Order && !c.isFull() {
 		c.popRetryTopics(chance)
 	}
@@ -430,6 +452,7 @@ func (c *popCall) popTopic(t *meta.Topic, retry int32) {
 	case c.byPriority:
 		from = 0
 	}
+
 	for i := range n {
 		// Concurrent pops may have filled the tables since the request was admitted. Queue 0 is exempt, because retries are never
 		// rejected, and the broker creates retry topics with one queue.
@@ -444,6 +467,7 @@ func (c *popCall) replyFound() {
 	if c.out.RestNum > 0 {
 		c.p.heldPops.wakeOne(QueueKey{c.key(), c.h.QueueID})
 	}
+
 	c.out.StartOffsetInfo = protocol.UnsafeString(c.starts)
 	c.out.MsgOffsetInfo = protocol.UnsafeString(c.offsets)
 	c.out.OrderCountInfo = protocol.UnsafeString(c.counts)

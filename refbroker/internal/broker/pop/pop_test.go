@@ -22,6 +22,7 @@ import (
 // not acknowledge.
 func TestPop(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name  string
 		topic string // of those that are redelivered
@@ -33,9 +34,11 @@ func TestPop(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+
 			p := startPeer(t, brokertest.WithFastRevive, withManualRevive, row.set)
 			p.SendAll("T", "a1", "a2", "b3", "b4", "c5", "c6")
 			begun := time.Now()
+
 			p.PopAll("G", "T", 6, func(m *protocol.Message, info *protocol.PopInfo) {
 				if m.Topic != "T" || m.ReconsumeTimes != 0 || info.Retry != 0 {
 					t.Errorf("%s: topic %s, delivered %d times before, %s", m.Body, m.Topic, m.ReconsumeTimes, info)
@@ -44,12 +47,14 @@ func TestPop(t *testing.T) {
 					p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", info), nil)
 				}
 			}, "invisibleTime", "1000")
+
 			if got := p.Pop("G", "T"); got.Code != protocol.RespPollingTimeout || got.Remark != "NO_MESSAGE_IN_QUEUE" {
 				t.Errorf("while all are held: code %d %s, %q", got.Code, got.Remark, got.Bodies())
 			}
 			if got := p.Pop("other", "T"); len(got.Messages) != 6 {
 				t.Errorf("another group gets %q", got.Bodies())
 			}
+
 			p.reviveUntil(row.topic, 4)
 			again := map[string]bool{}
 			p.PopAll("G", "T", 4, func(m *protocol.Message, info *protocol.PopInfo) {
@@ -61,9 +66,11 @@ func TestPop(t *testing.T) {
 				}
 				p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", info), nil)
 			})
+
 			if took := time.Since(begun); len(again) != 4 || took < time.Second {
 				t.Errorf("%v come again after %s", again, took)
 			}
+
 			for stat, want := range map[string]string{"BROKER_ACK_NUMS": "6", "BROKER_CK_NUMS": ""} {
 				if resp := p.Call(protocol.CodeViewBrokerStatsData, fields("statsName", stat, "statsKey", "DefaultCluster"),
 					nil); resp.Status != 0 {
@@ -77,6 +84,7 @@ func TestPop(t *testing.T) {
 // TestPopRejections compares the codes of rejected requests about POP with Java's.
 func TestPopRejections(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.SendAll("T", "a")
 	off := protocol.NewSubscriptionGroupConfig("off")
@@ -92,6 +100,7 @@ func TestPopRejections(t *testing.T) {
 		}
 		return f
 	}
+
 	for _, tc := range []struct {
 		name string
 		code protocol.RequestCode
@@ -126,6 +135,7 @@ func TestPopRejections(t *testing.T) {
 			t.Errorf("%s: code %d %q, want %d", tc.name, resp.Status, resp.Remark, tc.want)
 		}
 	}
+
 	if got := p.Pop("h", "T"); len(got.Messages) != 1 {
 		t.Errorf("after a pop whose checkpoint was rejected: %d %s", got.Code, got.Remark)
 	}
@@ -134,8 +144,10 @@ func TestPopRejections(t *testing.T) {
 // TestPopFewerQueues: popped messages can be acknowledged after their queue was removed.
 func TestPopFewerQueues(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.SendAll("T", "a", "b", "c", "d")
+
 	held := map[int32]protocol.PopInfo{}
 	for _, order := range []string{"false", "true"} {
 		p.PopAll("G"+order, "T", 4, func(_ *protocol.Message, info *protocol.PopInfo) { held[info.QueueID] = *info }, "order", order)
@@ -149,12 +161,14 @@ func TestPopFewerQueues(t *testing.T) {
 		if err := h.Decode(changed.Fields); err != nil {
 			t.Fatal(err)
 		}
+
 		last.PopTime = h.PopTime
 		last.InvisibleTime = h.InvisibleTime
 		p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G"+order, "T", &last), nil)
 		c.ReadQueueNums = 4
 		p.b.tables.Topics.Update(c)
 	}
+
 	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "Gtrue"}, 3); at != 1 {
 		t.Errorf("a group that consumes in order is at %d after its message, want 1", at)
 	}
@@ -163,11 +177,14 @@ func TestPopFewerQueues(t *testing.T) {
 // TestPopWaits holds pops until there is a message that they want.
 func TestPopWaits(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *config.Config) { c.PopPollingSize = 1 })
 	p.SendAll("T", "a0", "a1", "a2", "a3")
+
 	for _, group := range []string{"G", "H", "I", "J"} {
 		p.PopAll(group, "T", 4, func(*protocol.Message, *protocol.PopInfo) {})
 	}
+
 	wait := []string{"pollTime", "60000"}
 	any := p.GoPop(brokertest.PopFields("G", "T", wait...))
 	queue := p.GoPop(brokertest.PopFields("H", "T", append(wait, "queueId", "2")...))
@@ -177,28 +194,34 @@ func TestPopWaits(t *testing.T) {
 	if resp := p.MustCall(protocol.CodePollingInfo, brokertest.PopFields("G", "T"), nil); resp.Fields[0].Value != "1" {
 		t.Errorf("pops that wait: %v", resp.Fields)
 	}
+
 	p.Send("T", 1, "a4", props("TAGS", "a", "size", "2"))
 	if got := <-any; got.Code != 0 || got.Bodies()[0] != "a4" {
 		t.Errorf("any queue: code %d %s, %v", got.Code, got.Remark, got.Bodies())
 	}
+
 	p.awaitHeldPops(3)
 	p.Send("T", 2, "b5", props("TAGS", "b", "size", "2"))
+
 	for what, c := range map[string]<-chan *brokertest.PopResult{"queue": queue, "tagged": tagged} {
 		if got := <-c; got.Code != 0 || got.Bodies()[0] != "b5" || len(got.Messages) != 1 {
 			t.Errorf("%s: code %d %s, %v", what, got.Code, got.Remark, got.Bodies())
 		}
 	}
+
 	p.awaitHeldPops(1)
 	p.Send("T", 3, "a6", props("size", "6"))
 	if got := <-sized; got.Code != 0 || got.Bodies()[0] != "a6" {
 		t.Errorf("sized: code %d %s, %v", got.Code, got.Remark, got.Bodies())
 	}
+
 	first := p.GoPop(brokertest.PopFields("H", "T", append(wait, "queueId", "0")...))
 	second := p.GoPop(brokertest.PopFields("H", "T", append(wait, "queueId", "0")...))
 	p.awaitHeldPops(2)
 	if got := p.Pop("H", "T", append(wait, "queueId", "0")...); got.Code != protocol.RespPollingFull {
 		t.Errorf("one more than popPollingSize: code %d %s", got.Code, got.Remark)
 	}
+
 	begun := time.Now()
 	if got := p.Pop("I", "T", "pollTime", "250", "exp", "b"); got.Code != protocol.RespPollingTimeout ||
 		time.Since(begun) < 150*time.Millisecond {
@@ -207,6 +230,7 @@ func TestPopWaits(t *testing.T) {
 	if err := p.b.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []<-chan *brokertest.PopResult{first, second} {
 		if got := <-c; got == nil || got.Code != protocol.RespPollingTimeout {
 			t.Errorf("a broker that stops responds %+v", got)
@@ -218,10 +242,12 @@ func TestPopWaits(t *testing.T) {
 // other queues.
 func TestPopSkipsBusyQueue(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.SendAll("T", "a", "b", "c")
 	q := p.b.pop.queues.queue(QueueKey{protocol.TopicGroup{Topic: "T", Group: "G"}, 1})
 	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "G"}, 1, 0)
+
 	q.mu.Lock()
 	slow := time.AfterFunc(time.Minute, q.mu.Unlock)
 	got := p.Pop("G", "T")
@@ -237,11 +263,14 @@ func TestPopSkipsBusyQueue(t *testing.T) {
 // even in small steps.
 func TestPopSkipsFilteredMessages(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, func(c *config.Config) { c.MaxFilterMessageSize = 1 })
 	p.SendAll("T", "a")
+
 	for range 300 {
 		p.b.store.Append(&protocol.Message{Topic: "T", Body: []byte("a"), BornHost: p.b.storeHost})
 	}
+
 	p.SendAll("T", "b")
 	got := p.Pop("G", "T", "exp", "b", "maxMsgNums", "1", "pollTime", "10000")
 	if fmt.Sprint(got.Bodies()) != "[b]" {
@@ -252,12 +281,15 @@ func TestPopSkipsFilteredMessages(t *testing.T) {
 // TestPopLarge has messages in four queues that do not fit into one response.
 func TestPopLarge(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.SendAll("T", "a", "b", "c", "d")
 	p.PopAll("G", "T", 4, func(*protocol.Message, *protocol.PopInfo) {})
+
 	for queue := range int32(4) {
 		p.b.store.Append(&protocol.Message{Topic: "T", QueueID: queue, Body: make([]byte, 4<<20), BornHost: p.b.storeHost})
 	}
+
 	p.b.awaitDispatch()
 	peeked := brokertest.DecodePull(t, p.MustCall(protocol.CodePeekMessage, brokertest.PopFields("G", "T"), nil))
 	first := p.Pop("G", "T")
@@ -286,12 +318,14 @@ func (a countingPoller) matches(*store.Arrival) bool {
 // is evaluated only once.
 func TestHeldPopsEvaluateFilterOnce(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	asked := 0
 	for range 100 {
 		p.b.pop.heldPops.hold(countingPoller{&asked},
 			messageProbe{p: p.b.pop, k: protocol.TopicGroup{Topic: "T", Group: "G"}, queue: -1}, time.Now().Add(time.Hour), 1)
 	}
+
 	p.b.pop.heldPops.arrived(&store.Arrival{Topic: "T", Offset: 1})
 	if asked != 1 {
 		t.Errorf("asked %d times", asked)
@@ -301,9 +335,11 @@ func TestHeldPopsEvaluateFilterOnce(t *testing.T) {
 // TestHeldPopAwaitsItsTopics: dispatch must not defer the messages that would wake it.
 func TestHeldPopAwaitsItsTopics(t *testing.T) {
 	t.Parallel()
+
 	pop := startPeer(t).b.pop
 	probe := messageProbe{p: pop, k: protocol.TopicGroup{Topic: "T", Group: "G"}, queue: -1}
 	pop.heldPops.hold(countingPoller{new(int)}, probe, time.Now().Add(time.Hour), 1)
+
 	for topic, want := range map[string]bool{"T": true, protocol.PopTopic(protocol.PopRetryV1, "T", "G"): true, "other": false} {
 		if got := pop.IsAwaited(topic); got != want {
 			t.Errorf("IsAwaited(%s) = %v", topic, got)
@@ -314,8 +350,10 @@ func TestHeldPopAwaitsItsTopics(t *testing.T) {
 // TestPeekAndNotification: neither request pops a message.
 func TestPeekAndNotification(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.SendAll("T", "a", "b")
+
 	notice := func(wait string) string {
 		resp := p.MustCall(protocol.CodeNotification, brokertest.PopFields("G", "T", "pollTime", wait), nil)
 		has, _ := resp.Fields.Get("hasMsg")
@@ -324,10 +362,12 @@ func TestPeekAndNotification(t *testing.T) {
 	if has := notice("0"); has != "true" {
 		t.Errorf("two messages: hasMsg %s", has)
 	}
+
 	got := brokertest.DecodePull(t, p.MustCall(protocol.CodePeekMessage, brokertest.PopFields("G", "T"), nil))
 	if bodies := got.Bodies(); len(bodies) != 2 {
 		t.Errorf("peek: %q", bodies)
 	}
+
 	p.PopAll("G", "T", 2, func(*protocol.Message, *protocol.PopInfo) {})
 	if resp := p.Call(protocol.CodePeekMessage, brokertest.PopFields("G", "T"), nil); resp.Status != protocol.RespPullNotFound {
 		t.Errorf("peek after the last message: code %d %s", resp.Status, resp.Remark)
@@ -335,6 +375,7 @@ func TestPeekAndNotification(t *testing.T) {
 	if has := notice("0"); has != "false" {
 		t.Errorf("no messages: hasMsg %s", has)
 	}
+
 	response := make(chan string)
 	go func() { response <- notice("60000") }()
 	eventually(t, "a notification that waits", func() bool { return p.b.pop.heldNotifications.count.Load() == 1 })
@@ -347,6 +388,7 @@ func TestPeekAndNotification(t *testing.T) {
 // TestChangeInvisibleTime changes when messages are redelivered, and acknowledges others in one request.
 func TestChangeInvisibleTime(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, brokertest.WithFastRevive, withManualRevive)
 	p.SendAll("T", "later", "sooner", "done", "with")
 	due := int64(0)
@@ -365,21 +407,26 @@ func TestChangeInvisibleTime(t *testing.T) {
 			})
 			return
 		}
+
 		resp := p.MustCall(protocol.CodeChangeMessageInvisibleTime, brokertest.AckFields("G", "T", info, "invisibleTime", after), nil)
 		if at, _ := resp.Fields.Get("popTime"); at <= number(info.PopTime) {
 			t.Errorf("%s is known by time %s, popped at %d", m.Body, at, info.PopTime)
 		}
 	}, "invisibleTime", "1000")
+
 	if resp := p.Call(protocol.CodeBatchAckMessage, nil, &batch); resp.Status != protocol.RespMessageIllegal {
 		t.Errorf("a batch whose first queue does not exist: code %d %s", resp.Status, resp.Remark)
 	}
+
 	eventually(t, "the time of all four", func() bool { return p.b.pop.settledTime(nil) > due+reviveMargin })
 	p.reviveUntil("%RETRY%G_T", 1)
+
 	p.PopAll("G", "T", 1, func(m *protocol.Message, _ *protocol.PopInfo) {
 		if string(m.Body) != "sooner" {
 			t.Errorf("%s comes again", m.Body)
 		}
 	})
+
 	if got := p.Pop("G", "T"); len(got.Messages) > 0 {
 		t.Errorf("%q come again", got.Bodies())
 	}
@@ -393,6 +440,7 @@ func TestMaxPollTime(t *testing.T) {
 
 func TestPopQueueLimit(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.Pop("g", "T")
@@ -407,6 +455,7 @@ func TestPopQueueLimit(t *testing.T) {
 // disabled.
 func TestHeldPopsSeeConfigChanges(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	c := protocol.NewTopicConfig("T")
 	c.ReadQueueNums = 1
@@ -433,19 +482,23 @@ func TestHeldPopsSeeConfigChanges(t *testing.T) {
 // TestPopFromAnyQueue: with a backlog in all queues, each of them may come first.
 func TestPopFromAnyQueue(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	c := protocol.NewTopicConfig("T")
 	c.ReadQueueNums = 200
 	c.WriteQueueNums = 200
 	p.b.tables.Topics.Update(c)
+
 	for queue := range c.ReadQueueNums {
 		p.Send("T", queue, "m", "")
 	}
+
 	for i := range 100 {
 		if got := p.Pop(fmt.Sprint("g", i), "T", "maxMsgNums", "1"); len(got.Info) == 1 && got.Info[0].QueueID >= 100 {
 			return
 		}
 	}
+
 	t.Error("100 groups began with one of the first 100 queues of 200")
 }
 
@@ -498,10 +551,12 @@ func BenchmarkPopWaits(b *testing.B) {
 				repeatingPoller{w,
 					messageProbe{p: br.pop, k: protocol.TopicGroup{Topic: "T", Group: fmt.Sprint("group-", i)}, queue: -1}}.Wake()
 			}
+
 			for b.Loop() {
 				w.arrived(&store.Arrival{Topic: "T"})
 				w.ready.Wait()
 			}
+
 			w.close()
 		})
 	}
@@ -526,30 +581,37 @@ func (x repeatingPoller) matches(*store.Arrival) bool { return true }
 // The held pops of a consumer end when it leaves its group or its proxy cancels them, and those of others stay.
 func TestCanceledPops(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t)
 	p.SendAll("T", "a")
+
 	hold := func(group, id string) <-chan *brokertest.PopResult {
 		p.Pop(group, "T")
 		return p.GoPop(brokertest.PopFields(group, "T", "pollTime", "100000", "pollId", id))
 	}
+
 	canceled := hold("G", "1")
 	unregistered := hold("H", "2")
 	other := hold("G", "2")
 	p.awaitHeldPops(3)
 	stranger := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer stranger.Close()
+
 	if _, err := stranger.Invoke(t.Context(), p.b.Addr(),
 		&protocol.Command{Code: protocol.CodeUnregisterClient, Fields: fields("consumerGroup", "G")}); err != nil {
 		t.Fatal(err)
 	}
+
 	p.MustCall(protocol.CodeCancelPop, brokertest.PopFields("G", "T", "pollId", "1"), nil)
 	p.MustCall(protocol.CodeUnregisterClient, fields("consumerGroup", "H"), nil)
 	p.Send("T", 0, "b", "")
+
 	for _, response := range []<-chan *brokertest.PopResult{canceled, unregistered} {
 		if got := <-response; got.Code != protocol.RespPollingTimeout {
 			t.Errorf("code %d %s, %v", got.Code, got.Remark, got.Bodies())
 		}
 	}
+
 	if got := <-other; len(got.Messages) != 1 {
 		t.Errorf("another consumer: code %d %s", got.Code, got.Remark)
 	}

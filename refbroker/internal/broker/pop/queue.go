@@ -58,14 +58,17 @@ func (t *queueTable) queue(k QueueKey) *queueState {
 	if q := t.find(k); q != nil {
 		return q
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	q := t.queues[k]
 	if q == nil {
 		q = &queueState{}
 		t.queues[QueueKey{k.TopicGroup.Clone(), k.Queue}] = q
 		t.memory.Add(stateSize(k.TopicGroup))
 	}
+
 	return q
 }
 
@@ -107,6 +110,7 @@ func (p *Processor) releaseInFlight(k QueueKey, messages int64) {
 	if q == nil {
 		return
 	}
+
 	left := q.inFlight.Add(-messages)
 	if left < 0 {
 		q.inFlight.Store(0)
@@ -130,6 +134,7 @@ func (t *queueTable) drop(match func(protocol.TopicGroup) bool) {
 		return true
 	})
 	t.mu.Unlock()
+
 	for _, q := range removed {
 		q.mu.Lock()
 		q.mu.Unlock() //nolint:staticcheck // the last pop, which held it, moves no offset after this
@@ -149,11 +154,13 @@ func (c *popCall) popQueue(t *meta.Topic, id, retry int32) {
 	if c.isFull() && c.countRemaining(k) {
 		return
 	}
+
 	q := c.p.queues.queue(k)
 	if !q.mu.TryLock() {
 		c.busy = append(c.busy, busyQueue{t, id, retry})
 		return
 	}
+
 	c.popLockedQueue(k, q, retry)
 }
 
@@ -168,6 +175,7 @@ func (c *popCall) popBusyQueues() {
 		q.mu.Lock()
 		c.popLockedQueue(k, q, one.retry)
 	}
+
 	clear(c.busy)
 	c.busy = c.busy[:0]
 }
@@ -185,12 +193,14 @@ func (c *popCall) countRemaining(k QueueKey) bool {
 // popLockedQueue pops from a queue and unlocks it.
 func (c *popCall) popLockedQueue(k QueueKey, q *queueState, retry int32) {
 	defer q.mu.Unlock()
+
 	p := c.p
 	cfg := c.p.Config.Get()
 	id := k.Queue
 	if p.Topics.Get(k.Topic) == nil { // the topic was deleted meanwhile; it may be created again, without offsets
 		return
 	}
+
 	at := c.startOffset(k, q, retry)
 	if c.h.Order && p.orders.isBlocked(k, c.h.AttemptID, at) {
 		return // the last ordered pop still holds the queue
@@ -202,6 +212,7 @@ func (c *popCall) popLockedQueue(k QueueKey, q *queueState, retry int32) {
 		c.out.RestNum += max(0, p.Store.MaxOffset(k.Topic, id)-at)
 		return
 	}
+
 	res := c.body.next()
 	at = c.read(k, at, res)
 	switch {
@@ -220,6 +231,7 @@ func (c *popCall) popLockedQueue(k QueueKey, q *queueState, retry int32) {
 	default:
 		c.out.RestNum += int64(res.Messages)
 	}
+
 	c.out.RestNum += max(0, res.Max-res.Next)
 }
 
@@ -228,6 +240,7 @@ func (c *popCall) startOffset(k QueueKey, q *queueState, retry int32) int64 {
 	if at, reset := c.p.applyReset(k, q); reset {
 		return at
 	}
+
 	at := c.p.Offsets.Query(k.TopicGroup, k.Queue)
 	if at < 0 {
 		at = c.initialOffset(k, retry)
@@ -240,12 +253,14 @@ func (c *popCall) startOffset(k QueueKey, q *queueState, retry int32) int64 {
 func (p *Processor) applyReset(k QueueKey, q *queueState) (at int64, reset bool) {
 	q.order.Lock()
 	defer q.order.Unlock()
+
 	at, reset = p.Offsets.TakeReset(k.TopicGroup, k.Queue)
 	if reset {
 		p.orders.forget(k)
 		q.inFlight.Store(0)
 		p.Offsets.Commit(k.TopicGroup, k.Queue, at)
 	}
+
 	return at, reset
 }
 
@@ -273,7 +288,9 @@ func (c *popCall) read(k QueueKey, at int64, res *store.GetResult) int64 {
 		MaxBytes:    maxResponseBytes,
 		Filter:      c.retryFilter.Restrict(c.p.Groups, c.selected, k.Topic, k.Group),
 	}
+
 	c.p.Store.Get(q, res)
+
 	switch res.Status {
 	case store.OffsetTooSmall, store.OffsetOverflowBadly, store.OffsetFoundNull:
 		if res.Next != at {
@@ -283,6 +300,7 @@ func (c *popCall) read(k QueueKey, at int64, res *store.GetResult) int64 {
 			c.p.Store.Get(q, res)
 		}
 	}
+
 	return at
 }
 
@@ -296,6 +314,7 @@ func (c *popCall) claim(k QueueKey, q *queueState, at int64, res *store.GetResul
 		c.status = status
 		return false
 	}
+
 	c.p.Offsets.RequireLogFlush()
 	c.p.Offsets.Commit(k.TopicGroup, k.Queue, res.Next)
 	return true
@@ -329,9 +348,11 @@ func (c *popCall) writeCheckpoint(k QueueKey, at int64, offsets []int64) store.S
 		Diffs:         ck.Diffs[:0],
 		LogEnd:        c.p.Store.MaxPhysical(),
 	}
+
 	for _, offset := range offsets {
 		ck.Diffs = append(ck.Diffs, int32(offset-at))
 	}
+
 	c.p.Stats.CountCheckpoint(c.key())
 	return c.p.putCheckpoint(&c.record, c.out.ReviveQueueID, ck)
 }
@@ -339,17 +360,20 @@ func (c *popCall) writeCheckpoint(k QueueKey, at int64, offsets []int64) store.S
 func (c *popCall) addToResponse(k QueueKey, at int64, retry int32, res *store.GetResult) {
 	c.p.Stats.CountGet(k.TopicGroup, int64(res.Messages), int64(res.Bytes), true)
 	c.starts = appendNumber(appendPopQueue(c.starts, retry, k.Queue), ' ', at)
+
 	c.offsets = appendPopQueue(c.offsets, retry, k.Queue)
 	separator := byte(' ')
 	for _, offset := range res.Offsets {
 		c.offsets = appendNumber(c.offsets, separator, offset)
 		separator = ','
 	}
+
 	c.body.add(res)
 	if retry == protocol.PopNormal || c.p.Config.Get().PopActualRetryTopic {
 		c.body.segments = append(c.body.segments, res.Segments...)
 		return
 	}
+
 	info := protocol.PopInfo{
 		StartOffset:   at,
 		PopTime:       c.out.PopTime,
@@ -359,6 +383,7 @@ func (c *popCall) addToResponse(k QueueKey, at int64, retry int32, res *store.Ge
 		BrokerName:    c.p.Config.Get().BrokerName,
 		QueueID:       k.Queue,
 	}
+
 	for _, segment := range res.Segments {
 		c.rewriteTopic(segment, &info)
 	}
@@ -383,6 +408,7 @@ func (c *popCall) rewriteTopic(records []byte, info *protocol.PopInfo) {
 			body.segments = append(body.segments, records)
 			return
 		}
+
 		from := len(body.text)
 		c.props = c.props[:0]
 		protocol.EachProperty(m.Properties, func(name, value string) bool {
@@ -391,20 +417,24 @@ func (c *popCall) rewriteTopic(records []byte, info *protocol.PopInfo) {
 			}
 			return true
 		})
+
 		if _, has := protocol.Property(m.Properties, protocol.PropPopCK); !has {
 			info.QueueOffset = m.QueueOffset
 			c.name = info.Append(c.name[:0])
 			c.props = protocol.AppendProperty(c.props, protocol.PropPopCK, protocol.UnsafeString(c.name))
 		}
+
 		m.Topic = c.topic.TopicName
 		m.Version = 0
 		m.Properties = protocol.UnsafeString(c.props)
+
 		body.text = protocol.AppendMessage(body.text, &m)
 		if len(body.text) > from {
 			body.segments = append(body.segments, body.text[from:])
 		} else {
 			body.segments = append(body.segments, records[:n])
 		}
+
 		records = records[n:]
 	}
 }

@@ -81,12 +81,15 @@ func (p *Processor) runRevive(stop <-chan struct{}) {
 	for queue := range all {
 		all[queue] = p.newReviver(int32(queue))
 	}
+
 	p.revivers.Store(&all)
 	defer p.revivers.Store(nil)
+
 	var running sync.WaitGroup
 	for _, v := range all { // concurrently, because a reviver may have to wait for another broker
 		running.Go(func() { v.loop(stop) })
 	}
+
 	running.Wait()
 }
 
@@ -134,6 +137,7 @@ func (v *reviver) run(settled int64, stop <-chan struct{}) error {
 	if more {
 		settled = min(settled, v.seen)
 	}
+
 	done := int64(-1)
 	for len(v.pending) > 0 && !task.Stopped(stop) { // after stop, settled may be wrong, and another master continues
 		p := v.pending[0]
@@ -143,22 +147,26 @@ func (v *reviver) run(settled int64, stop <-chan struct{}) error {
 		if err = v.revive(&p.PopCheckpoint); err != nil {
 			break
 		}
+
 		done = p.at
 		delete(v.byKey, p.key())
 		v.pending = v.pending[1:]
 	}
+
 	behind := int64(0)
 	if len(v.pending) > 0 {
 		behind = max(0, time.Now().UnixMilli()-v.pending[0].Due())
 	} else {
 		done = v.next - 1
 	}
+
 	v.behind.Store(behind)
 	k := protocol.TopicGroup{Topic: v.p.Topics.ReviveTopic(), Group: ReviveGroup}
 	if done > v.p.Offsets.Query(k, v.queue) {
 		v.p.Offsets.RequireLogFlush()
 		v.p.Offsets.Commit(k, v.queue, done)
 	}
+
 	return err
 }
 
@@ -172,14 +180,17 @@ func (v *reviver) canDeferReading() bool {
 func (v *reviver) readNew(stop <-chan struct{}) (more bool, err error) {
 	topic := v.p.Topics.ReviveTopic()
 	defer v.res.Release()
+
 	for v.next < v.p.Store.MaxOffset(topic, v.queue) {
 		if v.canDeferReading() || task.Stopped(stop) {
 			return true, nil
 		}
+
 		v.p.Store.Get(store.GetQuery{Topic: topic, Queue: v.queue, Offset: v.next, MaxMessages: max(1, v.maxPending/20)}, &v.res)
 		if v.res.Status != store.Found && v.res.Next <= v.next {
 			return true, fmt.Errorf("read the revive topic at %d: %s", v.next, v.res.Status)
 		}
+
 		at := 0
 		for _, segment := range v.res.Segments {
 			err := protocol.DecodeMessages(segment, func(m *protocol.Message) error {
@@ -191,9 +202,11 @@ func (v *reviver) readNew(stop <-chan struct{}) (more bool, err error) {
 				v.p.Log.Error("record of the revive topic cannot be read", "queue", v.queue, "offset", v.next, "err", err)
 			}
 		}
+
 		v.next = v.res.Next
 		v.read.Store(v.next)
 	}
+
 	return false, nil
 }
 
@@ -208,8 +221,10 @@ func (v *reviver) handleRecord(m *protocol.Message, at int64) {
 		if err = p.Decode(v.text); err != nil {
 			break
 		}
+
 		p.BrokerName = cmp.Or(p.BrokerName, v.p.Config.Get().BrokerName)
 		v.seen = max(v.seen, p.Due()-checkpointLead)
+
 		if v.byKey[p.key()] == nil {
 			v.pending = append(v.pending, p)
 			v.byKey[p.key()] = p
@@ -222,6 +237,7 @@ func (v *reviver) handleRecord(m *protocol.Message, at int64) {
 			v.ack(&a)
 		}
 	}
+
 	if err != nil {
 		v.p.Log.Error("record of the revive topic is skipped", "queue", v.queue, "offset", at, "err", err)
 	}
@@ -236,6 +252,7 @@ func (v *reviver) ack(a *protocol.PopAck) {
 	if len(a.AckOffsets) == 0 {
 		p.Ack(a.AckOffset)
 	}
+
 	for _, offset := range a.AckOffsets {
 		p.Ack(offset)
 	}
@@ -253,21 +270,25 @@ func (v *reviver) revive(ck *protocol.PopCheckpoint) error {
 	if !remote && (p.Topics.Get(meta.OriginalTopic(ck.Topic, ck.Group)) == nil || p.Groups.GetOrCreate(ck.Group) == nil) {
 		return nil // deleted meanwhile
 	}
+
 	var failed error
 	for i := range int(ck.Num) {
 		if ck.Done(i) {
 			continue
 		}
+
 		err := v.reviveOne(ck, ck.Offset(i))
 		if err == nil {
 			ck.BitMap |= 1 << i
 			continue
 		}
+
 		failed = err
 		if errors.Is(err, errUnreachable) || remote || !p.Role.IsMaster() { // the other messages would fail too, and take as long
 			break
 		}
 	}
+
 	if failed != nil {
 		return v.postpone(ck, failed)
 	}
@@ -292,8 +313,10 @@ func (v *reviver) postpone(ck *protocol.PopCheckpoint, cause error) error {
 		p.Log.Error("unacknowledged messages are dropped after the last attempt to redeliver them", about...)
 		return nil
 	}
+
 	later := *ck
 	later.BitMap = 0
+
 	later.Num = 0
 	later.Diffs = nil
 	for i := range int(ck.Num) {
@@ -306,6 +329,7 @@ func (v *reviver) postpone(ck *protocol.PopCheckpoint, cause error) error {
 		later.Num++
 		later.Diffs = append(later.Diffs, int32(ck.Offset(i)-later.StartOffset))
 	}
+
 	later.Attempts = strconv.Itoa(attempts + 1)
 	wait := reviveDelays[min(attempts, len(reviveDelays)-1)]
 	later.InvisibleTime = time.Now().Add(wait).UnixMilli() - ck.PopTime
@@ -313,6 +337,7 @@ func (v *reviver) postpone(ck *protocol.PopCheckpoint, cause error) error {
 	if status := p.putCheckpoint(&v.record, v.queue, &later); status != store.PutOK {
 		return fmt.Errorf("%w; store a new checkpoint: %s", cause, status)
 	}
+
 	p.Log.Warn("cannot redeliver unacknowledged messages; will retry", about...)
 	return nil
 }
@@ -322,6 +347,7 @@ func (v *reviver) reviveOne(ck *protocol.PopCheckpoint, offset int64) error {
 	if ck.BrokerName == v.p.Config.Get().BrokerName {
 		return v.reviveLocal(ck, offset)
 	}
+
 	m, err := v.p.fetchMessage(ck, offset)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
@@ -329,21 +355,25 @@ func (v *reviver) reviveOne(ck *protocol.PopCheckpoint, offset int64) error {
 	case err != nil:
 		return fmt.Errorf("message at %d of %s: %w", offset, ck.BrokerName, err)
 	}
+
 	return v.putRetry(ck, m)
 }
 
 // reviveLocal is reviveOne for a message of this broker.
 func (v *reviver) reviveLocal(ck *protocol.PopCheckpoint, offset int64) error {
 	defer v.res.Release()
+
 	v.p.Store.Get(store.GetQuery{Topic: ck.Topic, Queue: ck.QueueID, Offset: offset, MaxMessages: 1}, &v.res)
 	if v.res.Status == store.OffsetFoundNull && v.res.Next == offset { // the message exists, but cannot be read
 		return fmt.Errorf("message at %d: the disk cannot read it", offset)
 	}
+
 	if v.res.Status != store.Found || v.res.Offsets[0] != offset {
 		v.p.Log.Info("unacknowledged message is no longer in its queue",
 			"topic", ck.Topic, "queue", ck.QueueID, "offset", offset, "status", v.res.Status)
 		return nil
 	}
+
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(v.res.Segments[0], &m); err != nil {
 		return fmt.Errorf("message at %d: %w", offset, err)
@@ -351,6 +381,7 @@ func (v *reviver) reviveLocal(ck *protocol.PopCheckpoint, offset int64) error {
 	if ck.LogEnd > 0 && m.PhysicalOffset >= ck.LogEnd { // another message: the topic was deleted and created again
 		return nil
 	}
+
 	return v.putRetry(ck, &m)
 }
 
@@ -364,27 +395,32 @@ func (v *reviver) putRetry(ck *protocol.PopCheckpoint, m *protocol.Message) erro
 	if !ck.Suspend {
 		m.ReconsumeTimes = protocol.Increment(m.ReconsumeTimes)
 	}
+
 	m.BornHost, m.StoreHost = p.Store.Host(), p.Store.Host()
 	before := m.Properties
 	m.Properties = protocol.SetProperty(before, protocol.PropOriginGroup, ck.Group)
 	if _, ok := protocol.Property(before, protocol.PropFirstPopTime); !ok {
 		m.Properties = protocol.SetProperty(m.Properties, protocol.PropFirstPopTime, fmt.Sprint(ck.PopTime))
 	}
+
 	appendRetry := p.Writer.Bridge().Append
 	if p.isRemoteTopic(ck) {
 		appendRetry = func(m *protocol.Message) store.PutResult {
 			return p.sendRetry(meta.OriginalTopic(ck.Topic, ck.Group), m)
 		}
 	}
+
 	res := appendRetry(m)
 	if res.Status == store.PropertiesSizeExceeded && m.Properties != before { // there is no room for the new properties
 		m.Properties = protocol.RemoveProperty(before, protocol.PropOriginGroup)
 		res = appendRetry(m)
 	}
+
 	p.Metrics.CountRevival(ck.Group, ck.Topic, res.Status)
 	if _, ok := put.StoredCode(res.Status); !ok {
 		return fmt.Errorf("store a message of %s: %s", m.Topic, res.Status)
 	}
+
 	p.Writer.CountStored(m.Topic, &res)
 	if ck.PopTime >= p.Started.UnixMilli() {
 		p.releaseInFlight(QueueKey{protocol.TopicGroup{Topic: ck.Topic, Group: ck.Group}, ck.QueueID}, 1)
@@ -403,12 +439,14 @@ func (p *Processor) ensureRetryTopic(ck *protocol.PopCheckpoint) string {
 		}
 		name = protocol.PopTopic(int32(version), ck.Topic, ck.Group)
 	}
+
 	if p.Topics.Get(name) == nil && p.Role.IsMaster() && !p.isRemoteTopic(ck) {
 		p.Topics.Ensure(name, 1, protocol.PermRead|protocol.PermWrite, false, 0)
 		if k := (protocol.TopicGroup{Topic: name, Group: ck.Group}); p.Offsets.Query(k, 0) < 0 {
 			p.Offsets.Commit(k, 0, 0)
 		}
 	}
+
 	return name
 }
 
@@ -423,10 +461,12 @@ var errUnreachable = errors.New("the other broker cannot be reached")
 func (p *Processor) fetchMessage(ck *protocol.PopCheckpoint, offset int64) (*protocol.Message, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
 	defer cancel()
+
 	route, err := p.Routes.Fetch(ctx, ck.Topic)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errUnreachable, err)
 	}
+
 	addr := ""
 	if route != nil {
 		for _, d := range route.BrokerDatas {
@@ -435,9 +475,11 @@ func (p *Processor) fetchMessage(ck *protocol.PopCheckpoint, offset int64) (*pro
 			}
 		}
 	}
+
 	if addr == "" {
 		return nil, fmt.Errorf("%w: no name server knows %s with topic %s", errUnreachable, ck.BrokerName, ck.Topic)
 	}
+
 	resp, err := p.Client.Invoke(ctx, addr, &protocol.Command{
 		Code: protocol.CodePullMessage,
 		Header: &protocol.PullMessageRequestHeader{
@@ -461,6 +503,7 @@ func (p *Processor) fetchMessage(ck *protocol.PopCheckpoint, offset int64) (*pro
 	case resp.Status != protocol.RespSuccess:
 		return nil, resp.Err()
 	}
+
 	m := &protocol.Message{}
 	if _, err := protocol.DecodeMessage(resp.Body, m); err != nil {
 		return nil, err
@@ -468,6 +511,7 @@ func (p *Processor) fetchMessage(ck *protocol.PopCheckpoint, offset int64) (*pro
 	if m.QueueOffset != offset {
 		return nil, store.ErrNotFound
 	}
+
 	return m, nil
 }
 
@@ -487,12 +531,14 @@ func (p *Processor) isRemoteTopic(ck *protocol.PopCheckpoint) bool {
 func (p *Processor) sendRetry(topic string, m *protocol.Message) store.PutResult {
 	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
 	defer cancel()
+
 	route, err := p.Routes.Fetch(ctx, topic)
 	addr := ""
 	if route != nil {
 		all, _ := p.Routes.OtherMasters(route)
 		addr, _ = p.Routes.WritableQueue(all, topic, route)
 	}
+
 	switch {
 	case err != nil:
 	case addr == "":
@@ -500,6 +546,7 @@ func (p *Processor) sendRetry(topic string, m *protocol.Message) store.PutResult
 	default:
 		err = p.Writer.SendTo(ctx, addr, 0, m)
 	}
+
 	if err != nil {
 		p.Log.Warn("cannot store a redelivered message on another broker; will retry", "topic", m.Topic, "err", err)
 		return store.PutResult{Status: store.ServiceNotAvailable}
@@ -527,6 +574,7 @@ func (r *reviveRecord) build(p *Processor, queue int32, due int64, tag string, w
 	props = append(append(props, protocol.PropUniqKey...), 1)
 	props = append(appendReviveKey(props, what), tag...)
 	props = protocol.AppendProperty(props, protocol.PropTimerDeliverMs, protocol.UnsafeString(r.due))
+
 	r.m = protocol.Message{
 		Topic:         p.Topics.ReviveTopic(),
 		QueueID:       queue,
@@ -534,11 +582,13 @@ func (r *reviveRecord) build(p *Processor, queue int32, due int64, tag string, w
 		BornTimestamp: time.Now().UnixMilli(),
 		BornHost:      p.Store.Host(),
 	}
+
 	if !p.Role.IsMaster() { // another broker stores the record, with its own timer
 		r.props = props
 		r.m.Properties = protocol.UnsafeString(props)
 		return store.PutOK
 	}
+
 	when := put.TimerAt(protocol.UnsafeString(r.due), false)
 	props, _, status := when.Divert(p.Timer, p.Config.Get(), &r.m, props)
 	r.props = props
@@ -573,12 +623,14 @@ func appendReviveKey(dst []byte, what any) []byte {
 			offsets = v.AckOffsets
 		}
 	}
+
 	dst = appendNumber(append(dst, topic...), '@', int64(queue))
 	separator := byte('@')
 	for _, offset := range offsets {
 		dst = appendNumber(dst, separator, offset)
 		separator = ','
 	}
+
 	dst = append(append(append(dst, '@'), group...), '@')
 	dst = append(append(strconv.AppendInt(dst, popTime, 10), '@'), broker...)
 	return append(dst, '@')
@@ -590,6 +642,7 @@ func (p *Processor) putCheckpoint(n *reviveRecord, queue int32, ck *protocol.Pop
 	if status == store.PutOK {
 		status = p.Writer.Bridge().Append(&n.m).Status
 	}
+
 	p.Metrics.CountReviveWrite(protocol.TagPopCheckpoint, ck.Group, ck.Topic, status)
 	if _, ok := put.StoredCode(status); ok {
 		return store.PutOK

@@ -35,6 +35,7 @@ func (p *peer) checkpoints() []protocol.PopCheckpoint {
 	p.b.awaitDispatch()
 	var res store.GetResult
 	defer res.Release()
+
 	p.b.store.Get(store.GetQuery{Topic: meta.TopicTimer, MaxMessages: 32}, &res)
 	var all []protocol.PopCheckpoint
 	for _, segment := range res.Segments {
@@ -46,6 +47,7 @@ func (p *peer) checkpoints() []protocol.PopCheckpoint {
 			p.T.Fatal(err)
 		}
 	}
+
 	return all
 }
 
@@ -53,6 +55,7 @@ func (p *peer) checkpoints() []protocol.PopCheckpoint {
 // are redelivered, although topics.json keeps the old number.
 func TestReviveQueues(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	withManualRevive(&cfg)
 	p := startWith(t, cfg)
@@ -61,18 +64,22 @@ func TestReviveQueues(t *testing.T) {
 	cfg.ReviveQueueNum = 2
 	p = startWith(t, cfg)
 	p.SendAll("T", "a", "b")
+
 	for queue := range 2 {
 		got := p.Pop("G", "T", "queueId", number(queue), "invisibleTime", "1")
 		if len(got.Messages) != 1 {
 			t.Fatalf("popped %q from queue %d", got.Bodies(), queue)
 		}
 	}
+
 	p.b.awaitDispatch()
+
 	for queue := range int32(2) {
 		if n := p.b.store.MaxOffset(p.b.tables.Topics.ReviveTopic(), queue); n != 1 {
 			t.Errorf("revive queue %d has %d records, want 1", queue, n)
 		}
 	}
+
 	if n := p.b.pop.reviveQueues(); n != 2 {
 		t.Errorf("%d revive queues are read, want 2", n)
 	}
@@ -117,12 +124,14 @@ func TestReviveOddMessages(t *testing.T) {
 // TestReviveUnreadable: a message that the disk cannot read is redelivered later.
 func TestReviveUnreadable(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withManualRevive)
 	p.Send("T", 0, strings.Repeat("x", 50_000), "")
 	v := p.popDue(1)
 	if _, err := v.readNew(nil); err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(p.b.cfg.Get().StorePathRootDir, "commitlog", fmt.Sprintf("%020d", 0))
 	if err := os.Truncate(file, 4096); err != nil {
 		t.Fatal(err)
@@ -135,26 +144,31 @@ func TestReviveUnreadable(t *testing.T) {
 // TestReviveStops ends a term between two checkpoints. The next term continues after the first one.
 func TestReviveStops(t *testing.T) {
 	t.Parallel()
+
 	p := startPeer(t, withManualRevive)
 	p.Send("T", 0, "one", "")
 	p.popDue(1)
 	p.Send("T", 0, "two", "")
 	v := p.popDue(1)
 	stop := make(chan struct{})
+
 	// by the retry topic of the first message
 	own, err := meta.New(vfs.OS, p.b.cfg.Get, brokertest.Log(t), func(...string) { close(stop) })
 	if err != nil || own.Load() != nil {
 		t.Fatal("no tables: ", err)
 	}
+
 	deps := v.p.Deps
 	deps.Topics = own.Topics
 	v.p = New(deps)
+
 	for _, stop := range []chan struct{}{stop, nil} {
 		if err := v.run(math.MaxInt64, stop); err != nil {
 			t.Fatal(err)
 		}
 		v = p.b.pop.newReviver(0)
 	}
+
 	p.b.awaitDispatch()
 	if n := p.b.store.MaxOffset("%RETRY%G_T", 0); n != 2 {
 		t.Errorf("%d messages come again, want 2", n)
@@ -165,6 +179,7 @@ func TestReviveStops(t *testing.T) {
 // checkpoints that it deals with.
 func TestReviveInParts(t *testing.T) {
 	t.Parallel()
+
 	const count = 60
 	p := startPeer(t, withManualRevive)
 	begun := time.Now().Add(-time.Hour).UnixMilli()
@@ -177,6 +192,7 @@ func TestReviveInParts(t *testing.T) {
 		if status := p.b.pop.putCheckpoint(&note, 0, &ck); status != store.PutOK {
 			t.Fatal(status)
 		}
+
 		i -= 2
 		if i >= 0 && i%2 == 0 { // two seconds after its own
 			note.build(p.b.pop, 0, 1, protocol.TagPopAck, &protocol.PopAck{
@@ -185,6 +201,7 @@ func TestReviveInParts(t *testing.T) {
 			p.b.store.Append(&note.m)
 		}
 	}
+
 	p.b.awaitDispatch()
 	v := p.b.pop.newReviver(0)
 	v.maxPending = 20
@@ -197,6 +214,7 @@ func TestReviveInParts(t *testing.T) {
 			t.Errorf("%d of %d records were read at once", v.next, end)
 		}
 	}
+
 	// The last even one is never acknowledged.
 	for _, m := range p.PullAll("%RETRY%G_T", 0, count/2+1) {
 		if body := string(m.Body); body != "58" && (body[len(body)-1]-'0')%2 == 0 {

@@ -50,6 +50,7 @@ func (c *coldReads) throttle(p *pullCall) bool {
 	if p.topic.Compacted || isExemptFromColdLimit(group) {
 		return false
 	}
+
 	if c.isOverLimit(group) && c.startsCold(p) {
 		switch {
 		case c.Clients.IsPushGroup(group): // the client waits some seconds after an error
@@ -59,8 +60,10 @@ func (c *coldReads) throttle(p *pullCall) bool {
 			c.holds.pause(p, coldHoldTime)
 			return true
 		}
+
 		p.h.MaxMsgNums = 1
 	}
+
 	p.filter = &coldCounter{p.filter, c, group}
 	return false
 }
@@ -121,12 +124,15 @@ func (f *coldCounter) MatchRecord(record []byte) bool {
 
 func (c *coldReads) count(group string, bytes int64) {
 	now := time.Now().UnixMilli()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	g, ok := c.readers[group]
 	if !ok {
 		g.CreateTimeMills = now
 	}
+
 	g.ColdAcc += bytes
 	g.LastColdReadTimeMills = now
 	c.readers[group] = g
@@ -137,13 +143,16 @@ func (c *coldReads) count(group string, bytes int64) {
 func (c *coldReads) endInterval() {
 	cfg := c.Config.Get()
 	forget := time.Now().Add(-coldReaderTTL).UnixMilli()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if cfg.ColdCtrStrategyEnable {
 		c.adapt(cfg)
 	} else {
 		clear(c.adapted)
 	}
+
 	for group, g := range c.readers {
 		if g.LastColdReadTimeMills <= forget {
 			delete(c.readers, group)
@@ -153,6 +162,7 @@ func (c *coldReads) endInterval() {
 		g.ColdAcc = 0
 		c.readers[group] = g
 	}
+
 	c.total = 0
 }
 
@@ -169,6 +179,7 @@ func (c *coldReads) adapt(cfg *config.Config) {
 			}
 		}
 	}
+
 	if trend < 0 {
 		highest := slices.SortedFunc(maps.Keys(c.adapted), func(a, b string) int { return cmp.Compare(c.adapted[b], c.adapted[a]) })
 		for _, group := range highest[:min(len(highest), 3)] {
@@ -184,16 +195,19 @@ func (c *coldReads) trend(cfg *config.Config) float64 {
 	if !cfg.UsePIDColdCtrStrategy {
 		return float64(cfg.GlobalColdReadThreshold - c.total)
 	}
+
 	const periods = 10
 	c.headroom = append(c.headroom, 0.8*float64(cfg.GlobalColdReadThreshold)-float64(c.total))
 	if len(c.headroom) < periods {
 		return 0
 	}
+
 	c.headroom = c.headroom[len(c.headroom)-periods:]
 	sum := 0.0
 	for _, room := range c.headroom {
 		sum += room
 	}
+
 	last := c.headroom[periods-1]
 	before := c.headroom[periods-2]
 	return 0.5*last + 0.3*sum + 0.2*(last-before)
@@ -207,6 +221,7 @@ func (c *coldReads) updateLimits(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, "string2Properties error")
 		return
 	}
+
 	limits := map[string]int64{}
 	for _, e := range p.Entries {
 		if limits[e.Key], err = strconv.ParseInt(e.Value, 10, 64); err != nil {
@@ -214,22 +229,28 @@ func (c *coldReads) updateLimits(r *remoting.Request) {
 			return
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	size := 0
 	for group := range limits {
 		if _, known := c.limits[group]; !known {
 			size += limitSize(group)
 		}
 	}
+
 	if r.FailOn(c.memory.Admit(size)) {
 		return
 	}
+
 	c.memory.Add(size)
+
 	for group, limit := range limits {
 		c.limits[strings.Clone(group)] = limit
 		delete(c.adapted, group)
 	}
+
 	r.Reply(r.Response())
 }
 
@@ -237,10 +258,12 @@ func (c *coldReads) updateLimits(r *remoting.Request) {
 func (c *coldReads) removeLimit(r *remoting.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if _, ok := c.limits[string(r.Body)]; !ok {
 		r.Error(protocol.RespQueryNotFound, fmt.Sprintf("group %.255s has no limit of cold reads", r.Body))
 		return
 	}
+
 	delete(c.limits, string(r.Body))
 	c.memory.Add(-limitSize(string(r.Body)))
 	r.Reply(r.Response())
@@ -249,12 +272,15 @@ func (c *coldReads) removeLimit(r *remoting.Request) {
 // getInfo handles GET_COLD_DATA_FLOW_CTR_INFO. As in Java, adapted limits have a suffix.
 func (c *coldReads) getInfo(r *remoting.Request) {
 	cfg := c.Config.Get()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	limits := maps.Clone(c.limits)
 	for group, n := range c.adapted {
 		limits[group+"||adaptive"] = n
 	}
+
 	r.ReplyJSON(&protocol.ColdReadInfo{
 		RuntimeTable:            c.readers,
 		ConfigTable:             limits,
@@ -287,11 +313,13 @@ func (p *Processor) DisableSlowGroups() {
 	if !cfg.DisableSlowGroups || !p.Role.IsMaster() {
 		return
 	}
+
 	for _, k := range p.Clients.Subscriptions() {
 		g := p.Groups.Get(k.Group)
 		if g == nil || !g.ConsumeEnable {
 			continue
 		}
+
 		if behind := p.bytesBehind(k); behind > cfg.ConsumerFallBehindThreshold {
 			stopped := *g
 			stopped.ConsumeEnable = false
@@ -309,12 +337,14 @@ func (p *Processor) bytesBehind(k protocol.TopicGroup) int64 {
 	if t == nil {
 		return 0
 	}
+
 	farthest := int64(0)
 	for id := range t.ReadQueueNums {
 		if next, _, _, ok := p.Store.ConsumeQueueUnit(k.Topic, id, p.Offsets.PullOffset(k, id)); ok {
 			farthest = max(farthest, p.Store.MaxPhysical()-next)
 		}
 	}
+
 	return farthest
 }
 

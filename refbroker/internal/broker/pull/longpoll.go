@@ -90,10 +90,12 @@ func (h *heldPulls) hold(c *pullCall) {
 	if cfg := h.cfg(); !cfg.LongPollingEnable {
 		wait = time.Duration(cfg.ShortPollingTimeMills) * time.Millisecond
 	}
+
 	wait = min(max(wait, 0), time.Hour)
 	key := queueKey{c.key.Topic, c.h.QueueID}
 	offset := c.h.QueueOffset
 	h.add(c, wait, &key)
+
 	// A message that arrived since the pull last read the queue has woken nobody.
 	if end := h.store.MaxOffset(key.topic, key.queue); end > offset {
 		h.wakeBefore(key, end)
@@ -118,18 +120,22 @@ func (h *heldPulls) pause(c *pullCall, wait time.Duration) { h.add(c, wait, nil)
 // add adds a pull to due and, unless key is nil, to a queue's list. After close it runs the pull at once.
 func (h *heldPulls) add(c *pullCall, wait time.Duration, key *queueKey) {
 	c.deadline = time.Now().Add(wait)
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.closed {
 		h.ready.Add(c)
 		return
 	}
+
 	h.count.Add(1)
 	c.slot = -1
 	if key != nil {
 		c.slot = len(h.queues[*key])
 		h.queues[*key] = append(h.queues[*key], c)
 	}
+
 	heap.Push(&h.due, c)
 	if c.deadline.Before(h.next) {
 		h.next = c.deadline
@@ -144,6 +150,7 @@ func (h *heldPulls) remove(c *pullCall) {
 	if c.slot < 0 {
 		return
 	}
+
 	key := queueKey{c.key.Topic, c.h.QueueID}
 	waiting := h.queues[key]
 	last := len(waiting) - 1
@@ -160,15 +167,18 @@ func (h *heldPulls) remove(c *pullCall) {
 func (h *heldPulls) dropOrphans() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	var orphans []*pullCall
 	for _, c := range h.due {
 		if c.r.Conn.Closed() {
 			orphans = append(orphans, c)
 		}
 	}
+
 	for _, c := range orphans {
 		h.remove(c)
 	}
+
 	h.ready.Add(orphans...)
 }
 
@@ -193,7 +203,9 @@ func (h *heldPulls) takeLocked(buffer []*pullCall, key queueKey, match func(*pul
 			kept = append(kept, c)
 		}
 	}
+
 	clear(waiting[len(kept):])
+
 	switch {
 	case len(taken) == 0:
 	case len(kept) == 0:
@@ -201,6 +213,7 @@ func (h *heldPulls) takeLocked(buffer []*pullCall, key queueKey, match func(*pul
 	default:
 		h.queues[key] = kept
 	}
+
 	h.count.Add(-int64(len(taken)))
 	return taken
 }
@@ -209,8 +222,10 @@ func (h *heldPulls) onArrival(a store.Arrival) {
 	if h.count.Load() == 0 {
 		return
 	}
+
 	key := queueKey{a.Topic, a.Queue}
 	var buffer [maxInline]*pullCall
+
 	h.mu.Lock()
 	crowded := len(h.queues[key]) > CrowdedQueue
 	taken := h.takeLocked(buffer[:], key, func(c *pullCall) bool { return a.Offset > c.h.QueueOffset && (crowded || c.matches(&a)) })
@@ -219,23 +234,27 @@ func (h *heldPulls) onArrival(a store.Arrival) {
 		taken = nil
 	}
 	h.mu.Unlock()
+
 	h.ready.Add(taken...)
 }
 
 // runInline runs the pulls in h.inline. The responses for one connection share a write.
 func (h *heldPulls) runInline() {
 	var calls [maxInline]*pullCall
+
 	h.mu.Lock()
 	n := copy(calls[:], h.inline)
 	clear(h.inline)
 	h.inline = h.inline[:0]
 	h.mu.Unlock()
+
 	var conns [maxInline]*remoting.Conn // a call is recycled after its response
 	for i, c := range calls[:n] {
 		conns[i] = c.r.Conn
 		conns[i].Gather()
 		c.Wake()
 	}
+
 	for _, conn := range conns[:n] {
 		conn.Flush()
 	}
@@ -259,6 +278,7 @@ func (h *heldPulls) wakeTopic(topic string) {
 func (h *heldPulls) run(stop <-chan struct{}) {
 	timer := time.NewTimer(0) // the first pass sets next
 	defer timer.Stop()
+
 	recheck := time.Now().Add(recheckInterval)
 	for {
 		select {
@@ -267,11 +287,13 @@ func (h *heldPulls) run(stop <-chan struct{}) {
 		case <-h.alarm:
 		case <-timer.C:
 		}
+
 		now := time.Now()
 		if !now.Before(recheck) {
 			recheck = now.Add(recheckInterval)
 			h.recheck()
 		}
+
 		expired, next := h.takeExpired(now)
 		h.ready.Add(expired...)
 		timer.Reset(max(min(max(next, deadlineTick), time.Until(recheck)), 0))
@@ -283,6 +305,7 @@ func (h *heldPulls) run(stop <-chan struct{}) {
 func (h *heldPulls) takeExpired(now time.Time) (expired []*pullCall, next time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for next = recheckInterval; len(h.due) > 0; {
 		c := h.due[0]
 		if left := c.deadline.Sub(now); left > 0 {
@@ -292,6 +315,7 @@ func (h *heldPulls) takeExpired(now time.Time) (expired []*pullCall, next time.D
 		h.remove(c)
 		expired = append(expired, c)
 	}
+
 	h.next = now.Add(next)
 	return expired, next
 }
@@ -312,9 +336,11 @@ func (h *heldPulls) maxOffsets() map[queueKey]int64 {
 		limits[key] = 0
 	}
 	h.mu.Unlock()
+
 	for key := range limits {
 		limits[key] = h.store.MaxOffset(key.topic, key.queue)
 	}
+
 	return limits
 }
 

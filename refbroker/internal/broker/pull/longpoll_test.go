@@ -32,6 +32,7 @@ func (h *heldPulls) holdOne(queue int32, wait time.Duration) *pullCall {
 // TestHoldsExpire: each waiting pull ends at its own deadline.
 func TestHoldsExpire(t *testing.T) {
 	t.Parallel()
+
 	w := newTestHolds()
 	var left []time.Time
 	for range 1000 {
@@ -43,7 +44,9 @@ func TestHoldsExpire(t *testing.T) {
 			w.remove(c)
 		}
 	}
+
 	slices.SortFunc(left, time.Time.Compare)
+
 	for i, deadline := range left {
 		expired, next := w.takeExpired(deadline)
 		if len(expired) != 1 || !expired[0].deadline.Equal(deadline) {
@@ -53,6 +56,7 @@ func TestHoldsExpire(t *testing.T) {
 			t.Fatalf("the next deadline is said to be %s away", next)
 		}
 	}
+
 	if w.count.Load() != 0 || len(w.queues) != 0 {
 		t.Errorf("%d pulls are left, in %d queues", w.count.Load(), len(w.queues))
 	}

@@ -20,6 +20,7 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 	if !ok {
 		return
 	}
+
 	if history != nil && err == nil {
 		part := history.At(offset)
 		if part.BrokerName != p.Config.Get().BrokerName {
@@ -29,6 +30,7 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 		queue = part.QueueID
 		offset = statictopic.Physical(part, offset)
 	}
+
 	t := p.Topics.Get(k.Topic)
 	switch {
 	case p.Groups.Get(k.Group) == nil:
@@ -54,6 +56,7 @@ func (p *Processor) queryConsumerOffset(r *remoting.Request) {
 	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
+
 	k := protocol.TopicGroup{Topic: h.Topic, Group: h.ConsumerGroup}
 	queue := h.QueueID
 	history, ok := p.resolveHistory(r, k.Topic, queue)
@@ -66,6 +69,7 @@ func (p *Processor) queryConsumerOffset(r *remoting.Request) {
 		go p.replyLogicalCommitted(r, k, history) // other requests must not wait for the brokers that have the parts
 		return
 	}
+
 	at := p.Offsets.Query(k, queue)
 	if at < 0 {
 		switch {
@@ -76,8 +80,10 @@ func (p *Processor) queryConsumerOffset(r *remoting.Request) {
 			r.Error(protocol.RespQueryNotFound, "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first")
 			return
 		}
+
 		at = 0
 	}
+
 	replyOffset(r, at)
 }
 
@@ -111,6 +117,7 @@ func (p *Processor) queryLocal(query *offsetQuery, topic string, queue int32) in
 	case protocol.CodeGetEarliestMsgStoreTime:
 		return p.Store.EarliestTime(topic, queue)
 	}
+
 	return p.Store.OffsetByTime(topic, queue, query.ms, query.upper)
 }
 
@@ -124,6 +131,7 @@ func (p *Processor) queryQueueOffset(r *remoting.Request) {
 	if r.FailOn(err) {
 		return
 	}
+
 	topic, queue := h.Topic, h.QueueID
 	q := offsetQuery{r.Code, h.Timestamp, strings.EqualFold(h.BoundaryType, "UPPER")}
 	history, ok := p.resolveHistory(r, topic, queue)

@@ -66,6 +66,7 @@ func newPullBody() *pullBody {
 	if p, ok := pullBodies.Get().(*pullBody); ok {
 		return p
 	}
+
 	p := &pullBody{}
 	p.release = func() {
 		p.res.Release()
@@ -99,6 +100,7 @@ func (p *Processor) pull(r *remoting.Request) {
 	if r.FailOn(c.h.Decode(r.Fields)) {
 		return
 	}
+
 	c.run()
 }
 
@@ -115,14 +117,17 @@ func (c *pullCall) run() {
 		c.r.Reply(resp)
 		return
 	}
+
 	if c.isRemotePart() {
 		go c.forward() // other pulls must not wait for that broker
 		return
 	}
+
 	c.filter = c.retryFilter.Restrict(c.p.Groups, c.storeFilter(), c.key.Topic, c.key.Group)
 	if c.p.Config.Get().ColdDataFlowControlEnable && c.p.cold.throttle(c) {
 		return
 	}
+
 	body := newPullBody()
 	c.read(&body.res)
 	c.respond(body)
@@ -146,18 +151,22 @@ func (c *pullCall) resolve() (protocol.ResponseCode, string) {
 	if code, remark := c.checkBroker(); code != protocol.RespSuccess {
 		return code, remark
 	}
+
 	c.group, c.topic = c.p.Groups.GetOrCreate(h.ConsumerGroup), c.p.Topics.Get(h.Topic)
 	if code, remark := c.checkAccess(); code != protocol.RespSuccess {
 		return code, remark
 	}
+
 	if c.topic.Mapping != nil && !c.woken {
 		if code, remark := c.toPart(); code != protocol.RespSuccess {
 			return code, remark
 		}
 	}
+
 	if (h.QueueID < 0 || h.QueueID >= c.topic.ReadQueueNums) && !c.isRemotePart() {
 		return protocol.RespInvalidParameter, meta.IllegalQueueRemark(c.topic, h.QueueID, c.r.Conn.Remote())
 	}
+
 	c.key = protocol.TopicGroup{Topic: c.topic.TopicName, Group: c.group.GroupName}
 	if err := c.p.Offsets.Admit(c.key, h.QueueID); err != nil {
 		return protocol.RespSystemError, err.Error()
@@ -189,6 +198,7 @@ func (c *pullCall) checkAccess() (protocol.ResponseCode, string) {
 	case c.topic.Perm&protocol.PermRead == 0:
 		return c.forbid(forbiddenTopic, "the topic["+h.Topic+"] pulling message is forbidden")
 	}
+
 	return protocol.RespSuccess, ""
 }
 
@@ -211,6 +221,7 @@ func (c *pullCall) resolveSubscription() (protocol.ResponseCode, string) {
 	} else if code, remark := c.findRegisteredSubscription(); code != protocol.RespSuccess {
 		return code, remark
 	}
+
 	if !meta.IsTagType(c.sub.ExpressionType) && !cfg.EnablePropertyFilter {
 		return protocol.RespSystemError, meta.NoFilterRemark(c.sub.ExpressionType)
 	}
@@ -233,6 +244,7 @@ func (c *pullCall) findRegisteredSubscription() (protocol.ResponseCode, string) 
 	case sub.SubVersion < h.SubVersion:
 		return protocol.RespSubscriptionNotLatest, "the consumer's subscription not latest"
 	}
+
 	c.sub = sub
 	return c.resolveFilter()
 }
@@ -242,6 +254,7 @@ func (c *pullCall) resolveFilter() (protocol.ResponseCode, string) {
 	if meta.IsTagType(c.sub.ExpressionType) {
 		return protocol.RespSuccess, ""
 	}
+
 	c.sql.Data = c.p.Filters.Get(c.h.Topic, c.h.ConsumerGroup)
 	switch {
 	case c.sql.Data == nil:
@@ -249,6 +262,7 @@ func (c *pullCall) resolveFilter() (protocol.ResponseCode, string) {
 	case c.sql.Data.ClientVersion < c.h.SubVersion:
 		return protocol.RespFilterDataNotLatest, "the consumer's consumer filter data not latest"
 	}
+
 	return protocol.RespSuccess, ""
 }
 
@@ -290,9 +304,11 @@ func (c *pullCall) read(res *store.GetResult) {
 			return
 		}
 	}
+
 	if !c.woken && h.SysFlag&protocol.PullCommitOffset != 0 { // before reading, during which the client may commit a later offset
 		c.p.Offsets.Commit(c.key, h.QueueID, h.CommitOffset)
 	}
+
 	q := store.GetQuery{
 		Topic:       c.key.Topic,
 		Queue:       h.QueueID,
@@ -300,6 +316,7 @@ func (c *pullCall) read(res *store.GetResult) {
 		MaxMessages: int(h.MaxMsgNums),
 		Filter:      c.filter,
 	}
+
 	began := time.Now()
 	c.p.Store.Get(q, res)
 	c.p.Stats.ObserveGetTime(time.Since(began))
@@ -320,6 +337,7 @@ func pullCode(s store.GetStatus, moved bool) protocol.ResponseCode {
 	case store.OffsetFoundNull, store.OffsetOverflowOne:
 		return protocol.RespPullNotFound
 	}
+
 	return protocol.RespPullOffsetMoved
 }
 
@@ -333,6 +351,7 @@ func (c *pullCall) respond(body *pullBody) {
 	if !c.p.Role.IsMaster() {
 		code = c.slaveResponseCode(res, code)
 	}
+
 	c.out = protocol.PullMessageResponseHeader{
 		NextBeginOffset:      res.Next,
 		MinOffset:            res.Min,
@@ -341,26 +360,32 @@ func (c *pullCall) respond(body *pullBody) {
 		GroupSysFlag:         c.group.GroupSysFlag,
 		SuggestWhichBrokerID: c.suggestBroker(res.SuggestSlave),
 	}
+
 	if c.part != nil {
 		code = c.toLogical(code, c.p.Role.IsMaster() && res.Status != store.OffsetReset)
 	}
+
 	c.p.Offsets.SetPullOffset(c.key, h.QueueID, res.Next)
+
 	if code == protocol.RespPullNotFound && !c.woken && h.SysFlag&protocol.PullSuspend != 0 {
 		stalled := res.Status == store.OffsetFoundNull
 		body.release()
 		c.hold(stalled)
 		return
 	}
+
 	c.p.Stats.CountGet(c.key, int64(res.Messages), int64(res.Bytes), code == protocol.RespSuccess)
 	resp := c.r.Response()
 	resp.Status = code
 	resp.Remark = res.Status.String()
 	resp.Header = &c.out
+
 	if code != protocol.RespSuccess {
 		body.release()
 		c.r.Reply(resp)
 		return
 	}
+
 	c.r.SegmentsOnHeap(res.Copied)
 	c.r.ReplySegments(resp, res.Segments, body.release)
 }
@@ -373,12 +398,14 @@ func (c *pullCall) hold(stalled bool) {
 		c.r.Error(protocol.RespSystemBusy, remarkTooManyPolls)
 		return
 	}
+
 	p := c.p     // c may be completed and recycled before hold returns
 	if stalled { // the message is there, so a held pull would be woken at once
 		p.holds.pause(c, stalledPullPause)
 	} else {
 		p.holds.hold(c)
 	}
+
 	p.OnHold(conn)
 }
 
@@ -394,16 +421,19 @@ func (c *pullCall) slaveResponseCode(res *store.GetResult, code protocol.Respons
 	if c.p.Config.Get().OffsetCheckInSlave {
 		return code
 	}
+
 	switch res.Status {
 	case store.NoMessageInQueue, store.OffsetTooSmall, store.OffsetOverflowBadly, store.OffsetFoundNull:
 		res.Next = c.h.QueueOffset
 	}
+
 	switch {
 	case code != protocol.RespPullOffsetMoved:
 		return code
 	case c.p.Role.MasterReachable() && !res.SuggestSlave:
 		return protocol.RespPullRetryImmediately // the client pulls from the master next
 	}
+
 	return protocol.RespPullNotFound
 }
 

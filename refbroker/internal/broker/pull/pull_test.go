@@ -67,6 +67,7 @@ func TestCommitDuringPull(t *testing.T) {
 // together 1000.
 func TestColdLimitsAdapt(t *testing.T) {
 	t.Parallel()
+
 	const nothing = -1
 	steady := slices.Repeat([]int64{100}, 10)
 	for _, tc := range []struct {
@@ -98,6 +99,7 @@ func TestColdLimitsAdapt(t *testing.T) {
 			if tc.fixed {
 				c.limits["g"] = 100
 			}
+
 			for _, n := range tc.reads {
 				if n != nothing {
 					c.count("g", n)
@@ -105,6 +107,7 @@ func TestColdLimitsAdapt(t *testing.T) {
 				c.endInterval()
 				time.Sleep(coldInterval)
 			}
+
 			if got := c.adapted["g"]; got != tc.want {
 				t.Errorf("%s: limit %d, want %d", tc.name, got, tc.want)
 			}

@@ -20,17 +20,20 @@ func (c *pullCall) toPart() (protocol.ResponseCode, string) {
 	if meta.PhysicalOnly(c.r.Fields) {
 		return protocol.RespSuccess, ""
 	}
+
 	c.logical = h.QueueID
 	c.history = statictopic.LedHistory(&m.Mapping, h.QueueID)
 	c.part = c.history.At(h.QueueOffset)
 	if c.part == nil {
 		return meta.NotLeader(m, h.QueueID)
 	}
+
 	if c.history.At(h.CommitOffset) == c.part {
 		h.CommitOffset = statictopic.Physical(c.part, h.CommitOffset)
 	} else {
 		h.SysFlag &^= protocol.PullCommitOffset // the client also commits the offset in a separate request
 	}
+
 	h.QueueID = c.part.QueueID
 	h.QueueOffset = statictopic.Physical(c.part, h.QueueOffset)
 	return protocol.RespSuccess, ""
@@ -53,10 +56,12 @@ func (c *pullCall) forward() {
 		c.r.Error(protocol.RespSystemError, fmt.Sprintf("pull from %s, which has these messages: %v", c.part.BrokerName, err))
 		return
 	}
+
 	code := c.toLogical(resp.Status, true)
 	if code == protocol.RespPullNotFound && c.retryLater() {
 		return
 	}
+
 	reply := c.r.Response()
 	reply.Status = code
 	reply.Remark = resp.Remark
@@ -75,6 +80,7 @@ func (c *pullCall) retryLater() bool {
 	if h.SysFlag&protocol.PullSuspend == 0 || h.SuspendTimeoutMillis <= 0 {
 		return false
 	}
+
 	select {
 	case <-c.p.Stop:
 		return false
@@ -82,6 +88,7 @@ func (c *pullCall) retryLater() bool {
 		return false
 	case <-time.After(undecidedRetryDelay):
 	}
+
 	h.SuspendTimeoutMillis -= undecidedRetryDelay.Milliseconds()
 	h.SysFlag &^= protocol.PullCommitOffset // toPart has translated that offset
 	h.QueueID = c.logical
@@ -101,6 +108,7 @@ func (c *pullCall) toLogical(code protocol.ResponseCode, whole bool) protocol.Re
 	} else {
 		a = c.history.Translate(c.part, a)
 	}
+
 	c.out.NextBeginOffset = a.Next
 	c.out.MinOffset = a.Min
 	c.out.MaxOffset = a.Max
@@ -118,6 +126,7 @@ func (p *Processor) resolveHistory(r *remoting.Request, topic string, queue int3
 	if t == nil || t.Mapping == nil || meta.PhysicalOnly(r.Fields) {
 		return nil, true
 	}
+
 	h = statictopic.LedHistory(&t.Mapping.Mapping, queue)
 	if h.At(0) == nil {
 		r.Error(meta.NotLeader(t.Mapping, queue))
@@ -130,6 +139,7 @@ func (p *Processor) resolveHistory(r *remoting.Request, topic string, queue int3
 func (p *Processor) queryLogicalQueue(r *remoting.Request, query offsetQuery, topic string, h statictopic.History) {
 	part := h.At(0)
 	var n int64
+
 	var err error
 	switch query.code {
 	case protocol.CodeGetMaxOffset:
@@ -137,6 +147,7 @@ func (p *Processor) queryLogicalQueue(r *remoting.Request, query offsetQuery, to
 	case protocol.CodeSearchOffsetByTimestamp:
 		part, err = p.partAt(topic, h, query.ms)
 	}
+
 	if err == nil {
 		n, err = p.queryPart(&query, topic, part)
 	}
@@ -146,6 +157,7 @@ func (p *Processor) queryLogicalQueue(r *remoting.Request, query offsetQuery, to
 	if query.code != protocol.CodeGetEarliestMsgStoreTime {
 		n = statictopic.Logical(part, n)
 	}
+
 	query.reply(r, n)
 }
 
@@ -162,6 +174,7 @@ func (p *Processor) partAt(topic string, h statictopic.History, ms int64) (*stat
 			found = part
 		}
 	}
+
 	return found, nil
 }
 
@@ -170,6 +183,7 @@ func (p *Processor) queryPart(query *offsetQuery, topic string, part *statictopi
 	if part.BrokerName == p.Config.Get().BrokerName {
 		return p.queryLocal(query, topic, part.QueueID), nil
 	}
+
 	cmd := protocol.NewRequest(query.code, &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: part.QueueID})
 	if query.code == protocol.CodeSearchOffsetByTimestamp {
 		h := &protocol.SearchOffsetRequestHeader{Topic: topic, QueueID: part.QueueID, Timestamp: query.ms, BoundaryType: "LOWER"}
@@ -178,12 +192,14 @@ func (p *Processor) queryPart(query *offsetQuery, topic string, part *statictopi
 			h.BoundaryType = "UPPER"
 		}
 	}
+
 	resp, err := p.Routes.CallPartOwner(topic, part, cmd)
 	if err == nil && query.code == protocol.CodeGetEarliestMsgStoreTime {
 		var h protocol.GetEarliestMsgStoretimeResponseHeader
 		err = h.Decode(resp.Fields)
 		return h.Timestamp, err
 	}
+
 	return offsetIn(resp, err)
 }
 
@@ -209,6 +225,7 @@ func (p *Processor) commitIn(k protocol.TopicGroup, part *statictopic.Part, offs
 		p.Offsets.Commit(k, part.QueueID, offset)
 		return nil
 	}
+
 	_, err := p.Routes.CallPartOwner(k.Topic, part, protocol.NewRequest(protocol.CodeUpdateConsumerOffset,
 		&protocol.UpdateConsumerOffsetRequestHeader{
 			ConsumerGroup: k.Group,
@@ -242,6 +259,7 @@ func (p *Processor) lastCommitted(k protocol.TopicGroup, h statictopic.History) 
 			return &h[i], at, err
 		}
 	}
+
 	return nil, -1, nil
 }
 
@@ -250,6 +268,7 @@ func (p *Processor) committedIn(k protocol.TopicGroup, part *statictopic.Part) (
 	if part.BrokerName == p.Config.Get().BrokerName {
 		return p.Offsets.Query(k, part.QueueID), nil
 	}
+
 	resp, err := p.Routes.CallPartOwner(k.Topic, part, protocol.NewRequest(protocol.CodeQueryConsumerOffset,
 		&protocol.QueryConsumerOffsetRequestHeader{ConsumerGroup: k.Group, Topic: k.Topic, QueueID: part.QueueID}))
 	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
@@ -268,6 +287,7 @@ func (p *Processor) CleanMappings() {
 		if t == nil || t.Mapping == nil || !p.Role.IsMaster() {
 			continue
 		}
+
 		next := t.Mapping.Mapping
 		next.HostedQueues = p.neededQueues(t)
 		if !maps.EqualFunc(next.HostedQueues, t.Mapping.HostedQueues, func(x, y []statictopic.Part) bool { return len(x) == len(y) }) {
@@ -281,10 +301,12 @@ func (p *Processor) CleanMappings() {
 func (p *Processor) neededQueues(t *meta.Topic) map[int32][]statictopic.Part {
 	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
 	defer cancel()
+
 	route, err := p.Routes.Fetch(ctx, t.TopicName)
 	if err != nil || route == nil {
 		return t.Mapping.HostedQueues
 	}
+
 	leaders := statictopic.Leaders(route)
 	needed := map[int32][]statictopic.Part{}
 	for id, parts := range t.Mapping.HostedQueues {
@@ -296,6 +318,7 @@ func (p *Processor) neededQueues(t *meta.Topic) map[int32][]statictopic.Part {
 			needed[id] = h
 		}
 	}
+
 	return needed
 }
 
@@ -304,10 +327,12 @@ func (p *Processor) isFirstPartExpired(topic string, h statictopic.History) bool
 	if len(h) < 2 || h[1].LogicOffset < 0 {
 		return false
 	}
+
 	begin, err := p.queryPart(&offsetQuery{code: protocol.CodeGetMinOffset}, topic, &h[0])
 	if err != nil {
 		return false
 	}
+
 	end, err := p.queryPart(&offsetQuery{code: protocol.CodeGetMaxOffset}, topic, &h[0])
 	return err == nil && end <= begin
 }
@@ -325,8 +350,10 @@ func (p *Processor) moveOffsets(topic string, h statictopic.History) error {
 		if err != nil && !protocol.IsResponseError(err) { // an error response means that the group was deleted
 			return err
 		}
+
 		err = nil
 	}
+
 	return err
 }
 
@@ -335,11 +362,13 @@ func (p *Processor) groupsIn(topic string, part *statictopic.Part) ([]string, er
 	if part.BrokerName == p.Config.Get().BrokerName {
 		return p.Offsets.GroupsOf(topic), nil
 	}
+
 	resp, err := p.Routes.CallPartOwner(topic, part,
 		protocol.NewRequest(protocol.CodeQueryTopicConsumeByWho, &protocol.TopicRequestHeader{Topic: topic}))
 	var list protocol.GroupList
 	if err == nil {
 		err = protocol.Unmarshal(resp.Body, &list)
 	}
+
 	return list.GroupList, err
 }

@@ -49,6 +49,7 @@ func (b EscapeBridge) BeginAppend(m *protocol.Message) store.PutResult {
 		}
 		return b.Store.BeginAppend(m)
 	}
+
 	if !b.w.Config.Get().CanEscape() {
 		return store.PutResult{Status: store.ServiceNotAvailable}
 	}
@@ -85,6 +86,7 @@ func (w *Writer) Escape(m *protocol.Message) error {
 func (w *Writer) SendTo(ctx context.Context, addr string, queue int32, m *protocol.Message) error {
 	h := w.escapeHeader(m)
 	h.QueueID = queue
+
 	resp, err := w.Client.Invoke(ctx, addr, &protocol.Command{
 		Code:   protocol.CodeSendMessageV2,
 		Header: h,
@@ -96,6 +98,7 @@ func (w *Writer) SendTo(ctx context.Context, addr string, queue int32, m *protoc
 	if err != nil {
 		return fmt.Errorf("send to %s: %w", addr, err)
 	}
+
 	return nil
 }
 
@@ -105,10 +108,12 @@ func (w *Writer) escapeHeader(m *protocol.Message) *protocol.SendMessageRequestH
 	if !ok || group == "" {
 		group = fmt.Sprintf("InnerProducerGroup_%s_%d", w.Config.Get().BrokerName, w.Role.BrokerID())
 	}
+
 	props := m.Properties
 	for _, name := range []string{protocol.PropDelay, protocol.PropWait} {
 		props = protocol.RemoveProperty(props, name)
 	}
+
 	props = string(protocol.AppendProperty([]byte(props), protocol.PropWait, "false"))
 	return &protocol.SendMessageRequestHeader{
 		ProducerGroup:         group,
@@ -130,11 +135,13 @@ func (w *Writer) EscapeTarget(ctx context.Context, m *protocol.Message) (addr st
 	if addr, queue, err = w.remoteQueue(ctx, m.Topic); addr != "" || err != nil {
 		return addr, queue, err
 	}
+
 	if _, popped := protocol.Property(m.Properties, protocol.PropFirstPopTime); !popped {
 		if addr, _, err = w.remoteQueue(ctx, protocol.TopicAutoCreate); addr != "" || err != nil {
 			return addr, -1, err
 		}
 	}
+
 	return "", 0, fmt.Errorf("no other broker has topic %s and accepts messages", m.Topic)
 }
 
@@ -144,11 +151,13 @@ func (w *Writer) remoteQueue(ctx context.Context, topic string) (addr string, qu
 	if err != nil || route == nil {
 		return "", 0, err
 	}
+
 	all, near := w.Routes.OtherMasters(route)
 	addr, queue = w.Routes.WritableQueue(near, topic, route)
 	if addr == "" && w.Config.Get().EnableRemoteEscape {
 		addr, queue = w.Routes.WritableQueue(all, topic, route)
 	}
+
 	return addr, queue, nil
 }
 
@@ -160,12 +169,15 @@ func (w *Writer) ForwardIfRemapped(m *protocol.Message) bool {
 	if t == nil || t.Mapping == nil {
 		return false
 	}
+
 	queue, last := t.Mapping.LogicalQueue(m.QueueID)
 	if last {
 		return false
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
 	defer cancel()
+
 	own := *m
 	own.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTransactionPrepared) // the transaction has ended
 	addr, err := w.Routes.StaticQueueLeader(ctx, m.Topic, queue)
@@ -176,5 +188,6 @@ func (w *Writer) ForwardIfRemapped(m *protocol.Message) bool {
 		w.Log.Warn("the queue of a delayed message has moved, and the new leader does not accept it: consumers may miss it",
 			"topic", m.Topic, "queue", queue, "err", err)
 	}
+
 	return err == nil
 }

@@ -64,6 +64,7 @@ func (p *Properties) Parse(properties string) {
 		case protocol.PropPopCK, protocol.PropMsgRegion, protocol.PropTraceOn, protocol.PropCluster, protocol.PropPreparedQueueOffset:
 			p.dirty = true
 		}
+
 		return true
 	})
 }
@@ -88,6 +89,7 @@ func (p *Properties) MessageType() string {
 	case p.priority != "":
 		return stats.TypePriority
 	}
+
 	return stats.TypeNormal
 }
 
@@ -97,15 +99,18 @@ func (p *Properties) TakePriority() int32 {
 	if p.priority == "" {
 		return -1
 	}
+
 	n, err := strconv.ParseInt(p.priority, 10, 32)
 	if err != nil || n < 0 {
 		return -1
 	}
+
 	if p.MessageType() != stats.TypePriority {
 		p.priority = ""
 		p.dirty = true
 		return -1
 	}
+
 	return int32(n)
 }
 
@@ -129,6 +134,7 @@ func (p *Properties) isStored(name string) bool {
 	case protocol.PropUniqKey: // each message of a batch has its own
 		return !p.ForBatch
 	}
+
 	return true
 }
 
@@ -139,12 +145,14 @@ func (p *Properties) AppendStored(dst []byte, cfg *config.Config) []byte {
 	if p.DeadLetter || p.Capped {
 		dst = protocol.AppendProperty(dst, protocol.PropDelay, strconv.Itoa(p.DelayLevel))
 	}
+
 	if p.UniqKey == "" {
 		dst = append(dst, protocol.PropUniqKey...)
 		dst = append(dst, 1)
 		dst = protocol.AppendUniqKey(dst)
 		dst = append(dst, 2)
 	}
+
 	return dst
 }
 
@@ -160,6 +168,7 @@ func (p *Properties) AppendCommon(dst []byte, cfg *config.Config) []byte {
 	} else {
 		dst = append(dst, p.Raw...)
 	}
+
 	dst = protocol.AppendProperty(dst, protocol.PropMsgRegion, cfg.RegionID)
 	dst = protocol.AppendProperty(dst, protocol.PropTraceOn, strconv.FormatBool(cfg.TraceOn))
 	return protocol.AppendProperty(dst, protocol.PropCluster, cfg.BrokerClusterName)
@@ -202,6 +211,7 @@ func (c *TimerRequest) deliveryTime(now int64) (int64, error) {
 		n, err := strconv.ParseInt(c.ms, 10, 64)
 		return now + protocol.ClampMillis(n), err
 	}
+
 	return strconv.ParseInt(c.at, 10, 64)
 }
 
@@ -221,6 +231,7 @@ func (c *TimerRequest) Divert(
 	if t.FatalError() != nil {
 		return properties, 0, store.ServiceNotAvailable
 	}
+
 	now := time.Now().UnixMilli()
 	at, err := c.deliveryTime(now)
 	switch {
@@ -229,10 +240,12 @@ func (c *TimerRequest) Divert(
 	case at <= now:
 		return properties, 0, store.PutOK
 	}
+
 	out = t.SlotBefore(at)
 	if t.IsCongested(out) {
 		return properties, 0, store.WheelTimerFlowControl
 	}
+
 	var digits [20]byte
 	properties = protocol.AppendProperty(properties, protocol.PropTimerOutMs,
 		protocol.UnsafeString(strconv.AppendInt(digits[:0], out, 10)))

@@ -54,6 +54,7 @@ func (w *Writer) Rejection(s store.Status) (protocol.ResponseCode, string) {
 	case store.InSyncReplicasNotEnough:
 		return protocol.RespSystemError, "in-sync replicas not enough"
 	}
+
 	return timerRejection(w.Config.Get(), s)
 }
 
@@ -72,6 +73,7 @@ func timerRejection(cfg *config.Config, s store.Status) (protocol.ResponseCode, 
 		return protocol.RespSystemError, fmt.Sprintf("accurate timer message is not enabled, timerWheelEnable is %t",
 			cfg.TimerWheelEnable)
 	}
+
 	return protocol.RespSystemError, s.String()
 }
 
@@ -98,6 +100,7 @@ func StoredCode(s store.Status) (protocol.ResponseCode, bool) {
 	case store.SlaveNotAvailable:
 		return protocol.RespSlaveNotAvailable, true
 	}
+
 	return 0, false
 }
 
@@ -189,5 +192,6 @@ func (w *Writer) FlowControl(r *remoting.Request) string {
 		}
 		return fmt.Sprintf(remarkTimeout, waited.Milliseconds(), r.Conn.Unanswered())
 	}
+
 	return ""
 }

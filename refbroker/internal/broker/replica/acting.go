@@ -30,16 +30,19 @@ type actingMaster struct {
 func (a *actingMaster) watchGroup(stop <-chan struct{}) {
 	ctx, cancel := task.Until(stop)
 	defer cancel()
+
 	var acting *role.Tenure
 	defer func() {
 		if acting != nil {
 			acting.End()
 		}
 	}()
+
 	for {
 		if a.refreshMemberGroup(ctx) {
 			acting = a.setActing(acting, a.Role.ActingMaster())
 		}
+
 		select {
 		case <-stop:
 			return
@@ -55,13 +58,16 @@ func (a *actingMaster) refreshMemberGroup(ctx context.Context) bool {
 		if len(g.BrokerAddrs) == 0 {
 			continue
 		}
+
 		alive := len(g.BrokerAddrs)
 		if g.BrokerAddrs[a.Role.BrokerID()] == "" { // the name server may have dropped this broker
 			alive++
 		}
+
 		a.Role.SetMemberGroup(slices.Min(slices.Collect(maps.Keys(g.BrokerAddrs))), alive)
 		return true
 	}
+
 	return false
 }
 
@@ -85,6 +91,7 @@ func (a *actingMaster) setActing(now *role.Tenure, wanted bool) *role.Tenure {
 		}
 		return nil
 	}
+
 	return now
 }
 
@@ -104,8 +111,10 @@ func (a *actingMaster) syncFromActingMaster() {
 	if cfg := a.Config.Get(); !cfg.EnableSlaveActingMaster || cfg.SkipPreOnline {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), preOnlineTimeout)
 	defer cancel()
+
 	for _, addr := range a.registeredSlaves(ctx) {
 		err := a.checkLogRange(ctx, addr)
 		if err == nil {
@@ -124,11 +133,13 @@ func (a *actingMaster) checkLogRange(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
+
 	begin, noBegin := strconv.ParseInt(info["commitLogMinOffset"], 10, 64)
 	end, noEnd := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
 	if ownBegin, ownEnd := a.Store.MinPhysical(), a.Store.MaxPhysical(); begin > ownBegin || end > ownEnd {
 		return fmt.Errorf("its log spans %d to %d, and this master's %d to %d", begin, end, ownBegin, ownEnd)
 	}
+
 	return errors.Join(noBegin, noEnd)
 }
 
@@ -142,6 +153,7 @@ func (a *actingMaster) registeredSlaves(ctx context.Context) (addrs []string) {
 		}
 		break
 	}
+
 	return addrs
 }
 
@@ -153,14 +165,17 @@ func (a *actingMaster) syncProgressFrom(ctx context.Context, addr string, servic
 	if err != nil {
 		return err
 	}
+
 	offsets, err := a.Client.Admin(addr).ConsumerOffsets(ctx)
 	if err != nil {
 		return err
 	}
+
 	maps.DeleteFunc(offsets.OffsetTable, func(name string, _ map[int32]int64) bool {
 		k, _ := protocol.ParseTopicGroup(name)
 		return !services && strings.HasPrefix(k.Group, protocol.PrefixSystemGroup)
 	})
+
 	if own := a.Offsets.Version(); offsets.DataVersion != nil {
 		v := *offsets.DataVersion
 		v.Timestamp, own.Timestamp = 0, 0 // without a file, the local timestamp is the start time
@@ -168,17 +183,21 @@ func (a *actingMaster) syncProgressFrom(ctx context.Context, addr string, servic
 			a.Offsets.Merge(&offsets)
 		}
 	}
+
 	if !services {
 		return nil
 	}
+
 	var delays protocol.DelayOffsetTable
 	if err := a.Client.Query(ctx, addr, protocol.CodeGetAllDelayOffset, nil, &delays); err != nil {
 		return err
 	}
+
 	a.Delay.AdvanceTo(&delays)
 	if a.Timer == nil {
 		return nil
 	}
+
 	resp, err := a.Client.Call(ctx, addr, &protocol.Command{Code: protocol.CodeGetTimerCheckPoint})
 	if err != nil {
 		return err

@@ -41,8 +41,10 @@ func (r *replicasManager) currentLinks() []*controllerLink {
 func (r *replicasManager) findControllers() {
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
+
 	ctx, cancel = context.WithTimeout(ctx, peers.Timeout)
 	defer cancel()
+
 	addrs, err := r.Config.Get().FindControllers(ctx, net.DefaultResolver.LookupHost, r.resolved)
 	if err != nil {
 		r.Log.Warn("controllers not found", "err", err)
@@ -58,8 +60,10 @@ func (r *replicasManager) findControllers() {
 func (r *replicasManager) setControllers(listed []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.lease.SetControllerCount(len(listed), r.Config.Get().ControllersByDNS)
 	r.listed = listed
+
 	for _, addr := range listed {
 		if slices.ContainsFunc(r.links, func(l *controllerLink) bool { return l.addr == addr }) {
 			continue
@@ -77,14 +81,17 @@ func (l *controllerLink) expandAddress(ctx context.Context, conn *remoting.Conn)
 	l.r.mu.Lock()
 	isOnlyAddress := slices.Equal(l.r.listed, []string{l.addr})
 	l.r.mu.Unlock()
+
 	if !isOnlyAddress || l.r.Config.Get().ControllersByDNS {
 		return false
 	}
+
 	m, err := fetchMetadata(ctx, conn)
 	all := m.Addresses()
 	if err != nil || len(all) < 2 {
 		return false
 	}
+
 	l.r.setControllers(all)
 	return !slices.Contains(all, l.addr)
 }
@@ -119,6 +126,7 @@ func (r *replicasManager) dropLink(l *controllerLink) bool {
 func (l *controllerLink) run() {
 	ctx, cancel := task.Until(l.r.Stop)
 	defer cancel()
+
 	for {
 		if err := l.poll(ctx); err != nil && ctx.Err() == nil {
 			l.rejection.Log(l.r.Log, l.addr, err)
@@ -128,6 +136,7 @@ func (l *controllerLink) run() {
 				return
 			}
 		}
+
 		select {
 		case <-l.r.Stop:
 			return
@@ -141,8 +150,10 @@ func (l *controllerLink) run() {
 func (l *controllerLink) poll(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(ctx, peers.Timeout)
 	defer cancel()
+
 	conn := l.conn.Load()
 	if conn == nil || conn.Closed() {
 		var err error
@@ -155,21 +166,26 @@ func (l *controllerLink) poll(ctx context.Context) error {
 			conn.Close()
 			return errExpanded
 		}
+
 		conn.OnClose(l.r.lease.ConnectionLost)
 		l.conn.Store(conn)
 	}
+
 	until, err := l.heartbeat(ctx, conn)
 	if err != nil {
 		return err
 	}
+
 	m, err := fetchMetadata(ctx, conn)
 	if err != nil {
 		return err
 	}
+
 	l.watcher.Watch(conn, func() {
 		task.Notify(l.wakeup)
 		task.Notify(l.r.wakeup) // this controller now considers the broker dead, and may elect another master
 	})
+
 	if m.IsLeader {
 		l.r.setLeader(l.addr, "")
 	}
@@ -187,8 +203,10 @@ func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (ti
 	if id == 0 || r.muted.Load() {
 		return time.Time{}, nil
 	}
+
 	cfg := r.Config.Get()
 	until := r.lease.BeforeHeartbeat(protocol.Millis(cfg.ControllerHeartbeatTimeout))
+
 	resp, err := conn.Invoke(ctx, protocol.NewRequest(protocol.CodeBrokerHeartbeat, &protocol.BrokerHeartbeatRequestHeader{
 		ClusterName:      cfg.BrokerClusterName,
 		BrokerAddr:       r.Role.Addr(),
@@ -206,6 +224,7 @@ func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (ti
 	if err != nil {
 		return time.Time{}, fmt.Errorf("heartbeat: %w", err)
 	}
+
 	return until, nil
 }
 

@@ -26,9 +26,11 @@ func (r *replicasManager) handOver() {
 	if !r.Config.Get().HandOverOnShutdown || !r.Role.IsMaster() {
 		return
 	}
+
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), r.handoverTimeout)
 	defer cancel()
+
 	err := errNoSuccessor
 	if r.awaitInSyncReplica(ctx) {
 		r.Role.BeginHandover()
@@ -37,10 +39,12 @@ func (r *replicasManager) handOver() {
 			err = r.electSuccessor(ctx, r.ha.CaughtUpReplicas())
 		}
 	}
+
 	if err != nil {
 		r.Log.Warn("master stops without a successor", "broker", r.Config.Get().BrokerName, "err", err)
 		return
 	}
+
 	r.Log.Info("handed over", "broker", r.Config.Get().BrokerName, "took", time.Since(began).Round(time.Microsecond))
 }
 
@@ -68,14 +72,18 @@ func (r *replicasManager) resign() {
 	if broken == nil || !r.Role.IsMaster() || r.Role.InHandover() || task.Stopped(r.Stop) {
 		return
 	}
+
 	complete := r.ha.CaughtUpReplicas()
 	if len(complete) == 0 {
 		return
 	}
+
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
+
 	ctx, cancel = context.WithTimeout(ctx, r.handoverTimeout)
 	defer cancel()
+
 	r.Log.Warn("handing over", "broker", r.Config.Get().BrokerName, "because", broken)
 	if err := r.electSuccessor(ctx, complete); err != nil {
 		r.Log.Warn("no replica could replace this master", "broker", r.Config.Get().BrokerName, "err", err)
@@ -92,6 +100,7 @@ func (r *replicasManager) awaitReplicas(ctx context.Context) error {
 				behind = max(behind, s.End-c.Ack)
 			}
 		}
+
 		if behind == 0 {
 			return nil
 		}
@@ -119,6 +128,7 @@ func (r *replicasManager) electSuccessor(ctx context.Context, complete []int64) 
 			return r.awaitSuccessor(ctx, out.MasterAddress)
 		}
 	}
+
 	return err
 }
 
@@ -150,14 +160,17 @@ func (s *slaveSync) syncFromOldMaster() {
 	if addr == "" {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), oldMasterProbeTimeout)
 	defer cancel()
+
 	_, _, err := s.fetchLogEnd(ctx, addr)
 	if err == nil {
 		ctx, cancel = context.WithTimeout(context.Background(), finalSyncTimeout)
 		defer cancel()
 		err = s.syncFrom(ctx, addr)
 	}
+
 	if err != nil {
 		s.Log.Info("cannot sync from the old master; using the tables of the last periodic sync", "master", addr, "err", err)
 	}

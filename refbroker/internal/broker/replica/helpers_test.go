@@ -44,6 +44,7 @@ type testBroker struct {
 
 func startBroker(t testing.TB, cfg config.Config, log *slog.Logger) *testBroker {
 	t.Helper()
+
 	b, p, err := StartBroker(cfg, log)
 	if err != nil {
 		t.Fatal(err)

@@ -48,9 +48,11 @@ func (i *Identity) load(log *slog.Logger) (id int64, err error) {
 	} else {
 		id, _, err = i.read(i.path, 3)
 	}
+
 	if err != nil || id == 0 {
 		return 0, err
 	}
+
 	for _, f := range i.files(id) {
 		if found, _ := vfs.ReadFile(i.fs, f.path); string(found) != f.text {
 			log.Warn("a file with the broker's identity is missing or damaged: restoring it from the other one",
@@ -60,6 +62,7 @@ func (i *Identity) load(log *slog.Logger) (id int64, err error) {
 			}
 		}
 	}
+
 	return id, nil
 }
 
@@ -99,11 +102,13 @@ func (i *Identity) parse(path, text string, parts int) (id int64, code string, e
 		return 0, "", fmt.Errorf("%w: %s has %q, want cluster#name#id; restore it: mqadmin getSyncStateSet shows the ids",
 			ErrTopology, path, text)
 	}
+
 	if words[0] != i.cluster || words[1] != i.name {
 		return 0, "", fmt.Errorf("%w: %s says that this store is of broker %s in cluster %s, and the settings say %s in cluster %s; "+
 			"correct brokerName and brokerClusterName, or set storePathRootDir to another directory",
 			ErrTopology, path, words[1], words[0], i.name, i.cluster)
 	}
+
 	if parts == 4 {
 		code = words[3]
 	}
@@ -151,11 +156,13 @@ func LoadIdentity(fsys vfs.FS, log *slog.Logger, cfg *config.Config) (*Identity,
 	if i.replicated, err = cfg.HasEpochs(i.fs, cfg.StorePathRootDir); err != nil {
 		return nil, err
 	}
+
 	if id == 0 && i.replicated {
 		return nil, fmt.Errorf("%w: %s is lost, but the store was replicated before; "+
 			"restore it as cluster#name#id (mqadmin getSyncStateSet shows the ids), "+
 			"or move the whole store directory away to copy everything from the master", ErrTopology, i.path)
 	}
+
 	i.id.Store(id)
 	_, err = i.fs.Stat(filepath.Join(cfg.StorePathRootDir, "checkpoint")) // without a checkpoint, the log may be incomplete
 	i.unverified.Store(id != 0 && err != nil)
@@ -170,6 +177,7 @@ func (i *Identity) CheckStore(s *store.Store, cfg *config.Config) error {
 	if i.id.Load() != 0 && !s.StoppedCleanly() {
 		i.unverified.Store(true)
 	}
+
 	i.trustedEnd = store.NoLimit
 	if i.id.Load() != 0 && acksNeedTwoCopies(cfg) && s.DamagedUntil() > s.ConfirmOffset() {
 		i.trustedEnd = max(s.ConfirmOffset()-1, 0) // minus 1, so that this replica loses a tie
@@ -178,6 +186,7 @@ func (i *Identity) CheckStore(s *store.Store, cfg *config.Config) error {
 	if i.id.Load() == 0 || i.replicated || s.MaxPhysical() == s.MinPhysical() {
 		return nil
 	}
+
 	return fmt.Errorf("%w: %s is lost, and without it this log cannot be compared with the master's; restore it, "+
 		"or move the whole store directory away to copy "+
 		"everything from the master (a store that has never been replicated yet starts without %s and its -copy)",

@@ -16,6 +16,7 @@ import (
 
 func TestIdentity(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	i := newIdentity(vfs.OS, &cfg)
 	if id, err := i.load(brokertest.Log(t)); id != 0 || err != nil {
@@ -36,6 +37,7 @@ func TestIdentity(t *testing.T) {
 	if id, _, err := i.pendingApplication(); id != 0 || err != nil {
 		t.Errorf("the application is still there: %d, %v", id, err)
 	}
+
 	for text, want := range map[string]string{
 		"DefaultCluster#broker-t#3":      "",
 		"DefaultCluster#broker-x#3":      "is of broker broker-x in cluster DefaultCluster",
@@ -57,12 +59,14 @@ func TestIdentity(t *testing.T) {
 // TestIdentityHeals damages either file in every way. The id is loaded, and the file is restored.
 func TestIdentityHeals(t *testing.T) {
 	t.Parallel()
+
 	disk := vfstest.NewDisk(1, 0)
 	log := slog.New(slog.DiscardHandler)
 	i := &Identity{fs: disk, path: "/brokerIdentity", cluster: "C", name: "broker-a"}
 	if err := i.saveID(12); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range i.files(12) {
 		for _, damaged := range vfstest.Damaged([]byte(f.text)) {
 			if err := vfstest.Replace(disk, f.path, damaged); err != nil {
@@ -73,6 +77,7 @@ func TestIdentityHeals(t *testing.T) {
 			}
 		}
 	}
+
 	i.name = "broker-b"
 	if _, err := i.load(log); !errors.Is(err, ErrTopology) {
 		t.Errorf("with another brokerName: %v", err)

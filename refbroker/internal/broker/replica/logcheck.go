@@ -117,10 +117,12 @@ func (r *replicasManager) writeFlushMarks() {
 			return
 		case <-r.setChanged:
 		}
+
 		_, epoch := r.ha.SyncStateSet()
 		if epoch == written || r.Identity.unverified.Load() || r.Store.FatalError() != nil {
 			continue
 		}
+
 		mark := flushMark{epoch, r.Store.MaxPhysical()}
 		err := r.Store.Flush()
 		if err == nil {
@@ -130,6 +132,7 @@ func (r *replicasManager) writeFlushMarks() {
 			r.Log.Warn("file not written", "file", r.flushMarkPath(), "err", err)
 			continue
 		}
+
 		written = epoch
 	}
 }
@@ -149,6 +152,7 @@ func (r *replicasManager) verifyLog(ctx context.Context) error {
 	if r.Store.MaxPhysical() < c.mark.End || r.Identity.hasDamagedEnd() {
 		c.mark = flushMark{}
 	}
+
 	for last := ""; ; {
 		err := c.step(ctx)
 		if err == nil {
@@ -158,6 +162,7 @@ func (r *replicasManager) verifyLog(ctx context.Context) error {
 			last = err.Error()
 			r.Log.Warn(logNotElectable, "broker", r.Config.Get().BrokerName, "id", r.Identity.ID(), "reason", err)
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -165,6 +170,7 @@ func (r *replicasManager) verifyLog(ctx context.Context) error {
 		case <-time.After(controllerRetryDelay):
 		}
 	}
+
 	r.Identity.unverified.Store(false)
 	r.startHeartbeats()
 	r.Log.Info("log verified", "broker", r.Config.Get().BrokerName, "id", r.Identity.ID(), "end", r.Store.MaxPhysical())
@@ -183,16 +189,19 @@ func (c *logCheck) step(ctx context.Context) error {
 	if c.hasCaughtUp() {
 		return nil
 	}
+
 	info, err := c.replicasInfo(ctx)
 	if err != nil {
 		return err
 	}
+
 	members := idsOf(info.InSyncReplicas)
 	self := c.Identity.ID()
 	isMember := slices.Contains(members, self)
 	if !isMember && !c.Identity.hasDamagedEnd() {
 		return nil
 	}
+
 	master := protocol.MasterInfo{
 		MasterAddress:     info.MasterAddress,
 		MasterEpoch:       info.MasterEpoch,
@@ -204,10 +213,12 @@ func (c *logCheck) step(ctx context.Context) error {
 	if master.MasterBrokerID != 0 && master.MasterBrokerID != self && c.isServingMaster(ctx, master.MasterAddress) {
 		return c.catchUp(ctx, &master, members)
 	}
+
 	logs, complete, err := c.otherLogs(ctx, info)
 	if err != nil {
 		return err
 	}
+
 	// in a tie, this replica or else a member
 	best := longestLog(append([]replicaLog{{self, c.electionEntries()}}, logs...), members)
 	if best == self {
@@ -216,6 +227,7 @@ func (c *logCheck) step(ctx context.Context) error {
 		}
 		return nil
 	}
+
 	if isMember && !slices.Contains(members, best) {
 		c.compared = nil
 		for _, log := range logs {
@@ -223,6 +235,7 @@ func (c *logCheck) step(ctx context.Context) error {
 		}
 		err = c.admit(ctx, &master, best)
 	}
+
 	if err == nil && master.MasterBrokerID == self {
 		err = c.propose(ctx, best, true)
 	}
@@ -243,12 +256,14 @@ func (c *logCheck) catchUp(ctx context.Context, master *protocol.MasterInfo, mem
 		if err != nil {
 			return err
 		}
+
 		c.goal = new(positionOf(log))
 		c.epoch = master.MasterEpoch
 		if c.hasCaughtUp() {
 			return nil
 		}
 	}
+
 	err := c.applyRole(master, &protocol.SyncStateSet{SyncStateSet: members})
 	return errors.Join(fmt.Errorf("it is catching up with master %d", master.MasterBrokerID), err)
 }
@@ -285,6 +300,7 @@ func longestLog(logs []replicaLog, members []int64) int64 {
 			hasIntactMember = true
 		}
 	}
+
 	position := func(log replicaLog) logPosition {
 		if log.DamagedEnd > 0 && damaged > 1 && !hasIntactMember {
 			return positionAt(log.EpochEntryCache, log.DamagedEnd-1) // minus 1, so that it loses a tie with an intact log
@@ -300,6 +316,7 @@ func longestLog(logs []replicaLog, members []int64) int64 {
 func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (logs []replicaLog, complete bool, _ error) {
 	all := slices.Concat(info.InSyncReplicas, info.NotInSyncReplicas)
 	all = slices.DeleteFunc(all, func(o protocol.ReplicaIdentity) bool { return o.BrokerID == c.Identity.ID() })
+
 	members := idsOf(info.InSyncReplicas)
 	required := idsOf(all)
 	cfg := c.Config.Get()
@@ -309,6 +326,7 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 	} else if c.mark.SetEpoch == info.SyncStateSetEpoch && !anyMayAck {
 		required = members
 	}
+
 	responses := make([]*protocol.EpochEntryCache, len(all))
 	var queries sync.WaitGroup
 	for i, o := range all {
@@ -316,6 +334,7 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 			queries.Go(func() { responses[i], _ = c.fetchEpochs(ctx, o.BrokerAddress) }) // a failure is reported below
 		}
 	}
+
 	queries.Wait()
 	complete = true
 	var missing []string
@@ -332,9 +351,11 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 			complete = false
 		}
 	}
+
 	if len(missing) == 0 || c.allowsUncleanElection(ctx) {
 		return logs, complete, nil
 	}
+
 	slices.Sort(missing)
 	return nil, false, fmt.Errorf("no response from replica %s, which may have messages that this one lacks; start it, or, "+
 		"if it is gone for good, accept the risk with: mqadmin cleanBrokerMetadata -a CONTROLLER -c %s -bn %s -b ID",
@@ -348,16 +369,19 @@ func (r *replicasManager) adoptFormerID(ctx context.Context) (adopted bool, _ er
 	if !acksNeedTwoCopies(r.Config.Get()) || r.Store.MaxPhysical() > 0 {
 		return false, nil
 	}
+
 	info, err := r.replicasInfo(ctx)
 	if err != nil || len(info.InSyncReplicas) != 1 || info.InSyncReplicas[0].BrokerAddress != r.Role.Addr() {
 		return false, err
 	}
+
 	id := info.InSyncReplicas[0].BrokerID
 	r.muted.Store(true)
 	r.Identity.unverified.Store(true)
 	if err := r.Identity.saveID(id); err != nil {
 		return false, err
 	}
+
 	r.Identity.id.Store(id)
 	r.Log.Warn("this broker has lost its store, and takes its former id to hand its group over", "id", id)
 	return true, nil
@@ -375,6 +399,7 @@ func (r *replicasManager) checkFormerID(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for _, member := range info.InSyncReplicas {
 		if member.BrokerAddress == r.Role.Addr() && member.BrokerID < r.Identity.ID() {
 			if cfg := r.Config.Get(); len(info.InSyncReplicas) == 1 && acksNeedTwoCopies(cfg) {
@@ -387,10 +412,12 @@ func (r *replicasManager) checkFormerID(ctx context.Context) error {
 				return errors.Join(fmt.Errorf("this broker must take its former id %d, the only member of the SyncStateSet", member.BrokerID),
 					err)
 			}
+
 			return fmt.Errorf("this broker has lost the store of replica %d, which is still in the SyncStateSet; if that has no "+
 				"other member, accept the loss with enableElectUncleanMaster=true on the controllers", member.BrokerID)
 		}
 	}
+
 	return nil
 }
 
@@ -412,10 +439,12 @@ func (r *replicasManager) allowsUncleanElection(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
+
 	settings, err := conf.Parse("controller", resp.Body)
 	if err != nil {
 		return false
 	}
+
 	value, _ := settings.Get("enableElectUncleanMaster")
 	return value == "true"
 }
@@ -430,6 +459,7 @@ func (r *replicasManager) replicasInfo(ctx context.Context) (*protocol.ReplicasI
 	if err != nil {
 		return nil, fmt.Errorf("request the SyncStateSet: %w", err)
 	}
+
 	info := all.ReplicasInfoTable[r.Config.Get().BrokerName]
 	return &info, nil
 }

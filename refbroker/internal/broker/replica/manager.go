@@ -85,9 +85,11 @@ func (r *replicasManager) awaitRole(limit time.Duration) error {
 			waits = false
 		}
 	}
+
 	for time.Since(began) < limit && r.Role.IsMaster() && !r.lease.Valid() {
 		time.Sleep(time.Millisecond)
 	}
+
 	return nil
 }
 
@@ -97,12 +99,14 @@ const controllerRetryDelay = 200 * time.Millisecond
 func (r *replicasManager) run() {
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
+
 	registered, lastError := false, ""
 	started := time.Now()
 	lastUnique := started // the last time without a sign of another broker with this id
 	for {
 		var err error
 		sentAt := time.Now()
+
 		if !registered {
 			err = r.register(ctx)
 			registered = err == nil
@@ -112,7 +116,9 @@ func (r *replicasManager) run() {
 				!protocol.IsResponseError(err, protocol.RespControllerBrokerMetadataNotExist,
 					protocol.RespControllerBrokerNeedToBeRegistered)
 		}
+
 		r.duplicateID.Store(errors.Is(err, errDuplicateID))
+
 		if !r.duplicateID.Load() {
 			lastUnique = sentAt
 		} else if sentAt.Sub(lastUnique) > r.expiryTime() {
@@ -120,6 +126,7 @@ func (r *replicasManager) run() {
 			r.fatal <- fmt.Errorf("%w: %w", ErrTopology, err)
 			return
 		}
+
 		pause := protocol.Millis(r.Config.Get().SyncBrokerMetadataPeriod)
 		if err == nil {
 			r.lease.Confirm(sentAt)
@@ -132,6 +139,7 @@ func (r *replicasManager) run() {
 				r.Log.Warn("controllers do not give this broker a role", "err", err)
 			}
 		}
+
 		select {
 		case <-r.Stop:
 			return
@@ -159,6 +167,7 @@ func (r *replicasManager) callLeader(
 	if addr == "" {
 		return nil, errNoController
 	}
+
 	resp, err := r.Client.Call(ctx, addr, &protocol.Command{Code: code, Header: header, Body: body})
 	if (err != nil && !protocol.IsResponseError(err)) || protocol.IsResponseError(err, protocol.RespControllerNotLeader) {
 		r.setLeader("", addr)
@@ -166,6 +175,7 @@ func (r *replicasManager) callLeader(
 	if resp != nil && result != nil {
 		err = errors.Join(err, protocol.DecodeHeader(resp.Fields, result))
 	}
+
 	return resp, err
 }
 
@@ -184,9 +194,11 @@ func (r *replicasManager) setLeader(addr, old string) {
 		r.leader = addr
 	}
 	r.mu.Unlock()
+
 	if changed && addr != "" {
 		task.Notify(r.wakeup)
 	}
+
 	if changed && addr == "" {
 		for _, l := range r.currentLinks() {
 			task.Notify(l.wakeup)
@@ -201,6 +213,7 @@ func (r *replicasManager) register(ctx context.Context) error {
 			return err
 		}
 	}
+
 	cfg := r.Config.Get()
 	var out protocol.RegisterBrokerToControllerResponseHeader
 	resp, err := r.callLeader(ctx, protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{
@@ -217,14 +230,17 @@ func (r *replicasManager) register(ctx context.Context) error {
 		}
 		return r.explainUnknownID(fmt.Errorf("register: %w", err))
 	}
+
 	if protocol.IsResponseError(err, protocol.RespControllerBrokerIDInvalid) {
 		return fmt.Errorf("register: %w: %w; if that is not an earlier process of this broker, "+
 			"one of the two has a copy of the other's store directory: stop one of them, "+
 			"or start this one with an empty directory, into which it copies everything from the master", errDuplicateID, err)
 	}
+
 	if err != nil {
 		return fmt.Errorf("register: %w", err)
 	}
+
 	if r.Identity.unverified.Load() {
 		r.duplicateID.Store(false)
 		if err := r.verifyLog(ctx); err != nil {
@@ -232,15 +248,18 @@ func (r *replicasManager) register(ctx context.Context) error {
 		}
 		return r.register(ctx) // the master may have changed meanwhile
 	}
+
 	set := decodeSyncStateSet(resp.Body)
 	if len(set.SyncStateSet) > 0 && r.Store.MaxPhysical() == 0 {
 		if err := r.checkFormerID(ctx); err != nil {
 			return err
 		}
 	}
+
 	if out.MasterBrokerID == 0 {
 		return r.followOrElect(ctx)
 	}
+
 	return r.applyRole(&protocol.MasterInfo{
 		MasterBrokerID:    out.MasterBrokerID,
 		MasterAddress:     out.MasterAddress,
@@ -268,22 +287,26 @@ func (r *replicasManager) applyForID(ctx context.Context) error {
 	if err != nil { // nothing was stored under that id, so the broker can take another one
 		r.Log.Warn("an unfinished application for a broker id is damaged: applying again", "err", err)
 	}
+
 	if id == 0 {
 		if adopted, err := r.adoptFormerID(ctx); adopted || err != nil {
 			return err
 		}
+
 		var next protocol.GetNextBrokerIDResponseHeader
 		if _, err := r.callLeader(ctx, protocol.CodeControllerGetNextBrokerID,
 			&protocol.GetNextBrokerIDRequestHeader{ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName},
 			nil, &next); err != nil {
 			return fmt.Errorf("request a broker id: %w", err)
 		}
+
 		id = next.NextBrokerID
 		code = fmt.Sprintf("%s;%d", r.Role.Addr(), time.Now().UnixMilli())
 		if err := r.Identity.saveApplication(id, code); err != nil {
 			return err
 		}
 	}
+
 	_, err = r.callLeader(ctx, protocol.CodeControllerApplyBrokerID, &protocol.ApplyBrokerIDRequestHeader{
 		ClusterName: cfg.BrokerClusterName,
 		BrokerName:  cfg.BrokerName,
@@ -299,6 +322,7 @@ func (r *replicasManager) applyForID(ctx context.Context) error {
 	if err := r.Identity.saveID(id); err != nil {
 		return err
 	}
+
 	r.Identity.id.Store(id)
 	r.Log.Info("broker id assigned", "broker", cfg.BrokerName, "id", id)
 	return nil
@@ -317,6 +341,7 @@ func (r *replicasManager) elect(ctx context.Context) error {
 			r.Log.Debug("controller does not respond", "address", l.addr, "err", err)
 		}
 	}
+
 	return r.propose(ctx, r.Identity.ID(), false)
 }
 
@@ -337,6 +362,7 @@ func (r *replicasManager) propose(ctx context.Context, id int64, designate bool)
 	if out.MasterBrokerID == 0 {
 		return errors.New("the group has no master yet")
 	}
+
 	set := decodeSyncStateSet(resp.Body)
 	set.SyncStateSetEpoch = out.SyncStateSetEpoch
 	return r.applyRole(&out, set)
@@ -379,6 +405,7 @@ func (r *replicasManager) fetchMaster(ctx context.Context) (*protocol.MasterInfo
 	if err != nil {
 		return nil, nil, fmt.Errorf("query the master: %w", err)
 	}
+
 	set := decodeSyncStateSet(resp.Body)
 	return &protocol.MasterInfo{
 		MasterBrokerID:    out.MasterBrokerID,
@@ -400,6 +427,7 @@ func decodeSyncStateSet(body []byte) *protocol.SyncStateSet {
 func (r *replicasManager) applyRole(m *protocol.MasterInfo, set *protocol.SyncStateSet) error {
 	r.roleMu.Lock()
 	defer r.roleMu.Unlock()
+
 	var err error
 	switch {
 	case m.MasterBrokerID == 0 || m.MasterEpoch < r.epoch:
@@ -419,17 +447,20 @@ func (r *replicasManager) applyRole(m *protocol.MasterInfo, set *protocol.SyncSt
 	default:
 		err = r.Transitions.BecomeSlave(m.MasterEpoch, r.Identity.ID(), m.MasterAddress)
 	}
+
 	if errors.Is(err, ha.ErrStaleEpoch) {
 		return r.explainUnknownID(err)
 	}
 	if err != nil {
 		return err
 	}
+
 	r.epoch = m.MasterEpoch
 	if len(set.SyncStateSet) > 0 {
 		r.ha.SetSyncStateSet(set.SyncStateSet, m.SyncStateSetEpoch)
 		task.Notify(r.setChanged)
 	}
+
 	r.assignOnce.Do(func() { close(r.assigned) })
 	return nil
 }
@@ -440,13 +471,16 @@ func (r *replicasManager) removeOtherMembers(m *protocol.MasterInfo, set *protoc
 	if len(set.SyncStateSet) <= 1 || !r.Config.Get().AllAckInSyncStateSet || r.Role.IsMaster() {
 		return nil
 	}
+
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
+
 	alone := protocol.SyncStateSet{SyncStateSet: []int64{r.Identity.ID()}, SyncStateSetEpoch: m.SyncStateSetEpoch}
 	epoch, err := r.alterSyncStateSet(ctx, m.MasterEpoch, &alone)
 	if err != nil {
 		return fmt.Errorf("remove the other replicas from the SyncStateSet: %w", err)
 	}
+
 	set.SyncStateSet = alone.SyncStateSet
 	m.SyncStateSetEpoch = epoch
 	return nil
@@ -457,10 +491,12 @@ func (r *replicasManager) removeOtherMembers(m *protocol.MasterInfo, set *protoc
 func (r *replicasManager) changeSyncStateSet(want []int64) error {
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
+
 	known, epoch := r.ha.SyncStateSet()
 	epoch, err := r.alterSyncStateSet(ctx, r.lastEpoch(), &protocol.SyncStateSet{SyncStateSet: want, SyncStateSetEpoch: epoch})
 	if err != nil {
 		task.Notify(r.wakeup) // there is a newer set or another master
+
 		// Only the following codes prove that the set is unchanged. RespControllerAlterSyncStateSetFailed is also the response if
 		// the controllers already have the wanted set. If this broker knows a different set, an earlier request has then
 		// succeeded, and its response was lost.
@@ -470,6 +506,7 @@ func (r *replicasManager) changeSyncStateSet(want []int64) error {
 		}
 		return fmt.Errorf("change the SyncStateSet to %v: %w", want, err)
 	}
+
 	r.ha.SetSyncStateSet(want, epoch)
 	task.Notify(r.setChanged)
 	r.Log.Info("replicas in sync", "broker", r.Config.Get().BrokerName, "ids", want, "epoch", epoch)
@@ -495,6 +532,7 @@ func (r *replicasManager) epochEntries() *protocol.EpochEntryCache {
 	for _, e := range r.ha.Epochs() {
 		all = append(all, protocol.EpochEntry{Epoch: e.Epoch, StartOffset: e.Start, EndOffset: e.End})
 	}
+
 	return &protocol.EpochEntryCache{
 		ClusterName: cfg.BrokerClusterName,
 		BrokerName:  cfg.BrokerName,

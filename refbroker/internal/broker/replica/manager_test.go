@@ -40,11 +40,13 @@ func ownController(t *testing.T) func(*controller.Config) {
 func (p *peer) killUnnoticed(other *peer) {
 	p.T.Helper()
 	link := p.b.replica.manager.links[0]
+
 	link.mu.Lock()
 	go func() {
 		<-p.b.replica.Stop
 		link.mu.Unlock()
 	}()
+
 	conn, err := other.Conn.Dial(p.T.Context(), link.addr)
 	if err != nil {
 		p.T.Fatal(err)
@@ -52,12 +54,14 @@ func (p *peer) killUnnoticed(other *peer) {
 	if _, err := link.heartbeat(p.T.Context(), conn); err != nil {
 		p.T.Fatal(err)
 	}
+
 	p.kill()
 }
 
 // loseTail makes a store look as if a crash had lost the end of its log.
 func loseTail(t *testing.T, dir string, from int64) {
 	t.Helper()
+
 	log, err := os.OpenFile(filepath.Join(dir, "commitlog", fmt.Sprintf("%020d", 0)), os.O_WRONLY, 0)
 	if err == nil {
 		_, err = log.WriteAt(make([]byte, 1000), from)
@@ -66,6 +70,7 @@ func loseTail(t *testing.T, dir string, from int64) {
 			os.Remove(filepath.Join(dir, "checkpoint.bak")),
 			os.WriteFile(filepath.Join(dir, "abort"), nil, 0o600))
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,6 +80,7 @@ func loseTail(t *testing.T, dir string, from int64) {
 // elect another one. Its slave finds it.
 func TestMasterMoves(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t, ownController(t))
 	cfg := g.ReplicaConfig(brokertest.OwnAddress(t))
 	master := startWith(t, cfg)
@@ -83,6 +89,7 @@ func TestMasterMoves(t *testing.T) {
 	if err := g.Controller.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	master.kill()
 	g.StartController()
 	brokertest.OwnAddress(t)(&cfg)
@@ -109,12 +116,14 @@ func respondWith(s *remoting.Server, headers map[protocol.RequestCode]protocol.H
 // The flag is set when the broker requests an election.
 func startWithJavaController(t *testing.T) (b *testBroker, requested *atomic.Bool) {
 	t.Helper()
+
 	java := remoting.NewServer(remoting.ServerOptions{})
 	at, err := java.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { java.Close() })
+
 	respondWith(java, map[protocol.RequestCode]protocol.Header{
 		protocol.CodeBrokerHeartbeat:           nil,
 		protocol.CodeControllerGetMetadataInfo: &protocol.GetMetaDataResponseHeader{IsLeader: true},
@@ -125,15 +134,18 @@ func startWithJavaController(t *testing.T) (b *testBroker, requested *atomic.Boo
 			MasterBrokerID: 1, MasterAddress: at.String(), MasterEpoch: 1,
 		},
 	})
+
 	java.Handle(protocol.CodeGetBrokerHAStatus, func(r *remoting.Request) { r.ReplyJSON(&protocol.HARuntimeInfo{Master: true}) })
 	requested = new(atomic.Bool)
 	java.Handle(protocol.CodeControllerElectMaster, func(r *remoting.Request) {
 		requested.Store(true)
 		r.Error(protocol.RespControllerElectMasterFailed, "")
 	})
+
 	java.Handle(protocol.CodeControllerAlterSyncStateSet, func(r *remoting.Request) {
 		r.Error(protocol.RespControllerAlterSyncStateSetFailed, "The newSyncStateSet is equal with oldSyncStateSet")
 	})
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.EnableControllerMode, cfg.ControllerAddr = true, at.String()
 	return startBroker(t, cfg, slog.New(slog.DiscardHandler)), requested
@@ -167,14 +179,18 @@ func TestLostAlterResponse(t *testing.T) {
 // before it asks the leader for an election.
 func TestElectionWithADeadController(t *testing.T) {
 	t.Parallel()
+
 	r := startWith(t, brokertest.StartGroup(t).ReplicaConfig()).b.replica.manager
 	dead := &controllerLink{r: r, addr: "127.0.0.1:1"}
+
 	dead.mu.Lock() // a heartbeat is on its way
 	r.mu.Lock()
 	r.links = append(slices.Clone(r.links), dead)
 	r.mu.Unlock()
+
 	result := make(chan error, 1)
 	go func() { result <- r.elect(t.Context()) }()
+
 	select {
 	case err := <-result:
 		if err != nil {
@@ -233,6 +249,7 @@ func TestControllersOfDNS(t *testing.T) {
 // service of Kubernetes does.
 func TestServiceOfControllers(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	follower := remoting.NewServer(remoting.ServerOptions{})
 	service, err := follower.Listen("127.0.0.1:0")
@@ -241,16 +258,19 @@ func TestServiceOfControllers(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { follower.Close() }) //nolint:errcheck // of no use
+
 	respondWith(follower, map[protocol.RequestCode]protocol.Header{
 		protocol.CodeBrokerHeartbeat: nil,
 		protocol.CodeControllerGetMetadataInfo: &protocol.GetMetaDataResponseHeader{
 			Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.Controller.Addr(), own),
 		},
 	})
+
 	p := startWith(t, g.ReplicaConfig(func(c *config.Config) {
 		c.ControllerAddr = service.String()
 		c.LocateInterval = 10
 	}))
+
 	p.Send("T", 0, "m", "")
 	brokertest.Eventually(t, "only the controllers themselves get heartbeats", func() bool {
 		return !slices.ContainsFunc(p.b.replica.manager.currentLinks(), func(l *controllerLink) bool {
@@ -271,6 +291,7 @@ func TestOtherControllers(t *testing.T) {
 // TestControllerClosesConnections: a controller that ends each connection is not called again without a pause.
 func TestControllerClosesConnections(t *testing.T) {
 	t.Parallel()
+
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.EnableControllerMode = true
 	cfg.ControllerAddr = brokertest.StartClosingServer(t)
@@ -282,6 +303,7 @@ func TestControllerClosesConnections(t *testing.T) {
 	if err := l.poll(t.Context()); err == nil {
 		t.Error("it has responded")
 	}
+
 	client.Close() // waits until all OnClose callbacks have run
 	if len(l.wakeup) > 0 || len(r.wakeup) > 0 {
 		t.Error("the next heartbeat comes at once")
@@ -291,6 +313,7 @@ func TestControllerClosesConnections(t *testing.T) {
 // TestRestartInTurn: a master that is stopped right after its replica has come back lets it catch up.
 func TestRestartInTurn(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	old := startWith(t, g.ReplicaConfig())
 	next := startWith(t, g.ReplicaConfig())
@@ -306,13 +329,16 @@ func TestRestartInTurn(t *testing.T) {
 // metadata, or are others; the broker names the files that are concerned.
 func TestForgottenReplica(t *testing.T) {
 	t.Parallel()
+
 	p := startWith(t, brokertest.StartGroup(t).ReplicaConfig())
 	r := p.b.replica.manager
 	r.Identity.id.Store(77)
 	unknown := r.register(t.Context())
+
 	r.roleMu.Lock()
 	r.epoch = -1 // as after a start
 	r.roleMu.Unlock()
+
 	older := r.applyRole(&protocol.MasterInfo{MasterBrokerID: 5}, &protocol.SyncStateSet{})
 	for _, err := range []error{unknown, older} {
 		for _, want := range []string{

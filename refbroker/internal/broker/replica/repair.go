@@ -41,6 +41,7 @@ type repairer struct {
 func (r *repairer) run(promoted chan<- error) {
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
+
 	r.damagedSince = time.Now()
 	for last := ""; ; {
 		err := r.Store.Repair(ctx, r.findReplicas)
@@ -56,6 +57,7 @@ func (r *repairer) run(promoted chan<- error) {
 				promoted = nil
 			}
 		}
+
 		if err != nil && ctx.Err() == nil && err.Error() != last {
 			last = err.Error()
 			r.Log.Error("THE STORE IS DAMAGED, and whatever needs that part of it waits for the repair", "err", err)
@@ -66,6 +68,7 @@ func (r *repairer) run(promoted chan<- error) {
 		if err != nil {
 			continue
 		}
+
 		select {
 		case <-r.Stop:
 			return
@@ -88,6 +91,7 @@ func (r *repairer) promote(ctx context.Context) error {
 			return fmt.Errorf("the log has lost its end: %w: %w", store.ErrDamaged, err)
 		}
 	}
+
 	return r.Transitions.BecomeMaster(0, func() {})
 }
 
@@ -101,11 +105,13 @@ func (r *repairer) findReplicas(ctx context.Context) (all []store.Replica, err e
 	} else {
 		addrs, err = r.registeredReplicas(ctx)
 	}
+
 	for i, addr := range slices.Backward(addrs) { // members of the SyncStateSet are the likeliest to respond
 		if !slices.Contains(addrs[i+1:], addr) {
 			all = append(all, r.replicaAt(addr))
 		}
 	}
+
 	return all, err
 }
 
@@ -113,6 +119,7 @@ func (r *repairer) findReplicas(ctx context.Context) (all []store.Replica, err e
 func (r *repairer) registeredReplicas(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberGroupTimeout)
 	defer cancel()
+
 	cfg := r.Config.Get()
 	addrs := slices.Sorted(slices.Values(r.acting.registeredSlaves(ctx)))
 	if cfg.BrokerRole == config.RoleSlave {
@@ -122,6 +129,7 @@ func (r *repairer) registeredReplicas(ctx context.Context) ([]string, error) {
 		}
 		return append(addrs, master), nil
 	}
+
 	if want := cfg.ExpectedReplicas() - 1; len(addrs) < want && time.Since(r.damagedSince) < absentSlaveTimeout {
 		return addrs, fmt.Errorf("%d of %d slaves are registered; start the others within %v", len(addrs), want, absentSlaveTimeout)
 	}
@@ -137,9 +145,11 @@ func (r *repairer) replicaAt(addr string) store.Replica {
 					"remove it with mqadmin cleanBrokerMetadata: %w", addr, err)
 			}
 		}()
+
 		if r.manager == nil {
 			return r.fetchRecords(ctx, addr, from, to)
 		}
+
 		// The replica may truncate its log at any time, so its epochs are checked both before and after the records are read.
 		same, err := r.commonPrefix(ctx, addr)
 		if err != nil || from >= same {
@@ -151,6 +161,7 @@ func (r *repairer) replicaAt(addr string) store.Replica {
 		if after, err := r.commonPrefix(ctx, addr); err != nil || after < same {
 			return store.Records{}, errors.Join(errors.New("its log has changed"), err)
 		}
+
 		return found, nil
 	}
 }
@@ -162,10 +173,12 @@ func (r *repairer) commonPrefix(ctx context.Context, addr string) (int64, error)
 	if err != nil {
 		return 0, err
 	}
+
 	var epochs []ha.Epoch
 	for _, e := range log.EpochList {
 		epochs = append(epochs, ha.Epoch{Epoch: e.Epoch, Start: e.StartOffset})
 	}
+
 	return r.ha.CommonPrefix(epochs), nil
 }
 
@@ -183,6 +196,7 @@ func (r *repairer) fetchRecords(ctx context.Context, addr string, from, to int64
 			return store.Records{}, nil
 		}
 	}
+
 	if err != nil {
 		return store.Records{}, err
 	}

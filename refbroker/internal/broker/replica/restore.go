@@ -32,6 +32,7 @@ func (s *Service) RestoreTables() {
 			s.Topics.MarkUnresolved(name)
 		}
 	}
+
 	s.slave.recreateMissingTopics()
 }
 
@@ -50,6 +51,7 @@ func (s *Service) retryRestore() {
 func (s *Service) restoreFromReplicas() error {
 	ctx, cancel := task.Until(s.Stop)
 	defer cancel()
+
 	addrs, unreachable := s.otherReplicas(ctx)
 	found := false
 	for _, addr := range addrs {
@@ -59,9 +61,11 @@ func (s *Service) restoreFromReplicas() error {
 			unreachable = errors.Join(unreachable, err)
 		}
 	}
+
 	if !found && unreachable != nil && s.manager != nil {
 		return unreachable
 	}
+
 	s.Topics.ClearLost()
 	return nil
 }
@@ -75,15 +79,18 @@ func (s *Service) otherReplicas(ctx context.Context) (addrs []string, _ error) {
 		}
 		return s.acting.registeredSlaves(ctx), nil
 	}
+
 	info, err := s.manager.replicasInfo(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, r := range slices.Concat(info.NotInSyncReplicas, info.InSyncReplicas) {
 		if r.BrokerAddress != s.Role.Addr() {
 			addrs = append(addrs, r.BrokerAddress)
 		}
 	}
+
 	return addrs, nil
 }
 
@@ -102,16 +109,19 @@ func (s *Service) restoreFrom(ctx context.Context, addr string) error {
 		at := positionOf(log)
 		isPrefix = slices.ContainsFunc(s.ha.Epochs(), func(e ha.Epoch) bool { return e.Epoch == at.epoch && at.end <= e.End })
 	}
+
 	var t configTables
 	if err := s.slave.fetchConfigs(ctx, addr, &t); protocol.IsResponseError(err, protocol.RespSystemError) && !t.hasTopics {
 		return errNoTable
 	} else if err != nil {
 		return err
 	}
+
 	serving := s.Role.IsMaster()
 	if t.topics != nil {
 		s.slave.rebuildQueues(s.Topics.Restore(t.topics, !serving))
 	}
+
 	if t.groups != nil {
 		if serving {
 			own := s.Groups.Snapshot()
@@ -120,6 +130,7 @@ func (s *Service) restoreFrom(ctx context.Context, addr string) error {
 		}
 		s.Groups.SyncFromMaster(t.groups)
 	}
+
 	s.Modes.SyncFromMaster(t.modes)
 	s.Log.Warn("topics.json was missing or damaged: tables copied from another replica", "from", addr)
 	if serving || !isPrefix {
@@ -128,5 +139,6 @@ func (s *Service) restoreFrom(ctx context.Context, addr string) error {
 	if err := s.acting.syncProgressFrom(ctx, addr, true); err != nil {
 		s.Log.Warn("cannot fetch a replica's offsets; messages may be delivered twice", "from", addr, "err", err)
 	}
+
 	return nil
 }

@@ -98,6 +98,7 @@ func New(d Deps) *Service {
 			setChanged:      make(chan struct{}, 1),
 		}
 	}
+
 	return s
 }
 
@@ -125,6 +126,7 @@ func (s *Service) Start(timeout time.Duration) error {
 	if s.manager == nil && cfg.BrokerRole != config.RoleSlave {
 		promoted := make(chan error, 1)
 		s.wg.Go(func() { r.run(promoted) })
+
 		for {
 			select {
 			case err := <-promoted:
@@ -137,10 +139,12 @@ func (s *Service) Start(timeout time.Duration) error {
 			}
 		}
 	}
+
 	s.wg.Go(func() { r.run(nil) })
 	if s.manager == nil {
 		return s.Transitions.BecomeSlave(0, cfg.BrokerID, "")
 	}
+
 	s.manager.start()
 	s.wg.Go(s.retryRestore)
 	return nil
@@ -201,10 +205,12 @@ func (s *Service) timerCheckPoint(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, "The checkpoint is null")
 		return
 	}
+
 	c := s.Timer.Checkpoint()
 	if !s.Role.IsMaster() { // a returning master asks; the messages delivered in its place are on other brokers
 		c = s.Timer.Progress()
 	}
+
 	r.Reply(&protocol.Command{Body: c.Append(nil)})
 }
 
@@ -230,15 +236,18 @@ var ErrTopology = errors.New("the broker cannot join its group")
 func (s *Service) CheckTopology(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+
 	switch {
 	case s.manager != nil:
 		return nil
 	case s.Config.Get().BrokerRole == config.RoleSlave:
 		return s.slave.checkMasterCluster(ctx)
 	}
+
 	if err := s.slave.checkDuplicateMaster(ctx); err != nil {
 		return err
 	}
+
 	s.acting.syncFromActingMaster()
 	return nil
 }
@@ -263,18 +272,22 @@ func (s *Service) OpenReplication(listenPort uint16) (_ *ha.Node, err error) {
 	if opt.Gate, err = auth.NewNodeGate(cfg.Access.NodeSettings, s.Log); err != nil {
 		return nil, err
 	}
+
 	s.ha, err = ha.New(cfg.Replication, s.Store, opt)
 	if err != nil {
 		return nil, err
 	}
+
 	port := cfg.HAListenPort
 	if port <= 0 && cfg.ListenPort != 0 {
 		port = int(listenPort) + 1
 	}
+
 	at, err := s.ha.Listen(net.JoinHostPort(cfg.BindAddress, strconv.Itoa(max(port, 0))))
 	if err != nil {
 		return nil, errors.Join(err, s.ha.Close())
 	}
+
 	s.Role.SetReplication(s.ha, config.HostPort(cfg.BrokerIP2, at.Port()))
 	return s.ha, nil
 }
@@ -308,12 +321,14 @@ func (s *Service) exchangeHAInfo(r *remoting.Request) {
 	resp := r.Response()
 	var h protocol.ExchangeHAInfoRequestHeader
 	_ = protocol.DecodeHeader(r.Fields, &h)
+
 	if s.Role.IsMaster() {
 		resp.Header = s.haInfo(s.Store.Stats().Flushed)
 	} else if h.MasterHAAddress != "" {
 		s.Role.Master().SetFlushOffset(h.MasterFlushOffset)
 		s.Role.Master().Report(h.MasterAddress, h.MasterHAAddress, s.manager != nil)
 	}
+
 	r.Reply(resp)
 }
 
@@ -336,6 +351,7 @@ func (s *Service) roleChanged(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, "enableControllerMode is false: this broker's role does not change")
 		return
 	}
+
 	// Do not trust the notification in two cases, but query the controllers instead. With access control, anyone may have sent
 	// the request, because it is unsigned. And a replica that has just started may have to verify its log first.
 	if s.ACL.Enabled() || !s.manager.hasRole() || s.manager.Identity.unverified.Load() {
@@ -343,10 +359,12 @@ func (s *Service) roleChanged(r *remoting.Request) {
 		r.Reply(r.Response())
 		return
 	}
+
 	if err := s.manager.applyRole(&m, decodeSyncStateSet(r.Body)); err != nil && !errors.Is(err, ErrClosing) {
 		s.Log.Error("role could not be changed, will try again", "master", m.MasterAddress, "epoch", m.MasterEpoch, "err", err)
 		task.Notify(s.manager.wakeup)
 	}
+
 	r.Reply(r.Response())
 }
 

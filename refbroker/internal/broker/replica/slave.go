@@ -29,21 +29,25 @@ const (
 func (s *slaveSync) stayConnected(stop <-chan struct{}) {
 	ctx, cancel := task.Until(stop)
 	defer cancel()
+
 	pause, lastError := minConnectDelay, ""
 	for {
 		var err error
 		connected := s.ha.Status().Client.Activated
 		s.Role.Master().SetConnected(connected)
+
 		if connected && s.Role.Master().VerifiedAddr() != "" {
 			pause, lastError = maxConnectDelay, ""
 		} else {
 			err = s.connect(ctx)
 			pause = min(2*pause, maxConnectDelay)
 		}
+
 		if err != nil && ctx.Err() == nil && err.Error() != lastError {
 			lastError = err.Error()
 			s.Log.Warn("not replicating", "err", err)
 		}
+
 		select {
 		case <-stop:
 			return
@@ -69,6 +73,7 @@ func (s *slaveSync) findMaster(ctx context.Context) (addr, haAddr string) {
 			addr, haAddr = now, ""
 		}
 	}
+
 	return addr, haAddr
 }
 
@@ -82,6 +87,7 @@ func (s *slaveSync) connect(ctx context.Context) error {
 	if err := s.verifyMaster(ctx, addr); err != nil {
 		return err
 	}
+
 	if len(cfg.StaticHAMaster()) > 0 {
 		if err := s.verifyHAAddress(ctx, addr, haAddr); err != nil {
 			return err
@@ -91,9 +97,11 @@ func (s *slaveSync) connect(ctx context.Context) error {
 			haAddr = now
 		}
 	}
+
 	if haAddr == "" {
 		return fmt.Errorf("the master at %s has not reported its HA address yet", addr)
 	}
+
 	s.ha.SetMaster(haAddr)
 	return nil
 }
@@ -109,6 +117,7 @@ func (s *slaveSync) verifyHAAddress(ctx context.Context, leader, haAddr string) 
 	if own, err := s.fetchHAAddress(ctx, leader); err == nil && own == haAddr {
 		return nil
 	}
+
 	resp, err := s.Client.Call(ctx, guess, &protocol.Command{Code: protocol.CodeGetBrokerConfig})
 	if err != nil {
 		return nil //nolint:nilerr // without a response, the setting is trusted
@@ -131,15 +140,18 @@ func (s *slaveSync) verifyMaster(ctx context.Context, addr string) error {
 	if s.Role.Master().VerifiedAddr() == addr {
 		return nil
 	}
+
 	resp, err := s.Client.Call(ctx, addr, &protocol.Command{Code: protocol.CodeGetBrokerConfig})
 	if err != nil && !protocol.IsResponseError(err) {
 		return err
 	}
+
 	if err == nil { // a master that does not reveal its config is trusted
 		if err := s.checkSameGroup(addr, resp.Body); err != nil {
 			return err
 		}
 	}
+
 	s.Role.Master().SetVerified(addr)
 	return nil
 }
@@ -150,12 +162,14 @@ func (s *slaveSync) checkSameGroup(addr string, settings []byte) error {
 	if err != nil {
 		return fmt.Errorf("settings of %s: %w", addr, err)
 	}
+
 	cfg := s.Config.Get()
 	name, _ := p.Get("brokerName")
 	cluster, _ := p.Get("brokerClusterName")
 	if protocol.Trim(name) == cfg.BrokerName && protocol.Trim(cluster) == cfg.BrokerClusterName {
 		return nil
 	}
+
 	err = fmt.Errorf("the master at %s is %s of cluster %s, this slave is of %s of cluster %s: nothing is copied; "+
 		"correct brokerName, brokerClusterName or haMasterAddress", addr, name, cluster, cfg.BrokerName, cfg.BrokerClusterName)
 	if protocol.Trim(name) == cfg.BrokerName {
@@ -197,13 +211,16 @@ func (s *slaveSync) checkDuplicateMaster(ctx context.Context) error {
 	for _, ns := range servers {
 		go func() { masters <- s.findOtherMaster(ctx, ns) }()
 	}
+
 	found := ""
 	for range servers {
 		found = cmp.Or(<-masters, found)
 	}
+
 	if found == "" {
 		return nil
 	}
+
 	return fmt.Errorf("%w: %s has a master already, at %s; stop that one, give this one another brokerName, "+
 		"or make it a slave with brokerRole=SLAVE and a brokerId greater than 0", ErrTopology, s.Config.Get().BrokerName, found)
 }
@@ -214,6 +231,7 @@ func (s *slaveSync) findOtherMaster(ctx context.Context, nameServer string) stri
 	if err != nil || g.Cluster != s.Config.Get().BrokerClusterName {
 		return ""
 	}
+
 	addr := g.BrokerAddrs[protocol.MasterID]
 	if addr == "" || addr == s.Role.Addr() {
 		return ""
@@ -221,6 +239,7 @@ func (s *slaveSync) findOtherMaster(ctx context.Context, nameServer string) stri
 	if status, err := s.Client.Admin(addr).HAStatus(ctx); err != nil || !status.Master {
 		return ""
 	}
+
 	return addr
 }
 
@@ -232,12 +251,15 @@ func (s *Service) FetchCompacted(topic string, queue int32, offset int64) (recor
 	if s.Role.IsMaster() {
 		return nil, store.NoLimit, nil
 	}
+
 	addr := s.Role.Master().VerifiedAddr()
 	if addr == "" {
 		return nil, 0, errNoMaster
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
 	defer cancel()
+
 	resp, err := s.Client.Invoke(ctx, addr,
 		&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 			ConsumerGroup:  protocol.ToolsGroup,
@@ -252,10 +274,12 @@ func (s *Service) FetchCompacted(topic string, queue int32, offset int64) (recor
 	if err != nil {
 		return nil, 0, err
 	}
+
 	switch resp.Status {
 	case protocol.RespSuccess, protocol.RespPullRetryImmediately, protocol.RespPullNotFound, protocol.RespPullOffsetMoved:
 		return decodeCompacted(resp, offset)
 	}
+
 	return nil, 0, resp.Err()
 }
 

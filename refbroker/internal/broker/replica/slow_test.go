@@ -14,18 +14,22 @@ import (
 // lack acknowledged messages, so the replica that has all of them must become master.
 func TestMachineReset(t *testing.T) {
 	t.Parallel()
+
 	for _, both := range []bool{false, true} {
 		t.Run(fmt.Sprint("controller=", both), func(t *testing.T) {
 			t.Parallel()
+
 			g := brokertest.StartGroup(t, ownController(t))
 			cfg := g.ReplicaConfig(brokertest.OwnAddress(t))
 			old := startWith(t, cfg)
+
 			// a new controller gets its heartbeat late
 			next := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerHeartbeatInterval = 60_000 }))
 			old.awaitInSync(2)
 			old.Send("T", 0, "m0", "")
 			end := old.b.store.MaxPhysical()
 			old.Send("T", 0, "m1", "")
+
 			if both {
 				if err := g.Controller.Close(); err != nil {
 					t.Fatal(err)
@@ -35,6 +39,7 @@ func TestMachineReset(t *testing.T) {
 			} else {
 				old.killUnnoticed(next)
 			}
+
 			loseTail(t, cfg.StorePathRootDir, end)
 			again := startWith(t, cfg)
 			brokertest.Eventually(t, "the complete replica leads", next.isMaster)

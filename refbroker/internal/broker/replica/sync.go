@@ -43,12 +43,14 @@ func (s *slaveSync) fetchConfigs(ctx context.Context, addr string, t *configTabl
 		len:        func(f *protocol.TopicConfigTable) int { return len(f.TopicConfigTable) },
 		apply:      func(f *protocol.TopicConfigTable) { t.topics = f },
 	}
+
 	groups := pagedTable[protocol.SubscriptionGroupTable]{
 		code:       protocol.CodeGetAllSubscriptionGroupConfig,
 		hasVersion: s.Groups.HasVersion,
 		len:        func(f *protocol.SubscriptionGroupTable) int { return len(f.SubscriptionGroupTable) },
 		apply:      func(f *protocol.SubscriptionGroupTable) { t.groups = f },
 	}
+
 	noTopics := topics.sync(ctx, s.Client, addr)
 	t.hasTopics = noTopics == nil
 	noGroups := groups.sync(ctx, s.Client, addr)
@@ -57,6 +59,7 @@ func (s *slaveSync) fetchConfigs(ctx context.Context, addr string, t *configTabl
 	if noModes == nil {
 		t.modes = &modes
 	}
+
 	return errors.Join(wrapError("topics", noTopics), wrapError("groups", noGroups), wrapError("request modes", noModes))
 }
 
@@ -69,6 +72,7 @@ func (s *slaveSync) applyConfigs(t *configTables) {
 	if t.topics != nil {
 		s.applyTopics(t.topics, t.known)
 	}
+
 	s.deleteOrphanQueues(t.stored)
 	if t.groups != nil {
 		s.Groups.SyncFromMaster(t.groups)
@@ -91,6 +95,7 @@ func (s *slaveSync) progressTables() []progressTable {
 				"timer checkpoint", protocol.CodeGetTimerCheckPoint, withCheckpoint(s.Timer.SyncCheckpoint), withCheckpoint(s.Timer.Rewind),
 			})
 	}
+
 	return all
 }
 
@@ -127,6 +132,7 @@ func withCheckpoint(apply func(timer.Checkpoint) error) func([]byte) error {
 func (s *slaveSync) syncLoop(stop <-chan struct{}) {
 	ctx, cancel := task.Until(stop)
 	defer cancel()
+
 	lastError := ""
 	for {
 		pause := protocol.Millis(s.Config.Get().SlaveSyncInterval)
@@ -142,6 +148,7 @@ func (s *slaveSync) syncLoop(stop <-chan struct{}) {
 				s.Log.Warn("not all of the master's tables could be copied", "err", err)
 			}
 		}
+
 		if !task.Sleep(stop, pause) {
 			return
 		}
@@ -161,6 +168,7 @@ func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 			bodies[i] = resp.Body
 		}
 	}
+
 	// Configs are requested after offsets, so that no offset belongs to an unknown topic.
 	configs := configTables{stored: s.Store.Topics(), known: s.Topics.Names()}
 	errs = append(errs, s.fetchConfigs(ctx, addr, &configs))
@@ -176,12 +184,15 @@ func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 	if err != nil || s.Role.ActingMaster() {
 		return errors.Join(append(errs, err)...)
 	}
+
 	s.Offsets.RequireLogFlush() // after a power loss, saved offsets must not be ahead of the log
+
 	for i, c := range progress {
 		if bodies[i] != nil {
 			errs = append(errs, wrapError(c.name, c.apply(bodies[i])))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -193,11 +204,13 @@ func (s *slaveSync) rewindProgress(ctx context.Context) error {
 	if addr == "" {
 		return errNoMaster
 	}
+
 	var errs []error
 	for _, c := range s.progressTables() {
 		if c.rewind == nil {
 			continue
 		}
+
 		resp, err := s.Client.Call(ctx, addr, &protocol.Command{Code: c.code})
 		if err == nil && resp.Body != nil {
 			err = c.rewind(resp.Body)
@@ -206,6 +219,7 @@ func (s *slaveSync) rewindProgress(ctx context.Context) error {
 			errs = append(errs, wrapError("rewind "+c.name, err))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -255,6 +269,7 @@ func (s *slaveSync) fetchLogEnd(ctx context.Context, addr string) (end int64, is
 	if err != nil {
 		return 0, false, err
 	}
+
 	end = status.MasterCommitLogMaxOffset
 	if c := status.HAClientRuntimeInfo; !status.Master && c != nil {
 		end = c.MaxOffset
@@ -262,6 +277,7 @@ func (s *slaveSync) fetchLogEnd(ctx context.Context, addr string) (end int64, is
 	if end < own || (end == 0 && !status.Master) {
 		return 0, false, errors.New("it may have lost its log; its tables are not copied")
 	}
+
 	return end, status.Master, nil
 }
 
@@ -278,6 +294,7 @@ func (s *slaveSync) awaitLog(ctx context.Context, end int64, isMaster bool) erro
 			return ctx.Err()
 		}
 	}
+
 	return nil
 }
 
@@ -357,10 +374,12 @@ func (t *pagedTable[T]) fetchPages(ctx context.Context, c peers.Client, addr str
 		if err != nil {
 			return err
 		}
+
 		var now meta.Versions // decoding the whole page takes ten times as long, and usually nothing has changed
 		if err := protocol.Unmarshal(resp.Body, &now); err != nil {
 			return err
 		}
+
 		total := t.total(resp) // 0: an old broker has sent everything
 		switch {
 		case have == 0 && t.hasVersion(now):
@@ -370,9 +389,11 @@ func (t *pagedTable[T]) fetchPages(ctx context.Context, c peers.Client, addr str
 		case !reflect.DeepEqual(now, begun) || total != length:
 			return errChanged
 		}
+
 		if err := protocol.Unmarshal(resp.Body, &table); err != nil { // adds to the maps
 			return err
 		}
+
 		before := have
 		have = t.len(&table)
 		if have >= total {
@@ -427,23 +448,28 @@ func (s *slaveSync) fetchTopicConfig(topic string) {
 	if s.Role.Master().VerifiedAddr() == "" { // while the broker starts, an unknown topic is a deleted topic
 		return
 	}
+
 	ctx, cancel := task.Until(s.Role.Tenure().Done())
 	defer cancel()
+
 	for end := time.Now().Add(topicFetchTimeout); ctx.Err() == nil && time.Now().Before(end); time.Sleep(minConnectDelay) {
 		addr := s.Role.Master().VerifiedAddr()
 		if addr == "" {
 			return
 		}
+
 		c, err := s.Client.Admin(addr).TopicMapping(ctx, topic)
 		if err == nil {
 			c.TopicName = topic
 			s.Topics.AddFromMaster(&c)
 			return
 		}
+
 		if protocol.IsResponseError(err) { // the topic was deleted meanwhile
 			return
 		}
 	}
+
 	s.Topics.MarkUnresolved(topic)
 }
 
@@ -458,16 +484,19 @@ func (s *slaveSync) recreateMissingTopics() {
 		if len(queues) == 0 || s.Topics.Get(name) != nil {
 			continue
 		}
+
 		n := slices.Max(queues) + 1
 		if !meta.IsRetryOrDLQTopic(name) {
 			n = max(n, s.Config.Get().DefaultTopicQueueNums)
 		}
+
 		c := protocol.NewTopicConfig(name)
 		c.ReadQueueNums = n
 		c.WriteQueueNums = n
 		configs = append(configs, c)
 		s.Log.Warn("a topic's config is lost; recreating it with the defaults", "topic", name, "queues", n)
 	}
+
 	s.Topics.Update(configs...)
 }
 

@@ -20,6 +20,7 @@ import (
 // store, and begun again at the same address.
 func TestOldMasterWithoutItsStore(t *testing.T) {
 	t.Parallel()
+
 	g := brokertest.StartGroup(t)
 	p := startWith(t, g.ReplicaConfig())
 	empty := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerName = "broker-e" }))
@@ -37,12 +38,15 @@ func TestOldMasterWithoutItsStore(t *testing.T) {
 // the address of the master seems wrong, the slave starts.
 func TestForeignMaster(t *testing.T) {
 	t.Parallel()
+
 	names := brokertest.StartNameServer(t)
 	master := startPeer(t, brokertest.WithNameServer(names, brokertest.OwnAddress(t)))
 	brokertest.Eventually(t, "the name server knows it", func() bool {
 		return master.b.registrar.RegisteredMaster(t.Context()) != ""
 	})
+
 	master.Send("T", 0, "m", "")
+
 	// as if it had another one's address by now
 	resp, err := master.Conn.Invoke(t.Context(), names.Addr().String(), &protocol.Command{
 		Code: protocol.CodeRegisterBroker, Version: protocol.Version,
@@ -52,6 +56,7 @@ func TestForeignMaster(t *testing.T) {
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
 	}
+
 	startPeer(t, brokertest.WithNameServer(names, func(c *config.Config) { c.BrokerName = "own" }))
 	slaves := []*peer{
 		startPeer(t, brokertest.WithNameServer(names, func(c *config.Config) {
@@ -67,13 +72,16 @@ func TestForeignMaster(t *testing.T) {
 			c.BrokerName = "gone"
 		})),
 	}
+
 	for _, slave := range slaves {
 		brokertest.Eventually(t, "the word that the master is another group's", func() bool {
 			err := slave.b.replica.slave.connect(t.Context())
 			return err != nil && strings.Contains(err.Error(), "is broker-t of cluster DefaultCluster, this slave is of ")
 		})
 	}
+
 	time.Sleep(50 * time.Millisecond) // time for a wrong copy to happen
+
 	for _, slave := range slaves {
 		if end := slave.b.store.MaxPhysical(); end != 0 || slave.b.tables.Topics.Get("T") != nil {
 			t.Errorf("the slave has copied %d bytes", end)
@@ -95,10 +103,12 @@ func scriptedMaster(t *testing.T, pages []sentPage, skips *[]string) string {
 		if p.total > 0 {
 			result = brokertest.Fields("totalTopicNum", strconv.Itoa(p.total))
 		}
+
 		respond(r, result, &protocol.TopicConfigTable{
 			DataVersion: protocol.DataVersion{Counter: int64(p.version)}, TopicConfigTable: brokertest.NumberedTopics(p.from, p.to),
 		})
 	})
+
 	at, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -114,6 +124,7 @@ func respond(r *remoting.Request, header protocol.Fields, page any) {
 // TestCopyPages: a slave puts the pages of a master together, and begins again if the table changes.
 func TestCopyPages(t *testing.T) {
 	t.Parallel()
+
 	for _, tc := range []struct {
 		name  string
 		pages []sentPage
@@ -130,17 +141,20 @@ func TestCopyPages(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
+
 			var skips []string
 			addr := scriptedMaster(t, tc.pages, &skips)
 			got := -1
 			client := peers.Client{Client: remoting.NewClient(remoting.ClientOptions{})}
 			defer client.Close()
+
 			table := pagedTable[protocol.TopicConfigTable]{
 				code:       protocol.CodeGetAllTopicConfig,
 				hasVersion: func(v meta.Versions) bool { return v.Data.Counter == 7 },
 				len:        func(f *protocol.TopicConfigTable) int { return len(f.TopicConfigTable) },
 				apply:      func(f *protocol.TopicConfigTable) { got = len(f.TopicConfigTable) },
 			}
+
 			err := table.sync(t.Context(), client, addr)
 			if got != tc.want || !errors.Is(err, tc.err) || strings.Join(skips, " ") != tc.skips {
 				t.Errorf("%d topics, %v, asked for the pages after %v", got, err, skips)
@@ -152,6 +166,7 @@ func TestCopyPages(t *testing.T) {
 // TestOlderIn: a new slave does not take a response without messages for the end of the queue.
 func TestOlderIn(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		code             protocol.ResponseCode
 		next, most, want int64

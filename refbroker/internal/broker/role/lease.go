@@ -69,12 +69,14 @@ func (l *Lease) Valid() bool { return l.disabled || int64(time.Since(l.origin)) 
 func (l *Lease) BeforeHeartbeat(life time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	until := time.Now().Add(life * 9 / 10)
 	for addr, v := range l.grants {
 		if v.expiry.After(until) {
 			l.grants[addr] = grant{until, v.fromLeader}
 		}
 	}
+
 	l.expiry.Store(min(l.expiry.Load(), int64(until.Sub(l.origin))))
 	return until
 }
@@ -109,6 +111,7 @@ func (l *Lease) Grant(addr string, until time.Time, fromLeader bool) (confirm bo
 func (l *Lease) Confirm(sentAt time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if sentAt.Sub(l.lostAt) > maxElectionTime {
 		l.needsAllAcks.Store(false)
 	}
@@ -135,10 +138,12 @@ func (l *Lease) quorumExpiry() (time.Time, bool) {
 			leader = v.expiry
 		}
 	}
+
 	majority := l.controllers/2 + 1
 	if len(all) < majority || leader.IsZero() {
 		return time.Time{}, false
 	}
+
 	slices.SortFunc(all, func(a, b time.Time) int { return b.Compare(a) })
 	if t := all[majority-1]; t.Before(leader) {
 		return t, true

@@ -11,10 +11,12 @@ import (
 // TestLease simulates the responses of three controllers, second by second.
 func TestLease(t *testing.T) {
 	t.Parallel()
+
 	type response struct {
 		from  string
 		leads bool
 	}
+
 	for _, tc := range []struct {
 		name      string
 		responses [][]response // by second
@@ -36,6 +38,7 @@ func TestLease(t *testing.T) {
 				l.SetControllerCount(5, false)
 				l.SetControllerCount(3, false) // the settings have changed
 				l.SetControllerCount(1, true)  // DNS leaves out the others
+
 				for i, second := range tc.responses {
 					if i > 0 {
 						time.Sleep(time.Second)
@@ -44,11 +47,13 @@ func TestLease(t *testing.T) {
 						l.Grant(a.from, l.BeforeHeartbeat(10*time.Second), a.leads)
 					}
 				}
+
 				got := 0
 				for l.Valid() {
 					time.Sleep(time.Second)
 					got++
 				}
+
 				if got != tc.want {
 					t.Errorf("the lease holds for %d s, want %d", got, tc.want)
 				}
@@ -61,6 +66,7 @@ func TestLease(t *testing.T) {
 // master.
 func TestExpiredLease(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		cfg := config.Default()
 		cfg.EnableControllerMode = true

@@ -35,9 +35,11 @@ func (m *MasterInfo) Reset(addr string) {
 func (m *MasterInfo) SetAddr(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if addr == "" || addr == m.addr {
 		return
 	}
+
 	m.addr = addr
 	m.haAddr = ""
 	m.verified = ""

@@ -37,6 +37,7 @@ func New(live *conf.Live[config.Config]) *State {
 		lease:   newLease(cfg),
 		master:  MasterInfo{wakeup: make(chan struct{}, 1)},
 	}
+
 	s.tenure.Store(NewTenure(false, cfg.BrokerID))
 	s.SetAddr("")
 	return s
@@ -164,6 +165,7 @@ func (s *State) FenceReason() string {
 	case !s.lease.Valid():
 		return "this master has lost its controllers, which may have elected another; it serves again when they respond"
 	}
+
 	return ""
 }
 

@@ -19,6 +19,7 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 	if meta.IsRetryTopic(c.h.Topic) {
 		return protocol.RespMessageIllegal, "batch request does not support retry group " + c.h.Topic
 	}
+
 	cfg := c.p.Config.Get()
 	queue := c.chooseQueue()
 	c.out = protocol.SendMessageResponseHeader{QueueID: queue}
@@ -41,10 +42,12 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 	if err := c.admitQueue(c.topic.TopicName, queue, c.h.Properties); err != nil {
 		return protocol.RespSystemError, err.Error()
 	}
+
 	c.out.TransactionID = c.props.UniqKey
 	if c.isInnerBatch() {
 		return c.putInner(queue)
 	}
+
 	err := c.readBatch(queue, cfg)
 	if errors.Is(err, errBatchGrows) {
 		return protocol.RespMessageIllegal, put.IllegalMessageRemark(cfg)
@@ -52,6 +55,7 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 	if err != nil {
 		return protocol.RespSystemError, err.Error() // an exception in Java
 	}
+
 	c.res = c.p.Store.BeginAppendBatch(c.batch)
 	return c.storeResult()
 }
@@ -65,11 +69,13 @@ func (c *sendCall) readBatch(queue int32, cfg *config.Config) error {
 	if err := c.reserveBatch(common, cfg); err != nil {
 		return err
 	}
+
 	err := protocol.DecodeBatch(c.r.Body, func(flag int32, body []byte, properties string) error {
 		c.text = append(c.text, properties...)
 		if n := len(properties); n > 0 && properties[n-1] != 2 {
 			c.text = append(c.text, 2)
 		}
+
 		c.text = append(c.text, c.text[:common]...)
 		var m protocol.Message
 		c.initMessage(&m)
@@ -80,11 +86,13 @@ func (c *sendCall) readBatch(queue int32, cfg *config.Config) error {
 		c.ends = append(c.ends, len(c.text))
 		return nil
 	})
+
 	from := common
 	for i, end := range c.ends { // only now, because append may have moved the text
 		c.batch[i].Properties = protocol.UnsafeString(c.text[from:end])
 		from = end
 	}
+
 	return err
 }
 
@@ -103,10 +111,12 @@ func (c *sendCall) reserveBatch(common int, cfg *config.Config) error {
 	if text > batchGrowth*cfg.MaxMessageSize {
 		return errBatchGrows
 	}
+
 	// The store copies the text three times, and the response has an id for each message.
 	if err := c.r.ReserveScratch(int64(count)*batchItemCost + 4*int64(text)); err != nil {
 		return fmt.Errorf("the batch %w", err)
 	}
+
 	c.text = slices.Grow(c.text, text-common)
 	c.batch = slices.Grow(c.batch[:0], count)
 	c.ends = slices.Grow(c.ends[:0], count)
@@ -142,6 +152,7 @@ func (c *sendCall) putInner(queue int32) (protocol.ResponseCode, string) {
 	if err != nil || count == 0 {
 		return protocol.RespMessageIllegal, put.IllegalMessageRemark(cfg)
 	}
+
 	m := &c.m
 	c.initMessage(m)
 	m.QueueID = queue

@@ -20,6 +20,7 @@ func (p *Processor) recallHandle(topic, uniqKey string, out int64) string {
 	if meta.IsRetryTopic(topic) {
 		return ""
 	}
+
 	h := protocol.RecallHandle{
 		Topic:      topic,
 		BrokerName: p.Config.Get().BrokerName,
@@ -37,11 +38,13 @@ func (p *Processor) recall(r *remoting.Request, h *protocol.RecallMessageRequest
 		c.respond(code, remark)
 		return
 	}
+
 	res, ok := c.put()
 	if !ok {
 		c.fail()
 		return
 	}
+
 	p.Writer.WhenDurable(&res, &c)
 }
 
@@ -89,10 +92,12 @@ func (c *recallCall) validate() (code protocol.ResponseCode, remark string) {
 	case c.p.Topics.Get(c.topic) == nil:
 		return protocol.RespTopicNotExist, "recall failed, the topic[" + c.topic + "] not exist"
 	}
+
 	var err error
 	if c.handle, err = protocol.ParseRecallHandle(c.rawHandle); err != nil {
 		return protocol.RespIllegalOperation, err.Error()
 	}
+
 	at, err := strconv.ParseInt(c.handle.Time, 10, 64)
 	switch left := protocol.ClampMillis(at) - now; {
 	case c.handle.Topic != c.topic:
@@ -102,6 +107,7 @@ func (c *recallCall) validate() (code protocol.ResponseCode, remark string) {
 	case err != nil || left <= 0 || left >= protocol.SecondsToMillis(cfg.TimerMaxDelaySec):
 		return protocol.RespIllegalOperation, "recall failed, timestamp invalid"
 	}
+
 	return protocol.RespSuccess, ""
 }
 
@@ -109,6 +115,7 @@ func (c *recallCall) validate() (code protocol.ResponseCode, remark string) {
 func (c *recallCall) put() (res store.PutResult, ok bool) {
 	now := time.Now().UnixMilli()
 	m := &protocol.Message{Topic: c.handle.Topic, BornTimestamp: now, BornHost: c.r.Conn.Peer(), Body: []byte("0")}
+
 	var text []byte
 	for _, p := range [][2]string{
 		{protocol.PropTags, recallTag},
@@ -121,15 +128,18 @@ func (c *recallCall) put() (res store.PutResult, ok bool) {
 	} {
 		text = protocol.AppendProperty(text, p[0], p[1])
 	}
+
 	when := put.TimerAt(c.handle.Time, true)
 	text, _, status := when.Divert(c.p.Timer, c.p.Config.Get(), m, text)
 	if status != store.PutOK {
 		return res, false
 	}
+
 	m.Properties = string(text)
 	if _, enough := c.p.Role.RequiredAcks(); !enough {
 		return res, false
 	}
+
 	res = c.p.Store.Append(m)
 	if _, ok = put.StoredCode(res.Status); ok {
 		c.p.Writer.CountPut(m.Topic, stats.TypeDelay, &res)

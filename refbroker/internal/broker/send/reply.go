@@ -20,6 +20,7 @@ const replyTimeout = 10 * time.Second
 func (p *Processor) sendReply(r *remoting.Request) {
 	c := replyCall{sendCall: sendCall{sendState: sendState{p: p, r: r}}}
 	defer c.unpinMapping()
+
 	if code, remark := c.prepare(); code != protocol.RespSuccess {
 		c.reject(code, remark)
 		return
@@ -27,6 +28,7 @@ func (p *Processor) sendReply(r *remoting.Request) {
 	if c.created {
 		p.Registrar.Await(peers.RouteWait)
 	}
+
 	failure := c.push()
 	stored := p.Config.Get().StoreReplyMessageEnable && c.put()
 	c.respond(failure, stored)
@@ -43,10 +45,12 @@ func (c *replyCall) prepare() (code protocol.ResponseCode, remark string) {
 	if len(c.r.Body) == 0 {
 		return protocol.RespSystemError, "the message has no body"
 	}
+
 	code, remark = c.resolve()
 	if code != protocol.RespSuccess {
 		return code, remark
 	}
+
 	c.initMessage(&c.m)
 	c.m.SysFlag = 0 // as in Java, although the body, which is stored unchanged, may be compressed
 	c.out.QueueID = c.m.QueueID
@@ -54,6 +58,7 @@ func (c *replyCall) prepare() (code protocol.ResponseCode, remark string) {
 	if c.props.InvalidDelay {
 		return protocol.RespSystemError, remarkInvalidDelay
 	}
+
 	cfg := c.p.Config.Get()
 	c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropMsgRegion, cfg.RegionID)
 	c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropTraceOn, strconv.FormatBool(cfg.TraceOn))
@@ -67,12 +72,15 @@ func (c *replyCall) push() string {
 	if !ok {
 		return "reply message properties[" + protocol.PropReplyToClient + "] is null"
 	}
+
 	conn := c.p.Clients.ReplyConn(id)
 	if conn == nil {
 		return "push reply message fail, channel of <" + id + "> not found."
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), replyTimeout)
 	defer cancel()
+
 	resp, err := conn.Invoke(ctx, c.pushCommand())
 	switch {
 	case err != nil:
@@ -82,6 +90,7 @@ func (c *replyCall) push() string {
 	default:
 		return ""
 	}
+
 	return "push reply message to " + id + "fail."
 }
 
@@ -94,6 +103,7 @@ func (c *replyCall) pushCommand() *protocol.Command {
 		StoreHost:                c.p.Store.Host().String(),
 		StoreTimestamp:           now,
 	}
+
 	h.Properties = protocol.SetProperty(h.Properties, protocol.PropPushReplyTime, strconv.FormatInt(now, 10))
 	return &protocol.Command{Code: protocol.CodePushReplyMessageToClient, Header: h, Body: c.r.Body}
 }
@@ -104,6 +114,7 @@ func (c *replyCall) put() bool {
 	if c.props.Capped {
 		c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropDelay, strconv.Itoa(c.props.DelayLevel))
 	}
+
 	c.text = append(c.text, c.h.Properties...)
 	code, remark := c.divert(&c.m)
 	if code == protocol.RespSuccess {
@@ -111,10 +122,12 @@ func (c *replyCall) put() bool {
 		c.res = c.p.Store.Append(&c.m)
 		code, remark = c.storeResult()
 	}
+
 	if code != protocol.RespSuccess {
 		c.p.Log.Warn("reply is not stored", "topic", c.h.Topic, "code", code, "remark", remark)
 		return false
 	}
+
 	c.p.Writer.AwaitDurable(&c.res)
 	c.p.Writer.CountPut(c.m.Topic, stats.TypeNormal, &c.res)
 	return true
@@ -132,11 +145,13 @@ func (c *replyCall) respond(failure string, stored bool) {
 		resp.Status = protocol.RespSystemError
 		resp.Remark = failure
 	}
+
 	out := &protocol.SendMessageResponseHeader{MsgID: "0", QueueID: c.out.QueueID, Region: cfg.RegionID, TraceOn: cfg.TraceOn}
 	if stored {
 		out.MsgID = protocol.OffsetMsgID(c.p.Store.Host(), c.res.PhysicalOffset)
 		out.QueueOffset = c.res.QueueOffset
 	}
+
 	resp.Header = out
 	c.r.Reply(resp)
 }

@@ -27,6 +27,7 @@ func (c *sendCall) admitQueue(topic string, queue int32, properties string) erro
 	if !s.HasQueue(topic, queue) && !strings.HasPrefix(topic, protocol.PrefixDLQ) {
 		return full
 	}
+
 	if names, ok := protocol.Property(properties, protocol.PropInnerMultiDispatch); ok && c.p.Config.Get().EnableLmq {
 		for name := range strings.SplitSeq(names, ",") {
 			if !s.HasQueue(name, 0) && !s.HasQueue(name, queue) {
@@ -34,6 +35,7 @@ func (c *sendCall) admitQueue(topic string, queue int32, properties string) erro
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -73,6 +75,7 @@ type sendState struct {
 func (p *Processor) send(r *remoting.Request) {
 	c := remoting.Scratch[sendCall](r)
 	c.sendState = sendState{p: p, r: r}
+
 	err := c.h.DecodeOf(r.Code, r.Fields)
 	remark := p.Writer.FlowControl(r)
 	code := protocol.RespSystemError
@@ -90,19 +93,23 @@ func (p *Processor) send(r *remoting.Request) {
 	default:
 		code, remark = c.resolve()
 	}
+
 	if code != protocol.RespSuccess {
 		c.reject(code, remark)
 		return
 	}
+
 	if c.h.Batch {
 		code, remark = c.putBatch()
 	} else {
 		code, remark = c.putOne()
 	}
+
 	if code != protocol.RespSuccess {
 		c.reject(code, remark)
 		return
 	}
+
 	r.Conn.AfterBatch(c)
 }
 
@@ -113,16 +120,19 @@ func (c *sendCall) resolve() (protocol.ResponseCode, string) {
 	if code, remark := c.validate(); code != protocol.RespSuccess {
 		return code, remark
 	}
+
 	if c.topic == nil {
 		if code, remark := c.createTopic(); code != protocol.RespSuccess {
 			return code, remark
 		}
 	}
+
 	if c.topic.Mapping != nil {
 		if code, remark := c.toPart(); code != protocol.RespSuccess {
 			return code, remark
 		}
 	}
+
 	return c.checkQueue()
 }
 
@@ -141,6 +151,7 @@ func (c *sendCall) validate() (protocol.ResponseCode, string) {
 	if meta.IsSendForbidden(c.h.Topic) {
 		return protocol.RespNoPermission, "Sending message to topic[" + c.h.Topic + "] is forbidden."
 	}
+
 	return protocol.RespSuccess, ""
 }
 
@@ -175,6 +186,7 @@ func (c *sendCall) createTopic() (protocol.ResponseCode, string) {
 	if c.h.UnitMode {
 		flag = meta.UnitSysFlag(!retry, retry)
 	}
+
 	c.topic, c.created = c.p.Topics.CreateFromTemplate(c.h.Topic, c.h.DefaultTopic, c.h.DefaultTopicQueueNums, flag, nil)
 	if c.topic == nil && retry {
 		c.topic, c.created = c.p.Topics.Ensure(c.h.Topic, 1, protocol.PermRead|protocol.PermWrite, false, flag)
@@ -182,6 +194,7 @@ func (c *sendCall) createTopic() (protocol.ResponseCode, string) {
 	if c.topic == nil {
 		return protocol.RespTopicNotExist, "topic[" + c.h.Topic + "] not exist, apply first please!" + meta.SeeFAQ
 	}
+
 	return protocol.RespSuccess, ""
 }
 
@@ -206,10 +219,12 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	m := &c.m
 	c.initMessage(m)
 	c.props.Parse(c.h.Properties)
+
 	// Each priority has its own queue, whatever the type of the topic. In a static topic, the mapping chooses the queue.
 	if priority := c.props.TakePriority(); priority >= 0 && c.mapping == nil {
 		m.QueueID = max(0, min(priority, c.topic.WriteQueueNums-1))
 	}
+
 	c.out = protocol.SendMessageResponseHeader{QueueID: m.QueueID}
 	if !c.setAcks() {
 		return c.p.Writer.Rejection(store.InSyncReplicasNotEnough)
@@ -220,6 +235,7 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	if c.topic.Compacted && c.props.Keys == "" {
 		return protocol.RespMessageIllegal, "Required message key is missing"
 	}
+
 	c.half = c.props.IsTransactional() && !(m.ReconsumeTimes > 0 && c.props.DelayLevel > 0)
 	if c.half && cfg.RejectTransactionMessage {
 		return protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] sending transaction message is forbidden"
@@ -230,6 +246,7 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	if c.props.InvalidDelay {
 		return protocol.RespSystemError, remarkInvalidDelay
 	}
+
 	c.props.CapDelay(c.p.Delay.MaxLevel())
 	c.text = c.props.AppendStored(c.text[:0], cfg)
 	if c.props.UniqKey == "" {
@@ -245,12 +262,14 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	if code, remark := c.divert(m); code != protocol.RespSuccess {
 		return code, remark
 	}
+
 	m.Properties = protocol.UnsafeString(c.text)
 	c.out.TransactionID = c.props.UniqKey
 	c.res = c.p.Store.BeginAppendInline(m)
 	if c.res.MustDispatch {
 		c.r.Conn.AfterResponses(c.p.Deliver)
 	}
+
 	return c.storeResult()
 }
 
@@ -266,6 +285,7 @@ func (c *sendCall) typeRemark() string {
 	case c.props.Lite:
 		return "lite topics are not supported by refbroker; send the message without " + protocol.PropLiteTopic
 	}
+
 	return ""
 }
 
@@ -282,11 +302,13 @@ func (c *sendCall) divert(m *protocol.Message) (protocol.ResponseCode, string) {
 	if !c.props.HasTimer {
 		return protocol.RespSuccess, ""
 	}
+
 	topic := m.Topic
 	text, out, status := c.props.Timer.Divert(c.p.Timer, c.p.Config.Get(), m, c.text)
 	if status != store.PutOK {
 		return c.p.Writer.Rejection(status)
 	}
+
 	c.text = text
 	if out > 0 {
 		c.out.RecallHandle = c.p.recallHandle(topic, c.props.UniqKey, out)
@@ -306,6 +328,7 @@ func (c *sendCall) initMessage(m *protocol.Message) {
 		ReconsumeTimes: c.h.ReconsumeTimes,
 		Body:           c.r.Body,
 	}
+
 	if c.topic.TopicFilterType == protocol.MultiTag {
 		m.SysFlag |= protocol.SysFlagMultiTags
 	}
@@ -317,12 +340,14 @@ func (c *sendCall) retryOrDLQ(m *protocol.Message) (protocol.ResponseCode, strin
 	if !meta.IsRetryTopic(m.Topic) {
 		return protocol.RespSuccess, ""
 	}
+
 	group, _, _ := strings.Cut(strings.TrimPrefix(m.Topic, protocol.PrefixRetry), "+")
 	g := c.p.Groups.GetOrCreate(group)
 	if g == nil {
 		return protocol.RespSubscriptionGroupNotExist, c.p.Groups.MissingRemark(group,
 			"subscription group not exist, "+group+" "+meta.SeeFAQ)
 	}
+
 	limit := g.RetryMaxTimes
 	if c.r.Version >= versionMaxReconsume && c.h.HasMaxReconsumeTimes {
 		limit = c.h.MaxReconsumeTimes
@@ -330,6 +355,7 @@ func (c *sendCall) retryOrDLQ(m *protocol.Message) (protocol.ResponseCode, strin
 	if c.h.ReconsumeTimes <= limit && !c.p.Locks.HasLocks(group) {
 		return protocol.RespSuccess, ""
 	}
+
 	dead, created := c.p.Topics.Ensure(meta.DLQTopic(group), 1, protocol.PermRead|protocol.PermWrite, false, 0)
 	c.created = c.created || created
 	m.Topic = dead.TopicName
@@ -361,11 +387,13 @@ func (c *sendCall) count() {
 	if c.props.DeadLetter {
 		c.p.Metrics.CountDeadLetter(protocol.TopicGroup{Topic: t.TopicName, Group: meta.GroupOfRetryTopic(t.TopicName)})
 	}
+
 	if c.m.Topic != "" && !c.h.Batch && c.m.Topic != t.TopicName {
 		if stored := c.p.Topics.Get(c.m.Topic); stored != nil {
 			t = stored
 		}
 	}
+
 	c.p.Stats.CountPut(t.TopicName, t.Stats, int64(c.res.Count), int64(c.res.Size))
 	if !meta.IsRetryOrDLQTopic(t.TopicName) { // as in Java
 		c.p.Metrics.CountPut(t.TopicName, c.props.MessageType(), &c.res)
@@ -403,6 +431,7 @@ func (c *sendCall) Finish() {
 		c.reject(code, remark)
 		return
 	}
+
 	disk := (*flushing)(c)
 	if c.res.Pending {
 		c.p.Store.AwaitFlush(c.res.End, disk)
@@ -457,6 +486,7 @@ func (c *sendCall) respondAfterRegistration() {
 		c.respond()
 		return
 	}
+
 	c.created = false
 	go func() {
 		c.p.Registrar.Await(peers.RouteWait)
@@ -469,10 +499,12 @@ func (c *sendCall) respond() {
 	if c.res.Status == store.PutOK && !c.p.Role.MayAck() {
 		c.res.Status = store.FlushSlaveTimeout
 	}
+
 	c.count()
 	out := &c.out
 	out.Region = cfg.RegionID
 	out.TraceOn = cfg.TraceOn
+
 	out.QueueOffset = c.res.QueueOffset
 	if c.mapping != nil {
 		out.QueueID = c.logical
@@ -480,11 +512,13 @@ func (c *sendCall) respond() {
 			out.QueueOffset = statictopic.Logical(c.part, c.res.QueueOffset)
 		}
 	}
+
 	out.StoreHost = c.p.Store.Host()
 	out.PhysicalOffset = c.res.PhysicalOffset
 	if c.h.Batch {
 		out.MsgID = c.batchIDs()
 	}
+
 	resp := c.r.Response()
 	resp.Status, _ = put.StoredCode(c.res.Status)
 	resp.Header = out
@@ -499,10 +533,12 @@ func (c *sendCall) toPart() (protocol.ResponseCode, string) {
 	if meta.PhysicalOnly(c.r.Fields) {
 		return protocol.RespSuccess, ""
 	}
+
 	c.pinMapping()
 	if c.mapping == nil { // the topic was deleted meanwhile
 		return protocol.RespTopicNotExist, meta.NoTopicRemark(c.h.Topic)
 	}
+
 	c.logical = c.h.QueueID
 	history := statictopic.LedHistory(&c.mapping.Mapping, c.logical)
 	if c.logical < 0 {
@@ -514,9 +550,11 @@ func (c *sendCall) toPart() (protocol.ResponseCode, string) {
 			}
 		}
 	}
+
 	if history == nil {
 		return meta.NotLeader(c.mapping, c.logical)
 	}
+
 	c.part = &history[len(history)-1]
 	c.h.QueueID = c.part.QueueID
 	return protocol.RespSuccess, ""
@@ -529,12 +567,14 @@ func (c *sendCall) pinMapping() {
 	for c.topic != nil && c.topic.Mapping != nil {
 		m := c.topic.Mapping
 		m.AddPendingSends(1)
+
 		c.topic = c.p.Topics.Get(c.h.Topic)
 		if c.topic != nil && c.topic.Mapping == m {
 			c.mapping = m
 			c.counted = m
 			return
 		}
+
 		m.AddPendingSends(-1)
 	}
 }

@@ -34,6 +34,7 @@ func (p *Processor) sendBack(r *remoting.Request) {
 		r.Error(protocol.RespSystemBusy, remark)
 		return
 	}
+
 	res, code, remark := call.run()
 	switch {
 	case code != protocol.RespSuccess:
@@ -162,25 +163,30 @@ func (c *sendBackCall) rewrite(m *protocol.Message, t *meta.Topic, g *protocol.S
 	if id, ok := protocol.Property(props, protocol.PropOriginMessageID); !ok || protocol.IsBlank(id) {
 		props = protocol.SetProperty(props, protocol.PropOriginMessageID, protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset))
 	}
+
 	limit := g.RetryMaxTimes
 	level := int(c.h.DelayLevel)
 	if c.r.Version >= versionMaxReconsume {
 		limit = c.h.MaxReconsumeTimes.Or(limit)
 	}
+
 	c.dead = m.ReconsumeTimes >= limit || level < 0
 	if level == 0 {
 		level = 3 + int(m.ReconsumeTimes)
 	}
+
 	level = min(level, c.p.Delay.MaxLevel())
 	if c.dead {
 		level = 0
 	}
+
 	props = protocol.RemoveProperty(props, protocol.PropWait)
 	if level > 0 {
 		for _, name := range replacedByDelay {
 			props = protocol.RemoveProperty(props, name)
 		}
 	}
+
 	text := []byte(protocol.SetProperty(props, protocol.PropDelay, strconv.Itoa(level)))
 	text = protocol.AppendProperty(text, protocol.PropWait, "false")
 	m.Topic = t.TopicName
@@ -192,6 +198,7 @@ func (c *sendBackCall) rewrite(m *protocol.Message, t *meta.Topic, g *protocol.S
 	} else if level > 0 {
 		text = c.p.Delay.Divert(m, text, level)
 	}
+
 	m.Properties = protocol.UnsafeString(text)
 	m.ReconsumeTimes = protocol.Increment(m.ReconsumeTimes)
 	m.PreparedTransactionOffset = 0

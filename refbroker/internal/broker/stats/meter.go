@@ -45,8 +45,10 @@ func (m *meter) takeReading(now time.Time, grow bool) (size int) {
 	if r.times == 0 {
 		return 0
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.minute = appendReading(m.minute, r, MeterInterval, minuteReadings, grow)
 	m.hour = appendReading(m.hour, r, hourInterval, hourReadings, grow)
 	m.day = appendReading(m.day, r, dayInterval, dayReadings, grow)
@@ -66,6 +68,7 @@ func appendReading(all []reading, r reading, step time.Duration, kept int, grow 
 	if n == kept || (n == cap(all) && !grow) {
 		all = slices.Delete(all, 0, 1)
 	}
+
 	return append(all, r)
 }
 
@@ -87,11 +90,13 @@ func (r *reading) since(earlier []reading) *protocol.BrokerStatsItem {
 	if len(earlier) == 0 {
 		return item
 	}
+
 	first := earlier[0]
 	item.Sum = r.sum - first.sum
 	item.TPS = float64(item.Sum) / r.at.Sub(first.at).Seconds()
 	if times := r.times - first.times; times > 0 {
 		item.AvgPt = float64(item.Sum) / float64(times)
 	}
+
 	return item
 }

@@ -63,9 +63,11 @@ func NewMetrics(isSystem func(topic string) bool) *Metrics {
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
 		return exporter.Counter("rocketmq_"+name, help, labels...)
 	}
+
 	histogram := func(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
 		return exporter.Histogram("rocketmq_"+name, help, buckets, labels...)
 	}
+
 	return &Metrics{
 		isSystem: isSystem,
 		in:       counter("messages_in_total", "Messages that were sent.", "topic", "message_type", "is_system"),

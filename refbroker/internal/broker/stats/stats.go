@@ -39,6 +39,7 @@ func (s *Stats) findMeter(name, key string, t *Topic) *meter {
 		meters["TOPIC_PUT_NUMS"] = &t.puts
 		meters["TOPIC_PUT_SIZE"] = &t.bytes
 	}
+
 	k, ok := protocol.ParseTopicGroup(key)
 	if g := s.findGroupStats(k); ok && g != nil {
 		maps.Copy(meters, map[string]*meter{
@@ -46,6 +47,7 @@ func (s *Stats) findMeter(name, key string, t *Topic) *meter {
 			"GROUP_CK_NUMS": &g.checkpoints, "GROUP_ACK_NUMS": &g.acks,
 		})
 	}
+
 	return meters[name]
 }
 
@@ -96,11 +98,13 @@ func (s *Stats) CountGet(k protocol.TopicGroup, nums, bytes int64, found bool) {
 		s.getMiss.Add(1)
 		return
 	}
+
 	s.getFound.Add(1)
 	s.get.add(nums)
 	if !s.isSystem(k.Topic) {
 		s.userGet.add(nums)
 	}
+
 	g := s.groupStats(k)
 	g.nums.add(nums)
 	g.bytes.add(bytes)
@@ -133,18 +137,23 @@ func (s *Stats) groupStats(k protocol.TopicGroup) *groupStats {
 	if g := s.findGroupStats(k); g != nil {
 		return g
 	}
+
 	k = statsKey(k)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	g := s.groups[k]
 	if g == nil && !s.Memory.HasSpareRoom() {
 		return &s.overflow
 	}
+
 	if g == nil {
 		g = &groupStats{}
 		s.groups[k.Clone()] = g
 		s.Memory.Add(pairSize(k))
 	}
+
 	return g
 }
 
@@ -241,11 +250,13 @@ type dayTotals struct{ put, get int64 }
 func (d *dailyTotals) rollOver(now time.Time, put, get int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	date := now.YearDay()
 	if d.knowsToday && d.date != date {
 		d.yesterday = d.today
 		d.today = dayTotals{put, get}
 	}
+
 	d.date = date
 	d.knowsToday = true
 }
@@ -276,14 +287,18 @@ func (s *Stats) SampleMeters(now time.Time, eachTopic func(func(*Topic))) {
 			size += m.takeReading(now, grow)
 		}
 	}
+
 	read(true, &s.put, &s.get, &s.userPut, &s.userGet, &s.checkpoints, &s.acks)
 	eachTopic(func(t *Topic) { read(grow, &t.puts, &t.bytes) })
+
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	for k, g := range s.groups {
 		read(grow, &g.nums, &g.bytes, &g.sendBacks, &g.checkpoints, &g.acks)
 		size += pairSize(k)
 	}
+
 	s.Memory.Set(size)
 }
 
@@ -314,6 +329,7 @@ func (s *Stats) RuntimeInfo(st *store.Stats) map[string]string {
 	if st.PutMessages > 0 {
 		average = float64(st.PutBytes) / float64(st.PutMessages)
 	}
+
 	return map[string]string{
 		"putTps":                      h.formatRates(func(x *sample) int64 { return x.put }),
 		"getFoundTps":                 h.formatRates(func(x *sample) int64 { return x.found }),
@@ -372,6 +388,7 @@ func (p putTimes) quantile(share float64) float64 {
 	for _, n := range p {
 		total += n
 	}
+
 	rank := int64(float64(total) * share)
 	low := 0.0
 	for i, n := range p {
@@ -381,6 +398,7 @@ func (p putTimes) quantile(share float64) float64 {
 		}
 		rank, low = rank-n, upper
 	}
+
 	return low
 }
 

@@ -19,18 +19,21 @@ import (
 // TestMeter checks the rates of the last minute, hour and day.
 func TestMeter(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		var m meter
 		m.takeReading(time.Now(), true)
 		if m.minute != nil {
 			t.Error("nothing was counted, but it is read")
 		}
+
 		m.add(5) // before the first reading
 		m.takeReading(time.Now(), true)
 		first := &protocol.BrokerStatsItem{Sum: 5, TPS: 0.5, AvgPt: 5}
 		if diff := cmp.Diff(first, m.report().StatsMinute); diff != "" || m.report().StatsDay.Sum != 5 {
 			t.Error(diff, m.report().StatsDay)
 		}
+
 		for range 400 { // 4000 s with 10 events, worth 5 each, a second
 			for range 100 {
 				m.add(5)
@@ -38,6 +41,7 @@ func TestMeter(t *testing.T) {
 			time.Sleep(MeterInterval)
 			m.takeReading(time.Now(), true)
 		}
+
 		d := m.report()
 		want := protocol.BrokerStatsData{
 			StatsMinute: &protocol.BrokerStatsItem{Sum: 2500, TPS: 50, AvgPt: 5},   // of the last 50 s
@@ -53,11 +57,13 @@ func TestMeter(t *testing.T) {
 // TestDays: the daily totals roll over at midnight.
 func TestDays(t *testing.T) {
 	t.Parallel()
+
 	var d dailyTotals
 	noon := time.Date(2026, 3, 1, 12, 0, 0, 0, time.Local)
 	for i, total := range []int64{10, 20, 30} {
 		d.rollOver(noon.AddDate(0, 0, i), total, 2*total)
 	}
+
 	if today, yesterday := d.dayStarts(); today != (dayTotals{30, 60}) || yesterday != (dayTotals{20, 40}) {
 		t.Errorf("today %v, yesterday %v", today, yesterday)
 	}
@@ -78,12 +84,14 @@ func TestLightQueuesCountTogether(t *testing.T) {
 // TestLatenciesInSeconds: they are whole seconds, and never negative.
 func TestLatenciesInSeconds(t *testing.T) {
 	t.Parallel()
+
 	m := NewMetrics(nil)
 	for _, ms := range []int64{-1500, -500, 61_900} {
 		m.CountTimerEnqueue("T", ms)
 		m.CountTransactionEnd("T", protocol.SysFlagCommit, ms)
 		m.CountTransactionEnd("T", protocol.SysFlagRollback, ms)
 	}
+
 	for _, c := range []struct {
 		name   string
 		has    *prometheus.HistogramVec
@@ -98,10 +106,12 @@ func TestLatenciesInSeconds(t *testing.T) {
 		if err := (<-all).Write(&got); err != nil {
 			t.Fatal(err)
 		}
+
 		var bounds []float64
 		for _, b := range got.Histogram.Bucket {
 			bounds = append(bounds, b.GetUpperBound())
 		}
+
 		if n, sum := got.Histogram.GetSampleCount(), got.Histogram.GetSampleSum(); n != 2 || sum != 61 ||
 			!slices.Equal(bounds, c.bounds) {
 			t.Errorf("%s: %d with the sum %v, bounds %v", c.name, n, sum, bounds)
@@ -112,6 +122,7 @@ func TestLatenciesInSeconds(t *testing.T) {
 // TestPutTimes compares with what Java's findPutMessageEntireTimePX returns.
 func TestPutTimes(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		times putTimes
 		share float64
@@ -132,19 +143,24 @@ func TestPutTimes(t *testing.T) {
 // TestStatisticsLimit: without spare room, new pairs get no counters, and the readings of the others stop growing.
 func TestStatisticsLimit(t *testing.T) {
 	t.Parallel()
+
 	s := New(nil)
 	now := time.Now()
 	budget.Settings{MaxRequestMemory: budget.MinLimit}.BoundTables(&s.Memory)
+
 	const pairs = 1000
 	for i := range pairs {
 		s.CountAcks(protocol.TopicGroup{Topic: "T", Group: strconv.Itoa(i)}, 1)
 	}
+
 	if len(s.groups) == 0 || len(s.groups) == pairs {
 		t.Errorf("%d pairs have statistics", len(s.groups))
 	}
+
 	for i := range dayReadings {
 		s.SampleMeters(now.Add(time.Duration(i)*dayInterval), func(func(*Topic)) {})
 	}
+
 	if first := s.findGroupStats(protocol.TopicGroup{Topic: "T", Group: "0"}); len(first.acks.day) != 2 ||
 		len(s.acks.day) != dayReadings {
 		t.Errorf("a pair has %d readings, and the broker %d", len(first.acks.day), len(s.acks.day))

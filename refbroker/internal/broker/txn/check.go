@@ -27,10 +27,13 @@ func (s *Service) escapeHalf(half *protocol.Message) error {
 	if !restoreTopic(&m) {
 		return fmt.Errorf("half message at %d has no topic", half.PhysicalOffset)
 	}
+
 	m.SysFlag |= protocol.SysFlagPrepared
+
 	for _, name := range []string{protocol.PropRealTopic, protocol.PropRealQueueID, protocol.PropTransactionID} {
 		m.Properties = protocol.RemoveProperty(m.Properties, name)
 	}
+
 	m.Properties = protocol.SetProperty(m.Properties, protocol.PropTransactionPrepared, "true")
 	return s.Writer.Escape(&m)
 }
@@ -54,6 +57,7 @@ func (s *Service) CheckNow(stop <-chan struct{}) {
 	if half == nil {
 		return
 	}
+
 	for queue := range half.ReadQueueNums {
 		c := &checkRun{s: s, queue: queue, began: time.Now(), removed: map[int64]int64{}, remaining: map[int64]int{}, stop: stop}
 		if err := c.run(); err != nil {
@@ -84,6 +88,7 @@ func (c *checkRun) run() error {
 	if err := c.readAllOps(); err != nil {
 		return ignoreCheckLater(err)
 	}
+
 	at := c.half
 	var err error
 	for end := c.began.Add(maxCheckTime); time.Now().Before(end) && err == nil && !task.Stopped(c.stop); {
@@ -92,11 +97,13 @@ func (c *checkRun) run() error {
 			at++
 			continue
 		}
+
 		var next int64
 		if next, err = c.checkHalf(at); err == nil {
 			at = next
 		}
 	}
+
 	c.commitProgress(at)
 	return ignoreCheckLater(err)
 }
@@ -126,6 +133,7 @@ func (c *checkRun) readAllOps() error {
 	if err := c.awaitDispatch(t.Store.MaxPhysical()); err != nil {
 		return err
 	}
+
 	for {
 		n, err := c.readOps()
 		if n == 0 || err != nil {
@@ -144,6 +152,7 @@ func (c *checkRun) awaitDispatch(before int64) error {
 			return errors.New("the consume queues are behind the log; transactions are checked later")
 		}
 	}
+
 	return nil
 }
 
@@ -159,6 +168,7 @@ func (c *checkRun) readOps() (n int, err error) {
 			}
 			return n, nil
 		}
+
 		err := s.Lookup(phys, c.readOp)
 		if err != nil && !errors.Is(err, store.ErrNotFound) { // the store may be repairing the record
 			return n, fmt.Errorf("read op messages: %w", err)
@@ -166,8 +176,10 @@ func (c *checkRun) readOps() (n int, err error) {
 		if err != nil {
 			c.done = append(c.done, c.nextOp)
 		}
+
 		c.nextOp++
 	}
+
 	return n, nil
 }
 
@@ -176,6 +188,7 @@ func (c *checkRun) readOp(record []byte) error {
 	if _, err := protocol.DecodeMessage(record, &m); err != nil {
 		return fmt.Errorf("%w: %w", store.ErrNotFound, err)
 	}
+
 	tag, _ := protocol.Property(m.Properties, protocol.PropTags)
 	if tag == OpTag {
 		for word := range strings.SplitSeq(string(m.Body), ",") {
@@ -189,6 +202,7 @@ func (c *checkRun) readOp(record []byte) error {
 			}
 		}
 	}
+
 	if c.remaining[c.nextOp] == 0 {
 		c.done = append(c.done, c.nextOp)
 	}
@@ -214,8 +228,10 @@ func (c *checkRun) commitProgress(at int64) {
 			op++
 		}
 	}
+
 	if at != c.half || op != c.op {
 		c.s.Offsets.RequireLogFlush() // the copies and commits must be on disk before these offsets
+
 		if at != c.half {
 			c.s.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicHalf, Group: SystemGroup}, c.queue, at)
 			// Save at once: after a crash, a Java broker would check the messages that were put back a second time.
@@ -223,10 +239,12 @@ func (c *checkRun) commitProgress(at int64) {
 				meta.LogUnsaved(c.s.Log, "consumer offsets", err)
 			}
 		}
+
 		if op != c.op { // after the save: with this offset and the old half offset, ended transactions would seem open
 			c.s.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicOpHalf, Group: SystemGroup}, c.queue, op)
 		}
 	}
+
 	c.s.forgetPassed(c.queue, at)
 }
 
@@ -249,6 +267,7 @@ func (c *checkRun) checkHalf(at int64) (int64, error) {
 		}
 		return at, errCheckLater
 	}
+
 	var m protocol.Message
 	if err := c.s.readHalf(phys, &m); err != nil && !errors.Is(err, errNoHalf) {
 		return at, err // the next read may succeed
@@ -256,8 +275,10 @@ func (c *checkRun) checkHalf(at int64) (int64, error) {
 		c.s.Log.Error("half message cannot be read and is skipped", "queue", c.queue, "offset", at, "physical", phys)
 		return at + 1, nil
 	}
+
 	c.s.ending.Lock()
 	defer c.s.ending.Unlock()
+
 	if c.s.isMarkedEnded(halfKey{c.queue, at}) || (phys < c.s.tenureStart && c.s.wasResolved(&m)) {
 		return at + 1, nil
 	}
@@ -283,9 +304,11 @@ func (s *Service) wasResolved(half *protocol.Message) bool {
 	if uniq == "" {
 		return false
 	}
+
 	committed := func(m *protocol.Message) bool {
 		return m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagCommit
 	}
+
 	return s.hasMessage(topic, uniq, half, committed) ||
 		s.hasMessage(protocol.TopicHalf, uniq, half, func(m *protocol.Message) bool {
 			return m.QueueID == half.QueueID && m.PhysicalOffset > half.PhysicalOffset
@@ -325,6 +348,7 @@ func (c *checkRun) decide(at int64, m *protocol.Message) (int64, error) {
 	if m.StoreTimestamp >= c.began.UnixMilli() {
 		return at, errCheckLater
 	}
+
 	immunity := cfg.TransactionTimeOut
 	limit := false
 	if text, ok := protocol.Property(m.Properties, protocol.PropCheckImmunityTime); ok {
@@ -333,6 +357,7 @@ func (c *checkRun) decide(at int64, m *protocol.Message) (int64, error) {
 			immunity = protocol.SecondsToMillis(n)
 		}
 	}
+
 	switch {
 	case limit && age < immunity:
 		return c.skipImmune(at, m)
@@ -341,6 +366,7 @@ func (c *checkRun) decide(at int64, m *protocol.Message) (int64, error) {
 	case age > immunity || age < 0:
 		return at + 1, c.checkProducer(at, m, checks+1)
 	}
+
 	return at, errCheckLater
 }
 
@@ -354,6 +380,7 @@ func (c *checkRun) skipImmune(at int64, m *protocol.Message) (int64, error) {
 			origin = n
 		}
 	}
+
 	if by, ok := c.removed[origin]; ok {
 		c.markPassed(origin, by)
 		return at + 1, nil
@@ -361,6 +388,7 @@ func (c *checkRun) skipImmune(at int64, m *protocol.Message) (int64, error) {
 	if c.s.isMarkedEnded(halfKey{c.queue, origin}) {
 		return at + 1, nil
 	}
+
 	m.Properties = protocol.SetProperty(m.Properties, protocol.PropPreparedQueueOffset, strconv.FormatInt(origin, 10))
 	if err := c.putBack(at, m); err != nil {
 		return at, err
@@ -380,18 +408,22 @@ func (c *checkRun) putBack(at int64, m *protocol.Message) error {
 	if _, ok := put.StoredCode(res.Status); !ok {
 		return fmt.Errorf("put a half message back: %s", res.Status)
 	}
+
 	c.s.Writer.CountPut(m.Topic, stats.TypeTransaction, &res)
 	m.QueueOffset = res.QueueOffset
 	m.PhysicalOffset = res.PhysicalOffset
 	m.StoreTimestamp = res.StoreTimestamp
 	t := c.s
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	last := t.moved[halfKey{c.queue, at}]
 	if last == nil {
 		last = new(int64)
 		t.moved[halfKey{c.queue, at}] = last
 	}
+
 	*last = res.QueueOffset
 	t.moved[halfKey{c.queue, res.QueueOffset}] = last
 	return nil
@@ -410,6 +442,7 @@ func (c *checkRun) checkProducer(at int64, m *protocol.Message, checks int) erro
 	if err == nil {
 		c.s.CheckProducer(&counted)
 	}
+
 	return err
 }
 
@@ -420,6 +453,7 @@ func (s *Service) CheckProducer(half *protocol.Message) {
 	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
 	m := *half
 	restored := restoreTopic(&m)
+
 	conn := s.Clients.PickProducer(group, func(c *clients.Member) bool {
 		return s.ACL.MayCheckTransaction(c.User, c.Conn.Remote().Addr(), m.Topic)
 	})
@@ -427,8 +461,10 @@ func (s *Service) CheckProducer(half *protocol.Message) {
 		s.Log.Warn("no producer is connected that may check a transaction", "group", group, "uniqKey", uniq)
 		return
 	}
+
 	record := protocol.AppendMessage(nil, &m)
 	protocol.PatchMessage(record, m.QueueOffset, m.PhysicalOffset, m.StoreTimestamp)
+
 	err := conn.Oneway(&protocol.Command{
 		Code: protocol.CodeCheckTransactionState,
 		Body: record,
@@ -457,6 +493,7 @@ func (c *checkRun) discard(m *protocol.Message) error {
 	if _, ok := put.StoredCode(res.Status); !ok {
 		return fmt.Errorf("move a half message to %s: %s", topic.TopicName, res.Status)
 	}
+
 	original, _ := protocol.Property(m.Properties, protocol.PropRealTopic)
 	c.s.Counts.Add(original, -1, time.Now().UnixMilli())
 	c.s.Log.Warn("half message discarded", "topic", original, "queueOffset", m.QueueOffset, "storedIn", topic.TopicName)
@@ -478,6 +515,7 @@ func (s *Service) resumeCheck(r *remoting.Request, h *protocol.ResumeCheckHalfMe
 		r.Error(protocol.RespSystemError, "Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC. "+err.Error())
 		return
 	}
+
 	m.Topic = protocol.TopicHalf
 	m.QueueID = 0
 	m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTransactionChecks) // counts as 0
@@ -486,6 +524,7 @@ func (s *Service) resumeCheck(r *remoting.Request, h *protocol.ResumeCheckHalfMe
 		r.Error(protocol.RespSystemError, "Put message back to RMQ_SYS_TRANS_HALF_TOPIC failed. "+res.Status.String())
 		return
 	}
+
 	original, _ := protocol.Property(m.Properties, protocol.PropRealTopic)
 	s.Counts.Add(original, 1, time.Now().UnixMilli())
 	s.Writer.CountPut(m.Topic, stats.TypeTransaction, &res)

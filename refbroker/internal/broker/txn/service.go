@@ -99,12 +99,14 @@ func New(d Deps) *Service {
 		moved:  map[halfKey]*int64{},
 		wakeup: make(chan struct{}, 1),
 	}
+
 	var err error
 	t.Counts, err = timer.OpenCounts(d.FS, d.Log, filepath.Join(d.Config.Get().ConfigDir(), "transactionMetrics"),
 		"transactionCount")
 	if err != nil {
 		d.Log.Warn("transaction metrics cannot be read and begin at 0", "err", err)
 	}
+
 	return t
 }
 
@@ -127,10 +129,13 @@ func (s *Service) Start(tenure *role.Tenure) {
 func (s *Service) reset() {
 	s.writing.Lock()
 	defer s.writing.Unlock()
+
 	s.ending.Lock()
 	defer s.ending.Unlock()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.tenureStart = s.Store.MaxPhysical()
 	clear(s.ops)
 	clear(s.ended)
@@ -171,6 +176,7 @@ func (s *Service) endTransaction(r *remoting.Request, h *protocol.EndTransaction
 		r.Ignore()
 		return
 	}
+
 	res, code, remark := c.end()
 	switch {
 	case code != protocol.RespSuccess:
@@ -189,6 +195,7 @@ func (c *endCall) Stored(store.Status) { c.r.Reply(c.r.Response()) }
 func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	c.s.ending.RLock()
 	defer c.s.ending.RUnlock()
+
 	_, half, err := c.s.ACL.ResolveOffset(c.s.Store, c.r, c.h.CommitLogOffset, auth.EndTransaction)
 	if denied := auth.Error(""); errors.As(err, &denied) {
 		return nil, protocol.RespNoPermission, string(denied)
@@ -202,6 +209,7 @@ func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remar
 	if code, remark := c.validate(half); code != protocol.RespSuccess {
 		return nil, code, remark
 	}
+
 	return c.endOnce(half)
 }
 
@@ -210,18 +218,22 @@ func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remar
 func (c *endCall) endOnce(half *protocol.Message) (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
 	lock := &c.s.endLocks[uint64(protocol.TagsCode(uniq))%uint64(len(c.s.endLocks))]
+
 	lock.Lock()
 	defer lock.Unlock()
+
 	key := halfKey{half.QueueID, c.h.TranStateTableOffset}
 	if c.s.hasEnded(key) {
 		return &store.PutResult{End: c.s.Store.MaxPhysical(), Pending: true}, protocol.RespSuccess, ""
 	}
+
 	if c.h.CommitOrRollback == protocol.SysFlagCommit {
 		res, code, remark = c.s.commit(half, c.h.CommitLogOffset)
 		if code != protocol.RespSuccess {
 			return nil, code, remark
 		}
 	}
+
 	topic, _ := protocol.Property(half.Properties, protocol.PropRealTopic)
 	now := time.Now().UnixMilli()
 	c.s.Counts.Add(topic, -1, now)
@@ -246,6 +258,7 @@ func (s *Service) readHalf(phys int64, m *protocol.Message) error {
 	case err != nil:
 		s.Log.Warn("half message cannot be read", "physical", phys, "err", err)
 	}
+
 	return err
 }
 
@@ -259,6 +272,7 @@ func (c *endCall) validate(half *protocol.Message) (protocol.ResponseCode, strin
 	if !c.h.FromTransactionCheck && immunity != "" && age > immunityTime(immunity, c.s.Config.Get().TransactionTimeOut) {
 		return protocol.RespIllegalOperation, ""
 	}
+
 	group, _ := protocol.Property(half.Properties, protocol.PropProducerGroup)
 	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
 	switch {
@@ -269,6 +283,7 @@ func (c *endCall) validate(half *protocol.Message) (protocol.ResponseCode, strin
 	case c.h.TransactionID != "" && c.h.TransactionID != uniq && c.h.MsgID != uniq:
 		return protocol.RespSystemError, "Find prepared transaction message failed"
 	}
+
 	return protocol.RespSuccess, ""
 }
 
@@ -289,17 +304,20 @@ func (s *Service) commit(half *protocol.Message, phys int64) (res *store.PutResu
 	if !restoreTopic(&m) {
 		return nil, protocol.RespSystemError, "Find prepared transaction message failed"
 	}
+
 	m.QueueID = s.Topics.ReadableQueue(m.Topic, m.QueueID)
 	m.SysFlag = m.SysFlag&^protocol.SysFlagTransaction | protocol.SysFlagCommit
 	m.PreparedTransactionOffset = phys
 	if s.Writer.ForwardIfRemapped(&m) {
 		return nil, protocol.RespSuccess, ""
 	}
+
 	stored := s.Store.Append(&m)
 	if _, ok := put.StoredCode(stored.Status); !ok {
 		code, remark = s.commitRejection(stored.Status)
 		return nil, code, remark
 	}
+
 	s.Writer.CountPut(m.Topic, stats.TypeTransaction, &stored)
 	return &stored, protocol.RespSuccess, ""
 }
@@ -313,6 +331,7 @@ func restoreTopic(m *protocol.Message) bool {
 	if topic == "" || topic == protocol.TopicHalf || err != nil || id < 0 {
 		return false
 	}
+
 	m.Topic = topic
 	m.QueueID = int32(id)
 	return true
@@ -330,6 +349,7 @@ func (s *Service) commitRejection(status store.Status) (protocol.ResponseCode, s
 	case store.PageCacheBusy:
 		return protocol.RespSystemError, "OS page cache busy, please try another machine"
 	}
+
 	return s.Writer.Rejection(status)
 }
 
@@ -337,15 +357,18 @@ func (s *Service) commitRejection(status store.Status) (protocol.ResponseCode, s
 func (s *Service) markEnded(key halfKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if at, ok := s.moved[key]; ok {
 		key.offset = *at
 	}
+
 	s.ended[key] = struct{}{}
 	batch := s.ops[key.queue]
 	if batch == nil {
 		batch = &opBatch{wrote: time.Now()}
 		s.ops[key.queue] = batch
 	}
+
 	batch.text = append(strconv.AppendInt(batch.text, key.offset, 10), ',')
 	if len(batch.text) > s.Config.Get().TransactionOpMsgMaxSize {
 		task.Notify(s.wakeup)
@@ -374,6 +397,7 @@ func (s *Service) runOpWriter(stop <-chan struct{}) {
 		case <-s.wakeup:
 		case <-time.After(interval):
 		}
+
 		if err := s.WriteOps(interval); err != nil {
 			s.Log.Error("cannot write op messages; will retry", "err", err)
 		}
@@ -394,6 +418,7 @@ func (s *Service) Close() error {
 func (s *Service) WriteOps(interval time.Duration) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
+
 	for queue, text := s.takeOps(interval); text != nil; queue, text = s.takeOps(interval) {
 		if err := s.writeOp(queue, text); err != nil {
 			s.mu.Lock()
@@ -402,6 +427,7 @@ func (s *Service) WriteOps(interval time.Duration) error {
 			return fmt.Errorf("write op messages: %w", err)
 		}
 	}
+
 	return nil
 }
 
@@ -409,21 +435,25 @@ func (s *Service) WriteOps(interval time.Duration) error {
 func (s *Service) takeOps(interval time.Duration) (queue int32, text []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now := time.Now()
 	limit := max(s.Config.Get().TransactionOpMsgMaxSize, 1)
 	for queue, batch := range s.ops {
 		if len(batch.text) == 0 || (len(batch.text) < limit && now.Sub(batch.wrote) < interval) {
 			continue
 		}
+
 		n := len(batch.text)
 		if n > limit { // split after the number that crosses the limit
 			n = limit + slices.Index(batch.text[limit-1:], ',')
 		}
+
 		text = slices.Clone(batch.text[:n])
 		batch.text = slices.Delete(batch.text, 0, n)
 		batch.wrote = now
 		return queue, text
 	}
+
 	return 0, nil
 }
 
@@ -440,10 +470,12 @@ func (s *Service) writeOp(queue int32, text []byte) error {
 		BornTimestamp: now,
 		BornHost:      s.Store.Host(),
 	}
+
 	res := s.Store.Append(m)
 	if _, ok := put.StoredCode(res.Status); !ok {
 		return errors.New(res.Status.String())
 	}
+
 	s.Writer.CountPut(m.Topic, stats.TypeTransaction, &res)
 	return nil
 }

@@ -30,23 +30,28 @@ func (e Export) Value(name string) (sum int64) {
 		if m.Name != name {
 			continue
 		}
+
 		for _, p := range append(m.GetSum().GetDataPoints(), m.GetGauge().GetDataPoints()...) {
 			sum += p.GetAsInt()
 		}
+
 		for _, p := range m.GetHistogram().GetDataPoints() {
 			sum += int64(p.Count)
 		}
 	}
+
 	return sum
 }
 
 // NewCollector starts a collector, which stops when the test ends.
 func NewCollector(t testing.TB) *Collector {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := &Collector{URL: "http://" + l.Addr().String(), got: make(chan Export, 1)}
 	server := grpc.NewServer()
 	collector.RegisterMetricsServiceServer(server, c)

@@ -20,17 +20,20 @@ type Scrape map[string]*dto.MetricFamily
 // Fetch scrapes the exporter at addr.
 func Fetch(t testing.TB, addr string) Scrape {
 	t.Helper()
+
 	resp, err := http.Get("http://" + addr + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read
 	defer http.DefaultClient.CloseIdleConnections()
+
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	all, err := parser.TextToMetricFamilies(resp.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return all
 }
 
@@ -53,10 +56,12 @@ func has(m *dto.Metric, label string) bool {
 // label label…". Metrics whose names begin with one of without must be absent.
 func (s Scrape) SameAsJava(t testing.TB, file string, without ...string) {
 	t.Helper()
+
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	java := map[string]string{}
 	for line := range strings.Lines(string(text)) {
 		name, labels, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -66,6 +71,7 @@ func (s Scrape) SameAsJava(t testing.TB, file string, without ...string) {
 			t.Errorf("%s is missing: %v, want %v", name, missing, left)
 		}
 	}
+
 	for name, family := range s {
 		if have := labelsOf(family); have != java[name] {
 			t.Errorf("%s has the labels %s, in Java %q", name, have, java[name])

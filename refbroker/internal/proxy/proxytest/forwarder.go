@@ -21,10 +21,12 @@ type Forwarder struct {
 // NewForwarder opens the port, which is closed with all connections at the end of the test.
 func NewForwarder(t testing.TB) *Forwarder {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	f := &Forwarder{ctx: ctx, listener: l}
 	t.Cleanup(func() {
@@ -46,11 +48,13 @@ func (f *Forwarder) ForwardTo(addr string) {
 			if err != nil {
 				return
 			}
+
 			out, err := net.Dial("tcp", addr)
 			if err != nil {
 				_ = in.Close()
 				continue
 			}
+
 			f.wg.Go(func() { f.copy(in, out) })
 			f.wg.Go(func() { f.copy(out, in) })
 		}

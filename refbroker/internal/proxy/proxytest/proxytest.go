@@ -23,12 +23,14 @@ import (
 // sends no client metadata.
 func Dial(t testing.TB, addr, id string, more ...grpc.DialOption) (v2.MessagingServiceClient, *grpc.ClientConn) {
 	t.Helper()
+
 	withMetadata := func(ctx context.Context) context.Context {
 		if id == "" {
 			return ctx
 		}
 		return metadata.AppendToOutgoingContext(ctx, "x-mq-client-id", id, "x-mq-language", "JAVA", "x-mq-client-version", "5.0.8")
 	}
+
 	conn, err := grpc.NewClient(addr, append([]grpc.DialOption{
 		grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})),
 		grpc.WithUnaryInterceptor(
@@ -64,6 +66,7 @@ func SendRequest(topic, body string, change func(*v2.SystemProperties)) *v2.Send
 // seconds.
 func SendUntilStored(t testing.TB, client v2.MessagingServiceClient, topic string) {
 	t.Helper()
+
 	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(5 * time.Millisecond) {
 		sent, err := client.SendMessage(t.Context(), SendRequest(topic, "x", nil))
 		if err != nil || time.Now().After(deadline) {

@@ -104,6 +104,7 @@ func Run(h *history.History) Report {
 		c.checkPops()
 		c.checkOffsets()
 	}
+
 	c.checkAvailability()
 	c.checkDelivery()
 	return c.report
@@ -179,6 +180,7 @@ func newChecker(h *history.History) *checker {
 		report:   Report{Excused: map[Excuse]int{}, Recommended: h.Config.IsRecommended()},
 		reported: map[Kind]int{},
 	}
+
 	c.indexBrokers()
 	c.indexFaults()
 	c.indexOps()
@@ -190,14 +192,17 @@ func (c *checker) indexBrokers() {
 		if n.Broker == "" {
 			continue
 		}
+
 		i := slices.IndexFunc(c.groups, func(g *group) bool { return g.name == n.Broker })
 		if i < 0 {
 			i = len(c.groups)
 			c.groups = append(c.groups, &group{name: n.Broker})
 		}
+
 		b := &broker{Node: n, group: c.groups[i], log: map[position]int64{}, copies: map[int64][]position{}}
 		c.brokers[n.Addr], b.group.brokers = b, append(b.group.brokers, b)
 	}
+
 	for i, r := range c.Replicas {
 		b := c.brokers[r.Addr]
 		if r.Error == "" {
@@ -208,6 +213,7 @@ func (c *checker) indexBrokers() {
 			b.copies[m.ID] = append(b.copies[m.ID], positionOf(m))
 		}
 	}
+
 	for _, g := range c.groups {
 		masters := filter(g.brokers, func(b *broker) bool { return b.final != nil && b.final.Master })
 		if len(masters) == 1 {
@@ -220,6 +226,7 @@ func (c *checker) indexBrokers() {
 func (c *checker) indexFaults() {
 	faults := slices.Clone(c.Faults)
 	slices.SortStableFunc(faults, func(a, b history.Fault) int { return cmp.Compare(a.Start, b.Start) })
+
 	for _, g := range c.groups {
 		g.faults = filter(faults, func(f history.Fault) bool {
 			hit := filter(c.Config.Nodes, func(n history.Node) bool {
@@ -227,6 +234,7 @@ func (c *checker) indexFaults() {
 			})
 			return len(hit) > 1 || (len(hit) == 1 && !isNetworkFault(f))
 		})
+
 		for _, b := range g.brokers {
 			b.faults = filter(faults, func(f history.Fault) bool { return slices.Contains(f.Nodes, b.Name) && !isNetworkFault(f) })
 		}
@@ -237,7 +245,9 @@ func (c *checker) indexOps() {
 	for i := range c.Ops {
 		c.ops = append(c.ops, &c.Ops[i])
 	}
+
 	slices.SortStableFunc(c.ops, func(a, b *history.Op) int { return cmp.Compare(a.Start, b.Start) })
+
 	for op, sent := range c.each(history.Send) {
 		m := c.byID[sent.ID]
 		if m == nil {
@@ -245,6 +255,7 @@ func (c *checker) indexOps() {
 			c.byID[m.ID] = m
 			c.messages = append(c.messages, m)
 		}
+
 		if op.Outcome != history.Fail || c.mayOutliveFailure(op) {
 			m.attempts++
 		}
@@ -253,6 +264,7 @@ func (c *checker) indexOps() {
 			m.ack = op
 		}
 	}
+
 	for op, seen := range c.each(history.Commit, history.Rollback, history.Pull, history.Pop) {
 		switch m := c.byID[seen.ID]; {
 		case m == nil || seen.Corrupt: // checkReads reports it

@@ -31,10 +31,12 @@ func newRun() *run {
 		Nodes:         []history.Node{{Name: "controller"}},
 		Subscriptions: []history.Subscription{{Group: "app", Topic: "t", Orderly: true}},
 	}}}
+
 	for _, name := range []string{"a", "b", "c"} {
 		r.Config.Nodes = append(r.Config.Nodes, history.Node{Name: name, Addr: name, Broker: "g"})
 		r.Replicas = append(r.Replicas, history.Replica{Addr: name, Master: name == "a"})
 	}
+
 	r.elect(0, "a", "abc")
 	r.op(history.Send, 10, "a", at(1, 0))
 	r.op(history.Send, 101, "a", at(2, 1))
@@ -53,6 +55,7 @@ func (r *run) op(kind history.OpKind, start float64, addr string, messages ...hi
 	if len(messages) > 0 {
 		op.Offset = messages[0].Offset
 	}
+
 	return op
 }
 
@@ -118,16 +121,19 @@ func (r *run) deliverIndirect(start float64) {
 // wantKinds checks which kinds of anomalies a history has.
 func wantKinds(t *testing.T, r *run, violated, excused []Kind) {
 	t.Helper()
+
 	report := Run(&r.History)
 	var got []Kind
 	for _, v := range report.Violations {
 		got = append(got, v.Kind)
 	}
+
 	var gotExcused []Kind
 	for _, e := range slices.Sorted(maps.Keys(report.Excused)) {
 		kind, _, _ := strings.Cut(string(e), " ")
 		gotExcused = append(gotExcused, Kind(kind))
 	}
+
 	if !slices.Equal(slices.Compact(got), violated) || !slices.Equal(slices.Compact(gotExcused), excused) {
 		t.Errorf("got %v, excused %v; want %v, excused %v\n%s", report.Violations, report.Excused, violated, excused, r.Timeline())
 	}
@@ -277,15 +283,18 @@ func TestRules(t *testing.T) {
 	fault := func(kind history.FaultKind, start float64, nodes string) func(*run) {
 		return func(r *run) { r.fault(kind, start, nodes) }
 	}
+
 	flip := func(part history.StorePart, start float64, node string) func(*run) {
 		return func(r *run) { r.damage(history.BitFlip, part, start, node) }
 	}
+
 	unknownSend := func(r *run) { r.op(history.Send, 20, "a", at(3, history.NoOffset)).Outcome = history.Unknown }
 	offsets := func(r *run, response int64) {
 		r.op(history.CommitOffset, 20, "a").Offset = 1
 		r.op(history.CommitOffset, 30, "a").Offset = 2
 		r.op(history.QueryOffset, 50, "a").Offset = response
 	}
+
 	for _, c := range []struct {
 		name           string
 		kind           Kind
@@ -447,9 +456,11 @@ func TestLease(t *testing.T) {
 func TestRecommendedSettingsExcuseNothing(t *testing.T) {
 	r := newRun()
 	r.lose("abc")
+
 	for _, node := range []string{"a", "b", "c"} {
 		r.damage(history.DeleteFile, history.WholeStore, 50, node)
 	}
+
 	r.Config.SyncFlush = true
 	wantKinds(t, r, nil, []Kind{Lost})
 	r.Config.MinInSyncReplicas = 2
@@ -461,6 +472,7 @@ func TestDocumentedPromises(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	table := "| configuration | an acknowledged message is lost only if |\n|---|---|\n"
 	for _, p := range promises {
 		var hazards []string
@@ -469,6 +481,7 @@ func TestDocumentedPromises(t *testing.T) {
 		}
 		table += "| " + p.config + " | " + strings.Join(hazards, "; or ") + " |\n"
 	}
+
 	for _, want := range []string{table + "\n", "Within " + strings.TrimSuffix(RecoveryTime.String(), "m0s") + " minutes"} {
 		if !strings.Contains(string(page), want) {
 			t.Errorf("docs/reference/guarantees.md lacks:\n%s", want)

@@ -18,10 +18,12 @@ func (c *checker) checkOrder() {
 		if m.ack == nil || !m.isDirect() {
 			continue
 		}
+
 		master := c.brokers[m.ack.Addr].group.master
 		if master == nil || master.log[positionOf(m.Message)] != m.ID {
 			continue
 		}
+
 		for _, earlier := range queues[m.Queue] {
 			if earlier.ack.End >= m.ack.Start {
 				continue
@@ -33,6 +35,7 @@ func (c *checker) checkOrder() {
 				c.checkConsumedInOrder(consumed, earlier, m)
 			}
 		}
+
 		queues[m.Queue] = append(queues[m.Queue], m)
 	}
 }
@@ -74,12 +77,15 @@ func (c *checker) checkPops() {
 			acked[d] = op.End
 		}
 	}
+
 	for _, m := range c.messages {
 		if !m.isDirect() || m.attempts != 1 {
 			continue
 		}
+
 		pops := filter(m.reads, func(r read) bool { return r.op.Kind == history.Pop })
 		slices.SortStableFunc(pops, func(a, b read) int { return cmp.Compare(a.op.End, b.op.End) })
+
 		for i := 1; i < len(pops); i++ {
 			first, again := pops[0].op, pops[i].op
 			visible := first.Start + first.Invisible
@@ -112,6 +118,7 @@ func (c *checker) checkOffsets() {
 			commits[at] = append(commits[at], op)
 		}
 	}
+
 	for _, op := range c.ops {
 		// A group without commits uses POP, where the broker moves the offset.
 		if all := commits[cursor{op.Group, op.Queue}]; op.Kind == history.QueryOffset && op.Outcome == history.OK && all != nil {
@@ -131,17 +138,21 @@ func (c *checker) checkOffset(query *history.Op, commits []*history.Op) {
 			last = commit
 		}
 	}
+
 	b := c.brokers[query.Addr]
+
 	if query.Offset > highest {
 		c.anomaly(InventedOffset, "", "the %s got offset %d of %v, but group %s committed at most %d",
 			c.describe(query), query.Offset, query.Queue, query.Group, highest)
 		return
 	}
+
 	if last == nil || query.Offset >= last.Offset || slices.ContainsFunc(commits, func(commit *history.Op) bool {
 		return commit.Offset == query.Offset && (commit.Outcome == history.Unknown || commit.End >= last.Start)
 	}) {
 		return
 	}
+
 	// Offsets are saved and copied periodically, so the commit is at risk until that has happened without a fault.
 	saved := last.End + c.Config.OffsetInterval
 	excused := cmp.Or(periodicCopy.when(query.Addr != last.Addr && query.Start <= saved),

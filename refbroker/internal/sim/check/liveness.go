@@ -18,6 +18,7 @@ func (c *checker) checkAvailability() {
 				c.anomaly(Unavailable, "", "%s cannot be read at the end", b.Name)
 			}
 		}
+
 		if g.master == nil {
 			c.anomaly(Unavailable, "", "%s does not have exactly one master at the end", g.name)
 		} else if !slices.ContainsFunc(c.ops, func(op *history.Op) bool {
@@ -38,10 +39,12 @@ func (c *checker) checkDelivery() {
 		if m.ack == nil || m.rolledBack {
 			continue
 		}
+
 		r := c.ackedRecord(m.ack)
 		if r.group.master == nil {
 			continue
 		}
+
 		// An acting master delivers timers to another broker name.
 		i := slices.IndexFunc(c.groups, func(g *group) bool { return g.master == nil || g.master.copies[m.ID] != nil })
 		switch {
@@ -65,6 +68,7 @@ func (c *checker) checkCopied(m *message, g *group) {
 		if b.final == nil || b.copies[m.ID] != nil || !m.isDirect() {
 			continue
 		}
+
 		// A slave that is ahead of its configured master stops, and an empty one starts at the master's last file.
 		// That does not explain the lack of a message that was sent after the faults.
 		stuck := b.Slave &&
@@ -105,6 +109,7 @@ func (c *checker) mayBeSkipped(group string, at position, id int64) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -121,6 +126,7 @@ func (c *checker) excuseLostRetry(group string, m *message, g *group) Rule {
 			return secondCopyLost
 		}
 	}
+
 	return ""
 }
 

@@ -16,6 +16,7 @@ func (c *checker) checkDurability() {
 		if op.Outcome != history.OK {
 			continue
 		}
+
 		r := c.ackedRecord(op)
 		mayBeLost := c.mayBeLost(r)
 		c.report.Acknowledged++
@@ -25,6 +26,7 @@ func (c *checker) checkDurability() {
 		if r.group.master == nil || !c.byID[sent.ID].isDirect() {
 			continue
 		}
+
 		at := positionOf(sent)
 		holders := filter(r.group.brokers, func(b *broker) bool { return b.log[at] == sent.ID })
 		switch {
@@ -57,6 +59,7 @@ func (c *checker) checkReads() {
 			c.checkGap(b, next, positionOf(seen), op.End, func() string { return "the " + c.describe(op) + " got" })
 			next = seen.Offset + 1
 		}
+
 		m := c.checkVisible(seen, b, op.End)
 		if m == nil {
 			continue
@@ -65,6 +68,7 @@ func (c *checker) checkReads() {
 			c.anomaly(Early, clockJump.when(early <= c.clockError(m.sent, op.End)), "the %s got #%d, which is due at %.3f",
 				c.describe(op), m.ID, m.Due.Seconds())
 		}
+
 		at := positionOf(seen)
 		master := b.group.master
 		if seen.Offset != history.NoOffset && master != nil && master.log[at] != m.ID {
@@ -81,12 +85,14 @@ func (c *checker) checkGap(b *broker, want int64, got position, at history.Time,
 	if got.offset == want {
 		return
 	}
+
 	isLost := got.offset > want && b.group.hasDamagedLog(at)
 	if c.Config.IsRecommended() && isLost && !slices.ContainsFunc(b.group.brokers, func(o *broker) bool {
 		return o.holdsAny(got.queue, want, got.offset)
 	}) {
 		return
 	}
+
 	c.anomaly(Skipped, logDamaged.when(isLost), "%s %v instead of offset %d", who(), got, want)
 }
 
@@ -114,6 +120,7 @@ func (c *checker) checkVisible(seen history.Message, b *broker, at history.Time)
 	case m.Transactional && (m.commit == nil || m.commit.Start > at):
 		c.anomaly(Uncommitted, "", "at %.3f %s has #%d, which was not committed", at.Seconds(), b.Name, m.ID)
 	}
+
 	return m
 }
 
@@ -124,12 +131,14 @@ func (c *checker) mayOutliveFailure(send *history.Op) bool {
 	if !send.WriteFailed || !occurs(b.faults, send.Start, send.End, history.DiskFailure) {
 		return false
 	}
+
 	erased := c.End
 	for _, op := range c.ops {
 		if op.Kind == history.Send && op.Outcome == history.OK && op.Addr == send.Addr && op.Start > send.End {
 			erased = min(erased, op.End)
 		}
 	}
+
 	return occurs(b.faults, send.Start, erased, history.Restart, history.Kill, history.PowerCut)
 }
 
@@ -148,12 +157,14 @@ func (c *checker) recordAt(m *message, at position, g *group) record {
 	if m.ack != nil && positionOf(m.Message) == at {
 		return c.ackedRecord(m.ack)
 	}
+
 	r := record{group: g, start: m.sent, end: c.End}
 	for _, seen := range m.reads {
 		if positionOf(seen.Message) == at {
 			r.end = min(r.end, seen.op.End)
 		}
 	}
+
 	return r
 }
 
@@ -168,6 +179,7 @@ func (c *checker) checkReplicas() {
 			if want, ok := next[held.Queue]; ok {
 				c.checkGap(b, want, at, c.End, func() string { return b.Name + " has" })
 			}
+
 			next[held.Queue] = held.Offset + 1
 			m := c.checkVisible(held, b, c.End)
 			if m == nil {
@@ -179,6 +191,7 @@ func (c *checker) checkReplicas() {
 			if master == nil {
 				continue
 			}
+
 			if id, ok := master.log[at]; ok && id != m.ID {
 				// An elected master makes its slaves truncate what it lacks; a configured one cannot.
 				excused := masterBehind.when(b.Slave && c.isMasterErased(c.recordAt(m, at, b.group)))
@@ -200,6 +213,7 @@ func (c *checker) checkMasters() {
 		if op.Outcome != history.OK {
 			continue
 		}
+
 		b := c.brokers[op.Addr]
 		own := term{group: b.group}
 		for _, s := range b.group.statesDuring(0, op.End) {
@@ -207,11 +221,14 @@ func (c *checker) checkMasters() {
 				own.epoch = s.MasterEpoch
 			}
 		}
+
 		if b.Slave || (own.epoch == 0 && c.Config.Replication == history.Controller) {
 			c.anomaly(TwoMasters, "", "the %s was acknowledged by a broker that was never master", c.describe(op))
 			continue
 		}
+
 		c.checkLease(op)
+
 		for _, t := range terms {
 			if first := firstAck[t]; t.group == own.group && t.epoch > own.epoch && first.End < op.Start {
 				r := c.ackedRecord(op) // otherwise the old master needs its successor, as a member, for each acknowledgement
@@ -220,6 +237,7 @@ func (c *checker) checkMasters() {
 					c.describe(op), own.epoch, c.describe(first), t.epoch)
 			}
 		}
+
 		if first := firstAck[own]; first == nil {
 			terms = append(terms, own)
 			firstAck[own] = op
@@ -236,6 +254,7 @@ func (c *checker) checkLease(send *history.Op) {
 	if r.group.master == nil || !m.isDirect() || r.group.master.copies[m.ID] != nil {
 		return
 	}
+
 	isMaster := func(s history.SyncState) bool { return s.Master == send.Addr }
 	if states := r.group.statesDuring(r.start, r.end); len(states) > 0 && !slices.ContainsFunc(states, isMaster) {
 		c.anomaly(TwoMasters, deposedMaster.when(c.contestedSince(r) < r.start),

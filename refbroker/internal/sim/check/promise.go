@@ -106,6 +106,7 @@ func (c *checker) isErased(b *broker, r record) bool {
 	if c.Config.SyncFlush && (b == r.ackedBy || c.Config.AllAck) {
 		return false
 	}
+
 	flushed := settle(b.faults, r.end, c.Config.FlushInterval)
 	return occurs(b.faults, r.start, flushed, history.PowerCut, history.DiskFailure) ||
 		(c.Config.TransientPool && occurs(b.faults, r.start, flushed, history.Kill, history.DiskFull))
@@ -170,6 +171,7 @@ func (c *checker) contestedSince(r record) history.Time {
 			return s.At
 		}
 	}
+
 	return r.start
 }
 
@@ -184,6 +186,7 @@ func (c *checker) hasUncleanMaster(r record) bool {
 		if s.Master == "" || s.MasterEpoch == before.MasterEpoch {
 			continue
 		}
+
 		allowed := c.Config.UncleanElection || occurs(c.Faults, previous, s.At, history.ElectUnclean)
 		previous = s.At
 		if !allowed || s.At < since {
@@ -193,6 +196,7 @@ func (c *checker) hasUncleanMaster(r record) bool {
 			return true
 		}
 	}
+
 	return false
 }
 

@@ -42,14 +42,17 @@ func Plant(repository fs.FS) (map[string]string, error) {
 			}
 			files[d.File] = string(source)
 		}
+
 		if n := strings.Count(files[d.File], d.Old); n != 1 {
 			return nil, fmt.Errorf("defect %s: %s contains %q %d times; adapt refbroker/internal/sim/defect/all.go", d.Name,
 				d.File, d.Old, n)
 		}
+
 		text := strings.NewReplacer("§", d.Old, "ACTIVE", fmt.Sprintf("(activeDefect == %q)", d.Name)).Replace(d.New)
 		files[d.File] = strings.Replace(files[d.File], d.Old, text, 1)
 		dir := path.Dir(d.File)
 		files[dir+"/activedefect.go"] = fmt.Sprintf(declaration, path.Base(dir), Variable)
 	}
+
 	return files, nil
 }

@@ -22,10 +22,12 @@ func (h *History) Timeline() string {
 	for _, n := range h.Config.Nodes {
 		names[n.Addr] = n.Name
 	}
+
 	lines := slices.Clone(h.Events)
 	for _, f := range h.Faults {
 		lines = append(lines, Event{f.Start, "FAULT", f.String()})
 	}
+
 	for _, s := range h.SyncStates {
 		text := fmt.Sprintf("%s has master %s in epoch %d; in sync:", s.Broker, cmp.Or(names[s.Master], "none"), s.MasterEpoch)
 		for _, addr := range s.InSync {
@@ -33,20 +35,24 @@ func (h *History) Timeline() string {
 		}
 		lines = append(lines, Event{s.At, "CONTROLLERS", text})
 	}
+
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		lines = append(lines, Event{op.Start, op.Client, op.describe(cmp.Or(names[op.Addr], op.Addr))})
 	}
+
 	lines = append(lines, Event{h.Healed, "HEALED", ""})
 	for _, r := range h.Replicas {
 		text := fmt.Sprintf("holds %d messages, master=%t %s", len(r.Messages), r.Master, r.Error)
 		lines = append(lines, Event{h.End, names[r.Addr], text})
 	}
+
 	slices.SortStableFunc(lines, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 	var b strings.Builder
 	for _, l := range lines {
 		fmt.Fprintf(&b, "%8.3f  %-14s %s\n", l.At.Seconds(), l.Node, strings.TrimSpace(l.Text))
 	}
+
 	return b.String()
 }
 
@@ -69,6 +75,7 @@ func (op *Op) describe(node string) string {
 	if op.Kind == Pull || op.Kind == CommitOffset || op.Kind == QueryOffset {
 		fmt.Fprintf(&b, " offset %d", op.Offset)
 	}
+
 	for _, m := range op.Messages {
 		fmt.Fprintf(&b, " #%d", m.ID)
 		if m.Offset != NoOffset {
@@ -81,6 +88,7 @@ func (op *Op) describe(node string) string {
 			b.WriteString(" (retry)")
 		}
 	}
+
 	fmt.Fprintf(&b, ": %s at %.3f %s", op.Outcome, op.End.Seconds(), op.Error)
 	return b.String()
 }

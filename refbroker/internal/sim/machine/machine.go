@@ -61,6 +61,7 @@ func (m *Machine) Close() {
 	m.current().end(kill)
 	processes := m.processes
 	m.mu.Unlock()
+
 	timeout := time.After(exitTimeout)
 	for _, p := range processes {
 		select {
@@ -168,6 +169,7 @@ func (m *Machine) drawFault(op vfstest.Op) (latency time.Duration, err error) {
 			latency = time.Duration(m.random.Int64N(int64(healthySyncLatency + m.faults.syncLatency)))
 		}
 	}
+
 	if errorRate > 0 && m.random.IntN(1000) < errorRate {
 		err = syscall.EIO
 	}
@@ -186,10 +188,12 @@ func (m *Machine) Truncate(path string, share float64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	f, err := m.disk.Open(path)
 	if err != nil {
 		return 0, err
 	}
+
 	size := int64(share * float64(len(bytes.TrimRight(b, "\x00"))))
 	return size, errors.Join(f.Truncate(size), f.Sync(), f.Close())
 }

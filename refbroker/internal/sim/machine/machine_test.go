@@ -37,9 +37,11 @@ func startIdle(m *Machine) (p *Process, env Env) {
 
 func TestDeadProcessIsFenced(t *testing.T) {
 	t.Parallel()
+
 	withMachine(t, 1, func(t *testing.T, m *Machine) {
 		p, dead := startIdle(m)
 		p.Kill()
+
 		_, next := startIdle(m)
 		for env, works := range map[*Env]bool{&dead: false, &next: true} {
 			_, listenErr := env.Network.Listen(":0")
@@ -52,6 +54,7 @@ func TestDeadProcessIsFenced(t *testing.T) {
 
 func TestFailedStart(t *testing.T) {
 	t.Parallel()
+
 	withMachine(t, 1, func(t *testing.T, m *Machine) {
 		undo := m.FillDisk()
 		p := m.Start(func(env Env) (io.Closer, error) { return nil, vfs.WriteFile(env.FS, "/f", []byte("x"), true) })
@@ -59,6 +62,7 @@ func TestFailedStart(t *testing.T) {
 		if !errors.Is(p.Err(), syscall.ENOSPC) {
 			t.Errorf("on a full disk: %v", p.Err())
 		}
+
 		undo()
 		_, env := startIdle(m)
 		m.FailSyncs(1)
@@ -72,21 +76,25 @@ func TestFailedStart(t *testing.T) {
 // A power cut in any disk operation keeps each change that has returned, and leaves no damage.
 func TestRaftStoreSurvivesPowerCut(t *testing.T) {
 	t.Parallel()
+
 	for ops := range 60 {
 		withMachine(t, uint64(ops), func(t *testing.T, m *Machine) {
 			p, env := startIdle(m)
 			store, _, _ := env.OpenRaftStores("/raft.db")
 			m.PowerCutAfter(ops)
+
 			stored := uint64(0)
 			for store.StoreLog(&raft.Log{Index: stored + 1}) == nil {
 				stored++
 			}
+
 			<-p.Ended()
 			_, env = startIdle(m)
 			store, _, err := env.OpenRaftStores("/raft.db")
 			if last, _ := store.LastIndex(); err != nil || last < stored || last > stored+1 {
 				t.Fatalf("cut after %d operations: stored %d entries, found %d: %v", ops, stored, last, err)
 			}
+
 			if _, err := m.FlipBit("/raft.db"); err == nil {
 				if _, _, err := env.OpenRaftStores("/raft.db"); err == nil {
 					t.Error("a flipped bit went unnoticed")

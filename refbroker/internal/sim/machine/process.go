@@ -51,9 +51,11 @@ const (
 func (m *Machine) Start(start func(Env) (io.Closer, error)) *Process {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.current() != nil {
 		panic("two processes on " + m.ip.String())
 	}
+
 	p := &Process{
 		machine:    m,
 		goroutines: process.New(),
@@ -63,6 +65,7 @@ func (m *Machine) Start(start func(Env) (io.Closer, error)) *Process {
 		ended:      make(chan struct{}),
 		exited:     make(chan struct{}),
 	}
+
 	m.processes = append(m.processes, p)
 	p.goroutines.SetClockOffset(m.clockOffset)
 	fsys := vfstest.Inject(m.disk.Mount(), p.beforeDiskOp)
@@ -73,12 +76,14 @@ func (m *Machine) Start(start func(Env) (io.Closer, error)) *Process {
 
 func (p *Process) run(start func() (io.Closer, error)) {
 	defer close(p.exited)
+
 	node, err := start()
 	if err == nil {
 		p.ifAlive(func() { close(p.started) })
 		<-p.stop
 		node.Close() //nolint:errcheck // faults make it fail, and the next start has to cope with what it leaves
 	}
+
 	p.ifAlive(func() {
 		p.err = err
 		p.end(kill)
@@ -141,12 +146,15 @@ func (p *Process) end(how ending) {
 	if p == nil || p.dead {
 		return
 	}
+
 	p.disconnect(how)
+
 	if how == powerCut {
 		p.machine.disk.Crash()
 	} else {
 		p.machine.disk.Kill()
 	}
+
 	p.dead = true
 	p.goroutines.Resume()
 	p.askToStop()
@@ -165,6 +173,7 @@ func (p *Process) beforeDiskOp(op vfstest.Op, _ string) (err error) {
 	if !op.Modifies() {
 		return nil
 	}
+
 	var latency time.Duration
 	p.ifAlive(func() {
 		p.opsLeft--
@@ -174,6 +183,7 @@ func (p *Process) beforeDiskOp(op vfstest.Op, _ string) (err error) {
 		}
 		latency, err = p.machine.drawFault(op)
 	})
+
 	time.Sleep(latency)
 	return err
 }

@@ -52,10 +52,12 @@ func (s *raftStore) load() error {
 	if err != nil {
 		return err
 	}
+
 	s.changes = bytes.Clone(file[:max(len(file)-crc32.Size, 0)])
 	if !bytes.Equal(file, withChecksum(s.changes)) {
 		return errors.New("wrong checksum")
 	}
+
 	for line := range bytes.Lines(s.changes) {
 		var c raftChange
 		if err := json.Unmarshal(line, &c); err != nil {
@@ -65,6 +67,7 @@ func (s *raftStore) load() error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -77,6 +80,7 @@ func (s *raftStore) apply(c raftChange) error {
 	case c.Key != nil:
 		return s.InmemStore.Set(c.Key, c.Value)
 	}
+
 	return s.InmemStore.StoreLogs(c.Logs)
 }
 
@@ -85,8 +89,10 @@ func (s *raftStore) commit(c raftChange) error {
 	if err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	changes := append(append(s.changes, line...), '\n')
 	if err := vfs.WriteFile(s.fs, s.path, withChecksum(changes), true); err != nil {
 		return err
@@ -94,6 +100,7 @@ func (s *raftStore) commit(c raftChange) error {
 	if err := s.fs.SyncDir(filepath.Dir(s.path)); err != nil {
 		return err
 	}
+
 	s.changes = changes
 	return s.apply(c)
 }

@@ -30,37 +30,45 @@ func trace(t *testing.T, seed uint64, collect bool) string {
 		Seed(seed)
 		var mu sync.Mutex
 		var wg sync.WaitGroup
+
 		record := func(values ...any) {
 			mu.Lock()
 			defer mu.Unlock()
 			fmt.Fprintln(&b, values...)
 			time.Sleep(time.Duration(rand.IntN(2)) * time.Millisecond)
 		}
+
 		ctx, cancel := context.WithCancel(context.Background())
 		byAddress := map[*int]int{}
 		byName := map[string]int{}
 		closed := make(chan int)
 		close(closed)
+
 		for i := range 40 {
 			byAddress[new(int)] = i
 			byName[fmt.Sprint(i)] = i
 			wg.Add(1)
+
 			context.AfterFunc(ctx, func() {
 				record("canceled", i)
 				wg.Done()
 			})
+
 			wg.Go(func() {
 				next, stop := iter.Pull(slices.Values([]int{1, 2, 3}))
 				defer stop()
+
 				for _, ok := next(); ok; _, ok = next() {
 					select {
 					case <-time.After(time.Second):
 					case <-time.After(time.Second):
 						record("tie", i)
 					}
+
 					if collect {
 						garbage = make([]byte, i<<14)
 					}
+
 					runtime.Gosched()
 					n := counters.Get().(*int)
 					*n++
@@ -70,16 +78,20 @@ func trace(t *testing.T, seed uint64, collect bool) string {
 					case <-closed:
 						record("second", i, time.Now())
 					}
+
 					counters.Put(n)
 				}
 			})
 		}
+
 		for _, i := range byAddress {
 			record(i)
 		}
+
 		for name := range byName {
 			record(name)
 		}
+
 		cancel()
 		wg.Wait()
 	})
@@ -118,10 +130,12 @@ func TestSeedsFindALostUpdate(t *testing.T) {
 					mu.Unlock()
 				})
 			}
+
 			wg.Wait()
 			lost += 20 - total
 		})
 	}
+
 	if lost == 0 {
 		t.Error("no goroutine was interrupted between two critical sections")
 	}
@@ -141,6 +155,7 @@ func TestPauseHoldsGoroutinesAndTimers(t *testing.T) {
 			time.AfterFunc(2*time.Second, func() { fired = time.Since(start) })
 			(*Process)(nil).Run(func() { time.AfterFunc(2*time.Second, func() { outside = time.Since(start) }) })
 		})
+
 		time.Sleep(time.Second)
 		p.Pause()
 		time.Sleep(4 * time.Second)
@@ -159,6 +174,7 @@ func TestProcessHasItsOwnClockAndGlobals(t *testing.T) {
 		id := processID()
 		p := New()
 		p.SetClockOffset(-time.Hour)
+
 		p.Run(func() {
 			now := <-time.After(time.Second)
 			if wall, mono := now.Unix()-start.Unix(), now.Sub(start); wall != -3599 || mono != time.Second {
@@ -168,6 +184,7 @@ func TestProcessHasItsOwnClockAndGlobals(t *testing.T) {
 				t.Error("the process does not have one value of its own")
 			}
 		})
+
 		if wall := time.Now().Unix() - start.Unix(); wall != 1 {
 			t.Errorf("outside the process, the wall clock advanced by %d s", wall)
 		}

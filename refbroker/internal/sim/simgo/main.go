@@ -95,6 +95,7 @@ func patch(src fs.FS, installed string) (map[string]string, error) {
 	if release, _, _ := strings.Cut(installed, " "); version.Lang(release) != goVersion {
 		return nil, fmt.Errorf("it was written for %s", goVersion)
 	}
+
 	files := map[string]string{}
 	for _, e := range edits {
 		if _, ok := files[e.file]; !ok {
@@ -104,12 +105,15 @@ func patch(src fs.FS, installed string) (map[string]string, error) {
 			}
 			files[e.file] = string(source)
 		}
+
 		text, repeats := strings.CutPrefix(e.text, each)
 		if n := strings.Count(files[e.file], e.anchor); n == 0 || (n > 1 && !repeats) {
 			return nil, fmt.Errorf("%s contains %q %d times", e.file, e.anchor, n)
 		}
+
 		files[e.file] = strings.ReplaceAll(files[e.file], e.anchor, strings.ReplaceAll(text, "§", e.anchor))
 	}
+
 	return files, fs.WalkDir(additions, "_goroot", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
@@ -132,10 +136,12 @@ func writeOverlay(dir, goroot string, std, own map[string]string) (string, error
 			o.Replace[filepath.Join(root, name)] = path
 		}
 	}
+
 	text, err := json.Marshal(o)
 	if err != nil {
 		return "", err
 	}
+
 	path := filepath.Join(dir, "overlay.json")
 	return path, os.WriteFile(path, text, 0o600)
 }

@@ -72,9 +72,11 @@ func (c *campaign) run() error {
 		wg.Go(func() {
 			var w worker
 			defer w.stop()
+
 			if *profile && i == 0 {
 				w.profileDir = *out
 			}
+
 			for errs[i] == nil {
 				seed, ok := c.nextSeed()
 				if !ok {
@@ -84,6 +86,7 @@ func (c *campaign) run() error {
 			}
 		})
 	}
+
 	wg.Wait()
 	return errors.Join(errs...)
 }
@@ -111,6 +114,7 @@ func (c *campaign) runSeed(w *worker, seed uint64) error {
 	if err == nil {
 		c.add(&req.Scenario, r, compare)
 	}
+
 	return err
 }
 
@@ -118,10 +122,12 @@ func (c *campaign) runSeed(w *worker, seed uint64) error {
 func compareWithNewProcess(req request, first *response) error {
 	var w worker
 	defer w.stop()
+
 	second, err := w.run(req)
 	if err != nil || second.Hash == first.Hash {
 		return err
 	}
+
 	path := filepath.Join(*out, fmt.Sprint(req.Scenario.Seed))
 	text := fmt.Sprintf("hashes %s and %s; diff %s.first %[3]s.second", first.Hash, second.Hash, path)
 	first.Violations = append(first.Violations, check.Violation{Kind: nondeterminism, Text: text})
@@ -133,6 +139,7 @@ func compareWithNewProcess(req request, first *response) error {
 func (c *campaign) add(s *sim.Scenario, r response, compared bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.all.add(&r)
 	if s.Topology.Controllers == 3 && s.Topology.Replicas == 3 {
 		c.full.add(&r)
@@ -140,6 +147,7 @@ func (c *campaign) add(s *sim.Scenario, r response, compared bool) {
 	if r.Recommended {
 		c.recommended++
 	}
+
 	c.acknowledged += r.Acknowledged
 	c.protected += r.Protected
 	addCounts(c.faults, r.Faults)
@@ -150,6 +158,7 @@ func (c *campaign) add(s *sim.Scenario, r response, compared bool) {
 	if len(r.Violations) > 0 {
 		c.failed++
 	}
+
 	for _, v := range r.Violations {
 		if !slices.Contains(c.failures[v.Kind], s.Seed) {
 			c.failures[v.Kind] = append(c.failures[v.Kind], s.Seed)
@@ -169,6 +178,7 @@ func (c *campaign) print() {
 	if c.compared > 0 {
 		fmt.Printf("%d seeds ran twice, %d with different hashes\n", c.compared, len(c.failures[nondeterminism]))
 	}
+
 	for _, kind := range slices.Sorted(maps.Keys(c.failures)) {
 		seeds := slices.Sorted(slices.Values(c.failures[kind]))
 		fmt.Printf("VIOLATION %s: %d seeds, first %v\n", kind, len(seeds), seeds[:min(len(seeds), 12)])
@@ -179,6 +189,7 @@ func (c *campaign) print() {
 func (c *campaign) shrinkFailures() error {
 	var w worker
 	defer w.stop()
+
 	for _, kind := range slices.Sorted(maps.Keys(c.failures)) {
 		if kind != nondeterminism {
 			if err := saveFailure(&w, sim.Draw(slices.Min(c.failures[kind])), kind); err != nil {
@@ -186,6 +197,7 @@ func (c *campaign) shrinkFailures() error {
 			}
 		}
 	}
+
 	return nil
 }
 

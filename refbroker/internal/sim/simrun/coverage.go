@@ -24,6 +24,7 @@ func reportCoverage() error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", *coverage, err)
 	}
+
 	table := fmt.Sprintf("| file | statements reached by %d seeds | unreached functions | functions with unreached branches | "+
 		"unreached error branches |\n|---|--:|---|---|--:|\n", *seeds)
 	for _, p := range profiles {
@@ -31,13 +32,16 @@ func reportCoverage() error {
 		if !recoveryCode.MatchString(file) {
 			continue
 		}
+
 		c, err := findGaps("refbroker/internal/"+file, p.Blocks)
 		if err != nil {
 			return err
 		}
+
 		table += fmt.Sprintf("| %s | %d/%d | %s | %s | %d |\n", file, c.reachedStatements, c.statements,
 			strings.Join(c.functions, ", "), strings.Join(slices.Compact(c.branches), ", "), c.errorBranches)
 	}
+
 	return writeSection("coverage", table)
 }
 
@@ -58,11 +62,13 @@ func findGaps(path string, blocks []cover.ProfileBlock) (*fileCoverage, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	fset := token.NewFileSet()
 	syntax, err := parser.ParseFile(fset, path, source, parser.SkipObjectResolution)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &fileCoverage{source: string(source), file: fset.File(syntax.Pos())}
 	for _, b := range blocks {
 		c.statements += b.NumStmt
@@ -71,6 +77,7 @@ func findGaps(path string, blocks []cover.ProfileBlock) (*fileCoverage, error) {
 			c.reached = append(c.reached, c.file.LineStart(b.StartLine)+token.Pos(b.StartCol-1))
 		}
 	}
+
 	for _, decl := range syntax.Decls {
 		if f, ok := decl.(*ast.FuncDecl); ok && c.isReached(f.Pos(), f.End()) {
 			ast.Inspect(f, func(n ast.Node) bool { return c.visit(f.Name.Name, n) })
@@ -79,6 +86,7 @@ func findGaps(path string, blocks []cover.ProfileBlock) (*fileCoverage, error) {
 			fmt.Printf("%v: func %s\n", fset.Position(f.Pos()), f.Name.Name)
 		}
 	}
+
 	return c, nil
 }
 
@@ -101,14 +109,17 @@ func (c *fileCoverage) visit(function string, n ast.Node) bool {
 		from = n.Colon
 		to = n.End()
 	}
+
 	if !from.IsValid() || c.isReached(from, to) {
 		return true
 	}
+
 	if condition := c.source[c.file.Offset(n.Pos()):c.file.Offset(from)]; testsError.MatchString(condition) {
 		c.errorBranches++
 	} else {
 		c.branches = append(c.branches, function)
 		fmt.Printf("%v: %s\n", c.file.Position(n.Pos()), strings.Join(strings.Fields(condition), " "))
 	}
+
 	return c.isReached(to, n.End()) // in an else
 }

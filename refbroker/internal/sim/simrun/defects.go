@@ -32,10 +32,12 @@ func findDefects() error {
 	if err != nil {
 		return err
 	}
+
 	code, err := os.ReadFile(executable)
 	if err != nil {
 		return err
 	}
+
 	program := fmt.Sprintf("%x", sha256.Sum256(code))
 	searches := make([]search, len(defect.All))
 	errs := make([]error, len(defect.All))
@@ -47,6 +49,7 @@ func findDefects() error {
 		if errs[i] != nil {
 			continue
 		}
+
 		if ok, _ := path.Match(*defects, d.Name); ok { // a bad pattern selects nothing
 			selected++
 			slots <- struct{}{}
@@ -56,6 +59,7 @@ func findDefects() error {
 			})
 		}
 	}
+
 	wg.Wait()
 	if selected == 0 {
 		return errors.Join(append(errs, fmt.Errorf("no defect matches %q", *defects))...)
@@ -85,26 +89,31 @@ func (s *search) run(d defect.Defect) error {
 	intact := worker{}
 	defer faulty.stop()
 	defer intact.stop()
+
 	for s.Found == "" && s.Runs < *seeds && s.Seed < maxDraws {
 		s.Seed++
 		scenario := sim.Draw(s.Seed)
 		if !hasAll(scenario, d.Needs) {
 			continue
 		}
+
 		v, err := tryDefect(d, scenario, &faulty, &intact)
 		if err != nil {
 			return err
 		}
+
 		s.Runs = s.Runs + 1
 		s.Found = v.Kind
 		if s.Found != "" {
 			fmt.Printf("%s: seed %d: %v\n", d.Name, s.Seed, v)
 		}
+
 		text, _ := json.Marshal(s) // cannot fail for this type
 		if err := os.WriteFile(searchFile(d), text, 0o644); err != nil {
 			return err
 		}
 	}
+
 	if s.Found == "" {
 		return fmt.Errorf("%d runs did not find %s", s.Runs, d.Name)
 	}
@@ -117,16 +126,21 @@ func hasAll(s sim.Scenario, needs string) bool {
 	for key, value := range s.Settings {
 		has[key+"="+value] = true
 	}
+
 	has["calm"] = !slices.ContainsFunc(s.Faults, func(f sim.Fault) bool { return f.At+f.For >= s.Duration })
+
 	for _, f := range s.Faults {
 		has[string(f.Kind)] = true
 	}
+
 	for _, kind := range s.Mix.Kinds {
 		has[string(kind)] = true
 	}
+
 	for _, group := range s.Mix.Groups {
 		has[string(group)] = true
 	}
+
 	return !slices.ContainsFunc(strings.Fields(needs), func(need string) bool {
 		name, unwanted := strings.CutPrefix(need, "!")
 		return has[name] == unwanted
@@ -140,6 +154,7 @@ func tryDefect(d defect.Defect, s sim.Scenario, faulty, intact *worker) (v check
 	if err != nil || i < 0 {
 		return v, err
 	}
+
 	without, err := intact.run(request{Scenario: s})
 	if err != nil || len(without.Violations) > 0 {
 		return v, err
@@ -150,18 +165,22 @@ func tryDefect(d defect.Defect, s sim.Scenario, faulty, intact *worker) (v check
 func formatSearches(searches []search) string {
 	var b strings.Builder
 	b.WriteString("| defect | effect | seed | runs | violation |\n|---|---|--:|--:|---|\n")
+
 	for i, d := range defect.All {
 		s, effect := searches[i], d.Effect
 		if d.Commit != "" {
 			effect += " (fixed in " + d.Commit + ")"
 		}
+
 		switch {
 		case s.Runs == 0:
 			s.Found = "**not run**"
 		case s.Found == "":
 			s.Found = "**not found**"
 		}
+
 		fmt.Fprintf(&b, "| `%s` | %s | %d | %d | %s |\n", d.Name, effect, s.Seed, s.Runs, s.Found)
 	}
+
 	return b.String()
 }

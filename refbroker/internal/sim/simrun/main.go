@@ -43,12 +43,15 @@ func main() {
 	if os.Getenv(workerVariable) != "" {
 		serve()
 	}
+
 	flag.Parse()
+
 	if !process.Deterministic() || flag.NArg() > 0 || *workers < 1 {
 		fmt.Fprintln(os.Stderr, "simrun must be built by `make sim`, takes only flags, and needs at least one worker")
 		flag.Usage()
 		os.Exit(2)
 	}
+
 	run := runSeeds
 	switch {
 	case *seed != "":
@@ -58,10 +61,12 @@ func main() {
 	case *coverage != "":
 		run = reportCoverage
 	}
+
 	err := os.MkdirAll(*out, 0o755)
 	if err == nil {
 		err = run()
 	}
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "simrun:", err)
 		if errors.Is(err, errSeed) {
@@ -81,10 +86,12 @@ func runSeeds() error {
 	if *seeds == 0 && limit > 0 {
 		count = math.MaxUint64
 	}
+
 	c := newCampaign(count, limit)
 	if err := c.run(); err != nil {
 		return err
 	}
+
 	c.print()
 	if len(c.failures) == 0 {
 		return nil
@@ -102,19 +109,24 @@ func replay() error {
 			return fmt.Errorf("%w: %w", errSeed, err)
 		}
 	}
+
 	var w worker
 	defer w.stop()
+
 	r, err := w.run(request{Scenario: s, Timeline: true, Logs: *logs})
 	if err != nil {
 		return err
 	}
+
 	fmt.Printf("%s%s\nseed %d: %+v\nsettings %v\n", r.Timeline, r.Stacks, s.Seed, s.Topology, s.Settings)
 	if r.Stacks == "" {
 		fmt.Printf("hash %s, %.1f s simulated in %.2f s of CPU time\n", r.Hash, r.Simulated.Seconds(), r.CPU.Seconds())
 	}
+
 	for _, v := range r.Violations {
 		fmt.Println("VIOLATION", v)
 	}
+
 	if len(r.Violations) == 0 {
 		return nil
 	}
@@ -129,6 +141,7 @@ func readScenario(path string) (s sim.Scenario, err error) {
 	if err != nil {
 		return s, err
 	}
+
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err = decoder.Decode(&s); err == nil {
@@ -137,5 +150,6 @@ func readScenario(path string) (s sim.Scenario, err error) {
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", path, err)
 	}
+
 	return s, nil
 }

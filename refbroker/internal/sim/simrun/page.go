@@ -15,6 +15,7 @@ func writeSection(name, text string) error {
 	if err != nil {
 		return err
 	}
+
 	begin := "<!-- begin " + name + " -->\n"
 	end := "<!-- end " + name + " -->\n"
 	before, rest, _ := strings.Cut(string(old), begin)
@@ -22,5 +23,6 @@ func writeSection(name, text string) error {
 	if !ok {
 		return fmt.Errorf("%s lacks %q or %q", page, begin, end)
 	}
+
 	return os.WriteFile(page, []byte(before+begin+text+end+after), 0o644)
 }

@@ -19,6 +19,7 @@ var nonWords = regexp.MustCompile(`\W+`)
 func saveFailure(w *worker, s sim.Scenario, kind check.Kind) (err error) {
 	deadline := time.Now().Add(*shrinkFor)
 	drawn := len(s.Faults)
+
 	s.Faults = shrink(s.Faults, func(faults []sim.Fault) bool {
 		if err != nil || !time.Now().Before(deadline) {
 			return false
@@ -29,13 +30,16 @@ func saveFailure(w *worker, s sim.Scenario, kind check.Kind) (err error) {
 		r, err = w.run(request{Scenario: candidate})
 		return slices.ContainsFunc(r.Violations, func(v check.Violation) bool { return v.Kind == kind })
 	})
+
 	if err != nil {
 		return err
 	}
+
 	text, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
 		return err
 	}
+
 	path := filepath.Join(*out, fmt.Sprintf("%d-%s.json", s.Seed, nonWords.ReplaceAllString(string(kind), "-")))
 	fmt.Printf("%s: seed %d fails with %d of its %d faults: make sim SEED=%s\n", kind, s.Seed, len(s.Faults), drawn, path)
 	return os.WriteFile(path, append(text, '\n'), 0o644)
@@ -46,14 +50,17 @@ func saveFailure(w *worker, s sim.Scenario, kind check.Kind) (err error) {
 func shrink[T any](items []T, fails func([]T) bool) []T {
 	for size := len(items); size > 0; {
 		before := len(items)
+
 		for end := len(items); end > 0; end -= size { // from the end, since later faults cannot cause earlier failures
 			if rest := slices.Concat(items[:max(end-size, 0)], items[end:]); fails(rest) {
 				items = rest
 			}
 		}
+
 		if size > 1 || len(items) == before {
 			size /= 2
 		}
 	}
+
 	return items
 }

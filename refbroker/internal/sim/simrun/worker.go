@@ -64,11 +64,13 @@ func (w *worker) start() error {
 	if err != nil {
 		return err
 	}
+
 	responses, theirs, err := os.Pipe()
 	if err != nil {
 		return err
 	}
 	defer theirs.Close()
+
 	cmd := exec.Command(program)
 	cmd.Env = append(os.Environ(), workerVariable+"=1", profileVariable+"="+w.profileDir, "GOMAXPROCS=1", "TZ=UTC")
 	cmd.Env = append(cmd.Env, defect.Variable+"="+w.defect)
@@ -83,6 +85,7 @@ func (w *worker) start() error {
 		responses.Close()
 		return err
 	}
+
 	w.cmd = cmd
 	w.responses = responses
 	return nil
@@ -111,9 +114,11 @@ func (w *worker) run(req request) (r response, err error) {
 			return r, fmt.Errorf("starting a worker: %w", err)
 		}
 	}
+
 	if json.NewEncoder(w.requests).Encode(req) == nil && json.NewDecoder(w.responses).Decode(&r) == nil {
 		return r, nil
 	}
+
 	status := w.stop()
 	r = response{Stacks: cmp.Or(w.stderr.String(), "the worker ended: "+status)}
 	message, _, _ := strings.Cut(cmp.Or(crashLine.FindString(r.Stacks), r.Stacks), "\n")
@@ -127,6 +132,7 @@ func serve() {
 	debug.SetTraceback("all")
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(maxHeap * 3 / 2)
+
 	testing.Main(nil, []testing.InternalTest{{Name: "Simulation", F: func(t *testing.T) {
 		if err := serveRequests(t); err != nil {
 			t.Fatal(err)
@@ -143,8 +149,10 @@ func serveRequests(t *testing.T) (err error) {
 		}
 		defer func() { err = errors.Join(err, finish()) }()
 	}
+
 	var started atomic.Int64 // the CPU time at the start of the current scenario
 	go enforceLimits(&started)
+
 	requests := json.NewDecoder(os.Stdin)
 	responses := json.NewEncoder(os.NewFile(3, "responses"))
 	for requests.More() {
@@ -152,10 +160,12 @@ func serveRequests(t *testing.T) (err error) {
 		if err := requests.Decode(&req); err != nil {
 			return err
 		}
+
 		var log io.Writer
 		if req.Logs {
 			log = os.Stdout
 		}
+
 		started.Store(int64(cpuTime()))
 		result := sim.Run(t, req.Scenario, log)
 		h := result.History
@@ -163,14 +173,17 @@ func serveRequests(t *testing.T) (err error) {
 		for _, f := range h.Faults {
 			r.Faults[f.Kind]++
 		}
+
 		if req.Timeline {
 			r.Timeline = h.Timeline()
 		}
+
 		r.CPU = cpuTime() - time.Duration(started.Load())
 		if err := responses.Encode(r); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -200,6 +213,7 @@ func startProfiles(dir string) (finish func() error, err error) {
 	if err := errors.Join(cpuErr, allocsErr); err != nil {
 		return nil, err
 	}
+
 	return func() error {
 		pprof.StopCPUProfile()
 		return errors.Join(pprof.Lookup("allocs").WriteTo(allocs, 0), cpu.Close(), allocs.Close())

@@ -55,6 +55,7 @@ func (w *Workload) runMember(d driver.Driver, host string, g Group) {
 
 func (m *member) run(d driver.Driver, lifetime time.Duration) {
 	defer close(m.closed)
+
 	c, err := d.NewConsumer(m.w.ctx, driver.ConsumerConfig{
 		Group:     string(m.group),
 		Instance:  m.host,
@@ -68,8 +69,10 @@ func (m *member) run(d driver.Driver, lifetime time.Duration) {
 		m.w.Log.Debug("a member cannot join its group", "node", m.host, "err", err)
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(m.w.ctx, m.awaitEnd(lifetime))
 	defer cancel()
+
 	_ = c.Close(ctx) // the history has the commits that failed
 }
 
@@ -100,6 +103,7 @@ func (m *member) handle(r *driver.Received) error {
 	if !r.Retry {
 		message.Offset = r.Offset
 	}
+
 	op := history.Op{
 		Kind:     history.Consume,
 		Client:   m.host,
@@ -109,13 +113,16 @@ func (m *member) handle(r *driver.Received) error {
 		Offset:   history.NoOffset,
 		Messages: []history.Message{message},
 	}
+
 	w.mu.Lock()
 	chance := m.rand.Float64()
 	if r.Attempt == 0 && chance < w.Mix.FailRate && !w.draining.Load() {
 		op.Outcome = history.Fail
 	}
+
 	w.record(&op)
 	w.mu.Unlock()
+
 	if op.Outcome == history.OK {
 		return nil
 	}

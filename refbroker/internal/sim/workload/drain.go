@@ -26,24 +26,30 @@ func (w *Workload) Drain(limit time.Duration, acceptable func() bool) {
 			time.Sleep(min(retryPause+(w.now()-healed)/8, healed+limit-w.now()))
 		}
 	}
+
 	w.draining.Store(true)
 	await(func() bool { return w.isServing(healed) })
 	close(w.stopSending)
+
 	await(func() bool {
 		w.mu.Lock()
 		before := len(w.History.Ops)
 		w.mu.Unlock()
+
 		w.History.Replicas = nil
 		for _, n := range w.brokers {
 			w.History.Replicas = append(w.History.Replicas, w.readReplica(n))
 		}
+
 		w.mu.Lock()
 		defer w.mu.Unlock()
+
 		w.History.End = w.now()
 		quiet := len(w.History.Ops) == before // otherwise a client may have seen more than the replicas showed
 		w.drained = quiet && ((w.isReplicated() && w.isDelivered()) || (w.now() > healed+settleTime && acceptable()))
 		return w.drained
 	})
+
 	w.queryOffsets()
 	w.History.End = w.now()
 }
@@ -52,12 +58,14 @@ func (w *Workload) Drain(limit time.Duration, acceptable func() bool) {
 func (w *Workload) isServing(since history.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	served := map[string]bool{}
 	for i := range w.History.Ops {
 		if op := &w.History.Ops[i]; op.Kind == history.Send && op.Outcome == history.OK && op.Start > since {
 			served[op.Queue.Broker] = true
 		}
 	}
+
 	return !slices.ContainsFunc(w.brokers, func(n history.Node) bool { return !served[n.Broker] })
 }
 
@@ -77,10 +85,12 @@ func (w *Workload) isReplicated() bool {
 				masters++
 			}
 		}
+
 		if masters != 1 {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -106,17 +116,20 @@ func (w *Workload) isDelivered() bool {
 			processed[delivery{op.Group, op.Messages[0].ID}] = true
 		}
 	}
+
 	for _, r := range w.History.Replicas {
 		for _, m := range r.Messages {
 			expected[m.ID] = true
 			rolledBack[m.ID] = false
 		}
 	}
+
 	for id := range expected {
 		if !rolledBack[id] && slices.ContainsFunc(w.Mix.Groups, func(g Group) bool { return !processed[delivery{string(g), id}] }) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -128,10 +141,12 @@ func (w *Workload) readReplica(n history.Node) history.Replica {
 	if err == nil {
 		topic, err = broker.TopicConfig(w.ctx, Topic)
 	}
+
 	r := history.Replica{Addr: n.Addr, Master: status.Master}
 	for queue := int32(0); err == nil && queue < topic.ReadQueueNums; queue++ {
 		err = w.readQueue(n, queue, &r)
 	}
+
 	if err != nil {
 		r.Error = err.Error()
 	}
@@ -148,19 +163,23 @@ func (w *Workload) readQueue(n history.Node, queue int32, r *history.Replica) er
 		SysFlag:       protocol.PullSubscription,
 		Subscription:  "*",
 	}
+
 	for {
 		resp, err := w.direct.Invoke(w.ctx, n.Addr, protocol.NewRequest(protocol.CodePullMessage, request))
 		if err != nil {
 			return err
 		}
+
 		var h protocol.PullMessageResponseHeader
 		if err := h.Decode(resp.Fields); err != nil {
 			return fmt.Errorf("queue %d: %w", queue, cmp.Or(resp.Err(), err))
 		}
+
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			r.Messages = append(r.Messages, describeRecord(m, n.Broker, false))
 			return nil
 		})
+
 		next := max(h.NextBeginOffset, h.MinOffset)
 		switch {
 		case err != nil || next >= h.MaxOffset:
@@ -168,6 +187,7 @@ func (w *Workload) readQueue(n history.Node, queue int32, r *history.Replica) er
 		case next <= request.QueueOffset:
 			return fmt.Errorf("queue %d: no message at offset %d of %d: %s", queue, next, h.MaxOffset, resp.Remark)
 		}
+
 		request.QueueOffset = next
 	}
 }

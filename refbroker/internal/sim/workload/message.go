@@ -25,10 +25,12 @@ func bodyOf(id int64) []byte {
 	if id%8 == 0 {
 		words = largeBodyWords
 	}
+
 	body := binary.BigEndian.AppendUint64(make([]byte, 0, 8*words), uint64(id))
 	for range words - 1 {
 		body = binary.BigEndian.AppendUint64(body, r.Uint64())
 	}
+
 	return body
 }
 
@@ -59,5 +61,6 @@ func describeRecord(record *protocol.Message, broker string, retry bool) history
 	if !retry {
 		m.Offset = record.QueueOffset
 	}
+
 	return m
 }

@@ -50,10 +50,12 @@ func (w *Workload) runProducer(d driver.Driver, host string) {
 	if err != nil {
 		return // closed meanwhile
 	}
+
 	var senders sync.WaitGroup
 	for _, kind := range w.Mix.Kinds {
 		senders.Go(func() { w.runSender(p, w.newRand(host+string(kind)), kind) })
 	}
+
 	<-w.ctx.Done()
 	_ = p.Close(w.ctx) // sends that it abandons are recorded as unknown
 	senders.Wait()
@@ -98,6 +100,7 @@ func (w *Workload) drawMessage(r *rand.Rand, kind Kind) *driver.Message {
 		m.Transaction = []driver.TxAction{m.Check, m.Check, driver.TxUnknown}[r.IntN(3)]
 		known.Transactional = true
 	}
+
 	id := w.register(known)
 	m.Key = keyOf(id)
 	m.Body = bodyOf(id)

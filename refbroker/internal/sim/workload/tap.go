@@ -67,16 +67,20 @@ func (c *tappedConn) Close() error {
 // bytes, so a frame that cannot be decoded is a defect of its sender, and fails the run.
 func (c *tappedConn) scan(stream *[]byte, p []byte, handle func(*protocol.Command) error) {
 	const lengthBytes = 4
+
 	c.w.mu.Lock()
 	defer c.w.mu.Unlock()
+
 	rest := append(*stream, p...)
 	*stream = rest[:0]
+
 	for len(rest) >= lengthBytes {
 		size, err := protocol.FrameSize(rest, protocol.MaxFrame)
 		end := lengthBytes + size
 		if end > len(rest) {
 			break
 		}
+
 		var cmd protocol.Command
 		if err = errors.Join(err, protocol.DecodeCommand(bytes.Clone(rest[lengthBytes:end]), &cmd)); err == nil {
 			err = handle(&cmd)
@@ -84,8 +88,10 @@ func (c *tappedConn) scan(stream *[]byte, p []byte, handle func(*protocol.Comman
 		if err != nil {
 			panic(fmt.Sprintf("a frame between %s and %s: %v", c.client, c.broker.Name, err))
 		}
+
 		rest = rest[end:]
 	}
+
 	*stream = append(*stream, rest...)
 }
 
@@ -98,6 +104,7 @@ func (w *Workload) record(op *history.Op) {
 	if w.drained && op.Kind == history.Send && op.Outcome == history.OK { // it may have been stored after the replicas were read
 		op.Outcome = history.Unknown
 	}
+
 	op.End = w.now()
 	if len(op.Messages) > 0 || op.Kind == history.CommitOffset || op.Kind == history.QueryOffset {
 		w.History.Ops = append(w.History.Ops, *op)
@@ -108,13 +115,16 @@ func (c *tappedConn) onRequest(cmd *protocol.Command) error {
 	if cmd.IsResponse() {
 		return nil
 	}
+
 	op := &history.Op{Client: c.client, Addr: c.broker.Addr, Start: c.w.now(), Outcome: history.Unknown, Offset: history.NoOffset}
 	err := c.describeRequest(op, cmd)
+
 	if cmd.IsOneway() {
 		c.w.record(op)
 	} else if op.Kind != "" {
 		c.pending[cmd.Opaque] = op
 	}
+
 	return err
 }
 
@@ -167,6 +177,7 @@ func (c *tappedConn) describeRequest(op *history.Op, cmd *protocol.Command) (err
 		op.Group = h.ConsumerGroup
 		op.Queue = c.queue(h.Topic, h.QueueID)
 	}
+
 	return err
 }
 
@@ -175,6 +186,7 @@ func (c *tappedConn) describeSend(op *history.Op, cmd *protocol.Command) error {
 	if err := h.Decode(cmd.Fields); err != nil {
 		return err
 	}
+
 	op.Kind, op.Queue = history.Send, c.queue(h.Topic, h.QueueID)
 	add := func(_ int32, body []byte, properties string) error {
 		m := c.w.sent[idOf(body)-1]
@@ -185,12 +197,14 @@ func (c *tappedConn) describeSend(op *history.Op, cmd *protocol.Command) error {
 		if key, ok := protocol.Property(properties, protocol.PropUniqKey); ok {
 			c.w.handles[key] = m
 		}
+
 		op.Messages = append(op.Messages, m)
 		return nil
 	}
 	if h.Batch {
 		return protocol.DecodeBatch(cmd.Body, add)
 	}
+
 	return add(0, cmd.Body, h.Properties)
 }
 
@@ -211,8 +225,10 @@ func (c *tappedConn) onResponse(cmd *protocol.Command) error {
 	if op == nil || !cmd.IsResponse() {
 		return nil
 	}
+
 	delete(c.pending, cmd.Opaque)
 	defer c.w.record(op)
+
 	switch cmd.Status {
 	case protocol.RespSuccess:
 		op.Outcome = history.OK
@@ -225,6 +241,7 @@ func (c *tappedConn) onResponse(cmd *protocol.Command) error {
 		op.Outcome, op.Error = history.Fail, cmd.Err().Error()
 		op.WriteFailed = cmd.Remark == "UNKNOWN_ERROR"
 	}
+
 	return nil
 }
 
@@ -256,6 +273,7 @@ func (c *tappedConn) describeResult(op *history.Op, cmd *protocol.Command) (err 
 			return info.String(), info.Retry != protocol.PopNormal, err
 		})
 	}
+
 	return err
 }
 

@@ -85,6 +85,7 @@ func TestTap(t *testing.T) {
 				tt.response.Flag = protocol.FlagResponse
 				peer.incoming = encode(t, tt.response)
 			}
+
 			conn := &tappedConn{Conn: peer, w: w, broker: history.Node{Broker: "a"}, pending: map[int32]*history.Op{}}
 			if _, err := conn.Write(encode(t, tt.request)); err != nil {
 				t.Fatal(err)
@@ -92,6 +93,7 @@ func TestTap(t *testing.T) {
 			if _, err := io.ReadAll(conn); err != nil {
 				t.Fatal(err)
 			}
+
 			conn.Close()
 			if diff := cmp.Diff(tt.want, w.History.Ops, cmpopts.IgnoreFields(history.Op{}, "Start", "End", "Error")); diff != "" {
 				t.Errorf("operations (-want +got):\n%s", diff)

@@ -59,6 +59,7 @@ func DrawMix(r *rand.Rand) Mix {
 		InvisibleTime: time.Duration(2+r.IntN(4)) * time.Second,
 		FailRate:      []float64{0, 0.02, 0.1}[r.IntN(3)],
 	}
+
 	m.SendInterval = time.Duration(len(m.Kinds)*(200+r.IntN(400))) * time.Millisecond
 	if r.IntN(8) > 0 { // with the default, retries during outages take much of the CPU time of a run
 		m.PullBackoff = time.Duration(100+r.IntN(200)) * time.Millisecond
@@ -119,6 +120,7 @@ func Start(ctx context.Context, cfg Config) (*Workload, error) {
 		brokers:     slices.DeleteFunc(slices.Clone(cfg.History.Config.Nodes), func(n history.Node) bool { return n.Broker == "" }),
 		direct:      remoting.NewClient(remoting.ClientOptions{Network: cfg.Operator, Log: cfg.Log, Encoding: protocol.Binary}),
 	}
+
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	if err := w.start(ctx); err != nil {
 		w.Close()
@@ -131,11 +133,13 @@ func (w *Workload) start(ctx context.Context) (err error) {
 	if w.admin, err = wire.NewAdmin(w.driverOptions(Host{"operator", w.Operator})); err != nil {
 		return err
 	}
+
 	for _, step := range []func(context.Context) error{w.checkMasters, w.provision} {
 		if err := retry(ctx, step); err != nil {
 			return err
 		}
 	}
+
 	for _, host := range w.Hosts {
 		d, err := wire.New(w.driverOptions(host))
 		if err != nil {
@@ -144,6 +148,7 @@ func (w *Workload) start(ctx context.Context) (err error) {
 		w.drivers = append(w.drivers, d)
 		w.clients.Go(func() { w.runProducer(d, host.Name) })
 	}
+
 	for i, g := range w.Mix.Groups {
 		w.History.Config.Subscriptions = append(w.History.Config.Subscriptions,
 			history.Subscription{Group: string(g), Topic: Topic, Orderly: g == Orderly})
@@ -152,6 +157,7 @@ func (w *Workload) start(ctx context.Context) (err error) {
 			w.clients.Go(func() { w.runMember(w.drivers[host], w.Hosts[host].Name, g) })
 		}
 	}
+
 	w.clients.Go(func() { task.Every(w.ctx.Done(), offsetInterval, w.queryOffsets) })
 	return nil
 }
@@ -172,12 +178,14 @@ func (w *Workload) checkMasters(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		for _, n := range w.brokers {
 			if info.BrokerAddrTable[n.Broker].BrokerAddrs[protocol.MasterID] == "" {
 				return fmt.Errorf("name server %s knows no master of %s", addr, n.Broker)
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -189,9 +197,11 @@ func (w *Workload) provision(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if _, err := w.admin.CreateTopic(ctx, Topic, w.Mix.Queues, ""); err != nil {
 		return err
 	}
+
 	return retry(ctx, func(ctx context.Context) error {
 		for _, n := range w.brokers {
 			if _, err := admin.At(w.direct, n.Addr).TopicConfig(ctx, Topic); err != nil {
@@ -219,12 +229,15 @@ func retry(ctx context.Context, step func(context.Context) error) error {
 func (w *Workload) Close() {
 	w.cancel()
 	w.clients.Wait()
+
 	for _, d := range w.drivers {
 		_ = d.Close() // the run is over
 	}
+
 	if w.admin != nil {
 		_ = w.admin.Close()
 	}
+
 	w.direct.Close()
 }
 

@@ -93,6 +93,7 @@ func openIndexFile(fsys vfs.FS, path string, slots, limit int) (*indexFile, erro
 	if err != nil {
 		return nil, err
 	}
+
 	f := &indexFile{path: path, file: file, slots: int32(slots), limit: int32(limit)}
 	if err := f.init(); err != nil {
 		file.Close()
@@ -106,6 +107,7 @@ func (f *indexFile) init() error {
 	if err != nil {
 		return err
 	}
+
 	switch want := f.entryOffset(f.limit); {
 	case size < want:
 		f.short = true
@@ -117,6 +119,7 @@ func (f *indexFile) init() error {
 			"the index was created with, or delete the index directory to rebuild it from the commit log",
 			f.path, size, f.slots, f.limit, want)
 	}
+
 	var b [headerSize]byte
 	if err := vfs.ReadFull(f.file, b[:], 0); err != nil {
 		return err
@@ -124,6 +127,7 @@ func (f *indexFile) init() error {
 	if _, err := binary.Decode(b[:], binary.BigEndian, &f.header); err != nil {
 		return err
 	}
+
 	f.damaged = f.header.Count < 0 || f.header.Count > f.limit
 	f.header.Count = min(max(f.header.Count, 1), f.limit)
 	f.written = f.header.Count
@@ -155,6 +159,7 @@ func (f *indexFile) openForWriting() error {
 			block[i] = int32(binary.BigEndian.Uint32(b[4*i:]))
 		}
 	}
+
 	return nil
 }
 
@@ -167,16 +172,19 @@ func (f *indexFile) put(hash int32, phys, storeTime int64) {
 		prev = 0
 		h.SlotCount++
 	}
+
 	seconds := int64(0)
 	if h.BeginTime > 0 {
 		seconds = min(max((storeTime-h.BeginTime)/1000, 0), 1<<31-1)
 	}
+
 	f.tail = entry{hash, phys, int32(seconds), prev}.appendTo(f.tail)
 	f.setSlot(slot, h.Count)
 	if h.Count <= 1 {
 		h.BeginPhys = phys
 		h.BeginTime = storeTime
 	}
+
 	h.Count++
 	h.EndPhys = phys
 	h.EndTime = storeTime
@@ -197,6 +205,7 @@ func (f *indexFile) writeEntries() error {
 	if _, err := f.file.WriteAt(f.tail, f.entryOffset(f.written)); err != nil {
 		return fmt.Errorf("write index: %w", err)
 	}
+
 	f.mu.Lock()
 	f.written += int32(len(f.tail) / entrySize)
 	f.tail = f.tail[:0]
@@ -219,6 +228,7 @@ func (f *indexFile) write() error {
 	if err := f.writeEntries(); err != nil {
 		return err
 	}
+
 	buf := make([]byte, 0, 4*slotsPerBlock)
 	for i := range f.dirty {
 		for f.dirty[i] != 0 {
@@ -229,6 +239,7 @@ func (f *indexFile) write() error {
 			f.dirty[i] &^= 1 << bit
 		}
 	}
+
 	f.changed = false
 	return f.writeHeader()
 }
@@ -281,13 +292,16 @@ const walkStep = 256
 func (f *indexFile) find(found []int64, hash int32, limit int, begin, end int64) ([]int64, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
+
 	if f.deleted || !f.overlaps(begin, end) {
 		return found, nil
 	}
+
 	n, err := f.slot(hash % f.slots)
 	if err != nil {
 		return found, err
 	}
+
 	for steps := 1; n > 0 && n < f.header.Count && len(found) < limit; steps++ {
 		e, err := f.entry(n)
 		if err != nil {
@@ -297,6 +311,7 @@ func (f *indexFile) find(found []int64, hash int32, limit int, begin, end int64)
 			// A chain may only lead to older entries of the same slot.
 			return found, fmt.Errorf("entry %d of %s: %w", n, f.path, ErrDamaged)
 		}
+
 		from := f.header.BeginTime + int64(e.seconds)*1000
 		if from+999 < begin {
 			break
@@ -304,7 +319,9 @@ func (f *indexFile) find(found []int64, hash int32, limit int, begin, end int64)
 		if e.hash == hash && from <= end {
 			found = append(found, e.phys)
 		}
+
 		n = e.prev
+
 		if steps%walkStep == 0 {
 			f.mu.RUnlock()
 			f.mu.RLock()
@@ -313,5 +330,6 @@ func (f *indexFile) find(found []int64, hash int32, limit int, begin, end int64)
 			}
 		}
 	}
+
 	return found, nil
 }

@@ -75,17 +75,21 @@ func (x *Index) Load() error {
 	if err != nil {
 		return fmt.Errorf("load index: %w", err)
 	}
+
 	for _, e := range entries {
 		if _, err := strconv.ParseInt(e.Name(), 10, 64); err != nil || e.IsDir() {
 			x.opt.Logger.Warn("ignoring a file that is not an index file", "name", e.Name())
 			continue
 		}
+
 		f, err := openIndexFile(x.opt.FS, filepath.Join(x.opt.Dir, e.Name()), x.opt.Slots, x.opt.Entries)
 		if err != nil {
 			return fmt.Errorf("load index: %w", err)
 		}
+
 		x.files = append(x.files, f)
 	}
+
 	return nil
 }
 
@@ -112,9 +116,11 @@ func (x *Index) rollFile() (*indexFile, error) {
 			return nil, err
 		}
 	}
+
 	if err := vfs.MakeDirs(x.opt.FS, x.opt.Dir); err != nil {
 		return nil, fmt.Errorf("create index directory: %w", err)
 	}
+
 	f, err := openIndexFile(x.opt.FS, x.nextName(), x.opt.Slots, x.opt.Entries)
 	if err != nil {
 		return nil, err
@@ -123,7 +129,9 @@ func (x *Index) rollFile() (*indexFile, error) {
 		f.file.Close()
 		return nil, fmt.Errorf("create index file: %w", err)
 	}
+
 	f.short = false
+
 	if last != nil {
 		f.tail = entry{phys: last.header.EndPhys + 1}.appendTo(nil)
 		f.written = 0
@@ -132,7 +140,9 @@ func (x *Index) rollFile() (*indexFile, error) {
 		f.header.BeginPhys = last.header.EndPhys
 		f.header.EndPhys = last.header.EndPhys
 	}
+
 	f.newTable()
+
 	x.mu.Lock()
 	x.files = append(x.files, f)
 	x.mu.Unlock()
@@ -148,11 +158,13 @@ func (x *Index) nextName() string {
 	if last == nil || path > last.path {
 		return path
 	}
+
 	n, _ := strconv.ParseInt(filepath.Base(last.path), 10, 64) // Load accepts only numbers
 	path = filepath.Join(x.opt.Dir, fmt.Sprintf("%017d", n+1))
 	if path > last.path {
 		return path
 	}
+
 	return last.path + "0"
 }
 
@@ -161,12 +173,15 @@ func (x *Index) sealFile(f *indexFile) error {
 	if err := f.write(); err != nil {
 		return err
 	}
+
 	// A crash must not lose this file and keep the next one.
 	if err := x.Sync(); err != nil {
 		x.opt.OnSyncError(err)
 		return err
 	}
+
 	x.lastFullTime.Store(f.header.EndTime)
+
 	f.mu.Lock()
 	f.table = nil
 	f.dirty = nil
@@ -184,12 +199,14 @@ func (x *Index) Add(m *protocol.Message, prefix int32, uniqKey, keys string) err
 	if x.syncFailed.Load() || m.PhysicalOffset < x.nextPhys || m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagRollback {
 		return nil
 	}
+
 	n := 0
 	if uniqKey != "" {
 		if err := x.addKey(&n, prefix, uniqKey, m); err != nil {
 			return err
 		}
 	}
+
 	for keys != "" {
 		var key string
 		key, keys, _ = strings.Cut(keys, " ")
@@ -200,6 +217,7 @@ func (x *Index) Add(m *protocol.Message, prefix int32, uniqKey, keys string) err
 			return err
 		}
 	}
+
 	x.keysDone = 0
 	return nil
 }
@@ -210,6 +228,7 @@ func (x *Index) addKey(n *int, prefix int32, key string, m *protocol.Message) er
 	if *n <= x.keysDone {
 		return nil
 	}
+
 	err := x.put(KeyHash(prefix, key), m)
 	if err == nil {
 		x.keysDone = *n
@@ -225,11 +244,13 @@ func (x *Index) put(hash int32, m *protocol.Message) error {
 	if err != nil {
 		return err
 	}
+
 	if len(f.tail) >= tailLimit {
 		if err := f.writeEntries(); err != nil {
 			return err
 		}
 	}
+
 	f.mu.Lock()
 	f.put(hash, m.PhysicalOffset, m.StoreTimestamp)
 	f.mu.Unlock()
@@ -246,6 +267,7 @@ func KeyHash(prefix int32, key string) int32 {
 		}
 		h = 31*h + int32(key[i])
 	}
+
 	if h < 0 {
 		h = -h
 	}
@@ -271,6 +293,7 @@ func (x *Index) Query(topic, key string, limit int, begin, end int64) (found []i
 	x.mu.RLock()
 	files := x.files
 	x.mu.RUnlock()
+
 	hash := KeyHash(protocol.JavaHash(topic+"#"), key)
 	for i := len(files) - 1; i >= 0 && len(found) < limit; i-- {
 		f := files[i]
@@ -280,10 +303,12 @@ func (x *Index) Query(topic, key string, limit int, begin, end int64) (found []i
 			phys = f.header.EndPhys
 			f.mu.RUnlock()
 		}
+
 		var failed error
 		found, failed = f.find(found, hash, limit, begin, end)
 		err = errors.Join(err, failed) // continue with the other files
 	}
+
 	slices.Sort(found)
 	return slices.Compact(found), time, phys, err
 }
@@ -305,6 +330,7 @@ func (x *Index) Sync() error {
 	x.mu.RLock()
 	f := x.last()
 	x.mu.RUnlock()
+
 	if f != nil {
 		err := f.file.Sync()
 		if err == nil {
@@ -315,6 +341,7 @@ func (x *Index) Sync() error {
 			return fmt.Errorf("flush index: %w", err)
 		}
 	}
+
 	return nil
 }
 
@@ -344,19 +371,23 @@ func (x *Index) DeleteExpired(start int64) error {
 			x.mu.Unlock()
 			return nil
 		}
+
 		f := x.files[0]
 		err := x.opt.FS.Remove(f.path)
 		if err == nil {
 			x.files = slices.Clone(x.files[1:])
 		}
 		x.mu.Unlock()
+
 		if err != nil {
 			return err
 		}
+
 		f.mu.Lock() // waits for running queries
 		f.deleted = true
 		f.file.Close()
 		f.mu.Unlock()
+
 		x.opt.Logger.Info("index file expired", "file", f.path)
 		if err := x.opt.FS.SyncDir(x.opt.Dir); err != nil {
 			return err
@@ -370,17 +401,21 @@ func (x *Index) Truncate(end, at int64) error {
 	if x.syncFailed.Load() {
 		return nil
 	}
+
 	if last := x.last(); last != nil && last.table != nil {
 		if err := last.writeEntries(); err != nil {
 			return err
 		}
 	}
+
 	x.mu.Lock()
 	defer x.mu.Unlock()
+
 	for _, f := range x.files {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 	}
+
 	x.keysDone = 0
 	err := x.truncateFrom(end)
 	x.nextPhys = at

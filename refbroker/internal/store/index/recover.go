@@ -34,6 +34,7 @@ func (x *Index) Recover(clean bool, markCrashed func() error) (int64, error) {
 		x.opt.Logger.Warn("an index file is damaged: rebuilding it from the commit log", "file", x.last().path)
 		err = x.discardFrom(len(x.files)-1, markCrashed)
 	}
+
 	return x.nextPhys, err
 }
 
@@ -44,12 +45,14 @@ func (x *Index) countIntact() int {
 		if f.short || err != nil {
 			return i
 		}
+
 		end := link.phys - 1
 		expired := func() bool { return x.log.StoredAt(end, -1) } // no record has store time -1
 		if end >= 0 && ((i > 0 && x.files[i-1].header.EndPhys != end) || (i == 0 && !expired())) {
 			return i
 		}
 	}
+
 	return len(x.files)
 }
 
@@ -58,11 +61,13 @@ func (x *Index) FinishRecovery(dispatched int64) error {
 	if err := x.truncateFrom(dispatched); err != nil {
 		return fmt.Errorf("recover index: %w", err)
 	}
+
 	if len(x.files) == 0 { // an empty file saves the next start from scanning the log for keys
 		if _, err := x.writableFile(); err != nil {
 			return fmt.Errorf("create index: %w", err)
 		}
 	}
+
 	return nil
 }
 
@@ -80,8 +85,10 @@ func (x *Index) repairOlder() error {
 			f.dirty = nil
 			f.tail = nil
 		}
+
 		before = f.header
 	}
+
 	return nil
 }
 
@@ -94,11 +101,13 @@ func (f *indexFile) hasValidHeader(log Log) bool {
 	if newest, err := f.entry(h.Count - 1); h.Count > 1 && (err != nil || newest.phys != h.EndPhys) {
 		return false
 	}
+
 	if !f.full() {
 		if next, err := f.entry(h.Count); err != nil || next != (entry{}) {
 			return false
 		}
 	}
+
 	return h.Count == 1 || (log.StoredAt(h.BeginPhys, h.BeginTime) && log.StoredAt(h.EndPhys, h.EndTime))
 }
 
@@ -111,11 +120,13 @@ func (f *indexFile) hasValidSlots() bool {
 	if f.header.Count > maxCheckedEntries {
 		return true
 	}
+
 	made := indexFile{progress: f.progress, file: f.file, slots: f.slots, limit: f.limit}
 	read := indexFile{file: f.file, slots: f.slots}
 	if err := made.rebuild(0, 1<<62, nil); err != nil || read.openForWriting() != nil {
 		return true // resume reports the read error
 	}
+
 	return made.header.Count == f.header.Count && made.header.SlotCount == f.header.SlotCount &&
 		slices.Equal(made.table, read.table)
 }
@@ -139,6 +150,7 @@ func (x *Index) repair() error {
 		if err := last.rebuild(x.previousHeader().EndPhys, x.log.FileEnd(), x.log); err != nil {
 			return fmt.Errorf("repair index: %w", err)
 		}
+
 		if n := last.header.Count; n > 1 {
 			// Dispatch resumes after the record of the newest remaining entry.
 			newest, err := last.entry(n - 1)
@@ -148,10 +160,12 @@ func (x *Index) repair() error {
 			x.nextPhys = newest.phys + 1
 			return last.writeRebuilt(x.log, x.previousHeader())
 		}
+
 		if err := x.removeLast(); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -161,16 +175,19 @@ func (x *Index) truncateFrom(end int64) error {
 		if err := last.rebuild(x.previousHeader().EndPhys, end, nil); err != nil {
 			return err
 		}
+
 		if last.header.Count > 1 {
 			if err := last.writeRebuilt(x.log, x.previousHeader()); err != nil {
 				return err
 			}
 			break
 		}
+
 		if err := x.removeLast(); err != nil {
 			return err
 		}
 	}
+
 	x.nextPhys = end
 	if last := x.last(); last != nil && last.table == nil && !last.full() {
 		return last.openForWriting()
@@ -184,11 +201,13 @@ func (x *Index) discardFrom(first int, markCrashed func() error) error {
 	if err := markCrashed(); err != nil {
 		return err
 	}
+
 	for len(x.files) > first {
 		if err := x.removeLast(); err != nil {
 			return fmt.Errorf("remove damaged index file: %w", err)
 		}
 	}
+
 	return x.repair()
 }
 
@@ -219,6 +238,7 @@ func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 	f.tail = nil
 	f.header.Count = 1
 	f.header.SlotCount = 0
+
 	last := begin
 	buf := make([]byte, 4096*entrySize)
 	for f.header.Count < f.limit {
@@ -229,6 +249,7 @@ func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 		if f.progress != nil {
 			f.progress(int64(f.header.Count))
 		}
+
 		for len(b) > 0 {
 			e := entryAt(b)
 			if !f.isNextEntry(e, last, end) || (crashed != nil && f.mayBeTorn(b) && !crashed.HasKey(e.phys, e.hash)) {
@@ -239,6 +260,7 @@ func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 			last, b = e.phys, b[entrySize:]
 		}
 	}
+
 	f.dropFrom(last, crashed != nil)
 	return nil
 }
@@ -274,10 +296,12 @@ func (f *indexFile) dropFrom(last int64, crashed bool) {
 		if err != nil || e.phys != last {
 			return
 		}
+
 		f.table[e.hash%f.slots] = e.prev
 		if e.prev == 0 {
 			f.header.SlotCount--
 		}
+
 		f.header.Count--
 		f.written = f.header.Count
 	}
@@ -288,20 +312,24 @@ func (f *indexFile) writeRebuilt(log Log, before header) error {
 	if err := f.setHeaderBounds(log, before); err != nil {
 		return err
 	}
+
 	at := f.entryOffset(f.header.Count)
 	if err := f.file.PunchHole(headerSize, 4*int64(f.slots)); err != nil {
 		return err
 	}
+
 	if at < f.entryOffset(f.limit) {
 		if err := f.file.PunchHole(at, f.entryOffset(f.limit)-at); err != nil {
 			return err
 		}
 	}
+
 	for i, n := range f.table {
 		if n != 0 {
 			f.setSlot(int32(i), n)
 		}
 	}
+
 	f.changed = true
 	write := f.writeHeader
 	if f.full() {
@@ -310,6 +338,7 @@ func (f *indexFile) writeRebuilt(log Log, before header) error {
 	if err := write(); err != nil {
 		return err
 	}
+
 	// The cleared entries are stale and must not reappear after a crash.
 	return f.file.Sync()
 }
@@ -324,23 +353,28 @@ func (f *indexFile) setHeaderBounds(log Log, before header) error {
 	if h.Count == 1 {
 		return nil
 	}
+
 	first, err := f.entry(1)
 	if err != nil {
 		return err
 	}
+
 	last, err := f.entry(h.Count - 1)
 	if err != nil {
 		return err
 	}
+
 	h.BeginPhys = first.phys
 	h.EndPhys = last.phys
 	if t, ok := log.StoreTimeAt(last.phys); ok {
 		h.EndTime = t
 	}
+
 	if t, ok := log.StoreTimeAt(first.phys); ok {
 		h.BeginTime = t
 	} else {
 		h.BeginTime = h.EndTime - 1000*int64(last.seconds)
 	}
+
 	return nil
 }

@@ -16,15 +16,18 @@ import (
 // Unpack extracts a .tar.zst archive into dir. It writes sparse files, like a broker's.
 func Unpack(t testing.TB, archive, dir string) {
 	t.Helper()
+
 	compressed, err := os.ReadFile(archive)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	z, err := zstd.NewReader(bytes.NewReader(compressed))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer z.Close()
+
 	for r := tar.NewReader(z); ; {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -46,6 +49,7 @@ func unpackOne(path string, h *tar.Header, r io.Reader) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
+
 	f, err := os.Create(path)
 	if err != nil {
 		return err
@@ -64,6 +68,7 @@ func writeSparse(f *os.File, r io.Reader) error {
 				return err
 			}
 		}
+
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 			return nil
@@ -77,6 +82,7 @@ func writeSparse(f *os.File, r io.Reader) error {
 // not depend on the speed of the disk.
 func TempDir(t testing.TB) string {
 	t.Helper()
+
 	dir, err := os.MkdirTemp("/dev/shm", "store")
 	if err != nil {
 		return t.TempDir()

@@ -18,6 +18,7 @@ func Damaged(content []byte) [][]byte {
 			all = append(all, flipped)
 		}
 	}
+
 	return all
 }
 

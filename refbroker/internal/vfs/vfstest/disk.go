@@ -221,6 +221,7 @@ func walk(n *node, path string, f func(path string, n *node)) {
 func (d *Disk) Files() map[string][]byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	files := map[string][]byte{}
 	walk(d.root, "", func(path string, n *node) {
 		if !n.isDir() {
@@ -257,14 +258,17 @@ func (n *node) writtenPages() (written []int) {
 func (d *Disk) FlipBit(path string) (int64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	n, err := d.find(path)
 	if err != nil {
 		return 0, pathError("flip", path, err)
 	}
+
 	written := n.writtenPages()
 	if len(written) == 0 {
 		return 0, pathError("flip", path, syscall.ENXIO)
 	}
+
 	i := written[d.random.IntN(len(written))]
 	p := &n.pages[i]
 	at := d.random.IntN(len(bytes.TrimRight(p.cache, "\x00")))
@@ -278,6 +282,7 @@ func (d *Disk) FlipBit(path string) (int64, error) {
 func (d *Disk) Clone() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	c := &Disk{device: &device{
 		random:       rand.New(rand.NewPCG(d.random.Uint64(), 1)),
 		eager:        d.eager,
@@ -285,8 +290,10 @@ func (d *Disk) Clone() *Disk {
 		used:         d.used,
 		opsUntilDown: -1,
 	}}
+
 	copies := map[*node]*node{nil: nil}
 	c.root = d.root.clone(copies)
+
 	for _, old := range d.changes {
 		n := nameChange{}
 		for i, k := range old.keys {
@@ -295,6 +302,7 @@ func (d *Disk) Clone() *Disk {
 		}
 		c.changes = append(c.changes, n)
 	}
+
 	return c
 }
 
@@ -307,14 +315,18 @@ func (n *node) clone(copies map[*node]*node) *node {
 		copies[n] = &node{fileNode: n.fileNode.clone()}
 		return copies[n]
 	}
+
 	c := newDir()
 	copies[n] = c
+
 	for name, child := range n.names {
 		c.names[name] = child.clone(copies)
 	}
+
 	for name, child := range n.stable {
 		c.stable[name] = child.clone(copies)
 	}
+
 	return c
 }
 
@@ -322,13 +334,16 @@ func (n *node) clone(copies map[*node]*node) *node {
 func (d *Disk) do(op, path string, f func(dying bool) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.unreachable() {
 		return pathError(op, path, ErrDown)
 	}
+
 	dying := d.opsUntilDown == 0
 	if d.opsUntilDown > 0 {
 		d.opsUntilDown--
 	}
+
 	d.ops++
 	err := f(dying)
 	if dying {
@@ -338,6 +353,7 @@ func (d *Disk) do(op, path string, f func(dying bool) error) error {
 	if d.eager > 0 && d.random.Float64() < d.eager {
 		d.persistNames(func(*nameChange) bool { return d.random.IntN(2) == 0 })
 	}
+
 	return pathError(op, path, err)
 }
 
@@ -377,6 +393,7 @@ func (d *Disk) persistNames(pick func(*nameChange) bool) {
 		}
 		c.applyTo(func(dir *node) map[string]*node { return dir.stable })
 	}
+
 	d.changes = kept
 }
 
@@ -403,6 +420,7 @@ func (d *Disk) persistDir(dir *node) {
 			needed[k] = needed[k] || picked[i]
 		}
 	}
+
 	i := -1
 	d.persistNames(func(*nameChange) bool {
 		i++
@@ -421,6 +439,7 @@ func (d *Disk) find(path string) (*node, error) {
 			return nil, fs.ErrNotExist
 		}
 	}
+
 	return n, nil
 }
 
@@ -459,6 +478,7 @@ func (d *Disk) Create(path string) (vfs.File, error) {
 	if f, err := d.Open(path); err == nil {
 		return f, nil
 	}
+
 	err := d.doAtEntry("create", path, func(k dirEntry, n *node, dying bool) error {
 		if n != nil {
 			return syscall.EISDIR
@@ -483,8 +503,10 @@ func (d *Disk) Open(path string) (vfs.File, error) {
 	if n.isDir() {
 		return nil, pathError("open", path, syscall.EISDIR)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	return &diskFile{disk: d, node: n, path: path, generation: d.generation}, nil
 }
 
@@ -503,11 +525,13 @@ func (d *Disk) MkdirAll(path string) error {
 	if n, err := d.lookup("mkdir", path); err == nil && n.isDir() {
 		return nil
 	}
+
 	if up := filepath.Dir(filepath.Clean("/" + path)); up != "/" {
 		if err := d.MkdirAll(up); err != nil {
 			return err
 		}
 	}
+
 	return d.doAtEntry("mkdir", path, func(k dirEntry, n *node, dying bool) error {
 		if n != nil && !n.isDir() {
 			return syscall.ENOTDIR
@@ -528,12 +552,15 @@ func (d *Disk) ReadDir(path string) ([]fs.DirEntry, error) {
 	if !n.isDir() {
 		return nil, pathError("readdir", path, syscall.ENOTDIR)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	var entries []fs.DirEntry
 	for _, name := range slices.Sorted(maps.Keys(n.names)) {
 		entries = append(entries, fs.FileInfoToDirEntry(n.names[name].info(name)))
 	}
+
 	return entries, nil
 }
 
@@ -555,14 +582,17 @@ func (d *Disk) Rename(from, to string) error {
 		if err != nil {
 			return err
 		}
+
 		n := k.dir.names[k.name]
 		if n == nil {
 			return fs.ErrNotExist
 		}
+
 		over, err := d.entryOf(to)
 		if err != nil {
 			return err
 		}
+
 		old := over.dir.names[over.name]
 		switch {
 		case old == n:
@@ -572,6 +602,7 @@ func (d *Disk) Rename(from, to string) error {
 		case d.skipsOp(dying):
 			return nil
 		}
+
 		d.free(old)
 		d.set(nameChange{[]dirEntry{k, over}, []*node{nil, n}})
 		return nil
@@ -595,6 +626,7 @@ func (d *Disk) Remove(path string) error {
 		case d.skipsOp(dying):
 			return nil
 		}
+
 		d.free(n)
 		d.set(nameChange{[]dirEntry{k}, []*node{nil}})
 		return nil
@@ -614,6 +646,7 @@ func (d *Disk) SyncDir(path string) error {
 		if !d.skipsOp(dying) {
 			d.persistDir(n)
 		}
+
 		return nil
 	})
 }

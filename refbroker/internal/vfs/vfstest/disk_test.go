@@ -46,6 +46,7 @@ func (s *script) step(r *rand.Rand) {
 	if r.IntN(3) == 0 {
 		name = "d/" + name
 	}
+
 	path := filepath.Join(s.root, name)
 	switch r.IntN(12) {
 	case 0:
@@ -101,6 +102,7 @@ func (s *script) inFile(r *rand.Rand, name string) {
 	if f == nil {
 		return
 	}
+
 	switch what {
 	case 0, 1:
 		k, err := f.WriteAt(bytes.Repeat([]byte{c}, int(n)), off)
@@ -120,6 +122,7 @@ func (s *script) inFile(r *rand.Rand, name string) {
 func (s *script) content(dir string) {
 	entries, err := s.fsys.ReadDir(dir)
 	s.logf("readdir %s", reason(err))
+
 	for _, e := range entries {
 		s.logf("%s", e.Name())
 		if path := filepath.Join(dir, e.Name()); e.IsDir() {
@@ -134,11 +137,13 @@ func (s *script) content(dir string) {
 // TestDiskIsAFileSystem: without crashes a Disk behaves like the real file system.
 func TestDiskIsAFileSystem(t *testing.T) {
 	t.Parallel()
+
 	for seed := range uint64(60) {
 		disk := NewDisk(seed, 0.2)
 		if err := disk.MkdirAll("/root"); err != nil {
 			t.Fatal(err)
 		}
+
 		scripts := []*script{
 			{fsys: vfs.OS, root: t.TempDir(), files: map[string]vfs.File{}},
 			{fsys: disk, root: "/root", files: map[string]vfs.File{}},
@@ -151,6 +156,7 @@ func TestDiskIsAFileSystem(t *testing.T) {
 			s.forget()
 			s.content(s.root)
 		}
+
 		if d := cmp.Diff(scripts[0].said, scripts[1].said); d != "" {
 			t.Fatalf("seed %d: -real +disk:\n%s", seed, d)
 		}
@@ -176,6 +182,7 @@ func must(t *testing.T, errs ...error) {
 // outcomes crashes copies of a disk with many seeds, and counts what is left.
 func outcomes(t *testing.T, build func(t *testing.T, d *Disk), see func(d *Disk) string) map[string]int {
 	t.Helper()
+
 	seen := map[string]int{}
 	for seed := range uint64(400) {
 		d := NewDisk(seed, float64(seed%3)/4)
@@ -183,12 +190,14 @@ func outcomes(t *testing.T, build func(t *testing.T, d *Disk), see func(d *Disk)
 		d.Crash()
 		seen[see(d)]++
 	}
+
 	return seen
 }
 
 // TestCrashLosesWhatIsNotSynced lists every possible outcome, and requires each to occur.
 func TestCrashLosesWhatIsNotSynced(t *testing.T) {
 	t.Parallel()
+
 	for _, row := range []struct {
 		name  string
 		build func(t *testing.T, d *Disk)
@@ -280,6 +289,7 @@ func summary(d *Disk) string {
 		text = bytes.ReplaceAll(text, []byte{0}, []byte("0"))
 		parts = append(parts, path[1:]+"="+string(bytes.TrimSpace(text)))
 	}
+
 	slices.Sort(parts)
 	return string(bytes.Join(slices.Collect(func(yield func([]byte) bool) {
 		for _, p := range parts {
@@ -291,6 +301,7 @@ func summary(d *Disk) string {
 // TestCrashTearsPages: a page can be torn after any sector, or be any mix of sectors.
 func TestCrashTearsPages(t *testing.T) {
 	t.Parallel()
+
 	cuts := map[int]bool{}
 	mixes := 0
 	for seed := range uint64(3000) {
@@ -299,6 +310,7 @@ func TestCrashTearsPages(t *testing.T) {
 		must(t, f.Truncate(pageSize), f.Sync(), d.SyncDir("/"))
 		mustWrite(t, f, bytes.Repeat([]byte{1}, pageSize), 0)
 		d.Crash()
+
 		b := d.Files()["/f"]
 		n := bytes.IndexByte(b, 0)
 		switch {
@@ -308,6 +320,7 @@ func TestCrashTearsPages(t *testing.T) {
 			mixes++
 		}
 	}
+
 	if len(cuts) != pageSize/vfs.SectorSize-1 || mixes < 80 {
 		t.Errorf("%d places where a page was cut, %d mixed pages", len(cuts), mixes)
 	}
@@ -316,6 +329,7 @@ func TestCrashTearsPages(t *testing.T) {
 // TestFailedSyncIsForgotten: the next one succeeds, and the data is gone.
 func TestFailedSyncIsForgotten(t *testing.T) {
 	t.Parallel()
+
 	lost, dropped := 0, 0
 	for seed := range uint64(50) {
 		d := NewDisk(seed, 0)
@@ -326,16 +340,19 @@ func TestFailedSyncIsForgotten(t *testing.T) {
 			}
 			return nil
 		})
+
 		f := create(t, fsys, "/f")
 		mustWrite(t, f, []byte("x"), 0)
 		if err := f.Sync(); !errors.Is(err, syscall.EIO) {
 			t.Fatalf("sync: %v", err)
 		}
+
 		fails = false
 		must(t, f.Sync(), d.SyncDir("/"))
 		if summary(d) != "f=x" {
 			t.Fatal("the cache lost the page at once")
 		}
+
 		if reread := d.Clone(); d.Used() > 0 {
 			must(t, create(t, reread, "/f").DropCache())
 			reread.CrashHard()
@@ -346,16 +363,19 @@ func TestFailedSyncIsForgotten(t *testing.T) {
 				t.Fatalf("without the cache it reads %s, the disk has %s", summary(reread), onDisk)
 			}
 		}
+
 		killed := d.Clone()
 		killed.Kill()
 		if summary(killed) == "f=0" {
 			dropped++
 		}
+
 		d.CrashHard()
 		if summary(d) == "f=0" {
 			lost++
 		}
 	}
+
 	if lost == 0 || lost == 50 || dropped == 0 {
 		t.Errorf("of 50, %d lost at a crash, %d out of the cache", lost, dropped)
 	}
@@ -363,6 +383,7 @@ func TestFailedSyncIsForgotten(t *testing.T) {
 
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
+
 	kept := map[int]bool{}
 	for seed := range uint64(200) {
 		d := NewDisk(seed, 0)
@@ -374,17 +395,20 @@ func TestDiskFull(t *testing.T) {
 		if !errors.Is(err, syscall.ENOSPC) || n > 3*pageSize/2 {
 			t.Fatalf("write of three pages into one and a half: %d, %v", n, err)
 		}
+
 		kept[n] = true
 		must(t, f.PunchHole(0, 10*pageSize))
 		mustWrite(t, f, make([]byte, 2*pageSize), 8*pageSize)
 		if u, err := d.Usage("/"); err != nil || u.Available != 0 || u.Used != 2*pageSize {
 			t.Fatalf("usage %+v, %v", u, err)
 		}
+
 		must(t, d.Remove("/f"))
 		if d.Used() != 0 {
 			t.Fatalf("%d bytes taken by nothing", d.Used())
 		}
 	}
+
 	if len(kept) < 100 {
 		t.Errorf("a write into a full disk was cut at %d places only", len(kept))
 	}
@@ -393,9 +417,11 @@ func TestDiskFull(t *testing.T) {
 // TestDieAfter: the disk can go down at any operation, and fails all later ones until Kill or Crash.
 func TestDieAfter(t *testing.T) {
 	t.Parallel()
+
 	for n := int64(0); ; n++ {
 		d := NewDisk(uint64(n), 0)
 		d.DieAfter(n)
+
 		err := vfs.WriteFile(d, "/f", []byte("data"), true)
 		if err == nil {
 			if n != 5 {
@@ -403,9 +429,11 @@ func TestDieAfter(t *testing.T) {
 			}
 			return
 		}
+
 		if _, again := d.Create("/g"); !errors.Is(err, ErrDown) || !errors.Is(again, ErrDown) {
 			t.Errorf("operation %d: %v, then %v", n, err, again)
 		}
+
 		d.Kill()
 		must(t, vfs.WriteFile(d, "/f", []byte("data"), true))
 	}
@@ -413,6 +441,7 @@ func TestDieAfter(t *testing.T) {
 
 func TestFilesOpenedBeforeACrash(t *testing.T) {
 	t.Parallel()
+
 	d := NewDisk(1, 0)
 	f := create(t, d, "/f")
 	must(t, f.Lock())
@@ -420,10 +449,12 @@ func TestFilesOpenedBeforeACrash(t *testing.T) {
 	if err := create(t, d, "/f").Lock(); !errors.Is(err, vfs.ErrLocked) {
 		t.Errorf("second lock: %v", err)
 	}
+
 	d.Kill()
 	if _, err := f.WriteAt([]byte("y"), 0); !errors.Is(err, ErrDown) {
 		t.Errorf("write by a dead process: %v", err)
 	}
+
 	must(t, create(t, d, "/f").Lock())
 	if got := summary(d); got != "f=x" {
 		t.Errorf("after a kill: %s", got)
@@ -433,6 +464,7 @@ func TestFilesOpenedBeforeACrash(t *testing.T) {
 // TestMappingOfDisk: writes show in it at once, and holes.
 func TestMappingOfDisk(t *testing.T) {
 	t.Parallel()
+
 	f := create(t, NewDisk(1, 0), "/f")
 	must(t, f.Truncate(10))
 	m, err := f.Map(10)
@@ -442,15 +474,18 @@ func TestMappingOfDisk(t *testing.T) {
 	if got := string(m.Bytes()); got != "\x00\x00x\x00z\x00\x00\x00\x00\x00" {
 		t.Errorf("mapping has %q", got)
 	}
+
 	must(t, f.Truncate(1<<20))
 	if _, err := f.Map(1 << 20); !errors.Is(err, errGrowsMapped) {
 		t.Errorf("a longer mapping: %v", err)
 	}
+
 	must(t, m.Unmap())
 }
 
 func TestKillFencesMountAndMappings(t *testing.T) {
 	t.Parallel()
+
 	d := NewDisk(1, 0)
 	old := d.Mount()
 	f, err := old.Create("/f")
@@ -463,6 +498,7 @@ func TestKillFencesMountAndMappings(t *testing.T) {
 	if !errors.Is(err, ErrDown) || !errors.Is(old.Remove("/f"), ErrDown) {
 		t.Errorf("the dead process still has its disk: %v, %s", err, summary(d))
 	}
+
 	mustWrite(t, create(t, d, "/f"), []byte("n"), 0)
 	if got := summary(d); got != "f=nld" || string(m.Bytes()) != "old" {
 		t.Errorf("the disk has %s, the old mapping %q", got, m.Bytes())
@@ -471,6 +507,7 @@ func TestKillFencesMountAndMappings(t *testing.T) {
 
 func TestFlipBitSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
+
 	d := NewDisk(1, 0)
 	f := create(t, d, "/f")
 	mustWrite(t, f, []byte{0xff}, 5*pageSize)
@@ -479,6 +516,7 @@ func TestFlipBitSurvivesPowerLoss(t *testing.T) {
 		after != 9*pageSize {
 		t.Errorf("data at %d and %d", first, after)
 	}
+
 	at, err := d.FlipBit("/f")
 	must(t, err)
 	d.CrashHard()
@@ -490,6 +528,7 @@ func TestFlipBitSurvivesPowerLoss(t *testing.T) {
 // TestSameSeedSameDisk: a run can be repeated.
 func TestSameSeedSameDisk(t *testing.T) {
 	t.Parallel()
+
 	images := [2]map[string][]byte{}
 	for i := range images {
 		d := NewDisk(7, 0.3)
@@ -501,6 +540,7 @@ func TestSameSeedSameDisk(t *testing.T) {
 		d.Crash()
 		images[i] = d.Files()
 	}
+
 	if d := cmp.Diff(images[0], images[1]); d != "" || len(images[0]) == 0 {
 		t.Errorf("images differ or are empty: %s", d)
 	}

@@ -76,6 +76,7 @@ func (n *fileNode) clone() fileNode {
 	for i := range c.pages {
 		c.pages[i].medium = c.pages[i].medium.clone()
 	}
+
 	c.copyCache()
 	c.lockedBy = nil
 	c.mapped = 0
@@ -183,6 +184,7 @@ func (n *fileNode) writeBackSome(r *rand.Rand) {
 			p.writeBack()
 		}
 	}
+
 	if r.IntN(2) == 0 {
 		n.diskSize = n.size
 		n.resized = false
@@ -222,9 +224,11 @@ func (n *fileNode) crash(r *rand.Rand, keep float64) {
 			p.writeBack()
 		}
 	}
+
 	if n.resized && r.Float64() < keep {
 		n.diskSize = n.size
 	}
+
 	n.resetToMedium()
 }
 
@@ -251,12 +255,15 @@ func (n *fileNode) resetToMedium() {
 	if i, found := n.search(n.diskSize); found {
 		clear(n.pages[i].medium.write()[n.diskSize%pageSize:])
 	}
+
 	for i, p := range n.pages {
 		cache := p.medium.clone()
 		n.pages[i] = page{offset: p.offset, cache: cache, medium: p.medium, allocated: p.allocated || cache != nil}
 	}
+
 	n.size = n.diskSize
 	n.resized = false
+
 	// restart misses a file whose removal the power loss undoes
 	n.lockedBy = nil
 	n.mapped = 0
@@ -335,9 +342,11 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 	if cut := (off + fits) % vfs.SectorSize; dying && fits < int64(len(b)) {
 		fits = max(fits-cut, 0) // a write never ends inside a sector
 	}
+
 	if fits > 0 {
 		n.resize(max(n.size, off+fits))
 		n.addPages(off, off+fits)
+
 		n.eachPart(off, off+fits, func(p *page, from, to int64) {
 			b = b[copy(p.cache.write()[from:to], b):]
 			if !p.allocated {
@@ -347,8 +356,10 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 			p.dropped = false
 			p.allocated = true
 		})
+
 		n.modified = time.Now()
 	}
+
 	if full {
 		return int(fits), syscall.ENOSPC
 	}
@@ -367,6 +378,7 @@ func (d *Disk) spaceFor(n *node, off, count int64) int64 {
 			return max(p*pageSize-off, 0)
 		}
 	}
+
 	return count
 }
 
@@ -402,6 +414,7 @@ func (f *diskFile) PunchHole(off, count int64) error {
 		if off >= end {
 			return nil
 		}
+
 		n.clear(off, end)
 		f.disk.deallocate(n, off, end)
 		n.modified = time.Now()
@@ -472,9 +485,11 @@ func (f *diskFile) Lock() error {
 func (f *diskFile) Close() error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
+
 	if f.closed {
 		return pathError("close", f.path, syscall.EBADF)
 	}
+
 	f.closed = true
 	if f.node.lockedBy == f {
 		f.node.lockedBy = nil
@@ -488,12 +503,14 @@ func (f *diskFile) Map(n int64) (m vfs.Mapping, err error) {
 		if n <= 0 || n > f.node.size {
 			return syscall.EINVAL
 		}
+
 		if n > int64(len(f.node.view)) {
 			if f.node.mapped > 0 {
 				return errGrowsMapped
 			}
 			f.node.makeView()
 		}
+
 		f.node.mapped++
 		m = &diskMapping{f, f.node.view[:n:n]}
 		return nil

@@ -155,10 +155,12 @@ func (f *faultyFile) WriteAt(b []byte, off int64) (int, error) {
 	if err == nil {
 		return f.File.WriteAt(b, off)
 	}
+
 	n := len(b) / 2
 	if torn, ok := errors.AsType[Torn](err); ok {
 		n = min(torn.N, len(b))
 	}
+
 	n, _ = f.File.WriteAt(b[:n], off)
 	return n, err
 }

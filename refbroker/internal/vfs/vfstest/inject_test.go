@@ -12,6 +12,7 @@ import (
 
 func TestInjectCoversEveryOp(t *testing.T) {
 	t.Parallel()
+
 	boom := errors.New("boom")
 	for _, failing := range Ops() {
 		d := NewDisk(1, 0)
@@ -23,9 +24,11 @@ func TestInjectCoversEveryOp(t *testing.T) {
 			}
 			return nil
 		})
+
 		if failing != OpOpen {
 			on = false
 		}
+
 		f, err := bad.Open("/f")
 		on = true
 		if got := touchAll(bad, f); !errors.Is(errors.Join(err, got[failing]), boom) {
@@ -46,6 +49,7 @@ func touchAll(fsys vfs.FS, f vfs.File) map[Op]error {
 		_, got[OpMap] = f.Map(1)
 		got[OpLock] = f.Lock()
 	}
+
 	got[OpSyncDir] = fsys.SyncDir("/")
 	got[OpMkdir] = fsys.MkdirAll("/other")
 	_, got[OpReadDir] = fsys.ReadDir("/")
@@ -57,6 +61,7 @@ func touchAll(fsys vfs.FS, f vfs.File) map[Op]error {
 
 func TestTornWrite(t *testing.T) {
 	t.Parallel()
+
 	for n := range 6 {
 		d := NewDisk(1, 0)
 		f := create(t, Inject(d, func(op Op, _ string) error {
@@ -76,10 +81,12 @@ func TestTornWrite(t *testing.T) {
 
 func TestWriteFileIsAllOrNothing(t *testing.T) {
 	t.Parallel()
+
 	path := filepath.Join(t.TempDir(), "f")
 	if err := vfs.WriteFile(vfs.OS, path, []byte("old"), true); err != nil {
 		t.Fatal(err)
 	}
+
 	boom := errors.New("boom")
 	for _, failing := range []Op{OpWrite, OpTruncate, OpSync, OpRename, OpCreate} {
 		bad := Inject(vfs.OS, func(op Op, _ string) error {
@@ -88,6 +95,7 @@ func TestWriteFileIsAllOrNothing(t *testing.T) {
 			}
 			return nil
 		})
+
 		if failing == OpCreate {
 			os.Remove(path + ".tmp")
 		}

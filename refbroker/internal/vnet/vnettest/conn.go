@@ -74,6 +74,7 @@ func (c *conn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.peer.loc
 func (c *conn) Read(b []byte) (int, error) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
+
 	for {
 		now := c.net.now()
 		switch err := c.checkUsable(now, c.readDeadline); {
@@ -82,9 +83,12 @@ func (c *conn) Read(b []byte) (int, error) {
 		case now >= c.nextArrival():
 			return c.receive(b, now)
 		}
+
 		c.scheduleReader()
 		c.net.mu.Unlock()
+
 		<-c.reader.C
+
 		c.net.mu.Lock()
 	}
 }
@@ -121,6 +125,7 @@ func (c *conn) receive(b []byte, now instant) (int, error) {
 	if end := c.segments[0].end; end != nil {
 		return 0, end
 	}
+
 	size := 0
 	for size < len(b) && c.nextArrival() <= now && c.segments[0].end == nil {
 		s := &c.segments[0]
@@ -131,6 +136,7 @@ func (c *conn) receive(b []byte, now instant) (int, error) {
 			c.segments = slices.Delete(c.segments, 0, 1)
 		}
 	}
+
 	c.peer.wakeWriters()
 	return c.buffer.Read(b[:size])
 }
@@ -139,6 +145,7 @@ func (c *conn) receive(b []byte, now instant) (int, error) {
 func (c *conn) Write(b []byte) (int, error) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
+
 	for {
 		now := c.net.now()
 		switch err := c.checkUsable(now, c.writeDeadline); {
@@ -148,6 +155,7 @@ func (c *conn) Write(b []byte) (int, error) {
 			return 0, opError("write", c.peer.local, syscall.EPIPE)
 		case c.peer.buffer.Len() < bufferSize:
 			c.peer.buffer.Write(b)
+
 			for rest := len(b); rest > 0; {
 				size := rest
 				if c.net.random.IntN(16) == 0 { // so that readers see, and faults leave, incomplete frames
@@ -156,18 +164,23 @@ func (c *conn) Write(b []byte) (int, error) {
 				c.send(segment{size: size}, now)
 				rest -= size
 			}
+
 			return len(b), nil
 		}
+
 		if c.writable == nil {
 			c.writable = make(chan struct{})
 		}
+
 		writable := c.writable
 		timeout := time.After(min(c.writeDeadline, c.resetAt) - now)
 		c.net.mu.Unlock()
+
 		select {
 		case <-writable:
 		case <-timeout:
 		}
+
 		c.net.mu.Lock()
 	}
 }
@@ -191,10 +204,12 @@ func (c *conn) send(s segment, now instant) {
 		c.unackedSince = now
 		c.retransmitAt = now + minRTO
 	}
+
 	s.arrival = never
 	if c.reachesPeer() && now-minRTO < c.unackedSince {
 		s.arrival = now + c.net.transit(c.link)
 	}
+
 	c.peer.segments = append(c.peer.segments, s)
 	if len(c.peer.segments) == 1 {
 		c.peer.scheduleReader()
@@ -276,11 +291,13 @@ func (c *conn) close() {
 	if c.err != nil {
 		return
 	}
+
 	now := c.net.now()
 	end := io.EOF
 	if c.nextArrival() <= now && c.segments[0].end == nil {
 		end = syscall.ECONNRESET
 	}
+
 	c.send(segment{end: end}, now)
 	c.fail(net.ErrClosed)
 	if c.peer.writable != nil && c.getsResponses() { // a blocked writer probes the window
@@ -297,13 +314,16 @@ func (c *conn) SetWriteDeadline(t time.Time) error { return c.setDeadlines(t, &c
 func (c *conn) setDeadlines(t time.Time, deadlines ...*instant) error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
+
 	at := never
 	if !t.IsZero() {
 		at = c.net.now() + time.Until(t) // t may be on the caller's wall clock
 	}
+
 	for _, d := range deadlines {
 		*d = at
 	}
+
 	c.scheduleReader()
 	c.wakeWriters()
 	return nil

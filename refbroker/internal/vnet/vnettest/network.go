@@ -58,6 +58,7 @@ func New(seed uint64, latency time.Duration) *Network {
 		links:   map[[2]netip.Addr]*link{},
 		off:     map[netip.Addr]bool{},
 	}
+
 	go n.runTimers()
 	return n
 }
@@ -69,12 +70,14 @@ func (n *Network) Close() { close(n.stop) }
 func (n *Network) runTimers() {
 	ticker := time.NewTicker(minRTO)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ticker.C:
 		case <-n.stop:
 			return
 		}
+
 		n.mu.Lock()
 		now := n.now()
 		n.conns = slices.DeleteFunc(n.conns, func(c *conn) bool { return c.err != nil && c.unackedSince == never })
@@ -118,6 +121,7 @@ func (n *Network) impair(from, to netip.Addr, by link) (heal func()) {
 		l.blocks += sign * by.blocks
 		l.delay += time.Duration(sign) * by.delay
 	}
+
 	add(1)
 	return sync.OnceFunc(func() { add(-1) })
 }

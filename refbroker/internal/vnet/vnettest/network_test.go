@@ -28,6 +28,7 @@ func withPair(t *testing.T, test func(*pair)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1, time.Millisecond)
 		defer n.Close()
+
 		p := &pair{Network: n, t: t, a: n.Attach(ipA), b: n.Attach(ipB)}
 		l, err := p.b.Listen("0.0.0.0:80")
 		p.expect(err, nil)
@@ -54,6 +55,7 @@ func (p *pair) write(c net.Conn, text string) {
 
 func TestStreamUnderFaults(t *testing.T) {
 	t.Parallel()
+
 	const s = time.Second
 	tests := []struct {
 		name     string
@@ -137,6 +139,7 @@ func TestStreamUnderFaults(t *testing.T) {
 
 func TestWriteWaitsForReader(t *testing.T) {
 	t.Parallel()
+
 	withPair(t, func(p *pair) {
 		full := make([]byte, bufferSize)
 		p.write(p.client, string(full))
@@ -156,11 +159,13 @@ func TestWriteWaitsForReader(t *testing.T) {
 
 func TestDial(t *testing.T) {
 	t.Parallel()
+
 	withPair(t, func(p *pair) {
 		dial := func(addr string) error {
 			_, err := p.a.Dial(p.t.Context(), addr)
 			return err
 		}
+
 		p.expect(dial("10.0.0.2:81"), syscall.ECONNREFUSED)
 		_, err := p.b.Listen(":80")
 		p.expect(err, syscall.EADDRINUSE)

@@ -30,19 +30,24 @@ func (n *Network) Attach(ip netip.Addr) *Stack {
 // Dial fail.
 func (s *Stack) Close() {
 	n := s.net
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	s.closed = true
+
 	for _, l := range slices.Clone(n.listeners) {
 		if l.stack == s {
 			l.close()
 		}
 	}
+
 	for _, c := range n.conns {
 		if c.stack == s {
 			c.close()
 		}
 	}
+
 	s.setHeld(false)
 }
 
@@ -87,16 +92,21 @@ func (s *Stack) Listen(addr string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	port, err := strconv.ParseUint(service, 10, 16)
 	if err != nil {
 		return nil, err
 	}
+
 	n := s.net
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if port == 0 {
 		port = uint64(n.ephemeralPort())
 	}
+
 	at := netip.AddrPortFrom(s.ip, uint16(port))
 	switch {
 	case s.closed:
@@ -104,6 +114,7 @@ func (s *Stack) Listen(addr string) (net.Listener, error) {
 	case n.listenerAt(at) != nil:
 		return nil, opError("listen", at, syscall.EADDRINUSE)
 	}
+
 	l := &listener{stack: s, addr: at, backlog: make(chan *conn, backlog)}
 	n.listeners = append(n.listeners, l)
 	return l, nil
@@ -115,32 +126,40 @@ func (s *Stack) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	n := s.net
+
 	n.mu.Lock()
 	wait := n.transit(n.link(s.ip, to.Addr())) + n.transit(n.link(to.Addr(), s.ip))
 	n.mu.Unlock()
+
 	for attempt := range synAttempts {
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
 			return nil, opError("dial", to, ctx.Err())
 		}
+
 		switch c, err := s.connect(to); {
 		case err != nil:
 			return nil, opError("dial", to, err)
 		case c != nil:
 			return c, nil
 		}
+
 		wait = synTimeout << attempt
 	}
+
 	return nil, opError("dial", to, syscall.ETIMEDOUT)
 }
 
 // connect attempts a handshake. It returns neither a connection nor an error if there is no response.
 func (s *Stack) connect(to netip.AddrPort) (*conn, error) {
 	n := s.net
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	out := n.link(s.ip, to.Addr())
 	back := n.link(to.Addr(), s.ip)
 	l := n.listenerAt(to)
@@ -152,6 +171,7 @@ func (s *Stack) connect(to netip.AddrPort) (*conn, error) {
 	case l == nil:
 		return nil, syscall.ECONNREFUSED
 	}
+
 	client := newConn(s, netip.AddrPortFrom(s.ip, n.ephemeralPort()), out)
 	server := newConn(l.stack, to, back)
 	client.peer, server.peer = server, client

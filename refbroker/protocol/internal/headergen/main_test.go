@@ -20,6 +20,7 @@ func TestOutputIsCurrent(t *testing.T) {
 
 func TestBadTagsAreRejected(t *testing.T) {
 	t.Parallel()
+
 	for _, decl := range []string{
 		"A float64 `field:\"a\"`", "A, B string `field:\"a\"`", "A string `field:\"a,requird\"`", "A string `json:\"a\"`",
 	} {

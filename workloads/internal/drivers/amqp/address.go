@@ -37,10 +37,12 @@ func selector(tags, sql string) string {
 	if sql != "" {
 		return "convert_string_expressions:" + sql
 	}
+
 	var literals []string
 	for _, tag := range workloads.SelectedTags(tags) {
 		literals = append(literals, "'"+strings.ReplaceAll(tag, "'", "''")+"'")
 	}
+
 	if literals == nil {
 		return ""
 	}
@@ -58,6 +60,7 @@ func sourceOf(o *driver.Options, cfg *driver.ConsumerConfig) (s source) {
 	if filter := selector(cfg.Tags, cfg.SQL); filter != "" {
 		s.options.Filters = []client.LinkFilter{client.NewSelectorFilter(filter)}
 	}
+
 	switch {
 	case cfg.Broadcast:
 		s.subscription = groupQueue(cfg.Group, cfg.Instance)
@@ -71,6 +74,7 @@ func sourceOf(o *driver.Options, cfg *driver.ConsumerConfig) (s source) {
 	default:
 		s.subscription = groupQueue(cfg.Group, cfg.Topic)
 	}
+
 	s.address = topicAddress(o, cfg.Topic)
 	s.options.Name = s.subscription
 	s.options.SourceCapabilities = isTopic

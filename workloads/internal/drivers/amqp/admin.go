@@ -76,6 +76,7 @@ func (a *admin) exchange(ctx context.Context, f func(*channel) error) (err error
 		return err
 	}
 	defer a.turn.Release(1)
+
 	if a.channel == nil || a.channel.client.Err() != nil {
 		if a.channel, a.first, err = peer.Dial(ctx, a.options.Addresses, a.first, a.dial); err != nil {
 			a.channel = nil
@@ -83,7 +84,9 @@ func (a *admin) exchange(ctx context.Context, f func(*channel) error) (err error
 			return err
 		}
 	}
+
 	defer context.AfterFunc(ctx, a.channel.abort)()
+
 	timeout := time.AfterFunc(managementTimeout, a.channel.abort)
 	err = f(a.channel)
 	if !timeout.Stop() {
@@ -91,11 +94,13 @@ func (a *admin) exchange(ctx context.Context, f func(*channel) error) (err error
 			"check that the server is %s, or choose the profile of its system (`rmqbench list`)",
 			a.options.Addresses[a.first], managementTimeout, a.options.System)
 	}
+
 	if err != nil {
 		a.channel.abort()
 		a.channel = nil
 		return classify(err, driver.ErrForbidden)
 	}
+
 	return nil
 }
 

@@ -61,6 +61,7 @@ func unsupported(f workloads.Feature) i18n.Message {
 	case workloads.ZlibBodies, workloads.LZ4AndZstdBodies, workloads.Requests, workloads.TopicCounts, workloads.OneWaySends:
 		return i18n.Sprintf("the driver does not implement it; remove it from the workload, or use a RocketMQ profile")
 	}
+
 	return i18n.None
 }
 

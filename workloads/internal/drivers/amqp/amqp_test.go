@@ -18,6 +18,7 @@ func TestSelector(t *testing.T) {
 
 func TestClassicCannotShareAFilter(t *testing.T) {
 	t.Parallel()
+
 	plan := &workloads.Plan{
 		Consumers: []workloads.Consumer{{Name: "paid", Tags: "paid", Members: 1}, {Name: "all", Tags: "*", Members: 2}},
 	}
@@ -27,6 +28,7 @@ func TestClassicCannotShareAFilter(t *testing.T) {
 			t.Errorf("%s: %v", system, err)
 		}
 	}
+
 	expect("activemq", false)
 	plan.Phases = []workloads.Phase{{Events: []workloads.Event{{Members: map[string]int{"paid": 2}}}}}
 	expect("activemq", true)

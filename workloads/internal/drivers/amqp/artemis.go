@@ -38,6 +38,7 @@ func (a artemis) invoke(ctx context.Context, resource, operation string, argumen
 	if err != nil {
 		return "", err
 	}
+
 	result, _ = reply.Value.(string)
 	if reply.ApplicationProperties["_AMQ_OperationSucceeded"] != true {
 		return result, i18n.Errorf("%s: %s", operation, result)

@@ -73,12 +73,14 @@ func must[T any](v T, err error) T {
 func sendBare(ctx context.Context, o driver.Options) time.Duration {
 	c := must(client.Dial(ctx, "amqp://"+o.Addresses[0], &client.ConnOptions{SASLType: client.SASLTypeAnonymous()}))
 	defer func() { check(c.Close()) }()
+
 	session := must(c.NewSession(ctx, nil))
 	link := must(session.NewSender(ctx, topic,
 		&client.SenderOptions{TargetCapabilities: isTopic, SettlementMode: client.SenderSettleModeUnsettled.Ptr()}))
 	m := &client.Message{Header: &client.MessageHeader{Durable: true}, Data: [][]byte{body}}
 	receipts := make([]client.SendReceipt, inFlight)
 	start := time.Now()
+
 	for i := range burst + inFlight {
 		if i >= inFlight {
 			must(receipts[i%inFlight].Wait(ctx))
@@ -87,6 +89,7 @@ func sendBare(ctx context.Context, o driver.Options) time.Duration {
 			receipts[i%inFlight] = must(link.SendWithReceipt(ctx, m, nil))
 		}
 	}
+
 	return time.Since(start)
 }
 
@@ -95,6 +98,7 @@ func sendDriver(ctx context.Context, o driver.Options) time.Duration {
 	for range inFlight {
 		free <- &driver.Message{Topic: topic, Body: body, Queue: -1}
 	}
+
 	p := must(must(New(o)).NewProducer(ctx, driver.ProducerConfig{
 		Topic: topic, MaxInFlight: inFlight, Timeout: time.Minute, Done: func(m *driver.Message, r driver.Result) {
 			free <- m
@@ -104,13 +108,17 @@ func sendDriver(ctx context.Context, o driver.Options) time.Duration {
 		},
 	}))
 	defer func() { check(p.Close(ctx)) }()
+
 	start := time.Now()
+
 	for range burst {
 		p.Send(<-free)
 	}
+
 	for range inFlight {
 		<-free
 	}
+
 	return time.Since(start)
 }
 
@@ -118,10 +126,12 @@ func receiveBare(ctx context.Context, o driver.Options) time.Duration {
 	s := sourceOf(&o, &driver.ConsumerConfig{Group: "g", Topic: topic})
 	s.options.Credit = pushCredit
 	start := time.Now()
+
 	r := must(attachReceiver(ctx, &o, o.Addresses[0], &s))
 	for range burst {
 		check(r.link.AcceptMessage(ctx, must(r.link.Receive(ctx, nil))))
 	}
+
 	check(r.close(false))
 	return time.Since(start)
 }
@@ -130,12 +140,14 @@ func receiveDriver(ctx context.Context, o driver.Options) time.Duration {
 	var pending sync.WaitGroup
 	pending.Add(burst)
 	start := time.Now()
+
 	c := must(must(New(o)).NewConsumer(ctx, driver.ConsumerConfig{
 		Group: "g", Topic: topic, Threads: 8, Handle: func(*driver.Received) error {
 			pending.Done()
 			return nil
 		},
 	}))
+
 	pending.Wait()
 	check(c.Close(ctx))
 	return time.Since(start)

@@ -27,15 +27,18 @@ func (a classic) size(ctx context.Context, scheme, name string) (size int64, err
 				return err
 			}
 		}
+
 		for {
 			reply, err := ch.receive(ctx)
 			if err != nil {
 				return err
 			}
+
 			statistics, ok := reply.Value.(map[string]any)
 			if !ok {
 				return nil
 			}
+
 			size, _ = statistics["size"].(int64)
 		}
 	})
@@ -74,6 +77,7 @@ func (a classic) deleteGroup(ctx context.Context, g driver.GroupConfig) error {
 func (a classic) attach(ctx context.Context, g driver.GroupConfig, unsubscribe bool) error {
 	s := sourceOf(&a.options, &driver.ConsumerConfig{Group: g.Name, Topic: g.Topics[0], Tags: g.Tags, SQL: g.SQL})
 	s.options.Credit = -1
+
 	r, _, err := peer.Dial(ctx, a.options.Addresses, 0, func(ctx context.Context, address string) (*receiver, error) {
 		return attachReceiver(ctx, &a.options, address, &s)
 	})

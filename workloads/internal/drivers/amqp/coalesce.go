@@ -28,15 +28,18 @@ func newCoalescingConn(socket net.Conn) *coalescingConn {
 func (c *coalescingConn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for len(c.pending) >= maxPending {
 		c.changed.Wait()
 	}
+
 	if c.err != nil {
 		return 0, c.err
 	}
 	if len(c.pending) == 0 && len(p) > 0 {
 		go c.flush()
 	}
+
 	c.pending = append(c.pending, p...)
 	return len(p), nil
 }
@@ -45,10 +48,13 @@ func (c *coalescingConn) Write(p []byte) (int, error) {
 func (c *coalescingConn) flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for len(c.pending) > 0 {
 		frames := c.pending // Write only appends to it
 		c.mu.Unlock()
+
 		_, err := c.Conn.Write(frames)
+
 		c.mu.Lock()
 		c.pending = append(c.pending[:0], c.pending[len(frames):]...)
 		if err != nil {
@@ -56,6 +62,7 @@ func (c *coalescingConn) flush() {
 			c.err = err
 			_ = c.Conn.Close()
 		}
+
 		c.changed.Broadcast()
 	}
 }

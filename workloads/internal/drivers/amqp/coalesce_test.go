@@ -16,7 +16,9 @@ func TestWaitingFramesLeaveTogether(t *testing.T) {
 			must(c.Write([]byte(frame)))
 			synctest.Wait()
 		}
+
 		go c.Close()
+
 		for _, want := range []string{"a", "bc", ""} {
 			got := make([]byte, 8)
 			if n, err := server.Read(got); string(got[:n]) != want {
@@ -31,10 +33,12 @@ func TestBlockedWriteEndsWithTheSocket(t *testing.T) {
 		socket, _ := net.Pipe()
 		c := newCoalescingConn(socket)
 		must(c.Write(make([]byte, maxPending)))
+
 		go func() {
 			synctest.Wait()
 			socket.Close()
 		}()
+
 		if _, err := c.Write([]byte("a")); !errors.Is(err, io.ErrClosedPipe) {
 			t.Errorf("got %v, want the error of the socket", err)
 		}

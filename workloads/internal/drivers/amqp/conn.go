@@ -33,6 +33,7 @@ func dial(ctx context.Context, o *driver.Options, address, container string, att
 	if err != nil {
 		return nil, err
 	}
+
 	host, _, _ := net.SplitHostPort(address) // it has been dialed
 	options := &client.ConnOptions{
 		ContainerID: container,
@@ -43,6 +44,7 @@ func dial(ctx context.Context, o *driver.Options, address, container string, att
 	if o.User != "" {
 		options.SASLType = client.SASLTypePlain(o.User, o.Password)
 	}
+
 	c := &conn{socket: socket}
 	if c.client, err = client.NewConn(ctx, newCoalescingConn(socket), options); err == nil {
 		c.Session, err = c.client.NewSession(ctx, nil)
@@ -55,6 +57,7 @@ func dial(ctx context.Context, o *driver.Options, address, container string, att
 		c.abort()
 		return nil, classify(err, driver.ErrForbidden)
 	}
+
 	return c, nil
 }
 

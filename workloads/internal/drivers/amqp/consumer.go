@@ -59,6 +59,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 	if cfg.Mode == driver.Pull || cfg.Mode == driver.Pop { // Pop is for priorities, which cannot overtake what is prefetched
 		c.source.options.Credit = int32(cmp.Or(cfg.PullBatch, max(defaultBatch, cfg.Threads)))
 	}
+
 	link := &peer.Link[*receiver]{
 		Addresses: d.options.Addresses,
 		Serve:     c.serve,
@@ -80,15 +81,18 @@ func (c *consumer) serve(member context.Context, r *receiver) error {
 			c.d.Report(driver.OpAck, err)
 		}
 	})
+
 	m, err := r.link.Receive(ctx, nil)
 	for ; err == nil; m, err = r.link.Receive(ctx, nil) {
 		handlers.Add(int32(crc32.ChecksumIEEE([]byte(property(m, peer.KeyProperty)))&math.MaxInt32), m)
 	}
+
 	stop()
 	handlers.Stop()
 	if member.Err() != nil {
 		return r.close(c.cfg.Broadcast)
 	}
+
 	r.conn.abort()
 	return err
 }
@@ -113,6 +117,7 @@ func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.
 		r.Attempt = int(m.Header.DeliveryCount)
 		r.Priority = m.Header.Priority
 	}
+
 	settle := context.Background() // a message that has been handled is settled, even if the member is leaving
 	for ; ; r.Attempt++ {
 		switch err := c.cfg.Handle(&r); {
@@ -125,6 +130,7 @@ func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.
 		case c.cfg.Mode != driver.Orderly:
 			return link.ModifyMessage(settle, m, &client.ModifyMessageOptions{DeliveryFailed: true})
 		}
+
 		if !driver.Sleep(ctx, orderlyPause) {
 			return ctx.Err()
 		}

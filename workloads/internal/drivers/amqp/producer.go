@@ -23,6 +23,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	return peer.NewProducer(ctx, cfg, d.options.Addresses, func(ctx context.Context, address string) (_ peer.Sender, err error) {
 		s := &sender{delayLevels: cfg.DelayLevels, properties: map[string]any{}}
 		s.failed, s.fail = context.WithCancelCause(context.Background())
+
 		s.conn, err = dial(ctx, &d.options, address, "", func(c *conn) (err error) {
 			s.link, err = c.NewSender(ctx, topicAddress(&d.options, cfg.Topic), &client.SenderOptions{
 				TargetCapabilities: isTopic, SettlementMode: client.SenderSettleModeUnsettled.Ptr(),
@@ -45,6 +46,7 @@ type sender struct {
 
 func (s *sender) Serve(ctx context.Context) error {
 	defer s.conn.abort()
+
 	select {
 	case <-ctx.Done():
 		return s.conn.close()
@@ -59,6 +61,7 @@ func (s *sender) Serve(ctx context.Context) error {
 // sends before it have timed out by then.
 func (s *sender) Write(ctx context.Context, m *driver.Message) func() driver.Result {
 	defer context.AfterFunc(ctx, s.conn.abort)()
+
 	receipt, err := s.link.SendWithReceipt(context.Background(), s.encode(m), nil)
 	return func() driver.Result {
 		var state client.DeliveryState
@@ -67,6 +70,7 @@ func (s *sender) Write(ctx context.Context, m *driver.Message) func() driver.Res
 		} else if tooLarge, ok := errors.AsType[*client.Error](err); ok && tooLarge.Condition == client.ErrCondMessageSizeExceeded {
 			return resultOf(&client.StateRejected{Error: tooLarge})
 		}
+
 		if err == nil {
 			return resultOf(state)
 		}
@@ -79,15 +83,18 @@ func (s *sender) Write(ctx context.Context, m *driver.Message) func() driver.Res
 
 func (s *sender) encode(m *driver.Message) *client.Message {
 	clear(s.properties)
+
 	for _, p := range m.Properties {
 		s.properties[p.Name] = p.Value
 	}
+
 	if m.Tag != "" {
 		s.properties[peer.TagProperty] = m.Tag
 	}
 	if m.Key != "" {
 		s.properties[peer.KeyProperty] = m.Key
 	}
+
 	out := &client.Message{Header: &client.MessageHeader{Durable: true, Priority: m.Priority}, Data: [][]byte{m.Body}}
 	if len(s.properties) > 0 { // the server would decode an empty section
 		out.ApplicationProperties = s.properties
@@ -98,6 +105,7 @@ func (s *sender) encode(m *driver.Message) *client.Message {
 	if m.IsDelayed() {
 		out.Annotations = client.Annotations{"x-opt-delivery-time": m.DeliveryTime(s.delayLevels).UnixMilli()}
 	}
+
 	return out
 }
 
@@ -115,5 +123,6 @@ func resultOf(state client.DeliveryState) driver.Result {
 		r.Code = codeReleased
 		r.Remark = fmt.Sprint(state)
 	}
+
 	return r
 }

@@ -29,12 +29,15 @@ func newAckBatcher(size int, ack func(tag uint64, multiple bool) error) *ackBatc
 func (b *ackBatcher) finish(tag uint64, needsAck bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.finished[tag] = needsAck
+
 	for {
 		needsAck, ok := b.finished[b.prefix+1]
 		if !ok {
 			break
 		}
+
 		b.prefix++
 		delete(b.finished, b.prefix)
 		if needsAck {
@@ -42,6 +45,7 @@ func (b *ackBatcher) finish(tag uint64, needsAck bool) error {
 			b.last = b.prefix
 		}
 	}
+
 	if b.waiting < b.size {
 		return nil
 	}
@@ -60,6 +64,7 @@ func (b *ackBatcher) ackPrefix() error {
 func (b *ackBatcher) flush() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	err := b.ackPrefix()
 	for tag, needsAck := range b.finished {
 		if needsAck {
@@ -67,5 +72,6 @@ func (b *ackBatcher) flush() error {
 			err = errors.Join(err, b.ack(tag, false))
 		}
 	}
+
 	return err
 }

@@ -8,11 +8,13 @@ import (
 
 func TestAckBatcher(t *testing.T) {
 	t.Parallel()
+
 	var sent []string
 	b := newAckBatcher(3, func(tag uint64, multiple bool) error {
 		sent = append(sent, fmt.Sprint(tag, multiple))
 		return nil
 	})
+
 	expect := func(situation string, err error, want ...string) {
 		t.Helper()
 		if err != nil || !slices.Equal(sent, want) {
@@ -23,6 +25,7 @@ func TestAckBatcher(t *testing.T) {
 	for _, tag := range []uint64{2, 3, 4} {
 		expect("the first delivery is unfinished", b.finish(tag, true))
 	}
+
 	expect("the last delivery is rejected", b.finish(5, false))
 	expect("the first delivery finishes", b.finish(1, true), "4 true")
 	expect("a batch is not full", b.finish(6, true))

@@ -57,10 +57,12 @@ func (a *admin) do(ctx context.Context, f func(*session) error) (err error) {
 			}
 		}
 	}
+
 	if err := s.run(ctx, func() error { return f(s) }); err != nil {
 		a.address.Add(1)
 		return err
 	}
+
 	select {
 	case a.idle <- s:
 		return nil
@@ -90,6 +92,7 @@ func (s *session) exists(name string, exchange bool) (bool, error) {
 	} else {
 		_, err = ch.QueueDeclarePassive(name, true, false, false, false, nil)
 	}
+
 	if refusal, ok := errors.AsType[*amqp.Error](err); ok && refusal.Code == amqp.NotFound {
 		return false, nil
 	}
@@ -112,9 +115,11 @@ func (s *session) declareBound(queue string, args amqp.Table, exchange, tags str
 	if keys == nil {
 		keys = []string{"#"}
 	}
+
 	for i := 0; i < len(keys) && err == nil; i++ {
 		err = s.QueueBind(queue, keys[i], exchange, false, nil)
 	}
+
 	return err
 }
 
@@ -130,6 +135,7 @@ func (a *admin) CreateTopics(
 			} else if hasExchange || hasQueue {
 				continue
 			}
+
 			created = append(created, topic)
 			if accepts == driver.TypePriority {
 				a.priorities.Store(topic, true)
@@ -138,6 +144,7 @@ func (a *admin) CreateTopics(
 				return err
 			}
 		}
+
 		return nil
 	})
 	return created, err
@@ -166,6 +173,7 @@ func (a *admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists b
 		a.groups.Store(g.Name, []string{})
 		return false, nil
 	}
+
 	topic := g.Topics[0]
 	queues := []string{queueName(g.Name, topic)}
 	create := a.createGroupQueue
@@ -173,6 +181,7 @@ func (a *admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists b
 		queues = []string{offsetsName(g.Name, topic), lockName(g.Name, topic)}
 		create = a.createStreamGroup
 	}
+
 	err = a.do(ctx, func(s *session) (err error) {
 		if exists, err = s.exists(queues[0], false); exists || err != nil {
 			return err
@@ -225,6 +234,7 @@ func (a *admin) Lag(ctx context.Context, group string, topics ...string) (int64,
 	if a.broadcasts(group) {
 		return -1, a.Ping(ctx)
 	}
+
 	var q amqp.Queue
 	err := a.do(ctx, func(s *session) (err error) {
 		q, err = s.QueueDeclarePassive(queueName(group, topics[0]), true, false, false, false, nil)

@@ -63,17 +63,20 @@ func newClient(o driver.Options) (_ client, err error) {
 		queueType: cmp.Or(o.Client["queueType"], amqp.QueueTypeClassic),
 		exchange:  cmp.Or(o.Client["exchange"], amqp.ExchangeTopic),
 	}
+
 	for key := range o.Client {
 		if !slices.Contains([]string{"queueType", "exchange", "ackInterval", "vhost"}, key) {
 			return c, i18n.Errorf("the driver %s has no client option %q, only queueType, exchange, ackInterval and vhost", Name, key)
 		}
 	}
+
 	if !slices.Contains([]string{amqp.QueueTypeClassic, amqp.QueueTypeQuorum, amqp.QueueTypeStream}, c.queueType) {
 		return c, i18n.Errorf("client option queueType: want classic, quorum or stream, not %q", c.queueType)
 	}
 	if c.exchange != amqp.ExchangeTopic && c.exchange != amqp.ExchangeFanout {
 		return c, i18n.Errorf("client option exchange: want topic or fanout, not %q", c.exchange)
 	}
+
 	interval := cmp.Or(o.Client["ackInterval"], "0s")
 	if c.ackInterval, err = time.ParseDuration(interval); err != nil || c.ackInterval < 0 || c.ackInterval > maxAckInterval {
 		return c, i18n.Errorf("client option ackInterval: want a duration from 0s to 1m, not %q", interval)
@@ -116,6 +119,7 @@ func (c *client) unsupported(f workloads.Feature) i18n.Message {
 	case f == workloads.Priorities && c.queueType != amqp.QueueTypeClassic:
 		return i18n.Sprintf("only classic queues deliver strictly by priority; use --set client.queueType=classic")
 	}
+
 	return i18n.None
 }
 
@@ -129,6 +133,7 @@ func (c *client) checkLimits(plan *workloads.Plan) error {
 				"use --set client.queueType=quorum", g.Name)
 		}
 	}
+
 	return nil
 }
 
@@ -171,6 +176,7 @@ func (c *client) dial(ctx context.Context, address string) (_ *session, err erro
 	if s.socket, err = peer.DialSocket(ctx, address, c.TLS); err != nil {
 		return nil, err
 	}
+
 	err = s.run(ctx, func() (err error) {
 		login := &amqp.PlainAuth{Username: cmp.Or(c.User, "guest"), Password: cmp.Or(c.Password, "guest")}
 		s.conn, err = amqp.Open(s.socket, amqp.Config{
@@ -187,9 +193,11 @@ func (c *client) dial(ctx context.Context, address string) (_ *session, err erro
 		case err != nil:
 			return err
 		}
+
 		if s.Channel, err = s.conn.Channel(); err != nil {
 			return err
 		}
+
 		s.NotifyClose(s.closed)
 		return s.Confirm(false)
 	})
@@ -206,6 +214,7 @@ func (s *session) run(ctx context.Context, f func() error) error {
 	if err != nil {
 		s.abort()
 	}
+
 	return err
 }
 

@@ -27,6 +27,7 @@ func BenchmarkAgainstBareLoop(b *testing.B) {
 	if address == "" {
 		b.Skip("set RMQBENCH_RABBITMQ to the host:port of a RabbitMQ node")
 	}
+
 	options := driver.Options{Addresses: []string{address}}
 	name := "rmqbench-" + rand.Text()
 	a := must(NewAdmin(options)).(*admin)
@@ -37,6 +38,7 @@ func BenchmarkAgainstBareLoop(b *testing.B) {
 		check(a.DeleteTopic(b.Context(), name))
 		check(a.Close())
 	}()
+
 	r := round{b, must(New(options)).(*Driver), name, make([]byte, 1024)}
 	var bareSend, bareReceive, send, receive time.Duration
 	for b.Loop() {
@@ -45,6 +47,7 @@ func BenchmarkAgainstBareLoop(b *testing.B) {
 		send += r.send()
 		receive += r.receive()
 	}
+
 	b.ReportMetric(float64(b.N*benchMessages)/send.Seconds(), "sent/s")
 	b.ReportMetric(100*bareSend.Seconds()/send.Seconds(), "%send")
 	b.ReportMetric(100*bareReceive.Seconds()/receive.Seconds(), "%receive")
@@ -60,8 +63,10 @@ type round struct {
 func (r round) bareSend() time.Duration {
 	s := must(r.driver.dial(r.Context(), r.driver.Addresses[0]))
 	defer func() { check(s.close()) }()
+
 	confirms := s.NotifyPublish(make(chan amqp.Confirmation, benchWindow))
 	start := time.Now()
+
 	for i := range benchMessages + benchWindow {
 		if i >= benchWindow && !(<-confirms).Ack {
 			r.Fatal("a message was not confirmed")
@@ -71,6 +76,7 @@ func (r round) bareSend() time.Duration {
 			check(s.Publish(r.name, "", true, false, amqp.Publishing{MessageId: id, DeliveryMode: amqp.Persistent, Body: r.body}))
 		}
 	}
+
 	return time.Since(start)
 }
 
@@ -79,6 +85,7 @@ func (r round) send() time.Duration {
 	for range benchWindow {
 		free <- &driver.Message{Topic: r.name, Queue: -1, Body: r.body}
 	}
+
 	p := must(r.driver.NewProducer(r.Context(), driver.ProducerConfig{
 		Topic: r.name, MaxInFlight: benchWindow, Timeout: time.Minute,
 		Done: func(m *driver.Message, result driver.Result) {
@@ -89,12 +96,15 @@ func (r round) send() time.Duration {
 		},
 	}))
 	defer func() { check(p.Close(r.Context())) }()
+
 	start := time.Now()
+
 	for i := range benchMessages + benchWindow {
 		if m := <-free; i < benchMessages {
 			p.Send(m)
 		}
 	}
+
 	return time.Since(start)
 }
 
@@ -113,12 +123,14 @@ func (r round) receive() time.Duration {
 	var pending sync.WaitGroup
 	pending.Add(benchMessages)
 	start := time.Now()
+
 	c := must(r.driver.NewConsumer(r.Context(), driver.ConsumerConfig{
 		Group: r.name, Topic: r.name, Threads: 1, Handle: func(*driver.Received) error {
 			pending.Done()
 			return nil
 		},
 	}))
+
 	pending.Wait()
 	check(c.Close(r.Context()))
 	return time.Since(start)

@@ -42,21 +42,25 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 		tags:     workloads.SelectedTags(cfg.Tags),
 		prefetch: cmp.Or(cfg.PullBatch, max(defaultPrefetch, cfg.Threads)),
 	}
+
 	if cfg.SQL != "" {
 		if m.selector, err = d.CompileSQL(cfg.SQL); err != nil {
 			return nil, err
 		}
 	}
+
 	// RabbitMQ advises against polling with basic.get. Pop is the mode for priorities, which cannot overtake what is prefetched.
 	if cfg.Mode == driver.Pull || cfg.Mode == driver.Pop {
 		m.prefetch = cmp.Or(cfg.PullBatch, max(defaultPullBatch, cfg.Threads))
 	}
+
 	subscribe := m.subscribeToQueue
 	serve := m.consumeQueue
 	if d.usesStreams() {
 		subscribe = m.joinStream
 		serve = m.consumeStream
 	}
+
 	m.Link = peer.Link[*session]{
 		Addresses: d.addressesFrom(cfg.Stagger),
 		Serve:     serve,
@@ -87,6 +91,7 @@ func (m *member) subscribeToQueue(s *session) (err error) {
 			return err
 		}
 	}
+
 	s.deliveries, err = consume(s.Channel, m.queue(), m.prefetch, nil)
 	return err
 }
@@ -103,6 +108,7 @@ func consume(ch *amqp.Channel, queue string, prefetch int, args amqp.Table) (<-c
 // active consumer of an orderly group would overtake the prefetched messages, which return only when the channel closes.
 func (m *member) consumeQueue(ctx context.Context, s *session) error {
 	defer s.abort()
+
 	serving, stop := context.WithCancel(ctx)
 	finish, stopAcks := m.startAcks(serving, s)
 	handlers := peer.StartHandlers(serving, &m.cfg, m.prefetch, func(d *amqp.Delivery) {
@@ -121,24 +127,29 @@ func (m *member) consumeQueue(ctx context.Context, s *session) error {
 				return
 			}
 		}
+
 		m.d.Report(driver.OpAck, finish(d.DeliveryTag, true))
 	})
+
 	d, err := s.receive(ctx)
 	for ; err == nil; d, err = s.receive(ctx) {
 		handlers.Add(queueID(d), d)
 	}
+
 	stop()
 	handlers.Stop()
 	stopAcks()
 	if ctx.Err() == nil {
 		return err
 	}
+
 	if m.cfg.Broadcast {
 		defer time.AfterFunc(closeTimeout, s.abort).Stop()
 		if _, err := s.QueueDelete(m.queue(), false, false, false); err != nil {
 			return err
 		}
 	}
+
 	return s.close()
 }
 
@@ -153,6 +164,7 @@ func (m *member) startAcks(ctx context.Context, s *session) (finish func(tag uin
 			return s.Ack(tag, false)
 		}, func() {}
 	}
+
 	batcher := newAckBatcher(max(1, m.prefetch/2), s.Ack)
 	var flushing sync.WaitGroup
 	flushing.Go(func() {
@@ -165,6 +177,7 @@ func (m *member) startAcks(ctx context.Context, s *session) (finish func(tag uin
 			}
 		}
 	})
+
 	return batcher.finish, func() {
 		flushing.Wait()
 		m.d.Report(driver.OpAck, batcher.flush())
@@ -233,5 +246,6 @@ func received(d *amqp.Delivery) *driver.Received {
 	if d.Redelivered {
 		r.Attempt = max(1, int(header[int64](d, "x-delivery-count"))) // only quorum queues count
 	}
+
 	return r
 }

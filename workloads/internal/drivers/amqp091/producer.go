@@ -20,6 +20,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 		if err != nil {
 			return nil, err
 		}
+
 		returns := s.NotifyReturn(make(chan amqp.Return, max(1, cfg.MaxInFlight)))
 		closed := s.NotifyClose(make(chan *amqp.Error, 1))
 		return &publisher{
@@ -50,9 +51,11 @@ func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.
 	p.published++
 	id := strconv.FormatUint(p.published, 36)
 	clear(p.headers)
+
 	for _, property := range m.Properties {
 		p.headers[property.Name] = property.Value
 	}
+
 	if m.Key != "" {
 		p.headers[peer.KeyProperty] = m.Key
 	}
@@ -60,6 +63,7 @@ func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.
 		p.headers[peer.QueueProperty] = m.Queue
 	}
 	defer context.AfterFunc(ctx, p.abort)() // the server has stopped reading, and a part of the message may have left
+
 	confirm, err := p.PublishWithDeferredConfirm(m.Topic, m.Tag, true, false, amqp.Publishing{
 		MessageId:    id,
 		DeliveryMode: amqp.Persistent,
@@ -73,6 +77,7 @@ func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.
 		}
 		return func() driver.Result { return peer.Failure(ctx, err) }
 	}
+
 	return func() driver.Result { return p.awaitConfirm(ctx, confirm, id) }
 }
 
@@ -85,8 +90,10 @@ func (p *publisher) awaitConfirm(ctx context.Context, confirm *amqp.DeferredConf
 	case !acked: // the outcome is unknown, because some of the queues may have the message
 		return driver.Result{Outcome: driver.Broken, Remark: "basic.nack: a queue is down or full", Broker: peer.Broker, Offset: -1}
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for len(p.returns) > 0 {
 		r := <-p.returns
 		p.returned[r.MessageId] = driver.Result{
@@ -97,6 +104,7 @@ func (p *publisher) awaitConfirm(ctx context.Context, confirm *amqp.DeferredConf
 			Offset:  -1,
 		}
 	}
+
 	if result, ok := p.returned[id]; ok {
 		delete(p.returned, id)
 		return result

@@ -44,24 +44,29 @@ func (m *member) joinStream(s *session) (err error) {
 func (m *member) consumeStream(ctx context.Context, s *session) (err error) {
 	defer s.abort()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(closeTimeout, s.abort) })()
+
 	var entries <-chan amqp.Delivery // nil for a broadcast member
 	if !m.cfg.Broadcast {
 		if _, err := s.receive(ctx); err != nil {
 			return err
 		}
+
 		offsets := offsetsName(m.cfg.Group, m.cfg.Topic)
 		last, end, err := s.tail(offsets)
 		if err != nil || end == 0 { // it has an entry from the start
 			return cmp.Or(err, i18n.Errorf("the server did not send the last entry of %s", offsets))
 		}
+
 		m.next = header[int64](&last, offsetHeader)
 		if entries, err = consume(s.Channel, offsets, m.prefetch, amqp.Table{streamOffset: end}); err != nil {
 			return err
 		}
 	}
+
 	for err == nil {
 		err = m.readUntilReset(ctx, s, entries)
 	}
+
 	if ctx.Err() == nil {
 		return err
 	}
@@ -75,6 +80,7 @@ func (m *member) readUntilReset(ctx context.Context, s *session, entries <-chan 
 		return err
 	}
 	defer ch.Close() //nolint:errcheck // it only drops the prefetched messages
+
 	var pending sync.WaitGroup
 	var unfinished sync.Map // offsets; it has some only after ctx has ended
 	handlers := peer.StartHandlers(context.WithoutCancel(ctx), &m.cfg, m.prefetch, func(d *amqp.Delivery) {
@@ -84,6 +90,7 @@ func (m *member) readUntilReset(ctx context.Context, s *session, entries <-chan 
 		}
 		_ = d.Ack(false) // only grants credit
 	})
+
 	settle := func() {
 		pending.Wait()
 		unfinished.Range(func(offset, _ any) bool {
@@ -93,6 +100,7 @@ func (m *member) readUntilReset(ctx context.Context, s *session, entries <-chan 
 	}
 	defer handlers.Stop()
 	defer settle()
+
 	for commits := time.Tick(commitInterval); err == nil; {
 		select {
 		case d, ok := <-deliveries:
@@ -119,6 +127,7 @@ func (m *member) readUntilReset(ctx context.Context, s *session, entries <-chan 
 			return ctx.Err()
 		}
 	}
+
 	return err
 }
 
@@ -139,6 +148,7 @@ func (s *session) appendEntry(queue, kind string, offset int64) error {
 	if err == nil && !confirm.Wait() {
 		return i18n.Errorf("the server did not confirm a message for %s", queue)
 	}
+
 	return err
 }
 
@@ -159,16 +169,20 @@ func (s *session) tail(stream string) (last amqp.Delivery, end int64, err error)
 	if err != nil {
 		return last, 0, err
 	}
+
 	select {
 	case last = <-deliveries:
 	case <-time.After(emptyAfter):
 	}
+
 	if err := ch.Cancel(stream, false); err != nil {
 		return last, 0, err
 	}
+
 	for d := range deliveries {
 		last = d
 	}
+
 	return last, received(&last).Offset + 1, ch.Close()
 }
 
@@ -189,6 +203,7 @@ func (a streamAdmin) Positions(ctx context.Context, group, topic string) (positi
 				return err
 			}
 		}
+
 		_, end, err := s.tail(topic)
 		positions = map[driver.Queue]driver.Position{onlyQueue: {Max: end, Committed: header[int64](&entry, offsetHeader)}}
 		return err
@@ -207,6 +222,7 @@ func (a streamAdmin) scan(ctx context.Context, stream string, from any, f func(*
 	err = a.do(ctx, func(s *session) error {
 		last, end, err := s.tail(stream)
 		at = end
+
 		offset, _ := from.(int64)
 		since, byTime := from.(time.Time)
 		switch stored := received(&last).Stored; {
@@ -217,10 +233,12 @@ func (a streamAdmin) scan(ctx context.Context, stream string, from any, f func(*
 		case since.After(stored):
 			return nil
 		}
+
 		ch, deliveries, err := s.openStream(stream, from, defaultPrefetch)
 		if err != nil {
 			return err
 		}
+
 		for d := range deliveries {
 			if r := received(&d); !f(r) {
 				at = r.Offset
@@ -230,6 +248,7 @@ func (a streamAdmin) scan(ctx context.Context, stream string, from any, f func(*
 			}
 			_ = d.Ack(false) // only grants credit
 		}
+
 		return s.subscriptionError()
 	})
 	return at, err
@@ -265,6 +284,7 @@ func (a streamAdmin) Rewind(ctx context.Context, group, topic string, to driver.
 	} else if to.Offset < 0 {
 		from = int64(math.MaxInt64)
 	}
+
 	offset, err := a.scan(ctx, topic, from, func(r *driver.Received) bool { return r.Stored.Before(at) })
 	if err == nil {
 		err = a.do(ctx, func(s *session) error { return s.appendEntry(offsetsName(group, topic), typeReset, offset) })
@@ -272,5 +292,6 @@ func (a streamAdmin) Rewind(ctx context.Context, group, topic string, to driver.
 	if err != nil {
 		return nil, err
 	}
+
 	return map[driver.Queue]int64{onlyQueue: offset}, nil
 }

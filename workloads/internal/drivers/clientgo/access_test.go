@@ -31,16 +31,19 @@ func TestAccess(t *testing.T) {
 		}
 		r.Error(protocol.RespTopicNotExist, "no route")
 	})
+
 	addr, err := server.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Close()
+
 	d, err := New(driver.Options{Addresses: []string{addr.String()}, User: "bench", Password: "hush", TLS: new(tls.Config)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer setTLS(false)
+
 	producer := func(change func(*driver.ProducerConfig)) func() {
 		return func() {
 			cfg := driver.ProducerConfig{Group: "g", Instance: t.Name(), Topic: "t"}
@@ -50,6 +53,7 @@ func TestAccess(t *testing.T) {
 			}
 		}
 	}
+
 	consumer := func(mode driver.Mode) func() {
 		return func() {
 			c, err := d.NewConsumer(t.Context(), driver.ConsumerConfig{Group: "g", Instance: t.Name() + "-c", Topic: "t", Mode: mode})

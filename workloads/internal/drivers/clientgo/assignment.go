@@ -25,6 +25,7 @@ func (c *consumer) allocate(group, me string, queues []*primitive.MessageQueue, 
 		time.Since(c.began) < groupJoinTimeout+time.Duration(topics)*joinTimePerTopic {
 		return nil
 	}
+
 	index := -1
 	if len(queues) > 0 && slices.Contains(members, me) {
 		index = workloads.TopicIndex(c.cfg.Topic, topics, queues[0].Topic)
@@ -38,6 +39,7 @@ func (c *consumer) allocate(group, me string, queues []*primitive.MessageQueue, 
 	if index < 0 { // the retry topic
 		return client.AllocateByAveragely(group, me, queues, members)
 	}
+
 	return c.assignment.update(index, topics, client.AllocateByAveragely(group, me, queues, rocketmq.RotateMembers(members, index)))
 }
 
@@ -86,10 +88,12 @@ func (a *assignment) update(index, topics int, mine []*primitive.MessageQueue) [
 	if a.byTopic == nil {
 		a.byTopic = map[int][]*primitive.MessageQueue{}
 	}
+
 	a.byTopic[index] = mine
 	started := a.started
 	a.started = len(a.byTopic) == topics
 	a.mu.Unlock()
+
 	if !started {
 		mine, _ = a.all()
 	}
@@ -100,11 +104,14 @@ func (a *assignment) update(index, topics int, mine []*primitive.MessageQueue) [
 func (a *assignment) all() (queues []*primitive.MessageQueue, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if !a.started {
 		return nil, false
 	}
+
 	for _, mine := range a.byTopic {
 		queues = append(queues, mine...)
 	}
+
 	return queues, true
 }

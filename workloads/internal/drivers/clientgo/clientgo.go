@@ -110,6 +110,7 @@ var Capabilities = driver.Capabilities{
 		case workloads.PopMode:
 			return noPop
 		}
+
 		return i18n.None
 	},
 }
@@ -135,11 +136,13 @@ func New(opts driver.Options) (*Driver, error) {
 	if len(opts.Addresses) == 0 {
 		return nil, i18n.Errorf("client-go: no name server given")
 	}
+
 	d := &Driver{
 		log:          cmp.Or(opts.Log, slog.Default()),
 		credentials:  primitive.Credentials{AccessKey: opts.User, SecretKey: opts.Password},
 		broadcasters: map[broadcaster]bool{},
 	}
+
 	for _, a := range opts.Addresses {
 		addr, err := resolve(a)
 		if err != nil {
@@ -147,6 +150,7 @@ func New(opts driver.Options) (*Driver, error) {
 		}
 		d.nameServers = append(d.nameServers, addr)
 	}
+
 	setLog(d.log)
 	setTLS(opts.TLS != nil)
 	return d, nil
@@ -163,6 +167,7 @@ func resolve(addr string) (string, error) {
 	if net.ParseIP(host) != nil {
 		return addr, nil
 	}
+
 	ips, err := net.DefaultResolver.LookupIP(context.Background(), "ip4", host)
 	if err != nil {
 		return "", err
@@ -214,8 +219,10 @@ func (d *Driver) freshOffsets(group, instance string) error {
 	if !filepath.IsLocal(group) || strings.ContainsRune(group, filepath.Separator) {
 		return i18n.Errorf("group name %q is not a valid name for the client's offset directory", group)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	who := broadcaster{group, instance}
 	if d.broadcasters[who] {
 		return nil
@@ -223,6 +230,7 @@ func (d *Driver) freshOffsets(group, instance string) error {
 	if err := who.removeOffsets(); err != nil {
 		return i18n.Errorf("removing offsets of an earlier run: %w", err)
 	}
+
 	d.broadcasters[who] = true
 	return nil
 }
@@ -234,11 +242,13 @@ func (b broadcaster) removeOffsets() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), "@"+b.instance) {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}
+
 	_ = os.Remove(dir) // fails if other members have files in it
 	return err
 }

@@ -23,6 +23,7 @@ import (
 
 func TestOutcomes(t *testing.T) {
 	t.Parallel()
+
 	queue := &primitive.MessageQueue{BrokerName: "broker-a", QueueId: 3}
 	for _, c := range []struct {
 		name string
@@ -50,6 +51,7 @@ func TestOutcomes(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			got := resultOf(&c.res, c.err)
 			if c.err != nil {
 				c.want.Offset = -1
@@ -57,6 +59,7 @@ func TestOutcomes(t *testing.T) {
 			if strings.Contains(got.Remark, "CODE:") {
 				t.Errorf("remark %q is not the broker's own", got.Remark)
 			}
+
 			got.Remark = ""
 			if d := cmp.Diff(c.want, got); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
@@ -86,6 +89,7 @@ func (s *stuckSender) send(ctx context.Context, _ *driver.Message) driver.Result
 		s.pending--
 		s.mu.Unlock()
 	}()
+
 	select {
 	case <-s.release:
 		return driver.Result{Outcome: driver.Acked}
@@ -101,6 +105,7 @@ func (s *stuckSender) Shutdown() error {
 
 func TestSendsAreBoundedAndReportedOnce(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		s := &stuckSender{release: make(chan struct{})}
 		outcomes := map[driver.Outcome]int{}
@@ -110,24 +115,30 @@ func TestSendsAreBoundedAndReportedOnce(t *testing.T) {
 			defer mu.Unlock()
 			outcomes[r.Outcome]++
 		}}, s)
+
 		send := func(n int) {
 			for range n {
 				p.Send(&driver.Message{Topic: "t", Queue: -1})
 			}
 			synctest.Wait()
 		}
+
 		send(4)
+
 		for range 4 {
 			s.release <- struct{}{}
 		}
+
 		synctest.Wait()
 		send(4) // by the same workers
 		if len(p.workers) != 4 || s.most != 4 {
 			t.Errorf("%d workers, %d sends at once; want 4", len(p.workers), s.most)
 		}
+
 		s.release <- struct{}{}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		begin := time.Now()
 		if err := p.Close(ctx); !errors.Is(err, context.DeadlineExceeded) ||
 			!strings.Contains(err.Error(), "3 sends without a response") {
@@ -136,6 +147,7 @@ func TestSendsAreBoundedAndReportedOnce(t *testing.T) {
 		if took := time.Since(begin); took != time.Second {
 			t.Errorf("close took %s", took)
 		}
+
 		send(1)
 		want := map[driver.Outcome]int{driver.Acked: 5, driver.Broken: 3, driver.Unsent: 1}
 		if d := cmp.Diff(want, outcomes); d != "" || !s.down {
@@ -146,6 +158,7 @@ func TestSendsAreBoundedAndReportedOnce(t *testing.T) {
 
 func TestAddresses(t *testing.T) {
 	t.Parallel()
+
 	for addr, want := range map[string]string{
 		"127.0.0.1:9876": "127.0.0.1:9876", "localhost:1": "127.0.0.1:1", "x": "", "127.0.0.1:http": "", "127.0.0.1:70000": "",
 	} {
@@ -157,6 +170,7 @@ func TestAddresses(t *testing.T) {
 			t.Errorf("%s became %s, want %s", addr, d.nameServers[0], want)
 		}
 	}
+
 	if _, err := New(driver.Options{}); err == nil {
 		t.Error("no name server was no error")
 	}
@@ -168,6 +182,7 @@ func TestLogGoesToSlog(t *testing.T) {
 		Log: slog.New(slog.NewTextHandler(&text, &slog.HandlerOptions{Level: slog.LevelDebug}))}); err != nil {
 		t.Fatal(err)
 	}
+
 	rlog.Warning("pull failed", map[string]any{"queue": 3})
 	setLog(slog.New(slog.NewTextHandler(io.Discard, nil)))
 	rlog.Warning("not seen", nil)

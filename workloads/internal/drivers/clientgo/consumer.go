@@ -68,6 +68,7 @@ func checkSupported(cfg *driver.ConsumerConfig) error {
 	case cfg.Mode == driver.Orderly && cfg.Broadcast:
 		return errOrderlyBroadcast
 	}
+
 	return nil
 }
 
@@ -84,26 +85,31 @@ func (d *Driver) newConsumer(ctx context.Context, cfg driver.ConsumerConfig) (*c
 	if err := checkSupported(&cfg); err != nil {
 		return nil, err
 	}
+
 	if cfg.Broadcast {
 		if err := d.freshOffsets(cfg.Group, cfg.Instance); err != nil {
 			return nil, err
 		}
 	}
+
 	c := newConsumer(cfg)
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	var err error
 	if cfg.Reply != nil {
 		c.reply, err = d.newReplier(cfg.Group, cfg.Instance)
 	}
+
 	if err == nil && cfg.Mode == driver.Pull {
 		c.client, err = c.startPull(d)
 	} else if err == nil {
 		c.client, err = c.startPush(d)
 	}
+
 	if err != nil {
 		c.cancel()
 		return nil, errors.Join(err, c.reply.Shutdown())
 	}
+
 	go c.awaitQueues()
 	return c, nil
 }
@@ -182,10 +188,12 @@ func (c *consumer) ownsQueues() bool {
 		}
 		return len(topics) >= max(1, c.cfg.TopicCount)
 	}
+
 	expected, ok := c.assignment.all()
 	if !ok {
 		return false
 	}
+
 	have := c.client.queues()
 	return !slices.ContainsFunc(expected, func(q *primitive.MessageQueue) bool {
 		locked, there := have[*q]
@@ -218,12 +226,15 @@ func (c *consumer) admit(m *primitive.MessageExt) bool {
 	if m.Queue == nil {
 		return c.ctx.Err() == nil
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	begun, known := c.begun[*m.Queue]
 	if c.ctx.Err() != nil && (!known || m.QueueOffset > begun) {
 		return false
 	}
+
 	c.begun[*m.Queue] = max(begun, m.QueueOffset)
 	return true
 }
@@ -245,11 +256,13 @@ func (c *consumer) handle(m *primitive.MessageExt) error {
 	if err := c.cfg.Handle(&r); err != nil {
 		return err
 	}
+
 	if c.reply != nil && client.GetReplyToClient(m) != "" {
 		if body := c.cfg.Reply(&r); body != nil {
 			c.reply.sendReply(c.ctx, m, body)
 		}
 	}
+
 	return nil
 }
 
@@ -270,11 +283,13 @@ func received(m *primitive.MessageExt) driver.Received {
 		Flag:         m.Flag,
 		Properties:   (*properties)(m),
 	}
+
 	if m.Queue != nil {
 		r.Broker = m.Queue.BrokerName
 		r.Queue = int32(m.Queue.QueueId)
 		r.Retry = strings.HasPrefix(m.Queue.Topic, retryPrefix)
 	}
+
 	if topic := m.GetProperty(primitive.PropertyRetryTopic); r.Retry && topic != "" {
 		r.Topic = topic
 	}
@@ -311,6 +326,7 @@ func (c *consumer) close(ctx context.Context) error {
 		shut <- errors.Join(c.client.shutdown(), c.reply.Shutdown())
 		close(c.shutDown)
 	}()
+
 	select {
 	case e := <-shut:
 		return errors.Join(err, e)
@@ -347,6 +363,7 @@ func (d *Driver) newReplier(group, instance string) (*replier, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return &replier{client: p, log: d.log}, nil
 }
 
@@ -392,12 +409,14 @@ func (c *consumer) startPush(d *Driver) (member, error) {
 			err = pc.Subscribe(topic, c.selector(), c.consume)
 		}
 	}
+
 	if err == nil {
 		err = pc.Start()
 	}
 	if err != nil {
 		return member{}, err
 	}
+
 	queues := func() map[primitive.MessageQueue]bool {
 		all := map[primitive.MessageQueue]bool{}
 		for q, state := range pc.GetConsumerRunningInfo(false).MQTable {
@@ -418,6 +437,7 @@ func (c *consumer) consume(_ context.Context, msgs ...*primitive.MessageExt) (cl
 			return result, nil
 		}
 	}
+
 	<-c.shutDown // after the shutdown its queue is dropped, and nothing more is committed
 	return client.ConsumeSuccess, nil
 }
@@ -463,9 +483,11 @@ func (c *consumer) startPull(d *Driver) (member, error) {
 	if err != nil {
 		return member{}, err
 	}
+
 	for range cap(c.slots) {
 		go c.poll(pc)
 	}
+
 	queues := func() map[primitive.MessageQueue]bool {
 		all := map[primitive.MessageQueue]bool{}
 		for q, state := range pc.GetConsumerRunningInfo(false).MQTable {
@@ -473,6 +495,7 @@ func (c *consumer) startPull(d *Driver) (member, error) {
 		}
 		return all
 	}
+
 	// This consumer has no Suspend, but its pulls stop without subscriptions. Commit first, because a rebalance
 	// would then drop the queues and forget their offsets.
 	pause := func() {

@@ -20,6 +20,7 @@ import (
 
 func TestReceived(t *testing.T) {
 	t.Parallel()
+
 	queue := &primitive.MessageQueue{Topic: "t", BrokerName: "b", QueueId: 2}
 	again := &primitive.MessageQueue{Topic: "%RETRY%g", BrokerName: "b"}
 	for _, c := range []struct {
@@ -62,10 +63,12 @@ func TestReceived(t *testing.T) {
 
 func TestUnsupportedSettings(t *testing.T) {
 	t.Parallel()
+
 	d, err := New(driver.Options{Addresses: []string{"127.0.0.1:1"}})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for why, cfg := range map[string]driver.ConsumerConfig{
 		"no POP consumer":         {Mode: driver.Pop},
 		"SQL expression as a tag": {Mode: driver.Pull, SQL: "a = 1"},
@@ -110,6 +113,7 @@ func at(offset int64) *primitive.MessageExt {
 // later ones have overtaken, and none after those.
 func TestOvertakenAreHandled(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		var handled []int64
 		f := &fakeMember{}
@@ -122,6 +126,7 @@ func TestOvertakenAreHandled(t *testing.T) {
 				t.Errorf("offset %d: %d", offset, result)
 			}
 		}
+
 		closed := make(chan error)
 		go func() { closed <- c.Close(context.Background()) }()
 		synctest.Wait()
@@ -130,6 +135,7 @@ func TestOvertakenAreHandled(t *testing.T) {
 			_, _ = c.consume(context.Background(), at(4))
 			behind.Store(true)
 		}()
+
 		_, _ = c.consume(t.Context(), at(1))
 		synctest.Wait()
 		if behind.Load() {
@@ -138,6 +144,7 @@ func TestOvertakenAreHandled(t *testing.T) {
 		if err := <-closed; err != nil || !f.paused.Load() {
 			t.Errorf("close: %v; pulls paused: %v", err, f.paused.Load())
 		}
+
 		synctest.Wait()
 		if d := cmp.Diff([]int64{0, 3, 2, 1}, handled); d != "" || !behind.Load() {
 			t.Errorf("the message after it returned: %v; offsets handled (-want +got):\n%s", behind.Load(), d)
@@ -150,31 +157,37 @@ func TestOvertakenAreHandled(t *testing.T) {
 
 func TestCloseReturns(t *testing.T) {
 	t.Parallel()
+
 	for why, stuck := range map[string]struct{ handler, client bool }{
 		"handlers are still running": {handler: true}, "did not shut down": {client: true},
 	} {
 		t.Run(why, func(t *testing.T) {
 			t.Parallel()
+
 			synctest.Test(t, func(t *testing.T) {
 				hold := make(chan struct{})
 				f := &fakeMember{}
 				if stuck.client {
 					f.shut = hold
 				}
+
 				c := testConsumer(t, driver.ConsumerConfig{Threads: 2, Handle: func(*driver.Received) error {
 					if stuck.handler {
 						<-hold
 					}
 					return nil
 				}}, f)
+
 				go func() { _, _ = c.consume(t.Context(), at(1)) }()
 				synctest.Wait()
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
+
 				begin := time.Now()
 				if err := c.Close(ctx); err == nil || !strings.Contains(err.Error(), why) || time.Since(begin) != time.Second {
 					t.Errorf("close after %s: %v", time.Since(begin), err)
 				}
+
 				close(hold)
 			})
 		})
@@ -183,6 +196,7 @@ func TestCloseReturns(t *testing.T) {
 
 func TestFailures(t *testing.T) {
 	t.Parallel()
+
 	failing := func(*driver.Received) error { return errors.New("no") }
 	for _, c := range []struct {
 		cfg  driver.ConsumerConfig
@@ -204,9 +218,11 @@ func TestFailures(t *testing.T) {
 
 func TestOwnsQueues(t *testing.T) {
 	t.Parallel()
+
 	mine := []primitive.MessageQueue{{Topic: "t", BrokerName: "b"}, {Topic: "t", BrokerName: "b", QueueId: 1}}
 	other := primitive.MessageQueue{Topic: "%RETRY%g", BrokerName: "b"}
 	type queues = map[primitive.MessageQueue]bool
+
 	for _, c := range []struct {
 		name     string
 		cfg      driver.ConsumerConfig
@@ -232,6 +248,7 @@ func TestOwnsQueues(t *testing.T) {
 			}
 			consumer.assignment.update(0, 1, expected)
 		}
+
 		if got := consumer.ownsQueues(); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
 		}
@@ -247,6 +264,7 @@ func TestBroadcastOffsets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := filepath.Join(os.Getenv("HOME"), ".rocketmq_client_go", "g")
 	write := func(names ...string) {
 		for _, name := range names {
@@ -255,18 +273,23 @@ func TestBroadcastOffsets(t *testing.T) {
 			}
 		}
 	}
+
 	wants := func(when string, want ...string) {
 		t.Helper()
+
 		var got []string
 		entries, _ := os.ReadDir(dir)
 		for _, e := range entries {
 			got = append(got, e.Name())
 		}
+
 		if d := cmp.Diff(want, got); d != "" {
 			t.Errorf("%s (-want +got):\n%s", when, d)
 		}
 	}
+
 	write("10.0.0.1@one", "10.0.0.1@other")
+
 	for _, when := range []string{"at first", "again"} {
 		if err := d.freshOffsets("g", "one"); err != nil {
 			t.Fatal(err)
@@ -276,9 +299,11 @@ func TestBroadcastOffsets(t *testing.T) {
 			write("10.0.0.1@one")
 		}
 	}
+
 	wants("when the member comes back", "10.0.0.1@one", "10.0.0.1@other")
 	if err := d.Close(); err != nil {
 		t.Error(err)
 	}
+
 	wants("in the end", "10.0.0.1@other")
 }

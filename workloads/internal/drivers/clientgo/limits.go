@@ -32,11 +32,13 @@ func checkLimits(plan *workloads.Plan) error {
 	for i := range plan.Producers {
 		routes += plan.Producers[i].Count * plan.TopicOf(plan.Producers[i].Topic).Count
 	}
+
 	for i := range plan.Consumers {
 		c := &plan.Consumers[i]
 		t := plan.TopicOf(c.Topic)
 		queues += c.Readers() * t.TotalQueues()
 		routes += c.Members * t.Count
+
 		var why i18n.Message
 		switch {
 		case c.Mode == workloads.Pull && c.SQL != "":
@@ -53,8 +55,10 @@ func checkLimits(plan *workloads.Plan) error {
 		default:
 			continue
 		}
+
 		return i18n.Errorf("the driver %s cannot run consumer group `%s`: %s; use --driver wire", Name, c.Name, why)
 	}
+
 	if routes > maxRoutes {
 		return i18n.Errorf("the producers and members of the driver %s would hold %d routes, each one for each of its topics, "+
 			"and at most %d are possible; use fewer of them, or --driver wire", Name, routes, maxRoutes)

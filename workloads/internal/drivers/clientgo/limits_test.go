@@ -12,6 +12,7 @@ import (
 
 func TestLimits(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct{ topic, consumer, want string }{
 		{"count: 10000", "members: 4", ""},
 		{"queues: 10000", "mode: pull", ""},
@@ -28,6 +29,7 @@ func TestLimits(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		err = driver.CheckPlan(plan, Capabilities)
 		if (err == nil) != (c.want == "") ||
 			(err != nil && !(strings.Contains(err.Error(), c.want) && strings.Contains(err.Error(), "--driver wire"))) {
@@ -39,6 +41,7 @@ func TestLimits(t *testing.T) {
 // The client gets the queues of all topics in one allocation, and the members share topics with one queue.
 func TestAllocateManyTopics(t *testing.T) {
 	t.Parallel()
+
 	c := newConsumer(driver.ConsumerConfig{Topic: "t", TopicCount: 4, Together: 2})
 	pass := func(members ...string) (got string) {
 		for _, topic := range c.cfg.Topics() {
@@ -46,6 +49,7 @@ func TestAllocateManyTopics(t *testing.T) {
 		}
 		return got
 	}
+
 	c.ctx = t.Context()
 	c.began = c.began.AddDate(1, 0, 0) // the wait for the other member does not time out
 	if alone, first, later := pass("a"), pass("a", "b"), pass("a", "b"); alone != ",,,," || first != ",,,qq," || later != "q,,q,," {

@@ -60,6 +60,7 @@ func (l *logger) reportFailure(op driver.Op, text string) {
 		failure.Code = int32(code)
 		failure.Text = m[2]
 	}
+
 	if report := l.report.Load(); report != nil {
 		(*report)(failure)
 	}
@@ -85,15 +86,18 @@ func (l *logger) write(level, msg string, fields map[string]any) {
 			l.reportFailure(op, fmt.Sprintf("code: %v, remark: %v", fields["responseCode"], fields["remark"]))
 		}
 	}
+
 	to := l.to.Load()
 	if !to.Enabled(context.Background(), slog.LevelDebug) {
 		return
 	}
+
 	args := make([]any, 0, 2*len(fields)+2)
 	args = append(args, "clientLevel", level)
 	for k, v := range fields {
 		args = append(args, k, v)
 	}
+
 	to.Debug("client-go: "+msg, args...)
 }
 

@@ -44,9 +44,11 @@ func outgoingOf(m *driver.Message) outgoing {
 		out.messages = []*primitive.Message{out.single(m)}
 		return out
 	}
+
 	for i := range m.Batch {
 		out.messages = append(out.messages, out.message(m.Topic, &m.Batch[i]))
 	}
+
 	return out
 }
 
@@ -62,6 +64,7 @@ func (out *outgoing) single(m *driver.Message) *primitive.Message {
 	if !m.DeliverAt.IsZero() {
 		msg.WithDelayTimestamp(m.DeliverAt)
 	}
+
 	return msg
 }
 
@@ -74,9 +77,11 @@ func (out *outgoing) message(topic string, i *driver.Item) *primitive.Message {
 	if i.Key != "" {
 		msg.WithKeys([]string{i.Key})
 	}
+
 	for _, p := range i.Properties {
 		msg.WithProperty(p.Name, p.Value) // it ignores properties without a value
 	}
+
 	return msg
 }
 
@@ -113,6 +118,7 @@ func (s selector) Select(m *primitive.Message, queues []*primitive.MessageQueue,
 	default:
 		chosen = queues[want%len(queues)]
 	}
+
 	*m.Queue = *chosen
 	return chosen
 }
@@ -130,11 +136,13 @@ func resultOf(res *primitive.SendResult, err error) driver.Result {
 	if err != nil {
 		return failure(err)
 	}
+
 	out := driver.Result{Offset: res.QueueOffset}
 	if q := res.MessageQueue; q != nil {
 		out.Broker = q.BrokerName
 		out.Queue = int32(q.QueueId)
 	}
+
 	switch res.Status {
 	case primitive.SendOK:
 		out.Outcome = driver.Acked
@@ -151,6 +159,7 @@ func resultOf(res *primitive.SendResult, err error) driver.Result {
 		out.Outcome = driver.Broken
 		out.Remark = "the client returned an unknown send status"
 	}
+
 	return out
 }
 
@@ -173,6 +182,7 @@ func failure(err error) driver.Result {
 	case op == nil: // not a network error: no route, or the client is not running
 		out.Outcome = driver.Unsent
 	}
+
 	return out
 }
 

@@ -46,10 +46,12 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = driver.DefaultTimeout
 	}
+
 	compressFrom := neverCompress
 	if cfg.Compression != "" {
 		compressFrom = cmp.Or(cfg.CompressFrom, workloads.CompressFrom)
 	}
+
 	queues := newSelector(&cfg)
 	s, err := newSender(&cfg, append(d.traceOptions(cfg.TraceTopic),
 		client.WithNsResolver(d.resolver()), client.WithGroupName(cfg.Group), client.WithInstanceName(cfg.Instance),
@@ -59,12 +61,14 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	if err != nil {
 		return nil, i18n.Errorf("client-go: starting producer %s: %w", cfg.Instance, err)
 	}
+
 	for _, topic := range cfg.Topics() {
 		s.fetchRoute(ctx, topic)
 		if !queues.hasRoute.Swap(false) {
 			return nil, errors.Join(i18n.Errorf("client-go: producer %s: topic %s has no route", cfg.Instance, topic), s.Shutdown())
 		}
 	}
+
 	if r, ok := s.(*requestSender); ok {
 		r.announce(ctx)
 	}
@@ -84,6 +88,7 @@ func (p *producer) Send(m *driver.Message) {
 		return
 	default:
 	}
+
 	if closed, started := p.start(m); closed {
 		p.cfg.Done(m, unsent("the producer is closed"))
 	} else if !started { // a worker is about to become idle
@@ -98,9 +103,11 @@ func (p *producer) Send(m *driver.Message) {
 func (p *producer) start(m *driver.Message) (closed, started bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.closed || len(p.workers) >= max(1, p.cfg.MaxInFlight) {
 		return p.closed, false
 	}
+
 	w := &worker{p: p}
 	w.message.Store(m)
 	p.workers = append(p.workers, w)
@@ -134,25 +141,31 @@ func (p *producer) Close(ctx context.Context) error {
 		p.mu.Unlock()
 		return nil
 	}
+
 	p.closed = true
 	workers := p.workers
 	p.mu.Unlock()
+
 	err := p.awaitIdle(ctx, workers)
+
 	for _, w := range workers {
 		if m := w.message.Swap(nil); m != nil {
 			p.cfg.Done(m, broken("the producer was closed"))
 		}
 	}
+
 	p.cancel()
 	left := make(chan struct{})
 	go func() {
 		p.wg.Wait()
 		close(left)
 	}()
+
 	select {
 	case <-left:
 	case <-time.After(workerExitTimeout): // stuck in the client; they end with their send
 	}
+
 	return errors.Join(err, p.client.Shutdown())
 }
 
@@ -165,6 +178,7 @@ func (p *producer) awaitIdle(ctx context.Context, workers []*worker) error {
 				busy++
 			}
 		}
+
 		if busy == 0 {
 			return nil
 		}

@@ -32,6 +32,7 @@ func newSender(cfg *driver.ProducerConfig, opts ...client.Option) (sender, error
 	case cfg.Transaction:
 		return newTransactionSender(opts...)
 	}
+
 	p, err := client.NewDefaultProducer(opts...)
 	if err == nil {
 		err = p.Start()
@@ -39,6 +40,7 @@ func newSender(cfg *driver.ProducerConfig, opts ...client.Option) (sender, error
 	if err != nil {
 		return nil, err
 	}
+
 	if cfg.Request {
 		return &requestSender{
 			timeout:  cfg.Timeout,
@@ -48,6 +50,7 @@ func newSender(cfg *driver.ProducerConfig, opts ...client.Option) (sender, error
 			},
 		}, nil
 	}
+
 	if cfg.OneWay {
 		return &oneWaySender{plainSender{p}, p.SendOneWay}, nil
 	}
@@ -90,11 +93,13 @@ func (p *plainSender) send(ctx context.Context, m *driver.Message) driver.Result
 	case len(m.Batch) > 0 && m.IsDelayed():
 		return unsent("the messages of a batch cannot be delayed")
 	}
+
 	out := outgoingOf(m)
 	r := out.withQueue(resultOf(p.SendSync(ctx, out.messages...)))
 	if m.IsDelayed() {
 		r.Offset = -1 // the response has the offset in the schedule topic
 	}
+
 	return r
 }
 
@@ -129,11 +134,13 @@ func (r *requestSender) send(ctx context.Context, m *driver.Message) driver.Resu
 	if !m.Request || len(m.Batch) > 0 || m.Transaction != driver.TxNone {
 		return unsent("the producer was started for requests only")
 	}
+
 	out := outgoingOf(m)
 	msg := out.messages[0]
 	msg.Body = bytes.Clone(msg.Body) // the client may still read it after the timeout
 	ended := make(chan error, 1)
 	begun := time.Now()
+
 	err := r.request(ctx, r.timeout, func(_ context.Context, reply *primitive.Message, err error) {
 		if reply != nil || err != nil {
 			select {
@@ -212,6 +219,7 @@ func newTransactionSender(opts ...client.Option) (sender, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	t.client = p
 	return t, nil
 }
@@ -229,11 +237,13 @@ func (t *transactionSender) send(ctx context.Context, m *driver.Message) (r driv
 	if m.Transaction == driver.TxNone || m.Request || len(m.Batch) > 0 {
 		return unsent("the producer was started for transactions only")
 	}
+
 	out := outgoingOf(m)
 	msg := out.messages[0]
 	if m.Check != driver.TxNone {
 		msg.WithProperty(driver.CheckProperty, m.Check.Name())
 	}
+
 	t.listener.pending.Store(msg, m.Transaction)
 	defer t.listener.pending.Delete(msg)
 	defer func() { // the client panics on a malformed message id
@@ -241,10 +251,12 @@ func (t *transactionSender) send(ctx context.Context, m *driver.Message) (r driv
 			r = out.withQueue(broken(fmt.Sprintf("the client could not parse the broker's response: %v", err)))
 		}
 	}()
+
 	res, err := t.client.SendMessageInTransaction(ctx, msg)
 	if err != nil {
 		return out.withQueue(failure(err))
 	}
+
 	r = out.withQueue(resultOf(res.SendResult, nil))
 	r.Offset = -1 // the response has the offset of the half message
 	return r

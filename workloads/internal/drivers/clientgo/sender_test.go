@@ -23,6 +23,7 @@ var fourQueues = func() (all []*primitive.MessageQueue) {
 
 func TestOutgoing(t *testing.T) {
 	t.Parallel()
+
 	at := time.UnixMilli(1_700_000_000_123)
 	color := []driver.Property{{Name: "color", Value: "red"}, {Name: "empty"}}
 	for _, c := range []struct {
@@ -39,13 +40,16 @@ func TestOutgoing(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			c.m.Topic = "t"
 			c.m.Queue = 6
+
 			out := outgoingOf(&c.m)
 			var got []map[string]string
 			for _, m := range out.messages {
 				got = append(got, m.GetProperties())
 			}
+
 			if d := cmp.Diff(c.want, got); d != "" {
 				t.Errorf("properties (-want +got):\n%s", d)
 			}
@@ -61,14 +65,17 @@ func TestOutgoing(t *testing.T) {
 
 func TestSelectorSpreads(t *testing.T) {
 	t.Parallel()
+
 	s := newSelector(&driver.ProducerConfig{Stagger: 0})
 	if q := s.Select(probe("t"), fourQueues, ""); q != nil || !s.hasRoute.Load() {
 		t.Errorf("a probe is sent to %v; asked: %v", q, s.hasRoute.Load())
 	}
+
 	seen := map[int]int{}
 	for range 8 {
 		seen[s.Select(outgoingOf(&driver.Message{Topic: "t", Queue: -1}).messages[0], fourQueues, "").QueueId]++
 	}
+
 	if d := cmp.Diff(map[int]int{0: 2, 1: 2, 2: 2, 3: 2}, seen); d != "" {
 		t.Errorf("sends to each queue (-want +got):\n%s", d)
 	}
@@ -80,6 +87,7 @@ func TestSelectorSpreads(t *testing.T) {
 
 func TestRequests(t *testing.T) {
 	t.Parallel()
+
 	reply := primitive.NewMessage("reply", nil)
 	for _, c := range []struct {
 		name string
@@ -117,9 +125,11 @@ func TestRequests(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
+
 				body := []byte("body")
 				r := &requestSender{timeout: 3 * time.Second,
 					request: func(_ context.Context, _ time.Duration, done replyCallback, m *primitive.Message) error {
@@ -131,8 +141,10 @@ func TestRequests(t *testing.T) {
 							time.AfterFunc(time.Second, cancel)
 							return nil
 						}
+
 						return c.ask(done)
 					}}
+
 				begin := time.Now()
 				got := r.send(ctx, &driver.Message{Request: true, Body: body, Queue: -1})
 				c.want.Offset = -1
@@ -169,6 +181,7 @@ func (h *fakeHalfClient) Shutdown() error { return nil }
 
 func TestTransactions(t *testing.T) {
 	t.Parallel()
+
 	stored := func(status primitive.SendStatus) func(*primitive.Message) (*primitive.SendResult, error) {
 		return func(*primitive.Message) (*primitive.SendResult, error) {
 			return &primitive.SendResult{Status: status, QueueOffset: 9}, nil
@@ -201,12 +214,14 @@ func TestTransactions(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			h := &fakeHalfClient{answer: c.answer, l: &listener{}}
 			got := (&transactionSender{h.l, h}).send(t.Context(), &c.m)
 			if got.Outcome != c.want || got.Offset != -1 || h.state != c.state || h.check != c.check {
 				t.Errorf("%+v; told the broker %d, answers its check with %q; want %s, %d, %q", got, h.state, h.check, c.want,
 					c.state, c.check)
 			}
+
 			h.l.pending.Range(func(any, any) bool {
 				t.Error("the message is still held")
 				return true
@@ -227,6 +242,7 @@ func (fakeSyncClient) Shutdown() error { return nil }
 // TestOffsets: the offset of a delayed message is that of the queue where it waits.
 func TestOffsets(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		m    driver.Message
 		want int64
@@ -239,6 +255,7 @@ func TestOffsets(t *testing.T) {
 
 func TestChecks(t *testing.T) {
 	t.Parallel()
+
 	for value, want := range map[string]primitive.LocalTransactionState{
 		"commit": primitive.CommitMessageState, "rollback": primitive.RollbackMessageState, "unknown": primitive.UnkonwnState,
 		"": primitive.UnkonwnState, "other": primitive.UnkonwnState,
@@ -253,6 +270,7 @@ func TestChecks(t *testing.T) {
 
 func TestSendsOfTheWrongProducer(t *testing.T) {
 	t.Parallel()
+
 	at := time.Unix(1, 0)
 	batch := make([]driver.Item, 2)
 	for why, s := range map[string]struct {
@@ -269,6 +287,7 @@ func TestSendsOfTheWrongProducer(t *testing.T) {
 			t.Errorf("%+v, want not sent: %s", r, why)
 		}
 	}
+
 	if _, err := newSender(&driver.ProducerConfig{Transaction: true, Request: true}); err == nil {
 		t.Error("a producer of requests in transactions was started")
 	}

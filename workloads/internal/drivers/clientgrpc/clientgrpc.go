@@ -66,12 +66,14 @@ func checkLimits(plan *workloads.Plan) error {
 				Name, maxTopics, t.Name, t.Count)
 		}
 	}
+
 	for _, c := range plan.Consumers {
 		if c.PullBatch > 0 && (c.Mode == workloads.Push || c.Mode == workloads.Orderly) {
 			return i18n.Errorf("consumer group %s: the proxy sets the batch size of the client's push consumers; "+
 				"leave out `pullBatch`, or use --driver grpc", c.Name)
 		}
 	}
+
 	return nil
 }
 

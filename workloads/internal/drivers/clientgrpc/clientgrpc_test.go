@@ -28,6 +28,7 @@ func TestMain(m *testing.M) {
 		fmt.Println("skipped: the official client has data races of its own")
 		return
 	}
+
 	_ = flag.Set("test.parallel", "16") // the tests mostly wait
 	before := goleak.IgnoreCurrent()
 	code := m.Run()
@@ -41,6 +42,7 @@ func TestMain(m *testing.M) {
 			code = 1
 		}
 	}
+
 	os.Exit(code)
 }
 
@@ -55,6 +57,7 @@ type rig struct {
 
 func newRig(t *testing.T, messageType string, settings map[string]string) rig {
 	t.Parallel()
+
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: true, Broker: settings})
 	if err != nil {
 		t.Fatal(err)
@@ -63,6 +66,7 @@ func newRig(t *testing.T, messageType string, settings map[string]string) rig {
 	if err := cluster.CreateTopic(t.Context(), topic, 2, "message.type="+messageType); err != nil {
 		t.Fatal(err)
 	}
+
 	d, err := New(driver.Options{
 		Addresses: []string{cluster.Proxy()}, Namespace: "space", User: "root", Password: "secret",
 		TLS: &tls.Config{InsecureSkipVerify: true},
@@ -85,6 +89,7 @@ func (r rig) producer(cfg driver.ProducerConfig) (driver.Producer, func(driver.M
 	if err != nil {
 		r.Fatal(err)
 	}
+
 	r.Cleanup(func() { _ = p.Close(context.Background()) })
 	return p, func(m driver.Message) driver.Result {
 		m.Topic = topic
@@ -102,6 +107,7 @@ func (r rig) consumer(cfg driver.ConsumerConfig) <-chan driver.Received {
 	cfg.Topic = topic
 	cfg.Group = "space%" + cfg.Group
 	cfg.Instance = "c"
+
 	cfg.Handle = func(m *driver.Received) error {
 		got <- *m
 		if string(m.Body) == "fail" && m.Attempt == 0 {
@@ -109,15 +115,18 @@ func (r rig) consumer(cfg driver.ConsumerConfig) <-chan driver.Received {
 		}
 		return nil
 	}
+
 	c, err := r.d.NewConsumer(r.Context(), cfg)
 	if err != nil {
 		r.Fatal(err)
 	}
+
 	r.Cleanup(func() {
 		if err := c.Close(context.Background()); err != nil {
 			r.Error(err)
 		}
 	})
+
 	<-c.Ready()
 	return got
 }
@@ -158,10 +167,12 @@ func TestEachAttemptIsReported(t *testing.T) {
 		request.Error(<-responses, "planned")
 		return true
 	})
+
 	var repeated []driver.Outcome
 	_, send := r.producer(driver.ProducerConfig{Resend: func(_ *driver.Message, r driver.Result) {
 		repeated = append(repeated, r.Outcome)
 	}})
+
 	const busy, failure = protocol.RespSystemBusy, protocol.RespSystemError
 	for _, c := range []struct {
 		responses []protocol.ResponseCode
@@ -181,6 +192,7 @@ func TestEachAttemptIsReported(t *testing.T) {
 			t.Fatalf("responses %v: %+v after %v, want %s after %v", c.responses, got, repeated, c.want, c.repeated)
 		}
 	}
+
 	got := send(driver.Message{Body: []byte("m"), DeliverAt: time.Now()})
 	if got.Outcome != driver.Unsent || !strings.Contains(got.Remark, "message type") {
 		t.Errorf("a message of another type: %+v", got)
@@ -192,11 +204,13 @@ func TestCloseEndsSends(t *testing.T) {
 	r := newRig(t, "NORMAL", nil)
 	ctx, arrived := context.WithCancel(t.Context())
 	defer arrived()
+
 	r.cluster.Intercept(protocol.CodeSendMessageV2, func(request *remoting.Request) bool {
 		request.Ignore()
 		arrived()
 		return true
 	})
+
 	var resends atomic.Int64
 	p, send := r.producer(driver.ProducerConfig{Resend: func(*driver.Message, driver.Result) { resends.Add(1) }})
 	var sending sync.WaitGroup
@@ -205,10 +219,12 @@ func TestCloseEndsSends(t *testing.T) {
 			t.Errorf("a send in flight: %+v", got)
 		}
 	})
+
 	<-ctx.Done()
 	if err := p.Close(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("Close: %v", err)
 	}
+
 	sending.Wait()
 	if got := send(driver.Message{Body: []byte("m")}); got.Outcome != driver.Unsent || resends.Load() != 0 {
 		t.Errorf("a send after Close: %+v; %d resends", got, resends.Load())

@@ -50,10 +50,12 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 	if cfg.SQL != "" {
 		filter = client.NewFilterExpressionWithType(cfg.SQL, client.SQL92)
 	}
+
 	filters := map[string]*client.FilterExpression{}
 	for _, name := range cfg.Topics() {
 		filters[d.Resource(name).Name] = filter
 	}
+
 	start := c.startPush
 	if cfg.Mode == driver.Pop || cfg.Mode == driver.Pull {
 		start = c.startSimple
@@ -61,6 +63,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 	if err := start(ctx, filters); err != nil {
 		return nil, i18n.Errorf("%s: %w", Name, err)
 	}
+
 	return c, nil
 }
 
@@ -84,6 +87,7 @@ func (c *consumer) startPush(ctx context.Context, filters map[string]*client.Fil
 	if err := grpcapi.CheckOrdered(c.settings.Load(), &c.cfg); err != nil {
 		return errors.Join(err, c.Close(ctx))
 	}
+
 	return nil
 }
 
@@ -97,9 +101,11 @@ func (c *consumer) startSimple(ctx context.Context, filters map[string]*client.F
 	if err != nil {
 		return err
 	}
+
 	for range max(1, c.cfg.Threads) {
 		c.receivers.Go(func() { c.receive(simple) })
 	}
+
 	return nil
 }
 
@@ -113,6 +119,7 @@ func (c *consumer) receive(simple client.SimpleConsumer) {
 		if status, _ := client.AsErrRpcStatus(err); err != nil && (status == nil || status.Code != int32(v2.Code_MESSAGE_NOT_FOUND)) {
 			time.Sleep(failurePause)
 		}
+
 		for _, m := range messages {
 			if c.handle(m) {
 				_ = simple.Ack(context.Background(), m)
@@ -135,6 +142,7 @@ func (c *consumer) watchReceive() (ended func(failed bool)) {
 			}
 		}
 	}
+
 	return func(bool) {}
 }
 
@@ -142,9 +150,11 @@ func (c *consumer) watchReceive() (ended func(failed bool)) {
 func (c *consumer) handle(m *client.MessageView) bool {
 	c.handling.RLock()
 	defer c.handling.RUnlock()
+
 	if c.closed.Err() != nil {
 		return false
 	}
+
 	r := driver.Received{
 		Topic:      c.cfg.Topic,
 		Offset:     m.GetOffset(),
@@ -157,6 +167,7 @@ func (c *consumer) handle(m *client.MessageView) bool {
 	if c.cfg.TopicCount > 0 {
 		r.Topic += m.GetTopic()[max(0, strings.LastIndexByte(m.GetTopic(), '-')):] // the name may lack the namespace
 	}
+
 	r.Topic = grpcapi.ReceivedTopic(r.Topic, m.GetTopic())
 	if group := m.GetMessageGroup(); group != nil {
 		r.MessageGroup = *group
@@ -167,6 +178,7 @@ func (c *consumer) handle(m *client.MessageView) bool {
 	if stored := m.GetBornTimestamp(); stored != nil { // see keepDroppedFields
 		r.Stored = *stored
 	}
+
 	r.Key = strings.Join(m.GetKeys(), " ")
 	r.Broker, r.Queue, r.Retry = grpcapi.ParseHandle(m.ReceiptHandle) // the client does not pass them on
 	return c.cfg.Handle(&r) == nil

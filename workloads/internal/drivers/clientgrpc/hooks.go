@@ -43,6 +43,7 @@ var installHooks = sync.OnceFunc(func() {
 		if c := tlsConfig.Load(); c != nil {
 			transport = credentials.NewTLS(c)
 		}
+
 		c := new(connection)
 		own := []grpc.DialOption{
 			grpc.WithTransportCredentials(transport), grpc.WithChainUnaryInterceptor(c.unary), grpc.WithChainStreamInterceptor(c.stream),
@@ -54,6 +55,7 @@ var installHooks = sync.OnceFunc(func() {
 				return lazyConn{conn}, err
 			}))
 		}
+
 		return dial(target, opts...)
 	}
 })
@@ -71,12 +73,14 @@ func (c *connection) session(ctx context.Context, conn *grpc.ClientConn) *sessio
 	if s := c.owner.Load(); s != nil {
 		return s
 	}
+
 	md, _ := metadata.FromOutgoingContext(ctx)
 	for _, id := range md[headers.ClintID] {
 		if s, ok := sessions.Load(id); ok && c.owner.CompareAndSwap(nil, s.(*session)) {
 			context.AfterFunc(s.(*session).closed, func() { _ = conn.Close() }) // the client may have closed it
 		}
 	}
+
 	return c.owner.Load()
 }
 

@@ -26,11 +26,13 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	for _, name := range cfg.Topics() {
 		topics = append(topics, d.Resource(name).Name)
 	}
+
 	c, err := client.NewProducer(d.config(""), client.WithTopics(topics...),
 		client.WithTransactionChecker(&client.TransactionChecker{Check: checkTransaction}))
 	if err != nil {
 		return nil, i18n.Errorf("%s: %w", Name, err)
 	}
+
 	c.SetRequestTimeout(cmp.Or(cfg.Timeout, driver.DefaultTimeout))
 	p := &producer{session: d.newSession(), cfg: cfg, client: c}
 	if err := p.start(ctx, c); err != nil {
@@ -39,6 +41,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	if err := grpcapi.CheckSendSize(p.settings.Load(), cfg.MaxSend); err != nil {
 		return nil, errors.Join(err, p.Close(ctx))
 	}
+
 	return p, nil
 }
 
@@ -73,9 +76,11 @@ func (p *producer) message(m *driver.Message) *client.Message {
 	if m.Key != "" {
 		out.SetKeys(m.Key)
 	}
+
 	for _, property := range m.Properties {
 		out.AddProperty(property.Name, property.Value)
 	}
+
 	switch {
 	case m.Transaction != driver.TxNone:
 		out.AddProperty(driver.CheckProperty, cmp.Or(m.Check, driver.TxUnknown).Name())
@@ -86,6 +91,7 @@ func (p *producer) message(m *driver.Message) *client.Message {
 	case m.Queue >= 0: // the proxy chooses the queue by the message group
 		out.SetMessageGroup(m.Key)
 	}
+
 	return out
 }
 
@@ -109,12 +115,14 @@ func (s *send) run() driver.Result {
 	} else {
 		err = s.runTransaction(ctx)
 	}
+
 	switch {
 	case s.attempts == 0:
 		return grpcapi.ResultOf(i18n.Errorf("%w: %w", grpcapi.ErrUnsent, err))
 	case err != nil && s.unknown.Outcome.Unknown() && !s.last.Outcome.Unknown():
 		s.last.Outcome = s.unknown.Outcome
 	}
+
 	return s.last
 }
 
@@ -129,6 +137,7 @@ func (s *send) runTransaction(ctx context.Context) error {
 	case s.m.Transaction == driver.TxRollback:
 		_ = t.RollBack()
 	}
+
 	return err
 }
 
@@ -137,14 +146,17 @@ func (s *send) attempt(reply response, call func() error) error {
 	if s.p.closed.Err() != nil {
 		return grpcapi.ErrClosed
 	}
+
 	s.attempts++
 	if s.attempts > 1 && s.p.cfg.Resend != nil {
 		s.p.cfg.Resend(s.m, s.last)
 	}
+
 	err := call()
 	s.last = grpcapi.ResultOf(grpcapi.Err(reply, err))
 	if s.last.Outcome.Unknown() {
 		s.unknown = s.last
 	}
+
 	return err
 }

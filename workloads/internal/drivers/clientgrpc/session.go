@@ -53,6 +53,7 @@ func (s *session) start(ctx context.Context, c lifecycle) error {
 	sessions.Store(clientID(c), s)
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
+
 	keep := context.AfterFunc(ctx, s.abort)
 	err := c.Start() // it stops the client after an error
 	if !keep() {
@@ -61,9 +62,11 @@ func (s *session) start(ctx context.Context, c lifecycle) error {
 		}
 		err = context.Cause(ctx)
 	}
+
 	if err == nil {
 		return nil
 	}
+
 	s.release()
 	if reason := s.rejected.Load(); reason != nil {
 		return *reason
@@ -76,9 +79,11 @@ func (s *session) close(ctx context.Context, finish func()) error {
 	if s.stopping.Err() != nil {
 		return nil
 	}
+
 	closing.Add(1)
 	defer closing.Add(-1)
 	defer s.release()
+
 	s.stop()
 	inTime := context.AfterFunc(ctx, s.abort)
 	finish()
@@ -87,6 +92,7 @@ func (s *session) close(ctx context.Context, finish func()) error {
 	if !inTime() {
 		return i18n.Errorf("%s: requests were left without a response: %w", Name, ctx.Err())
 	}
+
 	return err
 }
 
@@ -120,18 +126,22 @@ func (s *session) observeCall(ctx context.Context, method string, reply response
 	if send, ok := ctx.Value(sendKey{}).(*send); ok && method == v2.MessagingService_SendMessage_FullMethodName {
 		return send.attempt(reply, call)
 	}
+
 	err := call()
 	op := ops[method]
 	failure := grpcapi.Err(reply, err)
 	if failure == nil || op == "" {
 		return err
 	}
+
 	s.d.Report(op, failure)
+
 	if s.stopping.Err() != nil && (op == driver.OpAck || op == driver.OpSendBack) {
 		// A push consumer would repeat these every second until the process ends. The proxy redelivers the message.
 		*field[*v2.Status](reply, "Status") = &v2.Status{Code: v2.Code_OK}
 		return nil
 	}
+
 	return err
 }
 
@@ -144,6 +154,7 @@ func (s *session) observeStream(
 		if err := s.stopping.Err(); err != nil {
 			return nil, err
 		}
+
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		forget := context.AfterFunc(s.stopping, cancel)
@@ -154,11 +165,13 @@ func (s *session) observeStream(
 			cancel()
 		}
 	}
+
 	if o.ClientStream, err = open(ctx); err != nil {
 		o.fail(err)
 		o.ended(true)
 		return nil, err
 	}
+
 	return o, nil
 }
 
@@ -174,6 +187,7 @@ type observedStream struct {
 func (o *observedStream) RecvMsg(m any) error {
 	err := o.ClientStream.RecvMsg(m)
 	r := m.(response)
+
 	switch m := m.(type) {
 	case *v2.ReceiveMessageResponse:
 		o.s.restoreName(m.GetMessage().GetTopic())
@@ -184,6 +198,7 @@ func (o *observedStream) RecvMsg(m any) error {
 			o.s.settings.Store(m.GetSettings())
 		}
 	}
+
 	if (err != nil && !errors.Is(err, io.EOF)) || r.GetStatus() != nil {
 		o.fail(grpcapi.Err(r, err))
 	}
@@ -202,6 +217,7 @@ func keepDroppedFields(m *v2.Message) {
 	if system.GetStoreTimestamp() != nil {
 		system.BornTimestamp = system.StoreTimestamp // the client does not use the born time
 	}
+
 	if priority := system.GetPriority(); priority > 0 {
 		if m.UserProperties == nil {
 			m.UserProperties = map[string]string{}
@@ -215,6 +231,7 @@ func (o *observedStream) fail(err error) {
 	if err == nil || code == v2.Code_MESSAGE_NOT_FOUND || o.failed || o.s.stopping.Err() != nil {
 		return
 	}
+
 	o.failed = true
 	o.s.d.Report(o.op, err)
 	if code != 0 && o.op == driver.OpMembership {

@@ -21,6 +21,7 @@ func TestPushAndSimpleConsumersFilter(t *testing.T) {
 	if _, bodies := receive(simple, 1); bodies[0] != "one" {
 		t.Errorf("the simple consumer got %q", bodies)
 	}
+
 	all, _ := receive(push, 2)
 	if m := all[0]; string(m.Body) != "fail" || m.Topic != topic || m.Tag != "b" || m.Key != "k" || m.Broker != "broker-a" ||
 		m.Queue < 0 || m.Queue > 1 || m.Retry || m.Attempt != 0 || m.Stored.Before(began) {

@@ -19,6 +19,7 @@ import (
 // "ordered", which retry a message once.
 func startCluster(t *testing.T) (*refbroker.Cluster, *Driver) {
 	t.Parallel()
+
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: true, Dir: t.TempDir(), Broker: map[string]string{
 		"autoCreateSubscriptionGroup": "false", "enablePropertyFilter": "true", "transactionTimeOut": "200",
 		"transactionCheckInterval": "200", "transactionCheckMax": "10000",
@@ -27,15 +28,18 @@ func startCluster(t *testing.T) (*refbroker.Cluster, *Driver) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Stop() })
+
 	for _, kind := range []string{"NORMAL", "FIFO", "TRANSACTION"} {
 		err = errors.Join(err, c.CreateTopic(t.Context(), kind, 2, "message.type="+kind))
 	}
+
 	for _, name := range []string{"plain", "ordered"} {
 		g := protocol.NewSubscriptionGroupConfig(name)
 		g.ConsumeMessageOrderly = name == "ordered"
 		g.RetryMaxTimes = 1
 		err = errors.Join(err, c.CreateGroup(t.Context(), g))
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,6 +54,7 @@ func consume(t *testing.T, d *Driver, cfg driver.ConsumerConfig) (await func(del
 	cfg.Threads, cfg.Handle = 4, func(r *driver.Received) error {
 		mu.Lock()
 		defer mu.Unlock()
+
 		got = append(got, fmt.Sprintf("%s/%d", r.Body, r.Attempt))
 		if r.Topic != cfg.Topic || r.Broker != "broker-a" || r.Offset < 0 || r.Stored.Unix() <= 0 ||
 			r.Retry != (r.Attempt > 0 && cfg.Mode != driver.Orderly) {
@@ -58,14 +63,17 @@ func consume(t *testing.T, d *Driver, cfg driver.ConsumerConfig) (await func(del
 		if strings.HasPrefix(string(r.Body), "bad") {
 			return errors.New("bad")
 		}
+
 		return nil
 	}
+
 	c, err := d.NewConsumer(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close(context.Background()) })
 	<-c.Ready()
+
 	return func(delivery string) (all []string) {
 		t.Helper()
 		waitFor(t, delivery, func() bool {
@@ -101,11 +109,13 @@ func TestOrderedGroupRetriesInPlace(t *testing.T) {
 	for _, body := range []string{"first", "bad", "last"} {
 		sendUntilAcked(t, send, driver.Message{Key: "k", Body: []byte(body)})
 	}
+
 	await := consume(t, d, driver.ConsumerConfig{Group: "ordered", Topic: "FIFO", Mode: driver.Orderly})
 	if got := await("last/0"); slices.Index(got, "first/0") > slices.Index(got, "bad/0") ||
 		!slices.Contains(got[:slices.Index(got, "last/0")], "bad/1") {
 		t.Errorf("deliveries: %q", got)
 	}
+
 	sendUntilAcked(t, send, driver.Message{Key: "k", Body: []byte("next")})
 	await("next/0") // only if the others were acknowledged
 }
@@ -119,11 +129,13 @@ func TestRecoversFromProxyRestart(t *testing.T) {
 		default:
 		}
 	})
+
 	await := consume(t, d, driver.ConsumerConfig{Group: "plain", Topic: "NORMAL"})
 	send := newSender(t, d, "NORMAL")
 	if err := c.Kill(c.Proxy()); err != nil {
 		t.Fatal(err)
 	}
+
 	<-reported
 	if r := send(driver.Message{Queue: -1, Body: []byte("x")}); r.Outcome == driver.Acked {
 		t.Errorf("without a proxy: %+v", r)
@@ -131,6 +143,7 @@ func TestRecoversFromProxyRestart(t *testing.T) {
 	if err := c.Restart(t.Context(), c.Proxy()); err != nil {
 		t.Fatal(err)
 	}
+
 	sendUntilAcked(t, send, driver.Message{Queue: -1, Body: []byte("after")})
 	await("after")
 }
@@ -139,6 +152,7 @@ func TestPreflight(t *testing.T) {
 	_, d := startCluster(t)
 	ctx := t.Context()
 	sendUntilAcked(t, newSender(t, d, "NORMAL"), driver.Message{Queue: -1, Body: []byte("kept")})
+
 	receive := func(group, topic string, mode driver.Mode) error {
 		return d.CheckReceive(ctx, driver.ConsumerConfig{Group: group, Topic: topic, Mode: mode, Invisible: time.Second})
 	}
@@ -159,5 +173,6 @@ func TestPreflight(t *testing.T) {
 			t.Errorf("got %v, want %v with %q", c.err, c.is, c.text)
 		}
 	}
+
 	consume(t, d, driver.ConsumerConfig{Group: "plain", Topic: "NORMAL"})("kept/0") // no check has taken it
 }

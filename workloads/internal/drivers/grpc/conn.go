@@ -105,6 +105,7 @@ func newConn(timeout time.Duration, cancel context.CancelCauseFunc) *conn {
 		retryAt:      time.Now().Add(redialDelay),
 		out:          []byte(http2.ClientPreface),
 	}
+
 	c.encoder = hpack.NewEncoder(&c.block)
 	c.decoder = hpack.NewDecoder(4096, c.onField)
 	c.decoder.SetMaxStringLength(1 << 20)
@@ -136,15 +137,19 @@ func (c *conn) run(ctx context.Context, addr string, config *tls.Config) error {
 		config.NextProtos = []string{http2.NextProtoTLS}
 		connect = (&tls.Dialer{NetDialer: dialer, Config: config}).DialContext
 	}
+
 	nc, err := connect(ctx, "tcp", addr)
 	if err != nil {
 		return err
 	}
+
 	context.AfterFunc(ctx, func() { _ = nc.Close() })
 	go func() { c.cancel(c.write(ctx, nc)) }()
+
 	for r := bufio.NewReaderSize(nc, frameHeaderSize+maxFrameSize); err == nil; {
 		err = c.readFrame(r)
 	}
+
 	return i18n.Errorf("connection to %s: %w", addr, err)
 }
 
@@ -156,9 +161,11 @@ func (c *conn) write(ctx context.Context, nc net.Conn) error {
 		case <-ctx.Done():
 			return nil
 		}
+
 		c.mu.Lock()
 		batch, c.out = c.out, batch[:0]
 		c.mu.Unlock()
+
 		// The deadline bounds the buffer if the proxy grants a large window and does not read.
 		_ = nc.SetWriteDeadline(time.Now().Add(max(c.timeout, grpcapi.RequestTimeout))) // Write has the error
 		if _, err := nc.Write(batch); err != nil {
@@ -177,6 +184,7 @@ func (c *conn) start(s *stream) bool {
 	s.deadline = now.Add(c.timeout)
 	s.response = s.response[:0]
 	binary.BigEndian.PutUint32(s.request[1:], uint32(len(s.request)-messagePrefix))
+
 	c.mu.Lock()
 	if err := c.refusal; err != nil {
 		replace := now.After(c.retryAt)
@@ -186,11 +194,14 @@ func (c *conn) start(s *stream) bool {
 		}
 		return !replace
 	}
+
 	defer c.mu.Unlock()
+
 	if !c.sweeping {
 		c.sweeping = true
 		c.sweeper.Reset(c.timeout)
 	}
+
 	c.waiting = append(c.waiting, s)
 	c.pump()
 	return true
@@ -207,6 +218,7 @@ func (c *conn) unlock() {
 		c.waiting = slices.DeleteFunc(c.waiting, func(s *stream) bool { return s.sent < 0 })
 		c.abandoned = false
 	}
+
 	c.pump()
 	if len(c.out) > 0 {
 		c.flush()
@@ -216,6 +228,7 @@ func (c *conn) unlock() {
 		c.cancel(c.refusal)
 	}
 	c.mu.Unlock()
+
 	for _, s := range finished {
 		s.done(s.response[min(messagePrefix, len(s.response)):], s.err)
 	}
@@ -230,11 +243,14 @@ func (c *conn) pump() {
 		} else if s.id == 0 {
 			c.openStream(s)
 		}
+
 		if !c.writeData(s) {
 			break
 		}
+
 		n++
 	}
+
 	c.waiting = slices.Delete(c.waiting, 0, n)
 }
 
@@ -244,6 +260,7 @@ func (c *conn) openStream(s *stream) {
 	if c.nextID > 1<<30 { // leaves enough IDs for those that wait
 		c.refusal = i18n.Errorf("the connection has used up its stream IDs")
 	}
+
 	if c.cached != s.headers {
 		c.block.Reset()
 		for _, f := range *s.headers {
@@ -254,6 +271,7 @@ func (c *conn) openStream(s *stream) {
 			c.cached = s.headers
 		}
 	}
+
 	c.frame(http2.FrameHeaders, http2.FlagHeadersEndHeaders, s.id, c.block.Bytes())
 }
 
@@ -264,15 +282,18 @@ func (c *conn) writeData(s *stream) bool {
 		if n <= 0 {
 			return false
 		}
+
 		var flags http2.Flags
 		if s.sent+n == len(s.request) {
 			flags = http2.FlagDataEndStream
 		}
+
 		c.frame(http2.FrameData, flags, s.id, s.request[s.sent:s.sent+n])
 		s.sent = s.sent + n
 		s.credit = s.credit - n
 		c.window = c.window - n
 	}
+
 	return true
 }
 
@@ -297,6 +318,7 @@ func (c *conn) finish(s *stream, err error) {
 			s.err = i18n.Errorf("%w: %w", grpcapi.ErrUnsent, err)
 		}
 	}
+
 	c.finished = append(c.finished, s)
 }
 
@@ -308,6 +330,7 @@ func (c *conn) finishAll(errorOf func(*stream) error) {
 			c.finish(s, err)
 		}
 	}
+
 	for _, s := range c.waiting {
 		if err := errorOf(s); err != nil && s.id == 0 {
 			c.finish(s, err)
@@ -337,6 +360,7 @@ func (c *conn) setReady() {
 func (c *conn) sweep() {
 	c.mu.Lock()
 	defer c.unlock()
+
 	now, next := time.Now(), c.timeout
 	c.finishAll(func(s *stream) error {
 		if left := s.deadline.Sub(now); left > 0 {
@@ -348,6 +372,7 @@ func (c *conn) sweep() {
 		}
 		return errTimeout
 	})
+
 	c.sweeping = len(c.open)+len(c.waiting) > 0
 	if c.sweeping {
 		c.sweeper.Reset(max(next, sweepInterval))
@@ -363,6 +388,7 @@ func (c *conn) readFrame(r *bufio.Reader) error {
 	if err != nil {
 		return err
 	}
+
 	size := int(binary.BigEndian.Uint32(b) >> 8)
 	kind := http2.FrameType(b[3])
 	flags := http2.Flags(b[4])
@@ -372,9 +398,12 @@ func (c *conn) readFrame(r *bufio.Reader) error {
 	if b, err = r.Peek(frameHeaderSize + size); err != nil {
 		return err
 	}
+
 	_, _ = r.Discard(len(b)) // b stays valid until the next Peek
+
 	c.mu.Lock()
 	defer c.unlock()
+
 	if waited {
 		c.lastRead = time.Now()
 	}
@@ -416,6 +445,7 @@ func (c *conn) onFrame(kind http2.FrameType, flags http2.Flags, id uint32, b []b
 			return nil
 		})
 	}
+
 	return nil
 }
 
@@ -442,6 +472,7 @@ func (c *conn) onSettings(b []byte) {
 			c.cached = nil
 		}
 	}
+
 	c.frame(http2.FrameSettings, http2.FlagSettingsAck, 0, nil)
 	c.setReady()
 }
@@ -460,16 +491,19 @@ func (c *conn) onResponse(kind http2.FrameType, flags http2.Flags, id uint32, b 
 	if from > to {
 		return errProtocol
 	}
+
 	s, b := c.open[id], b[from:to]
 	if kind != http2.FrameContinuation {
 		c.fields = responseFields{ends: flags.Has(http2.FlagDataEndStream)}
 	}
+
 	if kind == http2.FrameData {
 		c.unacked += size
 		if c.unacked > maxResponseSize/4 {
 			c.frame32(http2.FrameWindowUpdate, 0, uint32(c.unacked))
 			c.unacked = 0
 		}
+
 		if s != nil {
 			s.response = append(s.response, b...)
 			if len(s.response) > maxResponseSize {
@@ -481,12 +515,14 @@ func (c *conn) onResponse(kind http2.FrameType, flags http2.Flags, id uint32, b 
 	} else if err := c.decoder.Close(); err != nil {
 		return err
 	}
+
 	if s != nil && c.fields.ends {
 		if s.sent < len(s.request) {
 			c.frame32(http2.FrameRSTStream, id, uint32(http2.ErrCodeCancel))
 		}
 		c.finish(s, c.fields.err())
 	}
+
 	return nil
 }
 
@@ -509,10 +545,12 @@ func (f *responseFields) err() error {
 	if f.status == "0" {
 		return nil
 	}
+
 	code, err := strconv.ParseUint(f.status, 10, 32)
 	if err != nil {
 		return i18n.Errorf("the response has no gRPC status")
 	}
+
 	message, _ := url.PathUnescape(f.message) // "" if it is malformed
 	return status.Error(codes.Code(code), cmp.Or(message, f.message))
 }

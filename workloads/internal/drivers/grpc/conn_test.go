@@ -66,25 +66,31 @@ func (p *peer) expect(want ...string) {
 	if err := p.deliver(); err != nil {
 		p.t.Fatal(err)
 	}
+
 	p.c.mu.Lock()
 	defer p.c.mu.Unlock()
+
 	var got []string
 	for r := http2.NewFramer(nil, bytes.NewReader(p.c.out)); ; {
 		f, err := r.ReadFrame()
 		if err != nil {
 			break
 		}
+
 		text := fmt.Sprint(f.Header().Type, " ", f.Header().StreamID)
 		if d, ok := f.(*http2.DataFrame); ok {
 			text += fmt.Sprint(" ", len(d.Data()), map[bool]string{true: " end"}[d.StreamEnded()])
 		}
+
 		got = append(got, text)
 	}
+
 	slices.Sort(p.results)
 	got = append(got, p.results...)
 	if !slices.Equal(got, want) {
 		p.t.Fatalf("got  %q\nwant %q", got, want)
 	}
+
 	p.c.out = nil
 	p.results = nil
 }
@@ -132,10 +138,13 @@ func TestConnReadsAnyFraming(t *testing.T) {
 		})
 		p.WriteContinuation(1, true, block[3:])
 		p.expect("HEADERS 1", "DATA 1 10 end", "a: acked ok")
+
 		for range maxResponseSize/4/maxFrameSize + 1 { // also data that comes too late uses up the window
 			p.WriteData(1, false, make([]byte, maxFrameSize))
 		}
+
 		p.expect("WINDOW_UPDATE 0")
+
 		for _, garbage := range []string{
 			"HTTP/1.1 400 Bad Request", "\x00\x00\x01\x00\x08\x00\x00\x00\x01\x09", "\x00\x00\x00\x07\x00\x00\x00\x00\x00",
 		} {
@@ -154,6 +163,7 @@ func TestConnNeverRetries(t *testing.T) {
 		for name := range strings.SplitSeq("abcde", "") {
 			p.call(name, 10)
 		}
+
 		p.call("f", 20)
 		p.call("g", 10)
 		p.c.out = nil
@@ -170,6 +180,7 @@ func TestConnNeverRetries(t *testing.T) {
 		if p.call("i", 10) || p.closed {
 			t.Errorf("want a connection that asks for a new one, and stays open for d; closed: %t", p.closed)
 		}
+
 		p.c.fail(io.EOF)
 		p.expect("RST_STREAM 7", "d: connection lost")
 		if !p.closed {
@@ -185,6 +196,7 @@ func TestConnTimeouts(t *testing.T) {
 			time.Sleep(d)
 			synctest.Wait()
 		}
+
 		p.call("a", 10)
 		p.call("b", 10)
 		wait(500 * time.Millisecond)
@@ -210,6 +222,7 @@ func TestSendDoesNotAllocate(t *testing.T) {
 				acked++
 			}
 		}}}
+
 	server := newPeer(t)
 	l := new(link)
 	server.c.timeout = time.Hour

@@ -79,13 +79,16 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 		onRoutes:  c.setRoutes,
 		onCommand: func(*grpcapi.Session, *v2.TelemetryCommand) {},
 	}
+
 	c.setReady = sync.OnceFunc(func() { close(c.ready) })
 	c.drainOnce = sync.OnceFunc(c.drain)
 	c.open, c.stop = context.WithCancel(context.Background())
 	c.polling, c.stopPolls = context.WithCancel(context.Background())
+
 	for range max(1, cfg.Threads) {
 		c.workers.Go(c.processJobs)
 	}
+
 	if err := c.start(ctx, cfg.Stagger); err != nil {
 		c.drain()
 		return nil, err
@@ -103,10 +106,12 @@ func (c *consumer) Close(ctx context.Context) error {
 		c.drainOnce()
 		close(drained)
 	}()
+
 	select {
 	case <-drained:
 	case <-ctx.Done():
 	}
+
 	return errors.Join(ctx.Err(), c.close(ctx))
 }
 
@@ -114,19 +119,23 @@ func (c *consumer) drain() {
 	c.mu.Lock()
 	c.stop()
 	c.mu.Unlock()
+
 	time.AfterFunc(closeGrace, c.stopPolls)
 	c.receiving.Wait()
 	close(c.work)
 	c.workers.Wait()
+
 	for _, p := range c.pollers {
 		close(p.acks)
 	}
+
 	c.acks.Wait()
 }
 
 func (c *consumer) setRoutes(routes [][]queue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	current := map[*poller]*queue{}
 	names := c.cfg.Topics()
 	for topic, queues := range routes {
@@ -140,9 +149,11 @@ func (c *consumer) setRoutes(routes [][]queue) {
 				c.receiving.Go(p.receive)
 				c.acks.Go(p.acknowledge)
 			}
+
 			current[p] = cmp.Or(current[p], &queues[i]) // a master comes before its slaves
 		}
 	}
+
 	for _, p := range c.pollers {
 		p.queue.Store(current[p])
 	}
@@ -157,15 +168,18 @@ func (p *poller) receive() {
 			driver.Sleep(c.open, retryDelay)
 			continue
 		}
+
 		var waiting *time.Timer
 		if !accepted {
 			waiting = time.AfterFunc(readyAfter, c.setReady)
 		}
+
 		messages, err := q.session.Receive(c.polling, q.MessageQueue,
 			min(cmp.Or(c.cfg.PullBatch, maxReceiveBatch), maxReceiveBatch), attemptID)
 		if waiting != nil {
 			waiting.Stop()
 		}
+
 		if err != nil {
 			if c.open.Err() == nil {
 				c.failed(driver.OpPop, err)
@@ -173,6 +187,7 @@ func (p *poller) receive() {
 			driver.Sleep(c.open, retryDelay)
 			continue
 		}
+
 		accepted = true
 		attemptID = rand.Text()
 		c.setReady()
@@ -188,6 +203,7 @@ func (p *poller) dispatch(q *queue, messages []*v2.Message) {
 	if ordered {
 		slices.SortStableFunc(messages, func(a, b *v2.Message) int { return cmp.Compare(queueOf(a), queueOf(b)) })
 	}
+
 	for len(messages) > 0 {
 		n := 1
 		for ordered && n < len(messages) && queueOf(messages[n]) == queueOf(messages[0]) {
@@ -205,7 +221,9 @@ func (c *consumer) processJobs() {
 			if c.ctx.Err() != nil || (c.cfg.Invisible > 0 && time.Since(j.received) > c.cfg.Invisible) {
 				break // the broker delivers them again
 			}
+
 			j.fill(&r, m)
+
 			if !j.process(&r, m) {
 				for _, m := range j.messages[i:] {
 					j.redeliver(m, 0)
@@ -236,6 +254,7 @@ func (j *job) fill(r *driver.Received, m *v2.Message) {
 		Priority:     uint8(min(system.GetPriority(), math.MaxUint8)),
 		Buffer:       r.Buffer,
 	}
+
 	if system.GetBodyEncoding() == v2.Encoding_GZIP {
 		r.Buffer = rocketmq.Decompress(r.Buffer[:0], m.Body)
 		r.Body = r.Buffer
@@ -334,6 +353,7 @@ func (p *poller) acknowledge() {
 		for range len(p.acks) {
 			entries = append(entries, <-p.acks)
 		}
+
 		if p.c.cfg.Mode == driver.Orderly {
 			p.c.acks.Go(func() { p.sendAcksWithRetry(entries) })
 		} else {
@@ -358,8 +378,10 @@ func (p *poller) sendAcks(entries []*v2.AckMessageEntry) (again []*v2.AckMessage
 	if q == nil {
 		return entries
 	}
+
 	ctx, cancel := p.c.Context(p.c.ctx)
 	defer cancel()
+
 	r, err := q.session.AckMessage(ctx, &v2.AckMessageRequest{Group: p.c.Group, Topic: q.Topic, Entries: entries})
 	for _, entry := range entries {
 		failure := grpcapi.Err(r, err)
@@ -368,10 +390,12 @@ func (p *poller) sendAcks(entries []*v2.AckMessageEntry) (again []*v2.AckMessage
 				failure = grpcapi.Err(r.Entries[i], nil)
 			}
 		}
+
 		p.c.failed(driver.OpAck, failure)
 		if code := grpcapi.CodeOf(failure); failure != nil && (code == 0 || code >= v2.Code_TOO_MANY_REQUESTS) {
 			again = append(again, entry)
 		}
 	}
+
 	return again
 }

@@ -31,6 +31,7 @@ func (f *fakeProxy) ChangeInvisibleDuration(
 
 func TestFailedSendBackIsRepeated(t *testing.T) {
 	t.Parallel()
+
 	for name, sendBack := range map[string]func(*job){
 		"dead letter": func(j *job) { j.forwardToDeadLetters(new(v2.Message), 1, 1) },
 		"retry":       func(j *job) { j.redeliver(new(v2.Message), 0) },

@@ -28,11 +28,14 @@ func (c *call) encode() {
 			body = compressed
 			encoding = v2.Encoding_GZIP
 		}
+
 		b = c.p.appendMessage(b, m, &driver.Item{Tag: m.Tag, Key: m.Key, Body: body, Properties: m.Properties}, encoding)
 	}
+
 	for i := range m.Batch {
 		b = c.p.appendMessage(b, m, &m.Batch[i], v2.Encoding_IDENTITY)
 	}
+
 	c.request = b
 }
 
@@ -44,9 +47,11 @@ func (p *producer) appendMessage(b []byte, m *driver.Message, item *driver.Item,
 	for _, property := range item.Properties {
 		b = appendProperty(b, property.Name, property.Value)
 	}
+
 	if m.Transaction != driver.TxNone && m.Check != driver.TxNone {
 		b = appendProperty(b, driver.CheckProperty, m.Check.Name())
 	}
+
 	b = nest(appendNumber(p.appendSystemProperties(b, m, item), 5, int64(encoding)), len(b), 3, 0)
 	b = protowire.AppendVarint(protowire.AppendTag(b, 4, protowire.BytesType), uint64(len(item.Body)))
 	return append(nest(b, message, 1, len(item.Body)), item.Body...)
@@ -56,6 +61,7 @@ func (p *producer) appendSystemProperties(b []byte, m *driver.Message, item *dri
 	b = appendString(appendString(b, 1, item.Tag), 2, item.Key)
 	var count [8]byte
 	binary.BigEndian.PutUint64(count[:], uint64(p.messages.Add(1)))
+
 	b = nest(hex.AppendEncode(append(b, p.idPrefix...), count[:]), len(b), 3, 0)
 	b = appendTime(b, 7, m.Called)
 	kind := v2.MessageType_NORMAL
@@ -72,6 +78,7 @@ func (p *producer) appendSystemProperties(b []byte, m *driver.Message, item *dri
 		kind = v2.MessageType_FIFO
 		b = appendString(b, 17, item.Key)
 	}
+
 	return appendNumber(b, 6, int64(kind))
 }
 

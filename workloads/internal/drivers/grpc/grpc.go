@@ -82,17 +82,20 @@ func (c *client) start(ctx context.Context, stagger float64) error {
 	c.outdated = make(chan struct{}, 1)
 	c.stopped = make(chan struct{})
 	c.routes = make([][]*v2.MessageQueue, len(c.Topics))
+
 	if err := c.update(ctx); err != nil {
 		close(c.stopped)
 		_ = c.close(ctx) // err says what matters
 		return err
 	}
+
 	go c.maintain(heartbeatInterval - time.Duration(stagger*float64(heartbeatInterval)))
 	return nil
 }
 
 func (c *client) maintain(first time.Duration) {
 	defer close(c.stopped)
+
 	for wait := first; ; wait = heartbeatInterval {
 		select {
 		case <-time.After(wait):
@@ -100,11 +103,13 @@ func (c *client) maintain(first time.Duration) {
 		case <-c.ctx.Done():
 			return
 		}
+
 		began := time.Now()
 		c.failed(driver.OpMembership, c.update(c.ctx))
 		if len(c.Topics) > 1 { // so many routes take time, and must not be queried without a break
 			driver.Sleep(c.ctx, min(time.Since(began), heartbeatInterval))
 		}
+
 		driver.Sleep(c.ctx, retryDelay)
 	}
 }
@@ -120,6 +125,7 @@ func (c *client) update(ctx context.Context) (failure error) {
 		}
 		c.routes[i] = route
 	}
+
 	sessions := map[string]*grpcapi.Session{}
 	usable := make([][]queue, len(c.routes))
 	for i, route := range c.routes {
@@ -132,16 +138,19 @@ func (c *client) update(ctx context.Context) (failure error) {
 				sessions[addr] = s
 				failure = cmp.Or(failure, err)
 			}
+
 			if s != nil {
 				usable[i] = append(usable[i], queue{q, addr, s})
 			}
 		}
 	}
+
 	for addr, s := range c.sessions {
 		if s != nil && s != sessions[addr] {
 			s.Close()
 		}
 	}
+
 	c.sessions = sessions
 	c.onRoutes(usable)
 	return failure
@@ -154,6 +163,7 @@ func (c *client) renewSession(ctx context.Context, addr string) (*grpcapi.Sessio
 			return s, err
 		}
 	}
+
 	s, err := c.Open(ctx, addr, c.onCommand)
 	if err == nil {
 		context.AfterFunc(s.Ended, c.refresh)

@@ -64,6 +64,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 		_ = p.close(ctx) // err says what matters
 		return nil, err
 	}
+
 	for _, l := range p.table.Load().all { // so that the first sends do not wait for their connection
 		select {
 		case <-l.conn.Load().ready:
@@ -71,6 +72,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 		case <-ctx.Done():
 		}
 	}
+
 	return p, nil
 }
 
@@ -89,12 +91,14 @@ func (p *producer) setRoutes(routes [][]queue) {
 			t.queues[topic] = append(t.queues[topic], t.all[i])
 		}
 	}
+
 	for _, l := range t.all {
 		l.headers.Store(&callHeaders{
 			p.headers(l.addr, v2.MessagingService_SendMessage_FullMethodName),
 			p.headers(l.addr, v2.MessagingService_EndTransaction_FullMethodName),
 		})
 	}
+
 	p.table.Store(t)
 }
 
@@ -103,12 +107,14 @@ func (p *producer) headers(addr, method string) (fields []hpack.HeaderField) {
 	if p.d.TLS != nil {
 		scheme = "https"
 	}
+
 	for pair := range slices.Chunk(append([]string{
 		":method", "POST", ":scheme", scheme, ":path", method, ":authority", addr, "content-type", "application/grpc",
 		"te", "trailers", "grpc-timeout", fmt.Sprintf("%dm", min(p.cfg.Timeout.Milliseconds()+1, 99_999_999)),
 	}, p.Metadata()...), 2) {
 		fields = append(fields, hpack.HeaderField{Name: pair[0], Value: pair[1]})
 	}
+
 	return fields
 }
 
@@ -124,16 +130,19 @@ func (p *producer) Enqueue(m *driver.Message) {
 		p.cfg.Done(m, grpcapi.ResultOf(grpcapi.ErrClosed))
 		return
 	}
+
 	c := p.callOf(m)
 	links := p.table.Load().queues[m.TopicIndex]
 	if len(links) == 0 {
 		c.finish(errNoProxy)
 		return
 	}
+
 	n := int64(m.Queue)
 	if n < 0 {
 		n = p.sends.Add(1)/int64(len(p.Topics)) + int64(p.cfg.Stagger*float64(len(links)))
 	}
+
 	c.to = links[n%int64(len(links))]
 	c.headers = &c.to.headers.Load().send
 	c.encode()
@@ -188,6 +197,7 @@ func (c *call) begin() {
 		if conn.start(&c.stream) {
 			return
 		}
+
 		l.mu.Lock()
 		if l.conn.Load() == conn {
 			l.conn.Store(dial(c.p.ctx, l.addr, c.p.d.TLS, c.p.cfg.Timeout))
@@ -204,6 +214,7 @@ func (c *call) complete(response []byte, err error) {
 		c.finish(nil)
 		return
 	}
+
 	r := new(v2.SendMessageResponse)
 	if err == nil {
 		err = proto.Unmarshal(response, r)
@@ -212,6 +223,7 @@ func (c *call) complete(response []byte, err error) {
 		c.finish(err)
 		return
 	}
+
 	c.request, err = proto.MarshalOptions{}.MarshalAppend(append(c.request[:0], make([]byte, messagePrefix)...),
 		&v2.EndTransactionRequest{
 			Topic:         c.p.Topics[c.m.TopicIndex],
@@ -220,11 +232,13 @@ func (c *call) complete(response []byte, err error) {
 			Resolution:    decision,
 			Source:        v2.TransactionSource_SOURCE_CLIENT,
 		})
+
 	c.ending = true
 	if err != nil {
 		c.finish(err)
 		return
 	}
+
 	c.headers = &c.to.headers.Load().endTransaction
 	l := c.to // only the proxy that stored the half message knows the transaction
 	c.begin()
@@ -241,6 +255,7 @@ func (c *call) finish(err error) {
 	if err != nil && r.Outcome != driver.Busy {
 		p.refresh()
 	}
+
 	p.cfg.Done(c.m, r)
 	p.inFlight.End()
 }
@@ -254,9 +269,11 @@ func (p *producer) checkTransaction(s *grpcapi.Session, command *v2.TelemetryCom
 	if !decided {
 		return
 	}
+
 	go func() { // a proxy drops checks that are not read at once
 		ctx, cancel := p.Context(p.ctx)
 		defer cancel()
+
 		p.failed(driver.OpEndTransaction, grpcapi.Err(s.EndTransaction(ctx, &v2.EndTransactionRequest{
 			Topic:         p.d.TopicOf(m.GetTopic()),
 			MessageId:     m.GetSystemProperties().GetMessageId(),

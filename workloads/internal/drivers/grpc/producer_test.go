@@ -44,6 +44,7 @@ func startFake(t *testing.T, send func(*v2.SendMessageRequest) (*v2.Status, erro
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f := &fakeProxy{server: grpc.NewServer(options...), addr: l.Addr().String(), send: send}
 	v2.RegisterMessagingServiceServer(f.server, f)
 	go f.server.Serve(l)
@@ -58,6 +59,7 @@ func (f *fakeProxy) QueryRoute(_ context.Context, r *v2.QueryRouteRequest) (*v2.
 	if e := f.advertise.Load(); e != nil {
 		r.Endpoints = e
 	}
+
 	q := &v2.MessageQueue{
 		Topic: r.Topic, Permission: v2.Permission_READ_WRITE, Broker: &v2.Broker{Name: "a", Endpoints: r.Endpoints},
 	}
@@ -70,10 +72,12 @@ func (f *fakeProxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 		if err != nil {
 			return err
 		}
+
 		c.Status = statusOK
 		if publishing := c.GetSettings().GetPublishing(); publishing != nil {
 			publishing.MaxBodySize = 1 << 20
 		}
+
 		s.Send(c)
 	}
 }
@@ -100,6 +104,7 @@ func newDriver(t *testing.T, o driver.Options) *Driver {
 // newSender returns a function that sends a message and waits for its result.
 func newSender(t *testing.T, d *Driver, topic string) func(driver.Message) driver.Result {
 	t.Helper()
+
 	p, err := d.NewProducer(t.Context(), driver.ProducerConfig{
 		Topic: topic, Timeout: time.Minute, DelayLevels: []time.Duration{0, time.Second, time.Hour},
 		Done: func(m *driver.Message, r driver.Result) { m.Token.(chan driver.Result) <- r },
@@ -108,6 +113,7 @@ func newSender(t *testing.T, d *Driver, topic string) func(driver.Message) drive
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Close(context.Background()) })
+
 	return func(m driver.Message) driver.Result {
 		done := make(chan driver.Result, 1)
 		m.Token = done
@@ -121,15 +127,18 @@ func newSender(t *testing.T, d *Driver, topic string) func(driver.Message) drive
 
 func TestEncoding(t *testing.T) {
 	t.Parallel()
+
 	requests := make(chan *v2.SendMessageRequest, 1)
 	f := startFake(t, func(r *v2.SendMessageRequest) (*v2.Status, error) {
 		requests <- r
 		return statusOK, nil
 	})
+
 	d := newDriver(t, driver.Options{Addresses: []string{f.addr}, Namespace: "ns"})
 	if err := d.CheckSend(t.Context(), "", "ns%bare", nil); err != nil {
 		t.Fatal(err)
 	}
+
 	send := newSender(t, d, "ns%bare")
 	now := time.Unix(1_800_000_000, 5)
 	body := bytes.Repeat([]byte("x"), 200)
@@ -162,6 +171,7 @@ func TestEncoding(t *testing.T) {
 		if r := send(c.m); r != (driver.Result{Queue: -1, Offset: -1}) {
 			t.Fatalf("%+v", r)
 		}
+
 		got := <-requests
 		want := new(v2.SendMessageRequest)
 		for range c.m.Messages() {
@@ -169,14 +179,17 @@ func TestEncoding(t *testing.T) {
 				Topic: &v2.Resource{ResourceNamespace: "ns", Name: "bare"}, UserProperties: c.user, SystemProperties: c.want, Body: body,
 			})
 		}
+
 		for _, m := range got.Messages {
 			ids[m.SystemProperties.MessageId] = true
 			m.SystemProperties.MessageId = ""
 		}
+
 		if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 			t.Error(diff)
 		}
 	}
+
 	if len(ids) != 7 {
 		t.Errorf("IDs of 7 messages: %v", ids)
 	}
@@ -184,6 +197,7 @@ func TestEncoding(t *testing.T) {
 
 func TestOutcomes(t *testing.T) {
 	t.Parallel()
+
 	cases := []struct {
 		code   v2.Code
 		remark string
@@ -201,10 +215,12 @@ func TestOutcomes(t *testing.T) {
 		{v2.Code_UNAUTHORIZED, "100% 拒绝", status.Error(codes.PermissionDenied, "100% 拒绝"), driver.Rejected},
 		{0, "rpc error: code = Unavailable desc = stopping", status.Error(codes.Unavailable, "stopping"), driver.Broken},
 	}
+
 	f := startFake(t, func(r *v2.SendMessageRequest) (*v2.Status, error) {
 		c := cases[r.Messages[0].Body[0]]
 		return &v2.Status{Code: c.code, Message: c.remark}, c.err
 	})
+
 	d := newDriver(t, driver.Options{Addresses: []string{f.addr}})
 	send := newSender(t, d, "t")
 	for i, c := range cases {
@@ -231,6 +247,7 @@ func TestUnresolvedTransactionIsUnknown(t *testing.T) {
 
 func TestLargeMessagesOverTLS(t *testing.T) {
 	t.Parallel()
+
 	web := httptest.NewTLSServer(nil) // for its certificate
 	web.Close()
 	body := bytes.Repeat([]byte("0123456"), 20_000)
@@ -240,6 +257,7 @@ func TestLargeMessagesOverTLS(t *testing.T) {
 		}
 		return statusOK, nil
 	}, grpc.Creds(credentials.NewServerTLSFromCert(&web.TLS.Certificates[0])), grpc.MaxConcurrentStreams(6))
+
 	d := newDriver(t, driver.Options{Addresses: []string{f.addr}, TLS: &tls.Config{InsecureSkipVerify: true}})
 	send := newSender(t, d, "t")
 	var all sync.WaitGroup
@@ -250,6 +268,7 @@ func TestLargeMessagesOverTLS(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	_, err := d.NewProducer(t.Context(), driver.ProducerConfig{Topic: "t", MaxSend: 2 << 20, Timeout: time.Minute})
 	if err == nil || !strings.Contains(err.Error(), "maxMessageSize") {
@@ -285,12 +304,14 @@ func TestSeveralEndpoints(t *testing.T) {
 
 func TestCloseEndsSendsInFlight(t *testing.T) {
 	t.Parallel()
+
 	ctx, cancel := context.WithCancel(t.Context())
 	f := startFake(t, func(*v2.SendMessageRequest) (*v2.Status, error) {
 		cancel()
 		<-t.Context().Done()
 		return nil, nil
 	})
+
 	var got []driver.Outcome
 	p, err := newDriver(t, driver.Options{Addresses: []string{f.addr}}).NewProducer(t.Context(), driver.ProducerConfig{
 		Topic: "t", Timeout: time.Hour, Done: func(_ *driver.Message, r driver.Result) { got = append(got, r.Outcome) },
@@ -298,6 +319,7 @@ func TestCloseEndsSendsInFlight(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p.Send(&driver.Message{Queue: -1})
 	p.Close(ctx)
 	p.Send(&driver.Message{Queue: -1})

@@ -20,6 +20,7 @@ func TestFilterRetryAndDeadLetter(t *testing.T) {
 	if got := await("bad/1"); slices.Contains(got, "other/0") || got[0] != "bad/0" {
 		t.Errorf("deliveries: %q", got)
 	}
+
 	waitFor(t, "the dead letter queue", func() bool { // the broker creates it for the first dead letter
 		return newDriver(t, driver.Options{Addresses: []string{c.Proxy()}}).CheckSend(t.Context(), "", "%DLQ%plain", nil) == nil
 	})

@@ -60,6 +60,7 @@ func (p *Proxies) Consumer(cfg *driver.ConsumerConfig) *Client {
 		c.kind = v2.ClientType_SIMPLE_CONSUMER
 		c.invisible = durationpb.New(cmp.Or(cfg.Invisible, driver.DefaultInvisible))
 	}
+
 	c.filter = &v2.FilterExpression{Type: v2.FilterType_TAG, Expression: cmp.Or(cfg.Tags, "*")}
 	if cfg.SQL != "" {
 		c.filter = &v2.FilterExpression{Type: v2.FilterType_SQL, Expression: cfg.SQL}
@@ -78,6 +79,7 @@ func (c *Client) Metadata() []string {
 	if c.p.User == "" {
 		return pairs
 	}
+
 	mac := hmac.New(sha1.New, []byte(c.p.Password))
 	mac.Write([]byte(now))
 	return append(pairs, "authorization", fmt.Sprintf(
@@ -100,6 +102,7 @@ func (c *Client) Route(ctx context.Context, topic *v2.Resource) (queues []*v2.Me
 		err = i18n.Errorf("proxy %s: %w", addr, err)
 		c.endpoint.Add(1)
 	}
+
 	queues = slices.DeleteFunc(queues, c.cannotUse)
 	if err == nil && len(queues) == 0 {
 		err = i18n.Errorf(
@@ -139,6 +142,7 @@ func endpointsOf(addr string) *v2.Endpoints {
 	} else if ip.Is6() {
 		scheme = v2.AddressScheme_IPv6
 	}
+
 	return &v2.Endpoints{Scheme: scheme, Addresses: []*v2.Address{{Host: host, Port: int32(port)}}}
 }
 
@@ -166,18 +170,22 @@ func (c *Client) Open(ctx context.Context, addr string, handle func(*Session, *v
 	if s.MessagingServiceClient, err = c.p.stub(addr, c.number); err != nil {
 		return nil, err
 	}
+
 	s.Ended, s.Close = context.WithCancel(context.Background())
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
+
 	var command *v2.TelemetryCommand
 	stream, err := s.Telemetry(metadata.AppendToOutgoingContext(s.Ended, c.Metadata()...))
 	if err == nil {
 		_ = stream.Send(&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: c.settings(addr)}}) // Recv has the error
 	}
+
 	for err == nil && command.GetStatus() == nil { // a transaction check that comes first is repeated later
 		command, err = stream.Recv()
 	}
+
 	if err = Err(command, err); err != nil {
 		s.Close()
 		if CodeOf(err) == 0 && !slices.Contains(c.p.Addresses, addr) {
@@ -186,6 +194,7 @@ func (c *Client) Open(ctx context.Context, addr string, handle func(*Session, *v
 		}
 		return nil, err
 	}
+
 	s.Settings = command.GetSettings()
 	go func() {
 		defer s.Close()
@@ -204,6 +213,7 @@ func (c *Client) settings(addr string) *v2.Settings {
 		UserAgent:      &v2.UA{Language: v2.Language_GOLANG, Version: "rmqbench"},
 		PubSub:         &v2.Settings_Publishing{Publishing: &v2.Publishing{Topics: c.Topics}},
 	}
+
 	if c.Group != nil {
 		all := &v2.Subscription{Group: c.Group}
 		for _, topic := range c.Topics {
@@ -211,6 +221,7 @@ func (c *Client) settings(addr string) *v2.Settings {
 		}
 		s.PubSub = &v2.Settings_Subscription{Subscription: all}
 	}
+
 	return s
 }
 
@@ -241,6 +252,7 @@ func (s *Session) receive(
 	ctx, cancel := s.c.Context(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.Ended, cancel)()
+
 	stream, err := s.ReceiveMessage(ctx, &v2.ReceiveMessageRequest{
 		Group:              s.c.Group,
 		MessageQueue:       &v2.MessageQueue{Topic: q.Topic, Id: -1, Broker: q.Broker},
@@ -251,6 +263,7 @@ func (s *Session) receive(
 		LongPollingTimeout: durationpb.New(driver.PollTime),
 		AttemptId:          &attemptID,
 	})
+
 	var messages []*v2.Message
 	var part, status *v2.ReceiveMessageResponse
 	for err == nil {
@@ -261,6 +274,7 @@ func (s *Session) receive(
 			status = part
 		}
 	}
+
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
@@ -274,6 +288,7 @@ func (s *Session) receive(
 func (s *Session) Redeliver(ctx context.Context, topic *v2.Resource, m *v2.Message, d time.Duration) error {
 	ctx, cancel := s.c.Context(ctx)
 	defer cancel()
+
 	return Err(s.ChangeInvisibleDuration(ctx, &v2.ChangeInvisibleDurationRequest{
 		Group:             s.c.Group,
 		Topic:             topic,

@@ -37,6 +37,7 @@ func Capabilities(name string) driver.Capabilities {
 		if why.IsZero() {
 			return i18n.None
 		}
+
 		return i18n.Sprintf("%s; use --driver wire, which also works through a proxy's remoting port", why)
 	}}
 }
@@ -102,15 +103,18 @@ func (p *Proxies) Close() (err error) {
 func (p *Proxies) stub(addr string, client int) (v2.MessagingServiceClient, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.conns == nil {
 		return nil, i18n.Errorf("the driver is closed")
 	}
+
 	key := connKey{addr, client % maxConnections}
 	if p.conns[key] == nil {
 		transport := insecure.NewCredentials()
 		if p.TLS != nil {
 			transport = credentials.NewTLS(p.TLS)
 		}
+
 		redial := backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1, MaxDelay: 100 * time.Millisecond}
 		conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(transport),
 			grpc.WithDisableRetry(), grpc.WithDisableServiceConfig(), grpc.WithNoProxy(),
@@ -120,8 +124,10 @@ func (p *Proxies) stub(addr string, client int) (v2.MessagingServiceClient, erro
 		if err != nil {
 			return nil, i18n.Errorf("endpoint %s: %w", addr, err)
 		}
+
 		p.conns[key] = conn
 	}
+
 	return v2.NewMessagingServiceClient(p.conns[key]), nil
 }
 
@@ -164,6 +170,7 @@ func ParseHandle(handle string) (broker string, queue int32, retry bool) {
 	for i := range words {
 		words[i], handle, _ = strings.Cut(handle, " ")
 	}
+
 	id, err := strconv.ParseInt(words[6], 10, 32)
 	if err != nil {
 		return "", -1, false

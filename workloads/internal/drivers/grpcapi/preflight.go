@@ -41,6 +41,7 @@ func (p *Proxies) CheckReceive(ctx context.Context, cfg driver.ConsumerConfig) e
 		if err := CheckOrdered(s.Settings, &cfg); err != nil {
 			return err
 		}
+
 		began := time.Now()
 		_, err := s.receive(ctx, q, &v2.FilterExpression{Type: v2.FilterType_SQL, Expression: "(rmqbench"}, 1, "")
 		switch code := CodeOf(err); {
@@ -52,6 +53,7 @@ func (p *Proxies) CheckReceive(ctx context.Context, cfg driver.ConsumerConfig) e
 		case code != 0 && causeOf(err) == nil: // the filter, or something that the first real pop will show
 			return nil
 		}
+
 		return err
 	})
 }
@@ -72,6 +74,7 @@ func (p *Proxies) detectBareNames(ctx context.Context, topic string) {
 	if !prefixed || p.Namespace == "" {
 		return
 	}
+
 	c := p.Producer(topic)
 	if _, err := c.Route(ctx, c.Topics[0]); CodeOf(err) == v2.Code_TOPIC_NOT_FOUND {
 		if _, err := c.Route(ctx, p.Resource(bare)); err == nil {
@@ -86,6 +89,7 @@ func checkBrokers(ctx context.Context, c *Client, check func(*Session, *v2.Messa
 	if err != nil {
 		return classify(err)
 	}
+
 	for _, q := range slices.CompactFunc(queues, func(a, b *v2.MessageQueue) bool {
 		return a.Broker.GetName() == b.Broker.GetName()
 	}) {
@@ -98,6 +102,7 @@ func checkBrokers(ctx context.Context, c *Client, check func(*Session, *v2.Messa
 			return classify(err)
 		}
 	}
+
 	return nil
 }
 
@@ -125,5 +130,6 @@ func causeOf(err error) error {
 	case code == v2.Code_UNAUTHORIZED:
 		return driver.ErrUnauthenticated
 	}
+
 	return nil
 }

@@ -67,10 +67,12 @@ func ResultOf(err error) driver.Result {
 	if err == nil {
 		return r
 	}
+
 	e := clientError("", err)
 	r.Outcome = driver.Broken
 	r.Code = e.Code
 	r.Remark = e.Text
+
 	switch code := v2.Code(e.Code); {
 	case errors.Is(err, ErrUnsent):
 		r.Outcome = driver.Unsent
@@ -85,6 +87,7 @@ func ResultOf(err error) driver.Result {
 	default:
 		r.Outcome = driver.Rejected
 	}
+
 	return r
 }
 
@@ -133,6 +136,7 @@ func (p Protocol) Explain(code int32, kind string) (e driver.Explanation, ok boo
 			return e, true
 		}
 	}
+
 	if row, own := explanations[v2.Code(code)]; own {
 		return driver.Explanation{ID: fmt.Sprint(code), Meaning: row[0], Setting: row[1], Help: row[2]}, true
 	}

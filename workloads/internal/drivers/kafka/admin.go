@@ -59,6 +59,7 @@ func (a *Admin) CreateTopics(
 	if err != nil {
 		return nil, explain(err)
 	}
+
 	settings := map[string]*string{"message.timestamp.type": new("LogAppendTime")}
 	for missing := range slices.Chunk(slices.DeleteFunc(slices.Clone(topics), existing.Has), topicsPerRequest) {
 		responses, err := a.admin.CreateTopics(ctx, int32(queues), -1, settings, missing...)
@@ -69,10 +70,12 @@ func (a *Admin) CreateTopics(
 				err = i18n.Errorf("%w: %s", r.Err, r.ErrMessage)
 			}
 		}
+
 		if err != nil {
 			return created, explain(err)
 		}
 	}
+
 	_, err = listOffsets(ctx, a.admin.ListEndOffsets, topics...) // only a leader that is ready responds
 	return created, err
 }
@@ -124,10 +127,12 @@ func (a *Admin) eachPosition(
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 		return explain(err)
 	}
+
 	starts, err := listOffsets(ctx, a.admin.ListStartOffsets, topics...)
 	if err != nil {
 		return err
 	}
+
 	ends, err := listOffsets(ctx, a.admin.ListEndOffsets, topics...)
 	ends.Each(func(end kadm.ListedOffset) {
 		p := driver.Position{Min: starts[end.Topic][end.Partition].Offset, Max: end.Offset, Committed: -1}
@@ -162,9 +167,11 @@ func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place
 			return a.admin.ListOffsetsAfterMilli(ctx, to.At.UnixMilli(), topics...)
 		}, topic)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	set := map[driver.Queue]int64{}
 	commits := kadm.Offsets{}
 	for q, p := range positions {
@@ -176,8 +183,10 @@ func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place
 				set[q] = min(max(to.Offset, p.Min), p.Max)
 			}
 		}
+
 		commits.AddOffset(topic, q.ID, set[q], -1)
 	}
+
 	for range maxEvictions {
 		if err = a.evict(ctx, group); err == nil {
 			err = a.admin.CommitAllOffsets(ctx, group, commits)
@@ -186,6 +195,7 @@ func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place
 			return set, nil
 		}
 	}
+
 	return nil, explain(err)
 }
 
@@ -196,10 +206,12 @@ func (a *Admin) evict(ctx context.Context, group string) error {
 	if err != nil || len(described[group].Members) == 0 {
 		return explain(err)
 	}
+
 	request := kmsg.LeaveGroupRequest{Group: group}
 	for _, m := range described[group].Members {
 		request.Members = append(request.Members, kmsg.LeaveGroupRequestMember{MemberID: m.MemberID})
 	}
+
 	_, err = request.RequestWith(ctx, a.client) // the caller's next request fails if members remain
 	return err
 }
@@ -233,11 +245,13 @@ func (a *Admin) read(ctx context.Context, topic string, ranges map[driver.Queue]
 			ends[q.ID] = p.Max
 		}
 	}
+
 	client, err := a.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: starts}), kgo.FetchMaxWait(backoff))
 	if err != nil {
 		return err
 	}
 	defer client.Close()
+
 	for len(ends) > 0 && err == nil {
 		fetches := client.PollFetches(ctx)
 		for r := range fetches.RecordsAll() {
@@ -248,7 +262,9 @@ func (a *Admin) read(ctx context.Context, topic string, ranges map[driver.Queue]
 				delete(ends, r.Partition)
 			}
 		}
+
 		err = fetches.Err()
 	}
+
 	return explain(err)
 }

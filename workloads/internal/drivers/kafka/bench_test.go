@@ -48,10 +48,12 @@ func BenchmarkAgainstProducerPerformance(b *testing.B) {
 			"acks=all", "linger.ms=0", "retries=0", "enable.idempotence=false", "max.in.flight.requests.per.connection=5",
 			"batch.size="+strconv.Itoa(maxBatchBytes), "max.request.size="+strconv.Itoa(8*maxBatchBytes),
 			"partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner"))(b)
+
 		steady := regexp.MustCompile(`steady state records sent, ([\d.]+) records/sec`).FindStringSubmatch(out)
 		if steady == nil {
 			b.Fatal(out)
 		}
+
 		tool := must(strconv.ParseFloat(steady[1], 64))(b)
 		own := driverRate(b, options)
 		b.Logf("ProducerPerformance %.0f/s, driver %.0f/s", tool, own)
@@ -70,6 +72,7 @@ func driverRate(b *testing.B, options driver.Options) float64 {
 	for range benchInFlight {
 		free <- &driver.Message{Topic: benchTopic, Queue: -1, Body: body}
 	}
+
 	p := must(must(New(options))(b).NewProducer(b.Context(), driver.ProducerConfig{
 		Topic: benchTopic, MaxInFlight: benchInFlight, Timeout: 2 * time.Minute, Done: func(m *driver.Message, r driver.Result) {
 			if r.Outcome != driver.Acked && !b.Failed() {
@@ -78,10 +81,13 @@ func driverRate(b *testing.B, options driver.Options) float64 {
 			free <- m
 		},
 	}))(b)
+
 	begin := time.Now()
+
 	for range benchMessages {
 		p.Send(<-free)
 	}
+
 	must(0, p.Close(b.Context()))(b)
 	return benchMessages / time.Since(begin).Seconds()
 }

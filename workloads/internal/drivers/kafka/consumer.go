@@ -50,6 +50,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 			return nil, err
 		}
 	}
+
 	requests, abort := context.WithCancel(context.Background())
 	c.abort = abort
 	if c.client, err = d.newClient(append(c.options(), kgo.WithContext(requests))...); err != nil {
@@ -59,6 +60,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 		c.client.Close()
 		return nil, explain(err)
 	}
+
 	ctx, c.stop = context.WithCancel(requests)
 	go c.poll(ctx)
 	return c, nil
@@ -69,6 +71,7 @@ func (c *consumer) options() []kgo.Opt {
 	if c.cfg.FromLast { // not AtEnd, which the client would resolve only after Ready
 		start = kgo.NewOffset().AfterMilli(time.Now().UnixMilli() + 1)
 	}
+
 	options := []kgo.Opt{
 		kgo.ClientID(cmp.Or(c.cfg.Instance, Name)), kgo.ConsumeTopics(c.cfg.Topics()...), kgo.ConsumeStartOffset(start),
 		kgo.FetchMaxWait(fetchMaxWait), kgo.RequestTimeoutOverhead(requestTimeout),
@@ -77,6 +80,7 @@ func (c *consumer) options() []kgo.Opt {
 		close(c.ready)
 		return options
 	}
+
 	var assigned sync.Once
 	return append(options, kgo.ConsumerGroup(c.cfg.Group), kgo.HeartbeatInterval(heartbeatInterval),
 		kgo.Balancers(kgo.StickyBalancer()), // an eager one, so that the first assignment is complete
@@ -109,6 +113,7 @@ type task struct {
 
 func (c *consumer) poll(ctx context.Context) {
 	defer close(c.stopped)
+
 	var pending sync.WaitGroup
 	batch := cmp.Or(c.cfg.PullBatch, max(maxPollRecords, c.cfg.Threads))
 	handlers := peer.StartHandlers(context.Background(), &c.cfg, batch, func(t *task) {
@@ -116,9 +121,11 @@ func (c *consumer) poll(ctx context.Context) {
 		t.done = peer.HandleInPlace(ctx, &c.cfg, &t.received)
 	})
 	defer handlers.Stop()
+
 	for tasks := make([]task, 0, batch); ctx.Err() == nil; tasks = tasks[:0] {
 		fetches := c.client.PollRecords(ctx, batch)
 		fetches.EachError(func(_ string, _ int32, err error) { c.report(driver.OpPull, err) })
+
 		for r := range fetches.RecordsAll() {
 			tasks = append(tasks, task{record: r, received: receive(r)})
 			t := &tasks[len(tasks)-1]
@@ -128,6 +135,7 @@ func (c *consumer) poll(ctx context.Context) {
 				handlers.Add(r.Partition, t)
 			}
 		}
+
 		pending.Wait()
 		c.mark(tasks)
 		c.client.AllowRebalance()
@@ -145,6 +153,7 @@ func receive(r *kgo.Record) driver.Received {
 		Body:       r.Value,
 		Properties: (*headers)(&r.Headers),
 	}
+
 	for _, h := range r.Headers {
 		switch h.Key {
 		case peer.TagProperty:
@@ -153,6 +162,7 @@ func receive(r *kgo.Record) driver.Received {
 			m.Identity = string(h.Value)
 		}
 	}
+
 	return m
 }
 
@@ -192,6 +202,7 @@ func (c *consumer) mark(tasks []task) {
 			last[len(last)-1] = r
 		}
 	}
+
 	c.client.MarkCommitRecords(last...)
 }
 
@@ -200,12 +211,15 @@ func (c *consumer) Ready() <-chan struct{} { return c.ready }
 func (c *consumer) Close(ctx context.Context) error {
 	defer c.client.CloseAllowingRebalance()
 	defer c.abort()
+
 	c.stop()
+
 	select {
 	case <-c.stopped:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	if c.cfg.Broadcast {
 		return nil
 	}

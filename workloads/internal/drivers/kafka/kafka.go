@@ -70,6 +70,7 @@ func unsupported(f workloads.Feature) i18n.Message {
 	case workloads.PopMode:
 		return i18n.Sprintf("it does not use Kafka's share groups; use another mode")
 	}
+
 	return i18n.None
 }
 
@@ -101,6 +102,7 @@ func newConfig(o driver.Options) (*config, error) {
 			plain.Auth{User: o.User, Pass: o.Password}.AsMechanism(), user.AsSha256Mechanism(), user.AsSha512Mechanism(),
 		},
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(o.Client)) {
 		if !c.set(key, o.Client[key]) {
 			return nil, i18n.Errorf(
@@ -109,6 +111,7 @@ func newConfig(o driver.Options) (*config, error) {
 				Name, key, secret.ConcealValue(key, o.Client[key]))
 		}
 	}
+
 	return c, nil
 }
 
@@ -131,6 +134,7 @@ func (c *config) set(key, value string) (ok bool) {
 		c.mechanisms = slices.DeleteFunc(c.mechanisms, func(m sasl.Mechanism) bool { return m.Name() != value })
 		ok = len(c.mechanisms) > 0
 	}
+
 	return ok && err == nil
 }
 
@@ -154,6 +158,7 @@ func explain(err error) error {
 	case isAny(kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed):
 		return i18n.Errorf("%w: %w", driver.ErrForbidden, err)
 	}
+
 	return err
 }
 

@@ -25,6 +25,7 @@ func TestClientOptions(t *testing.T) {
 				client.Close()
 			}
 		}
+
 		if valid != (err == nil) || (!valid && !strings.Contains(err.Error(), key+": "+value)) {
 			t.Errorf("%s: %v", option, err)
 		}
@@ -69,9 +70,11 @@ func TestRefusalWithRequestsInFlight(t *testing.T) {
 	c := must(newConfig(driver.Options{Addresses: []string{"127.0.0.1:1"}}))(t)
 	p.client = must(c.newClient(c.producerOptions(&p.cfg)...))(t)
 	defer p.client.Close()
+
 	if n := p.client.OptValue(kgo.MaxProduceRequestsInflightPerBroker); n != 5 {
 		t.Errorf("%v requests may be in flight, and 5 in Java's client", n)
 	}
+
 	before := time.Now()
 	after := time.Now().Add(time.Hour)
 	for i, step := range []struct {

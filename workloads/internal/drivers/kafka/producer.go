@@ -69,16 +69,19 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (_ 
 	if p.client, err = d.newClient(append(d.producerOptions(&cfg), kgo.WithHooks(p))...); err != nil {
 		return nil, err
 	}
+
 	ends, err := listOffsets(ctx, kadm.NewClient(p.client).ListEndOffsets, topics...)
 	if err != nil {
 		p.client.Close()
 		return nil, err
 	}
+
 	for i, topic := range topics {
 		p.topics[i].partitions = uint32(len(ends[topic]))
 		p.topics[i].pipelines = make([]pipeline, len(ends[topic]))
 		p.topics[i].next.Store(uint32(cfg.Stagger * float64(p.topics[i].partitions)))
 	}
+
 	return p, nil
 }
 
@@ -91,6 +94,7 @@ func (c *config) producerOptions(cfg *driver.ProducerConfig) []kgo.Opt {
 	if c.endsLinger(cfg) {
 		linger = batchLinger
 	}
+
 	options := []kgo.Opt{
 		kgo.ClientID(cmp.Or(cfg.Instance, Name)), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerLinger(linger), kgo.RecordRetries(c.retries),
@@ -101,6 +105,7 @@ func (c *config) producerOptions(cfg *driver.ProducerConfig) []kgo.Opt {
 		kgo.ProduceRequestTimeout(max(minTimeout, cfg.Timeout*2/3)), kgo.RequestTimeoutOverhead(max(minTimeout, cfg.Timeout/3)),
 		kgo.DialTimeout(cfg.Timeout), kgo.RecordDeliveryTimeout(max(time.Second, cfg.Timeout)),
 	}
+
 	if cfg.OneWay {
 		options = append(options, kgo.RequiredAcks(kgo.NoAck()))
 	} else if c.leaderAck {
@@ -108,6 +113,7 @@ func (c *config) producerOptions(cfg *driver.ProducerConfig) []kgo.Opt {
 	} else if c.retries > 0 { // brokers discard the copies that retries make; an idempotent client always allows maxRequests
 		return append(options, kgo.AllowIdempotentProduceCancellation())
 	}
+
 	return append(options, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(maxRequests))
 }
 
@@ -142,6 +148,7 @@ func (p *producer) Send(m *driver.Message) {
 		m.Driver = s
 		s.promise = s.complete
 	}
+
 	*s = send{
 		p:       p,
 		m:       m,
@@ -152,21 +159,26 @@ func (p *producer) Send(m *driver.Message) {
 		began:   time.Now(),
 		writes:  p.writes.Load(),
 	}
+
 	topic := &p.topics[m.TopicIndex]
 	queue := uint32(m.Queue)
 	if m.Queue < 0 {
 		queue = topic.next.Add(1) - 1
 	}
+
 	partition := int32(queue % topic.partitions)
 	if len(m.Batch) == 0 {
 		s.add(partition, &driver.Item{Tag: m.Tag, Key: m.Key, Body: m.Body, Properties: m.Properties})
 	}
+
 	for i := range m.Batch {
 		s.add(partition, &m.Batch[i])
 	}
+
 	for i := range s.records {
 		p.client.Produce(context.Background(), &s.records[i], s.promise)
 	}
+
 	if p.endsLinger {
 		_ = p.client.Flush(withoutWaiting) // its only error is that of the context
 	}
@@ -184,9 +196,11 @@ func (s *send) add(partition int32, item *driver.Item) {
 	if item.Tag != "" {
 		s.headers = append(s.headers, kgo.RecordHeader{Key: peer.TagProperty, Value: s.bytes(item.Tag)})
 	}
+
 	for _, property := range item.Properties {
 		s.headers = append(s.headers, kgo.RecordHeader{Key: property.Name, Value: s.bytes(property.Value)})
 	}
+
 	s.records = append(s.records, kgo.Record{
 		Topic:     s.m.Topic,
 		Partition: partition,
@@ -214,9 +228,11 @@ func (s *send) complete(last *kgo.Record, err error) {
 		s.failed = s.failed + 1
 		s.err = cmp.Or(s.err, err)
 	}
+
 	if s.stored+s.failed < len(s.records) {
 		return
 	}
+
 	result := driver.Result{Broker: peer.Broker, Queue: last.Partition, Offset: -1}
 	if s.err != nil {
 		s.p.client.ForceMetadataRefresh() // the client looks for a new leader only if it retries
@@ -227,6 +243,7 @@ func (s *send) complete(last *kgo.Record, err error) {
 	} else if first := s.records[0].Offset; last.Offset == first+int64(s.stored-1) {
 		result.Offset = first
 	}
+
 	s.p.cfg.Done(s.m, result)
 }
 
@@ -237,6 +254,7 @@ func (s *send) classify(line *pipeline) (_ driver.Outcome, code int32) {
 	if responded {
 		code = int32(response.Code)
 	}
+
 	switch {
 	case responded && isRefusal(response) && line.recordRefusal(s) && s.stored == 0 && !s.p.retries:
 		return driver.Rejected, code
@@ -245,6 +263,7 @@ func (s *send) classify(line *pipeline) (_ driver.Outcome, code int32) {
 	case response == kerr.RequestTimedOut || time.Since(s.began) >= s.p.cfg.Timeout*9/10:
 		return driver.Timeout, code
 	}
+
 	return driver.Broken, code
 }
 

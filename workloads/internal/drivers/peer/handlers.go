@@ -28,6 +28,7 @@ func StartHandlers[M any](ctx context.Context, cfg *driver.ConsumerConfig, prefe
 		if i == 0 || cfg.Mode == driver.Orderly {
 			h.lanes = append(h.lanes, make(chan M, prefetch))
 		}
+
 		lane := h.lanes[len(h.lanes)-1]
 		h.running.Go(func() {
 			for m := range lane {
@@ -37,6 +38,7 @@ func StartHandlers[M any](ctx context.Context, cfg *driver.ConsumerConfig, prefe
 			}
 		})
 	}
+
 	return h
 }
 

@@ -34,6 +34,7 @@ func Dial[C any](
 	if deadline, ok := ctx.Deadline(); ok { // a caller with more time shares it out
 		timeout = max(timeout, time.Until(deadline)/time.Duration(max(1, len(addresses))))
 	}
+
 	var errs []error
 	for i := range addresses {
 		index = (first + i) % len(addresses)
@@ -43,11 +44,13 @@ func Dial[C any](
 		if err == nil {
 			return c, index, nil
 		}
+
 		errs = append(errs, i18n.Errorf("%s: %w", addresses[index], err))
 		if driver.IsSetupError(err) {
 			break
 		}
 	}
+
 	return c, index, errors.Join(errs...)
 }
 
@@ -71,12 +74,15 @@ func (l *Link[C]) Open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, l.stop = context.WithCancel(context.WithoutCancel(ctx))
 	l.ready = make(chan struct{})
 	l.done = make(chan error, 1)
 	close(l.ready)
+
 	go func() {
 		defer close(l.done)
+
 		for err = l.Serve(ctx, c); ctx.Err() == nil; {
 			l.Report(err)
 			time.Sleep(redialPause)
@@ -84,6 +90,7 @@ func (l *Link[C]) Open(ctx context.Context) error {
 				err = l.Serve(ctx, c)
 			}
 		}
+
 		if !errors.Is(err, context.Canceled) {
 			l.done <- err
 		}

@@ -24,6 +24,7 @@ func (s *fakeSender) Write(ctx context.Context, m *driver.Message) func() driver
 		<-ctx.Done()
 		return func() driver.Result { return Failure(ctx, ctx.Err()) }
 	}
+
 	return func() driver.Result {
 		select {
 		case <-time.After(time.Duration(m.Sequence) * time.Second):
@@ -47,6 +48,7 @@ func (s *fakeSender) Serve(ctx context.Context) error {
 
 func TestProducer(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		results := make(chan driver.Result, 10)
 		senders := make(chan *fakeSender, 10)
@@ -136,6 +138,7 @@ func TestDialStopsAtRejectedLogin(t *testing.T) {
 
 func TestOrderlyHandlers(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var ended []int
@@ -145,9 +148,11 @@ func TestOrderlyHandlers(t *testing.T) {
 			defer mu.Unlock()
 			ended = append(ended, seconds)
 		})
+
 		for _, m := range [][2]int{{0, 3}, {0, 1}, {1, 2}, {0, 9}, {0, 5}} {
 			h.Add(int32(m[0]), m[1])
 		}
+
 		time.Sleep(5 * time.Second)
 		h.Stop() // during 9, before 5
 		if want := []int{2, 3, 1, 9}; !slices.Equal(ended, want) {

@@ -73,13 +73,16 @@ func NewProducer(ctx context.Context, cfg driver.ProducerConfig, addresses []str
 		}
 		return s, err
 	}
+
 	p.link.Serve = func(ctx context.Context, s Sender) error {
 		defer p.sender.Store(nil)
 		return s.Serve(ctx)
 	}
+
 	if err := p.link.Open(ctx); err != nil {
 		return nil, err
 	}
+
 	ctx, p.abort = context.WithCancel(context.Background())
 	p.running.Go(func() { p.write(ctx) })
 	return p, nil
@@ -105,6 +108,7 @@ func (p *Producer) write(producer context.Context) {
 			shared, cancel := context.WithDeadline(producer, s.deadline.Add(p.cfg.Timeout/1000))
 			ctx, _ = shared, cancel // its deadline or Close releases it
 		}
+
 		switch sender := p.sender.Load(); {
 		case sender == nil:
 			p.refuse(s.m, "no connection")
@@ -118,6 +122,7 @@ func (p *Producer) write(producer context.Context) {
 			waiters[r] <- written{s.m, (*sender).Write(ctx, s.m)}
 		}
 	}
+
 	for _, pending := range waiters {
 		close(pending)
 	}
@@ -144,12 +149,14 @@ func (p *Producer) Close(ctx context.Context) error {
 		p.abort()
 		p.link.stop()
 	})()
+
 	p.mu.Lock()
 	if !p.closed {
 		p.closed = true
 		close(p.queue)
 	}
 	p.mu.Unlock()
+
 	p.running.Wait()
 	_ = p.link.Close(ctx) // every send has its result
 	return ctx.Err()

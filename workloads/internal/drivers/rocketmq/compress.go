@@ -43,13 +43,16 @@ func Compress(dst, body []byte, algorithm workloads.Compression, from int) (_ []
 	if algorithm == "" || len(body) < cmp.Or(from, workloads.CompressFrom) {
 		return body, false
 	}
+
 	c := codecs.Get().(*codec)
 	defer c.release()
+
 	w := c.writers[algorithm]
 	if w == nil {
 		w = newCompressor(algorithm)
 		c.writers[algorithm] = w
 	}
+
 	c.out = *bytes.NewBuffer(dst)
 	w.Reset(&c.out)
 	_, _ = w.Write(body) // writing to memory cannot fail
@@ -68,6 +71,7 @@ func newCompressor(algorithm workloads.Compression) compressor {
 		w, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
 		return w
 	}
+
 	w, _ := zlib.NewWriterLevel(nil, zlibLevel)
 	return w
 }
@@ -88,6 +92,7 @@ func Decompress(dst, body []byte) []byte {
 
 func (c *codec) newReader(body []byte) (_ io.Reader, err error) {
 	c.in.Reset(body)
+
 	switch string(body[:min(1, len(body))]) {
 	case "\x1f":
 		return &c.gzip, c.gzip.Reset(&c.in)
@@ -103,9 +108,11 @@ func (c *codec) newReader(body []byte) (_ io.Reader, err error) {
 		}
 		return c.zstd, c.zstd.Reset(&c.in)
 	}
+
 	if r, ok := c.zlib.(zlib.Resetter); ok {
 		return c.zlib, r.Reset(&c.in, nil)
 	}
+
 	r, err := zlib.NewReader(&c.in)
 	if err == nil {
 		c.zlib = r

@@ -36,15 +36,18 @@ func bracketed(s string) string {
 	if !strings.HasPrefix(s, "[") {
 		return ""
 	}
+
 	end := strings.IndexByte(s, ']')
 	if end < 2 || end >= maxKind {
 		return ""
 	}
+
 	for _, c := range []byte(s[1:end]) {
 		if c != '_' && (c < '0' || c > '9') && (c < 'A' || c > 'Z') {
 			return ""
 		}
 	}
+
 	return s[:end+1]
 }
 
@@ -60,6 +63,7 @@ func (Protocol) Explain(code int32, kind string) (out driver.Explanation, ok boo
 			}
 		}
 	}
+
 	return out, ok
 }
 

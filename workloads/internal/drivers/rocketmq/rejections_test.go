@@ -17,33 +17,40 @@ import (
 // of the table has a remark that it is there for.
 func TestKinds(t *testing.T) {
 	t.Parallel()
+
 	text, err := os.ReadFile("testdata/rejections.tsv")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	hit := map[*explanation]bool{}
 	for line := range strings.Lines(string(text)) {
 		if strings.HasPrefix(line, "#") {
 			continue
 		}
+
 		f := strings.SplitN(strings.TrimRight(line, "\n"), "\t", 3)
 		n, err := strconv.Atoi(f[0])
 		if err != nil || len(f) != 3 {
 			t.Fatalf("bad line %q", line)
 		}
+
 		code := int32(n)
 		if got := (Protocol{}).RejectionKind(code, f[2]); got != f[1] {
 			t.Errorf("%d %q: kind %q, want %q", code, f[2], got, f[1])
 		}
+
 		row := findExplanation(code, f[2])
 		if row == nil {
 			row = &explanations[slices.IndexFunc(explanations, func(e explanation) bool { return e.code == code && e.words == "" })]
 		}
+
 		hit[row] = true
 		if e, ok := (Protocol{}).Explain(code, f[1]); !ok || e.Meaning == "" || e.Help == "" {
 			t.Errorf("%d %q: explained by %q and %q", code, f[2], e.Meaning, e.Help)
 		}
 	}
+
 	for i := range explanations {
 		if e := &explanations[i]; !hit[e] {
 			t.Errorf("row %d %q has no remark in testdata/rejections.tsv", e.code, e.words)
@@ -53,6 +60,7 @@ func TestKinds(t *testing.T) {
 
 func TestUnknownKinds(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range []struct {
 		code int32
 		text string
@@ -69,6 +77,7 @@ func TestUnknownKinds(t *testing.T) {
 			t.Errorf("%d %q: %q, want %q", tt.code, tt.text, got, tt.want)
 		}
 	}
+
 	if e, ok := (Protocol{}).Explain(99, "[A1]"); ok {
 		t.Errorf("an unknown code is explained by %+v", e)
 	}
@@ -81,6 +90,7 @@ func TestUnknownKinds(t *testing.T) {
 // source.
 func TestRefbrokerRejections(t *testing.T) {
 	t.Parallel()
+
 	codes := responseCodes(t)
 	found := 0
 	for _, file := range []string{"send/send.go", "put/writer.go", "txn/service.go"} {
@@ -90,32 +100,39 @@ func TestRefbrokerRejections(t *testing.T) {
 			if !ok || len(ret.Results) != 2 {
 				return true
 			}
+
 			code := responseCode(codes, ret.Results[0])
 			text := literals(ret.Results[1])
 			if code <= 0 || text == "" { // success, or the text of an error
 				return true
 			}
+
 			found++
 			inGeneral := code == 17 || code == 26 || code == 29 // these mean one thing whatever the remark
 			if findExplanation(code, text) == nil && !inGeneral {
 				t.Errorf("%s: %d %q is in no row of the table", file, code, text)
 			}
+
 			return true
 		})
 	}
+
 	if found < 20 {
 		t.Errorf("only %d refusals were found in the source", found)
 	}
+
 	busy := regexp.MustCompile(`(?i)remark\w+ += "([^"]+)"`)
 	for _, file := range []string{"internal/broker/put/writer.go", "remoting/remoting.go"} {
 		text, err := os.ReadFile(filepath.Join("../../../../refbroker", file))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		all := busy.FindAllStringSubmatch(string(text), -1)
 		if len(all) < 2 {
 			t.Errorf("%s has %d remarks of flow control", file, len(all))
 		}
+
 		for _, m := range all {
 			if findExplanation(2, m[1]) == nil {
 				t.Errorf("%s: %q is in no row of the table", file, m[1])
@@ -136,15 +153,18 @@ func parse(t *testing.T, file string) *ast.File {
 // responseCodes reads the constants RespX of the protocol.
 func responseCodes(t *testing.T) map[string]int32 {
 	t.Helper()
+
 	text, err := os.ReadFile("../../../../refbroker/protocol/codes.go")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all := map[string]int32{}
 	for _, m := range regexp.MustCompile(`(Resp\w+) +\w+ = (\d+)`).FindAllStringSubmatch(string(text), -1) {
 		n, _ := strconv.Atoi(m[2])
 		all[m[1]] = int32(n)
 	}
+
 	return all
 }
 
@@ -169,6 +189,7 @@ func literals(e ast.Expr) string {
 				text.WriteString("the message is illegal, maybe msg body")
 			}
 		}
+
 		return true
 	})
 	return text.String()

@@ -76,6 +76,7 @@ func OutcomeOf(code int32) driver.Outcome {
 	case 12:
 		return driver.FlushSlaveTimeout
 	}
+
 	return driver.Rejected
 }
 
@@ -103,13 +104,16 @@ type selector struct {
 func (s *selector) Match(tag string, properties []driver.Property) bool {
 	buf := s.buffers.Get().(*[]byte)
 	defer s.buffers.Put(buf)
+
 	b := (*buf)[:0]
 	if tag != "" {
 		b = appendProperty(b, tagsProperty, tag)
 	}
+
 	for _, p := range properties {
 		b = appendProperty(b, p.Name, p.Value)
 	}
+
 	*buf = b
 	return s.filter.Match(unsafe.String(unsafe.SliceData(b), len(b)))
 }

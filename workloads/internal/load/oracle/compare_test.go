@@ -42,6 +42,7 @@ func (n node) list(name string) (all []node) {
 		return known
 	}
 	defer func() { n.lists[n.path+name] = slices.Clip(all) }()
+
 	elements, _ := n.values[name].([]any)
 	for i, element := range elements {
 		values, _ := element.(map[string]any)
@@ -52,6 +53,7 @@ func (n node) list(name string) (all []node) {
 		all = append(all,
 			node{n.comparison, n.path + name + "[" + cmp.Or(strings.Join(key, ","), fmt.Sprint(i)) + "].", n.field + name + ".", values})
 	}
+
 	return all
 }
 
@@ -61,6 +63,7 @@ func (n node) element(name string, key ...any) node {
 	for _, k := range key {
 		texts = append(texts, fmt.Sprint(k))
 	}
+
 	e := node{n.comparison, n.path + name + "[" + strings.Join(texts, ",") + "].", n.field + name + ".", nil}
 	for _, candidate := range n.list(name) {
 		if candidate.path == e.path {
@@ -68,9 +71,11 @@ func (n node) element(name string, key ...any) node {
 			e = candidate
 		}
 	}
+
 	for _, field := range listKeys[name] {
 		e.require(field, true, nil)
 	}
+
 	return e
 }
 
@@ -133,6 +138,7 @@ func (n node) rejectUnchecked() {
 		if isZero(v) || exemptions[n.field+name] != "" {
 			continue
 		}
+
 		switch v := v.(type) {
 		case map[string]any:
 			n.child(name).rejectUnchecked()

@@ -24,6 +24,7 @@ var exemptions = func() map[string]string {
 			all[prefix+field] = reason
 		}
 	}
+
 	add("it describes the set-up", "", "schema id tool workload profile driver environment image calibration generators.host")
 	const ofProcess = "it measures a process, and not messages"
 	add(ofProcess, "", "nodes")
@@ -70,11 +71,13 @@ func checkFieldCoverage(t *testing.T, rules map[string]bool) {
 			t.Errorf("no seed checks %s in run.json: define it in docs/reference/results.md, and give the reference a rule for it", field)
 		}
 	}
+
 	walk("", reflect.TypeFor[results.Run]())
 }
 
 func TestReferenceImportsNoProductCode(t *testing.T) {
 	t.Parallel()
+
 	files, _ := filepath.Glob("reference*_test.go") // the pattern is valid
 	files = append(files, "hazards_test.go", "properties_test.go")
 	for _, name := range append(files, "scenario_test.go", "workload_test.go", "log_test.go", "compare_test.go") {
@@ -82,6 +85,7 @@ func TestReferenceImportsNoProductCode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, spec := range file.Imports {
 			if path := spec.Path.Value; strings.Contains(path, "rmqbench") || strings.Contains(path, ".") {
 				t.Errorf("%s imports %s", name, path)

@@ -41,13 +41,16 @@ func (a admin) subscriber(group string) *subscriber {
 
 func (a admin) Lag(_ context.Context, group string, _ ...string) (int64, error) {
 	defer a.lock()()
+
 	switch a.target.admin {
 	case "lag fails":
 		return 0, errors.New("no response")
 	case "lag unknown":
 		return -1, nil
 	}
+
 	lag := len(a.subscriber(group).uncommitted())
+
 	// a frozen broker may store more later
 	if lag == 0 && !some(a.log.members, func(m *membership) bool { return m.left == never }) && now() >= a.log.stopped {
 		a.log.finalLag[group] = 0
@@ -78,6 +81,7 @@ func (s *subscriber) committed(q *queue) int {
 
 func (a admin) Positions(_ context.Context, group, topic string) (map[driver.Queue]driver.Position, error) {
 	defer a.lock()()
+
 	all := map[driver.Queue]driver.Position{}
 	for _, q := range a.queues[topic] {
 		position := driver.Position{Max: int64(q.end()), Committed: -1}
@@ -86,15 +90,18 @@ func (a admin) Positions(_ context.Context, group, topic string) (map[driver.Que
 		}
 		all[q.id()] = position
 	}
+
 	return all, nil
 }
 
 func (a admin) Rewind(_ context.Context, group, topic string, to driver.Place, _ bool) (map[driver.Queue]int64, error) {
 	defer a.lock()()
+
 	isThis := func(r *rewind) bool { return r.at == now() && r.group == group } // each topic of a count has a call
 	if !some(a.log.rewinds, isThis) {
 		a.log.rewinds = append(a.log.rewinds, &rewind{group: group, at: now(), offsets: map[place]int{}})
 	}
+
 	s := a.subscriber(group)
 	logged := where(a.log.rewinds, isThis)[0]
 	set := map[driver.Queue]int64{}
@@ -105,15 +112,18 @@ func (a admin) Rewind(_ context.Context, group, topic string, to driver.Place, _
 		} else if to.Offset >= 0 {
 			offset = min(offset, int(to.Offset))
 		}
+
 		if offset > 0 && a.hash("inexact", uint64(q.index)) < 0.1 {
 			offset--
 		} else {
 			logged.exact++
 		}
+
 		s.reset(q, offset)
 		logged.offsets[q.place] = offset
 		set[q.id()] = int64(offset)
 	}
+
 	// the calls are concurrent
 	slices.SortStableFunc(s.pending, func(a, b *transfer) int { return strings.Compare(a.queue.topic, b.queue.topic) })
 	return set, nil
@@ -126,22 +136,28 @@ func (s *subscriber) reset(q *queue, offset int) {
 		s.log.skips[c] = append(s.log.skips[c], span{now(), never})
 		s.log.passedOver[s.name][q.at(e.offset)] = true
 	}
+
 	s.pending = slices.DeleteFunc(s.pending, func(t *transfer) bool { return t.queue == q && t.attempt == 0 })
 	handed := slices.Clone(s.active)
 	for _, m := range s.members {
 		handed = append(handed, m.last)
 	}
+
 	for _, t := range where(handed, func(t *transfer) bool { return t != nil && t.queue == q }) {
 		t.passed = t.offset < offset
 	}
+
 	s.fetched[q] = len(q.entries)
+
 	for _, e := range q.entries[offset:] {
 		c := claim{s.name, e.message}
 		omitted := s.has("not replayed", e.id)
 		delete(s.log.passedOver[s.name], q.at(e.offset))
+
 		for i, skip := range s.log.skips[c] {
 			s.log.skips[c][i].to = min(skip.to, now())
 		}
+
 		if s.wants(e) && !omitted {
 			s.enqueue(&transfer{entry: e, cause: "replayed"}, s.target.transit)
 		} else if s.log.fates[c] == "" {
@@ -228,6 +244,7 @@ func (a admin) DeadLetters(_ context.Context, group string, f func(*driver.Recei
 
 func (a admin) Masters(context.Context, string) (map[string]string, error) {
 	defer a.lock()()
+
 	masters := map[string]string{}
 	for _, broker := range where(a.target.brokers, a.isRouted) {
 		failovers := count(a.failures, func(f failure) bool {
@@ -235,6 +252,7 @@ func (a admin) Masters(context.Context, string) (map[string]string, error) {
 		})
 		masters[broker] = broker + strings.Repeat("-slave", failovers%2)
 	}
+
 	a.log.routes = append(a.log.routes, route{now(), masters})
 	return masters, nil
 }
@@ -245,10 +263,12 @@ func (a admin) Slaves(context.Context) (map[string]driver.Slave, error) {
 		return nil, nil
 	}
 	defer a.lock()()
+
 	lag := slaveLag{now(), int64(now()), int64(100_000 * a.hash("slave", uint64(now()/(200*ms))))}
 	if len(a.log.slaveLags) == 0 || now() < a.log.slaveLags[0].at+sec {
 		lag.behind += 1 << 30
 	}
+
 	a.log.slaveLags = append(a.log.slaveLags, lag)
 	return map[string]driver.Slave{"broker-a": {Confirmed: lag.confirmed, Behind: lag.behind}}, nil
 }

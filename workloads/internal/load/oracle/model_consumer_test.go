@@ -48,9 +48,11 @@ func (c client) NewConsumer(_ context.Context, cfg driver.ConsumerConfig) (drive
 	started := now()
 	time.Sleep(c.model.vary(2*ms, cfg.Instance, 0))
 	defer c.model.lock()()
+
 	s := where(c.model.subscribers, func(s *subscriber) bool {
 		return s.group.name == cfg.Group && (!cfg.Broadcast || strings.HasPrefix(cfg.Instance, strings.Replace(s.name, "/", "-", 1)))
 	})[0]
+
 	m := &member{subscriber: s, cfg: cfg, generator: c.generator, logged: &membership{cfg.Group, span{started, never}, now(), never}}
 	s.members, s.log.members = append(s.members, m), append(s.log.members, m.logged)
 	s.dispatch()
@@ -71,9 +73,11 @@ func (m *member) Close(context.Context) error {
 	unlock()
 	m.running.Wait()
 	defer m.lock()()
+
 	if t := m.last; t != nil && !t.gone && !t.passed && min(m.log.stopped, m.log.died) == never {
 		m.enqueue(&transfer{entry: t.entry, cause: "redelivered"}, 0)
 	}
+
 	m.logged.left = now()
 	m.after(1, m.dispatch)
 	return nil
@@ -83,6 +87,7 @@ func (s *subscriber) wants(e *entry) bool {
 	if e.message == nil {
 		return !e.gone && s.group.filter == "" && strings.HasPrefix(e.queue.topic, s.group.topic)
 	}
+
 	switch {
 	case e.gone:
 		return false
@@ -91,6 +96,7 @@ func (s *subscriber) wants(e *entry) bool {
 	case s.group.topic == e.message.group.topic:
 		return s.has("unfiltered", e.id)
 	}
+
 	return s.has("other topic", e.id)
 }
 
@@ -188,13 +194,16 @@ func (m *member) deliver(t *transfer, handOver, commit time.Duration) {
 	if m.hazard.relabels && !strings.HasPrefix(r.Topic, m.group.topic) {
 		r.Topic = m.cfg.Topics()[0]
 	}
+
 	r.Attempt = t.attempt
+
 	if t.attempt > 0 && m.group.mode != "orderly" { // an orderly consumer retries in place
 		r.Retry = true
 		r.Queue = 0
 		r.Offset = int64(m.retries)
 		m.retries++
 	}
+
 	d := &delivery{
 		claim: claim{m.name, t.message}, place: place{r.Topic, r.Broker, int(r.Queue), int(r.Offset)}, consumers: m.group,
 		receiver: m.generator, cause: t.cause, attempt: t.attempt, handed: now(), corrupt: t.message != nil && m.has("corrupt", t.id),
@@ -205,10 +214,12 @@ func (m *member) deliver(t *transfer, handOver, commit time.Duration) {
 		d.gap = int(t.fetch.Gap)
 		d.backward = r.Offset <= t.fetch.Previous
 	}
+
 	if d.corrupt {
 		r.Body = bytes.Clone(r.Body)
 		r.Body[len(r.Body)-1] ^= 1
 	}
+
 	m.log.deliveries = append(m.log.deliveries, d)
 	unlock()
 	d.failed = m.cfg.Handle(r) != nil
@@ -218,6 +229,7 @@ func (m *member) deliver(t *transfer, handOver, commit time.Duration) {
 	unlock()
 	time.Sleep(commit)
 	defer m.lock()()
+
 	m.settle(t, d)
 	m.busy--
 	m.active = slices.DeleteFunc(m.active, func(o *transfer) bool { return o == t })
@@ -229,6 +241,7 @@ func (m *member) settle(t *transfer, d *delivery) {
 	if t.reply != nil && m.cfg.Reply != nil {
 		t.reply()
 	}
+
 	switch {
 	case d.failed && t.attempt >= m.cfg.MaxReconsume:
 		m.deadLetters = append(m.deadLetters, t.entry)

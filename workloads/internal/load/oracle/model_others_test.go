@@ -11,10 +11,12 @@ import (
 // startOthers stores the backlog of a scenario without producers, and goes on storing at the scenario's pace.
 func (m *model) startOthers() {
 	defer m.lock()()
+
 	var queues []*queue
 	for _, topic := range slices.Sorted(maps.Keys(m.queues)) {
 		queues = append(queues, m.queues[topic]...)
 	}
+
 	group := &producerGroup{topic: m.topics[0].name}
 	sent := map[int]int{}
 	storeNext := func() {
@@ -25,6 +27,7 @@ func (m *model) startOthers() {
 		logged.sequence = sent[logged.producer]
 		logged.anonymous = logged.producer < m.others.anonymous
 		sent[logged.producer]++
+
 		c := &content{message: logged, id: id, tag: logged.tag, body: make([]byte, logged.bytes)}
 		if !logged.anonymous { // the last two producers belong to different runs
 			payload.Stamp(c.body, payload.Identity{
@@ -32,16 +35,20 @@ func (m *model) startOthers() {
 				Intended: epoch.Add(now()).UnixNano(),
 			})
 		}
+
 		m.log.messages = append(m.log.messages, logged)
+
 		for range 1 + oneIf(!logged.anonymous && m.has("stored twice", id)) {
 			q := queues[max(0, (logged.sequence+logged.producer)%(len(queues)+2)-2)] // the first queue is the longest
 			m.log.stored = append(m.log.stored, storage{logged, q.at(len(q.entries)), now()})
 			m.store(q, c)
 		}
 	}
+
 	for range m.others.backlog {
 		storeNext()
 	}
+
 	for at := m.others.spacing; at > 0 && at < 4*time.Second; at += m.others.spacing {
 		m.after(m.reserve(at|1), storeNext)
 	}

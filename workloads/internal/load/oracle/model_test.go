@@ -64,6 +64,7 @@ func newModel(s *scenario) *model {
 		fates: map[claim]string{}, skips: map[claim][]span{}, passedOver: map[string]map[place]bool{}, finalLag: map[string]int{},
 		lengths: map[place]int{}, measuring: never, stopped: never, interrupted: never, died: never,
 	}
+
 	for _, t := range s.topics {
 		for _, name := range (&driver.ProducerConfig{Topic: t.name, TopicCount: t.count}).Topics() {
 			for i, brokers := 0, s.target.brokers; i < t.queues*len(brokers); i++ {
@@ -71,12 +72,14 @@ func newModel(s *scenario) *model {
 			}
 		}
 	}
+
 	for _, c := range s.consumers {
 		m.log.passedOver[c.name] = map[place]bool{}
 		for _, name := range c.subscribers() {
 			m.subscribers = append(m.subscribers, &subscriber{model: m, name: name, group: c, fetched: map[*queue]int{}})
 		}
 	}
+
 	return m
 }
 
@@ -147,9 +150,11 @@ func (m *model) isRouted(broker string) bool {
 // fail begins a failure. The successor of a killed broker may lack the end of each queue.
 func (m *model) fail(kind, broker string, length time.Duration) {
 	m.failures = append(m.failures, failure{kind, broker, span{now(), now() + length}})
+
 	for _, s := range m.subscribers {
 		m.after(length+1, s.dispatch)
 	}
+
 	for _, queues := range m.queues {
 		for _, q := range where(queues, func(q *queue) bool { return kind == "kill" && q.broker == broker }) {
 			keep := max(0, len(q.entries)-m.target.truncates)
@@ -206,6 +211,7 @@ func (m *model) alter(c *content) {
 	default:
 		return
 	}
+
 	c.message.altered = true
 }
 
@@ -219,6 +225,7 @@ func (m *model) store(q *queue, c *content) {
 	if m.has("lost", c.id) {
 		m.destroy(e)
 	}
+
 	for _, s := range m.subscribers {
 		s.fetch(e)
 	}
@@ -526,6 +533,7 @@ func (p *producer) report(s *send, r driver.Result) {
 			m.outcome = "abandoned"
 		}
 	}
+
 	p.cfg.Done(s.original, r)
 	s.original = nil
 }

@@ -28,12 +28,14 @@ var (
 
 func TestSeeds(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // little memory stays live
+
 	var (
 		next    atomic.Uint64
 		workers sync.WaitGroup
 		mu      sync.Mutex
 		rules   = map[string]bool{}
 	)
+
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for i := next.Add(1) - 1; i < *seedCount; i = next.Add(1) - 1 {
@@ -46,6 +48,7 @@ func TestSeeds(t *testing.T) {
 			}
 		})
 	}
+
 	workers.Wait()
 	if *firstSeed == 1 && *seedCount >= defaultSeeds && !t.Failed() {
 		checkFieldCoverage(t, rules)
@@ -130,6 +133,7 @@ func checkSeed(t *testing.T, seed uint64) (rules map[string]bool) {
 
 func TestProbesMeetTheBrokersAndLeaveNoTrace(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(&scenario{
 			topics: []topic{{name: "orders", count: 1, queues: 1}},
@@ -166,6 +170,7 @@ func TestProbesMeetTheBrokersAndLeaveNoTrace(t *testing.T) {
 
 func TestSeedsReplay(t *testing.T) {
 	t.Parallel()
+
 	trace := func(seed uint64) (lines []string) {
 		log, _ := runScenario(t, scenarioOf(seed))
 		for _, m := range log.messages {
@@ -176,6 +181,7 @@ func TestSeedsReplay(t *testing.T) {
 		}
 		return slices.Sorted(slices.Values(lines))
 	}
+
 	for seed := range *seedCount / 20 {
 		if diff := cmp.Diff(trace(seed), trace(seed)); diff != "" {
 			t.Errorf("two runs of seed %d have different logs:\n%.1000s", seed, diff)

@@ -34,15 +34,18 @@ func plantDefects(t *testing.T) map[string]string {
 			}
 			files[d.file] = string(source)
 		}
+
 		if n := strings.Count(files[d.file], d.old); n != 1 {
 			t.Errorf("defect %s: %s contains %q %d times; adapt defects_test.go", d.name, d.file, d.old, n)
 		}
+
 		text := strings.NewReplacer("§", d.old, "ACTIVE", fmt.Sprintf("(activeDefect == %q)", d.name)).Replace(d.new)
 		files[d.file] = strings.Replace(files[d.file], d.old, text, 1)
 		dir := path.Dir(d.file)
 		files[dir+"/activedefect.go"] = fmt.Sprintf("package %s; import \"os\"; var activeDefect = os.Getenv(%q)",
 			path.Base(dir), defectVariable)
 	}
+
 	return files
 }
 
@@ -59,6 +62,7 @@ func TestDefectsApply(t *testing.T) {
 func buildWithDefects(t *testing.T) string {
 	dir := t.TempDir()
 	replace := map[string]string{}
+
 	write := func(name, content string) string {
 		name = filepath.Join(dir, strings.ReplaceAll(name, "/", "-"))
 		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
@@ -69,16 +73,19 @@ func buildWithDefects(t *testing.T) string {
 	for name, source := range plantDefects(t) {
 		replace[filepath.Join(repository, name)] = write(name, source)
 	}
+
 	overlay, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	program := filepath.Join(dir, "oracle.test")
 	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay",
 		write("overlay.json", string(overlay)), "-o", program)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+
 	return program
 }
 
@@ -86,14 +93,17 @@ func TestDefectsAreFound(t *testing.T) {
 	if *wantedDefects == "" {
 		t.Skip("`make oracle-defects` runs it")
 	}
+
 	program := buildWithDefects(t)
 	difference := regexp.MustCompile(`seed (\d+): (.*)`)
+
 	run := func(defect, from string, seeds uint64) ([]byte, error) {
 		cmd := exec.CommandContext(t.Context(), program, "-test.run=^TestSeeds$", "-test.failfast", "-test.cpu=1", "-from",
 			from, "-seeds", fmt.Sprint(seeds))
 		cmd.Env = append(os.Environ(), defectVariable+"="+defect)
 		return cmd.CombinedOutput()
 	}
+
 	wanted := where(defects, func(d defect) bool {
 		matches, _ := path.Match(*wantedDefects, d.name)
 		return matches
@@ -101,11 +111,14 @@ func TestDefectsAreFound(t *testing.T) {
 	if wanted == nil {
 		t.Fatalf("no defect matches %q", *wantedDefects)
 	}
+
 	for _, d := range wanted {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			out, err := run(d.name, fmt.Sprint(*firstSeed), *seedCount)
 			found := difference.FindStringSubmatch(string(out))
+
 			// The verdict is compared last, so it comes first only if nothing but the run's own conservation laws noticed.
 			if found == nil || strings.HasPrefix(found[2], "verdict.status is invalid") {
 				t.Fatalf("the reference has not found that %s: %v\n%s", d.effect, err, out)
@@ -113,6 +126,7 @@ func TestDefectsAreFound(t *testing.T) {
 			if _, err := run("", found[1], 1); err != nil {
 				t.Fatalf("seed %s also fails without the defect", found[1])
 			}
+
 			fmt.Printf("%-24s seed %-4s %.110s\n", d.name, found[1], found[2])
 		})
 	}

@@ -182,6 +182,7 @@ func (p *properties) eachClaim(m *message, f func(*consumerGroup, claim)) (n int
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -207,6 +208,7 @@ func (p *properties) wrongDelivery() string {
 			return fmt.Sprintf("a rolled-back message was delivered: %v to %s", d.message, d.subscriber)
 		}
 	}
+
 	return ""
 }
 
@@ -235,6 +237,7 @@ func (p *properties) brokenPromise() (harm string) {
 			return harm
 		}
 	}
+
 	return ""
 }
 
@@ -353,6 +356,7 @@ func (p *properties) evidentRecovery(broker string) time.Duration {
 			return m.done
 		}
 	}
+
 	return never
 }
 
@@ -399,6 +403,7 @@ func (p *properties) trueLosses() (n int) {
 		hasNoSubscriber := p.eachClaim(m, func(*consumerGroup, claim) {}) == 0
 		n += max(missed, oneIf(hasNoSubscriber && m.isGone()))
 	}
+
 	return n
 }
 

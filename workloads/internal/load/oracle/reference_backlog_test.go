@@ -50,6 +50,7 @@ func (r *reference) backlog(c *consumerGroup) bounds {
 			if s.undecided {
 				from += checkDelay + shift
 			}
+
 			for _, skip := range r.skips[claim{s.owner, s.message}] {
 				if s.isLocated() || shift > 0 {
 					all = append(all, span{from - widen, min(skip.from, s.end) + widen})
@@ -60,8 +61,10 @@ func (r *reference) backlog(c *consumerGroup) bounds {
 					break
 				}
 			}
+
 			all = append(all, span{from - widen, s.end + widen})
 		}
+
 		return all
 	}
 	return bounds{newGauge(waits(backlogInterval, -1)), newGauge(waits(0, 1))}

@@ -13,12 +13,15 @@ func (r *reference) checkOffsets(n node) {
 		}
 		occupant[p] = m
 	}
+
 	for _, m := range where(r.sent, func(m *message) bool { return r.isAcked(m) && m.ackedAt != nil }) {
 		observe(*m.ackedAt, m)
 	}
+
 	for _, d := range where(r.receipts, func(d receipt) bool { return d.message != nil && d.attempt == 0 }) {
 		observe(d.place, d.message)
 	}
+
 	r.checkMismatches(n)
 	n.equalIfChecked("offsetConflicts", len(occupant) > 0, len(conflicts))
 	asked := len(r.faults)+len(conflicts) > 0 || some(r.thresholds, func(t threshold) bool { return t.metric == "disappeared" })
@@ -32,17 +35,20 @@ func (r *reference) checkMismatches(n node) {
 	may := where(r.receipts, func(d receipt) bool {
 		return r.isFirst(d) && d.attempt == 0 && r.isAcked(d.message) && d.ackedAt != nil
 	})
+
 	storedTwice := map[*message]bool{}
 	for c, all := range r.byClaim {
 		isCopy := func(o receipt) bool { return o.attempt == 0 && o.place != all[0].place }
 		storedTwice[c.message] = storedTwice[c.message] || some(all, isCopy)
 	}
+
 	must := where(may, func(d receipt) bool {
 		if d.resent != never && d.place != *d.ackedAt {
 			return false
 		}
 		return d.consumers.filter != "opaque" && !storedTwice[d.message]
 	})
+
 	mismatches := func(compared []receipt) int {
 		all := map[*message]bool{}
 		for _, d := range compared {
@@ -52,6 +58,7 @@ func (r *reference) checkMismatches(n node) {
 		}
 		return len(all)
 	}
+
 	if n.within("offsetsCompared", len(must), len(may)) == 0 {
 		n.equal("offsetMismatches", nil)
 	} else {
@@ -98,7 +105,9 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 			for i := range d.gap {
 				passed[d.place.at(d.offset-1-i)] = true
 			}
+
 			seen[d.place] = true
+
 			if d.message != nil {
 				q := d.place.at(0)
 				if low, ok := lowest[q]; !ok || d.offset < low {
@@ -107,7 +116,9 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 				highest[q] = max(highest[q], d.offset)
 			}
 		}
+
 		reported += len(passed)
+
 		for q := range lowest {
 			for offset := lowest[q]; offset < highest[q]; offset++ {
 				if p := q.at(offset); !seen[p] && !passed[p] && !r.passedOver[c.name][p] {
@@ -116,14 +127,17 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 				}
 			}
 		}
+
 		for p := range passed {
 			truncated += oneIf(p.offset >= r.lengths[p.at(0)])
 		}
 	}
+
 	if c.filter != "" || c.mode == "pop" || !some(own, r.isFirst) || (r.died != never && reported == 0) {
 		n.equal("skippedOffsets", nil)
 		return
 	}
+
 	low, high := r.lossBounds(c, holes*oneIf(!some(c.subscribers(), func(name string) bool { return r.finalLag[name] > 0 })))
 	n.within("skippedOffsets", reported+low-truncated, reported+high)
 }

@@ -24,13 +24,16 @@ func (r *reference) checkConsumerOnly() {
 		n.equal("endMillis", r.millis(r.actual(i).to))
 		n.equal("warmup", p.name == "warm-up")
 		r.checkConsumed(n.element("operations", "receive", ""), i, firsts)
+
 		for _, c := range where(r.consumers, func(*consumerGroup) bool { return len(r.consumers) > 1 }) {
 			r.checkConsumed(n.element("operations", "receive", c.name), i, where(firsts, func(d receipt) bool { return d.consumers == c }))
 		}
+
 		for _, broker := range r.target.brokers {
 			r.checkConsumed(n.element("brokers", "receive", broker), i,
 				where(firsts, func(d receipt) bool { return d.place.broker == broker }))
 		}
+
 		r.checkStoredBacklog(n, r.actual(i))
 	}
 	r.checkConsumerOnlyLedger(firsts)
@@ -64,10 +67,12 @@ func (r *reference) checkConsumed(n node, phase int, firsts []receipt) {
 	completed := where(firsts, func(d receipt) bool { return r.actual(phase).has(d.at) })
 	own := where(firsts, func(d receipt) bool { return r.planned[phase].has(min(d.at, r.planned[len(r.planned)-1].to-1)) })
 	bytes := func(d receipt) int { return d.bytes }
+
 	latency := distribution{}
 	for _, d := range where(own, func(d receipt) bool { return !d.anonymous }) {
 		latency.times = append(latency.times, d.at-d.intended)
 	}
+
 	n.equal("count", len(own))
 	n.equal("untimed", len(own)-len(latency.times))
 	n.equal("bytes", sum(own, bytes))
@@ -103,6 +108,7 @@ func (r *reference) unread(c *consumerGroup) bounds {
 			}
 		}
 	}
+
 	return bounds{newGauge(low), newGauge(high)}
 }
 
@@ -119,6 +125,7 @@ func (r *reference) checkConsumerOnlyLedger(firsts []receipt) {
 	n.equal("identified", count(firsts, func(d receipt) bool { return !d.anonymous }))
 	n.equal("duplicated", len(r.receipts)-len(firsts))
 	n.equal("corrupt", count(r.receipts, func(d receipt) bool { return d.corrupt && !d.anonymous }))
+
 	for _, c := range r.consumers {
 		g := n.element("groups", c.name)
 		own := where(r.receipts, func(d receipt) bool { return d.consumers == c })
@@ -128,11 +135,13 @@ func (r *reference) checkConsumerOnlyLedger(firsts []receipt) {
 		g.equal("duplicated", len(own)-count(own, r.isFirst))
 		r.checkGaps(g, c, where(own, func(d receipt) bool { return !d.anonymous }))
 	}
+
 	checked := where(n.list("groups"), func(g node) bool { return g.values["gaps"] != nil })
 	n.equalIfChecked("gaps", checked != nil, sum(checked, func(g node) int { return g.count("gaps") }))
 	listed, _ := n.values["notChecked"].([]any)
 	n.require("notChecked",
 		slices.Contains(listed, "lost") && slices.Contains(listed, "acked") && !slices.Contains(listed, "received"), "lost and acked")
+
 	for _, v := range n.list("violations") {
 		v.requireExample(some(r.receipts, func(d receipt) bool {
 			return v.locates(d.place) && (d.anonymous || v.names(d.message)) &&
@@ -148,6 +157,7 @@ func (r *reference) checkGaps(n node, c *consumerGroup, own []receipt) {
 		n.equal("gaps", nil)
 		return
 	}
+
 	lost := where(r.messages, func(m *message) bool { return m.copies == 0 && !m.anonymous })
 	low := 0
 	for _, name := range c.subscribers() {
@@ -162,6 +172,7 @@ func (r *reference) checkGaps(n node, c *consumerGroup, own []receipt) {
 			}))
 		}
 	}
+
 	n.require("gaps", n.values["gaps"] != nil, "a count")
 	n.within("gaps", low, len(lost)*len(c.subscribers()))
 }

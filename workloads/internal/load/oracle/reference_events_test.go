@@ -17,10 +17,12 @@ func (r *reference) checkEvents() {
 			n.equal("failed", true)
 		}
 	}
+
 	for _, e := range r.events() {
 		n := r.run.element("events", e.what, e.group, e.broker, r.millis(e.at))
 		n.require("what", n.exists(), e.what)
 		n.equal("failed", false)
+
 		switch e.what {
 		case "pause":
 			n.equal("tookMillis", int(e.length/ms))
@@ -48,19 +50,23 @@ func (r *reference) collectSkips() {
 	for _, g := range r.consumers {
 		missing := where(r.claims(g), func(c claim) bool { return r.byClaim[c] == nil })
 		chosen := 0
+
 		for _, c := range missing {
 			r.skipped[c] = (c.isLocated() && r.isSkipped(c) && !r.isProvenGone(c.message)) || r.isDead(c)
 		}
+
 		for i, p := range r.phases {
 			for _, op := range []string{"receive", "delivery"} {
 				rest := where(missing, func(c claim) bool {
 					return !r.skipped[c] && r.phaseOf(c.message) == i && (c.due > 0) == (op == "delivery")
 				})
+
 				candidates := where(rest, func(c claim) bool {
 					return !c.isLocated() && !r.isProvenGone(c.message) && some(r.rewinds, func(w *rewind) bool {
 						return w.group == g.name && c.intended < w.at
 					})
 				})
+
 				n := r.run.element("phases", p.name).element("operations", op, strings.Repeat(g.name, oneIf(len(r.consumers) > 1)))
 				for _, c := range candidates[:min(len(candidates), max(0, len(rest)-n.child("latency").count("failed")))] {
 					r.skipped[c] = true
@@ -68,6 +74,7 @@ func (r *reference) collectSkips() {
 				}
 			}
 		}
+
 		least := count(missing, func(c claim) bool { return c.ackedAt == nil && r.isSkipped(c) && c.copies > 0 && !r.isDead(c) })
 		r.run.child("ledger").element("groups", g.name).require("skipped", least <= chosen && chosen <= len(r.passedOver[g.name]),
 			fmt.Sprint("at least ", least, " without a location, and no more than the skipped offsets"))
@@ -80,6 +87,7 @@ func (r *reference) replays(w *rewind) (expected int, replayed []receipt) {
 	if later := where(r.rewinds, func(o *rewind) bool { return o.group == w.group && o.at > w.at }); later != nil {
 		until = later[0].at
 	}
+
 	owed := map[place]bool{}
 	for _, d := range where(r.receipts, func(d receipt) bool {
 		return d.subscriber == w.group && d.message != nil && d.attempt == 0
@@ -91,6 +99,7 @@ func (r *reference) replays(w *rewind) (expected int, replayed []receipt) {
 			replayed = append(replayed, d)
 		}
 	}
+
 	return len(owed), replayed
 }
 
@@ -100,6 +109,7 @@ func (r *reference) checkRewind(event node, e event) {
 	if i < 0 {
 		return
 	}
+
 	n := event.child("rewind")
 	w := r.rewinds[i]
 	expected, replayed := r.replays(w)
@@ -112,11 +122,13 @@ func (r *reference) checkRewind(event node, e event) {
 		first = int((replayed[0].at - e.at) / ms)
 		last = replayed[len(replayed)-1].at
 	}
+
 	n.equal("firstMillis", first)
 	latest := last + reportInterval + backlogInterval
 	if len(replayed) < expected {
 		latest = r.returned
 	}
+
 	event.within("tookMillis", int((last-e.at)/ms), int((latest-e.at)/ms))
 }
 
@@ -128,6 +140,7 @@ func (r *reference) checkReplays(n node, c *consumerGroup) {
 		earlier = earlier + last
 		last = expected - len(replayed)
 	}
+
 	low, high := r.lossBounds(c, last*oneIf(r.finalLag[c.name] == 0))
 	proven := last - n.within("notReached", last-high, last-low)
 	n.within("notReplayed", proven, proven+earlier)

@@ -11,17 +11,21 @@ func (r *reference) checkFault(n node, e event) {
 	n.equal("forMillis", int(e.length/ms))
 	n.equal("role", "master")
 	n.equal("ready", 1)
+
 	for _, name := range []string{"target", "node", "broker"} {
 		n.equal(name, e.broker)
 	}
+
 	n.equal("unread", !r.canReadBack())
 	gone := r.gone()
 	n.require("missing", len(n.list("missing")) == min(n.count("missingCount"), 100), "an example for each")
+
 	for _, v := range n.list("missing") {
 		v.requireExample(some(gone, func(m *message) bool {
 			return v.names(m) && r.wasSeenAt(v, m) && v.flag("consumed") == r.wasReceived(m)
 		}), "consumed")
 	}
+
 	r.checkClientSteps(n)
 }
 

@@ -41,6 +41,7 @@ func (r *reference) checkLedger() {
 	n.equal("misrouted", count(r.receipts, func(d receipt) bool { return d.message != nil && !d.consumers.selects(d.message) }))
 	n.equal("foreign", count(r.receipts, func(d receipt) bool { return d.message == nil }))
 	n.equal("early", count(r.receipts, func(d receipt) bool { return r.isFirst(d) && d.at < d.due && r.knowsDueTimes() }))
+
 	for _, c := range r.consumers {
 		g := n.element("groups", c.name)
 		own := where(r.receipts, func(d receipt) bool { return d.consumers == c })
@@ -50,17 +51,22 @@ func (r *reference) checkLedger() {
 		r.checkKeyOrder(g, c, where(own, r.isFirst))
 		r.checkFetchOrder(g, c, where(own, func(d receipt) bool { return d.attempt == 0 }))
 	}
+
 	for name := range strings.FieldsSeq(
 		"received left leftAsPlanned dead duplicated retried replayed redelivered copies notReplayed notReached outOfOrder") {
 		n.equal(name, sum(n.list("groups"), func(g node) int { return g.count(name) }))
 	}
+
 	n.equal("lost", n.count("lostUnsubscribed")+sum(n.list("groups"), func(g node) int { return g.count("lost") }))
+
 	for _, name := range []string{"skippedOffsets", "backwardSteps"} {
 		checked := where(n.list("groups"), func(g node) bool { return g.values[name] != nil })
 		n.equalIfChecked(name, checked != nil, sum(checked, func(g node) int { return g.count(name) }))
 	}
+
 	r.checkOffsets(n)
 	r.checkViolations(n)
+
 	for _, name := range []string{
 		"sent", "received", "lost", "corrupt", "duplicated", "early", "visible", "offsetConflicts", "disappeared",
 	} {
@@ -123,6 +129,7 @@ func (r *reference) isMeasured(n node, name string) bool {
 	case name == "visible":
 		return n.count("rolledBack") > 0 && len(r.consumers) > 0
 	}
+
 	return n.count("received") > 0 || (name == "received" && len(r.consumers) > 0)
 }
 
@@ -210,25 +217,30 @@ func (r *reference) causes(d receipt) []string {
 			causes = append(causes, cause)
 		}
 	}
+
 	if d.cause != "retried" && !sameOffset { // it was stored twice
 		// A generator that died before the result of a send may not have reported that its client had repeated the send.
 		mayBeResent := (d.resent != never && r.isKnown(d.generator, d.resent)) || r.outcome(d.message) == ""
 		causes[0] = map[bool]string{true: "copies", false: "duplicated"}[mayBeResent]
 	}
+
 	rewinds := where(r.rewinds, func(w *rewind) bool { return w.group == d.subscriber && w.at < d.at })
 	wasInProgress := some(rewinds, func(w *rewind) bool {
 		return some(earlier, func(o receipt) bool { return o.handed-ms < w.at && w.at < o.at })
 	})
+
 	also("retried",
 		count(all, func(o receipt) bool { return o.failed }) > count(all, func(o receipt) bool { return o.cause == "retried" }))
 	also("replayed", sameOffset && d.cause != "retried" && rewinds != nil)
 	also("redelivered", wasInProgress ||
 		(((sameOffset && d.cause == "duplicated") || (d.attempt > 0 && d.cause == "")) && r.wasDisturbed(d.consumers, d.at)))
+
 	if !sameOffset && some(r.receipts, func(o receipt) bool {
 		return o.at <= d.at && o.place == d.place && o.message != d.message
 	}) {
 		causes = append(causes, "redelivered", "duplicated") // a failover has given the offset to two messages
 	}
+
 	return causes
 }
 
@@ -236,6 +248,7 @@ func (r *reference) checkRepeats(n node, repeats []receipt) {
 	certain := map[string]int{}
 	possible := map[string]int{}
 	total := 0
+
 	for _, d := range repeats {
 		causes := r.causes(d)
 		certain[causes[0]] += oneIf(len(causes) == 1)
@@ -243,9 +256,11 @@ func (r *reference) checkRepeats(n node, repeats []receipt) {
 			possible[cause]++
 		}
 	}
+
 	for _, cause := range []string{"duplicated", "retried", "replayed", "redelivered", "copies"} {
 		total += n.within(cause, certain[cause], possible[cause])
 	}
+
 	n.require("duplicated", total == len(repeats), fmt.Sprint(len(repeats), " repeats of all causes together, not ", total))
 }
 
@@ -256,10 +271,12 @@ func (r *reference) checkViolations(ledger node) {
 	for _, d := range r.receipts {
 		byGroup[d.consumers.name] = append(byGroup[d.consumers.name], d)
 	}
+
 	for _, v := range ledger.list("violations") {
 		kind := v.text("kind")
 		examples[kind]++
 		group, _, _ := strings.Cut(strings.NewReplacer("#", "/", " ", "/", "[", "/").Replace(v.text("group")), "/")
+
 		named := where(r.messages, v.names)
 		own := byGroup[group]
 		deliveries := where(own, func(d receipt) bool { return slices.Contains(named, d.message) })
@@ -286,11 +303,13 @@ func (r *reference) checkViolations(ledger node) {
 		case "disappeared":
 			holds = holds && named[0].copies == 0
 		}
+
 		v.requireExample(holds, "kind", "group", "retry")
 		if e := v.child("earlier"); e.exists() {
 			e.requireExample(e.count("producer") < 0 || some(r.messages, func(m *message) bool { return e.names(m) && r.wasSeenAt(e, m) }))
 		}
 	}
+
 	for _, kind := range []string{"lost", "corrupt", "early", "outOfOrder", "disappeared", "offsetConflicts"} {
 		ledger.require("violations", examples[kind] == min(100, ledger.count(kind)), "an example for each of "+kind)
 	}

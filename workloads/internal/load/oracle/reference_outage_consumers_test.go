@@ -41,6 +41,7 @@ func (r *reference) owedBy(broker string, c *consumerGroup, subscriber string) (
 		}
 		all = append(all, w)
 	}
+
 	slices.SortFunc(all, func(a, b owed) int { return int(a.from - b.from) })
 	return all
 }
@@ -62,6 +63,7 @@ func (r *reference) droughts(broker string) (all []*drought) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -100,9 +102,11 @@ func (r *reference) checkConsumerOutages() {
 		reported := where(r.run.list("outages"), func(n node) bool {
 			return n.text("clients") == "consumers" && n.text("broker") == broker
 		})
+
 		for _, d := range droughts {
 			r.requireConsumerOutage(d, reported)
 		}
+
 		for _, n := range reported {
 			r.checkConsumerOutage(n, droughts)
 		}
@@ -204,6 +208,7 @@ func (r *reference) hasFrequentDeliveries(d *drought) bool {
 		}
 		last = one.at
 	}
+
 	return !d.group.broadcast
 }
 

@@ -43,6 +43,7 @@ func (r *reference) observeSends() (all []observation) {
 		}
 		all = append(all, o)
 	}
+
 	for i, o := range all {
 		for _, other := range all {
 			if other.at == o.at && other.broker == o.broker && other.kind == o.kind {
@@ -50,6 +51,7 @@ func (r *reference) observeSends() (all []observation) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -81,12 +83,14 @@ func (r *reference) silences(broker string, sends []observation) (all []*silence
 	own = where(own, func(o observation) bool {
 		return o.broker == broker || (o.broker == "" && !span{firstAck, served[0]}.has(o.at))
 	})
+
 	firstCall := map[time.Duration]time.Duration{never: never} // by served tick
 	for _, o := range where(own, servedBy(broker)) {
 		if earliest, ok := firstCall[o.at]; !ok || o.called < earliest {
 			firstCall[o.at] = o.called
 		}
 	}
+
 	for _, at := range ticks(sends, func(o observation) bool {
 		return o.kind == "served" && r.isUnrouted(broker, o.at)
 	}) {
@@ -94,6 +98,7 @@ func (r *reference) silences(broker string, sends []observation) (all []*silence
 			own = append(own, observation{broker, "diverted", at, at, at})
 		}
 	}
+
 	var a time.Duration
 	var distances, waits []time.Duration
 	for i, b := range served {
@@ -102,21 +107,26 @@ func (r *reference) silences(broker string, sends []observation) (all []*silence
 			s.spacing = medianOfLatest(distances)
 			s.limit = max(sec, 4*s.spacing, 4*medianOfLatest(waits))
 		}
+
 		distances = append(distances, max(tick, b-a))
 		waits = append(waits, b-firstCall[b])
 		s.resumed, s.failures = firstCall[b], where(own, func(o observation) bool { return o.kind != "served" && span{a, b}.has(o.at) })
+
 		s.waits = where(own, func(o observation) bool {
 			return o.called < b && o.lastCall >= a && (o.at > a || (o.at == a && o.kind != "served"))
 		})
+
 		if before, _ := slices.BinarySearch(ended, b); before > 0 {
 			s.end = ended[before-1]
 		}
+
 		for _, o := range s.waits {
 			s.start = min(s.start, max(a, o.called))
 			if o.at >= b && o.called < firstCall[b] {
 				s.end = b
 			}
 		}
+
 		s.open = firstCall[b]-s.end > s.limit
 		if !s.open {
 			s.end = b
@@ -125,8 +135,10 @@ func (r *reference) silences(broker string, sends []observation) (all []*silence
 			(len(ticks(s.waits, isAny)) >= 5 && some(own, func(o observation) bool { return o.broker == broker })) {
 			all = append(all, s)
 		}
+
 		a = b
 	}
+
 	return all
 }
 
@@ -158,6 +170,7 @@ func (s *silence) isProducerOutage(sends []observation, handoff bool) bool {
 				return other.kind == "served" && s.a < other.at && other.at <= o.at
 			}))
 	})
+
 	length := s.end - s.start
 	return length > 0 && (!s.open || s.wasTriedFrom(s.a+4*s.spacing)) &&
 		(s.longestWait() >= s.limit || (len(failures) >= 5 && length >= s.limit) ||
@@ -171,9 +184,11 @@ func (r *reference) disruptions(broker string) (all []span) {
 			all = append(all, span{r.tick(r.routes[i-1].at), r.tick(r.routes[i].at + sec)})
 		}
 	}
+
 	for _, e := range where(r.events(), func(e event) bool { return e.broker == broker }) {
 		all = append(all, span{r.tick(e.at), r.tick(e.at + sec)})
 	}
+
 	return all
 }
 
@@ -197,6 +212,7 @@ func (r *reference) handoffs(broker string, all []*silence, sends []observation)
 		mayBeNone := !some(candidates, hasFailure) || some(candidates, isExempt)
 		r.run.require("outages", reported != nil || mayBeNone, fmt.Sprint("an outage of ", broker, " during ", during))
 	}
+
 	return found
 }
 
@@ -289,9 +305,11 @@ func (r *reference) checkMissing() {
 	fault := r.run.element("faults", 0)
 	until := time.Duration(0)
 	r.missing = fault.within("missingCount", 0, len(gone))
+
 	for _, f := range r.faults {
 		until = min(f.to+faultWatch, r.stop)
 	}
+
 	for _, n := range r.run.list("outages") {
 		isKnown := r.canReadBack() && n.text("clients") == "producers"
 		n.require("missing", (n.values["missing"] != nil) == isKnown, isKnown)
@@ -301,6 +319,7 @@ func (r *reference) checkMissing() {
 			r.missing, until = r.missing+n.count("missing"), max(until, r.start+ms*time.Duration(n.count("atMillis")+n.count("millis")))
 		}
 	}
+
 	least := count(gone, func(m *message) bool { return m.done < until })
 	r.run.require("outages", least <= r.missing && r.missing <= len(gone),
 		fmt.Sprint("from ", least, " to ", len(gone), " missing messages"))

@@ -27,11 +27,14 @@ func (d distribution) statistic(name string) float64 {
 		all = append(all, float64(t/us))
 		total = total + float64(t/us)
 	}
+
 	slices.Sort(all)
+
 	for range d.failed {
 		all = append(all, math.Inf(1))
 		total = math.Inf(1)
 	}
+
 	switch {
 	case len(all) == 0:
 		return math.NaN()
@@ -42,11 +45,13 @@ func (d distribution) statistic(name string) float64 {
 	case name == "mean":
 		return total / float64(len(all))
 	}
+
 	percent, _ := strconv.ParseFloat(name[1:], 64)
 	rank := (int(math.Round(percent*100))*len(all) + 9999) / 10000
 	if percent > 50 && rank == len(all) { // no sample lies beyond it
 		return math.NaN()
 	}
+
 	return all[rank-1]
 }
 
@@ -54,10 +59,12 @@ func (d distribution) check(n node) {
 	slices.Sort(d.times)
 	n.equal("count", len(d.times))
 	n.equal("failed", d.failed)
+
 	for _, name := range []string{"p50", "p90", "p95", "p99", "p99.9", "p99.99", "min", "mean", "max"} {
 		if name == "min" { // from here on, only successes count
 			d.failed = 0
 		}
+
 		switch v, slack := d.statistic(name), float64(d.slack/us)+1; {
 		case v < math.Inf(1):
 			n.between(name, v*(1-precision)-slack, v*(1+precision)+slack)
@@ -98,6 +105,7 @@ func (r *reference) collectSamples() {
 			r.samples = append(r.samples, new(s))
 		}
 	}
+
 	for _, m := range slices.Concat(r.sent, r.dropped) {
 		s := sample{
 			message: m, owner: m.group.name, via: cmp.Or(m.broker, "unattributed"), end: m.done, result: r.outcome(m), isPlanned: true,
@@ -109,8 +117,10 @@ func (r *reference) collectSamples() {
 			s.via = ""
 			s.end = never
 		}
+
 		add(s, "send", m.group.kind == "request", "reply")
 	}
+
 	for _, d := range where(r.receipts, r.isFirst) {
 		s := sample{
 			message: d.message, owner: d.consumers.name, via: d.place.broker, end: d.at, result: "ok",
@@ -118,6 +128,7 @@ func (r *reference) collectSamples() {
 		}
 		add(s, "receive", d.due > 0, "delivery")
 	}
+
 	for _, g := range r.consumers {
 		for _, c := range where(r.claims(g), func(c claim) bool { return r.byClaim[c] == nil }) {
 			s := sample{message: c.message, owner: g.name, end: never, result: "missing", isPlanned: true}
@@ -169,6 +180,7 @@ func (r *reference) checkPhases() {
 		if r.cutShort && r.millis(r.planned[i].from) >= r.millis(r.stop) && !n.exists() {
 			break
 		}
+
 		nodes = append(nodes, n)
 		n.equal("startMillis", r.millis(r.actual(i).from))
 		n.equal("endMillis", r.millis(r.actual(i).to))
@@ -176,6 +188,7 @@ func (r *reference) checkPhases() {
 		n.equal("closed", p.isClosed())
 		r.checkBacklog(n, r.actual(i))
 	}
+
 	r.checkEndOfDrain()
 	check := func(list, op, group, broker string) {
 		samples := r.operation(op, group, broker)
@@ -186,14 +199,18 @@ func (r *reference) checkPhases() {
 			}
 		}
 	}
+
 	for _, op := range []string{"send", "reply", "receive", "delivery"} {
 		check("operations", op, "", "")
+
 		for _, broker := range append([]string{"unattributed"}, r.target.brokers...) {
 			check("brokers", op, "", broker)
 		}
+
 		for _, g := range where(r.producers, func(*producerGroup) bool { return len(r.producers) > 1 }) {
 			check("operations", op, g.name, "")
 		}
+
 		for _, g := range where(r.consumers, func(*consumerGroup) bool { return len(r.consumers) > 1 }) {
 			check("operations", op, g.name, "")
 		}
@@ -218,6 +235,7 @@ func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, 
 	n.equal("clockSkew", 0)
 	n.equal("oneWay", count(own, func(s *sample) bool { return s.result == "one-way" }))
 	latencies(own, fromIntended).check(n.child("latency"))
+
 	errors := map[string]int{}
 	untilError := distribution{}
 	for _, s := range where(own, func(s *sample) bool { return ofSends && s.isFailure() }) {
@@ -226,13 +244,16 @@ func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, 
 			untilError.times = append(untilError.times, s.end-s.intended)
 		}
 	}
+
 	for name, times := range errors {
 		n.child("errors").equal(name, times)
 	}
+
 	if ofSends && !ofBroker {
 		latencies(own, fromCall).check(n.child("serviceTime"))
 		untilError.check(n.child("errorLatency"))
 	}
+
 	for priority := range 3 * oneIf(op == "receive" && !ofBroker) {
 		if with := where(own,
 			func(s *sample) bool { return s.group.kind == "priority" && s.priority == priority && s.isOK() }); with != nil {
@@ -254,6 +275,7 @@ func (r *reference) checkRejections() {
 	for _, code := range []int{2, 10, 14} {
 		all := where(r.sent, func(m *message) bool { return m.code == code && r.outcome(m) != "" })
 		slices.SortFunc(all, func(a, b *message) int { return int(a.done - b.done) })
+
 		if len(all) > 0 {
 			n := r.run.element("refusals", code)
 			n.equal("name", all[0].outcome)
@@ -269,12 +291,15 @@ func (r *reference) checkReplication() {
 	if len(r.slaveLags) == 0 {
 		return
 	}
+
 	n := r.run.element("replication", "broker-a")
 	lags := distribution{}
 	for _, s := range where(r.slaveLags, func(s slaveLag) bool { return r.load().has(s.at) && s.at <= r.stop }) {
 		lags.times = append(lags.times, time.Duration(s.behind)*us)
 	}
+
 	n.equal("samples", len(lags.times))
+
 	for _, name := range []string{"p50", "p99", "max"} {
 		if v := lags.statistic(name); math.IsNaN(v) {
 			n.require(name, isZero(n.values[name]), nil)
@@ -282,6 +307,7 @@ func (r *reference) checkReplication() {
 			n.between(name, v, v*(1+precision))
 		}
 	}
+
 	if near := where(r.slaveLags, func(s slaveLag) bool { return s.behind < 1<<20 }); near != nil {
 		n.child("caughtUp").equal("bytes", int(near[0].confirmed-r.slaveLags[0].confirmed))
 		n.child("caughtUp").equal("millis", int((near[0].at-r.slaveLags[0].at)/ms))

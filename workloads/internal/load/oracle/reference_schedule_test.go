@@ -18,6 +18,7 @@ func (r *reference) awake(at time.Duration) time.Duration {
 			return at
 		}
 	}
+
 	if r.stall.has(at) {
 		return r.stall.to
 	}
@@ -61,7 +62,9 @@ func (r *reference) checkSchedule() {
 			if g.kind == "linger" && !a.closed {
 				r.checkBatches(n, g, r.planned[i].to, own)
 			}
+
 			slices.SortFunc(sends, func(a, b *message) int { return int(a.intended - b.intended) })
+
 			switch mean := a.expected(p.duration) / batch; {
 			case a.closed:
 				n.require("schedule", p.messages == 0 || len(own) <= p.messages, "no more than its messages")
@@ -78,17 +81,21 @@ func (r *reference) checkSchedule() {
 				if len(sends) > 0 && a.curve != nil {
 					offset = math.Mod(a.expected(sends[0].intended-from)+1e-5, batch) - 1e-5
 				}
+
 				for ; a.curve != nil && offset < a.expected(p.duration)-1e-5; offset += batch {
 					times = append(times,
 						time.Duration(sort.Search(int(p.duration), func(t int) bool { return a.expected(time.Duration(t)) >= offset })))
 				}
+
 				if n := len(sends); n == len(times)+1 && from+p.duration-sends[n-1].intended < us { // rounding decides its phase
 					times = append(times, sends[n-1].intended-from)
 					offset += batch
 				}
+
 				offset -= a.expected(p.duration)
 				r.matchArrivals(n, g, from, times, sends)
 			}
+
 			switch {
 			case p.messages > 0 && a.yaml != "" && !a.closed:
 				offset = initial
@@ -106,6 +113,7 @@ func (r *reference) checkBatches(n node, g *producerGroup, end time.Duration, ow
 		size := 1 + slices.IndexFunc(append(own[1:len(own):len(own)], &message{leadsBatch: true}), func(m *message) bool {
 			return m.leadsBatch
 		})
+
 		batch := own[:size]
 		first := own[0]
 		last := own[size-1]
@@ -119,6 +127,7 @@ func (r *reference) checkBatches(n node, g *producerGroup, end time.Duration, ow
 			due = last.intended
 			deadlines[first.producer] = 0
 		}
+
 		n.require("schedule", !some(batch, func(m *message) bool { return m.scheduled() != due }),
 			fmt.Sprint("a batch at ", due-r.start))
 		own = own[size:]
@@ -139,6 +148,7 @@ func (r *reference) matchArrivals(n node, g *producerGroup, from time.Duration, 
 			r.dropped = append(r.dropped, slices.Repeat([]*message{m}, g.batch)...)
 		}
 	}
+
 	if len(sends) > 0 {
 		n.require("schedule", false, fmt.Sprint("no send of ", g.name, " at ", sends[0].intended-r.start))
 	}
@@ -147,6 +157,7 @@ func (r *reference) matchArrivals(n node, g *producerGroup, from time.Duration, 
 // lateness returns how late the scheduled messages were. The wait for an earlier message of a key is not lateness.
 func (r *reference) lateness(keep func(*message) bool) (all distribution) {
 	all.slack = pacerSlack
+
 	for _, m := range where(slices.Concat(r.sent, r.dropped), keep) {
 		switch i := r.phaseOf(m); {
 		case i < 0 || r.phases[i].arrivals[m.group.name].closed:
@@ -156,6 +167,7 @@ func (r *reference) lateness(keep func(*message) bool) (all distribution) {
 			all.times = append(all.times, m.called-m.scheduled())
 		}
 	}
+
 	return all
 }
 
@@ -163,16 +175,19 @@ func (r *reference) checkGenerators() {
 	all := r.run.child("generator")
 	r.lateness(func(*message) bool { return true }).check(all.child("lateness"))
 	all.equal("dropped", len(r.dropped))
+
 	dropped := 0
 	for i, ahead := range r.fleet.clocks {
 		n := r.run.element("generators", i)
 		n.equal("clockOffsetMicros", int(ahead/us))
 		n.equal("clockUncertaintyMicros", 0)
+
 		if r.died != never && i == r.fleet.victim {
 			n.equal("clockDriftMicros", nil)
 			n.equal("usage", nil)
 			continue
 		}
+
 		n.require("clockDriftMicros", n.values["clockDriftMicros"] == 0.0, 0)
 		usage := n.child("usage")
 		own := r.lateness(func(m *message) bool { return m.generator == i })
@@ -182,10 +197,13 @@ func (r *reference) checkGenerators() {
 			own.check(usage.child("lateness"))
 			continue
 		}
+
 		for name := range usage.child("lateness").values { // the log does not tell which generator dropped an arrival
 			usage.child("lateness").require(name, true, nil)
 		}
+
 		usage.child("lateness").equal("count", len(own.times)+drops)
 	}
+
 	all.require("dropped", len(r.fleet.clocks) == 0 || dropped == len(r.dropped), "the sum over the generators")
 }

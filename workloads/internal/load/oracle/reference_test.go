@@ -48,6 +48,7 @@ func compareWithReference(s *scenario, log *history, run map[string]any) (best *
 			candidates = append(candidates, at-1)
 		}
 	}
+
 	for _, lastReport := range append(candidates, log.died) {
 		c := &comparison{checked: map[string]bool{}, rules: map[string]bool{}, lists: map[string][]node{}}
 		c.isValid = node{values: run}.child("verdict").text("status") == "valid"
@@ -56,6 +57,7 @@ func compareWithReference(s *scenario, log *history, run map[string]any) (best *
 			best = c
 		}
 	}
+
 	return best
 }
 
@@ -64,6 +66,7 @@ func (r *reference) check() {
 		r.checkConsumerOnly()
 		return
 	}
+
 	r.layOutPhases()
 	r.sent = where(r.messages, func(m *message) bool { return r.isKnown(m.generator, r.ready(m)) })
 	r.checkSchedule()
@@ -108,6 +111,7 @@ func (r *reference) timeOf(name string) time.Duration {
 
 func (r *reference) layOutPhases() {
 	r.start, r.stop = r.timeOf("started"), min(r.stopped, r.interrupted) // checkSchedule fails if the start is wrong
+
 	// the only generator died in the warm-up, and the log lacks when the coordinator noticed that
 	if r.stop == never {
 		r.stop = r.died
@@ -115,12 +119,15 @@ func (r *reference) layOutPhases() {
 			r.stop = max(r.stop, r.start+time.Duration(n.count("endMillis")+1)*ms-1)
 		}
 	}
+
 	finished := r.timeOf("finished")
 	r.run.require("finished", r.stop-ms <= finished && finished <= r.returned+ms, "a time after the load")
 	r.run.require("finished", r.stop <= r.died+reportInterval+ms, "an end soon after the death")
+
 	r.cutShort = min(r.interrupted, r.died) != never || some(r.run.list("thresholds"), func(t node) bool {
 		return t.flag("aborted")
 	})
+
 	from := r.start
 	for _, p := range r.phases {
 		to := from + p.duration
@@ -134,6 +141,7 @@ func (r *reference) layOutPhases() {
 				to = min(to, max(end, from+ms)) // no phase is shorter than the unit of its results
 			}
 		}
+
 		r.planned = append(r.planned, span{from, to})
 		from = to
 	}
@@ -177,11 +185,13 @@ func (r *reference) events() (all []event) {
 			}
 		}
 	}
+
 	for _, c := range r.consumers {
 		for at := r.load().from + c.churn.every; c.churn.every > 0 && at <= min(r.load().to, r.stop); at += c.churn.every {
 			all = append(all, event{at: at, what: "churn", group: c.name, length: c.churn.length})
 		}
 	}
+
 	return all
 }
 
@@ -207,11 +217,13 @@ func (r *reference) consumingTime(s span, groups ...*consumerGroup) (total time.
 	for _, m := range r.members {
 		edges = append(edges, m.from, m.to)
 	}
+
 	for _, c := range groups {
 		for _, p := range r.pauses(c) {
 			edges = append(edges, p.from, p.to)
 		}
 	}
+
 	edges = append(slices.Sorted(slices.Values(where(edges, s.has))), s.to)
 	for i, at := range edges[:len(edges)-1] {
 		if some(groups, func(c *consumerGroup) bool {
@@ -221,6 +233,7 @@ func (r *reference) consumingTime(s span, groups ...*consumerGroup) (total time.
 			total += edges[i+1] - at
 		}
 	}
+
 	return total
 }
 
@@ -234,11 +247,13 @@ func (r *reference) collectReceipts() {
 					at = min(p.to, d.returned) // a member that leaves does not wait
 				}
 			}
+
 			if r.isKnown(d.receiver, at) {
 				r.receipts = append(r.receipts, receipt{d, at})
 			}
 		}
 	}
+
 	slices.SortStableFunc(r.receipts, func(a, b receipt) int { return int(a.at - b.at) })
 	r.byClaim = map[claim][]receipt{}
 	for _, d := range where(r.receipts, func(d receipt) bool { return d.message != nil }) {

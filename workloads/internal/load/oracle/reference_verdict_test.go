@@ -47,6 +47,7 @@ func (r *reference) checkThresholds() {
 	for _, s := range r.outages { // what the default check of a drill counts
 		r.run.element("outages", s.clients, s.broker, int(s.start/ms)).equal("unrecovered", s.b == never)
 	}
+
 	for _, t := range r.allThresholds() {
 		n := r.run.element("thresholds", t)
 		n.require("expression", n.exists(), t)
@@ -54,7 +55,9 @@ func (r *reference) checkThresholds() {
 		if t.aborts {
 			r.checkAbort(n, t)
 		}
+
 		r.checkBlame(n, t)
+
 		switch {
 		case n.flag("aborted"):
 		case t.op == "delivery" && t.unit == "us" && !r.knowsDueTimes():
@@ -77,6 +80,7 @@ func (r *reference) checkThresholds() {
 			r.checkLedgerThreshold(n, t)
 		}
 	}
+
 	r.checkDefaultErrorRate()
 	r.checkServing()
 }
@@ -189,6 +193,7 @@ func (r *reference) value(t threshold, ended span) float64 {
 		own = where(own, func(s *sample) bool { return s.isPlanned && s.result != "" })
 		return 100 * float64(count(own, func(s *sample) bool { return !s.isOK() && s.result != "one-way" })) / float64(len(own))
 	}
+
 	return latencies(own, fromIntended).statistic(t.metric)
 }
 
@@ -203,6 +208,7 @@ func (r *reference) worstWindow(t threshold, until time.Duration) (worst float64
 	scope := r.scope(t)
 	slowest := t
 	slowest.metric = "max"
+
 	for from := scope.from; from < scope.to; from += t.per {
 		w := span{from, from + t.per}
 		if !t.isVolume() && w.to >= scope.to {
@@ -211,12 +217,14 @@ func (r *reference) worstWindow(t threshold, until time.Duration) (worst float64
 		if w.to > until || (t.isVolume() && w.to > min(scope.to, r.stop)) {
 			break
 		}
+
 		v := r.value(t, w)
 		unproven = unproven || (math.IsNaN(v) && t.unit == "us" && r.value(slowest, w) > t.limit)
 		if math.IsNaN(worst) || (t.cmp == "<=" && v > worst) || (t.cmp == ">=" && v < worst) {
 			worst = v
 		}
 	}
+
 	return worst, unproven
 }
 
@@ -235,12 +243,14 @@ func (r *reference) soFar(t threshold, at time.Duration) float64 {
 	case t.per == 0:
 		return r.overall(t, at)
 	}
+
 	worst, _ := r.worstWindow(t, at)
 	scope := r.scope(t)
 	sendsHaveEnded := !some(r.producers, func(p *producerGroup) bool { return at < scope.to+p.timeout })
 	if sendsHaveEnded && !t.isVolume() && (math.IsNaN(worst) || t.holds(worst)) {
 		return r.value(t, span{scope.from + (scope.to - scope.from - 1).Truncate(t.per), at})
 	}
+
 	return worst
 }
 
@@ -250,9 +260,11 @@ func (r *reference) checkAbort(n node, t threshold) {
 		v := r.soFar(t, at)
 		return at >= r.start+t.abortDelay && at < r.load().to && !math.IsNaN(v) && !t.holds(v)
 	}
+
 	for at := r.start + r.interval; at < min(r.stop, r.died) && !r.mayBlameGenerator(t); at += r.interval {
 		n.require("aborted", !fails(at), fmt.Sprint("a stop after ", at-r.start))
 	}
+
 	if n.flag("aborted") {
 		n.require("aborted", fails(r.stop), false)
 		n.expectResult(t, r.soFar(t, r.stop), false)
@@ -271,6 +283,7 @@ func (r *reference) catchUpValue(t threshold) float64 {
 	case t.metric == "drainRate" && n.exists():
 		return n.number("rate")
 	}
+
 	return math.Inf(1)
 }
 

@@ -31,20 +31,24 @@ func runScenario(t *testing.T, s *scenario) (log *history, encoded []byte) {
 			t.Fatalf("%v\n%s", err, s)
 		}
 	}
+
 	text, files := s.workload()
 	dir := ""
 	if len(files) > 0 {
 		dir = t.TempDir()
 	}
+
 	for name, content := range files {
 		must(os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
+
 	plan, err := workloads.Parse(filepath.Join(dir, "oracle.yaml"), []byte(text), nil)
 	if err != nil && strings.Contains(err.Error(), " messages; ") { // the language refuses a percentile with too few of them
 		s.thresholds = where(s.thresholds, func(t threshold) bool { return !strings.Contains(err.Error(), "`"+t.metric+"` needs") })
 		text, _ = s.workload()
 		plan, err = workloads.Parse(filepath.Join(dir, "oracle.yaml"), []byte(text), nil)
 	}
+
 	must(err)
 	m := newModel(s)
 	var run *results.Run
@@ -65,9 +69,11 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 	for _, c := range m.consumers {
 		cfg.SharedGroups = append(cfg.SharedGroups, c.name)
 	}
+
 	if m.target.hidesLevels {
 		cfg.Broker["messageDelayLevel"] = ""
 	}
+
 	cfg.Measuring = func(ctx context.Context) { // it is exact even if a leaving member delays the closing of the producers
 		unlock := m.lock()
 		m.log.measuring = now()
@@ -78,6 +84,7 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 			m.log.stopped = min(m.log.stopped, now())
 		})
 	}
+
 	var victim net.Conn
 	for i, ahead := range m.fleet.clocks {
 		a, b := net.Pipe()
@@ -85,6 +92,7 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 			victim = b
 			b = tappedConn{b, m}
 		}
+
 		near := rpc.New(a)
 		far := rpc.New(b)
 		own := cfg
@@ -96,6 +104,7 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		stopped := make(chan struct{})
 		context.AfterFunc(far.Context(), func() {
 			stop()
@@ -105,30 +114,39 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 			near.Close()
 			<-stopped
 		})
+
 		cfg.Generators = append(cfg.Generators, load.Generator{Conn: near, Host: fmt.Sprint("host", i)})
 	}
+
 	cfg.Faults = (admin{m})
 	cfg.Nodes = (admin{m}).nodes
 	if !cfg.ClientOnly {
 		cfg.Admin = admin{m}
 	}
+
 	ctx, interrupt := context.WithCancel(context.Background())
 	defer interrupt()
+
 	m.onFirstUse = sync.OnceFunc(func() { m.scheduleTrouble(victim, interrupt) })
 	if len(m.producers) == 0 {
 		m.startOthers()
 	}
+
 	run, err := load.Run(ctx, cfg)
 	defer m.lock()()
+
 	m.log.returned = now()
+
 	for _, s := range m.subscribers {
 		if _, known := m.log.finalLag[s.name]; !known {
 			m.log.finalLag[s.name] = len(s.uncommitted())
 		}
 	}
+
 	for _, q := range slices.Concat(slices.Collect(maps.Values(m.queues))...) {
 		m.log.lengths[q.place] = len(q.entries)
 	}
+
 	return run, err
 }
 
@@ -142,16 +160,19 @@ func (m *model) scheduleTrouble(victim net.Conn, interrupt func()) {
 			}
 		})
 	}
+
 	for _, f := range m.target.failures {
 		duringLoad(f.from, func() {
 			m.fail(f.kind, f.broker, f.to-f.from)
 			m.log.unplanned = append(m.log.unplanned, m.failures[len(m.failures)-1])
 		})
 	}
+
 	duringLoad(m.fleet.death, func() {
 		m.log.died = now()
 		_ = victim.Close()
 	})
+
 	duringLoad(m.fleet.interruption, func() {
 		m.log.interrupted = now()
 		interrupt()

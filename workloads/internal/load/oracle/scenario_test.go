@@ -165,27 +165,34 @@ func drawScenario(seed uint64) *scenario {
 		s.drawConsumerOnly(d)
 		return s
 	}
+
 	for i := range pick(d, 1, 1, 2, 3) {
 		s.drawProducer(d, fmt.Sprint("shop", i))
 	}
+
 	for _, p := range s.producers {
 		if p.kind == "request" {
 			s.consumers = append(s.consumers,
 				&consumerGroup{name: "desk-" + p.name, topic: p.topic, mode: "push", members: 1, options: ", reply: 16B"})
 		}
 	}
+
 	for i := range pick(d, 0, 1, 1, 1, 1, 2, 2, 3) {
 		s.drawConsumer(d, fmt.Sprint("group", i))
 	}
+
 	length := s.drawPhases(d)
 	s.drawBehaviour(d, length)
 	s.drawFleet(d, length)
+
 	for range d.IntN(6) {
 		s.drawThreshold(d)
 	}
+
 	for i := 0; seed%8 == 4 && i < len(s.producers); i++ {
 		s.drawClientOptions(d, s.producers[i])
 	}
+
 	return s
 }
 
@@ -200,15 +207,18 @@ func (s *scenario) drawClientOptions(d dice, g *producerGroup) {
 	if g.kind != "plain" {
 		return
 	}
+
 	g.maxInFlight = 4096
 	if d.chance(0.5) {
 		g.options = `content: {kind: template, template: "order {{uuid}} {{random 1 100000}}"}`
 	}
+
 	if d.chance(0.5) || some(s.phases, func(p *phase) bool { return p.arrivals[g.name].closed }) {
 		g.kind, g.linger = "linger", d.time(5*ms, 120*ms)
 		g.options += fmt.Sprintf(", batch: {linger: %dus, messages: %d, size: %dB}", g.linger/us, batchMessages, batchBytes)
 		return
 	}
+
 	g.kind = "one-way"
 	g.options = g.options + ", oneWay: true"
 	s.thresholds = where(s.thresholds, func(t threshold) bool { return t.op != "send" || t.metric == "errorRate" })
@@ -219,6 +229,7 @@ func (s *scenario) drawConsumerOnly(d dice) {
 	s.others = otherSenders{
 		anonymous: pick(d, 0, 1, 1, 3), backlog: pick(d, 0, 200, 1200, 1200), spacing: pick(d, 0, 0, 10*ms, 30*ms),
 	}
+
 	for i := range pick(d, 1, 1, 2) {
 		c := &consumerGroup{
 			name: fmt.Sprint("group", i), topic: "topic0", mode: pick(d, "push", "push", "pull", "orderly", "pop"), members: pick(d, 1, 2),
@@ -227,16 +238,20 @@ func (s *scenario) drawConsumerOnly(d dice) {
 		}
 		c.broadcast, s.consumers = c.mode == "push" && d.chance(0.3), append(s.consumers, c)
 	}
+
 	for _, name := range pick(d, []string{"first"}, []string{"first", "second"}, []string{"warm-up", "first", "drain"},
 		[]string{"drain"}) {
 		s.phases = append(s.phases, &phase{name: name, duration: pick(d, 300*ms, sec, 5*sec)})
 	}
+
 	s.target.admin = pick(d, "full", "full", "full", "none")
 	s.target.transit = pick(d, 100*us, 3*ms)
+
 	s.target.shares = map[string]float64{}
 	for _, name := range []string{"lost", "stored twice", "delivered twice", "corrupt"} {
 		s.target.shares[name] = pick(d, 0, 0, 0.01)
 	}
+
 	for range pick(d, 0, 0, 2) {
 		s.fleet.clocks = append(s.fleet.clocks, pick(d, 0, time.Hour))
 	}
@@ -249,6 +264,7 @@ func (s *scenario) drawProducer(d dice, name string) {
 		kind: pick(d, "plain", "plain", "plain", "batch", "ordered", "ordered", "timer", "level", "transaction",
 			"request", "priority"),
 	}
+
 	needsOwnTopic := func(p *producerGroup) bool { return p.kind == "request" || p.kind == "priority" }
 	if n := len(s.producers); n == 0 || needsOwnTopic(p) || needsOwnTopic(s.producers[n-1]) || d.chance(0.4) {
 		t := topic{fmt.Sprint("topic", n), pick(d, 1, 1, 1, 2), pick(d, 1, 2, 3)}
@@ -257,6 +273,7 @@ func (s *scenario) drawProducer(d dice, name string) {
 		}
 		s.topics = append(s.topics, t)
 	}
+
 	p.topic = s.topics[len(s.topics)-1].name
 	if p.kind == "batch" {
 		p.batch = 2 + d.IntN(5)
@@ -264,6 +281,7 @@ func (s *scenario) drawProducer(d dice, name string) {
 	if p.predictable && d.chance(0.2) {
 		p.maxInFlight = pick(d, 4, 8, 20)
 	}
+
 	p.options = pick(d, "size: 64B", "size: 20B", "size: {distribution: uniform, from: 60B, to: 300B}",
 		"size: 200B, content: json") +
 		map[string]string{
@@ -276,6 +294,7 @@ func (s *scenario) drawProducer(d dice, name string) {
 			"request":     ", request: true",
 			"priority":    ", priority: [0, 2]",
 		}[p.kind]
+
 	s.producers = append(s.producers, p)
 }
 
@@ -286,16 +305,19 @@ func (s *scenario) drawConsumer(d dice, name string) {
 		filter:  pick(d, "", "", "", "", "", "", "tags", "tags", "sql", "opaque"),
 		options: fmt.Sprintf(", threads: %d, processing: %s", pick(d, 1, 2, 4), pick(d, "0s", "1ms", "3ms", "25ms")),
 	}
+
 	if p.kind == "priority" {
 		c.mode = "pop"
 	} else if p.kind == "ordered" && d.chance(0.7) {
 		c.mode = "orderly"
 	}
+
 	c.broadcast = c.mode == "push" && d.chance(0.3)
 	c.fails = !c.broadcast && c.mode != "pull" && d.chance(0.25)
 	if c.fails {
 		c.options += ", maxReconsume: 2, fail: {share: 5%, attempts: " + pick(d, "1", "2", "always") + "}"
 	}
+
 	// The documentation does not say how the periods of several groups are staggered, so only one group has each.
 	if d.chance(0.15) && !some(s.consumers, func(o *consumerGroup) bool { return o.pause.every > 0 }) {
 		c.pause = period{d.time(700*ms, 1500*ms), d.time(100*ms, 600*ms)}
@@ -303,6 +325,7 @@ func (s *scenario) drawConsumer(d dice, name string) {
 	if d.chance(0.2) && !c.broadcast && !some(s.consumers, func(o *consumerGroup) bool { return o.churn.every > 0 }) {
 		c.churn = period{d.time(sec, 1500*ms), d.time(100*ms, 600*ms)}
 	}
+
 	s.consumers = append(s.consumers, c)
 }
 
@@ -316,6 +339,7 @@ func (s *scenario) drawPhases(d dice) (length time.Duration) {
 				p.arrivals[g.name] = drawArrivals(d, g, p.duration, 130/float64(len(s.producers)))
 			}
 		}
+
 		if g := s.producers[0]; d.chance(0.1) && (name != "first" || len(s.producers) == 1) {
 			a := arrivals{yaml: pick(d, "max", "{closedLoop: {concurrency: 4, think: 20ms}}"), closed: true}
 			p.messages = 40 + d.IntN(150)
@@ -325,16 +349,20 @@ func (s *scenario) drawPhases(d dice) (length time.Duration) {
 			}
 			p.arrivals = map[string]arrivals{g.name: a}
 		}
+
 		s.phases = append(s.phases, p)
 		length = length + p.duration
 	}
+
 	s.phases = append(s.phases, &phase{name: "drain", duration: pick(d, 100*ms, 500*ms, 2*sec, 2*sec, 4*sec, 4*sec, 7*sec, 12*sec)})
 	if len(s.consumers) > 0 && d.chance(0.07) {
 		s.drawBacklog(d)
 	}
+
 	for range pick(d, 0, 0, 1, 1, 2, 3) {
 		s.drawEvent(d, s.phases[d.IntN(len(names))])
 	}
+
 	return length
 }
 
@@ -342,9 +370,11 @@ func drawArrivals(d dice, g *producerGroup, length time.Duration, top float64) a
 	a := top * (0.2 + 0.8*d.Float64())
 	b := top * (0.05 + 0.95*d.Float64())
 	end := length.Seconds()
+
 	shape := func(format string, curve ...ratePoint) arrivals {
 		return arrivals{yaml: fmt.Sprintf(format, a, b), curve: curve}
 	}
+
 	switch form := d.IntN(10); {
 	case form == 0:
 		return arrivals{yaml: "{closedLoop: {concurrency: 4, think: 60ms}}", closed: true}
@@ -368,6 +398,7 @@ func drawArrivals(d dice, g *producerGroup, length time.Duration, top float64) a
 		}
 		return arrivals{trace: trace}
 	}
+
 	return shape("%[1]v/s", ratePoint{0, a}, ratePoint{end, a})
 }
 
@@ -382,11 +413,13 @@ func (s *scenario) drawBacklog(d dice) {
 	if first.messages > 0 {
 		return
 	}
+
 	first.arrivals[g.name] = arrivals{yaml: fmt.Sprint(rate, "/s"), curve: []ratePoint{{0, rate}, {first.duration.Seconds(), rate}}}
 	if c.broadcast || d.chance(0.5) {
 		first.events = append(first.events, pauseEvent(c, d.time(0, 50*ms), first.duration+back))
 		return
 	}
+
 	first.events = append(first.events, membersEvent(c, d.time(0, 50*ms), 0))
 	second.events = append(second.events, membersEvent(c, back, 3))
 }
@@ -413,10 +446,12 @@ func (s *scenario) drawEvent(d dice, p *phase) {
 		e.yaml = fmt.Sprintf("fault: {%s: %s, for: %s}", e.what, e.broker, e.length)
 		p.events = append(p.events, e)
 	}
+
 	// run.json tells events apart by time
 	if len(s.consumers) == 0 || some(p.events, func(e event) bool { return (e.at - at).Abs() < 2*ms }) {
 		return
 	}
+
 	switch c := pick(d, s.consumers...); {
 	case what == "pause":
 		p.events = append(p.events, pauseEvent(c, at, d.time(100*ms, pick(d, sec, sec, 8*sec))))
@@ -450,8 +485,10 @@ func (s *scenario) drawBehaviour(d dice, length time.Duration) {
 	if d.chance(0.1) {
 		b.spacing = d.time(5*ms, 40*ms)
 	}
+
 	b.routeDelay = pick(d, 30*ms, 400*ms, never)
 	b.hidesLevels = b.admin == "none" && s.seed%2 == 0
+
 	b.shares = map[string]float64{}
 	density := pick(d, 0, 0.1, 0.1, 0.3)
 	for _, name := range anomalies {
@@ -459,9 +496,11 @@ func (s *scenario) drawBehaviour(d dice, length time.Duration) {
 			b.shares[name] = pick(d, 0.005, 0.02, 0.1)
 		}
 	}
+
 	if d.chance(0.01) {
 		b.shares["rejected"] = 1
 	}
+
 	for range pick(d, 0, 0, 0, 1, 1, 2) {
 		from := d.time(400*ms, length+400*ms)
 		if s.seed%10 == 6 { // before the broker's first acknowledgement
@@ -479,10 +518,12 @@ func (s *scenario) drawFleet(d dice, length time.Duration) {
 	for range pick(d, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2, 2, 3, 4) {
 		f.clocks = append(f.clocks, pick(d, 0, 0, time.Hour, -3*sec))
 	}
+
 	if d.chance(0.12) {
 		f.stall.from = d.time(400*ms, length)
 		f.stall.to = f.stall.from + d.time(5*ms, pick(d, 50*ms, 1500*ms))
 	}
+
 	if at := d.time(500*ms, length+sec); len(f.clocks) > 0 && d.chance(0.12) {
 		f.victim = d.IntN(len(f.clocks))
 		f.death = at
@@ -530,6 +571,7 @@ func (s *scenario) drawThreshold(d dice) {
 		t.limit = pick(d, 0., 0, 5)
 		t.group = pick(d, "", pick(d, s.consumers...).name)
 	}
+
 	if !some(s.thresholds, func(o threshold) bool { return o.String() == t.String() }) {
 		s.thresholds = append(s.thresholds, t)
 	}
@@ -541,6 +583,7 @@ func (s *scenario) drawOperationThreshold(d dice) threshold {
 		_, sends := p.arrivals[g.name]
 		return sends
 	})...)
+
 	t := threshold{phase: pick(d, "", p.name), group: g.name, op: "send", cmp: "<="}
 	if readers := where(s.consumers, func(c *consumerGroup) bool { return c.topic == g.topic }); len(readers) > 0 && d.chance(0.5) {
 		t.op = "receive"
@@ -551,6 +594,7 @@ func (s *scenario) drawOperationThreshold(d dice) threshold {
 	} else if g.kind == "request" {
 		t.op = "reply"
 	}
+
 	t.metric = pick(d, "p50", "p75", "p90", "p99", "max", "mean", "rate", "count", "errorRate")
 	switch t.metric {
 	case "rate":
@@ -567,6 +611,7 @@ func (s *scenario) drawOperationThreshold(d dice) threshold {
 		t.limit = pick(d, 4095., 65535, 524287, 2097151)
 		t.unit = "us"
 	}
+
 	neverReceived := t.metric == "errorRate" && !t.isOfSends() // is known only at the end, and not by broker
 	if d.chance(0.7) {
 		t.group = ""
@@ -574,11 +619,13 @@ func (s *scenario) drawOperationThreshold(d dice) threshold {
 			t.broker = pick(d, s.target.brokers...)
 		}
 	}
+
 	if t.metric != "mean" && !neverReceived {
 		t.per = pick(d, 0, 0, s.interval, sec)
 		t.aborts = (t.metric != "count" || t.per > 0) && d.chance(0.08)
 		t.abortDelay = pick(d, 0, 1700*ms)
 	}
+
 	return t
 }
 

@@ -14,16 +14,22 @@ func (s *scenario) workload() (text string, files map[string]string) {
 			fmt.Fprintf(&b, format, args...)
 		}
 	}
+
 	add(true, "seed: %d\nlimits: {interval: %s, lateness: %s}\ntopics:\n", s.seed, s.interval, latenessLimit)
+
 	for _, t := range s.topics {
 		add(true, "  %s: {count: %d, queues: %d}\n", t.name, t.count, t.queues)
 	}
+
 	add(len(s.producers) > 0, "producers:\n")
+
 	for _, p := range s.producers {
 		add(true, "  %s: {topic: %s, count: %d, maxInFlight: %d, timeout: %s, tags: [red, blue], properties: {region: [cn, us]}, %s}\n",
 			p.name, p.topic, p.count, p.maxInFlight, p.timeout, p.options)
 	}
+
 	add(len(s.consumers) > 0, "consumers:\n")
+
 	for _, c := range s.consumers {
 		add(true, "  %s: {topic: %s, mode: %s, members: %d%s", c.name, c.topic, c.mode, c.members, c.options)
 		add(c.broadcast, ", broadcast: true")
@@ -35,12 +41,14 @@ func (s *scenario) workload() (text string, files map[string]string) {
 		add(c.churn.every > 0, ", churn: {every: %s, for: %s}", c.churn.every, c.churn.length)
 		add(true, "}\n")
 	}
+
 	add(true, "phases:\n")
 	files = map[string]string{}
 	for _, p := range s.phases {
 		add(true, "  %s:\n    duration: %s\n", p.name, p.duration)
 		add(p.messages > 0, "    messages: %d\n", p.messages)
 		add(len(p.arrivals) > 0, "    arrivals:\n")
+
 		for _, g := range s.producers {
 			a := p.arrivals[g.name]
 			file := p.name + "-" + g.name + ".csv"
@@ -50,16 +58,21 @@ func (s *scenario) workload() (text string, files map[string]string) {
 				files[file] += fmt.Sprintf("%.6f\n", at.Seconds())
 			}
 		}
+
 		add(len(p.events) > 0, "    events:\n")
+
 		for _, e := range p.events {
 			add(true, "      - {at: %dus, %s}\n", e.at.Microseconds(), e.yaml)
 		}
 	}
+
 	add(len(s.thresholds) > 0, "thresholds:\n")
+
 	for _, t := range s.thresholds {
 		add(!t.aborts, "  - %s\n", t)
 		add(t.aborts, "  - {threshold: %s, abortOnFail: true, delayAbortEval: %s}\n", t, t.abortDelay)
 	}
+
 	return b.String(), files
 }
 

@@ -108,10 +108,12 @@ func New(cfg Config) *Aggregator {
 		backlogs:    newBacklogTracker(phases, len(plan.Consumers)),
 		outages:     newOutageState(cfg),
 	}
+
 	for g := range a.groups {
 		c := &plan.Consumers[g]
 		a.groups[g].members, a.groups[g].byPriority = cfg.Layout.MembersAtStart(c), plan.HasPriorities(c.Topic)
 	}
+
 	c := cfg.Layout.LedgerConfig()
 	c.EarlyTolerance = cfg.EarlyTolerance
 	c.ClockUncertainty = cfg.ClockUncertainty
@@ -146,9 +148,11 @@ func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err err
 			journals[i], err = r.Journal, cmp.Or(err, a.addReport(&a.generators[i], r))
 		}
 	}
+
 	if a.start.IsZero() || at < 0 {
 		return cmp.Or(err, a.Ledger.Import(journals))
 	}
+
 	a.expectRestart()
 	err = cmp.Or(err, a.Ledger.Import(journals))
 	a.sampleBacklog()
@@ -157,6 +161,7 @@ func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err err
 		a.Ledger.Tick(a.start.Add(at))
 		a.nextTick = at + time.Second
 	}
+
 	return err
 }
 
@@ -170,18 +175,22 @@ func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
 		g.usage = r.Usage
 		g.steal = r.Steal
 	}
+
 	for _, c := range r.Errors {
 		a.cfg.Errors.Merge(c)
 	}
+
 	for i, n := range r.Due {
 		*a.due.At(i/len(a.plan.Producers), i%len(a.plan.Producers)) += n
 	}
+
 	for group, n := range r.Scheduled {
 		a.interval.planned[results.OpSend] += n
 		if a.plan.Producers[group].Request {
 			a.interval.planned[results.OpReply] += n
 		}
 	}
+
 	return a.uncollected.Import(r.Tallies)
 }
 
@@ -200,6 +209,7 @@ func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
 	if a.plan.ConsumesOnly() { // the phase in the message belongs to the run that sent it
 		phase = a.timeline.PhaseAt(at)
 	}
+
 	lane.ByPriority = g.byPriority
 	lane.DueUnknown = a.cfg.Unknown.DelayLevels
 	lane.RecordDelivery(phase, a.timeline.CompletionPhase(phase, at), d)
@@ -228,11 +238,13 @@ func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tall
 			to.failedRequests += t.Errors()
 		}
 	}
+
 	for _, w := range a.windows {
 		if w != nil {
 			w.add(phase, stream, broker, t)
 		}
 	}
+
 	if n := t.Ended(); isSend && n > 0 {
 		a.interval.sends = append(a.interval.sends, judge.Sends{
 			Phase:  &a.timeline.Phases[phase],

@@ -11,6 +11,7 @@ import (
 
 func TestCatchUpTracker(t *testing.T) {
 	t.Parallel()
+
 	const round = 20 * time.Millisecond
 	for name, c := range map[string]struct {
 		backlog           int64 // at the start of the second phase, after 100 rounds

@@ -20,6 +20,7 @@ func ClientErrors(all *recorder.Errors, p driver.Protocol) (kinds []judge.Client
 		}
 		kinds = append(kinds, k)
 	}
+
 	return kinds
 }
 

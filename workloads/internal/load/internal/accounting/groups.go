@@ -48,6 +48,7 @@ func (a *Aggregator) expectRestart() {
 	disconnected := slices.ContainsFunc(a.generators, func(g generatorState) bool {
 		return now.UnixNano()-g.lastDisconnect < int64(RebalanceAfterRestart)
 	})
+
 	recovering := (disconnected || now.Sub(a.outages.disruptedAt) < RebalanceAfterRestart) && len(a.plan.Faults()) == 0
 	if (recovering || a.outages.disruptedAt.After(a.restartExpectedAt)) && now.Sub(a.restartExpectedAt) >= ledger.RebalanceWindow {
 		a.restartExpectedAt = now

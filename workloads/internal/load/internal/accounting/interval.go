@@ -29,21 +29,25 @@ type interval struct {
 func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge.Interval) {
 	logs := results.Histograms{}
 	iv := &a.interval
+
 	for broker, m := range a.brokers {
 		if !a.cfg.OmitLogs {
 			maps.Copy(logs, exportLogs(&m.interval, broker))
 		}
 	}
+
 	ended := a.TakeSends()
 	s := a.snapshot(a.point(sampled, ended.To), logs, ended.To)
 	needsPoints := func(t workloads.Threshold) bool { return t.Def().Scope == results.OfRun && !t.Default }
 	if slices.ContainsFunc(a.plan.Thresholds, needsPoints) {
 		iv.earlier.AddPoint(s.Point)
 	}
+
 	for _, m := range a.brokers {
 		m.interval.Reset()
 		m.failedRequests = 0
 	}
+
 	iv.from = ended.To
 	clear(iv.planned)
 	return s, ended
@@ -98,6 +102,7 @@ func (a *Aggregator) point(p results.Point, end time.Duration) results.Point {
 	p.Phase, p.LateMicros = a.timeline.Phases[a.timeline.PhaseAt((from+end)/2)].Name, all.Hist[recorder.Lateness].Max()
 	p.Rejections = recorder.RejectionsByLabel(a.interval.errors.Next(a.cfg.Errors))
 	planned[results.OpReceive] = all.Expected
+
 	for broker, m := range a.brokers {
 		for name, op := range m.counts() {
 			switch {
@@ -107,12 +112,14 @@ func (a *Aggregator) point(p results.Point, end time.Duration) results.Point {
 			case name == results.OpSend, name == results.OpReply:
 				op.Planned = op.Count + op.Errors + op.OneWay
 			}
+
 			m.ops[name] = m.ops[name] || op != (results.OpPoint{})
 			if m.ops[name] {
 				p.SetOp(broker, name, op.WithSummary(m.interval.Log(name).Latency(0)))
 			}
 		}
 	}
+
 	a.addGeneratorUsage(&p)
 	a.addSamples(&p.Samples)
 	return p
@@ -124,6 +131,7 @@ func (a *Aggregator) addGeneratorUsage(p *results.Point) {
 		if len(a.cfg.Hosts) > 0 {
 			p.Generators = append(p.Generators, g.usage)
 		}
+
 		if u, sum := g.usage, p.Nodes[results.GeneratorNode]; u != nil {
 			sum.CPU = sum.CPU + u.CPU
 			sum.RSSBytes = sum.RSSBytes + u.RSSBytes
@@ -152,9 +160,11 @@ func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time
 		Outcomes:      map[string]int64{},
 		Latencies:     logs,
 	}
+
 	for k := range a.timeline.Phases {
 		s.Duration += a.estimateLength(k, at)
 	}
+
 	a.totals().Each(func(_, _ int, total *recorder.Tally) {
 		if !total.Used {
 			return
@@ -163,6 +173,7 @@ func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time
 			s.Outcomes[name] += n
 		}
 	})
+
 	s.Ledger, _ = a.Ledger.Counts()
 	s.Point.Backlog = a.backlog()
 	s.Ordered = layout.ChecksOrder(a.plan)
@@ -182,10 +193,12 @@ func (a *Aggregator) estimateLength(i int, now time.Duration) time.Duration {
 	if !p.OpenEnded() || now >= a.timeline.To(i) {
 		return length
 	}
+
 	spent := max(0, now-a.timeline.From(i))
 	done := recorder.SumTallies(a.totals().Phase(i)).Ended()
 	if done == 0 {
 		return max(spent, p.KnownDuration())
 	}
+
 	return time.Duration(min(float64(length), float64(spent)*float64(p.Messages)/float64(done)))
 }

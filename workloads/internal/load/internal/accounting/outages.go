@@ -106,7 +106,9 @@ func (a *Aggregator) detectOutages() {
 	if o.finished || until < o.until+outageStep || !a.Ledger.RecordedUntil(a.start.Add(until+outageStep)) {
 		return
 	}
+
 	o.until, o.detector.MeasuredFrom = until, a.timeline.MeasuredFrom()
+
 	for _, e := range o.detector.Advance(until) {
 		o.events, o.disruptedAt = append(o.events, e), a.start.Add(a.now)
 		if e.Kind == results.LiveServed && e.Subject == results.Producers && len(o.acked) < maxAckSnapshots {

@@ -35,6 +35,7 @@ func (a *Aggregator) addSamples(s *results.Samples) {
 	s.Lateness = map[string]int64{}
 	s.SendWindows = a.evidence.windows
 	a.evidence = evidence{}
+
 	for broker, m := range a.brokers {
 		if h := &m.interval.Hist; broker != "" && h[recorder.SendLatency].Count() > 0 {
 			s.Lateness[broker] = max(0, int64(h[recorder.SendLatency].Latency(0).Mean-h[recorder.SendService].Latency(0).Mean))

@@ -26,10 +26,13 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 		Rejections: recorder.ListRejections(a.cfg.Errors.Totals(), a.cfg.Protocol, a.start),
 		Ledger:     a.Ledger.Finish(consumedAll),
 	}
+
 	a.uncollected.Collect(a.addTally) // the ledger may have held receipts until Finish
+
 	// Thresholds depend on these two fields.
 	run.Profile.ClientOnly = a.cfg.Layout.ClientOnly
 	run.Profile.Unknown = a.cfg.Unknown
+
 	evidence := &judge.Evidence{ClientErrors: ClientErrors(a.cfg.Errors, a.cfg.Protocol)}
 	all := new(recorder.Tally)
 	for i := range a.timeline.Phases {
@@ -41,6 +44,7 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 			evidence.Backlogs = append(evidence.Backlogs, a.backlogs.phases[i].waitedFor(&phase))
 		}
 	}
+
 	run.Generator.Lateness = all.Hist[recorder.Lateness].Latency(0)
 	run.Generator.Dropped = all.Outcomes[driver.Dropped]
 	a.sumGenerators(run, evidence)
@@ -52,6 +56,7 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 	for i, host := range a.cfg.Hosts {
 		run.Generators = append(run.Generators, results.GeneratorShare{Index: i, Host: host})
 	}
+
 	for i, g := range a.generators {
 		if fault := g.fault; !fault.IsZero() {
 			if len(a.cfg.Hosts) > 0 {
@@ -130,10 +135,12 @@ func (a *Aggregator) sendOperations(i int, planned int64, total *recorder.Tally)
 			groups = append(groups, a.sendOperation(p.Name, n, t, t.Errors()))
 			continue
 		}
+
 		requested.Add(t)
 		requests += n
 		groups = append(groups, a.sendOperation(p.Name, n, t, 0), a.replyOperation(p.Name, n, t))
 	}
+
 	out := []results.Operation{a.sendOperation("", planned, total, total.Errors()-requested.Errors())}
 	if requests > 0 || requested.Completed.Acked > 0 {
 		out = append(out, a.replyOperation("", requests, requested))
@@ -141,6 +148,7 @@ func (a *Aggregator) sendOperations(i int, planned int64, total *recorder.Tally)
 	if len(a.plan.Producers) > 1 {
 		out = append(out, groups...)
 	}
+
 	return out
 }
 
@@ -195,6 +203,7 @@ func (a *Aggregator) receiveOperations(i int, total *recorder.Tally) []results.O
 			groups = append(groups, deliveryOperations(a.plan.Consumers[g].Name, t, prompt, delayed)...)
 		}
 	}
+
 	return append(deliveryOperations("", total, allPrompt, allDelayed), groups...)
 }
 
@@ -232,14 +241,17 @@ func deliveryOperations(group string, t *recorder.Tally, prompt, delayed int64) 
 		NegativeTime:   t.Negative[recorder.ReceiveLatency],
 		ClockSkew:      t.ClockSkew.Microseconds(),
 	}
+
 	for priority, h := range t.Hist[recorder.PriorityLatency:] {
 		if h.Count() > 0 {
 			receive.Priorities = append(receive.Priorities, results.Priority{Priority: priority, Latency: h.Latency(0)})
 		}
 	}
+
 	if t.Delayed+t.DelayedReceived()+t.Completed.Delayed == 0 {
 		return []results.Operation{receive}
 	}
+
 	return []results.Operation{receive, {
 		Name:      results.OpDelivery,
 		Group:     group,
@@ -256,13 +268,16 @@ func (a *Aggregator) brokerOperations(i int, of []results.Operation) (out []resu
 	for _, broker := range a.brokerNames()[1:] {
 		tallies := a.talliesOf(broker).totals.Phase(i)
 		total := recorder.SumTallies(tallies)
+
 		requests := new(recorder.Tally)
 		for g, p := range a.plan.Producers {
 			if p.Request {
 				requests.Add(&tallies[g])
 			}
 		}
+
 		total.Expected, total.Delayed = 0, 0 // it is not known which broker owes a delivery
+
 		for _, o := range append(deliveryOperations("", total, 0, 0),
 			a.sendOperation("", total.Ended(), total, total.Errors()-requests.Errors()),
 			a.replyOperation("", requests.Ended(), requests),
@@ -277,6 +292,7 @@ func (a *Aggregator) brokerOperations(i int, of []results.Operation) (out []resu
 			}
 		}
 	}
+
 	return out
 }
 
@@ -289,10 +305,12 @@ func (a *Aggregator) streamsOf(op, group string) []bool {
 		has := op == results.OpSend || (op == results.OpReply && p.Request)
 		out = append(out, has && (group == "" || group == p.Name))
 	}
+
 	for i := range a.plan.Consumers {
 		has := op == results.OpReceive || op == results.OpDelivery
 		out = append(out, has && (group == "" || group == a.plan.Consumers[i].Name))
 	}
+
 	return out
 }
 
@@ -303,6 +321,7 @@ func (a *Aggregator) samples(log, group, broker string, keep func(phase string) 
 	if of == nil {
 		return nil
 	}
+
 	sends := a.streamsOf(results.OpSend, group)
 	receives := a.streamsOf(results.OpReceive, group)
 	of.totals.Each(func(i, stream int, t *recorder.Tally) {
@@ -333,16 +352,19 @@ func (a *Aggregator) WritePhaseHistograms(
 		for _, broker := range a.brokerNames() {
 			writeTally("", broker, recorder.SumTallies(a.talliesOf(broker).totals.Phase(i)))
 		}
+
 		for g, p := range a.plan.Producers {
 			if len(a.plan.Producers) > 1 {
 				writeTally(p.Name, "", a.totals().At(i, g))
 			}
 		}
+
 		for g, c := range a.plan.Consumers {
 			if len(a.plan.Consumers) > 1 {
 				writeTally(c.Name, "", a.totals().At(i, len(a.plan.Producers)+g))
 			}
 		}
 	}
+
 	return err
 }

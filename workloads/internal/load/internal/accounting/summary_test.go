@@ -11,6 +11,7 @@ import (
 // A negative time is counted, and is in no histogram.
 func TestNegativeTimesAreCounted(t *testing.T) {
 	t.Parallel()
+
 	r := recorder.New(1, 1, 0, 1)
 	s := r.Lane(0, 0)
 	s.RecordDelivery(0, 0, &ledger.FirstDelivery{Bytes: 100, Latency: -time.Millisecond})

@@ -43,6 +43,7 @@ func (a *Aggregator) newWindows() []*window {
 		}
 		out = append(out, w)
 	}
+
 	return out
 }
 
@@ -50,17 +51,20 @@ func (a *Aggregator) newWindow(t workloads.Threshold) *window {
 	if t.Window > 0 {
 		t.Window = max(t.Window, minWindow)
 	}
+
 	w := &window{
 		Threshold: t,
 		streams:   a.streamsOf(t.Op, t.Group),
 		phases:    make([]bool, len(a.timeline.Phases)),
 		first:     -1,
 	}
+
 	for i, p := range a.plan.Producers {
 		if t.Op == results.OpSend && t.Unit == "us" && p.Request { // the latency of a request is recorded under reply
 			w.streams[i] = false
 		}
 	}
+
 	for i := range a.timeline.Phases {
 		p := &a.timeline.Phases[i]
 		w.phases[i] = t.Phase == p.Name || (t.Phase == "" && !p.Warmup)
@@ -74,6 +78,7 @@ func (a *Aggregator) newWindow(t workloads.Threshold) *window {
 			w.last = i + 1
 		}
 	}
+
 	w.align(a.timeline)
 	return w
 }
@@ -85,6 +90,7 @@ func (w *window) align(t *layout.Timeline) {
 		w.began = from
 		w.next = from + w.Window
 	}
+
 	w.to = t.From(w.last)
 	if w.isCounted() {
 		w.to = min(w.to, t.StoppedAt())
@@ -108,6 +114,7 @@ func (w *window) end(at time.Duration, last bool, ended func(*judge.Window)) {
 	if w.Window == 0 || (at < w.next && !last) {
 		return
 	}
+
 	counted := w.isCounted()
 	if !counted && !last && w.next >= w.to {
 		w.next = at + w.Window
@@ -116,8 +123,10 @@ func (w *window) end(at time.Duration, last bool, ended func(*judge.Window)) {
 	if at > w.began && !(counted && ((last && at < w.next) || w.next > w.to)) {
 		ended(w.until(at))
 	}
+
 	w.tally.Reset()
 	w.began = at
+
 	for w.next <= at {
 		w.next += w.Window
 	}
@@ -133,11 +142,13 @@ func (w *window) until(at time.Duration) *judge.Window {
 		End:    min(at, w.began+w.Window),
 		Log:    func(name string) *hdrhistogram.Histogram { return w.tally.Log(name).Export() },
 	}
+
 	out.Planned = w.tally.Ended()
 	out.Span = min(at, w.to) - w.began
 	if w.Metric == "count" && w.Window > 0 {
 		out.Count = out.Completed
 	}
+
 	return out
 }
 
@@ -193,5 +204,6 @@ func sumOf(op string, t *recorder.Tally) *judge.Sum {
 			Omitted:   t.Negative[recorder.ReceiveLatency] + t.Untimed,
 		}
 	}
+
 	return &judge.Sum{Times: times, Count: t.DelayedReceived(), Completed: c.Delayed}
 }

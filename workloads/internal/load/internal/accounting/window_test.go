@@ -33,6 +33,7 @@ func twoGroups(requests bool, thresholds ...workloads.Threshold) judgedWindows {
 			{Name: "drain", Duration: 10 * time.Second, Drain: true},
 		},
 	}
+
 	return judgedWindows{
 		New(Config{Layout: layout.New(layout.Config{Plan: plan, Generators: 1}), Timeline: layout.NewTimeline(plan)}),
 		judge.New(plan, 0),
@@ -54,6 +55,7 @@ func (w judgedWindows) result(threshold int) results.Threshold {
 // but not for counts.
 func TestWindowBounds(t *testing.T) {
 	t.Parallel()
+
 	late := windowed("", "max", "<=", 0, "us", 4*time.Second)
 	count := windowed("rush", "count", ">=", 0, "", 4*time.Second)
 	count.Group = "web"
@@ -67,6 +69,7 @@ func TestWindowBounds(t *testing.T) {
 		}
 		w.addTally(phase, stream, "b", &s)
 	}
+
 	sample(0, 0, 1, time.Hour) // warm-up
 	w.end(5*time.Second, false)
 	sample(1, 1, 7, 3*time.Millisecond)
@@ -90,6 +93,7 @@ func TestWindowBounds(t *testing.T) {
 // Results after the end of a phase belong to its last window.
 func TestWindowsEndWithTheirPhase(t *testing.T) {
 	t.Parallel()
+
 	w := twoGroups(false, windowed("rush", "errorRate", "<=", 0.01, "ratio", 5*time.Second))
 	for _, until := range []struct {
 		seconds time.Duration
@@ -101,6 +105,7 @@ func TestWindowsEndWithTheirPhase(t *testing.T) {
 		w.addTally(1, 0, "b", &responses)
 		w.end(until.seconds*time.Second, until.seconds == 25)
 	}
+
 	if got, want := w.result(0), (results.Threshold{Actual: "0.10% in the 5s until 15s", Passed: true}); got.Actual != want.Actual ||
 		got.Passed != want.Passed {
 		t.Errorf("%+v, want %+v", got, want)
@@ -111,6 +116,7 @@ func TestWindowsEndWithTheirPhase(t *testing.T) {
 // messages leaves it unproven, unless all of them are within the limit.
 func TestWindowsWithoutSuccesses(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		acked, rejected int // in the second window
 		want            results.Threshold
@@ -123,6 +129,7 @@ func TestWindowsWithoutSuccesses(t *testing.T) {
 		{0, 0, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}},
 	} {
 		w := twoGroups(true, windowed("", "p90", "<=", 2000, "us", 4*time.Second))
+
 		// is in no latency of sends
 		requested := recorder.Tally{Used: true, Outcomes: [driver.NumOutcomes]int64{driver.Acked: 50, driver.Rejected: 50}}
 		for i, n := range []struct{ acked, rejected int }{{100, 0}, {c.acked, c.rejected}, {100, 0}} {
@@ -130,15 +137,18 @@ func TestWindowsWithoutSuccesses(t *testing.T) {
 			for range n.acked {
 				s.Record(recorder.SendLatency, time.Millisecond, 1)
 			}
+
 			for range n.rejected {
 				s.Record(recorder.SendError, time.Millisecond, 1)
 			}
+
 			s.Outcomes[driver.Acked] = int64(n.acked)
 			s.Outcomes[driver.Rejected] = int64(n.rejected)
 			w.addTally(1, 0, "b", &s)
 			w.addTally(1, 1, "b", &requested)
 			w.end(time.Duration(9+4*i)*time.Second, false)
 		}
+
 		if got := w.result(0); got.Actual != c.want.Actual || got.Passed != c.want.Passed {
 			t.Errorf("%d acknowledged, %d rejected: %+v, want %+v", c.acked, c.rejected, got, c.want)
 		}
@@ -159,22 +169,27 @@ func TestEarlyDeliveriesCount(t *testing.T) {
 
 func TestThresholdsSoFar(t *testing.T) {
 	t.Parallel()
+
 	w := twoGroups(false,
 		workloads.Threshold{Text: "fast", Op: results.OpSend, Metric: "max", Cmp: "<=", Value: 5000, Unit: "us"},
 		workloads.Threshold{Text: "once", Metric: "duplicated", Cmp: "=="},
 		workloads.Threshold{Text: "all", Metric: "lost", Cmp: "=="},
 		workloads.Threshold{Text: "default", Metric: "corrupt", Cmp: "==", Default: true})
+
 	want := func(at time.Duration, duplicated int64, want string) {
 		t.Helper()
+
 		w.end(at, false)
 		got := ""
 		for _, th := range w.judge.SoFar(map[string]int64{"duplicated": duplicated, "corrupt": 0}, w.OpenWindow) {
 			got += fmt.Sprintf("%s %t %t %s; ", th.Expression, th.Passed, th.Open, th.Actual)
 		}
+
 		if got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
+
 	want(time.Second, 0, "fast false true no value yet; once true false 0; all false true at the end; ")
 	w.windows[0].tally.Record(recorder.SendLatency, time.Millisecond, 1)
 	want(7*time.Second, 2, "fast true false 1 ms; once false false 2; all false true at the end; ")

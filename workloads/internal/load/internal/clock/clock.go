@@ -53,6 +53,7 @@ func Sleep(d time.Duration, done <-chan struct{}) bool {
 func Repeat(ctx context.Context, interval time.Duration, f func(context.Context)) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
+
 	for ctx.Err() == nil {
 		f(ctx)
 		select {

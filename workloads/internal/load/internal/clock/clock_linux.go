@@ -33,6 +33,7 @@ const (
 func (Precise) Pin() func() {
 	runtime.LockOSThread()
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
+
 	before, err := unix.SchedGetAttr(0, 0)
 	raised := err == nil && before.Policy == unix.SCHED_NORMAL
 	if raised {
@@ -44,6 +45,7 @@ func (Precise) Pin() func() {
 			raised = unix.SchedSetAttr(0, &urgent, 0) == nil
 		}
 	}
+
 	return func() {
 		if raised {
 			before.Runtime = 0 // the default

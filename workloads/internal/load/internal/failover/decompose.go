@@ -134,6 +134,7 @@ func findCause(all []results.Fault, o *results.Outage) (cause *int) {
 			cause = &i
 		}
 	}
+
 	return cause
 }
 

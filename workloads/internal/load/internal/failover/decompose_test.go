@@ -78,11 +78,13 @@ func (p *scenario) observe() *observations {
 		told func()
 	}
 	var responses []response // in the order in which they come
+
 	stored := int64(0)
 	tell := func(at time.Duration, told func()) { responses = append(responses, response{at, told}) }
 	for requested := -100 * ms; requested < p.end; requested += step {
 		now := requested + trip
 		tell(now, func() { s.recordRoute(requested, now, p.routed(now)) })
+
 		tell(now, func() {
 			r := driver.Replicas{
 				Master: oldMaster, All: []driver.Replica{{Address: oldMaster, Alive: now < p.detected}, {Address: newMaster, Alive: true}},
@@ -92,6 +94,7 @@ func (p *scenario) observe() *observations {
 			}
 			s.recordReplicas(requested, now, &r)
 		})
+
 		for _, addr := range []string{oldMaster, newMaster} {
 			routed := p.routed(requested) == addr
 			if p.serves(addr, now) {
@@ -106,12 +109,15 @@ func (p *scenario) observe() *observations {
 			}
 		}
 	}
+
 	slices.SortStableFunc(responses, func(a, b response) int { return int(a.at - b.at) })
+
 	for _, a := range responses {
 		if a.at < p.end {
 			a.told()
 		}
 	}
+
 	return s
 }
 
@@ -165,6 +171,7 @@ func TestOutageBelongsToTheFaultThatBeganIt(t *testing.T) {
 // them.
 func TestDecompose(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct {
 		scenario
 		gap   map[string]int64
@@ -228,10 +235,12 @@ func TestDecompose(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			f := c.decompose("kill")
 			if diff := cmp.Diff(c.gap, f.Gap); diff != "" || f.Open != nil {
 				t.Errorf("%v did not end; gap (-want +got):\n%s", f.Open, diff)
 			}
+
 			got := map[string]int64{}
 			for _, s := range f.Steps {
 				if _, requested := c.steps[s.Name]; requested {
@@ -241,13 +250,16 @@ func TestDecompose(t *testing.T) {
 					t.Errorf("%s may be wrong by %d µs", s.Name, s.UncertainMicros)
 				}
 			}
+
 			if diff := cmp.Diff(c.steps, got); diff != "" {
 				t.Errorf("steps (-want +got):\n%s", diff)
 			}
+
 			sum := int64(0)
 			for _, part := range results.GapParts {
 				sum += f.Gap[part]
 			}
+
 			if sum != f.Gap[results.GapClient] {
 				t.Errorf("the parts add up to %d of %d ms", sum, f.Gap[results.GapClient])
 			}
@@ -259,6 +271,7 @@ func TestDecompose(t *testing.T) {
 // does not end meets none.
 func TestThresholdsOfFaults(t *testing.T) {
 	t.Parallel()
+
 	run := &results.Run{}
 	for _, one := range []struct {
 		action string
@@ -273,6 +286,7 @@ func TestThresholdsOfFaults(t *testing.T) {
 		}
 		run.Faults = append(run.Faults, f)
 	}
+
 	plan := &workloads.Plan{}
 	want := []results.Threshold{}
 	for _, c := range []struct {
@@ -290,6 +304,7 @@ func TestThresholdsOfFaults(t *testing.T) {
 			workloads.Threshold{Text: c.fault, Fault: c.fault, Metric: c.gap, Cmp: "<=", Value: c.limit, Unit: "us"})
 		want = append(want, results.Threshold{Expression: c.fault, Actual: c.actual, Passed: c.passed, Open: c.fault == "freeze"})
 	}
+
 	c := judge.Case{Plan: plan, Run: run}
 	for i, threshold := range plan.Thresholds {
 		if diff := cmp.Diff(want[i], c.Threshold(threshold),

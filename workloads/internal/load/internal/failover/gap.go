@@ -47,6 +47,7 @@ func (s *gapTracker) recordServed(requested, called, now time.Duration) {
 	if now <= s.lastServed { // a later response was already recorded
 		return
 	}
+
 	s.addInterval(interval{
 		from:      s.lastServed,
 		to:        now,
@@ -54,6 +55,7 @@ func (s *gapTracker) recordServed(requested, called, now time.Duration) {
 		called:    called,
 		rejected:  s.rejected,
 	})
+
 	s.lastServed = now
 	s.waitingSince = never
 	s.waitingUntil = 0
@@ -74,12 +76,14 @@ func (s *gapTracker) addInterval(one interval) {
 		s.longest = append(s.longest, one)
 		return
 	}
+
 	shortest := 0
 	for i := range s.longest {
 		if s.longest[i].to-s.longest[i].from < s.longest[shortest].to-s.longest[shortest].from {
 			shortest = i
 		}
 	}
+
 	if one.to-one.from > s.longest[shortest].to-s.longest[shortest].from {
 		s.longest[shortest] = one
 	}
@@ -136,10 +140,12 @@ func (s *gapTracker) mainGap(now, publishedAt time.Duration) (one interval, open
 		called:    now,
 		rejected:  s.rejected,
 	}
+
 	last.open = last.rejected || last.length() >= stallThreshold
 	if s.waitingSince != never && last.to > max(0, s.lastServed) {
 		all = append(all, last)
 	}
+
 	var first interval
 	for _, candidate := range all {
 		if candidate.length() > one.length() {
@@ -149,6 +155,7 @@ func (s *gapTracker) mainGap(now, publishedAt time.Duration) (one interval, open
 			first = candidate
 		}
 	}
+
 	if first.rejected || first.length() >= minGap {
 		one = first
 	}

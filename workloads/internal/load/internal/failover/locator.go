@@ -43,6 +43,7 @@ type Location struct {
 func (s *Locator) Locate(producer int, sequence int64) *Location {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, one := range s.acks.ring {
 		if n := sequence - one.sequence; one.producer == producer && 0 <= n && n < int64(one.messages) && one.at.Queue.Broker != "" {
 			if one.at.Offset >= 0 {
@@ -51,6 +52,7 @@ func (s *Locator) Locate(producer int, sequence int64) *Location {
 			return new(one.at)
 		}
 	}
+
 	return nil
 }
 
@@ -74,6 +76,7 @@ func (a *recentAcks) add(m *driver.Message, r *driver.Result) {
 	if a.broker != r.Broker {
 		a.broker = strings.Clone(r.Broker)
 	}
+
 	one := ack{
 		m.Producer, m.Sequence, m.Messages(), Location{int(m.TopicIndex), driver.Queue{Broker: a.broker, ID: r.Queue}, r.Offset},
 	}
@@ -81,6 +84,7 @@ func (a *recentAcks) add(m *driver.Message, r *driver.Result) {
 		a.ring = append(a.ring, one)
 		return
 	}
+
 	a.ring[a.next%maxRecentAcks] = one
 	a.next++
 }

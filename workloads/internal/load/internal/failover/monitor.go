@@ -130,6 +130,7 @@ func (w *Watch) now() time.Duration { return w.monitor.cfg.Now().Sub(w.obs.dueAt
 func (w *Monitor) CountInSyncSlaves(ctx context.Context, a *Target) (ready int, alone bool) {
 	ctx, cancel := context.WithTimeout(ctx, replicasTimeout)
 	defer cancel()
+
 	r, err := w.cfg.Prober.Replicas(ctx, a.Controller, a.Broker)
 	if errors.Is(err, driver.ErrNotLeader) {
 		a.Controller = w.cfg.findLeader(ctx)
@@ -137,6 +138,7 @@ func (w *Monitor) CountInSyncSlaves(ctx context.Context, a *Target) (ready int, 
 	if err != nil {
 		return 0, false
 	}
+
 	for _, one := range r.All {
 		if !one.Alive || !one.InSync || one.Address == r.Master {
 			continue
@@ -145,6 +147,7 @@ func (w *Monitor) CountInSyncSlaves(ctx context.Context, a *Target) (ready int, 
 			ready++
 		}
 	}
+
 	return ready, len(r.All) == 1
 }
 
@@ -167,6 +170,7 @@ func (c *Config) findLeader(ctx context.Context) string {
 		if n.Role != profiles.RoleController {
 			continue
 		}
+
 		probeCtx, cancel := context.WithTimeout(ctx, leaderTimeout)
 		addr, err := c.Prober.Leader(probeCtx, n.Address)
 		cancel()
@@ -177,6 +181,7 @@ func (c *Config) findLeader(ctx context.Context) string {
 			named = addr
 		}
 	}
+
 	return named
 }
 
@@ -202,6 +207,7 @@ func ChooseTarget(selector string, nodes []profiles.Node, roles *profiles.Roles,
 		all.Address = all.Master
 		return all, nil
 	}
+
 	wanted, _ := faults.ParseRole(selector)
 	var matches []profiles.Node
 	var all []string
@@ -212,6 +218,7 @@ func ChooseTarget(selector string, nodes []profiles.Node, roles *profiles.Roles,
 		}
 		all = append(all, strings.TrimSpace(n.Name+" "+role.Name))
 	}
+
 	if len(matches) == 0 {
 		return Target{}, i18n.Errorf("there is no %s now; there are %s", strings.TrimPrefix(selector, "any "), strings.Join(all, ", "))
 	}
@@ -223,9 +230,11 @@ func targetOf(n profiles.Node, r *profiles.Roles) Target {
 	if len(r.Groups) == 0 {
 		return a
 	}
+
 	own := slices.IndexFunc(r.Groups, func(g profiles.Group) bool { return g.Name == n.Group })
 	watched := r.Groups[max(0, own)]
 	a.Broker = watched.Name
+
 	a.Master = watched.Master
 	a.IsProxy = n.Role == profiles.RoleProxy
 	if a.IsProxy {
@@ -233,8 +242,10 @@ func targetOf(n profiles.Node, r *profiles.Roles) Target {
 		a.Controller = ""
 		return a
 	}
+
 	for _, one := range watched.Replicas {
 		a.Replicas = append(a.Replicas, one.Address)
 	}
+
 	return a
 }

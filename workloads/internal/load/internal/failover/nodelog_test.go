@@ -13,11 +13,13 @@ import (
 // lines, and lines about another broker, do not count.
 func TestRefine(t *testing.T) {
 	t.Parallel()
+
 	file := filepath.Join(t.TempDir(), "controller.log")
 	before := `time=2026-01-01T00:00:00.021Z level=WARN msg="master lost" broker=broker-a id=1` + "\n"
 	if err := os.WriteFile(file, []byte(before), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	logs := nodeLogs([]profiles.Node{{Name: "controller-1", Log: file}, {Name: "controller-2", Log: file + ".gone"}})
 	since := "java wrote this\n" +
 		`time=2026-01-01T00:00:00.022Z level=WARN msg="master lost" cluster=c broker=broker-b id=1 addr=x` + "\n" +
@@ -29,6 +31,7 @@ func TestRefine(t *testing.T) {
 	if err := os.WriteFile(file, []byte(before+since), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	s := newObservations(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), time.Second)
 	s.detected = transition{seen: true, at: 30 * ms, notBefore: 20 * ms}
 	s.elected = transition{seen: true, at: 40 * ms, notBefore: 30 * ms}

@@ -71,9 +71,11 @@ func (s *observations) recordReplicas(requested, now time.Duration, r *driver.Re
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer func() { s.controllerPoll = requested }()
+
 	if now < 0 || s.master == "" {
 		return
 	}
+
 	other := r.Master != "" && r.Master != s.master
 	if !s.detected.seen && s.targetAddr != "" && !r.Alive(s.targetAddr) {
 		s.detected = polledTransition(s.controllerPoll, now, s.targetAddr)
@@ -96,6 +98,7 @@ func (s *observations) recordRoute(requested, now time.Duration, addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer func() { s.routePoll = requested }()
+
 	if now < 0 {
 		return
 	}
@@ -112,6 +115,7 @@ func (s *observations) recordRoute(requested, now time.Duration, addr string) {
 func (s *observations) recordProbe(requested, now time.Duration, addr string, routed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch {
 	case err != nil:
 		s.lastRejected[addr] = max(requested, s.lastRejected[addr])
@@ -124,6 +128,7 @@ func (s *observations) recordProbe(requested, now time.Duration, addr string, ro
 		s.newProducers.recordServed(requested, requested, now)
 		s.newConsumers.recordWaiting(requested, now) // a frozen broker has kept the message from its readers too
 	}
+
 	if now > 0 && !s.switched.seen && addr != s.master {
 		s.switched = transition{seen: true, at: now, notBefore: max(requested-probeInterval, s.lastRejected[addr]), detail: addr}
 	}
@@ -195,6 +200,7 @@ func (l *nodeLog) read(f func(at time.Time, line string)) {
 		return
 	}
 	defer file.Close()
+
 	lines := bufio.NewScanner(io.NewSectionReader(file, l.from, maxLogBytes))
 	for lines.Scan() {
 		stamp, rest, _ := strings.Cut(strings.TrimPrefix(lines.Text(), "time="), " ")
@@ -208,6 +214,7 @@ func (l *nodeLog) read(f func(at time.Time, line string)) {
 func (s *observations) refine(logs []nodeLog, broker string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for i := range logs {
 		logs[i].read(func(at time.Time, line string) {
 			if !strings.Contains(line, " broker="+broker+" ") {

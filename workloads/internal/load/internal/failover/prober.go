@@ -41,15 +41,18 @@ func (l *prober) run(ctx context.Context) {
 	for _, addr := range l.target.Replicas {
 		l.inFlight[addr] = 0
 	}
+
 	var loops sync.WaitGroup
 	if l.target.IsProxy { // a proxy's routes always name the proxy itself
 		l.routedMaster.Store(&l.target.Address)
 	} else {
 		loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeRoute) })
 	}
+
 	if l.target.Controller != "" {
 		loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeController) })
 	}
+
 	loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeSends) })
 	loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeReads) })
 	loops.Wait()
@@ -61,11 +64,13 @@ func (l *prober) now() time.Duration { return l.cfg.Now().Sub(l.obs.dueAt) }
 func (l *prober) probeRoute(ctx context.Context) {
 	probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	requested := l.now()
 	addr, err := l.cfg.Prober.Master(probeCtx, l.cfg.ProbeTopic, l.target.Broker)
 	if err != nil {
 		return
 	}
+
 	l.obs.recordRoute(requested, l.now(), addr)
 	if before := l.routedMaster.Swap(&addr); before != nil && *before != addr && addr != "" {
 		l.sendTo(ctx, addr, true) // at once, as a client would
@@ -75,6 +80,7 @@ func (l *prober) probeRoute(ctx context.Context) {
 func (l *prober) probeController(ctx context.Context) {
 	probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	requested := l.now()
 	r, err := l.cfg.Prober.Replicas(probeCtx, l.target.Controller, l.target.Broker)
 	if err == nil {
@@ -82,6 +88,7 @@ func (l *prober) probeController(ctx context.Context) {
 		l.addReplicas(r.All)
 		return
 	}
+
 	requested = l.now()
 	if leader := l.cfg.findLeader(ctx); leader != "" && leader != l.target.Controller {
 		l.target.Controller = leader
@@ -110,9 +117,11 @@ func (l *prober) probeSends(ctx context.Context) {
 	if *routed == "" {
 		l.obs.recordNoMaster(l.now())
 	}
+
 	l.mu.Lock()
 	all := slices.Collect(maps.Keys(l.inFlight))
 	l.mu.Unlock()
+
 	for _, addr := range all {
 		if addr != "" {
 			l.sendTo(ctx, addr, addr == *routed)
@@ -125,8 +134,10 @@ func (l *prober) probeReads(ctx context.Context) {
 	if routed == nil || *routed == "" {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	if n, err := l.cfg.Prober.Newest(ctx, *routed, l.cfg.ProbeTopic, l.target.Broker); err == nil {
 		l.obs.recordReadable(l.now(), n)
 	}
@@ -136,20 +147,25 @@ func (l *prober) probeReads(ctx context.Context) {
 func (l *prober) sendTo(ctx context.Context, addr string, routed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.inFlight[addr] >= maxProbes {
 		return
 	}
+
 	l.inFlight[addr]++
 	l.sends.Go(func() {
 		sendCtx, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()
+
 		requested := l.now()
 		err := l.cfg.Prober.Deliver(sendCtx, addr, l.cfg.ProbeTopic, l.target.Broker)
 		if err == nil || ctx.Err() == nil { // otherwise the probe was merely cancelled
 			l.obs.recordProbe(requested, l.now(), addr, routed, err)
 		}
+
 		l.mu.Lock()
 		defer l.mu.Unlock()
+
 		l.inFlight[addr]--
 	})
 }

@@ -32,6 +32,7 @@ func (p *pacer) startUsers() {
 			if a.Process != workloads.Closed || a.Producer != p.spec.Name {
 				continue
 			}
+
 			for n := range p.shard.share(a.Concurrency) {
 				u := &user{p: p, phase: k, outcome: make(chan driver.Outcome, 1)}
 				if a.Think.Kind != "" {
@@ -52,6 +53,7 @@ func (u *user) run() {
 	if !p.clock.AwaitLayout(u.phase) || !u.sleep(p.clock.From(u.phase)+u.delay-p.clock.Elapsed()) {
 		return
 	}
+
 	for p.clock.Elapsed() < p.clock.To(u.phase) && u.sendUnlessStopped() {
 		select {
 		case o := <-u.outcome:
@@ -61,6 +63,7 @@ func (u *user) run() {
 		case <-p.producersClosed: // no more results will arrive
 			return
 		}
+
 		if u.think != nil {
 			_ = u.sleep(time.Duration(u.think.Next() * float64(time.Microsecond)))
 		}
@@ -89,10 +92,13 @@ func (u *user) send() bool {
 	if a.Messages == 0 {
 		return false
 	}
+
 	a.At, a.Phase = min(p.clock.Elapsed(), p.clock.To(u.phase)-1), u.phase // the phase may just have ended
+
 	p.mu.Lock()
 	i, free := p.fill(&u.m, a, u)
 	p.mu.Unlock()
+
 	if free {
 		i.send(&u.m)
 	}

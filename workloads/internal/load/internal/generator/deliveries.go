@@ -44,6 +44,7 @@ func (m *member) recordTimes(r *driver.Received, id *payload.Identity, at time.T
 	if r.Retry || r.Attempt > 0 || id.Due != 0 {
 		return
 	}
+
 	t := results.DeliveryTimes{Count: 1, Latency: (at.UnixNano() - id.Intended) / 1000, Processing: processing.Microseconds()}
 	if r.Offset%waitingStride == 0 && !r.Fetched.IsZero() {
 		t.Fetched, t.Waiting = 1, max(0, time.Since(r.Fetched)-processing).Microseconds()
@@ -52,20 +53,25 @@ func (m *member) recordTimes(r *driver.Received, id *payload.Identity, at time.T
 		t.Stored, t.UntilStored = 1, (r.Stored.UnixNano()-id.Intended)/1000
 		t.MinUntilStored = t.UntilStored
 	}
+
 	key := deliveryKey{r.Broker, r.Queue, id.Phase}
 	l := m.deliveries
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	sum := l.times[key]
 	if sum == nil && (len(l.times) >= maxQueuesApart || m.topics.Count > 0) {
 		key.queue = -1
 		sum = l.times[key]
 	}
+
 	if sum == nil {
 		key.broker = strings.Clone(key.broker)
 		sum = new(results.DeliveryTimes)
 		l.times[key] = sum
 	}
+
 	sum.Add(t)
 }
 
@@ -105,9 +111,11 @@ func (d *deliveryLogs) takeMarks(out []outage.Mark, now time.Duration) []outage.
 func (d *deliveryLogs) take(phaseName func(int) string) (all []results.DeliverySample) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.logs = slices.DeleteFunc(d.logs, func(l *deliveryLog) bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
+
 		for key, t := range l.times {
 			all = append(all, results.DeliverySample{
 				Phase:         phaseName(int(key.phase)),
@@ -118,6 +126,7 @@ func (d *deliveryLogs) take(phaseName func(int) string) (all []results.DeliveryS
 				DeliveryTimes: *t,
 			})
 		}
+
 		clear(l.times)
 		return l.left
 	})

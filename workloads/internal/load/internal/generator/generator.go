@@ -88,11 +88,14 @@ func New(cfg Config) *Generator {
 		untune: func() {},
 		closed: make(chan struct{}),
 	}
+
 	g.observer = newObserver(cfg, g.clock)
 	g.reporter = newReporter(g.observer, g.clock)
+
 	for i := range g.clock.Phases {
 		g.quotas = append(g.quotas, newQuota(&g.clock.Phases[i], g.shard))
 	}
+
 	if g.clock.IsReal() {
 		g.untune = sync.OnceFunc(tuneRuntime(cfg.Layout))
 	}
@@ -115,12 +118,15 @@ func (g *Generator) unlessStopped(ctx context.Context, run func(context.Context)
 		g.mu.Unlock()
 		return ErrStopped
 	}
+
 	g.commands.Add(1)
 	g.mu.Unlock()
 	defer g.commands.Done()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(g.clock.Context(), cancel)()
+
 	return run(ctx)
 }
 
@@ -175,9 +181,11 @@ func (g *Generator) StartProducers(ctx context.Context) error {
 		for _, c := range g.groups {
 			backlogs.Go(func() error { return c.awaitBacklog(ctx) })
 		}
+
 		if err := backlogs.Wait(); err != nil {
 			return err
 		}
+
 		first := g.shard.index * g.cfg.Layout.Producers()
 		for group := range g.cfg.Layout.Plan.Producers {
 			s := newSource(group, g.cfg.Layout, g.shard, g.clock, g.observer, g.quotas, g.timerSkew)
@@ -187,6 +195,7 @@ func (g *Generator) StartProducers(ctx context.Context) error {
 			}
 			first += len(s.instances)
 		}
+
 		return nil
 	})
 }
@@ -264,23 +273,29 @@ func (g *Generator) stop(grace time.Duration) {
 	again := g.clock.IsStopped()
 	g.clock.Stop()
 	g.mu.Unlock()
+
 	if again {
 		<-g.closed
 		return
 	}
 	defer close(g.closed)
+
 	g.commands.Wait()
 	g.sending.Wait()
 	g.observer.errors.closing.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
+
 	var closing sync.WaitGroup
 	for _, p := range g.pacers {
 		closing.Go(func() { p.close(ctx, g.cfg.Log) })
 	}
+
 	closing.Wait()
+
 	for _, c := range g.groups {
 		closing.Go(func() { c.close(g.cfg.Log) })
 	}
+
 	closing.Wait()
 }

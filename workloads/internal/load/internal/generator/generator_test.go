@@ -75,6 +75,7 @@ func parsePlan(t testing.TB, workload string) *workloads.Plan {
 // idleGenerator returns a generator at the start of its load, whose pacers do not run.
 func idleGenerator(t testing.TB, plan *workloads.Plan, c clock.Clock) *Generator {
 	t.Helper()
+
 	g := New(Config{
 		Layout: layout.New(layout.Config{Plan: plan, RunID: "run", Generators: 1}), Driver: new(loopback),
 		Protocol: rocketmq.Protocol{},
@@ -102,6 +103,7 @@ func account(t *testing.T, g *Generator) (a *accounting.Aggregator, round func(t
 		Layout: g.cfg.Layout, Timeline: g.clock.Timeline, Protocol: g.cfg.Protocol, Errors: new(recorder.Errors),
 	})
 	a.Start(g.clock.Start)
+
 	return a, func(tallies bool) {
 		r, err := g.Report(t.Context(), observation.Request{At: g.clock.Elapsed(), Tallies: tallies})
 		must(t, err)
@@ -127,15 +129,18 @@ func TestNoAllocationPerMessage(t *testing.T) {
 			}
 			advance(20 * time.Millisecond)
 		}
+
 		for range 2 { // both buffers of the journal then have room for what AllocsPerRun sends
 			for range 4 {
 				send()
 			}
 			round(true)
 		}
+
 		if n := testing.AllocsPerRun(3, send); n > 0 {
 			t.Errorf("topic %s: %g allocations to send and receive %d messages, want none", topic, n, perRound)
 		}
+
 		for tallies, limit := range map[bool]float64{false: 10, true: 50} {
 			if n := testing.AllocsPerRun(5, func() {
 				send()
@@ -144,6 +149,7 @@ func TestNoAllocationPerMessage(t *testing.T) {
 				t.Errorf("topic %s, tallies %v: %g allocations in a round of %d messages", topic, tallies, n, perRound)
 			}
 		}
+
 		if got, _ := a.Ledger.Counts(); got.Received != seq || got.Acked != seq {
 			t.Errorf("ledger %+v", got)
 		}
@@ -153,12 +159,15 @@ func TestNoAllocationPerMessage(t *testing.T) {
 // A delivery counts for the phase in which it was sent, also if that had ended by then in the receiving generator.
 func TestDeliveryKeepsTheSendersPhase(t *testing.T) {
 	t.Parallel()
+
 	g, advance := manualGenerator(t, "consumers: {c: }\nphases: {a: {duration: 1s, arrivals: max}}")
 	a, round := account(t, g)
 	advance(time.Minute)
+
 	for phase := range 2 {
 		g.pacers[0].send(arrival.Arrival{At: time.Minute, Phase: phase, Messages: 1}, false)
 	}
+
 	round(true)
 	measured, _ := a.Finish([]bool{true}, false)
 	var received []int64
@@ -167,6 +176,7 @@ func TestDeliveryKeepsTheSendersPhase(t *testing.T) {
 			received = append(received, op.Count)
 		}
 	}
+
 	if !slices.Equal(received, []int64{1, 1}) {
 		t.Errorf("received by phase: %v", received)
 	}
@@ -185,18 +195,21 @@ func TestLatenessInTheWarmupIsNotJudged(t *testing.T) {
 // Any report may be the last one of a generator, so each must agree with itself.
 func TestReportIsAConsistentCut(t *testing.T) {
 	t.Parallel()
+
 	g, _ := manualGenerator(t, "producers: {p: {size: 64B}}\nconsumers: {c: }"+oneSecond)
 	l := ledger.New(g.cfg.Layout.LedgerConfig())
 	tallies := recorder.New(1, 2, 1, 2)
 	sum := new(recorder.Tally)
 	done := make(chan struct{})
 	defer func() { <-done }()
+
 	go func() {
 		defer close(done)
 		for n := range int64(50_000) {
 			g.pacers[0].send(arrival.Arrival{Number: n, Index: n, Messages: 1}, false)
 		}
 	}()
+
 	for due := int64(0); !clock.IsClosed(done); {
 		r := g.reporter.report(observation.Request{Tallies: true}, false)
 		must(t, l.Import([]*ledger.Entries{r.Journal}))

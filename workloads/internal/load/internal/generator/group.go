@@ -90,8 +90,10 @@ func (g *group) join(ctx context.Context, d driver.Driver, request Member) (err 
 		m.deliveries.close()
 		return g.observer.errors.explainStartError(err, g.clock.Now())
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.members[request.Number] = m
 	return nil
 }
@@ -113,6 +115,7 @@ func (g *group) awaitReady(ctx context.Context, number int, since time.Time) err
 	if g.spec.Mode == workloads.Orderly || g.clock.HasStart() {
 		limit = max(limit, slowReadyTimeout)
 	}
+
 	select {
 	case <-m.consumer.Ready():
 	case <-m.leaving:
@@ -122,6 +125,7 @@ func (g *group) awaitReady(ctx context.Context, number int, since time.Time) err
 	case <-ctx.Done():
 		return i18n.Errorf("waiting for consumers: %w", context.Cause(ctx))
 	}
+
 	return nil
 }
 
@@ -134,6 +138,7 @@ func (g *group) awaitBacklog(ctx context.Context) error {
 	if !g.spec.Broadcast {
 		copies = min(1, copies)
 	}
+
 	for seen, progress := int64(0), began; seen < g.Backlog*copies || g.Backlog < 0; {
 		if !clock.Sleep(backlogPollInterval, ctx.Done()) {
 			return context.Cause(ctx)
@@ -141,6 +146,7 @@ func (g *group) awaitBacklog(ctx context.Context) error {
 		if n := g.oldReceived.Load(); n > seen {
 			seen, progress = n, time.Now()
 		}
+
 		switch {
 		case time.Since(progress) > backlogIdle:
 			return nil
@@ -149,6 +155,7 @@ func (g *group) awaitBacklog(ctx context.Context) error {
 				"run again, or use a new group with `from: last`", g.layout.Name(g.spec.Name), backlogTimeout, seen)
 		}
 	}
+
 	return nil
 }
 
@@ -167,10 +174,12 @@ func (g *group) remainingPause() time.Duration {
 	if g.layout.Plan.ConsumesOnly() && g.clock.Elapsed() < 0 {
 		return -g.clock.Elapsed()
 	}
+
 	until := time.Duration(g.pausedUntil.Load())
 	if (until == 0 && g.spec.Pause.Period <= 0) || !g.clock.HasStart() {
 		return 0
 	}
+
 	now := max(0, g.clock.Elapsed())
 	return max(until, g.clock.PauseEnd(g.index, now)) - now
 }
@@ -181,15 +190,19 @@ func (g *group) leave(number int) error {
 	m := g.members[number]
 	delete(g.members, number)
 	g.mu.Unlock()
+
 	if m == nil {
 		return nil
 	}
 	defer m.deliveries.close()
+
 	ctx, cancel := context.WithTimeout(context.Background(), g.layout.ScaleTimeout(CloseTimeout))
 	defer cancel()
+
 	hurry := time.AfterFunc(processingGrace, m.cancelProcessing)
 	defer hurry.Stop()
 	defer m.cancelProcessing() // also ends any wait for the member's queues
+
 	if err := m.consumer.Close(ctx); err != nil {
 		return i18n.Errorf("closing consumer %s: %w", m.name, err)
 	}
@@ -205,5 +218,6 @@ func (g *group) close(log *slog.Logger) {
 			}
 		})
 	}
+
 	closing.Wait()
 }

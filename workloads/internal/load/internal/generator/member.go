@@ -44,17 +44,20 @@ func newMember(g *group, request Member) *member {
 		workers:    make(chan *worker, threads),
 		leaving:    make(chan struct{}),
 	}
+
 	m.deliveries = g.observer.deliveries.open(c.Name, n, outage.NewActivity(m.subscriber, threads))
 	if c.Reply.Kind != "" {
 		seed := random.NewStream(g.layout.Plan.Seed, random.PurposeReplies, uint64(g.index), uint64(n))
 		m.replies = random.NewSampler(c.Reply, uint64(seed))
 	}
+
 	for t := range threads {
 		seed := uint64(random.NewStream(g.layout.Plan.Seed, random.PurposeProcessing, uint64(g.index), uint64(n), uint64(t)))
 		w := &worker{sampler: random.NewSampler(c.Processing, seed), timer: time.NewTimer(time.Hour)}
 		w.timer.Stop()
 		m.workers <- w
 	}
+
 	return m
 }
 
@@ -65,8 +68,10 @@ func (m *member) handle(r *driver.Received) error {
 	for d := m.remainingPause(); d > 0 && clock.Sleep(d, m.leaving); {
 		d = m.remainingPause()
 	}
+
 	now := m.clock.Timestamp()
 	m.deliveries.activity.AddDelivery(r.Broker, r.Queue, m.timeOfRun(now))
+
 	id, own, failed := m.recordDelivery(r, now)
 	if !own { // a foreign message is not processed, so that it delays no message of the run
 		if r.Stored.Before(m.setupBegan) {
@@ -74,6 +79,7 @@ func (m *member) handle(r *driver.Received) error {
 		}
 		return nil
 	}
+
 	var processing time.Duration
 	if m.processes {
 		w := <-m.workers
@@ -83,6 +89,7 @@ func (m *member) handle(r *driver.Received) error {
 		m.deliveries.activity.AddWork(r.Broker, -1, began+processing)
 		m.workers <- w
 	}
+
 	if !m.layout.Plan.ConsumesOnly() {
 		m.recordTimes(r, &id, now, processing)
 	}
@@ -92,6 +99,7 @@ func (m *member) handle(r *driver.Received) error {
 	if failed {
 		return errPlannedFailure
 	}
+
 	return nil
 }
 
@@ -111,10 +119,12 @@ func (m *member) recordDelivery(r *driver.Received, now time.Time) (id payload.I
 		renumbered := *r
 		renumbered.Queue, inJournal = m.topics.QueueOf(r), &renumbered
 	}
+
 	id, own = o.journal.RecordDelivery(m.subscriber, inJournal, now.UnixNano())
 	if !own {
 		return id, false, false
 	}
+
 	failed = m.spec.Fail.Share > 0 && payload.ShouldFail(m.spec.Fail, m.layout.Plan.Seed, m.index, id, r.Attempt)
 	if failed {
 		o.journal.RecordHandlerFailure(m.subscriber, id, now.UnixNano())
@@ -136,6 +146,7 @@ func (m *member) handleGuarded(r *driver.Received) error {
 			return nil
 		}
 	}
+
 	return m.handle(r)
 }
 
@@ -164,13 +175,16 @@ func (w *worker) work(factor float64, leave <-chan struct{}) time.Duration {
 		w.overslept -= max(0, d)
 		return 0
 	}
+
 	begin := time.Now()
 	w.timer.Reset(d - w.overslept)
+
 	select {
 	case <-w.timer.C:
 	case <-leave:
 		w.timer.Stop()
 	}
+
 	slept := time.Since(begin)
 	w.overslept += slept - d
 	return slept

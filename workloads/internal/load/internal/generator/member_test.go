@@ -16,6 +16,7 @@ import (
 // A guarded group accepts the messages of its own run and of the earlier ones that it was told of, and no others.
 func TestGuardDeclinesForeignMessages(t *testing.T) {
 	t.Parallel()
+
 	for sender, want := range map[string]error{"earlier": nil, "concurrent": driver.ErrDeclined, "application": driver.ErrDeclined} {
 		g, _ := manualGenerator(t, "consumers: {c: }"+oneSecond)
 		g.groups[0].earlierRuns = []uint64{layout.Hash("earlier")}
@@ -24,6 +25,7 @@ func TestGuardDeclinesForeignMessages(t *testing.T) {
 			payload.NewGenerator(g.cfg.Layout.Plan, 0).Fill(&m, 0, 1)
 			payload.StampMessage(&m, layout.Hash(sender), nil)
 		}
+
 		member := newMember(g.groups[0], Member{})
 		member.cancelProcessing()
 		err := member.handleGuarded(&driver.Received{Body: m.Body, Stored: time.Now()})
@@ -60,6 +62,7 @@ func TestPausesOverlap(t *testing.T) {
 // Consumer groups with the same periodic pause do not all pause together.
 func TestPausesAreStaggered(t *testing.T) {
 	t.Parallel()
+
 	g, advance := manualGenerator(t, `
 consumers: {steady: , a: {pause: {every: 10s, for: 1s}}, b: {pause: {every: 10s, for: 1s}}, c: {pause: {every: 10s, for: 1s}}}
 phases: {load: {duration: 40s, arrivals: 1/s}}`)
@@ -74,10 +77,12 @@ phases: {load: {duration: 40s, arrivals: 1/s}}`)
 				pausedFor[i] += step
 			}
 		}
+
 		if paused > 1 {
 			t.Fatalf("%d groups pause at %s", paused, at)
 		}
 	}
+
 	if got := fmt.Sprint(pausedFor); got != "[0s 3s 3s 3s]" {
 		t.Errorf("the groups paused for %s", got)
 	}

@@ -37,6 +37,7 @@ func newObserver(cfg Config, c *clock.Run) *observer {
 		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
 		due:      recorder.NewGrid[int64](phases, producers),
 	}
+
 	journal := cfg.Layout.LedgerConfig()
 	journal.OnExpected = o.recorder.RecordExpected
 	o.journal = ledger.NewJournal(journal)
@@ -44,6 +45,7 @@ func newObserver(cfg Config, c *clock.Run) *observer {
 		failures := o.errors // the driver may outlive the run, and must not retain the observer
 		reporter.ReportErrors(func(err driver.ClientError) { failures.add(err, c.Now()) })
 	}
+
 	return o
 }
 

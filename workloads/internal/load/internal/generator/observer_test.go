@@ -15,6 +15,7 @@ import (
 // they are checked.
 func TestNotYetDue(t *testing.T) {
 	t.Parallel()
+
 	at := func(ms int64) time.Time { return time.UnixMilli(1e12 + ms) }
 	broker := map[string]string{"messageDelayLevel": "1s 2s", "transactionTimeOut": "1000", "transactionCheckInterval": "3000"}
 	i := &producerInstance{source: &source{
@@ -40,6 +41,7 @@ func TestFailedSendAllocatesNothing(t *testing.T) {
 	for code := range int32(100) {
 		f.addSend(driver.OpSend, driver.Result{Outcome: driver.Timeout, Code: code}, 1, time.Unix(1, 0))
 	}
+
 	if n := testing.AllocsPerRun(9, func() {
 		f.addSend(driver.OpSend, driver.Result{Outcome: driver.Timeout, Remark: "a b"}, 1, time.Unix(1, 0))
 	}); n > 0 {

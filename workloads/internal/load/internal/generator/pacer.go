@@ -43,8 +43,10 @@ func (p *pacer) run() {
 	if p.clock.IsReal() {
 		defer clock.Precise{}.Pin()()
 	}
+
 	p.startUsers()
 	defer p.flush()
+
 	p.sharesBody = p.canShareBody()
 	a, more := p.schedule.Next()
 	for k := range p.clock.Phases {
@@ -56,6 +58,7 @@ func (p *pacer) run() {
 		if own.Max {
 			p.saturate(k)
 		}
+
 		early := p.clock.Shift(k)
 		for more && a.Phase == k {
 			due := a
@@ -64,6 +67,7 @@ func (p *pacer) run() {
 			if !open {
 				p.schedule.SkipPhase()
 			}
+
 			a, more = p.schedule.Next()
 			if open {
 				p.send(due, more && a.At-early <= p.now)
@@ -89,10 +93,12 @@ func (p *pacer) awaitDue(at time.Duration, over <-chan struct{}) bool {
 	if p.sent > 1 && at > p.now { // a pacer that is behind only flushes
 		at = max(at, p.now+minSleep)
 	}
+
 	p.flush()
 	if !p.clock.SleepUntil(at, over) {
 		return false
 	}
+
 	p.now = p.clock.Elapsed()
 	return true
 }
@@ -110,9 +116,11 @@ func (p *pacer) flush() {
 		i.needsFlush = false
 		i.buffered.Flush()
 	}
+
 	if len(p.buffered) > 0 {
 		p.lane.RecordFlush(p.clock.Elapsed(), p.buffered)
 	}
+
 	p.unflushed = p.unflushed[:0]
 	p.buffered = p.buffered[:0]
 	p.sent = 0
@@ -123,10 +131,12 @@ func (p *pacer) send(a arrival.Arrival, more bool) {
 	if !p.ownsMessage(a.Index) {
 		return
 	}
+
 	a.Messages = p.quotas[a.Phase].take(a.Messages)
 	if a.Messages == 0 {
 		return
 	}
+
 	m := p.poolFor(a).get()
 	if m == nil {
 		p.mu.Lock()
@@ -138,6 +148,7 @@ func (p *pacer) send(a arrival.Arrival, more bool) {
 		p.quotas[a.Phase].settle(a.Messages)
 		return
 	}
+
 	p.transmit(m, a, nil, more)
 }
 
@@ -146,11 +157,13 @@ func (p *pacer) transmit(m *driver.Message, a arrival.Arrival, token any, more b
 	if p.sharesBody {
 		m.Body = p.body
 	}
+
 	p.mu.Lock()
 	i, free := p.fill(m, a, token)
 	if p.sharesBody {
 		p.body = m.Body
 	}
+
 	p.sent++
 	now := p.clock.Elapsed()
 	buffer := free && i.buffered != nil && (more || len(p.unflushed) > 0) // the message is flushed with the others
@@ -160,10 +173,13 @@ func (p *pacer) transmit(m *driver.Message, a arrival.Arrival, token any, more b
 		p.lane.RecordLateness(a.Phase, now-a.At, a.Messages)
 	}
 	p.mu.Unlock()
+
 	if !free { // the sequencer owns m and may have sent it already, so do not touch m
 		return
 	}
+
 	m.Called = p.clock.Start.Add(now)
+
 	if buffer {
 		p.enqueue(i, m)
 	} else {

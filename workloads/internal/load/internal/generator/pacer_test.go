@@ -24,6 +24,7 @@ func TestKeyed(t *testing.T) {
 // belongs to that phase for consumers, too.
 func TestUsersStayInTheirPhase(t *testing.T) {
 	t.Parallel()
+
 	g, advance := manualGenerator(t, "consumers: {c: }"+oneSecond)
 	advance(time.Second)
 	u := &user{p: g.pacers[0], outcome: make(chan driver.Outcome, 1)}
@@ -37,6 +38,7 @@ func TestUsersStayInTheirPhase(t *testing.T) {
 // The generator is the limit if it does not use up the window.
 func TestMaxNamesTheGenerator(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		burst  int // sends that the generator makes before the first has a result
 		blamed bool
@@ -48,12 +50,14 @@ func TestMaxNamesTheGenerator(t *testing.T) {
 			for n < c.burst && w.acquire(true) {
 				n++
 			}
+
 			sent := now
 			now = now.Add(time.Duration(n) * time.Millisecond)
 			for range n {
 				w.release(driver.Acked, sent, now)
 			}
 		}
+
 		if w.ByGenerator > w.ByTarget+w.ByMax != c.blamed {
 			t.Errorf("%+v: %+v", c, w.SendWindow)
 		}
@@ -72,6 +76,7 @@ func BenchmarkPacer(b *testing.B) {
 			p := g.pacers[0]
 			l := ledger.New(g.cfg.Layout.LedgerConfig())
 			b.ReportAllocs()
+
 			for b.Loop() {
 				a, _ := p.schedule.Next()
 				p.send(a, false)

@@ -43,10 +43,12 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 		lane:      s.observer.recorder.Lane(number, s.group),
 		nextTopic: n * s.topics.Count / (max(1, p.Count) * s.shard.of), // together, the instances cover the topics evenly
 	}
+
 	levels := slices.Clone(s.layout.DelayLevels) // drivers convert the levels into times, which must be in the target's clock
 	for k := range levels {
 		levels[k] += i.timerSkew
 	}
+
 	i.producer, err = d.NewProducer(ctx, driver.ProducerConfig{
 		Group:        s.layout.ProducerGroup(p),
 		Instance:     i.name,
@@ -69,6 +71,7 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 	if err != nil {
 		return nil, i18n.Errorf("starting producer %s: %w", i.name, s.observer.errors.explainStartError(err, s.clock.Now()))
 	}
+
 	i.buffered, _ = i.producer.(driver.BufferedProducer)
 	return i, nil
 }
@@ -95,13 +98,16 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 		r.Outcome = driver.Abandoned
 		r.Remark = ""
 	}
+
 	at := i.clock.Elapsed()
 	now := i.clock.Start.Add(at)
 	inLedger := r
 	inLedger.Queue = i.topics.QueueID(int(m.TopicIndex), r.Queue)
+
 	i.resultMu.Lock()
 	i.observer.journal.RecordResult(m, &inLedger, i.heldUntil(m, now))
 	i.lane.RecordResult(m, &r, now, i.clock.CompletionPhase(m.Phase, at))
+
 	if !r.Outcome.IsError() {
 		i.resultMu.Unlock()
 	} else {
@@ -109,6 +115,7 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 		i.resultMu.Unlock()
 		i.observer.errors.warn(failures)
 	}
+
 	if r.Outcome == driver.Broken || r.Outcome == driver.Unsent {
 		i.observer.lastDisconnect.Store(now.UnixNano())
 	}
@@ -118,6 +125,7 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 	if i.sequencer != nil {
 		i.sequencer.release(m)
 	}
+
 	i.quotas[m.Phase].settle(m.Messages())
 	if w, ok := m.Token.(*sendWindow); ok {
 		defer w.release(r.Outcome, m.Intended, now) // once m is back in the pool
@@ -126,6 +134,7 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 		u.outcome <- r.Outcome // never blocks: a user has one send in flight
 		return
 	}
+
 	i.pool.put(m)
 }
 
@@ -140,6 +149,7 @@ func (i *producerInstance) heldUntil(m *driver.Message, now time.Time) int64 {
 	case m.Transaction == driver.TxUnknown:
 		return now.Add(i.layout.TransactionCheckDelay()).UnixMilli()
 	}
+
 	return 0
 }
 
@@ -170,15 +180,18 @@ func (s *messagePool) isStocked() bool { return len(s.local) > 0 || s.refill() }
 func (s *messagePool) refill() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if n := len(s.free); n > 0 {
 		from := max(0, n-refillSize)
 		s.local = append(s.local, s.free[from:]...)
 		s.free = s.free[:from]
 		return true
 	}
+
 	if s.uncreated == 0 {
 		return false
 	}
+
 	s.uncreated--
 	s.local = append(s.local, new(driver.Message))
 	return true

@@ -17,6 +17,7 @@ func newQuota(p *workloads.Phase, s shard) *quota {
 	if !p.OpenEnded() {
 		return nil
 	}
+
 	q := &quota{settled: make(chan struct{})}
 	total := int64(s.share(int(p.Messages)))
 	q.unsent.Store(total)

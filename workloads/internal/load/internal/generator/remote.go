@@ -51,6 +51,7 @@ func Serve(conn *rpc.Conn, g Control) {
 	nowMethod.Handle(conn, func(ctx context.Context, _ rpc.None) (time.Time, error) { return g.Now(ctx) })
 	filesMethod.Handle(conn, func(ctx context.Context, _ rpc.None) (FileCount, error) { return g.CountFiles(ctx) })
 	locateMethod.Handle(conn, g.Locate)
+
 	// The reports of a run are one gob stream, so that their types are described once. JSON costs the coordinator too much.
 	var encoded bytes.Buffer
 	reports := gob.NewEncoder(&encoded)

@@ -50,15 +50,18 @@ func newReporter(o *observer, c *clock.Run) *reporter {
 func (r *reporter) start(pacers []*pacer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.pacers = pacers
 	r.usage = sysmon.NewSelf()
 	r.steps = clock.NewSteps()
+
 	for _, p := range pacers {
 		r.planned = append(r.planned, newPlannedCounter(p.source))
 		for _, i := range p.instances {
 			r.recording = append(r.recording, &i.resultMu)
 		}
 	}
+
 	for _, p := range pacers {
 		r.recording = append(r.recording, &p.mu)
 	}
@@ -77,6 +80,7 @@ func (r *reporter) watchStalls(done <-chan struct{}) {
 func (r *reporter) report(request observation.Request, closed bool) *observation.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	o := r.observer
 	tallies := r.usage != nil && (request.Tallies || request.EndsInterval || closed)
 	out := r.cut(tallies, closed)
@@ -84,6 +88,7 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 	if r.usage == nil {
 		return out
 	}
+
 	if r.clock.HasStart() {
 		r.addShortage(out)
 		marks := o.deliveries.takeMarks(o.recorder.TakeMarks(), r.clock.Elapsed())
@@ -91,9 +96,11 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 		out.Marks = append(marks, r.heartbeat.Stalls...)
 		r.heartbeat.Stalls = nil
 	}
+
 	if tallies {
 		r.addTallies(out, min(request.At, r.clock.StoppedAt(), r.clock.LoadEnd()))
 	}
+
 	if request.EndsInterval {
 		r.steps.Check()
 		measured := request.At > 0 && r.clock.IsMeasured((r.lastSample+request.At)/2)
@@ -103,11 +110,13 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 			out.Connections = r.tcp.Sample()
 		}
 	}
+
 	if closed || request.At-r.lastDeliveries >= deliveryReportInterval {
 		phases := r.clock.Phases
 		out.Deliveries = o.deliveries.take(func(i int) string { return phases[min(i, len(phases)-1)].Name })
 		r.lastDeliveries = request.At
 	}
+
 	if closed {
 		out.Final, out.SendWindows = r.final(), r.takeSendWindows()
 	}
@@ -144,6 +153,7 @@ func (r *reporter) cut(tallies, closed bool) *observation.Report {
 			mu.Lock()
 			defer mu.Unlock()
 		}
+
 		o.recorder.Cut()
 		out.Scheduled = make([]int64, len(r.planned))
 		o.due.Each(func(_, group int, due *int64) {
@@ -152,10 +162,12 @@ func (r *reporter) cut(tallies, closed bool) *observation.Report {
 			*due = 0
 		})
 	}
+
 	if !r.journalEnded {
 		out.Journal = o.journal.Take(r.clock.Timestamp().UnixNano(), closed)
 		r.journalEnded = closed
 	}
+
 	out.Errors = r.errors.Next(&o.errors.Errors)
 	return out
 }
@@ -170,6 +182,7 @@ func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
 			r.measured.Add(&own)
 		}
 	})
+
 	for group, c := range r.planned {
 		if c != nil {
 			out.Scheduled[group] = c.until(until)

@@ -40,6 +40,7 @@ type runtimeTuning struct {
 func (t *runtimeTuning) add(runs, sleepers int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.runs == 0 {
 		t.gc = debug.SetGCPercent(400)
 		t.procs = runtime.GOMAXPROCS(0)
@@ -47,12 +48,15 @@ func (t *runtimeTuning) add(runs, sleepers int) {
 			debug.SetGCPercent(t.gc)
 		}
 	}
+
 	t.runs += runs
 	t.sleepers += sleepers
+
 	if t.runs == 0 {
 		debug.SetGCPercent(t.gc)
 		runtime.GOMAXPROCS(t.procs)
 		return
 	}
+
 	runtime.GOMAXPROCS(t.procs + t.sleepers + 1) // based on procs, because a container may have fewer CPUs than the machine
 }

@@ -21,6 +21,7 @@ func TestGOMAXPROCSIsRespected(t *testing.T) {
 // A GOGC that the user set is respected.
 func TestGOGCIsRespected(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(77))
+
 	for env, want := range map[string]int{"": 400, "77": 77} {
 		t.Setenv("GOGC", env)
 		var own runtimeTuning

@@ -53,6 +53,7 @@ func (w *sendWindow) acquire(instanceHasRoom bool) bool {
 func (w *sendWindow) release(o driver.Outcome, sent, now time.Time) {
 	w.mu.Lock()
 	w.inFlight--
+
 	switch size := w.size; {
 	case o != driver.Acked && sent.After(w.failedAt):
 		w.size = max(1, w.size*3/4)
@@ -69,6 +70,7 @@ func (w *sendWindow) release(o driver.Outcome, sent, now time.Time) {
 		}
 	}
 	w.mu.Unlock()
+
 	driver.Notify(w.wake)
 }
 
@@ -77,6 +79,7 @@ func (w *sendWindow) endRound(now time.Time) {
 	if w.lowest == 0 || w.latency < w.lowest || w.size == 1 { // a single send does not queue
 		w.lowest = w.latency
 	}
+
 	limitedBy := &w.ByTarget
 	switch goal := w.lowest + queueingDelay; {
 	case w.latency > goal:
@@ -88,6 +91,7 @@ func (w *sendWindow) endRound(now time.Time) {
 	case now.Sub(w.failedAt) >= backOffPeriod:
 		w.size = min(w.Max, w.size+w.size/4+1)
 	}
+
 	*limitedBy += w.results
 	w.results = 0
 	w.sum = 0
@@ -108,9 +112,11 @@ func (p *pacer) saturate(k int) {
 	if !p.clock.SleepUntil(p.clock.From(k), ended) {
 		return
 	}
+
 	w := &sendWindow{wake: make(chan struct{}, 1), size: len(p.instances)}
 	w.Max = w.size * max(1, p.spec.MaxInFlight)
 	w.Phase, w.Group, p.windows = p.clock.Phases[k].Name, p.spec.Name, append(p.windows, w)
+
 	cpu := processCPU()
 	began := p.clock.Elapsed()
 	if p.clock.IsReal() {
@@ -118,9 +124,12 @@ func (p *pacer) saturate(k int) {
 			w.CPU = (processCPU() - cpu).Seconds() / max(time.Millisecond, p.clock.Elapsed()-began).Seconds()
 		}()
 	}
+
 	defer p.flush()
+
 	end := time.NewTimer(p.clock.To(k) - began)
 	defer end.Stop()
+
 	for a := p.nextClosed(); !clock.IsClosed(ended); {
 		p.now = p.clock.Elapsed()
 		latency, failing := w.state(p.clock.Start.Add(p.now))
@@ -131,6 +140,7 @@ func (p *pacer) saturate(k int) {
 			clock.Sleep(unsentPause, ended)
 			continue
 		}
+
 		full := false
 		for a.At = p.now; p.sent < maxBuffered && a.At < min(p.now+maxPass, p.clock.To(k)); a.At = p.clock.Elapsed() {
 			pool := p.poolFor(a)
@@ -138,14 +148,18 @@ func (p *pacer) saturate(k int) {
 			if full {
 				break
 			}
+
 			a.Phase, a.Messages = k, p.quotas[k].take(a.Messages)
 			if a.Messages == 0 {
 				return
 			}
+
 			p.transmit(pool.get(), a, w, true)
 			a = p.nextClosed()
 		}
+
 		p.flush()
+
 		if full {
 			select {
 			case <-w.wake:

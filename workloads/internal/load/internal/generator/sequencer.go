@@ -32,19 +32,23 @@ func newSequencer(limit int) *sequencer {
 // acquire reports whether m may be sent at once. Otherwise the sequencer sends it later.
 func (o *sequencer) acquire(m *driver.Message) bool {
 	key := payload.KeyHash(m.Key)
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	c := o.keys[key]
 	if c != nil {
 		c.waiting = append(c.waiting, m)
 		return false
 	}
+
 	if n := len(o.free); n > 0 {
 		c = o.free[n-1]
 		o.free = o.free[:n-1]
 	} else {
 		c = new(keyQueue)
 	}
+
 	o.keys[key] = c
 	return true
 }
@@ -52,17 +56,21 @@ func (o *sequencer) acquire(m *driver.Message) bool {
 // release records that the result of m is known, and releases the next message with the same key.
 func (o *sequencer) release(m *driver.Message) {
 	key := payload.KeyHash(m.Key)
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	c := o.keys[key]
 	if c == nil {
 		return
 	}
+
 	if len(c.waiting) == 0 {
 		delete(o.keys, key)
 		o.free = append(o.free, c)
 		return
 	}
+
 	o.ready <- c.waiting[0] // never blocks: there is room for all messages
 	c.waiting = append(c.waiting[:0], c.waiting[1:]...)
 }

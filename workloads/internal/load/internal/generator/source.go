@@ -68,6 +68,7 @@ func newSource(
 	if p.Ordered {
 		s.sequencer = newSequencer(max(1, p.Count)*max(1, p.MaxInFlight) + maxUsers(l.Plan, p.Name))
 	}
+
 	return s
 }
 
@@ -80,6 +81,7 @@ func (s *source) connect(ctx context.Context, d driver.Driver, first int) error 
 		}
 		s.instances = append(s.instances, i)
 	}
+
 	if s.sequencer != nil {
 		send := func(m *driver.Message) { s.instances[m.Producer-first].send(m) }
 		s.senders.Go(func() { s.sequencer.run(send, s.producersClosed) })
@@ -91,6 +93,7 @@ func (s *source) connect(ctx context.Context, d driver.Driver, first int) error 
 func (s *source) close(ctx context.Context, log *slog.Logger) {
 	s.sendGate.Lock()   // waits for users that are calling a producer; other users see that the run is over
 	s.sendGate.Unlock() //nolint:staticcheck // the lock is only a barrier
+
 	s.grace.Store(&ctx)
 	var closing sync.WaitGroup
 	for _, i := range s.instances {
@@ -100,6 +103,7 @@ func (s *source) close(ctx context.Context, log *slog.Logger) {
 			}
 		})
 	}
+
 	closing.Wait()
 	close(s.producersClosed)
 	s.senders.Wait()
@@ -137,6 +141,7 @@ func (s *source) nextClosed() arrival.Arrival {
 		n := first + s.closedLoopSends
 		s.closedLoopSends++
 		s.mu.Unlock()
+
 		if s.sequencer == nil {
 			n = first + (n-first)*int64(s.shard.of) + int64(s.shard.index)
 		}
@@ -163,11 +168,13 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *produ
 	*s.observer.due.At(a.Phase, s.group) += int64(a.Messages)
 	m.Intended = s.clock.Start.Add(a.At)
 	s.generator.Start = s.clock.Start
+
 	if a.Items != nil {
 		s.generator.FillBatch(m, a.Messages, func(i int) (int64, time.Duration) { return a.Items[i].Index, a.Items[i].Waited })
 	} else {
 		s.generator.Fill(m, a.Index, a.Messages)
 	}
+
 	i = s.instanceFor(a.Number)
 	if s.sequencer != nil {
 		i = s.instances[s.generator.Owner(m.Key)]
@@ -175,8 +182,10 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *produ
 	if s.layout.Proxied && m.Transaction != driver.TxUnknown { // a proxy may discard the commit, and the broker then checks
 		m.Check = m.Transaction
 	}
+
 	m.Queue = -1
 	m.FIFO = s.keyed && s.layout.Proxied
+
 	m.TopicIndex = int32(i.nextTopic)
 	if s.keyed {
 		hash := payload.KeyHash(m.Key)
@@ -188,6 +197,7 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *produ
 			i.nextTopic = 0
 		}
 	}
+
 	m.Topic = i.topics.Names[m.TopicIndex]
 	m.Producer = i.number
 	m.Sequence = i.sequence
@@ -198,6 +208,7 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *produ
 	if !m.DeliverAt.IsZero() {
 		m.DeliverAt = m.DeliverAt.Add(s.timerSkew)
 	}
+
 	s.observer.journal.RecordSend(m)
 	return i, s.sequencer == nil || s.sequencer.acquire(m)
 }

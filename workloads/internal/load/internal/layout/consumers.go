@@ -37,6 +37,7 @@ func (l *Layout) ConsumerConfig(c *workloads.Consumer, guarded bool) driver.Cons
 		cfg.Tags = "*"
 		cfg.FromLast = false
 	}
+
 	return cfg
 }
 

@@ -144,6 +144,7 @@ func TestDeliveryIsComparedWithSubscription(t *testing.T) {
 
 func TestAlteredDeadLetterIsCorrupt(t *testing.T) {
 	t.Parallel()
+
 	for tag, want := range map[string]int64{"paid": 0, "new": 1} {
 		d := newDeliveryTest(100, func(m *driver.Message) {
 			m.HasPriority = true

@@ -86,6 +86,7 @@ func (l *Layout) LongestDelay() (longest time.Duration) {
 			longest = max(longest, l.TransactionCheckDelay())
 		}
 	}
+
 	return longest
 }
 

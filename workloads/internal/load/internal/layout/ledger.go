@@ -39,6 +39,7 @@ func (l *Layout) newOrigins() (all []*payload.Origin) {
 			all = append(all, &origin)
 		}
 	}
+
 	return all
 }
 
@@ -72,6 +73,7 @@ func (l *Layout) ledgerProducers() []ledger.Producer {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -86,6 +88,7 @@ func messagesPerKey(p *workloads.Producer) (messages int, steps []string) {
 		}
 		return len(p.Keys.Steps), steps
 	}
+
 	return 0, nil
 }
 
@@ -104,9 +107,11 @@ func (l *Layout) ledgerGroups() []ledger.Group {
 		if c.Broadcast {
 			g.Members = max(1, c.Members)
 		}
+
 		g.MaySkip = c.Broadcast && c.FromLast // a member that replaces another has no offsets, and starts at the end
 		out = append(out, g)
 	}
+
 	return out
 }
 
@@ -124,10 +129,12 @@ func (l *Layout) matcher(group *workloads.Consumer) func(tag string, properties 
 	if group.SQL == "" || l.CompileSQL == nil {
 		return nil
 	}
+
 	selector, err := l.CompileSQL(group.SQL)
 	if err != nil {
 		return nil
 	}
+
 	for _, name := range selector.SystemProperties() {
 		setsIt := func(p workloads.Producer) bool {
 			return p.Topic == group.Topic &&
@@ -137,5 +144,6 @@ func (l *Layout) matcher(group *workloads.Consumer) func(tag string, properties 
 			return nil
 		}
 	}
+
 	return selector.Match
 }

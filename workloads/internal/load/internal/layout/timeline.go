@@ -39,9 +39,11 @@ func NewTimeline(plan *workloads.Plan) *Timeline {
 	if len(plan.Consumers) > 0 && !plan.ConsumesOnly() && !t.HasDrain() {
 		t.Phases = append(slices.Clip(t.Phases), workloads.Phase{Name: "drain", Duration: implicitDrain, Drain: true})
 	}
+
 	for i, p := range t.Phases {
 		t.planned = append(t.planned, t.planned[i]+p.Duration)
 	}
+
 	t.edges.Store(&t.planned)
 	t.stoppedAt.Store(math.MaxInt64)
 	return t
@@ -110,9 +112,11 @@ func (t *Timeline) Shorten(i int, end time.Duration) bool {
 	if saved <= 0 {
 		return false
 	}
+
 	for k := i + 1; k < len(edges); k++ {
 		edges[k] -= saved
 	}
+
 	t.edges.Store(&edges)
 	return true
 }
@@ -142,11 +146,13 @@ func (t *Timeline) PauseEnd(group int, at time.Duration) time.Duration {
 	if every.Period <= 0 {
 		return math.MinInt64
 	}
+
 	first := t.firstOccurrence(group, func(c *workloads.Consumer) workloads.Every { return c.Pause })
 	at = min(at, t.LoadEnd()-1)
 	if at < first {
 		return math.MinInt64
 	}
+
 	return at - (at-first)%every.Period + every.For
 }
 

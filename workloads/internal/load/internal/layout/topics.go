@@ -22,15 +22,19 @@ func (l *Layout) newTopicSets() map[string]*TopicSet {
 			all[topic] = &TopicSet{Name: name, Count: count, Names: workloads.TopicNames(name, count)}
 		}
 	}
+
 	for _, t := range plan.Topics {
 		add(t.Name)
 	}
+
 	for i := range plan.Producers {
 		add(plan.Producers[i].Topic)
 	}
+
 	for i := range plan.Consumers {
 		add(plan.Consumers[i].Topic)
 	}
+
 	return all
 }
 

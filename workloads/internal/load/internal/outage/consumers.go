@@ -110,6 +110,7 @@ func (s *subscriber) apply(m Mark) {
 		if m.Broker == results.Unattributed {
 			s.lastUnnamed = m.At
 		}
+
 		for _, f := range s.feeds {
 			if f.broker == m.Broker || f.broker == results.Unattributed || m.Broker == results.Unattributed {
 				s.serve(f, m.At)
@@ -279,6 +280,7 @@ func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.
 // refusedIn returns the part of a silence to which rule 6 applies, and the last of the producers' outages in that part.
 func (s *subscriber) refusedIn(p *feedSilence, sends []sendOutage) (refused span, last sendOutage) {
 	refused.from = never
+
 	for _, list := range [][]sendOutage{p.sendOutages, sends} {
 		for _, o := range list {
 			both := o.within(p.span)
@@ -297,6 +299,7 @@ func (s *subscriber) refusedIn(p *feedSilence, sends []sendOutage) (refused span
 			}
 		}
 	}
+
 	return refused, last
 }
 

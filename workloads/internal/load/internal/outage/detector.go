@@ -192,6 +192,7 @@ func (d *Detector) keep(o results.Outage) {
 			Open:        o.Open,
 		})
 	}
+
 	d.outages = append(d.outages, o)
 	if len(d.outages) > results.MaxOutages {
 		slices.SortStableFunc(d.outages, func(a, b results.Outage) int { return cmp.Compare(b.Millis, a.Millis) })
@@ -206,6 +207,7 @@ func (d *Detector) replay(until time.Duration) {
 			until = min(until, m.First)
 		}
 	}
+
 	for len(rest) > 0 && rest[0].At+Tick <= until {
 		tick, lastSend := rest[0].At, d.lastSend
 		for ; len(rest) > 0 && rest[0].At == tick; rest = rest[1:] {
@@ -215,6 +217,7 @@ func (d *Detector) replay(until time.Duration) {
 			d.noteAcks(tick)
 		}
 	}
+
 	d.pending = append(d.pending[:0], rest...)
 }
 
@@ -234,10 +237,12 @@ func (d *Detector) apply(m Mark, lastSend time.Duration) {
 	case Failed, Unreachable:
 		d.lastSend = max(d.lastSend, m.At)
 		d.addBroker(m.Broker, m.At)
+
 		for _, v := range d.sends {
 			if m.Broker == results.Unattributed && v.served == 0 && d.hasAck { // the load may not use that broker yet
 				continue
 			}
+
 			if s := v.current(); (v.broker == m.Broker || m.Broker == results.Unattributed) && m.At >= s.from {
 				v.addWait(m)
 				s.hasFailure = true

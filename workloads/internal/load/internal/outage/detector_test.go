@@ -75,6 +75,7 @@ func (c scenario) run() (d *Detector, events []results.LiveEvent) {
 	if c.prepare != nil {
 		c.prepare(d)
 	}
+
 	add := func(at time.Duration, f func(*Log)) { rounds[at/(100*ms)] = append(rounds[at/(100*ms)], f) }
 	for n, at := 0, time.Duration(0); at < length; n, at = n+1, at+cmp.Or(c.every, 5*ms) {
 		s := &send{n: n, broker: brokers[n%2], called: at, ended: at + ms, delivered: at + 2*ms}
@@ -96,6 +97,7 @@ func (c scenario) run() (d *Detector, events []results.LiveEvent) {
 			mark(Mark{Kind: Delivered, Broker: s.broker, Subscriber: 1, At: s.ended})
 		}
 	}
+
 	for at := time.Duration(0); at < length+10*sec; at += 100 * ms {
 		for i, f := range slices.Backward(rounds[at/(100*ms)]) {
 			f(&logs[i%3])
@@ -105,6 +107,7 @@ func (c scenario) run() (d *Detector, events []results.LiveEvent) {
 		}
 		events = append(events, d.Advance(at)...)
 	}
+
 	return d, events
 }
 
@@ -245,17 +248,20 @@ var scenarios = map[string]scenario{
 
 func TestScenarios(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range scenarios {
 		d, events := c.run()
 		last, outages, _ := d.Finish()
 		var got []string
 		live := results.OutagesOf([]results.Point{{EndMillis: 29990, Events: append(events, last...)}})
+
 		for _, o := range outages {
 			got = append(got, fmt.Sprintf("%.1s%s %d+%d±%d", o.Clients, o.Broker, o.AtMillis, o.Millis, o.ResolutionMillis))
 			if o.Open {
 				got = append(got, "open")
 			}
 		}
+
 		if strings.Join(got, " ") != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
@@ -267,6 +273,7 @@ func TestScenarios(t *testing.T) {
 
 func TestLongRunIsBounded(t *testing.T) {
 	t.Parallel()
+
 	d, _ := scenario{every: 50 * ms, length: 1200 * sec, prepare: func(d *Detector) { d.MeasuredFrom = 20 * sec },
 		change: func(s *send) {
 			if at := s.called % (2 * sec); at >= sec && at < 1500*ms {
@@ -276,6 +283,7 @@ func TestLongRunIsBounded(t *testing.T) {
 	if n := len(find(d.sends, "a").silences); n > 600 {
 		t.Errorf("%d silences are kept", n)
 	}
+
 	_, outages, totals := d.Finish()
 	want := results.OutageTotals{Count: 590, MaxMillis: 500, TotalMillis: 295_000, LimitMillis: 1000}
 	if len(outages) != results.MaxOutages || totals[results.Producers] != want {

@@ -68,6 +68,7 @@ func (l *Log) AddResult(broker int, o driver.Outcome, request bool, called, at t
 	case driver.Broken, driver.Unsent:
 		kind = Unreachable
 	}
+
 	l.Add(broker, kind, called, at)
 }
 
@@ -76,12 +77,14 @@ func (l *Log) Add(broker int, kind Kind, called, at time.Duration) {
 	for len(l.latest) <= broker {
 		l.latest = append(l.latest, [Stalled]int{})
 	}
+
 	latest := &l.latest[broker][kind]
 	at = at / Tick * Tick
 	if *latest == 0 || l.marks[*latest-1].At != at {
 		l.marks = append(l.marks, Mark{Kind: kind, At: at, First: called, Last: called, index: broker})
 		*latest = len(l.marks)
 	}
+
 	m := &l.marks[*latest-1]
 	m.First = min(m.First, called)
 	m.Last = max(m.Last, called)
@@ -106,6 +109,7 @@ func Merge(marks []Mark) []Mark {
 			strings.Compare(a.Broker, b.Broker),
 		)
 	}
+
 	slices.SortFunc(marks, compare)
 	out := marks[:0]
 	for _, m := range marks {
@@ -116,6 +120,7 @@ func Merge(marks []Mark) []Mark {
 		sum.First = min(sum.First, m.First)
 		sum.Last = max(sum.Last, m.Last)
 	}
+
 	return out
 }
 

@@ -76,11 +76,13 @@ func (s *silence) addWait(m Mark) {
 	if m.First >= s.to || m.Last < s.from { // later sends have overtaken the sends of this mark
 		return
 	}
+
 	wait := span{m.First, m.At}.within(s.span)
 	s.demand.from = min(s.demand.from, wait.from)
 	if m.First < s.resumed {
 		s.demand.to = max(s.demand.to, wait.to)
 	}
+
 	s.longestWait = max(s.longestWait, wait.length())
 	if m.Kind >= Failed {
 		s.failed.add(m.At)
@@ -164,15 +166,18 @@ func (v *service) serve(m Mark, lastSend time.Duration) {
 	if gap <= 0 && v.served > 0 {
 		return
 	}
+
 	s.to = m.At
 	s.resumed = m.First
 	s.demand.to = lastSend
 	v.addWait(m)
+
 	if gap < limitFactor*Tick && !s.hasFailure { // no rule can apply
 		v.silences = v.silences[:len(v.silences)-1]
 	} else {
 		v.setLimit()
 	}
+
 	v.gaps[v.served%historyTicks] = max(Tick, gap)
 	v.waits[v.served%historyTicks] = m.At - m.First
 	v.served++
@@ -208,6 +213,7 @@ func (v *service) markHandoff(during span) {
 			length = min(s.to, during.to) - s.from
 		}
 	}
+
 	longest.isHandoff = true
 }
 

@@ -49,6 +49,7 @@ func (t *brokerTable) find(name string) broker {
 	if len(known) >= firstNamed+results.MaxBrokers {
 		return broker{index: otherBrokers}
 	}
+
 	t.mu.Lock()
 	known = *t.known.Load()
 	if known[name].index == 0 && len(known) < firstNamed+results.MaxBrokers {

@@ -15,10 +15,12 @@ func TestBrokersAreBounded(t *testing.T) {
 	r := New(1, 1, 1, 1)
 	now := time.Now()
 	m := &driver.Message{Intended: now, Called: now}
+
 	var all []driver.Result
 	for i := range results.MaxBrokers + extra {
 		all = append(all, driver.Result{Broker: fmt.Sprint("broker-", i)})
 	}
+
 	all = append(all, driver.Result{})
 	if n := testing.AllocsPerRun(9, func() { // and once before, to warm up
 		for i := range all {
@@ -27,6 +29,7 @@ func TestBrokersAreBounded(t *testing.T) {
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
+
 	acked := map[string]int64{}
 	r.Collect(func(_, _ int, broker string, t *Tally) { acked[broker] += t.Outcomes[driver.Acked] })
 	if len(acked) != results.MaxBrokers+2 || acked["broker-7"] != 10 || acked[results.OtherBrokers] != 10*extra ||

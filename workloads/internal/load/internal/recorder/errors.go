@@ -47,11 +47,13 @@ func (c *ErrorCount) merge(other *ErrorCount, own func(string) string) {
 	if c.Count == 0 || other.First.Before(c.First) {
 		c.First = other.First
 	}
+
 	if other.Since.Sub(c.Last) > ErrorGap {
 		c.Since, c.Text = other.Since, own(other.Text)
 	} else if other.Since.Before(c.Since) && c.Since.Sub(other.Last) <= ErrorGap { // one series
 		c.Since = other.Since
 	}
+
 	if c.Text == "" { // not every error has a text
 		c.Text = own(other.Text)
 	}
@@ -61,6 +63,7 @@ func (c *ErrorCount) merge(other *ErrorCount, own func(string) string) {
 	if other.Last.After(c.Last) {
 		c.Last = other.Last
 	}
+
 	c.Count = c.Count + other.Count
 	c.Rejected = c.Rejected + other.Rejected
 }
@@ -85,12 +88,14 @@ func (e *Errors) Add(key ErrorKey, text string, rejected int64, at time.Time) Er
 func (e *Errors) Merge(c ErrorCount) ErrorCount {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	i, known := e.index[c.ErrorKey]
 	if !known && c.Code != 0 && e.coded[c.Op] == maxRejectionKinds {
 		c.Code = 0
 		c.Kind = otherKind
 		i, known = e.index[c.ErrorKey]
 	}
+
 	if !known {
 		if e.index == nil {
 			e.index = map[ErrorKey]int{}
@@ -99,11 +104,13 @@ func (e *Errors) Merge(c ErrorCount) ErrorCount {
 		if c.Code != 0 {
 			e.coded[c.Op]++
 		}
+
 		i = len(e.counts)
 		c.Kind = strings.Clone(c.Kind)
 		e.index[c.ErrorKey] = i
 		e.counts = append(e.counts, ErrorCount{ErrorKey: c.ErrorKey})
 	}
+
 	e.counts[i].merge(&c, func(text string) string { return strings.Clone(cleanRemark(text)) })
 	return e.counts[i]
 }
@@ -130,6 +137,7 @@ func (c *ErrorCursor) Next(e *Errors) (added []ErrorCount) {
 			added = append(added, n)
 		}
 	}
+
 	c.seen = totals
 	return added
 }

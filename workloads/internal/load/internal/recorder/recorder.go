@@ -168,11 +168,14 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	latency := now.Sub(m.Intended)
 	service := now.Sub(m.Called)
 	n := int64(m.Messages())
+
 	l.stripe.mu.Lock()
 	defer l.stripe.mu.Unlock()
+
 	broker := l.stripe.indexOf(r.Broker)
 	t := l.stripe.tally(m.Phase, l.stream, broker)
 	t.Outcomes[r.Outcome] += n
+
 	at := now.Sub(l.stripe.start)
 	if r.Outcome.IsError() {
 		t.LastError = max(t.LastError, at-service)
@@ -181,6 +184,7 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 			t.LastErrorEnd = max(t.LastErrorEnd, at)
 		}
 	}
+
 	if r.Outcome == driver.Acked {
 		t.LastAck = max(t.LastAck, at-service)
 	}
@@ -191,6 +195,7 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 		t.Used = true
 		return
 	}
+
 	if r.Outcome != driver.Acked {
 		t.recordEach(SendError, latency, m)
 		if r.Outcome == driver.Rejected {
@@ -198,17 +203,20 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 		}
 		return
 	}
+
 	bytes := m.BodyBytes()
 	t.AckedBytes += bytes
 	t.Sends++
 	c := l.completions(t, m.Phase, completedIn, broker)
 	c.Acked = c.Acked + n
 	c.Bytes = c.Bytes + bytes
+
 	if m.Request {
 		t.Record(ReplyLatency, latency, n)
 		t.Record(ReplyService, service, n)
 		return
 	}
+
 	t.recordEach(SendLatency, latency, m)
 	t.Record(SendService, service, n)
 }
@@ -234,6 +242,7 @@ func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 			d = -1 // counted, but in no histogram
 		}
 	}
+
 	l.stripe.mu.Lock()
 	broker := l.stripe.indexOf(r.Broker)
 	bytes := int64(r.Bytes)
@@ -243,18 +252,21 @@ func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 	t.ReceivedBytes = t.ReceivedBytes + bytes
 	c.Received = c.Received + 1
 	c.ReceivedBytes = c.ReceivedBytes + bytes
+
 	if r.Untimed {
 		t.Used = true
 		t.Untimed = t.Untimed + 1
 	} else {
 		t.Record(m, d, 1)
 	}
+
 	if !r.Untimed && !r.Delayed {
 		t.ClockSkew = max(t.ClockSkew, -d)
 	}
 	if l.ByPriority {
 		t.Record(PriorityLatency+Measure(min(r.Priority, workloads.MaxPriority)), d, 1)
 	}
+
 	if m == DeliveryError {
 		c.Delayed++
 		if d < 0 && !l.DueUnknown {

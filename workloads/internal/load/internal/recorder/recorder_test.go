@@ -27,13 +27,16 @@ func collected(r *Recorder, phases, streams int) *Grid[Tally] {
 // TestHistogramMatchesHDR: what goes through pages is what was recorded at once.
 func TestHistogramMatchesHDR(t *testing.T) {
 	t.Parallel()
+
 	random := rand.New(rand.NewPCG(1, 2))
 	want := results.NewHistogram()
 	halves := [2]Histogram{}
+
 	values := []int64{0, 1, 1023, 1024, 2047, 2048, 2049, 4095, 4096, maxMicros - 1, maxMicros}
 	for range 20_000 {
 		values = append(values, random.Int64N(1<<(1+random.IntN(32)))%(maxMicros+1))
 	}
+
 	for i, v := range values {
 		n := int64(1 + i%3)
 		if err := want.RecordValues(v, n); err != nil {
@@ -41,6 +44,7 @@ func TestHistogramMatchesHDR(t *testing.T) {
 		}
 		halves[i%2].record(v, n)
 	}
+
 	sum := &halves[0]
 	sum.add(&halves[1])
 	if diff := cmp.Diff(want.Export(), sum.Export().Export()); diff != "" {
@@ -49,14 +53,17 @@ func TestHistogramMatchesHDR(t *testing.T) {
 	if max := want.ValueAtQuantile(100); sum.Max() > max || sum.Max() < max-max/1000 || sum.Count() != want.TotalCount() {
 		t.Errorf("maximum %d of %d, want %d of %d", sum.Max(), sum.Count(), max, want.TotalCount())
 	}
+
 	sum.record(2*maxMicros, 1)
 	if got := sum.Export(); got == nil || got.TotalCount() != want.TotalCount()+1 {
 		t.Error("a time beyond the longest was lost")
 	}
+
 	sum.reset()
 	if sum.Count() != 0 || sum.Max() != 0 || sum.Export() != nil {
 		t.Error("a reset histogram is not empty")
 	}
+
 	for _, p := range sum.pages {
 		if p != nil && *p != [pageCounts]int64{} {
 			t.Error("a reset histogram has counts")
@@ -67,6 +74,7 @@ func TestHistogramMatchesHDR(t *testing.T) {
 // A batch of n messages counts n times in every metric except the number of sends.
 func TestBatchesCountMessages(t *testing.T) {
 	t.Parallel()
+
 	r := New(1, 1, 1, 1)
 	s := r.Lane(0, 0)
 	m := &driver.Message{Intended: time.UnixMilli(0), Called: time.UnixMilli(1), Batch: make([]driver.Item, 5)}
@@ -90,6 +98,7 @@ func TestBatchesCountMessages(t *testing.T) {
 // TestRequestsAndDelays are measured by the time that their users mean.
 func TestRequestsAndDelays(t *testing.T) {
 	t.Parallel()
+
 	r := New(1, 1, 0, 2)
 	m := &driver.Message{Intended: time.UnixMilli(0), Called: time.UnixMilli(1), Request: true}
 	r.Lane(0, 0).RecordResult(m, &driver.Result{}, time.UnixMilli(5), 0)
@@ -105,6 +114,7 @@ func TestRequestsAndDelays(t *testing.T) {
 		sent.Hist[SendError].Count() != 1 {
 		t.Errorf("requests: %d replies up to %d µs", sent.Hist[ReplyLatency].Count(), sent.Hist[ReplyLatency].Max())
 	}
+
 	counts := []int64{
 		got.Received, got.ReceivedBytes, got.Hist[DeliveryError].Count(), got.Hist[deliveryEarly].Count(),
 		got.Negative[DeliveryError], got.Hist[ReceiveLatency].Count(),
@@ -130,6 +140,7 @@ func TestRecordingAllocatesNothing(t *testing.T) {
 		r.Lane(0, 1).RecordDelivery(1, 1, &ledger.FirstDelivery{Bytes: 10, Latency: time.Millisecond})
 		r.Lane(0, 1).RecordDelivery(1, 1, &ledger.FirstDelivery{Bytes: 10, Latency: time.Millisecond, Delayed: true})
 	}
+
 	one()
 	if n := testing.AllocsPerRun(1000, one); n != 0 {
 		t.Errorf("%g allocations a message", n)
@@ -143,6 +154,7 @@ func TestRecorderFreesEndedPhases(t *testing.T) {
 	r := New(8, phases, 0, 1)
 	totals := NewGrid[Tally](phases, 1)
 	take := func(phase, stream int, _ string, t *Tally) { totals.At(phase, stream).Add(t) }
+
 	alive := func() (n int) {
 		for _, s := range r.stripes {
 			for _, set := range [][]*Tally{slices.Concat(s.current.cells...), slices.Concat(s.spare.cells...)} {
@@ -153,8 +165,10 @@ func TestRecorderFreesEndedPhases(t *testing.T) {
 				}
 			}
 		}
+
 		return n
 	}
+
 	most := 0
 	for phase := range phases {
 		for interval := range 4 {
@@ -166,15 +180,19 @@ func TestRecorderFreesEndedPhases(t *testing.T) {
 			most = max(most, alive())
 		}
 	}
+
 	if most > 8*2*3 {
 		t.Errorf("%d tallies were alive at once", most)
 	}
+
 	for range 3 {
 		r.Collect(take)
 	}
+
 	if n := alive(); n != 0 {
 		t.Errorf("%d tallies are alive at the end", n)
 	}
+
 	runtime.KeepAlive(totals)
 }
 
@@ -182,10 +200,12 @@ func TestRecorderFreesEndedPhases(t *testing.T) {
 // and merges; every sample is in the totals, once, in its phase and its stream.
 func TestCollectLosesNothing(t *testing.T) {
 	t.Parallel()
+
 	const workers, each, phases, streams = 8, 5000, 3, 2
 	r := New(4, phases, 0, streams)
 	totals := NewGrid[Tally](phases, streams)
 	var intervals Tally
+
 	var wg sync.WaitGroup
 	for w := range workers {
 		wg.Go(func() {
@@ -203,10 +223,12 @@ func TestCollectLosesNothing(t *testing.T) {
 			}
 		})
 	}
+
 	take := func(phase, stream int, _ string, t *Tally) {
 		totals.At(phase, stream).Add(t)
 		intervals.Add(t)
 	}
+
 	stop, cancel := context.WithCancel(t.Context())
 	stopped := make(chan struct{})
 	go func() {
@@ -215,12 +237,15 @@ func TestCollectLosesNothing(t *testing.T) {
 			r.Collect(take)
 		}
 	}()
+
 	wg.Wait()
 	cancel()
 	<-stopped
+
 	for range 3 { // twice to take everything, once to see that nothing comes again
 		r.Collect(take)
 	}
+
 	var sum Tally
 	totals.Each(func(phase, stream int, p *Tally) {
 		sum.Add(p)
@@ -228,6 +253,7 @@ func TestCollectLosesNothing(t *testing.T) {
 			t.Errorf("phase %d has %d drops in stream %d", phase, p.Outcomes[driver.Dropped], stream)
 		}
 	})
+
 	for _, got := range []*Tally{&sum, &intervals} {
 		counts := []int64{
 			got.Outcomes[driver.Acked], got.Outcomes[driver.Rejected], got.Outcomes[driver.Dropped], got.codes[14],
@@ -251,10 +277,12 @@ func BenchmarkRecord(b *testing.B) {
 	now := time.Now()
 	m := &driver.Message{Intended: now.Add(-3 * time.Millisecond), Called: now.Add(-2 * time.Millisecond), Body: make([]byte, 1024)}
 	got := &ledger.FirstDelivery{Broker: "broker-a", Bytes: len(m.Body)}
+
 	var spread [8]driver.Result
 	for i := range spread {
 		spread[i].Broker = fmt.Sprint("broker-", i)
 	}
+
 	acked := &driver.Result{Broker: "broker-a"}
 	rejected := &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[TIMEOUT_CLEAN_QUEUE]broker busy"}
 	for name, f := range map[string]func(i int64){

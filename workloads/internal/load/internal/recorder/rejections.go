@@ -36,6 +36,7 @@ func RejectionsByLabel(counts []ErrorCount) (out map[string]int64) {
 		}
 		out[label] = c.Rejected
 	}
+
 	return out
 }
 
@@ -48,6 +49,7 @@ func ListRejections(counts []ErrorCount, p driver.Protocol, start time.Time) []r
 		if c.ErrorKey == overflow {
 			name = otherKind
 		}
+
 		out = append(out, results.Rejection{
 			Code:        c.Code,
 			Name:        name,
@@ -62,6 +64,7 @@ func ListRejections(counts []ErrorCount, p driver.Protocol, start time.Time) []r
 			Explanation: e.ID,
 		})
 	}
+
 	slices.SortFunc(out, func(a, b results.Rejection) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.First, b.First),
 			cmp.Compare(a.Code, b.Code), cmp.Compare(a.Kind, b.Kind))
@@ -78,9 +81,11 @@ func explain(p driver.Protocol, key ErrorKey) driver.Explanation {
 			Help:    "see broker.log",
 		}
 	}
+
 	if e, ok := p.Explain(key.Code, key.Kind); ok {
 		return e
 	}
+
 	return driver.Explanation{
 		ID:      "unknown",
 		Meaning: "rmqbench does not know this kind of rejection",
@@ -105,13 +110,16 @@ func cleanRemark(s string) string {
 		}
 		return c
 	}, s)
+
 	s = strings.Join(strings.Fields(s), " ")
 	if len(s) <= maxRemark {
 		return s
 	}
+
 	end := maxRemark
 	for !utf8.RuneStart(s[end]) {
 		end--
 	}
+
 	return s[:end]
 }

@@ -33,10 +33,12 @@ func (r *rejections) List() []results.Rejection {
 
 func TestRejections(t *testing.T) {
 	t.Parallel()
+
 	r := new(rejections)
 	busy := func(ms int) string {
 		return fmt.Sprintf("[TIMEOUT_CLEAN_QUEUE]broker busy, period in queue: %dms", ms)
 	}
+
 	r.Add(3*time.Second, 2, busy(201), 1)
 	r.Add(2*time.Second, 2, busy(300), 4)
 	r.Add(5*time.Second, 17, "topic[a] not exist", 2)
@@ -44,6 +46,7 @@ func TestRejections(t *testing.T) {
 	if diff := cmp.Diff(want, r.Take()); diff != "" {
 		t.Error(diff)
 	}
+
 	r.Add(9*time.Second, 17, "topic[b] not exist", 1)
 	if diff := cmp.Diff(map[string]int64{"17": 1}, r.Take()); diff != "" {
 		t.Error(diff)
@@ -51,6 +54,7 @@ func TestRejections(t *testing.T) {
 	if got := r.Take(); got != nil {
 		t.Errorf("nothing was rejected: %v", got)
 	}
+
 	got := r.List()
 	for i := range got {
 		if got[i].Meaning == "" || got[i].Setting == "" || got[i].Help == "" || got[i].Explanation == "" {
@@ -61,6 +65,7 @@ func TestRejections(t *testing.T) {
 		got[i].Help = ""
 		got[i].Explanation = ""
 	}
+
 	if diff := cmp.Diff([]results.Rejection{
 		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Remark: busy(201), Count: 5, First: 2000, Last: 3000},
 		{Code: 17, Name: "TOPIC_NOT_EXIST", Remark: "topic[a] not exist", Count: 3, First: 5000, Last: 9000},
@@ -72,13 +77,16 @@ func TestRejections(t *testing.T) {
 // A broker that invents codes and words without end does not fill the memory.
 func TestRejectionsAreBounded(t *testing.T) {
 	t.Parallel()
+
 	r := new(rejections)
 	for i := range 1000 {
 		r.Add(time.Duration(i), int32(2000+i), fmt.Sprintf("[W%d]x", i), 1)
 	}
+
 	if c := r.errors.Add(ErrorKey{Op: "pull", Code: 16}, "", 0, time.Unix(1, 0)); c.Code != 16 {
 		t.Errorf("rejected sends have displaced the error of a consumer: %+v", c)
 	}
+
 	all := r.List()
 	if len(all) != maxRejectionKinds+1 || all[0].Name != otherKind || all[0].Count != 1000-maxRejectionKinds {
 		t.Errorf("%d kinds, the first is %+v", len(all), all[0])
@@ -86,6 +94,7 @@ func TestRejectionsAreBounded(t *testing.T) {
 	if e := all[1]; e.Meaning == "" || e.Setting != "" || e.Help == "" {
 		t.Errorf("an unknown code is explained by %+v", e)
 	}
+
 	labels := slices.Sorted(maps.Keys(r.Take()))
 	if len(labels) != maxRejectionKinds+1 || !slices.Contains(labels, otherKind) || !slices.Contains(labels, "2000 [W0]") {
 		t.Errorf("labels %q", labels)
@@ -94,6 +103,7 @@ func TestRejectionsAreBounded(t *testing.T) {
 
 func TestCleanRemark(t *testing.T) {
 	t.Parallel()
+
 	for in, want := range map[string]string{
 		"  a\tb\r\n\x00c\x1b[31m ":     "a b c [31m",
 		"\xff\xfeok":                   "ok",
@@ -106,6 +116,7 @@ func TestCleanRemark(t *testing.T) {
 			t.Errorf("%q: %q, want %q", in, got, want)
 		}
 	}
+
 	if got := cleanRemark(strings.Repeat("a", 1<<20)); len(got) != maxRemark {
 		t.Errorf("%d bytes kept", len(got))
 	}
@@ -122,6 +133,7 @@ func TestRejectionsDoNotAllocate(t *testing.T) {
 			r.Add(time.Second, int32(2-min(code, 1)), remark, 1)
 		}
 	}
+
 	one()
 	if n := testing.AllocsPerRun(100, one); n > 0 {
 		t.Errorf("%v allocations", n)

@@ -82,11 +82,13 @@ func (t *Tally) Record(m Measure, d time.Duration, n int64) {
 		t.Negative[m] += n
 		return
 	}
+
 	h := t.Hist[m]
 	if h == nil {
 		h = new(Histogram)
 		t.Hist[m] = h
 	}
+
 	h.record(int64(d/time.Microsecond), n)
 }
 
@@ -95,8 +97,10 @@ func (t *Tally) Add(from *Tally) {
 	if !from.Used {
 		return
 	}
+
 	t.Used = true
 	t.ClockSkew = max(t.ClockSkew, from.ClockSkew)
+
 	for m, h := range from.Hist {
 		t.Negative[m] += from.Negative[m]
 		if h.Count() == 0 {
@@ -107,15 +111,19 @@ func (t *Tally) Add(from *Tally) {
 		}
 		t.Hist[m].add(h)
 	}
+
 	for o, n := range from.Outcomes {
 		t.Outcomes[o] += n
 	}
+
 	for code, n := range from.codes {
 		t.AddRejections(code, n)
 	}
+
 	t.LastAck = max(t.LastAck, from.LastAck)
 	t.LastError = max(t.LastError, from.LastError)
 	t.LastErrorEnd = max(t.LastErrorEnd, from.LastErrorEnd)
+
 	sums := t.counters()
 	for i, n := range from.counters() {
 		*sums[i] += *n
@@ -179,9 +187,11 @@ func (t *Tally) ErrorsByName(p driver.Protocol) map[string]int64 {
 			out[o.String()] = n
 		}
 	}
+
 	for code, n := range t.codes {
 		out[CodeName(p, code)] += n
 	}
+
 	return out
 }
 
@@ -241,12 +251,14 @@ var maxMicros = results.NewHistogram().HighestTrackableValue()
 func (h *Histogram) record(micros, n int64) {
 	micros = min(micros, maxMicros)
 	h.total += n
+
 	page, slot := 0, micros
 	if micros >= pageCounts {
 		shift := bits.Len64(uint64(micros)) - countBits - 1
 		page = shift + 1
 		slot = micros>>shift - pageCounts
 	}
+
 	h.page(page)[slot%pageCounts] += n
 }
 
@@ -267,6 +279,7 @@ func (h *Histogram) add(from *Histogram) {
 			to[k] += n
 		}
 	}
+
 	h.total += from.total
 }
 
@@ -274,7 +287,9 @@ func (h *Histogram) reset() {
 	if h == nil || h.total == 0 {
 		return
 	}
+
 	h.total = 0
+
 	for _, p := range h.pages {
 		if p != nil {
 			clear(p[:])
@@ -317,6 +332,7 @@ func (h *Histogram) buckets() (all []results.Bucket) {
 			}
 		}
 	}
+
 	return all
 }
 

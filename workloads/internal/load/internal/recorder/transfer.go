@@ -20,15 +20,18 @@ func (r *Recorder) Export(visit func(phase int, t *Tally)) (b []byte) {
 	r.drain(func(phase, stream int, broker string, t *Tally) {
 		r.staged.tally(phase, stream, r.staged.indexOf(broker)).Add(t)
 	})
+
 	r.staged.swap()
 	r.staged.drain(func(phase, stream int, broker string, t *Tally) {
 		visit(phase, t)
 		b = append(appendNumbers(b, int64(phase), int64(stream), int64(len(broker))), broker...)
 		t.eachCounter(func(n *int64) { b = appendNumbers(b, *n) })
+
 		b = appendNumbers(b, int64(t.LastAck), int64(t.LastError), int64(t.LastErrorEnd), int64(len(t.codes)))
 		for code, n := range t.codes {
 			b = appendNumbers(b, int64(code), n)
 		}
+
 		for _, h := range t.Hist {
 			b = h.appendTo(b)
 		}
@@ -41,8 +44,10 @@ func (r *Recorder) Export(visit func(phase int, t *Tally)) (b []byte) {
 func (r *Recorder) Import(b []byte) error {
 	s := r.stripes[0]
 	in := decoder{rest: b}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for len(in.rest) > 0 {
 		phase := in.index(len(s.current.cells) / max(1, s.current.groups))
 		stream := in.index(s.current.groups)
@@ -50,19 +55,23 @@ func (r *Recorder) Import(b []byte) error {
 		if in.err != nil {
 			break
 		}
+
 		t := s.tally(phase, stream, s.indexOf(broker))
 		t.Used = true
 		t.eachCounter(func(n *int64) { *n += in.number() })
 		t.LastAck = max(t.LastAck, time.Duration(in.number()))
 		t.LastError = max(t.LastError, time.Duration(in.number()))
 		t.LastErrorEnd = max(t.LastErrorEnd, time.Duration(in.number()))
+
 		for range in.index(len(in.rest)) {
 			t.AddRejections(int32(in.number()), in.number())
 		}
+
 		for m := range t.Hist {
 			in.addHistogram(&t.Hist[m])
 		}
 	}
+
 	return in.err
 }
 
@@ -70,9 +79,11 @@ func (t *Tally) eachCounter(f func(*int64)) {
 	for i := range t.Negative {
 		f(&t.Negative[i])
 	}
+
 	for i := range t.Outcomes {
 		f(&t.Outcomes[i])
 	}
+
 	for _, n := range t.counters() {
 		f(n)
 	}
@@ -91,6 +102,7 @@ func (h *Histogram) appendTo(b []byte) []byte {
 	if h.Count() == 0 {
 		return b
 	}
+
 	pairs := make([]byte, 0, 2*pageCounts)
 	for _, page := range h.pages {
 		pairs = pairs[:0]
@@ -106,8 +118,10 @@ func (h *Histogram) appendTo(b []byte) []byte {
 				n = n - count
 			}
 		}
+
 		b = append(appendNumbers(b, int64(len(pairs))), pairs...)
 	}
+
 	return b
 }
 
@@ -160,12 +174,15 @@ func (d *decoder) addHistogram(to **Histogram) {
 	if *to == nil {
 		*to = new(Histogram)
 	}
+
 	(*to).total += total
+
 	for i := range numPages {
 		pairs := d.bytes(d.number())
 		if len(pairs) == 0 {
 			continue
 		}
+
 		page := (*to).page(i)
 		slot := uint(0)
 		for k := 1; k < len(pairs); k += 2 {

@@ -14,6 +14,7 @@ import (
 
 func TestExportAndImport(t *testing.T) {
 	t.Parallel()
+
 	record := func(r *Recorder) {
 		begin := time.Unix(1, 0)
 		for i, d := range []time.Duration{-1, 0, 255e3, 511e3, 1023e3, 1024e3, time.Second, 100 * time.Hour} {
@@ -24,10 +25,12 @@ func TestExportAndImport(t *testing.T) {
 			lane.RecordResult(&m, &driver.Result{Outcome: driver.Rejected, Code: int32(i - 1)}, begin.Add(d), 1)
 			r.Lane(i, 1).RecordDelivery(0, 0, &ledger.FirstDelivery{Broker: "broker-b", Bytes: len(m.Body), Latency: d, Delayed: true})
 		}
+
 		for i := range results.MaxBrokers {
 			r.Lane(0, 1).RecordDelivery(0, 0, &ledger.FirstDelivery{Broker: fmt.Sprint("more-", i), Latency: 1})
 		}
 	}
+
 	collect := func(r *Recorder) map[string]*Tally {
 		all := map[string]*Tally{}
 		r.Collect(func(phase, stream int, broker string, t *Tally) {
@@ -39,6 +42,7 @@ func TestExportAndImport(t *testing.T) {
 		})
 		return all
 	}
+
 	single := New(3, 2, 1, 2)
 	generator := New(3, 2, 1, 2)
 	coordinator := New(1, 2, 1, 2)
@@ -52,6 +56,7 @@ func TestExportAndImport(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if d := cmp.Diff(collect(single), collect(coordinator), cmp.AllowUnexported(Tally{}, Histogram{})); d != "" {
 		t.Errorf("-recorded +imported:\n%s", d)
 	}
