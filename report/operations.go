@@ -334,9 +334,9 @@ func ratePerSecond(v float64) doc.Cell {
 }
 
 func addErrorKinds(l locale.Language, t *doc.Table, p results.Phase, o *results.Operation) {
-	outcomes := map[results.Outcome]string{
-		results.OutcomeFailed: l.Sprintf("Failed"), results.OutcomeUnknown: l.Sprintf("Unknown"),
-		results.OutcomeDropped: l.Sprintf("Dropped"), "": locale.None,
+	outcomes := map[results.ErrorClass]string{
+		results.ErrorFailed: l.Sprintf("Failed"), results.ErrorUnknown: l.Sprintf("Unknown"),
+		results.ErrorDropped: l.Sprintf("Dropped"), "": locale.None,
 	}
 	for _, k := range slices.Sorted(maps.Keys(o.Errors)) {
 		if n := o.Errors[k]; n > 0 {

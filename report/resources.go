@@ -60,7 +60,7 @@ func generatorSection(l locale.Language, run *results.Run) *doc.Section {
 	return s
 }
 
-func formatGCPauses(l locale.Language, g results.Generator) string {
+func formatGCPauses(l locale.Language, g results.GeneratorStats) string {
 	total := locale.Micros(g.GCPauseMillis * 1000)
 	if g.GCCycles > 0 {
 		return l.Sprintf("%s in total, max %s, in %s", total, locale.Micros(g.GCMaxPauseMillis*1000), l.Plural(g.GCCycles, "cycle"))
@@ -169,7 +169,7 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 	for _, g := range run.Generators {
 		offset := doc.Number(locale.Micros(g.ClockOffsetMicros)+" ± "+locale.Micros(g.ClockUncertaintyMicros),
 			float64(g.ClockOffsetMicros))
-		usage := cmp.Or(g.Usage, &results.Generator{})
+		usage := cmp.Or(g.Usage, &results.GeneratorStats{})
 		cpu := cpuTime(usage.CPUSeconds).If(usage.RSSBytes > 0) // otherwise it died, or its system has no /proc
 		t.Add(strconv.Itoa(g.Index), present.OrUnknown(l, g.Host), offset.If(g.ClockUncertaintyMicros > 0),
 			present.OptionalMicros(g.ClockDriftMicros), present.OptionalMicros(usage.Lateness.P99), cpu)

@@ -76,7 +76,7 @@ func (b *balance) checkPhasesAgainstLedger(r *Run) {
 				received[o.Group] += o.Count
 			} else if o.Name == OpSend && o.Group == "" {
 				outcomes["acked+rolledBack"] += o.Count
-				outcomes[string(OutcomeUnknown)] += o.OneWay
+				outcomes[string(ErrorUnknown)] += o.OneWay
 				for kind, n := range o.Errors {
 					outcomes[string(OutcomeOf(kind))] += n
 				}
@@ -101,7 +101,7 @@ func (b *balance) checkPhasesAgainstLedger(r *Run) {
 	}
 
 	want := map[string]int64{
-		"acked+rolledBack": l.Acked + l.RolledBack, string(OutcomeFailed): l.Failed, string(OutcomeUnknown): l.Unknown,
+		"acked+rolledBack": l.Acked + l.RolledBack, string(ErrorFailed): l.Failed, string(ErrorUnknown): l.Unknown,
 	}
 	for _, name := range sortedKeys(want) {
 		if b.complete && want[name] != outcomes[name] {

@@ -58,7 +58,7 @@ func TestImbalances(t *testing.T) {
 		"groups":  func(_ *Ledger, p *Phase) { p.Operations[3].Completed++ },
 		"brokers": func(_ *Ledger, p *Phase) { p.Brokers = p.Brokers[1:] },
 	} {
-		for _, usage := range []*Generator{{}, nil} {
+		for _, usage := range []*GeneratorStats{{}, nil} {
 			r := balancedRun()
 			got := ""
 			want := law

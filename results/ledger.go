@@ -483,28 +483,28 @@ func (r *Run) uncheckedCounts() []string {
 		func(name string) bool { return r.Coverage("", name) == Checked })
 }
 
-// Outcome classifies a send that was not acknowledged. Reports call the three outcomes together "errors"; "failed" and
+// ErrorClass classifies a send that was not acknowledged. Reports call the three outcomes together "errors"; "failed" and
 // "unknown" always mean the counts of the ledger.
-type Outcome string
+type ErrorClass string
 
 // The outcomes. The first two are Jepsen's :fail and :info.
 const (
-	OutcomeFailed  Outcome = "failed"  // got an error response, or could not be sent
-	OutcomeUnknown Outcome = "unknown" // no response: the message may have been stored
-	OutcomeDropped Outcome = "dropped" // never given to the driver, and so not in the ledger
+	ErrorFailed  ErrorClass = "failed"  // got an error response, or could not be sent
+	ErrorUnknown ErrorClass = "unknown" // no response: the message may have been stored
+	ErrorDropped ErrorClass = "dropped" // never given to the driver, and so not in the ledger
 )
 
 // OutcomeOf returns the outcome of a key of Operation.Errors. It returns "" for the errors of
 // a recovered run, whose kinds were not recorded.
-func OutcomeOf(kind string) Outcome {
+func OutcomeOf(kind string) ErrorClass {
 	switch kind {
 	case "timeout", "connection lost", "no reply", "abandoned":
-		return OutcomeUnknown
+		return ErrorUnknown
 	case "dropped":
-		return OutcomeDropped
+		return ErrorDropped
 	case unknownErrorKind:
 		return ""
 	}
 
-	return OutcomeFailed
+	return ErrorFailed
 }

@@ -35,7 +35,7 @@ type Run struct {
 	Faults      []Fault          `json:"faults"`
 	Nodes       []Node           `json:"nodes"`
 	Replication []Replication    `json:"replication,omitempty"` // of the brokers that had slaves
-	Generator   Generator        `json:"generator"`             // of a distributed run: all Generators together
+	Generator   GeneratorStats   `json:"generator"`             // of a distributed run: all Generators together
 	Generators  []GeneratorShare `json:"generators,omitempty"`  // of a distributed run, by index
 	Image       string           `json:"image,omitempty"`       // of the generators' pods, if they ran on Kubernetes
 
@@ -368,8 +368,8 @@ type GeneratorShare struct {
 	ClockUncertaintyMicros int64 `json:"clockUncertaintyMicros"`
 	// ClockDriftMicros is how much the offset had grown by the end of the load. ClockDriftMicros and Usage are nil if
 	// the generator died.
-	ClockDriftMicros *int64     `json:"clockDriftMicros,omitempty"`
-	Usage            *Generator `json:"usage,omitempty"`
+	ClockDriftMicros *int64          `json:"clockDriftMicros,omitempty"`
+	Usage            *GeneratorStats `json:"usage,omitempty"`
 }
 
 // Node is one process of the target.
@@ -408,8 +408,8 @@ type CaughtUp struct {
 	Millis int64 `json:"millis"`
 }
 
-// Generator says how well the generator kept its schedule, and what it used.
-type Generator struct {
+// GeneratorStats says how well the generator kept its schedule, and what it used.
+type GeneratorStats struct {
 	Lateness      Latency `json:"lateness"` // call minus intended time, of every send
 	Dropped       int64   `json:"dropped"`  // arrivals that were never sent, each also an error "dropped"
 	CPUSeconds    float64 `json:"cpuSeconds"`

@@ -237,7 +237,7 @@ func (p *stepPrinter) StepEnded(step *results.CapacityStep) {
 		parts = []i18n.Message{step.Message()}
 	}
 
-	p.Note(i18n.Sprintf("  %s · %s", capacity.Outcome(step.Outcome), i18n.Join(parts, " · ")))
+	p.Note(i18n.Sprintf("  %s · %s", capacity.StepResult(step.Outcome), i18n.Join(parts, " · ")))
 }
 
 func (p *stepPrinter) DrainStarting(phase string, rate float64) {
@@ -298,9 +298,9 @@ func explainSearch(ctx context.Context, c *results.Capacity, dir string, maxTime
 	return nil
 }
 
-func lastReason(c *results.Capacity, outcomes ...capacity.Outcome) i18n.Message {
+func lastReason(c *results.Capacity, outcomes ...capacity.StepResult) i18n.Message {
 	for _, s := range slices.Backward(c.Steps) {
-		if slices.Contains(outcomes, capacity.Outcome(s.Outcome)) {
+		if slices.Contains(outcomes, capacity.StepResult(s.Outcome)) {
 			return s.Message().Map(func(text string) string { return strings.TrimSuffix(text, ".") })
 		}
 	}

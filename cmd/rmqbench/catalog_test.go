@@ -21,7 +21,7 @@ import (
 	"rmqbench/report/locale"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/grpcapi"
+	"rmqbench/workloads/runner"
 )
 
 const catalogFile = "../../report/locale/zh.json"
@@ -201,8 +201,15 @@ func (s *sourceTexts) addRejections() {
 	// the code and the kind
 	s.scanFiles("../../workloads/internal/drivers/rocketmq/rejections.go", `\{(\d+),( )"[^"]*", "([^"]*)"`, add)
 
+	spec, _ := runner.BuiltInDriver("grpc")
+	client, err := spec.New(driver.Options{Addresses: []string{"127.0.0.1:1"}})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer client.Close()
+
 	for code := range int32(60_000) {
-		if e, ok := (grpcapi.Protocol{}).Explain(code, ""); ok {
+		if e, ok := client.(driver.Explainer).Explain(code, ""); ok {
 			add(e.ID, "grpcapi")
 		}
 	}
@@ -255,14 +262,16 @@ func (s *sourceTexts) addTerms() {
 		s.addFormat("role."+role, role+" of %s", "a stored value")
 	}
 
-	s.scanFiles("../../workloads/driver/*/*.go",
-		`(?:\bunsent\(|\bbroken\(|Remark: |\.Remark = driver\.\w+, )"([^"]+)"|"%w: ([^"%]+)", (?:grpcapi\.)?ErrUnsent`, s.addTerm)
+	for _, pattern := range []string{"../../workloads/driver/*/*.go", "../../workloads/internal/drivers/*/*.go"} {
+		s.scanFiles(pattern,
+			`(?:\bunsent\(|\bbroken\(|Remark: +|\.Remark = )"([^"]+)"|"%w: ([^"%]+)", (?:grpcapi\.)?ErrUnsent`, s.addTerm)
+	}
 }
 
 func collectTexts(t *testing.T, catalog map[string]string) []catalogUse {
 	s := &sourceTexts{t: t, set: token.NewFileSet(), catalog: catalog, literals: map[string]bool{}}
 	packages := map[string][]*ast.File{}
-	for _, dir := range []string{".", "../../workloads", "../../profiles", "../../results", "../../report"} {
+	for _, dir := range []string{".", "../../internal", "../../workloads", "../../profiles", "../../results", "../../report"} {
 		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			name := filepath.Base(filepath.Dir(path))
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasSuffix(name, "test") {
@@ -275,6 +284,11 @@ func collectTexts(t *testing.T, catalog map[string]string) []catalogUse {
 		if err != nil {
 			t.Fatal(err)
 		}
+	}
+
+	// These report errors in the words of Java's broker, which are not translated.
+	for _, name := range []string{"fastjson", "filter", "properties", "statictopic"} {
+		delete(packages, "../../internal/"+name)
 	}
 
 	for _, files := range packages {

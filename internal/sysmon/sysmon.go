@@ -193,10 +193,10 @@ func (u *SelfMonitor) Sample(measured bool) *results.NodePoint {
 	return u.process.sample(time.Now())
 }
 
-// Generator returns the totals of this process, and the totals of the machine over the measured intervals.
-func (u *SelfMonitor) Generator() results.Generator {
+// GeneratorStats returns the totals of this process, and the totals of the machine over the measured intervals.
+func (u *SelfMonitor) Generator() results.GeneratorStats {
 	p := &u.process
-	return results.Generator{
+	return results.GeneratorStats{
 		CPUSeconds:       p.cpu(),
 		RSSBytes:         p.last.rss,
 		PeakBytes:        p.peakAnon,

@@ -273,7 +273,7 @@ func (c sink) messages(s *results.Snapshot) {
 	c.counter(descSent, s.Ledger.Sent)
 	c.counter(descAcked, s.Ledger.Acked)
 
-	byOutcome := map[results.Outcome]*description{results.OutcomeUnknown: descUnknown, results.OutcomeDropped: descDropped}
+	byOutcome := map[results.ErrorClass]*description{results.ErrorUnknown: descUnknown, results.ErrorDropped: descDropped}
 	for kind, n := range s.Outcomes {
 		c.counter(cmp.Or(byOutcome[results.OutcomeOf(kind)], descFailed), n, kind)
 	}

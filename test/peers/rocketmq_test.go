@@ -90,7 +90,7 @@ func runOnRefbroker(t *testing.T, s subject, viaProxy bool, newDriver func(addre
 	s.relay = r.(*relay)
 
 	if !viaProxy {
-		observer, err := wire.NewObserver(wireOptions(c.NameServer(), password))
+		observer, err := wire.NewClientOnlyAdmin(wireOptions(c.NameServer(), password))
 		harness.Must(t, err)
 		t.Cleanup(func() { harness.Must(t, observer.Close()) })
 		s.observer = observer

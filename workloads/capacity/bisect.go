@@ -7,20 +7,20 @@ import (
 	"rmqbench/internal/i18n"
 )
 
-// Outcome is the result of a step.
-type Outcome string
+// StepResult is the result of a step.
+type StepResult string
 
 // Translatable returns the outcome for a message.
-func (o Outcome) Translatable() i18n.Message { return i18n.Phrase(string(o)) }
+func (o StepResult) Translatable() i18n.Message { return i18n.Phrase(string(o)) }
 
 // The outcomes of a step.
 const (
-	Met     Outcome = "met"     // it met every threshold
-	Missed  Outcome = "missed"  // it missed at least one threshold
-	Invalid Outcome = "invalid" // not valid as a measurement: it says nothing about the target
-	Short   Outcome = "short"   // too few samples to evaluate a threshold
+	Met     StepResult = "met"     // it met every threshold
+	Missed  StepResult = "missed"  // it missed at least one threshold
+	Invalid StepResult = "invalid" // not valid as a measurement: it says nothing about the target
+	Short   StepResult = "short"   // too few samples to evaluate a threshold
 
-	Inconclusive Outcome = "inconclusive" // a check is not proven, for another reason than too few samples
+	Inconclusive StepResult = "inconclusive" // a check is not proven, for another reason than too few samples
 )
 
 // Step is a run at one rate.
@@ -33,7 +33,7 @@ type Step struct {
 // Result is a step with its outcome.
 type Result struct {
 	Step
-	Outcome Outcome
+	Outcome StepResult
 	// Need is the length that a Short step should have had.
 	Need float64
 	// Violation means that a Missed step lost or damaged messages.

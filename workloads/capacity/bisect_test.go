@@ -10,7 +10,7 @@ import (
 var usual = Options{Start: 1000, Max: 1e6, Min: 1, Grow: 4, Tolerance: 0.05, Hold: 3, MaxSteps: 60}
 
 // target returns the outcome of a step; try counts the tries at this rate from 0.
-type target func(s Step, try int) Outcome
+type target func(s Step, try int) StepResult
 
 // drive searches until the end, or until more steps were made than are allowed.
 func drive(t testing.TB, o Options, of target) ([]Result, State) {
@@ -41,7 +41,7 @@ func drive(t testing.TB, o Options, of target) ([]Result, State) {
 }
 
 func below(knee float64) target {
-	return func(s Step, _ int) Outcome {
+	return func(s Step, _ int) StepResult {
 		if s.Rate <= knee {
 			return Met
 		}
@@ -52,7 +52,7 @@ func below(knee float64) target {
 func TestSearchEnds(t *testing.T) {
 	t.Parallel()
 
-	late := func(s Step, _ int) Outcome { // the generator takes 20,000/s
+	late := func(s Step, _ int) StepResult { // the generator takes 20,000/s
 		if s.Rate > 20_000 {
 			return Invalid
 		}
@@ -71,23 +71,23 @@ func TestSearchEnds(t *testing.T) {
 		{"above the start", usual, below(50_000), Found, 50_000, 16, true, true},
 		{"below the start", usual, below(30), Found, 30, 22, true, true},
 		{"at the start", usual, below(1000), Found, 1000, 16, true, true},
-		{"no rate", usual, func(Step, int) Outcome { return Missed }, None, 0, 14, true, false},
-		{"every rate", usual, func(Step, int) Outcome { return Met }, MaxReached, 1e6, 7, false, true},
+		{"no rate", usual, func(Step, int) StepResult { return Missed }, None, 0, 14, true, false},
+		{"every rate", usual, func(Step, int) StepResult { return Met }, MaxReached, 1e6, 7, false, true},
 		{"the generator ends first", usual, late, Unmeasurable, 20_000, 16, false, true},
-		{"nothing can be measured", usual, func(Step, int) Outcome { return Invalid }, NoneMeasurable, 0, 14, false, false},
-		{"one bad step at every rate", usual, func(s Step, try int) Outcome {
+		{"nothing can be measured", usual, func(Step, int) StepResult { return Invalid }, NoneMeasurable, 0, 14, false, false},
+		{"one bad step at every rate", usual, func(s Step, try int) StepResult {
 			if try == 0 {
 				return Missed
 			}
 			return below(50_000)(s, try)
 		}, Found, 50_000, 34, true, true},
-		{"one invalid step at every rate", usual, func(s Step, try int) Outcome {
+		{"one invalid step at every rate", usual, func(s Step, try int) StepResult {
 			if try == 0 {
 				return Invalid
 			}
 			return below(50_000)(s, try)
 		}, Found, 50_000, 34, true, true},
-		{"what is met for a short time only", usual, func(s Step, try int) Outcome {
+		{"what is met for a short time only", usual, func(s Step, try int) StepResult {
 			if s.Hold {
 				return below(40_000)(s, try)
 			}
@@ -151,7 +151,7 @@ type system struct {
 	*rand.Rand
 }
 
-func (s system) outcome(step Step, _ int) Outcome {
+func (s system) outcome(step Step, _ int) StepResult {
 	chance := 1 / (1 + math.Exp(math.Log(step.Rate/s.knee)/s.softness))
 	switch {
 	case s.Float64() < s.invalid:

@@ -140,7 +140,7 @@ func (s *Search) measureDrain(ctx context.Context) error {
 		return nil
 	}
 
-	s.observer.DrainStarting(c.Phase, step.Rate)
+	s.listener.DrainStarting(c.Phase, step.Rate)
 	last := s.lastSendingPhase()
 	rec, _, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverrides(s.loosenedDefaults()), []string{
 		"limits.interval=100ms",

@@ -60,15 +60,15 @@ func TestPlanOfNoisySearch(t *testing.T) {
 	t.Parallel()
 
 	for name, tt := range map[string]struct {
-		steps map[float64]Outcome
+		steps map[float64]StepResult
 		end   End
 		want  string
 	}{
 		"quiet":         {nil, Found, "74 to 77"},
-		"some noise":    {map[float64]Outcome{800: Missed, 1520: Met}, Found, "51 to 96"},
-		"one outlier":   {map[float64]Outcome{100: Missed}, Found, "74 to 77"},
-		"two outliers":  {map[float64]Outcome{100: Missed, 4000: Met}, Found, "plan.noisy"},
-		"wide range":    {map[float64]Outcome{600: Missed, 1520: Met}, Found, "plan.noisy"},
+		"some noise":    {map[float64]StepResult{800: Missed, 1520: Met}, Found, "51 to 96"},
+		"one outlier":   {map[float64]StepResult{100: Missed}, Found, "74 to 77"},
+		"two outliers":  {map[float64]StepResult{100: Missed, 4000: Met}, Found, "plan.noisy"},
+		"wide range":    {map[float64]StepResult{600: Missed, 1520: Met}, Found, "plan.noisy"},
 		"late above it": {nil, Unmeasurable, "plan.unmeasurable"},
 	} {
 		c := &results.Capacity{Inputs: results.CapacityInputs{Target: 76_000},

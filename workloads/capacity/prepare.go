@@ -39,7 +39,7 @@ type Search struct {
 	began      time.Time
 	dir        string
 	record     *results.Capacity
-	observer   Observer
+	listener   Listener
 }
 
 // threshold is one as in a workload or, with lag, the requirement that the backlog of a phase does not grow.

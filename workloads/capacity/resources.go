@@ -21,13 +21,13 @@ import (
 
 // Names of resources.
 const (
-	Rejections = "refusals"    // the broker rejects messages
-	Disk       = "disk"        // bytes written, or the time that sends wait for the disk
-	PageCache  = "page cache"  // messages that consumers get from the disk instead of memory
-	BrokerCPU  = "broker CPU"  // of the busiest broker, as a share of what it may use
-	MachineCPU = "machine CPU" // shared by nodes and generator
-	Loopback   = "loopback"
-	Generator  = "generator" // it cannot keep its schedule
+	Rejections     = "refusals"    // the broker rejects messages
+	Disk           = "disk"        // bytes written, or the time that sends wait for the disk
+	PageCache      = "page cache"  // messages that consumers get from the disk instead of memory
+	BrokerCPU      = "broker CPU"  // of the busiest broker, as a share of what it may use
+	MachineCPU     = "machine CPU" // shared by nodes and generator
+	Loopback       = "loopback"
+	GeneratorLimit = "generator" // it cannot keep its schedule
 )
 
 // maxErrorShare is the share of sends that may fail. A target that rejects more cannot sustain the rate.
@@ -175,7 +175,7 @@ func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []res
 		all = append(all, loop)
 	}
 
-	late := results.ResourceUse{Name: Generator, Unit: "us", GeneratorSide: true, Exhausted: u.Late && s.Outcome == string(Invalid)}
+	late := results.ResourceUse{Name: GeneratorLimit, Unit: "us", GeneratorSide: true, Exhausted: u.Late && s.Outcome == string(Invalid)}
 	if u.Lateness != nil {
 		late.Used = float64(*u.Lateness)
 	} else if !late.Exhausted { // too few messages for a percentile

@@ -10,7 +10,7 @@ import (
 )
 
 // edge is a search whose highest rate of 1,000/s is held, and 1,100/s is bad.
-func edge(outcome Outcome, use results.StepUse) *results.Capacity {
+func edge(outcome StepResult, use results.StepUse) *results.Capacity {
 	c := &results.Capacity{NodeCores: 8, Brokers: 1, Replicas: 1, Environment: results.Environment{Cores: 8},
 		Calibration: &results.Calibration{AppendBytesSec: 500e6, LoopbackPerSec: 400_000}}
 	calm := results.StepUse{StoredBytes: 1000, KeysPerRecord: 1, PeakAnonBytes: 64 << 20}
@@ -35,7 +35,7 @@ func TestExhaustedResource(t *testing.T) {
 	stalled, late := 0.8, int64(50_000)
 	tests := []struct {
 		name    string
-		outcome Outcome
+		outcome StepResult
 		use     results.StepUse
 		out     string // first of all, "" for none
 		bound   bool   // the result is a lower bound
@@ -53,7 +53,7 @@ func TestExhaustedResource(t *testing.T) {
 		{"pods with cores to spare", Missed, results.StepUse{GeneratorCPU: 20, GeneratorCores: 64}, "", false},
 		{"busy pods", Missed, results.StepUse{GeneratorCPU: 60, GeneratorCores: 64}, MachineCPU, true},
 		{"loopback", Missed, results.StepUse{SendsSec: 390_000}, Loopback, true},
-		{"generator", Invalid, results.StepUse{Lateness: &late, Late: true, GeneratorCPU: 1}, Generator, true},
+		{"generator", Invalid, results.StepUse{Lateness: &late, Late: true, GeneratorCPU: 1}, GeneratorLimit, true},
 		{"a clock that was stepped", Invalid, results.StepUse{GeneratorCPU: 1}, "", true},
 	}
 

@@ -29,8 +29,8 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// Observer follows a search. Its methods are called by the goroutine of Search.Run.
-type Observer interface {
+// Listener follows a search. Its methods are called by the goroutine of Search.Run.
+type Listener interface {
 	runner.SeriesObserver
 	// StepStarting is called before the run of a step, with the step's number from 1 and the reference phase.
 	StepStarting(number int, phase string, step Step)
@@ -44,8 +44,8 @@ type Observer interface {
 // search can be resumed. Result.End says why it ended; cancellation of ctx and MaxTime are not errors.
 //
 // The record is nil if the directory of the search cannot be used. Otherwise it is returned even with an error.
-func (s *Search) Run(ctx context.Context, observer Observer) (*results.Capacity, error) {
-	s.observer = observer
+func (s *Search) Run(ctx context.Context, listener Listener) (*results.Capacity, error) {
+	s.listener = listener
 	if err := s.openDir(); err != nil {
 		return nil, runner.UsageError(err)
 	}
@@ -72,7 +72,7 @@ func (s *Search) finish() error {
 	return c.Save(s.dir)
 }
 
-func (s *Search) notef(format string, args ...any) { s.observer.Note(i18n.Sprintf(format, args...)) }
+func (s *Search) notef(format string, args ...any) { s.listener.Note(i18n.Sprintf(format, args...)) }
 
 // openDir creates the directory of the search, or loads the search in it to resume.
 func (s *Search) openDir() (err error) {
@@ -150,7 +150,7 @@ func (s *Search) stepResults() []Result {
 	for _, step := range s.record.Steps {
 		all = append(all, Result{
 			Step:      Step{Rate: step.Rate, Length: step.Length, Hold: step.Hold},
-			Outcome:   Outcome(step.Outcome),
+			Outcome:   StepResult(step.Outcome),
 			Need:      step.Need,
 			Violation: step.Violation,
 		})
@@ -196,7 +196,7 @@ func (s *Search) runSteps(ctx context.Context) error {
 		failures = 0
 		if result != nil {
 			s.record.Steps = append(s.record.Steps, *result)
-			s.observer.StepEnded(result)
+			s.listener.StepEnded(result)
 		}
 		if err := s.record.Save(s.dir); err != nil {
 			return err
@@ -206,7 +206,7 @@ func (s *Search) runSteps(ctx context.Context) error {
 
 // runStep runs and evaluates one step. It returns nil if the run was interrupted.
 func (s *Search) runStep(ctx context.Context, step Step) (*results.CapacityStep, error) {
-	s.observer.StepStarting(len(s.record.Steps)+1, s.record.Phase, step)
+	s.listener.StepStarting(len(s.record.Steps)+1, s.record.Phase, step)
 	rec, monitor, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverrides(s.stepThresholds()),
 		s.intervalOverride(step))
 	if err != nil || rec == nil {
@@ -231,9 +231,9 @@ func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Re
 	if err != nil {
 		return nil, nil, err
 	}
-	monitor.next = s.observer.RunStarting(job)
+	monitor.next = s.listener.RunStarting(job)
 	rec, problem := job.Run(ctx, monitor)
-	s.observer.RunEnded(runner.Result{Job: job, Record: rec, Err: problem})
+	s.listener.RunEnded(runner.Result{Job: job, Record: rec, Err: problem})
 	if rec, err = runner.Open(o.Out); err != nil { // a run that measured nothing has a verdict too
 		return nil, nil, errors.Join(problem, err)
 	}

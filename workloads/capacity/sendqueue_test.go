@@ -65,7 +65,7 @@ func TestGrowingSendQueueIsAMiss(t *testing.T) {
 		limit     float64
 		roundTrip time.Duration
 		stall     [2]time.Duration
-		want      Outcome
+		want      StepResult
 	}{
 		"far over the limit": {length: 2 * time.Second, rate: constant(550), limit: 400, roundTrip: ms,
 			want: Missed},

@@ -41,7 +41,7 @@ func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonit
 
 // stepOutcome derives the outcome of a step from the verdict on its run, and fills in result.Thresholds. The conditions
 // of the search that are no thresholds of the run can only make it worse. Every outcome but Met has a reason.
-func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) (Outcome, i18n.Message) {
+func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) (StepResult, i18n.Message) {
 	run := &rec.Run
 	missed := run.MissedThresholds()
 	var short i18n.Message
@@ -113,7 +113,7 @@ func findViolation(plan *workloads.Plan, rec *results.Record) i18n.Message {
 }
 
 // generatorLate reports whether the generator fell behind its schedule, or stalled for too long.
-func (s *Search) generatorLate(g *results.Generator) bool {
+func (s *Search) generatorLate(g *results.GeneratorStats) bool {
 	limit := s.job.Plan.Limits.LatenessP99
 	return (g.Lateness.P99 != nil && time.Duration(*g.Lateness.P99)*time.Microsecond > limit) ||
 		time.Duration(g.GCMaxPauseMillis*float64(time.Millisecond)) > limit

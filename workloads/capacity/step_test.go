@@ -89,7 +89,7 @@ func TestOutcomeFollowsVerdict(t *testing.T) {
 	for _, c := range []struct {
 		status results.Status
 		check  results.Threshold
-		want   Outcome
+		want   StepResult
 	}{
 		{results.Valid, results.Threshold{Passed: true}, Met},
 		{results.Valid, results.Threshold{Open: true}, Inconclusive},

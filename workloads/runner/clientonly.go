@@ -107,7 +107,7 @@ func checkConsumesOnly(plan *workloads.Plan, p *profiles.Profile) error {
 // newObserver returns a client that observes the target without admin rights, or nil if no address speaks the remoting
 // protocol. The client connects to the same addresses as the load if the load uses remoting, and otherwise to the name
 // servers.
-func (r *run) newObserver(cluster profiles.Cluster) (*wire.Observer, error) {
+func (r *run) newObserver(cluster profiles.Cluster) (*wire.ClientOnlyAdmin, error) {
 	addresses := r.entryPoints(cluster)
 	if r.protocol() != profiles.Remoting {
 		addresses = cluster.NameServers()
@@ -115,7 +115,7 @@ func (r *run) newObserver(cluster profiles.Cluster) (*wire.Observer, error) {
 	if len(addresses) == 0 {
 		return nil, nil
 	}
-	return wire.NewObserver(wire.Options{NameServers: addresses, Log: r.log, Access: r.access})
+	return wire.NewClientOnlyAdmin(wire.Options{NameServers: addresses, Log: r.log, Access: r.access})
 }
 
 // newPreflight returns the checks that run before the load, and a function that closes their client. There are no checks

@@ -31,6 +31,12 @@ var drivers = []driver.Spec{clientgo.Spec, clientgrpc.Spec, grpc.Spec, wire.Spec
 // Drivers returns the names of all drivers, RocketMQ's first.
 func Drivers() []string { return driverNames(func(driver.Spec) bool { return true }) }
 
+// BuiltInDriver returns the driver that has one of the names of Drivers.
+func BuiltInDriver(name string) (spec driver.Spec, ok bool) {
+	spec = findDriver(name)
+	return spec, spec.Name != ""
+}
+
 func driverNames(keep func(driver.Spec) bool) (names []string) {
 	for _, d := range drivers {
 		if keep(d) {

@@ -45,7 +45,7 @@ type Fleet struct {
 	// Joined, if it is not nil, is called by Await for each generator that has connected.
 	Joined func(index int, host string)
 
-	generators []load.Generator // by index
+	generators []load.GeneratorConn // by index
 	children   []child
 	lost       error // only in the placeholder fleet of a Remote: why a remote process was lost
 }
@@ -57,7 +57,7 @@ type child struct {
 }
 
 // NewFleet returns a fleet of n generators, none of which is connected yet.
-func NewFleet(n int) *Fleet { return &Fleet{generators: make([]load.Generator, n)} }
+func NewFleet(n int) *Fleet { return &Fleet{generators: make([]load.GeneratorConn, n)} }
 
 // checkPlan returns an error if a generator would have no share of a phase that ends by count. f may be nil.
 func (f *Fleet) checkPlan(plan *workloads.Plan) error {
@@ -179,7 +179,7 @@ func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) 
 // freeIndex returns the first index that has no generator, or -1. When a generator on another machine disconnects, its index
 // becomes free, because the user can start the generator again.
 func (f *Fleet) freeIndex() int {
-	return slices.IndexFunc(f.generators, func(g load.Generator) bool {
+	return slices.IndexFunc(f.generators, func(g load.GeneratorConn) bool {
 		return g.Conn == nil || (f.Elsewhere && g.Conn.Context().Err() != nil)
 	})
 }
@@ -187,7 +187,7 @@ func (f *Fleet) freeIndex() int {
 func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
 	if h.Index == AnyIndex { // Await calls admit only while an index is free
 		h.Index = f.freeIndex()
-		f.generators[h.Index] = load.Generator{}
+		f.generators[h.Index] = load.GeneratorConn{}
 	}
 
 	switch own := identifyTool(); {
@@ -199,7 +199,7 @@ func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
 			len(f.generators)-1)
 	}
 
-	f.generators[h.Index] = load.Generator{Conn: conn, Host: h.Host}
+	f.generators[h.Index] = load.GeneratorConn{Conn: conn, Host: h.Host}
 	if f.Joined != nil {
 		f.Joined(h.Index, h.Host)
 	}

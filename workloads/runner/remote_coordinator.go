@@ -237,7 +237,7 @@ func (c *coordinator) start(ctx context.Context, conn *rpc.Conn, request startRe
 		r.observer.calls.Flush() // the end must be the last event
 
 		end := outcomeOf(err)
-		gone := func(g load.Generator) bool { return g.Conn.Context().Err() != nil }
+		gone := func(g load.GeneratorConn) bool { return g.Conn.Context().Err() != nil }
 		if i := slices.IndexFunc(c.fleet.generators, gone); ctx.Err() != nil {
 			end.Lost = new(theCoordinator)
 		} else if i >= 0 {

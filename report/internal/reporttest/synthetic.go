@@ -397,7 +397,7 @@ func (k *specWriter) finish(seconds int, late *hdrhistogram.Histogram) error {
 		},
 	}
 
-	r.Generator = results.Generator{
+	r.Generator = results.GeneratorStats{
 		Lateness:      results.LatencyOf(late),
 		CPUSeconds:    18.2,
 		RSSBytes:      80 << 20,

@@ -85,7 +85,7 @@ func describe(o driver.Options) (driver.Capabilities, error) {
 
 // Driver makes producers and consumers that use the protocol directly.
 type Driver struct {
-	rocketmq.Protocol
+	rocketmq.Explainer
 
 	opts        Options
 	nameServers *nameServers

@@ -107,7 +107,7 @@ func survivesInterruption(t workloads.Threshold, value float64) bool {
 func (r *review) survivesDisturbance(t workloads.Threshold, value float64) bool {
 	switch {
 	case t.Metric == results.KindEarly:
-		return !slices.ContainsFunc(r.Generators, func(g Generator) bool { return g.ClockStep != 0 })
+		return !slices.ContainsFunc(r.Generators, func(g GeneratorHealth) bool { return g.ClockStep != 0 })
 	case slices.Contains(results.ViolationCounts, t.Metric):
 		return true
 	case len(r.GeneratorFaults) > 0:

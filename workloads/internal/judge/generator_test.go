@@ -71,7 +71,7 @@ func TestDisturbedGenerator(t *testing.T) {
 			name: "two of three generators are late",
 			happens: func(w *world) {
 				late := results.Latency{Max: 50_000}
-				w.Generators = []judge.Generator{{}, {Index: 1, Host: "b", Lateness: late}, {Index: 2, Host: "c", Lateness: late}}
+				w.Generators = []judge.GeneratorHealth{{}, {Index: 1, Host: "b", Lateness: late}, {Index: 2, Host: "c", Lateness: late}}
 				w.Run.Generators = make([]results.GeneratorShare, 3)
 			},
 			want: invalid, says: lines{wasLate + "…on generator 1 (b)…2 (c)"},

@@ -25,8 +25,8 @@ const (
 	untimedLateness = time.Second
 )
 
-// Generator says how a generator and its machine fared after the warm-up.
-type Generator struct {
+// GeneratorHealth says how a generator and its machine fared after the warm-up.
+type GeneratorHealth struct {
 	Index        int
 	Host         string // empty unless the run is distributed
 	Lateness     results.Latency
@@ -36,13 +36,13 @@ type Generator struct {
 
 // judgeMachines returns the disturbances of the generators' machines: those that invalidate the run, and notes.
 func (r *review) judgeMachines() (invalidating, notes []i18n.Message) {
-	invalidating = r.generatorReasons(func(g *Generator) []i18n.Message { return r.disturbances(g, true) })
-	notes = r.generatorReasons(func(g *Generator) []i18n.Message { return r.disturbances(g, false) })
+	invalidating = r.generatorReasons(func(g *GeneratorHealth) []i18n.Message { return r.disturbances(g, true) })
+	notes = r.generatorReasons(func(g *GeneratorHealth) []i18n.Message { return r.disturbances(g, false) })
 	return invalidating, notes
 }
 
 // disturbances returns those of a generator that invalidate the run, or the others.
-func (r *review) disturbances(g *Generator, invalidating bool) (out []i18n.Message) {
+func (r *review) disturbances(g *GeneratorHealth, invalidating bool) (out []i18n.Message) {
 	add := func(reason i18n.Message, invalidates bool) {
 		if invalidates == invalidating {
 			out = append(out, reason)
@@ -62,7 +62,7 @@ func (r *review) disturbances(g *Generator, invalidating bool) (out []i18n.Messa
 
 // generatorReasons returns the reasons that pick finds. Each kind appears once, with the values of the first generator
 // that has it, and names the generators of a distributed run.
-func (r *review) generatorReasons(pick func(*Generator) []i18n.Message) (reasons []i18n.Message) {
+func (r *review) generatorReasons(pick func(*GeneratorHealth) []i18n.Message) (reasons []i18n.Message) {
 	var names [][]string
 	for _, g := range r.Generators {
 		for _, m := range slices.DeleteFunc(pick(&g), i18n.Message.IsZero) {

@@ -35,7 +35,7 @@ type Evidence struct {
 	Backlogs     []Backlog // by phase of the run
 	ClientErrors []ClientError
 
-	Generators []Generator // without those that have died
+	Generators []GeneratorHealth // without those that have died
 	// GeneratorFaults say that requests failed because a generator lacked files or ports. Such errors are not the target's.
 	GeneratorFaults []i18n.Message
 
@@ -330,7 +330,7 @@ func (r *review) imbalances() (out []i18n.Message) {
 
 // judgeLateness returns a reason if a generator was too late. Each of several generators must keep its own schedule.
 func (r *review) judgeLateness() []i18n.Message {
-	late := r.generatorReasons(func(g *Generator) []i18n.Message {
+	late := r.generatorReasons(func(g *GeneratorHealth) []i18n.Message {
 		return []i18n.Message{tooLate(g.Lateness, r.Plan.Limits.LatenessP99)}
 	})
 	return late[:min(1, len(late))]

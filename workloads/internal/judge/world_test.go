@@ -93,7 +93,7 @@ func newWorld(t *testing.T, workload string) *world {
 
 	w := &world{brokers: []string{brokerA, brokerB}, perSecond: 100, stopAt: theEnd, catchUp: map[string]*results.CatchUp{}}
 	w.Case = judge.Case{Plan: plan, Run: &results.Run{Started: at(0)}, Samples: w.samples}
-	w.Generators = make([]judge.Generator, 1)
+	w.Generators = make([]judge.GeneratorHealth, 1)
 	w.Groups = make([]judge.GroupEvidence, len(plan.Consumers))
 	w.probe = map[string]judge.SendCount{brokerA: {All: 50}, brokerB: {All: 50}}
 	for _, c := range plan.Consumers {

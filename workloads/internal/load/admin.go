@@ -44,8 +44,8 @@ var errNoTopicReader = i18n.Errorf("the admin client cannot read topics")
 
 // protocolOf returns the driver's Protocol, or unknownProtocol if the driver does not implement
 // Protocol.
-func protocolOf(d driver.Driver) driver.Protocol {
-	if p, ok := d.(driver.Protocol); ok {
+func protocolOf(d driver.Driver) driver.Explainer {
+	if p, ok := d.(driver.Explainer); ok {
 		return p
 	}
 	return unknownProtocol{}

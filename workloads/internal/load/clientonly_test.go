@@ -48,7 +48,7 @@ func TestTinyMessageIsOwn(t *testing.T) {
 	groups := new(scriptedGroups)
 	co := clientOnlyCoordinator(t, "producers: {p: {size: 1B, request: true}}\nconsumers: {c: {reply: 64B}}", groups)
 	var m driver.Message
-	payload.NewGenerator(co.plan, 0).Fill(&m, 0, 1)
+	payload.NewBuilder(co.plan, 0).Fill(&m, 0, 1)
 	payload.StampMessage(&m, co.layout.Run, nil)
 	groups.uncommitted = &driver.Received{Body: m.Body, Identity: m.Properties[0].Value}
 	if consumedAll, err := co.settleGroup(co.groups[0]); consumedAll || err != nil {

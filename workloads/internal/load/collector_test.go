@@ -66,13 +66,13 @@ func TestFailedSends(t *testing.T) {
 			one.AddRejections(13, 1)
 		}
 
-		byOutcome := map[results.Outcome]int64{}
-		for kind, n := range one.ErrorsByName(rocketmq.Protocol{}) {
+		byOutcome := map[results.ErrorClass]int64{}
+		for kind, n := range one.ErrorsByName(rocketmq.Explainer{}) {
 			byOutcome[results.OutcomeOf(kind)] += n
 		}
 
-		failed := byOutcome[results.OutcomeFailed]
-		unknown := byOutcome[results.OutcomeUnknown] + one.Outcomes[driver.OneWay]
+		failed := byOutcome[results.ErrorFailed]
+		unknown := byOutcome[results.ErrorUnknown] + one.Outcomes[driver.OneWay]
 		c := ledger.Config{Producers: []ledger.Producer{{Topic: "t"}}, Generators: 1}
 		l := ledger.New(c)
 		j := ledger.NewJournal(c)

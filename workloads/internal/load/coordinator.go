@@ -36,7 +36,7 @@ type coordinator struct {
 	log      *slog.Logger
 	clock    *clock.Run
 	admin    admin
-	protocol driver.Protocol
+	protocol driver.Explainer
 
 	generators   fleet
 	collector    *collector

@@ -91,7 +91,7 @@ func newSimulation(b *testing.B, rate int) *simulation {
 		})
 
 		s.prepared = append(s.prepared, g)
-		cfg.Generators = append(cfg.Generators, Generator{Conn: near})
+		cfg.Generators = append(cfg.Generators, GeneratorConn{Conn: near})
 	}
 
 	writer, err := results.Create(b.TempDir()+"/run", &results.Run{})

@@ -63,7 +63,7 @@ func (f *testFleet) serve(t *testing.T, cfg Config) Config {
 		})
 
 		f.conns = append(f.conns, far)
-		cfg.Generators = append(cfg.Generators, Generator{near, fmt.Sprint("pod-", i)})
+		cfg.Generators = append(cfg.Generators, GeneratorConn{near, fmt.Sprint("pod-", i)})
 	}
 
 	return cfg

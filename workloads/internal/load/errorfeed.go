@@ -15,7 +15,7 @@ const maxFeedKinds = 5
 
 // startErrorFeed implements Config.ShowErrors. It shows the new errors once a second, and stop shows the rest. Clients never
 // wait for the output.
-func startErrorFeed(all *recorder.Errors, p driver.Protocol, show func(i18n.Message)) (stop func()) {
+func startErrorFeed(all *recorder.Errors, p driver.Explainer, show func(i18n.Message)) (stop func()) {
 	var shown recorder.ErrorCursor
 	var running sync.WaitGroup
 	done := make(chan struct{})
@@ -35,7 +35,7 @@ func startErrorFeed(all *recorder.Errors, p driver.Protocol, show func(i18n.Mess
 	}
 }
 
-func showErrors(counts []recorder.ErrorCount, p driver.Protocol, show func(i18n.Message)) {
+func showErrors(counts []recorder.ErrorCount, p driver.Explainer, show func(i18n.Message)) {
 	now := time.Now().Format(time.TimeOnly)
 	others := int64(0)
 	for i, k := range recorder.GroupErrors(counts, func(k recorder.ErrorCount) (recorder.ErrorKey, bool) {

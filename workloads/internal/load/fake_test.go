@@ -43,7 +43,7 @@ const (
 type target struct {
 	keepsNothing bool // no message is stored for a read-back
 
-	rocketmq.Protocol
+	rocketmq.Explainer
 
 	service         time.Duration
 	responseTimeout time.Duration // timeout of lost responses

@@ -15,8 +15,8 @@ import (
 // reportTimeout is how long a round waits for generators. A report that arrives later belongs to a later round.
 const reportTimeout = 250 * time.Millisecond
 
-// Generator is the coordinator's connection to a process that has called Serve for the run.
-type Generator struct {
+// GeneratorConn is the coordinator's connection to a process that has called Serve for the run.
+type GeneratorConn struct {
 	Conn *rpc.Conn
 	Host string // the name of the generator's pod or machine
 }
@@ -27,9 +27,9 @@ type fleet []*link
 // link is what the coordinator knows about a generator.
 type link struct {
 	generator.Control
-	Generator // zero for the generator in this process
-	index     int
-	offset    clockOffset // before the load
+	GeneratorConn // zero for the generator in this process
+	index         int
+	offset        clockOffset // before the load
 
 	// The collector's lock guards the fields below.
 	owed  chan reportResult   // the report that was requested and not taken yet, or nil
@@ -43,9 +43,9 @@ type reportResult struct {
 	err    error
 }
 
-func remoteFleet(generators []Generator) (f fleet) {
+func remoteFleet(generators []GeneratorConn) (f fleet) {
 	for i, g := range generators {
-		f = append(f, &link{Control: generator.Remote(g.Conn), Generator: g, index: i})
+		f = append(f, &link{Control: generator.Remote(g.Conn), GeneratorConn: g, index: i})
 	}
 	return f
 }
@@ -54,7 +54,7 @@ func (f fleet) isRemote() bool { return f[0].Conn != nil }
 
 // CallAll calls f concurrently for all generators, and waits for all calls. It returns the error of the failed generator
 // with the lowest index, prefixed with the generator's index and host.
-func CallAll(generators []Generator, f func(index int, conn *rpc.Conn) error) error {
+func CallAll(generators []GeneratorConn, f func(index int, conn *rpc.Conn) error) error {
 	return remoteFleet(generators).each(func(g *link) error { return f(g.index, g.Conn) })
 }
 

@@ -23,7 +23,7 @@ type consumerGroup struct {
 	clock      *clock.Run
 	log        *slog.Logger
 	admin      driver.GroupClient // nil unless the run is client-only
-	protocol   driver.Protocol
+	protocol   driver.Explainer
 	generators fleet
 	collector  *collector
 	end        *ending

@@ -82,7 +82,7 @@ type Config struct {
 	External bool
 
 	// Generators, if not empty, generate the load, and Run coordinates them. Driver then starts only the probe.
-	Generators []Generator
+	Generators []GeneratorConn
 	// Shard is the part of the load that Serve generates. It is zero for Run.
 	Shard Shard
 
@@ -103,9 +103,9 @@ type Config struct {
 	// must not block.
 	Measuring func(context.Context)
 
-	// Sampler observes the nodes for the diagnosis, and Notice receives remarks before and after the load. Both
+	// EvidenceSource observes the nodes for the diagnosis, and Notice receives remarks before and after the load. Both
 	// may be nil.
-	Sampler Sampler
+	Sampler EvidenceSource
 	Notice  func(i18n.Message)
 
 	// NodeStates queries the state of the nodes, for the timeline. It may be nil.
@@ -185,7 +185,7 @@ func (c *Config) complete() (*layout.Layout, error) {
 		c.Nodes = func() []profiles.Node { return nil }
 	}
 
-	c.Sampler = cmp.Or[Sampler](c.Sampler, noSampler{})
+	c.Sampler = cmp.Or[EvidenceSource](c.Sampler, noSampler{})
 	if c.Notice == nil {
 		c.Notice = func(i18n.Message) {}
 	}

@@ -29,7 +29,7 @@ type samplers struct {
 	nodeStates func(context.Context) []results.NodeState // may be nil
 	usage      *sysmon.Monitor
 
-	target           Sampler
+	target           EvidenceSource
 	groups           []*consumerGroup
 	topology         *results.Topology
 	topologyRecorded bool

@@ -192,7 +192,7 @@ func (co *coordinator) sendProbes(ctx context.Context, group int, schedule probe
 	deadline := co.clock.Now().Add(limit)
 
 	body := []byte(probeBody)
-	messages := payload.NewGenerator(co.plan, group)
+	messages := payload.NewBuilder(co.plan, group)
 	messages.Start = co.clock.Start
 	queues := rand.New(rand.NewPCG(co.plan.Seed, uint64(group)))
 	for i := 0; i < schedule.sends && ctx.Err() == nil && co.clock.Now().Before(deadline); i++ {

@@ -9,8 +9,8 @@ import (
 	"rmqbench/workloads/internal/diagnosis"
 )
 
-// Sampler collects evidence for the diagnosis from the nodes of the target.
-type Sampler interface {
+// EvidenceSource collects evidence for the diagnosis from the nodes of the target.
+type EvidenceSource interface {
 	// Discover is called once before the load. topics maps names in the plan to names on the target.
 	Discover(ctx context.Context, topics map[string]string) results.Topology
 	// Run samples until ctx ends.

@@ -313,7 +313,7 @@ func TestEmpirical(t *testing.T) {
 	values := []workloads.Weighted{
 		{Value: 64, Weight: 0}, {Value: 100, Weight: 6}, {Value: 5000, Weight: 3}, {Value: 200, Weight: 1}, {Value: 7, Weight: 0},
 	}
-	s := random.NewSampler(workloads.Dist{Kind: workloads.DistEmpirical, Values: values}, 3)
+	s := random.NewSequence(workloads.Dist{Kind: workloads.DistEmpirical, Values: values}, 3)
 	counts := map[float64]float64{}
 	for range draws {
 		counts[s.Next()]++
@@ -324,7 +324,7 @@ func TestEmpirical(t *testing.T) {
 	if chi, limit := chiSquare(got, want); chi > limit || len(counts) != 3 {
 		t.Errorf("drew %v: chi-square is %.1f, limit %.1f", counts, chi, limit)
 	}
-	if v := random.NewSampler(workloads.Dist{Kind: workloads.DistEmpirical}, 3).Next(); v != 0 {
+	if v := random.NewSequence(workloads.Dist{Kind: workloads.DistEmpirical}, 3).Next(); v != 0 {
 		t.Errorf("nothing to choose from gives %g", v)
 	}
 }

@@ -98,7 +98,7 @@ func Stamp(body []byte, id Identity) {
 	encodeHex(body[len(IdentityJSONPrefix):end], id, body[end:])
 }
 
-// stampItem seals and stamps one message of m. It is for messages of a Generator, which owns the memory of the identity
+// stampItem seals and stamps one message of m. It is for messages of a Builder, which owns the memory of the identity
 // property.
 func stampItem(m *driver.Message, item *driver.Item, id Identity) {
 	id.Seal = newSeal(m, item, id.Sequence)

@@ -108,19 +108,19 @@ func (p *Picker) Pick(s *Stream) int {
 	return sort.Search(len(p.cuts)-1, func(i int) bool { return u < p.cuts[i] })
 }
 
-// Sampler draws a sequence of samples from one distribution.
-type Sampler struct {
+// Sequence draws a sequence of samples from one distribution.
+type Sequence struct {
 	dist Dist
 	s    Stream
 }
 
-// NewSampler returns the sequence of samples of d that belongs to seed.
-func NewSampler(d workloads.Dist, seed uint64) *Sampler {
-	return &Sampler{dist: NewDist(d), s: NewStream(seed, purposeSamples)}
+// NewSequence returns the sequence of samples of d that belongs to seed.
+func NewSequence(d workloads.Dist, seed uint64) *Sequence {
+	return &Sequence{dist: NewDist(d), s: NewStream(seed, purposeSamples)}
 }
 
 // Next returns the next sample, in the unit of the distribution.
-func (s *Sampler) Next() float64 { return s.dist.Sample(&s.s) }
+func (s *Sequence) Next() float64 { return s.dist.Sample(&s.s) }
 
 // Zipf draws numbers k in [0, n) with a probability proportional to 1/(k+1)^s, exactly, in constant time and memory,
 // for every s > 0: rejection inversion (Hörmann and Derflinger, "Rejection-inversion to generate variates from monotone

@@ -107,7 +107,7 @@ func TestMoments(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 
-			s := NewSampler(c.dist, 9)
+			s := NewSequence(c.dist, 9)
 			sum := 0.
 			below := 0.
 			for range n {
@@ -137,9 +137,9 @@ func TestMoments(t *testing.T) {
 func TestSamplersAreReproducible(t *testing.T) {
 	t.Parallel()
 	d := workloads.Dist{Kind: workloads.DistExponential, A: 1}
-	a := NewSampler(d, 1)
-	b := NewSampler(d, 1)
-	c := NewSampler(d, 2)
+	a := NewSequence(d, 1)
+	b := NewSequence(d, 1)
+	c := NewSequence(d, 2)
 	if x, y, z := a.Next(), b.Next(), c.Next(); x != y || x == z {
 		t.Errorf("first samples of seeds 1, 1, 2 are %g, %g, %g", x, y, z)
 	}

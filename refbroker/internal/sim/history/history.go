@@ -94,14 +94,14 @@ const (
 	QueryOffset  OpKind = "query-offset"  // Offset is the response, or NoOffset
 )
 
-// Outcome is what a client knows of the effect of an operation.
-type Outcome string
+// Completion is what a client knows of the effect of an operation.
+type Completion string
 
 // The outcomes, as in Jepsen.
 const (
-	OK      Outcome = "ok"      // it took effect; for a send, SEND_OK
-	Fail    Outcome = "fail"    // it took no effect: never written to a connection, or rejected before the store
-	Unknown Outcome = "unknown" // it may take effect, even after End: timeouts, one-way requests, FLUSH_SLAVE_TIMEOUT
+	OK      Completion = "ok"      // it took effect; for a send, SEND_OK
+	Fail    Completion = "fail"    // it took no effect: never written to a connection, or rejected before the store
+	Unknown Completion = "unknown" // it may take effect, even after End: timeouts, one-way requests, FLUSH_SLAVE_TIMEOUT
 )
 
 // NoOffset stands for an offset that is not known or does not exist.
@@ -112,7 +112,7 @@ type Op struct {
 	Kind       OpKind
 	Client     string
 	Start, End Time
-	Outcome    Outcome
+	Outcome    Completion
 	Error      string // for the timeline
 	Addr       string // of the broker that was asked; empty if none was
 	Group      string // the consumer group

@@ -39,7 +39,7 @@ func TestTap(t *testing.T) {
 		Code: protocol.CodeSendMessageV2, Body: bodyOf(1), Header: &protocol.SendMessageRequestHeader{Topic: Topic, QueueID: 1},
 	}
 	stored := &protocol.SendMessageResponseHeader{MsgID: "id", QueueID: 1, QueueOffset: 7}
-	sent := func(outcome history.Outcome, offset int64) []history.Op {
+	sent := func(outcome history.Completion, offset int64) []history.Op {
 		return []history.Op{{
 			Kind: history.Send, Outcome: outcome, Queue: queue, Offset: none, Messages: []history.Message{
 				{ID: 1, Queue: queue, Offset: offset},

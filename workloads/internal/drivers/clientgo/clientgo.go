@@ -117,7 +117,7 @@ var Capabilities = driver.Capabilities{
 
 // Driver makes producers and consumers of the official Go client.
 type Driver struct {
-	rocketmq.Protocol
+	rocketmq.Explainer
 
 	nameServers []string // ip:port, the only form that the client takes
 	log         *slog.Logger

@@ -51,11 +51,11 @@ const (
 	window = 16 << 20
 )
 
-// Proxies holds the connections to the proxies of a cluster. A driver embeds it for driver.Protocol, driver.Popper,
+// Proxies holds the connections to the proxies of a cluster. A driver embeds it for driver.Explainer, driver.Popper,
 // driver.Preflight and driver.ErrorReporter.
 type Proxies struct {
 	driver.Options // Addresses are those of the proxies; without a User, requests are not signed
-	Protocol
+	Explainer
 
 	clients   atomic.Int64
 	bareNames atomic.Bool // see Resource

@@ -78,7 +78,7 @@ func ResultOf(err error) driver.Result {
 		r.Outcome = driver.Unsent
 	case code == v2.Code_PROXY_TIMEOUT, code == v2.Code_REQUEST_TIMEOUT, status.Code(err) == codes.DeadlineExceeded:
 		r.Outcome = driver.Timeout
-	case code == v2.Code_INTERNAL_SERVER_ERROR && Protocol{}.RejectionKind(e.Code, e.Text) != "":
+	case code == v2.Code_INTERNAL_SERVER_ERROR && Explainer{}.RejectionKind(e.Code, e.Text) != "":
 		r.Outcome = driver.Rejected
 	case code == 0, code == v2.Code_MULTIPLE_RESULTS, code == v2.Code_INTERNAL_ERROR, code == v2.Code_INTERNAL_SERVER_ERROR:
 		// The proxy may have lost its connection to a broker that has stored the message.
@@ -97,29 +97,29 @@ var brokerCodes = map[v2.Code][]int32{
 	v2.Code_SLAVE_PERSISTENCE_TIMEOUT: {12}, v2.Code_INTERNAL_SERVER_ERROR: {1, 13, 14, 16, 29},
 }
 
-// Protocol implements driver.Protocol and driver.Popper.
-type Protocol struct{ remoting rocketmq.Protocol }
+// Explainer implements driver.Explainer and driver.Popper.
+type Explainer struct{ remoting rocketmq.Explainer }
 
-// CodeName implements driver.Protocol.
-func (Protocol) CodeName(code int32) string { return v2.Code_name[code] }
+// CodeName implements driver.Explainer.
+func (Explainer) CodeName(code int32) string { return v2.Code_name[code] }
 
-// IsTransient implements driver.Protocol. A proxy that has restarted does not recognize its clients until they
+// IsTransient implements driver.Explainer. A proxy that has restarted does not recognize its clients until they
 // send their settings again.
-func (Protocol) IsTransient(code int32) bool {
+func (Explainer) IsTransient(code int32) bool {
 	c := v2.Code(code)
 	return c == v2.Code_TOO_MANY_REQUESTS || c == v2.Code_PROXY_TIMEOUT || c == v2.Code_UNRECOGNIZED_CLIENT_TYPE
 }
 
-// PopRetryTopics implements driver.Protocol.
-func (p Protocol) PopRetryTopics(group, topic string) []string {
+// PopRetryTopics implements driver.Explainer.
+func (p Explainer) PopRetryTopics(group, topic string) []string {
 	return p.remoting.PopRetryTopics(group, topic)
 }
 
 // AlwaysPops implements driver.Popper.
-func (Protocol) AlwaysPops() {}
+func (Explainer) AlwaysPops() {}
 
-// RejectionKind implements driver.Protocol. Only the rejections of brokers have kinds.
-func (p Protocol) RejectionKind(code int32, remark string) string {
+// RejectionKind implements driver.Explainer. Only the rejections of brokers have kinds.
+func (p Explainer) RejectionKind(code int32, remark string) string {
 	for _, c := range brokerCodes[v2.Code(code)] {
 		if kind := p.remoting.RejectionKind(c, remark); kind != "" {
 			return kind
@@ -128,8 +128,8 @@ func (p Protocol) RejectionKind(code int32, remark string) string {
 	return ""
 }
 
-// Explain implements driver.Protocol.
-func (p Protocol) Explain(code int32, kind string) (e driver.Explanation, ok bool) {
+// Explain implements driver.Explainer.
+func (p Explainer) Explain(code int32, kind string) (e driver.Explanation, ok bool) {
 	for _, c := range brokerCodes[v2.Code(code)] {
 		e, ok = p.remoting.Explain(c, kind)
 		if kind != "" && strings.HasSuffix(e.ID, kind) {

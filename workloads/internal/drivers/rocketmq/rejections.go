@@ -10,9 +10,9 @@ import (
 // maxKind bounds the length in bytes of a kind that is not in the table.
 const maxKind = 40
 
-// RejectionKind implements driver.Protocol. The kind is that of the table, or else the word in brackets
+// RejectionKind implements driver.Explainer. The kind is that of the table, or else the word in brackets
 // at the start of the remark.
-func (Protocol) RejectionKind(code int32, remark string) string {
+func (Explainer) RejectionKind(code int32, remark string) string {
 	if row := findExplanation(code, remark); row != nil {
 		return row.kind
 	}
@@ -51,8 +51,8 @@ func bracketed(s string) string {
 	return s[:end+1]
 }
 
-// Explain implements driver.Protocol. An unknown kind gets the general explanation of its code.
-func (Protocol) Explain(code int32, kind string) (out driver.Explanation, ok bool) {
+// Explain implements driver.Explainer. An unknown kind gets the general explanation of its code.
+func (Explainer) Explain(code int32, kind string) (out driver.Explanation, ok bool) {
 	for i := range explanations {
 		if e := &explanations[i]; e.code == code && (e.kind == kind || e.kind == "") {
 			id := strings.TrimSpace(fmt.Sprint(code, " ", e.kind))

@@ -36,7 +36,7 @@ func TestKinds(t *testing.T) {
 		}
 
 		code := int32(n)
-		if got := (Protocol{}).RejectionKind(code, f[2]); got != f[1] {
+		if got := (Explainer{}).RejectionKind(code, f[2]); got != f[1] {
 			t.Errorf("%d %q: kind %q, want %q", code, f[2], got, f[1])
 		}
 
@@ -46,7 +46,7 @@ func TestKinds(t *testing.T) {
 		}
 
 		hit[row] = true
-		if e, ok := (Protocol{}).Explain(code, f[1]); !ok || e.Meaning == "" || e.Help == "" {
+		if e, ok := (Explainer{}).Explain(code, f[1]); !ok || e.Meaning == "" || e.Help == "" {
 			t.Errorf("%d %q: explained by %q and %q", code, f[2], e.Meaning, e.Help)
 		}
 	}
@@ -73,15 +73,15 @@ func TestUnknownKinds(t *testing.T) {
 		{1, "[" + strings.Repeat("A", maxKind) + "]", ""},
 		{1, "[]", ""}, {1, "[", ""}, {1, "", ""},
 	} {
-		if got := (Protocol{}).RejectionKind(tt.code, tt.text); got != tt.want {
+		if got := (Explainer{}).RejectionKind(tt.code, tt.text); got != tt.want {
 			t.Errorf("%d %q: %q, want %q", tt.code, tt.text, got, tt.want)
 		}
 	}
 
-	if e, ok := (Protocol{}).Explain(99, "[A1]"); ok {
+	if e, ok := (Explainer{}).Explain(99, "[A1]"); ok {
 		t.Errorf("an unknown code is explained by %+v", e)
 	}
-	if e, _ := (Protocol{}).Explain(2, "[NEW_PROTECTION]"); !strings.Contains(e.Meaning, "busy") {
+	if e, _ := (Explainer{}).Explain(2, "[NEW_PROTECTION]"); !strings.Contains(e.Meaning, "busy") {
 		t.Errorf("an unknown word of a known code: %+v", e)
 	}
 }

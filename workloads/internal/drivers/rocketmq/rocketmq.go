@@ -25,10 +25,10 @@ func WithoutOptions(name string, c driver.Capabilities) func(driver.Options) (dr
 	}
 }
 
-// Protocol implements driver.Protocol. Drivers embed it.
-type Protocol struct{}
+// Explainer implements driver.Explainer. Drivers embed it.
+type Explainer struct{}
 
-var _ driver.Protocol = Protocol{}
+var _ driver.Explainer = Explainer{}
 
 // codeNames has the codes with which a broker can reject a send (Java: ResponseCode).
 var codeNames = map[int32]string{
@@ -41,12 +41,12 @@ var codeNames = map[int32]string{
 	501: "NOT_LEADER_FOR_QUEUE", 604: "ILLEGAL_OPERATION", 1500: "GO_AWAY",
 }
 
-// CodeName implements driver.Protocol.
-func (Protocol) CodeName(code int32) string { return codeNames[code] }
+// CodeName implements driver.Explainer.
+func (Explainer) CodeName(code int32) string { return codeNames[code] }
 
-// IsTransient implements driver.Protocol. Flow control is transient, and so is a missing or outdated
+// IsTransient implements driver.Explainer. Flow control is transient, and so is a missing or outdated
 // subscription, which the next heartbeat registers.
-func (Protocol) IsTransient(code int32) bool {
+func (Explainer) IsTransient(code int32) bool {
 	const busy, noSubscription, oldSubscription, noFilterData, oldFilterData = 2, 24, 25, 27, 28
 	const pollingFull, flowControl = 209, 215
 	switch code {
@@ -56,9 +56,9 @@ func (Protocol) IsTransient(code int32) bool {
 	return false
 }
 
-// PopRetryTopics implements driver.Protocol with the names of both versions (Java: KeyBuilder). Brokers
+// PopRetryTopics implements driver.Explainer with the names of both versions (Java: KeyBuilder). Brokers
 // delete these topics together with the original one, but name servers keep their routes.
-func (Protocol) PopRetryTopics(group, topic string) []string {
+func (Explainer) PopRetryTopics(group, topic string) []string {
 	return []string{"%RETRY%" + group + "_" + topic, "%RETRY%" + group + "+" + topic}
 }
 

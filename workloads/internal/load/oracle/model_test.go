@@ -233,7 +233,7 @@ func (m *model) store(q *queue, c *content) {
 
 // client is the driver of one generator.
 type client struct {
-	rocketmq.Protocol
+	rocketmq.Explainer
 	model     *model
 	generator int
 }

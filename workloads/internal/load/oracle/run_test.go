@@ -115,7 +115,7 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 			<-stopped
 		})
 
-		cfg.Generators = append(cfg.Generators, load.Generator{Conn: near, Host: fmt.Sprint("host", i)})
+		cfg.Generators = append(cfg.Generators, load.GeneratorConn{Conn: near, Host: fmt.Sprint("host", i)})
 	}
 
 	cfg.Faults = (admin{m})

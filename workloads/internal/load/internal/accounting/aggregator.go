@@ -31,7 +31,7 @@ import (
 type Config struct {
 	Layout   *layout.Layout
 	Timeline *layout.Timeline // the coordinator keeps it up to date
-	Protocol driver.Protocol
+	Protocol driver.Explainer
 	Errors   *recorder.Errors // gets the errors of all generators
 	// Hosts names the generators of a distributed run. If Hosts is empty, results do not list the generators.
 	Hosts []string

@@ -11,7 +11,7 @@ import (
 )
 
 // ClientErrors returns the errors of all clients by request and response code; see recorder.ByRequest.
-func ClientErrors(all *recorder.Errors, p driver.Protocol) (kinds []judge.ClientError) {
+func ClientErrors(all *recorder.Errors, p driver.Explainer) (kinds []judge.ClientError) {
 	for _, n := range recorder.GroupErrors(all.Totals(), recorder.ByRequest) {
 		k := judge.ClientError{Op: n.Op, Count: n.Count, Since: n.Since, Last: n.Last, Until: n.Last.Add(recorder.ErrorGap)}
 		k.Reason = DescribeError("", n.Text)

@@ -80,7 +80,7 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 		sum.GCMaxPauseMillis = max(sum.GCMaxPauseMillis, u.GCMaxPauseMillis)
 		sum.MachineCPU = max(sum.MachineCPU, u.MachineCPU)
 		sum.StealShare = max(sum.StealShare, u.StealShare)
-		one := judge.Generator{Index: i, Lateness: f.Lateness, Interference: f.Interference, ClockStep: f.ClockStep}
+		one := judge.GeneratorHealth{Index: i, Lateness: f.Lateness, Interference: f.Interference, ClockStep: f.ClockStep}
 		if len(a.cfg.Hosts) > 0 {
 			run.Generators[i].Usage = u
 			one.Host = a.cfg.Hosts[i]

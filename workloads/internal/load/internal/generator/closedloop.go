@@ -20,8 +20,8 @@ type user struct {
 	p       *pacer
 	phase   int
 	m       driver.Message
-	think   *random.Sampler // nil: no think time
-	delay   time.Duration   // before the first send, to desynchronize the users
+	think   *random.Sequence // nil: no think time
+	delay   time.Duration    // before the first send, to desynchronize the users
 	outcome chan driver.Outcome
 }
 
@@ -38,7 +38,7 @@ func (p *pacer) startUsers() {
 				if a.Think.Kind != "" {
 					own := p.shard.globalIndex(n)
 					seed := random.NewStream(p.layout.Plan.Seed, random.PurposeThink, uint64(p.group), uint64(k), uint64(own))
-					u.think = random.NewSampler(a.Think, uint64(seed))
+					u.think = random.NewSequence(a.Think, uint64(seed))
 					u.delay = time.Duration(random.Stagger(p.group*a.Concurrency+own) * u.think.Next() * float64(time.Microsecond))
 				}
 				p.senders.Go(u.run)

@@ -43,7 +43,7 @@ type Config struct {
 	Layout   *layout.Layout
 	Index    int // from 0 to below Layout.Generators
 	Driver   driver.Driver
-	Protocol driver.Protocol
+	Protocol driver.Explainer
 	Clock    clock.Clock // nil: the real clock
 	Log      *slog.Logger
 }
@@ -62,7 +62,7 @@ type Generator struct {
 	cfg      Config
 	shard    shard
 	clock    *clock.Run
-	observer *observer
+	observer *clientRecords
 	reporter *reporter
 	untune   func()
 
@@ -89,7 +89,7 @@ func New(cfg Config) *Generator {
 		closed: make(chan struct{}),
 	}
 
-	g.observer = newObserver(cfg, g.clock)
+	g.observer = newClientRecords(cfg, g.clock)
 	g.reporter = newReporter(g.observer, g.clock)
 
 	for i := range g.clock.Phases {

@@ -78,7 +78,7 @@ func idleGenerator(t testing.TB, plan *workloads.Plan, c clock.Clock) *Generator
 
 	g := New(Config{
 		Layout: layout.New(layout.Config{Plan: plan, RunID: "run", Generators: 1}), Driver: new(loopback),
-		Protocol: rocketmq.Protocol{},
+		Protocol: rocketmq.Explainer{},
 		Clock:    c, Log: slog.New(slog.DiscardHandler),
 	})
 	t.Cleanup(g.Close)

@@ -33,7 +33,7 @@ type group struct {
 	Group
 	layout      *layout.Layout
 	clock       *clock.Run
-	observer    *observer
+	observer    *clientRecords
 	setupBegan  time.Time // for this field and the next, see Preparation
 	earlierRuns []uint64
 
@@ -52,7 +52,7 @@ type group struct {
 	members map[int]*member // by number
 }
 
-func newGroup(index int, p Preparation, l *layout.Layout, c *clock.Run, o *observer) *group {
+func newGroup(index int, p Preparation, l *layout.Layout, c *clock.Run, o *clientRecords) *group {
 	spec := &l.Plan.Consumers[index]
 	return &group{
 		Group:       p.Groups[index],

@@ -28,7 +28,7 @@ type member struct {
 	leaving     chan struct{} // closed when processing must end at once
 	leavingOnce sync.Once
 	deliveries  *deliveryLog
-	replies     *random.Sampler
+	replies     *random.Sequence
 	replyMu     sync.Mutex
 }
 
@@ -48,12 +48,12 @@ func newMember(g *group, request Member) *member {
 	m.deliveries = g.observer.deliveries.open(c.Name, n, outage.NewActivity(m.subscriber, threads))
 	if c.Reply.Kind != "" {
 		seed := random.NewStream(g.layout.Plan.Seed, random.PurposeReplies, uint64(g.index), uint64(n))
-		m.replies = random.NewSampler(c.Reply, uint64(seed))
+		m.replies = random.NewSequence(c.Reply, uint64(seed))
 	}
 
 	for t := range threads {
 		seed := uint64(random.NewStream(g.layout.Plan.Seed, random.PurposeProcessing, uint64(g.index), uint64(n), uint64(t)))
-		w := &worker{sampler: random.NewSampler(c.Processing, seed), timer: time.NewTimer(time.Hour)}
+		w := &worker{sampler: random.NewSequence(c.Processing, seed), timer: time.NewTimer(time.Hour)}
 		w.timer.Stop()
 		m.workers <- w
 	}
@@ -163,7 +163,7 @@ func (m *member) reply(r *driver.Received) []byte {
 // worker simulates processing by sleeping. Each sleep is shortened by the overshoot of the previous sleep, which
 // keeps the mean processing time correct.
 type worker struct {
-	sampler   *random.Sampler
+	sampler   *random.Sequence
 	timer     *time.Timer
 	overslept time.Duration
 }

@@ -22,7 +22,7 @@ func TestGuardDeclinesForeignMessages(t *testing.T) {
 		g.groups[0].earlierRuns = []uint64{layout.Hash("earlier")}
 		m := driver.Message{Body: []byte("an order")}
 		if sender != "application" {
-			payload.NewGenerator(g.cfg.Layout.Plan, 0).Fill(&m, 0, 1)
+			payload.NewBuilder(g.cfg.Layout.Plan, 0).Fill(&m, 0, 1)
 			payload.StampMessage(&m, layout.Hash(sender), nil)
 		}
 

@@ -14,8 +14,8 @@ import (
 	"rmqbench/workloads/internal/load/internal/recorder"
 )
 
-// observer is where clients record what they see, from any goroutine.
-type observer struct {
+// clientRecords is where clients record what they see, from any goroutine.
+type clientRecords struct {
 	journal  *ledger.Journal
 	recorder *recorder.Recorder
 	locator  failover.Locator
@@ -28,11 +28,11 @@ type observer struct {
 	declined       atomic.Pointer[observation.Declined]
 }
 
-func newObserver(cfg Config, c *clock.Run) *observer {
+func newClientRecords(cfg Config, c *clock.Run) *clientRecords {
 	plan := cfg.Layout.Plan
 	phases := len(c.Phases)
 	producers := len(plan.Producers)
-	o := &observer{
+	o := &clientRecords{
 		recorder: recorder.New(4*runtime.NumCPU(), phases, producers, producers+len(plan.Consumers)),
 		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
 		due:      recorder.NewGrid[int64](phases, producers),
@@ -54,7 +54,7 @@ func newObserver(cfg Config, c *clock.Run) *observer {
 type clientErrors struct {
 	recorder.Errors
 	log      *slog.Logger
-	protocol driver.Protocol
+	protocol driver.Explainer
 	closing  atomic.Bool // see recorder.ErrorKey.Closing
 	shortage shortage
 }

@@ -37,7 +37,7 @@ func TestNotYetDue(t *testing.T) {
 }
 
 func TestFailedSendAllocatesNothing(t *testing.T) {
-	f := &clientErrors{log: slog.New(slog.DiscardHandler), protocol: rocketmq.Protocol{}}
+	f := &clientErrors{log: slog.New(slog.DiscardHandler), protocol: rocketmq.Explainer{}}
 	for code := range int32(100) {
 		f.addSend(driver.OpSend, driver.Result{Outcome: driver.Timeout, Code: code}, 1, time.Unix(1, 0))
 	}

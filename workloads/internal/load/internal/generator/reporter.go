@@ -20,7 +20,7 @@ import (
 
 // reporter empties an observer into reports, and keeps the generator's own totals.
 type reporter struct {
-	observer *observer
+	observer *clientRecords
 	clock    *clock.Run
 	cpus     int // before the runtime was tuned
 
@@ -43,7 +43,7 @@ type reporter struct {
 	lateness, measured recorder.Tally // lateness covers all phases, and measured covers the phases after the warm-up
 }
 
-func newReporter(o *observer, c *clock.Run) *reporter {
+func newReporter(o *clientRecords, c *clock.Run) *reporter {
 	return &reporter{observer: o, clock: c, cpus: runtime.GOMAXPROCS(0)}
 }
 

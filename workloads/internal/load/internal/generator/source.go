@@ -22,7 +22,7 @@ type source struct {
 	layout    *layout.Layout
 	shard     shard
 	clock     *clock.Run
-	observer  *observer
+	observer  *clientRecords
 	quotas    []*quota      // by phase
 	timerSkew time.Duration // see Preparation
 
@@ -41,12 +41,12 @@ type source struct {
 
 	_                            [64]byte   // padding, because results are handled on other CPUs, which read the fields above
 	mu                           sync.Mutex // is held while an arrival is recorded; see reporter.cut
-	generator                    *payload.Generator
+	generator                    *payload.Builder
 	firstClosed, closedLoopSends int64
 }
 
 func newSource(
-	group int, l *layout.Layout, sh shard, c *clock.Run, o *observer, quotas []*quota, timerSkew time.Duration,
+	group int, l *layout.Layout, sh shard, c *clock.Run, o *clientRecords, quotas []*quota, timerSkew time.Duration,
 ) *source {
 	p := &l.Plan.Producers[group]
 	s := &source{
@@ -62,7 +62,7 @@ func newSource(
 		batch:           p.FullBatch(),
 		keyed:           p.Ordered && p.Keys.Kind != workloads.KeyNone && p.Keys.Kind != "",
 		producersClosed: make(chan struct{}),
-		generator:       payload.NewGenerator(l.Plan, group),
+		generator:       payload.NewBuilder(l.Plan, group),
 		firstClosed:     arrival.FirstClosed(l.Plan, group),
 	}
 	if p.Ordered {
@@ -127,7 +127,7 @@ type sendSchedule interface {
 func (s *source) newSendSchedule() sendSchedule {
 	if limits := s.spec.AutoBatch; limits != nil {
 		// The users of closed loops share s.generator, and the batcher holds no lock.
-		return arrival.NewBatcher(s.newSchedule(), *limits, max(1, s.spec.Count), payload.NewGenerator(s.layout.Plan, s.group).Size)
+		return arrival.NewBatcher(s.newSchedule(), *limits, max(1, s.spec.Count), payload.NewBuilder(s.layout.Plan, s.group).Size)
 	}
 	return s.newSchedule()
 }

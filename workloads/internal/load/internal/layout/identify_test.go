@@ -34,7 +34,7 @@ func newDeliveryTest(size float64, change func(*driver.Message)) *deliveryTest {
 	d := &deliveryTest{layout: New(Config{Plan: plan, RunID: "run", Namespace: "ns", Generators: 1})}
 
 	m := &d.message
-	payload.NewGenerator(plan, 0).Fill(m, 0, 1)
+	payload.NewBuilder(plan, 0).Fill(m, 0, 1)
 	m.Topic = "ns%orders-1"
 	m.TopicIndex = 1
 	change(m)

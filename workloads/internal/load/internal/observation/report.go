@@ -56,7 +56,7 @@ type Declined struct {
 
 // Final has a generator's totals.
 type Final struct {
-	Usage        results.Generator
+	Usage        results.GeneratorStats
 	Lateness     results.Latency // after the warm-up
 	Interference sysmon.Interference
 	ClockStep    time.Duration // the largest step of the generator's wall clock; 0 if there was no step

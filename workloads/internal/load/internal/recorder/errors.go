@@ -22,7 +22,7 @@ const (
 type ErrorKey struct {
 	Op      driver.Op
 	Code    int32          // the broker's response code; 0 if there was no response
-	Kind    string         // of a rejected send; see driver.Protocol.RejectionKind
+	Kind    string         // of a rejected send; see driver.Explainer.RejectionKind
 	Outcome driver.Outcome // of a send without a response
 	Closing bool           // the clients were shutting down, which itself causes errors
 }

@@ -41,7 +41,7 @@ func RejectionsByLabel(counts []ErrorCount) (out map[string]int64) {
 }
 
 // ListRejections returns every kind of rejection with its explanation, the most frequent first. Times count from start.
-func ListRejections(counts []ErrorCount, p driver.Protocol, start time.Time) []results.Rejection {
+func ListRejections(counts []ErrorCount, p driver.Explainer, start time.Time) []results.Rejection {
 	out := []results.Rejection{}
 	for _, c := range GroupErrors(counts, byRejection) {
 		name := CodeName(p, c.Code)
@@ -73,7 +73,7 @@ func ListRejections(counts []ErrorCount, p driver.Protocol, start time.Time) []r
 }
 
 // explain describes a kind of rejection, including kinds that the protocol does not know.
-func explain(p driver.Protocol, key ErrorKey) driver.Explanation {
+func explain(p driver.Explainer, key ErrorKey) driver.Explanation {
 	if key == overflow {
 		return driver.Explanation{
 			ID:      "overflow",
@@ -94,7 +94,7 @@ func explain(p driver.Protocol, key ErrorKey) driver.Explanation {
 }
 
 // CodeName returns the protocol's name of a response code, or "code N".
-func CodeName(p driver.Protocol, code int32) string {
+func CodeName(p driver.Explainer, code int32) string {
 	if name := p.CodeName(code); name != "" {
 		return name
 	}

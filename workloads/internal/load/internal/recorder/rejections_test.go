@@ -19,7 +19,7 @@ import (
 type rejections struct {
 	errors Errors
 	cursor ErrorCursor
-	rocketmq.Protocol
+	rocketmq.Explainer
 }
 
 func (r *rejections) Add(at time.Duration, code int32, remark string, n int64) {

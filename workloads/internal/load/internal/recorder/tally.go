@@ -180,7 +180,7 @@ func (t *Tally) Errors() int64 {
 }
 
 // ErrorsByName returns the number of errors by name. Rejections are named after the broker's response code.
-func (t *Tally) ErrorsByName(p driver.Protocol) map[string]int64 {
+func (t *Tally) ErrorsByName(p driver.Explainer) map[string]int64 {
 	out := map[string]int64{}
 	for o, n := range t.Outcomes {
 		if o := driver.Outcome(o); n > 0 && o.IsError() && o != driver.Rejected {

@@ -2,7 +2,7 @@
 // and the identity by which the ledger recognizes them.
 //
 // Everything except the identity and times is a pure function of the plan, its seed and the message's index, so every run
-// and every shard generates the same messages. Generating does not allocate in the steady state. A Generator is
+// and every shard generates the same messages. Generating does not allocate in the steady state. A Builder is
 // for one goroutine; the functions are safe for concurrent use.
 package payload
 
@@ -20,11 +20,11 @@ import (
 	"rmqbench/workloads/internal/random"
 )
 
-// Generator makes the messages of one producer group: size, content, key, tag, properties, delay, and how its
+// Builder makes the messages of one producer group: size, content, key, tag, properties, delay, and how its
 // transaction ends. Message i of a plan is the same in every run, except for its identity, which is stamped later into
-// the space that Fill leaves for it. A Generator is for one goroutine, and allocates only while the buffers of messages
+// the space that Fill leaves for it. A Builder is for one goroutine, and allocates only while the buffers of messages
 // grow.
-type Generator struct {
+type Builder struct {
 	// Start is when the load began. The caller sets it for delays that count from there.
 	Start time.Time
 
@@ -55,10 +55,10 @@ type property struct {
 	number random.Dist   // when there are no values
 }
 
-// NewGenerator returns the generator of producer group g of the plan.
-func NewGenerator(plan *workloads.Plan, g int) *Generator {
+// NewBuilder returns the generator of producer group g of the plan.
+func NewBuilder(plan *workloads.Plan, g int) *Builder {
 	p := &plan.Producers[g]
-	gen := &Generator{
+	gen := &Builder{
 		root:       random.NewStream(plan.Seed, random.PurposeMessages, uint64(g)),
 		attributes: random.NewStream(plan.Seed, random.PurposeAttributes, uint64(g)),
 		draws:      random.NewStream(plan.Seed, random.PurposeRecords, uint64(g)),
@@ -105,7 +105,7 @@ func pickerOfTags(tags []workloads.Tag) (names []string, _ random.Picker) {
 // body, key, tag, properties, delay, priority and transaction. The caller has to set m.Intended before, because delivery times
 // count from it. Fill reuses the arrays of m when they are large enough. The key and numeric properties share the array
 // of the body: like the body, they are valid until m is filled again.
-func (g *Generator) Fill(m *driver.Message, index int64, n int) {
+func (g *Builder) Fill(m *driver.Message, index int64, n int) {
 	if n > 1 {
 		g.FillBatch(m, n, func(i int) (int64, time.Duration) { return index + int64(i), 0 })
 		return
@@ -124,7 +124,7 @@ func (g *Generator) Fill(m *driver.Message, index int64, n int) {
 
 // FillBatch is Fill for a batch that leaves at m.Intended, and whose n messages arrived earlier. item returns the index of
 // each, and how long it has waited.
-func (g *Generator) FillBatch(m *driver.Message, n int, item func(i int) (index int64, waited time.Duration)) {
+func (g *Builder) FillBatch(m *driver.Message, n int, item func(i int) (index int64, waited time.Duration)) {
 	first, _ := item(0)
 	g.setDelivery(m, first)
 	m.Body = m.Body[:0]
@@ -142,7 +142,7 @@ func (g *Generator) FillBatch(m *driver.Message, n int, item func(i int) (index 
 }
 
 // Size returns the size of the body of message index, in bytes.
-func (g *Generator) Size(index int64) int {
+func (g *Builder) Size(index int64) int {
 	switch {
 	case g.group.Content.Records != nil:
 		return len(g.record(index).Body)
@@ -156,7 +156,7 @@ func (g *Generator) Size(index int64) int {
 }
 
 // Key returns the key of message index without making the message. It is valid until the generator is used again.
-func (g *Generator) Key(index int64) string {
+func (g *Builder) Key(index int64) string {
 	if g.key.Kind == workloads.KeyRecorded {
 		return g.record(index).Key
 	}
@@ -172,7 +172,7 @@ func (g *Generator) Key(index int64) string {
 }
 
 // record returns the captured message that message index repeats.
-func (g *Generator) record(index int64) *workloads.Record {
+func (g *Builder) record(index int64) *workloads.Record {
 	records := g.group.Content.Records
 	if g.group.Content.AtRandom {
 		s := g.draws.Sub(uint64(index))
@@ -182,7 +182,7 @@ func (g *Generator) record(index int64) *workloads.Record {
 }
 
 // Owner returns which producer of an ordered group sends the messages of a key.
-func (g *Generator) Owner(key string) int { return int(KeyHash(key) >> 32 % uint64(g.count)) }
+func (g *Builder) Owner(key string) int { return int(KeyHash(key) >> 32 % uint64(g.count)) }
 
 // KeyHash returns a well-mixed hash of key (FNV-1a, then SplitMix64's finalizer) that is the same on every machine.
 func KeyHash(key string) uint64 {
@@ -193,7 +193,7 @@ func KeyHash(key string) uint64 {
 	return random.Mix(h)
 }
 
-func (g *Generator) fillItem(it *driver.Item, index int64) {
+func (g *Builder) fillItem(it *driver.Item, index int64) {
 	s := g.root.Sub(uint64(index))
 	size := int(g.size.Sample(&s))
 	step := g.key.step(index)
@@ -235,7 +235,7 @@ func (g *Generator) fillItem(it *driver.Item, index int64) {
 }
 
 // appendRecord appends the body of a captured message. It also gives the message the record's key, tag and properties.
-func (g *Generator) appendRecord(it *driver.Item, b []byte, index int64) []byte {
+func (g *Builder) appendRecord(it *driver.Item, b []byte, index int64) []byte {
 	r := g.record(index)
 	g.scratch = append(g.scratch, r.Key...)
 	it.Tag = cmp.Or(r.Tag, it.Tag)
@@ -247,7 +247,7 @@ func (g *Generator) appendRecord(it *driver.Item, b []byte, index int64) []byte 
 
 // fillProperties adds the group's properties to message index. Numbers are appended to b. If an append
 // moves b to a new array, strings in the old array stay valid.
-func (g *Generator) fillProperties(it *driver.Item, b []byte, index int64) []byte {
+func (g *Builder) fillProperties(it *driver.Item, b []byte, index int64) []byte {
 	s := g.attributes.Sub(uint64(index)).Sub(0)
 	for i := range g.properties {
 		t := &g.properties[i]
@@ -271,7 +271,7 @@ func aliasString(b []byte) string { return unsafe.String(unsafe.SliceData(b), le
 
 // placeholders returns the values for the template of message index. If keys choose the producer, the sequence counts over
 // the whole group.
-func (g *Generator) placeholders(index int64, step string) placeholders {
+func (g *Builder) placeholders(index int64, step string) placeholders {
 	v := placeholders{key: g.scratch, step: step, intended: g.intended}
 	if number := index / g.batch; g.group.Ordered {
 		v.producer = int64(g.Owner(aliasString(g.scratch)))
@@ -285,7 +285,7 @@ func (g *Generator) placeholders(index int64, step string) placeholders {
 }
 
 // setDelivery sets what decides when and whether a message is delivered.
-func (g *Generator) setDelivery(m *driver.Message, index int64) {
+func (g *Builder) setDelivery(m *driver.Message, index int64) {
 	m.Request = g.group.Request
 	m.OneWay = g.group.OneWay
 	m.DelayLevel = 0
@@ -315,7 +315,7 @@ func (g *Generator) setDelivery(m *driver.Message, index int64) {
 }
 
 // drawTransaction draws how a transaction ends, and the response to the broker's check.
-func (g *Generator) drawTransaction(s *random.Stream) (action, check driver.TxAction) {
+func (g *Builder) drawTransaction(s *random.Stream) (action, check driver.TxAction) {
 	t := &g.group.Transaction
 	switch u := s.Uniform() * (t.Commit + t.Rollback + t.Unknown); {
 	case u < t.Commit:
@@ -387,7 +387,7 @@ func (k *keyChooser) step(index int64) string {
 }
 
 // appendPlain appends a body that is not JSON. The identity is written over its first bytes later.
-func (g *Generator) appendPlain(b []byte, size int, s *random.Stream) []byte {
+func (g *Builder) appendPlain(b []byte, size int, s *random.Stream) []byte {
 	b = resize(b, size)
 	switch g.group.Content.Kind {
 	case workloads.ContentZero:

@@ -52,9 +52,9 @@ type ErrorReporter interface {
 	ReportErrors(report func(ClientError))
 }
 
-// Protocol is a Driver that explains what is specific to its protocol, so that the engine needs to know
+// Explainer is a Driver that explains what is specific to its protocol, so that the engine needs to know
 // none of it. Without it, response codes are reported as plain numbers.
-type Protocol interface {
+type Explainer interface {
 	// CodeName returns the name of a response code, such as "SYSTEM_BUSY", or "" if it has none.
 	CodeName(code int32) string
 	// IsTransient reports whether a rejection with this code ends without intervention, as flow control does.

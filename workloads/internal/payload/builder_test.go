@@ -21,8 +21,8 @@ import (
 )
 
 // generatorOf is the generator of a group of one workload.
-func generatorOf(p workloads.Producer, seed uint64) *Generator {
-	return NewGenerator(&workloads.Plan{Seed: seed, Producers: []workloads.Producer{p}}, 0)
+func generatorOf(p workloads.Producer, seed uint64) *Builder {
+	return NewBuilder(&workloads.Plan{Seed: seed, Producers: []workloads.Producer{p}}, 0)
 }
 
 func fixed(n float64) workloads.Dist { return workloads.Dist{Kind: workloads.DistFixed, A: n} }

@@ -13,46 +13,46 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// Observer learns about a target from the requests of ordinary producers and consumers, so it needs only the
+// ClientOnlyAdmin learns about a target from the requests of ordinary producers and consumers, so it needs only the
 // permissions Pub and Sub, and works through a proxy. It is the Preflight of the remoting drivers, and stands in for
 // Admin in client-only mode. It is safe for concurrent use.
 //
-// The requests for a queue's minimum and maximum offset need the permission Get. Observer takes both from the
+// The requests for a queue's minimum and maximum offset need the permission Get. ClientOnlyAdmin takes both from the
 // response to a pull, which commits nothing.
-type Observer struct{ admin *Admin }
+type ClientOnlyAdmin struct{ admin *Admin }
 
 var _ interface {
 	driver.Admin
 	driver.Preflight
 	driver.GroupClient
 	driver.LagReader
-} = (*Observer)(nil)
+} = (*ClientOnlyAdmin)(nil)
 
-// NewObserver returns an Observer. Nothing is connected yet.
-func NewObserver(opts Options) (*Observer, error) {
+// NewClientOnlyAdmin returns a ClientOnlyAdmin. Nothing is connected yet.
+func NewClientOnlyAdmin(opts Options) (*ClientOnlyAdmin, error) {
 	admin, err := NewAdmin(opts)
 	if err != nil {
 		return nil, err
 	}
-	return &Observer{admin}, nil
+	return &ClientOnlyAdmin{admin}, nil
 }
 
 // Close ends all connections.
-func (o *Observer) Close() error { return o.admin.Close() }
+func (o *ClientOnlyAdmin) Close() error { return o.admin.Close() }
 
-func (o *Observer) route(ctx context.Context, topic string) (*route, error) {
+func (o *ClientOnlyAdmin) route(ctx context.Context, topic string) (*route, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	return o.admin.completeRoute(ctx, topic)
 }
 
 // Masters implements driver.RouteReader.
-func (o *Observer) Masters(ctx context.Context, topic string) (map[string]string, error) {
+func (o *ClientOnlyAdmin) Masters(ctx context.Context, topic string) (map[string]string, error) {
 	return o.admin.Masters(ctx, topic)
 }
 
 // Brokers implements driver.BrokerLister.
-func (o *Observer) Brokers(ctx context.Context, topic string) ([]string, error) {
+func (o *ClientOnlyAdmin) Brokers(ctx context.Context, topic string) ([]string, error) {
 	return o.admin.Brokers(ctx, topic)
 }
 
@@ -88,7 +88,7 @@ var typeProperties = map[driver.MessageType][2]string{
 
 // CheckSend sends a message to a queue that no topic has. Access control and a proxy's check of the type come first,
 // and then the broker rejects the queue number, so nothing is stored.
-func (o *Observer) CheckSend(ctx context.Context, group, topic string, types []driver.MessageType) error {
+func (o *ClientOnlyAdmin) CheckSend(ctx context.Context, group, topic string, types []driver.MessageType) error {
 	r, err := o.admin.nameServers.route(ctx, topic)
 	if err != nil {
 		return err
@@ -124,7 +124,7 @@ func (o *Observer) CheckSend(ctx context.Context, group, topic string, types []d
 }
 
 // CheckReceive pulls from each broker of the topic.
-func (o *Observer) CheckReceive(ctx context.Context, c driver.ConsumerConfig) error {
+func (o *ClientOnlyAdmin) CheckReceive(ctx context.Context, c driver.ConsumerConfig) error {
 	r, err := o.route(ctx, c.Topic)
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func (o *Observer) CheckReceive(ctx context.Context, c driver.ConsumerConfig) er
 }
 
 // position returns the position of a group in a queue.
-func (o *Observer) position(ctx context.Context, group string, q routedQueue) (driver.Position, error) {
+func (o *ClientOnlyAdmin) position(ctx context.Context, group string, q routedQueue) (driver.Position, error) {
 	at, err := o.admin.committedOffset(ctx, q, group)
 	if err != nil {
 		return driver.Position{}, err
@@ -155,17 +155,17 @@ func (o *Observer) position(ctx context.Context, group string, q routedQueue) (d
 	return driver.Position{Min: h.MinOffset, Max: h.MaxOffset, Committed: at}, err
 }
 
-// observerWorkers bounds the queues that one call of an Observer queries at a time.
-const observerWorkers = 8
+// queueQueryWorkers bounds the queues that one call of a ClientOnlyAdmin queries at a time.
+const queueQueryWorkers = 8
 
 // eachPosition calls f, concurrently, with the position of a group in each queue of a topic. It stops at an error.
-func (o *Observer) eachPosition(ctx context.Context, group, topic string, f func(routedQueue, driver.Position) error) error {
+func (o *ClientOnlyAdmin) eachPosition(ctx context.Context, group, topic string, f func(routedQueue, driver.Position) error) error {
 	r, err := o.route(ctx, topic)
 	if err != nil {
 		return err
 	}
 
-	return driver.ForEach(ctx, len(r.readable), observerWorkers, func(ctx context.Context, i int) error {
+	return driver.ForEach(ctx, len(r.readable), queueQueryWorkers, func(ctx context.Context, i int) error {
 		p, err := o.position(ctx, group, r.readable[i])
 		if err != nil {
 			return err
@@ -175,7 +175,7 @@ func (o *Observer) eachPosition(ctx context.Context, group, topic string, f func
 }
 
 // Positions returns the position of the group in each queue of topic.
-func (o *Observer) Positions(ctx context.Context, group, topic string) (map[driver.Queue]driver.Position, error) {
+func (o *ClientOnlyAdmin) Positions(ctx context.Context, group, topic string) (map[driver.Queue]driver.Position, error) {
 	var mu sync.Mutex
 	all := map[driver.Queue]driver.Position{}
 	err := o.eachPosition(ctx, group, topic, func(q routedQueue, p driver.Position) error {
@@ -188,7 +188,7 @@ func (o *Observer) Positions(ctx context.Context, group, topic string) (map[driv
 }
 
 // Lag returns how many messages of the topics the group has not yet committed.
-func (o *Observer) Lag(ctx context.Context, group string, topics ...string) (int64, error) {
+func (o *ClientOnlyAdmin) Lag(ctx context.Context, group string, topics ...string) (int64, error) {
 	var lag atomic.Int64
 	err := driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) error {
 		return o.eachPosition(ctx, group, topics[i], func(_ routedQueue, p driver.Position) error {
@@ -200,7 +200,7 @@ func (o *Observer) Lag(ctx context.Context, group string, topics ...string) (int
 }
 
 // QueueLags implements driver.QueueLagReader.
-func (o *Observer) QueueLags(ctx context.Context, group, topic string) (map[driver.Queue]int64, error) {
+func (o *ClientOnlyAdmin) QueueLags(ctx context.Context, group, topic string) (map[driver.Queue]int64, error) {
 	positions, err := o.Positions(ctx, group, topic)
 	lags := map[driver.Queue]int64{}
 	for q, p := range positions {
@@ -210,7 +210,7 @@ func (o *Observer) QueueLags(ctx context.Context, group, topic string) (map[driv
 }
 
 // Members implements driver.GroupClient.
-func (o *Observer) Members(ctx context.Context, group, topic string) (all []string, err error) {
+func (o *ClientOnlyAdmin) Members(ctx context.Context, group, topic string) (all []string, err error) {
 	r, err := o.route(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -231,10 +231,10 @@ func (o *Observer) Members(ctx context.Context, group, topic string) (all []stri
 }
 
 // RetryTopic implements driver.GroupClient.
-func (o *Observer) RetryTopic(group string) string { return protocol.PrefixRetry + group }
+func (o *ClientOnlyAdmin) RetryTopic(group string) string { return protocol.PrefixRetry + group }
 
 // Commit implements driver.GroupClient.
-func (o *Observer) Commit(ctx context.Context, group, topic string, offsets map[driver.Queue]int64) error {
+func (o *ClientOnlyAdmin) Commit(ctx context.Context, group, topic string, offsets map[driver.Queue]int64) error {
 	r, err := o.route(ctx, topic)
 	if err != nil {
 		return err
@@ -252,7 +252,7 @@ func (o *Observer) Commit(ctx context.Context, group, topic string, offsets map[
 }
 
 // Uncommitted implements driver.GroupClient.
-func (o *Observer) Uncommitted(
+func (o *ClientOnlyAdmin) Uncommitted(
 	ctx context.Context, group, topic string, from map[driver.Queue]int64, f func(*driver.Received),
 ) error {
 	var mu sync.Mutex
