@@ -1,113 +1,487 @@
 package oracle
 
+import "rmqbench/internal/mutation"
+
 // defect is a change to the product that makes a number wrong. Defects exist only in a build overlay.
 type defect struct {
 	name, effect string
-	file         string // from the top of the repository
-	old          string // occurs once in file
-	new          string // § stands for old, and ACTIVE for the condition; if that is false, it must do what old does
+	mutation     mutation.Mutation
 }
 
 const (
-	inLoad       = "workloads/internal/load/"
-	inAccounting = inLoad + "internal/accounting/"
-	inGenerator  = inLoad + "internal/generator/"
-	inRecorder   = inLoad + "internal/recorder/"
-	inLedger     = "workloads/internal/ledger/"
-	inJudge      = "workloads/internal/judge/"
+	inLoad       = "workloads/internal/load"
+	inAccounting = "workloads/internal/load/internal/accounting"
+	inGenerator  = "workloads/internal/load/internal/generator"
+	inRecorder   = "workloads/internal/load/internal/recorder"
+	inOutage     = "workloads/internal/load/internal/outage"
+	inFailover   = "workloads/internal/load/internal/failover"
+	inLayout     = "workloads/internal/load/internal/layout"
+	inLedger     = "workloads/internal/ledger"
+	inJudge      = "workloads/internal/judge"
 )
 
 var defects = []defect{
-	{"coordinated-omission", "a send's latency counts from its call", inRecorder + "recorder.go",
-		"t.recordEach(SendLatency, latency, m)", "if ACTIVE { latency = service }; §"},
-	{"schedule-slips", "a late pacer moves the intended time", inGenerator + "pacer.go",
-		"p.transmit(m, a, nil, more)", "if ACTIVE { a.At = p.now }; §"},
-	{"arrivals-skipped", "a late pacer leaves arrivals out", inGenerator + "pacer.go",
-		"!p.ownsMessage(a.Index)", "§ || ACTIVE && p.now-a.At > 10*time.Millisecond"},
-	{"lateness-hidden", "buffered sends record no lateness", inRecorder + "recorder.go",
-		"for _, s := range sends {", "§ if ACTIVE { s.At = now }"},
-	{"tail-dropped", "latencies above a second are not recorded", inRecorder + "tally.go",
-		"h := t.Hist[m]\n", "if ACTIVE && d > time.Second { return }; §"},
-	{"tail-clamped", "latencies above two seconds are clamped", inRecorder + "tally.go",
-		"micros = min(micros, maxMicros)", "§; if ACTIVE { micros = min(micros, 2e6) }"},
-	{"rank-too-low", "a percentile is the sample below its rank", "results/latency.go",
-		"return nearestRank(q, all), all", "if ACTIVE { return max(1, int64(q*float64(all)/100)), all >= MinSamples(q) }; §"},
-	{"errors-unranked", "failed messages are left out of percentiles", "results/latency.go",
-		"all := l.Count + l.Failed", "§; if ACTIVE { all = l.Count }"},
-	{"undelivered-unranked", "messages that never arrived are left out of percentiles", inAccounting + "summary.go",
-		"allPrompt, allDelayed = allPrompt", "if ACTIVE { prompt = 0 }; §"},
-	{"batch-as-one", "a batch has one latency", inRecorder + "recorder.go",
-		"t.Record(SendService, service, n)", "if ACTIVE { n = 1 }; §"},
-	{"linger-hidden", "a latency leaves out the wait for the batch", inRecorder + "recorder.go",
-		"m.Batch[0].Waited == 0", "§ || ACTIVE"},
-	{"one-way-acked", "a one-way send counts as acknowledged", inGenerator + "producer.go",
-		"at := i.clock.Elapsed()", "§; if ACTIVE && m.OneWay { r.Outcome = driver.Acked }"},
-	{"unread-as-gap", "messages that a consumer-only run has not reached count as gaps", inLedger + "consumeonly.go",
-		"consumedAll || len(s.byQueue) == 0", "§ || ACTIVE"},
-	{"backlog-before-start", "a consumer-only run drains its backlog before it measures", inGenerator + "group.go",
-		"g.layout.Plan.ConsumesOnly() && !g.clock.HasStart()", "§ && !ACTIVE"},
-	{"rate-by-intention", "throughput counts in the phase in which a message was due", inRecorder + "recorder.go",
-		"completedIn == phase", "§ || ACTIVE"},
-	{"wrong-phase", "a delivery belongs to the phase in which it arrived", inAccounting + "aggregator.go",
-		"lane.RecordDelivery(", "if ACTIVE { phase = a.timeline.PhaseAt(at) }; §"},
-	{"wrong-broker", "errors are not attributed to their broker", inRecorder + "recorder.go",
-		"t := l.stripe.tally(m.Phase, l.stream, broker)", "if ACTIVE && r.Outcome != driver.Acked { broker = unattributed }; §"},
-	{"delay-as-latency", "a delayed message is timed from its send", inLedger + "journal.go",
-		"s := j.lockStripe(id.Producer)\n\ts.receipts", "if ACTIVE { due = id.Intended }; §"},
-	{"clock-uncorrected", "a generator's clock is corrected by 2 ms too little", inGenerator + "generator.go",
-		"g.clock.SetOffset(", "if ACTIVE && p.ClockAhead != 0 { p.ClockAhead -= 2 * time.Millisecond }; §"},
-	{"redelivery-untimed", "a first delivery that the broker counts as a retry has no latency", inLedger + "receive.go",
-		"w.config.OnFirst != nil", "§ && !(ACTIVE && e.flags.has(isRetry))"},
-	{"double-count", "with several generators, a redelivery counts as received again", inLedger + "receive.go",
-		"duplicate = !w.explainRepeat(v, q, e, before)",
-		"§; if ACTIVE && before && !duplicate && len(w.generators) > 1 { w.countFirst(v, e) }"},
-	{"drain-rate-window", "the drain rate includes the time without consumers", inAccounting + "backlog.go",
-		"c.received = now.received", "if ACTIVE { c.consuming = c.took }; §"},
-	{"drain-rate-of-all", "the drain rate includes groups that keep up", inAccounting + "backlog.go",
-		"if !c.wasBehind && !c.isRunning", "§ && !(ACTIVE && isBehind)"},
-	{"backlog-unreported", "a phase does not report a small backlog", inAccounting + "backlog.go",
-		"if g.backlog == 0", "§ || ACTIVE && g.backlog < 100"},
-	{"backlog-not-due", "messages that are not due count as backlog", inLedger + "backlog.go",
-		"step >= h.current", "§ && !ACTIVE"},
-	{"timeout-as-failure", "a send without a response counts as failed", inLedger + "journal.go",
-		"case r.Outcome.Unknown()", "§ && !ACTIVE"},
-	{"unconsumed-as-lost", "a drain that is too short loses messages", inLoad + "drain.go",
-		"isDone := err == nil && lag == 0", "§ || ACTIVE"},
-	{"lost-as-unconsumed", "a loss is never proven", inLedger + "summary.go",
-		"if f.isLost(a, v, q, sequence, missing.Offset)", "§ && !ACTIVE"},
-	{"duplicate-excused", "every repeated offset counts as redelivered", inLedger + "receive.go",
-		"v.duplicated++", "if ACTIVE && before { q.redelivered++; return true }; §"},
-	{"order-unchecked", "messages are never out of order", inLedger + "receive.go",
-		"follows := e.sequence > last.sequence", "§ || ACTIVE"},
-	{"dead-generator-tallies", "a generator that dies takes its last interval with it", inLoad + "collector.go",
-		"request.Tallies || c.generators.isRemote()", "§ && !ACTIVE"},
-	{"window-accumulates", "a threshold's window includes the earlier ones", inAccounting + "window.go",
-		"w.tally.Reset()", "if !ACTIVE { § }"},
-	{"last-window-only", "a threshold reports its last window instead of the worst", inJudge + "window.go",
-		"w.IsWorse(v, w.worst)", "§ || ACTIVE"},
-	{"warm-up-judged", "thresholds include the warm-up", inJudge + "judge.go",
-		"p.Name == phase && p.Warmup", "§ && !ACTIVE"},
-	{"unproven-passes", "`lost == 0` passes although messages were not consumed", inJudge + "judge.go",
-		"!t.Holds(float64(n+l.Unaccounted(t.Group)))", "§ && !ACTIVE"},
-	{"abort-ignores-delay", "abortOnFail ignores delayAbortEval", inJudge + "progress.go",
-		"j.now < t.DelayAbortEval", "§ && !ACTIVE"},
-	{"late-but-valid", "a late generator leaves the run valid", inJudge + "verdict.go",
-		"return late[:min(1, len(late))]", "if ACTIVE { return nil }; §"},
-	{"levels-assumed", "delay levels that cannot be read are taken to be the default", inLoad + "internal/layout/layout.go",
-		"listed && value == \"\"", "§ && !ACTIVE"},
-	{"outage-needs-fault", "outages are reported only in runs with an injected fault", inAccounting + "outages.go",
-		"return all, totals", "if ACTIVE && len(a.plan.Faults()) == 0 { all = nil }; §"},
-	{"outage-needs-ack", "an outage before a broker's first acknowledgement is missed", inLoad + "internal/outage/silence.go",
-		"gap < limitFactor*Tick && !s.hasFailure", "§ || ACTIVE && v.served == 0"},
-	{"outage-from-timeout", "an outage begins when its first send ends", inLoad + "internal/outage/silence.go",
-		"s.demand.from = min(s.demand.from, wait.from)", "if ACTIVE { s.demand.from = min(s.demand.from, wait.to) } else { § }"},
-	{"outage-of-one-group", "only the first consumer group can have an outage", inLoad + "internal/outage/detector.go",
-		"m.Subscriber < len(d.subscribers)", "§ && !(ACTIVE && m.Subscriber > 0)"},
-	{"pause-as-outage", "a paused group has an outage", inAccounting + "outages.go",
-		"readySince > detector.Observed", "§ && !ACTIVE"},
-	{"withheld-unnoticed", "consumers have an outage only together with producers", inLedger + "send.go",
-		"v.sampleAck(seq, at.Broker, e.dueStep)", "if !ACTIVE { § }"},
-	{"outage-of-later-fault", "an outage is attributed to a fault that did not begin it",
-		inLoad + "internal/failover/decompose.go",
-		"f.AtMillis > o.AtMillis+inFlightMillis", "(§ && !ACTIVE)"},
+	{
+		name:   "coordinated-omission",
+		effect: "a send's latency counts from its call",
+		mutation: mutation.Mutation{
+			Package: inRecorder,
+			Func:    "Lane.RecordResult",
+			Old:     "$t.recordEach(SendLatency, $latency, $m)",
+			New:     "if ACTIVE { $latency = $service }; §",
+			Context: []string{"$service := $now.Sub($m.Called)"},
+		},
+	},
+	{
+		name:   "schedule-slips",
+		effect: "a late pacer moves the intended time",
+		mutation: mutation.Mutation{
+			Package: inGenerator,
+			Func:    "pacer.send",
+			Old:     "$p.transmit($m, $a, nil, $more)",
+			New:     "if ACTIVE { $a.At = $p.now }; §",
+		},
+	},
+	{
+		name:   "arrivals-skipped",
+		effect: "a late pacer leaves arrivals out",
+		mutation: mutation.Mutation{
+			Package: inGenerator,
+			Func:    "pacer.send",
+			Old:     "!$p.ownsMessage($a.Index)",
+			New:     "§ || ACTIVE && $p.now-$a.At > 10*time.Millisecond",
+		},
+	},
+	{
+		name:   "lateness-hidden",
+		effect: "buffered sends record no lateness",
+		mutation: mutation.Mutation{
+			Package: inRecorder,
+			Func:    "Lane.RecordFlush",
+			Old:     "for _, $s := range $sends {",
+			New:     "§ if ACTIVE { $s.At = $now }",
+			Context: []string{"$now time.Duration"},
+		},
+	},
+	{
+		name:   "tail-dropped",
+		effect: "latencies above a second are not recorded",
+		mutation: mutation.Mutation{
+			Package: inRecorder,
+			Func:    "Tally.Record",
+			Old:     "$h := $t.Hist[$m]",
+			New:     "if ACTIVE && $d > time.Second { return }; §",
+			Context: []string{"$d time.Duration"},
+		},
+	},
+	{
+		name:   "tail-clamped",
+		effect: "latencies above two seconds are clamped",
+		mutation: mutation.Mutation{
+			Package: inRecorder,
+			Func:    "Histogram.record",
+			Old:     "$micros = min($micros, maxMicros)",
+			New:     "§; if ACTIVE { $micros = min($micros, 2e6) }",
+		},
+	},
+	{
+		name:   "rank-too-low",
+		effect: "a percentile is the sample below its rank",
+		mutation: mutation.Mutation{
+			Package: "results",
+			Func:    "Latency.rank",
+			Old:     "return nearestRank($q, $all), $all",
+			New:     "if ACTIVE { return max(1, int64($q*float64($all)/100)), $all >= MinSamples($q) }; §",
+		},
+	},
+	{
+		name:   "errors-unranked",
+		effect: "failed messages are left out of percentiles",
+		mutation: mutation.Mutation{
+			Package: "results",
+			Func:    "Latency.rank",
+			Old:     "$all := $l.Count + $l.Failed",
+			New:     "§; if ACTIVE { $all = $l.Count }",
+		},
+	},
+	{
+		name:   "undelivered-unranked",
+		effect: "messages that never arrived are left out of percentiles",
+		mutation: mutation.Mutation{
+			Package: inAccounting,
+			Func:    "Aggregator.receiveOperations",
+			Old:     "$prompt, $delayed := countUndelivered($t, *$a.skipped.At($i, $g))",
+			New:     "§; if ACTIVE { $prompt = 0 }",
+		},
+	},
+	{
+		name:   "batch-as-one",
+		effect: "a batch has one latency",
+		mutation: mutation.Mutation{
+			Package: inRecorder,
+			Func:    "Lane.RecordResult",
+			Old:     "$t.Record(SendService, $service, $n)",
+			New:     "if ACTIVE { $n = 1 }; §",
+		},
+	},
+	{
+		name:   "linger-hidden",
+		effect: "a latency leaves out the wait for the batch",
+		mutation: mutation.Mutation{
+			Package: inRecorder,
+			Func:    "Tally.recordEach",
+			Old:     "$m.Batch[0].Waited == 0",
+			New:     "§ || ACTIVE",
+		},
+	},
+	{
+		name:   "one-way-acked",
+		effect: "a one-way send counts as acknowledged",
+		mutation: mutation.Mutation{
+			Package: inGenerator,
+			Func:    "producerInstance.handleResult",
+			Old:     "$at := $i.clock.Elapsed()",
+			New:     "§; if ACTIVE && $m.OneWay { $r.Outcome = driver.Acked }",
+			Context: []string{"$m *driver.Message, $r driver.Result"},
+		},
+	},
+	{
+		name:   "unread-as-gap",
+		effect: "messages that a consumer-only run has not reached count as gaps",
+		mutation: mutation.Mutation{
+			Package: inLedger,
+			Func:    "sender.countGaps",
+			Old:     "$consumedAll || len($s.byQueue) == 0",
+			New:     "§ || ACTIVE",
+		},
+	},
+	{
+		name:   "backlog-before-start",
+		effect: "a consumer-only run drains its backlog before it measures",
+		mutation: mutation.Mutation{
+			Package: inGenerator,
+			Func:    "group.remainingPause",
+			Old:     "$g.layout.Plan.ConsumesOnly() && !$g.clock.HasStart()",
+			New:     "§ && !ACTIVE",
+		},
+	},
+	{
+		name:   "rate-by-intention",
+		effect: "throughput counts in the phase in which a message was due",
+		mutation: mutation.Mutation{
+			Package: inRecorder,
+			Func:    "Lane.completions",
+			Old:     "$completedIn == $phase",
+			New:     "§ || ACTIVE",
+		},
+	},
+	{
+		name:   "wrong-phase",
+		effect: "a delivery belongs to the phase in which it arrived",
+		mutation: mutation.Mutation{
+			Package: inAccounting,
+			Func:    "Aggregator.recordFirst",
+			Old:     "$lane.RecordDelivery(",
+			New:     "if ACTIVE { $phase = $a.timeline.PhaseAt($at) }; §",
+			Context: []string{"$phase = $a.timeline.PhaseAt($at)"},
+		},
+	},
+	{
+		name:   "wrong-broker",
+		effect: "errors are not attributed to their broker",
+		mutation: mutation.Mutation{
+			Package: inRecorder,
+			Func:    "Lane.RecordResult",
+			Old:     "$t := $l.stripe.tally($m.Phase, $l.stream, $broker)",
+			New:     "if ACTIVE && $r.Outcome != driver.Acked { $broker = unattributed }; §",
+			Context: []string{"$r *driver.Result"},
+		},
+	},
+	{
+		name:   "delay-as-latency",
+		effect: "a delayed message is timed from its send",
+		mutation: mutation.Mutation{
+			Package: inLedger,
+			Func:    "Journal.addDelivery",
+			Old:     "$s := $j.lockStripe($id.Producer) $s.receipts",
+			New:     "if ACTIVE { $due = $id.Intended }; §",
+			Context: []string{"$due := $id.Intended"},
+		},
+	},
+	{
+		name:   "clock-uncorrected",
+		effect: "a generator's clock is corrected by 2 ms too little",
+		mutation: mutation.Mutation{
+			Package: inGenerator,
+			Func:    "Generator.Prepare",
+			Old:     "$g.clock.SetOffset(",
+			New:     "if ACTIVE && $p.ClockAhead != 0 { $p.ClockAhead -= 2 * time.Millisecond }; §",
+			Context: []string{"$p Preparation"},
+		},
+	},
+	{
+		name:   "redelivery-untimed",
+		effect: "a first delivery that the broker counts as a retry has no latency",
+		mutation: mutation.Mutation{
+			Package: inLedger,
+			Func:    "worker.countFirst",
+			Old:     "$w.config.OnFirst != nil",
+			New:     "§ && !(ACTIVE && $e.flags.has(isRetry))",
+			Context: []string{"$e *receipt"},
+		},
+	},
+	{
+		name:   "double-count",
+		effect: "with several generators, a redelivery counts as received again",
+		mutation: mutation.Mutation{
+			Package: inLedger,
+			Func:    "worker.recordDelivery",
+			Old:     "$duplicate = !$w.explainRepeat($v, $q, $e, $before)",
+			New:     "§; if ACTIVE && $before && !$duplicate && len($w.generators) > 1 { $w.countFirst($v, $e) }",
+		},
+	},
+	{
+		name:   "drain-rate-window",
+		effect: "the drain rate includes the time without consumers",
+		mutation: mutation.Mutation{
+			Package: inAccounting,
+			Func:    "backlogTracker.advance",
+			Old:     "$c.received = $now.received",
+			New:     "if ACTIVE { $c.consuming = $c.took }; §",
+		},
+	},
+	{
+		name:   "drain-rate-of-all",
+		effect: "the drain rate includes groups that keep up",
+		mutation: mutation.Mutation{
+			Package: inAccounting,
+			Func:    "inheritance.describe",
+			Old:     "if !$c.wasBehind && !$c.isRunning",
+			New:     "§ && !(ACTIVE && $isBehind)",
+			Context: []string{"$isBehind, $isOpen, $haveRate bool"},
+		},
+	},
+	{
+		name:   "backlog-unreported",
+		effect: "a phase does not report a small backlog",
+		mutation: mutation.Mutation{
+			Package: inAccounting,
+			Func:    "backlogTracker.beginPhase",
+			Old:     "if $g.backlog == 0",
+			New:     "§ || ACTIVE && $g.backlog < 100",
+		},
+	},
+	{
+		name:   "backlog-not-due",
+		effect: "messages that are not due count as backlog",
+		mutation: mutation.Mutation{
+			Package: inLedger,
+			Func:    "heldBack.add",
+			Old:     "$step >= $h.current",
+			New:     "§ && !ACTIVE",
+		},
+	},
+	{
+		name:   "timeout-as-failure",
+		effect: "a send without a response counts as failed",
+		mutation: mutation.Mutation{
+			Package: inLedger,
+			Func:    "Journal.RecordResult",
+			Old:     "case $r.Outcome.Unknown()",
+			New:     "§ && !ACTIVE",
+		},
+	},
+	{
+		name:   "unconsumed-as-lost",
+		effect: "a drain that is too short loses messages",
+		mutation: mutation.Mutation{
+			Package: inLoad,
+			Func:    "coordinator.fetchFinalLag",
+			Old:     "$isDone := $err == nil && $lag == 0",
+			New:     "§ || ACTIVE",
+		},
+	},
+	{
+		name:   "lost-as-unconsumed",
+		effect: "a loss is never proven",
+		mutation: mutation.Mutation{
+			Package: inLedger,
+			Func:    "summarizer.classify",
+			Old:     "if $f.isLost($a, $v, $q, $sequence, $missing.Offset)",
+			New:     "§ && !ACTIVE",
+		},
+	},
+	{
+		name:   "duplicate-excused",
+		effect: "every repeated offset counts as redelivered",
+		mutation: mutation.Mutation{
+			Package: inLedger,
+			Func:    "Ledger.explainRepeat",
+			Old:     "$v.duplicated++",
+			New:     "if ACTIVE && $before { $q.redelivered++; return true }; §",
+			Context: []string{"$q *queueState", "$before bool"},
+		},
+	},
+	{
+		name:   "order-unchecked",
+		effect: "messages are never out of order",
+		mutation: mutation.Mutation{
+			Package: inLedger,
+			Func:    "keyOrder.check",
+			Old:     "$follows := $e.sequence > $last.sequence",
+			New:     "§ || ACTIVE",
+		},
+	},
+	{
+		name:   "dead-generator-tallies",
+		effect: "a generator that dies takes its last interval with it",
+		mutation: mutation.Mutation{
+			Package: inLoad,
+			Func:    "collector.round",
+			Old:     "$request.Tallies || $c.generators.isRemote()",
+			New:     "§ && !ACTIVE",
+		},
+	},
+	{
+		name:   "window-accumulates",
+		effect: "a threshold's window includes the earlier ones",
+		mutation: mutation.Mutation{
+			Package: inAccounting,
+			Func:    "window.end",
+			Old:     "$w.tally.Reset()",
+			New:     "if !ACTIVE { § }",
+		},
+	},
+	{
+		name:   "last-window-only",
+		effect: "a threshold reports its last window instead of the worst",
+		mutation: mutation.Mutation{
+			Package: inJudge,
+			Func:    "windowResults.evaluate",
+			Old:     "$w.IsWorse($v, $w.worst)",
+			New:     "§ || ACTIVE",
+		},
+	},
+	{
+		name:   "warm-up-judged",
+		effect: "thresholds include the warm-up",
+		mutation: mutation.Mutation{
+			Package: inJudge,
+			Func:    "Case.appliesTo",
+			Old:     "$p.Name == $phase && $p.Warmup",
+			New:     "§ && !ACTIVE",
+		},
+	},
+	{
+		name:   "unproven-passes",
+		effect: "`lost == 0` passes although messages were not consumed",
+		mutation: mutation.Mutation{
+			Package: inJudge,
+			Func:    "Case.evaluateCount",
+			Old:     "!$t.Holds(float64($n+$l.Unaccounted($t.Group)))",
+			New:     "§ && !ACTIVE",
+		},
+	},
+	{
+		name:   "abort-ignores-delay",
+		effect: "abortOnFail ignores delayAbortEval",
+		mutation: mutation.Mutation{
+			Package: inJudge,
+			Func:    "Judge.Abort",
+			Old:     "$j.now < $t.DelayAbortEval",
+			New:     "§ && !ACTIVE",
+		},
+	},
+	{
+		name:   "late-but-valid",
+		effect: "a late generator leaves the run valid",
+		mutation: mutation.Mutation{
+			Package: inJudge,
+			Func:    "review.judgeLateness",
+			Old:     "return $late[:min(1, len($late))]",
+			New:     "if ACTIVE { return nil }; §",
+		},
+	},
+	{
+		name:   "levels-assumed",
+		effect: "delay levels that cannot be read are taken to be the default",
+		mutation: mutation.Mutation{
+			Package: inLayout,
+			Func:    "Layout.IsUnknown",
+			Old:     `$listed && $value == ""`,
+			New:     "§ && !ACTIVE",
+		},
+	},
+	{
+		name:   "outage-needs-fault",
+		effect: "outages are reported only in runs with an injected fault",
+		mutation: mutation.Mutation{
+			Package: inAccounting,
+			Func:    "Aggregator.FinishOutages",
+			Old:     "return $all, $totals",
+			New:     "if ACTIVE && len($a.plan.Faults()) == 0 { $all = nil }; §",
+			Context: []string{"$a *Aggregator"},
+		},
+	},
+	{
+		name:   "outage-needs-ack",
+		effect: "an outage before a broker's first acknowledgement is missed",
+		mutation: mutation.Mutation{
+			Package: inOutage,
+			Func:    "service.serve",
+			Old:     "$gap < limitFactor*Tick && !$s.hasFailure",
+			New:     "§ || ACTIVE && $v.served == 0",
+			Context: []string{"$v *service"},
+		},
+	},
+	{
+		name:   "outage-from-timeout",
+		effect: "an outage begins when its first send ends",
+		mutation: mutation.Mutation{
+			Package: inOutage,
+			Func:    "silence.addWait",
+			Old:     "$s.demand.from = min($s.demand.from, $wait.from)",
+			New:     "if ACTIVE { $s.demand.from = min($s.demand.from, $wait.to) } else { § }",
+		},
+	},
+	{
+		name:   "outage-of-one-group",
+		effect: "only the first consumer group can have an outage",
+		mutation: mutation.Mutation{
+			Package: inOutage,
+			Func:    "Detector.apply",
+			Old:     "$m.Subscriber < len($d.subscribers)",
+			New:     "§ && !(ACTIVE && $m.Subscriber > 0)",
+		},
+	},
+	{
+		name:   "pause-as-outage",
+		effect: "a paused group has an outage",
+		mutation: mutation.Mutation{
+			Package: inAccounting,
+			Func:    "Aggregator.sampleDemand",
+			Old:     "$readySince > $detector.Observed",
+			New:     "§ && !ACTIVE",
+		},
+	},
+	{
+		name:   "withheld-unnoticed",
+		effect: "consumers have an outage only together with producers",
+		mutation: mutation.Mutation{
+			Package: inLedger,
+			Func:    "Ledger.recordAck",
+			Old:     "$v.sampleAck($seq, $at.Broker, $e.dueStep)",
+			New:     "if !ACTIVE { § }",
+		},
+	},
+	{
+		name:   "outage-of-later-fault",
+		effect: "an outage is attributed to a fault that did not begin it",
+		mutation: mutation.Mutation{
+			Package: inFailover,
+			Func:    "MayHaveBegun",
+			Old:     "$f.AtMillis > $o.AtMillis+inFlightMillis",
+			New:     "(§ && !ACTIVE)",
+		},
+	},
 }

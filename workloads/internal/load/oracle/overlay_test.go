@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"rmqbench/internal/mutation"
 )
 
 var wantedDefects = flag.String("defects", "", "a pattern of the planted defects to search for, such as *")
@@ -25,27 +27,18 @@ const (
 
 // plantDefects returns the changed and the added files by their paths in the repository.
 func plantDefects(t *testing.T) map[string]string {
-	files := map[string]string{}
+	mutations := map[string]mutation.Mutation{}
 	for _, d := range defects {
-		if files[d.file] == "" {
-			source, err := os.ReadFile(filepath.Join(repository, d.file))
-			if err != nil {
-				t.Fatalf("defect %s: %v", d.name, err)
-			}
-			files[d.file] = string(source)
-		}
-
-		if n := strings.Count(files[d.file], d.old); n != 1 {
-			t.Errorf("defect %s: %s contains %q %d times; adapt defects_test.go", d.name, d.file, d.old, n)
-		}
-
-		text := strings.NewReplacer("§", d.old, "ACTIVE", fmt.Sprintf("(activeDefect == %q)", d.name)).Replace(d.new)
-		files[d.file] = strings.Replace(files[d.file], d.old, text, 1)
-		dir := path.Dir(d.file)
-		files[dir+"/activedefect.go"] = fmt.Sprintf("package %s; import \"os\"; var activeDefect = os.Getenv(%q)",
-			path.Base(dir), defectVariable)
+		mutations[d.name] = d.mutation
+	}
+	if len(mutations) != len(defects) {
+		t.Fatal("each defect needs a name of its own")
 	}
 
+	files, err := mutation.Plant(os.DirFS(repository), defectVariable, mutations)
+	if err != nil {
+		t.Fatalf("adapt defects_test.go to the code:\n%v", err)
+	}
 	return files
 }
 

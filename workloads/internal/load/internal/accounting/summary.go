@@ -197,8 +197,8 @@ func (a *Aggregator) receiveOperations(i int, total *recorder.Tally) []results.O
 	for g := range a.plan.Consumers {
 		t := a.totals().At(i, len(a.plan.Producers)+g)
 		prompt, delayed := countUndelivered(t, *a.skipped.At(i, g))
-		allPrompt = allPrompt + prompt
-		allDelayed = allDelayed + delayed
+		allPrompt += prompt
+		allDelayed += delayed
 		if len(a.plan.Consumers) > 1 && (t.Expected > 0 || t.Received > 0 || t.Completed.Received > 0) {
 			groups = append(groups, deliveryOperations(a.plan.Consumers[g].Name, t, prompt, delayed)...)
 		}
