@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/reporttest"
 	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
-	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )

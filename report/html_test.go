@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/reporttest"
 	"rmqbench/report/internal/doc"
-	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"rmqbench/report/internal/reporttest"
+	"rmqbench/internal/reporttest"
 )
 
 // runs returns the synthetic runs that every format is tested with.

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/reporttest"
 	"rmqbench/internal/tty"
-	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/reporttest"
 	"rmqbench/internal/tty"
-	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )

@@ -13,10 +13,10 @@ import (
 	"testing"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/reporttest"
 	"rmqbench/internal/stats"
 	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
-	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
 	"rmqbench/results"

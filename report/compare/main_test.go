@@ -3,7 +3,7 @@ package compare
 import (
 	"testing"
 
-	"rmqbench/report/internal/reporttest"
+	"rmqbench/internal/reporttest"
 )
 
 func TestMain(m *testing.M) { reporttest.Main(m) }

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/reporttest"
 	"rmqbench/internal/stats"
-	"rmqbench/report/internal/reporttest"
 	"rmqbench/results"
 )
 

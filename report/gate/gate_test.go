@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/reporttest"
 	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
-	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/reporttest"
 	"rmqbench/internal/stats"
 	"rmqbench/internal/tty"
-	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/reporttest"
 	"rmqbench/profiles/faults"
 	"rmqbench/report/compare"
-	"rmqbench/report/internal/reporttest"
 	"rmqbench/results"
 	"rmqbench/results/export"
 	"rmqbench/workloads"

@@ -22,7 +22,7 @@ import (
 	"testing/fstest"
 	"time"
 
-	"rmqbench/report/internal/reporttest"
+	"rmqbench/internal/reporttest"
 	"rmqbench/results"
 )
 

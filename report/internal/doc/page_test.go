@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/report/internal/reporttest"
+	"rmqbench/internal/reporttest"
 )
 
 // TestPageContrast is TestContrast for the colours of the style sheet.
