@@ -1,4 +1,4 @@
-// Package reporttest has synthetic runs, golden files and HTML checks for the tests of the report packages. A
+// Package reporttest has synthetic runs, golden files and HTML checks for the tests of reports and verdicts. A
 // test binary that opens runs must call Main from its TestMain.
 package reporttest
 

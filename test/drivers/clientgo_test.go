@@ -20,7 +20,6 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/internal/drivers/clientgo"
 )
 
 // These tests check that the driver client-go does what workloads ask of it, on both
@@ -29,7 +28,7 @@ import (
 
 // clientGoTarget is a cluster with the client-go driver on it.
 type clientGoTarget struct {
-	*clientgo.Driver
+	driver.Driver
 	admin  *wire.Admin
 	client *remoting.Client
 	broker string // address
@@ -68,12 +67,15 @@ func runClientGoFeatures(t *testing.T, g *clientGoTarget) {
 func TestClientGoOffers(t *testing.T) {
 	t.Parallel()
 
+	capabilities, err := harness.Driver(t, "client-go").Describe(driver.Options{})
+	harness.Must(t, err)
+
 	missing := map[workloads.Feature]bool{workloads.PopMode: true}
 	for _, f := range []workloads.Feature{
 		workloads.Batches, workloads.DelayLevels, workloads.Timers, workloads.Transactions, workloads.Requests, workloads.OrderlyMode,
 		workloads.Broadcasts, workloads.PullMode, workloads.PopMode, workloads.SQLFilters, workloads.Rewinds,
 	} {
-		if reason := clientgo.Capabilities.Unsupported(f).Text; (reason != "") != missing[f] {
+		if reason := capabilities.Unsupported(f).Text; (reason != "") != missing[f] {
 			t.Errorf("%s: missing is %v, because %q", f, missing[f], reason)
 		}
 	}
@@ -90,9 +92,10 @@ var clientGoSettings = map[string]string{
 func newClientGoTarget(t *testing.T, names, broker string, java bool) *clientGoTarget {
 	quiet := slog.New(slog.DiscardHandler)
 	g := &clientGoTarget{broker: broker, java: java, client: benchAccess.Client()}
+	options := driver.Options{Addresses: []string{names}, Log: quiet, User: benchUser.AccessKey, Password: benchUser.SecretKey}
+
 	var err error
-	if g.Driver, err = clientgo.New(driver.Options{Addresses: []string{names}, Log: quiet, User: benchUser.AccessKey,
-		Password: benchUser.SecretKey}); err != nil {
+	if g.Driver, err = harness.Driver(t, "client-go").New(options); err != nil {
 		t.Fatal(err)
 	}
 	if g.admin, err = wire.NewAdmin(wire.Options{NameServers: []string{names}, Log: quiet, Access: benchAccess}); err != nil {

@@ -15,8 +15,6 @@ import (
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/internal/drivers/clientgrpc"
-	"rmqbench/workloads/internal/drivers/grpc"
 )
 
 // BenchmarkGRPCDrivers reports how many messages of 1 KiB each gRPC driver moves per second of this process's CPU
@@ -36,7 +34,7 @@ func BenchmarkGRPCDrivers(b *testing.B) {
 	for _, work := range []string{"send", "send-and-receive"} {
 		b.Run(work, func(b *testing.B) {
 			var loads []*closedLoad
-			for _, name := range []string{grpc.Name, clientgrpc.Name} {
+			for _, name := range []string{"grpc", "client-grpc"} {
 				topic := fmt.Sprintf("%s-%s-%d", name, work, time.Now().UnixNano())
 				if _, err := admin.CreateTopic(b.Context(), topic, 8, driver.TypeNormal); err != nil {
 					b.Fatal(err)
@@ -54,8 +52,8 @@ func BenchmarkGRPCDrivers(b *testing.B) {
 			}
 
 			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(float64(b.N*round)/used[0].Seconds(), grpc.Name+"-msgs/core-s")
-			b.ReportMetric(float64(b.N*round)/used[1].Seconds(), clientgrpc.Name+"-msgs/core-s")
+			b.ReportMetric(float64(b.N*round)/used[0].Seconds(), "grpc-msgs/core-s")
+			b.ReportMetric(float64(b.N*round)/used[1].Seconds(), "client-grpc-msgs/core-s")
 			b.ReportMetric(float64(used[1])/float64(used[0]), "ratio")
 		})
 	}
@@ -71,14 +69,7 @@ type closedLoad struct {
 
 func startClosedLoad(b *testing.B, name string, o driver.Options, topic string, consume bool) *closedLoad {
 	const inFlight = 256
-	var d driver.Driver
-	var err error
-	if name == grpc.Name {
-		d, err = grpc.New(o)
-	} else {
-		d, err = clientgrpc.New(o)
-	}
-
+	d, err := harness.Driver(b, name).New(o)
 	if err != nil {
 		b.Fatal(err)
 	}

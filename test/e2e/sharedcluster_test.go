@@ -18,7 +18,6 @@ import (
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/internal/drivers/clientgo"
 )
 
 // TestSharedCluster checks that runs do no harm to the other users of a cluster.
@@ -128,7 +127,7 @@ func (s *shop) sendOrder() {
 }
 
 func (s *shop) startBilling() {
-	client, err := clientgo.New(driver.Options{Addresses: []string{s.nameServer}})
+	client, err := harness.Driver(s, "client-go").New(driver.Options{Addresses: []string{s.nameServer}})
 	s.must(err)
 
 	member, err := client.NewConsumer(s.Context(), driver.ConsumerConfig{

@@ -8,45 +8,29 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/profiles"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/internal/drivers/clientgo"
-	"rmqbench/workloads/internal/drivers/clientgrpc"
-	"rmqbench/workloads/internal/drivers/grpc"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
 
-func TestWire(t *testing.T) {
-	runOnRefbroker(t, subject{capabilities: wire.Capabilities}, false, func(address, password string) (driver.Driver, error) {
-		return wire.New(wireOptions(address, password))
-	})
-}
+func TestWire(t *testing.T) { runOnRefbroker(t, "wire", subject{}) }
 
 func TestClientGo(t *testing.T) {
 	skipUnderRaceDetector(t)
 	// See clientgo for what the client leaves behind.
-	s := subject{capabilities: clientgo.Capabilities, daemons: []string{"apache/rocketmq-client-go"}}
-	runOnRefbroker(t, s, false, func(address, password string) (driver.Driver, error) {
-		return clientgo.New(driver.Options{Addresses: []string{address}, Log: quiet, User: user, Password: password})
-	})
+	runOnRefbroker(t, "client-go", subject{daemons: []string{"apache/rocketmq-client-go"}})
 }
 
-func TestGRPC(t *testing.T) {
-	runOnRefbroker(t, subject{capabilities: grpc.Capabilities}, true, func(address, password string) (driver.Driver, error) {
-		return grpc.New(driver.Options{Addresses: []string{address}, User: user, Password: password})
-	})
-}
+func TestGRPC(t *testing.T) { runOnRefbroker(t, "grpc", subject{}) }
 
 func TestClientGRPC(t *testing.T) {
 	skipUnderRaceDetector(t)
-	s := subject{capabilities: clientgrpc.Capabilities, resends: true, overtakes: true, daemons: []string{"time.Sleep"}}
-	runOnRefbroker(t, s, true, func(address, password string) (driver.Driver, error) {
-		return clientgrpc.New(driver.Options{Addresses: []string{address}, User: user, Password: password})
-	})
+	runOnRefbroker(t, "client-grpc", subject{resends: true, overtakes: true, daemons: []string{"time.Sleep"}})
 }
 
 func skipUnderRaceDetector(t *testing.T) {
@@ -71,10 +55,16 @@ var refbrokerSettings = map[string]string{
 	"transactionTimeOut": "200", "transactionCheckInterval": "200", "transactionCheckMax": "10000",
 }
 
-// runOnRefbroker runs the suite. newDriver gets the address of the name server or, with viaProxy, of a gRPC proxy.
-func runOnRefbroker(t *testing.T, s subject, viaProxy bool, newDriver func(address, password string) (driver.Driver, error)) {
+// runOnRefbroker runs the suite with a driver, which connects to the name server or to a gRPC proxy.
+func runOnRefbroker(t *testing.T, driverName string, s subject) {
 	t.Parallel()
 
+	spec := harness.Driver(t, driverName)
+	capabilities, err := spec.Describe(driver.Options{})
+	harness.Must(t, err)
+	s.capabilities = capabilities
+
+	viaProxy := spec.Protocol == string(profiles.GRPC)
 	network := &relayedNetwork{t: t}
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: viaProxy, Network: network, Broker: refbrokerSettings})
 	harness.Must(t, err)
@@ -97,7 +87,7 @@ func runOnRefbroker(t *testing.T, s subject, viaProxy bool, newDriver func(addre
 	}
 
 	s.connect = func(password string) (driver.Driver, driver.Admin, error) {
-		d, err := newDriver(address, password)
+		d, err := spec.New(driver.Options{Addresses: []string{address}, Log: quiet, User: user, Password: password})
 		if err != nil {
 			return nil, nil, err
 		}

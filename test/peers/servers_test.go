@@ -10,21 +10,16 @@ import (
 
 	"rmqbench/internal/filter"
 	"rmqbench/profiles"
+	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/amqp"
-	"rmqbench/workloads/internal/drivers/amqp091"
-	"rmqbench/workloads/internal/drivers/kafka"
-	"rmqbench/workloads/internal/drivers/rocketmq"
 )
 
 // peer is a system with its driver. Its profiles are SYSTEM-single and SYSTEM-external.
 type peer struct {
-	system    string
-	describe  func(driver.Options) (driver.Capabilities, error)
-	newDriver func(driver.Options) (driver.Driver, error)
-	newAdmin  func(driver.Options) (driver.Admin, error)
+	system string
+	driver string
 	// variants are the client options with which the driver must pass, by name.
 	variants    map[string]map[string]string
 	keepsTopics bool // see subject
@@ -40,11 +35,11 @@ var defaults = map[string]map[string]string{"driver": nil}
 
 var peers = []peer{
 	{
-		system: "kafka", describe: kafka.Describe, newDriver: kafka.New, newAdmin: kafka.NewAdmin,
+		system: "kafka", driver: "kafka",
 		variants: defaults, settings: kafkaSettings, badSetting: "num.io.threads",
 	},
 	{
-		system: "rabbitmq", describe: amqp091.Describe, newDriver: amqp091.New, newAdmin: amqp091.NewAdmin, badSetting: "channel_max",
+		system: "rabbitmq", driver: "amqp091", badSetting: "channel_max",
 		variants: map[string]map[string]string{
 			"classic": {"queueType": "classic"}, "quorum": {"queueType": "quorum"}, "stream": {"queueType": "stream"},
 			"fanout": {"exchange": "fanout", "ackInterval": "20ms"},
@@ -54,11 +49,10 @@ var peers = []peer{
 		},
 	},
 	{
-		system: "activemq", describe: amqp.Describe, newDriver: amqp.New, newAdmin: amqp.NewAdmin,
+		system: "activemq", driver: "amqp",
 		variants: defaults, keepsTopics: true, badSetting: "kahadb.journalDiskSyncStrategy",
 	},
-	{system: "artemis", describe: amqp.Describe, newDriver: amqp.New, newAdmin: amqp.NewAdmin, variants: defaults,
-		badSetting: "journal-type"},
+	{system: "artemis", driver: "amqp", variants: defaults, badSetting: "journal-type"},
 }
 
 func kafkaSettings(relay string) map[string]string {
@@ -131,23 +125,40 @@ const smallHeap, quickJIT = "384m", "-XX:TieredStopAtLevel=1"
 
 func (p *peer) subject(t *testing.T, r *relay, client map[string]string) *subject {
 	options := driver.Options{System: p.system, Addresses: []string{r.address()}, User: user, Client: client, CompileSQL: compileSQL}
-	capabilities, err := p.describe(options)
+	spec := harness.Driver(t, p.driver)
+	capabilities, err := spec.Describe(options)
 	harness.Must(t, err)
 
 	return &subject{capabilities: capabilities, relay: r, keepsTopics: p.keepsTopics,
 		connect: func(password string) (driver.Driver, driver.Admin, error) {
 			o := options
 			o.Password = password
-			d, err := p.newDriver(o)
+			d, err := spec.New(o)
 			if err != nil {
 				return nil, nil, err
 			}
-			admin, err := p.newAdmin(o)
+			admin, err := spec.NewAdmin(o)
 			return d, admin, err
 		}}
 }
 
 func compileSQL(expression string) (driver.Selector, error) {
 	f, err := filter.Compile(expression)
-	return rocketmq.NewSelector(f), err
+	if err != nil {
+		return nil, err
+	}
+	return sqlSelector{f.Match}, nil
 }
+
+// sqlSelector evaluates an expression over user properties, which is all that the suite filters by.
+type sqlSelector struct{ match func(properties string) bool }
+
+func (s sqlSelector) Match(_ string, properties []driver.Property) bool {
+	var encoded []byte
+	for _, p := range properties {
+		encoded = protocol.AppendProperty(encoded, p.Name, p.Value)
+	}
+	return s.match(string(encoded))
+}
+
+func (sqlSelector) SystemProperties() []string { return nil }

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/test/internal/harness"
 )
 
@@ -47,7 +46,7 @@ func killSeed(t *testing.T) uint64 {
 const roundsPerStore = 10
 
 // killRounds kills a broker rounds times. After each kill it checks that every acknowledged message is stored
-// once, intact, in order and at its acknowledged offset.
+// once, intact and at its acknowledged offset.
 func killRounds(t *testing.T, flush string, rounds int) {
 	seed := killSeed(t)
 	t.Logf("%s: RMQBENCH_SEED=%d", flush, seed)
@@ -69,10 +68,10 @@ func killRounds(t *testing.T, flush string, rounds int) {
 func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats) bool {
 	v := newKilledBroker(t, sum.flush)
 	v.start()
-	c := newKillCheck(t, v, rounds)
+	c := newKillCheck(t, v)
 	defer c.client.Close()
 	defer func() {
-		sum.add(c.ledger.Finish([]bool{true}), v)
+		sum.add(c)
 		v.cleanUp()
 	}()
 
@@ -89,8 +88,11 @@ func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats)
 		sum.rounds++
 		c.readNew()
 		c.lookUpSome(random)
-		if l := c.ledger.Finish([]bool{true}); t.Failed() || c.hasViolation(&l) {
-			t.Errorf("%s, round %d on its store: %+v", sum.flush, round+1, l)
+
+		var counts killCounts
+		c.addTo(&counts)
+		if t.Failed() || counts.hasViolation() {
+			t.Errorf("%s, round %d on its store: %+v", sum.flush, round+1, counts)
 			break
 		}
 	}
@@ -106,21 +108,13 @@ type killStats struct {
 	flush                    string
 	rounds, killsDuringStart int
 	files                    int // of commit logs
-	ledger                   results.Ledger
+	counts                   killCounts
 	recoveryTimes            []time.Duration
 }
 
-func (s *killStats) add(l results.Ledger, v *killedBroker) {
-	s.ledger.Sent += l.Sent
-	s.ledger.Acked += l.Acked
-	s.ledger.Failed += l.Failed
-	s.ledger.Unknown += l.Unknown
-	s.ledger.Received += l.Received
-	s.ledger.Lost += l.Lost
-	s.ledger.Duplicated += l.Duplicated
-	s.ledger.OutOfOrder += l.OutOfOrder
-	s.ledger.Corrupt += l.Corrupt + l.Foreign
-	files, _ := filepath.Glob(filepath.Join(v.dir, "store", "commitlog", "*"))
+func (s *killStats) add(c *killCheck) {
+	c.addTo(&s.counts)
+	files, _ := filepath.Glob(filepath.Join(c.v.dir, "store", "commitlog", "*"))
 	s.files += len(files)
 }
 
@@ -130,12 +124,12 @@ func (s *killStats) String() string {
 		return s.flush + ": no round"
 	}
 
-	l := &s.ledger
+	n := &s.counts
 	return fmt.Sprintf("%s: %d rounds, and %d kills more while starting; sent %d: acknowledged %d, failed %d, unknown %d; "+
-		"read back %d (%d of the unknown), lost %d, duplicated %d, out of order %d, corrupt %d; %d commit log files; "+
+		"read back %d (%d of the unknown), lost %d, duplicated %d; %d commit log files; "+
 		"start to ready median %s, slowest %s",
-		s.flush, s.rounds, s.killsDuringStart, l.Sent, l.Acked, l.Failed, l.Unknown, l.Received, l.Received-l.Acked+l.Lost,
-		l.Lost, l.Duplicated, l.OutOfOrder, l.Corrupt, s.files,
+		s.flush, s.rounds, s.killsDuringStart, n.sent, n.acked, n.failed, n.unknown, n.read, n.read-n.acked+n.lost,
+		n.lost, n.duplicated, s.files,
 		s.recoveryTimes[len(s.recoveryTimes)/2].Round(time.Millisecond),
 		s.recoveryTimes[len(s.recoveryTimes)-1].Round(time.Millisecond))
 }

@@ -3,12 +3,12 @@
 package refbroker_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,12 +16,9 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/results"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	msgledger "rmqbench/workloads/internal/ledger"
-	"rmqbench/workloads/internal/payload"
 )
 
 const (
@@ -34,33 +31,34 @@ const (
 
 // killCheck records what was sent to a killedBroker and compares it with what the broker serves.
 type killCheck struct {
-	t       *testing.T
-	v       *killedBroker
-	run     uint64
-	ledger  *msgledger.Ledger
-	journal *msgledger.Journal
-	client  *remoting.Client
+	t      *testing.T
+	v      *killedBroker
+	run    uint64
+	client *remoting.Client
 
 	mu    sync.Mutex
-	acked []map[int64]uint64 // by queue: offset → identity of the message acknowledged there
-	next  []int64            // by queue: the next offset to read
-	keys  []uint64           // a sample of the messages that were read
+	sent  map[uint64]*killMessage // by identity
+	acked []map[int64]uint64      // by queue: offset → identity of the message acknowledged there
+	next  []int64                 // by queue: the next offset to read
+	keys  []uint64                // a sample of the messages that were read
 }
 
-func newKillCheck(t *testing.T, v *killedBroker, rounds int) *killCheck {
+// killMessage is what has become of a message.
+type killMessage struct {
+	size    int
+	settled bool
+	outcome driver.Outcome
+	reads   int
+}
+
+func newKillCheck(t *testing.T, v *killedBroker) *killCheck {
 	t.Helper()
 
 	c := &killCheck{
 		t: t, v: v, run: rand.Uint64(), next: make([]int64, killQueues), acked: make([]map[int64]uint64, killQueues),
 		client: remoting.NewClient(remoting.ClientOptions{Encoding: protocol.Binary, Timeout: 30 * time.Second}),
+		sent:   map[uint64]*killMessage{},
 	}
-	config := msgledger.Config{
-		Run: c.run, Ordered: true, Groups: []msgledger.Group{{Name: "reader", Topic: killTopic}},
-		Producers: slices.Repeat([]msgledger.Producer{{Topic: killTopic}}, rounds*killProducers), Generators: 1,
-	}
-	c.ledger = msgledger.New(config)
-	c.journal = msgledger.NewJournal(config)
-
 	for q := range c.acked {
 		c.acked[q] = map[int64]uint64{}
 	}
@@ -100,6 +98,39 @@ func (c *killCheck) await(what string, f func(context.Context) error) {
 
 // messageID packs a message's producer and sequence number.
 func messageID(producer int, sequence int64) uint64 { return uint64(producer)<<40 | uint64(sequence) }
+
+// identitySize is the length of the identity at the start of each body.
+const identitySize = 8
+
+// newKillBody returns the body of a message. Its identity and size determine every byte.
+func newKillBody(id uint64, size int) []byte {
+	body := make([]byte, size)
+	for i := 0; i+8 <= size; i += 8 {
+		binary.LittleEndian.PutUint64(body[i:], uint64(i)*0x9E3779B97F4A7C15^id)
+	}
+	return body
+}
+
+// identify returns the identity of a stored message. It fails unless the message was sent with this body and key.
+func (c *killCheck) identify(m *protocol.Message) (uint64, error) {
+	if len(m.Body) < identitySize {
+		return 0, fmt.Errorf("a body of %d bytes was never sent", len(m.Body))
+	}
+
+	id := binary.LittleEndian.Uint64(m.Body)
+	sent := c.sent[id]
+	if sent == nil {
+		return 0, fmt.Errorf("message %x was never sent", id)
+	}
+	if !bytes.Equal(m.Body, newKillBody(id, sent.size)) {
+		return 0, fmt.Errorf("the body of message %x is corrupt", id)
+	}
+	if key, _ := protocol.Property(m.Properties, protocol.PropKeys); key != keyOf(id) {
+		return 0, fmt.Errorf("message %x has the key %q", id, key)
+	}
+
+	return id, nil
+}
 
 func keyOf(u uint64) string { return fmt.Sprintf("k%x", u) }
 
@@ -183,7 +214,7 @@ func (s *sender) done(m *driver.Message, r driver.Result) {
 	s.ended.Done()
 }
 
-// settle records the outcome of a send in the ledger, for each message of a batch.
+// settle records the outcome of a send, for each message of a batch.
 func (s *sender) settle(m *driver.Message, r *driver.Result) {
 	s.mu.Lock()
 	members := s.batches[m]
@@ -197,18 +228,24 @@ func (s *sender) settle(m *driver.Message, r *driver.Result) {
 	for i, one := range members {
 		at := *r
 		at.Offset += int64(i)
-		s.c.journal.RecordResult(one, &at, 0)
+		s.c.recordResult(messageID(one.Producer, one.Sequence), &at)
 		if r.Outcome == driver.Acked {
 			s.acks.Add(1)
-			s.c.recordOffset(messageID(one.Producer, one.Sequence), &at)
 		}
 	}
 }
 
-// recordOffset records the queue and offset that were acknowledged for a message.
-func (c *killCheck) recordOffset(u uint64, r *driver.Result) {
+// recordResult records the outcome of a message, and the queue and offset that were acknowledged for it.
+func (c *killCheck) recordResult(u uint64, r *driver.Result) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	c.sent[u].settled = true
+	c.sent[u].outcome = r.Outcome
+	if r.Outcome != driver.Acked {
+		return
+	}
+
 	if other, taken := c.acked[r.Queue][r.Offset]; taken {
 		c.t.Errorf("queue %d offset %d was acknowledged for message %x and for %x", r.Queue, r.Offset, other, u)
 	}
@@ -223,7 +260,6 @@ func (s *sender) send(m *driver.Message) {
 		s.fillBatch(m)
 	} else {
 		s.fill(m)
-		s.c.journal.RecordSend(m)
 	}
 
 	s.producer.Send(m)
@@ -233,19 +269,18 @@ func (s *sender) send(m *driver.Message) {
 func (s *sender) fill(m *driver.Message) {
 	seq := s.sequence
 	s.sequence++
-	size := payload.IdentitySize + s.random.IntN(400)
+	size := identitySize + s.random.IntN(400)
 	if s.random.IntN(20) == 0 {
 		size += s.random.IntN(20_000)
 	}
 
-	body := make([]byte, size)
-	for i := payload.IdentitySize; i+8 <= size; i += 8 {
-		binary.LittleEndian.PutUint64(body[i:], uint64(i)*0x9E3779B97F4A7C15^uint64(seq))
-	}
+	id := messageID(s.number, seq)
+	s.c.mu.Lock()
+	s.c.sent[id] = &killMessage{size: size}
+	s.c.mu.Unlock()
 
-	payload.Stamp(body, payload.Identity{Run: s.c.run, Producer: s.number, Sequence: seq, Intended: time.Now().UnixNano()})
 	*m = driver.Message{
-		Topic: killTopic, Key: keyOf(messageID(s.number, seq)), Body: body, Queue: -1,
+		Topic: killTopic, Key: keyOf(id), Body: newKillBody(id, size), Queue: -1,
 		Producer: s.number, Sequence: seq, Called: time.Now(),
 	}
 }
@@ -257,7 +292,6 @@ func (s *sender) fillBatch(m *driver.Message) {
 	for range 1 + s.random.IntN(16) {
 		one := new(driver.Message)
 		s.fill(one)
-		s.c.journal.RecordSend(one)
 		batch = append(batch, driver.Item{Key: one.Key, Body: one.Body})
 		members = append(members, one)
 	}
@@ -291,8 +325,8 @@ func (c *killCheck) pull(queue int, from int64) (resp *protocol.Command, header 
 }
 
 // read reads a queue from an offset and returns its max offset. It checks that the messages are intact and have
-// consecutive offsets.
-func (c *killCheck) read(queue int, from int64, f func(m *protocol.Message)) int64 {
+// consecutive offsets, and that each acknowledged offset holds its message.
+func (c *killCheck) read(queue int, from int64, f func(id uint64, offset int64)) int64 {
 	c.t.Helper()
 
 	for at := from; ; {
@@ -310,7 +344,16 @@ func (c *killCheck) read(queue int, from int64, f func(m *protocol.Message)) int
 				return fmt.Errorf("queue %d offset %d: found queue %d offset %d, checksum good: %v", queue, at, m.QueueID,
 					m.QueueOffset, m.VerifyBody())
 			}
-			f(m)
+
+			id, err := c.identify(m)
+			if err != nil {
+				return fmt.Errorf("queue %d offset %d: %w", queue, at, err)
+			}
+			if want, acked := c.acked[queue][at]; acked && id != want {
+				return fmt.Errorf("queue %d offset %d holds %x, acknowledged was %x", queue, at, id, want)
+			}
+
+			f(id, at)
 			at++
 			return nil
 		})
@@ -320,22 +363,17 @@ func (c *killCheck) read(queue int, from int64, f func(m *protocol.Message)) int
 	}
 }
 
-// readNew passes the messages since the last read to the ledger.
+// readNew counts the messages since the last read.
 func (c *killCheck) readNew() {
 	c.t.Helper()
 
 	for q := range c.next {
-		c.next[q] = c.read(q, c.next[q], func(m *protocol.Message) {
-			id, own := c.journal.RecordDelivery(0,
-				&driver.Received{Topic: killTopic, Broker: "broker-a", Queue: int32(q), Offset: m.QueueOffset, Body: m.Body}, 0)
-			if own && m.QueueOffset%64 == 0 {
-				c.keys = append(c.keys, messageID(id.Producer, id.Sequence))
+		c.next[q] = c.read(q, c.next[q], func(id uint64, offset int64) {
+			c.sent[id].reads++
+			if offset%64 == 0 {
+				c.keys = append(c.keys, id)
 			}
 		})
-	}
-
-	if err := c.ledger.Import([]*msgledger.Entries{c.journal.Take(0, false)}); err != nil {
-		c.t.Fatal(err)
 	}
 }
 
@@ -346,18 +384,9 @@ func (c *killCheck) readAll() {
 
 	for q := range c.next {
 		found := 0
-		end := c.read(q, 0, func(m *protocol.Message) {
-			id, err := payload.ReadIdentity(m.Body)
-			key, _ := protocol.Property(m.Properties, protocol.PropKeys)
-			if err != nil || key != keyOf(messageID(id.Producer, id.Sequence)) {
-				c.t.Errorf("queue %d offset %d: %v, key %q of %+v", q, m.QueueOffset, err, key, id)
-			}
-
-			if want, acked := c.acked[q][m.QueueOffset]; acked {
+		end := c.read(q, 0, func(_ uint64, offset int64) {
+			if _, acked := c.acked[q][offset]; acked {
 				found++
-				if want != messageID(id.Producer, id.Sequence) {
-					c.t.Errorf("queue %d offset %d holds %+v, acknowledged was %x", q, m.QueueOffset, id, want)
-				}
 			}
 		})
 		if found != len(c.acked[q]) || end < c.next[q] {
@@ -386,7 +415,7 @@ func (c *killCheck) lookUpSome(random *rand.Rand) {
 
 		found := 0
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
-			if id, err := payload.ReadIdentity(m.Body); err == nil && messageID(id.Producer, id.Sequence) == u {
+			if id, err := c.identify(m); err == nil && id == u {
 				found++
 			}
 			return nil
@@ -397,8 +426,33 @@ func (c *killCheck) lookUpSome(random *rand.Rand) {
 	}
 }
 
-// hasViolation reports whether the ledger shows an error of the broker.
-func (c *killCheck) hasViolation(l *results.Ledger) bool {
-	return l.Lost+l.Duplicated+l.OutOfOrder+l.Corrupt+l.Foreign > 0 || len(l.FailedChecks()) > 0 || l.Acked == 0 ||
-		l.Sent != l.Acked+l.Failed+l.Unknown
+// killCounts says what has become of the messages that were sent.
+type killCounts struct {
+	sent, acked, failed, unknown int
+	read, lost, duplicated       int
+}
+
+// addTo adds the messages of this check to n.
+func (c *killCheck) addTo(n *killCounts) {
+	for _, m := range c.sent {
+		n.sent++
+		n.read += min(m.reads, 1)
+		n.duplicated += max(m.reads-1, 0)
+
+		switch {
+		case !m.settled:
+		case m.outcome == driver.Acked:
+			n.acked++
+			n.lost += 1 - min(m.reads, 1)
+		case m.outcome.Unknown():
+			n.unknown++
+		default:
+			n.failed++
+		}
+	}
+}
+
+// hasViolation reports whether the counts show an error of the broker, or a send without a result.
+func (n *killCounts) hasViolation() bool {
+	return n.lost+n.duplicated > 0 || n.acked == 0 || n.sent != n.acked+n.failed+n.unknown
 }

@@ -20,9 +20,6 @@ import (
 	"rmqbench/refbroker/remoting"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/internal/drivers/clientgrpc"
-	"rmqbench/workloads/internal/drivers/grpc"
 )
 
 const timeout = 2 * time.Minute
@@ -49,16 +46,9 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 	run("retries", testRetries)
 
 	log := slog.New(slog.DiscardHandler)
-	proxies := driver.Options{Addresses: []string{proxy}}
-	for name, open := range map[string]func() (driver.Driver, error){
-		wire.Name: func() (driver.Driver, error) {
-			return wire.New(wire.Options{NameServers: []string{nameServer}, Log: log})
-		},
-		grpc.Name:       func() (driver.Driver, error) { return grpc.New(proxies) },
-		clientgrpc.Name: func() (driver.Driver, error) { return clientgrpc.New(proxies) },
-	} {
+	for name, address := range map[string]string{"wire": nameServer, "grpc": proxy, "client-grpc": proxy} {
 		run(name, func(b broker) {
-			if name == clientgrpc.Name && harness.Race() {
+			if name == "client-grpc" && harness.Race() {
 				b.t.Skip("the official client has data races of its own")
 			}
 
@@ -70,7 +60,7 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 				return err
 			})
 
-			d, err := open()
+			d, err := harness.Driver(b.t, name).New(driver.Options{Addresses: []string{address}, Log: log})
 			harness.Must(b.t, err)
 			defer d.Close()
 

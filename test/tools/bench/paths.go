@@ -14,7 +14,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/grpc"
+	"rmqbench/workloads/runner"
 )
 
 // These stages measure the paths besides plain sends and pulls. The brokers keep their defaults, except for what a
@@ -96,6 +96,11 @@ func prepareProxy(ctx context.Context, t *target) error {
 
 // useGRPC replaces the target's driver with the gRPC driver.
 func (t *target) useGRPC(endpoints []string) error {
+	grpc, ok := runner.BuiltInDriver("grpc")
+	if !ok {
+		return errors.New("there is no driver grpc")
+	}
+
 	d, err := grpc.New(driver.Options{Addresses: endpoints})
 	if err != nil {
 		return err

@@ -11,7 +11,8 @@ import (
 	"rmqbench/internal/closedloop"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	engine "rmqbench/workloads/internal/load"
+	"rmqbench/workloads/calibrate"
+	"rmqbench/workloads/driver"
 )
 
 // probeWorkload is the format of the workload that probeSends runs until its work is done.
@@ -28,26 +29,13 @@ func (t *target) probeSends(ctx context.Context, size int, work func() error) (s
 		return sample{}, err
 	}
 
-	untilDone, stop := context.WithCancel(ctx)
-	defer stop()
-
-	var working errgroup.Group
-	cfg := engine.Config{
-		Plan:   plan,
-		Driver: t.driver,
-		Measuring: func(context.Context) {
-			working.Go(func() error {
-				defer stop()
-				return work()
-			})
-		},
-	}
+	var admin driver.Admin
 	if t.name != limitName { // the limit serves no administrative requests
-		cfg.Admin = t.admin
+		admin = t.admin
 	}
 
-	run, err := engine.Run(untilDone, cfg)
-	if err = errors.Join(err, working.Wait(), ctx.Err()); err != nil {
+	run, err := calibrate.MeasureDuring(ctx, plan, t.driver, admin, work)
+	if err != nil {
 		return sample{}, err
 	}
 
