@@ -11,10 +11,13 @@ linters:
     - errcheck
     - errorlint
     - funlen
+    - gocognit
     - gocritic
     - govet
     - ineffassign
+    - lll
     - misspell
+    - nestif
     - nilerr
     - nolintlint
     - revive
@@ -40,6 +43,12 @@ linters:
     funlen:
       lines: 100
       statements: -1
+    gocognit:
+      min-complexity: 20 # the target `readability` of the Makefile has the same limits
+    nestif:
+      min-complexity: 4
+    lll:
+      line-length: 130
     gocritic:
       disabled-checks: [ifElseChain, appendAssign, exitAfterDefer]
     revive:
@@ -65,5 +74,7 @@ linters:
     rules:
       - path: (_test\.go|^test/)
         linters: [errcheck, funlen, gocritic]
+      - path: _test\.go
+        linters: [gocognit, nestif]
 formatters:
   enable: [gofmt]

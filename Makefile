@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist image-dev test test-e2e test-hostile test-java test-peers test-browser test-guides test-kubernetes test-diagnosis vet cross portable race lint bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
+.PHONY: build dist image-dev test test-e2e test-hostile test-java test-peers test-browser test-guides test-kubernetes test-diagnosis vet cross portable race lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -74,6 +74,18 @@ race: ## the short tests under the race detector
 
 lint: bin/golangci-lint ## vet, format and linters, pinned in .ci/tools/go.mod
 	bin/golangci-lint run ./...
+
+# These need no type information, so they take seconds. The limits are those of .golangci.yml. nestif always exits with 0.
+readability: bin/gocognit bin/nestif ## the cheap linters: complexity, nesting, long lines and compressed statements
+	bin/gocognit -over 20 -test=false .
+	! bin/nestif --min 4 --top 1000 ./... | grep -v '_test\.go:'
+	$(GO) test -run '^TestStatementsDoOneThing$$' ./test
+
+bin/gocognit: .ci/tools/go.mod .ci/tools/go.sum
+	cd .ci/tools && $(GO) build -o ../../$@ github.com/uudashr/gocognit/cmd/gocognit
+
+bin/nestif: .ci/tools/go.mod .ci/tools/go.sum
+	cd .ci/tools && $(GO) build -o ../../$@ github.com/nakabonne/nestif/cmd/nestif
 
 bin/golangci-lint: .ci/tools/go.mod .ci/tools/go.sum
 	cd .ci/tools && $(GO) build -o ../../bin/golangci-lint github.com/golangci/golangci-lint/v2/cmd/golangci-lint

@@ -5,6 +5,8 @@ go 1.26.8
 tool (
 	github.com/charmbracelet/freeze
 	github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+	github.com/nakabonne/nestif/cmd/nestif
+	github.com/uudashr/gocognit/cmd/gocognit
 )
 
 require (
