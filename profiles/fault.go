@@ -172,7 +172,7 @@ func (p *Profile) Unsupported(feature string) i18n.Message {
 	action := faults.Action(feature)
 	hasCommand := func(n NodeSpec) bool { return n.Commands[injectCommand(action)] != "" }
 	switch {
-	case p.Kind != External:
+	case p.StartsNodes():
 		return i18n.Or(chaos.Unsupported(action), p.adapter(Options{}).Unsupported(feature))
 	case p.HasPods() && action.Kind() != 0 && action != faults.Kill && injectCommand(action) != faults.Stop:
 		return i18n.Sprintf("pods can only be deleted, by kill, stop or restart")
@@ -201,7 +201,7 @@ func (p *Profile) checkFaultTarget(nameOrRole string) error {
 		return nil
 	case !isRole:
 		return unknownNodeError(nameOrRole, names)
-	case p.Kind == External: // only the running cluster knows its roles
+	case !p.StartsNodes(): // only the running cluster knows its roles
 		return nil
 	}
 

@@ -193,7 +193,7 @@ func (d *decoder) checkProfile(root *yamlNode) {
 		failIf(names[n.Name], "two nodes are called %s", n.Name)
 		names[n.Name] = true
 
-		if p.Kind != External {
+		if p.StartsNodes() {
 			failIf(n.Address != "" || len(n.Commands) > 0, "node %s: an address and commands apply only to kind external", n.Name)
 			failIf(n.Heap != "" && p.spec().KindOf(&n) != Java, "node %s: heap applies only to kind java", n.Name)
 			continue
@@ -216,7 +216,7 @@ func (d *decoder) checkProfile(root *yamlNode) {
 	}
 
 	hasJava := p.Java.Version != "" || p.Java.Heap != "" || len(p.Java.Options) > 0 || p.Java.Cold
-	if p.Kind == External {
+	if !p.StartsNodes() {
 		failIf(len(p.Settings)+len(p.ProxySettings) > 0 || p.MaxProcs != 0 || hasJava,
 			"settings, proxy, maxProcs and java have no effect on an external cluster")
 		failIf(p.HasPods() && len(p.Nodes) > 0, "a profile has either pods or nodes with commands: remove one of them")

@@ -34,6 +34,9 @@ func (p *Profile) Groups() map[string]int { return p.spec().Groups() }
 // Controllers returns the number of controllers. Without any, masters are not elected.
 func (p *Profile) Controllers() int { return p.spec().Controllers() }
 
+// StartsNodes reports whether Start starts the nodes, rather than connect to a cluster that is already running.
+func (p *Profile) StartsNodes() bool { return p.spec().StartsNodes() }
+
 // UsesProxy reports whether the load goes through proxies.
 func (p *Profile) UsesProxy() bool { return p.spec().UsesProxy() }
 
@@ -43,7 +46,7 @@ func (p *Profile) ClientOnly() bool {
 	if p.Provision != nil {
 		return !*p.Provision
 	}
-	return p.UsesProxy() && p.Kind == External && len(p.NameServers) == 0
+	return p.UsesProxy() && !p.StartsNodes() && len(p.NameServers) == 0
 }
 
 // SetSharedGroups sets allowSharedGroups: the names of groups with commas between them, true for all, or false.
@@ -97,7 +100,7 @@ func (p *Profile) ServesOnlyGRPC() bool {
 
 // SetProxySetting sets a key for all proxies, in place of any value that the profile has for it.
 func (p *Profile) SetProxySetting(key, value string) error {
-	if p.Kind == External || !p.UsesProxy() {
+	if !p.StartsNodes() || !p.UsesProxy() {
 		return i18n.Errorf("profile %s starts no proxy: use one that does, such as go-proxy", p.Name)
 	}
 	if p.ProxySettings == nil {

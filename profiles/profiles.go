@@ -135,7 +135,7 @@ func (p *Profile) Start(ctx context.Context, opt Options) (Cluster, error) {
 	if opt.Notice == nil {
 		opt.Notice = func(i18n.Message) {}
 	}
-	if p.Kind == External {
+	if !p.StartsNodes() {
 		return attachExternal(ctx, p, opt)
 	}
 	return startLocal(ctx, p, opt)
@@ -144,7 +144,7 @@ func (p *Profile) Start(ctx context.Context, opt Options) (Cluster, error) {
 // Prepare finds the software that the nodes need, and downloads jars if necessary.
 // Start does that too; call Prepare to learn early that something is missing.
 func (p *Profile) Prepare(ctx context.Context, notice func(i18n.Message)) error {
-	if p.Kind == External {
+	if !p.StartsNodes() {
 		return nil
 	}
 	return p.adapter(Options{Notice: notice}).Install(ctx)
@@ -155,7 +155,7 @@ func (p *Profile) Prepare(ctx context.Context, notice func(i18n.Message)) error 
 // key and each value that a node cannot parse, rejects or overrides. Any other error means that
 // Java nodes could not be checked; it wraps javadist.ErrNoJava if their jars are not available.
 func (p *Profile) CheckSettings(ctx context.Context, opt CheckOptions) error {
-	if p.Kind == External {
+	if !p.StartsNodes() {
 		return nil
 	}
 	if opt.Notice == nil {

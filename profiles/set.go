@@ -21,9 +21,9 @@ type targetKind struct {
 var (
 	anyTarget      = targetKind{i18n.None, func(*Profile) bool { return true }}
 	externalTarget = targetKind{i18n.Sprintf("external targets (--profile external)"),
-		func(p *Profile) bool { return p.Kind == External }}
+		func(p *Profile) bool { return !p.StartsNodes() }}
 	startedTarget = targetKind{i18n.Sprintf("targets that rmqbench starts"),
-		func(p *Profile) bool { return p.Kind != External }}
+		func(p *Profile) bool { return p.StartsNodes() }}
 	javaTarget = targetKind{i18n.Sprintf("profiles with Java nodes"), (*Profile).HasJavaNodes}
 )
 
@@ -129,7 +129,7 @@ var locatorKeys = []string{
 // KeysIn returns the keys of p among path=value entries, and those of them that do not affect what is measured.
 func (p *Profile) KeysIn(sets []string) (keys, locators []string) {
 	for _, set := range sets {
-		if path, _, _ := strings.Cut(set, "="); IsKey(path, p.Kind == External) {
+		if path, _, _ := strings.Cut(set, "="); IsKey(path, !p.StartsNodes()) {
 			keys = append(keys, path)
 			if slices.Contains(locatorKeys, path) {
 				locators = append(locators, path)

@@ -46,7 +46,7 @@ func (p *Profile) CheckOverride(key string) error { return p.adapter(Options{}).
 func (p *Profile) IsPeer() bool { return p.System != target.RocketMQ }
 
 // TakesRocketMQSettings reports whether p starts brokers that are configured with the keys of RocketMQ's broker.conf.
-func (p *Profile) TakesRocketMQSettings() bool { return p.Kind != External && !p.IsPeer() }
+func (p *Profile) TakesRocketMQSettings() bool { return p.StartsNodes() && !p.IsPeer() }
 
 // CheckPeer returns an error if the profile of a peer has keys that only RocketMQ has, or nodes that form no cluster.
 func (p *Profile) CheckPeer() error {
@@ -70,7 +70,7 @@ func (p *Profile) CheckPeer() error {
 	switch {
 	case len(p.spec().WithRole(RoleBroker)) < len(p.Nodes):
 		return i18n.Errorf("nodes: all nodes of %s have the role broker", p.System)
-	case p.Kind == External:
+	case !p.StartsNodes():
 		return nil
 	case len(p.Groups()) != 1 || p.Groups()[target.PeerGroup] == 0:
 		return i18n.Errorf("nodes: %s has one entry, with the name %s and optionally replicas", p.System, target.PeerGroup)
@@ -87,7 +87,7 @@ func (p *Profile) SetDurability(level Durability) (broker map[string]string, err
 	}
 
 	for group, replicas := range p.Groups() {
-		if level == target.Replicated && p.Kind != External && replicas < 2 {
+		if level == target.Replicated && p.StartsNodes() && replicas < 2 {
 			return nil, i18n.Errorf("%s has one node in profile %s, so no second one can have a message: "+
 				"choose a profile with replicas (`rmqbench list`)", group, p.Name)
 		}
@@ -104,7 +104,7 @@ func (p *Profile) SetDurability(level Durability) (broker map[string]string, err
 		p.SetClientOption(key, value)
 	}
 
-	if p.Kind == External {
+	if !p.StartsNodes() {
 		return nil, nil
 	}
 	return tuning.Broker, nil
@@ -120,7 +120,7 @@ func (p *Profile) SetClientOption(key, value string) {
 
 // Promise returns the durability that p gives if its brokers have these settings in addition to the profile's.
 func (p *Profile) Promise(broker map[string]string) target.Promise {
-	if p.Kind != External {
+	if p.StartsNodes() {
 		broker = p.spec().BrokerSettings(p.spec().WithRole(RoleBroker)[0], broker)
 	}
 	return p.adapter(Options{}).Promise(broker)

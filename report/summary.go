@@ -60,7 +60,7 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 	}
 
 	kind = cmp.Or(kind, locale.Clean(run.Profile.Kind))
-	if system := present.System(run); run.Profile.System != "" && run.Profile.Kind == "external" {
+	if system := present.System(run); run.Profile.System != "" && run.Profile.IsExternal() {
 		kind += l.Sprintf(" (%s)", system)
 	} else if run.Profile.System != "" {
 		kind = system
@@ -68,7 +68,7 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 
 	var versions []string
 	for _, n := range run.Nodes {
-		if run.Profile.Kind == "external" && n.Role == "broker" && n.Version != "" && !slices.Contains(versions, n.Version) {
+		if run.Profile.IsExternal() && n.Role == "broker" && n.Version != "" && !slices.Contains(versions, n.Version) {
 			versions = append(versions, n.Version)
 		}
 	}

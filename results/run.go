@@ -136,6 +136,9 @@ type Profile struct {
 	Ignored []IgnoredSetting `json:"ignored,omitempty"`
 }
 
+// IsExternal reports whether the run used a cluster that it had not started.
+func (p *Profile) IsExternal() bool { return p.Kind == "external" }
+
 // Durability is the promise behind an acknowledgement.
 type Durability struct {
 	Level    string            `json:"level,omitempty"`    // memory, fsync or replicated; empty if it is not known

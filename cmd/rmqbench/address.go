@@ -47,7 +47,7 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) e
 		if _, err := profiles.SplitAddresses(address); err != nil {
 			return usagef("--%s: %w", key, err)
 		}
-		if p, err := profiles.Load(f.profile); named && err == nil && p.Kind != profiles.External {
+		if p, err := profiles.Load(f.profile); named && err == nil && p.StartsNodes() {
 			return usagef("--%s names a running cluster, but --profile %s starts one: omit one of them", key, f.profile)
 		}
 
@@ -73,5 +73,5 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) e
 // lacksAddress reports whether a profile is that of a running RocketMQ cluster, and does not say where it is.
 func lacksAddress(profile string) bool {
 	p, err := profiles.Load(profile)
-	return err == nil && p.Kind == profiles.External && p.System.HasNameServers() && len(p.NameServers)+len(p.Endpoints) == 0
+	return err == nil && !p.StartsNodes() && p.System.HasNameServers() && len(p.NameServers)+len(p.Endpoints) == 0
 }

@@ -53,7 +53,7 @@ func listGroups() i18n.Message {
 	for _, p := range profiles.Library() {
 		group := &ofGo
 		switch {
-		case p.Kind == profiles.External:
+		case !p.StartsNodes():
 			group = &running
 		case p.System != target.RocketMQ:
 			group = &others

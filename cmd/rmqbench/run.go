@@ -277,7 +277,7 @@ func describeTarget(j *runner.Job) i18n.Message {
 		what = i18n.Sprintf("%s (%s)", what, p.File)
 	}
 
-	if p.Kind == profiles.External {
+	if !p.StartsNodes() {
 		what = i18n.Sprintf("%s, the cluster of %s", what, strings.Join(slices.Concat(p.NameServers, p.Endpoints), ";"))
 		if p.ClientOnly() {
 			what = i18n.Sprintf("%s, client-only (on its existing topics and groups)", what)

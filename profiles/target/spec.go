@@ -45,6 +45,10 @@ const (
 	External Kind = "external" // a cluster that is already running, given by its addresses
 )
 
+// IsStarted reports whether the nodes of this kind are child processes of this program. It is the only comparison with
+// External: all other code asks for what follows from it, such as Spec.StartsNodes.
+func (k Kind) IsStarted() bool { return k != External }
+
 // Roles of nodes.
 const (
 	RoleNameServer = "namesrv"
@@ -197,10 +201,14 @@ func (n NodeSpec) Program() string {
 	return n.Role
 }
 
+// StartsNodes reports whether this program starts the nodes. It then chooses their settings, knows their topology, and is
+// their only user.
+func (s *Spec) StartsNodes() bool { return s.Kind.IsStarted() }
+
 // UsesProxy reports whether the load goes through proxies.
 func (s *Spec) UsesProxy() bool {
 	return (s.System.HasNameServers() && len(s.Endpoints) > 0) ||
-		(s.Kind != External && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy))
+		(s.StartsNodes() && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy))
 }
 
 // Groups returns the number of replicas for each broker name.

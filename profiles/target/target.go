@@ -177,7 +177,7 @@ type Replica struct {
 // yet. While there is no controller leader, there are no followers.
 func (r *Roles) Of(n Node) faults.Role {
 	switch {
-	case n.PID == 0 && n.Kind != External, n.Role == RoleController && r.Leader == "":
+	case n.PID == 0 && n.Kind.IsStarted(), n.Role == RoleController && r.Leader == "":
 		return faults.Role{}
 	case n.Role == RoleController && n.Address == r.Leader:
 		return faults.Role{Name: faults.Leader}

@@ -246,7 +246,7 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 	size := locale.Bytes(int64(p.StoredBytes))
 	stored := l.Sprintf("run %s: the commit log grew by %s per message; consume queue and index take the rest", locale.Clean(m.Dir),
 		locale.Bytes(int64(m.Use.StoredBytes)))
-	if c.Profile.Kind == "external" { // the commit log also has other users' messages
+	if c.Profile.IsExternal() { // the commit log also has other users' messages
 		stored = l.Sprintf(
 			"run %s: the commit logs grew by %s for each message of this run, including what others stored meanwhile; less may be enough",
 			locale.Clean(m.Dir), locale.Bytes(int64(m.Use.StoredBytes)))

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/runner"
@@ -95,7 +94,7 @@ func (s *Search) prepare() error {
 	switch {
 	case c.Resume && s.dir == "":
 		return i18n.Errorf("--resume continues a search: add its --out")
-	case s.job.Profile.Kind == profiles.External && c.MaxRate == 0:
+	case !s.job.Profile.StartsNodes() && c.MaxRate == 0:
 		return i18n.Errorf("an external target needs a rate limit: add --max-rate, for example --max-rate 20k/s")
 	}
 
@@ -271,7 +270,7 @@ func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 		MaxSteps:  maxSteps,
 		Length:    s.stepLength,
 	}
-	if s.job.Profile.Kind == profiles.External {
+	if !s.job.Profile.StartsNodes() {
 		s.options.Grow = 2 // the cluster may have other users
 	}
 }

@@ -23,7 +23,6 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/runner"
@@ -431,7 +430,7 @@ func (s *Search) recordTarget(rec *results.Record, monitor *stepMonitor) {
 	c.Brokers = max(1, monitor.masters)
 	c.Replicas = max(1, monitor.replicas)
 
-	if s.job.Profile.Kind != profiles.External {
+	if s.job.Profile.StartsNodes() {
 		c.NodeCores = c.Environment.Cores
 		if n := s.job.Profile.MaxProcs; n > 0 {
 			c.NodeCores = min(n, c.NodeCores)

@@ -38,7 +38,7 @@ func (s *server) StartOrder() (stages [][]int) {
 
 // promise returns the promise of one server that syncs its journal, unless one of the switches has another value.
 func (s *server) promise(broker, switches map[string]string) target.Promise {
-	if s.Spec.Kind == target.External {
+	if !s.Spec.StartsNodes() {
 		return target.Promise{Note: i18n.Sprintf("it depends on the configuration of the servers, which clients cannot read")}
 	}
 

@@ -88,7 +88,7 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 		}
 	}
 
-	if in.Spec.Kind != target.External && len(group.Replicas)-1 <= len(in.nodes())/2 {
+	if in.Spec.StartsNodes() && len(group.Replicas)-1 <= len(in.nodes())/2 {
 		for i, r := range group.Replicas {
 			group.Replicas[i].InSync = r.InSync && r.Address == group.Master
 		}

@@ -59,7 +59,7 @@ func New(spec *target.Spec, opt target.Options) target.Adapter {
 func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
 	switch level {
 	case target.Fsync:
-		if a.Spec.Kind == target.External { // its brokers are not changed, so acks=1 would only weaken the promise
+		if !a.Spec.StartsNodes() { // its brokers are not changed, so acks=1 would only weaken the promise
 			return target.Tuning{}, nil
 		}
 		return target.Tuning{Broker: map[string]string{flushKey: "1"}, Client: map[string]string{"acks": "1"}}, nil
@@ -72,7 +72,7 @@ func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
 
 func (a *adapter) Promise(broker map[string]string) target.Promise {
 	settings := map[string]string{"acks": cmp.Or(a.Spec.Client["acks"], "all")}
-	if a.Spec.Kind == target.External {
+	if !a.Spec.StartsNodes() {
 		return target.Promise{Settings: settings, Note: i18n.Sprintf("it depends on the settings of the brokers and topics")}
 	}
 

@@ -65,7 +65,7 @@ func (a *adapter) Promise(map[string]string) target.Promise {
 	p := target.Promise{Level: target.Memory, Settings: map[string]string{queueTypeKey: queueType}}
 	switch {
 	case queueType == "classic":
-	case a.Spec.Kind == target.External:
+	case !a.Spec.StartsNodes():
 		p.Level = ""
 		p.Note = i18n.Sprintf("a majority of a queue's replicas has each message, but their number is not known")
 	case len(a.Spec.Nodes) > 1 && queueType == "quorum":

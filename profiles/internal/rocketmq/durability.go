@@ -62,7 +62,7 @@ func (a *adapter) Promise(broker map[string]string) target.Promise {
 	controlled := isTrue(broker, "enableControllerMode")
 	canShrink := false
 	switch {
-	case a.spec.Kind != target.External && len(a.replicasOf(a.spec.WithRole(target.RoleBroker)[0])) == 1:
+	case a.spec.StartsNodes() && len(a.replicasOf(a.spec.WithRole(target.RoleBroker)[0])) == 1:
 	case isTrue(broker, "enableDLegerCommitLog"):
 		cite("enableDLegerCommitLog")
 		p.Level = target.Replicated

@@ -82,7 +82,7 @@ func (p *phaseEvidence) pacerLateness() float64 {
 
 // sharesMachine reports whether the target runs on the generator's machine.
 func (p *phaseEvidence) sharesMachine() bool {
-	return p.run.Profile.Kind != "external" || slices.ContainsFunc(p.nodesWith(results.RoleMaster), func(n *nodeEvidence) bool {
+	return !p.run.Profile.IsExternal() || slices.ContainsFunc(p.nodesWith(results.RoleMaster), func(n *nodeEvidence) bool {
 		address, err := netip.ParseAddrPort(cmp.Or(n.Resolved, n.Address))
 		return err == nil && address.Addr().IsLoopback()
 	})
@@ -101,7 +101,7 @@ func (p *phaseEvidence) fillsMachine() bool {
 	for _, n := range p.run.Nodes {
 		excess -= n.CPUSeconds
 	}
-	return p.isMachineBusy() && (!p.sharesMachine() || (excess > 0 && p.run.Profile.Kind != "external"))
+	return p.isMachineBusy() && (!p.sharesMachine() || (excess > 0 && !p.run.Profile.IsExternal()))
 }
 
 func (p *phaseEvidence) busyMachineFinding() results.Finding {
