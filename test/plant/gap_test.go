@@ -92,11 +92,11 @@ func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait
 	stopMeter := startStallMeter()
 
 	r, err := load.Run(t.Context(), load.Config{
-		Plan: s.plan(), Driver: rig.driver, Admin: rig.admin, Log: quiet, RunID: fmt.Sprintf("outage-%s-%d", name,
-			time.Now().UnixNano()), Faults: o,
-		Nodes: func() []profiles.Node {
+		Plan: s.plan(), Driver: rig.driver, Admin: rig.admin, Log: quiet,
+		Scope: load.Scope{RunID: fmt.Sprintf("outage-%s-%d", name, time.Now().UnixNano())},
+		Target: load.Target{Faults: o, Nodes: func() []profiles.Node {
 			return []profiles.Node{{Name: "one", Role: profiles.RoleBroker, Address: target.addr, PID: os.Getpid()}}
-		},
+		}},
 	})
 
 	wait = stopMeter()

@@ -102,7 +102,7 @@ func (s *scenario) run(ctx context.Context, name string) (*report, error) {
 		Driver: rig.driver,
 		Admin:  rig.admin,
 		Log:    quiet,
-		RunID:  fmt.Sprintf("plant-%s-%s-%d", s.name, name, time.Now().UnixNano()),
+		Scope:  load.Scope{RunID: fmt.Sprintf("plant-%s-%s-%d", s.name, name, time.Now().UnixNano())},
 	})
 
 	wait := stopMeter()

@@ -46,7 +46,7 @@ func offer(tb testing.TB, d driver.Driver, rate float64, length time.Duration) o
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	r, err := load.Run(tb.Context(), load.Config{
-		Plan: offerPlan(rate, length), Driver: d, RunID: "offer", Log: slog.New(slog.DiscardHandler),
+		Plan: offerPlan(rate, length), Driver: d, Scope: load.Scope{RunID: "offer"}, Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		tb.Fatal(err)

@@ -162,12 +162,14 @@ func (a *assignment) serve(conn *rpc.Conn) (stop func(), err error) {
 		CompileSQL: compileSQL,
 		Log:        log,
 		Shard:      load.Shard{Index: a.Index, Of: a.Generators},
-		RunID:      a.RunID,
-		Isolate:    a.Isolate,
-		Broker:     a.Broker,
-		Proxied:    job.Profile.UsesProxy(),
-		Namespace:  job.Profile.Namespace,
-		ClientOnly: job.Profile.ClientOnly(),
+		Scope: load.Scope{
+			RunID:      a.RunID,
+			Isolate:    a.Isolate,
+			Broker:     a.Broker,
+			Proxied:    job.Profile.UsesProxy(),
+			Namespace:  job.Profile.Namespace,
+			ClientOnly: job.Profile.ClientOnly(),
+		},
 	}
 
 	stopLoad, err := load.Serve(conn, cfg)

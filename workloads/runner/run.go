@@ -402,36 +402,27 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	sampler := sampling.New(r.samplingConfig(cluster))
 	defer sampler.Close()
 
+	var endLoad <-chan struct{}
+	if r.Options.EndLoad != nil {
+		endLoad = r.Options.EndLoad.Done()
+	}
+	external := !r.Profile.StartsNodes()
 	measured, err := r.generate(ctx, cluster, load.Config{
-		Plan:         plan,
-		Driver:       client,
-		Admin:        admin,
-		CompileSQL:   compileSQL,
-		Broker:       timing,
-		External:     r.Profile.Kind == profiles.External,
-		RunID:        r.targetRunID(),
-		Isolate:      !r.Profile.ClientOnly() && (r.Profile.Kind == profiles.External || r.shared != nil),
-		DriverName:   r.result.Driver,
-		Proxied:      r.Profile.UsesProxy(),
-		Namespace:    r.Profile.Namespace,
-		ClientOnly:   r.Profile.ClientOnly(),
-		Preflight:    preflight,
-		SharedGroups: r.sharedGroups(),
-		EarlierRuns:  r.Options.History.add(r.targetRunID()),
-		Confirm:      r.confirmSending,
-		Nodes:        cluster.Nodes,
-		Faults:       r.newFaultInjector(cluster),
-		Exits:        exits.forward,
-		Out:          r.writer,
-		Ledger:       filepath.Join(r.dir, results.LedgerFile),
-		Progress:     r.observer.Progress,
-		Log:          r.log,
-		NodeStates:   r.nodeStates(cluster),
-		ShowErrors:   showErrors,
-		AbortAfter:   r.abortAfter(),
-		EndLoad:      r.Options.EndLoad,
-		Sampler:      sampler,
-		Notice:       func(m i18n.Message) { r.observer.Note(i18n.Sprintf("Note: %s", m)) },
+		Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, DriverName: r.result.Driver, Log: r.log, EndLoad: endLoad,
+		Scope: load.Scope{
+			Broker: timing, RunID: r.targetRunID(), Isolate: !r.Profile.ClientOnly() && (external || r.shared != nil),
+			Proxied: r.Profile.UsesProxy(), Namespace: r.Profile.Namespace, ClientOnly: r.Profile.ClientOnly(),
+		},
+		Target: load.Target{
+			HasOtherUsers: external, HasOwnClock: external, Preflight: preflight, SharedGroups: r.sharedGroups(),
+			EarlierRuns: r.Options.History.add(r.targetRunID()), Confirm: r.confirmSending, Nodes: cluster.Nodes,
+			Faults: r.newFaultInjector(cluster), Exits: exits.forward, NodeStates: r.nodeStates(cluster),
+			AbortAfter: r.abortAfter(), Sampler: sampler,
+		},
+		Reporting: load.Reporting{
+			Record: r.result, Out: r.writer, Ledger: filepath.Join(r.dir, results.LedgerFile), Progress: r.observer.Progress,
+			ShowErrors: showErrors, Notice: func(m i18n.Message) { r.observer.Note(i18n.Sprintf("Note: %s", m)) },
+		},
 	})
 	if err != nil {
 		return loadStartError(explainSetupError(explainAuthError(err, r.Profile), r.Profile), exits.firstExit(exitGrace))
@@ -514,19 +505,6 @@ func (r *run) targetRunID() string {
 
 // adoptMeasured makes the engine's record the result, and fills in what the engine does not know.
 func (r *run) adoptMeasured(m *judge.Measurement) {
-	known, measured := r.result, m.Run
-	known.Profile.Unknown = measured.Profile.Unknown
-	measured.Schema = known.Schema
-	measured.ID = known.ID
-	measured.Tool = known.Tool
-	measured.Workload = known.Workload
-	measured.Profile = known.Profile
-	measured.Driver = known.Driver
-	measured.Environment = known.Environment
-	measured.Calibration = known.Calibration
-	measured.Nodes = mergeNodeSettings(measured.Nodes, known.Nodes)
-
 	m.Notes = slices.Concat(m.Notes, r.Warnings, r.found)
 	r.measurement = m
-	r.result = measured
 }

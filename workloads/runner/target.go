@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,10 +17,9 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/load"
-
-	"rmqbench/workloads/driver"
 )
 
 // warnInMemory returns a warning if the brokers' data in dir is on an in-memory file system, and otherwise the zero
@@ -352,23 +350,6 @@ func controllersOf(brokers []results.Node) (all []results.Node) {
 	}
 
 	return all
-}
-
-// mergeNodeSettings adds the reported settings to the nodes whose resources were monitored, and appends the
-// other nodes.
-func mergeNodeSettings(watched, reported []results.Node) []results.Node {
-	for _, t := range reported {
-		i := slices.IndexFunc(watched, func(n results.Node) bool { return n.Name == t.Name })
-		if i < 0 {
-			watched = append(watched, t)
-			continue
-		}
-		watched[i].Settings = t.Settings
-		watched[i].Command = cmp.Or(watched[i].Command, t.Command)
-		watched[i].Version = cmp.Or(watched[i].Version, t.Version)
-	}
-
-	return watched
 }
 
 // BrokerState is what the name servers and the masters report at one moment.

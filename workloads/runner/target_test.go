@@ -168,9 +168,4 @@ func TestDescribeNodes(t *testing.T) {
 	if got := brokerSettings(nodes)[0]["messageDelayLevel"]; got != "1s 2s 3s" {
 		t.Errorf("the load is told of the delays %q", got)
 	}
-
-	all := mergeNodeSettings([]results.Node{{Name: "broker-a", CPUSeconds: 3}}, nodes)
-	if len(all) != len(nodes) || all[0].CPUSeconds != 3 || all[0].Settings["flushDiskType"] != "SYNC_FLUSH" {
-		t.Errorf("what was used and what was said do not meet: %+v", all[0])
-	}
 }

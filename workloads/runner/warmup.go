@@ -70,12 +70,14 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 			Driver:     client,
 			Admin:      admin,
 			CompileSQL: compileSQL,
-			Exits:      exits.forward,
 			Log:        r.log,
-			RunID:      fmt.Sprintf("%s-warm-up-%d", r.targetRunID(), i+1),
-			Isolate:    true,
-			Namespace:  r.Profile.Namespace,
-			Proxied:    r.Profile.UsesProxy(),
+			Target:     load.Target{Exits: exits.forward},
+			Scope: load.Scope{
+				RunID:     fmt.Sprintf("%s-warm-up-%d", r.targetRunID(), i+1),
+				Isolate:   true,
+				Namespace: r.Profile.Namespace,
+				Proxied:   r.Profile.UsesProxy(),
+			},
 		}
 
 		warm, err := r.loadUntilJITIdle(ctx, cfg, cluster)

@@ -102,7 +102,7 @@ func (co *coordinator) unknownTiming() results.UnknownTiming {
 	sendsTimes := co.plan.Uses(workloads.Timers) || (levels && (co.layout.AlwaysPops || !hasLevels))
 	return results.UnknownTiming{
 		DelayLevels: levels && co.layout.IsUnknown("messageDelayLevel"),
-		Clock:       sendsTimes && co.cfg.External && !co.targetClock.known,
+		Clock:       sendsTimes && co.cfg.HasOwnClock && !co.targetClock.known,
 	}
 }
 

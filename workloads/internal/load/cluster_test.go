@@ -90,7 +90,7 @@ func configFor(t *testing.T, name string, ns []string, plan *workloads.Plan) loa
 		_ = d.Close()
 		_ = admin.Close()
 	})
-	return load.Config{Plan: plan, Driver: d, Admin: admin, RunID: "run-" + t.Name(), Isolate: true, Log: quiet}
+	return load.Config{Plan: plan, Driver: d, Admin: admin, Scope: load.Scope{RunID: "run-" + t.Name(), Isolate: true}, Log: quiet}
 }
 
 // TestRealCluster runs each driver against a real cluster of two brokers:

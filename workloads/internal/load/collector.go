@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -341,11 +342,11 @@ func (co *coordinator) requestFailed(op driver.Op, err error) {
 	}
 }
 
-// finish writes what remains after close, and returns the measurement; see accounting.Aggregator.Finish.
-func (c *collector) finish(consumedAll []bool) *judge.Measurement {
-	measured, evidence := c.accounting.Finish(consumedAll, c.end.isAborted())
-	measured.Run.Nodes = c.samplers.usage.Nodes()
-	measured.Run.Replication = c.samplers.slaves.summary()
+// finish writes what remains after close, and completes run; see accounting.Aggregator.Finish.
+func (c *collector) finish(run *results.Run, consumedAll []bool) *judge.Measurement {
+	measured, evidence := c.accounting.Finish(run, consumedAll, c.end.isAborted())
+	run.Nodes = mergeNodes(c.samplers.usage.Nodes(), run.Nodes)
+	run.Replication = c.samplers.slaves.summary()
 
 	// An error during the load has stopped the run, and is its cause already.
 	if err := c.out.finish(c.accounting); err != nil && c.end.cause().Reason.Code != "results.writeFailed" {
@@ -353,4 +354,22 @@ func (c *collector) finish(consumedAll []bool) *judge.Measurement {
 		evidence.Failures = append(evidence.Failures, failure.Advise("advice.space", "free disk space or choose another --out"))
 	}
 	return &judge.Measurement{Case: *measured, Evidence: *evidence, Judge: c.judge}
+}
+
+// mergeNodes returns the nodes whose resources were monitored, with what the caller has said about them, followed by the
+// other nodes that the caller has described.
+func mergeNodes(monitored, described []results.Node) []results.Node {
+	for _, node := range described {
+		i := slices.IndexFunc(monitored, func(n results.Node) bool { return n.Name == node.Name })
+		if i < 0 {
+			monitored = append(monitored, node)
+			continue
+		}
+
+		monitored[i].Settings = node.Settings
+		monitored[i].Command = cmp.Or(monitored[i].Command, node.Command)
+		monitored[i].Version = cmp.Or(monitored[i].Version, node.Version)
+	}
+
+	return monitored
 }

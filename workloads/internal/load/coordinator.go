@@ -84,7 +84,7 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 	out := newOutput(cfg, c, co.end)
 	samplers := &samplers{
 		lag:        newLagPoller(co.admin.lag, l),
-		slaves:     newReplicaPoller(co.admin.replication, c, replicaInterval(cfg.Plan, cfg.External)),
+		slaves:     newReplicaPoller(co.admin.replication, c, replicaInterval(cfg.Plan, cfg.HasOtherUsers)),
 		live:       co.live,
 		nodes:      cfg.Nodes,
 		nodeStates: cfg.NodeStates,
@@ -235,7 +235,7 @@ func (co *coordinator) endPhase(i int) {
 // endLoadOnRequest implements Config.EndLoad. It ends the phases in reverse order, so that no pacer enters a later phase.
 func (co *coordinator) endLoadOnRequest() {
 	select {
-	case <-co.cfg.EndLoad.Done():
+	case <-co.cfg.EndLoad:
 		for i, p := range slices.Backward(co.clock.Phases) {
 			if !p.Drain {
 				co.endPhase(i)
@@ -290,7 +290,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	consumedAll, lagErr := co.fetchFinalLag()
 	end := co.inspectBrokers(ctx, lagErr != nil || isReadFailure(readErr))
 
-	m := co.collector.finish(consumedAll)
+	m := co.collector.finish(co.cfg.Record, consumedAll)
 	run := m.Run
 	run.Events, run.Faults = co.events.results()
 	if co.nodeDeath != nil {

@@ -47,7 +47,7 @@ func (co *coordinator) runSequence(ctx context.Context, ofFaults bool, lead time
 			}
 
 			co.clock.SleepUntil(at-lead, co.clock.PhaseEnded(i))
-			if co.clock.IsStopped() || co.cfg.EndLoad.Err() != nil {
+			if co.clock.IsStopped() || isClosed(co.cfg.EndLoad) {
 				return
 			}
 			if at > co.clock.To(i) { // the phase ended early, because its messages were all sent
@@ -195,4 +195,14 @@ func (d *eventLog) results() ([]results.Event, []results.Fault) {
 
 	slices.SortStableFunc(faults, func(a, b results.Fault) int { return int(a.AtMillis - b.AtMillis) })
 	return append([]results.Event{}, d.events...), faults
+}
+
+// isClosed reports whether signal has been closed. A nil channel never is.
+func isClosed(signal <-chan struct{}) bool {
+	select {
+	case <-signal:
+		return true
+	default:
+		return false
+	}
 }

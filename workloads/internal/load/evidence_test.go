@@ -174,7 +174,7 @@ func TestReadBackIsBoundedInRate(t *testing.T) {
 			tg := newTarget()
 			cfg := configOf(tg, parsePlan(t, "phases: {a: {duration: 8s, arrivals: 8/s}}\nproducers: {p: {size: 1023KiB}}"))
 			cfg.Admin = readingAdmin{fakeAdmin: fakeAdmin{t: tg}}
-			cfg.External = external
+			cfg.HasOtherUsers = external
 
 			r, err := Run(t.Context(), cfg)
 			must(t, err)

@@ -459,7 +459,7 @@ func simplePlan(rate float64, d time.Duration) *workloads.Plan {
 
 func configOf(t *target, plan *workloads.Plan) Config {
 	return Config{
-		Plan: plan, Driver: t, Admin: fakeAdmin{t: t}, RunID: "20260101T000000Z-simple-fake", Clock: plainClock{},
+		Plan: plan, Driver: t, Admin: fakeAdmin{t: t}, Scope: Scope{RunID: "20260101T000000Z-simple-fake"}, Clock: plainClock{},
 		Log: slog.New(slog.DiscardHandler),
 	}
 }

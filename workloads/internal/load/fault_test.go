@@ -51,7 +51,8 @@ func (fakeCluster) nodes() []profiles.Node {
 
 func (t fakeCluster) choose(seed uint64, target string) (failover.Target, error) {
 	co := &coordinator{
-		cfg: Config{Faults: t, Nodes: t.nodes}, plan: &workloads.Plan{Seed: seed}, clock: clock.NewRun(plainClock{},
+		cfg:  Config{Target: Target{Faults: t, Nodes: t.nodes}},
+		plan: &workloads.Plan{Seed: seed}, clock: clock.NewRun(plainClock{},
 			new(workloads.Plan)),
 	}
 	co.clock.SetStart(time.Now())

@@ -35,9 +35,6 @@ import (
 )
 
 // Config configures a run. Plan and Driver are required.
-//
-// Progress, Notice and ShowErrors are called one at a time, and may block: the measurement goes on, and Run waits for them
-// only before it returns. If too many calls are waiting, further calls are skipped, and Notice receives their number.
 type Config struct {
 	Plan   *workloads.Plan
 	Driver driver.Driver
@@ -45,6 +42,32 @@ type Config struct {
 
 	DriverName string // of Driver, for the advice in the verdict; may be empty
 
+	Scope
+	Target
+	Reporting
+
+	// Generators, if not empty, generate the load, and Run coordinates them. Driver then starts only the probe.
+	Generators []GeneratorConn
+	// Shard is the part of the load that Serve generates. It is zero for Run.
+	Shard Shard
+
+	// EndLoad, if not nil, ends all phases before the drain when it is closed. The run is complete nevertheless.
+	EndLoad <-chan struct{}
+	// Measuring is called when the warm-up is over, with a context that ends when the load stops. Measuring may be nil, and
+	// must not block.
+	Measuring func(context.Context)
+
+	// CompileSQL compiles an SQL92 expression. If CompileSQL is nil, the run cannot tell which messages a group with an SQL
+	// filter should receive, and so cannot detect lost messages in that group.
+	CompileSQL func(expression string) (driver.Selector, error)
+
+	Log   *slog.Logger // nil: slog.Default(); clients write to it, so it should not block
+	Clock Clock        // nil: the real clock
+}
+
+// Scope says which topics and groups a run uses, and how they behave. The coordinator and all its generators must have
+// the same Scope, which is plain data.
+type Scope struct {
 	// RunID names the run. The ID is part of the identity of every message and, with Isolate, of the names of topics and
 	// groups.
 	RunID string
@@ -55,6 +78,23 @@ type Config struct {
 	Namespace string
 	// ClientOnly is set for a run on existing topics and groups. Admin must then send no admin request.
 	ClientOnly bool
+	// Proxied says that the load goes through proxies, which accept only messages of a topic's type.
+	Proxied bool
+	// Broker has the effective broker settings, by Java's names. A missing setting has its default value, and a setting with
+	// an empty value is unknown.
+	Broker map[string]string
+}
+
+// Target is what the coordinator needs of the cluster besides its clients: how to watch it, how to break it, and what it
+// owes to the cluster's other users. The zero value is a cluster that serves only this run, and is not watched.
+type Target struct {
+	// HasOtherUsers makes the coordinator spare the cluster: it polls less often, and limits the rate of the read-back.
+	HasOtherUsers bool
+	// HasOwnClock says that the brokers' clock may differ from that of this machine.
+	HasOwnClock bool
+	// AbortAfter stops the run when most sends have failed for this long outside planned faults. Zero disables this check.
+	AbortAfter time.Duration
+
 	// SharedGroups has the plan's names of the existing groups in which the run may consume the messages of others.
 	SharedGroups []string
 	// EarlierRuns has the RunID of each run whose unconsumed messages this run may consume in any group.
@@ -66,54 +106,30 @@ type Config struct {
 	// Preflight checks the producers and consumers before they start. It may be nil.
 	Preflight driver.Preflight
 
-	// Proxied says that the load goes through proxies, which accept only messages of a topic's type.
-	Proxied bool
-
-	// AbortAfter stops the run when most sends have failed for this long outside planned faults. Zero disables this check.
-	AbortAfter time.Duration
-
-	// EndLoad, if not nil, ends all phases before the drain when it is canceled. The run is complete nevertheless.
-	EndLoad context.Context
-
-	// Broker has the effective broker settings, by Java's names. A missing setting has its default value, and a setting with
-	// an empty value is unknown.
-	Broker map[string]string
-	// External says that the run has not started the target, which may have other users and another clock than this machine.
-	External bool
-
-	// Generators, if not empty, generate the load, and Run coordinates them. Driver then starts only the probe.
-	Generators []GeneratorConn
-	// Shard is the part of the load that Serve generates. It is zero for Run.
-	Shard Shard
-
-	// Ledger is the path at which the ledger is saved during the run (see ledger.Recover), or empty.
-	Ledger   string
-	Out      Sink                   // nil: nothing is written
-	Progress func(results.Snapshot) // called once an interval; may be nil
-	Nodes    func() []profiles.Node // the current nodes, whose PIDs are monitored; may be nil
-	Faults   FaultInjector          // nil: fault events fail
-	Exits    <-chan profiles.Exit   // nodes that died; the first exit ends the run as incomplete
-	Log      *slog.Logger           // nil: slog.Default(); clients write to it, so it should not block
-	Clock    Clock                  // nil: the real clock
-
-	// ShowErrors is called once a second for each kind of error that clients had, failed sends included. It may be nil.
-	ShowErrors func(i18n.Message)
-
-	// Measuring is called when the warm-up is over, with a context that ends when the load stops. Measuring may be nil, and
-	// must not block.
-	Measuring func(context.Context)
-
-	// EvidenceSource observes the nodes for the diagnosis, and Notice receives remarks before and after the load. Both
-	// may be nil.
-	Sampler EvidenceSource
-	Notice  func(i18n.Message)
-
+	Nodes  func() []profiles.Node // the current nodes, whose PIDs are monitored; may be nil
+	Faults FaultInjector          // nil: fault events fail
+	Exits  <-chan profiles.Exit   // nodes that died; the first exit ends the run as incomplete
 	// NodeStates queries the state of the nodes, for the timeline. It may be nil.
 	NodeStates func(context.Context) []results.NodeState
+	// Sampler observes the nodes for the diagnosis. It may be nil.
+	Sampler EvidenceSource
+}
 
-	// CompileSQL compiles an SQL92 expression. If CompileSQL is nil, the run cannot tell which messages a group with an SQL
-	// filter should receive, and so cannot detect lost messages in that group.
-	CompileSQL func(expression string) (driver.Selector, error)
+// Reporting says where the results of a run go. Every field is optional.
+//
+// Progress, Notice and ShowErrors are called one at a time, and may block: the measurement goes on, and Run waits for them
+// only before it returns. If too many calls are waiting, further calls are skipped, and Notice receives their number.
+type Reporting struct {
+	// Record has what the caller knows about the run. Measure adds what it has measured, when the load is over.
+	Record *results.Run
+	// Ledger is the path at which the ledger is saved during the run; see ledger.Recover.
+	Ledger string
+	// Out receives the timeline and the histograms during the run.
+	Out Sink
+
+	Progress   func(results.Snapshot) // is called once an interval
+	Notice     func(i18n.Message)     // receives remarks before and after the load
+	ShowErrors func(i18n.Message)     // is called once a second for each kind of error that clients had, failed sends included
 }
 
 // Shard identifies one of Of generators; Index counts from 0.
@@ -134,8 +150,8 @@ func Run(ctx context.Context, cfg Config) (*results.Run, error) {
 }
 
 // Measure executes the plan and returns what it measured, without a verdict, so that the caller can add evidence of its own.
-// The caller fills in the run's ID, tool, workload, profile, driver and environment. Measure returns an error only if the
-// run could not start, for example because Admin lacks an interface that the plan needs.
+// The measurement's Run is cfg.Record. Measure returns an error only if the run could not start, for example because Admin
+// lacks an interface that the plan needs.
 //
 // Measure ends early when ctx ends, a node dies, the sink fails or a threshold stops the run. The result then has what was
 // measured until then. All goroutines have ended when Measure returns.
@@ -160,7 +176,7 @@ func Measure(ctx context.Context, cfg Config) (*judge.Measurement, error) {
 
 // Serve makes this process one of the generators of a run. It returns at once, and from then on does what the coordinator's
 // Run asks for over conn. cfg must match the coordinator's Config, but have a Shard and its own Driver. Serve does not use
-// Admin, Preflight, ShowErrors, or the fields for nodes, faults and results.
+// Admin, Target or Reporting.
 //
 // The caller must call stop once Run has returned or conn has ended, and before closing the driver or serving another run.
 // stop ends the load if necessary, and returns when all clients are closed.
@@ -190,7 +206,7 @@ func (c *Config) complete() (*layout.Layout, error) {
 		c.Notice = func(i18n.Message) {}
 	}
 
-	c.EndLoad = cmp.Or(c.EndLoad, context.Background())
+	c.Record = cmp.Or(c.Record, new(results.Run))
 	_, pops := c.Driver.(driver.Popper)
 	return layout.New(layout.Config{
 		Plan:       c.Plan,

@@ -62,7 +62,7 @@ thresholds: [outage.max <= 2s, outage.consumers.count == 1]
 
 			tg.plant = broker.plant
 			cfg.Admin = broker
-			cfg.EndLoad = ended
+			cfg.EndLoad = ended.Done()
 			r, err := Run(t.Context(), (&testFleet{size: generators}).serve(t, cfg))
 			if err != nil || len(r.Outages) != 2 {
 				t.Fatalf("%v, %+v", err, r)

@@ -45,7 +45,7 @@ func TestReplicationSampleRate(t *testing.T) {
 		tg := newTarget()
 		tg.slaves = func() map[string]driver.Slave { return map[string]driver.Slave{"a": {}} }
 		cfg := configOf(tg, simplePlan(10, time.Minute))
-		cfg.External = true
+		cfg.HasOtherUsers = true
 		cfg.Plan.Thresholds = []workloads.Threshold{{Metric: metric, Cmp: "<=", Value: 1e6}}
 
 		run(t, cfg, tg, func(r *results.Run) {

@@ -338,7 +338,7 @@ func (co *coordinator) checkRetention(ctx context.Context) error {
 // readBackRate returns the limit of the read-back, in bytes per second. A cluster that others use is read no faster than the
 // load has written to it. One that the run has started is limited only by the number of reads in flight.
 func (co *coordinator) readBackRate() rate.Limit {
-	if !co.cfg.External {
+	if !co.cfg.HasOtherUsers {
 		return rate.Inf
 	}
 

@@ -34,7 +34,7 @@ func TestEarlyNeedsKnownTiming(t *testing.T) {
 			plan.Thresholds = []workloads.Threshold{{Text: "early == 0", Metric: results.KindEarly, Cmp: "=="}}
 			cfg := configOf(tg, plan)
 			cfg.Admin = nil
-			cfg.External = c.external
+			cfg.HasOwnClock = c.external
 			cfg.Broker = map[string]string{"messageDelayLevel": c.table}
 
 			run(t, cfg, tg, func(r *results.Run) {

@@ -61,10 +61,15 @@ func runScenario(t *testing.T, s *scenario) (log *history, encoded []byte) {
 
 func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 	cfg := load.Config{
-		Plan: plan, Driver: client{model: m}, RunID: "oracle", Clock: clock{model: m}, Log: slog.New(slog.DiscardHandler),
-		Broker:     map[string]string{"messageDelayLevel": delayLevels, "transactionTimeOut": "200", "transactionCheckInterval": "300"},
+		Plan: plan, Driver: client{model: m}, Clock: clock{model: m}, Log: slog.New(slog.DiscardHandler),
+		Scope: load.Scope{
+			RunID: "oracle",
+			Broker: map[string]string{
+				"messageDelayLevel": delayLevels, "transactionTimeOut": "200", "transactionCheckInterval": "300",
+			},
+			ClientOnly: m.target.admin == "none",
+		},
 		CompileSQL: func(expression string) (driver.Selector, error) { return selector(expression), nil },
-		ClientOnly: m.target.admin == "none",
 	}
 	for _, c := range m.consumers {
 		cfg.SharedGroups = append(cfg.SharedGroups, c.name)

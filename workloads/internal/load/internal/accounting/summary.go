@@ -15,17 +15,15 @@ import (
 	"rmqbench/workloads/internal/load/internal/recorder"
 )
 
-// Finish returns the measurements of the whole run, after its last interval. consumedAll says for each consumer group
+// Finish adds the measurements of the whole run to run, after its last interval. consumedAll says for each consumer group
 // whether the group had consumed everything, and aborted whether the run ended early. The coordinator then adds the
 // results that the accounting does not know.
-func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *judge.Evidence) {
-	run := &results.Run{
-		Started:    a.start.UTC().Round(0),
-		Finished:   a.start.Add(a.interval.from).UTC().Round(0),
-		Phases:     []results.Phase{},
-		Rejections: recorder.ListRejections(a.cfg.Errors.Totals(), a.cfg.Protocol, a.start),
-		Ledger:     a.Ledger.Finish(consumedAll),
-	}
+func (a *Aggregator) Finish(run *results.Run, consumedAll []bool, aborted bool) (*judge.Case, *judge.Evidence) {
+	run.Started = a.start.UTC().Round(0)
+	run.Finished = a.start.Add(a.interval.from).UTC().Round(0)
+	run.Phases = []results.Phase{}
+	run.Rejections = recorder.ListRejections(a.cfg.Errors.Totals(), a.cfg.Protocol, a.start)
+	run.Ledger = a.Ledger.Finish(consumedAll)
 
 	a.uncollected.Collect(a.addTally) // the ledger may have held receipts until Finish
 
@@ -53,6 +51,7 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 
 // sumGenerators adds up the generators' use of resources, and lists the generators of a distributed run.
 func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
+	run.Generators = nil
 	for i, host := range a.cfg.Hosts {
 		run.Generators = append(run.Generators, results.GeneratorShare{Index: i, Host: host})
 	}

@@ -169,7 +169,7 @@ func TestDeliveryKeepsTheSendersPhase(t *testing.T) {
 	}
 
 	round(true)
-	measured, _ := a.Finish([]bool{true}, false)
+	measured, _ := a.Finish(new(results.Run), []bool{true}, false)
 	var received []int64
 	for _, op := range measured.Run.Operations {
 		if op.Name == results.OpReceive {
