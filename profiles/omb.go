@@ -109,7 +109,7 @@ func (d *ombDecoder) decode() {
 
 	for _, e := range d.root.Entries {
 		if e.Value.Kind != strictyaml.Null && !slices.Contains(d.used, e.Key) {
-			p.Ignored = append(p.Ignored, strictyaml.Printable(e.Key))
+			p.Ignored = append(p.Ignored, i18n.Printable(e.Key))
 		}
 	}
 }

@@ -29,7 +29,9 @@ var importRules = []struct{ from, to string }{
 	{"profiles/...", "profiles/... refbroker/admin"},
 
 	// The engine knows no protocol: it reaches a cluster through a driver.
-	{"workloads", "workloads/library profiles/faults internal/strictyaml results"},
+	{"workloads", "workloads/internal/format profiles/faults results"},
+	{"workloads/internal/format", ""},
+	{"workloads/language", "workloads workloads/internal/format workloads/library profiles/faults internal/strictyaml results"},
 	{"workloads/driver/wire", "workloads workloads/driver workloads/internal/drivers/rocketmq " + clientPackages},
 	{"workloads/driver/...", "workloads workloads/driver workloads/internal/drivers/rocketmq " +
 		"workloads/internal/drivers/grpcapi workloads/internal/drivers/peer"},
@@ -47,7 +49,8 @@ var importRules = []struct{ from, to string }{
 	{"workloads/kubernetes", "workloads/runner internal/kubectl results"},
 	{"workloads/internal/sampling", "workloads/driver results " + clientPackages},
 	{"workloads/derive",
-		"workloads workloads/driver workloads/internal/drivers/rocketmq workloads/internal/payload " + clientPackages},
+		"workloads workloads/language workloads/driver workloads/internal/drivers/rocketmq workloads/internal/payload " +
+			clientPackages},
 	{"workloads/calibrate", "workloads/... results " + clientPackages},
 	{"workloads/...", enginePackages},
 
@@ -197,6 +200,9 @@ func TestImportRules(t *testing.T) {
 		{"profiles", "os", false},
 		{"workloads", "rmqbench/profiles", true},
 		{"workloads", "rmqbench/profiles/faults", false},
+		{"workloads", "rmqbench/internal/strictyaml", true},
+		{"workloads/driver/wire", "rmqbench/workloads/language", true},
+		{"workloads/internal/judge", "rmqbench/workloads/language", true},
 		{"workloads/internal/judge", "rmqbench/workloads/internal/load", true},
 		{"workloads/internal/load", "rmqbench/profiles", false},
 		{"workloads/internal/load", "rmqbench/refbroker/remoting", true},

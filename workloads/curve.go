@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads/internal/format"
 )
 
 // curveLevels are the characters of a curve, from empty to full.
@@ -24,16 +25,16 @@ func (p *Plan) Curve(width, height int) i18n.Message {
 	height = min(max(height, 2), 100)
 	mean, high := p.columnRates(width)
 	top := slices.Max(high)
-	gutter := len(formatRate(top))
+	gutter := len(format.Rate(top))
 	var b strings.Builder
 	for row := height; row > 0; row-- {
 		label, edge := "", '│'
 		switch {
 		case row == height:
-			label = formatRate(top)
+			label = format.Rate(top)
 			edge = '┤'
 		case row == (height+1)/2 && height > 4:
-			label = formatRate(top * float64(row) / float64(height))
+			label = format.Rate(top * float64(row) / float64(height))
 			edge = '┤'
 		}
 
@@ -184,7 +185,7 @@ func (p *Plan) timeAxis(width int) string {
 func (p *Plan) closedLoopNote() i18n.Message {
 	var names []string
 	for _, ph := range p.Phases {
-		if ph.hasClosedLoop() {
+		if ph.HasClosedLoop() {
 			names = append(names, ph.Name)
 		}
 	}

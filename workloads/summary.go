@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -8,6 +9,8 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/profiles/faults"
+	"rmqbench/workloads/internal/format"
 )
 
 // Summary describes what a run of the plan would do: the phases with planned counts and
@@ -62,7 +65,7 @@ func (p *Plan) Summary() i18n.Message {
 	}
 
 	length := i18n.Sprintf("%s at most", p.Duration().String())
-	top := i18n.Plain(formatRate(peak))
+	top := i18n.Plain(format.Rate(peak))
 	if slices.ContainsFunc(p.Phases, Phase.Unbounded) {
 		length = i18n.Sprintf("for as long as the target takes")
 	}
@@ -71,7 +74,7 @@ func (p *Plan) Summary() i18n.Message {
 	}
 
 	b.Printf("In total %s messages%s, about %s of bodies, %s; peak %s; seed %d.\n",
-		formatCount(messages), closedLoops, formatSize(bytes), length, top, p.Seed)
+		format.Count(messages), closedLoops, format.Size(bytes), length, top, p.Seed)
 	b.Printf("The run is invalid when the generator is more than %s late (p99) or drops more than %g%% of the messages "+
 		"while it is late.\n",
 		p.Limits.LatenessP99, p.Limits.DropShare*100)
@@ -81,10 +84,10 @@ func (p *Plan) Summary() i18n.Message {
 // DescribeFiles returns a sentence for each of Shadowing and DataFiles.
 func (p *Plan) DescribeFiles() (all []i18n.Message) {
 	for _, file := range p.Shadowing {
-		all = append(all, i18n.Sprintf("The file %s is used, not the built-in workload of that name.", printable(file)))
+		all = append(all, i18n.Sprintf("The file %s is used, not the built-in workload of that name.", i18n.Printable(file)))
 	}
 	for _, file := range p.DataFiles {
-		all = append(all, i18n.Sprintf("The workload reads this file for sending: %s", printable(file)))
+		all = append(all, i18n.Sprintf("The workload reads this file for sending: %s", i18n.Printable(file)))
 	}
 	return all
 }
@@ -103,7 +106,7 @@ func (p *Plan) writePhaseTable(b *i18n.Builder) (messages, bytes, peak float64) 
 		n, at := 0., 0.
 		var arrivals []i18n.Message
 		for _, a := range phase.Arrivals {
-			planned := phase.plannedOf(a)
+			planned := phase.Planned(a)
 			n += planned
 			at += a.Peak()
 			bytes += planned * size[a.Producer]
@@ -148,22 +151,18 @@ func (ph Phase) describeArrivals(arrivals []i18n.Message) i18n.Message {
 	return i18n.Join(arrivals, ", ")
 }
 
-func (ph Phase) hasUnknownCount() bool { return ph.Messages == 0 && ph.hasClosedLoop() }
-
-func (ph Phase) hasClosedLoop() bool {
-	return slices.ContainsFunc(ph.Arrivals, func(a Arrivals) bool { return a.Process == Closed })
-}
+func (ph Phase) hasUnknownCount() bool { return ph.Messages == 0 && ph.HasClosedLoop() }
 
 // formatMessageCount returns the number of messages of a phase as text. The number for closed
 // loops is not known.
 func (ph Phase) formatMessageCount(n float64) i18n.Message {
 	switch {
 	case !ph.hasUnknownCount():
-		return i18n.Plain(formatCount(n))
+		return i18n.Plain(format.Count(n))
 	case n == 0:
 		return i18n.Sprintf("unknown")
 	}
-	return i18n.Plain(formatCount(n) + " +")
+	return i18n.Plain(format.Count(n) + " +")
 }
 
 // maxListedRates is the number of rates up to which a summary lists them all.
@@ -175,11 +174,11 @@ func (a Arrivals) describe(length time.Duration) i18n.Message {
 	case a.Max:
 		return i18n.Sprintf("as fast as the target acknowledges")
 	case a.Process == Closed && a.Think.Kind != "":
-		return i18n.Sprintf("closed loop of %s, think %s", plural(a.Concurrency, "sender"), a.Think.describe(formatMicros))
+		return i18n.Sprintf("closed loop of %s, think %s", format.Plural(a.Concurrency, "sender"), a.Think.describe(format.Micros))
 	case a.Process == Closed:
-		return i18n.Sprintf("closed loop of %s", plural(a.Concurrency, "sender"))
+		return i18n.Sprintf("closed loop of %s", format.Plural(a.Concurrency, "sender"))
 	case a.Process == Trace:
-		return i18n.Sprintf("a recorded trace, up to %s", formatRate(a.Peak()))
+		return i18n.Sprintf("a recorded trace, up to %s", format.Rate(a.Peak()))
 	}
 
 	var rates []string
@@ -189,19 +188,19 @@ func (a Arrivals) describe(length time.Duration) i18n.Message {
 
 		switch {
 		case i == 0:
-			rates = append(rates, formatRate(r.PerSecond))
+			rates = append(rates, format.Rate(r.PerSecond))
 		case r.PerSecond == a.Rate[i-1].PerSecond:
 		case r.At == a.Rate[i-1].At: // a step
-			rates = append(rates, " | "+formatRate(r.PerSecond))
+			rates = append(rates, " | "+format.Rate(r.PerSecond))
 		default:
-			rates = append(rates, " → "+formatRate(r.PerSecond))
+			rates = append(rates, " → "+format.Rate(r.PerSecond))
 		}
 	}
 
 	text := i18n.Plain(strings.Join(rates, ""))
 	if len(rates) > maxListedRates {
 		text = i18n.Sprintf("%s to %s in %d points, mean %s",
-			formatRate(lowest), formatRate(a.Peak()), len(a.Rate), formatRate(a.Planned(length)/length.Seconds()))
+			format.Rate(lowest), format.Rate(a.Peak()), len(a.Rate), format.Rate(a.Planned(length)/length.Seconds()))
 	}
 	if a.Process == Poisson {
 		text = i18n.Sprintf("%s, poisson", text)
@@ -210,14 +209,14 @@ func (a Arrivals) describe(length time.Duration) i18n.Message {
 	return text
 }
 
-func (d Dist) describe(format func(float64) string) i18n.Message {
+func (d Dist) describe(show func(float64) string) i18n.Message {
 	switch d.Kind {
 	case DistUniform:
-		return i18n.Sprintf("%s to %s", format(d.A), format(d.B))
+		return i18n.Sprintf("%s to %s", show(d.A), show(d.B))
 	case DistExponential:
-		return i18n.Sprintf("exponential, mean %s", format(d.A))
+		return i18n.Sprintf("exponential, mean %s", show(d.A))
 	case DistLogNormal:
-		return i18n.Sprintf("log-normal, median %s, sigma %g", format(d.A), d.B)
+		return i18n.Sprintf("log-normal, median %s, sigma %g", show(d.A), d.B)
 	case DistEmpirical:
 		minimum := math.Inf(1)
 		maximum := 0.
@@ -225,10 +224,10 @@ func (d Dist) describe(format func(float64) string) i18n.Message {
 			minimum = min(minimum, v.Value)
 			maximum = max(maximum, v.Value)
 		}
-		return i18n.Sprintf("%s from %s to %s", plural(len(d.Values), "measured value"), format(minimum), format(maximum))
+		return i18n.Sprintf("%s from %s to %s", format.Plural(len(d.Values), "measured value"), show(minimum), show(maximum))
 	}
 
-	return i18n.Plain(format(d.A))
+	return i18n.Plain(show(d.A))
 }
 
 // writeGroups describes settings, producer groups and consumer groups, one per line.
@@ -236,18 +235,18 @@ func (p *Plan) writeGroups(b *i18n.Builder) {
 	if len(p.Broker) > 0 {
 		var all []string
 		for _, key := range slices.Sorted(maps.Keys(p.Broker)) {
-			all = append(all, key+"="+printable(p.Broker[key]))
+			all = append(all, key+"="+i18n.Printable(p.Broker[key]))
 		}
 		b.Printf("broker settings: %s\n", strings.Join(all, ", "))
 	}
 
 	for _, g := range p.Producers {
-		b.Printf("producer group %s: %s to %s (%s), %s\n", g.Name, plural(g.Count, "connection"), g.Topic,
+		b.Printf("producer group %s: %s to %s (%s), %s\n", g.Name, format.Plural(g.Count, "connection"), g.Topic,
 			p.TopicOf(g.Topic).describe(), i18n.Join(g.traits(), ", "))
 	}
 
 	for _, c := range p.Consumers {
-		b.Printf("consumer group %s: %s of %s, %s\n", c.Name, plural(c.Members, "member"), c.Topic,
+		b.Printf("consumer group %s: %s of %s, %s\n", c.Name, format.Plural(c.Members, "member"), c.Topic,
 			i18n.Join(c.traits(), ", "))
 	}
 
@@ -256,7 +255,7 @@ func (p *Plan) writeGroups(b *i18n.Builder) {
 
 // traits describes the messages of a group.
 func (g *Producer) traits() []i18n.Message {
-	all := []i18n.Message{i18n.Sprintf("%s of %s", g.Size.describe(formatSize), g.Content.describe())}
+	all := []i18n.Message{i18n.Sprintf("%s of %s", g.Size.describe(format.Size), g.Content.describe())}
 	add := func(found bool, format string, args ...any) {
 		if found {
 			all = append(all, i18n.Sprintf(format, args...))
@@ -266,13 +265,13 @@ func (g *Producer) traits() []i18n.Message {
 	switch g.Keys.Kind {
 	case KeyNone:
 	case KeyFlow:
-		add(true, "keys that go through %s, %s at a time", strings.Join(g.Keys.Steps, " → "), formatCount(float64(g.Keys.Open)))
+		add(true, "keys that go through %s, %s at a time", strings.Join(g.Keys.Steps, " → "), format.Count(float64(g.Keys.Open)))
 	default:
 		add(true, "%s keys", g.Keys.Kind)
 	}
 
 	add(g.Ordered, "in order of their keys")
-	add(len(g.Tags) > 0, "%s", plural(len(g.Tags), "tag"))
+	add(len(g.Tags) > 0, "%s", format.Plural(len(g.Tags), "tag"))
 
 	for _, q := range g.Properties {
 		add(true, "property %s", q.describe())
@@ -280,12 +279,12 @@ func (g *Producer) traits() []i18n.Message {
 
 	add(g.Batch > 1, "batches of %d", g.Batch)
 	if a := g.AutoBatch; a != nil {
-		add(true, "batches of up to %s, %s or %d messages", a.Linger, formatSize(float64(a.Bytes)), a.Messages)
+		add(true, "batches of up to %s, %s or %d messages", a.Linger, format.Size(float64(a.Bytes)), a.Messages)
 	}
 
 	add(g.OneWay, "one-way")
-	add(g.Compression != "", "compressed with %s from %s", g.Compression, formatSize(float64(g.MinCompressed())))
-	add(g.Delay.enabled(), "%s", g.Delay.describe())
+	add(g.Compression != "", "compressed with %s from %s", g.Compression, format.Size(float64(g.MinCompressed())))
+	add(g.Delay.Enabled(), "%s", g.Delay.describe())
 	add(g.Transaction.Enabled(), "%s", g.Transaction.describe())
 	add(g.Priority != nil, "priorities")
 	add(g.Request, "request-reply")
@@ -295,11 +294,11 @@ func (g *Producer) traits() []i18n.Message {
 func (c *Content) describe() i18n.Message {
 	switch {
 	case c.Kind == ContentFile:
-		return i18n.Sprintf("file %s", printable(c.Path))
+		return i18n.Sprintf("file %s", i18n.Printable(c.Path))
 	case c.AtRandom:
-		return i18n.Sprintf("%s from %s, at random", plural(len(c.Records), "message"), printable(c.Path))
+		return i18n.Sprintf("%s from %s, at random", format.Plural(len(c.Records), "message"), i18n.Printable(c.Path))
 	case c.Records != nil:
-		return i18n.Sprintf("%s from %s, in order", plural(len(c.Records), "message"), printable(c.Path))
+		return i18n.Sprintf("%s from %s, in order", format.Plural(len(c.Records), "message"), i18n.Printable(c.Path))
 	}
 
 	return i18n.Plain(string(c.Kind))
@@ -307,10 +306,10 @@ func (c *Content) describe() i18n.Message {
 
 func (q *Property) describe() i18n.Message {
 	if q.Number.Kind != "" {
-		return i18n.Sprintf("%s %s", q.Name, q.Number.describe(numbers.format))
+		return i18n.Sprintf("%s %s", q.Name, q.Number.describe(format.Number))
 	}
 	if len(q.Values) == 1 {
-		return i18n.Plain(q.Name + " " + printable(q.Values[0].Name))
+		return i18n.Plain(q.Name + " " + i18n.Printable(q.Values[0].Name))
 	}
 	return i18n.Sprintf("%s of %d values", q.Name, len(q.Values))
 }
@@ -318,13 +317,13 @@ func (q *Property) describe() i18n.Message {
 func (d Delay) describe() i18n.Message {
 	text := i18n.Sprintf("delayed by level %d", d.Level)
 	if d.FromStart {
-		text = i18n.Sprintf("due %s after the start", formatMicros(d.After.A))
+		text = i18n.Sprintf("due %s after the start", format.Micros(d.After.A))
 	} else if d.Level == 0 {
-		text = i18n.Sprintf("delayed by %s", d.After.describe(formatMicros))
+		text = i18n.Sprintf("delayed by %s", d.After.describe(format.Micros))
 	}
 
 	if d.Share < 1 {
-		text = i18n.Sprintf("%s of them %s", formatPercent(d.Share), text)
+		text = i18n.Sprintf("%s of them %s", format.Percent(d.Share), text)
 	}
 	return text
 }
@@ -336,13 +335,13 @@ func (t Transaction) describe() i18n.Message {
 		what  i18n.Message
 	}{{t.Commit, i18n.Sprintf("committed")}, {t.Rollback, i18n.Sprintf("rolled back")}, {t.Unknown, i18n.Sprintf("left open")}} {
 		if o.share > 0 {
-			all = append(all, i18n.Sprintf("%s %s", formatPercent(o.share), o.what))
+			all = append(all, i18n.Sprintf("%s %s", format.Percent(o.share), o.what))
 		}
 	}
 
 	text := i18n.Sprintf("in transactions: %s", i18n.Join(all, ", "))
 	if t.Unknown > 0 {
-		text = i18n.Sprintf("%s (%s of these committed by the check)", text, formatPercent(t.CheckCommit))
+		text = i18n.Sprintf("%s (%s of these committed by the check)", text, format.Percent(t.CheckCommit))
 	}
 	return text
 }
@@ -351,10 +350,10 @@ func (t Transaction) describe() i18n.Message {
 func (c *Consumer) traits() []i18n.Message {
 	all := []i18n.Message{i18n.Sprintf("tags %s", c.Tags)}
 	if c.SQL != "" {
-		all[0] = i18n.Sprintf("messages where %s", printable(c.SQL))
+		all[0] = i18n.Sprintf("messages where %s", i18n.Printable(c.SQL))
 	}
 
-	all = append(all, i18n.Sprintf("processing %s", c.Processing.describe(formatMicros)))
+	all = append(all, i18n.Sprintf("processing %s", c.Processing.describe(format.Micros)))
 	add := func(found bool, format string, args ...any) {
 		if found {
 			all = append(all, i18n.Sprintf(format, args...))
@@ -369,20 +368,20 @@ func (c *Consumer) traits() []i18n.Message {
 	add(c.Fail.Share > 0, "%s", c.Fail.describe())
 	add(c.MaxReconsume != DefaultMaxReconsume, "dead letter after %s", formatRetries(c.MaxReconsume))
 	add(c.Pause.Period > 0, "all pause for %s every %s", c.Pause.For, c.Pause.Period)
-	add(c.Slow.Members > 0, "%s %g times as slow", plural(c.Slow.Members, "member"), c.Slow.Factor)
+	add(c.Slow.Members > 0, "%s %g times as slow", format.Plural(c.Slow.Members, "member"), c.Slow.Factor)
 	add(c.Churn.Period > 0, "one member away for %s every %s", c.Churn.For, c.Churn.Period)
-	add(c.Reply.Kind != "", "replies with %s", c.Reply.describe(formatSize))
+	add(c.Reply.Kind != "", "replies with %s", c.Reply.describe(format.Size))
 	return all
 }
 
 func (f Fail) describe() i18n.Message {
 	switch f.Attempts {
 	case -1:
-		return i18n.Sprintf("fails %s always", formatPercent(f.Share))
+		return i18n.Sprintf("fails %s always", format.Percent(f.Share))
 	case 1:
-		return i18n.Sprintf("fails %s once", formatPercent(f.Share))
+		return i18n.Sprintf("fails %s once", format.Percent(f.Share))
 	}
-	return i18n.Sprintf("fails %s, %d times each", formatPercent(f.Share), f.Attempts)
+	return i18n.Sprintf("fails %s, %d times each", format.Percent(f.Share), f.Attempts)
 }
 
 // writeEvents lists the events of the phases.
@@ -420,7 +419,7 @@ func (e Event) describe() i18n.Message {
 
 	var all []i18n.Message
 	for _, group := range slices.Sorted(maps.Keys(e.Members)) {
-		all = append(all, i18n.Sprintf("consumer group %s has %s", group, plural(e.Members[group], "member")))
+		all = append(all, i18n.Sprintf("consumer group %s has %s", group, format.Plural(e.Members[group], "member")))
 	}
 
 	return i18n.Join(all, ", ")
@@ -446,4 +445,41 @@ func formatRetries(n int) i18n.Message {
 		return i18n.Sprintf("1 retry")
 	}
 	return i18n.Sprintf("%d retries", n)
+}
+
+func describeFault(f *faults.Fault) i18n.Message {
+	after := i18n.Sprintf("started again after %s", f.For)
+	if f.For == 0 {
+		after = i18n.Sprintf("started again at once")
+	}
+
+	link := i18n.Sprintf("between %s and all others", f.Target)
+	if len(f.Peers) > 0 {
+		link = i18n.Sprintf("between %s and %s", f.Target, strings.Join(f.Peers, ", "))
+	}
+
+	link = i18n.Sprintf("%s%s", link, map[string]i18n.Message{faults.Out: i18n.Sprintf(", for what it sends,"),
+		faults.In: i18n.Sprintf(", for what it receives,")}[f.Way])
+	switch f.Action {
+	case faults.Freeze:
+		return i18n.Sprintf("%s is frozen for %s", f.Target, f.For)
+	case faults.Kill:
+		return i18n.Sprintf("%s is killed, and %s", f.Target, after)
+	case faults.PowerCut:
+		return i18n.Sprintf("the power of %s is cut for %s", f.Target, f.For)
+	case faults.Corrupt:
+		return i18n.Sprintf("%s is stopped, has files damaged (%s), and is %s", f.Target, cmp.Or(f.Damage, faults.BitFlip), after)
+	case faults.Partition:
+		return i18n.Sprintf("the network %s is cut for %s", link, f.For)
+	case faults.Delay:
+		return i18n.Sprintf("the network %s is slower by %s for %s", link, f.By, f.For)
+	case faults.Loss:
+		return i18n.Sprintf("the network %s loses %s of the packets for %s", link, format.Percent(f.Share), f.For)
+	case faults.FullDisk:
+		return i18n.Sprintf("the disk of %s is full for %s", f.Target, f.For)
+	case faults.SlowDisk:
+		return i18n.Sprintf("each disk sync of %s takes %s longer for %s", f.Target, f.By, f.For)
+	}
+
+	return i18n.Sprintf("%s is stopped, and %s", f.Target, after)
 }

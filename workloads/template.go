@@ -1,7 +1,6 @@
 package workloads
 
 import (
-	"cmp"
 	"encoding/csv"
 	"math"
 	"regexp"
@@ -10,6 +9,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads/internal/format"
 )
 
 // Field is the name of a placeholder in a template.
@@ -65,7 +65,7 @@ func ParseTemplate(text string) ([]Segment, error) {
 	all = append(all, Segment{Text: text[from:]})
 	for _, s := range all {
 		if start := unclosedPlaceholder.FindString(s.Text); start != "" {
-			return nil, i18n.Errorf("the placeholder that begins with %s is not closed by `}}`", quote(start))
+			return nil, i18n.Errorf("the placeholder that begins with %s is not closed by `}}`", i18n.Quote(start))
 		}
 	}
 
@@ -79,7 +79,7 @@ func (s *Segment) parsePlaceholder(text string) error {
 	case s.Field == FieldRandom:
 		if !s.parseBounds(strings.Fields(arguments)) {
 			return i18n.Errorf("%s needs the lowest and the highest number, of at most 15 digits, as in `{{random 1 100}}` or "+
-				"`{{random 0.01 99.99}}`", quote(text))
+				"`{{random 0.01 99.99}}`", i18n.Quote(text))
 		}
 	case s.Field == FieldChoice:
 		r := csv.NewReader(strings.NewReader(arguments))
@@ -87,10 +87,10 @@ func (s *Segment) parsePlaceholder(text string) error {
 		r.TrimLeadingSpace = true
 		var err error
 		if s.Choices, err = r.Read(); err != nil {
-			return i18n.Errorf("%s needs words or quoted texts, as in `{{choice app web \"point of sale\"}}`", quote(text))
+			return i18n.Errorf("%s needs words or quoted texts, as in `{{choice app web \"point of sale\"}}`", i18n.Quote(text))
 		}
 	case arguments != "" || !slices.Contains(placeholders, "{{"+name+"}}"):
-		return errorWithHint(i18n.Sprintf("the template has no placeholder %s", quote(text)), oneOf(placeholders))
+		return i18n.Sprintf("the template has no placeholder %s", i18n.Quote(text)).And(format.OneOf(placeholders)).Err()
 	}
 
 	return nil
@@ -123,52 +123,4 @@ func (s *Segment) parseBounds(bounds []string) bool {
 // AppendNumber appends n, a value of FieldRandom from Low to High, with its decimals.
 func (s *Segment) AppendNumber(b []byte, n int64) []byte {
 	return strconv.AppendFloat(b, float64(n)/math.Pow10(s.Decimals), 'f', s.Decimals, 64)
-}
-
-// extremes returns the shortest and the longest value of the placeholder in the messages of a group.
-func (s *Segment) extremes(p *Producer) (shortest, longest string) {
-	var values []string
-	switch s.Field {
-	case FieldKey:
-		if p.Keys.Kind != KeyNone {
-			values = []string{p.Keys.Prefix + "1", p.Keys.Prefix + strconv.Itoa(cmp.Or(p.Keys.Count, MaxMessages))}
-		}
-	case FieldSequence:
-		values = []string{"1", strconv.Itoa(MaxMessages)}
-	case FieldProducer:
-		values = []string{"1", strconv.Itoa(p.Count)}
-	case FieldStep:
-		values = p.Keys.Steps
-	case FieldUUID:
-		values = []string{"f81d4fae-7dec-41d0-a765-00a0c91e6bf6"}
-	case FieldTime:
-		values = []string{TimeLayout}
-	case FieldUnixMillis:
-		values = []string{"1700000000000"}
-	case FieldRandom:
-		for _, n := range []int64{s.Low, s.High, min(max(0, s.Low), s.High)} {
-			values = append(values, string(s.AppendNumber(nil, n)))
-		}
-	case FieldChoice:
-		values = s.Choices
-	}
-
-	if len(values) == 0 {
-		return "", ""
-	}
-
-	byLength := func(a, b string) int { return len(a) - len(b) }
-	return slices.MinFunc(values, byLength), slices.MaxFunc(values, byLength)
-}
-
-// fillTemplate returns the shortest and the longest text that the group's template can give. The template must be valid.
-func (p *Producer) fillTemplate() (shortest, longest string) {
-	var short, long strings.Builder
-	segments, _ := ParseTemplate(p.Content.Template)
-	for _, s := range segments {
-		a, b := s.extremes(p)
-		short.WriteString(s.Text + a)
-		long.WriteString(s.Text + b)
-	}
-	return short.String(), long.String()
 }

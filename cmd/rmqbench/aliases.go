@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 // This file has the other names of flags and commands. Scripts may use them, but the help does not list them.
@@ -20,13 +20,13 @@ func resolveFlagAlias(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 
 // newImport is `init` for a workload of the OpenMessaging Benchmark, but prints the result.
 func newImport(s *state) *cobra.Command {
-	var opt workloads.Options
+	var opt language.Options
 	cmd := &cobra.Command{
 		Use:    "import FILE",
 		Hidden: true,
 		Args:   oneArgument(i18n.Sprintf("FILE, a workload of the OpenMessaging Benchmark")),
 		RunE: func(_ *cobra.Command, args []string) error {
-			text, err := workloads.Import(args[0], opt)
+			text, err := language.Import(args[0], opt)
 			if err != nil {
 				return usageError(err)
 			}
@@ -44,6 +44,6 @@ func newSchema(s *state) *cobra.Command {
 		Use:    "schema",
 		Hidden: true,
 		Args:   noArguments,
-		RunE:   func(*cobra.Command, []string) error { return s.printf("%s", workloads.Schema) },
+		RunE:   func(*cobra.Command, []string) error { return s.printf("%s", language.Schema) },
 	}
 }

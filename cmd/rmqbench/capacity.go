@@ -14,8 +14,8 @@ import (
 	capacityreport "rmqbench/report/capacity"
 	"rmqbench/report/locale"
 	"rmqbench/results"
-	"rmqbench/workloads"
 	"rmqbench/workloads/capacity"
+	"rmqbench/workloads/language"
 	"rmqbench/workloads/runner"
 )
 
@@ -96,19 +96,19 @@ func (f *capacityFlags) planInputs() (results.CapacityInputs, error) {
 	in := results.CapacityInputs{Backlog: float64(f.backlog)}
 	var err error
 	if f.target != "" {
-		if in.Target, err = workloads.ParseRate(f.target); err != nil || in.Target <= 0 || in.Target > maxPlanRate {
+		if in.Target, err = language.ParseRate(f.target); err != nil || in.Target <= 0 || in.Target > maxPlanRate {
 			return in, flagError("target", f.target, err,
 				i18n.Sprintf("a rate above 0 and up to a billion per second, for example 200k/s"))
 		}
 	}
 
-	if in.Headroom, err = workloads.ParseShare(f.headroom); err != nil || in.Headroom < 0 || in.Headroom > 0.95 {
+	if in.Headroom, err = language.ParseShare(f.headroom); err != nil || in.Headroom < 0 || in.Headroom > 0.95 {
 		return in, flagError("headroom", f.headroom, err, i18n.Sprintf("a share from 0%% to 95%%"))
 	}
-	if in.Retention, err = workloads.ParseTime(f.retention); err != nil || in.Retention == 0 || in.Retention > maxPlanSeconds {
+	if in.Retention, err = language.ParseTime(f.retention); err != nil || in.Retention == 0 || in.Retention > maxPlanSeconds {
 		return in, flagError("retention", f.retention, err, i18n.Sprintf("a time above 0 and up to ten years"))
 	}
-	if in.Outage, err = workloads.ParseTime(f.outage); err != nil || in.Outage > maxPlanSeconds {
+	if in.Outage, err = language.ParseTime(f.outage); err != nil || in.Outage > maxPlanSeconds {
 		return in, flagError("outage", f.outage, err, i18n.Sprintf("a time of up to ten years"))
 	}
 	if f.backlog < 0 {
@@ -120,12 +120,12 @@ func (f *capacityFlags) planInputs() (results.CapacityInputs, error) {
 
 func (f *capacityFlags) searchBounds() (maxRate, tolerance float64, err error) {
 	if f.maxRate != "" {
-		if maxRate, err = workloads.ParseRate(f.maxRate); err != nil || maxRate <= 0 {
+		if maxRate, err = language.ParseRate(f.maxRate); err != nil || maxRate <= 0 {
 			return 0, 0, flagError("max-rate", f.maxRate, err, i18n.Sprintf("a rate above 0, for example 50k/s"))
 		}
 	}
 
-	if tolerance, err = workloads.ParseShare(f.tolerance); err != nil || tolerance < 0.005 || tolerance > 1 {
+	if tolerance, err = language.ParseShare(f.tolerance); err != nil || tolerance < 0.005 || tolerance > 1 {
 		return 0, 0, flagError("tolerance", f.tolerance, err, i18n.Sprintf("a share from 0.5%% to 100%%"))
 	}
 	if f.maxTime <= 0 {

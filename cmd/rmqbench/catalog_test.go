@@ -152,10 +152,10 @@ func (s *sourceTexts) scanCall(call *ast.CallExpr, formatAt map[string]int) {
 		s.t.Errorf("%s: %s cannot be translated; use i18n.Errorf", place, name)
 	case name == "i18n.Join" && isLiteral:
 		s.addFormat("%s"+last+"%s", "%s"+last+"%s", place)
-	case method == "Plural" && isLiteral:
+	case method == "Plural" && name != "format.Plural" && isLiteral:
 		s.addFormat("%s "+last, "%s "+last, place)
 		fallthrough
-	case name == "plural" && isLiteral:
+	case (name == "plural" || name == "format.Plural") && isLiteral:
 		s.addFormat("%s "+last+"s", "%s "+last+"s", place)
 	case method == "Term" && isLiteral:
 		s.addTerm(last, place)

@@ -19,7 +19,7 @@ import (
 	"rmqbench/report/compare"
 	"rmqbench/report/locale"
 	"rmqbench/results"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 	"rmqbench/workloads/runner"
 )
 
@@ -167,8 +167,8 @@ func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) erro
 
 // isWorkload reports whether a workload of that name exists, valid or not.
 func isWorkload(name string) bool {
-	_, err := workloads.Load(name, workloads.Options{})
-	return !errors.As(err, new(*workloads.NotFoundError))
+	_, err := language.Load(name, language.Options{})
+	return !errors.As(err, new(*language.NotFoundError))
 }
 
 // compareWorkloads runs the variants and compares them, separately for each workload. Runs that are invalid or
@@ -271,7 +271,7 @@ func withForceHint(err error) error { return i18n.Errorf("%w --force compares th
 
 // explainNotFound rewords the error for an unknown workload, which may have been meant as a run.
 func explainNotFound(name string, err error) error {
-	if !errors.As(err, new(*workloads.NotFoundError)) {
+	if !errors.As(err, new(*language.NotFoundError)) {
 		return err
 	}
 	return usagef(

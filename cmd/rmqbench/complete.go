@@ -9,7 +9,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 // completeSet completes one part of the path of --set at a time, and then its value.
@@ -44,7 +44,7 @@ func completeSet(cmd *cobra.Command, args []string, toComplete string) ([]cobra.
 			}
 		}
 	} else if workload != "" && !strings.HasPrefix(path, "broker.") {
-		keys, values = workloads.Completions(workload, parts)
+		keys, values = language.Completions(workload, parts)
 	}
 
 	if hasValue {

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/workloads"
 	"rmqbench/workloads/derive"
+	"rmqbench/workloads/language"
 	"rmqbench/workloads/runner"
 )
 
@@ -50,7 +50,7 @@ func (s *state) deriveWorkload(ctx context.Context, d *deriveFlags, f *runFlags,
 		return usagef("--%s wants a value", "from-topic")
 	}
 
-	file := workloads.ReduceName(d.topics[0]) + ".yaml"
+	file := language.ReduceName(d.topics[0]) + ".yaml"
 	if len(args) == 1 {
 		file = args[0]
 	}

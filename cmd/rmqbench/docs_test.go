@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 	"rmqbench/workloads/runner"
 )
 
@@ -43,7 +43,7 @@ func documented(t *testing.T, page string) (all [][]string) {
 	return all
 }
 
-var builtInWorkloads = sync.OnceValue(workloads.Library)
+var builtInWorkloads = sync.OnceValue(language.Library)
 
 // isRunnable reports whether a command runs a built-in workload and has no placeholders.
 func isRunnable(args []string) bool {
@@ -53,7 +53,7 @@ func isRunnable(args []string) bool {
 	own := func(arg string) bool { return strings.ContainsAny(arg, "…$") || strings.HasSuffix(arg, ".yaml") }
 	name := strings.TrimSuffix(filepath.Base(args[1]), ".yaml") + ".yaml"
 	return !slices.ContainsFunc(args[2:], own) &&
-		slices.ContainsFunc(builtInWorkloads(), func(e workloads.Entry) bool { return e.Name == name })
+		slices.ContainsFunc(builtInWorkloads(), func(e language.Entry) bool { return e.Name == name })
 }
 
 // The flags of every documented command exist, and its dry run succeeds.

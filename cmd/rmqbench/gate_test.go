@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"rmqbench/results"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 // TestGate creates a baseline, gates runs against it, and checks the message and exit code of each failure.
@@ -138,7 +138,7 @@ func TestBaselinesOfTheLibrary(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		plan, err := workloads.Load(b.Workload.Name, workloads.Options{})
+		plan, err := language.Load(b.Workload.Name, language.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 func newInit(s *state) *cobra.Command {
@@ -43,10 +43,10 @@ func newInit(s *state) *cobra.Command {
 				return usagef("--%s needs --from-topic", onlyWithTopic[i])
 			}
 			if len(args) == 0 {
-				return usagef("want NAME, for example: rmqbench init flashsale\n%s", workloads.ListLibrary())
+				return usagef("want NAME, for example: rmqbench init flashsale\n%s", language.ListLibrary())
 			}
 
-			file, text, err := editableWorkload(args[0], workloads.Options{Set: f.set})
+			file, text, err := editableWorkload(args[0], language.Options{Set: f.set})
 			if err != nil {
 				return usageError(err)
 			}
@@ -72,10 +72,10 @@ func newInit(s *state) *cobra.Command {
 }
 
 // editableWorkload returns the default file name and the text of a built-in workload, or of a translated one.
-func editableWorkload(name string, opt workloads.Options) (file, text string, err error) {
-	file, text, err = workloads.Standalone(name)
+func editableWorkload(name string, opt language.Options) (file, text string, err error) {
+	file, text, err = language.Standalone(name)
 	if isFile(name) {
-		if translated, failed := workloads.Import(name, opt); failed == nil || err != nil {
+		if translated, failed := language.Import(name, opt); failed == nil || err != nil {
 			return "my.yaml", translated, failed
 		}
 	}

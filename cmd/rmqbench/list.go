@@ -6,7 +6,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 type listEntry struct {
@@ -42,7 +42,7 @@ func newList(s *state) *cobra.Command {
 // listGroups returns a table for each kind of built-in workload and profile.
 func listGroups() i18n.Message {
 	var load, faults, running, ofGo, ofJava, others i18n.Builder
-	for _, e := range workloads.Library() {
+	for _, e := range language.Library() {
 		group := &load
 		if e.HasFaults {
 			group = &faults
@@ -76,7 +76,7 @@ func listGroups() i18n.Message {
 
 func libraryWorkloads() []listEntry {
 	var all []listEntry
-	for _, e := range workloads.Library() {
+	for _, e := range language.Library() {
 		all = append(all, listEntry{e.Name, e.Description})
 	}
 	return all

@@ -7,13 +7,13 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/language"
 )
 
 // quickWorkload is the workload of a run without a file. Its flags become values of --set, so that the run is
 // recorded, resumed and reproduced like any other.
-const quickWorkload = workloads.LibraryPrefix + "quick"
+const quickWorkload = language.LibraryPrefix + "quick"
 
 // noGroup is the value of --group for a run without a consumer.
 const noGroup = "none"
@@ -96,8 +96,8 @@ func (f *runFlags) chooseWorkload(flags *pflag.FlagSet, args []string) (string, 
 	}
 
 	// An error in a flag is reported in the flag's terms. Others may depend on --set, and are reported later.
-	_, err := workloads.Load(quickWorkload, workloads.Options{Set: sets})
-	if all, ok := errors.AsType[*workloads.Errors](err); ok {
+	_, err := language.Load(quickWorkload, language.Options{Set: sets})
+	if all, ok := errors.AsType[*language.Errors](err); ok {
 		for _, e := range all.List {
 			if message, suggestion := e.Parts(); e.Set != "" {
 				return "", usagef("%s: %s", origin[sets[e.SetIndex()]], message.And(suggestion))

@@ -14,6 +14,7 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 // dryRunOf returns the plan and the target of a run, and its standard error.
@@ -174,14 +175,14 @@ func TestQuickShotErrors(t *testing.T) {
 func TestInit(t *testing.T) {
 	t.Parallel()
 
-	for _, e := range workloads.Library() {
+	for _, e := range language.Library() {
 		file := filepath.Join(t.TempDir(), e.Name)
 		if _, stderr, code := execute(t, "init", strings.TrimSuffix(e.Name, ".yaml"), file); code != exitOK {
 			t.Fatal(stderr)
 		}
 
-		got, err := workloads.Load(file, workloads.Options{})
-		want, _ := workloads.Load(e.Name, workloads.Options{})
+		got, err := language.Load(file, language.Options{})
+		want, _ := language.Load(e.Name, language.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,6 +11,7 @@ import (
 	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 	"rmqbench/workloads/runner"
 )
 
@@ -37,7 +38,7 @@ func newValidate(s *state) *cobra.Command {
 			case schema && len(args) > 0:
 				return usagef("--schema takes no WORKLOAD")
 			case schema:
-				return s.printf("%s", workloads.Schema)
+				return s.printf("%s", language.Schema)
 			case len(args) == 0:
 				return usagef("want %s", i18n.Sprintf("WORKLOAD, for example flashsale.yaml"))
 			case len(args) > 1:
@@ -84,11 +85,11 @@ func (s *state) checkWorkload(workload string, f *runFlags) (*workloads.Plan, i1
 
 // validation is the JSON of a workload. An invalid one has the errors in its text, or else one other error.
 type validation struct {
-	Valid  bool               `json:"valid"`
-	Plan   *workloads.Plan    `json:"plan,omitempty"`
-	File   string             `json:"file"`
-	Error  string             `json:"error,omitempty"`
-	Errors []*workloads.Error `json:"errors,omitempty"`
+	Valid  bool              `json:"valid"`
+	Plan   *workloads.Plan   `json:"plan,omitempty"`
+	File   string            `json:"file"`
+	Error  string            `json:"error,omitempty"`
+	Errors []*language.Error `json:"errors,omitempty"`
 }
 
 func (s *state) validate(workload string, f *runFlags) error {
@@ -117,7 +118,7 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 			code = cmp.Or(code, exitCode(err))
 			failed = failed + 1
 			text = i18n.Sprintf("%s: not valid\n%s\n", workload, err)
-			if problems, ok := errors.AsType[*workloads.Errors](err); ok {
+			if problems, ok := errors.AsType[*language.Errors](err); ok {
 				result.Errors = problems.List
 			} else {
 				result.Error = err.Error()
@@ -144,7 +145,7 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 
 // workloadError prints the errors of a workload file as JSON if requested. Otherwise it returns err.
 func (s *state) workloadError(err error, asJSON bool) error {
-	var problems *workloads.Errors
+	var problems *language.Errors
 	if !asJSON || !errors.As(err, &problems) {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/agnivade/levenshtein"
 
@@ -39,7 +38,7 @@ func (e *Error) Error() string { return e.Translatable().Text }
 func (e *Error) Headline() i18n.Message {
 	switch {
 	case e.Set != "":
-		return i18n.Sprintf("%s: %s", SetPrefix+Printable(e.Set), e.message)
+		return i18n.Sprintf("%s: %s", SetPrefix+i18n.Printable(e.Set), e.message)
 	case e.Line == 0:
 		return i18n.Sprintf("%s: %s", e.File, e.message)
 	}
@@ -97,9 +96,9 @@ func (e *Errors) Translatable() i18n.Message {
 	}
 
 	if n := len(e.List) + e.More; n != 1 {
-		b.Printf("%d errors in %s; nothing was started.", n, Printable(e.File))
+		b.Printf("%d errors in %s; nothing was started.", n, i18n.Printable(e.File))
 	} else {
-		b.Printf("1 error in %s; nothing was started.", Printable(e.File))
+		b.Printf("1 error in %s; nothing was started.", i18n.Printable(e.File))
 	}
 
 	return b.Message()
@@ -224,30 +223,7 @@ func excerpt(line string, column, width int) (text, carets string) {
 	if from == len(runes) {
 		carets += "^"
 	}
-	return head + Printable(string(runes)) + tail, carets
-}
-
-// Printable replaces each character that a terminal could interpret by one that takes one column.
-func Printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		switch {
-		case r == '\t':
-			return ' '
-		case unicode.IsPrint(r) || r == '\u3000':
-			return r
-		}
-		return '·'
-	}, s)
-}
-
-// Quote returns user input for an error message: in backquotes, printable, and truncated if it is long.
-func Quote(s string) string {
-	const maxRunes = 60
-	s = secret.ConcealText(s)
-	if r := []rune(s); len(r) > maxRunes {
-		s = string(r[:maxRunes]) + "…"
-	}
-	return "`" + Printable(s) + "`"
+	return head + i18n.Printable(string(runes)) + tail, carets
 }
 
 // Synonyms has, for words of a language, the words that users write in their place.

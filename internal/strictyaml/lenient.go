@@ -68,7 +68,7 @@ func (r *Reader) LenientNumber(mapping *Node, key string, def float64) float64 {
 		return v
 	}
 
-	r.Report(n.At, key, i18n.Sprintf("%s must be a number without a unit, found %s", Quote(key), n.Describe()), i18n.None)
+	r.Report(n.At, key, i18n.Sprintf("%s must be a number without a unit, found %s", i18n.Quote(key), n.Describe()), i18n.None)
 	r.Mute(n)
 	return def
 }
@@ -85,7 +85,7 @@ func (r *Reader) LenientBool(mapping *Node, key string) bool {
 		return true
 	case "false", "no", "off", "0":
 	default:
-		r.Report(n.At, key, i18n.Sprintf("%s must be true or false, found %s", Quote(key), n.Describe()), i18n.None)
+		r.Report(n.At, key, i18n.Sprintf("%s must be true or false, found %s", i18n.Quote(key), n.Describe()), i18n.None)
 	}
 
 	return false
@@ -98,7 +98,7 @@ func (r *Reader) LenientText(mapping *Node, key string) string {
 		return ""
 	}
 	if n.Kind > Scalar {
-		r.Report(n.At, key, i18n.Sprintf("%s must be %s, found %s", Quote(key), Scalar, n.Describe()), i18n.None)
+		r.Report(n.At, key, i18n.Sprintf("%s must be %s, found %s", i18n.Quote(key), Scalar, n.Describe()), i18n.None)
 	}
 	return strings.TrimSpace(n.Text)
 }

@@ -72,7 +72,7 @@ func (n *Node) Keys() (keys []string) {
 func (n *Node) Describe() i18n.Message {
 	switch {
 	case n.Kind == Scalar:
-		return i18n.Plain(Quote(n.Text))
+		return i18n.Plain(i18n.Quote(n.Text))
 	case n.Kind == List && len(n.Items) == 0:
 		return i18n.Sprintf("an empty list")
 	}

@@ -366,7 +366,7 @@ func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth 
 			if line > 0 {
 				hint = i18n.Sprintf("it is first used in line %d; give this one another name, or leave one out", line)
 			}
-			p.Report(key.At, key.Text, i18n.Sprintf("duplicate key %s", Quote(key.Text)), hint)
+			p.Report(key.At, key.Text, i18n.Sprintf("duplicate key %s", i18n.Quote(key.Text)), hint)
 			continue
 		}
 

@@ -2,7 +2,7 @@ package strictyaml
 
 import "testing"
 
-// The error messages are tested with the workload language, in workloads/testdata/errors.txt.
+// The error messages are tested with the workload language, in workloads/language/testdata/errors.txt.
 
 func TestScripts(t *testing.T) {
 	t.Parallel()

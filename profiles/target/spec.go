@@ -111,7 +111,7 @@ type Pods struct {
 	Namespace string // empty: that of the kubeconfig
 }
 
-// ProducerDefaults has the fields of workloads.ProducerDefaults.
+// ProducerDefaults has the fields of language.ProducerDefaults.
 type ProducerDefaults struct {
 	MaxInFlight  int
 	CompressFrom int

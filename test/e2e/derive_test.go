@@ -14,8 +14,8 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/language"
 )
 
 // TestDerive checks what does not depend on timing; TestSoakDeriveRoundTrip also runs the result.
@@ -24,7 +24,7 @@ func TestDerive(t *testing.T) {
 
 	s := newSource(t, harness.StartCluster(t, "go-single", nil), "--set", "scale=0.02", "--set", "phases.warm-up.duration=100ms")
 	stored := s.read(t, "orders")
-	plan, err := workloads.Load(s.derive(t, "--with-messages"), workloads.Options{})
+	plan, err := language.Load(s.derive(t, "--with-messages"), language.Options{})
 	harness.Must(t, err)
 	planned := plan.Phases[0].Arrivals[0].Planned(plan.Phases[0].Duration)
 	records := plan.Producers[0].Content.Records

@@ -8,7 +8,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/test/internal/harness"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 // libraryOverrides reduce built-in workloads to tests of a few seconds on a busy machine. Their thresholds on
@@ -37,7 +37,7 @@ func TestLibrary(t *testing.T) {
 	}
 
 	all := map[string]string{}
-	for _, entry := range workloads.Library() {
+	for _, entry := range language.Library() {
 		name := strings.TrimSuffix(entry.Name, ".yaml")
 		all[name] = name
 	}

@@ -11,6 +11,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 	"rmqbench/workloads/runner"
 )
 
@@ -175,7 +176,7 @@ func (s *Search) parseThresholds() error {
 func parseThreshold(plan *workloads.Plan, text string) (threshold, error) {
 	m := lagBounded.FindStringSubmatch(text)
 	if m == nil {
-		t, err := plan.ParseThreshold(text)
+		t, err := language.ParseThreshold(plan, text)
 		if err != nil && strings.Contains(strings.ToLower(text), "lag") {
 			err = i18n.Errorf("%w; the threshold for a lag is `lag bounded`", err)
 		}
@@ -185,7 +186,7 @@ func parseThreshold(plan *workloads.Plan, text string) (threshold, error) {
 	one := threshold{lag: true, Threshold: workloads.Threshold{Text: "lag bounded", Phase: m[1]}}
 	switch p := findPhase(plan, m[1]); {
 	case m[1] != "" && (p == nil || p.Warmup): // reuse the error for thresholds
-		_, err := plan.ParseThreshold(m[1] + ".send.p99 <= 1s")
+		_, err := language.ParseThreshold(plan, m[1]+".send.p99 <= 1s")
 		return one, err
 	case p != nil && len(p.Arrivals) == 0:
 		return one, i18n.Errorf("there would be no backlog: nothing is sent in phase %s", m[1])

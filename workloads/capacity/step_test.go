@@ -8,6 +8,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 	"rmqbench/workloads/runner"
 )
 
@@ -47,7 +48,7 @@ func TestStepThresholds(t *testing.T) {
 	const text = `producers: {shop: {}, desk: {}}
 phases: {rush: {duration: 10s, arrivals: {shop: 100/s, desk: 100/s}, thresholds: [send.rate >= 150/s, send.p99 <= 1s]}}
 thresholds: [{threshold: send.errorRate <= 5%, abortOnFail: true, delayAbortEval: 2s}]`
-	plan, err := workloads.Parse("x.yaml", []byte(text), nil)
+	plan, err := language.Parse("x.yaml", []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +60,7 @@ thresholds: [{threshold: send.errorRate <= 5%, abortOnFail: true, delayAbortEval
 	}
 	s.record = &results.Capacity{Phase: "rush"}
 
-	step, err := workloads.Parse("x.yaml", []byte(text), s.thresholdOverrides(s.stepThresholds()))
+	step, err := language.Parse("x.yaml", []byte(text), s.thresholdOverrides(s.stepThresholds()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -189,13 +190,13 @@ func TestStepKeepsTheLengthOfCountedPhases(t *testing.T) {
 
 	const text = `scale: 2
 phases: {warm-up: {messages: 100, arrivals: 100/s}, fill: {messages: 50, arrivals: max}, rush: {messages: 500, arrivals: 100/s}}`
-	plan, err := workloads.Parse("x.yaml", []byte(text), nil)
+	plan, err := language.Parse("x.yaml", []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	s := &Search{job: &runner.Job{Plan: plan}, baseRate: 100, record: &results.Capacity{Phase: "rush", Peak: 1}}
-	step, err := workloads.Parse("x.yaml", []byte(text), s.stepOverrides(Step{Rate: 400, Length: 3}))
+	step, err := language.Parse("x.yaml", []byte(text), s.stepOverrides(Step{Rate: 400, Length: 3}))
 	if err != nil {
 		t.Fatal(err)
 	}

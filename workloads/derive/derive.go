@@ -16,7 +16,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 // The budget of one call of Workload, which all topics share. Each queue also needs up to five requests of its own.
@@ -190,20 +190,20 @@ func (t *topic) explainEmpty(from, to time.Time) error {
 		t.name, formatTime(from), formatTime(to), formatTime(oldest), formatTime(cmp.Or(newest, oldest)))
 }
 
-// formatTime returns a time in a format that workloads.ParseTimestamp accepts.
+// formatTime returns a time in a format that language.ParseTimestamp accepts.
 func formatTime(t time.Time) string { return t.Local().Format(time.RFC3339) }
 
-// ParseRange parses "FROM,TO". Each is a timestamp (see workloads.ParseTimestamp), by default in the zone and on the day of now,
+// ParseRange parses "FROM,TO". Each is a timestamp (see language.ParseTimestamp), by default in the zone and on the day of now,
 // or "now", or a time before now such as "-2h".
 func ParseRange(text string, now time.Time) (from, to time.Time, err error) {
 	parse := func(text string) (time.Time, bool) {
 		text = strings.TrimSpace(text)
 		if ago, ok := strings.CutPrefix(text, "-"); ok {
-			seconds, err := workloads.ParseTime(ago)
+			seconds, err := language.ParseTime(ago)
 			return now.Add(-time.Duration(seconds * float64(time.Second))), err == nil
 		}
 
-		t, ok := workloads.ParseTimestamp(text, now.Location())
+		t, ok := language.ParseTimestamp(text, now.Location())
 		if text == "now" {
 			return now, true
 		} else if t.Year() == 0 {

@@ -21,6 +21,7 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/random"
+	"rmqbench/workloads/language"
 )
 
 var began = time.Date(2026, 11, 11, 20, 0, 0, 0, time.UTC)
@@ -151,7 +152,7 @@ func (b *fakeBroker) derive(t *testing.T, change func(*Config)) (r *Result, plan
 		}
 	}
 
-	if plan, err = workloads.Parse(filepath.Join(dir, "x.yaml"), []byte(r.Text), nil); err != nil {
+	if plan, err = language.Parse(filepath.Join(dir, "x.yaml"), []byte(r.Text), nil); err != nil {
 		t.Fatalf("%v\nin:\n%s", err, r.Text)
 	}
 	return r, plan, took, nil

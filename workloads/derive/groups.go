@@ -10,6 +10,7 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/language"
 )
 
 // group is a consumer group of a topic, as it is now. Brokers keep no history of groups.
@@ -57,7 +58,7 @@ func (c *cluster) readBrokerGroups(ctx context.Context, address string, first []
 		return nil, err
 	}
 
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(table.SubscriptionGroupTable)), workloads.IsSystemName)
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(table.SubscriptionGroupTable)), language.IsSystemName)
 	slices.SortStableFunc(names, func(a, b string) int { return min(0, slices.Index(first, b)) - min(0, slices.Index(first, a)) })
 	groups := map[string]group{}
 	var mu sync.Mutex

@@ -17,6 +17,7 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/payload"
+	"rmqbench/workloads/language"
 )
 
 const (
@@ -83,12 +84,12 @@ func (w *writer) writeList(prefix, brackets string, items []string) {
 
 // name returns an unused name that a workload may have, for one that a cluster has.
 func (w *writer) name(original string) string {
-	base := cmp.Or(workloads.ReduceName(original[strings.LastIndex(original, "%")+1:]), "unnamed") // without its namespace
-	if workloads.IsSystemName(base) || strings.EqualFold(base, "null") {                           // which is no value in YAML
+	base := cmp.Or(language.ReduceName(original[strings.LastIndex(original, "%")+1:]), "unnamed") // without its namespace
+	if language.IsSystemName(base) || strings.EqualFold(base, "null") {                           // which is no value in YAML
 		base = "my-" + base
 	}
 
-	name := workloads.ReduceName(base)
+	name := language.ReduceName(base)
 	for i := 2; w.taken[name]; i++ {
 		name = fmt.Sprintf("%.58s-%d", base, i)
 	}
@@ -226,7 +227,7 @@ func (w *writer) writeMessages(t *written) (hasKeys bool) {
 	hasKeys = true
 	for _, m := range messages {
 		// The last message of the sample may exceed its budget by any amount.
-		if line := encodeLine(&m.Record); file.Len()+len(line) <= workloads.MaxContentSize {
+		if line := encodeLine(&m.Record); file.Len()+len(line) <= language.MaxContentSize {
 			t.tags[m.Tag] = m.Tag
 			hasKeys = hasKeys && m.Key != ""
 			file.Write(line)
@@ -243,7 +244,7 @@ func (w *writer) writeMessages(t *written) (hasKeys bool) {
 	return hasKeys
 }
 
-// encodeLine returns a message as a workloads.RecordLine. The body is text if it is valid UTF-8 that needs few escapes.
+// encodeLine returns a message as a language.RecordLine. The body is text if it is valid UTF-8 that needs few escapes.
 func encodeLine(r *workloads.Record) []byte {
 	encode := func(v any) []byte {
 		var b bytes.Buffer
@@ -253,7 +254,7 @@ func encodeLine(r *workloads.Record) []byte {
 		return b.Bytes()
 	}
 
-	line := workloads.RecordLine{Key: r.Key, Tag: r.Tag, Properties: map[string]string{}, Body: encode(string(r.Body))}
+	line := language.RecordLine{Key: r.Key, Tag: r.Tag, Properties: map[string]string{}, Body: encode(string(r.Body))}
 	for _, p := range r.Properties {
 		line.Properties[p.Name] = p.Value
 	}
@@ -344,7 +345,7 @@ func (w *writer) writeTags(t *written) {
 			name = "other-tags"
 		case tag == "":
 			name = "no-tag"
-		case !workloads.IsTag(tag):
+		case !language.IsTag(tag):
 			name = fmt.Sprint("tag-", i+1)
 			w.note(i18n.Sprintf("%s is called %s in the workload.", oneLine(tag), name))
 		}
@@ -369,15 +370,15 @@ func (w *writer) writeTags(t *written) {
 // writeProperties writes the properties that most messages have, with fillers of their mean length.
 func (w *writer) writeProperties(s *sample) {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(s.properties)), func(name string) bool {
-		return !workloads.IsPropertyName(name) || s.share(s.properties[name].count) < 0.5
+		return !language.IsPropertyName(name) || s.share(s.properties[name].count) < 0.5
 	})
 
-	for i, name := range names[:min(len(names), workloads.MaxProperties)] {
+	for i, name := range names[:min(len(names), language.MaxProperties)] {
 		if i == 0 {
 			w.writef("    properties:   # only the lengths of their values are real\n")
 		}
 		use := s.properties[name]
-		w.writef("      %q: %s\n", name, strings.Repeat("x", min(use.bytes/use.count, workloads.MaxPropertyValue)))
+		w.writef("      %q: %s\n", name, strings.Repeat("x", min(use.bytes/use.count, language.MaxPropertyValue)))
 	}
 }
 

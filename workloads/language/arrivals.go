@@ -1,18 +1,19 @@
-package workloads
+package language
 
 import (
 	"fmt"
-	"iter"
 	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
 // readArrivals reads a rate, one arrival specification, or one of either for each producer group.
-func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
+func (d *decoder) readArrivals(o *object, length time.Duration) []workloads.Arrivals {
 	n := o.value("arrivals")
 	if n == nil {
 		return nil
@@ -36,7 +37,7 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 		return nil
 	}
 
-	var all []Arrivals
+	var all []workloads.Arrivals
 	o.eachNamed("arrivals", i18n.Sprintf("rates"), func(name string, at span, n *node) {
 		if !slices.Contains(d.producerNames(), name) {
 			if !d.incomplete {
@@ -47,7 +48,7 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 		}
 
 		d.hasArrivals[name], d.messageSize = true, d.plan.Producers[slices.Index(d.producerNames(), name)].Size.Mean()
-		var a Arrivals
+		var a workloads.Arrivals
 		if n.Kind == scalarNode {
 			a = d.readRateOrMax(n, path+"."+name, name)
 		} else {
@@ -60,11 +61,11 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 	return all
 }
 
-func (d *decoder) readRateOrMax(n *node, path, key string) Arrivals {
+func (d *decoder) readRateOrMax(n *node, path, key string) workloads.Arrivals {
 	if n.Text == "max" {
-		return Arrivals{Process: Closed, Max: true}
+		return workloads.Arrivals{Process: workloads.Closed, Max: true}
 	}
-	return Arrivals{Process: Constant, Rate: []RatePoint{{PerSecond: d.readRate(n, path, key)}}}
+	return workloads.Arrivals{Process: workloads.Constant, Rate: []workloads.RatePoint{{PerSecond: d.readRate(n, path, key)}}}
 }
 
 // isKeyedByProducer reports whether the keys of `arrivals` are names of producer groups, and not
@@ -87,12 +88,12 @@ func (d *decoder) producerNames() []string {
 }
 
 // assignToSoleProducer gives the arrivals to the producer group. It is an error if there are several.
-func (d *decoder) assignToSoleProducer(n *node, path string, a Arrivals) []Arrivals {
+func (d *decoder) assignToSoleProducer(n *node, path string, a workloads.Arrivals) []workloads.Arrivals {
 	names := d.producerNames()
 	if len(names) == 1 {
 		a.Producer = names[0]
 		d.hasArrivals[names[0]] = true
-		return []Arrivals{a}
+		return []workloads.Arrivals{a}
 	}
 
 	if len(names) > 1 {
@@ -106,9 +107,9 @@ func (d *decoder) assignToSoleProducer(n *node, path string, a Arrivals) []Arriv
 func arrivalForms() []string { return without(keysOf("demand"), "process") }
 
 // readArrivalSpec reads one form of arrivals, and the arrival process.
-func (d *decoder) readArrivalSpec(n *node, path string, what i18n.Message, length time.Duration) Arrivals {
+func (d *decoder) readArrivalSpec(n *node, path string, what i18n.Message, length time.Duration) workloads.Arrivals {
 	o := d.object(n, path, what, "demand")
-	a := Arrivals{Process: Process(o.word("process", string(Constant), choices("demand", "process")...))}
+	a := workloads.Arrivals{Process: workloads.Process(o.word("process", string(workloads.Constant), choices("demand", "process")...))}
 	form := o.exclusiveKey(arrivalForms()...)
 	if form == "" {
 		o.required("rate", i18n.Sprintf("for example `rate: 500/s`, or `ramp: {from: 100/s, to: 2000/s}`"))
@@ -120,7 +121,7 @@ func (d *decoder) readArrivalSpec(n *node, path string, what i18n.Message, lengt
 		d.readArrivalForm(o, form, v, &a, length)
 	}
 
-	if a.Process == Trace || a.Process == Closed {
+	if a.Process == workloads.Trace || a.Process == workloads.Closed {
 		if o.has("process") {
 			o.reject("process", i18n.Sprintf("%s and `process` exclude each other", quote(form)), i18n.Sprintf("leave out `process`"))
 		}
@@ -128,16 +129,16 @@ func (d *decoder) readArrivalSpec(n *node, path string, what i18n.Message, lengt
 	}
 
 	if len(a.Rate) == 0 {
-		a.Rate = []RatePoint{{}}
+		a.Rate = []workloads.RatePoint{{}}
 	}
 	return a
 }
 
-func (d *decoder) readArrivalForm(o *object, form string, n *node, a *Arrivals, length time.Duration) {
+func (d *decoder) readArrivalForm(o *object, form string, n *node, a *workloads.Arrivals, length time.Duration) {
 	path := o.pathTo(form)
 	switch form {
 	case "rate":
-		a.Rate = []RatePoint{{PerSecond: d.readRate(n, path, form)}}
+		a.Rate = []workloads.RatePoint{{PerSecond: d.readRate(n, path, form)}}
 	case "ramp":
 		a.Rate = d.readRamp(n, path, length)
 	case "steps":
@@ -151,7 +152,7 @@ func (d *decoder) readArrivalForm(o *object, form string, n *node, a *Arrivals, 
 	case "trace":
 		d.readTraceSpec(n, path, length, a)
 	case "closedLoop":
-		a.Process = Closed
+		a.Process = workloads.Closed
 		d.readClosedLoop(n, path, a)
 	}
 }
@@ -159,7 +160,7 @@ func (d *decoder) readArrivalForm(o *object, form string, n *node, a *Arrivals, 
 // readRate returns messages per second. It divides a rate in bytes by the mean size of the group's bodies.
 func (d *decoder) readRate(n *node, path, key string) (v float64) {
 	if strings.HasSuffix(strings.ToLower(n.Text), "b/s") {
-		size := max(d.messageSize, MinSize)
+		size := max(d.messageSize, workloads.MinSize)
 		v = d.readQuantity(n, path, key, byteRates, 0, 0, maxRate*size) / size
 	} else {
 		v = d.readQuantity(n, path, key, rates, 0, 0, maxRate)
@@ -167,13 +168,13 @@ func (d *decoder) readRate(n *node, path, key string) (v float64) {
 
 	v *= d.plan.Intensity
 	if v > maxRate {
-		d.Report(n.At, path, i18n.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.plan.Intensity, formatRate(v),
-			formatRate(maxRate)), i18n.None)
+		d.Report(n.At, path, i18n.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.plan.Intensity, format.Rate(v),
+			format.Rate(maxRate)), i18n.None)
 	}
 	return v
 }
 
-func (d *decoder) readRamp(n *node, path string, length time.Duration) []RatePoint {
+func (d *decoder) readRamp(n *node, path string, length time.Duration) []workloads.RatePoint {
 	o := d.object(n, path, i18n.Plain("`ramp`"), "ramp")
 	var ends [2]float64
 	for i, key := range []string{"from", "to"} {
@@ -181,11 +182,11 @@ func (d *decoder) readRamp(n *node, path string, length time.Duration) []RatePoi
 			ends[i] = d.readRate(v, o.pathTo(key), key)
 		}
 	}
-	return []RatePoint{{At: 0, PerSecond: ends[0]}, {At: length, PerSecond: ends[1]}}
+	return []workloads.RatePoint{{At: 0, PerSecond: ends[0]}, {At: length, PerSecond: ends[1]}}
 }
 
 // readSteps gives each rate an equal part of the phase.
-func (d *decoder) readSteps(n *node, path string, length time.Duration) []RatePoint {
+func (d *decoder) readSteps(n *node, path string, length time.Duration) []workloads.RatePoint {
 	if n.Kind != listNode || len(n.Items) == 0 {
 		d.reportWrongKind(n, path, i18n.Plain("`steps`"), i18n.Sprintf("a list of rates"),
 			i18n.Sprintf("for example `steps: [500/s, 1000/s, 2000/s]`"))
@@ -197,28 +198,28 @@ func (d *decoder) readSteps(n *node, path string, length time.Duration) []RatePo
 		return nil
 	}
 
-	var points []RatePoint
+	var points []workloads.RatePoint
 	for i, item := range n.Items {
 		r := d.readRate(item, fmt.Sprintf("%s.%d", path, i), "steps")
 		from := time.Duration(float64(length) * float64(i) / float64(len(n.Items)))
 		if i > 0 {
-			points = append(points, RatePoint{At: from, PerSecond: points[len(points)-1].PerSecond})
+			points = append(points, workloads.RatePoint{At: from, PerSecond: points[len(points)-1].PerSecond})
 		}
-		points = append(points, RatePoint{At: from, PerSecond: r})
+		points = append(points, workloads.RatePoint{At: from, PerSecond: r})
 	}
 
 	return points
 }
 
 // readPoints reads a list of {at, rate}, between which the rate is interpolated linearly.
-func (d *decoder) readPoints(n *node, path string, length time.Duration) []RatePoint {
+func (d *decoder) readPoints(n *node, path string, length time.Duration) []workloads.RatePoint {
 	hint := i18n.Sprintf("for example `points: [{at: 0s, rate: 100/s}, {at: 10s, rate: 2000/s}]`")
 	if n.Kind != listNode || len(n.Items) == 0 || len(n.Items) > maxPoints {
 		d.reportWrongKind(n, path, i18n.Plain("`points`"), i18n.Sprintf("a list of times and rates"), hint)
 		return nil
 	}
 
-	var points []RatePoint
+	var points []workloads.RatePoint
 	for i, item := range n.Items {
 		o := d.object(item, fmt.Sprintf("%s.%d", path, i), i18n.Sprintf("a point"), "point")
 		at := o.required("at", hint)
@@ -227,7 +228,7 @@ func (d *decoder) readPoints(n *node, path string, length time.Duration) []RateP
 			continue
 		}
 
-		p := RatePoint{At: d.readPhaseTime(o, "at"), PerSecond: d.readRate(rate, o.pathTo("rate"), "rate")}
+		p := workloads.RatePoint{At: d.readPhaseTime(o, "at"), PerSecond: d.readRate(rate, o.pathTo("rate"), "rate")}
 		if length > 0 && p.At > length && !d.lengthDerived {
 			d.Report(at.At, o.pathTo("at"),
 				i18n.Sprintf("%s is after the end of the phase (%s)", quote(at.Text), d.unscaled(length)), i18n.None)
@@ -245,7 +246,7 @@ func (d *decoder) readPoints(n *node, path string, length time.Duration) []RateP
 
 // readPhaseTime reads a time within the phase. `scale` changes it together with the phase.
 func (d *decoder) readPhaseTime(o *object, key string) time.Duration {
-	return d.scaled(o.duration(key, 0, 0, maxPhase))
+	return d.scaled(o.duration(key, 0, 0, workloads.MaxDuration))
 }
 
 func (d *decoder) scaled(t time.Duration) time.Duration {
@@ -264,76 +265,9 @@ func (d *decoder) unscaled(t time.Duration) time.Duration {
 	return time.Duration(float64(t) / d.scale).Round(time.Microsecond)
 }
 
-// Planned returns the number of arrivals in a phase of that length: the integral of the rate. It need not be a
-// whole number, and a Poisson process varies around it. For a trace it is the number of recorded arrivals. For
-// a closed loop it is 0, because the number depends on the target's latency.
-func (a Arrivals) Planned(length time.Duration) float64 {
-	n := a.integral(length)
-	if exact := float64(a.Messages); exact > 0 && n > exact-0.5 {
-		return exact
-	}
-	return n
-}
-
-func (a Arrivals) integral(length time.Duration) float64 {
-	if a.Process == Trace {
-		n, _ := slices.BinarySearch(a.Times, length)
-		return float64(n)
-	}
-
-	total := 0.
-	for start, end := range a.segments(0, length) {
-		total += (start.PerSecond + end.PerSecond) / 2 * (end.At - start.At).Seconds()
-	}
-
-	return total
-}
-
-// segments yields the ends of each linear piece of the rate between two times of the phase. The rate is constant
-// before the first point and after the last one.
-func (a Arrivals) segments(from, to time.Duration) iter.Seq2[RatePoint, RatePoint] {
-	return func(yield func(start, end RatePoint) bool) {
-		for i := 0; len(a.Rate) > 0 && i <= len(a.Rate); i++ {
-			p := a.Rate[max(i-1, 0)]
-			q := a.Rate[min(i, len(a.Rate)-1)]
-			switch i {
-			case 0:
-				p.At = 0
-			case len(a.Rate):
-				q.At = to
-			}
-
-			at := func(t time.Duration) RatePoint {
-				return RatePoint{t, p.PerSecond + (q.PerSecond-p.PerSecond)*float64(t-p.At)/float64(q.At-p.At)}
-			}
-			if lo, hi := max(p.At, from), min(q.At, to); lo < hi && !yield(at(lo), at(hi)) {
-				return
-			}
-		}
-	}
-}
-
-// Peak returns the highest rate per second; for a trace, the messages of its busiest
-// second.
-func (a Arrivals) Peak() float64 {
-	peak := 0.
-	for from, to := 0, 0; to < len(a.Times); to++ {
-		for a.Times[to]-a.Times[from] >= time.Second {
-			from++
-		}
-		peak = max(peak, float64(to-from+1))
-	}
-
-	for _, p := range a.Rate {
-		peak = max(peak, p.PerSecond)
-	}
-
-	return peak
-}
-
 // readBursts reads a base rate with periodic bursts. The burst ends each period, so that the phase starts at
 // the base rate.
-func (d *decoder) readBursts(n *node, path string, length time.Duration) []RatePoint {
+func (d *decoder) readBursts(n *node, path string, length time.Duration) []workloads.RatePoint {
 	hint := i18n.Sprintf("for example `bursts: {rate: 100/s, burst: 2000/s, every: 10s, for: 1s}`")
 	o := d.object(n, path, i18n.Plain("`bursts`"), "bursts")
 	burst := o.required("burst", hint)
@@ -349,24 +283,24 @@ func (d *decoder) readBursts(n *node, path string, length time.Duration) []RateP
 		base = d.readRate(v, o.pathTo("rate"), "rate")
 	}
 
-	period := d.scaled(o.duration("every", time.Second, time.Millisecond, maxPhase))
-	width := d.scaled(o.duration("for", time.Millisecond, time.Millisecond, maxPhase))
+	period := d.scaled(o.duration("every", time.Second, time.Millisecond, workloads.MaxDuration))
+	width := d.scaled(o.duration("for", time.Millisecond, time.Millisecond, workloads.MaxDuration))
 	switch {
 	case width >= period:
 		d.Report(duration.At, o.pathTo("for"),
 			i18n.Sprintf("%s is not shorter than the period of %s", quote(duration.Text), d.unscaled(period)), hint)
 		return nil
 	case length/period > maxSegments/4:
-		d.Report(every.At, o.pathTo("every"), i18n.Sprintf("the phase has more than %s bursts", formatCount(maxSegments/4)),
+		d.Report(every.At, o.pathTo("every"), i18n.Sprintf("the phase has more than %s bursts", format.Count(maxSegments/4)),
 			i18n.Sprintf("make the period longer, or the phase shorter"))
 		return nil
 	}
 
-	var points []RatePoint
+	var points []workloads.RatePoint
 	for start := time.Duration(0); start < length; start += period {
 		rise := start + period - width
 		fall := start + period
-		points = append(points, RatePoint{start, base}, RatePoint{rise, base}, RatePoint{rise, high}, RatePoint{fall, high})
+		points = append(points, workloads.RatePoint{start, base}, workloads.RatePoint{rise, base}, workloads.RatePoint{rise, high}, workloads.RatePoint{fall, high})
 	}
 
 	return points
@@ -397,7 +331,7 @@ func (w wave) integral(t float64) float64 {
 }
 
 // readSine reads a compressed daily cycle, and approximates it by linear segments.
-func (d *decoder) readSine(n *node, path string, length time.Duration) []RatePoint {
+func (d *decoder) readSine(n *node, path string, length time.Duration) []workloads.RatePoint {
 	hint := i18n.Sprintf("for example `sine: {low: 100/s, high: 2000/s, day: 60s, peakAt: 20h}`")
 	o := d.object(n, path, i18n.Plain("`sine`"), "sine")
 	low := o.required("low", hint)
@@ -408,7 +342,7 @@ func (d *decoder) readSine(n *node, path string, length time.Duration) []RatePoi
 
 	day := length
 	if o.has("day") {
-		day = d.scaled(o.duration("day", time.Second, 100*time.Millisecond, maxPhase))
+		day = d.scaled(o.duration("day", time.Second, 100*time.Millisecond, workloads.MaxDuration))
 	}
 
 	w := wave{low: d.readRate(low, o.pathTo("low"), "low"), high: d.readRate(high, o.pathTo("high"), "high"), day: day.Seconds()}
@@ -419,7 +353,7 @@ func (d *decoder) readSine(n *node, path string, length time.Duration) []RatePoi
 		d.Report(high.At, o.pathTo("high"), i18n.Sprintf("`low` is greater than `high`"), hint)
 	case length.Seconds()/w.day*segmentsPerDay > maxSegments:
 		d.Report(o.fields["day"].At, o.pathTo("day"),
-			i18n.Sprintf("the phase has more than %s days", formatCount(maxSegments/segmentsPerDay)),
+			i18n.Sprintf("the phase has more than %s days", format.Count(maxSegments/segmentsPerDay)),
 			i18n.Sprintf("make the day longer, or the phase shorter"))
 	default:
 		return w.points(length)
@@ -430,17 +364,17 @@ func (d *decoder) readSine(n *node, path string, length time.Duration) []RatePoi
 
 // points returns linear segments with as many messages as the wave, within sineTolerance. A phase that covers
 // only a trough needs more segments for that.
-func (w wave) points(length time.Duration) []RatePoint {
+func (w wave) points(length time.Duration) []workloads.RatePoint {
 	n := int(math.Ceil(length.Seconds() / w.day * segmentsPerDay))
 	want := w.integral(length.Seconds())
 	for ; ; n *= 2 {
-		points := make([]RatePoint, n+1)
+		points := make([]workloads.RatePoint, n+1)
 		for i := range points {
 			at := time.Duration(float64(length) * float64(i) / float64(n))
-			points[i] = RatePoint{at, max(0, w.at(at.Seconds()))}
+			points[i] = workloads.RatePoint{at, max(0, w.at(at.Seconds()))}
 		}
 
-		planned := Arrivals{Rate: points}.Planned(length)
+		planned := workloads.Arrivals{Rate: points}.Planned(length)
 		if math.Abs(planned-want) <= sineTolerance*want || 2*n > maxSegments {
 			return points
 		}
@@ -448,7 +382,7 @@ func (w wave) points(length time.Duration) []RatePoint {
 }
 
 // readClosedLoop reads `64` or `{concurrency: 64, think: 10ms}`.
-func (d *decoder) readClosedLoop(n *node, path string, a *Arrivals) {
+func (d *decoder) readClosedLoop(n *node, path string, a *workloads.Arrivals) {
 	hint := i18n.Sprintf("for example `closedLoop: 64` or `closedLoop: {concurrency: 64, think: 10ms}`")
 	const maximum = maxInstances * maxInFlight
 	if n.Kind == scalarNode {
@@ -465,17 +399,5 @@ func (d *decoder) readClosedLoop(n *node, path string, a *Arrivals) {
 		a.Concurrency = o.integer("concurrency", 1, 1, maximum)
 	}
 
-	a.Think = d.readDist(o, "think", times, Dist{}, 0, float64(maxProcessing)/1e3)
-}
-
-// ScalableRates returns the mean and peak rate per second of those arrivals in the phase that Intensity scales,
-// which excludes traces of single arrivals, and closed loops.
-func (ph Phase) ScalableRates() (mean, peak float64) {
-	for _, a := range ph.Arrivals {
-		if a.Process == Constant || a.Process == Poisson {
-			mean += a.Planned(ph.Duration) / ph.Duration.Seconds()
-			peak += a.Peak()
-		}
-	}
-	return mean, peak
+	a.Think = d.readDist(o, "think", times, workloads.Dist{}, 0, float64(maxProcessing)/1e3)
 }

@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"regexp"
@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
 )
 
 // A workload may come from a stranger, so its broker settings are limited to an allow list. No value can spell a path,
@@ -78,7 +79,7 @@ func (d *decoder) setBroker(key, value string) {
 // enableSQLFilters enables SQL filters in brokers that the run starts: they are off by default.
 func (d *decoder) enableSQLFilters() {
 	const key = "enablePropertyFilter"
-	if _, set := d.plan.Broker[key]; !set && d.plan.Uses(SQLFilters) {
+	if _, set := d.plan.Broker[key]; !set && d.plan.Uses(workloads.SQLFilters) {
 		d.setBroker(key, "true")
 	}
 }

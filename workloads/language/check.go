@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"slices"
@@ -7,6 +7,8 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
 // checkPlan reports the errors that involve more than one section. It skips checks that would only repeat an
@@ -51,7 +53,7 @@ func (d *decoder) checkTopics(root *node) {
 	}
 
 	for _, e := range topics.Entries {
-		read := slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == e.Key })
+		read := slices.ContainsFunc(d.plan.Consumers, func(c workloads.Consumer) bool { return c.Topic == e.Key })
 		if len(d.producersOf(e.Key)) == 0 && !read {
 			d.Report(e.At, "topics."+e.Key, i18n.Sprintf("topic %s is not used", quote(e.Key)),
 				i18n.Sprintf("write its name as the `topic` of a producer group, or leave it out"))
@@ -64,8 +66,8 @@ func (d *decoder) checkLoad(root *node) {
 	total, measured := 0., 0.
 	for _, p := range d.plan.Phases {
 		for _, a := range p.Arrivals {
-			n := p.plannedOf(a)
-			if a.Process == Closed {
+			n := p.Planned(a)
+			if a.Process == workloads.Closed {
 				n = max(n, 1) // the number is not known; at least one
 			}
 			total += n
@@ -85,20 +87,20 @@ func (d *decoder) checkLoad(root *node) {
 	}
 
 	switch length := d.plan.Duration(); {
-	case total > MaxMessages:
-		d.Report(at, "phases", i18n.Sprintf("the phases send %s messages; the ledger can account for at most %s", formatCount(total),
-			formatCount(MaxMessages)), i18n.Sprintf("lower the rates or the durations, or set `intensity` or `scale`"))
+	case total > workloads.MaxMessages:
+		d.Report(at, "phases", i18n.Sprintf("the phases send %s messages; the ledger can account for at most %s", format.Count(total),
+			format.Count(workloads.MaxMessages)), i18n.Sprintf("lower the rates or the durations, or set `intensity` or `scale`"))
 	case measured < 1:
 		d.Report(at, "phases", i18n.Sprintf("there is nothing to measure: no message is sent outside the warm-up"),
 			i18n.Sprintf("give a phase `arrivals`, for example `arrivals: 500/s`"))
-	case d.plan.Intensity != 1 && !slices.ContainsFunc(d.plan.Phases, func(p Phase) bool {
+	case d.plan.Intensity != 1 && !slices.ContainsFunc(d.plan.Phases, func(p workloads.Phase) bool {
 		mean, _ := p.ScalableRates()
 		return mean > 0
 	}):
 		d.Report(at, "phases", i18n.Sprintf("`intensity` multiplies rates, and no phase has one"),
 			i18n.Sprintf("leave it out; it does not change `max`, closed loops or traces of single arrivals"))
-	case length > maxPhase:
-		d.Report(at, "phases", i18n.Sprintf("the phases take %s; at most %s is possible", length, maxPhase), i18n.None)
+	case length > workloads.MaxDuration:
+		d.Report(at, "phases", i18n.Sprintf("the phases take %s; at most %s is possible", length, workloads.MaxDuration), i18n.None)
 	}
 }
 
@@ -118,7 +120,7 @@ func (d *decoder) checkGroups(root *node) {
 	for _, p := range d.plan.Producers {
 		at := spanOf(root, "producers", p.Name)
 		path := "producers." + p.Name
-		replies := func(c Consumer) bool { return c.Topic == p.Topic && c.Reply.Kind != "" }
+		replies := func(c workloads.Consumer) bool { return c.Topic == p.Topic && c.Reply.Kind != "" }
 		if p.Request && !slices.ContainsFunc(d.plan.Consumers, replies) {
 			d.Report(at, path, i18n.Sprintf("no consumer group replies to the requests of producer group %s", quote(p.Name)),
 				i18n.Sprintf("give a consumer group of topic %s a `reply`, for example `reply: 128B`", quote(p.Topic)))
@@ -133,10 +135,10 @@ func (d *decoder) checkGroups(root *node) {
 }
 
 // checkConcurrency reports closed loops without responses, or with more senders than may be in flight.
-func (d *decoder) checkConcurrency(p Producer, at span, path string) {
+func (d *decoder) checkConcurrency(p workloads.Producer, at span, path string) {
 	for _, ph := range d.plan.Phases {
 		for _, a := range ph.Arrivals {
-			if a.Producer == p.Name && a.Process == Closed && p.OneWay {
+			if a.Producer == p.Name && a.Process == workloads.Closed && p.OneWay {
 				d.Report(at, path,
 					i18n.Sprintf("phase %s waits for responses, and producer group %s sends one-way", quote(ph.Name), quote(p.Name)),
 					i18n.Sprintf("give the phase a rate in place of `max` or `closedLoop`"))
@@ -146,23 +148,12 @@ func (d *decoder) checkConcurrency(p Producer, at span, path string) {
 			if a.Producer == p.Name && a.Concurrency > p.Count*p.MaxInFlight {
 				d.Report(at, path,
 					i18n.Sprintf("phase %s needs %s senders, but producer group %s allows only %s in flight", quote(ph.Name),
-						formatCount(float64(a.Concurrency)), quote(p.Name), formatCount(float64(p.Count*p.MaxInFlight))),
+						format.Count(float64(a.Concurrency)), quote(p.Name), format.Count(float64(p.Count*p.MaxInFlight))),
 					i18n.Sprintf("raise `count` or `maxInFlight`, or lower `closedLoop`"))
 				return
 			}
 		}
 	}
-}
-
-// MaxMembers returns the most members that a group has at the start or after an event.
-func (p *Plan) MaxMembers(c *Consumer) int {
-	members := c.Members
-	for _, phase := range p.Phases {
-		for _, event := range phase.Events {
-			members = max(members, event.Members[c.Name])
-		}
-	}
-	return members
 }
 
 // spanOf returns the position of a name in a section, or that of the file if it is not there.
@@ -176,9 +167,9 @@ func spanOf(root *node, section, name string) span {
 }
 
 // explainMissing returns an error message if the metric of t needs a feature that the plan lacks.
-func (p *Plan) explainMissing(t Threshold) (message, hint i18n.Message) {
+func explainMissing(p *workloads.Plan, t workloads.Threshold) (message, hint i18n.Message) {
 	in := func(words ...string) bool { return slices.Contains(words, t.Metric) || slices.Contains(words, t.Op) }
-	isReadBack := slices.Contains(defaultCounts, t.Metric) && p.canCount(t.Metric)
+	isReadBack := slices.Contains(defaultCounts, t.Metric) && canCount(p, t.Metric)
 	needsReaders := in("receive", "delivery") || (t.Def().Has(results.NeedsConsumers|results.ByGroup) && !isReadBack)
 	switch {
 	case p.ConsumesOnly():
@@ -189,19 +180,19 @@ func (p *Plan) explainMissing(t Threshold) (message, hint i18n.Message) {
 	case needsReaders && len(p.Consumers) == 0:
 		return i18n.Sprintf("%s needs a consumer group, and there is none", quote(t.Text)),
 			i18n.Sprintf("add `consumers`, or leave out the threshold")
-	case in("outOfOrder") && !slices.ContainsFunc(p.Producers, func(g Producer) bool { return g.Ordered }):
+	case in("outOfOrder") && !slices.ContainsFunc(p.Producers, func(g workloads.Producer) bool { return g.Ordered }):
 		return i18n.Sprintf("`outOfOrder` needs ordered messages, and no producer group sends any"),
 			i18n.Sprintf("write `ordered: true` and `keys: uniform` in a producer group, or leave out the threshold")
-	case in("delivery", "early") && !p.Uses(DelayLevels, Timers):
+	case in("delivery", "early") && !p.Uses(workloads.DelayLevels, workloads.Timers):
 		return i18n.Sprintf("%s needs delayed messages, and no producer group has a `delay`", quote(t.Text)),
 			i18n.Sprintf("write `delay: 5s` in a producer group, or leave out the threshold")
-	case in("rolledBack", "visible") && !p.Uses(Transactions):
+	case in("rolledBack", "visible") && !p.Uses(workloads.Transactions):
 		return i18n.Sprintf("%s needs transactions, and no producer group has any", quote(t.Metric)),
 			i18n.Sprintf("write `transaction: {commit: 90%%, rollback: 10%%}` in a producer group, or leave out the threshold")
-	case in("reply") && !p.Uses(Requests):
+	case in("reply") && !p.Uses(workloads.Requests):
 		return i18n.Sprintf("`reply` needs requests, and no producer group sends any"),
 			i18n.Sprintf("write `request: true` in a producer group, or leave out the threshold")
-	case in("replayed", "notReplayed") && !p.Uses(Rewinds):
+	case in("replayed", "notReplayed") && !p.Uses(workloads.Rewinds):
 		return i18n.Sprintf("%s needs a rewind, and no phase has one", quote(t.Metric)),
 			i18n.Sprintf("add one to the `events` of a phase, or leave out the threshold")
 	}
@@ -210,7 +201,7 @@ func (p *Plan) explainMissing(t Threshold) (message, hint i18n.Message) {
 }
 
 // checkThreshold reports a threshold that could never be checked.
-func (d *decoder) checkThreshold(t Threshold, c position) {
+func (d *decoder) checkThreshold(t workloads.Threshold, c position) {
 	if message, hint := d.explainUnmeasurable(t); !message.IsZero() {
 		d.Report(c.at, c.path, message, hint)
 		return
@@ -221,8 +212,8 @@ func (d *decoder) checkThreshold(t Threshold, c position) {
 }
 
 // explainUnmeasurable returns an error message if t could not be checked even with longer phases.
-func (d *decoder) explainUnmeasurable(t Threshold) (message, hint i18n.Message) {
-	message, hint = d.plan.explainMissing(t)
+func (d *decoder) explainUnmeasurable(t workloads.Threshold) (message, hint i18n.Message) {
+	message, hint = explainMissing(d.plan, t)
 	if !message.IsZero() {
 		return message, hint
 	}
@@ -230,7 +221,7 @@ func (d *decoder) explainUnmeasurable(t Threshold) (message, hint i18n.Message) 
 	for _, p := range d.plan.Phases {
 		if p.Name == t.Phase && p.Warmup {
 			return i18n.Sprintf("%s is a warm-up phase, which thresholds do not apply to", quote(t.Phase)),
-				i18n.Sprintf("name another phase; %s", oneOf(d.measuredPhases()))
+				i18n.Sprintf("name another phase; %s", format.OneOf(d.measuredPhases()))
 		}
 	}
 
@@ -241,7 +232,7 @@ func (d *decoder) explainUnmeasurable(t Threshold) (message, hint i18n.Message) 
 }
 
 // describeScope names the phase of t, or the whole workload.
-func (t Threshold) describeScope() i18n.Message {
+func describeScope(t workloads.Threshold) i18n.Message {
 	if t.Phase == "" {
 		return i18n.Sprintf("the workload")
 	}
@@ -249,11 +240,11 @@ func (t Threshold) describeScope() i18n.Message {
 }
 
 // checkSamples reports a percentile for which there will be too few messages.
-func (d *decoder) checkSamples(t Threshold, c position) {
+func (d *decoder) checkSamples(t workloads.Threshold, c position) {
 	planned, length, known := d.plannedSamples(t)
 	q, _ := results.Percentile(t.Metric)
 
-	where := t.describeScope()
+	where := describeScope(t)
 	required := float64(results.MinSamples(q))
 	switch {
 	case !known:
@@ -261,30 +252,30 @@ func (d *decoder) checkSamples(t Threshold, c position) {
 		message, hint := d.explainNoSamples(t)
 		d.Report(c.at, c.path, message, hint)
 	case t.Window > 0 && planned*t.Window.Seconds()/length.Seconds() < required:
-		d.Report(c.at, c.path, i18n.Sprintf("%s needs %s messages; %s plans %s in %s", quote(t.Metric), formatCount(required), where,
-			formatCount(planned*t.Window.Seconds()/length.Seconds()), t.Window),
+		d.Report(c.at, c.path, i18n.Sprintf("%s needs %s messages; %s plans %s in %s", quote(t.Metric), format.Count(required), where,
+			format.Count(planned*t.Window.Seconds()/length.Seconds()), t.Window),
 			i18n.Sprintf("use a lower percentile or a longer window, or plan more messages"))
 	case planned < required:
-		d.Report(c.at, c.path, i18n.Sprintf("%s needs %s messages; %s plans %s", quote(t.Metric), formatCount(required), where,
-			formatCount(planned)), i18n.Sprintf("use a lower percentile, or plan more messages"))
+		d.Report(c.at, c.path, i18n.Sprintf("%s needs %s messages; %s plans %s", quote(t.Metric), format.Count(required), where,
+			format.Count(planned)), i18n.Sprintf("use a lower percentile, or plan more messages"))
 	}
 }
 
 // explainNoSamples returns the error message for a threshold without any samples.
-func (d *decoder) explainNoSamples(t Threshold) (message, hint i18n.Message) {
-	of := Threshold{Op: t.Op, Metric: "count", Phase: t.Phase, Group: t.Group}
-	if sent, _, _ := d.plannedSamples(Threshold{Op: t.Op, Metric: "errorRate", Phase: t.Phase, Group: t.Group}); sent >= 1 {
+func (d *decoder) explainNoSamples(t workloads.Threshold) (message, hint i18n.Message) {
+	of := workloads.Threshold{Op: t.Op, Metric: "count", Phase: t.Phase, Group: t.Group}
+	if sent, _, _ := d.plannedSamples(workloads.Threshold{Op: t.Op, Metric: "errorRate", Phase: t.Phase, Group: t.Group}); sent >= 1 {
 		if acked, _, _ := d.plannedSamples(of); acked < 1 {
 			return i18n.Sprintf("%s would have no samples: one-way sends are not acknowledged", quote(t.Op+"."+t.Metric)),
 				i18n.Sprintf("measure them at a consumer group, for example with `receive.rate` or `receive.p99`")
 		}
 	} else {
 		if t.Group != "" {
-			return i18n.Sprintf("no message of group %s is sent in %s, so %s has no value there", quote(t.Group), t.describeScope(),
+			return i18n.Sprintf("no message of group %s is sent in %s, so %s has no value there", quote(t.Group), describeScope(t),
 				quote(t.Metric)), i18n.Sprintf("name another phase or group")
 		}
-		return i18n.Sprintf("nothing is sent in %s, so %s has no value there", t.describeScope(), quote(t.Metric)),
-			oneOf(d.measuredPhases())
+		return i18n.Sprintf("nothing is sent in %s, so %s has no value there", describeScope(t), quote(t.Metric)),
+			format.OneOf(d.measuredPhases())
 	}
 
 	kind := i18n.Sprintf("requests")
@@ -300,9 +291,9 @@ func (d *decoder) explainNoSamples(t Threshold) (message, hint i18n.Message) {
 
 // plannedSamples returns the number of messages that a threshold covers, and the time over which they are sent.
 // known is false if the number depends on a closed loop.
-func (d *decoder) plannedSamples(t Threshold) (planned float64, length time.Duration, known bool) {
+func (d *decoder) plannedSamples(t workloads.Threshold) (planned float64, length time.Duration, known bool) {
 	known = !d.consumesOnly
-	drains := slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { return p.Name == t.Phase && p.Drain })
+	drains := slices.ContainsFunc(d.plan.Phases, func(p workloads.Phase) bool { return p.Name == t.Phase && p.Drain })
 	if (t.Metric == "rate" || t.Metric == "byteRate") && (t.Op == "receive" || t.Op == "delivery") && !drains {
 		t.Phase = "" // consumers also receive the messages of earlier phases
 	}
@@ -318,7 +309,7 @@ func (d *decoder) plannedSamples(t Threshold) (planned float64, length time.Dura
 		for _, a := range p.Arrivals {
 			share := d.shareOf(t, a.Producer)
 			planned += a.Planned(p.Duration) * share
-			known = known && (a.Process != Closed || share == 0)
+			known = known && (a.Process != workloads.Closed || share == 0)
 		}
 	}
 
@@ -326,7 +317,7 @@ func (d *decoder) plannedSamples(t Threshold) (planned float64, length time.Dura
 }
 
 // shareOf returns the share of a producer group's messages that a threshold covers.
-func (d *decoder) shareOf(t Threshold, producer string) float64 {
+func (d *decoder) shareOf(t workloads.Threshold, producer string) float64 {
 	i := slices.Index(d.producerNames(), producer)
 	if i < 0 {
 		return 0
@@ -354,7 +345,7 @@ func (d *decoder) shareOf(t Threshold, producer string) float64 {
 }
 
 // receivedShare returns the share of a producer group's messages that match a consumer group's topic and tags.
-func (d *decoder) receivedShare(group string, p *Producer) float64 {
+func (d *decoder) receivedShare(group string, p *workloads.Producer) float64 {
 	i := slices.Index(d.consumerNames(), group)
 	if i < 0 {
 		return 1
@@ -369,7 +360,7 @@ func (d *decoder) receivedShare(group string, p *Producer) float64 {
 	}
 
 	all, wanted := 0., 0.
-	for _, tag := range p.effectiveTags() {
+	for _, tag := range effectiveTags(p) {
 		all += tag.Weight
 		if slices.Contains(strings.Split(c.Tags, " || "), tag.Name) {
 			wanted += tag.Weight

@@ -1,10 +1,12 @@
-package workloads
+package language
 
 import (
 	"slices"
 	"strconv"
 
 	"cmp"
+
+	"rmqbench/workloads"
 )
 
 // Completions returns what may follow a path of --set in a workload, by the schema and by the names in the file:
@@ -13,7 +15,7 @@ import (
 func Completions(workload string, path []string) (keys, values []string) {
 	tree := new(node)
 	if src, text, err := findWorkload(workload, ""); err == nil {
-		tree = cmp.Or((&decoder{plan: new(Plan)}).readSource(src, text), tree)
+		tree = cmp.Or((&decoder{plan: new(workloads.Plan)}).readSource(src, text), tree)
 	}
 
 	if vars := tree.Get("vars"); vars != nil && len(path) == 0 {

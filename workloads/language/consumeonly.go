@@ -1,15 +1,12 @@
-package workloads
+package language
 
 import (
 	"slices"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
+	"rmqbench/workloads"
 )
-
-// ConsumesOnly reports whether the plan has consumers and no producers. Its run measures the messages that others have
-// sent to existing topics.
-func (p *Plan) ConsumesOnly() bool { return len(p.Producers) == 0 && len(p.Consumers) > 0 }
 
 // describesOnlyConsumers reports whether a workload has consumer groups, and no phase that sends.
 func describesOnlyConsumers(root *object) bool {
@@ -24,7 +21,7 @@ func describesOnlyConsumers(root *object) bool {
 }
 
 // explainNeedsProducers returns an error message if t is about something that only the sender of a message knows.
-func explainNeedsProducers(t Threshold) (message, hint i18n.Message) {
+func explainNeedsProducers(t workloads.Threshold) (message, hint i18n.Message) {
 	switch scope := t.Def().Scope; {
 	case scope == results.OfPhase, t.Metric == "lag.max",
 		scope == results.OfLedger && slices.Contains(results.ConsumerOnlyCounts, t.Metric):

@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"slices"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
 )
 
 func (d *decoder) readConsumers(o *object) {
@@ -16,38 +17,38 @@ func (d *decoder) readConsumers(o *object) {
 	})
 }
 
-func (d *decoder) readConsumer(name, path string, n *node) Consumer {
+func (d *decoder) readConsumer(name, path string, n *node) workloads.Consumer {
 	o := d.object(n, path, i18n.Sprintf("consumer group %s", quote(name)), "consumer")
 	topic := d.readConsumedTopic(o)
-	mode := Push
+	mode := workloads.Push
 	if d.plan.HasPriorities(topic) {
-		mode = Pop
+		mode = workloads.Pop
 	}
 
-	c := Consumer{
+	c := workloads.Consumer{
 		Name:         name,
 		Topic:        topic,
 		Members:      o.integer("members", 1, 0, maxInstances),
-		Mode:         Mode(o.word("mode", string(mode), choices("consumer", "mode")...)),
+		Mode:         workloads.Mode(o.word("mode", string(mode), choices("consumer", "mode")...)),
 		Broadcast:    o.flag("broadcast", false),
 		Tags:         d.readSubscription(o, topic),
 		SQL:          d.readSQL(o),
 		FromLast:     o.word("from", "first", choices("consumer", "from")...) == "last",
-		Processing:   d.readDist(o, "processing", times, Dist{Kind: DistFixed}, 0, float64(maxProcessing)/1e3),
+		Processing:   d.readDist(o, "processing", times, workloads.Dist{Kind: workloads.DistFixed}, 0, float64(maxProcessing)/1e3),
 		Threads:      o.integer("threads", defaultThreads, 1, maxThreads),
 		PullBatch:    o.integer("pullBatch", 0, 1, maxPullBatch),
 		Fail:         d.readFail(o),
-		MaxReconsume: o.integer("maxReconsume", DefaultMaxReconsume, 1, 1000),
+		MaxReconsume: o.integer("maxReconsume", workloads.DefaultMaxReconsume, 1, 1000),
 		Pause:        d.readEvery(o, "pause"),
 		Slow:         d.readSlow(o),
 		Churn:        d.readEvery(o, "churn"),
-		Reply:        d.readDist(o, "reply", sizes, Dist{}, 0, maxReplyBytes),
+		Reply:        d.readDist(o, "reply", sizes, workloads.Dist{}, 0, maxReplyBytes),
 	}
 	if c.SQL != "" {
 		c.Tags = ""
 	}
-	if c.Mode == Pop {
-		c.Invisible = o.duration("invisible", defaultInvisible, time.Second, 12*time.Hour)
+	if c.Mode == workloads.Pop {
+		c.Invisible = o.duration("invisible", workloads.DefaultInvisible, time.Second, 12*time.Hour)
 	}
 
 	d.checkConsumer(o, &c)
@@ -55,21 +56,21 @@ func (d *decoder) readConsumer(name, path string, n *node) Consumer {
 }
 
 // checkConsumer reports settings that exclude each other.
-func (d *decoder) checkConsumer(o *object, c *Consumer) {
+func (d *decoder) checkConsumer(o *object, c *workloads.Consumer) {
 	either := i18n.Sprintf("leave one out")
 	switch {
 	case o.has("sql") && o.has("tags"):
 		o.reject("sql", i18n.Sprintf("`tags` and `sql` exclude each other"),
 			i18n.Sprintf("test `TAGS` in the expression, or keep only `tags`"))
-	case d.plan.HasPriorities(c.Topic) && c.Mode != Pop:
+	case d.plan.HasPriorities(c.Topic) && c.Mode != workloads.Pop:
 		o.reject("mode", i18n.Sprintf("topic %s has priorities, which only POP consumers observe", quote(c.Topic)),
 			i18n.Sprintf("write `mode: pop`, or leave it out"))
 	case d.plan.HasPriorities(c.Topic) && c.Broadcast:
 		o.reject("broadcast", i18n.Sprintf("topic %s has priorities, which only POP consumers observe", quote(c.Topic)),
 			i18n.Sprintf("make a consumer group for each reader"))
-	case o.has("invisible") && c.Mode != Pop:
+	case o.has("invisible") && c.Mode != workloads.Pop:
 		o.reject("invisible", i18n.Sprintf("`invisible` requires `mode: pop`"), i18n.Sprintf("write `mode: pop`, or leave it out"))
-	case c.Broadcast && c.Mode == Pop:
+	case c.Broadcast && c.Mode == workloads.Pop:
 		o.reject("broadcast",
 			i18n.Sprintf("`mode: pop` and `broadcast` exclude each other: POP delivers a message to one member"), either)
 	case c.Broadcast && o.has("fail"):
@@ -82,7 +83,7 @@ func (d *decoder) checkConsumer(o *object, c *Consumer) {
 	case d.consumesOnly && o.has("fail"):
 		o.reject("fail", i18n.Sprintf("`fail` applies to the run's own messages, and the workload only consumes"),
 			i18n.Sprintf("leave it out"))
-	case c.Mode == Pull && o.has("fail"):
+	case c.Mode == workloads.Pull && o.has("fail"):
 		o.reject("fail",
 			i18n.Sprintf("`mode: pull` and `fail` exclude each other: a pull consumer does not send failed messages back for a retry"),
 			i18n.Sprintf("use `mode: push`, or leave out `fail`"))
@@ -90,24 +91,24 @@ func (d *decoder) checkConsumer(o *object, c *Consumer) {
 		o.reject("slow", i18n.Sprintf("`slow` multiplies the processing time, and the group has none"),
 			i18n.Sprintf("write `processing`, for example `processing: 1ms`"))
 	case o.has("reply") && c.Topic != "" && !d.incomplete &&
-		!slices.ContainsFunc(d.producersOf(c.Topic), func(p Producer) bool { return p.Request }):
+		!slices.ContainsFunc(d.producersOf(c.Topic), func(p workloads.Producer) bool { return p.Request }):
 		o.reject("reply", i18n.Sprintf("no producer group of topic %s sends requests", quote(c.Topic)),
 			i18n.Sprintf("write `request: true` in the producer group, or leave out `reply`"))
 	}
 }
 
 // readFail reads `1%` or `{share: 10%, attempts: 2}`.
-func (d *decoder) readFail(o *object) Fail {
+func (d *decoder) readFail(o *object) workloads.Fail {
 	n := o.value("fail")
 	if n == nil {
-		return Fail{}
+		return workloads.Fail{}
 	}
 	if n.Kind == scalarNode {
-		return Fail{Share: d.readQuantity(n, o.pathTo("fail"), "fail", shares, 0, 0, 1), Attempts: 1}
+		return workloads.Fail{Share: d.readQuantity(n, o.pathTo("fail"), "fail", shares, 0, 0, 1), Attempts: 1}
 	}
 
 	f := o.nested("fail", "failForm")
-	out := Fail{Attempts: 1}
+	out := workloads.Fail{Attempts: 1}
 	if f.required("share", i18n.Sprintf("for example `fail: {share: 1%%, attempts: 2}`")) != nil {
 		out.Share = f.quantity("share", shares, 0, 0, 1)
 	}
@@ -122,9 +123,9 @@ func (d *decoder) readFail(o *object) Fail {
 }
 
 // readEvery reads `{every: 10s, for: 2s}`.
-func (d *decoder) readEvery(o *object, key string) Every {
+func (d *decoder) readEvery(o *object, key string) workloads.Every {
 	if o.value(key) == nil {
-		return Every{}
+		return workloads.Every{}
 	}
 
 	hint := i18n.Sprintf("for example `%s: {every: 10s, for: 2s}`", key)
@@ -133,10 +134,10 @@ func (d *decoder) readEvery(o *object, key string) Every {
 		if f.required(key, hint) == nil {
 			return 0
 		}
-		return f.duration(key, 0, time.Millisecond, maxPhase)
+		return f.duration(key, 0, time.Millisecond, workloads.MaxDuration)
 	}
 
-	e := Every{Period: duration("every"), For: duration("for")}
+	e := workloads.Every{Period: duration("every"), For: duration("for")}
 	if e.Period > 0 && e.For >= e.Period {
 		d.Report(f.fields["for"].At, f.pathTo("for"),
 			i18n.Sprintf("%s is not shorter than the period of %s", quote(f.fields["for"].Text), e.Period), hint)
@@ -144,12 +145,12 @@ func (d *decoder) readEvery(o *object, key string) Every {
 	return e
 }
 
-func (d *decoder) readSlow(o *object) Slow {
+func (d *decoder) readSlow(o *object) workloads.Slow {
 	if o.value("slow") == nil {
-		return Slow{}
+		return workloads.Slow{}
 	}
 	f := o.nested("slow", "slow")
-	return Slow{Members: f.integer("members", 1, 1, maxInstances), Factor: f.quantity("factor", numbers, defaultSlow, 1, 1e6)}
+	return workloads.Slow{Members: f.integer("members", 1, 1, maxInstances), Factor: f.quantity("factor", numbers, defaultSlow, 1, 1e6)}
 }
 
 // readConsumedTopic is readGroupTopic for a consumer group, whose topic must have a producer if any topic has one.
@@ -220,27 +221,6 @@ func findUnbalanced(text string) i18n.Message {
 	return i18n.None
 }
 
-// TrimTag removes what brokers ignore around a tag in an expression: the characters up to U+0020, as
-// Java's String.trim does. Other Unicode spaces are part of the tag.
-func TrimTag(tag string) string { return strings.TrimFunc(tag, func(r rune) bool { return r <= ' ' }) }
-
-// SelectedTags returns the tags that an expression such as "a || b" selects, or nil if it selects every message.
-func SelectedTags(expression string) []string {
-	if e := TrimTag(expression); e == "" || e == "*" {
-		return nil
-	}
-
-	tags := []string{}
-	for tag := range strings.SplitSeq(expression, "||") {
-		tag = TrimTag(tag)
-		if tag != "" {
-			tags = append(tags, tag)
-		}
-	}
-
-	return tags
-}
-
 // readSubscription turns `"*"`, `paid`, `"paid || refunded"` or `[paid, refunded]` into an
 // expression. Producers must send each of these tags.
 func (d *decoder) readSubscription(o *object, topic string) string {
@@ -251,7 +231,7 @@ func (d *decoder) readSubscription(o *object, topic string) string {
 
 	var names, sent []string
 	for _, p := range d.producersOf(topic) {
-		for _, tag := range p.effectiveTags() {
+		for _, tag := range effectiveTags(&p) {
 			sent = append(sent, tag.Name)
 		}
 	}
@@ -268,7 +248,7 @@ func (d *decoder) readSubscription(o *object, topic string) string {
 	switch n.Kind {
 	case scalarNode:
 		for _, name := range strings.Split(n.Text, "||") {
-			check(TrimTag(name), n.At)
+			check(workloads.TrimTag(name), n.At)
 		}
 	case listNode:
 		for _, item := range n.Items {

@@ -1,75 +1,39 @@
-package workloads
+package language
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
-
-// ContentKind names what a body contains.
-type ContentKind string
-
-// These kinds of content fill a body of the group's size, after the identity.
-const (
-	ContentRandom       ContentKind = "random"       // cannot be compressed
-	ContentCompressible ContentKind = "compressible" // compresses to about Ratio of its size
-	ContentZero         ContentKind = "zero"
-	ContentJSON         ContentKind = "json" // Template, which is an object, with the identity and padding as further members
-	ContentFile         ContentKind = "file" // a slice of Data from a random offset, wrapping around at the end
-)
-
-// These kinds of content are the whole body, so the identity travels in IdentityProperty.
-const (
-	ContentTemplate ContentKind = "template" // Template, which is any text
-	ContentLines    ContentKind = "lines"    // Records from the lines of a file
-	ContentFiles    ContentKind = "files"    // Records from the files of a directory
-	ContentMessages ContentKind = "messages" // Records from lines of JSON, which also have keys, tags and properties
-)
-
-// IdentityProperty has the identity of a message, in hexadecimal, if that is not in the body.
-const IdentityProperty = "RMQBENCH_ID"
-
-// IsVerbatim reports whether the content is the whole body.
-func (k ContentKind) IsVerbatim() bool {
-	return k == ContentTemplate || k == ContentLines || k == ContentFiles || k == ContentMessages
-}
-
-// Content says what the bodies of a producer group contain.
-type Content struct {
-	Kind     ContentKind
-	Ratio    float64  // compressible: compressed size over size, 0.05…1
-	Template string   // see ParseTemplate
-	Path     string   // of the file or directory, as written
-	Data     []byte   `json:"-"` // file: its content
-	Records  []Record `json:"-"`
-	// AtRandom draws each message from all Records. Otherwise message i is record i mod len(Records).
-	AtRandom bool `json:",omitempty"`
-}
 
 // readContent reads the content of a group whose other keys are known. Verbatim content also decides the size.
-func (d *decoder) readContent(o *object, p *Producer) {
+func (d *decoder) readContent(o *object, p *workloads.Producer) {
 	kind, f := d.readVariant(o, "content", "random")
 	c := &p.Content
-	c.Kind = ContentKind(kind)
+	c.Kind = workloads.ContentKind(kind)
 	switch c.Kind {
-	case ContentCompressible:
+	case workloads.ContentCompressible:
 		c.Ratio = f.quantity("ratio", shares, defaultRatio, minRatio, 1)
-	case ContentJSON:
+	case workloads.ContentJSON:
 		c.Template = defaultTemplate
 		if text, n := f.text("template"); n != nil && d.checkTemplate(text, p.Keys, n, f.pathTo("template")) {
 			c.Template = strings.TrimSpace(text)
 			d.checkJSONTemplate(p, n, f.pathTo("template"))
 		}
-	case ContentFile:
+	case workloads.ContentFile:
 		if n := d.readContentPath(o, f, c.Kind, "payload.bin"); n != nil {
 			c.Data, c.Path = d.readContentFile(f, n), n.Text // as it is in the merged text
 		}
-	case ContentTemplate:
+	case workloads.ContentTemplate:
 		d.readTemplate(o, f, p)
-	case ContentLines, ContentFiles, ContentMessages:
+	case workloads.ContentLines, workloads.ContentFiles, workloads.ContentMessages:
 		d.readRecords(o, f, p)
 	}
 
@@ -80,7 +44,7 @@ func (d *decoder) readContent(o *object, p *Producer) {
 }
 
 // readContentPath returns the required `path` of f, which is the content of the group o; nil after an error.
-func (d *decoder) readContentPath(o, f *object, kind ContentKind, example string) *node {
+func (d *decoder) readContentPath(o, f *object, kind workloads.ContentKind, example string) *node {
 	hint := i18n.Sprintf("for example `content: {kind: %s, path: %s}`", string(kind), example)
 	if n := o.fields["content"]; n.Kind == scalarNode {
 		d.Report(n.At, f.path, i18n.Sprintf("%s needs a `path`", quote(string(kind))), hint)
@@ -93,7 +57,7 @@ func (d *decoder) readContentPath(o, f *object, kind ContentKind, example string
 const maxTemplateSize = 4 << 20
 
 // readTemplate reads a template of any text, which is in the workload or in a file.
-func (d *decoder) readTemplate(o, f *object, p *Producer) {
+func (d *decoder) readTemplate(o, f *object, p *workloads.Producer) {
 	var text string
 	var n *node
 	key := f.exclusiveKey("template", "path")
@@ -116,31 +80,33 @@ func (d *decoder) readTemplate(o, f *object, p *Producer) {
 	}
 
 	p.Content.Template = text
-	shortest, longest := p.fillTemplate()
+	shortest, longest := fillTemplate(p)
 	if shortest == "" || len(longest) > maxTemplateSize || !utf8.ValidString(text) {
-		d.Report(n.At, f.pathTo(key), i18n.Sprintf("a template must give a text in UTF-8, of 1 B to %s", formatSize(maxTemplateSize)),
+		d.Report(n.At, f.pathTo(key), i18n.Sprintf("a template must give a text in UTF-8, of 1 B to %s", format.Size(maxTemplateSize)),
 			i18n.Sprintf("send other bodies with `kind: files`"))
 		return
 	}
 
-	p.Size = Dist{Kind: DistUniform, A: float64(len(shortest)), B: float64(len(longest))}
+	p.Size = workloads.Dist{Kind: workloads.DistUniform, A: float64(len(shortest)), B: float64(len(longest))}
 	if len(shortest) == len(longest) {
-		p.Size = Dist{Kind: DistFixed, A: p.Size.A}
+		p.Size = workloads.Dist{Kind: workloads.DistFixed, A: p.Size.A}
 	}
 }
 
 // checkTemplate reports placeholders that are invalid, or for which the group has no values.
-func (d *decoder) checkTemplate(text string, keys Keys, n *node, path string) bool {
-	segments, err := ParseTemplate(text)
-	uses := func(f Field) bool { return slices.ContainsFunc(segments, func(s Segment) bool { return s.Field == f }) }
+func (d *decoder) checkTemplate(text string, keys workloads.Keys, n *node, path string) bool {
+	segments, err := workloads.ParseTemplate(text)
+	uses := func(f workloads.Field) bool {
+		return slices.ContainsFunc(segments, func(s workloads.Segment) bool { return s.Field == f })
+	}
 	switch {
 	case err != nil:
 		d.Report(n.At, path, i18n.MessageOf(err), i18n.None)
 	case d.incomplete:
-	case keys.Kind == KeyNone && uses(FieldKey):
+	case keys.Kind == workloads.KeyNone && uses(workloads.FieldKey):
 		d.Report(n.At, path, i18n.Sprintf("the template uses %s, and the group has no keys", "`{{key}}`"),
 			i18n.Sprintf("write `keys: uniform` or `keys: zipf`, or leave it out"))
-	case keys.Kind != KeyFlow && uses(FieldStep):
+	case keys.Kind != workloads.KeyFlow && uses(workloads.FieldStep):
 		d.Report(n.At, path, i18n.Sprintf("the template uses %s, and the group's keys have no steps", "`{{step}}`"),
 			i18n.Sprintf("write `keys: {kind: flow, steps: […]}`, or leave it out"))
 	default:
@@ -151,9 +117,9 @@ func (d *decoder) checkTemplate(text string, keys Keys, n *node, path string) bo
 }
 
 // checkJSONTemplate reports a template whose messages would not be JSON objects with room for the identity and the padding.
-func (d *decoder) checkJSONTemplate(p *Producer, n *node, path string) {
+func (d *decoder) checkJSONTemplate(p *workloads.Producer, n *node, path string) {
 	asItIs := i18n.Sprintf("`kind: template` sends any text as it is")
-	_, filled := p.fillTemplate()
+	_, filled := fillTemplate(p)
 	var members map[string]json.RawMessage
 	if json.Valid([]byte(filled)) && !strings.HasPrefix(filled, "{") {
 		d.Report(n.At, path, i18n.Sprintf("the template is JSON, but not an object"), asItIs)
@@ -170,26 +136,74 @@ func (d *decoder) checkJSONTemplate(p *Producer, n *node, path string) {
 }
 
 // fitContent reports bodies that are too small for their content. It raises a `min` that was left to its default.
-func (d *decoder) fitContent(o *object, p *Producer) {
+func (d *decoder) fitContent(o *object, p *workloads.Producer) {
 	if d.HasErrorIn(o.path) {
 		return
 	}
 
-	switch need := p.minJSONSize(); {
-	case p.Content.Kind == ContentCompressible && p.Content.Ratio < 1 && p.Content.Ratio*p.Size.Mean() < IdentitySize:
-		o.reject("content", i18n.Sprintf("no body compresses to less than the %d bytes of its identity", IdentitySize),
+	switch need := minJSONSize(p); {
+	case p.Content.Kind == workloads.ContentCompressible && p.Content.Ratio < 1 && p.Content.Ratio*p.Size.Mean() < workloads.IdentitySize:
+		o.reject("content", i18n.Sprintf("no body compresses to less than the %d bytes of its identity", workloads.IdentitySize),
 			i18n.Sprintf("raise `size` or `ratio`"))
-	case p.Content.Kind != ContentJSON || p.Size.lowerBound() >= need:
+	case p.Content.Kind != workloads.ContentJSON || p.Size.LowerBound() >= need:
 	case p.Size.Min > 0 && p.Size.A >= need && o.fields["size"].Get("min") == nil:
 		p.Size.Min = need
 	default:
 		o.reject("content", i18n.Sprintf("the identity and the template take up to %.0f bytes, and `size` allows bodies of %.0f",
-			need, p.Size.lowerBound()), i18n.Sprintf("raise `size`, or shorten the template"))
+			need, p.Size.LowerBound()), i18n.Sprintf("raise `size`, or shorten the template"))
 	}
 }
 
 // minJSONSize returns the bytes of a JSON body without padding, with the longest value of each placeholder.
-func (p *Producer) minJSONSize() float64 {
-	_, longest := p.fillTemplate()
-	return float64(len(`"id":"",`) + 2*IdentitySize + len(longest))
+func minJSONSize(p *workloads.Producer) float64 {
+	_, longest := fillTemplate(p)
+	return float64(len(`"id":"",`) + 2*workloads.IdentitySize + len(longest))
+}
+
+// fillTemplate returns the shortest and the longest text that the group's template can give. The template must be valid.
+func fillTemplate(p *workloads.Producer) (shortest, longest string) {
+	var short, long strings.Builder
+	segments, _ := workloads.ParseTemplate(p.Content.Template)
+	for _, s := range segments {
+		a, b := extremes(&s, p)
+		short.WriteString(s.Text + a)
+		long.WriteString(s.Text + b)
+	}
+	return short.String(), long.String()
+}
+
+// extremes returns the shortest and the longest value of the placeholder in the messages of a group.
+func extremes(s *workloads.Segment, p *workloads.Producer) (shortest, longest string) {
+	var values []string
+	switch s.Field {
+	case workloads.FieldKey:
+		if p.Keys.Kind != workloads.KeyNone {
+			values = []string{p.Keys.Prefix + "1", p.Keys.Prefix + strconv.Itoa(cmp.Or(p.Keys.Count, workloads.MaxMessages))}
+		}
+	case workloads.FieldSequence:
+		values = []string{"1", strconv.Itoa(workloads.MaxMessages)}
+	case workloads.FieldProducer:
+		values = []string{"1", strconv.Itoa(p.Count)}
+	case workloads.FieldStep:
+		values = p.Keys.Steps
+	case workloads.FieldUUID:
+		values = []string{"f81d4fae-7dec-41d0-a765-00a0c91e6bf6"}
+	case workloads.FieldTime:
+		values = []string{workloads.TimeLayout}
+	case workloads.FieldUnixMillis:
+		values = []string{"1700000000000"}
+	case workloads.FieldRandom:
+		for _, n := range []int64{s.Low, s.High, min(max(0, s.Low), s.High)} {
+			values = append(values, string(s.AppendNumber(nil, n)))
+		}
+	case workloads.FieldChoice:
+		values = s.Choices
+	}
+
+	if len(values) == 0 {
+		return "", ""
+	}
+
+	byLength := func(a, b string) int { return len(a) - len(b) }
+	return slices.MinFunc(values, byLength), slices.MaxFunc(values, byLength)
 }

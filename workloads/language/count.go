@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"math"
@@ -7,32 +7,11 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
-// OpenEnded reports whether the target decides when the phase ends: it has a number of messages and a closed loop.
-// Its Duration is then an upper bound.
-func (ph Phase) OpenEnded() bool { return ph.Messages > 0 && ph.hasClosedLoop() }
-
-// Unbounded reports whether the phase is open-ended, and was given no duration.
-func (ph Phase) Unbounded() bool { return ph.OpenEnded() && ph.Duration == maxPhase }
-
-// KnownDuration is Duration, or 0 for an unbounded phase.
-func (ph Phase) KnownDuration() time.Duration {
-	if ph.Unbounded() {
-		return 0
-	}
-	return ph.Duration
-}
-
-// plannedOf is a.Planned for the phase. The groups of an open-ended phase are assumed to send equal shares.
-func (ph Phase) plannedOf(a Arrivals) float64 {
-	if ph.OpenEnded() {
-		return float64(ph.Messages) / float64(len(ph.Arrivals))
-	}
-	return a.Planned(ph.Duration)
-}
-
-func sumPlanned(all []Arrivals, length time.Duration) (n float64) {
+func sumPlanned(all []workloads.Arrivals, length time.Duration) (n float64) {
 	for _, a := range all {
 		n += a.Planned(length)
 	}
@@ -43,8 +22,8 @@ func sumPlanned(all []Arrivals, length time.Duration) (n float64) {
 const countSlack = 1e-6
 
 // readCounted reads the number of messages and the arrivals of a phase, and derives its duration from them.
-func (d *decoder) readCounted(o *object, p *Phase) {
-	p.Messages = max(1, int64(math.Ceil(float64(o.integer("messages", 1, 1, MaxMessages))*d.scale-countSlack)))
+func (d *decoder) readCounted(o *object, p *workloads.Phase) {
+	p.Messages = max(1, int64(math.Ceil(float64(o.integer("messages", 1, 1, workloads.MaxMessages))*d.scale-countSlack)))
 	bounded := o.has("duration")
 	if !bounded {
 		p.Duration = d.lengthFor(o, p.Messages)
@@ -60,11 +39,11 @@ func (d *decoder) readCounted(o *object, p *Phase) {
 	case len(p.Arrivals) == 0:
 		o.required("arrivals", i18n.Sprintf("for example `arrivals: max` or `arrivals: 500/s`"))
 	case p.OpenEnded():
-		if !bounded && slices.ContainsFunc(p.Arrivals, func(a Arrivals) bool { return len(a.Rate) > 1 }) {
+		if !bounded && slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool { return len(a.Rate) > 1 }) {
 			o.required("duration", i18n.Sprintf("beside `max` or a closed loop, a rate that changes needs it"))
 		}
 	case !bounded && planned < float64(p.Messages):
-		o.reject("messages", i18n.Sprintf("the arrivals have only %s messages within %s", formatCount(planned), maxPhase),
+		o.reject("messages", i18n.Sprintf("the arrivals have only %s messages within %s", format.Count(planned), workloads.MaxDuration),
 			i18n.Sprintf("lower `messages`, or give the phase a `duration`"))
 	default:
 		p.Messages = min(p.Messages, int64(planned))
@@ -73,16 +52,16 @@ func (d *decoder) readCounted(o *object, p *Phase) {
 				return sumPlanned(p.Arrivals, t)+countSlack >= float64(p.Messages)
 			})
 		}
-		p.apportion()
+		apportion(p)
 	}
 }
 
-// lengthFor returns how long the arrivals of a phase take for n messages, or maxPhase if that is not known. Forms such
+// lengthFor returns how long the arrivals of a phase take for n messages, or MaxDuration if that is not known. Forms such
 // as a ramp stretch over the phase, so they are read for each length that is tried. Errors are left to the caller.
 func (d *decoder) lengthFor(o *object, n int64) time.Duration {
 	trial, phase := d.newTrial(o)
-	if (Phase{Arrivals: trial.readArrivals(phase, time.Millisecond)}).hasClosedLoop() {
-		return maxPhase
+	if (workloads.Phase{Arrivals: trial.readArrivals(phase, time.Millisecond)}).HasClosedLoop() {
+		return workloads.MaxDuration
 	}
 
 	enough := func(t time.Duration) bool {
@@ -90,8 +69,8 @@ func (d *decoder) lengthFor(o *object, n int64) time.Duration {
 	}
 
 	length := time.Millisecond
-	for length < maxPhase && !enough(length) {
-		length = min(2*length, maxPhase)
+	for length < workloads.MaxDuration && !enough(length) {
+		length = min(2*length, workloads.MaxDuration)
 	}
 
 	return shortestLength(length, enough)
@@ -105,7 +84,7 @@ func shortestLength(limit time.Duration, enough func(time.Duration) bool) time.D
 
 // apportion divides the messages of a phase among its groups in proportion to their rates. A group without a share
 // has no arrivals.
-func (ph *Phase) apportion() {
+func apportion(ph *workloads.Phase) {
 	total := sumPlanned(ph.Arrivals, ph.Duration)
 	sum := 0.
 	given := int64(0)
@@ -118,5 +97,5 @@ func (ph *Phase) apportion() {
 		given += a.Messages
 	}
 
-	ph.Arrivals = slices.DeleteFunc(ph.Arrivals, func(a Arrivals) bool { return a.Messages == 0 })
+	ph.Arrivals = slices.DeleteFunc(ph.Arrivals, func(a workloads.Arrivals) bool { return a.Messages == 0 })
 }

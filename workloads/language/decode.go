@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"math"
@@ -9,6 +9,8 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/strictyaml"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
 // Short names for the parts of strictyaml that this package uses everywhere.
@@ -20,7 +22,7 @@ type (
 
 const nullNode, scalarNode, mapNode, listNode = strictyaml.Null, strictyaml.Scalar, strictyaml.Mapping, strictyaml.List
 
-var quote, printable = strictyaml.Quote, strictyaml.Printable
+var quote, printable = i18n.Quote, i18n.Printable
 
 // decoder turns the YAML tree into a Plan and collects errors. It replaces each wrong value by a
 // harmless one and continues, so that one error yields one message.
@@ -28,7 +30,7 @@ type decoder struct {
 	consumesOnly bool // see describesOnlyConsumers
 
 	strictyaml.Reader
-	plan  *Plan
+	plan  *workloads.Plan
 	files []*source // the workload and the files that it extends, indexed by span.File
 
 	checkSQL func(expression string) error // nil: only brokers check expressions
@@ -353,7 +355,7 @@ func didYouMean(got string, candidates []string) i18n.Message {
 	if word := nearest(got, candidates); word != "" {
 		return i18n.Sprintf("did you mean `%s`?", word)
 	}
-	return oneOf(candidates)
+	return format.OneOf(candidates)
 }
 
 // nestedObjects are the objects that have most keys of the language, with their paths.
@@ -373,19 +375,4 @@ func didYouMeanKey(path, got string, candidates []string) i18n.Message {
 		}
 	}
 	return didYouMean(got, candidates)
-}
-
-// oneOf returns the list of allowed words.
-func oneOf(candidates []string) i18n.Message {
-	const maximum = 16
-	switch {
-	case len(candidates) == 0:
-		return i18n.None
-	case len(candidates) == 1:
-		return i18n.Sprintf("only `%s` is possible here", candidates[0])
-	case len(candidates) > maximum:
-		return i18n.Sprintf("possible: `%s`, …", strings.Join(candidates[:maximum], "`, `"))
-	}
-
-	return i18n.Sprintf("possible: `%s`", strings.Join(candidates, "`, `"))
 }

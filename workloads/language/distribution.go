@@ -1,7 +1,6 @@
-package workloads
+package language
 
 import (
-	"cmp"
 	"hash/fnv"
 	"math"
 	"math/rand/v2"
@@ -10,19 +9,20 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
 )
 
 // distNames returns the allowed values of `distribution`.
 func distNames() []string { return formConstants("distribution", "distribution") }
 
 // readDist reads a single value or a distribution, whose parameters must be between minimum and maximum.
-func (d *decoder) readDist(o *object, key string, m measure, def Dist, minimum, maximum float64) Dist {
+func (d *decoder) readDist(o *object, key string, m measure, def workloads.Dist, minimum, maximum float64) workloads.Dist {
 	n := o.value(key)
 	switch {
 	case n == nil:
 		return def
 	case n.Kind == scalarNode:
-		return Dist{Kind: DistFixed, A: d.readQuantity(n, o.pathTo(key), key, m, def.A, minimum, maximum)}
+		return workloads.Dist{Kind: workloads.DistFixed, A: d.readQuantity(n, o.pathTo(key), key, m, def.A, minimum, maximum)}
 	case n.Kind != mapNode:
 		d.Report(n.At, o.pathTo(key),
 			i18n.Sprintf("%s must be %s or a distribution, found %s", quote(key), m.name, n.Describe()), distHint(m))
@@ -42,21 +42,21 @@ func (d *decoder) readDist(o *object, key string, m measure, def Dist, minimum, 
 		return f.quantity(name, m, def, minimum, maximum)
 	}
 
-	out := Dist{Kind: DistKind(kind)}
+	out := workloads.Dist{Kind: workloads.DistKind(kind)}
 	switch out.Kind {
-	case DistFixed:
+	case workloads.DistFixed:
 		out.A = required("value", def.A)
-	case DistUniform:
+	case workloads.DistUniform:
 		out.A, out.B = required("from", minimum), required("to", maximum)
 		d.checkOrdered(f, "from", "to", out.A, out.B)
-	case DistExponential:
+	case workloads.DistExponential:
 		out.A = required("mean", def.A)
 		d.readBounds(f, m, &out, "mean", minimum, maximum)
-	case DistLogNormal:
+	case workloads.DistLogNormal:
 		out.A = required("median", def.A)
 		out.B = f.quantity("sigma", numbers, defaultSigma, 0, 5)
 		d.readBounds(f, m, &out, "median", minimum, maximum)
-	case DistEmpirical:
+	case workloads.DistEmpirical:
 		out.Values = d.readEmpirical(f, m, minimum, maximum)
 	}
 
@@ -65,14 +65,14 @@ func (d *decoder) readDist(o *object, key string, m measure, def Dist, minimum, 
 
 // readEmpirical reads the values of an empirical distribution: a share for each value, or a list
 // of values with equal shares.
-func (d *decoder) readEmpirical(f *object, m measure, minimum, maximum float64) []Weighted {
+func (d *decoder) readEmpirical(f *object, m measure, minimum, maximum float64) []workloads.Weighted {
 	hint := i18n.Sprintf("for example `values: {%s: 30%%, …}`", strings.Trim(strings.Split(m.example.Text, " ")[0], "`,"))
 	n := f.required("values", hint)
 	if n == nil {
 		return nil
 	}
 
-	var all []Weighted
+	var all []workloads.Weighted
 	path := f.pathTo("values")
 	switch {
 	case n.Kind == scalarNode || len(n.Entries)+len(n.Items) == 0:
@@ -84,15 +84,15 @@ func (d *decoder) readEmpirical(f *object, m measure, minimum, maximum float64) 
 	}
 
 	for _, item := range n.Items {
-		all = append(all, Weighted{d.readQuantity(item, path, "values", m, minimum, minimum, maximum), 1})
+		all = append(all, workloads.Weighted{d.readQuantity(item, path, "values", m, minimum, minimum, maximum), 1})
 	}
 
 	for _, e := range n.Entries {
 		value := d.readQuantity(&node{Kind: scalarNode, At: e.At, Text: e.Key}, path, "values", m, minimum, minimum, maximum)
-		all = append(all, Weighted{value, d.readWeight(e, path, i18n.Sprintf("value"))})
+		all = append(all, workloads.Weighted{value, d.readWeight(e, path, i18n.Sprintf("value"))})
 	}
 
-	if !slices.ContainsFunc(all, func(w Weighted) bool { return w.Weight > 0 }) {
+	if !slices.ContainsFunc(all, func(w workloads.Weighted) bool { return w.Weight > 0 }) {
 		d.Report(n.At, path, i18n.Sprintf("no value has a share"), i18n.Sprintf("give at least one a weight above 0"))
 	}
 	return all
@@ -136,11 +136,11 @@ func (d *decoder) readDistKind(n *node, path, key string, m measure) string {
 }
 
 // readBounds reads min and max, which bound all samples. The parameter named middle must lie between them.
-func (d *decoder) readBounds(f *object, m measure, out *Dist, middle string, minimum, maximum float64) {
+func (d *decoder) readBounds(f *object, m measure, out *workloads.Dist, middle string, minimum, maximum float64) {
 	low, high := minimum, maximum
-	if m.name.Text == sizes.name.Text && out.A >= defaultMinSize && out.A <= DefaultMaxMessageSize { // the tails stay ordinary
+	if m.name.Text == sizes.name.Text && out.A >= defaultMinSize && out.A <= workloads.DefaultMaxMessageSize { // the tails stay ordinary
 		low = max(low, defaultMinSize)
-		high = min(high, DefaultMaxMessageSize)
+		high = min(high, workloads.DefaultMaxMessageSize)
 	}
 
 	out.Min = f.quantity("min", m, low, minimum, maximum)
@@ -177,9 +177,9 @@ func newTimeSampler(seed uint64, path string) timeSampler {
 
 // time samples a distribution of microseconds, rounded to milliseconds unless it is fixed. It rejects samples
 // outside the bounds, and clamps to them after 1,000 attempts.
-func (r timeSampler) time(d Dist) time.Duration {
+func (r timeSampler) time(d workloads.Dist) time.Duration {
 	v := r.value(d)
-	if d.Kind == DistFixed || d.Kind == "" {
+	if d.Kind == workloads.DistFixed || d.Kind == "" {
 		return asDuration(v)
 	}
 
@@ -196,22 +196,22 @@ func (r timeSampler) time(d Dist) time.Duration {
 	return asDuration(max(v, d.Min))
 }
 
-func (r timeSampler) value(d Dist) float64 {
+func (r timeSampler) value(d workloads.Dist) float64 {
 	switch d.Kind {
-	case DistUniform:
+	case workloads.DistUniform:
 		return d.A + r.Float64()*(d.B-d.A)
-	case DistExponential:
+	case workloads.DistExponential:
 		return r.ExpFloat64() * d.A
-	case DistLogNormal:
+	case workloads.DistLogNormal:
 		return d.A * math.Exp(r.NormFloat64()*d.B)
-	case DistEmpirical:
+	case workloads.DistEmpirical:
 		return r.weighted(d.Values)
 	}
 
 	return d.A
 }
 
-func (r timeSampler) weighted(values []Weighted) float64 {
+func (r timeSampler) weighted(values []workloads.Weighted) float64 {
 	sum := 0.
 	for _, v := range values {
 		sum += v.Weight
@@ -237,90 +237,4 @@ func isDistribution(n *node) bool {
 		return nearest(e.Key, []string{"distribution"}) != "" ||
 			slices.ContainsFunc(distributionKeys, func(t distributionKey) bool { return t.key == e.Key })
 	})
-}
-
-// lowerBound returns the smallest sample of a distribution of sizes, which are above 0.
-func (d Dist) lowerBound() float64 {
-	v := cmp.Or(d.Min, d.A, d.UpperBound())
-	for _, one := range d.Values {
-		if one.Weight > 0 {
-			v = min(v, one.Value)
-		}
-	}
-	return v
-}
-
-// UpperBound returns the largest sample of d or, if that is lower, what about one sample in a billion exceeds.
-func (d Dist) UpperBound() float64 {
-	limit := cmp.Or(d.Max, math.Inf(1))
-	switch d.Kind {
-	case DistExponential:
-		return min(limit, d.Min+21*d.A)
-	case DistLogNormal:
-		return min(limit, d.A*math.Exp(6*d.B))
-	}
-
-	v := max(d.A, d.B)
-	for _, one := range d.Values {
-		if one.Weight > 0 {
-			v = max(v, one.Value)
-		}
-	}
-
-	return min(limit, v)
-}
-
-// Mean returns the mean of d, in its own unit.
-func (d Dist) Mean() float64 {
-	switch d.Kind {
-	case DistUniform:
-		return (d.A + d.B) / 2
-	case DistExponential:
-		return d.exponentialMean()
-	case DistLogNormal:
-		return d.logNormalMean()
-	case DistEmpirical:
-		sum, weights := 0., 0.
-		for _, v := range d.Values {
-			sum += v.Value * v.Weight
-			weights += v.Weight
-		}
-		return sum / max(weights, math.SmallestNonzeroFloat64)
-	}
-
-	return d.A
-}
-
-// exponentialMean returns the mean of the distribution truncated to [Min, Max]. It is memoryless, so samples
-// above Min exceed Min by A on average, less a correction for Max.
-func (d Dist) exponentialMean() float64 {
-	if d.Max == 0 {
-		return d.Min + d.A
-	}
-	width := d.Max - d.Min
-	if width <= d.A*1e-6 {
-		return d.Min + width/2 // the formula below would suffer from cancellation
-	}
-	return d.Min + d.A - width/math.Expm1(width/d.A)
-}
-
-// logNormalMean returns the mean of the samples between Min and Max. It uses that a
-// log-normal distribution, weighted by size, is again log-normal, with its logarithm
-// shifted by the variance.
-func (d Dist) logNormalMean() float64 {
-	between := func(moved float64) float64 {
-		below := func(bound float64) float64 {
-			return math.Erfc((moved-math.Log(bound/d.A)/d.B)/math.Sqrt2) / 2
-		}
-		if d.Max == 0 {
-			return 1 - below(d.Min)
-		}
-		return below(d.Max) - below(d.Min)
-	}
-
-	share := between(0)
-	if !(share > 1e-9) { // almost no sample is within the bounds, so all are clamped
-		return max(d.Min, min(d.A, cmp.Or(d.Max, d.A)))
-	}
-	return d.A * math.Exp(d.B*d.B/2) * between(d.B) / share
 }

@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"errors"
@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	reference      = "../docs/reference/workload-keys.md"
-	manual         = "../docs/reference/workloads.md"
-	migrationGuide = "../docs/start/other-benchmarks.md"
+	reference      = "../../docs/reference/workload-keys.md"
+	manual         = "../../docs/reference/workloads.md"
+	migrationGuide = "../../docs/start/other-benchmarks.md"
 )
 
 var example = regexp.MustCompile("(?s)```yaml\n(.*?)```")
@@ -78,7 +78,7 @@ func TestDocumentation(t *testing.T) {
 		}
 	}
 
-	words := slices.Concat(distNames(), kinds("content"), kinds("keys"), ops, comparisons, placeholders, faultActions)
+	words := slices.Concat(distNames(), kinds("content"), kinds("keys"), ops, comparisons, faultActions)
 	for _, d := range results.MetricTable { // some are ordinary words: they have to be there as names
 		words = append(words, "`"+d.Names()[0]+"`")
 	}
@@ -110,7 +110,7 @@ func objects() []string {
 }
 
 const (
-	referenceBegin = "<!-- reference: begin; written by `go test ./workloads -run Docs -update` -->\n"
+	referenceBegin = "<!-- reference: begin; written by `go test ./workloads/language -run Docs -update` -->\n"
 	referenceEnd   = "<!-- reference: end -->\n"
 )
 

@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"errors"
@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/internal/strictyaml"
+	"rmqbench/workloads"
 	"rmqbench/workloads/library"
 )
 
@@ -65,11 +66,11 @@ func TestErrorMessages(t *testing.T) {
 
 const preface = `
 Invalid workloads and their error messages. TestErrorMessages replays this
-file; "go test ./workloads -run TestErrorMessages -update" regenerates it.
+file; "go test ./workloads/language -run TestErrorMessages -update" regenerates it.
 `
 
 // errorText checks the form of an error and returns its text.
-func errorText(t *testing.T, name string, p *Plan, err error) string {
+func errorText(t *testing.T, name string, p *workloads.Plan, err error) string {
 	t.Helper()
 
 	var all *Errors
@@ -331,7 +332,7 @@ func checkErrors(t *testing.T, err error) {
 }
 
 // checkPlan checks the invariants that users of a Plan rely on.
-func checkPlan(t *testing.T, p *Plan) {
+func checkPlan(t *testing.T, p *workloads.Plan) {
 	t.Helper()
 
 	total := 0.
@@ -348,11 +349,11 @@ func checkPlan(t *testing.T, p *Plan) {
 
 		for _, a := range ph.Arrivals {
 			n := a.Planned(ph.Duration)
-			if a.Process == Closed {
+			if a.Process == workloads.Closed {
 				n = float64(a.Concurrency)
 			}
-			if !(n >= 0) || (len(a.Rate) == 0) != (a.Process == Closed || a.Process == Trace) ||
-				!slices.ContainsFunc(p.Producers, func(q Producer) bool { return q.Name == a.Producer }) {
+			if !(n >= 0) || (len(a.Rate) == 0) != (a.Process == workloads.Closed || a.Process == workloads.Trace) ||
+				!slices.ContainsFunc(p.Producers, func(q workloads.Producer) bool { return q.Name == a.Producer }) {
 				t.Fatalf("arrivals %+v", a)
 			}
 
@@ -360,21 +361,21 @@ func checkPlan(t *testing.T, p *Plan) {
 		}
 	}
 
-	if total < 1 || total > MaxMessages {
+	if total < 1 || total > workloads.MaxMessages {
 		t.Fatalf("%g messages", total)
 	}
 
 	for _, q := range p.Producers {
 		if q.Count < 1 || q.MaxInFlight < 1 || q.Batch < 1 || q.Timeout <= 0 ||
-			(q.Size.A < MinSize && q.Size.Kind != DistUniform && q.Size.Kind != DistEmpirical) ||
-			!slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.Name == q.Topic }) {
+			(q.Size.A < workloads.MinSize && q.Size.Kind != workloads.DistUniform && q.Size.Kind != workloads.DistEmpirical) ||
+			!slices.ContainsFunc(p.Topics, func(t workloads.Topic) bool { return t.Name == q.Topic }) {
 			t.Fatalf("producer group %+v", q)
 		}
 	}
 
 	for _, c := range p.Consumers {
 		if c.Members < 0 || c.Threads < 1 || (c.Tags == "") == (c.SQL == "") || c.Mode == "" ||
-			!slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.Name == c.Topic }) {
+			!slices.ContainsFunc(p.Topics, func(t workloads.Topic) bool { return t.Name == c.Topic }) {
 			t.Fatalf("consumer group %+v", c)
 		}
 	}

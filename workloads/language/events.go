@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"cmp"
@@ -7,13 +7,15 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
 // readEvents reads `members` at the start of a phase and the list `events`.
-func (d *decoder) readEvents(o *object, p *Phase) {
+func (d *decoder) readEvents(o *object, p *workloads.Phase) {
 	if n := o.value("members"); n != nil {
 		if m := d.readMembers(n, o.pathTo("members")); m != nil {
-			p.Events = append(p.Events, Event{Members: m})
+			p.Events = append(p.Events, workloads.Event{Members: m})
 		}
 	}
 
@@ -36,17 +38,17 @@ func (d *decoder) readEvents(o *object, p *Phase) {
 		p.Events = append(p.Events, d.readEvent(item, fmt.Sprintf("%s.%d", o.pathTo("events"), i), p)...)
 	}
 
-	slices.SortStableFunc(p.Events, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
+	slices.SortStableFunc(p.Events, func(a, b workloads.Event) int { return cmp.Compare(a.At, b.At) })
 }
 
 // readEvent reads one entry of the list, and returns an event for each time that it happens.
-func (d *decoder) readEvent(n *node, path string, p *Phase) []Event {
+func (d *decoder) readEvent(n *node, path string, p *workloads.Phase) []workloads.Event {
 	o := d.object(n, path, i18n.Sprintf("an event"), "event")
 	actions := without(keysOf("event"), "at", "every", "times")
 	times := d.readEventTimes(o, path, p)
 	action := o.exclusiveKey(actions...)
 	if action == "" {
-		o.reportMissing(path, i18n.Sprintf("the event has no action"), oneOf(actions))
+		o.reportMissing(path, i18n.Sprintf("the event has no action"), format.OneOf(actions))
 		return nil
 	}
 
@@ -55,7 +57,7 @@ func (d *decoder) readEvent(n *node, path string, p *Phase) []Event {
 		return nil
 	}
 
-	all := make([]Event, len(times))
+	all := make([]workloads.Event, len(times))
 	for i := range times {
 		all[i] = e
 		all[i].At, all[i].Drawn = times[i], d.hasRandomTime(o)
@@ -65,7 +67,7 @@ func (d *decoder) readEvent(n *node, path string, p *Phase) []Event {
 }
 
 // readAction reads the action of an event.
-func (d *decoder) readAction(o *object, action string, p *Phase) (e Event, ok bool) {
+func (d *decoder) readAction(o *object, action string, p *workloads.Phase) (e workloads.Event, ok bool) {
 	v := o.value(action)
 	if v == nil {
 		return e, false
@@ -120,8 +122,8 @@ func (d *decoder) readMembers(n *node, path string) map[string]int {
 }
 
 // findConsumer returns a consumer group, or reports an error and returns nil.
-func (d *decoder) findConsumer(name string, at span, path string) *Consumer {
-	if i := slices.IndexFunc(d.plan.Consumers, func(c Consumer) bool { return c.Name == name }); i >= 0 {
+func (d *decoder) findConsumer(name string, at span, path string) *workloads.Consumer {
+	if i := slices.IndexFunc(d.plan.Consumers, func(c workloads.Consumer) bool { return c.Name == name }); i >= 0 {
 		return &d.plan.Consumers[i]
 	}
 	if d.incomplete {
@@ -146,7 +148,7 @@ func (d *decoder) consumerNames() []string {
 }
 
 // readEventGroup reads the consumer group of an event.
-func (d *decoder) readEventGroup(o *object, hint i18n.Message) *Consumer {
+func (d *decoder) readEventGroup(o *object, hint i18n.Message) *workloads.Consumer {
 	name, n := o.requiredText("group", hint)
 	if n == nil {
 		return nil
@@ -154,7 +156,7 @@ func (d *decoder) readEventGroup(o *object, hint i18n.Message) *Consumer {
 	return d.findConsumer(name, n.At, o.pathTo("group"))
 }
 
-func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
+func (d *decoder) readRewind(n *node, path string, p *workloads.Phase) *workloads.Rewind {
 	hint := i18n.Sprintf("for example `rewind: {group: analytics, to: first}` or `rewind: {group: analytics, back: 30s}`")
 	o := d.object(n, path, i18n.Plain("`rewind`"), "rewind")
 	group := d.readEventGroup(o, hint)
@@ -173,7 +175,7 @@ func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
 		return nil
 	}
 
-	r := &Rewind{Group: group.Name}
+	r := &workloads.Rewind{Group: group.Name}
 	switch position {
 	case "to":
 		to := o.word("to", "first", choices("rewind", "to")...)
@@ -182,7 +184,7 @@ func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
 	case "offset":
 		r.Offset = new(int64(o.integer("offset", 0, 0, 1<<53)))
 	case "back":
-		r.Back = d.scaled(o.duration("back", time.Second, time.Millisecond, maxPhase))
+		r.Back = d.scaled(o.duration("back", time.Second, time.Millisecond, workloads.MaxDuration))
 	case "phase":
 		r.Phase = d.readStartedPhase(o, p)
 	}
@@ -191,7 +193,7 @@ func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
 }
 
 // readStartedPhase reads the name of this phase or an earlier one.
-func (d *decoder) readStartedPhase(o *object, p *Phase) string {
+func (d *decoder) readStartedPhase(o *object, p *workloads.Phase) string {
 	name, n := o.text("phase")
 	if n == nil {
 		return ""
@@ -208,7 +210,7 @@ func (d *decoder) readStartedPhase(o *object, p *Phase) string {
 	return name
 }
 
-func (d *decoder) readPause(n *node, path string) *Pause {
+func (d *decoder) readPause(n *node, path string) *workloads.Pause {
 	hint := i18n.Sprintf("for example `pause: {group: fulfilment, for: 5s}`")
 	o := d.object(n, path, i18n.Plain("`pause`"), "pauseEvent")
 	group := d.readEventGroup(o, hint)
@@ -216,7 +218,7 @@ func (d *decoder) readPause(n *node, path string) *Pause {
 	if group == nil || duration == nil {
 		return nil
 	}
-	return &Pause{Group: group.Name, For: o.duration("for", time.Second, time.Millisecond, maxPhase)}
+	return &workloads.Pause{Group: group.Name, For: o.duration("for", time.Second, time.Millisecond, workloads.MaxDuration)}
 }
 
 // maxOccurrences bounds how often one event repeats in a phase.
@@ -225,9 +227,9 @@ const maxOccurrences = 1000
 // readEventTimes returns when an event happens within its phase: at the time `at` and, with `every`, repeatedly
 // until the phase ends or `times` is reached. `at` and `every` may be distributions, whose samples depend on
 // the seed and the event's path.
-func (d *decoder) readEventTimes(o *object, path string, p *Phase) []time.Duration {
-	at := d.readDist(o, "at", times, Dist{Kind: DistFixed}, 0, micros(maxPhase))
-	every := d.readDist(o, "every", times, Dist{}, micros(time.Millisecond), micros(maxPhase))
+func (d *decoder) readEventTimes(o *object, path string, p *workloads.Phase) []time.Duration {
+	at := d.readDist(o, "at", times, workloads.Dist{Kind: workloads.DistFixed}, 0, micros(workloads.MaxDuration))
+	every := d.readDist(o, "every", times, workloads.Dist{}, micros(time.Millisecond), micros(workloads.MaxDuration))
 	maximum := o.integer("times", maxOccurrences, 1, maxOccurrences)
 	if o.has("times") && !o.has("every") {
 		o.reject("times", i18n.Sprintf("`times` needs `every`"), i18n.Sprintf("add `every`, for example `every: 45s`"))
@@ -252,7 +254,7 @@ func (d *decoder) readEventTimes(o *object, path string, p *Phase) []time.Durati
 	}
 
 	if next <= p.Duration && every.Kind != "" && !o.has("times") {
-		o.reject("every", i18n.Sprintf("the event would happen more than %s times in the phase", formatCount(maxOccurrences)),
+		o.reject("every", i18n.Sprintf("the event would happen more than %s times in the phase", format.Count(maxOccurrences)),
 			i18n.Sprintf("make `every` longer, or limit it with `times`"))
 	}
 	if o.has("times") && len(all) < maximum && p.Duration > 0 {

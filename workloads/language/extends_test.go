@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"fmt"
@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/workloads"
 )
 
 // writeFiles writes files into a temporary directory and returns it.
@@ -74,7 +76,7 @@ thresholds: [duplicated == 0]
 
 	top := loaded(t, dir, "top.yaml")
 	shop := top.Producers[0]
-	if shop.Count != 1 || shop.Keys.Kind != KeyUniform || shop.Keys.Count != defaultKeys || shop.Size.Kind != DistExponential {
+	if shop.Count != 1 || shop.Keys.Kind != workloads.KeyUniform || shop.Keys.Count != defaultKeys || shop.Size.Kind != workloads.DistExponential {
 		t.Errorf("shop is %+v", shop)
 	}
 	if names := fmt.Sprint(consumerNamesOf(top)); names != "[c new]" || top.Consumers[0].Members != 2 ||
@@ -86,7 +88,7 @@ thresholds: [duplicated == 0]
 	}
 
 	base := top.Phases[0].Arrivals[0]
-	if base.Process != Poisson || len(base.Rate) != 2 || top.Phases[2].Duration != 6*time.Second ||
+	if base.Process != workloads.Poisson || len(base.Rate) != 2 || top.Phases[2].Duration != 6*time.Second ||
 		top.Phases[2].Arrivals[0].Rate[0].PerSecond != 5 {
 		t.Errorf("phases are %+v", top.Phases)
 	}
@@ -98,16 +100,16 @@ thresholds: [duplicated == 0]
 	}
 
 	first := loaded(t, dir, "first.yaml")
-	if names := phaseNames(first); names != "quiet calm rush drain" || first.Phases[1].Arrivals[0].Process != Closed {
+	if names := phaseNames(first); names != "quiet calm rush drain" || first.Phases[1].Arrivals[0].Process != workloads.Closed {
 		t.Errorf("with the first phase replaced and a closed loop, phases are %s: %+v", names, first.Phases)
 	}
-	if p := loaded(t, dir, "kind.yaml").Producers[0].Properties; len(p) != 3 || p[1].Number.Kind != DistUniform ||
+	if p := loaded(t, dir, "kind.yaml").Producers[0].Properties; len(p) != 3 || p[1].Number.Kind != workloads.DistUniform ||
 		p[2].Name != "kind" {
 		t.Errorf("properties with one called kind are %+v", p)
 	}
 
 	over := loaded(t, dir, "over.yaml").Phases[0].Arrivals
-	if over[0].Process != Poisson || len(over[0].Rate) != 2 || over[1].Rate[0].PerSecond != 2 || over[1].Peak() != 9 {
+	if over[0].Process != workloads.Poisson || len(over[0].Rate) != 2 || over[1].Rate[0].PerSecond != 2 || over[1].Peak() != 9 {
 		t.Errorf("arrivals of two groups are %+v", over)
 	}
 	if p := loaded(t, dir, "smoke.yaml"); p.Seed != 9 || len(p.Phases) != 4 {
@@ -122,7 +124,7 @@ thresholds: [duplicated == 0]
 }
 
 // loaded loads a workload of dir, and its text again.
-func loaded(t *testing.T, dir, name string, set ...string) *Plan {
+func loaded(t *testing.T, dir, name string, set ...string) *workloads.Plan {
 	t.Helper()
 
 	p, err := Load(name, Options{Dir: dir, Set: set})
@@ -159,7 +161,7 @@ func TestVariablesInText(t *testing.T) {
 	}
 }
 
-func phaseNames(p *Plan) string {
+func phaseNames(p *workloads.Plan) string {
 	var names []string
 	for _, ph := range p.Phases {
 		names = append(names, ph.Name)
@@ -167,7 +169,7 @@ func phaseNames(p *Plan) string {
 	return strings.Join(names, " ")
 }
 
-func consumerNamesOf(p *Plan) (names []string) {
+func consumerNamesOf(p *workloads.Plan) (names []string) {
 	for _, c := range p.Consumers {
 		names = append(names, c.Name)
 	}

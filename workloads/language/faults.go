@@ -1,13 +1,13 @@
-package workloads
+package language
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
+	"rmqbench/workloads"
 )
 
 // faultActions are the actions that a workload may use. Its faults end after their duration, so it needs no
@@ -28,15 +28,6 @@ var (
 			"`controller follower`")
 )
 
-// featureOf returns the feature that a target needs for a fault. All process faults need NodeFaults; for the
-// others it is the name of the action.
-func featureOf(f *faults.Fault) Feature {
-	if f.Action.Kind() == faults.Process {
-		return NodeFaults
-	}
-	return Feature(f.Action)
-}
-
 func (d *decoder) readFault(n *node, path string) *faults.Fault {
 	o := d.object(n, path, i18n.Plain("`fault`"), "fault")
 	f := &faults.Fault{Action: faults.Action(o.exclusiveKey(faultActions...))}
@@ -54,7 +45,7 @@ func (d *decoder) readFault(n *node, path string) *faults.Fault {
 		return nil
 	}
 
-	f.For = o.duration("for", 0, 0, maxPhase)
+	f.For = o.duration("for", 0, 0, workloads.MaxDuration)
 	d.readLink(o, f)
 	d.readSeverity(o, f)
 	readDamage(o, f)
@@ -129,69 +120,4 @@ func readDamage(o *object, f *faults.Fault) {
 	}
 	f.Files, _ = o.text("files")
 	f.Damage = faults.Damage(o.word("damage", "", choices("fault", "damage")...))
-}
-
-func describeFault(f *faults.Fault) i18n.Message {
-	after := i18n.Sprintf("started again after %s", f.For)
-	if f.For == 0 {
-		after = i18n.Sprintf("started again at once")
-	}
-
-	link := i18n.Sprintf("between %s and all others", f.Target)
-	if len(f.Peers) > 0 {
-		link = i18n.Sprintf("between %s and %s", f.Target, strings.Join(f.Peers, ", "))
-	}
-
-	link = i18n.Sprintf("%s%s", link, map[string]i18n.Message{faults.Out: i18n.Sprintf(", for what it sends,"),
-		faults.In: i18n.Sprintf(", for what it receives,")}[f.Way])
-	switch f.Action {
-	case faults.Freeze:
-		return i18n.Sprintf("%s is frozen for %s", f.Target, f.For)
-	case faults.Kill:
-		return i18n.Sprintf("%s is killed, and %s", f.Target, after)
-	case faults.PowerCut:
-		return i18n.Sprintf("the power of %s is cut for %s", f.Target, f.For)
-	case faults.Corrupt:
-		return i18n.Sprintf("%s is stopped, has files damaged (%s), and is %s", f.Target, cmp.Or(f.Damage, faults.BitFlip), after)
-	case faults.Partition:
-		return i18n.Sprintf("the network %s is cut for %s", link, f.For)
-	case faults.Delay:
-		return i18n.Sprintf("the network %s is slower by %s for %s", link, f.By, f.For)
-	case faults.Loss:
-		return i18n.Sprintf("the network %s loses %s of the packets for %s", link, formatPercent(f.Share), f.For)
-	case faults.FullDisk:
-		return i18n.Sprintf("the disk of %s is full for %s", f.Target, f.For)
-	case faults.SlowDisk:
-		return i18n.Sprintf("each disk sync of %s takes %s longer for %s", f.Target, f.By, f.For)
-	}
-
-	return i18n.Sprintf("%s is stopped, and %s", f.Target, after)
-}
-
-// Faults lists the faults of the plan, in the order of the phases.
-func (p *Plan) Faults() []*faults.Fault {
-	var all []*faults.Fault
-	for _, ph := range p.Phases {
-		for _, e := range ph.Events {
-			if e.Fault != nil {
-				all = append(all, e.Fault)
-			}
-		}
-	}
-
-	return all
-}
-
-// HasFault reports whether the plan has a fault with this action.
-func (p *Plan) HasFault(action faults.Action) bool {
-	return slices.ContainsFunc(p.Faults(), func(f *faults.Fault) bool { return f.Action == action })
-}
-
-// RemoveFaults removes all faults with this action from the plan.
-func (p *Plan) RemoveFaults(action faults.Action) {
-	p.LeftOut = append(p.LeftOut, string(action))
-	for i := range p.Phases {
-		ph := &p.Phases[i]
-		ph.Events = slices.DeleteFunc(ph.Events, func(e Event) bool { return e.Fault != nil && e.Fault.Action == action })
-	}
 }

@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"strings"
@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/profiles/faults"
+	"rmqbench/workloads"
 )
 
 const disasters = `
@@ -61,7 +62,7 @@ func TestFaults(t *testing.T) {
 		t.Errorf("at random: %+v", drawn)
 	}
 
-	want := []Event{
+	want := []workloads.Event{
 		{At: 5 * s, Fault: &faults.Fault{Action: faults.Kill, Target: "master of broker-a", For: 10 * s}},
 		{At: 6 * s, Fault: &faults.Fault{Action: faults.Stop, Target: "any slave", For: s}},
 		{At: 7 * s, Fault: &faults.Fault{

@@ -1,6 +1,7 @@
-package workloads
+package language
 
 import (
+	_ "embed"
 	"math"
 	"os"
 	"path/filepath"
@@ -11,79 +12,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/profiles/faults"
+	"rmqbench/workloads"
 )
 
 // fuller uses what full does not.
-const fuller = `
-scale: 2
-broker: {flushDiskType: SYNC_FLUSH, maxMessageSize: 65536, slaveReadEnable: true}
-topics: {orders: , logs: {count: 1000, queues: 4}, later: , bank: , quotes: }
-producers:
-  shop:
-    topic: orders
-    ordered: true
-    keys: {kind: flow, steps: [created, paid], open: 50, prefix: order-}
-    content: {kind: json, template: '{"step":"{{step}}"}'}
-    properties:
-      region: {cn: 70%, us: 30%}
-      channel: app
-      kind: [a, 1]
-      amount: {distribution: uniform, from: 1, to: 1000}
-  logger: {topic: logs, batch: 16, size: {distribution: empirical, values: {512B: 30%, 1KiB: 60%}}}
-  timer: {topic: later, delay: {after: {distribution: empirical, values: [1s, 2s]}, share: 20%}}
-  level: {topic: later, delay: {level: 3}}
-  fixed: {topic: later, delay: 5s}
-  sure: {topic: bank, transaction: true}
-  bank: {topic: bank, transaction: {commit: 45%, rollback: 4%, unknown: 1%, check: {commit: 1, rollback: 3}}}
-  asker: {topic: quotes, request: true}
-consumers:
-  orderly: {topic: orders, mode: orderly, tags: [paid], fail: 1%, members: 0}
-  sql: {topic: orders, sql: "region = 'cn' AND (amount > 100)", from: last, pullBatch: 8, fail: {share: 10%, attempts: always}, maxReconsume: 3}
-  all: {topic: logs, broadcast: true, pause: {every: 10s, for: 2s}}
-  pop: {topic: later, mode: pop, invisible: 30s, members: 2, processing: 1ms, slow: {members: 2}}
-  pull: {topic: bank, mode: pull, processing: 1ms, slow: {factor: 3}, churn: {every: 20s, for: 3s}}
-  desk: {topic: quotes, reply: 128B, fail: {share: 5%, attempts: 2}}
-phases:
-  warm-up: {duration: 1s, arrivals: {shop: 100/s}}
-  calm:
-    duration: 20s
-    arrivals:
-      shop: {bursts: {rate: 10/s, burst: 200/s, every: 4s, for: 500ms}}
-      logger: {points: [{at: 0s, rate: 0/s}, {at: 20s, rate: 100/s}]}
-      timer: 100/s
-      level: 20/s
-      fixed: 20/s
-      sure: 20/s
-      bank: 20/s
-      asker: {closedLoop: {concurrency: 8, think: {distribution: exponential, mean: 10ms}}}
-    members: {orderly: 2}
-    events:
-      - {at: 15s, rewind: {group: sql, to: first}}
-      - {at: 5s, members: {orderly: 0, pop: 3}}
-      - {at: 16s, rewind: {group: sql, to: last}}
-      - {at: 17s, rewind: {group: sql, offset: 100}}
-      - {at: 18s, rewind: {group: sql, back: 3s}}
-      - {at: 19s, rewind: {group: sql, phase: warm-up}}
-      - {at: 6s, pause: {group: pull, for: 1s}}
-      - {at: 7s, fault: {restart: broker-a}}
-      - {fault: {kill: broker-b, for: 1s}}
-      - {at: 8s, fault: {freeze: broker-a, for: 2s}}
-    thresholds: [send.p50 <= 5ms, desk.receive.max <= 1s]
-  drain: {duration: 10s}
-thresholds:
-  - calm.shop.send.p99 <= 50ms per 10s
-  - asker.reply.p99 < 1s
-  - send@broker-a.p33.3 < 1s
-  - delivery.p90 < 1s
-  - sql.dead >= 1
-  - drain.catchUp <= 20s
-  - drain.drainRate >= 1k/s
-  - visible == 0
-  - early == 0
-  - sql.notReplayed == 0
-  - unknownReceived <= 5
-  - restart.server <= 5s
-`
+//
+//go:embed testdata/fuller.yaml
+var fuller string
 
 func TestAdvancedFeatures(t *testing.T) {
 	t.Parallel()
@@ -95,8 +30,8 @@ func TestAdvancedFeatures(t *testing.T) {
 		t.Error(diff)
 	}
 
-	size := Dist{Kind: DistFixed, A: 1024}
-	group := func(p Producer) Producer {
+	size := workloads.Dist{Kind: workloads.DistFixed, A: 1024}
+	group := func(p workloads.Producer) workloads.Producer {
 		p.Count = 1
 		p.MaxInFlight = 1024
 		p.Timeout = 3 * s
@@ -105,46 +40,46 @@ func TestAdvancedFeatures(t *testing.T) {
 			p.Size = size
 		}
 		if p.Content.Kind == "" {
-			p.Content.Kind = ContentRandom
-			p.Keys.Kind = KeyNone
+			p.Content.Kind = workloads.ContentRandom
+			p.Keys.Kind = workloads.KeyNone
 		}
 
 		return p
 	}
 
-	producers := []Producer{
-		group(Producer{Name: "shop", Topic: "orders", Ordered: true,
-			Content: Content{Kind: ContentJSON, Template: `{"step":"{{step}}"}`},
-			Keys:    Keys{Kind: KeyFlow, Steps: []string{"created", "paid"}, Open: 50, Prefix: "order-"},
-			Properties: []Property{{Name: "region", Values: []Tag{{"cn", .7}, {"us", .3}}}, {Name: "channel", Values: []Tag{{"app", 1}}},
-				{Name: "kind", Values: []Tag{{"a", 1}, {"1", 1}}}, {Name: "amount", Number: Dist{Kind: DistUniform, A: 1, B: 1000}}}}),
-		group(Producer{
-			Name: "logger", Topic: "logs", Batch: 16, Size: Dist{Kind: DistEmpirical, Values: []Weighted{{512, .3}, {1024, .6}}},
+	producers := []workloads.Producer{
+		group(workloads.Producer{Name: "shop", Topic: "orders", Ordered: true,
+			Content: workloads.Content{Kind: workloads.ContentJSON, Template: `{"step":"{{step}}"}`},
+			Keys:    workloads.Keys{Kind: workloads.KeyFlow, Steps: []string{"created", "paid"}, Open: 50, Prefix: "order-"},
+			Properties: []workloads.Property{{Name: "region", Values: []workloads.Tag{{"cn", .7}, {"us", .3}}}, {Name: "channel", Values: []workloads.Tag{{"app", 1}}},
+				{Name: "kind", Values: []workloads.Tag{{"a", 1}, {"1", 1}}}, {Name: "amount", Number: workloads.Dist{Kind: workloads.DistUniform, A: 1, B: 1000}}}}),
+		group(workloads.Producer{
+			Name: "logger", Topic: "logs", Batch: 16, Size: workloads.Dist{Kind: workloads.DistEmpirical, Values: []workloads.Weighted{{512, .3}, {1024, .6}}},
 		}),
-		group(Producer{
-			Name: "timer", Topic: "later", Delay: Delay{
-				After: Dist{Kind: DistEmpirical, Values: []Weighted{{1e6, 1}, {2e6, 1}}}, Share: .2,
+		group(workloads.Producer{
+			Name: "timer", Topic: "later", Delay: workloads.Delay{
+				After: workloads.Dist{Kind: workloads.DistEmpirical, Values: []workloads.Weighted{{1e6, 1}, {2e6, 1}}}, Share: .2,
 			},
 		}),
-		group(Producer{Name: "level", Topic: "later", Delay: Delay{Level: 3, Share: 1}}),
-		group(Producer{Name: "fixed", Topic: "later", Delay: Delay{After: Dist{Kind: DistFixed, A: 5e6}, Share: 1}}),
-		group(Producer{Name: "sure", Topic: "bank", Transaction: Transaction{Commit: 1}}),
-		group(Producer{
-			Name: "bank", Topic: "bank", Transaction: Transaction{Commit: .9, Rollback: .08, Unknown: .02, CheckCommit: .25},
+		group(workloads.Producer{Name: "level", Topic: "later", Delay: workloads.Delay{Level: 3, Share: 1}}),
+		group(workloads.Producer{Name: "fixed", Topic: "later", Delay: workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: 5e6}, Share: 1}}),
+		group(workloads.Producer{Name: "sure", Topic: "bank", Transaction: workloads.Transaction{Commit: 1}}),
+		group(workloads.Producer{
+			Name: "bank", Topic: "bank", Transaction: workloads.Transaction{Commit: .9, Rollback: .08, Unknown: .02, CheckCommit: .25},
 		}),
-		group(Producer{Name: "asker", Topic: "quotes", Request: true}),
+		group(workloads.Producer{Name: "asker", Topic: "quotes", Request: true}),
 	}
 	if diff := cmp.Diff(producers, got.Producers, nearly); diff != "" {
 		t.Errorf("producers (-want +got):\n%s", diff)
 	}
 
-	none := Dist{Kind: DistFixed}
-	sql := withConsumerDefaults(Consumer{Name: "sql", Members: 1, SQL: "region = 'cn' AND (amount > 100)", FromLast: true,
-		Processing: none, Fail: Fail{.1, -1}}, "orders", 20)
+	none := workloads.Dist{Kind: workloads.DistFixed}
+	sql := withConsumerDefaults(workloads.Consumer{Name: "sql", Members: 1, SQL: "region = 'cn' AND (amount > 100)", FromLast: true,
+		Processing: none, Fail: workloads.Fail{.1, -1}}, "orders", 20)
 	sql.PullBatch = 8
 	sql.MaxReconsume = 3
 
-	of := func(c Consumer, topic string, mode Mode) Consumer {
+	of := func(c workloads.Consumer, topic string, mode workloads.Mode) workloads.Consumer {
 		c = withConsumerDefaults(c, topic, 20)
 		c.Processing = none
 		c.Mode = mode
@@ -159,31 +94,31 @@ func TestAdvancedFeatures(t *testing.T) {
 		return c
 	}
 
-	consumers := []Consumer{
-		of(Consumer{Name: "orderly", Tags: "paid", Fail: Fail{.01, 1}}, "orders", Orderly),
+	consumers := []workloads.Consumer{
+		of(workloads.Consumer{Name: "orderly", Tags: "paid", Fail: workloads.Fail{.01, 1}}, "orders", workloads.Orderly),
 		sql,
-		of(Consumer{Name: "all", Members: 1, Broadcast: true, Pause: Every{10 * s, 2 * s}}, "logs", Push),
-		of(Consumer{Name: "pop", Members: 1, Invisible: 30 * s, Slow: Slow{2, 10}}, "later", Pop),
-		of(Consumer{Name: "pull", Members: 1, Slow: Slow{1, 3}, Churn: Every{20 * s, 3 * s}}, "bank", Pull),
-		of(Consumer{Name: "desk", Members: 1, Reply: Dist{Kind: DistFixed, A: 128}, Fail: Fail{.05, 2}}, "quotes", Push),
+		of(workloads.Consumer{Name: "all", Members: 1, Broadcast: true, Pause: workloads.Every{10 * s, 2 * s}}, "logs", workloads.Push),
+		of(workloads.Consumer{Name: "pop", Members: 1, Invisible: 30 * s, Slow: workloads.Slow{2, 10}}, "later", workloads.Pop),
+		of(workloads.Consumer{Name: "pull", Members: 1, Slow: workloads.Slow{1, 3}, Churn: workloads.Every{20 * s, 3 * s}}, "bank", workloads.Pull),
+		of(workloads.Consumer{Name: "desk", Members: 1, Reply: workloads.Dist{Kind: workloads.DistFixed, A: 128}, Fail: workloads.Fail{.05, 2}}, "quotes", workloads.Push),
 	}
 	if diff := cmp.Diff(consumers, got.Consumers); diff != "" {
 		t.Errorf("consumers (-want +got):\n%s", diff)
 	}
 
 	offset := int64(100)
-	events := []Event{
+	events := []workloads.Event{
 		{Members: map[string]int{"orderly": 2}},
 		{Fault: &faults.Fault{Action: faults.Kill, Target: "broker-b", For: s}},
 		{At: 10 * s, Members: map[string]int{"orderly": 0, "pop": 3}},
-		{At: 12 * s, Pause: &Pause{"pull", s}},
+		{At: 12 * s, Pause: &workloads.Pause{"pull", s}},
 		{At: 14 * s, Fault: &faults.Fault{Action: faults.Restart, Target: "broker-a"}},
 		{At: 16 * s, Fault: &faults.Fault{Action: faults.Freeze, Target: "broker-a", For: 2 * s}},
-		{At: 30 * s, Rewind: &Rewind{Group: "sql", First: true}},
-		{At: 32 * s, Rewind: &Rewind{Group: "sql", Last: true}},
-		{At: 34 * s, Rewind: &Rewind{Group: "sql", Offset: &offset}},
-		{At: 36 * s, Rewind: &Rewind{Group: "sql", Back: 6 * s}},
-		{At: 38 * s, Rewind: &Rewind{Group: "sql", Phase: "warm-up"}},
+		{At: 30 * s, Rewind: &workloads.Rewind{Group: "sql", First: true}},
+		{At: 32 * s, Rewind: &workloads.Rewind{Group: "sql", Last: true}},
+		{At: 34 * s, Rewind: &workloads.Rewind{Group: "sql", Offset: &offset}},
+		{At: 36 * s, Rewind: &workloads.Rewind{Group: "sql", Back: 6 * s}},
+		{At: 38 * s, Rewind: &workloads.Rewind{Group: "sql", Phase: "warm-up"}},
 	}
 
 	base := got.Phases[1]
@@ -195,21 +130,21 @@ func TestAdvancedFeatures(t *testing.T) {
 		t.Errorf("scale gives %+v", got.Phases)
 	}
 
-	bursts := []RatePoint{{0, 10}, {7 * s, 10}, {7 * s, 200}, {8 * s, 200}, {8 * s, 10}}
+	bursts := []workloads.RatePoint{{0, 10}, {7 * s, 10}, {7 * s, 200}, {8 * s, 200}, {8 * s, 10}}
 	if diff := cmp.Diff(bursts, base.Arrivals[0].Rate[:5]); diff != "" || base.Arrivals[0].Planned(40*s) != 5*(70+200) {
 		t.Errorf("bursts plan %g (-want +got):\n%s", base.Arrivals[0].Planned(40*s), diff)
 	}
 
-	loop := Arrivals{
-		Producer: "asker", Process: Closed, Concurrency: 8, Think: Dist{
-			Kind: DistExponential, A: 1e4, Max: float64(maxProcessing) / 1e3,
+	loop := workloads.Arrivals{
+		Producer: "asker", Process: workloads.Closed, Concurrency: 8, Think: workloads.Dist{
+			Kind: workloads.DistExponential, A: 1e4, Max: float64(maxProcessing) / 1e3,
 		},
 	}
 	if diff := cmp.Diff(loop, base.Arrivals[7]); diff != "" {
 		t.Errorf("closed loop (-want +got):\n%s", diff)
 	}
 
-	thresholds := []Threshold{
+	thresholds := []workloads.Threshold{
 		{Text: "calm.shop.send.p99 <= 50ms per 10s", Phase: "calm", Group: "shop", Op: "send", Metric: "p99", Cmp: "<=",
 			Value: 5e4, Unit: "us", Window: 10 * s},
 		{Text: "asker.reply.p99 < 1s", Group: "asker", Op: "reply", Metric: "p99", Cmp: "<", Value: 1e6, Unit: "us"},

@@ -1,13 +1,14 @@
-// Package workloads implements the workload language, which docs/reference/workloads.md describes. It turns a YAML file
-// into a Plan, which is pure data. The binary contains a library of workloads.
+// Package language implements the workload language, which docs/reference/workloads.md describes. It compiles a YAML
+// file, with the traces and bodies that it names, to a workloads.Plan. It also translates workloads of the OpenMessaging
+// Benchmark, and finds those of the built-in library.
 //
 // Load parses the file and those that it extends (package strictyaml), applies --set, substitutes variables,
 // decodes each section, and checks the plan as a whole. It reports all errors at once, each with its position.
 // The allowed keys and words come from the embedded JSON Schema, so that editors and Load agree: a new key is
 // added to workload.schema.json and to the read method of its section.
 //
-// The same text and seed always give the same Plan. A Plan is safe for concurrent use unless it is modified.
-package workloads
+// The same text and seed always give the same Plan. All functions are safe for concurrent use.
+package language
 
 import (
 	"bufio"
@@ -22,6 +23,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/strictyaml"
+	"rmqbench/workloads"
 )
 
 type (
@@ -59,7 +61,7 @@ type ProducerDefaults struct {
 //
 // Errors in the file or in Set are returned together as an *Errors. Other errors mean that the file could not
 // be found (*NotFoundError) or read.
-func Load(name string, opt Options) (*Plan, error) {
+func Load(name string, opt Options) (*workloads.Plan, error) {
 	src, text, err := findWorkload(name, opt.Dir)
 	if err != nil {
 		return nil, err
@@ -69,11 +71,11 @@ func Load(name string, opt Options) (*Plan, error) {
 
 // Parse reads a workload from text. file is its name in messages and results, and the default for its name.
 // Paths in the text are relative to the directory of file.
-func Parse(file string, text []byte, set []string) (*Plan, error) {
+func Parse(file string, text []byte, set []string) (*workloads.Plan, error) {
 	return load(fileSource(file, file), text, Options{Set: set})
 }
 
-func load(src *source, text []byte, opt Options) (*Plan, error) {
+func load(src *source, text []byte, opt Options) (*workloads.Plan, error) {
 	d := &decoder{
 		Reader: strictyaml.Reader{
 			Noun:       i18n.Sprintf("workload"),
@@ -85,7 +87,7 @@ func load(src *source, text []byte, opt Options) (*Plan, error) {
 		portable: opt.portable,
 		defaults: opt.Producers,
 		paths:    map[*node]string{},
-		plan:     &Plan{File: src.name, Set: opt.Set, Name: baseName(cmp.Or(src.entry, src.name))},
+		plan:     &workloads.Plan{File: src.name, Set: opt.Set, Name: baseName(cmp.Or(src.entry, src.name))},
 	}
 
 	root := d.readSource(src, text)
@@ -109,13 +111,13 @@ func load(src *source, text []byte, opt Options) (*Plan, error) {
 	}
 
 	sum := sha256.Sum256([]byte(d.plan.Text))
-	d.plan.SHA256, d.plan.FilesSHA256 = hex.EncodeToString(sum[:]), d.plan.hashFiles()
+	d.plan.SHA256, d.plan.FilesSHA256 = hex.EncodeToString(sum[:]), hashFiles(d.plan)
 	return d.plan, nil
 }
 
 // hashFiles returns a hash of the data that the workload takes from other files; "" if
 // it takes none.
-func (p *Plan) hashFiles() string {
+func hashFiles(p *workloads.Plan) string {
 	sum := sha256.New()
 	none := hex.EncodeToString(sum.Sum(nil))
 

@@ -1,7 +1,8 @@
-package workloads
+package language
 
 import (
 	"crypto/sha256"
+	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,9 +14,11 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/workloads"
 )
 
-func parse(t *testing.T, text string, set ...string) *Plan {
+func parse(t *testing.T, text string, set ...string) *workloads.Plan {
 	t.Helper()
 	p, err := Parse("test.yaml", []byte(text), set)
 	if err != nil {
@@ -28,31 +31,31 @@ func parse(t *testing.T, text string, set ...string) *Plan {
 const tiny = "phases:\n  rush: {duration: 5s, arrivals: 500/s}\n"
 
 // withConsumerDefaults fills in the defaults of a consumer group.
-func withConsumerDefaults(c Consumer, topic string, threads int) Consumer {
+func withConsumerDefaults(c workloads.Consumer, topic string, threads int) workloads.Consumer {
 	c.Topic = topic
 	c.Threads = threads
-	c.Mode = Push
+	c.Mode = workloads.Push
 	c.MaxReconsume = 16
 	return c
 }
 
-func constant(producer string, rate float64) Arrivals {
-	return Arrivals{Producer: producer, Process: Constant, Rate: []RatePoint{{PerSecond: rate}}}
+func constant(producer string, rate float64) workloads.Arrivals {
+	return workloads.Arrivals{Producer: producer, Process: workloads.Constant, Rate: []workloads.RatePoint{{PerSecond: rate}}}
 }
 
 func TestDefaults(t *testing.T) {
 	t.Parallel()
 
 	got := parse(t, tiny)
-	want := &Plan{
+	want := &workloads.Plan{
 		Name: "test", File: "test.yaml", Text: tiny, SHA256: got.SHA256, Seed: 1, Intensity: 1, Scale: 1,
-		Topics: []Topic{{Name: "rmqbench", Queues: 8}},
-		Producers: []Producer{{
+		Topics: []workloads.Topic{{Name: "rmqbench", Queues: 8}},
+		Producers: []workloads.Producer{{
 			Name: "producer", Topic: "rmqbench", Count: 1, MaxInFlight: 1024, Timeout: 3 * time.Second,
-			Size: Dist{Kind: DistFixed, A: 1024}, Content: Content{Kind: ContentRandom}, Keys: Keys{Kind: KeyNone}, Batch: 1,
+			Size: workloads.Dist{Kind: workloads.DistFixed, A: 1024}, Content: workloads.Content{Kind: workloads.ContentRandom}, Keys: workloads.Keys{Kind: workloads.KeyNone}, Batch: 1,
 		}},
-		Phases: []Phase{{Name: "rush", Duration: 5 * time.Second, Arrivals: []Arrivals{constant("producer", 500)}}},
-		Limits: Limits{LatenessP99: 10 * time.Millisecond, DropShare: .001, Interval: time.Second},
+		Phases: []workloads.Phase{{Name: "rush", Duration: 5 * time.Second, Arrivals: []workloads.Arrivals{constant("producer", 500)}}},
+		Limits: workloads.Limits{LatenessP99: 10 * time.Millisecond, DropShare: .001, Interval: time.Second},
 	}
 
 	got.Thresholds = ownThresholds(got)
@@ -68,8 +71,8 @@ func TestConsumersGetADrain(t *testing.T) {
 	t.Parallel()
 
 	p := parse(t, tiny+"consumers: {fulfilment: }\n")
-	want := []Consumer{
-		withConsumerDefaults(Consumer{Name: "fulfilment", Members: 1, Tags: "*", Processing: Dist{Kind: DistFixed}}, "rmqbench", 20),
+	want := []workloads.Consumer{
+		withConsumerDefaults(workloads.Consumer{Name: "fulfilment", Members: 1, Tags: "*", Processing: workloads.Dist{Kind: workloads.DistFixed}}, "rmqbench", 20),
 	}
 	if diff := cmp.Diff(want, p.Consumers); diff != "" {
 		t.Errorf("consumers (-want +got):\n%s", diff)
@@ -86,106 +89,52 @@ func TestConsumersGetADrain(t *testing.T) {
 }
 
 // full uses every key of the language.
-const full = `
-name: full
-description: >
-  everything
-  at once
-seed: 42
-intensity: 2
-topics:
-  orders: {queues: 16}
-  logs:
-producers:
-  shop:
-    topic: orders
-    count: 3
-    maxInFlight: 77
-    timeout: 1m30s
-    size: {distribution: lognormal, median: 1KiB, sigma: 0.25, min: 256B, max: 1MiB}
-    content: {kind: json, template: '{"k":"{{key}}","s":{{sequence}},"p":{{producer}}}'}
-    keys: {kind: zipf, count: 1_000, exponent: 1.5, prefix: "sku-"}
-    tags: {created: 70%, paid: 0.3}
-  logger:
-    topic: logs
-    size: {from: 100B, to: 2KB}
-    content: {kind: compressible, ratio: 25%}
-    keys: {kind: sequential, prefix: l}
-    tags: [info, warn]
-consumers:
-  billing:
-    topic: orders
-    members: 2
-    tags: [paid, created]
-    processing: {distribution: exponential, mean: 1ms, max: 1s}
-    threads: 4
-  audit: {topic: orders, tags: "paid||created", processing: 200us}
-  all: {topic: logs, tags: "*", processing: {distribution: uniform, from: 0, to: 1ms}}
-phases:
-  start: {warmup: true, duration: 1s, arrivals: {shop: 10/s}}
-  calm:
-    duration: 4s
-    arrivals:
-      shop: {steps: [10/s, 20/s], process: poisson}
-      logger: {points: [{at: 1s, rate: 60/m}, {at: 3s, rate: 1k/s}]}
-  ramp:
-    duration: 2s
-    arrivals: {shop: {ramp: {from: 0/s, to: 1000/s}}}
-  pause: {duration: 500ms}
-  end: {drain: true, duration: 1m}
-thresholds:
-  - lost == 0
-  - calm.send.p99.9  <=  1.5ms
-  - receive.mean < 1s
-  - calm.send.rate >= 10/s
-  - "send.errorRate <= 0.1%"
-  - ramp.send.count != 0
-  - corrupt == 0
-limits: {lateness: 5ms, drops: 1%, interval: 250ms}
-`
+//
+//go:embed testdata/full.yaml
+var full string
 
 func TestEverything(t *testing.T) {
 	t.Parallel()
 
 	got := parse(t, full)
 	const s = time.Second
-	want := &Plan{
+	want := &workloads.Plan{
 		Name: "full", Description: "everything at once", File: "test.yaml", Text: full, SHA256: got.SHA256, Seed: 42,
 		Intensity: 2, Scale: 1, SetsQueues: true,
-		Topics: []Topic{{Name: "orders", Queues: 16}, {Name: "logs", Queues: 8}},
-		Producers: []Producer{{
+		Topics: []workloads.Topic{{Name: "orders", Queues: 16}, {Name: "logs", Queues: 8}},
+		Producers: []workloads.Producer{{
 			Name: "shop", Topic: "orders", Batch: 1, Count: 3, MaxInFlight: 77, Timeout: 90 * s,
-			Size:    Dist{Kind: DistLogNormal, A: 1024, B: .25, Min: 256, Max: 1 << 20},
-			Content: Content{Kind: ContentJSON, Template: `{"k":"{{key}}","s":{{sequence}},"p":{{producer}}}`},
-			Keys:    Keys{Kind: KeyZipf, Count: 1000, S: 1.5, Prefix: "sku-"},
-			Tags:    []Tag{{"created", .7}, {"paid", .3}},
+			Size:    workloads.Dist{Kind: workloads.DistLogNormal, A: 1024, B: .25, Min: 256, Max: 1 << 20},
+			Content: workloads.Content{Kind: workloads.ContentJSON, Template: `{"k":"{{key}}","s":{{sequence}},"p":{{producer}}}`},
+			Keys:    workloads.Keys{Kind: workloads.KeyZipf, Count: 1000, S: 1.5, Prefix: "sku-"},
+			Tags:    []workloads.Tag{{"created", .7}, {"paid", .3}},
 		}, {
 			Name: "logger", Topic: "logs", Batch: 1, Count: 1, MaxInFlight: 1024, Timeout: 3 * s,
-			Size:    Dist{Kind: DistUniform, A: 100, B: 2000},
-			Content: Content{Kind: ContentCompressible, Ratio: .25},
-			Keys:    Keys{Kind: KeySequential, Prefix: "l"},
-			Tags:    []Tag{{"info", 1}, {"warn", 1}},
+			Size:    workloads.Dist{Kind: workloads.DistUniform, A: 100, B: 2000},
+			Content: workloads.Content{Kind: workloads.ContentCompressible, Ratio: .25},
+			Keys:    workloads.Keys{Kind: workloads.KeySequential, Prefix: "l"},
+			Tags:    []workloads.Tag{{"info", 1}, {"warn", 1}},
 		}},
-		Consumers: []Consumer{
-			withConsumerDefaults(Consumer{Name: "billing", Members: 2, Tags: "paid || created",
-				Processing: Dist{Kind: DistExponential, A: 1000, Max: 1e6}}, "orders", 4),
-			withConsumerDefaults(Consumer{Name: "audit", Members: 1, Tags: "paid || created", Processing: Dist{Kind: DistFixed, A: 200}},
+		Consumers: []workloads.Consumer{
+			withConsumerDefaults(workloads.Consumer{Name: "billing", Members: 2, Tags: "paid || created",
+				Processing: workloads.Dist{Kind: workloads.DistExponential, A: 1000, Max: 1e6}}, "orders", 4),
+			withConsumerDefaults(workloads.Consumer{Name: "audit", Members: 1, Tags: "paid || created", Processing: workloads.Dist{Kind: workloads.DistFixed, A: 200}},
 				"orders", 20),
-			withConsumerDefaults(Consumer{Name: "all", Members: 1, Tags: "*", Processing: Dist{Kind: DistUniform, A: 0, B: 1000}},
+			withConsumerDefaults(workloads.Consumer{Name: "all", Members: 1, Tags: "*", Processing: workloads.Dist{Kind: workloads.DistUniform, A: 0, B: 1000}},
 				"logs", 20),
 		},
-		Phases: []Phase{
-			{Name: "start", Duration: s, Warmup: true, Arrivals: []Arrivals{constant("shop", 20)}},
-			{Name: "calm", Duration: 4 * s, Arrivals: []Arrivals{
-				{Producer: "shop", Process: Poisson, Rate: []RatePoint{{0, 20}, {2 * s, 20}, {2 * s, 40}}},
-				{Producer: "logger", Process: Constant, Rate: []RatePoint{{s, 2}, {3 * s, 2000}}},
+		Phases: []workloads.Phase{
+			{Name: "start", Duration: s, Warmup: true, Arrivals: []workloads.Arrivals{constant("shop", 20)}},
+			{Name: "calm", Duration: 4 * s, Arrivals: []workloads.Arrivals{
+				{Producer: "shop", Process: workloads.Poisson, Rate: []workloads.RatePoint{{0, 20}, {2 * s, 20}, {2 * s, 40}}},
+				{Producer: "logger", Process: workloads.Constant, Rate: []workloads.RatePoint{{s, 2}, {3 * s, 2000}}},
 			}},
 			{Name: "ramp", Duration: 2 * s,
-				Arrivals: []Arrivals{{Producer: "shop", Process: Constant, Rate: []RatePoint{{0, 0}, {2 * s, 2000}}}}},
+				Arrivals: []workloads.Arrivals{{Producer: "shop", Process: workloads.Constant, Rate: []workloads.RatePoint{{0, 0}, {2 * s, 2000}}}}},
 			{Name: "pause", Duration: s / 2},
 			{Name: "end", Duration: 60 * s, Drain: true},
 		},
-		Thresholds: []Threshold{
+		Thresholds: []workloads.Threshold{
 			{Text: "lost == 0", Metric: "lost", Cmp: "=="},
 			{Text: "calm.send.p99.9 <= 1.5ms", Phase: "calm", Op: "send", Metric: "p99.9", Cmp: "<=", Value: 1500, Unit: "us"},
 			{Text: "receive.mean < 1s", Op: "receive", Metric: "mean", Cmp: "<", Value: 1e6, Unit: "us"},
@@ -194,7 +143,7 @@ func TestEverything(t *testing.T) {
 			{Text: "ramp.send.count != 0", Phase: "ramp", Op: "send", Metric: "count", Cmp: "!="},
 			{Text: "corrupt == 0", Metric: "corrupt", Cmp: "=="},
 		},
-		Limits: Limits{LatenessP99: 5 * time.Millisecond, DropShare: .01, Interval: s / 4},
+		Limits: workloads.Limits{LatenessP99: 5 * time.Millisecond, DropShare: .01, Interval: s / 4},
 	}
 
 	got.Thresholds = ownThresholds(got)
@@ -220,70 +169,70 @@ func TestSet(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
 		set        []string
-		want       func(p *Plan) bool
+		want       func(p *workloads.Plan) bool
 	}{
-		{"shorthand becomes a mapping", tiny, []string{"phases.rush.arrivals.rate=5000/s"}, func(p *Plan) bool {
+		{"shorthand becomes a mapping", tiny, []string{"phases.rush.arrivals.rate=5000/s"}, func(p *workloads.Plan) bool {
 			return p.Phases[0].Arrivals[0].Rate[0].PerSecond == 5000
 		}},
-		{"shorthand keeps its value", tiny, []string{"phases.rush.arrivals.process=poisson"}, func(p *Plan) bool {
+		{"shorthand keeps its value", tiny, []string{"phases.rush.arrivals.process=poisson"}, func(p *workloads.Plan) bool {
 			a := p.Phases[0].Arrivals[0]
-			return a.Rate[0].PerSecond == 500 && a.Process == Poisson
+			return a.Rate[0].PerSecond == 500 && a.Process == workloads.Poisson
 		}},
-		{"a rate replaces a ramp", full, []string{"phases.ramp.arrivals.shop.rate=7/s"}, func(p *Plan) bool {
+		{"a rate replaces a ramp", full, []string{"phases.ramp.arrivals.shop.rate=7/s"}, func(p *workloads.Plan) bool {
 			r := p.Phases[2].Arrivals[0].Rate
 			return len(r) == 1 && r[0].PerSecond == 14
 		}},
 		{"a ramp replaces a rate, part by part", tiny,
-			[]string{"phases.rush.arrivals.ramp.from=5/s", "phases.rush.arrivals.ramp.to=9/s"}, func(p *Plan) bool {
+			[]string{"phases.rush.arrivals.ramp.from=5/s", "phases.rush.arrivals.ramp.to=9/s"}, func(p *workloads.Plan) bool {
 				r := p.Phases[0].Arrivals[0].Rate
 				return len(r) == 2 && r[0].PerSecond == 5
 			}},
-		{"a closed loop replaces a process", full, []string{"phases.calm.arrivals.shop.closedLoop=64"}, func(p *Plan) bool {
+		{"a closed loop replaces a process", full, []string{"phases.calm.arrivals.shop.closedLoop=64"}, func(p *workloads.Plan) bool {
 			return p.Phases[1].Arrivals[0].Concurrency == 64
 		}},
-		{"intensity", tiny, []string{"intensity=0.5"}, func(p *Plan) bool { return p.Phases[0].Arrivals[0].Rate[0].PerSecond == 250 }},
-		{"scale", tiny, []string{"scale=60"}, func(p *Plan) bool {
+		{"intensity", tiny, []string{"intensity=0.5"}, func(p *workloads.Plan) bool { return p.Phases[0].Arrivals[0].Rate[0].PerSecond == 250 }},
+		{"scale", tiny, []string{"scale=60"}, func(p *workloads.Plan) bool {
 			return p.Phases[0].Duration == 5*time.Minute && p.Phases[0].Arrivals[0].Rate[0].PerSecond == 500
 		}},
-		{"the implicit drain", tiny + "consumers: {c: }\n", []string{"phases.drain.duration=2m"}, func(p *Plan) bool {
+		{"the implicit drain", tiny + "consumers: {c: }\n", []string{"phases.drain.duration=2m"}, func(p *workloads.Plan) bool {
 			return len(p.Phases) == 2 && p.Phases[1].Drain && p.Phases[1].Duration == 2*time.Minute
 		}},
-		{"seed", full, []string{"seed=7"}, func(p *Plan) bool { return p.Seed == 7 }},
-		{"missing section", tiny, []string{"limits.drops=5%"}, func(p *Plan) bool { return p.Limits.DropShare == .05 }},
-		{"size of the default group", tiny, []string{"producers.producer.size.value=2KiB"}, func(p *Plan) bool {
+		{"seed", full, []string{"seed=7"}, func(p *workloads.Plan) bool { return p.Seed == 7 }},
+		{"missing section", tiny, []string{"limits.drops=5%"}, func(p *workloads.Plan) bool { return p.Limits.DropShare == .05 }},
+		{"size of the default group", tiny, []string{"producers.producer.size.value=2KiB"}, func(p *workloads.Plan) bool {
 			return p.Producers[0].Size.A == 2048
 		}},
 		{"size written as a scalar", tiny + "producers: {p: {size: 1KiB}}\n", []string{"producers.p.size.value=2KiB"},
-			func(p *Plan) bool { return p.Producers[0].Size.A == 2048 }},
-		{"whole mapping", tiny, []string{"phases.rush.arrivals={ramp: {from: 1/s, to: 9/s}}"}, func(p *Plan) bool {
+			func(p *workloads.Plan) bool { return p.Producers[0].Size.A == 2048 }},
+		{"whole mapping", tiny, []string{"phases.rush.arrivals={ramp: {from: 1/s, to: 9/s}}"}, func(p *workloads.Plan) bool {
 			return len(p.Phases[0].Arrivals[0].Rate) == 2
 		}},
-		{"null section", tiny + "limits:\n", []string{"limits.drops=5%"}, func(p *Plan) bool { return p.Limits.DropShare == .05 }},
-		{"element of a list", full, []string{"thresholds.0=lost <= 3"}, func(p *Plan) bool { return p.Thresholds[0].Value == 3 }},
-		{"new element of a list", full, []string{"thresholds.7=foreign == 0"}, func(p *Plan) bool {
+		{"null section", tiny + "limits:\n", []string{"limits.drops=5%"}, func(p *workloads.Plan) bool { return p.Limits.DropShare == .05 }},
+		{"element of a list", full, []string{"thresholds.0=lost <= 3"}, func(p *workloads.Plan) bool { return p.Thresholds[0].Value == 3 }},
+		{"new element of a list", full, []string{"thresholds.7=foreign == 0"}, func(p *workloads.Plan) bool {
 			return p.Thresholds[7].Metric == "foreign"
 		}},
-		{"first element of a list", tiny, []string{"thresholds.0=send.count > 3"}, func(p *Plan) bool {
+		{"first element of a list", tiny, []string{"thresholds.0=send.count > 3"}, func(p *workloads.Plan) bool {
 			return p.Thresholds[0].Value == 3
 		}},
-		{"first event", tiny + "consumers: {c: }\n", []string{"phases.rush.events.0.pause={group: c, for: 1s}"}, func(p *Plan) bool {
+		{"first event", tiny + "consumers: {c: }\n", []string{"phases.rush.events.0.pause={group: c, for: 1s}"}, func(p *workloads.Plan) bool {
 			return p.Phases[0].Events[0].Pause.Group == "c"
 		}},
 		{"group called like an operation", tiny + "consumers: {delivery: }\n", []string{"thresholds=[delivery.lost == 0]"},
-			func(p *Plan) bool { return p.Thresholds[0].Group == "delivery" }},
+			func(p *workloads.Plan) bool { return p.Thresholds[0].Group == "delivery" }},
 		{"phase called like a fault", "phases: {kill: {duration: 5s, arrivals: 500/s, events: [{fault: {kill: broker-a}}]}}\n",
 			[]string{"thresholds=[kill.server < 5s, kill.send.p99 < 5s]"},
-			func(p *Plan) bool {
+			func(p *workloads.Plan) bool {
 				return p.Thresholds[0].Fault == "kill" && p.Thresholds[0].Phase == "" && p.Thresholds[1].Phase == "kill"
 			}},
-		{"step", full, []string{"phases.calm.arrivals.shop.steps.1=50/s"}, func(p *Plan) bool {
+		{"step", full, []string{"phases.calm.arrivals.shop.steps.1=50/s"}, func(p *workloads.Plan) bool {
 			return p.Phases[1].Arrivals[0].Rate[2].PerSecond == 100
 		}},
-		{"rate of a group written as a scalar", full, []string{"phases.start.arrivals.shop.process=poisson"}, func(p *Plan) bool {
-			return p.Phases[0].Arrivals[0].Process == Poisson
+		{"rate of a group written as a scalar", full, []string{"phases.start.arrivals.shop.process=poisson"}, func(p *workloads.Plan) bool {
+			return p.Phases[0].Arrivals[0].Process == workloads.Poisson
 		}},
-		{"the last one wins", tiny, []string{"seed=2", "seed=3"}, func(p *Plan) bool { return p.Seed == 3 }},
-		{"value with an equals sign", full, []string{"thresholds.0=duplicated == 0"}, func(p *Plan) bool {
+		{"the last one wins", tiny, []string{"seed=2", "seed=3"}, func(p *workloads.Plan) bool { return p.Seed == 3 }},
+		{"value with an equals sign", full, []string{"thresholds.0=duplicated == 0"}, func(p *workloads.Plan) bool {
 			return p.Thresholds[0].Metric == "duplicated"
 		}},
 	} {
@@ -309,32 +258,6 @@ func TestSet(t *testing.T) {
 				t.Errorf("the text after --set gives another plan (-first +again):\n%s\n%s", diff, p.Text)
 			}
 		})
-	}
-}
-
-// TestPlanned compares Planned and Peak with values calculated by hand.
-func TestPlanned(t *testing.T) {
-	t.Parallel()
-
-	const s = time.Second
-	for _, c := range []struct {
-		name    string
-		rate    []RatePoint
-		planned float64
-		peak    float64
-	}{
-		{"constant", []RatePoint{{0, 100}}, 1000, 100},
-		{"ramp", []RatePoint{{0, 0}, {10 * s, 100}}, 500, 100},
-		{"ramp cut by the end", []RatePoint{{0, 0}, {20 * s, 100}}, 250, 100},
-		{"step", []RatePoint{{0, 10}, {5 * s, 10}, {5 * s, 20}}, 150, 20},
-		{"late first point", []RatePoint{{5 * s, 10}}, 100, 10},
-		{"first point after the end", []RatePoint{{50 * s, 10}}, 100, 10},
-		{"nothing", nil, 0, 0},
-	} {
-		a := Arrivals{Rate: c.rate}
-		if planned, peak := a.Planned(10*s), a.Peak(); planned != c.planned || peak != c.peak {
-			t.Errorf("%s: planned %g at most %g/s, want %g and %g/s", c.name, planned, peak, c.planned, c.peak)
-		}
 	}
 }
 
@@ -389,7 +312,7 @@ func TestFlashSale(t *testing.T) {
 		t.Errorf("takes up to %s: with start and report that is not under 90 s", d)
 	}
 	if len(p.Consumers) != 2 || p.Consumers[0].Processing.A == 0 || p.Consumers[1].Tags == "*" ||
-		p.Producers[0].Keys.Kind != KeyZipf {
+		p.Producers[0].Keys.Kind != workloads.KeyZipf {
 		t.Errorf("the plan lost what it is to show: %+v", p)
 	}
 }
@@ -594,7 +517,7 @@ func TestTolerated(t *testing.T) {
 }
 
 // ownThresholds returns the thresholds of a plan without the default checks.
-func ownThresholds(p *Plan) (own []Threshold) {
+func ownThresholds(p *workloads.Plan) (own []workloads.Threshold) {
 	for _, t := range p.Thresholds {
 		if !t.Default {
 			own = append(own, t)

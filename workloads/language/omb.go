@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"fmt"
@@ -12,6 +12,8 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/strictyaml"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
 // ombKeys are the keys of a workload of the OpenMessaging Benchmark (OMB; Java: Workload), except the two that our
@@ -197,19 +199,19 @@ func (t *ombTranslator) translatePayload(size int64) {
 			i18n.Sprintf("%s has %d bytes, but `messageSize` is %d", quote(file), info.Size(), size),
 			i18n.Sprintf("OMB needs them to be equal; for generated bodies, set `useRandomizedPayloads=true` and `randomBytesRatio`"))
 	default:
-		t.put("payloadFile", ombProducer+"content.kind", ContentFile)
+		t.put("payloadFile", ombProducer+"content.kind", workloads.ContentFile)
 		t.put("payloadFile", ombProducer+"content.path", path)
 		return
 	}
 
 	switch {
 	case ratio < minRatio:
-		t.put(key, ombProducer+"content", ContentZero)
+		t.put(key, ombProducer+"content", workloads.ContentZero)
 	case ratio == 1:
-		t.put(key, ombProducer+"content", ContentRandom)
+		t.put(key, ombProducer+"content", workloads.ContentRandom)
 	default:
-		t.put(key, ombProducer+"content.kind", ContentCompressible)
-		t.put(key, ombProducer+"content.ratio", formatPercent(ratio))
+		t.put(key, ombProducer+"content.kind", workloads.ContentCompressible)
+		t.put(key, ombProducer+"content.ratio", format.Percent(ratio))
 	}
 }
 
@@ -246,7 +248,7 @@ func (t *ombTranslator) translateKeys() {
 	const key = "keyDistributor"
 	switch kind := t.LenientText(t.in, key); kind {
 	case "KEY_ROUND_ROBIN", "RANDOM_NANO":
-		t.put(key, ombProducer+"keys.kind", KeyUniform)
+		t.put(key, ombProducer+"keys.kind", workloads.KeyUniform)
 		t.put(key, ombProducer+"keys.count", ombKeyCount)
 	case "", "NO_KEY":
 	default:

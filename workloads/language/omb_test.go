@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"errors"
@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
 )
 
 // ombSample is a workload in OMB's format. Tests append to it, since the last of duplicate keys counts.
@@ -41,7 +42,7 @@ phases:
 
 // sameLoad compares plans without what describes their files.
 var sameLoad = cmp.Options{
-	cmpopts.IgnoreFields(Plan{}, "File", "Text", "SHA256", "Set", "Notes", "SearchFrom"), cmpopts.IgnoreFields(Content{}, "Path"),
+	cmpopts.IgnoreFields(workloads.Plan{}, "File", "Text", "SHA256", "Set", "Notes", "SearchFrom"), cmpopts.IgnoreFields(workloads.Content{}, "Path"),
 }
 
 func writeTestFile(t *testing.T, path, text string) string {
@@ -210,8 +211,8 @@ phases: {load: {duration: 1s, arrivals: {large: 10/s, own: 10/s, small: 10/s}}}`
 	large := p.Producers[0]
 	own := p.Producers[1]
 	small := p.Producers[2]
-	if large.MaxInFlight != 77 || large.Compression != Zlib || large.Delay.After.A != 60e6 || small.Compression != "" ||
-		own.MaxInFlight != 5 || own.Compression != "" || own.Delay.enabled() || p.Phases[1].Duration != 90*time.Second {
+	if large.MaxInFlight != 77 || large.Compression != workloads.Zlib || large.Delay.After.A != 60e6 || small.Compression != "" ||
+		own.MaxInFlight != 5 || own.Compression != "" || own.Delay.Enabled() || p.Phases[1].Duration != 90*time.Second {
 		t.Errorf("%+v\n%+v", p.Producers, p.Phases)
 	}
 	if p, err = Load(file, Options{Producers: ProducerDefaults{Linger: time.Millisecond}}); err != nil {

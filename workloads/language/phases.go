@@ -1,25 +1,18 @@
-package workloads
+package language
 
 import (
 	"slices"
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
 )
 
 const (
-	maxPhase     = 8 * 24 * time.Hour // a week, with room for a warm-up and a drain
 	maxRate      = 10e6
 	maxPoints    = 10_000  // points in the file
 	maxSegments  = 100_000 // linear segments that approximate an arrival rate
 	defaultDrain = 30 * time.Second
-
-	// DrainName is the name of the drain phase, unless the workload gives it another.
-	DrainName = "drain"
-
-	// MaxMessages bounds the messages of a plan, because the ledger accounts for each
-	// of them.
-	MaxMessages = 100_000_000_000
 )
 
 func (d *decoder) readPhases(o *object) {
@@ -54,11 +47,11 @@ func (d *decoder) readPhases(o *object) {
 	d.addDrain()
 }
 
-func (d *decoder) readPhase(name, path string, n *node) Phase {
+func (d *decoder) readPhase(name, path string, n *node) workloads.Phase {
 	o := d.object(n, path, i18n.Sprintf("phase %s", quote(name)), "phase")
-	p := Phase{Name: name}
+	p := workloads.Phase{Name: name}
 	p.Warmup = o.flag("warmup", name == "warm-up" || name == "warmup")
-	p.Drain = o.flag("drain", name == DrainName)
+	p.Drain = o.flag("drain", name == workloads.DrainName)
 	if p.Warmup && p.Drain {
 		d.Report(o.at, path, i18n.Sprintf("a phase cannot be `warmup` and `drain`"), i18n.Sprintf("leave one out"))
 		p.Warmup = false
@@ -72,12 +65,12 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 	}
 
 	if p.Drain {
-		p.Duration = d.drainTime(o.duration("duration", defaultDrain, time.Millisecond, maxPhase))
+		p.Duration = d.drainTime(o.duration("duration", defaultDrain, time.Millisecond, workloads.MaxDuration))
 	} else if !o.has("duration") && !o.has("messages") && hasTrace(o.fields["arrivals"]) {
 		p.Duration = max(d.lengthOfTraces(o), time.Millisecond)
 	} else if (o.has("duration") || !o.has("messages")) &&
 		o.required("duration", i18n.Sprintf("for example `duration: 30s`")) != nil {
-		p.Duration = max(d.scaled(o.duration("duration", time.Second, time.Millisecond, maxPhase)), time.Millisecond)
+		p.Duration = max(d.scaled(o.duration("duration", time.Second, time.Millisecond, workloads.MaxDuration)), time.Millisecond)
 	}
 
 	switch {
@@ -121,19 +114,19 @@ func (d *decoder) checkPhaseOrder() {
 // addDrain appends a drain phase to a workload that sends, and has consumers, faults, or messages that the broker holds
 // back. Without one, messages still in flight at the end would be unaccounted for, and active faults would end early.
 func (d *decoder) addDrain() {
-	holdsBack := func(p Producer) bool { return p.Delay.enabled() || p.Transaction.Enabled() }
+	holdsBack := func(p workloads.Producer) bool { return p.Delay.Enabled() || p.Transaction.Enabled() }
 	needsDrain := len(d.plan.Consumers)+len(d.plan.Faults()) > 0 || slices.ContainsFunc(d.plan.Producers, holdsBack)
-	hasDrain := slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { return p.Drain })
+	hasDrain := slices.ContainsFunc(d.plan.Phases, func(p workloads.Phase) bool { return p.Drain })
 	if len(d.plan.Phases) == 0 || d.consumesOnly || !needsDrain || hasDrain {
 		return
 	}
 
-	name := DrainName
+	name := workloads.DrainName
 	if _, taken := d.phaseAt[name]; taken {
 		name = "final-drain"
 	}
 	d.scale = d.plan.Scale
-	d.plan.Phases = append(d.plan.Phases, Phase{Name: name, Duration: d.drainTime(defaultDrain), Drain: true})
+	d.plan.Phases = append(d.plan.Phases, workloads.Phase{Name: name, Duration: d.drainTime(defaultDrain), Drain: true})
 }
 
 // drainTime returns how long a drain may take. `scale` can make it longer, because a

@@ -1,14 +1,11 @@
-package workloads
+package language
 
 import (
-	"slices"
 	"strconv"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
 )
-
-// MaxPriority is the highest priority of a message; the lowest is 0. JMS has the same range.
-const MaxPriority = 9
 
 // readPriority reads `5`, `[0, 7]` or `{0: 90%, 7: 10%}`.
 func (d *decoder) readPriority(o *object) (weights []float64) {
@@ -22,8 +19,8 @@ func (d *decoder) readPriority(o *object) (weights []float64) {
 	before := d.ErrorCount()
 
 	mix := d.readWeighted(n, path, i18n.Sprintf("value"), example, func(text string, at span) {
-		if len(text) != 1 || text[0] < '0' || text[0] > '0'+MaxPriority {
-			d.Report(at, path, i18n.Sprintf("a priority is a whole number from 0 to %d, found %s", MaxPriority, quote(text)), example)
+		if len(text) != 1 || text[0] < '0' || text[0] > '0'+workloads.MaxPriority {
+			d.Report(at, path, i18n.Sprintf("a priority is a whole number from 0 to %d, found %s", workloads.MaxPriority, quote(text)), example)
 		}
 	})
 
@@ -41,20 +38,4 @@ func (d *decoder) readPriority(o *object) (weights []float64) {
 		d.Report(n.At, path, i18n.Sprintf("`priority` has no value"), example)
 	}
 	return weights
-}
-
-// HasPriorities reports whether a producer group sends messages with a priority to a topic.
-func (p *Plan) HasPriorities(topic string) bool {
-	return slices.ContainsFunc(p.Producers, func(g Producer) bool { return g.Topic == topic && g.Priority != nil })
-}
-
-// CheckPriorityQueues returns an error if a topic lacks a queue for one of its priorities, which RocketMQ needs.
-func (p *Plan) CheckPriorityQueues() error {
-	for _, g := range p.Producers {
-		if t := p.TopicOf(g.Topic); g.Priority != nil && t.Queues > 0 && (t.Queues < len(g.Priority) || t.Divided) {
-			return i18n.Errorf("RocketMQ keeps each priority in the queue of that number, and topic %s has %s: "+
-				"give the topic at least %s on each broker", quote(g.Topic), t.describe(), plural(len(g.Priority), "queue"))
-		}
-	}
-	return nil
 }

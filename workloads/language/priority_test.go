@@ -1,8 +1,10 @@
-package workloads
+package language
 
 import (
 	"slices"
 	"testing"
+
+	"rmqbench/workloads"
 )
 
 func TestPriority(t *testing.T) {
@@ -14,10 +16,10 @@ func TestPriority(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := p.Producers[0].Priority; !slices.Equal(got, want) || p.Consumers[0].Mode != Pop {
+		if got := p.Producers[0].Priority; !slices.Equal(got, want) || p.Consumers[0].Mode != workloads.Pop {
 			t.Errorf("%s: weights %v, mode %s", value, got, p.Consumers[0].Mode)
 		}
-		if needs := p.Needs(); len(needs) != 1 || needs[0].Feature != Priorities {
+		if needs := p.Needs(); len(needs) != 1 || needs[0].Feature != workloads.Priorities {
 			t.Errorf("%s needs %v", value, needs)
 		}
 	}

@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"cmp"
@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
 func (d *decoder) readProducers(o *object) {
@@ -25,18 +27,18 @@ func (d *decoder) readProducers(o *object) {
 	absent := n == nil || n.Kind == nullNode || (n.Kind == mapNode && len(n.Entries) == 0)
 	d.consumesOnly = absent && describesOnlyConsumers(o)
 	if absent && !d.consumesOnly {
-		d.plan.Producers = []Producer{d.readProducer(defaultProducer, "producers."+defaultProducer, &node{At: o.at})}
+		d.plan.Producers = []workloads.Producer{d.readProducer(defaultProducer, "producers."+defaultProducer, &node{At: o.at})}
 	}
 }
 
-func (d *decoder) readProducer(name, path string, n *node) Producer {
+func (d *decoder) readProducer(name, path string, n *node) workloads.Producer {
 	o := d.object(n, path, i18n.Sprintf("producer group %s", quote(name)), "producer")
-	p := Producer{
+	p := workloads.Producer{
 		Name:        name,
 		Topic:       d.readGroupTopic(o),
 		Count:       o.integer("count", 1, 1, maxInstances),
 		Timeout:     o.duration("timeout", defaultTimeout, time.Millisecond, maxTimeout),
-		Size:        d.readDist(o, "size", sizes, Dist{Kind: DistFixed, A: defaultSize}, MinSize, MaxSize),
+		Size:        d.readDist(o, "size", sizes, workloads.Dist{Kind: workloads.DistFixed, A: defaultSize}, workloads.MinSize, workloads.MaxSize),
 		Keys:        d.readKeys(o),
 		Tags:        d.readProducerTags(o),
 		Properties:  d.readProperties(o),
@@ -53,10 +55,10 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 	p.MaxInFlight = o.integer("maxInFlight", inFlight, 1, maxInFlight)
 	p.Priority = d.readPriority(o)
 	if name := o.word("compression", "none", choices("producer", "compression")...); name != "none" {
-		p.Compression = Compression(name)
+		p.Compression = workloads.Compression(name)
 	}
 
-	p.CompressFrom = int(o.quantity("compressFrom", sizes, 0, MinSize, MaxSize))
+	p.CompressFrom = int(o.quantity("compressFrom", sizes, 0, workloads.MinSize, workloads.MaxSize))
 	if o.has("compressFrom") && p.Compression == "" {
 		o.reject("compressFrom", i18n.Sprintf("`compressFrom` needs an algorithm"),
 			i18n.Sprintf("write `compression: zlib`, or leave it out"))
@@ -70,12 +72,12 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 }
 
 // producersOf returns the producer groups of a topic; for "", those whose topic could not be read.
-func (d *decoder) producersOf(topic string) []Producer {
-	return slices.DeleteFunc(slices.Clone(d.plan.Producers), func(p Producer) bool { return p.Topic != topic })
+func (d *decoder) producersOf(topic string) []workloads.Producer {
+	return slices.DeleteFunc(slices.Clone(d.plan.Producers), func(p workloads.Producer) bool { return p.Topic != topic })
 }
 
 // effectiveTags returns the tags of a group's messages: `tags`, those of its records, or else the steps of its keys.
-func (p *Producer) effectiveTags() []Tag {
+func effectiveTags(p *workloads.Producer) []workloads.Tag {
 	if len(p.Tags) > 0 {
 		return p.Tags
 	}
@@ -86,15 +88,15 @@ func (p *Producer) effectiveTags() []Tag {
 	}
 
 	for _, step := range p.Keys.Steps {
-		tags = append(tags, Tag{Name: step, Weight: 1})
+		tags = append(tags, workloads.Tag{Name: step, Weight: 1})
 	}
 
 	return tags
 }
 
 // checkCompatible reports features that RocketMQ cannot combine.
-func (d *decoder) checkCompatible(o *object, p *Producer) {
-	if p.Ordered && p.Keys.Kind == KeyNone && !d.incomplete && !o.malformed && !d.HasErrorIn(o.pathTo("keys")) &&
+func (d *decoder) checkCompatible(o *object, p *workloads.Producer) {
+	if p.Ordered && p.Keys.Kind == workloads.KeyNone && !d.incomplete && !o.malformed && !d.HasErrorIn(o.pathTo("keys")) &&
 		!d.HasErrorIn(o.pathTo("content")) {
 		o.reject("ordered", i18n.Sprintf("`ordered` keeps the messages of a key in order, and the group has no keys"),
 			i18n.Sprintf("write `keys`, for example `keys: uniform`"))
@@ -103,7 +105,7 @@ func (d *decoder) checkCompatible(o *object, p *Producer) {
 	set := map[string]bool{
 		"batch": p.SendsBatches(), "oneWay": p.OneWay, "ordered": p.Ordered, "request": p.Request,
 		"transaction": p.Transaction.Enabled(),
-		"delay":       p.Delay.enabled(), "compression": p.Compression != "", "priority": p.Priority != nil,
+		"delay":       p.Delay.Enabled(), "compression": p.Compression != "", "priority": p.Priority != nil,
 	}
 
 	for _, c := range []struct {
@@ -137,9 +139,9 @@ func (d *decoder) checkCompatible(o *object, p *Producer) {
 }
 
 // applyDefaults gives a group those ProducerDefaults that it can be combined with.
-func (d *decoder) applyDefaults(o *object, p *Producer) {
+func (d *decoder) applyDefaults(o *object, p *workloads.Producer) {
 	if from := d.defaults.CompressFrom; from > 0 && p.Size.Mean() >= float64(from) && !o.has("compression") && !p.SendsBatches() {
-		p.Compression = Zlib
+		p.Compression = workloads.Zlib
 		p.CompressFrom = from
 	}
 	if p.SendsBatches() || o.has("delay") || p.Ordered || p.Request || p.Transaction.Enabled() || p.Priority != nil {
@@ -147,48 +149,35 @@ func (d *decoder) applyDefaults(o *object, p *Producer) {
 	}
 
 	if d.defaults.Delay > 0 {
-		p.Delay = Delay{Share: 1, After: Dist{Kind: DistFixed, A: micros(d.defaults.Delay)}}
+		p.Delay = workloads.Delay{Share: 1, After: workloads.Dist{Kind: workloads.DistFixed, A: micros(d.defaults.Delay)}}
 	} else if d.defaults.Linger > 0 && !o.has("batch") && p.Compression == "" {
-		p.AutoBatch = &AutoBatch{Linger: d.defaults.Linger, Bytes: defaultBatchBytes, Messages: maxBatch}
+		p.AutoBatch = &workloads.AutoBatch{Linger: d.defaults.Linger, Bytes: defaultBatchBytes, Messages: maxBatch}
 	}
-}
-
-// MinCompressed returns the size in bytes from which the group's bodies are compressed, if it has a Compression.
-func (p *Producer) MinCompressed() int { return cmp.Or(p.CompressFrom, CompressFrom) }
-
-// LargestSend estimates the bytes that the group sends at once: its largest body after compression, or the bodies
-// of an average batch. It returns 0 if the content does not tell how well it compresses.
-func (p *Producer) LargestSend() int {
-	n := max(p.Size.UpperBound(), float64(p.FullBatch())*p.Size.Mean())
-	if p.Compression != "" && n >= float64(p.MinCompressed()) && p.Content.Kind != ContentRandom {
-		n *= p.Content.Ratio
-	}
-	return int(n)
 }
 
 // readDelay reads `5s`, `{level: 3}`, `{at: 30s}` or `{after: DIST, share: 20%}`.
-func (d *decoder) readDelay(o *object) Delay {
+func (d *decoder) readDelay(o *object) workloads.Delay {
 	n := o.value("delay")
 	if n == nil {
-		return Delay{}
+		return workloads.Delay{}
 	}
 
 	const minimum = 1e3 // one millisecond
 	maximum := float64(maxTimer) / 1e3
 	if n.Kind == scalarNode {
-		return Delay{Share: 1,
-			After: Dist{Kind: DistFixed, A: d.readQuantity(n, o.pathTo("delay"), "delay", times, minimum, minimum, maximum)}}
+		return workloads.Delay{Share: 1,
+			After: workloads.Dist{Kind: workloads.DistFixed, A: d.readQuantity(n, o.pathTo("delay"), "delay", times, minimum, minimum, maximum)}}
 	}
 
 	f := o.nested("delay", "delayForm")
-	out := Delay{Share: f.quantity("share", shares, 1, 0, 1)}
+	out := workloads.Delay{Share: f.quantity("share", shares, 1, 0, 1)}
 	switch f.exclusiveKey("level", "after", "at") {
 	case "level":
 		out.Level = f.integer("level", 1, 1, maxLevel)
 	case "after":
-		out.After = d.readDist(f, "after", times, Dist{Kind: DistFixed, A: minimum}, minimum, maximum)
+		out.After = d.readDist(f, "after", times, workloads.Dist{Kind: workloads.DistFixed, A: minimum}, minimum, maximum)
 	case "at":
-		out.After = Dist{Kind: DistFixed, A: f.quantity("at", times, minimum, minimum, maximum)}
+		out.After = workloads.Dist{Kind: workloads.DistFixed, A: f.quantity("at", times, minimum, minimum, maximum)}
 		out.FromStart = true
 	default:
 		f.required("after", i18n.Sprintf("for example `delay: 5s`, `delay: {level: 3}` or `delay: {after: 5s, share: 20%%}`"))
@@ -198,29 +187,29 @@ func (d *decoder) readDelay(o *object) Delay {
 }
 
 // readTransaction reads `true` or the shares of the outcomes.
-func (d *decoder) readTransaction(o *object) Transaction {
+func (d *decoder) readTransaction(o *object) workloads.Transaction {
 	n := o.value("transaction")
 	if n == nil {
-		return Transaction{}
+		return workloads.Transaction{}
 	}
 
 	if n.Kind == scalarNode {
 		if o.flag("transaction", false) {
-			return Transaction{Commit: 1}
+			return workloads.Transaction{Commit: 1}
 		}
-		return Transaction{}
+		return workloads.Transaction{}
 	}
 
 	f := o.nested("transaction", "transactionForm")
 	weight := func(f *object, key string) float64 { return f.quantity(key, shares, 0, 0, 1e6) }
-	t := Transaction{Commit: weight(f, "commit"), Rollback: weight(f, "rollback"), Unknown: weight(f, "unknown")}
+	t := workloads.Transaction{Commit: weight(f, "commit"), Rollback: weight(f, "rollback"), Unknown: weight(f, "unknown")}
 	sum := t.Commit + t.Rollback + t.Unknown
 	if sum == 0 {
 		if !d.HasErrorIn(f.path) {
 			f.reportMissing(f.path, i18n.Sprintf("no outcome of `transaction` has a share"),
 				i18n.Sprintf("for example `transaction: {commit: 90%%, rollback: 10%%}`"))
 		}
-		return Transaction{}
+		return workloads.Transaction{}
 	}
 
 	t.Commit = t.Commit / sum
@@ -249,7 +238,7 @@ func (d *decoder) readTransaction(o *object) Transaction {
 }
 
 // readProducerTags reads `created`, `[created, paid]` or `{created: 70%, paid: 30%}`.
-func (d *decoder) readProducerTags(o *object) []Tag {
+func (d *decoder) readProducerTags(o *object) []workloads.Tag {
 	n := o.value("tags")
 	if n == nil {
 		return nil
@@ -266,14 +255,14 @@ func (d *decoder) readProducerTags(o *object) []Tag {
 
 // readWeighted reads one word, a list of words with equal shares, or a share for each word.
 // what says in messages what such a word is.
-func (d *decoder) readWeighted(n *node, path string, what, example i18n.Message, check func(name string, at span)) []Tag {
-	var tags []Tag
+func (d *decoder) readWeighted(n *node, path string, what, example i18n.Message, check func(name string, at span)) []workloads.Tag {
+	var tags []workloads.Tag
 	add := func(name string, at span, weight float64) {
 		check(name, at)
-		if slices.ContainsFunc(tags, func(t Tag) bool { return t.Name == name }) {
+		if slices.ContainsFunc(tags, func(t workloads.Tag) bool { return t.Name == name }) {
 			d.Report(at, path, i18n.Sprintf("%s %s appears twice", what, quote(name)), i18n.Sprintf("leave one out"))
 		}
-		tags = append(tags, Tag{Name: name, Weight: weight})
+		tags = append(tags, workloads.Tag{Name: name, Weight: weight})
 	}
 
 	if max(len(n.Items), len(n.Entries)) > maxEntries {
@@ -296,7 +285,7 @@ func (d *decoder) readWeighted(n *node, path string, what, example i18n.Message,
 		add(e.Key, e.At, d.readWeight(e, path, what))
 	}
 
-	if len(tags) > 0 && !slices.ContainsFunc(tags, func(t Tag) bool { return t.Weight > 0 }) {
+	if len(tags) > 0 && !slices.ContainsFunc(tags, func(t workloads.Tag) bool { return t.Weight > 0 }) {
 		d.Report(n.At, path, i18n.Sprintf("no %s has a share", what), i18n.Sprintf("give at least one a weight above 0"))
 	}
 	return tags
@@ -313,22 +302,6 @@ func (d *decoder) readWeight(e entry, path string, what i18n.Message) float64 {
 
 var propertyName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]{0,63}$`)
 
-// systemProperties are the message properties that RocketMQ reserves (Java: MessageConst).
-var systemProperties = strings.Fields(
-	`KEYS TAGS WAIT DELAY RETRY_TOPIC REAL_TOPIC REAL_QID TRAN_MSG PGROUP MIN_OFFSET MAX_OFFSET BUYER_ID
-	ORIGIN_MESSAGE_ID TRANSFER_FLAG CORRECTION_FLAG MQ2_FLAG RECONSUME_TIME MSG_REGION TRACE_ON UNIQ_KEY EXTEND_UNIQ_INFO
-	MAX_RECONSUME_TIMES CONSUME_START_TIME INNER_NUM INNER_BASE INNER_MULTI_DISPATCH INNER_MULTI_QUEUE_OFFSET DUP_INFO
-	CHECK_IMMUNITY_TIME_IN_SECONDS TRANSACTION_PREPARED_QUEUE_OFFSET __transactionId__ TRANSACTION_CHECK_TIMES INSTANCE_ID
-	CORRELATION_ID REPLY_TO_CLIENT TTL ARRIVE_TIME PUSH_REPLY_TIME CLUSTER MSG_TYPE POP_CK POP_CK_OFFSET 1ST_POP_TIME __SHARDINGKEY
-	TIMER_DELIVER_MS TIMER_DELAY_SEC TIMER_DELAY_MS TIMER_IN_MS TIMER_OUT_MS TIMER_ENQUEUE_MS TIMER_DEQUEUE_MS TIMER_ROLL_TIMES
-	TIMER_DEL_UNIQKEY TIMER_DELAY_LEVEL TIMER_LOG_ENABLE DLQ_ORIGIN_TOPIC DLQ_ORIGIN_MESSAGE_ID CRC32 __CRC32# _SYS_MSG_PRIORITY_
-	TRAN_PREPARED_QUEUE_OFFSET ORIGIN_GROUP BORN_TIMESTAMP __BORNHOST`)
-
-// IsSystemProperty reports whether RocketMQ or rmqbench reserves the name of a property.
-func IsSystemProperty(name string) bool {
-	return name == IdentityProperty || slices.Contains(systemProperties, name)
-}
-
 // Bounds of the properties in a workload file.
 const (
 	MaxProperties    = 32
@@ -336,7 +309,7 @@ const (
 )
 
 // readProperties reads the user properties of a group's messages.
-func (d *decoder) readProperties(o *object) []Property {
+func (d *decoder) readProperties(o *object) []workloads.Property {
 	n := o.value("properties")
 	if n == nil {
 		return nil
@@ -353,7 +326,7 @@ func (d *decoder) readProperties(o *object) []Property {
 		return nil
 	}
 
-	var all []Property
+	var all []workloads.Property
 
 	// Each property is read like a key of one object.
 	f := d.newObject(n, o.pathTo("properties"), i18n.Plain("`properties`"))
@@ -364,7 +337,7 @@ func (d *decoder) readProperties(o *object) []Property {
 		if !propertyName.MatchString(e.Key) {
 			d.Report(e.At, f.pathTo(e.Key), i18n.Sprintf("a property cannot be called %s", quote(e.Key)),
 				i18n.Sprintf("use letters, digits and `._-`, a letter first, at most 64"))
-		} else if IsSystemProperty(e.Key) {
+		} else if workloads.IsSystemProperty(e.Key) {
 			d.Report(e.At, f.pathTo(e.Key), i18n.Sprintf("%s is a system property of RocketMQ", quote(e.Key)),
 				i18n.Sprintf("choose another name"))
 		}
@@ -377,9 +350,9 @@ func (d *decoder) readProperties(o *object) []Property {
 	return all
 }
 
-func (d *decoder) readProperty(f *object, key string, v *node) Property {
+func (d *decoder) readProperty(f *object, key string, v *node) workloads.Property {
 	if v.Kind == mapNode && isDistribution(v) {
-		return Property{Name: key, Number: d.readDist(f, key, numbers, Dist{Kind: DistFixed}, 0, 1e15)}
+		return workloads.Property{Name: key, Number: d.readDist(f, key, numbers, workloads.Dist{Kind: workloads.DistFixed}, 0, 1e15)}
 	}
 
 	values := d.readWeighted(v, f.pathTo(key), i18n.Sprintf("value"), i18n.Sprintf("for example `[cn, us]`"),
@@ -394,13 +367,13 @@ func (d *decoder) readProperty(f *object, key string, v *node) Property {
 	if len(values) == 0 && d.ErrorCount() == 0 {
 		d.Report(v.At, f.pathTo(key), i18n.Sprintf("property %s has no value", quote(key)), i18n.Sprintf("for example `[cn, us]`"))
 	}
-	return Property{Name: key, Values: values}
+	return workloads.Property{Name: key, Values: values}
 }
 
-func (d *decoder) readKeys(o *object) Keys {
+func (d *decoder) readKeys(o *object) workloads.Keys {
 	kind, f := d.readVariant(o, "keys", "none")
-	k := Keys{Kind: KeyKind(kind)}
-	if k.Kind == KeyNone {
+	k := workloads.Keys{Kind: workloads.KeyKind(kind)}
+	if k.Kind == workloads.KeyNone {
 		return k
 	}
 
@@ -414,12 +387,12 @@ func (d *decoder) readKeys(o *object) Keys {
 	}
 
 	switch k.Kind {
-	case KeyUniform:
+	case workloads.KeyUniform:
 		k.Count = f.integer("count", defaultKeys, 1, maxKeys)
-	case KeyZipf:
+	case workloads.KeyZipf:
 		k.Count = f.integer("count", defaultKeys, 1, maxKeys)
 		k.S = f.quantity("exponent", numbers, defaultExponent, 0.01, 10)
-	case KeyFlow:
+	case workloads.KeyFlow:
 		d.readFlow(o, f, &k)
 	}
 
@@ -427,7 +400,7 @@ func (d *decoder) readKeys(o *object) Keys {
 }
 
 // readFlow reads the steps that each key goes through.
-func (d *decoder) readFlow(o, f *object, k *Keys) {
+func (d *decoder) readFlow(o, f *object, k *workloads.Keys) {
 	hint := i18n.Sprintf("for example `keys: {kind: flow, steps: [created, paid, shipped, received]}`")
 	if n := o.fields["keys"]; n.Kind == scalarNode {
 		d.Report(n.At, f.path, i18n.Sprintf("`flow` needs `steps`"), hint)
@@ -475,7 +448,7 @@ func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 		return o.word(key, def, names...), empty
 	}
 	if n.Kind != mapNode {
-		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s cannot be %s", quote(key), n.Describe()), oneOf(names))
+		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s cannot be %s", quote(key), n.Describe()), format.OneOf(names))
 		return def, empty
 	}
 
@@ -490,7 +463,7 @@ func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 	}
 
 	f := d.objectOf(n, o.pathTo(key), i18n.Plain(quote(key)), slices.Compact(slices.Sorted(slices.Values(all))))
-	if f.required("kind", oneOf(names)) == nil {
+	if f.required("kind", format.OneOf(names)) == nil {
 		return def, f
 	}
 	return f.word("kind", def, names...), f

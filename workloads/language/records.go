@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"bytes"
@@ -11,24 +11,11 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
-const (
-	maxRecords = 1_000_000
-	// maxRecordProperties bounds the key, tag and properties of a message in bytes. A broker stores 32 KiB with its own.
-	maxRecordProperties = 30_000
-)
-
-// Record is a captured message.
-type Record struct {
-	Body       []byte
-	Key        string           `json:",omitempty"`
-	Tag        string           `json:",omitempty"`
-	Properties []RecordProperty `json:",omitempty"` // by name
-}
-
-// RecordProperty is a user property of a Record.
-type RecordProperty struct{ Name, Value string }
+const maxRecords = 1_000_000
 
 // RecordLine is one line of a file for ContentMessages.
 type RecordLine struct {
@@ -41,16 +28,16 @@ type RecordLine struct {
 }
 
 // readRecords reads captured messages, which decide the sizes of the group's messages, and may decide their keys.
-func (d *decoder) readRecords(o, f *object, p *Producer) {
+func (d *decoder) readRecords(o, f *object, p *workloads.Producer) {
 	c := &p.Content
 	c.AtRandom = f.word("order", "sequential", choices("linesContent", "order")...) == "random"
-	n := d.readContentPath(o, f, c.Kind, map[bool]string{false: "orders.jsonl", true: "orders/"}[c.Kind == ContentFiles])
+	n := d.readContentPath(o, f, c.Kind, map[bool]string{false: "orders.jsonl", true: "orders/"}[c.Kind == workloads.ContentFiles])
 	if n == nil {
 		return
 	}
 
 	var err error
-	if c.Kind == ContentFiles {
+	if c.Kind == workloads.ContentFiles {
 		c.Records, err = d.readDirectory(d.resolvePath(n))
 	} else if data := d.readContentFile(f, n); data != nil {
 		c.Records, err = splitRecords(data, c.Kind)
@@ -72,14 +59,14 @@ func (d *decoder) readRecords(o, f *object, p *Producer) {
 }
 
 // adoptAttributes lets the keys, tags and properties of the records replace those of the group.
-func (d *decoder) adoptAttributes(o *object, p *Producer) {
+func (d *decoder) adoptAttributes(o *object, p *workloads.Producer) {
 	records := p.Content.Records
-	hasKey := func(r Record) bool { return r.Key != "" }
+	hasKey := func(r workloads.Record) bool { return r.Key != "" }
 	for _, a := range []struct {
 		key string
-		has func(Record) bool
+		has func(workloads.Record) bool
 	}{
-		{"keys", hasKey}, {"tags", func(r Record) bool { return r.Tag != "" }}, {"properties", func(r Record) bool {
+		{"keys", hasKey}, {"tags", func(r workloads.Record) bool { return r.Tag != "" }}, {"properties", func(r workloads.Record) bool {
 			return r.Properties != nil
 		}},
 	} {
@@ -93,9 +80,9 @@ func (d *decoder) adoptAttributes(o *object, p *Producer) {
 		return
 	}
 
-	p.Keys = Keys{Kind: KeyRecorded}
+	p.Keys = workloads.Keys{Kind: workloads.KeyRecorded}
 
-	if i := slices.IndexFunc(records, func(r Record) bool { return !hasKey(r) }); i >= 0 && p.Ordered {
+	if i := slices.IndexFunc(records, func(r workloads.Record) bool { return !hasKey(r) }); i >= 0 && p.Ordered {
 		o.reject("ordered",
 			i18n.Sprintf("`ordered` needs a key in each message, and message %d of %s has none", i+1, quote(p.Content.Path)),
 			i18n.None)
@@ -103,26 +90,26 @@ func (d *decoder) adoptAttributes(o *object, p *Producer) {
 }
 
 // sizesOf returns the distribution of the sizes of the bodies.
-func sizesOf(records []Record) Dist {
+func sizesOf(records []workloads.Record) workloads.Dist {
 	counts := map[int]float64{}
 	for _, r := range records {
 		counts[len(r.Body)]++
 	}
 
 	if len(counts) == 1 {
-		return Dist{Kind: DistFixed, A: float64(len(records[0].Body))}
+		return workloads.Dist{Kind: workloads.DistFixed, A: float64(len(records[0].Body))}
 	}
 
-	d := Dist{Kind: DistEmpirical}
+	d := workloads.Dist{Kind: workloads.DistEmpirical}
 	for _, size := range slices.Sorted(maps.Keys(counts)) {
-		d.Values = append(d.Values, Weighted{float64(size), counts[size]})
+		d.Values = append(d.Values, workloads.Weighted{float64(size), counts[size]})
 	}
 
 	return d
 }
 
 // tagsOf returns the tags of records with their counts, or nil if there is none. Records without a tag count as "".
-func tagsOf(records []Record) (tags []Tag) {
+func tagsOf(records []workloads.Record) (tags []workloads.Tag) {
 	counts := map[string]float64{}
 	for _, r := range records {
 		counts[r.Tag]++
@@ -133,18 +120,18 @@ func tagsOf(records []Record) (tags []Tag) {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		tags = append(tags, Tag{name, counts[name]})
+		tags = append(tags, workloads.Tag{name, counts[name]})
 	}
 
 	return tags
 }
 
 var errTooManyRecords = i18n.Errorf("it has more than %s messages or %d MiB; a part of it is enough",
-	formatCount(maxRecords), MaxContentSize>>20)
+	format.Count(maxRecords), MaxContentSize>>20)
 
 // readDirectory returns the files of a directory in the order of their names. It leaves out subdirectories and hidden files,
 // and refuses links, because the user is told only which directory is sent.
-func (d *decoder) readDirectory(name string) (records []Record, err error) {
+func (d *decoder) readDirectory(name string) (records []workloads.Record, err error) {
 	dir, err := realPath(name)
 	if err != nil {
 		return nil, err
@@ -180,7 +167,7 @@ func (d *decoder) readDirectory(name string) (records []Record, err error) {
 			return nil, errTooManyRecords
 		}
 
-		records = append(records, Record{Body: body})
+		records = append(records, workloads.Record{Body: body})
 	}
 
 	return records, nil
@@ -196,16 +183,16 @@ func readRegular(name string, limit int64) ([]byte, error) {
 }
 
 // splitRecords returns a record for each line that is not empty. The line's end and a byte order mark are not part of it.
-func splitRecords(data []byte, kind ContentKind) (records []Record, err error) {
+func splitRecords(data []byte, kind workloads.ContentKind) (records []workloads.Record, err error) {
 	number := 0
 	for line := range bytes.Lines(bytes.TrimPrefix(data, []byte("\ufeff"))) {
 		number++
-		r := Record{Body: bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))}
+		r := workloads.Record{Body: bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))}
 		if len(r.Body) == 0 {
 			continue
 		}
 
-		if kind == ContentMessages {
+		if kind == workloads.ContentMessages {
 			if r, err = parseRecord(r.Body); err != nil {
 				return nil, i18n.Errorf("line %d: %w", number, err)
 			}
@@ -221,16 +208,16 @@ func splitRecords(data []byte, kind ContentKind) (records []Record, err error) {
 }
 
 // parseRecord parses a RecordLine. Its errors quote no value, because a workload may name any file.
-func parseRecord(line []byte) (Record, error) {
+func parseRecord(line []byte) (workloads.Record, error) {
 	var l RecordLine
 	decoder := json.NewDecoder(bytes.NewReader(line))
 	decoder.DisallowUnknownFields()
 	if decoder.Decode(&l) != nil || !json.Valid(line) || (l.Body == nil) == (l.BodyBase64 == nil) {
-		return Record{}, i18n.Errorf("want a JSON object with `body` or `bodyBase64`, and at most `key`, `tag` and `properties`, " +
+		return workloads.Record{}, i18n.Errorf("want a JSON object with `body` or `bodyBase64`, and at most `key`, `tag` and `properties`, " +
 			"whose values are strings; `kind: lines` sends each line as it is")
 	}
 
-	r := Record{Body: l.BodyBase64, Key: l.Key, Tag: l.Tag}
+	r := workloads.Record{Body: l.BodyBase64, Key: l.Key, Tag: l.Tag}
 	if text := ""; json.Unmarshal(l.Body, &text) == nil {
 		r.Body = []byte(text)
 	} else if l.Body != nil {
@@ -238,34 +225,8 @@ func parseRecord(line []byte) (Record, error) {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(l.Properties)) {
-		r.Properties = append(r.Properties, RecordProperty{name, l.Properties[name]})
+		r.Properties = append(r.Properties, workloads.RecordProperty{name, l.Properties[name]})
 	}
 
 	return r, r.Check()
-}
-
-// Check returns an error if a producer could not send the record as it is.
-func (r *Record) Check() error {
-	// The bytes 1 and 2 separate the properties of a message, which include its key and tag.
-	isValid := func(s string) bool { return !strings.ContainsAny(s, "\x01\x02") }
-	size := len(r.Key) + len(r.Tag)
-	for _, p := range r.Properties {
-		size += len(p.Name) + len(p.Value) + 2
-		if IsSystemProperty(p.Name) {
-			return i18n.Errorf("%s is a system property of RocketMQ", quote(p.Name))
-		} else if p.Name == "" || p.Value == "" || !isValid(p.Name) || !isValid(p.Value) {
-			return i18n.Errorf("the name or value of a property is empty, or has the byte 1 or 2")
-		}
-	}
-
-	switch {
-	case len(r.Body) == 0:
-		return i18n.Errorf("the body is empty")
-	case !isValid(r.Key) || !isValid(r.Tag):
-		return i18n.Errorf("the key or tag has the byte 1 or 2")
-	case size > maxRecordProperties:
-		return i18n.Errorf("key, tag and properties have more than %s bytes", formatCount(maxRecordProperties))
-	}
-
-	return nil
 }

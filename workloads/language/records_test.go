@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"os"
@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
 func TestRecords(t *testing.T) {
@@ -14,18 +17,18 @@ func TestRecords(t *testing.T) {
 
 	for kind, c := range map[string]struct {
 		files map[string]string
-		want  []Record
+		want  []workloads.Record
 	}{
 		"lines": {map[string]string{"in": "\ufeff{\"id\": 1} \r\n\n\xff\x00"},
-			[]Record{{Body: []byte(`{"id": 1} `)}, {Body: []byte("\xff\x00")}}},
+			[]workloads.Record{{Body: []byte(`{"id": 1} `)}, {Body: []byte("\xff\x00")}}},
 		"files": {map[string]string{"in/b": "2\n", "in/a": "1", "in/.hidden": "3", "in/below/c": "4"},
-			[]Record{{Body: []byte("1")}, {Body: []byte("2\n")}}},
+			[]workloads.Record{{Body: []byte("1")}, {Body: []byte("2\n")}}},
 		"messages": {
 			map[string]string{"in": `{"key": "k", "tag": "已付", "properties": {"b": "2", "a": "1"}, "body": { "n": 1.0 }}
 {"body": "a\nb"}
 {"bodyBase64": "/wA="}`},
-			[]Record{
-				{Body: []byte(`{ "n": 1.0 }`), Key: "k", Tag: "已付", Properties: []RecordProperty{{"a", "1"}, {"b", "2"}}},
+			[]workloads.Record{
+				{Body: []byte(`{ "n": 1.0 }`), Key: "k", Tag: "已付", Properties: []workloads.RecordProperty{{"a", "1"}, {"b", "2"}}},
 				{Body: []byte("a\nb")}, {Body: []byte("\xff\x00")},
 			},
 		},
@@ -41,7 +44,7 @@ func TestRecords(t *testing.T) {
 		}
 
 		g := p.Producers[0]
-		if diff := cmp.Diff(c.want, g.Content.Records); diff != "" || formatSize(g.Size.Mean()) != formatSize(size) ||
+		if diff := cmp.Diff(c.want, g.Content.Records); diff != "" || format.Size(g.Size.Mean()) != format.Size(size) ||
 			p.FilesSHA256 == "" {
 			t.Errorf("%s: mean size %g, hash %q (-want +got):\n%s", kind, g.Size.Mean(), p.FilesSHA256, diff)
 		}

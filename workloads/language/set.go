@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"cmp"
@@ -9,6 +9,8 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/strictyaml"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
 // shorthands are values that may be written as a scalar instead of a mapping. Each has
@@ -144,7 +146,7 @@ func (s *setter) expandShorthand(n *node, k int) {
 	*n = node{Kind: mapNode, At: old.At}
 	if key == "value" {
 		n.Entries = append(n.Entries,
-			entry{Key: "distribution", At: old.At, Value: &node{Kind: scalarNode, At: old.At, Text: string(DistFixed)}})
+			entry{Key: "distribution", At: old.At, Value: &node{Kind: scalarNode, At: old.At, Text: string(workloads.DistFixed)}})
 	}
 	n.Entries = append(n.Entries, entry{Key: key, At: old.At, Value: &old})
 }
@@ -153,7 +155,7 @@ func (s *setter) expandShorthand(n *node, k int) {
 func (s *setter) intoMapping(n *node, k int) {
 	part := s.parts[k]
 	isNewName := k == 1 && !namedSections[s.parts[0]].IsZero() && n.Index(part) < 0 && len(n.Entries) > 0
-	isImplicitDrain := s.parts[0] == "phases" && part == DrainName // a workload may have one without writing it
+	isImplicitDrain := s.parts[0] == "phases" && part == workloads.DrainName // a workload may have one without writing it
 	if isNewName && !isImplicitDrain {
 		s.d.Report(s.partSpan(k), s.path(k), i18n.Sprintf("there is no %s %s", namedSections[s.parts[0]], quote(part)),
 			didYouMean(part, n.Keys()))
@@ -178,7 +180,7 @@ func (s *setter) intoList(n *node, k int) {
 	i, err := strconv.Atoi(s.parts[k])
 	if err != nil || i < 0 || i > len(n.Items) {
 		s.d.Report(s.partSpan(k), s.path(k), i18n.Sprintf("%s is a list with %s: %s is not a valid index", quote(s.path(k-1)),
-			plural(len(n.Items), "element"), quote(s.parts[k])),
+			format.Plural(len(n.Items), "element"), quote(s.parts[k])),
 			i18n.Sprintf("indexes start at 0; %d appends an element", len(n.Items)))
 		return
 	}

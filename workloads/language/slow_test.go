@@ -1,6 +1,6 @@
 //go:build e2e
 
-package workloads
+package language
 
 import (
 	"strings"

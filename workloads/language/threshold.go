@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"cmp"
@@ -13,6 +13,8 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
 // The operations and comparisons of thresholds.
@@ -20,16 +22,6 @@ var (
 	ops         = []string{"send", "receive", "reply", "delivery"}
 	comparisons = []string{"<=", "<", ">=", ">", "==", "!="}
 )
-
-// Def returns the row of results.MetricTable that the threshold limits.
-func (t Threshold) Def() results.MetricDef { return results.LookupMetric(t.metricName()) }
-
-func (t Threshold) metricName() string {
-	if t.ServiceTime {
-		return results.ServiceTimePrefix + t.Metric
-	}
-	return t.Metric
-}
 
 // lastPart matches the metric of a subject, which has a dot of its own if it is written like a percentile.
 var lastPart = regexp.MustCompile(`(?:^|\.)([pP]\d+\.\d+|[^.]*)$`)
@@ -113,9 +105,9 @@ func (d *decoder) readThresholdList(a thresholdList) {
 }
 
 // readAbortOnFail reads the options of a threshold, which have the names that they have in k6.
-func (o *object) readAbortOnFail(t *Threshold) {
-	t.AbortOnFail, t.DelayAbortEval = o.flag("abortOnFail", false), o.duration("delayAbortEval", 0, 0, maxPhase)
-	if t.AbortOnFail && !t.canFailEarly() {
+func (o *object) readAbortOnFail(t *workloads.Threshold) {
+	t.AbortOnFail, t.DelayAbortEval = o.flag("abortOnFail", false), o.duration("delayAbortEval", 0, 0, workloads.MaxDuration)
+	if t.AbortOnFail && !canFailEarly(*t) {
 		o.reject("abortOnFail", i18n.Sprintf("%s can be judged only at the end of the run", quote(t.Text)),
 			i18n.Sprintf("leave out `abortOnFail`"))
 	} else if t.DelayAbortEval > 0 && !o.has("abortOnFail") {
@@ -124,7 +116,7 @@ func (o *object) readAbortOnFail(t *Threshold) {
 }
 
 // canFailEarly reports whether the results of a run in progress can miss the threshold.
-func (t Threshold) canFailEarly() bool {
+func canFailEarly(t workloads.Threshold) bool {
 	switch {
 	case t.Def().Has(results.AtEnd):
 		return false
@@ -136,8 +128,8 @@ func (t Threshold) canFailEarly() bool {
 
 // readThreshold reads one line, `[phase.][group.][operation[@broker].]metric <= value [per
 // window]` or `fault.gap <= time`. In a phase the line is about that phase.
-func (d *decoder) readThreshold(n *node, path, phase string) (Threshold, bool) {
-	t := Threshold{Text: strings.Join(strings.Fields(n.Text), " "), Phase: phase}
+func (d *decoder) readThreshold(n *node, path, phase string) (workloads.Threshold, bool) {
+	t := workloads.Threshold{Text: strings.Join(strings.Fields(n.Text), " "), Phase: phase}
 	m := thresholdPattern.FindStringSubmatch(n.Text)
 	if m == nil {
 		d.Report(n.At, path, i18n.Sprintf("%s is not a threshold", quote(n.Text)),
@@ -178,7 +170,7 @@ func cutWindow(text string) (value, window string, found bool) {
 }
 
 // readWindow reads the length of the windows of t.
-func (d *decoder) readWindow(n *node, path, text string, t *Threshold) bool {
+func (d *decoder) readWindow(n *node, path, text string, t *workloads.Threshold) bool {
 	reject := func(message, hint i18n.Message) bool {
 		at := n.At
 		if text != "" {
@@ -188,7 +180,7 @@ func (d *decoder) readWindow(n *node, path, text string, t *Threshold) bool {
 		return false
 	}
 	if t.Op == "" || t.Def().Has(results.AtEnd) {
-		return reject(i18n.Sprintf("%s is not measured per window", quote(t.metricName())), i18n.Sprintf("leave out `per`"))
+		return reject(i18n.Sprintf("%s is not measured per window", quote(t.MetricName())), i18n.Sprintf("leave out `per`"))
 	}
 	if t.Metric == "errorRate" && (t.Op == "receive" || t.Op == "delivery") {
 		return reject(i18n.Sprintf("messages that are missing in a window may still be in flight"), i18n.Sprintf("leave out `per`"))
@@ -242,7 +234,7 @@ func (d *decoder) subSpan(n *node, from int, part string) span {
 }
 
 // readLimitValue reads the value on the right, in a unit that fits the metric.
-func (d *decoder) readLimitValue(n *node, path, text string, t *Threshold) bool {
+func (d *decoder) readLimitValue(n *node, path, text string, t *workloads.Threshold) bool {
 	t.Unit = t.Def().Unit
 	m := map[string]measure{"": numbers, "us": times, "/s": rates, "B/s": byteRates, "ratio": shares, "bytes": sizes}[t.Unit]
 	if t.Def().IsLatency() {
@@ -271,73 +263,13 @@ func (d *decoder) readLimitValue(n *node, path, text string, t *Threshold) bool 
 	return true
 }
 
-// Holds reports whether a measured value, in the unit of Value, meets the threshold.
-func (t Threshold) Holds(v float64) bool {
-	switch t.Cmp {
-	case "<":
-		return v < t.Value
-	case "<=":
-		return v <= t.Value
-	case ">":
-		return v > t.Value
-	case ">=":
-		return v >= t.Value
-	case "==":
-		return v == t.Value
-	case "!=":
-		return v != t.Value
-	}
-
-	return false
-}
-
-// IsWorse reports whether v is further from meeting the threshold than another value.
-func (t Threshold) IsWorse(v, than float64) bool {
-	switch t.Cmp {
-	case "<", "<=":
-		return v > than
-	case ">", ">=":
-		return v < than
-	case "!=":
-		return math.Abs(v-t.Value) < math.Abs(than-t.Value)
-	}
-
-	return math.Abs(v-t.Value) > math.Abs(than-t.Value)
-}
-
-// FormatValue formats a finite value in the unit of the threshold; judge.FormatValue also handles +Inf. It is
-// rounded as in reports, unless it would then look like the limit that it differs from.
-func (t Threshold) FormatValue(v float64) string {
-	round := map[string]func(float64) string{"us": i18n.Micros[float64], "/s": i18n.Rate, "B/s": i18n.ByteRate,
-		"ratio": i18n.Percent}[t.Unit]
-	if round != nil && (v == t.Value || (round(v) != round(t.Value) && (t.Unit != "us" || i18n.Round3(v) != i18n.Round3(t.Value)))) {
-		return round(v)
-	}
-
-	unit, size := "", 1.0
-	switch t.Unit {
-	case "us":
-		unit, size = " ms", 1e3
-	case "/s":
-		unit = "/s"
-	case "B/s":
-		unit, size = " MB/s", 1e6
-	case "bytes":
-		unit = " B"
-	case "ratio":
-		unit, size = "%", 0.01
-	}
-
-	return strconv.FormatFloat(math.Round(v/size*1e6)/1e6, 'f', -1, 64) + unit
-}
-
 // subject parses the left side of a threshold into t.
 type subject struct {
 	d              *decoder
 	n              *node
 	path           string
 	text           string // "rush.analytics.receive.p99.9"
-	t              *Threshold
+	t              *workloads.Threshold
 	inPhaseSection bool // the threshold is listed in a phase, and does not name it
 }
 
@@ -357,7 +289,7 @@ func (s *subject) split() bool {
 	m := lastPart.FindStringSubmatch(s.text)
 	head := strings.TrimSuffix(s.text, m[0])
 	if family := s.misspeltFamily(); family != nil {
-		return s.fail(s.text, i18n.Sprintf("there is no metric %s", quote(s.text)), oneOf(family))
+		return s.fail(s.text, i18n.Sprintf("there is no metric %s", quote(s.text)), format.OneOf(family))
 	}
 	if s.namesRunMetric(head) {
 		s.t.Metric = s.text
@@ -495,7 +427,7 @@ func (s *subject) hasNoOperation() bool {
 }
 
 func (d *decoder) isPhase(name string) bool {
-	return slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { return p.Name == name })
+	return slices.ContainsFunc(d.plan.Phases, func(p workloads.Phase) bool { return p.Name == name })
 }
 
 func (s *subject) isGroup(name string) bool {
@@ -546,21 +478,6 @@ func (s *subject) checkBroker() bool {
 	}
 
 	return true
-}
-
-// ErrUnknownBroker reports a threshold on a broker that the target does not have.
-var ErrUnknownBroker = i18n.Errorf("there is no broker")
-
-// CheckBrokers returns ErrUnknownBroker if a threshold names a broker that is not among brokers.
-func (p *Plan) CheckBrokers(brokers []string) error {
-	brokers = slices.Compact(slices.Sorted(slices.Values(brokers)))
-	for _, t := range p.Thresholds {
-		if t.Broker != "" && !slices.Contains(brokers, t.Broker) {
-			return i18n.Errorf("threshold %s: %w %s; the run's brokers are %s", quote(t.Text), ErrUnknownBroker, quote(t.Broker),
-				strings.Join(brokers, ", "))
-		}
-	}
-	return nil
 }
 
 // suggest is didYouMean for a part before the operation, where a broker may have been written.
@@ -670,7 +587,7 @@ func (d *decoder) measuredPhases() []string {
 // ParseThreshold parses a threshold that is not in the workload, for example one from the command line. It may
 // name the phases and groups of p. Its Text has single spaces around the comparison. It is an error if p can
 // never have the metric, but not if p has too few messages for it, because the caller may lengthen p.
-func (p *Plan) ParseThreshold(text string) (Threshold, error) {
+func ParseThreshold(p *workloads.Plan, text string) (workloads.Threshold, error) {
 	d := &decoder{plan: p}
 	t, ok := d.readThreshold(&node{Kind: scalarNode, Text: text}, "", "")
 	if errs := d.Errors(); errs != nil {

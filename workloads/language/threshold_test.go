@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"strings"
@@ -44,7 +44,7 @@ func TestParseThreshold(t *testing.T) {
 		{"\x1b[31m <= 2", "", "there is no"},
 		{"lost =< 0", "", "did you mean `<=`?"},
 	} {
-		got, err := plan.ParseThreshold(tt.text)
+		got, err := ParseThreshold(plan, tt.text)
 		switch {
 		case tt.wantErr == "" && (err != nil || got.Text != tt.want):
 			t.Errorf("%q is read as %q, %v", tt.text, got.Text, err)
@@ -68,7 +68,7 @@ func TestAtTheLimit(t *testing.T) {
 		"send.p99 <= 2.01ms": 2010,
 		"send.rate >= 100/m": 100. / 60, "acked >= 123456789": 123_456_789,
 	} {
-		if limit, err := plan.ParseThreshold(text); err != nil || !limit.Holds(v) {
+		if limit, err := ParseThreshold(plan, text); err != nil || !limit.Holds(v) {
 			t.Errorf("%s is %v and is not met by %v: %v", text, limit.Value, v, err)
 		}
 	}

@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"cmp"
@@ -9,6 +9,8 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/strictyaml"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/format"
 )
 
 const (
@@ -26,8 +28,8 @@ type traceOptions struct {
 // parsedTrace is a file of recorded traffic. It has either single arrivals or a rate curve, with the speed applied.
 type parsedTrace struct {
 	times  []time.Duration
-	rate   []RatePoint   // steps that end with a rate of 0
-	length time.Duration // of the phase for which it was read; times has nothing beyond it
+	rate   []workloads.RatePoint // steps that end with a rate of 0
+	length time.Duration         // of the phase for which it was read; times has nothing beyond it
 }
 
 // end returns the length of a phase that holds the whole trace.
@@ -52,11 +54,11 @@ func hasTrace(arrivals *node) bool {
 // lengthOfTraces returns the length of the longest trace of a phase. Errors are left to the caller.
 func (d *decoder) lengthOfTraces(o *object) (length time.Duration) {
 	trial, phase := d.newTrial(o)
-	trial.readArrivals(phase, maxPhase+time.Second) // so that a trace that is too long is reported, and not truncated
+	trial.readArrivals(phase, workloads.MaxDuration+time.Second) // so that a trace that is too long is reported, and not truncated
 	for _, t := range trial.traces {
 		length = max(length, t.end())
 	}
-	return cmp.Or(length, maxPhase)
+	return cmp.Or(length, workloads.MaxDuration)
 }
 
 // newTrial returns copies of the decoder and a phase, for reading its arrivals without reporting errors.
@@ -67,7 +69,7 @@ func (d *decoder) newTrial(o *object) (*decoder, *object) {
 }
 
 // readTraceSpec reads the arrivals of the phase from a file of recorded traffic.
-func (d *decoder) readTraceSpec(n *node, path string, length time.Duration, a *Arrivals) {
+func (d *decoder) readTraceSpec(n *node, path string, length time.Duration, a *workloads.Arrivals) {
 	t, ok := d.traces[n]
 	if !ok || t.length < length {
 		t = d.readTraceFile(d.object(n, path, i18n.Plain("`trace`"), "trace"), length)
@@ -77,7 +79,7 @@ func (d *decoder) readTraceSpec(n *node, path string, length time.Duration, a *A
 	}
 
 	if t.rate == nil {
-		a.Process = Trace
+		a.Process = workloads.Trace
 		a.Times = t.times
 		return
 	}
@@ -88,11 +90,11 @@ func (d *decoder) readTraceSpec(n *node, path string, length time.Duration, a *A
 		if i > 0 && t.rate[i-1].At >= length {
 			break
 		}
-		a.Rate = append(a.Rate, RatePoint{p.At, p.PerSecond * d.plan.Intensity})
+		a.Rate = append(a.Rate, workloads.RatePoint{p.At, p.PerSecond * d.plan.Intensity})
 	}
 
 	if peak := a.Peak(); peak > maxRate {
-		d.Report(n.At, path, i18n.Sprintf("the trace reaches %s; at most %s is possible", formatRate(peak), formatRate(maxRate)),
+		d.Report(n.At, path, i18n.Sprintf("the trace reaches %s; at most %s is possible", format.Rate(peak), format.Rate(maxRate)),
 			i18n.Sprintf("lower `speed` or `intensity`"))
 	}
 }
@@ -136,13 +138,13 @@ func readTrace(file io.Reader, opt traceOptions, length time.Duration) (t parsed
 	r := traceReader{column: opt.column, yield: func(row traceRow) (bool, error) {
 		switch at := row.seconds / opt.speed; {
 		case row.hasValue && len(curve) == maxCurveRows:
-			return false, i18n.Errorf("a curve may have %s rows; export it with a longer step", formatCount(maxCurveRows))
+			return false, i18n.Errorf("a curve may have %s rows; export it with a longer step", format.Count(maxCurveRows))
 		case row.hasValue:
 			curve = append(curve, row)
 		case at >= length.Seconds():
 			return false, nil
 		case len(t.times) == maxTrace:
-			return false, i18n.Errorf("more than %s arrivals in one phase", formatCount(maxTrace))
+			return false, i18n.Errorf("more than %s arrivals in one phase", format.Count(maxTrace))
 		default:
 			t.times = append(t.times, time.Duration(math.Round(at*1e9)))
 		}
@@ -162,7 +164,7 @@ func readTrace(file io.Reader, opt traceOptions, length time.Duration) (t parsed
 
 // compileCurve turns rows into steps of the rate. Each value holds until the next row, and the last one for a usual step.
 // A higher speed sends the same messages in less time.
-func compileCurve(rows []traceRow, opt traceOptions, rowError func(line int, err error) error) ([]RatePoint, error) {
+func compileCurve(rows []traceRow, opt traceOptions, rowError func(line int, err error) error) ([]workloads.RatePoint, error) {
 	step, line, err := findStep(rows)
 	if err != nil {
 		return nil, rowError(line, err)
@@ -178,7 +180,7 @@ func compileCurve(rows []traceRow, opt traceOptions, rowError func(line int, err
 		return time.Duration(min((seconds-rows[0].seconds)/opt.speed, 1e7) * 1e9).Round(time.Microsecond)
 	}
 
-	var points []RatePoint
+	var points []workloads.RatePoint
 	for i, row := range rows {
 		end := row.seconds + step
 		rate := row.value * opt.speed
@@ -189,10 +191,10 @@ func compileCurve(rows []traceRow, opt traceOptions, rowError func(line int, err
 			rate /= end - row.seconds
 		}
 
-		points = append(points, RatePoint{at(row.seconds), rate}, RatePoint{at(end), rate})
+		points = append(points, workloads.RatePoint{at(row.seconds), rate}, workloads.RatePoint{at(end), rate})
 	}
 
-	return append(points, RatePoint{At: points[len(points)-1].At}), nil
+	return append(points, workloads.RatePoint{At: points[len(points)-1].At}), nil
 }
 
 // findStep returns the median time between two rows, in seconds. If most rows are that far apart, a longer time is a gap in the
@@ -220,7 +222,7 @@ func findStep(rows []traceRow) (step float64, line int, err error) {
 
 	if i := slices.IndexFunc(steps, func(s float64) bool { return s > 1.5*step }); i >= 0 && 2*usual > len(steps) {
 		return 0, rows[i+1].line, i18n.Errorf("there is a gap of %s before it, and the other rows are %s apart; "+
-			"add the missing rows, with 0 if nothing was sent", formatMicros(steps[i]*1e6), formatMicros(step*1e6))
+			"add the missing rows, with 0 if nothing was sent", format.Micros(steps[i]*1e6), format.Micros(step*1e6))
 	}
 	return step, 0, nil
 }

@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"fmt"
@@ -10,16 +10,18 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"rmqbench/workloads"
 )
 
 // parseWithFiles parses a workload in a directory with some files.
-func parseWithFiles(t *testing.T, text string, files map[string]string, set ...string) (*Plan, error) {
+func parseWithFiles(t *testing.T, text string, files map[string]string, set ...string) (*workloads.Plan, error) {
 	t.Helper()
 	return Parse(filepath.Join(writeFiles(t, files), "x.yaml"), []byte(text), set)
 }
 
 // parseTrace parses a workload whose only phase replays a file.
-func parseTrace(t *testing.T, file, keys string, set ...string) (*Plan, error) {
+func parseTrace(t *testing.T, file, keys string, set ...string) (*workloads.Plan, error) {
 	t.Helper()
 	return parseWithFiles(t, "phases: {replay: {arrivals: {trace: {file: a.csv, "+keys+"}}}}",
 		map[string]string{"a.csv": file}, set...)
@@ -53,7 +55,7 @@ func TestSingleArrivals(t *testing.T) {
 		}
 	}
 
-	a := Arrivals{Process: Trace, Times: []time.Duration{0, 0, s, 3 * s}}
+	a := workloads.Arrivals{Process: workloads.Trace, Times: []time.Duration{0, 0, s, 3 * s}}
 	if n, peak := a.Planned(3*s), a.Peak(); n != 3 || peak != 2 {
 		t.Errorf("the trace plans %g arrivals, at most %g/s", n, peak)
 	}
@@ -65,7 +67,7 @@ const prometheusResponse = `{"status":"success","data":{"resultType":"matrix","r
 func TestCurveFormats(t *testing.T) {
 	t.Parallel()
 
-	want := []RatePoint{{0, 500}, {time.Minute, 500}, {time.Minute, 1250.5}, {2 * time.Minute, 1250.5}}
+	want := []workloads.RatePoint{{0, 500}, {time.Minute, 500}, {time.Minute, 1250.5}, {2 * time.Minute, 1250.5}}
 	for name, c := range map[string]struct{ file, keys string }{
 		"counts":             {"0,30000\n60,75030\n", "values: counts"},
 		"counts by heading":  {"time,count\n20:00,30000\n20:01,75030\n", ""},

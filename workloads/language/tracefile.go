@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"bufio"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads/internal/format"
 )
 
 // A workload may name any file, so no error quotes a file before a line of it has been recognized as a time.
@@ -193,7 +194,7 @@ func (t *traceReader) chooseColumn(n int) error {
 	case t.headings == nil:
 		return i18n.Errorf("the file has %d columns and no headings; add a line with headings, and name one as `column`", n)
 	case t.column == "":
-		return i18n.Errorf("the file has several series; name one as `column`; %s", oneOf(t.headings[1:]))
+		return i18n.Errorf("the file has several series; name one as `column`; %s", format.OneOf(t.headings[1:]))
 	default:
 		t.index = slices.Index(t.headings[1:], t.column) + 1
 		if t.index == 0 {

@@ -1,4 +1,4 @@
-package workloads
+package language
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads/internal/format"
 )
 
 // A measure is a kind of quantity with its units. Among units with the same factor the
@@ -191,7 +192,7 @@ func (m measure) factor(text, number, name string, value float64) (float64, *qua
 		return 0, &quantityError{i18n.Sprintf("%s is a number without a unit, found %s", m.name, quote(text)),
 			i18n.Sprintf("did you mean `%s`?", number)}
 	}
-	return 0, &quantityError{i18n.Sprintf("%s is not a unit of %s", quote(name), m.name), oneOf(names)}
+	return 0, &quantityError{i18n.Sprintf("%s is not a unit of %s", quote(name), m.name), format.OneOf(names)}
 }
 
 // asDuration turns microseconds into a Duration.
@@ -199,81 +200,25 @@ func asDuration(micros float64) time.Duration {
 	return time.Duration(math.Round(micros * 1e3))
 }
 
-// formatSize formats bytes: "1.2 KiB".
-func formatSize(b float64) string {
-	for _, u := range []struct {
-		name string
-		size float64
-	}{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}} {
-		if b >= u.size {
-			return trimZero(strconv.FormatFloat(b/u.size, 'f', 1, 64)) + " " + u.name
-		}
-	}
-
-	return trimZero(strconv.FormatFloat(b, 'f', 1, 64)) + " B"
-}
-
-func trimZero(s string) string { return strings.TrimSuffix(s, ".0") }
-
-// formatCount formats 123456 as "123,456".
-func formatCount(n float64) string {
-	s := strconv.FormatFloat(math.Round(n), 'f', 0, 64)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}
-
-// formatRate formats a rate: "2,000/s", "0.5/s".
-func formatRate(perSecond float64) string {
-	if perSecond < 10 && perSecond != math.Trunc(perSecond) {
-		return strconv.FormatFloat(perSecond, 'g', 3, 64) + "/s"
-	}
-	return formatCount(perSecond) + "/s"
-}
-
-// formatMicros formats microseconds: "1.5ms".
-func formatMicros(us float64) string {
-	d := asDuration(us)
-	if d >= time.Second {
-		d = d.Round(time.Millisecond)
-	}
-	return d.String()
-}
-
-// plural returns a number and its noun, which must be a literal.
-func plural(n int, noun string) i18n.Message {
-	m := i18n.Sprintf("%s "+noun+"s", formatCount(float64(n)))
-	if n == 1 {
-		m.Text = "1 " + noun
-	}
-	return m
-}
-
 // format formats a value for an error message.
 func (m measure) format(v float64) string {
 	switch m.name.Text {
 	case sizes.name.Text:
-		return formatSize(v)
+		return format.Size(v)
 	case times.name.Text:
-		return formatMicros(v)
+		return format.Micros(v)
 	case rates.name.Text:
-		return formatRate(v)
+		return format.Rate(v)
 	case byteRates.name.Text:
-		return formatSize(v) + "/s"
+		return format.Size(v) + "/s"
 	case shares.name.Text:
 		return fmt.Sprintf("%g%%", v*100)
 	}
 
-	if v == math.Trunc(v) {
-		return formatCount(v)
-	}
-	return fmt.Sprintf("%g", v)
+	return format.Number(v)
 }
 
 func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-
-func formatPercent(share float64) string { return fmt.Sprintf("%.4g%%", share*100) }
 
 // ParseRate parses a rate, "200k/s", and returns messages per second.
 func ParseRate(text string) (float64, error) { return parseQuantity(rates, text) }

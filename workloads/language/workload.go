@@ -1,22 +1,18 @@
-package workloads
+package language
 
 import (
 	"cmp"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
 )
 
 // Bounds of the language. They prevent a typing error from overloading the machine.
 const (
-	MinSize      = 1 // bytes of body; brokers reject an empty one
-	MaxSize      = 128 << 20
-	IdentitySize = 48 // bytes of a body that identify the message; see package payload
-
 	maxName       = 64
 	maxInstances  = 1000
 	maxInFlight   = 1 << 16
@@ -29,16 +25,11 @@ const (
 	maxTimer      = 3 * 24 * time.Hour // timerMaxDelaySec of a broker
 	minRatio      = 0.05               // of compressible content
 	maxLevel      = 1000               // the brokers' messageDelayLevel sets the real limit
-	maxReplyBytes = DefaultMaxMessageSize
+	maxReplyBytes = workloads.DefaultMaxMessageSize
 )
 
 // Defaults of the language.
 const (
-	// DefaultMaxMessageSize is the largest body that a broker accepts by default, in bytes.
-	DefaultMaxMessageSize = 4 << 20
-	// DefaultMaxReconsume is how often a message is retried by default.
-	DefaultMaxReconsume = 16
-
 	defaultMinSize   = 64      // of a distribution without `min`
 	maxInFlightBytes = 1 << 30 // lowers the default of maxInFlight for large messages
 	defaultSeed      = 1
@@ -59,9 +50,8 @@ const (
 	defaultLateness  = 10 * time.Millisecond
 	defaultDropShare = 0.001
 
-	defaultInvisible = 60 * time.Second
-	defaultOpen      = 1000
-	defaultSlow      = 10.0
+	defaultOpen = 1000
+	defaultSlow = 10.0
 )
 
 var (
@@ -127,7 +117,7 @@ func IsTag(tag string) bool { return tagName.MatchString(tag) }
 
 // IsPropertyName reports whether a workload may have a property of that name.
 func IsPropertyName(name string) bool {
-	return propertyName.MatchString(name) && !IsSystemProperty(name)
+	return propertyName.MatchString(name) && !workloads.IsSystemProperty(name)
 }
 
 // checkName reports a name that is not allowed in brokers, in file names or in thresholds.
@@ -141,50 +131,6 @@ func (d *decoder) checkName(name string, at span, path string, what i18n.Message
 	}
 }
 
-func (d *decoder) readTopics(o *object) {
-	o.eachNamed("topics", i18n.Sprintf("topics"), func(name string, at span, n *node) {
-		path := "topics." + name
-		d.checkName(name, at, path, i18n.Sprintf("a topic's name"), plainName)
-		d.plan.Topics = append(d.plan.Topics, d.readTopic(name, path, n))
-		d.topicNames = append(d.topicNames, name)
-	})
-
-	if n := o.fields["topics"]; n != nil && n.Kind != mapNode && n.Kind != nullNode {
-		d.topicsBroken = true
-	} else if len(d.topicNames) == 0 {
-		d.plan.Topics = []Topic{{Name: defaultTopic, Queues: defaultQueues}}
-		d.topicNames = []string{defaultTopic}
-	}
-}
-
-// readGroupTopic reads the topic of a group. If there is only one topic, it is the default.
-func (d *decoder) readGroupTopic(o *object) string {
-	if !o.has("topic") && len(d.topicNames) == 1 {
-		return d.topicNames[0]
-	}
-	if (d.topicsBroken && !o.has("topic")) ||
-		o.required("topic", i18n.Sprintf("there are several topics; %s", oneOf(d.topicNames))) == nil {
-		return ""
-	}
-
-	name, n := o.text("topic")
-	if n != nil && !slices.Contains(d.topicNames, name) {
-		hint := didYouMean(name, d.topicNames)
-		if nearest(name, d.topicNames) == "" {
-			hint = i18n.Sprintf("declare it: `topics: {%s: {queues: %d}}`", printable(name), defaultQueues)
-		}
-		if !d.incomplete && !d.topicsBroken {
-			d.Report(n.At, o.pathTo("topic"), i18n.Sprintf("there is no topic %s", quote(name)), hint)
-		}
-		return ""
-	}
-
-	return name
-}
-
-// MinInterval is the shortest limits.interval that a workload may have.
-const MinInterval = 100 * time.Millisecond
-
 func (d *decoder) readLimits(o *object) {
 	n := cmp.Or(o.fields["limits"], &node{Kind: nullNode})
 	if n.Kind == mapNode {
@@ -192,12 +138,12 @@ func (d *decoder) readLimits(o *object) {
 	}
 
 	l := d.object(n, "limits", i18n.Plain("`limits`"), "limits")
-	d.plan.Limits = Limits{
+	d.plan.Limits = workloads.Limits{
 		LatenessP99: l.duration("lateness", defaultLateness, time.Microsecond, time.Hour),
 		DropShare:   l.quantity("drops", shares, defaultDropShare, 0, 1),
-		Interval:    l.duration("interval", defaultInterval, MinInterval, time.Minute),
+		Interval:    l.duration("interval", defaultInterval, workloads.MinInterval, time.Minute),
 	}
 	if l.has("abortAfter") {
-		d.plan.Limits.AbortAfter = new(l.duration("abortAfter", 0, 0, maxPhase))
+		d.plan.Limits.AbortAfter = new(l.duration("abortAfter", 0, 0, workloads.MaxDuration))
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/language"
 )
 
 // SecretKeyEnv is the environment variable from which rmqbench fills Credentials.SecretKey, and which
@@ -104,7 +104,7 @@ func connectAdmin(o Options, unsuitable error) (*Job, *wire.Admin, error) {
 		return nil, nil, unsuitable
 	}
 
-	o.Workload, o.Driver = workloads.LibraryPrefix+"smoke", wire.Name // required by Prepare, but never run
+	o.Workload, o.Driver = language.LibraryPrefix+"smoke", wire.Name // required by Prepare, but never run
 	j, err := Prepare(o)
 	if err != nil {
 		return nil, nil, err

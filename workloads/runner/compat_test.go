@@ -13,6 +13,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/judge"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/language"
 )
 
 func TestCheckFaults(t *testing.T) {
@@ -60,7 +61,7 @@ func TestOmitUnsupportedFaults(t *testing.T) {
 		return i18n.None
 	}
 
-	plan, err := workloads.Load("chaos.yaml", workloads.Options{})
+	plan, err := language.Load("chaos.yaml", language.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +109,7 @@ func TestPowerCutIsOmittedOnlyIfExternal(t *testing.T) {
 	}
 
 	for kind, want := range map[profiles.Kind]int{profiles.Go: 2, profiles.External: 1} {
-		plan, err := workloads.Load("power-cut.yaml", workloads.Options{})
+		plan, err := language.Load("power-cut.yaml", language.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}

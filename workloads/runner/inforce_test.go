@@ -8,7 +8,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 func brokersWith(key string, values ...string) (nodes []results.Node) {
@@ -20,7 +20,7 @@ func brokersWith(key string, values ...string) (nodes []results.Node) {
 
 // prepareOn makes the checks before the load, against nodes that report these settings.
 func prepareOn(nodes []results.Node, workload, profile, driver string, set ...string) (*run, error) {
-	plan, planErr := workloads.Parse("x.yaml", []byte(workload+"\nphases: {a: {duration: 5s, arrivals: max}}"), nil)
+	plan, planErr := language.Parse("x.yaml", []byte(workload+"\nphases: {a: {duration: 5s, arrivals: max}}"), nil)
 	sets, setErr := parseOverrides(set, true)
 	p, err := sets.loadProfile(profile)
 	r := (&Job{Plan: plan, Profile: p, Options: Options{Driver: driver}, overrides: sets}).newRun(nil, nil)

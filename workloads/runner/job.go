@@ -37,6 +37,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/language"
 )
 
 // ErrUsage is wrapped by errors that invalid input causes. Retrying with the same input cannot succeed.
@@ -123,7 +124,7 @@ type Job struct {
 }
 
 // Prepare loads the workload and the profile, and checks that the workload, the profile and the driver are compatible.
-// Errors in the input wrap ErrUsage; errors in the workload file also wrap *workloads.Errors.
+// Errors in the input wrap ErrUsage; errors in the workload file also wrap *language.Errors.
 func Prepare(o Options) (*Job, error) {
 	o.Profile = cmp.Or(o.Profile, profiles.DefaultName)
 	o.Driver = cmp.Or(o.Driver, AutoDriver)
@@ -223,10 +224,10 @@ func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
 		return nil, sets, UsageError(err)
 	}
 
-	plan, err := workloads.Load(o.Workload, workloads.Options{
+	plan, err := language.Load(o.Workload, language.Options{
 		Set:       sets.workload,
 		CheckSQL:  checkSQL,
-		Producers: workloads.ProducerDefaults(p.Producers),
+		Producers: language.ProducerDefaults(p.Producers),
 	})
 	if err != nil {
 		return nil, sets, UsageError(err)

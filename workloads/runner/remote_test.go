@@ -23,9 +23,9 @@ import (
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/admin"
 	"rmqbench/results"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/language"
 )
 
 // remoteRig is a Remote whose coordinator, two generators and brokers run in this process.
@@ -364,8 +364,8 @@ phases:
 func TestPackedLibrary(t *testing.T) {
 	t.Parallel()
 
-	for _, entry := range workloads.Library() {
-		plan := must(workloads.Load(entry.Name, workloads.Options{}))
+	for _, entry := range language.Library() {
+		plan := must(language.Load(entry.Name, language.Options{}))
 		var packed packedJob
 		if err := json.Unmarshal(must(json.Marshal(must((&Job{Profile: new(profiles.Profile)}).pack(plan)))), &packed); err != nil {
 			t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 // A result that cannot be saved is still returned.
@@ -70,7 +71,7 @@ func TestRunIDsAreUnique(t *testing.T) {
 func TestPlannedRecord(t *testing.T) {
 	t.Parallel()
 
-	plan, err := workloads.Load("smoke", workloads.Options{Set: []string{"phases.warm-up.warmup=true"}})
+	plan, err := language.Load("smoke", language.Options{Set: []string{"phases.warm-up.warmup=true"}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 // Sends above a broker's maxMessageSize or above a frame are refused before the load.
@@ -27,7 +27,7 @@ func TestOversizedSends(t *testing.T) {
 		"size: 1MiB, batch: 5":          "sends 5242880 bytes",
 		"size: {from: 1B, to: 16MiB}":   "frameMaxLength",
 	} {
-		plan, err := workloads.Parse("x.yaml", []byte("producers: {p: {"+producer+"}}\nphases: {a: {messages: 5, arrivals: max}}"), nil)
+		plan, err := language.Parse("x.yaml", []byte("producers: {p: {"+producer+"}}\nphases: {a: {messages: 5, arrivals: max}}"), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 
 	"rmqbench/refbroker"
 )
@@ -65,8 +65,8 @@ func TestLibrarySettings(t *testing.T) {
 
 	o := Options{NodeSchema: cli.Schema{}}
 	all := slices.DeleteFunc(profiles.Library(), (*profiles.Profile).HasJavaNodes)
-	for _, entry := range workloads.Library() {
-		plan := must(workloads.Load(entry.Name, workloads.Options{}))
+	for _, entry := range language.Library() {
+		plan := must(language.Load(entry.Name, language.Options{}))
 		for _, p := range all {
 			if _, err := o.checkSettings(p, plan, overrides{}); err != nil {
 				t.Errorf("%s on %s: %v", entry.Name, p.Name, err)

@@ -10,7 +10,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/secret"
 	"rmqbench/profiles"
-	"rmqbench/workloads"
+	"rmqbench/workloads/language"
 )
 
 // Matrix lists the variants of a comparison: every combination of a profile, a driver and one value of each varied
@@ -211,11 +211,11 @@ func newAxis(workload string, set []string, key string, values []string) (axis, 
 	if err != nil {
 		return axis{}, err
 	}
-	if _, err := workloads.Load(workload, workloads.Options{Set: fixed.workload, CheckSQL: checkSQL}); err != nil {
+	if _, err := language.Load(workload, language.Options{Set: fixed.workload, CheckSQL: checkSQL}); err != nil {
 		return axis{}, err
 	}
 
-	_, unknown := workloads.Load(workload, workloads.Options{Set: append(fixed.workload, own.workload...), CheckSQL: checkSQL})
+	_, unknown := language.Load(workload, language.Options{Set: append(fixed.workload, own.workload...), CheckSQL: checkSQL})
 	if unknown == nil || strings.Contains(key, ".") || !strings.Contains(unknown.Error(), "unknown key") {
 		return axis{key: key, values: values}, unknown
 	}

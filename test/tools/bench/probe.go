@@ -10,9 +10,9 @@ import (
 
 	"rmqbench/internal/closedloop"
 	"rmqbench/results"
-	"rmqbench/workloads"
 	"rmqbench/workloads/calibrate"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/language"
 )
 
 // probeWorkload is the format of the workload that probeSends runs until its work is done.
@@ -24,7 +24,7 @@ phases: {probe: {duration: 6h, arrivals: 5000/s}}
 // probeSends has the engine send to benchTopic in an open loop while work runs, and returns the p99 of the latency in µs as
 // the value. Latency counts from the intended time, and failed sends rank as slowest.
 func (t *target) probeSends(ctx context.Context, size int, work func() error) (sample, error) {
-	plan, err := workloads.Parse("probe.yaml", fmt.Appendf(nil, probeWorkload, benchTopic, size), nil)
+	plan, err := language.Parse("probe.yaml", fmt.Appendf(nil, probeWorkload, benchTopic, size), nil)
 	if err != nil {
 		return sample{}, err
 	}

@@ -10,8 +10,8 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/language"
 	"rmqbench/workloads/runner"
 )
 
@@ -37,7 +37,7 @@ type workloadResult struct {
 func workloadStage(workload string, wanted ...workloadResult) stage {
 	s := stage{name: workload + ".yaml", long: true, oneJava: true}
 	s.prepare = func(ctx context.Context, t *target) error {
-		plan, err := workloads.Load(workload, workloads.Options{})
+		plan, err := language.Load(workload, language.Options{})
 		if err != nil {
 			return err
 		}

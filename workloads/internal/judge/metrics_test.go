@@ -10,6 +10,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/language"
 )
 
 func TestMain(m *testing.M) { reporttest.Main(m) }
@@ -31,7 +32,7 @@ phases:
 func TestEveryMetricHasThresholds(t *testing.T) {
 	t.Parallel()
 
-	plan, err := workloads.Parse("all.yaml", []byte(everyFeature), nil)
+	plan, err := language.Parse("all.yaml", []byte(everyFeature), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +55,7 @@ func TestEveryMetricHasThresholds(t *testing.T) {
 				plan = &workloads.Plan{Consumers: plan.Consumers, Phases: plan.Phases}
 			}
 
-			limit, err := plan.ParseThreshold(name + " <= " + limits[unit])
+			limit, err := language.ParseThreshold(plan, name+" <= "+limits[unit])
 			if err != nil {
 				t.Fatal(err)
 			}

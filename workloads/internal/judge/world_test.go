@@ -13,6 +13,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/language"
 )
 
 const (
@@ -86,7 +87,7 @@ func newWorld(t *testing.T, workload string) *world {
 			workload += "\n" + key + ": " + value
 		}
 	}
-	plan, err := workloads.Parse("story.yaml", []byte(workload), nil)
+	plan, err := language.Parse("story.yaml", []byte(workload), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

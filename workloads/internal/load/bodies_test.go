@@ -6,8 +6,8 @@ import (
 
 	"rmqbench/refbroker"
 	"rmqbench/results"
-	"rmqbench/workloads"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/language"
 )
 
 // Tiny, large and compressed bodies are accounted for, by consumers and when the topics are read back. The broker's
@@ -25,7 +25,7 @@ func TestBodySizesAndCompression(t *testing.T) {
 				lz4, zstd = "zlib", "zlib"
 			}
 
-			plan, err := workloads.Parse("test.yaml", fmt.Appendf(nil, `
+			plan, err := language.Parse("test.yaml", fmt.Appendf(nil, `
 producers:
   tiny: {size: 1B, properties: {region: cn}, keys: uniform, timeout: 1m}
   mixed: {size: {from: 1B, to: 80B}, batch: 8, timeout: 1m}

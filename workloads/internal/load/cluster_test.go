@@ -16,6 +16,7 @@ import (
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/drivers/clientgo"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/language"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -245,7 +246,7 @@ func TestWriteOnlyBroker(t *testing.T) {
 func TestLatencyByPriority(t *testing.T) {
 	t.Parallel()
 
-	plan, err := workloads.Parse("jobs.yaml", []byte(`
+	plan, err := language.Parse("jobs.yaml", []byte(`
 topics: {jobs: , logs: }
 producers: {low: {topic: jobs, priority: [0, 2], timeout: 1m}, high: {topic: jobs, priority: 7, timeout: 1m}, logger: {topic: logs}}
 consumers: {workers: {topic: jobs}, reader: {topic: logs}}

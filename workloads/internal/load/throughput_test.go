@@ -10,6 +10,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/arrival"
+	"rmqbench/workloads/language"
 )
 
 // throttle makes the target process at most rate sends a second, and queue the others.
@@ -27,7 +28,7 @@ func (t *target) throttle(rate int) {
 
 func parsePlan(t *testing.T, text string) *workloads.Plan {
 	t.Helper()
-	plan, err := workloads.Parse("test.yaml", []byte(text), nil)
+	plan, err := language.Parse("test.yaml", []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/language"
 )
 
 // inspectingAdmin reads each topic of the load before it deletes it.
@@ -70,7 +71,7 @@ func TestTopicCount(t *testing.T) {
 			skipUnderRace(t, name)
 			t.Parallel()
 
-			plan, err := workloads.Parse("many.yaml", []byte(strings.Replace(manyTopics, "MODE", mode, 1)), nil)
+			plan, err := language.Parse("many.yaml", []byte(strings.Replace(manyTopics, "MODE", mode, 1)), nil)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -6,8 +6,8 @@ import (
 
 	"github.com/apache/rocketmq-client-go/v2/primitive"
 
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/language"
 )
 
 func TestLimits(t *testing.T) {
@@ -25,7 +25,7 @@ func TestLimits(t *testing.T) {
 		{"queues: 10000", "broadcast: true, members: 5", "the consumer groups read 50000"},
 	} {
 		text := "topics: {t: {" + c.topic + "}}\nconsumers: {g: {" + c.consumer + "}}\nphases: {a: {duration: 9s, arrivals: 9/s}}"
-		plan, err := workloads.Parse("x.yaml", []byte(text), nil)
+		plan, err := language.Parse("x.yaml", []byte(text), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,6 +22,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/language"
 )
 
 // runScenario runs the engine against the model, and returns the model's log and run.json.
@@ -42,11 +43,11 @@ func runScenario(t *testing.T, s *scenario) (log *history, encoded []byte) {
 		must(os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
 
-	plan, err := workloads.Parse(filepath.Join(dir, "oracle.yaml"), []byte(text), nil)
+	plan, err := language.Parse(filepath.Join(dir, "oracle.yaml"), []byte(text), nil)
 	if err != nil && strings.Contains(err.Error(), " messages; ") { // the language refuses a percentile with too few of them
 		s.thresholds = where(s.thresholds, func(t threshold) bool { return !strings.Contains(err.Error(), "`"+t.metric+"` needs") })
 		text, _ = s.workload()
-		plan, err = workloads.Parse(filepath.Join(dir, "oracle.yaml"), []byte(text), nil)
+		plan, err = language.Parse(filepath.Join(dir, "oracle.yaml"), []byte(text), nil)
 	}
 
 	must(err)

@@ -18,6 +18,7 @@ import (
 	"rmqbench/workloads/internal/load/internal/layout"
 	"rmqbench/workloads/internal/load/internal/observation"
 	"rmqbench/workloads/internal/load/internal/recorder"
+	"rmqbench/workloads/language"
 )
 
 // loopback is a driver that acknowledges everything at once, and passes it to handle if that is set.
@@ -67,7 +68,7 @@ const oneSecond = "\nphases: {a: {duration: 1s, arrivals: 5/s}}"
 
 func parsePlan(t testing.TB, workload string) *workloads.Plan {
 	t.Helper()
-	plan, err := workloads.Parse("test.yaml", []byte(workload), nil)
+	plan, err := language.Parse("test.yaml", []byte(workload), nil)
 	must(t, err)
 	return plan
 }

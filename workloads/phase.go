@@ -1,0 +1,122 @@
+package workloads
+
+import (
+	"slices"
+	"time"
+
+	"rmqbench/profiles/faults"
+)
+
+// Phase is a named part of the run. Phases follow each other without a break. A drain
+// phase (Drain) has no arrivals. It ends when the consumers have caught up, or after
+// Duration.
+type Phase struct {
+	Name     string
+	Duration time.Duration
+	// Messages is how many messages all groups together send; 0: as many as Duration allows. Duration is the time
+	// that they take, unless the phase is OpenEnded.
+	Messages int64 `json:",omitempty"`
+	Warmup   bool  // excluded from thresholds and comparisons
+	Drain    bool
+	Arrivals []Arrivals // at most one for each producer group; a group without one sends nothing
+	Events   []Event    // in order of At
+}
+
+// DrainName is the name of the drain phase, unless the workload gives it another.
+const DrainName = "drain"
+
+// OpenEnded reports whether the target decides when the phase ends: it has a number of messages and a closed loop.
+// Its Duration is then an upper bound.
+func (ph Phase) OpenEnded() bool { return ph.Messages > 0 && ph.HasClosedLoop() }
+
+// Unbounded reports whether the phase is open-ended, and was given no duration.
+func (ph Phase) Unbounded() bool { return ph.OpenEnded() && ph.Duration == MaxDuration }
+
+// KnownDuration is Duration, or 0 for an unbounded phase.
+func (ph Phase) KnownDuration() time.Duration {
+	if ph.Unbounded() {
+		return 0
+	}
+	return ph.Duration
+}
+
+// Planned returns the number of messages that a, one of the phase's arrivals, plans.
+// The groups of an open-ended phase are assumed to send equal shares.
+func (ph Phase) Planned(a Arrivals) float64 {
+	if ph.OpenEnded() {
+		return float64(ph.Messages) / float64(len(ph.Arrivals))
+	}
+	return a.Planned(ph.Duration)
+}
+
+// HasClosedLoop reports whether a producer group waits for responses, so that the target decides its rate.
+func (ph Phase) HasClosedLoop() bool {
+	return slices.ContainsFunc(ph.Arrivals, func(a Arrivals) bool { return a.Process == Closed })
+}
+
+// ScalableRates returns the mean and peak rate per second of those arrivals in the phase that Intensity scales,
+// which excludes traces of single arrivals, and closed loops.
+func (ph Phase) ScalableRates() (mean, peak float64) {
+	for _, a := range ph.Arrivals {
+		if a.Process == Constant || a.Process == Poisson {
+			mean += a.Planned(ph.Duration) / ph.Duration.Seconds()
+			peak += a.Peak()
+		}
+	}
+	return mean, peak
+}
+
+// Event is something that happens at the time At of its phase. Exactly one of Members,
+// Rewind, Pause and Fault is set.
+type Event struct {
+	At      time.Duration
+	Drawn   bool           // At is random, determined by the seed
+	Members map[string]int // consumer group → members from now on
+	Rewind  *Rewind
+	Pause   *Pause
+	Fault   *faults.Fault
+}
+
+// Rewind resets the offsets of a consumer group. Exactly one of First, Last, Offset, Back and Phase is set.
+type Rewind struct {
+	Group  string
+	First  bool
+	Last   bool
+	Offset *int64        // this offset in each queue
+	Back   time.Duration // the offsets at this time before the event
+	Phase  string        // the start of this phase
+}
+
+// Pause stops all members of a group from consuming.
+type Pause struct {
+	Group string
+	For   time.Duration
+}
+
+// Faults lists the faults of the plan, in the order of the phases.
+func (p *Plan) Faults() []*faults.Fault {
+	var all []*faults.Fault
+	for _, ph := range p.Phases {
+		for _, e := range ph.Events {
+			if e.Fault != nil {
+				all = append(all, e.Fault)
+			}
+		}
+	}
+
+	return all
+}
+
+// HasFault reports whether the plan has a fault with this action.
+func (p *Plan) HasFault(action faults.Action) bool {
+	return slices.ContainsFunc(p.Faults(), func(f *faults.Fault) bool { return f.Action == action })
+}
+
+// RemoveFaults removes all faults with this action from the plan.
+func (p *Plan) RemoveFaults(action faults.Action) {
+	p.LeftOut = append(p.LeftOut, string(action))
+	for i := range p.Phases {
+		ph := &p.Phases[i]
+		ph.Events = slices.DeleteFunc(ph.Events, func(e Event) bool { return e.Fault != nil && e.Fault.Action == action })
+	}
+}
