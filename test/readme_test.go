@@ -137,7 +137,9 @@ func TestReadmeCommands(t *testing.T) {
 	}
 
 	// TestNoArguments in e2e checks that the program suggests the same command.
-	if at := strings.Index(readme, "./cmd/rmqbench run flashsale.yaml"); at < 0 || at > 1200 {
+	_, firstBlock, _ := strings.Cut(readme, "```")
+	firstBlock, _, _ = strings.Cut(firstBlock, "```")
+	if !strings.Contains(firstBlock, "./cmd/rmqbench run flashsale.yaml") {
 		t.Error("the README does not open with the one command")
 	}
 }

@@ -32,7 +32,8 @@ type sourceTexts struct {
 	set      *token.FileSet
 	catalog  map[string]string
 	uses     []catalogUse
-	literals map[string]bool // every string of the source
+	literals map[string]bool        // every string of the source
+	packages map[string][]*ast.File // by directory
 }
 
 // catalogUse is a place that looks up a key. For a phrase or a term, the English text is not a format.
@@ -175,18 +176,67 @@ func (s *sourceTexts) scanCall(call *ast.CallExpr, formatAt map[string]int) {
 	}
 }
 
-// scanFiles adds what the groups of an expression match in some files.
-func (s *sourceTexts) scanFiles(pattern, expression string, add func(text, place string)) {
+// scanTemplates adds the texts that the HTML templates translate.
+func (s *sourceTexts) scanTemplates(pattern string) {
 	names, _ := filepath.Glob(pattern) // only fails on a bad pattern
-	for _, name := range slices.DeleteFunc(names, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
-		source, err := os.ReadFile(name)
+	for _, name := range names {
+		text, err := os.ReadFile(name)
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		for _, m := range regexp.MustCompile(expression).FindAllStringSubmatch(string(source), -1) {
-			add(strings.Join(m[1:], ""), name)
+		for _, m := range regexp.MustCompile(`translate "([^"]*)"`).FindAllStringSubmatch(string(text), -1) {
+			s.addFormat(m[1], m[1], name)
 		}
 	}
+}
+
+// inspect calls visit for every node of the packages in and below a directory of the repository.
+func (s *sourceTexts) inspect(dir string, visit func(n ast.Node, place string)) {
+	for path, files := range s.packages {
+		if !strings.HasPrefix(path+"/", "../../"+dir+"/") {
+			continue
+		}
+
+		for _, file := range files {
+			for n := range ast.Preorder(file) {
+				visit(n, path)
+			}
+		}
+	}
+}
+
+// fieldLiteral returns the string that n gives to a field, in a composite literal or in an assignment.
+func fieldLiteral(n ast.Node, field string) (string, bool) {
+	switch n := n.(type) {
+	case *ast.KeyValueExpr:
+		if types.ExprString(n.Key) == field {
+			return stringLiteral(n.Value)
+		}
+	case *ast.AssignStmt:
+		if target, ok := n.Lhs[0].(*ast.SelectorExpr); ok && target.Sel.Name == field {
+			return stringLiteral(n.Rhs[0])
+		}
+	}
+
+	return "", false
+}
+
+// driverRemark returns the remark on a send that n, a node of a driver's source, has.
+func driverRemark(n ast.Node) (string, bool) {
+	call, isCall := n.(*ast.CallExpr)
+	if !isCall {
+		return fieldLiteral(n, "Remark")
+	}
+
+	switch name := types.ExprString(call.Fun); {
+	case name == "unsent", name == "broken":
+		return stringLiteral(call.Args[0])
+	case len(call.Args) == 2 && strings.HasSuffix(types.ExprString(call.Args[1]), "ErrUnsent"):
+		format, _ := stringLiteral(call.Args[0])
+		return strings.CutPrefix(format, "%w: ")
+	}
+
+	return "", false
 }
 
 // addRejections adds the explanations of the RocketMQ drivers.
@@ -196,10 +246,25 @@ func (s *sourceTexts) addRejections() {
 		s.addFormat("rejection."+strings.TrimSpace(id)+".help", "", place)
 	}
 
-	s.scanFiles("../../workloads/internal/load/internal/recorder/*.go", `\bID: +"(\w+)"`, add)
+	s.inspect("workloads/internal/load", func(n ast.Node, place string) {
+		if id, ok := fieldLiteral(n, "ID"); ok {
+			add(id, place)
+		}
+	})
 
-	// the code and the kind
-	s.scanFiles("../../workloads/internal/drivers/rocketmq/rejections.go", `\{(\d+),( )"[^"]*", "([^"]*)"`, add)
+	// A row of the table of explanations begins with the code, the words of the remark and the kind.
+	s.inspect("workloads/internal/drivers/rocketmq", func(n ast.Node, place string) {
+		table, ok := n.(*ast.CompositeLit)
+		if !ok || types.ExprString(table.Type) != "[]explanation" {
+			return
+		}
+
+		for _, row := range table.Elts {
+			fields := row.(*ast.CompositeLit).Elts
+			kind, _ := stringLiteral(fields[2])
+			add(types.ExprString(fields[0])+" "+kind, place)
+		}
+	})
 
 	spec, _ := runner.BuiltInDriver("grpc")
 	client, err := spec.New(driver.Options{Addresses: []string{"127.0.0.1:1"}})
@@ -262,15 +327,18 @@ func (s *sourceTexts) addTerms() {
 		s.addFormat("role."+role, role+" of %s", "a stored value")
 	}
 
-	for _, pattern := range []string{"../../workloads/driver/*/*.go", "../../workloads/internal/drivers/*/*.go"} {
-		s.scanFiles(pattern,
-			`(?:\bunsent\(|\bbroken\(|Remark: +|\.Remark = )"([^"]+)"|"%w: ([^"%]+)", (?:grpcapi\.)?ErrUnsent`, s.addTerm)
+	for _, dir := range []string{"workloads/driver", "workloads/internal/drivers"} {
+		s.inspect(dir, func(n ast.Node, place string) {
+			if remark, ok := driverRemark(n); ok && remark != "" {
+				s.addTerm(remark, place)
+			}
+		})
 	}
 }
 
 func collectTexts(t *testing.T, catalog map[string]string) []catalogUse {
-	s := &sourceTexts{t: t, set: token.NewFileSet(), catalog: catalog, literals: map[string]bool{}}
 	packages := map[string][]*ast.File{}
+	s := &sourceTexts{t: t, set: token.NewFileSet(), catalog: catalog, literals: map[string]bool{}, packages: packages}
 	for _, dir := range []string{".", "../../internal", "../../workloads", "../../profiles", "../../results", "../../report"} {
 		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			name := filepath.Base(filepath.Dir(path))
@@ -311,7 +379,7 @@ func collectTexts(t *testing.T, catalog map[string]string) []catalogUse {
 	}
 
 	for _, pattern := range []string{"../../report/*/*.tmpl", "../../report/internal/*/*.tmpl"} {
-		s.scanFiles(pattern, `translate "([^"]*)"`, func(format, place string) { s.addFormat(format, format, place) })
+		s.scanTemplates(pattern)
 	}
 
 	s.addRejections()

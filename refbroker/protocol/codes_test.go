@@ -1,9 +1,12 @@
 package protocol
 
 import (
-	"os"
-	"regexp"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
 	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -27,19 +30,28 @@ func TestNames(t *testing.T) {
 func TestCodeNamesAreCurrent(t *testing.T) {
 	t.Parallel()
 
-	source, err := os.ReadFile("codes.go")
+	file, err := parser.ParseFile(token.NewFileSet(), "codes.go", nil, parser.ParseComments)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	for _, m := range regexp.MustCompile(`(\w+Code) = (\d+) *(?:// (\w+))?`).FindAllStringSubmatch(string(source), -1) {
-		n, _ := strconv.Atoi(m[2])
-		name := RequestCode(n).String()
-		if m[1] == "ResponseCode" {
-			name = ResponseCode(n).String()
+	for n := range ast.Preorder(file) {
+		spec, ok := n.(*ast.ValueSpec)
+		if !ok || !strings.HasSuffix(types.ExprString(spec.Type), "Code") {
+			continue
 		}
-		if name != m[3] {
-			t.Errorf("%s %d is called %s, want %q: run go generate", m[1], n, name, m[3])
+
+		code, err := strconv.Atoi(types.ExprString(spec.Values[0]))
+		if err != nil {
+			t.Fatalf("%s: %v", spec.Names[0], err)
+		}
+
+		name := RequestCode(code).String()
+		if types.ExprString(spec.Type) == "ResponseCode" {
+			name = ResponseCode(code).String()
+		}
+		if want := strings.TrimSpace(spec.Comment.Text()); name != want {
+			t.Errorf("%s is called %s, want %q: run go generate", spec.Names[0], name, want)
 		}
 	}
 }

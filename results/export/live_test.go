@@ -2,10 +2,15 @@ package export
 
 import (
 	"errors"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
 	"io"
 	"net/http"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -137,14 +142,18 @@ func TestMetricsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	source, err := os.ReadFile("live.go")
+	source, err := parser.ParseFile(token.NewFileSet(), "live.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	names := map[string]bool{}
-	for _, m := range regexp.MustCompile(`desc\("(\w+)"`).FindAllStringSubmatch(string(source), -1) {
-		names["rmqbench_"+m[1]] = true
+	for n := range ast.Preorder(source) {
+		if call, ok := n.(*ast.CallExpr); ok && types.ExprString(call.Fun) == "desc" {
+			if name, err := strconv.Unquote(types.ExprString(call.Args[0])); err == nil {
+				names["rmqbench_"+name] = true
+			}
+		}
 	}
 
 	for _, d := range append(totalDescs[:], brokerDescs[:]...) {

@@ -4,9 +4,9 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -91,20 +91,19 @@ func TestUnknownKinds(t *testing.T) {
 func TestRefbrokerRejections(t *testing.T) {
 	t.Parallel()
 
-	codes := responseCodes(t)
+	codes := constants(t, "protocol")
 	found := 0
 	for _, file := range []string{"send/send.go", "put/writer.go", "txn/service.go"} {
-		tree := parse(t, "../../../../refbroker/internal/broker/"+file)
-		ast.Inspect(tree, func(n ast.Node) bool {
+		for _, n := range sourceNodes(t, "internal/broker/"+file) {
 			ret, ok := n.(*ast.ReturnStmt)
 			if !ok || len(ret.Results) != 2 {
-				return true
+				continue
 			}
 
 			code := responseCode(codes, ret.Results[0])
 			text := literals(ret.Results[1])
 			if code <= 0 || text == "" { // success, or the text of an error
-				return true
+				continue
 			}
 
 			found++
@@ -112,67 +111,71 @@ func TestRefbrokerRejections(t *testing.T) {
 			if findExplanation(code, text) == nil && !inGeneral {
 				t.Errorf("%s: %d %q is in no row of the table", file, code, text)
 			}
-
-			return true
-		})
+		}
 	}
 
 	if found < 20 {
 		t.Errorf("only %d refusals were found in the source", found)
 	}
 
-	busy := regexp.MustCompile(`(?i)remark\w+ += "([^"]+)"`)
-	for _, file := range []string{"internal/broker/put/writer.go", "remoting/remoting.go"} {
-		text, err := os.ReadFile(filepath.Join("../../../../refbroker", file))
+	for _, dir := range []string{"internal/broker/put", "remoting"} {
+		found := 0
+		for name, value := range constants(t, dir) {
+			if !strings.HasPrefix(strings.ToLower(name), "remark") {
+				continue
+			}
+
+			found++
+			if remark := literals(value); findExplanation(2, remark) == nil {
+				t.Errorf("%s: %q is in no row of the table", dir, remark)
+			}
+		}
+
+		if found < 2 {
+			t.Errorf("%s has %d remarks of flow control", dir, found)
+		}
+	}
+}
+
+// sourceNodes returns all nodes of the files of refbroker that match a pattern, without tests.
+func sourceNodes(t *testing.T, pattern string) (all []ast.Node) {
+	t.Helper()
+
+	files, _ := filepath.Glob(filepath.Join("../../../../refbroker", pattern)) // the pattern is valid
+	for _, file := range slices.DeleteFunc(files, func(file string) bool { return strings.HasSuffix(file, "_test.go") }) {
+		tree, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}
-
-		all := busy.FindAllStringSubmatch(string(text), -1)
-		if len(all) < 2 {
-			t.Errorf("%s has %d remarks of flow control", file, len(all))
-		}
-
-		for _, m := range all {
-			if findExplanation(2, m[1]) == nil {
-				t.Errorf("%s: %q is in no row of the table", file, m[1])
-			}
-		}
-	}
-}
-
-func parse(t *testing.T, file string) *ast.File {
-	t.Helper()
-	tree, err := parser.ParseFile(token.NewFileSet(), file, nil, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tree
-}
-
-// responseCodes reads the constants RespX of the protocol.
-func responseCodes(t *testing.T) map[string]int32 {
-	t.Helper()
-
-	text, err := os.ReadFile("../../../../refbroker/protocol/codes.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	all := map[string]int32{}
-	for _, m := range regexp.MustCompile(`(Resp\w+) +\w+ = (\d+)`).FindAllStringSubmatch(string(text), -1) {
-		n, _ := strconv.Atoi(m[2])
-		all[m[1]] = int32(n)
+		all = slices.AppendSeq(all, ast.Preorder(tree))
 	}
 
 	return all
 }
 
-func responseCode(codes map[string]int32, e ast.Expr) int32 {
-	if s, ok := e.(*ast.SelectorExpr); ok {
-		return codes[s.Sel.Name]
+// constants returns the expressions of a package's constants and variables by their names.
+func constants(t *testing.T, dir string) map[string]ast.Expr {
+	t.Helper()
+
+	all := map[string]ast.Expr{}
+	for _, n := range sourceNodes(t, dir+"/*.go") {
+		if spec, ok := n.(*ast.ValueSpec); ok && len(spec.Values) == 1 {
+			all[spec.Names[0].Name] = spec.Values[0]
+		}
 	}
-	return 0
+
+	return all
+}
+
+// responseCode returns the value of an expression such as protocol.RespSystemBusy, and 0 for any other.
+func responseCode(codes map[string]ast.Expr, e ast.Expr) int32 {
+	name, ok := e.(*ast.SelectorExpr)
+	if !ok || !strings.HasPrefix(name.Sel.Name, "Resp") {
+		return 0
+	}
+
+	code, _ := strconv.Atoi(types.ExprString(codes[name.Sel.Name]))
+	return int32(code)
 }
 
 // literals joins the string literals of an expression. IllegalMessageRemark stands for its text.
