@@ -94,7 +94,7 @@ bench: ## Go against Java: rates, CPU per message and targets; needs Java; ROWS=
 	$(GO) run ./test/tools/bench -rows '$(ROWS)' $(BENCHFLAGS)
 
 failover: build ## Go against Java, twelve faults of each kind with both drivers; needs Java, takes hours, resumes
-	bin/rmqbench run failover.yaml --profile go-controller,java-controller --driver client-go,wire --repeat 4 --out results/runs/failover --resume \
+	bin/rmqbench compare failover.yaml --profiles go-controller,java-controller --driver client-go,wire --repeat 4 --out results/runs/failover --resume \
 	  --set stop=63s --set freeze=127s --set round=190s --set length=570s
 
 bench-page: ## docs/bench.json and docs/internals/benchmarks.md; needs Java, takes three hours, resumes; ROWS measures some again

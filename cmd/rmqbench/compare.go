@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
+	"rmqbench/internal/tty"
 	"rmqbench/profiles"
 	"rmqbench/report"
 	"rmqbench/report/compare"
@@ -31,7 +33,6 @@ type compareFlags struct {
 	coolDown          time.Duration
 	markdown, csv     bool
 	percentiles       percentiles
-	forRun            bool // the command is `run`, whose summary begins with the verdict even if that is PASS
 }
 
 // compareRepeat is the default number of runs per variant: one more than is needed to show any difference.
@@ -66,11 +67,13 @@ func newCompare(s *state) *cobra.Command {
 	}
 
 	f.register(cmd.Flags())
-	s.registerCompareFlags(cmd, f)
+	cmd.MarkFlagsMutuallyExclusive("markdown", "csv", "json")
+	s.registerRunFlags(cmd, &f.runFlags)
 	return cmd
 }
 
 func (f *compareFlags) register(flags *pflag.FlagSet) {
+	flags.SetNormalizeFunc(acceptPluralProfiles)
 	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE,…` of the targets (--profiles is the same)")
 	commaVar(flags, &f.driver, "driver", runner.AutoDriver, driverHelp+"; several with commas")
 	flags.StringArrayVar(&f.set, "set", nil, "`path=value` for all variants; may be repeated")
@@ -81,14 +84,8 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVarP(&f.quiet, "quiet", "q", false,
 		"print only errors and a one-line conclusion, or the output of --markdown, --csv or --json")
 	flags.BoolVar(&f.json, "json", false, "print JSON")
-}
+	f.registerObserverFlags(flags)
 
-// comparisonFlags are the flags that only a comparison uses.
-var comparisonFlags = []string{"vary", "aa", "cool-down", "min-effect", "metric", "percentiles", "force", "markdown", "csv"}
-
-// registerCompareFlags adds the flags that mean the same in `compare` and `run`. Call it after the others.
-func (s *state) registerCompareFlags(cmd *cobra.Command, f *compareFlags) {
-	flags := cmd.Flags()
 	flags.StringArrayVar(&f.vary, "vary", nil,
 		"`KEY=VALUE,VALUE`: a variant for each value of a broker setting or of a --set path; may be repeated")
 	flags.DurationVar(&f.coolDown, "cool-down", defaultCoolDown,
@@ -101,11 +98,52 @@ func (s *state) registerCompareFlags(cmd *cobra.Command, f *compareFlags) {
 	flags.BoolVar(&f.force, "force", false, "compare runs of different workloads, seeds or machines anyway, with a warning")
 	flags.BoolVar(&f.markdown, "markdown", false, "print Markdown")
 	flags.BoolVar(&f.csv, "csv", false, "print every metric as CSV")
-	flags.BoolVar(&f.pprof, "pprof", false, "save CPU and heap profiles of the Go nodes and the generators in the run's directory")
-	flags.StringVar(&f.page.address, "ui", "", "show the run live in a browser until it ends; --ui=`HOST:PORT` chooses the address")
-	flags.Lookup("ui").NoOptDefVal = defaultUIAddress
-	cmd.MarkFlagsMutuallyExclusive("markdown", "csv", "json")
-	s.registerRunFlags(cmd, &f.runFlags)
+}
+
+// comparisonFlags are the flags that only a comparison uses.
+var comparisonFlags = []string{"vary", "aa", "cool-down", "min-effect", "metric", "percentiles", "force", "markdown", "csv"}
+
+// acceptPluralProfiles makes --profiles another name of --profile.
+func acceptPluralProfiles(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+	if name == "profiles" {
+		return "profile"
+	}
+	return pflag.NormalizedName(name)
+}
+
+// asksForComparison reports whether a flag that `run` does not know shows that the user wants `compare`.
+func (s *state) asksForComparison(flag string) bool {
+	isList := func(arg string) bool { return strings.Contains(arg, ",") }
+	return slices.Contains(comparisonFlags, flag) || (flag == "profiles" && slices.ContainsFunc(s.args, isList))
+}
+
+// referToCompare returns the error for a `run` with several variants. It shows the same command line with `compare`,
+// or an example if the line has a flag that `compare` lacks.
+func (s *state) referToCompare() error {
+	compareCmd, _, _ := newRoot(&state{}).Find([]string{"compare"}) // it exists
+	words := []string{"rmqbench"}
+	for i, arg := range s.args {
+		flag, value, hasValue := strings.Cut(arg, "=")
+		name, isFlag := strings.CutPrefix(flag, "--")
+		switch {
+		case i == slices.Index(s.args, "run"):
+			arg = "compare"
+		case !isFlag:
+			arg = secret.ConcealSet(arg)
+		case compareCmd.Flag(name) == nil:
+			return useCompare("rmqbench compare WORKLOAD --profiles A,B")
+		case hasValue:
+			arg = flag + "=" + secret.ConcealSet(value)
+		}
+
+		words = append(words, tty.ShellQuote(arg))
+	}
+
+	return useCompare(strings.Join(words, " "))
+}
+
+func useCompare(command string) error {
+	return usagef("run takes one target and one driver, and compares nothing; for a comparison, use:\n  %s", command)
 }
 
 // completeCompared completes finished runs, and for the first argument also workloads.
@@ -122,8 +160,7 @@ func (s *state) completeCompared(
 // newRunFlags do not apply to a comparison of finished runs.
 var newRunFlags = []string{
 	"profile", "namesrv", "endpoint", "driver", "set", "vary", "repeat", "data", "resume", "dry-run", "cool-down", "on",
-	"generators",
-	"allow-pod-faults", "pprof", "ui",
+	"generators", "allow-pod-faults", "pprof", "ui",
 }
 
 func (s *state) compareOptions(f *compareFlags) (compare.Options, error) {
@@ -245,8 +282,6 @@ func groupBySettings(all []*interleavedSeries) {
 func (s *state) prepareComparison(workload string, f *compareFlags, opt compare.Options) (*interleavedSeries, error) {
 	t, err := s.newInterleavedSeries(workload, f)
 	switch {
-	case err != nil && f.forRun:
-		return nil, err
 	case err != nil:
 		return nil, explainNotFound(workload, err)
 	case f.aa && len(t.jobs) > 1:
@@ -324,7 +359,7 @@ func (s *state) printComparison(c *compare.Comparison, f *compareFlags, result r
 	case f.quiet:
 		err = s.printf("%s\n", c.Conclusion())
 	default:
-		if result == results.ResultPass && !f.forRun { // the first word then says which variant is better
+		if result == results.ResultPass { // the first word then says which variant is better
 			result = ""
 		}
 		text := c.Summary(s.summaryScreen(), result, s.sprintf("Comparison: %s", page))

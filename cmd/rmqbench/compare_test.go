@@ -263,13 +263,11 @@ func TestNoPage(t *testing.T) {
 func TestTargetsOneByOne(t *testing.T) {
 	t.Parallel()
 
-	for _, command := range []string{"run", "compare"} {
-		stdout, stderr, code := execute(t, command, "smoke.yaml", "--dry-run", "--repeat", "1", "--profile", "go-single",
-			"--profile", "java-single", "--driver", "wire", "--driver", "client-go")
-		if code != 0 || !strings.HasPrefix(stdout, "4 runs, 1 of each variant, of up to 16s each; about 4m10s including the start") ||
-			!strings.Contains(stdout, "into go-single-wire\n") {
-			t.Errorf("%s: exit code %d: %s%s", command, code, stdout, stderr)
-		}
+	stdout, stderr, code := execute(t, "compare", "smoke.yaml", "--dry-run", "--repeat", "1", "--profile", "go-single",
+		"--profile", "java-single", "--driver", "wire", "--driver", "client-go")
+	if code != 0 || !strings.HasPrefix(stdout, "4 runs, 1 of each variant, of up to 16s each; about 4m10s including the start") ||
+		!strings.Contains(stdout, "into go-single-wire\n") {
+		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
 }
 
@@ -307,23 +305,24 @@ func TestGroupBySettings(t *testing.T) {
 	}
 }
 
-// The same flags give the same comparison, or the same error, with `run` and with `compare`.
-func TestRunTakesFlagsOfCompare(t *testing.T) {
+// A `run` with several variants starts nothing, and shows the command that compares them.
+func TestRunRefersToCompare(t *testing.T) {
 	t.Parallel()
 
-	for flags, want := range map[string]int{
-		"--vary flushDiskType=ASYNC_FLUSH,SYNC_FLUSH --cool-down 0s --percentiles p75 --csv": 0,
-		"--aa --pprof --ui":       0,
-		"--vary seed=1,2 --force": 0,
-		"--vary seed=1,2":         2,
-		"--aa --min-effect much":  2,
-		"--markdown":              2,
+	for _, flags := range []string{
+		"--profile go-single,java-single", "--profiles go-single,java-single", "--driver wire --driver client-go",
+		"--vary flushDiskType=ASYNC_FLUSH,SYNC_FLUSH --cool-down 0s --percentiles p75 --csv", "--aa --pprof --ui",
+		"--vary=seed=1,2 --force --lang en",
 	} {
-		args := " smoke --dry-run --repeat 2 " + flags
-		stdout, stderr, code := execute(t, strings.Fields("run"+args)...)
-		wantOut, wantErr, _ := execute(t, strings.Fields("compare"+args)...)
-		if code != want || stdout != wantOut || stderr != wantErr {
-			t.Errorf("%s: run exits with %d and prints\n%s%s\ncompare prints\n%s%s", flags, code, stdout, stderr, wantOut, wantErr)
-		}
+		expectOutput(t, "run smoke --dry-run "+flags, exitUsage, "\n  rmqbench compare smoke --dry-run "+flags+"\n")
+		expectOutput(t, "compare smoke --dry-run "+flags, exitOK, "Nothing was started.")
+	}
+
+	for line, want := range map[string]string{
+		"run smoke --aa --set consumers={}":      "compare smoke --aa --set 'consumers={}'\n",
+		"run --rate 5/s --driver wire,client-go": "rmqbench compare WORKLOAD --profiles A,B",
+		"run smoke --profiles go-single":         "did you mean --profile?",
+	} {
+		expectOutput(t, line, exitUsage, want)
 	}
 }

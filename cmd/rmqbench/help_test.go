@@ -20,17 +20,14 @@ func TestHelpIsGrouped(t *testing.T) {
 	}
 }
 
-func TestFormerNames(t *testing.T) {
+func TestSynonymsAreSuggested(t *testing.T) {
 	t.Parallel()
 
-	for former, current := range map[string]string{
-		"schema": "validate --schema",
-		"capacity smoke --dry-run --slo send.p99<=1s":           "capacity smoke --dry-run --threshold send.p99<=1s",
-		"run smoke --dry-run --allow-pod-faults --namespace mq": "run smoke --dry-run --allow-pod-faults --kube-namespace mq",
+	for line, want := range map[string]string{
+		"import omb.yaml":                   "did you mean init?",
+		"capacity smoke --slo send.p99<=1s": "did you mean --threshold?",
+		"run smoke --namespace mq":          "did you mean --kube-namespace?",
 	} {
-		got, stderr, code := execute(t, strings.Fields(former)...)
-		if want, _, _ := execute(t, strings.Fields(current)...); code != exitOK || got != want {
-			t.Errorf("%s: exit code %d: %s%s", former, code, got, stderr)
-		}
+		expectOutput(t, line, exitUsage, want)
 	}
 }

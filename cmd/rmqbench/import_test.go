@@ -5,7 +5,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -66,15 +65,11 @@ func TestOpenMessagingFiles(t *testing.T) {
 		}
 	}
 
-	text, stderr, _ := execute(t, append([]string{"import", workload}, sets...)...)
 	translated := filepath.Join(t.TempDir(), "translated.yaml")
-	execute(t, append([]string{"init", workload, translated}, sets...)...)
-	if written, err := os.ReadFile(translated); string(written) != text {
-		t.Errorf("init wrote %q (%v), and import printed %q", written, err, text)
-	}
-	stdout, _, _ = execute(t, "validate", "--json", writeFile(t, dir, "imported.yaml", text))
+	_, stderr, _ = execute(t, append([]string{"init", workload, translated}, sets...)...)
+	stdout, _, _ = execute(t, "validate", "--json", translated)
 	var imported struct{ Plan struct{ SHA256 string } }
 	if err := json.Unmarshal([]byte(stdout), &imported); err != nil || imported.Plan.SHA256 != rec.Run.Workload.SHA256 {
-		t.Errorf("the import is another workload (%v): %s%s", err, text, stderr)
+		t.Errorf("the import is another workload (%v): %s%s", err, stdout, stderr)
 	}
 }

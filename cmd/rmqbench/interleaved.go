@@ -25,7 +25,7 @@ const (
 )
 
 // interleavedSeries is the comparison of one workload's variants. Each variant has a series of runs in a
-// directory below out. It serves both `compare`, and `run` with several targets or drivers.
+// directory below out.
 type interleavedSeries struct {
 	s     *state
 	flags *compareFlags
@@ -39,8 +39,8 @@ type interleavedSeries struct {
 
 // newInterleavedSeries checks the input for all variants. It starts nothing.
 func (s *state) newInterleavedSeries(workload string, f *compareFlags) (*interleavedSeries, error) {
-	if f.metrics != "" || (f.json && f.dryRun) {
-		return nil, usagef("interleaved runs do not work with --metrics, or with both --json and --dry-run")
+	if f.json && f.dryRun {
+		return nil, usagef("interleaved runs do not work with both --json and --dry-run")
 	}
 
 	base, err := s.runOptions(workload, &f.runFlags)

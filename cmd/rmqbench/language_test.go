@@ -78,12 +78,12 @@ func TestChineseOutput(t *testing.T) {
 		"run smoke --set replicas=0",
 		"run smoke --set broker.flushDiskTyp=1", "run smoke --set phases.x.duration=1s", "run pop --driver client-go",
 		"run smoke --driver grpc", "run failover --profile go-single --dry-run", "run smoke --namesrv x", "run smoke --set tlsCA=x",
-		"run flashsale --dry-run", "run smoke --driver wire,client-go --dry-run", "capacity smoke --dry-run",
+		"run flashsale --dry-run", "compare smoke --driver wire,client-go --dry-run", "capacity smoke --dry-run",
 		"validate mixed", "validate retry", "validate rewind", "validate smoke DIR/empty.yaml",
 		"validate DIR/bad.yaml", "validate DIR/tab.yaml", "validate DIR/anchor.yaml", "validate smoke --profile DIR/profile.yaml",
 		"capacity steady --headroom 99%", "capacity steady --threshold x", "compare smoke", "compare smoke --vary java.heap=x,y",
 		"report DIR", "report DIR/none", "report DIR/bad.yaml", "export DIR --format x", "export DIR --percentiles x", "gate DIR",
-		"history DIR", "import smoke", "calibrate --data DIR/none --file DIR/c.json",
+		"history DIR", "import smoke", "run smoke --aa", "calibrate --data DIR/none --file DIR/c.json",
 		"cluster status --dir DIR", "cluster fault kil a --dir DIR", "cluster fault delay a", "cluster up external --dir DIR",
 	} {
 		args := strings.Fields(strings.ReplaceAll(line, "DIR", dir))

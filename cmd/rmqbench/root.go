@@ -67,32 +67,39 @@ func newRoot(s *state) *cobra.Command {
 	root.PersistentFlags().Func("lang",
 		"`LANGUAGE` of reports, help and messages: en or zh (default from LC_ALL or LANG)", s.setLanguage)
 
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		e, unknown := errors.AsType[*pflag.NotExistError](err)
-		err = parserError(err)
-		if unknown {
-			if before := cmd.Flags().Args(); len(before) > 0 && cmd.HasSubCommands() { // the flag is that of a mistyped command
-				return unknownCommand(cmd, before)
-			}
-			if cmd.Flag("namesrv") != nil && e.GetSpecifiedName() == "namesrvAddr" { // as in RocketMQ's own tools
-				err = i18n.Errorf("%w: give the address of your cluster with --namesrv HOST:PORT", err)
-			} else if near := nearestFlag(cmd, cmp.Or(e.GetSpecifiedShortnames(), e.GetSpecifiedName())); near != "" {
-				return usagef("%w; did you mean --%s? `%s --help` lists the flags", err, near, cmd.CommandPath())
-			}
-		}
-
-		return usagef("%w; `%s --help` lists the flags", err, cmd.CommandPath())
-	})
-
+	root.SetFlagErrorFunc(s.explainFlagError)
 	root.SetHelpCommand(newHelp())
-	addGroup(root, "Run:", newRun(s), newCompare(s), newCapacity(s), newFeatures(s), newGenerator(s))
+	addGroup(root, "Run:", newRun(s), newCompare(s), newCapacity(s), newGenerator(s))
 	addGroup(root, "Analyse:", newReport(s), newUI(s), newGate(s), newHistory(s), newExport(s))
 	addGroup(root, "Set up:", newList(s), newInit(s), newValidate(s), newCluster(s), newCalibrate(s), newCleanup(s))
-	root.AddCommand(newVersion(s), newNode(s), newCoordinator(s), newEcho(s), newImport(s), newSchema(s))
-	root.SetGlobalNormalizationFunc(resolveFlagAlias)
+	root.AddCommand(newVersion(s), newNode(s), newCoordinator(s), newEcho(s))
 	groupFlags(root)
 	rejectUnknownShells(root)
 	return root
+}
+
+// explainFlagError adds advice to an error of the flag parser.
+func (s *state) explainFlagError(cmd *cobra.Command, err error) error {
+	unknown, isUnknown := errors.AsType[*pflag.NotExistError](err)
+	err = parserError(err)
+	if !isUnknown {
+		return usagef("%w; `%s --help` lists the flags", err, cmd.CommandPath())
+	}
+
+	name := unknown.GetSpecifiedName()
+	near := nearestFlag(cmd, cmp.Or(unknown.GetSpecifiedShortnames(), name))
+	switch before := cmd.Flags().Args(); {
+	case len(before) > 0 && cmd.HasSubCommands(): // the flag is that of a mistyped command
+		return unknownCommand(cmd, before)
+	case cmd.Name() == "run" && s.asksForComparison(name):
+		return s.referToCompare()
+	case cmd.Flag("namesrv") != nil && name == "namesrvAddr": // as in RocketMQ's own tools
+		err = i18n.Errorf("%w: give the address of your cluster with --namesrv HOST:PORT", err)
+	case near != "":
+		return usagef("%w; did you mean --%s? `%s --help` lists the flags", err, near, cmd.CommandPath())
+	}
+
+	return usagef("%w; `%s --help` lists the flags", err, cmd.CommandPath())
 }
 
 // rejectUnknownShells makes `completion foo` an error. Cobra checks arguments only for commands that have a
@@ -130,6 +137,7 @@ func newHelp() *cobra.Command {
 // synonyms are what other tools call our commands and flags.
 var synonyms = strictyaml.Synonyms{
 	"validate": {"check", "lint"}, "compare": {"diff"}, "list": {"ls"}, "up": {"start"}, "down": {"stop"}, "out": {"output"},
+	"init": {"import"}, "threshold": {"slo"}, "kube-namespace": {"namespace"},
 }
 
 // unknownCommand is the argument check of a command with subcommands, where any argument is an unknown one.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/secret"
@@ -31,7 +32,7 @@ type runFlags struct {
 }
 
 func newRun(s *state) *cobra.Command {
-	f := &compareFlags{forRun: true}
+	f := &runFlags{}
 	cmd := &cobra.Command{
 		Use:   "run [WORKLOAD]",
 		Short: "Run a workload against a target and report the results",
@@ -49,7 +50,7 @@ func newRun(s *state) *cobra.Command {
 			"tlsCert=FILE and tlsKey=FILE are the client's certificate and its key.\n\n" +
 			"--generators N shares the load among N processes, on this machine or, with --on kubernetes,\n" +
 			"in pods. --resume continues an interrupted series of --repeat.\n\n" +
-			"Several targets or drivers, separated by commas, are interleaved and compared.\n\n" +
+			"To compare several targets, drivers or settings, use `rmqbench compare`.\n\n" +
 			"Ctrl-C ends the run cleanly and keeps what was measured; a second Ctrl-C aborts it.",
 		Example: "  rmqbench run flashsale.yaml\n" +
 			"  rmqbench run --rate 5000/s --duration 30s --size 1KiB\n" +
@@ -58,22 +59,26 @@ func newRun(s *state) *cobra.Command {
 			"  rmqbench run my.yaml --namesrv 10.0.0.1:9876\n" +
 			"  rmqbench run my.yaml --namesrv 10.0.0.1:9876 --set accessKey=bench --set tls=true\n" +
 			"  rmqbench run steady.yaml --set broker.flushDiskType=SYNC_FLUSH --repeat 3\n" +
-			"  rmqbench run failover.yaml --profile go-controller,java-controller --repeat 10 --out failover --resume\n" +
+			"  rmqbench run failover.yaml --profile go-controller --repeat 10 --out failover --resume\n" +
 			"  rmqbench run flashsale.yaml --dry-run\n" +
 			"  rmqbench run my.yaml --namesrv rocketmq-namesrv:9876 --on kubernetes --image IMAGE --generators 8",
 		Args: cobra.MatchAll(rejectUIAddress,
 			wantArguments(cobra.MaximumNArgs(1), i18n.Sprintf("WORKLOAD only once; `rmqbench compare` runs several"))),
 		ValidArgsFunction: s.completeWorkload,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if strings.Contains(f.profile+f.driver, ",") {
+				return s.referToCompare()
+			}
+
 			workload, err := f.chooseWorkload(cmd.Flags(), args)
 			if err == nil {
-				err = s.chooseTarget(cmd.Flags(), &f.runFlags, f.vary)
+				err = s.chooseTarget(cmd.Flags(), f, nil)
 			}
 			if err != nil {
 				return err
 			}
 
-			err = s.runOrCompare(cmd, workload, f)
+			err = s.run(workload, f)
 			if len(args) == 0 {
 				return explainMissingName(err)
 			}
@@ -83,9 +88,9 @@ func newRun(s *state) *cobra.Command {
 
 	flags := cmd.Flags()
 	registerQuickFlags(flags)
-	commaVar(flags, &f.profile, "profile", profiles.DefaultName,
-		"`NAME|FILE` of the target's profile (see rmqbench list); several, with commas, are interleaved")
-	commaVar(flags, &f.driver, "driver", runner.AutoDriver, driverHelp+"; several with commas")
+	// These two are lists, so that a repeated flag is refused instead of replacing the first one.
+	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE` of the target's profile (see rmqbench list)")
+	commaVar(flags, &f.driver, "driver", runner.AutoDriver, driverHelp)
 	flags.StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")
 	flags.IntVar(&f.repeat, "repeat", 1, "run it `N` times, each on a fresh target")
 	flags.StringVar(&f.out, "out", "", "directory of the run (default results/runs/<UTC time>-<workload>-<profile>)")
@@ -94,20 +99,16 @@ func newRun(s *state) *cobra.Command {
 	flags.BoolVar(&f.resume, "resume", false, "continue the series in --out: keep its complete runs, and make the missing ones")
 	flags.StringVar(&f.metrics, "metrics", "",
 		"serve the live run to Prometheus at `ADDR`, for example 127.0.0.1:9464, or port 0 for a free one")
-	s.registerCompareFlags(cmd, f)
+	f.registerObserverFlags(flags)
+	s.registerRunFlags(cmd, f)
 	return cmd
 }
 
-// runOrCompare makes a comparison if there are several targets or drivers, or a flag that only a comparison uses.
-func (s *state) runOrCompare(cmd *cobra.Command, workload string, f *compareFlags) error {
-	if !strings.Contains(f.profile+f.driver, ",") && !slices.ContainsFunc(comparisonFlags, cmd.Flags().Changed) {
-		return s.run(workload, &f.runFlags)
-	}
-	opt, err := s.compareOptions(f)
-	if err != nil {
-		return err
-	}
-	return s.compareWorkloads([]string{workload}, f, opt)
+// registerObserverFlags adds the flags with which `run` and `compare` watch a run.
+func (f *runFlags) registerObserverFlags(flags *pflag.FlagSet) {
+	flags.BoolVar(&f.pprof, "pprof", false, "save CPU and heap profiles of the Go nodes and the generators in the run's directory")
+	flags.StringVar(&f.page.address, "ui", "", "show the run live in a browser until it ends; --ui=`HOST:PORT` chooses the address")
+	flags.Lookup("ui").NoOptDefVal = defaultUIAddress
 }
 
 // run checks the input, and then makes the runs of one variant.

@@ -86,6 +86,7 @@ var secretCases = []struct{ args, text, want string }{
 	{"run smoke --profile rabbitmq-external --endpoint 127.0.0.1:1 --set accessKey=a --set secretKey=§ --out ~/out/run",
 		"", "reachable"},
 	{"compare smoke --dry-run --profile kafka-single,kafka-3 --set broker.ssl.key.pasword=§", "", "pasword"},
+	{"run smoke --aa --set secretKey=§ --set=broker.x=§ --vary sk=§,b", "", "rmqbench compare smoke"},
 	{"compare smoke --vary sk=§", "", "--vary sk"},
 	{"compare smoke --vary sk=§,§", "", "twice"},
 	{"features --set sk=§", "", "--set sk"},

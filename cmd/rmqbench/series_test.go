@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -121,16 +122,16 @@ func TestWorstRunOfASeries(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	args := []string{"run", "smoke.yaml", "--repeat", "2", "--resume", "--driver"} // all runs exist already
+	args := []string{"smoke.yaml", "--repeat", "2", "--resume", "--driver"} // all runs exist already
 	for _, one := range []struct {
-		driver, out string
-		code        int
+		command, driver, out string
+		code                 int
 	}{
-		{"wire,client-go", out, exitThreshold},
-		{"client-go", filepath.Join(out, "go-single-client-go"), exitThreshold},
-		{"wire", filepath.Join(out, "go-single-wire"), exitInvalid},
+		{"compare", "wire,client-go", out, exitThreshold},
+		{"run", "client-go", filepath.Join(out, "go-single-client-go"), exitThreshold},
+		{"run", "wire", filepath.Join(out, "go-single-wire"), exitInvalid},
 	} {
-		stdout, stderr, code := execute(t, append(args[:len(args):len(args)], one.driver, "--out", one.out)...)
+		stdout, stderr, code := execute(t, slices.Concat([]string{one.command}, args, []string{one.driver, "--out", one.out})...)
 		if code != one.code || strings.Contains(stdout, "and so are excluded: 1.") != (one.out == out) {
 			t.Errorf("%s: exit code %d, want %d: %s%s", one.driver, code, one.code, stdout, stderr)
 		}

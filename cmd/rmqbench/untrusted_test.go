@@ -61,7 +61,6 @@ func TestDryRunListsFilesAndCommands(t *testing.T) {
 		expectOutput(t, command+" --dry-run --profile "+profile+" "+workload, exitOK, body, trace, profile, "./halt b", "./boot b")
 	}
 
-	expectOutput(t, "features --dry-run --profile "+profile, exitOK, "./halt b")
 	expectOutput(t, "run smoke --dry-run --namesrv n:1 --set pods.selector=app=mq", exitOK, "kubectl delete pods --selector=app=mq")
 }
 
@@ -114,7 +113,6 @@ func TestInvalidInputIsNoFailureOfTheTarget(t *testing.T) {
 	profile := writeYAML(t, externalHead+"cluster: prod\nnodes: [{name: b, role: broker, address: 'b:1'}]")
 	for line, want := range map[string]string{
 		"run smoke" + at:                      "prod, staging: choose one with --set cluster=NAME",
-		"features" + at:                       "--set cluster=NAME",
 		"run smoke --set cluster=prd" + at:    "no cluster prd",
 		"run smoke --profile " + profile + at: "no broker at b:1",
 		"run smoke --data main.go/data":       "writable directory",

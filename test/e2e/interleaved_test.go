@@ -10,13 +10,14 @@ import (
 )
 
 // TestInterleavedRuns interleaves the runs of two drivers. Each gets its own series, the series are compared,
-// and --resume repeats nothing, also if `run` resumes what `compare` made.
+// and --resume repeats nothing.
 func TestInterleavedRuns(t *testing.T) {
 	t.Parallel()
 
 	args := smoke("--profile", "go-single", "--driver", "wire,client-go", "--repeat", "2", "--out", "turns", "--resume",
 		"--set", "scale=0.2")
-	c := rmqbench(t, append([]string{"compare", "--cool-down", "0s"}, args[1:]...)...)
+	args = append([]string{"compare", "--cool-down", "0s"}, args[1:]...)
+	c := rmqbench(t, args...)
 	c.start(t)
 
 	_ = c.Wait() // a busy machine makes runs invalid, which does not matter here

@@ -40,7 +40,7 @@ func TestKubernetesDryRun(t *testing.T) {
 	t.Parallel()
 
 	var k fakeCluster
-	c := k.command(t, append(unreachable, "--dry-run", "--set", "accessKey=bench", "--cpu", "3", "--namespace", "on")...)
+	c := k.command(t, append(unreachable, "--dry-run", "--set", "accessKey=bench", "--cpu", "3", "--kube-namespace", "on")...)
 	c.Env = append(c.Env, runner.SecretKeyEnv+"=hush")
 	c.run(t, 0)
 	var coordinator, generators batchv1.Job

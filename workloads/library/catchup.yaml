@@ -3,7 +3,7 @@
 # slaves:
 #
 #   rmqbench run catchup.yaml --profile go-2m-2s-async --driver wire
-#   rmqbench run catchup.yaml --profile go-controller,java-controller --driver wire --repeat 4
+#   rmqbench compare catchup.yaml --profiles go-controller,java-controller --driver wire --repeat 4
 #   rmqbench run catchup.yaml --profile go-controller --driver wire --set rate=4000/s                 5 GiB behind; needs 20 GB of disk
 #   rmqbench run catchup.yaml --profile go-controller --driver wire --set away=1h --set rate=100/s    down for an hour
 #

@@ -24,7 +24,7 @@
 #   --set victim='controller leader'               also: any slave, master of broker-a
 # Compare Go and Java, interleaved, with twelve faults of each kind. This takes some hours; when
 # interrupted, the same command resumes where it stopped:
-#   rmqbench run failover.yaml --profile go-controller,java-controller --driver client-go,wire --repeat 4 --out failover --resume \
+#   rmqbench compare failover.yaml --profiles go-controller,java-controller --driver client-go,wire --repeat 4 --out failover --resume \
 #     --set stop=63s --set freeze=127s --set round=190s --set length=570s
 # The official client fetches routes every 30 s, so what its users wait for depends on
 # the moment of the fault. With three rounds of 190 s, each kind of fault occurs at three

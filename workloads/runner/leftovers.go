@@ -31,17 +31,15 @@ func (j *Job) leaseName(runID string) string {
 	return load.OwnName(j.Profile.Namespace, "_lease", runID)
 }
 
-// ownNames returns a pattern for the names that runs create in a namespace. One of the pattern's two capture groups
-// matches the run's ID.
+// ownNames returns a pattern for the names that runs create in a namespace. Its capture group matches the run's ID.
 func ownNames(namespace string) *regexp.Regexp {
 	const (
 		id         = `(\d{8}T\d{6}-[0-9a-f]{6})`  // see targetRunID
 		ofWorkload = `[\w-]*-` + id + `(?:-\d+)?` // see load.OwnName and workloads.TopicNames
-		ofFeatures = id + `-\d+(?:-[a-z]+)?`      // see features.Target.Prefix
 	)
 	prefix := regexp.QuoteMeta(load.InNamespace(namespace, "rmqbench-"))
 	// Brokers name the retry and dead-letter topics after their group. For POP, brokers also append the topic's name.
-	return regexp.MustCompile(`^(?:%RETRY%|%DLQ%)?` + prefix + `(?:` + ofWorkload + `|` + ofFeatures + `)(?:[_+]` + prefix + `.+)?$`)
+	return regexp.MustCompile(`^(?:%RETRY%|%DLQ%)?` + prefix + ofWorkload + `(?:[_+]` + prefix + `.+)?$`)
 }
 
 // findLeftovers returns what dead runs have left in the profile's namespace, oldest first.
@@ -59,7 +57,7 @@ func (j *Job) findLeftovers(ctx context.Context, inventory driver.Inventory) (de
 			continue
 		}
 
-		id := cmp.Or(match[1:]...)
+		id := match[1]
 		l := byRun[id]
 		l.Run = id
 

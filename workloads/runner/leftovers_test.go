@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"cmp"
 	"strings"
 	"testing"
 
@@ -16,14 +15,14 @@ func TestOwnNames(t *testing.T) {
 	group := load.OwnName("", "billing", id)
 	for name, want := range map[string]string{
 		topic: id, topic + "-17": id, "%DLQ%" + group: id, "%RETRY%" + group + "_" + topic: id, "%RETRY%" + group + "+" + topic: id,
-		load.OwnName("", strings.Repeat("long", 30), id): id, "rmqbench-" + id + "-3-group": id,
+		load.OwnName("", strings.Repeat("long", 30), id): id,
 
 		"rmqbench-orders": "", topic + "-copy": "", "my-" + topic: "", "%RETRY%billing_" + topic: "", load.OwnName("shop",
 			"orders", id): "",
 	} {
 		got := ""
 		if match := ownNames("").FindStringSubmatch(name); match != nil {
-			got = cmp.Or(match[1:]...)
+			got = match[1]
 		}
 		if got != want {
 			t.Errorf("%s belongs to run %q, want %q", name, got, want)

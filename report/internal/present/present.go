@@ -16,6 +16,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/stats"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
@@ -125,16 +126,7 @@ func FleetArgs(n int, image string) (args []string) {
 
 // Command joins arguments to a command line that can be pasted into a shell.
 func Command(args []string) string {
-	return strings.Join(Map(args, func(arg string) string { return shellQuote(locale.Clean(arg)) }), " ")
-}
-
-// shellQuote makes s one word of a shell.
-func shellQuote(s string) string {
-	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_@%+=:,./-"
-	if s != "" && strings.Trim(s, safe) == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	return strings.Join(Map(args, func(arg string) string { return tty.ShellQuote(locale.Clean(arg)) }), " ")
 }
 
 // Memory formats the memory of a machine, which is 0 where it cannot be measured.

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"rmqbench/refbroker/cli"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/test/tools/bench/internal/features"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/runner"
 )
@@ -163,8 +165,8 @@ var featureEntrants = []entrant{
 
 // comparison is the data of a page.
 type comparison struct {
-	Results  map[string]map[string]*series      `json:"results"`            // by experiment and system
-	Features map[string][]results.FeatureTarget `json:"features,omitempty"` // by system
+	Results  map[string]map[string]*series `json:"results"`            // by experiment and system
+	Features map[string][]features.Result  `json:"features,omitempty"` // by system
 }
 
 // unusedSettings is the code of the note that other systems ignore the workloads' setting for RocketMQ.
@@ -367,12 +369,12 @@ func (c comparison) ensureSeries(experiment, system string) *series {
 	return c.Results[experiment][system]
 }
 
-// tryFeatures runs `rmqbench features` on each of featureEntrants, unless the directory has its result already.
-func (j *comparisonJob) tryFeatures(ctx context.Context) (map[string][]results.FeatureTarget, error) {
-	all := map[string][]results.FeatureTarget{}
+// tryFeatures runs the experiments of package features on each of featureEntrants, unless the directory has its result already.
+func (j *comparisonJob) tryFeatures(ctx context.Context) (map[string][]features.Result, error) {
+	all := map[string][]features.Result{}
 	for _, en := range featureEntrants {
 		dir := filepath.Join(j.dir, featuresPart, en.dirName())
-		target, err := readJSON[*results.FeatureTarget](dir+".json", "remove it to try the features again")
+		target, err := readJSON[*features.Result](dir+".json", "remove it to try the features again")
 		if errors.Is(err, fs.ErrNotExist) {
 			if target, err = j.tryFeaturesOf(ctx, en, dir); err == nil {
 				err = writeJSON(dir+".json", target)
@@ -389,14 +391,25 @@ func (j *comparisonJob) tryFeatures(ctx context.Context) (map[string][]results.F
 	return all, nil
 }
 
-func (j *comparisonJob) tryFeaturesOf(ctx context.Context, en entrant, dir string) (*results.FeatureTarget, error) {
+// tryFeaturesOf runs the experiments on one entrant, with the logs in dir.
+func (j *comparisonJob) tryFeaturesOf(ctx context.Context, en entrant, dir string) (*features.Result, error) {
 	o := j.options
+	o.Profile = en.profile
 	o.Set = en.set
-	jobs, err := runner.PrepareFeatures(o, []string{en.profile})
+	profile, start, err := runner.PrepareCluster(o)
 	if err := errors.Join(err, os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
 		return nil, err
 	}
-	return jobs[0].Features(ctx, dir)
+
+	logFile, err := os.Create(filepath.Join(dir, results.LogFile))
+	if err != nil {
+		return nil, err
+	}
+	defer logFile.Close()
+
+	progress{}.Note(i18n.Plain(dir))
+	start.Dir = filepath.Join(dir, "nodes")
+	return features.Try(ctx, profile, start, slog.New(slog.NewTextHandler(logFile, nil)))
 }
 
 // progress prints a line when a run begins, and the notes of a series.

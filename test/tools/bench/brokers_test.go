@@ -12,6 +12,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
+	"rmqbench/test/tools/bench/internal/features"
 	"rmqbench/workloads/runner"
 )
 
@@ -61,9 +62,9 @@ func TestComparisonPage(t *testing.T) {
 	measured := func(cpu, p99 []float64) *series {
 		return &series{Samples: map[string][]float64{cpuColumn.metric: cpu, "steady.send.p99": p99}}
 	}
-	priority := func(outcomes ...results.Support) []results.FeatureTarget {
-		return mapSlice(outcomes, func(o results.Support) results.FeatureTarget {
-			return results.FeatureTarget{Experiments: []results.Experiment{{Feature: i18n.Plain("priority"), Outcome: o}}}
+	priority := func(outcomes ...features.Support) []features.Result {
+		return mapSlice(outcomes, func(o features.Support) features.Result {
+			return features.Result{Experiments: []features.Experiment{{Feature: "priority", Outcome: o}}}
 		})
 	}
 	c := comparison{
@@ -73,8 +74,8 @@ func TestComparisonPage(t *testing.T) {
 			"Kafka":   measured([]float64{100, 101, 102, 103, 104}, []float64{600, 650, 750, 850, 990}),
 			"Artemis": measured([]float64{1, 2, 3, 4}, nil), // too few to win
 		}},
-		Features: map[string][]results.FeatureTarget{
-			rocketmq: priority(results.Works, results.Fails), refbroker: priority(results.NotOffered, results.Works),
+		Features: map[string][]features.Result{
+			rocketmq: priority(features.Works, features.Fails), refbroker: priority(features.NotOffered, features.Works),
 		},
 	}
 	c.Results["everyday"]["Kafka"].Remarks = []string{"round 2: late"}

@@ -11,9 +11,9 @@ import (
 
 	"rmqbench/internal/stats"
 	"rmqbench/report/compare"
-	"rmqbench/report/features"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/test/tools/bench/internal/features"
 )
 
 // minSamples is the number of runs that a median, a ratio or a bar needs.
@@ -350,9 +350,9 @@ func readmeTable(all []outcome, words readmeWords) compare.Table {
 }
 
 // mergeFeatures merges the profiles of a system. A failure in any of them counts, and otherwise the best outcome.
-func mergeFeatures(targets []results.FeatureTarget) (merged []results.Experiment) {
-	rank := func(e results.Experiment) int {
-		return slices.Index([]results.Support{results.NotOffered, results.Works, results.Fails}, e.Outcome)
+func mergeFeatures(targets []features.Result) (merged []features.Experiment) {
+	rank := func(e features.Experiment) int {
+		return slices.Index([]features.Support{features.NotOffered, features.Works, features.Fails}, e.Outcome)
 	}
 
 	for _, target := range targets {
@@ -372,9 +372,9 @@ func (c comparison) featureTable() compare.Table {
 	systems := slices.Compact(mapSlice(featureEntrants, func(en entrant) string { return en.name }))
 	t := compare.Table{append([]string{""}, systems...)}
 	for i, e := range mergeFeatures(c.Features[rocketmq]) {
-		t = append(t, append([]string{e.Feature.Text}, mapSlice(systems, func(system string) string {
+		t = append(t, append([]string{e.Feature}, mapSlice(systems, func(system string) string {
 			if own := mergeFeatures(c.Features[system]); i < len(own) {
-				return features.Cell(locale.English, own[i])
+				return own[i].Cell()
 			}
 			return "not measured"
 		})...))

@@ -4,13 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
-	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
@@ -18,24 +19,22 @@ import (
 // experiments has those that kill nodes last, so that they cannot disturb the others. Each returns its evidence, which
 // counts unless the trial has failed.
 var experiments = []struct {
-	name  i18n.Message
+	name  string
 	needs []workloads.Feature // any one of them
-	run   func(*trial) i18n.Message
+	run   func(*trial) string
 }{
-	{i18n.Sprintf("order"), []workloads.Feature{workloads.OrderlyMode}, (*trial).order},
-	{i18n.Sprintf("delayed delivery"), []workloads.Feature{workloads.Timers, workloads.DelayLevels}, (*trial).delay},
-	{i18n.Sprintf("batch send"), []workloads.Feature{workloads.Batches}, (*trial).batch},
-	{i18n.Sprintf("broadcast"), []workloads.Feature{workloads.Broadcasts}, (*trial).broadcast},
-	{i18n.Sprintf("server-side filter"), []workloads.Feature{workloads.SQLFilters, workloads.TagFilters}, (*trial).filter},
-	{i18n.Sprintf("redelivery"), []workloads.Feature{workloads.Redelivery}, (*trial).redelivery},
-	{i18n.Sprintf("rewind by offset"), []workloads.Feature{workloads.Rewinds}, func(t *trial) i18n.Message {
-		return t.rewind(false)
-	}},
-	{i18n.Sprintf("rewind by time"), []workloads.Feature{workloads.Rewinds}, func(t *trial) i18n.Message { return t.rewind(true) }},
-	{i18n.Sprintf("priority"), []workloads.Feature{workloads.Priorities}, (*trial).priority},
-	{i18n.Sprintf("message trace"), nil, (*trial).trace},
-	{i18n.Sprintf("failover"), nil, (*trial).failover},
-	{i18n.Sprintf("persistence across kill -9"), nil, (*trial).persistence},
+	{"order", []workloads.Feature{workloads.OrderlyMode}, (*trial).order},
+	{"delayed delivery", []workloads.Feature{workloads.Timers, workloads.DelayLevels}, (*trial).delay},
+	{"batch send", []workloads.Feature{workloads.Batches}, (*trial).batch},
+	{"broadcast", []workloads.Feature{workloads.Broadcasts}, (*trial).broadcast},
+	{"server-side filter", []workloads.Feature{workloads.SQLFilters, workloads.TagFilters}, (*trial).filter},
+	{"redelivery", []workloads.Feature{workloads.Redelivery}, (*trial).redelivery},
+	{"rewind by offset", []workloads.Feature{workloads.Rewinds}, func(t *trial) string { return t.rewind(false) }},
+	{"rewind by time", []workloads.Feature{workloads.Rewinds}, func(t *trial) string { return t.rewind(true) }},
+	{"priority", []workloads.Feature{workloads.Priorities}, (*trial).priority},
+	{"message trace", nil, (*trial).trace},
+	{"failover", nil, (*trial).failover},
+	{"persistence across kill -9", nil, (*trial).persistence},
 }
 
 const (
@@ -45,19 +44,20 @@ const (
 	maxEarly = 2 * time.Second
 )
 
+// The numbers of the messages.
 var (
-	all, firstHalf, secondHalf = sequence(0, count), sequence(0, count/2), sequence(count/2, count)
-
-	neverKilled = i18n.Sprintf("rmqbench kills no node of an external cluster for this test")
+	all        = sequence(0, count)
+	firstHalf  = sequence(0, count/2)
+	secondHalf = sequence(count/2, count)
 )
 
-func (t *trial) untestable(why i18n.Message) i18n.Message {
+func (t *trial) untestable(why string) string {
 	t.err = errUntestable
 	return why
 }
 
 // order uses a backlog and handlers of uneven speed, with which concurrent delivery would reorder messages.
-func (t *trial) order() i18n.Message {
+func (t *trial) order() string {
 	const keys, threads, total = 4, 8, 100
 	var handled atomic.Int64
 	c := t.setUp(keys, driver.TypeFIFO, driver.ConsumerConfig{
@@ -77,14 +77,14 @@ func (t *trial) order() i18n.Message {
 
 	var latest [keys]int
 	for _, n := range t.expect(t.consume(c), sequence(0, total)) {
-		t.check(n >= latest[n%keys], i18n.Sprintf("message %d was handled after message %d of the same key", n, latest[n%keys]))
+		t.check(n >= latest[n%keys], fmt.Sprintf("message %d was handled after message %d of the same key", n, latest[n%keys]))
 		latest[n%keys] = n
 	}
 
-	return i18n.Sprintf("each of %d keys was handled in order, by a consumer with %d threads", keys, threads)
+	return fmt.Sprintf("each of %d keys was handled in order, by a consumer with %d threads", keys, threads)
 }
 
-func (t *trial) delay() i18n.Message {
+func (t *trial) delay() string {
 	in := t.consume(t.setUp(1, driver.TypeDelay, driver.ConsumerConfig{}))
 	var began time.Time
 	t.send(firstHalf, func(_ int, m *driver.Message) {
@@ -98,16 +98,16 @@ func (t *trial) delay() i18n.Message {
 
 	t.expect(in, firstHalf)
 	if t.err != nil {
-		return i18n.None
+		return ""
 	}
 
 	waited := in.first.Sub(began).Round(100 * time.Millisecond)
-	evidence := i18n.Sprintf("with a delay of %s, the first message arrived after %s", delay, waited)
+	evidence := fmt.Sprintf("with a delay of %s, the first message arrived after %s", delay, waited)
 	t.check(waited >= delay-maxEarly, evidence)
 	return evidence
 }
 
-func (t *trial) batch() i18n.Message {
+func (t *trial) batch() string {
 	c := t.setUp(1, driver.TypeNormal, driver.ConsumerConfig{})
 	t.send(all[:1], func(_ int, m *driver.Message) {
 		for _, n := range all {
@@ -115,21 +115,21 @@ func (t *trial) batch() i18n.Message {
 		}
 	})
 	t.expect(t.consume(c), all)
-	return i18n.Sprintf("one send carried %d messages, which arrived one by one", count)
+	return fmt.Sprintf("one send carried %d messages, which arrived one by one", count)
 }
 
-func (t *trial) broadcast() i18n.Message {
+func (t *trial) broadcast() string {
 	c := t.setUp(1, driver.TypeNormal, driver.ConsumerConfig{Broadcast: true})
 	members := []*inbox{t.consume(c), t.consume(c), t.consume(c)}
 	t.send(all, nil)
 	for _, in := range members {
 		t.expect(in, all)
 	}
-	return i18n.Sprintf("each of %d members got all messages", len(members))
+	return fmt.Sprintf("each of %d members got all messages", len(members))
 }
 
 // filter sends the unwanted messages first, so that they would have arrived when the others have.
-func (t *trial) filter() i18n.Message {
+func (t *trial) filter() string {
 	c := driver.ConsumerConfig{Tags: "red"}
 	if t.feature == workloads.SQLFilters {
 		c = driver.ConsumerConfig{SQL: "color = 'red'"}
@@ -142,25 +142,25 @@ func (t *trial) filter() i18n.Message {
 	})
 
 	t.expect(in, secondHalf)
-	return i18n.Sprintf("%s: only the messages that match `%s` arrived", t.feature, c.Tags+c.SQL)
+	return fmt.Sprintf("%s: only the messages that match `%s` arrived", t.feature, c.Tags+c.SQL)
 }
 
-func (t *trial) redelivery() i18n.Message {
+func (t *trial) redelivery() string {
 	var failed atomic.Bool
 	in := t.consume(t.setUp(1, driver.TypeNormal, driver.ConsumerConfig{Handle: func(*driver.Received) error {
 		if failed.Swap(true) {
 			return nil
 		}
-		return i18n.Errorf("the handler fails on purpose")
+		return errors.New("the handler fails on purpose")
 	}}))
 
 	t.send(all[:1], nil)
 	t.expect(in, all[:1])
-	return i18n.Sprintf("a message came again after its handler had failed")
+	return "a message came again after its handler had failed"
 }
 
-func (t *trial) rewind(byTime bool) i18n.Message {
-	admin := t.Admin.(driver.Rewinder) // see driver.AdminCapabilities
+func (t *trial) rewind(byTime bool) string {
+	admin := t.admin.(driver.Rewinder) // see driver.AdminCapabilities
 	c := t.setUp(1, driver.TypeNormal, driver.ConsumerConfig{})
 	t.send(firstHalf, nil)
 	time.Sleep(settleTime) // separates the store times of the halves
@@ -173,10 +173,10 @@ func (t *trial) rewind(byTime bool) i18n.Message {
 		to := driver.Place{Offset: count / 2}
 		if byTime { // by the broker's clock. Without such a message, At is zero and the rewind is to the start.
 			at, _, err := admin.Stored(ctx, c.Topic, in.queue, to.Offset)
-			to = (driver.Place{At: at})
 			if err != nil {
 				return err
 			}
+			to = driver.Place{At: at}
 		}
 
 		_, err = admin.Rewind(ctx, c.Group, c.Topic, to, false)
@@ -184,13 +184,13 @@ func (t *trial) rewind(byTime bool) i18n.Message {
 	})
 
 	t.expect(t.consume(c), secondHalf)
-	return i18n.Sprintf("after all were consumed, a rewind to the middle replayed exactly the last %d messages", count/2)
+	return fmt.Sprintf("after all were consumed, a rewind to the middle replayed exactly the last %d messages", count/2)
 }
 
-func (t *trial) priority() i18n.Message {
+func (t *trial) priority() string {
 	sent := []int{1, 5, 0, 7, 3, 9, 2, 8}
 	c := driver.ConsumerConfig{}
-	if _, why := t.choose([]workloads.Feature{workloads.PopMode}); why.IsZero() { // pulling would bypass the priorities
+	if t.explainLack(workloads.PopMode) == "" { // pulling would bypass the priorities
 		c.Mode = driver.Pop
 	}
 
@@ -203,15 +203,15 @@ func (t *trial) priority() i18n.Message {
 
 	time.Sleep(settleTime) // a message may become readable after its acknowledgement
 	got := t.expect(t.consume(c), sent)
-	evidence := i18n.Sprintf("priorities were sent as %v and arrived as %v", sent, got)
+	evidence := fmt.Sprintf("priorities were sent as %v and arrived as %v", sent, got)
 	t.check(slices.IsSortedFunc(got, func(a, b int) int { return b - a }), evidence)
 	return evidence
 }
 
 // trace consumes the records that a producer of another topic writes to the trial's topic.
-func (t *trial) trace() i18n.Message {
-	if t.Tracer == nil {
-		return t.untestable(i18n.Sprintf("rmqbench has no client that records a trace on this target"))
+func (t *trial) trace() string {
+	if t.tracer == nil {
+		return t.untestable("rmqbench has no client that records a trace on this target")
 	}
 
 	traced := t.name + "-traced"
@@ -223,7 +223,7 @@ func (t *trial) trace() i18n.Message {
 	}}))
 
 	t.createTopic(traced, 1, driver.TypeNormal)
-	t.startProducer(t.Tracer, driver.ProducerConfig{Topic: traced, TraceTopic: t.name})
+	t.startProducer(t.tracer, driver.ProducerConfig{Topic: traced, TraceTopic: t.name})
 
 	t.send(all[:1], func(_ int, m *driver.Message) {
 		m.Topic = traced
@@ -232,18 +232,18 @@ func (t *trial) trace() i18n.Message {
 
 	t.poll(true, func(context.Context) error {
 		if !found.Load() {
-			return i18n.Errorf("no trace record has the key of the message")
+			return errors.New("no trace record has the key of the message")
 		}
 		return nil
 	})
-	return i18n.Sprintf("the official client recorded a send in a trace topic, where it was found by its key")
+	return "the official client recorded a send in a trace topic, where it was found by its key"
 }
 
 // kill kills nodes. The function that it returns restarts them, even if the trial has failed meanwhile.
 func (t *trial) kill(nodes ...string) func() {
 	var restart func() error
 	if t.err == nil {
-		restart, t.err = t.Kill(t.ctx, nodes...)
+		restart, t.err = t.killNodes(t.ctx, nodes...)
 	}
 
 	t.recovering = true
@@ -254,11 +254,9 @@ func (t *trial) kill(nodes ...string) func() {
 	}
 }
 
-func (t *trial) failover() i18n.Message {
-	if t.Kill == nil {
-		return t.untestable(neverKilled)
-	} else if !t.Elects {
-		return t.untestable(i18n.Sprintf("no replica takes over from a master in this profile"))
+func (t *trial) failover() string {
+	if !t.elects {
+		return t.untestable("no replica takes over from a master in this profile")
 	}
 
 	c := t.setUp(1, driver.TypeNormal, driver.ConsumerConfig{})
@@ -271,12 +269,12 @@ func (t *trial) failover() i18n.Message {
 	gap := time.Since(killed).Round(10 * time.Millisecond)
 	t.send(secondHalf[1:], nil)
 	t.expect(t.consume(c), all)
-	return i18n.Sprintf("with the master down, a send was acknowledged %s after the kill, and no message was lost", gap)
+	return fmt.Sprintf("with the master down, a send was acknowledged %s after the kill, and no message was lost", gap)
 }
 
 // awaitReplicas waits for replicas that copy topics and groups late. One that has the newest topic has them all.
 func (t *trial) awaitReplicas() {
-	admin, ok := t.Admin.(interface {
+	admin, ok := t.admin.(interface {
 		HasTopic(ctx context.Context, addr, topic string) (bool, error)
 	})
 	if !ok {
@@ -285,26 +283,22 @@ func (t *trial) awaitReplicas() {
 
 	t.createTopic(t.name+"-newest", 1, driver.TypeNormal)
 
-	for name, address := range t.Brokers {
+	for name, address := range t.brokers {
 		t.poll(true, func(ctx context.Context) error {
 			if has, err := admin.HasTopic(ctx, address, t.name+"-newest"); has || err != nil {
 				return err
 			}
-			return i18n.Errorf("%s has not copied the topics", name)
+			return fmt.Errorf("%s has not copied the topics", name)
 		})
 	}
 }
 
-func (t *trial) persistence() i18n.Message {
-	if t.Kill == nil {
-		return t.untestable(neverKilled)
-	}
-
+func (t *trial) persistence() string {
 	c := t.setUp(1, driver.TypeNormal, driver.ConsumerConfig{})
 	time.Sleep(2 * time.Second) // this tests messages, not new topics: RabbitMQ records a quorum queue's files with a delay
 	t.send(all, nil)
-	restart := t.kill(slices.Sorted(maps.Keys(t.Brokers))...)
+	restart := t.kill(slices.Sorted(maps.Keys(t.brokers))...)
 	restart()
 	t.expect(t.consume(c), all)
-	return i18n.Sprintf("all messages arrived after every broker was killed and restarted; the page cache survives that")
+	return "all messages arrived after every broker was killed and restarted; the page cache survives that"
 }

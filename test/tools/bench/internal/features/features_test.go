@@ -2,7 +2,6 @@ package features
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
@@ -33,10 +31,10 @@ type stored struct {
 	at time.Time
 }
 
-func newFake(defect string) (*fake, *Target) {
+func newFake(defect string) (*fake, *target) {
 	f := &fake{defect: defect, topics: map[string][]stored{}, groups: map[string]int{}}
-	return f, &Target{
-		Driver: f, Tracer: f, Admin: f, Prefix: "test", Kill: f.kill, Elects: true, Brokers: map[string]string{"a": "", "b": ""},
+	return f, &target{
+		driver: f, tracer: f, admin: f, killNodes: f.kill, elects: true, brokers: map[string]string{"a": "", "b": ""},
 	}
 }
 
@@ -64,17 +62,11 @@ func (f *fake) kill(_ context.Context, nodes ...string) (func() error, error) {
 }
 
 func (f *fake) CreateTopics(_ context.Context, topics []string, _ int, _ driver.MessageType) ([]string, error) {
-	if f.defect == "denies access" {
-		return nil, driver.ErrForbidden
-	}
 	f.locked(func() { f.topics[topics[0]] = nil })
 	return topics, nil
 }
 
 func (f *fake) DeleteTopic(_ context.Context, topic string) error {
-	if f.defect == "cannot delete" {
-		return errors.New("no")
-	}
 	f.locked(func() { delete(f.topics, topic) })
 	return nil
 }
@@ -231,14 +223,14 @@ func (f *fake) deliver(c *driver.ConsumerConfig, s *stored) {
 }
 
 // run returns the experiments that did not work.
-func run(t *testing.T, target *Target) (others map[string]results.Experiment, err error) {
+func run(t *testing.T, target *target) (others map[string]Experiment, err error) {
 	synctest.Test(t, func(t *testing.T) {
-		var all []results.Experiment
-		all, err = Run(t.Context(), target, func(i18n.Message) {})
-		others = map[string]results.Experiment{}
+		var all []Experiment
+		all, err = runExperiments(t.Context(), target)
+		others = map[string]Experiment{}
 		for _, e := range all {
-			if e.Outcome != results.Works {
-				others[e.Feature.Text] = e
+			if e.Outcome != Works {
+				others[e.Feature] = e
 			}
 		}
 	})
@@ -265,8 +257,8 @@ func TestEachDefectFailsItsExperiment(t *testing.T) {
 	} {
 		f, target := newFake(c.defect)
 		got, err := run(t, target)
-		if e := got[c.feature]; err != nil || len(got) != 1 || e.Outcome != results.Fails ||
-			!strings.Contains(e.Evidence.Text, c.evidence) {
+		if e := got[c.feature]; err != nil || len(got) != 1 || e.Outcome != Fails ||
+			!strings.Contains(e.Evidence, c.evidence) {
 			t.Errorf("%s: got %v, %v; want only %s to fail with %q", c.defect, got, err, c.feature, c.evidence)
 		}
 		if f.clients != 0 || f.down {
@@ -275,26 +267,11 @@ func TestEachDefectFailsItsExperiment(t *testing.T) {
 	}
 }
 
-func TestExternalClusterIsLeftClean(t *testing.T) {
-	t.Parallel()
-
-	f, target := newFake("no redelivery")
-	f.topics["foreign"] = nil
-	target.Kill = nil
-	got, err := run(t, target)
-	if err != nil || len(got) != 3 || !got["failover"].Untestable || !got["persistence across kill -9"].Untestable {
-		t.Errorf("got %v, %v", got, err)
-	}
-	if _, kept := f.topics["foreign"]; !kept || len(f.topics) != 1 || len(f.groups) != 0 {
-		t.Errorf("left topics %v and groups %v", f.topics, f.groups)
-	}
-}
-
 func TestDeclarations(t *testing.T) {
 	t.Parallel()
 
 	_, target := newFake("")
-	target.Capabilities = []driver.Capabilities{{
+	target.capabilities = []driver.Capabilities{{
 		InClient: func(f workloads.Feature) bool { return f == workloads.Redelivery },
 		Unsupported: func(f workloads.Feature) i18n.Message { // timers and SQL have alternatives
 			return map[workloads.Feature]i18n.Message{
@@ -306,20 +283,9 @@ func TestDeclarations(t *testing.T) {
 	got, err := run(t, target)
 	batch := got["batch send"]
 	redelivery := got["redelivery"]
-	if err != nil || len(got) != 2 || batch.Outcome != results.NotOffered || batch.Untestable ||
-		batch.Evidence.Text != "one by one" ||
-		!strings.Contains(redelivery.Evidence.Text, "in the client") {
+	if err != nil || len(got) != 2 || batch.Outcome != NotOffered || batch.Untestable ||
+		batch.Evidence != "one by one" ||
+		!strings.Contains(redelivery.Evidence, "in the client") {
 		t.Errorf("got %v, %v", got, err)
-	}
-}
-
-func TestErrors(t *testing.T) {
-	t.Parallel()
-	for defect, want := range map[string]string{"denies access": "permission denied", "cannot delete": "named test-0"} {
-		_, target := newFake(defect)
-		target.Kill = nil
-		if got, err := run(t, target); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, %v; want an error with %q", defect, got, err, want)
-		}
 	}
 }

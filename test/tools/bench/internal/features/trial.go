@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
@@ -27,7 +26,7 @@ const (
 // trial is one experiment on one target. After the first error its steps do nothing, so an experiment reads as a
 // straight sequence. The body of each message is its number.
 type trial struct {
-	*Target
+	*target
 	name    string            // of its topic, and the prefix of all other names
 	feature workloads.Feature // the one that is offered, of those that the experiment can use
 
@@ -37,7 +36,6 @@ type trial struct {
 	producer   driver.Producer
 	outcomes   chan driver.Result
 	consumers  []driver.Consumer
-	deletions  []func(context.Context) error
 	acked      int64
 	delivered  atomic.Int64
 }
@@ -57,29 +55,26 @@ func (t *trial) poll(repeat bool, f func(context.Context) error) {
 	for t.err = f(ctx); t.err != nil && repeat; t.err = f(ctx) {
 		time.Sleep(pollInterval)
 		if ctx.Err() != nil {
-			t.err = i18n.Errorf("after %s: %w", stepTimeout, t.err)
+			t.err = fmt.Errorf("after %s: %w", stepTimeout, t.err)
 			return
 		}
 	}
 }
 
 // check fails the trial unless ok.
-func (t *trial) check(ok bool, failure i18n.Message) {
+func (t *trial) check(ok bool, failure string) {
 	if t.err == nil && !ok {
-		t.err = failure.Err()
+		t.err = errors.New(failure)
 	}
 }
 
 func (t *trial) createTopic(topic string, queues int, accepts driver.MessageType) {
-	if !t.Proxied && accepts != driver.TypePriority {
+	if !t.proxied && accepts != driver.TypePriority {
 		accepts = ""
 	}
 
 	t.step(func(ctx context.Context) error {
-		created, err := t.Admin.CreateTopics(ctx, []string{topic}, queues, accepts)
-		if len(created) > 0 {
-			t.deletions = append(t.deletions, func(ctx context.Context) error { return t.Admin.DeleteTopic(ctx, topic) })
-		}
+		_, err := t.admin.CreateTopics(ctx, []string{topic}, queues, accepts)
 		return err
 	})
 }
@@ -96,7 +91,7 @@ func (t *trial) setUp(queues int, accepts driver.MessageType, c driver.ConsumerC
 
 	t.createTopic(c.Topic, queues, accepts)
 	t.step(func(ctx context.Context) error {
-		exists, err := t.Admin.CreateGroup(ctx, driver.GroupConfig{
+		_, err := t.admin.CreateGroup(ctx, driver.GroupConfig{
 			Name:      c.Group,
 			RetryMax:  c.MaxReconsume,
 			Broadcast: c.Broadcast,
@@ -105,10 +100,6 @@ func (t *trial) setUp(queues int, accepts driver.MessageType, c driver.ConsumerC
 			Tags:      c.Tags,
 			SQL:       c.SQL,
 		})
-		if !exists {
-			t.deletions = append(t.deletions, func(ctx context.Context) error { return t.Admin.DeleteGroup(ctx, c.Group) })
-		}
-
 		return err
 	})
 	return c
@@ -136,7 +127,7 @@ func (t *trial) startProducer(d driver.Driver, c driver.ProducerConfig) {
 // queue, unless edit, which may be nil, changes that.
 func (t *trial) send(numbers []int, edit func(n int, m *driver.Message)) {
 	if t.producer == nil {
-		t.startProducer(t.Driver, driver.ProducerConfig{Topic: t.name})
+		t.startProducer(t.driver, driver.ProducerConfig{Topic: t.name})
 	}
 
 	for _, n := range numbers {
@@ -148,7 +139,7 @@ func (t *trial) send(numbers []int, edit func(n int, m *driver.Message)) {
 
 			t.producer.Send(m)
 			if r := <-t.outcomes; r.Outcome != driver.Acked {
-				return i18n.Errorf("message %d was not acknowledged: %s %s", n, r.Outcome.String(), r.Remark)
+				return fmt.Errorf("message %d was not acknowledged: %s %s", n, r.Outcome.String(), r.Remark)
 			}
 
 			t.acked += int64(m.Messages())
@@ -207,7 +198,7 @@ func (t *trial) consume(c driver.ConsumerConfig) *inbox {
 	}
 
 	t.step(func(ctx context.Context) error {
-		member, err := t.Driver.NewConsumer(ctx, c)
+		member, err := t.driver.NewConsumer(ctx, c)
 		if err != nil {
 			return err
 		}
@@ -218,7 +209,7 @@ func (t *trial) consume(c driver.ConsumerConfig) *inbox {
 		case <-member.Ready():
 			return nil
 		case <-ctx.Done():
-			return i18n.Errorf("the consumer got no queues within %s", stepTimeout)
+			return fmt.Errorf("the consumer got no queues within %s", stepTimeout)
 		}
 	})
 	return in
@@ -246,14 +237,14 @@ func (t *trial) expect(in *inbox, want []int) (got []int) {
 	t.poll(true, func(context.Context) error {
 		read()
 		if len(got) < len(want) {
-			return i18n.Errorf("%d of %d expected messages arrived", len(got), len(want))
+			return fmt.Errorf("%d of %d expected messages arrived", len(got), len(want))
 		}
 		time.Sleep(settleTime)
 		return nil
 	})
 
 	unwanted := read()
-	t.check(unwanted == 0, i18n.Sprintf("%d messages arrived that should not have", unwanted))
+	t.check(unwanted == 0, fmt.Sprintf("%d messages arrived that should not have", unwanted))
 	return got
 }
 
@@ -266,28 +257,13 @@ func (t *trial) closeConsumers(ctx context.Context) (err error) {
 	return err
 }
 
-// cleanUp closes the clients, and deletes what the trial has created.
-func (t *trial) cleanUp(ctx context.Context) (err error) {
-	closing, cancel := context.WithTimeout(ctx, sendTimeout)
+// closeClients closes the trial's clients. Its topic and its group stay, because the whole cluster is discarded.
+func (t *trial) closeClients(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
 
-	_ = t.closeConsumers(closing) // their offsets are about to be deleted
+	_ = t.closeConsumers(ctx) // nobody needs their offsets
 	if t.producer != nil {
-		_ = t.producer.Close(closing) // nothing is in flight
+		_ = t.producer.Close(ctx) // nothing is in flight
 	}
-	if t.recovering { // the cluster is ours, and may still be electing
-		return nil
-	}
-
-	ctx, cancel = context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
-
-	for _, remove := range t.deletions {
-		err = errors.Join(err, remove(ctx))
-	}
-
-	if err != nil && t.Kill == nil { // a cluster of ours goes away anyway
-		return i18n.Errorf("delete the topics and groups named %s… by hand: %w", t.name, err)
-	}
-	return nil
 }
