@@ -20,6 +20,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/internal/chaos"
 	"rmqbench/profiles/internal/rocketmq"
@@ -50,7 +51,7 @@ func runFakeNode(mode string, args []string) int {
 	conf := readProperties(args[len(args)-1])
 	dir := filepath.Dir(args[len(args)-1])
 	if mode == "late" && role == RoleBroker {
-		waitUntil(func() bool { return exists(filepath.Join(dir, "taken")) })
+		awaitFile(filepath.Join(dir, "taken"))
 	}
 
 	port, _ := strconv.Atoi(conf["listenPort"])
@@ -92,7 +93,7 @@ func runFakeNode(mode string, args []string) int {
 	case mode == "stubborn":
 		select {}
 	case mode == "short" && role == RoleBroker:
-		waitUntil(func() bool { return exists(filepath.Join(dir, "polled")) })
+		awaitFile(filepath.Join(dir, "polled"))
 		return 0
 	}
 
@@ -100,9 +101,9 @@ func runFakeNode(mode string, args []string) int {
 	return 0
 }
 
-// waitUntil polls until done returns true. The timeout of the test binary bounds it.
-func waitUntil(done func() bool) {
-	for !done() {
+// awaitFile waits outside the goroutine of a test, as in a fake node. The timeout of the test binary bounds it.
+func awaitFile(path string) {
+	for !exists(path) {
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -342,7 +343,7 @@ func TestBusyPort(t *testing.T) {
 
 	// ReservePort has just listened there. A child that another test started meanwhile has that socket until its exec.
 	var l net.Listener
-	waitUntil(func() bool {
+	eventually.True(t, "the port is free", func() bool {
 		l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", busy))
 		return !errors.Is(err, syscall.EADDRINUSE)
 	})
@@ -379,7 +380,7 @@ func TestInterruptedStart(t *testing.T) {
 	opt := Options{Dir: t.TempDir(), Data: t.TempDir(), Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=silent"}}
 	go func() {
 		// The broker's log exists once its process does.
-		waitUntil(func() bool { return exists(filepath.Join(opt.Dir, "broker-a.log")) })
+		awaitFile(filepath.Join(opt.Dir, "broker-a.log"))
 		cancel()
 	}()
 
@@ -485,11 +486,9 @@ func parentKilled(t *testing.T, mode string) {
 
 		conn.Close()
 
-		for deadline := time.Now().Add(time.Minute); running(nodes[i].PID) && state(nodes[i].PID) != "Z"; {
-			if time.Now().After(deadline) {
-				t.Fatalf("%s (%d) outlived its parent", nodes[i].Name, nodes[i].PID)
-			}
-		}
+		eventually.True(t, nodes[i].Name+" ends with its parent", func() bool {
+			return !running(nodes[i].PID) || state(nodes[i].PID) == "Z"
+		})
 	}
 }
 

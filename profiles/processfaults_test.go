@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/profiles/faults"
 )
 
@@ -148,7 +149,7 @@ func TestDownHasNoProcess(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	over := make(chan error)
 	go func() { over <- fault(ctx, c, faults.Kill, "broker-a", time.Hour) }()
-	waitUntil(func() bool { return node(c, "broker-a").PID == 0 })
+	eventually.True(t, "the broker is gone", func() bool { return node(c, "broker-a").PID == 0 })
 	other := fault(t.Context(), c, faults.Freeze, "broker-a", time.Millisecond)
 	if other == nil || !strings.Contains(other.Error(), "another fault of broker-a is not over") {
 		t.Errorf("two faults at once: %v", other)
@@ -194,7 +195,7 @@ func TestFreeze(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	over := make(chan error)
 	go func() { over <- fault(ctx, c, faults.Freeze, "broker-a", time.Hour) }()
-	waitUntil(func() bool { return state(pid) == "T" })
+	eventually.True(t, "the process is stopped", func() bool { return state(pid) == "T" })
 	cancel(errors.New("enough"))
 	if err := <-over; err == nil || !strings.Contains(err.Error(), "freeze broker-a: interrupted: enough") {
 		t.Error(err)
@@ -223,7 +224,10 @@ func restartAndFreeze(c Cluster) error {
 	}
 	pid := node(c, "broker-a").PID
 	go func() { _ = fault(ctx, c, faults.Freeze, "broker-a", time.Hour) }()
-	waitUntil(func() bool { return state(pid) == "T" })
+
+	for state(pid) != "T" { // this also runs in a fake parent, which has no test to fail
+		time.Sleep(time.Millisecond)
+	}
 	return nil
 }
 
@@ -246,7 +250,7 @@ func TestStopDuringFault(t *testing.T) {
 			before := node(c, "broker-a").PID
 			over := make(chan error)
 			go func() { over <- f(c) }()
-			waitUntil(func() bool { return node(c, "broker-a").PID == 0 || state(before) == "T" })
+			eventually.True(t, "the fault takes effect", func() bool { return node(c, "broker-a").PID == 0 || state(before) == "T" })
 			if err := c.Stop(t.Context()); err != nil {
 				t.Error(err)
 			}
@@ -310,7 +314,7 @@ func TestDeathAfterRestart(t *testing.T) {
 	over := make(chan error)
 	go func() { over <- fault(t.Context(), c, faults.Freeze, "broker-a", time.Hour) }()
 	pid := node(c, "broker-a").PID
-	waitUntil(func() bool { return state(pid) == "T" })
+	eventually.True(t, "the process is stopped", func() bool { return state(pid) == "T" })
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
@@ -52,7 +53,7 @@ func TestDeleteTopicWithCredentials(t *testing.T) {
 		return slices.Sorted(slices.Values(brokers))
 	}
 
-	eventually(t, "the route has both brokers", func() bool { return len(routed()) == 2 })
+	eventually.True(t, "the route has both brokers", func() bool { return len(routed()) == 2 })
 
 	for left := routed(); len(left) > 0; left = left[1:] {
 		for _, scope := range []string{"", "DefaultCluster", protocol.PrefixOneBroker + left[0]} {

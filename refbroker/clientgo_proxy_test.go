@@ -12,6 +12,7 @@ import (
 	"github.com/apache/rocketmq-client-go/v2/consumer"
 	"github.com/apache/rocketmq-client-go/v2/producer"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/internal/proxy"
 	"rmqbench/refbroker/protocol"
@@ -57,14 +58,14 @@ func TestClientGoBehindProxy(t *testing.T) {
 		return strings.Count(string(resp.Body), "@")
 	}
 
-	eventually(t, "the broker knows both consumers", func() bool { return members() == 2 })
+	eventually.True(t, "the broker knows both consumers", func() bool { return members() == 2 })
 	const n = 64
 	for i := range n {
 		send(t, p, text("T", fmt.Sprint("m", i)))
 	}
 
-	eventually(t, "the group has everything", func() bool { return one.count()+two.count() >= n })
-	eventually(t, "both have a part", func() bool {
+	eventually.True(t, "the group has everything", func() bool { return one.count()+two.count() >= n })
+	eventually.True(t, "both have a part", func() bool {
 		send(t, p, text("T", "more"))
 		return one.count() > 0 && two.count() > 0
 	})
@@ -73,5 +74,5 @@ func TestClientGoBehindProxy(t *testing.T) {
 		t.Error(err)
 	}
 
-	eventually(t, "the broker knows one consumer", func() bool { return members() == 1 })
+	eventually.True(t, "the broker knows one consumer", func() bool { return members() == 1 })
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/apache/rocketmq-client-go/v2/producer"
 	"github.com/apache/rocketmq-client-go/v2/rlog"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 )
@@ -249,7 +250,7 @@ func TestClientGoGroup(t *testing.T) {
 	b2.wait(t, n)
 
 	// While the second member joins, both may get a message: only different ones count.
-	eventually(t, "group has everything", func() bool {
+	eventually.True(t, "group has everything", func() bool {
 		seen := map[string]bool{}
 		for _, body := range append(one.bodies(), two.bodies()...) {
 			seen[body] = true
@@ -303,7 +304,7 @@ func TestClientGoRetry(t *testing.T) {
 		return consumer.ConsumeRetryLater, nil
 	}, consumer.WithMaxReconsumeTimes(1))
 
-	eventually(t, "dead letter queue", func() bool {
+	eventually.True(t, "dead letter queue", func() bool {
 		return slices.Contains(topics(t, c), "%DLQ%g")
 	})
 
@@ -393,7 +394,7 @@ func TestClientGoResumesAfterRestart(t *testing.T) {
 	first := newConsumer(t, c, "g", "T", "*", in.take)
 	in.wait(t, 1)
 
-	eventually(t, "the group's place is stored", func() bool { // the client may not have committed the message yet
+	eventually.True(t, "the group's place is stored", func() bool { // the client may not have committed the message yet
 		if err := first.(interface{ PersistConsumerOffset() error }).PersistConsumerOffset(); err != nil {
 			t.Fatal(err)
 		}

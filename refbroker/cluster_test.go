@@ -38,17 +38,6 @@ func startCluster(t *testing.T, cfg refbroker.Config) *refbroker.Cluster {
 	return c
 }
 
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if ok() {
-			return
-		}
-	}
-	t.Fatalf("not in time: %s", what)
-}
-
 // mustInvoke sends a request and returns the response, which must be a success.
 func mustInvoke(t *testing.T, addr string, code protocol.RequestCode, kv ...string) *protocol.Command {
 	t.Helper()

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -103,7 +104,7 @@ func sendTo(t *testing.T, c *refbroker.Cluster, topic, body string) {
 	client := remoting.NewClient(remoting.ClientOptions{})
 	defer client.Close()
 
-	eventually(t, "a master that stores "+body, func() bool {
+	eventually.True(t, "a master that stores "+body, func() bool {
 		master, err := c.Master(t.Context(), "broker-a")
 		if err != nil {
 			return false

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/internal/proxy"
 	"rmqbench/refbroker/internal/proxy/proxytest"
@@ -210,7 +211,7 @@ func TestPollsOfDepartedConsumer(t *testing.T) {
 			})
 
 			awaitHeld := func(n int) {
-				eventually(t, fmt.Sprint(n, " held pops"), func() bool {
+				eventually.True(t, fmt.Sprint(n, " held pops"), func() bool {
 					resp := mustInvoke(t, c.Brokers()[0].Addr, protocol.CodePollingInfo, "consumerGroup", "g", "topic", "NORMAL",
 						"queueId", "-1")
 					return resp.Fields[0].Value == strconv.Itoa(n)
@@ -241,7 +242,7 @@ func TestPollsOfDepartedConsumer(t *testing.T) {
 				conn.Close()
 			}
 
-			eventually(t, "the pops are canceled", func() bool { return int(canceled.Load()) == polls })
+			eventually.True(t, "the pops are canceled", func() bool { return int(canceled.Load()) == polls })
 			awaitHeld(remaining)
 			next, _ := proxytest.Dial(t, c.Proxy(), "next")
 			proxytest.SendUntilStored(t, next, "NORMAL")

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/internal/proxy/proxytest"
@@ -166,7 +167,7 @@ func TestCheckReady(t *testing.T) {
 			c := startCluster(t, refbroker.Config{Proxy: true, AutoCreate: true, Advertise: "192.0.2.1:1"}) // unreachable from here
 			must(t, c.CheckReady(t.Context()))
 			must(t, tt.fault(t, c))
-			eventually(t, "an error with "+tt.want, func() bool {
+			eventually.True(t, "an error with "+tt.want, func() bool {
 				err := c.CheckReady(t.Context())
 				return err != nil && strings.Contains(err.Error(), tt.want)
 			})

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -73,16 +74,12 @@ func execute(t *testing.T, line string) (string, int) {
 func await(t *testing.T, line, want string) {
 	t.Helper()
 
-	deadline := time.Now().Add(time.Minute)
-	for {
-		out, _ := execute(t, line)
-		if regexp.MustCompile(want).MatchString(out) {
-			return
+	eventually.NoError(t, func() error {
+		if out, _ := execute(t, line); !regexp.MustCompile(want).MatchString(out) {
+			return fmt.Errorf("%s does not print\n%s\nbut\n%s", line, want, out)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s never prints\n%s\nbut\n%s", line, want, out)
-		}
-	}
+		return nil
+	})
 }
 
 // fill sends messages to the topic broker-a and waits until its queue has them all.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -59,16 +60,14 @@ func TestContainer(t *testing.T) {
 	invoke(at[1], protocol.CodeRemoveBroker, protocol.RespSuccess, first...)
 	invoke(at[1], protocol.CodeRemoveBroker, protocol.RespBrokerNotExist, first...)
 	// The name server applies an unregistration after it has responded.
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+	eventually.True(t, "broker-a leaves the cluster", func() bool {
 		info := invoke(ns.addr(), protocol.CodeGetBrokerClusterInfo, protocol.RespSuccess)
-		if !strings.Contains(info, "broker-b") || time.Now().After(deadline) {
-			t.Errorf("the cluster is %s", info)
-			break
+		if !strings.Contains(info, "broker-b") {
+			t.Fatalf("the cluster is %s", info)
 		}
-		if !strings.Contains(info, "broker-a") {
-			break
-		}
-	}
+		return !strings.Contains(info, "broker-a")
+	})
+
 	if code := c.stop(); code != 0 {
 		t.Errorf("exit code %d: %s", code, c.stderr)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -38,15 +39,16 @@ func awaitLeader(t *testing.T, addr string) {
 	defer client.Close()
 
 	var m protocol.GetMetaDataResponseHeader
-	for deadline := time.Now().Add(time.Minute); !m.IsLeader; time.Sleep(5 * time.Millisecond) {
+	eventually.NoError(t, func() error {
 		resp, err := client.Invoke(t.Context(), addr, &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo})
 		if err == nil {
 			err = protocol.DecodeHeader(resp.Fields, &m)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%+v, %v", m, err)
+		if err == nil && !m.IsLeader {
+			err = fmt.Errorf("the controller does not lead: %+v", m)
 		}
-	}
+		return err
+	})
 
 	if want := (protocol.GetMetaDataResponseHeader{Group: "group1", LeaderID: "n0", LeaderAddress: addr, IsLeader: true,
 		Peers: "n0:" + addr + ";"}); m != want {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/proxy/proxytest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -148,15 +149,14 @@ func TestLocalProxyEndsPolls(t *testing.T) {
 
 		request := protocol.NewRequest(protocol.CodePollingInfo,
 			&protocol.PollingInfoRequestHeader{Topic: "broker-a", ConsumerGroup: "g", QueueID: -1})
-		for end := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+		eventually.True(t, want+" pops are held", func() bool {
 			resp, err := admin.Invoke(t.Context(), broker, request)
-			if err != nil || time.Now().After(end) {
-				t.Fatalf("%+v, %v; want %s held pops", resp, err, want)
+			if err != nil {
+				t.Fatal(err)
 			}
-			if held, _ := resp.Fields.Get("pollingNum"); held == want {
-				return
-			}
-		}
+			held, _ := resp.Fields.Get("pollingNum")
+			return held == want
+		})
 	}
 
 	client, conn := proxytest.Dial(t, proxyAddr.FindStringSubmatch(n.ready)[1], "c")

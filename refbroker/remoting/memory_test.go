@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/protocol"
 )
@@ -24,7 +25,7 @@ func startWithBudget(t *testing.T, setup func(*rig)) (*rig, *budget.Budget) {
 func wantReleased(t *testing.T, g *rig, b *budget.Budget) {
 	t.Helper()
 	g.server.Close()
-	eventually(t, "an unused budget", func() bool { return b.Used() == 0 })
+	eventually.True(t, "an unused budget", func() bool { return b.Used() == 0 })
 }
 
 // awaitClose returns a channel that gets a value whenever the server closes one of conns.
@@ -50,7 +51,7 @@ func TestPartialFramesShareOneBudget(t *testing.T) {
 		conns[len(conns)-1].Write(partial)
 	}
 
-	eventually(t, "a budget in use", func() bool { return b.Used() > smallBudget/2 })
+	eventually.True(t, "a budget in use", func() bool { return b.Used() > smallBudget/2 })
 	g.mustEcho("served meanwhile")
 	<-awaitClose(conns)
 	if b.Used() > smallBudget {
@@ -69,7 +70,7 @@ func TestConnectionOverItsShareIsPausedNotClosed(t *testing.T) {
 	c := g.raw()
 	go c.Write(bytes.Repeat(frame(t, protocol.Command{Code: codeLater, Body: make([]byte, 4<<10)}), n))
 	first := <-g.later
-	eventually(t, "a paused reader", first.Conn.paused.Load)
+	eventually.True(t, "a paused reader", first.Conn.paused.Load)
 	if held := first.Conn.account.Held(); held < smallBudget/pauseShare || held > smallBudget/2 || first.MayHold() {
 		t.Errorf("the connection holds %d bytes; MayHold is %t", held, first.MayHold())
 	}
@@ -95,7 +96,7 @@ func TestQueuedRequestsOfOneConnectionAreBounded(t *testing.T) {
 	})
 
 	go g.raw().Write(bytes.Repeat(frame(t, protocol.Command{Code: codeBlocks, Flag: protocol.FlagOneway}), 2*maxQueued))
-	eventually(t, "a paused reader", func() bool {
+	eventually.True(t, "a paused reader", func() bool {
 		conns := g.server.Conns()
 		return len(conns) == 1 && conns[0].paused.Load() && pool.Len() > 0 && pool.Len() <= maxQueued
 	})
@@ -117,7 +118,7 @@ func TestUnreadResponsesCloseTheirConnection(t *testing.T) {
 		g, b := startWithBudget(t, nil)
 		const n = 64 // of 1 MiB, which is more than the sockets take
 		g.raw().Write(bytes.Repeat(frame(t, protocol.Command{Code: codeLater}), n))
-		eventually(t, "all requests", func() bool { return len(g.later) == n })
+		eventually.True(t, "all requests", func() bool { return len(g.later) == n })
 
 		body := make([]byte, 1<<20)
 		var conn *Conn

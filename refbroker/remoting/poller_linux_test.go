@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -51,7 +52,7 @@ func (g polledRig) connect() *peer {
 }
 
 func (p *peer) awaitPolled(g polledRig) {
-	eventually(g.t, "the connection is polled", func() bool {
+	eventually.True(g.t, "the connection is polled", func() bool {
 		for _, c := range g.server.Conns() {
 			c.mu.Lock()
 			if c.polled != nil && c.Peer() == addrPort(p.LocalAddr()) {
@@ -66,7 +67,7 @@ func (p *peer) awaitPolled(g polledRig) {
 }
 
 func (p *peer) awaitLent() {
-	eventually(p.t, "the poller is the reader", func() bool {
+	eventually.True(p.t, "the poller is the reader", func() bool {
 		p.socket.poller.mu.Lock()
 		defer p.socket.poller.mu.Unlock()
 		return p.socket.idle
@@ -126,7 +127,7 @@ func TestPollerSharesRound(t *testing.T) {
 		round.sockets[int32(c.socket.fd)] = c.socket
 		c.send(codeBatched, body)
 
-		eventually(t, "the request has arrived", func() bool {
+		eventually.True(t, "the request has arrived", func() bool {
 			n, err := unix.IoctlGetInt(c.socket.fd, unix.SIOCINQ)
 			return err == nil && n > 0
 		})
@@ -226,7 +227,7 @@ func TestPolledSlowReader(t *testing.T) {
 		close(sent)
 	}()
 
-	eventually(t, "a write blocks", func() bool {
+	eventually.True(t, "a write blocks", func() bool {
 		fds := []unix.PollFd{{Fd: int32(slow.socket.fd), Events: unix.POLLOUT}}
 		n, err := unix.Poll(fds, 0)
 		return n == 0 && err == nil && slow.socket.conn.Pending() > 0

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/leaktest"
 	"rmqbench/refbroker/protocol"
 )
@@ -129,16 +130,6 @@ func readFrame(t testing.TB, r io.Reader) (*protocol.Command, error) {
 	return &c, protocol.DecodeCommand(b, &c)
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
-}
-
 func TestResponsesOutOfOrder(t *testing.T) {
 	t.Parallel()
 
@@ -210,7 +201,7 @@ func TestBusy(t *testing.T) {
 	<-entered // one runs
 	send()
 	send() // two wait
-	eventually(t, "two wait", func() bool { return pool.Len() == 2 && pool.HeadWait() > 0 })
+	eventually.True(t, "two wait", func() bool { return pool.Len() == 2 && pool.HeadWait() > 0 })
 	if pool.Cap() != 2 || pool.Name() != "test" {
 		t.Errorf("%s holds %d", pool.Name(), pool.Cap())
 	}
@@ -228,7 +219,7 @@ func TestBusy(t *testing.T) {
 		}
 	}
 
-	eventually(t, "the pool is idle", func() bool { return pool.Len() == 0 && pool.HeadWait() == 0 })
+	eventually.True(t, "the pool is idle", func() bool { return pool.Len() == 0 && pool.HeadWait() == 0 })
 }
 
 func TestMaxWait(t *testing.T) {
@@ -306,7 +297,7 @@ func TestOneway(t *testing.T) {
 		t.Errorf("first response %+v, %v: want the one to the only request that expects one", resp, err)
 	}
 
-	eventually(t, "all are seen", func() bool { return seen.Load() == 3 })
+	eventually.True(t, "all are seen", func() bool { return seen.Load() == 3 })
 
 	for range 3 {
 		if err := g.client.Oneway(g.addr, &protocol.Command{Code: 5}); err != nil {
@@ -314,7 +305,7 @@ func TestOneway(t *testing.T) {
 		}
 	}
 
-	eventually(t, "the client's too", func() bool { return seen.Load() == 6 })
+	eventually.True(t, "the client's too", func() bool { return seen.Load() == 6 })
 }
 
 func TestUnknownCodeAndPanic(t *testing.T) {
@@ -408,7 +399,7 @@ func TestPeerDies(t *testing.T) {
 		t.Errorf("on a dead connection: %v", err)
 	}
 
-	eventually(t, "the client connects again", func() bool {
+	eventually.True(t, "the client connects again", func() bool {
 		_, err := g.invoke(codeEcho, "again")
 		return err == nil
 	})
@@ -635,7 +626,7 @@ func TestShutdownFinishesAcceptedRequests(t *testing.T) {
 	down := make(chan error, 1)
 	go func() { down <- g.server.Shutdown(context.Background()) }()
 
-	eventually(t, "nobody is let in", func() bool {
+	eventually.True(t, "nobody is let in", func() bool {
 		c, err := net.Dial("tcp", g.addr)
 		if err == nil {
 			c.Close()

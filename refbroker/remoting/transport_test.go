@@ -18,6 +18,7 @@ import (
 	"testing/iotest"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -49,7 +50,7 @@ func TestSlowReader(t *testing.T) {
 		return before > 0 && served.Load() == before
 	}
 
-	eventually(t, "the server waits", steady)
+	eventually.True(t, "the server waits", steady)
 	if s := served.Load(); s == n {
 		t.Errorf("all %d requests of a peer that does not read were served", s)
 	}
@@ -88,7 +89,7 @@ func TestAsyncRepliesToSlowReader(t *testing.T) {
 		r.Reply(&protocol.Command{Body: body})
 	}
 
-	eventually(t, "the connection is closed", func() bool {
+	eventually.True(t, "the connection is closed", func() bool {
 		return !slices.ContainsFunc(g.server.Conns(), func(c *Conn) bool { return c.Peer() == addrPort(slow.LocalAddr()) })
 	})
 
@@ -139,7 +140,7 @@ func TestSegments(t *testing.T) {
 			<-done
 		}
 
-		eventually(t, "every one is released", func() bool { return int(freed.Load()) == 10*len(sizes) })
+		eventually.True(t, "every one is released", func() bool { return int(freed.Load()) == 10*len(sizes) })
 	}
 }
 
@@ -188,7 +189,7 @@ func TestSegmentsReleasedWhenPeerDies(t *testing.T) {
 	}
 
 	slow.Close()
-	eventually(t, "every one is released", func() bool { return freed.Load() == n })
+	eventually.True(t, "every one is released", func() bool { return freed.Load() == n })
 }
 
 func TestProxyProtocol(t *testing.T) {
@@ -402,7 +403,7 @@ func TestIdleBySweep(t *testing.T) {
 		if _, err := readFrame(t, client); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the server has noted that it wrote", func() bool { return conn.Pending() == 0 })
+		eventually.True(t, "the server has noted that it wrote", func() bool { return conn.Pending() == 0 })
 	}
 
 	talk()
@@ -447,14 +448,14 @@ func TestIdle(t *testing.T) {
 		}
 	}
 
-	eventually(t, "nobody is left", func() bool { return len(g.server.Conns()) == 0 })
+	eventually.True(t, "nobody is left", func() bool { return len(g.server.Conns()) == 0 })
 }
 
 func TestClientIdle(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{Idle: 50 * time.Millisecond}, nil)
 	g.mustEcho("x")
-	eventually(t, "the client closes", func() bool { return len(g.server.Conns()) == 0 })
+	eventually.True(t, "the client closes", func() bool { return len(g.server.Conns()) == 0 })
 	g.mustEcho("and connects again")
 }
 

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/refbroker/admin"
@@ -126,7 +127,7 @@ func (c *cluster) admin(node string) admin.Client { return admin.At(c.access, c.
 
 // awaitMessages waits until a run has stored n messages in a topic of its workload, and returns the longest queue.
 func (c *cluster) awaitMessages(t *testing.T, run *harness.Process, topic string, n int64) (longest string) {
-	harness.Eventually(t, func() error {
+	eventually.NoError(t, func() error {
 		if run.Exited() {
 			t.Fatalf("the run ended before it had sent %d messages:\n%s", n, run.Output)
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/profiles/faults"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/results"
@@ -108,7 +109,7 @@ func (c *cluster) updateTopic(t *testing.T, topic string, brokers []string, writ
 		}))
 	}
 
-	harness.Eventually(t, func() error {
+	eventually.NoError(t, func() error {
 		route, err := c.admin("namesrv").Route(t.Context(), topic)
 		return harness.Expect(err == nil && len(route.QueueDatas) == len(brokers), "route %+v: %v", route, err)
 	})

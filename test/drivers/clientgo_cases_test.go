@@ -16,6 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
@@ -229,7 +230,7 @@ func (g *clientGoTarget) deadLetters(t *testing.T, group string) (n int) {
 		}
 	}()
 
-	g.await(t, "dead letters", func() bool {
+	eventually.True(t, "dead letters", func() bool {
 		resp, err := g.client.Invoke(t.Context(), g.broker, &protocol.Command{
 			Code: protocol.CodeGetMaxOffset, Language: protocol.LanguageGo, Version: protocol.Version,
 			Fields: protocol.Fields{{Key: "topic", Value: "%DLQ%" + group}, {Key: "queueId", Value: "0"}},
@@ -408,7 +409,7 @@ func clientGoPull(t *testing.T, g *clientGoTarget) {
 		t.Error(err)
 	}
 
-	g.await(t, "the commit", func() bool {
+	eventually.True(t, "the commit", func() bool {
 		lag, err := g.admin.Lag(t.Context(), group, topic)
 		return err == nil && lag == 0
 	})
@@ -479,7 +480,7 @@ func clientGoRewind(t *testing.T, g *clientGoTarget) {
 	g.producer(t, topic).text(-1, "a", "b", "c", "d")
 	in.wants("a", "b", "c", "d")
 
-	g.await(t, "the commit", func() bool {
+	eventually.True(t, "the commit", func() bool {
 		lag, err := g.admin.Lag(t.Context(), group, topic)
 		return err == nil && lag == 0
 	})
@@ -554,7 +555,7 @@ func clientGoLeaving(mode driver.Mode) func(*testing.T, *clientGoTarget) {
 
 		t.Logf("%d messages are left for the second member", all-handled())
 		two := member()
-		g.await(t, "all messages", func() bool { return handled() == all })
+		eventually.True(t, "all messages", func() bool { return handled() == all })
 		if err := two.Close(t.Context()); err != nil {
 			t.Error(err)
 		}

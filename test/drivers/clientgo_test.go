@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/test/internal/harness"
@@ -107,29 +108,12 @@ func newClientGoTarget(t *testing.T, names, broker string, java bool) *clientGoT
 		_ = g.Driver.Close()
 	})
 
-	g.await(t, "the broker to be known", func() bool { return g.admin.Ping(t.Context()) == nil })
+	eventually.True(t, "the broker to be known", func() bool { return g.admin.Ping(t.Context()) == nil })
 	return g
 }
 
 func (g *clientGoTarget) name(kind string) string {
 	return fmt.Sprintf("cgo-%s-%d", kind, clientGoNameSeq.Add(1))
-}
-
-// await polls until so returns true.
-func (g *clientGoTarget) await(t *testing.T, what string, so func() bool) {
-	t.Helper()
-
-	tick := time.NewTicker(20 * time.Millisecond)
-	timeout := time.After(harness.Timeout)
-	defer tick.Stop()
-
-	for !so() {
-		select {
-		case <-tick.C:
-		case <-timeout:
-			t.Fatalf("waited %s for %s", harness.Timeout, what)
-		}
-	}
 }
 
 func (g *clientGoTarget) topic(t *testing.T, queues int) string {
@@ -141,7 +125,7 @@ func (g *clientGoTarget) topic(t *testing.T, queues int) string {
 
 func (g *clientGoTarget) create(t *testing.T, topic string, queues int) {
 	t.Helper()
-	harness.Eventually(t, func() error {
+	eventually.NoError(t, func() error {
 		_, err := g.admin.CreateTopic(t.Context(), topic, queues, "")
 		return err
 	})

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 )
@@ -101,7 +102,7 @@ func (w *wireTarget) orderlyHandover() {
 	p.fill(topic, 100)
 	join("three")
 	p.fill(topic, 100)
-	w.await("all are handled", func() bool { return box.len() >= 400 })
+	eventually.True(w, "all are handled", func() bool { return box.len() >= 400 })
 	w.close(two)
 	box.wantOrder(w, 400)
 }
@@ -147,7 +148,7 @@ func (w *wireTarget) orderlyFailures() {
 	})
 
 	p.fill(topic, 4)
-	w.await("the last one", func() bool { return slices.Contains(box.bodies(), "m3") })
+	eventually.True(w, "the last one", func() bool { return slices.Contains(box.bodies(), "m3") })
 	if got := box.bodies(); !slices.Equal(got, []string{"m0", "m1", "m1", "m1", "m2", "m2", "m3"}) {
 		w.Errorf("received %q", got)
 	}
@@ -162,8 +163,8 @@ func (w *wireTarget) orderlyFailures() {
 func (w *wireTarget) wantDeadLetters(group, topic string, attempts int, want ...string) {
 	w.Helper()
 	var got []string
-	w.await("the dead letters", func() bool {
-		harness.Eventually(w.T, func() error {
+	eventually.True(w, "the dead letters", func() bool {
+		eventually.NoError(w.T, func() error {
 			got = nil
 			return w.admin.DeadLetters(w.Context(), group, func(r *driver.Received) {
 				got = append(got, string(r.Body))
@@ -202,7 +203,7 @@ func (w *wireTarget) broadcast() {
 	}
 
 	p.fill(topic, 10)
-	w.await("both have all", func() bool { return boxes[0].len() >= 20 && boxes[1].len() >= 20 })
+	eventually.True(w, "both have all", func() bool { return boxes[0].len() >= 20 && boxes[1].len() >= 20 })
 
 	for q, at := range w.positionsOf(group, topic) {
 		if at.Committed != -1 || at.Max != 10 {
@@ -213,7 +214,7 @@ func (w *wireTarget) broadcast() {
 
 func (w *wireTarget) positionsOf(group, topic string) (at map[driver.Queue]driver.Position) {
 	w.Helper()
-	harness.Eventually(w.T, func() (err error) {
+	eventually.NoError(w.T, func() (err error) {
 		at, err = w.admin.Positions(w.Context(), group, topic)
 		return err
 	})
@@ -232,11 +233,11 @@ func (w *wireTarget) fromLast() {
 	last := func(c *driver.ConsumerConfig) { c.FromLast = true }
 	c := w.consumer(topic, group, box, last)
 	p.send(&driver.Message{Topic: topic, Body: []byte("new"), Queue: -1})
-	w.await("the new one", func() bool { return box.len() > 0 })
+	eventually.True(w, "the new one", func() bool { return box.len() > 0 })
 	w.close(c)
 	p.send(&driver.Message{Topic: topic, Body: []byte("newer"), Queue: -1})
 	w.consumer(topic, group, box, last)
-	w.await("the newer one", func() bool { return box.len() > 1 })
+	eventually.True(w, "the newer one", func() bool { return box.len() > 1 })
 	if got := box.bodies(); !slices.Equal(got, []string{"new", "newer"}) {
 		w.Errorf("received %q", got)
 	}
@@ -268,14 +269,14 @@ func (w *wireTarget) pull() {
 		}
 	})
 
-	w.await("the first batch", func() bool { return box.len() >= 10 })
+	eventually.True(w, "the first batch", func() bool { return box.len() >= 10 })
 	time.Sleep(200 * time.Millisecond) // in which a second batch would come
 	if n := box.len(); n != 10 {
 		w.Errorf("%d messages while one of the first batch is at work, want 10", n)
 	}
 
 	free()
-	w.await("all are handled", func() bool { return box.len() >= 40 })
+	eventually.True(w, "all are handled", func() bool { return box.len() >= 40 })
 	w.close(c)
 	w.wantPositions(group, topic, map[driver.Queue]driver.Position{{Broker: "broker-a"}: {Max: 40, Committed: 40}})
 }
@@ -347,7 +348,7 @@ func (w *wireTarget) pop() {
 
 	p.fill(topic, 50)
 	w.wantDeadLetters(group, topic, 1, "m13", "m13")
-	w.await("what failed has come again", func() bool { return box.len() >= 104 })
+	eventually.True(w, "what failed has come again", func() bool { return box.len() >= 104 })
 
 	count := map[string]int{}
 	for _, body := range box.bodies() {
@@ -379,7 +380,7 @@ func (w *wireTarget) rewindByTime() {
 	pollPause()
 	middle := time.Now()
 	p.fill(topic, 10)
-	w.await("all have come", func() bool { return box.len() >= 20 })
+	eventually.True(w, "all have come", func() bool { return box.len() >= 20 })
 	got, err := w.admin.Rewind(w.Context(), group, topic, driver.Place{At: middle}, true)
 	want := map[driver.Queue]int64{{Broker: "broker-a"}: 5, {Broker: "broker-a", ID: 1}: 5}
 	if err != nil || !maps.Equal(got, want) {
@@ -387,7 +388,7 @@ func (w *wireTarget) rewindByTime() {
 	}
 
 	w.wakePulls(p, topic, 2)
-	w.await("the second half comes again", func() bool { return box.len() >= 32 })
+	eventually.True(w, "the second half comes again", func() bool { return box.len() >= 32 })
 	box.wantTail(w, 5, 6)
 	w.wantCommitted(group, topic, 11)
 }
@@ -403,7 +404,7 @@ func (w *wireTarget) rewindByOffset() {
 	})
 
 	p.fill(topic, 20)
-	w.await("all have come", func() bool { return box.len() >= 20 })
+	eventually.True(w, "all have come", func() bool { return box.len() >= 20 })
 	got, err := w.admin.Rewind(w.Context(), group, topic, driver.Place{Offset: 7}, true)
 	want := map[driver.Queue]int64{{Broker: "broker-a"}: 7, {Broker: "broker-a", ID: 1}: 7}
 	if err != nil || !maps.Equal(got, want) {
@@ -411,7 +412,7 @@ func (w *wireTarget) rewindByOffset() {
 	}
 
 	w.wakePulls(p, topic, 2)
-	w.await("the rest comes again", func() bool { return box.len() >= 28 })
+	eventually.True(w, "the rest comes again", func() bool { return box.len() >= 28 })
 	box.wantTail(w, 7, 4)
 	w.wantCommitted(group, topic, 11)
 }
@@ -445,7 +446,7 @@ func (b *wireInbox) wantTail(w *wireTarget, from, n int64) {
 
 func (w *wireTarget) wantCommitted(group, topic string, offset int64) {
 	w.Helper()
-	w.await(fmt.Sprint("all queues are committed at ", offset), func() bool {
+	eventually.True(w, fmt.Sprint("all queues are committed at ", offset), func() bool {
 		for _, at := range w.positionsOf(group, topic) {
 			if at.Committed != offset {
 				return false

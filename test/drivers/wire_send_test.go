@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 )
@@ -42,7 +43,7 @@ func (w *wireTarget) batches() {
 		w.Errorf("offset after the batch %d", s.Offset)
 	}
 
-	w.await("the one that matches, twice", func() bool { return box.len() == 2 })
+	eventually.True(w, "the one that matches, twice", func() bool { return box.len() == 2 })
 	if r := box.get(0); r.Tag != "t2" || r.Key != "k2" || string(r.Body) != "m2" || r.Offset != 2 || r.Topic != topic {
 		w.Errorf("received %+v", r)
 	}
@@ -55,7 +56,7 @@ func (w *wireTarget) delayLevels() {
 	box := &wireInbox{}
 	w.consumer(topic, group, box, nil)
 	s := p.send(&driver.Message{Topic: topic, Body: []byte("late"), Queue: -1, DelayLevel: 2})
-	w.await("the message comes", func() bool { return box.len() == 1 })
+	eventually.True(w, "the message comes", func() bool { return box.len() == 1 })
 	r := box.get(0)
 	if waited := r.Stored.Sub(s.Called); s.Offset != -1 || r.Topic != topic || waited < 2*time.Second-time.Millisecond {
 		w.Errorf("sent %+v, received %+v after %s", s.Result, r, waited)
@@ -70,7 +71,7 @@ func (w *wireTarget) timers() {
 	w.consumer(topic, group, box, nil)
 	at := time.Now().Add(3 * time.Second)
 	p.send(&driver.Message{Topic: topic, Body: []byte("late"), Queue: -1, DeliverAt: at})
-	w.await("the message comes", func() bool { return box.len() == 1 })
+	eventually.True(w, "the message comes", func() bool { return box.len() == 1 })
 
 	if off := box.get(0).Stored.Sub(at); off < -200*time.Millisecond {
 		w.Errorf("stored %s early", -off)
@@ -102,11 +103,11 @@ func (w *wireTarget) transactions() {
 
 	w.close(first.Producer) // before the broker's check
 	second := w.producer(topic, func(c *driver.ProducerConfig) { c.Transaction, c.Instance = true, w.name("second") })
-	w.await("both that are committed", func() bool { return slices.Contains(box.bodies(), "committed later") })
+	eventually.True(w, "both that are committed", func() bool { return slices.Contains(box.bodies(), "committed later") })
 	second.send(&driver.Message{
 		Topic: topic, Body: []byte("last"), Queue: -1, Transaction: driver.TxUnknown, Check: driver.TxCommit,
 	})
-	w.await("the last one, asked for after the others", func() bool { return slices.Contains(box.bodies(), "last") })
+	eventually.True(w, "the last one, asked for after the others", func() bool { return slices.Contains(box.bodies(), "last") })
 	got := box.bodies()
 	if w.java { // Java commits twice if a response arrives after its next check
 		got = slices.Compact(got)

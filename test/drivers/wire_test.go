@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
@@ -95,12 +96,12 @@ func (w *wireTarget) setUp(queues int, g driver.GroupConfig) (topic, group strin
 	group = w.name("group")
 	g.Name = group
 
-	harness.Eventually(w.T, func() error { // Java's broker may not have registered yet
+	eventually.NoError(w.T, func() error { // Java's broker may not have registered yet
 		_, err := w.admin.CreateTopic(w.Context(), topic, queues, "")
 		return err
 	})
 
-	harness.Eventually(w.T, func() error {
+	eventually.NoError(w.T, func() error {
 		_, err := w.admin.CreateGroup(w.Context(), g)
 		return err
 	})
@@ -109,12 +110,6 @@ func (w *wireTarget) setUp(queues int, g driver.GroupConfig) (topic, group strin
 
 // pollPause sleeps between two polls.
 func pollPause() { time.Sleep(20 * time.Millisecond) }
-
-// await polls until f returns true.
-func (w *wireTarget) await(what string, f func() bool) {
-	w.Helper()
-	harness.Eventually(w, func() error { return harness.Expect(f(), "waiting for: %s", what) })
-}
 
 // wireSent is a message with its result.
 type wireSent struct {
@@ -240,7 +235,7 @@ func (w *wireTarget) positions() {
 
 func (w *wireTarget) wantPositions(group, topic string, want map[driver.Queue]driver.Position) {
 	w.Helper()
-	harness.Eventually(w, func() error { // dispatch follows the acknowledgement
+	eventually.NoError(w, func() error { // dispatch follows the acknowledgement
 		got := w.positionsOf(group, topic)
 		return harness.Expect(maps.Equal(got, want), "positions %v, want %v", got, want)
 	})
@@ -265,7 +260,7 @@ func (w *wireTarget) rewindOffline() {
 		{driver.Place{At: middle}, 10}, {driver.Place{At: time.UnixMilli(-5)}, 0}, {driver.Place{At: time.Now().Add(time.Hour)}, 20},
 	} {
 		var got map[driver.Queue]int64
-		harness.Eventually(w.T, func() (err error) {
+		eventually.NoError(w.T, func() (err error) {
 			got, err = w.admin.Rewind(w.Context(), group, topic, c.to, false)
 			return err
 		})
@@ -282,7 +277,7 @@ func (w *wireTarget) rewindOffline() {
 func (w *wireTarget) clock() {
 	w.setUp(1, driver.GroupConfig{})
 	var ahead, uncertain time.Duration
-	harness.Eventually(w.T, func() error { // the uncertainty is half a round trip, which a busy machine prolongs
+	eventually.NoError(w.T, func() error { // the uncertainty is half a round trip, which a busy machine prolongs
 		clocks, err := w.admin.Clocks(w.Context())
 		if err != nil || len(clocks) != 1 || clocks[0].Uncertain > time.Second {
 			return errors.Join(fmt.Errorf("clocks %+v", clocks), err)

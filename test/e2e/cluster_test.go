@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/test/internal/harness"
@@ -39,7 +40,7 @@ func currentGroup(t *testing.T, c profiles.Cluster) profiles.Group {
 // awaitGroup waits until the state of broker-a satisfies is.
 func awaitGroup(t *testing.T, c profiles.Cluster, what string, is func(profiles.Group) bool) (g profiles.Group) {
 	t.Helper()
-	harness.Eventually(t, func() error {
+	eventually.NoError(t, func() error {
 		g = currentGroup(t, c)
 		return harness.Expect(is(g), "want %s; the group is %+v", what, g)
 	})
@@ -58,7 +59,7 @@ func allInSync(g profiles.Group) bool {
 // injectFault injects a fault into the node with a role. It retries if the query for the roles times out.
 func injectFault(t *testing.T, c profiles.Cluster, f faults.Fault) (e *profiles.Effect) {
 	t.Helper()
-	harness.Eventually(t, func() (err error) {
+	eventually.NoError(t, func() (err error) {
 		e, err = c.Fault(t.Context(), f)
 		return err
 	})

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
@@ -108,7 +109,7 @@ func TestFaultByCommands(t *testing.T) {
 	c.start(t)
 
 	// How long the restart takes depends on the machine, so the load runs until it is served again.
-	harness.Eventually(t, func() error {
+	eventually.NoError(t, func() error {
 		if !strings.Contains(c.stdout.String(), `"kind":"served","action":"kill","subject":"producers"`) {
 			return fmt.Errorf("the producers are not served again\n%s", c.stderr)
 		}

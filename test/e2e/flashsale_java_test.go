@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/profiles"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
@@ -96,7 +97,7 @@ func startShopCluster(t *testing.T, p *profiles.Profile) string {
 	}
 
 	nameServer := admin.At(client, cluster.NameServers()[0])
-	harness.Eventually(t, func() error {
+	eventually.NoError(t, func() error {
 		_, err := nameServer.Route(ctx, "orders")
 		return err
 	})

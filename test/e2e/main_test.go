@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/results"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/runner"
@@ -114,7 +115,7 @@ func (c *command) awaitLoad(t *testing.T) {
 // awaitNoProcesses waits until the processes that the program has started are gone.
 func (c *command) awaitNoProcesses(t *testing.T) {
 	t.Helper()
-	harness.Eventually(t, func() error {
+	eventually.NoError(t, func() error {
 		left := processes(t, c.dir)
 		return harness.Expect(len(left) == 0, "left behind: %v", left)
 	})

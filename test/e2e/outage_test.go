@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
@@ -80,7 +81,7 @@ func (p *probe) longestGap(broker string, from, to time.Time) (start time.Time, 
 func (p *probe) awaitService(t *testing.T, broker string) {
 	t.Helper()
 	since := time.Now()
-	harness.Eventually(t, func() error {
+	eventually.NoError(t, func() error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		acks := p.acks[broker]
@@ -123,7 +124,7 @@ func awaitReplicas(t *testing.T, cluster profiles.Cluster) {
 	topics, _, err := admin.Names(t.Context())
 	harness.Must(t, err)
 	topics = slices.DeleteFunc(topics, func(name string) bool { return !strings.HasPrefix(name, "rmqbench-") })
-	harness.Eventually(t, func() error {
+	eventually.NoError(t, func() error {
 		roles, err := cluster.Roles(t.Context())
 		for _, g := range roles.Groups {
 			for _, r := range g.Replicas {

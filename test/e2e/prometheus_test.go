@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/test/internal/harness"
 )
 
@@ -68,7 +69,7 @@ func TestDashboardOnPrometheus(t *testing.T) {
 		}
 
 		query = variables.Replace(query)
-		harness.Eventually(t, func() error {
+		eventually.NoError(t, func() error {
 			path := "query_range?" + url.Values{
 				"query": {query}, "start": {fmt.Sprint(begin)}, "end": {fmt.Sprint(time.Now().Unix())}, "step": {"0.5"},
 			}.Encode()

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
@@ -147,12 +148,6 @@ func (s *shop) startBilling() {
 	<-member.Ready()
 }
 
-// await calls done until it returns true.
-func (s *shop) await(what string, done func() bool) {
-	s.Helper()
-	harness.Eventually(s, func() error { return harness.Expect(done(), "waiting for %s", what) })
-}
-
 // quickRun prepares a run on the shop's topic.
 func (s *shop) quickRun(args string, more ...string) *command {
 	return rmqbench(s.T,
@@ -192,7 +187,7 @@ func (s *shop) checkApplication(state string, n neighborRun) {
 		ended.Store(true)
 	}()
 
-	s.await("the end of the run", func() bool {
+	eventually.True(s, "the end of the run", func() bool {
 		s.sendOrder()
 		return ended.Load()
 	})
@@ -203,7 +198,7 @@ func (s *shop) checkApplication(state string, n neighborRun) {
 	}
 
 	for _, order := range s.orders {
-		s.await(order, func() bool {
+		eventually.True(s, order, func() bool {
 			_, billed := s.billed.Load(order)
 			return billed
 		})
@@ -222,7 +217,7 @@ func (s *shop) checkPopIsRefused(args string) {
 
 func (s *shop) wantBacklog(want int64) {
 	s.Helper()
-	s.await(fmt.Sprint("a backlog of ", want), func() bool {
+	eventually.True(s, fmt.Sprint("a backlog of ", want), func() bool {
 		lag, err := s.admin.Lag(s.Context(), s.group, s.topic)
 		s.must(err)
 		return lag == want
@@ -267,7 +262,7 @@ func (s *shop) checkLeftovers() {
 	killed.awaitLoad(s.T)
 	s.must(killed.Process.Kill())
 	left := slices.DeleteFunc(names(), func(name string) bool { return slices.Contains(others, name) })
-	s.await("the end of the lease", func() bool { return strings.Contains(cleanup(" --dry-run"), "Would delete") })
+	eventually.True(s, "the end of the lease", func() bool { return strings.Contains(cleanup(" --dry-run"), "Would delete") })
 
 	live := s.quickRun(target, "--duration", "5m", "--driver", "wire")
 	live.start(s.T)

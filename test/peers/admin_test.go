@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"rmqbench/test/internal/harness"
+	"rmqbench/internal/eventually"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
@@ -34,7 +34,7 @@ func testExisting(f *fixture) {
 	m.leave()
 	p.sendAll("kept")
 	_, stranger := f.login(password)
-	harness.Eventually(f.T, func() error { // see createTopic
+	eventually.NoError(f.T, func() error { // see createTopic
 		created, err := stranger.(driver.Provisioner).CreateTopics(f.Context(), []string{f.topic}, 1, driver.TypeNormal)
 		if len(created) > 0 {
 			f.Fatalf("created %q again: %v", created, err)
@@ -42,7 +42,7 @@ func testExisting(f *fixture) {
 		return err
 	})
 
-	harness.Eventually(f.T, func() error {
+	eventually.NoError(f.T, func() error {
 		exists, err := stranger.(driver.Provisioner).CreateGroup(f.Context(), groupOf(group))
 		if !exists && err == nil {
 			f.Fatal("the group is said to be new")
@@ -67,10 +67,10 @@ func testDelete(f *fixture) {
 		return
 	}
 
-	harness.Eventually(f.T, func() error { return admin.DeleteGroup(f.Context(), group.Group) })
-	harness.Eventually(f.T, func() error { return admin.DeleteTopic(f.Context(), f.topic) })
+	eventually.NoError(f.T, func() error { return admin.DeleteGroup(f.Context(), group.Group) })
+	eventually.NoError(f.T, func() error { return admin.DeleteTopic(f.Context(), f.topic) })
 	recreated := false // a call may time out after it has created the topic
-	harness.Eventually(f.T, func() error {
+	eventually.NoError(f.T, func() error {
 		created, err := admin.CreateTopics(f.Context(), []string{f.topic}, 2, driver.TypeNormal)
 		recreated = recreated || len(created) == 1
 		if !recreated || err != nil {
@@ -101,7 +101,7 @@ func testPositions(f *fixture) {
 	got := m.want(bodies...)
 	m.leave()
 
-	harness.Eventually(f.T, func() error {
+	eventually.NoError(f.T, func() error {
 		positions, err := reader.Positions(f.Context(), group.Group, f.topic)
 		for _, r := range got {
 			if p := positions[driver.Queue{Broker: r.Broker, ID: r.Queue}]; r.Offset < p.Min || r.Offset >= p.Max || p.Committed != p.Max {
@@ -116,7 +116,7 @@ func testReadTopic(f *fixture) {
 	reader := optional[driver.TopicReader](f)
 	f.createTopic(2, driver.TypeNormal)
 	bodies := f.newProducer(driver.ProducerConfig{}).sendAll(numbered("m", 5)...)
-	harness.Eventually(f.T, func() error { // a message may become readable after it was acknowledged
+	eventually.NoError(f.T, func() error { // a message may become readable after it was acknowledged
 		in := &inbox{t: f.T}
 		if err := reader.Messages(f.Context(), f.topic, in.add); err != nil {
 			return err
@@ -135,7 +135,7 @@ func testDeadLetters(f *fixture) {
 	f.join(group)
 	f.newProducer(driver.ProducerConfig{}).sendAll("m")
 	dead := &inbox{t: f.T}
-	harness.Eventually(f.T, func() error {
+	eventually.NoError(f.T, func() error {
 		if err := reader.DeadLetters(f.Context(), group.Group, dead.add); err != nil || len(dead.all()) == 0 {
 			return fmt.Errorf("no dead letter (%w)", err)
 		}
@@ -169,7 +169,7 @@ func testRewind(byTime, online bool) func(*fixture) {
 		}
 
 		if byTime {
-			harness.Eventually(f.T, func() error { // see createTopic
+			eventually.NoError(f.T, func() error { // see createTopic
 				at, found, err := rewinder.Stored(f.Context(), f.topic, queue, third.Offset)
 				to = (driver.Place{At: at})
 				if !found && err == nil {
@@ -180,7 +180,7 @@ func testRewind(byTime, online bool) func(*fixture) {
 		}
 
 		before := len(m.all())
-		harness.Eventually(f.T, func() error {
+		eventually.NoError(f.T, func() error {
 			offsets, err := rewinder.Rewind(f.Context(), group.Group, f.topic, to, online)
 			if err == nil && offsets[queue] != third.Offset {
 				f.Fatalf("rewound to %v, want %d", offsets, third.Offset)
@@ -194,7 +194,7 @@ func testRewind(byTime, online bool) func(*fixture) {
 		}
 
 		p.sendAll("e") // ends a long poll
-		harness.Eventually(f.T, func() error {
+		eventually.NoError(f.T, func() error {
 			if got := slices.Sorted(slices.Values(firstDeliveries(m.all()[before:]))); !slices.Equal(got, []string{"c", "d", "e"}) {
 				return fmt.Errorf("after the rewind: %s", got)
 			}
@@ -211,7 +211,7 @@ func (f *fixture) awaitEmpty(group driver.ConsumerConfig) {
 		return
 	}
 
-	harness.Eventually(f.T, func() error {
+	eventually.NoError(f.T, func() error {
 		if members, err := f.observer.Members(f.Context(), group.Group, f.topic); len(members) > 0 || err != nil {
 			return fmt.Errorf("the group still has the members %q (%w)", members, err)
 		}

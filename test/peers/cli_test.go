@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/results"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
@@ -89,7 +90,7 @@ func (c *command) run(code int, texts ...string) {
 	}
 
 	c.t.Log(output)
-	harness.Eventually(c.t, c.findProcesses)
+	eventually.NoError(c.t, c.findProcesses)
 	if left, _ := os.ReadDir(filepath.Join(c.Dir, "tmp")); len(left) > 0 {
 		c.t.Errorf("temporary files were left behind: %v", left)
 	}

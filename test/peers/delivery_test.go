@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 )
@@ -166,7 +167,7 @@ func testHandover(f *fixture) {
 func testWrongPassword(f *fixture) {
 	f.createTopic(1, driver.TypeNormal)
 	f.driver, f.admin = f.login("wrong")
-	harness.Eventually(f.T, func() error {
+	eventually.NoError(f.T, func() error {
 		err := f.admin.(driver.Pinger).Ping(f.Context())
 		return harness.Expect(errors.Is(err, driver.ErrUnauthenticated), "Ping: %v, want ErrUnauthenticated", err)
 	})
@@ -183,7 +184,7 @@ func (f *fixture) wantLag(group driver.ConsumerConfig, want int64) {
 	f.Helper()
 
 	if reader, ok := f.admin.(driver.LagReader); ok {
-		harness.Eventually(f.T, func() error {
+		eventually.NoError(f.T, func() error {
 			if lag, err := reader.Lag(f.Context(), group.Group, group.Topics()...); err != nil || lag != want {
 				return errors.Join(err, fmt.Errorf("the lag is %d, want %d", lag, want))
 			}
@@ -222,7 +223,7 @@ func testDeclined(mode driver.Mode) func(*fixture) {
 		await(f.T, "the message", declined)
 		first.leave()
 		next := f.join(c)
-		harness.Eventually(f.T, func() error {
+		eventually.NoError(f.T, func() error {
 			for _, r := range next.all() {
 				if string(r.Body) != "foreign" {
 					continue

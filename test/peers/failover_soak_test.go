@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/results"
 	"rmqbench/test/internal/harness"
 )
@@ -59,13 +60,13 @@ func TestSoakPeerOrphans(t *testing.T) {
 		c.Stderr = log
 		harness.Must(t, c.Start())
 
-		harness.Eventually(t, func() error {
+		eventually.NoError(t, func() error {
 			output, _ := os.ReadFile(log.Name())
 			return harness.Expect(strings.Contains(string(output), "achieved "), "no load: %s", output)
 		})
 
 		harness.Must(t, c.Process.Kill())
 		_ = c.Wait()
-		harness.Eventually(t, c.findProcesses)
+		eventually.NoError(t, c.findProcesses)
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 )
@@ -42,7 +43,7 @@ func (f *fixture) connectedProducer(timeout time.Duration) *producer {
 // awaitAck sends until a message is acknowledged.
 func (p *producer) awaitAck() {
 	p.f.Helper()
-	harness.Eventually(p.f.T, func() error {
+	eventually.NoError(p.f.T, func() error {
 		if r := p.start(message("probe"))(); r.Outcome != driver.Acked {
 			return fmt.Errorf("%s: %+v", r.Outcome, r)
 		}
@@ -54,7 +55,7 @@ func (p *producer) awaitAck() {
 func testNoLinger(f *fixture) {
 	f.createTopic(1, driver.TypeNormal)
 	p := f.connectedProducer(harness.Timeout)
-	harness.Eventually(f.T, func() error {
+	eventually.NoError(f.T, func() error {
 		m, passed := f.watched()
 		p.send(m)
 		if len(passed()) != 1 {
@@ -74,14 +75,14 @@ func testLostResponse(cut bool) func(*fixture) {
 	return func(f *fixture) {
 		f.createTopic(1, driver.TypeNormal)
 		p := f.connectedProducer(sendTimeout)
-		harness.Eventually(f.T, func() error {
+		eventually.NoError(f.T, func() error {
 			m, passed := f.watched()
 			p.resends.Store(0)
 			f.relay.set(mute)
 			result := p.start(m)
 
 			if cut {
-				harness.Eventually(f.T, func() error {
+				eventually.NoError(f.T, func() error {
 					return harness.Expect(len(passed()) > 0 || p.pending.Load() <= 0, "the message has not left")
 				})
 				f.relay.set(down)
@@ -140,7 +141,7 @@ func testUnreachable(f *fixture) {
 	}
 
 	f.relay.set(open)
-	harness.Eventually(f.T, func() error {
+	eventually.NoError(f.T, func() error {
 		p.start(message("afterwards"))()
 		return harness.Expect(slices.Contains(firstDeliveries(member.all()), "afterwards"), "nothing arrives after the outage")
 	})

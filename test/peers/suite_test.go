@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/internal/i18n"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
@@ -70,7 +71,7 @@ func runSuite(t *testing.T, s *subject) {
 	})
 
 	t.Run("no goroutine is left", func(t *testing.T) {
-		harness.Eventually(t, func() error { return findGoroutines(label, s.daemons) })
+		eventually.NoError(t, func() error { return findGoroutines(label, s.daemons) })
 	})
 }
 
@@ -167,7 +168,7 @@ func (f *fixture) createTopic(queues int, accepts driver.MessageType) {
 	f.Helper()
 	topics := workloads.TopicNames(f.topic, f.topicCount)
 	var created []string
-	harness.Eventually(f.T, func() error {
+	eventually.NoError(f.T, func() error {
 		more, err := f.admin.(driver.Provisioner).CreateTopics(f.Context(), topics, queues, accepts)
 		created = append(created, more...)
 		return err
@@ -192,7 +193,7 @@ func (f *fixture) createGroup(c driver.ConsumerConfig) driver.ConsumerConfig {
 		c.Tags = "*"
 	}
 
-	harness.Eventually(f.T, func() error {
+	eventually.NoError(f.T, func() error {
 		c.Group = nextName("group")
 		exists, err := f.admin.(driver.Provisioner).CreateGroup(f.Context(), groupOf(c))
 		if exists && err == nil {
@@ -234,7 +235,7 @@ type call struct {
 
 func (f *fixture) newProducer(c driver.ProducerConfig) (p *producer) {
 	f.Helper()
-	harness.Eventually(f.T, func() (err error) {
+	eventually.NoError(f.T, func() (err error) {
 		p, err = f.tryProducer(c)
 		return err
 	})
@@ -358,7 +359,7 @@ func (in *inbox) all() []driver.Received {
 func (in *inbox) want(bodies ...string) map[string]driver.Received {
 	in.t.Helper()
 	first := map[string]driver.Received{}
-	harness.Eventually(in.t, func() error {
+	eventually.NoError(in.t, func() error {
 		for _, r := range slices.Backward(in.all()) {
 			first[string(r.Body)] = r
 			if !slices.Contains(bodies, string(r.Body)) {
@@ -398,7 +399,7 @@ func (f *fixture) start(c driver.ConsumerConfig) *member {
 		c.Invisible = 10 * time.Second // the least that proxies accept
 	}
 
-	harness.Eventually(f.T, func() (err error) {
+	eventually.NoError(f.T, func() (err error) {
 		m.Consumer, err = f.driver.NewConsumer(f.Context(), c)
 		return err
 	})

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
 )
@@ -62,7 +63,7 @@ func queueName(topic string, queue int32) string { return fmt.Sprintf("%s/%d", t
 // awaitQueues returns when everything is dispatched.
 func (n *node) awaitQueues() {
 	n.t.Helper()
-	harness.Eventually(n.t, func() error {
+	eventually.NoError(n.t, func() error {
 		behind := query[map[string]map[string]string](n, protocol.CodeGetBrokerRuntimeInfo)["table"]["dispatchBehindBytes"]
 		return harness.Expect(behind == "0", "%s broker does not dispatch: %s bytes behind", n, behind)
 	})

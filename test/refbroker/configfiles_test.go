@@ -16,6 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/internal/fastjson"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
@@ -375,7 +376,7 @@ func (n *node) fillOrder() {
 			"initMode", "0",
 			"expType", "TAG", "exp", "*", "order", "true", "attemptId", "first")}
 
-	harness.Eventually(n.t, func() error { // no request reports that the messages are dispatched
+	eventually.NoError(n.t, func() error { // no request reports that the messages are dispatched
 		resp, err := n.call(pop)
 		harness.Must(n.t, err)
 		return harness.Expect(resp.Status == protocol.RespSuccess, "pop in order: code %d, %s", resp.Status, resp.Remark)

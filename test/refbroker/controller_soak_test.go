@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -132,7 +133,7 @@ func (g *javaPair) leader() int {
 // route waits until the name server knows the master at an address.
 func (g *javaPair) route(addr string) {
 	g.t.Helper()
-	harness.Eventually(g.t, func() error {
+	eventually.NoError(g.t, func() error {
 		info, err := admin.At(g.client, g.nameServer).ClusterInfo(g.t.Context())
 		harness.Must(g.t, err)
 		return harness.Expect(info.BrokerAddrTable["broker-a"].BrokerAddrs[0] == addr, "the name server knows %v", info.BrokerAddrTable)

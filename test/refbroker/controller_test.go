@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/test/internal/harness"
@@ -96,7 +97,7 @@ func (r *replica) invoke(
 		cmd.Body = protocol.Marshal(body)
 	}
 
-	harness.Eventually(t, func() (err error) {
+	eventually.NoError(t, func() (err error) {
 		if resp, err = r.client.Invoke(t.Context(), controller, cmd); err != nil {
 			return err
 		}

@@ -20,6 +20,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -242,7 +243,7 @@ func newDamageGroup(t *testing.T, java bool) *damageGroup {
 		n.process.Await("boot success")
 	}
 
-	harness.Eventually(t, g.checkInSync)
+	eventually.NoError(t, g.checkInSync)
 
 	for _, n := range g.nodes {
 		harness.Must(t, admin.At(g.client, n.addr).CreateTopic(t.Context(), &protocol.CreateTopicRequestHeader{
@@ -253,7 +254,7 @@ func newDamageGroup(t *testing.T, java bool) *damageGroup {
 
 	random := rand.New(rand.NewPCG(*damageSeed, 0))
 	for range initialMessages {
-		harness.Eventually(t, func() error { return g.send(random) })
+		eventually.NoError(t, func() error { return g.send(random) })
 	}
 
 	return g
@@ -264,7 +265,7 @@ func (g *damageGroup) runRound(p damagePlan) damageTally {
 	result := damageTally{rounds: 1}
 
 	for range messagesPerRound {
-		harness.Eventually(g.t, func() error { return g.send(p.random) })
+		eventually.NoError(g.t, func() error { return g.send(p.random) })
 	}
 
 	victim := g.nodes[(g.master+p.victim)%len(g.nodes)]

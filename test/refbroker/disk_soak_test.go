@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
 )
@@ -86,7 +87,7 @@ func TestSoakFullDisk(t *testing.T) {
 // until sends until the response has the given code.
 func (n *node) until(code protocol.ResponseCode) (resp *protocol.Command) {
 	n.t.Helper()
-	harness.Eventually(n.t, func() error {
+	eventually.NoError(n.t, func() error {
 		resp = n.sendOnce("x")
 		return harness.Expect(resp.Status == code, "%s: code %d, %s", n, resp.Status, resp.Remark)
 	})

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/test/internal/harness"
@@ -58,7 +59,7 @@ func (n *node) sendHalfMessages() {
 // checkpoint.
 func (n *node) awaitTimer(count uint64) {
 	n.t.Helper()
-	harness.Eventually(n.t, func() error {
+	eventually.NoError(n.t, func() error {
 		b, err := os.ReadFile(filepath.Join(n.dir, "config", "timercheck"))
 		enqueued := len(b) >= 32 && binary.BigEndian.Uint64(b[24:]) >= count
 		return harness.Expect(enqueued, "%s broker does not enqueue its timer messages (%v)\n%s", n, err, n.process.Output)
@@ -114,7 +115,7 @@ func resolutionOf(body string) int32 {
 func (n *node) awaitQueue(topic string, count int64) []record {
 	n.t.Helper()
 	var first protocol.TopicOffset
-	harness.Eventually(n.t, func() error {
+	eventually.NoError(n.t, func() error {
 		for q, at := range query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", topic).OffsetTable {
 			if q.QueueID == 0 {
 				first = at
@@ -170,7 +171,7 @@ func (f *storeDir) isOnTime(due, came time.Time) bool {
 // it repeats a check that has had no response for a second, or that a kill interrupted.
 func (n *node) checkTransactions() {
 	n.t.Helper()
-	harness.Eventually(n.t, func() error {
+	eventually.NoError(n.t, func() error {
 		return harness.Expect(!n.hasUncheckedHalfMessages(), "%s broker has unchecked half messages", n)
 	})
 

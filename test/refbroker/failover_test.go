@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/test/internal/harness"
@@ -111,7 +112,7 @@ func (s *replicaSet) checkSlaveLagVisible() {
 	}
 	defer admin.Close()
 
-	harness.Eventually(s.t, func() error {
+	eventually.NoError(s.t, func() error {
 		slaves, err := admin.Slaves(s.t.Context())
 		seen := err == nil && len(slaves) == 1 && slaves[storeSettings["brokerName"]].Confirmed > 0
 		return harness.Expect(seen, "no slave with messages is seen: %+v, %v", slaves, err)
@@ -143,7 +144,7 @@ func (s *replicaSet) await(what string, f func(*protocol.ReplicasInfo) bool) (ac
 		}
 	}()
 
-	harness.Eventually(s.t, func() (last error) {
+	eventually.NoError(s.t, func() (last error) {
 		for _, addr := range s.controllers {
 			resp, err := s.client.Invoke(s.t.Context(), addr,
 				&protocol.Command{Code: protocol.CodeControllerGetSyncStateData, Body: []byte(`["broker-a"]`)})
@@ -254,7 +255,7 @@ func (s *producerLoad) count(addr string) int {
 // await waits until a broker has acknowledged n messages.
 func (s *producerLoad) await(addr string, n int) {
 	s.t.Helper()
-	harness.Eventually(s.t, func() error {
+	eventually.NoError(s.t, func() error {
 		return harness.Expect(s.count(addr) >= n, "%s has acknowledged %d messages, want %d", addr, s.count(addr), n)
 	})
 }

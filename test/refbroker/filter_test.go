@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
 )
@@ -174,7 +175,7 @@ func (s *filterScript) heartbeats(version int64) {
 // dispatched waits until all messages can be pulled.
 func (s *filterScript) dispatched(n int64) {
 	for _, topic := range []string{filterTopic, "%RETRY%even"} {
-		harness.Eventually(s.t, func() error {
+		eventually.NoError(s.t, func() error {
 			resp := s.mustCall(&protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: fieldsOf("topic", topic, "queueId", "0")})
 			at, _ := resp.Fields.Get("offset")
 			return harness.Expect(at == fmt.Sprint(n), "%s broker does not dispatch\n%s", s.node, s.process.Output)

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/test/internal/harness"
 )
 
@@ -61,7 +62,7 @@ func TestJavaStaticTopic(t *testing.T) {
 			}
 
 			// Java's broker reports a successful start even if its first registration has failed.
-			harness.Eventually(t, func() error {
+			eventually.NoError(t, func() error {
 				out, err := exec.Command(admin, "clusterList", "-n", names).CombinedOutput()
 				if !bytes.Contains(out, []byte("broker-a")) || !bytes.Contains(out, []byte("broker-b")) {
 					return errors.Join(fmt.Errorf("a broker has not registered:\n%s", out), err)

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -14,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )
@@ -69,31 +68,12 @@ func newKillCheck(t *testing.T, v *killedBroker) *killCheck {
 	}
 	defer admin.Close()
 
-	c.await("the broker is known", func(ctx context.Context) error {
-		_, err := admin.CreateTopic(ctx, killTopic, killQueues, "")
+	// A broker registers shortly after it is ready.
+	eventually.NoError(t, func() error {
+		_, err := admin.CreateTopic(t.Context(), killTopic, killQueues, "")
 		return err
 	})
 	return c
-}
-
-// await repeats f until it succeeds, since a broker registers shortly after it is ready.
-func (c *killCheck) await(what string, f func(context.Context) error) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), harness.Timeout)
-	defer cancel()
-
-	for {
-		err := f(ctx)
-		if err == nil {
-			return
-		}
-
-		select {
-		case <-ctx.Done():
-			c.t.Fatalf("timeout while waiting for: %s: %v", what, err)
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
 }
 
 // messageID packs a message's producer and sequence number.
@@ -178,12 +158,7 @@ func (c *killCheck) load(random *rand.Rand, round int) {
 		}
 	}
 
-	c.await("something is acknowledged", func(context.Context) error {
-		if acks.Load() == 0 {
-			return errors.New("nothing yet")
-		}
-		return nil
-	})
+	eventually.True(c.t, "something is acknowledged", func() bool { return acks.Load() > 0 })
 
 	<-time.After(time.Duration(random.IntN(300_000)) * time.Microsecond)
 	c.v.kill()
@@ -195,8 +170,8 @@ func (c *killCheck) load(random *rand.Rand, round int) {
 }
 
 func (s *sender) open(d driver.Driver) {
-	s.c.await("the broker is known again", func(ctx context.Context) (err error) {
-		s.producer, err = d.NewProducer(ctx, driver.ProducerConfig{
+	eventually.NoError(s.c.t, func() (err error) {
+		s.producer, err = d.NewProducer(s.c.t.Context(), driver.ProducerConfig{
 			Group: "killers", Instance: fmt.Sprintf("k-%d-%d", s.c.run, s.number), Topic: killTopic,
 			MaxInFlight: killWindow, Timeout: 30 * time.Second, Done: s.done,
 		})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/test/internal/harness"
 )
 
@@ -38,7 +39,7 @@ var timedOut = regexp.MustCompile(`Remoting(Timeout|Connect)Exception`)
 // run runs a command and returns its output. It retries after a timeout.
 func (a *mqadmin) run(args ...string) (out string) {
 	a.t.Helper()
-	harness.Eventually(a.t, func() error {
+	eventually.NoError(a.t, func() error {
 		out = a.runOnce(args...)
 		return harness.Expect(!timedOut.MatchString(out), "mqadmin %s:\n%s", args[0], out)
 	})
@@ -59,7 +60,7 @@ func (a *mqadmin) runOnce(args ...string) string {
 func (a *mqadmin) readOutput(command string) (out string) {
 	a.t.Helper()
 	const end = "\x04\n"
-	harness.Eventually(a.t, func() error {
+	eventually.NoError(a.t, func() error {
 		var ended bool
 		out, _, ended = strings.Cut(a.process.Output.String()[a.read:], end)
 		if !ended && a.process.Exited() {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/profiles"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
@@ -115,7 +116,7 @@ func mqadminTranscript(t *testing.T, c profiles.Cluster) {
 // server, dispatch and offset commits take their moment, on the Java broker too.
 func (a *mqadmin) await(word string, args ...string) (out string) {
 	a.t.Helper()
-	harness.Eventually(a.t, func() error {
+	eventually.NoError(a.t, func() error {
 		out = a.run(args...)
 		return harness.Expect(strings.Contains(out, word), "mqadmin %s: lacks %q:\n%s", strings.Join(args, " "), word, out)
 	})

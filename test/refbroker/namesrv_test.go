@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/test/internal/harness"
 )
 
@@ -26,7 +27,7 @@ func TestJavaBrokerOnGoNameServer(t *testing.T) {
 		}
 
 		n.stop(true)
-		harness.Eventually(t, func() error {
+		eventually.NoError(t, func() error {
 			listed := strings.Contains(a.run("clusterList", "-n", ns), n.addr)
 			return harness.Expect(!listed, "the dead broker is still listed (compressedRegister=%v)", compressed)
 		})

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/test/internal/harness"
@@ -131,7 +132,7 @@ func (n *node) command() *exec.Cmd {
 // await polls until missing returns the empty string.
 func (n *node) await(missing func() string) {
 	n.t.Helper()
-	harness.Eventually(n.t, func() error {
+	eventually.NoError(n.t, func() error {
 		what := missing()
 		return harness.Expect(what == "", "%s broker: waited in vain for %s\n%s", n, what, n.process.Output)
 	})

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
 )
@@ -88,7 +89,7 @@ func (n *node) awaitSlave() {
 // minute.
 func (n *node) awaitCopy(master *node) {
 	n.t.Helper()
-	harness.Eventually(n.t, func() error {
+	eventually.NoError(n.t, func() error {
 		if !n.hasTopicsOf(master) {
 			return fmt.Errorf("%s slave lacks topics of its %s master\n%s", n, master, n.process.Output)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/auth"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/controller"
@@ -207,9 +208,9 @@ func TestAccessOfNodes(t *testing.T) {
 	second := startWith(t, g.ReplicaConfig(withACL, hour))
 	first.awaitInSync(2)
 	first.as("node").Send("T", 0, "m", "")
-	eventually(t, "the topic at the slave", func() bool { return second.b.tables.Topics.Get("T") != nil })
+	eventually.True(t, "the topic at the slave", func() bool { return second.b.tables.Topics.Get("T") != nil })
 	first.kill()
-	eventually(t, "another master", func() bool { return second.isMaster() })
+	eventually.True(t, "another master", func() bool { return second.isMaster() })
 	second.as("node").WantBodies([]string{"m"})
 }
 
@@ -232,7 +233,7 @@ func TestQueryWithHashCollision(t *testing.T) {
 			fields("topic", topic, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"), nil).Status
 	}
 
-	eventually(t, "message in the index", func() bool { return query(root, "BB") == protocol.RespSuccess })
+	eventually.True(t, "message in the index", func() bool { return query(root, "BB") == protocol.RespSuccess })
 	if code := query(alice, "Aa"); code != protocol.RespQueryNotFound {
 		t.Errorf("alice gets a message of BB: code %d", code)
 	}

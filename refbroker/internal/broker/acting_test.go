@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/role"
 	"rmqbench/refbroker/internal/store/storetest"
@@ -28,7 +29,7 @@ func TestNameServersLoseMaster(t *testing.T) {
 	}))
 	master.Send("T", 0, "one", "")
 	master.b.tables.Groups.GetOrCreate("reader")
-	eventually(t, "the slave has it all", func() bool {
+	eventually.True(t, "the slave has it all", func() bool {
 		return slave.b.store.MaxOffset("T", 0) == 1 && slave.b.tables.Topics.Get("T") != nil &&
 			slave.b.tables.Groups.Get("reader") != nil
 	})
@@ -36,7 +37,7 @@ func TestNameServersLoseMaster(t *testing.T) {
 		master.b.registrar.NewCommand(protocol.CodeUnregisterBroker)); err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
 	}
-	eventually(t, "the slave acts", func() bool { return slave.b.role.ActingMaster() })
+	eventually.True(t, "the slave acts", func() bool { return slave.b.role.ActingMaster() })
 
 	slave.MustCall(protocol.CodeUpdateConsumerOffset,
 		fields("consumerGroup", "reader", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
@@ -88,14 +89,14 @@ func TestPopActingMaster(t *testing.T) {
 		acting(c)
 		c.ContainerMasters = func() []string { return []string{other.b.Addr()} }
 	}))
-	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
+	eventually.True(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.b.tables.Groups.GetOrCreate("G")
 	master.SendAll("T", "a1", "a2", "b3", "b4")
-	eventually(t, "the slave has it all", func() bool {
+	eventually.True(t, "the slave has it all", func() bool {
 		return slave.b.store.MaxOffset("T", 3) == 1 && slave.b.tables.Topics.Get("T") != nil && slave.b.tables.Groups.Get("G") != nil
 	})
 	master.kill()
-	eventually(t, "the slave acts", func() bool { return slave.b.pop.ReviveLags() != nil })
+	eventually.True(t, "the slave acts", func() bool { return slave.b.pop.ReviveLags() != nil })
 
 	slave.PopAll("G", "T", 4, func(m *protocol.Message, info *protocol.PopInfo) {
 		if m.Body[0] == 'a' {
@@ -140,12 +141,12 @@ func TestPopActingMasterOfOtherTopics(t *testing.T) {
 	master.b.tables.Groups.GetOrCreate("G")
 	master.Send("T", 0, "again", "")
 
-	eventually(t, "the slave has it all", func() bool {
+	eventually.True(t, "the slave has it all", func() bool {
 		return slave.b.store.MaxOffset("T", 0) == 1 && slave.b.tables.Topics.Get("T") != nil && slave.b.tables.Groups.Get("G") != nil
 	})
 
 	master.kill()
-	eventually(t, "the slave acts", func() bool { return slave.b.pop.ReviveLags() != nil })
+	eventually.True(t, "the slave acts", func() bool { return slave.b.pop.ReviveLags() != nil })
 	slave.PopAll("G", "T", 1, func(*protocol.Message, *protocol.PopInfo) {}, "invisibleTime", "1000")
 	if got := third.awaitMessages("%RETRY%G_T", 1); string(got[0].Body) != "again" {
 		t.Errorf("%s comes again", got[0].Body)

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/leaktest"
 	"rmqbench/refbroker/internal/store/storetest"
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) {
 }
 
 // Short names for the most frequent helpers.
-var fields, props, eventually = brokertest.Fields, brokertest.Props, brokertest.Eventually
+var fields, props = brokertest.Fields, brokertest.Props
 
 // peer is a broker and a client that is connected to it.
 type peer struct {
@@ -60,7 +61,7 @@ func startWith(t *testing.T, cfg Config) *peer {
 
 	p := newPeer(t, b)
 	if b.role.ControllerMode() { // Start waits for a role only for a limited time
-		eventually(t, "a role", func() bool { return b.replica.HasRole() && (!b.role.IsMaster() || b.role.Lease().Valid()) })
+		eventually.True(t, "a role", func() bool { return b.replica.HasRole() && (!b.role.IsMaster() || b.role.Lease().Valid()) })
 	}
 	return p
 }
@@ -263,7 +264,7 @@ func TestClosesWhileClientsWait(t *testing.T) {
 		}
 	}
 
-	eventually(t, "clients wait", func() bool { return len(b.server.Conns()) == clients })
+	eventually.True(t, "clients wait", func() bool { return len(b.server.Conns()) == clients })
 	if err := b.Kill(); err != nil {
 		t.Error(err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -93,7 +94,7 @@ func TestMembership(t *testing.T) {
 
 	b.c.Close()
 	a.awaitNotification(t, "g")
-	eventually(t, "b gone", func() bool { return slices.Equal(p.consumers("g"), []string{"a"}) })
+	eventually.True(t, "b gone", func() bool { return slices.Equal(p.consumers("g"), []string{"a"}) })
 
 	cmd := &protocol.Command{Code: protocol.CodeUnregisterClient, Fields: fields("clientID", "a", "consumerGroup", "g")}
 	if resp, err := a.c.Invoke(t.Context(), p.b.Addr(), cmd); err != nil || resp.Status != 0 {
@@ -291,7 +292,9 @@ func TestStrictLocks(t *testing.T) {
 		strict(c)
 	}))
 
-	eventually(t, "the name server to know both", func() bool { return len(master.b.registrar.OtherReplicas(t.Context())) == 1 })
+	eventually.True(t, "the name server to know both", func() bool {
+		return len(master.b.registrar.OtherReplicas(t.Context())) == 1
+	})
 	ask := func(p *peer, code protocol.RequestCode, client string, alone bool) int {
 		var result protocol.LockBatchResult
 		body := protocol.LockBatchBody{
@@ -313,7 +316,7 @@ func TestStrictLocks(t *testing.T) {
 	}
 
 	ask(master, protocol.CodeUnlockBatchMQ, "b", false)
-	eventually(t, "a has the lock", func() bool { return ask(master, protocol.CodeLockBatchMQ, "a", false) == 1 })
+	eventually.True(t, "a has the lock", func() bool { return ask(master, protocol.CodeLockBatchMQ, "a", false) == 1 })
 	if b := ask(slave, protocol.CodeLockBatchMQ, "b", true); b != 0 {
 		t.Error("the slave gives the lock to b too")
 	}
@@ -426,6 +429,6 @@ func TestFiltersOfClients(t *testing.T) {
 	b.c.Close()
 
 	for _, group := range []string{"CLUSTERING", clients.ModelBroadcasting} {
-		eventually(t, "the filter of "+group+" is dead", func() bool { return dead(group) })
+		eventually.True(t, "the filter of "+group+" is dead", func() bool { return dead(group) })
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/protocol"
 )
@@ -28,7 +29,7 @@ func TestCompactedTopic(t *testing.T) {
 	}
 
 	var got []protocol.Message
-	eventually(t, "compaction", func() bool {
+	eventually.True(t, "compaction", func() bool {
 		got = nil
 		for at := int64(0); at < sent; {
 			response := p.Pull(brokertest.PullHeader("reader", "C", 0, at, 0, "*"))

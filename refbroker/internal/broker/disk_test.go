@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
@@ -67,15 +69,13 @@ func TestFullDiskRemark(t *testing.T) {
 
 	p, fsys := startUsed(t)
 	send := func() *protocol.Command { return p.TrySend(brokertest.SendHeader("T", 0, ""), "x") }
-	until := func(code protocol.ResponseCode) *protocol.Command {
+	until := func(code protocol.ResponseCode) (resp *protocol.Command) {
 		t.Helper()
-		for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
-			if resp := send(); resp.Status == code {
-				return resp
-			} else if time.Now().After(deadline) {
-				t.Fatalf("code %d, %s", resp.Status, resp.Remark)
-			}
-		}
+		eventually.True(t, fmt.Sprint("a send gets the code ", code), func() bool {
+			resp = send()
+			return resp.Status == code
+		})
+		return resp
 	}
 
 	until(protocol.RespSuccess)
@@ -127,15 +127,6 @@ func TestManualCleanup(t *testing.T) {
 	t.Parallel()
 
 	p, _ := startUsed(t)
-	eventually := func(what string, is func() bool) {
-		t.Helper()
-		for deadline := time.Now().Add(time.Minute); !is(); time.Sleep(time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatal(what)
-			}
-		}
-	}
-
 	p.Send("Old", 0, "x", "")
 	idle := protocol.TopicGroup{Topic: "Old", Group: "G"}
 	busy := protocol.TopicGroup{Topic: "T", Group: "G"}
@@ -152,7 +143,7 @@ func TestManualCleanup(t *testing.T) {
 	}
 
 	// The commit log is flushed every 10 ms, and only flushed files are deleted.
-	eventually("the log is not deleted", func() bool {
+	eventually.True(t, "the log is not deleted", func() bool {
 		p.MustCall(protocol.CodeDeleteExpiredCommitLog, nil, nil)
 		return p.b.store.Stats().CommitLogMin >= 3*64<<10
 	})

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store"
@@ -27,7 +28,7 @@ func (p *peer) isMaster() bool { return p.b.role.IsMaster() }
 // awaitInSync waits until the broker is master and its SyncStateSet has n replicas.
 func (p *peer) awaitInSync(n int) {
 	p.T.Helper()
-	eventually(p.T, fmt.Sprint(n, " replicas in sync"), func() bool {
+	eventually.True(p.T, fmt.Sprint(n, " replicas in sync"), func() bool {
 		set, _ := p.b.ha.SyncStateSet()
 		return p.isMaster() && len(set) == n
 	})
@@ -61,7 +62,7 @@ func TestFailover(t *testing.T) {
 			fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", fmt.Sprint(sent)), nil)
 		end := old.close
 		if kill {
-			eventually(t, "offset on the slave", func() bool {
+			eventually.True(t, "offset on the slave", func() bool {
 				return next.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0) == int64(sent)
 			})
 			end = old.kill
@@ -70,7 +71,7 @@ func TestFailover(t *testing.T) {
 		began := time.Now()
 		var ending sync.WaitGroup
 		ending.Go(end)
-		eventually(t, "another master", next.isMaster)
+		eventually.True(t, "another master", next.isMaster)
 		took := time.Since(began)
 		ending.Wait()
 		t.Logf("kill=%v: another master after %s", kill, took.Round(time.Millisecond))
@@ -85,7 +86,7 @@ func TestFailover(t *testing.T) {
 		next.Send("T", 0, fmt.Sprint("m", sent), "")
 		sent++
 
-		eventually(t, "the name server knows the new master", func() bool {
+		eventually.True(t, "the name server knows the new master", func() bool {
 			members, err := next.b.registrar.MemberGroup(t.Context(), g.NameServer.Addr().String())
 			return err == nil && members.BrokerAddrs[protocol.MasterID] == next.b.Addr()
 		})
@@ -141,8 +142,8 @@ func TestMasterWithoutADisk(t *testing.T) {
 		t.Error("a message was acknowledged that is not on the disk")
 	}
 
-	eventually(t, "another master", next.isMaster)
-	eventually(t, "the old one follows", func() bool { return !b.role.IsMaster() })
+	eventually.True(t, "another master", next.isMaster)
+	eventually.True(t, "the old one follows", func() bool { return !b.role.IsMaster() })
 	next.WantBodies(brokertest.NumberedBodies(0, 1))
 	next.Send("T", 0, "m1", "")
 	next.awaitInSync(1)
@@ -160,7 +161,7 @@ func TestFence(t *testing.T) {
 		c.AllAckInSyncStateSet = false
 	}))
 
-	eventually(t, "a lease", func() bool {
+	eventually.True(t, "a lease", func() bool {
 		return p.TrySend(brokertest.SendHeader("T", 0, ""), "m0").Status == protocol.RespSuccess
 	})
 
@@ -172,7 +173,7 @@ func TestFence(t *testing.T) {
 	set, epoch := p.b.ha.SyncStateSet()
 	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // a replica that never responds
 
-	eventually(t, "no acknowledgement", func() bool {
+	eventually.True(t, "no acknowledgement", func() bool {
 		code := p.TrySend(brokertest.SendHeader("T", 0, ""), "m").Status
 		if code == protocol.RespServiceNotAvailable {
 			t.Fatal("the master acknowledged alone for as long as its lease went on")
@@ -185,7 +186,7 @@ func TestFence(t *testing.T) {
 	}
 
 	p.b.role.Lease().BeforeHeartbeat(0) // the lease has expired
-	eventually(t, "the fence", func() bool {
+	eventually.True(t, "the fence", func() bool {
 		resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "m")
 		return resp.Status == protocol.RespServiceNotAvailable && strings.Contains(resp.Remark, "lost its controllers")
 	})
@@ -289,7 +290,7 @@ func TestUncleanMarkSurvivesStop(t *testing.T) {
 
 	for _, clean := range []bool{false, true} {
 		p := startWith(t, cfg)
-		eventually(t, "a role", p.isMaster)
+		eventually.True(t, "a role", p.isMaster)
 		if got := p.b.store.StoppedCleanly(); got != clean {
 			t.Errorf("the store counts as complete: %v, want %v", got, clean)
 		}
@@ -313,7 +314,7 @@ func TestNewTopicOutlivesItsMaster(t *testing.T) {
 			old.b.tables.Topics.Ensure("First", 1, protocol.PermRead|protocol.PermWrite, false, 0)
 			next := startWith(t, configs[1])
 			old.awaitInSync(2)
-			eventually(t, "the only copy", func() bool { return next.b.tables.Topics.Get("First") != nil })
+			eventually.True(t, "the only copy", func() bool { return next.b.tables.Topics.Get("First") != nil })
 			c := protocol.NewTopicConfig("New")
 			m := &statictopic.Mapping{HostedQueues: map[int32][]statictopic.Part{11: {{QueueID: 11, BrokerName: old.b.Name()}}}}
 			c.ReadQueueNums = 12
@@ -324,15 +325,15 @@ func TestNewTopicOutlivesItsMaster(t *testing.T) {
 			}
 
 			old.Send("New", 11, "m0", "")
-			eventually(t, "the message on the replica", func() bool { return next.b.store.MaxOffset("New", 11) == 1 })
-			eventually(t, "its topic", func() bool { return next.b.tables.Topics.Get("New") != nil })
+			eventually.True(t, "the message on the replica", func() bool { return next.b.store.MaxOffset("New", 11) == 1 })
+			eventually.True(t, "its topic", func() bool { return next.b.tables.Topics.Get("New") != nil })
 			if !heard { // as if the master had died before it answered
 				next.b.tables.Topics.Remove("New")
 				next.b.tables.Topics.MarkUnresolved("New")
 			}
 
 			old.kill()
-			eventually(t, "another master", next.isMaster)
+			eventually.True(t, "another master", next.isMaster)
 			made := next.b.tables.Topics.Get("New")
 			if made == nil || made.WriteQueueNums != 12 {
 				t.Fatalf("the topic is %+v", made)

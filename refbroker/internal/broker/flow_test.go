@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
@@ -69,7 +70,7 @@ func TestBusyDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	eventually(t, "the disk is busy", p.b.store.IsPageCacheBusy)
+	eventually.True(t, "the disk is busy", p.b.store.IsPageCacheBusy)
 	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "refused"); resp.Status != 2 ||
 		resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
@@ -118,7 +119,7 @@ func TestHangingDiskAndConsumers(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	eventually(t, "the disk is busy", p.b.store.IsPageCacheBusy)
+	eventually.True(t, "the disk is busy", p.b.store.IsPageCacheBusy)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 
@@ -165,13 +166,13 @@ func TestFlowControl(t *testing.T) {
 
 			p, hold, release := startHanging(t, cfg)
 			if tc.busy {
-				eventually(t, "the first message", func() bool {
+				eventually.True(t, "the first message", func() bool {
 					return p.TrySend(brokertest.SendHeader("T", 0, ""), "first").Status == protocol.RespSuccess
 				})
 
 				hold.Store(true)
 				cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: brokertest.SendHeader("T", 0, ""), Body: []byte("hangs")}
-				eventually(t, "the disk is busy", func() bool { // on a busy machine flow control may reject the first ones
+				eventually.True(t, "the disk is busy", func() bool { // on a busy machine flow control may reject the first ones
 					if err := p.Conn.Oneway(p.b.Addr(), cmd); err != nil {
 						t.Fatal(err)
 					}
@@ -180,7 +181,7 @@ func TestFlowControl(t *testing.T) {
 			}
 
 			var got string
-			eventually(t, "a call during which the test does not stall", func() bool {
+			eventually.True(t, "a call during which the test does not stall", func() bool {
 				began := time.Now()
 				got = p.b.writer.FlowControl(&remoting.Request{Conn: &remoting.Conn{}, Arrived: began.Add(-tc.waited)})
 				return time.Since(began) < 5*time.Millisecond

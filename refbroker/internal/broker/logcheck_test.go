@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/controller"
 	"rmqbench/refbroker/internal/task"
@@ -52,7 +53,7 @@ func newOutage(t *testing.T, n int) *outage {
 	}
 
 	for _, p := range o.peers {
-		eventually(t, "the topic on each replica", func() bool { return p.b.tables.Topics.Get("T") != nil })
+		eventually.True(t, "the topic on each replica", func() bool { return p.b.tables.Topics.Get("T") != nil })
 	}
 
 	return o
@@ -76,7 +77,7 @@ func (o *outage) crash(replicas ...int) {
 func (o *outage) crashAll() {
 	for _, p := range o.peers[1:] {
 		p.b.replica.MuteHeartbeats() // no more heartbeats, so that it is not elected; it still replicates
-		eventually(o.T, "a slave is considered dead", func() bool {
+		eventually.True(o.T, "a slave is considered dead", func() bool {
 			p.b.replica.Disconnect()
 			return !slices.ContainsFunc(o.info(p).InSyncReplicas, func(r protocol.ReplicaIdentity) bool {
 				return r.Alive && r.BrokerAddress == p.b.Addr()
@@ -85,7 +86,7 @@ func (o *outage) crashAll() {
 	}
 
 	o.crash(0)
-	eventually(o.T, "no master", func() bool { return o.info(o.peers[1]).MasterBrokerID == nil })
+	eventually.True(o.T, "no master", func() bool { return o.info(o.peers[1]).MasterBrokerID == nil })
 
 	for i := range o.peers[1:] {
 		o.crash(i + 1)
@@ -162,7 +163,7 @@ func (o *outage) restart(i int) *peer {
 	}
 
 	o.peers[i] = newPeer(o.T, b)
-	eventually(o.T, "a role, or a reason to wait", func() bool {
+	eventually.True(o.T, "a role, or a reason to wait", func() bool {
 		// A replica outside the SyncStateSet silently waits for a master. That is the case with a new id, and if
 		// a heartbeat that was in flight during crashAll got another replica elected.
 		return b.replica.HasRole() || len(waits.seen) > 0 || b.store.Stats().DamagedBytes > 0 ||
@@ -175,7 +176,7 @@ func (o *outage) restart(i int) *peer {
 func (o *outage) awaitMaster() *peer {
 	o.T.Helper()
 	var master *peer
-	eventually(o.T, "a master with all replicas in sync", func() bool {
+	eventually.True(o.T, "a master with all replicas in sync", func() bool {
 		for _, p := range o.peers {
 			if set, _ := p.b.ha.SyncStateSet(); p.isMaster() && len(set) == len(o.peers) {
 				master = p
@@ -247,7 +248,7 @@ func TestOutageWithDataLoss(t *testing.T) {
 func TestOutageWithDamagedTail(t *testing.T) {
 	o := newOutage(t, 3)
 	end := o.peers[0].b.store.MaxPhysical()
-	eventually(t, "the slave knows that its whole log is confirmed", func() bool {
+	eventually.True(t, "the slave knows that its whole log is confirmed", func() bool {
 		return o.peers[1].b.store.ConfirmOffset() == end
 	})
 
@@ -257,7 +258,7 @@ func TestOutageWithDamagedTail(t *testing.T) {
 	}
 
 	p := o.restart(1)
-	eventually(t, "the replica is elected, unless it has left the SyncStateSet", func() bool {
+	eventually.True(t, "the replica is elected, unless it has left the SyncStateSet", func() bool {
 		return p.isMaster() || !o.isMember(p)
 	})
 
@@ -335,7 +336,7 @@ func TestReplicaNeverReturns(t *testing.T) {
 
 func (o *outage) awaitFlushMark(p *peer) {
 	_, epoch := p.b.ha.SyncStateSet()
-	eventually(o.T, "the flush mark", func() bool {
+	eventually.True(o.T, "the flush mark", func() bool {
 		text, _ := os.ReadFile(filepath.Join(p.b.cfg.Get().StorePathRootDir, "syncStateSetCheckpoint"))
 		return strings.Contains(string(text), fmt.Sprintf(`"syncStateSetEpoch":%d,`, epoch)) ||
 			strings.Contains(string(text), fmt.Sprintf(`"syncStateSetEpoch":%d}`, epoch))

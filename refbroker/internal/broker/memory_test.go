@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/internal/broker/pull"
@@ -46,7 +47,7 @@ func (p *peer) heldPolls() int {
 func (p *peer) wantReleased() {
 	p.T.Helper()
 	p.Conn.Close()
-	eventually(p.T, "an unused budget", func() bool { return p.b.transport.Budget.Used() == 0 && p.heldPolls() == 0 })
+	eventually.True(p.T, "an unused budget", func() bool { return p.b.transport.Budget.Used() == 0 && p.heldPolls() == 0 })
 }
 
 func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
@@ -66,14 +67,14 @@ func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 			p.Send("T", 0, "m", "")
 			const n = 100
 			abuser, codes := p.flood(1, cmd)
-			eventually(t, "the first poll held", func() bool { return p.heldPolls() == 1 })
+			eventually.True(t, "the first poll held", func() bool { return p.heldPolls() == 1 })
 
 			for range n {
 				abuser.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(*protocol.Command, error) {})
 			}
 
 			conn, _ := abuser.Conn(p.b.Addr())
-			eventually(t, "polls held or rejected", func() bool { return conn.InFlight() < 10 && conn.InFlight() == p.heldPolls() })
+			eventually.True(t, "polls held or rejected", func() bool { return conn.InFlight() < 10 && conn.InFlight() == p.heldPolls() })
 			if used := p.b.transport.Budget.Used(); used > smallBudget/2 || len(codes) > 0 {
 				t.Errorf("%d bytes are used; the first poll got a response: %t", used, len(codes) > 0)
 			}
@@ -93,7 +94,7 @@ func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 	const n = pull.FullQueue + pull.CrowdedQueue
 	_, codes := p.flood(n,
 		&protocol.Command{Code: protocol.CodePullMessage, Header: brokertest.PullHeader("g", "T", 1, 0, time.Hour, "never")})
-	eventually(t, "pulls held or rejected", func() bool { return len(codes)+p.heldPolls() == n })
+	eventually.True(t, "pulls held or rejected", func() bool { return len(codes)+p.heldPolls() == n })
 	held := p.heldPolls()
 	if most := pull.FullQueue + p.b.cfg.Get().PullThreads; held < pull.FullQueue || held > most {
 		t.Fatalf("%d pulls are held, want %d to %d", held, pull.FullQueue, most)
@@ -153,7 +154,7 @@ func TestGroupMembershipCountsAgainstTheBudget(t *testing.T) {
 	p.MustCall(protocol.CodeHeartBeat, nil, &beat)
 	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: strings.Repeat("x", 100_000)})
 	conn := p.b.clients.Registry.ReplyConn("c")
-	eventually(t, "only the groups charged", func() bool { return conn.Unanswered() == 0 && conn.Account().Held() < 1<<20 })
+	eventually.True(t, "only the groups charged", func() bool { return conn.Unanswered() == 0 && conn.Account().Held() < 1<<20 })
 	if held := conn.Account().Held(); held < 1000*clients.MemberCost+100_000 {
 		t.Errorf("the connection is charged %d bytes", held)
 	}

@@ -9,6 +9,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -74,10 +75,10 @@ func TestMetricsCount(t *testing.T) {
 	p.endTransaction(p.sendHalf("orders", "half"), protocol.SysFlagCommit)
 	p.sendHalf("orders", "open")
 	p.Send("later", 0, "body", props(protocol.PropTimerDelaySec, "3600"))
-	eventually(t, "the timer to know its message", func() bool { return p.b.timer.Metrics().Get("later") == 1 })
+	eventually.True(t, "the timer to know its message", func() bool { return p.b.timer.Metrics().Get("later") == 1 })
 	p.Send("soon", 0, "body", props(protocol.PropTimerDelayMs, "300"))
 	p.awaitMessages("soon", 1)
-	eventually(t, "the timer to forget the other one", func() bool { return p.b.timer.Metrics().Get("soon") == 0 })
+	eventually.True(t, "the timer to forget the other one", func() bool { return p.b.timer.Metrics().Get("soon") == 0 })
 	failed := p.PullAll("orders", 0, 6)[0] // they are in the queues
 	p.PullAll("orders", 1, 1)
 	p.sendBack(&failed, "G", -1)
@@ -193,7 +194,7 @@ func TestMetricsOfAnyName(t *testing.T) {
 	in := strconv.FormatInt(time.Now().Add(time.Hour).Truncate(time.Second).UnixMilli(), 10)
 	p.Send(meta.TopicTimer, 0, "body",
 		props(protocol.PropTimerOutMs, in, protocol.PropRealTopic, "\xff", protocol.PropRealQueueID, "0"))
-	eventually(t, "the timer to know its message", func() bool { return p.b.timer.State().QueueBehind == 0 })
+	eventually.True(t, "the timer to know its message", func() bool { return p.b.timer.State().QueueBehind == 0 })
 
 	got := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, name := range []string{

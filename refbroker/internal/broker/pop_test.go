@@ -6,13 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/protocol"
 )
 
 func (p *peer) awaitHeldPops(n int64) {
 	p.T.Helper()
-	eventually(p.T, "pops that wait", func() bool { return p.b.pop.HeldCount() == n })
+	eventually.True(p.T, "pops that wait", func() bool { return p.b.pop.HeldCount() == n })
 }
 
 // withManualRevive configures one revive queue, which only the test processes.
@@ -25,7 +26,7 @@ func withManualRevive(c *Config) {
 // not among them, however long that took.
 func (p *peer) reviveUntil(topic string, n int64) {
 	p.T.Helper()
-	eventually(p.T, fmt.Sprint(n, " messages that come again"), func() bool {
+	eventually.True(p.T, fmt.Sprint(n, " messages that come again"), func() bool {
 		if err := p.b.pop.ReviveNow(0); err != nil {
 			p.T.Error(err)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/protocol"
@@ -173,7 +174,7 @@ func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *brokertest.P
 // awaitHeldPulls waits until the broker holds n pulls.
 func (p *peer) awaitHeldPulls(n int64) {
 	p.T.Helper()
-	eventually(p.T, "pulls held", func() bool { return p.b.pull.HeldCount() == n })
+	eventually.True(p.T, "pulls held", func() bool { return p.b.pull.HeldCount() == n })
 }
 
 // TestLongPoll: a held pull completes when a matching message arrives, and not for other messages.

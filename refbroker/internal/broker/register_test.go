@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/admin"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/peers"
@@ -57,7 +58,7 @@ func TestRegistration(t *testing.T) {
 			if !gaveUp && p.route(n, topic) == nil {
 				t.Errorf("name server %d does not know %s although the broker has responded", i, topic)
 			}
-			eventually(t, "the route of "+topic, func() bool { return p.route(n, topic) != nil })
+			eventually.True(t, "the route of "+topic, func() bool { return p.route(n, topic) != nil })
 		}
 
 		began = time.Now()
@@ -79,7 +80,7 @@ func TestRegistration(t *testing.T) {
 
 	p.close()
 	p = &peer{p.WithConn(p.member().c), p.b}
-	eventually(t, "broker unregistered", func() bool { return p.route(one, "T") == nil && p.route(two, "T") == nil })
+	eventually.True(t, "broker unregistered", func() bool { return p.route(one, "T") == nil && p.route(two, "T") == nil })
 }
 
 // TestZone: clients that want brokers of their zone alone find those. It sets the
@@ -88,7 +89,7 @@ func TestZone(t *testing.T) {
 	t.Setenv("ROCKETMQ_ZONE", "a")
 	names := brokertest.StartNameServer(t)
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
-	eventually(t, "the broker in the routes", func() bool { return p.route(names, protocol.TopicAutoCreate) != nil })
+	eventually.True(t, "the broker in the routes", func() bool { return p.route(names, protocol.TopicAutoCreate) != nil })
 
 	for zone, want := range map[string]int{"a": 1, "b": 0} {
 		resp, err := p.Conn.Invoke(t.Context(), names.Addr().String(), &protocol.Command{
@@ -116,14 +117,14 @@ func TestLateNameServer(t *testing.T) {
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = fmt.Sprintf("%s:%d", own.BindAddress, own.ListenPort) })
 	p.Send("T", 0, "m", "")
 	names := brokertest.StartNameServerAt(t, own.BindAddress, own.ListenPort)
-	eventually(t, "late name server knows the topic", func() bool { return p.route(names, "T") != nil })
+	eventually.True(t, "late name server knows the topic", func() bool { return p.route(names, "T") != nil })
 	if err := names.Close(); err != nil {
 		t.Fatal(err)
 	}
 
 	names = brokertest.StartNameServerAt(t, own.BindAddress, own.ListenPort)
 	began := time.Now()
-	eventually(t, "restarted name server knows the topic", func() bool { return p.route(names, "T") != nil })
+	eventually.True(t, "restarted name server knows the topic", func() bool { return p.route(names, "T") != nil })
 	if d := time.Since(began); d > 25*time.Second { // the periodic registration would take 30
 		t.Errorf("registered after %s", d)
 	}
@@ -140,7 +141,7 @@ func TestOtherNameServers(t *testing.T) {
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "namesrvAddr=%s;%s\n", kept.Addr(), added.Addr()))
 	p.Send("T", 0, "m", "")
 
-	eventually(t, "the name servers of now know the topic", func() bool {
+	eventually.True(t, "the name servers of now know the topic", func() bool {
 		return p.route(kept, "T") != nil && p.route(added, "T") != nil
 	})
 
@@ -171,9 +172,11 @@ func TestNameServersOfAddressServer(t *testing.T) {
 	})
 
 	list.Store(one.Addr().String())
-	eventually(t, "registered with the one that is listed", func() bool { return p.route(one, protocol.TopicAutoCreate) != nil })
+	eventually.True(t, "registered with the one that is listed", func() bool {
+		return p.route(one, protocol.TopicAutoCreate) != nil
+	})
 	list.Store(one.Addr().String() + ";" + two.Addr().String() + "\n")
-	eventually(t, "registered with the next", func() bool { return p.route(two, protocol.TopicAutoCreate) != nil })
+	eventually.True(t, "registered with the next", func() bool { return p.route(two, protocol.TopicAutoCreate) != nil })
 	if got, want := p.b.registrar.Addresses(), []string{one.Addr().String(), two.Addr().String()}; !slices.Equal(got, want) {
 		t.Errorf("registered with %v, want %v", got, want)
 	}
@@ -211,7 +214,7 @@ func TestRegisteredPermission(t *testing.T) {
 	p.Send("T", 0, "m", "")
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerPermission=4\n"))
 
-	eventually(t, "a route with perm 4", func() bool {
+	eventually.True(t, "a route with perm 4", func() bool {
 		got := p.route(names, "T")
 		return len(got) == 1 && got[0].Perm == 4
 	})

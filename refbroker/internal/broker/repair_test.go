@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/exporter/exportertest"
@@ -108,7 +109,7 @@ func (p *peer) wantIntact(want []protocol.Message) {
 	p.T.Helper()
 	var got []protocol.Message
 	var at int64
-	eventually(p.T, "all messages from "+p.b.Addr(), func() bool {
+	eventually.True(p.T, "all messages from "+p.b.Addr(), func() bool {
 		if res := p.Pull(brokertest.PullHeader("reader", "T", 0, at, 0, "*")); len(res.Messages) > 0 {
 			got = append(got, res.Messages...)
 			at = res.Header.NextBeginOffset
@@ -126,7 +127,7 @@ func (p *peer) wantIntact(want []protocol.Message) {
 // awaitDamageMetrics waits until the three metrics of damage have these values.
 func (p *peer) awaitDamageMetrics(damagedBytes, repairedBytes, lostMessages int32) {
 	p.T.Helper()
-	eventually(p.T,
+	eventually.True(p.T,
 		fmt.Sprint(damagedBytes, " damaged bytes, ", repairedBytes, " repaired bytes, ", lostMessages, " lost messages"), func() bool {
 			s := exportertest.Fetch(p.T, p.b.exporter.Addr())
 			return s.Value("rocketmq_storage_damaged_bytes") == float64(damagedBytes) &&
@@ -162,7 +163,7 @@ func TestSafeGroupRepairsMaster(t *testing.T) {
 				sent := o.peers[0].sendNumbered()
 
 				for _, p := range o.peers {
-					eventually(t, "the topic on each replica", func() bool { return p.b.tables.Topics.Get("T") != nil })
+					eventually.True(t, "the topic on each replica", func() bool { return p.b.tables.Topics.Get("T") != nil })
 				}
 
 				stop(o)
@@ -214,7 +215,7 @@ func TestSyncMasterRepairsFromSlave(t *testing.T) {
 			master := startWith(t, masterCfg)
 			slave := startWith(t, slaveCfg)
 			awaitSlave := func() {
-				eventually(t, "the slave follows", func() bool { return master.isMaster() && master.b.ha.Status().InSync == 1 })
+				eventually.True(t, "the slave follows", func() bool { return master.isMaster() && master.b.ha.Status().InSync == 1 })
 			}
 			awaitSlave()
 			sent := master.sendNumbered()
@@ -359,7 +360,7 @@ func TestTwoDamagedMembers(t *testing.T) {
 	o.crash(2)
 	o.peers[0].awaitInSync(2)
 	stored := o.peers[0].sendNumbered()
-	eventually(t, "the topic on the slave", func() bool { return o.peers[1].b.tables.Topics.Get("T") != nil })
+	eventually.True(t, "the topic on the slave", func() bool { return o.peers[1].b.tables.Topics.Get("T") != nil })
 	o.crash(1, 0)
 
 	for i := range 2 {
@@ -410,5 +411,5 @@ func TestOffsetsWaitForTheReplicas(t *testing.T) {
 
 	o.restart(1)
 	o.restart(2)
-	eventually(t, "the offset is saved", isSaved)
+	eventually.True(t, "the offset is saved", isSaved)
 }

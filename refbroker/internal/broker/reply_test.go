@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -142,7 +143,7 @@ func TestReplyFailures(t *testing.T) {
 	renamed.heartbeat("other", "P")
 	gone := p.requester("gone", 0, "P")
 	gone.c.Close()
-	eventually(t, "its connection is gone", func() bool { return p.b.clients.Registry.ReplyConn("gone") == nil })
+	eventually.True(t, "its connection is gone", func() bool { return p.b.clients.Registry.ReplyConn("gone") == nil })
 
 	large := make([]byte, p.b.cfg.Get().MaxMessageSize+1)
 	for _, tc := range []struct {

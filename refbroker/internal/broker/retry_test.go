@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/admin"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -218,7 +219,7 @@ func TestDelayAcrossRestart(t *testing.T) {
 	p.Send("T", 0, "before", props("DELAY", "1"))
 	p.PullAll("T", 0, 1)
 	p.Send("T", 0, "waits", props("DELAY", "2"))
-	eventually(t, "message scheduled", func() bool { return p.b.store.MaxOffset(protocol.TopicSchedule, 1) == 1 })
+	eventually.True(t, "message scheduled", func() bool { return p.b.store.MaxOffset(protocol.TopicSchedule, 1) == 1 })
 	p.close()
 
 	p = startWith(t, cfg)

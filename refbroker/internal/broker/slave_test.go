@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
@@ -38,7 +39,7 @@ func TestSlave(t *testing.T) {
 		c.SlaveSyncInterval = 20
 	}))
 
-	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
+	eventually.True(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 
 	for _, body := range []string{"one", "two", "three"} {
 		master.Send("T", 1, body, "")
@@ -48,13 +49,13 @@ func TestSlave(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	eventually(t, "a static topic on the slave", func() bool {
+	eventually.True(t, "a static topic on the slave", func() bool {
 		static := slave.b.tables.Topics.Get("Static")
 		return static != nil && static.Mapping != nil
 	})
 
 	master.PullAll("T", 1, 3)
-	eventually(t, "messages from the master", func() bool {
+	eventually.True(t, "messages from the master", func() bool {
 		records, next, err := slave.b.replica.FetchCompacted("T", 1, 1)
 		size, _ := protocol.RecordSize(records)
 		return err == nil && next == 3 && len(records) > size && size > 0
@@ -70,13 +71,13 @@ func TestSlave(t *testing.T) {
 	master.MustCall(protocol.CodeUpdateConsumerOffset,
 		fields("consumerGroup", "reader", "topic", "T2", "queueId", "0", "commitOffset", "1"), nil)
 
-	eventually(t, "offsets on the slave", func() bool {
+	eventually.True(t, "offsets on the slave", func() bool {
 		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "reader"}, 1) == 2 &&
 			slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T2", Group: "reader"}, 0) == 1
 	})
 
 	master.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T2"), nil)
-	eventually(t, "no offset of a deleted topic on the slave", func() bool {
+	eventually.True(t, "no offset of a deleted topic on the slave", func() bool {
 		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T2", Group: "reader"}, 0) == -1
 	})
 
@@ -87,7 +88,7 @@ func TestSlave(t *testing.T) {
 		t.Error("who is master?")
 	}
 
-	eventually(t, "a consumer that is ahead of the slave is sent to the master", func() bool {
+	eventually.True(t, "a consumer that is ahead of the slave is sent to the master", func() bool {
 		return slave.Pull(brokertest.PullHeader("reader", "T", 1, 9, 0, "*")).Code == protocol.RespPullRetryImmediately
 	})
 
@@ -116,7 +117,7 @@ func (p *peer) bytesInMemory() int {
 // none in queue 2.
 func (p *peer) checkNoOffsetCorrection() {
 	p.T.Helper()
-	eventually(p.T, "the master's end", func() bool { return !p.b.role.MasterReachable() })
+	eventually.True(p.T, "the master's end", func() bool { return !p.b.role.MasterReachable() })
 
 	for _, row := range []struct {
 		queue    int32
@@ -154,7 +155,7 @@ func TestSlaveDeletesOrphanQueues(t *testing.T) {
 		c.SlaveSyncInterval = 20
 	}))
 
-	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
+	eventually.True(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.Send("T", 0, "stays", "")
 	master.Send("T", 0, "later", props("DELAY", "18"))
 	m := &protocol.Message{Topic: "Gone", Body: []byte("m"), BornHost: master.b.store.Host(), StoreHost: master.b.store.Host()}
@@ -162,8 +163,8 @@ func TestSlaveDeletesOrphanQueues(t *testing.T) {
 		t.Fatal(res.Status)
 	}
 
-	eventually(t, "the queue of the record", func() bool { return master.b.store.MaxOffset("Gone", 0) == 1 })
-	eventually(t, "all but the forgotten topic", func() bool {
+	eventually.True(t, "the queue of the record", func() bool { return master.b.store.MaxOffset("Gone", 0) == 1 })
+	eventually.True(t, "all but the forgotten topic", func() bool {
 		return slave.b.store.Stats().Dispatched == master.b.store.MaxPhysical() &&
 			slices.Equal(slave.b.store.Topics(), []string{protocol.TopicSchedule, "T"})
 	})
@@ -185,14 +186,14 @@ func TestMasterWithoutItsStore(t *testing.T) {
 		brokertest.AsSlave(c)
 		c.SlaveSyncInterval = 20
 	}))
-	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
+	eventually.True(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.Send("T", 0, "m", "")
 	master.MustCall(protocol.CodeUpdateConsumerOffset,
 		fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
 	offset := func() int64 {
 		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0)
 	}
-	eventually(t, "everything on the slave", func() bool { return offset() == 1 && slave.b.store.MaxOffset("T", 0) == 1 })
+	eventually.True(t, "everything on the slave", func() bool { return offset() == 1 && slave.b.store.MaxOffset("T", 0) == 1 })
 	master.close()
 
 	if err := os.RemoveAll(cfg.ConfigDir()); err != nil {
@@ -209,7 +210,7 @@ func TestMasterWithoutItsStore(t *testing.T) {
 	startWith(t, cfg)
 	for range 2 { // between two attempts to copy the log, the slave would copy the tables
 		began := time.Now().UnixMilli()
-		eventually(t, "the slave has told the master where its log ends", func() bool {
+		eventually.True(t, "the slave has told the master where its log ends", func() bool {
 			return slave.b.ha.Status().Client.LastWrite > began
 		})
 	}
@@ -269,7 +270,7 @@ func TestLeavingMaster(t *testing.T) {
 	p.awaitInSync(2)
 	p.Send("T", 0, "m", "")
 	end := p.b.store.MaxPhysical()
-	eventually(t, "the message on a replica", func() bool { return other.b.store.MaxPhysical() >= end })
+	eventually.True(t, "the message on a replica", func() bool { return other.b.store.MaxPhysical() >= end })
 	set, epoch := p.b.ha.SyncStateSet()
 	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // a replica that is already master, and no longer replicates
 	p.b.role.BeginHandover()
@@ -323,7 +324,7 @@ func TestSendBackHoldsNoWorker(t *testing.T) {
 		t.Fatal(resp, err)
 	}
 
-	eventually(t, "both that were sent back", func() bool { return p.b.store.MaxOffset(protocol.TopicSchedule, 2) == 2 })
+	eventually.True(t, "both that were sent back", func() bool { return p.b.store.MaxOffset(protocol.TopicSchedule, 2) == 2 })
 }
 
 // TestSecondMaster: a broker does not start as a second master of a name, until the first
@@ -333,7 +334,7 @@ func TestSecondMaster(t *testing.T) {
 
 	names := brokertest.StartNameServer(t)
 	first := startPeer(t, brokertest.WithNameServer(names, func(*Config) {}))
-	eventually(t, "the name server knows it", func() bool { return first.b.Known(t.Context()) })
+	eventually.True(t, "the name server knows it", func() bool { return first.b.Known(t.Context()) })
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.NamesrvAddr = names.Addr().String()
 	second, err := New(cfg, brokertest.Log(t))
@@ -357,7 +358,7 @@ func TestSlaveOfAnotherCluster(t *testing.T) {
 
 	names := brokertest.StartNameServer(t)
 	master := startPeer(t, brokertest.WithNameServer(names, brokertest.OwnAddress(t)))
-	eventually(t, "the name server knows it", func() bool { return master.b.Known(t.Context()) })
+	eventually.True(t, "the name server knows it", func() bool { return master.b.Known(t.Context()) })
 	cfg := brokertest.Config(storetest.TempDir(t))
 	brokertest.AsSlave(&cfg)
 	cfg.NamesrvAddr = names.Addr().String()
@@ -390,7 +391,7 @@ func TestManyTopics(t *testing.T) {
 	many := brokertest.NumberedTopics(0, meta.PageSize)
 	master.b.tables.Topics.Update(slices.Collect(maps.Values(many))...)
 
-	eventually(t, "all topics on the slave", func() bool {
+	eventually.True(t, "all topics on the slave", func() bool {
 		known := slave.b.tables.Topics.Names()
 		maps.DeleteFunc(many, func(name string, _ protocol.TopicConfig) bool { return known[name] })
 		return len(many) == 0
@@ -450,6 +451,6 @@ func TestSetShrinksDuringSend(t *testing.T) {
 		}
 	})
 
-	brokertest.Eventually(t, "the message is appended", func() bool { return p.b.store.MaxPhysical() > before })
+	eventually.True(t, "the message is appended", func() bool { return p.b.store.MaxPhysical() > before })
 	p.b.ha.SetSyncStateSet(set, epoch+2)
 }

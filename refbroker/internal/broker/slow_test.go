@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
@@ -50,14 +51,14 @@ func TestActingMaster(t *testing.T) {
 		brokertest.AsSlave(c)
 		acting(c)
 	}))
-	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
+	eventually.True(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 
 	due := time.Now().Add(15 * time.Second)
 	master.Send("Only", 0, "of a topic that no other broker has", props("DELAY", "1"))
 	master.Send("T", 0, "delayed", props("DELAY", "1"))
 	master.Send("T", 0, "timed", props("TIMER_DELIVER_MS", number(due.UnixMilli())))
 	master.Send("T", 0, "half", props("TRAN_MSG", "true", "PGROUP", "P", "UNIQ_KEY", protocol.NewUniqKey()))
-	eventually(t, "the slave has it all", func() bool {
+	eventually.True(t, "the slave has it all", func() bool {
 		return slave.b.store.MaxPhysical() == master.b.store.MaxPhysical() && slave.b.tables.Topics.Get("T") != nil &&
 			slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
 	})
@@ -71,7 +72,7 @@ func TestActingMaster(t *testing.T) {
 
 	want := []string{"first", "delayed", "timed"}
 	var got []string
-	eventually(t, fmt.Sprint(want, " on the other broker"), func() bool {
+	eventually.True(t, fmt.Sprint(want, " on the other broker"), func() bool {
 		got = nil
 		for q := range int32(4) {
 			for _, m := range other.Pull(brokertest.PullHeader("reader", "T", q, 0, 0, "*")).Messages {
@@ -85,10 +86,12 @@ func TestActingMaster(t *testing.T) {
 			t.Errorf("%q came %d times: %q", body, n, got)
 		}
 	}
-	eventually(t, "a topic that only the master had, on the other broker", func() bool {
+	eventually.True(t, "a topic that only the master had, on the other broker", func() bool {
 		return slices.ContainsFunc([]int32{0, 1, 2, 3}, func(q int32) bool { return other.b.store.MaxOffset("Only", q) == 1 })
 	})
-	eventually(t, "the half message on the other broker", func() bool { return other.b.store.MaxOffset(protocol.TopicHalf, 0) >= 1 })
+	eventually.True(t, "the half message on the other broker", func() bool {
+		return other.b.store.MaxOffset(protocol.TopicHalf, 0) >= 1
+	})
 	if resp := slave.TrySend(brokertest.SendHeader("T", 0, ""), "m"); resp.Status != protocol.RespServiceNotAvailable {
 		t.Errorf("a send to the acting slave: code %d %s", resp.Status, resp.Remark)
 	}
@@ -98,7 +101,7 @@ func TestActingMaster(t *testing.T) {
 	}
 
 	master = startWith(t, cfg)
-	eventually(t, "the slave follows again", func() bool {
+	eventually.True(t, "the slave follows again", func() bool {
 		minID, _ := slave.b.role.MemberGroup()
 		return master.b.ha.Status().InSync == 1 && minID == protocol.MasterID
 	})
@@ -131,17 +134,17 @@ func TestDelayedMessagesAcrossFailover(t *testing.T) {
 
 	send("early", "1", time.Second)
 	want := []string{"delayed early", "delayed late", "timed early", "timed late"}
-	eventually(t, "the early ones", func() bool { return master.b.store.MaxOffset("T", 0) == 2 })
+	eventually.True(t, "the early ones", func() bool { return master.b.store.MaxOffset("T", 0) == 2 })
 
-	eventually(t, "the slave knows that", func() bool {
+	eventually.True(t, "the slave knows that", func() bool {
 		next, _ := slave.b.delay.Progress(0)
 		return next == 1 && slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
 	})
 
 	send("late", "2", 8*time.Second)
 	master.kill()
-	eventually(t, "another master", slave.isMaster)
-	eventually(t, "the late ones", func() bool { return slave.b.store.MaxOffset("T", 0) >= 4 })
+	eventually.True(t, "another master", slave.isMaster)
+	eventually.True(t, "the late ones", func() bool { return slave.b.store.MaxOffset("T", 0) >= 4 })
 	time.Sleep(100 * time.Millisecond) // time for duplicates to arrive
 
 	var got []string
@@ -178,7 +181,9 @@ func TestBlackHoleNameServer(t *testing.T) {
 		t.Errorf("started after %s", d)
 	}
 
-	eventually(t, "the good name server knows the broker", func() bool { return p.route(good, protocol.TopicAutoCreate) != nil })
+	eventually.True(t, "the good name server knows the broker", func() bool {
+		return p.route(good, protocol.TopicAutoCreate) != nil
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second) // a second for each group would be 100
 	defer cancel()
 
@@ -223,7 +228,7 @@ func TestDeliveryWaitsForReplicas(t *testing.T) {
 	set, epoch := master.b.ha.SyncStateSet()
 	master.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // a replica that never responds
 	before := master.b.store.MaxPhysical()
-	eventually(t, "a delivery", func() bool { return master.b.store.MaxPhysical() > before })
+	eventually.True(t, "a delivery", func() bool { return master.b.store.MaxPhysical() > before })
 
 	for end := time.Now().Add(100 * time.Millisecond); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if next, _ := master.b.delay.Progress(1); next != 0 {
@@ -232,7 +237,7 @@ func TestDeliveryWaitsForReplicas(t *testing.T) {
 	}
 
 	master.b.ha.SetSyncStateSet(set, epoch+2)
-	eventually(t, "the end of the delivery", func() bool {
+	eventually.True(t, "the end of the delivery", func() bool {
 		next, _ := master.b.delay.Progress(1)
 		return next == 1
 	})
@@ -254,12 +259,12 @@ func TestLostConfigWithAbsentReplica(t *testing.T) {
 	}
 
 	master := o.restart(0)
-	eventually(t, "a master", master.isMaster)
+	eventually.True(t, "a master", master.isMaster)
 	master.close()
 	master = o.restart(0)
-	eventually(t, "a master", master.isMaster)
+	eventually.True(t, "a master", master.isMaster)
 	slave := o.restart(1)
-	eventually(t, "a complete table", func() bool { return !master.b.tables.Topics.IsLost() })
+	eventually.True(t, "a complete table", func() bool { return !master.b.tables.Topics.IsLost() })
 	if master.b.tables.Topics.Get("Empty") == nil || slave.b.tables.Topics.Get("Empty") == nil {
 		t.Error("the topic is lost")
 	}
@@ -330,7 +335,7 @@ func TestStartOnFullDiskAfterRepair(t *testing.T) {
 
 	p = newPeer(t, b)
 	hasRoom.Store(true)
-	eventually(t, "the broker is the master", p.isMaster)
+	eventually.True(t, "the broker is the master", p.isMaster)
 	if got := p.PullAll("T", 1, 1); string(got[0].Body) != "intact" {
 		t.Errorf("queue 1 has %q", got[0].Body)
 	}

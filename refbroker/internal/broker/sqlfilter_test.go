@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/internal/filter"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -199,7 +200,7 @@ func TestBitMapsOfPulls(t *testing.T) {
 	p.heartbeat(p.Conn, "c", "even", "CLUSTERING", sqlSub("T", "n IN ('0', '2')", 5))
 	p.heartbeat(p.Conn, "c", "odd", "CLUSTERING", sqlSub("T", "n IN ('1', '3')", 5))
 	born := max(p.b.tables.Filters.Get("T", "even").BornTime, p.b.tables.Filters.Get("T", "odd").BornTime)
-	eventually(t, "a later millisecond", func() bool { return time.Now().UnixMilli() > born+1 })
+	eventually.True(t, "a later millisecond", func() bool { return time.Now().UnixMilli() > born+1 })
 	p.sendNumbers("T", 4)
 
 	for group, want := range map[string][]string{"even": {"m0", "m2"}, "odd": {"m1", "m3"}} {

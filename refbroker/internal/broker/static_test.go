@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
@@ -211,7 +212,7 @@ func TestUnresponsivePartOwner(t *testing.T) {
 	for _, code := range []protocol.RequestCode{
 		protocol.CodePullMessage, protocol.CodeQueryConsumerOffset, protocol.CodeGetMinOffset,
 	} {
-		eventually(t, fmt.Sprintf("request %d while another one waits", code), func() bool {
+		eventually.True(t, fmt.Sprintf("request %d while another one waits", code), func() bool {
 			b.b.routes.CacheMaster("broker-a", addr.String(), time.Now().Add(time.Hour))
 			response := make(chan protocol.ResponseCode, 1)
 			go func() { response <- b.Call(code, about("T"), nil).Status }()
@@ -246,7 +247,7 @@ func TestQueuesOfStaticTopic(t *testing.T) {
 		&protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "pops", Mode: meta.ModePop, PopShareQueueNum: -1})
 
 	for group, want := range map[string]string{"pulls": statictopic.LogicalBroker, "pops": "broker-a"} {
-		eventually(t, "queues of "+want, func() bool {
+		eventually.True(t, "queues of "+want, func() bool {
 			resp := a.MustCall(protocol.CodeQueryAssignment, nil, &protocol.QueryAssignmentBody{
 				Topic: "T", ConsumerGroup: group, ClientID: "c", StrategyName: "AVG", MessageModel: clients.ModelBroadcasting,
 			})
@@ -386,7 +387,7 @@ func TestSendsWhileQueueMoves(t *testing.T) {
 		})
 	}
 
-	eventually(t, "some messages", func() bool { return acked.Load() > 100 })
+	eventually.True(t, "some messages", func() bool { return acked.Load() > 100 })
 	s.planMove()
 	next := s.brokers["broker-a"]
 	old, err := a.b.tables.Topics.SetMapping(next.TopicConfig, next.MappingDetail, false)

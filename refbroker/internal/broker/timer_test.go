@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
@@ -17,7 +18,7 @@ func withFineTimer(c *Config) { c.TimerPrecisionMs = 100 }
 // awaitMessages waits for n messages in queue 0 of a topic.
 func (p *peer) awaitMessages(topic string, n int) []protocol.Message {
 	p.T.Helper()
-	eventually(p.T, "delivery of "+strconv.Itoa(n)+" messages to "+topic, func() bool {
+	eventually.True(p.T, "delivery of "+strconv.Itoa(n)+" messages to "+topic, func() bool {
 		return p.b.store.MaxOffset(topic, 0) >= int64(n)
 	})
 	return p.PullAll(topic, 0, n)
@@ -75,7 +76,7 @@ func TestTimer(t *testing.T) {
 		t.Errorf("the last came after %v already", took)
 	}
 
-	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
+	eventually.True(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
 }
 
 // TestTimerRejections checks the responses to messages that the timer does not take.
@@ -122,12 +123,12 @@ func TestTimerRejections(t *testing.T) {
 	at := strconv.FormatInt((time.Now().UnixMilli()+50_000)/100*100, 10)
 	for n := int64(1); n <= 5; n++ { // the fourth and the fifth may be rejected, by chance
 		p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
-		eventually(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
+		eventually.True(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	}
 
 	for p.b.timer.State().Waiting < 4 {
 		p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
-		eventually(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
+		eventually.True(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	}
 
 	resp = p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
@@ -166,7 +167,7 @@ func TestRecall(t *testing.T) {
 		t.Errorf("delivered %q and %q", ms[0].Body, ms[1].Body)
 	}
 
-	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
+	eventually.True(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
 }
 
 // TestRecallRejections checks the responses to requests that recall nothing.
@@ -231,7 +232,7 @@ func TestTimerRestart(t *testing.T) {
 		t.Errorf("got %q, %q", ms[0].Body, ms[1].Body)
 	}
 
-	eventually(t, "nothing to wait", func() bool { return q.b.timer.State().Waiting == 0 })
+	eventually.True(t, "nothing to wait", func() bool { return q.b.timer.State().Waiting == 0 })
 	if n := q.b.store.MaxOffset("T", 0); n != 2 {
 		t.Errorf("%d messages were delivered", n)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/pop"
@@ -92,7 +93,7 @@ func TestTransaction(t *testing.T) {
 	}
 
 	var ends string
-	eventually(t, "records of both ends", func() bool {
+	eventually.True(t, "records of both ends", func() bool {
 		ends = ""
 		for _, m := range p.PullAll(protocol.TopicOpHalf, 0, int(max(p.b.store.MaxOffset(protocol.TopicOpHalf, 0), 1))) {
 			if tag, _ := protocol.Property(m.Properties, protocol.PropTags); tag == txn.OpTag {
@@ -146,7 +147,7 @@ func TestEndTwiceAtOnce(t *testing.T) {
 	h := p.sendHalf("T", "once", protocol.PropWait, "false")
 	first := make(chan protocol.ResponseCode, 1)
 	go func() { first <- p.endTransaction(h, protocol.SysFlagCommit).Status }()
-	eventually(t, "the commit", func() bool { return p.b.store.MaxOffset("T", 0) == 1 })
+	eventually.True(t, "the commit", func() bool { return p.b.store.MaxOffset("T", 0) == 1 })
 	if again, code := p.endTransaction(h, protocol.SysFlagCommit).Status, <-first; again != 0 || code != 0 {
 		t.Errorf("codes %d and %d", code, again)
 	}
@@ -192,8 +193,8 @@ func TestCheckDuringCommits(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	eventually(t, "the commits", func() bool { return p.b.store.MaxOffset("T", 0) == 2 })
-	eventually(t, "a copy of the open one", func() bool {
+	eventually.True(t, "the commits", func() bool { return p.b.store.MaxOffset("T", 0) == 2 })
+	eventually.True(t, "a copy of the open one", func() bool {
 		p.b.txn.CheckNow(t.Context().Done())
 		return p.b.store.MaxOffset(protocol.TopicHalf, 0) > 3
 	})
@@ -252,7 +253,7 @@ func TestFewerQueues(t *testing.T) {
 	h := p.Send("T", 3, "committed", props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P"))
 	p.endTransaction(h, protocol.SysFlagCommit)
 
-	eventually(t, "all three messages", func() bool {
+	eventually.True(t, "all three messages", func() bool {
 		return p.b.store.MaxOffset("T", 1)+p.b.store.MaxOffset("T", 3) == 3
 	})
 
@@ -373,7 +374,7 @@ func (p *peer) checkTransactions() {
 // checkUntilDiscarded checks until n half messages have been discarded, and returns them.
 func (p *peer) checkUntilDiscarded(n int) []protocol.Message {
 	p.T.Helper()
-	eventually(p.T, "the last check", func() bool {
+	eventually.True(p.T, "the last check", func() bool {
 		p.checkTransactions()
 		return p.b.store.MaxOffset(protocol.TopicMaxChecks, 0) >= int64(n)
 	})
@@ -400,7 +401,7 @@ func TestTransactionCheck(t *testing.T) {
 	}
 
 	p.checkTransactions()
-	eventually(t, "the end of two transactions", func() bool { return p.b.txn.Counts.Get("T") == 1 })
+	eventually.True(t, "the end of two transactions", func() bool { return p.b.txn.Counts.Get("T") == 1 })
 	given := p.checkUntilDiscarded(1)[0]
 	times, _ := protocol.Property(given.Properties, protocol.PropTransactionChecks)
 	if string(given.Body) != "never knows" || times != "4" {
@@ -411,7 +412,7 @@ func TestTransactionCheck(t *testing.T) {
 	}
 
 	counts := map[string]int{}
-	eventually(t, "all responses", func() bool {
+	eventually.True(t, "all responses", func() bool {
 		select {
 		case body := <-asked:
 			counts[body]++
@@ -495,7 +496,7 @@ func TestNoRoomForChecks(t *testing.T) {
 func (p *peer) checkUntilSettled() {
 	p.T.Helper()
 	for _, topic := range []string{protocol.TopicHalf, protocol.TopicOpHalf} {
-		eventually(p.T, "the check to get through "+topic, func() bool {
+		eventually.True(p.T, "the check to get through "+topic, func() bool {
 			p.checkTransactions()
 			return p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: topic, Group: txn.SystemGroup}, 0) == p.b.store.MaxOffset(topic, 0)
 		})
@@ -543,7 +544,7 @@ func TestTransactionsAfterKill(t *testing.T) {
 	p.sendHalf("T", "open", protocol.PropUniqKey, "twice") // a different message with the same key
 	p.awaitMessages("T", 1)
 	var image Config
-	eventually(t, "a copy of the store", func() bool {
+	eventually.True(t, "a copy of the store", func() bool {
 		image = brokertest.Config(storetest.TempDir(t))
 		err := os.CopyFS(image.StorePathRootDir, os.DirFS(cfg.StorePathRootDir))
 		if err != nil && !errors.Is(err, os.ErrNotExist) { // a temporary file has been renamed meanwhile

@@ -19,6 +19,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/leaktest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
@@ -33,16 +34,6 @@ func TestMain(m *testing.M) {
 
 // testTimeout bounds waits for what has to happen, on a machine that may be busy.
 const testTimeout = 60 * time.Second
-
-// await waits until f holds.
-func await(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(testTimeout); !f(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
-		}
-	}
-}
 
 // newController makes a controller with long timeouts, so that it does not ignore others
 // that are only busy.
@@ -205,7 +196,7 @@ func (g *testGroup) stop(i int) {
 // leader waits for a leader and returns its number.
 func (g *testGroup) leader() (leader int) {
 	g.t.Helper()
-	await(g.t, "a leader", func() bool {
+	eventually.True(g.t, "a leader", func() bool {
 		for i, n := range g.nodes {
 			if n != nil && n.leading() != nil {
 				leader = i
@@ -239,7 +230,7 @@ func (g *testGroup) invoke(
 	}
 
 	var resp *protocol.Command
-	await(g.t, fmt.Sprintf("response to %d", code), func() bool {
+	eventually.True(g.t, fmt.Sprintf("response to %d", code), func() bool {
 		var err error
 		resp, err = g.client.Invoke(context.Background(), g.addr(g.leader()), cmd)
 		return err == nil && resp.Status != protocol.RespControllerNotLeader
@@ -321,7 +312,7 @@ func (g *testGroup) broker(id, offset int64) *fakeBroker {
 		}
 	})
 
-	await(g.t, "heartbeats", func() bool {
+	eventually.True(g.t, "heartbeats", func() bool {
 		return g.nodes[g.leader()].live.isAlive(identity{"c", "b", id, b.addr})
 	})
 	return b
@@ -386,7 +377,7 @@ func (g *testGroup) elect(id int64) (m protocol.MasterInfo, code protocol.Respon
 // sync makes the replicas of broker name b be in sync.
 func (g *testGroup) sync(ids ...int64) {
 	g.t.Helper()
-	await(g.t, fmt.Sprintf("%v in sync", ids), func() bool {
+	eventually.True(g.t, fmt.Sprintf("%v in sync", ids), func() bool {
 		var info protocol.GetReplicaInfoResponseHeader
 		var set protocol.SyncStateSet
 		g.invoke(protocol.CodeControllerGetReplicaInfo, &protocol.GetReplicaInfoRequestHeader{BrokerName: "b"}, nil, &info, &set)
@@ -416,7 +407,7 @@ func TestDeadMemberStays(t *testing.T) {
 	g.elect(1)
 	g.sync(1, 2, 3)
 	dead.kill()
-	await(t, "the end of a broker", func() bool { return !g.nodes[0].live.isAlive(identity{"c", "b", 3, dead.addr}) })
+	eventually.True(t, "the end of a broker", func() bool { return !g.nodes[0].live.isAlive(identity{"c", "b", 3, dead.addr}) })
 	g.sync(1, 3)
 }
 
@@ -478,7 +469,7 @@ func TestFailover(t *testing.T) {
 			}
 
 			another := func() bool { return len(g.log.find("controller leads")) > 1 } // leader, after a stall of half a second
-			await(t, "events in the log", func() bool {
+			eventually.True(t, "events in the log", func() bool {
 				// two elections, two living replicas at least
 				return another() || (len(g.log.find(logChanged)) >= 4 && len(g.log.find(logNotified)) == 2)
 			})
@@ -523,7 +514,7 @@ func TestLeaderAndMasterDie(t *testing.T) {
 	t.Logf("another master after %s", time.Since(began))
 	g.start(dead)
 
-	await(t, "the controller that came back to know all", func() bool {
+	eventually.True(t, "the controller that came back to know all", func() bool {
 		s := g.nodes[dead].consensus.Load().fsm.get("b")
 		return s != nil && s.Master == 2
 	})
@@ -591,7 +582,7 @@ func TestMasterComesBack(t *testing.T) {
 	two := g.broker(2, 50)
 	g.elect(1)
 	one.kill() // alone in sync
-	await(t, "no master", func() bool { return len(g.log.find("no master elected")) == 1 })
+	eventually.True(t, "no master", func() bool { return len(g.log.find("no master elected")) == 1 })
 	if _, code := g.elect(2); code != protocol.RespControllerElectMasterFailed {
 		t.Errorf("who lacks messages asks: %d", code)
 	}
@@ -617,7 +608,7 @@ func TestUncleanAtRunTime(t *testing.T) {
 	two := g.broker(2, 50)
 	g.elect(1)
 	one.kill()
-	await(t, "no master", func() bool { return len(g.log.find("no master elected")) == 1 })
+	eventually.True(t, "no master", func() bool { return len(g.log.find("no master elected")) == 1 })
 	resp, err := g.client.Invoke(t.Context(), g.addr(0),
 		&protocol.Command{Code: protocol.CodeUpdateControllerConfig, Body: []byte("enableElectUncleanMaster=true\n")})
 	if err != nil || resp.Status != 0 {
@@ -649,13 +640,13 @@ func TestNotLeader(t *testing.T) {
 			cmd.Body = []byte(`{"syncStateSet":[1],"syncStateSetEpoch":1}`)
 		}
 
-		await(t, fmt.Sprintf("%d to be rejected by a follower", code), func() bool { // leadership may change at any time
+		eventually.True(t, fmt.Sprintf("%d to be rejected by a follower", code), func() bool { // leadership may change at any time
 			resp, err := g.client.Invoke(t.Context(), g.addr((g.leader()+1)%3), cmd)
 			return err == nil && resp.Status == protocol.RespControllerNotLeader
 		})
 	}
 
-	await(t, "all to know the leader", func() bool {
+	eventually.True(t, "all to know the leader", func() bool {
 		leader := g.leader()
 		resp, err := g.client.Invoke(t.Context(), g.addr((leader+1)%3), &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo})
 		if err != nil {

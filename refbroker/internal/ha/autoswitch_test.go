@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/store"
 )
 
@@ -93,7 +94,7 @@ func (c *controller) elect(t *testing.T, epoch int32, master *replica, slaves ..
 
 func (c *controller) waitFor(t *testing.T, ids ...int64) {
 	t.Helper()
-	eventually(t, "the SyncStateSet is as expected", func() bool { return slices.Equal(c.set(), ids) })
+	eventually.True(t, "the SyncStateSet is as expected", func() bool { return slices.Equal(c.set(), ids) })
 }
 
 func allAck(c *Config) { c.AllAckInSyncStateSet = true }
@@ -227,7 +228,7 @@ func TestControllerDoesNotRespond(t *testing.T) {
 	c.mu.Unlock()
 
 	b.follow(1, a)
-	eventually(t, "the controller was asked", func() bool {
+	eventually.True(t, "the controller was asked", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return c.silent == 0
@@ -326,12 +327,12 @@ func TestExpiredLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	// nor does what they lack
-	eventually(t, "the queues have everything", func() bool { return a.st.Stats().Dispatched == a.st.MaxPhysical() })
+	eventually.True(t, "the queues have everything", func() bool { return a.st.Stats().Dispatched == a.st.MaxPhysical() })
 	a.st.DeleteExpired()
-	eventually(t, "the first files expire", func() bool { return a.st.MinPhysical() > stopped })
-	eventually(t, "only the last file is left", func() bool { return a.st.MaxPhysical()-a.st.MinPhysical() < testFileSize })
+	eventually.True(t, "the first files expire", func() bool { return a.st.MinPhysical() > stopped })
+	eventually.True(t, "only the last file is left", func() bool { return a.st.MaxPhysical()-a.st.MinPhysical() < testFileSize })
 	// The cleaner moves the queues' first offsets only after it has deleted the files.
-	eventually(t, "the queues begin in that file", func() bool { return len(a.bodies(0)) > 0 && len(a.bodies(1)) > 0 })
+	eventually.True(t, "the queues begin in that file", func() bool { return len(a.bodies(0)) > 0 && len(a.bodies(1)) > 0 })
 
 	b.follow(4, a)
 	d := c.node(t, replicaOptions{id: 3})

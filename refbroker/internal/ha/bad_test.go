@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -57,7 +58,7 @@ func TestGarbageOnThePort(t *testing.T) {
 			}
 
 			if strings.HasPrefix(row.name, "http") {
-				eventually(t, "a complaint that it is another protocol", func() bool {
+				eventually.True(t, "a complaint that it is another protocol", func() bool {
 					master.logLimiter.mu.Lock()
 					defer master.logLimiter.mu.Unlock()
 					for said := range master.logLimiter.logged {
@@ -270,5 +271,5 @@ func TestReportsDespiteHeartbeats(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	eventually(t, "the slave has reported again, and again", func() bool { return len(reports) >= 3 })
+	eventually.True(t, "the slave has reported again, and again", func() bool { return len(reports) >= 3 })
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/store"
 )
 
@@ -76,7 +77,7 @@ func BenchmarkLag(b *testing.B) {
 			slave := benchReplica(b)
 			master.lead(0)
 			slave.follow(0, master)
-			eventually(b, "the slave is there", func() bool { return len(master.Status().Connections) == 1 })
+			eventually.True(b, "the slave is there", func() bool { return len(master.Status().Connections) == 1 })
 			var mu sync.Mutex
 			var took []time.Duration
 			var count atomic.Int64
@@ -130,7 +131,7 @@ func catchUp(b *testing.B, size int64) {
 	var count atomic.Int64
 	fill := make(chan struct{})
 	wait := master.load(1, fill, &count, func(int64) {})
-	eventually(b, "a log to copy", func() bool { return master.st.MaxPhysical() >= size })
+	eventually.True(b, "a log to copy", func() bool { return master.st.MaxPhysical() >= size })
 	close(fill)
 	wait.Wait()
 	loop, loopCPU := timed(b, func() { loopback(b, master.st) })
@@ -144,7 +145,7 @@ func catchUp(b *testing.B, size int64) {
 				b.Fatal(err)
 			}
 			slave.follow(0, master)
-			eventually(b, "the slave has it all", func() bool { return slave.st.MaxPhysical() >= end })
+			eventually.True(b, "the slave has it all", func() bool { return slave.st.MaxPhysical() >= end })
 		}
 	}
 	alone, cpu := timed(b, copied(first))

@@ -7,6 +7,7 @@ import (
 	"net"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/store"
 )
 
@@ -117,13 +118,13 @@ func TestMasterHasTheLastFileOnly(t *testing.T) {
 	}
 
 	master.st.DeleteExpired()
-	eventually(t, "only the last file is left", func() bool {
+	eventually.True(t, "only the last file is left", func() bool {
 		return master.st.MaxPhysical()-master.st.MinPhysical() < testFileSize
 	})
 
 	end := master.put("n", 1)
 	slave.follow(0, master)
-	eventually(t, "the next message", func() bool { return slave.st.MaxPhysical() == end })
+	eventually.True(t, "the next message", func() bool { return slave.st.MaxPhysical() == end })
 }
 
 // TestHeartbeatFirst: a Java master that has waited for its slave's report for a while

@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+
+	"rmqbench/internal/eventually"
 )
 
 // cutter is a proxy between a slave and its master. It closes each connection after next() bytes from the
@@ -83,7 +85,7 @@ func TestBecomeMasterWithPartialRecord(t *testing.T) {
 			whole = next
 		}
 
-		eventually(t, "the whole records", func() bool { return slave.st.MaxPhysical() >= whole })
+		eventually.True(t, "the whole records", func() bool { return slave.st.MaxPhysical() >= whole })
 		slave.stopFollower()
 		end := slave.st.MaxPhysical()
 		c.elect(t, 2, slave, master)

@@ -2,7 +2,6 @@ package ha
 
 import (
 	"bytes"
-	"context"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -11,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/auth"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
@@ -159,29 +159,15 @@ func (r *replica) put(name string, n int) int64 {
 		end = res.End
 	}
 
-	eventually(r.t, "the messages are in the log", func() bool { return r.st.MaxPhysical() >= end }) // with a pool they come later
+	// with a pool they come later
+	eventually.True(r.t, "the messages are in the log", func() bool { return r.st.MaxPhysical() >= end })
 	return end
-}
-
-// eventually waits for a condition, for as long as a slow machine may need.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	defer cancel()
-
-	for !ok() {
-		if ctx.Err() != nil {
-			t.Fatalf("not within five minutes: %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
 }
 
 // sameAs waits until a replica has all that its master has, and compares it.
 func (r *replica) sameAs(master *replica) {
 	r.t.Helper()
-	eventually(r.t, "the slave has the master's log", func() bool {
+	eventually.True(r.t, "the slave has the master's log", func() bool {
 		end := master.st.MaxPhysical()
 		return r.st.MaxPhysical() == end && r.st.Stats().Dispatched == end && master.st.Stats().Dispatched == end
 	})

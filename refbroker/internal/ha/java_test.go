@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/internal/profilestest"
 	"rmqbench/refbroker/internal/store/storetest"
 )
@@ -101,13 +102,13 @@ func (o *oracle) want(response, command string, args ...any) {
 // messages in their queues, and compares the files.
 func (o *oracle) sameAs(r *replica) {
 	o.t.Helper()
-	eventually(o.t, "both have the same log", func() bool {
+	eventually.True(o.t, "both have the same log", func() bool {
 		end := fmt.Sprint(r.st.MaxPhysical(), " ", r.st.MaxPhysical())
 		return o.call("end") == end && r.st.Stats().Dispatched == r.st.MaxPhysical()
 	})
 
 	for queue := range int32(2) {
-		eventually(o.t, "both see the same messages", func() bool {
+		eventually.True(o.t, "both see the same messages", func() bool {
 			return o.call("queue", queue) == fmt.Sprint(r.st.MaxOffset("T", queue))
 		})
 	}
@@ -187,7 +188,7 @@ func TestJavaAutoSwitch(t *testing.T) {
 	if err := r.BecomeSlave(2, o.addr); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "this slave has Java's log", func() bool {
+	eventually.True(t, "this slave has Java's log", func() bool {
 		return strings.HasPrefix(o.call("end"), fmt.Sprint(r.st.MaxPhysical(), " "))
 	})
 	o.want("true", "set", "1,2")

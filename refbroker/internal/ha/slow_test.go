@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"testing"
+
+	"rmqbench/internal/eventually"
 )
 
 // TestDisconnectAnywhere: a connection may end at any byte of a frame. The next one continues
@@ -54,7 +56,7 @@ func TestDisconnectAnywhere(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			eventually(t, "400 cuts", func() bool { return cut.cuts.Load() >= 400 })
+			eventually.True(t, "400 cuts", func() bool { return cut.cuts.Load() >= 400 })
 			master.put("n", 200)
 			slave.sameAs(master)
 		})
@@ -96,7 +98,7 @@ func TestSilentPeers(t *testing.T) {
 	<-came
 	<-came
 	// The silent peer sees the end of its connection a moment before the master has removed it.
-	eventually(t, "one connection is left", func() bool { return len(*master.links.Load()) == 1 })
+	eventually.True(t, "one connection is left", func() bool { return len(*master.links.Load()) == 1 })
 	if (*master.links.Load())[0] != link {
 		t.Error("the connection that was in order has ended")
 	}

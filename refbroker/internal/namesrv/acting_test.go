@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -35,7 +36,7 @@ func TestActingMaster(t *testing.T) {
 	}
 	t.Cleanup(func() { server.Close() }) //nolint:errcheck // the test is over
 	// The name server sends a notification only once, and connects within 300 ms or not at all.
-	eventually(t, "a connection to the slave", func() bool {
+	eventually.True(t, "a connection to the slave", func() bool {
 		_, err := g.ns.client.Invoke(t.Context(), at.String(), &protocol.Command{})
 		return err == nil
 	})

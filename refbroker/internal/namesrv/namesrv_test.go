@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/leaktest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -152,17 +153,6 @@ var (
 	brokerB = broker{cluster: "C", name: "b", addr: "10.0.0.2:10911", counter: 1, topics: []string{"T:6", "S:6:2", "X:4:3"}}
 	brokerD = broker{cluster: "D", name: "d", addr: "10.0.0.4:10911", counter: 1, topics: []string{"T:6", "V:6"}}
 )
-
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
-}
 
 func TestRouteDialects(t *testing.T) {
 	t.Parallel()
@@ -593,7 +583,7 @@ func TestUnregister(t *testing.T) {
 		t.Fatalf("%d %s", resp.Status, resp.Remark)
 	}
 
-	eventually(t, "the master leaves, its name stays with the slave", func() bool {
+	eventually.True(t, "the master leaves, its name stays with the slave", func() bool {
 		return len(g.ns.table.members("C", "a").BrokerAddrs) == 1
 	})
 
@@ -602,13 +592,13 @@ func TestUnregister(t *testing.T) {
 	}
 
 	g.call(protocol.CodeUnregisterBroker, "", slave.fields()...)
-	eventually(t, "the name goes with the last", func() bool { return g.names() == "C b" })
+	eventually.True(t, "the name goes with the last", func() bool { return g.names() == "C b" })
 	if got := g.perms("U") + " " + g.perms("T"); got != "code 17 b:6" {
 		t.Errorf("U and T are %s", got)
 	}
 
 	g.call(protocol.CodeUnregisterBroker, "", brokerB.fields()...)
-	eventually(t, "the cluster goes", func() bool { return g.names() == "" })
+	eventually.True(t, "the cluster goes", func() bool { return g.names() == "" })
 }
 
 func TestUnregisterLocksActingGroup(t *testing.T) {
@@ -619,7 +609,7 @@ func TestUnregisterLocksActingGroup(t *testing.T) {
 	slave := broker{cluster: "C", name: "a", addr: "10.0.0.9:10911", id: 1, extra: acting.extra}
 	g.mustRegister(acting, slave)
 	g.call(protocol.CodeUnregisterBroker, "", acting.fields()...)
-	eventually(t, "no writing without a master", func() bool { return g.perms("T") == "a:4" })
+	eventually.True(t, "no writing without a master", func() bool { return g.perms("T") == "a:4" })
 }
 
 func TestConnectionEndUnregisters(t *testing.T) {
@@ -637,7 +627,7 @@ func TestConnectionEndUnregisters(t *testing.T) {
 	second.call(protocol.CodeBrokerHeartbeat, "", brokerA.fields()...)
 	second.mustRegister(brokerB) // but a registration does
 	g.client.Close()
-	eventually(t, "A leaves, B and D stay", func() bool { return g.names() == "C D b d" })
+	eventually.True(t, "A leaves, B and D stay", func() bool { return g.names() == "C D b d" })
 	g.client = other
 }
 
@@ -652,7 +642,7 @@ func TestLateUnregistration(t *testing.T) {
 	restarted.mustRegister(brokerD, brokerB)
 	g.call(protocol.CodeUnregisterBroker, "", brokerB.fields()...)
 	g.call(protocol.CodeUnregisterBroker, "", brokerA.fields()...)
-	eventually(t, "A leaves, B and D stay", func() bool { return g.names() == "C D b d" })
+	eventually.True(t, "A leaves, B and D stay", func() bool { return g.names() == "C D b d" })
 }
 
 func TestExpiry(t *testing.T) {
@@ -706,7 +696,7 @@ func TestExpiry(t *testing.T) {
 	g.ns.table.mu.Lock()
 	g.ns.table.live[brokerKey{"C", mortal.addr}].updated = time.Now().Add(-90 * time.Second) // the default timeout is 120 s
 	g.ns.table.mu.Unlock()
-	eventually(t, "the silent broker leaves", func() bool { return g.names() == "C b" })
+	eventually.True(t, "the silent broker leaves", func() bool { return g.names() == "C b" })
 }
 
 func TestHeartbeatKeepsAlive(t *testing.T) {

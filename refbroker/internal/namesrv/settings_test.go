@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/protocol"
 )
@@ -217,7 +218,7 @@ func TestClusterTest(t *testing.T) {
 		c.ClusterTest, c.AddressServerDomain = true, web.Listener.Addr().String()
 	})
 
-	eventually(t, "U is where the other environment says", func() bool { return g.perms("U") == "a:6" })
+	eventually.True(t, "U is where the other environment says", func() bool { return g.perms("U") == "a:6" })
 	if got := g.perms("none"); got != "code 17" {
 		t.Errorf("none is %s", got)
 	}

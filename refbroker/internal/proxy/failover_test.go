@@ -2,10 +2,10 @@ package proxy
 
 import (
 	"testing"
-	"time"
 
 	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -121,11 +121,7 @@ func TestRequestsAfterFailover(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			succeeds := tc.attempt(t, startAfterFailover(t, tc.stale))
-			for deadline := time.Now().Add(testTimeout); !succeeds(); {
-				if time.Now().After(deadline) {
-					t.Fatal("the proxy still uses the stale route")
-				}
-			}
+			eventually.True(t, "the proxy gives up the stale route", succeeds)
 		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -16,6 +17,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
+
+	"rmqbench/internal/eventually"
 )
 
 const smallBudget = 4 << 20
@@ -42,11 +45,7 @@ func wantServed(t *testing.T, c *testClient) {
 
 func awaitUsed(t *testing.T, p *Proxy, want int64) {
 	t.Helper()
-	for deadline := time.Now().Add(testTimeout); p.budget.Used() != want; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d bytes of the budget are used, want %d", p.budget.Used(), want)
-		}
-	}
+	eventually.True(t, fmt.Sprint(want, " bytes of the budget are used"), func() bool { return p.budget.Used() == want })
 }
 
 func TestRequestsThatExpandAreRejectedBeforeDecoding(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
@@ -96,7 +97,8 @@ func TestClockIsSetBack(t *testing.T) {
 	must(t, s.BecomeSlave())
 	must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), log))
 	s.awaitDispatch()
-	s.eventually(func() bool { return s.log.writeTime.Load() == began.UnixMilli() }) // a slave updates it after the dispatch offset
+	// A slave updates the write time after the dispatch offset.
+	eventually.True(s.t, "the write time is updated", func() bool { return s.log.writeTime.Load() == began.UnixMilli() })
 	equal(t, s.flushedAll().checkpoint.current().logTime, began.UnixMilli())
 	must(t, s.BecomeMaster(context.Background(), noopBegin))
 	stored(-time.Minute)

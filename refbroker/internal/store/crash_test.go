@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 )
@@ -172,13 +173,7 @@ func TestKillUnderLoad(t *testing.T) {
 
 // awaitMessages waits until the store has accepted n messages.
 func (s *testStore) awaitMessages(n int64) {
-	deadline := time.Now().Add(time.Minute)
-	for s.Stats().PutMessages < n {
-		if time.Now().After(deadline) {
-			s.t.Fatal("the load has stalled")
-		}
-		time.Sleep(time.Millisecond)
-	}
+	eventually.True(s.t, "the load goes on", func() bool { return s.Stats().PutMessages >= n })
 }
 
 const childEnv, childRound = "RMQBENCH_STORE_CHILD", "RMQBENCH_STORE_ROUND"

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"rmqbench/internal/eventually"
 )
 
 // onSmallDisk reruns the test in a child process with a file system of the given size. In the child it returns
@@ -116,7 +118,7 @@ func TestSmallDiskFull(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		s.eventually(func() bool { return s.diskFull.Load() != nil })
+		eventually.True(s.t, "the disk is known to be full", func() bool { return s.diskFull.Load() != nil })
 		before := stored
 		fill(20)
 		equal(t, stored, before)
@@ -131,7 +133,7 @@ func TestSmallDiskFull(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		s.eventually(func() bool { return s.CheckWritable() == nil })
+		eventually.True(s.t, "the store accepts writes", func() bool { return s.CheckWritable() == nil })
 		before = stored
 		fill(20)
 		equal(t, stored, before+20)

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/internal/vfs/vfstest"
@@ -341,7 +342,7 @@ func TestLastSegmentDeletedWhileOpen(t *testing.T) {
 	t.Parallel()
 	o := newOriginal(t, nil)
 	v := o.damaged(t, whileOpen, func(v *victim) { v.files.remove(v.logFile(2)) })
-	v.eventually(func() bool { return errors.Is(v.CheckWritable(), ErrFailed) })
+	eventually.True(v.t, "the store fails", func() bool { return errors.Is(v.CheckWritable(), ErrFailed) })
 	equal(t, errors.Is(v.Close(), ErrFailed), true)
 	v.open()
 	v.repair()

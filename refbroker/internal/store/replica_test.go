@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/internal/vfs/vfstest"
@@ -231,7 +232,7 @@ func TestTruncateOnAFullDisk(t *testing.T) {
 	}
 
 	full.Store(false)
-	s.eventually(func() bool { return s.Truncate(same) == nil })
+	eventually.True(s.t, "the log can be truncated", func() bool { return s.Truncate(same) == nil })
 	must(t, s.copyLog(random, now))
 	s.checkReplica(now, want)
 }

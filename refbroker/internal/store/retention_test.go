@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/internal/vfs/vfstest"
@@ -382,18 +383,9 @@ func TestCleanerRunsByItself(t *testing.T) {
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.CleanResourceInterval = 1
 	s := open(t, cfg, Options{FS: fsys, FirstCleanDelay: time.Millisecond})
-	s.eventually(func() bool { return s.CheckWritable() != nil })
+	eventually.True(s.t, "the store rejects writes", func() bool { return s.CheckWritable() != nil })
 	fsys.percent.Store(50)
-	s.eventually(func() bool { return s.CheckWritable() == nil })
-}
-
-func (s *testStore) eventually(true_ func() bool) {
-	s.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !true_(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.t.Fatal("does not happen")
-		}
-	}
+	eventually.True(s.t, "the store accepts writes", func() bool { return s.CheckWritable() == nil })
 }
 
 // TestDeleteExpiredQueues: queues without a record in the log are removed and restart at 0, except those of

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
@@ -111,14 +112,7 @@ func (w waitFor) Stored(s Status) { w <- s }
 // awaitDispatch waits until everything appended is dispatched.
 func (s *testStore) awaitDispatch() *testStore {
 	s.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for s.Stats().Dispatched < s.Stats().CommitLogMax {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("dispatch stands at %d of %d", s.Stats().Dispatched, s.Stats().CommitLogMax)
-		}
-		time.Sleep(100 * time.Microsecond)
-	}
-
+	eventually.True(s.t, "everything is dispatched", func() bool { return s.Stats().Dispatched >= s.Stats().CommitLogMax })
 	return s
 }
 

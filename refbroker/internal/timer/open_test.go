@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
@@ -273,11 +274,7 @@ func (w *world) reopen(precision int64) {
 
 func waitDispatch(t *testing.T, s *store.Store) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); s.Stats().Dispatched < s.MaxPhysical(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("dispatch does not come along")
-		}
-	}
+	eventually.True(t, "everything is dispatched", func() bool { return s.Stats().Dispatched >= s.MaxPhysical() })
 }
 
 // overwrite replaces a byte of a file, or, with zero, all from it on.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/profiles"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/remoting"
@@ -43,7 +44,7 @@ func awaitRegistration(t testing.TB, nameServer string) {
 	t.Helper()
 	client := remoting.NewClient(remoting.ClientOptions{})
 	defer client.Close()
-	Eventually(t, func() error {
+	eventually.NoError(t, func() error {
 		info, err := admin.At(client, nameServer).ClusterInfo(t.Context())
 		return Expect(len(info.BrokerAddrTable) > 0, "no broker has registered (%v)", err)
 	})

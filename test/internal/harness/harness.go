@@ -1,5 +1,5 @@
-// Package harness is what the suites below test/ share: it builds the programs, starts processes, JVMs and clusters,
-// and waits for conditions. Whatever it starts ends with the test.
+// Package harness is what the suites below test/ share: it builds the programs, and starts processes, JVMs and
+// clusters. Whatever it starts ends with the test.
 package harness
 
 import (
@@ -9,14 +9,14 @@ import (
 	"os"
 	"strconv"
 	"testing"
-	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"rmqbench/internal/eventually"
 )
 
-// Timeout bounds every wait for a condition. It is longer than any stall of a busy machine, and only a failing test
-// reaches it.
-const Timeout = 5 * time.Minute
+// Timeout bounds the waits that do not poll, such as that for a process to exit.
+const Timeout = eventually.Timeout
 
 // Main runs the tests of a package, parallel of them at a time unless -parallel is given. Tests that mostly wait need
 // more than go test's default, which is the number of CPUs.
@@ -37,19 +37,7 @@ func Must(t testing.TB, err error) {
 	}
 }
 
-// Eventually calls check until it returns nil, and ends the test with its last error after Timeout.
-func Eventually(t testing.TB, check func() error) {
-	t.Helper()
-	for began := time.Now(); ; time.Sleep(min(5*time.Millisecond+time.Since(began)/10, 250*time.Millisecond)) {
-		if err := check(); err == nil {
-			return
-		} else if time.Since(began) > Timeout {
-			t.Fatalf("after %s: %v", Timeout, err)
-		}
-	}
-}
-
-// Expect returns nil if ok is true, and otherwise a formatted error. It turns a condition into a check for Eventually.
+// Expect returns nil if ok is true, and otherwise a formatted error. It turns a condition into a check for eventually.NoError.
 func Expect(ok bool, format string, args ...any) error {
 	if ok {
 		return nil

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"rmqbench/internal/eventually"
 )
 
 // Output collects what a process writes. It is safe for concurrent use.
@@ -76,7 +78,7 @@ func StartNode(t testing.TB, cmd *exec.Cmd) *Process {
 func (p *Process) Await(pattern string) (match []string) {
 	p.t.Helper()
 	re := regexp.MustCompile(pattern)
-	Eventually(p.t, func() error {
+	eventually.NoError(p.t, func() error {
 		exited := p.Exited()
 		match = re.FindStringSubmatch(p.Output.String())
 		return Expect(match != nil || exited, "no %s in the output:\n%s", pattern, p.Output)
@@ -114,7 +116,7 @@ func (p *Process) Stop(s syscall.Signal) error {
 // AwaitExit is Wait for a process that should exit soon. It ends the test after Timeout.
 func (p *Process) AwaitExit() error {
 	p.t.Helper()
-	Eventually(p.t, func() error { return Expect(p.Exited(), "%s does not exit:\n%s", p.Args[0], p.Output) })
+	eventually.NoError(p.t, func() error { return Expect(p.Exited(), "%s does not exit:\n%s", p.Args[0], p.Output) })
 	return p.err
 }
 

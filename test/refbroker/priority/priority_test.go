@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
@@ -55,7 +56,7 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 			b.createTopic(name, "PRIORITY", 8)
 			b.createTopic(name+"-normal", "NORMAL", 1)
 
-			harness.Eventually(b.t, func() error {
+			eventually.NoError(b.t, func() error {
 				_, err := admin.At(client, nameServer).Route(t.Context(), name+"-normal")
 				return err
 			})
@@ -182,9 +183,9 @@ func testDriver(b broker, d driver.Driver, topic string) {
 
 	if proxy, ok := d.(driver.Preflight); ok {
 		priority := []driver.MessageType{driver.TypePriority}
-		harness.Eventually(t, func() error { return proxy.CheckSend(t.Context(), "", topic, priority) })
+		eventually.NoError(t, func() error { return proxy.CheckSend(t.Context(), "", topic, priority) })
 
-		harness.Eventually(t, func() error {
+		eventually.NoError(t, func() error {
 			err := proxy.CheckSend(t.Context(), "", topic+"-normal", priority)
 			if err == nil {
 				t.Fatal("a normal topic accepts priorities")
@@ -196,7 +197,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 	}
 
 	var p driver.Producer
-	harness.Eventually(t, func() (err error) { // clients have timeouts that a stall exceeds
+	eventually.NoError(t, func() (err error) { // clients have timeouts that a stall exceeds
 		p, err = d.NewProducer(t.Context(), driver.ProducerConfig{
 			Group: "p", Instance: "p-" + topic, Topic: topic, MaxInFlight: 1, Timeout: timeout,
 			Done: func(_ *driver.Message, r driver.Result) { results <- r },
@@ -206,7 +207,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 	defer p.Close(context.Background())
 
 	for _, priority := range []uint8{1, 5, 0, 7, 3} {
-		harness.Eventually(t, func() error { // a proxy's requests to the broker may time out on a busy machine
+		eventually.NoError(t, func() error { // a proxy's requests to the broker may time out on a busy machine
 			p.Send(&driver.Message{Topic: topic, Queue: -1, Body: []byte("m"), Called: time.Now(), HasPriority: true, Priority: priority})
 			if r := <-results; r.Outcome != driver.Acked {
 				return fmt.Errorf("%+v", r)
@@ -220,7 +221,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 	harness.Must(t, b.CreateGroup(t.Context(), &group))
 	received := make(chan uint8, 100)
 	var c driver.Consumer
-	harness.Eventually(t, func() (err error) {
+	eventually.NoError(t, func() (err error) {
 		c, err = d.NewConsumer(t.Context(), driver.ConsumerConfig{
 			Group: topic, Instance: "c-" + topic, Topic: topic, Tags: "*", Mode: driver.Pop, Threads: 1, PullBatch: 32,
 			Invisible: time.Hour,
@@ -234,7 +235,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 	defer c.Close(context.Background())
 
 	var got []uint8
-	harness.Eventually(t, func() error {
+	eventually.NoError(t, func() error {
 		for len(received) > 0 {
 			got = slices.Compact(append(got, <-received)) // a repeated send may have been stored twice
 		}
@@ -290,7 +291,7 @@ func (b broker) send(topic string, queue int32, body, priority, shardingKey stri
 }
 
 func (b broker) awaitOffset(topic string, queue int32, offset int64) {
-	harness.Eventually(b.t, func() error {
+	eventually.NoError(b.t, func() error {
 		end, err := b.MaxOffset(b.t.Context(), &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: queue})
 		if err == nil && end <= offset {
 			return fmt.Errorf("queue %d of %s ends at %d", queue, topic, end)

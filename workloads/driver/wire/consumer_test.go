@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
@@ -93,9 +94,9 @@ func TestConsumeFromTheFirst(t *testing.T) {
 	fill(f, 500, "KEYS\x01k9\x02TAGS\x01paid\x02")
 	b := &inbox{got: map[string]int{}}
 	c := join(t, open(t, f), b, "one", "*")
-	waitFor(t, "all received", func() bool { return b.total() == 500 })
+	eventually.True(t, "all received", func() bool { return b.total() == 500 })
 	fill(f, 1, "")
-	waitFor(t, "a waiting pull is woken", func() bool { return b.total() == 501 })
+	eventually.True(t, "a waiting pull is woken", func() bool { return b.total() == 501 })
 	if b.last.Broker != "broker-a" || b.last.Offset != 225 || b.last.Attempt > 0 || time.Since(b.last.Stored) > time.Minute {
 		t.Errorf("last received %+v", b.last)
 	}
@@ -115,7 +116,7 @@ func TestConsumeFromTheFirst(t *testing.T) {
 	// The next one goes on where this one ended.
 	fill(f, 4, "")
 	c = join(t, open(t, f), b, "two", "*")
-	waitFor(t, "the rest received", func() bool { return b.total() == 505 })
+	eventually.True(t, "the rest received", func() bool { return b.total() == 505 })
 	closeWithin(t, c)
 }
 
@@ -128,20 +129,20 @@ func TestMembersShareTheQueues(t *testing.T) {
 	b := &inbox{got: map[string]int{}}
 	one := join(t, d, b, "one", "*")
 	two := join(t, d, b, "two", "*")
-	waitFor(t, "both own two queues", func() bool {
+	eventually.True(t, "both own two queues", func() bool {
 		return ownedQueues(one) == 2 && ownedQueues(two) == 2
 	})
 
 	fill(f, 400, "")
-	waitFor(t, "all received", func() bool { return b.total() == 400 })
+	eventually.True(t, "all received", func() bool { return b.total() == 400 })
 	if b.member("one") != 200 || b.member("two") != 200 {
 		t.Errorf("one got %d, two got %d", b.member("one"), b.member("two"))
 	}
 
 	closeWithin(t, two) // the broker tells the other at once
-	waitFor(t, "the survivor owns all", func() bool { return ownedQueues(one) == 4 })
+	eventually.True(t, "the survivor owns all", func() bool { return ownedQueues(one) == 4 })
 	fill(f, 400, "")
-	waitFor(t, "all received", func() bool { return b.total() == 800 })
+	eventually.True(t, "all received", func() bool { return b.total() == 800 })
 	closeWithin(t, one)
 }
 
@@ -163,7 +164,7 @@ func TestMembersStartTogether(t *testing.T) {
 	}
 
 	one := start("one")
-	waitFor(t, "it has requested the members again", func() bool { return f.count(protocol.CodeGetConsumerListByGroup) > 1 })
+	eventually.True(t, "it has requested the members again", func() bool { return f.count(protocol.CodeGetConsumerListByGroup) > 1 })
 	if n := ownedQueues(one); n > 0 && time.Since(one.(*consumer).started) < assemblyTimeout {
 		t.Errorf("alone it owns %d queues", n)
 	}
@@ -171,7 +172,7 @@ func TestMembersStartTogether(t *testing.T) {
 	two := start("two")
 	await(t, one.Ready())
 	await(t, two.Ready())
-	waitFor(t, "both own two queues", func() bool { return ownedQueues(one) == 2 && ownedQueues(two) == 2 })
+	eventually.True(t, "both own two queues", func() bool { return ownedQueues(one) == 2 && ownedQueues(two) == 2 })
 	closeWithin(t, two)
 	closeWithin(t, one)
 }
@@ -215,7 +216,7 @@ func TestTagsAreCheckedAgain(t *testing.T) {
 	fill(f, 5, "TAGS\x01BB\x02")
 	b := &inbox{got: map[string]int{}}
 	c := join(t, open(t, f), b, "one", "BB || other")
-	waitFor(t, "all looked at", func() bool {
+	eventually.True(t, "all looked at", func() bool {
 		return c.(*consumer).pullers()[0].processedOffset() >= 15 || f.offset("cg", "orders", 0) == 15
 	})
 
@@ -243,10 +244,10 @@ func TestFailedMessagesAreRetried(t *testing.T) {
 	}}
 
 	c := join(t, open(t, f), b, "one", "*")
-	waitFor(t, "the retry topic is read", func() bool { return len(c.(*consumer).pullers()) == 3 })
+	eventually.True(t, "the retry topic is read", func() bool { return len(c.(*consumer).pullers()) == 3 })
 	begun := time.Now()
 	fill(f, 100, "")
-	waitFor(t, "all received", func() bool { return b.member("one") == 100 })
+	eventually.True(t, "all received", func() bool { return b.member("one") == 100 })
 
 	// A request that times out on a stalled machine is repeated.
 	if n := f.count(protocol.CodeConsumerSendMsgBack); n < 10 ||
@@ -285,8 +286,8 @@ func TestUnfinishedWorkIsNotCommitted(t *testing.T) {
 	await(t, c.Ready())
 	fill(f, 20, "")
 	await(t, reached)
-	waitFor(t, "the other worker did the rest", func() bool { return b.total() == 19 })
-	waitFor(t, "a commit", func() bool { return f.offset("cg", "orders", 0) == 7 })
+	eventually.True(t, "the other worker did the rest", func() bool { return b.total() == 19 })
+	eventually.True(t, "a commit", func() bool { return f.offset("cg", "orders", 0) == 7 })
 	close(release)
 	closeWithin(t, c)
 	if got := f.offset("cg", "orders", 0); got != 20 {
@@ -304,7 +305,7 @@ func TestRestartOfTheBroker(t *testing.T) {
 	b := &inbox{got: map[string]int{}}
 	c := join(t, open(t, f), b, "one", "*")
 	fill(f, 10, "")
-	waitFor(t, "the first ten", func() bool { return b.total() == 10 })
+	eventually.True(t, "the first ten", func() bool { return b.total() == 10 })
 
 	f.mu.Lock()
 	clear(f.groups)
@@ -316,9 +317,9 @@ func TestRestartOfTheBroker(t *testing.T) {
 	}
 
 	fill(f, 10, "")
-	waitFor(t, "the next ten", func() bool { return b.total() >= 20 })
+	eventually.True(t, "the next ten", func() bool { return b.total() >= 20 })
 
-	waitFor(t, "membership again", func() bool {
+	eventually.True(t, "membership again", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return len(f.groups["cg"]) == 1
@@ -358,7 +359,7 @@ func TestFailover(t *testing.T) {
 	b := &inbox{got: map[string]int{}}
 	c := join(t, d, b, "one", "*")
 	fill(old, 3, "")
-	waitFor(t, "what the first master had", func() bool { return b.total() == 3 })
+	eventually.True(t, "what the first master had", func() bool { return b.total() == 3 })
 	fill(successor, 5, "") // it has a copy of the first three
 
 	for _, now := range []map[string]string{nil, {"broker-a": successor.addr}} {
@@ -368,7 +369,7 @@ func TestFailover(t *testing.T) {
 		}
 	}
 
-	waitFor(t, "what the other master has", func() bool { return b.total() == 5 })
+	eventually.True(t, "what the other master has", func() bool { return b.total() == 5 })
 	closeWithin(t, c)
 }
 
@@ -402,12 +403,12 @@ func TestNewMasterHasShorterLog(t *testing.T) {
 		return s.take(r)
 	}})
 
-	waitFor(t, "the queue goes on from another offset", func() bool {
+	eventually.True(t, "the queue goes on from another offset", func() bool {
 		return slices.ContainsFunc(c.pullers(), func(p *puller) bool { return p.predecessor != nil })
 	})
 
 	free()
-	waitFor(t, "all are committed", func() bool { return f.offset("cg", "orders", 0) == 20 })
+	eventually.True(t, "all are committed", func() bool { return f.offset("cg", "orders", 0) == 20 })
 	got := s.all() // the first message may have been at work
 	if want := numbers(0, 20); !slices.Equal(got[max(0, len(got)-20):], want) {
 		t.Errorf("handled %q, want %q at the end", got, want)
@@ -474,7 +475,7 @@ func TestMembersOfAllBrokers(t *testing.T) {
 
 	var got []string
 	var err error
-	waitFor(t, "both are known", func() bool { // a busy broker may respond after the timeout
+	eventually.True(t, "both are known", func() bool { // a busy broker may respond after the timeout
 		got, err = c.members(t.Context(), []string{restarted.addr, hangs.addr, nobody.addr, other.addr})
 		return len(got) > 1
 	})
@@ -517,7 +518,7 @@ func TestHangingNameServer(t *testing.T) {
 		t.Errorf("the next request goes to %s first, want %s", first, alive.addr)
 	}
 
-	waitFor(t, "the first request has arrived", func() bool { return hangs.count(protocol.CodeGetRouteInfoByTopic) > 0 })
+	eventually.True(t, "the first request has arrived", func() bool { return hangs.count(protocol.CodeGetRouteInfoByTopic) > 0 })
 	if n := hangs.count(protocol.CodeGetRouteInfoByTopic); n != 1 {
 		t.Errorf("the hanging name server got %d requests", n)
 	}

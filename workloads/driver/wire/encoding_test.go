@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
@@ -52,7 +53,7 @@ func TestHeaderEncodings(t *testing.T) {
 
 		b := &inbox{got: map[string]int{}}
 		c := join(t, d, b, "one", "*")
-		waitFor(t, "all received", func() bool { return b.total() == n })
+		eventually.True(t, "all received", func() bool { return b.total() == n })
 		if err := c.Close(t.Context()); err != nil {
 			t.Error(err)
 		}

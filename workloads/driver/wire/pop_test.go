@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
@@ -42,7 +43,7 @@ func TestPopFailover(t *testing.T) {
 	await(t, c.Ready())
 	masters.Store(&map[string]string{"broker-a": successor.addr})
 	driver.Notify(c.needRebalance)
-	waitFor(t, "the new master gets a pop", func() bool { return successor.count(protocol.CodePopMessage) > 0 })
+	eventually.True(t, "the new master gets a pop", func() bool { return successor.count(protocol.CodePopMessage) > 0 })
 	if took := time.Since(begun); took >= pullTimeout {
 		t.Errorf("the new master got a pop after %s, when the first pop had ended", took)
 	}
@@ -50,7 +51,7 @@ func TestPopFailover(t *testing.T) {
 	masters.Store(&map[string]string{})
 	driver.Notify(c.needRebalance)
 	requested := old.count(protocol.CodeGetRouteInfoByTopic)
-	waitFor(t, "the route is polled", func() bool { return old.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
+	eventually.True(t, "the route is polled", func() bool { return old.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
 }
 
 // TestPoppedMessagesExpire: a message that waited too long for a worker belongs to
@@ -93,5 +94,5 @@ func TestFailedAckIsRepeated(t *testing.T) {
 	b := &popBatch{p: &popper{c: c}, expires: time.Now().Add(time.Hour)}
 	b.p.addr.Store(&f.addr)
 	b.reportResult(protocol.CodeAckMessage, new(protocol.PopInfo).AckHeader("orders", "g"))
-	waitFor(t, "a second ack", func() bool { return f.count(protocol.CodeAckMessage) > 1 })
+	eventually.True(t, "a second ack", func() bool { return f.count(protocol.CodeAckMessage) > 1 })
 }

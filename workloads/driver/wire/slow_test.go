@@ -6,6 +6,7 @@ import (
 	"errors"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
@@ -47,5 +48,5 @@ func TestSendBackFails(t *testing.T) {
 		t.Errorf("second attempt is called %d", second)
 	}
 
-	waitFor(t, "all committed", func() bool { return f.offset("cg", "orders", 0) == 3 })
+	eventually.True(t, "all committed", func() bool { return f.offset("cg", "orders", 0) == 3 })
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
@@ -65,7 +66,7 @@ func TestOrderlyWaitsForTheLock(t *testing.T) {
 	f.setLock("orders|0", "other")
 	fill(f, 10, "")
 	c := joinAs(t, f, driver.ConsumerConfig{Mode: driver.Orderly, Threads: 4, Handle: s.take})
-	waitFor(t, "the lock was requested again", func() bool { return f.count(protocol.CodeLockBatchMQ) > 2 })
+	eventually.True(t, "the lock was requested again", func() bool { return f.count(protocol.CodeLockBatchMQ) > 2 })
 
 	select {
 	case <-c.Ready():
@@ -79,7 +80,7 @@ func TestOrderlyWaitsForTheLock(t *testing.T) {
 
 	f.setLock("orders|0", "")
 	await(t, c.Ready())
-	waitFor(t, "all handled", func() bool { return len(s.all()) == 10 })
+	eventually.True(t, "all handled", func() bool { return len(s.all()) == 10 })
 	closeWithin(t, c)
 	if got := s.all(); !slices.Equal(got, numbers(0, 10)) {
 		t.Errorf("handled %q", got)
@@ -136,10 +137,12 @@ func TestLostLock(t *testing.T) {
 	c := joinAs(t, f, driver.ConsumerConfig{Mode: driver.Orderly, Threads: 4, Handle: s.take})
 	await(t, c.Ready())
 	fill(f, 5, "")
-	waitFor(t, "the first five", func() bool { return len(s.all()) == 5 })
-	waitFor(t, "their commit, which would overwrite the other member's", func() bool { return f.offset("cg", "orders", 0) == 5 })
+	eventually.True(t, "the first five", func() bool { return len(s.all()) == 5 })
+	eventually.True(t, "their commit, which would overwrite the other member's", func() bool {
+		return f.offset("cg", "orders", 0) == 5
+	})
 	f.setLock("orders|0", "other")
-	waitFor(t, "a lost lock is an error", func() bool { return c.lockAll(t.Context()) != nil })
+	eventually.True(t, "a lost lock is an error", func() bool { return c.lockAll(t.Context()) != nil })
 
 	f.mu.Lock()
 	f.offsets["cg|orders|0"] = 8 // the other did some
@@ -147,7 +150,7 @@ func TestLostLock(t *testing.T) {
 
 	fill(f, 5, "")
 	f.setLock("orders|0", "")
-	waitFor(t, "the rest", func() bool { return len(s.all()) >= 7 })
+	eventually.True(t, "the rest", func() bool { return len(s.all()) >= 7 })
 	if got := s.all(); !slices.Equal(got[5:], []string{"m3", "m4"}) {
 		t.Errorf("handled %q", got)
 	}
@@ -183,10 +186,10 @@ func TestQueueReassignedDuringRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	waitFor(t, "the queue is being given away", func() bool { return ownedQueues(one) == 1 })
+	eventually.True(t, "the queue is being given away", func() bool { return ownedQueues(one) == 1 })
 	closeWithin(t, two)
 
-	waitFor(t, "the group is alone again", func() bool {
+	eventually.True(t, "the group is alone again", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return len(f.groups["cg"]) == 1
@@ -194,9 +197,9 @@ func TestQueueReassignedDuringRelease(t *testing.T) {
 
 	requested := f.count(protocol.CodeLockBatchMQ) // a rebalance ends with the locks
 	driver.Notify(one.needRebalance)
-	waitFor(t, "the member has its share again", func() bool { return f.count(protocol.CodeLockBatchMQ) > requested })
+	eventually.True(t, "the member has its share again", func() bool { return f.count(protocol.CodeLockBatchMQ) > requested })
 	close(release)
-	waitFor(t, "all are handled", func() bool { return len(s.all()) >= 10 })
+	eventually.True(t, "all are handled", func() bool { return len(s.all()) >= 10 })
 
 	var odd []string
 	for _, body := range s.all() {
@@ -209,7 +212,7 @@ func TestQueueReassignedDuringRelease(t *testing.T) {
 		t.Errorf("queue 1 was handled as %q, all as %q, by the other %q", odd, s.all(), other.all())
 	}
 
-	waitFor(t, "all are committed", func() bool { return f.offset("cg", "orders", 1) == 5 })
+	eventually.True(t, "all are committed", func() bool { return f.offset("cg", "orders", 1) == 5 })
 }
 
 // TestResetByTheBroker: a queue goes on from the new offset at once, and messages that
@@ -248,9 +251,9 @@ func TestResetByTheBroker(t *testing.T) {
 			}
 		}
 
-		waitFor(t, "the new offset is committed", func() bool { return f.offset("cg", "orders", 0) == 6 })
+		eventually.True(t, "the new offset is committed", func() bool { return f.offset("cg", "orders", 0) == 6 })
 		close(release)
-		waitFor(t, "the rest came again", func() bool { return len(s.all()) == 24 })
+		eventually.True(t, "the rest came again", func() bool { return len(s.all()) == 24 })
 		closeWithin(t, c)
 		if got, want := s.all(), append(numbers(0, 10), numbers(6, 20)...); !slices.Equal(got, want) {
 			t.Errorf("mode %d handled %q, want %q", mode, got, want)
@@ -277,7 +280,7 @@ func TestFromLast(t *testing.T) {
 	c := joinAs(t, f, driver.ConsumerConfig{FromLast: true, Threads: 1, Handle: s.take})
 	await(t, c.Ready())
 	fill(f, 1, "")
-	waitFor(t, "the new one", func() bool { return len(s.all()) > 0 })
+	eventually.True(t, "the new one", func() bool { return len(s.all()) > 0 })
 	closeWithin(t, c)
 	if at := f.offset("cg", "orders", 0); at != 8 || len(s.all()) != 1 {
 		t.Errorf("committed %d, handled %q", at, s.all())

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
@@ -178,7 +179,7 @@ func TestHeartbeatAfterBrokerRestart(t *testing.T) {
 		t.Errorf("result %+v", o.r)
 	}
 
-	waitFor(t, "the broker knows the producer", func() bool {
+	eventually.True(t, "the broker knows the producer", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return f.producer["pg"]
@@ -221,7 +222,7 @@ func TestHeartbeatDelaysNoRoute(t *testing.T) {
 	await(t, held)
 	elected.Store(true)
 	own.requestRoute()
-	waitFor(t, "the producer knows the new master", func() bool { return own.queues.Load().masters[0].Addr == next.addr })
+	eventually.True(t, "the producer knows the new master", func() bool { return own.queues.Load().masters[0].Addr == next.addr })
 	if conn, err := own.client.Conn(frozen.addr); err != nil || conn.InFlight() == 0 {
 		t.Errorf("%v, it waited for the response to the heartbeat first", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
@@ -38,7 +39,7 @@ func TestCommitsAreNotReordered(t *testing.T) {
 	c := join(t, open(t, f), b, "one", "*")
 	await(t, first)
 	fill(f, 1, "")
-	waitFor(t, "both received", func() bool { return b.total() == 2 })
+	eventually.True(t, "both received", func() bool { return b.total() == 2 })
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 
@@ -68,7 +69,7 @@ func TestFirstCommitsAreLost(t *testing.T) {
 
 	b := &inbox{got: map[string]int{}}
 	c := join(t, open(t, f), b, "one", "*")
-	waitFor(t, "all received", func() bool { return b.total() == 100 })
+	eventually.True(t, "all received", func() bool { return b.total() == 100 })
 	closeWithin(t, c)
 
 	for q := range 4 {

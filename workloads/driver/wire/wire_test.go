@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
@@ -74,16 +75,6 @@ func await[T any](t *testing.T, c <-chan T) T {
 	case <-time.After(testTimeout):
 		t.Fatal("nothing came")
 		panic("not reached")
-	}
-}
-
-// waitFor waits for a condition that another goroutine brings about.
-func waitFor(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testTimeout); !f(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
 	}
 }
 
@@ -173,7 +164,7 @@ func TestOutcomes(t *testing.T) {
 				t.Errorf("result (-want +got):\n%s", d)
 			}
 
-			waitFor(t, "the broker has the send", func() bool { return f.count(protocol.CodeSendMessageV2) > 0 })
+			eventually.True(t, "the broker has the send", func() bool { return f.count(protocol.CodeSendMessageV2) > 0 })
 			if n := f.count(protocol.CodeSendMessageV2); n != 1 {
 				t.Errorf("%d requests for one send", n)
 			}
@@ -223,7 +214,7 @@ func TestFailureLooksUpTheRoute(t *testing.T) {
 		t.Errorf("result %+v", o.r)
 	}
 
-	waitFor(t, "the new route is used", func() bool {
+	eventually.True(t, "the new route is used", func() bool {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("y"), Queue: -1})
 		return await(t, done).r.Outcome == driver.Acked
 	})
@@ -274,10 +265,10 @@ func TestReturningBrokerIsUsed(t *testing.T) {
 	masters.Store(&map[string]string{"broker-a": f.addr})
 	p.(*producer).requestRoute() // as a send does that failed
 	requested := f.count(protocol.CodeGetRouteInfoByTopic)
-	waitFor(t, "the route is polled", func() bool { return f.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
+	eventually.True(t, "the route is polled", func() bool { return f.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
 	masters.Store(&both)
 
-	waitFor(t, "the broker is used again", func() bool {
+	eventually.True(t, "the broker is used again", func() bool {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 		return await(t, done).r.Broker == "broker-b"
 	})
@@ -293,7 +284,7 @@ func TestUnsentWhenNobodyListens(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	waitFor(t, "the send fails before anything leaves", func() bool {
+	eventually.True(t, "the send fails before anything leaves", func() bool {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 		return await(t, done).r.Outcome == driver.Unsent
 	})

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/namesrv"
@@ -86,17 +85,6 @@ func WithNameServer(names *namesrv.NameServer, change func(*config.Config)) func
 // Log returns a logger that writes errors to the test's output.
 func Log(t *testing.T) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
-}
-
-// Eventually polls a condition, and fails the test after a minute.
-func Eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
-		if ok() {
-			return
-		}
-	}
-	t.Fatalf("not in time: %s", what)
 }
 
 // Fields returns header fields from alternating keys and values.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -109,7 +110,7 @@ func (c *Client) Send(topic string, queue int32, body, props string) protocol.Se
 		c.T.Fatalf("send to %s: code %d, %s", topic, resp.Status, resp.Remark)
 	}
 
-	Eventually(c.T, "message in its queue", func() bool { return c.store.Stats().DispatchBehind == 0 })
+	eventually.True(c.T, "message in its queue", func() bool { return c.store.Stats().DispatchBehind == 0 })
 	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
 		c.T.Fatal(err)
@@ -127,7 +128,7 @@ func (c *Client) SendAll(topic string, bodies ...string) {
 		sent[h.QueueID] = h.QueueOffset + 1
 	}
 
-	Eventually(c.T, "messages in their queues", func() bool {
+	eventually.True(c.T, "messages in their queues", func() bool {
 		for queue, end := range sent {
 			if c.store.MaxOffset(topic, queue) < end {
 				return false

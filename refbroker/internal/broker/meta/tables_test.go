@@ -18,6 +18,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/budget"
@@ -261,7 +262,7 @@ func TestCreateTogether(t *testing.T) {
 		})
 	}
 
-	brokertest.Eventually(t, "all clients wait", func() bool {
+	eventually.True(t, "all clients wait", func() bool {
 		return table.changing.Len() == 20
 	})
 	table.changing.Unlock()

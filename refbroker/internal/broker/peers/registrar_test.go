@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -60,7 +61,7 @@ func TestRouteCache(t *testing.T) {
 		c.ReadQueueNums = queues
 		c.WriteQueueNums = queues
 		all.Update(c)
-		brokertest.Eventually(t, "the queues at the name server", func() bool {
+		eventually.True(t, "the queues at the name server", func() bool {
 			route, _ := cache.Fetch(t.Context(), "T")
 			return len(readableQueues("T", route)) == int(queues)
 		})
@@ -81,7 +82,7 @@ func TestRouteCache(t *testing.T) {
 	}
 
 	resize(4)
-	brokertest.Eventually(t, "the queues", func() bool {
+	eventually.True(t, "the queues", func() bool {
 		_, queues := get(0)
 		return queues == 4
 	})
@@ -91,7 +92,7 @@ func TestRouteCache(t *testing.T) {
 		t.Errorf("fetched just now: waits %t, %d queues", waits, queues)
 	}
 
-	brokertest.Eventually(t, "the current queues after an hour", func() bool {
+	eventually.True(t, "the current queues after an hour", func() bool {
 		waits, queues := get(time.Hour)
 		return waits && queues == 9
 	})

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -58,7 +59,7 @@ func startBroker(t testing.TB, cfg config.Config, log *slog.Logger) *testBroker 
 }
 
 // Short names for the most frequent helpers.
-var fields, props, eventually = brokertest.Fields, brokertest.Props, brokertest.Eventually
+var fields, props = brokertest.Fields, brokertest.Props
 
 // peer is a broker and a client that is connected to it.
 type peer struct {
@@ -121,7 +122,7 @@ func (p *peer) member() *member {
 
 func (p *peer) awaitHeldPops(n int64) {
 	p.T.Helper()
-	eventually(p.T, "pops that wait", func() bool { return p.b.pop.HeldCount() == n })
+	eventually.True(p.T, "pops that wait", func() bool { return p.b.pop.HeldCount() == n })
 }
 
 // withManualRevive configures one revive queue, which only the test processes.
@@ -134,7 +135,7 @@ func withManualRevive(c *config.Config) {
 // not among them, however long that took.
 func (p *peer) reviveUntil(topic string, n int64) {
 	p.T.Helper()
-	eventually(p.T, fmt.Sprint(n, " messages that come again"), func() bool {
+	eventually.True(p.T, fmt.Sprint(n, " messages that come again"), func() bool {
 		if err := p.b.pop.ReviveNow(0); err != nil {
 			p.T.Error(err)
 		}

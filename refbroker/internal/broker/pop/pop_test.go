@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/budget"
@@ -378,7 +379,7 @@ func TestPeekAndNotification(t *testing.T) {
 
 	response := make(chan string)
 	go func() { response <- notice("60000") }()
-	eventually(t, "a notification that waits", func() bool { return p.b.pop.heldNotifications.count.Load() == 1 })
+	eventually.True(t, "a notification that waits", func() bool { return p.b.pop.heldNotifications.count.Load() == 1 })
 	p.Send("T", 0, "c", "")
 	if has := <-response; has != "true" {
 		t.Errorf("a message came: hasMsg %s", has)
@@ -418,7 +419,7 @@ func TestChangeInvisibleTime(t *testing.T) {
 		t.Errorf("a batch whose first queue does not exist: code %d %s", resp.Status, resp.Remark)
 	}
 
-	eventually(t, "the time of all four", func() bool { return p.b.pop.settledTime(nil) > due+reviveMargin })
+	eventually.True(t, "the time of all four", func() bool { return p.b.pop.settledTime(nil) > due+reviveMargin })
 	p.reviveUntil("%RETRY%G_T", 1)
 
 	p.PopAll("G", "T", 1, func(m *protocol.Message, _ *protocol.PopInfo) {
@@ -515,7 +516,7 @@ func TestSharedRetryTopic(t *testing.T) {
 	p.Send("other", 0, "of bill_eu_pay", props("ORIGIN_GROUP", "bill"))
 	at := p.PullAll("other", 0, 1)[0].PhysicalOffset
 	p.MustCall(protocol.CodeConsumerSendMsgBack, fields("group", "bill_eu_pay", "offset", number(at), "delayLevel", "1"), nil)
-	eventually(t, "the message that was sent back", func() bool { return p.b.store.MaxOffset(shared, 0) == 3 })
+	eventually.True(t, "the message that was sent back", func() bool { return p.b.store.MaxOffset(shared, 0) == 3 })
 
 	if got := p.Pull(brokertest.PullHeader("bill_eu_pay", shared, 0, 0, 0, "*")).Bodies(); !slices.Equal(got,
 		[]string{"of bill_eu_pay"}) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store"
@@ -239,7 +240,7 @@ func TestPopFromDeleted(t *testing.T) {
 		defer close(deleted)
 		p.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
 	}()
-	eventually(t, "the topic gone", func() bool { return p.b.pop.queues.find(k) == nil })
+	eventually.True(t, "the topic gone", func() bool { return p.b.pop.queues.find(k) == nil })
 	p.b.tables.Offsets.Commit(k.TopicGroup, 0, 7)
 	q.mu.Unlock()
 	<-deleted

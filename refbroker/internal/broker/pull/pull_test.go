@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -42,7 +43,7 @@ func TestCommitDuringPull(t *testing.T) {
 	}
 	defer s.Close() //nolint:errcheck // the test is over
 	s.Append(&protocol.Message{Topic: "T", Body: []byte("m"), BornHost: host})
-	brokertest.Eventually(t, "dispatch", func() bool { return s.MaxOffset("T", 0) == 1 })
+	eventually.True(t, "dispatch", func() bool { return s.MaxOffset("T", 0) == 1 })
 
 	k := protocol.TopicGroup{Topic: "T", Group: "g"}
 	committed := tabs.Offsets

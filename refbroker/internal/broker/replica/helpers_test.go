@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -76,7 +77,7 @@ func startWith(t *testing.T, cfg config.Config) *peer {
 	b := startBroker(t, cfg, brokertest.Log(t))
 	p := newPeer(t, b)
 	if b.role.ControllerMode() { // Start waits for a role only for a limited time
-		brokertest.Eventually(t, "a role", func() bool { return b.replica.HasRole() && (!b.role.IsMaster() || b.role.Lease().Valid()) })
+		eventually.True(t, "a role", func() bool { return b.replica.HasRole() && (!b.role.IsMaster() || b.role.Lease().Valid()) })
 	}
 	return p
 }
@@ -102,7 +103,7 @@ func (p *peer) isMaster() bool { return p.b.role.IsMaster() }
 // awaitInSync waits until the broker is master and its SyncStateSet has n replicas.
 func (p *peer) awaitInSync(n int) {
 	p.T.Helper()
-	brokertest.Eventually(p.T, fmt.Sprint(n, " replicas in sync"), func() bool {
+	eventually.True(p.T, fmt.Sprint(n, " replicas in sync"), func() bool {
 		set, _ := p.b.ha.SyncStateSet()
 		return p.isMaster() && len(set) == n
 	})

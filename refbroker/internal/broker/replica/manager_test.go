@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/peers"
@@ -95,7 +96,7 @@ func TestMasterMoves(t *testing.T) {
 	brokertest.OwnAddress(t)(&cfg)
 	master = startWith(t, cfg)
 	master.Send("T", 0, "m0", "")
-	brokertest.Eventually(t, "the slave has the message", func() bool { return slave.b.store.MaxOffset("T", 0) == 1 })
+	eventually.True(t, "the slave has the message", func() bool { return slave.b.store.MaxOffset("T", 0) == 1 })
 	if !master.isMaster() {
 		t.Error("another master was elected")
 	}
@@ -156,7 +157,7 @@ func startWithJavaController(t *testing.T) (b *testBroker, requested *atomic.Boo
 func TestNoElectionBeforeMasterHeartbeat(t *testing.T) {
 	t.Parallel()
 	b, sentAt := startWithJavaController(t)
-	brokertest.Eventually(t, "a role", func() bool { return b.replica.HasRole() || sentAt.Load() })
+	eventually.True(t, "a role", func() bool { return b.replica.HasRole() || sentAt.Load() })
 	if sentAt.Load() {
 		t.Error("it asks to be master beside a living one")
 	}
@@ -227,7 +228,7 @@ func TestControllersOfDNS(t *testing.T) {
 		t.Errorf("with another address there are %v", got)
 	}
 	r.setControllers([]string{here})
-	brokertest.Eventually(t, "the address that does not respond is forgotten", func() bool {
+	eventually.True(t, "the address that does not respond is forgotten", func() bool {
 		return slices.Equal(known(), []string{here})
 	})
 
@@ -272,7 +273,7 @@ func TestServiceOfControllers(t *testing.T) {
 	}))
 
 	p.Send("T", 0, "m", "")
-	brokertest.Eventually(t, "only the controllers themselves get heartbeats", func() bool {
+	eventually.True(t, "only the controllers themselves get heartbeats", func() bool {
 		return !slices.ContainsFunc(p.b.replica.manager.currentLinks(), func(l *controllerLink) bool {
 			return l.addr == service.String()
 		})
@@ -285,7 +286,7 @@ func TestOtherControllers(t *testing.T) {
 	g := brokertest.StartGroup(t)
 	p := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.LocateInterval = 10 }))
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "controllerAddr=127.0.0.1:1;%s\n", g.Controller.Addr()))
-	brokertest.Eventually(t, "heartbeats to both", func() bool { return len(p.b.replica.manager.currentLinks()) == 2 })
+	eventually.True(t, "heartbeats to both", func() bool { return len(p.b.replica.manager.currentLinks()) == 2 })
 }
 
 // TestControllerClosesConnections: a controller that ends each connection is not called again without a pause.
@@ -318,10 +319,10 @@ func TestRestartInTurn(t *testing.T) {
 	old := startWith(t, g.ReplicaConfig())
 	next := startWith(t, g.ReplicaConfig())
 	old.Send("T", 0, "m0", "")
-	brokertest.Eventually(t, "a replica connects", func() bool { return len(old.b.ha.Status().Connections) > 0 })
+	eventually.True(t, "a replica connects", func() bool { return len(old.b.ha.Status().Connections) > 0 })
 	old.b.replica.manager.handoverTimeout = time.Minute // the replica may be slow to catch up
 	old.close()
-	brokertest.Eventually(t, "another master", next.isMaster)
+	eventually.True(t, "another master", next.isMaster)
 	next.WantBodies(brokertest.NumberedBodies(0, 1))
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 )
@@ -42,9 +43,9 @@ func TestMachineReset(t *testing.T) {
 
 			loseTail(t, cfg.StorePathRootDir, end)
 			again := startWith(t, cfg)
-			brokertest.Eventually(t, "the complete replica leads", next.isMaster)
+			eventually.True(t, "the complete replica leads", next.isMaster)
 			next.WantBodies(brokertest.NumberedBodies(0, 2))
-			brokertest.Eventually(t, "the other one follows", func() bool { return !again.isMaster() })
+			eventually.True(t, "the other one follows", func() bool { return !again.isMaster() })
 		})
 	}
 }

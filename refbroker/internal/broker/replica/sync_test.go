@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -25,7 +26,7 @@ func TestOldMasterWithoutItsStore(t *testing.T) {
 	p := startWith(t, g.ReplicaConfig())
 	empty := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerName = "broker-e" }))
 	p.Send("T", 0, "m", "")
-	brokertest.Eventually(t, "the message", func() bool { return p.b.store.MaxOffset("T", 0) == 1 })
+	eventually.True(t, "the message", func() bool { return p.b.store.MaxOffset("T", 0) == 1 })
 	u := p.b.replica.slave
 	u.Role.Master().SetVerified(empty.b.Addr())
 	u.syncFromOldMaster()
@@ -41,7 +42,7 @@ func TestForeignMaster(t *testing.T) {
 
 	names := brokertest.StartNameServer(t)
 	master := startPeer(t, brokertest.WithNameServer(names, brokertest.OwnAddress(t)))
-	brokertest.Eventually(t, "the name server knows it", func() bool {
+	eventually.True(t, "the name server knows it", func() bool {
 		return master.b.registrar.RegisteredMaster(t.Context()) != ""
 	})
 
@@ -74,7 +75,7 @@ func TestForeignMaster(t *testing.T) {
 	}
 
 	for _, slave := range slaves {
-		brokertest.Eventually(t, "the word that the master is another group's", func() bool {
+		eventually.True(t, "the word that the master is another group's", func() bool {
 			err := slave.b.replica.slave.connect(t.Context())
 			return err != nil && strings.Contains(err.Error(), "is broker-t of cluster DefaultCluster, this slave is of ")
 		})

@@ -7,15 +7,16 @@ import (
 	"crypto/sha1"
 	"crypto/tls"
 	"encoding/hex"
+	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -67,15 +68,16 @@ func SendRequest(topic, body string, change func(*v2.SystemProperties)) *v2.Send
 func SendUntilStored(t testing.TB, client v2.MessagingServiceClient, topic string) {
 	t.Helper()
 
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(5 * time.Millisecond) {
+	eventually.NoError(t, func() error {
 		sent, err := client.SendMessage(t.Context(), SendRequest(topic, "x", nil))
-		if err != nil || time.Now().After(deadline) {
-			t.Fatalf("%v, %v", sent, err)
+		if err != nil {
+			t.Fatal(err)
 		}
-		if sent.GetStatus().GetCode() == v2.Code_OK && len(sent.GetEntries()) == 1 {
-			return
+		if sent.GetStatus().GetCode() != v2.Code_OK || len(sent.GetEntries()) != 1 {
+			return fmt.Errorf("the message is not stored: %v", sent)
 		}
-	}
+		return nil
+	})
 }
 
 // Signed returns an option that signs all calls as a user.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
@@ -76,7 +77,7 @@ func consume(t *testing.T, d *Driver, cfg driver.ConsumerConfig) (await func(del
 
 	return func(delivery string) (all []string) {
 		t.Helper()
-		waitFor(t, delivery, func() bool {
+		eventually.True(t, delivery, func() bool {
 			mu.Lock()
 			defer mu.Unlock()
 			all = slices.Clone(got)
@@ -89,7 +90,7 @@ func consume(t *testing.T, d *Driver, cfg driver.ConsumerConfig) (await func(del
 // sendUntilAcked repeats a send, because the proxy's requests to the broker may time out on a busy machine.
 func sendUntilAcked(t *testing.T, send func(driver.Message) driver.Result, m driver.Message) {
 	t.Helper()
-	waitFor(t, "an acknowledgement", func() bool { return send(m).Outcome == driver.Acked })
+	eventually.True(t, "an acknowledgement", func() bool { return send(m).Outcome == driver.Acked })
 }
 
 func TestConsumerCanBeClosedTwice(t *testing.T) {

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/workloads/driver"
 )
 
@@ -289,7 +290,9 @@ func TestSeveralEndpoints(t *testing.T) {
 		t.Fatalf("the proxies got %d and %d sends of two producers", a.calls.Load(), b.calls.Load())
 	}
 	a.server.Stop()
-	waitFor(t, "a send through the other proxy", func() bool { return first(driver.Message{Queue: -1}).Outcome == driver.Acked })
+	eventually.True(t, "a send through the other proxy", func() bool {
+		return first(driver.Message{Queue: -1}).Outcome == driver.Acked
+	})
 	if b.calls.Load() != 2 {
 		t.Errorf("%d sends arrived, want only the acknowledged 2", b.calls.Load())
 	}
@@ -325,14 +328,5 @@ func TestCloseEndsSendsInFlight(t *testing.T) {
 	p.Send(&driver.Message{Queue: -1})
 	if !cmp.Equal(got, []driver.Outcome{driver.Broken, driver.Unsent}) {
 		t.Error(got)
-	}
-}
-
-func waitFor(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("still waiting for", what)
-		}
 	}
 }

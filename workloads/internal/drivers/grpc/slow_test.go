@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/eventually"
 	"rmqbench/workloads/driver"
 )
 
@@ -21,7 +22,7 @@ func TestFilterRetryAndDeadLetter(t *testing.T) {
 		t.Errorf("deliveries: %q", got)
 	}
 
-	waitFor(t, "the dead letter queue", func() bool { // the broker creates it for the first dead letter
+	eventually.True(t, "the dead letter queue", func() bool { // the broker creates it for the first dead letter
 		return newDriver(t, driver.Options{Addresses: []string{c.Proxy()}}).CheckSend(t.Context(), "", "%DLQ%plain", nil) == nil
 	})
 }
