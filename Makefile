@@ -39,7 +39,7 @@ test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients
 	@$(GO) test -count 1 -p 2 -parallel 5 -timeout 20m $(call tagged,java)
 
 test-peers: ## the drivers and profiles of Kafka, RabbitMQ and ActiveMQ; needs Java, and rabbitmq-server on the PATH
-	RMQBENCH_PEERS=1 $(GO) test -tags e2e -count 1 -timeout 20m -run '^TestPeer' ./test/peers
+	RMQBENCH_PEERS=1 $(GO) test -tags e2e -count 1 -timeout 20m -run '^TestPeer' ./test/systems
 
 test-browser: ## the pages in headless Chromium, which must be on the PATH or named by CHROMIUM
 	$(GO) test -tags browser -count 1 ./test/browser

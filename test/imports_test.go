@@ -36,7 +36,7 @@ var importRules = []struct{ from, to string }{
 	{"workloads/language", "workloads workloads/internal/format workloads/library profiles/faults internal/strictyaml results"},
 	{"workloads/driver/wire", "workloads workloads/driver workloads/internal/drivers/rocketmq " + clientPackages},
 	{"workloads/driver/...", "workloads workloads/driver workloads/internal/drivers/rocketmq " +
-		"workloads/internal/drivers/grpcapi workloads/internal/drivers/peer"},
+		"workloads/internal/drivers/grpcapi workloads/internal/drivers/othersystem"},
 	{"workloads/internal/judge", "workloads workloads/internal/arrival workloads/driver internal/sysmon results"},
 	{"workloads/internal/load/internal/generator",
 		"workloads/internal/load/internal/clock workloads/internal/load/internal/failover internal/sysmon " +

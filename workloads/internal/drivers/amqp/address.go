@@ -7,7 +7,7 @@ import (
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 // isTopic is the capability with which JMS clients ask Artemis for multicast.
@@ -46,7 +46,7 @@ func selector(tags, sql string) string {
 	if literals == nil {
 		return ""
 	}
-	return peer.TagProperty + " IN (" + strings.Join(literals, ", ") + ")"
+	return othersystem.TagProperty + " IN (" + strings.Join(literals, ", ") + ")"
 }
 
 // source is where a member receives.

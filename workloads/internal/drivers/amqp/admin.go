@@ -10,7 +10,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 // managementTimeout limits an exchange, because other AMQP 1.0 servers accept the requests and never reply.
@@ -78,7 +78,7 @@ func (a *admin) exchange(ctx context.Context, f func(*channel) error) (err error
 	defer a.turn.Release(1)
 
 	if a.channel == nil || a.channel.client.Err() != nil {
-		if a.channel, a.first, err = peer.Dial(ctx, a.options.Addresses, a.first, a.dial); err != nil {
+		if a.channel, a.first, err = othersystem.Dial(ctx, a.options.Addresses, a.first, a.dial); err != nil {
 			a.channel = nil
 			a.first = a.first + 1
 			return err

@@ -18,7 +18,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 // Name is the driver's name on the command line.
@@ -78,7 +78,7 @@ func checkClassicLimits(plan *workloads.Plan) error {
 
 // Driver makes producers and consumers, which own their connections.
 type Driver struct {
-	peer.Errors
+	othersystem.Errors
 	options driver.Options
 }
 

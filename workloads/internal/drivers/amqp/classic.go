@@ -7,7 +7,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 // classic has only what clients can do, because Classic is managed through JMX: a destination is created by its
@@ -78,7 +78,7 @@ func (a classic) attach(ctx context.Context, g driver.GroupConfig, unsubscribe b
 	s := sourceOf(&a.options, &driver.ConsumerConfig{Group: g.Name, Topic: g.Topics[0], Tags: g.Tags, SQL: g.SQL})
 	s.options.Credit = -1
 
-	r, _, err := peer.Dial(ctx, a.options.Addresses, 0, func(ctx context.Context, address string) (*receiver, error) {
+	r, _, err := othersystem.Dial(ctx, a.options.Addresses, 0, func(ctx context.Context, address string) (*receiver, error) {
 		return attachReceiver(ctx, &a.options, address, &s)
 	})
 	if err != nil {

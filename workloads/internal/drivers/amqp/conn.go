@@ -11,7 +11,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 const (
@@ -29,7 +29,7 @@ type conn struct {
 
 // dial logs in, and calls attach to add links. The container ID names durable subscriptions; "" is a random one.
 func dial(ctx context.Context, o *driver.Options, address, container string, attach func(*conn) error) (*conn, error) {
-	socket, err := peer.DialSocket(ctx, address, o.TLS)
+	socket, err := othersystem.DialSocket(ctx, address, o.TLS)
 	if err != nil {
 		return nil, err
 	}

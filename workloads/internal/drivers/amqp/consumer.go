@@ -12,7 +12,7 @@ import (
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 const (
@@ -60,7 +60,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 		c.source.options.Credit = int32(cmp.Or(cfg.PullBatch, max(defaultBatch, cfg.Threads)))
 	}
 
-	link := &peer.Link[*receiver]{
+	link := &othersystem.Link[*receiver]{
 		Addresses: d.options.Addresses,
 		Serve:     c.serve,
 		Report:    func(err error) { d.Report(driver.OpConnect, err) },
@@ -76,7 +76,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 
 func (c *consumer) serve(member context.Context, r *receiver) error {
 	ctx, stop := context.WithCancel(member)
-	handlers := peer.StartHandlers(ctx, &c.cfg, int(c.source.options.Credit), func(m *client.Message) {
+	handlers := othersystem.StartHandlers(ctx, &c.cfg, int(c.source.options.Credit), func(m *client.Message) {
 		if err := c.handle(ctx, r.link, m); !errors.Is(err, context.Canceled) {
 			c.d.Report(driver.OpAck, err)
 		}
@@ -84,7 +84,7 @@ func (c *consumer) serve(member context.Context, r *receiver) error {
 
 	m, err := r.link.Receive(ctx, nil)
 	for ; err == nil; m, err = r.link.Receive(ctx, nil) {
-		handlers.Add(int32(crc32.ChecksumIEEE([]byte(property(m, peer.KeyProperty)))&math.MaxInt32), m)
+		handlers.Add(int32(crc32.ChecksumIEEE([]byte(property(m, othersystem.KeyProperty)))&math.MaxInt32), m)
 	}
 
 	stop()
@@ -102,9 +102,9 @@ func (c *consumer) serve(member context.Context, r *receiver) error {
 func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.Message) error {
 	r := driver.Received{
 		Topic:      c.cfg.Topic,
-		Tag:        property(m, peer.TagProperty),
-		Key:        property(m, peer.KeyProperty),
-		Broker:     peer.Broker,
+		Tag:        property(m, othersystem.TagProperty),
+		Key:        property(m, othersystem.KeyProperty),
+		Broker:     othersystem.Broker,
 		Offset:     -1,
 		Body:       m.GetData(),
 		Identity:   property(m, driver.IdentityProperty),

@@ -9,7 +9,7 @@ import (
 	client "github.com/Azure/go-amqp"
 
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 // The response codes of sends are the descriptors of AMQP's outcomes.
@@ -20,7 +20,7 @@ const (
 
 // NewProducer connects, and attaches a link to the topic.
 func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (driver.Producer, error) {
-	return peer.NewProducer(ctx, cfg, d.options.Addresses, func(ctx context.Context, address string) (_ peer.Sender, err error) {
+	return othersystem.NewProducer(ctx, cfg, d.options.Addresses, func(ctx context.Context, address string) (_ othersystem.Sender, err error) {
 		s := &sender{delayLevels: cfg.DelayLevels, properties: map[string]any{}}
 		s.failed, s.fail = context.WithCancelCause(context.Background())
 
@@ -34,7 +34,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	}, func(err error) { d.Report(driver.OpConnect, err) })
 }
 
-// sender implements peer.Sender.
+// sender implements othersystem.Sender.
 type sender struct {
 	conn        *conn
 	link        *client.Sender
@@ -77,7 +77,7 @@ func (s *sender) Write(ctx context.Context, m *driver.Message) func() driver.Res
 		if ctx.Err() == nil {
 			s.fail(err)
 		}
-		return peer.Failure(ctx, err)
+		return othersystem.Failure(ctx, err)
 	}
 }
 
@@ -89,10 +89,10 @@ func (s *sender) encode(m *driver.Message) *client.Message {
 	}
 
 	if m.Tag != "" {
-		s.properties[peer.TagProperty] = m.Tag
+		s.properties[othersystem.TagProperty] = m.Tag
 	}
 	if m.Key != "" {
-		s.properties[peer.KeyProperty] = m.Key
+		s.properties[othersystem.KeyProperty] = m.Key
 	}
 
 	out := &client.Message{Header: &client.MessageHeader{Durable: true, Priority: m.Priority}, Data: [][]byte{m.Body}}
@@ -110,7 +110,7 @@ func (s *sender) encode(m *driver.Message) *client.Message {
 }
 
 func resultOf(state client.DeliveryState) driver.Result {
-	r := driver.Result{Outcome: driver.Rejected, Broker: peer.Broker, Offset: -1}
+	r := driver.Result{Outcome: driver.Rejected, Broker: othersystem.Broker, Offset: -1}
 	switch state := state.(type) {
 	case *client.StateAccepted:
 		r.Outcome = driver.Acked

@@ -12,7 +12,7 @@ import (
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 const idleSessions = 8
@@ -51,7 +51,7 @@ func (a *admin) do(ctx context.Context, f func(*session) error) (err error) {
 		select {
 		case s = <-a.idle:
 		default:
-			if s, _, err = peer.Dial(ctx, a.Addresses, int(a.address.Load()), a.dial); err != nil {
+			if s, _, err = othersystem.Dial(ctx, a.Addresses, int(a.address.Load()), a.dial); err != nil {
 				a.address.Add(1)
 				return err
 			}

@@ -30,7 +30,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 // Name is the driver's name on the command line.
@@ -140,7 +140,7 @@ func (c *client) checkLimits(plan *workloads.Plan) error {
 // Driver implements driver.Driver. Each producer and each member has its own connection.
 type Driver struct {
 	client
-	peer.Errors
+	othersystem.Errors
 }
 
 // New returns a driver. It does no I/O.
@@ -173,7 +173,7 @@ type session struct {
 
 func (c *client) dial(ctx context.Context, address string) (_ *session, err error) {
 	s := &session{closed: make(chan *amqp.Error, 1)}
-	if s.socket, err = peer.DialSocket(ctx, address, c.TLS); err != nil {
+	if s.socket, err = othersystem.DialSocket(ctx, address, c.TLS); err != nil {
 		return nil, err
 	}
 

@@ -13,7 +13,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 
 // member implements driver.Consumer.
 type member struct {
-	peer.Link[*session]
+	othersystem.Link[*session]
 	d        *Driver
 	cfg      driver.ConsumerConfig
 	tags     []string
@@ -61,7 +61,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 		serve = m.consumeStream
 	}
 
-	m.Link = peer.Link[*session]{
+	m.Link = othersystem.Link[*session]{
 		Addresses: d.addressesFrom(cfg.Stagger),
 		Serve:     serve,
 		Report:    d.reportLink,
@@ -111,11 +111,11 @@ func (m *member) consumeQueue(ctx context.Context, s *session) error {
 
 	serving, stop := context.WithCancel(ctx)
 	finish, stopAcks := m.startAcks(serving, s)
-	handlers := peer.StartHandlers(serving, &m.cfg, m.prefetch, func(d *amqp.Delivery) {
+	handlers := othersystem.StartHandlers(serving, &m.cfg, m.prefetch, func(d *amqp.Delivery) {
 		switch {
 		case !m.selects(d):
 		case m.cfg.Mode == driver.Orderly:
-			if !peer.HandleInPlace(serving, &m.cfg, received(d)) {
+			if !othersystem.HandleInPlace(serving, &m.cfg, received(d)) {
 				return
 			}
 		default:
@@ -223,17 +223,17 @@ func header[T any](d *amqp.Delivery, name string) T {
 }
 
 // queueID returns the queue of the workload's topic that the producer chose, or 0.
-func queueID(d *amqp.Delivery) int32 { return max(0, header[int32](d, peer.QueueProperty)) }
+func queueID(d *amqp.Delivery) int32 { return max(0, header[int32](d, othersystem.QueueProperty)) }
 
 func received(d *amqp.Delivery) *driver.Received {
 	r := &driver.Received{
 		Topic:      d.Exchange,
 		Tag:        d.RoutingKey,
-		Broker:     peer.Broker,
+		Broker:     othersystem.Broker,
 		Offset:     -1,
 		Body:       d.Body,
 		Priority:   d.Priority,
-		Key:        header[string](d, peer.KeyProperty),
+		Key:        header[string](d, othersystem.KeyProperty),
 		Identity:   header[string](d, driver.IdentityProperty),
 		Properties: driver.PropertyMap[any](d.Headers),
 	}

@@ -10,12 +10,12 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 // NewProducer implements driver.Driver.
 func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (driver.Producer, error) {
-	dial := func(ctx context.Context, address string) (peer.Sender, error) {
+	dial := func(ctx context.Context, address string) (othersystem.Sender, error) {
 		s, err := d.dial(ctx, address)
 		if err != nil {
 			return nil, err
@@ -31,10 +31,10 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 			closeReason: sync.OnceValue(func() error { return cmp.Or(<-closed, amqp.ErrClosed) }),
 		}, nil
 	}
-	return peer.NewProducer(ctx, cfg, d.addressesFrom(cfg.Stagger), dial, d.reportLink)
+	return othersystem.NewProducer(ctx, cfg, d.addressesFrom(cfg.Stagger), dial, d.reportLink)
 }
 
-// publisher implements peer.Sender.
+// publisher implements othersystem.Sender.
 type publisher struct {
 	*session
 	published   uint64
@@ -57,10 +57,10 @@ func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.
 	}
 
 	if m.Key != "" {
-		p.headers[peer.KeyProperty] = m.Key
+		p.headers[othersystem.KeyProperty] = m.Key
 	}
 	if m.Queue >= 0 {
-		p.headers[peer.QueueProperty] = m.Queue
+		p.headers[othersystem.QueueProperty] = m.Queue
 	}
 	defer context.AfterFunc(ctx, p.abort)() // the server has stopped reading, and a part of the message may have left
 
@@ -75,7 +75,7 @@ func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.
 		if p.IsClosed() {
 			err = p.closeReason()
 		}
-		return func() driver.Result { return peer.Failure(ctx, err) }
+		return func() driver.Result { return othersystem.Failure(ctx, err) }
 	}
 
 	return func() driver.Result { return p.awaitConfirm(ctx, confirm, id) }
@@ -84,11 +84,11 @@ func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.
 func (p *publisher) awaitConfirm(ctx context.Context, confirm *amqp.DeferredConfirmation, id string) driver.Result {
 	switch acked, err := confirm.WaitContext(ctx); {
 	case err != nil:
-		return peer.Failure(ctx, err)
+		return othersystem.Failure(ctx, err)
 	case !acked && p.IsClosed():
-		return peer.Failure(ctx, p.closeReason())
+		return othersystem.Failure(ctx, p.closeReason())
 	case !acked: // the outcome is unknown, because some of the queues may have the message
-		return driver.Result{Outcome: driver.Broken, Remark: "basic.nack: a queue is down or full", Broker: peer.Broker, Offset: -1}
+		return driver.Result{Outcome: driver.Broken, Remark: "basic.nack: a queue is down or full", Broker: othersystem.Broker, Offset: -1}
 	}
 
 	p.mu.Lock()
@@ -100,7 +100,7 @@ func (p *publisher) awaitConfirm(ctx context.Context, confirm *amqp.DeferredConf
 			Outcome: driver.Rejected,
 			Code:    int32(r.ReplyCode),
 			Remark:  r.ReplyText,
-			Broker:  peer.Broker,
+			Broker:  othersystem.Broker,
 			Offset:  -1,
 		}
 	}
@@ -109,7 +109,7 @@ func (p *publisher) awaitConfirm(ctx context.Context, confirm *amqp.DeferredConf
 		delete(p.returned, id)
 		return result
 	}
-	return driver.Result{Outcome: driver.Acked, Broker: peer.Broker, Offset: -1}
+	return driver.Result{Outcome: driver.Acked, Broker: othersystem.Broker, Offset: -1}
 }
 
 func (p *publisher) Serve(ctx context.Context) error {

@@ -11,7 +11,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 // Over AMQP 0-9-1 a stream has no groups, stored offsets or exact filters; applications have to add them, and so does
@@ -83,9 +83,9 @@ func (m *member) readUntilReset(ctx context.Context, s *session, entries <-chan 
 
 	var pending sync.WaitGroup
 	var unfinished sync.Map // offsets; it has some only after ctx has ended
-	handlers := peer.StartHandlers(context.WithoutCancel(ctx), &m.cfg, m.prefetch, func(d *amqp.Delivery) {
+	handlers := othersystem.StartHandlers(context.WithoutCancel(ctx), &m.cfg, m.prefetch, func(d *amqp.Delivery) {
 		defer pending.Done()
-		if r := received(d); m.selects(d) && !peer.HandleInPlace(ctx, &m.cfg, r) {
+		if r := received(d); m.selects(d) && !othersystem.HandleInPlace(ctx, &m.cfg, r) {
 			unfinished.Store(r.Offset, nil)
 		}
 		_ = d.Ack(false) // only grants credit
@@ -190,7 +190,7 @@ func (s *session) tail(stream string) (last amqp.Delivery, end int64, err error)
 type streamAdmin struct{ *admin }
 
 var (
-	onlyQueue      = driver.Queue{Broker: peer.Broker}
+	onlyQueue      = driver.Queue{Broker: othersystem.Broker}
 	errNoStoreTime = i18n.Errorf("the messages have no store time: " +
 		"set message_interceptors.incoming.set_header_timestamp.overwrite = true on the server")
 )

@@ -14,7 +14,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 const (
@@ -148,7 +148,7 @@ func (a *Admin) eachPosition(
 func (a *Admin) Positions(ctx context.Context, group, topic string) (map[driver.Queue]driver.Position, error) {
 	all := map[driver.Queue]driver.Position{}
 	return all, a.eachPosition(ctx, group, []string{topic}, func(partition int32, p driver.Position) {
-		all[driver.Queue{Broker: peer.Broker, ID: partition}] = p
+		all[driver.Queue{Broker: othersystem.Broker, ID: partition}] = p
 	})
 }
 

@@ -15,7 +15,7 @@ import (
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 const (
@@ -116,9 +116,9 @@ func (c *consumer) poll(ctx context.Context) {
 
 	var pending sync.WaitGroup
 	batch := cmp.Or(c.cfg.PullBatch, max(maxPollRecords, c.cfg.Threads))
-	handlers := peer.StartHandlers(context.Background(), &c.cfg, batch, func(t *task) {
+	handlers := othersystem.StartHandlers(context.Background(), &c.cfg, batch, func(t *task) {
 		defer pending.Done()
-		t.done = peer.HandleInPlace(ctx, &c.cfg, &t.received)
+		t.done = othersystem.HandleInPlace(ctx, &c.cfg, &t.received)
 	})
 	defer handlers.Stop()
 
@@ -146,7 +146,7 @@ func receive(r *kgo.Record) driver.Received {
 	m := driver.Received{
 		Topic:      r.Topic,
 		Key:        string(r.Key),
-		Broker:     peer.Broker,
+		Broker:     othersystem.Broker,
 		Queue:      r.Partition,
 		Offset:     r.Offset,
 		Stored:     r.Timestamp,
@@ -156,7 +156,7 @@ func receive(r *kgo.Record) driver.Received {
 
 	for _, h := range r.Headers {
 		switch h.Key {
-		case peer.TagProperty:
+		case othersystem.TagProperty:
 			m.Tag = string(h.Value)
 		case driver.IdentityProperty:
 			m.Identity = string(h.Value)

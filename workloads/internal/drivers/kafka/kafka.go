@@ -25,7 +25,7 @@ import (
 	"rmqbench/internal/secret"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 // Name is the driver's name on the command line.
@@ -165,7 +165,7 @@ func explain(err error) error {
 // Driver makes producers and consumers, each of which is a client with its own connections.
 type Driver struct {
 	*config
-	peer.Errors
+	othersystem.Errors
 }
 
 // New returns a driver. It does no I/O.

@@ -14,7 +14,7 @@ import (
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/drivers/peer"
+	"rmqbench/workloads/internal/drivers/othersystem"
 )
 
 const (
@@ -194,7 +194,7 @@ var withoutWaiting = func() context.Context {
 func (s *send) add(partition int32, item *driver.Item) {
 	first := len(s.headers)
 	if item.Tag != "" {
-		s.headers = append(s.headers, kgo.RecordHeader{Key: peer.TagProperty, Value: s.bytes(item.Tag)})
+		s.headers = append(s.headers, kgo.RecordHeader{Key: othersystem.TagProperty, Value: s.bytes(item.Tag)})
 	}
 
 	for _, property := range item.Properties {
@@ -233,7 +233,7 @@ func (s *send) complete(last *kgo.Record, err error) {
 		return
 	}
 
-	result := driver.Result{Broker: peer.Broker, Queue: last.Partition, Offset: -1}
+	result := driver.Result{Broker: othersystem.Broker, Queue: last.Partition, Offset: -1}
 	if s.err != nil {
 		s.p.client.ForceMetadataRefresh() // the client looks for a new leader only if it retries
 		result.Outcome, result.Code = s.classify(line)

@@ -1,6 +1,6 @@
 //go:build soak
 
-package peers
+package systems
 
 import (
 	"os"

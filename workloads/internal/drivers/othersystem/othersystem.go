@@ -1,6 +1,6 @@
-// Package peer has what the drivers for systems other than RocketMQ share: a connection that fails over between
+// Package othersystem has what the drivers for systems other than RocketMQ share: a connection that fails over between
 // addresses, a producer that gives each send one attempt and one deadline, and a pool of handlers.
-package peer
+package othersystem
 
 import (
 	"sync/atomic"

@@ -1,4 +1,4 @@
-package peer
+package othersystem
 
 import (
 	"cmp"

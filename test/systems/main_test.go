@@ -1,8 +1,8 @@
 //go:build e2e || java || soak
 
-// Package peers has the conformance suite that every driver passes, and the tests of the systems that RocketMQ is
+// Package systems has the conformance suite that every driver passes, and the tests of the systems that RocketMQ is
 // compared with. RocketMQ's drivers run on refbroker. The other tests need servers, and run with `make test-peers`.
-package peers
+package systems
 
 import (
 	"os"

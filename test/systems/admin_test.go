@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-package peers
+package systems
 
 import (
 	"fmt"
