@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist image-dev test test-e2e test-hostile test-java test-peers test-browser test-guides test-kubernetes test-diagnosis vet cross portable race lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
+.PHONY: build dist image-dev test test-e2e test-hostile test-java test-other-systems test-browser test-guides test-kubernetes test-diagnosis vet cross portable race lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -38,8 +38,8 @@ test-hostile: ## the verdicts behind a hostile proxy, for each harm, driver and 
 test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients and tools, and docs/examples; needs Java and Python
 	@$(GO) test -count 1 -p 2 -parallel 5 -timeout 20m $(call tagged,java)
 
-test-peers: ## the drivers and profiles of Kafka, RabbitMQ and ActiveMQ; needs Java, and rabbitmq-server on the PATH
-	RMQBENCH_PEERS=1 $(GO) test -tags e2e -count 1 -timeout 20m -run '^TestPeer' ./test/systems
+test-other-systems: ## the drivers and profiles of Kafka, RabbitMQ and ActiveMQ; needs Java, and rabbitmq-server on the PATH
+	RMQBENCH_OTHER_SYSTEMS=1 $(GO) test -tags e2e -count 1 -timeout 20m -run '^TestOtherSystem' ./test/systems
 
 test-browser: ## the pages in headless Chromium, which must be on the PATH or named by CHROMIUM
 	$(GO) test -tags browser -count 1 ./test/browser
@@ -106,7 +106,7 @@ compare-brokers: build ## the results of docs/brokers.md and docs/java.md; needs
 compare-java: build ## the results of docs/java.md alone; needs Java, resumes; ONLY=everyday,single selects
 	$(GO) run ./test/tools/bench java $(if $(ONLY),-only '$(ONLY)') $(BENCHFLAGS)
 
-soak: ## the long tests, which print what they counted; needs Java, and RMQBENCH_PEERS=1 for those of the other brokers
+soak: ## the long tests, which print what they counted; needs Java, and RMQBENCH_OTHER_SYSTEMS=1 for those of the other brokers
 	$(GO) test -tags soak,java -timeout 120m -v -run Soak ./...
 
 FOR ?= 0s

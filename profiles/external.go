@@ -81,7 +81,7 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 
 	if !p.System.HasNameServers() { // the nodes cannot be looked up
 		for _, n := range p.Nodes {
-			c.nodes = append(c.nodes, Node{Name: n.Name, Role: n.Role, Kind: External, Address: n.Address, Group: target.PeerGroup})
+			c.nodes = append(c.nodes, Node{Name: n.Name, Role: n.Role, Kind: External, Address: n.Address, Group: target.SingleGroup})
 		}
 		return c, nil
 	}
@@ -165,7 +165,7 @@ func (c *externalCluster) Nodes() []Node {
 	if !c.profile.System.HasNameServers() {
 		addresses = c.profile.Endpoints
 		role = RoleBroker
-		group = target.PeerGroup
+		group = target.SingleGroup
 	}
 
 	for _, address := range addresses {

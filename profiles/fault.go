@@ -161,7 +161,7 @@ func (p *Profile) CheckFault(f faults.Fault) error {
 // hasCommitLog reports whether the node with a name or role has a commit log, if there is such a node.
 func (p *Profile) hasCommitLog(nameOrRole string) bool {
 	role, _ := faults.ParseRole(nameOrRole)
-	return !p.IsPeer() && role.Name != faults.Leader && role.Name != faults.Follower &&
+	return p.IsRocketMQ() && role.Name != faults.Leader && role.Name != faults.Follower &&
 		!slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.Name == nameOrRole && n.Role != RoleBroker })
 }
 

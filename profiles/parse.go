@@ -182,7 +182,7 @@ func (d *decoder) checkProfile(root *yamlNode) {
 		d.failf(root, "a profile needs a name and a kind (go, java or external)")
 		return
 	}
-	if err := p.CheckPeer(); err != nil {
+	if err := p.CheckOtherSystem(); err != nil {
 		d.failf(root, "%v", err)
 		return
 	}

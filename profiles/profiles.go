@@ -116,7 +116,7 @@ type Options struct {
 	// Admin carries requests to nodes. With it, Start waits until all brokers are registered, have a master
 	// and are in sync. Without it, nodes cannot be found by their roles.
 	Admin admin.Invoker
-	// TLS is for the requests to the nodes of a peer; nil: plain connections.
+	// TLS is for the requests to the nodes of a system other than RocketMQ; nil: plain connections.
 	TLS *tls.Config
 	// Faults lists the faults that will be injected. Preparing for those of networks and disks, and for power
 	// cuts, makes the cluster a little slower. Other faults need to be listed only for a profile with pods.

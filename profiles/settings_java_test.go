@@ -15,10 +15,10 @@ import (
 func TestSettingsOfRealJars(t *testing.T) {
 	t.Parallel()
 
-	profilestest.JavaPeer(t)
+	profilestest.JavaDistribution(t)
 
 	for _, p := range profiles.Library() {
-		if p.Kind != profiles.Java || p.IsPeer() {
+		if p.Kind != profiles.Java || !p.IsRocketMQ() {
 			continue
 		}
 

@@ -42,15 +42,16 @@ func (p *Profile) adapter(opt Options) target.Adapter {
 // CheckOverride returns an error if users may not set a key for all brokers of p.
 func (p *Profile) CheckOverride(key string) error { return p.adapter(Options{}).CheckKey(key, true) }
 
-// IsPeer reports whether the system is another one than RocketMQ.
-func (p *Profile) IsPeer() bool { return p.System != target.RocketMQ }
+// IsRocketMQ reports whether the system is RocketMQ, and not one of the other systems, such as Kafka.
+func (p *Profile) IsRocketMQ() bool { return p.System == target.RocketMQ }
 
 // TakesRocketMQSettings reports whether p starts brokers that are configured with the keys of RocketMQ's broker.conf.
-func (p *Profile) TakesRocketMQSettings() bool { return p.StartsNodes() && !p.IsPeer() }
+func (p *Profile) TakesRocketMQSettings() bool { return p.StartsNodes() && p.IsRocketMQ() }
 
-// CheckPeer returns an error if the profile of a peer has keys that only RocketMQ has, or nodes that form no cluster.
-func (p *Profile) CheckPeer() error {
-	if !p.IsPeer() {
+// CheckOtherSystem returns an error if the profile of another system has keys that only RocketMQ has, or nodes that form
+// no cluster.
+func (p *Profile) CheckOtherSystem() error {
+	if p.IsRocketMQ() {
 		return nil
 	}
 
@@ -72,8 +73,8 @@ func (p *Profile) CheckPeer() error {
 		return i18n.Errorf("nodes: all nodes of %s have the role broker", p.System)
 	case !p.StartsNodes():
 		return nil
-	case len(p.Groups()) != 1 || p.Groups()[target.PeerGroup] == 0:
-		return i18n.Errorf("nodes: %s has one entry, with the name %s and optionally replicas", p.System, target.PeerGroup)
+	case len(p.Groups()) != 1 || p.Groups()[target.SingleGroup] == 0:
+		return i18n.Errorf("nodes: %s has one entry, with the name %s and optionally replicas", p.System, target.SingleGroup)
 	}
 
 	return errors.Join(p.adapter(Options{}).CheckTopology()...)

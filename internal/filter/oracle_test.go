@@ -16,12 +16,12 @@ import (
 func oracle(t *testing.T, lines []string) []string {
 	t.Helper()
 
-	peer := profilestest.JavaPeer(t)
+	dist := profilestest.JavaDistribution(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 
-	cmd := exec.CommandContext(ctx, peer.Java, "-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home="+t.TempDir(),
-		"-cp", peer.Classpath, "testdata/oracle/FilterOracle.java")
+	cmd := exec.CommandContext(ctx, dist.Java, "-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home="+t.TempDir(),
+		"-cp", dist.Classpath, "testdata/oracle/FilterOracle.java")
 	var out, logs bytes.Buffer
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n") + "\n")
 	cmd.Stdout = &out

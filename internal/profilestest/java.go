@@ -10,14 +10,14 @@ import (
 	"rmqbench/profiles/javadist"
 )
 
-// JavaPeer returns the default distribution of Apache RocketMQ. It fails the test if this machine cannot run Java.
-func JavaPeer(t testing.TB) *javadist.Distribution {
+// JavaDistribution returns the default distribution of Apache RocketMQ. It fails the test if this machine cannot run Java.
+func JavaDistribution(t testing.TB) *javadist.Distribution {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // Maven may have to download the jars
 	defer cancel()
-	peer, err := javadist.Find(ctx)
+	dist, err := javadist.Find(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return peer
+	return dist
 }

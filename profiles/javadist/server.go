@@ -12,7 +12,7 @@ const (
 	stopTimeout  = 20 * time.Second
 )
 
-// Server is embedded by the adapters of peers whose nodes are JVMs that log with slf4j-simple.
+// Server is embedded by the adapters of the other systems whose nodes are JVMs that log with slf4j-simple.
 type Server struct {
 	target.Base
 	Product Product

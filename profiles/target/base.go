@@ -10,11 +10,12 @@ import (
 	"rmqbench/internal/i18n"
 )
 
-// PeerGroup is the name of the one broker group of a peer.
-const PeerGroup = "broker-a"
+// SingleGroup is the name of the one broker group that a system other than RocketMQ has.
+const SingleGroup = "broker-a"
 
-// Base is embedded by the adapters of peers. It has methods of Adapter, Launcher and Inspector for a system that needs
-// no files of the user, lacks nothing, checks its settings itself when it starts, and has no name servers.
+// Base is embedded by the adapters of the systems other than RocketMQ. It has methods of Adapter, Launcher and Inspector
+// for a system that needs no files of the user, lacks nothing, checks its settings itself when it starts, and has no
+// name servers.
 type Base struct {
 	Spec    *Spec
 	Options Options

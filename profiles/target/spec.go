@@ -12,7 +12,7 @@ import (
 	"rmqbench/profiles/faults"
 )
 
-// System is a messaging system. Those other than RocketMQ are called peers.
+// System is a messaging system. The code calls all but RocketMQ "other systems".
 type System string
 
 // The systems.
@@ -40,7 +40,7 @@ type Kind string
 // The kinds of target.
 const (
 	Go       Kind = "go"       // refbroker
-	Java     Kind = "java"     // Apache RocketMQ, or a peer on a JVM
+	Java     Kind = "java"     // Apache RocketMQ, or another system on a JVM
 	Erlang   Kind = "erlang"   // RabbitMQ
 	External Kind = "external" // a cluster that is already running, given by its addresses
 )
@@ -73,7 +73,7 @@ type Spec struct {
 	File        string // the file it was read from; empty for a profile of the library
 	System      System
 	Kind        Kind
-	Client      map[string]string // options of a peer's driver
+	Client      map[string]string // options of another system's driver
 	Durability  Durability        // the promise that was requested; empty: it follows from the settings
 	MaxProcs    int               // CPUs that each node uses (GOMAXPROCS, ActiveProcessorCount); 0: all
 	Settings    map[string]string // of every broker, with Java's keys
@@ -82,7 +82,7 @@ type Spec struct {
 	ACLText     []byte     // its content
 	Nodes       []NodeSpec // the nodes to start; in an external cluster, those that can have faults
 	NameServers []string   // external only: their addresses
-	Endpoints   []string   // external only: addresses of proxies, through which the load goes, or of a peer's brokers
+	Endpoints   []string   // external only: addresses of proxies, through which the load goes, or of another system's brokers
 	Cluster     string     // external only: its name, if the name servers know several
 	MaxDisk     int        // external only: limit for the disk usage of masters, in percent; 0: the default
 	Pods        Pods       // external only: the pods that faults may delete

@@ -35,7 +35,8 @@ type Adapter interface {
 	CheckSettings(context.Context, CheckOptions) error
 	// Tune returns the settings that give a promise, or else the nearest one, or an error with the reason.
 	Tune(Durability) (Tuning, error)
-	// Promise returns what Spec.Client gives together with these broker settings. Those of an external peer are not known.
+	// Promise returns what Spec.Client gives together with these broker settings. If another system is external, its
+	// settings are not known.
 	Promise(broker map[string]string) Promise
 	// Install finds the software that the nodes need, and downloads it if necessary.
 	Install(context.Context) error
@@ -53,7 +54,7 @@ type Options struct {
 	Overrides map[string]string
 	Command   []string
 	Admin     admin.Invoker // RocketMQ only
-	TLS       *tls.Config   // for the Inspector of a peer; nil: plain connections
+	TLS       *tls.Config   // for the Inspector of another system; nil: plain connections
 	Notice    func(i18n.Message)
 }
 
@@ -108,7 +109,7 @@ type Launch struct {
 type Endpoints struct {
 	NameServers, Controllers []string
 	// Nodes returns the current state of the nodes, with their addresses, logs and data directories. Those of an external
-	// peer are the profile's nodes and endpoints, which have only an address.
+	// target other than RocketMQ are the profile's nodes and endpoints, which have only an address.
 	Nodes func() []Node
 }
 

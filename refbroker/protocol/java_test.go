@@ -62,7 +62,7 @@ var javaClasses = map[string]any{
 // oracle collects files for Java to read.
 type oracle struct {
 	t     *testing.T
-	peer  *javadist.Distribution
+	dist  *javadist.Distribution
 	dir   string
 	lines []string
 }
@@ -89,7 +89,7 @@ func (o *oracle) run() map[string]any {
 	ctx, cancel := context.WithTimeout(o.t.Context(), 2*time.Minute)
 	defer cancel()
 
-	cmd := exec.CommandContext(ctx, o.peer.Java, "-XX:TieredStopAtLevel=1", "-Duser.home="+o.dir, "-cp", o.peer.Classpath,
+	cmd := exec.CommandContext(ctx, o.dist.Java, "-XX:TieredStopAtLevel=1", "-Duser.home="+o.dir, "-cp", o.dist.Classpath,
 		"testdata/oracle/Reader.java", list)
 	out, err := cmd.Output()
 	if err != nil {
@@ -140,7 +140,7 @@ var notCompressed = cmpopts.IgnoreMapEntries(func(name string, _ any) bool {
 func TestJavaReadsWhatWeWrite(t *testing.T) {
 	t.Parallel()
 
-	o := &oracle{t: t, peer: profilestest.JavaPeer(t), dir: t.TempDir()}
+	o := &oracle{t: t, dist: profilestest.JavaDistribution(t), dir: t.TempDir()}
 	frames := map[string]any{}
 	pairs := map[string]string{}
 	for _, g := range protocol.Goldens(t) {

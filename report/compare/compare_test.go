@@ -917,7 +917,7 @@ func TestNamesStayWhole(t *testing.T) {
 func TestSystems(t *testing.T) {
 	t.Parallel()
 
-	peer := func(system, level string) func(*results.Run) {
+	ofSystem := func(system, level string) func(*results.Run) {
 		return func(r *results.Run) {
 			r.Profile.System = system
 			r.Driver = system + "-driver"
@@ -928,8 +928,8 @@ func TestSystems(t *testing.T) {
 	}
 
 	for level, unequal := range map[string]bool{"memory": false, "fsync": true, "": true} {
-		c := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"k", 2, 1, peer("kafka", "memory")},
-			testRun{"a", 3, 2, peer("artemis", level)})
+		c := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"k", 2, 1, ofSystem("kafka", "memory")},
+			testRun{"a", 3, 2, ofSystem("artemis", level)})
 		v := c.document()
 		if strings.Contains(v.Sentence, "The promises are unequal: durability is memory (go and k) and ") != unequal {
 			t.Errorf("%q: %s", level, v.Sentence)

@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-// Package drivers tests the features of RocketMQ's drivers on refbroker and on Java's broker. Package peers has the
+// Package drivers tests the features of RocketMQ's drivers on refbroker and on Java's broker. Package systems has the
 // conformance suite that the drivers of all systems pass.
 package drivers
 

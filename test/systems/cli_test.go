@@ -125,8 +125,8 @@ func newLightRun(t *testing.T, workload, profile string, args ...string) *comman
 	return c
 }
 
-func TestPeerSmoke(t *testing.T) {
-	eachPeer(t, func(t *testing.T, p *peer) {
+func TestOtherSystemSmoke(t *testing.T) {
+	eachSystem(t, func(t *testing.T, p *otherSystem) {
 		c := newLightRun(t, smokeWorkload, p.system+"-single", "--set", "durability=fsync")
 		c.run(0)
 		if got := c.wantDelivered(2).Profile.Durability; got.Level != "fsync" || len(got.Settings) == 0 {
@@ -135,8 +135,8 @@ func TestPeerSmoke(t *testing.T) {
 	})
 }
 
-func TestPeerDoesNotStart(t *testing.T) {
-	eachPeer(t, func(t *testing.T, p *peer) {
+func TestOtherSystemDoesNotStart(t *testing.T) {
+	eachSystem(t, func(t *testing.T, p *otherSystem) {
 		c := newLightRun(t, smokeWorkload, p.system+"-single", "--set", "broker."+p.badSetting+"="+badValue)
 		c.run(1)
 		if !strings.Contains(strings.ToLower(c.output.String()), badValue) {
@@ -145,8 +145,8 @@ func TestPeerDoesNotStart(t *testing.T) {
 	})
 }
 
-func TestPeerIsMissing(t *testing.T) {
-	eachPeer(t, func(t *testing.T, p *peer) {
+func TestOtherSystemIsMissing(t *testing.T) {
+	eachSystem(t, func(t *testing.T, p *otherSystem) {
 		c := newRun(t, smokeWorkload, p.system+"-single")
 		hint := "Java"
 		if p.system == "rabbitmq" {
@@ -159,7 +159,7 @@ func TestPeerIsMissing(t *testing.T) {
 
 // testExternal runs the external profile with TLS and a login, beside a topic and a group of somebody else's that have
 // the names of the workload's.
-func testExternal(t *testing.T, p *peer, r *relay) {
+func testExternal(t *testing.T, p *otherSystem, r *relay) {
 	f := &fixture{T: t, subject: p.subject(t, r, nil), topic: "orders"}
 	f.driver, f.admin = f.login(password)
 	f.createTopic(2, driver.TypeNormal)

@@ -27,8 +27,8 @@ thresholds: [lost == 0, corrupt == 0]
 limits: {lateness: 1m, drops: 100%}
 `
 
-// TestSoakPeerFailover checks that each fault of the leader has a measured outage that ends, and loses nothing.
-func TestSoakPeerFailover(t *testing.T) {
+// TestSoakOtherSystemFailover checks that each fault of the leader has a measured outage that ends, and loses nothing.
+func TestSoakOtherSystemFailover(t *testing.T) {
 	requireServers(t)
 
 	for _, profile := range []string{"kafka-3", "rabbitmq-3", "artemis-ha"} {
@@ -48,9 +48,9 @@ func TestSoakPeerFailover(t *testing.T) {
 	}
 }
 
-// TestSoakPeerOrphans checks that no process survives kill -9 of rmqbench.
-func TestSoakPeerOrphans(t *testing.T) {
-	eachPeer(t, func(t *testing.T, p *peer) {
+// TestSoakOtherSystemOrphans checks that no process survives kill -9 of rmqbench.
+func TestSoakOtherSystemOrphans(t *testing.T) {
+	eachSystem(t, func(t *testing.T, p *otherSystem) {
 		c := newLightRun(t, strings.Replace(smokeWorkload, "duration: 1s", "duration: 1h", 1), p.system+"-single")
 		log, err := os.Create(filepath.Join(c.Dir, "output"))
 		harness.Must(t, err)

@@ -1,7 +1,7 @@
 //go:build e2e || java || soak
 
 // Package systems has the conformance suite that every driver passes, and the tests of the systems that RocketMQ is
-// compared with. RocketMQ's drivers run on refbroker. The other tests need servers, and run with `make test-peers`.
+// compared with. RocketMQ's drivers run on refbroker. The other tests need servers, and run with `make test-other-systems`.
 package systems
 
 import (
@@ -16,8 +16,8 @@ func TestMain(m *testing.M) { harness.Main(m, 8) }
 
 func requireServers(t *testing.T) {
 	t.Helper()
-	if os.Getenv("RMQBENCH_PEERS") != "1" {
-		t.Skip("needs a JDK, Maven and rabbitmq-server: run `make test-peers`, which sets RMQBENCH_PEERS=1")
+	if os.Getenv("RMQBENCH_OTHER_SYSTEMS") != "1" {
+		t.Skip("needs a JDK, Maven and rabbitmq-server: run `make test-other-systems`, which sets RMQBENCH_OTHER_SYSTEMS=1")
 	}
 }
 

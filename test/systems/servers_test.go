@@ -16,8 +16,8 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// peer is a system with its driver. Its profiles are SYSTEM-single and SYSTEM-external.
-type peer struct {
+// otherSystem is a system with its driver. Its profiles are SYSTEM-single and SYSTEM-external.
+type otherSystem struct {
 	system string
 	driver string
 	// variants are the client options with which the driver must pass, by name.
@@ -33,7 +33,7 @@ const badValue = "zqx" // a longer word could be a secret, and would be conceale
 
 var defaults = map[string]map[string]string{"driver": nil}
 
-var peers = []peer{
+var otherSystems = []otherSystem{
 	{
 		system: "kafka", driver: "kafka",
 		variants: defaults, settings: kafkaSettings, badSetting: "num.io.threads",
@@ -65,11 +65,11 @@ func kafkaSettings(relay string) map[string]string {
 	}
 }
 
-// eachPeer runs a parallel subtest for each system.
-func eachPeer(t *testing.T, test func(*testing.T, *peer)) {
+// eachSystem runs a parallel subtest for each system.
+func eachSystem(t *testing.T, test func(*testing.T, *otherSystem)) {
 	requireServers(t)
 	t.Parallel()
-	for _, p := range peers {
+	for _, p := range otherSystems {
 		t.Run(p.system, func(t *testing.T) {
 			t.Parallel()
 			test(t, &p)
@@ -77,9 +77,9 @@ func eachPeer(t *testing.T, test func(*testing.T, *peer)) {
 	}
 }
 
-// TestPeer starts one server of each system, for the conformance suite and then for its external profile.
-func TestPeer(t *testing.T) {
-	eachPeer(t, func(t *testing.T, p *peer) {
+// TestOtherSystem starts one server of each system, for the conformance suite and then for its external profile.
+func TestOtherSystem(t *testing.T) {
+	eachSystem(t, func(t *testing.T, p *otherSystem) {
 		r, server := p.start(t)
 		for _, name := range slices.Sorted(maps.Keys(p.variants)) {
 			t.Run(name, func(t *testing.T) { runSuite(t, p.subject(t, r, p.variants[name])) })
@@ -100,7 +100,7 @@ func TestPeer(t *testing.T) {
 }
 
 // start starts the single-node profile with a login, behind a relay.
-func (p *peer) start(t *testing.T) (*relay, profiles.Cluster) {
+func (p *otherSystem) start(t *testing.T) (*relay, profiles.Cluster) {
 	profile, err := profiles.Load(p.system + "-single")
 	harness.Must(t, err)
 	profile.Access = profiles.Access{AccessKey: user, SecretKey: password}
@@ -123,7 +123,7 @@ func (p *peer) start(t *testing.T) (*relay, profiles.Cluster) {
 // These make a JVM start sooner.
 const smallHeap, quickJIT = "384m", "-XX:TieredStopAtLevel=1"
 
-func (p *peer) subject(t *testing.T, r *relay, client map[string]string) *subject {
+func (p *otherSystem) subject(t *testing.T, r *relay, client map[string]string) *subject {
 	options := driver.Options{System: p.system, Addresses: []string{r.address()}, User: user, Client: client, CompileSQL: compileSQL}
 	spec := harness.Driver(t, p.driver)
 	capabilities, err := spec.Describe(options)

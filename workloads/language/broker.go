@@ -9,7 +9,7 @@ import (
 	"rmqbench/workloads"
 )
 
-// A workload may come from a stranger, so its broker settings are limited to an allow list. No value can spell a path,
+// A workload may come from an untrusted source, so its broker settings are limited to an allow list. No value can spell a path,
 // a class or an address. The keys are limited too, because even a number or a boolean can open a port (listenPort),
 // contact a host (fetchNamesrvAddrByAddressServer), run a script (filterServerNums) or turn off access control.
 var (

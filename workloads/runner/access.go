@@ -155,7 +155,7 @@ func explainAuthError(err error, p *profiles.Profile) error {
 	case errors.Is(err, driver.ErrUnauthenticated):
 		help = i18n.Sprintf("access control does not know the user: check accessKey, and the secret key in %s or the profile",
 			SecretKeyEnv)
-	case errors.Is(err, driver.ErrForbidden) && p.IsPeer():
+	case errors.Is(err, driver.ErrForbidden) && !p.IsRocketMQ():
 		help = i18n.Sprintf(
 			"access control denies the request: the user must be allowed to create, use and delete topics named rmqbench-…")
 	case errors.Is(err, driver.ErrForbidden) && p.ClientOnly():

@@ -34,7 +34,7 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 
 	warnings = omitUnsupportedFaults(plan, p, p.Unsupported)
 	err = cmp.Or(checkProxies(plan, p, driverName), driver.CheckPlan(plan, capabilities, targetCapabilities(p)))
-	if err == nil && !p.IsPeer() {
+	if err == nil && p.IsRocketMQ() {
 		err = checkPopLimits(plan, p, findDriver(driverName).Protocol == string(profiles.GRPC))
 	}
 	if err == nil && p.Kind != profiles.External {
@@ -175,7 +175,7 @@ func omitUnsupportedFaults(
 func targetCapabilities(p *profiles.Profile) driver.Capabilities {
 	c := driver.Capabilities{Provider: i18n.Sprintf("the target %s", p.Name),
 		Unsupported: func(f workloads.Feature) i18n.Message { return p.Unsupported(string(f)) }}
-	if !p.IsPeer() {
+	if p.IsRocketMQ() {
 		c.CheckLimits = checkRocketMQLimits
 	}
 	return c

@@ -9,7 +9,7 @@ import (
 	"rmqbench/refbroker/cli"
 )
 
-func TestValidateForPeers(t *testing.T) {
+func TestValidateForOtherSystems(t *testing.T) {
 	t.Parallel()
 
 	for _, tt := range []struct{ profile, driver, set, want string }{
@@ -50,7 +50,7 @@ func TestDriverSpecs(t *testing.T) {
 			}
 
 			hasProtocol := d.Protocol == string(profiles.Remoting) || d.Protocol == string(profiles.GRPC)
-			if hasAdmin := d.NewAdmin != nil && d.Port != 0; d.New == nil || hasProtocol == p.IsPeer() || hasAdmin != p.IsPeer() {
+			if hasAdmin := d.NewAdmin != nil && d.Port != 0; d.New == nil || hasProtocol != p.IsRocketMQ() || hasAdmin == p.IsRocketMQ() {
 				t.Errorf("the Spec does not fit %s: %+v", system, d)
 			}
 		}

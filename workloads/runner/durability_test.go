@@ -15,7 +15,7 @@ func TestDurabilityOfLibrary(t *testing.T) {
 	t.Parallel()
 
 	for _, p := range profiles.Library() {
-		if p.Kind == profiles.External || (p.HasJavaNodes() && !p.IsPeer()) { // Java's settings are checked against its jars
+		if p.Kind == profiles.External || (p.HasJavaNodes() && p.IsRocketMQ()) { // Java's settings are checked against its jars
 			continue
 		}
 
@@ -23,7 +23,7 @@ func TestDurabilityOfLibrary(t *testing.T) {
 			started, opt, err := PrepareCluster(Options{
 				Profile: p.Name, Set: []string{"durability=" + string(level)}, NodeSchema: cli.Schema{},
 			})
-			if refused := level == "replicated" && p.Groups()["broker-a"] == 1; refused != errors.Is(err, ErrUsage) && !p.IsPeer() {
+			if refused := level == "replicated" && p.Groups()["broker-a"] == 1; refused != errors.Is(err, ErrUsage) && p.IsRocketMQ() {
 				t.Errorf("%s on %s: %v", level, p.Name, err)
 			}
 			if err != nil {
@@ -34,7 +34,7 @@ func TestDurabilityOfLibrary(t *testing.T) {
 			}
 
 			got := started.Promise(opt.Overrides)
-			if stronger := p.IsPeer() && got.Level != "memory" && level != "replicated"; (got.Level != level && !stronger) ||
+			if stronger := !p.IsRocketMQ() && got.Level != "memory" && level != "replicated"; (got.Level != level && !stronger) ||
 				len(got.Settings) == 0 {
 				t.Errorf("%s on %s gives %+v", level, p.Name, got)
 			}

@@ -232,7 +232,7 @@ func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
 	if err != nil {
 		return nil, sets, UsageError(err)
 	}
-	if p.IsPeer() { // the workload's broker settings apply only to RocketMQ
+	if !p.IsRocketMQ() { // the workload's broker settings apply only to RocketMQ
 		sets.unused = requiredOfExternal(plan)
 		plan.Broker = nil
 	}

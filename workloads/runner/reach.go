@@ -289,10 +289,10 @@ func checkProxies(plan *workloads.Plan, p *profiles.Profile, driverName string) 
 		}))
 }
 
-// handshakeTimeout is how long each address of an external peer may take to accept a client.
+// handshakeTimeout is how long each address of an external target other than RocketMQ may take to accept a client.
 const handshakeTimeout = 10 * time.Second
 
-// checkHandshake returns an error that explains why an external peer (a system other than RocketMQ) does not accept a
+// checkHandshake returns an error that explains why an external target other than RocketMQ does not accept a
 // client. The client libraries' own errors are cryptic when the port is wrong.
 func (r *run) checkHandshake(ctx context.Context, cluster profiles.Cluster) error {
 	d := r.driverSpec()

@@ -49,7 +49,7 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 		}
 	}
 	if len(sets.unused) > 0 {
-		warn(i18n.Coded("peer.unusedSettings", "the workload's broker settings are RocketMQ's, so %s runs without them: %s",
+		warn(i18n.Coded("otherSystem.unusedSettings", "the workload's broker settings are RocketMQ's, so %s runs without them: %s",
 			p.Name, strings.Join(slices.Sorted(maps.Keys(sets.unused)), ", ")))
 	}
 
@@ -343,7 +343,7 @@ type overrides struct {
 	broker   map[string]string // settings of the brokers that are started
 	declared map[string]string // see timingForms; loadProfile moves these keys here from broker
 	target   map[string]string // keys of the profile, see profiles.Profile.Set
-	unused   map[string]string // the workload's broker settings, if the target is a peer
+	unused   map[string]string // the workload's broker settings, if the target is not RocketMQ
 }
 
 // parseOverrides splits path=value entries. external says whether the keys of external targets apply.
@@ -397,7 +397,7 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", "broker."+key), err)
 		}
 
-		if form := timingForms[key]; form != nil && p.Kind == profiles.External && !p.IsPeer() {
+		if form := timingForms[key]; form != nil && p.Kind == profiles.External && p.IsRocketMQ() {
 			if !form.MatchString(value) {
 				return nil, i18n.Errorf("--set broker.%s: %q is not valid; copy the value from the brokers' configuration", key, value)
 			}
@@ -419,7 +419,7 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 	if p.Kind == profiles.External && len(s.broker) > 0 {
 		return nil, i18n.Errorf("the broker settings of an external cluster cannot be changed: omit --set broker.…")
 	}
-	if err := p.CheckPeer(); err != nil {
+	if err := p.CheckOtherSystem(); err != nil {
 		return nil, i18n.Errorf("profile %s: %w", p.Name, err)
 	}
 

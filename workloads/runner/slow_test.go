@@ -16,7 +16,7 @@ import (
 	"rmqbench/refbroker"
 )
 
-func TestPeerAtWrongPort(t *testing.T) {
+func TestOtherSystemAtWrongPort(t *testing.T) {
 	t.Parallel()
 
 	server := httptest.NewServer(nil)

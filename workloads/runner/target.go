@@ -244,7 +244,7 @@ func (r *run) describeNodes(ctx context.Context, cluster profiles.Cluster) []res
 }
 
 // nodeStates returns a query for the state of the nodes that describeNodes has found, or nil in client-only mode
-// and for an external peer.
+// and for an external target other than RocketMQ.
 func (r *run) nodeStates(cluster profiles.Cluster) func(context.Context) []results.NodeState {
 	if r.Profile.ClientOnly() || (!r.Profile.System.HasNameServers() && r.Profile.Kind == profiles.External) {
 		return nil

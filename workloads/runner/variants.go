@@ -62,7 +62,7 @@ func isForOthers(set, profile string, all []string) bool {
 	key, _, _ := strings.Cut(set, "=")
 	applies := func(name string) bool {
 		p, err := profiles.Load(name) // Prepare reports the error
-		return err != nil || (p.HasJavaNodes() && (key != "java.heap" || p.UsesHeap()) && (key != "java.version" || !p.IsPeer()))
+		return err != nil || (p.HasJavaNodes() && (key != "java.heap" || p.UsesHeap()) && (key != "java.version" || p.IsRocketMQ()))
 	}
 	return strings.HasPrefix(key, "java.") && !applies(profile) && slices.ContainsFunc(all, applies)
 }

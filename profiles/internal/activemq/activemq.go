@@ -66,7 +66,7 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 }
 
 func (in inspector) observe(ctx context.Context, isInSync func(target.Node) bool) target.Group {
-	group := target.Group{Name: target.PeerGroup}
+	group := target.Group{Name: target.SingleGroup}
 	for i, n := range in.nodes() {
 		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", n.Address)
 		if err == nil {

@@ -71,7 +71,7 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 		}
 	})
 
-	group := target.Group{Name: target.PeerGroup}
+	group := target.Group{Name: target.SingleGroup}
 	most := -1
 	for _, b := range metadata.Brokers {
 		address := net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))

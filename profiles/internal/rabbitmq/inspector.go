@@ -37,7 +37,7 @@ func (q queue) carriesLoad() bool {
 // elected, for which a majority has to remain without the master.
 func (i *inspector) Roles(ctx context.Context) (*target.Roles, error) {
 	nodes := i.nodes()
-	group := target.Group{Name: target.PeerGroup}
+	group := target.Group{Name: target.SingleGroup}
 	var queues []queue
 	for id, n := range nodes {
 		responds := n.PID != 0 && (len(nodes) == 1 || i.get(ctx, n, "queues?columns=name,type,node", &queues) == nil)

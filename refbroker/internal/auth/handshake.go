@@ -21,7 +21,7 @@ import (
 //	listener  its proof, or zeros if the caller's is wrong
 //
 // A proof is the HMAC-SHA256 of the Stream, the sender's role and both nonces, so it is of no use on another
-// connection. The caller proves itself first, so a stranger gets nothing with which to guess the secret offline.
+// connection. The caller proves itself first, so an attacker gets nothing with which to guess the secret offline.
 // The bytes after the handshake are neither encrypted nor signed.
 type Stream string
 

@@ -28,7 +28,7 @@ func withACL(c *Config) {
 }
 
 // as returns a peer whose requests are signed by a user.
-func (p *peer) as(name string) *peer {
+func (p *connectedBroker) as(name string) *connectedBroker {
 	other := *p
 	other.Conn = remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute,
 		Credentials: &protocol.Credentials{AccessKey: name, SecretKey: name + "-secret"}})
@@ -41,11 +41,11 @@ func (p *peer) as(name string) *peer {
 func TestAccess(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withACL)
+	p := startConnected(t, withACL)
 	root := p.as("root")
 	alice := p.as("alice")
 
-	refused := func(p *peer, code protocol.ResponseCode, want string) {
+	refused := func(p *connectedBroker, code protocol.ResponseCode, want string) {
 		t.Helper()
 		got := p.TrySend(brokertest.SendHeader("T", 0, ""), "m")
 		if got.Status != code || !strings.Contains(got.Remark, want) {
@@ -90,7 +90,7 @@ func TestAccess(t *testing.T) {
 	}
 
 	for _, tt := range []struct {
-		by   *peer
+		by   *connectedBroker
 		code protocol.RequestCode
 		f    protocol.Fields
 		body any
@@ -156,10 +156,10 @@ func TestAccess(t *testing.T) {
 func TestUsersOfOpenBroker(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.MustCall(protocol.CodeAuthCreateUser, fields("username", "alice"), &protocol.UserInfo{Password: "alice-secret"})
 
-	for _, by := range []*peer{p, p.as("node")} {
+	for _, by := range []*connectedBroker{p, p.as("node")} {
 		for _, code := range []protocol.RequestCode{protocol.CodeAuthGetUser, protocol.CodeAuthListUser} {
 			if got := string(by.MustCall(code, fields("username", "alice"), nil).Body); !strings.Contains(got,
 				`"password":"alice-secret"`) {
@@ -219,7 +219,7 @@ func TestAccessOfNodes(t *testing.T) {
 func TestQueryWithHashCollision(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withACL)
+	p := startConnected(t, withACL)
 	root := p.as("root")
 	alice := p.as("alice")
 	root.MustCall(protocol.CodeAuthCreateUser, fields("username", "alice"), &protocol.UserInfo{Password: "alice-secret"})
@@ -228,7 +228,7 @@ func TestQueryWithHashCollision(t *testing.T) {
 	}}})
 	root.Send("BB", 0, "m", props(protocol.PropKeys, "k"))
 
-	query := func(by *peer, topic string) protocol.ResponseCode {
+	query := func(by *connectedBroker, topic string) protocol.ResponseCode {
 		return by.Call(protocol.CodeQueryMessage,
 			fields("topic", topic, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"), nil).Status
 	}

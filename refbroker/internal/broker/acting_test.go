@@ -22,8 +22,8 @@ func TestNameServersLoseMaster(t *testing.T) {
 		c.SyncBrokerMemberGroupPeriod = 20
 		c.SlaveSyncInterval = 20
 	}
-	master := startPeer(t, brokertest.WithNameServer(names, acting))
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	master := startConnected(t, brokertest.WithNameServer(names, acting))
+	slave := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		acting(c)
 	}))
@@ -72,7 +72,7 @@ func TestPopActingMaster(t *testing.T) {
 		withFastActingMaster(c)
 		withManualRevive(c)
 	}
-	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	other := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		c.BrokerName = "broker-u"
 		brokertest.WithFastRevive(c)
 		withManualRevive(c)
@@ -84,7 +84,7 @@ func TestPopActingMaster(t *testing.T) {
 	cfg := brokertest.Config(storetest.TempDir(t))
 	brokertest.WithNameServer(names, acting)(&cfg)
 	master := startWith(t, cfg)
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	slave := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		acting(c)
 		c.ContainerMasters = func() []string { return []string{other.b.Addr()} }
@@ -117,12 +117,12 @@ func TestPopActingMasterOfOtherTopics(t *testing.T) {
 	t.Parallel()
 
 	names := brokertest.StartNameServer(t)
-	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	other := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		c.BrokerName = "broker-u"
 		withFastActingMaster(c)
 	}))
 
-	third := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	third := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		c.BrokerName = "broker-v"
 		withFastActingMaster(c)
 	}))
@@ -132,7 +132,7 @@ func TestPopActingMasterOfOtherTopics(t *testing.T) {
 	brokertest.WithNameServer(names, withFastActingMaster)(&cfg)
 	master := startWith(t, cfg)
 
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	slave := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		withFastActingMaster(c)
 		c.ContainerMasters = func() []string { return []string{other.b.Addr()} }

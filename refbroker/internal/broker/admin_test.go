@@ -20,7 +20,7 @@ import (
 func TestResetOffset(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	for range 4 {
 		p.Send("T", 1, "m", "")
 	}
@@ -87,7 +87,7 @@ func TestResetOffset(t *testing.T) {
 func TestClientSideReset(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.UseServerSideResetOffset = false })
+	p := startConnected(t, func(c *Config) { c.UseServerSideResetOffset = false })
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
 	p.b.tables.Groups.GetOrCreate("g")
@@ -124,7 +124,7 @@ func TestClientSideReset(t *testing.T) {
 func TestConsumeStats(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	for range 5 {
 		p.Send("T", 0, "m", "")
 	}
@@ -223,7 +223,7 @@ func TestConsumeStats(t *testing.T) {
 func TestTopicsOfConsumeStats(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	for _, topic := range []string{"Left", "Heard", "Pulled"} {
 		p.Send(topic, 0, "m", "")
 		p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: topic, Group: "g"}, 0, 1)
@@ -272,7 +272,7 @@ func TestTopicsOfConsumeStats(t *testing.T) {
 func TestDeleteTopic(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	retry := protocol.PopTopic(protocol.PopRetryV1, "T", "g")
 	for _, clear := range []string{"false", "true"} {
 		p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("clearRetryTopicWhenDeleteTopic="+clear))
@@ -306,7 +306,7 @@ func TestDeleteTopic(t *testing.T) {
 func TestTopicAttributes(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	update := func(attributes string) *protocol.Command {
 		return p.Call(protocol.CodeUpdateAndCreateTopic, fields("topic", "T", "readQueueNums", "1", "writeQueueNums", "1",
 			"perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false", "attributes", attributes), nil)
@@ -373,7 +373,7 @@ func TestTopicAttributes(t *testing.T) {
 // TestTopicList: new topics of a list are created, although the others are there already.
 func TestTopicList(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t)
+	p := startConnected(t)
 	for _, list := range []string{`{"topicName":"A"}`, `{"topicName":"A"},{"topicName":"B"}`} {
 		p.MustCall(protocol.CodeUpdateAndCreateTopicList, nil, []byte(`{"topicConfigList":[`+list+`]}`))
 	}
@@ -386,7 +386,7 @@ func TestTopicList(t *testing.T) {
 func TestUnsupportedRequests(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	cold := func(table string) string {
 		return `{"cgColdReadThreshold":3145728,"configTable":` + table +
 			`,"globalAcc":0,"globalColdReadThreshold":104857600,"runtimeTable":{}}`
@@ -432,7 +432,7 @@ func topicFields(filterType string) protocol.Fields {
 func TestGroupNames(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	for name, want := range map[string]protocol.ResponseCode{
 		"a.b": 0, "a b": 0, "a/../b": 1, "a\tb": 1, "": 1, strings.Repeat("n", 256): 1,
 	} {
@@ -448,7 +448,7 @@ func TestGroupNames(t *testing.T) {
 func TestGroupAttributes(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	plain := protocol.NewSubscriptionGroupConfig("plain")
 	odd := protocol.NewSubscriptionGroupConfig("odd")
 	odd.Attributes["+a"] = "b"
@@ -472,7 +472,7 @@ func TestGroupAttributes(t *testing.T) {
 func TestRelay(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	sent := p.Send("T", 0, "wanted", "")
 	p.PullAll("T", 0, 1)
 	c := p.member().c
@@ -515,7 +515,7 @@ func TestRelay(t *testing.T) {
 func TestConnections(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	m := p.member()
 	p.heartbeat(m.c, "a", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "A", SubVersion: 3})
 	var body protocol.ConsumerConnection
@@ -551,7 +551,7 @@ func TestConnections(t *testing.T) {
 func TestMaxQueues(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	for n, want := range map[string]protocol.ResponseCode{
 		"65536": protocol.RespSuccess, "2147483647": protocol.RespInvalidParameter,
 	} {
@@ -567,7 +567,7 @@ func TestMaxQueues(t *testing.T) {
 func TestNoOpRequestsFail(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.EnableLmq = true })
+	p := startConnected(t, func(c *Config) { c.EnableLmq = true })
 	p.Send("T", 0, "m", "")
 	p.MustCall(protocol.CodeAuthCreateUser, fields("username", "ann"), &protocol.UserInfo{Password: "1"})
 

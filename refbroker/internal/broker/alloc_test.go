@@ -11,7 +11,7 @@ import (
 
 // TestSQLPullAllocates checks that a SQL pull does not allocate per filtered message.
 func TestSQLPullAllocates(t *testing.T) {
-	p := startPeer(t, withSQL)
+	p := startConnected(t, withSQL)
 	p.sendNumbers("T", 50)
 	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n > 100 AND x IS NULL", 5))
 	f := &meta.SQLFilter{Topic: "T", Data: p.b.tables.Filters.Get("T", "g"), Filters: p.b.tables.Filters}

@@ -32,14 +32,14 @@ func TestMain(m *testing.M) {
 // Short names for the most frequent helpers.
 var fields, props = brokertest.Fields, brokertest.Props
 
-// peer is a broker and a client that is connected to it.
-type peer struct {
+// connectedBroker is a broker and a client that is connected to it.
+type connectedBroker struct {
 	brokertest.Client
 	b *Broker
 }
 
-// startPeer starts a broker; change may adjust its settings.
-func startPeer(t *testing.T, change ...func(*Config)) *peer {
+// startConnected starts a broker; change may adjust its settings.
+func startConnected(t *testing.T, change ...func(*Config)) *connectedBroker {
 	t.Helper()
 	cfg := brokertest.Config(storetest.TempDir(t))
 	for _, f := range change {
@@ -48,7 +48,7 @@ func startPeer(t *testing.T, change ...func(*Config)) *peer {
 	return startWith(t, cfg)
 }
 
-func startWith(t *testing.T, cfg Config) *peer {
+func startWith(t *testing.T, cfg Config) *connectedBroker {
 	t.Helper()
 
 	b, err := New(cfg, brokertest.Log(t))
@@ -59,21 +59,21 @@ func startWith(t *testing.T, cfg Config) *peer {
 		t.Fatal(err)
 	}
 
-	p := newPeer(t, b)
+	p := newConnected(t, b)
 	if b.role.ControllerMode() { // Start waits for a role only for a limited time
 		eventually.True(t, "a role", func() bool { return b.replica.HasRole() && (!b.role.IsMaster() || b.role.Lease().Valid()) })
 	}
 	return p
 }
 
-// newPeer connects a client to a started broker, and closes both at the end of the test.
-func newPeer(t *testing.T, b *Broker) *peer {
-	p := &peer{brokertest.NewClient(t, b, b.store), b}
+// newConnected connects a client to a started broker, and closes both at the end of the test.
+func newConnected(t *testing.T, b *Broker) *connectedBroker {
+	p := &connectedBroker{brokertest.NewClient(t, b, b.store), b}
 	t.Cleanup(p.close)
 	return p
 }
 
-func (p *peer) close() {
+func (p *connectedBroker) close() {
 	p.Conn.Close()
 	if err := p.b.Close(); err != nil {
 		p.T.Error(err)
@@ -83,7 +83,7 @@ func (p *peer) close() {
 func TestSendAndPull(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	first := p.Send("T", 1, "one", props("TAGS", "A", "KEYS", "k1"))
 	second := p.Send("T", 1, "two", "")
 	if first.QueueID != 1 || first.QueueOffset != 0 || second.QueueOffset != 1 {
@@ -182,7 +182,7 @@ func TestTopicsBackup(t *testing.T) {
 func TestBusyPort(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.ListenPort = int(p.b.listen.Port())
 	b, err := New(cfg, brokertest.Log(t))
@@ -273,7 +273,7 @@ func TestClosesWhileClientsWait(t *testing.T) {
 func TestPorts(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 
 	vip := "127.0.0.1:" + strconv.Itoa(int(p.b.listen.Port())-2)

@@ -22,7 +22,7 @@ type member struct {
 	changed chan string
 }
 
-func (p *peer) member() *member {
+func (p *connectedBroker) member() *member {
 	m := &member{
 		c:       remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute}),
 		changed: make(chan string, 100),
@@ -50,7 +50,7 @@ func (m *member) awaitNotification(t *testing.T, group string) {
 	}
 }
 
-func (p *peer) consumers(group string) []string {
+func (p *connectedBroker) consumers(group string) []string {
 	p.T.Helper()
 	resp := p.Call(protocol.CodeGetConsumerListByGroup, fields("consumerGroup", group), nil)
 	if resp.Status != 0 {
@@ -67,7 +67,7 @@ func (p *peer) consumers(group string) []string {
 // TestMembership follows a group through joins, new topics, leaving and a lost connection.
 func TestMembership(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t)
+	p := startConnected(t)
 	a := p.member()
 	b := p.member()
 	sub := func(topics ...string) (all []protocol.SubscriptionData) {
@@ -114,7 +114,7 @@ func TestMembership(t *testing.T) {
 func TestNotificationsAreCoalesced(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.RealTimeNotifyChange = false })
+	p := startConnected(t, func(c *Config) { c.RealTimeNotifyChange = false })
 	a := p.member()
 	b := p.member()
 	p.heartbeat(a.c, "a", "g", "CLUSTERING")
@@ -130,7 +130,7 @@ func TestNotificationsAreCoalesced(t *testing.T) {
 // TestBroadcastIsNotNotified: broadcasting consumers are not notified of membership changes.
 func TestBroadcastIsNotNotified(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t)
+	p := startConnected(t)
 	a := p.member()
 	b := p.member()
 	p.heartbeat(a.c, "a", "bc", clients.ModelBroadcasting)
@@ -143,7 +143,7 @@ func TestBroadcastIsNotNotified(t *testing.T) {
 func TestHeartbeatFingerprint(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	beat := func(fingerprint int32, withoutSub bool, subs ...protocol.SubscriptionData) string {
 		resp := p.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{
 			ClientID: "a", HeartbeatFingerprint: fingerprint, WithoutSub: withoutSub,
@@ -175,7 +175,7 @@ func TestHeartbeatFingerprint(t *testing.T) {
 func TestHeartbeatExpiry(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	a := p.member()
 	p.heartbeat(a.c, "a", "g", "CLUSTERING")
 	p.b.clients.Registry.Expire(time.Now().Add(-3 * time.Minute))
@@ -194,7 +194,7 @@ func TestHeartbeatExpiry(t *testing.T) {
 func TestSilentConsumerExpires(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	a := p.member()
 	p.heartbeat(a.c, "a", "ended", "CLUSTERING")
 	conn := p.b.clients.Registry.Consumers("ended")[0].Conn
@@ -249,7 +249,7 @@ func TestTagFilter(t *testing.T) {
 func TestLockRequests(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	queues := []protocol.MessageQueue{
 		{Topic: "T", BrokerName: "broker-t", QueueID: 0}, {Topic: "T", BrokerName: "broker-t", QueueID: 1},
 	}
@@ -286,8 +286,8 @@ func TestStrictLocks(t *testing.T) {
 		c.TotalReplicas = 2
 	}
 
-	master := startPeer(t, brokertest.WithNameServer(names, strict))
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	master := startConnected(t, brokertest.WithNameServer(names, strict))
+	slave := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		strict(c)
 	}))
@@ -295,7 +295,7 @@ func TestStrictLocks(t *testing.T) {
 	eventually.True(t, "the name server to know both", func() bool {
 		return len(master.b.registrar.OtherReplicas(t.Context())) == 1
 	})
-	ask := func(p *peer, code protocol.RequestCode, client string, alone bool) int {
+	ask := func(p *connectedBroker, code protocol.RequestCode, client string, alone bool) int {
 		var result protocol.LockBatchResult
 		body := protocol.LockBatchBody{
 			ConsumerGroup: "g", ClientID: client, OnlyThisBroker: alone, MQSet: []protocol.MessageQueue{
@@ -325,7 +325,7 @@ func TestStrictLocks(t *testing.T) {
 func TestQueryAssignment(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	a := p.member()
 	b := p.member()
@@ -382,7 +382,7 @@ func TestQueryAssignment(t *testing.T) {
 func TestCPPClientHeartbeat(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.MustCall(protocol.CodeHeartBeat, nil,
 		[]byte(`{"clientID":"cpp","consumerDataSet":[{"consumeFromWhere":0,"consumeType":1,"groupName":"g",`+
 			`"messageModel":0,"subscriptionDataSet":[{"subString":"*","subVersion":"1700000000123","topic":"T"}]}]}`))
@@ -407,7 +407,7 @@ func TestCPPClientHeartbeat(t *testing.T) {
 func TestFiltersOfClients(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	a := p.member()
 	b := p.member()
 	for _, model := range []string{"CLUSTERING", clients.ModelBroadcasting} {

@@ -16,7 +16,7 @@ import (
 // and the first read exceeds it.
 func TestColdReads(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, withSQL, func(c *Config) {
+	p := startConnected(t, withSQL, func(c *Config) {
 		c.ColdDataFlowControlEnable = true
 		c.AccessMessageInMemoryHotRatio = 0
 		c.CgColdReadThreshold = 0
@@ -63,7 +63,7 @@ func TestColdReads(t *testing.T) {
 func TestSlowGroups(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.ConsumerFallBehindThreshold = 1000 })
+	p := startConnected(t, func(c *Config) { c.ConsumerFallBehindThreshold = 1000 })
 	for range 20 {
 		p.Send("T", 0, "a message", "")
 	}

@@ -14,7 +14,7 @@ import (
 func TestCompactedTopic(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { // files of 19 messages
+	p := startConnected(t, func(c *Config) { // files of 19 messages
 		c.CompactionScheduleInternal = 1
 		c.CompactionMappedFileSize = 1
 		c.CompactionCqMappedFileSize = 920

@@ -32,7 +32,7 @@ func (u *usedFS) Usage(path string) (vfs.Usage, error) {
 }
 
 // startUsed starts a broker whose cleaner runs all the time on a disk that the test fills.
-func startUsed(t *testing.T) (*peer, *usedFS) {
+func startUsed(t *testing.T) (*connectedBroker, *usedFS) {
 	t.Helper()
 
 	cfg := brokertest.Config(storetest.TempDir(t))
@@ -58,7 +58,7 @@ func startUsed(t *testing.T) (*peer, *usedFS) {
 		t.Fatal(err)
 	}
 
-	p := newPeer(t, b)
+	p := newConnected(t, b)
 	return p, fsys
 }
 

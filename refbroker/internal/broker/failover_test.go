@@ -23,10 +23,10 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-func (p *peer) isMaster() bool { return p.b.role.IsMaster() }
+func (p *connectedBroker) isMaster() bool { return p.b.role.IsMaster() }
 
 // awaitInSync waits until the broker is master and its SyncStateSet has n replicas.
-func (p *peer) awaitInSync(n int) {
+func (p *connectedBroker) awaitInSync(n int) {
 	p.T.Helper()
 	eventually.True(p.T, fmt.Sprint(n, " replicas in sync"), func() bool {
 		set, _ := p.b.ha.SyncStateSet()
@@ -41,7 +41,7 @@ func TestFailover(t *testing.T) {
 
 	g := brokertest.StartGroup(t)
 	configs := []Config{g.ReplicaConfig(), g.ReplicaConfig()}
-	peers := []*peer{startWith(t, configs[0]), nil}
+	peers := []*connectedBroker{startWith(t, configs[0]), nil}
 	peers[1] = startWith(t, configs[1])
 	sent, leader := 0, 0
 	if !peers[0].isMaster() || peers[1].isMaster() {
@@ -98,7 +98,7 @@ func TestFailover(t *testing.T) {
 	peers[leader].awaitInSync(2)
 }
 
-func (p *peer) kill() {
+func (p *connectedBroker) kill() {
 	p.Conn.Close()
 	if err := p.b.Kill(); err != nil {
 		p.T.Error(err)
@@ -128,7 +128,7 @@ func TestMasterWithoutADisk(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	old := &peer{brokertest.NewClient(t, b, b.store), b}
+	old := &connectedBroker{brokertest.NewClient(t, b, b.store), b}
 	t.Cleanup(func() {
 		old.Conn.Close()
 		b.Close()

@@ -19,7 +19,7 @@ import (
 )
 
 // startHanging starts a broker whose commit log writes block from hold.Store(true) until release is closed.
-func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release chan struct{}) {
+func startHanging(t *testing.T, cfg Config) (p *connectedBroker, hold *atomic.Bool, release chan struct{}) {
 	t.Helper()
 
 	hold = new(atomic.Bool)
@@ -40,7 +40,7 @@ func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release
 		t.Fatal(err)
 	}
 
-	p = newPeer(t, b)
+	p = newConnected(t, b)
 	return p, hold, release
 }
 
@@ -202,7 +202,7 @@ func TestFlowControl(t *testing.T) {
 func TestTransientStorePoolEmpty(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.MappedFileSizeCommitLog = 64 << 10
 		c.TransientStorePoolEnable = true
 		c.TransientStorePoolSize = 3
@@ -257,7 +257,7 @@ func TestPipelinedSendsShareAWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	p := newPeer(t, b)
+	p := newConnected(t, b)
 	p.Send("T", 0, "first", "")
 
 	const n = 10

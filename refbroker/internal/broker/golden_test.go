@@ -71,7 +71,7 @@ func readJSON(t *testing.T, path string) (v any) {
 }
 
 // changeAllTables makes a broker rewrite all its files with new entries.
-func (p *peer) changeAllTables() {
+func (p *connectedBroker) changeAllTables() {
 	p.T.Helper()
 	b := p.b
 	b.tables.Topics.Update(protocol.NewTopicConfig("New"))
@@ -225,7 +225,7 @@ func TestBackups(t *testing.T) {
 					t.Fatal(err)
 				}
 
-				p := &peer{brokertest.Client{T: t}, b}
+				p := &connectedBroker{brokertest.Client{T: t}, b}
 				err = b.Start()
 				if !row.starts {
 					if err == nil || !strings.Contains(err.Error(), name) || strings.Contains(err.Error(), "\n") {

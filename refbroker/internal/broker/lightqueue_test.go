@@ -17,7 +17,7 @@ import (
 func TestLightQueueOffsets(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config(storetest.TempDir(t))
-	commit := func(p *peer, group, topic, offset string) protocol.ResponseCode {
+	commit := func(p *connectedBroker, group, topic, offset string) protocol.ResponseCode {
 		return p.Call(protocol.CodeUpdateConsumerOffset,
 			fields("consumerGroup", group, "topic", topic, "queueId", "0", "commitOffset", offset), nil).Status
 	}

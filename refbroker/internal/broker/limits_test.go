@@ -19,7 +19,7 @@ import (
 func TestTagsAreTrimmedAsInJava(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	tags := []string{"sale", "sale\u3000", "\u00a0", "\u0085sale"}
 	for _, tag := range tags {
 		p.Send("T", 0, tag, props(protocol.PropTags, tag))
@@ -37,7 +37,7 @@ func TestTagsAreTrimmedAsInJava(t *testing.T) {
 func TestExtremeTimes(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	const huge = "9223372036854775807"
 	for _, tc := range []struct {
 		name, value string
@@ -79,7 +79,7 @@ func TestExtremeTimes(t *testing.T) {
 func TestLargestReconsumeTimes(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	h := brokertest.SendHeader("T", 0, "")
 	h.ReconsumeTimes = math.MaxInt32
 	p.TrySend(h, "m")
@@ -91,7 +91,7 @@ func TestLargestReconsumeTimes(t *testing.T) {
 }
 
 // fillTables takes all of the tables' memory, as a master's offsets could, which the bound does not stop.
-func (p *peer) fillTables() (undo func()) {
+func (p *connectedBroker) fillTables() (undo func()) {
 	p.T.Helper()
 	master := protocol.ConsumerOffsetTable{OffsetTable: map[string]map[int32]int64{}}
 	const pairs = smallBudget / 400
@@ -110,7 +110,7 @@ func (p *peer) fillTables() (undo func()) {
 // usable, and a deletion makes room for all.
 func TestTablesShareOneBound(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, withSmallBudget, func(c *Config) { c.EnablePropertyFilter = true })
+	p := startConnected(t, withSmallBudget, func(c *Config) { c.EnablePropertyFilter = true })
 	type request func() *protocol.Command
 	call := func(code protocol.RequestCode, f protocol.Fields, body any) request {
 		return func() *protocol.Command { return p.Call(code, f, body) }
@@ -214,42 +214,42 @@ func TestEveryTableCounts(t *testing.T) {
 	t.Parallel()
 
 	long := strings.Repeat("x", 100)
-	for name, add := range map[string]func(p *peer, i int) *protocol.Command{
-		"topics": func(p *peer, i int) *protocol.Command {
+	for name, add := range map[string]func(p *connectedBroker, i int) *protocol.Command{
+		"topics": func(p *connectedBroker, i int) *protocol.Command {
 			all := slices.Collect(maps.Values(brokertest.NumberedTopics(100*i, 100*i+100)))
 			return p.Call(protocol.CodeUpdateAndCreateTopicList, nil, &protocol.TopicConfigList{TopicConfigList: all})
 		},
-		"groups": func(p *peer, i int) *protocol.Command {
+		"groups": func(p *connectedBroker, i int) *protocol.Command {
 			var list protocol.SubscriptionGroupList
 			for k := range 50 {
 				list.GroupConfigList = append(list.GroupConfigList, protocol.NewSubscriptionGroupConfig(strconv.Itoa(50*i+k)))
 			}
 			return p.Call(protocol.CodeUpdateAndCreateSubscriptionGroupList, nil, &list)
 		},
-		"queues": func(p *peer, i int) *protocol.Command {
+		"queues": func(p *connectedBroker, i int) *protocol.Command {
 			for k := range 100 {
 				p.b.store.ReserveQueue("other", int32(100*i+k))
 			}
 			return p.TrySend(brokertest.SendHeader(protocol.TopicBenchmark, int32(i), ""), "m")
 		},
-		"POP state": func(p *peer, i int) *protocol.Command {
+		"POP state": func(p *connectedBroker, i int) *protocol.Command {
 			p.b.tables.Groups.GetOrCreate(strconv.Itoa(i))
 			return p.Call(protocol.CodePopMessage, brokertest.PopFields(strconv.Itoa(i), protocol.TopicBenchmark), nil)
 		},
-		"request modes": func(p *peer, i int) *protocol.Command {
+		"request modes": func(p *connectedBroker, i int) *protocol.Command {
 			mode := protocol.MessageRequestMode{
 				Topic: protocol.PrefixLMQ + strconv.Itoa(i) + strings.Repeat(long, 200), ConsumerGroup: "g", Mode: "POP",
 			}
 			return p.Call(protocol.CodeSetMessageRequestMode, nil, &mode)
 		},
-		"cold read thresholds": func(p *peer, i int) *protocol.Command {
+		"cold read thresholds": func(p *connectedBroker, i int) *protocol.Command {
 			return p.Call(protocol.CodeUpdateColdDataFlowCtrConfig, nil, []byte(strconv.Itoa(i)+strings.Repeat(long, 200)+"=1"))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 
-			p := startPeer(t, withSmallBudget, func(c *Config) { c.EnableLmq = true })
+			p := startConnected(t, withSmallBudget, func(c *Config) { c.EnableLmq = true })
 			p.b.tables.Groups.GetOrCreate("g")
 
 			for i := range 20 {
@@ -269,7 +269,7 @@ func TestEveryTableCounts(t *testing.T) {
 func TestWarmUpIsNotRejected(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.BrokerFastFailureEnable = true
 		c.WaitTimeMillsInSendQueue = 3_600_000
 	})

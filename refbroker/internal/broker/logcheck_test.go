@@ -22,7 +22,7 @@ import (
 type outage struct {
 	*brokertest.Group
 	configs []Config
-	peers   []*peer
+	peers   []*connectedBroker
 	half    int64 // the end of the log after half of the messages
 }
 
@@ -93,7 +93,7 @@ func (o *outage) crashAll() {
 	}
 }
 
-func (o *outage) info(p *peer) protocol.ReplicasInfo {
+func (o *outage) info(p *connectedBroker) protocol.ReplicasInfo {
 	o.T.Helper()
 	resp, err := p.Conn.Invoke(o.T.Context(), o.Controller.Addr().String(),
 		&protocol.Command{Code: protocol.CodeControllerGetSyncStateData, Body: protocol.Marshal([]string{p.b.Name()})})
@@ -109,7 +109,7 @@ func (o *outage) info(p *peer) protocol.ReplicasInfo {
 }
 
 // isMember reports whether the controller has a replica in the SyncStateSet.
-func (o *outage) isMember(p *peer) bool {
+func (o *outage) isMember(p *connectedBroker) bool {
 	id := p.b.identity.ID()
 	return slices.ContainsFunc(o.info(p).InSyncReplicas, func(r protocol.ReplicaIdentity) bool { return r.BrokerID == id })
 }
@@ -149,7 +149,7 @@ func (w warnings) Handle(_ context.Context, r slog.Record) error {
 }
 
 // restart starts a replica again. It returns when the replica has a role, or has decided to wait.
-func (o *outage) restart(i int) *peer {
+func (o *outage) restart(i int) *connectedBroker {
 	o.T.Helper()
 	waits := warnings{slog.DiscardHandler, "this replica may have lost messages and cannot be elected yet", make(chan struct{}, 1)}
 	b, err := New(o.configs[i], slog.New(waits))
@@ -162,7 +162,7 @@ func (o *outage) restart(i int) *peer {
 		o.T.Fatal(err)
 	}
 
-	o.peers[i] = newPeer(o.T, b)
+	o.peers[i] = newConnected(o.T, b)
 	eventually.True(o.T, "a role, or a reason to wait", func() bool {
 		// A replica outside the SyncStateSet silently waits for a master. That is the case with a new id, and if
 		// a heartbeat that was in flight during crashAll got another replica elected.
@@ -173,9 +173,9 @@ func (o *outage) restart(i int) *peer {
 }
 
 // awaitMaster waits until all replicas are in sync again, and returns their master.
-func (o *outage) awaitMaster() *peer {
+func (o *outage) awaitMaster() *connectedBroker {
 	o.T.Helper()
-	var master *peer
+	var master *connectedBroker
 	eventually.True(o.T, "a master with all replicas in sync", func() bool {
 		for _, p := range o.peers {
 			if set, _ := p.b.ha.SyncStateSet(); p.isMaster() && len(set) == len(o.peers) {
@@ -334,7 +334,7 @@ func TestReplicaNeverReturns(t *testing.T) {
 	}
 }
 
-func (o *outage) awaitFlushMark(p *peer) {
+func (o *outage) awaitFlushMark(p *connectedBroker) {
 	_, epoch := p.b.ha.SyncStateSet()
 	eventually.True(o.T, "the flush mark", func() bool {
 		text, _ := os.ReadFile(filepath.Join(p.b.cfg.Get().StorePathRootDir, "syncStateSetCheckpoint"))

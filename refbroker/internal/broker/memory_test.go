@@ -19,7 +19,7 @@ const smallBudget = 2 << 20
 func withSmallBudget(c *Config) { c.Memory.MaxRequestMemory = smallBudget }
 
 // flood sends n copies of a request on a connection of its own. The channel gets the response codes.
-func (p *peer) flood(n int, cmd *protocol.Command) (*remoting.Client, chan protocol.ResponseCode) {
+func (p *connectedBroker) flood(n int, cmd *protocol.Command) (*remoting.Client, chan protocol.ResponseCode) {
 	p.T.Helper()
 	c := remoting.NewClient(remoting.ClientOptions{DialTimeout: 2 * time.Minute})
 	codes := make(chan protocol.ResponseCode, n)
@@ -39,12 +39,12 @@ func (p *peer) flood(n int, cmd *protocol.Command) (*remoting.Client, chan proto
 	return c, codes
 }
 
-func (p *peer) heldPolls() int {
+func (p *connectedBroker) heldPolls() int {
 	return int(p.b.pull.HeldCount() + p.b.pop.HeldCount())
 }
 
 // wantReleased closes the peer's client, and waits until nothing is left in the budget.
-func (p *peer) wantReleased() {
+func (p *connectedBroker) wantReleased() {
 	p.T.Helper()
 	p.Conn.Close()
 	eventually.True(p.T, "an unused budget", func() bool { return p.b.transport.Budget.Used() == 0 && p.heldPolls() == 0 })
@@ -63,7 +63,7 @@ func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 
-			p := startPeer(t, withSmallBudget)
+			p := startConnected(t, withSmallBudget)
 			p.Send("T", 0, "m", "")
 			const n = 100
 			abuser, codes := p.flood(1, cmd)
@@ -89,7 +89,7 @@ func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	const n = pull.FullQueue + pull.CrowdedQueue
 	_, codes := p.flood(n,
@@ -117,7 +117,7 @@ func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 func TestBatchReservesWhatItDecodesTo(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withSmallBudget)
+	p := startConnected(t, withSmallBudget)
 	batch := func(count int, shared string) *protocol.Command {
 		h := brokertest.SendHeader("T", 0, props("shared", shared))
 		h.Batch = true
@@ -140,7 +140,7 @@ func TestBatchReservesWhatItDecodesTo(t *testing.T) {
 func TestGroupMembershipCountsAgainstTheBudget(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	beat := protocol.HeartbeatData{ClientID: "c"}
 	for i := range clients.MaxGroupsPerConn + 1 {
 		beat.ProducerDataSet = append(beat.ProducerDataSet, protocol.ProducerData{GroupName: "group-" + strconv.Itoa(i)})
@@ -170,7 +170,7 @@ func TestBudgetSettingIsChecked(t *testing.T) {
 	if _, err := New(cfg, brokertest.Log(t)); err == nil || !strings.Contains(err.Error(), "maxRequestMemoryBytes is 256") {
 		t.Errorf("a budget of 256 bytes: %v", err)
 	}
-	if resp := startPeer(t).Call(protocol.CodeUpdateBrokerConfig, nil,
+	if resp := startConnected(t).Call(protocol.CodeUpdateBrokerConfig, nil,
 		[]byte("maxRequestMemoryBytes=2000000")); resp.Status != protocol.RespInvalidParameter {
 		t.Errorf("a change at run time: code %d", resp.Status)
 	}

@@ -32,7 +32,7 @@ var additionalMetrics = []string{
 func TestMetricsAreNamedAsInJava(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.Metrics.Type = "PROM"
 		c.Metrics.Port = 0
 	})
@@ -59,7 +59,7 @@ func TestMetricsAreNamedAsInJava(t *testing.T) {
 func TestMetricsCount(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.Metrics.Type = "2"
 		c.Metrics.Port = 0
 		c.Metrics.Label = "room:b12"
@@ -132,7 +132,7 @@ func TestMetricsCount(t *testing.T) {
 func TestMetricsOfGroups(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, brokertest.WithFastRevive, withManualRevive, func(c *Config) {
+	p := startConnected(t, brokertest.WithFastRevive, withManualRevive, func(c *Config) {
 		c.Metrics.Type = "PROM"
 		c.Metrics.Port = 0
 	})
@@ -180,7 +180,7 @@ func TestMetricsOfGroups(t *testing.T) {
 func TestMetricsOfAnyName(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.Metrics.Type = "PROM"
 		c.Metrics.Port = 0
 	})
@@ -210,7 +210,7 @@ func TestMetricsOfAnyName(t *testing.T) {
 func TestLagOfSubscribedTags(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.MappedFileSizeConsumeQueue = 20 * 10 })
+	p := startConnected(t, func(c *Config) { c.MappedFileSizeConsumeQueue = 20 * 10 })
 	for i := range 25 { // the consume queue has two files and a half
 		p.Send("T", 0, "m", props(protocol.PropTags, []string{"a", "b", "b", "b", "b"}[i%5]))
 	}
@@ -240,7 +240,7 @@ func TestCollectorGetsMetrics(t *testing.T) {
 	t.Parallel()
 
 	c := exportertest.NewCollector(t)
-	p := startPeer(t, func(cfg *Config) {
+	p := startConnected(t, func(cfg *Config) {
 		cfg.Metrics.Type = "OTLP_GRPC"
 		cfg.Metrics.Target = c.URL
 		cfg.Metrics.Interval = 20

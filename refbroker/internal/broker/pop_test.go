@@ -11,7 +11,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-func (p *peer) awaitHeldPops(n int64) {
+func (p *connectedBroker) awaitHeldPops(n int64) {
 	p.T.Helper()
 	eventually.True(p.T, "pops that wait", func() bool { return p.b.pop.HeldCount() == n })
 }
@@ -24,7 +24,7 @@ func withManualRevive(c *Config) {
 
 // reviveUntil runs the reviver until a retry topic has n messages. Messages that were acknowledged before are
 // not among them, however long that took.
-func (p *peer) reviveUntil(topic string, n int64) {
+func (p *connectedBroker) reviveUntil(topic string, n int64) {
 	p.T.Helper()
 	eventually.True(p.T, fmt.Sprint(n, " messages that come again"), func() bool {
 		if err := p.b.pop.ReviveNow(0); err != nil {
@@ -40,7 +40,7 @@ func (p *peer) reviveUntil(topic string, n int64) {
 func TestPopThreshold(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.PopThresholdEnable = true
 		c.PopThreshold = 1
 	})

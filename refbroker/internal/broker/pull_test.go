@@ -18,7 +18,7 @@ import (
 func TestPullOutcomes(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	for range 3 {
 		p.Send("T", 0, "m", props("TAGS", "A"))
 	}
@@ -56,7 +56,7 @@ func TestPullOutcomes(t *testing.T) {
 func TestPullRejections(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	p.b.tables.Topics.Update(protocol.TopicConfig{TopicName: "W", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 2})
 	off := protocol.NewSubscriptionGroupConfig("off")
@@ -109,7 +109,7 @@ func TestPullRejections(t *testing.T) {
 func TestPullFields(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
 	required := []string{"consumerGroup", "g", "topic", "T", "queueId", "0", "queueOffset", "0", "maxMsgNums", "1", "sysFlag", "4"}
@@ -136,7 +136,9 @@ func TestPullFields(t *testing.T) {
 }
 
 // heartbeat sends a heartbeat of a consumer.
-func (p *peer) heartbeat(c *remoting.Client, id, group, model string, subs ...protocol.SubscriptionData) *protocol.Command {
+func (p *connectedBroker) heartbeat(
+	c *remoting.Client, id, group, model string, subs ...protocol.SubscriptionData,
+) *protocol.Command {
 	p.T.Helper()
 	resp, err := c.Invoke(context.Background(), p.b.Addr(), &protocol.Command{
 		Code: protocol.CodeHeartBeat, Version: protocol.Version, Language: protocol.LanguageGo,
@@ -152,7 +154,7 @@ func (p *peer) heartbeat(c *remoting.Client, id, group, model string, subs ...pr
 }
 
 // goPull starts a pull and returns where its response goes.
-func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *brokertest.PullResult {
+func (p *connectedBroker) goPull(h *protocol.PullMessageRequestHeader) <-chan *brokertest.PullResult {
 	p.T.Helper()
 	response := make(chan *brokertest.PullResult, 1)
 	cmd := &protocol.Command{Code: protocol.CodePullMessage, Header: h}
@@ -172,7 +174,7 @@ func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *brokertest.P
 }
 
 // awaitHeldPulls waits until the broker holds n pulls.
-func (p *peer) awaitHeldPulls(n int64) {
+func (p *connectedBroker) awaitHeldPulls(n int64) {
 	p.T.Helper()
 	eventually.True(p.T, "pulls held", func() bool { return p.b.pull.HeldCount() == n })
 }
@@ -181,7 +183,7 @@ func (p *peer) awaitHeldPulls(n int64) {
 func TestLongPoll(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m0", props("TAGS", "A"))
 	p.PullAll("T", 0, 1)
 	all := p.goPull(brokertest.PullHeader("g", "T", 0, 1, time.Minute, "*"))
@@ -213,7 +215,7 @@ func TestLongPoll(t *testing.T) {
 func TestLongPollTimeout(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
 	began := time.Now()
@@ -227,7 +229,7 @@ func TestLongPollTimeout(t *testing.T) {
 func TestStopCompletesHeldPulls(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
 	response := p.goPull(brokertest.PullHeader("g", "T", 0, 1, 20*time.Second, "*"))
@@ -243,7 +245,7 @@ func TestStopCompletesHeldPulls(t *testing.T) {
 func TestPiggyBackCommit(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
 	k := protocol.TopicGroup{Topic: "T", Group: "g"}
@@ -268,7 +270,7 @@ func TestPiggyBackCommit(t *testing.T) {
 func TestResetIsPulledOnce(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	for range 3 {
 		p.Send("T", 0, "m", "")
 	}
@@ -302,7 +304,7 @@ func TestResetIsPulledOnce(t *testing.T) {
 func TestRecreatedTopic(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 1})
 
 	for range 3 {
@@ -328,7 +330,7 @@ func TestRecreatedTopic(t *testing.T) {
 func TestQueryOffset(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
 	base := []string{"consumerGroup", "new", "topic", "T", "queueId", "0"}
@@ -360,7 +362,7 @@ func TestQueryOffset(t *testing.T) {
 func TestQueueOffsets(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	for range 3 {
 		p.Send("T", 0, "m", "")
 	}
@@ -393,7 +395,7 @@ func TestQueueOffsets(t *testing.T) {
 func TestQueries(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	sent := p.Send("T", 0, "wanted", props("KEYS", "k1 k2"))
 	p.PullAll("T", 0, 1)
 

@@ -22,7 +22,7 @@ import (
 )
 
 // route returns the queues that a name server has for a topic.
-func (p *peer) route(names *namesrv.NameServer, topic string) (queues []protocol.QueueData) {
+func (p *connectedBroker) route(names *namesrv.NameServer, topic string) (queues []protocol.QueueData) {
 	p.T.Helper()
 	resp, err := p.Conn.Invoke(context.Background(), names.Addr().String(), &protocol.Command{
 		Code: protocol.CodeGetRouteInfoByTopic, Version: protocol.Version, Fields: fields("topic", topic),
@@ -49,7 +49,7 @@ func TestRegistration(t *testing.T) {
 	one := brokertest.StartNameServer(t)
 	two := brokertest.StartNameServer(t)
 	began := time.Now()
-	p := startPeer(t, func(c *Config) { c.NamesrvAddr = one.Addr().String() + ";" + two.Addr().String() })
+	p := startConnected(t, func(c *Config) { c.NamesrvAddr = one.Addr().String() + ";" + two.Addr().String() })
 	knows := func(topic string, limit time.Duration) { // by the time the broker responds, unless its wait has timed out
 		t.Helper()
 
@@ -79,7 +79,7 @@ func TestRegistration(t *testing.T) {
 	}
 
 	p.close()
-	p = &peer{p.WithConn(p.member().c), p.b}
+	p = &connectedBroker{p.WithConn(p.member().c), p.b}
 	eventually.True(t, "broker unregistered", func() bool { return p.route(one, "T") == nil && p.route(two, "T") == nil })
 }
 
@@ -88,7 +88,7 @@ func TestRegistration(t *testing.T) {
 func TestZone(t *testing.T) {
 	t.Setenv("ROCKETMQ_ZONE", "a")
 	names := brokertest.StartNameServer(t)
-	p := startPeer(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
+	p := startConnected(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
 	eventually.True(t, "the broker in the routes", func() bool { return p.route(names, protocol.TopicAutoCreate) != nil })
 
 	for zone, want := range map[string]int{"a": 1, "b": 0} {
@@ -114,7 +114,7 @@ func TestLateNameServer(t *testing.T) {
 
 	var own Config
 	brokertest.OwnAddress(t)(&own) // where no other test listens
-	p := startPeer(t, func(c *Config) { c.NamesrvAddr = fmt.Sprintf("%s:%d", own.BindAddress, own.ListenPort) })
+	p := startConnected(t, func(c *Config) { c.NamesrvAddr = fmt.Sprintf("%s:%d", own.BindAddress, own.ListenPort) })
 	p.Send("T", 0, "m", "")
 	names := brokertest.StartNameServerAt(t, own.BindAddress, own.ListenPort)
 	eventually.True(t, "late name server knows the topic", func() bool { return p.route(names, "T") != nil })
@@ -137,7 +137,7 @@ func TestOtherNameServers(t *testing.T) {
 	old := brokertest.StartNameServer(t)
 	kept := brokertest.StartNameServer(t)
 	added := brokertest.StartNameServer(t)
-	p := startPeer(t, func(c *Config) { c.NamesrvAddr = old.Addr().String() + ";" + kept.Addr().String() })
+	p := startConnected(t, func(c *Config) { c.NamesrvAddr = old.Addr().String() + ";" + kept.Addr().String() })
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "namesrvAddr=%s;%s\n", kept.Addr(), added.Addr()))
 	p.Send("T", 0, "m", "")
 
@@ -164,7 +164,7 @@ func TestNameServersOfAddressServer(t *testing.T) {
 	}))
 	t.Cleanup(web.Close)
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.NamesrvAddr = ""
 		c.ByAddressServer = true
 		c.AddressServer = web.Listener.Addr().String()
@@ -210,7 +210,7 @@ func TestRegisteredPermission(t *testing.T) {
 	t.Parallel()
 
 	names := brokertest.StartNameServer(t)
-	p := startPeer(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
+	p := startConnected(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
 	p.Send("T", 0, "m", "")
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerPermission=4\n"))
 
@@ -230,7 +230,7 @@ func TestLongRegistration(t *testing.T) {
 	t.Parallel()
 
 	skipHugeIfShort(t)
-	p := startPeer(t)
+	p := startConnected(t)
 
 	var long []protocol.TopicConfig
 	for digit := range 9 {

@@ -62,7 +62,7 @@ func startSafeGroup(t *testing.T, fsys vfs.FS, change ...func(*Config)) *outage 
 			t.Fatal(err)
 		}
 
-		o.peers = append(o.peers, newPeer(t, b))
+		o.peers = append(o.peers, newConnected(t, b))
 		o.peers[0].awaitInSync(i + 1)
 	}
 
@@ -70,7 +70,7 @@ func startSafeGroup(t *testing.T, fsys vfs.FS, change ...func(*Config)) *outage 
 }
 
 // sendNumbered sends repairMessages, and returns them as stored.
-func (p *peer) sendNumbered() []protocol.Message {
+func (p *connectedBroker) sendNumbered() []protocol.Message {
 	p.T.Helper()
 	var senders sync.WaitGroup
 	for bodies := range slices.Chunk(brokertest.NumberedBodies(0, repairMessages), 20) {
@@ -105,7 +105,7 @@ func flipBit(t *testing.T, cfg *Config, at int64) {
 }
 
 // wantIntact consumes queue 0 of topic T, and checks that it begins with the same records as before.
-func (p *peer) wantIntact(want []protocol.Message) {
+func (p *connectedBroker) wantIntact(want []protocol.Message) {
 	p.T.Helper()
 	var got []protocol.Message
 	var at int64
@@ -125,7 +125,7 @@ func (p *peer) wantIntact(want []protocol.Message) {
 }
 
 // awaitDamageMetrics waits until the three metrics of damage have these values.
-func (p *peer) awaitDamageMetrics(damagedBytes, repairedBytes, lostMessages int32) {
+func (p *connectedBroker) awaitDamageMetrics(damagedBytes, repairedBytes, lostMessages int32) {
 	p.T.Helper()
 	eventually.True(p.T,
 		fmt.Sprint(damagedBytes, " damaged bytes, ", repairedBytes, " repaired bytes, ", lostMessages, " lost messages"), func() bool {
@@ -240,7 +240,7 @@ func TestSyncMasterRepairsFromSlave(t *testing.T) {
 			if err := b.Start(); err != nil {
 				t.Fatal(err)
 			}
-			master = newPeer(t, b)
+			master = newConnected(t, b)
 			if got := master.Pull(brokertest.PullHeader("reader", "T", 0, 100, 0, "*")); len(got.Messages) > 0 ||
 				got.Header.NextBeginOffset != 100 {
 				t.Errorf("a pull of the damaged message gets %v %q, and continues at %d", got.Code, got.Bodies(), got.Header.NextBeginOffset)
@@ -262,7 +262,7 @@ func TestSyncMasterRepairsFromSlave(t *testing.T) {
 func TestDamageWithoutReplica(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withRepairSettings)
+	p := startConnected(t, withRepairSettings)
 	for _, body := range brokertest.NumberedBodies(0, 3) {
 		p.Send("T", 0, body, "")
 	}
@@ -324,9 +324,9 @@ func TestFrozenSlaves(t *testing.T) {
 func TestPullAfterSendOK(t *testing.T) {
 	t.Parallel()
 
-	for name, start := range map[string]func(*testing.T) *peer{
-		"single broker": func(t *testing.T) *peer { return startPeer(t) },
-		"safe group":    func(t *testing.T) *peer { return startSafeGroup(t, nil).peers[0] },
+	for name, start := range map[string]func(*testing.T) *connectedBroker{
+		"single broker": func(t *testing.T) *connectedBroker { return startConnected(t) },
+		"safe group":    func(t *testing.T) *connectedBroker { return startSafeGroup(t, nil).peers[0] },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -10,7 +10,7 @@ import (
 )
 
 // capture returns a request of the broker to another node, as an impostor at that address receives it.
-func (p *peer) capture(cmd *protocol.Command) *protocol.Command {
+func (p *connectedBroker) capture(cmd *protocol.Command) *protocol.Command {
 	p.T.Helper()
 	impostor := remoting.NewServer(remoting.ServerOptions{})
 	got := make(chan *protocol.Command, 1)
@@ -37,7 +37,7 @@ func (p *peer) capture(cmd *protocol.Command) *protocol.Command {
 func TestReplayedNodeRequest(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withACL)
+	p := startConnected(t, withACL)
 	captured := p.capture(&protocol.Command{Code: protocol.CodeGetAllTopicConfig})
 	if got := p.Invoke(captured); got.Status != protocol.RespSuccess {
 		t.Fatalf("the request itself: code %d %s", got.Status, got.Remark)
@@ -72,7 +72,7 @@ func TestReplayedNodeRequest(t *testing.T) {
 func TestPasswordsNeedAuthentication(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withACL, func(c *Config) {
+	p := startConnected(t, withACL, func(c *Config) {
 		c.Access.Authorization = false
 		c.Access.AuthenticationWhitelist = number(int32(protocol.CodeAuthListUser)) + "," + number(int32(protocol.CodeAuthCreateUser))
 	})
@@ -92,7 +92,7 @@ func TestPasswordsNeedAuthentication(t *testing.T) {
 func TestSignatureIsNotRelayed(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withACL)
+	p := startConnected(t, withACL)
 	eve := p.tenant("eve", "Allow Sub Group:g")
 	seen := make(chan protocol.Fields, 1)
 	eve.Conn.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) {
@@ -112,7 +112,7 @@ func TestSignatureIsNotRelayed(t *testing.T) {
 func TestRequireBinding(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withACL, func(c *Config) { c.Access.RequireBinding = true })
+	p := startConnected(t, withACL, func(c *Config) { c.Access.RequireBinding = true })
 	if got := p.as("node").Call(protocol.CodeAuthListUser, nil, nil); got.Status != protocol.RespNoPermission {
 		t.Errorf("a plain signature: code %d %s", got.Status, got.Body)
 	}

@@ -19,16 +19,16 @@ const replyTopic = "DefaultCluster_REPLY_TOPIC"
 
 // requester is a client that waits for replies.
 type requester struct {
-	*peer
+	*connectedBroker
 	c      *remoting.Client
 	pushes chan *protocol.Command
 }
 
 // requester makes a client with producers of the groups, which answers every
 // reply with a code.
-func (p *peer) requester(id string, code protocol.ResponseCode, groups ...string) *requester {
+func (p *connectedBroker) requester(id string, code protocol.ResponseCode, groups ...string) *requester {
 	p.T.Helper()
-	q := &requester{peer: p, c: p.member().c, pushes: make(chan *protocol.Command, 10)}
+	q := &requester{connectedBroker: p, c: p.member().c, pushes: make(chan *protocol.Command, 10)}
 	q.c.Handle(protocol.CodePushReplyMessageToClient, func(r *remoting.Request) {
 		push := &protocol.Command{Code: r.Code, Fields: append(protocol.Fields{}, r.Fields...), Body: append([]byte{}, r.Body...)}
 		q.pushes <- push
@@ -59,7 +59,7 @@ func (q *requester) do(code protocol.RequestCode, f protocol.Fields, body []byte
 }
 
 // reply sends a reply in one of the two forms.
-func (p *peer) reply(v2 bool, h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
+func (p *connectedBroker) reply(v2 bool, h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
 	p.T.Helper()
 	cmd := &protocol.Command{
 		Code: protocol.CodeSendReplyMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h.V1(),
@@ -82,7 +82,7 @@ func replyHeader(to string, more ...string) *protocol.SendMessageRequestHeader {
 func TestReply(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	asks := p.requester("asks", 0, "P")
 	for n, v2 := range []bool{false, true} {
 		h := replyHeader("asks", protocol.PropCorrelationID, "c", protocol.PropMsgRegion, "elsewhere")
@@ -134,7 +134,7 @@ func TestReply(t *testing.T) {
 func TestReplyFailures(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.requester("takes", 0, "P")
 	p.requester("refuses", 1, "P")
 	leaves := p.requester("leaves", 0, "P", "Q")
@@ -206,7 +206,7 @@ func TestReplyFailures(t *testing.T) {
 func TestReplyNotStored(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.StoreReplyMessageEnable = false })
+	p := startConnected(t, func(c *Config) { c.StoreReplyMessageEnable = false })
 	asks := p.requester("asks", 0, "P")
 
 	for _, tc := range []struct{ to, id string }{{"asks", "0"}, {"nobody", ""}} {

@@ -19,7 +19,7 @@ import (
 )
 
 // sendBack sends a message back for a group.
-func (p *peer) sendBack(m *protocol.Message, group string, level int, more ...string) *protocol.Command {
+func (p *connectedBroker) sendBack(m *protocol.Message, group string, level int, more ...string) *protocol.Command {
 	p.T.Helper()
 	f := fields(append([]string{
 		"group", group, "offset", strconv.FormatInt(m.PhysicalOffset, 10), "delayLevel", strconv.Itoa(level), "unitMode", "false",
@@ -33,7 +33,7 @@ func withShortDelays(c *Config) { c.MessageDelayLevel = "1s 1s 1s 1s 1s" }
 // TestSendBack takes a message through a retry into the dead letter queue.
 func TestSendBack(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, withShortDelays)
+	p := startConnected(t, withShortDelays)
 	sent := p.Send("T", 0, "hard", props("TAGS", "A", "WAIT", "true"))
 	m := p.PullAll("T", 0, 1)[0]
 
@@ -89,7 +89,7 @@ func TestSendBack(t *testing.T) {
 func TestSendBackRejections(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.AutoCreateSubscription = false })
+	p := startConnected(t, func(c *Config) { c.AutoCreateSubscription = false })
 	none := protocol.NewSubscriptionGroupConfig("none")
 	none.RetryQueueNums = 0
 	long := strings.Repeat("g", protocol.MaxGroupName-len(protocol.PrefixRetry))
@@ -128,7 +128,7 @@ func TestSendBackRejections(t *testing.T) {
 func TestSendToRetryTopic(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	h := brokertest.SendHeader("%RETRY%g", 0, props("DELAY", "2", "TAGS", "A"))
 	h.ReconsumeTimes = 4
 	h.MaxReconsumeTimes = 3
@@ -157,7 +157,7 @@ func TestSendToRetryTopic(t *testing.T) {
 func TestDelayLevels(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	began := time.Now()
 
 	for i := range 3 {
@@ -198,7 +198,7 @@ func TestDelayLevels(t *testing.T) {
 func TestDelayAboveTheHighestLevel(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withShortDelays)
+	p := startConnected(t, withShortDelays)
 	p.Send("T", 0, "m", props("DELAY", "99"))
 	m := p.PullAll("T", 0, 1)[0]
 	if v, _ := protocol.Property(m.Properties, "DELAY"); v != "5" {
@@ -239,7 +239,7 @@ func TestDelayAcrossRestart(t *testing.T) {
 func TestStatusCodes(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	want := map[store.Status]protocol.ResponseCode{
 		store.PutOK: 0, store.FlushDiskTimeout: 10, store.SlaveNotAvailable: 11, store.FlushSlaveTimeout: 12,
 		store.ServiceNotAvailable: 14, store.CreateMappedFileFailed: 1, store.MessageIllegal: 13,
@@ -265,7 +265,7 @@ func TestStatusCodes(t *testing.T) {
 // TestDelayedBeforeReplicas: a delayed message is found before all replicas have it.
 func TestDelayedBeforeReplicas(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t)
+	p := startConnected(t)
 	p.b.store.SetConfirmOffset(0)
 	defer p.b.store.SetConfirmOffset(store.NoLimit)
 	res := p.b.store.Append(&protocol.Message{Topic: protocol.TopicSchedule, Body: []byte("x"), BornHost: p.b.store.Host()})
@@ -292,7 +292,7 @@ func TestGroupNameWithAt(t *testing.T) {
 func TestSendBackMalformedNumber(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	m := p.PullAll("T", 0, 1)[0]
 	if resp := p.sendBack(&m, "g", 1, "maxReconsumeTimes", "many"); resp.Status != protocol.RespSuccess {
@@ -310,7 +310,7 @@ func TestSendBackMalformedNumber(t *testing.T) {
 func TestSendBackOfReplacedMessage(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	sent := p.Send("T", 0, "m", "")
 	other := p.Send("T", 0, "other", "")
 	m := p.PullAll("T", 0, 2)[0]
@@ -329,7 +329,7 @@ func TestSendBackOfReplacedMessage(t *testing.T) {
 func TestSendBackOfReplacedMessageWithoutKey(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "creates the topic", "")
 
 	stored := p.b.store.Append(&protocol.Message{Topic: "T", Body: []byte("no key")})

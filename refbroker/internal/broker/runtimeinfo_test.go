@@ -15,7 +15,7 @@ import (
 func TestRuntimeInfo(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
 
@@ -57,7 +57,7 @@ func TestRuntimeInfo(t *testing.T) {
 	}
 }
 
-func (p *peer) runtimeInfo() map[string]string {
+func (p *connectedBroker) runtimeInfo() map[string]string {
 	p.T.Helper()
 	var table protocol.KVTable
 	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetBrokerRuntimeInfo, nil, nil).Body, &table); err != nil {
@@ -70,7 +70,7 @@ func (p *peer) runtimeInfo() map[string]string {
 func TestSettingsForTools(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.File, _ = conf.Parse("f", []byte("useTLS=false"))
 		c.Enable = "true"
 	})

@@ -16,7 +16,7 @@ import (
 func TestSendRejections(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.MaxMessageSize = 1 << 20 })
+	p := startConnected(t, func(c *Config) { c.MaxMessageSize = 1 << 20 })
 	p.b.tables.Topics.Update(
 		protocol.TopicConfig{
 			TopicName: "C", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Attributes: map[string]string{"cleanup.policy": "COMPACTION"},
@@ -82,7 +82,7 @@ func withTemplate(name string) *protocol.SendMessageRequestHeader {
 
 func TestSendBeforeAllowed(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.StartAcceptSendRequest = time.Now().Add(time.Hour).UnixMilli() })
+	p := startConnected(t, func(c *Config) { c.StartAcceptSendRequest = time.Now().Add(time.Hour).UnixMilli() })
 	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "b"); resp.Status != 1 ||
 		!strings.HasPrefix(resp.Remark, "broker unable to service, until ") {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
@@ -93,7 +93,7 @@ func TestSendBeforeAllowed(t *testing.T) {
 // topics, name servers do not send producers to it.
 func TestReadOnlyBroker(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.BrokerPermission = protocol.PermRead })
+	p := startConnected(t, func(c *Config) { c.BrokerPermission = protocol.PermRead })
 	p.b.tables.Topics.Update(protocol.TopicConfig{TopicName: "Ord", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Order: true})
 	if resp := p.TrySend(brokertest.SendHeader("Ord", 0, ""), "b"); resp.Status != 16 ||
 		resp.Remark != "the broker[127.0.0.1] sending message is forbidden" {
@@ -105,7 +105,7 @@ func TestReadOnlyBroker(t *testing.T) {
 func TestAutoCreatedTopics(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	for _, tc := range []struct {
 		topic, template string
 		asked, queues   int32
@@ -129,7 +129,7 @@ func TestAutoCreatedTopics(t *testing.T) {
 
 func TestNoAutoCreation(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.AutoCreateTopicEnable = false })
+	p := startConnected(t, func(c *Config) { c.AutoCreateTopicEnable = false })
 	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "b"); resp.Status != protocol.RespTopicNotExist {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
@@ -146,7 +146,7 @@ func withChecksum(properties, stored string) string {
 func TestStoredProperties(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.TraceOn = false
 		c.RegionID = "here"
 	})
@@ -180,7 +180,7 @@ func TestStoredProperties(t *testing.T) {
 func TestBatch(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	var body []byte
 	for i := range 3 {
 		body = protocol.AppendBatchItem(body, int32(i), fmt.Append(nil, "m", i), props("TAGS", fmt.Sprint("t", i)))
@@ -248,7 +248,7 @@ func TestBatch(t *testing.T) {
 func TestBatchIDs(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	var body []byte
 	for _, id := range []string{"first", "second"} {
 		body = protocol.AppendBatchItem(body, 0, []byte("m"), props("UNIQ_KEY", id))
@@ -274,7 +274,7 @@ func TestBatchIDs(t *testing.T) {
 func TestSyncFlush(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.FlushDiskType = "SYNC_FLUSH" })
+	p := startConnected(t, func(c *Config) { c.FlushDiskType = "SYNC_FLUSH" })
 	p.Send("T", 0, "first", "")
 
 	const n = 200
@@ -329,7 +329,7 @@ func TestWaitProperty(t *testing.T) {
 func TestOnewaySend(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "first", "")
 	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: brokertest.SendHeader("T", 0, ""), Body: []byte("quiet")}
 	if err := p.Conn.Oneway(p.b.Addr(), cmd); err != nil {
@@ -345,7 +345,7 @@ func TestOnewaySend(t *testing.T) {
 func TestInnerBatch(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.b.tables.Topics.Update(protocol.TopicConfig{
 		TopicName: "B", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Attributes: map[string]string{"queue.type": "BatchCQ"},
 	})

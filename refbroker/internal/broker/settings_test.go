@@ -24,7 +24,7 @@ func TestRejectedSettings(t *testing.T) {
 	t.Parallel()
 
 	path := filepath.Join(storetest.TempDir(t), "broker.conf")
-	p := startPeer(t, func(c *Config) { c.BrokerConfigPath = path })
+	p := startConnected(t, func(c *Config) { c.BrokerConfigPath = path })
 	for _, tc := range []struct{ setting, remark string }{
 		{"flushDiskType=SYNC", `flushDiskType is "SYNC", want ASYNC_FLUSH or SYNC_FLUSH`},
 		{"messageDelayLevel=1s soon", `messageDelayLevel has "soon"`},
@@ -55,7 +55,7 @@ func TestRejectedSettings(t *testing.T) {
 func TestUpdatesWithoutEffect(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.AutoCreateTopicEnable = false
 		c.TimerWheelEnable = false
 		c.AdvertisedPort = 7
@@ -158,7 +158,7 @@ func TestTLSSettings(t *testing.T) {
 		t.Run(c.mode, func(t *testing.T) {
 			t.Parallel()
 
-			p := startPeer(t, func(cfg *Config) { cfg.Mode = c.mode })
+			p := startConnected(t, func(cfg *Config) { cfg.Mode = c.mode })
 			conn, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", p.b.Addr(), &tls.Config{InsecureSkipVerify: true}) //nolint:gosec // a self-signed certificate is what is tested
 			if err == nil {
 				conn.Close() //nolint:errcheck // only the handshake counts

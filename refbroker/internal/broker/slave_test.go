@@ -29,12 +29,12 @@ func TestSlave(t *testing.T) {
 	t.Parallel()
 
 	names := brokertest.StartNameServer(t)
-	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	master := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
 	}))
 
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	slave := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		c.SlaveSyncInterval = 20
 	}))
@@ -108,14 +108,14 @@ func TestSlave(t *testing.T) {
 }
 
 // bytesInMemory returns how many bytes at the end of the log count as in memory.
-func (p *peer) bytesInMemory() int {
+func (p *connectedBroker) bytesInMemory() int {
 	end := p.b.store.MaxPhysical()
 	return sort.Search(1<<50, func(n int) bool { return !p.b.store.InMemory(end - int64(n)) }) - 1
 }
 
 // checkNoOffsetCorrection pulls messages that a slave lacks and its master may have. T has three in queue 1 and
 // none in queue 2.
-func (p *peer) checkNoOffsetCorrection() {
+func (p *connectedBroker) checkNoOffsetCorrection() {
 	p.T.Helper()
 	eventually.True(p.T, "the master's end", func() bool { return !p.b.role.MasterReachable() })
 
@@ -145,12 +145,12 @@ func TestSlaveDeletesOrphanQueues(t *testing.T) {
 	t.Parallel()
 
 	names := brokertest.StartNameServer(t)
-	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	master := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
 	}))
 
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	slave := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		c.SlaveSyncInterval = 20
 	}))
@@ -182,7 +182,7 @@ func TestMasterWithoutItsStore(t *testing.T) {
 	cfg.BrokerRole = config.RoleSyncMaster
 	cfg.InSyncReplicas = 2
 	master := startWith(t, cfg)
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	slave := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		c.SlaveSyncInterval = 20
 	}))
@@ -224,7 +224,7 @@ func TestMasterWithoutItsStore(t *testing.T) {
 func TestSyncMasterAlone(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
 		c.SlaveTimeout = 50
@@ -293,7 +293,7 @@ func TestLeavingMaster(t *testing.T) {
 func TestSendBackHoldsNoWorker(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withFineTimer, func(c *Config) {
+	p := startConnected(t, withFineTimer, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
 		c.SlaveTimeout = 600_000
@@ -333,7 +333,7 @@ func TestSecondMaster(t *testing.T) {
 	t.Parallel()
 
 	names := brokertest.StartNameServer(t)
-	first := startPeer(t, brokertest.WithNameServer(names, func(*Config) {}))
+	first := startConnected(t, brokertest.WithNameServer(names, func(*Config) {}))
 	eventually.True(t, "the name server knows it", func() bool { return first.b.Known(t.Context()) })
 	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.NamesrvAddr = names.Addr().String()
@@ -357,7 +357,7 @@ func TestSlaveOfAnotherCluster(t *testing.T) {
 	t.Parallel()
 
 	names := brokertest.StartNameServer(t)
-	master := startPeer(t, brokertest.WithNameServer(names, brokertest.OwnAddress(t)))
+	master := startConnected(t, brokertest.WithNameServer(names, brokertest.OwnAddress(t)))
 	eventually.True(t, "the name server knows it", func() bool { return master.b.Known(t.Context()) })
 	cfg := brokertest.Config(storetest.TempDir(t))
 	brokertest.AsSlave(&cfg)
@@ -381,9 +381,9 @@ func TestManyTopics(t *testing.T) {
 	t.Parallel()
 
 	names := brokertest.StartNameServer(t)
-	master := startPeer(t, brokertest.WithNameServer(names, func(*Config) {}))
+	master := startConnected(t, brokertest.WithNameServer(names, func(*Config) {}))
 
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	slave := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		c.SlaveSyncInterval = 20
 	}))
@@ -401,7 +401,7 @@ func TestManyTopics(t *testing.T) {
 // TestPageTotal: only a request for a page gets the size of the table.
 func TestPageTotal(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t)
+	p := startConnected(t)
 	for want, request := range map[string]protocol.Fields{"": nil, number(p.b.tables.Topics.Count()): fields("topicSeq", "1")} {
 		if total, _ := p.MustCall(protocol.CodeGetAllTopicConfig, request, nil).Fields.Get("totalTopicNum"); total != want {
 			t.Errorf("%v: total %q, want %q", request, total, want)

@@ -42,12 +42,12 @@ func TestActingMaster(t *testing.T) {
 		c.TransactionCheckMax = 10_000
 		c.MessageDelayLevel, c.TimerFlushIntervalMs = "15s", 20 // the slave must have their offsets before the master dies
 	}
-	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u" }))
+	other := startConnected(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u" }))
 	other.Send("T", 0, "first", "")
 	cfg := brokertest.Config(storetest.TempDir(t))
 	brokertest.WithNameServer(names, acting)(&cfg)
 	master := startWith(t, cfg)
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+	slave := startConnected(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		acting(c)
 	}))
@@ -172,7 +172,7 @@ func TestBlackHoleNameServer(t *testing.T) {
 	good := brokertest.StartNameServer(t)
 	began := time.Now()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.NamesrvAddr = hole.Addr().String() + ";" + good.Addr().String()
 		c.RegisterBrokerTimeoutMills = 600_000 // so that any wait for it fails the test
 	})
@@ -274,7 +274,7 @@ func TestLostConfigWithAbsentReplica(t *testing.T) {
 func TestOffsetsStayInOrder(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	p.MustCall(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, map[string]any{"groupName": "g"})
 
@@ -333,7 +333,7 @@ func TestStartOnFullDiskAfterRepair(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	p = newPeer(t, b)
+	p = newConnected(t, b)
 	hasRoom.Store(true)
 	eventually.True(t, "the broker is the master", p.isMaster)
 	if got := p.PullAll("T", 1, 1); string(got[0].Body) != "intact" {

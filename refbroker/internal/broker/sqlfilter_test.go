@@ -39,7 +39,7 @@ func inlinePull(topic, expression string) *protocol.PullMessageRequestHeader {
 }
 
 // sendNumbers sends messages m0, m1, … with the property n.
-func (p *peer) sendNumbers(topic string, n int) {
+func (p *connectedBroker) sendNumbers(topic string, n int) {
 	for i := range n {
 		p.Send(topic, 0, "m"+strconv.Itoa(i), props("n", strconv.Itoa(i)))
 	}
@@ -50,7 +50,7 @@ func (p *peer) sendNumbers(topic string, n int) {
 func TestSQLPull(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withSQL)
+	p := startConnected(t, withSQL)
 	p.sendNumbers("T", 6)
 	p.heartbeat(p.Conn, "c", "joined", "CLUSTERING", sqlSub("T", "n > 3 OR n = 0", 5))
 	p.heartbeat(p.Conn, "c", "broken", "CLUSTERING", sqlSub("T", "n >", 5))
@@ -103,7 +103,7 @@ func TestSQLPull(t *testing.T) {
 func TestSQLOff(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n > 3", 5))
 
@@ -121,11 +121,11 @@ func TestSQLOff(t *testing.T) {
 func TestCheckClientConfig(t *testing.T) {
 	t.Parallel()
 
-	on := startPeer(t, withSQL)
-	off := startPeer(t)
+	on := startConnected(t, withSQL)
+	off := startConnected(t)
 	tag := protocol.SubscriptionData{Topic: "T", SubString: "a >", ExpressionType: protocol.ExpressionTag}
 	for _, tc := range []struct {
-		p      *peer
+		p      *connectedBroker
 		sub    protocol.SubscriptionData
 		code   protocol.ResponseCode
 		remark string
@@ -164,7 +164,7 @@ func TestSQLLongPoll(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 
-			p := startPeer(t, withSQL, func(c *Config) {
+			p := startConnected(t, withSQL, func(c *Config) {
 				c.EnableCalcFilterBitMap = bits
 				c.EnableConsumeQueueExt = bits
 			})
@@ -192,7 +192,7 @@ func TestSQLLongPoll(t *testing.T) {
 func TestBitMapsOfPulls(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withSQL, func(c *Config) {
+	p := startConnected(t, withSQL, func(c *Config) {
 		c.EnableCalcFilterBitMap = true
 		c.EnableConsumeQueueExt = true
 	})
@@ -224,7 +224,7 @@ func TestBitMapsOfPulls(t *testing.T) {
 }
 
 // checkQueryConsumeQueue checks that QUERY_CONSUME_QUEUE shows a group's filter, and which units match it.
-func (p *peer) checkQueryConsumeQueue(group string, want []string) {
+func (p *connectedBroker) checkQueryConsumeQueue(group string, want []string) {
 	p.T.Helper()
 	var body protocol.ConsumeQueueBody
 	resp := p.MustCall(protocol.CodeQueryConsumeQueue,
@@ -252,7 +252,7 @@ func TestFilterOfRetries(t *testing.T) {
 	t.Parallel()
 
 	for _, retry := range []bool{false, true} {
-		p := startPeer(t, withSQL, func(c *Config) { c.FilterSupportRetry = retry })
+		p := startConnected(t, withSQL, func(c *Config) { c.FilterSupportRetry = retry })
 		p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n = 1", 5), sqlSub("%RETRY%g", "n IS NOT NULL", 5))
 
 		for i := range 3 {

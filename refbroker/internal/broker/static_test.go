@@ -29,17 +29,17 @@ import (
 type pair struct {
 	t       *testing.T
 	names   *namesrv.NameServer
-	peers   map[string]*peer
+	peers   map[string]*connectedBroker
 	brokers statictopic.Brokers
 }
 
 // startPair starts them. broker-a leads both queues of T.
-func startPair(t *testing.T) (s *pair, a, b *peer) {
+func startPair(t *testing.T) (s *pair, a, b *connectedBroker) {
 	t.Helper()
 
-	s = &pair{t: t, names: brokertest.StartNameServer(t), peers: map[string]*peer{}, brokers: statictopic.Brokers{}}
+	s = &pair{t: t, names: brokertest.StartNameServer(t), peers: map[string]*connectedBroker{}, brokers: statictopic.Brokers{}}
 	for _, name := range []string{"broker-a", "broker-b"} {
-		s.peers[name] = startPeer(t, brokertest.WithNameServer(s.names, func(c *Config) {
+		s.peers[name] = startConnected(t, brokertest.WithNameServer(s.names, func(c *Config) {
 			// so that one blocked worker blocks the pool
 			c.BrokerName = name
 			c.PullThreads = 1
@@ -91,7 +91,7 @@ func (s *pair) setLogicalOffsets(p *statictopic.Plan) {
 }
 
 // queryNumber requests an offset or a time of a queue of T.
-func (p *peer) queryNumber(code protocol.RequestCode, about ...string) int64 {
+func (p *connectedBroker) queryNumber(code protocol.RequestCode, about ...string) int64 {
 	p.T.Helper()
 	resp := p.MustCall(code, fields(append([]string{"topic", "T", "consumerGroup", "g"}, about...)...), nil)
 	key := "offset"
@@ -124,7 +124,7 @@ func TestStaticTopic(t *testing.T) {
 	a.MustCall(protocol.CodeUpdateConsumerOffset,
 		fields("topic", "T", "consumerGroup", "idle", "queueId", "0", "commitOffset", "0"), nil)
 
-	refused := func(p *peer, when string) {
+	refused := func(p *connectedBroker, when string) {
 		t.Helper()
 		if got := p.TrySend(brokertest.SendHeader("T", 1, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
 			t.Errorf("%s: a send gets the response %d %s", when, got.Status, got.Remark)
@@ -292,7 +292,7 @@ func TestMappingFile(t *testing.T) {
 }
 
 // checkLateMessages checks that messages which the old leader held back during the move go to the new leader.
-func (s *pair) checkLateMessages(a, b *peer, half protocol.SendMessageResponseHeader) {
+func (s *pair) checkLateMessages(a, b *connectedBroker, half protocol.SendMessageResponseHeader) {
 	s.t.Helper()
 	late := protocol.Message{
 		Topic: "T", QueueID: 1, Body: []byte("delayed"), BornHost: a.b.store.Host(), BornTimestamp: time.Now().UnixMilli(),
@@ -317,7 +317,7 @@ func (s *pair) checkLateMessages(a, b *peer, half protocol.SendMessageResponseHe
 }
 
 // checkOffsets queries the new leader about queue 1, and checks where offsets are committed.
-func (s *pair) checkOffsets(a, b *peer) {
+func (s *pair) checkOffsets(a, b *connectedBroker) {
 	s.t.Helper()
 	const search = protocol.CodeSearchOffsetByTimestamp
 	later := number(time.Now().Add(time.Hour).UnixMilli())
@@ -351,7 +351,7 @@ func (s *pair) checkOffsets(a, b *peer) {
 
 	for _, c := range []struct {
 		offset   int64
-		at       *peer
+		at       *connectedBroker
 		physical int64
 	}{{2, a, 2}, {10_001, b, 1}} {
 		b.MustCall(protocol.CodeUpdateConsumerOffset,

@@ -15,7 +15,7 @@ import (
 
 // tenant creates a user and returns a peer that signs as that user. Each entry has the form
 // "Allow Pub,Sub Topic:a".
-func (p *peer) tenant(name string, entries ...string) *peer {
+func (p *connectedBroker) tenant(name string, entries ...string) *connectedBroker {
 	p.T.Helper()
 	var policy protocol.PolicyInfo
 	for _, text := range entries {
@@ -32,7 +32,7 @@ func (p *peer) tenant(name string, entries ...string) *peer {
 }
 
 // joinProducers adds the peer to producer group P. The channel gets the headers of the transaction checks that it receives.
-func (p *peer) joinProducers(clientID string) <-chan protocol.Fields {
+func (p *connectedBroker) joinProducers(clientID string) <-chan protocol.Fields {
 	p.T.Helper()
 	checks := make(chan protocol.Fields, 100)
 	p.Conn.Handle(protocol.CodeCheckTransactionState, func(r *remoting.Request) {
@@ -46,7 +46,7 @@ func (p *peer) joinProducers(clientID string) <-chan protocol.Fields {
 }
 
 // sendCheck sends a transaction check for a half message, as the periodic check does.
-func (p *peer) sendCheck(h protocol.SendMessageResponseHeader) {
+func (p *connectedBroker) sendCheck(h protocol.SendMessageResponseHeader) {
 	p.T.Helper()
 	var half protocol.Message
 	err := p.b.store.Lookup(p.physicalOffset(h), func(record []byte) error {
@@ -65,7 +65,7 @@ func (p *peer) sendCheck(h protocol.SendMessageResponseHeader) {
 func TestCheckedTransactionNeedsOnlyPub(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withACL)
+	p := startConnected(t, withACL)
 	alice := p.tenant("alice", "Allow Pub Topic:pay")
 	checks := alice.joinProducers("alice")
 	first := alice.sendHalf("pay", "first")
@@ -88,7 +88,7 @@ func TestCheckedTransactionNeedsOnlyPub(t *testing.T) {
 
 // forge sends a message to the peer's own topic whose body is the given record, with the physical
 // offset at which that body is stored. extra enlarges the record's body beyond the carrier's, over what follows in the log.
-func (p *peer) forge(topic string, m *protocol.Message, extra int) (phys int64) {
+func (p *connectedBroker) forge(topic string, m *protocol.Message, extra int) (phys int64) {
 	p.T.Helper()
 	m.Body = make([]byte, 1+extra)
 	record := protocol.AppendMessage(nil, m)
@@ -108,7 +108,7 @@ func (p *peer) forge(topic string, m *protocol.Message, extra int) (phys int64) 
 }
 
 // byOffset returns the requests that name a message by its physical offset, by code.
-func (p *peer) byOffset(queueOffset, phys int64) map[protocol.RequestCode]protocol.Fields {
+func (p *connectedBroker) byOffset(queueOffset, phys int64) map[protocol.RequestCode]protocol.Fields {
 	id := protocol.OffsetMsgID(p.b.store.Host(), phys)
 	return map[protocol.RequestCode]protocol.Fields{
 		protocol.CodeEndTransaction:         endFields("P", queueOffset, phys, protocol.SysFlagRollback, false),
@@ -123,7 +123,7 @@ func (p *peer) byOffset(queueOffset, phys int64) map[protocol.RequestCode]protoc
 func TestForgedRecord(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withACL)
+	p := startConnected(t, withACL)
 	eve := p.tenant("eve", "Allow All Topic:own", "Allow Sub Group:g")
 	bob := p.tenant("bob", "Allow Pub Topic:pay")
 	pending := bob.sendHalf("pay", "payment")
@@ -164,7 +164,7 @@ func TestForgedRecord(t *testing.T) {
 func TestRecordOfOtherTenant(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withACL)
+	p := startConnected(t, withACL)
 	eve := p.tenant("eve", "Allow All Topic:*", "Deny All Topic:pay", "Allow All Group:*")
 	root := p.as("root")
 	half := root.sendHalf("pay", "m")
@@ -192,7 +192,7 @@ func TestRecordOfOtherTenant(t *testing.T) {
 func TestProducerGroupOfOtherTenant(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withACL)
+	p := startConnected(t, withACL)
 	bob := p.tenant("bob", "Allow Pub Topic:pay")
 	eve := p.tenant("eve", "Allow Pub Topic:own")
 	own := bob.joinProducers("bob")
@@ -217,7 +217,7 @@ func TestProducerGroupOfOtherTenant(t *testing.T) {
 func TestPropertiesThatNameOtherMessages(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withFineTimer)
+	p := startConnected(t, withFineTimer)
 	p.sendHalf("own", "m", protocol.PropPreparedQueueOffset, "7")
 	if origin, ok := protocol.Property(p.awaitMessages(protocol.TopicHalf, 1)[0].Properties, protocol.PropPreparedQueueOffset); ok {
 		t.Errorf("the half message passes for a copy of the one at offset %s", origin)

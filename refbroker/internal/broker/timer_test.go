@@ -16,7 +16,7 @@ import (
 func withFineTimer(c *Config) { c.TimerPrecisionMs = 100 }
 
 // awaitMessages waits for n messages in queue 0 of a topic.
-func (p *peer) awaitMessages(topic string, n int) []protocol.Message {
+func (p *connectedBroker) awaitMessages(topic string, n int) []protocol.Message {
 	p.T.Helper()
 	eventually.True(p.T, "delivery of "+strconv.Itoa(n)+" messages to "+topic, func() bool {
 		return p.b.store.MaxOffset(topic, 0) >= int64(n)
@@ -28,7 +28,7 @@ func (p *peer) awaitMessages(topic string, n int) []protocol.Message {
 func TestTimer(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withFineTimer)
+	p := startConnected(t, withFineTimer)
 	at := time.Now().Add(4 * time.Second).UnixMilli()
 	for _, tc := range []struct {
 		body, name string
@@ -83,18 +83,18 @@ func TestTimer(t *testing.T) {
 func TestTimerRejections(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withFineTimer, func(c *Config) {
+	p := startConnected(t, withFineTimer, func(c *Config) {
 		c.TimerMaxDelaySec = 100
 		c.TimerCongestNumEachSlot = 2
 	})
 
-	off := startPeer(t, func(c *Config) { c.TimerWheelEnable = false })
+	off := startConnected(t, func(c *Config) { c.TimerWheelEnable = false })
 	past := strconv.FormatInt(time.Now().UnixMilli()-1000, 10)
 	const illegal = "timer message illegal, the delay time should not be bigger than the max delay 100000ms; " +
 		"or if set del msg, the delay time should be bigger than the current time"
 	for _, tc := range []struct {
 		name   string
-		p      *peer
+		p      *connectedBroker
 		props  string
 		code   protocol.ResponseCode
 		remark string
@@ -143,7 +143,7 @@ func TestTimerRejections(t *testing.T) {
 func TestRecall(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withFineTimer, func(c *Config) { c.RecallMessageEnable = true })
+	p := startConnected(t, withFineTimer, func(c *Config) { c.RecallMessageEnable = true })
 	at := strconv.FormatInt(time.Now().UnixMilli()+5000, 10)
 	var handles []string
 	for _, body := range []string{"stays", "goes"} {
@@ -174,7 +174,7 @@ func TestRecall(t *testing.T) {
 func TestRecallRejections(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.RecallMessageEnable = true })
+	p := startConnected(t, func(c *Config) { c.RecallMessageEnable = true })
 	p.Send("T", 0, "b", "")
 	future := strconv.FormatInt(time.Now().UnixMilli()+60_000, 10)
 	past := "1000"
@@ -208,7 +208,7 @@ func TestRecallRejections(t *testing.T) {
 		}
 	}
 
-	closed := startPeer(t)
+	closed := startConnected(t)
 	if resp := closed.Call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); resp.Status != 16 {
 		t.Errorf("without recallMessageEnable: %d %q", resp.Status, resp.Remark)
 	}

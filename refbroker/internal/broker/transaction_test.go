@@ -22,14 +22,14 @@ import (
 )
 
 // sendHalf sends a half message of group P.
-func (p *peer) sendHalf(topic, body string, more ...string) protocol.SendMessageResponseHeader {
+func (p *connectedBroker) sendHalf(topic, body string, more ...string) protocol.SendMessageResponseHeader {
 	p.T.Helper()
 	return p.Send(topic, 0, body,
 		props(append([]string{protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P"}, more...)...))
 }
 
 // physicalOffset returns where a half message is in the commit log.
-func (p *peer) physicalOffset(h protocol.SendMessageResponseHeader) int64 {
+func (p *connectedBroker) physicalOffset(h protocol.SendMessageResponseHeader) int64 {
 	p.T.Helper()
 	_, at, err := protocol.ParseOffsetMsgID(h.MsgID)
 	if err != nil {
@@ -39,7 +39,7 @@ func (p *peer) physicalOffset(h protocol.SendMessageResponseHeader) int64 {
 }
 
 // endTransaction ends the transaction of a half message.
-func (p *peer) endTransaction(h protocol.SendMessageResponseHeader, verdict int32) *protocol.Command {
+func (p *connectedBroker) endTransaction(h protocol.SendMessageResponseHeader, verdict int32) *protocol.Command {
 	p.T.Helper()
 	return p.Call(protocol.CodeEndTransaction, endFields("P", h.QueueOffset, p.physicalOffset(h), verdict, false), nil)
 }
@@ -53,7 +53,7 @@ func endFields(group string, offset, phys int64, verdict int32, checked bool) pr
 func TestTransaction(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.TransactionOpBatchInterval = 10 })
+	p := startConnected(t, func(c *Config) { c.TransactionOpBatchInterval = 10 })
 	first := p.sendHalf("T", "first", protocol.PropTags, "A", protocol.PropUniqKey, "uniq")
 	second := p.sendHalf("T", "second")
 	if first.TransactionID != "uniq" || first.QueueID != 0 || second.QueueOffset != 1 {
@@ -124,7 +124,7 @@ func TestTransaction(t *testing.T) {
 // TestEndBeforeReplicas: a transaction can be ended before any other replica has the half message.
 func TestEndBeforeReplicas(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t)
+	p := startConnected(t)
 	p.b.store.SetConfirmOffset(0)
 	if resp := p.endTransaction(p.sendHalf("T", "quick"), protocol.SysFlagCommit); resp.Status != 0 {
 		t.Errorf("end: %d %s", resp.Status, resp.Remark)
@@ -138,7 +138,7 @@ func TestEndBeforeReplicas(t *testing.T) {
 func TestEndTwiceAtOnce(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
 		c.SlaveTimeout = 1000
@@ -164,7 +164,7 @@ func TestEndTwiceAtOnce(t *testing.T) {
 func TestCheckDuringCommits(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) {
+	p := startConnected(t, func(c *Config) {
 		c.BrokerRole = config.RoleSyncMaster
 		c.InSyncReplicas = 2
 		c.SlaveTimeout = 600_000
@@ -208,7 +208,7 @@ func TestCheckDuringCommits(t *testing.T) {
 func TestUndeliverableMessages(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	const half = protocol.PropTransactionPrepared
 	for _, tc := range []struct {
 		remark     string
@@ -243,7 +243,7 @@ func TestUndeliverableMessages(t *testing.T) {
 func TestFewerQueues(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withShortDelays, withFineTimer)
+	p := startConnected(t, withShortDelays, withFineTimer)
 	p.Send("T", 0, "makes the topic", "")
 	c := p.b.tables.Topics.Get("T").TopicConfig
 	c.ReadQueueNums = 2 // four are still writable; nothing is due before this
@@ -266,7 +266,7 @@ func TestFewerQueues(t *testing.T) {
 func TestEndTransactionRejections(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *Config) { c.TransactionTimeOut = 0 })
+	p := startConnected(t, func(c *Config) { c.TransactionTimeOut = 0 })
 	h := p.sendHalf("T", "b")
 	old := brokertest.SendHeader("T", 0,
 		props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", protocol.PropCheckImmunityTime, "0"))
@@ -304,7 +304,7 @@ func TestEndTransactionRejections(t *testing.T) {
 		}
 	}
 
-	closed := startPeer(t, func(c *Config) { c.RejectTransactionMessage = true })
+	closed := startConnected(t, func(c *Config) { c.RejectTransactionMessage = true })
 	resp := closed.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTransactionPrepared, "true")), "b")
 	if resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending transaction message is forbidden" {
 		t.Errorf("rejectTransactionMessage: %d %q", resp.Status, resp.Remark)
@@ -312,7 +312,7 @@ func TestEndTransactionRejections(t *testing.T) {
 }
 
 // producer responds to the transaction checks of group P. decide returns the outcome for a message body.
-func (p *peer) producer(decide func(body string) int32) (asked chan string) {
+func (p *connectedBroker) producer(decide func(body string) int32) (asked chan string) {
 	p.T.Helper()
 	asked = make(chan string, 1000)
 	c := p.member().c
@@ -365,14 +365,14 @@ func withManualChecks(c *Config) {
 }
 
 // checkTransactions runs one transaction check.
-func (p *peer) checkTransactions() {
+func (p *connectedBroker) checkTransactions() {
 	time.Sleep(3 * time.Millisecond) // younger ones are left for the next time
 	p.b.txn.CheckNow(nil)
 	p.b.awaitDispatch()
 }
 
 // checkUntilDiscarded checks until n half messages have been discarded, and returns them.
-func (p *peer) checkUntilDiscarded(n int) []protocol.Message {
+func (p *connectedBroker) checkUntilDiscarded(n int) []protocol.Message {
 	p.T.Helper()
 	eventually.True(p.T, "the last check", func() bool {
 		p.checkTransactions()
@@ -385,7 +385,7 @@ func (p *peer) checkUntilDiscarded(n int) []protocol.Message {
 func TestTransactionCheck(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withManualChecks, func(c *Config) { c.TransactionCheckMax = 4 })
+	p := startConnected(t, withManualChecks, func(c *Config) { c.TransactionCheckMax = 4 })
 	asked := p.producer(func(body string) int32 {
 		switch body {
 		case "commits":
@@ -433,7 +433,7 @@ func TestTransactionCheck(t *testing.T) {
 }
 
 // resumeCheck resumes the checks of a discarded half message.
-func (p *peer) resumeCheck(given *protocol.Message, asked <-chan string) {
+func (p *connectedBroker) resumeCheck(given *protocol.Message, asked <-chan string) {
 	p.T.Helper()
 	resume := func(m *protocol.Message) *protocol.Command {
 		id := protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset)
@@ -474,7 +474,7 @@ func (p *peer) resumeCheck(given *protocol.Message, asked <-chan string) {
 func TestNoRoomForChecks(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withManualChecks)
+	p := startConnected(t, withManualChecks)
 	p.producer(func(string) int32 { return protocol.SysFlagCommit })
 
 	for n := 32_767; ; n -= 10 {
@@ -493,7 +493,7 @@ func TestNoRoomForChecks(t *testing.T) {
 }
 
 // checkUntilSettled checks until all half messages and op records have been processed.
-func (p *peer) checkUntilSettled() {
+func (p *connectedBroker) checkUntilSettled() {
 	p.T.Helper()
 	for _, topic := range []string{protocol.TopicHalf, protocol.TopicOpHalf} {
 		eventually.True(p.T, "the check to get through "+topic, func() bool {
@@ -508,7 +508,7 @@ func (p *peer) checkUntilSettled() {
 func TestImmunity(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withManualChecks, func(c *Config) { c.TransactionCheckMax = 2 })
+	p := startConnected(t, withManualChecks, func(c *Config) { c.TransactionCheckMax = 2 })
 	asked := p.producer(func(string) int32 { return protocol.SysFlagCommit })
 	h := p.sendHalf("T", "slow", protocol.PropCheckImmunityTime, "600")
 

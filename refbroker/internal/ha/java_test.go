@@ -37,13 +37,13 @@ const javaHeartbeat = "200" // ms; a Java slave is silent for that long at first
 func startJava(t testing.TB, id int64) *oracle {
 	t.Helper()
 
-	peer := profilestest.JavaPeer(t)
+	dist := profilestest.JavaDistribution(t)
 	o := &oracle{t: t, dir: storetest.TempDir(t)}
 	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home=" + storetest.TempDir(t), "-Dfile.encoding=UTF-8"},
-		peer.ModuleFlags()...)
-	args = append(args, "-cp", peer.Classpath, "testdata/oracle/HAOracle.java",
+		dist.ModuleFlags()...)
+	args = append(args, "-cp", dist.Classpath, "testdata/oracle/HAOracle.java",
 		o.dir, fmt.Sprint(id), fmt.Sprint(testFileSize), "5000", javaHeartbeat)
-	o.cmd = exec.CommandContext(context.Background(), peer.Java, args...)
+	o.cmd = exec.CommandContext(context.Background(), dist.Java, args...)
 	o.cmd.Stderr = &o.logs
 	var err error
 	if o.in, err = o.cmd.StdinPipe(); err != nil {

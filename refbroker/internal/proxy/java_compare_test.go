@@ -64,9 +64,9 @@ type twinRow struct {
 func TestSameAsJava(t *testing.T) {
 	t.Parallel()
 
-	peer, names, broker := javaCluster(t)
+	dist, names, broker := javaCluster(t)
 	clients := map[string]*twin{}
-	for name, addr := range map[string]string{"java": javaProxy(t, peer, names), "go": startProxy(t, names, nil).Addr()} {
+	for name, addr := range map[string]string{"java": javaProxy(t, dist, names), "go": startProxy(t, names, nil).Addr()} {
 		clients[name] = &twin{dial(t, addr, name), t.Context(), name}
 
 		for topic, kind := range map[string]string{

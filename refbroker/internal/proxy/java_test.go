@@ -22,10 +22,10 @@ import (
 
 // javaCluster starts a name server and a broker of Apache RocketMQ, and returns their
 // addresses.
-func javaCluster(t *testing.T) (peer *javadist.Distribution, names, broker string) {
+func javaCluster(t *testing.T) (dist *javadist.Distribution, names, broker string) {
 	t.Helper()
 
-	peer = profilestest.JavaPeer(t)
+	dist = profilestest.JavaDistribution(t)
 	p, err := profiles.Load("java-single")
 	if err != nil {
 		t.Fatal(err)
@@ -62,16 +62,16 @@ func javaCluster(t *testing.T) (peer *javadist.Distribution, names, broker strin
 		}
 	}
 
-	return peer, c.NameServers()[0], broker
+	return dist, c.NameServers()[0], broker
 }
 
 // javaProxy starts Java's proxy and returns its address. One that ends is followed by
 // another: its ports were free seconds before it binds them, and it gives up when a busy
 // broker does not make a topic for it in time.
-func javaProxy(t *testing.T, peer *javadist.Distribution, names string) string {
+func javaProxy(t *testing.T, dist *javadist.Distribution, names string) string {
 	t.Helper()
 	for range 5 {
-		if addr := tryJavaProxy(t, peer, names); addr != "" {
+		if addr := tryJavaProxy(t, dist, names); addr != "" {
 			return addr
 		}
 	}
@@ -80,7 +80,7 @@ func javaProxy(t *testing.T, peer *javadist.Distribution, names string) string {
 }
 
 // tryJavaProxy returns nothing if the proxy ends before it serves.
-func tryJavaProxy(t *testing.T, peer *javadist.Distribution, names string) string {
+func tryJavaProxy(t *testing.T, dist *javadist.Distribution, names string) string {
 	t.Helper()
 
 	ports := freePorts(t, 2)
@@ -92,10 +92,10 @@ func tryJavaProxy(t *testing.T, peer *javadist.Distribution, names string) strin
 	}
 
 	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Duser.home=" + t.TempDir()},
-		peer.ModuleFlags()...)
-	args = append(args, "-cp", peer.Classpath, "org.apache.rocketmq.proxy.ProxyStartup", "-n", names, "-pc", config,
+		dist.ModuleFlags()...)
+	args = append(args, "-cp", dist.Classpath, "org.apache.rocketmq.proxy.ProxyStartup", "-n", names, "-pc", config,
 		"-pm", "cluster")
-	cmd := exec.CommandContext(context.Background(), peer.Java, args...)
+	cmd := exec.CommandContext(context.Background(), dist.Java, args...)
 	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+t.TempDir())
 	cmd.Stderr = newTestLog(t)
 	out, err := cmd.StdoutPipe()

@@ -62,14 +62,14 @@ const oracleCount = 300
 func java(t *testing.T, commands ...string) map[string][]string {
 	t.Helper()
 
-	peer := profilestest.JavaPeer(t)
+	dist := profilestest.JavaDistribution(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 
 	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home=" + storetest.TempDir(t), "-Dfile.encoding=UTF-8"},
-		peer.ModuleFlags()...)
-	args = append(args, "-cp", peer.Classpath, "testdata/oracle/StoreOracle.java")
-	cmd := exec.CommandContext(ctx, peer.Java, append(args, commands...)...)
+		dist.ModuleFlags()...)
+	args = append(args, "-cp", dist.Classpath, "testdata/oracle/StoreOracle.java")
+	cmd := exec.CommandContext(ctx, dist.Java, append(args, commands...)...)
 	var out, logs bytes.Buffer
 	cmd.Stdout = &out
 	cmd.Stderr = &logs

@@ -43,7 +43,7 @@ func javaSettings() Settings {
 // writeGolden sends timer messages to a Java broker, most of them due in a minute: some sharing a slot, some to
 // be rolled, some deletions, and two that become due while it runs.
 func writeGolden(t *testing.T, golden string) {
-	peer, err := javadist.Find(t.Context())
+	dist, err := javadist.Find(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,10 +59,10 @@ func writeGolden(t *testing.T, golden string) {
 		t.Fatal(err)
 	}
 
-	cmd := exec.Command(peer.Java, "-Duser.home="+home, "-Xmx256m", "--add-opens=java.base/java.nio=ALL-UNNAMED",
+	cmd := exec.Command(dist.Java, "-Duser.home="+home, "-Xmx256m", "--add-opens=java.base/java.nio=ALL-UNNAMED",
 		"--add-exports=java.base/jdk.internal.ref=ALL-UNNAMED", "--add-exports=java.base/sun.nio.ch=ALL-UNNAMED",
-		"--add-opens=java.base/sun.nio.ch=ALL-UNNAMED", "-cp", peer.Classpath, "org.apache.rocketmq.broker.BrokerStartup", "-c", conf)
-	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+peer.Home)
+		"--add-opens=java.base/sun.nio.ch=ALL-UNNAMED", "-cp", dist.Classpath, "org.apache.rocketmq.broker.BrokerStartup", "-c", conf)
+	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+dist.Home)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -170,7 +170,7 @@ type comparison struct {
 }
 
 // unusedSettings is the code of the note that other systems ignore the workloads' setting for RocketMQ.
-const unusedSettings = "peer.unusedSettings"
+const unusedSettings = "otherSystem.unusedSettings"
 
 // series has the runs of one system in one experiment.
 type series struct {

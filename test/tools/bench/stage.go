@@ -182,10 +182,10 @@ func (b *bench) brokers(s *stage) []*target {
 		t.bench = b
 		t.stage = s
 		t.dir = filepath.Join(b.dir, s.name+"-"+t.name)
-		t.peers = len(versions)
+		t.liveJavaTargets = len(versions)
 		t.settings = s.settings
 		if s.serial {
-			t.peers = 1
+			t.liveJavaTargets = 1
 		}
 	}
 

@@ -33,15 +33,15 @@ const (
 
 // target is one broker with the other nodes of its profile, or the limit.
 type target struct {
-	name     string
-	kind     profiles.Kind     // "" for the limit
-	version  string            // of Java's RocketMQ
-	heap     string            // of each Java broker and proxy from the next start on, "2g"; "": see defaultHeap
-	peers    int               // Java targets that are alive at the same time
-	dir      string            // its data
-	settings map[string]string // of its brokers from the next start on; at first those of the stage
-	bench    *bench
-	stage    *stage // nil for the limit
+	name            string
+	kind            profiles.Kind     // "" for the limit
+	version         string            // of Java's RocketMQ
+	heap            string            // of each Java broker and proxy from the next start on, "2g"; "": see defaultHeap
+	liveJavaTargets int               // how many Java targets are alive at the same time
+	dir             string            // its data
+	settings        map[string]string // of its brokers from the next start on; at first those of the stage
+	bench           *bench
+	stage           *stage // nil for the limit
 
 	cluster profiles.Cluster // nil while it is stopped
 	broker  profiles.Node    // the first one
@@ -89,7 +89,7 @@ func (t *target) profile() (*profiles.Profile, error) {
 		keepRegistered(p)
 	}
 
-	p.Java.Heap = cmp.Or(t.heap, defaultHeap(t.bench.machine.MemoryBytes, t.peers*servers))
+	p.Java.Heap = cmp.Or(t.heap, defaultHeap(t.bench.machine.MemoryBytes, t.liveJavaTargets*servers))
 	return p, p.Java.SetVersion(t.version)
 }
 

@@ -11,7 +11,7 @@ import (
 
 // TestReviveRecordAllocates checks that encoding an ack record does not allocate.
 func TestReviveRecordAllocates(t *testing.T) {
-	p := startPeer(t)
+	p := startConnected(t)
 	ack := &protocol.PopAck{BrokerName: p.b.Name(), Group: "G", Topic: "T", AckOffset: 7}
 	due := time.Now().Add(time.Hour).UnixMilli()
 	var note reviveRecord // written so often that the broker's other allocations round to zero

@@ -61,14 +61,14 @@ func startBroker(t testing.TB, cfg config.Config, log *slog.Logger) *testBroker 
 // Short names for the most frequent helpers.
 var fields, props = brokertest.Fields, brokertest.Props
 
-// peer is a broker and a client that is connected to it.
-type peer struct {
+// connectedBroker is a broker and a client that is connected to it.
+type connectedBroker struct {
 	brokertest.Client
 	b *testBroker
 }
 
-// startPeer starts a broker; change may adjust its settings.
-func startPeer(t *testing.T, change ...func(*config.Config)) *peer {
+// startConnected starts a broker; change may adjust its settings.
+func startConnected(t *testing.T, change ...func(*config.Config)) *connectedBroker {
 	t.Helper()
 	cfg := brokertest.Config(storetest.TempDir(t))
 	for _, f := range change {
@@ -77,19 +77,19 @@ func startPeer(t *testing.T, change ...func(*config.Config)) *peer {
 	return startWith(t, cfg)
 }
 
-func startWith(t *testing.T, cfg config.Config) *peer {
+func startWith(t *testing.T, cfg config.Config) *connectedBroker {
 	t.Helper()
-	return newPeer(t, startBroker(t, cfg, brokertest.Log(t)))
+	return newConnected(t, startBroker(t, cfg, brokertest.Log(t)))
 }
 
-// newPeer connects a client to a started broker, and closes both at the end of the test.
-func newPeer(t *testing.T, b *testBroker) *peer {
-	p := &peer{brokertest.NewClient(t, b, b.store), b}
+// newConnected connects a client to a started broker, and closes both at the end of the test.
+func newConnected(t *testing.T, b *testBroker) *connectedBroker {
+	p := &connectedBroker{brokertest.NewClient(t, b, b.store), b}
 	t.Cleanup(p.close)
 	return p
 }
 
-func (p *peer) close() {
+func (p *connectedBroker) close() {
 	p.Conn.Close()
 	if err := p.b.Close(); err != nil {
 		p.T.Error(err)
@@ -106,7 +106,7 @@ type member struct {
 	changed chan string
 }
 
-func (p *peer) member() *member {
+func (p *connectedBroker) member() *member {
 	m := &member{
 		c:       remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute}),
 		changed: make(chan string, 100),
@@ -120,7 +120,7 @@ func (p *peer) member() *member {
 	return m
 }
 
-func (p *peer) awaitHeldPops(n int64) {
+func (p *connectedBroker) awaitHeldPops(n int64) {
 	p.T.Helper()
 	eventually.True(p.T, "pops that wait", func() bool { return p.b.pop.HeldCount() == n })
 }
@@ -133,7 +133,7 @@ func withManualRevive(c *config.Config) {
 
 // reviveUntil runs the reviver until a retry topic has n messages. Messages that were acknowledged before are
 // not among them, however long that took.
-func (p *peer) reviveUntil(topic string, n int64) {
+func (p *connectedBroker) reviveUntil(topic string, n int64) {
 	p.T.Helper()
 	eventually.True(p.T, fmt.Sprint(n, " messages that come again"), func() bool {
 		if err := p.b.pop.ReviveNow(0); err != nil {

@@ -79,8 +79,8 @@ func TestPopModel(t *testing.T) {
 }
 
 // consume acts as one member, for a few pops or until nothing is left.
-func (m *popModel) consume(p *peer, r *rand.Rand, toTheEnd bool) {
-	own := &peer{p.WithConn(p.member().c), p.b}
+func (m *popModel) consume(p *connectedBroker, r *rand.Rand, toTheEnd bool) {
+	own := &connectedBroker{p.WithConn(p.member().c), p.b}
 	defer own.Conn.Close()
 
 	for i := 0; i < 12 || toTheEnd; i++ {
@@ -100,7 +100,7 @@ func (m *popModel) consume(p *peer, r *rand.Rand, toTheEnd bool) {
 }
 
 // handle acknowledges seven messages of ten, postpones one and forgets two.
-func (m *popModel) handle(p *peer, body string, info *protocol.PopInfo, dice int) {
+func (m *popModel) handle(p *connectedBroker, body string, info *protocol.PopInfo, dice int) {
 	switch {
 	case dice < 7:
 		if resp := p.Call(protocol.CodeAckMessage, brokertest.AckFields("G", "T", info), nil); resp.Status != 0 {

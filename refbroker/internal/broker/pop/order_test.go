@@ -82,7 +82,7 @@ func TestPopInOrder(t *testing.T) {
 // Earlier pops from this master do not block the queue.
 func TestPopInOrderElsewhere(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t)
+	p := startConnected(t)
 	for i := range 8 {
 		p.Send("T", 1, fmt.Sprint("m", i), "")
 	}

@@ -36,7 +36,7 @@ func TestPop(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 
-			p := startPeer(t, brokertest.WithFastRevive, withManualRevive, row.set)
+			p := startConnected(t, brokertest.WithFastRevive, withManualRevive, row.set)
 			p.SendAll("T", "a1", "a2", "b3", "b4", "c5", "c6")
 			begun := time.Now()
 
@@ -86,7 +86,7 @@ func TestPop(t *testing.T) {
 func TestPopRejections(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.SendAll("T", "a")
 	off := protocol.NewSubscriptionGroupConfig("off")
 	off.ConsumeEnable = false
@@ -146,7 +146,7 @@ func TestPopRejections(t *testing.T) {
 func TestPopFewerQueues(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.SendAll("T", "a", "b", "c", "d")
 
 	held := map[int32]protocol.PopInfo{}
@@ -179,7 +179,7 @@ func TestPopFewerQueues(t *testing.T) {
 func TestPopWaits(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *config.Config) { c.PopPollingSize = 1 })
+	p := startConnected(t, func(c *config.Config) { c.PopPollingSize = 1 })
 	p.SendAll("T", "a0", "a1", "a2", "a3")
 
 	for _, group := range []string{"G", "H", "I", "J"} {
@@ -244,7 +244,7 @@ func TestPopWaits(t *testing.T) {
 func TestPopSkipsBusyQueue(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.SendAll("T", "a", "b", "c")
 	q := p.b.pop.queues.queue(QueueKey{protocol.TopicGroup{Topic: "T", Group: "G"}, 1})
 	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "G"}, 1, 0)
@@ -265,7 +265,7 @@ func TestPopSkipsBusyQueue(t *testing.T) {
 func TestPopSkipsFilteredMessages(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, func(c *config.Config) { c.MaxFilterMessageSize = 1 })
+	p := startConnected(t, func(c *config.Config) { c.MaxFilterMessageSize = 1 })
 	p.SendAll("T", "a")
 
 	for range 300 {
@@ -283,7 +283,7 @@ func TestPopSkipsFilteredMessages(t *testing.T) {
 func TestPopLarge(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.SendAll("T", "a", "b", "c", "d")
 	p.PopAll("G", "T", 4, func(*protocol.Message, *protocol.PopInfo) {})
 
@@ -320,7 +320,7 @@ func (a countingPoller) matches(*store.Arrival) bool {
 func TestHeldPopsEvaluateFilterOnce(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	asked := 0
 	for range 100 {
 		p.b.pop.heldPops.hold(countingPoller{&asked},
@@ -337,7 +337,7 @@ func TestHeldPopsEvaluateFilterOnce(t *testing.T) {
 func TestHeldPopAwaitsItsTopics(t *testing.T) {
 	t.Parallel()
 
-	pop := startPeer(t).b.pop
+	pop := startConnected(t).b.pop
 	probe := messageProbe{p: pop, k: protocol.TopicGroup{Topic: "T", Group: "G"}, queue: -1}
 	pop.heldPops.hold(countingPoller{new(int)}, probe, time.Now().Add(time.Hour), 1)
 
@@ -352,7 +352,7 @@ func TestHeldPopAwaitsItsTopics(t *testing.T) {
 func TestPeekAndNotification(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.SendAll("T", "a", "b")
 
 	notice := func(wait string) string {
@@ -390,7 +390,7 @@ func TestPeekAndNotification(t *testing.T) {
 func TestChangeInvisibleTime(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, brokertest.WithFastRevive, withManualRevive)
+	p := startConnected(t, brokertest.WithFastRevive, withManualRevive)
 	p.SendAll("T", "later", "sooner", "done", "with")
 	due := int64(0)
 	var batch protocol.BatchAckBody
@@ -442,7 +442,7 @@ func TestMaxPollTime(t *testing.T) {
 func TestPopQueueLimit(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.Send("T", 0, "m", "")
 	p.Pop("g", "T")
 	p.b.tables.Groups.GetOrCreate("h")
@@ -457,7 +457,7 @@ func TestPopQueueLimit(t *testing.T) {
 func TestHeldPopsSeeConfigChanges(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	c := protocol.NewTopicConfig("T")
 	c.ReadQueueNums = 1
 	c.WriteQueueNums = 1
@@ -484,7 +484,7 @@ func TestHeldPopsSeeConfigChanges(t *testing.T) {
 func TestPopFromAnyQueue(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	c := protocol.NewTopicConfig("T")
 	c.ReadQueueNums = 200
 	c.WriteQueueNums = 200
@@ -507,7 +507,7 @@ func TestPopFromAnyQueue(t *testing.T) {
 func TestSharedRetryTopic(t *testing.T) {
 	t.Parallel()
 	const shared = "%RETRY%bill_eu_pay"
-	p := startPeer(t, brokertest.WithFastRevive, withManualRevive, func(c *config.Config) { c.MessageDelayLevel = "0s" })
+	p := startConnected(t, brokertest.WithFastRevive, withManualRevive, func(c *config.Config) { c.MessageDelayLevel = "0s" })
 	for group, topic := range map[string]string{"bill": "eu_pay", "bill_eu": "pay"} {
 		p.Send(topic, 0, "of "+group, "")
 		p.Pop(group, topic, "invisibleTime", "1")
@@ -583,7 +583,7 @@ func (x repeatingPoller) matches(*store.Arrival) bool { return true }
 func TestCanceledPops(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t)
+	p := startConnected(t)
 	p.SendAll("T", "a")
 
 	hold := func(group, id string) <-chan *brokertest.PopResult {

@@ -20,7 +20,7 @@ import (
 
 // popDue pops n messages of queue 0 of T, whose invisible time is over at once. It returns
 // the reviver that has to deliver them again.
-func (p *peer) popDue(n int) *reviver {
+func (p *connectedBroker) popDue(n int) *reviver {
 	p.T.Helper()
 	p.b.awaitDispatch()
 	if got := p.Pop("G", "T", "queueId", "0", "invisibleTime", "1"); len(got.Messages) != n {
@@ -31,7 +31,7 @@ func (p *peer) popDue(n int) *reviver {
 }
 
 // checkpoints returns the checkpoints that are not due yet.
-func (p *peer) checkpoints() []protocol.PopCheckpoint {
+func (p *connectedBroker) checkpoints() []protocol.PopCheckpoint {
 	p.T.Helper()
 	p.b.awaitDispatch()
 	var res store.GetResult
@@ -126,7 +126,7 @@ func TestReviveOddMessages(t *testing.T) {
 func TestReviveUnreadable(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withManualRevive)
+	p := startConnected(t, withManualRevive)
 	p.Send("T", 0, strings.Repeat("x", 50_000), "")
 	v := p.popDue(1)
 	if _, err := v.readNew(nil); err != nil {
@@ -146,7 +146,7 @@ func TestReviveUnreadable(t *testing.T) {
 func TestReviveStops(t *testing.T) {
 	t.Parallel()
 
-	p := startPeer(t, withManualRevive)
+	p := startConnected(t, withManualRevive)
 	p.Send("T", 0, "one", "")
 	p.popDue(1)
 	p.Send("T", 0, "two", "")
@@ -182,7 +182,7 @@ func TestReviveInParts(t *testing.T) {
 	t.Parallel()
 
 	const count = 60
-	p := startPeer(t, withManualRevive)
+	p := startConnected(t, withManualRevive)
 	begun := time.Now().Add(-time.Hour).UnixMilli()
 	var note reviveRecord
 	for i := range int64(count) {
@@ -228,7 +228,7 @@ func TestReviveInParts(t *testing.T) {
 // gets all new messages, once.
 func TestPopFromDeleted(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, withManualRevive)
+	p := startConnected(t, withManualRevive)
 	p.Send("T", 0, "old", "")
 	p.popDue(1)
 	old := p.b.tables.Topics.Get("T")

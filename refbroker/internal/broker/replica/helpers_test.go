@@ -56,14 +56,14 @@ func startBroker(t testing.TB, cfg config.Config, log *slog.Logger) *testBroker 
 	}
 }
 
-// peer is a broker and a client that is connected to it.
-type peer struct {
+// connectedBroker is a broker and a client that is connected to it.
+type connectedBroker struct {
 	brokertest.Client
 	b *testBroker
 }
 
-// startPeer starts a broker; change may adjust its settings.
-func startPeer(t *testing.T, change ...func(*config.Config)) *peer {
+// startConnected starts a broker; change may adjust its settings.
+func startConnected(t *testing.T, change ...func(*config.Config)) *connectedBroker {
 	t.Helper()
 	cfg := brokertest.Config(storetest.TempDir(t))
 	for _, f := range change {
@@ -72,24 +72,24 @@ func startPeer(t *testing.T, change ...func(*config.Config)) *peer {
 	return startWith(t, cfg)
 }
 
-func startWith(t *testing.T, cfg config.Config) *peer {
+func startWith(t *testing.T, cfg config.Config) *connectedBroker {
 	t.Helper()
 	b := startBroker(t, cfg, brokertest.Log(t))
-	p := newPeer(t, b)
+	p := newConnected(t, b)
 	if b.role.ControllerMode() { // Start waits for a role only for a limited time
 		eventually.True(t, "a role", func() bool { return b.replica.HasRole() && (!b.role.IsMaster() || b.role.Lease().Valid()) })
 	}
 	return p
 }
 
-// newPeer connects a client to a started broker, and closes both at the end of the test.
-func newPeer(t *testing.T, b *testBroker) *peer {
-	p := &peer{brokertest.NewClient(t, b, b.store), b}
+// newConnected connects a client to a started broker, and closes both at the end of the test.
+func newConnected(t *testing.T, b *testBroker) *connectedBroker {
+	p := &connectedBroker{brokertest.NewClient(t, b, b.store), b}
 	t.Cleanup(p.close)
 	return p
 }
 
-func (p *peer) close() {
+func (p *connectedBroker) close() {
 	p.Conn.Close()
 	if err := p.b.Close(); err != nil {
 		p.T.Error(err)
@@ -98,10 +98,10 @@ func (p *peer) close() {
 
 func number[T int | int32 | int64](n T) string { return strconv.FormatInt(int64(n), 10) }
 
-func (p *peer) isMaster() bool { return p.b.role.IsMaster() }
+func (p *connectedBroker) isMaster() bool { return p.b.role.IsMaster() }
 
 // awaitInSync waits until the broker is master and its SyncStateSet has n replicas.
-func (p *peer) awaitInSync(n int) {
+func (p *connectedBroker) awaitInSync(n int) {
 	p.T.Helper()
 	eventually.True(p.T, fmt.Sprint(n, " replicas in sync"), func() bool {
 		set, _ := p.b.ha.SyncStateSet()
@@ -109,7 +109,7 @@ func (p *peer) awaitInSync(n int) {
 	})
 }
 
-func (p *peer) kill() {
+func (p *connectedBroker) kill() {
 	p.Conn.Close()
 	if err := p.b.Kill(); err != nil {
 		p.T.Error(err)

@@ -38,7 +38,7 @@ func ownController(t *testing.T) func(*controller.Config) {
 
 // killUnnoticed kills a master without its controller noticing: its last heartbeat came over a connection that
 // stays open.
-func (p *peer) killUnnoticed(other *peer) {
+func (p *connectedBroker) killUnnoticed(other *connectedBroker) {
 	p.T.Helper()
 	link := p.b.replica.manager.links[0]
 

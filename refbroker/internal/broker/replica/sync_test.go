@@ -41,7 +41,7 @@ func TestForeignMaster(t *testing.T) {
 	t.Parallel()
 
 	names := brokertest.StartNameServer(t)
-	master := startPeer(t, brokertest.WithNameServer(names, brokertest.OwnAddress(t)))
+	master := startConnected(t, brokertest.WithNameServer(names, brokertest.OwnAddress(t)))
 	eventually.True(t, "the name server knows it", func() bool {
 		return master.b.registrar.RegisteredMaster(t.Context()) != ""
 	})
@@ -58,17 +58,17 @@ func TestForeignMaster(t *testing.T) {
 		t.Fatal(resp, err)
 	}
 
-	startPeer(t, brokertest.WithNameServer(names, func(c *config.Config) { c.BrokerName = "own" }))
-	slaves := []*peer{
-		startPeer(t, brokertest.WithNameServer(names, func(c *config.Config) {
+	startConnected(t, brokertest.WithNameServer(names, func(c *config.Config) { c.BrokerName = "own" }))
+	slaves := []*connectedBroker{
+		startConnected(t, brokertest.WithNameServer(names, func(c *config.Config) {
 			brokertest.AsSlave(c)
 			c.BrokerName, c.HaMasterAddress = "own", master.b.role.HAAddr()
 		})),
-		startPeer(t, func(c *config.Config) {
+		startConnected(t, func(c *config.Config) {
 			brokertest.AsSlave(c)
 			c.BrokerClusterName, c.HaMasterAddress = "another", master.b.role.HAAddr()
 		}),
-		startPeer(t, brokertest.WithNameServer(names, func(c *config.Config) {
+		startConnected(t, brokertest.WithNameServer(names, func(c *config.Config) {
 			brokertest.AsSlave(c)
 			c.BrokerName = "gone"
 		})),

@@ -8,7 +8,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// Broker is the name of a peer's broker group, in profiles and in results.
+// Broker is the name of the one broker group of these systems, in profiles and in results.
 const Broker = "broker-a"
 
 // The properties or headers that carry what other systems have no field for.
