@@ -43,6 +43,11 @@ var importRules = []struct{ from, to string }{
 			"workloads/internal/arrival " + observationPackages + enginePackages},
 	{"workloads/internal/load/internal/accounting",
 		observationPackages + "workloads/internal/judge workloads workloads/driver results"},
+	{"workloads/internal/load/internal/provision", "workloads/internal/load/internal/layout workloads workloads/driver results"},
+	{"workloads/internal/load/internal/readback", "workloads/internal/load/internal/layout workloads/internal/ledger " +
+		"workloads/internal/payload workloads workloads/driver profiles/faults results"},
+	{"workloads/internal/load/internal/probe", "workloads/internal/load/internal/clock workloads/internal/load/internal/layout " +
+		"workloads/internal/judge workloads/internal/payload workloads/driver results"},
 	{"workloads/internal/load/...", "workloads/internal/load/... workloads/internal/arrival workloads/internal/judge " +
 		"workloads/internal/ledger internal/spool profiles " +
 		"profiles/faults workloads/internal/diagnosis " + enginePackages},

@@ -1,7 +1,6 @@
 package load
 
 import (
-	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
 )
 
@@ -40,10 +39,7 @@ func newAdmin(from driver.Admin) (a admin) {
 	return a
 }
 
-var errNoTopicReader = i18n.Errorf("the admin client cannot read topics")
-
-// protocolOf returns the driver's Protocol, or unknownProtocol if the driver does not implement
-// Protocol.
+// protocolOf returns the driver as a driver.Explainer, or unknownProtocol if the driver is none.
 func protocolOf(d driver.Driver) driver.Explainer {
 	if p, ok := d.(driver.Explainer); ok {
 		return p

@@ -12,6 +12,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/judge"
 	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/probe"
 	"rmqbench/workloads/internal/payload"
 )
 
@@ -67,7 +68,7 @@ func TestTargetsClock(t *testing.T) {
 		tg.ahead = ahead
 
 		tg.plant = func(m *driver.Message) anomaly {
-			if string(m.Body) == probeBody {
+			if string(m.Body) == probe.Body {
 				return noAnomaly
 			}
 

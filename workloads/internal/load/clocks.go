@@ -2,12 +2,15 @@ package load
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/generator"
+	"rmqbench/workloads/internal/load/internal/layout"
 )
 
 const clockRounds = 8 // round trips for each comparison with a generator's clock
@@ -38,6 +41,20 @@ func (g *link) measureClock(ctx context.Context, c *clock.Run) (best clockOffset
 	}
 
 	return best, nil
+}
+
+// prepare measures the clock of each generator, and sends it the preparation with its own correction.
+func (f fleet) prepare(ctx context.Context, c *clock.Run, common generator.Preparation) error {
+	return f.each(func(g *link) (err error) {
+		g.offset, err = g.measureClock(ctx, c)
+		if err != nil {
+			return err
+		}
+
+		own := common
+		own.ClockAhead = g.offset.correction()
+		return g.Prepare(ctx, own)
+	})
 }
 
 // clockUncertainty returns the maximum error in the difference between the corrected times of two generators.
@@ -72,18 +89,18 @@ type targetClock struct {
 	skew, tolerance time.Duration
 }
 
-// compareClocks measures the target's clocks, if the admin client can read them.
-func (co *coordinator) compareClocks(ctx context.Context) (c targetClock) {
-	if co.admin.clocks == nil {
+// measureTargetClock compares the target's clocks with this machine's. reader may be nil.
+func measureTargetClock(ctx context.Context, reader driver.ClockReader, log *slog.Logger) (c targetClock) {
+	if reader == nil {
 		return c
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 
-	clocks, err := co.admin.clocks.Clocks(ctx)
+	clocks, err := reader.Clocks(ctx)
 	if err != nil {
-		co.log.Info("cannot read the target's clock", "error", err)
+		log.Info("cannot read the target's clock", "error", err)
 	}
 
 	if len(clocks) > 0 {
@@ -96,29 +113,32 @@ func (co *coordinator) compareClocks(ctx context.Context) (c targetClock) {
 }
 
 // unknownTiming returns the timing settings that the plan depends on, but that the run could not read.
-func (co *coordinator) unknownTiming() results.UnknownTiming {
-	levels := co.plan.Uses(workloads.DelayLevels)
-	_, hasLevels := co.cfg.Broker["messageDelayLevel"]
-	sendsTimes := co.plan.Uses(workloads.Timers) || (levels && (co.layout.AlwaysPops || !hasLevels))
+func unknownTiming(l *layout.Layout, isClockUnknown bool) results.UnknownTiming {
+	usesLevels := l.Plan.Uses(workloads.DelayLevels)
+	_, hasLevels := l.Broker["messageDelayLevel"]
+	sendsLevelsAsTimes := usesLevels && (l.AlwaysPops || !hasLevels)
+	sendsTimes := l.Plan.Uses(workloads.Timers) || sendsLevelsAsTimes
+
 	return results.UnknownTiming{
-		DelayLevels: levels && co.layout.IsUnknown("messageDelayLevel"),
-		Clock:       sendsTimes && co.cfg.HasOwnClock && !co.targetClock.known,
+		DelayLevels: usesLevels && l.IsUnknown("messageDelayLevel"),
+		Clock:       sendsTimes && isClockUnknown,
 	}
 }
 
 // timerSkew computes targetClock.skew and tolerance. Any master may deliver any message, so if the masters'
 // clocks disagree, delivery times stay in this machine's clock.
 func timerSkew(clocks []driver.Clock) (skew, tolerance time.Duration) {
-	first, ours := clocks[0], true
+	first := clocks[0]
+	allMatchOurs := true
 	skew = first.Ahead.Round(time.Millisecond)
 	for _, c := range clocks {
-		ours = ours && c.Ahead.Abs() <= c.Uncertain
+		allMatchOurs = allMatchOurs && c.Ahead.Abs() <= c.Uncertain
 		if (c.Ahead - first.Ahead).Abs() > c.Uncertain+first.Uncertain {
 			skew = 0
 		}
 	}
 
-	if ours { // no clock differs measurably from this machine's
+	if allMatchOurs { // no clock differs measurably from this machine's
 		return 0, 0
 	}
 

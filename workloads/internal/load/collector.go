@@ -3,6 +3,7 @@ package load
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -36,6 +37,7 @@ const (
 type collector struct {
 	generators fleet
 	clock      *clock.Run
+	log        *slog.Logger
 	end        *ending
 	samplers   *samplers
 	out        *output
@@ -57,10 +59,13 @@ type collector struct {
 // thresholdsInterval is how often the timeline gets the thresholds so far. They would double the size of every point.
 const thresholdsInterval = 3 * time.Second
 
-func newCollector(generators fleet, c *clock.Run, end *ending, j *judge.Judge, s *samplers, out *output) *collector {
+func newCollector(
+	generators fleet, clk *clock.Run, log *slog.Logger, end *ending, j *judge.Judge, s *samplers, out *output,
+) *collector {
 	return &collector{
 		generators: generators,
-		clock:      c,
+		clock:      clk,
+		log:        log,
 		end:        end,
 		judge:      j,
 		samplers:   s,
@@ -335,10 +340,11 @@ func (c *collector) passSendsToJudge() {
 	c.judge.AddInterval(c.accounting.TakeSends())
 }
 
-// requestFailed records the error of one of the coordinator's own requests.
-func (co *coordinator) requestFailed(op driver.Op, err error) {
-	if k := co.collector.errors.Add(recorder.ErrorKey{Op: op}, err.Error(), 0, co.clock.Now()); k.Since.Equal(k.Last) {
-		co.log.Warn("client request failed", "request", op, "error", err)
+// recordFailedRequest records the error of one of the coordinator's own requests, and logs the first of each kind.
+func (c *collector) recordFailedRequest(op driver.Op, err error) {
+	count := c.errors.Add(recorder.ErrorKey{Op: op}, err.Error(), 0, c.clock.Now())
+	if count.Since.Equal(count.Last) {
+		c.log.Warn("client request failed", "request", op, "error", err)
 	}
 }
 

@@ -3,13 +3,13 @@ package load
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"sync"
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -19,6 +19,8 @@ import (
 	"rmqbench/workloads/internal/load/internal/failover"
 	"rmqbench/workloads/internal/load/internal/generator"
 	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/internal/provision"
+	"rmqbench/workloads/internal/load/internal/readback"
 )
 
 const (
@@ -28,7 +30,8 @@ const (
 	phaseEndLead  = 10 * time.Millisecond // for remote generators to learn the end of an open-ended phase
 )
 
-// coordinator directs one run.
+// coordinator directs one run. It decides the order of the steps, and leaves each job to a part, which parts.go builds.
+// No part refers to the coordinator.
 type coordinator struct {
 	cfg      Config
 	plan     *workloads.Plan
@@ -38,175 +41,146 @@ type coordinator struct {
 	admin    admin
 	protocol driver.Explainer
 
+	// These parts serve several stages of the run.
+	end          *ending
 	generators   fleet
 	collector    *collector
-	groups       []*consumerGroup
+	groups       consumerGroups
+	resources    *provision.Resources
+	sharing      *sharingMonitor
+	backlogs     *backlogReader // nil unless the run only consumes, and can read positions
+	topics       *readback.Reader
+	deadLetters  *deadLetterPoller
 	faultMonitor *failover.Monitor
+	replicas     *replicaWaiter
+	events       *eventLog
+	live         *liveLog
 
-	setupBegan  time.Time
-	earlierRuns []uint64 // see Config.EarlierRuns
-	created     createdResources
-	targetClock targetClock
-	readFrom    topicOffsets // where the read-back of a client-only run begins; nil if the run cannot read
-
-	events        eventLog
-	live          *liveLog
-	route         routeState
-	deadLetters   deadLetterPoll
-	end           *ending
-	nodeDeath     *results.Fault
-	receiving     bool          // there was a delivery in the last idleAfter of the drain
-	clientsClosed chan struct{} // closed when the last delivery has been accounted for
+	// One stage finds these out for a later stage.
+	setupBegan   time.Time
+	targetClock  targetClock
+	faults       faultLog
+	route        routeState
+	nodeDeath    *results.Fault
+	wasReceiving bool // see drain.run
 }
 
-func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator {
-	c := clock.NewRun(cfg.Clock, cfg.Plan)
-	co := &coordinator{
-		cfg:           cfg,
-		plan:          cfg.Plan,
-		layout:        l,
-		log:           cfg.Log,
-		clock:         c,
-		admin:         newAdmin(cfg.Admin),
-		protocol:      protocolOf(cfg.Driver),
-		generators:    generators,
-		setupBegan:    c.Now(),
-		live:          new(liveLog),
-		end:           &ending{clock: c},
-		clientsClosed: make(chan struct{}),
-		deadLetters:   deadLetterPoll{reading: newLock()},
+// run makes the measurement. Its stages are in setup.go, in this file, and in evidence.go.
+func (co *coordinator) run(ctx context.Context) (*judge.Measurement, error) {
+	defer co.collector.out.display.Flush()
+	stopErrorFeed := co.showClientErrors()
+	defer stopErrorFeed()
+
+	if err := runSteps(ctx, co.setUpUnlessStopped, co.startLoad); err != nil {
+		return nil, co.abandonStart(err)
 	}
 
-	for _, id := range cfg.EarlierRuns {
-		co.earlierRuns = append(co.earlierRuns, layout.Hash(id))
-	}
+	co.runLoad(ctx)
+	m := co.gatherEvidence(ctx)
 
-	out := newOutput(cfg, c, co.end)
-	samplers := &samplers{
-		lag:        newLagPoller(co.admin.lag, l),
-		slaves:     newReplicaPoller(co.admin.replication, c, replicaInterval(cfg.Plan, cfg.HasOtherUsers)),
-		live:       co.live,
-		nodes:      cfg.Nodes,
-		nodeStates: cfg.NodeStates,
-		target:     cfg.Sampler,
-	}
-
-	co.collector = newCollector(generators, c, co.end, judge.New(cfg.Plan, cfg.AbortAfter), samplers, out)
-	for i := range cfg.Plan.Consumers {
-		spec := &cfg.Plan.Consumers[i]
-		co.groups = append(co.groups, &consumerGroup{
-			layout:     l,
-			clock:      c,
-			log:        cfg.Log,
-			admin:      co.admin.groups,
-			protocol:   co.protocol,
-			generators: generators,
-			collector:  co.collector,
-			end:        co.end,
-			index:      i,
-			spec:       spec,
-			topics:     l.Topics[spec.Topic],
-			changing:   newLock(),
-			sharing:    groupSharing{consumable: slices.Contains(cfg.SharedGroups, spec.Name)},
-		})
-	}
-
-	samplers.groups = co.groups
-	co.faultMonitor = co.newFaultMonitor()
-	return co
+	leftovers := co.resources.Delete(co.route.lacksBroker())
+	m.Notes = append(m.Notes, leftovers)
+	return m, nil
 }
 
-func (co *coordinator) run(ctx context.Context) (m *judge.Measurement, err error) {
-	out := co.collector.out
-	defer out.display.Flush()
-	if co.cfg.ShowErrors != nil {
-		show := func(m i18n.Message) { out.show(func() { co.cfg.ShowErrors(m) }) }
-		defer startErrorFeed(&co.collector.errors, co.protocol, show)()
+// showClientErrors implements Config.ShowErrors, until stop is called.
+func (co *coordinator) showClientErrors() (stop func()) {
+	if co.cfg.ShowErrors == nil {
+		return func() {}
 	}
 
-	defer func() {
-		leftovers := co.removeCreated()
-		if m != nil {
-			m.Notes = append(m.Notes, leftovers)
-		} else if !leftovers.IsZero() {
-			err = i18n.Errorf("%w; %s", err, leftovers)
-		}
-	}()
-	if err = co.setupUnlessStopped(ctx); err == nil {
-		err = co.startLoad(ctx)
-	}
-	if err != nil {
-		co.end.abort(i18n.MessageOf(err))
-		co.stopGenerators()
-		if co.collector.ledger != nil { // the rounds have begun
-			co.collector.awaitJournals() // the last errors of the clients may explain the failure
-		}
-		co.collector.close()
-		return nil, err
-	}
-	var acting sync.WaitGroup
-	acting.Go(func() { co.runActions(ctx) })
-	acting.Go(co.announceMeasuring)
-	acting.Go(co.endLoadOnRequest)
-	acting.Go(func() { co.watchBacklogs(co.clock.Context()) })
-	acting.Go(func() { co.watchRoute(co.clock.Context()) })
-	acting.Go(func() {
-		co.awaitSent()
-		co.drain()
-		co.end.stop(judge.Abort{})
-	})
-	co.awaitStop(ctx)
-	acting.Go(func() { co.collector.record(func(*accounting.Aggregator) {}) }) // the last sample of a phase that was cut short
+	show := func(m i18n.Message) { co.collector.out.show(func() { co.cfg.ShowErrors(m) }) }
+	return startErrorFeed(&co.collector.errors, co.protocol, show)
+}
+
+// abandonStart undoes the set-up of a run that cannot start. It returns cause, together with what remains on the target.
+func (co *coordinator) abandonStart(cause error) error {
+	co.end.abort(i18n.MessageOf(cause))
 	co.stopGenerators()
-	co.collector.awaitFinalReports()
-	close(co.clientsClosed)
-	acting.Wait()
-	return co.gatherEvidence(ctx), nil
+	if co.collector.ledger != nil { // the rounds have begun
+		co.collector.awaitJournals() // the last errors of the clients may explain the failure
+	}
+	co.collector.close()
+
+	if leftovers := co.resources.Delete(co.route.lacksBroker()); !leftovers.IsZero() {
+		return i18n.Errorf("%w; %s", cause, leftovers)
+	}
+	return cause
 }
 
 // startLoad sets when the load begins, here and in all generators.
 func (co *coordinator) startLoad(ctx context.Context) error {
 	lead := startLead
-	if co.generators.isRemote() || slices.ContainsFunc(co.plan.Consumers, func(c workloads.Consumer) bool { return c.Members > 1 }) {
+	hasSeveralMembers := func(c workloads.Consumer) bool { return c.Members > 1 }
+	if co.generators.isRemote() || slices.ContainsFunc(co.plan.Consumers, hasSeveralMembers) {
 		lead = longStartLead
 	}
 
 	co.collector.setStart(lead)
-	err := co.generators.each(func(g *link) error { return g.Start(ctx, co.clock.Start) })
-	if err == nil {
-		co.collector.startIntervals(cmp.Or(max(0, co.plan.Limits.Interval), time.Second))
+	if err := co.generators.each(func(g *link) error { return g.Start(ctx, co.clock.Start) }); err != nil {
+		return err
 	}
 
-	return err
+	co.collector.startIntervals(cmp.Or(max(0, co.plan.Limits.Interval), time.Second))
+	return nil
 }
 
-func (co *coordinator) announceMeasuring() {
-	if co.cfg.Measuring != nil && co.clock.AwaitLayout(co.clock.FirstMeasured()) &&
-		clock.Sleep(co.clock.MeasuredFrom()-co.clock.Elapsed(), co.clock.Stopped()) {
-		co.cfg.Measuring(co.clock.Context())
-	}
-}
-
-// runActions runs events and churn, and returns when they are over.
-func (co *coordinator) runActions(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
+// runLoad accompanies the phases and the drain. It returns when all clients are closed, all events are over, and the
+// accounting has everything that the generators observed.
+func (co *coordinator) runLoad(ctx context.Context) {
+	// Events and watchers end with the load, or when the run is interrupted.
+	loadCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(co.clock.Context(), cancel)()
 
-	var acting sync.WaitGroup
-	for _, g := range co.groups {
-		if co.seesGroups() {
-			acting.Go(func() { g.watchMembers(ctx) })
-		}
-		if g.spec.Churn.Period > 0 {
-			acting.Go(func() { co.churn(ctx, g) })
+	clientsClosed := make(chan struct{})
+	var running sync.WaitGroup
+	running.Go(func() { co.newScheduler(clientsClosed).run(loadCtx) })
+	running.Go(func() { co.watchTarget(loadCtx) })
+	running.Go(co.announceMeasuring)
+	running.Go(co.endLoadOnRequest)
+	running.Go(func() {
+		co.awaitSent()
+		co.wasReceiving = co.newDrain().run()
+		co.end.stop(judge.Abort{})
+	})
+
+	co.awaitStop(ctx)
+
+	// This round takes the last sample of a phase that was cut short, while the generators stop.
+	running.Go(func() { co.collector.record(func(*accounting.Aggregator) {}) })
+	co.stopGenerators()
+	co.collector.awaitFinalReports()
+	close(clientsClosed)
+	running.Wait()
+}
+
+// watchTarget follows what the target lets the run see of its groups and its route, until the load ends.
+func (co *coordinator) watchTarget(ctx context.Context) {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+
+	if co.sharing.seesGroups() {
+		for _, g := range co.groups {
+			watching.Go(func() { co.sharing.watchMembers(ctx, g) })
 		}
 	}
+	if co.backlogs != nil {
+		watching.Go(func() { co.backlogs.watchBacklogs(co.clock.Context()) })
+	}
+	if co.admin.routes != nil && len(co.plan.Producers) > 0 {
+		watching.Go(func() { co.newRouteWatcher().run(co.clock.Context()) })
+	}
+}
 
-	co.runEvents(ctx)
-	co.events.running.Wait()
-	co.events.done.Store(true)
-	acting.Wait()
+// announceMeasuring calls Config.Measuring when the warm-up is over, unless the run stops first.
+func (co *coordinator) announceMeasuring() {
+	if co.cfg.Measuring == nil || !co.clock.AwaitLayout(co.clock.FirstMeasured()) {
+		return
+	}
+	if clock.Sleep(co.clock.MeasuredFrom()-co.clock.Elapsed(), co.clock.Stopped()) {
+		co.cfg.Measuring(co.clock.Context())
+	}
 }
 
 // awaitSent ends each open-ended phase when all generators have used up their quotas, and returns when everything is sent.
@@ -214,10 +188,14 @@ func (co *coordinator) awaitSent() {
 	// A command fails only if the load has stopped or a generator has died, and a dead generator stops the load.
 	ctx := co.clock.Context()
 	for i, p := range co.clock.Phases {
-		if p.OpenEnded() && co.generators.each(func(g *link) error { return g.AwaitQuota(ctx, i) }) == nil {
+		if !p.OpenEnded() {
+			continue
+		}
+		if err := co.generators.each(func(g *link) error { return g.AwaitQuota(ctx, i) }); err == nil {
 			co.endPhase(i)
 		}
 	}
+
 	_ = co.generators.each(func(g *link) error { return g.AwaitSent(ctx) })
 	co.clock.AwaitLoadEnd()
 }
@@ -228,6 +206,7 @@ func (co *coordinator) endPhase(i int) {
 	if co.generators.isRemote() {
 		end.At += phaseEndLead
 	}
+
 	co.clock.EndPhase(i, end.At)
 	_ = co.generators.each(func(g *link) error { return g.EndPhase(co.clock.Context(), end) }) // see awaitSent
 }
@@ -247,20 +226,38 @@ func (co *coordinator) endLoadOnRequest() {
 
 // awaitStop returns when the drain is over, or the run is aborted.
 func (co *coordinator) awaitStop(ctx context.Context) {
-	for exits := co.cfg.Exits; !co.clock.IsStopped(); {
+	exits := co.cfg.Exits
+	for !co.clock.IsStopped() {
 		select {
 		case <-ctx.Done():
-			co.end.abort(interrupted(ctx, co.clock.Elapsed()))
+			co.end.abort(describeInterruption(ctx, co.clock.Elapsed()))
 		case exit, ok := <-exits:
 			exits = nil
 			if ok {
 				co.abortOnNodeExit(exit)
 			}
-		case d := <-co.collector.declined:
-			co.end.abort(co.describeDeclined(d))
+		case declined := <-co.collector.declined:
+			co.end.abort(co.groups.describeDeclined(declined))
 		case <-co.clock.Stopped():
 		}
 	}
+}
+
+// abortOnNodeExit ends the run because a node has died, and records the death like a fault.
+func (co *coordinator) abortOnNodeExit(exit profiles.Exit) {
+	at := exit.At.Sub(co.clock.Start)
+	co.live.markDown(exit.Node.Name)
+
+	co.nodeDeath = &results.Fault{
+		Action:   results.Died,
+		Target:   exit.Node.Name,
+		AtMillis: max(0, at.Milliseconds()),
+		Gap:      map[string]int64{},
+	}
+
+	co.end.abort(i18n.Coded("node.died",
+		"%s died %s into the run (%s): its log is %s; the results up to then are kept",
+		exit.Node.Name, i18n.Tenths(at), exitCause(exit), exit.Node.Log))
 }
 
 // stopGenerators tells the generators to close their clients. The generators wait for outstanding sends until these time
@@ -271,72 +268,7 @@ func (co *coordinator) stopGenerators() {
 	if co.end.isAborted() && co.end.cause().Threshold == nil {
 		grace = generator.AbortGrace
 	}
+
 	// Stop fails only if the connection has ended, which the collector notices as well.
 	_ = co.generators.each(func(g *link) error { return g.Stop(context.Background(), grace) })
-}
-
-// gatherEvidence finds out what has become of the remaining messages and whether the brokers still serve, and returns the
-// measurement. The timeline ends first, so that these requests do not count as the work of the load.
-func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
-	var outages []results.Outage
-	var totals map[string]results.OutageTotals
-	co.collector.view(func(a *accounting.Aggregator) { outages, totals = a.FinishOutages() })
-	co.collector.close()
-
-	// The lag is read after the read-back, so that it includes every message that the read-back has found. The probe comes
-	// last, because its messages add to the lag.
-	groups := co.inspectGroups()
-	readErr := co.readBack(ctx, outages)
-	consumedAll, lagErr := co.fetchFinalLag()
-	end := co.inspectBrokers(ctx, lagErr != nil || isReadFailure(readErr))
-
-	m := co.collector.finish(co.cfg.Record, consumedAll)
-	run := m.Run
-	run.Events, run.Faults = co.events.results()
-	if co.nodeDeath != nil {
-		run.Faults = append(run.Faults, *co.nodeDeath)
-	}
-	run.Outages = outages
-	run.OutageTotals = totals
-	failover.Attribute(run)
-	co.generators.describeClocks(co.clock, run.Generators)
-
-	m.Driver = co.cfg.DriverName
-	m.Abort = co.end.cause()
-	m.Stopped = co.clock.StoppedAt()
-	m.End = end
-	m.Groups = groups
-	m.Receiving = co.receiving
-	m.LongestDelay = co.layout.LongestDelay()
-	m.CannotRead = !co.canReadBack() || isDenied(readErr)
-	m.Expired = errors.Is(readErr, errExpired)
-	if isReadFailure(readErr) {
-		m.ReadBackErr = readErr
-	}
-	m.TargetNotes = co.events.notes
-	m.Notes = co.clientOnlyNotes()
-	return m
-}
-
-// inspectGroups reads the dead letter queues for the last time, and tells the ledger which groups the plan keeps from
-// consuming at the end.
-func (co *coordinator) inspectGroups() []judge.GroupEvidence {
-	co.deadLetters.reading.Lock()
-	defer co.deadLetters.reading.Unlock()
-
-	all := make([]judge.GroupEvidence, len(co.groups))
-	if co.nodeDeath != nil {
-		return all
-	}
-
-	end := co.clock.StoppedAt()
-	for i, unread := range co.readDeadLetters() {
-		all[i] = judge.GroupEvidence{Shared: co.groups[i].sharing.shared.Load(), DeadLettersUnread: unread}
-		co.collector.view(func(a *accounting.Aggregator) {
-			if a.ConsumingSince(i, end) > end {
-				a.Ledger.MarkAway(i)
-			}
-		})
-	}
-	return all
 }

@@ -1,98 +1,116 @@
 package load
 
 import (
-	"context"
+	"slices"
 	"time"
 
 	"rmqbench/workloads"
-	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load/internal/clock"
 	"rmqbench/workloads/internal/load/internal/generator"
+	"rmqbench/workloads/internal/load/internal/layout"
 )
 
 const (
-	drainLinger        = 250 * time.Millisecond // how long nothing must be pending before the drain ends
-	idleAfter          = 3 * time.Second        // without a delivery, after which consumers count as idle
-	timerSlack         = 3 * time.Second        // how long after their due time messages without a subscriber are read back
-	deadLetterTimeout  = 10 * time.Second
-	deadLetterInterval = time.Second // between reads of the dead letter queues
+	drainLinger = 250 * time.Millisecond // how long nothing must be pending before the drain ends
+	idleAfter   = 3 * time.Second        // without a delivery, after which consumers count as idle
+	timerSlack  = 3 * time.Second        // how long after their due time messages without a subscriber are read back
 
-	commitTimeout      = 2 * time.Second // clients send their last commits one-way
-	commitPollInterval = 50 * time.Millisecond
-	// unknownDelay stands for a delay that the run could not read. It is longer than any run.
-	unknownDelay = 365 * 24 * time.Hour
 	// maxDrainStep caps the time counted between two checks, so that a stall of the machine does not use up the drain's
 	// time.
 	maxDrainStep = 10 * shortRound
 )
 
-// drain is the state of the final drain.
+// drain decides when a run is over, once everything has been sent: when nothing has been pending for a while, or when the
+// drain's time is up.
 type drain struct {
-	settled   time.Time     // since when nothing has been pending, or zero
-	lastCheck time.Duration // time of the run; 0 before the first check
-	waited    time.Duration
+	layout       *layout.Layout
+	clock        *clock.Run
+	collector    *collector
+	events       *eventLog
+	deadLetters  *deadLetterPoller
+	readsBacklog bool // the run has a backlogReader
+	canReadBack  bool
 
+	settledSince time.Time     // since when nothing has been pending, or zero
+	lastCheck    time.Duration // time of the run; 0 before the first check
+	waited       time.Duration
 	received     int64         // deliveries so far
 	lastDelivery time.Duration // when the last delivery was noticed
 }
 
-// deadLetterPoll limits reads of the dead letter queues to one at a time.
-type deadLetterPoll struct {
-	reading  lock
-	lastRead time.Time
-}
+// run returns when the drain is over, or the run has stopped. wasReceiving reports whether the consumers were still busy
+// at the end of the drain.
+func (d *drain) run() (wasReceiving bool) {
+	// The ledger cannot know that a message is pending before it has the message's send.
+	d.collector.awaitJournals()
 
-// drain returns when everything has been received, the drain has timed out, or the run has stopped.
-func (co *coordinator) drain() {
-	co.collector.awaitJournals()
-	for d := new(drain); clock.Sleep(shortRound, co.clock.Stopped()); {
-		if at, over := co.checkDrain(d); over {
-			co.receiving = d.received > 0 && at-d.lastDelivery < idleAfter
-			return
+	for clock.Sleep(shortRound, d.clock.Stopped()) {
+		if d.checkOver() {
+			return d.received > 0 && !d.areConsumersIdle()
 		}
 	}
+	return false
 }
 
-// checkDrain reports whether the drain is over: nothing has been pending for a while, or the drain's time is up. If the
-// ledger cannot know what is pending, consumers must also be idle. checkDrain is called repeatedly once everything has
-// been sent.
-func (co *coordinator) checkDrain(d *drain) (at time.Duration, ok bool) {
-	l, st := co.collector.ledger.Progress()
-	d.observeDeliveries(l.Received, co.clock.Elapsed())
-
-	timeout := co.layout.MaxSendTimeout() + generator.CloseTimeout
-	if co.clock.HasDrain() {
-		timeout = co.clock.Phases[len(co.clock.Phases)-1].Duration
-	} else if st.Sends == 0 {
-		return co.clock.Elapsed(), true
+// checkOver updates the state of the drain, and reports whether the drain is over.
+func (d *drain) checkOver() bool {
+	total, pending := d.collector.ledger.Progress()
+	if total.Received != d.received {
+		d.received = total.Received
+		d.lastDelivery = d.clock.Elapsed()
 	}
 
-	if st.Deliveries == 0 && st.Retries > 0 {
-		co.pollDeadLetters()
+	// Without a drain phase, the run waits only for the results of its sends.
+	if !d.clock.HasDrain() && pending.Sends == 0 {
+		return true
 	}
 
-	mayCome := !co.knowsOutstanding() && len(co.groups) > 0 && co.clock.Elapsed()-d.lastDelivery < idleAfter
-	awaitsDue := co.canReadBack() && co.clock.Since(co.collector.ledger.LastUnsubscribedDue()) < timerSlack
-	if st.Sends > 0 || st.Deliveries > 0 || st.Retries > 0 || mayCome || awaitsDue || !co.events.done.Load() {
-		d.settled = time.Time{}
-	} else if d.settled.IsZero() {
-		d.settled = co.clock.Timestamp()
+	// A message that awaits a retry may have become a dead letter, which no member will receive.
+	if pending.Deliveries == 0 && pending.Retries > 0 {
+		d.deadLetters.startRead()
 	}
 
-	now := co.clock.Elapsed()
-	if !d.settled.IsZero() && co.clock.Now().Sub(d.settled) >= drainLinger && co.collector.ledger.RecordedUntil(d.settled) {
-		return now, true
+	isPending := pending.Sends > 0 || pending.Deliveries > 0 || pending.Retries > 0
+	if isPending || d.mayReceiveMore() || d.awaitsDueTime() || !d.events.done.Load() {
+		d.settledSince = time.Time{}
+	} else if d.settledSince.IsZero() {
+		d.settledSince = d.clock.Timestamp()
+	}
+	if d.hasSettled() {
+		return true
 	}
 
-	d.addWaitTime(now)
-	return now, d.waited >= timeout
+	d.addWaitTime(d.clock.Elapsed())
+	return d.waited >= d.timeout()
 }
 
-func (d *drain) observeDeliveries(received int64, now time.Duration) {
-	if received != d.received {
-		d.received = received
-		d.lastDelivery = now
+// mayReceiveMore reports whether deliveries may come that the ledger does not expect. Only idle consumers rule that out.
+func (d *drain) mayReceiveMore() bool {
+	plan := d.layout.Plan
+	sendsOneWay := slices.ContainsFunc(plan.Producers, func(p workloads.Producer) bool { return p.OneWay })
+	expectsAll := d.readsBacklog || (!plan.ConsumesOnly() && !sendsOneWay)
+	return !expectsAll && len(plan.Consumers) > 0 && !d.areConsumersIdle()
+}
+
+func (d *drain) areConsumersIdle() bool { return d.clock.Elapsed()-d.lastDelivery >= idleAfter }
+
+// awaitsDueTime reports whether a delayed message without a subscriber may not be in its topic yet, where the read-back
+// will look for it.
+func (d *drain) awaitsDueTime() bool {
+	return d.canReadBack && d.clock.Since(d.collector.ledger.LastUnsubscribedDue()) < timerSlack
+}
+
+// hasSettled reports whether nothing has been pending for drainLinger, and no generator is still to report an earlier time.
+func (d *drain) hasSettled() bool {
+	return !d.settledSince.IsZero() && d.clock.Now().Sub(d.settledSince) >= drainLinger &&
+		d.collector.ledger.RecordedUntil(d.settledSince)
+}
+
+func (d *drain) timeout() time.Duration {
+	if d.clock.HasDrain() {
+		return d.clock.Phases[len(d.clock.Phases)-1].Duration
 	}
+	return d.layout.MaxSendTimeout() + generator.CloseTimeout
 }
 
 func (d *drain) addWaitTime(now time.Duration) {
@@ -100,101 +118,4 @@ func (d *drain) addWaitTime(now time.Duration) {
 		d.waited += min(now-d.lastCheck, maxDrainStep)
 	}
 	d.lastCheck = now
-}
-
-// pollDeadLetters periodically reads the dead letter queues in the background, so that the drain does not wait
-// for dead messages.
-func (co *coordinator) pollDeadLetters() {
-	if co.clock.Now().Sub(co.deadLetters.lastRead) < deadLetterInterval || !co.deadLetters.reading.TryLock() {
-		return
-	}
-	co.deadLetters.lastRead = co.clock.Now()
-	go func() {
-		defer co.deadLetters.reading.Unlock()
-		co.readDeadLetters()
-	}()
-}
-
-// readDeadLetters reads the dead letter queues of groups whose handlers fail. It returns, by group, whether the queue
-// could not be read completely.
-func (co *coordinator) readDeadLetters() (unread []bool) {
-	unread = make([]bool, len(co.plan.Consumers))
-	for g, c := range co.plan.Consumers {
-		if c.Fail.Share == 0 {
-			continue
-		}
-		if co.admin.deadLetters == nil {
-			unread[g] = true
-			continue
-		}
-
-		ctx, cancel := context.WithTimeout(context.Background(), deadLetterTimeout)
-		err := co.admin.deadLetters.DeadLetters(ctx, co.layout.Name(c.Name), func(r *driver.Received) {
-			co.collector.ledger.RecordDeadLetter(g, r)
-		})
-
-		cancel()
-		if err != nil {
-			unread[g] = true
-			co.requestFailed(driver.OpDeadLetters, err)
-		}
-	}
-
-	return unread
-}
-
-// fetchFinalLag returns, by group, whether the target has nothing more for the group, now that its members have committed.
-// The lag cannot show that for a broadcast group, whose members keep their own offsets, nor for a POP group, whose offset
-// moves before the delivery. A run that was stopped early has not read back, and its last messages may not be part of the
-// lag yet. The error is that of the last query that failed.
-func (co *coordinator) fetchFinalLag() (consumedAll []bool, failed error) {
-	consumedAll = make([]bool, len(co.groups))
-	if co.nodeDeath != nil {
-		return consumedAll, nil
-	}
-
-	deadline := co.clock.Now().Add(co.layout.ScaleTimeout(commitTimeout)) // one deadline for all groups
-	for i, g := range co.groups {
-		if g.spec.Broadcast {
-			continue
-		}
-		if g.sharing.shared.Load() {
-			co.collector.ledger.MarkShared(i)
-			continue
-		}
-
-		lag, err := co.awaitCommits(g.spec, deadline)
-		if err != nil {
-			co.requestFailed(driver.OpQueryLag, err)
-			failed = err
-		}
-		isDone := err == nil && lag == 0
-
-		if co.seesGroups() && !co.plan.ConsumesOnly() {
-			settled, err := co.settleGroup(g)
-			if err != nil {
-				co.log.Warn("reading what a group has not committed", "group", g.spec.Name, "error", err)
-			}
-			isDone = isDone || settled
-		}
-		consumedAll[i] = isDone && !co.layout.Pops(g.spec) && !co.end.isAborted()
-	}
-	return consumedAll, failed
-}
-
-// awaitCommits polls the lag of a group whose members have left, until it is zero or the deadline passes.
-func (co *coordinator) awaitCommits(c *workloads.Consumer, until time.Time) (lag int64, err error) {
-	if co.admin.lag == nil {
-		return unknownLag, nil
-	}
-
-	for {
-		ctx, cancel := context.WithTimeout(context.Background(), co.layout.ScaleTimeout(lagTimeout))
-		lag, err = co.admin.lag.Lag(ctx, co.layout.Name(c.Name), co.layout.Topics[c.Topic].Names...)
-		cancel()
-		if err != nil || lag <= 0 || co.end.isAborted() || co.clock.Now().After(until) {
-			return lag, err
-		}
-		time.Sleep(commitPollInterval)
-	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	"rmqbench/results"
 	"rmqbench/workloads/internal/judge"
 	"rmqbench/workloads/internal/load/internal/clock"
 )
@@ -21,52 +20,36 @@ type ending struct {
 }
 
 // stop ends the load. why is zero if the run is complete. Only the first call has an effect.
-func (n *ending) stop(why judge.Abort) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.clock.IsStopped() {
-		n.why = why
-		n.clock.Stop()
+func (e *ending) stop(why judge.Abort) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if !e.clock.IsStopped() {
+		e.why = why
+		e.clock.Stop()
 	}
 }
 
 // abort stops the run for a cause other than a threshold.
-func (n *ending) abort(why i18n.Message) { n.stop(judge.Abort{Reason: why}) }
+func (e *ending) abort(why i18n.Message) { e.stop(judge.Abort{Reason: why}) }
 
 // fail is like abort, for lost observations. Unlike abort, it makes the run incomplete even if the
 // drain has already ended.
-func (n *ending) fail(why i18n.Message) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.clock.Stop()
-	if n.why.Reason.IsZero() {
-		n.why.Reason = why
+func (e *ending) fail(why i18n.Message) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.clock.Stop()
+	if e.why.Reason.IsZero() {
+		e.why.Reason = why
 	}
 }
 
-func (n *ending) cause() judge.Abort {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.why
+func (e *ending) cause() judge.Abort {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.why
 }
 
-func (n *ending) isAborted() bool { return !n.cause().Reason.IsZero() }
-
-func (co *coordinator) abortOnNodeExit(exit profiles.Exit) {
-	at := exit.At.Sub(co.clock.Start)
-	co.live.markDown(exit.Node.Name)
-
-	co.nodeDeath = &results.Fault{
-		Action:   results.Died,
-		Target:   exit.Node.Name,
-		AtMillis: max(0, at.Milliseconds()),
-		Gap:      map[string]int64{},
-	}
-
-	co.end.abort(i18n.Coded("node.died",
-		"%s died %s into the run (%s): its log is %s; the results up to then are kept",
-		exit.Node.Name, i18n.Tenths(at), exitCause(exit), exit.Node.Log))
-}
+func (e *ending) isAborted() bool { return !e.cause().Reason.IsZero() }
 
 func exitCause(exit profiles.Exit) i18n.Message {
 	if exit.Err == nil {
@@ -75,7 +58,8 @@ func exitCause(exit profiles.Exit) i18n.Message {
 	return i18n.MessageOf(exit.Err)
 }
 
-func interrupted(ctx context.Context, at time.Duration) i18n.Message {
+// describeInterruption says why a run ends whose context has ended.
+func describeInterruption(ctx context.Context, at time.Duration) i18n.Message {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
 		return i18n.Coded("run.stopped", "the run was stopped after %s: %v; the results up to then are kept", i18n.Tenths(at), cause)
 	}

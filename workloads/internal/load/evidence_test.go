@@ -284,10 +284,9 @@ func TestProbeBuildsNoQueue(t *testing.T) {
 
 func TestOnlyIrreplaceableNodesAreLeftDown(t *testing.T) {
 	t.Parallel()
-	co := new(coordinator)
-	co.cfg.Nodes = func() []profiles.Node {
+	nodes := nodeList(func() []profiles.Node {
 		return []profiles.Node{{Name: "a", Role: profiles.RoleBroker, Group: "broker-a"}}
-	}
+	})
 
 	for _, c := range []struct {
 		target failover.Target
@@ -297,7 +296,7 @@ func TestOnlyIrreplaceableNodesAreLeftDown(t *testing.T) {
 		{failover.Target{Name: "a", Role: faults.Slave}, 0},
 		{failover.Target{Name: "a", Role: faults.Master, Controller: "127.0.0.1:9878"}, 0},
 	} {
-		if got := co.brokersStoppedBy(c.target); len(got) != c.want {
+		if got := nodes.brokersStoppedBy(c.target); len(got) != c.want {
 			t.Errorf("%+v stops %v", c.target, got)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,9 +12,13 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/internal/accounting"
+	"rmqbench/workloads/internal/load/internal/clock"
 	"rmqbench/workloads/internal/load/internal/failover"
+	"rmqbench/workloads/internal/load/internal/layout"
 )
 
 // FaultInjector injects the faults of a workload into the target's nodes.
@@ -35,20 +40,20 @@ type Effect struct {
 	Damage func() []i18n.Message
 }
 
-// qualify records what a fault damaged, and how the fault differed from what the workload asked for. lasted is the time
+// addNotes records what a fault damaged, and how the fault differed from what the workload asked for. lasted is the time
 // until Over returned.
-func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
-	if ef.Damage != nil {
-		f.AddNotes(ef.Damage()...)
+func (e *Effect) addNotes(f *results.Fault, lasted time.Duration) {
+	if e.Damage != nil {
+		f.AddNotes(e.Damage()...)
 	}
 
-	if ef.Uncertainty > maxUnstatedUncertainty {
+	if e.Uncertainty > maxUnstatedUncertainty {
 		f.AddNotes(i18n.Coded("fault.uncertain",
 			"injecting the fault took %s, which the times of its steps include, but not its outages",
-			ef.Uncertainty.Round(time.Millisecond)))
+			e.Uncertainty.Round(time.Millisecond)))
 	}
 
-	if !ef.DeletedPod {
+	if !e.DeletedPod {
 		return
 	}
 	if f.Action == string(faults.Kill) {
@@ -64,234 +69,292 @@ func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
 }
 
 const (
-	probeTopic = "scout"
-	faultLead  = 500 * time.Millisecond // how long before a fault the cluster is watched
-	// failoverReadyTimeout bounds the wait for an in-sync slave before a fault of a master.
-	failoverReadyTimeout = time.Minute
-	faultPollInterval    = 50 * time.Millisecond
-	rolesPollInterval    = 250 * time.Millisecond // a query may take several connections
+	probeTopic        = "scout"
+	faultLead         = 500 * time.Millisecond // how long before a fault the cluster is watched
+	faultPollInterval = 50 * time.Millisecond
 	// maxUnstatedUncertainty is the longest injection time that gets no note. It is close to the uncertainty of the
 	// probes, which the steps of a fault state anyway.
 	maxUnstatedUncertainty = 10 * time.Millisecond
 )
-
-// scheduleFault chooses a node and injects the fault in the background. It is called faultLead before the fault is due.
-func (co *coordinator) scheduleFault(ctx context.Context, at time.Duration, f *faults.Fault) {
-	ev := results.Event{What: string(f.Action), Target: f.Target}
-	co.startEvent(at, ev, func() (i18n.Message, error) {
-		if co.cfg.Faults == nil {
-			return i18n.Message{},
-				i18n.CodedErrorf("fault.foreignTarget", "the run did not start this target, so no fault was injected")
-		}
-
-		target, err := co.chooseTarget(ctx, f)
-		deadline := co.clock.Elapsed() + failoverReadyTimeout
-		for err != nil && f.ByRole() && co.clock.Elapsed() < deadline && co.clock.WaitUntil(co.clock.Elapsed()+faultPollInterval) {
-			target, err = co.chooseTarget(ctx, f) // there may be no master at the moment
-		}
-
-		if err != nil {
-			return i18n.Message{}, err
-		}
-
-		waited := co.awaitInSyncSlave(ctx, &target)
-		err = co.injectFault(ctx, f, target, max(at, co.clock.Elapsed()+faultLead/2))
-		if errors.Is(err, errLeftDown) {
-			return i18n.MessageOf(err), nil
-		}
-		if _, ok := errors.AsType[profiles.RecoveryError](err); ok {
-			return co.recordFailedRecovery(ev, target.Name, err), nil
-		}
-		if faults.SelectsAll(f.Target) {
-			return i18n.Coded("fault.allRecovered", "%s are back", i18n.Term(f.Target)).And(waited), err
-		}
-
-		return i18n.Coded("fault.recovered", "%s is back", target.Name).And(waited), err
-	})
-}
-
-// recordFailedRecovery notes for the verdict that a node did not start on its damaged data. The run continues without
-// the node.
-func (co *coordinator) recordFailedRecovery(ev results.Event, node string, err error) i18n.Message {
-	finding := i18n.Coded("fault.recoveryFailed", "a node did not recover from %v", err)
-	co.announce(ev, i18n.Coded("live.staysDown", "a node did not start again"))
-	co.events.mu.Lock()
-	defer co.events.mu.Unlock()
-	co.events.notes = append(co.events.notes, finding)
-	co.events.down = append(co.events.down, node)
-	return finding
-}
 
 var (
 	errTooLate  = i18n.CodedErrorf("fault.tooLate", "the run ended before the fault was injected")
 	errLeftDown = i18n.CodedErrorf("fault.leftDown", "the fault lasted until the end of the run")
 )
 
-// brokersOf returns the names of the brokers that the node of a fault belongs to. There are none for a name server, a
-// controller or a proxy.
-func (co *coordinator) brokersOf(node string) (names []string) {
-	for _, n := range co.cfg.Nodes() {
-		if n.Role == profiles.RoleBroker && (n.Name == node || faults.SelectsAll(node)) {
-			names = append(names, n.Group)
-		}
-	}
-	return names
+// faultRunner injects the faults of the plan, and watches the recovery from each.
+type faultRunner struct {
+	injector  FaultInjector // nil: each fault fails
+	monitor   *failover.Monitor
+	replicas  *replicaWaiter
+	nodes     nodeList
+	hasRoutes bool // the admin client is a driver.RouteReader
+	plan      *workloads.Plan
+	clock     *clock.Run
+	collector *collector
+	groups    consumerGroups
+	events    *eventLog
+	live      *liveLog
+	faultLog  *faultLog
 }
 
-// brokersStoppedBy returns the brokers that cannot serve during a fault. A broker should go on serving without a slave,
-// and a controller should replace its master.
-func (co *coordinator) brokersStoppedBy(target failover.Target) []string {
-	isReplaceable := target.Role == faults.Slave || target.Controller != ""
-	if isReplaceable && !faults.SelectsAll(target.Name) {
-		return nil
+// startFault chooses a node and injects the fault in the background. It is called faultLead before the fault is due.
+func (r *faultRunner) startFault(ctx context.Context, at time.Duration, f *faults.Fault) {
+	ev := results.Event{What: string(f.Action), Target: f.Target}
+	r.events.startEvent(at, ev, func() (i18n.Message, error) { return r.runFault(ctx, at, f, ev) })
+}
+
+// runFault returns when the fault is over, with the result of its event.
+func (r *faultRunner) runFault(ctx context.Context, at time.Duration, f *faults.Fault, ev results.Event) (i18n.Message, error) {
+	if r.injector == nil {
+		return i18n.Message{}, i18n.CodedErrorf("fault.foreignTarget", "the run did not start this target, so no fault was injected")
 	}
-	return co.brokersOf(target.Name)
+
+	target, err := r.awaitTarget(ctx, f)
+	if err != nil {
+		return i18n.Message{}, err
+	}
+	remark := r.replicas.awaitInSyncSlave(ctx, &target)
+
+	// Even a fault that these waits have delayed is watched for a while before it is injected.
+	err = r.injectFault(ctx, f, target, max(at, r.clock.Elapsed()+faultLead/2))
+	if errors.Is(err, errLeftDown) {
+		return i18n.MessageOf(err), nil
+	}
+
+	// A node that does not start on its damaged data is a finding about the target. The run continues without the node.
+	if _, ok := errors.AsType[profiles.RecoveryError](err); ok {
+		finding := i18n.Coded("fault.recoveryFailed", "a node did not recover from %v", err)
+		r.events.announce(ev, i18n.Coded("live.staysDown", "a node did not start again"))
+		r.faultLog.addDown(target.Name, finding)
+		return finding, nil
+	}
+
+	if faults.SelectsAll(f.Target) {
+		return i18n.Coded("fault.allRecovered", "%s are back", i18n.Term(f.Target)).And(remark), err
+	}
+	return i18n.Coded("fault.recovered", "%s is back", target.Name).And(remark), err
+}
+
+// awaitTarget repeats chooseTarget for a fault of a role, because there may be no master at the moment.
+func (r *faultRunner) awaitTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
+	target, err := r.chooseTarget(ctx, f)
+	if !f.ByRole() {
+		return target, err
+	}
+
+	deadline := r.clock.Elapsed() + failoverReadyTimeout
+	for err != nil && r.clock.Elapsed() < deadline && r.clock.WaitUntil(r.clock.Elapsed()+faultPollInterval) {
+		target, err = r.chooseTarget(ctx, f)
+	}
+	return target, err
+}
+
+// chooseTarget chooses the node for a fault. If several nodes have the requested role, the plan's seed decides.
+func (r *faultRunner) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
+	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
+	defer cancel()
+
+	roles, err := r.injector.Roles(ctx)
+	if err != nil && f.ByRole() {
+		return failover.Target{}, i18n.CodedErrorf("fault.noTarget", "looking for %s: %w", i18n.Term(f.Target), err)
+	}
+
+	rng := rand.New(rand.NewPCG(r.plan.Seed, uint64(r.clock.Elapsed()/faultLead)))
+	return failover.ChooseTarget(f.Target, r.nodes(), roles, rng)
+}
+
+// injectFault injects f at a time of the run and returns when the fault is over. The fault's effects are watched for
+// longer, in the background.
+func (r *faultRunner) injectFault(ctx context.Context, f *faults.Fault, target failover.Target, at time.Duration) error {
+	watch := r.monitor.Watch(ctx, target, r.clock.Start.Add(at))
+	if !r.clock.WaitUntil(at) {
+		watch.Stop()
+		return errTooLate
+	}
+
+	watchCtx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { r.expectRedeliveryOnFailover(watchCtx, watch) })
+	stopWatching := func() {
+		cancel()
+		watching.Wait()
+		watch.Stop()
+	}
+
+	// Consumers may receive again what they had not committed, so the ledger is told to expect redeliveries before and after
+	// the fault.
+	r.expectRedelivery(1)
+	if r.plan.SkipFaultProbes { // nothing else shows a failover that is too short to stall the clients
+		r.expectRedelivery(maxFailoverRebalances)
+	}
+
+	resolved := *f
+	resolved.Target = target.Name
+	endFault := r.collector.beginFault(r.affectedBroker(target.Name))
+	effect, err := r.injector.Fault(ctx, resolved)
+	if err != nil {
+		endFault()
+		stopWatching()
+		return err
+	}
+
+	injectedAt := effect.At.Sub(r.clock.Start)
+	r.collector.view(func(a *accounting.Aggregator) { a.AddFault(target.Broker, injectedAt) })
+	live := &liveFault{action: string(f.Action), node: target.Name}
+	r.live.beginFault(live, target.Role, injectedAt)
+
+	err = effect.Over(ctx)
+	if err == nil {
+		r.live.undoFault(live, r.clock.Elapsed())
+	}
+
+	lasted := r.clock.Since(effect.At)
+	outlastsRun := err != nil && r.clock.IsStopped() && lasted < f.For
+	if outlastsRun {
+		r.faultLog.addLeftDown(r.nodes.brokersStoppedBy(target))
+		err = errLeftDown
+	} else {
+		endFault()
+		watching.Go(func() { r.collector.followRecovery(watchCtx) })
+	}
+	r.expectRedelivery(1)
+
+	r.events.running.Go(func() {
+		r.awaitRecovery(watch)
+		stopWatching()
+		r.live.endFault(live)
+
+		result := newFaultResult(f, target, injectedAt)
+		effect.addNotes(&result, lasted)
+		if err != nil {
+			result.AddNotes(i18n.MessageOf(err))
+		}
+		watch.AddProbeResults(&result, effect.At)
+
+		// The snapshot must have every message that was acknowledged up to now; see lossCheck.recordMissing.
+		r.collector.awaitJournals()
+		r.faultLog.addFault(result, r.collector.ledger.SnapshotAcked())
+	})
+	return err
+}
+
+func newFaultResult(f *faults.Fault, target failover.Target, injectedAt time.Duration) results.Fault {
+	return results.Fault{
+		Action:    string(f.Action),
+		Target:    f.Target,
+		AtMillis:  injectedAt.Milliseconds(),
+		Gap:       map[string]int64{},
+		Node:      target.Name,
+		Broker:    target.Broker,
+		Role:      target.Role,
+		ForMillis: f.For.Milliseconds(),
+		Ready:     target.InSyncSlaves,
+	}
 }
 
 // affectedBroker returns the broker on which a fault of a node can cause errors, or results.Unattributed for any. Without
 // routes, only the results of the sends show that the clients know the broker by the name that it has in the profile.
-func (co *coordinator) affectedBroker(node string) string {
-	names := co.brokersOf(node)
-	if len(names) == 1 && (co.admin.routes != nil || co.collector.hasSendsTo(names[0])) {
+func (r *faultRunner) affectedBroker(node string) string {
+	names := r.nodes.brokersOf(node)
+	if len(names) == 1 && (r.hasRoutes || r.collector.hasSendsTo(names[0])) {
 		return names[0]
 	}
 	return results.Unattributed
 }
 
-func (d *eventLog) addLeftDown(brokers []string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.leftDown = append(d.leftDown, brokers...)
-}
+// maxFailoverRebalances bounds the rebalances that one failover excuses in a group.
+const maxFailoverRebalances = ledger.MaxEvents / 4
 
-// injectFault injects f at a time of the run and returns when the fault is over. The fault's effects are watched for
-// longer, in the background. Consumers may receive again what they had not committed, so the ledger is told to expect
-// redeliveries before and after the fault.
-func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target failover.Target, at time.Duration) error {
-	watch := co.faultMonitor.Watch(ctx, target, co.clock.Start.Add(at))
-	if !co.clock.WaitUntil(at) {
-		watch.Stop()
-		return errTooLate
-	}
-
-	excusing, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() { co.expectRedeliveryOnFailover(excusing, watch) })
-
-	stop := func() {
-		cancel()
-		wg.Wait()
-		watch.Stop()
-	}
-
-	co.expectRedelivery(1)
-	if co.plan.SkipFaultProbes { // nothing else shows a failover that is too short to stall the clients
-		co.expectRedelivery(ledger.MaxEvents / 4)
-	}
-
-	resolved := *f
-	resolved.Target = target.Name
-
-	endFault := co.collector.beginFault(co.affectedBroker(target.Name))
-	effect, err := co.cfg.Faults.Fault(ctx, resolved)
-	if err != nil {
-		endFault()
-		stop()
-		return err
-	}
-
-	co.collector.view(func(a *accounting.Aggregator) { a.AddFault(target.Broker, effect.At.Sub(co.clock.Start)) })
-	live := &liveFault{action: string(f.Action), node: target.Name}
-	co.live.beginFault(live, target.Role, effect.At.Sub(co.clock.Start))
-	if err = effect.Over(ctx); err == nil {
-		co.live.undoFault(live, co.clock.Elapsed())
-	}
-
-	lasted := co.clock.Since(effect.At)
-	if err != nil && co.clock.IsStopped() && lasted < f.For {
-		co.events.addLeftDown(co.brokersStoppedBy(target))
-		err = errLeftDown
-	} else {
-		endFault()
-		wg.Go(func() { co.collector.followRecovery(excusing) })
-	}
-
-	co.expectRedelivery(1)
-	co.events.running.Go(func() {
-		co.awaitRecovery(watch)
-		stop()
-		co.live.endFault(live)
-
-		result := results.Fault{
-			Action:    string(f.Action),
-			Target:    f.Target,
-			AtMillis:  effect.At.Sub(co.clock.Start).Milliseconds(),
-			Gap:       map[string]int64{},
-			Node:      target.Name,
-			Broker:    target.Broker,
-			Role:      target.Role,
-			ForMillis: f.For.Milliseconds(),
-			Ready:     target.InSyncSlaves,
+// expectRedelivery tells the ledger to expect rebalances in every group: one rebalance for each member, but at most limit.
+func (r *faultRunner) expectRedelivery(limit int) {
+	r.collector.record(func(a *accounting.Aggregator) {
+		for _, g := range r.groups {
+			a.ExpectRedelivery(g.index, min(max(1, g.size()), limit))
 		}
-
-		effect.qualify(&result, lasted)
-		if err != nil {
-			result.AddNotes(i18n.MessageOf(err))
-		}
-
-		watch.AddProbeResults(&result, effect.At)
-		co.collector.awaitJournals()
-		co.events.addFault(result, co.collector.ledger.SnapshotAcked())
 	})
-	return err
 }
 
 // expectRedeliveryOnFailover tells the ledger to expect redeliveries whenever consumers find a new master, or find the
 // old master again after an outage. That master may lack some commits and does not know the members yet, so queues are
 // rebalanced until every member has registered.
-func (co *coordinator) expectRedeliveryOnFailover(ctx context.Context, watch *failover.Watch) {
+func (r *faultRunner) expectRedeliveryOnFailover(ctx context.Context, watch *failover.Watch) {
 	tick := time.NewTicker(faultPollInterval)
 	defer tick.Stop()
 
-	for wasStalled, wasPublished := false, false; ; {
+	var wasStalled, wasPublished bool
+	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
 
-		stalled := co.clientsStalled(watch)
-		published := watch.MasterPublished()
-		if (wasStalled && !stalled) || (published && !wasPublished) {
-			co.expectRedelivery(ledger.MaxEvents / 4)
+		isStalled := r.areClientsStalled(watch)
+		isPublished := watch.MasterPublished()
+		hasResumed := wasStalled && !isStalled
+		hasNewRoute := isPublished && !wasPublished
+		if hasResumed || hasNewRoute {
+			r.expectRedelivery(maxFailoverRebalances)
 		}
 
-		wasStalled = stalled
-		wasPublished = published
+		wasStalled = isStalled
+		wasPublished = isPublished
 	}
 }
 
 // awaitRecovery returns when no client has been stalled for failover.RecoveryQuietPeriod, when the next fault is due,
 // or when the run is over.
-func (co *coordinator) awaitRecovery(watch *failover.Watch) {
-	for quiet := co.clock.Elapsed(); co.clock.Elapsed()-quiet < failover.RecoveryQuietPeriod; {
-		if watch.Superseded() || !co.clock.WaitUntil(co.clock.Elapsed()+faultPollInterval) {
+func (r *faultRunner) awaitRecovery(watch *failover.Watch) {
+	quietSince := r.clock.Elapsed()
+	for r.clock.Elapsed()-quietSince < failover.RecoveryQuietPeriod {
+		if watch.Superseded() || !r.clock.WaitUntil(r.clock.Elapsed()+faultPollInterval) {
 			return
 		}
-		if co.clientsStalled(watch) {
-			quiet = co.clock.Elapsed()
+		if r.areClientsStalled(watch) {
+			quietSince = r.clock.Elapsed()
 		}
 	}
 }
 
-// clientsStalled reports whether the workload's clients or the probes of a fault are not being served.
-func (co *coordinator) clientsStalled(watch *failover.Watch) (stalled bool) {
-	co.collector.view(func(a *accounting.Aggregator) { stalled = a.HasOngoingOutage() })
+// areClientsStalled reports whether the workload's clients or the probes of a fault are not being served.
+func (r *faultRunner) areClientsStalled(watch *failover.Watch) (stalled bool) {
+	r.collector.view(func(a *accounting.Aggregator) { stalled = a.HasOngoingOutage() })
 	return stalled || watch.ProbesStalled()
 }
 
-// mayHaveCaused reports whether an outage began while an injected fault was in effect, or shortly afterwards.
-func mayHaveCaused(f *results.Fault, o *results.Outage) bool { return failover.MayHaveBegun(f, o) }
+// newFaultMonitor returns the monitor of a run. prober may be nil.
+func newFaultMonitor(
+	prober driver.Prober, l *layout.Layout, clk *clock.Run, nodes nodeList, generators fleet, live *liveLog,
+) *failover.Monitor {
+	var topics []string
+	for _, t := range l.Plan.Topics {
+		topics = append(topics, l.Topics[t.Name].Names[max(1, t.Count)-1]) // the last of a count is created last
+	}
+
+	return failover.NewMonitor(failover.Config{
+		Now:        clk.Now,
+		Nodes:      nodes,
+		Prober:     prober,
+		ProbeTopic: l.Name(probeTopic),
+		SkipProbes: l.Plan.SkipFaultProbes,
+		Topics:     topics,
+		OnLeader:   func(address string) { live.addLeader(nodes.nameOf(address), clk.Elapsed()) },
+		TrackLocations: func(on bool) {
+			// The call fails only if the load has stopped or a generator has died, and a dead generator stops the load.
+			_ = generators.each(func(g *link) error { return g.TrackLocations(context.Background(), on) })
+		},
+	})
+}
+
+// faultLog has the results of the faults. Its add methods are safe for concurrent use. Its fields may be used without the
+// lock once all events are over.
+type faultLog struct {
+	mu             sync.Mutex
+	watched        []watchedFault // in the order in which they ended
+	notes          []i18n.Message // findings about the target, for the verdict; the measurement stays valid
+	down, leftDown []string       // as in judge.EndState
+}
 
 // watchedFault is the result of a fault whose observation has ended.
 type watchedFault struct {
@@ -299,99 +362,32 @@ type watchedFault struct {
 	acked []ledger.SequenceSet // messages that were acknowledged when the observation ended, by producer
 }
 
-func (d *eventLog) addFault(f results.Fault, acked []ledger.SequenceSet) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.faults = append(d.faults, watchedFault{f, acked})
+func (l *faultLog) addFault(f results.Fault, acked []ledger.SequenceSet) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.watched = append(l.watched, watchedFault{f, acked})
 }
 
-// awaitInSyncSlave delays a fault of a master until an in-sync slave has the run's topics, or until a timeout.
-// It returns a remark for the event's result.
-func (co *coordinator) awaitInSyncSlave(ctx context.Context, a *failover.Target) i18n.Message {
-	count := co.faultMonitor.CountInSyncSlaves
-	interval := faultPollInterval
-	switch {
-	case a.Role != faults.Master && !faults.SelectsAll(a.Name):
-		return i18n.Message{}
-	case co.admin.prober == nil && len(a.Replicas) > 1:
-		count = co.countInSyncByRoles
-		interval = rolesPollInterval
-	case a.Controller == "" || co.admin.prober == nil:
-		return i18n.Message{}
-	}
-
-	begin := co.clock.Elapsed()
-	for co.clock.Elapsed()-begin < failoverReadyTimeout && ctx.Err() == nil {
-		ready, alone := count(ctx, a)
-		a.InSyncSlaves = ready
-		if ready > 0 || alone || !co.clock.WaitUntil(co.clock.Elapsed()+interval) {
-			break
-		}
-	}
-
-	switch waited := co.clock.Elapsed() - begin; {
-	case a.InSyncSlaves == 0:
-		return i18n.Coded("fault.noReplica", "no replica was ready to take over, even after %s", i18n.Tenths(waited))
-	case waited > faultLead:
-		return i18n.Coded("fault.delayed",
-			"the fault was injected %s late, once a replica was ready to take over", i18n.Tenths(waited))
-	}
-
-	return i18n.Message{}
+func (l *faultLog) addDown(node string, finding i18n.Message) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.notes = append(l.notes, finding)
+	l.down = append(l.down, node)
 }
 
-// countInSyncByRoles is like failover.Monitor.CountInSyncSlaves, for a target without a driver.Prober.
-func (co *coordinator) countInSyncByRoles(ctx context.Context, a *failover.Target) (ready int, alone bool) {
-	roles, _ := co.cfg.Faults.Roles(ctx) // a replica whose role is unknown is not ready
-	for _, g := range roles.Groups {
-		for _, r := range g.Replicas {
-			if g.Name == a.Broker && r.InSync && r.Address != a.Address {
-				ready++
-			}
-		}
-	}
-
-	return ready, false
+func (l *faultLog) addLeftDown(brokers []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.leftDown = append(l.leftDown, brokers...)
 }
 
-// chooseTarget chooses the node for a fault. If several nodes have the requested role, the plan's seed decides.
-func (co *coordinator) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
-	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
-	defer cancel()
-	roles, err := co.cfg.Faults.Roles(ctx)
-	if err != nil && f.ByRole() {
-		return failover.Target{}, i18n.CodedErrorf("fault.noTarget", "looking for %s: %w", i18n.Term(f.Target), err)
-	}
-	return failover.ChooseTarget(f.Target, co.cfg.Nodes(), roles,
-		rand.New(rand.NewPCG(co.plan.Seed, uint64(co.clock.Elapsed()/faultLead))))
-}
-
-func (co *coordinator) newFaultMonitor() *failover.Monitor {
-	c := failover.Config{
-		Now:        co.clock.Now,
-		Nodes:      co.cfg.Nodes,
-		Prober:     co.admin.prober,
-		ProbeTopic: co.layout.Name(probeTopic),
-		SkipProbes: co.plan.SkipFaultProbes,
+// results returns the faults in the order of their injection.
+func (l *faultLog) results() []results.Fault {
+	all := make([]results.Fault, len(l.watched))
+	for i := range l.watched {
+		all[i] = l.watched[i].Fault
 	}
 
-	for _, t := range co.plan.Topics {
-		c.Topics = append(c.Topics, co.layout.Topics[t.Name].Names[max(1, t.Count)-1]) // the last of a count is created last
-	}
-
-	c.OnLeader = func(address string) {
-		node := co.nodeName(address)
-		co.live.addObserved(results.LiveEvent{
-			AtMillis: co.clock.Elapsed().Milliseconds(),
-			Kind:     results.LiveElected,
-			Subject:  node,
-			Message:  i18n.Coded("live.leader", "%s is the new controller leader", node),
-		})
-	}
-
-	c.TrackLocations = func(on bool) {
-		// The call fails only if the load has stopped or a generator has died, and a dead generator stops the load.
-		_ = co.generators.each(func(g *link) error { return g.TrackLocations(context.Background(), on) })
-	}
-	return failover.NewMonitor(c)
+	slices.SortStableFunc(all, func(a, b results.Fault) int { return int(a.AtMillis - b.AtMillis) })
+	return all
 }

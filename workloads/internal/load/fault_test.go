@@ -50,13 +50,10 @@ func (fakeCluster) nodes() []profiles.Node {
 }
 
 func (t fakeCluster) choose(seed uint64, target string) (failover.Target, error) {
-	co := &coordinator{
-		cfg:  Config{Target: Target{Faults: t, Nodes: t.nodes}},
-		plan: &workloads.Plan{Seed: seed}, clock: clock.NewRun(plainClock{},
-			new(workloads.Plan)),
-	}
-	co.clock.SetStart(time.Now())
-	return co.chooseTarget(context.Background(), &faults.Fault{Action: faults.Kill, Target: target})
+	plan := &workloads.Plan{Seed: seed}
+	r := &faultRunner{injector: t, nodes: t.nodes, plan: plan, clock: clock.NewRun(plainClock{}, plan)}
+	r.clock.SetStart(time.Now())
+	return r.chooseTarget(context.Background(), &faults.Fault{Action: faults.Kill, Target: target})
 }
 
 // A node that is down has no role, so "any slave" chooses one that is up.

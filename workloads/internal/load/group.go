@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -17,16 +19,52 @@ import (
 	"rmqbench/workloads/internal/load/internal/layout"
 )
 
+// consumerGroups has the consumer groups of a run, in the order of the plan.
+type consumerGroups []*consumerGroup
+
+func (groups consumerGroups) byName(name string) *consumerGroup {
+	i := slices.IndexFunc(groups, func(g *consumerGroup) bool { return g.spec.Name == name })
+	return groups[i] // the plan was checked
+}
+
+// each calls f concurrently for the groups, and returns the first error.
+func (groups consumerGroups) each(f func(*consumerGroup) error) error {
+	var all errgroup.Group
+	all.SetLimit(maxChecks)
+	for _, g := range groups {
+		all.Go(func() error { return f(g) })
+	}
+	return all.Wait()
+}
+
+// startMembers starts the initial members of all groups, and waits until they own their queues.
+func (groups consumerGroups) startMembers(ctx context.Context) error {
+	for _, g := range groups {
+		if err := g.start(ctx); err != nil {
+			return err
+		}
+	}
+
+	// The waiting comes after all starts, so that the groups rebalance at the same time.
+	for _, g := range groups {
+		if err := g.awaitReady(ctx, g.members); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
 // consumerGroup decides which members a consumer group has, and in which generators they run.
 type consumerGroup struct {
 	layout     *layout.Layout
 	clock      *clock.Run
 	log        *slog.Logger
-	admin      driver.GroupClient // nil unless the run is client-only
+	positions  driver.PositionReader // may be nil
+	rewinder   driver.Rewinder       // may be nil
 	protocol   driver.Explainer
 	generators fleet
 	collector  *collector
-	end        *ending
 
 	index   int // in the plan
 	spec    *workloads.Consumer
@@ -61,6 +99,27 @@ func (g *consumerGroup) size() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.members)
+}
+
+// skipToEnd resets a group that begins at the end of its topic. The client's own setting is not enough, because the
+// effect of that setting depends on the age of the topic. isNew says that the run has created the group.
+func (g *consumerGroup) skipToEnd(ctx context.Context, isNew bool) error {
+	if g.rewinder == nil {
+		return nil // rely on ConsumerConfig.FromLast
+	}
+
+	// A proxy starts a new group at the end offset at the time of the group's first pop, which would skip what was
+	// sent before members joined.
+	popsLate := isNew && g.layout.AlwaysPops && g.layout.MembersAtStart(g.spec) == 0
+	needsReset := g.spec.FromLast || popsLate
+	if !needsReset || g.spec.Broadcast {
+		return nil
+	}
+
+	if _, err := g.resetOffsets(ctx, driver.Place{Offset: -1}, false); err != nil {
+		return i18n.Errorf("setting consumer group %s to the end of its topic: %w", g.spec.Name, err)
+	}
+	return nil
 }
 
 // start starts the initial members concurrently. An orderly member that started before the others would lock all
@@ -100,8 +159,8 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, j
 	g.changing.Lock()
 	defer g.changing.Unlock()
 
-	have := g.size()
-	if n >= have {
+	before := g.size()
+	if n >= before {
 		g.announceSize(n)
 	}
 
@@ -109,21 +168,24 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, j
 	var uncommitted i18n.Message
 	for g.size() > n {
 		g.announceSize(g.size() - 1) // the other members keep consuming until they are closed
+
 		g.mu.Lock()
-		m := g.members[len(g.members)-1]
+		newest := g.members[len(g.members)-1]
 		g.mu.Unlock()
-		uncommitted = uncommitted.And(g.describeCommitFailure(m, g.leave(m)))
+
+		leaveErr := g.leave(newest)
+		uncommitted = uncommitted.And(g.describeCommitFailure(newest, leaveErr))
 	}
 
 	for range n - g.size() {
 		m, err := g.joinWithRetry(ctx)
 		if err != nil {
-			return i18n.Coded("members.resized", "%d members now, %d before", g.size(), have), nil, err
+			return i18n.Coded("members.resized", "%d members now, %d before", g.size(), before), nil, err
 		}
 		joined = append(joined, m)
 	}
 
-	return i18n.Coded("members.resized", "%d members now, %d before", g.size(), have).And(uncommitted), joined, nil
+	return i18n.Coded("members.resized", "%d members now, %d before", g.size(), before).And(uncommitted), joined, nil
 }
 
 // announceSize tells the accounting that members are about to join or leave.
@@ -145,7 +207,7 @@ var errRunEnded = i18n.CodedErrorf("member.notJoined", "the run ended before the
 func (g *consumerGroup) join(ctx context.Context, together int) (*member, error) {
 	m := g.newMember(together)
 	if err := m.host.blame(m.host.Join(ctx, m.Member)); err != nil {
-		g.remove(m)
+		g.forgetMember(m)
 		if g.clock.IsStopped() {
 			err = errRunEnded
 		}
@@ -186,6 +248,7 @@ func (g *consumerGroup) newMember(together int) *member {
 	m.Slowdown = 1
 	m.Together = together
 	g.started++
+
 	if g.slow < g.spec.Slow.Members {
 		g.slow++
 		m.Slowdown = g.spec.Slow.Factor
@@ -194,7 +257,7 @@ func (g *consumerGroup) newMember(together int) *member {
 	return m
 }
 
-func (g *consumerGroup) remove(m *member) {
+func (g *consumerGroup) forgetMember(m *member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.members = slices.DeleteFunc(g.members, func(o *member) bool { return o == m })
@@ -205,7 +268,7 @@ func (g *consumerGroup) remove(m *member) {
 
 // leave closes a member, which commits its offsets. A generator that has stopped closes its members itself.
 func (g *consumerGroup) leave(m *member) error {
-	g.remove(m)
+	g.forgetMember(m)
 	if err := m.host.Leave(context.Background(), m.MemberID); !errors.Is(err, generator.ErrStopped) {
 		return m.host.blame(err)
 	}
@@ -230,9 +293,9 @@ func (g *consumerGroup) awaitReady(ctx context.Context, members []*member) error
 		return host.AwaitReady(ctx, own)
 	})
 	if err != nil && ctx.Err() == nil {
-		for _, k := range accounting.ClientErrors(&g.collector.errors, g.protocol) {
-			if k.Until.After(began) {
-				err = i18n.Errorf("%w; %s", err, k.Note())
+		for _, clientErr := range accounting.ClientErrors(&g.collector.errors, g.protocol) {
+			if clientErr.Until.After(began) {
+				err = i18n.Errorf("%w; %s", err, clientErr.Note())
 			}
 		}
 	}
@@ -240,20 +303,22 @@ func (g *consumerGroup) awaitReady(ctx context.Context, members []*member) error
 	return err
 }
 
-// replace calls replaceOldest, and then waits until the new member owns its queues.
-func (g *consumerGroup) replace(ctx context.Context, d time.Duration) (i18n.Message, error) {
-	text, joined, err := g.replaceOldest(ctx, d)
+// replaceMember calls replaceOldest, and then waits until the new member owns its queues.
+func (g *consumerGroup) replaceMember(ctx context.Context, away time.Duration) (i18n.Message, error) {
+	text, joined, err := g.replaceOldest(ctx, away)
 	return g.awaitJoined(ctx, text, joined, err)
 }
 
-// replaceOldest closes the oldest member and starts another after d. joined is nil if the group was resized
-// meanwhile and needs no replacement.
-func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (text i18n.Message, joined []*member, err error) {
-	m, left := g.removeOldest()
+// replaceOldest closes the oldest member and starts another after the time away. joined is nil if the group was
+// resized meanwhile and needs no replacement.
+func (g *consumerGroup) replaceOldest(
+	ctx context.Context, away time.Duration,
+) (text i18n.Message, joined []*member, err error) {
+	m, leaveErr := g.removeOldest()
 	if m == nil {
 		return i18n.Coded("churn.empty", "there was no member to leave"), nil, nil
 	}
-	if !g.clock.WaitUntil(g.clock.Elapsed() + d) {
+	if !g.clock.WaitUntil(g.clock.Elapsed() + away) {
 		return i18n.Coded("churn.runEnded", "%s left; the run ended before another member joined", m.name), nil, nil
 	}
 
@@ -265,13 +330,13 @@ func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (tex
 	}
 
 	g.announceSize(g.size() + 1)
-	n, err := g.joinWithRetry(ctx)
+	replacement, err := g.joinWithRetry(ctx)
 	if err != nil {
 		return i18n.Coded("churn.left", "%s left", m.name), nil, err
 	}
 
-	return i18n.Coded("churn.replaced", "%s left, and %s joined %s later", m.name, n.name, d).
-		And(g.describeCommitFailure(m, left)), []*member{n}, nil
+	return i18n.Coded("churn.replaced", "%s left, and %s joined %s later", m.name, replacement.name, away).
+		And(g.describeCommitFailure(m, leaveErr)), []*member{replacement}, nil
 }
 
 // removeOldest closes and returns the oldest member, or nil if the group is empty. After an error the member is

@@ -156,7 +156,7 @@ func TestSlowMembersComeBack(t *testing.T) {
 func TestLeavingAfterStopIsNoError(t *testing.T) {
 	t.Parallel()
 	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
-	must(t, co.setup(t.Context()))
+	must(t, co.setUp(t.Context()))
 	co.stopGenerators()
 	if m, err := co.groups[0].removeOldest(); m == nil || err != nil {
 		t.Errorf("%v, %v", m, err)

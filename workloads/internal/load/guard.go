@@ -50,15 +50,15 @@ func (g *consumerGroup) advice() i18n.Message {
 }
 
 // describeDeclined says why a foreign message stops the run, and what to do.
-func (co *coordinator) describeDeclined(d *observation.Declined) i18n.Message {
-	g := co.groups[d.Group]
+func (groups consumerGroups) describeDeclined(d *observation.Declined) i18n.Message {
+	g := groups[d.Group]
 	return i18n.Coded("group.foreign", "the run was stopped because consumer group %s received a message that the run did not "+
 		"send, which it has not acknowledged; %s", g.name(), g.advice())
 }
 
 // guardNotes says where the guard has changed what the plan asks for.
-func (co *coordinator) guardNotes() (notes []i18n.Message) {
-	for _, g := range co.groups {
+func (groups consumerGroups) guardNotes() (notes []i18n.Message) {
+	for _, g := range groups {
 		if g.isGuarded() && workloads.SelectedTags(g.spec.Tags) != nil {
 			notes = append(notes, i18n.Coded("group.unfiltered", "consumer group %s received all tags and filtered them itself, "+
 				"because the broker's filter would skip the messages of others; --set allowSharedGroups=%s allows that", g.name(),

@@ -46,27 +46,14 @@ func (l *liveLog) addObserved(events ...results.LiveEvent) {
 	}
 }
 
-// announce reports what an event of the workload has done.
-func (co *coordinator) announce(ev results.Event, text i18n.Message) {
-	live := results.LiveEvent{
-		AtMillis: co.clock.Elapsed().Milliseconds(),
-		Kind:     results.LiveAction,
-		Action:   ev.What,
-		Subject:  ev.Group + ev.Target,
-	}
-
-	subject := i18n.Message{Text: ev.Group}
-	if ev.Target != "" {
-		subject = i18n.Term(ev.Target)
-	}
-
-	live.Message = i18n.Coded("live.action", "%s %s: %s", i18n.Term(ev.What), subject, text)
-	if ev.Failed {
-		live.Kind = results.LiveFailed
-		live.Message = i18n.Coded("live.failed", "%s %s failed: %s", i18n.Term(ev.What), subject, text)
-	}
-
-	co.live.add(live)
+// addLeader reports that the probes of a fault have found a new controller leader.
+func (l *liveLog) addLeader(node string, at time.Duration) {
+	l.addObserved(results.LiveEvent{
+		AtMillis: at.Milliseconds(),
+		Kind:     results.LiveElected,
+		Subject:  node,
+		Message:  i18n.Coded("live.leader", "%s is the new controller leader", node),
+	})
 }
 
 // beginFault reports a fault, which labels what is observed until endFault.
@@ -151,13 +138,17 @@ const (
 
 // pollNodes keeps the state of the nodes current until ctx ends. Nothing waits for a slow poll.
 func (l *liveLog) pollNodes(ctx context.Context, poll func(context.Context) []results.NodeState) {
-	var last time.Time
-	for pause := time.Duration(0); poll != nil && clock.Sleep(pause, ctx.Done()); pause = nodePollInterval {
+	if poll == nil {
+		return
+	}
+
+	var lastPoll time.Time
+	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); pause = nodePollInterval {
 		l.mu.Lock()
-		watching := len(l.faults) > 0
+		isFaultWatched := len(l.faults) > 0
 		l.mu.Unlock()
 
-		if !watching && time.Since(last) < nodeIdleInterval {
+		if !isFaultWatched && time.Since(lastPoll) < nodeIdleInterval {
 			continue
 		}
 
@@ -165,7 +156,7 @@ func (l *liveLog) pollNodes(ctx context.Context, poll func(context.Context) []re
 
 		l.mu.Lock()
 		l.nodes = nodes
-		last = time.Now()
+		lastPoll = time.Now()
 		l.mu.Unlock()
 	}
 }

@@ -8,6 +8,10 @@
 // and of the drain. It computes no metric and has no clients. A local run has one generator in the same process, behind
 // the interface that remote generators have. All times are in the coordinator's clock.
 //
+// coordinator.run lists the stages of a run. The coordinator decides only their order: each job has a type of its own, which
+// parts.go builds from what the job needs. The jobs that need neither the generators nor the accounting are packages:
+// provision, readback and probe.
+//
 // In a group that the run has not created, the run consumes only its own messages; guard.go describes how.
 //
 // Concurrency: events, churn and faults run in goroutines of their own, and reach the accounting through the collector.

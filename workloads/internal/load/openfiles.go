@@ -6,7 +6,6 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
-	"rmqbench/workloads/driver"
 )
 
 // spareFiles is for what a run opens besides the connections of its clients: result files, probes and admin connections.
@@ -17,18 +16,17 @@ var ErrFileLimit = i18n.Errorf("the generator's limit on open files is too low")
 
 // checkFileLimits refuses a plan whose connections would exceed a generator's limit on open files. The failures would look
 // like an outage of the target.
-func (co *coordinator) checkFileLimits(ctx context.Context) error {
-	counter, ok := co.cfg.Driver.(driver.ConnectionCounter)
-	if !ok {
+func (p *preflight) checkFileLimits(ctx context.Context) error {
+	if p.connections == nil {
 		return nil
 	}
 
 	var connections int
-	for _, t := range co.plan.Topics {
-		connections += co.countClients(t.Name) * counter.ConnectionsPerClient(co.countServers(ctx, t.Name))
+	for _, t := range p.layout.Plan.Topics {
+		connections += p.countClients(t.Name) * p.connections.ConnectionsPerClient(p.countServers(ctx, t.Name))
 	}
 
-	return co.generators.each(func(g *link) error {
+	return p.generators.each(func(g *link) error {
 		files, err := g.CountFiles(ctx)
 		if err != nil {
 			return err
@@ -44,20 +42,22 @@ func (co *coordinator) checkFileLimits(ctx context.Context) error {
 }
 
 // countClients returns the largest number of producers and consumers that one generator has on a topic.
-func (co *coordinator) countClients(topic string) int {
+func (p *preflight) countClients(topic string) int {
 	var producers, members int
-	for _, p := range co.plan.Producers {
-		if p.Topic == topic {
-			producers += max(1, p.Count) // each generator has all of them
+	for _, spec := range p.layout.Plan.Producers {
+		if spec.Topic == topic {
+			producers += max(1, spec.Count) // each generator has all of them
 		}
 	}
 
-	for _, c := range co.plan.Consumers {
+	for _, c := range p.layout.Plan.Consumers {
 		if c.Topic == topic {
-			members += maxMembers(co.plan, &c)
+			members += maxMembers(p.layout.Plan, &c)
 		}
 	}
-	return producers + (members+len(co.generators)-1)/len(co.generators)
+
+	// The members are spread over the generators.
+	return producers + (members+len(p.generators)-1)/len(p.generators)
 }
 
 // maxMembers returns the largest size of a consumer group.
@@ -72,14 +72,14 @@ func maxMembers(plan *workloads.Plan, c *workloads.Consumer) int {
 }
 
 // countServers returns how many servers a client of a topic sends its load to. It returns 1 if that is not known.
-func (co *coordinator) countServers(ctx context.Context, topic string) int {
-	if co.cfg.Proxied || co.admin.brokers == nil {
+func (p *preflight) countServers(ctx context.Context, topic string) int {
+	if p.layout.Proxied || p.brokers == nil {
 		return 1
 	}
 
-	brokers, err := co.admin.brokers.Brokers(ctx, co.layout.Topics[topic].Names[0])
+	brokers, err := p.brokers.Brokers(ctx, p.layout.Topics[topic].Names[0])
 	if err != nil {
-		co.log.Warn("counting the brokers of a topic", "topic", topic, "error", err)
+		p.log.Warn("counting the brokers of a topic", "topic", topic, "error", err)
 	}
 	return max(1, len(brokers))
 }

@@ -60,6 +60,9 @@ func (o *output) show(callback func()) {
 	o.display.Offer(callback, func(n int) { o.notice(spool.DescribeSkipped(n)) })
 }
 
+// showNotice passes a remark to Config.Notice, without waiting for it.
+func (o *output) showNotice(m i18n.Message) { o.show(func() { o.notice(m) }) }
+
 // addInterval passes an interval on to the disk and to the display.
 func (o *output) addInterval(s results.Snapshot, from, to time.Duration, l *ledger.Ledger) {
 	writing, written := context.WithTimeout(context.Background(), maxDisplayDelay)

@@ -11,6 +11,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/internal/probe"
 )
 
 // copier is a target that copies what it is given before Send returns.
@@ -36,7 +37,7 @@ func (copyingProducer) Copies() {}
 
 func (p copyingProducer) Send(m *driver.Message) {
 	p.c.mu.Lock()
-	if len(m.Body) > 0 && string(m.Body) != probeBody {
+	if len(m.Body) > 0 && string(m.Body) != probe.Body {
 		p.c.arrays[&m.Body[0]] = true
 	}
 	p.c.mu.Unlock()

@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -9,24 +10,43 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/internal/layout"
 )
 
 // maxChecks bounds how many checks before the load run concurrently.
 const maxChecks = 16
 
+// preflight refuses a plan that cannot work on this target or in these generators, before any load is sent.
+type preflight struct {
+	layout     *layout.Layout
+	log        *slog.Logger
+	groups     consumerGroups
+	generators fleet
+
+	// A check is left out if the interface that it needs is nil.
+	clients     driver.Preflight
+	brokers     driver.BrokerLister
+	connections driver.ConnectionCounter
+}
+
+// run makes all checks, and returns the first error.
+func (p *preflight) run(ctx context.Context) error {
+	return runSteps(ctx, p.checkClients, p.checkBrokers, p.checkFileLimits)
+}
+
 // topicsToCheck returns the names of a plan's topic on the target. The run creates all topics of a count
 // identically, so only the first is checked, except in client-only mode.
-func (co *coordinator) topicsToCheck(name string) []string {
-	all := co.layout.Topics[name].Names
-	if !co.cfg.ClientOnly {
+func (p *preflight) topicsToCheck(name string) []string {
+	all := p.layout.Topics[name].Names
+	if !p.layout.ClientOnly {
 		return all[:1]
 	}
 	return all
 }
 
-// preflight checks that the target accepts the producers and consumers of the plan, and returns the first error.
-func (co *coordinator) preflight(ctx context.Context) error {
-	if co.cfg.Preflight == nil {
+// checkClients checks that the target accepts the producers and consumers of the plan, and returns the first error.
+func (p *preflight) checkClients(ctx context.Context) error {
+	if p.clients == nil {
 		return nil
 	}
 
@@ -41,23 +61,24 @@ func (co *coordinator) preflight(ctx context.Context) error {
 			return nil
 		})
 	}
-	for i := range co.plan.Producers {
-		p := &co.plan.Producers[i]
-		group := co.layout.ProducerGroup(p)
-		for _, topic := range co.topicsToCheck(p.Topic) {
+
+	for i := range p.layout.Plan.Producers {
+		spec := &p.layout.Plan.Producers[i]
+		group := p.layout.ProducerGroup(spec)
+		for _, topic := range p.topicsToCheck(spec.Topic) {
 			check(i18n.Sprintf("producer group"), group, topic, func() error {
-				return co.cfg.Preflight.CheckSend(ctx, group, topic, driver.MessageTypes(p))
+				return p.clients.CheckSend(ctx, group, topic, driver.MessageTypes(spec))
 			})
 		}
 	}
 
-	for _, g := range co.groups {
-		for _, topic := range co.topicsToCheck(g.spec.Topic) {
+	for _, g := range p.groups {
+		for _, topic := range p.topicsToCheck(g.spec.Topic) {
 			c := g.config()
-			c.Instance = "check" + co.layout.RunMark() // a check may have to join the group
+			c.Instance = "check" + p.layout.RunMark() // a check may have to join the group
 			c.Topic = topic
 			c.TopicCount = 0
-			check(i18n.Sprintf("consumer group"), c.Group, topic, func() error { return co.cfg.Preflight.CheckReceive(ctx, c) })
+			check(i18n.Sprintf("consumer group"), c.Group, topic, func() error { return p.clients.CheckReceive(ctx, c) })
 		}
 	}
 
@@ -66,17 +87,16 @@ func (co *coordinator) preflight(ctx context.Context) error {
 
 // checkBrokers rejects a threshold on a broker that has none of the run's topics, if the admin client can list a
 // topic's brokers.
-func (co *coordinator) checkBrokers(ctx context.Context) error {
-	if co.admin.brokers == nil || !slices.ContainsFunc(co.plan.Thresholds, func(t workloads.Threshold) bool {
-		return t.Broker != ""
-	}) {
+func (p *preflight) checkBrokers(ctx context.Context) error {
+	namesBroker := func(t workloads.Threshold) bool { return t.Broker != "" }
+	if p.brokers == nil || !slices.ContainsFunc(p.layout.Plan.Thresholds, namesBroker) {
 		return nil
 	}
 
 	var all []string
-	for _, t := range co.plan.Topics {
-		for _, topic := range co.topicsToCheck(t.Name) {
-			names, err := co.admin.brokers.Brokers(ctx, topic)
+	for _, t := range p.layout.Plan.Topics {
+		for _, topic := range p.topicsToCheck(t.Name) {
+			names, err := p.brokers.Brokers(ctx, topic)
 			if err != nil {
 				return i18n.Errorf("looking up the brokers of topic %s: %w", topic, err)
 			}
@@ -84,5 +104,5 @@ func (co *coordinator) checkBrokers(ctx context.Context) error {
 		}
 	}
 
-	return co.plan.CheckBrokers(all)
+	return p.layout.Plan.CheckBrokers(all)
 }

@@ -23,14 +23,14 @@ import (
 func TestFaultsWithinFaults(t *testing.T) {
 	t.Parallel()
 
-	var d eventLog
+	var d faultLog
 	d.addFault(results.Fault{Action: "kill", AtMillis: 15_000}, nil)
 	d.addFault(results.Fault{Action: "partition", AtMillis: 10_000}, nil)
 	d.addFault(results.Fault{Action: "stop", AtMillis: 50_000}, nil)
 
 	var ended, faulted []string
-	_, listed := d.results()
-	for i, f := range d.faults {
+	listed := d.results()
+	for i, f := range d.watched {
 		ended = append(ended, f.Action)
 		faulted = append(faulted, listed[i].Action)
 	}
@@ -63,14 +63,14 @@ func TestAbortSkipsReadBack(t *testing.T) {
 
 	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
 	co.end.abort(i18n.Message{Text: "interrupted"})
-	if _, err := co.readStored(t.Context()); !errors.Is(err, generator.ErrStopped) {
+	if _, err := co.newLossCheck().readTopics(t.Context()); !errors.Is(err, generator.ErrStopped) {
 		t.Errorf("error %v", err)
 	}
 
 	co.collector.ledger = ledger.New(co.layout.LedgerConfig())
-	co.events.addFault(results.Fault{Action: "kill"}, nil)
-	co.readBack(t.Context(), nil)
-	if !co.events.faults[0].Unread {
+	co.faults.addFault(results.Fault{Action: "kill"}, nil)
+	co.newLossCheck().run(t.Context(), nil)
+	if !co.faults.watched[0].Unread {
 		t.Error("no message is missing, although nobody has looked")
 	}
 }
@@ -104,14 +104,14 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 		}
 
 		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
-		co.events.addFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
-		co.readBack(t.Context(), nil)
+		co.faults.addFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
+		co.newLossCheck().run(t.Context(), nil)
 		got := l.Finish([]bool{true})
 		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != int(c.missing) {
 			t.Errorf("queue from %d: %+v", minOffset, got)
 		}
-		if f := &co.events.faults[0]; f.MissingCount != c.missing || f.Unread != (want == nil) ||
-			len(co.events.notes) != int(c.missing) {
+		if f := &co.faults.watched[0]; f.MissingCount != c.missing || f.Unread != (want == nil) ||
+			len(co.faults.notes) != int(c.missing) {
 			t.Errorf("queue from %d: fault %+v", minOffset, f.Fault)
 		}
 	}

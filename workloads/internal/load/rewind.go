@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -14,36 +15,48 @@ import (
 	"rmqbench/workloads/internal/load/internal/generator"
 )
 
-// rewind resets a group's offsets, tells the ledger which messages to expect again, and waits for them.
-func (co *coordinator) rewind(ctx context.Context, at time.Duration, r *workloads.Rewind) {
-	g := co.groupOf(r.Group)
-	ev := results.Event{What: "rewind", Group: r.Group, Rewind: &results.Rewind{FirstMillis: -1}}
-	co.startEvent(at, ev, func() (i18n.Message, error) {
+// rewindRunner carries out the rewinds of the plan.
+type rewindRunner struct {
+	clock         *clock.Run
+	log           *slog.Logger
+	collector     *collector
+	events        *eventLog
+	lagPeaks      *lagPeakSampler
+	targetAhead   time.Duration   // how far the target's clock is ahead of this machine's
+	clientsClosed <-chan struct{} // closed when the last delivery has been accounted for
+}
+
+// startRewind resets a group's offsets, tells the ledger which messages to expect again, and waits for them, all in the
+// background.
+func (r *rewindRunner) startRewind(ctx context.Context, at time.Duration, g *consumerGroup, spec *workloads.Rewind) {
+	ev := results.Event{What: "rewind", Group: spec.Group, Rewind: &results.Rewind{FirstMillis: -1}}
+	r.events.startEvent(at, ev, func() (i18n.Message, error) {
 		// The end of the run must not leave a rewind half done, or make it fail, unless the target is slow.
 		ctx, cancel := withGrace(ctx, generator.AbortGrace)
 		defer cancel()
 
-		co.collector.awaitJournals()
-		to, place := co.rewindTarget(r, at)
-		own := &replay{ev.Rewind, co.clock.Timestamp()}
-		before, set, err := co.resetGroup(ctx, g, own, to)
+		r.collector.awaitJournals()
+		to, place := r.resolvePlace(spec, at)
+		progress := &replay{ev.Rewind, r.clock.Timestamp()}
+		before, offsets, err := r.resetGroup(ctx, g, progress, to)
 		if err != nil {
 			return i18n.Message{}, i18n.CodedErrorf("rewind.failed", "resetting the group to %s: %w", place, err)
 		}
 
-		co.sampleLagPeak(at, g.spec)
-		ev.Rewind.Queues = len(set)
-		co.announce(ev, setTo(place, len(set)))
-		for q, offset := range set {
-			topic, queue := g.topics.Locate(q)
-			if exact, err := co.isExactRewind(ctx, topic, queue, to, offset, before[q]); err != nil {
-				co.log.Warn("checking whether a rewind is exact", "queue", q.ID, "error", err)
-			} else if exact {
+		r.lagPeaks.sampleAt(at, g.spec)
+		ev.Rewind.Queues = len(offsets)
+		r.events.announce(ev, describeReset(place, len(offsets)))
+
+		for q, offset := range offsets {
+			if isExact, err := isExactRewind(ctx, g, q, to, offset, before[q]); err != nil {
+				r.log.Warn("checking whether a rewind is exact", "queue", q.ID, "error", err)
+			} else if isExact {
 				ev.Rewind.Exact++
 			}
 		}
-		co.awaitReplay(g, own)
-		return setTo(place, len(set)), nil
+
+		r.awaitReplay(g, progress)
+		return describeReset(place, len(offsets)), nil
 	})
 }
 
@@ -61,7 +74,7 @@ func withGrace(parent context.Context, grace time.Duration) (context.Context, co
 	}
 }
 
-func setTo(place i18n.Message, queues int) i18n.Message {
+func describeReset(place i18n.Message, queues int) i18n.Message {
 	if queues == 1 {
 		return i18n.Coded("rewind.doneOne", "reset to %s in 1 queue", place)
 	}
@@ -69,71 +82,77 @@ func setTo(place i18n.Message, queues int) i18n.Message {
 }
 
 // resetGroup resets the group's offsets at the brokers. It returns the positions just before, and the new offsets.
-// Membership must not change meanwhile, because a leaving member would commit its old offset.
-func (co *coordinator) resetGroup(
-	ctx context.Context, g *consumerGroup, own *replay, to driver.Place,
-) (before map[driver.Queue]driver.Position, set map[driver.Queue]int64, err error) {
+func (r *rewindRunner) resetGroup(
+	ctx context.Context, g *consumerGroup, progress *replay, to driver.Place,
+) (before map[driver.Queue]driver.Position, offsets map[driver.Queue]int64, err error) {
+	// Membership must not change meanwhile, because a leaving member would commit its old offset.
 	g.changing.Lock()
 	defer g.changing.Unlock()
 
-	before, err = co.positions(ctx, g)
+	before, err = g.fetchPositions(ctx)
 	if err != nil {
 		return nil, nil, i18n.CodedErrorf("rewind.queryFailed", "querying the group's offsets: %w", err)
 	}
 
-	co.collector.record(func(a *accounting.Aggregator) {
-		if g.replay != nil {
+	// The ledger must know of the rewind before the reset, because replayed messages may arrive before its response.
+	r.collector.record(func(a *accounting.Aggregator) {
+		if g.replay != nil { // an earlier rewind keeps what it has reached
 			a.UpdateRewind(g.index, g.replay.began, g.replay.Rewind)
 		}
-		g.replay = own
+		g.replay = progress
 		a.BeginRewind(g.index)
 	})
-	set, err = co.resetOffsets(ctx, g, to, g.size() > 0)
-	co.collector.record(func(a *accounting.Aggregator) { a.Ledger.EndRewind(g.index, set, before) })
-	own.Expected, _ = co.collector.ledger.ReplayProgress(g.index)
-	return before, set, err
+
+	offsets, err = g.resetOffsets(ctx, to, g.size() > 0)
+	r.collector.record(func(a *accounting.Aggregator) { a.Ledger.EndRewind(g.index, offsets, before) })
+	progress.Expected, _ = r.collector.ledger.ReplayProgress(g.index)
+	return before, offsets, err
 }
 
-// rewindTarget returns the target of a rewind, in the broker's clock, and a description of it.
-func (co *coordinator) rewindTarget(r *workloads.Rewind, at time.Duration) (driver.Place, i18n.Message) {
+// resolvePlace returns the place to which a rewind goes, in the broker's clock, and a description of it.
+func (r *rewindRunner) resolvePlace(spec *workloads.Rewind, at time.Duration) (driver.Place, i18n.Message) {
+	placeAt := func(d time.Duration) driver.Place { return driver.Place{At: r.clock.Start.Add(d + r.targetAhead)} }
+
 	switch {
-	case r.First:
+	case spec.First:
 		return driver.Place{Offset: 0}, i18n.Coded("rewind.first", "the first message")
-	case r.Last:
+	case spec.Last:
 		return driver.Place{Offset: -1}, i18n.Coded("rewind.last", "the end")
-	case r.Offset != nil:
-		return driver.Place{Offset: *r.Offset}, i18n.Coded("rewind.offset", "offset %d", *r.Offset)
-	case r.Phase != "":
-		i := slices.IndexFunc(co.clock.Phases, func(p workloads.Phase) bool { return p.Name == r.Phase })
-		return driver.Place{At: co.clock.Start.Add(co.clock.From(i) + co.targetClock.ahead)},
-			i18n.Coded("rewind.phase", "the start of phase %s", r.Phase)
+	case spec.Offset != nil:
+		return driver.Place{Offset: *spec.Offset}, i18n.Coded("rewind.offset", "offset %d", *spec.Offset)
+	case spec.Phase != "":
+		phase := slices.IndexFunc(r.clock.Phases, func(p workloads.Phase) bool { return p.Name == spec.Phase })
+		return placeAt(r.clock.From(phase)), i18n.Coded("rewind.phase", "the start of phase %s", spec.Phase)
+	default:
+		return placeAt(at - spec.Back), i18n.Coded("rewind.earlier", "%s earlier", spec.Back)
 	}
-
-	return driver.Place{At: co.clock.Start.Add(at - r.Back + co.targetClock.ahead)}, i18n.Coded("rewind.earlier",
-		"%s earlier", r.Back)
 }
 
-// isExactRewind reports whether a queue was set to exactly the right offset. For a rewind to a time, the right
+// isExactRewind reports whether a queue of a group was set to exactly the right offset. For a rewind to a time, the right
 // offset is that of the first message stored at that time or later.
-func (co *coordinator) isExactRewind(
-	ctx context.Context, topic string, q driver.Queue, to driver.Place, offset int64, p driver.Position,
+func isExactRewind(
+	ctx context.Context, g *consumerGroup, q driver.Queue, to driver.Place, offset int64, before driver.Position,
 ) (bool, error) {
 	switch {
 	case to.At.IsZero() && to.Offset < 0:
-		return offset >= p.Max, nil // messages may have arrived since the query
+		return offset >= before.Max, nil // messages may have arrived since the query
 	case to.At.IsZero():
-		return offset == min(max(to.Offset, p.Min), max(p.Max, offset)), nil
+		return offset == min(max(to.Offset, before.Min), max(before.Max, offset)), nil
 	}
 
-	if offset > p.Min {
-		earlier, found, err := co.admin.rewinder.Stored(ctx, topic, q, offset-1)
-		if err != nil || (found && !earlier.Before(to.At.Truncate(time.Millisecond))) {
+	topic, queue := g.topics.Locate(q)
+	wanted := to.At.Truncate(time.Millisecond) // brokers store times in milliseconds
+	if offset > before.Min {
+		previous, found, err := g.rewinder.Stored(ctx, topic, queue, offset-1)
+		skipsMessage := found && !previous.Before(wanted)
+		if err != nil || skipsMessage {
 			return false, err
 		}
 	}
 
-	first, found, err := co.admin.rewinder.Stored(ctx, topic, q, offset)
-	return err == nil && (!found || !first.Before(to.At.Truncate(time.Millisecond))), err
+	first, found, err := g.rewinder.Stored(ctx, topic, queue, offset)
+	replaysTooMuch := found && first.Before(wanted)
+	return err == nil && !replaysTooMuch, err
 }
 
 const replayTimeout = 60 * time.Second // counts only while the group has members
@@ -145,29 +164,35 @@ type replay struct {
 }
 
 // awaitReplay follows a rewind until its messages have been replayed, or until the next rewind takes its place.
-func (co *coordinator) awaitReplay(g *consumerGroup, r *replay) {
-	for timeout, open, over := replayTimeout, true, false; ; open = clock.Sleep(shortRound, co.clientsClosed) {
+func (r *rewindRunner) awaitReplay(g *consumerGroup, progress *replay) {
+	remaining := replayTimeout
+	isLastUpdate := false
+	for {
 		if g.size() > 0 {
-			timeout -= shortRound
+			remaining -= shortRound
 		}
 
-		co.collector.view(func(a *accounting.Aggregator) {
-			if g.replay == r {
-				a.UpdateRewind(g.index, r.began, r.Rewind)
-				if r.Replayed >= r.Expected || timeout <= 0 || !open {
-					g.replay = nil
-				}
+		isOver := true
+		r.collector.view(func(a *accounting.Aggregator) {
+			if g.replay != progress {
+				return
 			}
-			over = g.replay != r
-		})
 
-		if over {
+			a.UpdateRewind(g.index, progress.began, progress.Rewind)
+			isOver = progress.Replayed >= progress.Expected || remaining <= 0 || isLastUpdate
+			if isOver {
+				g.replay = nil
+			}
+		})
+		if isOver {
 			return
 		}
+
+		isLastUpdate = !clock.Sleep(shortRound, r.clientsClosed)
 	}
 }
 
-func rewindResult(r *results.Rewind) i18n.Message {
+func describeReplay(r *results.Rewind) i18n.Message {
 	if r.FirstMillis < 0 {
 		return i18n.Coded("rewind.replayed", "%d of %d messages were replayed", r.Replayed, r.Expected)
 	}

@@ -2,13 +2,14 @@ package load
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/profiles"
 	"rmqbench/results"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load/internal/accounting"
 	"rmqbench/workloads/internal/load/internal/clock"
 )
@@ -19,7 +20,7 @@ const (
 	maxRouteEvents    = 1000 // limit for run.json; the timeline has all route events
 )
 
-// routeState is what watchRoute has seen. Other goroutines may read the state after watchRoute has returned.
+// routeState is what a routeWatcher has seen. Other goroutines may read the state after the watcher has returned.
 type routeState struct {
 	masters map[string]string // by broker, as in the latest route
 	last    map[string]string // like masters, but also keeps the brokers that have left the route
@@ -34,54 +35,68 @@ func (r *routeState) absentBrokers() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.last)), func(broker string) bool { return r.masters[broker] != "" })
 }
 
-// watchRoute records the changes in the route of the first producer's topic, until ctx ends.
-func (co *coordinator) watchRoute(ctx context.Context) {
-	if co.admin.routes == nil || len(co.plan.Producers) == 0 {
-		return
-	}
+// routeWatcher records the changes in the route of one topic.
+type routeWatcher struct {
+	reader    driver.RouteReader
+	topic     string
+	nodes     nodeList
+	clock     *clock.Run
+	log       *slog.Logger
+	collector *collector
+	events    *eventLog
+	live      *liveLog
+	state     *routeState
+}
 
-	r := &co.route
-	topic := co.layout.Topics[co.plan.Producers[0].Topic].Names[0]
-	var since time.Duration
-	for pause, failing := time.Duration(0), false; clock.Sleep(pause, ctx.Done()); pause = routePollInterval {
-		poll, cancel := context.WithTimeout(ctx, routeTimeout)
-		masters, err := co.admin.routes.Masters(poll, topic)
+// run polls the route until ctx ends.
+func (w *routeWatcher) run(ctx context.Context) {
+	var lastPoll time.Duration
+	wasFailing := false
+
+	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); pause = routePollInterval {
+		pollCtx, cancel := context.WithTimeout(ctx, routeTimeout)
+		masters, err := w.reader.Masters(pollCtx, w.topic)
 		cancel()
-		if err != nil && !failing && ctx.Err() == nil {
-			co.log.Warn("polling the route", "topic", topic, "error", err)
+		if err != nil && !wasFailing && ctx.Err() == nil {
+			w.log.Warn("polling the route", "topic", w.topic, "error", err)
 		}
 
-		failing = err != nil
-		if failing {
-			continue
+		wasFailing = err != nil
+		if err == nil {
+			now := w.clock.Elapsed()
+			w.recordChanges(masters, lastPoll, now)
+			lastPoll = now
 		}
-		if r.last == nil {
-			r.masters = masters
-			r.last = map[string]string{}
-		}
-
-		at := co.clock.Elapsed()
-		earlier := maps.Clone(r.last)
-		maps.Copy(r.last, masters)
-
-		for _, broker := range slices.Sorted(maps.Keys(r.last)) {
-			if before, after := r.masters[broker], masters[broker]; before != after {
-				co.collector.view(func(a *accounting.Aggregator) { a.AddRouteChange(broker, before, after, since, at) })
-				co.announceRoute(at, broker, earlier[broker], after)
-			}
-		}
-
-		r.masters = masters
-		since = at
 	}
 }
 
-// announceRoute records a change of a broker's master. last is the address of the last known master, and
+// recordChanges compares a route with the previous one. Each difference arose between the two polls.
+func (w *routeWatcher) recordChanges(masters map[string]string, lastPoll, now time.Duration) {
+	state := w.state
+	if state.last == nil { // the first route is no change
+		state.masters = masters
+		state.last = map[string]string{}
+	}
+
+	lastKnown := maps.Clone(state.last)
+	maps.Copy(state.last, masters)
+
+	for _, broker := range slices.Sorted(maps.Keys(state.last)) {
+		if before, after := state.masters[broker], masters[broker]; before != after {
+			w.collector.view(func(a *accounting.Aggregator) { a.AddRouteChange(broker, before, after, lastPoll, now) })
+			w.announceChange(now, broker, lastKnown[broker], after)
+		}
+	}
+
+	state.masters = masters
+}
+
+// announceChange records a change of a broker's master. last is the address of the last known master, and
 // master is the current address. Either may be empty.
-func (co *coordinator) announceRoute(at time.Duration, broker, last, master string) {
+func (w *routeWatcher) announceChange(at time.Duration, broker, last, master string) {
 	ev := results.Event{AtMillis: at.Milliseconds(), What: "route", Target: broker}
 	live := results.LiveEvent{AtMillis: ev.AtMillis, Kind: results.LiveRoute, Subject: broker}
-	switch node := co.nodeName(master); {
+	switch node := w.nodes.nameOf(master); {
 	case master == "":
 		live.Message = i18n.Coded("route.left", "%s has no writable master in the route", broker)
 	case master == last || last == "":
@@ -93,19 +108,10 @@ func (co *coordinator) announceRoute(at time.Duration, broker, last, master stri
 		live.Message = i18n.Coded("live.master", "%s is the new master of %s", node, broker)
 	}
 
-	co.live.addObserved(live)
-	co.route.changes++
-	if co.route.changes <= maxRouteEvents {
+	w.live.addObserved(live)
+	w.state.changes++
+	if w.state.changes <= maxRouteEvents {
 		ev.SetResult(live.Message)
-		co.events.add(ev)
+		w.events.add(ev)
 	}
-}
-
-// nodeName returns the name of the node at an address, or the address if the profile does not name it.
-func (co *coordinator) nodeName(address string) string {
-	nodes := co.cfg.Nodes()
-	if i := slices.IndexFunc(nodes, func(n profiles.Node) bool { return n.Address == address }); i >= 0 {
-		return nodes[i].Name
-	}
-	return address
 }

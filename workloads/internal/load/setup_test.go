@@ -217,7 +217,7 @@ func TestSetupAwaitsReplicas(t *testing.T) {
 				cfg := configOf(fake, plan)
 				cfg.Admin = group
 				cfg.Faults = group
-				err := idleCoordinator(t, cfg).setup(t.Context())
+				err := idleCoordinator(t, cfg).setUp(t.Context())
 				if took := time.Since(begin); took < tt.want || took > tt.want+time.Second {
 					t.Errorf("the setup took %s, want %s", took, tt.want)
 				}

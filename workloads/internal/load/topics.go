@@ -28,6 +28,7 @@ func collectQueues[T any](ctx context.Context, t *layout.TopicSet,
 	all := map[driver.Queue]T{}
 	err := forEachTopic(ctx, t, func(ctx context.Context, index int, topic string) error {
 		found, err := query(ctx, topic)
+
 		mu.Lock()
 		defer mu.Unlock()
 		for q, value := range found {
@@ -38,21 +39,19 @@ func collectQueues[T any](ctx context.Context, t *layout.TopicSet,
 	return all, err
 }
 
-// positions returns the position of a group in each of its queues.
-func (co *coordinator) positions(ctx context.Context, g *consumerGroup) (map[driver.Queue]driver.Position, error) {
+// fetchPositions returns the position of a group in each of its queues.
+func (g *consumerGroup) fetchPositions(ctx context.Context) (map[driver.Queue]driver.Position, error) {
 	return collectQueues(ctx, g.topics, func(ctx context.Context, topic string) (map[driver.Queue]driver.Position, error) {
-		return co.admin.positions.Positions(ctx, g.name(), topic)
+		return g.positions.Positions(ctx, g.name(), topic)
 	})
 }
 
 // resetOffsets rewinds a group in all of its topics; see driver.Rewinder.
-func (co *coordinator) resetOffsets(
-	ctx context.Context, g *consumerGroup, to driver.Place, online bool,
-) (map[driver.Queue]int64, error) {
+func (g *consumerGroup) resetOffsets(ctx context.Context, to driver.Place, online bool) (map[driver.Queue]int64, error) {
 	if g.isGuarded() {
 		return nil, g.refuse(i18n.Sprintf("the run has not created consumer group %s", g.name()))
 	}
 	return collectQueues(ctx, g.topics, func(ctx context.Context, topic string) (map[driver.Queue]int64, error) {
-		return co.admin.rewinder.Rewind(ctx, g.name(), topic, to, online)
+		return g.rewinder.Rewind(ctx, g.name(), topic, to, online)
 	})
 }

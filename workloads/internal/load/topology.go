@@ -4,9 +4,11 @@ import (
 	"context"
 	"reflect"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/diagnosis"
+	"rmqbench/workloads/internal/load/internal/layout"
 )
 
 // EvidenceSource collects evidence for the diagnosis from the nodes of the target.
@@ -26,28 +28,26 @@ func (noSampler) Discover(context.Context, map[string]string) (t results.Topolog
 func (noSampler) Run(context.Context)                                              {}
 func (noSampler) Take(*results.Point) (_ []results.NodeSample, t results.Topology) { return nil, t }
 
-// announceTopology reports, before the load, the findings that follow from the routes alone. Topics with a count are left
-// out, because no single route describes them.
-func (co *coordinator) announceTopology(ctx context.Context) error {
+// discoverTopology records the topology before the load, and returns the findings that follow from the routes alone.
+// Topics with a count are left out, because no single route describes them.
+func (s *samplers) discoverTopology(ctx context.Context, l *layout.Layout) (findings []i18n.Message) {
 	topics := map[string]string{}
-	for _, t := range co.plan.Topics {
+	for _, t := range l.Plan.Topics {
 		if t.Count == 0 {
-			topics[t.Name] = co.layout.Name(t.Name)
+			topics[t.Name] = l.Name(t.Name)
 		}
 	}
 
-	t := co.cfg.Sampler.Discover(ctx, topics)
-	for _, g := range co.groups {
-		t.Groups = append(t.Groups, g.describe(co.layout.MembersAtStart(g.spec)))
+	topology := s.target.Discover(ctx, topics)
+	for _, g := range s.groups {
+		topology.Groups = append(topology.Groups, g.describe(l.MembersAtStart(g.spec)))
 	}
+	s.topology = &topology
 
-	co.collector.samplers.topology = &t
-
-	for _, f := range diagnosis.OfTopology(nil, &t) {
-		co.collector.out.show(func() { co.cfg.Notice(f.Message()) })
+	for _, f := range diagnosis.OfTopology(nil, &topology) {
+		findings = append(findings, f.Message())
 	}
-
-	return nil
+	return findings
 }
 
 func (g *consumerGroup) describe(members int) results.GroupTopology {

@@ -296,7 +296,7 @@ var defects = []defect{
 		effect: "a drain that is too short loses messages",
 		mutation: mutation.Mutation{
 			Package: inLoad,
-			Func:    "coordinator.fetchFinalLag",
+			Func:    "finalLagCheck.run",
 			Old:     "$isDone := $err == nil && $lag == 0",
 			New:     "§ || ACTIVE",
 		},

@@ -1,0 +1,98 @@
+package load
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/results"
+	"rmqbench/workloads/internal/load/internal/clock"
+)
+
+// eventLog runs the events of a run and records their results. It is safe for concurrent use.
+type eventLog struct {
+	clock *clock.Run
+	live  *liveLog
+
+	running sync.WaitGroup // the events, and what they have left to do in the background
+	done    atomic.Bool    // all events of the plan are over
+
+	mu     sync.Mutex
+	events []results.Event // in the order of time
+}
+
+func newEventLog(clk *clock.Run, live *liveLog) *eventLog { return &eventLog{clock: clk, live: live} }
+
+// startEvent runs do in the background and records its result.
+func (l *eventLog) startEvent(at time.Duration, ev results.Event, do func() (i18n.Message, error)) {
+	l.running.Go(func() { l.runEvent(at, ev, do) })
+}
+
+// runEvent runs do and records its result.
+func (l *eventLog) runEvent(at time.Duration, ev results.Event, do func() (i18n.Message, error)) {
+	ev.AtMillis = at.Milliseconds()
+	text, err := do()
+	ev.TookMillis = max(0, l.clock.Elapsed()-at).Milliseconds() // a fault is prepared before it is due
+	if err != nil {
+		ev.Failed = true
+		text = i18n.MessageOf(err)
+	}
+
+	ev.SetResult(text)
+	l.add(ev)
+
+	switch {
+	case ev.Failed && l.clock.IsStopped(): // the event was only interrupted by the end of the run
+	case ev.Failed, ev.What == "members": // churn is too frequent to announce, and a fault announces its own steps
+		l.announce(ev, text)
+	case ev.Rewind != nil:
+		l.announce(ev, describeReplay(ev.Rewind))
+	}
+}
+
+func (l *eventLog) add(ev results.Event) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.events = append(l.events, ev)
+	slices.SortStableFunc(l.events, func(a, b results.Event) int { return int(a.AtMillis - b.AtMillis) })
+}
+
+// announce reports what an event of the workload has done.
+func (l *eventLog) announce(ev results.Event, text i18n.Message) {
+	live := results.LiveEvent{
+		AtMillis: l.clock.Elapsed().Milliseconds(),
+		Kind:     results.LiveAction,
+		Action:   ev.What,
+		Subject:  ev.Group + ev.Target,
+	}
+
+	subject := i18n.Message{Text: ev.Group}
+	if ev.Target != "" {
+		subject = i18n.Term(ev.Target)
+	}
+
+	live.Message = i18n.Coded("live.action", "%s %s: %s", i18n.Term(ev.What), subject, text)
+	if ev.Failed {
+		live.Kind = results.LiveFailed
+		live.Message = i18n.Coded("live.failed", "%s %s failed: %s", i18n.Term(ev.What), subject, text)
+	}
+
+	l.live.add(live)
+}
+
+// results returns the events for the record of the run. Call it once, when all events are over.
+func (l *eventLog) results() []results.Event {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	for i := range l.events {
+		ev := &l.events[i]
+		if ev.Rewind != nil && !ev.Failed {
+			ev.SetResult(ev.Message().And(describeReplay(ev.Rewind)))
+		}
+	}
+
+	return append([]results.Event{}, l.events...)
+}

@@ -1,0 +1,115 @@
+package load
+
+import (
+	"context"
+	"errors"
+
+	"rmqbench/results"
+	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/load/internal/accounting"
+	"rmqbench/workloads/internal/load/internal/failover"
+	"rmqbench/workloads/internal/load/internal/readback"
+)
+
+// gatherEvidence finds out what has become of the remaining messages and whether the brokers still serve, and returns the
+// measurement.
+func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
+	// The timeline ends first, so that the following requests do not count as the work of the load.
+	var outages []results.Outage
+	var outageTotals map[string]results.OutageTotals
+	co.collector.view(func(a *accounting.Aggregator) { outages, outageTotals = a.FinishOutages() })
+	co.collector.close()
+
+	// The lag is read after the read-back, so that it includes every message that the read-back has found. The probe comes
+	// last, because its messages add to the lag.
+	groups := co.inspectGroups()
+	readErr := co.newLossCheck().run(ctx, outages)
+	consumedAll := make([]bool, len(co.groups))
+	var lagErr error
+	if co.nodeDeath == nil {
+		consumedAll, lagErr = co.newFinalLagCheck().run()
+	}
+	endState := co.inspectBrokers(ctx, lagErr != nil || isReadFailure(readErr))
+
+	m := co.collector.finish(co.cfg.Record, consumedAll)
+	run := m.Run
+	run.Events = co.events.results()
+	run.Faults = co.faults.results()
+	if co.nodeDeath != nil {
+		run.Faults = append(run.Faults, *co.nodeDeath)
+	}
+	run.Outages = outages
+	run.OutageTotals = outageTotals
+	failover.Attribute(run)
+	co.generators.describeClocks(co.clock, run.Generators)
+
+	m.Driver = co.cfg.DriverName
+	m.Abort = co.end.cause()
+	m.Stopped = co.clock.StoppedAt()
+	m.End = endState
+	m.Groups = groups
+	m.Receiving = co.wasReceiving
+	m.LongestDelay = co.layout.LongestDelay()
+	m.TargetNotes = co.faults.notes
+	m.Notes = co.sharing.notes()
+
+	m.CannotRead = !co.topics.CanRead() || readback.IsDenied(readErr)
+	m.Expired = errors.Is(readErr, readback.ErrExpired)
+	if isReadFailure(readErr) {
+		m.ReadBackErr = readErr
+	}
+
+	return m
+}
+
+// inspectGroups reads the dead letter queues for the last time, and tells the ledger which groups the plan keeps from
+// consuming at the end.
+func (co *coordinator) inspectGroups() []judge.GroupEvidence {
+	co.deadLetters.awaitRead()
+
+	all := make([]judge.GroupEvidence, len(co.groups))
+	if co.nodeDeath != nil {
+		return all
+	}
+
+	end := co.clock.StoppedAt()
+	for i, unread := range co.deadLetters.readQueues() {
+		all[i] = judge.GroupEvidence{Shared: co.groups[i].sharing.shared.Load(), DeadLettersUnread: unread}
+		co.collector.view(func(a *accounting.Aggregator) {
+			if a.ConsumingSince(i, end) > end {
+				a.Ledger.MarkAway(i)
+			}
+		})
+	}
+
+	return all
+}
+
+// inspectBrokers returns the state of the target after the load. unreachable is as in judge.EndState.
+func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) judge.EndState {
+	state := judge.EndState{
+		Down:        co.faults.down,
+		LeftDown:    co.faults.leftDown,
+		Unrouted:    co.route.absentBrokers(),
+		Unreachable: unreachable,
+	}
+	if co.nodeDeath != nil {
+		state.Down = append(state.Down, co.nodeDeath.Target)
+	}
+
+	// In a topic that the run has not created, others would consume the messages of a probe.
+	producerGroups := co.resources.ProducersOfOwnTopics()
+	if len(producerGroups) == 0 || co.end.isAborted() {
+		return state
+	}
+
+	total, _ := co.collector.ledger.Progress()
+	probed := co.newProbe(producerGroups).Run(ctx, co.collector.judge.CountBrokers(&state), total.Sent)
+	state.Probe = probed.ByBroker
+	state.ProbeError = probed.LastError
+	if ctx.Err() != nil {
+		co.end.fail(describeInterruption(ctx, co.clock.Elapsed()))
+	}
+
+	return state
+}

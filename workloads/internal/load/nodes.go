@@ -1,0 +1,42 @@
+package load
+
+import (
+	"slices"
+
+	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
+	"rmqbench/workloads/internal/load/internal/failover"
+)
+
+// nodeList returns the current nodes of the target; see Config.Nodes.
+type nodeList func() []profiles.Node
+
+// nameOf returns the name of the node at an address, or the address if the profile does not name it.
+func (list nodeList) nameOf(address string) string {
+	nodes := list()
+	if i := slices.IndexFunc(nodes, func(n profiles.Node) bool { return n.Address == address }); i >= 0 {
+		return nodes[i].Name
+	}
+	return address
+}
+
+// brokersOf returns the names of the brokers that the node of a fault belongs to. There are none for a name server, a
+// controller or a proxy.
+func (list nodeList) brokersOf(node string) (names []string) {
+	for _, n := range list() {
+		if n.Role == profiles.RoleBroker && (n.Name == node || faults.SelectsAll(node)) {
+			names = append(names, n.Group)
+		}
+	}
+	return names
+}
+
+// brokersStoppedBy returns the brokers that cannot serve during a fault. A broker should go on serving without a slave,
+// and a controller should replace its master.
+func (list nodeList) brokersStoppedBy(target failover.Target) []string {
+	isReplaceable := target.Role == faults.Slave || target.Controller != ""
+	if isReplaceable && !faults.SelectsAll(target.Name) {
+		return nil
+	}
+	return list.brokersOf(target.Name)
+}
