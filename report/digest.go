@@ -19,7 +19,7 @@ import (
 func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	l, run := o.Lang, &rec.Run
 	d := newDigest(run, VerdictOf(run, l), o)
-	essential, reasons := splitEssential(run.Verdict.Messages())
+	essential, reasons := splitEssential(run.Verdict.Reasons)
 	if run.Verdict.Status != results.Valid {
 		d.Notes(doc.Essential, doc.Detail, mergeReasons(l, reasons)...)
 		reasons = nil
@@ -243,7 +243,7 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 			passed++
 		}
 
-		reasons = append(reasons, rec.Run.Verdict.Messages()...)
+		reasons = append(reasons, rec.Run.Verdict.Reasons...)
 		runs.AddIf(VerdictOf(&rec.Run, l).Style != results.Valid, locale.Clean(filepath.Base(rec.Dir)), rec.Run.Result(),
 			value, ledgerCell(l, rec, "", "lost"))
 	}

@@ -39,7 +39,7 @@ func sale(phases int) *results.Record {
 func addThresholds(run *results.Run, n int, passed func(int) bool) {
 	for i := range n {
 		run.Thresholds = append(run.Thresholds,
-			results.Threshold{Expression: fmt.Sprintf("step-%d.send.p99 <= 1ms", i), Actual: "2ms", Passed: passed(i)})
+			results.Threshold{Expression: fmt.Sprintf("step-%d.send.p99 <= 1ms", i), Actual: i18n.Plain("2ms"), Passed: passed(i)})
 	}
 }
 
@@ -322,7 +322,7 @@ func TestMissingValuesHaveTheirOwnReason(t *testing.T) {
 	t.Parallel()
 	rec := sale(1)
 	rec.Run.Phases[0].Operations[1].Latency.Failed = 500
-	rec.Run.Thresholds = []results.Threshold{{Expression: "outage.max <= 1s", Actual: "an outage that did not end"}}
+	rec.Run.Thresholds = []results.Threshold{{Expression: "outage.max <= 1s", Actual: i18n.Plain("an outage that did not end")}}
 	wantAll(t, Summary(rec, tty.Options{}), "<= 1s an outage that did not end")
 	wantAll(t, fmt.Sprint(endToEndSection(locale.English, rec).Tables[1].Rows), "not received")
 }

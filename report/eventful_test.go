@@ -2,14 +2,13 @@ package report
 
 import (
 	"bytes"
-	"errors"
 	"math"
 	"math/rand/v2"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/internal/reporttest"
 	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
@@ -106,24 +105,24 @@ func withOperations(r *results.Run) {
 func withEvents(r *results.Run) {
 	r.Events = []results.Event{
 		{AtMillis: 12_000, What: "members", Group: "orders", TookMillis: 340,
-			Result: "from 2 to 4 members; queues were spread again after 340 ms"},
-		{AtMillis: 18_500, What: "pause", Group: "audit", TookMillis: 4_000, Result: "nothing was taken for 4 s"},
+			Result: i18n.Plain("from 2 to 4 members; queues were spread again after 340 ms")},
+		{AtMillis: 18_500, What: "pause", Group: "audit", TookMillis: 4_000, Result: i18n.Plain("nothing was taken for 4 s")},
 		{AtMillis: 22_000, What: "rewind", Group: "audit", TookMillis: 95,
-			Result: "set to 10 s ago in 8 queues while 2 members were online",
+			Result: i18n.Plain("set to 10 s ago in 8 queues while 2 members were online"),
 			Rewind: &results.Rewind{Queues: 8, Exact: 7, Expected: 4_310, Replayed: 4_308, FirstMillis: 210}},
 		{AtMillis: 26_000, What: "freeze", Target: "broker-a", TookMillis: 1_500,
-			Result: "the process could not be stopped: operation not permitted", Failed: true},
+			Result: i18n.Plain("the process could not be stopped: operation not permitted"), Failed: true},
 	}
 }
 
 func withRejections(r *results.Run) {
 	r.Rejections = []results.Rejection{
-		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Count: 240, First: 18_200, Last: 20_940,
+		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Count: 240, FirstMillis: 18_200, LastMillis: 20_940,
 			Remark:  "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: 203ms, size of queue: 872",
 			Meaning: "A send waited in the broker's queue for longer than it may, and was thrown out unsent.",
 			Setting: "waitTimeMillsInSendQueue",
 			Help:    "Find what the send threads wait for: a slow disk, SYNC_FLUSH, a page cache under pressure."},
-		{Code: 14, Name: "SERVICE_NOT_AVAILABLE", Count: 9, First: 18_900, Last: 20_100,
+		{Code: 14, Name: "SERVICE_NOT_AVAILABLE", Count: 9, FirstMillis: 18_900, LastMillis: 20_100,
 			Remark: "service not available now. It may be caused by one of the following reasons: …"},
 	}
 }
@@ -244,7 +243,7 @@ func TestManyEventsStayReadable(t *testing.T) {
 
 	var r results.Run
 	for i := range 5_000 {
-		r.Events = append(r.Events, results.Event{AtMillis: int64(i) * 1000, What: "churn", Group: "g", Result: "one left"})
+		r.Events = append(r.Events, results.Event{AtMillis: int64(i) * 1000, What: "churn", Group: "g", Result: i18n.Plain("one left")})
 	}
 
 	s := eventsSection(locale.English, &r)
@@ -265,22 +264,17 @@ func TestManyEventsStayReadable(t *testing.T) {
 	}
 }
 
-// TestReportOfOlderRun makes the report of a run.json without the optional fields.
-func TestReportOfOlderRun(t *testing.T) {
+// A report says that the machine was not calibrated, and makes up no measurement that the run lacks.
+func TestReportOfEmptyRun(t *testing.T) {
 	t.Parallel()
 
-	body, err := os.ReadFile("../results/testdata/minimal-run.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-
 	rec := &results.Record{Dir: t.TempDir()}
-	if err := errors.Join(results.Decode(body, &rec.Run)); err != nil {
+	if err := results.Decode([]byte(`{"schema":"`+results.Schema+`"}`), &rec.Run); err != nil {
 		t.Fatal(err)
 	}
-	if text := reporttest.CheckPage(t, "older", pageOf(t, rec)); !strings.Contains(text, "rmqbench calibrate") ||
+	if text := reporttest.CheckPage(t, "empty", pageOf(t, rec)); !strings.Contains(text, "rmqbench calibrate") ||
 		strings.Contains(text, "busy") {
-		t.Error("what an older run does not have is not said, or made up")
+		t.Error("what the run does not have is not said, or made up")
 	}
 }
 

@@ -25,7 +25,7 @@ func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 	}
 
 	for _, e := range shown {
-		result := l.Message(e.Message())
+		result := l.Message(e.Result)
 		if e.Failed {
 			result = l.Sprintf("✗ failed: %s", result)
 		}
@@ -114,7 +114,7 @@ func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
 
 	t := doc.Table{Caption: l.Sprintf("Rejected sends"), TextColumns: 1, Head: l.Headings("Rejection", "Count", "First", "Last")}
 	for _, r := range run.Rejections {
-		t.Add(rejectionName(l, r), doc.Count(r.Count), doc.Millis(r.First), doc.Millis(r.Last))
+		t.Add(rejectionName(l, r), doc.Count(r.Count), doc.Millis(r.FirstMillis), doc.Millis(r.LastMillis))
 		if n := rejectionNote(l, r); len(n.Facts) > 0 {
 			s.Notes = append(s.Notes, n)
 		}

@@ -126,7 +126,7 @@ func clusterMillis(f *results.Fault, gap string) int64 {
 // describeFault says how much of a gap was due to the cluster and how much to the clients.
 func describeFault(l locale.Language, f *results.Fault) []string {
 	if !f.Observed() {
-		return l.Sentences(f.Messages())
+		return l.Sentences(f.Notes)
 	}
 
 	what := locale.Capitalize(present.FaultName(l, f))
@@ -169,7 +169,7 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 			l.Sprintf("%s messages were acknowledged before the fault and missing afterwards.", locale.Count(f.MissingCount)))
 	}
 
-	return append([]string{l.Paragraph(text...)}, l.Sentences(f.Messages())...)
+	return append([]string{l.Paragraph(text...)}, l.Sentences(f.Notes)...)
 }
 
 func longestPart(l locale.Language, f *results.Fault) string {

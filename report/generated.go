@@ -7,8 +7,7 @@ import (
 
 // IsGeneratedPage reports whether a page was made by rmqbench, and so may be overwritten.
 func IsGeneratedPage(page []byte) bool {
-	return bytes.Contains(page, []byte(`<meta name="generator" content="rmqbench"/>`)) ||
-		bytes.Contains(page, []byte(`<p class="brand">rmqbench `)) // older pages have no generator tag
+	return bytes.Contains(page, []byte(`<meta name="generator" content="rmqbench"/>`))
 }
 
 // fileSignatures identify the kinds of files that gate and history write.

@@ -50,7 +50,7 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 		s.Tables = append(s.Tables, g)
 	}
 
-	// A run with deliveries but no conflict check predates the consistency checks.
+	// If the deliveries came without offsets, no consistency check was made.
 	if sum.Sent > 0 && (sum.Received == 0 || sum.OffsetConflicts != nil) {
 		s.Tables = append(s.Tables, consistencyTable(l, &rec.Run))
 	}

@@ -98,7 +98,7 @@ func newDocument(g runReport) *doc.Document {
 	rec := g.Record
 	run := &g.Run
 	lead := leads[Conclusions(rec, l)[0].Question]
-	reasons := append(run.Verdict.Messages(), run.ExplainNegativeTimes()...)
+	reasons := append(run.Verdict.Reasons, run.ExplainNegativeTimes()...)
 	reasons = slices.Insert(reasons, min(1, len(reasons)), run.ExplainSendErrors()...) // the page folds all but the first two
 	v := &doc.Document{
 		Lang:      l,

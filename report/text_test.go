@@ -8,6 +8,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/internal/reporttest"
 	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
@@ -87,7 +88,7 @@ func TestTextKeepsTerminalsSafe(t *testing.T) {
 	r.Profile.Name = evil
 	r.Driver = evil
 	r.Phases[0].Name = evil
-	r.Verdict.Reasons = []string{evil}
+	r.Verdict.Reasons = []i18n.Message{{Text: evil}}
 	r.Thresholds[0].Expression = evil
 	r.Nodes[0].Name = evil
 	r.Phases[0].Operations[0].Errors = map[string]int64{evil: 1}
@@ -128,8 +129,8 @@ func TestSentences(t *testing.T) {
 	t.Parallel()
 
 	got := locale.English.Sentences(
-		results.Verdict{Reasons: []string{"the broker died", "Done.", "", "über 1%", "<b>",
-			"one is down\ntwo did not start: its last lines:\n    no room\n    \tat home"}}.Messages())
+		results.Verdict{Reasons: i18n.Plains([]string{"the broker died", "Done.", "", "über 1%", "<b>",
+			"one is down\ntwo did not start: its last lines:\n    no room\n    \tat home"})}.Reasons)
 	want := []string{
 		"The broker died.", "Done.", "Über 1%.", "<b>", "One is down.", "Two did not start: its last lines: no room at home.",
 	}

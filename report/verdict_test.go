@@ -19,12 +19,12 @@ func TestFirstLine(t *testing.T) {
 		"PASS  Passed for sends only": func(r *results.Run) { r.Verdict.SendsOnly = true },
 		"INCONCLUSIVE  Not proven: lost == 0. Lengthen the drain.": func(r *results.Run) {
 			r.Thresholds[1] = results.Threshold{
-				Expression: "lost == 0", Actual: "not known", Open: true, Advice: i18n.Plain("lengthen the drain"),
+				Expression: "lost == 0", Actual: i18n.Plain("not known"), Open: true, Advice: i18n.Plain("lengthen the drain"),
 			}
 		},
 		"FAIL  rush.send.p99 <= 50ms failed (the target's fault). lost == 0 failed (the client's fault).": func(r *results.Run) {
 			r.Thresholds[0].Passed = false
-			r.Thresholds[1] = results.Threshold{Expression: "lost == 0", Actual: "3", Blame: results.PartyClient}
+			r.Thresholds[1] = results.Threshold{Expression: "lost == 0", Actual: i18n.Plain("3"), Blame: results.PartyClient}
 		},
 		"INVALID  The measurement itself failed": func(r *results.Run) { r.Verdict.Status = results.Invalid },
 		"INCOMPLETE  The run did not finish":     func(r *results.Run) { r.Verdict.Status = results.Incomplete },

@@ -36,7 +36,7 @@ func TestArchive(t *testing.T) {
 	t.Parallel()
 
 	dir := filepath.Join(t.TempDir(), "20250102T030405Z-[smoke]-go")
-	if err := os.CopyFS(dir, os.DirFS("testdata/runs/before-identity")); err != nil {
+	if err := os.CopyFS(dir, os.DirFS("testdata/smoke")); err != nil {
 		t.Fatal(err)
 	}
 

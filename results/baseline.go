@@ -26,8 +26,7 @@ type Baseline struct {
 	Workload BaselineWorkload `json:"workload"`
 	Target   BaselineTarget   `json:"target"`
 	Machine  BaselineMachine  `json:"machine"`
-	// System holds the changeable properties of the machine: kernel, filesystem and governor. It may be
-	// missing.
+	// System holds the changeable properties of the machine: kernel, filesystem and governor.
 	System  map[string]string `json:"system,omitempty"`
 	Runs    []BaselineRun     `json:"runs"`
 	Metrics []BaselineMetric  `json:"metrics"`
@@ -37,7 +36,7 @@ type Baseline struct {
 type BaselineWorkload struct {
 	Name        string   `json:"name"`
 	SHA256      string   `json:"sha256"`                // of the workload's text, after --set
-	FilesSHA256 string   `json:"filesSha256,omitempty"` // of the files that the text includes; may be missing
+	FilesSHA256 string   `json:"filesSha256,omitempty"` // of the files that the text includes, if any
 	Seed        uint64   `json:"seed"`
 	LeftOut     []string `json:"leftOut,omitempty"` // fault actions that the machine did not support
 }
@@ -46,7 +45,7 @@ func (w BaselineWorkload) diff(other BaselineWorkload) (what, own, others string
 	switch {
 	case w.SHA256 != other.SHA256:
 		return "the text of the workload", ShortHash(w.SHA256), ShortHash(other.SHA256)
-	case w.FilesSHA256 != other.FilesSHA256 && w.FilesSHA256 != "" && other.FilesSHA256 != "":
+	case w.FilesSHA256 != other.FilesSHA256:
 		return "the files that the workload reads", ShortHash(w.FilesSHA256), ShortHash(other.FilesSHA256)
 	case !slices.Equal(w.LeftOut, other.LeftOut):
 		return "the faults that were left out", orNone(strings.Join(w.LeftOut, ", ")), orNone(strings.Join(other.LeftOut, ", "))
@@ -60,7 +59,7 @@ type BaselineTarget struct {
 	Profile  string   `json:"profile"`
 	Driver   string   `json:"driver"`
 	Settings []string `json:"settings,omitempty"` // given with --set: "flushDiskType=SYNC_FLUSH", "replicas=3"
-	// InForce holds Run.EffectiveSettings. It may be missing.
+	// InForce holds Run.EffectiveSettings, which an external target may not report.
 	InForce map[string]string `json:"inForce,omitempty"`
 }
 
@@ -331,6 +330,10 @@ func ReadBaseline(path string) (*Baseline, error) {
 		return nil, i18n.Errorf("read the baseline: %w", err)
 	}
 
+	if schema, ok := readSchema(body); ok && schema != BaselineSchema {
+		return nil, i18n.Errorf("%s: %w: %w", path, ErrBaseline, i18n.Errorf("its schema is %q, wanted %q", schema, BaselineSchema))
+	}
+
 	b := &Baseline{}
 	if err := json.Unmarshal(body, b); err != nil {
 		return nil, i18n.Errorf("%s: %w: %w", path, ErrBaseline, describeJSONError(err))
@@ -343,9 +346,6 @@ func ReadBaseline(path string) (*Baseline, error) {
 }
 
 func (b *Baseline) check() error {
-	if b.Schema != BaselineSchema {
-		return i18n.Errorf("its schema is %q, wanted %q", b.Schema, BaselineSchema)
-	}
 	if len(b.Metrics) == 0 {
 		return i18n.Errorf("it has no metrics")
 	}

@@ -11,9 +11,8 @@ import (
 	"rmqbench/internal/i18n"
 )
 
-// CapacitySchema names the format of capacity.json. Version 1 is not read: that version counted a rate as met although
-// the target fell behind.
-const CapacitySchema = "rmqbench.capacity/v2"
+// CapacitySchema names the format of capacity.json.
+const CapacitySchema = "rmqbench.capacity/v3"
 
 // CapacityFile is the record of a capacity search, beside the directories of its runs.
 const CapacityFile = "capacity.json"
@@ -36,7 +35,7 @@ type Capacity struct {
 	Started     time.Time    `json:"started"`
 	Finished    time.Time    `json:"finished"` // zero until the search has ended
 
-	Thresholds []string `json:"objectives"`
+	Thresholds []string `json:"thresholds"`
 	Phase      string   `json:"phase"` // every rate of the search refers to this phase
 	// Latencies are the latencies that each step records, one for each threshold on a latency.
 	Latencies []CapacityLatency `json:"latencies"`
@@ -50,14 +49,14 @@ type Capacity struct {
 	NodeCores int     `json:"nodeCores"` // cores that each node may use; 0 for an external cluster
 
 	Steps       []CapacityStep   `json:"steps"`
-	Result      CapacityResult   `json:"answer"`
+	Result      CapacityResult   `json:"result"`
 	Resources   []ResourceUse    `json:"resources"`          // in the limiting step; exhausted resources first
 	Findings    []Finding        `json:"findings,omitempty"` // of the limiting step; none if no limit was reached
 	Drain       *CapacityDrain   `json:"drain,omitempty"`
-	Inputs      CapacityInputs   `json:"ask"`
+	Inputs      CapacityInputs   `json:"inputs"`
 	Plan        *CapacityPlan    `json:"plan,omitempty"`
-	NoPlan      i18n.Message     `json:"noPlan,omitzero"`  // why there is no Plan although a rate was found
-	Interrupted []InterruptedRun `json:"broken,omitempty"` // runs that did not become steps
+	NoPlan      i18n.Message     `json:"noPlan,omitzero"`       // why there is no Plan although a rate was found
+	Interrupted []InterruptedRun `json:"interrupted,omitempty"` // runs that did not become steps
 
 	// Violation describes the first check that any run of the search refuted by losing or damaging messages.
 	Violation i18n.Message `json:"violation,omitzero"`
@@ -90,7 +89,7 @@ func (c *Capacity) Verdict() Result {
 
 // CapacityLatency is the latency that a threshold is about.
 type CapacityLatency struct {
-	Threshold string  `json:"objective"` // as in Capacity.Thresholds
+	Threshold string  `json:"threshold"` // as in Capacity.Thresholds
 	Operation string  `json:"operation"` // OpSend, OpReceive, OpReply or OpDelivery
 	Metric    string  `json:"metric"`    // a percentile such as "p99", "mean" or "max"
 	Bound     float64 `json:"bound"`     // the limit in µs; 0: none
@@ -126,23 +125,19 @@ func (c *Capacity) LimitingLatency() CapacityLatency {
 
 // InterruptedRun is a run of a search that did not reach its end.
 type InterruptedRun struct {
-	Dir    string `json:"folder"`
-	Reason string `json:"reason"`
-
-	ReasonCode *i18n.Message `json:"reasonCode,omitempty"`
+	Dir    string       `json:"dir"`
+	Reason i18n.Message `json:"reason"`
 }
 
 // CapacityStep is one run of a search.
 type CapacityStep struct {
-	Dir     string  `json:"folder"` // of the run, beside capacity.json
-	Rate    float64 `json:"rate"`   // offered in Phase
-	Length  float64 `json:"length"` // relative to the workload as written
-	Hold    bool    `json:"hold"`
-	Outcome string  `json:"outcome"`        // met, missed, inconclusive, invalid or short
-	Need    float64 `json:"need,omitempty"` // the length that a short step should have had
-	Reason  string  `json:"reason"`         // a sentence; not set for the outcome met
-
-	ReasonCode *i18n.Message `json:"reasonCode,omitempty"`
+	Dir     string       `json:"dir"`    // of the run, beside capacity.json
+	Rate    float64      `json:"rate"`   // offered in Phase
+	Length  float64      `json:"length"` // relative to the workload as written
+	Hold    bool         `json:"hold"`
+	Outcome string       `json:"outcome"`         // met, missed, inconclusive, invalid or short
+	Need    float64      `json:"need,omitempty"`  // the length that a short step should have had
+	Reason  i18n.Message `json:"reason,omitzero"` // a sentence; not set for the outcome met
 
 	Verdict   Result `json:"verdict,omitempty"`   // of the run
 	Violation bool   `json:"violation,omitempty"` // messages were lost or damaged, which no repetition outweighs
@@ -150,7 +145,7 @@ type CapacityStep struct {
 	Achieved   float64            `json:"achieved"`            // throughput of sends in Phase
 	Latency    Latency            `json:"latency"`             // of sends in Phase, from the intended time
 	Latencies  map[string]Latency `json:"latencies,omitempty"` // by CapacityLatency.Threshold
-	Thresholds []Threshold        `json:"objectives"`
+	Thresholds []Threshold        `json:"thresholds"`
 	// OnlyConsumers says that all thresholds which the step missed depend on the workload's consumers.
 	OnlyConsumers bool    `json:"onlyConsumers,omitempty"`
 	Use           StepUse `json:"use"`
@@ -182,7 +177,7 @@ type StepUse struct {
 	SendsSec     float64        `json:"sendsSec"`     // requests, of one message or a batch
 	BodyBytes    float64        `json:"bodyBytes"`    // of a message, on average
 	DeliveredSec float64        `json:"deliveredSec"` // messages to consumers, all groups together
-	Rejected     map[string]int `json:"refused"`      // by kind, over the whole step
+	Rejected     map[string]int `json:"rejected"`     // by kind, over the whole step
 	Planned      int64          `json:"planned"`      // sends of the whole step
 
 	StoredBytes   float64 `json:"storedBytes"`   // commit log bytes per message, over the whole step
@@ -224,15 +219,15 @@ type ResourceUse struct {
 	Used          float64 `json:"used"`
 	Limit         float64 `json:"limit"` // 0: not known
 	Unit          string  `json:"unit"`  // cores, bytes/s, /s, share, us, messages
-	Exhausted     bool    `json:"out"`
-	GeneratorSide bool    `json:"ours"`  // the resource belongs to the generator, or is shared with it
-	About         string  `json:"about"` // the kind of rejection
-	UsedByRun     float64 `json:"mine"`  // the part of Used that is due to the nodes and the generator
+	Exhausted     bool    `json:"exhausted"`
+	GeneratorSide bool    `json:"generatorSide"` // the resource belongs to the generator, or is shared with it
+	About         string  `json:"about"`         // the kind of rejection
+	UsedByRun     float64 `json:"usedByRun"`     // the part of Used that is due to the nodes and the generator
 }
 
 // CapacityDrain says how fast a backlog was drained, in a run made for that purpose.
 type CapacityDrain struct {
-	Dir        string  `json:"folder"`
+	Dir        string  `json:"dir"`
 	Backlog    int64   `json:"backlog"`    // deliveries after the consumers restarted
 	Rate       float64 `json:"rate"`       // deliveries per second
 	PerMessage float64 `json:"perMessage"` // deliveries per message: one for each subscribed group
@@ -268,7 +263,7 @@ type CapacityPlan struct {
 	DiskBytes   float64 `json:"diskBytes"`
 	DiskTotal   float64 `json:"diskTotal"` // of the whole cluster
 
-	AnonBytes  float64 `json:"ownBytes"`   // anonymous RSS
+	AnonBytes  float64 `json:"anonBytes"`  // anonymous RSS
 	CacheBytes float64 `json:"cacheBytes"` // page cache for what was written last
 
 	DrainRate     float64 `json:"drainRate"`     // messages per second of the whole cluster; 0: not measured
@@ -317,13 +312,14 @@ func OpenCapacityFS(files fs.FS, dir string) (*Capacity, error) {
 		return nil, i18n.Errorf("read the capacity search: %w", err)
 	}
 
+	if schema, ok := readSchema(body); ok && schema != CapacitySchema {
+		return nil, i18n.Errorf("%s: %w: its schema is %q, wanted %q; search again in another directory", path, ErrCapacity,
+			schema, CapacitySchema)
+	}
+
 	var c Capacity
 	if err := json.Unmarshal(body, &c); err != nil {
 		return nil, i18n.Errorf("%s: %w: %w", path, ErrCapacity, err)
-	}
-	if c.Schema != CapacitySchema {
-		return nil, i18n.Errorf("%s: %w: its schema is %q, wanted %q; search again in another directory", path, ErrCapacity,
-			c.Schema, CapacitySchema)
 	}
 
 	return &c, nil

@@ -36,8 +36,8 @@ func TestDamagedCapacity(t *testing.T) {
 	}
 
 	for text, want := range map[string]string{
-		"": "unexpected end", `{"schema":"rmqbench.capacity/v2","steps":[`: "unexpected end",
-		`{"schema":"rmqbench.capacity/v9"}`: `"rmqbench.capacity/v9"`, `{"schema":"rmqbench.capacity/v2","steps":7}`: "steps",
+		"": "unexpected end", `{"schema":"rmqbench.capacity/v3","steps":[`: "unexpected end",
+		`{"schema":"rmqbench.capacity/v9"}`: `"rmqbench.capacity/v9"`, `{"schema":"rmqbench.capacity/v3","steps":7}`: "steps",
 		"[]": "array",
 	} {
 		dir := t.TempDir()

@@ -300,6 +300,6 @@ type Calibration struct {
 	TimerP50       int64     `json:"timerP50"`       // µs by which a sleeper wakes up late
 	TimerP999      int64     `json:"timerP999"`      // µs
 	RecordNanos    float64   `json:"recordNanos"`    // ns that rmqbench needs to record one message
-	Dir            string    `json:"folder"`         // whose disk was measured
+	Dir            string    `json:"dir"`            // whose disk was measured
 	Cores          int       `json:"cores"`
 }

@@ -33,8 +33,7 @@ type Fault struct {
 	Missing      []Missing `json:"missing,omitempty"` // the first hundred missing messages
 	Unread       bool      `json:"unread,omitempty"`  // the topics could not be read back, so missing messages are unknown
 	// Notes are sentences about what was unusual.
-	Notes     []string       `json:"notes,omitempty"`
-	NoteCodes []i18n.Message `json:"noteCodes,omitempty"` // the notes that have a code
+	Notes []i18n.Message `json:"notes,omitempty"`
 }
 
 // Died is the action of a fault that was not injected: a node exited unexpectedly.

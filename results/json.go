@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math"
 	"reflect"
-	"strconv"
 	"strings"
 	"time"
 
@@ -94,25 +93,9 @@ var ErrSchema = i18n.Errorf("not a run that this rmqbench can read")
 
 // Decode reads the text of a run.json. It ignores unknown fields, and returns ErrSchema for any schema but Schema.
 func Decode(body []byte, run *Run) error {
-	var head struct {
-		Schema string `json:"schema"`
-		Tool   struct {
-			Version string `json:"version"`
-			Commit  string `json:"commit"`
-		} `json:"tool"`
-	}
-	if err := json.Unmarshal(body, &head); err != nil && head.Schema == "" {
-		return i18n.Errorf("%w: %w", ErrSchema, describeJSONError(err))
-	}
-
-	version, err := strconv.Atoi(strings.TrimPrefix(head.Schema, schemaName))
-	switch {
-	case !strings.HasPrefix(head.Schema, schemaName) || err != nil || version < schemaVersion:
-		return i18n.Errorf("%w: its schema is %q, wanted %q", ErrSchema, head.Schema, Schema)
-	case version > schemaVersion:
-		maker := strings.TrimSpace(strings.TrimPrefix(head.Tool.Version, "(devel)") + " " + head.Tool.Commit)
-		return i18n.Errorf("%w: its schema is %s, and this one knows up to %s; read it with rmqbench %s or a later one",
-			ErrSchema, head.Schema, Schema, i18n.Or(i18n.Plain(maker), i18n.Sprintf("of the version that made it")))
+	if schema, ok := readSchema(body); ok && schema != Schema {
+		return i18n.Errorf("%w: its schema is %q, wanted %q; read it with the rmqbench that made it, or repeat the run",
+			ErrSchema, schema, Schema)
 	}
 
 	*run = Run{}
@@ -123,6 +106,16 @@ func Decode(body []byte, run *Run) error {
 	*run = normalize(*run)
 	*run = WithoutSecrets(*run)
 	return nil
+}
+
+// readSchema returns the field schema of a record. Readers check it first, because the other fields may have other types in
+// another version. ok is false if the record is damaged, which decoding it then reports.
+func readSchema(body []byte) (schema string, ok bool) {
+	var head struct {
+		Schema string `json:"schema"`
+	}
+	err := json.Unmarshal(body, &head)
+	return head.Schema, err == nil
 }
 
 // describeJSONError rewords a decoding error in terms of the file rather than of Go types.

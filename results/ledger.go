@@ -467,8 +467,8 @@ func (r *Run) NeedsAdmin(metric string) bool {
 	return r.Profile.ClientOnly && (metric == "dead" || metric == KindDisappeared)
 }
 
-// HasConsumers reports whether the run had a consumer group. Older runs do not list their
-// groups in the ledger.
+// HasConsumers reports whether the run had a consumer group. A run that was recovered without its ledger lists no
+// groups.
 func (r *Run) HasConsumers() bool {
 	return len(r.Ledger.Groups) > 0 || r.Ledger.Received > 0 || r.hasOperation(func(o Operation) bool { return o.Name == OpReceive })
 }

@@ -17,17 +17,17 @@ func TestMessageRoundTrip(t *testing.T) {
 	var v Verdict
 	v.AddReasons(i18n.Coded("late", "1%% is %.1f late: %v", 1.25, i18n.Term("kill")), i18n.Message{}, i18n.Message{Text: "plain"})
 	body, err := json.Marshal(v)
-	const want = `{"status":"","reasons":["1% is 1.2 late: kill","plain"],"reasonCodes":[` +
-		`{"code":"late","args":["1.2",{"code":"term","text":"kill"}],"text":"1% is 1.2 late: kill"}]}`
+	const want = `{"status":"","reasons":[` +
+		`{"code":"late","args":["1.2",{"code":"term","text":"kill"}],"text":"1% is 1.2 late: kill"},{"text":"plain"}]}`
 	if err != nil || string(body) != want {
 		t.Fatalf("got %s, %v", body, err)
 	}
 
 	var read Verdict
-	if err := json.Unmarshal(body, &read); err != nil || !reflect.DeepEqual(read.Messages(), v.Messages()) {
+	if err := json.Unmarshal(body, &read); err != nil || !reflect.DeepEqual(read.Reasons, v.Reasons) {
 		t.Errorf("read %+v, %v", read, err)
 	}
-	if all := read.Messages(); all[0].Code != "late" || all[1].Code != "" {
+	if all := read.Reasons; all[0].Code != "late" || all[1].Code != "" {
 		t.Errorf("codes of %+v", all)
 	}
 }

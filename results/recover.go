@@ -162,7 +162,7 @@ func (r *Record) recoverRejections() {
 			if err != nil { // a key without a code
 				number, kind = 0, key
 			}
-			r.Run.AddRejection(Rejection{Code: int32(number), Kind: kind, Count: n, First: p.EndMillis - p.SpanMillis, Last: p.EndMillis})
+			r.Run.AddRejection(Rejection{Code: int32(number), Kind: kind, Count: n, FirstMillis: p.EndMillis - p.SpanMillis, LastMillis: p.EndMillis})
 		}
 	}
 }
@@ -177,8 +177,8 @@ func (r *Run) AddRejection(f Rejection) {
 	if i := slices.IndexFunc(r.Rejections, func(o Rejection) bool { return o.Code == f.Code && o.Kind == f.Kind }); i >= 0 {
 		sum := &r.Rejections[i]
 		sum.Count = sum.Count + f.Count
-		sum.First = min(sum.First, f.First)
-		sum.Last = max(sum.Last, f.Last)
+		sum.FirstMillis = min(sum.FirstMillis, f.FirstMillis)
+		sum.LastMillis = max(sum.LastMillis, f.LastMillis)
 	} else if f.Count > 0 {
 		r.Rejections = append(r.Rejections, f)
 	}

@@ -44,7 +44,7 @@ func TestRecoverOperations(t *testing.T) {
 	}
 
 	for _, f := range r.Run.Rejections {
-		got = append(got, fmt.Sprintf("%d %s: %d from %d to %d", f.Code, f.Kind, f.Count, f.First, f.Last))
+		got = append(got, fmt.Sprintf("%d %s: %d from %d to %d", f.Code, f.Kind, f.Count, f.FirstMillis, f.LastMillis))
 	}
 
 	want := []string{

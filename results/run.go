@@ -7,15 +7,9 @@ import (
 	"rmqbench/internal/i18n"
 )
 
-// Schema names the format of run.json that this package writes. Within a version, fields are only added; the added
-// fields are zero in older runs. Removing a field or changing its meaning requires a new version, and Decode must
-// still read every version that was released.
-const Schema = schemaName + "2"
-
-const (
-	schemaName    = "rmqbench.run/v"
-	schemaVersion = 2
-)
+// Schema names the format of run.json that this package writes and reads. Within a version, fields are only added.
+// Removing a field or changing its meaning requires a new version.
+const Schema = "rmqbench.run/v3"
 
 // Run is the content of run.json.
 type Run struct {
@@ -51,7 +45,7 @@ type Run struct {
 	Diagnosis Diagnosis `json:"diagnosis,omitzero"`
 
 	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
-	Rejections  []Rejection  `json:"refusals"`              // what brokers rejected, most frequent first
+	Rejections  []Rejection  `json:"rejections"`            // what brokers rejected, most frequent first
 	Calibration *Calibration `json:"calibration,omitempty"` // limits of the machine, if it was calibrated
 }
 
@@ -59,7 +53,7 @@ type Run struct {
 func (r *Run) GeneratorCount() int { return max(1, len(r.Generators)) }
 
 // Same reports whether r and other are records of the same run, which may have been copied or archived. It compares
-// start times too, because older runs may share an ID.
+// start times too, because runs from different directories may share an ID.
 func (r *Run) Same(other *Run) bool { return r.ID == other.ID && r.Started.Equal(other.Started) }
 
 // Tool identifies the binary that made the run.
@@ -99,7 +93,7 @@ func (w *Workload) SameLoad(other *Workload) bool {
 }
 
 // Diff names the first difference between two workloads, with both values. It returns "" if the workloads differ only
-// in the seed. Included files are compared only if both workloads have FilesSHA256.
+// in the seed.
 func (w *Workload) Diff(other *Workload) (what, own, others string) {
 	return w.identity().diff(other.identity())
 }
@@ -122,7 +116,7 @@ type Profile struct {
 	System   string            `json:"system,omitempty"` // empty for RocketMQ
 	Kind     string            `json:"kind"`             // go, java, erlang or external
 	Settings map[string]string `json:"settings"`
-	// Durability is nil if the run ended before its load, or is older than this field.
+	// Durability is nil if the run ended before its load.
 	Durability *Durability `json:"durability,omitempty"`
 	// ClientOnly means that the run used existing topics and groups, and sent no admin request; see Run.NeedsAdmin.
 	ClientOnly bool `json:"clientOnly,omitempty"`
@@ -178,9 +172,8 @@ type Verdict struct {
 	// SendsOnly means that the run had no consumers and could not read, so the verdict says nothing about delivery.
 	SendsOnly bool `json:"sendsOnly,omitempty"`
 
-	Status      Status         `json:"status"`
-	Reasons     []string       `json:"reasons"`               // English sentences; see AddReasons and Messages
-	ReasonCodes []i18n.Message `json:"reasonCodes,omitempty"` // the reasons that have a code
+	Status  Status         `json:"status"`
+	Reasons []i18n.Message `json:"reasons"` // sentences; see AddReasons
 }
 
 // Cause returns the first reason, which is the root cause of the other reasons.
@@ -188,14 +181,13 @@ func (v Verdict) Cause() i18n.Message {
 	if len(v.Reasons) == 0 {
 		return i18n.Coded("run.noReason", "no reason is recorded")
 	}
-	return v.Messages()[0]
+	return v.Reasons[0]
 }
 
 // Threshold is one threshold of the workload, with its result.
 type Threshold struct {
-	Expression string        `json:"expression"`           // as written, "rush.send.p99 <= 50ms"
-	Actual     string        `json:"actual"`               // with its unit; "no samples" when there were none
-	ActualCode *i18n.Message `json:"actualCode,omitempty"` // if Actual is more than a number
+	Expression string       `json:"expression"` // as written, "rush.send.p99 <= 50ms"
+	Actual     i18n.Message `json:"actual"`     // with its unit, or why there is no value; has no code if it is only a number
 	// Passed means that the threshold is proven, and Open that it is unknown. With neither, the threshold is refuted.
 	Passed bool `json:"passed"`
 	Open   bool `json:"open,omitempty"`
@@ -221,12 +213,12 @@ func (t Threshold) State() State {
 
 // Miss returns the threshold's expression together with the measured value that failed.
 func (t Threshold) Miss() i18n.Message {
-	return i18n.Coded("threshold.missed", "%s (it was %s)", t.Expression, t.Message())
+	return i18n.Coded("threshold.missed", "%s (it was %s)", t.Expression, t.Actual)
 }
 
 // Doubt says that an unknown threshold is not proven, and what would settle it.
 func (t Threshold) Doubt() i18n.Message {
-	return i18n.Coded("threshold.unproven", "%s is not proven (%s)", t.Expression, t.Message()).And(t.Advice)
+	return i18n.Coded("threshold.unproven", "%s is not proven (%s)", t.Expression, t.Actual).And(t.Advice)
 }
 
 // Phase is a named part of the run. Times are relative to Run.Started.
@@ -288,7 +280,7 @@ type Operation struct {
 	OfferedRate  float64          `json:"offeredRate"`     // Planned per second of the phase
 	Completed    int64            `json:"completed"`       // succeeded during the phase, regardless of when they were due
 	Bytes        int64            `json:"bytes"`           // payload of Count
-	Sends        int64            `json:"sends,omitempty"` // requests for Count messages, fewer with batches; 0: unknown
+	Sends        int64            `json:"sends,omitempty"` // requests for Count messages, fewer with batches; only for OpSend
 	Latency      Latency          `json:"latency"`         // from the intended time
 	ServiceTime  Latency          `json:"serviceTime"`
 	ErrorLatency Latency          `json:"errorLatency"` // of failed messages
@@ -319,9 +311,8 @@ type Event struct {
 	Target     string `json:"target"`
 	TookMillis int64  `json:"tookMillis"` // until the event had finished
 	// Result is a sentence: "reset to the first message in 8 queues; …".
-	Result     string        `json:"result"`
-	ResultCode *i18n.Message `json:"resultCode,omitempty"`
-	Failed     bool          `json:"failed"`
+	Result i18n.Message `json:"result"`
+	Failed bool         `json:"failed"`
 
 	Rewind *Rewind `json:"rewind,omitempty"`
 }
@@ -346,16 +337,16 @@ type Rewind struct {
 
 // Rejection is one kind of response with which brokers rejected sends.
 type Rejection struct {
-	Code    int32  `json:"code"`
-	Name    string `json:"name"`   // SYSTEM_BUSY
-	Kind    string `json:"kind"`   // kind of remark, "[TIMEOUT_CLEAN_QUEUE]", or ""
-	Remark  string `json:"remark"` // an example, verbatim
-	Count   int64  `json:"count"`
-	First   int64  `json:"firstMillis"`
-	Last    int64  `json:"lastMillis"`
-	Meaning string `json:"meaning"` // one line that explains the rejection
-	Setting string `json:"setting"` // the broker setting that governs the rejection, or ""
-	Help    string `json:"help"`    // what usually helps
+	Code        int32  `json:"code"`
+	Name        string `json:"name"`   // SYSTEM_BUSY
+	Kind        string `json:"kind"`   // kind of remark, "[TIMEOUT_CLEAN_QUEUE]", or ""
+	Remark      string `json:"remark"` // an example, verbatim
+	Count       int64  `json:"count"`
+	FirstMillis int64  `json:"firstMillis"`
+	LastMillis  int64  `json:"lastMillis"`
+	Meaning     string `json:"meaning"` // one line that explains the rejection
+	Setting     string `json:"setting"` // the broker setting that governs the rejection, or ""
+	Help        string `json:"help"`    // what usually helps
 	// Explanation identifies Meaning, Setting and Help, for their translation.
 	Explanation string `json:"explanation,omitempty"`
 }

@@ -185,7 +185,7 @@ func TestDecodeRejectsOtherFiles(t *testing.T) {
 	t.Parallel()
 
 	for _, body := range []string{
-		``, `[]`, `{}`, `{"schema":"rmqbench.run/v9"}`, `{"schema":"rmqbench.run/v1"}`, `{"schema":"rmqbench.run/v2","phases":3}`,
+		``, `[]`, `{}`, `{"schema":"rmqbench.run/v9"}`, `{"schema":"rmqbench.run/v1"}`, `{"schema":"rmqbench.run/v3","phases":3}`,
 	} {
 		var run Run
 		if err := Decode([]byte(body), &run); !errors.Is(err, ErrSchema) || strings.Contains(err.Error(), "Go ") {

@@ -30,25 +30,6 @@ var (
 	minusOneIntegers = []string{"CatchUp.Millis", "GroupLedger.Expected", "Rewind.FirstMillis"}
 )
 
-// addedLater has the properties, by type, that are always written but not required, because older runs lack them.
-var addedLater = map[string][]string{
-	"Disk":        {"device", "model", "rotational", "scheduler", "writeCache", "mount"},
-	"Environment": {"disk", "hugePages", "swapBytes", "cpuLimit", "memoryLimit"},
-	"Generator":   {"gcMaxPauseMillis", "gcCycles", "machineCPU", "stealShare", "peakBytes"},
-	"GroupLedger": {"left", "notReached", "skippedOffsets", "backwardSteps"},
-	"Latency":     {"p95"},
-	"Ledger": {
-		"retried", "replayed", "redelivered", "notReplayed", "dead", "early", "rolledBack", "visible", "misrouted",
-		"unknownReceived", "failedReceived", "left", "notReached", "offsetMismatches", "offsetsCompared",
-		"offsetConflicts", "disappeared", "skippedOffsets", "backwardSteps", "groups",
-	},
-	"Operation": {"group", "offeredRate", "completed"},
-	"Phase":     {"closed"},
-	"Run":       {"events", "refusals"},
-	"Tool":      {"modified"},
-	"Violation": {"retry"},
-}
-
 // The test is not parallel, so that the others read the updated file.
 func TestSchemaIsGenerated(t *testing.T) {
 	want, err := json.MarshalIndent(generateSchema(t), "", "  ")
@@ -86,14 +67,13 @@ func generateSchema(t *testing.T) *jsonschema.Schema {
 
 	s := r.Reflect(Run{})
 	for name, definition := range s.Definitions {
-		refineFields(definition, types[name])
-		definition.Required = slices.DeleteFunc(definition.Required, func(p string) bool {
-			return slices.Contains(addedLater[name], p)
-		})
+		if definition.Type == "object" {
+			refineFields(definition, types[name])
+		}
 	}
 
 	addConstraints(s.Definitions)
-	s.ID = "urn:rmqbench:run:v2"
+	s.ID = "urn:rmqbench:run:v3"
 	s.Title = "A run of rmqbench (run.json)"
 	s.Description = "What was planned, what was measured and on what, and whether it is valid as a measurement. Latencies are " +
 		"integers in microseconds, times RFC 3339 in UTC. A count is null if it was not checked. Fields may be added within a " +
@@ -140,7 +120,7 @@ func addConstraints(all jsonschema.Definitions) {
 	all["Run"].Properties.Value("schema").Enum = []any{Schema}
 	all["Run"].Properties.Value("id").MinLength = new(uint64(1))
 	all["Workload"].Properties.Value("sha256").Pattern = "^([0-9a-f]{64})?$"
-	allowType(all["Message"], "string")
+	all["Arguments"].Items = &jsonschema.Schema{AnyOf: []*jsonschema.Schema{{Type: "string"}, all["Arguments"].Items}}
 
 	verdict := all["Verdict"]
 	verdict.Properties.Value("result").Enum = []any{ResultPass, ResultFail, ResultInvalid, ResultIncomplete, ResultInconclusive}

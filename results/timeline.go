@@ -273,7 +273,7 @@ func (p OpPoint) WithSummary(l Latency) OpPoint {
 	return p
 }
 
-// HasBytes reports whether Bytes is a measurement. Older runs did not record bytes.
+// HasBytes reports whether Bytes is a measurement. Only sends and receives count bytes.
 func (p OpPoint) HasBytes() bool { return p.Bytes > 0 || p.Count == 0 }
 
 // MarshalJSON writes null for the latencies that were not measured. A null is read back as 0.
@@ -316,10 +316,10 @@ type Point struct {
 	Nodes      map[string]NodePoint `json:"nodes"` // by node name; includes "generator"
 	LateMicros int64                `json:"late"`  // greatest lateness of the generator in the interval
 
-	Rejections map[string]int64 `json:"refusals,omitempty"` // Rejection.Key → rejected sends
-	Steal      float64          `json:"steal,omitempty"`    // share of the interval that the hypervisor gave to others
-	Backlog    int64            `json:"backlog,omitempty"`  // acknowledged, due and not yet received
-	Behind     map[string]int64 `json:"behind,omitempty"`   // broker → maximum of the bytes that a slave had not confirmed
+	Rejections map[string]int64 `json:"rejections,omitempty"` // Rejection.Key → rejected sends
+	Steal      float64          `json:"steal,omitempty"`      // share of the interval that the hypervisor gave to others
+	Backlog    int64            `json:"backlog,omitempty"`    // acknowledged, due and not yet received
+	Behind     map[string]int64 `json:"behind,omitempty"`     // broker → maximum of the bytes that a slave had not confirmed
 
 	Events  []LiveEvent      `json:"events,omitempty"`  // noticed in the interval, in the order of time
 	Cluster []NodeState      `json:"cluster,omitempty"` // all nodes; set only in an interval in which a node's state changed

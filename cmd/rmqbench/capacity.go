@@ -230,11 +230,11 @@ func (p *stepPrinter) StepEnded(step *results.CapacityStep) {
 
 	var parts []i18n.Message
 	for _, o := range step.Thresholds {
-		parts = append(parts, i18n.Sprintf("%s: %s", o.Expression, o.Message()))
+		parts = append(parts, i18n.Sprintf("%s: %s", o.Expression, o.Actual))
 	}
 
-	if (step.Reason != "" && step.Outcome != string(capacity.Missed)) || len(parts) == 0 {
-		parts = []i18n.Message{step.Message()}
+	if (!step.Reason.IsZero() && step.Outcome != string(capacity.Missed)) || len(parts) == 0 {
+		parts = []i18n.Message{step.Reason}
 	}
 
 	p.Note(i18n.Sprintf("  %s · %s", capacity.StepResult(step.Outcome), i18n.Join(parts, " · ")))
@@ -301,7 +301,7 @@ func explainSearch(ctx context.Context, c *results.Capacity, dir string, maxTime
 func lastReason(c *results.Capacity, outcomes ...capacity.StepResult) i18n.Message {
 	for _, s := range slices.Backward(c.Steps) {
 		if slices.Contains(outcomes, capacity.StepResult(s.Outcome)) {
-			return s.Message().Map(func(text string) string { return strings.TrimSuffix(text, ".") })
+			return s.Reason.Map(func(text string) string { return strings.TrimSuffix(text, ".") })
 		}
 	}
 	return i18n.Sprintf("no reason is recorded")

@@ -47,7 +47,7 @@ phases:
 	other := t.TempDir()
 	damaged := t.TempDir()
 	writeFile(t, other, "precious.txt", "mine")
-	writeFile(t, damaged, results.CapacityFile, `{"schema":"rmqbench.capacity/v2","steps":[`)
+	writeFile(t, damaged, results.CapacityFile, `{"schema":"rmqbench.capacity/v3","steps":[`)
 	const struck = "phases.steady.events.0.fault={kill: any master}"
 	tests := []struct {
 		name, want string

@@ -26,7 +26,7 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 		r.Workload.Name = hostile
 		r.Driver = hostile
 		r.Phases[0].Name = hostile
-		r.Thresholds = []results.Threshold{{Expression: hostile, Actual: hostile}}
+		r.Thresholds = []results.Threshold{{Expression: hostile, Actual: i18n.Plain(hostile)}}
 	})
 	series := filepath.Join(root, "go-single-wire")
 	dir := t.TempDir()

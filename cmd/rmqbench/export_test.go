@@ -13,7 +13,7 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-const goldenRun = "../../results/testdata/runs/before-identity"
+const goldenRun = "../../results/testdata/smoke"
 
 // `report results/runs/*` finds series, comparisons and searches beside runs, and reports every run in them.
 func TestDirectoryOfRuns(t *testing.T) {
@@ -130,8 +130,8 @@ func TestExport(t *testing.T) {
 
 	for name, text := range map[string]string{
 		"torn.tar.zst": string(whole[:len(whole)/2]), "text": "hello", "there.csv": "mine",
-		"newer/run.json": `{"schema":"rmqbench.run/v7"}`, "cut/run.json": `{"schema":"rmqbench.run/v2","id":`,
-		"empty/run.json": `{"schema":"rmqbench.run/v2","id":"x"}`,
+		"newer/run.json": `{"schema":"rmqbench.run/v7"}`, "cut/run.json": `{"schema":"rmqbench.run/v3","id":`,
+		"empty/run.json": `{"schema":"rmqbench.run/v3","id":"x"}`,
 	} {
 		if err := os.MkdirAll(filepath.Dir(at(name)), 0o755); err != nil {
 			t.Fatal(err)

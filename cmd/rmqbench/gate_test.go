@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/language"
 )
@@ -154,7 +155,7 @@ func TestGateWithoutAReader(t *testing.T) {
 	t.Parallel()
 
 	root := writeTwoSeries(t, func(_ string, _ int, r *results.Run) {
-		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "3"}}
+		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: i18n.Plain("3")}}
 	})
 
 	junit := filepath.Join(t.TempDir(), "gate.xml")
@@ -173,7 +174,7 @@ func TestGateInActions(t *testing.T) {
 	t.Parallel()
 
 	root := writeTwoSeries(t, func(_ string, _ int, r *results.Run) {
-		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "3"}}
+		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: i18n.Plain("3")}}
 	})
 
 	summary := filepath.Join(t.TempDir(), "summary.md")

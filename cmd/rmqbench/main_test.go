@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 )
@@ -178,10 +179,10 @@ func TestBrokenPipe(t *testing.T) {
 func TestVerdictError(t *testing.T) {
 	t.Parallel()
 
-	missed := []results.Threshold{{Expression: "lost == 0", Actual: "1"}}
-	slow := []results.Threshold{{Expression: "rush.send.p99 <= 1ms", Actual: "2ms", Blame: results.PartyGenerator}}
+	missed := []results.Threshold{{Expression: "lost == 0", Actual: i18n.Plain("1")}}
+	slow := []results.Threshold{{Expression: "rush.send.p99 <= 1ms", Actual: i18n.Plain("2ms"), Blame: results.PartyGenerator}}
 	open := []results.Threshold{
-		{Expression: "lost == 0", Actual: "0, but 1200 had not been consumed when the run ended", Open: true},
+		{Expression: "lost == 0", Actual: i18n.Plain("0, but 1200 had not been consumed when the run ended"), Open: true},
 	}
 	tests := []struct {
 		status results.Status

@@ -95,8 +95,12 @@ func TestWorstRunOfASeries(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "series")
 	writeFirstRound(t, "smoke.yaml", "wire,client-go", out)
 
-	late := func(r *results.Run) { r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"late"}} }
-	lost := func(r *results.Run) { r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "1"}} }
+	late := func(r *results.Run) {
+		r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []i18n.Message{{Text: "late"}}}
+	}
+	lost := func(r *results.Run) {
+		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: i18n.Plain("1")}}
+	}
 	for dir, edits := range map[string][]func(*results.Run){"go-single-wire": {late, late}, "go-single-client-go": {lost, late}} {
 		first := filepath.Join(out, dir, "1")
 		if err := os.CopyFS(filepath.Join(out, dir, "2"), os.DirFS(first)); err != nil {

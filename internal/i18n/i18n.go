@@ -18,13 +18,16 @@ import (
 // Message is a text as data: a code, its arguments, and the English text. Translations go by the code, and
 // never parse the text. The code is either a stable name (see Coded) or the English format (see Sprintf).
 //
-// A Message without a code is plain text, such as a name, a formatted number or a foreign error.
-// In JSON it is a string. The zero Message means "none".
+// A Message without a code is plain text, such as a name, a formatted number or a foreign error. The zero Message means
+// "none". In JSON a message is always an object, so that a program finds the English in its field text.
 type Message struct {
-	Code string    `json:"code"`
-	Args []Message `json:"args,omitempty"`
+	Code string    `json:"code,omitempty"`
+	Args Arguments `json:"args,omitempty"`
 	Text string    `json:"text"`
 }
+
+// Arguments are the arguments of a Message. In JSON, those without a code are just strings.
+type Arguments []Message
 
 // None is the zero Message.
 var None Message
@@ -59,7 +62,7 @@ var Verb = regexp.MustCompile(`%[-+# 0-9.]*(\[\d+\])?[a-zA-Z%]`)
 func Sprintf(format string, args ...any) Message { return Coded(format, format, args...) }
 
 // Coded is Sprintf with a stable code, for a message that runs store or that code recognises. Its wording may
-// change, and older runs are still translated; the number and order of its arguments may not. A code also gives
+// change, and stored runs are still translated; the number and order of its arguments may not. A code also gives
 // the same English words a second translation.
 func Coded(code, format string, args ...any) Message {
 	m := Message{Code: code, Text: fmt.Sprintf(format, args...)}
@@ -125,7 +128,9 @@ func (b *Builder) Message() Message { return Join(b.parts, "") }
 const TableCode = "table"
 
 // Table returns lines whose cells end with tabs as a message that is aligned in every language.
-func Table(lines Message) Message { return Message{TableCode, []Message{lines}, Align(lines.Text)} }
+func Table(lines Message) Message {
+	return Message{Code: TableCode, Args: Arguments{lines}, Text: Align(lines.Text)}
+}
 
 // RuneWidth returns the number of columns that r takes on a terminal.
 func RuneWidth(r rune) int {
@@ -277,21 +282,35 @@ func (m Message) EditAdvice(edit func(advice Message) Message) Message {
 	return m
 }
 
-// codedMessage is Message without its JSON methods.
-type codedMessage Message
-
 // MarshalJSON implements json.Marshaler.
-func (m Message) MarshalJSON() ([]byte, error) {
-	if m.Code == "" {
-		return json.Marshal(m.Text)
+func (all Arguments) MarshalJSON() ([]byte, error) {
+	values := make([]any, len(all))
+	for i, arg := range all {
+		values[i] = arg
+		if arg.Code == "" {
+			values[i] = arg.Text
+		}
 	}
-	return json.Marshal(codedMessage(m))
+	return json.Marshal(values)
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (m *Message) UnmarshalJSON(data []byte) error {
-	if data[0] == '"' {
-		return json.Unmarshal(data, &m.Text)
+func (all *Arguments) UnmarshalJSON(data []byte) error {
+	var values []json.RawMessage
+	if err := json.Unmarshal(data, &values); err != nil {
+		return err
 	}
-	return json.Unmarshal(data, (*codedMessage)(m))
+
+	*all = make(Arguments, len(values))
+	for i, value := range values {
+		var into any = &(*all)[i]
+		if value[0] == '"' {
+			into = &(*all)[i].Text
+		}
+		if err := json.Unmarshal(value, into); err != nil {
+			return err
+		}
+	}
+
+	return nil
 }

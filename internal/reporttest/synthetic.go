@@ -16,6 +16,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 )
 
@@ -63,10 +64,10 @@ func Stalled() Spec {
 	m.stallAt = 24
 
 	m.Edit = func(r *results.Run) {
-		r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{
-			"The generator was late: p99 lateness 41.2 ms, allowed 10 ms. Give it more processor time or lower the rate."}}
+		r.Verdict = results.Verdict{Status: results.Invalid, Reasons: i18n.Plains([]string{
+			"The generator was late: p99 lateness 41.2 ms, allowed 10 ms. Give it more processor time or lower the rate."})}
 		r.Thresholds[0].Passed = false
-		r.Thresholds[0].Actual = "812 ms"
+		r.Thresholds[0].Actual = i18n.Plain("812 ms")
 		r.Thresholds[0].Blame = results.PartyGenerator
 		r.Ledger.Lost = 2
 		r.Ledger.Duplicated = 1
@@ -364,8 +365,8 @@ func (k *specWriter) finish(seconds int, late *hdrhistogram.Histogram) error {
 	r.Finished = Epoch.Add(time.Duration(seconds) * time.Second)
 	r.Verdict.Status = results.Valid
 	r.Thresholds = []results.Threshold{
-		{Expression: "rush.send.p99 <= 50ms", Actual: "2.31 ms", Passed: true},
-		{Expression: "lost == 0", Actual: "0", Passed: true},
+		{Expression: "rush.send.p99 <= 50ms", Actual: i18n.Plain("2.31 ms"), Passed: true},
+		{Expression: "lost == 0", Actual: i18n.Plain("0"), Passed: true},
 	}
 	r.Ledger = k.total
 	r.Ledger.Unknown = r.Ledger.Sent - r.Ledger.Acked
@@ -447,8 +448,8 @@ func Hostile() Spec {
 		r.Profile.Name = name
 		r.Driver = name
 		r.Profile.Settings = map[string]string{name: name}
-		r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{name}}
-		r.Thresholds = []results.Threshold{{Expression: name, Actual: name}}
+		r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []i18n.Message{{Text: name}}}
+		r.Thresholds = []results.Threshold{{Expression: name, Actual: i18n.Plain(name)}}
 		r.Ledger.Violations = []results.Violation{{Kind: name, Group: name, Broker: name}}
 		r.Faults = []results.Fault{{Action: name, Target: name, AtMillis: 1000, Gap: map[string]int64{name: 1}}}
 		r.Nodes[0].Name = name

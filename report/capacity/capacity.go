@@ -269,10 +269,10 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 func outcomeText(l locale.Language, s results.CapacityStep) string {
 	word := map[string]string{stepMet: l.Sprintf("✓ met"), stepMissed: l.Sprintf("✗ missed"), stepInvalid: l.Sprintf("– invalid"),
 		stepShort: l.Sprintf("– too short"), stepInconclusive: l.Sprintf("? not proven")}[s.Outcome]
-	if s.Reason == "" {
+	if s.Reason.IsZero() {
 		return word
 	}
-	return l.Sprintf("%s: %s", word, l.Message(s.Message().Problem()))
+	return l.Sprintf("%s: %s", word, l.Message(s.Reason.Problem()))
 }
 
 func machineSection(l locale.Language, c *results.Capacity) *doc.Section {

@@ -19,7 +19,7 @@ func sampleSearch() *results.Capacity {
 	step := func(dir string, rate float64, outcome, reason string, p99 int64) results.CapacityStep {
 		p50 := p99 / 8
 		sends := results.Latency{Count: 1e5, P50: &p50, P99: &p99}
-		return results.CapacityStep{Dir: dir, Rate: rate, Achieved: rate, Outcome: outcome, Reason: reason, Length: 1,
+		return results.CapacityStep{Dir: dir, Rate: rate, Achieved: rate, Outcome: outcome, Reason: i18n.Plain(reason), Length: 1,
 			Latency: sends, Latencies: map[string]results.Latency{"rush.send.p99 <= 20ms": sends},
 			Use: results.StepUse{BodyBytes: 1100, StoredBytes: 1304, PeakAnonBytes: 80 << 20}}
 	}
@@ -46,7 +46,7 @@ func sampleSearch() *results.Capacity {
 		Result: results.CapacityResult{End: "found", Rate: 38_400, Held: true, Missed: 40_000},
 		Resources: []results.ResourceUse{
 			{Name: "broker CPU", Used: 3.9, Limit: 4, Unit: "cores", Exhausted: true}, {Name: "disk", Used: 60e6, Unit: "bytes/s"},
-			{Name: "refusals", Used: 0.0001, Unit: "share", About: "SYSTEM_BUSY"}, {Name: "generator", Used: 120, Unit: "us",
+			{Name: "rejections", Used: 0.0001, Unit: "share", About: "SYSTEM_BUSY"}, {Name: "generator", Used: 120, Unit: "us",
 				GeneratorSide: true},
 		},
 		Drain:  &results.CapacityDrain{Dir: "09", Backlog: 768_000, Rate: 300_000, PerMessage: 1.2, Seconds: 2.5, Done: true},
@@ -128,7 +128,7 @@ func TestPageOfEveryOutcome(t *testing.T) {
 		"never drained": {changed(func(c *results.Capacity) { c.Plan.OutageBusy = -1 }), []string{"no faster than messages arrive"}},
 		"hostile names": {changed(func(c *results.Capacity) {
 			c.Workload.Name = "<script>alert(1)</script>"
-			c.Steps[0].Reason = "\x1b[2J<b>"
+			c.Steps[0].Reason = i18n.Plain("\x1b[2J<b>")
 		}), []string{"&lt;script&gt;"}},
 		"one rate": {changed(func(c *results.Capacity) {
 			c.Steps = c.Steps[:1]

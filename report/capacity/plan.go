@@ -30,7 +30,7 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 
 	r := c.Resources[0]
 	switch r.Name {
-	case "refusals":
+	case "rejections":
 		return l.Sprintf("The bottleneck was the broker, which rejected %s of the messages with %s.", locale.Percent(r.Used),
 			locale.Clean(r.About))
 	case "generator":
@@ -74,7 +74,7 @@ func describeMoreBrokers(l locale.Language, c *results.Capacity) []string {
 
 func resourceName(l locale.Language, name string) string {
 	names := map[string]string{
-		"refusals": l.Sprintf("Rejections by the broker"), "disk": l.Sprintf("Disk"),
+		"rejections": l.Sprintf("Rejections by the broker"), "disk": l.Sprintf("Disk"),
 		"page cache": l.Sprintf("Page cache, read from the disk"),
 		"broker CPU": l.Sprintf("CPU of the busiest broker"), "machine CPU": l.Sprintf("CPU of this machine"),
 		"loopback":  l.Sprintf("Loopback network"),

@@ -286,7 +286,6 @@ func TestCompareWarnings(t *testing.T) {
 		{"files", "The workloads differ (aaaaaaaaaaaa / bbbbbbbbbbbb)", true, func(r *results.Run) {
 			r.Workload.FilesSHA256 = strings.Repeat("b", 64)
 		}},
-		{"files of an older run", "one run of each", false, func(r *results.Run) { r.Workload.FilesSHA256 = "" }},
 		{"faults", "The workloads differ (none / partition)", true, func(r *results.Run) {
 			r.Workload.LeftOut = []string{"partition"}
 		}},
@@ -307,13 +306,13 @@ func TestCompareWarnings(t *testing.T) {
 				r.Profile.Ignored = []results.IgnoredSetting{{Key: "readAheadCacheSize", Requested: "much", Effective: "64"}}
 			}},
 		{"invalid", "Invalid measurements: 1 of 1 runs of java. They are included", false, func(r *results.Run) {
-			r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"too late"}}
+			r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []i18n.Message{{Text: "too late"}}}
 		}},
 		{"incomplete", "No run of java finished: the results cover what was measured until they stopped.", false, func(r *results.Run) {
-			r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"stopped"}}
+			r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []i18n.Message{{Text: "stopped"}}}
 		}},
 		{"no reason", "Invalid measurements: 1 of 1 runs of java.", false, func(r *results.Run) {
-			r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{""}}
+			r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []i18n.Message{{Text: ""}}}
 		}},
 		{"busy machine", "All CPUs were busy in 1 of 1 runs of java", false, func(r *results.Run) { r.Generator.MachineCPU = 0.99 }},
 		{"phase", "Phase rush is not in every run; without it: java-5.", false, func(r *results.Run) { r.Phases = r.Phases[:2] }},
@@ -783,7 +782,7 @@ func TestLossesOverrideSpeed(t *testing.T) {
 	variants[3].edit = func(r *results.Run) {
 		r.Ledger.Lost = 1526
 		r.Ledger.Corrupt = 2
-		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "1526"}, {Expression: "acked > 1", Passed: true}}
+		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: i18n.Plain("1526")}, {Expression: "acked > 1", Passed: true}}
 	}
 
 	c := compareRuns(t, variants...)

@@ -60,7 +60,7 @@ func (c *Comparison) promisesSection() *doc.Section {
 		t.Add(s.label, present.System(r), locale.Clean(r.Driver), present.DurabilityLevel(c.l, d),
 			doc.Prose(present.DurabilityReason(c.l, d)))
 
-		for _, m := range r.Verdict.Messages() {
+		for _, m := range r.Verdict.Reasons {
 			if text := firstSentence(c.l, m); m.Code == "driver.inClient" && !slices.Contains(section.Caveats, text) {
 				section.Caveats = append(section.Caveats, text)
 			}

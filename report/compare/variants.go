@@ -333,7 +333,7 @@ func (s *variant) countStatus(status results.Status) (n int, why i18n.Message) {
 	for _, g := range s.runs {
 		if v := g.Run.Verdict; v.Status == status {
 			n++
-			if all := v.Messages(); why.IsZero() && len(all) > 0 {
+			if all := v.Reasons; why.IsZero() && len(all) > 0 {
 				why = all[0]
 			}
 		}

@@ -474,7 +474,7 @@ func describeThreshold(l locale.Language, t present.ThresholdSum) string {
 	}
 
 	s := l.Sprintf("The threshold %s failed (%s): it was %s", locale.Clean(t.Expression), present.Blame(l, t.Threshold),
-		l.Message(t.Message()))
+		l.Message(t.Actual))
 	if t.Runs > 1 {
 		return l.Sprintf("%s, and passed in %s of %s runs.", s, count(t.Passes), count(t.Runs))
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/internal/reporttest"
 	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
@@ -44,7 +45,7 @@ func seriesOfRuns(t *testing.T, n int, slower float64, edit func(i int, r *resul
 		}
 
 		rec.Run.Thresholds = []results.Threshold{
-			{Expression: "lost == 0", Actual: "0", Passed: true}, {Expression: "rush.send.p99 <= 50ms", Actual: "12 ms", Passed: true},
+			{Expression: "lost == 0", Actual: i18n.Plain("0"), Passed: true}, {Expression: "rush.send.p99 <= 50ms", Actual: i18n.Plain("12 ms"), Passed: true},
 		}
 		if edit != nil {
 			edit(i, &rec.Run)
@@ -62,14 +63,14 @@ func TestGateDecides(t *testing.T) {
 	miss := func(threshold, runs int) func(int, *results.Run) {
 		return func(i int, r *results.Run) {
 			r.Thresholds[threshold].Passed = i >= runs
-			r.Thresholds[threshold].Actual = "too much"
+			r.Thresholds[threshold].Actual = i18n.Plain("too much")
 		}
 	}
 
 	status := func(s results.Status, runs int) func(int, *results.Run) {
 		return func(i int, r *results.Run) {
 			if i < runs {
-				r.Verdict = results.Verdict{Status: s, Reasons: []string{"The generator was late."}}
+				r.Verdict = results.Verdict{Status: s, Reasons: []i18n.Message{{Text: "The generator was late."}}}
 			}
 		}
 	}
@@ -99,8 +100,8 @@ func TestGateDecides(t *testing.T) {
 	strange := other
 	strange.Metrics = []results.BaselineMetric{base.Metrics[0]}
 	strange.Metrics[0].Name = "pause.send.p99"
-	older := *base // recorded no effective settings
-	older.Target.InForce = nil
+	unreported := *base // recorded no effective settings
+	unreported.Target.InForce = nil
 
 	quick := func(_ int, r *results.Run) { // too quick for percentiles
 		for i := range r.Phases[2].Operations {
@@ -168,7 +169,7 @@ func TestGateDecides(t *testing.T) {
 			nil, "did not finish"},
 		{"a node that did not start", seriesOfRuns(t, 1, 1, func(_ int, r *results.Run) {
 			r.Verdict = results.Verdict{
-				Status: results.Incomplete, Reasons: []string{"broker-a ended; its last lines:\n    no room\n    bye"},
+				Status: results.Incomplete, Reasons: []i18n.Message{{Text: "broker-a ended; its last lines:\n    no room\n    bye"}},
 			}
 		}), nil, Options{}, results.ResultIncomplete, nil, "did not finish: broker-a ended; its last lines: no room bye."},
 		{"an invalid run that is spared", seriesOfRuns(t, 6, 1, status(results.Invalid, 1)), base, Options{Spare: 1},
@@ -189,7 +190,7 @@ func TestGateDecides(t *testing.T) {
 			results.ResultPass, nil, "The setting flushDiskType is SYNC_FLUSH now, and was ASYNC_FLUSH."},
 		{"another port", seriesOfRuns(t, 6, 1, setting("broker-a.listenPort", "10911")), base, Options{}, results.ResultPass,
 			nil, "No regression was found."},
-		{"a baseline without settings", seriesOfRuns(t, 6, 1, setting("flushDiskType", "SYNC_FLUSH")), &older, Options{},
+		{"a baseline without settings", seriesOfRuns(t, 6, 1, setting("flushDiskType", "SYNC_FLUSH")), &unreported, Options{},
 			results.ResultPass, nil, "No regression was found."},
 		{"a baseline of one run", seriesOfRuns(t, 6, 1, nil), &single, Options{}, "", ErrSmallBaseline, "--repeat 10"},
 		{"no run", nil, base, Options{}, "", ErrNoSamples, "no runs"},
@@ -318,7 +319,7 @@ func TestAnnotations(t *testing.T) {
 		r.Workload.Name = "a:b,c"
 		r.Thresholds = nil
 		for i := range 30 {
-			r.Thresholds = append(r.Thresholds, results.Threshold{Expression: fmt.Sprintf("p%d <= 100%%\n::error::x", i), Actual: "1"})
+			r.Thresholds = append(r.Thresholds, results.Threshold{Expression: fmt.Sprintf("p%d <= 100%%\n::error::x", i), Actual: i18n.Plain("1")})
 		}
 	})
 

@@ -55,7 +55,7 @@ func TestMessage(t *testing.T) {
 		{i18n.Message{Code: "%[1]s%[1]s", Args: []i18n.Message{back, back}, Text: "x"}, "x"},
 		{i18n.Term("slave of broker-a"), "broker-a 从节点"},
 		{i18n.Term("log of controller-1"), "controller-1 日志"},
-		{i18n.Message{Text: back.Text}, back.Text},                  // an older run
+		{i18n.Message{Text: back.Text}, back.Text},                  // no code
 		{i18n.Message{Code: "newer", Text: back.Text}, back.Text},   // a newer run
 		{i18n.Message{Code: back.Code, Text: back.Text}, back.Text}, // a damaged run
 	} {

@@ -197,7 +197,7 @@ func thresholdsSoFar(l locale.Language, points []results.Point) doc.Table {
 			} else if th.Open {
 				mark = "…"
 			}
-			t.AddIf(!th.Passed && !th.Open, mark+" "+locale.Clean(th.Expression)+" ·", l.Message(th.Message()))
+			t.AddIf(!th.Passed && !th.Open, mark+" "+locale.Clean(th.Expression)+" ·", l.Message(th.Actual))
 		}
 	}
 

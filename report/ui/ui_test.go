@@ -22,6 +22,7 @@ import (
 	"testing/fstest"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/internal/reporttest"
 	"rmqbench/results"
 )
@@ -488,7 +489,7 @@ func TestLivePageBeginsWithThresholdsAndLedger(t *testing.T) {
 	dir := t.TempDir()
 	s := listen(t, dir)
 	run := startRun(t, filepath.Join(dir, "a"))
-	run.add(t, results.Point{Thresholds: []results.Threshold{{Expression: "duplicated == 0", Actual: "17"}}})
+	run.add(t, results.Point{Thresholds: []results.Threshold{{Expression: "duplicated == 0", Actual: i18n.Plain("17")}}})
 	run.add(t, results.Point{Ledger: map[string]int64{"acked": 1234}})
 
 	header, _, _ := strings.Cut(get(t, s, "run?id=a", 200), "</header>")

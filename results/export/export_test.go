@@ -21,9 +21,9 @@ import (
 	"rmqbench/results"
 )
 
-func open(t *testing.T, name string) *results.Record {
+func openSmoke(t *testing.T) *results.Record {
 	t.Helper()
-	r, err := results.Open("../testdata/runs/" + name)
+	r, err := results.Open("../testdata/smoke")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func open(t *testing.T, name string) *results.Record {
 func TestCSV(t *testing.T) {
 	t.Parallel()
 
-	recs := []*results.Record{open(t, "first-release"), open(t, "before-identity"), open(t, "before-identity")}
+	recs := []*results.Record{openSmoke(t), openSmoke(t), openSmoke(t)}
 	recs[2].Run.Phases[2].Operations[0].Latency.Failed = 1 // so it has no max
 	recs[2].Run.Profile.Name = "=1+1"
 	var b bytes.Buffer
@@ -108,11 +108,11 @@ func labelled(m *dto.Metric, name string) string {
 func TestOpenMetrics(t *testing.T) {
 	t.Parallel()
 
-	r := open(t, "before-identity")
+	r := openSmoke(t)
 	odd := "a \"quoted\" \\ name\nof two lines \xff"
 	r.Run.Profile.Name = odd
 	var b bytes.Buffer
-	if err := OpenMetrics(&b, []*results.Record{r, open(t, "first-release")}); err != nil {
+	if err := OpenMetrics(&b, []*results.Record{r, openSmoke(t)}); err != nil {
 		t.Fatal(err)
 	}
 
@@ -172,7 +172,7 @@ func checkHistogram(t *testing.T, f *dto.MetricFamily, run string, send *results
 func TestTimeline(t *testing.T) {
 	t.Parallel()
 
-	r := open(t, "before-identity")
+	r := openSmoke(t)
 	var table, text bytes.Buffer
 	if err := errors.Join(TimelineCSV(&table, []*results.Record{r}), TimelineOpenMetrics(&text, []*results.Record{r})); err != nil {
 		t.Fatal(err)
@@ -223,7 +223,7 @@ func TestPythonReads(t *testing.T) {
 	}
 
 	dir := t.TempDir()
-	recs := []*results.Record{open(t, "first-release"), open(t, "before-identity")}
+	recs := []*results.Record{openSmoke(t), openSmoke(t)}
 	for name, write := range map[string]func(f *os.File) error{
 		"run.csv":      func(f *os.File) error { return CSV(f, recs) },
 		"timeline.csv": func(f *os.File) error { return TimelineCSV(f, recs) },

@@ -22,7 +22,7 @@ func TestSamplesAndFindings(t *testing.T) {
 		Connections:    map[string]results.Connections{"h:1": {Sent: 9, Retransmitted: 3}},
 	}})
 
-	r := open(t, "before-identity")
+	r := openSmoke(t)
 	r.Dir = t.TempDir()
 	r.Run.ID = "r"
 	r.Run.Diagnosis.Findings = []results.Finding{{Cause: results.CauseDisk, Where: "a", Phase: "rush"}}

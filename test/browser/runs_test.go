@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 )
 
@@ -68,7 +69,7 @@ func writeRun(t *testing.T, dir, profile string, day int, micros int64, faults .
 	const sent = 3 * phaseSeconds * sendRate
 	run.Verdict.Status = results.Valid
 	run.Ledger = results.Ledger{Sent: sent, Acked: sent, Received: sent}
-	run.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "0", Passed: true}}
+	run.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: i18n.Plain("0"), Passed: true}}
 	if err := errors.Join(err, w.Save(run), w.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +104,7 @@ func sampleSearch() *results.Capacity {
 			Latencies: map[string]results.Latency{threshold: sends}}
 		if p99 > 20_000 {
 			step.Outcome = "missed"
-			step.Reason = threshold + " (it was 700ms)"
+			step.Reason = i18n.Plain(threshold + " (it was 700ms)")
 		}
 
 		c.Steps = append(c.Steps, step)

@@ -253,7 +253,7 @@ func TestClientOnlyBareNames(t *testing.T) {
 	run := n.command("grpc", "endpoint="+c.Proxy(), "namespace=typo", "accessKey=root", "consumers={}")
 	run.Env = append(run.Env, "RMQBENCH_SECRET_KEY=root-secret")
 	run.run(t, 0)
-	if v := run.record(t, "one").Run.Verdict; !strings.Contains(strings.Join(v.Reasons, "\n"), "not found with the prefix typo%,") {
+	if v := run.record(t, "one").Run.Verdict; !strings.Contains(strings.Join(results.Texts(v.Reasons), "\n"), "not found with the prefix typo%,") {
 		t.Errorf("%+v", v)
 	}
 }
@@ -317,7 +317,7 @@ func TestClientOnlyMembers(t *testing.T) {
 
 	running.wait(t, 1)
 	if v := running.record(t, "one").Run.Verdict; v.Status != results.Incomplete ||
-		!strings.Contains(v.Reasons[0], "application joined") {
+		!strings.Contains(v.Reasons[0].Text, "application joined") {
 		t.Errorf("%+v", v)
 	}
 
@@ -357,7 +357,7 @@ func findLoss(t *testing.T) error {
 	run := n.command("wire", "consumers={all: {topic: orders}}", "phases.drain.duration=10s", "thresholds=[dead == 0]")
 	run.run(t, 99)
 	rec := run.record(t, "one").Run
-	if l := rec.Ledger; l.Lost != 1 || l.Left != 0 || !strings.HasPrefix(rec.Thresholds[0].Actual, "not measured") {
+	if l := rec.Ledger; l.Lost != 1 || l.Left != 0 || !strings.HasPrefix(rec.Thresholds[0].Actual.Text, "not measured") {
 		return fmt.Errorf("%+v, %+v", l, rec.Thresholds)
 	}
 

@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"rmqbench/refbroker"
+	"rmqbench/results"
 	"rmqbench/workloads/runner"
 )
 
@@ -245,7 +246,7 @@ func TestKubernetesLostPod(t *testing.T) {
 
 			c.wait(t, 1)
 			c.wantStderrLine(t, tt.want)
-			if reasons := c.wantPartialRecord(t, "run").Run.Verdict.Reasons; !strings.Contains(strings.Join(reasons, "\n"), tt.want) {
+			if reasons := c.wantPartialRecord(t, "run").Run.Verdict.Reasons; !strings.Contains(strings.Join(results.Texts(reasons), "\n"), tt.want) {
 				t.Errorf("reasons %q", reasons)
 			}
 

@@ -55,7 +55,7 @@ func runStorageFault(t *testing.T, profile, fault, flushDiskType string, args ..
 }
 
 func hasReason(run *results.Run, text string) bool {
-	return slices.ContainsFunc(run.Verdict.Reasons, func(reason string) bool { return strings.Contains(reason, text) })
+	return slices.ContainsFunc(results.Texts(run.Verdict.Reasons), func(reason string) bool { return strings.Contains(reason, text) })
 }
 
 // TestPowerCut loses acknowledged messages unless the broker has synced them.
@@ -95,7 +95,7 @@ func TestNodeDoesNotRecover(t *testing.T) {
 	run := runStorageFault(t, "go-2m-2s-async",
 		`{corrupt: slave of broker-a, damage: truncate, files: "store/config/topics.json*"}`, "ASYNC_FLUSH")
 	if !hasReason(run, "did not recover") || !hasReason(run, "refbroker: start broker") ||
-		!strings.HasPrefix(run.Faults[0].Notes[0], "truncated store/config/topics.json") {
+		!strings.HasPrefix(run.Faults[0].Notes[0].Text, "truncated store/config/topics.json") {
 		t.Errorf("%q; %q", run.Verdict.Reasons, run.Faults[0].Notes)
 	}
 }

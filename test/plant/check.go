@@ -128,8 +128,8 @@ func (s *scenario) diffRejections(r *report) []string {
 	}
 
 	got := r.run.Rejections[0]
-	first := time.Duration(got.First) * time.Millisecond
-	last := time.Duration(got.Last) * time.Millisecond
+	first := time.Duration(got.FirstMillis) * time.Millisecond
+	last := time.Duration(got.LastMillis) * time.Millisecond
 	if got.Code != code || got.Kind != rejectionKind || got.Remark != rejectionRemark || got.Count != planted {
 		return []string{fmt.Sprintf("rejections: reported %+v, planted %d of code %d, %s", got, planted, code, rejectionRemark)}
 	}

@@ -38,7 +38,7 @@ func (s *scenario) correctReport() *report {
 
 	if s.fault.anomaly == reject {
 		r.run.Rejections = []results.Rejection{
-			{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1000, Last: 1000},
+			{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, FirstMillis: 1000, LastMillis: 1000},
 		}
 	}
 
@@ -139,7 +139,7 @@ func TestRejectionsAreCompared(t *testing.T) {
 	t.Parallel()
 
 	s := scenario{fault: fault{anomaly: reject}}
-	right := results.Rejection{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1010, Last: 1090}
+	right := results.Rejection{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, FirstMillis: 1010, LastMillis: 1090}
 	for name, c := range map[string]struct {
 		change func(*results.Rejection)
 		wrong  bool
@@ -147,8 +147,8 @@ func TestRejectionsAreCompared(t *testing.T) {
 		"right": {func(*results.Rejection) {}, false},
 		"count": {func(r *results.Rejection) { r.Count++ }, true},
 		"kind":  {func(r *results.Rejection) { r.Kind = "" }, true},
-		"early": {func(r *results.Rejection) { r.First = 100 }, true},
-		"late":  {func(r *results.Rejection) { r.Last = 5000 }, true},
+		"early": {func(r *results.Rejection) { r.FirstMillis = 100 }, true},
+		"late":  {func(r *results.Rejection) { r.LastMillis = 5000 }, true},
 	} {
 		refusal := right
 		c.change(&refusal)

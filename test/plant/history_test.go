@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver/wire"
@@ -48,21 +49,21 @@ func (s *scenario) testConsistency(t *testing.T, name string) {
 	})
 
 	planted := len(r.truth.Anomalies[s.check])
-	want := results.Threshold{Expression: s.check + " == 0", Actual: fmt.Sprint(planted)}
+	want := results.Threshold{Expression: s.check + " == 0", Actual: i18n.Plain(fmt.Sprint(planted))}
 	if !s.canCheck(s.check, r) {
-		want.Actual = "not measured"
+		want.Actual = i18n.Plain("not measured")
 		want.Open = true
 	}
 
 	isWanted := func(got results.Threshold) bool {
-		return got.Expression == want.Expression && got.Actual == want.Actual && got.State() == want.State()
+		return got.Expression == want.Expression && got.Actual.Text == want.Actual.Text && got.State() == want.State()
 	}
 	if !slices.ContainsFunc(r.run.Thresholds, isWanted) {
 		t.Errorf("thresholds %+v, want %+v", r.run.Thresholds, want)
 	}
 
 	reason := fmt.Sprintf("%s is %d;", s.check, planted)
-	if got := strings.Contains(strings.Join(r.run.Verdict.Reasons, "\n"), reason); got == want.Open {
+	if got := strings.Contains(strings.Join(results.Texts(r.run.Verdict.Reasons), "\n"), reason); got == want.Open {
 		t.Errorf("the verdict has %q: %t; %q", reason, got, r.run.Verdict.Reasons)
 	}
 }

@@ -238,7 +238,7 @@ func TestRejectedRankLast(t *testing.T) {
 			}
 		}
 
-		if got := r.run.Thresholds; !got[0].Passed || got[1].Passed || got[1].Actual != "n/a: 5% of the messages had errors" {
+		if got := r.run.Thresholds; !got[0].Passed || got[1].Passed || got[1].Actual.Text != "n/a: 5% of the messages had errors" {
 			t.Errorf("thresholds on p90 and p99: %+v", got)
 		}
 	})

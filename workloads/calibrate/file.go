@@ -25,7 +25,7 @@ const FileEnv = "RMQBENCH_CALIBRATION"
 // schema identifies the file's format.
 const (
 	schemaPrefix = "rmqbench.calibration/"
-	schema       = schemaPrefix + "v1"
+	schema       = schemaPrefix + "v2"
 )
 
 type calibrationFile struct {

@@ -21,7 +21,7 @@ import (
 
 // Names of resources.
 const (
-	Rejections     = "refusals"    // the broker rejects messages
+	Rejections     = "rejections"  // the broker rejects messages
 	Disk           = "disk"        // bytes written, or the time that sends wait for the disk
 	PageCache      = "page cache"  // messages that consumers get from the disk instead of memory
 	BrokerCPU      = "broker CPU"  // of the busiest broker, as a share of what it may use

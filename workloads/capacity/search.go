@@ -247,9 +247,8 @@ func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Re
 	if (ctx.Err() != nil || job.Options.Fleet.Err() != nil) && rec.Run.Verdict.Status == results.Incomplete {
 		cause := rec.Run.Verdict.Cause()
 		s.record.Interrupted = append(s.record.Interrupted, results.InterruptedRun{
-			Dir:        runDirName(rec),
-			Reason:     cause.Text,
-			ReasonCode: &cause,
+			Dir:    runDirName(rec),
+			Reason: cause,
 		})
 
 		if ctx.Err() == nil {

@@ -35,7 +35,7 @@ func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonit
 	result.Outcome = string(outcome)
 	result.Verdict = run.Result()
 	result.Violation = !monitor.violation.IsZero()
-	result.SetReason(reason)
+	result.Reason = reason
 	return result
 }
 
@@ -125,7 +125,7 @@ func (s *Search) evaluateThreshold(rec *results.Record, o threshold) (t results.
 		return s.evaluateLag(rec, o)
 	}
 
-	t = results.Threshold{Expression: o.Text, Open: true}.WithActual(i18n.Coded("actual.unknown", "not known"))
+	t = results.Threshold{Expression: o.Text, Open: true, Actual: i18n.Coded("actual.unknown", "not known")}
 	for _, judged := range rec.Run.Thresholds {
 		if judged.Expression == o.Text {
 			t = judged
@@ -150,13 +150,13 @@ func (s *Search) sampleCount(rec *results.Record, o threshold) int64 {
 
 // evaluateLag checks that the backlog does not grow. Its results are those of evaluateThreshold.
 func (s *Search) evaluateLag(rec *results.Record, o threshold) (results.Threshold, i18n.Message) {
-	t := results.Threshold{Expression: o.Text}.WithActual(i18n.Coded("actual.unknown", "not known"))
+	t := results.Threshold{Expression: o.Text, Actual: i18n.Coded("actual.unknown", "not known")}
 	trend := backlogTrend(rec, s.thresholdPhase(o))
 	if !trend.Enough {
 		return t, i18n.Coded("step.fewIntervals", "%s needs %d intervals of the phase", o.Text, trendSamples)
 	}
 	t.Passed = !trend.Grows
-	t = t.WithActual(i18n.Coded("actual.lagGrowth", "%+.0f messages per second (%+.2f%% of arrivals)", trend.Slope, 100*trend.Share))
+	t.Actual = i18n.Coded("actual.lagGrowth", "%+.0f messages per second (%+.2f%% of arrivals)", trend.Slope, 100*trend.Share)
 	return t, i18n.Message{}
 }
 

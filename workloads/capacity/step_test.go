@@ -31,12 +31,12 @@ func TestLagBounded(t *testing.T) {
 	}
 
 	for phase, want := range map[string]results.Threshold{
-		"rush": {Actual: "+200 messages per second (+10.00% of arrivals)"},
-		"calm": {Actual: "+0 messages per second (+0.00% of arrivals)", Passed: true},
+		"rush": {Actual: i18n.Plain("+200 messages per second (+10.00% of arrivals)")},
+		"calm": {Actual: i18n.Plain("+0 messages per second (+0.00% of arrivals)"), Passed: true},
 	} {
 		got, short := (&Search{record: &results.Capacity{}}).evaluateLag(rec,
 			threshold{lag: true, Threshold: workloads.Threshold{Phase: phase}})
-		if got.Actual != want.Actual || got.Passed != want.Passed || short.Text != "" {
+		if got.Actual.Text != want.Actual.Text || got.Passed != want.Passed || short.Text != "" {
 			t.Errorf("%s: %+v, %s; want %+v", phase, got, short, want)
 		}
 	}

@@ -117,8 +117,7 @@ func stepInterval(own, phase time.Duration) time.Duration {
 // Otherwise their queue grows, and the step merely ended before they timed out. Comparing throughput with the
 // offered rate would not work, because in a short phase they differ by the sends in flight at its end.
 func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
-	t := results.Threshold{Expression: phase + ".send queue bounded", Passed: true}.
-		WithActual(i18n.Coded("actual.bounded", "bounded"))
+	t := results.Threshold{Expression: phase + ".send queue bounded", Passed: true, Actual: i18n.Coded("actual.bounded", "bounded")}
 	fastest := minSendLatency(&rec.Run, phase)
 	var samples []sample
 	var offered, completed int64
@@ -138,7 +137,7 @@ func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 
 	if growth := queueGrowth(samples, offered); growth > 0 {
 		t.Passed = false
-		t = t.WithActual(i18n.Coded("actual.queueGrowth", "%+.1f pending sends per second", growth))
+		t.Actual = i18n.Coded("actual.queueGrowth", "%+.1f pending sends per second", growth)
 	}
 	return t
 }

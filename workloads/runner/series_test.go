@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 )
@@ -68,9 +69,11 @@ func TestResume(t *testing.T) {
 		},
 	}
 
-	late := func(r *results.Run) { r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"late"}} }
+	late := func(r *results.Run) {
+		r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []i18n.Message{{Text: "late"}}}
+	}
 	cut := func(r *results.Run) {
-		r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"cut"}}
+		r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []i18n.Message{{Text: "cut"}}}
 	}
 
 	killed := func(r *results.Run) {

@@ -321,7 +321,7 @@ func (t *Table) addThresholdAs(l locale.Language, word string, bad bool, th resu
 	}
 
 	t.AddIf(bad, word, l.Sprintf("%s (default)", name), detail)
-	isQualifiedPass := th.Passed && th.ActualCode != nil
+	isQualifiedPass := th.Passed && th.Actual.Code != ""
 	if !bad && !isQualifiedPass {
 		t.Rows[len(t.Rows)-1].foldsTo = metricOf(name)
 	}

@@ -259,8 +259,8 @@ func RunsChart(l locale.Language, name, title string, m results.Metric, lines []
 
 // Measured describes the value of a threshold. That of an open one, and words such as "no samples", are no measurement.
 func Measured(l locale.Language, t results.Threshold) string {
-	if t.Open || strings.IndexFunc(t.Actual, unicode.IsLetter) == 0 {
-		return l.Message(t.Message())
+	if t.Open || strings.IndexFunc(t.Actual.Text, unicode.IsLetter) == 0 {
+		return l.Message(t.Actual)
 	}
-	return l.Sprintf("measured %s", l.Message(t.Message()))
+	return l.Sprintf("measured %s", l.Message(t.Actual))
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // Thresholds returns the thresholds of a run as reports show them. A run that is not valid proves nothing, even if it
-// was recovered from a checkpoint or stored by an older version.
+// was recovered from a checkpoint.
 func Thresholds(run *results.Run) []results.Threshold {
 	all := slices.Clone(run.Thresholds)
 	for i, t := range all {

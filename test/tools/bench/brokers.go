@@ -194,7 +194,7 @@ func (s *series) add(round int, r *results.Record, columns []column, expected []
 		return
 	}
 
-	for _, reason := range run.Verdict.Messages() {
+	for _, reason := range run.Verdict.Reasons {
 		if problem := reason.Problem(); !slices.Contains(expected, problem.Code) && problem.Code != unusedSettings {
 			remark(problem.Text)
 		}

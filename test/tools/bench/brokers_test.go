@@ -114,7 +114,7 @@ func TestSeriesKeepsInvalidRuns(t *testing.T) {
 	s := series{Samples: map[string][]float64{}}
 	for i, status := range []results.Status{results.Invalid, results.Incomplete} {
 		s.add(i+1, &results.Record{Run: results.Run{
-			Verdict: results.Verdict{Status: status, Reasons: []string{"late"}}, Nodes: []results.Node{{PeakAnonBytes: 7}},
+			Verdict: results.Verdict{Status: status, Reasons: []i18n.Message{{Text: "late"}}}, Nodes: []results.Node{{PeakAnonBytes: 7}},
 			Profile: results.Profile{Durability: new(results.Durability)},
 		}}, []column{{metric: "nodes.peakAnonBytes"}}, nil)
 	}

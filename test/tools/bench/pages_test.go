@@ -11,6 +11,7 @@ import (
 	"testing/fstest"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 )
 
@@ -163,7 +164,7 @@ func TestInvalidWorkloadGivesNoResult(t *testing.T) {
 		t.Errorf("a valid run gives %+v", s)
 	}
 
-	r.Run.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"late"}}
+	r.Run.Verdict = results.Verdict{Status: results.Invalid, Reasons: []i18n.Message{{Text: "late"}}}
 	if s := workloadSample(r, wanted); !s.Invalid || s.Note != "late" {
 		t.Errorf("an invalid run gives %+v", s)
 	}

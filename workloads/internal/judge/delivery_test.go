@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 )
@@ -300,7 +301,7 @@ func TestOtherAnomalies(t *testing.T) {
 		}, {
 			name: "the target rejects a rewind", workload: withRewind,
 			happens: func(w *world) {
-				w.Run.Events = []results.Event{{What: "rewind", Group: "billing", Failed: true, Result: "NO_PERMISSION"}}
+				w.Run.Events = []results.Event{{What: "rewind", Group: "billing", Failed: true, Result: i18n.Plain("NO_PERMISSION")}}
 			},
 			want: fail, says: lines{`refuted events.failed == 0: 1; event "rewind" on billing…NO_PERMISSION. Blame the target`},
 		}, {

@@ -85,7 +85,7 @@ func (c *Case) allowForOmitted(t workloads.Threshold, e evaluation) evaluation {
 	if worst, _ := s.Value(t.Metric); !math.IsInf(worst, 1) {
 		return e
 	}
-	return unknown(t, i18n.Coded("actual.omitted", "%s, but %s messages have no valid time", e.Message(), i18n.Count(s.Omitted)),
+	return unknown(t, i18n.Coded("actual.omitted", "%s, but %s messages have no valid time", e.Actual, i18n.Count(s.Omitted)),
 		i18n.Coded("advice.clocks", "synchronize the clocks of the machines that send and receive"))
 }
 
@@ -146,13 +146,13 @@ func (c *Case) evaluateCount(t workloads.Threshold) evaluation {
 	case t.Metric == results.KindLost && slices.ContainsFunc(l.GroupsWithUnknownTotal(), isOpaque):
 		return unknown(t, i18n.Coded("actual.opaqueFilter", "not known: only the broker can evaluate an SQL filter"), i18n.None)
 	case t.Metric == results.KindLost && !t.Holds(float64(n+l.Unaccounted(t.Group))):
-		return unknown(t, describeUnaccounted(e.Message(), l.Unaccounted(t.Group)), longerDrain)
+		return unknown(t, describeUnaccounted(e.Actual, l.Unaccounted(t.Group)), longerDrain)
 	case t.Metric == results.KindNotReplayed && !t.Holds(float64(n+notReached)):
 		return unknown(t,
-			i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended", e.Message(), notReached), longerDrain)
+			i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended", e.Actual, notReached), longerDrain)
 	case t.Metric == results.KindOffsetMismatch && l.OffsetsCompared < l.Received: // it is a sample by design
-		e.Threshold = e.WithActual(i18n.Coded("actual.ofDeliveries", "%s in %s of %s deliveries",
-			e.Message(), i18n.Count(l.OffsetsCompared), i18n.Count(l.Received)))
+		e.Actual = i18n.Coded("actual.ofDeliveries", "%s in %s of %s deliveries",
+			e.Actual, i18n.Count(l.OffsetsCompared), i18n.Count(l.Received))
 	}
 	return e
 }
@@ -290,12 +290,12 @@ func isMissingShare(t workloads.Threshold) bool { return t.Metric == "errorRate"
 
 // evaluated returns the result of a threshold whose metric has the value v. actual describes that value.
 func evaluated(t workloads.Threshold, v float64, actual i18n.Message) evaluation {
-	return evaluation{Threshold: results.Threshold{Expression: t.Text, Passed: t.Holds(v)}.WithActual(actual), value: v}
+	return evaluation{Threshold: results.Threshold{Expression: t.Text, Passed: t.Holds(v), Actual: actual}, value: v}
 }
 
 // unknown returns the result of a threshold that the run can neither prove nor refute. advice is the step that would.
 func unknown(t workloads.Threshold, actual, advice i18n.Message) evaluation {
-	return evaluation{Threshold: results.Threshold{Expression: t.Text, Open: true, Advice: advice}.WithActual(actual)}
+	return evaluation{Threshold: results.Threshold{Expression: t.Text, Open: true, Advice: advice, Actual: actual}}
 }
 
 // nothingToCheck returns the result of a threshold on something that the run did not have, or could not measure.

@@ -129,7 +129,7 @@ func (j *Judge) Abort(open func(threshold int) *Window) Abort {
 			Expression: "send.errorRate <= 50% per " + limit.String(),
 			Default:    true,
 			Aborted:    true,
-			Actual:     i18n.Percent(j.failing.errorRate()),
+			Actual:     i18n.Plain(i18n.Percent(j.failing.errorRate())),
 		}
 		return Abort{i18n.Coded("run.outage",
 			"the run was stopped after %s because most sends had failed for %s (limits.abortAfter)", i18n.Tenths(j.now), limit), &t}
@@ -152,7 +152,7 @@ func (j *Judge) Abort(open func(threshold int) *Window) Abort {
 			return Abort{
 				i18n.Coded("run.abortOnFail", "the run was stopped after %s because threshold %s failed (abortOnFail)",
 					i18n.Tenths(j.now), t.Text),
-				new(results.Threshold{Expression: t.Text, Aborted: true}.WithActual(actual)),
+				new(results.Threshold{Expression: t.Text, Aborted: true, Actual: actual}),
 			}
 		}
 	}

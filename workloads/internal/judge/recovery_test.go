@@ -252,7 +252,7 @@ func TestPlannedFaults(t *testing.T) {
 			happens: func(w *world) {
 				w.Run.Events = []results.Event{
 					{What: "freeze"},
-					{What: "kill", Target: brokerA, Failed: true, Result: "no such node"},
+					{What: "kill", Target: brokerA, Failed: true, Result: i18n.Plain("no such node")},
 				}
 			},
 			want: invalid, says: lines{`event "kill" on broker-a…failed: no such node`},
@@ -260,7 +260,7 @@ func TestPlannedFaults(t *testing.T) {
 			name: "a threshold stops the run before the fault", workload: "thresholds: [{threshold: send.max <= 5ms, abortOnFail: true}]",
 			happens: func(w *world) {
 				w.slowTarget(0, theEnd, 20*ms)
-				w.Run.Events = []results.Event{{What: "kill", AtMillis: 8000, Failed: true, Result: "the run ended before"}}
+				w.Run.Events = []results.Event{{What: "kill", AtMillis: 8000, Failed: true, Result: i18n.Plain("the run ended before")}}
 			},
 			want: fail, says: lines{"refuted send.max <= 5ms…Blame the target", "the run was stopped"},
 		},

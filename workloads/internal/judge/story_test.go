@@ -78,7 +78,7 @@ func describe(w *world) (findings, details lines) {
 			details = append(details, line)
 		}
 	}
-	findings = append(findings, w.Run.Verdict.Reasons...)
+	findings = append(findings, results.Texts(w.Run.Verdict.Reasons)...)
 
 	for _, t := range w.soFar {
 		details = append(details, fmt.Sprintf("so far %s %s: %s.", t.State(), t.Expression, t.Actual))

@@ -74,7 +74,7 @@ type review struct {
 func (m *Measurement) Conclude() {
 	r := &review{Case: &m.Case, Evidence: &m.Evidence, judge: m.Judge}
 	run := r.Run
-	run.Verdict = results.Verdict{Status: results.Valid, Reasons: []string{}}
+	run.Verdict = results.Verdict{Status: results.Valid}
 	run.Verdict.SendsOnly = len(r.Plan.Consumers) == 0 && (r.CannotRead || run.Ledger.Acked == 0)
 
 	r.errors = r.judge.accountErrors(r.judge.expectedFaults(run.Outages))
@@ -101,7 +101,7 @@ func (m *Measurement) Conclude() {
 // Unfinished gives its verdict to a run without a Measurement: one that could not begin, or whose coordinator was lost.
 // cause becomes the first reason.
 func Unfinished(run *results.Run, cause i18n.Message) {
-	reasons := run.Verdict.Messages()
+	reasons := run.Verdict.Reasons
 	run.Verdict = results.Verdict{Status: results.Incomplete, SendsOnly: run.Verdict.SendsOnly}
 	run.Verdict.AddReasons(cause)
 	run.Verdict.AddReasons(reasons...)
@@ -210,7 +210,7 @@ func (r *review) evaluate(index int, t workloads.Threshold) evaluation {
 	case t.Metric == results.KindLost && whole.Open && !whole.inapplicable:
 		whole.Advice = r.adviseOnLoss(t.Group)
 	case t.Metric == results.KindLost && whole.Passed && r.unreadSkips(t.Group) > 0:
-		return unknown(t, describeUnaccounted(whole.Message(), r.unreadSkips(t.Group)), r.adviseOnLoss(t.Group))
+		return unknown(t, describeUnaccounted(whole.Actual, r.unreadSkips(t.Group)), r.adviseOnLoss(t.Group))
 	case t.Metric == "generator.lateness.p99":
 		whole.generatorLag = whole.Miss()
 	case t.Window > 0 && r.canUseWindows(t):
@@ -367,7 +367,7 @@ func (r *review) failedFaults() (out []i18n.Message) {
 
 func describeFailure(ev *results.Event) i18n.Message {
 	return i18n.Coded("event.failed", "event \"%s\" on %s at %s failed: %s",
-		i18n.Term(ev.What), i18n.Term(ev.Group+ev.Target), i18n.Tenths(millis(ev.AtMillis)), ev.Message())
+		i18n.Term(ev.What), i18n.Term(ev.Group+ev.Target), i18n.Tenths(millis(ev.AtMillis)), ev.Result)
 }
 
 // sendsOf returns the sends of all producer groups in a phase. They are zero in a drain.

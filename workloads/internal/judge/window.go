@@ -59,7 +59,7 @@ func (w *windowResults) evaluate(s *Window) {
 // failureSoFar returns the value with which the target misses the threshold, or the zero message. open may be nil.
 func (w *windowResults) failureSoFar(open *Window) i18n.Message {
 	if w.targetMissed {
-		return w.result().Message()
+		return w.result().Actual
 	}
 
 	if open != nil {

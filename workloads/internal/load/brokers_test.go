@@ -63,7 +63,7 @@ func TestBrokers(t *testing.T) {
 			t.Errorf("%+v", th)
 		}
 	}
-	if got := whole.Thresholds[len(pass)+2].Actual; !strings.Contains(got, "broker-a, broker-b") {
+	if got := whole.Thresholds[len(pass)+2].Actual; !strings.Contains(got.Text, "broker-a, broker-b") {
 		t.Errorf("an unknown broker: %s", got)
 	}
 

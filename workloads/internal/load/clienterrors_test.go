@@ -69,7 +69,7 @@ func TestClientErrors(t *testing.T) {
 					t.Fatal(err)
 				}
 
-				reasons := strings.Join(run.Verdict.Reasons, "\n")
+				reasons := strings.Join(results.Texts(run.Verdict.Reasons), "\n")
 				for _, th := range run.UnknownThresholds() {
 					reasons += "\n" + th.Advice.Text
 				}
@@ -152,7 +152,7 @@ func TestRemainingLagIsNoClientError(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if reasons := strings.Join(run.Verdict.Reasons, "\n"); strings.Contains(reasons, string(driver.OpQueryLag)) {
+		if reasons := strings.Join(results.Texts(run.Verdict.Reasons), "\n"); strings.Contains(reasons, string(driver.OpQueryLag)) {
 			t.Errorf("the target responded to every request, but the verdict says: %s", reasons)
 		}
 	})

@@ -139,7 +139,7 @@ func TestClockSteps(t *testing.T) {
 	c := &judge.Measurement{Case: judge.Case{Plan: plan, Run: new(results.Run)}, Judge: judge.New(plan, 0)}
 	c.Generators = []judge.GeneratorHealth{{ClockStep: steps.Largest}}
 	c.Conclude()
-	if v := c.Run.Verdict; v.Status != results.Invalid || !strings.Contains(v.Reasons[0], "stepped by up to 3s") {
+	if v := c.Run.Verdict; v.Status != results.Invalid || !strings.Contains(v.Reasons[0].Text, "stepped by up to 3s") {
 		t.Errorf("verdict %+v", v)
 	}
 }

@@ -126,7 +126,7 @@ func TestRealCluster(t *testing.T) {
 				t.Errorf("received %d of %d by two groups", l.Received, l.Acked)
 			}
 
-			stepped := strings.Contains(strings.Join(r.Verdict.Reasons, "\n"), "the system clock was stepped")
+			stepped := strings.Contains(strings.Join(results.Texts(r.Verdict.Reasons), "\n"), "the system clock was stepped")
 			if r.Verdict.Status != results.Valid && !stepped { // a real step of the clock is not the cluster's fault
 				t.Errorf("verdict %+v", r.Verdict)
 			}
@@ -221,7 +221,7 @@ func TestBrokerRejectsSQL(t *testing.T) {
 			c := start(t, refbroker.Config{})
 			run, err := load.Run(t.Context(), configFor(t, name, []string{c.NameServer()}, plan))
 			if err == nil && run.Verdict.Status == results.Incomplete { // the client retried only after the load had begun
-				err = errors.New(run.Verdict.Reasons[0])
+				err = errors.New(run.Verdict.Reasons[0].Text)
 			}
 			if err == nil || !strings.Contains(err.Error(), "does not support consumer to filter message by SQL92") {
 				t.Errorf("got %v, want the broker's reason", err)

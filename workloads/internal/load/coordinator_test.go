@@ -158,7 +158,7 @@ thresholds: [first.send.rate >= 200/s per 1s, next.receive.p99 <= 100ms per 1s, 
 		}
 
 		for _, ev := range r.Events {
-			_, result, _ := strings.Cut(ev.Result, " ") // without the name: either of the first members may be the oldest
+			_, result, _ := strings.Cut(ev.Result.Text, " ") // without the name: either of the first members may be the oldest
 			o.Events = append(o.Events, fmt.Sprint(ev.AtMillis, ev.What, result))
 		}
 

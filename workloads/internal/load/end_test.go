@@ -178,7 +178,7 @@ func TestEndsEarly(t *testing.T) {
 				if took := time.Since(begin); took > 4*time.Second {
 					t.Errorf("took %s to end after 3 s", took)
 				}
-				if r.Verdict.Status != results.Incomplete || !strings.Contains(r.Verdict.Reasons[0], c.reason) {
+				if r.Verdict.Status != results.Incomplete || !strings.Contains(r.Verdict.Reasons[0].Text, c.reason) {
 					t.Errorf("verdict %+v, want incomplete, %q", r.Verdict, c.reason)
 				}
 
@@ -206,7 +206,7 @@ func TestSinkFailureEndsTheRun(t *testing.T) {
 
 	run(t, cfg, tg, func(r *results.Run) {
 		if r.Verdict.Status != results.Incomplete ||
-			!strings.Contains(r.Verdict.Reasons[0], "could not be written 2s into the run (no space left on device)") {
+			!strings.Contains(r.Verdict.Reasons[0].Text, "could not be written 2s into the run (no space left on device)") {
 			t.Errorf("verdict %+v", r.Verdict)
 		}
 		if n := operation(t, r, "rush", results.OpSend).Planned; n < 200 || n > 202 {
@@ -237,7 +237,7 @@ func TestEndBeforeAMemberIsBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.Verdict.Status != results.Valid || len(r.Events) != 1 ||
-			!strings.Contains(r.Events[0].Result, "the run ended before the new members had queues") {
+			!strings.Contains(r.Events[0].Result.Text, "the run ended before the new members had queues") {
 			t.Errorf("%+v, %+v", r.Verdict, r.Events)
 		}
 	})

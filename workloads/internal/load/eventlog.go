@@ -40,7 +40,7 @@ func (l *eventLog) runEvent(at time.Duration, ev results.Event, do func() (i18n.
 		text = i18n.MessageOf(err)
 	}
 
-	ev.SetResult(text)
+	ev.Result = text
 	l.add(ev)
 
 	switch {
@@ -90,7 +90,7 @@ func (l *eventLog) results() []results.Event {
 	for i := range l.events {
 		ev := &l.events[i]
 		if ev.Rewind != nil && !ev.Failed {
-			ev.SetResult(ev.Message().And(describeReplay(ev.Rewind)))
+			ev.Result = ev.Result.And(describeReplay(ev.Rewind))
 		}
 	}
 

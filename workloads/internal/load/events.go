@@ -110,7 +110,7 @@ func (s *scheduler) pauseGroup(at time.Duration, p *workloads.Pause) {
 	s.collector.record(func(a *accounting.Aggregator) { a.Pause(g.index, pause.Until) })
 
 	ev := results.Event{AtMillis: at.Milliseconds(), What: "pause", Group: p.Group, TookMillis: p.For.Milliseconds()}
-	ev.SetResult(i18n.Coded("event.paused", "consumed nothing for %s", p.For))
+	ev.Result = i18n.Coded("event.paused", "consumed nothing for %s", p.For)
 	s.events.add(ev)
 	s.events.announce(ev, i18n.Coded("live.paused", "consumes nothing for %s", p.For))
 }

@@ -25,7 +25,7 @@ func TestLeavingWithoutCommit(t *testing.T) {
 	plan.Phases[0].Events = []workloads.Event{{At: time.Second, Members: map[string]int{"billing": 1}}}
 
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
-		if len(r.Events) != 1 || !strings.HasPrefix(r.Events[0].Result, "1 members now, 3 before; billing-") ||
+		if len(r.Events) != 1 || !strings.HasPrefix(r.Events[0].Result.Text, "1 members now, 3 before; billing-") ||
 			r.Verdict.Status != results.Valid {
 			t.Errorf("events %+v, %+v", r.Events, r.Verdict)
 		}
@@ -44,8 +44,8 @@ func TestEventsDuringChurn(t *testing.T) {
 	plan.Phases[0].Events = []workloads.Event{{At: 3500 * ms, Members: map[string]int{"billing": 1}}}
 
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
-		if len(r.Events) != 2 || r.Events[1].TookMillis > 100 || r.Events[1].Result != "1 members now, 1 before" ||
-			!strings.Contains(r.Events[0].Result, "the group was resized") {
+		if len(r.Events) != 2 || r.Events[1].TookMillis > 100 || r.Events[1].Result.Text != "1 members now, 1 before" ||
+			!strings.Contains(r.Events[0].Result.Text, "the group was resized") {
 			t.Errorf("events %+v", r.Events)
 		}
 	})
@@ -79,7 +79,7 @@ func TestJoinWhileBrokerIsDown(t *testing.T) {
 		}
 
 		run(t, cfg, tg, func(r *results.Run) {
-			if len(r.Events) != 1 || r.Events[0].TookMillis/1000 != c.took || r.Events[0].Result != c.result ||
+			if len(r.Events) != 1 || r.Events[0].TookMillis/1000 != c.took || r.Events[0].Result.Text != c.result ||
 				r.Verdict.Status != results.Valid {
 				t.Errorf("events %+v, %+v", r.Events, r.Verdict)
 			}

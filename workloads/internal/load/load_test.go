@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -273,7 +274,7 @@ func TestLateCallsCount(t *testing.T) {
 		if p99 := *r.Generator.Lateness.P99; p99 < 4990 || p99 > 5100 {
 			t.Errorf("lateness p99 %d µs, want about 5000", p99)
 		}
-		if r.Verdict.Status != results.Invalid || !strings.Contains(r.Verdict.Reasons[0], "could not keep its schedule") {
+		if r.Verdict.Status != results.Invalid || !strings.Contains(r.Verdict.Reasons[0].Text, "could not keep its schedule") {
 			t.Errorf("verdict %+v", r.Verdict)
 		}
 	})
@@ -329,7 +330,7 @@ func TestMissedByGeneratorLag(t *testing.T) {
 				if r.Thresholds[0].Passed || r.Thresholds[1].Passed {
 					t.Errorf("thresholds %+v", r.Thresholds)
 				}
-				if blamed := strings.Contains(strings.Join(r.Verdict.Reasons, "\n"),
+				if blamed := strings.Contains(strings.Join(results.Texts(r.Verdict.Reasons), "\n"),
 					"only because the generator was late, by"); r.Verdict.Status != c.want || blamed != (c.want == results.Invalid) {
 					t.Errorf("verdict %+v", r.Verdict)
 				}
@@ -498,12 +499,12 @@ func TestThresholds(t *testing.T) {
 	} {
 		c.t.Text = fmt.Sprintf("%s.%s.%s %s %v", c.t.Phase, c.t.Op, c.t.Metric, c.t.Cmp, c.t.Value)
 		plan.Thresholds = append(plan.Thresholds, c.t)
-		want = append(want, results.Threshold{Expression: c.t.Text, Actual: c.actual, Passed: c.passed})
+		want = append(want, results.Threshold{Expression: c.t.Text, Actual: i18n.Plain(c.actual), Passed: c.passed})
 	}
 
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if d := cmp.Diff(want, r.Thresholds,
-			cmpopts.IgnoreFields(results.Threshold{}, "ActualCode", "Open", "Blame", "Advice")); d != "" {
+			cmpopts.IgnoreFields(results.Threshold{}, "Actual.Code", "Actual.Args", "Open", "Blame", "Advice")); d != "" {
 			t.Errorf("(-want +got):\n%s", d)
 		}
 	})
@@ -538,7 +539,7 @@ func TestLossesShowInErrorRate(t *testing.T) {
 	}
 
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
-		if got := r.Thresholds[0]; got.Passed || got.Actual != "1%" {
+		if got := r.Thresholds[0]; got.Passed || got.Actual.Text != "1%" {
 			t.Errorf("%+v, want 1%%", got)
 		}
 	})
@@ -586,7 +587,7 @@ func TestFewSamplesAreNoted(t *testing.T) {
 			t.Errorf("latency of 50 messages %+v", send.Latency)
 		}
 		if v := r.Verdict; v.Status != results.Valid || len(v.Reasons) != 1 ||
-			!strings.Contains(v.Reasons[0], "phase rush has only 50 acknowledged messages") {
+			!strings.Contains(v.Reasons[0].Text, "phase rush has only 50 acknowledged messages") {
 			t.Errorf("verdict %+v", v)
 		}
 	})

@@ -75,7 +75,7 @@ thresholds: [outage.max <= 2s, outage.consumers.count == 1]
 			}
 
 			for _, e := range r.Events {
-				got = append(got, e.What+": "+e.Result)
+				got = append(got, e.What+": "+e.Result.Text)
 			}
 
 			for _, missed := range r.MissedThresholds() {

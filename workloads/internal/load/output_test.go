@@ -84,7 +84,7 @@ func TestStalledDiskEndsTheRun(t *testing.T) {
 	cfg.Out = sink
 
 	run(t, cfg, tg, func(r *results.Run) {
-		if !strings.Contains(strings.Join(r.Verdict.Reasons, "\n"), "results are waiting for the disk") {
+		if !strings.Contains(strings.Join(results.Texts(r.Verdict.Reasons), "\n"), "results are waiting for the disk") {
 			t.Errorf("verdict %+v", r.Verdict)
 		}
 

@@ -111,7 +111,7 @@ func (w *routeWatcher) announceChange(at time.Duration, broker, last, master str
 	w.live.addObserved(live)
 	w.state.changes++
 	if w.state.changes <= maxRouteEvents {
-		ev.SetResult(live.Message)
+		ev.Result = live.Message
 		w.events.add(ev)
 	}
 }

@@ -52,7 +52,7 @@ func TestLeftoversAreReported(t *testing.T) {
 	cfg.Isolate = true
 
 	run(t, cfg, tg, func(r *results.Run) {
-		if told := strings.Join(r.Verdict.Reasons, "\n"); !strings.Contains(told, "rmqbench-billing-") ||
+		if told := strings.Join(results.Texts(r.Verdict.Reasons), "\n"); !strings.Contains(told, "rmqbench-billing-") ||
 			strings.Contains(told, "rmqbench-orders-") {
 			t.Errorf("told %q", told)
 		}

@@ -164,7 +164,7 @@ func TestWindowsFindTheStall(t *testing.T) {
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		for i, c := range cases {
 			got := r.Thresholds[i]
-			if got.Passed != c.passed || !strings.HasPrefix(got.Actual, c.actual) || !strings.HasSuffix(got.Actual, c.until) {
+			if got.Passed != c.passed || !strings.HasPrefix(got.Actual.Text, c.actual) || !strings.HasSuffix(got.Actual.Text, c.until) {
 				t.Errorf("%s in windows of %s: %+v, want %v %q … %q", c.threshold.Text, c.threshold.Window, got, c.passed, c.actual, c.until)
 			}
 		}
@@ -243,7 +243,7 @@ phases:
   warmup: {duration: 3s, arrivals: {rate: 300/s, process: constant}}
   load: {duration: 1s, arrivals: 10/s}`, c.processing), func(tg *target, _ *Config) { tg.service = c.service },
 				func(t *testing.T, r *results.Run) {
-					notes := strings.Join(r.Verdict.Reasons, "\n")
+					notes := strings.Join(results.Texts(r.Verdict.Reasons), "\n")
 					if r.Phases[1].Backlog != c.backlog || !regexp.MustCompile(c.note).MatchString(notes) ||
 						strings.Count(notes, "earlier messages") != min(1, len(c.note)) {
 						t.Errorf("a backlog of %d: %s", r.Phases[1].Backlog, notes)

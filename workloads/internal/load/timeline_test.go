@@ -10,7 +10,7 @@ import (
 )
 
 func hasReason(r *results.Run, part string) bool {
-	return strings.Contains(strings.Join(r.Verdict.Reasons, "\n"), part)
+	return strings.Contains(strings.Join(results.Texts(r.Verdict.Reasons), "\n"), part)
 }
 
 // Events, windows, deliveries, the timeline and the progress follow a phase whose end the target decides.

@@ -38,7 +38,7 @@ func TestEarlyNeedsKnownTiming(t *testing.T) {
 			cfg.Broker = map[string]string{"messageDelayLevel": c.table}
 
 			run(t, cfg, tg, func(r *results.Run) {
-				if got := r.Thresholds[0]; got.Actual != c.want || got.Passed || r.Ledger.Early != c.early ||
+				if got := r.Thresholds[0]; got.Actual.Text != c.want || got.Passed || r.Ledger.Early != c.early ||
 					r.Verdict.Status != results.Valid {
 					t.Errorf("%d early, %+v, %+v", r.Ledger.Early, got, r.Verdict)
 				}

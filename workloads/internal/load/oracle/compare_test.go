@@ -11,7 +11,7 @@ import (
 // listKeys names the fields that identify an element of each list in run.json. Other lists go by index.
 var listKeys = map[string][]string{
 	"phases": {"name"}, "operations": {"name", "group"}, "brokers": {"name", "broker"}, "priorities": {"priority"},
-	"groups": {"name"}, "thresholds": {"expression"}, "refusals": {"code"}, "events": {"what", "group", "target", "atMillis"},
+	"groups": {"name"}, "thresholds": {"expression"}, "rejections": {"code"}, "events": {"what", "group", "target", "atMillis"},
 	"generators": {"index"}, "replication": {"broker"}, "steps": {"name"},
 	"outages": {"clients", "broker", "atMillis"},
 }

@@ -31,9 +31,8 @@ var exemptions = func() map[string]string {
 	add(ofProcess, "generator.", processUsage)
 	add(ofProcess, "generators.usage.", processUsage)
 	add("the runner derives it from the record, and test/diagnosis checks it", "", "diagnosis")
-	add("it is prose", "", "verdict.reasons verdict.reasonCodes thresholds.actualCode thresholds.advice events.result "+
-		"events.resultCode faults.notes faults.noteCodes "+
-		"refusals.kind refusals.meaning refusals.setting refusals.help refusals.explanation")
+	add("it is prose", "", "verdict.reasons thresholds.actual.code thresholds.actual.args thresholds.advice events.result "+
+		"faults.notes rejections.kind rejections.meaning rejections.setting rejections.help rejections.explanation")
 	return all
 }()
 

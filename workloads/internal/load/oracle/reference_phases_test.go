@@ -277,7 +277,7 @@ func (r *reference) checkRejections() {
 		slices.SortFunc(all, func(a, b *message) int { return int(a.done - b.done) })
 
 		if len(all) > 0 {
-			n := r.run.element("refusals", code)
+			n := r.run.element("rejections", code)
 			n.equal("name", all[0].outcome)
 			n.equal("remark", "remark "+strconv.Itoa(code))
 			n.equal("count", len(all))

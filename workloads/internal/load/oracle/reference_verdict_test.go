@@ -152,19 +152,19 @@ func (n node) expectResult(t threshold, v float64, open bool) {
 	isProven := t.holds(v) && !open && n.isValid
 	isRefuted := !n.flag("passed") && !n.flag("open")
 	n.require("passed", n.flag("passed") == isProven || tooClose,
-		fmt.Sprint("the opposite: the value is ", v, ", not ", n.text("actual")))
+		fmt.Sprint("the opposite: the value is ", v, ", not ", n.child("actual").text("text")))
 	n.require("open", isRefuted == (!t.holds(v) && !open) || (!isRefuted && !n.isValid) || tooClose,
 		fmt.Sprint("the opposite: the value is ", v))
 
-	parts := leadingNumber.FindStringSubmatch(n.text("actual"))
+	parts := leadingNumber.FindStringSubmatch(n.child("actual").text("text"))
 	if parts == nil {
-		n.require("actual", open || math.IsNaN(v) || math.IsInf(v, 1), v)
+		n.child("actual").require("text", open || math.IsNaN(v) || math.IsInf(v, 1), v)
 		return
 	}
 	shown, _ := strconv.ParseFloat(strings.ReplaceAll(parts[1], ",", "")+parts[2], 64)
 	unit := map[string]float64{"": 1, " ms": 1e3, " s": 1e6}[parts[3]]
 	lastDigit := math.Pow10(-max(0, len(parts[2])-1))
-	n.require("actual", math.Abs(shown*unit-v) <= 0.56*lastDigit*unit+slack && !math.IsInf(v, 1), v)
+	n.child("actual").require("text", math.Abs(shown*unit-v) <= 0.56*lastDigit*unit+slack && !math.IsInf(v, 1), v)
 }
 
 // scope returns the time that a threshold covers.
@@ -326,7 +326,7 @@ func (r *reference) checkDefaultErrorRate() {
 	failed := count(covered, (*sample).isFailure)
 	high := 100 * float64(failed) / float64(len(covered))
 	low := 100 * float64(failed-excusable) / float64(max(1, len(covered)-excusable))
-	shown, _ := strconv.ParseFloat(leadingNumber.FindString(n.text("actual")), 64)
+	shown, _ := strconv.ParseFloat(leadingNumber.FindString(n.child("actual").text("text")), 64)
 	if shown == t.limit && low <= t.limit && t.limit < high && !n.flag("passed") { // the digits do not show that it is just above
 		shown = high
 	}

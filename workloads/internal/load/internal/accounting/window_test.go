@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -82,10 +83,10 @@ func TestWindowBounds(t *testing.T) {
 	sample(1, 1, 1, 20*time.Millisecond)
 	w.end(17*time.Second, false)
 	w.end(18*time.Second, true)
-	if got := w.result(0).Actual; got != "20.0 ms in the 4s until 17s" {
+	if got := w.result(0).Actual; got.Text != "20.0 ms in the 4s until 17s" {
 		t.Errorf("longest is %s", got)
 	}
-	if got := w.result(1).Actual; got != "5 in the 4s until 13s" {
+	if got := w.result(1).Actual; got.Text != "5 in the 4s until 13s" {
 		t.Errorf("fewest are %s", got)
 	}
 }
@@ -106,7 +107,7 @@ func TestWindowsEndWithTheirPhase(t *testing.T) {
 		w.end(until.seconds*time.Second, until.seconds == 25)
 	}
 
-	if got, want := w.result(0), (results.Threshold{Actual: "0.10% in the 5s until 15s", Passed: true}); got.Actual != want.Actual ||
+	if got, want := w.result(0), (results.Threshold{Actual: i18n.Plain("0.10% in the 5s until 15s"), Passed: true}); got.Actual.Text != want.Actual.Text ||
 		got.Passed != want.Passed {
 		t.Errorf("%+v, want %+v", got, want)
 	}
@@ -121,12 +122,12 @@ func TestWindowsWithoutSuccesses(t *testing.T) {
 		acked, rejected int // in the second window
 		want            results.Threshold
 	}{
-		{0, 100, results.Threshold{Actual: "n/a: 100% of the messages had errors in the 4s until 13s"}},
-		{9, 91, results.Threshold{Actual: "n/a: 91.0% of the messages had errors in the 4s until 13s"}},
-		{9, 1, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}}, // which p90 leaves out of account
-		{0, 9, results.Threshold{Actual: "1 ms in the 4s until 9s; windows with slower messages, but too few samples: 1"}},
-		{9, 0, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}},
-		{0, 0, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}},
+		{0, 100, results.Threshold{Actual: i18n.Plain("n/a: 100% of the messages had errors in the 4s until 13s")}},
+		{9, 91, results.Threshold{Actual: i18n.Plain("n/a: 91.0% of the messages had errors in the 4s until 13s")}},
+		{9, 1, results.Threshold{Actual: i18n.Plain("1 ms in the 4s until 9s"), Passed: true}}, // which p90 leaves out of account
+		{0, 9, results.Threshold{Actual: i18n.Plain("1 ms in the 4s until 9s; windows with slower messages, but too few samples: 1")}},
+		{9, 0, results.Threshold{Actual: i18n.Plain("1 ms in the 4s until 9s"), Passed: true}},
+		{0, 0, results.Threshold{Actual: i18n.Plain("1 ms in the 4s until 9s"), Passed: true}},
 	} {
 		w := twoGroups(true, windowed("", "p90", "<=", 2000, "us", 4*time.Second))
 
@@ -149,7 +150,7 @@ func TestWindowsWithoutSuccesses(t *testing.T) {
 			w.end(time.Duration(9+4*i)*time.Second, false)
 		}
 
-		if got := w.result(0); got.Actual != c.want.Actual || got.Passed != c.want.Passed {
+		if got := w.result(0); got.Actual.Text != c.want.Actual.Text || got.Passed != c.want.Passed {
 			t.Errorf("%d acknowledged, %d rejected: %+v, want %+v", c.acked, c.rejected, got, c.want)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -302,13 +303,13 @@ func TestThresholdsOfFaults(t *testing.T) {
 	} {
 		plan.Thresholds = append(plan.Thresholds,
 			workloads.Threshold{Text: c.fault, Fault: c.fault, Metric: c.gap, Cmp: "<=", Value: c.limit, Unit: "us"})
-		want = append(want, results.Threshold{Expression: c.fault, Actual: c.actual, Passed: c.passed, Open: c.fault == "freeze"})
+		want = append(want, results.Threshold{Expression: c.fault, Actual: i18n.Plain(c.actual), Passed: c.passed, Open: c.fault == "freeze"})
 	}
 
 	c := judge.Case{Plan: plan, Run: run}
 	for i, threshold := range plan.Thresholds {
 		if diff := cmp.Diff(want[i], c.Threshold(threshold),
-			cmpopts.IgnoreFields(results.Threshold{}, "ActualCode", "Advice")); diff != "" {
+			cmpopts.IgnoreFields(results.Threshold{}, "Actual.Code", "Actual.Args", "Advice")); diff != "" {
 			t.Errorf("(-want +got):\n%s", diff)
 		}
 	}

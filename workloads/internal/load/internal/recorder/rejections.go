@@ -56,8 +56,8 @@ func ListRejections(counts []ErrorCount, p driver.Explainer, start time.Time) []
 			Kind:        c.Kind,
 			Remark:      c.FirstText,
 			Count:       c.Rejected,
-			First:       c.First.Sub(start).Milliseconds(),
-			Last:        c.Last.Sub(start).Milliseconds(),
+			FirstMillis: c.First.Sub(start).Milliseconds(),
+			LastMillis:  c.Last.Sub(start).Milliseconds(),
 			Meaning:     e.Meaning,
 			Setting:     e.Setting,
 			Help:        e.Help,
@@ -66,7 +66,7 @@ func ListRejections(counts []ErrorCount, p driver.Explainer, start time.Time) []
 	}
 
 	slices.SortFunc(out, func(a, b results.Rejection) int {
-		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.First, b.First),
+		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.FirstMillis, b.FirstMillis),
 			cmp.Compare(a.Code, b.Code), cmp.Compare(a.Kind, b.Kind))
 	})
 	return out

@@ -67,8 +67,8 @@ func TestRejections(t *testing.T) {
 	}
 
 	if diff := cmp.Diff([]results.Rejection{
-		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Remark: busy(201), Count: 5, First: 2000, Last: 3000},
-		{Code: 17, Name: "TOPIC_NOT_EXIST", Remark: "topic[a] not exist", Count: 3, First: 5000, Last: 9000},
+		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Remark: busy(201), Count: 5, FirstMillis: 2000, LastMillis: 3000},
+		{Code: 17, Name: "TOPIC_NOT_EXIST", Remark: "topic[a] not exist", Count: 3, FirstMillis: 5000, LastMillis: 9000},
 	}, got); diff != "" {
 		t.Error(diff)
 	}
