@@ -34,7 +34,7 @@ func parse(name string, text []byte) (*Profile, error) {
 	if slices.Contains(keys, "driverClass") {
 		(&ombDecoder{decoder: d, root: d.ParseLenient(name, text)}).decode()
 	} else if root := d.ParseFile(name, text); root != nil {
-		d.decodeProfile(root)
+		d.decodeSection(root, "")
 		if d.ErrorCount() == 0 {
 			d.checkProfile(root)
 		}
@@ -52,68 +52,85 @@ type decoder struct {
 	dir     string // of the profile's file
 }
 
-type (
-	yamlNode = strictyaml.Node
-	// fields has a decoding function for each key of a mapping.
-	fields map[string]func(*yamlNode)
-)
+type yamlNode = strictyaml.Node
 
-func (d *decoder) decodeProfile(root *yamlNode) {
-	p := d.profile
-	if n := root.Get("system"); n != nil { // first, because it selects the adapter that checks the settings
-		if system := System(d.choice(n, systemNames()...)); systems[system].newAdapter != nil {
-			p.System = system
+// decodeSection decodes the mapping whose keys begin with prefix: the whole file, or a section such as "java.".
+func (d *decoder) decodeSection(n *yamlNode, prefix string) {
+	d.checkKeys(n, keyNamesBelow(prefix))
+
+	decoded := map[string]bool{}
+	for _, k := range keys {
+		rest, isBelow := strings.CutPrefix(k.path, prefix)
+		name, _, isSection := strings.Cut(rest, ".")
+		value := n.Get(name)
+		if !isBelow || value == nil || decoded[name] {
+			continue
+		}
+
+		decoded[name] = true
+		if isSection {
+			d.decodeSection(value, prefix+name+".")
+		} else {
+			d.decodeKey(k, value)
 		}
 	}
+}
 
-	if n := root.Get("kind"); n != nil {
-		p.Kind = Kind(d.choice(n, append(d.startedKinds(), string(External))...))
+func (d *decoder) decodeKey(k key, n *yamlNode) {
+	if k.decode != nil {
+		k.decode(d, n)
+		return
 	}
 
-	d.mapping(root, fields{
-		"system":      func(*yamlNode) {},
-		"kind":        func(*yamlNode) {},
-		"name":        func(n *yamlNode) { p.Name = d.name(n) },
-		"description": func(n *yamlNode) { p.Description = d.text(n) },
-		"maxProcs":    func(n *yamlNode) { p.MaxProcs = d.count(n) },
-		"settings":    func(n *yamlNode) { p.Settings = d.settings(n, true) },
-		"proxy":       func(n *yamlNode) { p.ProxySettings = d.settings(n, false) },
-		"java": func(n *yamlNode) {
-			d.mapping(n, fields{
-				"version": func(n *yamlNode) { p.Java.Version = d.checked(n, new(target.JavaSettings).SetVersion) },
-				"heap":    func(n *yamlNode) { d.checked(n, p.Java.SetHeap) },
-				"warmUp":  func(n *yamlNode) { p.Java.Cold = d.choice(n, "true", "false") == "false" },
-				"options": d.each(func(n *yamlNode) { p.Java.Options = append(p.Java.Options, d.text(n)) }),
-			})
-		},
-		"nodes":     d.each(func(n *yamlNode) { p.Nodes = append(p.Nodes, d.decodeNode(n)...) }),
-		"namesrv":   d.each(func(n *yamlNode) { p.NameServers = append(p.NameServers, d.checked(n, CheckAddress)) }),
-		"endpoint":  d.each(func(n *yamlNode) { p.Endpoints = append(p.Endpoints, d.checked(n, CheckAddress)) }),
-		"cluster":   func(n *yamlNode) { p.Cluster = d.text(n) },
-		"maxDisk":   func(n *yamlNode) { d.checked(n, p.SetMaxDisk) },
-		"accessKey": func(n *yamlNode) { p.Access.AccessKey = d.text(n) },
-		"secretKey": func(n *yamlNode) { p.Access.SecretKey = d.text(n) },
-		"tls":       func(n *yamlNode) { p.Access.TLS = d.choice(n, "true", "false") == "true" },
-		"tlsCA":     func(n *yamlNode) { p.Access.CA = d.path(n) },
-		"tlsCert":   func(n *yamlNode) { p.Access.Cert = d.path(n) },
-		"tlsKey":    func(n *yamlNode) { p.Access.Key = d.path(n) },
-		"acl":       func(n *yamlNode) { p.ACL = d.path(n) },
-		"namespace": func(n *yamlNode) { d.checked(n, p.SetNamespace) },
-		"provision": func(n *yamlNode) { p.Provision = new(d.choice(n, "true", "false") == "true") },
+	var value string
+	switch k.form {
+	case textForm:
+		value = d.readText(n)
+	case boolForm:
+		value = strconv.FormatBool(d.readBool(n))
+	case pathForm:
+		value = d.readPath(n)
+	}
 
-		"client": func(n *yamlNode) {
-			for _, e := range d.entries(n) {
-				p.SetClientOption(e.Key, d.text(e.Value))
-			}
-		},
-		"pods": func(n *yamlNode) {
-			d.mapping(n, fields{
-				"selector":  func(n *yamlNode) { d.checked(n, p.SetPodSelector) },
-				"namespace": func(n *yamlNode) { p.Pods.Namespace = d.text(n) },
-			})
-		},
-		"allowSharedGroups": func(n *yamlNode) { d.checked(n, p.SetSharedGroups) },
-	})
+	if err := k.set(d.profile, value); err != nil {
+		d.failf(n, "%v", err)
+	}
+}
+
+func (d *decoder) decodeSystem(n *yamlNode) {
+	if system := System(d.readChoice(n, systemNames()...)); systems[system].newAdapter != nil {
+		d.profile.System = system
+	}
+}
+
+func (d *decoder) decodeKind(n *yamlNode) {
+	d.profile.Kind = Kind(d.readChoice(n, append(d.startedKinds(), string(External))...))
+}
+
+func (d *decoder) decodeClientOptions(n *yamlNode) {
+	for _, e := range d.readEntries(n) {
+		d.profile.SetClientOption(e.Key, d.readText(e.Value))
+	}
+}
+
+func (d *decoder) decodeJavaOptions(n *yamlNode) {
+	for _, item := range d.readItems(n) {
+		d.profile.Java.Options = append(d.profile.Java.Options, d.readText(item))
+	}
+}
+
+func (d *decoder) decodeNodes(n *yamlNode) {
+	for _, item := range d.readItems(n) {
+		d.profile.Nodes = append(d.profile.Nodes, d.decodeNode(item)...)
+	}
+}
+
+func (d *decoder) decodeReplicas(n *yamlNode) {
+	if !d.profile.StartsNodes() {
+		d.failf(n, "%s applies only to %s, not to profile %s", "replicas", startedTarget.name, d.profile.Name)
+		return
+	}
+	d.readChecked(n, d.profile.setReplicaCount)
 }
 
 // startedKinds returns the kinds that a node of the profile's system can have.
@@ -128,17 +145,17 @@ func (d *decoder) startedKinds() (names []string) {
 func (d *decoder) decodeNode(n *yamlNode) []NodeSpec {
 	spec := NodeSpec{}
 	replicas := 0
-	known := fields{
-		"name":     func(n *yamlNode) { spec.Name = d.name(n) },
-		"role":     func(n *yamlNode) { spec.Role = d.choice(n, RoleNameServer, RoleBroker, RoleController, RoleProxy) },
-		"kind":     func(n *yamlNode) { spec.Kind = Kind(d.choice(n, d.startedKinds()...)) },
-		"heap":     func(n *yamlNode) { spec.Heap = d.checked(n, new(target.JavaSettings).SetHeap) },
-		"settings": func(n *yamlNode) { spec.Settings = d.settings(n, false) },
-		"proxy":    func(n *yamlNode) { spec.WithProxy = d.choice(n, "true", "false") == "true" },
-		"conf":     func(n *yamlNode) { spec.Conf = d.path(n) },
-		"address":  func(n *yamlNode) { spec.Address = d.checked(n, CheckAddress) },
+	fields := map[string]func(*yamlNode){
+		"name":     func(n *yamlNode) { spec.Name = d.readName(n) },
+		"role":     func(n *yamlNode) { spec.Role = d.readChoice(n, RoleNameServer, RoleBroker, RoleController, RoleProxy) },
+		"kind":     func(n *yamlNode) { spec.Kind = Kind(d.readChoice(n, d.startedKinds()...)) },
+		"heap":     func(n *yamlNode) { spec.Heap = d.readChecked(n, new(target.JavaSettings).SetHeap) },
+		"settings": func(n *yamlNode) { spec.Settings = d.readSettings(n, false) },
+		"proxy":    func(n *yamlNode) { spec.WithProxy = d.readBool(n) },
+		"conf":     func(n *yamlNode) { spec.Conf = d.readPath(n) },
+		"address":  func(n *yamlNode) { spec.Address = d.readChecked(n, CheckAddress) },
 		"replicas": func(n *yamlNode) {
-			replicas = d.count(n)
+			replicas = d.readCount(n)
 			if replicas < 1 || replicas > maxReplicas {
 				d.failf(n, "want 1 to %d replicas", maxReplicas)
 				replicas = 1
@@ -147,15 +164,21 @@ func (d *decoder) decodeNode(n *yamlNode) []NodeSpec {
 	}
 
 	for _, a := range []faults.Action{faults.Kill, faults.Stop, faults.Freeze, faults.Start, faults.Thaw} {
-		known[string(a)] = func(n *yamlNode) {
+		fields[string(a)] = func(n *yamlNode) {
 			if spec.Commands == nil {
 				spec.Commands = map[faults.Action]string{}
 			}
-			spec.Commands[a] = d.text(n)
+			spec.Commands[a] = d.readText(n)
 		}
 	}
 
-	d.mapping(n, known)
+	d.checkKeys(n, slices.Sorted(maps.Keys(fields)))
+	for _, e := range n.Entries {
+		if decode := fields[e.Key]; decode != nil {
+			decode(e.Value)
+		}
+	}
+
 	if spec.Name == "" || spec.Role == "" {
 		d.failf(n, "a node needs a name and a role")
 	}
@@ -172,12 +195,6 @@ func (d *decoder) decodeNode(n *yamlNode) []NodeSpec {
 // checkProfile reports the errors that involve more than one value.
 func (d *decoder) checkProfile(root *yamlNode) {
 	p := d.profile
-	failIf := func(wrong bool, format string, args ...any) {
-		if wrong {
-			d.failf(root, format, args...)
-		}
-	}
-
 	if p.Name == "" || p.Kind == "" {
 		d.failf(root, "a profile needs a name and a kind (go, java or external)")
 		return
@@ -187,62 +204,91 @@ func (d *decoder) checkProfile(root *yamlNode) {
 		return
 	}
 
+	c := profileChecker{decoder: d, root: root}
 	names := map[string]bool{}
+	for _, n := range p.Nodes {
+		c.failIf(names[n.Name], "two nodes are called %s", n.Name)
+		names[n.Name] = true
+	}
+
+	if p.StartsNodes() {
+		c.checkStarted(p)
+	} else {
+		c.checkExternal(p)
+	}
+}
+
+// profileChecker reports errors that belong to no single value, at the beginning of the file.
+type profileChecker struct {
+	decoder *decoder
+	root    *yamlNode
+}
+
+func (c profileChecker) failIf(isWrong bool, format string, args ...any) {
+	if isWrong {
+		c.decoder.failf(c.root, format, args...)
+	}
+}
+
+func (c profileChecker) checkExternal(p *Profile) {
 	nodeAt := map[string]string{}
 	for _, n := range p.Nodes {
-		failIf(names[n.Name], "two nodes are called %s", n.Name)
-		names[n.Name] = true
-
-		if p.StartsNodes() {
-			failIf(n.Address != "" || len(n.Commands) > 0, "node %s: an address and commands apply only to kind external", n.Name)
-			failIf(n.Heap != "" && p.spec().KindOf(&n) != Java, "node %s: heap applies only to kind java", n.Name)
-			continue
-		}
-
-		failIf(n.Address == "", "node %s: an external profile starts no nodes: "+
+		c.failIf(n.Address == "", "node %s: an external profile starts no nodes: "+
 			"give the address of a running one, or set kind to go or java", n.Name)
 
 		// A fault could be injected into the wrong one of two nodes with the same address.
-		failIf(n.Address != "" && nodeAt[n.Address] != "", "nodes %s and %s have the same address, %s", nodeAt[n.Address],
-			n.Name, n.Address)
+		other := nodeAt[n.Address]
+		c.failIf(n.Address != "" && other != "", "nodes %s and %s have the same address, %s", other, n.Name, n.Address)
 		nodeAt[n.Address] = n.Name
-		failIf(n.Heap != "" || n.Kind != "" || n.Entry != "" || len(n.Settings) > 0 || n.WithProxy || n.Conf != "",
-			"node %s: in an external profile a node has only a name, a role, an address and commands", n.Name)
 
-		for _, a := range []faults.Action{faults.Kill, faults.Stop, faults.Freeze} {
-			undo := undoCommand(a)
-			failIf(n.Commands[a] != "" && n.Commands[undo] == "", "node %s: %s needs a command %s, which undoes it", n.Name, a, undo)
+		saysHowToStart := n.Heap != "" || n.Kind != "" || n.Entry != "" || len(n.Settings) > 0 || n.WithProxy || n.Conf != ""
+		c.failIf(saysHowToStart, "node %s: in an external profile a node has only a name, a role, an address and commands", n.Name)
+
+		for _, action := range []faults.Action{faults.Kill, faults.Stop, faults.Freeze} {
+			undo := undoCommand(action)
+			lacksUndo := n.Commands[action] != "" && n.Commands[undo] == ""
+			c.failIf(lacksUndo, "node %s: %s needs a command %s, which undoes it", n.Name, action, undo)
 		}
 	}
 
-	hasJava := p.Java.Version != "" || p.Java.Heap != "" || len(p.Java.Options) > 0 || p.Java.Cold
-	if !p.StartsNodes() {
-		failIf(len(p.Settings)+len(p.ProxySettings) > 0 || p.MaxProcs != 0 || hasJava,
-			"settings, proxy, maxProcs and java have no effect on an external cluster")
-		failIf(p.HasPods() && len(p.Nodes) > 0, "a profile has either pods or nodes with commands: remove one of them")
-		failIf(p.ACL != "", "acl has no effect on an external cluster")
-		return
+	c.failIf(len(p.Settings)+len(p.ProxySettings) > 0 || p.MaxProcs != 0 || p.hasJavaKeys(),
+		"settings, proxy, maxProcs and java have no effect on an external cluster")
+	c.failIf(p.HasPods() && len(p.Nodes) > 0, "a profile has either pods or nodes with commands: remove one of them")
+	c.failIf(p.ACL != "", "acl has no effect on an external cluster")
+}
+
+func (c profileChecker) checkStarted(p *Profile) {
+	for _, n := range p.Nodes {
+		c.failIf(n.Address != "" || len(n.Commands) > 0, "node %s: an address and commands apply only to kind external", n.Name)
+		c.failIf(n.Heap != "" && p.spec().KindOf(&n) != Java, "node %s: heap applies only to kind java", n.Name)
 	}
 
-	failIf(len(p.NameServers) > 0, "namesrv: applies only to kind external; here the name server is one of the nodes")
-	failIf(len(p.Endpoints) > 0, "endpoint: applies only to kind external; here a proxy is one of the nodes")
-	failIf(p.Cluster != "", "cluster: applies only to kind external; here all nodes form one cluster")
-	failIf(p.ClientOnly() || len(p.SharedGroups) > 0,
+	c.failIf(len(p.NameServers) > 0, "namesrv: applies only to kind external; here the name server is one of the nodes")
+	c.failIf(len(p.Endpoints) > 0, "endpoint: applies only to kind external; here a proxy is one of the nodes")
+	c.failIf(p.Cluster != "", "cluster: applies only to kind external; here all nodes form one cluster")
+	c.failIf(p.ClientOnly() || len(p.SharedGroups) > 0,
 		"provision and allowSharedGroups: apply only to kind external; a new cluster has no topics")
-	failIf(p.Pods != target.Pods{}, "pods: applies only to kind external; here the nodes are local processes")
-	failIf(p.MaxDisk != 0, "maxDisk: applies only to kind external; here the nodes use the local disk")
+	c.failIf(p.Pods != target.Pods{}, "pods: applies only to kind external; here the nodes are local processes")
+	c.failIf(p.MaxDisk != 0, "maxDisk: applies only to kind external; here the nodes use the local disk")
+
 	runsJava := p.spec().Runs(Java)
-	failIf(runsJava && (p.Java.Version == "" || p.Java.Heap == ""),
+	c.failIf(runsJava && (p.Java.Version == "" || p.Java.Heap == ""),
 		"a profile with Java nodes needs java.version and java.heap (for example 5.3.3 and 2g)")
-	failIf(!runsJava && hasJava, "java: applies only to kind java, and no node is of that kind")
+	c.failIf(!runsJava && p.hasJavaKeys(), "java: applies only to kind java, and no node is of that kind")
+
+	// The user's own files contribute settings, such as brokerName, on which the topology depends.
 	errs := p.adapter(Options{}).ReadFiles()
 	if len(errs) == 0 {
 		errs = p.adapter(Options{}).CheckTopology()
 	}
 
 	for _, err := range errs {
-		d.failf(root, "%v", err)
+		c.decoder.failf(c.root, "%v", err)
 	}
+}
+
+func (p *Profile) hasJavaKeys() bool {
+	return p.Java.Version != "" || p.Java.Heap != "" || len(p.Java.Options) > 0 || p.Java.Cold
 }
 
 // failf reports an error at a node or, for a mapping, at its first key.
@@ -254,53 +300,56 @@ func (d *decoder) failf(n *yamlNode, format string, args ...any) {
 	d.Report(at, "", i18n.Sprintf(format, args...), i18n.None)
 }
 
-func (d *decoder) entries(n *yamlNode) []strictyaml.Entry {
+func (d *decoder) readEntries(n *yamlNode) []strictyaml.Entry {
 	if n.Kind != strictyaml.Mapping && n.Kind != strictyaml.Null {
 		d.failf(n, "want keys and values here")
 	}
 	return n.Entries
 }
 
-func (d *decoder) mapping(n *yamlNode, known fields) {
-	for _, e := range d.entries(n) {
-		if decode := known[e.Key]; decode != nil {
-			decode(e.Value)
-		} else {
-			d.Report(e.At, "", i18n.Sprintf("unknown key %q%s", e.Key, didYouMean(e.Key, slices.Sorted(maps.Keys(known)))), i18n.None)
+// checkKeys reports the keys of a mapping that are not among the known ones.
+func (d *decoder) checkKeys(n *yamlNode, known []string) {
+	for _, e := range d.readEntries(n) {
+		if !slices.Contains(known, e.Key) {
+			d.Report(e.At, "", i18n.Sprintf("unknown key %q%s", e.Key, didYouMean(e.Key, known)), i18n.None)
 		}
 	}
 }
 
-// each returns a function that decodes every item of a list.
-func (d *decoder) each(decode func(*yamlNode)) func(*yamlNode) {
-	return func(n *yamlNode) {
-		if n.Kind != strictyaml.List {
-			d.failf(n, "want a list here")
-		}
-		for _, item := range n.Items {
-			decode(item)
-		}
+func (d *decoder) readItems(n *yamlNode) []*yamlNode {
+	if n.Kind != strictyaml.List {
+		d.failf(n, "want a list here")
 	}
+	return n.Items
 }
 
-func (d *decoder) text(n *yamlNode) string {
+func (d *decoder) readAddresses(n *yamlNode) (all []string) {
+	for _, item := range d.readItems(n) {
+		all = append(all, d.readChecked(item, CheckAddress))
+	}
+	return all
+}
+
+func (d *decoder) readBool(n *yamlNode) bool { return d.readChoice(n, "true", "false") == "true" }
+
+func (d *decoder) readText(n *yamlNode) string {
 	if n.Kind != strictyaml.Scalar {
 		d.failf(n, "want a single value here; a value with : or - in it needs quotes")
 	}
 	return n.Text
 }
 
-// path returns the path of a file that is given relative to the profile.
-func (d *decoder) path(n *yamlNode) string {
-	if path := d.text(n); path == "" || filepath.IsAbs(path) {
+// readPath returns the path of a file that is given relative to the profile.
+func (d *decoder) readPath(n *yamlNode) string {
+	if path := d.readText(n); path == "" || filepath.IsAbs(path) {
 		return path
 	}
 	return filepath.Join(d.dir, n.Text)
 }
 
-// checked returns a scalar, and reports the error that check returns for it.
-func (d *decoder) checked(n *yamlNode, check func(string) error) string {
-	if err := check(d.text(n)); err != nil {
+// readChecked returns a scalar, and reports the error that check returns for it.
+func (d *decoder) readChecked(n *yamlNode, check func(string) error) string {
+	if err := check(d.readText(n)); err != nil {
 		d.failf(n, "%v", err)
 	}
 	return n.Text
@@ -308,35 +357,35 @@ func (d *decoder) checked(n *yamlNode, check func(string) error) string {
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]*$`)
 
-func (d *decoder) name(n *yamlNode) string {
-	if !namePattern.MatchString(d.text(n)) {
+func (d *decoder) readName(n *yamlNode) string {
+	if !namePattern.MatchString(d.readText(n)) {
 		d.failf(n, "%q is not a name: use letters, digits, - and _", secret.ConcealText(n.Text))
 	}
 	return n.Text
 }
 
-func (d *decoder) choice(n *yamlNode, allowed ...string) string {
-	if !slices.Contains(allowed, d.text(n)) {
+func (d *decoder) readChoice(n *yamlNode, allowed ...string) string {
+	if !slices.Contains(allowed, d.readText(n)) {
 		d.failf(n, "%q is not one of %s%s", secret.ConcealText(n.Text), strings.Join(allowed, ", "), didYouMean(n.Text, allowed))
 	}
 	return n.Text
 }
 
-func (d *decoder) count(n *yamlNode) int {
-	v, err := strconv.Atoi(d.text(n))
+func (d *decoder) readCount(n *yamlNode) int {
+	v, err := strconv.Atoi(d.readText(n))
 	if err != nil || v < 0 {
 		d.failf(n, "want a whole number, 0 or more")
 	}
 	return v
 }
 
-func (d *decoder) settings(n *yamlNode, allBrokers bool) map[string]string {
+func (d *decoder) readSettings(n *yamlNode, allBrokers bool) map[string]string {
 	settings := map[string]string{}
-	for _, e := range d.entries(n) {
+	for _, e := range d.readEntries(n) {
 		if err := d.profile.adapter(Options{}).CheckKey(e.Key, allBrokers); err != nil {
 			d.Report(e.At, "", i18n.MessageOf(err), i18n.None)
 		}
-		settings[e.Key] = d.text(e.Value)
+		settings[e.Key] = d.readText(e.Value)
 	}
 	return settings
 }

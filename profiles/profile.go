@@ -85,6 +85,9 @@ func (p *Profile) SetNamespace(name string) error {
 	return nil
 }
 
+// HasJavaNodes reports whether p starts a node on a JVM.
+func (p *Profile) HasJavaNodes() bool { return p.Java.Version != "" }
+
 // HasJavaProxy reports whether the profile starts a proxy of Apache RocketMQ.
 func (p *Profile) HasJavaProxy() bool {
 	return slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.IsProxy() && p.spec().KindOf(&n) == Java })

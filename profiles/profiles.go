@@ -168,6 +168,9 @@ func (p *Profile) CheckSettings(ctx context.Context, opt CheckOptions) error {
 // whether brokers know the key; see Profile.CheckSettings.
 func CheckSetting(key string) error { return new(Profile).adapter(Options{}).CheckKey(key, true) }
 
+// SimilarNodeKey returns the one of a node's keys that the user most likely meant by key, or "" if none is similar.
+func SimilarNodeKey(key string, keys []string) string { return rocketmq.SimilarKey(key, keys) }
+
 // SameValue reports whether the value that a RocketMQ node reports for a setting is the requested one.
 func SameValue(requested, got string) bool { return rocketmq.SameValue(requested, got) }
 

@@ -83,8 +83,8 @@ func (p *Profile) CheckOtherSystem() error {
 // SetDurability requests a promise, and adds the client options for it to p. It returns the broker settings for it,
 // which belong into Options.Overrides; an external cluster has none. The error says why the promise cannot be given.
 func (p *Profile) SetDurability(level Durability) (broker map[string]string, err error) {
-	if !slices.Contains([]Durability{target.Memory, target.Fsync, target.Replicated}, level) {
-		return nil, i18n.Errorf("want memory, fsync or replicated")
+	if err := checkDurability(level); err != nil {
+		return nil, err
 	}
 
 	for group, replicas := range p.Groups() {
@@ -109,6 +109,13 @@ func (p *Profile) SetDurability(level Durability) (broker map[string]string, err
 		return nil, nil
 	}
 	return tuning.Broker, nil
+}
+
+func checkDurability(level Durability) error {
+	if !slices.Contains([]Durability{target.Memory, target.Fsync, target.Replicated}, level) {
+		return i18n.Errorf("want memory, fsync or replicated")
+	}
+	return nil
 }
 
 // SetClientOption sets an option of the driver.

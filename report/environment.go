@@ -183,7 +183,7 @@ func cleanLines(s string) string {
 // reproduceCommand returns the command line that repeats a run.
 func reproduceCommand(run *results.Run) string {
 	args := []string{"rmqbench", "run", run.Workload.File, "--profile", present.ProfileArg(run.Profile), "--driver", run.Driver}
-	for _, s := range run.Workload.Set {
+	for _, s := range run.Workload.Set.Strings() {
 		args = append(args, "--set", s)
 	}
 	return present.Command(append(args, present.FleetArgs(len(run.Generators), run.Image)...))

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/internal/setting/settingtest"
 )
 
 // TestBaselineRoundTrip: what is written is read again, and the files that are
@@ -20,8 +22,7 @@ func TestBaselineRoundTrip(t *testing.T) {
 	run := func(p99 *int64) *Record {
 		return &Record{Run: Run{
 			ID: "r", Driver: "wire", Workload: Workload{Name: "w", SHA256: "ab", Seed: 3,
-				Set:        []string{"broker.b=1", "x=y", "replicas=3", "broker.a=2", "java.heap=1g"},
-				TargetKeys: []string{"replicas", "java.heap"}},
+				Set: settingtest.Recorded("broker.b=1", "x=y", "profile.replicas=3", "broker.a=2", "profile.java.heap=1g")},
 			Profile: Profile{Settings: map[string]string{
 				"enableControllerMode": "true", "flushDiskType": "SYNC_FLUSH", "b-1.brokerId": "2", "b-1.brokerRole": "SLAVE",
 				"b-1.brokerName": "b", "brokerClusterName": "c", "java.machine": "21", "java.rocketmq": "5.3.3",

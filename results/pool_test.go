@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"rmqbench/internal/setting/settingtest"
 )
 
 // Responses during a phase may belong to the previous one.
@@ -112,7 +114,7 @@ func TestPool(t *testing.T) {
 	plain.Run.Profile.Settings = map[string]string{"flushDiskType": "ASYNC_FLUSH"}
 	edited.Run.Profile.Settings = map[string]string{"flushDiskType": "SYNC_FLUSH"}
 	other.Run.Workload.SHA256 = "another"
-	flushed.Run.Workload.Set = []string{"broker.flushDiskType=SYNC_FLUSH"}
+	flushed.Run.Workload.Set = settingtest.Recorded("broker.flushDiskType=SYNC_FLUSH")
 	moved := recorded("8", 1, 1)
 	moved.Run.Environment.CPU = "another"
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/setting"
 )
 
 // Schema names the format of run.json that this package writes and reads. Within a version, fields are only added.
@@ -73,17 +74,12 @@ type Workload struct {
 	SHA256 string `json:"sha256"` // of the file's text after --set
 	// FilesSHA256 is the hash of the arrivals and bodies that the text takes from other
 	// files.
-	FilesSHA256 string   `json:"filesSha256,omitempty"`
-	Seed        uint64   `json:"seed"`
-	Set         []string `json:"set"`               // --set path=value, as given
-	LeftOut     []string `json:"leftOut,omitempty"` // fault actions that the machine did not support
-	Text        string   `json:"text"`
-	Drill       bool     `json:"drill,omitempty"` // the workload expects outages
-
-	// TargetKeys are the paths in Set that changed the profile. Paths that begin with "broker." are not listed.
-	TargetKeys []string `json:"targetKeys,omitempty"`
-	// LocatorKeys is the subset of TargetKeys that does not affect what is measured, such as addresses.
-	LocatorKeys []string `json:"locatorKeys,omitempty"`
+	FilesSHA256 string       `json:"filesSha256,omitempty"`
+	Seed        uint64       `json:"seed"`
+	Set         setting.List `json:"set"`               // the settings of all scopes, in the order given
+	LeftOut     []string     `json:"leftOut,omitempty"` // fault actions that the machine did not support
+	Text        string       `json:"text"`
+	Drill       bool         `json:"drill,omitempty"` // the workload expects outages
 }
 
 // SameLoad reports whether two workloads are the same, apart from the seed.

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/internal/setting/settingtest"
 )
 
 // TestNoSecretIsWritten has a secret wherever a user or a node could leave one,
@@ -14,10 +16,10 @@ func TestNoSecretIsWritten(t *testing.T) {
 
 	run := &Run{
 		Workload: Workload{
-			Set: []string{
+			Set: settingtest.Recorded(
 				"broker.secretKey=hush,hush", "accessKey=hush", "secretKey=hush", "phases.rush.arrivals.rate=5000/s",
 				"broker.default_pass=hush", `broker.listener.name.broker.plain.sasl.jaas.config=Module required user_a="hush";`,
-			},
+			),
 			Text: "name: a\nbroker:\n  accessKey: hush,hush}hush\n  secretKey: \"hu\\\"sh\" # mine\n  flushDiskType: SYNC_FLUSH\n" +
 				"more: {password: hush, brokerRole: SLAVE}\ninitAuthenticationUser: '{\"username\":\"hush\"}'\n",
 		},

@@ -6,25 +6,21 @@ import (
 	"strings"
 
 	"rmqbench/internal/secret"
+	"rmqbench/internal/setting"
 )
 
-// isTargetSet reports whether a --set changed the target, not the workload.
-func (r *Run) isTargetSet(set string) bool {
-	path, _, _ := strings.Cut(set, "=")
-	return strings.HasPrefix(path, "broker.") || slices.Contains(r.Workload.TargetKeys, path)
-}
+// Setting is a PATH=VALUE that the user gave for a run, with its scope and its origin.
+type Setting = setting.Setting
 
-// WorkloadSets returns the --set values that changed the workload itself, sorted.
-func (r *Run) WorkloadSets() []string {
-	return slices.DeleteFunc(slices.Sorted(slices.Values(r.Workload.Set)), r.isTargetSet)
-}
+// WorkloadSets returns the settings that changed the workload itself, as sorted PATH=VALUE.
+func (r *Run) WorkloadSets() []string { return r.Workload.Set.In(setting.Workload).SortedStrings() }
 
-// targetSettings returns the sorted --set values that changed the target. Values that changed the
+// targetSettings returns the settings that changed how the target behaves, as sorted PATH=VALUE. Those that changed the
 // workload are covered by the workload's hash.
 func (r *Run) targetSettings() (all []string) {
-	for _, set := range r.Workload.Set {
-		if path, _, _ := strings.Cut(set, "="); r.isTargetSet(set) && !slices.Contains(r.Workload.LocatorKeys, path) {
-			all = append(all, strings.TrimPrefix(set, "broker."))
+	for _, s := range r.Workload.Set {
+		if s.Scope != setting.Workload && !s.IsLocation {
+			all = append(all, s.Short())
 		}
 	}
 	slices.Sort(all)
@@ -103,7 +99,7 @@ func diffSettings(a, b map[string]string) (all [][3]string) {
 // calls WithoutSecrets, so that no caller can forget to conceal secrets.
 func WithoutSecrets(run Run) Run {
 	run.Profile.Settings = secret.ConcealSettings(run.Profile.Settings)
-	run.Workload.Set = mapSlice(run.Workload.Set, secret.ConcealSet)
+	run.Workload.Set = mapSlice(run.Workload.Set, Setting.Concealed)
 	run.Workload.Text = secret.ConcealText(run.Workload.Text)
 
 	run.Nodes = mapSlice(run.Nodes, func(n Node) Node {

@@ -14,12 +14,13 @@ import (
 // importRules are the walls of docs/design.md. A package that matches from may import, of this
 // module, only the packages that match one of the space-separated patterns in to. The first
 // matching rule applies, and a pattern that ends in /... also matches everything below it. All of the load generator
-// may import internal/i18n and internal/secret.
+// may import internal/i18n, internal/secret and internal/setting.
 var importRules = []struct{ from, to string }{
 	{"cmd/...", "..."},
 	{"test/...", "..."},
 	{"internal/i18n", ""},
 	{"internal/secret", ""},
+	{"internal/setting/...", ""},
 	{"internal/eventually", ""},
 	{"internal/reporttest", "results"},
 	{"results/...", "results/..."},
@@ -52,6 +53,9 @@ var importRules = []struct{ from, to string }{
 		"workloads/internal/ledger internal/spool profiles " +
 		"profiles/faults workloads/internal/diagnosis " + enginePackages},
 	{"workloads/runner", "workloads/... profiles/... results/... internal/filter"},
+	{"workloads/internal/overrides", "workloads workloads/language workloads/internal/inforce profiles profiles/target " +
+		"internal/filter internal/strictyaml"},
+	{"workloads/internal/inforce", "workloads workloads/internal/payload profiles profiles/target results"},
 	{"workloads/capacity", "workloads/... profiles results"},
 	{"workloads/kubernetes", "workloads/runner internal/kubectl results"},
 	{"workloads/internal/sampling", "workloads/driver results " + clientPackages},
@@ -163,7 +167,7 @@ func forbidden(from string, imports []string) (bad []string, ruled bool) {
 			allowed := func(pattern string) bool {
 				return matches(pattern, path) && (matches(simulator, from) || !matches(simulator, path))
 			}
-			if ours && !((path == "internal/i18n" || path == "internal/secret") && !matches("refbroker/...", from)) &&
+			if ours && !((path == "internal/i18n" || path == "internal/secret" || path == "internal/setting") && !matches("refbroker/...", from)) &&
 				!slices.ContainsFunc(strings.Fields(rule.to), allowed) {
 				bad = append(bad, path)
 			}

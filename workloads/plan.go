@@ -11,6 +11,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/secret"
+	"rmqbench/internal/setting"
 )
 
 // Bounds of a plan, on which the engine relies.
@@ -42,11 +43,12 @@ const (
 type Plan struct {
 	Name        string
 	Description string
-	File        string // as given on the command line
-	Text        string // the YAML, after extends, variables and Set
-	SHA256      string // of Text
-	FilesSHA256 string // of the arrivals and bodies in other files; "" if it uses none
-	Set         []string
+	File        string   // as given on the command line
+	Text        string   // the YAML, after extends, variables and Set
+	SHA256      string   // of Text
+	FilesSHA256 string   // of the arrivals and bodies in other files; "" if it uses none
+	Set         []string // the settings that changed it, for display; secrets are concealed
+	Variables   []string `json:"-"` // the names that the workload declares or refers to, sorted
 	LeftOut     []string // actions of the faults that RemoveFaults has removed, in order
 	Seed        uint64
 	Intensity   float64           // as written; the rates below are already multiplied by it
@@ -72,7 +74,7 @@ type Plan struct {
 	// Only a workload of the OpenMessaging Benchmark has the following.
 
 	Notes      []i18n.Message `json:"-"` // where it is not followed to the letter, or may not mean what its author thinks
-	SearchFrom string         `json:"-"` // if it has no rate: the --set that gives a capacity search its first one
+	SearchFrom setting.List   `json:"-"` // if it has no rate: the setting that gives a capacity search its first one
 }
 
 // WithoutSecrets returns a shallow copy of the plan for printing.
@@ -80,10 +82,6 @@ func (p *Plan) WithoutSecrets() *Plan {
 	shown := *p
 	shown.Text = secret.ConcealText(p.Text)
 	shown.Broker = secret.ConcealSettings(p.Broker)
-	shown.Set = nil
-	for _, set := range p.Set {
-		shown.Set = append(shown.Set, secret.ConcealSet(set))
-	}
 	return &shown
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"rmqbench/internal/setting"
 	"rmqbench/profiles"
 )
 
@@ -22,19 +23,14 @@ func registerAddressFlags(flags *pflag.FlagSet) {
 		"`HOST:PORT` of a running cluster's proxy, or of its brokers with a --profile such as kafka-external")
 }
 
-// hasKey reports whether one of the path=value entries has this path.
-func hasKey(sets []string, path string) bool {
-	return slices.ContainsFunc(sets, func(set string) bool { return strings.HasPrefix(set, path+"=") })
-}
-
 // chooseTarget turns --namesrv and --endpoint into values of f.set, and selects the profile external if there is
 // an address but no --profile. NAMESRV_ADDR applies only if neither the flags nor a profile say where the target
 // is. vary holds the values of --vary.
-func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) error {
+func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary setting.List) error {
 	named := flags.Changed("profile")
 	located := false
 	for _, key := range addressKeys {
-		isSet := hasKey(f.set, key) || hasKey(vary, key)
+		isSet := hasKey(slices.Concat(f.set, vary), setting.Profile, key)
 		located = located || isSet || flags.Changed(key)
 		if !flags.Changed(key) {
 			continue
@@ -51,7 +47,7 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) e
 			return usagef("--%s names a running cluster, but --profile %s starts one: omit one of them", key, f.profile)
 		}
 
-		f.set = append(f.set, key+"="+address)
+		f.set = append(f.set, setting.Setting{Scope: setting.Profile, Path: key, Value: address, Origin: flagOrigin(key)})
 	}
 
 	if address := strings.TrimSpace(s.getenv(envNameServers)); address != "" && !located && (!named || lacksAddress(f.profile)) {
@@ -60,7 +56,7 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) e
 		}
 		s.logf("Using the cluster at %s, from %s. To start a local one instead, use --profile %s.\n",
 			address, envNameServers, profiles.DefaultName)
-		f.set = append(f.set, "namesrv="+address)
+		f.set = append(f.set, setting.Setting{Scope: setting.Profile, Path: "namesrv", Value: address, Origin: envNameServers})
 		located = true
 	}
 

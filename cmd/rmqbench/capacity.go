@@ -65,7 +65,7 @@ func newCapacity(s *state) *cobra.Command {
 		"`THRESHOLD`, such as 'rush.send.p99<=20ms' or 'lag bounded'; may be repeated")
 	flags.StringVar(&f.run.profile, "profile", profiles.DefaultName, "`NAME|FILE` of the target's profile; see rmqbench list")
 	flags.StringVar(&f.run.driver, "driver", runner.AutoDriver, driverHelp)
-	flags.StringArrayVar(&f.run.set, "set", nil, "`path=value`, as for run; scale=0.2 makes each step a fifth as long")
+	settingsVar(flags, &f.run.set, "set", "`path=value`, as for run; scale=0.2 makes each step a fifth as long")
 	flags.StringVar(&f.run.out, "out", "", "directory of the search (default results/runs/<UTC time>-<workload>-<profile>-capacity)")
 	flags.BoolVar(&f.resume, "resume", false, "continue the search in --out; a finished one only gets a new plan")
 	flags.BoolVar(&f.run.json, "json", false, "print JSON, one object per line; the last one has the whole result")

@@ -27,7 +27,7 @@ func newCleanup(s *state) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.profile, "profile", "", "`FILE` with the profile of the cluster")
 	registerAddressFlags(flags)
-	flags.StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")
+	settingsVar(flags, &f.set, "set", "override one value, `path=value`; may be repeated")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "list the topics and groups, and delete nothing")
 	s.completeTarget(cmd)
 	return cmd

@@ -16,6 +16,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/secret"
+	"rmqbench/internal/setting"
 	"rmqbench/profiles"
 	"rmqbench/profiles/daemon"
 	"rmqbench/profiles/faults"
@@ -319,7 +320,7 @@ func (s *state) completeFault(dir *string) cobra.CompletionFunc {
 }
 
 type upFlags struct {
-	set                      []string
+	set                      setting.List
 	data                     string
 	foreground, links, disks bool
 }
@@ -349,7 +350,7 @@ func newClusterUp(s *state, dir *string) *cobra.Command {
 	}
 
 	flags := cmd.Flags()
-	flags.StringArrayVar(&f.set, "set", nil,
+	settingsVar(flags, &f.set, "set",
 		"`path=value`: broker.KEY, replicas, maxProcs, java.heap, java.version, durability, accessKey, tls; may be repeated")
 	flags.StringVar(&f.data, "data", "", "`DIR` for the nodes' data, which down keeps (default one below --dir, which down removes)")
 	flags.BoolVar(&f.foreground, "foreground", false, "stay in the foreground; Ctrl-C stops the cluster")
@@ -363,9 +364,10 @@ func newClusterUp(s *state, dir *string) *cobra.Command {
 // in the background.
 func (s *state) clusterUp(name, dir string, f *upFlags) error {
 	for _, set := range f.set {
-		if path, _, _ := strings.Cut(set, "="); path != "accessKey" && secret.ConcealText(set) != set {
+		isUser := hasKey(setting.List{set}, setting.Profile, "accessKey")
+		if text := set.String(); !isUser && secret.ConcealText(text) != text {
 			return usagef("--set %s: all users could read it in the process list while the cluster is up: "+
-				"put a secret key into %s, and other secrets into a profile file", path, runner.SecretKeyEnv)
+				"put a secret key into %s, and other secrets into a profile file", set.Path, runner.SecretKeyEnv)
 		}
 	}
 

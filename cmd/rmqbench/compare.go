@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/secret"
+	"rmqbench/internal/setting"
 	"rmqbench/internal/tty"
 	"rmqbench/profiles"
 	"rmqbench/report"
@@ -27,7 +27,7 @@ import (
 
 type compareFlags struct {
 	runFlags
-	vary              []string
+	vary              setting.List
 	aa, force         bool
 	minEffect, metric string
 	coolDown          time.Duration
@@ -76,7 +76,7 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	flags.SetNormalizeFunc(acceptPluralProfiles)
 	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE,…` of the targets (--profiles is the same)")
 	commaVar(flags, &f.driver, "driver", runner.AutoDriver, driverHelp+"; several with commas")
-	flags.StringArrayVar(&f.set, "set", nil, "`path=value` for all variants; may be repeated")
+	settingsVar(flags, &f.set, "set", "`path=value` for all variants; may be repeated")
 	flags.IntVar(&f.repeat, "repeat", compareRepeat, "run each variant `N` times")
 	flags.StringVar(&f.out, "out", "",
 		"directory of the series (default below results/runs); for finished runs, the `PATH` of the page (default "+compareFile+")")
@@ -86,7 +86,7 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.json, "json", false, "print JSON")
 	f.registerObserverFlags(flags)
 
-	flags.StringArrayVar(&f.vary, "vary", nil,
+	settingsVar(flags, &f.vary, "vary",
 		"`KEY=VALUE,VALUE`: a variant for each value of a broker setting or of a --set path; may be repeated")
 	flags.DurationVar(&f.coolDown, "cool-down", defaultCoolDown,
 		"longest wait before a run for the machine to become idle; 0s: do not wait")
@@ -129,11 +129,11 @@ func (s *state) referToCompare() error {
 		case i == slices.Index(s.args, "run"):
 			arg = "compare"
 		case !isFlag:
-			arg = secret.ConcealSet(arg)
+			arg = concealArgument(arg)
 		case compareCmd.Flag(name) == nil:
 			return useCompare("rmqbench compare WORKLOAD --profiles A,B")
 		case hasValue:
-			arg = flag + "=" + secret.ConcealSet(value)
+			arg = flag + "=" + concealArgument(value)
 		}
 
 		words = append(words, tty.ShellQuote(arg))

@@ -65,7 +65,7 @@ func newInit(s *state) *cobra.Command {
 		},
 	}
 
-	cmd.Flags().StringArrayVar(&f.set, "set", nil,
+	settingsVar(cmd.Flags(), &f.set, "set",
 		"override one value of the OpenMessaging Benchmark's workload or of the cluster's profile, `path=value`")
 	d.register(cmd, f)
 	return cmd

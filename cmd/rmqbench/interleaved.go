@@ -91,8 +91,8 @@ func (t *interleavedSeries) dryRun() error {
 		longest = max(longest, length)
 		total = total + time.Duration(repeat)*(length+j.Overhead())
 		variant := describeTarget(j)
-		if sets := runner.RedactSets(j.Options.Set); len(sets) > 0 {
-			variant = i18n.Sprintf("%s, with %s", variant, strings.Join(sets, " "))
+		if sets := j.Options.Set.Redacted(); len(sets) > 0 {
+			variant = i18n.Sprintf("%s, with %s", variant, sets.String())
 		}
 
 		list.Printf("  %d  %s, into %s\n", i+1, variant, filepath.Join(t.out, j.Options.Out))

@@ -148,7 +148,7 @@ func (s *state) main(ctx context.Context) int {
 // concealArguments conceals the secrets in a text that may repeat misplaced arguments of the command line.
 func (s *state) concealArguments(text string) string {
 	for _, arg := range s.args {
-		text = strings.ReplaceAll(text, arg, secret.ConcealSet(arg))
+		text = strings.ReplaceAll(text, arg, concealArgument(arg))
 	}
 	return secret.ConcealURLs(text)
 }

@@ -7,43 +7,44 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"rmqbench/internal/setting"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/language"
 )
 
-// quickWorkload is the workload of a run without a file. Its flags become values of --set, so that the run is
+// quickWorkload is the workload of a run without a file. Its flags become settings, so that the run is
 // recorded, resumed and reproduced like any other.
 const quickWorkload = language.LibraryPrefix + "quick"
 
 // noGroup is the value of --group for a run without a consumer.
 const noGroup = "none"
 
-// quickFlags are the flags of a run without a file. Each has a function that returns its values of --set.
+// quickFlags are the flags of a run without a file. Each has a function that returns the paths and values that it sets.
 var quickFlags = []struct {
 	name, usage string
-	sets        func(value string) []string
+	sets        func(value string) setting.List
 }{
 	// It replaces the phase, so that the default duration does not end it. The flags after it still apply.
-	{"messages", "send exactly `N` messages; --duration is then an optional upper bound", func(n string) []string {
-		return []string{"phases.load={messages: " + strconv.Quote(n) + ", arrivals: 1000/s}"}
+	{"messages", "send exactly `N` messages; --duration is then an optional upper bound", func(n string) setting.List {
+		return setting.List{{Path: "phases.load", Value: "{messages: " + strconv.Quote(n) + ", arrivals: 1000/s}"}}
 	}},
 	{"rate", "send at `RATE`, such as 5000/s or 20MB/s, or max (default 1000/s)", setsPath("phases.load.arrivals")},
 	{"duration", "send for this `TIME` (default 10s)", setsPath("phases.load.duration")},
 	{"size", "`SIZE` of each body (default 1KiB)", setsPath("producers.producer.size")},
 	{"topic", "`NAME` of the topic; an existing one with --endpoint or --set provision=false (default rmqbench)",
-		func(name string) []string {
-			return []string{"topics={" + strconv.Quote(name) + ": {}}"}
+		func(name string) setting.List {
+			return setting.List{{Path: "topics", Value: "{" + strconv.Quote(name) + ": {}}"}}
 		}},
-	{"group", "`NAME` of the consumer group, or " + noGroup + " to only send (default consumer)", func(name string) []string {
+	{"group", "`NAME` of the consumer group, or " + noGroup + " to only send (default consumer)", func(name string) setting.List {
 		if name == noGroup {
-			return []string{"consumers={}", "thresholds=[]"}
+			return setting.List{{Path: "consumers", Value: "{}"}, {Path: "thresholds", Value: "[]"}}
 		}
-		return []string{"consumers={" + strconv.Quote(name) + ": {}}"}
+		return setting.List{{Path: "consumers", Value: "{" + strconv.Quote(name) + ": {}}"}}
 	}},
 }
 
-func setsPath(path string) func(string) []string {
-	return func(value string) []string { return []string{path + "=" + value} }
+func setsPath(path string) func(string) setting.List {
+	return func(value string) setting.List { return setting.List{{Path: path, Value: value}} }
 }
 
 func registerQuickFlags(flags *pflag.FlagSet) {
@@ -63,8 +64,8 @@ func explainMissingName(err error) error {
 // chooseWorkload returns the workload that args name, or else quickWorkload. For the latter it puts the values
 // of the quickFlags in front of f.set.
 func (f *runFlags) chooseWorkload(flags *pflag.FlagSet, args []string) (string, error) {
-	var sets []string
-	origin := map[string]string{} // the flag that each of sets comes from
+	var sets setting.List
+	flagOf := map[setting.Origin]string{} // the flag with its value
 	for _, q := range quickFlags {
 		flag := flags.Lookup(q.name)
 		value := flag.Value.String()
@@ -79,11 +80,14 @@ func (f *runFlags) chooseWorkload(flags *pflag.FlagSet, args []string) (string, 
 		}
 
 		for _, set := range q.sets(value) {
-			if path, _, _ := strings.Cut(set, "="); hasKey(f.set, path) {
-				return "", usagef("--%s and --set %s=… set the same value: omit one of them", q.name, path)
+			if hasKey(f.set, setting.Workload, set.Path) {
+				return "", usagef("--%s and --set %s=… set the same value: omit one of them", q.name, set.Path)
 			}
+
+			set.Scope = setting.Workload
+			set.Origin = flagOrigin(q.name)
 			sets = append(sets, set)
-			origin[set] = "--" + q.name + " " + value
+			flagOf[set.Origin] = "--" + q.name + " " + value
 		}
 	}
 
@@ -100,7 +104,7 @@ func (f *runFlags) chooseWorkload(flags *pflag.FlagSet, args []string) (string, 
 	if all, ok := errors.AsType[*language.Errors](err); ok {
 		for _, e := range all.List {
 			if message, suggestion := e.Parts(); e.Set != "" {
-				return "", usagef("%s: %s", origin[sets[e.SetIndex()]], message.And(suggestion))
+				return "", usagef("%s: %s", flagOf[sets[e.SetIndex()].Origin], message.And(suggestion))
 			}
 		}
 	}

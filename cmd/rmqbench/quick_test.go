@@ -68,7 +68,7 @@ func TestQuickShotIsReproducible(t *testing.T) {
 	}
 
 	args := []string{rec.Run.Workload.File}
-	for _, set := range rec.Run.Workload.Set {
+	for _, set := range rec.Run.Workload.Set.Strings() {
 		args = append(args, "--set", set)
 	}
 

@@ -11,6 +11,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/secret"
+	"rmqbench/internal/setting"
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
@@ -22,7 +23,7 @@ import (
 // runFlags are the flags of `run`, some of which `compare` and `capacity` share.
 type runFlags struct {
 	profile, driver, out, data string
-	set                        []string
+	set                        setting.List
 	repeat                     int
 	json, quiet, dryRun        bool
 	resume, pprof              bool
@@ -91,7 +92,7 @@ func newRun(s *state) *cobra.Command {
 	// These two are lists, so that a repeated flag is refused instead of replacing the first one.
 	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE` of the target's profile (see rmqbench list)")
 	commaVar(flags, &f.driver, "driver", runner.AutoDriver, driverHelp)
-	flags.StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")
+	settingsVar(flags, &f.set, "set", "override one value, `path=value`; may be repeated")
 	flags.IntVar(&f.repeat, "repeat", 1, "run it `N` times, each on a fresh target")
 	flags.StringVar(&f.out, "out", "", "directory of the run (default results/runs/<UTC time>-<workload>-<profile>)")
 	flags.BoolVar(&f.json, "json", false, "print JSON, one object per line; the last one has the whole result")

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/runner"
 
@@ -445,7 +446,7 @@ func TestWrongPort(t *testing.T) {
 	runs.Wait()
 
 	for endpoint, want := range map[string]string{c.Proxy(): "grpc", c.RemotingProxy(): "client-go"} {
-		j, err := runner.Prepare(runner.Options{Workload: "smoke.yaml", Profile: "external", Set: []string{"endpoint=" + endpoint}})
+		j, err := runner.Prepare(runner.Options{Workload: "smoke.yaml", Profile: "external", Set: settingtest.Flags("endpoint=" + endpoint)})
 		if err != nil || j.Options.Driver != want {
 			t.Errorf("%s: %v, %+v", want, err, j)
 		}

@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/workloads"
 	"rmqbench/workloads/language"
@@ -51,7 +50,7 @@ func newValidate(s *state) *cobra.Command {
 
 	cmd.Flags().BoolVar(&schema, "schema", false,
 		"print the JSON Schema of workload files, with which editors complete and check them")
-	cmd.Flags().StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")
+	settingsVar(cmd.Flags(), &f.set, "set", "override one value, `path=value`; may be repeated")
 	cmd.Flags().StringVar(&f.profile, "profile", "", "`NAME|FILE` of a target that the workload is for")
 	cmd.Flags().StringVar(&f.driver, "driver", "", "`NAME` of the driver that the workload is for")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON")
@@ -108,7 +107,7 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 	code, failed := exitOK, 0
 	for _, workload := range all {
 		plan, warnings, err := s.checkWorkload(workload, f)
-		workload = secret.ConcealSet(workload) // a --set may have been forgotten before it
+		workload = concealArgument(workload) // a --set may have been forgotten before it
 		result := validation{Valid: err == nil, File: workload}
 		var text i18n.Message
 		if err == nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/results"
 )
 
@@ -157,7 +158,7 @@ func (m Spec) writeTo(dir string) error {
 				SHA256:      strings.Repeat("5e", 32),
 				FilesSHA256: strings.Repeat("a", 64),
 				Seed:        m.seed,
-				Set:         []string{"phases.rush.rate=2000"},
+				Set:         settingtest.Recorded("phases.rush.rate=2000"),
 				Text:        "name: " + m.Workload + "\nphases:\n  - name: calm\n",
 			},
 			Profile: results.Profile{
@@ -455,7 +456,7 @@ func Hostile() Spec {
 		r.Nodes[0].Name = name
 		r.Nodes[0].Command = name
 		r.Environment.CPU = name
-		r.Workload.Set = []string{name}
+		r.Workload.Set = settingtest.Recorded(name)
 		r.Phases[0].Operations[0].Errors = map[string]int64{name: 1}
 	}
 	return m

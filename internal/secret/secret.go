@@ -75,16 +75,6 @@ func ConcealSettings(all map[string]string) map[string]string {
 	return out
 }
 
-// ConcealSet conceals a path=value: a setting of nodes or clients with ConcealValue, and any other as text.
-func ConcealSet(set string) string {
-	path, value, _ := strings.Cut(set, "=")
-	section, _, nested := strings.Cut(path, ".")
-	if value != "" && (IsName(path) || (nested && slices.Contains([]string{"broker", "proxy", "client", "java"}, section))) {
-		return path + "=" + ConcealValue(path, value)
-	}
-	return ConcealText(set)
-}
-
 // ConcealURLs conceals the user information and the query of each URL in a text.
 func ConcealURLs(text string) string {
 	return urlQuery.ReplaceAllString(urlUser.ReplaceAllString(text, "${1}"+Concealed+"@"), "${1}"+Concealed)

@@ -26,6 +26,7 @@ type Error struct {
 	Excerpt    string `json:"excerpt,omitempty"`    // the line with the error, made safe for a terminal
 
 	message, suggestion i18n.Message
+	setPrefix           string // of the origin of Set
 	caret               string // the line below the excerpt
 	at                  Span
 }
@@ -38,7 +39,7 @@ func (e *Error) Error() string { return e.Translatable().Text }
 func (e *Error) Headline() i18n.Message {
 	switch {
 	case e.Set != "":
-		return i18n.Sprintf("%s: %s", SetPrefix+i18n.Printable(e.Set), e.message)
+		return i18n.Sprintf("%s: %s", e.setPrefix+i18n.Printable(e.Set), e.message)
 	case e.Line == 0:
 		return i18n.Sprintf("%s: %s", e.File, e.message)
 	}
@@ -129,7 +130,9 @@ func (r *Reader) Errors() *Errors {
 	all := &Errors{File: r.file(0).name, List: list[:min(len(list), maxErrors)], More: max(0, len(list)-maxErrors)}
 	for _, e := range all.List {
 		if e.at.Set > 0 {
-			e.Set = strings.TrimPrefix(r.addExcerpt(e, SetPrefix+r.Sets[e.at.Set-1]), SetPrefix)
+			s := r.Sets[e.at.Set-1]
+			e.setPrefix = s.Origin.Prefix()
+			e.Set = strings.TrimPrefix(r.addExcerpt(e, e.setPrefix+s.String()), e.setPrefix)
 		} else if lines := r.file(e.at.File).lines; e.Line > 0 && e.Line <= len(lines) {
 			r.addExcerpt(e, lines[e.Line-1])
 		}
@@ -163,7 +166,9 @@ func (s Span) startsIn(o Span) bool {
 
 var (
 	// leadingKey matches the key at the start of a line, which is also found if the line cannot be parsed.
-	leadingKey = regexp.MustCompile(`^(` + SetPrefix + `[\pL\pN_.-]*|[\s-]*[\pL\pN_.-]+[:=])`)
+	leadingKey = regexp.MustCompile(`^[\s-]*[\pL\pN_.-]+[:=]`)
+	// leadingPath matches the path at the start of a setting.
+	leadingPath = regexp.MustCompile(`^[\pL\pN_.-]*`)
 	// betweenKeys matches the text between two keys, without the punctuation around it.
 	betweenKeys = regexp.MustCompile(`(?s)[^\s{}\[\],:=-](.*[^\s{}\[\],])?`)
 )
@@ -180,7 +185,12 @@ func (r *Reader) elideValues(line string, at Span, n int) (shown string) {
 		done = to
 	}
 
-	keep(0, len([]rune(leadingKey.FindString(line))))
+	head := leadingKey.FindString(line)
+	if at.Set > 0 {
+		s := r.Sets[at.Set-1]
+		head = s.Origin.Prefix() + leadingPath.FindString(s.Path)
+	}
+	keep(0, len([]rune(head)))
 
 	for _, key := range r.keys {
 		if key.sameLine(at) {

@@ -14,13 +14,11 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/secret"
+	"rmqbench/internal/setting"
 )
 
 // MaxFileSize is the size of the largest file that is read, in bytes.
 const MaxFileSize = 64 << 10
-
-// SetPrefix precedes the value of a --set in excerpts, and counts towards its columns.
-const SetPrefix = "--set "
 
 // Span is a position in a file or in a --set. Lines and columns count from 1, in characters.
 type Span struct {
@@ -34,7 +32,7 @@ type Span struct {
 type Reader struct {
 	Noun    i18n.Message // what a file holds, for messages: "workload"
 	Minimum i18n.Message // what a file must contain, for the message about an empty one
-	Sets    []string     // the values of --set, "path=value"
+	Sets    setting.List // each is a line of the document, which begins with the prefix of its origin
 	Scripts bool         // values may be shell scripts: unquoted over several lines, or indented with tabs
 	// ShowValues lets an excerpt show the values of a line if all its errors are about values, so that its keys are
 	// known ones. Any other excerpt shows only keys, because a value may be a secret.
@@ -123,11 +121,11 @@ func (r *Reader) ParseFile(name string, data []byte) *Node {
 	return p.parse(text)
 }
 
-// ParseSet parses the part of Sets[index] after the first "=". After a syntax error it returns nil.
+// ParseSet parses the value of Sets[index]. After a syntax error it returns nil.
 func (r *Reader) ParseSet(index int) *Node {
-	path, value, _ := strings.Cut(r.Sets[index], "=")
-	origin := Span{Set: index + 1, Column: utf8.RuneCountInString(SetPrefix + path + "=")}
-	return (&yamlParser{r, origin, nil}).parse(value)
+	s := r.Sets[index]
+	origin := Span{Set: index + 1, Column: utf8.RuneCountInString(s.Origin.Prefix() + s.Path + "=")}
+	return (&yamlParser{r, origin, nil}).parse(s.Value)
 }
 
 // checkEncoding reports an error and returns false unless data is UTF-8 text of an acceptable size.

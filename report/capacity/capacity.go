@@ -301,7 +301,7 @@ func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 		words = append(words, "--threshold", o)
 	}
 
-	for _, s := range c.Workload.Set {
+	for _, s := range c.Workload.Set.Strings() {
 		words = append(words, "--set", s)
 	}
 

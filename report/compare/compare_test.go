@@ -14,6 +14,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/reporttest"
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/internal/stats"
 	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
@@ -168,7 +169,7 @@ func TestVariantNames(t *testing.T) {
 
 	step := func(scale string) func(*results.Run) { // of a capacity search
 		return func(r *results.Run) {
-			r.Workload.Set = append(r.Workload.Set, "scale="+scale, "thresholds=[lost == "+scale+"]")
+			r.Workload.Set = append(r.Workload.Set, settingtest.Recorded("scale="+scale, "thresholds=[lost == "+scale+"]")...)
 		}
 	}
 
@@ -281,7 +282,7 @@ func TestCompareWarnings(t *testing.T) {
 		}},
 		{"text beside a setting of the brokers", "The workloads differ (5e5e5e5e5e5e / abababababab)", true, func(r *results.Run) {
 			r.Workload.SHA256 = strings.Repeat("ab", 32)
-			r.Workload.Set = append(r.Workload.Set, "broker.flushDiskType=SYNC_FLUSH")
+			r.Workload.Set = append(r.Workload.Set, settingtest.Recorded("broker.flushDiskType=SYNC_FLUSH")...)
 		}},
 		{"files", "The workloads differ (aaaaaaaaaaaa / bbbbbbbbbbbb)", true, func(r *results.Run) {
 			r.Workload.FilesSHA256 = strings.Repeat("b", 64)
@@ -442,7 +443,7 @@ func matrixRuns(t *testing.T) []*results.Record {
 			for k, target := range []string{"go", "java"} {
 				slow := float64(1 + i + 2*j + 4*k)
 				recs = append(recs, testRun{target, slow, 8*i + 4*j + 2*k, func(r *results.Run) {
-					r.Workload.Set = []string{"size=" + size, "broker.flushDiskType=" + flush}
+					r.Workload.Set = settingtest.Recorded("size="+size, "broker.flushDiskType="+flush)
 					r.Workload.SHA256 = strings.Repeat(size[:1], 64)
 				}}.open(t))
 			}
@@ -461,7 +462,7 @@ func TestNamesWithJavaSettings(t *testing.T) {
 		return testRun{kind, 1, order, func(r *results.Run) {
 			r.Profile.Name = kind
 			r.Profile.Kind = kind
-			r.Workload.Set = set
+			r.Workload.Set = settingtest.Recorded(set...)
 		}}
 	}
 
@@ -496,7 +497,7 @@ func TestNamesOfSettings(t *testing.T) {
 
 	recs := []*results.Record{
 		testRun{"go", 1, 0, func(r *results.Run) { r.Workload.Set = nil }}.open(t),
-		testRun{"go", 2, 2, func(r *results.Run) { r.Workload.Set = []string{"broker.storePathRootDir=@team/*x*"} }}.open(t),
+		testRun{"go", 2, 2, func(r *results.Run) { r.Workload.Set = settingtest.Recorded("broker.storePathRootDir=@team/*x*") }}.open(t),
 	}
 	for l, want := range map[locale.Language]string{
 		locale.English: "storePathRootDir=default", locale.Chinese: "storePathRootDir=默认",
@@ -877,7 +878,7 @@ func TestCompareText(t *testing.T) {
 func TestLongNamesAreCut(t *testing.T) {
 	t.Parallel()
 	set := func(r *results.Run) {
-		r.Workload.Set = []string{"phases.spike.events=[{at: 1s, fault: {kill: master of broker-a, for: 10s}}]"}
+		r.Workload.Set = settingtest.Recorded("phases.spike.events=[{at: 1s, fault: {kill: master of broker-a, for: 10s}}]")
 	}
 	c := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"java", 1, 1, set})
 	if got, want := c.variants[1].label, "java rate=default events=[{at: 1s, fault: …"; got != want {
@@ -891,7 +892,7 @@ func TestNamesStayWhole(t *testing.T) {
 	var variants []testRun
 	for i := range 8 {
 		set := func(r *results.Run) {
-			r.Workload.Set = []string{"broker.allAckInSyncStateSet=" + []string{"true", "false"}[i%2]}
+			r.Workload.Set = settingtest.Recorded("broker.allAckInSyncStateSet=" + []string{"true", "false"}[i%2])
 		}
 		variants = append(variants, testRun{"go", 1, i, set})
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/setting"
 	"rmqbench/internal/stats"
 	"rmqbench/internal/tty"
 	"rmqbench/report/internal/present"
@@ -42,20 +43,10 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 		all = slices.Delete(all, 1, 2)
 	}
 
-	var keys []string
-	for _, s := range variants {
-		for _, set := range s.runs[0].Run.Workload.Set {
-			// thresholds do not change the load
-			if key, _, _ := strings.Cut(set, "="); key != "thresholds" && !slices.Contains(keys, key) {
-				keys = append(keys, key)
-			}
-		}
-	}
-
-	for _, key := range keys {
-		name := strings.TrimPrefix(key, "broker.")
-		f := dimension{name, name, true, func(r *results.Run) string { return settingOf(r, key) }}
-		if len(f.values(slices.DeleteFunc(slices.Clone(variants), func(s *variant) bool { return !appliesTo(key, s) }))) > 1 {
+	for _, set := range distinctKeys(variants) {
+		name := set.ShortPath()
+		f := dimension{name, name, true, func(r *results.Run) string { return settingOf(r, set) }}
+		if len(f.values(slices.DeleteFunc(slices.Clone(variants), func(s *variant) bool { return !appliesTo(name, s) }))) > 1 {
 			all = append(all, f)
 		}
 	}
@@ -63,14 +54,29 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 	return slices.DeleteFunc(all, func(f dimension) bool { return len(f.values(variants)) < 2 })
 }
 
-// appliesTo reports whether a key of --set can apply to a variant: java.* only does if it has Java nodes.
-func appliesTo(key string, s *variant) bool {
-	r := &s.runs[0].Run
-	if key == "java.version" && r.Profile.System != "" { // beside RocketMQ, it is RocketMQ's
-		return settingOf(r, key) != unset
+// distinctKeys returns one setting for each key that any variant sets, except thresholds, which do not change the load.
+func distinctKeys(variants []*variant) (all setting.List) {
+	for _, s := range variants {
+		for _, set := range s.runs[0].Run.Workload.Set {
+			if _, isListed := all.Find(set.Scope, set.Key()); !isListed && !set.Is(setting.Workload, "thresholds") {
+				all = append(all, set)
+			}
+		}
 	}
-	return !strings.HasPrefix(key, "java.") || r.Profile.Kind == "java" || r.Profile.Settings["java.rocketmq"] != "" ||
-		settingOf(r, key) != unset
+	return all
+}
+
+// appliesTo reports whether the dimension of this name can apply to a variant: java.* only does if it has Java nodes.
+func appliesTo(name string, s *variant) bool {
+	r := &s.runs[0].Run
+	_, isSet := r.Workload.Set.Find(setting.Profile, name)
+	switch {
+	case isSet || !strings.HasPrefix(name, "java."):
+		return true
+	case name == "java.version" && r.Profile.System != "": // beside RocketMQ, it is RocketMQ's
+		return false
+	}
+	return r.Profile.Kind == "java" || r.Profile.Settings["java.rocketmq"] != ""
 }
 
 func versionOf(r *results.Run) string { return strings.TrimSpace(r.Tool.Version + " " + r.Tool.Commit) }
@@ -97,12 +103,10 @@ func changedSettings(variants []*variant) (all []dimension) {
 	return all
 }
 
-// settingOf returns the last value that --set gave for a key.
-func settingOf(r *results.Run, key string) string {
-	for _, set := range slices.Backward(r.Workload.Set) {
-		if k, value, _ := strings.Cut(set, "="); k == key {
-			return value
-		}
+// settingOf returns the value that a run has for the key of a setting.
+func settingOf(r *results.Run, set setting.Setting) string {
+	if own, ok := r.Workload.Set.Find(set.Scope, set.Key()); ok {
+		return own.Value
 	}
 	return unset
 }
@@ -204,7 +208,7 @@ type variant struct {
 
 // runKey identifies the variant of a run.
 func runKey(r *results.Run, version string) string {
-	sets := slices.Sorted(slices.Values(r.Workload.Set))
+	sets := r.Workload.Set.SortedStrings()
 	return strings.Join(append(sets, r.Profile.Name, r.Driver, version, r.Workload.SHA256), "\x00")
 }
 

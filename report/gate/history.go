@@ -51,7 +51,7 @@ type historySeries struct {
 	l            locale.Language
 	tool         results.Tool
 	links        []string        // to the report of each run, or ""
-	set          []string        // the values of --set
+	set          []string        // the settings, as PATH=VALUE
 	distinctions []string        // what distinguishes it from other series with the same name
 	phase        string          // the busiest one
 	minRuns      int             // needed to detect a change
@@ -144,7 +144,7 @@ func (h *History) disambiguateNames() {
 			for _, s := range others {
 				for _, v := range of(s) {
 					if slices.ContainsFunc(others, func(o *historySeries) bool { return !slices.Contains(of(o), v) }) {
-						s.distinctions = append(s.distinctions, locale.Clean(strings.TrimPrefix(v, "broker.")))
+						s.distinctions = append(s.distinctions, locale.Clean(v))
 					}
 				}
 			}
@@ -159,10 +159,12 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 		l:        o.Lang,
 		Baseline: results.NewBaseline(recs, o.Metric),
 		tool:     newest.Tool,
-		set:      newest.Workload.Set,
 		phase:    busy.Name,
 	}
 
+	for _, set := range newest.Workload.Set {
+		s.set = append(s.set, set.Short())
+	}
 	for _, r := range recs {
 		s.links = append(s.links, present.ReportURL(o.Dir, r.Dir))
 	}

@@ -14,6 +14,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/reporttest"
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
 	"rmqbench/results"
@@ -112,10 +113,12 @@ func TestHistoryNames(t *testing.T) {
 
 	var recs []*results.Record
 	for i, edit := range []func(*results.Run){
-		func(r *results.Run) { r.Workload.Set = []string{"scale=1"} },
-		func(r *results.Run) { r.Workload.Set = []string{"scale=1", "broker.flushDiskType=SYNC_FLUSH"} },
+		func(r *results.Run) { r.Workload.Set = settingtest.Recorded("scale=1") },
 		func(r *results.Run) {
-			r.Workload.Set = []string{"scale=1"}
+			r.Workload.Set = settingtest.Recorded("scale=1", "broker.flushDiskType=SYNC_FLUSH")
+		},
+		func(r *results.Run) {
+			r.Workload.Set = settingtest.Recorded("scale=1")
 			r.Workload.SHA256 = "0123456789abcdef"
 		},
 		func(r *results.Run) { r.Driver = "wire" },

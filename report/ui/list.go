@@ -264,7 +264,7 @@ func (e *entry) describe(l locale.Language, run *results.Run) {
 	e.Cells[1] = doc.Plain(cmp.Or(locale.Clean(run.Workload.Name), locale.None))
 	e.Notes[1] = locale.Clean(e.ID)
 	e.Cells[2] = doc.Plain(locale.Clean(run.Profile.Name))
-	e.Notes[2] = locale.Clean(run.Driver + " " + strings.Join(run.Workload.Set, " "))
+	e.Notes[2] = locale.Clean(run.Driver + " " + run.Workload.Set.String())
 	if e.running {
 		e.Style, e.Cells[0] = doc.StatusNeutral, doc.Plain(l.Sprintf("Running"))
 		return

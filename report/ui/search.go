@@ -61,7 +61,7 @@ func (e *entry) describeSearch(l locale.Language, c *results.Capacity) {
 	e.Cells[1] = doc.Plain(cmp.Or(locale.Clean(c.Workload.Name), locale.None))
 	e.Notes[1] = locale.Clean(e.ID)
 	e.Cells[2] = doc.Plain(locale.Clean(c.Profile.Name))
-	e.Notes[2] = locale.Clean(c.Driver + " " + strings.Join(c.Workload.Set, " "))
+	e.Notes[2] = locale.Clean(c.Driver + " " + c.Workload.Set.String())
 	e.Cells[3] = doc.Plain(highest.Label + ": " + highest.Value)
 	if took := c.Finished.Sub(c.Started); took > 0 { // it is negative until the search has ended
 		e.Cells[5] = doc.Number(locale.LongDuration(took), took.Seconds())

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/setting"
 	"rmqbench/results"
 	"rmqbench/workloads"
 )
@@ -142,10 +143,11 @@ func (s *Search) measureDrain(ctx context.Context) error {
 
 	s.listener.DrainStarting(c.Phase, step.Rate)
 	last := s.lastSendingPhase()
-	rec, _, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverrides(s.loosenedDefaults()), []string{
-		"limits.interval=100ms",
-		fmt.Sprintf("phases.%s.members={%s}", c.Phase, strings.Join(away, ", ")),
-		fmt.Sprintf("phases.%s.events=[{at: %s, members: {%s}}]", last.Name, s.unscaled(last.Duration), strings.Join(back, ", ")),
+	rec, _, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverrides(s.loosenedDefaults()), setting.List{
+		override("limits.interval", "100ms"),
+		override("phases."+c.Phase+".members", "{"+strings.Join(away, ", ")+"}"),
+		override("phases."+last.Name+".events",
+			fmt.Sprintf("[{at: %s, members: {%s}}]", s.unscaled(last.Duration), strings.Join(back, ", "))),
 	})
 	if err != nil {
 		return err

@@ -69,8 +69,8 @@ const (
 // Errors in the input wrap runner.ErrUsage.
 func Prepare(c Config) (*Search, error) {
 	job, err := runner.Prepare(c.Run)
-	if err == nil && job.Plan.SearchFrom != "" {
-		c.Run.Set = append(slices.Clone(c.Run.Set), job.Plan.SearchFrom)
+	if err == nil && len(job.Plan.SearchFrom) > 0 {
+		c.Run.Set = slices.Concat(c.Run.Set, job.Plan.SearchFrom)
 		job, err = runner.Prepare(c.Run)
 	}
 	if err != nil {

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/setting"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/runner"
@@ -219,7 +220,7 @@ func (s *Search) runStep(ctx context.Context, step Step) (*results.CapacityStep,
 
 // runWorkload makes one run with further overrides, in a directory of its own. The record is nil without an
 // error if the run was interrupted.
-func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Record, *stepMonitor, error) {
+func (s *Search) runWorkload(ctx context.Context, sets ...setting.List) (*results.Record, *stepMonitor, error) {
 	monitor := &stepMonitor{phase: s.record.Phase}
 	o := s.config.Run
 	o.History = s.job.Options.History
@@ -272,14 +273,22 @@ func (s *Search) nextRunDir() string {
 	}
 }
 
-// stepOverrides returns the --set values that turn the workload into that of a step.
-func (s *Search) stepOverrides(step Step) []string {
+// origin marks the settings that the search makes, in errors and in the records of its runs.
+const origin setting.Origin = "capacity"
+
+// override returns a setting of the search, which always changes the workload.
+func override(path, value string) setting.Setting {
+	return setting.Setting{Scope: setting.Workload, Path: path, Value: value, Origin: origin}
+}
+
+// stepOverrides returns the settings that turn the workload into that of a step.
+func (s *Search) stepOverrides(step Step) setting.List {
 	plan := s.job.Plan
 	factor := step.Rate / s.baseRate
 	number := func(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
-	sets := []string{"intensity=" + number(plan.Intensity*factor)}
+	sets := setting.List{override("intensity", number(plan.Intensity*factor))}
 	if step.Length != 1 {
-		sets = append(sets, "scale="+strconv.FormatFloat(plan.Scale*step.Length, 'g', 12, 64)) // 0.669, not 0.6689999999999999
+		sets = append(sets, override("scale", strconv.FormatFloat(plan.Scale*step.Length, 'g', 12, 64))) // 0.669, not 0.66899…
 	}
 
 	for _, p := range plan.Phases { // a phase with a number of messages keeps its length at other rates
@@ -288,7 +297,7 @@ func (s *Search) stepOverrides(step Step) []string {
 			if !p.Warmup {
 				n /= plan.Scale
 			}
-			sets = append(sets, fmt.Sprintf("phases.%s.messages=%.0f", p.Name, math.Ceil(n)))
+			sets = append(sets, override("phases."+p.Name+".messages", number(math.Ceil(n))))
 		}
 	}
 
@@ -296,18 +305,18 @@ func (s *Search) stepOverrides(step Step) []string {
 }
 
 // intervalOverride gives a step with a short phase enough intervals for evaluateSendQueue.
-func (s *Search) intervalOverride(step Step) []string {
+func (s *Search) intervalOverride(step Step) setting.List {
 	own := s.job.Plan.Limits.Interval
 	phase := time.Duration(float64(findPhase(s.job.Plan, s.record.Phase).Duration) * step.Length)
 	if interval := stepInterval(own, phase); interval != own {
-		return []string{fmt.Sprintf("limits.interval=%dus", interval.Microseconds())}
+		return setting.List{override("limits.interval", fmt.Sprintf("%dus", interval.Microseconds()))}
 	}
 	return nil
 }
 
 // inFlightOverrides raises maxInFlight so that no message is dropped before a latency threshold is certainly
 // missed.
-func (s *Search) inFlightOverrides(factor float64) (sets []string) {
+func (s *Search) inFlightOverrides(factor float64) (sets setting.List) {
 	const maxInFlight = 65536
 	wait := 0.1 // seconds
 	for _, o := range s.thresholds {
@@ -329,7 +338,7 @@ func (s *Search) inFlightOverrides(factor float64) (sets []string) {
 		need := int(top*wait/float64(max(1, p.Count*p.Batch))) + 1
 		if need > p.MaxInFlight {
 			// A workload without the section has one producer group, which --set may add to.
-			sets = append(sets, fmt.Sprintf("producers.%s.maxInFlight=%d", p.Name, min(need, maxInFlight)))
+			sets = append(sets, override("producers."+p.Name+".maxInFlight", strconv.Itoa(min(need, maxInFlight))))
 		}
 	}
 
@@ -380,18 +389,18 @@ func (s *Search) errorLimits() (limits []workloads.Threshold) {
 }
 
 // thresholdOverrides returns the --set values that replace all thresholds of the workload, including those of its phases.
-func (s *Search) thresholdOverrides(thresholds []workloads.Threshold) []string {
+func (s *Search) thresholdOverrides(thresholds []workloads.Threshold) setting.List {
 	var items []string
 	for _, t := range thresholds {
 		if item := formatThreshold(t); !slices.Contains(items, item) {
 			items = append(items, item)
 		}
 	}
-	sets := []string{"thresholds=[" + strings.Join(items, ",") + "]"}
+	sets := setting.List{override("thresholds", "["+strings.Join(items, ",")+"]")}
 
 	for _, p := range s.job.Plan.Phases {
 		if slices.ContainsFunc(s.job.Plan.Thresholds, func(t workloads.Threshold) bool { return t.Phase == p.Name && !t.Default }) {
-			sets = append(sets, fmt.Sprintf("phases.%s.thresholds=[]", p.Name))
+			sets = append(sets, override("phases."+p.Name+".thresholds", "[]"))
 		}
 	}
 	return sets

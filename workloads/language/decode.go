@@ -1,6 +1,7 @@
 package language
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -33,9 +34,10 @@ type decoder struct {
 	plan  *workloads.Plan
 	files []*source // the workload and the files that it extends, indexed by span.File
 
-	checkSQL func(expression string) error // nil: only brokers check expressions
-	omb      bool                          // one of the files is a workload of the OpenMessaging Benchmark
-	portable bool                          // see Options
+	checkSQL func(expression string) error       // nil: only brokers check expressions
+	suggest  func(path, own string) i18n.Message // see Options.Suggest
+	omb      bool                                // one of the files is a workload of the OpenMessaging Benchmark
+	portable bool                                // see Options
 	defaults ProducerDefaults
 	// rewritten is set if `extends` or variables make the effective text differ from the file's.
 	rewritten bool
@@ -114,8 +116,12 @@ func (d *decoder) objectOf(n *node, path string, what i18n.Message, allowed []st
 // meant.
 func (o *object) reportUnknownKey(e entry, n *node, allowed []string) string {
 	meant := nearest(e.Key, allowed)
-	o.d.Report(e.At, o.pathTo(e.Key), i18n.Sprintf("unknown key %s in %s", quote(e.Key), o.label),
-		didYouMeanKey(o.path, e.Key, allowed))
+	hint := didYouMeanKey(o.path, e.Key, allowed)
+	if o.path == "" {
+		hint = o.d.hintForSetting(e.At, cmp.Or(meant, nearestNestedPath(e.Key)), hint)
+	}
+
+	o.d.Report(e.At, o.pathTo(e.Key), i18n.Sprintf("unknown key %s in %s", quote(e.Key), o.label), hint)
 	if e.Value.Kind == scalarNode {
 		o.d.Mute(e.Value) // further errors would quote it, and it may be a secret
 	}
@@ -368,11 +374,19 @@ var nestedObjects = []struct{ name, path string }{
 // nested objects.
 func didYouMeanKey(path, got string, candidates []string) i18n.Message {
 	if path == "" && nearest(got, candidates) == "" {
-		for _, p := range nestedObjects {
-			if word := nearest(got, keysOf(p.name)); word != "" {
-				return i18n.Sprintf("did you mean `%s%s`?", p.path, word)
-			}
+		if nested := nearestNestedPath(got); nested != "" {
+			return i18n.Sprintf("did you mean `%s`?", nested)
 		}
 	}
 	return didYouMean(got, candidates)
+}
+
+// nearestNestedPath returns the path of a key below the top level that the user most likely meant by got, or "".
+func nearestNestedPath(got string) string {
+	for _, p := range nestedObjects {
+		if word := nearest(got, keysOf(p.name)); word != "" {
+			return p.path + word
+		}
+	}
+	return ""
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/internal/strictyaml"
 	"rmqbench/workloads"
 	"rmqbench/workloads/library"
@@ -45,7 +46,7 @@ func TestErrorMessages(t *testing.T) {
 			set = strings.Split(sets, "\n")
 		}
 
-		p, err := Parse("sale.yaml", []byte(text), set)
+		p, err := Parse("sale.yaml", []byte(text), settingtest.Flags(set...))
 		got := errorText(t, name, p, err)
 		if sets != "" {
 			head = name + "\n" + text + "\n--- --set\n" + sets
@@ -292,7 +293,7 @@ func FuzzLoad(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, text, set string) {
 		for _, sets := range [][]string{nil, {set}} {
-			p, err := Parse("x.yaml", []byte(text), sets)
+			p, err := Parse("x.yaml", []byte(text), settingtest.Flags(sets...))
 			if (p == nil) == (err == nil) {
 				t.Fatalf("plan %v and error %v", p, err)
 			}
@@ -308,6 +309,7 @@ func FuzzLoad(f *testing.F) {
 			}
 
 			again.Set = p.Set
+			again.Variables = p.Variables
 			again.Notes = p.Notes
 			again.SearchFrom = p.SearchFrom
 			if diff := cmp.Diff(p, again); diff != "" {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/workloads"
 )
 
@@ -127,7 +128,7 @@ thresholds: [duplicated == 0]
 func loaded(t *testing.T, dir, name string, set ...string) *workloads.Plan {
 	t.Helper()
 
-	p, err := Load(name, Options{Dir: dir, Set: set})
+	p, err := Load(name, Options{Dir: dir, Set: settingtest.Flags(set...)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,6 +140,7 @@ func loaded(t *testing.T, dir, name string, set ...string) *workloads.Plan {
 
 	again.File = p.File
 	again.Set = p.Set
+	again.Variables = p.Variables
 	again.Shadowing = p.Shadowing
 	if diff := cmp.Diff(p, again); diff != "" {
 		t.Errorf("the text of %s gives another plan:\n%s", name, diff)
@@ -240,7 +242,7 @@ description: about ${name} and $money
 		{[]string{"vars.rate=1k/s", "phases.calm.duration=${time}", "time=4s"},
 			"50 2000 4s 4s 1000 2000 20000 about fulfilment and $money"},
 	} {
-		p, err := Parse("test.yaml", []byte(text), c.set)
+		p, err := Parse("test.yaml", []byte(text), settingtest.Flags(c.set...))
 		if c.want == "" {
 			if err == nil || !strings.Contains(err.Error(), "variable `base` is not used") {
 				t.Errorf("%v: %v", c.set, err)
@@ -266,6 +268,7 @@ description: about ${name} and $money
 
 		again := parse(t, p.Text)
 		again.Set = p.Set
+		again.Variables = p.Variables
 		if diff := cmp.Diff(p, again); diff != "" {
 			t.Errorf("the text gives another plan:\n%s", diff)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/profiles/faults"
 	"rmqbench/workloads"
 )
@@ -230,7 +231,7 @@ func TestEveryField(t *testing.T) {
 	for _, text := range []string{
 		full, fuller, files, captured, collected, disasters, storageFaults, counted, ombSample + "producerRate: 0",
 	} {
-		p, err := Parse(filepath.Join(dir, "x.yaml"), []byte(text), []string{"seed=3"})
+		p, err := Parse(filepath.Join(dir, "x.yaml"), []byte(text), settingtest.Flags("seed=3"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/setting"
 	"rmqbench/internal/strictyaml"
 	"rmqbench/workloads"
 )
@@ -35,12 +36,15 @@ type (
 
 // Options change how a workload is loaded.
 type Options struct {
-	Set []string // "path=value": each replaces a value of the file, or adds one
-	Dir string   // the directory for relative names; empty: the working directory
+	Set setting.List // each replaces a value of the file, or adds one
+	Dir string       // the directory for relative names; empty: the working directory
 	// CheckSQL returns a one-line error if brokers would reject an SQL92 expression. If it is nil, only quotes
 	// and parentheses are checked.
 	CheckSQL  func(expression string) error
 	Producers ProducerDefaults
+	// Suggest may return a better hint for a setting whose path the workload does not have, because it knows the keys of
+	// other scopes. own is the workload's most similar path, or "". Suggest may be nil.
+	Suggest func(path, own string) i18n.Message
 
 	portable bool // the paths in a translated workload are absolute
 }
@@ -71,7 +75,7 @@ func Load(name string, opt Options) (*workloads.Plan, error) {
 
 // Parse reads a workload from text. file is its name in messages and results, and the default for its name.
 // Paths in the text are relative to the directory of file.
-func Parse(file string, text []byte, set []string) (*workloads.Plan, error) {
+func Parse(file string, text []byte, set setting.List) (*workloads.Plan, error) {
 	return load(fileSource(file, file), text, Options{Set: set})
 }
 
@@ -84,10 +88,15 @@ func load(src *source, text []byte, opt Options) (*workloads.Plan, error) {
 			ShowValues: true,
 		},
 		checkSQL: opt.CheckSQL,
+		suggest:  opt.Suggest,
 		portable: opt.portable,
 		defaults: opt.Producers,
 		paths:    map[*node]string{},
-		plan:     &workloads.Plan{File: src.name, Set: opt.Set, Name: baseName(cmp.Or(src.entry, src.name))},
+		plan:     &workloads.Plan{File: src.name, Name: baseName(cmp.Or(src.entry, src.name))},
+	}
+
+	for _, s := range opt.Set {
+		d.plan.Set = append(d.plan.Set, s.Concealed().String())
 	}
 
 	root := d.readSource(src, text)

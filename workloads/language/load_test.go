@@ -15,12 +15,13 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/workloads"
 )
 
 func parse(t *testing.T, text string, set ...string) *workloads.Plan {
 	t.Helper()
-	p, err := Parse("test.yaml", []byte(text), set)
+	p, err := Parse("test.yaml", []byte(text), settingtest.Flags(set...))
 	if err != nil {
 		t.Fatalf("unexpected errors:\n%v", err)
 	}
@@ -254,6 +255,7 @@ func TestSet(t *testing.T) {
 			}
 
 			again.Set = p.Set
+			again.Variables = p.Variables
 			if diff := cmp.Diff(p, again); diff != "" {
 				t.Errorf("the text after --set gives another plan (-first +again):\n%s\n%s", diff, p.Text)
 			}
@@ -420,7 +422,7 @@ func TestUnreadable(t *testing.T) {
 func TestErrorsAsJSON(t *testing.T) {
 	t.Parallel()
 
-	_, err := Parse("x.yaml", []byte("phases:\n  rush: {duration: 5, arrivals: 1/s}\n"), []string{"sede=3"})
+	_, err := Parse("x.yaml", []byte("phases:\n  rush: {duration: 5, arrivals: 1/s}\n"), settingtest.Flags("sede=3"))
 	b, jerr := json.Marshal(err)
 	if jerr != nil {
 		t.Fatal(jerr)
@@ -530,7 +532,7 @@ func TestAbortOnFailNeedsAnEarlyResult(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"acked >= 5", "send.count == 5", "receive.errorRate < 1%", "disappeared == 0"} {
 		_, err := Parse("x.yaml", []byte(tiny),
-			[]string{"consumers={c: {}}", "thresholds=[{abortOnFail: true, threshold: " + text + "}]"})
+			settingtest.Flags("consumers={c: {}}", "thresholds=[{abortOnFail: true, threshold: "+text+"}]"))
 		if err == nil || !strings.Contains(err.Error(), "only at the end") {
 			t.Errorf("%s: %v", text, err)
 		}

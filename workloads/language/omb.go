@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/setting"
 	"rmqbench/internal/strictyaml"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/format"
@@ -25,9 +26,9 @@ var ombKeys = []string{
 }
 
 const (
-	ombMaxRate   = 10_000_000           // the producerRate by which OMB's workloads mean "as fast as possible"
-	ombKeyCount  = 10_000               // Java: KeyDistributor.UNIQUE_COUNT
-	ombFirstRate = "producerRate=10000" // where OMB begins its search for the sustainable rate
+	ombMaxRate   = 10_000_000 // the producerRate by which OMB's workloads mean "as fast as possible"
+	ombKeyCount  = 10_000     // Java: KeyDistributor.UNIQUE_COUNT
+	ombFirstRate = "10000"    // the producerRate where OMB begins its search for the sustainable rate
 	ombTopic     = "topics.benchmark."
 	ombProducer  = "producers.producer."
 )
@@ -42,10 +43,10 @@ func isOMB(keys []string) bool {
 }
 
 // isOMBSet reports whether a --set is meant for a key of OMB, even if it is misspelt.
-func isOMBSet(set string) bool {
-	path, value, _ := strings.Cut(set, "=")
+func isOMBSet(set setting.Setting) bool {
+	path := set.Key()
 	if path == "topics" {
-		return !strings.Contains(value, "{")
+		return !strings.Contains(set.Value, "{")
 	}
 	return slices.ContainsFunc(ombKeys, func(key string) bool { return strictyaml.Distance(path, key) <= 2 })
 }
@@ -285,7 +286,7 @@ func (t *ombTranslator) translatePhases(size int64, groups []string) {
 	if rate > 0 && rate < ombMaxRate {
 		arrivals = fmt.Sprintf("%d/s", rate)
 	} else {
-		t.plan.SearchFrom = ombFirstRate
+		t.plan.SearchFrom = setting.List{{Scope: setting.Workload, Path: "producerRate", Value: ombFirstRate}}
 	}
 
 	phase := func(name, key, limit string, value any) {

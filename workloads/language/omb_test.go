@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/workloads"
 )
 
@@ -42,7 +43,7 @@ phases:
 
 // sameLoad compares plans without what describes their files.
 var sameLoad = cmp.Options{
-	cmpopts.IgnoreFields(workloads.Plan{}, "File", "Text", "SHA256", "Set", "Notes", "SearchFrom"), cmpopts.IgnoreFields(workloads.Content{}, "Path"),
+	cmpopts.IgnoreFields(workloads.Plan{}, "File", "Text", "SHA256", "Set", "Variables", "Notes", "SearchFrom"), cmpopts.IgnoreFields(workloads.Content{}, "Path"),
 }
 
 func writeTestFile(t *testing.T, path, text string) string {
@@ -87,13 +88,13 @@ func TestOMBTranslation(t *testing.T) {
 		{set: []string{"scale=0.5", "topics=7", "topics.benchmark.queues=2", "producersPerTopic=1"},
 			ours: []string{"scale=0.5", "topics.benchmark.count=7", "topics.benchmark.queues=2", "producers.producer.count=1"}},
 	} {
-		want, err := Parse("w.yaml", []byte(ombSampleInOurs), c.ours)
+		want, err := Parse("w.yaml", []byte(ombSampleInOurs), settingtest.Flags(c.ours...))
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		file := writeTestFile(t, filepath.Join(t.TempDir(), "w.yaml"), c.before+ombSample+c.after)
-		got, err := Load(file, Options{Set: c.set})
+		got, err := Load(file, Options{Set: settingtest.Flags(c.set...)})
 		if err != nil {
 			t.Errorf("%q: %v", c.after, err)
 			continue
@@ -105,7 +106,7 @@ func TestOMBTranslation(t *testing.T) {
 			t.Errorf("%q: notes %q, want %q", c.after, notes, c.note)
 		}
 
-		text, err := Import(file, Options{Set: c.set})
+		text, err := Import(file, Options{Set: settingtest.Flags(c.set...)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -144,7 +145,7 @@ func TestOMBPayloadFile(t *testing.T) {
 			}
 		}
 
-		if _, err := Load(file, Options{Set: []string{"messageSize=100"}}); err == nil ||
+		if _, err := Load(file, Options{Set: settingtest.Flags("messageSize=100")}); err == nil ||
 			!strings.Contains(err.Error(), "has 200 bytes") {
 			t.Errorf("a payload of another size: %v", err)
 		}
@@ -183,7 +184,7 @@ func TestOMBErrors(t *testing.T) {
 		}
 	}
 
-	if _, err := Parse("w.yaml", []byte(ombSample), []string{"producerRat=5"}); err == nil ||
+	if _, err := Parse("w.yaml", []byte(ombSample), settingtest.Flags("producerRat=5")); err == nil ||
 		!strings.Contains(err.Error(), "`producerRate`?") {
 		t.Errorf("a misspelt --set: %v", err)
 	}

@@ -94,6 +94,9 @@ func definition(name string) *schemaNode {
 	return schemaRoot().at("$defs", name)
 }
 
+// TopKeys returns the keys at the top level of a workload.
+func TopKeys() []string { return slices.Clone(keysOf("")) }
+
 // keysOf lists the keys of an object, in the order of the schema.
 func keysOf(name string) []string {
 	p := definition(name).at("properties")

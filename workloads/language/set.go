@@ -8,7 +8,6 @@ import (
 	"unicode/utf8"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/strictyaml"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/format"
 )
@@ -30,25 +29,7 @@ var namedSections = map[string]i18n.Message{"topics": i18n.Sprintf("topic"), "pr
 // It reports those whose path does not exist.
 func (d *decoder) applySets(root *node, ofOMB bool) {
 	for i, set := range d.Sets {
-		if ofOMB != (d.omb && isOMBSet(set)) {
-			continue
-		}
-
-		path, text, found := strings.Cut(set, "=")
-		width := utf8.RuneCountInString(set)
-		start := span{Set: i + 1, Column: len(strictyaml.SetPrefix) + 1, Width: max(width, 1)}
-		if !found || strings.TrimSpace(path) == "" {
-			d.Report(start, "", i18n.Sprintf("expected `path=value`"),
-				i18n.Sprintf("for example `--set phases.rush.arrivals.rate=5000/s` or `--set seed=7`"))
-			continue
-		}
-
-		if strings.TrimSpace(text) == "" {
-			d.Report(start, path, i18n.Sprintf("no value after the `=`"), i18n.Sprintf("for example `--set %s=…`", printable(path)))
-			continue
-		}
-		if strings.ContainsAny(text, "\n\r\x00") || !utf8.ValidString(set) || len(set) > 4096 {
-			d.Report(start, path, i18n.Sprintf("the value must be one line of text"), i18n.None)
+		if ofOMB != (d.omb && isOMBSet(set)) || !d.checkSetForm(i) {
 			continue
 		}
 
@@ -57,11 +38,46 @@ func (d *decoder) applySets(root *node, ofOMB bool) {
 			continue
 		}
 
-		s := setter{d: d, set: i + 1, value: value, parts: strings.Split(strings.TrimSpace(path), ".")}
+		s := setter{d: d, set: i + 1, value: value, parts: strings.Split(strings.TrimSpace(set.Key()), ".")}
 		if s.resolveVariable(root) {
 			s.descend(root, 0)
 		}
 	}
+}
+
+// checkSetForm reports an error and returns false unless a setting has a path and one line as its value.
+func (d *decoder) checkSetForm(index int) bool {
+	const maxLength = 4096
+	set := d.Sets[index]
+	prefix := set.Origin.Prefix()
+	text := set.String()
+	whole := span{Set: index + 1, Column: utf8.RuneCountInString(prefix) + 1, Width: max(utf8.RuneCountInString(text), 1)}
+
+	switch {
+	case set.LacksEquals || strings.TrimSpace(set.Path) == "":
+		d.Report(whole, "", i18n.Sprintf("expected `path=value`"),
+			i18n.Sprintf("for example `%[1]sphases.rush.arrivals.rate=5000/s` or `%[1]sseed=7`", prefix))
+	case strings.TrimSpace(set.Value) == "":
+		d.Report(whole, set.Path, i18n.Sprintf("no value after the `=`"), i18n.Sprintf("for example `%s=…`", prefix+printable(set.Path)))
+	case strings.ContainsAny(set.Value, "\n\r\x00") || !utf8.ValidString(text) || len(text) > maxLength:
+		d.Report(whole, set.Path, i18n.Sprintf("the value must be one line of text"), i18n.None)
+	default:
+		return true
+	}
+
+	return false
+}
+
+// hintForSetting returns the hint for an unknown name at the top level. If the name begins the path of a setting, the user
+// may have meant another scope. Otherwise the hint is ownHint, which suggests the path own.
+func (d *decoder) hintForSetting(at span, own string, ownHint i18n.Message) i18n.Message {
+	if at.Set == 0 || d.suggest == nil {
+		return ownHint
+	}
+	if hint := d.suggest(d.Sets[at.Set-1].Key(), own); !hint.IsZero() {
+		return hint
+	}
+	return ownHint
 }
 
 // setter applies one --set to the tree.
@@ -89,7 +105,8 @@ func (s *setter) resolveVariable(root *node) bool {
 		s.parts = []string{"vars", name}
 		s.implicitParts = 1
 	case near != "" && nearest(name, keysOf("")) == "":
-		s.d.Report(s.partSpan(0), name, i18n.Sprintf("there is no variable %s", quote(name)), i18n.Sprintf("did you mean `%s`?", near))
+		hint := s.d.hintForSetting(s.partSpan(0), near, i18n.Sprintf("did you mean `%s`?", near))
+		s.d.Report(s.partSpan(0), name, i18n.Sprintf("there is no variable %s", quote(name)), hint)
 		return false
 	}
 
@@ -98,7 +115,9 @@ func (s *setter) resolveVariable(root *node) bool {
 
 // partSpan returns the position of the k-th part of the path.
 func (s *setter) partSpan(k int) span {
-	column := len(strictyaml.SetPrefix) + 1
+	set := s.d.Sets[s.set-1]
+	beforeKey := set.Origin.Prefix() + strings.TrimSuffix(set.Path, set.Key())
+	column := utf8.RuneCountInString(beforeKey) + 1
 	for _, p := range s.parts[min(s.implicitParts, k):k] {
 		column += utf8.RuneCountInString(p) + 1
 	}
@@ -121,7 +140,7 @@ func (s *setter) descend(n *node, k int) {
 	case scalarNode:
 		if k == 0 || (shorthands[s.parts[k-1]] == "" && !s.inArrivals(k)) {
 			s.d.Report(s.partSpan(k), s.path(k), i18n.Sprintf("%s is a single value and has no %s", quote(s.path(k-1)), quote(part)),
-				i18n.Sprintf("set it as a whole: `--set %s=…`", s.path(k-1)))
+				i18n.Sprintf("set it as a whole: `%s=…`", s.d.Sets[s.set-1].Origin.Prefix()+s.path(k-1)))
 			return
 		}
 		s.expandShorthand(n, k)

@@ -11,13 +11,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/workloads"
 )
 
 // parseWithFiles parses a workload in a directory with some files.
 func parseWithFiles(t *testing.T, text string, files map[string]string, set ...string) (*workloads.Plan, error) {
 	t.Helper()
-	return Parse(filepath.Join(writeFiles(t, files), "x.yaml"), []byte(text), set)
+	return Parse(filepath.Join(writeFiles(t, files), "x.yaml"), []byte(text), settingtest.Flags(set...))
 }
 
 // parseTrace parses a workload whose only phase replays a file.

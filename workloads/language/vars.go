@@ -2,6 +2,7 @@ package language
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -31,6 +32,7 @@ func (d *decoder) substituteVariables(root *node) {
 	}
 
 	v.walk(root, "")
+	d.plan.Variables = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(v.names), maps.Keys(v.used)))))
 
 	for _, name := range v.names {
 		if at := v.at[name]; !v.used[name] && !v.values[name].Broken && !d.incomplete && at.File == 0 {

@@ -12,7 +12,6 @@ import (
 	"syscall"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
 	"rmqbench/workloads/driver"
@@ -119,28 +118,6 @@ func connectAdmin(o Options, unsuitable error) (*Job, *wire.Admin, error) {
 		Log:         slog.New(slog.DiscardHandler),
 	})
 	return j, admin, err
-}
-
-// RedactSets returns path=value overrides as they are recorded. Secrets are concealed, and secretKey is
-// dropped, so that a series does not depend on where the key comes from.
-func RedactSets(sets []string) []string {
-	redacted := []string{}
-	for _, set := range sets {
-		if !strings.HasPrefix(set, "secretKey=") {
-			redacted = append(redacted, secret.ConcealSet(set))
-		}
-	}
-	return redacted
-}
-
-// recordAccess adds to the recorded settings whether clients used credentials and TLS.
-func recordAccess(all map[string]string, a *profiles.Access) {
-	if a.AccessKey != "" {
-		all["accessKey"] = secret.Concealed
-	}
-	if a.TLS {
-		all["tls"] = "true"
-	}
 }
 
 // explainAuthError prefixes an authentication, authorization or TLS error with advice. It returns other errors

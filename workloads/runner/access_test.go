@@ -11,17 +11,19 @@ import (
 	"testing"
 
 	"rmqbench/internal/secret"
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/inforce"
 )
 
 // prepareSmoke prepares a run of smoke.yaml with a secret key.
 func prepareSmoke(secret, profile, driver string, set ...string) (*Job, error) {
 	return Prepare(Options{
-		Workload: "smoke.yaml", Profile: profile, Driver: driver, Set: set, Credentials: Credentials{SecretKey: secret},
+		Workload: "smoke.yaml", Profile: profile, Driver: driver, Set: settingtest.Flags(set...), Credentials: Credentials{SecretKey: secret},
 		NodeSchema: cli.Schema{},
 	})
 }
@@ -104,7 +106,7 @@ func TestRecordWithoutSecrets(t *testing.T) {
 		t.Errorf("with the secret key from the environment it is another series: it differs in %s", why)
 	}
 
-	all := (&run{Job: j}).recordedSettings(map[string]string{"initAuthenticationUser": "hush"}, nil)
+	all := inforce.Cluster{Profile: j.Profile, Written: map[string]string{"initAuthenticationUser": "hush"}}.RecordedSettings()
 	if all["tls"] != "true" || all["accessKey"] != secret.Concealed || all["initAuthenticationUser"] != secret.Concealed {
 		t.Errorf("the report has %v", all)
 	}
@@ -155,7 +157,7 @@ func TestAdminUser(t *testing.T) {
 	}
 
 	for provision, admin := range map[string]string{"true": "root", "false": "app"} {
-		j, err := Prepare(Options{Workload: "quick", Profile: file, Driver: "grpc", Set: []string{"provision=" + provision}})
+		j, err := Prepare(Options{Workload: "quick", Profile: file, Driver: "grpc", Set: settingtest.Flags("provision=" + provision)})
 		if err != nil {
 			t.Fatal(err)
 		}

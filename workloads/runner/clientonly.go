@@ -12,6 +12,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/internal/load"
 )
 
@@ -60,10 +61,10 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 		return nil
 	case p.MaxDisk != 0:
 		return i18n.Errorf("maxDisk cannot be watched in client-only mode: omit it, or %s", advice)
-	case plan.Broker[delayTable] != "":
+	case plan.Broker[inforce.DelayTable] != "":
 		return i18n.Errorf("the workload's messageDelayLevel cannot be verified in client-only mode: "+
 			"declare the brokers' own with --set 'broker={}' --set 'broker.messageDelayLevel=1s 5s …', or %s", advice)
-	case len(requiredOfExternal(plan)) > 0:
+	case len(inforce.RequiredOfExternal(plan)) > 0:
 		return i18n.Errorf("the workload has broker settings, which cannot be verified in client-only mode: "+
 			"run without them (--set 'broker={}'), or %s", advice)
 	}

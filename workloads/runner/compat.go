@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"rmqbench/internal/filter"
@@ -232,19 +231,4 @@ func compileSQL(expression string) (driver.Selector, error) {
 		return nil, err
 	}
 	return rocketmq.NewSelector(f), nil
-}
-
-// checkSQL returns the reason why brokers would reject a filter expression, or nil. The reason is the first line of the
-// broker's remark, without the name of the Java exception.
-func checkSQL(expression string) error {
-	_, err := filter.Compile(expression)
-	if err == nil {
-		return nil
-	}
-
-	line, _, _ := strings.Cut(err.Error(), "\n")
-	if class, why, ok := strings.Cut(line, ": "); ok && !strings.Contains(class, " ") {
-		line = why
-	}
-	return errors.New(strings.TrimSpace(line))
 }

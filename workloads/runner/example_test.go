@@ -23,7 +23,7 @@ func Example() {
 
 	job, err := runner.Prepare(runner.Options{
 		Workload: "smoke.yaml", Profile: "external", Driver: "wire", Out: out,
-		Set: []string{"namesrv=" + cluster.NameServer(), "scale=0.1", "maxDisk=99%"},
+		Set: runner.ParseSettings("namesrv="+cluster.NameServer(), "scale=0.1", "maxDisk=99%"),
 	})
 	if err != nil {
 		panic(err)

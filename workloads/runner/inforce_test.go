@@ -6,8 +6,11 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/profiles"
 	"rmqbench/results"
+	"rmqbench/workloads/internal/inforce"
+	"rmqbench/workloads/internal/overrides"
 	"rmqbench/workloads/language"
 )
 
@@ -19,18 +22,21 @@ func brokersWith(key string, values ...string) (nodes []results.Node) {
 }
 
 // prepareOn makes the checks before the load, against nodes that report these settings.
-func prepareOn(nodes []results.Node, workload, profile, driver string, set ...string) (*run, error) {
+func prepareOn(nodes []results.Node, workload, profile, driver string, set ...string) (*run, map[string]string, error) {
 	plan, planErr := language.Parse("x.yaml", []byte(workload+"\nphases: {a: {duration: 5s, arrivals: max}}"), nil)
-	sets, setErr := parseOverrides(set, true)
-	p, err := sets.loadProfile(profile)
-	r := (&Job{Plan: plan, Profile: p, Options: Options{Driver: driver}, overrides: sets}).newRun(nil, nil)
+	loader, setErr := overrides.NewLoader(overrides.Config{Profile: profile, Settings: settingtest.Flags(set...)})
+	p, err := loader.LoadProfile()
+	r := (&Job{Plan: plan, Profile: p, Options: Options{Driver: driver}, brokers: loader.Brokers()}).newRun(nil, nil)
 	r.result = &results.Run{Nodes: nodes}
 	if err = cmp.Or(planErr, setErr, err); err != nil {
-		return r, err
+		return r, nil, err
+	}
+	if r.Warnings, err = checkCompatible(plan, p, driver); err != nil {
+		return r, nil, err
 	}
 
-	r.Warnings, err = checkCompatible(plan, p, driver)
-	return r, cmp.Or(err, r.verifySettings(nil, nodes))
+	timing, err := r.recordSettings(nil)
+	return r, timing, err
 }
 
 func TestNoSettingIsIgnoredSilently(t *testing.T) {
@@ -61,7 +67,7 @@ func TestNoSettingIsIgnoredSilently(t *testing.T) {
 		{"producers: {p: {priority: 1}}\nconsumers: {c: {invisible: 5s}}", "artemis-single amqp", "no invisible time"},
 	} {
 		on := strings.Fields(tt.on)
-		r, err := prepareOn(brokersWith("maxTransferCountOnMessageInMemory", "32"), tt.workload, on[0], on[1], on[2:]...)
+		r, _, err := prepareOn(brokersWith("maxTransferCountOnMessageInMemory", "32"), tt.workload, on[0], on[1], on[2:]...)
 		if got := fmt.Sprint(err, r.Warnings); !strings.Contains(got, tt.want) {
 			t.Errorf("%s on %s: %s, want %q", tt.workload, tt.on, got, tt.want)
 		}
@@ -84,12 +90,8 @@ func TestDelayTableIsNotAssumed(t *testing.T) {
 			set = append(set, "broker.messageDelayLevel="+tt.declared)
 		}
 
-		var timing map[string]string
-		r, err := prepareOn(brokersWith(delayTable, tt.reported...), "producers: {p: {delay: {level: 22}}}", "external", "wire", set...)
-		if err == nil {
-			timing, err = r.timingSettings()
-		}
-		if got := fmt.Sprintf("%q %v", timing[delayTable], err); !strings.Contains(got, tt.want) {
+		_, timing, err := prepareOn(brokersWith(inforce.DelayTable, tt.reported...), "producers: {p: {delay: {level: 22}}}", "external", "wire", set...)
+		if got := fmt.Sprintf("%q %v", timing[inforce.DelayTable], err); !strings.Contains(got, tt.want) {
 			t.Errorf("%+v: %s", tt, got)
 		}
 	}
@@ -97,8 +99,8 @@ func TestDelayTableIsNotAssumed(t *testing.T) {
 
 func TestDurabilityIsThatOfTheWeakestMaster(t *testing.T) {
 	t.Parallel()
-	r, err := prepareOn(brokersWith("flushDiskType", "SYNC_FLUSH", "ASYNC_FLUSH", "SYNC_FLUSH"), "", "external", "wire")
-	if err = cmp.Or(err, r.recordDurability()); err != nil || r.result.Profile.Durability.Level != "memory" {
+	r, _, err := prepareOn(brokersWith("flushDiskType", "SYNC_FLUSH", "ASYNC_FLUSH", "SYNC_FLUSH"), "", "external", "wire")
+	if err != nil || r.result.Profile.Durability.Level != "memory" {
 		t.Errorf("%+v, %v", r.result.Profile.Durability, err)
 	}
 }

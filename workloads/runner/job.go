@@ -23,12 +23,12 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/kubectl"
+	"rmqbench/internal/setting"
 	"rmqbench/profiles"
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/target"
@@ -36,8 +36,9 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/internal/load"
-	"rmqbench/workloads/language"
+	"rmqbench/workloads/internal/overrides"
 )
 
 // ErrUsage is wrapped by errors that invalid input causes. Retrying with the same input cannot succeed.
@@ -56,7 +57,7 @@ type Options struct {
 	DryRun      bool     // the job will not be run, so Prepare does not connect to the target
 	Out         string   // directory of the run; by default a new directory below results.DefaultRoot
 	Data        string   // parent of the nodes' temporary data directory; default os.TempDir
-	Set         []string // path=value overrides of the workload, the profile and broker settings
+	Set         Settings // changes to the workload, the profile and the nodes; see ParseSettings
 	Credentials Credentials
 	Calibration string // file written by `rmqbench calibrate`; optional
 	Verbose     bool   // the observer gets the errors of clients as notes
@@ -108,7 +109,7 @@ func (o *Options) notice(text i18n.Message) {
 
 // Job is a validated run. Its fields are read-only.
 type Job struct {
-	Options  Options // with the defaults filled in
+	Options  Options // with the defaults filled in, and the scopes of the settings resolved
 	Plan     *workloads.Plan
 	Profile  *profiles.Profile
 	Warnings []i18n.Message // what the run omits or cannot show on this machine or target
@@ -116,7 +117,7 @@ type Job struct {
 	Unchecked error
 
 	operator    profiles.Operator // carries out the faults of an external target
-	overrides   overrides
+	brokers     overrides.Brokers
 	access      wire.Access // for the load
 	adminAccess wire.Access // for all other requests
 
@@ -140,13 +141,14 @@ func Prepare(o Options) (*Job, error) {
 		return nil, usagef("--data %s is a file; name a directory on the disk that brokers should use", o.Data)
 	}
 
-	plan, sets, err := o.loadPlan()
+	plan, loader, err := o.loadPlan()
 	if err != nil {
 		return nil, err
 	}
 
-	j := &Job{Options: o, Plan: plan, overrides: sets}
-	if j.Profile, err = sets.runnableProfile(o.Profile); err != nil {
+	o.Set = loader.Settings()
+	j := &Job{Options: o, Plan: plan}
+	if j.Profile, err = loader.LoadRunnableProfile(); err != nil {
 		return nil, UsageError(err)
 	}
 	if o.Remote != nil && j.Profile.Kind != profiles.External {
@@ -169,12 +171,14 @@ func Prepare(o Options) (*Job, error) {
 	}
 
 	// Missing jars are not an error yet. Starting the nodes downloads the jars, or fails.
-	ofFiles, err := o.checkSettings(j.Profile, plan, sets)
+	ofFiles, err := o.checkSettings(loader, j.Profile, plan)
 	j.Unchecked = err
 	if j.Unchecked != nil && !errors.Is(j.Unchecked, javadist.ErrNoJava) {
 		return nil, j.Unchecked
 	}
-	if j.access, err = o.Credentials.resolve(j.Profile, brokerOverrides(plan, sets)); err != nil {
+
+	j.brokers = loader.Brokers()
+	if j.access, err = o.Credentials.resolve(j.Profile, j.brokers.With(plan)); err != nil {
 		return nil, UsageError(err)
 	}
 	if j.adminAccess, err = adminAccess(j.Profile); err != nil {
@@ -213,38 +217,28 @@ func (j *Job) newOperator() (*profiles.LocalOperator, error) {
 	return operator, nil
 }
 
-func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
-	p, err := profiles.Load(o.Profile)
-	if err != nil { // the profile's error is reported later, after the errors of the workload
-		p = new(profiles.Profile)
-	}
-
-	sets, err := parseOverrides(o.Set, p.Kind == profiles.External)
+func (o *Options) loadPlan() (*workloads.Plan, *overrides.Loader, error) {
+	loader, err := overrides.NewLoader(o.overridesConfig())
 	if err != nil {
-		return nil, sets, UsageError(err)
+		return nil, nil, UsageError(err)
 	}
 
-	plan, err := language.Load(o.Workload, language.Options{
-		Set:       sets.workload,
-		CheckSQL:  checkSQL,
-		Producers: language.ProducerDefaults(p.Producers),
-	})
-	if err != nil {
-		return nil, sets, UsageError(err)
-	}
-	if !p.IsRocketMQ() { // the workload's broker settings apply only to RocketMQ
-		sets.unused = requiredOfExternal(plan)
-		plan.Broker = nil
-	}
+	plan, err := loader.LoadPlan(context.Background(), o.Workload)
+	return plan, loader, UsageError(err)
+}
 
-	return plan, sets, nil
+func (o *Options) checkSettings(loader *overrides.Loader, p *profiles.Profile, plan *workloads.Plan) ([]i18n.Message, error) {
+	if o.NodeSchema == nil && p.StartsNodes() {
+		return nil, usagef("profile %s starts nodes: set Options.NodeSchema and Options.NodeCommand", p.Name)
+	}
+	return loader.Check(context.Background(), plan)
 }
 
 // Validate checks a workload like Prepare, but needs no name server address and no credentials. It checks compatibility
 // with a profile or a driver only if o names it. Without a profile, broker settings are checked against the default
 // profile.
 func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err error) {
-	plan, sets, err := o.loadPlan()
+	plan, loader, err := o.loadPlan()
 	if err == nil && o.Driver != "" {
 		err = checkDriver(o.Driver)
 	}
@@ -252,7 +246,7 @@ func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err err
 		return nil, nil, err
 	}
 
-	profile, err := sets.loadProfile(cmp.Or(o.Profile, profiles.DefaultName))
+	profile, err := loader.LoadProfile()
 	switch {
 	case err != nil:
 	case o.Profile == "":
@@ -267,12 +261,12 @@ func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err err
 	if err != nil {
 		return nil, nil, UsageError(err)
 	}
-	if profile.Kind == profiles.External && len(requiredOfExternal(plan)) > 0 {
+	if profile.Kind == profiles.External && len(inforce.RequiredOfExternal(plan)) > 0 {
 		return plan, append(warnings, i18n.Sprintf("The broker settings were not checked: "+
 			"a run compares them with those of the external cluster before it begins.")), nil
 	}
 
-	ofFiles, err := o.checkSettings(profile, plan, sets)
+	ofFiles, err := o.checkSettings(loader, profile, plan)
 	if err != nil && o.Profile == "" {
 		err = usagef("%w\nThe settings were checked against %s; name another target with --profile", err, profiles.DefaultName)
 	}
@@ -283,19 +277,15 @@ func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err err
 // the profile and the options to start it with; the caller adds directories and faults.
 func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 	var none profiles.Options
-	sets, err := parseOverrides(o.Set, false)
+	loader, err := overrides.NewLoader(o.overridesConfig())
 	if err != nil {
 		return nil, none, UsageError(err)
 	}
-
-	if len(sets.workload) > 0 {
-		path, _, _ := strings.Cut(sets.workload[0], "=")
-		return nil, none,
-			usagef("--set %s: a cluster accepts only broker.KEY, proxy.KEY, replicas, maxProcs, java.heap, java.version, "+
-				"durability, accessKey and tls", path)
+	if err := loader.RejectWorkloadSettings(context.Background()); err != nil {
+		return nil, none, UsageError(err)
 	}
 
-	p, err := sets.loadProfile(o.Profile)
+	p, err := loader.LoadProfile()
 	if err != nil {
 		return nil, none, UsageError(err)
 	}
@@ -303,7 +293,7 @@ func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 		return nil, none, usagef("an external cluster is up already: name a profile whose nodes rmqbench starts")
 	}
 
-	warnings, err := o.checkSettings(p, new(workloads.Plan), sets)
+	warnings, err := o.checkSettings(loader, p, new(workloads.Plan))
 	if err != nil {
 		return nil, none, err
 	}
@@ -312,11 +302,12 @@ func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 		o.notice(w)
 	}
 
-	access, err := o.Credentials.resolve(p, sets.broker)
+	broker := loader.Brokers().Overrides
+	access, err := o.Credentials.resolve(p, broker)
 	if err != nil {
 		return nil, none, UsageError(err)
 	}
-	return p, profiles.Options{Overrides: sets.broker, Command: o.NodeCommand, Admin: access, TLS: access.TLS, Notice: o.Notice}, nil
+	return p, profiles.Options{Overrides: broker, Command: o.NodeCommand, Admin: access, TLS: access.TLS, Notice: o.Notice}, nil
 }
 
 // WithOut returns a copy of the job that writes to dir.
@@ -328,19 +319,16 @@ func (j *Job) WithOut(dir string) *Job {
 
 // Describe returns the part of the run's record that is known before the run begins. The record contains no secrets.
 func (j *Job) Describe() *results.Run {
-	set := RedactSets(j.Options.Set)
+	set := j.Options.Set.Redacted()
 	if j.Profile.Kind == profiles.External { // a series that ended on full disks may be resumed with another limit
-		set = slices.DeleteFunc(set, func(s string) bool { return strings.HasPrefix(s, "maxDisk=") })
+		set = slices.DeleteFunc(set, func(s Setting) bool { return s.Is(setting.Profile, "maxDisk") })
 	}
-
-	workload := load.Workload(j.Plan, set)
-	workload.TargetKeys, workload.LocatorKeys = j.Profile.KeysIn(set)
 
 	return &results.Run{
 		Schema:     results.Schema,
 		Driver:     j.Options.Driver,
 		Tool:       identifyTool(),
-		Workload:   workload,
+		Workload:   load.Workload(j.Plan, set),
 		Generators: j.Options.Fleet.describe(),
 		Image:      j.Options.Remote.describe(),
 		Profile: results.Profile{

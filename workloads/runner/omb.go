@@ -3,7 +3,6 @@ package runner
 import (
 	"context"
 	"slices"
-	"strconv"
 	"strings"
 
 	"rmqbench/internal/i18n"
@@ -18,19 +17,6 @@ func warnIgnored(p *profiles.Profile) []i18n.Message {
 	}
 	return []i18n.Message{
 		i18n.Coded("profile.ignoredKeys", "these keys of %s have no effect: %s", p.File, strings.Join(p.Ignored, ", ")),
-	}
-}
-
-// recordProducerDefaults adds the producer defaults of a driver file to the recorded settings.
-func recordProducerDefaults(all map[string]string, p *profiles.Profile) {
-	d := p.Producers
-	for key, v := range map[string]int{
-		"maxInFlight": d.MaxInFlight, "compressFrom": d.CompressFrom, "delaySeconds": int(d.Delay.Seconds()),
-		"lingerMillis": int(d.Linger.Milliseconds()),
-	} {
-		if v > 0 {
-			all["producers."+key] = strconv.Itoa(v)
-		}
 	}
 }
 

@@ -24,7 +24,7 @@ type packedJob struct {
 	Profile  profiles.Profile
 	TLSFiles map[string][]byte // by their names in tlsFiles
 	Driver   string
-	Set      []string
+	Set      Settings
 	Verbose  bool
 	Pprof    bool
 	Warnings []i18n.Message
@@ -38,7 +38,7 @@ func (j *Job) pack(plan *workloads.Plan) (p packedJob, err error) {
 		Profile:  *j.Profile,
 		Warnings: j.Warnings,
 		Driver:   j.Options.Driver,
-		Set:      RedactSets(j.Options.Set),
+		Set:      j.Options.Set.Redacted(),
 		Verbose:  j.Options.Verbose,
 		Pprof:    j.Options.Pprof,
 	}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/profiles"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/admin"
@@ -92,7 +93,7 @@ func (rig *remoteRig) options(t *testing.T, phase string) Options {
 		"limits: {interval: 100ms}\nphases: {load: {arrivals: 100/s, " + phase + "}, drain: {duration: 1m}}"
 	return Options{
 		Workload: writeFile(t, dir, "light.yaml", text), Profile: "external", Driver: wire.Name, Out: filepath.Join(dir, "run"),
-		Set: []string{"namesrv=" + rig.cluster.NameServer(), "maxDisk=99%"}, Remote: rig.Remote,
+		Set: settingtest.Flags("namesrv="+rig.cluster.NameServer(), "maxDisk=99%"), Remote: rig.Remote,
 	}
 }
 
@@ -347,7 +348,7 @@ phases:
   replay: {duration: 2s, arrivals: {replay: {trace: {file: arrivals.csv}}}}`)
 
 	job := must(Prepare(Options{
-		Workload: workload, Profile: "external", Driver: wire.Name, Set: []string{"namesrv=h:1", "tls=true", "tlsCA=" + ca},
+		Workload: workload, Profile: "external", Driver: wire.Name, Set: settingtest.Flags("namesrv=h:1", "tls=true", "tlsCA="+ca),
 	}))
 	var packed packedJob
 	if err := errors.Join(json.Unmarshal(must(json.Marshal(must(job.pack(job.Plan)))), &packed), os.RemoveAll(dir)); err != nil {
@@ -415,7 +416,7 @@ func TestRemoteAsksForConsent(t *testing.T) {
 	for _, refusal := range []error{errors.New("no"), nil} {
 		o := rig.options(t, "duration: 100ms")
 		asked := make(chan string, 1)
-		o.Set = []string{"namesrv=" + rig.cluster.NameServer(), "provision=false", "consumers={}"}
+		o.Set = settingtest.Flags("namesrv="+rig.cluster.NameServer(), "provision=false", "consumers={}")
 
 		o.Confirm = func(_ context.Context, consequences i18n.Message) error {
 			asked <- consequences.Text

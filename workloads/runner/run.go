@@ -25,6 +25,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/diagnosis"
+	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/internal/judge"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/sampling"
@@ -204,7 +205,7 @@ func (r *run) finish(problem error) (*results.Record, error) {
 
 // isSetupProblem reports whether an error that has prevented a run would prevent every other run too.
 func isSetupProblem(err error) bool {
-	return driver.IsSetupError(err) || errors.Is(err, load.ErrGroupInUse) || errors.Is(err, errNotEffective) ||
+	return driver.IsSetupError(err) || errors.Is(err, load.ErrGroupInUse) || errors.Is(err, inforce.ErrNotEffective) ||
 		errors.Is(err, workloads.ErrUnknownBroker) || errors.Is(err, wire.ErrCluster) || errors.Is(err, load.ErrFileLimit) ||
 		errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) ||
 		errors.As(err, new(tls.RecordHeaderError))
@@ -239,7 +240,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 	}
 
 	if !external {
-		opt.Overrides = brokerOverrides(r.Plan, r.overrides)
+		opt.Overrides = r.brokers.With(r.Plan)
 		isMixed := func(t workloads.Topic) bool { return driver.TopicType(r.Plan, t.Name) == driver.TypeMixed }
 		if r.Profile.UsesProxy() && slices.ContainsFunc(r.Plan.Topics, isMixed) {
 			opt.Overrides["enableMixedMessageType"] = cmp.Or(opt.Overrides["enableMixedMessageType"], "true")
@@ -360,20 +361,9 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	if err := r.checkVersions(r.result.Nodes); err != nil {
 		return err
 	}
-	if err := r.verifySettings(cluster.Settings(), r.result.Nodes); err != nil {
-		return err
-	}
-	if m := diagnosis.DescribeSettings(r.result.Nodes); !m.IsZero() {
-		r.warn(m)
-	}
 
-	timing, err := r.timingSettings()
+	timing, err := r.recordSettings(cluster.Settings())
 	if err != nil {
-		return err
-	}
-
-	r.result.Profile.Settings = r.recordedSettings(cluster.Settings(), r.result.Nodes)
-	if err := r.recordDurability(); err != nil {
 		return err
 	}
 	if err := r.writer.Save(r.plannedRecord()); err != nil {

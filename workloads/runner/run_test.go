@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
@@ -71,7 +72,7 @@ func TestRunIDsAreUnique(t *testing.T) {
 func TestPlannedRecord(t *testing.T) {
 	t.Parallel()
 
-	plan, err := language.Load("smoke", language.Options{Set: []string{"phases.warm-up.warmup=true"}})
+	plan, err := language.Load("smoke", language.Options{Set: settingtest.Flags("phases.warm-up.warmup=true")})
 	if err != nil {
 		t.Fatal(err)
 	}

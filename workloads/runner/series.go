@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -357,7 +356,7 @@ func SeriesDiff(own, kept *results.Run) i18n.Message {
 		return i18n.Sprintf("its driver (%s, requested %s)", kept.Driver, own.Driver)
 	case own.GeneratorCount() != kept.GeneratorCount():
 		return i18n.Sprintf("its number of generators (%d, requested %d)", kept.GeneratorCount(), own.GeneratorCount())
-	case !sameSets(own.Workload.Set, kept.Workload.Set):
+	case !slices.Equal(own.Workload.Set.SortedStrings(), kept.Workload.Set.SortedStrings()):
 		return i18n.Sprintf("its settings (%s, requested %s)", settingsText(kept.Workload.Set), settingsText(own.Workload.Set))
 	}
 
@@ -378,13 +377,7 @@ func (o *Options) CheckSameMachine(dir string, kept results.Environment) error {
 		"or choose another directory with --out", dir, there, here)
 }
 
-func sameSets(a, b []string) bool {
-	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
-}
-
-func settingsText(all []string) string {
-	return cmp.Or(strings.Join(all, " "), "none")
-}
+func settingsText(all Settings) string { return cmp.Or(all.String(), "none") }
 
 // supersededSuffix marks the directory of an incomplete run that a resumed series has replaced.
 const supersededSuffix = "-incomplete"

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 )
@@ -65,7 +66,7 @@ func TestResume(t *testing.T) {
 
 	own := results.Run{
 		Driver: "wire", Profile: results.Profile{Name: "p", Kind: "go"}, Workload: results.Workload{
-			SHA256: strings.Repeat("ab", 32), Seed: 1, Set: []string{"a=1", "b=2"},
+			SHA256: strings.Repeat("ab", 32), Seed: 1, Set: settingtest.Recorded("a=1", "b=2"),
 		},
 	}
 
@@ -92,7 +93,7 @@ func TestResume(t *testing.T) {
 		{"two of four", []func(*results.Run){nil, late}, "01", "1 2"},
 		{"the last was cut", []func(*results.Run){nil, cut}, "0", "1 2-incomplete"},
 		{"the last was killed", []func(*results.Run){nil, nil, killed}, "01", "1 2 3-incomplete"},
-		{"sets in another order", []func(*results.Run){func(r *results.Run) { r.Workload.Set = []string{"b=2", "a=1"} }}, "0", "1"},
+		{"sets in another order", []func(*results.Run){func(r *results.Run) { r.Workload.Set = settingtest.Recorded("b=2", "a=1") }}, "0", "1"},
 		{"all there, of another machine", []func(*results.Run){otherMachine, nil, nil, nil}, "0123", "1 2 3 4"},
 		{"more than asked for", []func(*results.Run){nil, nil, nil, nil, nil}, "0123", "1 2 3 4 5"},
 	}
@@ -139,7 +140,7 @@ func TestResumeRejectsOtherSeries(t *testing.T) {
 		"differs in its workload":                           func(r *results.Run) { r.Workload.SHA256 = strings.Repeat("cd", 32) },
 		"differs in its driver (client-go, requested wire)": func(r *results.Run) { r.Driver = "client-go" },
 		"differs in its target (q, requested p)":            func(r *results.Run) { r.Profile.Name = "q" },
-		"differs in its settings (x=1, requested none)":     func(r *results.Run) { r.Workload.Set = []string{"x=1"} },
+		"differs in its settings (x=1, requested none)":     func(r *results.Run) { r.Workload.Set = settingtest.Recorded("x=1") },
 		"was made on another machine (x, 2 cores": func(r *results.Run) {
 			r.Environment = results.Environment{Cores: 2, CPU: "x"}
 		},

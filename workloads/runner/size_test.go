@@ -7,6 +7,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results"
+	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/language"
 )
 
@@ -32,7 +33,7 @@ func TestOversizedSends(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err = checkCompatible(plan, p, ""); err == nil {
-			err = (&run{Job: &Job{Plan: plan, Profile: p}, result: new(results.Run)}).verifySettings(nil, nodes)
+			_, err = inforce.Cluster{Profile: p, Nodes: nodes}.Verify(plan)
 		}
 		if (err != nil) != (want != "") || (err != nil && (!errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), want))) {
 			t.Errorf("%s: %v, want %q", producer, err, want)

@@ -9,8 +9,10 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
+	"rmqbench/workloads/internal/overrides"
 	"rmqbench/workloads/language"
 
 	"rmqbench/refbroker"
@@ -24,7 +26,7 @@ func TestOtherSystemAtWrongPort(t *testing.T) {
 
 	address := server.Listener.Addr().String()
 	job, err := Prepare(Options{
-		Workload: "quick", Profile: "artemis-external", Set: []string{"endpoint=" + address}, Out: t.TempDir(),
+		Workload: "quick", Profile: "artemis-external", Set: settingtest.Flags("endpoint=" + address), Out: t.TempDir(),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +43,7 @@ func TestRemoteCredentialsAndDriver(t *testing.T) {
 		"innerClientAuthenticationCredentials": `{"accessKey":"bench","secretKey":"hush-hush"}`,
 	}})
 	o := rig.options(t, "duration: 100ms")
-	o.Driver, o.Set = AutoDriver, append(o.Set, "accessKey=bench", "secretKey=hush-hush", "endpoint="+rig.cluster.Proxy())
+	o.Driver, o.Set = AutoDriver, append(o.Set, settingtest.Flags("accessKey=bench", "secretKey=hush-hush", "endpoint="+rig.cluster.Proxy())...)
 	job := must(Prepare(o))
 	rec, err := job.Run(t.Context(), nil)
 	if rec != nil || !errors.Is(err, ErrUsage) || !strings.HasSuffix(err.Error(), "logs are in "+o.Out) {
@@ -63,12 +65,12 @@ func TestRemoteCredentialsAndDriver(t *testing.T) {
 func TestLibrarySettings(t *testing.T) {
 	t.Parallel()
 
-	o := Options{NodeSchema: cli.Schema{}}
 	all := slices.DeleteFunc(profiles.Library(), (*profiles.Profile).HasJavaNodes)
 	for _, entry := range language.Library() {
 		plan := must(language.Load(entry.Name, language.Options{}))
 		for _, p := range all {
-			if _, err := o.checkSettings(p, plan, overrides{}); err != nil {
+			loader := must(overrides.NewLoader(overrides.Config{Profile: p.Name, GoSchema: cli.Schema{}}))
+			if _, err := loader.Check(t.Context(), plan); err != nil {
 				t.Errorf("%s on %s: %v", entry.Name, p.Name, err)
 			}
 		}

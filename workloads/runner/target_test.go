@@ -18,6 +18,7 @@ import (
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/results"
+	"rmqbench/workloads/internal/inforce"
 )
 
 // An interrupted run waits for an external node to come back, because its topics are there.
@@ -162,10 +163,11 @@ func TestDescribeNodes(t *testing.T) {
 	if len(seen) != 3 || seen[profiles.RoleBroker] != 2 || seen[profiles.RoleController] != 1 {
 		t.Errorf("asked %v", seen)
 	}
-	if got := a.recordedSettings(cluster.Settings(), nodes)["flushDiskType"]; got != "SYNC_FLUSH" {
+	running := inforce.Cluster{Profile: a.Profile, Written: cluster.Settings(), Nodes: nodes}
+	if got := running.RecordedSettings()["flushDiskType"]; got != "SYNC_FLUSH" {
 		t.Errorf("the brokers' common setting is %q", got)
 	}
-	if got := brokerSettings(nodes)[0]["messageDelayLevel"]; got != "1s 2s 3s" {
+	if got := inforce.BrokerSettings(nodes)[0]["messageDelayLevel"]; got != "1s 2s 3s" {
 		t.Errorf("the load is told of the delays %q", got)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 )
@@ -25,7 +26,7 @@ func prepareWithFiles(t *testing.T, profile string, files map[string]string, set
 		}
 	}
 
-	return Prepare(Options{Workload: "smoke.yaml", Profile: filepath.Join(dir, "mine.yaml"), NodeSchema: cli.Schema{}, Set: set})
+	return Prepare(Options{Workload: "smoke.yaml", Profile: filepath.Join(dir, "mine.yaml"), NodeSchema: cli.Schema{}, Set: settingtest.Flags(set...)})
 }
 
 func TestOwnConfigurationFiles(t *testing.T) {

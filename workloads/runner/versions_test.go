@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/setting"
+	"rmqbench/internal/setting/settingtest"
 	"rmqbench/refbroker/cli"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/results"
@@ -41,7 +43,7 @@ func TestStartedVersionLacksFeature(t *testing.T) {
 		{"pop.yaml", "java-dledger", "java.version=5.10.0", ""},
 	} {
 		_, err := Prepare(Options{
-			Workload: tt.workload, Profile: tt.profile, Driver: "wire", Set: []string{tt.set}, NodeSchema: cli.Schema{},
+			Workload: tt.workload, Profile: tt.profile, Driver: "wire", Set: settingtest.Flags(tt.set), NodeSchema: cli.Schema{},
 		})
 		if (tt.want == "" && err != nil) || (tt.want != "" && (!errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), tt.want))) {
 			t.Errorf("%s on %s with %s: %v, want %q", tt.workload, tt.profile, tt.set, err, tt.want)
@@ -83,7 +85,7 @@ func TestExternalVersions(t *testing.T) {
 	t.Parallel()
 
 	j, err := Prepare(Options{
-		Workload: "pop.yaml", Profile: "external", Driver: "wire", Set: []string{"namesrv=127.0.0.1:1", "provision=false"},
+		Workload: "pop.yaml", Profile: "external", Driver: "wire", Set: settingtest.Flags("namesrv=127.0.0.1:1", "provision=false"),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -107,12 +109,12 @@ func TestExternalVersions(t *testing.T) {
 
 func TestJavaSettingsInComparison(t *testing.T) {
 	withoutJars(t)
-	base := Options{Workload: "smoke.yaml", Set: []string{"java.heap=512m"}, NodeSchema: cli.Schema{}}
+	base := Options{Workload: "smoke.yaml", Set: settingtest.Flags("java.heap=512m"), NodeSchema: cli.Schema{}}
 
 	m := Matrix{
-		Profiles: []string{"go-single", "java-single", "mixed-controller"}, Drivers: []string{"wire"}, Vary: []string{
+		Profiles: []string{"go-single", "java-single", "mixed-controller"}, Drivers: []string{"wire"}, Vary: setting.ParseAll(setting.VaryFlag,
 			"java.version=5.3.3,5.5.0",
-		},
+		),
 	}
 
 	jobs, err := m.Prepare(base)
@@ -122,7 +124,7 @@ func TestJavaSettingsInComparison(t *testing.T) {
 
 	var got []string
 	for _, j := range jobs {
-		got = append(got, strings.Join(append([]string{j.Profile.Name}, j.Options.Set...), " "))
+		got = append(got, strings.Join(append([]string{j.Profile.Name}, j.Options.Set.Strings()...), " "))
 	}
 
 	want := []string{

@@ -61,7 +61,7 @@ func (a *adapter) findJava(ctx context.Context) (*javadist.Distribution, error) 
 func (a *adapter) Launcher(ctx context.Context) (target.Launcher, error) {
 	for key := range a.opt.Overrides {
 		if err := a.checkOverride(key); err != nil {
-			return nil, target.UsageError(i18n.Errorf("--set broker.%s: %w", key, err))
+			return nil, target.UsageError(i18n.Errorf("%s: %w", "broker."+key, err))
 		}
 	}
 

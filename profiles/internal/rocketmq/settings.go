@@ -137,7 +137,7 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 		} else if !slices.Contains(keys, key) {
 			problem.Reason = i18n.Sprintf("%s has no %s setting %s", k.name, role, key)
 			problem.Unknown = true
-			problem.Similar = similarKey(key, keys)
+			problem.Similar = SimilarKey(key, keys)
 		} else if err := cmp.Or(k.schema.CheckValue(role, key, requested[key]), checkRange(key, requested[key])); err != nil {
 			problem.Reason = i18n.Sprintf("%s: %v", key, err)
 		} else {
@@ -206,8 +206,8 @@ func (k *settingsChecker) source(n *target.NodeSpec, key string) i18n.Message {
 	return profile
 }
 
-// similarKey is Nearest with a stricter limit: among hundreds of long keys, some key is always near.
-func similarKey(key string, keys []string) string {
+// SimilarKey is Nearest with a stricter limit: among hundreds of long keys, some key is always near.
+func SimilarKey(key string, keys []string) string {
 	if near := strictyaml.Nearest(key, keys); strictyaml.Distance(strings.ToLower(key), strings.ToLower(near)) <= 6 {
 		return near
 	}

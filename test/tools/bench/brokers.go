@@ -33,8 +33,8 @@ const (
 type entrant struct {
 	name    string
 	profile string
-	driver  string   // empty: the profile's default
-	set     []string // as for --set
+	driver  string // empty: the profile's default
+	set     runner.Settings
 }
 
 // dirName returns the name of the directory for the entrant's runs.
@@ -44,26 +44,26 @@ const javaVersion = "java.version=5.5.0"
 
 // The systems on one node. RocketMQ's protocol gets the driver wire, because client-go would be the bottleneck.
 var (
-	singleRocketMQ  = entrant{rocketmq, "java-single", wire.Name, []string{javaVersion}}
+	singleRocketMQ  = entrant{rocketmq, "java-single", wire.Name, runner.ParseSettings(javaVersion)}
 	singleRefbroker = entrant{refbroker, "go-single", wire.Name, nil}
 	singleKafka     = entrant{name: "Kafka", profile: "kafka-single"}
 	singleRabbitMQ  = entrant{name: "RabbitMQ classic", profile: "rabbitmq-single"}
 	singleArtemis   = entrant{name: "Artemis", profile: "artemis-single"}
 	// the defaults, which the profile changes for syncs and priorities
-	singleActiveMQ = entrant{"ActiveMQ", "activemq-single", "", []string{
+	singleActiveMQ = entrant{"ActiveMQ", "activemq-single", "", runner.ParseSettings(
 		"broker.kahadb.concurrentStoreAndDispatchQueues=true", "broker.policy.prioritizedMessages=false",
-	}}
+	)}
 )
 
 // More forms for the experiment everyday. Kafka's default linger trades latency for CPU time, so Kafka takes part with
 // and without it. RabbitMQ gets no routing to do, and acknowledgements at the interval at which the consumers of Kafka
 // and RocketMQ commit.
 var (
-	lingeringKafka = entrant{name: "Kafka with linger", profile: "kafka-single", set: []string{"client.linger=5ms"}}
+	lingeringKafka = entrant{name: "Kafka with linger", profile: "kafka-single", set: runner.ParseSettings("client.linger=5ms")}
 	fanoutRabbitMQ = entrant{
 		name:    "RabbitMQ classic",
 		profile: "rabbitmq-single",
-		set:     []string{"client.exchange=fanout", "client.ackInterval=1s"},
+		set:     runner.ParseSettings("client.exchange=fanout", "client.ackInterval=1s"),
 	}
 )
 
@@ -71,7 +71,7 @@ var (
 // the wait for a slave's next registration. Their driver is wire, which looks for the new master after a failed send, so that
 // the outage does not depend on a client's timer either.
 var (
-	replicatedRocketMQ  = entrant{rocketmq, "java-controller", wire.Name, []string{javaVersion}}
+	replicatedRocketMQ  = entrant{rocketmq, "java-controller", wire.Name, runner.ParseSettings(javaVersion)}
 	replicatedRefbroker = entrant{refbroker, "go-controller", wire.Name, nil}
 )
 
@@ -79,9 +79,9 @@ var (
 type experiment struct {
 	name      string // of the workload
 	title     string
-	panel     string   // the title of its headline in the chart
-	situation string   // completes a sentence about a result
-	set       []string // as for --set
+	panel     string // the title of its headline in the chart
+	situation string // completes a sentence about a result
+	set       runner.Settings
 	entrants  []entrant
 	columns   []column // the first one is the headline
 	expected  []string // codes of the verdict's notes that the page explains for all runs
@@ -104,7 +104,7 @@ var (
 		{"steady.send.rate", "acknowledged rate", results.Higher, locale.Rate},
 		cpuColumn,
 	}
-	inMemory    = []string{"durability=memory"}
+	inMemory    = runner.ParseSettings("durability=memory")
 	atFullSpeed = []string{"machine.saturated", "phase.closedLoop", "phase.backlog"}
 )
 
@@ -155,11 +155,11 @@ var experiments = []experiment{
 
 // featureEntrants has the forms in which each system's features are tried. Forms with the same name share a column.
 var featureEntrants = []entrant{
-	{rocketmq, "java-single", "", []string{javaVersion}}, {rocketmq, "java-controller", "", []string{javaVersion}},
+	{rocketmq, "java-single", "", runner.ParseSettings(javaVersion)}, {rocketmq, "java-controller", "", runner.ParseSettings(javaVersion)},
 	{name: refbroker, profile: "go-single"}, {name: refbroker, profile: "go-controller"},
 	singleKafka, {name: "Kafka", profile: "kafka-3"},
 	singleRabbitMQ, {name: "RabbitMQ quorum", profile: "rabbitmq-3"}, {"RabbitMQ stream", "rabbitmq-3", "",
-		[]string{"client.queueType=stream"}},
+		runner.ParseSettings("client.queueType=stream")},
 	singleArtemis, {name: "Artemis", profile: "artemis-ha"}, singleActiveMQ,
 }
 
@@ -326,7 +326,8 @@ func (j *comparisonJob) runRound(ctx context.Context, e experiment, entrants []e
 		o.Workload = filepath.Join(workloadDir, e.name+".yaml")
 		o.Profile = en.profile
 		o.Driver = en.driver
-		o.Set = slices.Concat(e.set, []string{"length=" + j.length.String(), "seed=" + strconv.Itoa(round)}, en.set)
+		ofRound := runner.Settings{{Path: "length", Value: j.length.String()}, {Path: "seed", Value: strconv.Itoa(round)}}
+		o.Set = slices.Concat(e.set, ofRound, en.set)
 		o.Out = filepath.Join(j.dir, e.name, en.dirName(), strconv.Itoa(round))
 		job, err := runner.Prepare(o)
 		if err != nil {

@@ -69,13 +69,13 @@ func (t *target) runWorkload(ctx context.Context, workload string) (*results.Rec
 		Profile:  profiles.ExternalName,
 		Driver:   wire.Name,
 		Out:      filepath.Join(t.dir, "run"),
-		Set:      []string{"namesrv=" + strings.Join(t.cluster.NameServers(), ";")},
+		Set:      runner.Settings{{Path: "namesrv", Value: strings.Join(t.cluster.NameServers(), ";")}},
 	}
 	if !t.bench.binary {
-		o.Set = append(o.Set, "client.serializeType=JSON")
+		o.Set = append(o.Set, runner.Setting{Path: "client.serializeType", Value: "JSON"})
 	}
 	if t.warming {
-		o.Set = append(o.Set, "scale=0.2")
+		o.Set = append(o.Set, runner.Setting{Path: "scale", Value: "0.2"})
 	}
 
 	for attempt := 1; ; attempt++ {

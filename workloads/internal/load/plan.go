@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/setting"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/judge"
@@ -85,15 +86,15 @@ func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
 	return all
 }
 
-// Workload returns what identifies a plan in the record of its run. set has the values of --set.
-func Workload(p *workloads.Plan, set []string) results.Workload {
+// Workload returns what identifies a plan in the record of its run. set has the settings of all scopes.
+func Workload(p *workloads.Plan, set setting.List) results.Workload {
 	return results.Workload{
 		Name:        p.Name,
 		File:        p.File,
 		SHA256:      p.SHA256,
 		FilesSHA256: p.FilesSHA256,
 		Seed:        p.Seed,
-		Set:         append([]string{}, set...),
+		Set:         append(setting.List{}, set...),
 		LeftOut:     p.LeftOut,
 		Text:        p.Text,
 		Drill:       p.Drill,

@@ -1,0 +1,178 @@
+// Package inforce compares the settings that a run requested with those that its running nodes report, and derives from
+// the reports what the run needs and records: the brokers' timing, the settings and the durability.
+//
+// The comparison finds the values that a Java node overrides, and is the only possible check for an external cluster.
+// The package sends no requests and modifies none of its inputs, so it is safe for concurrent use.
+package inforce
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
+	"rmqbench/profiles"
+	"rmqbench/profiles/target"
+	"rmqbench/results"
+	"rmqbench/workloads"
+)
+
+// ErrNotEffective means that a running node reports a different value than was requested.
+var ErrNotEffective = i18n.Errorf("a setting is not in force")
+
+// Cluster is a running target: what was requested of it, and what it reports.
+type Cluster struct {
+	Profile   *profiles.Profile
+	Written   map[string]string // the configuration files of started nodes, as NODE.KEY
+	Overrides map[string]string // the user's settings for started brokers
+	Declared  map[string]string // the user's values for the brokers of an external cluster; see TimingPattern
+	Nodes     []results.Node    // with the settings that they report
+}
+
+// Verify returns the requested settings that a node does not use, and an error for each. It also fails if the nodes'
+// limits are too low for plan.
+func (c Cluster) Verify(plan *workloads.Plan) ([]results.IgnoredSetting, error) {
+	advice := i18n.Sprintf(
+		"rmqbench does not change an external cluster: change its brokers, or run without the workload's settings (--set 'broker={}')")
+	required := RequiredOfExternal(plan)
+	if !c.Profile.StartsNodes() && len(required) > 0 && BrokerSettings(c.Nodes) == nil {
+		return nil, i18n.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
+	}
+
+	var ignored []results.IgnoredSetting
+	for _, n := range c.Nodes {
+		tooLarge := CheckMessageSize(plan, c.Profile, i18n.Plain(n.Name), n.Settings["maxMessageSize"])
+		if err := cmp.Or(tooLarge, checkPullBatch(plan, n)); err != nil {
+			return nil, err
+		}
+
+		if c.Profile.StartsNodes() {
+			ignored = append(ignored, findIgnored(n, c.userSettings(n))...)
+		} else if isReportingBroker(n) {
+			ignored = slices.Concat(ignored, findIgnored(n, required), findIgnored(n, c.Declared))
+		}
+	}
+
+	var errs []error
+	for _, s := range ignored {
+		errs = append(errs, ignoredError(s))
+	}
+	if !c.Profile.StartsNodes() && len(errs) > 0 {
+		errs = append(errs, advice.Err())
+	}
+	return ignored, errors.Join(errs...)
+}
+
+func ignoredError(s results.IgnoredSetting) error {
+	if s.Unknown {
+		return i18n.Errorf("%w: %s reports no setting %s", ErrNotEffective, s.Node, s.Key)
+	}
+	return i18n.Errorf("%w: %s uses %s=%q instead of %q", ErrNotEffective, s.Node, s.Key, s.Effective, s.Requested)
+}
+
+// userSettings returns the entries of a started node's configuration file that the node reports back,
+// without the addresses and paths that rmqbench chose.
+func (c Cluster) userSettings(n results.Node) map[string]string {
+	all := map[string]string{}
+	for key := range n.Settings {
+		if value, ok := c.Written[n.Name+"."+key]; ok && profiles.CheckSetting(key) == nil {
+			all[key] = value
+		}
+	}
+	return all
+}
+
+// findIgnored returns the requested settings that a node does not use.
+func findIgnored(n results.Node, requested map[string]string) (ignored []results.IgnoredSetting) {
+	for _, key := range slices.Sorted(maps.Keys(requested)) {
+		reported, isKnown := n.Settings[key]
+		mayDiffer := secret.IsName(key) || dependsOnRole(key, n.Settings) // a node may conceal its secrets
+		if isKnown && (mayDiffer || profiles.SameValue(requested[key], reported)) {
+			continue
+		}
+
+		ignored = append(ignored, results.IgnoredSetting{
+			Node:      n.Name,
+			Key:       key,
+			Unknown:   !isKnown,
+			Requested: secret.ConcealValue(key, requested[key]),
+			Effective: secret.ConcealValue(key, reported),
+		})
+	}
+
+	return ignored
+}
+
+// dependsOnRole reports whether a broker with these settings derives the value of key from its
+// role. Java lowers accessMessageInMemoryMaxRatio by 10 in a broker that starts as a slave.
+func dependsOnRole(key string, settings map[string]string) bool {
+	isElected := settings["enableControllerMode"] == "true" || settings["enableDLegerCommitLog"] == "true"
+	isSlave := settings["brokerRole"] == "SLAVE"
+	return (isElected || isSlave) && (slices.Contains(results.Elected, key) || key == "accessMessageInMemoryMaxRatio")
+}
+
+// RequiredOfExternal returns the settings that the brokers of an external cluster must have. enablePropertyFilter is left
+// out for a plan with SQL filters: if that setting is off, consumers fail with the broker's own remark.
+func RequiredOfExternal(plan *workloads.Plan) map[string]string {
+	required := maps.Clone(plan.Broker)
+	if slices.ContainsFunc(plan.Consumers, func(c workloads.Consumer) bool { return c.SQL != "" }) {
+		delete(required, "enablePropertyFilter")
+	}
+	return required
+}
+
+// BrokerSettings returns the effective settings of each broker that responded.
+func BrokerSettings(nodes []results.Node) (all []map[string]string) {
+	for _, n := range nodes {
+		if isReportingBroker(n) {
+			all = append(all, n.Settings)
+		}
+	}
+	return all
+}
+
+func isReportingBroker(n results.Node) bool {
+	return n.Role == profiles.RoleBroker && n.Settings != nil
+}
+
+// CheckMessageSize returns a usage error if a single send of plan is larger than limit, which is the maxMessageSize of a
+// node of p. A limit that is no number, because the node has none, allows any size.
+func CheckMessageSize(plan *workloads.Plan, p *profiles.Profile, node i18n.Message, limit string) error {
+	maxBytes, err := strconv.Atoi(limit)
+	hasLimit := err == nil
+	for _, producer := range plan.Producers {
+		bytes := producer.LargestSend()
+		if !hasLimit || bytes <= maxBytes {
+			continue
+		}
+
+		advice := i18n.Sprintf("add --set broker.maxMessageSize=%d", 2*bytes)
+		if !p.StartsNodes() {
+			advice = i18n.Sprintf("raise it there")
+		}
+		return usagef("producer group %s sends %d bytes at once, and maxMessageSize of %s is %d: %s, or lower size or batch",
+			producer.Name, bytes, node, maxBytes, advice)
+	}
+
+	return nil
+}
+
+// checkPullBatch returns a usage error if plan asks for more messages per pull than a node returns.
+func checkPullBatch(plan *workloads.Plan, n results.Node) error {
+	const key = "maxTransferCountOnMessageInMemory"
+	limit, err := strconv.Atoi(n.Settings[key])
+	hasLimit := err == nil
+	for _, c := range plan.Consumers {
+		if hasLimit && c.PullBatch > limit {
+			return usagef("consumer group %s pulls %d messages at once, and %s of %s is %d: raise that, or lower `pullBatch`",
+				c.Name, c.PullBatch, key, n.Name, limit)
+		}
+	}
+
+	return nil
+}
+
+func usagef(format string, args ...any) error { return target.UsageError(i18n.Errorf(format, args...)) }

@@ -1,0 +1,123 @@
+package inforce
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rmqbench/internal/secret"
+	"rmqbench/internal/setting"
+	"rmqbench/profiles"
+	"rmqbench/results"
+)
+
+// reportedSettings are the settings of an external broker that a report shows.
+var reportedSettings = []string{
+	"brokerClusterName", "brokerName", "brokerRole", "flushDiskType", "mappedFileSizeCommitLog",
+	"autoCreateTopicEnable", "defaultTopicQueueNums", "transientStorePoolEnable", "sendMessageThreadPoolNums",
+	"pullMessageThreadPoolNums", "diskMaxUsedSpaceRatio", "maxMessageSize", "inSyncReplicas", "allAckInSyncStateSet",
+}
+
+// locationSettings are the settings that say where a node is, not how it behaves.
+var locationSettings = []string{
+	"listenPort", "haListenPort", "bindAddress", "brokerIP1", "brokerIP2", "namesrvAddr", "storePathRootDir",
+	"brokerName", "brokerId",
+}
+
+// RecordedSettings returns the settings for the run's record. For nodes that the run started, these are the configured
+// settings, with the roles that the election assigned. For an external cluster, they are the keys in reportedSettings.
+func (c Cluster) RecordedSettings() map[string]string {
+	all := map[string]string{}
+	maps.Copy(all, secret.ConcealSettings(c.Written))
+
+	brokers := c.addReported(all)
+	all = foldCommonSettings(all, brokers)
+	c.addClientSettings(all)
+	return all
+}
+
+// addReported adds to all what the brokers report, as BROKER.KEY, and returns their sorted names.
+func (c Cluster) addReported(all map[string]string) (brokers []string) {
+	for _, n := range c.Nodes {
+		name, keys := n.Name, results.Elected
+		if !c.Profile.StartsNodes() {
+			name, _, _ = strings.Cut(name, "/")
+			keys = reportedSettings
+		}
+		if n.Role != profiles.RoleBroker || slices.Contains(brokers, name) {
+			continue
+		}
+
+		brokers = append(brokers, name)
+		for _, key := range keys {
+			value, isReported := n.Settings[key]
+			_, isWritten := all[name+"."+key]
+			if isReported && (isWritten || !c.Profile.StartsNodes()) {
+				all[name+"."+key] = value
+			}
+		}
+	}
+
+	slices.Sort(brokers)
+	return brokers
+}
+
+// foldCommonSettings replaces BROKER.KEY with KEY where all brokers agree, so that targets with different
+// broker names can be compared.
+func foldCommonSettings(all map[string]string, brokers []string) map[string]string {
+	folded := maps.Clone(all)
+	if len(brokers) == 0 {
+		return folded
+	}
+
+	for name, value := range all {
+		key, isOfFirst := strings.CutPrefix(name, brokers[0]+".")
+		differs := func(broker string) bool {
+			own, ok := all[broker+"."+key]
+			return !ok || own != value
+		}
+		if !isOfFirst || slices.Contains(locationSettings, key) || slices.ContainsFunc(brokers, differs) {
+			continue
+		}
+
+		folded[key] = value
+		for _, broker := range brokers {
+			delete(folded, broker+"."+key)
+		}
+	}
+
+	return folded
+}
+
+// addClientSettings adds to all how the clients were configured by the profile.
+func (c Cluster) addClientSettings(all map[string]string) {
+	p := c.Profile
+	producerDefaults := map[string]int{
+		"maxInFlight":  p.Producers.MaxInFlight,
+		"compressFrom": p.Producers.CompressFrom,
+		"delaySeconds": int(p.Producers.Delay.Seconds()),
+		"lingerMillis": int(p.Producers.Linger.Milliseconds()),
+	}
+	for key, value := range producerDefaults {
+		if value > 0 {
+			all["producers."+key] = strconv.Itoa(value)
+		}
+	}
+
+	for key, value := range p.Client {
+		all[setting.Client.Qualify(key)] = value
+	}
+
+	if p.Access.AccessKey != "" {
+		all["accessKey"] = secret.Concealed
+	}
+	if p.Access.TLS {
+		all["tls"] = "true"
+	}
+
+	// Runs with and without the proxy count as runs on different targets.
+	if p.UsesProxy() && !c.Profile.StartsNodes() {
+		all["throughProxy"] = "true"
+	}
+}
