@@ -4,7 +4,6 @@ package hostile
 
 import (
 	"bytes"
-	"net/netip"
 	"strconv"
 	"strings"
 	"time"
@@ -36,11 +35,7 @@ func discard(selected selection, offset func(*exchange) int64) harm {
 		}
 
 		x.record(x.number)
-		id, _ := protocol.Property(x.send.Properties, "UNIQ_KEY")
-		x.respond(protocol.RespSuccess, &protocol.SendMessageResponseHeader{
-			StoreHost: netip.MustParseAddrPort(x.link.server.RemoteAddr().String()), PhysicalOffset: int64(x.number) << 20,
-			QueueID: x.send.QueueID, QueueOffset: offset(x), TransactionID: id,
-		})
+		x.acknowledge(offset(x))
 	}}
 }
 
@@ -93,12 +88,7 @@ func alterStored(alter alteration) harm {
 		}
 
 		x.record(x.number)
-		m := protocol.Message{Body: x.request.Body, Properties: x.send.Properties}
-		alter(&m)
-
-		x.request.Body = m.Body
-		x.send.Properties = m.Properties
-		x.encodeSend()
+		x.alterSend(alter)
 	}}
 }
 
@@ -184,9 +174,8 @@ func copyToOtherTopic(x *exchange) {
 	}
 
 	duplicate := *x
-	duplicate.request.Flag |= protocol.FlagOneway
 	moveToOtherTopic(&duplicate)
-	x.write(x.link.server, &duplicate.request, 0)
+	duplicate.storeSilently()
 }
 
 // withholdQueues tells the first group that queues are empty. A pop does not name a queue, so its messages are removed from

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"strings"
 	"sync"
 	"testing"
@@ -319,6 +320,32 @@ func (x *exchange) respond(status protocol.ResponseCode, header protocol.Header)
 		Status: status, Header: header, Flag: protocol.FlagResponse, Opaque: x.request.Opaque,
 		Version: protocol.Version, Encoding: x.request.Encoding,
 	}
+}
+
+// acknowledge answers a send in the broker's place, as if the message had been stored at an offset.
+func (x *exchange) acknowledge(offset int64) {
+	id, _ := protocol.Property(x.send.Properties, "UNIQ_KEY")
+	x.respond(protocol.RespSuccess, &protocol.SendMessageResponseHeader{
+		StoreHost: netip.MustParseAddrPort(x.link.server.RemoteAddr().String()), PhysicalOffset: int64(x.number) << 20,
+		QueueID: x.send.QueueID, QueueOffset: offset, TransactionID: id,
+	})
+}
+
+// storeSilently passes a copy of a send to the broker, which does not respond to it.
+func (x *exchange) storeSilently() {
+	request := x.request
+	request.Flag |= protocol.FlagOneway
+	x.write(x.link.server, &request, 0)
+}
+
+// alterSend changes the message of a send.
+func (x *exchange) alterSend(alter alteration) {
+	m := protocol.Message{Body: x.request.Body, Properties: x.send.Properties}
+	alter(&m)
+
+	x.request.Body = m.Body
+	x.send.Properties = m.Properties
+	x.encodeSend()
 }
 
 // reject answers the request with an error, and logs it.

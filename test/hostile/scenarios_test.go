@@ -1,11 +1,12 @@
 //go:build e2e
 
-// Package hostile tests the verdicts of rmqbench from outside, with a hostile proxy in front of refbroker:
+// Package hostile tests the verdicts and numbers of rmqbench from outside, with a hostile proxy in front of refbroker:
 //
 //   - A target that loses, alters, misroutes or withholds acknowledged messages, or that does not recover, never gets PASS.
 //   - A correct target is never accused of loss, corruption or disorder, however slow it is.
 //   - A worse target or a stricter threshold never gives a better result, in any command.
 //   - A healthy run is PASS.
+//   - The reported counts, latencies and outages equal what the proxy has planted.
 //
 // The tests compare what the program reports with the proxy's log of what it did. They use none of the engine's code.
 package hostile
@@ -23,12 +24,13 @@ import (
 	"time"
 
 	"rmqbench/refbroker/protocol"
+	"rmqbench/results"
 	"rmqbench/test/internal/harness"
 )
 
 var (
-	all    = flag.Bool("all", false, "run each scenario with every driver and consumer mode, and not with one of them")
-	binary = flag.String("rmqbench", "", "absolute `path` of another build of rmqbench to test")
+	all        = flag.Bool("all", false, "run each scenario with every driver and consumer mode, and not with one of them")
+	otherBuild = flag.String("rmqbench", "", "absolute `path` of another build of rmqbench to test")
 )
 
 func TestMain(m *testing.M) { harness.Main(m, 28) }
@@ -322,6 +324,7 @@ type outcome struct {
 		Advice       json.RawMessage
 	}
 
+	report          *results.Run // all of run.json
 	client          client
 	access          access
 	harmed, stored  int64 // messages, by the proxy's log
@@ -350,6 +353,7 @@ func (s scenario) run(t *testing.T, c client) *outcome {
 	text, err := os.ReadFile(filepath.Join(g.dir, "run", "run.json"))
 	harness.Must(t, err)
 	harness.Must(t, json.Unmarshal(text, o))
+	harness.Must(t, json.Unmarshal(text, &o.report))
 
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -122,13 +122,16 @@ type target struct {
 	storedAtKill int // guarded by mu
 }
 
+// timerPrecision is by how much the brokers may miss the time of a timer message.
+const timerPrecision = 100 * time.Millisecond
+
 func startTarget(t *testing.T, h harm, brokers int, withProxy bool) *target {
 	p := newProxy(t, h)
 	dir := t.TempDir()
 
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{
 		Brokers: brokers, Proxy: withProxy, Network: p, MaxDelay: time.Second,
-		Broker: map[string]string{"enablePropertyFilter": "true"},
+		Broker: map[string]string{"enablePropertyFilter": "true", "timerPrecisionMs": fmt.Sprint(timerPrecision.Milliseconds())},
 	})
 	harness.Must(t, err)
 	t.Cleanup(func() {
@@ -229,7 +232,7 @@ var starting = make(chan struct{}, 4)
 
 // rmqbench runs the program to its end, and returns its exit code and its standard output. The test's log gets all output.
 func (g *target) rmqbench(args ...string) (code int, stdout string) {
-	program := *binary
+	program := *otherBuild
 	if program == "" {
 		program = harness.Program(g.t, "rmqbench")
 	}

@@ -27,7 +27,7 @@ func withACL(c *Config) {
 	c.Access.InnerClient = `{"accessKey":"node","secretKey":"node-secret"}`
 }
 
-// as returns a peer whose requests are signed by a user.
+// as returns the broker with a client whose requests are signed by a user.
 func (p *connectedBroker) as(name string) *connectedBroker {
 	other := *p
 	other.Conn = remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute,

@@ -43,7 +43,7 @@ func (p *connectedBroker) heldPolls() int {
 	return int(p.b.pull.HeldCount() + p.b.pop.HeldCount())
 }
 
-// wantReleased closes the peer's client, and waits until nothing is left in the budget.
+// wantReleased closes p's client, and waits until nothing is left in the budget.
 func (p *connectedBroker) wantReleased() {
 	p.T.Helper()
 	p.Conn.Close()

@@ -13,7 +13,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// tenant creates a user and returns a peer that signs as that user. Each entry has the form
+// tenant creates a user and returns a client that signs as that user. Each entry has the form
 // "Allow Pub,Sub Topic:a".
 func (p *connectedBroker) tenant(name string, entries ...string) *connectedBroker {
 	p.T.Helper()
@@ -31,7 +31,7 @@ func (p *connectedBroker) tenant(name string, entries ...string) *connectedBroke
 	return p.as(name)
 }
 
-// joinProducers adds the peer to producer group P. The channel gets the headers of the transaction checks that it receives.
+// joinProducers adds the client to producer group P. The channel gets the headers of the transaction checks that it receives.
 func (p *connectedBroker) joinProducers(clientID string) <-chan protocol.Fields {
 	p.T.Helper()
 	checks := make(chan protocol.Fields, 100)
@@ -86,7 +86,7 @@ func TestCheckedTransactionNeedsOnlyPub(t *testing.T) {
 	p.as("root").awaitMessages("pay", 2)
 }
 
-// forge sends a message to the peer's own topic whose body is the given record, with the physical
+// forge sends a message to the client's own topic whose body is the given record, with the physical
 // offset at which that body is stored. extra enlarges the record's body beyond the carrier's, over what follows in the log.
 func (p *connectedBroker) forge(topic string, m *protocol.Message, extra int) (phys int64) {
 	p.T.Helper()

@@ -50,7 +50,7 @@ func startBroker(t testing.TB, cfg config.Config, log *slog.Logger) *testBroker 
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { b.Close() }) //nolint:errcheck // peer.close checks it
+	t.Cleanup(func() { b.Close() }) //nolint:errcheck // connectedBroker.close checks it
 	return &testBroker{
 		b, p, p.Config, p.Store, p.Role, meta.Tables{Topics: p.Topics, Groups: p.Groups, Offsets: p.Offsets}, p.ha, p.Registrar,
 	}
