@@ -56,23 +56,35 @@ func TestTopologyErrors(t *testing.T) {
 	t.Parallel()
 
 	const head = "name: a\nkind: go\nnodes:\n  - {name: n, role: namesrv}\n"
-	for text, want := range map[string]string{
-		"  - {name: a, role: broker, replicas: 2}\n":                                                                         "node a: replicas need controllers",
-		"  - {name: a, role: broker, replicas: 10}\n":                                                                        "want 1 to 9 replicas",
-		"  - {name: a, role: broker}\n  - {name: m, role: namesrv, replicas: 2}\n":                                           "name servers are independent",
-		"  - {name: a, role: broker}\n  - {name: b, role: broker, settings: {brokerName: a}}\n":                              "nodes a and b are both a with brokerId 0",
-		"  - {name: a, role: broker, settings: {brokerId: 1}}\n":                                                             "a slave has brokerRole SLAVE and a brokerId above 0",
-		"  - {name: a, role: broker, settings: {brokerRole: SLAVE}}\n":                                                       "a slave has brokerRole SLAVE and a brokerId above 0",
-		"  - {name: c, role: controller}\n  - {name: a, role: broker, settings: {brokerRole: SYNC_MASTER}}\n":                "the controllers decide on brokerRole",
-		"  - {name: a, role: broker, kind: java}\n":                                                                          "needs java.version and java.heap",
-		"  - {name: a, role: broker, kind: external}\n":                                                                      `p.yaml:5:35: "external" is not one of go, java`,
-		"  - {name: a, role: brooker}\n":                                                                                     "did you mean broker?",
-		"  - {name: a, role: broker}\njava: {version: 5.3.3, heap: 1g}\n":                                                    "no node is of that kind",
-		"  - {name: c, role: controller, settings: {controllerDLegerPeers: x}}\n  - {name: a, role: broker, heap: 512m}\n":   "controllerDLegerPeers is set by rmqbench itself",
-		"  - {name: a, role: broker, settings: {brokerId: 1, brokerRole: SLAVE}}\n  - {name: a-1, role: broker, heap: 1g}\n": "heap applies only to kind java",
+	for _, tc := range []struct{ nodes, want string }{
+		{"  - {name: a, role: broker, replicas: 2}\n", "node a: replicas need controllers"},
+		{"  - {name: a, role: broker, replicas: 10}\n", "want 1 to 9 replicas"},
+		{"  - {name: a, role: broker}\n  - {name: m, role: namesrv, replicas: 2}\n", "name servers are independent"},
+		{
+			"  - {name: a, role: broker}\n  - {name: b, role: broker, settings: {brokerName: a}}\n",
+			"nodes a and b are both a with brokerId 0",
+		},
+		{"  - {name: a, role: broker, settings: {brokerId: 1}}\n", "a slave has brokerRole SLAVE and a brokerId above 0"},
+		{"  - {name: a, role: broker, settings: {brokerRole: SLAVE}}\n", "a slave has brokerRole SLAVE and a brokerId above 0"},
+		{
+			"  - {name: c, role: controller}\n  - {name: a, role: broker, settings: {brokerRole: SYNC_MASTER}}\n",
+			"the controllers decide on brokerRole",
+		},
+		{"  - {name: a, role: broker, kind: java}\n", "needs java.version and java.heap"},
+		{"  - {name: a, role: broker, kind: external}\n", `p.yaml:5:35: "external" is not one of go, java`},
+		{"  - {name: a, role: brooker}\n", "did you mean broker?"},
+		{"  - {name: a, role: broker}\njava: {version: 5.3.3, heap: 1g}\n", "no node is of that kind"},
+		{
+			"  - {name: c, role: controller, settings: {controllerDLegerPeers: x}}\n  - {name: a, role: broker, heap: 512m}\n",
+			"controllerDLegerPeers is set by rmqbench itself",
+		},
+		{
+			"  - {name: a, role: broker, settings: {brokerId: 1, brokerRole: SLAVE}}\n  - {name: a-1, role: broker, heap: 1g}\n",
+			"heap applies only to kind java",
+		},
 	} {
-		if _, err := parse("p.yaml", []byte(head+text)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%sgot %v, want %q in it", text, err, want)
+		if _, err := parse("p.yaml", []byte(head+tc.nodes)); err == nil || !strings.Contains(err.Error(), tc.want) {
+			t.Errorf("%sgot %v, want %q in it", tc.nodes, err, tc.want)
 		}
 	}
 }

@@ -167,7 +167,8 @@ func forbidden(from string, imports []string) (bad []string, ruled bool) {
 			allowed := func(pattern string) bool {
 				return matches(pattern, path) && (matches(simulator, from) || !matches(simulator, path))
 			}
-			if ours && !((path == "internal/i18n" || path == "internal/secret" || path == "internal/setting") && !matches("refbroker/...", from)) &&
+			if ours && !((path == "internal/i18n" || path == "internal/secret" || path == "internal/setting") &&
+				!matches("refbroker/...", from)) &&
 				!slices.ContainsFunc(strings.Fields(rule.to), allowed) {
 				bad = append(bad, path)
 			}

@@ -39,7 +39,8 @@ func TestBrokers(t *testing.T) {
 
 var brokerScript = []step{
 	{"clusterList", 0,
-		`(?m)^DefaultCluster +broker-a +0 +MASTER +V5_3_2 +\d+\.\d\d\(0,0ms\) +\d+\.\d\d\(0,0ms\|0,0ms\) +\d+-0\(0\.0w, 0\.0, 0\.0\) +\d+  \d+\.\d\d +0\.\d{4} +true$`},
+		`(?m)^DefaultCluster +broker-a +0 +MASTER +V5_3_2 +\d+\.\d\d\(0,0ms\) +\d+\.\d\d\(0,0ms\|0,0ms\) +\d+-0\(0\.0w, 0\.0, ` +
+			`0\.0\) +\d+  \d+\.\d\d +0\.\d{4} +true$`},
 	{"clusterList -m", 0, `^#Cluster Name .*\nDefaultCluster    broker-a (?: +0){4}\nDefaultCluster    broker-a (?: +0){4}\n$`},
 	{"clusterList -c Elsewhere", 1, `the name servers know no cluster Elsewhere`},
 	{"brokerStatus -b MASTER", 0, `(?m)^brokerActive                    : true$`},
@@ -50,7 +51,8 @@ var brokerScript = []step{
 		`^rt=\d+ms, SendResult=SendResult \[sendStatus=SEND_OK, msgId=[0-9A-F]{32}, offsetMsgId=[0-9A-F]{32}, ` +
 			`messageQueue=MessageQueue \[topic=broker-a, brokerName=broker-a, queueId=0\], queueOffset=3, recallHandle=null\]\n$`},
 	{"queryCq -t broker-a -q 0 -i 1 -c 1", 0, `^Queue data: \nmax: [234], min: 0\n=+\nidx: 1\n` +
-		`ConsumeQueueData{physicOffset=\d+, physicSize=\d+, tagsCode=0, extendDataJson='null', bitMap='null', eval=false, msg='null'}\n=+\n$`},
+		`ConsumeQueueData{physicOffset=\d+, physicSize=\d+, tagsCode=0, extendDataJson='null', bitMap='null', eval=false, ` +
+		`msg='null'}\n=+\n$`},
 	{"brokerConsumeStats -b MASTER", 0, `^#Topic +#Group .*\n\nDiff Total: 0\n$`},
 	{"cleanExpiredCQ", 0, `^success\n$`},
 	{"deleteExpiredCommitLog -b MASTER", 0, `^success\n$`},
@@ -66,7 +68,8 @@ var brokerScript = []step{
 	{"updateBrokerConfig -b MASTER -k messageDelayLevel -v 1s", 1,
 		`^mqadmin: MASTER responded .*messageDelayLevel does not change at run time`},
 	{"getBrokerConfig -c DefaultCluster", 0,
-		`(?s)^=+Master: MASTER=+\n.*fileReservedTime                                  =  4\n.*\n\n=+My Master: MASTER=+Slave: SLAVE=+\n`},
+		`(?s)^=+Master: MASTER=+\n.*fileReservedTime                                  =  4\n.*\n\n` +
+			`=+My Master: MASTER=+Slave: SLAVE=+\n`},
 	{"updateColdDataFlowCtrGroupConfig -b MASTER -g shop -v 10", 0, `^updateColdDataFlowCtrGroupConfig success, MASTER\n$`},
 	{"updateColdDataFlowCtrGroupConfig -b MASTER -g shop -v 10MB", 2, `-v 10MB: want a whole number`},
 	{"getColdDataFlowCtrInfo -b MASTER", 0,
@@ -79,9 +82,11 @@ var brokerScript = []step{
 	{"resetMasterFlushOffset -b SLAVE -o 5", 0, `^reset master flush offset to 5 success\n$`},
 
 	{"haStatus -c DefaultCluster", 0,
-		`^\n#MasterAddr\tMASTER\n#MasterCommitLogMaxOffset\t\d+\n#SlaveNum\t1\n#InSyncSlaveNum\t1\n#SlaveAddr .*\n127.0.0.1:.* OK +\d+\n$`},
+		`^\n#MasterAddr\tMASTER\n#MasterCommitLogMaxOffset\t\d+\n#SlaveNum\t1\n#InSyncSlaveNum\t1\n#SlaveAddr .*\n` +
+			`127.0.0.1:.* OK +\d+\n$`},
 	{"haStatus -b SLAVE", 0,
-		`^\n#MasterAddr\t127.0.0.1:\d+\n#CommitLogMaxOffset\t\d+\n#TransferSpeed\(KB/s\)\t\d+\.\d\d\n#LastReadTime\t[-0-9]{10} [:0-9]{8},\d{3}\n`},
+		`^\n#MasterAddr\t127.0.0.1:\d+\n#CommitLogMaxOffset\t\d+\n#TransferSpeed\(KB/s\)\t\d+\.\d\d\n` +
+			`#LastReadTime\t[-0-9]{10} [:0-9]{8},\d{3}\n`},
 	{"getBrokerEpoch -b broker-a", 0, `^\n#clusterName\tDefaultCluster\n#brokerName\tbroker-a\n#brokerAddr\tMASTER\n#brokerId\t1\n` +
 		`#Epoch: EpochEntry{epoch=1, startOffset=0, endOffset=\d{3,6}}\n\n#clusterName`},
 
@@ -93,7 +98,8 @@ var brokerScript = []step{
 		`(?m)^=+CONTROLLER=+\n(?s:.*)^enableElectUncleanMaster                          =  true$`},
 	{"getSyncStateSet -a 127.0.0.1:1;CONTROLLER -c DefaultCluster", 0,
 		`^\n#brokerName\tbroker-a\n#MasterBrokerId\t1\n#MasterAddr\tMASTER\n#MasterEpoch\t1\n#SyncStateSetEpoch\t\d+\n` +
-			`#SyncStateSetNums\t2\n\nInSyncReplica:\tReplicaIdentity{brokerName='broker-a', brokerId=1, brokerAddress='MASTER', alive=true}\n\nInSyncReplica:`},
+			`#SyncStateSetNums\t2\n\nInSyncReplica:\tReplicaIdentity{brokerName='broker-a', brokerId=1, brokerAddress='MASTER', ` +
+			`alive=true}\n\nInSyncReplica:`},
 	{"cleanBrokerMetadata -a CONTROLLER -bn broker-a", 2, `give -c or -l`},
 	{"cleanBrokerMetadata -a CONTROLLER -bn broker-b -c DefaultCluster", 1,
 		`^mqadmin: CONTROLLER responded with \w+_INVALID_CLEAN_BROKER_METADATA`},

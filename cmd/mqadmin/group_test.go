@@ -93,14 +93,17 @@ var offlineSteps = []step{
 			", brokerId=0, whichBrokerWhenConsumeSlowly=1, notifyConsumerIdsChangedEnable=true, groupSysFlag=0, " +
 			"consumeTimeoutMinute=15, subscriptionDataSet=null, attributes={}}\n")},
 	{`updateSubGroup -c DefaultCluster -g shop -r 5 -o true -p {"type":"EXPONENTIAL","exponentialRetryPolicy":{"max":60000}}`, 0,
-		`retryMaxTimes=5, groupRetryPolicy=GroupRetryPolicy{type=EXPONENTIAL, exponentialRetryPolicy=ExponentialRetryPolicy{initial=5000, max=60000, multiplier=2}, customizedRetryPolicy=null},`},
+		`retryMaxTimes=5, groupRetryPolicy=GroupRetryPolicy{type=EXPONENTIAL, ` +
+			`exponentialRetryPolicy=ExponentialRetryPolicy{initial=5000, max=60000, multiplier=2}, customizedRetryPolicy=null},`},
 	{`updateSubGroup -b BROKER -g list -p {"customizedRetryPolicy":{"next":[1000,5000]}}`, 0,
 		`customizedRetryPolicy=CustomizedRetryPolicy{next=\[1000, 5000\]}},`},
 	{"updateSubGroup -b BROKER -g list --attributes +a=b", 1, `responded with .*unsupported key: a`},
 	{"updateSubGroup -g list", 2, `give -b or -c`},
 	{"getConsumerConfig -g shop", 0,
-		`(?s)^=+DefaultCluster:broker-a=+\ngroupName                               =  shop\nconsumeEnable                           =  true\n` +
-			`.*\nconsumeMessageOrderly                   =  true\n.*\nsubscriptionDataSet                     =  \nattributes                              =  {}\n$`},
+		`(?s)^=+DefaultCluster:broker-a=+\ngroupName                               =  shop\n` +
+			`consumeEnable                           =  true\n` +
+			`.*\nconsumeMessageOrderly                   =  true\n.*\nsubscriptionDataSet                     =  \n` +
+			`attributes                              =  {}\n$`},
 	{"updateSubGroupList -b BROKER -f FILE", 0,
 		exactly("submit batch of group config to BROKER success, please check the result later.\n")},
 	{"updateSubGroupList -c DefaultCluster -f FILE", 0,
@@ -121,7 +124,8 @@ var offlineSteps = []step{
 	{"cloneGroupOffset -s shop -d copy -t broker-a", 1, `group shop has no offsets of topic broker-a`},
 	{"resetOffsetByTime -g shop -t broker-a -s 2020-01-31#23:59:59:999", 0,
 		`^start reset consumer offset by specified, group\[shop\], topic\[broker-a\], force\[true\], ` +
-			`timestamp\(string\)\[2020-01-31#23:59:59:999\], timestamp\(long\)\[15805\d+999\]\n#brokerName {31}#queueId {34}#offset {33}\nbroker-a {34}0 {41}0 {39}\n$`},
+			`timestamp\(string\)\[2020-01-31#23:59:59:999\], timestamp\(long\)\[15805\d+999\]\n` +
+			`#brokerName {31}#queueId {34}#offset {33}\nbroker-a {34}0 {41}0 {39}\n$`},
 	{"skipAccumulatedMessage -g shop -t broker-a", 0, `^#brokerName +#queueId +#offset +\nbroker-a +0 +3 +\n$`},
 	{"cloneGroupOffset -s shop -d copy -t broker-a -o true", 0,
 		exactly("clone group offset success. srcGroup[shop], destGroup=[copy], topic[broker-a]\n")},
@@ -159,12 +163,15 @@ var onlineSteps = []step{
 	{"producerConnection -g till -t broker-a", 0, `^0001  10\.0\.0\.7@shop {20}127\.0\.0\.1:\d+ +GO       V5_3_2\n$`},
 	{"producerConnection -g nobody -t broker-a", 1, `nobody`},
 	{"producer -b BROKER", 0,
-		`producer group \(till\) instance : clientId=10\.0\.0\.7@shop,remoteIP=\S+, language=GO, version=477, lastUpdateTimestamp=\d+\n`},
+		`producer group \(till\) instance : clientId=10\.0\.0\.7@shop,remoteIP=\S+, language=GO, version=477, ` +
+			`lastUpdateTimestamp=\d+\n`},
 	{"consumerStatus -g shop -i 10.0.0.7@shop", 0,
 		`^#Consumer Properties#\nPROP_CONSUMEORDERLY {21}: false\nPROP_CONSUME_TYPE {23}: CONSUME_PASSIVELY\n\n\n` +
 			`#Consumer Subscription#\n001 Topic: broker-a {32} ClassFilter: false    SubExpression: red \|\| blue\n\n\n` +
-			`#Consumer Offset#\n#Topic {60}#Broker Name {22}#QID  #Consumer Offset    \nbroker-a {26}broker-a {26}0     1                   \n\n\n` +
-			`#Consumer MQ Detail#\n#Topic .*\nbroker-a {58}broker-a {26}0     ProcessQueueInfo \[commitOffset=1, .*, lastConsumeTimestamp=\d{17}\]\n\n\n` +
+			`#Consumer Offset#\n#Topic {60}#Broker Name {22}#QID  #Consumer Offset    \n` +
+			`broker-a {26}broker-a {26}0     1                   \n\n\n` +
+			`#Consumer MQ Detail#\n#Topic .*\nbroker-a {58}broker-a {26}0     ProcessQueueInfo \[commitOffset=1, .*, ` +
+			`lastConsumeTimestamp=\d{17}\]\n\n\n` +
 			`#Consumer Pop Detail#\n#Topic .*\n\n\n#Consumer RT&TPS#\n#Topic .*\n\n\n#User Consume Info#\n$`},
 	{"statsAll -t broker-a", 0,
 		`^#Topic {60}#Consumer Group +#Accumulation .*\nbroker-a {58}copy +0 +\d+\.\d\d +0\.00 +\d +0\nbroker-a {58}shop +2 `},
@@ -180,8 +187,10 @@ var leftSteps = []step{
 	{"consumerProgress -g shop -s true", 0, `\nbroker-a +broker-a +0 +3 +1 +N/A +2 `},
 	{"consumerStatus -g shop", 1, `CONSUMER_NOT_ONLINE`},
 	{"resetOffsetByTime -g copy -t broker-a -s 0 -f false", 0,
-		`^reset consumer offset by specified consumerGroup\[copy\], topic\[broker-a\], force\[false\], timestamp\(string\)\[0\], timestamp\(long\)\[0\]\n` +
-			`#brokerName {11}#queueId {14}#brokerOffset {9}#consumerOffset {7}#timestampOffset {6}#resetOffset {8}\nbroker-a {14}0 {21}3 {21}3 {21}0 {21}0 {19}\n$`},
+		`^reset consumer offset by specified consumerGroup\[copy\], topic\[broker-a\], force\[false\], timestamp\(string\)\[0\], ` +
+			`timestamp\(long\)\[0\]\n` +
+			`#brokerName {11}#queueId {14}#brokerOffset {9}#consumerOffset {7}#timestampOffset {6}#resetOffset {8}\n` +
+			`broker-a {14}0 {21}3 {21}3 {21}0 {21}0 {19}\n$`},
 	{"skipAccumulatedMessage -g copy -t broker-a -f false", 0, `#rollbackOffset     \nbroker-a +0 +3 +0 +3 +0 +\n$`},
 	{"resetOffsetByTime -g list -t broker-a -s 0 -b BROKER -q 0 -o 2", 0, `\nreset consumer offset to 2\n$`},
 	{"resetOffsetByTime -g list -t broker-a -s now", 0, `\nbroker-a +0 +3 +2 +3 +3 +\n$`},
@@ -203,8 +212,10 @@ func TestStatusFiles(t *testing.T) {
 	join(t, addr)
 	transcript(t, cluster.NameServer(), nil,
 		[]step{{"consumerStatus -g shop", 0, `^#Index     #ClientId {32}#Version             #ConsumerRunningInfoFile\n` +
-			`1          10\.0\.0\.7@shop {28}V5_3_2               \d+/10\.0\.0\.7@shop\n\n\nSame subscription in the same group of consumer\n\nRebalance OK\n` +
-			`10\.0\.0\.7@shop MessageQueue \[topic=broker-a, brokerName=broker-a, queueId=0\] can't consume for a while, maybe blocked, \d+ms\n$`}})
+			`1          10\.0\.0\.7@shop {28}V5_3_2               \d+/10\.0\.0\.7@shop\n\n\n` +
+			`Same subscription in the same group of consumer\n\nRebalance OK\n` +
+			`10\.0\.0\.7@shop MessageQueue \[topic=broker-a, brokerName=broker-a, queueId=0\] can't consume for a while, ` +
+			`maybe blocked, \d+ms\n$`}})
 	files, err := filepath.Glob("*/10.0.0.7@shop")
 	if err != nil || len(files) != 1 {
 		t.Fatal(files, err)

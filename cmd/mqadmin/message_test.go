@@ -63,14 +63,19 @@ func TestMessages(t *testing.T) {
 // consumedTrace is what a consumer leaves.
 const consumedTrace = "SubAfter\x01request\x01UNIQUE\x015\x01false\x01key-1\x010\x011797786732994\x01shop\x02"
 
-const attributesOfHello = `Topic: {15}broker-a\nTags: {16}\[red\]\nKeys: {16}\[key-1\]\nQueue ID: {12}0\nQueue Offset: {8}0\nCommitLog Offset:    \d+\n` +
-	`Reconsume Times:     0\nBorn Timestamp:      [-0-9]{10} [:0-9]{8},\d{3}\nStore Timestamp:     [-0-9]{10} [:0-9]{8},\d{3}\nBorn Host:           127\.0\.0\.1:\d+\n` +
-	`Store Host:          BROKER\nSystem Flag:         0\nProperties:          {.*KEYS=key-1.*, TAGS=red, .*}\nMessage Body Path:   /tmp/rocketmq/msgbodys/UNIQUE\n`
+const attributesOfHello = `Topic: {15}broker-a\nTags: {16}\[red\]\nKeys: {16}\[key-1\]\nQueue ID: {12}0\n` +
+	`Queue Offset: {8}0\nCommitLog Offset:    \d+\n` +
+	`Reconsume Times:     0\nBorn Timestamp:      [-0-9]{10} [:0-9]{8},\d{3}\nStore Timestamp:     [-0-9]{10} [:0-9]{8},\d{3}\n` +
+	`Born Host:           127\.0\.0\.1:\d+\n` +
+	`Store Host:          BROKER\nSystem Flag:         0\nProperties:          {.*KEYS=key-1.*, TAGS=red, .*}\n` +
+	`Message Body Path:   /tmp/rocketmq/msgbodys/UNIQUE\n`
 
 const queueOfHello = `MessageQueue \[topic=broker-a, brokerName=broker-a, queueId=0\]`
 
-const lineOfHello = `MSGID: UNIQUE MessageExt \[brokerName=broker-a, queueId=0, .*, bornHost=/127\.0\.0\.1:\d+, .*, storeHost=/BROKER, msgId=[0-9A-F]{32}, .*, ` +
-	`toString\(\)=Message{topic='broker-a', flag=0, properties={.*MAX_OFFSET=1, MIN_OFFSET=0, .*}, body=\[104, 101, 108, 108, 111\], transactionId='null'}\] BODY: `
+const lineOfHello = `MSGID: UNIQUE MessageExt \[brokerName=broker-a, queueId=0, .*, bornHost=/127\.0\.0\.1:\d+, .*, ` +
+	`storeHost=/BROKER, msgId=[0-9A-F]{32}, .*, ` +
+	`toString\(\)=Message{topic='broker-a', flag=0, properties={.*MAX_OFFSET=1, MIN_OFFSET=0, .*}, body=\[104, 101, 108, 108, ` +
+	`111\], transactionId='null'}\] BODY: `
 
 var messageSteps = []step{
 	{"sendMessage -t broker-a -p x -i 0", 2, `-i needs -b`},
@@ -291,7 +296,8 @@ func TestInflate(t *testing.T) {
 }
 
 // lz4ByJava is the text of TestInflate as LZ4FrameOutputStream writes it.
-const lz4ByJava = "04224d186070732a000000ff0c61206d657373616765207468617420697320776f727468206974201b00ffffffff0950682069742000000000"
+const lz4ByJava = "04224d186070732a000000ff0c61206d657373616765207468617420697320776f727468206974201b00ffffffff09506820" +
+	"69742000000000"
 
 // TestDumpCompactionLog prints a file of a compacted topic up to where its messages end.
 func TestDumpCompactionLog(t *testing.T) {
@@ -311,7 +317,8 @@ func TestDumpCompactionLog(t *testing.T) {
 	}
 
 	out, code := execute(t, "dumpCompactionLog -f "+path)
-	const line = `MessageExt \[brokerName=null, queueId=0, .*, toString\(\)=Message{topic='C', flag=0, properties={KEYS=k}, body=null, transactionId='null'}\]\n`
+	const line = `MessageExt \[brokerName=null, queueId=0, .*, toString\(\)=Message{topic='C', flag=0, properties={KEYS=k}, ` +
+		`body=null, transactionId='null'}\]\n`
 	if !regexp.MustCompile(`^`+line+line+`$`).MatchString(out) || code != 0 {
 		t.Errorf("code %d\n%s", code, out)
 	}

@@ -151,7 +151,8 @@ func TestStaticTopic(t *testing.T) {
 	})
 
 	written := regexp.MustCompile(
-		`^The old mapping data is written to file (\S+/Static-\d+\.before)\nThe new mapping data is written to file (\S+/Static-\d+\.after)\n$`)
+		`^The old mapping data is written to file (\S+/Static-\d+\.before)\n` +
+			`The new mapping data is written to file (\S+/Static-\d+\.after)\n$`)
 	do := func(line string) (plan string) {
 		t.Helper()
 

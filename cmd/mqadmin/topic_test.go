@@ -102,7 +102,8 @@ var topicScript = []step{
 		exactly("submit batch of topic config to FIRST success, please check the result later.\n")},
 	{"updateTopicList -b FIRST -f FILE.gone", 1, "reading the list: "},
 	{"topicStatus -t Listed", 0,
-		`^#Broker Name {22}#QID  #Min Offset {11}#Max Offset {13}#Last Updated\nbroker-a {26}0 {5}0 {21}0 {23}\n\nTopic Put TPS: 0\.0\n$`},
+		`^#Broker Name {22}#QID  #Min Offset {11}#Max Offset {13}#Last Updated\nbroker-a {26}0 {5}0 {21}0 {23}\n\n` +
+			`Topic Put TPS: 0\.0\n$`},
 	{"topicStatus -t broker-a -c DefaultCluster", 1, "responded with TOPIC_NOT_EXIST"}, // which broker-b says
 	{"topicClusterList -t Listed", 0, exactly("DefaultCluster\n")},
 	{"topicList", 0, `(?m)^Listed\nOFFSET_MOVED_EVENT\nOrders$`},

@@ -302,7 +302,8 @@ func BenchmarkMatch(b *testing.B) {
 		b.Fatal(err)
 	}
 
-	properties := "TAGS\x01T\x02UNIQ_KEY\x017F0000010000000000000000000000AB\x02WAIT\x01true\x02a\x012\x02b\x017.5\x02c\x01y\x02d\x01D\x02"
+	properties := "TAGS\x01T\x02UNIQ_KEY\x017F0000010000000000000000000000AB\x02WAIT\x01true\x02a\x012\x02b\x017.5\x02" +
+		"c\x01y\x02d\x01D\x02"
 	b.ReportAllocs()
 
 	for b.Loop() {

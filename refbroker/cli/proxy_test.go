@@ -29,7 +29,8 @@ func TestProxyNodes(t *testing.T) {
 	ns := startNode(t, "namesrv", "-c", namesrvConf(t, encrypted))
 
 	conf := write(t, "rmq-proxy.json",
-		`{"grpcServerPort": 0, /* any */ remotingListenPort: 0, "bindAddress": "127.0.0.1", "grpcThreadPoolNums": 8, "tls.server.mode": "enforcing"}`)
+		`{"grpcServerPort": 0, /* any */ remotingListenPort: 0, "bindAddress": "127.0.0.1", "grpcThreadPoolNums": 8, `+
+			`"tls.server.mode": "enforcing"}`)
 	local := startNodeUntil(t, "rocketmq-proxy startup", "broker", "--enable-proxy", "-n", ns.addr(), "-c",
 		brokerConf(t, encrypted), "-pc", conf)
 	cluster := startNodeUntil(t, "rocketmq-proxy startup", "proxy", "-n", ns.addr(), "-pc="+conf, "-pm", "cluster")

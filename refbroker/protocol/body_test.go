@@ -107,7 +107,8 @@ func TestBatchAckNames(t *testing.T) {
 	want := BatchAck{"g", "t", "1", 5, 2, 3, 100, 200, []byte{5}}
 	for _, text := range []string{
 		`{"c":"g","t":"t","r":"1","so":5,"q":2,"rq":3,"pt":100,"it":200,"b":"BQ=="}`,
-		`{"consumerGroup":"g","topic":"t","retry":"1","startOffset":5,"queueId":2,"reviveQueueId":3,"popTime":100,"invisibleTime":200,"bitSet":"BQ=="}`,
+		`{"consumerGroup":"g","topic":"t","retry":"1","startOffset":5,"queueId":2,"reviveQueueId":3,"popTime":100,` +
+			`"invisibleTime":200,"bitSet":"BQ=="}`,
 	} {
 		var got BatchAck
 		if err := Unmarshal([]byte(text), &got); err != nil {

@@ -26,7 +26,8 @@ func TestDecodeJSONHeader(t *testing.T) {
 		name, header string
 		want         Command
 	}{
-		{"java", `{"code":310,"extFields":{"a":"g","b":"t"},"flag":0,"language":"JAVA","opaque":7,"serializeTypeCurrentRPC":"JSON","version":477}`,
+		{"java", `{"code":310,"extFields":{"a":"g","b":"t"},` +
+			`"flag":0,"language":"JAVA","opaque":7,"serializeTypeCurrentRPC":"JSON","version":477}`,
 			Command{Code: 310, Version: 477, Opaque: 7, Fields: Fields{{"a", "g"}, {"b", "t"}}}},
 		{"another order and white space", "\n{ \"opaque\" : -3 ,\t\"language\":\"GO\", \"code\" : 11 } ",
 			Command{Code: 11, Opaque: -3, Language: LanguageGo}},

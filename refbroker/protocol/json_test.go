@@ -77,7 +77,8 @@ var clientHeartbeats = []struct {
 		"C++ 1.2.5 to 2.2.0, Python, Node.js",
 		`{"clientID":"10.0.0.1@4711","consumerDataSet":[{"consumeFromWhere":0,"consumeType":1,"groupName":"g","messageModel":1,` +
 			`"subscriptionDataSet":[{"codeSet":[0,0],"subString":"a||b","subVersion":"1700000000123","tagsSet":["a","b"],"topic":"T"},` +
-			`{"subString":"*","subVersion":"1700000000123","topic":"%RETRY%g"}]}],"producerDataSet":[{"groupName":"CLIENT_INNER_PRODUCER"}]}` + "\n",
+			`{"subString":"*","subVersion":"1700000000123","topic":"%RETRY%g"}]}],` +
+			`"producerDataSet":[{"groupName":"CLIENT_INNER_PRODUCER"}]}` + "\n",
 		ConsumerData{
 			ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
 			SubscriptionDataSet: []SubscriptionData{
@@ -104,7 +105,8 @@ var clientHeartbeats = []struct {
 	},
 	{
 		"Go",
-		`{"clientID":"10.0.0.1@4711","producerDataSet":[],"consumerDataSet":[{"groupName":"g","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING",` +
+		`{"clientID":"10.0.0.1@4711","producerDataSet":[],` +
+			`"consumerDataSet":[{"groupName":"g","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING",` +
 			`"consumeFromWhere":"UNKNOWN","subscriptionDataSet":[{"classFilterMode":false,"topic":"T","subString":"标签","tagsSet":["标签"],` +
 			`"codeSet":["857175","-3"],"subVersion":1700000000123,"expressionType":"TAG"}],"unitMode":false}]}`,
 		ConsumerData{
@@ -117,7 +119,8 @@ var clientHeartbeats = []struct {
 	},
 	{
 		"Node.js without a library",
-		`{"clientID":"10.0.0.1@4711","consumerDataSet":[{"groupName":"g","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING",` +
+		`{"clientID":"10.0.0.1@4711","consumerDataSet":[{"groupName":"g","consumeType":"CONSUME_PASSIVELY",` +
+			`"messageModel":"CLUSTERING",` +
 			`"consumeFromWhere":"CONSUME_FROM_LAST_OFFSET","subscriptionDataSet":[{"topic":"T","subString":"*","classFilterMode":false,` +
 			`"tagsSet":[],"codeSet":[],"subVersion":1700000000123}]}],"producerDataSet":[{"groupName":"CLIENT_INNER_PRODUCER"}]}`,
 		ConsumerData{
@@ -257,8 +260,10 @@ func TestQueuesAsKeys(t *testing.T) {
 func TestHeadersOfClientCPP(t *testing.T) {
 	t.Parallel()
 
-	header := `{"code":11,"extFields":{"AccessKey":"","OnsChannel":"","Signature":"","commitOffset":"7","consumerGroup":"g","maxMsgNums":32,` +
-		`"queueId":3,"queueOffset":"9","subVersion":"1700000000123","subscription":"*","suspendTimeoutMillis":"15000","sysFlag":6,"topic":"T"},` +
+	header := `{"code":11,"extFields":{"AccessKey":"","OnsChannel":"","Signature":"","commitOffset":"7","consumerGroup":"g",` +
+		`"maxMsgNums":32,` +
+		`"queueId":3,"queueOffset":"9","subVersion":"1700000000123","subscription":"*","suspendTimeoutMillis":"15000",` +
+		`"sysFlag":6,"topic":"T"},` +
 		`"flag":0,"language":"CPP","opaque":5,"remark":"","version":293}` + "\n"
 	var c Command
 	if err := DecodeCommand(jsonFrame(header), &c); err != nil {

@@ -18,8 +18,10 @@ import (
 
 // edgeHeaders are at the limits of the shortcuts.
 var edgeHeaders = []string{
-	`{"code":310,"extFields":{"a":"g","b":"t","i":"K\u0001v\u0002\u0009\u000a\u0010\"\\\ud83d\ude00é","j":"0"},"flag":0,"language":"JAVA"}`,
-	`{"code":10,"language":"go","remark":"","extFields":{"n":null,"":"","x":1,"k\u0001":"v",'q':'"\u0001\'',"o":{"a":"}"},},"s":"a\"b"}`,
+	`{"code":310,"extFields":{"a":"g","b":"t","i":"K\u0001v\u0002\u0009\u000a\u0010\"\\\ud83d\ude00é","j":"0"},` +
+		`"flag":0,"language":"JAVA"}`,
+	`{"code":10,"language":"go","remark":"","extFields":{"n":null,"":"","x":1,"k\u0001":"v",'q':'"\u0001\'',` +
+		`"o":{"a":"}"},},"s":"a\"b"}`,
 	`{"opaque":2147483647,"flag":-1,"version":"7","code":000000000000000000012 , "language":9,"extFields":null}`,
 	`{"opaque":18446744073709551617,"flag":1}`,
 }

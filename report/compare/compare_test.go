@@ -497,7 +497,9 @@ func TestNamesOfSettings(t *testing.T) {
 
 	recs := []*results.Record{
 		testRun{"go", 1, 0, func(r *results.Run) { r.Workload.Set = nil }}.open(t),
-		testRun{"go", 2, 2, func(r *results.Run) { r.Workload.Set = settingtest.Recorded("broker.storePathRootDir=@team/*x*") }}.open(t),
+		testRun{"go", 2, 2, func(r *results.Run) {
+			r.Workload.Set = settingtest.Recorded("broker.storePathRootDir=@team/*x*")
+		}}.open(t),
 	}
 	for l, want := range map[locale.Language]string{
 		locale.English: "storePathRootDir=default", locale.Chinese: "storePathRootDir=默认",
@@ -783,7 +785,9 @@ func TestLossesOverrideSpeed(t *testing.T) {
 	variants[3].edit = func(r *results.Run) {
 		r.Ledger.Lost = 1526
 		r.Ledger.Corrupt = 2
-		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: i18n.Plain("1526")}, {Expression: "acked > 1", Passed: true}}
+		r.Thresholds = []results.Threshold{
+			{Expression: "lost == 0", Actual: i18n.Plain("1526")}, {Expression: "acked > 1", Passed: true},
+		}
 	}
 
 	c := compareRuns(t, variants...)

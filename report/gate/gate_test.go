@@ -45,7 +45,8 @@ func seriesOfRuns(t *testing.T, n int, slower float64, edit func(i int, r *resul
 		}
 
 		rec.Run.Thresholds = []results.Threshold{
-			{Expression: "lost == 0", Actual: i18n.Plain("0"), Passed: true}, {Expression: "rush.send.p99 <= 50ms", Actual: i18n.Plain("12 ms"), Passed: true},
+			{Expression: "lost == 0", Actual: i18n.Plain("0"), Passed: true}, {Expression: "rush.send.p99 <= 50ms",
+				Actual: i18n.Plain("12 ms"), Passed: true},
 		}
 		if edit != nil {
 			edit(i, &rec.Run)
@@ -319,7 +320,8 @@ func TestAnnotations(t *testing.T) {
 		r.Workload.Name = "a:b,c"
 		r.Thresholds = nil
 		for i := range 30 {
-			r.Thresholds = append(r.Thresholds, results.Threshold{Expression: fmt.Sprintf("p%d <= 100%%\n::error::x", i), Actual: i18n.Plain("1")})
+			r.Thresholds = append(r.Thresholds,
+				results.Threshold{Expression: fmt.Sprintf("p%d <= 100%%\n::error::x", i), Actual: i18n.Plain("1")})
 		}
 	})
 

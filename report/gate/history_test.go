@@ -139,7 +139,8 @@ func TestHistoryNames(t *testing.T) {
 		got = append(got, strings.TrimPrefix(s.name(), "flashsale against go-single with "))
 	}
 
-	if want := "client-go: sha256=5e5e5e5e5e5e|client-go: flushDiskType=SYNC_FLUSH|client-go: sha256=0123456789ab|wire"; strings.Join(
+	if want := "client-go: sha256=5e5e5e5e5e5e|client-go: flushDiskType=SYNC_FLUSH|client-go: " +
+		"sha256=0123456789ab|wire"; strings.Join(
 		got, "|") != want {
 		t.Errorf("got  %s\nwant %s", strings.Join(got, "|"), want)
 	}

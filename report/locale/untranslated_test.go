@@ -170,7 +170,8 @@ func literal(n ast.Node) (string, bool) {
 
 // alike are names that are the same in every language, and keys.
 var alike = regexp.MustCompile(
-	`^(p\d+(\.\d+)?|GOMAXPROCS|Go|Kafka|ActiveMQ Classic|Artemis|Target|Driver|Version|default|page cache| \(A again\)|<!-- [a-z ]+ -->\n)$`)
+	`^(p\d+(\.\d+)?|GOMAXPROCS|Go|Kafka|ActiveMQ Classic|Artemis|Target|Driver|Version|default|page cache| \(A ` +
+		`again\)|<!-- [a-z ]+ -->\n)$`)
 
 func hasWords(s string) bool {
 	return !alike.MatchString(s) && regexp.MustCompile(`[A-Za-z]{2}`).MatchString(i18n.Verb.ReplaceAllString(s, ""))

@@ -20,4 +20,5 @@ func devCommand(t testing.TB, temp string, args ...string) *exec.Cmd {
 }
 
 // bannerPattern matches the addresses of the name server, the broker, the proxy and the readiness endpoint.
-const bannerPattern = `name server +(\S+)\nbroker +(\S+) .*\ngRPC proxy +(\S+)\nreadiness +http://(\S+)/ready\n.*\n.*boot success\n`
+const bannerPattern = `name server +(\S+)\nbroker +(\S+) .*\ngRPC proxy +(\S+)\nreadiness +http://(\S+)/ready\n.*\n` +
+	`.*boot success\n`

@@ -286,7 +286,8 @@ func TestKilledBroker(t *testing.T) {
 	c.wait(t, 99)
 	c.wantStderrLine(t, "threshold failed", "broker-a did not serve at the end")
 	rec := c.wantPartialRecord(t, "one")
-	if cause := rec.Run.Verdict.Reasons[0]; !strings.Contains(cause.Text, "signal 9") || !strings.Contains(cause.Text, "broker-a.log") {
+	if cause := rec.Run.Verdict.Reasons[0]; !strings.Contains(cause.Text, "signal 9") ||
+		!strings.Contains(cause.Text, "broker-a.log") {
 		t.Errorf("the first reason is %q", cause)
 	}
 	if len(rec.Run.Faults) != 1 || rec.Run.Faults[0].Action != "died" || rec.Run.Faults[0].Target != "broker-a" {

@@ -253,7 +253,8 @@ func TestClientOnlyBareNames(t *testing.T) {
 	run := n.command("grpc", "endpoint="+c.Proxy(), "namespace=typo", "accessKey=root", "consumers={}")
 	run.Env = append(run.Env, "RMQBENCH_SECRET_KEY=root-secret")
 	run.run(t, 0)
-	if v := run.record(t, "one").Run.Verdict; !strings.Contains(strings.Join(results.Texts(v.Reasons), "\n"), "not found with the prefix typo%,") {
+	if v := run.record(t, "one").Run.Verdict; !strings.Contains(strings.Join(results.Texts(v.Reasons), "\n"),
+		"not found with the prefix typo%,") {
 		t.Errorf("%+v", v)
 	}
 }

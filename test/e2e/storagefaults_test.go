@@ -55,7 +55,9 @@ func runStorageFault(t *testing.T, profile, fault, flushDiskType string, args ..
 }
 
 func hasReason(run *results.Run, text string) bool {
-	return slices.ContainsFunc(results.Texts(run.Verdict.Reasons), func(reason string) bool { return strings.Contains(reason, text) })
+	return slices.ContainsFunc(results.Texts(run.Verdict.Reasons), func(reason string) bool {
+		return strings.Contains(reason, text)
+	})
 }
 
 // TestPowerCut loses acknowledged messages unless the broker has synced them.

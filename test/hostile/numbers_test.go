@@ -419,7 +419,8 @@ func (c *comparison) wantConsistency(check string, planted int64) {
 	}
 }
 
-// wantLatency allows the calculated value to be missed by the gap between two sends, since it is calculated for a continuous load.
+// wantLatency allows the calculated value to be missed by the gap between two sends, since it is calculated for a
+// continuous load.
 func (c *comparison) wantLatency(name string, reported *int64, calculated time.Duration) {
 	c.wantTime(name, micros(reported), calculated, 15*time.Millisecond)
 }

@@ -35,8 +35,10 @@ func groupTwins(w *twins) {
 
 	w.same([]twin{
 		{line: "updateSubGroup -b MASTER -g TwinShop"},
-		{line: `updateSubGroup -c DefaultCluster -g TwinShop -r 5 -o true -p {"type":"EXPONENTIAL","exponentialRetryPolicy":{"max":60000}}`, sorted: true},
-		{line: `updateSubGroup -b MASTER -g TwinListed -s false -m true -d true -q 2 -i 1 -w 0 -a false -p {"customizedRetryPolicy":{"next":[1000,5000]}}`},
+		{line: `updateSubGroup -c DefaultCluster -g TwinShop -r 5 -o true -p {"type":"EXPONENTIAL",` +
+			`"exponentialRetryPolicy":{"max":60000}}`, sorted: true},
+		{line: `updateSubGroup -b MASTER -g TwinListed -s false -m true -d true -q 2 -i 1 -w 0 -a false -p ` +
+			`{"customizedRetryPolicy":{"next":[1000,5000]}}`},
 		{line: "getConsumerConfig -g TwinShop", sorted: true},
 		{line: "updateSubGroupList -b MASTER -f " + file},
 		{line: "setConsumeMode -b MASTER -t TwinStock -g TwinCopy -m POP -q 2"},

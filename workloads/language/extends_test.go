@@ -77,7 +77,8 @@ thresholds: [duplicated == 0]
 
 	top := loaded(t, dir, "top.yaml")
 	shop := top.Producers[0]
-	if shop.Count != 1 || shop.Keys.Kind != workloads.KeyUniform || shop.Keys.Count != defaultKeys || shop.Size.Kind != workloads.DistExponential {
+	if shop.Count != 1 || shop.Keys.Kind != workloads.KeyUniform || shop.Keys.Count != defaultKeys ||
+		shop.Size.Kind != workloads.DistExponential {
 		t.Errorf("shop is %+v", shop)
 	}
 	if names := fmt.Sprint(consumerNamesOf(top)); names != "[c new]" || top.Consumers[0].Members != 2 ||

@@ -52,10 +52,14 @@ func TestAdvancedFeatures(t *testing.T) {
 		group(workloads.Producer{Name: "shop", Topic: "orders", Ordered: true,
 			Content: workloads.Content{Kind: workloads.ContentJSON, Template: `{"step":"{{step}}"}`},
 			Keys:    workloads.Keys{Kind: workloads.KeyFlow, Steps: []string{"created", "paid"}, Open: 50, Prefix: "order-"},
-			Properties: []workloads.Property{{Name: "region", Values: []workloads.Tag{{"cn", .7}, {"us", .3}}}, {Name: "channel", Values: []workloads.Tag{{"app", 1}}},
-				{Name: "kind", Values: []workloads.Tag{{"a", 1}, {"1", 1}}}, {Name: "amount", Number: workloads.Dist{Kind: workloads.DistUniform, A: 1, B: 1000}}}}),
+			Properties: []workloads.Property{{Name: "region", Values: []workloads.Tag{{"cn", .7}, {"us", .3}}},
+				{Name: "channel", Values: []workloads.Tag{{"app", 1}}},
+				{Name: "kind", Values: []workloads.Tag{{"a", 1}, {"1", 1}}}, {Name: "amount",
+					Number: workloads.Dist{Kind: workloads.DistUniform, A: 1, B: 1000}}}}),
 		group(workloads.Producer{
-			Name: "logger", Topic: "logs", Batch: 16, Size: workloads.Dist{Kind: workloads.DistEmpirical, Values: []workloads.Weighted{{512, .3}, {1024, .6}}},
+			Name: "logger", Topic: "logs", Batch: 16, Size: workloads.Dist{
+				Kind: workloads.DistEmpirical, Values: []workloads.Weighted{{512, .3}, {1024, .6}},
+			},
 		}),
 		group(workloads.Producer{
 			Name: "timer", Topic: "later", Delay: workloads.Delay{
@@ -63,7 +67,9 @@ func TestAdvancedFeatures(t *testing.T) {
 			},
 		}),
 		group(workloads.Producer{Name: "level", Topic: "later", Delay: workloads.Delay{Level: 3, Share: 1}}),
-		group(workloads.Producer{Name: "fixed", Topic: "later", Delay: workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: 5e6}, Share: 1}}),
+		group(workloads.Producer{
+			Name: "fixed", Topic: "later", Delay: workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: 5e6}, Share: 1},
+		}),
 		group(workloads.Producer{Name: "sure", Topic: "bank", Transaction: workloads.Transaction{Commit: 1}}),
 		group(workloads.Producer{
 			Name: "bank", Topic: "bank", Transaction: workloads.Transaction{Commit: .9, Rollback: .08, Unknown: .02, CheckCommit: .25},
@@ -100,8 +106,10 @@ func TestAdvancedFeatures(t *testing.T) {
 		sql,
 		of(workloads.Consumer{Name: "all", Members: 1, Broadcast: true, Pause: workloads.Every{10 * s, 2 * s}}, "logs", workloads.Push),
 		of(workloads.Consumer{Name: "pop", Members: 1, Invisible: 30 * s, Slow: workloads.Slow{2, 10}}, "later", workloads.Pop),
-		of(workloads.Consumer{Name: "pull", Members: 1, Slow: workloads.Slow{1, 3}, Churn: workloads.Every{20 * s, 3 * s}}, "bank", workloads.Pull),
-		of(workloads.Consumer{Name: "desk", Members: 1, Reply: workloads.Dist{Kind: workloads.DistFixed, A: 128}, Fail: workloads.Fail{.05, 2}}, "quotes", workloads.Push),
+		of(workloads.Consumer{Name: "pull", Members: 1, Slow: workloads.Slow{1, 3}, Churn: workloads.Every{20 * s, 3 * s}},
+			"bank", workloads.Pull),
+		of(workloads.Consumer{Name: "desk", Members: 1, Reply: workloads.Dist{Kind: workloads.DistFixed, A: 128},
+			Fail: workloads.Fail{.05, 2}}, "quotes", workloads.Push),
 	}
 	if diff := cmp.Diff(consumers, got.Consumers); diff != "" {
 		t.Errorf("consumers (-want +got):\n%s", diff)

@@ -53,7 +53,8 @@ func TestDefaults(t *testing.T) {
 		Topics: []workloads.Topic{{Name: "rmqbench", Queues: 8}},
 		Producers: []workloads.Producer{{
 			Name: "producer", Topic: "rmqbench", Count: 1, MaxInFlight: 1024, Timeout: 3 * time.Second,
-			Size: workloads.Dist{Kind: workloads.DistFixed, A: 1024}, Content: workloads.Content{Kind: workloads.ContentRandom}, Keys: workloads.Keys{Kind: workloads.KeyNone}, Batch: 1,
+			Size: workloads.Dist{Kind: workloads.DistFixed, A: 1024}, Content: workloads.Content{Kind: workloads.ContentRandom},
+			Keys: workloads.Keys{Kind: workloads.KeyNone}, Batch: 1,
 		}},
 		Phases: []workloads.Phase{{Name: "rush", Duration: 5 * time.Second, Arrivals: []workloads.Arrivals{constant("producer", 500)}}},
 		Limits: workloads.Limits{LatenessP99: 10 * time.Millisecond, DropShare: .001, Interval: time.Second},
@@ -73,7 +74,8 @@ func TestConsumersGetADrain(t *testing.T) {
 
 	p := parse(t, tiny+"consumers: {fulfilment: }\n")
 	want := []workloads.Consumer{
-		withConsumerDefaults(workloads.Consumer{Name: "fulfilment", Members: 1, Tags: "*", Processing: workloads.Dist{Kind: workloads.DistFixed}}, "rmqbench", 20),
+		withConsumerDefaults(workloads.Consumer{Name: "fulfilment", Members: 1, Tags: "*",
+			Processing: workloads.Dist{Kind: workloads.DistFixed}}, "rmqbench", 20),
 	}
 	if diff := cmp.Diff(want, p.Consumers); diff != "" {
 		t.Errorf("consumers (-want +got):\n%s", diff)
@@ -119,9 +121,13 @@ func TestEverything(t *testing.T) {
 		Consumers: []workloads.Consumer{
 			withConsumerDefaults(workloads.Consumer{Name: "billing", Members: 2, Tags: "paid || created",
 				Processing: workloads.Dist{Kind: workloads.DistExponential, A: 1000, Max: 1e6}}, "orders", 4),
-			withConsumerDefaults(workloads.Consumer{Name: "audit", Members: 1, Tags: "paid || created", Processing: workloads.Dist{Kind: workloads.DistFixed, A: 200}},
+			withConsumerDefaults(workloads.Consumer{
+				Name: "audit", Members: 1, Tags: "paid || created", Processing: workloads.Dist{Kind: workloads.DistFixed, A: 200},
+			},
 				"orders", 20),
-			withConsumerDefaults(workloads.Consumer{Name: "all", Members: 1, Tags: "*", Processing: workloads.Dist{Kind: workloads.DistUniform, A: 0, B: 1000}},
+			withConsumerDefaults(workloads.Consumer{
+				Name: "all", Members: 1, Tags: "*", Processing: workloads.Dist{Kind: workloads.DistUniform, A: 0, B: 1000},
+			},
 				"logs", 20),
 		},
 		Phases: []workloads.Phase{
@@ -131,7 +137,9 @@ func TestEverything(t *testing.T) {
 				{Producer: "logger", Process: workloads.Constant, Rate: []workloads.RatePoint{{s, 2}, {3 * s, 2000}}},
 			}},
 			{Name: "ramp", Duration: 2 * s,
-				Arrivals: []workloads.Arrivals{{Producer: "shop", Process: workloads.Constant, Rate: []workloads.RatePoint{{0, 0}, {2 * s, 2000}}}}},
+				Arrivals: []workloads.Arrivals{
+					{Producer: "shop", Process: workloads.Constant, Rate: []workloads.RatePoint{{0, 0}, {2 * s, 2000}}},
+				}},
 			{Name: "pause", Duration: s / 2},
 			{Name: "end", Duration: 60 * s, Drain: true},
 		},
@@ -191,7 +199,9 @@ func TestSet(t *testing.T) {
 		{"a closed loop replaces a process", full, []string{"phases.calm.arrivals.shop.closedLoop=64"}, func(p *workloads.Plan) bool {
 			return p.Phases[1].Arrivals[0].Concurrency == 64
 		}},
-		{"intensity", tiny, []string{"intensity=0.5"}, func(p *workloads.Plan) bool { return p.Phases[0].Arrivals[0].Rate[0].PerSecond == 250 }},
+		{"intensity", tiny, []string{"intensity=0.5"}, func(p *workloads.Plan) bool {
+			return p.Phases[0].Arrivals[0].Rate[0].PerSecond == 250
+		}},
 		{"scale", tiny, []string{"scale=60"}, func(p *workloads.Plan) bool {
 			return p.Phases[0].Duration == 5*time.Minute && p.Phases[0].Arrivals[0].Rate[0].PerSecond == 500
 		}},
@@ -208,17 +218,22 @@ func TestSet(t *testing.T) {
 		{"whole mapping", tiny, []string{"phases.rush.arrivals={ramp: {from: 1/s, to: 9/s}}"}, func(p *workloads.Plan) bool {
 			return len(p.Phases[0].Arrivals[0].Rate) == 2
 		}},
-		{"null section", tiny + "limits:\n", []string{"limits.drops=5%"}, func(p *workloads.Plan) bool { return p.Limits.DropShare == .05 }},
-		{"element of a list", full, []string{"thresholds.0=lost <= 3"}, func(p *workloads.Plan) bool { return p.Thresholds[0].Value == 3 }},
+		{"null section", tiny + "limits:\n", []string{"limits.drops=5%"}, func(p *workloads.Plan) bool {
+			return p.Limits.DropShare == .05
+		}},
+		{"element of a list", full, []string{"thresholds.0=lost <= 3"}, func(p *workloads.Plan) bool {
+			return p.Thresholds[0].Value == 3
+		}},
 		{"new element of a list", full, []string{"thresholds.7=foreign == 0"}, func(p *workloads.Plan) bool {
 			return p.Thresholds[7].Metric == "foreign"
 		}},
 		{"first element of a list", tiny, []string{"thresholds.0=send.count > 3"}, func(p *workloads.Plan) bool {
 			return p.Thresholds[0].Value == 3
 		}},
-		{"first event", tiny + "consumers: {c: }\n", []string{"phases.rush.events.0.pause={group: c, for: 1s}"}, func(p *workloads.Plan) bool {
-			return p.Phases[0].Events[0].Pause.Group == "c"
-		}},
+		{"first event", tiny + "consumers: {c: }\n", []string{"phases.rush.events.0.pause={group: c, for: 1s}"},
+			func(p *workloads.Plan) bool {
+				return p.Phases[0].Events[0].Pause.Group == "c"
+			}},
 		{"group called like an operation", tiny + "consumers: {delivery: }\n", []string{"thresholds=[delivery.lost == 0]"},
 			func(p *workloads.Plan) bool { return p.Thresholds[0].Group == "delivery" }},
 		{"phase called like a fault", "phases: {kill: {duration: 5s, arrivals: 500/s, events: [{fault: {kill: broker-a}}]}}\n",
@@ -229,9 +244,10 @@ func TestSet(t *testing.T) {
 		{"step", full, []string{"phases.calm.arrivals.shop.steps.1=50/s"}, func(p *workloads.Plan) bool {
 			return p.Phases[1].Arrivals[0].Rate[2].PerSecond == 100
 		}},
-		{"rate of a group written as a scalar", full, []string{"phases.start.arrivals.shop.process=poisson"}, func(p *workloads.Plan) bool {
-			return p.Phases[0].Arrivals[0].Process == workloads.Poisson
-		}},
+		{"rate of a group written as a scalar", full, []string{"phases.start.arrivals.shop.process=poisson"},
+			func(p *workloads.Plan) bool {
+				return p.Phases[0].Arrivals[0].Process == workloads.Poisson
+			}},
 		{"the last one wins", tiny, []string{"seed=2", "seed=3"}, func(p *workloads.Plan) bool { return p.Seed == 3 }},
 		{"value with an equals sign", full, []string{"thresholds.0=duplicated == 0"}, func(p *workloads.Plan) bool {
 			return p.Thresholds[0].Metric == "duplicated"
@@ -428,7 +444,9 @@ func TestErrorsAsJSON(t *testing.T) {
 		t.Fatal(jerr)
 	}
 
-	want := `{"file":"x.yaml","errors":[{"file":"x.yaml","line":2,"column":20,"width":1,"path":"phases.rush.duration","message":"a time needs a unit: ` + "`5`" + `","suggestion":"did you mean ` + "`5s`" + `?","excerpt":"  rush: {duration: 5, arrivals: 1/s}"},` +
+	want := `{"file":"x.yaml","errors":[{"file":"x.yaml","line":2,"column":20,"width":1,"path":"phases.rush.duration",` +
+		`"message":"a time needs a unit: ` + "`5`" + `","suggestion":"did you mean ` + "`5s`" +
+		`?","excerpt":"  rush: {duration: 5, arrivals: 1/s}"},` +
 		`{"file":"x.yaml","set":"sede=…","line":0,"column":7,"width":4,"path":"sede","message":"unknown key ` + "`sede`" +
 		` in the workload","suggestion":"did you mean ` + "`seed`" + `?","excerpt":"--set sede=…"}]}`
 	if diff := cmp.Diff(want, string(b)); diff != "" {

@@ -43,7 +43,8 @@ phases:
 
 // sameLoad compares plans without what describes their files.
 var sameLoad = cmp.Options{
-	cmpopts.IgnoreFields(workloads.Plan{}, "File", "Text", "SHA256", "Set", "Variables", "Notes", "SearchFrom"), cmpopts.IgnoreFields(workloads.Content{}, "Path"),
+	cmpopts.IgnoreFields(workloads.Plan{}, "File", "Text", "SHA256", "Set", "Variables", "Notes", "SearchFrom"),
+	cmpopts.IgnoreFields(workloads.Content{}, "Path"),
 }
 
 func writeTestFile(t *testing.T, path, text string) string {

@@ -23,7 +23,9 @@ import (
 // prepareSmoke prepares a run of smoke.yaml with a secret key.
 func prepareSmoke(secret, profile, driver string, set ...string) (*Job, error) {
 	return Prepare(Options{
-		Workload: "smoke.yaml", Profile: profile, Driver: driver, Set: settingtest.Flags(set...), Credentials: Credentials{SecretKey: secret},
+		Workload: "smoke.yaml", Profile: profile, Driver: driver, Set: settingtest.Flags(set...), Credentials: Credentials{
+			SecretKey: secret,
+		},
 		NodeSchema: cli.Schema{},
 	})
 }

@@ -28,7 +28,8 @@ func TestValidateForOtherSystems(t *testing.T) {
 		{"go-single", "amqp", "", "--profile artemis-single"},
 	} {
 		_, _, err := Validate(Options{
-			Workload: "quick", Profile: tt.profile, Driver: tt.driver, Set: settingtest.Flags(strings.Fields(tt.set)...), NodeSchema: cli.Schema{},
+			Workload: "quick", Profile: tt.profile, Driver: tt.driver, Set: settingtest.Flags(strings.Fields(tt.set)...),
+			NodeSchema: cli.Schema{},
 		})
 		if (err == nil) != (tt.want == "") || (err != nil && !(errors.Is(err, ErrUsage) && strings.Contains(err.Error(), tt.want))) {
 			t.Errorf("%+v: %v", tt, err)

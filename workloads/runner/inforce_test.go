@@ -90,7 +90,8 @@ func TestDelayTableIsNotAssumed(t *testing.T) {
 			set = append(set, "broker.messageDelayLevel="+tt.declared)
 		}
 
-		_, timing, err := prepareOn(brokersWith(inforce.DelayTable, tt.reported...), "producers: {p: {delay: {level: 22}}}", "external", "wire", set...)
+		_, timing, err := prepareOn(brokersWith(inforce.DelayTable, tt.reported...), "producers: {p: {delay: {level: 22}}}",
+			"external", "wire", set...)
 		if got := fmt.Sprintf("%q %v", timing[inforce.DelayTable], err); !strings.Contains(got, tt.want) {
 			t.Errorf("%+v: %s", tt, got)
 		}

@@ -93,7 +93,8 @@ func TestResume(t *testing.T) {
 		{"two of four", []func(*results.Run){nil, late}, "01", "1 2"},
 		{"the last was cut", []func(*results.Run){nil, cut}, "0", "1 2-incomplete"},
 		{"the last was killed", []func(*results.Run){nil, nil, killed}, "01", "1 2 3-incomplete"},
-		{"sets in another order", []func(*results.Run){func(r *results.Run) { r.Workload.Set = settingtest.Recorded("b=2", "a=1") }}, "0", "1"},
+		{"sets in another order",
+			[]func(*results.Run){func(r *results.Run) { r.Workload.Set = settingtest.Recorded("b=2", "a=1") }}, "0", "1"},
 		{"all there, of another machine", []func(*results.Run){otherMachine, nil, nil, nil}, "0123", "1 2 3 4"},
 		{"more than asked for", []func(*results.Run){nil, nil, nil, nil, nil}, "0123", "1 2 3 4 5"},
 	}

@@ -43,7 +43,8 @@ func TestRemoteCredentialsAndDriver(t *testing.T) {
 		"innerClientAuthenticationCredentials": `{"accessKey":"bench","secretKey":"hush-hush"}`,
 	}})
 	o := rig.options(t, "duration: 100ms")
-	o.Driver, o.Set = AutoDriver, append(o.Set, settingtest.Flags("accessKey=bench", "secretKey=hush-hush", "endpoint="+rig.cluster.Proxy())...)
+	o.Driver, o.Set = AutoDriver, append(o.Set,
+		settingtest.Flags("accessKey=bench", "secretKey=hush-hush", "endpoint="+rig.cluster.Proxy())...)
 	job := must(Prepare(o))
 	rec, err := job.Run(t.Context(), nil)
 	if rec != nil || !errors.Is(err, ErrUsage) || !strings.HasSuffix(err.Error(), "logs are in "+o.Out) {

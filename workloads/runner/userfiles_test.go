@@ -26,7 +26,9 @@ func prepareWithFiles(t *testing.T, profile string, files map[string]string, set
 		}
 	}
 
-	return Prepare(Options{Workload: "smoke.yaml", Profile: filepath.Join(dir, "mine.yaml"), NodeSchema: cli.Schema{}, Set: settingtest.Flags(set...)})
+	return Prepare(Options{
+		Workload: "smoke.yaml", Profile: filepath.Join(dir, "mine.yaml"), NodeSchema: cli.Schema{}, Set: settingtest.Flags(set...),
+	})
 }
 
 func TestOwnConfigurationFiles(t *testing.T) {

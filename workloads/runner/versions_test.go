@@ -112,7 +112,8 @@ func TestJavaSettingsInComparison(t *testing.T) {
 	base := Options{Workload: "smoke.yaml", Set: settingtest.Flags("java.heap=512m"), NodeSchema: cli.Schema{}}
 
 	m := Matrix{
-		Profiles: []string{"go-single", "java-single", "mixed-controller"}, Drivers: []string{"wire"}, Vary: setting.ParseAll(setting.VaryFlag,
+		Profiles: []string{"go-single", "java-single", "mixed-controller"}, Drivers: []string{"wire"},
+		Vary: setting.ParseAll(setting.VaryFlag,
 			"java.version=5.3.3,5.5.0",
 		),
 	}

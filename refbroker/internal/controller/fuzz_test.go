@@ -114,7 +114,8 @@ func (v *victim) voters() []byte { return raft.EncodeConfiguration(v.storage.vot
 
 const (
 	validEvent    = `{"broker":"b","applyId":{"cluster":"c","id":1,"addr":"a","checkCode":"x"}}`
-	validSnapshot = `{"version":1,"sets":{"b":{"cluster":"c","nextId":3,"replicas":{"1":{"addr":"a"},"2":{"addr":"b"}},"master":1,"inSync":[1,2]}}}`
+	validSnapshot = `{"version":1,"sets":{"b":{"cluster":"c","nextId":3,"replicas":{"1":{"addr":"a"},"2":{"addr":"b"}},` +
+		`"master":1,"inSync":[1,2]}}}`
 )
 
 // Each of these requests would make Raft panic, or keep the controller from starting again.

@@ -427,8 +427,10 @@ func TestDump(t *testing.T) {
 			_, _, err := (&Dump{Queue: -1, From: 178, Limit: 2}).Records(f, w)
 			return err
 		}, []string{
-			`178 +183 v1 T1/1@0 stored 2026-11-22T17:51:23.075Z born 2023-11-14T22:13:20.001Z 10.1.2.3:4567 flag=1 reconsumed=1 {"KEYS":"key1  odd1 键1","TAGS":"Tag1","UNIQ_KEY":"7F000001000000000000000000000001"} body 17 bytes`,
-			`361 +190 v1 T0/2@0 stored 2026-11-22T17:51:23.076Z born 2023-11-14T22:13:20.002Z 10.1.2.3:4567 flag=2 reconsumed=2 {"KEYS":"key2  odd0 键2","TAGS":"Tag2","UNIQ_KEY":"7F000001000000000000000000000002"} body 24 bytes`,
+			`178 +183 v1 T1/1@0 stored 2026-11-22T17:51:23.075Z born 2023-11-14T22:13:20.001Z 10.1.2.3:4567 flag=1 reconsumed=1 ` +
+				`{"KEYS":"key1  odd1 键1","TAGS":"Tag1","UNIQ_KEY":"7F000001000000000000000000000001"} body 17 bytes`,
+			`361 +190 v1 T0/2@0 stored 2026-11-22T17:51:23.076Z born 2023-11-14T22:13:20.002Z 10.1.2.3:4567 flag=2 reconsumed=2 ` +
+				`{"KEYS":"key2  odd0 键2","TAGS":"Tag2","UNIQ_KEY":"7F000001000000000000000000000002"} body 24 bytes`,
 		}},
 		{"queue", func(w io.Writer) error {
 			return (&Dump{Topic: "T0", Queue: 0, From: 1, Limit: 1, JSON: true}).Units(f, w)
@@ -437,7 +439,8 @@ func TestDump(t *testing.T) {
 			"#6 hash 1320661992 -> 178 at 2026-11-22T17:51:23.016Z previous 3",
 		}},
 		{"checkpoint", func(w io.Writer) error { return (&Dump{JSON: true}).Checkpoint(f, w) }, []string{
-			`{"physicMsgTimestamp":0,"logicsMsgTimestamp":1795369883415,"indexMsgTimestamp":1795369883383,"masterFlushedOffset":0,"confirmPhyOffset":0}`,
+			`{"physicMsgTimestamp":0,"logicsMsgTimestamp":1795369883415,"indexMsgTimestamp":1795369883383,"masterFlushedOffset":0,` +
+				`"confirmPhyOffset":0}`,
 		}},
 	} {
 		var b strings.Builder

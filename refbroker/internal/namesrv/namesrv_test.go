@@ -515,14 +515,19 @@ func TestRegisterBodies(t *testing.T) {
 		topic, want string
 	}{
 		{"compressed, though it says it is not", 477, compressed(t, brokerA, true), brokerA, "U",
-			`{"brokerDatas":[{"brokerAddrs":{"0":"10.0.0.1:10911"},"brokerName":"a","cluster":"C","enableActingMaster":false}],"filterServerTable":{"10.0.0.1:10911":["fs:1"]},` + queues("a") + `}`},
+			`{"brokerDatas":[{"brokerAddrs":{"0":"10.0.0.1:10911"},"brokerName":"a","cluster":"C","enableActingMaster":false}],` +
+				`"filterServerTable":{"10.0.0.1:10911":["fs:1"]},` + queues("a") + `}`},
 		{"its static topic", 477, compressed(t, brokerA, true), brokerA, "T",
-			`{"brokerDatas":[{"brokerAddrs":{"0":"10.0.0.1:10911"},"brokerName":"a","cluster":"C","enableActingMaster":false}],"filterServerTable":{"10.0.0.1:10911":["fs:1"]},` + queues("a") +
-				`,"topicQueueMappingByBroker":{"a":{"bname":"a","currIdMap":{"0":1},"dirty":false,"epoch":7,"scope":"__global__","topic":"T","totalQueues":8}}}`},
+			`{"brokerDatas":[{"brokerAddrs":{"0":"10.0.0.1:10911"},"brokerName":"a","cluster":"C","enableActingMaster":false}],` +
+				`"filterServerTable":{"10.0.0.1:10911":["fs:1"]},` + queues("a") +
+				`,"topicQueueMappingByBroker":{"a":{"bname":"a","currIdMap":{"0":1},` +
+				`"dirty":false,"epoch":7,"scope":"__global__","topic":"T","totalQueues":8}}}`},
 		{"compressed before 5.0", 400, compressed(t, brokerB, false), brokerB, "S",
-			`{"brokerDatas":[{"brokerAddrs":{"0":"10.0.0.2:10911"},"brokerName":"b","cluster":"C","enableActingMaster":false}],"filterServerTable":{"10.0.0.2:10911":["fs:1"]},` + queues("b") + `}`},
+			`{"brokerDatas":[{"brokerAddrs":{"0":"10.0.0.2:10911"},"brokerName":"b","cluster":"C","enableActingMaster":false}],` +
+				`"filterServerTable":{"10.0.0.2:10911":["fs:1"]},` + queues("b") + `}`},
 		{"before 3.0.11: topics only", 28, protocol.Marshal(&old), brokerD, "V",
-			`{"brokerDatas":[{"brokerAddrs":{"0":"10.0.0.4:10911"},"brokerName":"d","cluster":"D","enableActingMaster":false}],"filterServerTable":{},` + queues("d") + `}`},
+			`{"brokerDatas":[{"brokerAddrs":{"0":"10.0.0.4:10911"},"brokerName":"d","cluster":"D","enableActingMaster":false}],` +
+				`"filterServerTable":{},` + queues("d") + `}`},
 	} {
 		if resp := g.callVersion(tc.version, protocol.CodeRegisterBroker, tc.body, tc.b.fields()...); resp.Status != 0 {
 			t.Errorf("%s: %d %s", tc.name, resp.Status, resp.Remark)

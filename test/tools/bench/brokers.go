@@ -155,7 +155,8 @@ var experiments = []experiment{
 
 // featureEntrants has the forms in which each system's features are tried. Forms with the same name share a column.
 var featureEntrants = []entrant{
-	{rocketmq, "java-single", "", runner.ParseSettings(javaVersion)}, {rocketmq, "java-controller", "", runner.ParseSettings(javaVersion)},
+	{rocketmq, "java-single", "", runner.ParseSettings(javaVersion)}, {rocketmq, "java-controller", "",
+		runner.ParseSettings(javaVersion)},
 	{name: refbroker, profile: "go-single"}, {name: refbroker, profile: "go-controller"},
 	singleKafka, {name: "Kafka", profile: "kafka-3"},
 	singleRabbitMQ, {name: "RabbitMQ quorum", profile: "rabbitmq-3"}, {"RabbitMQ stream", "rabbitmq-3", "",

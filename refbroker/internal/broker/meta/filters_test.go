@@ -139,7 +139,8 @@ func TestFilterFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"\t\t\t\t\"G\":{\"bloomFilterData\":{\"bitNum\":112,\"bitPos\":[24,26,83]},\"bornTime\":1700000000000,\"clientVersion\":5,\"consumerGroup\":\"G\"," +
+		"\t\t\t\t\"G\":{\"bloomFilterData\":{\"bitNum\":112,\"bitPos\":[24,26,83]},\"bornTime\":1700000000000,\"clientVersion\":5" +
+			",\"consumerGroup\":\"G\"," +
 			"\"dead\":false,\"deadTime\":0,\"expression\":\"a > 1 AND b = '<ä>'\",\"expressionType\":\"SQL92\",\"topic\":\"T\"}",
 	} {
 		flat := strings.NewReplacer("\n", "", "\t", "", ": ", ":").Replace(string(text))

@@ -107,7 +107,8 @@ func TestWindowsEndWithTheirPhase(t *testing.T) {
 		w.end(until.seconds*time.Second, until.seconds == 25)
 	}
 
-	if got, want := w.result(0), (results.Threshold{Actual: i18n.Plain("0.10% in the 5s until 15s"), Passed: true}); got.Actual.Text != want.Actual.Text ||
+	if got, want := w.result(0),
+		(results.Threshold{Actual: i18n.Plain("0.10% in the 5s until 15s"), Passed: true}); got.Actual.Text != want.Actual.Text ||
 		got.Passed != want.Passed {
 		t.Errorf("%+v, want %+v", got, want)
 	}

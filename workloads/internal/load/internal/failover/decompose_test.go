@@ -303,7 +303,8 @@ func TestThresholdsOfFaults(t *testing.T) {
 	} {
 		plan.Thresholds = append(plan.Thresholds,
 			workloads.Threshold{Text: c.fault, Fault: c.fault, Metric: c.gap, Cmp: "<=", Value: c.limit, Unit: "us"})
-		want = append(want, results.Threshold{Expression: c.fault, Actual: i18n.Plain(c.actual), Passed: c.passed, Open: c.fault == "freeze"})
+		want = append(want,
+			results.Threshold{Expression: c.fault, Actual: i18n.Plain(c.actual), Passed: c.passed, Open: c.fault == "freeze"})
 	}
 
 	c := judge.Case{Plan: plan, Run: run}
