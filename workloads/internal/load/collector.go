@@ -133,21 +133,26 @@ func (c *collector) round(request observation.Request) time.Duration {
 	// requests tallies.
 	request.Tallies = request.Tallies || c.generators.isRemote()
 
-	for stale := true; stale; {
-		var round []*observation.Report
-		round, stale = c.generators.pull(request, func(g *link, err error) { c.abandon(g, request.At, err) })
-		for _, r := range round {
-			if r != nil && r.Declined != nil && len(c.declined) == 0 {
-				c.declined <- r.Declined
-			}
-		}
-
-		if err := c.accounting.Add(request.At, round); err != nil {
+	died := func(g *link, err error) { c.abandon(g, request.At, err) }
+	for {
+		reports, isStale := c.generators.pull(request, died)
+		c.passOnDeclined(reports)
+		if err := c.accounting.Add(request.At, reports); err != nil {
 			c.end.fail(i18n.MessageOf(err))
 		}
+		if !isStale {
+			return request.At
+		}
 	}
+}
 
-	return request.At
+// passOnDeclined tells the coordinator of a declined message. It never blocks, because only a round sends to the channel.
+func (c *collector) passOnDeclined(reports []*observation.Report) {
+	for _, r := range reports {
+		if r != nil && r.Declined != nil && len(c.declined) == 0 {
+			c.declined <- r.Declined
+		}
+	}
 }
 
 // abandon considers a remote generator dead. A generator discards what it has reported, so one failed request leaves a
@@ -164,7 +169,8 @@ func (c *collector) abandon(g *link, at time.Duration, err error) {
 
 // runRounds runs rounds at regular intervals, and an extra round at the start of each phase.
 func (c *collector) runRounds() {
-	for pause := shortRound; c.sleep(pause); {
+	pause := shortRound
+	for c.sleep(pause) {
 		c.record(func(a *accounting.Aggregator) {
 			pause = shortRound
 			if c.generators.isRemote() && !a.IsCatchingUp() {
@@ -216,57 +222,65 @@ func (c *collector) awaitFinalReports() {
 	})
 }
 
+// roundsUntil runs rounds until a condition holds, which is evaluated under c.mu.
 func (c *collector) roundsUntil(condition func() bool) {
-	for holds := false; ; time.Sleep(shortRound) {
+	for {
+		var holds bool
 		c.record(func(*accounting.Aggregator) { holds = condition() })
 		if holds {
 			return
 		}
+		time.Sleep(shortRound)
 	}
 }
 
 // runIntervals collects the tallies at the end of each interval and of each window, until close.
 func (c *collector) runIntervals(length time.Duration) {
+	// Shortly before the load, a sample here and in the generators discards the resources that the set-up has used.
 	clock.Sleep(-c.clock.Elapsed()-startLead/2, c.quit)
-	c.samplers.usage.Sample() // discard the time before the load, here and in the generators
+	c.samplers.usage.Sample()
 	c.view(func(*accounting.Aggregator) { c.round(observation.Request{EndsInterval: true}) })
 
-	for from, last := time.Duration(0), false; !last; {
+	var intervalStart time.Duration
+	for {
+		intervalEnd := intervalStart.Truncate(length) + length
 		var wakeup time.Duration
-		next := from.Truncate(length) + length
-		c.view(func(a *accounting.Aggregator) { wakeup = a.NextWindowEnd(next) })
+		c.view(func(a *accounting.Aggregator) { wakeup = a.NextWindowEnd(intervalEnd) })
+		isLast := !c.sleep(wakeup - c.clock.Elapsed())
 
-		last = !c.sleep(wakeup - c.clock.Elapsed())
-		switch {
-		case last || c.clock.Elapsed() >= next:
-			snapshot, ended := c.endInterval(last)
-			c.samplers.addNodeSamples(&snapshot.Point)
-			c.out.addInterval(snapshot, ended.From, ended.To, c.ledger)
-			from = ended.To
-		default:
+		if !isLast && c.clock.Elapsed() < intervalEnd { // only a window or a phase has ended
 			c.view(func(a *accounting.Aggregator) {
 				c.round(observation.Request{Tallies: true})
 				a.Collect(false, c.judge.AddWindow)
 			})
+			continue
 		}
+
+		snapshot, ended := c.endInterval(isLast)
+		c.samplers.addNodeSamples(&snapshot.Point)
+		c.out.addInterval(snapshot, ended.From, ended.To, c.ledger)
+		if isLast {
+			return
+		}
+		intervalStart = ended.To
 	}
 }
 
 // endInterval closes the current interval, and stops the run if the judge says so. The run is not stopped during the
 // drain, because the drain puts no more load on the target.
-func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
+func (c *collector) endInterval(isLast bool) (results.Snapshot, judge.Interval) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	now := c.round(observation.Request{EndsInterval: true})
-	c.accounting.Collect(last, c.judge.AddWindow)
+	c.accounting.Collect(isLast, c.judge.AddWindow)
 	c.samplers.live.addObserved(c.accounting.TakeOutageEvents()...)
 	snapshot, ended := c.accounting.EndInterval(c.samplers.take())
+
 	if now >= c.nextThresholds {
 		snapshot.Point.Thresholds = c.judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow)
 		c.nextThresholds = now + thresholdsInterval
 	}
-
 	c.judge.AddInterval(ended)
 
 	if now < c.clock.LoadEnd() && !c.clock.IsStopped() {
@@ -283,17 +297,23 @@ func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
 // ledgerSaveFactor.
 func (c *collector) updateInterim() {
 	began := c.clock.Timestamp()
-	if !c.judge.NeedsLedger() || began.Before(c.nextInterim) || (!c.lastInterim.IsZero() && !c.ledger.RecordedUntil(c.lastInterim)) {
+	if !c.judge.NeedsLedger() || began.Before(c.nextInterim) {
 		return
 	}
 
-	l, err := c.ledger.Interim()
+	isLedgerBehind := !c.lastInterim.IsZero() && !c.ledger.RecordedUntil(c.lastInterim)
+	if isLedgerBehind {
+		return
+	}
+
+	interim, err := c.ledger.Interim()
 	if err != nil {
 		c.end.abort(i18n.MessageOf(err))
 	}
 
-	c.judge.AddLedger(l)
-	c.lastInterim, c.nextInterim = c.clock.Timestamp(), began.Add(ledgerSaveFactor*c.clock.Since(began))
+	c.judge.AddLedger(interim)
+	c.lastInterim = c.clock.Timestamp()
+	c.nextInterim = began.Add(ledgerSaveFactor * c.clock.Since(began))
 }
 
 // hasSendsTo calls judge.Judge.HasSendsTo with all sends so far.

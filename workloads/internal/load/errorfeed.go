@@ -20,12 +20,14 @@ func startErrorFeed(all *recorder.Errors, p driver.Explainer, show func(i18n.Mes
 	var running sync.WaitGroup
 	done := make(chan struct{})
 	running.Go(func() {
-		for tick, stopped := time.Tick(time.Second), false; !stopped; showErrors(shown.Next(all), p, show) {
+		tick := time.Tick(time.Second)
+		for isLast := false; !isLast; {
 			select {
 			case <-tick:
 			case <-done:
-				stopped = true
+				isLast = true
 			}
+			showErrors(shown.Next(all), p, show)
 		}
 	})
 
@@ -36,23 +38,27 @@ func startErrorFeed(all *recorder.Errors, p driver.Explainer, show func(i18n.Mes
 }
 
 func showErrors(counts []recorder.ErrorCount, p driver.Explainer, show func(i18n.Message)) {
+	// Closing a client itself causes errors, of which only the failed sends matter.
+	byLine := func(kind recorder.ErrorCount) (recorder.ErrorKey, bool) {
+		return recorder.ErrorKey{Op: kind.Op, Code: kind.Code, Outcome: kind.Outcome}, kind.Op == driver.OpSend || !kind.Closing
+	}
+
 	now := time.Now().Format(time.TimeOnly)
-	others := int64(0)
-	for i, k := range recorder.GroupErrors(counts, func(k recorder.ErrorCount) (recorder.ErrorKey, bool) {
-		return recorder.ErrorKey{Op: k.Op, Code: k.Code, Outcome: k.Outcome}, k.Op == driver.OpSend || !k.Closing
-	}) {
+	var others int64
+	for i, kind := range recorder.GroupErrors(counts, byLine) {
 		var outcome string
 		switch {
 		case i >= maxFeedKinds:
-			others += k.Count
+			others += kind.Count
 			continue
-		case k.Code != 0:
-			outcome = recorder.CodeName(p, k.Code)
-		case k.Outcome != driver.Acked:
-			outcome = k.Outcome.String()
+		case kind.Code != 0:
+			outcome = recorder.CodeName(p, kind.Code)
+		case kind.Outcome != driver.Acked:
+			outcome = kind.Outcome.String()
 		}
 
-		show(i18n.Sprintf("%s client error (%s) ×%d: %s", now, k.Op, k.Count, accounting.DescribeError(outcome, k.LastText)))
+		reason := accounting.DescribeError(outcome, kind.LastText)
+		show(i18n.Sprintf("%s client error (%s) ×%d: %s", now, kind.Op, kind.Count, reason))
 	}
 
 	if others > 0 {

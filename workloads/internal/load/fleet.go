@@ -79,8 +79,8 @@ func (g *link) blame(err error) error {
 
 // pull fetches a report from each generator, and calls died for each generator that fails. It waits at most reportTimeout,
 // and does not wait for a generator that still owes an earlier report. If such earlier reports have arrived, pull returns
-// only these reports, and sets stale.
-func (f fleet) pull(request observation.Request, died func(*link, error)) (round []*observation.Report, stale bool) {
+// only these reports, and sets isStale.
+func (f fleet) pull(request observation.Request, died func(*link, error)) (round []*observation.Report, isStale bool) {
 	round = make([]*observation.Report, len(f))
 	take := func(g *link, r reportResult) {
 		g.owed = nil
@@ -93,30 +93,20 @@ func (f fleet) pull(request observation.Request, died func(*link, error)) (round
 		}
 	}
 
-	var asked fleet
-
+	// A round has room for one report of each generator, so late reports make a round of their own.
 	for _, g := range f {
 		if len(g.owed) > 0 {
 			take(g, <-g.owed)
-			stale = true
+			isStale = true
 		}
 	}
 
+	var asked fleet
 	for _, g := range f {
-		g.next = observation.Request{
-			At:           request.At,
-			Tallies:      g.next.Tallies || request.Tallies,
-			EndsInterval: g.next.EndsInterval || request.EndsInterval,
-		}
-
-		if g.owed == nil && !g.dead && !stale {
-			owed := make(chan reportResult, 1)
-			request := g.next
-			g.owed, g.next, asked = owed, observation.Request{}, append(asked, g)
-			go func() {
-				r, err := g.Report(context.Background(), request)
-				owed <- reportResult{r, err}
-			}()
+		g.addRequest(request)
+		if g.owed == nil && !g.dead && !isStale {
+			g.sendRequest()
+			asked = append(asked, g)
 		}
 	}
 
@@ -128,11 +118,33 @@ func (f fleet) pull(request observation.Request, died func(*link, error)) (round
 		case r := <-g.owed:
 			take(g, r)
 		case <-ctx.Done():
-			if len(g.owed) > 0 {
+			if len(g.owed) > 0 { // select chooses at random if both are ready
 				take(g, <-g.owed)
 			}
 		}
 	}
 
-	return round, stale
+	return round, isStale
+}
+
+// addRequest merges a request into g.next, so that a generator which misses a round still reports what the round asked for.
+func (g *link) addRequest(request observation.Request) {
+	g.next = observation.Request{
+		At:           request.At,
+		Tallies:      g.next.Tallies || request.Tallies,
+		EndsInterval: g.next.EndsInterval || request.EndsInterval,
+	}
+}
+
+// sendRequest sends g.next in the background. The result arrives in g.owed.
+func (g *link) sendRequest() {
+	request := g.next
+	owed := make(chan reportResult, 1)
+	g.next = observation.Request{}
+	g.owed = owed
+
+	go func() {
+		report, err := g.Report(context.Background(), request)
+		owed <- reportResult{report, err}
+	}()
 }

@@ -65,6 +65,7 @@ func (o *output) showNotice(m i18n.Message) { o.show(func() { o.notice(m) }) }
 
 // addInterval passes an interval on to the disk and to the display.
 func (o *output) addInterval(s results.Snapshot, from, to time.Duration, l *ledger.Ledger) {
+	// writing ends when the interval is on the disk, or when the display has waited long enough.
 	writing, written := context.WithTimeout(context.Background(), maxDisplayDelay)
 	isFull := o.disk.Add(func() {
 		defer written()

@@ -23,7 +23,9 @@ func PossibleMetrics(plan *workloads.Plan, wanted string) (all []results.Metric)
 		for _, name := range d.Names(percentiles...) {
 			for _, prefix := range prefixes {
 				all = append(all, results.Metric{Name: prefix + name})
-				if strings.HasSuffix(atBroker, "."+name) && d.Scope == results.OfOperation && strings.Count(prefix, ".") == 2 { // no group
+
+				isOfAllGroups := strings.Count(prefix, ".") == 2 // a phase and an operation
+				if strings.HasSuffix(atBroker, "."+name) && d.Scope == results.OfOperation && isOfAllGroups {
 					all = append(all, results.Metric{Name: strings.TrimSuffix(prefix, ".") + "@" + atBroker})
 				}
 			}
@@ -38,12 +40,11 @@ func PossibleMetrics(plan *workloads.Plan, wanted string) (all []results.Metric)
 // metricPrefixes returns what can precede the name of a metric in a run of the plan, such as "rush.send.".
 func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
 	producers := []string{""}
-	consumers := []string{""}
-
 	for _, p := range plan.Producers {
 		producers = append(producers, p.Name+".")
 	}
 
+	consumers := []string{""}
 	for _, c := range plan.Consumers {
 		consumers = append(consumers, c.Name+".")
 	}

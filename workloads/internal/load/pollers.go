@@ -123,7 +123,8 @@ func (r *replicaPoller) run(ctx context.Context) {
 		return
 	}
 
-	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); {
+	var pause time.Duration
+	for clock.Sleep(pause, ctx.Done()) {
 		pause = slowReplicaInterval
 		if r.poll(ctx) {
 			pause = r.interval/2 + rand.N(r.interval)
@@ -138,7 +139,7 @@ func (r *replicaPoller) poll(ctx context.Context) bool {
 
 	slaves, _ := r.reader.Slaves(ctx)
 	now := r.clock.Elapsed()
-	measured := now >= 0 && !r.clock.IsStopped() && r.clock.IsMeasured(now)
+	isMeasured := now >= 0 && !r.clock.IsStopped() && r.clock.IsMeasured(now)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -148,14 +149,15 @@ func (r *replicaPoller) poll(ctx context.Context) bool {
 			r.byBroker[broker] = &replication{all: hdrhistogram.New(1, maxReplicationLag, 3)}
 		}
 		r.lags[broker] = append(r.lags[broker], max(0, s.Behind))
-		r.byBroker[broker].add(s, r.clock.Now(), measured)
+		r.byBroker[broker].add(s, r.clock.Now(), isMeasured)
 	}
 
 	return len(slaves) > 0
 }
 
-func (r *replication) add(s driver.Slave, now time.Time, measured bool) {
-	if measured {
+// add records a sample, and follows the catch-up of the slave.
+func (r *replication) add(s driver.Slave, now time.Time, isMeasured bool) {
+	if isMeasured {
 		_ = r.all.RecordValue(min(max(s.Behind, 0), maxReplicationLag))
 	}
 
@@ -183,7 +185,7 @@ func (r *replicaPoller) take() (highest, mean map[string]int64) {
 			mean[broker] += n
 		}
 		highest[broker] = slices.Max(lags)
-		mean[broker] = mean[broker] / int64(len(lags))
+		mean[broker] /= int64(len(lags))
 	}
 
 	clear(r.lags)
@@ -195,11 +197,11 @@ func (r *replicaPoller) summary() (all []results.Replication) {
 	defer r.mu.Unlock()
 
 	for _, broker := range slices.Sorted(maps.Keys(r.byBroker)) {
-		b := r.byBroker[broker]
-		l := results.LatencyOf(b.all)
-		one := results.Replication{Broker: broker, Samples: l.Count, P50: l.P50, P99: l.P99, Max: l.Max}
-		if b.longest.Bytes > 0 {
-			one.CaughtUp = &b.longest
+		samples := r.byBroker[broker]
+		lag := results.LatencyOf(samples.all)
+		one := results.Replication{Broker: broker, Samples: lag.Count, P50: lag.P50, P99: lag.P99, Max: lag.Max}
+		if samples.longest.Bytes > 0 {
+			one.CaughtUp = &samples.longest
 		}
 		all = append(all, one)
 	}
@@ -310,7 +312,8 @@ func (l *lagPoller) keepQueues(group string, lags map[driver.Queue]int64) (sum i
 	for q, n := range lags {
 		sum += n
 		if len(lags) <= maxQueueLags && q.ID >= 0 && q.ID < maxQueueLags {
-			byBroker[q.Broker] = append(byBroker[q.Broker], make([]int64, max(0, int(q.ID)+1-len(byBroker[q.Broker])))...)
+			missing := max(0, int(q.ID)+1-len(byBroker[q.Broker]))
+			byBroker[q.Broker] = append(byBroker[q.Broker], make([]int64, missing)...)
 			byBroker[q.Broker][q.ID] = n
 		}
 	}

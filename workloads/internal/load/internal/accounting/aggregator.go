@@ -81,6 +81,9 @@ type generatorState struct {
 	final          *observation.Final
 }
 
+// allBrokers takes the place of the name of a broker for all brokers together.
+const allBrokers = ""
+
 // tallies has the measurements of one broker, or of all brokers together.
 type tallies struct {
 	totals recorder.Grid[recorder.Tally] // by phase and stream
@@ -104,28 +107,35 @@ func New(cfg Config) *Aggregator {
 		uncollected: recorder.New(runtime.GOMAXPROCS(0), phases, producers, producers+len(plan.Consumers)),
 		brokers:     map[string]*tallies{},
 		due:         recorder.NewGrid[int64](phases, producers),
+		skipped:     recorder.NewGrid[skipped](phases, len(plan.Consumers)),
 		interval:    interval{planned: map[string]int64{}},
 		backlogs:    newBacklogTracker(phases, len(plan.Consumers)),
 		outages:     newOutageState(cfg),
 	}
 
 	for g := range a.groups {
-		c := &plan.Consumers[g]
-		a.groups[g].members, a.groups[g].byPriority = cfg.Layout.MembersAtStart(c), plan.HasPriorities(c.Topic)
+		spec := &plan.Consumers[g]
+		a.groups[g].members = cfg.Layout.MembersAtStart(spec)
+		a.groups[g].byPriority = plan.HasPriorities(spec.Topic)
 	}
 
-	c := cfg.Layout.LedgerConfig()
-	c.EarlyTolerance = cfg.EarlyTolerance
-	c.ClockUncertainty = cfg.ClockUncertainty
-	c.OnExpected = a.uncollected.RecordExpected
-	c.OnFirst = a.recordFirst
-	c.OnReplay = a.recordReplay
-	a.skipped = recorder.NewGrid[skipped](phases, len(plan.Consumers))
-	c.OnSkipped = a.recordSkipped
-	a.Ledger, a.windows = ledger.New(c), a.newWindows()
-	a.talliesOf("")
+	a.Ledger = a.newLedger()
+	a.windows = a.newWindows()
+	a.talliesOf(allBrokers) // brokerNames relies on this entry
 	a.addSubscribers()
 	return a
+}
+
+// newLedger returns a ledger that passes its findings on to the tallies.
+func (a *Aggregator) newLedger() *ledger.Ledger {
+	cfg := a.cfg.Layout.LedgerConfig()
+	cfg.EarlyTolerance = a.cfg.EarlyTolerance
+	cfg.ClockUncertainty = a.cfg.ClockUncertainty
+	cfg.OnExpected = a.uncollected.RecordExpected
+	cfg.OnFirst = a.recordFirst
+	cfg.OnReplay = a.recordReplay
+	cfg.OnSkipped = a.recordSkipped
+	return ledger.New(cfg)
 }
 
 // Start sets when the load begins.
@@ -145,16 +155,20 @@ func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err err
 	journals := make([]*ledger.Entries, len(round))
 	for i, r := range round {
 		if r != nil {
-			journals[i], err = r.Journal, cmp.Or(err, a.addReport(&a.generators[i], r))
+			journals[i] = r.Journal
+			err = cmp.Or(err, a.addReport(&a.generators[i], r))
 		}
 	}
 
-	if a.start.IsZero() || at < 0 {
+	isBeforeLoad := a.start.IsZero() || at < 0
+	if isBeforeLoad {
 		return cmp.Or(err, a.Ledger.Import(journals))
 	}
 
+	// The ledger must expect redeliveries before it classifies the deliveries of this round.
 	a.expectRestart()
 	err = cmp.Or(err, a.Ledger.Import(journals))
+
 	a.sampleBacklog()
 	a.detectOutages()
 	if at >= a.nextTick {
@@ -180,7 +194,7 @@ func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
 		a.cfg.Errors.Merge(c)
 	}
 
-	for i, n := range r.Due {
+	for i, n := range r.Due { // by phase, and then by producer group
 		*a.due.At(i/len(a.plan.Producers), i%len(a.plan.Producers)) += n
 	}
 
@@ -218,20 +232,21 @@ func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
 
 // Collect moves what has been added into the totals, the current interval and the windows of thresholds. Collect must
 // follow a round with tallies. It calls ended for each window that is over, with the index of the window's threshold.
-// last says that nothing more will be added.
-func (a *Aggregator) Collect(last bool, ended func(threshold int, w *judge.Window)) {
+// isLast says that nothing more will be added.
+func (a *Aggregator) Collect(isLast bool, ended func(threshold int, w *judge.Window)) {
 	a.uncollected.Collect(a.addTally)
 	for i, w := range a.windows {
 		if w != nil {
 			w.align(a.timeline)
-			w.end(a.now, last, func(w *judge.Window) { ended(i, w) })
+			w.end(a.now, isLast, func(w *judge.Window) { ended(i, w) })
 		}
 	}
 }
 
+// addTally adds a tally to the totals, to the current interval, and to the windows that it belongs to.
 func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tally) {
 	isSend := stream < len(a.plan.Producers)
-	for _, to := range []*tallies{a.talliesOf(""), a.talliesOf(broker)} {
+	for _, to := range []*tallies{a.talliesOf(allBrokers), a.talliesOf(broker)} {
 		to.totals.At(phase, stream).Add(t)
 		to.interval.Add(t)
 		if isSend && a.plan.Producers[stream].Request {
@@ -263,7 +278,7 @@ func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tall
 	}
 }
 
-// talliesOf returns the tallies of a broker. For the broker "", it returns the tallies of all brokers together.
+// talliesOf returns the tallies of a broker or of allBrokers, and creates them at first use.
 func (a *Aggregator) talliesOf(broker string) *tallies {
 	if a.brokers[broker] == nil {
 		streams := len(a.plan.Producers) + len(a.plan.Consumers)
@@ -273,7 +288,7 @@ func (a *Aggregator) talliesOf(broker string) *tallies {
 }
 
 // totals returns the tallies of all brokers together, by phase and stream.
-func (a *Aggregator) totals() *recorder.Grid[recorder.Tally] { return &a.talliesOf("").totals }
+func (a *Aggregator) totals() *recorder.Grid[recorder.Tally] { return &a.talliesOf(allBrokers).totals }
 
 // AckedBytes returns the size of the bodies that were acknowledged up to the last Collect.
 func (a *Aggregator) AckedBytes() (n int64) {
@@ -281,5 +296,5 @@ func (a *Aggregator) AckedBytes() (n int64) {
 	return n
 }
 
-// brokerNames returns "", which stands for all brokers together, followed by the sorted names of the brokers.
+// brokerNames returns allBrokers, followed by the sorted names of the brokers.
 func (a *Aggregator) brokerNames() []string { return slices.Sorted(maps.Keys(a.brokers)) }

@@ -118,7 +118,7 @@ func (t *backlogTracker) advance(c *groupCatchUp, group int, previous time.Durat
 	c.isRunning = isOverdue || !now.hasPassed(first)
 
 	end := s.at
-	if !c.isRunning {
+	if !c.isRunning { // the last delivery is more precise than the time of the round
 		end = max(previous, time.Duration(t.lastDelivery[group].Load()))
 	}
 
@@ -135,7 +135,8 @@ func (t *backlogTracker) beginPhase() {
 	t.catchingUp = false
 
 	p := &t.phases[s.phase]
-	if s.sending > s.sent-old.sent {
+	sentRecently := s.sent - old.sent
+	if s.sending > sentRecently {
 		p.overdueSends = s.sending
 	}
 
@@ -172,7 +173,9 @@ func (p *inheritance) describe(out *results.Phase) {
 			continue
 		}
 
-		if rate := results.PerSecond(c.received, max(c.consuming, time.Millisecond)); !haveRate || rate < catchUp.Rate {
+		// The phase has the rate of its slowest group.
+		rate := results.PerSecond(c.received, max(c.consuming, time.Millisecond))
+		if !haveRate || rate < catchUp.Rate {
 			catchUp.Rate = rate
 			haveRate = true
 		}
@@ -183,7 +186,8 @@ func (p *inheritance) describe(out *results.Phase) {
 		return
 	}
 
-	catchUp.Backlog, catchUp.Millis = out.Backlog, took.Milliseconds()
+	catchUp.Backlog = out.Backlog
+	catchUp.Millis = took.Milliseconds()
 	if isOpen {
 		catchUp.Millis = -1
 	}
@@ -201,18 +205,21 @@ func (p *inheritance) waitedFor(described *results.Phase) judge.Backlog {
 // IsCatchingUp reports whether a catch-up is being timed. The resolution of that timing is the time between rounds.
 func (a *Aggregator) IsCatchingUp() bool { return a.backlogs.catchingUp }
 
+// sampleBacklog passes the state after the latest round to the tracker, until the run is over.
 func (a *Aggregator) sampleBacklog() {
 	previous := a.backlogs.latest()
 	stop := a.timeline.StoppedAt()
-	if a.now-maxLateSample > stop || previous.at >= min(stop, a.timeline.From(len(a.timeline.Phases))) {
+	isTooLate := a.now-maxLateSample > stop
+	hasLastSample := previous.at >= min(stop, a.timeline.From(len(a.timeline.Phases)))
+	if isTooLate || hasLastSample {
 		return
 	}
 
-	l, pending := a.Ledger.Progress()
+	total, pending := a.Ledger.Progress()
 	s := backlogSample{
 		phase:   a.timeline.PhaseAt(min(a.now, stop)),
 		at:      a.now,
-		sent:    l.Sent,
+		sent:    total.Sent,
 		sending: pending.Sends,
 		groups:  make([]groupSample, len(a.groups)),
 	}

@@ -12,13 +12,20 @@ import (
 
 // ClientErrors returns the errors of all clients by request and response code; see recorder.ByRequest.
 func ClientErrors(all *recorder.Errors, p driver.Explainer) (kinds []judge.ClientError) {
-	for _, n := range recorder.GroupErrors(all.Totals(), recorder.ByRequest) {
-		k := judge.ClientError{Op: n.Op, Count: n.Count, Since: n.Since, Last: n.Last, Until: n.Last.Add(recorder.ErrorGap)}
-		k.Reason = DescribeError("", n.Text)
-		if n.Code != 0 {
-			k.Reason, k.Permanent = DescribeError(recorder.CodeName(p, n.Code), n.Text), !p.IsTransient(n.Code)
+	for _, group := range recorder.GroupErrors(all.Totals(), recorder.ByRequest) {
+		kind := judge.ClientError{
+			Op:     group.Op,
+			Count:  group.Count,
+			Since:  group.Since,
+			Last:   group.Last,
+			Until:  group.Last.Add(recorder.ErrorGap),
+			Reason: DescribeError("", group.Text),
 		}
-		kinds = append(kinds, k)
+		if group.Code != 0 {
+			kind.Reason = DescribeError(recorder.CodeName(p, group.Code), group.Text)
+			kind.Permanent = !p.IsTransient(group.Code)
+		}
+		kinds = append(kinds, kind)
 	}
 
 	return kinds

@@ -45,12 +45,15 @@ func (a *Aggregator) ExpectRedelivery(group, times int) {
 // event for each disruption.
 func (a *Aggregator) expectRestart() {
 	now := a.start.Add(a.now)
-	disconnected := slices.ContainsFunc(a.generators, func(g generatorState) bool {
+	wasDisconnected := slices.ContainsFunc(a.generators, func(g generatorState) bool {
 		return now.UnixNano()-g.lastDisconnect < int64(RebalanceAfterRestart)
 	})
+	wasDisrupted := now.Sub(a.outages.disruptedAt) < RebalanceAfterRestart
+	needsSeries := (wasDisconnected || wasDisrupted) && len(a.plan.Faults()) == 0
+	isNewDisruption := a.outages.disruptedAt.After(a.restartExpectedAt)
+	isCovered := now.Sub(a.restartExpectedAt) < ledger.RebalanceWindow // by the previous event
 
-	recovering := (disconnected || now.Sub(a.outages.disruptedAt) < RebalanceAfterRestart) && len(a.plan.Faults()) == 0
-	if (recovering || a.outages.disruptedAt.After(a.restartExpectedAt)) && now.Sub(a.restartExpectedAt) >= ledger.RebalanceWindow {
+	if (needsSeries || isNewDisruption) && !isCovered {
 		a.restartExpectedAt = now
 		for g := range a.groups {
 			a.ExpectRedelivery(g, 1)
@@ -62,7 +65,7 @@ func (a *Aggregator) expectRestart() {
 func (a *Aggregator) Resize(group, members int) {
 	g := &a.groups[group]
 	a.ExpectRedelivery(group, max(1, members-g.members, g.members-members))
-	if g.members == 0 {
+	if g.members == 0 { // the group has consumed nothing until now
 		a.Pause(group, a.now)
 	}
 
@@ -72,6 +75,7 @@ func (a *Aggregator) Resize(group, members int) {
 			g.abandonedUntil += driver.PollTime
 		}
 	}
+
 	a.markGroup(group, outage.Mark{Kind: outage.Rebalanced, At: a.now})
 	g.members = members
 }
@@ -100,9 +104,14 @@ func (a *Aggregator) BeginRewind(group int) {
 // UpdateRewind updates r with the progress of a group's latest rewind, which started at began.
 func (a *Aggregator) UpdateRewind(group int, began time.Time, r *results.Rewind) {
 	_, r.Replayed = a.Ledger.ReplayProgress(group)
-	at := a.groups[group].firstReplayAt.Load()
-	if after := max(0, at-began.UnixNano()) / int64(time.Millisecond); at != 0 && (r.FirstMillis < 0 || after < r.FirstMillis) {
-		r.FirstMillis = after
+	firstAt := a.groups[group].firstReplayAt.Load()
+	if firstAt == 0 {
+		return
+	}
+
+	millis := max(0, firstAt-began.UnixNano()) / int64(time.Millisecond)
+	if r.FirstMillis < 0 || millis < r.FirstMillis {
+		r.FirstMillis = millis
 	}
 }
 

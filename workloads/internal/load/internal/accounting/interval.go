@@ -28,10 +28,8 @@ type interval struct {
 // the interval: lag, replication, nodes and events. The snapshot carries the histograms for the interval logs.
 func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge.Interval) {
 	logs := results.Histograms{}
-	iv := &a.interval
-
-	for broker, m := range a.brokers {
-		if !a.cfg.OmitLogs {
+	if !a.cfg.OmitLogs {
+		for broker, m := range a.brokers {
 			maps.Copy(logs, exportLogs(&m.interval, broker))
 		}
 	}
@@ -40,7 +38,7 @@ func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge
 	s := a.snapshot(a.point(sampled, ended.To), logs, ended.To)
 	needsPoints := func(t workloads.Threshold) bool { return t.Def().Scope == results.OfRun && !t.Default }
 	if slices.ContainsFunc(a.plan.Thresholds, needsPoints) {
-		iv.earlier.AddPoint(s.Point)
+		a.interval.earlier.AddPoint(s.Point)
 	}
 
 	for _, m := range a.brokers {
@@ -48,16 +46,16 @@ func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge
 		m.failedRequests = 0
 	}
 
-	iv.from = ended.To
-	clear(iv.planned)
+	a.interval.from = ended.To
+	clear(a.interval.planned)
 	return s, ended
 }
 
 // TakeSends returns the current interval so far, with the sends that were collected since the last call.
 func (a *Aggregator) TakeSends() judge.Interval {
-	iv := &a.interval
-	taken := judge.Interval{From: iv.from, To: max(a.now, iv.from+time.Millisecond), Sends: iv.sends}
-	iv.sends = nil
+	from := a.interval.from
+	taken := judge.Interval{From: from, To: max(a.now, from+time.Millisecond), Sends: a.interval.sends}
+	a.interval.sends = nil
 	return taken
 }
 
@@ -69,7 +67,8 @@ func exportLogs(t *recorder.Tally, broker string) results.Histograms {
 	logs := results.Histograms{}
 	for m, h := range t.Hist {
 		name := recorder.LogNames[m]
-		if h.Count() > 0 && name != "" && (broker == "" || slices.Contains(operations, name)) {
+		isLogged := name != "" && (broker == allBrokers || slices.Contains(operations, name))
+		if isLogged && h.Count() > 0 {
 			logs[results.BrokerLog(name, broker)] = h.Export()
 		}
 	}
@@ -92,37 +91,49 @@ func (m *tallies) counts() map[string]results.OpPoint {
 	}
 }
 
+// point completes the point of the current interval, which ends at end.
 func (a *Aggregator) point(p results.Point, end time.Duration) results.Point {
-	all := &a.talliesOf("").interval
+	all := &a.talliesOf(allBrokers).interval
 	from := a.interval.from
-	planned := a.interval.planned
 	p.EndMillis = end.Milliseconds()
 	p.SpanMillis = (end - from).Milliseconds()
-	p.Ops = map[string]results.OpPoint{}
-	p.Phase, p.LateMicros = a.timeline.Phases[a.timeline.PhaseAt((from+end)/2)].Name, all.Hist[recorder.Lateness].Max()
+	p.Phase = a.timeline.Phases[a.timeline.PhaseAt((from+end)/2)].Name
+	p.LateMicros = all.Hist[recorder.Lateness].Max()
 	p.Rejections = recorder.RejectionsByLabel(a.interval.errors.Next(a.cfg.Errors))
-	planned[results.OpReceive] = all.Expected
 
-	for broker, m := range a.brokers {
-		for name, op := range m.counts() {
-			switch {
-			case broker == "":
-				op.Planned = planned[name]
-				m.ops[name] = (name == results.OpSend && !a.plan.ConsumesOnly()) || (name == results.OpReceive && len(a.plan.Consumers) > 0)
-			case name == results.OpSend, name == results.OpReply:
-				op.Planned = op.Count + op.Errors + op.OneWay
-			}
-
-			m.ops[name] = m.ops[name] || op != (results.OpPoint{})
-			if m.ops[name] {
-				p.SetOp(broker, name, op.WithSummary(m.interval.Log(name).Latency(0)))
-			}
-		}
+	a.interval.planned[results.OpReceive] = all.Expected
+	p.Ops = map[string]results.OpPoint{}
+	for broker, t := range a.brokers {
+		a.addOperations(&p, broker, t)
 	}
 
 	a.addGeneratorUsage(&p)
 	a.addSamples(&p.Samples)
 	return p
+}
+
+// addOperations adds the operations of a broker, or of allBrokers, to the point of the current interval.
+func (a *Aggregator) addOperations(p *results.Point, broker string, t *tallies) {
+	for name, op := range t.counts() {
+		switch {
+		case broker == allBrokers:
+			op.Planned = a.interval.planned[name]
+			t.ops[name] = a.isAlwaysListed(name)
+		case name == results.OpSend, name == results.OpReply: // only the result of a send says which broker it went to
+			op.Planned = op.Count + op.Errors + op.OneWay
+		}
+
+		// A broker keeps an operation once it has had it, so that an interval without any shows as zero.
+		t.ops[name] = t.ops[name] || op != (results.OpPoint{})
+		if t.ops[name] {
+			p.SetOp(broker, name, op.WithSummary(t.interval.Log(name).Latency(0)))
+		}
+	}
+}
+
+// isAlwaysListed reports whether each point has the total of an operation, even if there was none in its interval.
+func (a *Aggregator) isAlwaysListed(op string) bool {
+	return (op == results.OpSend && !a.plan.ConsumesOnly()) || (op == results.OpReceive && len(a.plan.Consumers) > 0)
 }
 
 // addGeneratorUsage puts the generators' use of resources into p. A generator that has stalled keeps its last values.
@@ -132,30 +143,32 @@ func (a *Aggregator) addGeneratorUsage(p *results.Point) {
 			p.Generators = append(p.Generators, g.usage)
 		}
 
-		if u, sum := g.usage, p.Nodes[results.GeneratorNode]; u != nil {
-			sum.CPU = sum.CPU + u.CPU
-			sum.RSSBytes = sum.RSSBytes + u.RSSBytes
-			sum.AnonBytes = sum.AnonBytes + u.AnonBytes
-			sum.ReadBytes = sum.ReadBytes + u.ReadBytes
-			sum.WriteBytes = sum.WriteBytes + u.WriteBytes
+		if usage := g.usage; usage != nil {
+			sum := p.Nodes[results.GeneratorNode]
+			sum.CPU += usage.CPU
+			sum.RSSBytes += usage.RSSBytes
+			sum.AnonBytes += usage.AnonBytes
+			sum.ReadBytes += usage.ReadBytes
+			sum.WriteBytes += usage.WriteBytes
 			p.Nodes[results.GeneratorNode] = sum
 			p.Steal = max(p.Steal, g.steal)
 		}
 	}
 }
 
+// snapshot adds the progress and the running totals to the point of an interval.
 func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time.Duration) results.Snapshot {
 	at := min(max(0, end), a.timeline.From(len(a.timeline.Phases)))
 	i := a.timeline.PhaseAt(max(0, at-1))
-	ph := a.timeline.Phases[i]
+	phase := a.timeline.Phases[i]
 	s := results.Snapshot{
-		Phase:         ph.Name,
+		Phase:         phase.Name,
 		PhaseIndex:    i,
 		Phases:        len(a.timeline.Phases),
 		PhaseElapsed:  at - a.timeline.From(i),
 		PhaseDuration: a.estimateLength(i, at),
 		Elapsed:       at,
-		Draining:      ph.Drain,
+		Draining:      phase.Drain,
 		Point:         p,
 		Outcomes:      map[string]int64{},
 		Latencies:     logs,
@@ -177,11 +190,15 @@ func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time
 	s.Ledger, _ = a.Ledger.Counts()
 	s.Point.Backlog = a.backlog()
 	s.Ordered = layout.ChecksOrder(a.plan)
-	op := p.Ops[results.OpSend]
-	a.interval.total.Planned += op.Planned
-	a.interval.total.Acked += op.Count
-	a.interval.total.Errors += op.Errors
-	s.Total, s.Point.Ledger, s.Point.Errors = a.interval.total, s.LedgerCounts(), s.Outcomes
+
+	sends := p.Ops[results.OpSend]
+	a.interval.total.Planned += sends.Planned
+	a.interval.total.Acked += sends.Count
+	a.interval.total.Errors += sends.Errors
+	s.Total = a.interval.total
+
+	s.Point.Ledger = s.LedgerCounts()
+	s.Point.Errors = s.Outcomes
 	return s
 }
 

@@ -43,6 +43,7 @@ func newOutageState(cfg Config) outageState {
 	}
 }
 
+// outageEnd identifies an outage for producers.
 type outageEnd struct {
 	broker string
 	millis int64
@@ -89,7 +90,8 @@ func (a *Aggregator) sampleDemand() {
 	a.Ledger.Waits(a.start.Add(a.now), a.outages.dueTimesKnown, func(w ledger.Wait) {
 		from := w.From.Sub(a.start)
 		to := w.To.Sub(a.start)
-		if !w.Ongoing && from < a.groups[a.outages.groupOf[w.Subscriber]].abandonedUntil {
+		mayBeAbandoned := from < a.groups[a.outages.groupOf[w.Subscriber]].abandonedUntil
+		if mayBeAbandoned && !w.Ongoing {
 			return
 		}
 
@@ -100,19 +102,25 @@ func (a *Aggregator) sampleDemand() {
 
 // detectOutages advances the detector, unless a generator is behind.
 func (a *Aggregator) detectOutages() {
-	o := &a.outages
-	until := a.now - 2*outageStep
 	a.sampleDemand()
-	if o.finished || until < o.until+outageStep || !a.Ledger.RecordedUntil(a.start.Add(until+outageStep)) {
+
+	state := &a.outages
+	until := a.now - 2*outageStep
+	isDue := !state.finished && until >= state.until+outageStep
+	if !isDue || !a.Ledger.RecordedUntil(a.start.Add(until+outageStep)) {
 		return
 	}
 
-	o.until, o.detector.MeasuredFrom = until, a.timeline.MeasuredFrom()
+	state.until = until
+	state.detector.MeasuredFrom = a.timeline.MeasuredFrom()
+	for _, ev := range state.detector.Advance(until) {
+		state.events = append(state.events, ev)
+		state.disruptedAt = a.start.Add(a.now)
 
-	for _, e := range o.detector.Advance(until) {
-		o.events, o.disruptedAt = append(o.events, e), a.start.Add(a.now)
-		if e.Kind == results.LiveServed && e.Subject == results.Producers && len(o.acked) < maxAckSnapshots {
-			o.acked[outageEnd{e.Detail.Broker, e.AtMillis}] = a.Ledger.SnapshotAcked()
+		// An outage can have lost only the messages that were acknowledged by its end; see AckedBy.
+		endsSendOutage := ev.Kind == results.LiveServed && ev.Subject == results.Producers
+		if endsSendOutage && len(state.acked) < maxAckSnapshots {
+			state.acked[outageEnd{ev.Detail.Broker, ev.AtMillis}] = a.Ledger.SnapshotAcked()
 		}
 	}
 }

@@ -36,9 +36,12 @@ func (a *Aggregator) addSamples(s *results.Samples) {
 	s.SendWindows = a.evidence.windows
 	a.evidence = evidence{}
 
+	// Lateness is not recorded by broker, but it is what the latency has beyond the service time.
 	for broker, m := range a.brokers {
-		if h := &m.interval.Hist; broker != "" && h[recorder.SendLatency].Count() > 0 {
-			s.Lateness[broker] = max(0, int64(h[recorder.SendLatency].Latency(0).Mean-h[recorder.SendService].Latency(0).Mean))
+		latency := m.interval.Hist[recorder.SendLatency]
+		service := m.interval.Hist[recorder.SendService]
+		if broker != allBrokers && latency.Count() > 0 {
+			s.Lateness[broker] = max(0, int64(latency.Latency(0).Mean-service.Latency(0).Mean))
 		}
 	}
 }

@@ -36,7 +36,9 @@ func (a *Aggregator) Finish(run *results.Run, consumedAll []bool, aborted bool) 
 	for i := range a.timeline.Phases {
 		total := recorder.SumTallies(a.totals().Phase(i))
 		all.Add(total)
-		if !aborted || a.timeline.From(i) < a.timeline.StoppedAt() || total.Used {
+
+		hasBegun := a.timeline.From(i) < a.timeline.StoppedAt() || total.Used
+		if hasBegun || !aborted {
 			phase := a.phaseResult(i, total)
 			run.Phases = append(run.Phases, phase)
 			evidence.Backlogs = append(evidence.Backlogs, a.backlogs.phases[i].waitedFor(&phase))
@@ -67,25 +69,33 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 		if g.final == nil { // the generator has died
 			continue
 		}
-		f := g.final
-		u := &g.final.Usage
-		sum := &run.Generator
-		sum.CPUSeconds = sum.CPUSeconds + u.CPUSeconds
-		sum.MaxProcs = sum.MaxProcs + u.MaxProcs
-		sum.RSSBytes = sum.RSSBytes + u.RSSBytes
-		sum.PeakBytes = sum.PeakBytes + u.PeakBytes
-		sum.GCCycles = sum.GCCycles + u.GCCycles
-		sum.GCPauseMillis = sum.GCPauseMillis + u.GCPauseMillis
-		sum.GCMaxPauseMillis = max(sum.GCMaxPauseMillis, u.GCMaxPauseMillis)
-		sum.MachineCPU = max(sum.MachineCPU, u.MachineCPU)
-		sum.StealShare = max(sum.StealShare, u.StealShare)
-		one := judge.GeneratorHealth{Index: i, Lateness: f.Lateness, Interference: f.Interference, ClockStep: f.ClockStep}
-		if len(a.cfg.Hosts) > 0 {
-			run.Generators[i].Usage = u
-			one.Host = a.cfg.Hosts[i]
+		addUsage(&run.Generator, &g.final.Usage)
+
+		health := judge.GeneratorHealth{
+			Index:        i,
+			Lateness:     g.final.Lateness,
+			Interference: g.final.Interference,
+			ClockStep:    g.final.ClockStep,
 		}
-		evidence.Generators = append(evidence.Generators, one)
+		if len(a.cfg.Hosts) > 0 {
+			run.Generators[i].Usage = &g.final.Usage
+			health.Host = a.cfg.Hosts[i]
+		}
+		evidence.Generators = append(evidence.Generators, health)
 	}
+}
+
+// addUsage adds the resources that one generator has used to those of all generators.
+func addUsage(sum, one *results.GeneratorStats) {
+	sum.CPUSeconds += one.CPUSeconds
+	sum.MaxProcs += one.MaxProcs
+	sum.RSSBytes += one.RSSBytes
+	sum.PeakBytes += one.PeakBytes
+	sum.GCCycles += one.GCCycles
+	sum.GCPauseMillis += one.GCPauseMillis
+	sum.GCMaxPauseMillis = max(sum.GCMaxPauseMillis, one.GCMaxPauseMillis)
+	sum.MachineCPU = max(sum.MachineCPU, one.MachineCPU)
+	sum.StealShare = max(sum.StealShare, one.StealShare)
 }
 
 // phaseResult sums up phase i, whose tallies add up to total.
@@ -106,12 +116,15 @@ func (a *Aggregator) phaseResult(i int, total *recorder.Tally) results.Phase {
 	for _, n := range a.due.Phase(i) {
 		planned += n
 	}
+
+	// A drain lists only the operations that it has had.
 	if planned > 0 || (!p.Drain && !a.plan.ConsumesOnly()) {
 		out.Operations = append(out.Operations, a.sendOperations(i, planned, total)...)
 	}
 	if len(a.plan.Consumers) > 0 && (!p.Drain || total.Received > 0) {
 		out.Operations = append(out.Operations, a.receiveOperations(i, total)...)
 	}
+
 	out.Brokers = a.brokerOperations(i, out.Operations)
 	out.SetRates()
 	return out
@@ -198,7 +211,9 @@ func (a *Aggregator) receiveOperations(i int, total *recorder.Tally) []results.O
 		prompt, delayed := countUndelivered(t, *a.skipped.At(i, g))
 		allPrompt += prompt
 		allDelayed += delayed
-		if len(a.plan.Consumers) > 1 && (t.Expected > 0 || t.Received > 0 || t.Completed.Received > 0) {
+
+		hasMessages := t.Expected > 0 || t.Received > 0 || t.Completed.Received > 0
+		if len(a.plan.Consumers) > 1 && hasMessages {
 			groups = append(groups, deliveryOperations(a.plan.Consumers[g].Name, t, prompt, delayed)...)
 		}
 	}
@@ -263,7 +278,7 @@ func deliveryOperations(group string, t *recorder.Tally, prompt, delayed int64) 
 }
 
 // brokerOperations returns each broker's part of the operations of a phase.
-func (a *Aggregator) brokerOperations(i int, of []results.Operation) (out []results.Operation) {
+func (a *Aggregator) brokerOperations(i int, ofPhase []results.Operation) (out []results.Operation) {
 	for _, broker := range a.brokerNames()[1:] {
 		tallies := a.talliesOf(broker).totals.Phase(i)
 		total := recorder.SumTallies(tallies)
@@ -275,20 +290,25 @@ func (a *Aggregator) brokerOperations(i int, of []results.Operation) (out []resu
 			}
 		}
 
-		total.Expected, total.Delayed = 0, 0 // it is not known which broker owes a delivery
+		// It is not known which broker owes a delivery.
+		total.Expected = 0
+		total.Delayed = 0
 
-		for _, o := range append(deliveryOperations("", total, 0, 0),
+		candidates := append(deliveryOperations("", total, 0, 0),
 			a.sendOperation("", total.Ended(), total, total.Errors()-requests.Errors()),
 			a.replyOperation("", requests.Ended(), requests),
-		) {
-			if o.Planned+o.Count+o.Completed > 0 &&
-				slices.ContainsFunc(of, func(all results.Operation) bool { return all.Name == o.Name }) {
-				o.Broker = broker
-				o.ServiceTime = results.Latency{}
-				o.ErrorLatency = results.Latency{}
-				o.Priorities = nil
-				out = append(out, o)
+		)
+		for _, op := range candidates {
+			isInPhase := slices.ContainsFunc(ofPhase, func(all results.Operation) bool { return all.Name == op.Name })
+			if op.Planned+op.Count+op.Completed == 0 || !isInPhase {
+				continue
 			}
+
+			op.Broker = broker
+			op.ServiceTime = results.Latency{}
+			op.ErrorLatency = results.Latency{}
+			op.Priorities = nil
+			out = append(out, op)
 		}
 	}
 
@@ -315,15 +335,15 @@ func (a *Aggregator) streamsOf(op, group string) []bool {
 
 // samples implements judge.Case.Samples.
 func (a *Aggregator) samples(log, group, broker string, keep func(phase string) bool) *hdrhistogram.Histogram {
-	of := a.brokers[broker]
-	all := new(recorder.Tally)
-	if of == nil {
+	ofBroker := a.brokers[broker]
+	if ofBroker == nil {
 		return nil
 	}
 
+	all := new(recorder.Tally)
 	sends := a.streamsOf(results.OpSend, group)
 	receives := a.streamsOf(results.OpReceive, group)
-	of.totals.Each(func(i, stream int, t *recorder.Tally) {
+	ofBroker.totals.Each(func(i, stream int, t *recorder.Tally) {
 		if (sends[stream] || receives[stream]) && t.Log(log).Count() > 0 && keep(a.timeline.Phases[i].Name) {
 			all.Add(t)
 		}
@@ -348,19 +368,21 @@ func (a *Aggregator) WritePhaseHistograms(
 				}
 			}
 		}
+
 		for _, broker := range a.brokerNames() {
 			writeTally("", broker, recorder.SumTallies(a.talliesOf(broker).totals.Phase(i)))
 		}
 
-		for g, p := range a.plan.Producers {
-			if len(a.plan.Producers) > 1 {
-				writeTally(p.Name, "", a.totals().At(i, g))
+		// A single group has no histograms of its own.
+		if len(a.plan.Producers) > 1 {
+			for g, p := range a.plan.Producers {
+				writeTally(p.Name, allBrokers, a.totals().At(i, g))
 			}
 		}
 
-		for g, c := range a.plan.Consumers {
-			if len(a.plan.Consumers) > 1 {
-				writeTally(c.Name, "", a.totals().At(i, len(a.plan.Producers)+g))
+		if len(a.plan.Consumers) > 1 {
+			for g, c := range a.plan.Consumers {
+				writeTally(c.Name, allBrokers, a.totals().At(i, len(a.plan.Producers)+g))
 			}
 		}
 	}

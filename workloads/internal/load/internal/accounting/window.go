@@ -38,7 +38,8 @@ func (a *Aggregator) newWindows() []*window {
 	var out []*window
 	for _, t := range a.plan.Thresholds {
 		var w *window
-		if (t.Window > 0 || t.AbortOnFail || judge.HasRunningValue(t)) && t.Op != "" {
+		isJudgedDuringRun := t.Window > 0 || t.AbortOnFail || judge.HasRunningValue(t)
+		if isJudgedDuringRun && t.Op != "" {
 			w = a.newWindow(t)
 		}
 		out = append(out, w)
@@ -97,6 +98,7 @@ func (w *window) align(t *layout.Timeline) {
 	}
 }
 
+// add adds a tally to the current window, if the threshold refers to it.
 func (w *window) add(phase, stream int, broker string, t *recorder.Tally) {
 	switch {
 	case !w.phases[phase] || !w.streams[stream]:
@@ -109,29 +111,35 @@ func (w *window) add(phase, stream int, broker string, t *recorder.Tally) {
 	}
 }
 
-// end calls ended with the current window if the window is over at the time at, or if last is set.
-func (w *window) end(at time.Duration, last bool, ended func(*judge.Window)) {
-	if w.Window == 0 || (at < w.next && !last) {
+// end calls ended with the current window if the window is over at the time at, or if isLast is set.
+func (w *window) end(at time.Duration, isLast bool, ended func(*judge.Window)) {
+	isOver := at >= w.next
+	if w.Window == 0 || (!isOver && !isLast) {
 		return
 	}
 
-	counted := w.isCounted()
-	if !counted && !last && w.next >= w.to {
+	// The last window of the phases stays open for late results, unless it is counted.
+	isCounted := w.isCounted()
+	if !isCounted && !isLast && w.next >= w.to {
 		w.next = at + w.Window
 		return
 	}
-	if at > w.began && !(counted && ((last && at < w.next) || w.next > w.to)) {
+
+	// A count or a rate would be too low in a window that the end of the run or of the phases cuts short.
+	isPartial := !isOver || w.next > w.to
+	isJudged := !isCounted || !isPartial
+	if at > w.began && isJudged {
 		ended(w.until(at))
 	}
 
 	w.tally.Reset()
 	w.began = at
-
 	for w.next <= at {
 		w.next += w.Window
 	}
 }
 
+// isCounted reports whether the threshold is on a count or a rate.
 func (w *window) isCounted() bool { return w.Def().Has(results.Volume) }
 
 // until returns the current window up to a time of the run. The result is valid until the window changes.
@@ -167,7 +175,9 @@ func (a *Aggregator) NextWindowEnd(latest time.Duration) time.Duration {
 // last window of a phase stays open for late results, so that window is returned only after the send timeout has passed.
 func (a *Aggregator) OpenWindow(threshold int) *judge.Window {
 	w := a.windows[threshold]
-	if (w.Window == 0 && a.now >= w.from+judge.MinRateSpan) || (!w.isCounted() && a.now >= w.to+a.cfg.Layout.MaxSendTimeout()) {
+	isLongEnough := w.Window == 0 && a.now >= w.from+judge.MinRateSpan
+	hasAllResults := !w.isCounted() && a.now >= w.to+a.cfg.Layout.MaxSendTimeout()
+	if isLongEnough || hasAllResults {
 		return w.until(a.now)
 	}
 	return nil

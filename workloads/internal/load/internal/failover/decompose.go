@@ -21,6 +21,7 @@ const (
 func (s *observations) addProbeResults(f *results.Fault, injectedAt, now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.unprobed {
 		return
 	}
@@ -63,16 +64,20 @@ func (s *observations) addSteps(f *results.Fault, producers, consumers interval,
 
 	waited := producers.length() > 0
 	add(waited, results.StepSilent, producers.begin(), producers.begin()-probeInterval, "new client", "")
-	for _, m := range []struct {
+
+	for _, step := range []struct {
 		name, source string
 		transition
 	}{
 		{results.StepLed, "controllers", s.leaderChanged},
-		{results.StepDetected, "controller", s.detected}, {results.StepElected, "controller", s.elected},
-		{results.StepSwitched, "new client", s.switched}, {results.StepPublished, "name server", s.published},
+		{results.StepDetected, "controller", s.detected},
+		{results.StepElected, "controller", s.elected},
+		{results.StepSwitched, "new client", s.switched},
+		{results.StepPublished, "name server", s.published},
 	} {
-		add(m.seen, m.name, m.at, m.notBefore, cmp.Or(m.transition.source, m.source), m.detail)
+		add(step.seen, step.name, step.at, step.notBefore, cmp.Or(step.transition.source, step.source), step.detail)
 	}
+
 	add(waited && !unserved, results.StepServed, producers.to, producers.called-probeInterval, "new client", "")
 
 	isReadable := consumers.length() > 0 && !consumers.open
@@ -81,7 +86,8 @@ func (s *observations) addSteps(f *results.Fault, producers, consumers interval,
 
 // MayHaveBegun reports whether an outage began while an injected fault was in effect, or shortly afterwards.
 func MayHaveBegun(f *results.Fault, o *results.Outage) bool {
-	if f.Action == results.Died || f.AtMillis > o.AtMillis+inFlightMillis || f.AtMillis >= o.EndMillis() {
+	cameTooLate := f.AtMillis > o.AtMillis+inFlightMillis || f.AtMillis >= o.EndMillis()
+	if f.Action == results.Died || cameTooLate {
 		return false
 	}
 
@@ -138,6 +144,7 @@ func findCause(all []results.Fault, o *results.Outage) (cause *int) {
 	return cause
 }
 
+// hitsOtherBroker reports whether a fault was injected into a replica of another broker than that of an outage.
 func hitsOtherBroker(f *results.Fault, o *results.Outage) bool {
 	isReplica := f.Role == faults.Master || f.Role == faults.Slave
 	return isReplica && f.Broker != o.Broker && o.Broker != results.Unattributed

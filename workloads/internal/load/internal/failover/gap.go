@@ -40,6 +40,10 @@ func newGapTracker(from time.Duration) *gapTracker {
 // length is how long a client waited.
 func (s *interval) length() time.Duration { return s.to - s.begin() }
 
+// span is the time between the two responses, which bounds the length.
+func (s *interval) span() time.Duration { return s.to - s.from }
+
+// begin is when a client began to wait.
 func (s *interval) begin() time.Duration { return min(s.to, max(s.from, s.requested)) }
 
 // recordServed records a successful response to a request that was sent at called.
@@ -77,14 +81,15 @@ func (s *gapTracker) addInterval(one interval) {
 		return
 	}
 
+	// A wait may become known later, so intervals are compared by their spans and not by their lengths.
 	shortest := 0
 	for i := range s.longest {
-		if s.longest[i].to-s.longest[i].from < s.longest[shortest].to-s.longest[shortest].from {
+		if s.longest[i].span() < s.longest[shortest].span() {
 			shortest = i
 		}
 	}
 
-	if one.to-one.from > s.longest[shortest].to-s.longest[shortest].from {
+	if one.span() > s.longest[shortest].span() {
 		s.longest[shortest] = one
 	}
 }
@@ -131,7 +136,7 @@ const maxRequestGap = 5 * time.Second
 // mainGap returns the longest interval that ended after the fault or is still open. An interval that began
 // before publishedAt, with a rejection or a long wait, takes precedence over later intervals, because the
 // immediate effect of a fault matters most.
-func (s *gapTracker) mainGap(now, publishedAt time.Duration) (one interval, open bool) {
+func (s *gapTracker) mainGap(now, publishedAt time.Duration) (gap interval, isUnserved bool) {
 	all := slices.Concat(s.firstRejected, s.longest)
 	last := interval{
 		from:      s.lastServed,
@@ -146,20 +151,20 @@ func (s *gapTracker) mainGap(now, publishedAt time.Duration) (one interval, open
 		all = append(all, last)
 	}
 
-	var first interval
+	var immediate interval
 	for _, candidate := range all {
-		if candidate.length() > one.length() {
-			one = candidate
+		if candidate.length() > gap.length() {
+			gap = candidate
 		}
-		if candidate.begin() <= publishedAt && candidate.length() > first.length() {
-			first = candidate
+		if candidate.begin() <= publishedAt && candidate.length() > immediate.length() {
+			immediate = candidate
 		}
 	}
 
-	if first.rejected || first.length() >= minGap {
-		one = first
+	if immediate.rejected || immediate.length() >= minGap {
+		gap = immediate
 	}
-	return one, one == last
+	return gap, gap == last
 }
 
 // minGap is the shortest wait that counts as long.

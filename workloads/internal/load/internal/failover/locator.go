@@ -45,12 +45,17 @@ func (s *Locator) Locate(producer int, sequence int64) *Location {
 	defer s.mu.Unlock()
 
 	for _, one := range s.acks.ring {
-		if n := sequence - one.sequence; one.producer == producer && 0 <= n && n < int64(one.messages) && one.at.Queue.Broker != "" {
-			if one.at.Offset >= 0 {
-				one.at.Offset += n
-			}
-			return new(one.at)
+		inBatch := sequence - one.sequence
+		hasMessage := one.producer == producer && 0 <= inBatch && inBatch < int64(one.messages)
+		if !hasMessage || one.at.Queue.Broker == "" {
+			continue
 		}
+
+		location := one.at
+		if location.Offset >= 0 { // the messages of a batch have consecutive offsets
+			location.Offset += inBatch
+		}
+		return &location
 	}
 
 	return nil
@@ -78,7 +83,10 @@ func (a *recentAcks) add(m *driver.Message, r *driver.Result) {
 	}
 
 	one := ack{
-		m.Producer, m.Sequence, m.Messages(), Location{int(m.TopicIndex), driver.Queue{Broker: a.broker, ID: r.Queue}, r.Offset},
+		producer: m.Producer,
+		sequence: m.Sequence,
+		messages: m.Messages(),
+		at:       Location{TopicIndex: int(m.TopicIndex), Queue: driver.Queue{Broker: a.broker, ID: r.Queue}, Offset: r.Offset},
 	}
 	if len(a.ring) < maxRecentAcks {
 		a.ring = append(a.ring, one)

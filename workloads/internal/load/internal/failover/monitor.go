@@ -72,13 +72,17 @@ func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch
 	if target.Role == faults.Master || target.Role == faults.Slave || faults.SelectsAll(target.Name) {
 		seen.targetAddr = target.Address
 	}
+
 	watch := &Watch{monitor: w, broker: target.Broker, obs: seen, logs: nodeLogs(w.cfg.Nodes())}
 	ctx, watch.cancel = context.WithCancel(ctx)
 	if !seen.unprobed {
-		watch.probing.Go(func() { (&prober{cfg: &w.cfg, obs: seen, target: &target}).run(ctx) })
+		probes := &prober{cfg: &w.cfg, obs: seen, target: &target}
+		watch.probing.Go(func() { probes.run(ctx) })
 	}
 
-	defer w.lock()()
+	unlock := w.lock()
+	defer unlock()
+
 	if w.latest != nil {
 		w.latest.superseded.Store(true)
 		w.latest.obs.recordNextFault(at)
@@ -99,7 +103,8 @@ func (w *Watch) Stop() {
 	w.cancel()
 	w.probing.Wait()
 
-	defer w.monitor.lock()()
+	unlock := w.monitor.lock()
+	defer unlock()
 	w.monitor.watches--
 	w.monitor.cfg.TrackLocations(w.monitor.watches > 0)
 }

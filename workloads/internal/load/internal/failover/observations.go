@@ -76,11 +76,12 @@ func (s *observations) recordReplicas(requested, now time.Duration, r *driver.Re
 		return
 	}
 
-	other := r.Master != "" && r.Master != s.master
 	if !s.detected.seen && s.targetAddr != "" && !r.Alive(s.targetAddr) {
 		s.detected = polledTransition(s.controllerPoll, now, s.targetAddr)
 	}
-	if !s.elected.seen && other {
+
+	hasNewMaster := r.Master != "" && r.Master != s.master
+	if !s.elected.seen && hasNewMaster {
 		s.elected = polledTransition(s.controllerPoll, now, r.Master)
 	}
 }
@@ -106,7 +107,9 @@ func (s *observations) recordRoute(requested, now time.Duration, addr string) {
 		s.routeWasEmpty = true
 		return
 	}
-	if !s.published.seen && (addr != s.master || s.routeWasEmpty) {
+
+	isNews := addr != s.master || s.routeWasEmpty // the old master may return
+	if !s.published.seen && isNews {
 		s.published = polledTransition(s.routePoll, now, addr)
 	}
 }
@@ -129,6 +132,7 @@ func (s *observations) recordProbe(requested, now time.Duration, addr string, ro
 		s.newConsumers.recordWaiting(requested, now) // a frozen broker has kept the message from its readers too
 	}
 
+	// Only a master accepts a message, so another replica that accepts one has switched its role.
 	if now > 0 && !s.switched.seen && addr != s.master {
 		s.switched = transition{seen: true, at: now, notBefore: max(requested-probeInterval, s.lastRejected[addr]), detail: addr}
 	}
@@ -220,9 +224,9 @@ func (s *observations) refine(logs []nodeLog, broker string) {
 			if !strings.Contains(line, " broker="+broker+" ") {
 				return
 			}
-			for _, w := range logMarkers {
-				if strings.Contains(line, w.event) && strings.Contains(line, w.with) {
-					w.moment(s).refine(at.Sub(s.dueAt.Round(0)), "log of "+logs[i].node.Name)
+			for _, marker := range logMarkers {
+				if strings.Contains(line, marker.event) && strings.Contains(line, marker.with) {
+					marker.moment(s).refine(at.Sub(s.dueAt.Round(0)), "log of "+logs[i].node.Name)
 				}
 			}
 		})

@@ -89,6 +89,7 @@ func (l *prober) probeController(ctx context.Context) {
 		return
 	}
 
+	// The fault may have hit the leader, so look for another.
 	requested = l.now()
 	if leader := l.cfg.findLeader(ctx); leader != "" && leader != l.target.Controller {
 		l.target.Controller = leader
@@ -165,7 +166,6 @@ func (l *prober) sendTo(ctx context.Context, addr string, routed bool) {
 
 		l.mu.Lock()
 		defer l.mu.Unlock()
-
 		l.inFlight[addr]--
 	})
 }

@@ -16,10 +16,11 @@ import (
 // unsentPause keeps a user from spinning when sends fail immediately.
 const unsentPause = 10 * time.Millisecond
 
+// user is one sender of a closed loop.
 type user struct {
-	p       *pacer
+	pacer   *pacer
 	phase   int
-	m       driver.Message
+	message driver.Message
 	think   *random.Sequence // nil: no think time
 	delay   time.Duration    // before the first send, to desynchronize the users
 	outcome chan driver.Outcome
@@ -27,37 +28,44 @@ type user struct {
 
 // startUsers starts the users of every closed phase of the group.
 func (p *pacer) startUsers() {
-	for k := range p.clock.Phases {
-		for _, a := range p.clock.Phases[k].Arrivals {
-			if a.Process != workloads.Closed || a.Producer != p.spec.Name {
+	for phase := range p.clock.Phases {
+		for _, arrivals := range p.clock.Phases[phase].Arrivals {
+			if arrivals.Process != workloads.Closed || arrivals.Producer != p.spec.Name {
 				continue
 			}
 
-			for n := range p.shard.share(a.Concurrency) {
-				u := &user{p: p, phase: k, outcome: make(chan driver.Outcome, 1)}
-				if a.Think.Kind != "" {
-					own := p.shard.globalIndex(n)
-					seed := random.NewStream(p.layout.Plan.Seed, random.PurposeThink, uint64(p.group), uint64(k), uint64(own))
-					u.think = random.NewSequence(a.Think, uint64(seed))
-					u.delay = time.Duration(random.Stagger(p.group*a.Concurrency+own) * u.think.Next() * float64(time.Microsecond))
-				}
-				p.senders.Go(u.run)
+			for n := range p.shard.share(arrivals.Concurrency) {
+				p.senders.Go(p.newUser(phase, &arrivals, p.shard.globalIndex(n)).run)
 			}
 		}
 	}
 }
 
+// newUser returns a user of a phase. number counts over all shards, so that think times do not depend on the sharding.
+func (p *pacer) newUser(phase int, arrivals *workloads.Arrivals, number int) *user {
+	u := &user{pacer: p, phase: phase, outcome: make(chan driver.Outcome, 1)}
+	if arrivals.Think.Kind == "" {
+		return u
+	}
+
+	seed := random.NewStream(p.layout.Plan.Seed, random.PurposeThink, uint64(p.group), uint64(phase), uint64(number))
+	u.think = random.NewSequence(arrivals.Think, uint64(seed))
+	stagger := random.Stagger(p.group*arrivals.Concurrency + number)
+	u.delay = time.Duration(stagger * u.think.Next() * float64(time.Microsecond))
+	return u
+}
+
 // run sends throughout the phase and waits for its last result.
 func (u *user) run() {
-	p := u.p
+	p := u.pacer
 	if !p.clock.AwaitLayout(u.phase) || !u.sleep(p.clock.From(u.phase)+u.delay-p.clock.Elapsed()) {
 		return
 	}
 
 	for p.clock.Elapsed() < p.clock.To(u.phase) && u.sendUnlessStopped() {
 		select {
-		case o := <-u.outcome:
-			if o == driver.Unsent {
+		case outcome := <-u.outcome:
+			if outcome == driver.Unsent {
 				_ = u.sleep(unsentPause)
 			}
 		case <-p.producersClosed: // no more results will arrive
@@ -73,34 +81,35 @@ func (u *user) run() {
 // sendUnlessStopped sends the next message. It returns false once the run has stopped, because producers may be
 // closing.
 func (u *user) sendUnlessStopped() bool {
-	u.p.sendGate.RLock()
-	defer u.p.sendGate.RUnlock()
-	return !u.p.clock.IsStopped() && u.send()
+	u.pacer.sendGate.RLock()
+	defer u.pacer.sendGate.RUnlock()
+	return !u.pacer.clock.IsStopped() && u.send()
 }
 
 // sleep returns false if the run stops. It uses an ordinary timer, because a precise sleep occupies a P.
 func (u *user) sleep(d time.Duration) bool {
-	return clock.Sleep(d, u.p.clock.Stopped())
+	return clock.Sleep(d, u.pacer.clock.Stopped())
 }
 
 // send sends the next message of the group. The message's latency counts from now. send returns false if the phase
 // has no messages left.
 func (u *user) send() bool {
-	p := u.p
+	p := u.pacer
 	a := p.nextClosed()
 	a.Messages = p.quotas[u.phase].take(a.Messages)
 	if a.Messages == 0 {
 		return false
 	}
 
-	a.At, a.Phase = min(p.clock.Elapsed(), p.clock.To(u.phase)-1), u.phase // the phase may just have ended
+	a.Phase = u.phase
+	a.At = min(p.clock.Elapsed(), p.clock.To(u.phase)-1) // the phase may just have ended
 
 	p.mu.Lock()
-	i, free := p.fill(&u.m, a, u)
+	instance, maySend := p.fill(&u.message, a, u)
 	p.mu.Unlock()
 
-	if free {
-		i.send(&u.m)
+	if maySend {
+		instance.send(&u.message)
 	}
 	return true
 }

@@ -41,16 +41,19 @@ type deliveryKey struct {
 
 // recordTimes adds a delivery that reached the handler at a time.
 func (m *member) recordTimes(r *driver.Received, id *payload.Identity, at time.Time, processing time.Duration) {
-	if r.Retry || r.Attempt > 0 || id.Due != 0 {
+	isHeldBack := r.Retry || r.Attempt > 0 || id.Due != 0 // such a message is late on purpose
+	if isHeldBack {
 		return
 	}
 
 	t := results.DeliveryTimes{Count: 1, Latency: (at.UnixNano() - id.Intended) / 1000, Processing: processing.Microseconds()}
 	if r.Offset%waitingStride == 0 && !r.Fetched.IsZero() {
-		t.Fetched, t.Waiting = 1, max(0, time.Since(r.Fetched)-processing).Microseconds()
+		t.Fetched = 1
+		t.Waiting = max(0, time.Since(r.Fetched)-processing).Microseconds()
 	}
 	if !r.Stored.IsZero() && !m.readsTransactions { // transactional messages are stored again when they are committed
-		t.Stored, t.UntilStored = 1, (r.Stored.UnixNano()-id.Intended)/1000
+		t.Stored = 1
+		t.UntilStored = (r.Stored.UnixNano() - id.Intended) / 1000
 		t.MinUntilStored = t.UntilStored
 	}
 
@@ -62,12 +65,12 @@ func (m *member) recordTimes(r *driver.Received, id *payload.Identity, at time.T
 
 	sum := l.times[key]
 	if sum == nil && (len(l.times) >= maxQueuesApart || m.topics.Count > 0) {
-		key.queue = -1
+		key.queue = -1 // stands for all further queues of the broker
 		sum = l.times[key]
 	}
 
 	if sum == nil {
-		key.broker = strings.Clone(key.broker)
+		key.broker = strings.Clone(key.broker) // the name may alias a frame
 		sum = new(results.DeliveryTimes)
 		l.times[key] = sum
 	}

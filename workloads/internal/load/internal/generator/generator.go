@@ -118,7 +118,6 @@ func (g *Generator) unlessStopped(ctx context.Context, run func(context.Context)
 		g.mu.Unlock()
 		return ErrStopped
 	}
-
 	g.commands.Add(1)
 	g.mu.Unlock()
 	defer g.commands.Done()
@@ -178,22 +177,22 @@ func (g *Generator) Pause(_ context.Context, p Pause) error {
 func (g *Generator) StartProducers(ctx context.Context) error {
 	return g.unlessStopped(ctx, func(ctx context.Context) error {
 		var backlogs errgroup.Group
-		for _, c := range g.groups {
-			backlogs.Go(func() error { return c.awaitBacklog(ctx) })
+		for _, consumers := range g.groups {
+			backlogs.Go(func() error { return consumers.awaitBacklog(ctx) })
 		}
-
 		if err := backlogs.Wait(); err != nil {
 			return err
 		}
 
-		first := g.shard.index * g.cfg.Layout.Producers()
+		// Each generator has all producers of the plan, and the ledger numbers them generator by generator.
+		firstProducer := g.shard.index * g.cfg.Layout.Producers()
 		for group := range g.cfg.Layout.Plan.Producers {
 			s := newSource(group, g.cfg.Layout, g.shard, g.clock, g.observer, g.quotas, g.timerSkew)
-			g.pacers = append(g.pacers, newPacer(s))
-			if err := s.connect(ctx, g.cfg.Driver, first); err != nil {
+			g.pacers = append(g.pacers, newPacer(s)) // even after an error, so that Stop closes the instances that started
+			if err := s.connect(ctx, g.cfg.Driver, firstProducer); err != nil {
 				return err
 			}
-			first += len(s.instances)
+			firstProducer += len(s.instances)
 		}
 
 		return nil
@@ -206,6 +205,7 @@ func (g *Generator) Start(ctx context.Context, at time.Time) error {
 		g.reporter.start(g.pacers)
 		g.clock.SetStart(at)
 		g.observer.recorder.SetStart(g.clock.Start)
+
 		g.watching.Go(func() { g.reporter.watchStalls(g.closed) })
 		for _, p := range g.pacers {
 			g.sending.Go(p.run)
@@ -216,11 +216,12 @@ func (g *Generator) Start(ctx context.Context, at time.Time) error {
 
 // Report implements Control.
 func (g *Generator) Report(_ context.Context, request observation.Request) (*observation.Report, error) {
-	closed := clock.IsClosed(g.closed)
+	// This is read first, so that clients which Close has closed never yield a final report.
+	isClosed := clock.IsClosed(g.closed)
 	if g.shutDown.Load() {
 		return nil, rpc.ErrClosed
 	}
-	return g.reporter.report(request, closed), nil
+	return g.reporter.report(request, isClosed), nil
 }
 
 // TrackLocations implements Control.
@@ -270,19 +271,21 @@ func (g *Generator) Stop(_ context.Context, grace time.Duration) error {
 // counts as driver.Abandoned.
 func (g *Generator) stop(grace time.Duration) {
 	g.mu.Lock()
-	again := g.clock.IsStopped()
+	wasStopped := g.clock.IsStopped()
 	g.clock.Stop()
 	g.mu.Unlock()
 
-	if again {
+	if wasStopped {
 		<-g.closed
 		return
 	}
 	defer close(g.closed)
 
+	// A command in progress may still start a client, and a pacer may still call one.
 	g.commands.Wait()
 	g.sending.Wait()
 	g.observer.errors.closing.Store(true)
+
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
 
@@ -290,12 +293,10 @@ func (g *Generator) stop(grace time.Duration) {
 	for _, p := range g.pacers {
 		closing.Go(func() { p.close(ctx, g.cfg.Log) })
 	}
-
 	closing.Wait()
 
-	for _, c := range g.groups {
-		closing.Go(func() { c.close(g.cfg.Log) })
+	for _, consumers := range g.groups {
+		closing.Go(func() { consumers.close(g.cfg.Log) })
 	}
-
 	closing.Wait()
 }

@@ -73,6 +73,7 @@ func newGroup(index int, p Preparation, l *layout.Layout, c *clock.Run, o *clien
 	}
 }
 
+// join starts a member, without waiting until it owns queues.
 func (g *group) join(ctx context.Context, d driver.Driver, request Member) (err error) {
 	m := newMember(g, request)
 	cfg := g.layout.ConsumerConfig(g.spec, g.Guarded)
@@ -86,7 +87,9 @@ func (g *group) join(ctx context.Context, d driver.Driver, request Member) (err 
 	if g.spec.Reply.Kind != "" {
 		cfg.Reply = m.reply
 	}
-	if m.consumer, err = d.NewConsumer(ctx, cfg); err != nil {
+
+	m.consumer, err = d.NewConsumer(ctx, cfg)
+	if err != nil {
 		m.deliveries.close()
 		return g.observer.errors.explainStartError(err, g.clock.Now())
 	}
@@ -108,10 +111,11 @@ func (g *group) currentMembers() map[int]*member {
 // minute to find the new master.
 func (g *group) awaitReady(ctx context.Context, number int, since time.Time) error {
 	m := g.currentMembers()[number]
-	limit := g.layout.ScaleTimeout(readyTimeout)
-	if m == nil {
+	if m == nil { // the member has left
 		return nil
 	}
+
+	limit := g.layout.ScaleTimeout(readyTimeout)
 	if g.spec.Mode == workloads.Orderly || g.clock.HasStart() {
 		limit = max(limit, slowReadyTimeout)
 	}
@@ -134,25 +138,31 @@ func (g *group) awaitReady(ctx context.Context, number int, since time.Time) err
 // unknown, so the wait also ends when no more old messages arrive.
 func (g *group) awaitBacklog(ctx context.Context) error {
 	began := time.Now()
+
+	// Each member of a broadcast group gets the whole backlog.
 	copies := int64(len(g.currentMembers()))
 	if !g.spec.Broadcast {
 		copies = min(1, copies)
 	}
 
-	for seen, progress := int64(0), began; seen < g.Backlog*copies || g.Backlog < 0; {
+	isSizeUnknown := g.Backlog < 0
+	lastProgress := began
+	var received int64
+	for received < g.Backlog*copies || isSizeUnknown {
 		if !clock.Sleep(backlogPollInterval, ctx.Done()) {
 			return context.Cause(ctx)
 		}
-		if n := g.oldReceived.Load(); n > seen {
-			seen, progress = n, time.Now()
+		if n := g.oldReceived.Load(); n > received {
+			received = n
+			lastProgress = time.Now()
 		}
 
 		switch {
-		case time.Since(progress) > backlogIdle:
+		case time.Since(lastProgress) > backlogIdle:
 			return nil
 		case time.Since(began) > backlogTimeout:
 			return i18n.Errorf("consumer group %s has not consumed its backlog within %s, only %d messages: "+
-				"run again, or use a new group with `from: last`", g.layout.Name(g.spec.Name), backlogTimeout, seen)
+				"run again, or use a new group with `from: last`", g.layout.Name(g.spec.Name), backlogTimeout, received)
 		}
 	}
 
@@ -176,7 +186,8 @@ func (g *group) remainingPause() time.Duration {
 	}
 
 	until := time.Duration(g.pausedUntil.Load())
-	if (until == 0 && g.spec.Pause.Period <= 0) || !g.clock.HasStart() {
+	mayPause := until != 0 || g.spec.Pause.Period > 0
+	if !mayPause || !g.clock.HasStart() {
 		return 0
 	}
 
@@ -199,6 +210,7 @@ func (g *group) leave(number int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), g.layout.ScaleTimeout(CloseTimeout))
 	defer cancel()
 
+	// Close waits for the handlers, so a long processing time would use up the time for the commit.
 	hurry := time.AfterFunc(processingGrace, m.cancelProcessing)
 	defer hurry.Stop()
 	defer m.cancelProcessing() // also ends any wait for the member's queues
@@ -218,6 +230,5 @@ func (g *group) close(log *slog.Logger) {
 			}
 		})
 	}
-
 	closing.Wait()
 }

@@ -65,15 +65,17 @@ func (m *member) cancelProcessing() { m.leavingOnce.Do(func() { close(m.leaving)
 
 // handle records a delivery and simulates its processing. It returns an error if the plan makes this message fail.
 func (m *member) handle(r *driver.Received) error {
-	for d := m.remainingPause(); d > 0 && clock.Sleep(d, m.leaving); {
-		d = m.remainingPause()
+	// A paused group keeps its members and queues, and blocks in its handlers. Another pause may began during the sleep.
+	pause := m.remainingPause()
+	for pause > 0 && clock.Sleep(pause, m.leaving) {
+		pause = m.remainingPause()
 	}
 
 	now := m.clock.Timestamp()
 	m.deliveries.activity.AddDelivery(r.Broker, r.Queue, m.timeOfRun(now))
 
-	id, own, failed := m.recordDelivery(r, now)
-	if !own { // a foreign message is not processed, so that it delays no message of the run
+	id, isOwn, shouldFail := m.recordDelivery(r, now)
+	if !isOwn { // a foreign message is not processed, so that it delays no message of the run
 		if r.Stored.Before(m.setupBegan) {
 			m.oldReceived.Add(1)
 		}
@@ -82,25 +84,31 @@ func (m *member) handle(r *driver.Received) error {
 
 	var processing time.Duration
 	if m.processes {
-		w := <-m.workers
-		began := m.timeOfRun(m.clock.Timestamp())
-		m.deliveries.activity.AddWork(r.Broker, 1, began)
-		processing = w.work(m.slowdown, m.leaving)
-		m.deliveries.activity.AddWork(r.Broker, -1, began+processing)
-		m.workers <- w
+		processing = m.simulateProcessing(r.Broker)
 	}
-
 	if !m.layout.Plan.ConsumesOnly() {
 		m.recordTimes(r, &id, now, processing)
 	}
-	if failed && m.spec.Mode == workloads.Orderly && r.Attempt < m.spec.MaxReconsume {
-		m.deliveries.activity.AddRetry(r.Broker, r.Queue, m.timeOfRun(now))
-	}
-	if failed {
-		return errPlannedFailure
+	if !shouldFail {
+		return nil
 	}
 
-	return nil
+	// An orderly consumer gets nothing else from the queue until the retry, and that silence is not the broker's.
+	if m.spec.Mode == workloads.Orderly && r.Attempt < m.spec.MaxReconsume {
+		m.deliveries.activity.AddRetry(r.Broker, r.Queue, m.timeOfRun(now))
+	}
+	return errPlannedFailure
+}
+
+// simulateProcessing occupies one of the member's workers with a message of a broker, and returns for how long.
+func (m *member) simulateProcessing(broker string) time.Duration {
+	w := <-m.workers
+	began := m.timeOfRun(m.clock.Timestamp())
+	m.deliveries.activity.AddWork(broker, 1, began)
+	took := w.work(m.slowdown, m.leaving)
+	m.deliveries.activity.AddWork(broker, -1, began+took)
+	m.workers <- w
+	return took
 }
 
 // timeOfRun converts a timestamp. It returns 0 before the load begins.
@@ -111,37 +119,38 @@ func (m *member) timeOfRun(at time.Time) time.Duration {
 	return max(0, time.Duration(at.UnixNano()-m.clock.Start.UnixNano()))
 }
 
-// recordDelivery writes a delivery to the journal. failed reports whether the plan says that the handler fails on
+// recordDelivery writes a delivery to the journal. shouldFail reports whether the plan says that the handler fails on
 // this message.
-func (m *member) recordDelivery(r *driver.Received, now time.Time) (id payload.Identity, own, failed bool) {
-	o, inJournal := m.observer, r
-	if m.topics.Count > 0 {
+func (m *member) recordDelivery(r *driver.Received, now time.Time) (id payload.Identity, isOwn, shouldFail bool) {
+	inJournal := r
+	if m.topics.Count > 0 { // the ledger numbers the queues of all topics of a count together
 		renumbered := *r
-		renumbered.Queue, inJournal = m.topics.QueueOf(r), &renumbered
+		renumbered.Queue = m.topics.QueueOf(r)
+		inJournal = &renumbered
 	}
 
-	id, own = o.journal.RecordDelivery(m.subscriber, inJournal, now.UnixNano())
-	if !own {
+	id, isOwn = m.observer.journal.RecordDelivery(m.subscriber, inJournal, now.UnixNano())
+	if !isOwn {
 		return id, false, false
 	}
 
-	failed = m.spec.Fail.Share > 0 && payload.ShouldFail(m.spec.Fail, m.layout.Plan.Seed, m.index, id, r.Attempt)
-	if failed {
-		o.journal.RecordHandlerFailure(m.subscriber, id, now.UnixNano())
+	shouldFail = m.spec.Fail.Share > 0 && payload.ShouldFail(m.spec.Fail, m.layout.Plan.Seed, m.index, id, r.Attempt)
+	if shouldFail {
+		m.observer.journal.RecordHandlerFailure(m.subscriber, id, now.UnixNano())
 	}
-	return id, true, failed
+	return id, true, shouldFail
 }
 
 // handleGuarded is the handler of the members of a guarded group. It declines foreign messages, applies the group's
 // tags, and passes the remaining messages to handle.
 func (m *member) handleGuarded(r *driver.Received) error {
-	switch own, foreign := m.layout.Classify(r, m.earlierRuns); {
-	case foreign:
+	switch isOwn, isForeign := m.layout.Classify(r, m.earlierRuns); {
+	case isForeign:
 		m.recordDelivery(r, m.clock.Timestamp())
 		m.observer.declined.CompareAndSwap(nil, &observation.Declined{Group: m.index})
 		<-m.leaving // a blocked handler keeps the client from fetching more
 		return driver.ErrDeclined
-	case own && m.tags != nil && !slices.Contains(m.tags, r.Tag):
+	case isOwn && m.tags != nil && !slices.Contains(m.tags, r.Tag):
 		if _, err := m.layout.Identify(r); err == nil { // otherwise it may have been sent with one of the group's tags
 			return nil
 		}
@@ -152,9 +161,10 @@ func (m *member) handleGuarded(r *driver.Received) error {
 
 // reply returns the body of the reply to a request, or nil for a request that this run did not send.
 func (m *member) reply(r *driver.Received) []byte {
-	if _, own := payload.SentBy(m.layout.Run, r); !own {
+	if _, isOwn := payload.SentBy(m.layout.Run, r); !isOwn {
 		return nil
 	}
+
 	m.replyMu.Lock()
 	defer m.replyMu.Unlock()
 	return make([]byte, int(m.replies.Next()))
@@ -171,21 +181,20 @@ type worker struct {
 // work sleeps for one processing time, and returns how long it slept.
 func (w *worker) work(factor float64, leave <-chan struct{}) time.Duration {
 	d := time.Duration(w.sampler.Next() * factor * float64(time.Microsecond))
-	if d <= 0 || d <= w.overslept {
+	if d <= 0 || d <= w.overslept { // earlier sleeps have covered this time
 		w.overslept -= max(0, d)
 		return 0
 	}
 
-	begin := time.Now()
+	began := time.Now()
 	w.timer.Reset(d - w.overslept)
-
 	select {
 	case <-w.timer.C:
 	case <-leave:
 		w.timer.Stop()
 	}
 
-	slept := time.Since(begin)
+	slept := time.Since(began)
 	w.overslept += slept - d
 	return slept
 }

@@ -39,6 +39,7 @@ func newPacer(s *source) *pacer {
 	return &pacer{source: s, lane: s.observer.recorder.PacerLane(s.group), schedule: s.newSendSchedule(), now: -1}
 }
 
+// run sends the arrivals of all phases, and returns when the last has been sent or the run has stopped.
 func (p *pacer) run() {
 	if p.clock.IsReal() {
 		defer clock.Precise{}.Pin()()
@@ -48,29 +49,32 @@ func (p *pacer) run() {
 	defer p.flush()
 
 	p.sharesBody = p.canShareBody()
-	a, more := p.schedule.Next()
-	for k := range p.clock.Phases {
-		own := arrival.InPhase(p.layout.Plan, p.group, &p.clock.Phases[k])
-		p.flush()
-		if own == nil || !p.clock.AwaitLayout(k) {
+	next, hasNext := p.schedule.Next()
+	for phase := range p.clock.Phases {
+		arrivals := arrival.InPhase(p.layout.Plan, p.group, &p.clock.Phases[phase])
+		p.flush() // the wait for the phase may be long
+		if arrivals == nil || !p.clock.AwaitLayout(phase) {
 			continue
 		}
-		if own.Max {
-			p.saturate(k)
+		if arrivals.Max {
+			p.saturate(phase)
 		}
 
-		early := p.clock.Shift(k)
-		for more && a.Phase == k {
-			due := a
-			due.At -= early
-			open := p.awaitDue(due.At, p.clock.PhaseEnded(k))
-			if !open {
+		// The schedule assumes that each open-ended phase takes its whole duration.
+		shift := p.clock.Shift(phase)
+		for hasNext && next.Phase == phase {
+			due := next
+			due.At -= shift
+			isPhaseOpen := p.awaitDue(due.At, p.clock.PhaseEnded(phase))
+			if !isPhaseOpen {
 				p.schedule.SkipPhase()
 			}
 
-			a, more = p.schedule.Next()
-			if open {
-				p.send(due, more && a.At-early <= p.now)
+			// The arrival after this one decides whether this send waits for a flush.
+			next, hasNext = p.schedule.Next()
+			if isPhaseOpen {
+				isNextDue := hasNext && next.At-shift <= p.now
+				p.send(due, isNextDue)
 			}
 		}
 	}
@@ -79,18 +83,20 @@ func (p *pacer) run() {
 // canShareBody reports whether body and key are no longer needed once Send returns. All messages can then use
 // one array, which stays in the CPU cache.
 func (p *pacer) canShareBody() bool {
-	return !p.spec.SendsBatches() && p.sequencer == nil && !slices.ContainsFunc(p.instances, func(i *producerInstance) bool {
+	keepsBody := func(i *producerInstance) bool {
 		_, copies := i.producer.(driver.Copier)
 		return !copies
-	})
+	}
+	return !p.spec.SendsBatches() && p.sequencer == nil && !slices.ContainsFunc(p.instances, keepsBody)
 }
 
 // awaitDue flushes and then waits until the time at of the run. It returns false if over is closed.
 func (p *pacer) awaitDue(at time.Duration, over <-chan struct{}) bool {
-	if at <= p.now && p.sent < maxBuffered {
+	isDue := at <= p.now
+	if isDue && p.sent < maxBuffered {
 		return true
 	}
-	if p.sent > 1 && at > p.now { // a pacer that is behind only flushes
+	if p.sent > 1 && !isDue { // a pacer that is behind only flushes
 		at = max(at, p.now+minSleep)
 	}
 
@@ -111,6 +117,7 @@ func (p *pacer) enqueue(i *producerInstance, m *driver.Message) {
 	i.buffered.Enqueue(m)
 }
 
+// flush writes the buffered sends, and records their lateness.
 func (p *pacer) flush() {
 	for _, i := range p.unflushed {
 		i.needsFlush = false
@@ -126,8 +133,9 @@ func (p *pacer) flush() {
 	p.sent = 0
 }
 
-// send sends arrival a. more reports whether more arrivals are due as well.
-func (p *pacer) send(a arrival.Arrival, more bool) {
+// send sends arrival a, or drops it if all messages of its instance are in flight. isNextDue reports whether the next
+// arrival is due as well.
+func (p *pacer) send(a arrival.Arrival, isNextDue bool) {
 	if !p.ownsMessage(a.Index) {
 		return
 	}
@@ -137,52 +145,60 @@ func (p *pacer) send(a arrival.Arrival, more bool) {
 		return
 	}
 
+	// Waiting for a free message would let a slow target slow down the schedule.
 	m := p.poolFor(a).get()
 	if m == nil {
-		p.mu.Lock()
-		*p.observer.due.At(a.Phase, p.group) += int64(a.Messages)
-		lateness := p.clock.Elapsed() - a.At
-		p.lane.RecordLateness(a.Phase, lateness, a.Messages)
-		p.lane.RecordDrop(a.Phase, a.Messages, a.At, lateness > p.layout.Plan.Limits.LatenessP99)
-		p.mu.Unlock()
-		p.quotas[a.Phase].settle(a.Messages)
+		p.dropArrival(a)
 		return
 	}
 
-	p.transmit(m, a, nil, more)
+	p.transmit(m, a, nil, isNextDue)
+}
+
+// dropArrival records that an arrival came due and was not sent.
+func (p *pacer) dropArrival(a arrival.Arrival) {
+	p.mu.Lock()
+	*p.observer.due.At(a.Phase, p.group) += int64(a.Messages)
+	lateness := p.clock.Elapsed() - a.At
+	p.lane.RecordLateness(a.Phase, lateness, a.Messages)
+	p.lane.RecordDrop(a.Phase, a.Messages, a.At, lateness > p.layout.Plan.Limits.LatenessP99)
+	p.mu.Unlock()
+
+	p.quotas[a.Phase].settle(a.Messages)
 }
 
 // transmit sends arrival a in m. Unscheduled sends (token != nil) record no lateness.
-func (p *pacer) transmit(m *driver.Message, a arrival.Arrival, token any, more bool) {
+func (p *pacer) transmit(m *driver.Message, a arrival.Arrival, token any, isNextDue bool) {
 	if p.sharesBody {
 		m.Body = p.body
 	}
 
 	p.mu.Lock()
-	i, free := p.fill(m, a, token)
+	instance, maySend := p.fill(m, a, token)
 	if p.sharesBody {
-		p.body = m.Body
+		p.body = m.Body // the array may have grown
 	}
 
 	p.sent++
 	now := p.clock.Elapsed()
-	buffer := free && i.buffered != nil && (more || len(p.unflushed) > 0) // the message is flushed with the others
-	if token == nil && buffer {
+	isOneOfSeveral := isNextDue || len(p.unflushed) > 0
+	waitsForFlush := maySend && instance.buffered != nil && isOneOfSeveral
+	isScheduled := token == nil
+	if isScheduled && waitsForFlush { // the send is late until it is written
 		p.buffered = append(p.buffered, recorder.BufferedSend{Phase: a.Phase, Messages: a.Messages, At: a.At})
-	} else if token == nil {
+	} else if isScheduled {
 		p.lane.RecordLateness(a.Phase, now-a.At, a.Messages)
 	}
 	p.mu.Unlock()
 
-	if !free { // the sequencer owns m and may have sent it already, so do not touch m
+	if !maySend { // the sequencer owns m and may have sent it already, so do not touch m
 		return
 	}
 
 	m.Called = p.clock.Start.Add(now)
-
-	if buffer {
-		p.enqueue(i, m)
+	if waitsForFlush {
+		p.enqueue(instance, m)
 	} else {
-		i.producer.Send(m)
+		instance.producer.Send(m)
 	}
 }

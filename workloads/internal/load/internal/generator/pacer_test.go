@@ -27,10 +27,10 @@ func TestUsersStayInTheirPhase(t *testing.T) {
 
 	g, advance := manualGenerator(t, "consumers: {c: }"+oneSecond)
 	advance(time.Second)
-	u := &user{p: g.pacers[0], outcome: make(chan driver.Outcome, 1)}
+	u := &user{pacer: g.pacers[0], outcome: make(chan driver.Outcome, 1)}
 	u.send()
 	<-u.outcome
-	if k := g.clock.PhaseAt(u.m.Intended.Sub(g.clock.Start)); k != u.phase {
+	if k := g.clock.PhaseAt(u.message.Intended.Sub(g.clock.Start)); k != u.phase {
 		t.Errorf("consumers count it in phase %d", k)
 	}
 }

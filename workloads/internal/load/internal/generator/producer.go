@@ -32,7 +32,7 @@ type producerInstance struct {
 	resultMu sync.Mutex // is held while a result is recorded; see reporter.cut
 }
 
-// startInstance connects instance n of a producer group, counted over all shards.
+// startInstance connects instance n of a producer group, counted over all shards. number is as in producerInstance.
 func startInstance(ctx context.Context, d driver.Driver, s *source, number, n int) (_ *producerInstance, err error) {
 	p := s.spec
 	i := &producerInstance{
@@ -45,8 +45,8 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 	}
 
 	levels := slices.Clone(s.layout.DelayLevels) // drivers convert the levels into times, which must be in the target's clock
-	for k := range levels {
-		levels[k] += i.timerSkew
+	for level := range levels {
+		levels[level] += i.timerSkew
 	}
 
 	i.producer, err = d.NewProducer(ctx, driver.ProducerConfig{
@@ -84,36 +84,38 @@ func (i *producerInstance) send(m *driver.Message) {
 // handleResend receives the result of an attempt that the client is about to repeat, from any goroutine.
 func (i *producerInstance) handleResend(m *driver.Message, r driver.Result) {
 	now := i.clock.Timestamp()
+
 	i.resultMu.Lock()
 	i.observer.journal.RecordResend(m)
 	r.Remark = cmp.Or(r.Remark, r.Outcome.String())
 	failures := i.observer.errors.addSend(driver.OpRetriedSend, r, m.Messages(), now)
 	i.resultMu.Unlock()
+
 	i.observer.errors.warn(failures)
 }
 
 // handleResult receives the result of a send, from any goroutine.
 func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
-	if grace := i.grace.Load(); grace != nil && r.Outcome == driver.Broken && r.Code == 0 && (*grace).Err() != nil {
+	// A connection that the generator itself has closed is no failure of the target.
+	if r.Outcome == driver.Broken && r.Code == 0 && i.isGraceOver() {
 		r.Outcome = driver.Abandoned
 		r.Remark = ""
 	}
 
 	at := i.clock.Elapsed()
 	now := i.clock.Start.Add(at)
-	inLedger := r
+	inLedger := r // the ledger numbers the queues of all topics of a count together
 	inLedger.Queue = i.topics.QueueID(int(m.TopicIndex), r.Queue)
 
 	i.resultMu.Lock()
 	i.observer.journal.RecordResult(m, &inLedger, i.heldUntil(m, now))
 	i.lane.RecordResult(m, &r, now, i.clock.CompletionPhase(m.Phase, at))
-
-	if !r.Outcome.IsError() {
-		i.resultMu.Unlock()
-	} else {
+	if r.Outcome.IsError() {
 		failures := i.observer.errors.addSend(driver.OpSend, r, m.Messages(), now)
 		i.resultMu.Unlock()
-		i.observer.errors.warn(failures)
+		i.observer.errors.warn(failures) // the log may block, which must not hold up a report
+	} else {
+		i.resultMu.Unlock()
 	}
 
 	if r.Outcome == driver.Broken || r.Outcome == driver.Unsent {
@@ -122,20 +124,23 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 	if r.Outcome == driver.Acked {
 		i.observer.locator.RecordAck(m, &r)
 	}
+
 	if i.sequencer != nil {
 		i.sequencer.release(m)
 	}
-
 	i.quotas[m.Phase].settle(m.Messages())
-	if w, ok := m.Token.(*sendWindow); ok {
-		defer w.release(r.Outcome, m.Intended, now) // once m is back in the pool
-	}
-	if u, ok := m.Token.(*user); ok {
-		u.outcome <- r.Outcome // never blocks: a user has one send in flight
-		return
-	}
 
-	i.pool.put(m)
+	// m is handed back last, because its next sender may overwrite it at once.
+	switch sender := m.Token.(type) {
+	case *user:
+		sender.outcome <- r.Outcome // never blocks: a user has one send in flight
+	case *sendWindow:
+		sent := m.Intended
+		i.pool.put(m)
+		sender.release(r.Outcome, sent, now) // this wakes the pacer, which must find m in the pool
+	default:
+		i.pool.put(m)
+	}
 }
 
 // heldUntil returns the time until which the broker should hold a message back, in Unix milliseconds, or 0. The broker
@@ -166,39 +171,41 @@ type messagePool struct {
 const refillSize = 32
 
 // get returns a message, or nil if all messages are in flight. Only the pacer calls get.
-func (s *messagePool) get() *driver.Message {
-	if !s.isStocked() {
+func (p *messagePool) get() *driver.Message {
+	if !p.isStocked() {
 		return nil
 	}
-	m := s.local[len(s.local)-1]
-	s.local = s.local[:len(s.local)-1]
+
+	m := p.local[len(p.local)-1]
+	p.local = p.local[:len(p.local)-1]
 	return m
 }
 
-func (s *messagePool) isStocked() bool { return len(s.local) > 0 || s.refill() }
+func (p *messagePool) isStocked() bool { return len(p.local) > 0 || p.refill() }
 
-func (s *messagePool) refill() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// refill moves free messages to local, or else creates a message. It returns false if all messages are in flight.
+func (p *messagePool) refill() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 
-	if n := len(s.free); n > 0 {
+	if n := len(p.free); n > 0 {
 		from := max(0, n-refillSize)
-		s.local = append(s.local, s.free[from:]...)
-		s.free = s.free[:from]
+		p.local = append(p.local, p.free[from:]...)
+		p.free = p.free[:from]
 		return true
 	}
 
-	if s.uncreated == 0 {
+	if p.uncreated == 0 {
 		return false
 	}
 
-	s.uncreated--
-	s.local = append(s.local, new(driver.Message))
+	p.uncreated--
+	p.local = append(p.local, new(driver.Message))
 	return true
 }
 
-func (s *messagePool) put(m *driver.Message) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.free = append(s.free, m)
+func (p *messagePool) put(m *driver.Message) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.free = append(p.free, m)
 }

@@ -31,7 +31,8 @@ func (q *quota) take(n int) int {
 	if q == nil {
 		return n
 	}
-	return int(max(0, min(int64(n), q.unsent.Add(-int64(n))+int64(n))))
+	unsentBefore := q.unsent.Add(-int64(n)) + int64(n) // negative once the quota is spent
+	return int(max(0, min(int64(n), unsentBefore)))
 }
 
 // settle records that n messages have a result.

@@ -18,7 +18,7 @@ import (
 	"rmqbench/workloads/internal/load/internal/recorder"
 )
 
-// reporter empties an observer into reports, and keeps the generator's own totals.
+// reporter empties the clients' records into reports, and keeps the generator's own totals.
 type reporter struct {
 	observer *clientRecords
 	clock    *clock.Run
@@ -76,51 +76,64 @@ func (r *reporter) watchStalls(done <-chan struct{}) {
 	}
 }
 
-// report returns the next report. closed says that nothing more will be observed.
-func (r *reporter) report(request observation.Request, closed bool) *observation.Report {
+// report returns the next report. isLast says that nothing more will be observed.
+func (r *reporter) report(request observation.Request, isLast bool) *observation.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	o := r.observer
-	tallies := r.usage != nil && (request.Tallies || request.EndsInterval || closed)
-	out := r.cut(tallies, closed)
-	out.LastDisconnect, out.Declined = o.lastDisconnect.Load(), o.declined.Load()
-	if r.usage == nil {
+	hasStarted := r.usage != nil
+	withTallies := hasStarted && (request.Tallies || request.EndsInterval || isLast)
+	out := r.cut(withTallies, isLast)
+	out.LastDisconnect = r.observer.lastDisconnect.Load()
+	out.Declined = r.observer.declined.Load()
+	if !hasStarted {
 		return out
 	}
 
 	if r.clock.HasStart() {
 		r.addShortage(out)
-		marks := o.deliveries.takeMarks(o.recorder.TakeMarks(), r.clock.Elapsed())
-		r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that the stall delayed
-		out.Marks = append(marks, r.heartbeat.Stalls...)
-		r.heartbeat.Stalls = nil
+		r.addMarks(out)
 	}
-
-	if tallies {
+	if withTallies {
 		r.addTallies(out, min(request.At, r.clock.StoppedAt(), r.clock.LoadEnd()))
 	}
-
 	if request.EndsInterval {
-		r.steps.Check()
-		measured := request.At > 0 && r.clock.IsMeasured((r.lastSample+request.At)/2)
-		out.Usage = r.usage.Sample(measured)
-		r.lastSample, out.Steal = request.At, r.usage.Steal()
-		if r.clock.IsReal() {
-			out.Connections = r.tcp.Sample()
-		}
+		r.addUsage(out, request.At)
 	}
 
-	if closed || request.At-r.lastDeliveries >= deliveryReportInterval {
+	if isLast || request.At-r.lastDeliveries >= deliveryReportInterval {
 		phases := r.clock.Phases
-		out.Deliveries = o.deliveries.take(func(i int) string { return phases[min(i, len(phases)-1)].Name })
+		out.Deliveries = r.observer.deliveries.take(func(i int) string { return phases[min(i, len(phases)-1)].Name })
 		r.lastDeliveries = request.At
 	}
 
-	if closed {
-		out.Final, out.SendWindows = r.final(), r.takeSendWindows()
+	if isLast {
+		out.Final = r.final()
+		out.SendWindows = r.takeSendWindows()
 	}
 	return out
+}
+
+// addMarks adds what the outage detector needs: the marks of sends, of deliveries and of the generator's own stalls.
+func (r *reporter) addMarks(out *observation.Report) {
+	marks := r.observer.deliveries.takeMarks(r.observer.recorder.TakeMarks(), r.clock.Elapsed())
+	r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that the stall delayed
+	out.Marks = append(marks, r.heartbeat.Stalls...)
+	r.heartbeat.Stalls = nil
+}
+
+// addUsage adds the resources that the generator has used in the interval that ends at a time of the run.
+func (r *reporter) addUsage(out *observation.Report, end time.Duration) {
+	r.steps.Check()
+
+	isMeasured := end > 0 && r.clock.IsMeasured((r.lastSample+end)/2)
+	out.Usage = r.usage.Sample(isMeasured)
+	out.Steal = r.usage.Steal()
+	r.lastSample = end
+
+	if r.clock.IsReal() {
+		out.Connections = r.tcp.Sample()
+	}
 }
 
 // addShortage reports that the generator lacks files or ports. That time counts as a stall of the generator, so that its
@@ -128,7 +141,8 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 func (r *reporter) addShortage(out *observation.Report) {
 	shortage := &r.observer.errors.shortage
 	now := r.clock.Now()
-	if slices.ContainsFunc(out.Errors, func(c recorder.ErrorCount) bool { return c.Code == 0 }) && r.clock.IsReal() {
+	lacksResponse := func(c recorder.ErrorCount) bool { return c.Code == 0 }
+	if slices.ContainsFunc(out.Errors, lacksResponse) && r.clock.IsReal() {
 		shortage.record(probeShortage(), now)
 	}
 
@@ -145,10 +159,10 @@ func (r *reporter) addShortage(out *observation.Report) {
 // journal, the tallies and the errors, or in none of them. The three therefore agree even if no further report comes.
 // Only the lateness of a buffered send follows later, when the send is written. Producers are blocked during the cut, so
 // cut must do no work per message.
-func (r *reporter) cut(tallies, closed bool) *observation.Report {
+func (r *reporter) cut(withTallies, isLast bool) *observation.Report {
 	o := r.observer
 	out := new(observation.Report)
-	if tallies {
+	if withTallies {
 		for _, mu := range r.recording {
 			mu.Lock()
 			defer mu.Unlock()
@@ -158,22 +172,24 @@ func (r *reporter) cut(tallies, closed bool) *observation.Report {
 		out.Scheduled = make([]int64, len(r.planned))
 		o.due.Each(func(_, group int, due *int64) {
 			out.Due = append(out.Due, *due)
-			out.Scheduled[group] = out.Scheduled[group] + *due
+			out.Scheduled[group] += *due
 			*due = 0
 		})
 	}
 
 	if !r.journalEnded {
-		out.Journal = o.journal.Take(r.clock.Timestamp().UnixNano(), closed)
-		r.journalEnded = closed
+		out.Journal = o.journal.Take(r.clock.Timestamp().UnixNano(), isLast)
+		r.journalEnded = isLast
 	}
 
 	out.Errors = r.errors.Next(&o.errors.Errors)
 	return out
 }
 
+// addTallies adds the tallies that cut has set aside, and the messages that were planned before until.
 func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
 	out.Tallies = r.observer.recorder.Export(func(phase int, t *recorder.Tally) {
+		// The accounting adds up all generators, so each keeps its own lateness and drops for its final report.
 		own := recorder.Tally{Used: true}
 		own.Hist[recorder.Lateness] = t.Hist[recorder.Lateness]
 		own.Outcomes = t.Outcomes
@@ -216,16 +232,18 @@ func (r *reporter) takeSendWindows() (all []results.SendWindow) {
 type plannedCounter struct {
 	schedule *arrival.Schedule
 	next     arrival.Arrival
-	more     bool // next is valid
+	more     bool
 }
 
 // newPlannedCounter returns nil with a closed loop, or when shards divide the keys. The messages that came due then count
 // as the planned messages.
 func newPlannedCounter(s *source) *plannedCounter {
-	unscheduled := func(p workloads.Phase) bool { return layout.HasClosedLoop(&p, s.spec.Name) || p.OpenEnded() }
-	if slices.ContainsFunc(s.clock.Phases, unscheduled) || (s.shard.of > 1 && s.spec.Ordered) {
+	isUnscheduled := func(p workloads.Phase) bool { return layout.HasClosedLoop(&p, s.spec.Name) || p.OpenEnded() }
+	dividesKeys := s.shard.of > 1 && s.spec.Ordered
+	if slices.ContainsFunc(s.clock.Phases, isUnscheduled) || dividesKeys {
 		return nil
 	}
+
 	c := &plannedCounter{schedule: s.newSchedule()}
 	c.next, c.more = c.schedule.Next()
 	return c
@@ -233,8 +251,9 @@ func newPlannedCounter(s *source) *plannedCounter {
 
 // until returns how many messages are planned before end and were not counted yet.
 func (c *plannedCounter) until(end time.Duration) (n int64) {
-	for ; c.more && c.next.At < end; c.next, c.more = c.schedule.Next() {
+	for c.more && c.next.At < end {
 		n += int64(c.next.Messages)
+		c.next, c.more = c.schedule.Next()
 	}
 	return n
 }

@@ -23,6 +23,9 @@ func tuneRuntime(l *layout.Layout) (undo func()) {
 	return func() { tuning.add(-1, -sleepers) }
 }
 
+// gcPercent trades memory for fewer collections during a run.
+const gcPercent = 400
+
 // manyQueuesGCPercent applies when the goroutines and buffers of the queues make the live heap large. With a large
 // heap, collections are rare even at a low percentage.
 const manyQueuesGCPercent = 100
@@ -37,12 +40,13 @@ type runtimeTuning struct {
 	gc, procs      int // the values before the first run
 }
 
+// add changes the numbers of runs and of their sleeping pacers, and applies the settings for the new numbers.
 func (t *runtimeTuning) add(runs, sleepers int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
 	if t.runs == 0 {
-		t.gc = debug.SetGCPercent(400)
+		t.gc = debug.SetGCPercent(gcPercent)
 		t.procs = runtime.GOMAXPROCS(0)
 		if os.Getenv("GOGC") != "" { // respect the user's setting
 			debug.SetGCPercent(t.gc)

@@ -7,6 +7,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/arrival"
 	"rmqbench/workloads/internal/load/internal/clock"
 )
 
@@ -41,31 +42,33 @@ type sendWindow struct {
 func (w *sendWindow) acquire(instanceHasRoom bool) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.inFlight >= w.size || !instanceHasRoom {
 		w.filled = true
 		return false
 	}
+
 	w.inFlight++
 	return true
 }
 
 // release records the result of a send that began at sent.
-func (w *sendWindow) release(o driver.Outcome, sent, now time.Time) {
+func (w *sendWindow) release(outcome driver.Outcome, sent, now time.Time) {
 	w.mu.Lock()
 	w.inFlight--
 
-	switch size := w.size; {
-	case o != driver.Acked && sent.After(w.failedAt):
+	switch sizeBefore := w.size; {
+	case outcome != driver.Acked && sent.After(w.failedAt): // sends that fail together shrink the window once
 		w.size = max(1, w.size*3/4)
 		w.failedAt = now
 		w.resizedAt = now
-	case o == driver.Acked && !sent.Before(w.resizedAt): // earlier sends show the effect of the old size
+	case outcome == driver.Acked && !sent.Before(w.resizedAt): // earlier sends show the effect of the old size
 		w.sum += now.Sub(sent)
 		w.results++
 		if w.results >= w.size {
 			w.endRound(now)
 		}
-		if w.size != size {
+		if w.size != sizeBefore {
 			w.resizedAt = now
 		}
 	}
@@ -74,6 +77,7 @@ func (w *sendWindow) release(o driver.Outcome, sent, now time.Time) {
 	driver.Notify(w.wake)
 }
 
+// endRound resizes the window, and counts the results of the round under what has limited them.
 func (w *sendWindow) endRound(now time.Time) {
 	w.latency = w.sum / time.Duration(w.results)
 	if w.lowest == 0 || w.latency < w.lowest || w.size == 1 { // a single send does not queue
@@ -93,82 +97,103 @@ func (w *sendWindow) endRound(now time.Time) {
 	}
 
 	*limitedBy += w.results
+
 	w.results = 0
 	w.sum = 0
 	w.filled = false
 }
 
 // state returns the current latency, and whether even single sends fail.
-func (w *sendWindow) state(now time.Time) (latency time.Duration, failing bool) {
+func (w *sendWindow) state(now time.Time) (latency time.Duration, isFailing bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.latency, w.size == 1 && now.Sub(w.failedAt) < unsentPause
 }
 
-// saturate sends throughout phase k as fast as the target acknowledges. It stops one latency before the end, so that
-// the next phase does not inherit a queue.
-func (p *pacer) saturate(k int) {
-	ended := p.clock.PhaseEnded(k)
-	if !p.clock.SleepUntil(p.clock.From(k), ended) {
+// saturate sends throughout a phase as fast as the target acknowledges.
+func (p *pacer) saturate(phase int) {
+	ended := p.clock.PhaseEnded(phase)
+	if !p.clock.SleepUntil(p.clock.From(phase), ended) {
 		return
 	}
 
-	w := &sendWindow{wake: make(chan struct{}, 1), size: len(p.instances)}
-	w.Max = w.size * max(1, p.spec.MaxInFlight)
-	w.Phase, w.Group, p.windows = p.clock.Phases[k].Name, p.spec.Name, append(p.windows, w)
-
-	cpu := processCPU()
+	w := p.addSendWindow(phase)
+	cpuBefore := processCPU()
 	began := p.clock.Elapsed()
 	if p.clock.IsReal() {
 		defer func() {
-			w.CPU = (processCPU() - cpu).Seconds() / max(time.Millisecond, p.clock.Elapsed()-began).Seconds()
+			w.CPU = (processCPU() - cpuBefore).Seconds() / max(time.Millisecond, p.clock.Elapsed()-began).Seconds()
 		}()
 	}
 
 	defer p.flush()
+	timeUp := time.NewTimer(p.clock.To(phase) - began)
+	defer timeUp.Stop()
 
-	end := time.NewTimer(p.clock.To(k) - began)
-	defer end.Stop()
-
-	for a := p.nextClosed(); !clock.IsClosed(ended); {
+	next := p.nextClosed()
+	for !clock.IsClosed(ended) {
 		p.now = p.clock.Elapsed()
-		latency, failing := w.state(p.clock.Start.Add(p.now))
-		if p.now+latency >= p.clock.To(k) {
+		latency, isFailing := w.state(p.clock.Start.Add(p.now))
+
+		// Sending stops one latency before the end, so that the next phase does not inherit a queue.
+		if p.now+latency >= p.clock.To(phase) {
 			return
 		}
-		if failing {
+		if isFailing {
 			clock.Sleep(unsentPause, ended)
 			continue
 		}
 
-		full := false
-		for a.At = p.now; p.sent < maxBuffered && a.At < min(p.now+maxPass, p.clock.To(k)); a.At = p.clock.Elapsed() {
-			pool := p.poolFor(a)
-			full = !w.acquire(pool.isStocked())
-			if full {
-				break
-			}
-
-			a.Phase, a.Messages = k, p.quotas[k].take(a.Messages)
-			if a.Messages == 0 {
-				return
-			}
-
-			p.transmit(pool.get(), a, w, true)
-			a = p.nextClosed()
+		isFull, isQuotaSpent := p.fillWindow(w, phase, &next)
+		if isQuotaSpent {
+			return
+		}
+		p.flush()
+		if !isFull {
+			continue
 		}
 
-		p.flush()
-
-		if full {
-			select {
-			case <-w.wake:
-			case <-ended:
-			case <-end.C:
-				return
-			}
+		select {
+		case <-w.wake:
+		case <-ended:
+		case <-timeUp.C:
+			return
 		}
 	}
+}
+
+// addSendWindow returns the window of a phase, which begins with one send for each instance.
+func (p *pacer) addSendWindow(phase int) *sendWindow {
+	w := &sendWindow{wake: make(chan struct{}, 1), size: len(p.instances)}
+	w.Max = w.size * max(1, p.spec.MaxInFlight)
+	w.Phase = p.clock.Phases[phase].Name
+	w.Group = p.spec.Name
+	p.windows = append(p.windows, w)
+	return w
+}
+
+// fillWindow buffers sends until the window is full, the quota of the phase is spent, or it is time to flush. next is the
+// first arrival to send, and afterwards the first that was not sent.
+func (p *pacer) fillWindow(w *sendWindow, phase int, next *arrival.Arrival) (isFull, isQuotaSpent bool) {
+	next.At = p.now
+	for p.sent < maxBuffered && next.At < min(p.now+maxPass, p.clock.To(phase)) {
+		pool := p.poolFor(*next)
+		if !w.acquire(pool.isStocked()) {
+			return true, false
+		}
+
+		next.Phase = phase
+		next.Messages = p.quotas[phase].take(next.Messages)
+		if next.Messages == 0 {
+			return false, true
+		}
+		p.transmit(pool.get(), *next, w, true)
+
+		*next = p.nextClosed()
+		next.At = p.clock.Elapsed()
+	}
+
+	return false, false
 }
 
 func processCPU() time.Duration {

@@ -30,61 +30,61 @@ func newSequencer(limit int) *sequencer {
 }
 
 // acquire reports whether m may be sent at once. Otherwise the sequencer sends it later.
-func (o *sequencer) acquire(m *driver.Message) bool {
+func (s *sequencer) acquire(m *driver.Message) bool {
 	key := payload.KeyHash(m.Key)
 
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-	c := o.keys[key]
-	if c != nil {
-		c.waiting = append(c.waiting, m)
+	queue := s.keys[key]
+	if queue != nil {
+		queue.waiting = append(queue.waiting, m)
 		return false
 	}
 
-	if n := len(o.free); n > 0 {
-		c = o.free[n-1]
-		o.free = o.free[:n-1]
+	if n := len(s.free); n > 0 {
+		queue = s.free[n-1]
+		s.free = s.free[:n-1]
 	} else {
-		c = new(keyQueue)
+		queue = new(keyQueue)
 	}
 
-	o.keys[key] = c
+	s.keys[key] = queue
 	return true
 }
 
 // release records that the result of m is known, and releases the next message with the same key.
-func (o *sequencer) release(m *driver.Message) {
+func (s *sequencer) release(m *driver.Message) {
 	key := payload.KeyHash(m.Key)
 
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-	c := o.keys[key]
-	if c == nil {
+	queue := s.keys[key]
+	if queue == nil {
 		return
 	}
 
-	if len(c.waiting) == 0 {
-		delete(o.keys, key)
-		o.free = append(o.free, c)
+	if len(queue.waiting) == 0 {
+		delete(s.keys, key)
+		s.free = append(s.free, queue)
 		return
 	}
 
-	o.ready <- c.waiting[0] // never blocks: there is room for all messages
-	c.waiting = append(c.waiting[:0], c.waiting[1:]...)
+	s.ready <- queue.waiting[0] // never blocks: there is room for all messages
+	queue.waiting = append(queue.waiting[:0], queue.waiting[1:]...)
 }
 
 // run sends the released messages, until over is closed. The driver's callback cannot send them, because the
 // callback must not block.
-func (o *sequencer) run(send func(*driver.Message), over <-chan struct{}) {
+func (s *sequencer) run(send func(*driver.Message), over <-chan struct{}) {
 	for {
 		select {
-		case m := <-o.ready:
+		case m := <-s.ready:
 			send(m)
 		case <-over:
-			for len(o.ready) > 0 { // the producers are closed, and report these messages as not sent
-				send(<-o.ready)
+			for len(s.ready) > 0 { // the producers are closed, and report these messages as not sent
+				send(<-s.ready)
 			}
 			return
 		}

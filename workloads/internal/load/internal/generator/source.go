@@ -39,10 +39,11 @@ type source struct {
 	producersClosed chan struct{}
 	grace           atomic.Pointer[context.Context] // set by close; when the context ends, drivers close their connections
 
-	_                            [64]byte   // padding, because results are handled on other CPUs, which read the fields above
-	mu                           sync.Mutex // is held while an arrival is recorded; see reporter.cut
-	generator                    *payload.Builder
-	firstClosed, closedLoopSends int64
+	_               [64]byte   // padding, because results are handled on other CPUs, which read the fields above
+	mu              sync.Mutex // is held while an arrival is recorded; see reporter.cut
+	generator       *payload.Builder
+	firstClosed     int64 // the number of the first send of a closed loop
+	closedLoopSends int64
 }
 
 func newSource(
@@ -103,10 +104,16 @@ func (s *source) close(ctx context.Context, log *slog.Logger) {
 			}
 		})
 	}
-
 	closing.Wait()
+
 	close(s.producersClosed)
 	s.senders.Wait()
+}
+
+// isGraceOver reports whether close has stopped waiting for results.
+func (s *source) isGraceOver() bool {
+	grace := s.grace.Load()
+	return grace != nil && (*grace).Err() != nil
 }
 
 // newSchedule returns this generator's part of the arrivals. If keys are kept in order, it returns all arrivals: the
@@ -126,7 +133,7 @@ type sendSchedule interface {
 
 func (s *source) newSendSchedule() sendSchedule {
 	if limits := s.spec.AutoBatch; limits != nil {
-		// The users of closed loops share s.generator, and the batcher holds no lock.
+		// The users of closed loops share s.builder, and the batcher holds no lock.
 		return arrival.NewBatcher(s.newSchedule(), *limits, max(1, s.spec.Count), payload.NewBuilder(s.layout.Plan, s.group).Size)
 	}
 	return s.newSchedule()
@@ -142,10 +149,12 @@ func (s *source) nextClosed() arrival.Arrival {
 		s.closedLoopSends++
 		s.mu.Unlock()
 
-		if s.sequencer == nil {
+		if s.sequencer == nil { // the shards take the sends in turn
 			n = first + (n-first)*int64(s.shard.of) + int64(s.shard.index)
 		}
-		if a := (arrival.Arrival{Number: n, Index: n * int64(s.batch), Messages: s.batch}); s.ownsMessage(a.Index) {
+
+		a := arrival.Arrival{Number: n, Index: n * int64(s.batch), Messages: s.batch}
+		if s.ownsMessage(a.Index) {
 			return a
 		}
 	}
@@ -157,60 +166,65 @@ func (s *source) ownsMessage(index int64) bool {
 	if s.sequencer == nil || s.shard.of == 1 {
 		return true
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return payload.KeyHash(s.generator.Key(index))>>16%uint64(s.shard.of) == uint64(s.shard.index)
 }
 
-// fill generates arrival a in m. It returns the instance that sends m, and whether m may be sent at once. The caller
-// holds s.mu, so that sequence numbers and send order are decided together.
-func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *producerInstance, free bool) {
+// fill generates arrival a in m, and writes the send to the journal. It returns the instance that sends m, and whether m
+// may be sent at once. The caller holds s.mu, so that sequence numbers and send order are decided together.
+func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (instance *producerInstance, maySend bool) {
 	*s.observer.due.At(a.Phase, s.group) += int64(a.Messages)
+
 	m.Intended = s.clock.Start.Add(a.At)
 	s.generator.Start = s.clock.Start
-
 	if a.Items != nil {
 		s.generator.FillBatch(m, a.Messages, func(i int) (int64, time.Duration) { return a.Items[i].Index, a.Items[i].Waited })
 	} else {
 		s.generator.Fill(m, a.Index, a.Messages)
 	}
-
-	i = s.instanceFor(a.Number)
-	if s.sequencer != nil {
-		i = s.instances[s.generator.Owner(m.Key)]
-	}
 	if s.layout.Proxied && m.Transaction != driver.TxUnknown { // a proxy may discard the commit, and the broker then checks
 		m.Check = m.Transaction
 	}
 
+	// All messages of a key come from one instance, so that its sequence numbers show their order.
+	instance = s.instanceFor(a.Number)
+	if s.sequencer != nil {
+		instance = s.instances[s.generator.Owner(m.Key)]
+	}
+
+	// A key decides the topic and the queue. Other messages take the topics in turn, and leave the queue to the driver.
 	m.Queue = -1
 	m.FIFO = s.keyed && s.layout.Proxied
-
-	m.TopicIndex = int32(i.nextTopic)
+	m.TopicIndex = int32(instance.nextTopic)
+	topics := s.topics.Names
 	if s.keyed {
 		hash := payload.KeyHash(m.Key)
 		m.Queue = int32(hash & math.MaxInt32) // the driver reduces it modulo the number of queues
-		m.TopicIndex = int32(hash >> 32 * uint64(len(i.topics.Names)) >> 32)
+		m.TopicIndex = int32(hash >> 32 * uint64(len(topics)) >> 32)
 	} else {
-		i.nextTopic++
-		if i.nextTopic == len(i.topics.Names) {
-			i.nextTopic = 0
+		instance.nextTopic++
+		if instance.nextTopic == len(topics) {
+			instance.nextTopic = 0
 		}
 	}
+	m.Topic = topics[m.TopicIndex]
 
-	m.Topic = i.topics.Names[m.TopicIndex]
-	m.Producer = i.number
-	m.Sequence = i.sequence
+	m.Producer = instance.number
+	m.Sequence = instance.sequence
 	m.Phase = a.Phase
 	m.Token = token
-	i.sequence += int64(m.Messages())
+	instance.sequence += int64(m.Messages())
+
+	// The identity has the due time in this machine's clock, so the target's skew is added only afterwards.
 	payload.StampMessage(m, s.layout.Run, s.layout.DelayLevels)
 	if !m.DeliverAt.IsZero() {
 		m.DeliverAt = m.DeliverAt.Add(s.timerSkew)
 	}
 
 	s.observer.journal.RecordSend(m)
-	return i, s.sequencer == nil || s.sequencer.acquire(m)
+	return instance, s.sequencer == nil || s.sequencer.acquire(m)
 }
 
 // poolFor returns the pool of the instance that will send an arrival.
@@ -218,6 +232,7 @@ func (s *source) poolFor(a arrival.Arrival) *messagePool {
 	if s.sequencer == nil {
 		return s.instanceFor(a.Number).pool
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.instances[s.generator.Owner(s.generator.Key(a.Index))].pool

@@ -55,6 +55,7 @@ func (a *Activity) brokerOf(name string) *brokerActivity {
 	return &a.brokers[len(a.brokers)-1]
 }
 
+// markServed adds a mark of the kind Delivered, at most one for each tick.
 func (a *Activity) markServed(b *brokerActivity, at time.Duration) {
 	if tick := at / Tick * Tick; tick > b.lastTick {
 		b.lastTick = tick
@@ -96,6 +97,7 @@ func (a *Activity) AddRetry(broker string, queue int32, at time.Duration) {
 	b.retries[queue] = at
 }
 
+// advance counts the time since the last change as saturated, if all handlers were busy in it.
 func (a *Activity) advance(to time.Duration) {
 	if a.working >= a.threads {
 		a.saturated += max(0, to-a.changed)

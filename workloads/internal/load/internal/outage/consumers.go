@@ -88,6 +88,7 @@ func overlapping(all []sendOutage, during span) []sendOutage {
 
 func (f *feed) current() *feedSilence { return f.silences[len(f.silences)-1] }
 
+// feedOf returns the feed of a broker, and creates it at first use.
 func (s *subscriber) feedOf(broker string) *feed {
 	if i := slices.IndexFunc(s.feeds, func(f *feed) bool { return f.broker == broker }); i >= 0 {
 		return s.feeds[i]
@@ -143,7 +144,7 @@ func (s *subscriber) serve(f *feed, at time.Duration) {
 	p.to = at
 	gap := p.length()
 	next := p
-	if gap < limitFactor*Tick { // no rule can apply
+	if gap < limitFactor*Tick { // no rule can apply, so the memory of the silence is used again
 		f.silences = f.silences[:len(f.silences)-1]
 	} else {
 		f.setSpacing()
@@ -162,6 +163,7 @@ func (f *feed) setSpacing() {
 	}
 }
 
+// addDemand adds a time in which a message waited to the silences that it overlaps.
 func (f *feed) addDemand(waited span) {
 	for i := len(f.silences) - 1; i >= 0 && f.silences[i].to > waited.from; i-- {
 		p := f.silences[i]
@@ -231,6 +233,21 @@ func (s *subscriber) trim(during span, endsWithDelivery bool) span {
 	return during
 }
 
+// findOutages returns the outages in all silences of the subscriber. The arguments are as for outageIn, but sends is by broker.
+func (s *subscriber) findOutages(sends map[string][]sendOutage, observed time.Duration) (found []deliveryOutage) {
+	for _, f := range s.feeds {
+		f.setSpacing()
+		for _, p := range f.silences {
+			if o, ok := s.outageIn(p, sends[f.broker], observed); ok {
+				o.broker = f.broker
+				found = append(found, o)
+			}
+		}
+	}
+
+	return found
+}
+
 // outageIn applies rules 5 and 6 to a silence. sends are the broker's outages for producers that are not final, and
 // observed is the time up to which waiting messages are known.
 func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.Duration) (o deliveryOutage, ok bool) {
@@ -244,6 +261,7 @@ func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.
 		waited = s.trim(p.demand, false)
 	}
 
+	// refused is what rule 6 finds, and waited is what rule 5 finds. They are one outage if the wait follows closely.
 	ready := s.readyTime(waited)
 	hasWaited := ready >= p.limit && ready*minReadyShare >= waited.length()
 	switch {
@@ -258,6 +276,7 @@ func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.
 		return o, false
 	}
 
+	// The outage ends with the next delivery, unless the demand had ended long before that delivery.
 	stillWaited := o.to == p.demand.to && (hasWaited || o.to > refused.to)
 	endsWithDelivery := p.to-o.to <= p.maxDeliveryGap() && (stillWaited || !ofSends.open)
 	if endsWithDelivery {
@@ -310,12 +329,14 @@ func joinOutages(all []deliveryOutage) (joined []deliveryOutage) {
 	})
 
 	for _, o := range all {
-		if n := len(joined); n == 0 || joined[n-1].broker != o.broker || joined[n-1].to <= o.from {
+		last := len(joined) - 1
+		overlapsLast := last >= 0 && joined[last].broker == o.broker && joined[last].to > o.from
+		if !overlapsLast {
 			joined = append(joined, o)
 			continue
 		}
 
-		sum := &joined[len(joined)-1]
+		sum := &joined[last]
 		sum.span = sum.join(o.span)
 		sum.resolution = min(sum.resolution, o.resolution)
 		sum.open = sum.open || o.open
@@ -332,17 +353,10 @@ func joinOutages(all []deliveryOutage) (joined []deliveryOutage) {
 func (d *Detector) advanceConsumers(until time.Duration, sends map[string][]sendOutage) (events []results.LiveEvent) {
 	var all []deliveryOutage
 	for _, s := range d.subscribers {
-		for _, f := range s.feeds {
-			f.setSpacing()
-			for _, p := range f.silences {
-				if o, ok := s.outageIn(p, sends[f.broker], d.Observed); ok {
-					o.broker = f.broker
-					all = append(all, o)
-				}
-			}
-		}
+		all = append(all, s.findOutages(sends, d.Observed)...)
 	}
 
+	// A silence is needed for as long as any other silence of the same joined outage is not final.
 	needed := map[*feedSilence]bool{}
 	for _, joined := range joinOutages(all) {
 		o := results.Outage{
@@ -363,7 +377,9 @@ func (d *Detector) advanceConsumers(until time.Duration, sends map[string][]send
 			lastEnd = max(lastEnd, p.to)
 		}
 
-		events = d.report(events, o, &reported, lastEnd != never || (until == never && !o.Open))
+		hasEnded := lastEnd != never || (until == never && !o.Open)
+		events = d.report(events, o, &reported, hasEnded)
+
 		for _, p := range joined.silences {
 			p.reported = reported
 			needed[p] = !isFinal(lastEnd, until)
@@ -387,11 +403,18 @@ func (s *subscriber) forget(until time.Duration, needed map[*feedSilence]bool, s
 		f.silences = slices.DeleteFunc(f.silences, func(p *feedSilence) bool { return isFinal(p.to, until) && !needed[p] })
 
 		for _, o := range sends[f.broker] {
-			for i := 0; o.isFinal && i < len(f.silences); i++ {
-				if p := f.silences[i]; o.within(p.span).length() > 0 && len(p.sendOutages) < results.MaxOutages {
-					p.sendOutages = append(p.sendOutages, o)
-				}
+			if o.isFinal {
+				f.keepSendOutage(o)
 			}
+		}
+	}
+}
+
+// keepSendOutage stores an outage for producers with the silences that it overlaps.
+func (f *feed) keepSendOutage(o sendOutage) {
+	for _, p := range f.silences {
+		if o.within(p.span).length() > 0 && len(p.sendOutages) < results.MaxOutages {
+			p.sendOutages = append(p.sendOutages, o)
 		}
 	}
 }

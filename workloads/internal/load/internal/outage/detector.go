@@ -101,26 +101,27 @@ func (d *Detector) advanceProducers(
 			continue
 		}
 
-		e, open := s.extent()
+		extent, open := s.extent()
 		o := results.Outage{
 			Clients:          results.Producers,
 			Broker:           v.broker,
-			AtMillis:         e.from.Milliseconds(),
-			Millis:           e.length().Milliseconds(),
+			AtMillis:         extent.from.Milliseconds(),
+			Millis:           extent.length().Milliseconds(),
 			ResolutionMillis: s.resolution().Milliseconds(),
 			Open:             open,
 			Unrecovered:      s.to == never,
 		}
 		if !open {
-			o.ResumedMillis = max(e.from, s.resumed).Milliseconds()
+			o.ResumedMillis = max(extent.from, s.resumed).Milliseconds()
 		}
 
 		events = d.report(events, o, &s.reported, s.to != never)
 		if isFinal(s.to, until) {
 			d.keep(o)
 		}
+
 		found = append(found, sendOutage{
-			span:        e,
+			span:        extent,
 			lastTried:   s.lastTried,
 			open:        open,
 			unrecovered: o.Unrecovered,
@@ -128,7 +129,7 @@ func (d *Detector) advanceProducers(
 		})
 	}
 
-	if until != never {
+	if until != never { // Finish still needs the current silence
 		v.silences = slices.DeleteFunc(v.silences, func(s silence) bool { return isFinal(s.to, until) })
 	}
 	return events, found
@@ -183,6 +184,7 @@ func (d *Detector) Finish(measured ...string) ([]results.LiveEvent, []results.Ou
 	return events, d.outages, d.totals
 }
 
+// keep adds a final outage to the results. If there are too many, the longest are kept.
 func (d *Detector) keep(o results.Outage) {
 	if o.EndMillis() > d.MeasuredFrom.Milliseconds() {
 		d.totals[o.Clients] = d.totals[o.Clients].Plus(results.OutageTotals{
@@ -200,6 +202,7 @@ func (d *Detector) keep(o results.Outage) {
 	}
 }
 
+// replay applies the pending marks of the ticks that have ended by until.
 func (d *Detector) replay(until time.Duration) {
 	rest := Merge(d.pending)
 	for _, m := range slices.Backward(rest) {
@@ -209,7 +212,8 @@ func (d *Detector) replay(until time.Duration) {
 	}
 
 	for len(rest) > 0 && rest[0].At+Tick <= until {
-		tick, lastSend := rest[0].At, d.lastSend
+		tick := rest[0].At
+		lastSend := d.lastSend
 		for ; len(rest) > 0 && rest[0].At == tick; rest = rest[1:] {
 			d.apply(rest[0], lastSend)
 		}
@@ -235,29 +239,9 @@ func (d *Detector) apply(m Mark, lastSend time.Duration) {
 			d.subscribers[m.Subscriber].apply(m)
 		}
 	case Failed, Unreachable:
-		d.lastSend = max(d.lastSend, m.At)
-		d.addBroker(m.Broker, m.At)
-
-		for _, v := range d.sends {
-			if m.Broker == results.Unattributed && v.served == 0 && d.hasAck { // the load may not use that broker yet
-				continue
-			}
-
-			if s := v.current(); (v.broker == m.Broker || m.Broker == results.Unattributed) && m.At >= s.from {
-				v.addWait(m)
-				s.hasFailure = true
-				if m.Kind == Unreachable && m.Last >= s.from && (v.broker == m.Broker || d.lastAck == s.from) {
-					s.unreachable.add(m.At)
-				}
-			}
-		}
+		d.applyFailure(m)
 	case Stalled:
-		for _, v := range d.sends {
-			v.addStall(span{m.First, m.At})
-		}
-		for _, s := range d.subscribers {
-			s.hold(span{m.First, m.At})
-		}
+		d.applyStall(span{m.First, m.At})
 	case leftRoute:
 		d.unrouted = append(d.unrouted, m.Broker)
 	case joinedRoute:
@@ -271,7 +255,47 @@ func (d *Detector) apply(m Mark, lastSend time.Duration) {
 	}
 }
 
-// noteAcks passes a tick with acknowledgements to the services that were silent during that tick.
+// applyFailure replays a mark of failed sends. A failure that names no broker counts for every broker.
+func (d *Detector) applyFailure(m Mark) {
+	d.lastSend = max(d.lastSend, m.At)
+	d.addBroker(m.Broker, m.At)
+
+	isUnnamed := m.Broker == results.Unattributed
+	for _, v := range d.sends {
+		current := v.current()
+		isOwn := v.broker == m.Broker
+		applies := isOwn
+		if isUnnamed {
+			mayBeUnused := v.served == 0 && d.hasAck // the load uses other brokers, and may not use this one yet
+			applies = !mayBeUnused
+		}
+		if !applies || m.At < current.from {
+			continue
+		}
+
+		v.addWait(m)
+		current.hasFailure = true
+
+		// For rule 3, a failure that names no broker counts only while no other broker is served.
+		isOvertaken := m.Last < current.from
+		if m.Kind == Unreachable && !isOvertaken && (isOwn || d.lastAck == current.from) {
+			current.unreachable.add(m.At)
+		}
+	}
+}
+
+// applyStall replays a stall of a generator, in which no client can have waited for a broker.
+func (d *Detector) applyStall(stall span) {
+	for _, v := range d.sends {
+		v.addStall(stall)
+	}
+	for _, s := range d.subscribers {
+		s.hold(stall)
+	}
+}
+
+// noteAcks records a tick with acknowledgements as diverted, for each silent broker that the route lacks. Clients do not
+// try such a broker, so it has no failures of its own.
 func (d *Detector) noteAcks(tick time.Duration) {
 	for _, broker := range d.unrouted {
 		if v := find(d.sends, broker); v != nil && v.served > 0 && v.current().from < tick {
@@ -280,7 +304,7 @@ func (d *Detector) noteAcks(tick time.Duration) {
 	}
 }
 
-// senderOf returns the service that has the sends to a broker.
+// senderOf returns the service that has the sends to a broker. That is the unattributed one if no result names the broker.
 func (d *Detector) senderOf(broker string) *service {
 	if v := find(d.sends, broker); v != nil && (v.served > 0 || d.sends[0].served == 0) {
 		return v

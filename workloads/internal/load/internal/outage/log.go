@@ -62,7 +62,7 @@ func (l *Log) AddResult(broker int, o driver.Outcome, request bool, called, at t
 		return
 	case driver.Acked:
 		kind = Acked
-		if request {
+		if request { // the time until the reply is no wait for the broker
 			called = at
 		}
 	case driver.Broken, driver.Unsent:
@@ -80,7 +80,8 @@ func (l *Log) Add(broker int, kind Kind, called, at time.Duration) {
 
 	latest := &l.latest[broker][kind]
 	at = at / Tick * Tick
-	if *latest == 0 || l.marks[*latest-1].At != at {
+	isNewTick := *latest == 0 || l.marks[*latest-1].At != at
+	if isNewTick {
 		l.marks = append(l.marks, Mark{Kind: kind, At: at, First: called, Last: called, index: broker})
 		*latest = len(l.marks)
 	}

@@ -35,7 +35,7 @@ type tickCount struct {
 
 func (c *tickCount) add(at time.Duration) {
 	if !c.isFull() && (c.n == 0 || at > c.last) {
-		c.n = c.n + 1
+		c.n++
 		c.last = at
 	}
 }
@@ -84,18 +84,21 @@ func (s *silence) addWait(m Mark) {
 	}
 
 	s.longestWait = max(s.longestWait, wait.length())
-	if m.Kind >= Failed {
-		s.failed.add(m.At)
-		s.lastFailed = m.At
+	if m.Kind < Failed {
+		return
 	}
-	if m.Kind >= Failed && m.At < s.to {
+
+	s.failed.add(m.At)
+	s.lastFailed = m.At
+	if m.At < s.to {
 		s.lastTried = max(s.lastTried, m.Last)
 	}
 }
 
 // extent returns the start and the end of the silence if it counts as an outage, and whether that outage is open.
 func (s *silence) extent() (_ span, open bool) {
-	if s.resumed-s.demand.to > s.limit {
+	loadHasPaused := s.resumed-s.demand.to > s.limit
+	if loadHasPaused {
 		return s.demand, true
 	}
 	return span{s.demand.from, s.to}, false
@@ -104,23 +107,25 @@ func (s *silence) extent() (_ span, open bool) {
 // resolution returns the uncertainty of the outage's start and end. Clients that send in bursts may not try a broker for
 // much longer than the spacing.
 func (s *silence) resolution() time.Duration {
-	e, open := s.extent()
+	extent, open := s.extent()
 	if open || s.failed.n == 0 {
-		return max(s.spacing, e.from-s.from)
+		return max(s.spacing, extent.from-s.from)
 	}
-	return max(s.spacing, e.from-s.from, s.resumed-s.lastFailed)
+	return max(s.spacing, extent.from-s.from, s.resumed-s.lastFailed)
 }
 
 // isSendOutage applies rules 1 to 4.
 func (s *silence) isSendOutage() bool {
-	e, open := s.extent()
-	if e.length() == 0 || (open && s.lastTried-s.from < limitFactor*s.spacing) {
+	extent, open := s.extent()
+	keptTrying := !open || s.lastTried-s.from >= limitFactor*s.spacing
+	if extent.length() == 0 || !keptTrying {
 		return false
 	}
-	return s.longestWait-s.stalled >= s.limit ||
-		(s.failed.isFull() && e.length()-s.stalled >= s.limit) ||
-		(s.unreachable.isFull() && s.stalled == 0 && e.length() >= limitFactor*s.spacing) ||
-		s.isHandoff
+
+	didNotRespond := s.longestWait-s.stalled >= s.limit                                                    // rule 1
+	keptRejecting := s.failed.isFull() && extent.length()-s.stalled >= s.limit                             // rule 2
+	wasUnreachable := s.unreachable.isFull() && s.stalled == 0 && extent.length() >= limitFactor*s.spacing // rule 3
+	return didNotRespond || keptRejecting || wasUnreachable || s.isHandoff
 }
 
 // wasAwaited reports whether a send waited through most of a silence that was unusually long.
@@ -163,7 +168,7 @@ func (v *service) addWait(m Mark) {
 func (v *service) serve(m Mark, lastSend time.Duration) {
 	s := v.current()
 	gap := m.At - s.from
-	if gap <= 0 && v.served > 0 {
+	if gap <= 0 && v.served > 0 { // the tick has been served already
 		return
 	}
 
@@ -203,7 +208,7 @@ func median(ring [historyTicks]time.Duration, added int) time.Duration {
 
 // markHandoff applies rule 4 to a time in which the broker was disrupted.
 func (v *service) markHandoff(during span) {
-	longest := new(silence)
+	longest := new(silence) // a placeholder, in case there is no candidate
 	length := time.Duration(-1)
 	for i := range v.silences {
 		s := &v.silences[i]
@@ -222,7 +227,8 @@ func (v *service) addStall(stall span) {
 	for i := range v.silences {
 		s := &v.silences[i]
 		part := stall.within(s.span)
-		s.stalled = max(part.length(), s.stalled+part.within(span{s.stalledUntil, never}).length())
+		uncounted := part.within(span{s.stalledUntil, never})
+		s.stalled = max(part.length(), s.stalled+uncounted.length())
 		s.stalledUntil = stall.to
 	}
 }

@@ -50,9 +50,11 @@ func (t *brokerTable) find(name string) broker {
 		return broker{index: otherBrokers}
 	}
 
+	// Another goroutine may have added this broker, or filled the table, since the lookup.
 	t.mu.Lock()
 	known = *t.known.Load()
-	if known[name].index == 0 && len(known) < firstNamed+results.MaxBrokers {
+	_, isKnown := known[name]
+	if !isKnown && len(known) < firstNamed+results.MaxBrokers {
 		b := broker{strings.Clone(name), len(t.names)}
 		next := maps.Clone(known)
 		next[b.name] = b
@@ -60,6 +62,7 @@ func (t *brokerTable) find(name string) broker {
 		t.known.Store(&next)
 	}
 	t.mu.Unlock()
+
 	return t.find(name)
 }
 

@@ -48,8 +48,9 @@ func (c *ErrorCount) merge(other *ErrorCount, own func(string) string) {
 		c.First = other.First
 	}
 
-	if other.Since.Sub(c.Last) > ErrorGap {
-		c.Since, c.Text = other.Since, own(other.Text)
+	if other.Since.Sub(c.Last) > ErrorGap { // a new series begins
+		c.Since = other.Since
+		c.Text = own(other.Text)
 	} else if other.Since.Before(c.Since) && c.Since.Sub(other.Last) <= ErrorGap { // one series
 		c.Since = other.Since
 	}
@@ -57,15 +58,15 @@ func (c *ErrorCount) merge(other *ErrorCount, own func(string) string) {
 	if c.Text == "" { // not every error has a text
 		c.Text = own(other.Text)
 	}
-	if other.Last.Unix() > c.Last.Unix() {
+	if other.Last.Unix() > c.Last.Unix() { // only once a second, because own may allocate
 		c.LastText = own(other.LastText)
 	}
 	if other.Last.After(c.Last) {
 		c.Last = other.Last
 	}
 
-	c.Count = c.Count + other.Count
-	c.Rejected = c.Rejected + other.Rejected
+	c.Count += other.Count
+	c.Rejected += other.Rejected
 }
 
 // Errors counts all failed requests of a run's clients. The verdict, the table of rejections, the timeline, the live
@@ -81,7 +82,17 @@ type Errors struct {
 // Add counts one failed request, and returns the total for the request's key. rejected is the number of messages that a
 // broker rejected in the request. text and key.Kind may alias a driver's buffer.
 func (e *Errors) Add(key ErrorKey, text string, rejected int64, at time.Time) ErrorCount {
-	return e.Merge(ErrorCount{key, 1, rejected, at, at, at, text, text, text})
+	return e.Merge(ErrorCount{
+		ErrorKey:  key,
+		Count:     1,
+		Rejected:  rejected,
+		First:     at,
+		Since:     at,
+		Last:      at,
+		FirstText: text,
+		Text:      text,
+		LastText:  text,
+	})
 }
 
 // Merge is like Add for several errors, such as the errors that a generator reports.
@@ -130,8 +141,8 @@ func (c *ErrorCursor) Next(e *Errors) (added []ErrorCount) {
 	totals := e.Totals()
 	for i, n := range totals {
 		if i < len(c.seen) {
-			n.Count = n.Count - c.seen[i].Count
-			n.Rejected = n.Rejected - c.seen[i].Rejected
+			n.Count -= c.seen[i].Count
+			n.Rejected -= c.seen[i].Rejected
 		}
 		if n.Count > 0 {
 			added = append(added, n)

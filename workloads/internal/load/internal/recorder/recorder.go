@@ -43,7 +43,7 @@ func (s *stripe) indexOf(name string) int {
 		return unattributed
 	}
 	b := &s.recent[int(name[len(name)-1])%len(s.recent)]
-	if b.name != name {
+	if b.name != name { // a miss of the cache
 		*b = s.brokers.find(name)
 	}
 	return b.index
@@ -70,6 +70,7 @@ func (l Lane) completions(due *Tally, phase, completedIn, broker int) *Completio
 	return l.laterCompletions(completedIn, broker)
 }
 
+// laterCompletions is the rare case of completions.
 func (l Lane) laterCompletions(phase, broker int) *Completions {
 	if phase == layout.AfterRun {
 		return &l.stripe.afterRun
@@ -177,25 +178,27 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	t.Outcomes[r.Outcome] += n
 
 	at := now.Sub(l.stripe.start)
+	calledAt := at - service
 	if r.Outcome.IsError() {
-		t.LastError = max(t.LastError, at-service)
+		t.LastError = max(t.LastError, calledAt)
 		t.LastErrorEnd = max(t.LastErrorEnd, t.LastError)
-		if !r.Outcome.Unknown() {
+		if !r.Outcome.Unknown() { // the time of a timeout says nothing about the broker
 			t.LastErrorEnd = max(t.LastErrorEnd, at)
 		}
 	}
 
 	if r.Outcome == driver.Acked {
-		t.LastAck = max(t.LastAck, at-service)
+		t.LastAck = max(t.LastAck, calledAt)
 	}
 	if !m.OneWay { // without responses, nothing shows when an outage is over
-		l.stripe.marks.AddResult(broker, r.Outcome, m.Request, at-service, at)
+		l.stripe.marks.AddResult(broker, r.Outcome, m.Request, calledAt, at)
 	}
+
+	// Only an acknowledged send has a latency, and counts for throughput.
 	if r.Outcome == driver.OneWay {
 		t.Used = true
 		return
 	}
-
 	if r.Outcome != driver.Acked {
 		t.recordEach(SendError, latency, m)
 		if r.Outcome == driver.Rejected {
@@ -208,8 +211,8 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	t.AckedBytes += bytes
 	t.Sends++
 	c := l.completions(t, m.Phase, completedIn, broker)
-	c.Acked = c.Acked + n
-	c.Bytes = c.Bytes + bytes
+	c.Acked += n
+	c.Bytes += bytes
 
 	if m.Request {
 		t.Record(ReplyLatency, latency, n)
@@ -235,7 +238,8 @@ func (t *Tally) recordEach(measure Measure, d time.Duration, m *driver.Message) 
 // RecordDelivery records a first delivery in phase completedIn. A delayed message with a negative latency came too
 // early, which is recorded separately.
 func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
-	m, d := ReceiveLatency, r.Latency
+	m := ReceiveLatency
+	d := r.Latency
 	if r.Delayed {
 		m = DeliveryError
 		if l.DueUnknown {
@@ -248,19 +252,20 @@ func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 	bytes := int64(r.Bytes)
 	t := l.stripe.tally(phase, l.stream, broker)
 	c := l.completions(t, phase, completedIn, broker)
-	t.Received = t.Received + 1
-	t.ReceivedBytes = t.ReceivedBytes + bytes
-	c.Received = c.Received + 1
-	c.ReceivedBytes = c.ReceivedBytes + bytes
+
+	t.Received++
+	t.ReceivedBytes += bytes
+	c.Received++
+	c.ReceivedBytes += bytes
 
 	if r.Untimed {
 		t.Used = true
-		t.Untimed = t.Untimed + 1
+		t.Untimed++
 	} else {
 		t.Record(m, d, 1)
 	}
 
-	if !r.Untimed && !r.Delayed {
+	if !r.Untimed && !r.Delayed { // only the clocks can make such a latency negative
 		t.ClockSkew = max(t.ClockSkew, -d)
 	}
 	if l.ByPriority {
@@ -311,16 +316,22 @@ func (r *Recorder) Collect(f func(phase, stream int, broker string, t *Tally)) {
 
 // Cut quickly sets aside everything recorded so far. The same goroutine must call Export next.
 func (r *Recorder) Cut() {
-	r.expected.Each(func(_, _ int, n *expectedCount) { n.cutPrompt, n.cutDelayed = n.prompt.Swap(0), n.delayed.Swap(0) })
+	r.expected.Each(func(_, _ int, n *expectedCount) {
+		n.cutPrompt = n.prompt.Swap(0)
+		n.cutDelayed = n.delayed.Swap(0)
+	})
+
 	for _, s := range r.all {
 		s.swap()
 	}
 }
 
+// drain passes what Cut has set aside to f, and clears it.
 func (r *Recorder) drain(f func(phase, stream int, broker string, t *Tally)) {
 	for _, s := range r.all {
 		s.drain(f)
 	}
+
 	r.expected.Each(func(phase, group int, n *expectedCount) {
 		if all := n.cutPrompt + n.cutDelayed; all > 0 {
 			f(phase, len(r.pacers)+group, results.Unattributed, &Tally{Expected: all, Delayed: n.cutDelayed, Used: true})

@@ -252,7 +252,8 @@ func (h *Histogram) record(micros, n int64) {
 	micros = min(micros, maxMicros)
 	h.total += n
 
-	page, slot := 0, micros
+	page := 0
+	slot := micros
 	if micros >= pageCounts {
 		shift := bits.Len64(uint64(micros)) - countBits - 1
 		page = shift + 1
@@ -289,7 +290,6 @@ func (h *Histogram) reset() {
 	}
 
 	h.total = 0
-
 	for _, p := range h.pages {
 		if p != nil {
 			clear(p[:])
@@ -323,12 +323,18 @@ func (h *Histogram) Latency(failed int64) results.Latency {
 }
 
 func (h *Histogram) buckets() (all []results.Bucket) {
-	for i := 0; h.Count() > 0 && i < numPages; i++ {
-		if p := h.pages[i]; p != nil {
-			for k, n := range p {
-				if n > 0 {
-					all = append(all, results.Bucket{Micros: valueOf(i, int64(k)), Count: n})
-				}
+	if h.Count() == 0 {
+		return nil
+	}
+
+	for i, page := range h.pages {
+		if page == nil {
+			continue
+		}
+
+		for slot, n := range page {
+			if n > 0 {
+				all = append(all, results.Bucket{Micros: valueOf(i, int64(slot)), Count: n})
 			}
 		}
 	}

@@ -17,6 +17,7 @@ var errMalformed = i18n.Errorf("the measurements are malformed")
 
 // Export encodes the tallies that Cut has set aside, and clears them. It also passes each tally to visit.
 func (r *Recorder) Export(visit func(phase int, t *Tally)) (b []byte) {
+	// The stripes are added up first, so that each phase, stream and broker is encoded once.
 	r.drain(func(phase, stream int, broker string, t *Tally) {
 		r.staged.tally(phase, stream, r.staged.indexOf(broker)).Add(t)
 	})
@@ -24,7 +25,9 @@ func (r *Recorder) Export(visit func(phase int, t *Tally)) (b []byte) {
 	r.staged.swap()
 	r.staged.drain(func(phase, stream int, broker string, t *Tally) {
 		visit(phase, t)
-		b = append(appendNumbers(b, int64(phase), int64(stream), int64(len(broker))), broker...)
+
+		b = appendNumbers(b, int64(phase), int64(stream), int64(len(broker)))
+		b = append(b, broker...)
 		t.eachCounter(func(n *int64) { b = appendNumbers(b, *n) })
 
 		b = appendNumbers(b, int64(t.LastAck), int64(t.LastError), int64(t.LastErrorEnd), int64(len(t.codes)))
@@ -48,8 +51,9 @@ func (r *Recorder) Import(b []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	phases := len(s.current.cells) / max(1, s.current.groups)
 	for len(in.rest) > 0 {
-		phase := in.index(len(s.current.cells) / max(1, s.current.groups))
+		phase := in.index(phases)
 		stream := in.index(s.current.groups)
 		broker := string(in.bytes(in.number()))
 		if in.err != nil {
@@ -63,8 +67,10 @@ func (r *Recorder) Import(b []byte) error {
 		t.LastError = max(t.LastError, time.Duration(in.number()))
 		t.LastErrorEnd = max(t.LastErrorEnd, time.Duration(in.number()))
 
-		for range in.index(len(in.rest)) {
-			t.AddRejections(int32(in.number()), in.number())
+		codes := in.index(len(in.rest))
+		for range codes {
+			code := int32(in.number())
+			t.AddRejections(code, in.number())
 		}
 
 		for m := range t.Hist {
@@ -106,23 +112,34 @@ func (h *Histogram) appendTo(b []byte) []byte {
 	pairs := make([]byte, 0, 2*pageCounts)
 	for _, page := range h.pages {
 		pairs = pairs[:0]
-		for slot, last := 0, 0; page != nil && slot < pageCounts; slot++ {
-			for n := page[slot]; n > 0; {
-				step := min(slot-last, math.MaxUint8)
-				count := min(n, math.MaxUint8)
-				last += step
-				if last < slot {
-					count = 0
-				}
-				pairs = append(pairs, byte(step), byte(count))
-				n = n - count
-			}
+		if page != nil {
+			pairs = appendPairs(pairs, page)
 		}
-
-		b = append(appendNumbers(b, int64(len(pairs))), pairs...)
+		b = appendNumbers(b, int64(len(pairs)))
+		b = append(b, pairs...)
 	}
 
 	return b
+}
+
+// appendPairs appends the pairs of a page. A distance or a count that does not fit into a byte is spread over several pairs.
+func appendPairs(pairs []byte, page *[pageCounts]int64) []byte {
+	position := 0
+	for slot, remaining := range page {
+		for remaining > 0 {
+			step := min(slot-position, math.MaxUint8)
+			position += step
+
+			count := min(remaining, math.MaxUint8)
+			if position < slot { // this pair only moves towards the bucket
+				count = 0
+			}
+			pairs = append(pairs, byte(step), byte(count))
+			remaining -= count
+		}
+	}
+
+	return pairs
 }
 
 // decoder reads the result of Export. After an error it returns zero values.

@@ -20,7 +20,8 @@ type clientRecords struct {
 	recorder *recorder.Recorder
 	locator  failover.Locator
 	errors   *clientErrors
-	due      recorder.Grid[int64] // messages that came due since the last report, by phase and producer group; guarded by source.mu
+	// due counts the messages that came due since the last report, by phase and producer group. source.mu guards it.
+	due recorder.Grid[int64]
 
 	deliveries deliveryLogs
 
@@ -41,8 +42,9 @@ func newClientRecords(cfg Config, c *clock.Run) *clientRecords {
 	journal := cfg.Layout.LedgerConfig()
 	journal.OnExpected = o.recorder.RecordExpected
 	o.journal = ledger.NewJournal(journal)
+
 	if reporter, ok := cfg.Driver.(driver.ErrorReporter); ok {
-		failures := o.errors // the driver may outlive the run, and must not retain the observer
+		failures := o.errors // the driver may outlive the run, and must not retain the records
 		reporter.ReportErrors(func(err driver.ClientError) { failures.add(err, c.Now()) })
 	}
 
@@ -65,7 +67,7 @@ func (c *clientErrors) add(err driver.ClientError, now time.Time) {
 		c.shortage.record(findShortage(err.Text), now)
 	}
 
-	if !c.closing.Load() {
+	if !c.closing.Load() { // closing a client itself causes errors
 		c.warn(c.Add(recorder.ErrorKey{Op: err.Op, Code: err.Code}, err.Text, 0, now))
 	}
 }
@@ -89,7 +91,7 @@ func (c *clientErrors) addSend(op driver.Op, r driver.Result, messages int, now 
 
 // warn logs the first error of a series. It may block.
 func (c *clientErrors) warn(k recorder.ErrorCount) {
-	if _, notable := recorder.ByRequest(k); notable && k.Since.Equal(k.Last) {
+	if _, isJudged := recorder.ByRequest(k); isJudged && k.Since.Equal(k.Last) {
 		c.log.Warn("client request failed", "request", k.Op, "code", k.Code, "error", k.Text)
 	}
 }
