@@ -85,7 +85,7 @@ func (s *sharingMonitor) checkMembersOf(ctx context.Context, g *consumerGroup) e
 			continue
 		}
 		if !g.sharing.consumable {
-			return g.refuse(i18n.Sprintf("consumer group %s has other members (%d, such as %s)", g.name(), len(others), others[0]))
+			return g.refusalError(i18n.Sprintf("consumer group %s has other members (%d, such as %s)", g.name(), len(others), others[0]))
 		}
 
 		g.sharing.others = others
@@ -118,7 +118,7 @@ func (s *sharingMonitor) updateMembers(ctx context.Context, g *consumerGroup) {
 	g.sharing.shared.Store(true)
 
 	// A change of the members rebalances the queues.
-	s.collector.record(func(a *accounting.Aggregator) { a.ExpectRedelivery(g.index, 1) })
+	s.collector.recordAfterRound(func(a *accounting.Aggregator) { a.ExpectRedelivery(g.index, 1) })
 	if len(others) > 0 && !g.sharing.consumable {
 		s.end.abort(i18n.Coded("group.joined", "the run was stopped because %s joined consumer group %s, and would have lost "+
 			"messages to it; the results up to then are kept", others[0], g.name()))
@@ -148,7 +148,7 @@ func (s *sharingMonitor) checkBacklogs(ctx context.Context) error {
 			return i18n.Errorf("finding the backlog of consumer group %s: %w", g.name(), err)
 		}
 		if g.sharing.backlog > 0 && g.isGuarded() && len(s.earlierRuns) == 0 {
-			return g.refuse(i18n.Sprintf("consumer group %s has a backlog of %d messages", g.name(), g.sharing.backlog))
+			return g.refusalError(i18n.Sprintf("consumer group %s has a backlog of %d messages", g.name(), g.sharing.backlog))
 		}
 		return nil
 	})
@@ -254,8 +254,8 @@ func (s *sharingMonitor) settleGroup(g *consumerGroup) (consumedAll bool, err er
 	return consumedAll, nil
 }
 
-// notes says what a client-only run could not see.
-func (s *sharingMonitor) notes() []i18n.Message {
+// describeBlindSpots says what a client-only run could not see.
+func (s *sharingMonitor) describeBlindSpots() []i18n.Message {
 	if !s.layout.ClientOnly {
 		return nil
 	}

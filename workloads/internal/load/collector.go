@@ -76,9 +76,9 @@ func newCollector(
 	}
 }
 
-// open begins the rounds. It must be called before the first member starts, because that member may get a backlog of any
+// startRounds begins the rounds. It must be called before the first member starts, because that member may get a backlog of any
 // size.
-func (c *collector) open(a *accounting.Aggregator) {
+func (c *collector) startRounds(a *accounting.Aggregator) {
 	c.accounting = a
 	c.ledger = a.Ledger
 	c.running.Go(c.runRounds)
@@ -86,7 +86,7 @@ func (c *collector) open(a *accounting.Aggregator) {
 
 // setStart lets the load begin after lead.
 func (c *collector) setStart(lead time.Duration) {
-	c.samplers.start()
+	c.samplers.startUsageMonitor()
 	c.view(func(a *accounting.Aggregator) {
 		c.clock.SetStart(c.clock.Now().Add(lead))
 		a.Start(c.clock.Start)
@@ -96,7 +96,7 @@ func (c *collector) setStart(lead time.Duration) {
 // startIntervals begins the timeline, and the sampling of the target.
 func (c *collector) startIntervals(length time.Duration) {
 	c.running.Go(func() {
-		defer c.samplers.poll()()
+		defer c.samplers.startPolling()()
 		c.runIntervals(length)
 	})
 }
@@ -115,16 +115,16 @@ func (c *collector) view(f func(*accounting.Aggregator)) {
 	f(c.accounting)
 }
 
-// record runs a round and then calls f, so that an event is recorded after all observations that preceded the event.
-func (c *collector) record(f func(*accounting.Aggregator)) {
+// recordAfterRound runs a round and then calls f, so that an event is recorded after all observations that preceded the event.
+func (c *collector) recordAfterRound(f func(*accounting.Aggregator)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.round(observation.Request{})
+	c.runRound(observation.Request{})
 	f(c.accounting)
 }
 
-// round adds a report of each generator to the accounting, and returns the time of the run. The caller holds c.mu.
-func (c *collector) round(request observation.Request) time.Duration {
+// runRound adds a report of each generator to the accounting, and returns the time of the run. The caller holds c.mu.
+func (c *collector) runRound(request observation.Request) time.Duration {
 	if c.clock.HasStart() {
 		request.At = c.clock.Elapsed()
 	}
@@ -133,9 +133,9 @@ func (c *collector) round(request observation.Request) time.Duration {
 	// requests tallies.
 	request.Tallies = request.Tallies || c.generators.isRemote()
 
-	died := func(g *link, err error) { c.abandon(g, request.At, err) }
+	died := func(g *link, err error) { c.abandonGenerator(g, request.At, err) }
 	for {
-		reports, isStale := c.generators.pull(request, died)
+		reports, isStale := c.generators.fetchReports(request, died)
 		c.passOnDeclined(reports)
 		if err := c.accounting.Add(request.At, reports); err != nil {
 			c.end.fail(i18n.MessageOf(err))
@@ -155,9 +155,9 @@ func (c *collector) passOnDeclined(reports []*observation.Report) {
 	}
 }
 
-// abandon considers a remote generator dead. A generator discards what it has reported, so one failed request leaves a
+// abandonGenerator considers a remote generator dead. A generator discards what it has reported, so one failed request leaves a
 // permanent gap.
-func (c *collector) abandon(g *link, at time.Duration, err error) {
+func (c *collector) abandonGenerator(g *link, at time.Duration, err error) {
 	g.Conn.Close()
 	c.accounting.Abandon(g.index)
 	if !g.final {
@@ -170,8 +170,8 @@ func (c *collector) abandon(g *link, at time.Duration, err error) {
 // runRounds runs rounds at regular intervals, and an extra round at the start of each phase.
 func (c *collector) runRounds() {
 	pause := shortRound
-	for c.sleep(pause) {
-		c.record(func(a *accounting.Aggregator) {
+	for c.sleepWithinPhase(pause) {
+		c.recordAfterRound(func(a *accounting.Aggregator) {
 			pause = shortRound
 			if c.generators.isRemote() && !a.IsCatchingUp() {
 				pause = longRound
@@ -192,8 +192,8 @@ func (c *collector) checkReportLag() {
 	}
 }
 
-// sleep waits for d, but at most until the next phase begins. It returns false after close.
-func (c *collector) sleep(d time.Duration) bool {
+// sleepWithinPhase waits for d, but at most until the next phase begins. It returns false after close.
+func (c *collector) sleepWithinPhase(d time.Duration) bool {
 	if !c.clock.HasStart() || c.clock.IsStopped() {
 		return clock.Sleep(d, c.quit)
 	}
@@ -226,7 +226,7 @@ func (c *collector) awaitFinalReports() {
 func (c *collector) roundsUntil(condition func() bool) {
 	for {
 		var holds bool
-		c.record(func(*accounting.Aggregator) { holds = condition() })
+		c.recordAfterRound(func(*accounting.Aggregator) { holds = condition() })
 		if holds {
 			return
 		}
@@ -239,18 +239,18 @@ func (c *collector) runIntervals(length time.Duration) {
 	// Shortly before the load, a sample here and in the generators discards the resources that the set-up has used.
 	clock.Sleep(-c.clock.Elapsed()-startLead/2, c.quit)
 	c.samplers.usage.Sample()
-	c.view(func(*accounting.Aggregator) { c.round(observation.Request{EndsInterval: true}) })
+	c.view(func(*accounting.Aggregator) { c.runRound(observation.Request{EndsInterval: true}) })
 
 	var intervalStart time.Duration
 	for {
 		intervalEnd := intervalStart.Truncate(length) + length
 		var wakeup time.Duration
 		c.view(func(a *accounting.Aggregator) { wakeup = a.NextWindowEnd(intervalEnd) })
-		isLast := !c.sleep(wakeup - c.clock.Elapsed())
+		isLast := !c.sleepWithinPhase(wakeup - c.clock.Elapsed())
 
 		if !isLast && c.clock.Elapsed() < intervalEnd { // only a window or a phase has ended
 			c.view(func(a *accounting.Aggregator) {
-				c.round(observation.Request{Tallies: true})
+				c.runRound(observation.Request{Tallies: true})
 				a.Collect(false, c.judge.AddWindow)
 			})
 			continue
@@ -272,10 +272,10 @@ func (c *collector) endInterval(isLast bool) (results.Snapshot, judge.Interval) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	now := c.round(observation.Request{EndsInterval: true})
+	now := c.runRound(observation.Request{EndsInterval: true})
 	c.accounting.Collect(isLast, c.judge.AddWindow)
 	c.samplers.live.addObserved(c.accounting.TakeOutageEvents()...)
-	snapshot, ended := c.accounting.EndInterval(c.samplers.take())
+	snapshot, ended := c.accounting.EndInterval(c.samplers.takePoint())
 
 	if now >= c.nextThresholds {
 		snapshot.Point.Thresholds = c.judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow)
@@ -355,7 +355,7 @@ func (c *collector) followRecovery(ctx context.Context) {
 
 // passSendsToJudge gives the judge the sends that have ended so far in the current interval. The caller holds c.mu.
 func (c *collector) passSendsToJudge() {
-	c.round(observation.Request{Tallies: true})
+	c.runRound(observation.Request{Tallies: true})
 	c.accounting.Collect(false, c.judge.AddWindow)
 	c.judge.AddInterval(c.accounting.TakeSends())
 }

@@ -148,7 +148,7 @@ func (co *coordinator) runLoad(ctx context.Context) {
 	co.awaitStop(ctx)
 
 	// This round takes the last sample of a phase that was cut short, while the generators stop.
-	running.Go(func() { co.collector.record(func(*accounting.Aggregator) {}) })
+	running.Go(func() { co.collector.recordAfterRound(func(*accounting.Aggregator) {}) })
 	co.stopGenerators()
 	co.collector.awaitFinalReports()
 	close(clientsClosed)

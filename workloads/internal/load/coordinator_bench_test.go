@@ -195,7 +195,7 @@ func (s *simulation) round(b *testing.B, endsInterval bool) time.Duration {
 		snapshot, ended := c.endInterval(false)
 		c.out.writeInterval(snapshot, ended.From, ended.To, c.ledger)
 	} else {
-		c.record(func(*accounting.Aggregator) {})
+		c.recordAfterRound(func(*accounting.Aggregator) {})
 	}
 
 	for _, g := range s.generators { // a busy machine may exceed reportTimeout, and no report must be fetched twice

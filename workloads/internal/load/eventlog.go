@@ -41,26 +41,26 @@ func (l *eventLog) runEvent(at time.Duration, ev results.Event, do func() (i18n.
 	}
 
 	ev.Result = text
-	l.add(ev)
+	l.addEvent(ev)
 
 	switch {
 	case ev.Failed && l.clock.IsStopped(): // the event was only interrupted by the end of the run
 	case ev.Failed, ev.What == "members": // churn is too frequent to announce, and a fault announces its own steps
-		l.announce(ev, text)
+		l.announceEvent(ev, text)
 	case ev.Rewind != nil:
-		l.announce(ev, describeReplay(ev.Rewind))
+		l.announceEvent(ev, describeReplay(ev.Rewind))
 	}
 }
 
-func (l *eventLog) add(ev results.Event) {
+func (l *eventLog) addEvent(ev results.Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.events = append(l.events, ev)
 	slices.SortStableFunc(l.events, func(a, b results.Event) int { return int(a.AtMillis - b.AtMillis) })
 }
 
-// announce reports what an event of the workload has done.
-func (l *eventLog) announce(ev results.Event, text i18n.Message) {
+// announceEvent reports what an event of the workload has done.
+func (l *eventLog) announceEvent(ev results.Event, text i18n.Message) {
 	live := results.LiveEvent{
 		AtMillis: l.clock.Elapsed().Milliseconds(),
 		Kind:     results.LiveAction,
@@ -79,7 +79,7 @@ func (l *eventLog) announce(ev results.Event, text i18n.Message) {
 		live.Message = i18n.Coded("live.failed", "%s %s failed: %s", i18n.Term(ev.What), subject, text)
 	}
 
-	l.live.add(live)
+	l.live.addEvent(live)
 }
 
 // results returns the events for the record of the run. Call it once, when all events are over.

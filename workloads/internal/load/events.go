@@ -107,12 +107,12 @@ func (s *scheduler) pauseGroup(at time.Duration, p *workloads.Pause) {
 		_ = s.generators.each(func(l *link) error { return l.Pause(s.clock.Context(), pause) })
 	})
 
-	s.collector.record(func(a *accounting.Aggregator) { a.Pause(g.index, pause.Until) })
+	s.collector.recordAfterRound(func(a *accounting.Aggregator) { a.Pause(g.index, pause.Until) })
 
 	ev := results.Event{AtMillis: at.Milliseconds(), What: "pause", Group: p.Group, TookMillis: p.For.Milliseconds()}
 	ev.Result = i18n.Coded("event.paused", "consumed nothing for %s", p.For)
-	s.events.add(ev)
-	s.events.announce(ev, i18n.Coded("live.paused", "consumes nothing for %s", p.For))
+	s.events.addEvent(ev)
+	s.events.announceEvent(ev, i18n.Coded("live.paused", "consumes nothing for %s", p.For))
 }
 
 // churnMembers makes one member leave every Period and another join after For, until the load ends. It returns when

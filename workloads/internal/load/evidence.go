@@ -51,7 +51,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	m.Receiving = co.wasReceiving
 	m.LongestDelay = co.layout.LongestDelay()
 	m.TargetNotes = co.faults.notes
-	m.Notes = co.sharing.notes()
+	m.Notes = co.sharing.describeBlindSpots()
 
 	m.CannotRead = !co.topics.CanRead() || readback.IsDenied(readErr)
 	m.Expired = errors.Is(readErr, readback.ErrExpired)

@@ -125,7 +125,7 @@ func (r *faultRunner) runFault(ctx context.Context, at time.Duration, f *faults.
 	// A node that does not start on its damaged data is a finding about the target. The run continues without the node.
 	if _, ok := errors.AsType[profiles.RecoveryError](err); ok {
 		finding := i18n.Coded("fault.recoveryFailed", "a node did not recover from %v", err)
-		r.events.announce(ev, i18n.Coded("live.staysDown", "a node did not start again"))
+		r.events.announceEvent(ev, i18n.Coded("live.staysDown", "a node did not start again"))
 		r.faultLog.addDown(target.Name, finding)
 		return finding, nil
 	}
@@ -268,7 +268,7 @@ const maxFailoverRebalances = ledger.MaxEvents / 4
 
 // expectRedelivery tells the ledger to expect rebalances in every group: one rebalance for each member, but at most limit.
 func (r *faultRunner) expectRedelivery(limit int) {
-	r.collector.record(func(a *accounting.Aggregator) {
+	r.collector.recordAfterRound(func(a *accounting.Aggregator) {
 		for _, g := range r.groups {
 			a.ExpectRedelivery(g.index, min(max(1, g.size()), limit))
 		}

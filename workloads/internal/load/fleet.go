@@ -63,24 +63,24 @@ func (f fleet) each(call func(*link) error) error {
 	errs := make([]error, len(f))
 	var all sync.WaitGroup
 	for i, g := range f {
-		all.Go(func() { errs[i] = g.blame(call(g)) })
+		all.Go(func() { errs[i] = g.annotateError(call(g)) })
 	}
 	all.Wait()
 	return cmp.Or(errs...)
 }
 
-// blame adds the index and host of a remote generator to the error of a command. err may be nil.
-func (g *link) blame(err error) error {
+// annotateError adds the index and host of a remote generator to the error of a command. err may be nil.
+func (g *link) annotateError(err error) error {
 	if err == nil || g.Conn == nil {
 		return err
 	}
 	return i18n.Errorf("generator %d (%s): %w", g.index, g.Host, err)
 }
 
-// pull fetches a report from each generator, and calls died for each generator that fails. It waits at most reportTimeout,
-// and does not wait for a generator that still owes an earlier report. If such earlier reports have arrived, pull returns
-// only these reports, and sets isStale.
-func (f fleet) pull(request observation.Request, died func(*link, error)) (round []*observation.Report, isStale bool) {
+// fetchReports fetches a report from each generator, and calls died for each generator that fails. It waits at most
+// reportTimeout, and does not wait for a generator that still owes an earlier report. If such earlier reports have arrived,
+// it returns only these reports, and sets isStale.
+func (f fleet) fetchReports(request observation.Request, died func(*link, error)) (round []*observation.Report, isStale bool) {
 	round = make([]*observation.Report, len(f))
 	take := func(g *link, r reportResult) {
 		g.owed = nil

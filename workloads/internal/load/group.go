@@ -40,7 +40,7 @@ func (groups consumerGroups) each(f func(*consumerGroup) error) error {
 // startMembers starts the initial members of all groups, and waits until they own their queues.
 func (groups consumerGroups) startMembers(ctx context.Context) error {
 	for _, g := range groups {
-		if err := g.start(ctx); err != nil {
+		if err := g.startInitialMembers(ctx); err != nil {
 			return err
 		}
 	}
@@ -122,14 +122,14 @@ func (g *consumerGroup) skipToEnd(ctx context.Context, isNew bool) error {
 	return nil
 }
 
-// start starts the initial members concurrently. An orderly member that started before the others would lock all
+// startInitialMembers starts the initial members concurrently. An orderly member that started before the others would lock all
 // queues, and could hold the locks for a minute.
-func (g *consumerGroup) start(ctx context.Context) error {
+func (g *consumerGroup) startInitialMembers(ctx context.Context) error {
 	g.want = g.layout.MembersAtStart(g.spec)
 	errs := make([]error, g.want)
 	var wg sync.WaitGroup
 	for i := range errs {
-		wg.Go(func() { _, errs[i] = g.join(ctx, g.want) })
+		wg.Go(func() { _, errs[i] = g.startMember(ctx, g.want) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
@@ -137,7 +137,7 @@ func (g *consumerGroup) start(ctx context.Context) error {
 
 // setMembers resizes the group to n members, waits until the new members own their queues, and describes the change.
 func (g *consumerGroup) setMembers(ctx context.Context, n int) (i18n.Message, error) {
-	text, joined, err := g.resize(ctx, n)
+	text, joined, err := g.resizeTo(ctx, n)
 	return g.awaitJoined(ctx, text, joined, err)
 }
 
@@ -153,9 +153,9 @@ func (g *consumerGroup) awaitJoined(ctx context.Context, text i18n.Message, join
 	return text, err
 }
 
-// resize starts or closes members. It returns the new members without waiting for their queues, because client-go
+// resizeTo starts or closes members. It returns the new members without waiting for their queues, because client-go
 // may take a minute to reassign a queue and the next change must not be late.
-func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, joined []*member, err error) {
+func (g *consumerGroup) resizeTo(ctx context.Context, n int) (text i18n.Message, joined []*member, err error) {
 	g.changing.Lock()
 	defer g.changing.Unlock()
 
@@ -173,12 +173,12 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, j
 		newest := g.members[len(g.members)-1]
 		g.mu.Unlock()
 
-		leaveErr := g.leave(newest)
+		leaveErr := g.closeMember(newest)
 		uncommitted = uncommitted.And(g.describeCommitFailure(newest, leaveErr))
 	}
 
 	for range n - g.size() {
-		m, err := g.joinWithRetry(ctx)
+		m, err := g.startMemberWithRetry(ctx)
 		if err != nil {
 			return i18n.Coded("members.resized", "%d members now, %d before", g.size(), before), nil, err
 		}
@@ -190,7 +190,7 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, j
 
 // announceSize tells the accounting that members are about to join or leave.
 func (g *consumerGroup) announceSize(n int) {
-	g.collector.record(func(a *accounting.Aggregator) { a.Resize(g.index, n) })
+	g.collector.recordAfterRound(func(a *accounting.Aggregator) { a.Resize(g.index, n) })
 }
 
 func (g *consumerGroup) describeCommitFailure(m *member, err error) i18n.Message {
@@ -203,10 +203,10 @@ func (g *consumerGroup) describeCommitFailure(m *member, err error) i18n.Message
 
 var errRunEnded = i18n.CodedErrorf("member.notJoined", "the run ended before the member had joined")
 
-// join starts one member, without waiting until it owns queues. For together, see driver.ConsumerConfig.Together.
-func (g *consumerGroup) join(ctx context.Context, together int) (*member, error) {
+// startMember starts one member, without waiting until it owns queues. For together, see driver.ConsumerConfig.Together.
+func (g *consumerGroup) startMember(ctx context.Context, together int) (*member, error) {
 	m := g.newMember(together)
-	if err := m.host.blame(m.host.Join(ctx, m.Member)); err != nil {
+	if err := m.host.annotateError(m.host.Join(ctx, m.Member)); err != nil {
 		g.forgetMember(m)
 		if g.clock.IsStopped() {
 			err = errRunEnded
@@ -222,11 +222,11 @@ func (g *consumerGroup) join(ctx context.Context, together int) (*member, error)
 	return m, nil
 }
 
-// joinWithRetry retries join until the run ends, because a broker may be down during the load.
-func (g *consumerGroup) joinWithRetry(ctx context.Context) (*member, error) {
-	m, err := g.join(ctx, 0)
+// startMemberWithRetry retries startMember until the run ends, because a broker may be down during the load.
+func (g *consumerGroup) startMemberWithRetry(ctx context.Context) (*member, error) {
+	m, err := g.startMember(ctx, 0)
 	for err != nil && g.clock.WaitUntil(g.clock.Elapsed()+time.Second) {
-		m, err = g.join(ctx, 0)
+		m, err = g.startMember(ctx, 0)
 	}
 	return m, err
 }
@@ -266,11 +266,11 @@ func (g *consumerGroup) forgetMember(m *member) {
 	}
 }
 
-// leave closes a member, which commits its offsets. A generator that has stopped closes its members itself.
-func (g *consumerGroup) leave(m *member) error {
+// closeMember closes a member, which commits its offsets. A generator that has stopped closes its members itself.
+func (g *consumerGroup) closeMember(m *member) error {
 	g.forgetMember(m)
 	if err := m.host.Leave(context.Background(), m.MemberID); !errors.Is(err, generator.ErrStopped) {
-		return m.host.blame(err)
+		return m.host.annotateError(err)
 	}
 	return nil
 }
@@ -330,7 +330,7 @@ func (g *consumerGroup) replaceOldest(
 	}
 
 	g.announceSize(g.size() + 1)
-	replacement, err := g.joinWithRetry(ctx)
+	replacement, err := g.startMemberWithRetry(ctx)
 	if err != nil {
 		return i18n.Coded("churn.left", "%s left", m.name), nil, err
 	}
@@ -356,5 +356,5 @@ func (g *consumerGroup) removeOldest() (m *member, err error) {
 	}
 
 	g.announceSize(g.size() - 1)
-	return m, g.leave(m)
+	return m, g.closeMember(m)
 }

@@ -132,7 +132,7 @@ func TestSlowMembersComeBack(t *testing.T) {
 		must(t, co.prepareGenerators(t.Context()))
 
 		g := co.groups[0]
-		err := g.start(context.Background())
+		err := g.startInitialMembers(context.Background())
 		for range 3 {
 			slow := 0
 			for _, m := range g.members {
@@ -146,7 +146,7 @@ func TestSlowMembersComeBack(t *testing.T) {
 			}
 
 			_, left := g.removeOldest()
-			_, joined := g.join(context.Background(), 0)
+			_, joined := g.startMember(context.Background(), 0)
 			err = errors.Join(left, joined)
 		}
 	})

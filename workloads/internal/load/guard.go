@@ -29,18 +29,19 @@ func (g *consumerGroup) isGuarded() bool { return !g.sharing.consumable && !g.sp
 // the run sends as a member, including the preflight.
 func (g *consumerGroup) checkGuardable() error {
 	if !g.sharing.consumable && g.layout.Pops(g.spec) {
-		return g.refuse(i18n.Sprintf("the run did not create consumer group %s, and a POP or gRPC consumer takes a message "+
+		return g.refusalError(i18n.Sprintf("the run did not create consumer group %s, and a POP or gRPC consumer takes a message "+
 			"before it can see who sent it", g.name()))
 	}
 
 	if g.isGuarded() && g.spec.SQL != "" {
-		return g.refuse(i18n.Sprintf("consumer group %s has an SQL filter, and would skip the messages that do not match it", g.name()))
+		return g.refusalError(
+			i18n.Sprintf("consumer group %s has an SQL filter, and would skip the messages that do not match it", g.name()))
 	}
 	return nil
 }
 
-// refuse returns the error for a group that the run must not join.
-func (g *consumerGroup) refuse(why i18n.Message) error {
+// refusalError returns the error for a group that the run must not join.
+func (g *consumerGroup) refusalError(why i18n.Message) error {
 	return i18n.Errorf("%w: %s; %s", ErrGroupInUse, why, g.advice())
 }
 

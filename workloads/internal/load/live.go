@@ -28,7 +28,7 @@ type liveFault struct {
 	undone       bool
 }
 
-func (l *liveLog) add(ev results.LiveEvent) {
+func (l *liveLog) addEvent(ev results.LiveEvent) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.events = append(l.events, ev)

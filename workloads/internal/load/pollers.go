@@ -35,11 +35,11 @@ type samplers struct {
 	topologyRecorded bool
 }
 
-// start takes the first sample of the nodes' resource usage.
-func (s *samplers) start() { s.usage = sysmon.New(s.nodes) }
+// startUsageMonitor takes the first sample of the nodes' resource usage.
+func (s *samplers) startUsageMonitor() { s.usage = sysmon.New(s.nodes) }
 
-// poll queries the target in the background, until stop is called.
-func (s *samplers) poll() (stop func()) {
+// startPolling queries the target in the background, until stop is called.
+func (s *samplers) startPolling() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var polling sync.WaitGroup
 	polling.Go(func() { s.target.Run(ctx) })
@@ -53,8 +53,8 @@ func (s *samplers) poll() (stop func()) {
 	}
 }
 
-// take returns what was sampled since the last call.
-func (s *samplers) take() results.Point {
+// takePoint returns what was sampled since the last call.
+func (s *samplers) takePoint() results.Point {
 	p := results.Point{Lag: s.lag.take(), Nodes: s.usage.Sample()}
 	p.Behind, p.Samples.ReplicationLag = s.slaves.take()
 	p.Samples.QueueLag = s.lag.takeQueues()
@@ -126,14 +126,14 @@ func (r *replicaPoller) run(ctx context.Context) {
 	var pause time.Duration
 	for clock.Sleep(pause, ctx.Done()) {
 		pause = slowReplicaInterval
-		if r.poll(ctx) {
+		if r.pollMasters(ctx) {
 			pause = r.interval/2 + rand.N(r.interval)
 		}
 	}
 }
 
-// poll samples every master that responds, and reports whether any has a slave.
-func (r *replicaPoller) poll(ctx context.Context) bool {
+// pollMasters samples every master that responds, and reports whether any has a slave.
+func (r *replicaPoller) pollMasters(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
 
@@ -149,14 +149,14 @@ func (r *replicaPoller) poll(ctx context.Context) bool {
 			r.byBroker[broker] = &replication{all: hdrhistogram.New(1, maxReplicationLag, 3)}
 		}
 		r.lags[broker] = append(r.lags[broker], max(0, s.Behind))
-		r.byBroker[broker].add(s, r.clock.Now(), isMeasured)
+		r.byBroker[broker].addSample(s, r.clock.Now(), isMeasured)
 	}
 
 	return len(slaves) > 0
 }
 
-// add records a sample, and follows the catch-up of the slave.
-func (r *replication) add(s driver.Slave, now time.Time, isMeasured bool) {
+// addSample records a sample, and follows the catch-up of the slave.
+func (r *replication) addSample(s driver.Slave, now time.Time, isMeasured bool) {
 	if isMeasured {
 		_ = r.all.RecordValue(min(max(s.Behind, 0), maxReplicationLag))
 	}
@@ -247,12 +247,12 @@ func newLagPoller(reader driver.LagReader, of *layout.Layout) *lagPoller {
 
 func (l *lagPoller) run(ctx context.Context) {
 	if l.reader != nil {
-		clock.Repeat(ctx, l.layout.ScaleTimeout(lagInterval), l.poll)
+		clock.Repeat(ctx, l.layout.ScaleTimeout(lagInterval), l.pollGroups)
 	}
 }
 
-// poll queries all groups concurrently, so that a slow response delays no other group.
-func (l *lagPoller) poll(ctx context.Context) {
+// pollGroups queries all groups concurrently, so that a slow response delays no other group.
+func (l *lagPoller) pollGroups(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, c := range l.layout.Plan.Consumers {
 		if c.Broadcast {
@@ -260,7 +260,7 @@ func (l *lagPoller) poll(ctx context.Context) {
 		}
 
 		all.Go(func() {
-			n := l.query(ctx, &c)
+			n := l.queryLag(ctx, &c)
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			l.byGroup[c.Name] = n
@@ -272,14 +272,14 @@ func (l *lagPoller) poll(ctx context.Context) {
 
 // samplePeak takes an extra sample of a group.
 func (l *lagPoller) samplePeak(ctx context.Context, c *workloads.Consumer) {
-	if n := l.query(ctx, c); n != unknownLag {
+	if n := l.queryLag(ctx, c); n != unknownLag {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.peaks[c.Name] = max(l.peaks[c.Name], n)
 	}
 }
 
-func (l *lagPoller) query(ctx context.Context, c *workloads.Consumer) int64 {
+func (l *lagPoller) queryLag(ctx context.Context, c *workloads.Consumer) int64 {
 	ctx, cancel := context.WithTimeout(ctx, l.layout.ScaleTimeout(lagTimeout))
 	defer cancel()
 

@@ -134,7 +134,7 @@ func TestLagOfManyGroups(t *testing.T) {
 		tg.hangingGroup = "billing"
 		tg.lagging = 7
 		l := newLagPoller(fakeAdmin{tg}, layout.New(layout.Config{Plan: plan}))
-		l.poll(context.Background())
+		l.pollGroups(context.Background())
 		if d := cmp.Diff(map[string]int64{"billing": unknownLag, "audit": 7}, l.take()); d != "" {
 			t.Errorf("lag (-want +got):\n%s", d)
 		}

@@ -45,7 +45,7 @@ func (r *rewindRunner) startRewind(ctx context.Context, at time.Duration, g *con
 
 		r.lagPeaks.sampleAt(at, g.spec)
 		ev.Rewind.Queues = len(offsets)
-		r.events.announce(ev, describeReset(place, len(offsets)))
+		r.events.announceEvent(ev, describeReset(place, len(offsets)))
 
 		for q, offset := range offsets {
 			if isExact, err := isExactRewind(ctx, g, q, to, offset, before[q]); err != nil {
@@ -95,7 +95,7 @@ func (r *rewindRunner) resetGroup(
 	}
 
 	// The ledger must know of the rewind before the reset, because replayed messages may arrive before its response.
-	r.collector.record(func(a *accounting.Aggregator) {
+	r.collector.recordAfterRound(func(a *accounting.Aggregator) {
 		if g.replay != nil { // an earlier rewind keeps what it has reached
 			a.UpdateRewind(g.index, g.replay.began, g.replay.Rewind)
 		}
@@ -104,7 +104,7 @@ func (r *rewindRunner) resetGroup(
 	})
 
 	offsets, err = g.resetOffsets(ctx, to, g.size() > 0)
-	r.collector.record(func(a *accounting.Aggregator) { a.Ledger.EndRewind(g.index, offsets, before) })
+	r.collector.recordAfterRound(func(a *accounting.Aggregator) { a.Ledger.EndRewind(g.index, offsets, before) })
 	progress.Expected, _ = r.collector.ledger.ReplayProgress(g.index)
 	return before, offsets, err
 }

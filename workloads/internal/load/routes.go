@@ -112,6 +112,6 @@ func (w *routeWatcher) announceChange(at time.Duration, broker, last, master str
 	w.state.changes++
 	if w.state.changes <= maxRouteEvents {
 		ev.Result = live.Message
-		w.events.add(ev)
+		w.events.addEvent(ev)
 	}
 }

@@ -200,7 +200,7 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 		return err
 	}
 
-	co.collector.open(co.newAccounting())
+	co.collector.startRounds(co.newAccounting())
 	if co.backlogs != nil {
 		return co.backlogs.readBacklogs(ctx)
 	}

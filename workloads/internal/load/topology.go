@@ -40,7 +40,7 @@ func (s *samplers) discoverTopology(ctx context.Context, l *layout.Layout) (find
 
 	topology := s.target.Discover(ctx, topics)
 	for _, g := range s.groups {
-		topology.Groups = append(topology.Groups, g.describe(l.MembersAtStart(g.spec)))
+		topology.Groups = append(topology.Groups, g.describeTopology(l.MembersAtStart(g.spec)))
 	}
 	s.topology = &topology
 
@@ -50,7 +50,7 @@ func (s *samplers) discoverTopology(ctx context.Context, l *layout.Layout) (find
 	return findings
 }
 
-func (g *consumerGroup) describe(members int) results.GroupTopology {
+func (g *consumerGroup) describeTopology(members int) results.GroupTopology {
 	return results.GroupTopology{
 		Name:      g.spec.Name,
 		Topic:     g.spec.Topic,
@@ -67,7 +67,7 @@ func (s *samplers) addNodeSamples(p *results.Point) {
 	var t results.Topology
 	p.Samples.Nodes, t = s.target.Take(p)
 	for _, g := range s.groups {
-		t.Groups = append(t.Groups, g.describe(g.size()))
+		t.Groups = append(t.Groups, g.describeTopology(g.size()))
 	}
 
 	switch {

@@ -37,8 +37,8 @@ var defects = []defect{
 		effect: "a late pacer moves the intended time",
 		mutation: mutation.Mutation{
 			Package: inGenerator,
-			Func:    "pacer.send",
-			Old:     "$p.transmit($m, $a, nil, $more)",
+			Func:    "pacer.sendArrival",
+			Old:     "$p.sendMessage($m, $a, nil, $more)",
 			New:     "if ACTIVE { $a.At = $p.now }; §",
 		},
 	},
@@ -47,7 +47,7 @@ var defects = []defect{
 		effect: "a late pacer leaves arrivals out",
 		mutation: mutation.Mutation{
 			Package: inGenerator,
-			Func:    "pacer.send",
+			Func:    "pacer.sendArrival",
 			Old:     "!$p.ownsMessage($a.Index)",
 			New:     "§ || ACTIVE && $p.now-$a.At > 10*time.Millisecond",
 		},
@@ -245,7 +245,7 @@ var defects = []defect{
 		effect: "the drain rate includes the time without consumers",
 		mutation: mutation.Mutation{
 			Package: inAccounting,
-			Func:    "backlogTracker.advance",
+			Func:    "backlogTracker.advanceCatchUp",
 			Old:     "$c.received = $now.received",
 			New:     "if ACTIVE { $c.consuming = $c.took }; §",
 		},
@@ -337,7 +337,7 @@ var defects = []defect{
 		effect: "a generator that dies takes its last interval with it",
 		mutation: mutation.Mutation{
 			Package: inLoad,
-			Func:    "collector.round",
+			Func:    "collector.runRound",
 			Old:     "$request.Tallies || $c.generators.isRemote()",
 			New:     "§ && !ACTIVE",
 		},
@@ -347,7 +347,7 @@ var defects = []defect{
 		effect: "a threshold's window includes the earlier ones",
 		mutation: mutation.Mutation{
 			Package: inAccounting,
-			Func:    "window.end",
+			Func:    "window.endIfOver",
 			Old:     "$w.tally.Reset()",
 			New:     "if !ACTIVE { § }",
 		},
@@ -428,7 +428,7 @@ var defects = []defect{
 		effect: "an outage before a broker's first acknowledgement is missed",
 		mutation: mutation.Mutation{
 			Package: inOutage,
-			Func:    "service.serve",
+			Func:    "service.recordServed",
 			Old:     "$gap < limitFactor*Tick && !$s.hasFailure",
 			New:     "§ || ACTIVE && $v.served == 0",
 			Context: []string{"$v *service"},
@@ -449,7 +449,7 @@ var defects = []defect{
 		effect: "only the first consumer group can have an outage",
 		mutation: mutation.Mutation{
 			Package: inOutage,
-			Func:    "Detector.apply",
+			Func:    "Detector.applyMark",
 			Old:     "$m.Subscriber < len($d.subscribers)",
 			New:     "§ && !(ACTIVE && $m.Subscriber > 0)",
 		},

@@ -184,7 +184,7 @@ func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
 	g.final = r.Final
 	g.fault = r.Fault
 	a.outages.detector.Add(r.Marks...)
-	a.evidence.add(r)
+	a.evidence.addReport(r)
 	if r.Usage != nil {
 		g.usage = r.Usage
 		g.steal = r.Steal
@@ -237,8 +237,8 @@ func (a *Aggregator) Collect(isLast bool, ended func(threshold int, w *judge.Win
 	a.uncollected.Collect(a.addTally)
 	for i, w := range a.windows {
 		if w != nil {
-			w.align(a.timeline)
-			w.end(a.now, isLast, func(w *judge.Window) { ended(i, w) })
+			w.alignToPhases(a.timeline)
+			w.endIfOver(a.now, isLast, func(w *judge.Window) { ended(i, w) })
 		}
 	}
 }
@@ -256,7 +256,7 @@ func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tall
 
 	for _, w := range a.windows {
 		if w != nil {
-			w.add(phase, stream, broker, t)
+			w.addTally(phase, stream, broker, t)
 		}
 	}
 

@@ -87,8 +87,8 @@ func (t *backlogTracker) recordDelivery(group int, at time.Duration) {
 
 func (t *backlogTracker) latest() backlogSample { return t.recent[len(t.recent)-1] }
 
-// observe records a sample. The first sample of a phase is also the last sample of the previous phase.
-func (t *backlogTracker) observe(s backlogSample) {
+// addSample records a sample. The first sample of a phase is also the last sample of the previous phase.
+func (t *backlogTracker) addSample(s backlogSample) {
 	previous := t.latest()
 	t.recent = append(t.recent, s)
 	for t.recent[1].at <= s.at-maxTransitTime {
@@ -98,7 +98,7 @@ func (t *backlogTracker) observe(s backlogSample) {
 	t.catchingUp = false
 	for i := range t.phases[t.first.phase].groups {
 		if c := &t.phases[t.first.phase].groups[i]; c.isRunning {
-			t.advance(c, i, previous.at)
+			t.advanceCatchUp(c, i, previous.at)
 			t.catchingUp = t.catchingUp || c.isRunning
 		}
 	}
@@ -108,8 +108,8 @@ func (t *backlogTracker) observe(s backlogSample) {
 	}
 }
 
-// advance adds the time from the previous sample to the latest one to the catch-up of a group.
-func (t *backlogTracker) advance(c *groupCatchUp, group int, previous time.Duration) {
+// advanceCatchUp adds the time from the previous sample to the latest one to the catch-up of a group.
+func (t *backlogTracker) advanceCatchUp(c *groupCatchUp, group int, previous time.Duration) {
 	s := t.latest()
 	now := s.groups[group]
 	first := t.first.groups[group]
@@ -236,11 +236,11 @@ func (a *Aggregator) sampleBacklog() {
 	if previous.at == 0 && a.plan.ConsumesOnly() { // what was stored before the run is not in transit
 		a.backlogs.recent[0].groups = s.groups
 	}
-	a.backlogs.observe(s)
+	a.backlogs.addSample(s)
 }
 
-// backlog returns the number of deliveries that are due and outstanding.
-func (a *Aggregator) backlog() (sum int64) {
+// totalBacklog returns the number of deliveries that are due and outstanding.
+func (a *Aggregator) totalBacklog() (sum int64) {
 	for i := range a.groups {
 		due, _ := a.Ledger.Backlog(i, a.start.Add(a.now))
 		sum += due

@@ -42,7 +42,7 @@ func TestCatchUpTracker(t *testing.T) {
 				g.ableFrom = at
 			}
 			tracker.recordDelivery(0, at)
-			tracker.observe(backlogSample{phase: int(min(1, i/100)), at: at, groups: []groupSample{g}})
+			tracker.addSample(backlogSample{phase: int(min(1, i/100)), at: at, groups: []groupSample{g}})
 		}
 
 		c.want.Backlog = c.backlog

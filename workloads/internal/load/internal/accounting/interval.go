@@ -29,21 +29,21 @@ type interval struct {
 func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge.Interval) {
 	logs := results.Histograms{}
 	if !a.cfg.OmitLogs {
-		for broker, m := range a.brokers {
-			maps.Copy(logs, exportLogs(&m.interval, broker))
+		for broker, ofBroker := range a.brokers {
+			maps.Copy(logs, exportLogs(&ofBroker.interval, broker))
 		}
 	}
 
 	ended := a.TakeSends()
-	s := a.snapshot(a.point(sampled, ended.To), logs, ended.To)
+	s := a.newSnapshot(a.completePoint(sampled, ended.To), logs, ended.To)
 	needsPoints := func(t workloads.Threshold) bool { return t.Def().Scope == results.OfRun && !t.Default }
 	if slices.ContainsFunc(a.plan.Thresholds, needsPoints) {
 		a.interval.earlier.AddPoint(s.Point)
 	}
 
-	for _, m := range a.brokers {
-		m.interval.Reset()
-		m.failedRequests = 0
+	for _, ofBroker := range a.brokers {
+		ofBroker.interval.Reset()
+		ofBroker.failedRequests = 0
 	}
 
 	a.interval.from = ended.To
@@ -76,8 +76,8 @@ func exportLogs(t *recorder.Tally, broker string) results.Histograms {
 }
 
 // counts returns the operations of the current interval without their latencies. The caller fills in Planned.
-func (m *tallies) counts() map[string]results.OpPoint {
-	t := &m.interval
+func (b *tallies) counts() map[string]results.OpPoint {
+	t := &b.interval
 	return map[string]results.OpPoint{
 		results.OpSend: {
 			Count:  t.Outcomes[driver.Acked],
@@ -85,14 +85,14 @@ func (m *tallies) counts() map[string]results.OpPoint {
 			Bytes:  t.AckedBytes,
 			OneWay: t.Outcomes[driver.OneWay],
 		},
-		results.OpReply:    {Count: t.Hist[recorder.ReplyLatency].Count(), Errors: m.failedRequests},
+		results.OpReply:    {Count: t.Hist[recorder.ReplyLatency].Count(), Errors: b.failedRequests},
 		results.OpReceive:  {Count: t.Received, Bytes: t.ReceivedBytes},
 		results.OpDelivery: {Count: t.DelayedReceived()},
 	}
 }
 
-// point completes the point of the current interval, which ends at end.
-func (a *Aggregator) point(p results.Point, end time.Duration) results.Point {
+// completePoint completes the point of the current interval, which ends at end.
+func (a *Aggregator) completePoint(p results.Point, end time.Duration) results.Point {
 	all := &a.talliesOf(allBrokers).interval
 	from := a.interval.from
 	p.EndMillis = end.Milliseconds()
@@ -156,8 +156,8 @@ func (a *Aggregator) addGeneratorUsage(p *results.Point) {
 	}
 }
 
-// snapshot adds the progress and the running totals to the point of an interval.
-func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time.Duration) results.Snapshot {
+// newSnapshot adds the progress and the running totals to the point of an interval.
+func (a *Aggregator) newSnapshot(p results.Point, logs results.Histograms, end time.Duration) results.Snapshot {
 	at := min(max(0, end), a.timeline.From(len(a.timeline.Phases)))
 	i := a.timeline.PhaseAt(max(0, at-1))
 	phase := a.timeline.Phases[i]
@@ -188,7 +188,7 @@ func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time
 	})
 
 	s.Ledger, _ = a.Ledger.Counts()
-	s.Point.Backlog = a.backlog()
+	s.Point.Backlog = a.totalBacklog()
 	s.Ordered = layout.ChecksOrder(a.plan)
 
 	sends := p.Ops[results.OpSend]
@@ -202,17 +202,17 @@ func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time
 	return s
 }
 
-// estimateLength returns how long phase i will probably take. While an open-ended phase runs, the length is extrapolated
+// estimateLength returns how long a phase will probably take. While an open-ended phase runs, the length is extrapolated
 // from the phase's progress. Before any progress, the result is only the known part of the length.
-func (a *Aggregator) estimateLength(i int, now time.Duration) time.Duration {
-	p := &a.timeline.Phases[i]
-	length := a.timeline.To(i) - a.timeline.From(i)
-	if !p.OpenEnded() || now >= a.timeline.To(i) {
+func (a *Aggregator) estimateLength(phase int, now time.Duration) time.Duration {
+	p := &a.timeline.Phases[phase]
+	length := a.timeline.To(phase) - a.timeline.From(phase)
+	if !p.OpenEnded() || now >= a.timeline.To(phase) {
 		return length
 	}
 
-	spent := max(0, now-a.timeline.From(i))
-	done := recorder.SumTallies(a.totals().Phase(i)).Ended()
+	spent := max(0, now-a.timeline.From(phase))
+	done := recorder.SumTallies(a.totals().Phase(phase)).Ended()
 	if done == 0 {
 		return max(spent, p.KnownDuration())
 	}

@@ -17,7 +17,7 @@ type evidence struct {
 	windows     []results.SendWindow
 }
 
-func (e *evidence) add(r *observation.Report) {
+func (e *evidence) addReport(r *observation.Report) {
 	if e.connections == nil {
 		e.connections = map[string]results.Connections{}
 	}
@@ -37,9 +37,9 @@ func (a *Aggregator) addSamples(s *results.Samples) {
 	a.evidence = evidence{}
 
 	// Lateness is not recorded by broker, but it is what the latency has beyond the service time.
-	for broker, m := range a.brokers {
-		latency := m.interval.Hist[recorder.SendLatency]
-		service := m.interval.Hist[recorder.SendService]
+	for broker, ofBroker := range a.brokers {
+		latency := ofBroker.interval.Hist[recorder.SendLatency]
+		service := ofBroker.interval.Hist[recorder.SendService]
 		if broker != allBrokers && latency.Count() > 0 {
 			s.Lateness[broker] = max(0, int64(latency.Latency(0).Mean-service.Latency(0).Mean))
 		}

@@ -98,10 +98,10 @@ func addUsage(sum, one *results.GeneratorStats) {
 	sum.StealShare = max(sum.StealShare, one.StealShare)
 }
 
-// phaseResult sums up phase i, whose tallies add up to total.
-func (a *Aggregator) phaseResult(i int, total *recorder.Tally) results.Phase {
-	from, to := a.timeline.Bounds(i)
-	p := &a.timeline.Phases[i]
+// phaseResult sums up a phase, whose tallies add up to total.
+func (a *Aggregator) phaseResult(phase int, total *recorder.Tally) results.Phase {
+	from, to := a.timeline.Bounds(phase)
+	p := &a.timeline.Phases[phase]
 	out := results.Phase{
 		Name:        p.Name,
 		StartMillis: from.Milliseconds(),
@@ -110,36 +110,36 @@ func (a *Aggregator) phaseResult(i int, total *recorder.Tally) results.Phase {
 		Closed:      layout.HasClosedLoop(p, ""),
 		Operations:  []results.Operation{},
 	}
-	a.backlogs.phases[i].describe(&out)
+	a.backlogs.phases[phase].describe(&out)
 
 	var planned int64
-	for _, n := range a.due.Phase(i) {
+	for _, n := range a.due.Phase(phase) {
 		planned += n
 	}
 
 	// A drain lists only the operations that it has had.
 	if planned > 0 || (!p.Drain && !a.plan.ConsumesOnly()) {
-		out.Operations = append(out.Operations, a.sendOperations(i, planned, total)...)
+		out.Operations = append(out.Operations, a.sendOperations(phase, planned, total)...)
 	}
 	if len(a.plan.Consumers) > 0 && (!p.Drain || total.Received > 0) {
-		out.Operations = append(out.Operations, a.receiveOperations(i, total)...)
+		out.Operations = append(out.Operations, a.receiveOperations(phase, total)...)
 	}
 
-	out.Brokers = a.brokerOperations(i, out.Operations)
+	out.Brokers = a.brokerOperations(phase, out.Operations)
 	out.SetRates()
 	return out
 }
 
 // sendOperations returns the sends and requests of a phase: in total and, if there are several producer groups, for each
 // group.
-func (a *Aggregator) sendOperations(i int, planned int64, total *recorder.Tally) []results.Operation {
+func (a *Aggregator) sendOperations(phase int, planned int64, total *recorder.Tally) []results.Operation {
 	requested := new(recorder.Tally)
 	requests := int64(0)
 	var groups []results.Operation
 	for g := range a.plan.Producers {
 		p := &a.plan.Producers[g]
-		t := a.totals().At(i, g)
-		n := *a.due.At(i, g)
+		t := a.totals().At(phase, g)
+		n := *a.due.At(phase, g)
 		if n == 0 && t.Completed.Acked == 0 {
 			continue
 		}
@@ -203,12 +203,12 @@ func (a *Aggregator) replyOperation(group string, planned int64, t *recorder.Tal
 
 // receiveOperations returns what consumers received of the messages of a phase: in total and, if there are several
 // consumer groups, for each group.
-func (a *Aggregator) receiveOperations(i int, total *recorder.Tally) []results.Operation {
+func (a *Aggregator) receiveOperations(phase int, total *recorder.Tally) []results.Operation {
 	var groups []results.Operation
 	var allPrompt, allDelayed int64
 	for g := range a.plan.Consumers {
-		t := a.totals().At(i, len(a.plan.Producers)+g)
-		prompt, delayed := countUndelivered(t, *a.skipped.At(i, g))
+		t := a.totals().At(phase, len(a.plan.Producers)+g)
+		prompt, delayed := countUndelivered(t, *a.skipped.At(phase, g))
 		allPrompt += prompt
 		allDelayed += delayed
 
@@ -278,9 +278,9 @@ func deliveryOperations(group string, t *recorder.Tally, prompt, delayed int64) 
 }
 
 // brokerOperations returns each broker's part of the operations of a phase.
-func (a *Aggregator) brokerOperations(i int, ofPhase []results.Operation) (out []results.Operation) {
+func (a *Aggregator) brokerOperations(phase int, ofPhase []results.Operation) (out []results.Operation) {
 	for _, broker := range a.brokerNames()[1:] {
-		tallies := a.talliesOf(broker).totals.Phase(i)
+		tallies := a.talliesOf(broker).totals.Phase(phase)
 		total := recorder.SumTallies(tallies)
 
 		requests := new(recorder.Tally)
@@ -356,36 +356,48 @@ func (a *Aggregator) samples(log, group, broker string, keep func(phase string) 
 // belong to an earlier phase.
 func (a *Aggregator) WritePhaseHistograms(
 	write func(log string, from, to time.Time, h *hdrhistogram.Histogram) error,
-) (err error) {
+) error {
 	for i, phase := range a.timeline.Phases {
 		from, to := a.timeline.Bounds(i)
-		writeTally := func(group, broker string, t *recorder.Tally) {
-			logs := exportLogs(t, broker)
+		to = max(to, from+time.Millisecond)
+
+		for _, part := range a.partsOfPhase(i) {
+			logs := exportLogs(part.tally, part.broker)
 			for _, name := range slices.Sorted(maps.Keys(logs)) {
-				logs[name].SetTag(results.PhaseTag(name, group, phase.Name))
-				if err == nil {
-					err = write(results.LogPhases, a.start.Add(from), a.start.Add(max(to, from+time.Millisecond)), logs[name])
+				logs[name].SetTag(results.PhaseTag(name, part.group, phase.Name))
+				if err := write(results.LogPhases, a.start.Add(from), a.start.Add(to), logs[name]); err != nil {
+					return err
 				}
-			}
-		}
-
-		for _, broker := range a.brokerNames() {
-			writeTally("", broker, recorder.SumTallies(a.talliesOf(broker).totals.Phase(i)))
-		}
-
-		// A single group has no histograms of its own.
-		if len(a.plan.Producers) > 1 {
-			for g, p := range a.plan.Producers {
-				writeTally(p.Name, allBrokers, a.totals().At(i, g))
-			}
-		}
-
-		if len(a.plan.Consumers) > 1 {
-			for g, c := range a.plan.Consumers {
-				writeTally(c.Name, allBrokers, a.totals().At(i, len(a.plan.Producers)+g))
 			}
 		}
 	}
 
-	return err
+	return nil
+}
+
+// phasePart is the tally of one broker or one group in a phase, or that of the whole phase.
+type phasePart struct {
+	group, broker string
+	tally         *recorder.Tally
+}
+
+// partsOfPhase returns the parts of a phase that have histograms of their own. A single group has none.
+func (a *Aggregator) partsOfPhase(phase int) (parts []phasePart) {
+	for _, broker := range a.brokerNames() {
+		parts = append(parts, phasePart{broker: broker, tally: recorder.SumTallies(a.talliesOf(broker).totals.Phase(phase))})
+	}
+
+	if len(a.plan.Producers) > 1 {
+		for g, p := range a.plan.Producers {
+			parts = append(parts, phasePart{group: p.Name, tally: a.totals().At(phase, g)})
+		}
+	}
+
+	if len(a.plan.Consumers) > 1 {
+		for g, c := range a.plan.Consumers {
+			parts = append(parts, phasePart{group: c.Name, tally: a.totals().At(phase, len(a.plan.Producers)+g)})
+		}
+	}
+
+	return parts
 }

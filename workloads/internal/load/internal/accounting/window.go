@@ -80,12 +80,12 @@ func (a *Aggregator) newWindow(t workloads.Threshold) *window {
 		}
 	}
 
-	w.align(a.timeline)
+	w.alignToPhases(a.timeline)
 	return w
 }
 
-// align moves the windows to the current times of their phases. These times change when an open-ended phase ends.
-func (w *window) align(t *layout.Timeline) {
+// alignToPhases moves the windows to the current times of their phases. These times change when an open-ended phase ends.
+func (w *window) alignToPhases(t *layout.Timeline) {
 	if from := t.From(max(0, w.first)); from != w.from || w.next == 0 {
 		w.from = from
 		w.began = from
@@ -98,8 +98,8 @@ func (w *window) align(t *layout.Timeline) {
 	}
 }
 
-// add adds a tally to the current window, if the threshold refers to it.
-func (w *window) add(phase, stream int, broker string, t *recorder.Tally) {
+// addTally adds a tally to the current window, if the threshold refers to it.
+func (w *window) addTally(phase, stream int, broker string, t *recorder.Tally) {
 	switch {
 	case !w.phases[phase] || !w.streams[stream]:
 	case w.Broker == "" || w.Broker == broker:
@@ -111,8 +111,8 @@ func (w *window) add(phase, stream int, broker string, t *recorder.Tally) {
 	}
 }
 
-// end calls ended with the current window if the window is over at the time at, or if isLast is set.
-func (w *window) end(at time.Duration, isLast bool, ended func(*judge.Window)) {
+// endIfOver calls ended with the current window if the window is over at the time at, or if isLast is set.
+func (w *window) endIfOver(at time.Duration, isLast bool, ended func(*judge.Window)) {
 	isOver := at >= w.next
 	if w.Window == 0 || (!isOver && !isLast) {
 		return
@@ -129,7 +129,7 @@ func (w *window) end(at time.Duration, isLast bool, ended func(*judge.Window)) {
 	isPartial := !isOver || w.next > w.to
 	isJudged := !isCounted || !isPartial
 	if at > w.began && isJudged {
-		ended(w.until(at))
+		ended(w.viewUntil(at))
 	}
 
 	w.tally.Reset()
@@ -142,8 +142,8 @@ func (w *window) end(at time.Duration, isLast bool, ended func(*judge.Window)) {
 // isCounted reports whether the threshold is on a count or a rate.
 func (w *window) isCounted() bool { return w.Def().Has(results.Volume) }
 
-// until returns the current window up to a time of the run. The result is valid until the window changes.
-func (w *window) until(at time.Duration) *judge.Window {
+// viewUntil returns the current window up to a time of the run. The result is valid until the window changes.
+func (w *window) viewUntil(at time.Duration) *judge.Window {
 	out := &judge.Window{
 		Sum:    sumOf(w.Op, &w.tally),
 		Length: w.Window,
@@ -164,7 +164,7 @@ func (w *window) until(at time.Duration) *judge.Window {
 func (a *Aggregator) NextWindowEnd(latest time.Duration) time.Duration {
 	for _, w := range a.windows {
 		if w != nil && w.Window > 0 {
-			w.align(a.timeline)
+			w.alignToPhases(a.timeline)
 			latest = min(latest, w.next)
 		}
 	}
@@ -178,7 +178,7 @@ func (a *Aggregator) OpenWindow(threshold int) *judge.Window {
 	isLongEnough := w.Window == 0 && a.now >= w.from+judge.MinRateSpan
 	hasAllResults := !w.isCounted() && a.now >= w.to+a.cfg.Layout.MaxSendTimeout()
 	if isLongEnough || hasAllResults {
-		return w.until(a.now)
+		return w.viewUntil(a.now)
 	}
 	return nil
 }

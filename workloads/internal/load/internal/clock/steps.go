@@ -22,7 +22,8 @@ func NewSteps() Steps {
 // readBothClocks returns a time whose wall and monotonic readings were taken together. If the thread is
 // descheduled between the two, which would look like a step, the clocks are read again.
 func readBothClocks() time.Time {
-	for before := time.Now(); ; {
+	before := time.Now()
+	for {
 		now := time.Now()
 		if now.Sub(before) < stepTolerance/2 {
 			return now

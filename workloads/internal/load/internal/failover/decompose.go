@@ -18,24 +18,24 @@ const (
 )
 
 // addProbeResults fills f from the observations until now. injectedAt is when the fault took effect.
-func (s *observations) addProbeResults(f *results.Fault, injectedAt, now time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (o *observations) addProbeResults(f *results.Fault, injectedAt, now time.Duration) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 
-	if s.unprobed {
+	if o.unprobed {
 		return
 	}
 
-	publishedAt := s.nextFault // a gap that began before this time is the first effect of the fault
-	if s.published.seen {
-		publishedAt = s.published.at
+	publishedAt := o.nextFault // a gap that began before this time is the first effect of the fault
+	if o.published.seen {
+		publishedAt = o.published.at
 	}
-	producers, unserved := s.newProducers.mainGap(now, publishedAt)
-	consumers, _ := s.newConsumers.mainGap(now, publishedAt)
-	s.addSteps(f, producers, consumers, unserved, injectedAt)
+	producers, unserved := o.newProducers.mainGap(now, publishedAt)
+	consumers, _ := o.newConsumers.mainGap(now, publishedAt)
+	o.addSteps(f, producers, consumers, unserved, injectedAt)
 
 	f.Gap[results.GapServer] = wholeMillis(producers.length())
-	if s.readable > 0 {
+	if o.readable > 0 {
 		f.Gap[results.GapRead] = wholeMillis(consumers.length())
 	}
 	if producers.open {
@@ -49,7 +49,7 @@ func (s *observations) addProbeResults(f *results.Fault, injectedAt, now time.Du
 	}
 }
 
-func (s *observations) addSteps(f *results.Fault, producers, consumers interval, unserved bool, injectedAt time.Duration) {
+func (o *observations) addSteps(f *results.Fault, producers, consumers interval, unserved bool, injectedAt time.Duration) {
 	add := func(seen bool, name string, at, since time.Duration, source, detail string) {
 		if seen {
 			f.Steps = append(f.Steps, results.FaultStep{
@@ -69,11 +69,11 @@ func (s *observations) addSteps(f *results.Fault, producers, consumers interval,
 		name, source string
 		transition
 	}{
-		{results.StepLed, "controllers", s.leaderChanged},
-		{results.StepDetected, "controller", s.detected},
-		{results.StepElected, "controller", s.elected},
-		{results.StepSwitched, "new client", s.switched},
-		{results.StepPublished, "name server", s.published},
+		{results.StepLed, "controllers", o.leaderChanged},
+		{results.StepDetected, "controller", o.detected},
+		{results.StepElected, "controller", o.elected},
+		{results.StepSwitched, "new client", o.switched},
+		{results.StepPublished, "name server", o.published},
 	} {
 		add(step.seen, step.name, step.at, step.notBefore, cmp.Or(step.transition.source, step.source), step.detail)
 	}

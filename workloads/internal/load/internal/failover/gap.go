@@ -38,65 +38,65 @@ func newGapTracker(from time.Duration) *gapTracker {
 }
 
 // length is how long a client waited.
-func (s *interval) length() time.Duration { return s.to - s.begin() }
+func (in *interval) length() time.Duration { return in.to - in.begin() }
 
 // span is the time between the two responses, which bounds the length.
-func (s *interval) span() time.Duration { return s.to - s.from }
+func (in *interval) span() time.Duration { return in.to - in.from }
 
 // begin is when a client began to wait.
-func (s *interval) begin() time.Duration { return min(s.to, max(s.from, s.requested)) }
+func (in *interval) begin() time.Duration { return min(in.to, max(in.from, in.requested)) }
 
 // recordServed records a successful response to a request that was sent at called.
-func (s *gapTracker) recordServed(requested, called, now time.Duration) {
-	if now <= s.lastServed { // a later response was already recorded
+func (t *gapTracker) recordServed(requested, called, now time.Duration) {
+	if now <= t.lastServed { // a later response was already recorded
 		return
 	}
 
-	s.addInterval(interval{
-		from:      s.lastServed,
+	t.addInterval(interval{
+		from:      t.lastServed,
 		to:        now,
-		requested: min(requested, s.waitingSince),
+		requested: min(requested, t.waitingSince),
 		called:    called,
-		rejected:  s.rejected,
+		rejected:  t.rejected,
 	})
 
-	s.lastServed = now
-	s.waitingSince = never
-	s.waitingUntil = 0
-	s.rejected = false
+	t.lastServed = now
+	t.waitingSince = never
+	t.waitingUntil = 0
+	t.rejected = false
 }
 
 // addInterval keeps an interval if it ended after the fault and is among the first intervals with a rejection or
 // among the longest intervals.
-func (s *gapTracker) addInterval(one interval) {
+func (t *gapTracker) addInterval(one interval) {
 	if one.to <= 0 {
 		return
 	}
-	if one.rejected && len(s.firstRejected) < maxIntervals {
-		s.firstRejected = append(s.firstRejected, one)
+	if one.rejected && len(t.firstRejected) < maxIntervals {
+		t.firstRejected = append(t.firstRejected, one)
 		return
 	}
-	if len(s.longest) < maxIntervals {
-		s.longest = append(s.longest, one)
+	if len(t.longest) < maxIntervals {
+		t.longest = append(t.longest, one)
 		return
 	}
 
 	// A wait may become known later, so intervals are compared by their spans and not by their lengths.
 	shortest := 0
-	for i := range s.longest {
-		if s.longest[i].span() < s.longest[shortest].span() {
+	for i := range t.longest {
+		if t.longest[i].span() < t.longest[shortest].span() {
 			shortest = i
 		}
 	}
 
-	if one.span() > s.longest[shortest].span() {
-		s.longest[shortest] = one
+	if one.span() > t.longest[shortest].span() {
+		t.longest[shortest] = one
 	}
 }
 
 // addLateWait adds a wait to the intervals that had ended before the wait became known.
-func (s *gapTracker) addLateWait(requested, now time.Duration, rejected bool) {
-	for _, list := range [][]interval{s.firstRejected, s.longest} {
+func (t *gapTracker) addLateWait(requested, now time.Duration, rejected bool) {
+	for _, list := range [][]interval{t.firstRejected, t.longest} {
 		for i := range list {
 			if one := &list[i]; requested < one.to && now > one.from {
 				one.requested = min(one.requested, requested)
@@ -106,28 +106,28 @@ func (s *gapTracker) addLateWait(requested, now time.Duration, rejected bool) {
 	}
 }
 
-func (s *gapTracker) recordRejected(requested, now time.Duration) {
-	s.addLateWait(requested, now, true)
-	if now > s.lastServed {
-		s.waitingSince = min(s.waitingSince, max(requested, s.lastServed))
-		s.rejected = true
-		s.waitingUntil = max(s.waitingUntil, now)
+func (t *gapTracker) recordRejected(requested, now time.Duration) {
+	t.addLateWait(requested, now, true)
+	if now > t.lastServed {
+		t.waitingSince = min(t.waitingSince, max(requested, t.lastServed))
+		t.rejected = true
+		t.waitingUntil = max(t.waitingUntil, now)
 	}
 }
 
 // recordWaiting records at now that a client has been waiting since requested.
-func (s *gapTracker) recordWaiting(requested, now time.Duration) {
-	s.addLateWait(requested, now, false)
-	s.waitingSince = min(s.waitingSince, max(requested, s.lastServed))
-	s.waitingUntil = never
+func (t *gapTracker) recordWaiting(requested, now time.Duration) {
+	t.addLateWait(requested, now, false)
+	t.waitingSince = min(t.waitingSince, max(requested, t.lastServed))
+	t.waitingUntil = never
 }
 
 // currentWait returns how long a client has been waiting at now. It is 0 if there was no request for a while.
-func (s *gapTracker) currentWait(now time.Duration) time.Duration {
-	if s.waitingSince == never || now-s.waitingUntil > maxRequestGap {
+func (t *gapTracker) currentWait(now time.Duration) time.Duration {
+	if t.waitingSince == never || now-t.waitingUntil > maxRequestGap {
 		return 0
 	}
-	return max(0, now-s.waitingSince)
+	return max(0, now-t.waitingSince)
 }
 
 // maxRequestGap is the longest time between two requests under load: a send that hangs ends after some seconds.
@@ -136,18 +136,18 @@ const maxRequestGap = 5 * time.Second
 // mainGap returns the longest interval that ended after the fault or is still open. An interval that began
 // before publishedAt, with a rejection or a long wait, takes precedence over later intervals, because the
 // immediate effect of a fault matters most.
-func (s *gapTracker) mainGap(now, publishedAt time.Duration) (gap interval, isUnserved bool) {
-	all := slices.Concat(s.firstRejected, s.longest)
+func (t *gapTracker) mainGap(now, publishedAt time.Duration) (gap interval, isUnserved bool) {
+	all := slices.Concat(t.firstRejected, t.longest)
 	last := interval{
-		from:      s.lastServed,
-		to:        min(now, s.waitingUntil),
-		requested: s.waitingSince,
+		from:      t.lastServed,
+		to:        min(now, t.waitingUntil),
+		requested: t.waitingSince,
 		called:    now,
-		rejected:  s.rejected,
+		rejected:  t.rejected,
 	}
 
 	last.open = last.rejected || last.length() >= stallThreshold
-	if s.waitingSince != never && last.to > max(0, s.lastServed) {
+	if t.waitingSince != never && last.to > max(0, t.lastServed) {
 		all = append(all, last)
 	}
 

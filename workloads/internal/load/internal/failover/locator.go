@@ -18,17 +18,17 @@ type Locator struct {
 }
 
 // SetActive sets whether acknowledgements are recorded.
-func (s *Locator) SetActive(active bool) { s.active.Store(active) }
+func (l *Locator) SetActive(active bool) { l.active.Store(active) }
 
 // RecordAck records the acknowledgement of a send.
-func (s *Locator) RecordAck(m *driver.Message, r *driver.Result) {
-	if !s.active.Load() {
+func (l *Locator) RecordAck(m *driver.Message, r *driver.Result) {
+	if !l.active.Load() {
 		return
 	}
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.acks.add(m, r)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.acks.add(m, r)
 }
 
 // Location is where a message is stored. Offset is -1 if it is not known.
@@ -40,11 +40,11 @@ type Location struct {
 
 // Locate returns where a message was stored, if the message is among the latest messages that were acknowledged while
 // the locator was active, and the acknowledgement named a broker. Otherwise it returns nil.
-func (s *Locator) Locate(producer int, sequence int64) *Location {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (l *Locator) Locate(producer int, sequence int64) *Location {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
-	for _, one := range s.acks.ring {
+	for _, one := range l.acks.ring {
 		inBatch := sequence - one.sequence
 		hasMessage := one.producer == producer && 0 <= inBatch && inBatch < int64(one.messages)
 		if !hasMessage || one.at.Queue.Broker == "" {

@@ -65,37 +65,37 @@ type Watch struct {
 
 // Watch begins to observe the cluster and the nodes' logs for a fault that is due at a time in
 // the near future. The caller must call Stop.
-func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch {
-	seen := newObservations(at, at.Sub(w.cfg.Now()))
+func (m *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch {
+	seen := newObservations(at, at.Sub(m.cfg.Now()))
 	seen.master = target.Master
-	seen.unprobed = w.cfg.Prober == nil || w.cfg.SkipProbes || target.Broker == ""
+	seen.unprobed = m.cfg.Prober == nil || m.cfg.SkipProbes || target.Broker == ""
 	if target.Role == faults.Master || target.Role == faults.Slave || faults.SelectsAll(target.Name) {
 		seen.targetAddr = target.Address
 	}
 
-	watch := &Watch{monitor: w, broker: target.Broker, obs: seen, logs: nodeLogs(w.cfg.Nodes())}
+	watch := &Watch{monitor: m, broker: target.Broker, obs: seen, logs: nodeLogs(m.cfg.Nodes())}
 	ctx, watch.cancel = context.WithCancel(ctx)
 	if !seen.unprobed {
-		probes := &prober{cfg: &w.cfg, obs: seen, target: &target}
+		probes := &prober{cfg: &m.cfg, obs: seen, target: &target}
 		watch.probing.Go(func() { probes.run(ctx) })
 	}
 
-	unlock := w.lock()
+	unlock := m.lock()
 	defer unlock()
 
-	if w.latest != nil {
-		w.latest.superseded.Store(true)
-		w.latest.obs.recordNextFault(at)
+	if m.latest != nil {
+		m.latest.superseded.Store(true)
+		m.latest.obs.recordNextFault(at)
 	}
-	w.latest = watch
-	w.watches++
-	w.cfg.TrackLocations(true)
+	m.latest = watch
+	m.watches++
+	m.cfg.TrackLocations(true)
 	return watch
 }
 
-func (w *Monitor) lock() (unlock func()) {
-	w.changing <- struct{}{}
-	return func() { <-w.changing }
+func (m *Monitor) lock() (unlock func()) {
+	m.changing <- struct{}{}
+	return func() { <-m.changing }
 }
 
 // Stop ends the observation and waits for the probes in flight.
@@ -124,7 +124,7 @@ func (w *Watch) MasterPublished() bool {
 
 // AddProbeResults adds the gaps of new clients and the cluster's steps to f, whose Gap must not be nil. Call it after Stop.
 func (w *Watch) AddProbeResults(f *results.Fault, injectedAt time.Time) {
-	w.obs.refine(w.logs, w.broker)
+	w.obs.refineFromLogs(w.logs, w.broker)
 	w.obs.addProbeResults(f, injectedAt.Sub(w.obs.dueAt), w.now())
 }
 
@@ -132,13 +132,13 @@ func (w *Watch) now() time.Duration { return w.monitor.cfg.Now().Sub(w.obs.dueAt
 
 // CountInSyncSlaves returns how many replicas could replace the master now. alone reports whether the
 // master is the only replica.
-func (w *Monitor) CountInSyncSlaves(ctx context.Context, a *Target) (ready int, alone bool) {
+func (m *Monitor) CountInSyncSlaves(ctx context.Context, target *Target) (ready int, alone bool) {
 	ctx, cancel := context.WithTimeout(ctx, replicasTimeout)
 	defer cancel()
 
-	r, err := w.cfg.Prober.Replicas(ctx, a.Controller, a.Broker)
+	r, err := m.cfg.Prober.Replicas(ctx, target.Controller, target.Broker)
 	if errors.Is(err, driver.ErrNotLeader) {
-		a.Controller = w.cfg.findLeader(ctx)
+		target.Controller = m.cfg.findLeader(ctx)
 	}
 	if err != nil {
 		return 0, false
@@ -148,7 +148,7 @@ func (w *Monitor) CountInSyncSlaves(ctx context.Context, a *Target) (ready int, 
 		if !one.Alive || !one.InSync || one.Address == r.Master {
 			continue
 		}
-		if has, _ := w.HasTopics(ctx, one.Address); has { // a replica that does not respond is not ready
+		if has, _ := m.HasTopics(ctx, one.Address); has { // a replica that does not respond is not ready
 			ready++
 		}
 	}
@@ -158,9 +158,9 @@ func (w *Monitor) CountInSyncSlaves(ctx context.Context, a *Target) (ready int, 
 
 // HasTopics reports whether a replica has all topics of the run. A replica that became master without these topics
 // would reject messages.
-func (w *Monitor) HasTopics(ctx context.Context, addr string) (bool, error) {
-	for _, t := range append([]string{w.cfg.ProbeTopic}, w.cfg.Topics...) {
-		if has, err := w.cfg.Prober.HasTopic(ctx, addr, t); err != nil || !has {
+func (m *Monitor) HasTopics(ctx context.Context, addr string) (bool, error) {
+	for _, t := range append([]string{m.cfg.ProbeTopic}, m.cfg.Topics...) {
+		if has, err := m.cfg.Prober.HasTopic(ctx, addr, t); err != nil || !has {
 			return false, err
 		}
 	}
@@ -231,26 +231,26 @@ func ChooseTarget(selector string, nodes []profiles.Node, roles *profiles.Roles,
 }
 
 func targetOf(n profiles.Node, r *profiles.Roles) Target {
-	a := Target{Name: n.Name, Address: n.Address, Role: r.Of(n).Name, Controller: r.Leader}
+	target := Target{Name: n.Name, Address: n.Address, Role: r.Of(n).Name, Controller: r.Leader}
 	if len(r.Groups) == 0 {
-		return a
+		return target
 	}
 
 	own := slices.IndexFunc(r.Groups, func(g profiles.Group) bool { return g.Name == n.Group })
 	watched := r.Groups[max(0, own)]
-	a.Broker = watched.Name
+	target.Broker = watched.Name
 
-	a.Master = watched.Master
-	a.IsProxy = n.Role == profiles.RoleProxy
-	if a.IsProxy {
-		a.Master = n.Address
-		a.Controller = ""
-		return a
+	target.Master = watched.Master
+	target.IsProxy = n.Role == profiles.RoleProxy
+	if target.IsProxy {
+		target.Master = n.Address
+		target.Controller = ""
+		return target
 	}
 
 	for _, one := range watched.Replicas {
-		a.Replicas = append(a.Replicas, one.Address)
+		target.Replicas = append(target.Replicas, one.Address)
 	}
 
-	return a
+	return target
 }

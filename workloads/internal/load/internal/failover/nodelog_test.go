@@ -37,7 +37,7 @@ func TestRefine(t *testing.T) {
 	s.elected = transition{seen: true, at: 40 * ms, notBefore: 30 * ms}
 	s.switched = transition{seen: true, at: 40 * ms, notBefore: 28 * ms}
 	s.published = transition{seen: true, at: 42 * ms, notBefore: 30 * ms}
-	s.refine(logs, "broker-a")
+	s.refineFromLogs(logs, "broker-a")
 	if s.switched.at != 33*ms || s.published.at != 36*ms || s.published.source != "log of controller-1" {
 		t.Errorf("switched %+v, published %+v", s.switched, s.published)
 	}

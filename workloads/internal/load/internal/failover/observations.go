@@ -61,105 +61,105 @@ func newObservations(at time.Time, before time.Duration) *observations {
 
 // recordNextFault records that later gaps belong to another fault. The current fault is still watched until its
 // node is back.
-func (s *observations) recordNextFault(at time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.nextFault = at.Sub(s.dueAt)
+func (o *observations) recordNextFault(at time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.nextFault = at.Sub(o.dueAt)
 }
 
-func (s *observations) recordReplicas(requested, now time.Duration, r *driver.Replicas) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	defer func() { s.controllerPoll = requested }()
+func (o *observations) recordReplicas(requested, now time.Duration, r *driver.Replicas) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	defer func() { o.controllerPoll = requested }()
 
-	if now < 0 || s.master == "" {
+	if now < 0 || o.master == "" {
 		return
 	}
 
-	if !s.detected.seen && s.targetAddr != "" && !r.Alive(s.targetAddr) {
-		s.detected = polledTransition(s.controllerPoll, now, s.targetAddr)
+	if !o.detected.seen && o.targetAddr != "" && !r.Alive(o.targetAddr) {
+		o.detected = polledTransition(o.controllerPoll, now, o.targetAddr)
 	}
 
-	hasNewMaster := r.Master != "" && r.Master != s.master
-	if !s.elected.seen && hasNewMaster {
-		s.elected = polledTransition(s.controllerPoll, now, r.Master)
+	hasNewMaster := r.Master != "" && r.Master != o.master
+	if !o.elected.seen && hasNewMaster {
+		o.elected = polledTransition(o.controllerPoll, now, r.Master)
 	}
 }
 
-func (s *observations) recordLeader(requested, now time.Duration, leader string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if now > 0 && !s.leaderChanged.seen && leader != "" {
-		s.leaderChanged = polledTransition(requested, now, leader)
+func (o *observations) recordLeader(requested, now time.Duration, leader string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if now > 0 && !o.leaderChanged.seen && leader != "" {
+		o.leaderChanged = polledTransition(requested, now, leader)
 	}
 }
 
 // recordRoute records the master in the route; "" for none.
-func (s *observations) recordRoute(requested, now time.Duration, addr string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	defer func() { s.routePoll = requested }()
+func (o *observations) recordRoute(requested, now time.Duration, addr string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	defer func() { o.routePoll = requested }()
 
 	if now < 0 {
 		return
 	}
 	if addr == "" {
-		s.routeWasEmpty = true
+		o.routeWasEmpty = true
 		return
 	}
 
-	isNews := addr != s.master || s.routeWasEmpty // the old master may return
-	if !s.published.seen && isNews {
-		s.published = polledTransition(s.routePoll, now, addr)
+	isNews := addr != o.master || o.routeWasEmpty // the old master may return
+	if !o.published.seen && isNews {
+		o.published = polledTransition(o.routePoll, now, addr)
 	}
 }
 
 // recordProbe records the result of a probe message to addr. routed means that the route named that address.
-func (s *observations) recordProbe(requested, now time.Duration, addr string, routed bool, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (o *observations) recordProbe(requested, now time.Duration, addr string, routed bool, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 
 	switch {
 	case err != nil:
-		s.lastRejected[addr] = max(requested, s.lastRejected[addr])
+		o.lastRejected[addr] = max(requested, o.lastRejected[addr])
 		if routed {
-			s.newProducers.recordRejected(requested, now)
-			s.newConsumers.recordRejected(requested, now)
+			o.newProducers.recordRejected(requested, now)
+			o.newConsumers.recordRejected(requested, now)
 		}
 		return
 	case routed:
-		s.newProducers.recordServed(requested, requested, now)
-		s.newConsumers.recordWaiting(requested, now) // a frozen broker has kept the message from its readers too
+		o.newProducers.recordServed(requested, requested, now)
+		o.newConsumers.recordWaiting(requested, now) // a frozen broker has kept the message from its readers too
 	}
 
 	// Only a master accepts a message, so another replica that accepts one has switched its role.
-	if now > 0 && !s.switched.seen && addr != s.master {
-		s.switched = transition{seen: true, at: now, notBefore: max(requested-probeInterval, s.lastRejected[addr]), detail: addr}
+	if now > 0 && !o.switched.seen && addr != o.master {
+		o.switched = transition{seen: true, at: now, notBefore: max(requested-probeInterval, o.lastRejected[addr]), detail: addr}
 	}
 }
 
 // recordNoMaster records that a probe found no master in the route.
-func (s *observations) recordNoMaster(now time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.newProducers.recordRejected(now, now)
-	s.newConsumers.recordRejected(now, now)
+func (o *observations) recordNoMaster(now time.Duration) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.newProducers.recordRejected(now, now)
+	o.newConsumers.recordRejected(now, now)
 }
 
-func (s *observations) recordReadable(now time.Duration, newest int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if newest != s.readable { // a lower count is progress too: a new master may have started with fewer messages
-		s.newConsumers.recordServed(now, now, now)
-		s.readable = newest
+func (o *observations) recordReadable(now time.Duration, newest int64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if newest != o.readable { // a lower count is progress too: a new master may have started with fewer messages
+		o.newConsumers.recordServed(now, now, now)
+		o.readable = newest
 	}
 }
 
 // probeWait returns how long a new producer has been waiting.
-func (s *observations) probeWait(now time.Duration) time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.newProducers.currentWait(now)
+func (o *observations) probeWait(now time.Duration) time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.newProducers.currentWait(now)
 }
 
 // Go nodes log stable lines when a controller loses a master, when the controller elects a new master, when the new
@@ -170,10 +170,10 @@ var logMarkers = []struct {
 	event, with string // the message, and another attribute that must be present
 	moment      func(*observations) *transition
 }{
-	{`msg="master lost"`, "", func(s *observations) *transition { return &s.detected }},
-	{`msg="master elected"`, "", func(s *observations) *transition { return &s.elected }},
-	{`msg="role changed"`, " id=0 ", func(s *observations) *transition { return &s.switched }},
-	{`msg="broker registered"`, " id=0 ", func(s *observations) *transition { return &s.published }},
+	{`msg="master lost"`, "", func(o *observations) *transition { return &o.detected }},
+	{`msg="master elected"`, "", func(o *observations) *transition { return &o.elected }},
+	{`msg="role changed"`, " id=0 ", func(o *observations) *transition { return &o.switched }},
+	{`msg="broker registered"`, " id=0 ", func(o *observations) *transition { return &o.published }},
 }
 
 const (
@@ -197,8 +197,8 @@ func nodeLogs(nodes []profiles.Node) []nodeLog {
 	return all
 }
 
-// read calls f for each line that has a timestamp in slog's format.
-func (l *nodeLog) read(f func(at time.Time, line string)) {
+// forEachLine calls f for each line that has a timestamp in slog's format.
+func (l *nodeLog) forEachLine(f func(at time.Time, line string)) {
 	file, err := os.Open(l.node.Log)
 	if err != nil {
 		return
@@ -214,30 +214,30 @@ func (l *nodeLog) read(f func(at time.Time, line string)) {
 	}
 }
 
-// refine replaces polled times with the times in the logs.
-func (s *observations) refine(logs []nodeLog, broker string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// refineFromLogs replaces polled times with the times in the logs.
+func (o *observations) refineFromLogs(logs []nodeLog, broker string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 
 	for i := range logs {
-		logs[i].read(func(at time.Time, line string) {
+		logs[i].forEachLine(func(at time.Time, line string) {
 			if !strings.Contains(line, " broker="+broker+" ") {
 				return
 			}
 			for _, marker := range logMarkers {
 				if strings.Contains(line, marker.event) && strings.Contains(line, marker.with) {
-					marker.moment(s).refine(at.Sub(s.dueAt.Round(0)), "log of "+logs[i].node.Name)
+					marker.moment(o).adoptLoggedTime(at.Sub(o.dueAt.Round(0)), "log of "+logs[i].node.Name)
 				}
 			}
 		})
 	}
 }
 
-// refine adopts at if it lies within the transition's uncertainty.
-func (m *transition) refine(at time.Duration, source string) {
-	if m.seen && m.source == "" && m.notBefore-logResolution <= at && at <= m.at {
-		m.at = at
-		m.notBefore = at - logResolution
-		m.source = source
+// adoptLoggedTime adopts at if it lies within the transition's uncertainty.
+func (t *transition) adoptLoggedTime(at time.Duration, source string) {
+	if t.seen && t.source == "" && t.notBefore-logResolution <= at && at <= t.at {
+		t.at = at
+		t.notBefore = at - logResolution
+		t.source = source
 	}
 }

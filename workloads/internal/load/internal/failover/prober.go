@@ -36,102 +36,102 @@ type prober struct {
 	sends        sync.WaitGroup
 }
 
-func (l *prober) run(ctx context.Context) {
-	l.inFlight = map[string]int{l.target.Master: 0}
-	for _, addr := range l.target.Replicas {
-		l.inFlight[addr] = 0
+func (p *prober) run(ctx context.Context) {
+	p.inFlight = map[string]int{p.target.Master: 0}
+	for _, addr := range p.target.Replicas {
+		p.inFlight[addr] = 0
 	}
 
 	var loops sync.WaitGroup
-	if l.target.IsProxy { // a proxy's routes always name the proxy itself
-		l.routedMaster.Store(&l.target.Address)
+	if p.target.IsProxy { // a proxy's routes always name the proxy itself
+		p.routedMaster.Store(&p.target.Address)
 	} else {
-		loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeRoute) })
+		loops.Go(func() { clock.Repeat(ctx, probeInterval, p.probeRoute) })
 	}
 
-	if l.target.Controller != "" {
-		loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeController) })
+	if p.target.Controller != "" {
+		loops.Go(func() { clock.Repeat(ctx, probeInterval, p.probeController) })
 	}
 
-	loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeSends) })
-	loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeReads) })
+	loops.Go(func() { clock.Repeat(ctx, probeInterval, p.probeSends) })
+	loops.Go(func() { clock.Repeat(ctx, probeInterval, p.probeReads) })
 	loops.Wait()
-	l.sends.Wait()
+	p.sends.Wait()
 }
 
-func (l *prober) now() time.Duration { return l.cfg.Now().Sub(l.obs.dueAt) }
+func (p *prober) now() time.Duration { return p.cfg.Now().Sub(p.obs.dueAt) }
 
-func (l *prober) probeRoute(ctx context.Context) {
+func (p *prober) probeRoute(ctx context.Context) {
 	probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
-	requested := l.now()
-	addr, err := l.cfg.Prober.Master(probeCtx, l.cfg.ProbeTopic, l.target.Broker)
+	requested := p.now()
+	addr, err := p.cfg.Prober.Master(probeCtx, p.cfg.ProbeTopic, p.target.Broker)
 	if err != nil {
 		return
 	}
 
-	l.obs.recordRoute(requested, l.now(), addr)
-	if before := l.routedMaster.Swap(&addr); before != nil && *before != addr && addr != "" {
-		l.sendTo(ctx, addr, true) // at once, as a client would
+	p.obs.recordRoute(requested, p.now(), addr)
+	if before := p.routedMaster.Swap(&addr); before != nil && *before != addr && addr != "" {
+		p.sendTo(ctx, addr, true) // at once, as a client would
 	}
 }
 
-func (l *prober) probeController(ctx context.Context) {
+func (p *prober) probeController(ctx context.Context) {
 	probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
-	requested := l.now()
-	r, err := l.cfg.Prober.Replicas(probeCtx, l.target.Controller, l.target.Broker)
+	requested := p.now()
+	r, err := p.cfg.Prober.Replicas(probeCtx, p.target.Controller, p.target.Broker)
 	if err == nil {
-		l.obs.recordReplicas(requested, l.now(), &r)
-		l.addReplicas(r.All)
+		p.obs.recordReplicas(requested, p.now(), &r)
+		p.addReplicas(r.All)
 		return
 	}
 
 	// The fault may have hit the leader, so look for another.
-	requested = l.now()
-	if leader := l.cfg.findLeader(ctx); leader != "" && leader != l.target.Controller {
-		l.target.Controller = leader
-		l.obs.recordLeader(requested, l.now(), leader)
-		l.cfg.OnLeader(leader)
+	requested = p.now()
+	if leader := p.cfg.findLeader(ctx); leader != "" && leader != p.target.Controller {
+		p.target.Controller = leader
+		p.obs.recordLeader(requested, p.now(), leader)
+		p.cfg.OnLeader(leader)
 	}
 }
 
-func (l *prober) addReplicas(all []driver.Replica) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (p *prober) addReplicas(all []driver.Replica) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for _, r := range all {
-		if _, ok := l.inFlight[r.Address]; !ok {
-			l.inFlight[r.Address] = 0
+		if _, ok := p.inFlight[r.Address]; !ok {
+			p.inFlight[r.Address] = 0
 		}
 	}
 }
 
 // probeSends sends a message to every replica. The routed master shows what a new client sees; another replica
 // accepts the message once it has become master.
-func (l *prober) probeSends(ctx context.Context) {
-	routed := l.routedMaster.Load()
+func (p *prober) probeSends(ctx context.Context) {
+	routed := p.routedMaster.Load()
 	if routed == nil {
 		return
 	}
 	if *routed == "" {
-		l.obs.recordNoMaster(l.now())
+		p.obs.recordNoMaster(p.now())
 	}
 
-	l.mu.Lock()
-	all := slices.Collect(maps.Keys(l.inFlight))
-	l.mu.Unlock()
+	p.mu.Lock()
+	all := slices.Collect(maps.Keys(p.inFlight))
+	p.mu.Unlock()
 
 	for _, addr := range all {
 		if addr != "" {
-			l.sendTo(ctx, addr, addr == *routed)
+			p.sendTo(ctx, addr, addr == *routed)
 		}
 	}
 }
 
-func (l *prober) probeReads(ctx context.Context) {
-	routed := l.routedMaster.Load()
+func (p *prober) probeReads(ctx context.Context) {
+	routed := p.routedMaster.Load()
 	if routed == nil || *routed == "" {
 		return
 	}
@@ -139,33 +139,33 @@ func (l *prober) probeReads(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
-	if n, err := l.cfg.Prober.Newest(ctx, *routed, l.cfg.ProbeTopic, l.target.Broker); err == nil {
-		l.obs.recordReadable(l.now(), n)
+	if n, err := p.cfg.Prober.Newest(ctx, *routed, p.cfg.ProbeTopic, p.target.Broker); err == nil {
+		p.obs.recordReadable(p.now(), n)
 	}
 }
 
 // sendTo sends a probe message in the background, unless too many are in flight.
-func (l *prober) sendTo(ctx context.Context, addr string, routed bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (p *prober) sendTo(ctx context.Context, addr string, routed bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 
-	if l.inFlight[addr] >= maxProbes {
+	if p.inFlight[addr] >= maxProbes {
 		return
 	}
 
-	l.inFlight[addr]++
-	l.sends.Go(func() {
+	p.inFlight[addr]++
+	p.sends.Go(func() {
 		sendCtx, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()
 
-		requested := l.now()
-		err := l.cfg.Prober.Deliver(sendCtx, addr, l.cfg.ProbeTopic, l.target.Broker)
+		requested := p.now()
+		err := p.cfg.Prober.Deliver(sendCtx, addr, p.cfg.ProbeTopic, p.target.Broker)
 		if err == nil || ctx.Err() == nil { // otherwise the probe was merely cancelled
-			l.obs.recordProbe(requested, l.now(), addr, routed, err)
+			p.obs.recordProbe(requested, p.now(), addr, routed, err)
 		}
 
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.inFlight[addr]--
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.inFlight[addr]--
 	})
 }

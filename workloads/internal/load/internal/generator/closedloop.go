@@ -83,7 +83,7 @@ func (u *user) run() {
 func (u *user) sendUnlessStopped() bool {
 	u.pacer.sendGate.RLock()
 	defer u.pacer.sendGate.RUnlock()
-	return !u.pacer.clock.IsStopped() && u.send()
+	return !u.pacer.clock.IsStopped() && u.sendNext()
 }
 
 // sleep returns false if the run stops. It uses an ordinary timer, because a precise sleep occupies a P.
@@ -91,9 +91,9 @@ func (u *user) sleep(d time.Duration) bool {
 	return clock.Sleep(d, u.pacer.clock.Stopped())
 }
 
-// send sends the next message of the group. The message's latency counts from now. send returns false if the phase
+// sendNext sends the next message of the group. The message's latency counts from now. send returns false if the phase
 // has no messages left.
-func (u *user) send() bool {
+func (u *user) sendNext() bool {
 	p := u.pacer
 	a := p.nextClosed()
 	a.Messages = p.quotas[u.phase].take(a.Messages)
@@ -105,7 +105,7 @@ func (u *user) send() bool {
 	a.At = min(p.clock.Elapsed(), p.clock.To(u.phase)-1) // the phase may just have ended
 
 	p.mu.Lock()
-	instance, maySend := p.fill(&u.message, a, u)
+	instance, maySend := p.fillMessage(&u.message, a, u)
 	p.mu.Unlock()
 
 	if maySend {

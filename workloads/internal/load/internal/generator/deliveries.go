@@ -46,36 +46,36 @@ func (m *member) recordTimes(r *driver.Received, id *payload.Identity, at time.T
 		return
 	}
 
-	t := results.DeliveryTimes{Count: 1, Latency: (at.UnixNano() - id.Intended) / 1000, Processing: processing.Microseconds()}
+	times := results.DeliveryTimes{Count: 1, Latency: (at.UnixNano() - id.Intended) / 1000, Processing: processing.Microseconds()}
 	if r.Offset%waitingStride == 0 && !r.Fetched.IsZero() {
-		t.Fetched = 1
-		t.Waiting = max(0, time.Since(r.Fetched)-processing).Microseconds()
+		times.Fetched = 1
+		times.Waiting = max(0, time.Since(r.Fetched)-processing).Microseconds()
 	}
 	if !r.Stored.IsZero() && !m.readsTransactions { // transactional messages are stored again when they are committed
-		t.Stored = 1
-		t.UntilStored = (r.Stored.UnixNano() - id.Intended) / 1000
-		t.MinUntilStored = t.UntilStored
+		times.Stored = 1
+		times.UntilStored = (r.Stored.UnixNano() - id.Intended) / 1000
+		times.MinUntilStored = times.UntilStored
 	}
 
 	key := deliveryKey{r.Broker, r.Queue, id.Phase}
-	l := m.deliveries
+	log := m.deliveries
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	log.mu.Lock()
+	defer log.mu.Unlock()
 
-	sum := l.times[key]
-	if sum == nil && (len(l.times) >= maxQueuesApart || m.topics.Count > 0) {
+	sum := log.times[key]
+	if sum == nil && (len(log.times) >= maxQueuesApart || m.topics.Count > 0) {
 		key.queue = -1 // stands for all further queues of the broker
-		sum = l.times[key]
+		sum = log.times[key]
 	}
 
 	if sum == nil {
 		key.broker = strings.Clone(key.broker) // the name may alias a frame
 		sum = new(results.DeliveryTimes)
-		l.times[key] = sum
+		log.times[key] = sum
 	}
 
-	sum.Add(t)
+	sum.Add(times)
 }
 
 func (l *deliveryLog) close() {

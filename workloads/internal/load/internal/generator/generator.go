@@ -62,7 +62,7 @@ type Generator struct {
 	cfg      Config
 	shard    shard
 	clock    *clock.Run
-	observer *clientRecords
+	records  *clientRecords
 	reporter *reporter
 	untune   func()
 
@@ -89,8 +89,8 @@ func New(cfg Config) *Generator {
 		closed: make(chan struct{}),
 	}
 
-	g.observer = newClientRecords(cfg, g.clock)
-	g.reporter = newReporter(g.observer, g.clock)
+	g.records = newClientRecords(cfg, g.clock)
+	g.reporter = newReporter(g.records, g.clock)
 
 	for i := range g.clock.Phases {
 		g.quotas = append(g.quotas, newQuota(&g.clock.Phases[i], g.shard))
@@ -138,7 +138,7 @@ func (g *Generator) Prepare(ctx context.Context, p Preparation) error {
 		g.clock.SetOffset(-p.ClockAhead)
 		g.timerSkew = p.TimerSkew
 		for i := range p.Groups {
-			g.groups = append(g.groups, newGroup(i, p, g.cfg.Layout, g.clock, g.observer))
+			g.groups = append(g.groups, newGroup(i, p, g.cfg.Layout, g.clock, g.records))
 		}
 		return nil
 	})
@@ -146,7 +146,7 @@ func (g *Generator) Prepare(ctx context.Context, p Preparation) error {
 
 // Join implements Control.
 func (g *Generator) Join(ctx context.Context, m Member) error {
-	return g.unlessStopped(ctx, func(ctx context.Context) error { return g.groups[m.Group].join(ctx, g.cfg.Driver, m) })
+	return g.unlessStopped(ctx, func(ctx context.Context) error { return g.groups[m.Group].startMember(ctx, g.cfg.Driver, m) })
 }
 
 // AwaitReady implements Control.
@@ -164,7 +164,7 @@ func (g *Generator) AwaitReady(ctx context.Context, members []MemberID) error {
 
 // Leave implements Control.
 func (g *Generator) Leave(ctx context.Context, m MemberID) error {
-	return g.unlessStopped(ctx, func(context.Context) error { return g.groups[m.Group].leave(m.Number) })
+	return g.unlessStopped(ctx, func(context.Context) error { return g.groups[m.Group].closeMember(m.Number) })
 }
 
 // Pause implements Control.
@@ -187,9 +187,9 @@ func (g *Generator) StartProducers(ctx context.Context) error {
 		// Each generator has all producers of the plan, and the ledger numbers them generator by generator.
 		firstProducer := g.shard.index * g.cfg.Layout.Producers()
 		for group := range g.cfg.Layout.Plan.Producers {
-			s := newSource(group, g.cfg.Layout, g.shard, g.clock, g.observer, g.quotas, g.timerSkew)
+			s := newSource(group, g.cfg.Layout, g.shard, g.clock, g.records, g.quotas, g.timerSkew)
 			g.pacers = append(g.pacers, newPacer(s)) // even after an error, so that Stop closes the instances that started
-			if err := s.connect(ctx, g.cfg.Driver, firstProducer); err != nil {
+			if err := s.startInstances(ctx, g.cfg.Driver, firstProducer); err != nil {
 				return err
 			}
 			firstProducer += len(s.instances)
@@ -204,7 +204,7 @@ func (g *Generator) Start(ctx context.Context, at time.Time) error {
 	return g.unlessStopped(ctx, func(context.Context) error {
 		g.reporter.start(g.pacers)
 		g.clock.SetStart(at)
-		g.observer.recorder.SetStart(g.clock.Start)
+		g.records.recorder.SetStart(g.clock.Start)
 
 		g.watching.Go(func() { g.reporter.watchStalls(g.closed) })
 		for _, p := range g.pacers {
@@ -221,18 +221,18 @@ func (g *Generator) Report(_ context.Context, request observation.Request) (*obs
 	if g.shutDown.Load() {
 		return nil, rpc.ErrClosed
 	}
-	return g.reporter.report(request, isClosed), nil
+	return g.reporter.takeReport(request, isClosed), nil
 }
 
 // TrackLocations implements Control.
 func (g *Generator) TrackLocations(_ context.Context, on bool) error {
-	g.observer.locator.SetActive(on)
+	g.records.locator.SetActive(on)
 	return nil
 }
 
 // Locate implements Control.
 func (g *Generator) Locate(_ context.Context, id MessageID) (*failover.Location, error) {
-	return g.observer.locator.Locate(id.Producer, id.Sequence), nil
+	return g.records.locator.Locate(id.Producer, id.Sequence), nil
 }
 
 // AwaitQuota implements Control.
@@ -284,7 +284,7 @@ func (g *Generator) stop(grace time.Duration) {
 	// A command in progress may still start a client, and a pacer may still call one.
 	g.commands.Wait()
 	g.sending.Wait()
-	g.observer.errors.closing.Store(true)
+	g.records.errors.closing.Store(true)
 
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()

@@ -99,7 +99,7 @@ func manualGenerator(t *testing.T, workload string) (g *Generator, advance func(
 
 // account gives g a member that receives all messages, and returns an aggregator to which round adds g's next report.
 func account(t *testing.T, g *Generator) (a *accounting.Aggregator, round func(tallies bool)) {
-	g.cfg.Driver.(*loopback).handle = newMember(g.groups[0], Member{}).handle
+	g.cfg.Driver.(*loopback).handle = newMember(g.groups[0], Member{}).handleDelivery
 	a = accounting.New(accounting.Config{
 		Layout: g.cfg.Layout, Timeline: g.clock.Timeline, Protocol: g.cfg.Protocol, Errors: new(recorder.Errors),
 	})
@@ -125,7 +125,7 @@ func TestNoAllocationPerMessage(t *testing.T) {
 		seq := int64(0)
 		send := func() {
 			for range perRound {
-				g.pacers[0].send(arrival.Arrival{At: g.clock.Elapsed(), Number: seq, Index: seq, Messages: 1}, false)
+				g.pacers[0].sendArrival(arrival.Arrival{At: g.clock.Elapsed(), Number: seq, Index: seq, Messages: 1}, false)
 				seq++
 			}
 			advance(20 * time.Millisecond)
@@ -166,7 +166,7 @@ func TestDeliveryKeepsTheSendersPhase(t *testing.T) {
 	advance(time.Minute)
 
 	for phase := range 2 {
-		g.pacers[0].send(arrival.Arrival{At: time.Minute, Phase: phase, Messages: 1}, false)
+		g.pacers[0].sendArrival(arrival.Arrival{At: time.Minute, Phase: phase, Messages: 1}, false)
 	}
 
 	round(true)
@@ -188,7 +188,7 @@ func TestLatenessInTheWarmupIsNotJudged(t *testing.T) {
 	g, _ := manualGenerator(t, "phases: {warmup: {duration: 1s, arrivals: 1/s}, a: {duration: 1s, arrivals: 1/s}}")
 	g.pacers[0].lane.RecordLateness(0, time.Second, 1)
 	g.pacers[0].lane.RecordLateness(1, time.Millisecond, 1)
-	if f := g.reporter.report(observation.Request{}, true).Final; f.Lateness.Max != 1000 || f.Usage.Lateness.Count != 2 {
+	if f := g.reporter.takeReport(observation.Request{}, true).Final; f.Lateness.Max != 1000 || f.Usage.Lateness.Count != 2 {
 		t.Errorf("%+v", f)
 	}
 }
@@ -207,12 +207,12 @@ func TestReportIsAConsistentCut(t *testing.T) {
 	go func() {
 		defer close(done)
 		for n := range int64(50_000) {
-			g.pacers[0].send(arrival.Arrival{Number: n, Index: n, Messages: 1}, false)
+			g.pacers[0].sendArrival(arrival.Arrival{Number: n, Index: n, Messages: 1}, false)
 		}
 	}()
 
 	for due := int64(0); !clock.IsClosed(done); {
-		r := g.reporter.report(observation.Request{Tallies: true}, false)
+		r := g.reporter.takeReport(observation.Request{Tallies: true}, false)
 		must(t, l.Import([]*ledger.Entries{r.Journal}))
 		must(t, tallies.Import(r.Tallies))
 		tallies.Collect(func(_, _ int, _ string, t *recorder.Tally) { sum.Add(t) })

@@ -33,7 +33,7 @@ type group struct {
 	Group
 	layout      *layout.Layout
 	clock       *clock.Run
-	observer    *clientRecords
+	records     *clientRecords
 	setupBegan  time.Time // for this field and the next, see Preparation
 	earlierRuns []uint64
 
@@ -52,13 +52,13 @@ type group struct {
 	members map[int]*member // by number
 }
 
-func newGroup(index int, p Preparation, l *layout.Layout, c *clock.Run, o *clientRecords) *group {
+func newGroup(index int, p Preparation, l *layout.Layout, c *clock.Run, records *clientRecords) *group {
 	spec := &l.Plan.Consumers[index]
 	return &group{
 		Group:       p.Groups[index],
 		layout:      l,
 		clock:       c,
-		observer:    o,
+		records:     records,
 		setupBegan:  p.SetupBegan,
 		earlierRuns: p.EarlierRuns,
 		index:       index,
@@ -73,25 +73,25 @@ func newGroup(index int, p Preparation, l *layout.Layout, c *clock.Run, o *clien
 	}
 }
 
-// join starts a member, without waiting until it owns queues.
-func (g *group) join(ctx context.Context, d driver.Driver, request Member) (err error) {
+// startMember starts a member, without waiting until it owns queues.
+func (g *group) startMember(ctx context.Context, d driver.Driver, request Member) (err error) {
 	m := newMember(g, request)
 	cfg := g.layout.ConsumerConfig(g.spec, g.Guarded)
 	cfg.Instance = m.name
-	cfg.Handle = m.handle
+	cfg.Handle = m.handleDelivery
 	cfg.Together = request.Together
 	cfg.Stagger = random.Stagger(g.index*g.spec.Members + request.Number)
 	if g.Guarded {
 		cfg.Handle = m.handleGuarded
 	}
 	if g.spec.Reply.Kind != "" {
-		cfg.Reply = m.reply
+		cfg.Reply = m.makeReply
 	}
 
 	m.consumer, err = d.NewConsumer(ctx, cfg)
 	if err != nil {
 		m.deliveries.close()
-		return g.observer.errors.explainStartError(err, g.clock.Now())
+		return g.records.errors.explainStartError(err, g.clock.Now())
 	}
 
 	g.mu.Lock()
@@ -195,8 +195,8 @@ func (g *group) remainingPause() time.Duration {
 	return max(until, g.clock.PauseEnd(g.index, now)) - now
 }
 
-// leave closes a member, which commits its offsets.
-func (g *group) leave(number int) error {
+// closeMember closes a member, which commits its offsets.
+func (g *group) closeMember(number int) error {
 	g.mu.Lock()
 	m := g.members[number]
 	delete(g.members, number)
@@ -225,7 +225,7 @@ func (g *group) close(log *slog.Logger) {
 	var closing sync.WaitGroup
 	for number, m := range g.currentMembers() {
 		closing.Go(func() {
-			if err := g.leave(number); err != nil {
+			if err := g.closeMember(number); err != nil {
 				log.Warn("closing a consumer", "name", m.name, "error", err)
 			}
 		})

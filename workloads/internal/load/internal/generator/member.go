@@ -33,27 +33,27 @@ type member struct {
 }
 
 func newMember(g *group, request Member) *member {
-	c := g.spec
+	spec := g.spec
 	n := request.Number
 	threads := max(1, g.spec.Threads)
 	m := &member{
 		group:      g,
-		subscriber: g.observer.journal.SubscriberOf(g.index, n),
-		name:       g.layout.MemberName(c, n),
+		subscriber: g.records.journal.SubscriberOf(g.index, n),
+		name:       g.layout.MemberName(spec, n),
 		slowdown:   request.Slowdown,
 		workers:    make(chan *worker, threads),
 		leaving:    make(chan struct{}),
 	}
 
-	m.deliveries = g.observer.deliveries.open(c.Name, n, outage.NewActivity(m.subscriber, threads))
-	if c.Reply.Kind != "" {
+	m.deliveries = g.records.deliveries.open(spec.Name, n, outage.NewActivity(m.subscriber, threads))
+	if spec.Reply.Kind != "" {
 		seed := random.NewStream(g.layout.Plan.Seed, random.PurposeReplies, uint64(g.index), uint64(n))
-		m.replies = random.NewSequence(c.Reply, uint64(seed))
+		m.replies = random.NewSequence(spec.Reply, uint64(seed))
 	}
 
 	for t := range threads {
 		seed := uint64(random.NewStream(g.layout.Plan.Seed, random.PurposeProcessing, uint64(g.index), uint64(n), uint64(t)))
-		w := &worker{sampler: random.NewSequence(c.Processing, seed), timer: time.NewTimer(time.Hour)}
+		w := &worker{sampler: random.NewSequence(spec.Processing, seed), timer: time.NewTimer(time.Hour)}
 		w.timer.Stop()
 		m.workers <- w
 	}
@@ -63,8 +63,8 @@ func newMember(g *group, request Member) *member {
 
 func (m *member) cancelProcessing() { m.leavingOnce.Do(func() { close(m.leaving) }) }
 
-// handle records a delivery and simulates its processing. It returns an error if the plan makes this message fail.
-func (m *member) handle(r *driver.Received) error {
+// handleDelivery records a delivery and simulates its processing. It returns an error if the plan makes this message fail.
+func (m *member) handleDelivery(r *driver.Received) error {
 	// A paused group keeps its members and queues, and blocks in its handlers. Another pause may began during the sleep.
 	pause := m.remainingPause()
 	for pause > 0 && clock.Sleep(pause, m.leaving) {
@@ -105,7 +105,7 @@ func (m *member) simulateProcessing(broker string) time.Duration {
 	w := <-m.workers
 	began := m.timeOfRun(m.clock.Timestamp())
 	m.deliveries.activity.AddWork(broker, 1, began)
-	took := w.work(m.slowdown, m.leaving)
+	took := w.processMessage(m.slowdown, m.leaving)
 	m.deliveries.activity.AddWork(broker, -1, began+took)
 	m.workers <- w
 	return took
@@ -129,25 +129,25 @@ func (m *member) recordDelivery(r *driver.Received, now time.Time) (id payload.I
 		inJournal = &renumbered
 	}
 
-	id, isOwn = m.observer.journal.RecordDelivery(m.subscriber, inJournal, now.UnixNano())
+	id, isOwn = m.records.journal.RecordDelivery(m.subscriber, inJournal, now.UnixNano())
 	if !isOwn {
 		return id, false, false
 	}
 
 	shouldFail = m.spec.Fail.Share > 0 && payload.ShouldFail(m.spec.Fail, m.layout.Plan.Seed, m.index, id, r.Attempt)
 	if shouldFail {
-		m.observer.journal.RecordHandlerFailure(m.subscriber, id, now.UnixNano())
+		m.records.journal.RecordHandlerFailure(m.subscriber, id, now.UnixNano())
 	}
 	return id, true, shouldFail
 }
 
 // handleGuarded is the handler of the members of a guarded group. It declines foreign messages, applies the group's
-// tags, and passes the remaining messages to handle.
+// tags, and passes the remaining messages to handleDelivery.
 func (m *member) handleGuarded(r *driver.Received) error {
 	switch isOwn, isForeign := m.layout.Classify(r, m.earlierRuns); {
 	case isForeign:
 		m.recordDelivery(r, m.clock.Timestamp())
-		m.observer.declined.CompareAndSwap(nil, &observation.Declined{Group: m.index})
+		m.records.declined.CompareAndSwap(nil, &observation.Declined{Group: m.index})
 		<-m.leaving // a blocked handler keeps the client from fetching more
 		return driver.ErrDeclined
 	case isOwn && m.tags != nil && !slices.Contains(m.tags, r.Tag):
@@ -156,11 +156,11 @@ func (m *member) handleGuarded(r *driver.Received) error {
 		}
 	}
 
-	return m.handle(r)
+	return m.handleDelivery(r)
 }
 
-// reply returns the body of the reply to a request, or nil for a request that this run did not send.
-func (m *member) reply(r *driver.Received) []byte {
+// makeReply returns the body of the reply to a request, or nil for a request that this run did not send.
+func (m *member) makeReply(r *driver.Received) []byte {
 	if _, isOwn := payload.SentBy(m.layout.Run, r); !isOwn {
 		return nil
 	}
@@ -178,8 +178,8 @@ type worker struct {
 	overslept time.Duration
 }
 
-// work sleeps for one processing time, and returns how long it slept.
-func (w *worker) work(factor float64, leave <-chan struct{}) time.Duration {
+// processMessage sleeps for one processing time, and returns how long it slept.
+func (w *worker) processMessage(factor float64, leave <-chan struct{}) time.Duration {
 	d := time.Duration(w.sampler.Next() * factor * float64(time.Microsecond))
 	if d <= 0 || d <= w.overslept { // earlier sleeps have covered this time
 		w.overslept -= max(0, d)

@@ -29,7 +29,7 @@ func TestGuardDeclinesForeignMessages(t *testing.T) {
 		member := newMember(g.groups[0], Member{})
 		member.cancelProcessing()
 		err := member.handleGuarded(&driver.Received{Body: m.Body, Stored: time.Now()})
-		if stopped := g.reporter.report(observation.Request{}, false).Declined != nil; !errors.Is(err, want) ||
+		if stopped := g.reporter.takeReport(observation.Request{}, false).Declined != nil; !errors.Is(err, want) ||
 			stopped != (want != nil) {
 			t.Errorf("a message of %s: %v, stopped: %v", sender, err, stopped)
 		}
@@ -41,8 +41,8 @@ func TestTinyMessageGetsReply(t *testing.T) {
 	t.Parallel()
 	g, _ := manualGenerator(t, "producers: {p: {size: 1B, request: true}}\nconsumers: {c: {reply: 64B}}"+oneSecond)
 	var m driver.Message
-	g.pacers[0].fill(&m, arrival.Arrival{Messages: 1}, nil)
-	if newMember(g.groups[0], Member{}).reply(&driver.Received{Body: m.Body, Identity: m.Properties[0].Value}) == nil {
+	g.pacers[0].fillMessage(&m, arrival.Arrival{Messages: 1}, nil)
+	if newMember(g.groups[0], Member{}).makeReply(&driver.Received{Body: m.Body, Identity: m.Properties[0].Value}) == nil {
 		t.Error("no reply")
 	}
 }

@@ -36,7 +36,7 @@ const maxBuffered = 128
 const minSleep = 100 * time.Microsecond
 
 func newPacer(s *source) *pacer {
-	return &pacer{source: s, lane: s.observer.recorder.PacerLane(s.group), schedule: s.newSendSchedule(), now: -1}
+	return &pacer{source: s, lane: s.records.recorder.PacerLane(s.group), schedule: s.newSendSchedule(), now: -1}
 }
 
 // run sends the arrivals of all phases, and returns when the last has been sent or the run has stopped.
@@ -57,7 +57,7 @@ func (p *pacer) run() {
 			continue
 		}
 		if arrivals.Max {
-			p.saturate(phase)
+			p.saturatePhase(phase)
 		}
 
 		// The schedule assumes that each open-ended phase takes its whole duration.
@@ -74,7 +74,7 @@ func (p *pacer) run() {
 			next, hasNext = p.schedule.Next()
 			if isPhaseOpen {
 				isNextDue := hasNext && next.At-shift <= p.now
-				p.send(due, isNextDue)
+				p.sendArrival(due, isNextDue)
 			}
 		}
 	}
@@ -133,9 +133,9 @@ func (p *pacer) flush() {
 	p.sent = 0
 }
 
-// send sends arrival a, or drops it if all messages of its instance are in flight. isNextDue reports whether the next
+// sendArrival sends arrival a, or drops it if all messages of its instance are in flight. isNextDue reports whether the next
 // arrival is due as well.
-func (p *pacer) send(a arrival.Arrival, isNextDue bool) {
+func (p *pacer) sendArrival(a arrival.Arrival, isNextDue bool) {
 	if !p.ownsMessage(a.Index) {
 		return
 	}
@@ -152,13 +152,13 @@ func (p *pacer) send(a arrival.Arrival, isNextDue bool) {
 		return
 	}
 
-	p.transmit(m, a, nil, isNextDue)
+	p.sendMessage(m, a, nil, isNextDue)
 }
 
 // dropArrival records that an arrival came due and was not sent.
 func (p *pacer) dropArrival(a arrival.Arrival) {
 	p.mu.Lock()
-	*p.observer.due.At(a.Phase, p.group) += int64(a.Messages)
+	*p.records.due.At(a.Phase, p.group) += int64(a.Messages)
 	lateness := p.clock.Elapsed() - a.At
 	p.lane.RecordLateness(a.Phase, lateness, a.Messages)
 	p.lane.RecordDrop(a.Phase, a.Messages, a.At, lateness > p.layout.Plan.Limits.LatenessP99)
@@ -167,14 +167,14 @@ func (p *pacer) dropArrival(a arrival.Arrival) {
 	p.quotas[a.Phase].settle(a.Messages)
 }
 
-// transmit sends arrival a in m. Unscheduled sends (token != nil) record no lateness.
-func (p *pacer) transmit(m *driver.Message, a arrival.Arrival, token any, isNextDue bool) {
+// sendMessage sends arrival a in m. Unscheduled sends (token != nil) record no lateness.
+func (p *pacer) sendMessage(m *driver.Message, a arrival.Arrival, token any, isNextDue bool) {
 	if p.sharesBody {
 		m.Body = p.body
 	}
 
 	p.mu.Lock()
-	instance, maySend := p.fill(m, a, token)
+	instance, maySend := p.fillMessage(m, a, token)
 	if p.sharesBody {
 		p.body = m.Body // the array may have grown
 	}

@@ -28,7 +28,7 @@ func TestUsersStayInTheirPhase(t *testing.T) {
 	g, advance := manualGenerator(t, "consumers: {c: }"+oneSecond)
 	advance(time.Second)
 	u := &user{pacer: g.pacers[0], outcome: make(chan driver.Outcome, 1)}
-	u.send()
+	u.sendNext()
 	<-u.outcome
 	if k := g.clock.PhaseAt(u.message.Intended.Sub(g.clock.Start)); k != u.phase {
 		t.Errorf("consumers count it in phase %d", k)
@@ -79,10 +79,10 @@ func BenchmarkPacer(b *testing.B) {
 
 			for b.Loop() {
 				a, _ := p.schedule.Next()
-				p.send(a, false)
+				p.sendArrival(a, false)
 				if a.Number%20_000 == 0 { // a round, which is not the pacer's work
 					b.StopTimer()
-					must(b, l.Import([]*ledger.Entries{g.observer.journal.Take(time.Now().UnixNano(), false)}))
+					must(b, l.Import([]*ledger.Entries{g.records.journal.Take(time.Now().UnixNano(), false)}))
 					b.StartTimer()
 				}
 			}

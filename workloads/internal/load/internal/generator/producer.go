@@ -29,19 +29,19 @@ type producerInstance struct {
 	nextTopic  int                     // index of the topic of the next send; guarded by source.mu
 
 	_        [64]byte   // padding, because results are handled on other CPUs
-	resultMu sync.Mutex // is held while a result is recorded; see reporter.cut
+	resultMu sync.Mutex // is held while a result is recorded; see reporter.takeCut
 }
 
 // startInstance connects instance n of a producer group, counted over all shards. number is as in producerInstance.
 func startInstance(ctx context.Context, d driver.Driver, s *source, number, n int) (_ *producerInstance, err error) {
-	p := s.spec
+	spec := s.spec
 	i := &producerInstance{
 		source:    s,
-		name:      fmt.Sprintf("%s-%d%s", p.Name, n, s.layout.RunMark()),
+		name:      fmt.Sprintf("%s-%d%s", spec.Name, n, s.layout.RunMark()),
 		number:    number,
-		pool:      &messagePool{uncreated: max(1, p.MaxInFlight)},
-		lane:      s.observer.recorder.Lane(number, s.group),
-		nextTopic: n * s.topics.Count / (max(1, p.Count) * s.shard.of), // together, the instances cover the topics evenly
+		pool:      &messagePool{uncreated: max(1, spec.MaxInFlight)},
+		lane:      s.records.recorder.Lane(number, s.group),
+		nextTopic: n * s.topics.Count / (max(1, spec.Count) * s.shard.of), // together, the instances cover the topics evenly
 	}
 
 	levels := slices.Clone(s.layout.DelayLevels) // drivers convert the levels into times, which must be in the target's clock
@@ -50,26 +50,26 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 	}
 
 	i.producer, err = d.NewProducer(ctx, driver.ProducerConfig{
-		Group:        s.layout.ProducerGroup(p),
+		Group:        s.layout.ProducerGroup(spec),
 		Instance:     i.name,
 		Topic:        s.topics.Name,
 		TopicCount:   s.topics.Count,
-		MaxInFlight:  max(1, p.MaxInFlight) + maxUsers(s.layout.Plan, p.Name),
-		Timeout:      p.Timeout,
-		Transaction:  p.Transaction.Enabled(),
-		Request:      p.Request,
-		OneWay:       p.OneWay,
+		MaxInFlight:  max(1, spec.MaxInFlight) + maxUsers(s.layout.Plan, spec.Name),
+		Timeout:      spec.Timeout,
+		Transaction:  spec.Transaction.Enabled(),
+		Request:      spec.Request,
+		OneWay:       spec.OneWay,
 		Done:         i.handleResult,
 		Stagger:      random.Stagger(number),
 		DelayLevels:  levels,
 		Resend:       i.handleResend,
-		MaxSend:      p.LargestSend(),
-		Compression:  p.Compression,
-		CompressFrom: p.CompressFrom,
-		Batches:      p.SendsBatches(),
+		MaxSend:      spec.LargestSend(),
+		Compression:  spec.Compression,
+		CompressFrom: spec.CompressFrom,
+		Batches:      spec.SendsBatches(),
 	})
 	if err != nil {
-		return nil, i18n.Errorf("starting producer %s: %w", i.name, s.observer.errors.explainStartError(err, s.clock.Now()))
+		return nil, i18n.Errorf("starting producer %s: %w", i.name, s.records.errors.explainStartError(err, s.clock.Now()))
 	}
 
 	i.buffered, _ = i.producer.(driver.BufferedProducer)
@@ -86,12 +86,12 @@ func (i *producerInstance) handleResend(m *driver.Message, r driver.Result) {
 	now := i.clock.Timestamp()
 
 	i.resultMu.Lock()
-	i.observer.journal.RecordResend(m)
+	i.records.journal.RecordResend(m)
 	r.Remark = cmp.Or(r.Remark, r.Outcome.String())
-	failures := i.observer.errors.addSend(driver.OpRetriedSend, r, m.Messages(), now)
+	failures := i.records.errors.addSend(driver.OpRetriedSend, r, m.Messages(), now)
 	i.resultMu.Unlock()
 
-	i.observer.errors.warn(failures)
+	i.records.errors.logFirstOfSeries(failures)
 }
 
 // handleResult receives the result of a send, from any goroutine.
@@ -108,21 +108,21 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 	inLedger.Queue = i.topics.QueueID(int(m.TopicIndex), r.Queue)
 
 	i.resultMu.Lock()
-	i.observer.journal.RecordResult(m, &inLedger, i.heldUntil(m, now))
+	i.records.journal.RecordResult(m, &inLedger, i.heldUntil(m, now))
 	i.lane.RecordResult(m, &r, now, i.clock.CompletionPhase(m.Phase, at))
 	if r.Outcome.IsError() {
-		failures := i.observer.errors.addSend(driver.OpSend, r, m.Messages(), now)
+		failures := i.records.errors.addSend(driver.OpSend, r, m.Messages(), now)
 		i.resultMu.Unlock()
-		i.observer.errors.warn(failures) // the log may block, which must not hold up a report
+		i.records.errors.logFirstOfSeries(failures) // the log may block, which must not hold up a report
 	} else {
 		i.resultMu.Unlock()
 	}
 
 	if r.Outcome == driver.Broken || r.Outcome == driver.Unsent {
-		i.observer.lastDisconnect.Store(now.UnixNano())
+		i.records.lastDisconnect.Store(now.UnixNano())
 	}
 	if r.Outcome == driver.Acked {
-		i.observer.locator.RecordAck(m, &r)
+		i.records.locator.RecordAck(m, &r)
 	}
 
 	if i.sequencer != nil {

@@ -33,22 +33,22 @@ func newClientRecords(cfg Config, c *clock.Run) *clientRecords {
 	plan := cfg.Layout.Plan
 	phases := len(c.Phases)
 	producers := len(plan.Producers)
-	o := &clientRecords{
+	records := &clientRecords{
 		recorder: recorder.New(4*runtime.NumCPU(), phases, producers, producers+len(plan.Consumers)),
 		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
 		due:      recorder.NewGrid[int64](phases, producers),
 	}
 
 	journal := cfg.Layout.LedgerConfig()
-	journal.OnExpected = o.recorder.RecordExpected
-	o.journal = ledger.NewJournal(journal)
+	journal.OnExpected = records.recorder.RecordExpected
+	records.journal = ledger.NewJournal(journal)
 
 	if reporter, ok := cfg.Driver.(driver.ErrorReporter); ok {
-		failures := o.errors // the driver may outlive the run, and must not retain the records
-		reporter.ReportErrors(func(err driver.ClientError) { failures.add(err, c.Now()) })
+		failures := records.errors // the driver may outlive the run, and must not retain the records
+		reporter.ReportErrors(func(err driver.ClientError) { failures.addRequest(err, c.Now()) })
 	}
 
-	return o
+	return records
 }
 
 // clientErrors counts failed sends, and the errors that clients retry or skip. If retried errors were not counted, a
@@ -61,18 +61,18 @@ type clientErrors struct {
 	shortage shortage
 }
 
-// add counts a failed request other than a send.
-func (c *clientErrors) add(err driver.ClientError, now time.Time) {
+// addRequest counts a failed request other than a send.
+func (c *clientErrors) addRequest(err driver.ClientError, now time.Time) {
 	if err.Code == 0 { // with a code, the text is about the broker's machine
 		c.shortage.record(findShortage(err.Text), now)
 	}
 
 	if !c.closing.Load() { // closing a client itself causes errors
-		c.warn(c.Add(recorder.ErrorKey{Op: err.Op, Code: err.Code}, err.Text, 0, now))
+		c.logFirstOfSeries(c.Add(recorder.ErrorKey{Op: err.Op, Code: err.Code}, err.Text, 0, now))
 	}
 }
 
-// addSend counts a failed attempt to send a number of messages, and returns the total for warn.
+// addSend counts a failed attempt to send a number of messages, and returns the total for logFirstOfSeries.
 func (c *clientErrors) addSend(op driver.Op, r driver.Result, messages int, now time.Time) recorder.ErrorCount {
 	if r.Code == 0 {
 		c.shortage.record(findShortage(r.Remark), now)
@@ -89,9 +89,9 @@ func (c *clientErrors) addSend(op driver.Op, r driver.Result, messages int, now 
 	return c.Add(key, r.Remark, int64(rejected), now)
 }
 
-// warn logs the first error of a series. It may block.
-func (c *clientErrors) warn(k recorder.ErrorCount) {
-	if _, isJudged := recorder.ByRequest(k); isJudged && k.Since.Equal(k.Last) {
-		c.log.Warn("client request failed", "request", k.Op, "code", k.Code, "error", k.Text)
+// logFirstOfSeries logs the first error of a series. It may block.
+func (c *clientErrors) logFirstOfSeries(count recorder.ErrorCount) {
+	if _, isJudged := recorder.ByRequest(count); isJudged && count.Since.Equal(count.Last) {
+		c.log.Warn("client request failed", "request", count.Op, "code", count.Code, "error", count.Text)
 	}
 }

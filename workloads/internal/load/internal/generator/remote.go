@@ -36,18 +36,18 @@ const (
 
 // Serve passes the commands that arrive over conn to g. It returns at once.
 func Serve(conn *rpc.Conn, g Control) {
-	handle(conn, prepareMethod, g.Prepare)
-	handle(conn, joinMethod, g.Join)
-	handle(conn, awaitReadyMethod, g.AwaitReady)
-	handle(conn, startProducersMethod, func(ctx context.Context, _ rpc.None) error { return g.StartProducers(ctx) })
-	handle(conn, startMethod, g.Start)
-	handle(conn, pauseMethod, g.Pause)
-	handle(conn, leaveMethod, g.Leave)
-	handle(conn, awaitQuotaMethod, g.AwaitQuota)
-	handle(conn, endPhaseMethod, g.EndPhase)
-	handle(conn, awaitSentMethod, func(ctx context.Context, _ rpc.None) error { return g.AwaitSent(ctx) })
-	handle(conn, trackMethod, g.TrackLocations)
-	handle(conn, stopMethod, g.Stop)
+	handleCommand(conn, prepareMethod, g.Prepare)
+	handleCommand(conn, joinMethod, g.Join)
+	handleCommand(conn, awaitReadyMethod, g.AwaitReady)
+	handleCommand(conn, startProducersMethod, func(ctx context.Context, _ rpc.None) error { return g.StartProducers(ctx) })
+	handleCommand(conn, startMethod, g.Start)
+	handleCommand(conn, pauseMethod, g.Pause)
+	handleCommand(conn, leaveMethod, g.Leave)
+	handleCommand(conn, awaitQuotaMethod, g.AwaitQuota)
+	handleCommand(conn, endPhaseMethod, g.EndPhase)
+	handleCommand(conn, awaitSentMethod, func(ctx context.Context, _ rpc.None) error { return g.AwaitSent(ctx) })
+	handleCommand(conn, trackMethod, g.TrackLocations)
+	handleCommand(conn, stopMethod, g.Stop)
 	nowMethod.Handle(conn, func(ctx context.Context, _ rpc.None) (time.Time, error) { return g.Now(ctx) })
 	filesMethod.Handle(conn, func(ctx context.Context, _ rpc.None) (FileCount, error) { return g.CountFiles(ctx) })
 	locateMethod.Handle(conn, g.Locate)
@@ -65,7 +65,7 @@ func Serve(conn *rpc.Conn, g Control) {
 	})
 }
 
-func handle[Request any](conn *rpc.Conn, m command[Request], f func(context.Context, Request) error) {
+func handleCommand[Request any](conn *rpc.Conn, m command[Request], f func(context.Context, Request) error) {
 	m.Handle(conn, func(ctx context.Context, request Request) (rpc.None, error) { return rpc.None{}, f(ctx, request) })
 }
 
@@ -82,45 +82,49 @@ type remote struct {
 	reports *gob.Decoder  // must see every report since Serve
 }
 
-func call[Request any](ctx context.Context, r remote, m command[Request], request Request) error {
+func callCommand[Request any](ctx context.Context, r remote, m command[Request], request Request) error {
 	_, err := m.Call(ctx, r.conn, request)
 	return err
 }
 
 func (r remote) Prepare(ctx context.Context, p Preparation) error {
-	return call(ctx, r, prepareMethod, p)
+	return callCommand(ctx, r, prepareMethod, p)
 }
 
-func (r remote) Join(ctx context.Context, m Member) error { return call(ctx, r, joinMethod, m) }
+func (r remote) Join(ctx context.Context, m Member) error { return callCommand(ctx, r, joinMethod, m) }
 
 func (r remote) AwaitReady(ctx context.Context, members []MemberID) error {
-	return call(ctx, r, awaitReadyMethod, members)
+	return callCommand(ctx, r, awaitReadyMethod, members)
 }
 
 func (r remote) StartProducers(ctx context.Context) error {
-	return call(ctx, r, startProducersMethod, rpc.None{})
+	return callCommand(ctx, r, startProducersMethod, rpc.None{})
 }
 
-func (r remote) Start(ctx context.Context, at time.Time) error { return call(ctx, r, startMethod, at) }
+func (r remote) Start(ctx context.Context, at time.Time) error {
+	return callCommand(ctx, r, startMethod, at)
+}
 
-func (r remote) Pause(ctx context.Context, p Pause) error { return call(ctx, r, pauseMethod, p) }
+func (r remote) Pause(ctx context.Context, p Pause) error { return callCommand(ctx, r, pauseMethod, p) }
 
-func (r remote) Leave(ctx context.Context, m MemberID) error { return call(ctx, r, leaveMethod, m) }
+func (r remote) Leave(ctx context.Context, m MemberID) error {
+	return callCommand(ctx, r, leaveMethod, m)
+}
 
 func (r remote) AwaitQuota(ctx context.Context, phase int) error {
-	return call(ctx, r, awaitQuotaMethod, phase)
+	return callCommand(ctx, r, awaitQuotaMethod, phase)
 }
 
 func (r remote) EndPhase(ctx context.Context, end PhaseEnd) error {
-	return call(ctx, r, endPhaseMethod, end)
+	return callCommand(ctx, r, endPhaseMethod, end)
 }
 
 func (r remote) AwaitSent(ctx context.Context) error {
-	return call(ctx, r, awaitSentMethod, rpc.None{})
+	return callCommand(ctx, r, awaitSentMethod, rpc.None{})
 }
 
 func (r remote) Stop(ctx context.Context, grace time.Duration) error {
-	return call(ctx, r, stopMethod, grace)
+	return callCommand(ctx, r, stopMethod, grace)
 }
 
 func (r remote) Now(ctx context.Context) (time.Time, error) {
@@ -132,7 +136,7 @@ func (r remote) CountFiles(ctx context.Context) (FileCount, error) {
 }
 
 func (r remote) TrackLocations(ctx context.Context, on bool) error {
-	return call(ctx, r, trackMethod, on)
+	return callCommand(ctx, r, trackMethod, on)
 }
 
 func (r remote) Locate(ctx context.Context, id MessageID) (*failover.Location, error) {

@@ -20,9 +20,9 @@ import (
 
 // reporter empties the clients' records into reports, and keeps the generator's own totals.
 type reporter struct {
-	observer *clientRecords
-	clock    *clock.Run
-	cpus     int // before the runtime was tuned
+	records *clientRecords
+	clock   *clock.Run
+	cpus    int // before the runtime was tuned
 
 	mu           sync.Mutex
 	errors       recorder.ErrorCursor
@@ -32,7 +32,7 @@ type reporter struct {
 
 	// The following fields are set by start.
 	pacers    []*pacer
-	recording []*sync.Mutex // see cut; the pacers' locks come last, so that the pacers wait least
+	recording []*sync.Mutex // see takeCut; the pacers' locks come last, so that the pacers wait least
 	planned   []*plannedCounter
 	usage     *sysmon.SelfMonitor
 	steps     clock.Steps
@@ -43,8 +43,8 @@ type reporter struct {
 	lateness, measured recorder.Tally // lateness covers all phases, and measured covers the phases after the warm-up
 }
 
-func newReporter(o *clientRecords, c *clock.Run) *reporter {
-	return &reporter{observer: o, clock: c, cpus: runtime.GOMAXPROCS(0)}
+func newReporter(records *clientRecords, c *clock.Run) *reporter {
+	return &reporter{records: records, clock: c, cpus: runtime.GOMAXPROCS(0)}
 }
 
 func (r *reporter) start(pacers []*pacer) {
@@ -76,16 +76,16 @@ func (r *reporter) watchStalls(done <-chan struct{}) {
 	}
 }
 
-// report returns the next report. isLast says that nothing more will be observed.
-func (r *reporter) report(request observation.Request, isLast bool) *observation.Report {
+// takeReport returns the next report. isLast says that nothing more will be observed.
+func (r *reporter) takeReport(request observation.Request, isLast bool) *observation.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	hasStarted := r.usage != nil
 	withTallies := hasStarted && (request.Tallies || request.EndsInterval || isLast)
-	out := r.cut(withTallies, isLast)
-	out.LastDisconnect = r.observer.lastDisconnect.Load()
-	out.Declined = r.observer.declined.Load()
+	out := r.takeCut(withTallies, isLast)
+	out.LastDisconnect = r.records.lastDisconnect.Load()
+	out.Declined = r.records.declined.Load()
 	if !hasStarted {
 		return out
 	}
@@ -103,12 +103,12 @@ func (r *reporter) report(request observation.Request, isLast bool) *observation
 
 	if isLast || request.At-r.lastDeliveries >= deliveryReportInterval {
 		phases := r.clock.Phases
-		out.Deliveries = r.observer.deliveries.take(func(i int) string { return phases[min(i, len(phases)-1)].Name })
+		out.Deliveries = r.records.deliveries.take(func(i int) string { return phases[min(i, len(phases)-1)].Name })
 		r.lastDeliveries = request.At
 	}
 
 	if isLast {
-		out.Final = r.final()
+		out.Final = r.finalTotals()
 		out.SendWindows = r.takeSendWindows()
 	}
 	return out
@@ -116,7 +116,7 @@ func (r *reporter) report(request observation.Request, isLast bool) *observation
 
 // addMarks adds what the outage detector needs: the marks of sends, of deliveries and of the generator's own stalls.
 func (r *reporter) addMarks(out *observation.Report) {
-	marks := r.observer.deliveries.takeMarks(r.observer.recorder.TakeMarks(), r.clock.Elapsed())
+	marks := r.records.deliveries.takeMarks(r.records.recorder.TakeMarks(), r.clock.Elapsed())
 	r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that the stall delayed
 	out.Marks = append(marks, r.heartbeat.Stalls...)
 	r.heartbeat.Stalls = nil
@@ -139,7 +139,7 @@ func (r *reporter) addUsage(out *observation.Report, end time.Duration) {
 // addShortage reports that the generator lacks files or ports. That time counts as a stall of the generator, so that its
 // failures are no evidence of an outage.
 func (r *reporter) addShortage(out *observation.Report) {
-	shortage := &r.observer.errors.shortage
+	shortage := &r.records.errors.shortage
 	now := r.clock.Now()
 	lacksResponse := func(c recorder.ErrorCount) bool { return c.Code == 0 }
 	if slices.ContainsFunc(out.Errors, lacksResponse) && r.clock.IsReal() {
@@ -155,12 +155,12 @@ func (r *reporter) addShortage(out *observation.Report) {
 	r.lastReport = elapsed
 }
 
-// cut begins a report. With tallies, the report is a consistent cut: each arrival and each result is either in all of the
+// takeCut begins a report. With tallies, the report is a consistent cut: each arrival and each result is either in all of the
 // journal, the tallies and the errors, or in none of them. The three therefore agree even if no further report comes.
 // Only the lateness of a buffered send follows later, when the send is written. Producers are blocked during the cut, so
-// cut must do no work per message.
-func (r *reporter) cut(withTallies, isLast bool) *observation.Report {
-	o := r.observer
+// takeCut must do no work per message.
+func (r *reporter) takeCut(withTallies, isLast bool) *observation.Report {
+	records := r.records
 	out := new(observation.Report)
 	if withTallies {
 		for _, mu := range r.recording {
@@ -168,9 +168,9 @@ func (r *reporter) cut(withTallies, isLast bool) *observation.Report {
 			defer mu.Unlock()
 		}
 
-		o.recorder.Cut()
+		records.recorder.Cut()
 		out.Scheduled = make([]int64, len(r.planned))
-		o.due.Each(func(_, group int, due *int64) {
+		records.due.Each(func(_, group int, due *int64) {
 			out.Due = append(out.Due, *due)
 			out.Scheduled[group] += *due
 			*due = 0
@@ -178,17 +178,17 @@ func (r *reporter) cut(withTallies, isLast bool) *observation.Report {
 	}
 
 	if !r.journalEnded {
-		out.Journal = o.journal.Take(r.clock.Timestamp().UnixNano(), isLast)
+		out.Journal = records.journal.Take(r.clock.Timestamp().UnixNano(), isLast)
 		r.journalEnded = isLast
 	}
 
-	out.Errors = r.errors.Next(&o.errors.Errors)
+	out.Errors = r.errors.Next(&records.errors.Errors)
 	return out
 }
 
-// addTallies adds the tallies that cut has set aside, and the messages that were planned before until.
+// addTallies adds the tallies that takeCut has set aside, and the messages that were planned before until.
 func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
-	out.Tallies = r.observer.recorder.Export(func(phase int, t *recorder.Tally) {
+	out.Tallies = r.records.recorder.Export(func(phase int, t *recorder.Tally) {
 		// The accounting adds up all generators, so each keeps its own lateness and drops for its final report.
 		own := recorder.Tally{Used: true}
 		own.Hist[recorder.Lateness] = t.Hist[recorder.Lateness]
@@ -201,12 +201,12 @@ func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
 
 	for group, c := range r.planned {
 		if c != nil {
-			out.Scheduled[group] = c.until(until)
+			out.Scheduled[group] = c.countUntil(until)
 		}
 	}
 }
 
-func (r *reporter) final() *observation.Final {
+func (r *reporter) finalTotals() *observation.Final {
 	latenessOf := func(t *recorder.Tally) results.Latency { return t.Hist[recorder.Lateness].Latency(0) }
 	f := &observation.Final{Usage: r.usage.Generator(), Lateness: latenessOf(&r.measured), ClockStep: r.steps.Largest}
 	f.Usage.Lateness = latenessOf(&r.lateness)
@@ -232,7 +232,7 @@ func (r *reporter) takeSendWindows() (all []results.SendWindow) {
 type plannedCounter struct {
 	schedule *arrival.Schedule
 	next     arrival.Arrival
-	more     bool
+	hasNext  bool
 }
 
 // newPlannedCounter returns nil with a closed loop, or when shards divide the keys. The messages that came due then count
@@ -245,15 +245,15 @@ func newPlannedCounter(s *source) *plannedCounter {
 	}
 
 	c := &plannedCounter{schedule: s.newSchedule()}
-	c.next, c.more = c.schedule.Next()
+	c.next, c.hasNext = c.schedule.Next()
 	return c
 }
 
-// until returns how many messages are planned before end and were not counted yet.
-func (c *plannedCounter) until(end time.Duration) (n int64) {
-	for c.more && c.next.At < end {
+// countUntil returns how many messages are planned before end and were not counted yet.
+func (c *plannedCounter) countUntil(end time.Duration) (n int64) {
+	for c.hasNext && c.next.At < end {
 		n += int64(c.next.Messages)
-		c.next, c.more = c.schedule.Next()
+		c.next, c.hasNext = c.schedule.Next()
 	}
 	return n
 }

@@ -16,11 +16,11 @@ const maxSleepers = 32 // limit on the pacers that get their own P
 // GOMAXPROCS is therefore raised by the number of pacers plus one.
 func tuneRuntime(l *layout.Layout) (undo func()) {
 	sleepers := min(len(l.Plan.Producers), maxSleepers)
-	tuning.add(1, sleepers)
+	tuning.adjustFor(1, sleepers)
 	if l.TotalQueues() > layout.OrdinaryQueues && os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(manyQueuesGCPercent) // undone together with the other settings
 	}
-	return func() { tuning.add(-1, -sleepers) }
+	return func() { tuning.adjustFor(-1, -sleepers) }
 }
 
 // gcPercent trades memory for fewer collections during a run.
@@ -40,8 +40,8 @@ type runtimeTuning struct {
 	gc, procs      int // the values before the first run
 }
 
-// add changes the numbers of runs and of their sleeping pacers, and applies the settings for the new numbers.
-func (t *runtimeTuning) add(runs, sleepers int) {
+// adjustFor changes the numbers of runs and of their sleeping pacers, and applies the settings for the new numbers.
+func (t *runtimeTuning) adjustFor(runs, sleepers int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 

@@ -10,9 +10,9 @@ import (
 func TestGOMAXPROCSIsRespected(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	var own runtimeTuning
-	own.add(1, 2)
+	own.adjustFor(1, 2)
 	during := runtime.GOMAXPROCS(0)
-	own.add(-1, -2)
+	own.adjustFor(-1, -2)
 	if after := runtime.GOMAXPROCS(0); during != 1+2+1 || after != 1 {
 		t.Errorf("%d during a run, %d after it", during, after)
 	}
@@ -25,9 +25,9 @@ func TestGOGCIsRespected(t *testing.T) {
 	for env, want := range map[string]int{"": 400, "77": 77} {
 		t.Setenv("GOGC", env)
 		var own runtimeTuning
-		own.add(1, 0)
+		own.adjustFor(1, 0)
 		got := debug.SetGCPercent(77)
-		own.add(-1, 0)
+		own.adjustFor(-1, 0)
 		if got != want {
 			t.Errorf("GOGC=%s: collects at %d%%, want %d%%", env, got, want)
 		}

@@ -110,8 +110,8 @@ func (w *sendWindow) state(now time.Time) (latency time.Duration, isFailing bool
 	return w.latency, w.size == 1 && now.Sub(w.failedAt) < unsentPause
 }
 
-// saturate sends throughout a phase as fast as the target acknowledges.
-func (p *pacer) saturate(phase int) {
+// saturatePhase sends throughout a phase as fast as the target acknowledges.
+func (p *pacer) saturatePhase(phase int) {
 	ended := p.clock.PhaseEnded(phase)
 	if !p.clock.SleepUntil(p.clock.From(phase), ended) {
 		return
@@ -187,7 +187,7 @@ func (p *pacer) fillWindow(w *sendWindow, phase int, next *arrival.Arrival) (isF
 		if next.Messages == 0 {
 			return false, true
 		}
-		p.transmit(pool.get(), *next, w, true)
+		p.sendMessage(pool.get(), *next, w, true)
 
 		*next = p.nextClosed()
 		next.At = p.clock.Elapsed()

@@ -22,7 +22,7 @@ type source struct {
 	layout    *layout.Layout
 	shard     shard
 	clock     *clock.Run
-	observer  *clientRecords
+	records   *clientRecords
 	quotas    []*quota      // by phase
 	timerSkew time.Duration // see Preparation
 
@@ -40,41 +40,41 @@ type source struct {
 	grace           atomic.Pointer[context.Context] // set by close; when the context ends, drivers close their connections
 
 	_               [64]byte   // padding, because results are handled on other CPUs, which read the fields above
-	mu              sync.Mutex // is held while an arrival is recorded; see reporter.cut
-	generator       *payload.Builder
+	mu              sync.Mutex // is held while an arrival is recorded; see reporter.takeCut
+	builder         *payload.Builder
 	firstClosed     int64 // the number of the first send of a closed loop
 	closedLoopSends int64
 }
 
 func newSource(
-	group int, l *layout.Layout, sh shard, c *clock.Run, o *clientRecords, quotas []*quota, timerSkew time.Duration,
+	group int, l *layout.Layout, sh shard, c *clock.Run, records *clientRecords, quotas []*quota, timerSkew time.Duration,
 ) *source {
-	p := &l.Plan.Producers[group]
+	spec := &l.Plan.Producers[group]
 	s := &source{
 		layout:          l,
 		shard:           sh,
 		clock:           c,
-		observer:        o,
+		records:         records,
 		quotas:          quotas,
 		timerSkew:       timerSkew,
 		group:           group,
-		spec:            p,
-		topics:          l.Topics[p.Topic],
-		batch:           p.FullBatch(),
-		keyed:           p.Ordered && p.Keys.Kind != workloads.KeyNone && p.Keys.Kind != "",
+		spec:            spec,
+		topics:          l.Topics[spec.Topic],
+		batch:           spec.FullBatch(),
+		keyed:           spec.Ordered && spec.Keys.Kind != workloads.KeyNone && spec.Keys.Kind != "",
 		producersClosed: make(chan struct{}),
-		generator:       payload.NewBuilder(l.Plan, group),
+		builder:         payload.NewBuilder(l.Plan, group),
 		firstClosed:     arrival.FirstClosed(l.Plan, group),
 	}
-	if p.Ordered {
-		s.sequencer = newSequencer(max(1, p.Count)*max(1, p.MaxInFlight) + maxUsers(l.Plan, p.Name))
+	if spec.Ordered {
+		s.sequencer = newSequencer(max(1, spec.Count)*max(1, spec.MaxInFlight) + maxUsers(l.Plan, spec.Name))
 	}
 
 	return s
 }
 
-// connect starts the instances. first is the ledger's producer number for the first instance.
-func (s *source) connect(ctx context.Context, d driver.Driver, first int) error {
+// startInstances starts the instances. first is the ledger's producer number for the first instance.
+func (s *source) startInstances(ctx context.Context, d driver.Driver, first int) error {
 	for n := range max(1, s.spec.Count) {
 		i, err := startInstance(ctx, d, s, first+n, s.shard.globalIndex(n))
 		if err != nil {
@@ -169,20 +169,20 @@ func (s *source) ownsMessage(index int64) bool {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return payload.KeyHash(s.generator.Key(index))>>16%uint64(s.shard.of) == uint64(s.shard.index)
+	return payload.KeyHash(s.builder.Key(index))>>16%uint64(s.shard.of) == uint64(s.shard.index)
 }
 
-// fill generates arrival a in m, and writes the send to the journal. It returns the instance that sends m, and whether m
-// may be sent at once. The caller holds s.mu, so that sequence numbers and send order are decided together.
-func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (instance *producerInstance, maySend bool) {
-	*s.observer.due.At(a.Phase, s.group) += int64(a.Messages)
+// fillMessage generates arrival a in m, and writes the send to the journal. It returns the instance that sends m, and
+// whether m may be sent at once. The caller holds s.mu, so that sequence numbers and send order are decided together.
+func (s *source) fillMessage(m *driver.Message, a arrival.Arrival, token any) (instance *producerInstance, maySend bool) {
+	*s.records.due.At(a.Phase, s.group) += int64(a.Messages)
 
 	m.Intended = s.clock.Start.Add(a.At)
-	s.generator.Start = s.clock.Start
+	s.builder.Start = s.clock.Start
 	if a.Items != nil {
-		s.generator.FillBatch(m, a.Messages, func(i int) (int64, time.Duration) { return a.Items[i].Index, a.Items[i].Waited })
+		s.builder.FillBatch(m, a.Messages, func(i int) (int64, time.Duration) { return a.Items[i].Index, a.Items[i].Waited })
 	} else {
-		s.generator.Fill(m, a.Index, a.Messages)
+		s.builder.Fill(m, a.Index, a.Messages)
 	}
 	if s.layout.Proxied && m.Transaction != driver.TxUnknown { // a proxy may discard the commit, and the broker then checks
 		m.Check = m.Transaction
@@ -191,7 +191,7 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (instance
 	// All messages of a key come from one instance, so that its sequence numbers show their order.
 	instance = s.instanceFor(a.Number)
 	if s.sequencer != nil {
-		instance = s.instances[s.generator.Owner(m.Key)]
+		instance = s.instances[s.builder.Owner(m.Key)]
 	}
 
 	// A key decides the topic and the queue. Other messages take the topics in turn, and leave the queue to the driver.
@@ -223,7 +223,7 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (instance
 		m.DeliverAt = m.DeliverAt.Add(s.timerSkew)
 	}
 
-	s.observer.journal.RecordSend(m)
+	s.records.journal.RecordSend(m)
 	return instance, s.sequencer == nil || s.sequencer.acquire(m)
 }
 
@@ -235,7 +235,7 @@ func (s *source) poolFor(a arrival.Arrival) *messagePool {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.instances[s.generator.Owner(s.generator.Key(a.Index))].pool
+	return s.instances[s.builder.Owner(s.builder.Key(a.Index))].pool
 }
 
 // instanceFor returns the instance that makes the n-th send of the group.

@@ -117,10 +117,9 @@ func (l *Layout) ledgerGroups() []ledger.Group {
 
 // ChecksOrder reports whether a producer is ordered or a threshold refers to order.
 func ChecksOrder(plan *workloads.Plan) bool {
-	return slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool {
-		return t.Op == "" && t.Metric == "outOfOrder"
-	}) ||
-		slices.ContainsFunc(plan.Producers, func(p workloads.Producer) bool { return p.Ordered })
+	refersToOrder := func(t workloads.Threshold) bool { return t.Op == "" && t.Metric == "outOfOrder" }
+	isOrdered := func(p workloads.Producer) bool { return p.Ordered }
+	return slices.ContainsFunc(plan.Thresholds, refersToOrder) || slices.ContainsFunc(plan.Producers, isOrdered)
 }
 
 // matcher returns a function that reports whether a group should receive a message. The result is nil if the group

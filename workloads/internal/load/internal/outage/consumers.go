@@ -64,23 +64,23 @@ type deliveryOutage struct {
 }
 
 func (s *subscriber) newSilence(from time.Duration) *feedSilence {
-	p := &feedSilence{span: span{from, never}, demand: span{from: never}, spacing: Tick, limit: minLimit}
+	silence := &feedSilence{span: span{from, never}, demand: span{from: never}, spacing: Tick, limit: minLimit}
 	if s.ReadsHeldBack || from <= s.settlesUntil {
-		p.limit = firstLimit
+		silence.limit = firstLimit
 	}
 	if from < s.rewindsUntil {
-		p.limit = rewindLimit
+		silence.limit = rewindLimit
 	}
-	return p
+	return silence
 }
 
 // maxDeliveryGap returns for how long a subscriber may go without deliveries between two waits of one outage.
-func (p *feedSilence) maxDeliveryGap() time.Duration {
-	return max(min(p.limit, firstLimit), limitFactor*p.spacing)
+func (silence *feedSilence) maxDeliveryGap() time.Duration {
+	return max(min(silence.limit, firstLimit), limitFactor*silence.spacing)
 }
 
-// overlapping returns those of a broker's outages that overlap a span.
-func overlapping(all []sendOutage, during span) []sendOutage {
+// overlappingOutages returns those of a broker's outages that overlap a span.
+func overlappingOutages(all []sendOutage, during span) []sendOutage {
 	first := sort.Search(len(all), func(i int) bool { return all[i].to > during.from })
 	end := sort.Search(len(all), func(i int) bool { return all[i].from >= during.to })
 	return all[first:max(first, end)]
@@ -103,8 +103,8 @@ func (s *subscriber) feedOf(broker string) *feed {
 	return s.feeds[len(s.feeds)-1]
 }
 
-// apply replays a mark of the subscriber.
-func (s *subscriber) apply(m Mark) {
+// applyMark replays a mark of the subscriber.
+func (s *subscriber) applyMark(m Mark) {
 	switch m.Kind {
 	case Delivered:
 		s.feedOf(m.Broker)
@@ -114,13 +114,13 @@ func (s *subscriber) apply(m Mark) {
 
 		for _, f := range s.feeds {
 			if f.broker == m.Broker || f.broker == results.Unattributed || m.Broker == results.Unattributed {
-				s.serve(f, m.At)
+				s.recordServed(f, m.At)
 			}
 		}
 	case Awaited:
 		s.feedOf(m.Broker).addDemand(span{m.First, m.At})
 	case Held:
-		s.hold(span{m.First, m.At})
+		s.recordHeld(span{m.First, m.At})
 	case Rebalanced:
 		s.settlesUntil = m.At + firstLimit
 		for _, f := range s.feeds {
@@ -134,16 +134,16 @@ func (s *subscriber) apply(m Mark) {
 	}
 }
 
-// serve ends the current silence of a feed, and begins the next silence.
-func (s *subscriber) serve(f *feed, at time.Duration) {
-	p := f.current()
-	if at <= p.from {
+// recordServed ends the current silence of a feed, and begins the next silence.
+func (s *subscriber) recordServed(f *feed, at time.Duration) {
+	silence := f.current()
+	if at <= silence.from {
 		return
 	}
 
-	p.to = at
-	gap := p.length()
-	next := p
+	silence.to = at
+	gap := silence.length()
+	next := silence
 	if gap < limitFactor*Tick { // no rule can apply, so the memory of the silence is used again
 		f.silences = f.silences[:len(f.silences)-1]
 	} else {
@@ -166,15 +166,15 @@ func (f *feed) setSpacing() {
 // addDemand adds a time in which a message waited to the silences that it overlaps.
 func (f *feed) addDemand(waited span) {
 	for i := len(f.silences) - 1; i >= 0 && f.silences[i].to > waited.from; i-- {
-		p := f.silences[i]
-		if part := waited.within(p.span); part.length() > 0 {
-			p.demand = p.demand.join(part)
+		silence := f.silences[i]
+		if part := waited.within(silence.span); part.length() > 0 {
+			silence.demand = silence.demand.join(part)
 		}
 	}
 }
 
-// hold records a time in which the subscriber was not ready.
-func (s *subscriber) hold(during span) {
+// recordHeld records a time in which the subscriber was not ready.
+func (s *subscriber) recordHeld(during span) {
 	if during.length() == 0 {
 		return
 	}
@@ -210,10 +210,10 @@ func (s *subscriber) readyTime(during span) time.Duration {
 	return ready
 }
 
-// trim removes the time in which the subscriber was not ready from both ends of a span. A short wait before a long pause
+// trimHeld removes the time in which the subscriber was not ready from both ends of a span. A short wait before a long pause
 // shows no outage yet, and a delivery soon after a pause does not show when the broker was back, so these pauses are removed
 // as well.
-func (s *subscriber) trim(during span, endsWithDelivery bool) span {
+func (s *subscriber) trimHeld(during span, endsWithDelivery bool) span {
 	held := s.heldIn(during)
 	if len(held) == 0 {
 		return during
@@ -237,8 +237,8 @@ func (s *subscriber) trim(during span, endsWithDelivery bool) span {
 func (s *subscriber) findOutages(sends map[string][]sendOutage, observed time.Duration) (found []deliveryOutage) {
 	for _, f := range s.feeds {
 		f.setSpacing()
-		for _, p := range f.silences {
-			if o, ok := s.outageIn(p, sends[f.broker], observed); ok {
+		for _, silence := range f.silences {
+			if o, ok := s.outageIn(silence, sends[f.broker], observed); ok {
 				o.broker = f.broker
 				found = append(found, o)
 			}
@@ -250,25 +250,25 @@ func (s *subscriber) findOutages(sends map[string][]sendOutage, observed time.Du
 
 // outageIn applies rules 5 and 6 to a silence. sends are the broker's outages for producers that are not final, and
 // observed is the time up to which waiting messages are known.
-func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.Duration) (o deliveryOutage, ok bool) {
-	refused, ofSends := s.refusedIn(p, overlapping(sends, p.span))
-	if refused.length() == 0 && p.demand.length() < p.limit {
+func (s *subscriber) outageIn(silence *feedSilence, sends []sendOutage, observed time.Duration) (o deliveryOutage, ok bool) {
+	refused, ofSends := s.refusedIn(silence, overlappingOutages(sends, silence.span))
+	if refused.length() == 0 && silence.demand.length() < silence.limit {
 		return o, false
 	}
 
 	waited := span{from: never}
-	if p.demand.length() > 0 {
-		waited = s.trim(p.demand, false)
+	if silence.demand.length() > 0 {
+		waited = s.trimHeld(silence.demand, false)
 	}
 
 	// refused is what rule 6 finds, and waited is what rule 5 finds. They are one outage if the wait follows closely.
 	ready := s.readyTime(waited)
-	hasWaited := ready >= p.limit && ready*minReadyShare >= waited.length()
+	hasWaited := ready >= silence.limit && ready*minReadyShare >= waited.length()
 	switch {
-	case refused.length() > 0 && waited.length() > 0 && waited.from-refused.to <= p.maxDeliveryGap():
-		o.span = refused.join(p.demand)
+	case refused.length() > 0 && waited.length() > 0 && waited.from-refused.to <= silence.maxDeliveryGap():
+		o.span = refused.join(silence.demand)
 	case hasWaited && waited.length() > refused.length():
-		o.span = p.demand
+		o.span = silence.demand
 		ofSends = sendOutage{}
 	case refused.length() > 0:
 		o.span = refused
@@ -277,41 +277,47 @@ func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.
 	}
 
 	// The outage ends with the next delivery, unless the demand had ended long before that delivery.
-	stillWaited := o.to == p.demand.to && (hasWaited || o.to > refused.to)
-	endsWithDelivery := p.to-o.to <= p.maxDeliveryGap() && (stillWaited || !ofSends.open)
+	stillWaited := o.to == silence.demand.to && (hasWaited || o.to > refused.to)
+	endsWithDelivery := silence.to-o.to <= silence.maxDeliveryGap() && (stillWaited || !ofSends.open)
 	if endsWithDelivery {
-		o.to = p.to
+		o.to = silence.to
 	}
 
-	o.span = s.trim(o.span, endsWithDelivery)
+	o.span = s.trimHeld(o.span, endsWithDelivery)
 	o.open = !endsWithDelivery && (stillWaited || ofSends.open)
-	o.unrecovered = p.to == never && (ofSends.unrecovered || (stillWaited && observed-o.to < minLimit))
-	o.resolution = max(p.spacing, s.readyTime(span{p.from, o.from}))
+	o.unrecovered = silence.to == never && (ofSends.unrecovered || (stillWaited && observed-o.to < minLimit))
+	o.resolution = max(silence.spacing, s.readyTime(span{silence.from, o.from}))
 	if endsWithDelivery {
-		o.resolution = max(o.resolution, p.to-o.to)
+		o.resolution = max(o.resolution, silence.to-o.to)
 	}
 
 	o.group = s.Group
-	o.silences = []*feedSilence{p}
+	o.silences = []*feedSilence{silence}
 	return o, o.length() > 0
 }
 
 // refusedIn returns the part of a silence to which rule 6 applies, and the last of the producers' outages in that part.
-func (s *subscriber) refusedIn(p *feedSilence, sends []sendOutage) (refused span, last sendOutage) {
+func (s *subscriber) refusedIn(silence *feedSilence, sends []sendOutage) (refused span, last sendOutage) {
 	refused.from = never
 
-	for _, list := range [][]sendOutage{p.sendOutages, sends} {
+	for _, list := range [][]sendOutage{silence.sendOutages, sends} {
 		for _, o := range list {
-			both := o.within(p.span)
+			both := o.within(silence.span)
 			if both.length() == 0 {
 				continue
 			}
 
-			// Otherwise the refused messages may have been for other subscribers.
-			isReader := s.readyTime(span{max(p.from, refused.to), both.from}) <= p.maxDeliveryGap() || p.to-o.to <= p.maxDeliveryGap()
+			// Unless the subscriber was served shortly before or after, the refused messages may have been for others.
+			maxGap := silence.maxDeliveryGap()
+			wasServedBefore := s.readyTime(span{max(silence.from, refused.to), both.from}) <= maxGap
+			wasServedAfter := silence.to-o.to <= maxGap
+			isReader := wasServedBefore || wasServedAfter
+
 			wasReady := s.readyTime(both) >= min(o.length()/2, minLimit)
-			isUnusual := min(p.to, o.to+p.spacing)-p.from >= limitFactor*p.spacing || both.length() >= max(minLimit, p.spacing)
-			loadHadEnded := o.open && o.lastTried-p.from < limitFactor*p.spacing // sends only waited for their timeouts
+			unusualGap := limitFactor * silence.spacing
+			isUnusual := min(silence.to, o.to+silence.spacing)-silence.from >= unusualGap ||
+				both.length() >= max(minLimit, silence.spacing)
+			loadHadEnded := o.open && o.lastTried-silence.from < unusualGap // sends only waited for their timeouts
 			if isReader && wasReady && isUnusual && !loadHadEnded {
 				refused = refused.join(both)
 				last = o
@@ -372,35 +378,38 @@ func (d *Detector) advanceConsumers(until time.Duration, sends map[string][]send
 
 		var reported progress
 		var lastEnd time.Duration
-		for _, p := range joined.silences {
-			reported = max(reported, p.reported)
-			lastEnd = max(lastEnd, p.to)
+		for _, silence := range joined.silences {
+			reported = max(reported, silence.reported)
+			lastEnd = max(lastEnd, silence.to)
 		}
 
 		hasEnded := lastEnd != never || (until == never && !o.Open)
-		events = d.report(events, o, &reported, hasEnded)
+		events = d.appendEvent(events, o, &reported, hasEnded)
 
-		for _, p := range joined.silences {
-			p.reported = reported
-			needed[p] = !isFinal(lastEnd, until)
+		for _, silence := range joined.silences {
+			silence.reported = reported
+			needed[silence] = !isFinal(lastEnd, until)
 		}
 		if isFinal(lastEnd, until) {
-			d.keep(o)
+			d.keepOutage(o)
 		}
 	}
 
 	if until != never {
 		for _, s := range d.subscribers {
-			s.forget(until, needed, sends)
+			s.dropFinalSilences(until, needed, sends)
 		}
 	}
 	return events
 }
 
-// forget drops the silences that are final and not needed, and keeps the producers' outages that the detector is about to drop.
-func (s *subscriber) forget(until time.Duration, needed map[*feedSilence]bool, sends map[string][]sendOutage) {
+// dropFinalSilences drops the silences that are final and not needed, and keeps the producers' outages that the
+// detector is about to drop.
+func (s *subscriber) dropFinalSilences(until time.Duration, needed map[*feedSilence]bool, sends map[string][]sendOutage) {
 	for _, f := range s.feeds {
-		f.silences = slices.DeleteFunc(f.silences, func(p *feedSilence) bool { return isFinal(p.to, until) && !needed[p] })
+		f.silences = slices.DeleteFunc(f.silences, func(silence *feedSilence) bool {
+			return isFinal(silence.to, until) && !needed[silence]
+		})
 
 		for _, o := range sends[f.broker] {
 			if o.isFinal {
@@ -412,9 +421,9 @@ func (s *subscriber) forget(until time.Duration, needed map[*feedSilence]bool, s
 
 // keepSendOutage stores an outage for producers with the silences that it overlaps.
 func (f *feed) keepSendOutage(o sendOutage) {
-	for _, p := range f.silences {
-		if o.within(p.span).length() > 0 && len(p.sendOutages) < results.MaxOutages {
-			p.sendOutages = append(p.sendOutages, o)
+	for _, silence := range f.silences {
+		if o.within(silence.span).length() > 0 && len(silence.sendOutages) < results.MaxOutages {
+			silence.sendOutages = append(silence.sendOutages, o)
 		}
 	}
 }

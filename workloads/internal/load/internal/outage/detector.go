@@ -74,13 +74,13 @@ func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
 		d.totals = map[string]results.OutageTotals{}
 		d.addBroker(results.Unattributed, 0)
 	}
-	d.replay(until)
+	d.replayUntil(until)
 
 	d.ongoingUntil = -never
 	sendOutages := map[string][]sendOutage{}
-	for _, v := range d.sends {
-		if v.isInUse() {
-			events, sendOutages[v.broker] = d.advanceProducers(events, v, until)
+	for _, svc := range d.sends {
+		if svc.isInUse() {
+			events, sendOutages[svc.broker] = d.advanceProducers(events, svc, until)
 		}
 	}
 	return append(events, d.advanceConsumers(until, sendOutages)...)
@@ -91,12 +91,12 @@ func isFinal(end, until time.Duration) bool { return until == never || end+evide
 
 // advanceProducers is the part of Advance for the sends to one broker. It appends to events.
 func (d *Detector) advanceProducers(
-	events []results.LiveEvent, v *service, until time.Duration,
+	events []results.LiveEvent, svc *service, until time.Duration,
 ) (_ []results.LiveEvent, found []sendOutage) {
-	v.setLimit()
-	v.current().demand.to = d.lastSend
-	for i := range v.silences {
-		s := &v.silences[i]
+	svc.setLimit()
+	svc.current().demand.to = d.lastSend
+	for i := range svc.silences {
+		s := &svc.silences[i]
 		if !s.isSendOutage() {
 			continue
 		}
@@ -104,7 +104,7 @@ func (d *Detector) advanceProducers(
 		extent, open := s.extent()
 		o := results.Outage{
 			Clients:          results.Producers,
-			Broker:           v.broker,
+			Broker:           svc.broker,
 			AtMillis:         extent.from.Milliseconds(),
 			Millis:           extent.length().Milliseconds(),
 			ResolutionMillis: s.resolution().Milliseconds(),
@@ -115,9 +115,9 @@ func (d *Detector) advanceProducers(
 			o.ResumedMillis = max(extent.from, s.resumed).Milliseconds()
 		}
 
-		events = d.report(events, o, &s.reported, s.to != never)
+		events = d.appendEvent(events, o, &s.reported, s.to != never)
 		if isFinal(s.to, until) {
-			d.keep(o)
+			d.keepOutage(o)
 		}
 
 		found = append(found, sendOutage{
@@ -130,13 +130,15 @@ func (d *Detector) advanceProducers(
 	}
 
 	if until != never { // Finish still needs the current silence
-		v.silences = slices.DeleteFunc(v.silences, func(s silence) bool { return isFinal(s.to, until) })
+		svc.silences = slices.DeleteFunc(svc.silences, func(s silence) bool { return isFinal(s.to, until) })
 	}
 	return events, found
 }
 
-// report appends the beginning or the end of an outage to events, unless it has been reported.
-func (d *Detector) report(events []results.LiveEvent, o results.Outage, reported *progress, hasEnded bool) []results.LiveEvent {
+// appendEvent appends the beginning or the end of an outage to events, unless it has been reported.
+func (d *Detector) appendEvent(
+	events []results.LiveEvent, o results.Outage, reported *progress, hasEnded bool,
+) []results.LiveEvent {
 	if !hasEnded {
 		d.ongoingUntil = max(d.ongoingUntil, time.Duration(o.EndMillis())*time.Millisecond)
 	}
@@ -162,9 +164,9 @@ func (d *Detector) IsOngoing(now time.Duration) bool {
 func (d *Detector) Finish(measured ...string) ([]results.LiveEvent, []results.Outage, map[string]results.OutageTotals) {
 	events := d.Advance(never)
 	limits := map[string]time.Duration{results.Producers: minLimit, results.Consumers: minLimit}
-	for _, v := range d.sends {
-		if v.isInUse() {
-			limits[results.Producers] = max(limits[results.Producers], v.current().limit)
+	for _, svc := range d.sends {
+		if svc.isInUse() {
+			limits[results.Producers] = max(limits[results.Producers], svc.current().limit)
 		}
 	}
 	if slices.ContainsFunc(d.subscribers, func(s *subscriber) bool { return s.ReadsHeldBack }) {
@@ -184,8 +186,8 @@ func (d *Detector) Finish(measured ...string) ([]results.LiveEvent, []results.Ou
 	return events, d.outages, d.totals
 }
 
-// keep adds a final outage to the results. If there are too many, the longest are kept.
-func (d *Detector) keep(o results.Outage) {
+// keepOutage adds a final outage to the results. If there are too many, the longest are kept.
+func (d *Detector) keepOutage(o results.Outage) {
 	if o.EndMillis() > d.MeasuredFrom.Milliseconds() {
 		d.totals[o.Clients] = d.totals[o.Clients].Plus(results.OutageTotals{
 			Count:       1,
@@ -202,8 +204,8 @@ func (d *Detector) keep(o results.Outage) {
 	}
 }
 
-// replay applies the pending marks of the ticks that have ended by until.
-func (d *Detector) replay(until time.Duration) {
+// replayUntil applies the pending marks of the ticks that have ended by until.
+func (d *Detector) replayUntil(until time.Duration) {
 	rest := Merge(d.pending)
 	for _, m := range slices.Backward(rest) {
 		if m.Kind == Stalled && m.At+Tick > until { // the results that the stall delayed may precede the stall's mark
@@ -215,7 +217,7 @@ func (d *Detector) replay(until time.Duration) {
 		tick := rest[0].At
 		lastSend := d.lastSend
 		for ; len(rest) > 0 && rest[0].At == tick; rest = rest[1:] {
-			d.apply(rest[0], lastSend)
+			d.applyMark(rest[0], lastSend)
 		}
 		if d.hasAck && d.lastAck == tick {
 			d.noteAcks(tick)
@@ -225,18 +227,18 @@ func (d *Detector) replay(until time.Duration) {
 	d.pending = append(d.pending[:0], rest...)
 }
 
-// apply replays a mark. lastSend is the last earlier tick in which a send ended.
-func (d *Detector) apply(m Mark, lastSend time.Duration) {
+// applyMark replays a mark. lastSend is the last earlier tick in which a send ended.
+func (d *Detector) applyMark(m Mark, lastSend time.Duration) {
 	switch m.Kind {
 	case Acked:
 		d.addBroker(m.Broker, m.At)
-		find(d.sends, m.Broker).serve(m, lastSend)
+		findService(d.sends, m.Broker).recordServed(m, lastSend)
 		d.hasAck = true
 		d.lastAck = max(d.lastAck, m.At)
 		d.lastSend = max(d.lastSend, m.At)
 	case Delivered, Awaited, Held, Rebalanced, Rewound:
 		if m.Subscriber < len(d.subscribers) {
-			d.subscribers[m.Subscriber].apply(m)
+			d.subscribers[m.Subscriber].applyMark(m)
 		}
 	case Failed, Unreachable:
 		d.applyFailure(m)
@@ -247,9 +249,9 @@ func (d *Detector) apply(m Mark, lastSend time.Duration) {
 	case joinedRoute:
 		d.unrouted = slices.DeleteFunc(d.unrouted, func(b string) bool { return b == m.Broker })
 	case disrupted:
-		for _, v := range d.sends {
-			if m.Broker == "" || v == d.senderOf(m.Broker) {
-				v.markHandoff(span{m.First, m.At})
+		for _, svc := range d.sends {
+			if m.Broker == "" || svc == d.senderOf(m.Broker) {
+				svc.markHandoff(span{m.First, m.At})
 			}
 		}
 	}
@@ -261,19 +263,19 @@ func (d *Detector) applyFailure(m Mark) {
 	d.addBroker(m.Broker, m.At)
 
 	isUnnamed := m.Broker == results.Unattributed
-	for _, v := range d.sends {
-		current := v.current()
-		isOwn := v.broker == m.Broker
+	for _, svc := range d.sends {
+		current := svc.current()
+		isOwn := svc.broker == m.Broker
 		applies := isOwn
 		if isUnnamed {
-			mayBeUnused := v.served == 0 && d.hasAck // the load uses other brokers, and may not use this one yet
+			mayBeUnused := svc.served == 0 && d.hasAck // the load uses other brokers, and may not use this one yet
 			applies = !mayBeUnused
 		}
 		if !applies || m.At < current.from {
 			continue
 		}
 
-		v.addWait(m)
+		svc.addWait(m)
 		current.hasFailure = true
 
 		// For rule 3, a failure that names no broker counts only while no other broker is served.
@@ -286,11 +288,11 @@ func (d *Detector) applyFailure(m Mark) {
 
 // applyStall replays a stall of a generator, in which no client can have waited for a broker.
 func (d *Detector) applyStall(stall span) {
-	for _, v := range d.sends {
-		v.addStall(stall)
+	for _, svc := range d.sends {
+		svc.addStall(stall)
 	}
 	for _, s := range d.subscribers {
-		s.hold(stall)
+		s.recordHeld(stall)
 	}
 }
 
@@ -298,22 +300,22 @@ func (d *Detector) applyStall(stall span) {
 // try such a broker, so it has no failures of its own.
 func (d *Detector) noteAcks(tick time.Duration) {
 	for _, broker := range d.unrouted {
-		if v := find(d.sends, broker); v != nil && v.served > 0 && v.current().from < tick {
-			v.addWait(Mark{Kind: Failed, At: tick, First: tick, Last: tick})
+		if svc := findService(d.sends, broker); svc != nil && svc.served > 0 && svc.current().from < tick {
+			svc.addWait(Mark{Kind: Failed, At: tick, First: tick, Last: tick})
 		}
 	}
 }
 
 // senderOf returns the service that has the sends to a broker. That is the unattributed one if no result names the broker.
 func (d *Detector) senderOf(broker string) *service {
-	if v := find(d.sends, broker); v != nil && (v.served > 0 || d.sends[0].served == 0) {
-		return v
+	if svc := findService(d.sends, broker); svc != nil && (svc.served > 0 || d.sends[0].served == 0) {
+		return svc
 	}
 	return d.sends[0]
 }
 
-func find(all []*service, broker string) *service {
-	if i := slices.IndexFunc(all, func(v *service) bool { return v.broker == broker }); i >= 0 {
+func findService(all []*service, broker string) *service {
+	if i := slices.IndexFunc(all, func(svc *service) bool { return svc.broker == broker }); i >= 0 {
 		return all[i]
 	}
 	return nil
@@ -321,7 +323,7 @@ func find(all []*service, broker string) *service {
 
 // addBroker adds the service of a broker if the broker is new. at is the time of the first mark that names the broker.
 func (d *Detector) addBroker(broker string, at time.Duration) {
-	if find(d.sends, broker) != nil {
+	if findService(d.sends, broker) != nil {
 		return
 	}
 

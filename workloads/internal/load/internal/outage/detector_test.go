@@ -280,7 +280,7 @@ func TestLongRunIsBounded(t *testing.T) {
 				s.fail(0, never, driver.Unsent)
 			}
 		}}.run()
-	if n := len(find(d.sends, "a").silences); n > 600 {
+	if n := len(findService(d.sends, "a").silences); n > 600 {
 		t.Errorf("%d silences are kept", n)
 	}
 

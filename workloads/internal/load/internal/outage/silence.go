@@ -148,55 +148,55 @@ type service struct {
 	gaps, waits [historyTicks]time.Duration // rings, indexed by served
 }
 
-func (v *service) current() *silence { return &v.silences[len(v.silences)-1] }
+func (svc *service) current() *silence { return &svc.silences[len(svc.silences)-1] }
 
 // isInUse reports whether the load is known to use the service.
-func (v *service) isInUse() bool {
-	return v.served > 0 || (v.broker != results.Unattributed && v.current().failed.isFull())
+func (svc *service) isInUse() bool {
+	return svc.served > 0 || (svc.broker != results.Unattributed && svc.current().failed.isFull())
 }
 
 // addWait passes a mark to the silences that the mark overlaps.
-func (v *service) addWait(m Mark) {
-	for i := len(v.silences) - 1; i >= 0 && v.silences[i].to > m.First; i-- {
-		if m.At-v.silences[i].to <= evidenceHorizon {
-			v.silences[i].addWait(m)
+func (svc *service) addWait(m Mark) {
+	for i := len(svc.silences) - 1; i >= 0 && svc.silences[i].to > m.First; i-- {
+		if m.At-svc.silences[i].to <= evidenceHorizon {
+			svc.silences[i].addWait(m)
 		}
 	}
 }
 
-// serve ends the current silence, and begins the next silence. lastSend is the last earlier tick in which a send ended.
-func (v *service) serve(m Mark, lastSend time.Duration) {
-	s := v.current()
+// recordServed ends the current silence, and begins the next silence. lastSend is the last earlier tick in which a send ended.
+func (svc *service) recordServed(m Mark, lastSend time.Duration) {
+	s := svc.current()
 	gap := m.At - s.from
-	if gap <= 0 && v.served > 0 { // the tick has been served already
+	if gap <= 0 && svc.served > 0 { // the tick has been served already
 		return
 	}
 
 	s.to = m.At
 	s.resumed = m.First
 	s.demand.to = lastSend
-	v.addWait(m)
+	svc.addWait(m)
 
 	if gap < limitFactor*Tick && !s.hasFailure { // no rule can apply
-		v.silences = v.silences[:len(v.silences)-1]
+		svc.silences = svc.silences[:len(svc.silences)-1]
 	} else {
-		v.setLimit()
+		svc.setLimit()
 	}
 
-	v.gaps[v.served%historyTicks] = max(Tick, gap)
-	v.waits[v.served%historyTicks] = m.At - m.First
-	v.served++
-	v.silences = append(v.silences, newSilence(m.At))
+	svc.gaps[svc.served%historyTicks] = max(Tick, gap)
+	svc.waits[svc.served%historyTicks] = m.At - m.First
+	svc.served++
+	svc.silences = append(svc.silences, newSilence(m.At))
 }
 
 // setLimit sets the spacing and the limit of the current silence.
-func (v *service) setLimit() {
-	if v.served == 0 {
+func (svc *service) setLimit() {
+	if svc.served == 0 {
 		return
 	}
-	s := v.current()
-	s.spacing = median(v.gaps, v.served)
-	s.limit = max(minLimit, limitFactor*s.spacing, limitFactor*median(v.waits, v.served))
+	s := svc.current()
+	s.spacing = median(svc.gaps, svc.served)
+	s.limit = max(minLimit, limitFactor*s.spacing, limitFactor*median(svc.waits, svc.served))
 }
 
 // median returns the median of a ring to which a number of values have been added.
@@ -207,11 +207,11 @@ func median(ring [historyTicks]time.Duration, added int) time.Duration {
 }
 
 // markHandoff applies rule 4 to a time in which the broker was disrupted.
-func (v *service) markHandoff(during span) {
+func (svc *service) markHandoff(during span) {
 	longest := new(silence) // a placeholder, in case there is no candidate
 	length := time.Duration(-1)
-	for i := range v.silences {
-		s := &v.silences[i]
+	for i := range svc.silences {
+		s := &svc.silences[i]
 		isCandidate := s.to > during.from && (s.hasFailure || s.wasAwaited())
 		if isCandidate && min(s.to, during.to)-s.from > length {
 			longest = s
@@ -223,9 +223,9 @@ func (v *service) markHandoff(during span) {
 }
 
 // addStall records a stall of a generator. Stalls that overlap, as on one machine, count once.
-func (v *service) addStall(stall span) {
-	for i := range v.silences {
-		s := &v.silences[i]
+func (svc *service) addStall(stall span) {
+	for i := range svc.silences {
+		s := &svc.silences[i]
 		part := stall.within(s.span)
 		uncounted := part.within(span{s.stalledUntil, never})
 		s.stalled = max(part.length(), s.stalled+uncounted.length())

@@ -210,9 +210,9 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	bytes := m.BodyBytes()
 	t.AckedBytes += bytes
 	t.Sends++
-	c := l.completions(t, m.Phase, completedIn, broker)
-	c.Acked += n
-	c.Bytes += bytes
+	completed := l.completions(t, m.Phase, completedIn, broker)
+	completed.Acked += n
+	completed.Bytes += bytes
 
 	if m.Request {
 		t.Record(ReplyLatency, latency, n)
@@ -237,45 +237,45 @@ func (t *Tally) recordEach(measure Measure, d time.Duration, m *driver.Message) 
 
 // RecordDelivery records a first delivery in phase completedIn. A delayed message with a negative latency came too
 // early, which is recorded separately.
-func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
-	m := ReceiveLatency
-	d := r.Latency
-	if r.Delayed {
-		m = DeliveryError
+func (l Lane) RecordDelivery(phase, completedIn int, delivery *ledger.FirstDelivery) {
+	measure := ReceiveLatency
+	latency := delivery.Latency
+	if delivery.Delayed {
+		measure = DeliveryError
 		if l.DueUnknown {
-			d = -1 // counted, but in no histogram
+			latency = -1 // counted, but in no histogram
 		}
 	}
 
 	l.stripe.mu.Lock()
-	broker := l.stripe.indexOf(r.Broker)
-	bytes := int64(r.Bytes)
+	broker := l.stripe.indexOf(delivery.Broker)
+	bytes := int64(delivery.Bytes)
 	t := l.stripe.tally(phase, l.stream, broker)
-	c := l.completions(t, phase, completedIn, broker)
+	completed := l.completions(t, phase, completedIn, broker)
 
 	t.Received++
 	t.ReceivedBytes += bytes
-	c.Received++
-	c.ReceivedBytes += bytes
+	completed.Received++
+	completed.ReceivedBytes += bytes
 
-	if r.Untimed {
+	if delivery.Untimed {
 		t.Used = true
 		t.Untimed++
 	} else {
-		t.Record(m, d, 1)
+		t.Record(measure, latency, 1)
 	}
 
-	if !r.Untimed && !r.Delayed { // only the clocks can make such a latency negative
-		t.ClockSkew = max(t.ClockSkew, -d)
+	if !delivery.Untimed && !delivery.Delayed { // only the clocks can make such a latency negative
+		t.ClockSkew = max(t.ClockSkew, -latency)
 	}
 	if l.ByPriority {
-		t.Record(PriorityLatency+Measure(min(r.Priority, workloads.MaxPriority)), d, 1)
+		t.Record(PriorityLatency+Measure(min(delivery.Priority, workloads.MaxPriority)), latency, 1)
 	}
 
-	if m == DeliveryError {
-		c.Delayed++
-		if d < 0 && !l.DueUnknown {
-			t.Record(deliveryEarly, -d, 1)
+	if measure == DeliveryError {
+		completed.Delayed++
+		if latency < 0 && !l.DueUnknown {
+			t.Record(deliveryEarly, -latency, 1)
 		}
 	}
 	l.stripe.mu.Unlock()

@@ -45,7 +45,7 @@ func ListRejections(counts []ErrorCount, p driver.Explainer, start time.Time) []
 	out := []results.Rejection{}
 	for _, c := range GroupErrors(counts, byRejection) {
 		name := CodeName(p, c.Code)
-		e := explain(p, c.ErrorKey)
+		e := explainRejection(p, c.ErrorKey)
 		if c.ErrorKey == overflow {
 			name = otherKind
 		}
@@ -72,8 +72,8 @@ func ListRejections(counts []ErrorCount, p driver.Explainer, start time.Time) []
 	return out
 }
 
-// explain describes a kind of rejection, including kinds that the protocol does not know.
-func explain(p driver.Explainer, key ErrorKey) driver.Explanation {
+// explainRejection describes a kind of rejection, including kinds that the protocol does not know.
+func explainRejection(p driver.Explainer, key ErrorKey) driver.Explanation {
 	if key == overflow {
 		return driver.Explanation{
 			ID:      "overflow",

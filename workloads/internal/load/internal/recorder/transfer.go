@@ -53,24 +53,24 @@ func (r *Recorder) Import(b []byte) error {
 
 	phases := len(s.current.cells) / max(1, s.current.groups)
 	for len(in.rest) > 0 {
-		phase := in.index(phases)
-		stream := in.index(s.current.groups)
-		broker := string(in.bytes(in.number()))
+		phase := in.readIndex(phases)
+		stream := in.readIndex(s.current.groups)
+		broker := string(in.readBytes(in.readNumber()))
 		if in.err != nil {
 			break
 		}
 
 		t := s.tally(phase, stream, s.indexOf(broker))
 		t.Used = true
-		t.eachCounter(func(n *int64) { *n += in.number() })
-		t.LastAck = max(t.LastAck, time.Duration(in.number()))
-		t.LastError = max(t.LastError, time.Duration(in.number()))
-		t.LastErrorEnd = max(t.LastErrorEnd, time.Duration(in.number()))
+		t.eachCounter(func(n *int64) { *n += in.readNumber() })
+		t.LastAck = max(t.LastAck, time.Duration(in.readNumber()))
+		t.LastError = max(t.LastError, time.Duration(in.readNumber()))
+		t.LastErrorEnd = max(t.LastErrorEnd, time.Duration(in.readNumber()))
 
-		codes := in.index(len(in.rest))
+		codes := in.readIndex(len(in.rest))
 		for range codes {
-			code := int32(in.number())
-			t.AddRejections(code, in.number())
+			code := int32(in.readNumber())
+			t.AddRejections(code, in.readNumber())
 		}
 
 		for m := range t.Hist {
@@ -153,7 +153,7 @@ func (d *decoder) fail() {
 	d.err = errMalformed
 }
 
-func (d *decoder) number() int64 {
+func (d *decoder) readNumber() int64 {
 	n, size := binary.Varint(d.rest)
 	if size <= 0 {
 		d.fail()
@@ -163,9 +163,9 @@ func (d *decoder) number() int64 {
 	return n
 }
 
-// index reads a number from 0 to below limit.
-func (d *decoder) index(limit int) int {
-	n := d.number()
+// readIndex reads a number from 0 to below limit.
+func (d *decoder) readIndex(limit int) int {
+	n := d.readNumber()
 	if n < 0 || n >= int64(limit) {
 		d.fail()
 		return 0
@@ -173,7 +173,7 @@ func (d *decoder) index(limit int) int {
 	return int(n)
 }
 
-func (d *decoder) bytes(n int64) (b []byte) {
+func (d *decoder) readBytes(n int64) (b []byte) {
 	if n < 0 || n > int64(len(d.rest)) {
 		d.fail()
 		return nil
@@ -184,7 +184,7 @@ func (d *decoder) bytes(n int64) (b []byte) {
 }
 
 func (d *decoder) addHistogram(to **Histogram) {
-	total := d.number()
+	total := d.readNumber()
 	if total == 0 {
 		return
 	}
@@ -195,7 +195,7 @@ func (d *decoder) addHistogram(to **Histogram) {
 	(*to).total += total
 
 	for i := range numPages {
-		pairs := d.bytes(d.number())
+		pairs := d.readBytes(d.readNumber())
 		if len(pairs) == 0 {
 			continue
 		}
