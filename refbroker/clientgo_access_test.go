@@ -39,7 +39,8 @@ func TestClientGoAccess(t *testing.T) {
 			Body: []byte(`{"password":"alice-secret"}`)},
 		{Code: protocol.CodeAuthCreateACL, Fields: protocol.Fields{{Key: "subject", Value: "User:alice"}},
 			Body: []byte(`{"policies":[{"entries":[
-			{"resource":"Topic:Access","actions":["Pub","Sub","Get"],"decision":"Allow"},{"resource":"Group:g","actions":["Sub"],"decision":"Allow"}]}]}`)},
+			{"resource":"Topic:Access","actions":["Pub","Sub","Get"],"decision":"Allow"},
+			{"resource":"Group:g","actions":["Sub"],"decision":"Allow"}]}]}`)},
 	} {
 		if resp, err := root.Invoke(t.Context(), c.Brokers()[0].Addr, &cmd); err != nil || resp.Status != protocol.RespSuccess {
 			t.Fatalf("%+v, %v", resp, err)

@@ -153,9 +153,10 @@ var onlineSteps = []step{
 	{"consumerProgress -g shop -s true", 0,
 		`#Consumer Offset      #Client IP           #Diff                #Inflight           #LastTime\n` +
 			`broker-a +broker-a +0 +3 +1 {21}10\.0\.0\.7 {13}2 `},
+	// The groups copy and tail have offsets but no retry topic, like a group behind a gRPC proxy.
 	{"consumerProgress", 0, `^#Group {60}#Count  #Version                 #Type  #Model          #TPS     #Diff Total\n` +
 		`shop {62}1       V5_3_2                   PUSH   CLUSTERING      0        2\n` +
-		`copy {62}0       UNKNOWN {41}0        0\ntail .* 3\n$`}, // they have offsets but no retry topic, like a group behind a gRPC proxy
+		`copy {62}0       UNKNOWN {41}0        0\ntail .* 3\n$`},
 	{"consumerConnection -g shop", 0,
 		`^#ClientId {28}#ClientAddr {12}#Language  #Version\n10\.0\.0\.7@shop {24}127\.0\.0\.1:\d+ +GO         V5_3_2\n\n` +
 			`Below is subscription:\n#Topic               #SubExpression\nbroker-a             red \|\| blue\n\n` +

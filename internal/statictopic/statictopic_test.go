@@ -50,7 +50,12 @@ func TestAt(t *testing.T) {
 func TestAnswer(t *testing.T) {
 	t.Parallel()
 
-	const found, none, again, gone = protocol.RespSuccess, protocol.RespPullNotFound, protocol.RespPullRetryImmediately, protocol.RespPullOffsetMoved
+	const (
+		found = protocol.RespSuccess
+		none  = protocol.RespPullNotFound
+		again = protocol.RespPullRetryImmediately
+		gone  = protocol.RespPullOffsetMoved
+	)
 	whole := History{moved[0], moved[1], moved[2]}
 	whole[2].LogicOffset = 20_000
 

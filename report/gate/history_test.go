@@ -139,10 +139,9 @@ func TestHistoryNames(t *testing.T) {
 		got = append(got, strings.TrimPrefix(s.name(), "flashsale against go-single with "))
 	}
 
-	if want := "client-go: sha256=5e5e5e5e5e5e|client-go: flushDiskType=SYNC_FLUSH|client-go: " +
-		"sha256=0123456789ab|wire"; strings.Join(
-		got, "|") != want {
-		t.Errorf("got  %s\nwant %s", strings.Join(got, "|"), want)
+	const wantChanges = "client-go: sha256=5e5e5e5e5e5e|client-go: flushDiskType=SYNC_FLUSH|client-go: sha256=0123456789ab|wire"
+	if strings.Join(got, "|") != wantChanges {
+		t.Errorf("got  %s\nwant %s", strings.Join(got, "|"), wantChanges)
 	}
 	if h, err = NewHistory(recs[:6], HistoryOptions{}); err != nil || strings.Count(h.Text(tty.Options{}), "Every metric") != 1 {
 		t.Errorf("a series of one run has a table in the terminal (%v)", err)

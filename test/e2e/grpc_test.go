@@ -30,7 +30,8 @@ consumers:
 phases:
   load: {duration: 1s, arrivals: {orders: 20/s, payments: 10/s, clicks: 20/s, reminders: 16/s, photos: 4/s}}
   drain: {duration: 5m}
-thresholds: [lost == 0, corrupt == 0, outOfOrder == 0, visible == 0, early == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]
+thresholds: [lost == 0, corrupt == 0, outOfOrder == 0, visible == 0, early == 0,
+  {threshold: send.errorRate < 100%, replacesDefault: true}]
 limits: {lateness: 1m, drops: 100%}
 `
 

@@ -246,8 +246,8 @@ func TestKubernetesLostPod(t *testing.T) {
 
 			c.wait(t, 1)
 			c.wantStderrLine(t, tt.want)
-			if reasons := c.wantPartialRecord(t,
-				"run").Run.Verdict.Reasons; !strings.Contains(strings.Join(results.Texts(reasons), "\n"), tt.want) {
+			reasons := c.wantPartialRecord(t, "run").Run.Verdict.Reasons
+			if !strings.Contains(strings.Join(results.Texts(reasons), "\n"), tt.want) {
 				t.Errorf("reasons %q", reasons)
 			}
 

@@ -27,7 +27,8 @@ for i in 2 3; do
   ip -n m$i address add 10.9.0.$i/24 dev eth0
   ip -n m$i link set eth0 up
 done
-printf 'brokerIP1=10.9.0.1\nstorePathRootDir=%s/store\nwaitTimeMillsInSendQueue=60000\nosPageCacheBusyTimeOutMills=60000\n' "$PWD" >broker.conf
+printf 'brokerIP1=10.9.0.1\nstorePathRootDir=%s/store\n' "$PWD" >broker.conf
+printf 'waitTimeMillsInSendQueue=60000\nosPageCacheBusyTimeOutMills=60000\n' >>broker.conf
 await() { until grep -qs "$1" "$2"; do sleep 0.1; done; }
 "$REFBROKER" namesrv >namesrv.log 2>&1 &
 await "boot success" namesrv.log

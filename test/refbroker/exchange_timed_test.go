@@ -96,8 +96,10 @@ func (n *node) handleChecks() {
 		fields := fieldsOf("topic", txnTopic, "producerGroup", "Asked", "tranStateTableOffset", field("tranStateTableOffset"),
 			"commitLogOffset", field("commitLogOffset"), "commitOrRollback", strconv.Itoa(int(resolutionOf(string(m.Body)))),
 			"fromTransactionCheck", "true", "msgId", field("msgId"), "transactionId", field("transactionId"))
-		go n.client.Oneway(n.addr, &protocol.Command{Code: protocol.CodeEndTransaction, Language: protocol.LanguageGo, //nolint:errcheck // it is asked again
-			Version: protocol.Version, Fields: fields})
+		end := &protocol.Command{
+			Code: protocol.CodeEndTransaction, Language: protocol.LanguageGo, Version: protocol.Version, Fields: fields,
+		}
+		go n.client.Oneway(n.addr, end) //nolint:errcheck // it is asked again
 	})
 
 	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&protocol.HeartbeatData{

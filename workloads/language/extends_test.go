@@ -285,7 +285,8 @@ func TestScale(t *testing.T) {
 consumers: {c: }
 phases:
   warm-up: {duration: 2s, arrivals: {points: [{at: 1s, rate: 5/s}]}}
-  rush: {duration: 4s, arrivals: {sine: {low: 1/s, high: 9/s, day: 2s}}, events: [{at: 1s, fault: {kill: a, for: 3s}}, {at: 2s, pause: {group: c, for: 3s}}]}
+  rush: {duration: 4s, arrivals: {sine: {low: 1/s, high: 9/s, day: 2s}},
+    events: [{at: 1s, fault: {kill: a, for: 3s}}, {at: 2s, pause: {group: c, for: 3s}}]}
 %s`
 
 	for _, c := range []struct {

@@ -36,7 +36,8 @@ func TestOwnConfigurationFiles(t *testing.T) {
 
 	j, err := prepareWithFiles(t, `kind: go
 settings: {flushDiskType: SYNC_FLUSH, brokerRole: SYNC_MASTER}
-nodes: [{name: n, role: namesrv}, {name: m, role: broker, conf: m.conf, settings: {deleteWhen: "05"}}, {name: s, role: broker, conf: s.conf}]`,
+nodes: [{name: n, role: namesrv}, {name: m, role: broker, conf: m.conf, settings: {deleteWhen: "05"}},
+  {name: s, role: broker, conf: s.conf}]`,
 		map[string]string{
 			"m.conf": "\ufeff# 主节点\r\nbrokerName = east \r\nlistenPort=10911\r\nstorePathCommitLog=/data/log\r\n" +
 				"abortFile=/data/abort\r\n" +

@@ -502,7 +502,8 @@ func TestCreateInitial(t *testing.T) {
 		os.WriteFile(filepath.Join(home, "conf", "plain_acl.yml"), []byte(`
 globalWhiteRemoteAddresses: [10.0.0.1]
 accounts:
-  - {accessKey: old, secretKey: "12345678", whiteRemoteAddress: "", admin: false, defaultTopicPerm: DENY, defaultGroupPerm: SUB, topicPerms: [a=DENY, b=PUB|SUB], groupPerms: [g=SUB]}
+  - {accessKey: old, secretKey: "12345678", whiteRemoteAddress: "", admin: false,
+     defaultTopicPerm: DENY, defaultGroupPerm: SUB, topicPerms: [a=DENY, b=PUB|SUB], groupPerms: [g=SUB]}
 `), 0o644), os.WriteFile(filepath.Join(home, "conf", "acl", "more.yml"),
 			[]byte("accounts:\n- {accessKey: chief, secretKey: abc, admin: true}\n- {accessKey: root, secretKey: other}\n"+
 				"- {accessKey: 0042, secretKey: 01234567}\n"), 0o644))

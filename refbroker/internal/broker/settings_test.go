@@ -159,7 +159,8 @@ func TestTLSSettings(t *testing.T) {
 			t.Parallel()
 
 			p := startConnected(t, func(cfg *Config) { cfg.Mode = c.mode })
-			conn, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", p.b.Addr(), &tls.Config{InsecureSkipVerify: true}) //nolint:gosec // a self-signed certificate is what is tested
+			unverified := &tls.Config{InsecureSkipVerify: true} //nolint:gosec // a self-signed certificate is what is tested
+			conn, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", p.b.Addr(), unverified)
 			if err == nil {
 				conn.Close() //nolint:errcheck // only the handshake counts
 			}

@@ -58,10 +58,16 @@ func (e *example) count() {
 
 // asJSON is the example in the JSON of OpenTelemetry, without times. NODE are the labels of all metrics.
 const asJSON = `{"resource":{},"scopeMetrics":[{"scope":{"name":"broker-meter"},"metrics":[
-{"name":"rocketmq_message_size","description":"Bytes.","histogram":{"dataPoints":[{"attributes":[NODE],"count":"4","sum":19,"bucketCounts":["1","2","1"],"explicitBounds":[2,5]}],"aggregationTemporality":2}},
-{"name":"rocketmq_messages_in_total","description":"Sent.","sum":{"dataPoints":[{"attributes":[{"key":"is_system","value":{"boolValue":false}},NODE,{"key":"topic","value":{"stringValue":"orders"}}],"asInt":"4"}],"aggregationTemporality":2,"isMonotonic":true}},
-{"name":"rocketmq_pop_revive_latency","description":"Overdue.","unit":"milliseconds","gauge":{"dataPoints":[{"attributes":[NODE,{"key":"queue_id","value":{"intValue":"3"}}],"asInt":"70"}]}},
-{"name":"rocketmq_storage_flush_behind_bytes","description":"Not on disk.","unit":"bytes","gauge":{"dataPoints":[{"attributes":[NODE],"asInt":"0"}]}}]}]}`
+{"name":"rocketmq_message_size","description":"Bytes.","histogram":{"dataPoints":[{"attributes":[NODE],
+"count":"4","sum":19,"bucketCounts":["1","2","1"],"explicitBounds":[2,5]}],"aggregationTemporality":2}},
+{"name":"rocketmq_messages_in_total","description":"Sent.","sum":{"dataPoints":[
+{"attributes":[{"key":"is_system","value":{"boolValue":false}},NODE,
+{"key":"topic","value":{"stringValue":"orders"}}],"asInt":"4"}],
+"aggregationTemporality":2,"isMonotonic":true}},
+{"name":"rocketmq_pop_revive_latency","description":"Overdue.","unit":"milliseconds","gauge":{"dataPoints":[
+{"attributes":[NODE,{"key":"queue_id","value":{"intValue":"3"}}],"asInt":"70"}]}},
+{"name":"rocketmq_storage_flush_behind_bytes","description":"Not on disk.","unit":"bytes","gauge":{"dataPoints":[
+{"attributes":[NODE],"asInt":"0"}]}}]}]}`
 
 var (
 	node  = `{"key":"node_id","value":{"stringValue":"broker-a"}},{"key":"node_room","value":{"stringValue":"b12"}}`
@@ -88,8 +94,9 @@ func compare(t *testing.T, exported []byte) {
 		t.Fatal(err)
 	}
 
-	got := strings.ReplaceAll(times.ReplaceAllString(text.String(), ""), `{"name":"rocketmq`, "\n"+`{"name":"rocketmq`)
-	if diff := cmp.Diff(strings.ReplaceAll(asJSON, "NODE", node), got); diff != "" {
+	want := strings.NewReplacer("NODE", node, "\n", "").Replace(asJSON)
+	got := times.ReplaceAllString(text.String(), "")
+	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -7,7 +7,7 @@
 //	go run ./test/tools/bench -rows async-1 -pprof bin/profiles   save CPU and heap profiles of refbroker
 //	go run ./test/tools/bench page                                measure what docs/bench.json lacks, and generate its page
 //	go run ./test/tools/bench page -rows sync-1                   measure the stage of that row again
-//	go run ./test/tools/bench brokers                             compare all systems on the workloads in workloads/, for docs/brokers.md and docs/java.md
+//	go run ./test/tools/bench brokers                             compare all systems, for docs/brokers.md and docs/java.md
 //	go run ./test/tools/bench java                                the same for refbroker and RocketMQ only, for docs/java.md
 //
 // A stage is a setup of the brokers, and a row is a load on it, at which each target is measured once in each round. Most loads

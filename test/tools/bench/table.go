@@ -108,7 +108,8 @@ func notesList(lines []line) string {
 }
 
 // legend explains the columns of resultsTable, and the titles of its rows.
-const legend = `The lead is the factor by which Go is better than the better version of Java: Go / Java for rates, and Java / Go for
+const legend = "The lead is the factor by which Go is better than the better version of Java: " +
+	`Go / Java for rates, and Java / Go for
 times and sizes. It needs five rounds, and has a 95% confidence interval. The limit is a server that only responds
 or, for SYNC_FLUSH, a loop of pwrite and fdatasync.
 "8 × 32" means 8 connections with 32 requests in flight on each. Messages have 1 KiB and brokers use ASYNC_FLUSH, unless a

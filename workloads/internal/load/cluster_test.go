@@ -248,7 +248,10 @@ func TestLatencyByPriority(t *testing.T) {
 
 	plan, err := language.Parse("jobs.yaml", []byte(`
 topics: {jobs: , logs: }
-producers: {low: {topic: jobs, priority: [0, 2], timeout: 1m}, high: {topic: jobs, priority: 7, timeout: 1m}, logger: {topic: logs}}
+producers:
+  low: {topic: jobs, priority: [0, 2], timeout: 1m}
+  high: {topic: jobs, priority: 7, timeout: 1m}
+  logger: {topic: logs}
 consumers: {workers: {topic: jobs}, reader: {topic: logs}}
 phases:
   rush: {duration: 500ms, arrivals: {low: 200/s, high: 20/s, logger: 20/s}}
