@@ -100,8 +100,8 @@ type source struct {
 }
 
 var loadSource = sync.OnceValues(func() (*source, error) {
-	all, err := packages.Load(&packages.Config{Mode: packages.LoadSyntax}, "./cli", "./protocol", "./remoting",
-		"../internal/statictopic",
+	all, err := packages.Load(&packages.Config{Mode: packages.LoadSyntax},
+		"./cli", "./protocol", "./remoting", "../internal/statictopic",
 		"./internal/broker/...", "./internal/auth", "./internal/controller", "./internal/ha", "./internal/namesrv", "./internal/proxy",
 		"./internal/store", "./internal/timer", "./internal/exporter", "./internal/budget")
 	s := &source{packages: map[string]*types.Package{}, readers: map[*types.Var][]string{}}

@@ -52,31 +52,37 @@ func (s *Store) BeginAppendInline(m *protocol.Message) PutResult {
 	return s.beginAppend(m, readableWhenWritten)
 }
 
+// beginAppend validates, encodes and stages one message. inline means that the caller offers to dispatch it.
 func (s *Store) beginAppend(m *protocol.Message, inline bool) (res PutResult) {
 	removePropCRC(m)
-	status := s.validate(m)
-	var props *offsetProps
-	if status == PutOK {
-		props, status = s.offsetProps(m)
+	if status := s.validateMessage(m); status != PutOK {
+		return s.reject(status)
 	}
+
+	props, status := s.prepareOffsetProps(m)
 	if status != PutOK {
 		return s.reject(status)
 	}
 
+	// The record is encoded before the append lock is taken, so that appenders do this work in parallel. Only its offsets and
+	// its store time are filled in under the lock.
 	buf := buffers.Get().(*buffer)
 	defer buf.free()
 
 	buf.b = buf.b[:0]
-	s.encode(buf, m, props == nil)
+	s.encodeRecord(buf, m, props == nil)
 	if props != nil {
-		props.lengthAt = len(buf.b) - len(m.Properties) - 2
+		props.lengthAt = len(buf.b) - len(m.Properties) - propsLengthSize
 	}
-	if len(buf.b) > max(s.settings().MaxMessageSize, int(m.StoreSize))+recordSlack ||
-		int64(len(buf.b)+blankSize)+props.maxAdded() > s.cfg.MappedFileSizeCommitLog {
+
+	// A message that was read from the log keeps its former size as a limit; see validateMessage.
+	maxSize := max(s.settings().MaxMessageSize, int(m.StoreSize)) + recordSlack
+	if len(buf.b) > maxSize || !s.fitsSegment(int64(len(buf.b))+props.maxAdded()) {
 		return s.reject(MessageIllegal)
 	}
 
-	s.stageRecords(encodedRecords{bytes: buf.b, hasPropCRC: s.needsPropCRC(m), inline: inline, props: props}, m, &res)
+	records := encodedRecords{bytes: buf.b, hasPropCRC: s.needsPropCRC(m), inline: inline, props: props}
+	s.stageRecords(records, m, &res)
 
 	if res.Status == PutOK {
 		m.QueueOffset = res.QueueOffset
@@ -87,6 +93,10 @@ func (s *Store) beginAppend(m *protocol.Message, inline bool) (res PutResult) {
 
 	return res
 }
+
+// fitsSegment reports whether an empty segment has room for records of this size and for its end marker. An append never spans
+// segments, so the log would roll forever for one that does not fit.
+func (s *Store) fitsSegment(size int64) bool { return size+blankSize <= s.cfg.MappedFileSizeCommitLog }
 
 // BeginAppendBatch is BeginAppend for several messages of one queue. They are written contiguously to one file,
 // all or none.
@@ -99,33 +109,34 @@ func (s *Store) BeginAppendBatch(ms []protocol.Message) (res PutResult) {
 	defer buf.free()
 
 	buf.b = buf.b[:0]
-	e := encodedRecords{starts: make([]int, 0, len(ms))}
+	records := encodedRecords{starts: make([]int, 0, len(ms))}
 	for i := range ms {
 		m := &ms[i]
 		removePropCRC(m)
 		removeMultiOffsets(m)
-		status := s.validate(m)
-		likeFirst := m.Topic == ms[0].Topic && m.QueueID == ms[0].QueueID && m.SysFlag == ms[0].SysFlag
-		if status == PutOK && (!likeFirst || claimsInnerBatch(m)) {
-			status = MessageIllegal
-		}
-		if status != PutOK {
+		if status := s.validateMessage(m); status != PutOK {
 			return s.reject(status)
 		}
-		if i > 0 {
-			e.starts = append(e.starts, len(buf.b))
+
+		// The first message decides in which queue all records get their offsets, and whether they get any.
+		isLikeFirst := m.Topic == ms[0].Topic && m.QueueID == ms[0].QueueID && m.SysFlag == ms[0].SysFlag
+		if !isLikeFirst || claimsInnerBatch(m) {
+			return s.reject(MessageIllegal)
 		}
 
-		e.hasPropCRC = e.hasPropCRC || s.needsPropCRC(m)
-		s.encode(buf, m, true)
+		if i > 0 {
+			records.starts = append(records.starts, len(buf.b))
+		}
+		records.hasPropCRC = records.hasPropCRC || s.needsPropCRC(m)
+		s.encodeRecord(buf, m, true)
 	}
 
-	if int64(len(buf.b)+blankSize) > s.cfg.MappedFileSizeCommitLog { // Java acknowledges such a batch and stores nothing
+	if !s.fitsSegment(int64(len(buf.b))) { // Java acknowledges such a batch and stores nothing
 		return s.reject(MessageIllegal)
 	}
 
-	e.bytes = buf.b
-	s.stageRecords(e, &ms[0], &res)
+	records.bytes = buf.b
+	s.stageRecords(records, &ms[0], &res)
 	if res.Status == PutOK {
 		fillBatch(ms, &res)
 	}
@@ -133,11 +144,13 @@ func (s *Store) BeginAppendBatch(ms []protocol.Message) (res PutResult) {
 	return res
 }
 
+// fillBatch gives each message of a staged batch its offsets, store time and size.
 func fillBatch(ms []protocol.Message, res *PutResult) {
 	for i := range ms {
 		ms[i].QueueOffset = res.QueueOffset + int64(i)
 		ms[i].PhysicalOffset = res.Offsets[i]
 		ms[i].StoreTimestamp = res.StoreTimestamp
+
 		end := res.End
 		if i+1 < len(ms) {
 			end = res.Offsets[i+1]
@@ -151,9 +164,10 @@ func (s *Store) reject(status Status) PutResult {
 	return PutResult{Status: status}
 }
 
-// validate applies Java's checks in Java's order. A message that was read from the log (StoreSize is set), such as a delayed
-// message, skips the check of the body size. Otherwise the message would be lost if maxMessageSize had been lowered meanwhile.
-func (s *Store) validate(m *protocol.Message) Status {
+// validateMessage applies Java's checks in Java's order. A message that was read from the log (StoreSize is set), such as a
+// delayed message, skips the check of the body size. Otherwise the message would be lost if maxMessageSize had been lowered
+// meanwhile.
+func (s *Store) validateMessage(m *protocol.Message) Status {
 	limit := protocol.MaxTopicName
 	if strings.HasPrefix(m.Topic, protocol.PrefixRetry) || strings.HasPrefix(m.Topic, protocol.PrefixDLQ) {
 		limit = maxRetryTopic
@@ -189,9 +203,9 @@ func (s *Store) Host() netip.AddrPort { return *s.host.Load() }
 // SetHost changes the storeHost of new records.
 func (s *Store) SetHost(host netip.AddrPort) { s.host.Store(&host) }
 
-// encode appends the record of m to buf. If whole is false, offsetProps.fill adds more properties later, and the checksum
+// encodeRecord appends the record of m to buf. If whole is false, offsetProps.fill adds more properties later, and the checksum
 // property is left to fill as well.
-func (s *Store) encode(buf *buffer, m *protocol.Message, whole bool) {
+func (s *Store) encodeRecord(buf *buffer, m *protocol.Message, whole bool) {
 	if !m.StoreHost.IsValid() {
 		m.StoreHost = s.Host()
 	}
@@ -231,17 +245,19 @@ func removePropCRC(m *protocol.Message) {
 }
 
 // stageRecords assigns encoded records their offsets in the log and in the queue of m.
-func (s *Store) stageRecords(e encodedRecords, m *protocol.Message, res *PutResult) {
+func (s *Store) stageRecords(records encodedRecords, m *protocol.Message, res *PutResult) {
+	// The queues are looked up before the append lock is taken, because a new queue needs a file. If one of them is deleted in
+	// between, the lookup is repeated.
 	err := errQueueGone
 	for errors.Is(err, errQueueGone) {
-		if e.props != nil {
-			e.props.resolveQueues(s.queues)
+		if records.props != nil {
+			records.props.resolveQueues(s.queues)
 		}
-		err = s.log.stage(e, s.queues.getForAppend(m.Topic, m.QueueID), isQueued(m), res)
+		err = s.log.stage(records, s.queues.getForAppend(m.Topic, m.QueueID), isQueued(m), res)
 	}
 
 	if err != nil {
-		s.logAppendError(err, "topic", m.Topic, "queue", m.QueueID, "bytes", len(e.bytes))
+		s.logAppendError(err, "topic", m.Topic, "queue", m.QueueID, "bytes", len(records.bytes))
 		*res = PutResult{Status: statusForError(err)}
 		return
 	}
@@ -260,13 +276,15 @@ func (s *Store) FinishAppend(res *PutResult) {
 		return
 	}
 
-	g := res.batch
+	// The result gives up its batch, which is recycled once all its appenders have waited for it.
+	batch := res.batch
 	res.batch = nil
 	res.Pending = res.needsFlush
-	if g == nil {
+
+	if batch == nil {
 		return // with transientStorePoolEnable, being in memory is enough
 	}
-	if err := s.log.awaitBatch(g); err != nil {
+	if err := s.log.awaitBatch(batch); err != nil {
 		s.logAppendError(err, "bytes", res.Size)
 		*res = PutResult{Status: statusForError(err)}
 	}
@@ -317,46 +335,54 @@ const (
 	lmqQueue     = 0
 )
 
-const maxOffsetDigits = 19
+// The encoding of a record's properties.
+const (
+	propsLengthSize = 2 // bytes of the length that precedes the properties
+	propSeparator   = 2 // the byte that ends each property
+	maxOffsetDigits = 19
+)
 
 // innerPropPrefix allows a quick test for any of these properties.
 const innerPropPrefix = "INNER_"
 
-// offsetProps returns the offset properties that m needs, or nil, and removes their old values from m. As in
+// prepareOffsetProps returns the offset properties that m needs, or nil, and removes their old values from m. As in
 // Java, an inner batch that is inconsistent with itself or its topic is MessageIllegal.
-func (s *Store) offsetProps(m *protocol.Message) (*offsetProps, Status) {
+func (s *Store) prepareOffsetProps(m *protocol.Message) (*offsetProps, Status) {
 	inner := m.SysFlag&protocol.SysFlagInnerBatch != 0
 	if !inner && !strings.Contains(m.Properties, innerPropPrefix) {
 		return nil, PutOK
 	}
 
-	num, has := protocol.Property(m.Properties, protocol.PropInnerNum)
-	if (has && !inner) || (inner && !s.queues.kindOf(m.Topic).batch) {
+	num, hasNum := protocol.Property(m.Properties, protocol.PropInnerNum)
+	if hasNum && !inner {
+		return nil, MessageIllegal
+	}
+	if inner && !s.queues.kindOf(m.Topic).batch { // only the units of a batch queue can count several messages
 		return nil, MessageIllegal
 	}
 
-	l := &offsetProps{inner: inner, count: 1, hasPropCRC: s.needsPropCRC(m)}
-	if has {
+	props := &offsetProps{inner: inner, count: 1, hasPropCRC: s.needsPropCRC(m)}
+	if hasNum {
 		n, err := strconv.ParseInt(num, 10, 16)
 		if err != nil {
 			return nil, MessageIllegal
 		}
-		l.count = max(int(n), 1)
+		props.count = max(int(n), 1)
 	}
 
-	l.names = s.multiDispatchNames(m)
-	if l.names == nil {
+	props.names = s.multiDispatchNames(m)
+	if props.names == nil {
 		removeMultiOffsets(m)
 	}
-	if !inner && l.names == nil {
+	if !inner && props.names == nil {
 		return nil, PutOK
 	}
 
-	l.prepare(m)
-	if int64(len(m.Properties))+l.maxGrowth > protocol.MaxPropertiesLen {
+	props.makeRoom(m)
+	if int64(len(m.Properties))+props.maxGrowth > protocol.MaxPropertiesLen {
 		return nil, PropertiesSizeExceeded
 	}
-	return l, PutOK
+	return props, PutOK
 }
 
 // removeMultiOffsets removes INNER_MULTI_QUEUE_OFFSET from a message that is not multi-dispatched. A client may have copied the
@@ -399,62 +425,66 @@ func allowsLMQ(topic string) bool {
 		topic != protocol.TopicSchedule
 }
 
-func (l *offsetProps) prepare(m *protocol.Message) {
-	l.maxGrowth = 1 // a separator
-	if l.hasPropCRC {
-		l.maxGrowth += int64(protocol.MessageCRCRoom(""))
+// makeRoom removes the old values of the properties from m, and sets maxGrowth. The segment is chosen before the offsets are
+// known, so it needs room for the longest values.
+func (p *offsetProps) makeRoom(m *protocol.Message) {
+	p.maxGrowth = 1 // a separator
+	if p.hasPropCRC {
+		p.maxGrowth += int64(protocol.MessageCRCRoom(""))
 	}
-	if l.inner {
+	if p.inner {
 		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropInnerBase)
-		l.maxGrowth += int64(len(protocol.PropInnerBase)) + 2 + maxOffsetDigits
+		p.maxGrowth += int64(len(protocol.PropInnerBase)) + 2 + maxOffsetDigits
 	}
-	if l.names != nil {
+	if p.names != nil {
 		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropInnerMultiQueueOff)
-		l.maxGrowth += int64(len(protocol.PropInnerMultiQueueOff)) + 2 + int64(len(l.names))*(maxOffsetDigits+1)
+		p.maxGrowth += int64(len(protocol.PropInnerMultiQueueOff)) + 2 + int64(len(p.names))*(maxOffsetDigits+1)
 	}
 }
 
-func (l *offsetProps) resolveQueues(t *queueTable) {
-	l.queues = l.queues[:0]
-	for _, name := range l.names {
+// resolveQueues finds or creates the light queues among the names.
+func (p *offsetProps) resolveQueues(t *queueTable) {
+	p.queues = p.queues[:0]
+	for _, name := range p.names {
 		var q *queue
 		if strings.HasPrefix(name, protocol.PrefixLMQ) {
 			q = t.getForAppend(name, lmqQueue)
 		}
-		l.queues = append(l.queues, q)
+		p.queues = append(p.queues, q)
 	}
 }
 
-func (l *offsetProps) maxAdded() int64 {
-	if l == nil {
+func (p *offsetProps) maxAdded() int64 {
+	if p == nil {
 		return 0
 	}
-	return l.maxGrowth
+	return p.maxGrowth
 }
 
-func (l *offsetProps) anyDeleted() bool {
-	return slices.ContainsFunc(l.queues, func(q *queue) bool { return q != nil && q.deleted })
+func (p *offsetProps) anyDeleted() bool {
+	return slices.ContainsFunc(p.queues, func(q *queue) bool { return q != nil && q.deleted })
 }
 
 // fill appends the properties to the record. The caller holds the append lock.
-func (l *offsetProps) fill(record []byte, q *queue, plain bool) []byte {
-	from := len(record)
-	if from > l.lengthAt+2 && record[from-1] != 2 {
-		record = append(record, 2)
+func (p *offsetProps) fill(record []byte, q *queue, queued bool) []byte {
+	// A client need not end its last property with a separator.
+	propsStart := p.lengthAt + propsLengthSize
+	if len(record) > propsStart && record[len(record)-1] != propSeparator {
+		record = append(record, propSeparator)
 	}
 
-	if l.inner {
+	if p.inner {
 		base := int64(0)
-		if plain {
+		if queued {
 			base = q.next
 		}
 		record = append(record, protocol.PropInnerBase+"\x01"...)
-		record = append(strconv.AppendInt(record, base, 10), 2)
+		record = append(strconv.AppendInt(record, base, 10), propSeparator)
 	}
 
-	if l.names != nil {
+	if p.names != nil {
 		record = append(record, protocol.PropInnerMultiQueueOff+"\x01"...)
-		for i, lq := range l.queues {
+		for i, lq := range p.queues {
 			if i > 0 {
 				record = append(record, lmqSeparator...)
 			}
@@ -462,25 +492,25 @@ func (l *offsetProps) fill(record []byte, q *queue, plain bool) []byte {
 				record = strconv.AppendInt(record, lq.next, 10)
 			}
 		}
-
-		record = append(record, 2)
+		record = append(record, propSeparator)
 	}
 
-	if l.hasPropCRC {
+	if p.hasPropCRC {
 		record = protocol.AppendCRCProperty(record)
 	}
 
+	// The record has grown, so its size and the length of its properties are out of date.
 	binary.BigEndian.PutUint32(record, uint32(len(record)))
-	binary.BigEndian.PutUint16(record[l.lengthAt:], uint16(len(record)-l.lengthAt-2))
+	binary.BigEndian.PutUint16(record[p.lengthAt:], uint16(len(record)-propsStart))
 	return record
 }
 
 // reserveOffsets uses up the light queues' offsets that fill has written.
-func (l *offsetProps) reserveOffsets(g *writeBatch) {
-	for _, lq := range l.queues {
+func (p *offsetProps) reserveOffsets(batch *writeBatch) {
+	for _, lq := range p.queues {
 		if lq != nil {
 			lq.next++
-			g.reservations = append(g.reservations, offsetReservation{lq, 1})
+			batch.reservations = append(batch.reservations, offsetReservation{lq, 1})
 		}
 	}
 }

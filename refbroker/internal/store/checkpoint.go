@@ -53,58 +53,61 @@ type checkpointData struct {
 const unknownOffset = -1
 
 // durableOffset returns the offset up to which log, queues and index are all durable, or unknownOffset.
-func (t checkpointData) durableOffset() int64 { return min(t.logOffset, t.queueOffset) }
+func (cp checkpointData) durableOffset() int64 { return min(cp.logOffset, cp.queueOffset) }
 
 // clampOffsets lowers the durable offsets to the end of the log and to the dispatched offset.
-func (t *checkpointData) clampOffsets(log, units int64) {
-	t.logOffset = min(t.logOffset, log)
-	t.queueOffset = min(t.queueOffset, units)
+func (cp *checkpointData) clampOffsets(log, units int64) {
+	cp.logOffset = min(cp.logOffset, log)
+	cp.queueOffset = min(cp.queueOffset, units)
 }
 
-func (t *checkpointData) encode() []byte {
+func (cp *checkpointData) encode() []byte {
 	b := make([]byte, offsetsAt+offsetsSize)
-	for i, p := range t.fields() {
+	for i, p := range cp.fields() {
 		binary.BigEndian.PutUint64(b[8*i:], uint64(*p))
 	}
 
-	if t.durableOffset() == unknownOffset {
+	if cp.durableOffset() == unknownOffset {
 		return b
 	}
 
 	ours := b[offsetsAt:]
-	for i, v := range []int64{t.logTime, t.queueTime, t.logOffset, t.queueOffset, t.logStart} {
+	for i, v := range []int64{cp.logTime, cp.queueTime, cp.logOffset, cp.queueOffset, cp.logStart} {
 		binary.BigEndian.PutUint64(ours[8*i:], uint64(v))
 	}
 
-	if t.running {
+	if cp.running {
 		binary.BigEndian.PutUint64(ours[40:], 1)
 	}
 
-	binary.BigEndian.PutUint64(ours[48:], uint64(t.confirmPhysical))
-	binary.BigEndian.PutUint32(ours[56:], t.geometry)
+	binary.BigEndian.PutUint64(ours[48:], uint64(cp.confirmPhysical))
+	binary.BigEndian.PutUint32(ours[56:], cp.geometry)
 	binary.BigEndian.PutUint32(ours[60:], crc32.ChecksumIEEE(ours[:60]))
 	return b
 }
 
-func (t *checkpointData) decode(b []byte) {
-	for i, p := range t.fields() {
+func (cp *checkpointData) decode(b []byte) {
+	for i, p := range cp.fields() {
 		*p = int64(binary.BigEndian.Uint64(b[8*i:]))
 	}
 
-	t.logOffset = unknownOffset
-	t.queueOffset = unknownOffset
+	cp.logOffset = unknownOffset
+	cp.queueOffset = unknownOffset
 	ours := b[offsetsAt:]
 	if binary.BigEndian.Uint32(ours[60:]) != crc32.ChecksumIEEE(ours[:60]) {
-		t.damaged = !bytes.Equal(ours, zeros[:offsetsSize])
+		cp.damaged = !bytes.Equal(ours, zeros[:offsetsSize])
 		return
 	}
 
-	t.confirmPhysical = min(t.confirmPhysical, int64(binary.BigEndian.Uint64(ours[48:])))
+	cp.confirmPhysical = min(cp.confirmPhysical, int64(binary.BigEndian.Uint64(ours[48:])))
 
+	// If the times differ from their copy, Java has written the file since, and has left the offsets stale.
 	if bytes.Equal(ours[:16], b[:16]) {
-		t.geometry = binary.BigEndian.Uint32(ours[56:])
-		t.logOffset, t.queueOffset = int64(binary.BigEndian.Uint64(ours[16:])), int64(binary.BigEndian.Uint64(ours[24:]))
-		t.logStart, t.running = int64(binary.BigEndian.Uint64(ours[32:])), binary.BigEndian.Uint64(ours[40:]) != 0
+		cp.geometry = binary.BigEndian.Uint32(ours[56:])
+		cp.logOffset = int64(binary.BigEndian.Uint64(ours[16:]))
+		cp.queueOffset = int64(binary.BigEndian.Uint64(ours[24:]))
+		cp.logStart = int64(binary.BigEndian.Uint64(ours[32:]))
+		cp.running = binary.BigEndian.Uint64(ours[40:]) != 0
 	}
 }
 
@@ -115,8 +118,8 @@ func (c *Config) geometry() uint32 {
 }
 
 // replayStartTime returns the store time (ms) from which recovery replays if no offset is known.
-func (t checkpointData) replayStartTime() int64 {
-	return max(0, min(t.logTime, t.queueTime)-checkpointMargin)
+func (cp checkpointData) replayStartTime() int64 {
+	return max(0, min(cp.logTime, cp.queueTime)-checkpointMargin)
 }
 
 // checkpointCopySuffix names the second copy of the checkpoint. No replica knows where this log starts or how much of it was
@@ -207,8 +210,8 @@ func (c *checkpoint) close() (err error) {
 	return err
 }
 
-func (t *checkpointData) fields() [5]*int64 {
-	return [5]*int64{&t.logTime, &t.queueTime, &t.indexTime, &t.masterFlushed, &t.confirmPhysical}
+func (cp *checkpointData) fields() [5]*int64 {
+	return [5]*int64{&cp.logTime, &cp.queueTime, &cp.indexTime, &cp.masterFlushed, &cp.confirmPhysical}
 }
 
 func (c *checkpoint) current() checkpointData {
@@ -252,7 +255,7 @@ func (c *checkpoint) write() error {
 
 // setLogStart records that the log starts at an offset, before the earlier segments are removed.
 func (c *checkpoint) setLogStart(start int64) error {
-	c.update(func(t *checkpointData) { t.logStart = start })
+	c.update(func(cp *checkpointData) { cp.logStart = start })
 	return c.write()
 }
 
@@ -260,6 +263,6 @@ func (c *checkpoint) setLogStart(start int64) error {
 // set.
 func (s *Store) checkpointConfirmOffset(always bool) {
 	if always || s.confirmOffset.Load() != NoLimit {
-		s.checkpoint.update(func(t *checkpointData) { t.confirmPhysical = s.ConfirmOffset() })
+		s.checkpoint.update(func(cp *checkpointData) { cp.confirmPhysical = s.ConfirmOffset() })
 	}
 }

@@ -24,7 +24,7 @@ const blankSize = 8
 //
 // There is one writer at a time (see writeBatch), and readers take no lock. This is safe because:
 //   - intact records before writeOffset never change, and writeOffset advances only after they are written;
-//   - files is replaced, never modified in place;
+//   - segments is replaced, never modified in place;
 //   - a segment stays mapped while it is referenced.
 type commitLog struct {
 	fs          vfs.FS
@@ -36,7 +36,7 @@ type commitLog struct {
 	trustsForeignCRC bool  // forceVerifyPropCRC
 	cleanEnd         int64 // after a clean shutdown, the end of the log that the queues covered; otherwise 0
 
-	files          atomic.Pointer[[]*segment]     // sorted by offset, without gaps
+	segments       atomic.Pointer[[]*segment]     // sorted by offset, without gaps
 	writeOffset    atomic.Int64                   // end of the last written record
 	writeTime      atomic.Int64                   // store time of the last written record; updated after writeOffset
 	flushed        atomic.Int64                   // the log is durable up to here
@@ -56,7 +56,7 @@ type commitLog struct {
 	pending         []*writeBatch
 	writing         bool
 	drains          int // number of goroutines in drain
-	free            []*writeBatch
+	freeBatches     []*writeBatch
 	maxFree         int
 	preallocEnabled bool
 	pool            *transientPool // nil without transientStorePoolEnable
@@ -87,7 +87,7 @@ func newCommitLog(cfg *Config, fsys vfs.FS, logger *slog.Logger) *commitLog {
 	}
 
 	l.writeDone.L = &l.mu
-	l.files.Store(&[]*segment{})
+	l.segments.Store(&[]*segment{})
 	return l
 }
 
@@ -105,25 +105,25 @@ func (l *commitLog) load() error {
 		return fmt.Errorf("load commit log: %w", err)
 	}
 
-	var files []*segment
-	defer func() { l.files.Store(&files) }() // also after an error, so that close releases them
+	var segments []*segment
+	defer func() { l.segments.Store(&segments) }() // also after an error, so that close releases them
 
 	for i, file := range found {
-		var f *segment
+		var seg *segment
 		switch {
 		case file.empty:
 			err = file.sizeError(0, l.fileSize, "mappedFileSizeCommitLog")
 		case i > 0 && file.base != found[i-1].base+l.fileSize:
 			err = gapError(found[i-1], file, l.fileSize)
 		default:
-			f, err = openSegment(l.fs, filepath.Dir(file.path), file.base, l.fileSize)
+			seg, err = openSegment(l.fs, filepath.Dir(file.path), file.base, l.fileSize)
 		}
 
 		if err != nil {
 			return fmt.Errorf("load commit log: %w", err)
 		}
 
-		files = append(files, f)
+		segments = append(segments, seg)
 	}
 
 	return nil
@@ -132,47 +132,50 @@ func (l *commitLog) load() error {
 // removeIfBlank makes a log without records begin at 0. A spare segment whose predecessors are gone would otherwise
 // count as the longest log in an election.
 func (l *commitLog) removeIfBlank() error {
-	files := *l.files.Load()
-	hasData := func(f *segment) bool {
+	segments := *l.segments.Load()
+	hasData := func(seg *segment) bool {
 		var head uint64
-		return vfs.Guard(func() error {
-			head = binary.BigEndian.Uint64(f.data)
+		err := vfs.Guard(func() error {
+			head = binary.BigEndian.Uint64(seg.data)
 			return nil
-		}) != nil || head != 0
+		})
+		return err != nil || head != 0 // an unreadable segment may have records
 	}
-	if l.minOffset() == 0 || slices.ContainsFunc(files, hasData) {
+	if l.minOffset() == 0 || slices.ContainsFunc(segments, hasData) {
 		return nil
 	}
 
-	l.files.Store(&[]*segment{})
+	l.segments.Store(&[]*segment{})
+
+	// The newest file goes first, and each removal is synced, so that a crash leaves no gap.
 	var errs []error
-	for _, f := range slices.Backward(files) {
-		f.release()
-		errs = append(errs, l.fs.Remove(f.path), l.fs.SyncDir(filepath.Dir(f.path)))
+	for _, seg := range slices.Backward(segments) {
+		seg.release()
+		errs = append(errs, l.fs.Remove(seg.path), l.fs.SyncDir(filepath.Dir(seg.path)))
 	}
 
 	return errors.Join(errs...)
 }
 
 func (l *commitLog) minOffset() int64 {
-	if files := *l.files.Load(); len(files) > 0 {
-		return files[0].base
+	if segments := *l.segments.Load(); len(segments) > 0 {
+		return segments[0].base
 	}
 	return 0
 }
 
-// find returns the segment that contains offset, or nil. The caller must release it.
-func (l *commitLog) find(offset int64) *segment {
-	files := *l.files.Load()
-	if len(files) == 0 || offset < files[0].base {
+// findSegment returns the segment that contains offset, or nil. The caller must release it.
+func (l *commitLog) findSegment(offset int64) *segment {
+	segments := *l.segments.Load()
+	if len(segments) == 0 || offset < segments[0].base {
 		return nil
 	}
 
-	i := (offset - files[0].base) / l.fileSize
-	if i >= int64(len(files)) || !files[i].acquire() {
+	i := (offset - segments[0].base) / l.fileSize
+	if i >= int64(len(segments)) || !segments[i].acquire() {
 		return nil
 	}
-	return files[i]
+	return segments[i]
 }
 
 // encodedRecords are complete records, except for their offsets and store time.
@@ -186,16 +189,16 @@ type encodedRecords struct {
 
 // write writes b at a physical offset. Whatever a failed write leaves behind is zeroed before the next write,
 // so that recovery cannot resurrect a rejected message.
-func (l *commitLog) write(f *segment, b []byte, at int64) error {
+func (l *commitLog) write(seg *segment, b []byte, at int64) error {
 	if l.tornBytes > 0 {
-		if err := l.clearTornWrite(f, at); err != nil {
+		if err := l.clearTornWrite(seg, at); err != nil {
 			return err
 		}
 	}
 
-	if _, err := f.file.WriteAt(b, at-f.base); err != nil {
+	if _, err := seg.file.WriteAt(b, at-seg.base); err != nil {
 		l.tornBytes = max(l.tornBytes, int64(len(b)))
-		_ = l.clearTornWrite(f, at) // retried before the next write
+		_ = l.clearTornWrite(seg, at) // retried before the next write
 		return fmt.Errorf("write commit log: %w", err)
 	}
 
@@ -204,12 +207,12 @@ func (l *commitLog) write(f *segment, b []byte, at int64) error {
 
 // clearTornWrite durably zeroes the remains of a failed write, so that a power loss cannot mix them with the
 // next record.
-func (l *commitLog) clearTornWrite(f *segment, at int64) error {
-	if err := zeroRange(f.file, at-f.base, min(l.tornBytes, f.end()-at)); err != nil {
+func (l *commitLog) clearTornWrite(seg *segment, at int64) error {
+	if err := zeroRange(seg.file, at-seg.base, min(l.tornBytes, seg.end()-at)); err != nil {
 		return fmt.Errorf("clear a failed write in the commit log: %w", err)
 	}
 
-	if err := f.file.Sync(); err != nil {
+	if err := seg.file.Sync(); err != nil {
 		err = fmt.Errorf("flush commit log after a failed write: %w", err)
 		l.onSyncError(err)
 		return err
@@ -221,29 +224,32 @@ func (l *commitLog) clearTornWrite(f *segment, at int64) error {
 
 // zeroRange makes a range read as zeros. It punches a hole or, if that fails, writes zeros.
 func zeroRange(f vfs.File, off, n int64) error {
-	err := f.PunchHole(off, n)
-	if err == nil {
+	punchErr := f.PunchHole(off, n)
+	if punchErr == nil {
 		return nil
 	}
 
 	for n > 0 {
-		k := min(n, int64(len(zeros)))
-		if _, e := f.WriteAt(zeros[:k], off); e != nil {
-			return errors.Join(err, e)
+		chunk := min(n, int64(len(zeros)))
+		if _, err := f.WriteAt(zeros[:chunk], off); err != nil {
+			return errors.Join(punchErr, err)
 		}
-		off, n = off+k, n-k
+		off += chunk
+		n -= chunk
 	}
 
 	return nil
 }
 
-func (l *commitLog) addSegment(f *segment) {
-	files := *l.files.Load()
-	grown := append(files[:len(files):len(files)], f)
-	l.files.Store(&grown)
+// addSegment makes a segment the last of the log, and requests the spare that follows it. The caller holds mu.
+func (l *commitLog) addSegment(seg *segment) {
+	// Readers use the old slice without a lock, so append must copy it.
+	grown := append(slices.Clip(*l.segments.Load()), seg)
+	l.segments.Store(&grown)
+
 	if l.spareRequests != nil && !l.sparePending {
 		l.sparePending = true
-		l.spareRequests <- f.end()
+		l.spareRequests <- seg.end()
 	}
 }
 
@@ -252,26 +258,26 @@ type createFileError struct{ error }
 
 func (e createFileError) Unwrap() error { return e.error }
 
-// nextFile returns the segment at base: the spare if it matches, or a new one.
-func (l *commitLog) nextFile(base int64) (*segment, error) {
+// nextSegment returns the segment at base: the spare if it matches, or a new one.
+func (l *commitLog) nextSegment(base int64) (*segment, error) {
 	if spare := l.takeSpare(); spare != nil {
 		if spare.base == base {
 			return spare, nil
 		}
-		l.discard(spare)
+		l.discardSegment(spare)
 	}
 
-	f, err := openSegment(l.fs, l.paths.dir(base, l.fileSize), base, l.fileSize)
+	seg, err := openSegment(l.fs, l.paths.dir(base, l.fileSize), base, l.fileSize)
 	if err != nil {
 		return nil, createFileError{fmt.Errorf("create commit log file: %w", err)}
 	}
 
 	// A crash must not lose this file and keep the next file.
-	if err := l.syncDirEntry(f); err != nil {
-		f.release()
+	if err := l.syncDirEntry(seg); err != nil {
+		seg.release()
 		return nil, err
 	}
-	return f, nil
+	return seg, nil
 }
 
 // takeSpare returns the spare segment, or nil. If a spare is still being created, takeSpare waits for it unless the store stops.
@@ -282,45 +288,46 @@ func (l *commitLog) takeSpare() *segment {
 
 	l.sparePending = false
 
+	// A spare that is ready takes priority over the stop, whereas one select would choose between them at random.
 	select {
-	case f := <-l.spare:
-		return f
+	case seg := <-l.spare:
+		return seg
 	default:
 	}
 
 	select {
-	case f := <-l.spare:
-		return f
+	case seg := <-l.spare:
+		return seg
 	case <-l.stopped:
 		return nil
 	}
 }
 
-// returnSpare makes the unused segment f the spare again. The current spare follows f, and is deleted first so that the files
+// returnSpare makes an unused segment the spare again. The current spare follows it, and is deleted first so that the files
 // never have a gap.
-func (l *commitLog) returnSpare(f *segment) {
+func (l *commitLog) returnSpare(seg *segment) {
 	if l.spare == nil {
-		l.discard(f)
+		l.discardSegment(seg)
 		return
 	}
 	if next := l.takeSpare(); next != nil {
-		l.discard(next)
+		l.discardSegment(next)
 	}
 
 	select {
 	case <-l.stopped: // the following segment may still arrive
-		f.release()
+		seg.release()
 	default:
 		l.sparePending = true
-		l.spare <- f
+		l.spare <- seg
 	}
 }
 
-// discard deletes an unused segment. The file is not kept for later, because by then the segment may belong in another log
+// discardSegment deletes an unused segment. The file is not kept for later, because by then the segment may belong in another log
 // directory.
-func (l *commitLog) discard(f *segment) {
-	f.release()
-	if err := l.removeUnused(f.base); err != nil {
+func (l *commitLog) discardSegment(seg *segment) {
+	seg.release()
+	if err := l.removeUnused(seg.base); err != nil {
 		l.logger.Warn("cannot delete an unused commit log file", "err", err)
 	}
 }
@@ -356,39 +363,43 @@ func (l *commitLog) startSpares(stop <-chan struct{}, done *sync.WaitGroup) {
 	l.spareRequests = make(chan int64, 1)
 	l.stopped = stop
 	l.sparePending = true
+
 	base := l.writeOffset.Load()
-	if files := *l.files.Load(); len(files) > 0 {
-		base = files[len(files)-1].end()
+	if segments := *l.segments.Load(); len(segments) > 0 {
+		base = segments[len(segments)-1].end()
 	}
 
 	l.spareRequests <- base
 	done.Go(func() { l.serveSpares(stop) })
 }
 
+// serveSpares responds to each request with a segment, or with nil if it cannot create one.
 func (l *commitLog) serveSpares(stop <-chan struct{}) {
 	for {
 		select {
 		case <-stop:
 			return
 		case base := <-l.spareRequests:
-			f, err := openSegment(l.fs, l.paths.dir(base, l.fileSize), base, l.fileSize)
+			seg, err := openSegment(l.fs, l.paths.dir(base, l.fileSize), base, l.fileSize)
 			if err != nil {
 				l.logger.Warn("cannot create the next commit log file in advance", "err", err)
 			}
 
-			ahead := err == nil && f.acquire()
-			l.spare <- f
-			if ahead {
-				_ = l.syncDirEntry(f) // an error stops the store
-				f.release()
+			// The segment is handed over before the slow sync, so that a roll does not wait for the disk. The sync needs a
+			// reference of its own, because the receiver may discard the segment meanwhile.
+			acquired := err == nil && seg.acquire()
+			l.spare <- seg
+			if acquired {
+				_ = l.syncDirEntry(seg) // an error stops the store
+				seg.release()
 			}
 		}
 	}
 }
 
 // syncDirEntry makes the directory entry of a new file durable before a flush needs it.
-func (l *commitLog) syncDirEntry(f *segment) error {
-	err := f.sync(l.fs)
+func (l *commitLog) syncDirEntry(seg *segment) error {
+	err := seg.sync(l.fs)
 	if err != nil {
 		err = fmt.Errorf("flush new commit log file: %w", err)
 		l.onSyncError(err)
@@ -402,10 +413,10 @@ func (l *commitLog) dropSpare() {
 	defer l.mu.Unlock()
 
 	select {
-	case f := <-l.spare:
+	case seg := <-l.spare:
 		l.sparePending = false
-		if f != nil {
-			l.discard(f)
+		if seg != nil {
+			l.discardSegment(seg)
 		}
 	default:
 	}
@@ -414,13 +425,13 @@ func (l *commitLog) dropSpare() {
 // sync makes the log durable up to end. A failure is fatal for the store, and is recorded even during recovery.
 func (l *commitLog) sync(end int64) error {
 	from := l.flushed.Load()
-	for _, f := range *l.files.Load() {
-		if f.end() <= from || f.base >= end || !f.acquire() {
+	for _, seg := range *l.segments.Load() {
+		if seg.end() <= from || seg.base >= end || !seg.acquire() {
 			continue
 		}
 
-		err := f.sync(l.fs)
-		f.release()
+		err := seg.sync(l.fs)
+		seg.release()
 
 		if err != nil {
 			err = fmt.Errorf("flush commit log: %w", err)
@@ -433,110 +444,121 @@ func (l *commitLog) sync(end int64) error {
 	return nil
 }
 
-func (f *segment) sync(fsys vfs.FS) error {
-	if err := f.file.Sync(); err != nil {
+// sync makes the segment durable. The first call also syncs its directory, or a power loss could remove the whole file.
+func (seg *segment) sync(fsys vfs.FS) error {
+	if err := seg.file.Sync(); err != nil {
 		return err
 	}
-	if f.dirSynced.Load() {
+	if seg.dirSynced.Load() {
 		return nil
 	}
-	if err := fsys.SyncDir(filepath.Dir(f.path)); err != nil {
+	if err := fsys.SyncDir(filepath.Dir(seg.path)); err != nil {
 		return err
 	}
 
-	f.dirSynced.Store(true)
+	seg.dirSynced.Store(true)
 	return nil
 }
 
 // position returns the end of the log, and the store time of the last record. During a write, the time may still be that of an
 // earlier record.
 func (l *commitLog) position() (end, storeTime int64) {
+	// The writer stores the two values in the opposite order, so the time never belongs to a record after end.
 	storeTime = l.writeTime.Load()
 	return l.writeOffset.Load(), storeTime
 }
 
-// view calls f with the bytes from offset up to limit or the end of the segment, and reports whether there are
+// view calls use with the bytes from offset up to limit or the end of the segment, and reports whether there are
 // any.
-func (l *commitLog) view(offset, limit int64, f func(b []byte)) bool {
+func (l *commitLog) view(offset, limit int64, use func(b []byte)) bool {
 	if offset < 0 || offset >= limit {
 		return false
 	}
 
-	file := l.find(offset)
-	if file == nil {
+	seg := l.findSegment(offset)
+	if seg == nil {
 		return false
 	}
-	defer file.release()
+	defer seg.release()
 
-	f(file.data[offset-file.base : min(limit, file.end())-file.base])
+	use(seg.data[offset-seg.base : min(limit, seg.end())-seg.base])
 	return true
 }
 
 func (l *commitLog) close() {
-	for _, f := range *l.files.Swap(&[]*segment{}) {
-		f.release()
+	for _, seg := range *l.segments.Swap(&[]*segment{}) {
+		seg.release()
 	}
 }
 
 // hasRecord reports whether a unit is consistent with the log: the unit is blank, or its record exists, has expired, is damaged
 // or is lost.
 func (l *commitLog) hasRecord(u unit) bool {
-	if u.blank() || u.phys < l.minOffset() || (u.valid() && (u.end() <= l.cleanEnd || (u.lost() && u.end() <= l.FileEnd()))) {
+	switch {
+	case u.blank(), u.phys < l.minOffset():
+		return true
+	case !u.valid():
+		return false
+	case u.end() <= l.cleanEnd: // a clean shutdown has made this record durable
+		return true
+	case u.lost() && u.end() <= l.FileEnd(): // a tombstone has no record that could be compared
 		return true
 	}
-	if !u.valid() {
+
+	seg := l.findSegment(u.phys)
+	if seg == nil {
 		return false
 	}
+	defer seg.release()
 
-	f := l.find(u.phys)
-	if f == nil {
+	if u.end() > seg.end() || seg.touch(u.phys, u.end()) != nil {
 		return false
 	}
-	defer f.release()
-
-	if u.end() > f.end() || f.touch(u.phys, u.end()) != nil {
-		return false
+	if isRecord(seg.data[u.phys-seg.base:u.end()-seg.base], &u) {
+		return true
 	}
 
 	// If the next record starts where the unit says, the unit is right and its record is damaged.
-	return isRecord(f.data[u.phys-f.base:u.end()-f.base], &u) ||
-		(f.touchRecord(u.end(), f.end()) == nil && startsRecord(f.data[u.end()-f.base:], u.end()))
+	return seg.touchRecord(u.end(), seg.end()) == nil && startsRecord(seg.data[u.end()-seg.base:], u.end())
 }
 
 // FileEnd returns the end of the last segment.
 func (l *commitLog) FileEnd() int64 {
-	files := *l.files.Load()
-	if len(files) == 0 {
+	segments := *l.segments.Load()
+	if len(segments) == 0 {
 		return 0
 	}
-	return files[len(files)-1].end()
+	return segments[len(segments)-1].end()
 }
 
 // truncate makes end the end of the log. It removes later segments, newest first, and zeroes the rest of the segment that
 // contains end.
 func (l *commitLog) truncate(end int64, remove func(*segment) error) error {
-	files := *l.files.Load()
-	n := len(files)
-	for ; n > 1 && files[n-1].base > end; n-- {
-		if err := remove(files[n-1]); err != nil {
+	segments := *l.segments.Load()
+
+	// The newest segment goes first, so that a crash in between leaves no gap.
+	n := len(segments)
+	for ; n > 1 && segments[n-1].base > end; n-- {
+		if err := remove(segments[n-1]); err != nil {
 			return fmt.Errorf("truncate commit log: %w", err)
 		}
-		files[n-1].release()
+		segments[n-1].release()
 	}
 
-	kept := files[:n:n]
-	l.files.Store(&kept)
+	kept := segments[:n:n]
+	l.segments.Store(&kept)
 	l.writeOffset.Store(end)
+
+	// Old records that stayed after the end could line up with new ones, and the next recovery would accept them.
 	last := kept[n-1]
 	last.preallocatedTo = 0 // the hole removes the preallocated blocks
-
 	if end < last.end() {
 		if err := last.file.PunchHole(end-last.base, last.end()-end); err != nil {
 			return fmt.Errorf("truncate commit log: %w", err)
 		}
 	}
 
-	// Truncated data must not reappear behind later records.
+	// The hole must be durable before new records are written, or a power loss could bring the old ones back behind them.
 	if err := last.file.Sync(); err != nil {
 		err = fmt.Errorf("flush truncated commit log: %w", err)
 		l.onSyncError(err)
@@ -588,22 +610,23 @@ var zeros [preallocChunk]byte
 
 const preallocFailed = "cannot preallocate blocks in the commit log: flushes will be slower"
 
-// preallocate writes zeros to the blocks of f after end, the end of the log. Only the log's writer may call it.
+// preallocate writes zeros to the blocks of seg after end, the end of the log. Only the log's writer may call it.
 // A failure harms no record and disables preallocation for this file.
-func (l *commitLog) preallocate(f *segment, end int64) {
-	if !l.preallocEnabled || end+preallocLowWater <= f.preallocatedTo || end-l.flushed.Load() > preallocMaxDirty {
+func (l *commitLog) preallocate(seg *segment, end int64) {
+	hasEnough := end+preallocLowWater <= seg.preallocatedTo
+	if !l.preallocEnabled || hasEnough || end-l.flushed.Load() > preallocMaxDirty {
 		return
 	}
 
-	from := max(f.preallocatedTo, (end+preallocPage-1)/preallocPage*preallocPage)
-	to := min(from+preallocChunk, f.end())
+	from := max(seg.preallocatedTo, (end+preallocPage-1)/preallocPage*preallocPage)
+	to := min(from+preallocChunk, seg.end())
 	if from >= to {
 		return
 	}
 
-	f.preallocatedTo = to
-	if _, err := f.file.WriteAt(zeros[:to-from], from-f.base); err != nil {
-		f.preallocatedTo = f.end()
+	seg.preallocatedTo = to
+	if _, err := seg.file.WriteAt(zeros[:to-from], from-seg.base); err != nil {
+		seg.preallocatedTo = seg.end()
 		l.logger.Warn(preallocFailed, "err", err)
 	}
 }

@@ -82,17 +82,17 @@ func TestLogOfSeveralPaths(t *testing.T) {
 
 	fill(s)
 
-	for i, f := range *s.log.files.Load() {
+	for i, f := range *s.log.segments.Load() {
 		equal(t, filepath.Dir(f.path), []string{a, b}[i%2])
 	}
 
 	// Nearly full: the segments after the spare go elsewhere.
 	full := []string{a}
 	s.log.paths.full.Store(&full)
-	have := len(*s.log.files.Load())
+	have := len(*s.log.segments.Load())
 	fill(s)
 
-	for _, f := range (*s.log.files.Load())[have+1:] {
+	for _, f := range (*s.log.segments.Load())[have+1:] {
 		equal(t, filepath.Dir(f.path), b)
 	}
 
@@ -103,10 +103,10 @@ func TestLogOfSeveralPaths(t *testing.T) {
 	cfg.StorePathCommitLog = c
 	cfg.ReadOnlyCommitLogStorePaths = a + "," + b
 	again := open(t, cfg, Options{FirstCleanDelay: time.Hour})
-	have = len(*again.log.files.Load())
+	have = len(*again.log.segments.Load())
 	fill(again)
 
-	for _, f := range (*again.log.files.Load())[have:] {
+	for _, f := range (*again.log.segments.Load())[have:] {
 		equal(t, filepath.Dir(f.path), c)
 	}
 

@@ -88,7 +88,7 @@ func TestPreallocation(t *testing.T) {
 		cfg.MappedFileSizeCommitLog = preallocChunk * 5 / 4
 		s := open(t, cfg, Options{FS: preallocWrites(&writes, never)})
 		s.put(message("T", 0, "first"))
-		first := (*s.log.files.Load())[0].path
+		first := (*s.log.segments.Load())[0].path
 		if got := blocksOf(t, first); (mode == SyncFlush && got < preallocChunk) || (mode == AsyncFlush && got > 1<<16) {
 			t.Errorf("%s: %d bytes are allocated for one record", mode, got)
 		}
@@ -107,7 +107,7 @@ func TestPreallocation(t *testing.T) {
 		all.Wait()
 
 		// At most two writes for each segment.
-		files := int64(len(*s.log.files.Load()))
+		files := int64(len(*s.log.segments.Load()))
 		if n := writes.Load(); (mode == AsyncFlush && n != 0) || (mode == SyncFlush && (n < files || n > 2*files)) {
 			t.Errorf("%s: %d writes ahead for %d files", mode, n, files)
 		}

@@ -43,58 +43,58 @@ func openSegment(fsys vfs.FS, dir string, base, size int64) (*segment, error) {
 		return nil, err
 	}
 
-	f := &segment{base: base, size: size, path: path, file: file}
-	if err := f.init(); err != nil {
+	seg := &segment{base: base, size: size, path: path, file: file}
+	if err := seg.mapFile(); err != nil {
 		file.Close()
 		return nil, err
 	}
-	return f, nil
+	return seg, nil
 }
 
-func (f *segment) init() error {
-	have, err := f.file.Size()
+// mapFile gives a new file its size, maps the file, and takes the log's reference.
+func (seg *segment) mapFile() error {
+	have, err := seg.file.Size()
 	if err != nil {
 		return err
 	}
 
 	if have == 0 {
-		err = f.file.Truncate(f.size)
-	} else if have != f.size {
-		err = fmt.Errorf("%s has %d bytes, but mappedFileSizeCommitLog is %d", f.path, have, f.size)
+		if err := seg.file.Truncate(seg.size); err != nil {
+			return err
+		}
+	} else if have != seg.size {
+		return fmt.Errorf("%s has %d bytes, but mappedFileSizeCommitLog is %d", seg.path, have, seg.size)
 	}
 
-	if err != nil {
-		return err
-	}
-	if f.mapping, err = f.file.Map(f.size); err != nil {
+	if seg.mapping, err = seg.file.Map(seg.size); err != nil {
 		return err
 	}
 
-	f.data = f.mapping.Bytes()
-	f.refs.Store(1)
+	seg.data = seg.mapping.Bytes()
+	seg.refs.Store(1)
 	return nil
 }
 
-func (f *segment) end() int64 { return f.base + f.size }
+func (seg *segment) end() int64 { return seg.base + seg.size }
 
 // acquire takes a reference. It returns false if the last reference has already been released.
-func (f *segment) acquire() bool {
+func (seg *segment) acquire() bool {
 	for {
-		n := f.refs.Load()
+		n := seg.refs.Load()
 		if n <= 0 {
 			return false
 		}
-		if f.refs.CompareAndSwap(n, n+1) {
+		if seg.refs.CompareAndSwap(n, n+1) {
 			return true
 		}
 	}
 }
 
-func (f *segment) release() {
-	if f.refs.Add(-1) == 0 {
+func (seg *segment) release() {
+	if seg.refs.Add(-1) == 0 {
 		// Errors are harmless: durability depends on Sync alone.
-		_ = f.mapping.Unmap()
-		_ = f.file.Close()
+		_ = seg.mapping.Unmap()
+		_ = seg.file.Close()
 	}
 }
 
@@ -124,13 +124,13 @@ func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
 			return
 		}
 
-		var p dispatchProps
-		p.parse(m.Properties)
+		var props dispatchProps
+		props.parse(m.Properties)
 
 		prefix := protocol.JavaHash(m.Topic + "#")
-		has = index.KeyHash(prefix, p.uniqKey) == hash || (p.tags != "" &&
-			index.KeyHash(prefix, protocol.TagIndexKey(p.tags)) == hash)
-		for key := range strings.SplitSeq(p.keys, " ") {
+		matchesTags := props.tags != "" && index.KeyHash(prefix, protocol.TagIndexKey(props.tags)) == hash
+		has = matchesTags || index.KeyHash(prefix, props.uniqKey) == hash
+		for key := range strings.SplitSeq(props.keys, " ") {
 			has = has || (key != "" && index.KeyHash(prefix, key) == hash)
 		}
 	})
@@ -139,19 +139,19 @@ func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
 
 // StoreTimeAt implements index.Log.
 func (l *commitLog) StoreTimeAt(phys int64) (t int64, ok bool) {
-	f := l.find(phys)
-	if f == nil {
+	seg := l.findSegment(phys)
+	if seg == nil {
 		return 0, false
 	}
-	defer f.release()
-	return f.storeTimeAt(phys)
+	defer seg.release()
+	return seg.storeTimeAt(phys)
 }
 
 // storeTimeAt returns the store time of the record at a physical offset in this segment.
-func (f *segment) storeTimeAt(phys int64) (t int64, ok bool) {
+func (seg *segment) storeTimeAt(phys int64) (t int64, ok bool) {
 	var m protocol.Message
 	err := vfs.Guard(func() error {
-		_, err := protocol.DecodeMessage(f.data[phys-f.base:], &m)
+		_, err := protocol.DecodeMessage(seg.data[phys-seg.base:], &m)
 		return err
 	})
 	return m.StoreTimestamp, err == nil
@@ -159,13 +159,13 @@ func (f *segment) storeTimeAt(phys int64) (t int64, ok bool) {
 
 // touch verifies that the part of a physical range that lies in this segment can be read through the mapping;
 // see vfs.Touch.
-func (f *segment) touch(from, to int64) error {
-	from = max(from, f.base)
-	to = min(to, f.end())
+func (seg *segment) touch(from, to int64) error {
+	from = max(from, seg.base)
+	to = min(to, seg.end())
 	if from >= to {
 		return nil
 	}
-	if err := vfs.Touch(f.path, f.data[from-f.base:to-f.base], from-f.base); err != nil {
+	if err := vfs.Touch(seg.path, seg.data[from-seg.base:to-seg.base], from-seg.base); err != nil {
 		return fmt.Errorf("read commit log: %w", err)
 	}
 
@@ -173,17 +173,17 @@ func (f *segment) touch(from, to int64) error {
 }
 
 // touchRecord touches the record at a physical offset, up to limit.
-func (f *segment) touchRecord(at, limit int64) error {
-	limit = min(limit, f.end())
+func (seg *segment) touchRecord(at, limit int64) error {
+	limit = min(limit, seg.end())
 	if at+4 > limit {
 		return nil
 	}
-	if err := f.touch(at, at+4); err != nil {
+	if err := seg.touch(at, at+4); err != nil {
 		return err
 	}
 
-	size := int64(binary.BigEndian.Uint32(f.data[at-f.base:]))
-	return f.touch(at, min(at+size, limit))
+	size := int64(binary.BigEndian.Uint32(seg.data[at-seg.base:]))
+	return seg.touch(at, min(at+size, limit))
 }
 
 // pathSplitter separates the paths of storePathCommitLog.
@@ -279,28 +279,15 @@ const maxRestoredFiles = 1024
 func restoreSequence(
 	fsys vfs.FS, size int64, dirs []string, from, to int64, dirOf func(base int64) string,
 ) (missing []int64, _ error) {
-	paths := map[int64]string{}
-	for _, dir := range dirs {
-		entries, err := vfs.ListDir(fsys, dir)
-		if err != nil {
-			return nil, err
-		}
-
-		for _, e := range entries {
-			if base, err := strconv.ParseInt(e.Name(), 10, 64); err == nil && base >= 0 && base%size == 0 {
-				paths[base] = filepath.Join(dir, e.Name())
-			}
-		}
-	}
-
-	if len(paths) == 0 {
-		return nil, nil
+	paths, err := listSequence(fsys, size, dirs)
+	if err != nil || len(paths) == 0 {
+		return nil, err
 	}
 
 	bases := slices.Sorted(maps.Keys(paths))
 	from = min(from, bases[0])
 	to = max(to, bases[len(bases)-1]+1)
-	if (to-from)/size-int64(len(bases)) > maxRestoredFiles {
+	if missingFiles := (to-from)/size - int64(len(bases)); missingFiles > maxRestoredFiles {
 		return nil, nil
 	}
 
@@ -310,22 +297,48 @@ func restoreSequence(
 			continue
 		}
 
-		file, err := fsys.Create(path)
+		oldSize, err := extendFile(fsys, path, size)
+		if err != nil {
+			return nil, err
+		}
+		missing = append(missing, base+oldSize)
+	}
+
+	return missing, nil
+}
+
+// listSequence returns the paths of the files in dirs by their offsets. It ignores a file whose name is not a multiple of size.
+func listSequence(fsys vfs.FS, size int64, dirs []string) (map[int64]string, error) {
+	paths := map[int64]string{}
+	for _, dir := range dirs {
+		entries, err := vfs.ListDir(fsys, dir)
 		if err != nil {
 			return nil, err
 		}
 
-		have, err := file.Size()
-		if err == nil {
-			missing = append(missing, base+have)
-			err = errors.Join(file.Truncate(size), file.Sync(), fsys.SyncDir(filepath.Dir(path)))
-		}
-		if err := errors.Join(err, file.Close()); err != nil {
-			return nil, err
+		for _, entry := range entries {
+			base, err := strconv.ParseInt(entry.Name(), 10, 64)
+			if err == nil && base >= 0 && base%size == 0 {
+				paths[base] = filepath.Join(dir, entry.Name())
+			}
 		}
 	}
 
-	return missing, nil
+	return paths, nil
+}
+
+// extendFile durably gives a missing or short file its full size, and returns the size that it had.
+func extendFile(fsys vfs.FS, path string, size int64) (oldSize int64, _ error) {
+	file, err := fsys.Create(path)
+	if err != nil {
+		return 0, err
+	}
+
+	oldSize, err = file.Size()
+	if err == nil {
+		err = errors.Join(file.Truncate(size), file.Sync(), fsys.SyncDir(filepath.Dir(path)))
+	}
+	return oldSize, errors.Join(err, file.Close())
 }
 
 // check parses the name and verifies the length. It deletes an empty last file.

@@ -48,9 +48,9 @@ func (p *transientPool) countAppend(l *commitLog, began time.Time, res *PutResul
 
 // buffersUsed counts the segments that are not fully committed, and the spare.
 func (l *commitLog) buffersUsed() int {
-	files := *l.files.Load()
+	segments := *l.segments.Load()
 	used := 1
-	for i := len(files) - 1; i >= 0 && files[i].end() > l.writeOffset.Load(); i-- {
+	for i := len(segments) - 1; i >= 0 && segments[i].end() > l.writeOffset.Load(); i-- {
 		used++
 	}
 	return used
@@ -142,7 +142,10 @@ func (s *Store) commitDue(minPages int64) bool {
 	l := s.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	from := l.writeOffset.Load()
 	to := l.stagedOffset
-	return to > from && (minPages <= 0 || to>>12-from>>12 >= minPages || from/l.fileSize != to/l.fileSize)
+	hasEnoughPages := minPages <= 0 || to>>12-from>>12 >= minPages
+	endsSegment := from/l.fileSize != to/l.fileSize
+	return to > from && (hasEnoughPages || endsSegment)
 }

@@ -103,7 +103,7 @@ func (s *testStore) checkPhysicalOffset(m *protocol.Message) error {
 // expire deletes all files of the log but the last one.
 func (s *testStore) expire() {
 	s.t.Helper()
-	for len(*s.log.files.Load()) > 1 {
+	for len(*s.log.segments.Load()) > 1 {
 		must(s.t, s.cleaner.removeOldestSegment("the test says so"))
 	}
 	s.cleaner.cleanQueuesAndIndex(context.Background(), &s.cfg)
@@ -150,7 +150,7 @@ func TestCompaction(t *testing.T) {
 	equal(t, s.checkNewestValues(), 200)
 	s.compaction.ingestAll(ctx)
 	equal(t, s.compaction.minNeededOffset(), math.MaxInt64)
-	equal(t, len(s.cleaner.readDiskState().ages), len(*s.log.files.Load())-1)
+	equal(t, len(s.cleaner.readDiskState().ages), len(*s.log.segments.Load())-1)
 	equal(t, s.checkNewestValues(), 200)
 	s.compaction.compactAll(ctx)
 	if n := s.checkNewestValues(); n > 30 {
@@ -394,12 +394,12 @@ func TestStuckCompaction(t *testing.T) {
 				return nil
 			})}, nil)
 
-	files := len(*s.log.files.Load())
+	files := len(*s.log.segments.Load())
 	s.age(files - 1)
 
 	for _, row := range [][2]int{{80, files}, {87, files - 1}} {
 		disk.percent.Store(int64(row[0]))
 		s.cleaner.runOnce(t.Context())
-		equal(t, len(*s.log.files.Load()), row[1])
+		equal(t, len(*s.log.segments.Load()), row[1])
 	}
 }

@@ -497,7 +497,7 @@ func rebuildAdvice(dir string) string {
 // dropMismatchedQueues deletes queues of the wrong kind, and returns the offset from which the log must be
 // dispatched again.
 func (r *recovery) dropMismatchedQueues() (int64, error) {
-	wrong := r.s.queues.mismatched
+	wrong := r.store.queues.mismatched
 	if len(wrong) == 0 {
 		return math.MaxInt64, nil
 	}
@@ -506,9 +506,9 @@ func (r *recovery) dropMismatchedQueues() (int64, error) {
 	}
 
 	for _, w := range wrong {
-		r.s.logger.Warn("rebuilding queues of the wrong kind from the commit log",
+		r.store.logger.Warn("rebuilding queues of the wrong kind from the commit log",
 			"dir", w.dir, "topic", w.topic, "queue.type", w.wants)
-		if err := vfs.RemoveAll(r.s.fs, w.dir); err != nil {
+		if err := vfs.RemoveAll(r.store.fs, w.dir); err != nil {
 			return 0, fmt.Errorf("delete queues of the wrong kind: %w", err)
 		}
 	}
@@ -545,9 +545,9 @@ func (s *Store) RebuildQueues(topic string) error {
 // rebuildQueues is called with flushMu and the dispatch lock held.
 func (s *Store) rebuildQueues(kind *queueKind, wrong []*queue) error {
 	// After a crash before the new queues are durable, recovery must replay the whole log.
-	s.checkpoint.update(func(t *checkpointData) {
-		t.queueTime = 0
-		t.queueOffset = 0
+	s.checkpoint.update(func(cp *checkpointData) {
+		cp.queueTime = 0
+		cp.queueOffset = 0
 	})
 
 	if err := s.checkpoint.write(); err != nil {
@@ -626,27 +626,27 @@ func (s *Store) replaceQueue(q *queue, kind *queueKind) *queue {
 // messages are not new.
 func (s *Store) refillQueue(q *queue, records []int64) error {
 	var m protocol.Message
-	var p dispatchProps
+	var props dispatchProps
 	for _, phys := range records {
-		f := s.log.find(phys)
-		if f == nil {
+		seg := s.log.findSegment(phys)
+		if seg == nil {
 			continue
 		}
 
-		err := f.touchRecord(phys, f.end())
+		err := seg.touchRecord(phys, seg.end())
 		if err == nil {
-			_, err = protocol.DecodeMessage(f.data[phys-f.base:], &m)
+			_, err = protocol.DecodeMessage(seg.data[phys-seg.base:], &m)
 		}
 
 		if err == nil {
 			m.PhysicalOffset = phys
-			p.parse(m.Properties)
-			if u, ext, ok := s.dispatcher.makeUnit(&m, q, &p); ok {
+			props.parse(m.Properties)
+			if u, ext, ok := s.dispatcher.makeUnit(&m, q, &props); ok {
 				_, err = q.add(u, &ext)
 			}
 		}
 
-		f.release()
+		seg.release()
 		if err == nil && len(q.pending) > roundMessages*bcqUnitSize {
 			err = q.flushUnits(s.queues.tailShare())
 		}

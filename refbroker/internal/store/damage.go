@@ -29,10 +29,10 @@ var ErrDamaged = errors.New("the record is damaged, and is being repaired")
 // span is the part of the log from one record boundary to another, within one segment.
 type span struct{ from, to int64 }
 
-// verify returns the size of the record or end marker at the start of b, whose physical offset is at. It returns 0 unless the
-// record is complete and matches its checksum. A record without a checksum of its own, from Java or from before
+// verifyRecord returns the size of the record or end marker at the start of b, whose physical offset is at. It returns 0 unless
+// the record is complete and matches its checksum. A record without a checksum of its own, from Java or from before
 // enabledAppendPropCRC, has only its body and its lengths verified.
-func (l *commitLog) verify(b []byte, at int64) int64 {
+func (l *commitLog) verifyRecord(b []byte, at int64) int64 {
 	if isEndOfFile(b) {
 		if size := int64(binary.BigEndian.Uint32(b)); size == l.fileSize-at%l.fileSize {
 			return size
@@ -40,6 +40,7 @@ func (l *commitLog) verify(b []byte, at int64) int64 {
 		return 0
 	}
 
+	// A record contains its own physical offset, which exposes an intact record that lies in the wrong place.
 	size, err := protocol.RecordSize(b)
 	if err != nil || physicalOffset(b) != at {
 		return 0
@@ -52,6 +53,7 @@ func (l *commitLog) verify(b []byte, at int64) int64 {
 		return 0
 	}
 
+	// No checksum covers the whole record. Either it never had one, or damage has overwritten the checksum property.
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(b, &m); err != nil || (len(m.Body) > 0 && !m.VerifyBody()) {
 		return 0
@@ -83,20 +85,22 @@ func hasLostEnd(properties string, after []byte) bool {
 }
 
 // slice returns the bytes of the segment from one physical offset to another, or to its end.
-func (f *segment) slice(from, to int64) []byte { return f.data[from-f.base : min(to, f.end())-f.base] }
+func (seg *segment) slice(from, to int64) []byte {
+	return seg.data[from-seg.base : min(to, seg.end())-seg.base]
+}
 
 // hasHeaderAt reports whether a record or an end marker seems to start at a physical offset before end.
-func (f *segment) hasHeaderAt(at, end int64) bool {
-	b := f.slice(at, end)
+func (seg *segment) hasHeaderAt(at, end int64) bool {
+	b := seg.slice(at, end)
 	return isEndOfFile(b) || (len(b) >= protocol.OffSysFlag && physicalOffset(b) == at)
 }
 
-// seek follows the records of the segment by their sizes, and returns the start of the record that contains a physical offset. If
-// damage breaks the chain earlier, seek returns the last record that it has reached.
-func (f *segment) seek(offset, end int64) int64 {
-	for at := f.base; ; {
-		next := at + int64(binary.BigEndian.Uint32(f.data[at-f.base:]))
-		if next == at || next > offset || !f.hasHeaderAt(next, end) {
+// seekRecord follows the records of the segment by their sizes, and returns the start of the record that contains a physical
+// offset. If damage breaks the chain earlier, seekRecord returns the last record that it has reached.
+func (seg *segment) seekRecord(offset, end int64) int64 {
+	for at := seg.base; ; {
+		next := at + int64(binary.BigEndian.Uint32(seg.data[at-seg.base:]))
+		if next == at || next > offset || !seg.hasHeaderAt(next, end) {
 			return at
 		}
 		at = next
@@ -105,38 +109,58 @@ func (f *segment) seek(offset, end int64) int64 {
 
 // nextIntact returns the start of the first intact record or end marker after the damaged record. If the segment has none before
 // end, it returns end, or the end of the segment if that comes first.
-func (l *commitLog) nextIntact(f *segment, damaged, end int64) int64 {
-	end = min(end, f.end())
-	from := damaged + 1
+func (l *commitLog) nextIntact(seg *segment, damaged, end int64) int64 {
+	end = min(end, seg.end())
+	rest := seg.slice(damaged, end)
+	if len(rest) < minRecordSize {
+		return l.searchIntact(seg, damaged+1, end)
+	}
 
-	// A message body can imitate a record, so scanning for the next record is the last resort. The record's size field equals the
-	// sum of its other lengths, so either the size or the sum usually still leads to the next record.
-	if b := f.slice(damaged, end); len(b) >= minRecordSize {
-		size := int64(binary.BigEndian.Uint32(b))
-		bodyEnd, sum := sumLengths(b)
-		for _, n := range []int64{sum, size} {
-			if next := damaged + n; n >= minRecordSize && (next == end || (next < end && l.verify(f.slice(next, end), next) > 0)) {
-				return next
-			}
-		}
-
-		if size == sum || (physicalOffset(b) == damaged && bodyEnd < size && size-bodyEnd <= maxBytesAfterBody) {
-			from = max(from, damaged+size)
+	// A message body can imitate a record, so searching for the next record is the last resort. The record's size field equals
+	// the sum of its other lengths, so either the size or the sum usually still leads to the next record.
+	size := int64(binary.BigEndian.Uint32(rest))
+	bodyEnd, sum := sumLengths(rest)
+	for _, length := range []int64{sum, size} {
+		if length >= minRecordSize && l.resumesAt(seg, damaged+length, end) {
+			return damaged + length
 		}
 	}
 
-	marker := end // an end marker counts only if no record follows it
+	// The next record is damaged too, or both lengths are wrong. If the size is credible, the search at least skips this body.
+	sizeFitsBody := bodyEnd < size && size-bodyEnd <= maxBytesAfterBody
+	isSizeCredible := size == sum || (physicalOffset(rest) == damaged && sizeFitsBody)
+	if isSizeCredible {
+		return l.searchIntact(seg, damaged+max(size, 1), end)
+	}
+	return l.searchIntact(seg, damaged+1, end)
+}
+
+// resumesAt reports whether a damaged range can end at a physical offset: it is end, or an intact record starts there.
+func (l *commitLog) resumesAt(seg *segment, offset, end int64) bool {
+	return offset == end || (offset < end && l.verifyRecord(seg.slice(offset, end), offset) > 0)
+}
+
+// searchIntact tries every physical offset between from and end, and returns the first at which an intact record starts. If there
+// is no record, it returns the start of an end marker, or else end.
+func (l *commitLog) searchIntact(seg *segment, from, end int64) int64 {
+	marker := end
 	for at := from; at+blankSize <= end; at++ {
-		if (at-f.base)%pageSize == 0 { // a record may begin with zeros, which a sparse file need not store
-			at = min(max(at, f.base+vfs.NextData(f.file, at-f.base, f.size)-protocol.OffMagic), end-blankSize)
+		// Skip the holes of a sparse file. The search resumes a little before the data, because the size field of a record may
+		// begin with zeros that lie in the hole.
+		if (at-seg.base)%pageSize == 0 {
+			nextData := seg.base + vfs.NextData(seg.file, at-seg.base, seg.size)
+			at = min(max(at, nextData-protocol.OffMagic), end-blankSize)
 		}
-		if !f.hasHeaderAt(at, end) || l.verify(f.slice(at, end), at) == 0 {
+
+		if !seg.hasHeaderAt(at, end) || l.verifyRecord(seg.slice(at, end), at) == 0 {
 			continue
 		}
-		if !isEndOfFile(f.slice(at, end)) {
+		if !isEndOfFile(seg.slice(at, end)) {
 			return at
 		}
-		if end == f.end() {
+
+		// An end marker has no checksum and would hide the rest of the segment, so it counts only if no record follows it.
+		if end == seg.end() {
 			marker = at
 		}
 	}
@@ -175,28 +199,32 @@ func sumLengths(b []byte) (bodyEnd, size int64) {
 	return bodyEnd, size
 }
 
-// walk calls visit with each record, end marker and damaged range of f, from a record boundary until visit returns false or the
-// log ends at end. It fails if the disk cannot read the bytes.
-func (l *commitLog) walk(f *segment, at, end int64, visit func(part span, intact bool) bool) error {
+// walkRecords calls visit with each record, end marker and damaged range of seg, from a record boundary until visit returns false
+// or the log ends at end. It fails if the disk cannot read the bytes.
+func (l *commitLog) walkRecords(seg *segment, at, end int64, visit func(part span, intact bool) bool) error {
 	return vfs.Guard(func() error {
-		for more := true; more && at < min(end, f.end()); {
-			part := span{at, at + l.verify(f.slice(at, end), at)}
+		for at < min(end, seg.end()) {
+			part := span{at, at + l.verifyRecord(seg.slice(at, end), at)}
 			intact := part.to > at
 			if !intact {
-				part.to = l.nextIntact(f, at, end)
+				part.to = l.nextIntact(seg, at, end)
 			}
-			at, more = part.to, visit(part, intact)
+
+			if !visit(part, intact) {
+				break
+			}
+			at = part.to
 		}
 
 		return nil
 	})
 }
 
-// examine returns the record, end marker or damaged range that contains a physical offset of f. It also returns all damaged
-// ranges that it has passed, including around if around is damaged.
-func (l *commitLog) examine(f *segment, offset, end int64) (around span, damaged []span, _ error) {
+// examineSegment returns the record, end marker or damaged range that contains a physical offset of seg. It also returns all
+// damaged ranges that it has passed, including around if around is damaged.
+func (l *commitLog) examineSegment(seg *segment, offset, end int64) (around span, damaged []span, _ error) {
 	err := vfs.Guard(func() error {
-		return l.walk(f, f.seek(offset, end), end, func(part span, intact bool) bool {
+		return l.walkRecords(seg, seg.seekRecord(offset, end), end, func(part span, intact bool) bool {
 			around = part
 			if !intact {
 				damaged = append(damaged, part)
@@ -205,7 +233,7 @@ func (l *commitLog) examine(f *segment, offset, end int64) (around span, damaged
 		})
 	})
 	if err != nil {
-		err = fmt.Errorf("read %s: %w", f.path, err)
+		err = fmt.Errorf("read %s: %w", seg.path, err)
 	}
 
 	return around, damaged, err
@@ -213,24 +241,24 @@ func (l *commitLog) examine(f *segment, offset, end int64) (around span, damaged
 
 // isDamagedAt reports whether a physical offset is in a damaged range of the log before end.
 func (l *commitLog) isDamagedAt(offset, end int64) bool {
-	f := l.find(offset)
-	if f == nil {
+	seg := l.findSegment(offset)
+	if seg == nil {
 		return false
 	}
-	defer f.release()
+	defer seg.release()
 
 	if offset >= end {
 		return false
 	}
 
-	around, damaged, err := l.examine(f, offset, end)
+	around, damaged, err := l.examineSegment(seg, offset, end)
 	return err == nil && slices.Contains(damaged, around)
 }
 
-// recordAround returns the record or end marker that contains a physical offset of f. If the record is damaged or cannot be read,
-// recordAround reports the damage and fails.
-func (s *Store) recordAround(f *segment, offset int64) (span, error) {
-	around, damaged, err := s.log.examine(f, offset, s.log.writeOffset.Load())
+// recordAround returns the record or end marker that contains a physical offset of seg. If the record is damaged or cannot be
+// read, recordAround reports the damage and fails.
+func (s *Store) recordAround(seg *segment, offset int64) (span, error) {
+	around, damaged, err := s.log.examineSegment(seg, offset, s.log.writeOffset.Load())
 	if err == nil && around.to > offset && !slices.Contains(damaged, around) {
 		return around, nil
 	}
@@ -242,27 +270,28 @@ func (s *Store) recordAround(f *segment, offset int64) (span, error) {
 // succeed, but the data is lost when the process exits. The mapping is the last copy of the records, so checkLastSegment saves
 // them under the file's old name.
 func (s *Store) checkLastSegment() {
-	f := s.log.find(s.log.writeOffset.Load() - 1)
-	if f == nil {
+	seg := s.log.findSegment(s.log.writeOffset.Load() - 1)
+	if seg == nil {
 		return
 	}
-	defer f.release()
+	defer seg.release()
 
-	if _, err := s.fs.Stat(f.path); !errors.Is(err, fs.ErrNotExist) || s.FatalError() != nil {
+	if _, err := s.fs.Stat(seg.path); !errors.Is(err, fs.ErrNotExist) || s.FatalError() != nil {
 		return
 	}
 
 	s.cleaner.mu.Lock()
 	defer s.cleaner.mu.Unlock()
 
-	if !slices.Contains(*s.log.files.Load(), f) { // the store itself has removed it
+	// Under this lock no expiry or truncation is halfway, so the list shows whether the store itself has removed the file.
+	if !slices.Contains(*s.log.segments.Load(), seg) {
 		return
 	}
 
-	s.fail(fmt.Errorf("%s was deleted while in use", f.path))
-	err := vfs.Guard(func() error { return writeSparseFile(s.fs, f.path, f.slice(f.base, s.log.writeOffset.Load())) })
+	s.fail(fmt.Errorf("%s was deleted while in use", seg.path))
+	err := vfs.Guard(func() error { return writeSparseFile(s.fs, seg.path, seg.slice(seg.base, s.log.writeOffset.Load())) })
 	if err != nil {
-		s.logger.Error("the records of the deleted file cannot be saved", "file", f.path, "err", err)
+		s.logger.Error("the records of the deleted file cannot be saved", "file", seg.path, "err", err)
 	}
 }
 
@@ -319,75 +348,89 @@ func (s *Store) DamageFound() <-chan struct{} { return s.damage.wakeup }
 type Cursor struct{ from, to int64 }
 
 // ViewIntact is View, but the view ends before any damaged record. The error matches ErrDamaged if offset is inside a damaged
-// record. offset need not be a record boundary. The log must not have been truncated since c was first used.
-func (s *Store) ViewIntact(offset int64, limit int, c *Cursor) (View, error) {
-	v := s.View(offset, limit)
-	if len(v.Bytes) == 0 {
-		return v, nil
+// record. offset need not be a record boundary. The log must not have been truncated since cursor was first used.
+func (s *Store) ViewIntact(offset int64, limit int, cursor *Cursor) (View, error) {
+	view := s.View(offset, limit)
+	if len(view.Bytes) == 0 {
+		return view, nil
 	}
 
-	f := v.file
-	end := s.log.writeOffset.Load()
-	to := offset + int64(len(v.Bytes))
-	err := vfs.Guard(func() error {
-		if offset < c.from || offset > c.to {
-			for c.from = offset; c.from > f.base && !f.hasHeaderAt(c.from, end); { // recordAround corrects a wrong guess
-				c.from--
-			}
-			c.to = c.from
-		}
+	wanted := span{offset, offset + int64(len(view.Bytes))}
+	err := vfs.Guard(func() error { return s.advanceCursor(cursor, view.file, wanted) })
 
-		for c.to < to {
-			b := f.slice(c.to, end)
-			size := s.log.verify(b, c.to)
-			if isEndOfFile(b) && (size != int64(len(b)) || len(bytes.TrimLeft(b[blankSize:], "\x00")) > 0) {
-				size = 0 // the marker may be part of a body, and would hide the rest of the segment
-			}
-
-			c.to += size
-			if size > 0 {
-				continue
-			}
-
-			around, err := s.recordAround(f, max(c.to, offset))
-			if err != nil {
-				return err
-			}
-
-			c.to = around.to
-		}
-
-		return nil
-	})
-
-	if c.to > offset {
-		v.Bytes = v.Bytes[:min(c.to, to)-offset]
-		return v, nil
+	// The records before any damage are returned without an error. The next call starts at the damage, and fails.
+	if cursor.to > offset {
+		view.Bytes = view.Bytes[:min(cursor.to, wanted.to)-offset]
+		return view, nil
 	}
 
-	v.Release()
-	*c = Cursor{}
+	view.Release()
+	*cursor = Cursor{}
 	s.damage.reportOffset(offset)
 	return View{}, errors.Join(ErrDamaged, err)
+}
+
+// advanceCursor verifies the records of a segment until cursor covers the wanted bytes, or has reached damage. The ends of wanted
+// need not be record boundaries.
+func (s *Store) advanceCursor(cursor *Cursor, seg *segment, wanted span) error {
+	end := s.log.writeOffset.Load()
+
+	// A reader that is new, or has jumped, may be inside a record. Looking back for a header is cheaper than following the
+	// records from the start of the segment, and recordAround corrects a wrong guess.
+	if wanted.from < cursor.from || wanted.from > cursor.to {
+		cursor.from = wanted.from
+		for cursor.from > seg.base && !seg.hasHeaderAt(cursor.from, end) {
+			cursor.from--
+		}
+		cursor.to = cursor.from
+	}
+
+	for cursor.to < wanted.to {
+		rest := seg.slice(cursor.to, end)
+		size := s.log.verifyRecord(rest, cursor.to)
+		if size > 0 && !isDoubtfulMarker(rest, size) {
+			cursor.to += size
+			continue
+		}
+
+		around, err := s.recordAround(seg, max(cursor.to, wanted.from))
+		if err != nil {
+			return err
+		}
+		cursor.to = around.to
+	}
+
+	return nil
+}
+
+// isDoubtfulMarker reports whether rest, the written remainder of a segment, starts with an end marker of the given size that is
+// not followed by its padding of zeros. Such a marker may be part of a body, and would hide the rest of the segment.
+func isDoubtfulMarker(rest []byte, size int64) bool {
+	if !isEndOfFile(rest) {
+		return false
+	}
+	return size != int64(len(rest)) || len(bytes.TrimLeft(rest[blankSize:], "\x00")) > 0
 }
 
 // MayDiffer checks whether the byte at offset may differ between this log and a replica's. If the byte is in a filler record or
 // in the padding after an end marker, it may, and until is the offset from which the logs must be equal again. Otherwise until
 // equals offset. The error matches ErrDamaged if this log is damaged at offset.
 func (s *Store) MayDiffer(offset int64) (until int64, _ error) {
-	f := s.log.find(offset)
-	if f == nil {
+	seg := s.log.findSegment(offset)
+	if seg == nil {
 		return offset, nil
 	}
-	defer f.release()
+	defer seg.release()
 
-	around, err := s.recordAround(f, offset)
+	around, err := s.recordAround(seg, offset)
 	if err != nil {
 		return 0, err
 	}
-	if b := f.slice(around.from, around.to); isFiller(b) || (isEndOfFile(b) && offset >= around.from+blankSize) {
+
+	record := seg.slice(around.from, around.to)
+	isPadding := isEndOfFile(record) && offset >= around.from+blankSize
+	if isFiller(record) || isPadding {
 		return around.to, nil
 	}
-
 	return offset, nil
 }

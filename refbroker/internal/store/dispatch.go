@@ -26,18 +26,18 @@ const (
 // ReputMessageService). Each round parses the new records, appends to each affected queue once, and then
 // reports the arrivals.
 type dispatcher struct {
-	log       *commitLog
-	queues    *queueTable
-	index     *index.Index // nil with messageIndexEnable=false
-	levels    []time.Duration
-	logger    *slog.Logger
-	onArrival func(Arrival)                         // may be nil
-	isAwaited func(topic string, queue int32) bool  // may be nil
-	bitMap    func(topic, properties string) []byte // may be nil
-	multi     bool                                  // enableMultiDispatch
-	lmq       bool                                  // enableLmq
-	damage    *damageReports
-	onLost    func(q *queue, lost []unit)
+	log                  *commitLog
+	queues               *queueTable
+	index                *index.Index // nil with messageIndexEnable=false
+	delayLevels          []time.Duration
+	logger               *slog.Logger
+	onArrival            func(Arrival)                         // may be nil
+	isAwaited            func(topic string, queue int32) bool  // may be nil
+	bitMap               func(topic, properties string) []byte // may be nil
+	multiDispatchEnabled bool                                  // enableMultiDispatch
+	lmqEnabled           bool                                  // enableLmq
+	damage               *damageReports
+	onLost               func(q *queue, lost []unit)
 
 	retryDelay   time.Duration
 	limit        func() int64 // returns the confirm offset
@@ -51,14 +51,14 @@ type dispatcher struct {
 	recovering bool // during Open: report no arrivals, and do not retry errors
 
 	// mu is held during a round, and by anyone else who modifies queues or index.
-	mu        roundLock
-	touched   []*queue
-	arrivals  []Arrival
-	message   protocol.Message
-	next      int64                 // offset of the round's next record
-	roundTime int64                 // store time of the round's last record
-	inline    bool                  // the round runs in Store.Dispatch, and must not wait
-	stallErr  atomic.Pointer[error] // why queues or index cannot be written
+	mu            roundLock
+	touchedQueues []*queue
+	arrivals      []Arrival
+	message       protocol.Message
+	next          int64                 // offset of the round's next record
+	roundTime     int64                 // store time of the round's last record
+	inline        bool                  // the round runs in Store.Dispatch, and must not wait
+	stallErr      atomic.Pointer[error] // why queues or index cannot be written
 }
 
 // roundLock is a mutex whose holder can make waiters give up. A dispatch round that cannot write holds the lock until the write
@@ -119,6 +119,7 @@ func (l *roundLock) rejectFor(ctx context.Context, pause time.Duration) bool {
 	}
 }
 
+// isBehind reports whether a round could make progress.
 func (d *dispatcher) isBehind() bool {
 	limit := d.limit()
 	return d.offset.Load() < limit && limit != d.partialLimit.Load()
@@ -130,12 +131,16 @@ func (d *dispatcher) drain(ctx context.Context) {
 	}
 }
 
+// runRound waits for mu, and runs one round.
 func (d *dispatcher) runRound(ctx context.Context) {
 	if !d.mu.lock() { // the broker is stopping, and a round that began inline cannot write
 		task.Sleep(ctx.Done(), d.retryDelay)
 		return
 	}
-	defer d.endRound(d.beginRound())
+
+	seg := d.beginRound()
+	defer d.endRound(seg)
+
 	_ = d.continueRound(ctx) // if the store stops first, recovery redoes the round
 }
 
@@ -143,13 +148,13 @@ func (d *dispatcher) runRound(ctx context.Context) {
 // its arrivals alias the mapping. The caller holds mu.
 func (d *dispatcher) beginRound() *segment {
 	d.next = d.offset.Load()
-	return d.log.find(d.next)
+	return d.log.findSegment(d.next)
 }
 
 // endRound releases the segment from beginRound, and mu.
-func (d *dispatcher) endRound(f *segment) {
-	if f != nil {
-		f.release()
+func (d *dispatcher) endRound(seg *segment) {
+	if seg != nil {
+		seg.release()
 	}
 	d.releaseReaders()
 	d.mu.Unlock()
@@ -162,6 +167,8 @@ func (d *dispatcher) continueRound(ctx context.Context) (err error) {
 	if d.offset.Load() >= limit { // an inline round has done the work while the caller waited for the lock
 		return nil
 	}
+
+	// Reading an unreadable page through the mapping would crash the process. Touching it first gives an error instead.
 	if err := d.retry(ctx, d.touchRound(limit), func() error { return d.touchRound(limit) }); err != nil {
 		return err
 	}
@@ -171,6 +178,8 @@ func (d *dispatcher) continueRound(ctx context.Context) (err error) {
 		return err
 	}
 
+	// Without progress, the next record either extends past the limit or is damaged. Further rounds would only spin, so dispatch
+	// idles until the limit moves or Repair calls resume.
 	if d.next == d.offset.Load() {
 		d.partialLimit.Store(limit)
 		if !d.endsInRecord(limit) {
@@ -185,7 +194,7 @@ func (d *dispatcher) continueRound(ctx context.Context) (err error) {
 // finishRound publishes the round's units and the new offset, and reports the arrivals.
 func (d *dispatcher) finishRound(ctx context.Context) error {
 	share := d.queues.tailShare()
-	for _, q := range d.touched {
+	for _, q := range d.touchedQueues {
 		if err := d.retry(ctx, q.flushUnits(share), func() error { return q.flushUnits(share) }); err != nil {
 			return err
 		}
@@ -193,12 +202,15 @@ func (d *dispatcher) finishRound(ctx context.Context) error {
 		d.countWatchedRound(q)
 	}
 
-	clear(d.touched)
-	d.touched = d.touched[:0]
+	clear(d.touchedQueues)
+	d.touchedQueues = d.touchedQueues[:0]
+
+	// The offset advances only after the units are published, because readers and the checkpoint rely on it.
 	d.offset.Store(d.next)
 	d.storeTime.Store(d.roundTime)
 	d.log.setDispatchedTime(d.roundTime)
 
+	// Arrivals come last, so that a pull that they wake finds its message.
 	if d.onArrival != nil {
 		for _, a := range d.arrivals {
 			a.Inline = d.inline
@@ -215,10 +227,10 @@ func (d *dispatcher) finishRound(ctx context.Context) error {
 // rather than whole records.
 func (d *dispatcher) endsInRecord(limit int64) (short bool) {
 	d.log.view(d.next, d.log.writeOffset.Load(), func(b []byte) {
-		_ = vfs.Guard(func() error {
-			short = d.next+d.log.verify(b, d.next) > limit
+		_ = vfs.Guard(func() error { // a record that cannot be read counts as damaged, not as short
+			short = d.next+d.log.verifyRecord(b, d.next) > limit
 			return nil
-		}) // false if it cannot be read
+		})
 	})
 	return short
 }
@@ -250,10 +262,13 @@ const freshMillis = 1000
 // dispatchRecords dispatches up to one round of records from b, which starts at d.next. It stops at a damaged record.
 func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) error {
 	start := d.next
-	fresh := nowMillis() - freshMillis
+	freshSince := nowMillis() - freshMillis
+
 	for n := 0; n < roundMessages && len(b) >= blankSize && d.next-start < roundBytes; n++ {
 		if isEndOfFile(b) {
-			if left := d.log.fileSize - d.next%d.log.fileSize; int64(len(b)) >= left && d.log.verify(b, d.next) > 0 {
+			// The marker is passed only when the limit covers its padding too, so that the offset never exceeds the limit.
+			left := d.log.fileSize - d.next%d.log.fileSize
+			if int64(len(b)) >= left && d.log.verifyRecord(b, d.next) > 0 {
 				d.next += left
 			}
 			break
@@ -261,15 +276,21 @@ func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) error {
 
 		m := &d.message
 		size, err := protocol.DecodeMessage(b, m)
-		if err == nil && (d.next < d.recoveredEnd || m.StoreTimestamp < fresh) {
-			if d.log.verify(b, d.next) == 0 {
-				break
-			}
-			size, err = protocol.DecodeMessage(b, m) // Repair may have replaced the record since it was decoded
-		}
-
 		if err != nil {
 			break
+		}
+
+		// A record that this process has just written needs no checksum pass. Any other may have been damaged on the disk.
+		isFresh := d.next >= d.recoveredEnd && m.StoreTimestamp >= freshSince
+		if !isFresh {
+			if d.log.verifyRecord(b, d.next) == 0 {
+				break
+			}
+
+			// Repair may have replaced the record since it was decoded.
+			if size, err = protocol.DecodeMessage(b, m); err != nil {
+				break
+			}
 		}
 
 		m.PhysicalOffset = d.next
@@ -285,7 +306,12 @@ func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) error {
 }
 
 // dispatchProps are the message properties that queues and index use.
-type dispatchProps struct{ tags, keys, uniqKey, delay, innerNum, innerBase, multi, multiOffsets string }
+type dispatchProps struct {
+	tags, keys, uniqKey string
+	delay               string // the delay level
+	innerNum, innerBase string // of an inner batch
+	multi, multiOffsets string // the names of the additional queues, and the record's offsets in them
+}
 
 func (p *dispatchProps) parse(properties string) {
 	*p = dispatchProps{}
@@ -313,7 +339,7 @@ func (p *dispatchProps) parse(properties string) {
 	})
 }
 
-// dispatchRecord fails only if retry gives up.
+// dispatchRecord adds a record to its queues and to the index. It fails only if retry gives up.
 func (d *dispatcher) dispatchRecord(ctx context.Context, m *protocol.Message) error {
 	if IsFiller(m) {
 		return d.dispatchFiller(ctx, m)
@@ -325,19 +351,19 @@ func (d *dispatcher) dispatchRecord(ctx context.Context, m *protocol.Message) er
 		return nil
 	}
 
-	var p dispatchProps
-	p.parse(m.Properties)
+	var props dispatchProps
+	props.parse(m.Properties)
 
 	q := d.queues.get(m.Topic, m.QueueID)
 	if isQueued(m) {
-		if err := d.enqueue(ctx, m, q, &p); err != nil {
+		if err := d.addToQueues(ctx, m, q, &props); err != nil {
 			return err
 		}
 	}
 
 	if d.index != nil {
-		add := func() error { return d.index.Add(m, q.hash, p.uniqKey, p.keys) }
-		if err := d.retry(ctx, d.index.Add(m, q.hash, p.uniqKey, p.keys), add); err != nil {
+		add := func() error { return d.index.Add(m, q.hash, props.uniqKey, props.keys) }
+		if err := d.retry(ctx, d.index.Add(m, q.hash, props.uniqKey, props.keys), add); err != nil {
 			return err
 		}
 	}
@@ -358,34 +384,36 @@ func (d *dispatcher) dispatchFiller(ctx context.Context, m *protocol.Message) er
 	return d.addUnit(ctx, m, q, u, nil)
 }
 
-func (d *dispatcher) enqueue(ctx context.Context, m *protocol.Message, q *queue, p *dispatchProps) error {
-	u, ext, ok := d.makeUnit(m, q, p)
+// addToQueues adds the unit of a record to its own queue q, and to the queues that it is multi-dispatched to.
+func (d *dispatcher) addToQueues(ctx context.Context, m *protocol.Message, q *queue, props *dispatchProps) error {
+	u, ext, ok := d.makeUnit(m, q, props)
 	if !ok {
 		return nil
 	}
 	if err := d.addUnit(ctx, m, q, u, &ext); err != nil {
 		return err
 	}
-	if d.multi && p.multi != "" && p.multiOffsets != "" && allowsLMQ(m.Topic) {
-		return d.multiDispatch(ctx, m, u, p)
-	}
 
+	namesMoreQueues := props.multi != "" && props.multiOffsets != ""
+	if d.multiDispatchEnabled && namesMoreQueues && allowsLMQ(m.Topic) {
+		return d.multiDispatch(ctx, m, u, props)
+	}
 	return nil
 }
 
 // makeUnit returns a record's queue unit and extension unit. ok is false if the record cannot have a unit.
-func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, p *dispatchProps) (u unit, ext ExtUnit, ok bool) {
+func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, props *dispatchProps) (u unit, ext ExtUnit, ok bool) {
 	u = unit{
 		phys:  m.PhysicalOffset,
 		size:  m.StoreSize,
-		tags:  d.tagsCode(m, p),
+		tags:  d.tagsCode(m, props),
 		time:  m.StoreTimestamp,
 		base:  m.QueueOffset,
 		count: 1,
 	}
 
 	if q.kind.batch {
-		p.applyInnerBatch(&u)
+		props.applyInnerBatch(&u)
 		if u.base < 0 || u.count < 0 {
 			d.logger.Warn("a record of a batch queue has an invalid offset or count", "topic", m.Topic, "at", u.phys)
 			return u, ext, false
@@ -407,15 +435,16 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 			"topic", q.topic, "queue", q.id, "messages", q.max.Load(), "record", u.phys)
 	}
 
+	// The position of a unit is its queue offset, so the offsets of lost records are filled with tombstones first.
 	lost := q.lostBefore(u)
 	d.onLost(q, lost)
-
 	for _, tombstone := range lost {
 		if err := d.addUnit(ctx, m, q, tombstone, nil); err != nil {
 			return err
 		}
 	}
 
+	// A queue skips a unit that it already has, as when recovery replays the log.
 	added, err := q.add(u, ext)
 	err = d.retry(ctx, err, func() (err error) {
 		added, err = q.add(u, ext)
@@ -434,7 +463,7 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 
 	if !q.touched {
 		q.touched = true
-		d.touched = append(d.touched, q)
+		d.touchedQueues = append(d.touchedQueues, q)
 	}
 	if d.onArrival == nil || d.recovering {
 		return nil
@@ -451,12 +480,12 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 
 // multiDispatch adds a record's unit to the queues in INNER_MULTI_DISPATCH. It skips names that are not valid
 // directory names or have no offset.
-func (d *dispatcher) multiDispatch(ctx context.Context, m *protocol.Message, u unit, p *dispatchProps) error {
-	names := strings.Split(p.multi, lmqSeparator)
-	offsets := strings.Split(p.multiOffsets, lmqSeparator)
+func (d *dispatcher) multiDispatch(ctx context.Context, m *protocol.Message, u unit, props *dispatchProps) error {
+	names := strings.Split(props.multi, lmqSeparator)
+	offsets := strings.Split(props.multiOffsets, lmqSeparator)
 	if len(names) != len(offsets) {
 		d.logger.Error("a multi-dispatch record has unequal numbers of queues and offsets",
-			"topic", m.Topic, "at", u.phys, "queues", p.multi, "offsets", p.multiOffsets)
+			"topic", m.Topic, "at", u.phys, "queues", props.multi, "offsets", props.multiOffsets)
 		return nil
 	}
 
@@ -467,7 +496,7 @@ func (d *dispatcher) multiDispatch(ctx context.Context, m *protocol.Message, u u
 		}
 
 		id := m.QueueID
-		if d.lmq && strings.HasPrefix(name, protocol.PrefixLMQ) {
+		if d.lmqEnabled && strings.HasPrefix(name, protocol.PrefixLMQ) {
 			id = lmqQueue
 		}
 
@@ -486,9 +515,9 @@ func (p *dispatchProps) applyInnerBatch(u *unit) {
 		return
 	}
 
-	base, err := strconv.ParseInt(p.innerBase, 10, 64)
-	count, err2 := strconv.ParseInt(p.innerNum, 10, 16)
-	if err == nil && err2 == nil {
+	base, baseErr := strconv.ParseInt(p.innerBase, 10, 64)
+	count, countErr := strconv.ParseInt(p.innerNum, 10, 16)
+	if baseErr == nil && countErr == nil {
 		u.base = base
 		u.count = int32(count)
 	}
@@ -497,8 +526,8 @@ func (p *dispatchProps) applyInnerBatch(u *unit) {
 // tagsCode returns the hash of the tag, or the delivery time of a delayed message.
 func (d *dispatcher) tagsCode(m *protocol.Message, p *dispatchProps) int64 {
 	if m.Topic == protocol.TopicSchedule && p.delay != "" {
-		if level, err := strconv.Atoi(p.delay); err == nil && level > 0 && len(d.levels) > 0 {
-			return m.StoreTimestamp + d.levels[min(level, len(d.levels))-1].Milliseconds()
+		if level, err := strconv.Atoi(p.delay); err == nil && level > 0 && len(d.delayLevels) > 0 {
+			return m.StoreTimestamp + d.delayLevels[min(level, len(d.delayLevels))-1].Milliseconds()
 		}
 	}
 
@@ -528,7 +557,7 @@ func (d *dispatcher) retry(ctx context.Context, err error, do func() error) erro
 			return err
 		}
 
-		d.deleteExpired()
+		d.deleteExpired() // the disk may be full
 		err = do()
 	}
 
@@ -555,15 +584,15 @@ func (d *dispatcher) deleteExpired() {
 
 // touchRound verifies that all of the log that a round may read is readable through the mapping; see segment.touch.
 func (d *dispatcher) touchRound(limit int64) error {
-	f := d.log.find(d.next)
-	if f == nil {
+	seg := d.log.findSegment(d.next)
+	if seg == nil {
 		return nil
 	}
-	defer f.release()
+	defer seg.release()
 
-	err := f.touch(d.next, min(limit, d.next+2*roundBytes))
+	err := seg.touch(d.next, min(limit, d.next+2*roundBytes))
 	if err != nil { // the file may have lost its end
-		err = errors.Join(err, restoreSize(f.file, f.size))
+		err = errors.Join(err, restoreSize(seg.file, seg.size))
 	}
 	return err
 }

@@ -132,17 +132,17 @@ func (s *Store) Dispatch() {
 
 // runInlineRound runs a round and unlocks mu. If a step fails, a new goroutine takes over the round with its lock, and retries.
 func (d *dispatcher) runInlineRound() {
-	f := d.beginRound()
+	seg := d.beginRound()
 	d.inline = true
 	err := d.continueRound(d.running)
 	d.inline = false
 	if err == nil {
-		d.endRound(f)
+		d.endRound(seg)
 		return
 	}
 
 	go func() {
-		defer d.endRound(f)
+		defer d.endRound(seg)
 		_ = d.continueRound(d.running) // as in runRound
 	}()
 }

@@ -51,14 +51,15 @@ func (f *flusher) syncLog() (int64, error) {
 	f.log.syncMu.Lock()
 	defer f.log.syncMu.Unlock()
 
+	// The end is read before the sync, because the sync may miss the records that are written while it runs.
 	end, storeTime := f.log.position()
 	if err := f.log.sync(end); err != nil {
 		return 0, err
 	}
 
-	f.checkpoint.update(func(t *checkpointData) {
-		t.logTime = storeTime
-		t.logOffset = end
+	f.checkpoint.update(func(cp *checkpointData) {
+		cp.logTime = storeTime
+		cp.logOffset = end
 	})
 	return end, nil
 }
@@ -97,7 +98,8 @@ func (f *flusher) runAsync(ctx context.Context) {
 		}
 
 		if time.Since(thorough) >= ms(cfg.FlushCommitLogThoroughInterval) {
-			minPages, thorough = 0, time.Now()
+			minPages = 0
+			thorough = time.Now()
 		}
 
 		pages := f.log.writeOffset.Load()>>12 - f.log.flushed.Load()>>12
@@ -206,6 +208,8 @@ func (s *Store) flushQueues(full bool) {
 	}
 
 	minPages := s.settings().FlushConsumeQueueLeastPages
+
+	// The dispatcher's position is read before the syncs, which may miss the units that are added while they run.
 	storeTime := s.dispatcher.storeTime.Load()
 	dispatched := s.dispatcher.offset.Load()
 
@@ -244,11 +248,11 @@ func (s *Store) flushQueues(full bool) {
 		return // a concurrent sync has failed, so the success of the syncs above proves nothing
 	}
 
-	s.checkpoint.update(func(t *checkpointData) {
-		t.queueTime = storeTime
-		t.queueOffset = dispatched
+	s.checkpoint.update(func(cp *checkpointData) {
+		cp.queueTime = storeTime
+		cp.queueOffset = dispatched
 		if s.index != nil {
-			t.indexTime = max(t.indexTime, s.index.LastFullTime())
+			cp.indexTime = max(cp.indexTime, s.index.LastFullTime())
 		}
 	})
 }
@@ -270,8 +274,8 @@ func (s *Store) recordFlushFailure(reason error) {
 	}
 
 	if err != nil {
-		s.logger.Error("cannot record the failed flush in the abort file; if the broker is killed, reboot before restarting it", "err",
-			err)
+		s.logger.Error("cannot record the failed flush in the abort file; if the broker is killed, reboot before restarting it",
+			"err", err)
 	}
 }
 

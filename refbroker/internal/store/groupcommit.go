@@ -36,9 +36,9 @@ const maxPending = 2
 
 // writeBatch is a run of records in one segment that is written with one pwrite.
 type writeBatch struct {
-	file         *segment
-	at           int64 // physical offset of the first record
-	next         int64 // physical offset after the batch
+	segment      *segment
+	start        int64 // physical offset of the first record
+	end          int64 // physical offset after the batch
 	buf          []byte
 	reservations []offsetReservation
 	closed       bool // accepts no more records
@@ -62,17 +62,20 @@ type offsetReservation struct {
 }
 
 // revert fails an unwritten batch and releases its queue offsets.
-func (g *writeBatch) revert(err error) {
-	for _, t := range g.reservations {
-		t.queue.next -= t.count
+func (batch *writeBatch) revert(err error) {
+	for _, reserved := range batch.reservations {
+		reserved.queue.next -= reserved.count
 	}
-	g.err = err
-	g.done.Store(true)
+
+	// Appenders read err without the lock once they see done.
+	batch.err = err
+	batch.done.Store(true)
 }
 
-// stage assigns e the next offsets of the log and of q, copies it into a batch and fills in res. If plain is
+// stage assigns records the next offsets of the log and of q, copies them into a batch and fills in res. If queued is
 // false (prepared and rolled-back transaction messages), the records get queue offset 0 and use up none.
-func (l *commitLog) stage(e encodedRecords, q *queue, plain bool, res *PutResult) error {
+func (l *commitLog) stage(records encodedRecords, q *queue, queued bool, res *PutResult) error {
+	// The clock is read before the lock is taken, and again only if the appender had to wait, to keep the lock short.
 	began := l.clock()
 	now := began
 	if !l.mu.TryLock() {
@@ -81,9 +84,10 @@ func (l *commitLog) stage(e encodedRecords, q *queue, plain bool, res *PutResult
 	}
 	defer l.mu.Unlock()
 
-	n := int64(len(e.bytes))
-	f, err := l.waitForRoom(q, n+e.props.maxAdded())
-	if err == nil && e.props != nil && e.props.anyDeleted() {
+	// waitForRoom may release mu, so no offset is assigned before it returns, and the light queues are checked after it.
+	size := int64(len(records.bytes))
+	seg, err := l.waitForRoom(q, size+records.props.maxAdded())
+	if err == nil && records.props != nil && records.props.anyDeleted() {
 		err = errQueueGone
 	}
 	if err != nil {
@@ -91,119 +95,130 @@ func (l *commitLog) stage(e encodedRecords, q *queue, plain bool, res *PutResult
 		return err
 	}
 
-	count := 1 + len(e.starts)
-	if e.props != nil {
-		e.bytes = e.props.fill(e.bytes, q, plain)
-		count = e.props.count
-		n = int64(len(e.bytes))
+	count := 1 + len(records.starts)
+	if records.props != nil {
+		records.bytes = records.props.fill(records.bytes, q, queued)
+		count = records.props.count
+		size = int64(len(records.bytes))
 	}
 
 	l.storeTime = l.nextStoreTime(now)
-	*res = PutResult{PhysicalOffset: l.stagedOffset, StoreTimestamp: l.storeTime, Size: int32(n), Count: count}
+	*res = PutResult{PhysicalOffset: l.stagedOffset, StoreTimestamp: l.storeTime, Size: int32(size), Count: count}
 
-	g := l.batchFor(f, n, began)
-	if plain {
+	// The batch remembers the queue offsets that its records use, so that a failed write can release them.
+	batch := l.batchFor(seg, size, began)
+	if queued {
 		res.QueueOffset = q.next
 		q.next += int64(res.Count)
-		g.reservations = append(g.reservations, offsetReservation{q, int64(res.Count)})
+		batch.reservations = append(batch.reservations, offsetReservation{q, int64(res.Count)})
 	}
 
-	if e.props != nil {
-		e.props.reserveOffsets(g)
+	if records.props != nil {
+		records.props.reserveOffsets(batch)
 		q = nil // light queues may get the record too
 	}
 
-	res.MustDispatch = l.onStage(q, l.stagedOffset+n, e.inline)
-	l.appendToBatch(g, e, plain, res)
+	// The dispatcher must know whether the records are due before they are written, because the write is what wakes it.
+	res.MustDispatch = l.onStage(q, l.stagedOffset+size, records.inline)
+	l.appendToBatch(batch, records, queued, res)
 	return nil
 }
 
-func (l *commitLog) appendToBatch(g *writeBatch, e encodedRecords, plain bool, res *PutResult) {
-	at := len(g.buf)
-
-	if g.direct {
-		g.buf = e.bytes
+// appendToBatch adds records to a batch, with the offsets in res. The caller holds mu, which is released in between if the
+// batch is direct.
+func (l *commitLog) appendToBatch(batch *writeBatch, records encodedRecords, queued bool, res *PutResult) {
+	at := len(batch.buf)
+	if batch.direct {
+		batch.buf = records.bytes
 	} else {
-		g.buf = append(g.buf, e.bytes...)
+		batch.buf = append(batch.buf, records.bytes...)
 	}
 
-	e.bytes = g.buf[at:]
-	g.hasPropCRC = g.hasPropCRC || e.hasPropCRC
-	patchOffsets(e, plain, res)
-	l.stagedOffset += int64(len(e.bytes))
+	// The offsets go into the batch's copy, since that is what will be written.
+	records.bytes = batch.buf[at:]
+	patchOffsets(records, queued, res)
+
+	l.stagedOffset += int64(len(records.bytes))
 	res.End = l.stagedOffset
-	g.next = l.stagedOffset
-	g.storeTime = l.storeTime
-	g.appends++
-	g.messages += int64(res.Count)
+
+	batch.hasPropCRC = batch.hasPropCRC || records.hasPropCRC
+	batch.end = l.stagedOffset
+	batch.storeTime = l.storeTime
+	batch.appends++
+	batch.messages += int64(res.Count)
+
+	// With the transient store pool, the appender does not wait for the write, and so takes no reference.
 	if l.pool != nil {
-		l.pool.countAppend(l, g.began, res)
+		l.pool.countAppend(l, batch.began, res)
 		return
 	}
 
-	res.batch = g
-	g.refs.Add(1)
+	res.batch = batch
+	batch.refs.Add(1)
 
-	for g.direct && !g.done.Load() {
+	// A direct batch borrows the appender's buffer, which goes back to its pool when BeginAppend returns.
+	for batch.direct && !batch.done.Load() {
 		l.writeOrWait()
 	}
 }
 
 // patchOffsets writes the assigned offsets and store time into the records.
-func patchOffsets(e encodedRecords, plain bool, res *PutResult) {
-	protocol.PatchMessage(e.bytes, res.QueueOffset, res.PhysicalOffset, res.StoreTimestamp)
-	if e.starts == nil {
+func patchOffsets(records encodedRecords, queued bool, res *PutResult) {
+	protocol.PatchMessage(records.bytes, res.QueueOffset, res.PhysicalOffset, res.StoreTimestamp)
+	if records.starts == nil {
 		return
 	}
 
 	res.Offsets = append(make([]int64, 0, res.Count), res.PhysicalOffset)
 	next := res.QueueOffset
-	for _, start := range e.starts {
-		if plain {
+	for _, start := range records.starts {
+		if queued {
 			next++
 		}
 		res.Offsets = append(res.Offsets, res.PhysicalOffset+int64(start))
-		protocol.PatchMessage(e.bytes[start:], next, res.PhysicalOffset+int64(start), res.StoreTimestamp)
+		protocol.PatchMessage(records.bytes[start:], next, res.PhysicalOffset+int64(start), res.StoreTimestamp)
 	}
 }
 
+// fitsLastBatch reports whether n more bytes can join the batch that is being filled.
 func (l *commitLog) fitsLastBatch(n int64) bool {
 	if len(l.pending) == 0 || n >= directBytes {
 		return false
 	}
-	g := l.pending[len(l.pending)-1]
-	return !g.closed && len(g.buf)+int(n) <= maxBatchBytes
+	batch := l.pending[len(l.pending)-1]
+	return !batch.closed && len(batch.buf)+int(n) <= maxBatchBytes
 }
 
 // batchFor returns the batch for the next n bytes: the last batch if the bytes fit, or else a new batch.
-func (l *commitLog) batchFor(f *segment, n int64, began time.Time) *writeBatch {
+func (l *commitLog) batchFor(seg *segment, n int64, began time.Time) *writeBatch {
 	if l.fitsLastBatch(n) {
 		return l.pending[len(l.pending)-1]
 	}
 
-	var g *writeBatch
-	if n := len(l.free); n > 0 {
-		g = l.free[n-1]
-		l.free = l.free[:n-1]
+	var batch *writeBatch
+	if last := len(l.freeBatches) - 1; last >= 0 {
+		batch = l.freeBatches[last]
+		l.freeBatches = l.freeBatches[:last]
 	} else {
-		g = &writeBatch{}
+		batch = &writeBatch{}
 	}
 
-	g.file = f
-	g.at = l.stagedOffset
-	g.buf = g.storage[:0]
-	g.began = began
-	g.direct = n >= directBytes && l.pool == nil
-	g.closed = g.direct
-	l.pending = append(l.pending, g)
-	return g
+	batch.segment = seg
+	batch.start = l.stagedOffset
+	batch.buf = batch.storage[:0]
+	batch.began = began
+	batch.direct = n >= directBytes && l.pool == nil
+	batch.closed = batch.direct
+	l.pending = append(l.pending, batch)
+	return batch
 }
 
 // waitForRoom returns the segment for the next n bytes of q's records. It rolls the log and waits for a free
 // batch as needed. The caller holds mu, which may be released in between.
 func (l *commitLog) waitForRoom(q *queue, n int64) (*segment, error) {
+	// Anything may change while mu is released, so every condition is checked again after each step.
 	for {
-		files := *l.files.Load()
+		segments := *l.segments.Load()
 		switch {
 		case l.closed:
 			return nil, ErrClosed
@@ -211,18 +226,18 @@ func (l *commitLog) waitForRoom(q *queue, n int64) (*segment, error) {
 			return nil, ErrSlave
 		case q.deleted:
 			return nil, errQueueGone
-		case l.drains > 0:
+		case l.drains > 0: // new records would keep a drain from ever finishing
 			l.writeDone.Wait()
 		case l.pool != nil && l.pool.err != nil:
 			return nil, l.pool.err
-		case len(files) == 0 || l.stagedOffset+n+blankSize > files[len(files)-1].end():
+		case len(segments) == 0 || l.stagedOffset+n+blankSize > segments[len(segments)-1].end():
 			if err := l.roll(); err != nil {
 				return nil, err
 			}
 		case l.needsWrite(n):
 			l.writeOrWait()
 		default:
-			return files[len(files)-1], nil
+			return segments[len(segments)-1], nil
 		}
 	}
 }
@@ -241,41 +256,44 @@ func (l *commitLog) roll() error {
 		return createFileError{errors.New("transientStorePoolSize buffers are in use, and fastFailIfNoBufferInStorePool is set")}
 	}
 
-	files := *l.files.Load()
-	if len(files) == 0 || l.stagedOffset == files[len(files)-1].end() {
-		next, err := l.nextFile(l.stagedOffset)
+	// An empty log needs no end marker, and neither does a segment that already has one, as after recovery or replication.
+	segments := *l.segments.Load()
+	if len(segments) == 0 || l.stagedOffset == segments[len(segments)-1].end() {
+		next, err := l.nextSegment(l.stagedOffset)
 		if err == nil {
 			l.addSegment(next)
 		}
 		return err
 	}
 
-	last := files[len(files)-1]
-	next, err := l.nextFile(last.end())
+	// The next segment is created before the marker is staged, so that a failure leaves the log as it was.
+	last := segments[len(segments)-1]
+	next, err := l.nextSegment(last.end())
 	if err != nil {
 		return err
 	}
 
-	g := l.batchFor(last, blankSize, time.Now())
-	g.buf = binary.BigEndian.AppendUint32(g.buf, uint32(last.end()-l.stagedOffset))
-	g.buf = binary.BigEndian.AppendUint32(g.buf, protocol.MagicBlank)
-	g.closed = true
-	g.next = next.base
+	batch := l.batchFor(last, blankSize, time.Now())
+	batch.buf = binary.BigEndian.AppendUint32(batch.buf, uint32(last.end()-l.stagedOffset))
+	batch.buf = binary.BigEndian.AppendUint32(batch.buf, protocol.MagicBlank)
+	batch.closed = true // a batch lies in one segment
+	batch.end = next.base
+
 	l.addSegment(next)
 	l.stagedOffset = next.base
 	return nil
 }
 
-// unroll removes the segments that a failed batch added.
-func (l *commitLog) unroll() {
+// undoRolls removes the segments that a failed batch added.
+func (l *commitLog) undoRolls() {
 	for {
-		files := *l.files.Load()
-		if len(files) == 0 || files[len(files)-1].base <= l.stagedOffset {
+		segments := *l.segments.Load()
+		if len(segments) == 0 || segments[len(segments)-1].base <= l.stagedOffset {
 			return
 		}
-		kept := files[: len(files)-1 : len(files)-1]
-		l.files.Store(&kept)
-		l.returnSpare(files[len(files)-1])
+		kept := segments[: len(segments)-1 : len(segments)-1]
+		l.segments.Store(&kept)
+		l.returnSpare(segments[len(segments)-1])
 	}
 }
 
@@ -292,16 +310,16 @@ func (l *commitLog) writeOrWait() {
 // mu.
 func (l *commitLog) drain() error {
 	l.drains++
-
 	for l.writing || len(l.pending) > 0 {
 		l.writeOrWait()
 		if l.pool != nil && l.pool.err != nil {
-			break
+			break // the failed batch stays pending, so the loop might never end
 		}
 	}
 
 	l.drains--
-	l.writeDone.Broadcast()
+	l.writeDone.Broadcast() // wakes the appenders that waitForRoom has kept out
+
 	if l.pool != nil {
 		return l.pool.err
 	}
@@ -311,38 +329,42 @@ func (l *commitLog) drain() error {
 
 // writeFirstBatch makes the caller the leader. It releases mu during the write.
 func (l *commitLog) writeFirstBatch() {
-	g := l.pending[0]
-	g.closed = true
+	batch := l.pending[0]
+	batch.closed = true
 	l.writing = true
-	g.refs.Add(1)
+	batch.refs.Add(1) // the last appender to return must not recycle the batch while the leader uses it
 	if l.pool == nil {
 		l.writeStartedAt.Store(nowMillis())
 	}
 	l.mu.Unlock()
 
-	if g.hasPropCRC {
-		sealPropCRCs(g.buf)
+	// The checksums cover the offsets, so they could not be computed earlier. Here they do not hold up other appenders.
+	if batch.hasPropCRC {
+		sealPropCRCs(batch.buf)
 	}
 
-	err := l.write(g.file, g.buf, g.at)
+	err := l.write(batch.segment, batch.buf, batch.start)
 	if err == nil {
-		l.writeOffset.Store(g.next)
-		if g.messages > 0 {
-			l.writeTime.Store(g.storeTime)
+		// Readers take no lock, so this store is what publishes the records.
+		l.writeOffset.Store(batch.end)
+		if batch.messages > 0 { // a batch with only an end marker has no store time
+			l.writeTime.Store(batch.storeTime)
 		}
 		l.onWrite()
 	}
 
 	l.writeStartedAt.Store(0)
+
+	// This must happen before the next leader starts, whose records the zeros would otherwise overwrite.
 	if err == nil {
-		l.preallocate(g.file, g.next)
+		l.preallocate(batch.segment, batch.end)
 	}
 
 	l.mu.Lock()
 	l.writing = false
-	l.finishWrite(g, err)
+	l.finishWrite(batch, err)
 	l.writeDone.Broadcast()
-	l.releaseBatch(g)
+	l.releaseBatch(batch)
 }
 
 // sealPropCRCs sets the checksum properties of the records in b.
@@ -355,51 +377,54 @@ func sealPropCRCs(b []byte) {
 }
 
 // finishWrite records the result of writing the first batch.
-func (l *commitLog) finishWrite(g *writeBatch, err error) {
-	if l.pool != nil {
+func (l *commitLog) finishWrite(batch *writeBatch, err error) {
+	switch {
+	case l.pool != nil:
+		// These records have been acknowledged, so they cannot fail any more. They stay pending, and the write is retried.
 		l.pool.err = err
 		if err != nil {
-			return // the write is retried
+			return
 		}
-	}
-
-	if err != nil {
-		for _, g := range l.pending {
-			l.counts.failed += g.appends
-			g.revert(err)
-		}
-
-		clear(l.pending)
-		l.pending = l.pending[:0]
-		l.stagedOffset = l.writeOffset.Load()
-		l.unroll()
+	case err != nil:
+		l.failPending(err)
 		return
+	default:
+		l.counts.add(batch.appends, batch.messages, int64(len(batch.buf)), batch.began)
 	}
 
-	if l.pool == nil {
-		l.counts.add(g.appends, g.messages, int64(len(g.buf)), g.began)
-	}
-
-	g.done.Store(true)
+	batch.done.Store(true)
 	l.pending = slices.Delete(l.pending, 0, 1)
 }
 
-// awaitBatch waits until g is written, writing it if nobody else does, and returns the write's error. It is
+// failPending fails all staged records after a failed write, and makes the next record take the place of the first of them.
+func (l *commitLog) failPending(err error) {
+	for _, batch := range l.pending {
+		l.counts.failed += batch.appends
+		batch.revert(err)
+	}
+
+	clear(l.pending)
+	l.pending = l.pending[:0]
+	l.stagedOffset = l.writeOffset.Load()
+	l.undoRolls()
+}
+
+// awaitBatch waits until batch is written, writing it if nobody else does, and returns the write's error. It is
 // called once for each append.
-func (l *commitLog) awaitBatch(g *writeBatch) error {
-	if !g.done.Load() {
+func (l *commitLog) awaitBatch(batch *writeBatch) error {
+	if !batch.done.Load() {
 		l.mu.Lock()
-		for !g.done.Load() {
+		for !batch.done.Load() {
 			l.writeOrWait()
 		}
 		l.mu.Unlock()
 	}
 
-	err := g.err
-
-	if g.refs.Add(-1) == 0 {
+	// The error is read before the reference is dropped, after which the batch may be reused.
+	err := batch.err
+	if batch.refs.Add(-1) == 0 {
 		l.mu.Lock()
-		l.recycleBatch(g)
+		l.recycleBatch(batch)
 		l.mu.Unlock()
 	}
 
@@ -407,24 +432,24 @@ func (l *commitLog) awaitBatch(g *writeBatch) error {
 }
 
 // releaseBatch drops the leader's reference. The caller holds mu.
-func (l *commitLog) releaseBatch(g *writeBatch) {
-	if g.refs.Add(-1) == 0 && g.done.Load() {
-		l.recycleBatch(g)
+func (l *commitLog) releaseBatch(batch *writeBatch) {
+	if batch.refs.Add(-1) == 0 && batch.done.Load() {
+		l.recycleBatch(batch)
 	}
 }
 
 // recycleBatch puts an unreferenced batch on the free list.
-func (l *commitLog) recycleBatch(g *writeBatch) {
-	if len(l.free) >= l.maxFree {
+func (l *commitLog) recycleBatch(batch *writeBatch) {
+	if len(l.freeBatches) >= l.maxFree {
 		return
 	}
-	if !g.direct && cap(g.buf) <= 2*maxBatchBytes {
-		g.storage = g.buf[:0]
+	if !batch.direct && cap(batch.buf) <= 2*maxBatchBytes {
+		batch.storage = batch.buf[:0]
 	}
 
-	clear(g.reservations)
-	*g = writeBatch{storage: g.storage, reservations: g.reservations[:0]}
-	l.free = append(l.free, g)
+	clear(batch.reservations)
+	*batch = writeBatch{storage: batch.storage, reservations: batch.reservations[:0]}
+	l.freeBatches = append(l.freeBatches, batch)
 }
 
 var errQueueGone = errors.New("queue was deleted or closed meanwhile")

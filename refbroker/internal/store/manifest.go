@@ -165,7 +165,7 @@ func (s *Store) invalidateManifest(topic string) error {
 // manifest, or math.MaxInt64. It empties the queues that have lost their first file, and marks the queues whose files do not
 // match their checksums as damaged.
 func (r *recovery) checkManifest() (int64, error) {
-	s, from := r.s, int64(math.MaxInt64)
+	s, from := r.store, int64(math.MaxInt64)
 	err := jsonfile.Load(s.fs, s.logger, s.path(manifestFile), func(m *manifest) { s.manifest = m.Files })
 	if errors.Is(err, vfs.ErrRepairable) {
 		s.logger.Warn("file ignored", "file", s.path(manifestFile), "err", err)

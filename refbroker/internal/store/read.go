@@ -223,8 +223,8 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 		return true
 	}
 
-	f := g.findSegment(u.phys)
-	if f == nil && g.cq.hasExpired(u, n) {
+	seg := g.findSegment(u.phys)
+	if seg == nil && g.cq.hasExpired(u, n) {
 		res.Next = u.nextOffset()
 		g.lastPhys = u.phys
 		g.handleExpired(u)
@@ -232,8 +232,8 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 	}
 
 	var record []byte
-	if f != nil && g.touchRecord(f, u) == nil { // Repair reports the cause of a read error
-		record = g.cq.checkedRecord(f, u, n, g.end)
+	if seg != nil && g.touchRecord(seg, u) == nil { // Repair reports the cause of a read error
+		record = g.cq.checkedRecord(seg, u, n, g.end)
 	}
 	if record == nil {
 		g.s.damage.reportUnit(g.cq, n)
@@ -244,7 +244,7 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 	g.lastPhys = u.phys
 
 	if g.query.Filter == nil || g.query.Filter.MatchRecord(record) {
-		g.addRecord(f, u)
+		g.addRecord(seg, u)
 	} else {
 		g.rejected = true
 	}
@@ -263,19 +263,19 @@ func (g *getter) stall() bool {
 
 // findSegment returns the segment that contains a physical offset, or nil. The getter holds the reference.
 func (g *getter) findSegment(phys int64) *segment {
-	if f := g.segment; f != nil && phys >= f.base && phys < f.end() {
-		return f
+	if seg := g.segment; seg != nil && phys >= seg.base && phys < seg.end() {
+		return seg
 	}
 
-	f := g.s.log.find(phys)
-	if f != nil {
+	seg := g.s.log.findSegment(phys)
+	if seg != nil {
 		if g.segment != nil {
 			g.segment.release()
 		}
-		g.segment = f
+		g.segment = seg
 	}
 
-	return f
+	return seg
 }
 
 // handleExpired skips a unit whose record has expired.
@@ -287,7 +287,7 @@ func (g *getter) handleExpired(u *unit) {
 }
 
 // addRecord adds a record to the result, extending the last segment if the record is adjacent to it.
-func (g *getter) addRecord(f *segment, u *unit) {
+func (g *getter) addRecord(seg *segment, u *unit) {
 	res := g.res
 	res.Status = Found
 	res.Messages += int(u.count)
@@ -297,9 +297,9 @@ func (g *getter) addRecord(f *segment, u *unit) {
 
 	from, n := u.phys, len(res.files)
 	switch {
-	case n == 0 || res.files[n-1] != f:
-		f.acquire() // succeeds, because the getter has a reference
-		res.files = append(res.files, f)
+	case n == 0 || res.files[n-1] != seg:
+		seg.acquire() // succeeds, because the getter has a reference
+		res.files = append(res.files, seg)
 		res.Segments = append(res.Segments, nil)
 	case g.segmentEnd == u.phys:
 		from = g.segmentStart
@@ -308,7 +308,7 @@ func (g *getter) addRecord(f *segment, u *unit) {
 	}
 
 	g.segmentStart, g.segmentEnd = from, u.end()
-	res.Segments[len(res.Segments)-1] = f.data[from-f.base : u.end()-f.base : u.end()-f.base]
+	res.Segments[len(res.Segments)-1] = seg.data[from-seg.base : u.end()-seg.base : u.end()-seg.base]
 }
 
 // InMemory reports whether a physical offset is within accessMessageInMemoryMaxRatio of the end of the log, and
@@ -339,15 +339,15 @@ func (g *getter) isBatchFull(u *unit) bool {
 		int64(res.Bytes)+int64(u.size) > min(allowed, bytes)
 }
 
-// checkedRecord returns the record in f that unit number n points to. It returns nil unless the record ends at or before end, is
-// intact, and belongs at that position of the queue. The check is needed because units have no checksum of their own.
-func (q *queue) checkedRecord(f *segment, u *unit, n, end int64) []byte {
-	if !u.valid() || u.end() > min(end, f.end()) {
+// checkedRecord returns the record in seg that unit number n points to. It returns nil unless the record ends at or before end,
+// is intact, and belongs at that position of the queue. The check is needed because units have no checksum of their own.
+func (q *queue) checkedRecord(seg *segment, u *unit, n, end int64) []byte {
+	if !u.valid() || u.end() > min(end, seg.end()) {
 		return nil
 	}
 
-	b := f.slice(u.phys, end)
-	if q.log.verify(b, u.phys) != int64(u.size) {
+	b := seg.slice(u.phys, end)
+	if q.log.verifyRecord(b, u.phys) != int64(u.size) {
 		return nil
 	}
 
@@ -419,13 +419,13 @@ const residentTail = 64 << 20
 
 // prefetch loads a possibly uncached range before it is touched. Page faults would load the range too, but a page fault blocks
 // the thread instead of only the goroutine, and stalls the whole process at the next garbage collection.
-func (s *Store) prefetch(f *segment, from, to int64) {
+func (s *Store) prefetch(seg *segment, from, to int64) {
 	if from >= s.endAtOpen && s.log.writeOffset.Load()-from <= residentTail {
 		return
 	}
-	to = min(to, f.end())
+	to = min(to, seg.end())
 	if from < to {
-		f.mapping.Load(from-f.base, to-from)
+		seg.mapping.Load(from-seg.base, to-from)
 	}
 }
 
@@ -433,38 +433,38 @@ func (s *Store) prefetch(f *segment, from, to int64) {
 const readAhead = 64 << 10
 
 // touchRecord verifies that a unit's record is readable (see segment.touch), unless an earlier record has covered the same pages.
-func (g *getter) touchRecord(f *segment, u *unit) error {
+func (g *getter) touchRecord(seg *segment, u *unit) error {
 	if u.phys >= g.touchedFrom && u.end() <= g.touchedTo {
 		return nil
 	}
 
-	to := min(u.end(), g.end, f.end())
+	to := min(u.end(), g.end, seg.end())
 	if to > g.loadedTo {
-		g.prefetchFrom(f, u)
+		g.prefetchFrom(seg, u)
 	}
-	if err := f.touch(u.phys, to); err != nil {
+	if err := seg.touch(u.phys, to); err != nil {
 		return err
 	}
 
-	g.touchedFrom, g.touchedTo = u.phys, min(to+(f.base-to)&(pageSize-1), f.end())
+	g.touchedFrom, g.touchedTo = u.phys, min(to+(seg.base-to)&(pageSize-1), seg.end())
 	return nil
 }
 
 // prefetchFrom prefetches a unit's record and some of what follows. A system call for each record would double the cost of a Get.
 // So if the first record of a Get is hot and in the page cache, the newer records are assumed to be cached too.
-func (g *getter) prefetchFrom(f *segment, u *unit) {
+func (g *getter) prefetchFrom(seg *segment, u *unit) {
 	age := g.end - u.phys
-	if g.loadedTo == 0 && u.phys >= g.s.endAtOpen && age <= g.s.hotBytes && (age <= residentTail || isResident(f, u.phys)) {
+	if g.loadedTo == 0 && u.phys >= g.s.endAtOpen && age <= g.s.hotBytes && (age <= residentTail || isResident(seg, u.phys)) {
 		g.loadedTo = g.end
 		return
 	}
 	g.loadedTo = min(max(u.end(), u.phys+readAhead/4), g.end)
-	g.s.prefetch(f, u.phys, g.loadedTo)
+	g.s.prefetch(seg, u.phys, g.loadedTo)
 }
 
 // isResident reports whether a byte of a segment is known to be in the page cache.
-func isResident(f *segment, phys int64) bool {
-	cached, err := f.mapping.Resident(phys - f.base)
+func isResident(seg *segment, phys int64) bool {
+	cached, err := seg.mapping.Resident(phys - seg.base)
 	return err == nil && cached
 }
 
@@ -487,27 +487,27 @@ func (s *Store) IsCold(phys int64) bool {
 		return true
 	}
 
-	f := s.log.find(phys)
-	if f == nil {
+	seg := s.log.findSegment(phys)
+	if seg == nil {
 		return false
 	}
-	defer f.release()
+	defer seg.release()
 
-	t := f.residency.Load()
+	t := seg.residency.Load()
 	if t == nil || time.Since(t.at) >= ms(cfg.TimerColdDataCheckIntervalMs) {
-		t = s.sampleResidency(f, int64(max(cfg.SampleSteps, 1))*4096)
-		f.residency.Store(t)
+		t = s.sampleResidency(seg, int64(max(cfg.SampleSteps, 1))*4096)
+		seg.residency.Store(t)
 	}
-	return t.evicted[(phys-f.base)/t.step]
+	return t.evicted[(phys-seg.base)/t.step]
 }
 
 // sampleResidency queries the page cache, which takes tens of milliseconds for 1 GiB.
-func (s *Store) sampleResidency(f *segment, step int64) *residencySample {
-	t := &residencySample{at: time.Now(), step: step, evicted: make([]bool, (f.size+step-1)/step)}
+func (s *Store) sampleResidency(seg *segment, step int64) *residencySample {
+	t := &residencySample{at: time.Now(), step: step, evicted: make([]bool, (seg.size+step-1)/step)}
 	for i := range t.evicted {
-		in, err := f.mapping.Resident(int64(i) * step)
+		in, err := seg.mapping.Resident(int64(i) * step)
 		if err != nil {
-			s.logger.Warn("cannot query the page cache: assuming that the rest of the file is cached", "file", f.path, "err", err)
+			s.logger.Warn("cannot query the page cache: assuming that the rest of the file is cached", "file", seg.path, "err", err)
 			break
 		}
 		t.evicted[i] = !in

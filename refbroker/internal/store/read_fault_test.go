@@ -109,7 +109,7 @@ func TestPrefetch(t *testing.T) {
 	} {
 		must(t, disk.Evict("/store/commitlog/"+fileName(0), 0, 50))
 		read()
-		if in, err := (*s.log.files.Load())[0].mapping.Resident(0); !in || err != nil {
+		if in, err := (*s.log.segments.Load())[0].mapping.Resident(0); !in || err != nil {
 			t.Errorf("%s left it on the disk, %v", name, err)
 		}
 	}
@@ -137,7 +137,7 @@ func TestPrefetchOfAppendedRecord(t *testing.T) {
 	defer res.Release()
 
 	s.Get(GetQuery{Topic: "T", MaxMessages: 1}, &res)
-	if in := isResident((*s.log.files.Load())[0], 0); !in || res.Messages != 1 {
+	if in := isResident((*s.log.segments.Load())[0], 0); !in || res.Messages != 1 {
 		t.Errorf("got %d messages; prefetched: %t", res.Messages, in)
 	}
 }

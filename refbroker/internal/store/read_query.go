@@ -139,14 +139,14 @@ func (s *Store) StoreTimeAt(topic string, queue int32, offset int64) int64 {
 		return s.compactedTimeAt(topic, queue, offset)
 	}
 
-	f := s.log.find(phys)
-	if f == nil {
+	seg := s.log.findSegment(phys)
+	if seg == nil {
 		return -1
 	}
-	defer f.release()
+	defer seg.release()
 
-	s.prefetch(f, phys, phys+readAhead/4)
-	if t, ok := f.storeTimeAt(phys); ok {
+	s.prefetch(seg, phys, phys+readAhead/4)
+	if t, ok := seg.storeTimeAt(phys); ok {
 		return t
 	}
 	return -1
@@ -254,19 +254,19 @@ func (s *Store) verifyUndispatched(m *protocol.Message) error {
 		return s.verifyQueued(m)
 	}
 
-	f := s.log.find(phys)
-	if f == nil {
+	seg := s.log.findSegment(phys)
+	if seg == nil {
 		return ErrNotFound
 	}
-	defer f.release()
+	defer seg.release()
 
-	at = max(at, f.base)
-	if err := f.touch(at, phys+4); err != nil {
+	at = max(at, seg.base)
+	if err := seg.touch(at, phys+4); err != nil {
 		return err
 	}
 
 	for at < phys {
-		size := int64(binary.BigEndian.Uint32(f.data[at-f.base:]))
+		size := int64(binary.BigEndian.Uint32(seg.data[at-seg.base:]))
 		if size == 0 { // the log was truncated meanwhile
 			break
 		}
@@ -282,27 +282,27 @@ func (s *Store) verifyUndispatched(m *protocol.Message) error {
 // lookup implements the Lookup methods. If no valid record is at a trusted offset, lookup walks the segment to check for damage.
 // It skips the walk for untrusted offsets, because a client must not be able to cause that much work.
 func (s *Store) lookup(phys, end int64, trusted bool, found func(record []byte) error) error {
-	f := s.log.find(phys)
-	if f == nil {
+	seg := s.log.findSegment(phys)
+	if seg == nil {
 		return ErrNotFound
 	}
-	defer f.release()
+	defer seg.release()
 
 	if phys >= end {
 		return ErrNotFound
 	}
 
-	s.prefetch(f, phys, phys+readAhead/4)
-	err := f.touchRecord(phys, end)
+	s.prefetch(seg, phys, phys+readAhead/4)
+	err := seg.touchRecord(phys, end)
 	if err != nil {
 		s.damage.reportOffset(phys)
 		return err
 	}
 
-	b := f.slice(phys, end)
-	size := s.log.verify(b, phys)
+	b := seg.slice(phys, end)
+	size := s.log.verifyRecord(b, phys)
 	if size == 0 && trusted {
-		around, err := s.recordAround(f, phys)
+		around, err := s.recordAround(seg, phys)
 		if err != nil {
 			return err
 		}
@@ -354,9 +354,9 @@ func hasTopicAndKey(record []byte, topic, key string) bool {
 	if _, err := protocol.DecodeMessage(record, &m); err != nil || m.Topic != topic {
 		return false
 	}
-	var p dispatchProps
-	p.parse(m.Properties)
-	return p.uniqKey == key || slices.Contains(protocol.SplitKeys(p.keys), key)
+	var props dispatchProps
+	props.parse(m.Properties)
+	return props.uniqKey == key || slices.Contains(protocol.SplitKeys(props.keys), key)
 }
 
 // Stats returns a snapshot of the store's offsets and counters.

@@ -17,7 +17,7 @@ import (
 // stamp gives a stored record a store time, on disk and all.
 func (s *testStore) stamp(m *protocol.Message, ms int64) {
 	s.t.Helper()
-	f := s.log.find(m.PhysicalOffset)
+	f := s.log.findSegment(m.PhysicalOffset)
 	defer f.release()
 
 	var b [8]byte

@@ -192,10 +192,10 @@ func TestMessageWasRemoving(t *testing.T) {
 	}
 
 	s.awaitDispatch()
-	files := *s.log.files.Load()
+	files := *s.log.segments.Load()
 	kept := files[1:]
-	s.log.files.Store(&kept) // the first file expired a moment ago
-	defer s.log.files.Store(&files)
+	s.log.segments.Store(&kept) // the first file expired a moment ago
+	defer s.log.segments.Store(&files)
 
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", MaxMessages: 1}, &res)

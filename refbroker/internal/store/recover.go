@@ -26,75 +26,129 @@ import (
 // ends if that is earlier, and dispatches everything; queues and index skip duplicates. The log ends at the first torn record.
 // What follows is deleted or zeroed, so that a later crash cannot bring those bytes back. A damaged record is left to Repair, and
 // dispatch stops before that record; see endOfDamage.
+//
+// Recovery can itself be interrupted at any point. So it lowers the checkpoint before it removes anything that the checkpoint
+// covers, and it creates the abort file before it changes a store that was shut down cleanly; see replayFrom.
 type recovery struct {
-	s                *Store
-	clean            bool
-	replayMarked     bool           // replayFrom was called
-	at               int64          // next record
-	from             int64          // first record
-	checkpoint       checkpointData // as it was when recovery started
-	trusted          int64          // everything is durable up to here
-	dispatchFrom     int64          // earlier records are not dispatched
-	rebuildFrom      int64          // a queue or the index has lost the entries of records from here on
-	last             int64          // start of the last record
-	time             int64          // store time of the last record
-	records          int64
-	touched          int64 // the log is known to be readable up to here
-	confirmed        int64 // records that end after this offset are not dispatched
-	firstUnconfirmed int64 // start of the first record that is not dispatched
+	store         *Store
+	clean         bool           // the previous process shut down cleanly
+	checkpoint    checkpointData // as it was when recovery started
+	confirmOffset int64          // records that end after this offset are not dispatched
+
+	// These physical offsets are chosen before the scan.
+	trustedEnd   int64 // everything is durable up to here
+	scanStart    int64 // the scan starts here
+	dispatchFrom int64 // earlier records are not dispatched
+	rebuildFrom  int64 // a queue or the index has lost the entries of records from here on
+
+	// This is the state of the scan.
+	offset            int64 // start of the next record; after the scan, the end of the log
+	lastRecord        int64 // start of the last record
+	lastStoreTime     int64 // store time of the last record
+	records           int64 // number of records scanned
+	touchedEnd        int64 // the log is known to be readable up to here
+	firstUndispatched int64 // start of the first record that is left to the dispatcher, or math.MaxInt64
+	replayMarked      bool  // replayFrom was called
 }
 
-func (s *Store) recover(clean bool) error {
-	files := *s.log.files.Load()
-	r := &recovery{s: s, clean: clean, confirmed: s.confirmOffset.Load(), firstUnconfirmed: math.MaxInt64}
+// runRecovery runs a recovery on the loaded files.
+func (s *Store) runRecovery(clean bool) error {
+	r := &recovery{store: s, clean: clean, confirmOffset: s.confirmOffset.Load(), firstUndispatched: math.MaxInt64}
+
+	// The next steps correct a checkpoint that is ahead of the files, which erases the evidence that files were lost.
 	if err := r.markIfShorter(s.log.FileEnd()); err != nil {
 		return err
 	}
 
-	s.checkpoint.update(func(t *checkpointData) { t.logStart = s.log.minOffset() })
-
-	if len(files) == 0 {
-		s.checkpoint.update(func(t *checkpointData) {
-			t.logTime = 0
-			t.queueTime = 0
-			t.logOffset = 0
-			t.queueOffset = 0
-		})
-		return s.checkpoint.write() // a new log must not inherit the lost log's checkpoint
+	s.checkpoint.update(func(cp *checkpointData) { cp.logStart = s.log.minOffset() })
+	if len(*s.log.segments.Load()) == 0 {
+		return s.resetCheckpoint()
 	}
 
 	began := time.Now()
-	trusted, first, err := r.prepare()
-	if err != nil {
+	if err := r.prepareScan(); err != nil {
 		return err
 	}
-
-	r.trusted = trusted.base
-	needed, err := r.dropUnits(r.trusted)
-	if err != nil {
+	if err := r.scanLog(); err != nil {
 		return err
 	}
-
-	r.from = max(min(first.base, needed-needed%s.log.fileSize), s.log.minOffset())
-	r.at = r.from
-	s.progress.begin("scanning the log", "byte", s.log.FileEnd()-r.from)
-	s.dispatcher.recovering = true
-	err = r.scan()
-	s.dispatcher.recovering = false
-	if err != nil {
-		return err
-	}
-	if err := r.finish(); err != nil {
+	if err := r.applyEnd(); err != nil {
 		return err
 	}
 
 	if took := time.Since(began); took > time.Second || !clean {
-		rate := float64(r.at-r.from) / 1e9 / max(took.Seconds(), 1e-6)
-		s.logger.Info("store recovered", "clean", clean, "end", r.at, "records", r.records, "took", took,
+		rate := float64(r.offset-r.scanStart) / 1e9 / max(took.Seconds(), 1e-6)
+		s.logger.Info("store recovered", "clean", clean, "end", r.offset, "records", r.records, "took", took,
 			"GB/s", math.Round(100*rate)/100)
 	}
 
 	return nil
+}
+
+// resetCheckpoint makes the checkpoint describe an empty log. If a new log inherited the checkpoint of a lost log, its records
+// would count as durable before they are.
+func (s *Store) resetCheckpoint() error {
+	s.checkpoint.update(func(cp *checkpointData) {
+		cp.logTime = 0
+		cp.queueTime = 0
+		cp.logOffset = 0
+		cp.queueOffset = 0
+	})
+	return s.checkpoint.write()
+}
+
+// prepareScan removes what cannot be trusted from the queues and the index, and chooses where the scan starts.
+func (r *recovery) prepareScan() error {
+	if err := r.store.sanitizeCheckpoint(); err != nil {
+		return err
+	}
+	r.checkpoint = r.store.checkpoint.current()
+
+	// The end of the queues is taken before the repair, which may shorten them.
+	queueEnd := r.store.queues.maxPhys()
+	rebuildFrom, err := r.repairQueuesAndIndex()
+	if err != nil {
+		return err
+	}
+
+	r.rebuildFrom = rebuildFrom
+	if r.clean {
+		r.dispatchFrom = min(rebuildFrom, queueEnd)
+	}
+
+	// The scan must also pass the confirm offset, to find the first record that consumers may not see yet.
+	trusted, first := r.chooseStart(queueEnd, min(rebuildFrom, r.confirmOffset))
+	r.trustedEnd = trusted.base
+
+	redispatchFrom, err := r.dropUnits(r.trustedEnd)
+	if err != nil {
+		return err
+	}
+
+	// The scan starts at the start of a segment, which is certain to be a record boundary.
+	redispatchBase := redispatchFrom - redispatchFrom%r.store.log.fileSize
+	r.scanStart = max(min(first.base, redispatchBase), r.store.log.minOffset())
+	return nil
+}
+
+// repairQueuesAndIndex removes the damaged parts of the queues and the index, and returns the physical offset from which they
+// must be rebuilt.
+func (r *recovery) repairQueuesAndIndex() (int64, error) {
+	queuesFrom, err := r.repairQueues()
+	if err != nil {
+		return 0, fmt.Errorf("repair consume queues: %w", err)
+	}
+	if r.store.index == nil {
+		return queuesFrom, nil
+	}
+
+	r.store.progress.begin("checking the index", "entries", int64(r.store.cfg.MaxIndexNum))
+	indexFrom, err := r.store.index.Recover(r.clean, r.markCrashed)
+	if err != nil {
+		return 0, err
+	}
+
+	return min(queuesFrom, indexFrom), nil
 }
 
 // dropUnits removes, after a crash, the units of all records at or after a physical offset, so that they are rebuilt. Units past
@@ -110,80 +164,58 @@ func (r *recovery) dropUnits(phys int64) (from int64, err error) {
 		return from, nil
 	}
 
-	r.s.checkpoint.update(func(t *checkpointData) {
-		t.queueTime = min(t.queueTime, t.logTime)
-		t.queueOffset = min(t.queueOffset, phys)
+	r.store.checkpoint.update(func(cp *checkpointData) {
+		cp.queueTime = min(cp.queueTime, cp.logTime)
+		cp.queueOffset = min(cp.queueOffset, phys)
 	})
 
-	err = r.s.queues.each(func(q *queue) error {
+	err = r.store.queues.each(func(q *queue) error {
 		if err := q.truncateFromPhys(phys); err != nil {
 			return err
 		}
 
 		end, err := q.trimDangling(q.end.Load())
-		if err == nil && end < q.end.Load() {
+		if err != nil {
+			return err
+		}
+
+		if end < q.end.Load() {
+			// The checkpoint covers these units, so it must be lowered before they are removed.
 			from = min(from, q.maxPhys)
-			if err = r.replayFrom(from); err == nil {
-				err = q.truncate(end)
+			if err := r.replayFrom(from); err != nil {
+				return err
+			}
+			if err := q.truncate(end); err != nil {
+				return err
 			}
 		}
 
-		if err == nil && q.ext != nil {
-			err = q.ext.alignWithQueue(q, false)
+		if q.ext == nil {
+			return nil
 		}
-		return err
+		return q.ext.alignWithQueue(q, false)
 	})
+
 	return from, err
-}
-
-// prepare repairs the queues and the index, and chooses where to start; see chooseStart.
-func (r *recovery) prepare() (trusted, first *segment, _ error) {
-	if err := r.s.checkCheckpoint(); err != nil {
-		return nil, nil, err
-	}
-
-	r.checkpoint = r.s.checkpoint.current()
-	queueEnd := r.s.queues.maxPhys()
-	needed, err := r.repairQueues()
-	if err != nil {
-		return nil, nil, fmt.Errorf("repair consume queues: %w", err)
-	}
-
-	if r.s.index != nil {
-		r.s.progress.begin("checking the index", "entries", int64(r.s.cfg.MaxIndexNum))
-		indexNeeds, err := r.s.index.Recover(r.clean, r.markCrashed)
-		if err != nil {
-			return nil, nil, err
-		}
-		needed = min(needed, indexNeeds)
-	}
-
-	r.rebuildFrom = needed
-	if r.clean {
-		r.dispatchFrom = min(needed, queueEnd)
-	}
-
-	trusted, first = r.chooseStart(queueEnd, min(needed, r.confirmed)) // the unconfirmed records must be found
-	return trusted, first, nil
 }
 
 // checkpointSlack is how far ahead of the clock a checkpoint may be.
 const checkpointSlack = time.Hour
 
-// checkCheckpoint clears implausible values: offsets past the end of the log, which belong to another log, and,
+// sanitizeCheckpoint clears implausible values: offsets past the end of the log, which belong to another log, and,
 // if there are no offsets, times in the future. Such times would declare everything durable, including what
 // this recovery rebuilds.
-func (s *Store) checkCheckpoint() error {
+func (s *Store) sanitizeCheckpoint() error {
 	latest := time.Now().Add(checkpointSlack).UnixMilli()
-	s.checkpoint.update(func(t *checkpointData) {
-		if t.durableOffset() != unknownOffset && t.logOffset <= s.log.FileEnd() {
+	s.checkpoint.update(func(cp *checkpointData) {
+		if cp.durableOffset() != unknownOffset && cp.logOffset <= s.log.FileEnd() {
 			return
 		}
 
-		t.logOffset = unknownOffset
-		t.queueOffset = unknownOffset
+		cp.logOffset = unknownOffset
+		cp.queueOffset = unknownOffset
 
-		for _, v := range []*int64{&t.logTime, &t.queueTime, &t.indexTime} {
+		for _, v := range []*int64{&cp.logTime, &cp.queueTime, &cp.indexTime} {
 			if *v < 0 || *v > latest {
 				s.logger.Warn("ignoring an implausible time in the checkpoint: recovery scans more of the log",
 					"file", s.path("checkpoint"), "time", formatMillis(*v))
@@ -197,158 +229,206 @@ func (s *Store) checkCheckpoint() error {
 // chooseStart returns two segments. The queues are trusted for the log before the segment trusted, and the scan starts in the
 // segment first. The scan starts earlier than trusted if the queues or the index need earlier records.
 func (r *recovery) chooseStart(queueEnd, needed int64) (trusted, first *segment) {
-	files := *r.s.log.files.Load()
-	i := len(files) - 1
-	for i > 0 && ((r.clean && files[i].base > queueEnd) || (!r.clean && !r.isDurableBefore(files[i]))) {
+	segments := *r.store.log.segments.Load()
+
+	i := len(segments) - 1
+	for i > 0 && !r.trustsQueuesBefore(segments[i], queueEnd) {
+		i--
+	}
+	trusted = segments[i]
+
+	for i > 0 && segments[i].base > needed {
 		i--
 	}
 
-	trusted = files[i]
-
-	for i > 0 && files[i].base > needed {
+	// A segment without a record may be a spare. The last record and its store time are then in the segment before it.
+	if _, hasRecord := r.store.log.StoreTimeAt(segments[i].base); !hasRecord && i > 0 {
 		i--
 	}
 
-	if _, ok := r.s.log.StoreTimeAt(files[i].base); !ok && i > 0 {
-		i-- // to find the last record and its time
-	}
-	return trusted, files[i]
+	return trusted, segments[i]
 }
 
-// isDurableBefore reports whether the checkpoint covers everything before f.
-func (r *recovery) isDurableBefore(f *segment) bool {
+// trustsQueuesBefore reports whether the queues have the units of all records before a segment. A clean shutdown has synced
+// every unit, whereas after a crash only the checkpoint shows which units have reached the disk.
+func (r *recovery) trustsQueuesBefore(seg *segment, queueEnd int64) bool {
+	if r.clean {
+		return seg.base <= queueEnd
+	}
+	return r.isDurableBefore(seg)
+}
+
+// isDurableBefore reports whether the checkpoint covers everything before seg.
+func (r *recovery) isDurableBefore(seg *segment) bool {
 	if at := r.checkpoint.durableOffset(); at != unknownOffset {
-		return f.base <= at
+		return seg.base <= at
 	}
 
+	// Java's checkpoint has only times, so the store time of the segment's first record decides.
 	var m protocol.Message
-	err := f.touchRecord(f.base, f.end()) // the scan reports a read error when it gets there
+	err := seg.touchRecord(seg.base, seg.end()) // the scan reports a read error when it gets there
 	if err == nil {
-		_, err = protocol.DecodeMessage(f.data, &m)
+		_, err = protocol.DecodeMessage(seg.data, &m)
 	}
 
 	return err == nil && m.StoreTimestamp != 0 && m.StoreTimestamp <= r.checkpoint.replayStartTime()
 }
 
-// scan recovers records up to the first torn one.
-func (r *recovery) scan() error {
-	d := r.s.dispatcher
-	d.next = r.at
+// scanLog recovers the records from r.scanStart up to the first torn one, and leaves r.offset at the end of the log.
+func (r *recovery) scanLog() error {
+	r.offset = r.scanStart
+	r.store.progress.begin("scanning the log", "byte", r.store.log.FileEnd()-r.scanStart)
 
-	for f := r.s.log.find(r.at); f != nil; f = r.s.log.find(r.at) {
-		err := r.scanFile(f)
-		more := err == nil && r.at == f.end()
-		f.release()
+	dispatcher := r.store.dispatcher
+	dispatcher.next = r.offset
+	dispatcher.recovering = true
+	defer func() { dispatcher.recovering = false }()
+
+	for seg := r.store.log.findSegment(r.offset); seg != nil; seg = r.store.log.findSegment(r.offset) {
+		err := r.scanSegment(seg)
+		logEndsHere := r.offset != seg.end()
+		seg.release()
+
 		if err != nil {
 			return err
 		}
-		if !more {
+		if logEndsHere {
 			break
 		}
 	}
 
-	if err := r.flush(); err != nil {
+	if err := r.publishUnits(); err != nil {
 		return err
 	}
-	return r.s.queues.writeTails()
+	return r.store.queues.writeTails()
 }
 
-// flush publishes the units of the records so far.
-func (r *recovery) flush() error {
-	r.s.dispatcher.next = r.at
-	return r.s.dispatcher.finishRound(context.Background())
+// publishUnits publishes the units of the records so far.
+func (r *recovery) publishUnits() error {
+	r.store.dispatcher.next = r.offset
+	return r.store.dispatcher.finishRound(context.Background())
 }
 
-func (r *recovery) scanFile(f *segment) error {
+// scanSegment advances r.offset to the end of a segment, or to the end of the log if that is in the segment.
+func (r *recovery) scanSegment(seg *segment) error {
 	for {
-		b := f.data[r.at-f.base:]
-		if len(b) < blankSize {
+		rest := seg.data[r.offset-seg.base:]
+		if len(rest) < blankSize {
 			return nil
 		}
-		if err := r.s.progress.checkStopped(); err != nil {
+		if err := r.store.progress.checkStopped(); err != nil {
 			return err
 		}
-		if err := r.touchRecord(f); err != nil {
+
+		// Reading an unreadable page through the mapping would crash the process. Touching it first gives an error instead.
+		if err := r.touchRecord(seg); err != nil {
 			return err
 		}
-		if isEndOfFile(b) && r.s.log.verify(b, r.at) > 0 {
-			r.at = f.end()
+
+		if isEndOfFile(rest) && r.store.log.verifyRecord(rest, r.offset) > 0 {
+			r.offset = seg.end()
 			return nil
 		}
 
-		ok, err := r.recoverRecord(b)
-		if err == nil && !ok {
-			err = vfs.Guard(func() error {
-				ok = r.skipDamage(f)
-				return nil
-			})
+		isValid, err := r.recoverRecord(rest)
+		if err != nil {
+			return err
+		}
+		if isValid {
+			continue
 		}
 
-		if err != nil || !ok {
+		// The search for the end of the damage reads beyond the pages that were touched, so it needs the guard.
+		skipped := false
+		err = vfs.Guard(func() error {
+			skipped = r.skipDamage(seg)
+			return nil
+		})
+		if err != nil || !skipped {
 			return err
 		}
 	}
 }
 
-// skipDamage passes over the invalid bytes at r.at, unless they mark the end of the log. It reports whether it skipped them.
-func (r *recovery) skipDamage(f *segment) bool {
-	to := r.endOfDamage(f)
-	if to == r.at {
+// skipDamage passes over the invalid bytes at r.offset, unless they mark the end of the log, and reports whether it did.
+func (r *recovery) skipDamage(seg *segment) bool {
+	to := r.endOfDamage(seg)
+	if to == r.offset {
 		return false
 	}
 
-	r.s.logger.Warn("the commit log is damaged", "file", f.path, "offset", r.at, "bytes", to-r.at)
-	r.s.damage.reportOffset(r.at)
-	r.s.damagedUntil = max(r.s.damagedUntil, to)
-	if r.at >= r.dispatchFrom || to > r.rebuildFrom {
-		r.firstUnconfirmed = min(r.firstUnconfirmed, r.at)
-		r.s.log.mode.Store(modeSlave) // the ends of the queues are not known
+	r.store.logger.Warn("the commit log is damaged", "file", seg.path, "offset", r.offset, "bytes", to-r.offset)
+	r.store.damage.reportOffset(r.offset)
+	r.store.damagedUntil = max(r.store.damagedUntil, to)
+
+	// If the queues may lack the damaged records, the ends of the queues are not known, and an append could use a queue offset
+	// twice. So dispatch stops here, and the store accepts no appends until Repair has replaced the records.
+	needsDispatch := r.offset >= r.dispatchFrom || to > r.rebuildFrom
+	if needsDispatch {
+		r.firstUndispatched = min(r.firstUndispatched, r.offset)
+		r.store.log.mode.Store(modeSlave)
 	}
 
-	r.at = to
+	r.offset = to
 	return true
 }
 
-// endOfDamage returns where the log continues after the invalid bytes at r.at, or r.at if they are a torn write.
+// endOfDamage returns where the log continues after the invalid bytes at r.offset, or r.offset if they are a torn write.
 //
 // Bytes that the checkpoint shows to be durable are never torn. Later bytes may have been acknowledged too, so they are examined.
 // A write is torn if one of its sectors has not reached the disk; such a sector reads as zeros. Invalid bytes without such a
 // sector count as damage if they have the lengths of a record, or if a newer record follows them. If an older record follows,
-// that record is left over from a truncation by Java, and the log ends at r.at.
-func (r *recovery) endOfDamage(f *segment) int64 {
-	l := r.s.log
-	if durable := r.checkpoint.logOffset; r.at < durable {
-		return l.nextIntact(f, r.at, durable)
-	}
-	if binary.BigEndian.Uint64(f.slice(r.at, f.end())) == 0 {
-		return r.at
+// that record is left over from a truncation by Java, and the log ends at r.offset.
+func (r *recovery) endOfDamage(seg *segment) int64 {
+	if durable := r.checkpoint.logOffset; r.offset < durable {
+		return r.store.log.nextIntact(seg, r.offset, durable)
 	}
 
-	var m protocol.Message
-	to := l.nextIntact(f, r.at, f.end())
-	if _, err := protocol.DecodeMessage(f.slice(to, f.end()), &m); err == nil &&
-		m.StoreTimestamp < r.time-ClockSlack.Milliseconds() {
-		return r.at
+	// This is the usual end of a log: a segment reads as zeros after its last record.
+	if binary.BigEndian.Uint64(seg.slice(r.offset, seg.end())) == 0 {
+		return r.offset
 	}
 
-	if to == f.end() {
-		to = r.at + damagedRecordSize(f.slice(r.at, to), r.at)
-		if to == r.at || f.data[to-1-f.base] == 0 {
-			return r.at
+	to := r.store.log.nextIntact(seg, r.offset, seg.end())
+	if r.startsOlderRecord(seg.slice(to, seg.end())) {
+		return r.offset
+	}
+
+	// If no record follows, the invalid bytes must show by themselves that they were once a completely written record.
+	if to == seg.end() {
+		to = r.offset + damagedRecordSize(seg.slice(r.offset, to), r.offset)
+		if to == r.offset || seg.data[to-1-seg.base] == 0 {
+			return r.offset
 		}
 	}
 
-	// A complete record begins with the leading zeros of its size, which prove nothing if they end a sector.
-	leadingZeros := int64(bits.LeadingZeros32(uint32(to-r.at)) / 8)
-	for from := r.at; from < to; {
-		next := min(to, from+vfs.SectorSize-(from-f.base)%vfs.SectorSize)
-		if next > r.at+leadingZeros && bytes.Equal(f.slice(from, next), zeros[:next-from]) {
-			return r.at
-		}
-		from = next
+	if seg.hasZeroSector(span{r.offset, to}) {
+		return r.offset
 	}
-
 	return to
+}
+
+// startsOlderRecord reports whether b starts with a record that is too old to follow the last recovered record.
+func (r *recovery) startsOlderRecord(b []byte) bool {
+	var m protocol.Message
+	_, err := protocol.DecodeMessage(b, &m)
+	return err == nil && m.StoreTimestamp < r.lastStoreTime-ClockSlack.Milliseconds()
+}
+
+// hasZeroSector reports whether an invalid record has only zeros in one of its disk sectors, as a torn write has.
+func (seg *segment) hasZeroSector(record span) bool {
+	// A complete record begins with the leading zeros of its size, which prove nothing if they end a sector.
+	leadingZerosEnd := record.from + int64(bits.LeadingZeros32(uint32(record.to-record.from))/8)
+
+	for from := record.from; from < record.to; {
+		to := min(record.to, from+vfs.SectorSize-(from-seg.base)%vfs.SectorSize)
+		if to > leadingZerosEnd && bytes.Equal(seg.slice(from, to), zeros[:to-from]) {
+			return true
+		}
+		from = to
+	}
+
+	return false
 }
 
 // damagedRecordSize returns the size of the invalid record at the start of b, whose physical offset is at. It returns 0
@@ -375,43 +455,47 @@ func damagedRecordSize(b []byte, at int64) int64 {
 
 // recoverRecord processes the record at the start of b, and reports whether it is valid.
 func (r *recovery) recoverRecord(b []byte) (bool, error) {
-	m := &r.s.dispatcher.message
-	size := r.decode(b, m)
+	m := &r.store.dispatcher.message
+	size := r.decodeIntact(b, m)
 	if size == 0 {
 		return false, nil
 	}
 
-	if r.at+int64(size) > r.confirmed || r.at > r.firstUnconfirmed {
-		r.firstUnconfirmed = min(r.firstUnconfirmed, r.at)
-	} else if r.at >= r.dispatchFrom {
-		if err := r.dispatchOne(m); err != nil {
+	// Dispatch follows the order of the log. Once one record has to wait, for its confirmation or for a repair, all later records
+	// wait too. The scan still goes on, to find the end of the log.
+	mustWait := r.offset+int64(size) > r.confirmOffset || r.offset > r.firstUndispatched
+	if mustWait {
+		r.firstUndispatched = min(r.firstUndispatched, r.offset)
+	} else if r.offset >= r.dispatchFrom {
+		if err := r.dispatchRecord(m); err != nil {
 			return false, err
 		}
 	}
 
-	r.last = r.at
-	if !IsFiller(m) {
-		r.time = m.StoreTimestamp
+	r.lastRecord = r.offset
+	if !IsFiller(m) { // a filler has no store time
+		r.lastStoreTime = m.StoreTimestamp
 	}
-
-	r.at += int64(size)
+	r.offset += int64(size)
 	r.records++
+
+	// Dispatch collects the units of a round in memory, so the scan works in rounds too.
 	if r.records%roundMessages == 0 {
-		r.s.progress.set(r.at - r.from)
-		return true, r.flush()
+		r.store.progress.set(r.offset - r.scanStart)
+		return true, r.publishUnits()
 	}
 
 	return true, nil
 }
 
-// decode returns the size of the record at the start of b, or 0 unless it is complete, undamaged and at its own
+// decodeIntact returns the size of the record at the start of b, or 0 unless it is complete, undamaged and at its own
 // physical offset.
-func (r *recovery) decode(b []byte, m *protocol.Message) int {
+func (r *recovery) decodeIntact(b []byte, m *protocol.Message) int {
 	size, err := protocol.DecodeMessage(b, m)
-	if err != nil || m.PhysicalOffset != r.at {
+	if err != nil || m.PhysicalOffset != r.offset {
 		return 0
 	}
-	if r.s.cfg.CheckCRCOnRecover && r.s.log.verify(b, r.at) == 0 {
+	if r.store.cfg.CheckCRCOnRecover && r.store.log.verifyRecord(b, r.offset) == 0 {
 		return 0
 	}
 	if hasZeros(m) && r.hasUnwrittenSector(b[:size], b[size:], m) {
@@ -430,19 +514,22 @@ func (r *recovery) hasUnwrittenSector(record, after []byte, m *protocol.Message)
 		return crc == protocol.CRCInvalid
 	}
 
-	durable := r.at+int64(len(record)) <= r.checkpoint.logOffset
+	end := r.offset + int64(len(record))
+	isDurable := end <= r.checkpoint.logOffset
 	if r.checkpoint.durableOffset() == unknownOffset {
-		durable = m.StoreTimestamp < r.checkpoint.logTime
+		isDurable = m.StoreTimestamp < r.checkpoint.logTime
 	}
-	if (r.clean || durable) && startsRecord(after, r.at+int64(len(record))) {
+	if (r.clean || isDurable) && startsRecord(after, end) {
 		return false
 	}
 
-	n := len(record)
-	at := r.at % r.s.log.fileSize
-	for i := protocol.OffBodyLength(m.SysFlag) + 4 + len(m.Body); i < n; i++ {
-		border := (at+int64(i))%vfs.SectorSize == 0 || (at+int64(i)+1)%vfs.SectorSize == 0 || i == n-1
-		if border && record[i] == 0 {
+	// A sector that was not written has zeros up to its edges, so only the edges and the record's last byte are examined.
+	bodyEnd := protocol.OffBodyLength(m.SysFlag) + 4 + len(m.Body)
+	startInFile := r.offset % r.store.log.fileSize
+	for i := bodyEnd; i < len(record); i++ {
+		inSector := (startInFile + int64(i)) % vfs.SectorSize
+		isEdge := inSector == 0 || inSector == vfs.SectorSize-1 || i == len(record)-1
+		if isEdge && record[i] == 0 {
 			return true
 		}
 	}
@@ -450,68 +537,62 @@ func (r *recovery) hasUnwrittenSector(record, after []byte, m *protocol.Message)
 	return false
 }
 
-// dispatchOne adds a record to its queue and the index.
-func (r *recovery) dispatchOne(m *protocol.Message) error {
-	if r.clean && !r.replayMarked { // the shutdown left work undone, or files were deleted
-		if err := r.replayFrom(r.at); err != nil {
+// dispatchRecord adds a record to its queue and the index.
+func (r *recovery) dispatchRecord(m *protocol.Message) error {
+	// After a clean shutdown there is something to dispatch only if the shutdown left work undone, or if files were deleted. The
+	// new units are not durable yet, so the store must no longer look clean.
+	if r.clean && !r.replayMarked {
+		if err := r.replayFrom(r.offset); err != nil {
 			return err
 		}
 	}
 
-	if err := r.s.dispatcher.dispatchRecord(context.Background(), m); err != nil {
+	if err := r.store.dispatcher.dispatchRecord(context.Background(), m); err != nil {
 		return fmt.Errorf("recover consume queue and index: %w", err)
 	}
 	return nil
 }
 
-// finish makes r.at the end of the log, the queues and the index.
-func (r *recovery) finish() error {
-	s := r.s
-	if err := r.markIfShorter(r.at); err != nil {
+// applyEnd makes r.offset the end of the log, the queues and the index.
+func (r *recovery) applyEnd() error {
+	s := r.store
+	end := r.offset
+	dispatched := min(end, r.firstUndispatched)
+
+	if err := r.markIfShorter(end); err != nil {
 		return err
 	}
 
-	dispatched := min(r.at, r.firstUnconfirmed)
-	s.checkpoint.update(func(t *checkpointData) { t.clampOffsets(r.at, dispatched) })
-	if err := s.checkpoint.write(); err != nil { // before anything replaces the truncated data
+	// The checkpoint is lowered before new records can replace the truncated ones. Otherwise it would declare them durable, and
+	// the next recovery would take a torn write among them for damage.
+	s.checkpoint.update(func(cp *checkpointData) { cp.clampOffsets(end, dispatched) })
+	if err := s.checkpoint.write(); err != nil {
 		return err
 	}
 
-	c := &truncatedTail{s: s, end: r.at, reason: "There is no complete record, so the log ends there."}
-	if err := vfs.Guard(func() error { return c.saveDamaged(r.clean) }); err != nil {
-		return fmt.Errorf("save the truncated tail of the commit log: %w", err)
-	}
-	if err := s.log.truncate(c.end, c.removeSegment); err != nil {
+	if err := r.truncateLog(); err != nil {
 		return err
 	}
 
-	s.log.storeTime = r.time
-	s.log.writeTime.Store(r.time)
-	if r.firstUnconfirmed == math.MaxInt64 { // everything is dispatched
-		s.dispatcher.setTime(r.time)
+	s.log.storeTime = r.lastStoreTime
+	s.log.writeTime.Store(r.lastStoreTime)
+	if isAllDispatched := r.firstUndispatched == math.MaxInt64; isAllDispatched {
+		s.dispatcher.setTime(r.lastStoreTime)
 	}
 
-	s.log.flushed.Store(r.at)
-
-	if !r.clean {
-		// What a killed process wrote may be in the page cache only.
-		s.log.flushed.Store(r.from)
-		if s.syncMode {
-			if err := s.log.sync(r.at); err != nil {
-				return err
-			}
-		}
+	if err := r.restoreFlushedOffset(); err != nil {
+		return err
 	}
-
 	if err := r.upgradeCheckpoint(); err != nil {
 		return err
 	}
 
-	s.endAtOpen = r.at
-	s.dispatcher.recoveredEnd = r.at
+	s.endAtOpen = end
 	s.log.cleanEnd = 0
+	s.dispatcher.recoveredEnd = end
 	s.dispatcher.offset.Store(dispatched)
 
+	// Index and queues may have reached the disk before their records did, so they can be ahead of the log.
 	if s.index != nil {
 		if err := s.index.FinishRecovery(dispatched); err != nil {
 			return err
@@ -522,16 +603,43 @@ func (r *recovery) finish() error {
 	if err == nil {
 		s.refreshManifest()
 	}
-	if r.confirmed == NoLimit {
-		s.checkpoint.update(func(t *checkpointData) { t.confirmPhysical = r.last })
+	if r.confirmOffset == NoLimit {
+		s.checkpoint.update(func(cp *checkpointData) { cp.confirmPhysical = r.lastRecord })
 	}
 
 	return err
 }
 
+// truncateLog removes whatever follows the last record. It saves those bytes first, so that an operator can still read them.
+func (r *recovery) truncateLog() error {
+	tail := &truncatedTail{store: r.store, end: r.offset, reason: "There is no complete record, so the log ends there."}
+	if err := vfs.Guard(func() error { return tail.saveDamaged(r.clean) }); err != nil {
+		return fmt.Errorf("save the truncated tail of the commit log: %w", err)
+	}
+	return r.store.log.truncate(tail.end, tail.removeSegment)
+}
+
+// restoreFlushedOffset sets the offset up to which the log counts as durable.
+func (r *recovery) restoreFlushedOffset() error {
+	if r.clean {
+		r.store.log.flushed.Store(r.offset)
+		return nil
+	}
+
+	// What a killed process wrote may be in the page cache only, so everything that was scanned needs a sync.
+	r.store.log.flushed.Store(r.scanStart)
+	if !r.store.syncMode {
+		return nil
+	}
+
+	// With SYNC_FLUSH the sync cannot be left to the flusher, because consumers may read only what is durable.
+	return r.store.log.sync(r.offset)
+}
+
+// finishQueues removes the units of the records that are not dispatched, and sets the offsets of each queue.
 func (r *recovery) finishQueues(dispatched int64) error {
-	logMin := r.s.log.minOffset()
-	return r.s.queues.each(func(q *queue) error {
+	logMin := r.store.log.minOffset()
+	return r.store.queues.each(func(q *queue) error {
 		if !r.clean || q.maxPhys > dispatched {
 			if err := q.truncateFromPhys(dispatched); err != nil {
 				return err
@@ -541,11 +649,13 @@ func (r *recovery) finishQueues(dispatched int64) error {
 		if err := q.restoreEnd(); err != nil {
 			return err
 		}
-
 		q.next = q.max.Load()
+
+		// The units that a killed process wrote may be in the page cache only.
 		if !r.clean {
 			q.markUnsynced()
 		}
+
 		return q.setMin(logMin)
 	})
 }
@@ -553,18 +663,18 @@ func (r *recovery) finishQueues(dispatched int64) error {
 // upgradeCheckpoint adds offsets to a checkpoint written by Java. It syncs the log first, because the times
 // alone do not show exactly which records are durable.
 func (r *recovery) upgradeCheckpoint() error {
-	s := r.s
+	s := r.store
 	if s.checkpoint.current().logOffset != unknownOffset {
 		return nil
 	}
-	if err := s.log.sync(r.at); err != nil {
+	if err := s.log.sync(r.offset); err != nil {
 		return err
 	}
 
-	s.checkpoint.update(func(t *checkpointData) {
-		t.logOffset = r.at
-		if t.queueOffset == unknownOffset {
-			t.queueOffset = min(r.trusted, r.firstUnconfirmed)
+	s.checkpoint.update(func(cp *checkpointData) {
+		cp.logOffset = r.offset
+		if cp.queueOffset == unknownOffset {
+			cp.queueOffset = min(r.trustedEnd, r.firstUndispatched)
 		}
 	})
 	return s.checkpoint.write()
@@ -575,29 +685,32 @@ func (r *recovery) upgradeCheckpoint() error {
 // the next recovery.
 func (r *recovery) repairQueues() (int64, error) {
 	from, err := r.dropMismatchedQueues()
-	if err == nil && r.queuesGone() {
-		r.s.logger.Warn("there are no consume queues: rebuilding them from the whole commit log",
-			"dir", r.s.queues.dir(simpleQueue))
-		from = 0
-		err = r.replayFrom(0)
-	}
-
 	if err != nil {
 		return 0, err
 	}
 
+	if r.queuesGone() {
+		r.store.logger.Warn("there are no consume queues: rebuilding them from the whole commit log",
+			"dir", r.store.queues.dir(simpleQueue))
+		from = 0
+		if err := r.replayFrom(0); err != nil {
+			return 0, err
+		}
+	}
+
+	// A deleted queue leaves nothing behind that could be found damaged. Only the manifest shows that it existed.
 	deletedFrom, err := r.checkManifest()
 	if err != nil {
 		return 0, err
 	}
-
 	from = min(from, deletedFrom)
+
 	var damaged []*queue
-	for _, q := range r.s.queues.all() {
+	for _, q := range r.store.queues.all() {
 		if q.damage != nil {
 			damaged = append(damaged, q)
 			from = min(from, q.maxPhys)
-			r.s.logger.Warn("a consume queue is damaged: rebuilding its later units from the commit log", q.damageAttrs()...)
+			r.store.logger.Warn("a consume queue is damaged: rebuilding its later units from the commit log", q.damageAttrs()...)
 		}
 	}
 
@@ -610,8 +723,10 @@ func (r *recovery) repairQueues() (int64, error) {
 
 	for _, q := range damaged {
 		end := q.end.Load()
-		if q.maxPhys <= r.s.log.minOffset() {
-			end, q.maxPhys = 0, 0 // the log determines the new start
+		if q.maxPhys <= r.store.log.minOffset() {
+			// No intact unit points into the log, so the queue's first record in the log determines its new start.
+			end = 0
+			q.maxPhys = 0
 		}
 		if err := q.truncate(end); err != nil {
 			return 0, err
@@ -623,26 +738,27 @@ func (r *recovery) repairQueues() (int64, error) {
 
 // queuesGone reports whether the consume queue directory was deleted to force a rebuild. Every Open creates it.
 func (r *recovery) queuesGone() bool {
-	_, err := r.s.fs.Stat(r.s.queues.dir(simpleQueue))
-	return errors.Is(err, fs.ErrNotExist) || len(r.s.queues.all()) == 0
+	_, err := r.store.fs.Stat(r.store.queues.dir(simpleQueue))
+	return errors.Is(err, fs.ErrNotExist) || len(r.store.queues.all()) == 0
 }
 
 // replayFrom makes the next recovery replay the log from an offset, in case the current recovery's work does not become durable.
 // The checkpoint's entries for the log itself stay valid.
 func (r *recovery) replayFrom(from int64) error {
-	if err := r.markCrashed(); err != nil { // first, because a recovery after a clean shutdown ignores the lowered offset
+	// The abort file comes first, because a recovery after a clean shutdown would ignore the lowered offset.
+	if err := r.markCrashed(); err != nil {
 		return err
 	}
-
 	r.replayMarked = true
-	from -= from % r.s.log.fileSize
-	r.s.checkpoint.update(func(t *checkpointData) {
-		t.queueTime = 0
-		if t.queueOffset == unknownOffset || t.queueOffset > from {
-			t.queueOffset = from
+
+	from -= from % r.store.log.fileSize
+	r.store.checkpoint.update(func(cp *checkpointData) {
+		cp.queueTime = 0
+		if cp.queueOffset == unknownOffset || cp.queueOffset > from {
+			cp.queueOffset = from
 		}
 	})
-	return r.s.checkpoint.write()
+	return r.store.checkpoint.write()
 }
 
 // markCrashed creates the abort file, so that the next recovery assumes a crash if this one does not finish. The next
@@ -651,38 +767,42 @@ func (r *recovery) markCrashed() error {
 	if !r.clean {
 		return nil
 	}
-	r.s.checkpoint.update(func(t *checkpointData) { t.running = true })
-	return r.s.writeAbortFile(true)
+	r.store.checkpoint.update(func(cp *checkpointData) { cp.running = true })
+	return r.store.writeAbortFile(true)
 }
 
 // markIfShorter calls markCrashed if the log ends before the checkpoint says. Recovery is about to correct the
 // checkpoint, and StoppedCleanly must stay false even if this start does not finish.
 func (r *recovery) markIfShorter(end int64) error {
-	if recorded := r.s.checkpoint.current(); end >= recorded.logOffset && (r.s.log.FileEnd() > 0 || recorded.logTime == 0) {
-		return nil
+	recorded := r.store.checkpoint.current()
+	isGone := r.store.log.FileEnd() == 0 && recorded.logTime != 0 // Java's checkpoint has only the time
+	if end < recorded.logOffset || isGone {
+		return r.markCrashed()
 	}
-	return r.markCrashed()
+	return nil
 }
 
 // touchRecord touches recovery's next record and some of what follows.
-func (r *recovery) touchRecord(f *segment) error {
-	need := min(r.at+blankSize, f.end())
-	if need > r.touched {
-		r.touched = min(r.at+readAhead, f.end())
-		if err := f.touch(r.at, r.touched); err != nil {
+func (r *recovery) touchRecord(seg *segment) error {
+	// The header comes first, because only its size field tells how much more is needed.
+	headerEnd := min(r.offset+blankSize, seg.end())
+	if headerEnd > r.touchedEnd {
+		r.touchedEnd = min(r.offset+readAhead, seg.end())
+		if err := seg.touch(r.offset, r.touchedEnd); err != nil {
 			return err
 		}
 	}
 
-	size := int64(binary.BigEndian.Uint32(f.data[r.at-f.base:]))
-	need = min(r.at+size+blankSize, f.end())
-	if need <= r.touched {
+	// Verifying a record may also read the header of the next one; see hasLostEnd.
+	size := int64(binary.BigEndian.Uint32(seg.data[r.offset-seg.base:]))
+	nextHeaderEnd := min(r.offset+size+blankSize, seg.end())
+	if nextHeaderEnd <= r.touchedEnd {
 		return nil
 	}
 
-	from := r.touched
-	r.touched = min(need+readAhead, f.end())
-	return f.touch(from, r.touched)
+	from := r.touchedEnd
+	r.touchedEnd = min(nextHeaderEnd+readAhead, seg.end())
+	return seg.touch(from, r.touchedEnd)
 }
 
 // progress logs once a second how far Open has come, so a fast Open logs nothing. It has no goroutine of its own: the recovery

@@ -39,23 +39,27 @@ const maxRecordsBytes = 1 << 20
 // The result may be empty. All records are in the segment that contains from, which should be a record boundary.
 func (s *Store) ReadIntact(from, to int64) (found Records, _ error) {
 	end := s.log.writeOffset.Load()
-	f := s.log.find(from)
-	if f == nil {
+	seg := s.log.findSegment(from)
+	if seg == nil {
 		return found, nil
 	}
-	defer f.release()
+	defer seg.release()
 
-	err := s.log.walk(f, from, end, func(part span, intact bool) bool {
-		b := f.slice(part.from, part.to)
-		switch {
-		case part.from > to:
+	err := s.log.walkRecords(seg, from, end, func(part span, intact bool) bool {
+		if part.from > to {
 			return false
-		case !intact:
+		}
+		if !intact {
 			s.damage.reportOffset(part.from)
-			fallthrough
-		case isFiller(b):
+		}
+
+		// A filler is not a copy of the lost record, which a third replica may still have. Like damage, it is skipped before the
+		// run has begun, and ends the run afterwards.
+		b := seg.slice(part.from, part.to)
+		if !intact || isFiller(b) {
 			return found.Bytes == nil
-		case isEndOfFile(b):
+		}
+		if isEndOfFile(b) {
 			b = b[:blankSize]
 		}
 
@@ -73,7 +77,9 @@ func (s *Store) ReadIntact(from, to int64) (found Records, _ error) {
 // log. An error says what remains damaged; the next call retries those repairs. Calls must not overlap.
 func (s *Store) Repair(ctx context.Context, find FindReplicas) error {
 	offsets, units := s.damage.take()
-	r := &repair{Store: s, ctx: ctx, find: find}
+	r := &repair{Store: s, ctx: ctx, findReplicas: find}
+
+	// The log comes first, because units are rebuilt from it. A failed repair is reported again, for the next call.
 	var errs []error
 	for _, offset := range offsets {
 		if err := r.repairLogAt(offset); err != nil {
@@ -97,7 +103,7 @@ func (s *Store) Repair(ctx context.Context, find FindReplicas) error {
 // Extend appends the records that a replica has after the end of this log, provided that the replica also has this log's last
 // record. The store must be a slave that has no master.
 func (s *Store) Extend(ctx context.Context, replica Replica) error {
-	began := s.log.writeOffset.Load()
+	oldEnd := s.log.writeOffset.Load()
 	for {
 		end := s.log.writeOffset.Load()
 		last, err := s.lastRecord(end)
@@ -105,57 +111,83 @@ func (s *Store) Extend(ctx context.Context, replica Replica) error {
 			return err
 		}
 
-		from := end - int64(len(last))
-		found, err := replica(ctx, from, NoLimit)
-		if err == nil && len(found.Bytes) == len(last) && bytes.Equal(found.Bytes, last) { // the response had no room for more
-			from, last = end, nil
-			found, err = replica(ctx, from, NoLimit)
-		}
-
-		more, continues := bytes.CutPrefix(found.Bytes, last)
-		if err != nil || found.Offset != from || !continues || len(more) == 0 {
-			if end > began {
-				s.logger.Warn("the end of the log was restored from a replica", "offset", began, "bytes", end-began)
+		more, err := readAfter(ctx, replica, last, end)
+		if err != nil || len(more) == 0 {
+			if end > oldEnd {
+				s.logger.Warn("the end of the log was restored from a replica", "offset", oldEnd, "bytes", end-oldEnd)
 			}
 			return err
 		}
 
-		if marker := more[max(len(more)-blankSize, 0):]; isEndOfFile(marker) &&
-			s.log.verify(marker, end+int64(len(more)-blankSize)) > 0 {
-			more = append(more, make([]byte, binary.BigEndian.Uint32(marker)-blankSize)...)
-		}
-		if err := s.Replicate(end, more); err != nil || s.log.writeOffset.Load() == end {
+		if err := s.Replicate(end, s.log.padEndMarker(more, end)); err != nil {
 			return err
+		}
+		if s.log.writeOffset.Load() == end { // the response had no whole record, and asking again would not change that
+			return nil
 		}
 	}
 }
 
-// lastRecord returns a copy of the record that ends at a physical offset, or nil at the start of a segment.
-func (s *Store) lastRecord(end int64) ([]byte, error) {
-	f := s.log.find(end - 1)
-	if f == nil {
-		return nil, nil
-	}
-	defer f.release()
+// readAfter returns the next records that a replica has after last, the local record that ends at end. It returns none unless
+// the replica has the same record there, because otherwise its log is not a continuation of the local log.
+func readAfter(ctx context.Context, replica Replica, last []byte, end int64) ([]byte, error) {
+	from := end - int64(len(last))
+	found, err := replica(ctx, from, NoLimit)
 
-	if end == f.end() {
-		return nil, nil
+	// If the response has only the known record, it may have had no room for more.
+	if err == nil && bytes.Equal(found.Bytes, last) {
+		from = end
+		last = nil
+		found, err = replica(ctx, from, NoLimit)
 	}
-
-	last, err := s.recordAround(f, end-1)
 	if err != nil {
 		return nil, err
 	}
-	return bytes.Clone(f.slice(last.from, last.to)), nil
+
+	more, hasLast := bytes.CutPrefix(found.Bytes, last)
+	if found.Offset != from || !hasLast {
+		return nil, nil
+	}
+	return more, nil
+}
+
+// padEndMarker adds the padding to records that start at a physical offset and end with an end marker. A Replica leaves the
+// padding out, but Replicate would take the marker for incomplete without it.
+func (l *commitLog) padEndMarker(records []byte, offset int64) []byte {
+	markerAt := max(len(records)-blankSize, 0)
+	marker := records[markerAt:]
+	if !isEndOfFile(marker) || l.verifyRecord(marker, offset+int64(markerAt)) == 0 {
+		return records
+	}
+	return append(records, make([]byte, binary.BigEndian.Uint32(marker)-blankSize)...)
+}
+
+// lastRecord returns a copy of the record that ends at a physical offset, or nil at the start of a segment.
+func (s *Store) lastRecord(end int64) ([]byte, error) {
+	seg := s.log.findSegment(end - 1)
+	if seg == nil {
+		return nil, nil
+	}
+	defer seg.release()
+
+	if end == seg.end() {
+		return nil, nil
+	}
+
+	last, err := s.recordAround(seg, end-1)
+	if err != nil {
+		return nil, err
+	}
+	return bytes.Clone(seg.slice(last.from, last.to)), nil
 }
 
 // repair is one call of Repair.
 type repair struct {
 	*Store
-	ctx      context.Context
-	find     FindReplicas // nil after the first call
-	replicas []Replica    // the replicas that have not failed
-	absent   error        // why some replica cannot be asked, or nil
+	ctx          context.Context
+	findReplicas FindReplicas // nil after the first call
+	replicas     []Replica    // the replicas that have not failed
+	absentErr    error        // why some replica cannot be asked, or nil
 
 	truncations int64 // Store.truncations when the current range was found
 	repaired    span  // what was last replaced since the damage was examined
@@ -169,37 +201,49 @@ func (r *repair) unrepairedBytes() (n int64) {
 	return n
 }
 
-// repairLogAt repairs any damage at a physical offset, and any damage that examine passes on its way there in the same segment.
+// repairLogAt repairs any damage at a physical offset, and any damage that examineSegment passes on its way there in the same
+// segment.
 func (r *repair) repairLogAt(offset int64) error {
+	// The lock is not held while the replicas are asked. Instead, overwriteLog checks that no truncation has happened since.
 	r.cleaner.mu.Lock()
 	r.truncations = r.Store.truncations
-	f := r.log.find(offset)
+	seg := r.log.findSegment(offset)
 	end := r.log.writeOffset.Load()
 	r.cleaner.mu.Unlock()
 
-	if f == nil {
+	if seg == nil { // the segment has expired, or was truncated
 		return nil
 	}
-	defer f.release()
+	defer seg.release()
 
-	if err := restoreSize(f.file, f.size); err != nil || offset >= end {
+	// A file that has lost its end cannot be read through its mapping there. Once extended, it has ordinary damage.
+	if err := restoreSize(seg.file, seg.size); err != nil {
 		return err
 	}
+	if offset >= end {
+		return nil
+	}
 
-	_, damaged, err := r.log.examine(f, offset, end)
+	_, damaged, err := r.log.examineSegment(seg, offset, end)
 	r.repaired = span{}
 	errs := []error{err}
 	for _, part := range damaged {
-		if part.from > r.repaired.from && part.from < r.repaired.to { // the range began after an imitated record
+		// If the last repair has reached into this range, the record before the range was an imitation inside a body. The
+		// boundaries that examineSegment found are then wrong.
+		if part.from > r.repaired.from && part.from < r.repaired.to {
 			return r.repairLogAt(offset)
 		}
 
+		// Several reports may lead to the same range, but the replicas are asked for it only once in each call of Repair.
 		if slices.Contains(r.unrepaired, part) {
 			errs = append(errs, ErrDamaged)
-		} else if err := r.repairRange(f, part); err != nil {
+			continue
+		}
+
+		if err := r.repairRange(seg, part); err != nil {
 			r.unrepaired = append(r.unrepaired, part)
-			errs = append(errs,
-				fmt.Errorf("%d bytes at offset %d of the log (%s) are damaged: %w", part.to-part.from, part.from, f.path, err))
+			err = fmt.Errorf("%d bytes at offset %d of the log (%s) are damaged: %w", part.to-part.from, part.from, seg.path, err)
+			errs = append(errs, err)
 		}
 	}
 
@@ -217,115 +261,151 @@ func restoreSize(file vfs.File, size int64) error {
 
 // repairRange replaces as much of a damaged range as the replicas have. It abandons the rest, unless some replica could not be
 // asked.
-func (r *repair) repairRange(f *segment, damaged span) error {
-	var pending error
+func (r *repair) repairRange(seg *segment, damaged span) error {
+	var postponed error
 	for from := damaged.from; from < damaged.to; {
-		found, part := r.fetch(f, span{from, damaged.to})
-		if part.from > from && r.absent != nil {
-			pending = r.absent
-		} else if part.from > from {
-			if err := r.abandon(f, span{from, part.from}); err != nil {
+		records, covered := r.fetchEarliest(seg, span{from, damaged.to})
+
+		// No replica that has responded has the gap before these records. Abandoning it cannot be undone, so it waits for as long
+		// as an absent replica may have a copy.
+		switch gap := (span{from, covered.from}); {
+		case gap.to <= gap.from:
+		case r.absentErr != nil:
+			postponed = r.absentErr
+		default:
+			if err := r.abandonRange(seg, gap); err != nil {
 				return err
 			}
 		}
 
-		from = part.to
-		if len(found) == 0 {
+		from = covered.to
+		if len(records) == 0 {
 			continue
 		}
-		if err := r.overwrite(f, part.from, found); err != nil {
+		if err := r.overwriteLog(seg, covered.from, records); err != nil {
 			return err
 		}
 
-		r.repaired = part
-		r.damage.repairedBytes.Add(part.to - part.from)
-		r.logger.Warn("damaged records were replaced with a replica's", "file", f.path, "offset", part.from, "bytes", part.to-part.from)
+		size := covered.to - covered.from
+		r.repaired = covered
+		r.damage.repairedBytes.Add(size)
+		r.logger.Warn("damaged records were replaced with a replica's", "file", seg.path, "offset", covered.from, "bytes", size)
 	}
 
-	return pending
+	return postponed
 }
 
-// fetch returns the earliest records of a damaged range that any replica has, and the part that they cover. If no replica has any
-// records, part is the empty span at the end of the range.
-func (r *repair) fetch(f *segment, damaged span) (found []byte, part span) {
-	if r.find != nil {
-		r.replicas, r.absent = r.find(r.ctx)
-		r.find = nil
+// fetchEarliest returns the earliest records of a damaged range that any replica has, and the part that they cover. If no replica
+// has any records, part is the empty span at the end of the range.
+func (r *repair) fetchEarliest(seg *segment, damaged span) (found []byte, part span) {
+	// The replicas are looked up only now, because most calls of Repair find nothing to repair.
+	if r.findReplicas != nil {
+		r.replicas, r.absentErr = r.findReplicas(r.ctx)
+		r.findReplicas = nil
 	}
 
+	// A replica that fails is removed from the list, so that the remaining ranges do not wait for it again.
 	part = span{damaged.to, damaged.to}
-	r.replicas = slices.DeleteFunc(r.replicas, func(read Replica) bool {
-		if part.from == damaged.from {
+	r.replicas = slices.DeleteFunc(r.replicas, func(read Replica) (failed bool) {
+		if part.from == damaged.from { // no replica can have earlier records than these
 			return false
 		}
 
 		records, err := read(r.ctx, damaged.from, damaged.to)
-		if b, covered := r.accept(f, records, damaged); err == nil && len(b) > 0 && covered.from < part.from {
-			found, part = b, covered
+		if err != nil {
+			r.absentErr = cmp.Or(r.absentErr, err)
+			return true
 		}
 
-		r.absent = cmp.Or(r.absent, err)
-		return err != nil
+		if accepted, covered := r.acceptRecords(seg, records, damaged); len(accepted) > 0 && covered.from < part.from {
+			found = accepted
+			part = covered
+		}
+		return false
 	})
+
 	return found, part
 }
 
-// accept returns those records of a replica that are intact and lie in a damaged range, and the span that they cover. If the
-// replica has a different record after the range than the local log, the two logs have diverged, and accept returns nothing.
+// acceptRecords returns those records of a replica that are intact and lie in a damaged range, and the span that they cover. If
+// the replica has a different record after the range than the local log, the two logs have diverged, and acceptRecords returns
+// nothing.
 //
 // The last accepted record may extend beyond the range. That happens if the local record after the range is only an imitation
 // inside the body of the last accepted record.
-func (r *repair) accept(f *segment, records Records, damaged span) ([]byte, span) {
-	b := records.Bytes
-	part := span{records.Offset, records.Offset}
-	if part.from < damaged.from {
+func (r *repair) acceptRecords(seg *segment, records Records, damaged span) ([]byte, span) {
+	if records.Offset < damaged.from {
 		return nil, span{}
 	}
 
-	for len(b) > 0 && part.to < damaged.to {
-		size := r.log.verify(b, part.to)
+	rest := records.Bytes
+	covered := span{records.Offset, records.Offset}
+	for len(rest) > 0 && covered.to < damaged.to {
+		size := r.log.verifyRecord(rest, covered.to)
 		if size == 0 {
 			break
 		}
-		b = b[min(size, int64(len(b))):]
-		part.to = part.to + size
+		rest = rest[min(size, int64(len(rest))):] // the size of an end marker includes its padding, which is not sent
+		covered.to += size
 	}
 
-	accepted := records.Bytes[:len(records.Bytes)-len(b)]
-	after := records.Bytes[min(max(damaged.to-part.from, 0), int64(len(records.Bytes))):]
-	sameLog := part.to <= damaged.to
-	if part.to >= damaged.to && len(after) > 0 && part.to <= r.log.writeOffset.Load() {
-		_ = r.log.walk(f, damaged.to, r.log.writeOffset.Load(), func(next span, intact bool) bool { // nothing to compare after an error
-			own := f.slice(next.from, next.to)
-			if isEndOfFile(own) {
-				own = own[:blankSize]
-			}
-			sameLog = (intact && bytes.HasPrefix(after, own)) || (sameLog && (!intact || isFiller(own)))
-			return false
-		})
-	}
-
-	if !sameLog {
+	if !r.agreesAfterDamage(seg, records, covered, damaged) {
 		return nil, span{}
 	}
-	return accepted, part
+	return records.Bytes[:len(records.Bytes)-len(rest)], covered
+}
+
+// agreesAfterDamage reports whether a replica's records are consistent with the local record that follows a damaged range.
+// covered is the span of those records that would be written.
+func (r *repair) agreesAfterDamage(seg *segment, records Records, covered, damaged span) bool {
+	// Records that stay within the range overwrite nothing intact, so they are accepted unless a comparison speaks against them.
+	// Records that extend beyond it need a comparison that speaks for them.
+	staysWithin := covered.to <= damaged.to
+
+	skipped := min(max(damaged.to-covered.from, 0), int64(len(records.Bytes)))
+	theirs := records.Bytes[skipped:]
+	end := r.log.writeOffset.Load()
+	if covered.to < damaged.to || len(theirs) == 0 || covered.to > end {
+		return staysWithin
+	}
+
+	// If the local record cannot be read, is damaged or is a filler, there is nothing to compare.
+	agrees := staysWithin
+	_ = r.log.walkRecords(seg, damaged.to, end, func(next span, intact bool) bool {
+		if !intact {
+			return false
+		}
+
+		ours := seg.slice(next.from, next.to)
+		if isEndOfFile(ours) {
+			ours = ours[:blankSize]
+		}
+
+		agrees = bytes.HasPrefix(theirs, ours) || (staysWithin && isFiller(ours))
+		return false
+	})
+
+	return agrees
 }
 
 var errTruncated = errors.New("the log was truncated meanwhile")
 
-// overwrite durably writes into a damaged range of the log.
-func (r *repair) overwrite(f *segment, at int64, b []byte) error {
+// overwriteLog durably writes into a damaged range of the log.
+func (r *repair) overwriteLog(seg *segment, at int64, b []byte) error {
 	r.cleaner.mu.Lock()
 	defer r.cleaner.mu.Unlock()
 
+	// After a truncation, the same offsets may hold the intact records of another master.
 	if r.truncations != r.Store.truncations {
 		return errTruncated
 	}
-	if _, err := f.file.WriteAt(b, at-f.base); err != nil {
+
+	if _, err := seg.file.WriteAt(b, at-seg.base); err != nil {
 		return err
 	}
 
-	err := f.sync(r.fs)
+	// The flusher syncs only the end of the log, so it would not cover this write.
+	err := seg.sync(r.fs)
 	if err != nil {
 		r.fail(fmt.Errorf("flush repaired commit log: %w", err))
 	}
@@ -335,48 +415,69 @@ func (r *repair) overwrite(f *segment, at int64, b []byte) error {
 // ErrNoIntactCopy is logged when a damaged range of the log is abandoned.
 var ErrNoIntactCopy = errors.New("no replica has an intact copy")
 
-// abandon replaces a damaged range of which no replica has a copy with filler records, and reports the range's messages as lost.
-func (r *repair) abandon(f *segment, lost span) error {
+// abandonRange replaces a damaged range of which no replica has a copy with filler records, and reports the range's messages as
+// lost.
+func (r *repair) abandonRange(seg *segment, lost span) error {
+	// The bytes are saved before they are overwritten, because an operator may still get the messages out of them.
 	dir := r.newTruncatedDir(lost.from)
-	path := filepath.Join(dir, "commitlog", fileName(lost.from))
-	err := vfs.MakeDirs(r.fs, filepath.Dir(path))
-	if err == nil {
-		err = vfs.Guard(func() error { return writeSparseFile(r.fs, path, f.slice(lost.from, lost.to)) })
-	}
-	if err != nil {
+	if err := r.saveRange(dir, seg, lost); err != nil {
 		return fmt.Errorf("save them in %s: %w", dir, err)
 	}
 
-	known, err := r.findLostMessages(f, lost)
+	// The lost messages are identified from their units or from the damaged bytes, both of which the next steps overwrite.
+	known, err := r.findLostMessages(seg, lost)
 	if err != nil {
 		return err
 	}
+	if err := r.writeFillers(seg, lost, known); err != nil {
+		return err
+	}
 
+	r.logger.Error("A DAMAGED PART OF THE LOG WAS GIVEN UP", "because", ErrNoIntactCopy, "file", seg.path, "offset", lost.from,
+		"bytes", lost.to-lost.from, "kept", dir)
+
+	// A crash before this step leaves units that point to fillers. A reader reports such a unit, and rebuildUnits then turns it
+	// into a tombstone.
+	return r.markUnitsLost(lost)
+}
+
+// saveRange copies a range of the log into dir, which is laid out as described at truncatedDir.
+func (r *repair) saveRange(dir string, seg *segment, part span) error {
+	path := filepath.Join(dir, "commitlog", fileName(part.from))
+	if err := vfs.MakeDirs(r.fs, filepath.Dir(path)); err != nil {
+		return err
+	}
+	return vfs.Guard(func() error { return writeSparseFile(r.fs, path, seg.slice(part.from, part.to)) })
+}
+
+// writeFillers overwrites a lost range. Each known message gets a filler of its own, and anonymous fillers cover the gaps.
+func (r *repair) writeFillers(seg *segment, lost span, known []lostMessage) error {
 	for at := lost.from; at < lost.to; {
-		m := lostMessage{topic: fillerTopic, offset: fillerOffset}
+		message := lostMessage{topic: fillerTopic, offset: fillerOffset}
 		to := lost.to
-		if len(known) > 0 && known[0].from > at {
+
+		switch {
+		case len(known) == 0:
+		case known[0].from > at:
 			to = known[0].from
-		} else if len(known) > 0 {
-			m = known[0]
-			to = known[0].to
+		default:
+			message = known[0]
+			to = message.to
 			known = known[1:]
 		}
 
-		filler, size := makeFiller(f, span{at, to}, m)
+		filler, size := makeFiller(seg, span{at, to}, message)
 		if size == 0 {
 			return errors.New("they are fewer than any record has")
 		}
-		if err := r.overwrite(f, at, filler); err != nil {
+		if err := r.overwriteLog(seg, at, filler); err != nil {
 			return err
 		}
 
 		at += size
 	}
 
-	r.logger.Error("A DAMAGED PART OF THE LOG WAS GIVEN UP", "because", ErrNoIntactCopy, "file", f.path, "offset", lost.from,
-		"bytes", lost.to-lost.from, "kept", dir)
-	return r.markUnitsLost(lost)
+	return nil
 }
 
 // A filler record takes the place of lost records. A filler is a rolled-back transaction, which no broker puts into a queue, with
@@ -400,10 +501,11 @@ func isFiller(record []byte) bool {
 
 // makeFiller returns a filler record or end marker for the start of a lost range, and the number of bytes that it covers. size is
 // 0 if the range is too short for a record.
-func makeFiller(f *segment, lost span, of lostMessage) (b []byte, size int64) {
+func makeFiller(seg *segment, lost span, of lostMessage) (b []byte, size int64) {
 	size = lost.to - lost.from
-	if lost.to == f.end() {
-		return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(size)), protocol.MagicBlank), size
+	if lost.to == seg.end() {
+		b = binary.BigEndian.AppendUint32(nil, uint32(size))
+		return binary.BigEndian.AppendUint32(b, protocol.MagicBlank), size
 	}
 
 	m := protocol.Message{
@@ -414,28 +516,38 @@ func makeFiller(f *segment, lost span, of lostMessage) (b []byte, size int64) {
 		PreparedTransactionOffset: fillerOffset,
 	}
 
-	if size > 2*maxRecordsBytes && of.offset == fillerOffset {
+	// A long range gets several fillers, because each is built in memory. The factor 2 leaves enough room for the next one.
+	isAnonymous := of.offset == fillerOffset
+	if isAnonymous && size > 2*maxRecordsBytes {
 		size = maxRecordsBytes
 	}
 
 	// The lost record may have come from Java, and be too short for a filler with a checksum, or even for the full topic name.
-	short := m
-	short.Topic = m.Topic[:1]
-
-	for i, m := range []protocol.Message{m, m, short} {
-		encode := protocol.AppendMessage
-		if i == 0 {
-			encode = protocol.AppendMessageCRC
-		}
-
-		if room := size - int64(len(encode(nil, &m))); room >= 0 {
-			m.Body = make([]byte, room)
-			b = encode(nil, &m)
-			protocol.PatchMessage(b, m.QueueOffset, lost.from, 0)
-			protocol.SealMessageCRC(b)
-			return b, size
-		}
+	b = encodeToSize(m, size, protocol.AppendMessageCRC)
+	if b == nil {
+		b = encodeToSize(m, size, protocol.AppendMessage)
+	}
+	if b == nil {
+		m.Topic = m.Topic[:1]
+		b = encodeToSize(m, size, protocol.AppendMessage)
+	}
+	if b == nil {
+		return nil, 0
 	}
 
-	return nil, 0
+	protocol.PatchMessage(b, m.QueueOffset, lost.from, 0)
+	protocol.SealMessageCRC(b)
+	return b, size
+}
+
+// encodeToSize encodes m with a body of zeros that gives the record exactly this size. It returns nil if the record is longer
+// even without a body.
+func encodeToSize(m protocol.Message, size int64, encode func([]byte, *protocol.Message) []byte) []byte {
+	bodySize := size - int64(len(encode(nil, &m)))
+	if bodySize < 0 {
+		return nil
+	}
+
+	m.Body = make([]byte, bodySize)
+	return encode(nil, &m)
 }

@@ -138,20 +138,19 @@ func (s *Store) View(offset int64, limit int) View {
 		return View{}
 	}
 
-	f := s.log.find(offset)
-	if f == nil {
+	seg := s.log.findSegment(offset)
+	if seg == nil {
 		return View{}
 	}
 
-	end = min(end, f.end())
-	return View{f.data[offset-f.base : end-f.base : end-f.base], f}
+	end = min(end, seg.end())
+	return View{seg.data[offset-seg.base : end-seg.base : end-seg.base], seg}
 }
 
 // BecomeSlave makes the store reject appends and accept Replicate. Earlier appends are in the log when it
 // returns.
 func (s *Store) BecomeSlave() error {
 	l := s.log
-
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -183,6 +182,7 @@ func (s *Store) BecomeMaster(ctx context.Context, begin func(end int64) error) e
 		return err
 	}
 
+	// The next offset of a queue is known only when the queue has all its records, including the unconfirmed ones.
 	s.promotedEnd.Store(s.log.writeOffset.Load())
 	if err := s.dispatchAll(ctx); err != nil {
 		return fmt.Errorf("dispatch the log: %w", err)
@@ -190,13 +190,13 @@ func (s *Store) BecomeMaster(ctx context.Context, begin func(end int64) error) e
 	if err := begin(s.log.writeOffset.Load()); err != nil {
 		return err
 	}
+
 	if !s.dispatcher.mu.lock() {
 		return errDispatchBlocked
 	}
 	defer s.dispatcher.mu.Unlock()
 
 	l := s.log
-
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -258,10 +258,14 @@ func (s *Store) Replicate(at int64, b []byte) error {
 	partial := l.partial
 	l.partial = nil
 
-	if wrote := l.writeOffset.Load(); len(partial) > 0 && at == wrote+int64(len(partial)) {
+	// An incomplete record is dropped unless these bytes continue it. After a reconnection, the master sends it again.
+	logEnd := l.writeOffset.Load()
+	continuesPartial := len(partial) > 0 && at == logEnd+int64(len(partial))
+	if continuesPartial {
 		partial = append(partial, b...)
-		at, b = wrote, partial
-	} else if wrote == 0 && at > 0 {
+		at = logEnd
+		b = partial
+	} else if logEnd == 0 && at > 0 {
 		if err := s.beginAt(at); err != nil {
 			return err
 		}
@@ -275,9 +279,11 @@ func (s *Store) Replicate(at int64, b []byte) error {
 		if n == 0 {
 			break
 		}
-		at, b = at+n, b[n:]
+		at += n
+		b = b[n:]
 	}
 
+	// The buffer is kept for the next call, unless it is empty and one large record has made it grow.
 	if len(b) > 0 || cap(partial) <= maxBatchBytes {
 		l.partial = append(partial[:0], b...)
 	}
@@ -296,7 +302,6 @@ func (s *Store) beginAt(at int64) error {
 	defer s.dispatcher.mu.Unlock()
 
 	l := s.log
-
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -347,7 +352,7 @@ func (l *commitLog) replicate(at int64, b []byte) (int64, error) {
 		return 0, err
 	}
 
-	f, err := l.fileFor(at)
+	seg, err := l.segmentFor(at)
 	if err != nil {
 		return 0, err
 	}
@@ -356,10 +361,10 @@ func (l *commitLog) replicate(at int64, b []byte) (int64, error) {
 	l.writing = true
 	l.mu.Unlock()
 
-	if err = l.write(f, b, at); err == nil {
+	if err = l.write(seg, b, at); err == nil {
 		l.writeOffset.Store(at + int64(len(b)))
 		l.onWrite()
-		l.preallocate(f, at+int64(len(b)))
+		l.preallocate(seg, at+int64(len(b)))
 	}
 
 	l.mu.Lock()
@@ -373,18 +378,18 @@ func (l *commitLog) replicate(at int64, b []byte) (int64, error) {
 	return n, nil
 }
 
-// fileFor returns the segment for the byte at the end of the log, creating it if needed.
-func (l *commitLog) fileFor(at int64) (*segment, error) {
-	files := *l.files.Load()
-	if n := len(files); n > 0 && at < files[n-1].end() {
-		return files[n-1], nil
+// segmentFor returns the segment for the byte at the end of the log, creating it if needed.
+func (l *commitLog) segmentFor(at int64) (*segment, error) {
+	segments := *l.segments.Load()
+	if n := len(segments); n > 0 && at < segments[n-1].end() {
+		return segments[n-1], nil
 	}
 
-	f, err := l.nextFile(at)
+	seg, err := l.nextSegment(at)
 	if err == nil {
-		l.addSegment(f)
+		l.addSegment(seg)
 	}
-	return f, err
+	return seg, err
 }
 
 // countIntact returns the length of the intact records of one segment at the start of b, whose physical offset is at. The error
@@ -400,11 +405,12 @@ func (l *commitLog) countIntact(at int64, b []byte) (n int64, _ error) {
 				ErrNotRecords, at+n, size, magic, left-n)
 		case size > int64(len(b)):
 			return n, nil
-		case l.verify(b[:size], at+n) == 0:
+		case l.verifyRecord(b[:size], at+n) == 0:
 			return n, fmt.Errorf("the master has sent offset %d of its log: %w", at+n, ErrDamaged)
 		}
 
-		b, n = b[size:], n+size
+		b = b[size:]
+		n += size
 	}
 
 	return n, nil

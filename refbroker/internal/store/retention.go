@@ -124,10 +124,10 @@ func (c *cleaner) readDiskState() diskState {
 
 	safe := min(s.dispatcher.offset.Load(), s.log.flushed.Load())
 	needed := s.compaction.minNeededOffset()
-	files := *s.log.files.Load()
-	for i := 0; i+1 < len(files) && files[i].end() <= safe; i++ {
+	segments := *s.log.segments.Load()
+	for i := 0; i+1 < len(segments) && segments[i].end() <= safe; i++ {
 		age := time.Duration(math.MaxInt64)
-		info, err := s.fs.Stat(files[i].path)
+		info, err := s.fs.Stat(segments[i].path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // deleted manually
 		case err != nil:
@@ -137,7 +137,7 @@ func (c *cleaner) readDiskState() diskState {
 			age = state.now.Sub(info.ModTime())
 		}
 
-		if files[i].end() > needed {
+		if segments[i].end() > needed {
 			if i == 0 && age > maxCompactionHold {
 				state.ages = append(state.ages, -1) // deleted only if age is ignored
 			}
@@ -156,7 +156,7 @@ const maxCompactionHold = 10 * time.Minute
 
 // storedBytes returns the total size of the log, queue and index files.
 func (s *Store) storedBytes() int64 {
-	n := int64(len(*s.log.files.Load())) * s.log.fileSize
+	n := int64(len(*s.log.segments.Load())) * s.log.fileSize
 	for _, q := range s.queues.all() {
 		n += q.bytes()
 	}
@@ -177,7 +177,7 @@ func (s *Store) partitionSize(log []pathUsage) int64 {
 
 func (c *cleaner) removeOldestSegment(reason string) error {
 	log := c.s.log
-	f := (*log.files.Load())[0]
+	f := (*log.segments.Load())[0]
 
 	// A full disk must not prevent the removal.
 	if c.s.checkpoint.current().queueOffset < f.end() {
@@ -193,8 +193,8 @@ func (c *cleaner) removeOldestSegment(reason string) error {
 	err := log.fs.SyncDir(filepath.Dir(f.path))
 
 	log.mu.Lock()
-	files := (*log.files.Load())[1:]
-	log.files.Store(&files)
+	segments := (*log.segments.Load())[1:]
+	log.segments.Store(&segments)
 	log.mu.Unlock()
 
 	f.release()

@@ -75,7 +75,7 @@ func (s *testStore) flushedAll() *testStore {
 func (s *testStore) age(n int) {
 	s.t.Helper()
 	past := time.Now().Add(-73 * time.Hour)
-	for _, f := range (*s.log.files.Load())[:n] {
+	for _, f := range (*s.log.segments.Load())[:n] {
 		if err := os.Chtimes(f.path, past, past); err != nil {
 			s.t.Fatal(err)
 		}
@@ -174,16 +174,16 @@ func TestLastFileStays(t *testing.T) {
 	s, fsys := cleanedStore(t, Options{}, func(c *Config) { c.DeleteFileBatchMax = 3 })
 	fsys.percent.Store(95)
 
-	have := len(*s.log.files.Load())
+	have := len(*s.log.segments.Load())
 	for have > 1 {
 		s.cleaner.runOnce(t.Context())
-		now := len(*s.log.files.Load())
+		now := len(*s.log.segments.Load())
 		equal(t, now, max(have-3, 1))
 		have = now
 	}
 
 	s.cleaner.runOnce(t.Context())
-	equal(t, len(*s.log.files.Load()), 1)
+	equal(t, len(*s.log.segments.Load()), 1)
 
 	for q := range int32(2) {
 		equal(t, len(s.names(fmt.Sprint("consumequeue/T/", q))), 1)
@@ -426,7 +426,7 @@ func TestDeleteExpiredQueues(t *testing.T) {
 func TestDeletedByHand(t *testing.T) {
 	t.Parallel()
 	s, _ := cleanedStore(t, Options{}, nil)
-	if err := os.Remove((*s.log.files.Load())[0].path); err != nil {
+	if err := os.Remove((*s.log.segments.Load())[0].path); err != nil {
 		t.Fatal(err)
 	}
 	s.DeleteExpired()

@@ -127,6 +127,8 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	s.confirmOffset.Store(NoLimit)
 	s.inMemoryBytes = memorySize() / 100 * int64(cfg.AccessMessageInMemoryMaxRatio)
 	s.hotBytes = memorySize() / 100 * int64(cfg.AccessMessageInMemoryHotRatio)
+
+	// The lock comes before recovery, which would otherwise truncate the files of a broker that is running.
 	if err := s.takeLock(); err != nil {
 		return nil, err
 	}
@@ -135,7 +137,8 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	s.progress = &progress{logger: s.logger, began: time.Now(), stop: opt.Stop}
 	s.requireConfirm = opt.RequireConfirm
 	s.replicated = opt.Replicated
-	s.build(&opt)
+	s.buildParts(&opt)
+
 	if err := s.load(); err != nil {
 		err = fmt.Errorf("open store %s: %w", cfg.StorePathRootDir, err)
 		return nil, errors.Join(err, s.release())
@@ -174,7 +177,8 @@ func (s *Store) takeLock() error {
 	return nil
 }
 
-func (s *Store) build(opt *Options) {
+// buildParts creates the parts of the store and connects them. It touches no file.
+func (s *Store) buildParts(opt *Options) {
 	s.log = newCommitLog(&s.cfg, s.fs, s.logger)
 	s.log.onSyncError = s.fail
 	s.log.preallocEnabled = s.syncMode
@@ -187,7 +191,6 @@ func (s *Store) build(opt *Options) {
 	s.queues.rebuild = opt.Rebuild
 	s.queues.log = s.log
 	s.queues.progress = s.progress
-	levels, _ := conf.DelayLevels(s.cfg.MessageDelayLevel)
 
 	if s.cfg.MessageIndexEnable {
 		s.index = index.New(s.log, index.Options{
@@ -202,22 +205,23 @@ func (s *Store) build(opt *Options) {
 		})
 	}
 
+	levels, _ := conf.DelayLevels(s.cfg.MessageDelayLevel)
 	s.dispatcher = &dispatcher{
-		mu:               newRoundLock(),
-		log:              s.log,
-		queues:           s.queues,
-		index:            s.index,
-		levels:           levels,
-		logger:           s.logger,
-		onArrival:        opt.OnArrival,
-		isAwaited:        opt.IsAwaited,
-		multi:            s.cfg.EnableMultiDispatch,
-		lmq:              s.cfg.EnableLmq,
-		limit:            s.dispatchLimit,
-		damage:           &s.damage,
-		onLost:           s.reportLost,
-		retryDelay:       time.Second,
-		dispatchSchedule: dispatchSchedule{wakeup: task.NewSignal()},
+		mu:                   newRoundLock(),
+		log:                  s.log,
+		queues:               s.queues,
+		index:                s.index,
+		delayLevels:          levels,
+		logger:               s.logger,
+		onArrival:            opt.OnArrival,
+		isAwaited:            opt.IsAwaited,
+		multiDispatchEnabled: s.cfg.EnableMultiDispatch,
+		lmqEnabled:           s.cfg.EnableLmq,
+		limit:                s.dispatchLimit,
+		damage:               &s.damage,
+		onLost:               s.reportLost,
+		retryDelay:           time.Second,
+		dispatchSchedule:     dispatchSchedule{wakeup: task.NewSignal()},
 	}
 	if s.cfg.EnableCalcFilterBitMap {
 		s.dispatcher.bitMap = opt.BitMap
@@ -238,28 +242,74 @@ func (s *Store) build(opt *Options) {
 	}
 }
 
-// load loads the parts and recovers, in Java's order.
-func (s *Store) load() (err error) {
-	clean := true
-	if _, err := s.fs.Stat(s.path("abort")); err == nil {
-		clean = false
-		if err := s.rereadAfterFailedFlush(); err != nil {
-			return err
-		}
-	} else if !errors.Is(err, fs.ErrNotExist) {
+// load opens the files of the store and recovers them, in Java's order.
+func (s *Store) load() error {
+	// This step comes before any other file is read, because it may drop cached pages that differ from the disk.
+	hasAbortFile, err := s.checkAbortFile()
+	if err != nil {
 		return err
 	}
 
 	if s.checkpoint, err = openCheckpoint(s.fs, s.path("checkpoint")); err != nil {
 		return err
 	}
-
 	s.flusher.checkpoint = s.checkpoint
+
+	// Recovery corrects the checkpoint. The copy keeps what the previous process recorded, which shows what has been lost.
 	recorded := s.checkpoint.current()
-	clean = clean && !recorded.running
+	clean := !hasAbortFile && !recorded.running // the checkpoint reveals a crash even if the abort file is lost
 	if s.requireConfirm {
 		s.confirmOffset.Store(max(recorded.confirmPhysical, 0))
 	}
+
+	// The log comes first, because the queues check their units against it.
+	if err := s.loadLog(recorded, clean); err != nil {
+		return err
+	}
+	if err := s.queues.load(clean); err != nil {
+		return err
+	}
+	if s.index != nil {
+		if err := s.index.Load(); err != nil {
+			return err
+		}
+	}
+
+	if err := s.runRecovery(clean); err != nil {
+		return err
+	}
+	s.compareWithCheckpoint(recorded, clean)
+
+	if err := s.compaction.load(); err != nil {
+		return err
+	}
+
+	// As in Java, the directory exists even without queues. The cleaner checks its disk usage, and the next recovery takes its
+	// absence as a request to rebuild the queues.
+	if err := vfs.MakeDirs(s.fs, s.queues.dir(simpleQueue)); err != nil {
+		return fmt.Errorf("create consume queue directory: %w", err)
+	}
+
+	return nil
+}
+
+// checkAbortFile reports whether the previous process has left its abort file. If the file records a failed flush,
+// checkAbortFile also drops the store's cached pages.
+func (s *Store) checkAbortFile() (exists bool, _ error) {
+	_, err := s.fs.Stat(s.path("abort"))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return false, nil
+	case err != nil:
+		return false, err
+	}
+
+	return true, s.rereadAfterFailedFlush()
+}
+
+// loadLog maps the segments of the commit log. It does not look for the end of the log; that is left to recovery.
+func (s *Store) loadLog(recorded checkpointData, clean bool) error {
+	// commitLog.load rejects a gap or a short file. Once restored as zeros, these are ordinary damage, which Repair can handle.
 	if err := s.restoreFiles(recorded, clean); err != nil {
 		return err
 	}
@@ -267,45 +317,32 @@ func (s *Store) load() (err error) {
 		return err
 	}
 
+	// If the log starts after everything that is known to have been written, only a spare segment may be left of it.
 	if s.requireConfirm && recorded.logOffset < s.log.minOffset() {
 		if err := s.log.removeIfBlank(); err != nil {
 			return fmt.Errorf("remove the files of an empty commit log: %w", err)
 		}
 	}
 
-	if len(*s.log.files.Load()) == 0 {
+	// A new log starts at offset 0 again, so old units and index entries would point into unrelated records.
+	if len(*s.log.segments.Load()) == 0 {
 		if err := s.moveOrphanedDirs(); err != nil {
 			return fmt.Errorf("move away the queues and index of a missing commit log: %w", err)
 		}
 	}
 
-	if err := s.queues.load(clean); err != nil {
-		return err
-	}
-
-	if s.index != nil {
-		if err := s.index.Load(); err != nil {
-			return err
-		}
-	}
-
-	if err := s.recover(clean); err != nil {
-		return err
-	}
-
-	end := s.log.writeOffset.Load()
-	s.lostFiles = s.lostFiles || end < recorded.logOffset
-
-	// Java's checkpoint has only the time.
-	s.stoppedCleanly = clean && !recorded.damaged && end >= recorded.logOffset && (end > 0 || recorded.logTime == 0)
-	if err := s.compaction.load(); err != nil {
-		return err
-	}
-	if err := vfs.MakeDirs(s.fs, s.queues.dir(simpleQueue)); err != nil { // as in Java; the cleaner checks its disk usage
-		return fmt.Errorf("create consume queue directory: %w", err)
-	}
-
 	return nil
+}
+
+// compareWithCheckpoint decides LostFiles and StoppedCleanly, by comparing the recovered log with what the previous process
+// recorded.
+func (s *Store) compareWithCheckpoint(recorded checkpointData, clean bool) {
+	end := s.log.writeOffset.Load()
+	isShorter := end < recorded.logOffset
+	isGone := end == 0 && recorded.logTime != 0 // Java's checkpoint has no offset, but its time shows that there were records
+
+	s.lostFiles = s.lostFiles || isShorter
+	s.stoppedCleanly = clean && !recorded.damaged && !isShorter && !isGone
 }
 
 // restoreFiles prepares the repair of files that were deleted or truncated while the store was closed. It acts only if the
@@ -320,22 +357,25 @@ func (s *Store) restoreFiles(recorded checkpointData, clean bool) error {
 		s.log.cleanEnd = recorded.durableOffset()
 	}
 
-	l, start := s.log, recorded.logStart
-	if !s.replicated { // operators delete the oldest files to free space, and no replica could restore them
+	// Operators delete the oldest files to free space. Without a replica, nothing could restore their records.
+	start := recorded.logStart
+	if !s.replicated {
 		start = NoLimit
 	}
 
-	missing, err := restoreSequence(s.fs, l.fileSize, l.paths.all(), start, recorded.logOffset, func(base int64) string {
-		return l.paths.dir(base, l.fileSize)
-	})
+	fileSize := s.log.fileSize
+	dirOf := func(base int64) string { return s.log.paths.dir(base, fileSize) }
+	missing, err := restoreSequence(s.fs, fileSize, s.log.paths.all(), start, recorded.logOffset, dirOf)
 	if err != nil {
 		return fmt.Errorf("recreate missing parts of the commit log: %w", err)
 	}
 
 	for _, offset := range missing {
-		if offset < recorded.logOffset || offset%l.fileSize > 0 { // a crash can leave an empty spare
+		// A crash can leave an empty spare segment after the durable end of the log, which is no loss.
+		mayBeSpare := offset >= recorded.logOffset && offset%fileSize == 0
+		if !mayBeSpare {
 			s.lostFiles = true
-			s.damagedUntil = offset - offset%l.fileSize + l.fileSize
+			s.damagedUntil = offset - offset%fileSize + fileSize
 		}
 		s.damage.reportOffset(offset)
 	}
@@ -345,7 +385,11 @@ func (s *Store) restoreFiles(recorded checkpointData, clean bool) error {
 
 // Start creates the abort file, enables appends and starts the background loops.
 func (s *Store) Start() error {
-	s.checkpoint.update(func(t *checkpointData) { t.running, t.geometry = true, s.cfg.geometry() })
+	// Both marks of a running store must be durable before the first append. Otherwise a crash would pass for a clean shutdown.
+	s.checkpoint.update(func(cp *checkpointData) {
+		cp.running = true
+		cp.geometry = s.cfg.geometry()
+	})
 	if err := errors.Join(s.writeAbortFile(false), s.checkpoint.write()); err != nil {
 		return fmt.Errorf("start store: %w", err)
 	}
@@ -353,6 +397,7 @@ func (s *Store) Start() error {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.started = true
+
 	if s.log.pool != nil {
 		s.running.Go(func() { s.commitLoop(ctx) })
 	}
@@ -444,12 +489,15 @@ func (s *Store) Close() error {
 func (s *Store) shutDown(unwritten error) error {
 	s.stop()
 	s.running.Wait()
+
+	// The log comes first: with SYNC_FLUSH, only durable records can be dispatched.
 	if s.flusher.isDirty() {
 		s.flusher.flushOnce()
 	}
-
 	s.flusher.waiters.Stop()
 	s.log.dropSpare()
+
+	// The real confirm offset is recorded before it is lifted, so that the next Open still hides the unconfirmed records.
 	s.checkpointConfirmOffset(true)
 	s.confirmOffset.Store(NoLimit) // there are no more readers, and the queues should be complete
 	if unwritten != nil {
@@ -477,12 +525,14 @@ func (s *Store) shutDown(unwritten error) error {
 		return errors.New("the checkpoint does not cover the consume queues")
 	}
 
-	s.checkpoint.update(func(t *checkpointData) {
-		t.running = false
+	// The marks of a running store are removed last, so that a crash or an error in any earlier step leads to crash recovery.
+	s.checkpoint.update(func(cp *checkpointData) {
+		cp.running = false
+
 		// StoppedCleanly needs the exact end of the log. If only recovery has synced the log, the flusher has not recorded that
 		// end.
 		if end := s.log.flushed.Load(); end > s.log.minOffset() {
-			t.logOffset = end
+			cp.logOffset = end
 		}
 	})
 

@@ -19,6 +19,7 @@ import (
 // store. While dispatch waits for disk space, Truncate fails at once and may be retried, because the cleaner
 // needs the same locks.
 func (s *Store) Truncate(end int64) error {
+	// A truncation changes every part of the store, so it takes all their locks, in the order of the package comment.
 	s.cleaner.mu.Lock()
 	defer s.cleaner.mu.Unlock()
 
@@ -36,10 +37,12 @@ func (s *Store) Truncate(end int64) error {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
 
-	return s.truncate(end)
+	return s.truncateLocked(end)
 }
 
-func (s *Store) truncate(end int64) error {
+// truncateLocked is Truncate for a caller that holds the locks.
+func (s *Store) truncateLocked(end int64) error {
+	// The writer releases the append lock during its write, so holding the lock does not exclude it.
 	l := s.log
 	for l.writing {
 		l.writeDone.Wait()
@@ -60,20 +63,24 @@ func (s *Store) truncate(end int64) error {
 		return err
 	}
 
-	s.truncations++
+	s.truncations++ // a repair that is under way must not write its records any more
 	if err := s.dropSpareNow(); err != nil {
 		return err
 	}
+
+	// The checkpoint is lowered before any record is removed. After a crash in between, recovery would otherwise take the missing
+	// records for damage to durable data.
 	if err := s.rollBackCheckpoint(end); err != nil {
 		return err
 	}
 
-	c := &truncatedTail{s: s, end: end, reason: "The new master did not have the later records, so its own replace them."}
-	if err := c.saveDiverged(); err != nil {
+	// Nothing has been removed yet, so the caller may retry if there is no room to save the tail.
+	tail := &truncatedTail{store: s, end: end, reason: "The new master did not have the later records, so its own replace them."}
+	if err := tail.saveDiverged(); err != nil {
 		return err
 	}
 
-	if err := s.truncateAll(c); err != nil {
+	if err := s.truncateAll(tail); err != nil {
 		// Only recovery can finish a partial truncation.
 		s.fail(fmt.Errorf("truncate the records that the master does not have: %w", err))
 		s.truncateFailed.Store(true)
@@ -86,33 +93,38 @@ func (s *Store) truncate(end int64) error {
 
 // checkBoundary returns ErrDiverged if a physical offset is inside an intact record. Damage may hide a boundary.
 func (s *Store) checkBoundary(offset int64) error {
-	f := s.log.find(offset)
-	defer f.release()
+	seg := s.log.findSegment(offset)
+	defer seg.release()
 
-	if _, whole := f.storeTimeAt(offset); whole {
+	if _, whole := seg.storeTimeAt(offset); whole {
 		return nil
 	}
-	if around, err := s.recordAround(f, offset); err == nil && around.from != offset {
+	if around, err := s.recordAround(seg, offset); err == nil && around.from != offset {
 		return fmt.Errorf("%w: %d", ErrDiverged, offset)
 	}
 	return nil
 }
 
-// truncateAll makes c.end the end of the log, the queues and the index.
-func (s *Store) truncateAll(c *truncatedTail) error {
-	l, end := s.log, c.end
-	if err := l.truncate(end, c.removeSegment); err != nil {
+// truncateAll makes t.end the end of the log, the queues and the index.
+func (s *Store) truncateAll(t *truncatedTail) error {
+	l := s.log
+	end := t.end
+
+	// The log comes first. After a crash, recovery removes the units and index entries that point past its end.
+	if err := l.truncate(end, t.removeSegment); err != nil {
 		return err
 	}
-	if gate := s.confirmOffset.Load(); gate != NoLimit {
-		s.confirmOffset.Store(min(gate, end)) // the replacement records are not confirmed yet
-	}
 
+	// The records that will replace the tail are not confirmed, durable or dispatched yet, so no offset may stay beyond end.
+	if confirmed := s.confirmOffset.Load(); confirmed != NoLimit {
+		s.confirmOffset.Store(min(confirmed, end))
+	}
 	l.partial = nil
 	l.stagedOffset = end
 	s.promotedEnd.Store(0)
 	l.flushed.Store(min(l.flushed.Load(), end))
 	s.dispatcher.rewind(end)
+
 	return s.truncateQueues(end)
 }
 
@@ -121,10 +133,10 @@ func (s *Store) truncateAll(c *truncatedTail) error {
 func (s *Store) rollBackCheckpoint(end int64) error {
 	base := end / s.log.fileSize * s.log.fileSize
 	stored, _ := s.log.StoreTimeAt(base)
-	s.checkpoint.update(func(t *checkpointData) {
-		t.logTime = min(t.logTime, stored)
-		t.queueTime = min(t.queueTime, stored)
-		t.clampOffsets(end, end)
+	s.checkpoint.update(func(cp *checkpointData) {
+		cp.logTime = min(cp.logTime, stored)
+		cp.queueTime = min(cp.queueTime, stored)
+		cp.clampOffsets(end, end)
 	})
 
 	s.log.writeTime.Store(min(s.log.writeTime.Load(), stored))
@@ -166,23 +178,23 @@ func (s *Store) truncateQueues(end int64) error {
 }
 
 // saveDiverged saves and logs the tail that the new master does not have.
-func (c *truncatedTail) saveDiverged() error {
+func (t *truncatedTail) saveDiverged() error {
 	began := time.Now()
-	progress := c.s.progress
+	progress := t.store.progress
 	progress.began = began // logs progress if this takes long
 	progress.lastLogged.Store(0)
-	if err := c.scan(); err != nil || len(c.parts) == 0 {
+	if err := t.findParts(); err != nil || len(t.parts) == 0 {
 		return err
 	}
 
-	dir := c.s.newTruncatedDir(c.end)
-	if err := c.copyTo(dir); err != nil {
+	dir := t.store.newTruncatedDir(t.end)
+	if err := t.copyTo(dir); err != nil {
 		return fmt.Errorf("%d messages after offset %d, which the master does not have, cannot be saved in %s: %w; "+
-			"free some disk space", c.records, c.end, dir, err)
+			"free some disk space", t.records, t.end, dir, err)
 	}
 
-	c.s.logger.Warn("truncated records that the master does not have", "offset", c.end, "bytes", c.bytes, "messages", c.records,
-		"from", formatMillis(c.first), "to", formatMillis(c.last), "kept", dir, "took", time.Since(began))
+	t.store.logger.Warn("truncated records that the master does not have", "offset", t.end, "bytes", t.bytes, "messages", t.records,
+		"from", formatMillis(t.firstTime), "to", formatMillis(t.lastTime), "kept", dir, "took", time.Since(began))
 	return nil
 }
 
@@ -205,45 +217,45 @@ const (
 // truncatedTail is the part of the log after a new end. It is saved in truncatedDir before commitLog.truncate
 // removes it.
 type truncatedTail struct {
-	s      *Store
+	store  *Store
 	end    int64  // new end of the log
 	reason string // for README.txt
 
-	parts       []truncatedPart
-	bytes       int64
-	records     int64 // readable records
-	first, last int64 // their earliest and latest store time, ms
+	parts               []truncatedPart
+	bytes               int64
+	records             int64 // readable records
+	firstTime, lastTime int64 // their earliest and latest store time, ms
 }
 
 // truncatedPart is the part of a truncatedTail that lies in one segment.
 type truncatedPart struct {
-	file     *segment
+	segment  *segment
 	begin    int64  // offset in the file
 	from, to int64  // range of the nonzero bytes
 	movedTo  string // destination, if the whole segment is removed
 }
 
-// scan finds the nonzero bytes after the end of the log, and counts the records in them.
-func (c *truncatedTail) scan() error {
-	progress := c.s.progress
-	progress.begin("scanning past the end of the log", "byte", max(c.s.log.FileEnd()-c.end, 0))
+// findParts finds the nonzero bytes after the end of the log, and counts the records in them.
+func (t *truncatedTail) findParts() error {
+	progress := t.store.progress
+	progress.begin("scanning past the end of the log", "byte", max(t.store.log.FileEnd()-t.end, 0))
 
-	for _, f := range *c.s.log.files.Load() {
-		if f.end() <= c.end {
+	for _, seg := range *t.store.log.segments.Load() {
+		if seg.end() <= t.end {
 			continue
 		}
 
-		progress.set(max(f.base-c.end, 0))
-		part := truncatedPart{file: f, begin: max(c.end-f.base, 0)}
+		progress.set(max(seg.base-t.end, 0))
+		part := truncatedPart{segment: seg, begin: max(t.end-seg.base, 0)}
 		var err error
-		if part.from, part.to, err = usedRange(f, part.begin); err != nil {
+		if part.from, part.to, err = usedRange(seg, part.begin); err != nil {
 			return err
 		}
 
 		if part.from < part.to {
-			c.parts = append(c.parts, part)
-			c.bytes += part.to - part.from
-			c.countRecords(part)
+			t.parts = append(t.parts, part)
+			t.bytes += part.to - part.from
+			t.countRecords(part)
 		}
 	}
 
@@ -251,20 +263,24 @@ func (c *truncatedTail) scan() error {
 }
 
 // usedRange returns the range of a segment's nonzero bytes, starting at file offset at.
-func usedRange(f *segment, at int64) (from, to int64, _ error) {
-	const step, ahead = 4 << 10, 1 << 20
+func usedRange(seg *segment, at int64) (from, to int64, _ error) {
+	const (
+		step  = 4 << 10 // bytes that are compared with zeros at a time
+		ahead = 1 << 20 // bytes that are touched at a time
+	)
+
 	touched := at
-	for at = vfs.NextData(f.file, at, f.size); at < f.size; {
+	for at = vfs.NextData(seg.file, at, seg.size); at < seg.size; {
 		if at >= touched {
-			touched = min(at+ahead, f.size)
-			if err := f.touch(f.base+at, f.base+touched); err != nil {
+			touched = min(at+ahead, seg.size)
+			if err := seg.touch(seg.base+at, seg.base+touched); err != nil {
 				return 0, 0, err
 			}
 		}
 
-		chunk := f.data[at:min(at+step, touched)]
+		chunk := seg.data[at:min(at+step, touched)]
 		if bytes.Equal(chunk, zeros[:len(chunk)]) {
-			at = vfs.NextData(f.file, at+int64(len(chunk)), f.size)
+			at = vfs.NextData(seg.file, at+int64(len(chunk)), seg.size)
 			continue
 		}
 
@@ -284,8 +300,8 @@ func usedRange(f *segment, at int64) (from, to int64, _ error) {
 var magicPrefix = []byte{0xDA, 0xA3, 0x20}
 
 // countRecords searches for records at every byte position. A record's own physical offset confirms a match.
-func (c *truncatedTail) countRecords(part truncatedPart) {
-	b := part.file.data[:part.to]
+func (t *truncatedTail) countRecords(part truncatedPart) {
+	b := part.segment.data[:part.to]
 	for at := max(part.begin, part.from-protocol.OffMagic); ; { // the length before the magic code may begin with zeros
 		i := bytes.Index(b[at:], magicPrefix)
 		if i < 0 {
@@ -298,57 +314,60 @@ func (c *truncatedTail) countRecords(part truncatedPart) {
 			continue
 		}
 
-		record := recordAt(part.file.data[start:], part.file.base+start)
-		var m protocol.Message
+		record := recordAt(part.segment.data[start:], part.segment.base+start)
 		if record == nil {
 			continue
 		}
+
+		var m protocol.Message
 		if _, err := protocol.DecodeMessage(record, &m); err != nil || !m.VerifyBody() {
 			continue
 		}
-		if c.records == 0 {
-			c.first = m.StoreTimestamp
-		}
 
-		c.records++
-		c.first = min(c.first, m.StoreTimestamp)
-		c.last = max(c.last, m.StoreTimestamp)
+		if t.records == 0 {
+			t.firstTime = m.StoreTimestamp
+		}
+		t.records++
+		t.firstTime = min(t.firstTime, m.StoreTimestamp)
+		t.lastTime = max(t.lastTime, m.StoreTimestamp)
+
+		// The search resumes after the record, whose body may imitate further records.
 		at = min(start+int64(len(record)), part.to)
 	}
 }
 
 // saveDamaged saves and logs the tail that recovery truncates. After a clean shutdown no append can have been
 // torn, so any tail is logged as an error.
-func (c *truncatedTail) saveDamaged(clean bool) error {
-	if err := c.scan(); err != nil || len(c.parts) == 0 {
+func (t *truncatedTail) saveDamaged(clean bool) error {
+	if err := t.findParts(); err != nil || len(t.parts) == 0 {
 		return err
 	}
 
-	s := c.s
-	dir := s.newTruncatedDir(c.end)
-	err := c.copyTo(dir)
-	level := s.logger.Warn
-	msg := "truncated an incomplete record at the end of the log"
-	if clean {
-		level = s.logger.Error
-	}
-	if c.records > 0 {
-		level = s.logger.Error
-		msg = "MESSAGES WERE TRUNCATED: the log is damaged, and the readable records after the damage were removed"
-	}
+	s := t.store
+	dir := s.newTruncatedDir(t.end)
 
-	if err != nil && c.records > 0 {
-		return fmt.Errorf("the log is damaged at offset %d (%s), and the %d readable messages after it "+
-			"cannot be saved in %s: %w; free some disk space or repair the directory, and restart",
-			c.end, c.endFile(), c.records, dir, err)
-	}
-
-	if err != nil {
+	// Whole messages must not be destroyed without a copy. A torn record alone is not worth failing the start.
+	if err := t.copyTo(dir); err != nil {
+		if t.records > 0 {
+			return fmt.Errorf("the log is damaged at offset %d (%s), and the %d readable messages after it "+
+				"cannot be saved in %s: %w; free some disk space or repair the directory, and restart",
+				t.end, t.endFile(), t.records, dir, err)
+		}
 		s.logger.Error("cannot save the truncated bytes", "dir", dir, "err", err)
 	}
 
-	level(msg, "file", c.endFile(), "offset", c.end, "bytes", c.bytes, "readable", c.records,
-		"from", formatMillis(c.first), "to", formatMillis(c.last), "kept", dir)
+	log := s.logger.Warn
+	if clean || t.records > 0 {
+		log = s.logger.Error
+	}
+
+	msg := "truncated an incomplete record at the end of the log"
+	if t.records > 0 {
+		msg = "MESSAGES WERE TRUNCATED: the log is damaged, and the readable records after the damage were removed"
+	}
+
+	log(msg, "file", t.endFile(), "offset", t.end, "bytes", t.bytes, "readable", t.records,
+		"from", formatMillis(t.firstTime), "to", formatMillis(t.lastTime), "kept", dir)
 	return nil
 }
 
@@ -358,10 +377,10 @@ func (s *Store) newTruncatedDir(end int64) string {
 }
 
 // endFile returns the path of the segment in which the log ends.
-func (c *truncatedTail) endFile() string {
-	for _, f := range *c.s.log.files.Load() {
-		if f.base <= c.end && c.end < f.end() {
-			return f.path
+func (t *truncatedTail) endFile() string {
+	for _, seg := range *t.store.log.segments.Load() {
+		if seg.base <= t.end && t.end < seg.end() {
+			return seg.path
 		}
 	}
 	return "the end of the log"
@@ -375,46 +394,47 @@ func formatMillis(ms int64) string {
 }
 
 // copyTo saves the tail in dir, durably.
-func (c *truncatedTail) copyTo(dir string) error {
-	fsys := c.s.fs
+func (t *truncatedTail) copyTo(dir string) error {
+	fsys := t.store.fs
 	log := filepath.Join(dir, "commitlog")
 	if err := fsys.MkdirAll(log); err != nil {
 		return err
 	}
-	if err := writeSparseFile(fsys, filepath.Join(dir, "README.txt"), []byte(c.readme())); err != nil {
+	if err := writeSparseFile(fsys, filepath.Join(dir, "README.txt"), []byte(t.readme())); err != nil {
 		return err
 	}
 
-	for i := range c.parts {
-		part := &c.parts[i]
-		if part.file.base > c.end {
-			part.movedTo = filepath.Join(log, fileName(part.file.base)) // removeSegment moves the file
+	for i := range t.parts {
+		part := &t.parts[i]
+		if part.segment.base > t.end {
+			part.movedTo = filepath.Join(log, fileName(part.segment.base)) // removeSegment moves the file
 			continue
 		}
 
-		to := filepath.Join(log, fileName(part.file.base+part.from))
-		if err := writeSparseFile(fsys, to, part.file.data[part.from:part.to]); err != nil {
+		to := filepath.Join(log, fileName(part.segment.base+part.from))
+		if err := writeSparseFile(fsys, to, part.segment.data[part.from:part.to]); err != nil {
 			return err
 		}
 	}
 
+	// Each directory up to the store's root may be new. The copy is durable only when all their entries are.
 	for _, d := range []string{log, dir, filepath.Dir(dir), filepath.Dir(filepath.Dir(dir))} {
 		if err := fsys.SyncDir(d); err != nil {
 			return err
 		}
 	}
 
-	c.s.deleteOldTails(0)
+	t.store.deleteOldTails(0)
 	return nil
 }
 
-func (c *truncatedTail) readme() string {
+func (t *truncatedTail) readme() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Truncated from the end of the commit log on %s.\n\n", time.Now().Format(time.RFC3339))
-	fmt.Fprintf(&b, "At offset %d (%s): %s\n", c.end, c.endFile(), c.reason)
-	fmt.Fprintf(&b, "It was followed by %d nonzero bytes, with %d readable records", c.bytes, c.records)
-	if c.records > 0 {
-		fmt.Fprintf(&b, ", stored from %s to %s", formatMillis(c.first), formatMillis(c.last))
+	fmt.Fprintf(&b, "At offset %d (%s): %s\n", t.end, t.endFile(), t.reason)
+	fmt.Fprintf(&b, "It was followed by %d nonzero bytes, with %d readable records", t.bytes, t.records)
+	if t.records > 0 {
+		fmt.Fprintf(&b, ", stored from %s to %s", formatMillis(t.firstTime), formatMillis(t.lastTime))
 	}
 
 	b.WriteString(".\n\nThe files in commitlog are named by the offset of their first byte. Consumers do not receive these\n" +
@@ -504,18 +524,19 @@ func (s *Store) savedTails() []savedTail {
 // deleteOldTails enforces the limits on saved tails and, unless age is 0, deletes the tails that are older than age.
 func (s *Store) deleteOldTails(age time.Duration) {
 	total := int64(0)
-	for i, c := range s.savedTails() {
-		total += c.bytes
-		old := age > 0 && time.Since(c.created) >= age
-		if !old && (i == 0 || (i < maxTruncatedDirs && total <= maxTruncatedBytes)) {
-			continue
-		}
-		if err := vfs.RemoveAll(s.fs, c.dir); err != nil {
-			s.logger.Warn("cannot delete a saved tail of the log", "dir", c.dir, "err", err)
+	for i, tail := range s.savedTails() {
+		total += tail.bytes
+		hasExpired := age > 0 && time.Since(tail.created) >= age
+		exceedsLimits := i > 0 && (i >= maxTruncatedDirs || total > maxTruncatedBytes)
+		if !hasExpired && !exceedsLimits {
 			continue
 		}
 
-		s.logger.Info("deleted a saved tail of the log", "dir", c.dir, "bytes", c.bytes)
+		if err := vfs.RemoveAll(s.fs, tail.dir); err != nil {
+			s.logger.Warn("cannot delete a saved tail of the log", "dir", tail.dir, "err", err)
+			continue
+		}
+		s.logger.Info("deleted a saved tail of the log", "dir", tail.dir, "bytes", tail.bytes)
 	}
 }
 
@@ -539,27 +560,29 @@ func treeSize(fsys vfs.FS, path string) int64 {
 }
 
 // removeSegment durably deletes a segment, or moves it into the saved tail.
-func (c *truncatedTail) removeSegment(f *segment) error {
-	fsys := c.s.fs
-	i := slices.IndexFunc(c.parts, func(p truncatedPart) bool { return p.file == f && p.movedTo != "" })
+func (t *truncatedTail) removeSegment(seg *segment) error {
+	fsys := t.store.fs
+	i := slices.IndexFunc(t.parts, func(p truncatedPart) bool { return p.segment == seg && p.movedTo != "" })
 	if i >= 0 {
-		to := c.parts[i].movedTo
-		err := fsys.Rename(f.path, to)
+		to := t.parts[i].movedTo
+		err := fsys.Rename(seg.path, to)
 		if err == nil {
-			return errors.Join(fsys.SyncDir(filepath.Dir(to)), fsys.SyncDir(filepath.Dir(f.path)))
+			return errors.Join(fsys.SyncDir(filepath.Dir(to)), fsys.SyncDir(filepath.Dir(seg.path)))
 		}
 		if !errors.Is(err, syscall.EXDEV) {
 			return err
 		}
-		if err := writeSparseFile(fsys, to, f.data); err != nil {
+
+		// storePathCommitLog is on another file system than the store's root, so the segment has to be copied.
+		if err := writeSparseFile(fsys, to, seg.data); err != nil {
 			return err
 		}
 	}
 
-	if err := fsys.Remove(f.path); err != nil {
+	if err := fsys.Remove(seg.path); err != nil {
 		return err
 	}
 
 	// A crash may persist unsynced removals in any order, which could leave a gap in the log.
-	return fsys.SyncDir(filepath.Dir(f.path))
+	return fsys.SyncDir(filepath.Dir(seg.path))
 }

@@ -43,25 +43,25 @@ func (r *repairer) run(promoted chan<- error) {
 	defer cancel()
 
 	r.damagedSince = time.Now()
-	for last := ""; ; {
+	lastLogged := ""
+	for {
+		// The repair comes first, because the store cannot become master while damage stops its dispatch.
 		err := r.Store.Repair(ctx, r.findReplicas)
 		if promoted != nil {
-			if failed := r.promote(ctx); errors.Is(failed, store.ErrDamaged) {
-				err = cmp.Or(err, failed)
-				r.waiting.Store(true)
+			if damageErr := r.tryPromotion(ctx, promoted); damageErr != nil {
+				err = cmp.Or(err, damageErr)
 			} else {
-				if failed != nil && r.waiting.Load() && !errors.Is(failed, ErrClosing) {
-					r.Log.Error("the repaired broker cannot become master; restart it", "err", failed)
-				}
-				promoted <- failed
 				promoted = nil
 			}
 		}
 
-		if err != nil && ctx.Err() == nil && err.Error() != last {
-			last = err.Error()
+		// The same failure recurs several times a second for as long as a replica is absent, so only a new one is logged.
+		if err != nil && ctx.Err() == nil && err.Error() != lastLogged {
+			lastLogged = err.Error()
 			r.Log.Error("THE STORE IS DAMAGED, and whatever needs that part of it waits for the repair", "err", err)
 		}
+
+		// The pause follows a success too, because stalled readers repeat their reports and would keep this loop spinning.
 		if !task.Sleep(r.Stop, repairRetryDelay) {
 			return
 		}
@@ -74,9 +74,27 @@ func (r *repairer) run(promoted chan<- error) {
 			return
 		case <-r.Store.DamageFound():
 			r.damagedSince = time.Now()
-			last = ""
+			lastLogged = ""
 		}
 	}
+}
+
+// tryPromotion promotes a configured master. If damage prevents that, it returns the reason, and must be called again after
+// the next repair. Any other result is final, and is sent to promoted.
+func (r *repairer) tryPromotion(ctx context.Context, promoted chan<- error) (damageErr error) {
+	err := r.promote(ctx)
+	if errors.Is(err, store.ErrDamaged) {
+		r.waiting.Store(true)
+		return err
+	}
+
+	// Once the promotion has been delayed, Start may have returned, and nobody else would report the failure.
+	if err != nil && r.waiting.Load() && !errors.Is(err, ErrClosing) {
+		r.Log.Error("the repaired broker cannot become master; restart it", "err", err)
+	}
+
+	promoted <- err
+	return nil
 }
 
 // promote gives a configured master the master's role. After a crash it first copies the records that only the slaves still have.
@@ -87,6 +105,8 @@ func (r *repairer) promote(ctx context.Context) error {
 		for _, slave := range slaves {
 			err = errors.Join(err, r.Store.Extend(ctx, slave))
 		}
+
+		// Files of the log are known to be lost, so a slave that has not responded is worth waiting for, but not forever.
 		if err != nil && r.Store.LostFiles() && time.Since(r.damagedSince) < absentSlaveTimeout {
 			return fmt.Errorf("the log has lost its end: %w: %w", store.ErrDamaged, err)
 		}
@@ -99,15 +119,20 @@ func (r *repairer) promote(ctx context.Context) error {
 func (r *repairer) findReplicas(ctx context.Context) (all []store.Replica, err error) {
 	var addrs []string
 	if r.manager != nil {
-		if addrs, err = r.otherReplicas(ctx); err == nil && r.Identity.Unverified() && r.Identity.hasDamagedEnd() {
+		addrs, err = r.otherReplicas(ctx)
+
+		// Later records can depend on a damaged record in the unconfirmed end, so that end is better truncated as a whole. The
+		// error keeps the store from abandoning the record until the log is verified.
+		if err == nil && r.Identity.Unverified() && r.Identity.hasDamagedEnd() {
 			err = errors.New("a master may yet have this replica truncate them")
 		}
 	} else {
 		addrs, err = r.registeredReplicas(ctx)
 	}
 
-	for i, addr := range slices.Backward(addrs) { // members of the SyncStateSet are the likeliest to respond
-		if !slices.Contains(addrs[i+1:], addr) {
+	// The members of the SyncStateSet are at the end of the list. They are asked first, since they are the likeliest to respond.
+	for i, addr := range slices.Backward(addrs) {
+		if isDuplicate := slices.Contains(addrs[i+1:], addr); !isDuplicate {
 			all = append(all, r.replicaAt(addr))
 		}
 	}
@@ -138,32 +163,39 @@ func (r *repairer) registeredReplicas(ctx context.Context) ([]string, error) {
 
 // replicaAt returns a reader of the log of the broker at an address.
 func (r *repairer) replicaAt(addr string) store.Replica {
-	return func(ctx context.Context, from, to int64) (found store.Records, err error) {
-		defer func() {
-			if err != nil {
-				err = fmt.Errorf("the replica at %s may have a copy; start it or, if it is gone for good and the group has controllers, "+
-					"remove it with mqadmin cleanBrokerMetadata: %w", addr, err)
-			}
-		}()
-
-		if r.manager == nil {
-			return r.fetchRecords(ctx, addr, from, to)
+	return func(ctx context.Context, from, to int64) (store.Records, error) {
+		found, err := r.fetchCommonRecords(ctx, addr, from, to)
+		if err != nil {
+			err = fmt.Errorf("the replica at %s may have a copy; start it or, if it is gone for good and the group has controllers, "+
+				"remove it with mqadmin cleanBrokerMetadata: %w", addr, err)
 		}
-
-		// The replica may truncate its log at any time, so its epochs are checked both before and after the records are read.
-		same, err := r.commonPrefix(ctx, addr)
-		if err != nil || from >= same {
-			return store.Records{}, err
-		}
-		if found, err = r.fetchRecords(ctx, addr, from, min(to, same-1)); err != nil {
-			return found, err
-		}
-		if after, err := r.commonPrefix(ctx, addr); err != nil || after < same {
-			return store.Records{}, errors.Join(errors.New("its log has changed"), err)
-		}
-
-		return found, nil
+		return found, err
 	}
+}
+
+// fetchCommonRecords is fetchRecords for the part that both logs have in common. After the point at which their epochs diverge,
+// the replica has other records at the same offsets.
+func (r *repairer) fetchCommonRecords(ctx context.Context, addr string, from, to int64) (store.Records, error) {
+	if r.manager == nil { // without controllers there are no epochs
+		return r.fetchRecords(ctx, addr, from, to)
+	}
+
+	commonEnd, err := r.commonPrefix(ctx, addr)
+	if err != nil || from >= commonEnd {
+		return store.Records{}, err
+	}
+
+	found, err := r.fetchRecords(ctx, addr, from, min(to, commonEnd-1))
+	if err != nil {
+		return store.Records{}, err
+	}
+
+	// The replica may truncate its log at any time, so its epochs are checked again after the records are read.
+	if commonEndAfter, err := r.commonPrefix(ctx, addr); err != nil || commonEndAfter < commonEnd {
+		return store.Records{}, errors.Join(errors.New("its log has changed"), err)
+	}
+
+	return found, nil
 }
 
 // commonPrefix returns the physical offset up to which the log of the broker at addr equals the local log, according to the
