@@ -20,7 +20,7 @@ func (n *Node) authenticateSlave(conn net.Conn) {
 		head, err = n.opt.Gate.Accept(conn, auth.Replication)
 		return err
 	})
-	if err != nil || !n.admit(conn, head) {
+	if err != nil || !n.admitSlave(conn, head) {
 		conn.Close()
 	}
 }

@@ -97,7 +97,7 @@ func TestMismatchedCredentials(t *testing.T) {
 			master.lead(1)
 			master.put("m", 20)
 			slave := start(t, replicaOptions{id: id(2), gate: gates[1]})
-			err := (&follower{n: slave.Node, ctx: t.Context()}).session(master.addr)
+			err := (&follower{node: slave.Node, ctx: t.Context()}).runSession(master.addr)
 			if !strings.Contains(err.Error(), "innerClientAuthenticationCredentials") || slave.st.MaxPhysical() > 0 ||
 				errors.Is(err, auth.ErrWrongCredentials) != (i == 2) {
 				t.Errorf("case %d: the slave has %d bytes, and the error %v", i, slave.st.MaxPhysical(), err)

@@ -187,8 +187,8 @@ func TestSlaveLeavesTheSet(t *testing.T) {
 	if _, err := stalled.Read(head); err != nil {
 		t.Fatal(err)
 	}
-	s := stream{conn: stalled, auto: true, f: &follower{n: a.Node}}
-	if err := s.report(a.st.MaxPhysical()); err != nil {
+	s := stream{conn: stalled, autoSwitch: true, follower: &follower{node: a.Node}}
+	if err := s.sendReport(a.st.MaxPhysical()); err != nil {
 		t.Fatal(err)
 	}
 	c.waitFor(t, 1, 2, 3)

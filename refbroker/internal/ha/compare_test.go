@@ -47,7 +47,7 @@ func TestAnotherLog(t *testing.T) {
 			rejected := func(when string) {
 				t.Helper()
 
-				if err := other.currentFollower().session(master.addr); !errors.Is(err, ErrLogMismatch) {
+				if err := other.currentFollower().runSession(master.addr); !errors.Is(err, ErrLogMismatch) {
 					t.Errorf("%s: %v", when, err)
 				}
 				if end := other.st.MaxPhysical(); end != mine || len(other.Epochs()) > 0 {
@@ -87,7 +87,7 @@ func TestMasterLostTheEnd(t *testing.T) {
 	}
 
 	for range 5 { // the master's log becomes longer than the slave's
-		if err := slave.currentFollower().session(master.addr); !errors.Is(err, ErrLogMismatch) || slave.st.MaxPhysical() != end {
+		if err := slave.currentFollower().runSession(master.addr); !errors.Is(err, ErrLogMismatch) || slave.st.MaxPhysical() != end {
 			t.Errorf("master at %d, slave at %d: %v", master.st.MaxPhysical(), end, err)
 		}
 		master.put("m", 1)

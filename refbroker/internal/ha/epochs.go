@@ -32,20 +32,22 @@ type epochCache struct {
 func openEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 	e := &epochCache{fs: fsys, path: path}
 	all, err := readEpochs(fsys, path)
-	if err != nil || len(all) == 0 {
-		var bakErr error
-		if all, bakErr = readEpochs(fsys, path+".bak"); bakErr != nil {
-			if vfs.FinishFirstWrite(fsys, path) {
-				return openEpochs(fsys, path)
-			}
-			return nil, vfs.Repairablef("read epochs: %w; if the log belongs to this broker, move both files away; "+
-				"its epochs are then no longer compared with the master's", errors.Join(err, bakErr))
-		}
 
-		if err != nil && len(all) == 0 {
-			return nil, vfs.Repairablef("read epochs: %w; move the file away; "+
-				"the log's epochs are then no longer compared with the master's", err)
+	var backupErr error
+	if err != nil || len(all) == 0 {
+		all, backupErr = readEpochs(fsys, path+".bak")
+	}
+
+	if backupErr != nil {
+		if vfs.FinishFirstWrite(fsys, path) {
+			return openEpochs(fsys, path)
 		}
+		return nil, vfs.Repairablef("read epochs: %w; if the log belongs to this broker, move both files away; "+
+			"its epochs are then no longer compared with the master's", errors.Join(err, backupErr))
+	}
+	if err != nil && len(all) == 0 {
+		return nil, vfs.Repairablef("read epochs: %w; move the file away; "+
+			"the log's epochs are then no longer compared with the master's", err)
 	}
 
 	e.all = all
@@ -195,8 +197,7 @@ func (e *epochCache) appendFromMaster(masters []Epoch, next Epoch) error {
 
 	all := slices.Clone(e.all)
 	add := func(m Epoch) {
-		n := len(all)
-		if m.Epoch <= next.Epoch && (n == 0 || (m.Epoch > all[n-1].Epoch && m.Start >= all[n-1].Start)) {
+		if m.Epoch <= next.Epoch && m.canFollow(all) {
 			all = append(all, Epoch{Epoch: m.Epoch, Start: m.Start})
 		}
 	}
@@ -207,6 +208,17 @@ func (e *epochCache) appendFromMaster(masters []Epoch, next Epoch) error {
 
 	add(next)
 	return e.set(all)
+}
+
+// canFollow reports whether e can be appended to a list of epochs. It may start where the last one does, because an epoch can be
+// without records.
+func (e Epoch) canFollow(epochs []Epoch) bool {
+	if len(epochs) == 0 {
+		return true
+	}
+
+	last := epochs[len(epochs)-1]
+	return e.Epoch > last.Epoch && e.Start >= last.Start
 }
 
 // adopt gives an empty log the master's epochs that start at or before its end. If the slave is elected before it has

@@ -100,10 +100,13 @@ func decodeFrame(b []byte, auto bool) (f frame, err error) {
 		f.epochStart = int64(be.Uint64(b[20:]))
 		f.confirmed = int64(be.Uint64(b[28:]))
 	} else {
-		f.offset, size = int64(be.Uint64(b)), be.Uint32(b[8:])
+		f.offset = int64(be.Uint64(b))
+		size = be.Uint32(b[8:])
 	}
 
-	if size > maxReceived || f.offset < -1 || (f.offset < 0 && size > 0) || f.offset > math.MaxInt64-maxReceived {
+	isEmptyLogHeartbeat := f.offset == -1 && size == 0
+	isInRange := f.offset >= 0 && f.offset <= math.MaxInt64-maxReceived && size <= maxReceived
+	if !isEmptyLogHeartbeat && !isInRange {
 		return f, fmt.Errorf("%w: %d bytes at offset %d", errProtocol, size, f.offset)
 	}
 
@@ -174,7 +177,7 @@ func decodeEpochs(b []byte) ([]Epoch, error) {
 	epochs := make([]Epoch, 0, len(b)/epochSize)
 	for ; len(b) >= epochSize; b = b[epochSize:] {
 		e := Epoch{Epoch: int32(be.Uint32(b)), Start: int64(be.Uint64(b[4:]))}
-		if n := len(epochs); e.Start < 0 || (n > 0 && (e.Epoch <= epochs[n-1].Epoch || e.Start < epochs[n-1].Start)) {
+		if e.Start < 0 || !e.canFollow(epochs) {
 			return nil, fmt.Errorf("%w: epoch %d begins at %d", errProtocol, e.Epoch, e.Start)
 		}
 		epochs = append(epochs, e)

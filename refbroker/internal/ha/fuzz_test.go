@@ -137,7 +137,7 @@ func feed(slave *replica, b []byte, piece int) {
 		there.Close()
 	}()
 
-	s := &stream{f: &follower{n: slave.Node}, conn: here, auto: true, buf: make([]byte, 4096)}
+	s := &stream{follower: &follower{node: slave.Node}, conn: here, autoSwitch: true, buf: make([]byte, 4096)}
 	err := s.handshake()
 	for err == nil {
 		err = s.receive()

@@ -22,8 +22,7 @@
 //   - if a slave's log ends after the master's, or before the master's begins, the master closes the connection
 //     and logs the reason;
 //   - a master sends, and a slave writes, only records that match their checksums, and only to a log that agrees with
-//
-// its master's;
+//     its master's;
 //   - with SYNC_FLUSH a slave reports only what it has flushed;
 //   - an epoch without records is stored too (see epochCache), and a restarted master continues its epoch (see
 //     Node.handshakeResponse);
@@ -102,7 +101,7 @@ const AllAcks = -1
 // Node replicates the log of one broker for the broker's lifetime. It starts without a role, and the store
 // accepts no messages before BecomeMaster. It is safe for concurrent use.
 type Node struct {
-	st     Log
+	store  Log
 	opt    Options
 	log    *slog.Logger
 	cfg    func() *Config
@@ -148,7 +147,7 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 	}
 
 	n := &Node{
-		st:            st,
+		store:         st,
 		opt:           opt,
 		log:           opt.Log,
 		cfg:           opt.Settings,
@@ -159,7 +158,7 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 	}
 
 	n.ctx, n.stop = context.WithCancel(context.Background())
-	n.acks.n = n
+	n.acks.node = n
 	n.acks.list.TimeoutStatus = store.FlushSlaveTimeout
 	n.links.Store(&[]*link{})
 	n.set.current.Store(&members{})
@@ -172,13 +171,13 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 }
 
 func (n *Node) open(cfg *Config) (err error) {
-	end := n.st.MaxPhysical()
-	if !n.st.StoppedCleanly() {
+	end := n.store.MaxPhysical()
+	if !n.store.StoppedCleanly() {
 		n.endAfterCrash = end
 	}
 
 	if n.opt.AutoSwitch {
-		if n.epochs, err = openEpochs(n.opt.FS, cfg.EpochFile(n.st.Root())); err != nil {
+		if n.epochs, err = openEpochs(n.opt.FS, cfg.EpochFile(n.store.Root())); err != nil {
 			return err
 		}
 		if err := n.epochs.truncateSuffix(end + 1); err != nil { // a power loss took their part of the log
@@ -186,7 +185,7 @@ func (n *Node) open(cfg *Config) (err error) {
 		}
 	}
 
-	return n.st.BecomeSlave()
+	return n.store.BecomeSlave()
 }
 
 func (n *Node) notifyLinks() {
@@ -242,7 +241,7 @@ func (n *Node) SyncStateSet() (ids []int64, epoch int32) { return n.set.get() }
 // ConfirmOffset returns the offset up to which consumers see the log. With auto-switch and
 // allAckInSyncStateSet, that is what all members of the SyncStateSet have. BROKER_HEARTBEAT reports it to the
 // controller.
-func (n *Node) ConfirmOffset() int64 { return n.st.ConfirmOffset() }
+func (n *Node) ConfirmOffset() int64 { return n.store.ConfirmOffset() }
 
 // updateConfirmOffset recomputes the confirm offset of an auto-switch master.
 func (n *Node) updateConfirmOffset() {
@@ -262,10 +261,10 @@ func (n *Node) updateConfirmOffset() {
 		end = n.ackedByAll(*n.links.Load())
 	}
 	if end < 0 { // the offset stays until the members are enough, and all are connected
-		end = n.st.ConfirmOffset()
+		end = n.store.ConfirmOffset()
 	}
 
-	n.st.SetConfirmOffset(end)
+	n.store.SetConfirmOffset(end)
 }
 
 // Epoch is the term of a master, which wrote the log from Start to End. It is an element of the response to
@@ -281,10 +280,10 @@ func (n *Node) Epochs() []Epoch {
 	if n.epochs == nil {
 		return nil
 	}
-	if err := n.epochs.truncatePrefix(n.st.MinPhysical()); err != nil {
+	if err := n.epochs.truncatePrefix(n.store.MinPhysical()); err != nil {
 		n.log.Warn("cannot remove expired epochs from their file", "err", err)
 	}
-	return n.epochs.list(n.st.MaxPhysical())
+	return n.epochs.list(n.store.MaxPhysical())
 }
 
 // CommonPrefix returns the offset up to which this log equals one with other epochs, as far as that goes, or 0 if they
@@ -344,7 +343,7 @@ func (n *Node) Listen(addr string) (netip.AddrPort, error) {
 	}
 
 	n.listener = listener
-	n.wg.Go(func() { n.accept(listener) })
+	n.wg.Go(func() { n.acceptSlaves(listener) })
 	return listener.Addr().(*net.TCPAddr).AddrPort(), nil
 }
 
@@ -376,14 +375,18 @@ func (n *Node) BecomeMaster(epoch int32) error {
 		return fmt.Errorf("become master: %w", err)
 	}
 
+	// The follower stops first, because the store must not replicate during a change of role.
 	n.stopFollower()
-	n.acks.setOpen(true) // before the first message
 
-	err := n.st.BecomeMaster(n.ctx, func(end int64) error {
+	// The store accepts messages as soon as it is master, and a closed list would fail them.
+	n.acks.setOpen(true)
+
+	// The epoch is recorded before the first append, so that no record of this master is attributed to the previous one.
+	err := n.store.BecomeMaster(n.ctx, func(end int64) error {
 		if n.epochs == nil {
 			return nil
 		}
-		return n.epochs.begin(epoch, n.st.MinPhysical(), end)
+		return n.epochs.begin(epoch, n.store.MinPhysical(), end)
 	})
 	if err != nil {
 		n.acks.setOpen(n.isMaster.Load())
@@ -405,7 +408,7 @@ func (n *Node) BecomeMaster(epoch int32) error {
 		n.startSetLoop()
 	}
 
-	n.log.Info("this broker is the master", "epoch", epoch, "end", n.st.MaxPhysical())
+	n.log.Info("this broker is the master", "epoch", epoch, "end", n.store.MaxPhysical())
 	return nil
 }
 
@@ -444,7 +447,7 @@ func (n *Node) BecomeSlave(epoch int32, master string) error {
 
 	n.stopFollower()
 	n.stopMaster()
-	if err := n.st.BecomeSlave(); err != nil {
+	if err := n.store.BecomeSlave(); err != nil {
 		return fmt.Errorf("become slave: %w", err)
 	}
 
@@ -456,7 +459,7 @@ func (n *Node) BecomeSlave(epoch int32, master string) error {
 	n.endAfterCrash = math.MaxInt64 // the master sends again what was lost
 	n.mu.Unlock()
 
-	n.log.Info("this broker is a slave", "epoch", epoch, "master", master, "end", n.st.MaxPhysical())
+	n.log.Info("this broker is a slave", "epoch", epoch, "master", master, "end", n.store.MaxPhysical())
 	return nil
 }
 
@@ -487,7 +490,7 @@ func (n *Node) stopMaster() {
 
 	if n.opt.AutoSwitch { // the confirmed offset stays until a master sends a new one
 		n.confirmMu.Lock()
-		n.st.SetConfirmOffset(n.st.ConfirmOffset())
+		n.store.SetConfirmOffset(n.store.ConfirmOffset())
 		n.confirmMu.Unlock()
 	}
 
@@ -528,7 +531,7 @@ func (n *Node) Close() error {
 	}
 
 	n.closed = true
-	n.st.OnGrowth(nil)
+	n.store.OnGrowth(nil)
 	n.stopFollower()
 	n.stopMaster()
 
@@ -558,7 +561,7 @@ func (n *Node) Close() error {
 // whole epoch again.
 func (n *Node) handshakeResponse(id int64) *handshakeResponse {
 	epochs := n.Epochs()
-	w := &handshakeResponse{end: n.st.MaxPhysical(), last: n.epochs.last().Epoch, epochs: epochs}
+	w := &handshakeResponse{end: n.store.MaxPhysical(), last: n.epochs.last().Epoch, epochs: epochs}
 
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -126,7 +126,7 @@ func TestCaughtUpAtFirstReport(t *testing.T) {
 
 	master := start(t, replicaOptions{})
 	master.lead(0)
-	l := &link{n: master.Node, opened: time.Now()}
+	l := &link{node: master.Node, opened: time.Now()}
 	before := time.Now()
 	l.recordAck(master.st.MaxPhysical())
 	master.put("m", 1)

@@ -23,7 +23,7 @@ const maxLinks = 256
 // first of which says where to start. Another sends the log as soon as it is written, straight from the mapped
 // files, in frames as large as possible.
 type link struct {
-	n     *Node
+	node  *Node
 	conn  net.Conn
 	addr  string
 	slave handshakeRequest // auto-switch only
@@ -57,7 +57,7 @@ type link struct {
 // never is the caughtUp of a slave that has not caught up on this link.
 const never = -365 * 24 * time.Hour
 
-func (n *Node) accept(listener net.Listener) {
+func (n *Node) acceptSlaves(listener net.Listener) {
 	for {
 		conn, err := listener.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -72,15 +72,15 @@ func (n *Node) accept(listener net.Listener) {
 
 		if n.opt.Gate != nil {
 			n.wg.Go(func() { n.authenticateSlave(conn) })
-		} else if !n.admit(conn, nil) {
+		} else if !n.admitSlave(conn, nil) {
 			conn.Close()
 		}
 	}
 }
 
-// admit starts serving a connection, if this node is master and below maxLinks. head has the bytes that were
+// admitSlave starts serving a connection, if this node is master and below maxLinks. head has the bytes that were
 // already read from it.
-func (n *Node) admit(conn net.Conn, head []byte) bool {
+func (n *Node) admitSlave(conn net.Conn, head []byte) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
@@ -92,7 +92,7 @@ func (n *Node) admit(conn net.Conn, head []byte) bool {
 		return false
 	}
 
-	l := &link{n: n, conn: conn, addr: conn.RemoteAddr().String(), wake: task.NewSignal(), opened: time.Now(), markTime: never}
+	l := &link{node: n, conn: conn, addr: conn.RemoteAddr().String(), wake: task.NewSignal(), opened: time.Now(), markTime: never}
 	l.ack.Store(-1)
 	l.caughtUp.Store(int64(never))
 	n.conns[l] = struct{}{}
@@ -152,16 +152,16 @@ func (l *link) close() {
 
 // serve reads a slave's reports until the connection ends, and returns the reason.
 func (l *link) serve(head []byte) error {
-	r := reportReader{l: l}
+	r := reportReader{link: l}
 	r.to = copy(r.buf[:], head)
 
-	if l.n.opt.AutoSwitch {
+	if l.node.opt.AutoSwitch {
 		if err := l.handshake(&r); err != nil {
 			return err
 		}
 	}
 
-	first, err := r.next()
+	first, err := r.nextReport()
 	if err != nil {
 		return err
 	}
@@ -169,35 +169,45 @@ func (l *link) serve(head []byte) error {
 		return err
 	}
 
-	l.n.addLink(l)
+	l.node.addLink(l)
 	l.recordAck(first)
-	var failed error
-	sender := make(chan struct{})
+
+	// Whichever goroutine fails first closes the link, which ends the other one.
+	var sendErr error
+	senderDone := make(chan struct{})
 	go func() {
-		defer close(sender)
-		failed = l.send()
+		defer close(senderDone)
+		sendErr = l.sendLog()
 		l.close()
 	}()
 
-	for err == nil {
-		var ack int64
-		if ack, err = r.next(); err == nil {
-			err = l.handleReport(ack)
+	err = l.readReports(&r)
+	l.close()
+	<-senderDone
+
+	// If the reader has only noticed that the link was closed, the sender knows the reason.
+	if sendErr != nil && errors.Is(err, net.ErrClosed) {
+		return sendErr
+	}
+	return err
+}
+
+// readReports handles the reports after the first, until the connection fails or a report is invalid.
+func (l *link) readReports(r *reportReader) error {
+	for {
+		ack, err := r.nextReport()
+		if err != nil {
+			return err
+		}
+		if err := l.handleReport(ack); err != nil {
+			return err
 		}
 	}
-
-	l.close()
-	<-sender
-	if failed != nil && errors.Is(err, net.ErrClosed) {
-		err = failed
-	}
-
-	return err
 }
 
 // handshake responds to an auto-switch slave with this master's epochs.
 func (l *link) handshake(r *reportReader) error {
-	b, err := r.bytes(slaveHandshake)
+	b, err := r.readBytes(slaveHandshake)
 	if err != nil {
 		return err
 	}
@@ -207,9 +217,9 @@ func (l *link) handshake(r *reportReader) error {
 	}
 
 	l.slave = decodeHandshakeRequest(b)
-	w := l.n.handshakeResponse(l.slave.id)
+	response := l.node.handshakeResponse(l.slave.id)
 	l.setDeadline(time.Now())
-	_, err = l.conn.Write(w.encode())
+	_, err = l.conn.Write(response.encode())
 	return err
 }
 
@@ -218,14 +228,17 @@ const maxLogOffset = 1 << 56
 
 // chooseStart sets the offset from which to send the log, given the end of the slave's.
 func (l *link) chooseStart(end int64) error {
-	st := l.n.st
+	st := l.node.store
 	begin := st.MinPhysical()
 	masterEnd := st.MaxPhysical()
+
+	// As in Java, an empty slave gets only the last file, except with auto-switch, where the slave chooses.
 	from := end
 	if end == 0 {
 		from = begin
-		if !l.n.opt.AutoSwitch || l.slave.lastFile {
-			from = max(begin, masterEnd/st.LogFileSize()*st.LogFileSize())
+		if !l.node.opt.AutoSwitch || l.slave.lastFile {
+			lastFile := masterEnd / st.LogFileSize() * st.LogFileSize()
+			from = max(begin, lastFile)
 		}
 	}
 
@@ -239,12 +252,13 @@ func (l *link) chooseStart(end int64) error {
 	}
 
 	l.next.Store(from)
-	l.n.log.Info("replicating to a slave", "slave", l.addr, "id", l.slave.id, "from", from, "behind", masterEnd-from)
+	l.node.log.Info("replicating to a slave", "slave", l.addr, "id", l.slave.id, "from", from, "behind", masterEnd-from)
 	return nil
 }
 
 // handleReport validates and records a report after the first.
 func (l *link) handleReport(ack int64) error {
+	// A report beyond what was sent would acknowledge messages that the slave cannot have.
 	if ack < l.ack.Load() || ack > l.next.Load() {
 		return fmt.Errorf("%w: it reports %d after %d, and was sent the log up to %d",
 			errProtocol, ack, l.ack.Load(), l.next.Load())
@@ -255,8 +269,10 @@ func (l *link) handleReport(ack int64) error {
 
 // recordAck records the end of the slave's log, and completes what waits for it.
 func (l *link) recordAck(ack int64) {
-	if now := time.Since(l.opened); ack >= l.mark {
-		end := l.n.st.MaxPhysical()
+	// Under load a slave never has the very end of the log. So it is measured against an earlier end, the mark.
+	if ack >= l.mark {
+		now := time.Since(l.opened)
+		end := l.node.store.MaxPhysical()
 		if ack >= end { // a first report has no earlier mark
 			l.markTime = now
 		}
@@ -266,16 +282,17 @@ func (l *link) recordAck(ack int64) {
 	}
 
 	l.ack.Store(ack)
-	if l.n.opt.AutoSwitch {
-		l.n.onSlaveReport(l) // first, so that consumers can read what is acknowledged
-	}
 
-	l.n.acks.completeAcked()
+	// The confirm offset advances before the producers get their responses, so that consumers can read what is acknowledged.
+	if l.node.opt.AutoSwitch {
+		l.node.onSlaveReport(l)
+	}
+	l.node.acks.completeAcked()
 }
 
 // caughtUpAt returns the last time at which the slave had the whole log.
 func (l *link) caughtUpAt(now time.Time) time.Time {
-	if ack := l.ack.Load(); ack >= l.n.st.MaxPhysical() {
+	if ack := l.ack.Load(); ack >= l.node.store.MaxPhysical() {
 		return now
 	}
 	return l.opened.Add(time.Duration(l.caughtUp.Load()))
@@ -288,93 +305,125 @@ const confirmPollInterval = 100 * time.Millisecond
 // repairPollInterval is how often a link checks whether the damaged record that it has to send has been repaired.
 const repairPollInterval = 100 * time.Millisecond
 
-// send sends the log until the link is closed.
-func (l *link) send() error {
+// sendLog sends the log, and heartbeats while there is nothing to send, until the link is closed.
+func (l *link) sendLog() error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 
 	var cursor store.Cursor
-	rested := false
-	work := func() bool { return l.closed.Load() || l.n.st.MaxPhysical() > l.next.Load() }
-	for last := time.Now(); !l.closed.Load(); {
-		view, err := l.n.st.ViewIntact(l.next.Load(), l.n.cfg().HaTransferBatchSize, &cursor)
-		if err != nil { // a heartbeat would tell a slave that is comparing its log that this one ends here
+	lastFrame := time.Now()
+	hasWaited := false // since lastFrame
+	hasWork := func() bool { return l.closed.Load() || l.node.store.MaxPhysical() > l.next.Load() }
+
+	for !l.closed.Load() {
+		view, err := l.node.store.ViewIntact(l.next.Load(), l.node.cfg().HaTransferBatchSize, &cursor)
+		if err != nil {
+			// The link stays silent until the record is repaired. A heartbeat would tell a slave that is comparing its log that
+			// this log ends here.
 			time.Sleep(repairPollInterval)
 			continue
 		}
 
-		if len(view.Bytes) > 0 {
-			err := l.sendPiece(view.Bytes)
-			view.Release()
-			if err != nil {
+		if len(view.Bytes) == 0 {
+			if err := l.checkNotExpired(); err != nil {
 				return err
 			}
-			last, rested = time.Now(), false
-			continue
-		}
-
-		if next := l.next.Load(); next < l.n.st.MinPhysical() {
-			return fmt.Errorf("the slave was too slow: it needs the log from %d on, which has expired: the log now begins at %d",
-				next, l.n.st.MinPhysical())
-		}
-
-		beat := ms(l.n.cfg().HaSendHeartbeatInterval)
-		rest := beat - time.Since(last)
-		if rest <= 0 || (rested && l.n.opt.AutoSwitch && l.n.ConfirmOffset() != l.confirmed) {
-			if err := l.write(l.next.Load(), nil); err != nil {
-				return err
+			if wait := l.idleTime(lastFrame, hasWaited); wait > 0 {
+				timer.Reset(wait)
+				l.wake.Wait(hasWork, nil, timer.C)
+				hasWaited = true
+				continue
 			}
-			last, rested = time.Now(), false
-			continue
 		}
 
-		if l.n.opt.AutoSwitch && l.confirmed < l.next.Load() {
-			rest = min(rest, confirmPollInterval)
+		if err := l.sendView(&view); err != nil {
+			return err
 		}
 
-		timer.Reset(rest)
-		l.wake.Wait(work, nil, timer.C)
-		rested = true
+		lastFrame = time.Now()
+		hasWaited = false
 	}
 
 	return net.ErrClosed
 }
 
-// sendPiece sends as many of the bytes as fit into one frame.
-func (l *link) sendPiece(b []byte) error {
+// checkNotExpired returns an error if the part of the log that the slave needs next has expired.
+func (l *link) checkNotExpired() error {
+	if next := l.next.Load(); next < l.node.store.MinPhysical() {
+		return fmt.Errorf("the slave was too slow: it needs the log from %d on, which has expired: the log now begins at %d",
+			next, l.node.store.MinPhysical())
+	}
+	return nil
+}
+
+// idleTime returns how long a link without records to send may wait. A result of 0 or less means that a heartbeat is due.
+func (l *link) idleTime(lastFrame time.Time, hasWaited bool) time.Duration {
+	wait := ms(l.node.cfg().HaSendHeartbeatInterval) - time.Since(lastFrame)
+	if !l.node.opt.AutoSwitch {
+		return wait
+	}
+
+	// A new confirm offset gets a heartbeat of its own only after a wait, because under load the next records carry it.
+	if hasWaited && l.node.ConfirmOffset() != l.confirmed {
+		return 0
+	}
+
+	// Nothing wakes the link when the confirm offset advances, so it polls while the slave has unconfirmed records.
+	if l.confirmed < l.next.Load() {
+		return min(wait, confirmPollInterval)
+	}
+	return wait
+}
+
+// sendView sends the next frame from a view of the log, or a heartbeat if the view is empty. It releases the view.
+func (l *link) sendView(view *store.View) error {
+	defer view.Release()
+
+	if len(view.Bytes) == 0 {
+		return l.writeFrame(l.next.Load(), nil)
+	}
+	return l.sendBytes(view.Bytes)
+}
+
+// sendBytes sends as many of the bytes as fit into one frame.
+func (l *link) sendBytes(b []byte) error {
 	b = b[:l.throttle(len(b))]
 	if len(b) == 0 {
 		return nil
 	}
 
+	// A header names one epoch, so a frame ends where its epoch does.
 	at := l.next.Load()
-	if l.n.opt.AutoSwitch {
-		e, ok := l.n.epochs.at(at)
+	if l.node.opt.AutoSwitch {
+		epoch, ok := l.node.epochs.at(at)
 		if !ok {
 			return errors.New("this master's log has no epoch")
 		}
-		b = b[:min(int64(len(b)), e.End-at)]
+		b = b[:min(int64(len(b)), epoch.End-at)]
 	}
 
+	// next advances before the write. The slave's report may arrive before the write returns, and handleReport would reject it.
 	l.next.Store(at + int64(len(b)))
-	return l.write(at, b)
+	return l.writeFrame(at, b)
 }
 
-// write sends a frame with bytes of the log, or a heartbeat if there are none.
-func (l *link) write(at int64, b []byte) error {
-	auto := l.n.opt.AutoSwitch
-	f := frame{offset: at, size: len(b)}
+// writeFrame sends a frame with bytes of the log, or a heartbeat if there are none.
+func (l *link) writeFrame(at int64, b []byte) error {
+	auto := l.node.opt.AutoSwitch
+	header := frame{offset: at, size: len(b)}
 	if auto {
-		e, _ := l.n.epochs.at(at)
-		l.confirmed = l.n.ConfirmOffset()
-		f.epoch = e.Epoch
-		f.epochStart = e.Start
-		f.confirmed = l.confirmed
+		epoch, _ := l.node.epochs.at(at)
+		l.confirmed = l.node.ConfirmOffset()
+		header.epoch = epoch.Epoch
+		header.epochStart = epoch.Start
+		header.confirmed = l.confirmed
 	}
 
 	now := time.Now()
 	l.setDeadline(now)
-	l.head = f.appendTo(l.head[:0], auto)
+
+	// Header and payload go out in one system call, without a copy. The slices are fields so that they do not allocate.
+	l.head = header.appendTo(l.head[:0], auto)
 	l.parts = [2][]byte{l.head, b}
 	l.frames = l.parts[:]
 	if len(b) == 0 {
@@ -382,7 +431,7 @@ func (l *link) write(at int64, b []byte) error {
 	}
 
 	_, err := l.frames.WriteTo(l.conn)
-	l.parts = [2][]byte{}
+	l.parts = [2][]byte{} // b points into a mapping that may soon be gone
 	l.sent.add(len(l.head)+len(b), now)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		err = fmt.Errorf("the slave has stopped reading: %w", err)
@@ -394,7 +443,7 @@ func (l *link) write(at int64, b []byte) error {
 // setDeadline makes a write fail that takes longer than haHousekeepingInterval. To save
 // time it does not set the deadline for each write, so it may be up to a second late.
 func (l *link) setDeadline(now time.Time) {
-	limit := ms(l.n.cfg().HaHousekeepingInterval)
+	limit := ms(l.node.cfg().HaHousekeepingInterval)
 	if l.deadline.Sub(now) < limit {
 		l.deadline = now.Add(limit + time.Second)
 		_ = l.conn.SetWriteDeadline(l.deadline) // fails on a closed connection, as the write will
@@ -403,7 +452,7 @@ func (l *link) setDeadline(now time.Time) {
 
 // throttle returns how many of n bytes flow control allows. It sleeps briefly before it returns 0.
 func (l *link) throttle(n int) int {
-	cfg := l.n.cfg()
+	cfg := l.node.cfg()
 	if !cfg.HaFlowControlEnable {
 		return n
 	}
@@ -435,6 +484,7 @@ func (n *Node) ackedOffset(acks int) int64 {
 		return n.ackedByAll(links)
 	}
 
+	// The result is the highest report that enough replicas have reached. The master counts as one of them.
 	acked := int64(-1)
 	for _, l := range links {
 		ack := l.ack.Load()
@@ -462,6 +512,7 @@ func (n *Node) ackedByAll(links []*link) int64 {
 		return -1
 	}
 
+	// Slaves that are about to join count too: once the controller has added one, it may be elected.
 	for _, id := range set.all {
 		if id == n.id.Load() {
 			continue
@@ -483,32 +534,36 @@ func (n *Node) ackedByAll(links []*link) int64 {
 // ackWaiters are the messages that wait for replication (Java: GroupTransferService). There is no polling: a
 // slave's report completes the messages that it covers.
 type ackWaiters struct {
-	n    *Node
+	node *Node
 	open atomic.Bool
 	list store.Waiters
 }
 
+// await calls w.Stored when acks replicas have the log up to end, or after slaveTimeout.
 func (a *ackWaiters) await(end int64, acks int, w store.Waiter) {
-	if acks == 0 || acks == 1 || (acks == AllAcks && !a.n.opt.AutoSwitch) {
+	hasNoSet := acks == AllAcks && !a.node.opt.AutoSwitch // only auto-switch has a SyncStateSet to wait for
+	if acks == 0 || acks == 1 || hasNoSet {
 		w.Stored(store.PutOK)
 		return
 	}
 
-	a.list.Add(end, acks, ms(a.n.cfg().SlaveTimeout), w, func() (store.Status, bool) {
+	a.list.Add(end, acks, ms(a.node.cfg().SlaveTimeout), w, func() (store.Status, bool) {
 		if !a.open.Load() {
 			return store.FlushSlaveTimeout, true
 		}
-		return store.PutOK, a.n.ackedOffset(acks) >= end
+		return store.PutOK, a.node.ackedOffset(acks) >= end
 	})
 }
 
 // completeAcked completes the messages that enough replicas have.
 func (a *ackWaiters) completeAcked() {
-	acks, covered := 0, int64(0)
+	// Nearly all messages need the same number of replicas, so the offset is computed again only when that number changes.
+	acks := 0
+	covered := int64(0)
 	a.list.Complete(store.PutOK, func(w *store.WaitEntry) bool {
 		if w.Acks != acks {
 			acks = w.Acks
-			covered = a.n.ackedOffset(w.Acks)
+			covered = a.node.ackedOffset(w.Acks)
 		}
 		return w.End <= covered
 	})
@@ -524,7 +579,7 @@ func (a *ackWaiters) setOpen(open bool) {
 
 // reportReader reads the offset reports of a slave.
 type reportReader struct {
-	l        *link
+	link     *link
 	buf      [4096]byte
 	from, to int
 	begun    bool // the first report has been returned
@@ -534,17 +589,19 @@ type reportReader struct {
 // fill waits for more bytes.
 func (r *reportReader) fill() error {
 	now := time.Now()
-	limit := ms(r.l.n.cfg().HaHousekeepingInterval)
+	limit := ms(r.link.node.cfg().HaHousekeepingInterval)
 	if r.deadline.Sub(now) < limit {
 		r.deadline = now.Add(limit + time.Second)
-		if err := r.l.conn.SetReadDeadline(r.deadline); err != nil {
+		if err := r.link.conn.SetReadDeadline(r.deadline); err != nil {
 			return err
 		}
 	}
 
 	copy(r.buf[:], r.buf[r.from:r.to])
-	r.from, r.to = 0, r.to-r.from
-	n, err := r.l.conn.Read(r.buf[r.to:])
+	r.to -= r.from
+	r.from = 0
+
+	n, err := r.link.conn.Read(r.buf[r.to:])
 	r.to += n
 	switch {
 	case !r.begun && auth.IsHello(r.buf[:r.to]):
@@ -560,7 +617,7 @@ func (r *reportReader) fill() error {
 	return err
 }
 
-func (r *reportReader) bytes(n int) ([]byte, error) {
+func (r *reportReader) readBytes(n int) ([]byte, error) {
 	for r.to-r.from < n {
 		if err := r.fill(); err != nil {
 			return nil, err
@@ -571,11 +628,11 @@ func (r *reportReader) bytes(n int) ([]byte, error) {
 	return b, nil
 }
 
-// next returns the newest report that has arrived. The first call returns the first report instead, which shows
+// nextReport returns the newest report that has arrived. The first call returns the first report instead, which shows
 // whether the peer is a slave at all.
-func (r *reportReader) next() (int64, error) {
+func (r *reportReader) nextReport() (int64, error) {
 	for {
-		ack, found, err := r.parse()
+		ack, found, err := r.parseReports()
 		r.begun = r.begun || found
 		if found || err != nil {
 			return ack, err
@@ -586,17 +643,17 @@ func (r *reportReader) next() (int64, error) {
 	}
 }
 
-// parse reads all complete reports in the buffer. It skips the repeated handshakes that a Java slave sends
+// parseReports reads all complete reports in the buffer. It skips the repeated handshakes that a Java slave sends
 // while it waits for the response.
-func (r *reportReader) parse() (ack int64, found bool, err error) {
+func (r *reportReader) parseReports() (ack int64, found bool, err error) {
 	size := reportSize
-	if r.l.n.opt.AutoSwitch {
+	if r.link.node.opt.AutoSwitch {
 		size = slaveReport
 	}
 
 	for r.to-r.from >= size && (r.begun || !found) {
 		b := r.buf[r.from:r.to]
-		if !r.l.n.opt.AutoSwitch {
+		if !r.link.node.opt.AutoSwitch {
 			ack = int64(be.Uint64(b))
 			found = true
 			r.from += size

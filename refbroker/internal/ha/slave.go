@@ -30,7 +30,7 @@ var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
 // follower copies a master's log, and reconnects when the connection ends (Java: HAClient).
 type follower struct {
-	n    *Node
+	node *Node
 	ctx  context.Context
 	stop context.CancelFunc
 	done chan struct{}
@@ -48,7 +48,7 @@ type follower struct {
 
 func (n *Node) startFollower(master string) *follower {
 	ctx, stop := context.WithCancel(context.Background())
-	f := &follower{n: n, ctx: ctx, stop: stop, done: make(chan struct{}), address: master, changed: make(chan struct{}, 1)}
+	f := &follower{node: n, ctx: ctx, stop: stop, done: make(chan struct{}), address: master, changed: make(chan struct{}, 1)}
 	go f.run()
 	return f
 }
@@ -81,6 +81,7 @@ func (f *follower) master() string {
 	return f.address
 }
 
+// run connects to the master again and again, until the follower is closed.
 func (f *follower) run() {
 	defer close(f.done)
 
@@ -88,8 +89,10 @@ func (f *follower) run() {
 	for f.ctx.Err() == nil {
 		if address := f.master(); address != "" {
 			began := time.Now()
-			err := f.session(address)
+			err := f.runSession(address)
 			f.active.Store(false)
+
+			// Only connections that fail at once make the pause grow.
 			if f.progressed || time.Since(began) > maxReconnectDelay {
 				pause = minReconnectDelay
 			}
@@ -108,8 +111,8 @@ func (f *follower) run() {
 
 // warnDisconnect logs why a connection ended, at most once a minute for each reason.
 func (f *follower) warnDisconnect(address string, err error) {
-	if f.ctx.Err() == nil && f.n.logLimiter.allow(fmt.Sprint(address, err)) {
-		f.n.log.Warn("cannot copy the master's log, will reconnect", "master", address, "because", err)
+	if f.ctx.Err() == nil && f.node.logLimiter.allow(fmt.Sprint(address, err)) {
+		f.node.log.Warn("cannot copy the master's log, will reconnect", "master", address, "because", err)
 	}
 }
 
@@ -118,7 +121,7 @@ func (f *follower) dial(address string) (net.Conn, func(), error) {
 	ctx, cancel := context.WithTimeout(f.ctx, dialTimeout)
 	defer cancel()
 
-	conn, err := vnet.OrTCP(f.n.opt.Network).Dial(ctx, address)
+	conn, err := vnet.OrTCP(f.node.opt.Network).Dial(ctx, address)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -137,68 +140,65 @@ func (f *follower) dial(address string) (net.Conn, func(), error) {
 	}, nil
 }
 
-// session copies the log over one connection until it ends, and returns the reason.
-func (f *follower) session(address string) error {
-	if err := f.n.st.FatalError(); err != nil { // otherwise the master would consider this broker in sync
+// runSession copies the log over one connection until it ends, and returns the reason.
+func (f *follower) runSession(address string) error {
+	// A store that cannot write must stay away, or the master would consider this broker in sync.
+	if err := f.node.store.FatalError(); err != nil {
 		return err
 	}
 
-	conn, end, err := f.dial(address)
+	conn, closeConn, err := f.dial(address)
 	if err != nil {
 		return err
 	}
-	defer end()
+	defer closeConn()
 
 	f.progressed = false
-	if err := f.n.authenticateMaster(conn); err != nil {
+	if err := f.node.authenticateMaster(conn); err != nil {
 		return err
 	}
 
 	buf := buffers.Get().(*[bufferSize]byte)
 	defer buffers.Put(buf)
 
-	s := &stream{f: f, conn: conn, auto: f.n.opt.AutoSwitch, buf: buf[:]}
-	if s.auto {
+	s := &stream{follower: f, conn: conn, autoSwitch: f.node.opt.AutoSwitch, buf: buf[:]}
+	if s.autoSwitch {
 		if err := s.handshake(); err != nil {
 			return err
 		}
 	}
 
-	begin := f.n.st.MaxPhysical()
-	s.startComparison(f.n.st.MinPhysical(), begin)
+	// The handshake may have truncated the log, so its end is read only now.
+	oldEnd := f.node.store.MaxPhysical()
+	s.startComparison(f.node.store.MinPhysical(), oldEnd)
 
-	if f.n.cfg().HaReportAtOnce {
-		if err := s.report(s.verifiedEnd()); err != nil {
+	if f.node.cfg().HaReportAtOnce {
+		if err := s.sendReport(s.verifiedEnd()); err != nil {
 			return err
 		}
 	}
 
-	f.active.Store(s.verifiedTo == s.compareEnd) // otherwise compare does it
-	f.n.log.Info("connected to the master", "master", address, "end", begin)
+	f.active.Store(!s.isComparing()) // otherwise compareWithLog does it
+	f.node.log.Info("connected to the master", "master", address, "end", oldEnd)
 
-	for err == nil {
-		if err = s.receive(); err == nil {
-			err = f.n.st.FatalError()
-		}
-	}
-
-	f.progressed = f.n.st.MaxPhysical() > begin
+	err = s.receiveAll()
+	f.progressed = f.node.store.MaxPhysical() > oldEnd
 	return err
 }
 
 // stream is one connection to a master.
 type stream struct {
-	f    *follower
-	conn net.Conn
-	auto bool
+	follower   *follower
+	conn       net.Conn
+	autoSwitch bool
 
-	buf    []byte
-	have   int // bytes in buf
-	out    [slaveReport]byte
-	left   int // bytes left of the current frame
-	at     int64
-	epoch  Epoch   // of the last frame
-	epochs []Epoch // of the master
+	buf       []byte            // received bytes
+	buffered  int               // how much of buf is in use
+	out       [slaveReport]byte // memory for a report
+	frameLeft int               // bytes of the current frame that are not processed yet
+	offset    int64             // physical offset of the first of these bytes
+	epoch     Epoch             // of the last frame
+	epochs    []Epoch           // of the master
 
 	verifiedTo, compareEnd int64 // see startComparison
 	heartbeatAt            int64 // verifiedTo when the master sent a heartbeat during the comparison
@@ -206,18 +206,18 @@ type stream struct {
 	deadline   time.Time // of reads
 	lastRead   time.Time
 	lastReport time.Time
-	confirmed  int64
+	confirmed  int64 // the confirm offset in the master's last frame
 }
 
 // handshake exchanges epochs with the master, and truncates this log to where both agree.
 func (s *stream) handshake() error {
-	n := s.f.n
+	n := s.follower.node
 	cfg := n.cfg()
-	h := handshakeRequest{lastFile: cfg.SyncFromLastFile, learner: cfg.AsyncLearner, id: n.id.Load()}
+	request := handshakeRequest{lastFile: cfg.SyncFromLastFile, learner: cfg.AsyncLearner, id: n.id.Load()}
 	if err := s.conn.SetDeadline(time.Now().Add(ms(cfg.HaHousekeepingInterval))); err != nil {
 		return err
 	}
-	if _, err := s.conn.Write(h.encode()); err != nil {
+	if _, err := s.conn.Write(request.encode()); err != nil {
 		return err
 	}
 
@@ -226,7 +226,7 @@ func (s *stream) handshake() error {
 		return handshakeError(err)
 	}
 
-	w, size, err := decodeHandshakeResponse(head)
+	master, size, err := decodeHandshakeResponse(head)
 	if err != nil {
 		return err
 	}
@@ -235,17 +235,17 @@ func (s *stream) handshake() error {
 	if _, err := io.ReadFull(s.conn, body); err != nil {
 		return handshakeError(err)
 	}
-	if w.epochs, err = decodeEpochs(body); err != nil {
+	if master.epochs, err = decodeEpochs(body); err != nil {
 		return err
 	}
 
-	s.epochs = w.epochs
-	s.epoch = Epoch{Epoch: -1}
+	s.epochs = master.epochs
+	s.epoch = Epoch{Epoch: -1} // so that the epoch of the first frame counts as new
 	if err := s.conn.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
 
-	err = n.truncateToMaster(s.f.ctx, &w)
+	err = n.truncateToMaster(s.follower.ctx, &master)
 	s.confirmed = n.ConfirmOffset()
 	return err
 }
@@ -258,74 +258,100 @@ func handshakeError(err error) error {
 	return err
 }
 
-// truncateToMaster removes the part of this log that the master, described by w, does not have.
-func (n *Node) truncateToMaster(ctx context.Context, w *handshakeResponse) error {
+// truncateToMaster removes the part of this log that the master does not have.
+func (n *Node) truncateToMaster(ctx context.Context, master *handshakeResponse) error {
 	last := n.epochs.last()
-	begin := n.st.MinPhysical()
-	end := n.st.MaxPhysical()
+	begin := n.store.MinPhysical()
+	end := n.store.MaxPhysical()
 	if begin == end { // nothing to compare
-		return n.epochs.adopt(w.epochs, end)
+		return n.epochs.adopt(master.epochs, end)
 	}
 
+	// A log without epochs does not show where it may have diverged, so it is never truncated.
 	if last.Epoch < 0 {
-		if w.end < end {
-			return errSlaveAhead(w.end, end)
+		if master.end < end {
+			return errSlaveAhead(master.end, end)
 		}
 		return nil // the end of the log will be compared
 	}
 
-	if w.last < last.Epoch {
+	// Truncating to the log of a former master could remove messages that its successor has acknowledged.
+	if master.last < last.Epoch {
 		return fmt.Errorf("the other broker is at epoch %d, but this log is already at %d: "+
-			"that broker is no longer the master, or does not yet know that it is", w.last, last.Epoch)
+			"that broker is no longer the master, or does not yet know that it is", master.last, last.Epoch)
 	}
 
-	same, ok := findConsistentPoint(n.epochs.list(end), withEnds(w.epochs, w.end))
-	if !ok && len(w.epochs) > 0 && w.epochs[0].Start > end {
-		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: %w", w.epochs[0].Start, end, ErrLogGap)
+	commonEnd, ok := findConsistentPoint(n.epochs.list(end), withEnds(master.epochs, master.end))
+	if !ok && len(master.epochs) > 0 && master.epochs[0].Start > end {
+		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: %w", master.epochs[0].Start, end, ErrLogGap)
 	}
 	if !ok {
 		return fmt.Errorf("the master's epochs %v and this log's %v have none in common: %w",
-			w.epochs, n.epochs.list(end), ErrLogMismatch)
+			master.epochs, n.epochs.list(end), ErrLogMismatch)
 	}
 
-	if same < end {
-		if n.opt.BeforeTruncate != nil {
-			if err := n.opt.BeforeTruncate(ctx, same); err != nil {
-				return err
-			}
-		}
-
-		if err := n.st.Truncate(same); err != nil {
-			return fmt.Errorf("this log ends at %d, but agrees with the master's only up to %d, "+
-				"and cannot be truncated there: %w", end, same, err)
-		}
-		if n.opt.OnTruncated != nil {
-			n.opt.OnTruncated(same)
+	if commonEnd < end {
+		if err := n.truncateLog(ctx, commonEnd, end); err != nil {
+			return err
 		}
 	}
 
-	if same == begin {
-		return n.epochs.adopt(w.epochs, same)
+	// The epochs are truncated after the log. In the other order, a crash would leave the diverged records in an earlier epoch,
+	// which the master has too.
+	if commonEnd == begin {
+		return n.epochs.adopt(master.epochs, commonEnd)
 	}
-	return n.epochs.truncateSuffix(same)
+	return n.epochs.truncateSuffix(commonEnd)
 }
 
-// report tells the master where this log ends.
-func (s *stream) report(end int64) error {
-	if err := s.f.n.st.AwaitDurable(); err != nil {
+// truncateLog truncates the log from oldEnd to newEnd, between the callbacks BeforeTruncate and OnTruncated.
+func (n *Node) truncateLog(ctx context.Context, newEnd, oldEnd int64) error {
+	if n.opt.BeforeTruncate != nil {
+		if err := n.opt.BeforeTruncate(ctx, newEnd); err != nil {
+			return err
+		}
+	}
+
+	if err := n.store.Truncate(newEnd); err != nil {
+		return fmt.Errorf("this log ends at %d, but agrees with the master's only up to %d, "+
+			"and cannot be truncated there: %w", oldEnd, newEnd, err)
+	}
+
+	if n.opt.OnTruncated != nil {
+		n.opt.OnTruncated(newEnd)
+	}
+	return nil
+}
+
+// sendReport tells the master where this log ends.
+func (s *stream) sendReport(end int64) error {
+	// The master acknowledges messages on this report, so with SYNC_FLUSH they must be on this disk first.
+	if err := s.follower.node.store.AwaitDurable(); err != nil {
 		return err
 	}
 
 	b := s.out[:0]
-	if s.auto {
+	if s.autoSwitch {
 		b = be.AppendUint32(b, stateTransfer)
 	}
 
 	b = be.AppendUint64(b, uint64(end))
 	s.lastReport = time.Now()
-	s.f.lastWrite.Store(s.lastReport.UnixMilli())
+	s.follower.lastWrite.Store(s.lastReport.UnixMilli())
 	_, err := s.conn.Write(b)
 	return err
+}
+
+// receiveAll copies the log until the connection or the store fails.
+func (s *stream) receiveAll() error {
+	for {
+		if err := s.receive(); err != nil {
+			return err
+		}
+		if err := s.follower.node.store.FatalError(); err != nil {
+			return err
+		}
+	}
 }
 
 // receive reads from the master, writes to the log, and reports the new end.
@@ -335,15 +361,18 @@ func (s *stream) receive() error {
 		return err
 	}
 
-	s.have += n
-	end := s.verifiedEnd()
+	s.buffered += n
+	oldEnd := s.verifiedEnd()
 	if err := s.processBuffer(); err != nil {
 		return err
 	}
 
-	now := s.verifiedEnd()
-	if quiet := s.lastRead.Sub(s.lastReport); now > end || quiet > ms(s.f.n.cfg().HaSendHeartbeatInterval)/2 {
-		return s.report(now) // read does not report while the master's heartbeats arrive in time
+	// While the master's heartbeats arrive in time, read never times out and so never reports. The master would then consider
+	// this slave silent.
+	newEnd := s.verifiedEnd()
+	isReportDue := s.lastRead.Sub(s.lastReport) > ms(s.follower.node.cfg().HaSendHeartbeatInterval)/2
+	if newEnd > oldEnd || isReportDue {
+		return s.sendReport(newEnd)
 	}
 	return nil
 }
@@ -351,7 +380,7 @@ func (s *stream) receive() error {
 // read waits for bytes. If none arrive within haSendHeartbeatInterval, it sends a report
 // and returns 0.
 func (s *stream) read() (int, error) {
-	cfg := s.f.n.cfg()
+	cfg := s.follower.node.cfg()
 	beat := ms(cfg.HaSendHeartbeatInterval)
 	now := time.Now()
 	hint := ""
@@ -367,11 +396,11 @@ func (s *stream) read() (int, error) {
 		}
 	}
 
-	n, err := io.ReadAtLeast(s.conn, s.buf[s.have:], s.minRead())
+	n, err := io.ReadAtLeast(s.conn, s.buf[s.buffered:], s.minRead())
 	if n > 0 {
 		s.lastRead = time.Now()
-		s.f.lastRead.Store(s.lastRead.UnixMilli())
-		s.f.received.add(n, s.lastRead)
+		s.follower.lastRead.Store(s.lastRead.UnixMilli())
+		s.follower.received.add(n, s.lastRead)
 		return n, nil
 	}
 
@@ -383,90 +412,97 @@ func (s *stream) read() (int, error) {
 	}
 
 	s.deadline = time.Time{}
-	return 0, s.report(s.verifiedEnd())
+	return 0, s.sendReport(s.verifiedEnd())
 }
 
 // minRead returns how many bytes read waits for. The rest of a large frame is already on its way, so waiting
 // for it gives a larger write.
 func (s *stream) minRead() int {
-	if s.left < bufferSize/16 {
+	if s.frameLeft < bufferSize/16 {
 		return 1
 	}
-	return min(s.left, bufferSize/4)
+	return min(s.frameLeft, bufferSize/4)
 }
 
 // processBuffer writes the received bytes to the log. Contiguous bytes are written together, even across
 // frames.
 func (s *stream) processBuffer() error {
-	header := headerSize(s.auto)
-	var run []byte // bytes of the log that end at s.at
-	p := 0
-	for p < s.have {
-		if s.left == 0 {
-			if s.have-p < header {
-				break
-			}
+	headerLen := headerSize(s.autoSwitch)
+	rest := s.buf[:s.buffered]
+	var run []byte // bytes of the log that end at s.offset, and are not written yet
 
-			f, err := decodeFrame(s.buf[p:], s.auto)
-			if err != nil {
-				return err
-			}
-
-			p += header
-
-			if f.offset != s.at || (s.auto && f.epoch != s.epoch.Epoch) {
-				run, err = nil, s.write(run)
-				if err != nil {
-					return err
-				}
-			}
-
-			if err := s.beginFrame(&f); err != nil {
-				return err
-			}
-
-			continue
-		}
-
-		k := min(s.left, s.have-p)
-		if run == nil {
-			run = s.buf[p : p+k]
+	for {
+		// The payloads of successive frames are joined in place, by overwriting the headers between them.
+		payload := rest[:min(s.frameLeft, len(rest))]
+		if len(run) == 0 {
+			run = payload
 		} else {
-			run = append(run, s.buf[p:p+k]...) // overwrites the headers in between
+			run = append(run, payload...)
 		}
 
-		p = p + k
-		s.left = s.left - k
-		s.at = s.at + int64(k)
+		rest = rest[len(payload):]
+		s.frameLeft -= len(payload)
+		s.offset += int64(len(payload))
+		if len(rest) < headerLen {
+			break
+		}
+
+		header, err := decodeFrame(rest, s.autoSwitch)
+		if err != nil {
+			return err
+		}
+		rest = rest[headerLen:]
+
+		// beginFrame moves s.offset and records a new epoch, so the bytes before such a frame are written first.
+		if !s.continuesRun(&header) {
+			if err := s.writeRun(run); err != nil {
+				return err
+			}
+			run = nil
+		}
+		if err := s.beginFrame(&header); err != nil {
+			return err
+		}
 	}
 
-	if err := s.write(run); err != nil {
+	if err := s.writeRun(run); err != nil {
 		return err
 	}
 
-	s.have = copy(s.buf, s.buf[p:s.have])
-	if s.auto && s.verifiedTo == s.compareEnd {
-		s.f.n.st.SetConfirmOffset(s.confirmed)
+	// What remains is an incomplete header, which the next read completes.
+	s.buffered = copy(s.buf, rest)
+
+	// The master's confirm offset says nothing about a log that may differ from the master's.
+	if s.autoSwitch && !s.isComparing() {
+		s.follower.node.store.SetConfirmOffset(s.confirmed)
 	}
 	return nil
 }
 
-// write appends a run of bytes that ends at s.at.
-func (s *stream) write(run []byte) error {
-	at := s.at - int64(len(run))
-	if s.verifiedTo < s.compareEnd {
-		n, err := s.compare(at, run)
+// continuesRun reports whether a frame directly follows the previous one, in the same epoch.
+func (s *stream) continuesRun(header *frame) bool {
+	return header.offset == s.offset && (!s.autoSwitch || header.epoch == s.epoch.Epoch)
+}
+
+// writeRun appends a run of bytes that ends at s.offset.
+func (s *stream) writeRun(run []byte) error {
+	at := s.offset - int64(len(run))
+
+	// The bytes that this log already has are compared instead of written.
+	if s.isComparing() {
+		n, err := s.compareWithLog(at, run)
 		if err != nil {
 			return err
 		}
-		at, run = at+int64(n), run[n:]
+		at += int64(n)
+		run = run[n:]
 	}
 
 	if len(run) == 0 {
 		return nil
 	}
 
-	err := s.f.n.st.Replicate(at, run)
+	err := s.follower.node.store.Replicate(at, run)
 	if errors.Is(err, store.ErrOffsetMismatch) {
 		return errWrongOffset(err)
 	}
@@ -477,37 +513,50 @@ func errWrongOffset(err error) error {
 	return fmt.Errorf("the master sent another part of the log than this broker requested: %w", err)
 }
 
-func (s *stream) beginFrame(f *frame) error {
-	s.left = f.size
-
-	if f.size > 0 {
-		s.at = f.offset
-	} else if s.verifiedTo < s.compareEnd && f.offset >= 0 && f.offset < s.compareEnd {
-		if f.offset != s.verifiedTo || s.heartbeatAt == s.verifiedTo { // the master has nothing more to send
-			return errSlaveAhead(f.offset, s.compareEnd)
-		}
-		s.heartbeatAt = s.verifiedTo // a Java master sends one first if it has waited for the slave's report
+// beginFrame applies the header of a frame. A frame without payload is a heartbeat.
+func (s *stream) beginFrame(header *frame) error {
+	s.frameLeft = header.size
+	if header.size > 0 {
+		s.offset = header.offset
+	} else if err := s.checkHeartbeat(header.offset); err != nil {
+		return err
 	}
 
-	if !s.auto {
+	if !s.autoSwitch {
 		return nil
 	}
 
-	s.confirmed = f.confirmed
-	if f.epoch == s.epoch.Epoch || f.offset < 0 {
+	s.confirmed = header.confirmed
+	if header.epoch == s.epoch.Epoch || header.offset < 0 {
 		return nil
 	}
 
-	s.epoch = Epoch{Epoch: f.epoch, Start: f.epochStart}
+	s.epoch = Epoch{Epoch: header.epoch, Start: header.epochStart}
 	return s.recordEpoch()
+}
+
+// checkHeartbeat returns an error if a heartbeat shows that the master's log ends before the comparison does. A heartbeat means
+// that the master has nothing to send from its offset on.
+func (s *stream) checkHeartbeat(offset int64) error {
+	if !s.isComparing() || offset < 0 || offset >= s.compareEnd {
+		return nil
+	}
+
+	// One heartbeat at the reported offset is tolerated: a Java master sends one first if it has waited for the slave's report.
+	if offset != s.verifiedTo || s.heartbeatAt == s.verifiedTo {
+		return errSlaveAhead(offset, s.compareEnd)
+	}
+
+	s.heartbeatAt = s.verifiedTo
+	return nil
 }
 
 // recordEpoch stores the epoch of the next bytes, once this log is known to agree with the master's.
 func (s *stream) recordEpoch() error {
-	if !s.auto || s.verifiedTo < s.compareEnd {
+	if !s.autoSwitch || s.isComparing() {
 		return nil
 	}
-	return s.f.n.epochs.appendFromMaster(s.epochs, s.epoch)
+	return s.follower.node.epochs.appendFromMaster(s.epochs, s.epoch)
 }
 
 // Log comparison. A slave's log may differ from its master's: its store was used standalone or in another
@@ -538,22 +587,25 @@ func (s *stream) startComparison(begin, end int64) {
 	s.verifiedTo = end
 	s.compareEnd = end
 	if begin < end {
-		size := s.f.n.st.LogFileSize()
+		size := s.follower.node.store.LogFileSize()
 		s.verifiedTo = max(begin, end-compareBytes, (end-1)/size*size, 1) // a master reads 0 as an empty log
 	}
 }
 
+// isComparing reports whether the master has yet to resend a part of the range that startComparison has selected.
+func (s *stream) isComparing() bool { return s.verifiedTo < s.compareEnd }
+
 // verifiedEnd returns the offset up to which this log is known to equal the master's.
 func (s *stream) verifiedEnd() int64 {
-	if s.verifiedTo < s.compareEnd {
+	if s.isComparing() {
 		return s.verifiedTo
 	}
-	return s.f.n.st.MaxPhysical()
+	return s.follower.node.store.MaxPhysical()
 }
 
-// compare compares a chunk of the master's log with this log, and returns how many of its bytes this log
+// compareWithLog compares a chunk of the master's log with this log, and returns how many of its bytes this log
 // already has.
-func (s *stream) compare(at int64, piece []byte) (int, error) {
+func (s *stream) compareWithLog(at int64, piece []byte) (int, error) {
 	if len(piece) > 0 && at != s.verifiedTo {
 		return 0, errWrongOffset(fmt.Errorf("%d instead of %d", at, s.verifiedTo))
 	}
@@ -564,21 +616,21 @@ func (s *stream) compare(at int64, piece []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		s.verifiedTo = s.verifiedTo + int64(k)
+		s.verifiedTo += int64(k)
 		rest = rest[k:]
 	}
 
-	if s.verifiedTo < s.compareEnd {
+	if s.isComparing() {
 		return n, nil
 	}
 
-	s.f.active.Store(true)
+	s.follower.active.Store(true)
 	return n, s.recordEpoch()
 }
 
 // countEqual returns how many bytes at the start of b, which is at verifiedTo in the master's log, are as good as this log's.
 func (s *stream) countEqual(b []byte) (int, error) {
-	st := s.f.n.st
+	st := s.follower.node.store
 	v := st.View(s.verifiedTo, len(b))
 	defer v.Release()
 
@@ -598,6 +650,7 @@ func (s *stream) countEqual(b []byte) (int, error) {
 		return equal, nil
 	}
 
+	// The first byte differs. That is no mismatch if this log has a filler or padding there.
 	until, err := st.MayDiffer(s.verifiedTo)
 	if err == nil && until == s.verifiedTo {
 		err = fmt.Errorf("the master's log differs from this broker's at offset %d: %w", until, ErrLogMismatch)

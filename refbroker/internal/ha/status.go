@@ -40,7 +40,7 @@ type ClientStatus struct {
 func (n *Node) Status() Status {
 	s := Status{Master: n.isMaster.Load(), Connections: []SlaveStatus{}}
 	now := time.Now()
-	end := n.st.MaxPhysical()
+	end := n.store.MaxPhysical()
 	if f := n.currentFollower(); f != nil {
 		s.Client = ClientStatus{
 			Master:         f.master(),
@@ -74,7 +74,7 @@ func (n *Node) Status() Status {
 
 // CaughtUpReplicas returns the replicas of the SyncStateSet that are connected and have the whole log.
 func (n *Node) CaughtUpReplicas() (ids []int64) {
-	end := n.st.MaxPhysical()
+	end := n.store.MaxPhysical()
 	for _, l := range *n.links.Load() {
 		if l.ack.Load() >= end && n.isInSync(l, end) {
 			ids = append(ids, l.slave.id)
@@ -98,7 +98,7 @@ func (n *Node) countInSync() int {
 	}
 
 	count := 0
-	end := n.st.MaxPhysical()
+	end := n.store.MaxPhysical()
 	for _, l := range *n.links.Load() {
 		if n.isInSync(l, end) {
 			count++

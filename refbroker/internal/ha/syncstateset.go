@@ -120,13 +120,9 @@ func (n *Node) runSetLoop(stop <-chan struct{}) {
 
 		wait := n.nextCheck(time.Now())
 		if want := n.wantedSet(began); want != nil {
-			if err := n.alterSet(want); err != nil {
-				n.log.Warn("the SyncStateSet could not be changed", "wanted", want, "because", err)
-				if !task.Sleep(stop, min(ms(n.cfg().CheckSyncStateSetPeriod), time.Second)) {
-					return
-				}
+			if !n.alterSetOrPause(want, stop) {
+				return
 			}
-
 			if n.set.hasUndecided() {
 				wait = min(wait, time.Second) // messages may be waiting for a slave that has gone
 			}
@@ -138,6 +134,18 @@ func (n *Node) runSetLoop(stop <-chan struct{}) {
 
 		timer.Reset(wait)
 	}
+}
+
+// alterSetOrPause requests a set, and pauses after a failure so that the loop does not flood the controller. It returns false if
+// stop was closed during the pause.
+func (n *Node) alterSetOrPause(want []int64, stop <-chan struct{}) bool {
+	err := n.alterSet(want)
+	if err == nil {
+		return true
+	}
+
+	n.log.Warn("the SyncStateSet could not be changed", "wanted", want, "because", err)
+	return task.Sleep(stop, min(ms(n.cfg().CheckSyncStateSetPeriod), time.Second))
 }
 
 // nextCheck returns the delay until the next check of the SyncStateSet. With allAckInSyncStateSet a stalled
@@ -160,7 +168,7 @@ func (n *Node) alterSet(want []int64) error {
 	n.set.beginRequest(want)
 	n.updateConfirmOffset()
 
-	end := n.st.MaxPhysical()
+	end := n.store.MaxPhysical()
 	for began := time.Now(); ; time.Sleep(time.Millisecond) {
 		missing := int64(-1)
 		for _, id := range want {
@@ -204,7 +212,7 @@ const maxJoinLag = time.Second
 
 // canJoin reports whether a slave qualifies for the SyncStateSet.
 func (l *link) canJoin(now time.Time) bool {
-	return !l.slave.learner && l.ack.Load() >= l.n.epochs.last().Start && now.Sub(l.caughtUpAt(now)) < maxJoinLag
+	return !l.slave.learner && l.ack.Load() >= l.node.epochs.last().Start && now.Sub(l.caughtUpAt(now)) < maxJoinLag
 }
 
 // onSlaveReport updates the auto-switch state after link.recordAck.
@@ -226,7 +234,7 @@ func (n *Node) wantedSet(began time.Time) []int64 {
 		l := n.linkOf(id)
 		switch {
 		case id == self:
-		case l == nil && (now.Sub(began) < connectGrace && !n.wasSeen(id)):
+		case l == nil && now.Sub(began) < connectGrace && !n.wasSeen(id): // it may still be looking for the new master
 		case l == nil, l.slave.learner, now.Sub(l.caughtUpAt(now)) > ms(n.cfg().HaMaxTimeSlaveNotCatchup):
 			n.log.Warn("a slave leaves the SyncStateSet", "slave", id, "connected", l != nil)
 			continue
@@ -236,7 +244,8 @@ func (n *Node) wantedSet(began time.Time) []int64 {
 	}
 
 	// A join that was rejected before must not block a removal.
-	if l := n.nextToJoin(now, want); l != nil && (len(want) == len(ids) || l.joinRequestedAt.IsZero()) {
+	removesMember := len(want) != len(ids)
+	if l := n.nextToJoin(now, want); l != nil && (!removesMember || l.joinRequestedAt.IsZero()) {
 		n.log.Info("a slave has caught up and joins the SyncStateSet", "slave", l.slave.id, "addr", l.addr)
 		l.joinRequestedAt = now
 		want = append(want, l.slave.id)
@@ -253,8 +262,10 @@ func (n *Node) wantedSet(began time.Time) []int64 {
 // the controller rejects a whole set if it does not know one member or considers it dead.
 func (n *Node) nextToJoin(now time.Time, set []int64) (next *link) {
 	for _, l := range *n.links.Load() {
-		if l.canJoin(now) && !slices.Contains(set, l.slave.id) &&
-			(next == nil || l.joinRequestedAt.Before(next.joinRequestedAt)) {
+		if !l.canJoin(now) || slices.Contains(set, l.slave.id) {
+			continue
+		}
+		if next == nil || l.joinRequestedAt.Before(next.joinRequestedAt) {
 			next = l
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
+// runDequeue is the dequeue loop. It returns when the timer stops.
 func (t *Timer) runDequeue() {
 	for {
 		delay, err := t.dequeue()
@@ -31,59 +32,69 @@ func (t *Timer) runDequeue() {
 
 // dequeue delivers the due slots and returns the delay until the next check.
 func (t *Timer) dequeue() (time.Duration, error) {
-	step := time.Duration(t.precision) * time.Millisecond
 	for {
-		if task.Stopped(t.stop) {
-			return 0, errStopped
+		delay, isIdle, err := t.dequeueSlot()
+		if err != nil || isIdle {
+			return delay, err
 		}
-		if t.opt.Settings().TimerStopDequeue || t.FatalError() != nil {
-			return step / 10, nil //nolint:nilerr // fail has logged it
-		}
-		if t.slot != nil && !t.advanceReadTime(t.slot, 0) {
-			t.slot = nil
-		}
-
-		p := t.position()
-		if p.slave {
-			return step / 10, nil
-		}
-
-		if t.slot == nil {
-			units, ms, err := t.dueUnits()
-			if errors.Is(err, errBrokenChain) && t.lastRebuiltSlot != ms { // rebuilding twice for one slot would not help
-				t.lastRebuiltSlot = ms
-				err = t.rebuildWheel()
-				t.NotifyArrival()
-				if err == nil {
-					continue
-				}
-			}
-
-			if err != nil {
-				return 0, err
-			}
-			if units == nil { // capped, in case the clock was set back
-				return min(time.UnixMilli(ms).Add(step).Sub(t.opt.Now()), step), nil
-			}
-
-			t.slot = &slotWork{ms: ms, units: units, generation: p.generation}
-		}
-
-		if err := t.deliverSlot(t.slot); err != nil {
-			return 0, err
-		}
-
-		t.advanceReadTime(t.slot, t.precision)
-		t.slot = nil
 	}
 }
 
-// advanceReadTime moves the read time past w by the given ms. It returns false if w is no longer the current
+// dequeueSlot delivers the next due slot. If there is nothing to do now, it reports isIdle and the delay until the next check.
+func (t *Timer) dequeueSlot() (delay time.Duration, isIdle bool, _ error) {
+	step := time.Duration(t.precision) * time.Millisecond
+	if task.Stopped(t.stop) {
+		return 0, false, errStopped
+	}
+	if t.opt.Settings().TimerStopDequeue || t.FatalError() != nil {
+		return step / 10, true, nil //nolint:nilerr // fail has logged it
+	}
+
+	// A slot that an error has interrupted is resumed, unless the broker was a slave meanwhile. Advancing by 0 checks that.
+	if t.slot != nil && !t.advanceReadTime(t.slot, 0) {
+		t.slot = nil
+	}
+
+	position := t.position()
+	if position.slave {
+		return step / 10, true, nil
+	}
+
+	if t.slot == nil {
+		units, slotTime, err := t.dueUnits()
+		switch {
+		case errors.Is(err, errBrokenChain) && t.lastRebuiltSlot != slotTime: // rebuilding twice for one slot would not help
+			t.lastRebuiltSlot = slotTime
+			err = t.rebuildWheel()
+			t.NotifyArrival()
+			return 0, false, err
+		case err != nil:
+			return 0, false, err
+		case units == nil:
+			// A slot is due when it has ended. The delay is capped, in case the clock was set back.
+			slotEnd := time.UnixMilli(slotTime).Add(step)
+			return min(slotEnd.Sub(t.opt.Now()), step), true, nil
+		}
+
+		t.slot = &slotWork{slotTime: slotTime, units: units, generation: position.generation}
+	}
+
+	// The read time passes the slot only after all its messages are stored, so that a crash repeats the slot and loses nothing.
+	if err := t.deliverSlot(t.slot); err != nil {
+		return 0, false, err
+	}
+
+	t.advanceReadTime(t.slot, t.precision)
+	t.slot = nil
+	return 0, false, nil
+}
+
+// advanceReadTime moves the read time past work by the given ms. It returns false if work is no longer the current
 // slot, which happens if the broker was a slave meanwhile.
-func (t *Timer) advanceReadTime(w *slotWork, by int64) bool {
+func (t *Timer) advanceReadTime(work *slotWork, by int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.slave || t.readTime != w.ms || t.generation != w.generation {
+	if t.slave || t.readTime != work.slotTime || t.generation != work.generation {
 		return false
 	}
 	t.readTime += by
@@ -128,8 +139,9 @@ func (t *Timer) dueUnits() ([]unit, int64, error) {
 func (t *Timer) followClockBack() {
 	now := t.floor(t.now())
 	read := t.readTime
-	back := t.writeTime - now
-	if t.slave || back <= store.ClockSlack.Milliseconds() || back > t.wheel.slots/2*t.precision {
+	stepBack := t.writeTime - now
+	halfWheel := t.wheel.slots / 2 * t.precision
+	if t.slave || stepBack <= store.ClockSlack.Milliseconds() || stepBack > halfWheel {
 		return
 	}
 
@@ -147,20 +159,24 @@ func (t *Timer) followClockBack() {
 }
 
 // readChain returns a slot's units, newest first. A chain that leads into an expired file ends there.
-func (t *Timer) readChain(ms int64, s slot) ([]unit, error) {
+func (t *Timer) readChain(slotTime int64, s slot) ([]unit, error) {
 	var units []unit
 	r := unitReader{log: t.units}
-	for pos, before := s.last, t.units.writePos; pos >= t.units.minPos(); {
+	before := t.units.writePos
+	for pos := s.last; pos >= t.units.minPos(); {
 		u, ok, err := r.unit(pos)
 		if err != nil {
 			return nil, err
 		}
-		if !ok || pos >= before || t.floor(u.due()) != ms {
-			return nil, fmt.Errorf("%w: slot %d, position %d", errBrokenChain, ms, pos)
+
+		// Each unit must lie before its successor, or a damaged link could form a cycle.
+		if !ok || pos >= before || t.floor(u.due()) != slotTime {
+			return nil, fmt.Errorf("%w: slot %d, position %d", errBrokenChain, slotTime, pos)
 		}
 
 		units = append(units, u)
-		before, pos = pos, u.prev
+		before = pos
+		pos = u.prev
 	}
 
 	return units, nil
@@ -171,7 +187,7 @@ var errBrokenChain = errors.New("the chain of a timer slot is broken")
 
 // slotWork is the state of a slot's delivery, which resumes from it after an error.
 type slotWork struct {
-	ms              int64
+	slotTime        int64
 	generation      int
 	units           []unit // the remaining ones, newest first
 	deletionsLoaded bool
@@ -184,44 +200,70 @@ type slotWork struct {
 const maxStaged = 256
 
 // deliverSlot delivers a slot's messages, oldest first, except those that the slot also has a deletion for.
-func (t *Timer) deliverSlot(w *slotWork) (err error) {
-	if !w.deletionsLoaded {
-		if w.deleted, err = t.loadDeletions(w.units); err != nil {
+func (t *Timer) deliverSlot(work *slotWork) (err error) {
+	// The deletions are read first, because each one is newer than the message that it cancels.
+	if !work.deletionsLoaded {
+		if work.deleted, err = t.loadDeletions(work.units); err != nil {
 			return err
 		}
-		w.deletionsLoaded = true
+		work.deletionsLoaded = true
 	}
 
-	if err := t.finishStaged(w); err != nil { // left by an earlier attempt
+	// An earlier attempt may have left deliveries staged. They are older than the remaining units, so they come first.
+	if err := t.finishStaged(work); err != nil {
+		return err
+	}
+	if err := t.deliverUnits(work); err != nil {
 		return err
 	}
 
-	for n := len(w.units); n > 0; n = len(w.units) {
-		u := &w.units[n-1]
-		if !u.deletes() || u.rolls() {
-			if err := t.deliverUnit(w, u); err != nil {
-				return errors.Join(err, t.finishStaged(w))
+	// Enqueueing a deletion has lowered the count of waiting messages. That is undone if the deletion has cancelled nothing.
+	for _, d := range work.deleted {
+		if !d.matched {
+			t.addCount(&d.request, false, 1)
+		}
+	}
+	work.deleted = nil // so that a retry after an error in awaitAck does not count them again
+
+	return t.awaitAck(&work.last)
+}
+
+// deliverUnits delivers the remaining units of a slot, oldest first. It removes each unit once it is staged, so that a retry
+// resumes after it.
+func (t *Timer) deliverUnits(work *slotWork) error {
+	for len(work.units) > 0 {
+		oldest := len(work.units) - 1
+		if u := &work.units[oldest]; !u.isDueDeletion() {
+			if err := t.deliverUnit(work, u); err != nil {
+				return errors.Join(err, t.finishStaged(work)) // every append that has begun must be finished
 			}
 		}
+		work.units = work.units[:oldest]
 
-		w.units = w.units[:n-1]
-
-		if k := len(w.staged); k == maxStaged || (k > 0 && (n == 1 || w.staged[k-1].res.Status != store.PutOK)) {
-			if err := t.finishStaged(w); err != nil {
+		if work.mustFinishStaged() {
+			if err := t.finishStaged(work); err != nil {
 				return err
 			}
 		}
 	}
 
-	for _, d := range w.deleted {
-		if !d.matched {
-			t.addCount(&d.request, false, 1) // undo the decrement at enqueue
-		}
+	return nil
+}
+
+// mustFinishStaged reports whether the staged deliveries must be completed before another one begins. That includes the case
+// that the last one has failed, because it is retried only then, and later messages should not overtake it.
+func (w *slotWork) mustFinishStaged() bool {
+	if len(w.staged) == 0 {
+		return false
 	}
 
-	w.deleted = nil
-	return t.awaitAck(&w.last)
+	hasFailed := w.staged[len(w.staged)-1].res.Status != store.PutOK
+	return hasFailed || len(w.staged) == maxStaged || len(w.units) == 0
 }
+
+// isDueDeletion reports whether u cancels a message in this slot. A deletion that is rolled takes effect in a later slot, and is
+// stored again like any other message until then.
+func (u *unit) isDueDeletion() bool { return u.deletes() && !u.rolls() }
 
 // deletion is a message that cancels another.
 type deletion struct {
@@ -234,14 +276,16 @@ func (t *Timer) loadDeletions(units []unit) (map[string]*deletion, error) {
 	var all map[string]*deletion
 	for i := range units {
 		u := &units[i]
-		if !u.deletes() || u.rolls() {
+		if !u.isDueDeletion() {
 			continue
 		}
 
 		d := &deletion{}
-		if ok, err := t.loadRequest(u, &d.request); err != nil {
+		ok, err := t.loadRequest(u, &d.request)
+		if err != nil {
 			return nil, err
-		} else if !ok || d.deleteKey == "" {
+		}
+		if !ok || d.deleteKey == "" {
 			continue
 		}
 
@@ -257,10 +301,10 @@ func (t *Timer) loadDeletions(units []unit) (map[string]*deletion, error) {
 
 // loadRequest reads a unit's message. It returns false without an error if the message can never be delivered.
 // After an error, as while the store repairs the record, the caller must try again.
-func (t *Timer) loadRequest(u *unit, c *request) (bool, error) {
-	err := t.readMessage(u.phys, u.size, &c.m)
+func (t *Timer) loadRequest(u *unit, req *request) (bool, error) {
+	err := t.readMessage(u.phys, u.size, &req.message)
 	if err == nil {
-		err = c.parse()
+		err = req.parse()
 	}
 	if errors.Is(err, errMessageGone) || errors.Is(err, errNotTimerMessage) {
 		t.log.Error("skipping a timer message that can never be delivered", "physical", u.phys, "size", u.size, "err", err)
@@ -270,46 +314,50 @@ func (t *Timer) loadRequest(u *unit, c *request) (bool, error) {
 	return err == nil, err
 }
 
-func (t *Timer) deliverUnit(w *slotWork, u *unit) error {
-	var c request
-	if ok, err := t.loadRequest(u, &c); !ok {
+// deliverUnit stages the delivery of a unit's message, unless the message is cancelled or was delivered before.
+func (t *Timer) deliverUnit(work *slotWork, u *unit) error {
+	var req request
+	if ok, err := t.loadRequest(u, &req); !ok {
 		return err
 	}
 
-	if w.deleted != nil && c.uniqKey != "" && !u.rolls() {
-		if d := w.deleted[deleteKey(c.realTopic, c.uniqKey)]; d != nil {
+	if work.deleted != nil && req.uniqKey != "" && !u.rolls() {
+		if d := work.deleted[deleteKey(req.realTopic, req.uniqKey)]; d != nil {
 			d.matched = true
 			return nil
 		}
 	}
 
+	req.slot = work.slotTime
+	req.enqueueMs = u.writeTime
+
 	// A unit that Java wrote has no checksum, so the message has the last word on whether it is due.
-	c.slot = w.ms
-	c.roll = u.rolls() || t.floor(c.deliverAt) > w.ms
-	c.enqueueMs = u.writeTime
-	if !t.deliveredBefore(&c) {
-		w.staged = append(w.staged, delivery{request: c})
-		t.beginDelivery(&w.staged[len(w.staged)-1])
+	req.roll = u.rolls() || t.floor(req.deliverAt) > work.slotTime
+
+	if !t.deliveredBefore(&req) {
+		work.staged = append(work.staged, delivery{request: req})
+		t.beginDelivery(&work.staged[len(work.staged)-1])
 	}
 
 	return nil
 }
 
 // finishStaged completes the staged appends. After an error, the unstored ones remain staged.
-func (t *Timer) finishStaged(w *slotWork) error {
-	for i := range w.staged {
-		t.opt.Store.FinishAppend(&w.staged[i].res)
+func (t *Timer) finishStaged(work *slotWork) error {
+	// All appends are finished before any result is handled, because an error in the second loop ends it early.
+	for i := range work.staged {
+		t.opt.Store.FinishAppend(&work.staged[i].res)
 	}
 
-	for i := range w.staged {
-		if err := t.finishDelivery(&w.staged[i], &w.last); err != nil {
-			w.staged = slices.Delete(w.staged, 0, i)
+	for i := range work.staged {
+		if err := t.finishDelivery(&work.staged[i], &work.last); err != nil {
+			work.staged = slices.Delete(work.staged, 0, i)
 			return err
 		}
 	}
 
-	clear(w.staged)
-	w.staged = w.staged[:0]
+	clear(work.staged)
+	work.staged = work.staged[:0]
 	return nil
 }
 
@@ -319,9 +367,9 @@ type pendingAck struct {
 	pending bool
 }
 
-func (f *pendingAck) add(res *store.PutResult) {
-	f.end = max(f.end, res.End)
-	f.pending = f.pending || res.Pending
+func (ack *pendingAck) add(res *store.PutResult) {
+	ack.end = max(ack.end, res.End)
+	ack.pending = ack.pending || res.Pending
 }
 
 // errNotReplicated means that the broker is no longer master, so its last deliveries may be truncated.
@@ -329,10 +377,10 @@ var errNotReplicated = errors.New("the last deliveries were not replicated")
 
 // awaitAck waits until the deliveries are replicated, and flushed unless the flush times out. A new master
 // resumes after their slot and would not deliver them again.
-func (t *Timer) awaitAck(f *pendingAck) error {
-	for f.pending {
+func (t *Timer) awaitAck(ack *pendingAck) error {
+	for ack.pending {
 		done := make(store.WaitChan, 1)
-		t.opt.Store.AwaitFlush(f.end, done)
+		t.opt.Store.AwaitFlush(ack.end, done)
 		if <-done != store.FlushSlaveTimeout {
 			break
 		}
@@ -349,7 +397,7 @@ func (t *Timer) awaitAck(f *pendingAck) error {
 
 // request is a message of the timer topic with its parsed properties (Java: TimerRequest).
 type request struct {
-	m         protocol.Message // as stored in the timer topic
+	message   protocol.Message // as stored in the timer topic
 	deliverAt int64            // time of its final slot, ms
 	realTopic string
 	realQueue int32
@@ -367,7 +415,7 @@ var errNotTimerMessage = errors.New("not a timer message")
 
 func (c *request) parse() error {
 	var out, queue string
-	protocol.EachProperty(c.m.Properties, func(name, value string) bool {
+	protocol.EachProperty(c.message.Properties, func(name, value string) bool {
 		switch name {
 		case protocol.PropTimerOutMs:
 			out = value
@@ -414,7 +462,7 @@ func deleteKey(topic, uniqKey string) string { return topic + "+" + uniqKey }
 // isDeliveredCopy reports whether m results from delivering or rolling c. The unique key alone is not enough: a
 // recall has the key of its target, and some clients reuse keys.
 func (c *request) isDeliveredCopy(m *protocol.Message) bool {
-	if m.BornTimestamp != c.m.BornTimestamp || m.BodyCRC != c.m.BodyCRC {
+	if m.BornTimestamp != c.message.BornTimestamp || m.BodyCRC != c.message.BodyCRC {
 		return false
 	}
 
@@ -422,14 +470,17 @@ func (c *request) isDeliveredCopy(m *protocol.Message) bool {
 	out, _ := protocol.Property(m.Properties, protocol.PropTimerOutMs)
 	_, dequeued := protocol.Property(m.Properties, protocol.PropTimerDequeueMs)
 	rolls, _ := protocol.Property(m.Properties, protocol.PropTimerRollTimes)
-	n, _ := strconv.Atoi(rolls)
-	return dequeued && uniq == c.uniqKey && out == strconv.FormatInt(c.deliverAt, 10) && (!c.roll || n > c.rollCount)
+	rollCount, _ := strconv.Atoi(rolls)
+
+	isSameMessage := uniq == c.uniqKey && out == strconv.FormatInt(c.deliverAt, 10)
+	isFromEarlierRoll := c.roll && rollCount <= c.rollCount
+	return dequeued && isSameMessage && !isFromEarlierRoll
 }
 
 // buildMessage returns the message to store, addressed to its real topic or, for a roll, to the timer topic. It
 // sets the timer's properties and, like Java, keeps all others.
 func (c *request) buildMessage(now int64) *protocol.Message {
-	m := c.m
+	m := c.message
 	set := func(name string, value int64) {
 		m.Properties = protocol.SetProperty(m.Properties, name, strconv.FormatInt(value, 10))
 	}
@@ -449,11 +500,11 @@ func (c *request) buildMessage(now int64) *protocol.Message {
 }
 
 // deliver stores an overdue message at once.
-func (t *Timer) deliver(c *request, last *pendingAck) error {
-	if t.deliveredBefore(c) {
+func (t *Timer) deliver(req *request, last *pendingAck) error {
+	if t.deliveredBefore(req) {
 		return nil
 	}
-	d := delivery{request: *c}
+	d := delivery{request: *req}
 	t.beginDelivery(&d)
 	t.opt.Store.FinishAppend(&d.res)
 	return t.finishDelivery(&d, last)
@@ -471,7 +522,8 @@ type delivery struct {
 func (t *Timer) beginDelivery(d *delivery) {
 	d.now = t.now()
 	m := d.buildMessage(d.now)
-	d.topic, d.res = m.Topic, t.opt.Store.BeginAppend(m)
+	d.topic = m.Topic
+	d.res = t.opt.Store.BeginAppend(m)
 }
 
 // Java tries three times and then drops the message, unless timerEnableRetryUntilSuccess is set. Here no
@@ -488,7 +540,7 @@ func (t *Timer) finishDelivery(d *delivery, last *pendingAck) error {
 		switch t.classifyStatus(d.res.Status) {
 		case outcomeDrop:
 			t.log.Error("skipping a timer message that can never be stored", "topic", d.realTopic,
-				"physical", d.m.PhysicalOffset, "status", d.res.Status)
+				"physical", d.message.PhysicalOffset, "status", d.res.Status)
 			t.countDequeued(d)
 			return nil
 		case outcomeStored:
@@ -547,12 +599,12 @@ func (t *Timer) classifyStatus(status store.Status) appendOutcome {
 }
 
 // deliveredBefore reports whether the index shows that a message was delivered before a restart or failover.
-func (t *Timer) deliveredBefore(c *request) bool {
-	topic, due := c.realTopic, c.deliverAt
-	if c.roll {
-		topic, due = Topic, c.slot
+func (t *Timer) deliveredBefore(req *request) bool {
+	topic, due := req.realTopic, req.deliverAt
+	if req.roll {
+		topic, due = Topic, req.slot
 	}
-	return due <= t.duplicateHorizon() && t.hasCopy(c, topic, due)
+	return due <= t.duplicateHorizon() && t.hasCopy(req, topic, due)
 }
 
 func (t *Timer) duplicateHorizon() int64 {
@@ -562,34 +614,34 @@ func (t *Timer) duplicateHorizon() int64 {
 }
 
 // rolledBefore reports whether a message that is being reread from the timer topic was already rolled.
-func (t *Timer) rolledBefore(c *request) bool {
+func (t *Timer) rolledBefore(req *request) bool {
 	t.mu.Lock()
-	again := c.m.PhysicalOffset < t.rereadBefore
+	again := req.message.PhysicalOffset < t.rereadBefore
 	t.mu.Unlock()
 
 	if !again {
 		return false
 	}
 
-	copied := *c
+	copied := *req
 	copied.roll = true
-	return t.hasCopy(&copied, Topic, c.m.StoreTimestamp)
+	return t.hasCopy(&copied, Topic, req.message.StoreTimestamp)
 }
 
-// hasCopy reports whether topic has a delivered copy of c that was stored at or after from.
-func (t *Timer) hasCopy(c *request, topic string, from int64) bool {
-	if c.uniqKey == "" {
+// hasCopy reports whether topic has a delivered copy of req that was stored at or after from.
+func (t *Timer) hasCopy(req *request, topic string, from int64) bool {
+	if req.uniqKey == "" {
 		return false
 	}
 
 	const margin = 2000 // index times have a precision of one second
 	found := false
-	t.opt.Store.QueryKeys(topic, c.uniqKey, 64, from-margin, t.duplicateHorizon()+margin, func(record []byte) {
+	t.opt.Store.QueryKeys(topic, req.uniqKey, 64, from-margin, t.duplicateHorizon()+margin, func(record []byte) {
 		var m protocol.Message
 		if _, err := protocol.DecodeMessage(record, &m); err != nil || m.Topic != topic {
 			return
 		}
-		found = found || c.isDeliveredCopy(&m)
+		found = found || req.isDeliveredCopy(&m)
 	})
 	return found
 }

@@ -65,7 +65,8 @@ func (t *Timer) enqueue() (n int, err error) {
 	next, seen := p.next, int64(-1)
 	var last pendingAck // of the overdue messages
 	readErr := t.opt.Store.EachUnit(Topic, 0, next, func(u *store.Unit) bool {
-		if (p.slave && next >= p.masterOffset) || u.Phys < 0 || u.Size <= 0 || task.Stopped(t.stop) {
+		hasReachedMaster := p.slave && next >= p.masterOffset
+		if hasReachedMaster || u.Phys < 0 || u.Size <= 0 || task.Stopped(t.stop) {
 			return false
 		}
 
@@ -136,14 +137,14 @@ func (t *Timer) enqueueMessage(phys int64, size int32, generation int, last *pen
 	}
 
 	now := t.now()
-	t.lastEnqueued.Store(c.m.StoreTimestamp)
+	t.lastEnqueued.Store(c.message.StoreTimestamp)
 	t.lastEnqueueAt.Store(now)
 	t.enqueued.add(now)
 	if err := t.routeRequest(&c, phys, size, generation, last); err != nil {
 		return err
 	}
 	if t.opt.OnEnqueued != nil {
-		t.opt.OnEnqueued(c.realTopic, c.deliverAt-c.m.BornTimestamp)
+		t.opt.OnEnqueued(c.realTopic, c.deliverAt-c.message.BornTimestamp)
 	}
 
 	return nil
@@ -213,7 +214,7 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 		return late, nil
 	}
 
-	at, roll := rollTo(c.deliverAt, t.floor(c.m.StoreTimestamp), t.maxSlotDistance(), t.precision)
+	at, roll := rollTo(c.deliverAt, t.floor(c.message.StoreTimestamp), t.maxSlotDistance(), t.precision)
 	if at < open {
 		c.slot = at
 		c.roll = true

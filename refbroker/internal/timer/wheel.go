@@ -108,7 +108,13 @@ func (w *wheel) clearInvalid(b []byte, first, now int64) (damaged int) {
 	lowest := now / 3 * 2 / w.precision
 	highest := now / 2 * 3 / w.precision
 	for i := first; len(b) > 0; i, b = i+1, b[slotSize:] {
-		if t := int64(be.Uint64(b)); t != 0 && (t < lowest || t > highest || t%w.slots != i || !checksumMatches(b, offSlotCRC)) {
+		t := int64(be.Uint64(b))
+		if t == 0 { // the slot is unused
+			continue
+		}
+
+		isPossibleTime := t >= lowest && t <= highest && t%w.slots == i
+		if !isPossibleTime || !checksumMatches(b, offSlotCRC) {
 			clear(b[:slotSize])
 			damaged++
 		}

@@ -61,7 +61,7 @@ func (c *coldReads) throttle(p *pullCall) bool {
 			return true
 		}
 
-		p.h.MaxMsgNums = 1
+		p.header.MaxMsgNums = 1
 	}
 
 	p.filter = &coldCounter{p.filter, c, group}
@@ -79,7 +79,7 @@ func isExemptFromColdLimit(group string) bool {
 
 // startsCold reports whether the first message of a pull is cold.
 func (c *coldReads) startsCold(p *pullCall) bool {
-	phys, _, _, ok := c.Store.ConsumeQueueUnit(p.key.Topic, p.h.QueueID, p.h.QueueOffset)
+	phys, _, _, ok := c.Store.ConsumeQueueUnit(p.key.Topic, p.header.QueueID, p.header.QueueOffset)
 	return ok && c.Store.IsCold(phys)
 }
 

@@ -86,14 +86,16 @@ func newHeldPulls(s *store.Store, cfg func() *config.Config) *heldPulls {
 
 // hold holds a pull until there may be messages for it, or it times out. The pull may be completed before hold returns.
 func (h *heldPulls) hold(c *pullCall) {
-	wait := protocol.Millis(c.h.SuspendTimeoutMillis)
+	wait := protocol.Millis(c.header.SuspendTimeoutMillis)
 	if cfg := h.cfg(); !cfg.LongPollingEnable {
 		wait = time.Duration(cfg.ShortPollingTimeMills) * time.Millisecond
 	}
 
 	wait = min(max(wait, 0), time.Hour)
-	key := queueKey{c.key.Topic, c.h.QueueID}
-	offset := c.h.QueueOffset
+
+	// Key and offset are copied first, because another goroutine may complete and recycle c as soon as it is added.
+	key := queueKey{c.key.Topic, c.header.QueueID}
+	offset := c.header.QueueOffset
 	h.add(c, wait, &key)
 
 	// A message that arrived since the pull last read the queue has woken nobody.
@@ -111,7 +113,7 @@ func (h *heldPulls) countFor(key queueKey) int {
 
 // wakeBefore wakes the requests for a queue whose offset is before end.
 func (h *heldPulls) wakeBefore(key queueKey, end int64) {
-	h.ready.Add(h.takeIf(key, func(c *pullCall) bool { return end > c.h.QueueOffset })...)
+	h.ready.Add(h.takeIf(key, func(c *pullCall) bool { return end > c.header.QueueOffset })...)
 }
 
 // pause holds a pull for a fixed time, whatever arrives meanwhile.
@@ -151,7 +153,8 @@ func (h *heldPulls) remove(c *pullCall) {
 		return
 	}
 
-	key := queueKey{c.key.Topic, c.h.QueueID}
+	// The last pull of the list takes the free slot, so that the removal takes constant time.
+	key := queueKey{c.key.Topic, c.header.QueueID}
 	waiting := h.queues[key]
 	last := len(waiting) - 1
 	waiting[c.slot] = waiting[last]
@@ -168,6 +171,7 @@ func (h *heldPulls) dropOrphans() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
+	// The orphans are collected first, because each removal reorders the heap.
 	var orphans []*pullCall
 	for _, c := range h.due {
 		if c.r.Conn.Closed() {
@@ -218,6 +222,7 @@ func (h *heldPulls) takeLocked(buffer []*pullCall, key queueKey, match func(*pul
 	return taken
 }
 
+// onArrival wakes the pulls that a new message may satisfy. It runs in a dispatch round.
 func (h *heldPulls) onArrival(a store.Arrival) {
 	if h.count.Load() == 0 {
 		return
@@ -228,7 +233,11 @@ func (h *heldPulls) onArrival(a store.Arrival) {
 
 	h.mu.Lock()
 	crowded := len(h.queues[key]) > CrowdedQueue
-	taken := h.takeLocked(buffer[:], key, func(c *pullCall) bool { return a.Offset > c.h.QueueOffset && (crowded || c.matches(&a)) })
+	taken := h.takeLocked(buffer[:], key, func(c *pullCall) bool {
+		return a.Offset > c.header.QueueOffset && (crowded || c.matches(&a))
+	})
+
+	// After an inline round, the producer's reader runs a few pulls itself, which saves waking other threads.
 	if a.Inline && len(h.inline)+len(taken) <= maxInline {
 		h.inline = append(h.inline, taken...)
 		taken = nil
@@ -296,7 +305,10 @@ func (h *heldPulls) run(stop <-chan struct{}) {
 
 		expired, next := h.takeExpired(now)
 		h.ready.Add(expired...)
-		timer.Reset(max(min(max(next, deadlineTick), time.Until(recheck)), 0))
+
+		// Deadlines that lie close together share one pass.
+		wait := min(max(next, deadlineTick), time.Until(recheck))
+		timer.Reset(max(wait, 0))
 	}
 }
 

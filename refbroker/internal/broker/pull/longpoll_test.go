@@ -24,7 +24,7 @@ func newTestHolds() *heldPulls {
 // holdOne holds a pull of a queue.
 func (h *heldPulls) holdOne(queue int32, wait time.Duration) *pullCall {
 	c := &pullCall{pullState: pullState{key: protocol.TopicGroup{Topic: "T"}}}
-	c.h.QueueID, c.h.SuspendTimeoutMillis = queue, wait.Milliseconds()
+	c.header.QueueID, c.header.SuspendTimeoutMillis = queue, wait.Milliseconds()
 	h.hold(c)
 	return c
 }

@@ -39,8 +39,7 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 		r.Error(protocol.RespTopicNotExist, "Topic "+k.Topic+" not exist!")
 	case err != nil:
 		r.Error(protocol.RespInvalidParameter, err.Error()+", topic is "+k.Topic)
-	case queue < 0 || (queue >= max(t.ReadQueueNums, t.WriteQueueNums) && p.Offsets.Query(k, queue) < 0 &&
-		p.Store.MaxOffset(k.Topic, queue) <= 0): // a queue that the topic once had is accepted
+	case !p.hasOrHadQueue(t, k, queue):
 		r.Error(protocol.RespInvalidParameter, meta.IllegalQueueRemark(t, queue, r.Conn.Remote()))
 	case p.Config.Get().UseServerSideResetOffset && p.Offsets.HasReset(k, queue):
 		r.Reply(&protocol.Command{Remark: "Offset has been previously reset"})
@@ -48,6 +47,18 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 		p.Offsets.Commit(k, queue, offset)
 		r.Reply(r.Response())
 	}
+}
+
+// hasOrHadQueue reports whether the topic has a queue, or once had it, as an offset of the group or a message shows.
+func (p *Processor) hasOrHadQueue(t *meta.Topic, k protocol.TopicGroup, queue int32) bool {
+	if queue < 0 {
+		return false
+	}
+	if queue < max(t.ReadQueueNums, t.WriteQueueNums) {
+		return true
+	}
+
+	return p.Offsets.Query(k, queue) >= 0 || p.Store.MaxOffset(k.Topic, queue) > 0
 }
 
 // queryConsumerOffset handles QUERY_CONSUMER_OFFSET. For a group without an offset it returns 0 if meta.CanStartAtZero.

@@ -28,8 +28,8 @@ type pullCall struct {
 	pullState
 
 	// The rest is overwritten before it is read.
-	h   protocol.PullMessageRequestHeader
-	out protocol.PullMessageResponseHeader
+	header         protocol.PullMessageRequestHeader
+	responseHeader protocol.PullMessageResponseHeader
 }
 
 // pullState is the part of a pullCall that is reset for each request.
@@ -47,7 +47,7 @@ type pullState struct {
 
 	logical int32               // the number of a logical queue
 	history statictopic.History // parts of the logical queue; nil for a physical queue
-	part    *statictopic.Part   // the part that is read; h has its queue and offsets
+	part    *statictopic.Part   // the part that is read; header has its queue and offsets
 
 	deadline time.Time // set while the pull is held
 	due      int       // index in heldPulls.due
@@ -81,7 +81,7 @@ func newPullBody() *pullBody {
 //
 // IsQuick does not wait, but the pull itself can wait up to 100 ms for a stalled dispatcher.
 func (p *Processor) IsQuick(r *remoting.Request) bool {
-	h := &remoting.Scratch[pullCall](r).h
+	h := &remoting.Scratch[pullCall](r).header
 	if h.Decode(r.Fields) != nil {
 		return false
 	}
@@ -97,7 +97,7 @@ func (p *Processor) pull(r *remoting.Request) {
 		r.Error(protocol.RespSystemBusy, "[REJECTREQUEST]system busy, start flow control for a while")
 		return
 	}
-	if r.FailOn(c.h.Decode(r.Fields)) {
+	if r.FailOn(c.header.Decode(r.Fields)) {
 		return
 	}
 
@@ -106,13 +106,15 @@ func (p *Processor) pull(r *remoting.Request) {
 
 // run reads messages, and then responds or holds the pull. It runs once more when the pull is woken.
 func (c *pullCall) run() {
-	c.out = protocol.PullMessageResponseHeader{}
-	if code, remark := c.resolve(); code != protocol.RespSuccess {
+	c.responseHeader = protocol.PullMessageResponseHeader{}
+
+	// A woken pull is resolved again, because its topic, group or subscription may have changed while it was held.
+	if code, remark := c.resolveRequest(); code != protocol.RespSuccess {
 		resp := c.r.Response()
 		resp.Status = code
 		resp.Remark = remark
-		if c.out.ForbiddenType != 0 {
-			resp.Header = &c.out
+		if c.responseHeader.ForbiddenType != 0 {
+			resp.Header = &c.responseHeader
 		}
 		c.r.Reply(resp)
 		return
@@ -129,7 +131,7 @@ func (c *pullCall) run() {
 	}
 
 	body := newPullBody()
-	c.read(&body.res)
+	c.readMessages(&body.res)
 	c.respond(body)
 }
 
@@ -144,26 +146,30 @@ func (c *pullCall) Wake() {
 	c.run()
 }
 
-// resolve finds the group, the topic, the part of a static topic, and the subscription. It
+// resolveRequest finds the group, the topic, the part of a static topic, and the subscription. It
 // rejects what Java rejects, in Java's order.
-func (c *pullCall) resolve() (protocol.ResponseCode, string) {
-	h := &c.h
+func (c *pullCall) resolveRequest() (protocol.ResponseCode, string) {
+	h := &c.header
 	if code, remark := c.checkBroker(); code != protocol.RespSuccess {
 		return code, remark
 	}
 
-	c.group, c.topic = c.p.Groups.GetOrCreate(h.ConsumerGroup), c.p.Topics.Get(h.Topic)
+	c.group = c.p.Groups.GetOrCreate(h.ConsumerGroup)
+	c.topic = c.p.Topics.Get(h.Topic)
 	if code, remark := c.checkAccess(); code != protocol.RespSuccess {
 		return code, remark
 	}
 
+	// In the second run, the header already has the queue and the offsets of the part.
 	if c.topic.Mapping != nil && !c.woken {
 		if code, remark := c.toPart(); code != protocol.RespSuccess {
 			return code, remark
 		}
 	}
 
-	if (h.QueueID < 0 || h.QueueID >= c.topic.ReadQueueNums) && !c.isRemotePart() {
+	// The queue of a remote part is one of another broker, which checks it itself.
+	hasQueue := h.QueueID >= 0 && h.QueueID < c.topic.ReadQueueNums
+	if !hasQueue && !c.isRemotePart() {
 		return protocol.RespInvalidParameter, meta.IllegalQueueRemark(c.topic, h.QueueID, c.r.Conn.Remote())
 	}
 
@@ -188,7 +194,7 @@ func (c *pullCall) checkBroker() (protocol.ResponseCode, string) {
 
 // checkAccess rejects a group or a topic that is missing, or may not be read.
 func (c *pullCall) checkAccess() (protocol.ResponseCode, string) {
-	switch h := &c.h; {
+	switch h := &c.header; {
 	case c.group == nil:
 		return protocol.RespSubscriptionGroupNotExist, c.p.Groups.MissingRemark(h.ConsumerGroup, meta.NoGroupRemark(h.ConsumerGroup))
 	case !c.group.ConsumeEnable:
@@ -203,13 +209,13 @@ func (c *pullCall) checkAccess() (protocol.ResponseCode, string) {
 }
 
 func (c *pullCall) forbid(kind int32, remark string) (protocol.ResponseCode, string) {
-	c.out.ForbiddenType = kind
+	c.responseHeader.ForbiddenType = kind
 	return protocol.RespNoPermission, remark
 }
 
 // resolveSubscription finds the subscription, in the request or in the heartbeats.
 func (c *pullCall) resolveSubscription() (protocol.ResponseCode, string) {
-	h := &c.h
+	h := &c.header
 	cfg := c.p.Config.Get()
 	c.sql = meta.SQLFilter{Topic: h.Topic, Filters: c.p.Filters, ForRetry: cfg.FilterSupportRetry}
 	if h.SysFlag&protocol.PullSubscription != 0 {
@@ -230,7 +236,7 @@ func (c *pullCall) resolveSubscription() (protocol.ResponseCode, string) {
 
 // findRegisteredSubscription finds the subscription in the heartbeats.
 func (c *pullCall) findRegisteredSubscription() (protocol.ResponseCode, string) {
-	h := &c.h
+	h := &c.header
 	sub, model, online := c.p.Clients.Subscription(h.ConsumerGroup, h.Topic)
 	switch {
 	case !online:
@@ -255,11 +261,11 @@ func (c *pullCall) resolveFilter() (protocol.ResponseCode, string) {
 		return protocol.RespSuccess, ""
 	}
 
-	c.sql.Data = c.p.Filters.Get(c.h.Topic, c.h.ConsumerGroup)
+	c.sql.Data = c.p.Filters.Get(c.header.Topic, c.header.ConsumerGroup)
 	switch {
 	case c.sql.Data == nil:
 		return protocol.RespFilterDataNotExist, "The broker's consumer filter data is not exist!Your expression may be wrong!"
-	case c.sql.Data.ClientVersion < c.h.SubVersion:
+	case c.sql.Data.ClientVersion < c.header.SubVersion:
 		return protocol.RespFilterDataNotLatest, "the consumer's consumer filter data not latest"
 	}
 
@@ -290,10 +296,10 @@ func (c *pullCall) storeFilter() store.Filter {
 	return nil
 }
 
-// read commits the offset in the request, and reads messages from the store. After an operator has reset the group's offset, read
-// does neither, because the offsets in the request are outdated.
-func (c *pullCall) read(res *store.GetResult) {
-	h := &c.h
+// readMessages commits the offset in the request, and reads messages from the store. After an operator has reset the group's
+// offset, it does neither, because the offsets in the request are outdated.
+func (c *pullCall) readMessages(res *store.GetResult) {
+	h := &c.header
 	if c.p.Config.Get().UseServerSideResetOffset {
 		if at, ok := c.p.Offsets.TakeReset(c.key, h.QueueID); ok {
 			res.Status = store.OffsetReset
@@ -305,7 +311,9 @@ func (c *pullCall) read(res *store.GetResult) {
 		}
 	}
 
-	if !c.woken && h.SysFlag&protocol.PullCommitOffset != 0 { // before reading, during which the client may commit a later offset
+	// The client may commit a later offset while this pull reads or is held, and that offset must not be overwritten. So the
+	// commit comes before the read, and is not repeated in the second run.
+	if !c.woken && h.SysFlag&protocol.PullCommitOffset != 0 {
 		c.p.Offsets.Commit(c.key, h.QueueID, h.CommitOffset)
 	}
 
@@ -346,13 +354,15 @@ const stalledPullPause = 100 * time.Millisecond
 
 // respond replies with what was found, or holds the request if there is nothing and the client can wait.
 func (c *pullCall) respond(body *pullBody) {
-	res, h := &body.res, &c.h
+	res := &body.res
+	h := &c.header
+
 	code := pullCode(res.Status, h.QueueOffset != 0)
 	if !c.p.Role.IsMaster() {
 		code = c.slaveResponseCode(res, code)
 	}
 
-	c.out = protocol.PullMessageResponseHeader{
+	c.responseHeader = protocol.PullMessageResponseHeader{
 		NextBeginOffset:      res.Next,
 		MinOffset:            res.Min,
 		MaxOffset:            res.Max,
@@ -367,8 +377,9 @@ func (c *pullCall) respond(body *pullBody) {
 
 	c.p.Offsets.SetPullOffset(c.key, h.QueueID, res.Next)
 
-	if code == protocol.RespPullNotFound && !c.woken && h.SysFlag&protocol.PullSuspend != 0 {
-		stalled := res.Status == store.OffsetFoundNull
+	mayHold := !c.woken && h.SysFlag&protocol.PullSuspend != 0
+	if code == protocol.RespPullNotFound && mayHold {
+		stalled := res.Status == store.OffsetFoundNull // read before res goes back to its pool
 		body.release()
 		c.hold(stalled)
 		return
@@ -378,7 +389,7 @@ func (c *pullCall) respond(body *pullBody) {
 	resp := c.r.Response()
 	resp.Status = code
 	resp.Remark = res.Status.String()
-	resp.Header = &c.out
+	resp.Header = &c.responseHeader
 
 	if code != protocol.RespSuccess {
 		body.release()
@@ -386,6 +397,7 @@ func (c *pullCall) respond(body *pullBody) {
 		return
 	}
 
+	// The messages are sent straight from the mapped log, so the body is released only once they are written.
 	c.r.SegmentsOnHeap(res.Copied)
 	c.r.ReplySegments(resp, res.Segments, body.release)
 }
@@ -393,20 +405,28 @@ func (c *pullCall) respond(body *pullBody) {
 // hold holds a pull that has found nothing, or rejects it if its connection holds too many. Clients back off
 // after SYSTEM_BUSY, whereas after PULL_NOT_FOUND they would retry at once.
 func (c *pullCall) hold(stalled bool) {
-	conn := c.r.Conn
-	if !c.r.MayHold() || (conn.Unanswered() > CrowdedQueue && c.p.holds.countFor(queueKey{c.key.Topic, c.h.QueueID}) >= FullQueue) {
+	if !c.r.MayHold() || c.overcrowdsQueue() {
 		c.r.Error(protocol.RespSystemBusy, remarkTooManyPolls)
 		return
 	}
 
-	p := c.p     // c may be completed and recycled before hold returns
-	if stalled { // the message is there, so a held pull would be woken at once
+	// Once it is held, c may be completed and recycled at any moment, so what is needed afterwards is read now.
+	p := c.p
+	conn := c.r.Conn
+
+	// The message of a stalled pull is already in the queue, so an ordinary hold would end at once.
+	if stalled {
 		p.holds.pause(c, stalledPullPause)
 	} else {
 		p.holds.hold(c)
 	}
 
 	p.OnHold(conn)
+}
+
+// overcrowdsQueue reports whether a connection with many waiting requests would add a pull to a full queue; see FullQueue.
+func (c *pullCall) overcrowdsQueue() bool {
+	return c.r.Conn.Unanswered() > CrowdedQueue && c.p.holds.countFor(queueKey{c.key.Topic, c.header.QueueID}) >= FullQueue
 }
 
 const remarkTooManyPolls = "[TOO_MANY_POLLS]this connection has too many waiting requests, start flow control for a while"
@@ -422,9 +442,10 @@ func (c *pullCall) slaveResponseCode(res *store.GetResult, code protocol.Respons
 		return code
 	}
 
+	// The store's correction of the offset is undone, because it rests on this slave's log alone.
 	switch res.Status {
 	case store.NoMessageInQueue, store.OffsetTooSmall, store.OffsetOverflowBadly, store.OffsetFoundNull:
-		res.Next = c.h.QueueOffset
+		res.Next = c.header.QueueOffset
 	}
 
 	switch {

@@ -47,7 +47,7 @@ func TestCommitDuringPull(t *testing.T) {
 
 	k := protocol.TopicGroup{Topic: "T", Group: "g"}
 	committed := tabs.Offsets
-	c := pullCall{h: protocol.PullMessageRequestHeader{MaxMsgNums: 1, SysFlag: protocol.PullCommitOffset, CommitOffset: 1}}
+	c := pullCall{header: protocol.PullMessageRequestHeader{MaxMsgNums: 1, SysFlag: protocol.PullCommitOffset, CommitOffset: 1}}
 	c.p = New(Deps{Config: live, Store: s, Offsets: committed, Stats: stats.New(nil)})
 	c.key = k
 	c.filter = duringRead(func() {
@@ -58,7 +58,7 @@ func TestCommitDuringPull(t *testing.T) {
 	})
 	var res store.GetResult
 	defer res.Release()
-	c.read(&res)
+	c.readMessages(&res)
 	if res.Messages != 1 || committed.Query(k, 0) != 5 {
 		t.Errorf("after a pull of %d messages the group is at %d, want 5", res.Messages, committed.Query(k, 0))
 	}

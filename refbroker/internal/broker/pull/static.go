@@ -16,7 +16,7 @@ import (
 
 // toPart directs a pull from a logical queue to the part that has its offset.
 func (c *pullCall) toPart() (protocol.ResponseCode, string) {
-	h, m := &c.h, c.topic.Mapping
+	h, m := &c.header, c.topic.Mapping
 	if meta.PhysicalOnly(c.r.Fields) {
 		return protocol.RespSuccess, ""
 	}
@@ -47,12 +47,12 @@ func (c *pullCall) isRemotePart() bool {
 // forward relays the pull to the broker that has the part. That broker does not hold the pull, because an old part gets no new
 // messages.
 func (c *pullCall) forward() {
-	h := c.h
+	h := c.header
 	h.SysFlag = h.SysFlag&^(protocol.PullSuspend|protocol.PullCommitOffset) | protocol.PullSubscription
 	h.Subscription, h.ExpressionType = c.sub.SubString, c.sub.ExpressionType // that broker may not have the consumer's heartbeat
 	h.BrokerName = ""                                                        // CallPartOwner sets it
 	resp, err := c.p.Routes.CallPartOwner(c.key.Topic, c.part, &protocol.Command{Code: protocol.CodePullMessage, Header: &h})
-	if resp == nil || c.out.Decode(resp.Fields) != nil { // errors have no such header
+	if resp == nil || c.responseHeader.Decode(resp.Fields) != nil { // errors have no such header
 		c.r.Error(protocol.RespSystemError, fmt.Sprintf("pull from %s, which has these messages: %v", c.part.BrokerName, err))
 		return
 	}
@@ -65,8 +65,8 @@ func (c *pullCall) forward() {
 	reply := c.r.Response()
 	reply.Status = code
 	reply.Remark = resp.Remark
-	c.out.SuggestWhichBrokerID = c.suggestBroker(false)
-	reply.Header = &c.out
+	c.responseHeader.SuggestWhichBrokerID = c.suggestBroker(false)
+	reply.Header = &c.responseHeader
 	reply.Body = resp.Body
 	c.r.Reply(reply)
 }
@@ -76,7 +76,7 @@ const undecidedRetryDelay = 100 * time.Millisecond
 
 // retryLater runs the pull again after a pause. It returns false if the consumer does not want to wait.
 func (c *pullCall) retryLater() bool {
-	h := &c.h
+	h := &c.header
 	if h.SysFlag&protocol.PullSuspend == 0 || h.SuspendTimeoutMillis <= 0 {
 		return false
 	}
@@ -102,17 +102,22 @@ func (c *pullCall) retryLater() bool {
 // toLogical translates the response of a part to that of the logical queue, and returns its code. whole says
 // that this broker has all messages of the part; only then does the consumer move on to the next part.
 func (c *pullCall) toLogical(code protocol.ResponseCode, whole bool) protocol.ResponseCode {
-	a := statictopic.Pull{Code: code, Next: c.out.NextBeginOffset, Min: c.out.MinOffset, Max: c.out.MaxOffset}
+	a := statictopic.Pull{
+		Code: code,
+		Next: c.responseHeader.NextBeginOffset,
+		Min:  c.responseHeader.MinOffset,
+		Max:  c.responseHeader.MaxOffset,
+	}
 	if whole {
-		a = c.history.PullResponse(c.part, c.h.QueueOffset, a)
+		a = c.history.PullResponse(c.part, c.header.QueueOffset, a)
 	} else {
 		a = c.history.Translate(c.part, a)
 	}
 
-	c.out.NextBeginOffset = a.Next
-	c.out.MinOffset = a.Min
-	c.out.MaxOffset = a.Max
-	c.out.OffsetDelta = statictopic.Logical(c.part, 0) // to be added to the queue offsets in the messages
+	c.responseHeader.NextBeginOffset = a.Next
+	c.responseHeader.MinOffset = a.Min
+	c.responseHeader.MaxOffset = a.Max
+	c.responseHeader.OffsetDelta = statictopic.Logical(c.part, 0) // to be added to the queue offsets in the messages
 	return a.Code
 }
 

@@ -16,18 +16,18 @@ import (
 
 // putBatch appends the messages of a batch, all or none.
 func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
-	if meta.IsRetryTopic(c.h.Topic) {
-		return protocol.RespMessageIllegal, "batch request does not support retry group " + c.h.Topic
+	if meta.IsRetryTopic(c.header.Topic) {
+		return protocol.RespMessageIllegal, "batch request does not support retry group " + c.header.Topic
 	}
 
 	cfg := c.p.Config.Get()
 	queue := c.chooseQueue()
-	c.out = protocol.SendMessageResponseHeader{QueueID: queue}
-	c.props.Parse(c.h.Properties)
+	c.responseHeader = protocol.SendMessageResponseHeader{QueueID: queue}
+	c.props.Parse(c.header.Properties)
 	if len(c.r.Body) > cfg.MaxMessageSize {
 		return c.rejectLongBatch(cfg)
 	}
-	if len(c.h.Properties) > protocol.MaxPropertiesLen { // each message gets a copy of the header's properties
+	if len(c.header.Properties) > protocol.MaxPropertiesLen { // each message gets a copy of the header's properties
 		return protocol.RespMessageIllegal, put.IllegalMessageRemark(cfg)
 	}
 	if c.props.DelayLevel > 0 || c.props.HasTimer || c.props.IsTransactional() {
@@ -39,11 +39,11 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 	if !c.setAcks() {
 		return c.p.Writer.Rejection(store.InSyncReplicasNotEnough)
 	}
-	if err := c.admitQueue(c.topic.TopicName, queue, c.h.Properties); err != nil {
+	if err := c.admitQueue(c.topic.TopicName, queue, c.header.Properties); err != nil {
 		return protocol.RespSystemError, err.Error()
 	}
 
-	c.out.TransactionID = c.props.UniqKey
+	c.responseHeader.TransactionID = c.props.UniqKey
 	if c.isInnerBatch() {
 		return c.putInner(queue)
 	}
@@ -56,7 +56,7 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 		return protocol.RespSystemError, err.Error() // an exception in Java
 	}
 
-	c.res = c.p.Store.BeginAppendBatch(c.batch)
+	c.result = c.p.Store.BeginAppendBatch(c.batch)
 	return c.storeResult()
 }
 
@@ -64,32 +64,32 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 // properties except the batch's UNIQ_KEY.
 func (c *sendCall) readBatch(queue int32, cfg *config.Config) error {
 	c.props.ForBatch = true
-	c.text = c.props.AppendCommon(c.text[:0], cfg)
-	common := len(c.text)
+	c.storedProps = c.props.AppendCommon(c.storedProps[:0], cfg)
+	common := len(c.storedProps)
 	if err := c.reserveBatch(common, cfg); err != nil {
 		return err
 	}
 
 	err := protocol.DecodeBatch(c.r.Body, func(flag int32, body []byte, properties string) error {
-		c.text = append(c.text, properties...)
+		c.storedProps = append(c.storedProps, properties...)
 		if n := len(properties); n > 0 && properties[n-1] != 2 {
-			c.text = append(c.text, 2)
+			c.storedProps = append(c.storedProps, 2)
 		}
 
-		c.text = append(c.text, c.text[:common]...)
+		c.storedProps = append(c.storedProps, c.storedProps[:common]...)
 		var m protocol.Message
 		c.initMessage(&m)
 		m.QueueID = queue
 		m.Flag = flag
 		m.Body = body
 		c.batch = append(c.batch, m)
-		c.ends = append(c.ends, len(c.text))
+		c.ends = append(c.ends, len(c.storedProps))
 		return nil
 	})
 
 	from := common
 	for i, end := range c.ends { // only now, because append may have moved the text
-		c.batch[i].Properties = protocol.UnsafeString(c.text[from:end])
+		c.batch[i].Properties = protocol.UnsafeString(c.storedProps[from:end])
 		from = end
 	}
 
@@ -117,7 +117,7 @@ func (c *sendCall) reserveBatch(common int, cfg *config.Config) error {
 		return fmt.Errorf("the batch %w", err)
 	}
 
-	c.text = slices.Grow(c.text, text-common)
+	c.storedProps = slices.Grow(c.storedProps, text-common)
 	c.batch = slices.Grow(c.batch[:0], count)
 	c.ends = slices.Grow(c.ends[:0], count)
 	return nil
@@ -153,15 +153,15 @@ func (c *sendCall) putInner(queue int32) (protocol.ResponseCode, string) {
 		return protocol.RespMessageIllegal, put.IllegalMessageRemark(cfg)
 	}
 
-	m := &c.m
+	m := &c.message
 	c.initMessage(m)
 	m.QueueID = queue
 	m.SysFlag |= protocol.SysFlagInnerBatch | protocol.SysFlagNeedUnwrapInner
 	c.props.Raw = protocol.RemoveProperty(c.props.Raw, protocol.PropInnerNum)
-	c.text = c.props.AppendCommon(c.text[:0], cfg)
-	c.text = protocol.AppendProperty(c.text, protocol.PropInnerNum, strconv.Itoa(count))
-	m.Properties = protocol.UnsafeString(c.text)
-	c.out.BatchUniqID = c.props.UniqKey
-	c.res = c.p.Store.BeginAppend(m)
+	c.storedProps = c.props.AppendCommon(c.storedProps[:0], cfg)
+	c.storedProps = protocol.AppendProperty(c.storedProps, protocol.PropInnerNum, strconv.Itoa(count))
+	m.Properties = protocol.UnsafeString(c.storedProps)
+	c.responseHeader.BatchUniqID = c.props.UniqKey
+	c.result = c.p.Store.BeginAppend(m)
 	return c.storeResult()
 }

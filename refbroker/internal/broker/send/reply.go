@@ -39,36 +39,36 @@ type replyCall struct{ sendCall }
 
 // prepare checks the reply like a send, and makes the message.
 func (c *replyCall) prepare() (code protocol.ResponseCode, remark string) {
-	if err := c.h.DecodeOf(c.r.Code, c.r.Fields); err != nil {
+	if err := c.header.DecodeOf(c.r.Code, c.r.Fields); err != nil {
 		return protocol.RespSystemError, err.Error()
 	}
 	if len(c.r.Body) == 0 {
 		return protocol.RespSystemError, "the message has no body"
 	}
 
-	code, remark = c.resolve()
+	code, remark = c.resolveTopic()
 	if code != protocol.RespSuccess {
 		return code, remark
 	}
 
-	c.initMessage(&c.m)
-	c.m.SysFlag = 0 // as in Java, although the body, which is stored unchanged, may be compressed
-	c.out.QueueID = c.m.QueueID
-	c.props.Parse(c.h.Properties)
+	c.initMessage(&c.message)
+	c.message.SysFlag = 0 // as in Java, although the body, which is stored unchanged, may be compressed
+	c.responseHeader.QueueID = c.message.QueueID
+	c.props.Parse(c.header.Properties)
 	if c.props.InvalidDelay {
 		return protocol.RespSystemError, remarkInvalidDelay
 	}
 
 	cfg := c.p.Config.Get()
-	c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropMsgRegion, cfg.RegionID)
-	c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropTraceOn, strconv.FormatBool(cfg.TraceOn))
+	c.header.Properties = protocol.SetProperty(c.header.Properties, protocol.PropMsgRegion, cfg.RegionID)
+	c.header.Properties = protocol.SetProperty(c.header.Properties, protocol.PropTraceOn, strconv.FormatBool(cfg.TraceOn))
 	return protocol.RespSuccess, ""
 }
 
 // push sends the reply to the client that waits for it, and waits for the client's response.
 // It returns an error as Java's text, or "".
 func (c *replyCall) push() string {
-	id, ok := protocol.Property(c.h.Properties, protocol.PropReplyToClient)
+	id, ok := protocol.Property(c.header.Properties, protocol.PropReplyToClient)
 	if !ok {
 		return "reply message properties[" + protocol.PropReplyToClient + "] is null"
 	}
@@ -98,7 +98,7 @@ func (c *replyCall) push() string {
 func (c *replyCall) pushCommand() *protocol.Command {
 	now := time.Now().UnixMilli()
 	h := &protocol.ReplyMessageRequestHeader{
-		SendMessageRequestHeader: c.h,
+		SendMessageRequestHeader: c.header,
 		BornHost:                 c.r.Conn.Peer().String(),
 		StoreHost:                c.p.Store.Host().String(),
 		StoreTimestamp:           now,
@@ -112,24 +112,24 @@ func (c *replyCall) pushCommand() *protocol.Command {
 func (c *replyCall) put() bool {
 	c.props.CapDelay(c.p.Delay.MaxLevel())
 	if c.props.Capped {
-		c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropDelay, strconv.Itoa(c.props.DelayLevel))
+		c.header.Properties = protocol.SetProperty(c.header.Properties, protocol.PropDelay, strconv.Itoa(c.props.DelayLevel))
 	}
 
-	c.text = append(c.text, c.h.Properties...)
-	code, remark := c.divert(&c.m)
+	c.storedProps = append(c.storedProps, c.header.Properties...)
+	code, remark := c.divertMessage(&c.message)
 	if code == protocol.RespSuccess {
-		c.m.Properties = protocol.UnsafeString(c.text)
-		c.res = c.p.Store.Append(&c.m)
+		c.message.Properties = protocol.UnsafeString(c.storedProps)
+		c.result = c.p.Store.Append(&c.message)
 		code, remark = c.storeResult()
 	}
 
 	if code != protocol.RespSuccess {
-		c.p.Log.Warn("reply is not stored", "topic", c.h.Topic, "code", code, "remark", remark)
+		c.p.Log.Warn("reply is not stored", "topic", c.header.Topic, "code", code, "remark", remark)
 		return false
 	}
 
-	c.p.Writer.AwaitDurable(&c.res)
-	c.p.Writer.CountPut(c.m.Topic, stats.TypeNormal, &c.res)
+	c.p.Writer.AwaitDurable(&c.result)
+	c.p.Writer.CountPut(c.message.Topic, stats.TypeNormal, &c.result)
 	return true
 }
 
@@ -146,10 +146,15 @@ func (c *replyCall) respond(failure string, stored bool) {
 		resp.Remark = failure
 	}
 
-	out := &protocol.SendMessageResponseHeader{MsgID: "0", QueueID: c.out.QueueID, Region: cfg.RegionID, TraceOn: cfg.TraceOn}
+	out := &protocol.SendMessageResponseHeader{
+		MsgID:   "0",
+		QueueID: c.responseHeader.QueueID,
+		Region:  cfg.RegionID,
+		TraceOn: cfg.TraceOn,
+	}
 	if stored {
-		out.MsgID = protocol.OffsetMsgID(c.p.Store.Host(), c.res.PhysicalOffset)
-		out.QueueOffset = c.res.QueueOffset
+		out.MsgID = protocol.OffsetMsgID(c.p.Store.Host(), c.result.PhysicalOffset)
+		out.QueueOffset = c.result.QueueOffset
 	}
 
 	resp.Header = out

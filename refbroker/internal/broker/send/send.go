@@ -20,18 +20,20 @@ import (
 // which there is no room. While there is room, it takes no lock.
 func (c *sendCall) admitQueue(topic string, queue int32, properties string) error {
 	s := c.p.Store
-	full := s.QueueMemory().Admit(store.QueueSize(topic))
-	if full == nil {
+	fullErr := s.QueueMemory().Admit(store.QueueSize(topic))
+	if fullErr == nil {
 		return nil
 	}
+
+	// There is no room, so only a dead letter may still add a queue.
 	if !s.HasQueue(topic, queue) && !strings.HasPrefix(topic, protocol.PrefixDLQ) {
-		return full
+		return fullErr
 	}
 
 	if names, ok := protocol.Property(properties, protocol.PropInnerMultiDispatch); ok && c.p.Config.Get().EnableLmq {
 		for name := range strings.SplitSeq(names, ",") {
 			if !s.HasQueue(name, 0) && !s.HasQueue(name, queue) {
-				return full
+				return fullErr
 			}
 		}
 	}
@@ -45,14 +47,14 @@ type sendCall struct {
 	sendState
 
 	// The rest is overwritten before it is read. Buffers keep their capacity.
-	h     protocol.SendMessageRequestHeader
-	props put.Properties
-	text  []byte // properties as stored
-	m     protocol.Message
-	batch []protocol.Message
-	ends  []int // where the properties of each message in batch end in text
-	res   store.PutResult
-	out   protocol.SendMessageResponseHeader
+	header         protocol.SendMessageRequestHeader
+	props          put.Properties
+	storedProps    []byte // properties as stored
+	message        protocol.Message
+	batch          []protocol.Message
+	ends           []int // where the properties of each message in batch end in storedProps
+	result         store.PutResult
+	responseHeader protocol.SendMessageResponseHeader
 }
 
 // sendState is the part of a sendCall that is reset for each request.
@@ -76,48 +78,52 @@ func (p *Processor) send(r *remoting.Request) {
 	c := remoting.Scratch[sendCall](r)
 	c.sendState = sendState{p: p, r: r}
 
-	err := c.h.DecodeOf(r.Code, r.Fields)
-	remark := p.Writer.FlowControl(r)
-	code := protocol.RespSystemError
-	fence := p.Role.FenceReason()
-	switch {
-	case fence != "":
-		code = protocol.RespServiceNotAvailable
-		remark = fence
-	case remark != "":
-		code = protocol.RespSystemBusy
-	case err != nil:
-		remark = err.Error()
-	case len(r.Body) == 0:
-		remark = "the message has no body"
-	default:
-		code, remark = c.resolve()
+	if code, remark := c.admitRequest(); code != protocol.RespSuccess {
+		c.reject(code, remark)
+		return
 	}
-
-	if code != protocol.RespSuccess {
+	if code, remark := c.stageMessages(); code != protocol.RespSuccess {
 		c.reject(code, remark)
 		return
 	}
 
-	if c.h.Batch {
-		code, remark = c.putBatch()
-	} else {
-		code, remark = c.putOne()
-	}
-
-	if code != protocol.RespSuccess {
-		c.reject(code, remark)
-		return
-	}
-
+	// The messages have their offsets, but are not written yet. Finish runs once the other requests of this read are staged too.
 	r.Conn.AfterBatch(c)
 }
 
-// resolve finds the topic, or creates it, and the part of a static topic. It rejects what
+// admitRequest decodes the header, checks that the broker accepts messages now, and resolves the topic.
+func (c *sendCall) admitRequest() (protocol.ResponseCode, string) {
+	decodeErr := c.header.DecodeOf(c.r.Code, c.r.Fields)
+	busyRemark := c.p.Writer.FlowControl(c.r)
+	fenceReason := c.p.Role.FenceReason()
+
+	switch {
+	case fenceReason != "":
+		return protocol.RespServiceNotAvailable, fenceReason
+	case busyRemark != "":
+		return protocol.RespSystemBusy, busyRemark
+	case decodeErr != nil:
+		return protocol.RespSystemError, decodeErr.Error()
+	case len(c.r.Body) == 0:
+		return protocol.RespSystemError, "the message has no body"
+	}
+
+	return c.resolveTopic()
+}
+
+// stageMessages begins the append of the request's message, or of its batch.
+func (c *sendCall) stageMessages() (protocol.ResponseCode, string) {
+	if c.header.Batch {
+		return c.putBatch()
+	}
+	return c.putOne()
+}
+
+// resolveTopic finds the topic, or creates it, and the part of a static topic. It rejects what
 // Java rejects, in Java's order.
-func (c *sendCall) resolve() (protocol.ResponseCode, string) {
-	c.topic = c.p.Topics.Get(c.h.Topic)
-	if code, remark := c.validate(); code != protocol.RespSuccess {
+func (c *sendCall) resolveTopic() (protocol.ResponseCode, string) {
+	c.topic = c.p.Topics.Get(c.header.Topic)
+	if code, remark := c.validateRequest(); code != protocol.RespSuccess {
 		return code, remark
 	}
 
@@ -136,8 +142,8 @@ func (c *sendCall) resolve() (protocol.ResponseCode, string) {
 	return c.checkQueue()
 }
 
-// validate runs the checks that precede the creation of a missing topic, so c.topic may be nil.
-func (c *sendCall) validate() (protocol.ResponseCode, string) {
+// validateRequest runs the checks that precede the creation of a missing topic, so c.topic may be nil.
+func (c *sendCall) validateRequest() (protocol.ResponseCode, string) {
 	cfg := c.p.Config.Get()
 	if at := cfg.StartAcceptSendRequest; at > 0 && time.Now().UnixMilli() < at {
 		return protocol.RespSystemError, "broker unable to service, until " + time.UnixMilli(at).Format("2006-01-02 15:04:05,000")
@@ -148,8 +154,8 @@ func (c *sendCall) validate() (protocol.ResponseCode, string) {
 	if remark := c.topicNameRemark(); remark != "" {
 		return protocol.RespInvalidParameter, remark
 	}
-	if meta.IsSendForbidden(c.h.Topic) {
-		return protocol.RespNoPermission, "Sending message to topic[" + c.h.Topic + "] is forbidden."
+	if meta.IsSendForbidden(c.header.Topic) {
+		return protocol.RespNoPermission, "Sending message to topic[" + c.header.Topic + "] is forbidden."
 	}
 
 	return protocol.RespSuccess, ""
@@ -157,51 +163,58 @@ func (c *sendCall) validate() (protocol.ResponseCode, string) {
 
 // checkQueue rejects a queue that the topic does not have.
 func (c *sendCall) checkQueue() (protocol.ResponseCode, string) {
-	if limit := max(c.topic.WriteQueueNums, c.topic.ReadQueueNums); c.h.QueueID >= limit {
+	if limit := max(c.topic.WriteQueueNums, c.topic.ReadQueueNums); c.header.QueueID >= limit {
 		return protocol.RespInvalidParameter, fmt.Sprintf("request queueId[%d] is illegal, %s Producer: %s",
-			c.h.QueueID, meta.DescribeTopic(&c.topic.TopicConfig), c.r.Conn.Remote())
+			c.header.QueueID, meta.DescribeTopic(&c.topic.TopicConfig), c.r.Conn.Remote())
 	}
-	if c.h.QueueID < 0 && c.topic.WriteQueueNums <= 0 {
-		return protocol.RespSystemError, "the topic[" + c.h.Topic + "] has no queue to write to"
+	if c.header.QueueID < 0 && c.topic.WriteQueueNums <= 0 {
+		return protocol.RespSystemError, "the topic[" + c.header.Topic + "] has no queue to write to"
 	}
 	return protocol.RespSuccess, ""
 }
 
 // topicNameRemark is meta.TopicNameRemark, but accepts existing retry topics, because those of POP may contain a "+".
 func (c *sendCall) topicNameRemark() string {
-	if c.topic != nil && meta.IsRetryTopic(c.h.Topic) && store.IsValidDirName(c.h.Topic) {
+	if c.topic != nil && meta.IsRetryTopic(c.header.Topic) && store.IsValidDirName(c.header.Topic) {
 		return ""
 	}
-	return meta.TopicNameRemark(c.h.Topic)
+	return meta.TopicNameRemark(c.header.Topic)
 }
 
 // createTopic creates a missing topic from its template.
 func (c *sendCall) createTopic() (protocol.ResponseCode, string) {
-	flag := int32(0)
-	retry := meta.IsRetryTopic(c.h.Topic)
-	if err := c.p.Topics.AdmitName(c.h.Topic); err != nil &&
-		(!retry || c.p.Groups.Get(strings.TrimPrefix(c.h.Topic, protocol.PrefixRetry)) == nil) {
-		return protocol.RespTopicNotExist, "topic " + c.h.Topic + ": " + err.Error()
+	retry := meta.IsRetryTopic(c.header.Topic)
+	if err := c.p.Topics.AdmitName(c.header.Topic); err != nil && !c.isRetryOfKnownGroup() {
+		return protocol.RespTopicNotExist, "topic " + c.header.Topic + ": " + err.Error()
 	}
-	if c.h.UnitMode {
+
+	flag := int32(0)
+	if c.header.UnitMode {
 		flag = meta.UnitSysFlag(!retry, retry)
 	}
 
-	c.topic, c.created = c.p.Topics.CreateFromTemplate(c.h.Topic, c.h.DefaultTopic, c.h.DefaultTopicQueueNums, flag, nil)
+	h := &c.header
+	c.topic, c.created = c.p.Topics.CreateFromTemplate(h.Topic, h.DefaultTopic, h.DefaultTopicQueueNums, flag, nil)
 	if c.topic == nil && retry {
-		c.topic, c.created = c.p.Topics.Ensure(c.h.Topic, 1, protocol.PermRead|protocol.PermWrite, false, flag)
+		c.topic, c.created = c.p.Topics.Ensure(h.Topic, 1, protocol.PermRead|protocol.PermWrite, false, flag)
 	}
 	if c.topic == nil {
-		return protocol.RespTopicNotExist, "topic[" + c.h.Topic + "] not exist, apply first please!" + meta.SeeFAQ
+		return protocol.RespTopicNotExist, "topic[" + c.header.Topic + "] not exist, apply first please!" + meta.SeeFAQ
 	}
 
 	return protocol.RespSuccess, ""
 }
 
+// isRetryOfKnownGroup reports whether the message is for the retry topic of an existing group. Such a topic is created even if
+// there is no room for other topics.
+func (c *sendCall) isRetryOfKnownGroup() bool {
+	return meta.IsRetryTopic(c.header.Topic) && c.p.Groups.Get(strings.TrimPrefix(c.header.Topic, protocol.PrefixRetry)) != nil
+}
+
 // chooseQueue returns the queue that the message goes to.
 func (c *sendCall) chooseQueue() int32 {
-	if c.h.QueueID >= 0 {
-		return c.h.QueueID
+	if c.header.QueueID >= 0 {
+		return c.header.QueueID
 	}
 	return randomQueue(c.topic.WriteQueueNums)
 }
@@ -216,16 +229,18 @@ func randomQueue(queues int32) int32 {
 // putOne appends the message of a request without batch.
 func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	cfg := c.p.Config.Get()
-	m := &c.m
+	m := &c.message
 	c.initMessage(m)
-	c.props.Parse(c.h.Properties)
+	c.props.Parse(c.header.Properties)
 
 	// Each priority has its own queue, whatever the type of the topic. In a static topic, the mapping chooses the queue.
 	if priority := c.props.TakePriority(); priority >= 0 && c.mapping == nil {
 		m.QueueID = max(0, min(priority, c.topic.WriteQueueNums-1))
 	}
 
-	c.out = protocol.SendMessageResponseHeader{QueueID: m.QueueID}
+	c.responseHeader = protocol.SendMessageResponseHeader{QueueID: m.QueueID}
+
+	// The replicas are counted before the append, so that a message that cannot be acknowledged is not stored either.
 	if !c.setAcks() {
 		return c.p.Writer.Rejection(store.InSyncReplicasNotEnough)
 	}
@@ -236,7 +251,9 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 		return protocol.RespMessageIllegal, "Required message key is missing"
 	}
 
-	c.half = c.props.IsTransactional() && !(m.ReconsumeTimes > 0 && c.props.DelayLevel > 0)
+	// A consumer's retry of a transactional message keeps the property, but its transaction has ended long ago.
+	isRetry := m.ReconsumeTimes > 0 && c.props.DelayLevel > 0
+	c.half = c.props.IsTransactional() && !isRetry
 	if c.half && cfg.RejectTransactionMessage {
 		return protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] sending transaction message is forbidden"
 	}
@@ -248,25 +265,31 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	}
 
 	c.props.CapDelay(c.p.Delay.MaxLevel())
-	c.text = c.props.AppendStored(c.text[:0], cfg)
-	if c.props.UniqKey == "" {
-		from := len(c.text) - 1 - protocol.UniqKeyLen
-		c.props.UniqKey = protocol.UnsafeString(c.text[from : len(c.text)-1])
+	c.storedProps = c.props.AppendStored(c.storedProps[:0], cfg)
+	if c.props.UniqKey == "" { // AppendStored has generated one, as the last property
+		from := len(c.storedProps) - 1 - protocol.UniqKeyLen
+		c.props.UniqKey = protocol.UnsafeString(c.storedProps[from : len(c.storedProps)-1])
 	}
-	if err := c.admitQueue(m.Topic, m.QueueID, c.h.Properties); err != nil {
+
+	// The queue is admitted before divertMessage replaces it with a system topic's.
+	if err := c.admitQueue(m.Topic, m.QueueID, c.header.Properties); err != nil {
 		return protocol.RespSystemError, err.Error()
 	}
-	if c.half || c.props.DelayLevel > 0 || c.props.HasTimer { // the later delivery cannot be rejected
+
+	// A later delivery cannot be rejected any more, so its queue takes its room now.
+	if isDeliveredLater := c.half || c.props.DelayLevel > 0 || c.props.HasTimer; isDeliveredLater {
 		c.p.Store.ReserveQueue(m.Topic, m.QueueID)
 	}
-	if code, remark := c.divert(m); code != protocol.RespSuccess {
+	if code, remark := c.divertMessage(m); code != protocol.RespSuccess {
 		return code, remark
 	}
 
-	m.Properties = protocol.UnsafeString(c.text)
-	c.out.TransactionID = c.props.UniqKey
-	c.res = c.p.Store.BeginAppendInline(m)
-	if c.res.MustDispatch {
+	m.Properties = protocol.UnsafeString(c.storedProps)
+	c.responseHeader.TransactionID = c.props.UniqKey
+	c.result = c.p.Store.BeginAppendInline(m)
+
+	// The reader dispatches the message itself, but only after the responses, so that the producer does not wait for that.
+	if c.result.MustDispatch {
 		c.r.Conn.AfterResponses(c.p.Deliver)
 	}
 
@@ -277,7 +300,7 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 // delayed half message, or a message that is wrongly flagged as prepared or rolled back. A test must not pass with messages that
 // production would lose.
 func (c *sendCall) typeRemark() string {
-	switch kind := c.h.SysFlag & protocol.SysFlagTransaction; {
+	switch kind := c.header.SysFlag & protocol.SysFlagTransaction; {
 	case c.half && c.props.IsDelayed():
 		return "a transactional message cannot be delayed; send it without a delay level or delivery time"
 	case !c.half && (kind == protocol.SysFlagPrepared || kind == protocol.SysFlagRollback):
@@ -289,14 +312,14 @@ func (c *sendCall) typeRemark() string {
 	return ""
 }
 
-// divert redirects a half, delayed or timer message to the system topic where it waits.
-func (c *sendCall) divert(m *protocol.Message) (protocol.ResponseCode, string) {
+// divertMessage redirects a half, delayed or timer message to the system topic where it waits.
+func (c *sendCall) divertMessage(m *protocol.Message) (protocol.ResponseCode, string) {
 	if c.half {
-		c.text = txn.DivertHalf(m, c.text, c.props.UniqKey)
+		c.storedProps = txn.DivertHalf(m, c.storedProps, c.props.UniqKey)
 		return protocol.RespSuccess, ""
 	}
 	if c.props.DelayLevel > 0 {
-		c.text = c.p.Delay.Divert(m, c.text, c.props.DelayLevel)
+		c.storedProps = c.p.Delay.Divert(m, c.storedProps, c.props.DelayLevel)
 		return protocol.RespSuccess, ""
 	}
 	if !c.props.HasTimer {
@@ -304,14 +327,14 @@ func (c *sendCall) divert(m *protocol.Message) (protocol.ResponseCode, string) {
 	}
 
 	topic := m.Topic
-	text, out, status := c.props.Timer.Divert(c.p.Timer, c.p.Config.Get(), m, c.text)
+	text, out, status := c.props.Timer.Divert(c.p.Timer, c.p.Config.Get(), m, c.storedProps)
 	if status != store.PutOK {
 		return c.p.Writer.Rejection(status)
 	}
 
-	c.text = text
+	c.storedProps = text
 	if out > 0 {
-		c.out.RecallHandle = c.p.recallHandle(topic, c.props.UniqKey, out)
+		c.responseHeader.RecallHandle = c.p.recallHandle(topic, c.props.UniqKey, out)
 	}
 	return protocol.RespSuccess, ""
 }
@@ -321,11 +344,11 @@ func (c *sendCall) initMessage(m *protocol.Message) {
 	*m = protocol.Message{
 		Topic:          c.topic.TopicName,
 		QueueID:        c.chooseQueue(),
-		Flag:           c.h.Flag,
-		SysFlag:        c.h.SysFlag,
-		BornTimestamp:  c.h.BornTimestamp,
+		Flag:           c.header.Flag,
+		SysFlag:        c.header.SysFlag,
+		BornTimestamp:  c.header.BornTimestamp,
 		BornHost:       c.r.Conn.Peer(),
-		ReconsumeTimes: c.h.ReconsumeTimes,
+		ReconsumeTimes: c.header.ReconsumeTimes,
 		Body:           c.r.Body,
 	}
 
@@ -342,17 +365,19 @@ func (c *sendCall) retryOrDLQ(m *protocol.Message) (protocol.ResponseCode, strin
 	}
 
 	group, _, _ := strings.Cut(strings.TrimPrefix(m.Topic, protocol.PrefixRetry), "+")
-	g := c.p.Groups.GetOrCreate(group)
-	if g == nil {
+	groupConfig := c.p.Groups.GetOrCreate(group)
+	if groupConfig == nil {
 		return protocol.RespSubscriptionGroupNotExist, c.p.Groups.MissingRemark(group,
 			"subscription group not exist, "+group+" "+meta.SeeFAQ)
 	}
 
-	limit := g.RetryMaxTimes
-	if c.r.Version >= versionMaxReconsume && c.h.HasMaxReconsumeTimes {
-		limit = c.h.MaxReconsumeTimes
+	limit := groupConfig.RetryMaxTimes
+	if c.r.Version >= versionMaxReconsume && c.header.HasMaxReconsumeTimes {
+		limit = c.header.MaxReconsumeTimes
 	}
-	if c.h.ReconsumeTimes <= limit && !c.p.Locks.HasLocks(group) {
+
+	// Only a group that consumes in order locks its queues.
+	if c.header.ReconsumeTimes <= limit && !c.p.Locks.HasLocks(group) {
 		return protocol.RespSuccess, ""
 	}
 
@@ -372,14 +397,14 @@ const versionMaxReconsume = 121
 
 // storeResult converts the store's status to a response code. RespSuccess means that the messages are in the log.
 func (c *sendCall) storeResult() (protocol.ResponseCode, string) {
-	if _, ok := put.StoredCode(c.res.Status); ok {
+	if _, ok := put.StoredCode(c.result.Status); ok {
 		return protocol.RespSuccess, ""
 	}
-	return c.p.Writer.Rejection(c.res.Status)
+	return c.p.Writer.Rejection(c.result.Status)
 }
 
-// count adds the messages to the statistics, under the name of the topic that holds them.
-func (c *sendCall) count() {
+// countMessages adds the messages to the statistics, under the name of the topic that holds them.
+func (c *sendCall) countMessages() {
 	t := c.topic
 	if c.half {
 		c.p.Txn.Counts.Add(t.TopicName, 1, time.Now().UnixMilli())
@@ -388,21 +413,21 @@ func (c *sendCall) count() {
 		c.p.Metrics.CountDeadLetter(protocol.TopicGroup{Topic: t.TopicName, Group: meta.GroupOfRetryTopic(t.TopicName)})
 	}
 
-	if c.m.Topic != "" && !c.h.Batch && c.m.Topic != t.TopicName {
-		if stored := c.p.Topics.Get(c.m.Topic); stored != nil {
+	if isDiverted := c.message.Topic != "" && !c.header.Batch && c.message.Topic != t.TopicName; isDiverted {
+		if stored := c.p.Topics.Get(c.message.Topic); stored != nil {
 			t = stored
 		}
 	}
 
-	c.p.Stats.CountPut(t.TopicName, t.Stats, int64(c.res.Count), int64(c.res.Size))
+	c.p.Stats.CountPut(t.TopicName, t.Stats, int64(c.result.Count), int64(c.result.Size))
 	if !meta.IsRetryOrDLQTopic(t.TopicName) { // as in Java
-		c.p.Metrics.CountPut(t.TopicName, c.props.MessageType(), &c.res)
+		c.p.Metrics.CountPut(t.TopicName, c.props.MessageType(), &c.result)
 	}
 }
 
 func (c *sendCall) batchIDs() string {
-	ids := make([]byte, 0, 33*len(c.res.Offsets))
-	for i, at := range c.res.Offsets {
+	ids := make([]byte, 0, 33*len(c.result.Offsets))
+	for i, at := range c.result.Offsets {
 		if i > 0 {
 			ids = append(ids, ',')
 		}
@@ -425,7 +450,7 @@ func (c *sendCall) reject(code protocol.ResponseCode, remark string) {
 // Finish writes the message to the log, together with the messages of all requests that were read together. The response then
 // waits for the disk and the replicas, as far as the config requires.
 func (c *sendCall) Finish() {
-	c.p.Store.FinishAppend(&c.res)
+	c.p.Store.FinishAppend(&c.result)
 	c.unpinMapping()
 	if code, remark := c.storeResult(); code != protocol.RespSuccess {
 		c.reject(code, remark)
@@ -433,10 +458,10 @@ func (c *sendCall) Finish() {
 	}
 
 	disk := (*flushing)(c)
-	if c.res.Pending {
-		c.p.Store.AwaitFlush(c.res.End, disk)
+	if c.result.Pending {
+		c.p.Store.AwaitFlush(c.result.End, disk)
 	} else {
-		disk.Stored(c.res.Status)
+		disk.Stored(c.result.Status)
 	}
 }
 
@@ -460,9 +485,9 @@ type (
 // Stored is called when the message is on disk, or on timeout.
 func (f *flushing) Stored(s store.Status) {
 	c := (*sendCall)(f)
-	c.res.Status = s
+	c.result.Status = s
 	if acks := c.p.Role.EffectiveAcks(c.acks); acks != 1 {
-		c.p.Role.AwaitAcks(c.res.End, acks, (*replicating)(c))
+		c.p.Role.AwaitAcks(c.result.End, acks, (*replicating)(c))
 		return
 	}
 	c.respondAfterRegistration()
@@ -472,9 +497,9 @@ func (f *flushing) Stored(s store.Status) {
 func (f *replicating) Stored(s store.Status) {
 	c := (*sendCall)(f)
 	if s != store.PutOK {
-		c.res.Status = s
+		c.result.Status = s
 	} else if c.p.Role.IsUnderReplicated() {
-		c.res.Status = store.FlushSlaveTimeout
+		c.result.Status = store.FlushSlaveTimeout
 	}
 	c.respondAfterRegistration()
 }
@@ -487,6 +512,7 @@ func (c *sendCall) respondAfterRegistration() {
 		return
 	}
 
+	// The wait needs a goroutine, because the caller is a connection's reader, the flusher or a link to a slave.
 	c.created = false
 	go func() {
 		c.p.Registrar.Await(peers.RouteWait)
@@ -494,35 +520,40 @@ func (c *sendCall) respondAfterRegistration() {
 	}()
 }
 
+// respond replies to a send whose messages are in the log.
 func (c *sendCall) respond() {
 	cfg := c.p.Config.Get()
-	if c.res.Status == store.PutOK && !c.p.Role.MayAck() {
-		c.res.Status = store.FlushSlaveTimeout
+
+	// This check comes last, because the broker may have been replaced as master during any of the waits.
+	if c.result.Status == store.PutOK && !c.p.Role.MayAck() {
+		c.result.Status = store.FlushSlaveTimeout
 	}
 
-	c.count()
-	out := &c.out
+	c.countMessages()
+
+	out := &c.responseHeader
 	out.Region = cfg.RegionID
 	out.TraceOn = cfg.TraceOn
-
-	out.QueueOffset = c.res.QueueOffset
+	out.QueueOffset = c.result.QueueOffset
 	if c.mapping != nil {
 		out.QueueID = c.logical
 		if !c.half { // the producer ends its transaction with the offset of the half message
-			out.QueueOffset = statictopic.Logical(c.part, c.res.QueueOffset)
+			out.QueueOffset = statictopic.Logical(c.part, c.result.QueueOffset)
 		}
 	}
 
 	out.StoreHost = c.p.Store.Host()
-	out.PhysicalOffset = c.res.PhysicalOffset
-	if c.h.Batch {
+	out.PhysicalOffset = c.result.PhysicalOffset
+	if c.header.Batch {
 		out.MsgID = c.batchIDs()
 	}
 
 	resp := c.r.Response()
-	resp.Status, _ = put.StoredCode(c.res.Status)
+	resp.Status, _ = put.StoredCode(c.result.Status)
 	resp.Header = out
-	c.m.Body = nil
+
+	// The call is recycled by Reply, and must not keep the request's memory alive.
+	c.message.Body = nil
 	clear(c.batch)
 	c.r.Reply(resp)
 }
@@ -536,10 +567,10 @@ func (c *sendCall) toPart() (protocol.ResponseCode, string) {
 
 	c.pinMapping()
 	if c.mapping == nil { // the topic was deleted meanwhile
-		return protocol.RespTopicNotExist, meta.NoTopicRemark(c.h.Topic)
+		return protocol.RespTopicNotExist, meta.NoTopicRemark(c.header.Topic)
 	}
 
-	c.logical = c.h.QueueID
+	c.logical = c.header.QueueID
 	history := statictopic.LedHistory(&c.mapping.Mapping, c.logical)
 	if c.logical < 0 {
 		for id := range c.mapping.HostedQueues {
@@ -556,7 +587,7 @@ func (c *sendCall) toPart() (protocol.ResponseCode, string) {
 	}
 
 	c.part = &history[len(history)-1]
-	c.h.QueueID = c.part.QueueID
+	c.header.QueueID = c.part.QueueID
 	return protocol.RespSuccess, ""
 }
 
@@ -568,7 +599,7 @@ func (c *sendCall) pinMapping() {
 		m := c.topic.Mapping
 		m.AddPendingSends(1)
 
-		c.topic = c.p.Topics.Get(c.h.Topic)
+		c.topic = c.p.Topics.Get(c.header.Topic)
 		if c.topic != nil && c.topic.Mapping == m {
 			c.mapping = m
 			c.counted = m
