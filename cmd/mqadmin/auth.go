@@ -38,7 +38,9 @@ var userCommands = []command{
 		name:    "createUser",
 		summary: "create a user",
 		flags: slices.Concat(brokerOrAllFlags, flags{
-			usernameFlag, {"p", "password", "the user's password, the secret key of clients", required}, userTypeFlag,
+			usernameFlag,
+			{"p", "password", "the user's password, the secret key of clients", required},
+			userTypeFlag,
 		}),
 		run: putUserCommand("create", admin.Client.CreateUser),
 	},
@@ -46,7 +48,9 @@ var userCommands = []command{
 		name:    "updateUser",
 		summary: "change a user; omitted settings are kept",
 		flags: slices.Concat(brokerOrAllFlags, flags{
-			usernameFlag, {"p", "password", "another password", anyOf}, {"t", "userType", userTypeFlag.usage, anyOf},
+			usernameFlag,
+			{"p", "password", "another password", anyOf},
+			{"t", "userType", userTypeFlag.usage, anyOf},
 			{"s", "userStatus", "enable or disable", anyOf},
 		}),
 		run: putUserCommand("update", admin.Client.UpdateUser),
@@ -95,7 +99,8 @@ var userCommands = []command{
 		name:    "deleteAcl",
 		summary: "delete the access control list of a user, or its entries for some resources",
 		flags: slices.Concat(brokerOrAllFlags, flags{
-			subjectFlag, {"r", "resources", "only the rules on these resources, separated by commas", 0},
+			subjectFlag,
+			{"r", "resources", "only the rules on these resources, separated by commas", 0},
 		}),
 		run: deleteACL,
 	},

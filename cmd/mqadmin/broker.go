@@ -30,8 +30,18 @@ var brokerCommands = []command{
 		}, settingFlags),
 		run: updateBrokerConfig,
 	},
-	{name: "getBrokerConfig", summary: "show the settings of brokers", flags: brokerOrClusterFlags, run: getBrokerConfig},
-	{name: "brokerStatus", summary: "show the runtime information of brokers", flags: brokerOrAllFlags, run: brokerStatus},
+	{
+		name:    "getBrokerConfig",
+		summary: "show the settings of brokers",
+		flags:   brokerOrClusterFlags,
+		run:     getBrokerConfig,
+	},
+	{
+		name:    "brokerStatus",
+		summary: "show the runtime information of brokers",
+		flags:   brokerOrAllFlags,
+		run:     brokerStatus,
+	},
 	{
 		name:    "brokerConsumeStats",
 		summary: "show the offsets and lag of all consumer groups on a broker, by queue",
@@ -100,7 +110,8 @@ var brokerCommands = []command{
 		name:    "updateColdDataFlowCtrGroupConfig",
 		summary: "limit the cold data reads of a group",
 		flags: slices.Concat(brokerOrClusterFlags, flags{
-			consumerGroupFlag, {"v", "threshold", "bytes per flow control interval", required | int64Value},
+			consumerGroupFlag,
+			{"v", "threshold", "bytes per flow control interval", required | int64Value},
 		}),
 		run: limitColdReads,
 	},
@@ -146,9 +157,13 @@ var brokerCommands = []command{
 func updateBrokerConfig(c *invocation) error {
 	key := c.options["k"]
 	value := c.options["v"]
-	if perm, err := strconv.Atoi(value); key == "brokerPermission" && (err != nil || perm < 0 || perm > 7) {
+
+	perm, err := strconv.Atoi(value)
+	isPermission := err == nil && perm >= 0 && perm <= 7
+	if key == "brokerPermission" && !isPermission {
 		return usagef("brokerPermission is the sum of 4 (read), 2 (write) and 1 (inherit), not %s", value)
 	}
+
 	return c.forTargets(c.has("a"), func(addr string) error {
 		return c.confirm(c.updateSetting(addr, admin.Broker), "update broker config success, %s\n", addr)
 	})

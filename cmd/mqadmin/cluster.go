@@ -310,7 +310,8 @@ var controllerCommands = []command{
 		name:    "electMaster",
 		summary: "make a replica the master",
 		flags: flags{
-			anyControllerFlag, replicaNameFlag,
+			anyControllerFlag,
+			replicaNameFlag,
 			{"b", "brokerId", "its broker id at the controllers, as getSyncStateSet shows it", required | int64Value},
 			{"c", "clusterName", "cluster of the replicas", required},
 		},
@@ -320,7 +321,8 @@ var controllerCommands = []command{
 		name:    "cleanBrokerMetadata",
 		summary: "remove replicas from the controllers' metadata",
 		flags: flags{
-			anyControllerFlag, replicaNameFlag,
+			anyControllerFlag,
+			replicaNameFlag,
 			{"b", "brokerControllerIdsToClean", "their broker ids, separated by semicolons; default: all replicas", 0},
 			{"c", "clusterName", "cluster of the replicas; may be left out with -l", anyOf},
 			{"l", "cleanLivingBroker", "also those that are alive", noValue | anyOf},

@@ -149,8 +149,10 @@ func (c *invocation) userTopics(addr string) (*protocol.TopicConfigTable, error)
 
 	system, err := c.node(addr).SystemTopics(c.ctx)
 	maps.DeleteFunc(all.TopicConfigTable, func(name string, t protocol.TopicConfig) bool {
-		return slices.Contains(system, name) || protocol.IsSystemTopic(name) || (isRetryOrDLQ(name) && !c.has("s")) ||
-			t.Perm < 0 || t.Perm >= protocol.PermPriority
+		isSystem := slices.Contains(system, name) || protocol.IsSystemTopic(name)
+		isUnwantedRetry := isRetryOrDLQ(name) && !c.has("s")
+		hasInvalidPerm := t.Perm < 0 || t.Perm >= protocol.PermPriority
+		return isSystem || isUnwantedRetry || hasInvalidPerm
 	})
 	return &all, err
 }

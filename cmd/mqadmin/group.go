@@ -118,7 +118,11 @@ var groupCommands = []command{
 		},
 		run: listProducers,
 	},
-	{name: "startMonitoring", summary: "watch the groups that are online, once a minute until interrupted", run: startMonitoring},
+	{
+		name:    "startMonitoring",
+		summary: "watch the groups that are online, once a minute until interrupted",
+		run:     startMonitoring,
+	},
 	{
 		name:    "statsAll",
 		summary: "show the traffic of each topic and group",
@@ -282,8 +286,10 @@ func (c *invocation) lacksGroup(addrs []string, group string) bool {
 		return err != nil || len(topics) > 0
 	}
 
-	return !slices.ContainsFunc(addrs, mayHave) &&
-		(c.has("b") || (c.lacksTopic(protocol.PrefixRetry+group) && c.lacksTopic(protocol.PrefixDLQ+group)))
+	if slices.ContainsFunc(addrs, mayHave) {
+		return false
+	}
+	return c.has("b") || (c.lacksTopic(protocol.PrefixRetry+group) && c.lacksTopic(protocol.PrefixDLQ+group))
 }
 
 func getConsumerConfig(c *invocation) error {

@@ -23,7 +23,9 @@ var namesrvCommands = []command{
 		name:    "updateKvConfig",
 		summary: "set a key-value entry at the name servers",
 		flags: flags{
-			kvNamespaceFlag, kvKeyFlag, {"v", "value", "its new value", required | allowEmpty},
+			kvNamespaceFlag,
+			kvKeyFlag,
+			{"v", "value", "its new value", required | allowEmpty},
 		},
 		run: updateKV,
 	},
@@ -45,13 +47,23 @@ var namesrvCommands = []command{
 		flags:   flags{brokerNameFlag},
 		run:     writePermCommand("add", admin.Client.AddWritePerm),
 	},
-	{name: "getNamesrvConfig", summary: "show the settings of the name servers", run: getNamesrvConfig},
-	{name: "updateNamesrvConfig", summary: "change a setting of the name servers", flags: settingFlags, run: updateNamesrvConfig},
+	{
+		name:    "getNamesrvConfig",
+		summary: "show the settings of the name servers",
+		run:     getNamesrvConfig,
+	},
+	{
+		name:    "updateNamesrvConfig",
+		summary: "change a setting of the name servers",
+		flags:   settingFlags,
+		run:     updateNamesrvConfig,
+	},
 	{
 		name:    "addBroker",
 		summary: "start a broker in a broker container",
 		flags: flags{
-			containerFlag, {"b", "brokerConfigPath", "path of the broker's configuration file on the container's host", required},
+			containerFlag,
+			{"b", "brokerConfigPath", "path of the broker's configuration file on the container's host", required},
 		},
 		run: addBroker,
 	},
@@ -59,7 +71,8 @@ var namesrvCommands = []command{
 		name:    "removeBroker",
 		summary: "stop a broker in a broker container",
 		flags: flags{
-			containerFlag, {"b", "brokerIdentity", "which one: CLUSTER:BROKER:ID", required},
+			containerFlag,
+			{"b", "brokerIdentity", "which one: CLUSTER:BROKER:ID", required},
 		},
 		run: removeBroker,
 	},

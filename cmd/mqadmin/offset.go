@@ -34,7 +34,8 @@ var offsetCommands = []command{
 		name:    "resetOffsetByTime",
 		summary: "reset the offsets of a group to a time, also while it is online",
 		flags: flags{
-			resetGroupFlag, topicFlag,
+			resetGroupFlag,
+			topicFlag,
 			{"s", "timestamp", "now, ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS", required | timeValue},
 			resetForceFlag,
 			{"b", "broker", "`HOST:PORT` of a broker: only the queue of -q there", 0},
@@ -49,7 +50,10 @@ var offsetCommands = []command{
 		name:    "skipAccumulatedMessage",
 		summary: "let a group skip its backlog of a topic, also while it is online",
 		flags: flags{
-			resetGroupFlag, topicFlag, resetForceFlag, lmqClusterFlag,
+			resetGroupFlag,
+			topicFlag,
+			resetForceFlag,
+			lmqClusterFlag,
 		},
 		run: func(c *invocation) error { return c.resetOffsets(endOfQueue) },
 	},

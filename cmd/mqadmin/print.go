@@ -58,59 +58,80 @@ func (c *invocation) printSettings(all map[string]string) {
 // array item gets a line, and so does each member unless its key is a number. The members named in sets, which
 // are Sets in Java, stay on one line.
 func indentJSON(text []byte, sets ...string) string {
-	var out, around []byte // around: the open brackets, with ( for a set
-	line := func() {
-		out = append(out, '\n')
-		for _, bracket := range around {
-			if bracket != '(' {
-				out = append(out, '\t')
-			}
-		}
-	}
-
-	part := func(next byte) {
-		if in := around[len(around)-1]; in == '[' || (in == '{' && next == '"') {
-			line()
-		}
-	}
-
+	p := jsonIndenter{sets: sets}
 	for i := 0; i < len(text); i++ {
 		switch b := text[i]; b {
 		case '"':
 			end := endOfString(text, i)
-			out = append(out, text[i:end]...)
+			p.out = append(p.out, text[i:end]...)
 			i = end - 1
 		case '{', '[':
-			bracket := b
-			if slices.ContainsFunc(sets, func(name string) bool { return bytes.HasSuffix(out, []byte(`"`+name+`":`)) }) {
-				bracket = '('
-			}
-
-			out = append(out, b)
-			if next := text[i+1]; next == b+2 { // the closing bracket: it is empty
-				out = append(out, next)
+			if next := text[i+1]; next == '}' || next == ']' { // an empty object or array stays on its line
+				p.out = append(p.out, b, next)
 				i++
 				continue
 			}
-
-			around = append(around, bracket)
-			part(text[i+1])
+			p.openBracket(b)
+			p.beginItem(text[i+1])
 		case '}', ']':
-			in := around[len(around)-1]
-			around = around[:len(around)-1]
-			if in != '(' {
-				line()
-			}
-			out = append(out, b)
+			p.closeBracket(b)
 		case ',':
-			out = append(out, b)
-			part(text[i+1])
+			p.out = append(p.out, b)
+			p.beginItem(text[i+1])
 		default:
-			out = append(out, b)
+			p.out = append(p.out, b)
 		}
 	}
 
-	return string(out)
+	return string(p.out)
+}
+
+// jsonIndenter is the state of indentJSON.
+type jsonIndenter struct {
+	sets []string // names of the members that stay on one line
+	out  []byte
+	open []byte // the open brackets, with setBracket for a set
+}
+
+const setBracket = '('
+
+func (p *jsonIndenter) openBracket(bracket byte) {
+	isCurrentMember := func(name string) bool { return bytes.HasSuffix(p.out, []byte(`"`+name+`":`)) }
+	if slices.ContainsFunc(p.sets, isCurrentMember) {
+		p.open = append(p.open, setBracket)
+	} else {
+		p.open = append(p.open, bracket)
+	}
+
+	p.out = append(p.out, bracket)
+}
+
+func (p *jsonIndenter) closeBracket(bracket byte) {
+	innermost := p.open[len(p.open)-1]
+	p.open = p.open[:len(p.open)-1]
+	if innermost != setBracket {
+		p.beginLine()
+	}
+
+	p.out = append(p.out, bracket)
+}
+
+// beginItem begins a line if the array item or member that starts with the byte first gets one.
+func (p *jsonIndenter) beginItem(first byte) {
+	innermost := p.open[len(p.open)-1]
+	hasTextKey := innermost == '{' && first == '"'
+	if innermost == '[' || hasTextKey {
+		p.beginLine()
+	}
+}
+
+func (p *jsonIndenter) beginLine() {
+	p.out = append(p.out, '\n')
+	for _, bracket := range p.open {
+		if bracket != setBracket {
+			p.out = append(p.out, '\t')
+		}
+	}
 }
 
 // endOfString returns the index after the JSON string that begins at i.

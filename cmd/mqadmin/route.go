@@ -48,7 +48,8 @@ func (c *invocation) queues(w queueFilter) ([]queue, error) {
 	var all []queue
 	for _, q := range route.QueueDatas {
 		addr := addrs[q.BrokerName]
-		if addr == "" || q.Perm&w.perm == 0 || (w.broker != "" && w.broker != q.BrokerName) {
+		isOtherBroker := w.broker != "" && w.broker != q.BrokerName
+		if addr == "" || q.Perm&w.perm == 0 || isOtherBroker {
 			continue
 		}
 

@@ -42,7 +42,8 @@ var topicCommands = []command{
 		name:    "deleteTopic",
 		summary: "delete a topic of a cluster with its messages",
 		flags: flags{
-			topicFlag, {"c", "clusterName", "the cluster", required},
+			topicFlag,
+			{"c", "clusterName", "the cluster", required},
 		},
 		run: deleteTopic,
 	},
@@ -50,7 +51,8 @@ var topicCommands = []command{
 		name:    "updateTopicPerm",
 		summary: "change the permission of a topic",
 		flags: slices.Concat(brokerOrClusterFlags, flags{
-			topicFlag, {"p", "perm", "2 write, 4 read, 6 both", required | int64Value},
+			topicFlag,
+			{"p", "perm", "2 write, 4 read, 6 both", required | int64Value},
 		}),
 		run: updateTopicPerm,
 	},
@@ -58,7 +60,8 @@ var topicCommands = []command{
 		name:    "topicRoute",
 		summary: "show which brokers have a topic",
 		flags: flags{
-			topicFlag, {"l", "list", "as a table", noValue},
+			topicFlag,
+			{"l", "list", "as a table", noValue},
 		},
 		run: topicRoute,
 	},
@@ -66,11 +69,17 @@ var topicCommands = []command{
 		name:    "topicStatus",
 		summary: "show the minimum and maximum offsets of the queues of a topic",
 		flags: flags{
-			topicFlag, {"c", "cluster", "query the brokers in the route of this cluster or topic instead", 0},
+			topicFlag,
+			{"c", "cluster", "query the brokers in the route of this cluster or topic instead", 0},
 		},
 		run: topicStatus,
 	},
-	{name: "topicClusterList", summary: "show which clusters have a topic", flags: flags{topicFlag}, run: topicClusterList},
+	{
+		name:    "topicClusterList",
+		summary: "show which clusters have a topic",
+		flags:   flags{topicFlag},
+		run:     topicClusterList,
+	},
 	{
 		name:    "topicList",
 		summary: "list all topics",
@@ -93,7 +102,8 @@ var topicCommands = []command{
 		name:    "allocateMQ",
 		summary: "show how the queues would be allocated to the members of a group",
 		flags: flags{
-			topicFlag, {"i", "ipList", "the members, separated by commas", required},
+			topicFlag,
+			{"i", "ipList", "the members, separated by commas", required},
 		},
 		run: allocateQueues,
 	},
@@ -444,9 +454,10 @@ func (c *invocation) lacksTopic(topic string) bool {
 
 	mayRoute := func(addr string) bool {
 		route, err := c.node(addr).Route(c.ctx, topic)
-		return (err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist)) ||
-			slices.Contains(clustersWith(&route), c.options["c"])
+		isUnknown := err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist)
+		return isUnknown || slices.Contains(clustersWith(&route), c.options["c"])
 	}
+
 	return err == nil && !slices.ContainsFunc(masters, mayHave) && !slices.ContainsFunc(c.nameServers, mayRoute)
 }
 
