@@ -287,7 +287,7 @@ func (c *Cluster) applyAdvertise(own *broker.Config) error {
 	if err == nil && u.Port() != "" {
 		own.AdvertisedPort, err = strconv.Atoi(u.Port())
 	}
-	if err != nil || u.Host != c.cfg.Advertise || u.Hostname() == "" || (strings.Contains(u.Hostname(), ":") && u.Host[0] != '[') {
+	if err != nil || u.Host != c.cfg.Advertise || !hasValidHost(u) {
 		return fmt.Errorf("the advertised address is %q, want host or host:port, with an IPv6 address in brackets", c.cfg.Advertise)
 	}
 	if ip, _ := netip.ParseAddr(u.Hostname()); ip.IsUnspecified() {
@@ -297,6 +297,14 @@ func (c *Cluster) applyAdvertise(own *broker.Config) error {
 
 	own.BrokerIP1 = strings.TrimSuffix(u.Host, ":"+u.Port())
 	return nil
+}
+
+// hasValidHost reports whether a URL has a host, which must be in brackets if it is an IPv6 address.
+func hasValidHost(u *url.URL) bool {
+	if isIPv6 := strings.Contains(u.Hostname(), ":"); isIPv6 {
+		return u.Host[0] == '['
+	}
+	return u.Hostname() != ""
 }
 
 // resolveLocal returns the address at which this process reaches the broker that advertises addr, or "".

@@ -390,7 +390,9 @@ func Integers[T int32 | int64](s *Scanner, limit int) (all []T) {
 	for !s.failed && !s.consume(']') {
 		n := s.Int64()
 		all = append(all, T(n))
-		if len(all) > limit || int64(T(n)) != n || (!s.consume(',') && s.peek() != ']') {
+
+		isInRange := len(all) <= limit && int64(T(n)) == n
+		if !isInRange || (!s.consume(',') && s.peek() != ']') {
 			s.Fail()
 		}
 	}

@@ -94,8 +94,10 @@ func position(units []uint16, at int) (line, column int) {
 	var last uint16
 	for i, c := range units[:at+1] {
 		column++
-		if i > 0 && (last == '\n' || (last == '\r' && c != '\n')) {
-			line, column = line+1, 1
+		followsLineEnd := last == '\n' || (last == '\r' && c != '\n')
+		if i > 0 && followsLineEnd {
+			line++
+			column = 1
 		}
 		if c == '\t' {
 			column--

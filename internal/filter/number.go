@@ -126,10 +126,16 @@ func floatEnd(s string) int {
 		}
 	}
 
-	if end < 0 || end < len(s)-1 || (end == len(s)-1 && !strings.ContainsRune("fFdD", rune(s[end]))) {
+	if end < 0 {
 		return -1
 	}
-	return end
+
+	switch suffix := s[end:]; suffix {
+	case "", "f", "F", "d", "D":
+		return end
+	default:
+		return -1
+	}
 }
 
 // hexEnd returns the end of a hexadecimal number, whose exponent must be there.
@@ -146,12 +152,15 @@ func isHex(c byte) bool { return isDigit(c) || ('a' <= c|0x20 && c|0x20 <= 'f') 
 // mantissaEnd returns the end of digits with at most one point, -1 without digits.
 func mantissaEnd(s string, at int, digit func(byte) bool) int {
 	digits, point := 0, false
-	for ; at < len(s) && (digit(s[at]) || (s[at] == '.' && !point)); at++ {
-		if s[at] == '.' {
-			point = true
-		} else {
+	for ; at < len(s); at++ {
+		if digit(s[at]) {
 			digits++
+			continue
 		}
+		if s[at] != '.' || point {
+			break
+		}
+		point = true
 	}
 
 	if digits == 0 {

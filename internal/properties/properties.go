@@ -136,35 +136,46 @@ func unescape(s string) (string, error) {
 	for i := 0; i < len(s); {
 		r, n := utf8.DecodeRuneInString(s[i:])
 		i += n
-		if r == '\\' {
-			if i == len(s) {
-				break
-			}
-
-			r, n = utf8.DecodeRuneInString(s[i:])
-			i += n
-			if at := strings.IndexRune(controlLetters, r); at >= 0 {
-				r = rune(controls[at])
-			} else if r == 'u' {
-				if len(s) < i+4 {
-					return "", strconv.ErrSyntax
-				}
-
-				u, err := strconv.ParseUint(s[i:i+4], 16, 16)
-				if err != nil {
-					return "", err
-				}
-
-				units = append(units, uint16(u))
-				i += 4
-				continue
-			}
+		if r != '\\' {
+			units = utf16.AppendRune(units, r)
+			continue
+		}
+		if i == len(s) { // a backslash at the end escapes nothing
+			break
 		}
 
+		r, n = utf8.DecodeRuneInString(s[i:])
+		i += n
+		if r == 'u' {
+			unit, err := parseCodeUnit(s[i:])
+			if err != nil {
+				return "", err
+			}
+			units = append(units, unit)
+			i += codeUnitDigits
+			continue
+		}
+
+		if at := strings.IndexRune(controlLetters, r); at >= 0 {
+			r = rune(controls[at])
+		}
 		units = utf16.AppendRune(units, r)
 	}
 
 	return string(utf16.Decode(units)), nil
+}
+
+// codeUnitDigits is the number of hexadecimal digits after \u.
+const codeUnitDigits = 4
+
+// parseCodeUnit parses the digits at the start of s as a UTF-16 code unit, which may be half of a character.
+func parseCodeUnit(s string) (uint16, error) {
+	if len(s) < codeUnitDigits {
+		return 0, strconv.ErrSyntax
+	}
+
+	unit, err := strconv.ParseUint(s[:codeUnitDigits], 16, 16)
+	return uint16(unit), err
 }
 
 // Escape returns a key or a value as it is written in a file. The result is ASCII, because Java reads files

@@ -95,8 +95,8 @@ func (b Brokers) checkComplete(found map[int32]History, total int32) ([]History,
 		for i := range h {
 			physical := protocol.MessageQueue{BrokerName: h[i].BrokerName, QueueID: h[i].QueueID}
 			home := b[physical.BrokerName]
-			if home == nil || physical.QueueID >= home.WriteQueueNums || home.ReadQueueNums < home.WriteQueueNums ||
-				h[i].StartOffset != 0 || used[physical] {
+			exists := home != nil && physical.QueueID < home.WriteQueueNums && home.ReadQueueNums >= home.WriteQueueNums
+			if !exists || h[i].StartOffset != 0 || used[physical] {
 				return nil, fmt.Errorf("queue %d has an invalid part: %+v", id, h[i])
 			}
 			used[physical] = true

@@ -154,8 +154,10 @@ func (h History) checkContinues(old History, sameEpoch bool) error {
 		if after == nil {
 			continue
 		}
-		if after.BrokerName != before.BrokerName || after.QueueID != before.QueueID || after.StartOffset != before.StartOffset ||
-			(before.LogicOffset >= 0 && after.LogicOffset != before.LogicOffset) {
+
+		hasMoved := after.BrokerName != before.BrokerName || after.QueueID != before.QueueID
+		isRenumbered := before.LogicOffset >= 0 && after.LogicOffset != before.LogicOffset
+		if hasMoved || after.StartOffset != before.StartOffset || isRenumbered {
 			return fmt.Errorf("%w: %+v became %+v", errRewritten, *before, *after)
 		}
 	}

@@ -114,7 +114,9 @@ func (f *containerFlags) runContainer(cmd *cobra.Command, log *slog.Logger) erro
 		if err != nil {
 			return errors.Join(err, c.Close())
 		}
-		fmt.Fprintf(out, "Broker [%s-%d] boot success. serializeType=%s\n", id.name, id.id, serializeType()) //nolint:errcheck // see Run
+
+		//nolint:errcheck // see Run
+		fmt.Fprintf(out, "Broker [%s-%d] boot success. serializeType=%s\n", id.name, id.id, serializeType())
 	}
 
 	<-cmd.Context().Done()

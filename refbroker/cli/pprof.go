@@ -106,8 +106,9 @@ func requireOwnHost(next http.Handler, listener net.Listener, address string) ht
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname()
 		ip, err := netip.ParseAddr(host)
-		if (err == nil && (ip.IsLoopback() || !loopback)) || strings.EqualFold(host, "localhost") ||
-			(name != "" && strings.EqualFold(host, name)) {
+		isOwnAddress := err == nil && (ip.IsLoopback() || !loopback)
+		isOwnName := name != "" && strings.EqualFold(host, name)
+		if isOwnAddress || isOwnName || strings.EqualFold(host, "localhost") {
 			next.ServeHTTP(w, r)
 			return
 		}

@@ -229,7 +229,8 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 			Args:    atMostOneDir,
 			Example: strings.TrimRight("  refbroker store dump "+kind.use+" ~/store "+kind.example, " "),
 			RunE: f.withStore(func(cmd *cobra.Command, dir *inspect.Directory) error {
-				if d.From < 0 || d.Limit < 0 || d.Queue < -1 || (d.Key != "" && !strings.Contains(d.Key, "#")) {
+				keyLacksTopic := d.Key != "" && !strings.Contains(d.Key, "#")
+				if d.From < 0 || d.Limit < 0 || d.Queue < -1 || keyLacksTopic {
 					return usagef("--from is %d, --limit is %d, --queue is %d and --key is %q: "+
 						"numbers are not negative, a key is TOPIC#KEY; see %s --help",
 						d.From, d.Limit, d.Queue, d.Key, cmd.CommandPath())

@@ -23,7 +23,7 @@ type ConsumerData struct {
 	GroupName           string             `json:"groupName"`
 	ConsumeType         string             `json:"consumeType" enum:"CONSUME_ACTIVELY,CONSUME_PASSIVELY,CONSUME_POP"`
 	MessageModel        string             `json:"messageModel" enum:"BROADCASTING,CLUSTERING"`
-	ConsumeFromWhere    string             `json:"consumeFromWhere" enum:"CONSUME_FROM_LAST_OFFSET,CONSUME_FROM_LAST_OFFSET_AND_FROM_MIN_WHEN_BOOT_FIRST,CONSUME_FROM_MIN_OFFSET,CONSUME_FROM_MAX_OFFSET,CONSUME_FROM_FIRST_OFFSET,CONSUME_FROM_TIMESTAMP"`
+	ConsumeFromWhere    string             `json:"consumeFromWhere" enum:"CONSUME_FROM_LAST_OFFSET,CONSUME_FROM_LAST_OFFSET_AND_FROM_MIN_WHEN_BOOT_FIRST,CONSUME_FROM_MIN_OFFSET,CONSUME_FROM_MAX_OFFSET,CONSUME_FROM_FIRST_OFFSET,CONSUME_FROM_TIMESTAMP"` //nolint:lll // a tag cannot be wrapped
 	SubscriptionDataSet []SubscriptionData `json:"subscriptionDataSet"`
 	UnitMode            bool               `json:"unitMode"`
 }
@@ -150,7 +150,7 @@ type ConsumeStatus struct {
 type ConsumeDirectlyResult struct {
 	Order          bool   `json:"order"`
 	AutoCommit     bool   `json:"autoCommit"`
-	ConsumeResult  string `json:"consumeResult,omitempty" enum:"CR_SUCCESS,CR_LATER,CR_ROLLBACK,CR_COMMIT,CR_THROW_EXCEPTION,CR_RETURN_NULL"`
+	ConsumeResult  string `json:"consumeResult,omitempty" enum:"CR_SUCCESS,CR_LATER,CR_ROLLBACK,CR_COMMIT,CR_THROW_EXCEPTION,CR_RETURN_NULL"` //nolint:lll // a tag cannot be wrapped
 	Remark         string `json:"remark,omitempty"`
 	SpentTimeMills int64  `json:"spentTimeMills"`
 }

@@ -15,15 +15,24 @@ import (
 func Trim(s string) string { return strings.TrimFunc(s, func(r rune) bool { return r <= ' ' }) }
 
 // IsBlank reports whether s is empty or only white space, as Java's StringUtils.isBlank does.
-// No-break spaces and U+0085 are not white space there; U+001C to U+001F are.
 func IsBlank(s string) bool {
 	for _, r := range s {
-		separator := r >= 0x1C && r <= 0x1F
-		if !separator && (!unicode.IsSpace(r) || r == 0x85 || r == 0xA0 || r == 0x2007 || r == 0x202F) {
+		if !isJavaWhitespace(r) {
 			return false
 		}
 	}
 	return true
+}
+
+// isJavaWhitespace is Java's Character.isWhitespace, which differs from unicode.IsSpace in a few characters.
+func isJavaWhitespace(r rune) bool {
+	switch r {
+	case 0x1C, 0x1D, 0x1E, 0x1F: // the information separators
+		return true
+	case 0x85, 0xA0, 0x2007, 0x202F: // "next line" and the no-break spaces
+		return false
+	}
+	return unicode.IsSpace(r)
 }
 
 // EqualsIgnoreCase is Java's String.equalsIgnoreCase. Unlike strings.EqualFold it also matches

@@ -481,12 +481,12 @@ func RecordProperties(b []byte) (string, error) {
 	}
 
 	version := versionOf(binary.BigEndian.Uint32(b[OffMagic:]))
-	_, rest, ok := cutSized(b[at:size], 4)
-	if ok && version != 0 {
-		if _, rest, ok = cutSized(rest, int(version)); ok {
-			if properties, _, ok := cutSized(rest, 2); ok {
-				return UnsafeString(properties), nil
-			}
+	_, afterBody, hasBody := cutSized(b[at:size], 4)
+	if hasBody && version != 0 {
+		_, afterTopic, hasTopic := cutSized(afterBody, int(version))
+		properties, _, hasProperties := cutSized(afterTopic, 2)
+		if hasTopic && hasProperties {
+			return UnsafeString(properties), nil
 		}
 	}
 

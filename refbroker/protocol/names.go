@@ -42,9 +42,10 @@ const (
 // topics and groups. Allowed are %, |, a-z, A-Z, 0-9, _ and -.
 func HasIllegalRune(s string) bool {
 	for i := range len(s) {
-		c := s[i]
-		letter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9')
-		if !letter && c != '%' && c != '|' && c != '_' && c != '-' {
+		switch c := s[i]; {
+		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9':
+		case c == '%', c == '|', c == '_', c == '-':
+		default:
 			return true
 		}
 	}

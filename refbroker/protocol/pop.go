@@ -298,12 +298,19 @@ func (c *PopCheckpoint) Decode(body []byte) error {
 			decodePopMember(&s, key, &c.BrokerName, &c.Group, &c.Topic, &c.PopTime, &c.StartOffset, &c.QueueID)
 		}
 	})
-	if err == nil &&
-		(c.Topic == "" || c.Group == "" || c.Num < 0 || c.Num > MaxPopMessages || (len(c.Diffs) > 0 && len(c.Diffs) < int(c.Num))) {
+	if err == nil && !c.isComplete() {
 		err = errNoCheckpoint
 	}
 
 	return wrapBadJSON("pop checkpoint", err)
+}
+
+// isComplete reports whether a decoded checkpoint names its topic and group, and gives the offset of each of its messages.
+func (c *PopCheckpoint) isComplete() bool {
+	if c.Topic == "" || c.Group == "" || c.Num < 0 || c.Num > MaxPopMessages {
+		return false
+	}
+	return len(c.Diffs) == 0 || len(c.Diffs) >= int(c.Num)
 }
 
 // Decode fills a from body, which it may change. a does not refer to body afterwards.

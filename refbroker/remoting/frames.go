@@ -201,7 +201,9 @@ func (f *frameReader) makeRoom() {
 		return
 	}
 
-	f.start, f.end, f.buf = 0, copy(buf, f.buf[f.start:f.end]), buf
+	f.end = copy(buf, f.buf[f.start:f.end])
+	f.start = 0
+	f.buf = buf
 	f.filled = false
 }
 

@@ -252,7 +252,8 @@ func (c *Conn) writeDirect() {
 	}
 
 	c.recordWritten(int64(n), buf, nil)
-	if err == nil && (len(o.head) > 0 || (!o.corked && !o.empty())) {
+	hasMoreToWrite := len(o.head) > 0 || (!o.corked && !o.empty())
+	if err == nil && hasMoreToWrite {
 		c.wakeWriter()
 	}
 	c.mu.Unlock()

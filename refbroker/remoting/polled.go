@@ -58,7 +58,9 @@ var errMustWait = errors.New("the reader must wait for its peer")
 
 // awaitPolled lets a poller serve the connection, if it is one that is polled, until the goroutine is needed again.
 func (c *Conn) awaitPolled() error {
-	if (c.polled == nil && (c.pollers == nil || len(c.batch) == 0)) || c.frames.hasFrame() || !c.frames.nextFits() {
+	mayMoveToPoller := c.pollers != nil && len(c.batch) > 0
+	usesPoller := c.polled != nil || mayMoveToPoller
+	if !usesPoller || c.frames.hasFrame() || !c.frames.nextFits() {
 		return nil
 	}
 

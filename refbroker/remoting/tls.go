@@ -122,7 +122,10 @@ func (s *TLSClientSettings) Config(log *slog.Logger, mode string, test bool) (*t
 		return nil, nil
 	}
 
-	c := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true} //nolint:gosec // nodes are known by address: see newVerifier
+	c := &tls.Config{
+		MinVersion:         tls.VersionTLS12,
+		InsecureSkipVerify: true, //nolint:gosec // nodes are known by address: see newVerifier
+	}
 	if test {
 		WarnIgnored(log, s.ClientCertPath, s.ClientKeyPath, s.ClientTrustPath)
 		return c, nil

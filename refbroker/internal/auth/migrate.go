@@ -54,7 +54,9 @@ func (u *Users) migrate(home string) error {
 
 	var files []string
 	err := filepath.WalkDir(filepath.Join(home, "conf", "acl"), func(path string, d fs.DirEntry, err error) error {
-		if ext := filepath.Ext(path); err == nil && !d.IsDir() && (ext == ".yml" || ext == ".yaml") {
+		ext := filepath.Ext(path)
+		isYAML := ext == ".yml" || ext == ".yaml"
+		if err == nil && !d.IsDir() && isYAML {
 			files = append(files, path)
 		}
 		return err

@@ -79,8 +79,15 @@ func (n *Permission) needsLiteral() bool {
 	if n.actions&(actGet|actPub) != 0 {
 		return false
 	}
-	return (n.kind == topicKind && isInternalTopic(n.name)) ||
-		(n.kind == groupKind && strings.HasPrefix(n.name, protocol.PrefixSystemGroup))
+
+	switch n.kind {
+	case topicKind:
+		return isInternalTopic(n.name)
+	case groupKind:
+		return strings.HasPrefix(n.name, protocol.PrefixSystemGroup)
+	default:
+		return false
+	}
 }
 
 func (n *Permission) resource() string { return kinds[n.kind] + ":" + n.name }
@@ -105,10 +112,12 @@ func permissionOn(k kind, name string, a action) Permission {
 // topic of the group a_b.
 func permissionOnPopped(name string, a action, group string) Permission {
 	rest, isRetry := strings.CutPrefix(name, protocol.PrefixRetry)
-	if topic, own := strings.CutPrefix(rest, group); isRetry && own && group != "" && len(topic) > 1 &&
-		(topic[0] == '_' || topic[0] == '+') {
-		return Permission{topicKind, topic[1:], a}
+	suffix, isOwn := strings.CutPrefix(rest, group)
+	namesTopic := len(suffix) > 1 && (suffix[0] == '_' || suffix[0] == '+')
+	if isRetry && isOwn && group != "" && namesTopic {
+		return Permission{topicKind, suffix[1:], a}
 	}
+
 	return permissionOn(topicKind, name, a)
 }
 
@@ -295,7 +304,8 @@ func appendPermissions(all []Permission, cmd *protocol.Command, cluster string) 
 				queues, _ := protocol.Property(value, protocol.PropInnerMultiDispatch)
 				all = AppendLightQueues(all, queues)
 			}
-		case (!there && f.usage >= optional) || (protocol.IsBlank(value) && f.usage == optional):
+		case !there && f.usage >= optional:
+		case f.usage == optional && protocol.IsBlank(value):
 		case f.usage == halfTopic && (protocol.IsBlank(value) || value == protocol.TopicHalf):
 		case f.usage == commaList:
 			all = appendList(all, f.kind, value, is.actions, ",")

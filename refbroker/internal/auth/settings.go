@@ -81,8 +81,8 @@ func (s *Settings) initUser() (*protocol.UserInfo, error) {
 	}
 
 	var info protocol.UserInfo
-	if err := protocol.Unmarshal([]byte(s.InitUser), &info); err != nil || protocol.IsBlank(info.Username) ||
-		protocol.IsBlank(info.Password) {
+	err := protocol.Unmarshal([]byte(s.InitUser), &info)
+	if err != nil || protocol.IsBlank(info.Username) || protocol.IsBlank(info.Password) {
 		return nil, fmt.Errorf(`initAuthenticationUser cannot be used, want {"username":"…","password":"…"}`)
 	}
 

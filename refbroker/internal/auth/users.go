@@ -312,20 +312,9 @@ func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, erro
 		own := policyOf(&all, policy)
 		own.Entries = slices.Clone(own.Entries)
 		for i := range p.Entries {
-			r, err := parseEntry(&p.Entries[i])
+			entry, err := checkNewEntry(&p.Entries[i])
 			if err != nil {
 				return nil, err
-			}
-
-			entry := r.normalizeEntry(p.Entries[i])
-			if len(entry.Actions) < len(p.Entries[i].Actions) { // Java's brokers drop unknown actions, even from a Deny
-				return nil, reject("%s has an unknown action.", strings.Join(p.Entries[i].Actions, ","))
-			}
-
-			// Java's brokers accept these, as a name that matches nothing, or as a shorter prefix than intended.
-			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") ||
-				(r.pattern == literal && r.name == "") {
-				return nil, reject("%s is not a resource: want a name, or a prefix with one * at its end.", given)
 			}
 
 			if at := entryOf(own, entry.Resource); at >= 0 {
@@ -337,6 +326,29 @@ func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, erro
 	}
 
 	return all, nil
+}
+
+// checkNewEntry returns an entry of a request in Java's spelling. It rejects an entry that would not mean what it says.
+func checkNewEntry(given *protocol.PolicyEntryInfo) (protocol.PolicyEntryInfo, error) {
+	r, err := parseEntry(given)
+	if err != nil {
+		return protocol.PolicyEntryInfo{}, err
+	}
+
+	// Java's brokers drop unknown actions, even from a Deny.
+	entry := r.normalizeEntry(*given)
+	if len(entry.Actions) < len(given.Actions) {
+		return entry, reject("%s has an unknown action.", strings.Join(given.Actions, ","))
+	}
+
+	// Java's brokers accept these, as a shorter prefix than intended, or as a name that matches nothing.
+	hasInnerWildcard := strings.Contains(strings.TrimSuffix(given.Resource, "*"), "*")
+	lacksName := r.pattern == literal && r.name == ""
+	if hasInnerWildcard || lacksName {
+		return entry, reject("%s is not a resource: want a name, or a prefix with one * at its end.", given.Resource)
+	}
+
+	return entry, nil
 }
 
 // policyOf finds or adds the policy of a type.

@@ -270,8 +270,9 @@ func (f *Dirs) scanUnits(s *segment) error {
 
 // canFollow reports whether u can come anywhere after the last unit of s.
 func (f *Dirs) canFollow(s *segment, u *unit) bool {
-	return u.size > 0 && u.at >= s.base+s.end && u.end() > u.at && u.end()+blankSize <= s.base+f.RecordsSize &&
-		(s.count == 0 || u.offset > s.last)
+	fitsFreeSpace := u.size > 0 && u.at >= s.base+s.end && u.end() > u.at && u.end()+blankSize <= s.base+f.RecordsSize
+	hasLaterOffset := s.count == 0 || u.offset > s.last
+	return fitsFreeSpace && hasLaterOffset
 }
 
 // repairUnits rebuilds a run of damaged units, which may start with the last one in s, and reports whether

@@ -234,8 +234,10 @@ func (f *Dirs) readUnits(base, n, limit int64) ([]unit, error) {
 func (f *Dirs) contiguousPrefix(s *segment, units []unit, bytes int64) []unit {
 	for i := range units {
 		u := &units[i]
-		follows := u.at >= s.base && u.end() <= s.base+f.RecordsSize && u.size > 0 && (i == 0 || u.at == units[i-1].end())
-		if !follows || (i > 0 && u.end()-units[0].at > bytes) {
+		isInSegment := u.at >= s.base && u.end() <= s.base+f.RecordsSize && u.size > 0
+		isAdjacent := i == 0 || u.at == units[i-1].end()
+		fits := i == 0 || u.end()-units[0].at <= bytes
+		if !isInSegment || !isAdjacent || !fits {
 			return units[:i]
 		}
 	}

@@ -279,9 +279,12 @@ func (e *electEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 // choose returns the id of the best master, or 0 if there is none. The very first master is the requesting
 // broker, because no replica has messages yet.
 func (e *electEvent) choose(s *syncStateInfo) int64 {
-	if _, known := s.Replicas[e.ID]; known && s.MasterEpoch == 0 && (!e.Designate || e.isAlive(e.ID)) {
+	_, known := s.Replicas[e.ID]
+	isDesignatedButDead := e.Designate && !e.isAlive(e.ID)
+	if known && s.MasterEpoch == 0 && !isDesignatedButDead {
 		return e.ID
 	}
+
 	complete := e.chooseAmong(s, func(id int64) bool { return slices.Contains(s.InSync, id) })
 	if complete != 0 || !e.Unclean {
 		return complete
@@ -298,7 +301,9 @@ func (e *electEvent) isAlive(id int64) bool {
 func (e *electEvent) chooseAmong(s *syncStateInfo, eligible func(id int64) bool) int64 {
 	var fit []candidate
 	for _, c := range e.Alive {
-		if _, known := s.Replicas[c.ID]; known && eligible(c.ID) && (c.ID == s.Master || !slices.Contains(s.Replaced, c.ID)) {
+		_, known := s.Replicas[c.ID]
+		isReplaced := c.ID != s.Master && slices.Contains(s.Replaced, c.ID)
+		if known && eligible(c.ID) && !isReplaced {
 			fit = append(fit, c)
 		}
 	}

@@ -81,12 +81,19 @@ func (n *voteGuard) forward(rpc raft.RPC) {
 		return
 	}
 
-	q, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if ok && !n.caughtUp && a.Error == nil && a.Response.(*raft.AppendEntriesResponse).Success &&
-		q.PrevLogEntry+uint64(len(q.Entries)) >= max(q.LeaderCommitIndex, firstEntry+1) {
+	if !n.caughtUp && completesLog(rpc, a) {
 		n.caughtUp = true
 		n.log.Info("new controller has caught up with the log")
 	}
 
 	rpc.RespChan <- a
+}
+
+// completesLog reports whether a request has successfully appended entries up to the leader's commit index.
+func completesLog(rpc raft.RPC, response raft.RPCResponse) bool {
+	request, isAppend := rpc.Command.(*raft.AppendEntriesRequest)
+	if !isAppend || response.Error != nil || !response.Response.(*raft.AppendEntriesResponse).Success {
+		return false
+	}
+	return request.PrevLogEntry+uint64(len(request.Entries)) >= max(request.LeaderCommitIndex, firstEntry+1)
 }

@@ -173,12 +173,13 @@ func (s *Settings) endpoint() (*url.URL, error) {
 		text = "https://" + text
 	}
 
+	defaultPorts := map[string]string{"http": "80", "https": "443"} // of the supported schemes
 	u, err := url.Parse(text)
-	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") {
+	if err != nil || u.Hostname() == "" || defaultPorts[u.Scheme] == "" {
 		return nil, fmt.Errorf("metricsGrpcExporterTarget is %q, want http://host:port, or https://host:port for TLS", s.Target)
 	}
 
-	u.Host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme]))
+	u.Host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPorts[u.Scheme]))
 	return u, nil
 }
 

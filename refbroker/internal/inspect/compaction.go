@@ -139,6 +139,6 @@ func (r *reader) hasRecord(u *Unit) (bool, error) {
 
 	var m protocol.Message
 	n, err := protocol.DecodeMessage(b, &m)
-	return err == nil && n == int(u.Size) && m.PhysicalOffset == u.Phys && m.QueueOffset == u.Offset &&
-		(len(m.Body) == 0 || m.VerifyBody()), nil
+	isExpected := err == nil && n == int(u.Size) && m.PhysicalOffset == u.Phys && m.QueueOffset == u.Offset
+	return isExpected && (len(m.Body) == 0 || m.VerifyBody()), nil
 }

@@ -151,9 +151,12 @@ func (d *Dump) Records(f *Directory, to io.Writer) (end int64, why, err error) {
 	}
 
 	end, why, err = f.Records(from, func(r *Record) error {
-		if r.At < d.From || (d.Topic != "" && r.Topic != d.Topic) || (d.Queue >= 0 && r.QueueID != d.Queue) {
+		isOtherTopic := d.Topic != "" && r.Topic != d.Topic
+		isOtherQueue := d.Queue >= 0 && r.QueueID != d.Queue
+		if r.At < d.From || isOtherTopic || isOtherQueue {
 			return nil
 		}
+
 		l := newRecordLine(r, d.Body)
 		return p.line(&l, l.text)
 	})

@@ -175,13 +175,20 @@ func startIn(b []byte, at int64) int {
 		if i < 0 || start+positionEnd > len(b) {
 			return -1
 		}
-		if start >= 0 && (b[start+7] == 0xA7 || b[start+7] == 0xAB) &&
-			be.Uint64(b[start+protocol.OffPhysicalOffset:]) == uint64(at)+uint64(start) {
+
+		if start >= 0 && isRecordHeader(b[start:], at+int64(start)) {
 			return start
 		}
 
 		from += i + 1
 	}
+}
+
+// isRecordHeader reports whether b, which has at least positionEnd bytes, has a record's magic code and this physical offset.
+func isRecordHeader(b []byte, at int64) bool {
+	magic := be.Uint32(b[protocol.OffMagic:])
+	isRecord := magic == protocol.MagicV1 || magic == protocol.MagicV2
+	return isRecord && be.Uint64(b[protocol.OffPhysicalOffset:]) == uint64(at)
 }
 
 // recordOf reads the record that a unit points to, and reports whether there is one.

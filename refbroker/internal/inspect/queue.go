@@ -543,8 +543,11 @@ func (v *verifier) checkDanglingUnits(q *queueCheck, end int64) error {
 		}
 
 		var rec Record
-		if !v.f.recordOf(u, &rec) || (!strings.HasPrefix(q.topic, protocol.PrefixLMQ) &&
-			(rec.Topic != q.topic || rec.QueueID != q.id || rec.QueueOffset != u.Offset)) {
+		hasRecord := v.f.recordOf(u, &rec)
+		isLight := strings.HasPrefix(q.topic, protocol.PrefixLMQ) // a light queue refers to the records of other topics
+		namesUnit := rec.Topic == q.topic && rec.QueueID == q.id && rec.QueueOffset == u.Offset
+		belongsHere := isLight || namesUnit
+		if !hasRecord || !belongsHere {
 			if !v.f.Crashed { // after a crash, units may be ahead of the log
 				v.addAffected(q, u.Offset, int64(max(u.Count, 1)), true)
 			}

@@ -107,8 +107,9 @@ func (t *routeTable) measure() int {
 // repeats what the table has. The caller holds mu.
 func (t *routeTable) growth(r *registration) int {
 	n := max(0, filtersSize(r.filters)-filtersSize(t.filters[r.key]))
-	if g := t.groups[r.name]; g == nil || g.BrokerAddrs[r.id] != r.key.addr || t.live[r.key] == nil ||
-		!t.clusters[r.key.cluster][r.name] {
+	g := t.groups[r.name]
+	isInGroup := g != nil && g.BrokerAddrs[r.id] == r.key.addr
+	if !isInGroup || t.live[r.key] == nil || !t.clusters[r.key.cluster][r.name] {
 		n += 4 * brokerSize
 	}
 

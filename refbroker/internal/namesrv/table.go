@@ -491,8 +491,12 @@ func (t *routeTable) unregister(batch []unregistration) (changes []*minIDChange)
 	for _, u := range batch {
 		// The broker may have registered again on another connection. A partition can also delay the request of a
 		// process until the next one has registered.
-		if l := t.live[u.key]; l != nil && ((u.conn != nil && u.conn != l.conn) || (u.from != nil && u.from == l.former)) {
-			continue
+		if l := t.live[u.key]; l != nil {
+			isOfOtherConn := u.conn != nil && u.conn != l.conn
+			isFromFormerProcess := u.from != nil && u.from == l.former
+			if isOfOtherConn || isFromFormerProcess {
+				continue
+			}
 		}
 
 		delete(t.live, u.key)

@@ -101,8 +101,9 @@ func (p *Proxy) planAcks(c *caller, r *v2.AckMessageRequest) (batches []*ackBatc
 	open := map[string]*ackBatch{} // by broker
 	for i, e := range r.GetEntries() {
 		h, err := parseHandle(e.GetReceiptHandle())
-		if err != nil || e.GetLiteTopic() != "" || h.checkExpired() != nil || h.ReviveQueueID == protocol.OrderedReviveQueue ||
-			uint64(h.QueueOffset-h.StartOffset) >= maxAckSpan || p.clients.findHeld(c.id, keyOf(group, topic, &h)) != nil {
+		isValid := err == nil && e.GetLiteTopic() == "" && h.checkExpired() == nil
+		fitsBatch := isValid && h.ReviveQueueID != protocol.OrderedReviveQueue && uint64(h.QueueOffset-h.StartOffset) < maxAckSpan
+		if !fitsBatch || p.clients.findHeld(c.id, keyOf(group, topic, &h)) != nil {
 			others = append(others, i)
 			continue
 		}

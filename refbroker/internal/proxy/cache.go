@@ -59,9 +59,11 @@ type cacheEntry[V any] struct {
 func (c *cache[V]) get(ctx context.Context, name string) (V, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := time.Now()
 	e := c.entry(name, now)
-	if e.loading != nil && (e.fetched.IsZero() || (c.strict && now.Sub(e.fetched) > c.refresh)) {
+	isTooOld := c.strict && now.Sub(e.fetched) > c.refresh
+	if e.loading != nil && (e.fetched.IsZero() || isTooOld) {
 		return c.wait(ctx, e)
 	}
 	return e.value, e.err

@@ -304,7 +304,8 @@ func (b *propertyBuilder) addGroup(system *v2.SystemProperties) error {
 		return nil
 	}
 
-	if protocol.IsBlank(group) || hasControl(group) || (limit > 0 && len(group) >= limit) {
+	isTooLong := limit > 0 && len(group) >= limit
+	if protocol.IsBlank(group) || hasControl(group) || isTooLong {
 		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_GROUP,
 			"the message group %q is blank, has a control character, or has %d bytes or more",
 			group, limit)

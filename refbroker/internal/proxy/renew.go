@@ -162,7 +162,8 @@ func (p *Proxy) renew(one *heldMessage) {
 			one.failed, "err", err)
 	}
 
-	if last || (one.failed >= p.config.MaxRenewRetryTimes && err != nil) || isFinal(err) {
+	failedTooOften := err != nil && one.failed >= p.config.MaxRenewRetryTimes
+	if last || failedTooOften || isFinal(err) {
 		p.clients.endRenewal(one)
 	}
 }

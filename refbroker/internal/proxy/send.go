@@ -147,8 +147,8 @@ func (p *Proxy) checkBody(body []byte) error {
 
 // checkType returns an error if the topic does not accept messages of a type.
 func (p *Proxy) checkType(ctx context.Context, topic, kind string) error {
-	if !p.config.EnableTopicMessageTypeCheck || strings.HasPrefix(topic, protocol.PrefixRetry) ||
-		strings.HasPrefix(topic, protocol.PrefixDLQ) {
+	isRetryOrDLQ := strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ)
+	if !p.config.EnableTopicMessageTypeCheck || isRetryOrDLQ {
 		return nil
 	}
 

@@ -433,7 +433,9 @@ func (in *injection) damageFile(n *node) {
 
 	mustSucceed(err)
 	f := history.Fault{Kind: in.Kind, Part: partOf(path), Detail: fmt.Sprint(path, " at ", at)}
-	n.damaged, n.newDamage, n.outages = true, n.newDamage+1, append(n.outages, in.record(f, []*node{n}))
+	n.outages = append(n.outages, in.record(f, []*node{n}))
+	n.damaged = true
+	n.newDamage++
 }
 
 func partOf(path string) history.StorePart {

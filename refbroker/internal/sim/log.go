@@ -85,9 +85,8 @@ func (c *cluster) recordSyncState(a controller.Applied) {
 		return
 	}
 
-	isElection := a.Master != "" && !slices.ContainsFunc(c.history.SyncStates, func(s history.SyncState) bool {
-		return s.Broker == a.Broker && s.MasterEpoch == a.MasterEpoch
-	})
+	hasSameEpoch := func(s history.SyncState) bool { return s.Broker == a.Broker && s.MasterEpoch == a.MasterEpoch }
+	isElection := a.Master != "" && !slices.ContainsFunc(c.history.SyncStates, hasSameEpoch)
 	if isElection {
 		c.fire(Failover, c.nodeAt(a.Master))
 	}

@@ -128,7 +128,8 @@ func (c *cluster) handleRefusal(n *node, err error) (retry bool) {
 func (c *cluster) requireCause(kind check.Kind, n *node, need error, explains func(*node) bool) {
 	var explained bool
 	c.update(func() {
-		isSelfHealing := n.kind == Broker && c.history.Config.IsRecommended() && (kind != noStart || n.newDamage < 2)
+		mayLackBothCopies := kind == noStart && n.newDamage >= 2
+		isSelfHealing := n.kind == Broker && c.history.Config.IsRecommended() && !mayLackBothCopies
 		explained = !isSelfHealing && slices.ContainsFunc(c.replicasOf(n), explains)
 	})
 	if !explained {
@@ -148,7 +149,10 @@ func (c *cluster) repairReplication(slave *node, err error) {
 	simulator.Run(func() {
 		c.operator.Go(func() {
 			// Without a common epoch, a slave cannot truncate what its master has lost.
-			c.requireCause(needsOperator, slave, err, func(n *node) bool { return n.victim || (slave.Slave && !n.Slave && n.lostWrites) })
+			c.requireCause(needsOperator, slave, err, func(n *node) bool {
+				isMasterBehind := slave.Slave && !n.Slave && n.lostWrites
+				return n.victim || isMasterBehind
+			})
 			c.wipe(slave)
 		})
 	})

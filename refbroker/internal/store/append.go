@@ -421,8 +421,8 @@ func (s *Store) multiDispatchNames(m *protocol.Message) []string {
 
 // allowsLMQ reports whether messages of a topic may go to light queues too.
 func allowsLMQ(topic string) bool {
-	return !strings.HasPrefix(topic, protocol.PrefixRetry) && !strings.HasPrefix(topic, protocol.PrefixSystemTopic) &&
-		topic != protocol.TopicSchedule
+	isSystem := strings.HasPrefix(topic, protocol.PrefixSystemTopic) || topic == protocol.TopicSchedule
+	return !isSystem && !strings.HasPrefix(topic, protocol.PrefixRetry)
 }
 
 // makeRoom removes the old values of the properties from m, and sets maxGrowth. The segment is chosen before the offsets are

@@ -466,8 +466,12 @@ func (s *Store) getCompacted(q *GetQuery, cq *queue, res *GetResult) bool {
 	res.Next = min(next, end)
 
 	for i := range records {
-		if r := &records[i]; r.QueueOffset < end && (q.Filter == nil || (q.Filter.MatchUnit(r.Tags, nil) &&
-			q.Filter.MatchRecord(r.Bytes))) {
+		r := &records[i]
+		if r.QueueOffset >= end {
+			continue
+		}
+
+		if q.Filter == nil || (q.Filter.MatchUnit(r.Tags, nil) && q.Filter.MatchRecord(r.Bytes)) {
 			s.restorePhysicalOffset(r)
 			res.Status = Found
 			res.Messages++

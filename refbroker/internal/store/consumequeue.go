@@ -670,7 +670,10 @@ func lastUsed(f vfs.File, at, size int64) (int64, error) {
 
 // isOrdered reports whether u can follow a unit whose record ends at before.
 func (q *queue) isOrdered(u unit, before int64) bool {
-	return u.blank() || (u.phys >= before && u.end() > u.phys && u.end() <= q.log.FileEnd())
+	if u.blank() {
+		return true
+	}
+	return u.phys >= before && u.end() > u.phys && u.end() <= q.log.FileEnd()
 }
 
 // damageAttrs returns log attributes that locate the damage.
@@ -695,7 +698,8 @@ func (q *queue) restoreEnd() error {
 func (q *queue) backToExpired(n, logMin int64) (int64, error) {
 	for first := q.firstUnit(); n > first; n-- {
 		u, err := q.unit(n - 1)
-		if err != nil || u.blank() || (u.phys >= 0 && u.phys < logMin) {
+		hasExpired := u.phys >= 0 && u.phys < logMin
+		if err != nil || u.blank() || hasExpired {
 			return n, err
 		}
 	}

@@ -445,10 +445,15 @@ func (u *unitFiles) truncate(end int64) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
-	last := func(n int) bool { return n == 0 || u.files[n-1].base < end*u.unitSize || (n == 1 && end != 0) }
-	for n := len(u.files); !last(n); n-- {
+	// keepsAll reports whether the first n files all stay.
+	keepsAll := func(n int) bool {
+		keepsFirst := n == 1 && end != 0
+		return n == 0 || keepsFirst || u.files[n-1].base < end*u.unitSize
+	}
+
+	for n := len(u.files); !keepsAll(n); n-- {
 		err := u.remove(n - 1)
-		if err == nil && !last(n-1) {
+		if err == nil && !keepsAll(n-1) {
 			err = u.fs.SyncDir(u.dir) // a crash may persist unsynced removals in any order
 		}
 		if err != nil {
@@ -456,21 +461,33 @@ func (u *unitFiles) truncate(end int64) error {
 		}
 	}
 
-	if n := len(u.files); n > 0 {
-		last := u.files[n-1]
-		last.summary.Store(nil)
-		if err := u.open(last); err != nil {
-			return err
-		}
-
-		if at := max(end*u.unitSize-last.base, 0); at < u.fileSize {
-			if err := last.file.PunchHole(at, u.fileSize-at); err != nil {
-				return fmt.Errorf("truncate consume queue: %w", err)
-			}
-		}
+	if err := u.zeroLastFile(end); err != nil {
+		return err
 	}
 
 	u.synced.Store(min(u.synced.Load(), end))
+	return nil
+}
+
+// zeroLastFile zeroes the units of the last file from number end on. The caller holds mu.
+func (u *unitFiles) zeroLastFile(end int64) error {
+	if len(u.files) == 0 {
+		return nil
+	}
+
+	last := u.files[len(u.files)-1]
+	last.summary.Store(nil)
+	if err := u.open(last); err != nil {
+		return err
+	}
+
+	at := max(end*u.unitSize-last.base, 0)
+	if at >= u.fileSize {
+		return nil
+	}
+	if err := last.file.PunchHole(at, u.fileSize-at); err != nil {
+		return fmt.Errorf("truncate consume queue: %w", err)
+	}
 	return nil
 }
 

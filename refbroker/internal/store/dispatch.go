@@ -275,22 +275,9 @@ func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) error {
 		}
 
 		m := &d.message
-		size, err := protocol.DecodeMessage(b, m)
-		if err != nil {
+		size := d.decodeNext(b, m, freshSince)
+		if size == 0 { // the caller reports a damaged record when a round makes no progress
 			break
-		}
-
-		// A record that this process has just written needs no checksum pass. Any other may have been damaged on the disk.
-		isFresh := d.next >= d.recoveredEnd && m.StoreTimestamp >= freshSince
-		if !isFresh {
-			if d.log.verifyRecord(b, d.next) == 0 {
-				break
-			}
-
-			// Repair may have replaced the record since it was decoded.
-			if size, err = protocol.DecodeMessage(b, m); err != nil {
-				break
-			}
 		}
 
 		m.PhysicalOffset = d.next
@@ -302,7 +289,29 @@ func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) error {
 		b = b[size:]
 	}
 
-	return nil //nolint:nilerr // the caller reports a damaged record when a round makes no progress
+	return nil
+}
+
+// decodeNext decodes the record at the start of b into m, and returns its size, or 0 if it is incomplete or damaged.
+func (d *dispatcher) decodeNext(b []byte, m *protocol.Message, freshSince int64) int {
+	size, err := protocol.DecodeMessage(b, m)
+	if err != nil {
+		return 0
+	}
+
+	// A record that this process has just written needs no checksum pass. Any other may have been damaged on the disk.
+	if isFresh := d.next >= d.recoveredEnd && m.StoreTimestamp >= freshSince; isFresh {
+		return size
+	}
+	if d.log.verifyRecord(b, d.next) == 0 {
+		return 0
+	}
+
+	// Repair may have replaced the record between the decoding and the verification.
+	if size, err = protocol.DecodeMessage(b, m); err != nil {
+		return 0
+	}
+	return size
 }
 
 // dispatchProps are the message properties that queues and index use.

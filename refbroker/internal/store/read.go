@@ -217,7 +217,7 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 		return g.stall()
 	}
 
-	if g.cq.isLost(u) || (u.valid() && (u.phys < g.skipTo || !g.matchUnit(u))) {
+	if g.skipsUnit(u) {
 		res.Next = u.nextOffset()
 		g.lastPhys = u.phys
 		return true
@@ -250,6 +250,14 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 	}
 
 	return true
+}
+
+// skipsUnit reports whether the Get passes over a unit without reading its record.
+func (g *getter) skipsUnit(u *unit) bool {
+	if g.cq.isLost(u) {
+		return true
+	}
+	return u.valid() && (u.phys < g.skipTo || !g.matchUnit(u))
 }
 
 // stall ends the Get before a message that cannot be read yet, so that the consumer requests that message again. It returns
@@ -335,8 +343,9 @@ func (g *getter) isBatchFull(u *unit) bool {
 		count = cfg.MaxTransferCountOnMessageInMemory
 	}
 
-	return res.Messages+int(u.count) > g.query.MaxMessages || res.Messages >= count ||
-		int64(res.Bytes)+int64(u.size) > min(allowed, bytes)
+	exceedsCount := res.Messages+int(u.count) > g.query.MaxMessages || res.Messages >= count
+	exceedsBytes := int64(res.Bytes)+int64(u.size) > min(allowed, bytes)
+	return exceedsCount || exceedsBytes
 }
 
 // checkedRecord returns the record in seg that unit number n points to. It returns nil unless the record ends at or before end,
@@ -353,8 +362,14 @@ func (q *queue) checkedRecord(seg *segment, u *unit, n, end int64) []byte {
 
 	b = b[:u.size:u.size]
 	m, ok := protocol.PeekPlacement(b)
-	if !ok || !isQueuedKind(m.SysFlag) ||
-		(!q.isLight() && (m.Topic != q.topic || m.QueueID != q.id || (m.QueueOffset != u.base && !q.isBetweenNeighbors(u, n)))) {
+	switch {
+	case !ok || !isQueuedKind(m.SysFlag):
+		return nil
+	case q.isLight(): // its records name the queues that they were sent to
+		return b
+	case m.Topic != q.topic || m.QueueID != q.id:
+		return nil
+	case m.QueueOffset != u.base && !q.isBetweenNeighbors(u, n):
 		return nil
 	}
 
@@ -366,7 +381,10 @@ func (q *queue) checkedRecord(seg *segment, u *unit, n, end int64) []byte {
 func (q *queue) isBetweenNeighbors(u *unit, n int64) bool {
 	before, errBefore := q.unit(n - 1)
 	after, errAfter := q.unit(n + 1)
-	return (errBefore != nil || before.endOrZero() <= u.phys) && (errAfter != nil || !after.valid() || after.phys >= u.end())
+
+	followsPrevious := errBefore != nil || before.endOrZero() <= u.phys
+	precedesNext := errAfter != nil || !after.valid() || after.phys >= u.end()
+	return followsPrevious && precedesNext
 }
 
 // isLight reports whether q is a light message queue, whose records belong to other topics.
@@ -454,7 +472,8 @@ func (g *getter) touchRecord(seg *segment, u *unit) error {
 // So if the first record of a Get is hot and in the page cache, the newer records are assumed to be cached too.
 func (g *getter) prefetchFrom(seg *segment, u *unit) {
 	age := g.end - u.phys
-	if g.loadedTo == 0 && u.phys >= g.s.endAtOpen && age <= g.s.hotBytes && (age <= residentTail || isResident(seg, u.phys)) {
+	isFirstAndHot := g.loadedTo == 0 && u.phys >= g.s.endAtOpen && age <= g.s.hotBytes
+	if isFirstAndHot && (age <= residentTail || isResident(seg, u.phys)) {
 		g.loadedTo = g.end
 		return
 	}

@@ -26,9 +26,11 @@ func (s *Store) IsAtTail(topic string, queue int32, offset int64) bool {
 	if q == nil {
 		return true
 	}
+
 	end := q.max.Load()
 	lastEnd := q.stagedEnd.Load()
-	return offset >= end || (offset == end-1 && lastEnd > s.endAtOpen && s.log.writeOffset.Load()-lastEnd <= residentTail)
+	isLastRecent := lastEnd > s.endAtOpen && s.log.writeOffset.Load()-lastEnd <= residentTail
+	return offset >= end || (offset == end-1 && isLastRecent)
 }
 
 // MinOffset returns the offset of a queue's first retained message. For an unused queue it is 0, or -1 for a

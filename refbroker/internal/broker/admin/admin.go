@@ -266,14 +266,23 @@ func toolSettings(cfg *config.Config) string {
 // roleChangeRemark returns a remark if the changes would turn a master into a slave or the reverse, else "".
 // Switching between ASYNC_MASTER and SYNC_MASTER is allowed, except under controllers, where it has no effect.
 func (p *Processor) roleChangeRemark(changes *conf.Properties) string {
-	role, given := changes.Get("brokerRole")
-	id, numbered := changes.Get("brokerId")
-	if (given && (!slices.Contains(config.Roles, role) || (role == config.RoleSlave) == p.Role.IsMaster())) ||
-		(given && p.Role.ControllerMode() && role != p.Config.Get().BrokerRole) ||
-		(numbered && id != number(p.Role.BrokerID())) {
+	role, hasRole := changes.Get("brokerRole")
+	id, hasID := changes.Get("brokerId")
+	changesRole := hasRole && !p.maySwitchTo(role)
+	changesID := hasID && id != number(p.Role.BrokerID())
+	if changesRole || changesID {
 		return "brokerRole and brokerId do not change at run time: change them in the configuration file and start the broker again, " +
 			"or run it with enableControllerMode and use mqadmin electMaster"
 	}
 
 	return ""
+}
+
+// maySwitchTo reports whether brokerRole may take a value at run time; see roleChangeRemark.
+func (p *Processor) maySwitchTo(role string) bool {
+	isMasterRole := role != config.RoleSlave
+	if !slices.Contains(config.Roles, role) || isMasterRole != p.Role.IsMaster() {
+		return false
+	}
+	return !p.Role.ControllerMode() || role == p.Config.Get().BrokerRole
 }

@@ -269,7 +269,8 @@ func (p *Processor) EstimateMatches(k protocol.TopicGroup, queue int32, at, end 
 
 	cfg := p.Config.Get()
 	s, _, _ := p.Clients.Subscription(k.Group, k.Topic)
-	if !cfg.EstimateAccumulation || s == nil || (meta.IsTagType(s.ExpressionType) && s.MatchesAll()) {
+	takesAll := s == nil || (meta.IsTagType(s.ExpressionType) && s.MatchesAll())
+	if !cfg.EstimateAccumulation || takesAll {
 		return end - at
 	}
 

@@ -183,7 +183,10 @@ func (q *deletionQueue) add(d deletion) []deletion {
 func (q *deletionQueue) next() (batch []deletion) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	batch, q.waiting, q.busy = q.waiting, nil, len(q.waiting) > 0
+
+	batch = q.waiting
+	q.waiting = nil
+	q.busy = len(batch) > 0
 	return batch
 }
 

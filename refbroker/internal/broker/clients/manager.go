@@ -133,7 +133,11 @@ func (m *Manager) joinConsumers(
 
 	// A restarted broker does not know the group's subscriptions. If the heartbeat omits them, changed tells the client
 	// to send them again.
-	changed = (known && last != data.HeartbeatFingerprint) || (!known && keep)
+	changed = keep
+	if known {
+		changed = last != data.HeartbeatFingerprint
+	}
+
 	g := m.Groups.GetOrCreate(c.GroupName)
 	if g == nil {
 		return changed, false, m.Groups.LimitError(c.GroupName)

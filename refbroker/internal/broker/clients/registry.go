@@ -493,7 +493,7 @@ func (t *Registry) InlineSubscription(k protocol.TopicGroup, expression, kind st
 	if s != nil && s.RawExpression == expression && s.RawType == kind && now.Sub(s.Created) < inlineTTL/2 {
 		return s
 	}
-	if (meta.IsTagType(kind) && meta.HasOnlySeparators(expression)) || (!meta.IsTagType(kind) && expression == "") {
+	if isInvalidInline(expression, kind) {
 		return nil
 	}
 
@@ -511,6 +511,15 @@ func (t *Registry) InlineSubscription(k protocol.TopicGroup, expression, kind st
 		t.Memory.Add(growth)
 	}
 	return s
+}
+
+// isInvalidInline reports whether an inline expression says nothing: a list of tags has only separators, or an expression of
+// another kind is empty.
+func isInvalidInline(expression, kind string) bool {
+	if meta.IsTagType(kind) {
+		return meta.HasOnlySeparators(expression)
+	}
+	return expression == ""
 }
 
 // inlineSize estimates the memory of a cached subscription, which may be nil.
@@ -569,12 +578,20 @@ func (t *Registry) GroupsOf(topic string) []string {
 func (t *Registry) MayConsume(k protocol.TopicGroup) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	g := t.consumers[k.Group]
-	return g == nil || len(g.subscriptions) == 0 || g.subscriptions[k.Topic] != nil || t.inline[k] != nil ||
-		(meta.IsRetryTopic(k.Topic) && t.inline[protocol.TopicGroup{
-			Topic: meta.OriginalTopic(k.Topic, k.Group),
-			Group: k.Group,
-		}] != nil)
+	if g == nil || len(g.subscriptions) == 0 {
+		return true
+	}
+	if g.subscriptions[k.Topic] != nil || t.inline[k] != nil {
+		return true
+	}
+	if !meta.IsRetryTopic(k.Topic) {
+		return false
+	}
+
+	original := protocol.TopicGroup{Topic: meta.OriginalTopic(k.Topic, k.Group), Group: k.Group}
+	return t.inline[original] != nil
 }
 
 // ConsumerConnection describes a consumer group and its members.

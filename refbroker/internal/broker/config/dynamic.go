@@ -32,7 +32,8 @@ var DynamicKeys = strings.Fields(strings.Join([]string{
 	// Pulls and queries.
 	`litePullMessageEnable longPollingEnable shortPollingTimeMills slaveReadEnable offsetCheckInSlave useServerSideResetOffset
 	enablePropertyFilter filterSupportRetry maxFilterMessageSize maxMsgsNumBatch defaultQueryMaxNum
-	maxTransferBytesOnMessageInMemory maxTransferCountOnMessageInMemory maxTransferBytesOnMessageInDisk maxTransferCountOnMessageInDisk`,
+	maxTransferBytesOnMessageInMemory maxTransferCountOnMessageInMemory
+	maxTransferBytesOnMessageInDisk maxTransferCountOnMessageInDisk`,
 	// POP.
 	`popPollingSize popPollingMapSize maxPopPollingSize popLongPollingForceNotifyInterval popFromRetryProbability
 	popFromRetryProbabilityForPriority priorityOrderAsc enableRetryTopicV2 retrieveMessageFromPopRetryTopicV1

@@ -303,39 +303,42 @@ func (t *Filters) snapshot() *protocol.ConsumerFilterTable {
 
 // load reads the file, unless the bitmap layout has changed. Its filters are dead until their groups return.
 func (t *Filters) load() error {
-	return jsonfile.Load(t.fs, t.log, t.path, func(f *protocol.ConsumerFilterTable) {
-		topics := map[string]groupFilters{}
-		size := 0
-		for topic, groups := range f.FilterDataByTopic {
-			if groups == nil {
+	return jsonfile.Load(t.fs, t.log, t.path, t.restoreTable)
+}
+
+// restoreTable replaces the filters with those of the file, unless one of them has another bitmap layout.
+func (t *Filters) restoreTable(file *protocol.ConsumerFilterTable) {
+	topics := map[string]groupFilters{}
+	size := 0
+	for topic, groups := range file.FilterDataByTopic {
+		if groups == nil {
+			continue
+		}
+
+		for group, d := range groups.GroupFilterData {
+			if d == nil {
 				continue
 			}
 
-			for group, d := range groups.GroupFilterData {
-				if d == nil {
-					continue
-				}
-
-				if b := d.BloomFilterData; b == nil || !t.bloom.Valid(b.BitNum, b.BitPos) {
-					t.log.Info("the layout of the filter bitmaps has changed: all filters in the file are ignored",
-						"path", t.path, "bits", t.bloom.Bits)
-					return
-				}
-
-				if topics[topic] == nil {
-					topics[topic] = groupFilters{}
-				}
-
-				d.Topic = topic
-				d.ConsumerGroup = group
-				topics[topic][group] = t.restore(d)
-				size += topics[topic][group].size()
+			if b := d.BloomFilterData; b == nil || !t.bloom.Valid(b.BitNum, b.BitPos) {
+				t.log.Info("the layout of the filter bitmaps has changed: all filters in the file are ignored",
+					"path", t.path, "bits", t.bloom.Bits)
+				return
 			}
-		}
 
-		t.topics = topics
-		t.Memory.Set(size)
-	})
+			if topics[topic] == nil {
+				topics[topic] = groupFilters{}
+			}
+
+			d.Topic = topic
+			d.ConsumerGroup = group
+			topics[topic][group] = t.restore(d)
+			size += topics[topic][group].size()
+		}
+	}
+
+	t.topics = topics
+	t.Memory.Set(size)
 }
 
 func (t *Filters) restore(d *protocol.ConsumerFilterData) *FilterData {

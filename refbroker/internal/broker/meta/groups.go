@@ -94,8 +94,8 @@ func (g *Groups) GetOrCreate(name string) *protocol.SubscriptionGroupConfig {
 
 // mayCreate reports whether the settings and the name allow creating a group automatically.
 func (g *Groups) mayCreate(name string) bool {
-	return (g.cfg().AutoCreateSubscription || IsSystemGroup(name)) &&
-		name != "" && len(name) <= protocol.MaxGroupName && !protocol.HasIllegalRune(name)
+	isValidName := name != "" && len(name) <= protocol.MaxGroupName && !protocol.HasIllegalRune(name)
+	return isValidName && (g.cfg().AutoCreateSubscription || IsSystemGroup(name))
 }
 
 // change calls f, which changes the table. If f reports a change, the table gets a new version and is saved.

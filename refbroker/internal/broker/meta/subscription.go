@@ -106,9 +106,13 @@ func (f *SQLFilter) MatchUnit(_ int64, ext *store.ExtUnit) bool {
 		return true
 	}
 
+	if ext == nil || ext.StoreTime <= d.BornTime || len(ext.BitMap) == 0 {
+		return true
+	}
+
 	bits := d.BloomFilterData
-	if ext == nil || ext.StoreTime <= d.BornTime || len(ext.BitMap) == 0 || len(ext.BitMap)*8 != bits.BitNum ||
-		!f.Filters.bloom.Valid(bits.BitNum, bits.BitPos) {
+	hasCurrentLayout := len(ext.BitMap)*8 == bits.BitNum && f.Filters.bloom.Valid(bits.BitNum, bits.BitPos)
+	if !hasCurrentLayout {
 		return true
 	}
 	return f.Filters.bloom.Has(ext.BitMap, bits.BitPos)
@@ -193,7 +197,10 @@ func (f *RetryFilter) Restrict(groups *Groups, subscription store.Filter, topic,
 // mayOwnRetryTopic reports whether name, a retry topic without its prefix, can belong to the group.
 func mayOwnRetryTopic(group, name string) bool {
 	rest, ok := strings.CutPrefix(name, group)
-	return ok && group != "" && (rest == "" || rest[0] == '_')
+	if !ok || group == "" {
+		return false
+	}
+	return rest == "" || rest[0] == '_'
 }
 
 // MatchUnit implements store.Filter.

@@ -581,7 +581,9 @@ func (t *Topics) Restore(f *protocol.TopicConfigTable, overwrite bool) (retyped 
 func (t *Topics) HasVersion(v Versions) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return !t.unverified && v.Data == t.version && (v.Mapping == nil || *v.Mapping == t.mappings.version)
+
+	hasMappings := v.Mapping == nil || *v.Mapping == t.mappings.version
+	return !t.unverified && v.Data == t.version && hasMappings
 }
 
 // SyncFromMaster replaces the table by the master's. known must have been read before f was requested; deleted are the topics in

@@ -112,7 +112,8 @@ func (c *ackCall) Finish() {
 		last = *res
 	}
 
-	if c.status == store.PutOK && (last.Pending || (c.p.Role.ControllerMode() && last.End > 0)) {
+	needsReplicas := c.p.Role.ControllerMode() && last.End > 0
+	if c.status == store.PutOK && (last.Pending || needsReplicas) {
 		c.p.Writer.Bridge().AwaitFlush(last.End, c)
 		return
 	}
@@ -180,8 +181,9 @@ func (c *ackCall) decodeTarget() (code protocol.ResponseCode, remark string) {
 		return code, remark
 	}
 
-	if first, end := c.p.Store.MinOffset(c.key.Topic, queue), c.p.Store.MaxOffset(c.key.Topic, queue); offset < first ||
-		offset >= end {
+	first := c.p.Store.MinOffset(c.key.Topic, queue)
+	end := c.p.Store.MaxOffset(c.key.Topic, queue)
+	if offset < first || offset >= end {
 		return protocol.RespNoMessage, fmt.Sprintf("offset is illegal, key:%s@%d, commit:%d, store:%d~%d",
 			topic, queue, offset, first, end)
 	}

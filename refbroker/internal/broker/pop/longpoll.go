@@ -71,10 +71,16 @@ type messageProbe struct {
 }
 
 func (l *messageProbe) hasMessages() bool {
-	if (l.queue >= 0 && l.queueHasMessages(QueueKey{l.k, l.queue})) || (l.queue < 0 && l.topicHasMessages(l.k.Topic)) {
+	switch {
+	case l.queue >= 0 && l.queueHasMessages(QueueKey{l.k, l.queue}):
 		return true
+	case l.queue < 0 && l.topicHasMessages(l.k.Topic):
+		return true
+	case l.order: // an ordered pop reads no retry topic
+		return false
 	}
-	return !l.order && slices.ContainsFunc(l.p.Config.Get().RetryTopicVersions(), func(version int32) bool {
+
+	return slices.ContainsFunc(l.p.Config.Get().RetryTopicVersions(), func(version int32) bool {
 		return l.topicHasMessages(protocol.PopTopic(version, l.k.Topic, l.k.Group))
 	})
 }
@@ -313,7 +319,9 @@ func (w *waitTable) arrived(a *store.Arrival) {
 				if f != rejected {
 					filters++
 				}
-				if force || f == nil || filters > maxFiltersPerArrival || (f != rejected && x.poller.matches(a)) {
+
+				skipsFilter := force || f == nil || filters > maxFiltersPerArrival
+				if skipsFilter || (f != rejected && x.poller.matches(a)) {
 					return true
 				}
 

@@ -53,9 +53,15 @@ func newOrderInfoTable(fs vfs.FS, cfg *config.Config, exists func(QueueKey) bool
 func (o *orderInfoTable) isBlocked(k QueueKey, attempt string, at int64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	p := o.table[k]
-	return p != nil && p.Offset(len(p.Offsets)-1) >= at && (attempt == "" || p.AttemptID != attempt) &&
-		o.blockedUntil(p) > o.now().UnixMilli()
+	if p == nil {
+		return false
+	}
+
+	isPassed := p.Offset(len(p.Offsets)-1) < at
+	isSameAttempt := attempt != "" && p.AttemptID == attempt
+	return !isPassed && !isSameAttempt && o.blockedUntil(p) > o.now().UnixMilli()
 }
 
 // blockedUntil returns when the last unacknowledged message is redelivered, ms, or 0 if all

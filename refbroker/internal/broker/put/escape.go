@@ -34,7 +34,9 @@ func (b EscapeBridge) Append(m *protocol.Message) store.PutResult {
 func (b EscapeBridge) FinishAppend(res *store.PutResult) {
 	b.Store.FinishAppend(res)
 	_, ok := StoredCode(res.Status)
-	res.Pending = res.Pending || (ok && res.End > 0 && b.w.Role.ControllerMode())
+	if ok && res.End > 0 && b.w.Role.ControllerMode() {
+		res.Pending = true
+	}
 }
 
 // BeginAppend is the first half of Append. A message for another broker is already stored there when BeginAppend returns.

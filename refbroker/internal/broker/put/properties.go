@@ -158,7 +158,9 @@ func (p *Properties) AppendStored(dst []byte, cfg *config.Config) []byte {
 
 // AppendCommon appends the client's properties, and the properties that the broker adds to every message.
 func (p *Properties) AppendCommon(dst []byte, cfg *config.Config) []byte {
-	if p.dirty || p.ForBatch || p.DeadLetter || p.Capped || (p.HasTimer && p.DelayLevel > 0) {
+	hasTwoDelays := p.HasTimer && p.DelayLevel > 0
+	mayDropProperty := p.dirty || p.ForBatch || p.DeadLetter || p.Capped || hasTwoDelays
+	if mayDropProperty {
 		protocol.EachProperty(p.Raw, func(name, value string) bool {
 			if p.isStored(name) {
 				dst = protocol.AppendProperty(dst, name, value)
@@ -198,7 +200,8 @@ func (c *TimerRequest) parse(name, value string) {
 
 // isTimed reports whether the message is for the timer, provided that it has no delay level.
 func (c *TimerRequest) isTimed() bool {
-	return c.out == "" && (c.sec != "" || c.ms != "" || c.at != "")
+	requestsTime := c.sec != "" || c.ms != "" || c.at != ""
+	return requestsTime && c.out == ""
 }
 
 // deliveryTime returns when the message is to be delivered, ms.

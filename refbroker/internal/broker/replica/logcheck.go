@@ -245,8 +245,10 @@ func (c *logCheck) step(ctx context.Context) error {
 // hasCaughtUp reports whether the log has everything that a serving master had. A log with a damaged end must also have
 // reached that master's epoch, which it does only after it has truncated the records that the master lacks.
 func (c *logCheck) hasCaughtUp() bool {
-	return c.goal != nil && positionOf(c.epochEntries()).compare(*c.goal) >= 0 &&
-		(!c.Identity.hasDamagedEnd() || c.lastEpoch() >= c.epoch)
+	if c.goal == nil || positionOf(c.epochEntries()).compare(*c.goal) < 0 {
+		return false
+	}
+	return !c.Identity.hasDamagedEnd() || c.lastEpoch() >= c.epoch
 }
 
 // catchUp follows a serving master. It returns nil if this log already has what the master had.
@@ -342,8 +344,7 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 		switch log := responses[i]; {
 		case log != nil && (log.BrokerID == o.BrokerID || log.BrokerID <= 0): // Java's master reports the id 0
 			logs = append(logs, replicaLog{o.BrokerID, log})
-		case log != nil && log.BrokerID > o.BrokerID && (log.MaxOffset == 0 || !slices.Contains(members, o.BrokerID)):
-			// The replica has lost its whole store, and has come back under a new id.
+		case log != nil && isReplacement(log, o.BrokerID, members):
 		case slices.Contains(required, o.BrokerID):
 			missing = append(missing, fmt.Sprintf("%d (%s)", o.BrokerID, o.BrokerAddress))
 			fallthrough
@@ -360,6 +361,15 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 	return nil, false, fmt.Errorf("no response from replica %s, which may have messages that this one lacks; start it, or, "+
 		"if it is gone for good, accept the risk with: mqadmin cleanBrokerMetadata -a CONTROLLER -c %s -bn %s -b ID",
 		strings.Join(missing, ", "), cfg.BrokerClusterName, cfg.BrokerName)
+}
+
+// isReplacement reports whether a log shows that the replica oldID has lost its whole store, and has come back under a new id.
+// For a member of the SyncStateSet, only an empty log shows that.
+func isReplacement(log *protocol.EpochEntryCache, oldID int64, members []int64) bool {
+	if log.BrokerID <= oldID {
+		return false
+	}
+	return log.MaxOffset == 0 || !slices.Contains(members, oldID)
 }
 
 // adoptFormerID gives a replica that has lost its store its former id back, if that id is the only member of the SyncStateSet.

@@ -112,9 +112,9 @@ func (r *replicasManager) run() {
 			registered = err == nil
 		} else {
 			err = r.poll(ctx)
-			registered = !errors.Is(err, errDuplicateID) &&
-				!protocol.IsResponseError(err, protocol.RespControllerBrokerMetadataNotExist,
-					protocol.RespControllerBrokerNeedToBeRegistered)
+			isForgotten := protocol.IsResponseError(err,
+				protocol.RespControllerBrokerMetadataNotExist, protocol.RespControllerBrokerNeedToBeRegistered)
+			registered = !isForgotten && !errors.Is(err, errDuplicateID)
 		}
 
 		r.duplicateID.Store(errors.Is(err, errDuplicateID))
@@ -500,8 +500,9 @@ func (r *replicasManager) changeSyncStateSet(want []int64) error {
 		// Only the following codes prove that the set is unchanged. RespControllerAlterSyncStateSetFailed is also the response if
 		// the controllers already have the wanted set. If this broker knows a different set, an earlier request has then
 		// succeeded, and its response was lost.
-		if protocol.IsResponseError(err, protocol.RespControllerInvalidReplicas, protocol.RespControllerBrokerNotAlive) ||
-			(protocol.IsResponseError(err, protocol.RespControllerAlterSyncStateSetFailed) && slices.Equal(want, known)) {
+		hasBadMember := protocol.IsResponseError(err, protocol.RespControllerInvalidReplicas, protocol.RespControllerBrokerNotAlive)
+		isSameSet := protocol.IsResponseError(err, protocol.RespControllerAlterSyncStateSetFailed) && slices.Equal(want, known)
+		if hasBadMember || isSameSet {
 			err = fmt.Errorf("%w: %w", ha.ErrRejected, err)
 		}
 		return fmt.Errorf("change the SyncStateSet to %v: %w", want, err)

@@ -66,9 +66,13 @@ func (m *MasterInfo) Addrs() (addr, reported string) {
 func (m *MasterInfo) Report(addr, haAddr string, elected bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if addr == "" || (elected && addr != m.addr) || (addr == m.addr && haAddr == m.haAddr) {
+
+	contradictsElection := elected && addr != m.addr
+	isUnchanged := addr == m.addr && haAddr == m.haAddr
+	if addr == "" || contradictsElection || isUnchanged {
 		return
 	}
+
 	m.addr = addr
 	m.haAddr = haAddr
 	task.Notify(m.wakeup)

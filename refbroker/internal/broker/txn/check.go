@@ -231,18 +231,21 @@ func (c *checkRun) commitProgress(at int64) {
 
 	if at != c.half || op != c.op {
 		c.s.Offsets.RequireLogFlush() // the copies and commits must be on disk before these offsets
+	}
 
-		if at != c.half {
-			c.s.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicHalf, Group: SystemGroup}, c.queue, at)
-			// Save at once: after a crash, a Java broker would check the messages that were put back a second time.
-			if err := c.s.Offsets.Save(c.s.Store.FlushConfirmed); !errors.Is(err, store.ErrUnconfirmed) { // or else saved later
-				meta.LogUnsaved(c.s.Log, "consumer offsets", err)
-			}
-		}
+	if at != c.half {
+		c.s.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicHalf, Group: SystemGroup}, c.queue, at)
 
-		if op != c.op { // after the save: with this offset and the old half offset, ended transactions would seem open
-			c.s.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicOpHalf, Group: SystemGroup}, c.queue, op)
+		// Save at once: after a crash, a Java broker would check the messages that were put back a second time. If the replicas
+		// have not confirmed the records yet, the offset is saved later.
+		if err := c.s.Offsets.Save(c.s.Store.FlushConfirmed); !errors.Is(err, store.ErrUnconfirmed) {
+			meta.LogUnsaved(c.s.Log, "consumer offsets", err)
 		}
+	}
+
+	// This commit follows the save, because with this offset and the old half offset, ended transactions would seem open.
+	if op != c.op {
+		c.s.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicOpHalf, Group: SystemGroup}, c.queue, op)
 	}
 
 	c.s.forgetPassed(c.queue, at)
@@ -309,10 +312,11 @@ func (s *Service) wasResolved(half *protocol.Message) bool {
 		return m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagCommit
 	}
 
-	return s.hasMessage(topic, uniq, half, committed) ||
-		s.hasMessage(protocol.TopicHalf, uniq, half, func(m *protocol.Message) bool {
-			return m.QueueID == half.QueueID && m.PhysicalOffset > half.PhysicalOffset
-		})
+	putBack := func(m *protocol.Message) bool {
+		return m.QueueID == half.QueueID && m.PhysicalOffset > half.PhysicalOffset
+	}
+
+	return s.hasMessage(topic, uniq, half, committed) || s.hasMessage(protocol.TopicHalf, uniq, half, putBack)
 }
 
 // hasMessage reports whether a topic has a copy of a half message for which follows returns true. A copy has the same unique key,

@@ -90,7 +90,9 @@ func (c *checker) checkPops() {
 			first, again := pops[0].op, pops[i].op
 			visible := first.Start + first.Invisible
 			ack := acked[delivery{first.Group, m.ID}]
-			if again.Group == first.Group && (again.End < visible-c.Config.TimerPrecision || (ack != 0 && ack < visible)) {
+			wasInvisible := again.End < visible-c.Config.TimerPrecision
+			wasAckedInTime := ack != 0 && ack < visible
+			if again.Group == first.Group && (wasInvisible || wasAckedInTime) {
 				g := c.brokers[first.Addr].group
 				// A fault may have undone the offset of a pop that no client saw, whose checkpoint then made a second copy.
 				copied := (pops[0].Retry || pops[i].Retry) && occurs(g.faults, m.sent, first.Start)
@@ -147,9 +149,10 @@ func (c *checker) checkOffset(query *history.Op, commits []*history.Op) {
 		return
 	}
 
-	if last == nil || query.Offset >= last.Offset || slices.ContainsFunc(commits, func(commit *history.Op) bool {
+	mayHaveOverwrittenLast := func(commit *history.Op) bool {
 		return commit.Offset == query.Offset && (commit.Outcome == history.Unknown || commit.End >= last.Start)
-	}) {
+	}
+	if last == nil || query.Offset >= last.Offset || slices.ContainsFunc(commits, mayHaveOverwrittenLast) {
 		return
 	}
 

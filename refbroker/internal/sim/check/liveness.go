@@ -21,13 +21,18 @@ func (c *checker) checkAvailability() {
 
 		if g.master == nil {
 			c.anomaly(Unavailable, "", "%s does not have exactly one master at the end", g.name)
-		} else if !slices.ContainsFunc(c.ops, func(op *history.Op) bool {
-			return op.Kind == history.Send && op.Outcome == history.OK && c.brokers[op.Addr].group == g &&
-				op.Start >= c.Healed && c.isInTime(op)
-		}) {
+		} else if !c.hasAckedAfterFaults(g) {
 			c.anomaly(Unavailable, "", "%s acknowledged no send within %v after the last fault", g.name, RecoveryTime)
 		}
 	}
+}
+
+// hasAckedAfterFaults reports whether a group has acknowledged, in time, a send that began after the last fault.
+func (c *checker) hasAckedAfterFaults(g *group) bool {
+	return slices.ContainsFunc(c.ops, func(op *history.Op) bool {
+		isAckedByGroup := op.Kind == history.Send && op.Outcome == history.OK && c.brokers[op.Addr].group == g
+		return isAckedByGroup && op.Start >= c.Healed && c.isInTime(op)
+	})
 }
 
 func (c *checker) isInTime(op *history.Op) bool { return op.End <= c.Healed+RecoveryTime }
@@ -71,11 +76,16 @@ func (c *checker) checkCopied(m *message, g *group) {
 
 		// A slave that is ahead of its configured master stops, and an empty one starts at the master's last file.
 		// That does not explain the lack of a message that was sent after the faults.
-		stuck := b.Slave &&
-			(c.isMasterErased(record{group: g, end: c.End}) || b.isDamaged(0, c.End, history.CommitLog) || c.mayStartAfter(b, m))
+		stuck := b.Slave && c.mayBeStuck(b, m, g)
 		excused := slaveStartsLate.when(stuck && c.isDisturbed(g, m.sent, c.End))
 		c.anomaly(Lagging, excused, "%s lacks #%d, which master %s has at %v", b.Name, m.ID, g.master.Name, g.master.copies[m.ID][0])
 	}
+}
+
+// mayBeStuck reports whether a slave of a configured master may never get a message: it is ahead of its master, its log is
+// damaged, or it starts after the message.
+func (c *checker) mayBeStuck(b *broker, m *message, g *group) bool {
+	return c.isMasterErased(record{group: g, end: c.End}) || b.isDamaged(0, c.End, history.CommitLog) || c.mayStartAfter(b, m)
 }
 
 // mayStartAfter reports whether a slave may still have been empty when a message was sent, and has no earlier one.
@@ -117,10 +127,13 @@ func (c *checker) mayBeSkipped(group string, at position, id int64) bool {
 // even if the copy is not replicated in time. The checkpoint of a pop, from which such a copy is made, may be lost to damage.
 func (c *checker) excuseLostRetry(group string, m *message, g *group) Rule {
 	for op, seen := range c.each(history.SendBack, history.Pop) {
+		if op.Group != group || seen.ID != m.ID {
+			continue
+		}
+
+		isCopyAtRisk := op.Kind == history.SendBack || g.hasDamagedLog(c.End)
 		switch {
-		case op.Group != group || seen.ID != m.ID:
-		case (op.Kind == history.SendBack || g.hasDamagedLog(c.End)) &&
-			c.mayLeaveMaster(record{group: g, start: op.Start, end: op.End}):
+		case isCopyAtRisk && c.mayLeaveMaster(record{group: g, start: op.Start, end: op.End}):
 			return masterBehind
 		case c.hasGivenUpSince(g, op.Start):
 			return secondCopyLost

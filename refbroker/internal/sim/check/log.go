@@ -87,9 +87,8 @@ func (c *checker) checkGap(b *broker, want int64, got position, at history.Time,
 	}
 
 	isLost := got.offset > want && b.group.hasDamagedLog(at)
-	if c.Config.IsRecommended() && isLost && !slices.ContainsFunc(b.group.brokers, func(o *broker) bool {
-		return o.holdsAny(got.queue, want, got.offset)
-	}) {
+	holdsGap := func(other *broker) bool { return other.holdsAny(got.queue, want, got.offset) }
+	if c.Config.IsRecommended() && isLost && !slices.ContainsFunc(b.group.brokers, holdsGap) {
 		return
 	}
 
@@ -172,32 +171,36 @@ func (c *checker) recordAt(m *message, at position, g *group) record {
 func (c *checker) checkReplicas() {
 	for _, replica := range c.Replicas {
 		b := c.brokers[replica.Addr]
-		master := b.group.master
 		next := map[history.Queue]int64{}
 		for _, held := range replica.Messages {
 			at := positionOf(held)
 			if want, ok := next[held.Queue]; ok {
 				c.checkGap(b, want, at, c.End, func() string { return b.Name + " has" })
 			}
-
 			next[held.Queue] = held.Offset + 1
-			m := c.checkVisible(held, b, c.End)
-			if m == nil {
-				continue
-			}
-			if copies := b.copies[m.ID]; m.isDirect() && len(copies) > m.attempts && at == copies[0] {
-				c.anomaly(Duplicate, "", "%s has #%d at %v, but it was sent %d times", b.Name, m.ID, copies, m.attempts)
-			}
-			if master == nil {
-				continue
-			}
 
-			if id, ok := master.log[at]; ok && id != m.ID {
-				// An elected master makes its slaves truncate what it lacks; a configured one cannot.
-				excused := masterBehind.when(b.Slave && c.isMasterErased(c.recordAt(m, at, b.group)))
-				c.anomaly(Divergent, excused, "%s has #%d at %v, but master %s has #%d", b.Name, m.ID, at, master.Name, id)
+			if m := c.checkVisible(held, b, c.End); m != nil {
+				c.checkCopy(b, m, at)
 			}
 		}
+	}
+}
+
+// checkCopy checks that a broker's copy of a message is no duplicate, and that its master has no other message at that position.
+func (c *checker) checkCopy(b *broker, m *message, at position) {
+	if copies := b.copies[m.ID]; m.isDirect() && len(copies) > m.attempts && at == copies[0] {
+		c.anomaly(Duplicate, "", "%s has #%d at %v, but it was sent %d times", b.Name, m.ID, copies, m.attempts)
+	}
+
+	master := b.group.master
+	if master == nil {
+		return
+	}
+
+	if id, ok := master.log[at]; ok && id != m.ID {
+		// An elected master makes its slaves truncate what it lacks; a configured one cannot.
+		excused := masterBehind.when(b.Slave && c.isMasterErased(c.recordAt(m, at, b.group)))
+		c.anomaly(Divergent, excused, "%s has #%d at %v, but master %s has #%d", b.Name, m.ID, at, master.Name, id)
 	}
 }
 
@@ -215,13 +218,7 @@ func (c *checker) checkMasters() {
 		}
 
 		b := c.brokers[op.Addr]
-		own := term{group: b.group}
-		for _, s := range b.group.statesDuring(0, op.End) {
-			if s.Master == b.Addr {
-				own.epoch = s.MasterEpoch
-			}
-		}
-
+		own := term{group: b.group, epoch: b.lastEpochAsMaster(op.End)}
 		if b.Slave || (own.epoch == 0 && c.Config.Replication == history.Controller) {
 			c.anomaly(TwoMasters, "", "the %s was acknowledged by a broker that was never master", c.describe(op))
 			continue
@@ -245,6 +242,16 @@ func (c *checker) checkMasters() {
 			firstAck[own] = op
 		}
 	}
+}
+
+// lastEpochAsMaster returns the last epoch up to a time in which the broker was master, or 0 if there is none.
+func (b *broker) lastEpochAsMaster(until history.Time) (epoch int32) {
+	for _, s := range b.group.statesDuring(0, until) {
+		if s.Master == b.Addr {
+			epoch = s.MasterEpoch
+		}
+	}
+	return epoch
 }
 
 // checkLease checks that no message is lost because a broker acknowledged a send that began after it was replaced.

@@ -82,8 +82,10 @@ func (c *checker) mayLeaveMaster(r record) bool {
 	case r.ackedBy != nil:
 		return c.mayBeLost(r)
 	}
+
 	// Only with allAckInSyncStateSet are consumers limited to what all members have.
-	return c.areMembersErased(r) || c.hasUncleanMaster(r) || (!c.Config.AllAck && c.losesMasterEarly(r))
+	mayBeUnreplicated := !c.Config.AllAck && c.losesMasterEarly(r)
+	return c.areMembersErased(r) || c.hasUncleanMaster(r) || mayBeUnreplicated
 }
 
 // losesMasterEarly reports whether the master that wrote a record was erased, or was replaced before the slaves had
@@ -108,14 +110,16 @@ func (c *checker) isErased(b *broker, r record) bool {
 	}
 
 	flushed := settle(b.faults, r.end, c.Config.FlushInterval)
-	return occurs(b.faults, r.start, flushed, history.PowerCut, history.DiskFailure) ||
-		(c.Config.TransientPool && occurs(b.faults, r.start, flushed, history.Kill, history.DiskFull))
+	losesPageCache := occurs(b.faults, r.start, flushed, history.PowerCut, history.DiskFailure)
+	losesPool := c.Config.TransientPool && occurs(b.faults, r.start, flushed, history.Kill, history.DiskFull)
+	return losesPageCache || losesPool
 }
 
 // isDamaged reports whether a part of a broker's store, or all of it, was damaged in a period.
 func (b *broker) isDamaged(from, to history.Time, part history.StorePart) bool {
 	return slices.ContainsFunc(b.faults, func(f history.Fault) bool {
-		return f.Start <= to && f.End >= from && (f.Part == part || f.Part == history.WholeStore)
+		overlaps := f.Start <= to && f.End >= from
+		return overlaps && (f.Part == part || f.Part == history.WholeStore)
 	})
 }
 
@@ -165,9 +169,15 @@ func (c *checker) contestedSince(r record) history.Time {
 	for i := 1; i < len(g.states) && g.states[i].At < r.start; i++ {
 		old := g.states[i-1].Master
 		s := g.states[i]
-		if old != "" && old != s.Master && (r.ackedBy == nil || old == r.ackedBy.Addr) &&
-			r.start <= settle(g.faults, s.At, c.Config.CatchUpTime) &&
-			occurs(g.faults, s.At-c.Config.CatchUpTime, s.At, history.Reset, history.ElectMaster, history.ElectUnclean) {
+		replacesMaster := old != "" && old != s.Master
+		concernsRecord := r.ackedBy == nil || old == r.ackedBy.Addr
+		if !replacesMaster || !concernsRecord {
+			continue
+		}
+
+		mayBeUnaware := r.start <= settle(g.faults, s.At, c.Config.CatchUpTime)
+		skipsLease := occurs(g.faults, s.At-c.Config.CatchUpTime, s.At, history.Reset, history.ElectMaster, history.ElectUnclean)
+		if mayBeUnaware && skipsLease {
 			return s.At
 		}
 	}
@@ -231,7 +241,8 @@ func settle(faults []history.Fault, from history.Time, needs time.Duration) hist
 // occurs reports whether a fault of one of the kinds, or of any kind if none is given, overlaps a period.
 func occurs(faults []history.Fault, from, to history.Time, kinds ...history.FaultKind) bool {
 	return slices.ContainsFunc(faults, func(f history.Fault) bool {
-		return f.Start <= to && f.End >= from && (len(kinds) == 0 || slices.Contains(kinds, f.Kind))
+		overlaps := f.Start <= to && f.End >= from
+		return overlaps && (len(kinds) == 0 || slices.Contains(kinds, f.Kind))
 	})
 }
 

@@ -94,9 +94,13 @@ func (c *campaign) run() error {
 func (c *campaign) nextSeed() (seed uint64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.started == c.count || (c.limit > 0 && time.Since(c.start) > c.limit) || (c.failed > 0 && !*keepGoing) {
+
+	isOutOfTime := c.limit > 0 && time.Since(c.start) > c.limit
+	stopsAtFailure := c.failed > 0 && !*keepGoing
+	if c.started == c.count || isOutOfTime || stopsAtFailure {
 		return 0, false
 	}
+
 	c.started++
 	return *from + c.started - 1, true
 }

@@ -45,8 +45,16 @@ func (w *Workload) Drain(limit time.Duration, acceptable func() bool) {
 		defer w.mu.Unlock()
 
 		w.History.End = w.now()
-		quiet := len(w.History.Ops) == before // otherwise a client may have seen more than the replicas showed
-		w.drained = quiet && ((w.isReplicated() && w.isDelivered()) || (w.now() > healed+settleTime && acceptable()))
+
+		switch {
+		case len(w.History.Ops) != before: // a client may have seen more than the replicas showed
+			w.drained = false
+		case w.isReplicated() && w.isDelivered():
+			w.drained = true
+		default:
+			w.drained = w.now() > healed+settleTime && acceptable()
+		}
+
 		return w.drained
 	})
 
@@ -108,8 +116,10 @@ func (w *Workload) isDelivered() bool {
 	written := w.now() - w.History.Config.FlushInterval // later messages may still be in the transient store pool
 	for i := range w.History.Ops {
 		switch op := &w.History.Ops[i]; {
-		case op.Kind == history.Send && op.Outcome == history.OK && (isDeferred(&op.Messages[0]) || op.End > written):
-			expected[op.Messages[0].ID] = true
+		case op.Kind == history.Send && op.Outcome == history.OK:
+			if mayStillArrive := isDeferred(&op.Messages[0]) || op.End > written; mayStillArrive {
+				expected[op.Messages[0].ID] = true
+			}
 		case op.Kind == history.Rollback:
 			rolledBack[op.Messages[0].ID] = true
 		case op.Kind == history.Consume && op.Outcome == history.OK:

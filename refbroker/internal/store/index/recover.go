@@ -46,9 +46,12 @@ func (x *Index) countIntact() int {
 			return i
 		}
 
-		end := link.phys - 1
-		expired := func() bool { return x.log.StoredAt(end, -1) } // no record has store time -1
-		if end >= 0 && ((i > 0 && x.files[i-1].header.EndPhys != end) || (i == 0 && !expired())) {
+		previousEnd := link.phys - 1
+		switch {
+		case previousEnd < 0: // the file names no predecessor
+		case i > 0 && x.files[i-1].header.EndPhys != previousEnd:
+			return i
+		case i == 0 && !x.log.StoredAt(previousEnd, -1): // no record has store time -1, so this asks whether it has expired
 			return i
 		}
 	}
@@ -127,8 +130,8 @@ func (f *indexFile) hasValidSlots() bool {
 		return true // resume reports the read error
 	}
 
-	return made.header.Count == f.header.Count && made.header.SlotCount == f.header.SlotCount &&
-		slices.Equal(made.table, read.table)
+	hasSameCounts := made.header.Count == f.header.Count && made.header.SlotCount == f.header.SlotCount
+	return hasSameCounts && slices.Equal(made.table, read.table)
 }
 
 // resume continues an index that was shut down cleanly.
@@ -252,12 +255,18 @@ func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 
 		for len(b) > 0 {
 			e := entryAt(b)
-			if !f.isNextEntry(e, last, end) || (crashed != nil && f.mayBeTorn(b) && !crashed.HasKey(e.phys, e.hash)) {
+			isValid := f.isNextEntry(e, last, end)
+			if isValid && crashed != nil && f.mayBeTorn(b) {
+				isValid = crashed.HasKey(e.phys, e.hash)
+			}
+			if !isValid {
 				f.dropFrom(last, crashed != nil)
 				return nil
 			}
+
 			f.acceptEntry(e)
-			last, b = e.phys, b[entrySize:]
+			last = e.phys
+			b = b[entrySize:]
 		}
 	}
 

@@ -397,7 +397,9 @@ func (f *diskFile) Truncate(size int64) error {
 // deallocate frees the whole pages in a byte range.
 func (d *Disk) deallocate(n *node, from, to int64) {
 	for i := range n.pages {
-		if p := &n.pages[i]; p.allocated && p.offset >= from && (p.offset+pageSize <= to || to >= n.size) {
+		p := &n.pages[i]
+		isWhollyInside := p.offset >= from && (p.offset+pageSize <= to || to >= n.size)
+		if p.allocated && isWhollyInside {
 			p.allocated = false
 			d.used -= pageSize
 		}

@@ -131,7 +131,8 @@ func (n *Network) Reset(a, b netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.conns {
-		if from, to := c.local.Addr(), c.peer.local.Addr(); (from == a && to == b) || (from == b && to == a) {
+		hosts := [2]netip.Addr{c.local.Addr(), c.peer.local.Addr()}
+		if hosts == [2]netip.Addr{a, b} || hosts == [2]netip.Addr{b, a} {
 			c.abort(syscall.ECONNRESET)
 		}
 	}

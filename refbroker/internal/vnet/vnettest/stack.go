@@ -166,10 +166,12 @@ func (s *Stack) connect(to netip.AddrPort) (*conn, error) {
 	switch {
 	case s.closed:
 		return nil, syscall.ENETDOWN
-	case out.blocks > 0 || back.blocks > 0 || n.off[to.Addr()] || (l != nil && len(l.backlog) == backlog):
+	case out.blocks > 0 || back.blocks > 0 || n.off[to.Addr()]:
 		return nil, nil
 	case l == nil:
 		return nil, syscall.ECONNREFUSED
+	case len(l.backlog) == backlog:
+		return nil, nil
 	}
 
 	client := newConn(s, netip.AddrPortFrom(s.ip, n.ephemeralPort()), out)
