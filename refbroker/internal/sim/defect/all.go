@@ -87,7 +87,7 @@ var All = []Defect{
 		Needs:  "bit-flip",
 		Mutation: mutation.Mutation{
 			Package: internal + "store",
-			Func:    "commitLog.verify",
+			Func:    "commitLog.verifyRecord",
 			Old:     "switch $crc := protocol.VerifyMessageCRC($b[:$size]); {",
 			New:     "if ACTIVE { return int64($size) }; §",
 		},
@@ -135,7 +135,7 @@ var All = []Defect{
 		Mutation: mutation.Mutation{
 			Package: internal + "ha",
 			Func:    "Node.updateConfirmOffset",
-			Old:     "$n.st.SetConfirmOffset($end) } // Epoch is",
+			Old:     "$n.store.SetConfirmOffset($end)",
 			New:     "if ACTIVE { $end = store.NoLimit }; §",
 		},
 	},
@@ -233,8 +233,8 @@ var All = []Defect{
 		Mutation: mutation.Mutation{
 			Package: internal + "broker/send",
 			Func:    "sendCall.respond",
-			Old:     "$resp.Status, _ = put.StoredCode($c.res.Status)",
-			New:     "§; if ACTIVE && $c.res.Status != store.PutOK { $resp.Status = protocol.RespServiceNotAvailable }",
+			Old:     "$resp.Status, _ = put.StoredCode($c.result.Status)",
+			New:     "§; if ACTIVE && $c.result.Status != store.PutOK { $resp.Status = protocol.RespServiceNotAvailable }",
 		},
 	},
 	{
@@ -246,7 +246,7 @@ var All = []Defect{
 			Package: internal + "broker/send",
 			Func:    "replicating.Stored",
 			Old:     "$c := (*sendCall)($f) if $s != store.PutOK {",
-			New:     "§ if ACTIVE && !$c.h.Batch { $c.p.Store.Append(&$c.m) }",
+			New:     "§ if ACTIVE && !$c.header.Batch { $c.p.Store.Append(&$c.message) }",
 		},
 	},
 	{
