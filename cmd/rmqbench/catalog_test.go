@@ -359,6 +359,8 @@ func collectTexts(t *testing.T, catalog map[string]string) []catalogUse {
 		delete(packages, "../../internal/"+name)
 	}
 
+	delete(packages, "../../internal/mutation") // only tests use it
+
 	for _, files := range packages {
 		s.scanPackage(files)
 	}
