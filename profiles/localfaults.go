@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -56,38 +57,28 @@ const standbyPollInterval = 50 * time.Millisecond
 // it. It closes p.reachable when the ports of clients are first open, and returns when the process exits.
 // mainPort and standby are parameters because the slot's next start may change them before relayPorts has returned.
 func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, standby, restart bool) {
+	var firstFailure sync.Once
+	onFailure := func(err error) {
+		if errors.Is(err, syscall.EADDRINUSE) && !restart {
+			_, _ = fmt.Fprintln(p.Log, err) // as if the node had failed to bind, so that startNode tries another port
+			_ = p.Signal(syscall.SIGKILL)
+			return
+		}
+		firstFailure.Do(func() { c.opt.Notice(i18n.MessageOf(err)) })
+	}
+
 	start := time.Now()
 	terminating := p.terminating
-	reported := false
 	for {
 		listening := chaos.ListeningPorts(p.PID())
-		allListening := true
-		for _, offset := range s.portOffsets {
-			port := mainPort + offset
-			allListening = allListening && listening[port]
-			err := c.relay.SetPortOpen(s.sandbox, port, listening[port])
-			if err == nil {
-				continue
-			}
-
-			delete(listening, port) // clients might reach another process there
-			err = i18n.Errorf("relaying port %d of %s: %w", port, s.spec.Name, err)
-			if errors.Is(err, syscall.EADDRINUSE) && !restart {
-				_, _ = fmt.Fprintln(p.Log, err) // as if the node had failed to bind, so that startNode tries another port
-				_ = p.Signal(syscall.SIGKILL)
-			} else if !reported {
-				reported = true
-				c.opt.Notice(i18n.MessageOf(err))
-			}
-		}
-
-		proxyPort := mainPort + s.portOffsets[len(s.portOffsets)-1] // a proxy has the last two
-		if listening[mainPort] && (!s.spec.IsProxy() || (listening[proxyPort-1] && listening[proxyPort])) && !isClosed(p.reachable) {
+		listensOnAll := !slices.ContainsFunc(s.portOffsets, func(offset int) bool { return !listening[mainPort+offset] })
+		open := c.mirrorPorts(s, mainPort, listening, onFailure)
+		if s.servesClients(mainPort, open) && !isClosed(p.reachable) {
 			close(p.reachable)
 		}
 
 		interval := pollInterval(start, time.Second)
-		if allListening && terminating != nil {
+		if listensOnAll && terminating != nil {
 			interval = time.Second // a serving node rarely changes its ports
 		} else if standby {
 			interval = standbyPollInterval
@@ -95,15 +86,36 @@ func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, sta
 
 		select {
 		case <-p.Exited():
-			for _, offset := range s.portOffsets {
-				_ = c.relay.SetPortOpen(s.sandbox, mainPort+offset, false) // closing does not fail
-			}
+			c.mirrorPorts(s, mainPort, nil, onFailure)
 			return
 		case <-terminating:
-			start, terminating = time.Now(), nil
+			start = time.Now()
+			terminating = nil
 		case <-time.After(interval):
 		}
 	}
+}
+
+// mirrorPorts opens the ports of a node in the relay on which the node is listening, and closes the others. It returns
+// those that are open. A port that cannot be opened is not among them, because clients might reach another process there.
+func (c *localCluster) mirrorPorts(s *nodeSlot, mainPort int, listening map[int]bool, onFailure func(error)) map[int]bool {
+	open := map[int]bool{}
+	for _, offset := range s.portOffsets {
+		port := mainPort + offset
+		if err := c.relay.SetPortOpen(s.sandbox, port, listening[port]); err != nil {
+			onFailure(i18n.Errorf("relaying port %d of %s: %w", port, s.spec.Name, err))
+			continue
+		}
+		open[port] = listening[port]
+	}
+
+	return open
+}
+
+// servesClients reports whether the ports to which clients connect are open: the main one, and the last two of a proxy.
+func (s *nodeSlot) servesClients(mainPort int, open map[int]bool) bool {
+	lastPort := mainPort + s.portOffsets[len(s.portOffsets)-1]
+	return open[mainPort] && (!s.spec.IsProxy() || (open[lastPort-1] && open[lastPort]))
 }
 
 func (c *localCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, error) {

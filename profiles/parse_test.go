@@ -3,6 +3,7 @@ package profiles
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -259,5 +260,20 @@ func TestCheckUser(t *testing.T) {
 	if err := p.CheckUser(map[string]string{"aclEnable": "true"}); err == nil ||
 		!strings.Contains(err.Error(), "at least 7 characters") {
 		t.Errorf("a short access key with ACL 1.0: %v", err)
+	}
+}
+
+// The keys are decoded in the order of their table, but their errors are reported in that of the file.
+func TestErrorsAreInTheOrderOfTheFile(t *testing.T) {
+	t.Parallel()
+
+	_, err := parse("p.yaml", []byte("replicas: many\ndurability: lots\nmaxProc: 1\ntls: maybe\nname: a b\nkind: go\n"))
+	if err == nil {
+		t.Fatal("the profile was accepted")
+	}
+
+	got := strings.Join(regexp.MustCompile(`p\.yaml:\d`).FindAllString(err.Error(), -1), " ")
+	if got != "p.yaml:1 p.yaml:2 p.yaml:3 p.yaml:4 p.yaml:5" {
+		t.Errorf("got %v", err)
 	}
 }

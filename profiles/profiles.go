@@ -161,6 +161,13 @@ func (p *Profile) CheckSettings(ctx context.Context, opt CheckOptions) error {
 	if opt.Notice == nil {
 		opt.Notice = func(i18n.Message) {}
 	}
+	if opt.Ignored == nil {
+		opt.Ignored = func(*SettingError) {}
+	}
+	if opt.Warn == nil {
+		opt.Warn = func(i18n.Message) {}
+	}
+
 	return p.adapter(Options{}).CheckSettings(ctx, opt)
 }
 

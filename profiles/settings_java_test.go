@@ -31,6 +31,7 @@ func TestSettingsOfRealJars(t *testing.T) {
 		valid := map[string]string{"transferMsgByHeap": "false", "serverSelectorThreads": "2"}
 		if !strings.HasPrefix(p.Java.Version, "4.") {
 			valid["authenticationEnabled"] = "true"
+			valid["tieredStorageLevel"] = "FORCE"
 		}
 		if err := check(valid); err != nil {
 			t.Errorf("%s: %v", p.Name, err)

@@ -55,7 +55,7 @@ var importRules = []struct{ from, to string }{
 	{"workloads/runner", "workloads/... profiles/... results/... internal/filter"},
 	{"workloads/internal/overrides", "workloads workloads/language workloads/internal/inforce profiles profiles/target " +
 		"internal/filter internal/strictyaml"},
-	{"workloads/internal/inforce", "workloads workloads/internal/payload profiles profiles/target results"},
+	{"workloads/internal/inforce", "workloads workloads/internal/payload profiles profiles/target results internal/properties"},
 	{"workloads/capacity", "workloads/... profiles results"},
 	{"workloads/kubernetes", "workloads/runner internal/kubectl results"},
 	{"workloads/internal/sampling", "workloads/driver results " + clientPackages},

@@ -37,6 +37,12 @@ func Parse(name string, data []byte) (entries []Entry, err error) {
 	return entries, nil
 }
 
+// Trim removes what Java's String.trim does: spaces and control characters, but no other kind of white space. Nodes trim
+// text and fractions. They do not trim whole numbers and booleans.
+func Trim(value string) string {
+	return strings.TrimFunc(value, func(r rune) bool { return r <= ' ' })
+}
+
 // Limits of Parse, which also reads the bodies of requests. A broker has about 600 settings.
 const (
 	maxPropertiesSize  = 1 << 20

@@ -143,3 +143,39 @@ func TestBuiltInVersionsArePinned(t *testing.T) {
 		}
 	}
 }
+
+func TestSettingsOfStorePlugins(t *testing.T) {
+	javadist.InstallFakeJars(t)
+
+	const tiered, foreign = "org.apache.rocketmq.tiered.TieredStore", "com.example.Store"
+	for _, tt := range []struct{ plugin, key, value, wantError, wantWarning string }{
+		{tiered, "tieredCount", "1", "", ""},
+		{tiered, "tieredCount", "x", "not a whole number", ""},
+		{tiered, "tieredCont", "1", "did you mean tieredCount?", ""},
+		{tiered, "exampleBucket", "b", "has no broker setting", ""},
+		{"", "tieredCount", "1", "", "is read only with messageStorePlugIn=" + tiered},
+		{"", "brokerRole", "ASYNC_MASTER", "", ""}, // the broker has it too
+		{foreign, "exampleBucket", "b", "", "exampleBucket is passed on unchecked"},
+		{foreign, "flushDiskTyp", "SYNC_FLUSH", "did you mean flushDiskType?", ""},
+	} {
+		p, err := profiles.Load("java-single")
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		var warning, failure string
+		err = p.CheckSettings(t.Context(), profiles.CheckOptions{
+			Overrides: []profiles.Overrides{{Values: map[string]string{javadist.PluginKey: tt.plugin, tt.key: tt.value}}},
+			Ignored:   func(e *profiles.SettingError) { warning += e.Error() },
+			Warn:      func(m i18n.Message) { warning += m.Text },
+		})
+		if err != nil {
+			failure = err.Error()
+		}
+
+		matches := func(got, want string) bool { return strings.Contains(got, want) && (got == "") == (want == "") }
+		if !matches(failure, tt.wantError) || !matches(warning, tt.wantWarning) {
+			t.Errorf("%+v: error %q, warning %q", tt, failure, warning)
+		}
+	}
+}

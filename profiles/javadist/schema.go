@@ -13,6 +13,7 @@ import (
 	"unicode"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/properties"
 )
 
 var mainClasses = map[string]string{
@@ -31,12 +32,17 @@ func MainClass(role string) string { return mainClasses[role] }
 // file calls the public setter of that name (MixAll.properties2Object). It silently ignores keys
 // without a setter and values that do not parse, and still lists such keys when it is queried for
 // its settings. So the class files are the only reliable list.
+//
+// A broker passes the same file to the configuration classes of its store plugins
+// (MessageStorePluginContext.registerConfiguration). The schema has the keys of the plugins that come with RocketMQ, such
+// as tiered storage. It is incomplete for a broker that loads another one; see HasForeignPlugin.
 type Schema map[string]map[string]setting
 
 // setting is the type of a setting.
 type setting struct {
 	kind      string   // a value of setterKinds
 	constants []string // of an enum; nil for other types
+	plugin    string   // class of the store plugin that reads it; empty if the node itself does
 }
 
 // setterKinds has the parameter types that RocketMQ converts a value to, by descriptor.
@@ -63,7 +69,7 @@ func (s Schema) CheckValue(role, key, value string) error {
 	var err error
 	var want i18n.Message
 	switch t := s[role][key]; {
-	case t.constants != nil && !slices.Contains(t.constants, strings.TrimSpace(value)):
+	case t.constants != nil && !slices.Contains(t.constants, properties.Trim(value)):
 		return i18n.Errorf("%q is none of %s", value, strings.Join(t.constants, ", "))
 	case t.kind == "boolean" && !strings.EqualFold(value, "true") && !strings.EqualFold(value, "false"):
 		return i18n.Errorf("%q is neither true nor false", value)
@@ -74,7 +80,7 @@ func (s Schema) CheckValue(role, key, value string) error {
 		_, err = strconv.ParseInt(value, 10, 64)
 		want = i18n.Sprintf("a whole number")
 	case t.kind == "double":
-		_, err = strconv.ParseFloat(strings.TrimSpace(value), 64)
+		_, err = strconv.ParseFloat(properties.Trim(value), 64)
 		want = i18n.Sprintf("a number")
 	}
 
@@ -83,6 +89,22 @@ func (s Schema) CheckValue(role, key, value string) error {
 	}
 	return nil
 }
+
+// PluginKey is the broker setting that lists the classes of its store plugins.
+const PluginKey = "messageStorePlugIn"
+
+// Plugins returns the classes of the store plugins that a broker with these settings loads.
+func Plugins(settings map[string]string) []string {
+	return strings.FieldsFunc(settings[PluginKey], func(r rune) bool { return r == ',' })
+}
+
+// HasForeignPlugin reports whether a broker with these settings loads a store plugin that is not part of RocketMQ.
+func HasForeignPlugin(settings map[string]string) bool {
+	return slices.ContainsFunc(Plugins(settings), func(class string) bool { return !strings.HasPrefix(class, "org.apache.rocketmq.") })
+}
+
+// PluginOf returns the class of the store plugin that reads a key, or "" if the key is not a plugin's.
+func (s Schema) PluginOf(role, key string) string { return s[role][key].plugin }
 
 // Effective returns settings unchanged: what Java overrides shows only once the node runs.
 func (Schema) Effective(_ string, settings map[string]string) (map[string]string, error) {
@@ -109,11 +131,7 @@ func (d *Distribution) ReadSchema() (Schema, error) {
 		}
 		defer jar.Close() //nolint:errcheck,gocritic // only read from, and needed until the end
 
-		for _, f := range jar.File {
-			if name, ok := strings.CutSuffix(f.Name, ".class"); ok && strings.HasPrefix(name, rocketMQPackage) {
-				classes[name] = f
-			}
-		}
+		classes.addJar(&jar.Reader)
 	}
 
 	schema := Schema{}
@@ -138,6 +156,14 @@ func (d *Distribution) ReadSchema() (Schema, error) {
 
 // classPath has the class files of RocketMQ by class name.
 type classPath map[string]*zip.File
+
+func (cp classPath) addJar(jar *zip.Reader) {
+	for _, f := range jar.File {
+		if name, ok := strings.CutSuffix(f.Name, ".class"); ok && strings.HasPrefix(name, rocketMQPackage) {
+			cp[name] = f
+		}
+	}
+}
 
 func (cp classPath) load(name string) (*javaClass, error) {
 	if cp[name] == nil {
@@ -165,17 +191,49 @@ func (cp classPath) settingsOf(role, main string) (map[string]setting, error) {
 		return nil, err
 	}
 
-	all := map[string]setting{}
-	configs := startup.instantiates
-	if role == "proxy" { // it deserializes these from its file; AuthConfig exists from 5.3 on
-		configs = slices.DeleteFunc([]string{rocketMQPackage + "proxy/config/ProxyConfig", rocketMQPackage + "auth/config/AuthConfig"},
-			func(name string) bool { return cp[name] == nil })
+	all, err := cp.settingsOfConfigs(cp.configClasses(role, startup))
+	if err != nil {
+		return nil, err
+	}
+	if role == "broker" {
+		if err := cp.addPluginSettings(all); err != nil {
+			return nil, err
+		}
 	}
 
-	for _, name := range configs {
-		// A name server uses these only for an embedded controller, which profiles do not offer.
-		embedded := role == "namesrv" && (strings.HasSuffix(name, "/ControllerConfig") || strings.HasSuffix(name, "/JraftConfig"))
-		if embedded || !strings.HasSuffix(name, "Config") {
+	for _, key := range startup.literals {
+		if strings.HasPrefix(key, "rmqAddressServer") { // the main class reads these itself
+			all[key] = setting{kind: "String"}
+		}
+	}
+
+	for _, key := range overwrittenAtStartup {
+		delete(all, key)
+	}
+
+	return all, nil
+}
+
+// configClasses returns the classes among which are those that a node of a role fills from its file.
+func (cp classPath) configClasses(role string, startup *javaClass) []string {
+	switch role {
+	case "proxy": // it deserializes these from its file; AuthConfig exists from 5.3 on
+		configs := []string{rocketMQPackage + "proxy/config/ProxyConfig", rocketMQPackage + "auth/config/AuthConfig"}
+		return slices.DeleteFunc(configs, func(name string) bool { return cp[name] == nil })
+	case "namesrv": // it uses these two only for an embedded controller, which profiles do not offer
+		return slices.DeleteFunc(slices.Clone(startup.instantiates), func(name string) bool {
+			return strings.HasSuffix(name, "/ControllerConfig") || strings.HasSuffix(name, "/JraftConfig")
+		})
+	}
+
+	return startup.instantiates
+}
+
+// settingsOfConfigs returns the settings of those classes whose names end in Config, and of their superclasses.
+func (cp classPath) settingsOfConfigs(classes []string) (map[string]setting, error) {
+	all := map[string]setting{}
+	for _, name := range classes {
+		if !strings.HasSuffix(name, "Config") {
 			continue
 		}
 
@@ -191,17 +249,37 @@ func (cp classPath) settingsOf(role, main string) (map[string]setting, error) {
 		}
 	}
 
-	for _, key := range startup.literals {
-		if strings.HasPrefix(key, "rmqAddressServer") { // the main class reads these itself
-			all[key] = setting{kind: "String"}
+	return all, nil
+}
+
+// addPluginSettings adds to the settings of a broker those that only its store plugins have.
+func (cp classPath) addPluginSettings(all map[string]setting) error {
+	for _, name := range slices.Sorted(maps.Keys(cp)) {
+		if !strings.HasSuffix(name, "Store") { // parsing each of the thousands of classes would slow down every run
+			continue
+		}
+
+		class, err := cp.load(name)
+		if err != nil {
+			return err
+		}
+		if !strings.HasSuffix(class.super, "/AbstractPluginMessageStore") {
+			continue
+		}
+
+		own, err := cp.settingsOfConfigs(class.instantiates)
+		if err != nil {
+			return err
+		}
+		for key, s := range own {
+			if _, isShared := all[key]; !isShared {
+				s.plugin = strings.ReplaceAll(name, "/", ".")
+				all[key] = s
+			}
 		}
 	}
 
-	for _, key := range overwrittenAtStartup {
-		delete(all, key)
-	}
-
-	return all, nil
+	return nil
 }
 
 func (cp classPath) addSetters(all map[string]setting, class *javaClass) error {

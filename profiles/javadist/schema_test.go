@@ -57,6 +57,9 @@ func InstallFakeJars(t *testing.T) {
 		"NamesrvConfig":                {super: object, methods: []javaMember{setter("setOrderMessageEnable", "Z")}},
 		"ControllerConfig":             {super: object, methods: []javaMember{setter("setMappedFileSize", "I")}},
 		"UnusedConfig":                 {super: object, methods: []javaMember{setter("setAuthenticationEnabled", "Z")}},
+		"tiered/TieredStore":           {super: pkg + "store/plugin/AbstractPluginMessageStore", instantiates: []string{pkg + "tiered/Config"}},
+		"tiered/Config":                {super: object, methods: []javaMember{setter("setTieredCount", "I"), setter("setBrokerRole", text)}},
+		"OtherStore":                   {super: object, instantiates: []string{pkg + "UnusedConfig"}},
 		"BrokerIdentity": {super: object,
 			methods: []javaMember{setter("setBrokerClusterName", text), setter("setBrokerName", text), setter("setBrokerId", "J")}},
 		"FlushDiskType": {super: object,
@@ -67,7 +70,7 @@ func InstallFakeJars(t *testing.T) {
 				setter("setFlushDiskType", text), setter("setFlushDiskType", "L"+pkg+"FlushDiskType;"), setter("setBrokerRole", text),
 				setter("setAutoCreateTopicEnable", "Z"), setter("setTransferMsgByHeap", "Z"), setter("setAllAckInSyncStateSet", "Z"),
 				setter("setMaxMessageSize", "I"), setter("setDiskMaxUsedSpaceRatio", "I"), setter("setClusterName", text),
-				setter("setHooks", "Ljava/util/List;"), {0, "setHidden", "(I)V"},
+				setter("setHooks", "Ljava/util/List;"), {0, "setHidden", "(I)V"}, setter("setMessageStorePlugIn", text),
 			},
 		},
 	}

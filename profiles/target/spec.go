@@ -288,6 +288,8 @@ type CheckOptions struct {
 	// Ignored is told of each unknown key in the user's own configuration files. Such a key is no error, because
 	// nodes ignore it in the user's installation too. It may be nil.
 	Ignored func(*SettingError)
+	// Warn is told of each setting that a node accepts, but may not read as the user expects. It may be nil.
+	Warn func(i18n.Message)
 }
 
 // SettingError says that a setting would not be in force.

@@ -82,7 +82,9 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 	neededAt := func(limit float64) int { return max(1, int(math.Ceil(p.Target/usable*c.Result.Rate/limit-1e-9))) }
 	low, high, _ := rateRange(c)
 	p.Needed = neededAt(c.Result.Rate)
-	p.Brokers, p.MinBrokers, p.MaxBrokers = p.Needed+1, neededAt(high)+1, neededAt(low)+1
+	p.Brokers = p.Needed + 1
+	p.MinBrokers = neededAt(high) + 1
+	p.MaxBrokers = neededAt(low) + 1
 	p.Nodes = p.Brokers * max(1, c.Replicas)
 
 	if s := c.PlanStep(); s != nil {
@@ -118,7 +120,9 @@ func planDrain(p *results.CapacityPlan, c *results.Capacity) {
 		return messages / left
 	}
 
-	p.BacklogIdle, p.BacklogBusy, p.OutageBusy = c.Inputs.Backlog/p.DrainRate, took(c.Inputs.Backlog), took(p.OutageBacklog)
+	p.BacklogIdle = c.Inputs.Backlog / p.DrainRate
+	p.BacklogBusy = took(c.Inputs.Backlog)
+	p.OutageBusy = took(p.OutageBacklog)
 }
 
 // measureDrain measures the drain rate if the plan needs it. It runs the workload at the rate that was found,

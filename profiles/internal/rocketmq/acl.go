@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -39,40 +40,47 @@ func (a *adapter) readACL() []error {
 		return []error{i18n.Errorf("acl: no broker would read it: add aclEnable: true to the settings")}
 	}
 
-	var err error
-	if a.spec.ACLText, err = readUserFile(a.spec.ACL); err != nil {
+	text, err := readUserFile(a.spec.ACL)
+	if err != nil {
 		return []error{i18n.Errorf("acl: %w", err)}
 	}
+	a.spec.ACLText = bytes.TrimPrefix(text, []byte(byteOrderMark)) // YAML allows it, unlike a properties file
 
-	r := strictyaml.Reader{Noun: i18n.Sprintf("ACL file"), Minimum: i18n.Sprintf("accounts"), Scripts: true}
-	checkKeys := func(n *strictyaml.Node, known []string) {
-		for _, e := range n.Entries {
-			if !slices.Contains(known, e.Key) {
-				r.Report(e.At, "", i18n.Sprintf("unknown key %q; want one of %s", e.Key, strings.Join(known, ", ")), i18n.None)
-			}
-		}
-	}
-
-	root := r.ParseFile(a.spec.ACL, a.spec.ACLText)
-	if root != nil {
-		checkKeys(root, aclKeys)
-	}
-
-	if root != nil && root.Get("accounts") != nil {
-		for _, account := range root.Get("accounts").Items {
-			checkKeys(account, accountKeys)
-			for _, key := range []string{"accessKey", "secretKey"} {
-				if value := account.Get(key); value == nil || len(value.Text) < minACLKey {
-					r.Report(account.At, "", i18n.Sprintf("an account needs its %s, of at least %d characters", key, minACLKey), i18n.None)
-				}
-			}
-		}
+	r := &strictyaml.Reader{Noun: i18n.Sprintf("ACL file"), Minimum: i18n.Sprintf("accounts"), Scripts: true}
+	if root := r.ParseFile(a.spec.ACL, a.spec.ACLText); root != nil {
+		checkACL(r, root)
 	}
 
 	if errs := r.Errors(); errs != nil {
 		return errs.Unwrap()
 	}
 	return nil
+}
+
+// checkACL reports to r what would keep a broker from starting with an aclFile.
+func checkACL(r *strictyaml.Reader, root *strictyaml.Node) {
+	checkACLKeys(r, root, aclKeys)
+	accounts := root.Get("accounts")
+	if accounts == nil {
+		return
+	}
+
+	for _, account := range accounts.Items {
+		checkACLKeys(r, account, accountKeys)
+		for _, key := range []string{"accessKey", "secretKey"} {
+			if value := account.Get(key); value == nil || len(value.Text) < minACLKey {
+				r.Report(account.At, "", i18n.Sprintf("an account needs its %s, of at least %d characters", key, minACLKey), i18n.None)
+			}
+		}
+	}
+}
+
+func checkACLKeys(r *strictyaml.Reader, n *strictyaml.Node, known []string) {
+	for _, e := range n.Entries {
+		if !slices.Contains(known, e.Key) {
+			r.Report(e.At, "", i18n.Sprintf("unknown key %q; want one of %s", e.Key, strings.Join(known, ", ")), i18n.None)
+		}
+	}
 }
 
 // accounts returns the content of a broker's aclFile: the user's own, or else one in which the run's user is an
@@ -87,13 +95,13 @@ func (a *adapter) accounts(settings map[string]string) []byte {
 
 func (a *adapter) CheckUser() error {
 	user := a.spec.Access
-	generated := a.anyBroker("aclEnable") && a.spec.ACL == ""
+	generatesAccounts := a.anyBroker("aclEnable") && a.spec.ACL == ""
 	switch {
-	case a.anyBroker("aclEnable") && slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool { return n.IsProxy() }):
+	case a.anyBroker("aclEnable") && slices.ContainsFunc(a.spec.Nodes, target.NodeSpec.IsProxy):
 		return i18n.Errorf("rmqbench does not start proxies with aclEnable: use authenticationEnabled, or a profile without a proxy")
-	case user.AccessKey == "" && (generated || a.anyBroker("authenticationEnabled")):
+	case user.AccessKey == "" && (generatesAccounts || a.anyBroker("authenticationEnabled")):
 		return target.ErrNoUser
-	case generated && min(len(user.AccessKey), len(user.SecretKey)) < minACLKey:
+	case generatesAccounts && min(len(user.AccessKey), len(user.SecretKey)) < minACLKey:
 		return i18n.Errorf("brokers with aclEnable need an accessKey and a secret key of at least %d characters each", minACLKey)
 	}
 

@@ -42,7 +42,8 @@ func (a *adapter) proxyConfig(node int, all []target.Placement) map[string]strin
 	n, broker := &a.spec.Nodes[node], node
 	conf := map[string]string{"proxyMode": "LOCAL"}
 	if !n.WithProxy {
-		conf["proxyMode"], broker = "CLUSTER", a.spec.WithRole(target.RoleBroker)[0]
+		conf["proxyMode"] = "CLUSTER"
+		broker = a.spec.WithRole(target.RoleBroker)[0]
 	}
 
 	port := all[node].Port + proxyPortOffset(n)
@@ -53,12 +54,15 @@ func (a *adapter) proxyConfig(node int, all []target.Placement) map[string]strin
 	conf["proxyName"] = n.Name
 	conf["rocketMQClusterName"] = cmp.Or(ofBroker["brokerClusterName"], "DefaultCluster")
 	conf["localServeAddr"] = target.Loopback
+
+	// A value that the broker does not understand must not take effect in the proxy.
+	maps.DeleteFunc(ofBroker, func(_, value string) bool { return hasTrailingBlanks(value) })
 	if size, set := ofBroker["maxMessageSize"]; set {
 		conf["maxMessageSize"] = size
 	}
 
-	java := a.spec.KindOf(n) == target.Java
-	if !java { // Java's proxy has no such setting, and listens on all interfaces
+	isJava := a.spec.KindOf(n) == target.Java
+	if !isJava { // Java's proxy has no such setting, and listens on all interfaces
 		conf["bindAddress"] = target.Loopback
 	}
 
@@ -71,7 +75,7 @@ func (a *adapter) proxyConfig(node int, all []target.Placement) map[string]strin
 
 		conf["authenticationMetadataProvider"] = "org.apache.rocketmq.proxy.auth.ProxyAuthenticationMetadataProvider"
 		conf["authorizationMetadataProvider"] = "org.apache.rocketmq.proxy.auth.ProxyAuthorizationMetadataProvider"
-		if java {
+		if isJava {
 			conf["enableAclRpcHookForClusterMode"] = "true"
 		}
 	}

@@ -62,86 +62,113 @@ func (a *adapter) checkOverride(key string) error {
 		return i18n.Errorf("enableDLegerCommitLog changes the topology: write it into a profile, or use java-dledger")
 	}
 
-	if slices.Contains(electedKeys, key) && slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool {
-		return a.spec.UsesDLedger(&n)
-	}) {
+	usesDLedger := slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool { return a.spec.UsesDLedger(&n) })
+	if usesDLedger && slices.Contains(electedKeys, key) {
 		return i18n.Errorf("DLedger decides on %s: leave it out", key)
 	}
 
 	return a.CheckKey(key, true)
 }
 
-func (a *adapter) CheckTopology() (errs []error) {
-	fail := func(format string, args ...any) { errs = append(errs, i18n.Errorf(format, args...)) }
+func (a *adapter) CheckTopology() []error {
+	c := &topologyChecker{adapter: a, nodeWithID: map[string]string{}}
 	for _, role := range []string{target.RoleNameServer, target.RoleBroker} {
 		if len(a.spec.WithRole(role)) == 0 {
-			fail("nodes: there is no %s among them", role)
+			c.failf("nodes: there is no %s among them", role)
 		}
 	}
 
-	local := slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool { return n.WithProxy })
-	for _, n := range a.spec.Nodes {
-		switch isBroker := n.Role == target.RoleBroker; {
-		case n.WithProxy && !isBroker:
-			fail("node %s: proxy applies only to a broker, which then has a proxy in its process", n.Name)
-		case local && ((isBroker && !n.WithProxy) || n.Role == target.RoleProxy):
-			fail("node %s: in local mode every broker has proxy: true, and no node has the role proxy", n.Name)
-		}
-	}
+	c.checkProxies()
 
-	if len(a.spec.ProxySettings) > 0 && !a.spec.UsesProxy() {
-		fail("proxy: no node is a proxy or has one")
-	}
-
-	nodeWithID := map[string]string{}
 	clusters := map[string]bool{}
 	for _, i := range a.spec.WithRole(target.RoleBroker) {
-		n := &a.spec.Nodes[i]
 		clusters[cmp.Or(a.userSettings(i)["brokerClusterName"], "DefaultCluster")] = true
-		if a.spec.UsesDLedger(n) && (a.spec.KindOf(n) != target.Java || a.spec.Controllers() > 0) {
-			fail("node %s: enableDLegerCommitLog needs kind java, and a profile without controllers", n.Name)
-		}
-
-		if slices.ContainsFunc(a.replicasOf(i), func(k int) bool {
-			return a.spec.UsesDLedger(&a.spec.Nodes[k]) != a.spec.UsesDLedger(n)
-		}) {
-			fail("%s: either all its replicas have enableDLegerCommitLog, or none", n.Group())
-		}
-
-		if a.spec.Elects(n) {
-			for _, key := range electedKeys {
-				if a.spec.Settings[key]+n.Settings[key] != "" {
-					fail("node %s: the controllers decide on %s, or DLedger does: leave it out", n.Name, key)
-				}
-			}
-			continue
-		}
-
-		if n.Entry != "" {
-			fail("node %s: replicas need controllers or DLedger, which elect the master; "+
-				"without them each slave is a node with brokerName, brokerId and brokerRole", n.Entry)
-		}
-
-		brokerID := cmp.Or(n.Settings["brokerId"], "0")
-		id := i18n.Sprintf("%s with brokerId %s", n.Group(), brokerID)
-		if other := nodeWithID[id.Text]; other != "" {
-			fail("nodes %s and %s are both %s", other, n.Name, id)
-		}
-
-		nodeWithID[id.Text] = n.Name
-
-		if isSlave(n.Settings) == (brokerID == "0") {
-			fail("node %s: %w", n.Name, errSlaveID)
-		} else if !slices.ContainsFunc(a.replicasOf(i), func(k int) bool { return !isSlave(a.spec.Nodes[k].Settings) }) {
-			fail("node %s is a slave of %s, which has no master: add one with that brokerName", n.Name, n.Group())
+		c.checkDLedger(i)
+		if n := &a.spec.Nodes[i]; a.spec.Elects(n) {
+			c.checkElectedRole(n)
+		} else {
+			c.checkFixedRole(i)
 		}
 	}
 
 	if len(clusters) > 1 {
-		fail("the brokers are in several clusters, %v: give all the same brokerClusterName, as with the profile's settings",
+		c.failf("the brokers are in several clusters, %v: give all the same brokerClusterName, as with the profile's settings",
 			slices.Sorted(maps.Keys(clusters)))
 	}
-	return errs
+	return c.errs
+}
+
+// topologyChecker collects the reasons why the nodes of a profile would not form a cluster.
+type topologyChecker struct {
+	*adapter
+	nodeWithID map[string]string // the brokers with a fixed role so far, by broker name and ID
+	errs       []error
+}
+
+func (c *topologyChecker) failf(format string, args ...any) {
+	c.errs = append(c.errs, i18n.Errorf(format, args...))
+}
+
+func (c *topologyChecker) checkProxies() {
+	isLocalMode := slices.ContainsFunc(c.spec.Nodes, func(n target.NodeSpec) bool { return n.WithProxy })
+	for _, n := range c.spec.Nodes {
+		isBroker := n.Role == target.RoleBroker
+		needsClusterMode := (isBroker && !n.WithProxy) || n.Role == target.RoleProxy
+		switch {
+		case n.WithProxy && !isBroker:
+			c.failf("node %s: proxy applies only to a broker, which then has a proxy in its process", n.Name)
+		case isLocalMode && needsClusterMode:
+			c.failf("node %s: in local mode every broker has proxy: true, and no node has the role proxy", n.Name)
+		}
+	}
+
+	if len(c.spec.ProxySettings) > 0 && !c.spec.UsesProxy() {
+		c.failf("proxy: no node is a proxy or has one")
+	}
+}
+
+func (c *topologyChecker) checkDLedger(node int) {
+	n := &c.spec.Nodes[node]
+	usesDLedger := c.spec.UsesDLedger(n)
+	if usesDLedger && (c.spec.KindOf(n) != target.Java || c.spec.Controllers() > 0) {
+		c.failf("node %s: enableDLegerCommitLog needs kind java, and a profile without controllers", n.Name)
+	}
+
+	differs := func(replica int) bool { return c.spec.UsesDLedger(&c.spec.Nodes[replica]) != usesDLedger }
+	if slices.ContainsFunc(c.replicasOf(node), differs) {
+		c.failf("%s: either all its replicas have enableDLegerCommitLog, or none", n.Group())
+	}
+}
+
+func (c *topologyChecker) checkElectedRole(n *target.NodeSpec) {
+	for _, key := range electedKeys {
+		if c.spec.Settings[key] != "" || n.Settings[key] != "" {
+			c.failf("node %s: the controllers decide on %s, or DLedger does: leave it out", n.Name, key)
+		}
+	}
+}
+
+func (c *topologyChecker) checkFixedRole(node int) {
+	n := &c.spec.Nodes[node]
+	if n.Entry != "" {
+		c.failf("node %s: replicas need controllers or DLedger, which elect the master; "+
+			"without them each slave is a node with brokerName, brokerId and brokerRole", n.Entry)
+	}
+
+	brokerID := cmp.Or(n.Settings["brokerId"], "0")
+	identity := i18n.Sprintf("%s with brokerId %s", n.Group(), brokerID)
+	if other := c.nodeWithID[identity.Text]; other != "" {
+		c.failf("nodes %s and %s are both %s", other, n.Name, identity)
+	}
+	c.nodeWithID[identity.Text] = n.Name
+
+	isMaster := func(replica int) bool { return !isSlave(c.spec.Nodes[replica].Settings) }
+	switch {
+	case isSlave(n.Settings) == (brokerID == "0"):
+		c.failf("node %s: %w", n.Name, errSlaveID)
+	case !slices.ContainsFunc(c.replicasOf(node), isMaster):
+		c.failf("node %s is a slave of %s, which has no master: add one with that brokerName", n.Name, n.Group())
+	}
 }
 
 func isSlave(settings map[string]string) bool { return settings["brokerRole"] == "SLAVE" }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/properties"
 	"rmqbench/internal/secret"
 	"rmqbench/internal/strictyaml"
 	"rmqbench/profiles/javadist"
@@ -35,12 +36,14 @@ func (a *adapter) CheckSettings(ctx context.Context, opt target.CheckOptions) er
 		placements = append(placements, target.Placement{Port: 10000 + 4*i, Dir: "/" + n.Name})
 	}
 
-	checkers := map[target.Kind]*settingsChecker{target.Go: {dry, "refbroker", opt.Go, opt}}
+	checkers := map[target.Kind]*settingsChecker{
+		target.Go: {adapter: dry, name: "refbroker", schema: opt.Go, check: opt},
+	}
 	var unchecked error
 
 	// The settings in the library exist in every version, so an unmodified profile needs no jars here.
-	if spec.Runs(target.Java) &&
-		(spec.File != "" || len(dry.opt.Overrides)+len(spec.ProxySettings) > 0 || spec.Java.VersionRequired) {
+	isModified := spec.File != "" || len(dry.opt.Overrides)+len(spec.ProxySettings) > 0 || spec.Java.VersionRequired
+	if spec.Runs(target.Java) && isModified {
 		checkers[target.Java], unchecked = dry.javaChecker(ctx, opt)
 	}
 
@@ -87,15 +90,17 @@ func (a *adapter) javaChecker(ctx context.Context, opt target.CheckOptions) (*se
 	if err != nil {
 		return nil, i18n.Errorf("reading the settings of %s from %s: %w", name, java.Home, err)
 	}
-	return &settingsChecker{a, name, schema, opt}, nil
+	return &settingsChecker{adapter: a, name: name, schema: schema, javaSchema: schema, check: opt}, nil
 }
 
 // settingsChecker checks the nodes of one implementation.
 type settingsChecker struct {
 	*adapter
-	name   string // of the implementation
-	schema target.Schema
-	check  target.CheckOptions
+	name       string // of the implementation
+	schema     target.Schema
+	javaSchema javadist.Schema // the same for Java nodes; nil for Go nodes, which have no plugins
+	check      target.CheckOptions
+	keys       map[string][]string // by role; see keysOf
 }
 
 // checkNode returns the problems of the settings that the user has given one node.
@@ -114,59 +119,33 @@ func (k *settingsChecker) checkNode(node int, placements []target.Placement) (pr
 
 // checkFile returns the problems of the requested settings, which are part of a node's configuration file.
 func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[string]string) (problems []*target.SettingError) {
-	role := n.Role
-	keys := k.schema.Keys(n.Role)
+	k.skipTranslatedKeys(n, requested, file)
 
-	if port, fixed := requested["listenPort"]; fixed && role == target.RoleController {
-		delete(requested, "listenPort") // it becomes part of controllerDLegerPeers
-	} else if fixed {
-		file["listenPort"] = port
-	}
-
-	if k.spec.KindOf(n) == target.Java && javadist.Before(javadist.VersionToRun(k.spec.Java.Version), "5.0.0") {
-		delete(requested, "transactionOpBatchInterval") // it shortens a delay that 4.x does not have
-		if requested["inSyncReplicas"] == "2" && file["brokerRole"] != "ASYNC_MASTER" {
-			delete(requested, "inSyncReplicas") // SYNC_MASTER always waits for one slave
-		}
-	}
-
+	var valid []string
 	for _, key := range slices.Sorted(maps.Keys(requested)) {
-		problem := &target.SettingError{Source: k.source(n, key), Key: key}
-		if err := k.checkOverride(key); err != nil && k.findOverride(n, key) != nil { // parsing has checked the others
-			problem.Reason = i18n.MessageOf(err)
-		} else if !slices.Contains(keys, key) {
-			problem.Reason = i18n.Sprintf("%s has no %s setting %s", k.name, role, key)
-			problem.Unknown = true
-			problem.Similar = SimilarKey(key, keys)
-		} else if err := cmp.Or(k.schema.CheckValue(role, key, requested[key]), checkRange(key, requested[key])); err != nil {
-			problem.Reason = i18n.Sprintf("%s: %v", key, err)
-		} else {
-			continue
-		}
-
-		if !problem.Unknown || n.ConfLines[key] == 0 || k.findOverride(n, key) != nil {
+		problem := k.checkEntry(n, key, requested[key])
+		switch {
+		case problem == nil:
+			valid = append(valid, key)
+			k.warnIfPluginIsOff(n, key, file)
+		case !k.tolerate(n, problem, file):
 			problems = append(problems, problem)
-		} else {
-			delete(requested, key)
-			if k.check.Ignored != nil {
-				k.check.Ignored(problem)
-			}
 		}
 	}
-
 	if len(problems) > 0 {
 		return problems
 	}
 
-	effective, err := k.schema.Effective(role, file)
-	if err == nil && role == target.RoleBroker && !k.spec.Elects(n) && isSlave(file) == (file["brokerId"] == "0") {
+	effective, err := k.schema.Effective(n.Role, file)
+	hasFixedRole := n.Role == target.RoleBroker && !k.spec.Elects(n)
+	if err == nil && hasFixedRole && isSlave(file) == (file["brokerId"] == "0") {
 		err = errSlaveID
 	}
 	if err != nil {
-		return []*target.SettingError{{Source: i18n.Sprintf("%s would not start as %s", k.name, role), Reason: i18n.MessageOf(err)}}
+		return []*target.SettingError{{Source: i18n.Sprintf("%s would not start as %s", k.name, n.Role), Reason: i18n.MessageOf(err)}}
 	}
 
-	for _, key := range slices.Sorted(maps.Keys(requested)) {
+	for _, key := range valid {
 		if !SameValue(requested[key], effective[key]) {
 			problems = append(problems, &target.SettingError{
 				Source: k.source(n, key),
@@ -178,6 +157,103 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 	}
 
 	return problems
+}
+
+// skipTranslatedKeys removes from requested the keys that a node lacks, but whose purpose it serves in another way.
+func (k *settingsChecker) skipTranslatedKeys(n *target.NodeSpec, requested, file map[string]string) {
+	if port, isFixed := requested["listenPort"]; isFixed && n.Role == target.RoleController {
+		delete(requested, "listenPort") // it becomes part of controllerDLegerPeers
+	} else if isFixed {
+		file["listenPort"] = port // instead of the placeholder
+	}
+
+	if k.spec.KindOf(n) == target.Java && javadist.Before(javadist.VersionToRun(k.spec.Java.Version), "5.0.0") {
+		delete(requested, "transactionOpBatchInterval") // it shortens a delay that 4.x does not have
+		if requested["inSyncReplicas"] == "2" && file["brokerRole"] != "ASYNC_MASTER" {
+			delete(requested, "inSyncReplicas") // SYNC_MASTER always waits for one slave
+		}
+	}
+}
+
+// checkEntry returns why a node would not use a value, or nil.
+func (k *settingsChecker) checkEntry(n *target.NodeSpec, key, value string) *target.SettingError {
+	problem := &target.SettingError{Source: k.source(n, key), Key: key}
+	if err := k.checkOverride(key); err != nil && k.findOverride(n, key) != nil { // parsing has checked the others
+		problem.Reason = i18n.MessageOf(err)
+		return problem
+	}
+
+	if unmarked, isMarked := strings.CutPrefix(key, byteOrderMark); isMarked {
+		problem.Reason = i18n.Sprintf("the file starts with a byte order mark, so %s does not recognize %s: save it as UTF-8 without BOM",
+			k.name, unmarked)
+		problem.Unknown = true
+		return problem
+	}
+
+	if keys := k.keysOf(n.Role); !slices.Contains(keys, key) {
+		problem.Reason = i18n.Sprintf("%s has no %s setting %s", k.name, n.Role, key)
+		problem.Unknown = true
+		problem.Similar = SimilarKey(key, keys)
+		return problem
+	}
+
+	if err := cmp.Or(k.schema.CheckValue(n.Role, key, value), checkRange(key, value)); err != nil {
+		problem.Reason = i18n.Sprintf("%s: %v", key, err)
+		return problem
+	}
+	return nil
+}
+
+// keysOf returns the keys of a role. It keeps them, because a schema collects and sorts hundreds of keys for each call.
+func (k *settingsChecker) keysOf(role string) []string {
+	if k.keys == nil {
+		k.keys = map[string][]string{}
+	}
+	if k.keys[role] == nil {
+		k.keys[role] = k.schema.Keys(role)
+	}
+	return k.keys[role]
+}
+
+// tolerate reports whether a problem is only worth a warning, and gives that warning.
+func (k *settingsChecker) tolerate(n *target.NodeSpec, problem *target.SettingError, file map[string]string) bool {
+	key := problem.Key
+	value := file[key]
+
+	// A node of the user's installation starts with this file too, and reads it in the same way.
+	isFromUserFile := n.ConfLines[key] > 0 && k.findOverride(n, key) == nil
+	// The schema has only what is in RocketMQ's own jars. A key that resembles one of those is still taken for a mistake.
+	mayBelongToPlugin := problem.Unknown && problem.Similar == "" && k.javaSchema != nil && javadist.HasForeignPlugin(file)
+
+	switch {
+	case isFromUserFile && problem.Unknown:
+		k.check.Ignored(problem)
+	case isFromUserFile && hasTrailingBlanks(value) && k.schema.CheckValue(n.Role, key, properties.Trim(value)) == nil:
+		reading := i18n.Sprintf("ignores it and uses its default")
+		if strings.EqualFold(properties.Trim(value), "true") {
+			reading = i18n.Sprintf("reads it as false")
+		}
+		k.check.Warn(i18n.Coded("conf.trailingBlank", "%s: the value %q of %s ends with a blank, so %s %s",
+			problem.Source, value, key, k.name, reading))
+	case mayBelongToPlugin:
+		k.check.Warn(i18n.Coded("conf.uncheckedKey", "%s: %s is passed on unchecked, because only a store plugin can know it",
+			problem.Source, key))
+	default:
+		return false
+	}
+
+	return true
+}
+
+// warnIfPluginIsOff warns about a valid key that only a store plugin reads, unless the file loads that plugin.
+func (k *settingsChecker) warnIfPluginIsOff(n *target.NodeSpec, key string, file map[string]string) {
+	if plugin := k.javaSchema.PluginOf(n.Role, key); plugin != "" && !slices.Contains(javadist.Plugins(file), plugin) {
+		k.check.Ignored(&target.SettingError{
+			Source: k.source(n, key),
+			Key:    key,
+			Reason: i18n.Sprintf("%s is read only with %s=%s", key, javadist.PluginKey, plugin),
+		})
+	}
 }
 
 // findOverride returns the last of the overrides that sets a key of a node, or nil.

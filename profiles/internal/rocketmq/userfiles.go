@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"cmp"
 	"maps"
 	"os"
 	"regexp"
@@ -15,7 +16,17 @@ import (
 // locationKey matches the keys, beyond managedKeys, that would make a node use the ports or directories of the
 // user's own installation, or connect to it.
 var locationKey = regexp.MustCompile(`^listenPort$|[Pp]ath|^abortFile$|^storeCheckpoint$|^haMasterAddress$|^rmqAddressServer|` +
-	`^fetch.*AddrBy|^metrics.*Exporter|^socksProxyConfig$|^enableControllerInNamesrv$|^controllerType$|^jRaft`)
+	`^fetch.*AddrBy|^metrics.*Exporter|^socksProxyConfig$|^enableControllerInNamesrv$|^controllerType$|^jRaft|^objectStore`)
+
+// byteOrderMark is put at the start of a file by some editors. Nodes read it as part of the first key.
+const byteOrderMark = "\ufeff"
+
+// untrimmedValue matches the values that a node does not understand with blanks after them, if the setting is a boolean or
+// a whole number. "false" is not among them, because a node reads anything but "true" as false.
+var untrimmedValue = regexp.MustCompile(`^((?i:true)|[-+]?\d+)$`)
+
+// textKeys are the settings with text that this package interprets itself.
+var textKeys = []string{"brokerName", "brokerClusterName"}
 
 func (a *adapter) ReadFiles() (errs []error) {
 	files := make([][]properties.Entry, len(a.spec.Nodes))
@@ -51,12 +62,7 @@ func (a *adapter) mergeConf(n *target.NodeSpec) ([]properties.Entry, error) {
 		return nil, i18n.Errorf("node %s: conf applies to brokers, name servers and controllers; a proxy takes settings", n.Name)
 	}
 
-	text, err := readUserFile(n.Conf)
-	if err != nil {
-		return nil, i18n.Errorf("conf: %w", err)
-	}
-
-	entries, err := properties.Parse(n.Conf, text)
+	entries, err := readConf(n.Conf)
 	if err != nil {
 		return nil, err
 	}
@@ -65,14 +71,16 @@ func (a *adapter) mergeConf(n *target.NodeSpec) ([]properties.Entry, error) {
 	n.Settings = map[string]string{}
 	n.ConfLines = map[string]int{}
 	for _, e := range entries {
-		value := strings.TrimSpace(e.Value)
-		_, ofNode := own[e.Key]
-		_, ofBrokers := a.spec.Settings[e.Key]
+		_, isSetForNode := own[e.Key]
+		_, isSetForBrokers := a.spec.Settings[e.Key]
+		makesSlave := e.Key == "brokerRole" && e.Value == "SLAVE"
+		isOverridden := isSetForNode || (isSetForBrokers && n.Role == target.RoleBroker && !makesSlave)
+
 		switch {
-		case slices.Contains(managedKeys, e.Key) || (locationKey.MatchString(e.Key) && !strings.HasPrefix(e.Key, "tls")):
+		case isReplaced(e.Key):
 			n.Replaced = append(n.Replaced, e.Key)
-		case !ofNode && (!ofBrokers || n.Role != target.RoleBroker || (e.Key == "brokerRole" && value == "SLAVE")):
-			n.Settings[e.Key] = value
+		case !isOverridden:
+			n.Settings[e.Key] = e.Value
 			n.ConfLines[e.Key] = e.Line
 		}
 	}
@@ -86,8 +94,54 @@ func (a *adapter) mergeConf(n *target.NodeSpec) ([]properties.Entry, error) {
 		}
 	}
 
+	// The node would ignore such an ID, and take the master's.
+	if id := n.Settings["brokerId"]; n.ConfLines["brokerId"] > 0 && hasTrailingBlanks(id) {
+		return nil, i18n.Errorf("%s:%d: brokerId %q ends with a blank, so the broker would use 0: remove the blank",
+			n.Conf, n.ConfLines["brokerId"], id)
+	}
 	return entries, nil
 }
+
+// isReplaced reports whether a key of the user's file is left out, because rmqbench chooses its value.
+func isReplaced(key string) bool {
+	return slices.Contains(managedKeys, key) || (locationKey.MatchString(key) && !strings.HasPrefix(key, "tls"))
+}
+
+// readConf reads a node's configuration file with the reader that refbroker uses.
+//
+// It trims a value only where every node would. What blanks after "true" or "500" do depends on the type of the setting,
+// so such a value reaches the node as it is written, and CheckSettings, which knows the types, warns about it.
+func readConf(path string) ([]properties.Entry, error) {
+	text, err := readUserFile(path)
+	if err != nil {
+		return nil, i18n.Errorf("conf: %w", err)
+	}
+
+	entries, err := properties.Parse(path, text)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, e := range entries {
+		trimmed := properties.Trim(e.Value)
+		isDefaultID := e.Key == "brokerId" && trimmed == "0"
+		if !untrimmedValue.MatchString(trimmed) || slices.Contains(textKeys, e.Key) || isDefaultID {
+			entries[i].Value = trimmed
+		}
+	}
+
+	return slices.DeleteFunc(entries, isMarkedComment), nil
+}
+
+// isMarkedComment reports whether an entry is a comment or an empty line after a byte order mark. Nodes take it for an
+// unknown key, which does no harm.
+func isMarkedComment(e properties.Entry) bool {
+	key, isMarked := strings.CutPrefix(e.Key, byteOrderMark)
+	first := cmp.Or(key, e.Value, "#")[0]
+	return isMarked && (first == '#' || first == '!')
+}
+
+func hasTrailingBlanks(value string) bool { return value != properties.Trim(value) }
 
 // checkPeers returns an error if an entry that rmqbench replaces describes another topology than the profile.
 func (a *adapter) checkPeers(n *target.NodeSpec, e properties.Entry) error {
@@ -97,21 +151,22 @@ func (a *adapter) checkPeers(n *target.NodeSpec, e properties.Entry) error {
 	case e.Key == "dLegerPeers" && a.spec.UsesDLedger(n) && n.Entry == "" && listed != members:
 		return i18n.Errorf("dLegerPeers lists %d members, but the profile has %d of %s: name the file of each in a node, "+
 			"or give one node `replicas: %d`", listed, members, n.Group(), listed)
-	case e.Key == "enableControllerMode" && strings.EqualFold(strings.TrimSpace(e.Value), "true") && a.spec.Controllers() == 0:
+	case e.Key == "enableControllerMode" && strings.EqualFold(e.Value, "true") && a.spec.Controllers() == 0:
 		return i18n.Errorf("enableControllerMode needs controllers: add the node {name: controller, role: controller, replicas: 3}")
 	}
 
 	return nil
 }
 
-// readUserFile reads a configuration file, without the byte order mark that some editors add.
 func readUserFile(path string) ([]byte, error) {
 	const maxSize = 1 << 20
-	if info, err := os.Stat(path); err != nil {
+	info, err := os.Stat(path)
+	if err != nil {
 		return nil, i18n.Errorf("%w; a path is relative to the profile", err)
-	} else if !info.Mode().IsRegular() || info.Size() > maxSize {
+	}
+	if !info.Mode().IsRegular() || info.Size() > maxSize {
 		return nil, i18n.Errorf("%s is not a configuration file of at most 1 MiB", path)
 	}
-	text, err := os.ReadFile(path)
-	return []byte(strings.TrimPrefix(string(text), "\ufeff")), err
+
+	return os.ReadFile(path)
 }

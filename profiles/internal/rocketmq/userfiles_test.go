@@ -18,6 +18,7 @@ func TestUserFileLosesItsLocations(t *testing.T) {
 	locations := []string{
 		"storePathRootDir", "storePathCommitLog", "storePathConsumeQueue", "storePathEpochFile", "storeCheckpoint", "abortFile",
 		"readOnlyCommitLogStorePaths", "tieredStoreFilePath", "tieredStoreFilepath", "authConfigPath", "listenPort", "namesrvAddr",
+		"objectStoreEndpoint", "objectStoreBucket",
 	}
 	file := filepath.Join(t.TempDir(), "broker.conf")
 	if err := os.WriteFile(file, []byte(strings.Join(locations, "=/mine\n")+"=/mine\nflushDiskType=SYNC_FLUSH\n"),

@@ -13,6 +13,7 @@ import (
 	"strconv"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/properties"
 	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
@@ -78,12 +79,17 @@ func ignoredError(s results.IgnoredSetting) error {
 func (c Cluster) userSettings(n results.Node) map[string]string {
 	all := map[string]string{}
 	for key := range n.Settings {
-		if value, ok := c.Written[n.Name+"."+key]; ok && profiles.CheckSetting(key) == nil {
+		value, isWritten := c.Written[n.Name+"."+key]
+		if isWritten && profiles.CheckSetting(key) == nil && !isLeftToNode(value) {
 			all[key] = value
 		}
 	}
 	return all
 }
+
+// isLeftToNode reports whether a written value has blanks after it. Whatever the node makes of it is right: if that is not
+// what the value seems to say, the check before the start has warned about it or refused it.
+func isLeftToNode(value string) bool { return value != properties.Trim(value) }
 
 // findIgnored returns the requested settings that a node does not use.
 func findIgnored(n results.Node, requested map[string]string) (ignored []results.IgnoredSetting) {

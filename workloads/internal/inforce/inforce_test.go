@@ -96,3 +96,17 @@ func TestRecordDurability(t *testing.T) {
 		}
 	}
 }
+
+// The record has what a node has made of a value with a blank after it, not what the value seems to say.
+func TestValueWithTrailingBlank(t *testing.T) {
+	t.Parallel()
+
+	c := Cluster{
+		Profile: &profiles.Profile{Kind: profiles.Go},
+		Written: map[string]string{"b.traceOn": "true "},
+		Nodes:   []results.Node{{Name: "b", Role: profiles.RoleBroker, Settings: map[string]string{"traceOn": "false"}}},
+	}
+	if _, err := c.Verify(new(workloads.Plan)); err != nil || c.RecordedSettings()["traceOn"] != "false" {
+		t.Errorf("%v, %v", c.RecordedSettings(), err)
+	}
+}

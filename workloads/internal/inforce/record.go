@@ -30,6 +30,13 @@ var locationSettings = []string{
 func (c Cluster) RecordedSettings() map[string]string {
 	all := map[string]string{}
 	maps.Copy(all, secret.ConcealSettings(c.Written))
+	for _, n := range c.Nodes {
+		for key, reported := range n.Settings {
+			if name := n.Name + "." + key; isLeftToNode(c.Written[name]) {
+				all[name] = secret.ConcealValue(key, reported)
+			}
+		}
+	}
 
 	brokers := c.addReported(all)
 	all = foldCommonSettings(all, brokers)

@@ -48,6 +48,7 @@ func (l *Loader) Check(ctx context.Context, plan *workloads.Plan) (warnings []i1
 		Go:       l.config.GoSchema,
 		Download: l.config.Download,
 		Notice:   l.config.Notice,
+		Warn:     warn,
 		Ignored:  func(e *profiles.SettingError) { warn(i18n.Coded("conf.unknownKey", "a key has no effect: %s", e)) },
 	})
 	if errors.As(err, new(*profiles.SettingError)) {
