@@ -52,7 +52,22 @@ var importRules = []struct{ from, to string }{
 	{"workloads/internal/load/...", "workloads/internal/load/... workloads/internal/arrival workloads/internal/judge " +
 		"workloads/internal/ledger internal/spool profiles " +
 		"profiles/faults workloads/internal/diagnosis " + enginePackages},
-	{"workloads/runner", "workloads/... profiles/... results/... internal/filter"},
+	{"workloads/runner", "workloads/... profiles/... results/... internal/kubectl internal/spool"},
+	{"workloads/internal/fleet", targetPackages + "workloads/internal/build workloads/internal/judge workloads/internal/load " +
+		"workloads/internal/profiling workloads/internal/rpc workloads/internal/session internal/kubectl"},
+	{"workloads/internal/session", targetPackages + "workloads/internal/compat workloads/internal/diagnosis " +
+		"workloads/internal/drivers/grpcapi workloads/internal/inforce workloads/internal/load workloads/internal/sampling " +
+		"workloads/internal/warmup internal/dirlock"},
+	{"workloads/internal/compat", targetPackages + "workloads/internal/inforce"},
+	{"workloads/internal/access", "workloads/driver/... workloads/internal/usage profiles profiles/target"},
+	{"workloads/internal/drivers", "workloads/driver/... workloads/internal/drivers/... workloads/internal/usage profiles " +
+		"profiles/target internal/filter"},
+	{"workloads/internal/profiling", "workloads/internal/load workloads/internal/rpc profiles results"},
+	{"workloads/internal/warmup", "workloads/driver profiles"},
+	{"workloads/internal/cooldown", "workloads/driver"},
+	{"workloads/internal/gonode", "refbroker/cli"},
+	{"workloads/internal/build", "results"},
+	{"workloads/internal/usage", "profiles/target"},
 	{"workloads/internal/overrides", "workloads workloads/language workloads/internal/inforce profiles profiles/target " +
 		"internal/filter internal/strictyaml"},
 	{"workloads/internal/inforce", "workloads workloads/internal/payload profiles profiles/target results internal/properties"},
@@ -93,6 +108,9 @@ const (
 	observationPackages = "workloads/internal/load/internal/outage workloads/internal/ledger " +
 		"workloads/internal/load/internal/layout workloads/internal/load/internal/observation " +
 		"workloads/internal/load/internal/recorder "
+
+	targetPackages = "workloads workloads/driver/... workloads/internal/access workloads/internal/drivers " +
+		"workloads/internal/usage profiles profiles/faults results "
 
 	clientPackages = "refbroker/admin refbroker/protocol/... refbroker/remoting"
 	enginePackages = "workloads workloads/driver workloads/internal/payload workloads/internal/... results"

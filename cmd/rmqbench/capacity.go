@@ -153,7 +153,7 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 		return err
 	}
 
-	search, err := capacity.Prepare(config)
+	search, err := capacity.Prepare(s.stop.ctx, config)
 	if err != nil {
 		return s.workloadError(err, f.run.json)
 	}

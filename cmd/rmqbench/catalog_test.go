@@ -89,7 +89,7 @@ func formatIndex(f *ast.FuncType) int {
 
 // scanPackage finds the formats of a package: the arguments of i18n's functions, and of its own wrappers of them.
 func (s *sourceTexts) scanPackage(files []*ast.File) {
-	formatAt := map[string]int{"Sprintf": 0, "i18n.Errorf": 0, "Printf": 0}
+	formatAt := map[string]int{"Sprintf": 0, "i18n.Errorf": 0, "usage.Errorf": 0, "Printf": 0}
 	translatable := map[string]bool{}
 	for _, file := range files {
 		for n := range ast.Preorder(file) {

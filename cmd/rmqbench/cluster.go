@@ -376,7 +376,7 @@ func (s *state) clusterUp(name, dir string, f *upFlags) error {
 		return err
 	}
 
-	p, opt, err := runner.PrepareCluster(o)
+	p, opt, err := runner.PrepareCluster(s.stop.ctx, o)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"rmqbench/internal/i18n"
 )
 
-// confirm implements runner.Options.Confirm, by --yes or by a question on the terminal. A command with several runs
+// confirm implements runner.Console.Confirm, by --yes or by a question on the terminal. A command with several runs
 // asks again only if the consequences have changed.
 func (s *state) confirm(ctx context.Context, consequences i18n.Message) error {
 	_, visible := s.terminalOptions(s.stderr)

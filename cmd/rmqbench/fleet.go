@@ -54,9 +54,9 @@ func (f *fleetFlags) distributed() bool {
 
 // configure checks the flags, and makes the jobs that are prepared with o use the generators. It starts nothing.
 func (f *fleetFlags) configure(o *runner.Options) error {
-	o.AllowPodFaults = f.allowPodFaults
-	o.KubeContext = f.kubernetes.Context
-	o.KubeNamespace = f.kubernetes.Namespace
+	if f.allowPodFaults {
+		o.PodFaults = &runner.PodFaults{Context: f.kubernetes.Context, Namespace: f.kubernetes.Namespace}
+	}
 
 	switch {
 	case !f.distributed():
@@ -65,11 +65,11 @@ func (f *fleetFlags) configure(o *runner.Options) error {
 	case f.given("listen") && f.given("on"):
 		return i18n.Errorf("--listen and --on exclude each other: omit one of them")
 	case f.on == onLocal:
-		f.local = cmp.Or(f.local, runner.NewFleet(f.generators))
-		o.Fleet, f.local.Elsewhere = f.local, f.given("listen")
+		f.local = cmp.Or(f.local, runner.NewFleet(f.generators, f.given("listen")))
+		o.Generators = f.local
 	case f.on == onKubernetes:
 		f.remote = cmp.Or(f.remote, runner.NewRemote(f.generators, f.kubernetes.Image))
-		o.Remote = f.remote
+		o.Generators = f.remote
 	default:
 		return flagError("on", f.on, nil, i18n.Sprintf("local or kubernetes"))
 	}
@@ -123,14 +123,14 @@ func (s *state) awaitGenerators(ctx context.Context, f *fleetFlags) (stop func()
 
 	s.logf("Waiting at %s for the generators. On each of their machines, run: rmqbench generator --coordinator HOST:%s\n",
 		listener.Addr().String(), strconv.Itoa(listener.Addr().(*net.TCPAddr).Port))
-	f.local.Joined = func(index int, host string) {
+	joined := func(index int, host string) {
 		s.logf("Generator %d has joined from %s (%d of %d).\n", index, host, index+1, f.generators)
 	}
 
 	ctx, cancel := context.WithTimeoutCause(ctx, joinTimeout, i18n.Errorf("not all generators have joined within %s", joinTimeout))
 	defer cancel()
 
-	if err := f.local.Await(ctx, listener, token); err != nil {
+	if err := f.local.Await(ctx, listener, token, joined); err != nil {
 		f.local.Close()
 		return nil, err
 	}

@@ -48,7 +48,8 @@ func (s *state) newInterleavedSeries(workload string, f *compareFlags) (*interle
 		return nil, err
 	}
 
-	jobs, err := runner.Matrix{Profiles: commaList(f.profile), Drivers: commaList(f.driver), Vary: f.vary}.Prepare(base)
+	matrix := runner.Matrix{Profiles: commaList(f.profile), Drivers: commaList(f.driver), Vary: f.vary}
+	jobs, err := matrix.Prepare(s.stop.ctx, base)
 	return &interleavedSeries{s: s, flags: f, out: f.out, jobs: jobs}, err
 }
 

@@ -272,7 +272,7 @@ func TestCleanupBeforeExit(t *testing.T) {
 			i.listen()
 			defer i.release()
 
-			i.beforeExit(func() { <-undone })
+			i.BeforeExit(func() { <-undone })
 			signals <- os.Interrupt
 			signals <- os.Interrupt
 			time.Sleep(time.Hour)

@@ -104,6 +104,7 @@ type liveView struct {
 	brief    bool             // show only notes
 	loading  func()           // is called when the load has made progress
 	endpoint *export.Endpoint // nil without --metrics
+	page     *runPage
 }
 
 // newView chooses the form by the flags and by whether standard output is a terminal. Plain progress lines go
@@ -133,6 +134,7 @@ func (p *runPrinter) newView(title string) *liveView {
 		live:     live.New(w, opt),
 		brief:    p.brief,
 		endpoint: p.endpoint,
+		page:     &f.page,
 		loading: func() {
 			if p.drill {
 				s.stop.drilling.Store(true)
@@ -169,3 +171,6 @@ func (v *liveView) reportSkip(n int) { _ = v.live.Note(spool.DescribeSkipped(n))
 func (v *liveView) done() {
 	v.display.Add(func() { _ = v.live.Done() })
 }
+
+// DirCreated implements runner.DirObserver.
+func (v *liveView) DirCreated(dir string) { v.page.follow(dir) }

@@ -13,7 +13,6 @@ import (
 	"rmqbench/internal/secret"
 	"rmqbench/internal/setting"
 	"rmqbench/profiles"
-	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 	"rmqbench/results/export"
 	"rmqbench/workloads/calibrate"
@@ -119,7 +118,7 @@ func (s *state) run(workload string, f *runFlags) error {
 		return err
 	}
 
-	job, err := runner.Prepare(opt)
+	job, err := runner.Prepare(s.stop.ctx, opt)
 	if err != nil {
 		return s.workloadError(err, f.json)
 	}
@@ -178,16 +177,9 @@ func (s *state) baseOptions(f *runFlags) (runner.Options, error) {
 		DryRun:      f.dryRun,
 		Credentials: runner.Credentials{SecretKey: s.getenv(runner.SecretKeyEnv)},
 		Calibration: calibration,
-		NodeCommand: node,
-		NodeSchema:  cli.Schema{},
-		Download:    s.mayDownload,
-		Notice:      s.note,
-		EndLoad:     s.stop.loadEnded,
-		Abort:       s.stop.abort,
-		BeforeExit:  s.stop.beforeExit,
+		Nodes:       runner.NodeOptions{Command: node, Download: s.mayDownload},
 		History:     s.runs,
-		Confirm:     s.confirm,
-		Verbose:     s.verbose,
+		Console:     runner.Console{Notice: s.note, Confirm: s.confirm, Interrupts: s.stop, Verbose: s.verbose, NameFlags: true},
 	}, err
 }
 
@@ -199,8 +191,7 @@ func (s *state) runOptions(workload string, f *runFlags) (runner.Options, error)
 
 	o.Workload = workload
 	o.Out = f.out
-	o.Data = f.data
-	o.Created = f.page.follow
+	o.Nodes.Data = f.data
 	o.Pprof = f.pprof
 	if err := cmp.Or(f.check(), f.fleet.configure(&o)); err != nil {
 		return o, usageError(err)

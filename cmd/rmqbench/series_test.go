@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 	"rmqbench/workloads/runner"
 )
@@ -63,8 +62,8 @@ func listDir(t *testing.T, dir string) string {
 func writeFirstRound(t *testing.T, workload, drivers, out string) {
 	t.Helper()
 
-	jobs, err := runner.Matrix{Profiles: []string{"go-single"}, Drivers: commaList(drivers)}.Prepare(runner.Options{
-		Workload: workload, NodeSchema: cli.Schema{},
+	jobs, err := runner.Matrix{Profiles: []string{"go-single"}, Drivers: commaList(drivers)}.Prepare(t.Context(), runner.Options{
+		Workload: workload,
 	})
 	if err != nil {
 		t.Fatal(err)

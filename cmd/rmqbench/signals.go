@@ -27,7 +27,7 @@ type interrupts struct {
 
 	mu      sync.Mutex
 	note    func(i18n.Message) // acknowledges signals to the user
-	cleanup func()             // see beforeExit; may be nil
+	cleanup func()             // see BeforeExit; may be nil
 }
 
 // abortTimeout is how long an abort may take before the process exits anyway. The nodes die with it.
@@ -106,9 +106,15 @@ func awaitSecondInterrupt(signals <-chan os.Signal, done <-chan struct{}) bool {
 	}
 }
 
-// beforeExit registers a cleanup that an abort waits for. It may take long, and must be idempotent. A third
+// LoadEnded implements runner.Interrupts.
+func (i *interrupts) LoadEnded() <-chan struct{} { return i.loadEnded.Done() }
+
+// AbortContext implements runner.Interrupts.
+func (i *interrupts) AbortContext() context.Context { return i.abort }
+
+// BeforeExit registers a cleanup that an abort waits for. It may take long, and must be idempotent. A third
 // Ctrl-C ends the wait.
-func (i *interrupts) beforeExit(last func()) {
+func (i *interrupts) BeforeExit(last func()) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.cleanup = last

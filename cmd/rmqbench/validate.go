@@ -67,12 +67,12 @@ func (s *state) checkWorkload(workload string, f *runFlags) (*workloads.Plan, i1
 	}
 
 	o.Workload = workload
-	plan, warnings, err := runner.Validate(o)
+	plan, warnings, err := runner.Validate(s.stop.ctx, o)
 	var b i18n.Builder
 	b.Printf("%s", asLines(warnings))
 
 	if err == nil && f.profile == "" && f.driver == "" {
-		warnings, err := runner.CheckDefaults(plan)
+		warnings, err := runner.CheckDefaults(plan, o.Console)
 		if err != nil {
 			b.Printf("\nIt needs another --profile or --driver than %s and %s:\n%s\n", profiles.DefaultName, runner.DefaultDriver, err)
 		}

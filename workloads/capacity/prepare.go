@@ -2,6 +2,7 @@ package capacity
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"regexp"
 	"slices"
@@ -67,11 +68,11 @@ const (
 
 // Prepare checks the workload, the thresholds and the target. It starts nothing and creates no file.
 // Errors in the input wrap runner.ErrUsage.
-func Prepare(c Config) (*Search, error) {
-	job, err := runner.Prepare(c.Run)
+func Prepare(ctx context.Context, c Config) (*Search, error) {
+	job, err := runner.Prepare(ctx, c.Run)
 	if err == nil && len(job.Plan.SearchFrom) > 0 {
 		c.Run.Set = slices.Concat(c.Run.Set, job.Plan.SearchFrom)
-		job, err = runner.Prepare(c.Run)
+		job, err = runner.Prepare(ctx, c.Run)
 	}
 	if err != nil {
 		return nil, err

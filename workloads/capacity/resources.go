@@ -175,7 +175,12 @@ func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []res
 		all = append(all, loop)
 	}
 
-	late := results.ResourceUse{Name: GeneratorLimit, Unit: "us", GeneratorSide: true, Exhausted: u.Late && s.Outcome == string(Invalid)}
+	late := results.ResourceUse{
+		Name:          GeneratorLimit,
+		Unit:          "us",
+		GeneratorSide: true,
+		Exhausted:     u.Late && s.Outcome == string(Invalid),
+	}
 	if u.Lateness != nil {
 		late.Used = float64(*u.Lateness)
 	} else if !late.Exhausted { // too few messages for a percentile
@@ -363,7 +368,8 @@ type stepMonitor struct {
 	span    time.Duration // observed part of the phase
 }
 
-func (w *stepMonitor) recordBrokers(state runner.BrokerState) {
+// BrokersQueried implements runner.BrokerObserver.
+func (w *stepMonitor) BrokersQueried(state runner.BrokerState) {
 	w.masters = max(w.masters, state.Masters)
 	w.replicas = max(w.replicas, state.Replicas)
 	w.logBytes = append(w.logBytes, state.LogBytes)

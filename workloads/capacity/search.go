@@ -182,7 +182,8 @@ func (s *Search) runSteps(ctx context.Context) error {
 
 		s.record.Finished = time.Time{}
 		result, err := s.runStep(ctx, step)
-		if err != nil && !errors.Is(err, runner.ErrUsage) && failures == 0 && ctx.Err() == nil && s.job.Options.Fleet.Err() == nil {
+		if err != nil && !errors.Is(err, runner.ErrUsage) && failures == 0 && ctx.Err() == nil &&
+			s.job.Options.Generators.Err() == nil {
 			failures++
 			s.notef("  could not start, retrying · %v", err)
 			continue
@@ -226,8 +227,7 @@ func (s *Search) runWorkload(ctx context.Context, sets ...setting.List) (*result
 	o.History = s.job.Options.History
 	o.Set = slices.Concat(o.Set, slices.Concat(sets...))
 	o.Out = s.nextRunDir()
-	o.Inspect = monitor.recordBrokers
-	job, err := runner.Prepare(o)
+	job, err := runner.Prepare(context.WithoutCancel(ctx), o) // an interrupt must end the run, which records it
 	if err != nil {
 		return nil, nil, err
 	}
@@ -245,7 +245,7 @@ func (s *Search) runWorkload(ctx context.Context, sets ...setting.List) (*result
 	s.record.SendsOnly = s.record.SendsOnly || rec.Run.Verdict.SendsOnly
 
 	// says nothing about the rate
-	if (ctx.Err() != nil || job.Options.Fleet.Err() != nil) && rec.Run.Verdict.Status == results.Incomplete {
+	if (ctx.Err() != nil || job.Options.Generators.Err() != nil) && rec.Run.Verdict.Status == results.Incomplete {
 		cause := rec.Run.Verdict.Cause()
 		s.record.Interrupted = append(s.record.Interrupted, results.InterruptedRun{
 			Dir:    runDirName(rec),

@@ -80,8 +80,7 @@ func (d *Deployment) Start(ctx context.Context, remote *runner.Remote) (err erro
 		return err
 	}
 
-	remote.Explain = d.explain
-	if err := remote.Attach(ctx, d.stream); err != nil {
+	if err := remote.Attach(ctx, d.stream, d.explain); err != nil {
 		return err
 	}
 

@@ -1,10 +1,7 @@
 package runner
 
 import (
-	"crypto/x509"
 	"errors"
-	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,21 +9,17 @@ import (
 
 	"rmqbench/internal/secret"
 	"rmqbench/internal/setting/settingtest"
-	"rmqbench/profiles"
-	"rmqbench/refbroker/cli"
-	"rmqbench/refbroker/remoting"
 	"rmqbench/results"
-	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/inforce"
 )
 
 // prepareSmoke prepares a run of smoke.yaml with a secret key.
-func prepareSmoke(secret, profile, driver string, set ...string) (*Job, error) {
-	return Prepare(Options{
+func prepareSmoke(t *testing.T, secret, profile, driver string, set ...string) (*Job, error) {
+	return Prepare(t.Context(), Options{
 		Workload: "smoke.yaml", Profile: profile, Driver: driver, Set: settingtest.Flags(set...), Credentials: Credentials{
 			SecretKey: secret,
 		},
-		NodeSchema: cli.Schema{},
+		Console: asCommand,
 	})
 }
 
@@ -57,16 +50,17 @@ func TestAccess(t *testing.T) {
 			false, false},
 	}
 	for _, tt := range tests {
-		j, err := prepareSmoke(tt.secret, tt.profile, tt.driver, tt.set...)
+		j, err := prepareSmoke(t, tt.secret, tt.profile, tt.driver, tt.set...)
 		switch {
 		case tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "hush")):
 			t.Errorf("%v: %v", tt.set, err)
 		case tt.want == "" && err != nil:
 			t.Errorf("%v: %v", tt.set, err)
-		case tt.want == "" && ((j.access.Credentials != nil) != tt.signs || (j.access.TLS != nil) != tt.encrypts):
+		case tt.want == "" && ((j.access.Load.Credentials != nil) != tt.signs || (j.access.Load.TLS != nil) != tt.encrypts):
 			t.Errorf("%v: %+v", tt.set, j.access)
-		case (tt.signs && j.access.Credentials.AccessKey != "bench") || (tt.signs && j.access.Credentials.SecretKey != "hush"):
-			t.Errorf("%v: signed by %+v", tt.set, j.access.Credentials)
+		case (tt.signs && j.access.Load.Credentials.AccessKey != "bench") ||
+			(tt.signs && j.access.Load.Credentials.SecretKey != "hush"):
+			t.Errorf("%v: signed by %+v", tt.set, j.access.Load.Credentials)
 		}
 	}
 }
@@ -74,7 +68,7 @@ func TestAccess(t *testing.T) {
 // An invalid frame limit in the environment is a usage error.
 func TestWrongFrameLimit(t *testing.T) {
 	t.Setenv("JAVA_OPT", "-Dcom.rocketmq.remoting.frameMaxLength=1")
-	_, err := prepareSmoke("", "external", "wire", "namesrv=h:1")
+	_, err := prepareSmoke(t, "", "external", "wire", "namesrv=h:1")
 	if !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), "frameMaxLength=1 in JAVA_OPT") {
 		t.Errorf("%v", err)
 	}
@@ -85,7 +79,7 @@ func TestRecordWithoutSecrets(t *testing.T) {
 	t.Parallel()
 
 	sets := []string{"namesrv=h:1", "accessKey=bench", "secretKey=hush", "tls=true"}
-	j, err := prepareSmoke("", "external", "wire", sets...)
+	j, err := prepareSmoke(t, "", "external", "wire", sets...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +94,7 @@ func TestRecordWithoutSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	again, err := prepareSmoke("hush", "external", "wire", sets[0], sets[1], sets[3], "maxDisk=90%")
+	again, err := prepareSmoke(t, "hush", "external", "wire", sets[0], sets[1], sets[3], "maxDisk=90%")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,30 +105,6 @@ func TestRecordWithoutSecrets(t *testing.T) {
 	all := inforce.Cluster{Profile: j.Profile, Written: map[string]string{"initAuthenticationUser": "hush"}}.RecordedSettings()
 	if all["tls"] != "true" || all["accessKey"] != secret.Concealed || all["initAuthenticationUser"] != secret.Concealed {
 		t.Errorf("the report has %v", all)
-	}
-}
-
-func TestExplainAuthError(t *testing.T) {
-	t.Parallel()
-
-	plain := &profiles.Access{}
-	encrypted := &profiles.Access{TLS: true}
-	for _, tt := range []struct {
-		err    error
-		access *profiles.Access
-		want   string
-	}{
-		{driver.ErrForbidden, plain, "docs/reference/security.md lists the permissions"},
-		{remoting.ErrClosed, plain, "if it requires TLS, add --set tls=true"},
-		{fmt.Errorf("%w: %w", remoting.ErrConnect, io.EOF), encrypted, "omit tls=true"},
-		{x509.UnknownAuthorityError{}, encrypted, "no authority in tlsCA"},
-		{remoting.ErrClosed, encrypted, "connection closed"},
-		{errors.New("x"), plain, "x"},
-	} {
-		if got := explainAuthError(tt.err, &profiles.Profile{Access: *tt.access}); !errors.Is(got, tt.err) ||
-			!strings.Contains(got.Error(), tt.want) {
-			t.Errorf("%v: %v", tt.err, got)
-		}
 	}
 }
 
@@ -159,12 +129,13 @@ func TestAdminUser(t *testing.T) {
 	}
 
 	for provision, admin := range map[string]string{"true": "root", "false": "app"} {
-		j, err := Prepare(Options{Workload: "quick", Profile: file, Driver: "grpc", Set: settingtest.Flags("provision=" + provision)})
+		j, err := Prepare(t.Context(),
+			Options{Workload: "quick", Profile: file, Driver: "grpc", Set: settingtest.Flags("provision=" + provision)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := j.adminAccess.Credentials.AccessKey; got != admin || j.access.Credentials.AccessKey != "app" {
-			t.Errorf("provision=%s: the admin is %s, the load's user %s", provision, got, j.access.Credentials.AccessKey)
+		if got := j.access.Admin.Credentials.AccessKey; got != admin || j.access.Load.Credentials.AccessKey != "app" {
+			t.Errorf("provision=%s: the admin is %s, the load's user %s", provision, got, j.access.Load.Credentials.AccessKey)
 		}
 	}
 }

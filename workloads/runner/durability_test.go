@@ -6,7 +6,6 @@ import (
 
 	"rmqbench/internal/setting/settingtest"
 	"rmqbench/profiles"
-	"rmqbench/refbroker/cli"
 )
 
 // Every built-in profile gives the durability that is requested, or a stronger one, or refuses it.
@@ -19,8 +18,8 @@ func TestDurabilityOfLibrary(t *testing.T) {
 		}
 
 		for _, level := range []profiles.Durability{"memory", "fsync", "replicated"} {
-			started, opt, err := PrepareCluster(Options{
-				Profile: p.Name, Set: settingtest.Flags("durability=" + string(level)), NodeSchema: cli.Schema{},
+			started, opt, err := PrepareCluster(t.Context(), Options{
+				Profile: p.Name, Set: settingtest.Flags("durability=" + string(level)), Console: asCommand,
 			})
 			if refused := level == "replicated" && p.Groups()["broker-a"] == 1; refused != errors.Is(err, ErrUsage) && p.IsRocketMQ() {
 				t.Errorf("%s on %s: %v", level, p.Name, err)

@@ -21,7 +21,7 @@ func Example() {
 	out, _ := os.MkdirTemp("", "run")
 	defer os.RemoveAll(out)
 
-	job, err := runner.Prepare(runner.Options{
+	job, err := runner.Prepare(ctx, runner.Options{
 		Workload: "smoke.yaml", Profile: "external", Driver: "wire", Out: out,
 		Set: runner.ParseSettings("namesrv="+cluster.NameServer(), "scale=0.1", "maxDisk=99%"),
 	})

@@ -2,31 +2,23 @@ package runner
 
 import (
 	"context"
-	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/setting/settingtest"
-	"rmqbench/profiles"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/admin"
 	"rmqbench/results"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/internal/rpc"
-	"rmqbench/workloads/language"
 )
 
 // remoteRig is a Remote whose coordinator, two generators and brokers run in this process.
@@ -36,6 +28,7 @@ type remoteRig struct {
 	stream        net.Conn      // the Remote's end
 	exited        chan struct{} // closed when ServeCoordinator has returned
 	killGenerator func()        // ends generator 1
+	evicts        bool          // a lost process counts as an evicted pod
 }
 
 func must[T any](v T, err error) T {
@@ -77,7 +70,7 @@ func newRemoteRig(t *testing.T, cfg refbroker.Config) *remoteRig {
 		_ = rig.cluster.Stop()
 	})
 
-	if err := rig.Attach(t.Context(), rig.stream); err != nil {
+	if err := rig.Attach(t.Context(), rig.stream, rig.explainLoss); err != nil {
 		t.Fatal(err)
 	}
 	if err := rig.Await(t.Context()); err != nil {
@@ -86,6 +79,21 @@ func newRemoteRig(t *testing.T, cfg refbroker.Config) *remoteRig {
 	return rig
 }
 
+func (rig *remoteRig) explainLoss(_ context.Context, generator int) error {
+	if !rig.evicts {
+		return nil
+	}
+	return fmt.Errorf("pod %d was evicted", generator)
+}
+
+// abortable are Interrupts that can only abort.
+type abortable struct {
+	noInterrupts
+	abort context.Context
+}
+
+func (a abortable) AbortContext() context.Context { return a.abort }
+
 // options are those of a light load with one phase, which is given as YAML.
 func (rig *remoteRig) options(t *testing.T, phase string) Options {
 	dir := t.TempDir()
@@ -93,7 +101,7 @@ func (rig *remoteRig) options(t *testing.T, phase string) Options {
 		"limits: {interval: 100ms}\nphases: {load: {arrivals: 100/s, " + phase + "}, drain: {duration: 1m}}"
 	return Options{
 		Workload: writeFile(t, dir, "light.yaml", text), Profile: "external", Driver: wire.Name, Out: filepath.Join(dir, "run"),
-		Set: settingtest.Flags("namesrv="+rig.cluster.NameServer(), "maxDisk=99%"), Remote: rig.Remote,
+		Set: settingtest.Flags("namesrv="+rig.cluster.NameServer(), "maxDisk=99%"), Generators: rig.Remote, Console: asCommand,
 	}
 }
 
@@ -113,12 +121,16 @@ func (rig *remoteRig) awaitCleanExit(t *testing.T) {
 type loadWatcher struct {
 	underLoad func()
 	starting  *results.Run
+	dir       string
+	brokers   []BrokerState
 	notes     []string
 	snapshots []results.Snapshot
 }
 
 func (w *loadWatcher) Note(m i18n.Message)           { w.notes = append(w.notes, m.Text) }
 func (w *loadWatcher) LoadStarting(run *results.Run) { w.starting = run }
+func (w *loadWatcher) DirCreated(dir string)         { w.dir = dir }
+func (w *loadWatcher) BrokersQueried(s BrokerState)  { w.brokers = append(w.brokers, s) }
 func (w *loadWatcher) Progress(s results.Snapshot) {
 	w.snapshots = append(w.snapshots, s)
 	if s.Total.Acked > 0 && w.underLoad != nil {
@@ -134,11 +146,6 @@ func TestRemoteRuns(t *testing.T) {
 	rig := newRemoteRig(t, refbroker.Config{})
 	for range 2 {
 		o := rig.options(t, "duration: 500ms")
-		var created string
-		var states []BrokerState
-		o.Created = func(dir string) { created = dir }
-		o.Inspect = func(s BrokerState) { states = append(states, s) }
-
 		w := &loadWatcher{underLoad: func() {
 			if f := results.Follow(os.DirFS(o.Out), o.Out); f.Refresh() != nil || len(f.Points) == 0 ||
 				!results.IsRunning(os.DirFS(o.Out)) {
@@ -146,11 +153,12 @@ func TestRemoteRuns(t *testing.T) {
 			}
 		}}
 
-		rec, err := must(Prepare(o)).Run(t.Context(), w)
+		rec, err := must(Prepare(t.Context(), o)).Run(t.Context(), w)
 		if err != nil {
 			t.Fatal(err)
 		}
 
+		created, states := w.dir, w.brokers
 		l := rec.Run.Ledger
 		if rec.Dir != o.Out || created != o.Out || rec.Recovered || len(rec.Problems) > 0 || l.Sent != 50 || l.Received != l.Acked {
 			t.Errorf("in %s (created %s): %v, %+v, %+v", rec.Dir, created, rec.Problems, l, rec.Run.Verdict)
@@ -179,7 +187,7 @@ func TestRemotePprof(t *testing.T) {
 	o := newRemoteRig(t, refbroker.Config{}).options(t, "duration: 500ms")
 	w := &loadWatcher{underLoad: func() {}}
 	o.Pprof = true
-	if _, err := must(Prepare(o)).Run(t.Context(), w); err != nil {
+	if _, err := must(Prepare(t.Context(), o)).Run(t.Context(), w); err != nil {
 		t.Fatal(err)
 	}
 
@@ -207,9 +215,7 @@ func TestRemoteRunEndsEarly(t *testing.T) {
 			t.Parallel()
 
 			rig := newRemoteRig(t, refbroker.Config{})
-			if c.name != "stream" {
-				rig.Explain = func(_ context.Context, i int) error { return fmt.Errorf("pod %d was evicted", i) }
-			}
+			rig.evicts = c.name != "stream"
 
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)
@@ -218,10 +224,10 @@ func TestRemoteRunEndsEarly(t *testing.T) {
 			defer cancelAbort()
 
 			o := rig.options(t, "duration: 1h")
-			o.Abort = abort
+			o.Console.Interrupts = abortable{abort: abort}
 			interrupt := func() { cancel(errors.New("Ctrl-C")) }
 			cut := func() { _ = rig.stream.Close() }
-			rec, err := must(Prepare(o)).Run(ctx, &loadWatcher{underLoad: map[string]func(){
+			rec, err := must(Prepare(t.Context(), o)).Run(ctx, &loadWatcher{underLoad: map[string]func(){
 				"interrupt": interrupt, "abort": func() {
 					interrupt()
 					cancelAbort()
@@ -263,7 +269,7 @@ func TestRemoteFault(t *testing.T) {
 		_ = rig.stream.Close()
 	}()
 
-	_, err := must(Prepare(o)).Run(t.Context(), nil)
+	_, err := must(Prepare(t.Context(), o)).Run(t.Context(), nil)
 	rig.awaitCleanExit(t)
 	if commands, _ := os.ReadFile(log); err == nil || string(commands) != "freeze\nthaw\n" {
 		t.Errorf("the commands were %q; %v", commands, err)
@@ -272,135 +278,9 @@ func TestRemoteFault(t *testing.T) {
 
 func TestRemoteNeedsExternalTarget(t *testing.T) {
 	t.Parallel()
-	_, err := Prepare(Options{Workload: "smoke", Remote: NewRemote(2, "rmqbench:1")})
+	_, err := Prepare(t.Context(), Options{Workload: "smoke", Generators: NewRemote(2, "rmqbench:1"), Console: asCommand})
 	if !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), "--on local") {
 		t.Error(err)
-	}
-}
-
-func TestRemoteHandshake(t *testing.T) {
-	t.Parallel()
-
-	for want, pod := range map[string]func(net.Conn){
-		"the image has rmqbench v0.9.0 (abc), but this is": func(stream net.Conn) {
-			rpc.New(stream, func(conn *rpc.Conn) {
-				versionMethod.Handle(conn, func(context.Context, rpc.None) (results.Tool, error) {
-					return results.Tool{Version: "v0.9.0", Commit: "abc"}, nil
-				})
-			})
-		},
-		"check that the image has rmqbench": func(stream net.Conn) { _ = stream.Close() }, // it does not know the command
-	} {
-		stream, podEnd := net.Pipe()
-		pod(podEnd)
-		remote := NewRemote(1, "rmqbench:1")
-		if err := remote.Attach(t.Context(), stream); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
-		}
-		remote.Close()
-	}
-}
-
-// A laptop's Go is seldom that of the image.
-func TestSameBuild(t *testing.T) {
-	t.Parallel()
-
-	own := results.Tool{Commit: "abc", Go: "go1.26.8"}
-	for other, want := range map[results.Tool]bool{
-		{Commit: "abc", Go: "go1.27.0"}: true, {Commit: "def", Go: own.Go}: false, {Commit: "abc", Go: own.Go, SHA256: "1"}: false,
-	} {
-		if sameBuild(own, other) != want {
-			t.Errorf("%+v: want %t", other, want)
-		}
-	}
-}
-
-func TestCoordinatorGivesUp(t *testing.T) {
-	t.Parallel()
-
-	synctest.Test(t, func(t *testing.T) {
-		stream, podEnd := net.Pipe()
-		defer stream.Close()
-		if err := ServeCoordinator(t.Context(), podEnd, nil, "token", 1); err == nil ||
-			!strings.Contains(err.Error(), "received for 2m0s") {
-			t.Error(err)
-		}
-	})
-}
-
-// A job arrives with the contents of its files, and with values that are set to zero.
-func TestPackedJob(t *testing.T) {
-	t.Parallel()
-
-	dir := t.TempDir()
-	server := httptest.NewTLSServer(nil)
-	server.Close()
-	ca := writeFile(t, dir, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
-	writeFile(t, dir, "body.txt", strings.Repeat("text ", 100))
-	writeFile(t, dir, "arrivals.csv", "0\n0.5\n1.25\n")
-
-	workload := writeFile(t, dir, "files.yaml", `
-topics: {orders: {}}
-producers: {shop: {content: {kind: file, path: body.txt}}, replay: {content: {kind: lines, path: body.txt}}}
-consumers: {audit: {}}
-phases:
-  steady: {duration: 1s, arrivals: {shop: 10/s}, events: [{at: 0s, rewind: {group: audit, offset: 0}}]}
-  replay: {duration: 2s, arrivals: {replay: {trace: {file: arrivals.csv}}}}`)
-
-	job := must(Prepare(Options{
-		Workload: workload, Profile: "external", Driver: wire.Name, Set: settingtest.Flags("namesrv=h:1", "tls=true", "tlsCA="+ca),
-	}))
-	var packed packedJob
-	if err := errors.Join(json.Unmarshal(must(json.Marshal(must(job.pack(job.Plan)))), &packed), os.RemoveAll(dir)); err != nil {
-		t.Fatal(err)
-	}
-
-	got := must(packed.unpack(t.TempDir()))
-	if !reflect.DeepEqual(got.Plan, job.Plan) || !reflect.DeepEqual(got.Describe(), job.Describe()) ||
-		got.access.TLS.VerifyConnection == nil {
-		t.Errorf("got %+v, want %+v", got.Plan, job.Plan)
-	}
-}
-
-func TestPackedLibrary(t *testing.T) {
-	t.Parallel()
-
-	for _, entry := range language.Library() {
-		plan := must(language.Load(entry.Name, language.Options{}))
-		var packed packedJob
-		if err := json.Unmarshal(must(json.Marshal(must((&Job{Profile: new(profiles.Profile)}).pack(plan)))), &packed); err != nil {
-			t.Fatal(err)
-		}
-		if got := must(packed.unpack(t.TempDir())).Plan; !reflect.DeepEqual(got, plan) {
-			t.Errorf("%s: got %+v, want %+v", entry.Name, got, plan)
-		}
-	}
-}
-
-func TestMirrorSendsOnlyChanges(t *testing.T) {
-	t.Parallel()
-
-	source := &mirrorSource{dir: t.TempDir(), sent: map[string]os.FileInfo{}}
-	for _, step := range []struct{ run, log, want string }{
-		{"one", "a", "[send.hlog=a run.json=one]"}, {"", "abc", "[send.hlog=bc]"}, {"two", "abc", "[run.json=two]"}, {"", "abc", "[]"},
-	} {
-		if step.run != "" && results.ReplaceFileUnsynced(filepath.Join(source.dir, results.RunFile), []byte(step.run)) != nil {
-			t.Fatal(step)
-		}
-
-		writeFile(t, source.dir, "send.hlog", step.log)
-		var got []string
-		for _, c := range must(source.changes()) {
-			got = append(got, c.Name+"="+string(c.Data))
-		}
-
-		if fmt.Sprint(got) != step.want {
-			t.Errorf("got %v, want %s", got, step.want)
-		}
-	}
-
-	if err := applyChanges(t.TempDir(), []fileChange{{"../outside", []byte("x")}}); err == nil {
-		t.Error("a file outside the directory was written")
 	}
 }
 
@@ -418,12 +298,12 @@ func TestRemoteAsksForConsent(t *testing.T) {
 		asked := make(chan string, 1)
 		o.Set = settingtest.Flags("namesrv="+rig.cluster.NameServer(), "provision=false", "consumers={}")
 
-		o.Confirm = func(_ context.Context, consequences i18n.Message) error {
+		o.Console.Confirm = func(_ context.Context, consequences i18n.Message) error {
 			asked <- consequences.Text
 			return refusal
 		}
 
-		rec, err := must(Prepare(o)).Run(t.Context(), nil)
+		rec, err := must(Prepare(t.Context(), o)).Run(t.Context(), nil)
 		if refused := refusal != nil; errors.Is(err, ErrUsage) != refused || (rec == nil) != refused {
 			t.Errorf("with the response %v: %v", refusal, err)
 		}

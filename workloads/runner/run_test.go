@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,7 +13,9 @@ import (
 	"rmqbench/internal/setting/settingtest"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/session"
 	"rmqbench/workloads/language"
 )
 
@@ -39,7 +42,7 @@ func TestUnsavedResult(t *testing.T) {
 		{Name: "rush", EndMillis: 1000,
 			Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}},
 	}
-	rec, err := (&run{dir: dir, result: &measured, writer: w}).finish(nil)
+	rec, err := (&run{dir: dir, record: &measured, writer: w}).finish(nil)
 	if err == nil || !strings.Contains(err.Error(), "saving the result in "+dir) || rec == nil ||
 		rec.Run.Phases[0].Operations[0].Count != 4321 {
 		t.Errorf("%v; the record: %+v", err, rec)
@@ -50,20 +53,22 @@ func TestUnsavedResult(t *testing.T) {
 func TestRunIDsAreUnique(t *testing.T) {
 	t.Parallel()
 
-	j, err := prepareSmoke("", "go-single", "wire")
+	j, err := prepareSmoke(t, "", "go-single", "wire")
 	if err != nil {
 		t.Fatal(err)
 	}
 
+	onTarget := func(r *run) string { return session.NewRunID(r.record.Started, r.suffix) }
 	synctest.Test(t, func(t *testing.T) { // the clock does not advance
-		first := j.WithOut(t.TempDir()).newRun(nil, nil)
-		second := j.WithOut(t.TempDir()).newRun(nil, nil)
-		if err := errors.Join(first.createRecord(), second.createRecord(), first.writer.Close(), second.writer.Close()); err != nil {
+		first := newRun(j.WithOut(t.TempDir()), nil)
+		second := newRun(j.WithOut(t.TempDir()), nil)
+		if err := errors.Join(first.createRecord(""), second.createRecord(""), first.writer.Close(),
+			second.writer.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if first.result.ID == second.result.ID || first.targetRunID() == second.targetRunID() {
-			t.Errorf("IDs %s and %s, on the target %s and %s", first.result.ID, second.result.ID, first.targetRunID(),
-				second.targetRunID())
+		if first.record.ID == second.record.ID || onTarget(first) == onTarget(second) {
+			t.Errorf("IDs %s and %s, on the target %s and %s", first.record.ID, second.record.ID, onTarget(first),
+				onTarget(second))
 		}
 	})
 }
@@ -77,33 +82,58 @@ func TestPlannedRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	a := run{Job: &Job{Plan: plan}, result: &results.Run{ID: "x"}}
+	a := run{job: &Job{Plan: plan}, record: &results.Run{ID: "x"}}
 	if run := a.plannedRecord(); run.ID != "x" || len(run.Phases) != 4 || !run.Phases[0].Warmup || run.Phases[1].Warmup ||
-		len(a.result.Phases) > 0 {
-		t.Errorf("%+v, and of the run itself %+v", run, a.result.Phases)
+		len(a.record.Phases) > 0 {
+		t.Errorf("%+v, and of the run itself %+v", run, a.record.Phases)
 	}
 }
 
-// The nodes' data is claimed before they start, in case the run is killed meanwhile. With Options.Data it
-// is a new directory too, and is removed afterwards.
-func TestClaimedBeforeStart(t *testing.T) {
+// With nothing but a workload, a run starts Go nodes from the calling program. The job's warnings reach the verdict.
+func TestRunWithDefaults(t *testing.T) {
 	t.Parallel()
 
-	p, err := profiles.Load("go-single")
+	dir := t.TempDir()
+	workload := writeFile(t, dir, "short.yaml", "consumers: {c: {churn: {every: 1h, for: 1s}}}\n"+
+		"phases: {load: {duration: 200ms, arrivals: 50/s}}")
+	job := must(Prepare(t.Context(), Options{Workload: workload, Driver: wire.Name, Out: filepath.Join(dir, "run")}))
+
+	r := newRun(job, nil)
+	record, err := r.execute(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	data := t.TempDir()
-	j := &Job{Plan: &workloads.Plan{}, Profile: p, Options: Options{Data: data, NodeCommand: []string{"false"}}}
-	r := j.newRun(nil, nil)
-	r.dir = t.TempDir()
-	if err := r.measure(t.Context()); err == nil || r.owner == nil {
-		t.Fatalf("the start ended with %v, its data was locked by %v", err, r.owner)
+	isBroker := func(n results.Node) bool { return n.Role == profiles.RoleBroker && n.Settings["flushDiskType"] != "" }
+	if record.Run.Ledger.Acked == 0 || !slices.ContainsFunc(record.Run.Nodes, isBroker) {
+		t.Errorf("the ledger is %+v, and the nodes are %+v", record.Run.Ledger, record.Run.Nodes)
 	}
-	defer r.owner.Close()
+	if notes := results.Texts(r.measurement.Notes); len(job.Warnings) == 0 || !slices.Contains(notes, job.Warnings[0].Text) {
+		t.Errorf("the job warns of %q, and the judge is told %q", job.Warnings, notes)
+	}
+}
 
-	if warnings := listDir(t, data); warnings != "" || filepath.Dir(r.owner.Dir()) != data {
-		t.Errorf("the data was in %s, and left is %q", r.owner.Dir(), warnings)
+// A program has no flags, so its errors name options and settings.
+func TestErrorsNameNoFlag(t *testing.T) {
+	t.Parallel()
+
+	own := wire.Spec
+	own.Name = "mine"
+	for want, o := range map[string]Options{
+		"the setting namesrv=HOST:PORT":  {Profile: "external"},
+		"the setting tls=true":           {Set: ParseSettings("tlsCA=ca.pem"), Driver: wire.Name},
+		"Options.Driver":                 {Profile: "kafka-single", Driver: wire.Name},
+		"Options.Profile":                {Driver: "grpc"},
+		"Options.Nodes.Data":             {Nodes: NodeOptions{Data: "run_test.go"}},
+		"a local Fleet":                  {Generators: NewRemote(1, "image")},
+		"scal":                           {Set: ParseSettings("scal=2")},
+		"flushDiskType":                  {Set: ParseSettings("broker.flushDiskType=maybe")},
+		"only the built-in drivers, not": {OwnDrivers: []driver.Spec{own}, Generators: NewFleet(1, false)},
+	} {
+		o.Workload = "smoke"
+		_, err := Prepare(t.Context(), o)
+		if !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "--") {
+			t.Errorf("got %v, want %q and no flag", err, want)
+		}
 	}
 }

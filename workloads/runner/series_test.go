@@ -1,19 +1,15 @@
 package runner
 
 import (
-	"context"
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/setting/settingtest"
-	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 )
 
@@ -173,43 +169,6 @@ func TestResumeRejectsOtherSeries(t *testing.T) {
 	}
 }
 
-// A run waits until the machine is as idle as before the first one, but no longer than the limit.
-func TestIdleWaiter(t *testing.T) {
-	t.Parallel()
-
-	for _, tt := range []struct {
-		name  string
-		share []float64 // CPU share in each second; the last one repeats
-		took  time.Duration
-		quiet bool
-		err   error
-	}{
-		{"at once", []float64{0.1, 0.1}, 2 * time.Second, true, nil},
-		{"after a while", []float64{0.1, 0.9, 0.5, 0.12, 0.3, 0.1}, 6 * time.Second, true, nil},
-		{"never", []float64{0.1, 0.9}, 10 * time.Second, false, nil},
-		{"a busy machine is as quiet as it was", []float64{0.8, 0.82}, 2 * time.Second, true, nil},
-		{"nobody tells", nil, 0, true, errors.New("no /proc")},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			began := time.Now()
-			busy := 0.0
-			at := 0
-			q := &idleWaiter{limit: 10 * time.Second, cpuTimes: func() (float64, float64, error) {
-				for ; at < int(time.Since(began)/time.Second); at++ {
-					busy += tt.share[min(at, len(tt.share)-1)]
-				}
-				return busy, time.Since(began).Seconds(), tt.err
-			}}
-			if took, idle := q.wait(context.Background()); took != 0 || !idle {
-				t.Errorf("%s: the first run waited %s", tt.name, took)
-			}
-			if took, idle := q.wait(context.Background()); took != tt.took || idle != tt.quiet {
-				t.Errorf("%s: %s, %v", tt.name, took, idle)
-			}
-		})
-	}
-}
-
 func resume(out string, repeat int, own *results.Run) (map[int]bool, error) {
 	return (&SeriesOptions{Repeat: repeat, Resume: true}).keptRuns(&Options{Out: out}, own)
 }
@@ -221,7 +180,7 @@ func TestSeriesOrder(t *testing.T) {
 	var jobs []*Job
 	for _, workload := range []string{"smoke", "steady"} {
 		for _, driver := range []string{"wire", "client-go"} {
-			j, err := Prepare(Options{Workload: workload, Driver: driver, NodeSchema: cli.Schema{}})
+			j, err := Prepare(t.Context(), Options{Workload: workload, Driver: driver, Console: asCommand})
 			if err != nil {
 				t.Fatal(err)
 			}

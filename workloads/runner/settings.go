@@ -2,8 +2,7 @@ package runner
 
 import (
 	"rmqbench/internal/setting"
-	"rmqbench/workloads/internal/diagnosis"
-	"rmqbench/workloads/internal/inforce"
+	"rmqbench/workloads/internal/gonode"
 	"rmqbench/workloads/internal/overrides"
 )
 
@@ -20,36 +19,11 @@ type (
 func ParseSettings(texts ...string) Settings { return setting.ParseAll("", texts...) }
 
 func (o *Options) overridesConfig() overrides.Config {
-	return overrides.Config{Profile: o.Profile, Settings: o.Set, GoSchema: o.NodeSchema, Download: o.Download, Notice: o.Notice}
-}
-
-// recordSettings verifies and records the settings that the running nodes report, and returns those that determine when
-// messages are due. written holds the configuration files of started nodes.
-func (r *run) recordSettings(written map[string]string) (timing map[string]string, err error) {
-	record := &r.result.Profile
-	cluster := inforce.Cluster{
-		Profile:   r.Profile,
-		Written:   written,
-		Overrides: r.brokers.Overrides,
-		Declared:  r.brokers.Declared,
-		Nodes:     r.result.Nodes,
+	return overrides.Config{
+		Profile:  o.Profile,
+		Settings: o.Set,
+		GoSchema: gonode.Schema{},
+		Download: o.Nodes.Download,
+		Notice:   o.Console.Notice,
 	}
-
-	if record.Ignored, err = cluster.Verify(r.Plan); err != nil {
-		return nil, err
-	}
-	if m := diagnosis.DescribeSettings(cluster.Nodes); !m.IsZero() {
-		r.warn(m)
-	}
-	if timing, err = cluster.Timing(r.Plan, r.protocol()); err != nil {
-		return nil, err
-	}
-
-	record.Settings = cluster.RecordedSettings()
-	durability, warning, err := cluster.Durability()
-	record.Durability = durability
-	if !warning.IsZero() {
-		r.warn(warning)
-	}
-	return timing, err
 }

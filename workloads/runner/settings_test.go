@@ -11,7 +11,7 @@ import (
 func TestRecordClassifiesSets(t *testing.T) {
 	t.Parallel()
 
-	j, err := Prepare(Options{
+	j, err := Prepare(t.Context(), Options{
 		Workload: "smoke", Profile: "external", Driver: "wire", Set: ParseSettings("namesrv=h:1", "cluster=c", "tls=true", "scale=2"),
 	})
 	if err != nil {

@@ -25,7 +25,7 @@ func TestOtherSystemAtWrongPort(t *testing.T) {
 	defer server.Close()
 
 	address := server.Listener.Addr().String()
-	job, err := Prepare(Options{
+	job, err := Prepare(t.Context(), Options{
 		Workload: "quick", Profile: "artemis-external", Set: settingtest.Flags("endpoint=" + address), Out: t.TempDir(),
 	})
 	if err != nil {
@@ -45,7 +45,7 @@ func TestRemoteCredentialsAndDriver(t *testing.T) {
 	o := rig.options(t, "duration: 100ms")
 	o.Driver, o.Set = AutoDriver, append(o.Set,
 		settingtest.Flags("accessKey=bench", "secretKey=hush-hush", "endpoint="+rig.cluster.Proxy())...)
-	job := must(Prepare(o))
+	job := must(Prepare(t.Context(), o))
 	rec, err := job.Run(t.Context(), nil)
 	if rec != nil || !errors.Is(err, ErrUsage) || !strings.HasSuffix(err.Error(), "logs are in "+o.Out) {
 		t.Errorf("without the secret: %v", err)

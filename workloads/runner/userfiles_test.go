@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"rmqbench/internal/setting/settingtest"
-	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 )
 
@@ -26,9 +25,8 @@ func prepareWithFiles(t *testing.T, profile string, files map[string]string, set
 		}
 	}
 
-	return Prepare(Options{
-		Workload: "smoke.yaml", Profile: filepath.Join(dir, "mine.yaml"), NodeSchema: cli.Schema{}, Set: settingtest.Flags(set...),
-	})
+	return Prepare(t.Context(),
+		Options{Workload: "smoke.yaml", Profile: filepath.Join(dir, "mine.yaml"), Console: asCommand, Set: settingtest.Flags(set...)})
 }
 
 func TestOwnConfigurationFiles(t *testing.T) {

@@ -6,7 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/workloads/internal/drivers"
 	"rmqbench/workloads/internal/overrides"
+	"rmqbench/workloads/internal/usage"
 )
 
 // Matrix lists the variants of a comparison: every combination of a profile, a driver and one value of each varied
@@ -20,8 +22,10 @@ type Matrix struct {
 
 // Prepare returns a job for each variant of base. Each job's Options.Out is a relative directory that is named after
 // the variant. Use Job.WithOut to choose the final location.
-func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
-	axes, err := overrides.ParseAxes(context.Background(), base.Workload, base.overridesConfig(), m.Vary)
+func (m Matrix) Prepare(ctx context.Context, base Options) (jobs []*Job, err error) {
+	defer func() { err = base.Console.reword(err) }()
+
+	axes, err := overrides.ParseAxes(ctx, base.Workload, base.overridesConfig(), m.Vary)
 	if err != nil {
 		return nil, UsageError(err)
 	}
@@ -30,15 +34,15 @@ func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
 		common := overrides.ForProfile(base.Set, profile, m.Profiles)
 		for _, driver := range m.Drivers {
 			for _, varied := range axes.Combinations(profile, m.Profiles) {
-				if err := checkDriver(driver); err != nil || profile == "" { // an empty list element does not mean the default
-					return nil, cmp.Or(err, usagef("--profile lists an empty name"))
+				if _, err := drivers.Find(driver, base.OwnDrivers...); err != nil || profile == "" { // an empty name is no default
+					return nil, cmp.Or(err, usage.Errorf("--profile lists an empty name"))
 				}
 
 				o := base
 				o.Profile = profile
 				o.Driver = driver
 				o.Set = slices.Concat(common, varied)
-				j, err := Prepare(o)
+				j, err := Prepare(ctx, o)
 				if err != nil {
 					return nil, axes.Explain(err)
 				}
@@ -61,11 +65,12 @@ func checkDistinct(jobs []*Job) error {
 		name := strings.Join(append([]string{j.Profile.Name, o.Driver}, o.Set.Strings()...), "\x00")
 		switch other, known := byName[name]; {
 		case known && other == o.Profile:
-			return usagef("%s is named twice; to compare it with itself, name it once and add --aa to `rmqbench compare`", o.Profile)
+			return usage.Errorf("%s is named twice; to compare it with itself, name it once and add --aa to `rmqbench compare`", o.Profile)
 		case known:
-			return usagef("the targets %s and %s are both called %s: give one of them another `name`", other, o.Profile, j.Profile.Name)
+			return usage.Errorf("the targets %s and %s are both called %s: give one of them another `name`", other, o.Profile,
+				j.Profile.Name)
 		case byDir[o.Out]:
-			return usagef("two variants would be saved in one directory, %s: rename one of the files", o.Out)
+			return usage.Errorf("two variants would be saved in one directory, %s: rename one of the files", o.Out)
 		}
 
 		byName[name] = o.Profile

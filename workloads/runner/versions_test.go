@@ -1,22 +1,13 @@
 package runner
 
 import (
-	"encoding/binary"
 	"errors"
-	"fmt"
-	"io"
-	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"testing"
 
 	"rmqbench/internal/setting"
 	"rmqbench/internal/setting/settingtest"
-	"rmqbench/refbroker/cli"
-	"rmqbench/refbroker/protocol"
-	"rmqbench/results"
-	"rmqbench/workloads/driver/wire"
 )
 
 // withoutJars makes the test independent of the jars on this machine.
@@ -42,8 +33,8 @@ func TestStartedVersionLacksFeature(t *testing.T) {
 		{"smoke.yaml", "java4-acl", "java.version=5.3.2", ""},
 		{"pop.yaml", "java-dledger", "java.version=5.10.0", ""},
 	} {
-		_, err := Prepare(Options{
-			Workload: tt.workload, Profile: tt.profile, Driver: "wire", Set: settingtest.Flags(tt.set), NodeSchema: cli.Schema{},
+		_, err := Prepare(t.Context(), Options{
+			Workload: tt.workload, Profile: tt.profile, Driver: "wire", Set: settingtest.Flags(tt.set), Console: asCommand,
 		})
 		if (tt.want == "" && err != nil) || (tt.want != "" && (!errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), tt.want))) {
 			t.Errorf("%s on %s with %s: %v, want %q", tt.workload, tt.profile, tt.set, err, tt.want)
@@ -51,65 +42,9 @@ func TestStartedVersionLacksFeature(t *testing.T) {
 	}
 }
 
-// rejectingNode returns the address of a node that denies one request, in a response with a version number.
-func rejectingNode(t *testing.T, version int32) string {
-	t.Helper()
-
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = l.Close() })
-
-	go func() {
-		conn, err := l.Accept()
-		if err != nil {
-			return
-		}
-		defer conn.Close()
-
-		var size uint32
-		var request protocol.Command
-		_ = binary.Read(conn, binary.BigEndian, &size)
-		frame, _ := io.ReadAll(io.LimitReader(conn, int64(size)))
-		_ = protocol.DecodeCommand(frame, &request)
-		header := fmt.Sprintf(`{"code":16,"flag":1,"language":"JAVA","opaque":%d,"version":%d}`, request.Opaque, version)
-		_ = binary.Write(conn, binary.BigEndian, []int32{int32(4 + len(header)), int32(len(header))})
-		_, _ = io.WriteString(conn, header)
-		_, _ = io.Copy(io.Discard, conn)
-	}()
-	return l.Addr().String()
-}
-
-func TestExternalVersions(t *testing.T) {
-	t.Parallel()
-
-	j, err := Prepare(Options{
-		Workload: "pop.yaml", Profile: "external", Driver: "wire", Set: settingtest.Flags("namesrv=127.0.0.1:1", "provision=false"),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	r := &run{Job: j, log: slog.New(slog.DiscardHandler)}
-	client := wire.NewInspector(j.access)
-	defer client.Close()
-
-	for number, want := range map[int32]string{
-		0: "", 407: "4.9.7", 477: "5.3.2", 513: "5.5.0", 532: "5.6.0-SNAPSHOT", 615: "6.0.1",
-	} {
-		nodes := []results.Node{{Name: "b", Role: "broker", Address: rejectingNode(t, number)}}
-		r.queryNodes(t.Context(), client, nodes)
-		err := r.checkVersions(nodes)
-		if nodes[0].Version != want || errors.Is(err, ErrUsage) != (want == "4.9.7") {
-			t.Errorf("version number %d: %q, %v; want %q", number, nodes[0].Version, err, want)
-		}
-	}
-}
-
 func TestJavaSettingsInComparison(t *testing.T) {
 	withoutJars(t)
-	base := Options{Workload: "smoke.yaml", Set: settingtest.Flags("java.heap=512m"), NodeSchema: cli.Schema{}}
+	base := Options{Workload: "smoke.yaml", Set: settingtest.Flags("java.heap=512m"), Console: asCommand}
 
 	m := Matrix{
 		Profiles: []string{"go-single", "java-single", "mixed-controller"}, Drivers: []string{"wire"},
@@ -118,7 +53,7 @@ func TestJavaSettingsInComparison(t *testing.T) {
 		),
 	}
 
-	jobs, err := m.Prepare(base)
+	jobs, err := m.Prepare(t.Context(), base)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +73,7 @@ func TestJavaSettingsInComparison(t *testing.T) {
 
 	m.Profiles = []string{"go-single", "go-controller"}
 	m.Vary = nil
-	if _, err := m.Prepare(base); !errors.Is(err, ErrUsage) ||
+	if _, err := m.Prepare(t.Context(), base); !errors.Is(err, ErrUsage) ||
 		!strings.Contains(err.Error(), "applies only to profiles with Java nodes") {
 		t.Errorf("without a Java profile: %v", err)
 	}

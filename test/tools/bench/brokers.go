@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/refbroker/cli"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 	"rmqbench/test/tools/bench/internal/features"
@@ -263,12 +262,7 @@ func runComparison(ctx context.Context, args []string, pages ...comparisonPage) 
 		return err
 	}
 
-	j.options = runner.Options{
-		NodeCommand: []string{node, "node"},
-		NodeSchema:  cli.Schema{},
-		Download:    true,
-		Notice:      func(i18n.Message) {},
-	}
+	j.options = runner.Options{Nodes: runner.NodeOptions{Command: []string{node, "node"}, Download: true}}
 
 	measured, err := j.measure(ctx, pages[0])
 	if err != nil {
@@ -330,7 +324,7 @@ func (j *comparisonJob) runRound(ctx context.Context, e experiment, entrants []e
 		ofRound := runner.Settings{{Path: "length", Value: j.length.String()}, {Path: "seed", Value: strconv.Itoa(round)}}
 		o.Set = slices.Concat(e.set, ofRound, en.set)
 		o.Out = filepath.Join(j.dir, e.name, en.dirName(), strconv.Itoa(round))
-		job, err := runner.Prepare(o)
+		job, err := runner.Prepare(ctx, o)
 		if err != nil {
 			return fmt.Errorf("%s: %w", en.name, err)
 		}
@@ -398,7 +392,7 @@ func (j *comparisonJob) tryFeaturesOf(ctx context.Context, en entrant, dir strin
 	o := j.options
 	o.Profile = en.profile
 	o.Set = en.set
-	profile, start, err := runner.PrepareCluster(o)
+	profile, start, err := runner.PrepareCluster(ctx, o)
 	if err := errors.Join(err, os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
 		return nil, err
 	}

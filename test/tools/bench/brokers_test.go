@@ -10,7 +10,6 @@ import (
 	"testing/fstest"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 	"rmqbench/test/tools/bench/internal/features"
 	"rmqbench/workloads/runner"
@@ -46,9 +45,9 @@ func TestExperimentsAreValid(t *testing.T) {
 
 	for _, e := range experiments {
 		for _, en := range e.entrants {
-			_, err := runner.Prepare(runner.Options{
+			_, err := runner.Prepare(t.Context(), runner.Options{
 				Workload: filepath.Join("workloads", e.name+".yaml"), Profile: en.profile, Driver: en.driver,
-				Set: slices.Concat(e.set, en.set), NodeSchema: cli.Schema{}, Notice: func(i18n.Message) {},
+				Set: slices.Concat(e.set, en.set),
 			})
 			if err != nil {
 				t.Errorf("%s on %s: %v", e.name, en.name, err)

@@ -83,7 +83,7 @@ func (t *target) runWorkload(ctx context.Context, workload string) (*results.Rec
 			return nil, err
 		}
 
-		job, err := runner.Prepare(o)
+		job, err := runner.Prepare(ctx, o)
 		if err != nil {
 			return nil, err
 		}

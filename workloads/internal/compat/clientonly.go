@@ -1,0 +1,83 @@
+package compat
+
+import (
+	"strings"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/profiles"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/inforce"
+)
+
+// checkClientOnly returns an error if the plan or the profile needs admin requests that the profile does not allow, or if
+// the profile has keys of the other mode.
+func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
+	if err := checkConsumesOnly(plan, p); err != nil {
+		return err
+	}
+
+	switch {
+	case p.ClientOnly():
+		return checkNeedsNoAdmin(plan, p)
+	case p.UsesProxy() && !p.StartsNodes() && len(p.NameServers) == 0:
+		return i18n.Errorf("provision=true needs a name server, because proxies accept no admin requests: add --namesrv HOST:PORT")
+	case len(p.SharedGroups) > 0:
+		return i18n.Errorf("allowSharedGroups applies only with provision=false; otherwise a run has groups of its own")
+	}
+	return nil
+}
+
+// checkNeedsNoAdmin returns an error for whatever only an admin request could do or verify.
+func checkNeedsNoAdmin(plan *workloads.Plan, p *profiles.Profile) error {
+	advice := i18n.Sprintf("use an account with admin rights, without provision=false")
+	if len(p.NameServers) == 0 {
+		advice = i18n.Sprintf("add --namesrv HOST:PORT, and use an account with admin rights")
+	}
+
+	switch {
+	case p.MaxDisk != 0:
+		return i18n.Errorf("maxDisk cannot be watched in client-only mode: omit it, or %s", advice)
+	case plan.Broker[inforce.DelayTable] != "":
+		return i18n.Errorf("the workload's messageDelayLevel cannot be verified in client-only mode: "+
+			"declare the brokers' own with --set 'broker={}' --set 'broker.messageDelayLevel=1s 5s …', or %s", advice)
+	case len(inforce.RequiredOfExternal(plan)) > 0:
+		return i18n.Errorf("the workload has broker settings, which cannot be verified in client-only mode: "+
+			"run without them (--set 'broker={}'), or %s", advice)
+	}
+
+	unsupported := func(f workloads.Feature) i18n.Message {
+		if f == workloads.Rewinds || f.IsFault() {
+			return i18n.Sprintf("remove these events, or %s", advice)
+		}
+		return i18n.None
+	}
+	return driver.CheckNeeds(plan.Needs(), driver.Capabilities{Provider: i18n.Sprintf("client-only mode"), Unsupported: unsupported})
+}
+
+// checkConsumesOnly checks a plan without producers. Such a plan needs existing topics, and the user's consent to consume
+// the messages in them.
+func checkConsumesOnly(plan *workloads.Plan, p *profiles.Profile) error {
+	if !plan.ConsumesOnly() {
+		return nil
+	}
+	if !p.ClientOnly() {
+		return i18n.Errorf("no phase has `arrivals`, so the workload only consumes, and the topics that a run creates are empty: " +
+			"use existing ones with --namesrv HOST:PORT --set provision=false, or give a phase `arrivals`")
+	}
+
+	var names []string
+	refused := false
+	for _, c := range plan.Consumers {
+		if !c.Broadcast {
+			names = append(names, c.Name)
+			refused = refused || !p.AllowsSharing(c.Name)
+		}
+	}
+
+	if refused {
+		return i18n.Errorf("the workload only consumes, and what it receives is gone for the other users of its groups: "+
+			"if no application needs those messages, allow that with --set allowSharedGroups=%s", strings.Join(names, ","))
+	}
+	return nil
+}

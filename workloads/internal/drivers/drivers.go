@@ -1,0 +1,201 @@
+// Package drivers is the registry of the built-in drivers, which are the packages below it and wire. It knows which
+// driver reaches which system, chooses one for a profile, and gives it its options.
+//
+// The registry never changes, so the package is safe for concurrent use.
+package drivers
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"rmqbench/internal/filter"
+	"rmqbench/internal/i18n"
+	"rmqbench/profiles"
+	"rmqbench/profiles/target"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/drivers/amqp"
+	"rmqbench/workloads/internal/drivers/amqp091"
+	"rmqbench/workloads/internal/drivers/clientgo"
+	"rmqbench/workloads/internal/drivers/clientgrpc"
+	"rmqbench/workloads/internal/drivers/grpc"
+	"rmqbench/workloads/internal/drivers/kafka"
+	"rmqbench/workloads/internal/drivers/rocketmq"
+	"rmqbench/workloads/internal/usage"
+)
+
+const (
+	// Default is the official Go client, which measures what applications see.
+	Default = clientgo.Name
+	// Auto is the name that leaves the choice to Choose.
+	Auto = "auto"
+)
+
+// builtIn lists the drivers. The last driver of a system must support every feature that its other drivers support.
+var builtIn = []driver.Spec{clientgo.Spec, clientgrpc.Spec, grpc.Spec, wire.Spec, amqp.Spec, amqp091.Spec, kafka.Spec}
+
+// Names returns the names of the built-in drivers, RocketMQ's first.
+func Names() []string { return namesOf(builtIn) }
+
+func namesOf(specs []driver.Spec) (names []string) {
+	for _, spec := range specs {
+		names = append(names, spec.Name)
+	}
+	return names
+}
+
+// Find returns the driver with a name, from the built-in drivers or the caller's own. For Auto it returns the zero Spec,
+// which stands for any driver. An unknown name is a usage error.
+func Find(name string, own ...driver.Spec) (driver.Spec, error) {
+	for _, spec := range own {
+		if err := checkOwn(spec); err != nil {
+			return driver.Spec{}, err
+		}
+	}
+
+	all := slices.Concat(builtIn, own)
+	if i := slices.Index(namesOf(all), name); i >= 0 {
+		return all[i], nil
+	}
+	if name == Auto {
+		return driver.Spec{}, nil
+	}
+	return driver.Spec{}, usage.Errorf("there is no driver %q: want one of %s", name, strings.Join(namesOf(all), ", "))
+}
+
+// checkOwn returns a usage error if the Spec of a caller's driver lacks what a run needs.
+func checkOwn(spec driver.Spec) error {
+	reachesRocketMQ := slices.Contains(spec.Systems, target.RocketMQ.String())
+	reachesOthers := slices.ContainsFunc(spec.Systems, func(system string) bool { return system != target.RocketMQ.String() })
+	protocol := ProtocolOf(spec)
+
+	switch {
+	case spec.Name == "" || spec.Name == Auto || IsBuiltIn(spec.Name): // runs are compared by the names of their drivers
+		return usage.Errorf("the driver %q needs a name of its own in Spec.Name", spec.Name)
+	case len(spec.Systems) == 0 || spec.Describe == nil || spec.New == nil:
+		return usage.Errorf("the driver %s needs %s", spec.Name, "Spec.Systems, Spec.Describe, Spec.New")
+	case reachesRocketMQ && protocol != profiles.Remoting && protocol != profiles.GRPC:
+		return usage.Errorf("the driver %s needs %s", spec.Name, "Spec.Protocol (remoting, gRPC)")
+	case reachesOthers && spec.NewAdmin == nil:
+		return usage.Errorf("the driver %s needs %s", spec.Name, "Spec.NewAdmin")
+	}
+	return nil
+}
+
+// IsBuiltIn reports whether every build of this module has a driver of that name.
+func IsBuiltIn(name string) bool { return slices.Contains(Names(), name) }
+
+// ProtocolOf returns the protocol that a driver speaks to RocketMQ, or "" for a driver of another system.
+func ProtocolOf(spec driver.Spec) profiles.Protocol { return profiles.Protocol(spec.Protocol) }
+
+// Speaking lists the built-in drivers that speak a protocol, for a message.
+func Speaking(protocol profiles.Protocol) i18n.Message {
+	speaking := slices.DeleteFunc(slices.Clone(builtIn), func(spec driver.Spec) bool { return ProtocolOf(spec) != protocol })
+	return i18n.Join(i18n.Plains(namesOf(speaking)), " or ")
+}
+
+// reaching returns the built-in drivers that reach the system of p. There is at least one.
+func reaching(p *profiles.Profile) []driver.Spec {
+	return slices.DeleteFunc(slices.Clone(builtIn), func(spec driver.Spec) bool { return !reaches(spec, p) })
+}
+
+func reaches(spec driver.Spec, p *profiles.Profile) bool {
+	return slices.Contains(spec.Systems, p.System.String())
+}
+
+// MostCapable returns the built-in driver that supports the most features with p.
+func MostCapable(p *profiles.Profile) driver.Spec {
+	all := reaching(p)
+	return all[len(all)-1]
+}
+
+// Choose resolves Auto: for RocketMQ to Default, or to the driver grpc if the target serves only gRPC. The protocol of
+// the first endpoint that responds decides.
+func Choose(ctx context.Context, p *profiles.Profile, access wire.Access) driver.Spec {
+	if !reaches(clientgo.Spec, p) {
+		return reaching(p)[0]
+	}
+
+	for _, address := range p.Endpoints {
+		if service, _, err := access.Identify(ctx, address, false); err == nil {
+			return rocketMQDriver(service == wire.ServiceGRPC)
+		}
+	}
+	return rocketMQDriver(p.ServesOnlyGRPC())
+}
+
+// Guess is Choose without a connection. It assumes that an endpoint on the default gRPC port serves only gRPC.
+func Guess(p *profiles.Profile) driver.Spec {
+	if !reaches(clientgo.Spec, p) {
+		return reaching(p)[0]
+	}
+
+	if n := len(p.Endpoints); n > 0 {
+		return rocketMQDriver(strings.HasSuffix(p.Endpoints[n-1], ":8081"))
+	}
+	return rocketMQDriver(p.ServesOnlyGRPC())
+}
+
+func rocketMQDriver(onlyGRPC bool) driver.Spec {
+	if onlyGRPC {
+		return grpc.Spec
+	}
+	return clientgo.Spec
+}
+
+// Options returns the options with which a driver reaches the target of p at addresses.
+func Options(p *profiles.Profile, access wire.Access, addresses []string, log *slog.Logger) driver.Options {
+	return driver.Options{
+		System:     p.System.String(),
+		Addresses:  addresses,
+		User:       p.Access.AccessKey,
+		Password:   p.Access.SecretKey,
+		TLS:        access.TLS,
+		Cluster:    p.Cluster,
+		Namespace:  p.Namespace,
+		Client:     p.Client,
+		CompileSQL: CompileSQL,
+		Log:        log,
+	}
+}
+
+// Capabilities returns what a driver supports with the client options of p, or an error if the driver cannot be used
+// with p. The zero Spec stands for the most capable driver of the system.
+func Capabilities(spec driver.Spec, p *profiles.Profile) (driver.Capabilities, error) {
+	if spec.Name == "" {
+		spec = MostCapable(p)
+	}
+	if !reaches(spec, p) {
+		return driver.Capabilities{}, unreachableError(spec, p)
+	}
+	return spec.Describe(Options(p, wire.Access{}, nil, nil))
+}
+
+// unreachableError suggests the drivers that fit p, and the profiles like p that fit spec.
+func unreachableError(spec driver.Spec, p *profiles.Profile) error {
+	suffix := "-external"
+	if p.StartsNodes() {
+		suffix = "-single"
+	}
+
+	advice := []string{"--driver " + strings.Join(namesOf(reaching(p)), "|")}
+	for _, system := range spec.Systems {
+		if _, err := profiles.Load(system + suffix); err == nil {
+			advice = append(advice, "--profile "+system+suffix)
+		}
+	}
+
+	return i18n.Errorf("profile %s runs %s, which the driver %s cannot reach: use %s",
+		p.Name, p.System, spec.Name, i18n.Join(i18n.Plains(advice), " or "))
+}
+
+// CompileSQL compiles an SQL92 filter as RocketMQ's brokers do.
+func CompileSQL(expression string) (driver.Selector, error) {
+	compiled, err := filter.Compile(expression)
+	if err != nil {
+		return nil, err
+	}
+	return rocketmq.NewSelector(compiled), nil
+}

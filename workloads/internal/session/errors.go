@@ -1,0 +1,75 @@
+package session
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/profiles"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/access"
+	"rmqbench/workloads/internal/inforce"
+	"rmqbench/workloads/internal/load"
+)
+
+// IsSetupProblem reports whether an error that has prevented a run would prevent every other run too.
+func IsSetupProblem(err error) bool {
+	for _, cause := range []error{
+		load.ErrGroupInUse, load.ErrFileLimit, workloads.ErrUnknownBroker, wire.ErrCluster, inforce.ErrNotEffective,
+	} {
+		if errors.Is(err, cause) {
+			return true
+		}
+	}
+
+	isTLSProblem := errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) ||
+		errors.As(err, new(tls.RecordHeaderError))
+	return isTLSProblem || driver.IsSetupError(err)
+}
+
+// startError returns nil if err is nil.
+func startError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return i18n.CodedErrorf("target.startFailed", "the target could not be started: %w", err)
+}
+
+// ExplainLoadError says why the load could not begin, and what to do: err is often only the consequence of a node's
+// death, or of a permission that the user lacks.
+func (s *Session) ExplainLoadError(err error) error {
+	p := s.cfg.Profile
+	return loadStartError(explainSetupError(access.Explain(err, p), p), s.exits.firstExit(exitGrace))
+}
+
+func loadStartError(err error, exit *profiles.Exit) error {
+	if exit != nil {
+		return i18n.Errorf("%s died before the load began (%w): its log is %s", exit.Node.Name, exit.Err, exit.Node.Log)
+	}
+	return i18n.CodedErrorf("load.startFailed", "the load could not be started: %w", err)
+}
+
+// explainSetupError adds advice to an error from the checks before the load. It returns other errors unchanged.
+func explainSetupError(err error, p *profiles.Profile) error {
+	asTheyAre := i18n.Sprintf(
+		"; client-only mode uses the workload's names as they are, with namespace%% before them if --set namespace is given")
+	var help i18n.Message
+	switch {
+	case errors.Is(err, driver.ErrMessageType):
+		help = i18n.Sprintf("Use a topic of the type that the producers send (mqadmin updateTopic -a +message.type=TYPE), " +
+			"or change their `ordered`, `delay` or `transaction`")
+	case !p.ClientOnly():
+		return err
+	case errors.Is(err, driver.ErrNoTopic):
+		help = i18n.Sprintf("Have the topic created (mqadmin updateTopic), or name an existing one%s", asTheyAre)
+	case errors.Is(err, driver.ErrNoGroup):
+		help = i18n.Sprintf("Have the group created (mqadmin updateSubGroup), or name an existing one%s", asTheyAre)
+	default:
+		return err
+	}
+
+	return i18n.Errorf("%w\n%s", err, help)
+}

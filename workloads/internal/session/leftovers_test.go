@@ -1,0 +1,31 @@
+package session
+
+import (
+	"strings"
+	"testing"
+
+	"rmqbench/workloads/internal/load"
+)
+
+func TestOwnNames(t *testing.T) {
+	t.Parallel()
+
+	const id = "20260102T150405-0a1b2c"
+	topic := load.OwnName("", "orders", id)
+	group := load.OwnName("", "billing", id)
+	for name, want := range map[string]string{
+		topic: id, topic + "-17": id, "%DLQ%" + group: id, "%RETRY%" + group + "_" + topic: id, "%RETRY%" + group + "+" + topic: id,
+		load.OwnName("", strings.Repeat("long", 30), id): id,
+
+		"rmqbench-orders": "", topic + "-copy": "", "my-" + topic: "", "%RETRY%billing_" + topic: "", load.OwnName("shop",
+			"orders", id): "",
+	} {
+		got := ""
+		if match := ownNames("").FindStringSubmatch(name); match != nil {
+			got = match[1]
+		}
+		if got != want {
+			t.Errorf("%s belongs to run %q, want %q", name, got, want)
+		}
+	}
+}

@@ -1,0 +1,214 @@
+package session
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads/driver/wire"
+)
+
+const (
+	// inspectTimeout bounds one round of queries to all nodes.
+	inspectTimeout = 10 * time.Second
+	// slaveTimeout replaces inspectTimeout for the slaves that were discovered, so that a frozen slave does not delay the load.
+	slaveTimeout = 2 * time.Second
+)
+
+// brokerAddresses has the addresses of replicas by broker name and broker ID. A master has the ID 0.
+type brokerAddresses = map[string]map[int64]string
+
+// inspector asks the nodes of a RocketMQ cluster about themselves. A node that does not respond is only logged.
+type inspector struct {
+	client *wire.Inspector
+	log    *slog.Logger
+}
+
+func (s *Session) newInspector() inspector {
+	return inspector{client: wire.NewInspector(s.cfg.Access.Admin), log: s.cfg.Log}
+}
+
+// describeNodes returns every node of the target with the settings that it reports.
+func (s *Session) describeNodes(ctx context.Context) []results.Node {
+	var known []results.Node
+	for _, n := range s.cluster.Nodes() {
+		known = append(known, results.Node{Name: n.Name, Role: n.Role, Address: n.Address, Version: n.Version, Command: n.Command})
+	}
+	if !s.cfg.Profile.System.ReportsSettings() {
+		return known
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+
+	inspector := s.newInspector()
+	defer inspector.client.Close()
+	return s.target.queryNodes(ctx, inspector, s.cluster, known)
+}
+
+// queryEach makes all queries of all nodes concurrently. Each query must write a field of its own.
+func queryEach(ctx context.Context, nodes []results.Node, queries ...func(context.Context, *results.Node)) {
+	var all sync.WaitGroup
+	for i := range nodes {
+		timeout := inspectTimeout
+		if isSlave := strings.Contains(nodes[i].Name, "/"); isSlave { // see brokerNodes
+			timeout = slaveTimeout
+		}
+
+		for _, query := range queries {
+			all.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, timeout)
+				defer cancel()
+				query(ctx, &nodes[i])
+			})
+		}
+	}
+
+	all.Wait()
+}
+
+func (in inspector) fetchVersion(ctx context.Context, node *results.Node) {
+	if node.Role != profiles.RoleBroker && node.Role != profiles.RoleNameServer {
+		return
+	}
+
+	var err error
+	if node.Version, err = in.client.Version(ctx, node.Role, node.Address); err != nil {
+		in.log.Warn("fetching the version of a node", "node", node.Name, "error", err)
+	}
+}
+
+func (in inspector) fetchSettings(ctx context.Context, node *results.Node) {
+	if node.Role == profiles.RoleProxy { // a proxy has no request that returns its settings
+		return
+	}
+
+	var err error
+	if node.Settings, err = in.client.Settings(ctx, node.Role, node.Address); err != nil {
+		in.log.Warn("fetching the settings of a node", "node", node.Name, "error", err)
+	}
+}
+
+// withoutKnown returns the found nodes whose address is not in known. The profile's names for nodes take precedence.
+func withoutKnown(found, known []results.Node) []results.Node {
+	return slices.DeleteFunc(found, func(n results.Node) bool {
+		return slices.ContainsFunc(known, func(k results.Node) bool { return k.Address == n.Address })
+	})
+}
+
+// brokerNodes returns a node for each replica. A master is named after its broker, and a
+// slave has its ID appended: "broker-a/1".
+func brokerNodes(brokers brokerAddresses) (all []results.Node) {
+	for _, name := range slices.Sorted(maps.Keys(brokers)) {
+		replicas := brokers[name]
+		for _, id := range slices.Sorted(maps.Keys(replicas)) {
+			n := results.Node{Name: name, Role: profiles.RoleBroker, Address: replicas[id]}
+			if id != 0 {
+				n.Name += "/" + strconv.FormatInt(id, 10)
+			}
+			all = append(all, n)
+		}
+	}
+
+	return all
+}
+
+// controllersOf returns the controllers that the brokers are configured with.
+func controllersOf(brokers []results.Node) (all []results.Node) {
+	for _, b := range brokers {
+		if b.Role != profiles.RoleBroker || b.Settings["enableControllerMode"] != "true" {
+			continue
+		}
+
+		for address := range strings.SplitSeq(b.Settings["controllerAddr"], ";") {
+			known := slices.ContainsFunc(all, func(n results.Node) bool { return n.Address == address })
+			if address != "" && !known {
+				all = append(all, results.Node{Name: address, Role: profiles.RoleController, Address: address})
+			}
+		}
+	}
+
+	return all
+}
+
+// nodeStates returns a query for the current state of the described nodes.
+func nodeStates(cluster profiles.Cluster, described []results.Node) func(context.Context) []results.NodeState {
+	return func(ctx context.Context) (states []results.NodeState) {
+		roles, err := cluster.Roles(ctx) // with an error, some roles stay unknown
+		running := cluster.Nodes()
+
+		for _, d := range described {
+			node := profiles.Node{Role: d.Role, Address: d.Address, Kind: profiles.External} // a node that was discovered
+			if i := slices.IndexFunc(running, func(n profiles.Node) bool { return n.Name == d.Name }); i >= 0 {
+				node = running[i]
+			}
+
+			state := results.NodeState{Name: d.Name, Type: d.Role, Role: roles.Of(node).Name}
+			if node.Kind.IsStarted() {
+				state.Up = new(node.PID != 0)
+			} else if err == nil && node.Role == profiles.RoleBroker {
+				state.Up = new(state.Role != "")
+			}
+			states = append(states, state)
+		}
+
+		return states
+	}
+}
+
+// BrokerState is what the name servers and the masters report at one moment.
+type BrokerState struct {
+	Masters  int
+	Replicas int   // of the largest broker group, including its master
+	LogBytes int64 // sum of the masters' commit log offsets; -1 if a master did not respond or none is known
+}
+
+// QueryBrokers returns the current state of the brokers.
+func (s *Session) QueryBrokers(ctx context.Context) BrokerState {
+	if !s.cfg.Profile.System.HasNameServers() {
+		return BrokerState{Masters: 1, Replicas: len(s.cluster.Nodes()), LogBytes: -1}
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+
+	inspector := s.newInspector()
+	defer inspector.client.Close()
+	return s.target.queryBrokers(ctx, inspector, s.cluster)
+}
+
+// countBrokers returns the state of brokers whose logs are not known.
+func countBrokers(brokers brokerAddresses) BrokerState {
+	state := BrokerState{Masters: len(brokers), LogBytes: -1}
+	for _, replicas := range brokers {
+		state.Replicas = max(state.Replicas, len(replicas))
+	}
+	return state
+}
+
+// queryBrokers is countBrokers with the size of the masters' logs, if all of them respond.
+func (in inspector) queryBrokers(ctx context.Context, brokers brokerAddresses) BrokerState {
+	state := countBrokers(brokers)
+	if len(brokers) == 0 {
+		return state
+	}
+
+	var total int64
+	for _, replicas := range brokers {
+		end, err := in.client.LogEnd(ctx, replicas[0])
+		if err != nil {
+			return state
+		}
+		total += end
+	}
+
+	state.LogBytes = total
+	return state
+}
