@@ -43,19 +43,19 @@ func (h *heldBack) countFrom(step int64) int64 {
 }
 
 func (v *subscription) holdBack(seq int64, e *sendEntry) {
-	v.account.delays = v.account.delays || e.delayed
+	v.account.hasDelayed = v.account.hasDelayed || e.delayed
 	v.subscriber.heldBack.add(e.dueStep, 1)
 	if !e.delayed { // the delivery of a half message does not carry its due time
 		v.undecided[seq] = e.dueStep
 	}
 }
 
-// release undoes holdBack for a message that has arrived. A message may arrive before it is due.
-func (v *subscription) release(e *receipt) {
+// endHoldBack undoes holdBack for a message that has arrived. A message may arrive before it is due.
+func (v *subscription) endHoldBack(e *receipt) {
 	if step, ok := v.undecided[e.sequence]; ok {
 		delete(v.undecided, e.sequence)
 		v.subscriber.heldBack.add(step, -1)
-	} else if e.flags.has(isDelayed) {
+	} else if e.flags.has(flagDelayed) {
 		due := time.UnixMicro(e.at/1000 - e.latencyMicros).Round(time.Millisecond)
 		v.subscriber.heldBack.add(due.UnixMilli()/dueStepMillis, -1)
 	}

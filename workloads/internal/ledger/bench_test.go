@@ -232,6 +232,6 @@ func BenchmarkLedgerMemory(b *testing.B) {
 	b.ReportMetric(float64(heapInUse()-before)/(1<<20), "MiB")
 	path := b.TempDir() + "/ledger.bin"
 	b.ReportMetric(float64(saved(b, l, path))/(1<<20), "MiB-saved")
-	got := l.finish(func(int) bool { return true })
+	got := l.finishBySubscriber(func(int) bool { return true })
 	b.ReportMetric(float64(got.Lost), "lost")
 }

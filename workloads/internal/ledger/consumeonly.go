@@ -49,23 +49,23 @@ func (j *Journal) recordDeliveryOfOthers(v *subscriber, r *driver.Received, id *
 	e := receipt{
 		at:         at,
 		sequence:   -1,
-		place:      location{Offset: r.Offset, Broker: j.brokerIndex(r.Broker), Queue: r.Queue},
+		location:   location{Offset: r.Offset, Broker: j.brokerIndex(r.Broker), Queue: r.Queue},
 		producer:   -1,
 		subscriber: int32(v.index),
 		bytes:      int32(len(r.Body)),
-		flags:      fromRetryTopic.when(r.Retry) | isCorrupt.when(err != nil && !errors.Is(err, payload.ErrNoIdentity)),
+		flags:      flagRetryTopic.when(r.Retry) | flagCorrupt.when(err != nil && !errors.Is(err, payload.ErrNoIdentity)),
 	}
 	if err == nil || errors.Is(err, payload.ErrCorrupt) {
 		due := id.Intended
 		if id.Due != 0 {
 			due = id.Due * int64(time.Millisecond)
-			e.flags = e.flags | isDelayed
+			e.flags = e.flags | flagDelayed
 		}
 
 		e.sequence = id.Sequence
 		e.key = senderKey(id)
 		e.latencyMicros = time.Duration(at - due).Microseconds()
-		e.flags = e.flags | hasKey
+		e.flags = e.flags | flagHasKey
 	}
 
 	s := j.lockStripe(int(e.producer))
@@ -77,7 +77,7 @@ func (j *Journal) recordDeliveryOfOthers(v *subscriber, r *driver.Received, id *
 // worker calls recordConsumed.
 func (w *worker) recordConsumed(q *queueState, e *receipt) {
 	v := w.subscribers[e.subscriber]
-	offset := e.place.Offset
+	offset := e.location.Offset
 	before := q != nil && offset >= 0 && !q.received.Add(offset)
 	if q != nil && !before {
 		q.recordFirst(offset)
@@ -88,7 +88,7 @@ func (w *worker) recordConsumed(q *queueState, e *receipt) {
 	if from != nil {
 		first = from.add(q, e.sequence)
 	}
-	if e.flags.has(isCorrupt) {
+	if e.flags.has(flagCorrupt) {
 		w.corrupt++
 		w.reportViolationOfOthers(results.KindCorrupt, e)
 	}
@@ -97,16 +97,16 @@ func (w *worker) recordConsumed(q *queueState, e *receipt) {
 	case first:
 		c.received = c.received + 1
 		c.identified = c.identified + boolToInt(from != nil)
-		c.unproven = c.unproven || e.flags.has(isDelayed)
+		c.unproven = c.unproven || e.flags.has(flagDelayed)
 
 		w.first = FirstDelivery{
 			Group:   v.group,
 			Worker:  w.first.Worker,
-			Broker:  w.brokers[e.place.Broker],
+			Broker:  w.brokers[e.location.Broker],
 			At:      e.at,
 			Bytes:   int(e.bytes),
 			Latency: time.Duration(e.latencyMicros) * time.Microsecond,
-			Delayed: e.flags.has(isDelayed) && from != nil,
+			Delayed: e.flags.has(flagDelayed) && from != nil,
 			Untimed: from == nil,
 		}
 		if w.config.OnFirst != nil {
@@ -120,7 +120,7 @@ func (w *worker) recordConsumed(q *queueState, e *receipt) {
 
 func (l *Ledger) reportViolationOfOthers(kind string, e *receipt) {
 	v := l.violationOf(kind, e)
-	if e.flags.has(hasKey) {
+	if e.flags.has(flagHasKey) {
 		v.Producer = int(int32(e.key))
 	}
 	l.addViolation(v)
@@ -128,7 +128,7 @@ func (l *Ledger) reportViolationOfOthers(kind string, e *receipt) {
 
 // senderOf returns the producer of a message, or nil if the message has no identity or maxSenders is reached.
 func (c *consumption) senderOf(e *receipt) *sender {
-	if !e.flags.has(hasKey) || uint64(e.sequence) > maxNumber {
+	if !e.flags.has(flagHasKey) || uint64(e.sequence) > maxNumber {
 		return nil
 	}
 
@@ -142,7 +142,7 @@ func (c *consumption) senderOf(e *receipt) *sender {
 
 // add records a delivery from q, which may be nil, and reports whether this is the first delivery of the message.
 func (s *sender) add(q *queueState, sequence int64) (first bool) {
-	if q != nil && !q.retry {
+	if q != nil && !q.isRetry {
 		r := s.byQueue[q]
 		if r == nil {
 			r = &sequenceRange{sequence, sequence}

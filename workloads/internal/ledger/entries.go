@@ -37,8 +37,8 @@ func stripeOf(producer int32) int { return int(uint32(max(0, producer)) % maxStr
 // decodedStripes has the recycled buffers of UnmarshalBinary, one for each generator of a round.
 var decodedStripes = make(chan []stripe, 1<<10)
 
-// reuse gives e recycled buffers from home, if there are any.
-func (e *Entries) reuse(home chan []stripe) {
+// reuseBuffers gives e recycled buffers from home, if there are any.
+func (e *Entries) reuseBuffers(home chan []stripe) {
 	e.home = home
 	select {
 	case e.stripes = <-home:
@@ -46,7 +46,7 @@ func (e *Entries) reuse(home chan []stripe) {
 	}
 }
 
-func (e *Entries) recycle() {
+func (e *Entries) recycleBuffers() {
 	for i := range e.stripes {
 		s := &e.stripes[i]
 		s.sends = s.sends[:0]
@@ -65,7 +65,7 @@ func (e *Entries) recycle() {
 // sendEntry records the same event or result for count consecutive messages of a producer.
 type sendEntry struct {
 	sequence        int64
-	at              location // of the first message, if acknowledged; the other messages have consecutive offsets
+	location        location // of the first message, if acknowledged; the other messages have consecutive offsets
 	dueStep         int64    // see heldBack; 0 unless the broker holds the acknowledged message back
 	producer, count int32
 	subscriber      int32 // only for kindFiltered
@@ -96,10 +96,10 @@ func (e *sendEntry) resembles(o *sendEntry) bool {
 
 // appendMerged appends e, or extends the last entry if e continues it.
 func appendMerged(all []sendEntry, e *sendEntry) []sendEntry {
-	if n := len(all); n > 0 && e.at == noLocation {
+	if n := len(all); n > 0 && e.location == noLocation {
 		last := &all[n-1]
 		if last.sequence+int64(last.count) == e.sequence && last.producer == e.producer && e.resembles(last) &&
-			last.at == noLocation && last.count+e.count <= maxEntryCount {
+			last.location == noLocation && last.count+e.count <= maxEntryCount {
 			last.count += e.count
 			return all
 		}
@@ -114,7 +114,7 @@ type receipt struct {
 	at                   int64 // Unix nanoseconds
 	sequence             int64
 	latencyMicros        int64 // see FirstDelivery.Latency
-	place                location
+	location             location
 	producer, subscriber int32
 	bytes                int32
 	flags                receiptFlags
@@ -128,20 +128,20 @@ type receipt struct {
 type receiptFlags uint16
 
 const (
-	fetchKnown receiptFlags = 1 << iota
-	isDelayed
-	hasKey
-	fromRetryTopic
-	reattempted
-	handlerFailed
-	fetchIrregular // the fetch skipped offsets or went backwards
-	fetchMoved
-	isCorrupt
-	isForeign // the message belongs to no subscription; isCorrupt or isMisrouted may say why
-	isMisrouted
-	wasSkipped // by a rewind; set by the ledger
+	flagFetchKnown receiptFlags = 1 << iota
+	flagDelayed
+	flagHasKey
+	flagRetryTopic
+	flagReattempted
+	flagHandlerFailed
+	flagFetchIrregular // the fetch skipped offsets or went backwards
+	flagFetchMoved
+	flagCorrupt
+	flagForeign // the message belongs to no subscription; isCorrupt or isMisrouted may say why
+	flagMisrouted
+	flagSkipped // by a rewind; set by the ledger
 
-	isRetry = fromRetryTopic | reattempted
+	flagsOfRetry = flagRetryTopic | flagReattempted
 )
 
 func (f receiptFlags) has(oneOf receiptFlags) bool { return f&oneOf != 0 }
@@ -156,15 +156,15 @@ func (e *Entries) MarshalBinary() ([]byte, error) {
 	}
 	w := new(writer)
 	e.code(w)
-	e.recycle()
-	return w.b, nil
+	e.recycleBuffers()
+	return w.buf, nil
 }
 
 // UnmarshalBinary sets e to what MarshalBinary encoded, and does not retain b. It fails if b is truncated.
 func (e *Entries) UnmarshalBinary(b []byte) error {
 	*e = Entries{}
-	e.reuse(decodedStripes)
-	r := &reader{b: b}
+	e.reuseBuffers(decodedStripes)
+	r := &reader{buf: b}
 	e.code(r)
 	if r.err != nil {
 		return i18n.Errorf("read the ledger's journal: %w", r.err)
@@ -237,9 +237,9 @@ func (e *sendEntry) code(c coder, last *sendEntry) {
 	e.sequence = c.relative(e.sequence, last.sequence)
 
 	if e.kind == kindAcked {
-		e.at.code(c, &last.at)
+		e.location.code(c, &last.location)
 	} else {
-		e.at = noLocation
+		e.location = noLocation
 	}
 }
 
@@ -261,11 +261,11 @@ func (e *receipt) code(c coder, last *receipt) {
 	e.sequence = c.relative(e.sequence, last.sequence)
 	e.at = c.relative(e.at, last.at)
 	e.latencyMicros = c.relative(e.latencyMicros, last.latencyMicros)
-	e.place.code(c, &last.place)
-	if e.flags.has(hasKey) {
+	e.location.code(c, &last.location)
+	if e.flags.has(flagHasKey) {
 		c.number(&e.key)
 	}
-	if e.flags.has(fetchIrregular) {
+	if e.flags.has(flagFetchIrregular) {
 		codeInts(c, &e.previous, &e.gap)
 	}
 }

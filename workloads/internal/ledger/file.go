@@ -43,20 +43,20 @@ type coder interface {
 	failed() bool
 }
 
-type writer struct{ b []byte }
+type writer struct{ buf []byte }
 
-func (w *writer) number(v *int64) { w.b = binary.AppendVarint(w.b, *v) }
+func (w *writer) number(v *int64) { w.buf = binary.AppendVarint(w.buf, *v) }
 func (w *writer) relative(v, base int64) int64 {
-	w.b = binary.AppendVarint(w.b, v-base)
+	w.buf = binary.AppendVarint(w.buf, v-base)
 	return v
 }
 func (w *writer) text(s *string) {
-	w.b = append(binary.AppendUvarint(w.b, uint64(len(*s))), *s...)
+	w.buf = append(binary.AppendUvarint(w.buf, uint64(len(*s))), *s...)
 }
-func (w *writer) set(s *SequenceSet) { w.b = appendSet(w.b, s) }
+func (w *writer) set(s *SequenceSet) { w.buf = appendSet(w.buf, s) }
 func (w *writer) failed() bool       { return false }
 func (w *writer) length(n int) int {
-	w.b = binary.AppendUvarint(w.b, uint64(n))
+	w.buf = binary.AppendUvarint(w.buf, uint64(n))
 	return n
 }
 
@@ -143,7 +143,7 @@ func (v *subscriber) code(c coder) {
 
 func (q *queueState) code(c coder) {
 	c.text(&q.broker)
-	codeBool(c, &q.retry)
+	codeBool(c, &q.isRetry)
 	codeInts(c, &q.id, &q.highest, &q.replayed, &q.redelivered, &q.duplicated, &q.notReplayed)
 	codeSets(c, &q.received, &q.skipped)
 	codeSets(c, &q.foreign, &q.fetchGaps)
@@ -164,8 +164,8 @@ func (q *queueState) code(c coder) {
 
 func (a *account) code(c coder, subscribers int) {
 	codeBool(c, &a.complete)
-	codeInts(c, &a.producer, &a.next, &a.gaps, &a.failedReceived, &a.unknownReceived, &a.visible, &a.corrupt, &a.early)
-	codeSets(c, &a.acked, &a.failed, &a.unknown, &a.rolledBack, &a.stored)
+	codeInts(c, &a.producer, &a.nextSequence, &a.unsent, &a.failedReceived, &a.unknownReceived, &a.visible, &a.corrupt, &a.tooEarly)
+	codeSets(c, &a.acked, &a.failed, &a.unknown, &a.rolledBack, &a.receivedUnacked)
 	c.number(&a.offsetsCompared)
 	codeSets(c, &a.mismatched, &a.disappeared)
 	c.number(&a.resends)
@@ -173,9 +173,9 @@ func (a *account) code(c coder, subscribers int) {
 	codeSets(c, &a.unsubscribed, &a.deferred, &a.gone, &a.unread)
 	a.locations.code(c)
 
-	codeList(c, &a.subs, func(v *subscription) {
+	codeList(c, &a.subscriptions, func(v *subscription) {
 		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, &v.unacknowledged)
-		codeSets(c, &v.seen, &v.filtered, &v.retryAllowed, new(SequenceSet), &v.pendingRetries, new(SequenceSet), &v.dead)
+		codeSets(c, &v.seen, &v.filteredOut, &v.retryAllowed, new(SequenceSet), &v.pendingRetries, new(SequenceSet), &v.dead)
 		codeList(c, (*[]SequenceSet)(&v.copies), c.set)
 		if r, ok := c.(*reader); ok && (v.subscriberIndex < 0 || v.subscriberIndex >= int64(subscribers)) {
 			r.fail(i18n.Errorf("an account refers to an unknown group"))
@@ -265,9 +265,9 @@ func readStateFS(files fs.FS, dir string) (*state, error) {
 }
 
 func (s *state) encode() []byte {
-	w := &writer{b: []byte(fileMagic)}
+	w := &writer{buf: []byte(fileMagic)}
 	s.code(w)
-	return binary.BigEndian.AppendUint32(w.b, crc32.Checksum(w.b, castagnoli))
+	return binary.BigEndian.AppendUint32(w.buf, crc32.Checksum(w.buf, castagnoli))
 }
 
 func decodeState(b []byte) (*state, error) {
@@ -285,9 +285,9 @@ func decodeState(b []byte) (*state, error) {
 	}
 
 	s := new(state)
-	r := &reader{b: b[len(fileMagic):end]}
+	r := &reader{buf: b[len(fileMagic):end]}
 	s.code(r)
-	if r.err == nil && len(r.b) > 0 {
+	if r.err == nil && len(r.buf) > 0 {
 		r.fail(i18n.Errorf("trailing data follows the ledger"))
 	}
 	if r.err != nil {
@@ -312,11 +312,11 @@ var errSet = i18n.Errorf("a sequence set is invalid")
 
 func appendSet(b []byte, s *SequenceSet) []byte {
 	w := setWriter{}
-	w.runs.yield = w.writeRun
+	w.merger.yield = w.writeRun
 	for j := range s.pieces {
-		w.piece(&s.pieces[j])
+		w.writePiece(&s.pieces[j])
 	}
-	w.runs.flush()
+	w.merger.flush()
 	return append(binary.AppendUvarint(b, w.pieces), w.out...)
 }
 
@@ -324,27 +324,27 @@ type setWriter struct {
 	out    []byte
 	pieces uint64
 	end    int64 // end of the last piece written
-	runs   runs
+	merger rangeMerger
 }
 
-func (w *setWriter) piece(p *piece) {
-	if p.kind == isFull {
-		w.runs.add(p.from<<pageShift, p.to<<pageShift)
+func (w *setWriter) writePiece(p *piece) {
+	if p.kind == fullPiece {
+		w.merger.add(p.from<<pageShift, p.to<<pageShift)
 		return
 	}
 
 	var words pageWords
-	p.words(&words)
+	p.copyWords(&words)
 	base := p.from << pageShift
 	if countRuns(&words) <= maxRuns {
-		eachRun(&words, base, w.runs.add)
+		eachRun(&words, base, w.merger.add)
 		return
 	}
 
-	w.runs.flush()
-	w.runs.from = 0
-	w.runs.to = 0
-	w.head(base, 1)
+	w.merger.flush()
+	w.merger.from = 0
+	w.merger.to = 0
+	w.writeHead(base, 1)
 
 	for _, word := range words {
 		w.out = binary.LittleEndian.AppendUint64(w.out, word)
@@ -364,37 +364,37 @@ func countRuns(words *pageWords) (n int) {
 }
 
 func (w *setWriter) writeRun(from, to int64) bool {
-	w.head(from, 0)
+	w.writeHead(from, 0)
 	w.out = binary.AppendUvarint(w.out, uint64(to-from))
 	w.end = to
 	return true
 }
 
-func (w *setWriter) head(at int64, form uint64) {
+func (w *setWriter) writeHead(at int64, form uint64) {
 	w.out = binary.AppendUvarint(w.out, uint64(at-w.end)<<1|form)
 	w.pieces++
 }
 
 // reader decodes the file. After the first error it returns zeros. Its allocations are bounded by the input size.
 type reader struct {
-	b   []byte
+	buf []byte
 	err error
 }
 
 func (c *reader) fail(what error) {
 	if c.err == nil {
-		c.err = i18n.Errorf("%w, with %d bytes left: the file is damaged", what, len(c.b))
+		c.err = i18n.Errorf("%w, with %d bytes left: the file is damaged", what, len(c.buf))
 	}
-	c.b = nil
+	c.buf = nil
 }
 
 func (c *reader) uvarint() uint64 {
-	v, n := binary.Uvarint(c.b)
+	v, n := binary.Uvarint(c.buf)
 	if n <= 0 {
 		c.fail(i18n.Errorf("a number is truncated"))
 		return 0
 	}
-	c.b = c.b[n:]
+	c.buf = c.buf[n:]
 	return v
 }
 
@@ -406,14 +406,14 @@ func (c *reader) varint() int64 {
 // relative decodes varints of one to four bytes inline, because a coordinator reads millions of varints per second.
 func (c *reader) relative(_, base int64) int64 {
 	const moreBits = 0x80808080
-	if len(c.b) <= 4 || binary.LittleEndian.Uint32(c.b)&moreBits == moreBits {
+	if len(c.buf) <= 4 || binary.LittleEndian.Uint32(c.buf)&moreBits == moreBits {
 		return base + c.varint()
 	}
 
-	word := binary.LittleEndian.Uint32(c.b)
+	word := binary.LittleEndian.Uint32(c.buf)
 	ends := ^word & moreBits
 	word &= ends ^ (ends - 1)
-	c.b = c.b[bits.TrailingZeros32(ends)>>3&3+1:]
+	c.buf = c.buf[bits.TrailingZeros32(ends)>>3&3+1:]
 	u := int64(word&0x7f | word>>1&(0x7f<<7) | word>>2&(0x7f<<14) | word>>3&(0x7f<<21))
 	return base + (u>>1 ^ -(u & 1))
 }
@@ -421,7 +421,7 @@ func (c *reader) relative(_, base int64) int64 {
 // length reads the count of items that take at least one byte each.
 func (c *reader) length(int) int {
 	v := c.uvarint()
-	if v > uint64(len(c.b)) {
+	if v > uint64(len(c.buf)) {
 		c.fail(i18n.Errorf("a length of %d exceeds the file", v))
 		return 0
 	}
@@ -430,8 +430,8 @@ func (c *reader) length(int) int {
 
 func (c *reader) text(s *string) {
 	n := c.length(0)
-	*s = string(c.b[:n])
-	c.b = c.b[n:]
+	*s = string(c.buf[:n])
+	c.buf = c.buf[n:]
 }
 
 func (c *reader) set(s *SequenceSet) {
@@ -447,7 +447,7 @@ func (c *reader) set(s *SequenceSet) {
 		if head&1 == 0 {
 			end = c.readRun(s, at)
 		} else {
-			end = c.page(s, at)
+			end = c.readPage(s, at)
 		}
 	}
 }
@@ -462,18 +462,18 @@ func (c *reader) readRun(s *SequenceSet, at int64) int64 {
 	return at + int64(n)
 }
 
-func (c *reader) page(s *SequenceSet, at int64) int64 {
-	if at&(pageSize-1) != 0 || len(c.b) < pageSize/8 {
+func (c *reader) readPage(s *SequenceSet, at int64) int64 {
+	if at&(pageSize-1) != 0 || len(c.buf) < pageSize/8 {
 		c.fail(errSet)
 		return at
 	}
 
 	var words pageWords
 	for w := range words {
-		words[w] = binary.LittleEndian.Uint64(c.b[8*w:])
+		words[w] = binary.LittleEndian.Uint64(c.buf[8*w:])
 	}
 
-	c.b = c.b[pageSize/8:]
+	c.buf = c.buf[pageSize/8:]
 	eachRun(&words, at, func(from, to int64) bool {
 		s.AddRange(from, to)
 		return true

@@ -27,17 +27,17 @@ func readState(path string) (*state, error) {
 
 // sampleState has something of everything.
 func sampleState() *state {
-	a := &account{complete: true, locations: newLocationTable(8, 8), subs: []subscription{{expected: 5, received: 4}}}
+	a := &account{complete: true, locations: newLocationTable(8, 8), subscriptions: []subscription{{expected: 5, received: 4}}}
 	a.recordSend(0, 7)
 	a.acked.AddRange(0, 5)
 	a.failed.Add(5)
 	a.unknown.Add(6)
 	a.locations.Put(3, location{Offset: 33, Queue: 1})
-	a.subs[0].seen.AddRange(0, 3)
-	a.subs[0].seen.Add(4)
+	a.subscriptions[0].seen.AddRange(0, 3)
+	a.subscriptions[0].seen.Add(4)
 
 	for i := int64(100_000); i < 110_000; i += 3 {
-		a.subs[0].filtered.Add(i)
+		a.subscriptions[0].filteredOut.Add(i)
 	}
 
 	q := &queueState{
@@ -73,8 +73,8 @@ func TestLedgerFile(t *testing.T) {
 	again := &writer{}
 	s.code(w)
 	got.code(again)
-	if string(w.b) != string(again.b) || got.savedAt != now || got.run != s.run {
-		t.Errorf("%d bytes became %d, saved %v, run %x", len(w.b), len(again.b), got.savedAt, got.run)
+	if string(w.buf) != string(again.buf) || got.savedAt != now || got.run != s.run {
+		t.Errorf("%d bytes became %d, saved %v, run %x", len(w.buf), len(again.buf), got.savedAt, got.run)
 	}
 
 	l := got.summarize()
@@ -102,7 +102,7 @@ func TestDamagedLedgerFiles(t *testing.T) {
 
 	w := &writer{}
 	sampleState().code(w)
-	whole := encodedLedger(w.b)
+	whole := encodedLedger(w.buf)
 	flipped := append([]byte{}, whole...)
 	flipped[len(flipped)/2] ^= 4
 
@@ -116,8 +116,8 @@ func TestDamagedLedgerFiles(t *testing.T) {
 		"version 4":            {[]byte("RMQBLDG4 and more"), "use the rmqbench that wrote it"},
 		"torn":                 {whole[:len(whole)-1], "checksum"},
 		"a flipped bit":        {flipped, "checksum"},
-		"cut, with a checksum": {encodedLedger(w.b[:len(w.b)/3]), "damaged"},
-		"more than a ledger":   {encodedLedger(append(append([]byte{}, w.b...), 0)), "trailing data"},
+		"cut, with a checksum": {encodedLedger(w.buf[:len(w.buf)/3]), "damaged"},
+		"more than a ledger":   {encodedLedger(append(append([]byte{}, w.buf...), 0)), "trailing data"},
 		"huge length":          {encodedLedger([]byte{0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}), "exceeds the file"},
 	} {
 		path := filepath.Join(t.TempDir(), results.LedgerFile)
@@ -134,7 +134,7 @@ func TestDamagedLedgerFiles(t *testing.T) {
 func FuzzReadLedger(f *testing.F) {
 	w := &writer{}
 	sampleState().code(w)
-	f.Add(w.b)
+	f.Add(w.buf)
 	f.Add([]byte{})
 
 	f.Fuzz(func(t *testing.T, body []byte) {
@@ -146,14 +146,14 @@ func FuzzReadLedger(f *testing.F) {
 		first := &writer{}
 		second := &writer{}
 		s.code(first)
-		again, err := decodeState(encodedLedger(first.b))
+		again, err := decodeState(encodedLedger(first.buf))
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		again.code(second)
-		if len(first.b) != len(second.b) {
-			t.Errorf("%d bytes became %d", len(first.b), len(second.b))
+		if len(first.buf) != len(second.buf) {
+			t.Errorf("%d bytes became %d", len(first.buf), len(second.buf))
 		}
 	})
 }
@@ -228,7 +228,7 @@ func TestSentCountDuringBurst(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got = state.accounts[0].sent()
+			got = state.accounts[0].countSent()
 		} else {
 			counts, _ := l.Counts()
 			got = counts.Sent

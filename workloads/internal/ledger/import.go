@@ -45,9 +45,9 @@ type generatorState struct {
 	brokers       []int32 // indices of state.brokers, by the journal's index
 }
 
-// translate replaces the journal's broker index in at with the ledger's index, and reports whether the journal's index
+// translateBroker replaces the journal's broker index in at with the ledger's index, and reports whether the journal's index
 // was valid.
-func (g *generatorState) translate(at *location) bool {
+func (g *generatorState) translateBroker(at *location) bool {
 	if uint(at.Broker) >= uint(len(g.brokers)) {
 		return false
 	}
@@ -153,7 +153,7 @@ func (l *Ledger) applyRound(flush bool) {
 	for g, e := range l.round {
 		l.round[g] = nil
 		if e != nil {
-			e.recycle()
+			e.recycleBuffers()
 		}
 	}
 
@@ -162,19 +162,19 @@ func (l *Ledger) applyRound(flush bool) {
 	for i := 0; (l.abandoned || l.watermark == never) && i < len(l.accounts); i++ {
 		a := l.accounts[i]
 		a.complete = !l.abandoned
-		if l.senderOf(a).reportedUntil == never {
+		if l.generatorOf(a).reportedUntil == never {
 			l.giveUpResults(a)
 		}
 	}
 }
 
-// senderOf returns the state of a producer's generator. The generator is unknown until the first send is reported, so
+// generatorOf returns the state of a producer's generator. The generator is unknown until the first send is reported, so
 // until then senderOf returns the worst case over all generators.
-func (l *Ledger) senderOf(a *account) generatorState {
-	if a.sender == nil {
+func (l *Ledger) generatorOf(a *account) generatorState {
+	if a.generator == nil {
 		return generatorState{reportedUntil: l.watermark, abandoned: l.abandoned}
 	}
-	return *a.sender
+	return *a.generator
 }
 
 // importer is the state of Import.
@@ -254,7 +254,7 @@ func (w *worker) importSends(generator, stripe int, all []sendEntry) {
 	for i := range all {
 		e := &all[i]
 		if uint(e.producer) >= uint(len(w.accounts)) || stripeOf(e.producer) != stripe || e.count > maxEntryCount ||
-			(e.at != noLocation && !g.translate(&e.at)) ||
+			(e.location != noLocation && !g.translateBroker(&e.location)) ||
 			(e.kind == kindFiltered && w.subscriptionOf(int(e.producer), int(e.subscriber)) == nil) {
 			w.invalidEntry.Store(true)
 			continue
@@ -262,8 +262,8 @@ func (w *worker) importSends(generator, stripe int, all []sendEntry) {
 
 		if a != w.accounts[e.producer] {
 			a = w.accounts[e.producer]
-			a.sender = g
-			a.locations.reserve(a.inFlight(), w.round[generator].sample)
+			a.generator = g
+			a.locations.reserve(a.countInFlight(), w.round[generator].sample)
 		}
 
 		w.applySendEntry(a, e)
@@ -275,7 +275,7 @@ func (w *worker) collectReceipts(generator, stripe int, all []receipt) {
 	for i := range all {
 		e := &all[i]
 		if stripeOf(e.producer) != stripe || uint(e.subscriber) >= uint(len(w.subscribers)) ||
-			(e.flags != handlerFailed && !g.translate(&e.place)) {
+			(e.flags != flagHandlerFailed && !g.translateBroker(&e.location)) {
 			w.invalidEntry.Store(true)
 			continue
 		}
@@ -340,8 +340,8 @@ func (w *worker) sortReceipts() {
 // applyReceipt applies as much of a receipt as can be decided. It returns false if the receipt must be held.
 func (w *worker) applyReceipt(e *receipt) (done bool) {
 	var q *queueState
-	if !e.flags.has(handlerFailed) {
-		q = w.queueOf(w.subscribers[e.subscriber], e.place.Broker, e.place.Queue, e.flags.has(fromRetryTopic))
+	if !e.flags.has(flagHandlerFailed) {
+		q = w.queueOf(w.subscribers[e.subscriber], e.location.Broker, e.location.Queue, e.flags.has(flagRetryTopic))
 	}
 	if q != nil && w.concurrent {
 		q.Lock()
@@ -353,28 +353,28 @@ func (w *worker) applyReceipt(e *receipt) (done bool) {
 	case w.consumesOnly():
 		w.recordConsumed(q, e)
 		return true
-	case v == nil || e.flags.has(isForeign):
-		e.flags |= isForeign
-	case e.sequence >= v.account.next:
-		sender := w.senderOf(v.account)
+	case v == nil || e.flags.has(flagForeign):
+		e.flags |= flagForeign
+	case e.sequence >= v.account.nextSequence:
+		sender := w.generatorOf(v.account)
 		if len(w.generators) > 1 && sender.reportedUntil-int64(w.config.ClockUncertainty+clockDrift) < e.at {
 			return false
 		}
 		if !sender.abandoned {
-			e.flags = e.flags&^isCorrupt | isForeign
+			e.flags = e.flags&^flagCorrupt | flagForeign
 		}
-	case (v.subscriber.match != nil || e.flags.has(isCorrupt)) && v.filtered.Has(e.sequence):
-		e.flags |= isForeign | isMisrouted
+	case (v.subscriber.match != nil || e.flags.has(flagCorrupt)) && v.filteredOut.Has(e.sequence):
+		e.flags |= flagForeign | flagMisrouted
 	}
 
 	switch ahead := e.at > w.holdAfter; {
-	case !e.flags.has(handlerFailed | isForeign):
+	case !e.flags.has(flagHandlerFailed | flagForeign):
 		return w.recordDelivery(v, q, e, ahead)
-	case !e.flags.has(handlerFailed):
+	case !e.flags.has(flagHandlerFailed):
 		w.recordForeign(q, e)
 	case ahead:
 		return false
-	case !e.flags.has(isForeign):
+	case !e.flags.has(flagForeign):
 		v.recordHandlerFailure(e.sequence)
 	}
 

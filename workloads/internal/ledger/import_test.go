@@ -91,7 +91,7 @@ func checkBalance(t testing.TB, l results.Ledger) {
 func (f *fleet) finish() results.Ledger {
 	f.t.Helper()
 	f.syncAll(true)
-	got := f.coordinator.finish(consumedAll)
+	got := f.coordinator.finishBySubscriber(consumedAll)
 	checkBalance(f.t, got)
 	return got
 }
@@ -395,7 +395,7 @@ func TestImportedJournalsAreOneLedger(t *testing.T) {
 		f.run()
 		got := f.finish()
 
-		want := f.all.finish(consumedAll)
+		want := f.all.finishBySubscriber(consumedAll)
 		for _, n := range []int64{
 			want.Lost, want.Duplicated, want.Corrupt, want.Foreign, want.Failed, want.Retried, want.Replayed, want.Redelivered,
 			want.NotReplayed,

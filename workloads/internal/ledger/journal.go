@@ -97,7 +97,7 @@ func newSendEntry(kind sendKind, m *driver.Message) sendEntry {
 		sequence: m.Sequence,
 		count:    int32(m.Messages()),
 		phase:    uint8(m.Phase),
-		at:       noLocation,
+		location: noLocation,
 	}
 }
 
@@ -110,7 +110,7 @@ func (j *Journal) RecordSend(m *driver.Message) {
 	s.sends = appendMerged(s.sends, &e)
 	for _, v := range j.producers[m.Producer].filtering {
 		for i := range m.Messages() {
-			if v.wants(m, i) {
+			if v.selectsMessage(m, i) {
 				continue
 			}
 
@@ -142,7 +142,7 @@ func (j *Journal) RecordResult(m *driver.Message, r *driver.Result, heldUntil in
 	case r.Outcome == driver.Acked && m.RollsBack():
 		e.kind = kindRolledBack
 	case r.Outcome == driver.Acked:
-		e.kind, e.at = kindAcked, location{Offset: r.Offset, Broker: j.brokerIndex(r.Broker), Queue: r.Queue}
+		e.kind, e.location = kindAcked, location{Offset: r.Offset, Broker: j.brokerIndex(r.Broker), Queue: r.Queue}
 		e.dueStep, e.delayed = heldUntil/dueStepMillis, m.IsDelayed()
 	case r.Outcome.Unknown():
 		e.kind = kindUnknown
@@ -172,7 +172,7 @@ func (j *Journal) RecordResult(m *driver.Message, r *driver.Result, heldUntil in
 // for the message.
 func (s *journalStripe) takeExclusion(v *subscriber, m *driver.Message, i int) bool {
 	if v.match == nil {
-		return !v.wants(m, i)
+		return !v.selectsMessage(m, i)
 	}
 	before := len(s.excluded)
 	delete(s.excluded, exclusion{m.Producer, v.index, m.Sequence + int64(i)})
@@ -187,14 +187,14 @@ func (j *Journal) RecordDelivery(sub int, r *driver.Received, at int64) (id payl
 	id, err := payload.IdentityOf(r)
 	v := j.subscribers[sub]
 	named := &id
-	flags := isForeign
+	flags := flagForeign
 	switch {
 	case len(j.producers) == 0:
 		j.recordDeliveryOfOthers(v, r, &id, err, at)
 		return id, true
 	case j.isDamaged(r, err):
 		named = &noIdentity
-		flags = isForeign | isCorrupt
+		flags = flagForeign | flagCorrupt
 	case errors.Is(err, payload.ErrNoIdentity) || id.Run != j.config.Run || id.Producer >= len(j.producers):
 		named = &noIdentity
 	default:
@@ -202,7 +202,7 @@ func (j *Journal) RecordDelivery(sub int, r *driver.Received, at int64) (id payl
 	}
 
 	j.addDelivery(v, r, named, flags, at)
-	return id, !flags.has(isForeign)
+	return id, !flags.has(flagForeign)
 }
 
 // isDamaged reports whether a message had an identity that can no longer be read. err is from payload.IdentityOf.
@@ -223,11 +223,11 @@ func (j *Journal) compareWithSend(v *subscriber, r *driver.Received, id *payload
 
 	switch {
 	case p.Topic != v.topic || errors.Is(err, payload.ErrWrongTopic):
-		return isForeign | isMisrouted
+		return flagForeign | flagMisrouted
 	case err != nil: // its tag may not be the one that was sent
-		return isCorrupt
+		return flagCorrupt
 	case !v.filter.matches(r.Tag):
-		return isForeign | isMisrouted
+		return flagForeign | flagMisrouted
 	}
 	return 0
 }
@@ -235,9 +235,9 @@ func (j *Journal) compareWithSend(v *subscriber, r *driver.Received, id *payload
 var noIdentity = payload.Identity{Producer: -1, Sequence: -1}
 
 func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Identity, flags receiptFlags, at int64) {
-	flags |= fetchKnown.when(r.Fetch.Known) | fromRetryTopic.when(r.Retry) | reattempted.when(r.Attempt > 0)
+	flags |= flagFetchKnown.when(r.Fetch.Known) | flagRetryTopic.when(r.Retry) | flagReattempted.when(r.Attempt > 0)
 	if f := &r.Fetch; f.Known && ((f.Gap > 0 && v.contiguous) || r.Offset <= f.Previous) {
-		flags |= fetchIrregular | fetchMoved.when(f.Moved)
+		flags |= flagFetchIrregular | flagFetchMoved.when(f.Moved)
 	}
 
 	due := id.Intended
@@ -245,11 +245,11 @@ func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Ide
 	broker := j.brokerIndex(r.Broker)
 	if id.Due != 0 {
 		due = id.Due * int64(time.Millisecond)
-		flags = flags | isDelayed
+		flags = flags | flagDelayed
 	}
 	if j.config.Ordered && r.Key != "" {
 		key = payload.KeyHash(r.Key)
-		flags = flags | hasKey
+		flags = flags | flagHasKey
 	}
 
 	s := j.lockStripe(id.Producer)
@@ -257,7 +257,7 @@ func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Ide
 		at:            at,
 		sequence:      id.Sequence,
 		latencyMicros: time.Duration(at - due).Microseconds(),
-		place:         location{Offset: r.Offset, Broker: broker, Queue: r.Queue},
+		location:      location{Offset: r.Offset, Broker: broker, Queue: r.Queue},
 		producer:      int32(id.Producer),
 		subscriber:    int32(v.index),
 		bytes:         int32(len(r.Body)),
@@ -279,7 +279,7 @@ func (j *Journal) RecordHandlerFailure(sub int, id payload.Identity, at int64) {
 	defer s.Unlock()
 
 	s.receipts = append(s.receipts, receipt{
-		flags:      handlerFailed,
+		flags:      flagHandlerFailed,
 		at:         at,
 		producer:   int32(id.Producer),
 		sequence:   id.Sequence,
@@ -309,7 +309,7 @@ func (j *Journal) Take(now int64, final bool) *Entries {
 	defer j.mu.Unlock()
 
 	out := &Entries{at: now, final: final, generators: j.config.Generators, span: time.Duration(now - j.takenAt)}
-	out.reuse(j.recycled)
+	out.reuseBuffers(j.recycled)
 	if out.stripes == nil {
 		out.stripes = make([]stripe, len(j.stripes))
 	}
@@ -351,7 +351,7 @@ func (e *Entries) sampleLocations() {
 		merged := e.stripes[i].results[:0]
 		for _, r := range e.stripes[i].results {
 			if r.count == 1 && !e.sample.has(r.sequence) {
-				r.at = noLocation
+				r.location = noLocation
 			}
 			merged = appendMerged(merged, &r)
 		}

@@ -218,32 +218,32 @@ func (l *Ledger) addAccount(p *Producer) {
 	a := &account{
 		producer:      int64(len(l.accounts)),
 		complete:      len(l.generators) == 1,
-		topic:         l.ringsOf(p.Topic),
+		rings:         l.ringsOf(p.Topic),
 		locations:     newLocationTable(max(64, recentLocations/n), max(1024, maxLocations/n)),
 		transactional: p.Transactional,
 	}
 
 	for i, v := range l.subscribers {
 		if v.topic != p.Topic {
-			a.subIndex = append(a.subIndex, -1)
+			a.subscriptionIndex = append(a.subscriptionIndex, -1)
 			continue
 		}
 
-		a.subIndex = append(a.subIndex, len(a.subs))
-		a.subs = append(a.subs, subscription{
+		a.subscriptionIndex = append(a.subscriptionIndex, len(a.subscriptions))
+		a.subscriptions = append(a.subscriptions, subscription{
 			subscriberIndex: int64(i),
 			account:         a,
 			subscriber:      v,
 			filterUnknown:   v.filterUnknown,
 			highest:         -1,
-			early:           map[int64]earlyDelivery{},
+			awaitingResult:  map[int64]unresolvedDelivery{},
 			undecided:       map[int64]int64{},
 			furtherRetries:  map[int64]int{},
 		})
 
-		a.filtered = a.filtered || v.hasFilter()
+		a.hasFilter = a.hasFilter || v.hasFilter()
 		if perKey := v.messagesPerKey(p); l.config.Ordered && !p.Unordered && perKey != 1 {
-			a.subs[len(a.subs)-1].order = newKeyOrder(perKey)
+			a.subscriptions[len(a.subscriptions)-1].order = newKeyOrder(perKey)
 		}
 	}
 
@@ -254,8 +254,8 @@ func (l *Ledger) addAccount(p *Producer) {
 // unknown, or their topics differ.
 func (l *Ledger) subscriptionOf(producer, sub int) *subscription {
 	if uint(producer) < uint(len(l.accounts)) && uint(sub) < uint(len(l.subscribers)) {
-		if a := l.accounts[producer]; a.subIndex[sub] >= 0 {
-			return &a.subs[a.subIndex[sub]]
+		if a := l.accounts[producer]; a.subscriptionIndex[sub] >= 0 {
+			return &a.subscriptions[a.subscriptionIndex[sub]]
 		}
 	}
 	return nil
@@ -296,8 +296,8 @@ func (l *Ledger) MarkAway(group int) {
 
 func (v *subscriber) hasFilter() bool { return v.filter != nil || v.match != nil }
 
-// wants reports whether the subscriber's filter selects message i of m.
-func (v *subscriber) wants(m *driver.Message, i int) bool {
+// selectsMessage reports whether the subscriber's filter selects message i of m.
+func (v *subscriber) selectsMessage(m *driver.Message, i int) bool {
 	tag, properties := m.Tag, m.Properties
 	if len(m.Batch) > 0 {
 		tag = m.Batch[i].Tag

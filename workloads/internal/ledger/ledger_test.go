@@ -62,7 +62,7 @@ func TestLedgerMemory(t *testing.T) {
 		t.Errorf("%d places for 5 lost messages", n)
 	}
 
-	got := l.finish(func(int) bool { return true })
+	got := l.finishBySubscriber(func(int) bool { return true })
 	if got.Lost != 5 || got.Received != n-5 || got.Violations[2].Sequence != 80_077 || got.Violations[2].Offset != 80_077 {
 		t.Errorf("lost %d, received %d, violations %+v", got.Lost, got.Received, got.Violations)
 	}
@@ -81,7 +81,7 @@ func TestLocationsAreBounded(t *testing.T) {
 		l.RecordResult(m, &driver.Result{Broker: "b", Offset: seq})
 	}
 
-	got := l.finish(func(int) bool { return true })
+	got := l.finishBySubscriber(func(int) bool { return true })
 	if got.Lost != 1000 || len(got.Violations) != results.MaxViolations || l.accounts[0].locations.Len() != 100 {
 		t.Errorf("lost %d, %d named, %d places", got.Lost, len(got.Violations), l.accounts[0].locations.Len())
 	}
@@ -112,7 +112,7 @@ func TestLostOrNotReached(t *testing.T) {
 		}
 
 		l.RecordHandlerFailure(0, payload.Identity{Run: 1, Sequence: 300})
-		got := l.finish(func(int) bool { return all })
+		got := l.finishBySubscriber(func(int) bool { return all })
 		if want := map[bool]int64{false: 2, true: 504}[all]; got.Lost != want || got.Left != 505-want ||
 			got.Violations[0].Sequence != 100 {
 			t.Errorf("consumed all %v: lost %d, left %d, first %+v", all, got.Lost, got.Left, got.Violations[0])
@@ -135,7 +135,7 @@ func TestPoppedIsNotPassed(t *testing.T) {
 		}
 	}
 
-	if got := l.finish(consumedAll); got.Lost != 0 || got.Left != 1 {
+	if got := l.finishBySubscriber(consumedAll); got.Lost != 0 || got.Left != 1 {
 		t.Errorf("lost %d, left %d, want 0 and 1", got.Lost, got.Left)
 	}
 }
@@ -196,7 +196,7 @@ func TestLedgerOfBatches(t *testing.T) {
 
 	take(l, 1, 10, "a")
 	take(l, 1, 20, "a")
-	got := l.finish(consumedAll)
+	got := l.finishBySubscriber(consumedAll)
 	got = withoutConsistency(got)
 
 	want := results.Ledger{Sent: 12, Acked: 6, Failed: 4, Unknown: 2, UnknownReceived: 1, Received: 8, Lost: 2,
@@ -250,7 +250,7 @@ func TestOutcomesAreKeptApart(t *testing.T) {
 			receive()
 		}
 
-		got := l.finish(consumedAll)
+		got := l.finishBySubscriber(consumedAll)
 		for _, v := range got.Violations {
 			if v.Kind != results.KindVisible || v.Sequence != 2 {
 				t.Errorf("early %v: violation %+v", early, v)
@@ -304,7 +304,7 @@ func TestExpressions(t *testing.T) {
 		t.Errorf("%d are outstanding", st.Deliveries)
 	}
 
-	got := l.finish(consumedAll)
+	got := l.finishBySubscriber(consumedAll)
 	want := []results.GroupLedger{
 		{Name: "open", Expected: -1, Received: 1, Duplicated: 1}, {Name: "known", Expected: 2, Received: 1, Lost: 1},
 	}
@@ -335,7 +335,7 @@ func TestBroadcast(t *testing.T) {
 	}
 
 	take(l, l.SubscriberOf(1, 2), 3, "")
-	got := l.finish(consumedAll)
+	got := l.finishBySubscriber(consumedAll)
 	got = withoutConsistency(got)
 	want := []results.GroupLedger{
 		{Name: "one", Expected: 4, Received: 4}, {Name: "fan", Expected: 12, Received: 11, Lost: 1, Duplicated: 1},
@@ -364,7 +364,7 @@ func TestEarly(t *testing.T) {
 		l.recordOwn(0, &driver.Received{Broker: "b", Retry: true, Offset: seq}, id)
 	}
 
-	got := l.finish(consumedAll)
+	got := l.finishBySubscriber(consumedAll)
 	if got.Early != 1 || len(got.Violations) != 1 || got.Violations[0].Kind != results.KindEarly || got.Violations[0].Queue != 3 {
 		t.Errorf("%d early, %+v", got.Early, got.Violations)
 	}
@@ -436,7 +436,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 	working.Wait()
 	close(over)
 	watching.Wait()
-	got := l.finish(consumedAll)
+	got := l.finishBySubscriber(consumedAll)
 	want := results.Ledger{
 		Sent: producers * each, Acked: producers * each, Received: 2 * producers * each, Retried: 2 * producers * each / 100,
 		Violations: []results.Violation{},

@@ -115,8 +115,8 @@ func ringShift(queues int) int {
 	return bits.Len(uint(min(max(ringBudget/max(1, queues), minRing), maxRing))) - 1
 }
 
-// ring returns the ring for a location, or nil if its queue number is invalid.
-func (l *Ledger) ring(t *topicRings, at location) *offsetRing {
+// ringAt returns the ring for a location, or nil if its queue number is invalid.
+func (l *Ledger) ringAt(t *topicRings, at location) *offsetRing {
 	if r := t.rings.get(tableKey(at.Broker, at.Queue, false)); r != nil || at.Queue < 0 {
 		return r
 	}
@@ -155,12 +155,12 @@ func (l *Ledger) identityOf(message uint64) payload.Identity {
 // checkConflict checks that no other message was observed at a location. group is empty for an acknowledgement.
 // occupied means that the caller already knows of another message there.
 func (l *Ledger) checkConflict(a *account, seq int64, at location, group string, occupied bool) {
-	r := l.ring(a.topic, at)
+	r := l.ringAt(a.rings, at)
 	if r == nil {
 		return
 	}
 	if other := r.observe(at.Offset, l.messageNumber(a, seq)); other != 0 || occupied {
-		l.reportConflict(r, l.observation(a.producer, seq, at), other, group)
+		l.reportConflict(r, l.newObservation(a.producer, seq, at), other, group)
 	}
 }
 
@@ -173,7 +173,7 @@ func (l *Ledger) reportConflict(r *offsetRing, second results.Observation, other
 		return
 	}
 
-	v := violation(results.KindOffsetConflict, group, second)
+	v := newViolation(results.KindOffsetConflict, group, second)
 	if other != 0 {
 		id := l.identityOf(other)
 		v.Earlier = second
@@ -184,7 +184,7 @@ func (l *Ledger) reportConflict(r *offsetRing, second results.Observation, other
 	l.addViolation(v)
 }
 
-func (l *Ledger) observation(producer, seq int64, at location) results.Observation {
+func (l *Ledger) newObservation(producer, seq int64, at location) results.Observation {
 	return results.Observation{
 		Producer: int(producer),
 		Sequence: seq,
@@ -194,7 +194,7 @@ func (l *Ledger) observation(producer, seq int64, at location) results.Observati
 	}
 }
 
-func violation(kind, group string, o results.Observation) results.Violation {
+func newViolation(kind, group string, o results.Observation) results.Violation {
 	return results.Violation{
 		Kind:     kind,
 		Group:    group,
@@ -208,13 +208,13 @@ func violation(kind, group string, o results.Observation) results.Violation {
 
 var noLocation = location{Offset: -1, Broker: -1}
 
-// location returns the location of a delivery in its topic. The result is noLocation for a retry, which comes from
+// topicLocation returns the location of a delivery in its topic. The result is noLocation for a retry, which comes from
 // another topic or is repeated within the client.
-func (e *receipt) location() location {
-	if e.place.Queue < 0 || e.place.Offset < 0 || e.flags.has(isRetry) {
+func (e *receipt) topicLocation() location {
+	if e.location.Queue < 0 || e.location.Offset < 0 || e.flags.has(flagsOfRetry) {
 		return noLocation
 	}
-	return e.place
+	return e.location
 }
 
 // compareOffsets checks that a subscriber received a message from the location that was acknowledged.
@@ -231,8 +231,8 @@ func (l *Ledger) compareOffsets(v *subscription, seq int64, acked, received loca
 	a.offsetsCompared++
 
 	if acked != received && a.mismatched.Add(seq) {
-		out := violation(results.KindOffsetMismatch, v.subscriber.name, l.observation(a.producer, seq, received))
-		out.Earlier = l.observation(a.producer, seq, acked)
+		out := newViolation(results.KindOffsetMismatch, v.subscriber.name, l.newObservation(a.producer, seq, received))
+		out.Earlier = l.newObservation(a.producer, seq, acked)
 		l.addViolation(out)
 	}
 }
@@ -256,7 +256,7 @@ func (l *Ledger) checkFirst(v *subscription, seq int64, at location, occupied bo
 		}
 	}
 
-	if len(v.early) > 0 {
+	if len(v.awaitingResult) > 0 {
 		v.setEarlyLocation(seq, at)
 	}
 }
@@ -267,17 +267,17 @@ func (v *subscription) setEarlyLocation(seq int64, at location) {
 	if v.account.acked.Has(seq) { // faster than the map
 		return
 	}
-	if d, ok := v.early[seq]; ok {
-		d.at = at
-		v.early[seq] = d
+	if d, ok := v.awaitingResult[seq]; ok {
+		d.location = at
+		v.awaitingResult[seq] = d
 	}
 }
 
 // ackedLocation returns the acknowledged location of a received message, if known. It forgets the location once
 // every subscriber's delivery has been checked.
 func (a *account) ackedLocation(seq int64) (at location, ok bool) {
-	for k := range a.subs {
-		if v := &a.subs[k]; len(a.subs) > 1 && !v.filterUnknown && (v.isMissing(seq) || v.unverified.Has(seq)) {
+	for k := range a.subscriptions {
+		if v := &a.subscriptions[k]; len(a.subscriptions) > 1 && !v.filterUnknown && (v.isMissing(seq) || v.unverified.Has(seq)) {
 			return a.locations.Get(seq)
 		}
 	}
@@ -305,23 +305,23 @@ func (l *Ledger) checkRepeat(v *subscription, seq int64, at location, before boo
 
 // inOrder is the fast path of checkFetch: it reports whether e needs no further check.
 func (q *queueState) inOrder(e *receipt) bool {
-	return !e.flags.has(fetchKnown) || e.flags.has(isRetry) || (q.fetchOrderKnown && !e.flags.has(fetchIrregular))
+	return !e.flags.has(flagFetchKnown) || e.flags.has(flagsOfRetry) || (q.fetchOrderKnown && !e.flags.has(flagFetchIrregular))
 }
 
 // checkFetch checks the order in which a member fetched e. duplicate says that the offset of e was delivered before, and
 // that no event explains the repetition.
 func (l *Ledger) checkFetch(q *queueState, e *receipt, duplicate bool) {
 	q.fetchOrderKnown = true
-	if !e.flags.has(fetchIrregular) {
+	if !e.flags.has(flagFetchIrregular) {
 		return
 	}
 	if e.gap > 0 && l.subscribers[e.subscriber].contiguous {
-		q.fetchGaps.AddRange(e.place.Offset-e.gap, e.place.Offset)
+		q.fetchGaps.AddRange(e.location.Offset-e.gap, e.location.Offset)
 	}
 
 	// Every event of the group opens a window, so a queue with a window has seen an event that may explain the backward
 	// step.
-	if e.place.Offset > e.previous || (e.flags.has(fetchMoved) && len(q.windows) > 0 && !duplicate) {
+	if e.location.Offset > e.previous || (e.flags.has(flagFetchMoved) && len(q.windows) > 0 && !duplicate) {
 		return
 	}
 
@@ -338,7 +338,7 @@ func (l *Ledger) NeedsOffsetRanges(group int) (needs bool) {
 	defer l.callMu.Unlock()
 
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
-		if !v.contiguous || q.retry {
+		if !v.contiguous || q.isRetry {
 			return
 		}
 		needs = needs || q.fetchGaps.Len() > 0 || (q.received.Len() > 0 && q.received.Len() <= q.highest-q.lowest())
@@ -359,7 +359,7 @@ func (l *Ledger) SetOffsetRanges(group int, ranges map[driver.Queue]driver.Posit
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 	l.forEachQueue(group, func(_ *subscriber, q *queueState) {
-		if p, ok := ranges[driver.Queue{Broker: q.broker, ID: int32(q.id)}]; ok && !q.retry {
+		if p, ok := ranges[driver.Queue{Broker: q.broker, ID: int32(q.id)}]; ok && !q.isRetry {
 			q.minOffset = p.Min
 			q.maxOffset = p.Max
 		}
@@ -431,14 +431,14 @@ func (f *summarizer) countConsistency() {
 // consumerOrder counts the skips and backward steps of a subscriber in one queue.
 func (f *summarizer) consumerOrder(v *subscriber, q *queueState) (c results.ConsumerOrder) {
 	c.BackwardSteps = ifChecked(q.backwardSteps, q.fetchOrderKnown)
-	if !v.contiguous || q.retry || q.highest < 0 {
+	if !v.contiguous || q.isRetry || q.highest < 0 {
 		return c
 	}
 
 	var skipped SequenceSet
 	skipped.Union(&q.fetchGaps)
 	if f.complete { // otherwise a generator that died may have received the rest
-		union(&skipped, q.holes(v.consumedAll))
+		addRanges(&skipped, q.findHoles(v.consumedAll))
 	}
 
 	end := q.maxOffset
@@ -459,10 +459,10 @@ func (f *summarizer) consumerOrder(v *subscriber, q *queueState) (c results.Cons
 	return c
 }
 
-// holes returns the offsets between the lowest and the highest received offset that were neither delivered nor skipped
+// findHoles returns the offsets between the lowest and the highest received offset that were neither delivered nor skipped
 // by a rewind. Unless the subscriber consumed everything, offsets that may still be in progress or awaiting a replay are
 // excluded.
-func (q *queueState) holes(consumedAll bool) iter.Seq2[int64, int64] {
+func (q *queueState) findHoles(consumedAll bool) iter.Seq2[int64, int64] {
 	end := q.highest
 	switch {
 	case consumedAll:

@@ -137,7 +137,7 @@ func checkOffsetCases(t *testing.T, cases []offsetCase) {
 		c.group.Topic = "t"
 		l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{c.group}, Queues: ringBudget})
 		c.history(offsetHistory{l: l})
-		live := l.finish(func(int) bool { return !c.unfinished })
+		live := l.finishBySubscriber(func(int) bool { return !c.unfinished })
 		saved := reloaded(t, l).summarize()
 		if got, again := consistencyOf(&live), consistencyOf(&saved); got != c.want || again != c.want ||
 			!slices.Equal(live.Violations, saved.Violations) {
@@ -272,7 +272,7 @@ func TestRewindForwardOverMessagesWithoutOffset(t *testing.T) {
 	h.receiveAt(0, 0)
 	h.rewind(1, 4)
 	h.receiveAt(5, 4)
-	if got := h.l.finish(consumedAll); got.Lost != 1 || got.Groups[0].Skipped != 3 {
+	if got := h.l.finishBySubscriber(consumedAll); got.Lost != 1 || got.Groups[0].Skipped != 3 {
 		t.Errorf("%d lost and %d left out, want 1 and 3", got.Lost, got.Groups[0].Skipped)
 	}
 }
@@ -296,7 +296,7 @@ func TestConsistencyAcrossGenerators(t *testing.T) {
 	stored[0].AddRange(0, 5) // 5 has disappeared
 	stored[1].AddRange(0, 2)
 	f.coordinator.RecordReadBack(&ReadBack{Found: stored[:], Complete: true})
-	got := f.coordinator.finish(consumedAll)
+	got := f.coordinator.finishBySubscriber(consumedAll)
 	if want := "1 1 1 - 1 offsetConflicts@3 offsetMismatches@6 disappeared@5 skippedOffsets@2"; consistencyOf(&got) != want {
 		t.Errorf("%q, want %q", consistencyOf(&got), want)
 	}
@@ -313,7 +313,7 @@ func TestFilteredMessagesDoNotDisappear(t *testing.T) {
 
 	take(l, 0, 0, "a")
 	l.RecordReadBack(&ReadBack{Found: make([]SequenceSet, 1), Complete: true})
-	if got := l.finish(consumedAll); consistencyOf(&got) != "0 0 - - 1 disappeared@0" {
+	if got := l.finishBySubscriber(consumedAll); consistencyOf(&got) != "0 0 - - 1 disappeared@0" {
 		t.Errorf("%q, want only the first message to have disappeared", consistencyOf(&got))
 	}
 }
@@ -347,7 +347,7 @@ func TestOffsetChecksDoNotAllocate(t *testing.T) {
 	if n := testing.AllocsPerRun(1000, hundred); n > 2 { // the Entries of each round
 		t.Errorf("%v allocations for 100 messages", n)
 	}
-	if a := l.accounts[0]; a.offsetsCompared != m.Sequence || len(a.subs[0].early) != 0 {
-		t.Errorf("%d of %d compared, %d places kept", a.offsetsCompared, m.Sequence, len(a.subs[0].early))
+	if a := l.accounts[0]; a.offsetsCompared != m.Sequence || len(a.subscriptions[0].awaitingResult) != 0 {
+		t.Errorf("%d of %d compared, %d places kept", a.offsetsCompared, m.Sequence, len(a.subscriptions[0].awaitingResult))
 	}
 }

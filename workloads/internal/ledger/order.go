@@ -15,8 +15,8 @@ import "rmqbench/results"
 
 // checkOrder checks the order of a first delivery from q, which may be nil, as soon as the result of its send is known.
 func (l *Ledger) checkOrder(v *subscription, q *queueState, e *receipt) {
-	if q != nil && q.skipped.Has(e.place.Offset) {
-		e.flags |= wasSkipped
+	if q != nil && q.skipped.Has(e.location.Offset) {
+		e.flags |= flagSkipped
 	}
 
 	if len(v.order.waiting) == 0 && v.account.hasResult(e.sequence) {
@@ -33,9 +33,9 @@ func (l *Ledger) checkWaitingOrder(flush bool) {
 	}
 
 	for _, a := range l.accounts {
-		isFinal := flush || l.senderOf(a).reportedUntil == never
-		for k := range a.subs {
-			v := &a.subs[k]
+		isFinal := flush || l.generatorOf(a).reportedUntil == never
+		for k := range a.subscriptions {
+			v := &a.subscriptions[k]
 			if v.order == nil {
 				continue
 			}
@@ -52,7 +52,7 @@ func (l *Ledger) checkWaitingOrder(flush bool) {
 
 func (l *Ledger) judgeOrder(v *subscription, e *receipt) {
 	a := v.account
-	hasPlace := a.acked.Has(e.sequence) && !a.wasResent(e.sequence) && !e.flags.has(isRetry|wasSkipped)
+	hasPlace := a.acked.Has(e.sequence) && !a.wasResent(e.sequence) && !e.flags.has(flagsOfRetry|flagSkipped)
 	if !v.order.check(e, hasPlace, l.config.ClockUncertainty) {
 		v.outOfOrder++
 		l.reportViolation(results.KindOutOfOrder, e)

@@ -14,18 +14,18 @@ func (l *Ledger) HasConflicts() bool {
 	return len(l.conflicts) > 0
 }
 
-// received returns the messages that any subscriber received.
-func (a *account) received() *SequenceSet {
-	if a.filtered {
-		return &a.readFiltered
+// receivedMessages returns the messages that any subscriber received.
+func (a *account) receivedMessages() *SequenceSet {
+	if a.hasFilter {
+		return &a.receivedByAny
 	}
-	if len(a.subs) == 1 {
-		return &a.subs[0].seen
+	if len(a.subscriptions) == 1 {
+		return &a.subscriptions[0].seen
 	}
 
 	all := new(SequenceSet)
-	for k := range a.subs {
-		all.Union(&a.subs[k].seen)
+	for k := range a.subscriptions {
+		all.Union(&a.subscriptions[k].seen)
 	}
 
 	return all
@@ -52,7 +52,7 @@ func (l *Ledger) NeedsReadBack() bool {
 
 	isWaiting := func(v subscription) bool { return v.outstanding > 0 }
 	return slices.ContainsFunc(l.accounts, func(a *account) bool {
-		return a.unsubscribed.Len() > 0 || a.pendingRetries > 0 || slices.ContainsFunc(a.subs, isWaiting)
+		return a.unsubscribed.Len() > 0 || a.pendingRetries > 0 || slices.ContainsFunc(a.subscriptions, isWaiting)
 	})
 }
 
@@ -76,7 +76,7 @@ func (l *Ledger) RecordReadBack(read *ReadBack) {
 
 	for i, a := range l.accounts {
 		var absent SequenceSet
-		union(&absent, a.acked.Minus(&read.Found[i]))
+		addRanges(&absent, a.acked.Minus(&read.Found[i]))
 
 		seenUntil := l.seenUntil(read, a)
 		for from, to := range absent.Minus(&a.deferred) {
@@ -84,7 +84,7 @@ func (l *Ledger) RecordReadBack(read *ReadBack) {
 				a.gone.AddRange(from, min(to, seenUntil))
 			}
 		}
-		union(&a.unread, absent.Minus(&a.gone))
+		addRanges(&a.unread, absent.Minus(&a.gone))
 	}
 	l.readBack = true
 
@@ -103,19 +103,19 @@ func (l *Ledger) RecordReadBack(read *ReadBack) {
 
 // storedViolation returns a violation that the read-back has found, and that concerns no particular group.
 func storedViolation(kind string, producer int, seq int64) results.Violation {
-	return violation(kind, "", results.Observation{Producer: producer, Sequence: seq, Queue: -1, Offset: -1})
+	return newViolation(kind, "", results.Observation{Producer: producer, Sequence: seq, Queue: -1, Offset: -1})
 }
 
 // seenUntil returns the sequence number below which a read must have seen each stored message of a producer.
 func (l *Ledger) seenUntil(read *ReadBack, a *account) int64 {
 	if read.Complete {
-		return a.next
+		return a.nextSequence
 	}
 	if read.Dispatched == nil || a.ackedBy.Len() == 0 {
 		return 0
 	}
 
-	until := a.next
+	until := a.nextSequence
 	for broker := range eachNumber(a.ackedBy.Ranges()) {
 		until = min(until, read.Dispatched[a.producer][l.brokers[broker]]-a.maxSpan+1)
 	}
@@ -127,7 +127,7 @@ func (l *Ledger) recordDisappeared(stored []SequenceSet) {
 	var examples []results.Observation
 	index := map[uint64]int{} // of examples, by message number
 	for i, a := range l.accounts {
-		for from, to := range a.received().Minus(&stored[i]) {
+		for from, to := range a.receivedMessages().Minus(&stored[i]) {
 			a.disappeared.AddRange(from, to)
 			for seq := from; seq < to && len(examples) < results.MaxViolations; seq++ {
 				index[l.messageNumber(a, seq)] = len(examples)
@@ -149,7 +149,7 @@ func (l *Ledger) recordDisappeared(stored []SequenceSet) {
 	}
 
 	for _, o := range examples {
-		l.addViolation(violation(results.KindDisappeared, "", o))
+		l.addViolation(newViolation(results.KindDisappeared, "", o))
 	}
 
 	l.readAll = !l.exceedsMaxTracked()
@@ -160,7 +160,7 @@ const maxTracked = 2_000_000
 
 // exceedsMaxTracked reports whether account.received lacks messages of some producer.
 func (l *Ledger) exceedsMaxTracked() bool {
-	return slices.ContainsFunc(l.accounts, func(a *account) bool { return a.filtered && a.next > maxTracked })
+	return slices.ContainsFunc(l.accounts, func(a *account) bool { return a.hasFilter && a.nextSequence > maxTracked })
 }
 
 // SnapshotAcked returns a copy of the acknowledged sequence numbers, by producer number.
@@ -181,7 +181,7 @@ func (l *Ledger) Locate(producer int, seq int64) results.Missing {
 	defer l.callMu.Unlock()
 
 	a := l.accounts[producer]
-	m := results.Missing{Producer: producer, Sequence: seq, Offset: -1, Consumed: a.received().Has(seq)}
+	m := results.Missing{Producer: producer, Sequence: seq, Offset: -1, Consumed: a.receivedMessages().Has(seq)}
 	if at, ok := a.locations.Get(seq); ok {
 		m.Broker = l.brokers[at.Broker]
 		m.Offset = at.Offset

@@ -27,7 +27,7 @@ func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool) *queu
 			position: -1,
 			broker:   l.brokers[broker],
 			id:       int64(number),
-			retry:    retry,
+			isRetry:  retry,
 			highest:  -1,
 		}
 		if v.rebalanceUntil > l.now {
@@ -47,7 +47,7 @@ func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool) *queu
 // have arrived.
 func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahead bool) (done bool) {
 	seq := e.sequence
-	offset := e.place.Offset
+	offset := e.location.Offset
 	first := v.seen.Add(seq)
 	if first {
 		w.countFirst(v, e)
@@ -56,14 +56,14 @@ func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahea
 	switch {
 	case !ahead:
 		first = first || v.unverified.Remove(seq)
-	case first && (v.order != nil || e.flags.has(isRetry)):
+	case first && (v.order != nil || e.flags.has(flagsOfRetry)):
 		v.unverified.Add(seq)
 		return false
-	case !first && (e.flags.has(isRetry) || !q.awaitsReplay(offset) || v.unverified.Has(seq)):
+	case !first && (e.flags.has(flagsOfRetry) || !q.awaitsReplay(offset) || v.unverified.Has(seq)):
 		return false
 	}
 
-	if e.flags.has(isCorrupt) {
+	if e.flags.has(flagCorrupt) {
 		v.account.corrupt++
 		v.account.altered.Add(seq)
 		w.reportViolation(results.KindCorrupt, e)
@@ -76,12 +76,12 @@ func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahea
 
 	duplicate := false
 	if first {
-		w.checkFirst(v, seq, e.location(), before)
+		w.checkFirst(v, seq, e.topicLocation(), before)
 		if v.order != nil {
 			w.checkOrder(v, q, e)
 		}
 	} else {
-		w.checkRepeat(v, seq, e.location(), before)
+		w.checkRepeat(v, seq, e.topicLocation(), before)
 		duplicate = !w.explainRepeat(v, q, e, before)
 	}
 
@@ -98,22 +98,22 @@ func (w *worker) countFirst(v *subscription, e *receipt) {
 	d := &w.first
 	d.Group = v.subscriber.group
 	d.Phase = int(e.phase)
-	d.Broker = w.brokers[e.place.Broker]
+	d.Broker = w.brokers[e.location.Broker]
 	d.At = e.at
 	d.Latency = time.Duration(e.latencyMicros) * time.Microsecond
-	d.Delayed = e.flags.has(isDelayed)
+	d.Delayed = e.flags.has(flagDelayed)
 	d.Bytes = int(e.bytes)
 	d.Priority = e.priority
 	v.received++
 	v.highest = max(v.highest, seq)
-	if a.filtered && seq < maxTracked {
-		a.readFiltered.Add(seq)
+	if a.hasFilter && seq < maxTracked {
+		a.receivedByAny.Add(seq)
 	}
 
 	switch {
 	case !a.acked.Has(seq):
 		v.unacknowledged++
-		w.resolveDelivery(v, seq, earlyDelivery{at: noLocation, phase: e.phase, delayed: d.Delayed})
+		w.resolveDelivery(v, seq, unresolvedDelivery{location: noLocation, phase: e.phase, delayed: d.Delayed})
 		if a.rolledBack.Has(seq) {
 			w.reportViolation(results.KindVisible, e)
 		}
@@ -123,12 +123,12 @@ func (w *worker) countFirst(v *subscription, e *receipt) {
 			v.excused.Remove(seq)
 		}
 		if d.Delayed || len(v.undecided) > 0 {
-			v.release(e)
+			v.endHoldBack(e)
 		}
 	}
 
 	if d.Delayed && d.Latency < -w.config.EarlyTolerance {
-		a.early++
+		a.tooEarly++
 		w.reportViolation(results.KindEarly, e)
 	}
 	if w.config.OnFirst != nil {
@@ -140,12 +140,12 @@ func (w *worker) countFirst(v *subscription, e *receipt) {
 // the same offset was delivered before.
 func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, before bool) bool {
 	seq := e.sequence
-	retry := e.flags.has(isRetry)
+	retry := e.flags.has(flagsOfRetry)
 	if retry && l.abandoned { // the handler failure may be in entries that never arrived
 		v.recordHandlerFailure(seq)
 	}
 
-	isCopy := !retry && !before && q != nil && e.place.Offset >= 0 // a copy is not the retry, so a retry is still expected
+	isCopy := !retry && !before && q != nil && e.location.Offset >= 0 // a copy is not the retry, so a retry is still expected
 	if !isCopy && v.pendingRetries.Remove(seq) && !v.dead.Has(seq) {
 		v.account.pendingRetries--
 	}
@@ -157,7 +157,7 @@ func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, befor
 		return true
 	}
 
-	revived := e.place.Offset < 0 || (retry && v.subscriber.invisibleTime > 0)
+	revived := e.location.Offset < 0 || (retry && v.subscriber.invisibleTime > 0)
 	if revived && q != nil && v.allowRevive(seq, l.now) {
 		q.redelivered++
 		return true
@@ -174,19 +174,19 @@ func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, befor
 
 // explainByEvent reports whether a rewind or another event explains a repeated offset, and if so counts the repeat.
 func (l *Ledger) explainByEvent(q *queueState, e *receipt) bool {
-	awaited := q.awaitsReplay(e.place.Offset)
-	c := q.takeCause(e.place.Offset)
+	awaited := q.awaitsReplay(e.location.Offset)
+	c := q.takeCause(e.location.Offset)
 	if c == causeNone {
 		return false
 	}
 
-	q.recordRepeat(e.place.Offset)
+	q.recordRepeat(e.location.Offset)
 	if c == causeRewind {
 		q.beginReplay(l.now)
 	}
 
 	// A message that was in progress at the last rewind may be the replay of an earlier rewind.
-	if ofLastRewind := awaited && !q.awaitsReplay(e.place.Offset); ofLastRewind && l.config.OnReplay != nil {
+	if ofLastRewind := awaited && !q.awaitsReplay(e.location.Offset); ofLastRewind && l.config.OnReplay != nil {
 		l.config.OnReplay(l.subscribers[e.subscriber].group, e.at)
 	}
 	return true
@@ -195,7 +195,7 @@ func (l *Ledger) explainByEvent(q *queueState, e *receipt) bool {
 // recordForeign counts a message that the subscriber should not have received. q may be nil.
 func (l *Ledger) recordForeign(q *queueState, e *receipt) {
 	if q != nil && l.subscribers[e.subscriber].contiguous {
-		q.foreign.Add(e.place.Offset)
+		q.foreign.Add(e.location.Offset)
 	}
 	if q != nil && !q.inOrder(e) {
 		l.checkFetch(q, e, false)
@@ -203,10 +203,10 @@ func (l *Ledger) recordForeign(q *queueState, e *receipt) {
 
 	kind := results.KindForeign
 	count := &l.foreign
-	if e.flags.has(isMisrouted) {
+	if e.flags.has(flagMisrouted) {
 		kind = results.KindMisrouted
 		count = &l.misrouted
-	} else if e.flags.has(isCorrupt) {
+	} else if e.flags.has(flagCorrupt) {
 		kind = results.KindCorrupt
 		count = &l.corrupt
 	}
@@ -223,8 +223,8 @@ func (l *Ledger) recordForeign(q *queueState, e *receipt) {
 func (l *Ledger) reportViolation(kind string, e *receipt) { l.addViolation(l.violationOf(kind, e)) }
 
 func (l *Ledger) violationOf(kind string, e *receipt) results.Violation {
-	v := violation(kind, l.subscribers[e.subscriber].name, l.observation(int64(e.producer), e.sequence, e.place))
-	v.Retry = e.flags.has(fromRetryTopic)
+	v := newViolation(kind, l.subscribers[e.subscriber].name, l.newObservation(int64(e.producer), e.sequence, e.location))
+	v.Retry = e.flags.has(flagRetryTopic)
 	return v
 }
 
@@ -247,7 +247,7 @@ type lastOfKey struct {
 	sequence, at int64
 	queue        uint64 // see tableKey
 	generator    int32
-	n            int32 // messages so far
+	count        int32 // messages so far
 }
 
 func newKeyOrder(perKey int) *keyOrder {
@@ -258,9 +258,9 @@ func newKeyOrder(perKey int) *keyOrder {
 // other always count as in order, because the clocks may differ by that much. A message without a place in the order
 // only counts towards the messages of its key.
 func (o *keyOrder) check(e *receipt, hasPlace bool, uncertainty time.Duration) bool {
-	queue := tableKey(e.place.Broker, e.place.Queue, false)
+	queue := tableKey(e.location.Broker, e.location.Queue, false)
 	key := uint64(e.key)
-	if !e.flags.has(hasKey) {
+	if !e.flags.has(flagHasKey) {
 		key = queue
 	}
 	last, ok := o.young[key]
@@ -276,21 +276,21 @@ func (o *keyOrder) check(e *receipt, hasPlace bool, uncertainty time.Duration) b
 	follows := e.sequence > last.sequence || queue != last.queue
 	isSimultaneous := e.generator != last.generator && e.at-last.at <= int64(uncertainty)
 	if hasPlace && follows {
-		last = lastOfKey{sequence: e.sequence, at: e.at, queue: queue, generator: e.generator, n: last.n}
+		last = lastOfKey{sequence: e.sequence, at: e.at, queue: queue, generator: e.generator, count: last.count}
 	}
 
-	last.n++
-	if e.flags.has(hasKey) && int(last.n) == o.messagesPerKey {
+	last.count++
+	if e.flags.has(flagHasKey) && int(last.count) == o.messagesPerKey {
 		delete(o.young, key)
 	} else {
 		o.young[key] = last
-		o.rotate()
+		o.rotateGenerations()
 	}
 	return !hasPlace || follows || isSimultaneous
 }
 
-// rotate drops the older generation of keys when the young generation is full.
-func (o *keyOrder) rotate() {
+// rotateGenerations drops the older generation of keys when the young generation is full.
+func (o *keyOrder) rotateGenerations() {
 	if o.messagesPerKey == 0 && len(o.young) >= o.limit {
 		o.old = o.young
 		o.young = map[uint64]lastOfKey{}
@@ -301,8 +301,8 @@ func (o *keyOrder) rotate() {
 func (l *Ledger) markUnordered(groups []results.GroupLedger) {
 	checked := map[string]bool{}
 	for _, a := range l.accounts {
-		for k := range a.subs {
-			if v := &a.subs[k]; v.order != nil {
+		for k := range a.subscriptions {
+			if v := &a.subscriptions[k]; v.order != nil {
 				checked[v.subscriber.groupName] = true
 			}
 		}

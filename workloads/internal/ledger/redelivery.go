@@ -114,8 +114,8 @@ func (q *queueState) countGrowing() {
 	}
 }
 
-// tick closes the windows that expired before recordedUntil, and takes a checkpoint once per checkpointInterval.
-func (q *queueState) tick(now, recordedUntil int64) {
+// advanceClock closes the windows that expired before recordedUntil, and takes a checkpoint once per checkpointInterval.
+func (q *queueState) advanceClock(now, recordedUntil int64) {
 	if q.growing > 0 {
 		for i := range q.windows {
 			if q.windows[i].growUntil < recordedUntil {
@@ -176,7 +176,7 @@ func (l *Ledger) Tick(now time.Time) {
 	recordedUntil := min(now.UnixNano(), l.watermark)
 	l.now = max(l.now, recordedUntil)
 	for g := range l.byGroup {
-		l.forEachQueue(g, func(_ *subscriber, q *queueState) { q.tick(now.UnixNano(), recordedUntil) })
+		l.forEachQueue(g, func(_ *subscriber, q *queueState) { q.advanceClock(now.UnixNano(), recordedUntil) })
 	}
 }
 
@@ -323,7 +323,7 @@ func (l *Ledger) BeginRewind(group int, now time.Time) {
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
 		q.openRewindWindow(v.event, until)
 		n := len(q.rewinds)
-		if q.retry || (n > 0 && q.rewinds[n-1].event == v.event) {
+		if q.isRetry || (n > 0 && q.rewinds[n-1].event == v.event) {
 			return // not rewound, or first read during the rewind
 		}
 		if n == maxRewinds {
@@ -343,7 +343,7 @@ func (q *queueState) openRewindWindow(event, until int64) {
 		return
 	}
 	w := &q.windows[len(q.windows)-1]
-	union(&w.used, q.received.RangesFrom(lo+1)) // already received, so only the rewind can repeat these offsets
+	addRanges(&w.used, q.received.RangesFrom(lo+1)) // already received, so only the rewind can repeat these offsets
 }
 
 // EndRewind records the new offset of each queue (set) and, as far as known, the previous positions (was). Received
@@ -362,7 +362,7 @@ func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver
 	}
 
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
-		if q.retry {
+		if q.isRetry {
 			return
 		}
 
@@ -389,7 +389,7 @@ func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver
 	})
 
 	l.forEachSubscription(group, func(v *subscription) {
-		v.sentAtRewind = new(v.account.next)
+		v.sentAtRewind = new(v.account.nextSequence)
 		v.excused = (SequenceSet{})
 		if v.subscriber.hasSkipped && !v.filterUnknown {
 			for seq, at := range v.account.locations.All() {

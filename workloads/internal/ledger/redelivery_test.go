@@ -349,7 +349,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.send(0, 100)
 			c.run(s)
 			path := t.TempDir() + "/ledger.bin"
-			got := s.l.finish(func(int) bool { return true })
+			got := s.l.finishBySubscriber(func(int) bool { return true })
 			g := got.Groups[0]
 			f := counts{g.Received, g.Lost, g.Duplicated, g.Retried, g.Replayed, g.Redelivered, g.NotReplayed, g.Dead, g.Left, g.Skipped}
 			checkBalance(t, got)
@@ -431,7 +431,7 @@ func TestMissingReplay(t *testing.T) {
 		s.get(0, 100, First)
 		s.rewind(0)
 		s.get(0, 10, Replayed)
-		got := s.l.finish(func(int) bool { return all })
+		got := s.l.finishBySubscriber(func(int) bool { return all })
 		if got.NotReplayed != want[0] || got.NotReached != want[1] || got.Groups[0].NotReached != want[1] {
 			t.Errorf("consumed all %v: not replayed %d, not reached %d, want %v", all, got.NotReplayed, got.NotReached, want)
 		}
@@ -453,7 +453,7 @@ func TestRewindsAndEventsAreBounded(t *testing.T) {
 		s.pass(time.Minute)
 	}
 
-	got := s.l.finish(func(int) bool { return true })
+	got := s.l.finishBySubscriber(func(int) bool { return true })
 	if got.Replayed != 50*100-25 || got.NotReplayed != 1 || got.Duplicated != 0 {
 		t.Errorf("replayed %d, not %d, duplicated %d", got.Replayed, got.NotReplayed, got.Duplicated)
 	}
@@ -522,7 +522,7 @@ func TestOrder(t *testing.T) {
 			}
 		}
 
-		if n := len(l.accounts[0].subs[0].order.young); n != c.keys {
+		if n := len(l.accounts[0].subscriptions[0].order.young); n != c.keys {
 			t.Errorf("%s: %d keys are remembered, want %d", name, n, c.keys)
 		}
 	}
@@ -538,13 +538,13 @@ func TestKeysWithoutEndAreBounded(t *testing.T) {
 	o.limit = limit
 
 	for seq := range int64(3 * limit) {
-		o.check(&receipt{flags: hasKey, key: seq, sequence: seq}, true, 0)
+		o.check(&receipt{flags: flagHasKey, key: seq, sequence: seq}, true, 0)
 	}
 
 	if n := len(o.young) + len(o.old); n > 2*limit {
 		t.Errorf("%d keys are remembered", n)
 	}
-	if o.check(&receipt{flags: hasKey, key: 3*limit - limit/2, sequence: 5}, true, 0) {
+	if o.check(&receipt{flags: flagHasKey, key: 3*limit - limit/2, sequence: 5}, true, 0) {
 		t.Error("a message out of order was not found")
 	}
 }

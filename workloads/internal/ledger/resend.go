@@ -25,8 +25,8 @@ func (m *multiset) add(seq int64) (before int) {
 	return before
 }
 
-// common returns the size of the intersection of m and o.
-func (m multiset) common(o multiset) (n int64) {
+// countCommon returns the size of the intersection of m and o.
+func (m multiset) countCommon(o multiset) (n int64) {
 	for i := range min(len(m), len(o)) {
 		for from, to := range m[i].And(&o[i]) {
 			n += to - from
@@ -46,7 +46,7 @@ func (v *subscription) recordCopy(seq int64) bool {
 // countCopies returns how many repeated deliveries the resends of a producer explain. If a send has no result, its
 // generator may have died before it could report the resends.
 func (v *subscription) countCopies(a *account) int64 {
-	n := v.copies.common(a.resent)
+	n := v.copies.countCommon(a.resent)
 	if a.complete {
 		return n
 	}

@@ -45,7 +45,7 @@ func TestResendsExplainCopies(t *testing.T) {
 
 		shards[0].RecordResult(m, &driver.Result{Offset: -1})
 		f.syncAll(true)
-		f.coordinator.finish(consumedAll)
+		f.coordinator.finishBySubscriber(consumedAll)
 		got := reloaded(t, f.coordinator).summarize()
 		if got.Sent != 1 || got.Received != 1 || got.Resent != int64(c.resends) || got.Copies != c.copies ||
 			got.Duplicated != c.duplicated || got.Groups[0].Copies != c.copies || (len(got.Violations) > 0) != (c.duplicated > 0) {

@@ -2,9 +2,9 @@ package ledger
 
 import "rmqbench/results"
 
-// earlyDelivery is a first delivery whose send has no result yet.
-type earlyDelivery struct {
-	at       location
+// unresolvedDelivery is a first delivery whose send has no result yet.
+type unresolvedDelivery struct {
+	location location
 	phase    uint8
 	delayed  bool
 	notified bool // Config.OnExpected was called
@@ -20,7 +20,7 @@ func (l *Ledger) applySendEntry(a *account, e *sendEntry) {
 		return
 	}
 
-	at := e.at
+	at := e.location
 	for seq := e.sequence; seq < e.sequence+int64(e.count); seq++ {
 		switch e.kind {
 		case kindAcked:
@@ -30,7 +30,7 @@ func (l *Ledger) applySendEntry(a *account, e *sendEntry) {
 			a.resends++
 			a.resent.add(seq)
 		case kindFiltered:
-			a.subs[a.subIndex[e.subscriber]].filterOut(seq)
+			a.subscriptions[a.subscriptionIndex[e.subscriber]].filterOut(seq)
 		case kindRolledBack:
 			l.recordUnacked(a, seq, &a.rolledBack)
 		case kindUnknown:
@@ -43,8 +43,8 @@ func (l *Ledger) applySendEntry(a *account, e *sendEntry) {
 
 // recordSend records n messages from sequence on.
 func (a *account) recordSend(sequence, n int64) {
-	next := max(a.next, sequence+n)
-	a.next, a.gaps = next, a.gaps+next-a.next-n
+	next := max(a.nextSequence, sequence+n)
+	a.nextSequence, a.unsent = next, a.unsent+next-a.nextSequence-n
 }
 
 // filterOut records that the subscriber should not receive a message. A delivery alone does not always show that: the
@@ -52,7 +52,7 @@ func (a *account) recordSend(sequence, n int64) {
 func (v *subscription) filterOut(seq int64) {
 	v.seen.Add(seq)
 	v.highest = max(v.highest, seq)
-	v.filtered.Add(seq)
+	v.filteredOut.Add(seq)
 }
 
 func (v *subscription) isMissing(seq int64) bool { return seq > v.highest || !v.seen.Has(seq) }
@@ -67,16 +67,16 @@ func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 	if tracked && at.Offset >= 0 {
 		l.checkConflict(a, seq, at, "", false)
 	}
-	for k := range a.subs {
-		v := &a.subs[k]
+	for k := range a.subscriptions {
+		v := &a.subscriptions[k]
 		if !v.isMissing(seq) {
-			d, received := v.early[seq]
+			d, received := v.awaitingResult[seq]
 			if !received { // filtered out
 				continue
 			}
-			delete(v.early, seq)
+			delete(v.awaitingResult, seq)
 			v.unacknowledged--
-			l.compareOffsets(v, seq, at, d.at)
+			l.compareOffsets(v, seq, at, d.location)
 			missing = missing || v.unverified.Has(seq)
 		} else if !v.filterUnknown {
 			v.outstanding++
@@ -104,7 +104,7 @@ func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 	if l.config.SharedTopics && at != noLocation {
 		a.ackedBy.Add(int64(at.Broker))
 	}
-	a.maxSpan = max(a.maxSpan, a.next-seq)
+	a.maxSpan = max(a.maxSpan, a.nextSequence-seq)
 	if missing && tracked && at != noLocation {
 		a.locations.Put(seq, at)
 	}
@@ -115,10 +115,10 @@ func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 func (l *Ledger) recordUnacked(a *account, seq int64, outcome *SequenceSet) {
 	outcome.Add(seq)
 
-	for k := range a.subs {
-		v := &a.subs[k]
-		if d, received := v.early[seq]; received {
-			delete(v.early, seq)
+	for k := range a.subscriptions {
+		v := &a.subscriptions[k]
+		if d, received := v.awaitingResult[seq]; received {
+			delete(v.awaitingResult, seq)
 			l.resolveDelivery(v, seq, d)
 			if outcome == &a.rolledBack {
 				l.addViolation(v.subscriber.messageViolation(results.KindVisible, int(a.producer), seq))
@@ -129,16 +129,16 @@ func (l *Ledger) recordUnacked(a *account, seq int64, outcome *SequenceSet) {
 
 // resolveDelivery accounts for the first delivery of a message without an acknowledgement, or stores the delivery
 // until the send has a result.
-func (l *Ledger) resolveDelivery(v *subscription, seq int64, d earlyDelivery) {
+func (l *Ledger) resolveDelivery(v *subscription, seq int64, d unresolvedDelivery) {
 	switch a := v.account; {
 	case a.failed.Has(seq):
-		a.failedReceived += boolToInt(a.stored.Add(seq))
+		a.failedReceived += boolToInt(a.receivedUnacked.Add(seq))
 	case a.unknown.Has(seq):
-		a.unknownReceived += boolToInt(a.stored.Add(seq))
+		a.unknownReceived += boolToInt(a.receivedUnacked.Add(seq))
 	case a.rolledBack.Has(seq):
-		a.visible += boolToInt(a.stored.Add(seq))
+		a.visible += boolToInt(a.receivedUnacked.Add(seq))
 	default:
-		v.early[seq] = d
+		v.awaitingResult[seq] = d
 		return
 	}
 
@@ -147,17 +147,17 @@ func (l *Ledger) resolveDelivery(v *subscription, seq int64, d earlyDelivery) {
 
 // giveUpResults calls Config.OnExpected for the deliveries that still wait for the result of their send.
 func (l *Ledger) giveUpResults(a *account) {
-	for k := range a.subs {
-		v := &a.subs[k]
-		for seq, d := range v.early {
-			a.unknownReceived += boolToInt(l.abandoned && seq < a.next && a.stored.Add(seq))
+	for k := range a.subscriptions {
+		v := &a.subscriptions[k]
+		for seq, d := range v.awaitingResult {
+			a.unknownReceived += boolToInt(l.abandoned && seq < a.nextSequence && a.receivedUnacked.Add(seq))
 			l.notifyExpected(v, &d)
-			v.early[seq] = d
+			v.awaitingResult[seq] = d
 		}
 	}
 }
 
-func (l *Ledger) notifyExpected(v *subscription, d *earlyDelivery) {
+func (l *Ledger) notifyExpected(v *subscription, d *unresolvedDelivery) {
 	if l.config.OnExpected != nil && !v.filterUnknown && !d.notified {
 		l.config.OnExpected(v.subscriber.group, int(d.phase), d.delayed)
 	}

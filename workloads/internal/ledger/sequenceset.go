@@ -9,8 +9,8 @@ import (
 const (
 	pageShift = 12
 	pageSize  = 1 << pageShift
-	// pageFew is the maximum number of present or missing entries that a page stores as a list.
-	pageFew = 32
+	// maxListLength is the maximum number of present or missing entries that a page stores as a list.
+	maxListLength = 32
 	// minSweep is the number of bitmaps below which no sweep is made.
 	minSweep  = 16
 	maxNumber = 1<<61 - 1
@@ -26,11 +26,11 @@ const (
 // what is in flight or missing: 56 bytes per full run, about 130 per page with few missing numbers, and 600 for
 // any other page. Add allocates once in thousands of consecutive numbers.
 type SequenceSet struct {
-	pieces []piece
-	n      int64
-	cache  [8]cached // recently used bitmaps, by page
-	full   piece     // the full run that was last looked up; the run may have grown since
-	spare  []*bitmap
+	pieces   []piece
+	count    int64
+	cache    [8]cachedBitmap // recently used bitmaps, by page
+	lastFull piece           // the full run that was last looked up; the run may have grown since
+	spare    []*bitmap
 	// A sweep is made when the number of bitmaps reaches sweepAt.
 	bitmaps, sweepAt int
 }
@@ -39,32 +39,32 @@ type SequenceSet struct {
 type piece struct {
 	from, to int64
 	bits     *bitmap  // for isBitmap
-	few      []uint16 // for isHoles and isFew: sorted numbers within the page
+	list     []uint16 // for isHoles and isFew: sorted numbers within the page
 	kind     pieceKind
 }
 
 type pieceKind uint8
 
 const (
-	isFull pieceKind = iota
-	isBitmap
-	isHoles // few lists what is missing
-	isFew   // few lists what is present
+	fullPiece pieceKind = iota
+	bitmapPiece
+	holesPiece  // few lists what is missing
+	sparsePiece // few lists what is present
 )
 
 type bitmap struct {
 	words   pageWords
-	n       int
+	count   int
 	touched bool // since the last sweep
 }
 
-type cached struct {
+type cachedBitmap struct {
 	page int64
 	bits *bitmap
 }
 
 // Len returns how many numbers there are in s.
-func (s *SequenceSet) Len() int64 { return s.n }
+func (s *SequenceSet) Len() int64 { return s.count }
 
 // Add adds i and reports whether it was new. Numbers below 0 or beyond 2^61 are ignored.
 func (s *SequenceSet) Add(i int64) bool {
@@ -85,10 +85,10 @@ func (s *SequenceSet) Add(i int64) bool {
 	}
 
 	*word |= bit
-	s.n++
-	c.bits.n++
-	if c.bits.n == pageSize {
-		s.filled(page)
+	s.count++
+	c.bits.count++
+	if c.bits.count == pageSize {
+		s.completePage(page)
 	}
 
 	return true
@@ -96,42 +96,42 @@ func (s *SequenceSet) Add(i int64) bool {
 
 // Has reports whether i is in s.
 func (s *SequenceSet) Has(i int64) bool {
-	if i < 0 || s.n == 0 {
+	if i < 0 || s.count == 0 {
 		return false
 	}
 	page := i >> pageShift
 	if c := &s.cache[page&7]; c.bits != nil && c.page == page {
 		return c.bits.words[i&(pageSize-1)>>6]&(1<<(i&63)) != 0
 	}
-	return (s.full.from <= page && page < s.full.to) || s.hasSlow(page, uint16(i&(pageSize-1)))
+	return (s.lastFull.from <= page && page < s.lastFull.to) || s.hasSlow(page, uint16(i&(pageSize-1)))
 }
 
 func (s *SequenceSet) hasSlow(page int64, i uint16) bool {
-	j, ok := s.find(page)
-	if ok && s.pieces[j].kind == isFull {
-		s.full = s.pieces[j]
+	j, ok := s.findPiece(page)
+	if ok && s.pieces[j].kind == fullPiece {
+		s.lastFull = s.pieces[j]
 	}
 	return ok && s.pieces[j].has(i)
 }
 
 func (p *piece) has(i uint16) bool {
 	switch p.kind {
-	case isBitmap:
+	case bitmapPiece:
 		return p.bits.words[i>>6]&(1<<(i&63)) != 0
-	case isHoles:
-		_, missing := slices.BinarySearch(p.few, i)
+	case holesPiece:
+		_, missing := slices.BinarySearch(p.list, i)
 		return !missing
-	case isFew:
-		_, there := slices.BinarySearch(p.few, i)
+	case sparsePiece:
+		_, there := slices.BinarySearch(p.list, i)
 		return there
 	}
 
 	return true
 }
 
-// find returns the index of the piece that covers page, or else the insertion point. It gallops from the end,
+// findPiece returns the index of the piece that covers page, or else the insertion point. It gallops from the end,
 // where sets grow.
-func (s *SequenceSet) find(page int64) (int, bool) {
+func (s *SequenceSet) findPiece(page int64) (int, bool) {
 	hi := len(s.pieces)
 	lo := hi - 1
 	for step := 1; lo >= 0 && s.pieces[lo].from > page; step *= 2 {
@@ -156,60 +156,60 @@ func (s *SequenceSet) find(page int64) (int, bool) {
 
 // addSlow is Add to a page that is not in the cache.
 func (s *SequenceSet) addSlow(page int64, i uint16) bool {
-	j, ok := s.find(page)
+	j, ok := s.findPiece(page)
 	if !ok {
-		s.insert(j, page)
+		s.insertPage(j, page)
 	}
 
 	p := &s.pieces[j]
 	switch p.kind {
-	case isFull:
+	case fullPiece:
 		return false
-	case isHoles:
+	case holesPiece:
 		return s.fillHole(j, i)
-	case isFew:
-		if len(p.few) < pageFew {
+	case sparsePiece:
+		if len(p.list) < maxListLength {
 			var fresh bool
-			p.few, fresh = insertFew(p.few, i)
-			s.n += boolToInt(fresh)
+			p.list, fresh = insertSorted(p.list, i)
+			s.count += boolToInt(fresh)
 			return fresh
 		}
-		s.inflate(p)
+		s.convertToBitmap(p)
 	}
 
 	p.bits.touched = true
-	s.cache[page&7] = cached{page, p.bits}
+	s.cache[page&7] = cachedBitmap{page, p.bits}
 	return s.Add(page<<pageShift | int64(i))
 }
 
-// insert adds an empty page at index j: a bitmap next to dense pages, and a list among sparse pages.
-func (s *SequenceSet) insert(j int, page int64) {
-	p := piece{from: page, to: page + 1, kind: isFew}
-	if page == 0 || (j > 0 && s.pieces[j-1].kind != isFew) {
-		p.kind, p.bits = isBitmap, s.newBitmap()
+// insertPage adds an empty page at index j: a bitmap next to dense pages, and a list among sparse pages.
+func (s *SequenceSet) insertPage(j int, page int64) {
+	p := piece{from: page, to: page + 1, kind: sparsePiece}
+	if page == 0 || (j > 0 && s.pieces[j-1].kind != sparsePiece) {
+		p.kind, p.bits = bitmapPiece, s.newBitmap()
 		p.bits.touched = true
 	}
 	s.pieces = slices.Insert(s.pieces, j, p)
-	s.sweep()
+	s.sweepBitmaps()
 }
 
 func (s *SequenceSet) fillHole(j int, i uint16) bool {
 	p := &s.pieces[j]
-	at, missing := slices.BinarySearch(p.few, i)
+	at, missing := slices.BinarySearch(p.list, i)
 	if !missing {
 		return false
 	}
 
-	s.n++
-	p.few = slices.Delete(p.few, at, at+1)
-	if len(p.few) == 0 {
+	s.count++
+	p.list = slices.Delete(p.list, at, at+1)
+	if len(p.list) == 0 {
 		s.becomeFull(j)
 	}
 
 	return true
 }
 
-func insertFew(few []uint16, i uint16) ([]uint16, bool) {
+func insertSorted(few []uint16, i uint16) ([]uint16, bool) {
 	at, there := slices.BinarySearch(few, i)
 	if there {
 		return few, false
@@ -227,11 +227,11 @@ func (s *SequenceSet) newBitmap() *bitmap {
 	return new(bitmap)
 }
 
-// recycle moves p's bitmap to the free list.
-func (s *SequenceSet) recycle(p *piece) {
+// recycleBitmap moves p's bitmap to the free list.
+func (s *SequenceSet) recycleBitmap(p *piece) {
 	s.bitmaps--
 	if c := &s.cache[p.from&7]; c.bits == p.bits {
-		*c = cached{}
+		*c = cachedBitmap{}
 	}
 	if len(s.spare) < maxSpare {
 		*p.bits = bitmap{}
@@ -241,28 +241,28 @@ func (s *SequenceSet) recycle(p *piece) {
 	p.bits = nil
 }
 
-// inflate turns a list into a bitmap.
-func (s *SequenceSet) inflate(p *piece) {
+// convertToBitmap turns a list into a bitmap.
+func (s *SequenceSet) convertToBitmap(p *piece) {
 	b := s.newBitmap()
-	p.words(&b.words)
+	p.copyWords(&b.words)
 
 	for _, w := range b.words {
-		b.n += bits.OnesCount64(w)
+		b.count += bits.OnesCount64(w)
 	}
 
 	b.touched = true
 	p.bits = b
-	p.few = nil
-	p.kind = isBitmap
+	p.list = nil
+	p.kind = bitmapPiece
 }
 
-// words writes the bitmap of one of p's pages to out.
-func (p *piece) words(out *pageWords) {
+// copyWords writes the bitmap of one of p's pages to out.
+func (p *piece) copyWords(out *pageWords) {
 	switch p.kind {
-	case isBitmap:
+	case bitmapPiece:
 		*out = p.bits.words
 		return
-	case isFew:
+	case sparsePiece:
 		*out = pageWords{}
 	default:
 		for w := range out {
@@ -270,29 +270,29 @@ func (p *piece) words(out *pageWords) {
 		}
 	}
 
-	for _, i := range p.few { // clears holes, or sets members
+	for _, i := range p.list { // clears holes, or sets members
 		out[i>>6] ^= 1 << (i & 63)
 	}
 }
 
-// filled turns a complete bitmap into a full piece.
-func (s *SequenceSet) filled(page int64) {
-	j, _ := s.find(page)
-	s.recycle(&s.pieces[j])
+// completePage turns a complete bitmap into a full piece.
+func (s *SequenceSet) completePage(page int64) {
+	j, _ := s.findPiece(page)
+	s.recycleBitmap(&s.pieces[j])
 	s.becomeFull(j)
 }
 
 // becomeFull joins the page with full neighbours.
 func (s *SequenceSet) becomeFull(j int) {
 	p := s.pieces[j]
-	p.kind = isFull
-	p.few = nil
+	p.kind = fullPiece
+	p.list = nil
 	from, to := j, j+1
-	if j > 0 && s.pieces[j-1].kind == isFull && s.pieces[j-1].to == p.from {
+	if j > 0 && s.pieces[j-1].kind == fullPiece && s.pieces[j-1].to == p.from {
 		from = j - 1
 		p.from = s.pieces[j-1].from
 	}
-	if to < len(s.pieces) && s.pieces[to].kind == isFull && s.pieces[to].from == p.to {
+	if to < len(s.pieces) && s.pieces[to].kind == fullPiece && s.pieces[to].from == p.to {
 		p.to = s.pieces[to].to
 		to++
 	}
@@ -301,49 +301,49 @@ func (s *SequenceSet) becomeFull(j int) {
 	s.pieces = slices.Delete(s.pieces, from+1, to)
 }
 
-// sweep converts nearly empty and nearly full bitmaps to lists whenever the number of bitmaps has doubled. A
+// sweepBitmaps converts nearly empty and nearly full bitmaps to lists whenever the number of bitmaps has doubled. A
 // page that was touched since the last sweep is left for the next sweep.
-func (s *SequenceSet) sweep() {
+func (s *SequenceSet) sweepBitmaps() {
 	if s.bitmaps < max(minSweep, s.sweepAt) {
 		return
 	}
 
 	for j := range s.pieces {
-		if p := &s.pieces[j]; p.kind == isBitmap {
-			s.compact(p)
+		if p := &s.pieces[j]; p.kind == bitmapPiece {
+			s.compactBitmap(p)
 		}
 	}
 
-	s.cache = [8]cached{} // so that the next touch is seen
+	s.cache = [8]cachedBitmap{} // so that the next touch is seen
 	s.sweepAt = 2 * s.bitmaps
 }
 
-func (s *SequenceSet) compact(p *piece) {
-	n := p.bits.n
+func (s *SequenceSet) compactBitmap(p *piece) {
+	n := p.bits.count
 	switch {
 	case p.bits.touched:
 		p.bits.touched = false
 		return
-	case n > pageFew && n < pageSize-pageFew:
+	case n > maxListLength && n < pageSize-maxListLength:
 		return
 	}
 
-	p.kind = isFew
+	p.kind = sparsePiece
 	flip := uint64(0)
-	if n > pageFew {
-		p.kind = isHoles
+	if n > maxListLength {
+		p.kind = holesPiece
 		flip = ^uint64(0)
 		n = pageSize - n
 	}
 
-	p.few = make([]uint16, 0, n)
+	p.list = make([]uint16, 0, n)
 	for w, word := range p.bits.words {
 		for m := word ^ flip; m != 0; m &= m - 1 {
-			p.few = append(p.few, uint16(w<<6|bits.TrailingZeros64(m)))
+			p.list = append(p.list, uint16(w<<6|bits.TrailingZeros64(m)))
 		}
 	}
 
-	s.recycle(p)
+	s.recycleBitmap(p)
 }
 
 // Remove removes i and reports whether it was in s.
@@ -352,35 +352,35 @@ func (s *SequenceSet) Remove(i int64) bool {
 		return false
 	}
 
-	s.n--
-	s.full = piece{}
+	s.count--
+	s.lastFull = piece{}
 	page := i >> pageShift
 	at := uint16(i & (pageSize - 1))
 
-	j, _ := s.find(page)
+	j, _ := s.findPiece(page)
 	switch p := &s.pieces[j]; p.kind {
-	case isFull:
-		s.split(j, page)
-		j, _ = s.find(page)
-	case isHoles:
-		if len(p.few) == pageFew {
-			s.inflate(p)
+	case fullPiece:
+		s.isolatePage(j, page)
+		j, _ = s.findPiece(page)
+	case holesPiece:
+		if len(p.list) == maxListLength {
+			s.convertToBitmap(p)
 		}
 	}
 
-	s.takeFrom(j, at)
+	s.removeFromPage(j, at)
 	return true
 }
 
-// split isolates page from the full piece j, as an empty list of holes.
-func (s *SequenceSet) split(j int, page int64) {
+// isolatePage isolates page from the full piece j, as an empty list of holes.
+func (s *SequenceSet) isolatePage(j int, page int64) {
 	p := s.pieces[j]
 	parts := make([]piece, 0, 3)
 	if p.from < page {
 		parts = append(parts, piece{from: p.from, to: page})
 	}
 
-	parts = append(parts, piece{from: page, to: page + 1, kind: isHoles})
+	parts = append(parts, piece{from: page, to: page + 1, kind: holesPiece})
 	if page+1 < p.to {
 		parts = append(parts, piece{from: page + 1, to: p.to})
 	}
@@ -388,25 +388,25 @@ func (s *SequenceSet) split(j int, page int64) {
 	s.pieces = slices.Replace(s.pieces, j, j+1, parts...)
 }
 
-func (s *SequenceSet) takeFrom(j int, at uint16) {
+func (s *SequenceSet) removeFromPage(j int, at uint16) {
 	p := &s.pieces[j]
 	switch p.kind {
-	case isHoles:
-		p.few, _ = insertFew(p.few, at)
+	case holesPiece:
+		p.list, _ = insertSorted(p.list, at)
 		return
-	case isFew:
-		k, _ := slices.BinarySearch(p.few, at)
-		p.few = slices.Delete(p.few, k, k+1)
-	case isBitmap:
+	case sparsePiece:
+		k, _ := slices.BinarySearch(p.list, at)
+		p.list = slices.Delete(p.list, k, k+1)
+	case bitmapPiece:
 		p.bits.words[at>>6] &^= 1 << (at & 63)
-		p.bits.n--
-		if p.bits.n == 0 {
-			s.recycle(p)
-			p.kind = isFew
+		p.bits.count--
+		if p.bits.count == 0 {
+			s.recycleBitmap(p)
+			p.kind = sparsePiece
 		}
 	}
 
-	if p.kind == isFew && len(p.few) == 0 {
+	if p.kind == sparsePiece && len(p.list) == 0 {
 		s.pieces = slices.Delete(s.pieces, j, j+1)
 	}
 }
@@ -426,10 +426,10 @@ func (s *SequenceSet) Ranges() iter.Seq2[int64, int64] { return s.RangesFrom(0) 
 // RangesFrom is Ranges for the numbers from first on.
 func (s *SequenceSet) RangesFrom(first int64) iter.Seq2[int64, int64] {
 	return func(yield func(from, to int64) bool) {
-		j, _ := s.find(max(0, first) >> pageShift)
-		r := runs{first: first, yield: yield}
+		j, _ := s.findPiece(max(0, first) >> pageShift)
+		r := rangeMerger{first: first, yield: yield}
 		for ; j < len(s.pieces); j++ {
-			if !s.pieces[j].each(&r) {
+			if !s.pieces[j].addRangesTo(&r) {
 				return
 			}
 		}
@@ -437,14 +437,14 @@ func (s *SequenceSet) RangesFrom(first int64) iter.Seq2[int64, int64] {
 	}
 }
 
-// runs coalesces adjacent ranges before it yields them.
-type runs struct {
+// rangeMerger coalesces adjacent ranges before it yields them.
+type rangeMerger struct {
 	first    int64 // lower numbers are omitted
 	from, to int64
 	yield    func(from, to int64) bool
 }
 
-func (r *runs) add(from, to int64) bool {
+func (r *rangeMerger) add(from, to int64) bool {
 	from = max(from, r.first)
 	switch {
 	case from >= to:
@@ -460,14 +460,14 @@ func (r *runs) add(from, to int64) bool {
 	return ok
 }
 
-func (r *runs) flush() bool { return r.from >= r.to || r.yield(r.from, r.to) }
+func (r *rangeMerger) flush() bool { return r.from >= r.to || r.yield(r.from, r.to) }
 
-func (p *piece) each(r *runs) bool {
-	if p.kind == isFull {
+func (p *piece) addRangesTo(r *rangeMerger) bool {
+	if p.kind == fullPiece {
 		return r.add(p.from<<pageShift, p.to<<pageShift)
 	}
 	var w pageWords
-	p.words(&w)
+	p.copyWords(&w)
 	return eachRun(&w, p.from<<pageShift, r.add)
 }
 
@@ -499,19 +499,19 @@ func nextBit(w *pageWords, i int, flip uint64) int {
 }
 
 // Minus returns the ranges of numbers that are in s and not in t, in order.
-func (s *SequenceSet) Minus(t *SequenceSet) iter.Seq2[int64, int64] { return s.combine(t, false) }
+func (s *SequenceSet) Minus(t *SequenceSet) iter.Seq2[int64, int64] { return s.combineWith(t, false) }
 
 // And returns the ranges of numbers that are in both sets, in order.
-func (s *SequenceSet) And(t *SequenceSet) iter.Seq2[int64, int64] { return s.combine(t, true) }
+func (s *SequenceSet) And(t *SequenceSet) iter.Seq2[int64, int64] { return s.combineWith(t, true) }
 
-// combine compares both sets page by page, and full runs in one step.
-func (s *SequenceSet) combine(t *SequenceSet, both bool) iter.Seq2[int64, int64] {
+// combineWith compares both sets page by page, and full runs in one step.
+func (s *SequenceSet) combineWith(t *SequenceSet, both bool) iter.Seq2[int64, int64] {
 	return func(yield func(from, to int64) bool) {
-		r := runs{yield: yield}
+		r := rangeMerger{yield: yield}
 		for j := range s.pieces {
 			p := &s.pieces[j]
 			for page := p.from; page < p.to; {
-				next, ok := p.combine(t, page, both, &r)
+				next, ok := p.combinePages(t, page, both, &r)
 				if !ok {
 					return
 				}
@@ -523,10 +523,10 @@ func (s *SequenceSet) combine(t *SequenceSet, both bool) iter.Seq2[int64, int64]
 	}
 }
 
-// combine processes p's pages from page up to next.
-func (p *piece) combine(t *SequenceSet, page int64, both bool, r *runs) (next int64, ok bool) {
-	j, there := t.find(page)
-	if !there || t.pieces[j].kind == isFull {
+// combinePages processes p's pages from page up to next.
+func (p *piece) combinePages(t *SequenceSet, page int64, both bool, r *rangeMerger) (next int64, ok bool) {
+	j, there := t.findPiece(page)
+	if !there || t.pieces[j].kind == fullPiece {
 		next = p.to
 		if j < len(t.pieces) {
 			next = min(next, t.pieces[j].from)
@@ -541,12 +541,12 @@ func (p *piece) combine(t *SequenceSet, page int64, both bool, r *runs) (next in
 		part := *p
 		part.from = page
 		part.to = next
-		return next, part.each(r)
+		return next, part.addRangesTo(r)
 	}
 
 	var a, b pageWords
-	p.words(&a)
-	t.pieces[j].words(&b)
+	p.copyWords(&a)
+	t.pieces[j].copyWords(&b)
 
 	for w := range a {
 		if !both {
@@ -560,7 +560,7 @@ func (p *piece) combine(t *SequenceSet, page int64, both bool, r *runs) (next in
 
 // AddRange adds the numbers from ≤ i < to and returns how many of them were new.
 func (s *SequenceSet) AddRange(from, to int64) (added int64) {
-	before := s.n
+	before := s.count
 	from = max(0, from)
 	to = min(to, maxNumber+1)
 	for from < to {
@@ -576,19 +576,19 @@ func (s *SequenceSet) AddRange(from, to int64) (added int64) {
 		}
 	}
 
-	return s.n - before
+	return s.count - before
 }
 
 // addPages makes the pages from ≤ page < to full.
 func (s *SequenceSet) addPages(from, to int64) {
 	for page := from; page < to; {
-		j, there := s.find(page)
+		j, there := s.findPiece(page)
 		if !there {
 			end := to
 			if j < len(s.pieces) {
 				end = min(end, s.pieces[j].from)
 			}
-			s.n += (end - page) << pageShift
+			s.count += (end - page) << pageShift
 			s.pieces = slices.Insert(s.pieces, j, piece{from: page, to: end})
 			page = end
 		} else {
@@ -596,7 +596,7 @@ func (s *SequenceSet) addPages(from, to int64) {
 			s.fillPiece(j)
 		}
 
-		j, _ = s.find(page - 1)
+		j, _ = s.findPiece(page - 1)
 		s.becomeFull(j)
 	}
 }
@@ -604,24 +604,24 @@ func (s *SequenceSet) addPages(from, to int64) {
 func (s *SequenceSet) fillPiece(j int) {
 	p := &s.pieces[j]
 	switch p.kind {
-	case isBitmap:
-		s.n += int64(pageSize - p.bits.n)
-		s.recycle(p)
-	case isHoles:
-		s.n += int64(len(p.few))
-	case isFew:
-		s.n += int64(pageSize - len(p.few))
+	case bitmapPiece:
+		s.count += int64(pageSize - p.bits.count)
+		s.recycleBitmap(p)
+	case holesPiece:
+		s.count += int64(len(p.list))
+	case sparsePiece:
+		s.count += int64(pageSize - len(p.list))
 	}
 
-	p.kind = isFull
-	p.few = nil
+	p.kind = fullPiece
+	p.list = nil
 }
 
 // Union adds the numbers of t to s.
-func (s *SequenceSet) Union(t *SequenceSet) { union(s, t.Ranges()) }
+func (s *SequenceSet) Union(t *SequenceSet) { addRanges(s, t.Ranges()) }
 
-// union adds ranges to s.
-func union(s *SequenceSet, ranges iter.Seq2[int64, int64]) {
+// addRanges adds ranges to s.
+func addRanges(s *SequenceSet, ranges iter.Seq2[int64, int64]) {
 	for from, to := range ranges {
 		s.AddRange(from, to)
 	}

@@ -78,11 +78,11 @@ func draw(t *rapid.T) (*SequenceSet, map[int64]bool) {
 		s.sweepAt = rapid.IntRange(0, 3).Draw(t, "sweep") // lists come early
 		if s.bitmaps >= s.sweepAt {
 			for j := range s.pieces {
-				if p := &s.pieces[j]; p.kind == isBitmap {
-					s.compact(p)
+				if p := &s.pieces[j]; p.kind == bitmapPiece {
+					s.compactBitmap(p)
 				}
 			}
-			s.cache = [8]cached{}
+			s.cache = [8]cachedBitmap{}
 		}
 	}
 
@@ -139,11 +139,11 @@ func TestSequenceSetIsASet(t *testing.T) {
 		}
 
 		b := appendSet(nil, s)
-		c := reader{b: b}
+		c := reader{buf: b}
 		again := new(SequenceSet)
 		c.set(again)
-		if c.err != nil || len(c.b) != 0 || !slices.Equal(flat(again.Ranges()), want) {
-			t.Fatalf("read back: %d numbers, want %d, %d bytes left, %v", again.Len(), len(want), len(c.b), c.err)
+		if c.err != nil || len(c.buf) != 0 || !slices.Equal(flat(again.Ranges()), want) {
+			t.Fatalf("read back: %d numbers, want %d, %d bytes left, %v", again.Len(), len(want), len(c.buf), c.err)
 		}
 
 		sum := s.Len() + o.Len()
@@ -171,7 +171,7 @@ func FuzzReadSet(f *testing.F) {
 	f.Add([]byte{2, 0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 5, 1, 1})
 
 	f.Fuzz(func(t *testing.T, b []byte) {
-		c := reader{b: b}
+		c := reader{buf: b}
 		s := new(SequenceSet)
 		c.set(s)
 		if c.err != nil {
@@ -179,7 +179,7 @@ func FuzzReadSet(f *testing.F) {
 		}
 
 		again := new(SequenceSet)
-		if c := (reader{b: appendSet(nil, s)}); c.err == nil {
+		if c := (reader{buf: appendSet(nil, s)}); c.err == nil {
 			c.set(again)
 		}
 		if again.Len() != s.Len() || len(slices.Collect(keys(s.Minus(again)))) != 0 {

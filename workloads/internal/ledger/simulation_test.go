@@ -342,7 +342,7 @@ func (s *simulation) end() {
 	for s.read() {
 	}
 
-	got := s.l.finish(consumedAll)
+	got := s.l.finishBySubscriber(consumedAll)
 	for i, g := range s.groups {
 		have, want := got.Groups[i], g.want
 		want.Name = have.Name
@@ -427,7 +427,7 @@ func TestRewindDuringDeliveries(t *testing.T) {
 		}
 
 		working.Wait()
-		got := s.l.finish(consumedAll)
+		got := s.l.finishBySubscriber(consumedAll)
 		if got.Received != n || got.Lost+got.Duplicated+got.NotReplayed != 0 || duplicates() != 0 {
 			t.Fatalf("%+v", got)
 		}

@@ -90,7 +90,7 @@ func (v *subscription) takeRetry(sequence int64) bool {
 	return true
 }
 
-func (a *account) sent() int64 { return a.next - a.gaps }
+func (a *account) countSent() int64 { return a.nextSequence - a.unsent }
 
 func (s *state) addViolation(v results.Violation) {
 	s.mu.Lock()
@@ -175,15 +175,15 @@ type account struct {
 	// complete means that the ledger has every generator's entries up to the same moment. With several generators,
 	// complete is true only after their final entries.
 	complete bool
-	// next is one past the last sequence number sent, and gaps counts the unsent numbers below it.
-	next int64
-	gaps int64
+	// nextSequence is one past the last sequence number sent, and gaps counts the unsent numbers below it.
+	nextSequence int64
+	unsent       int64
 
 	acked, failed, unknown, rolledBack SequenceSet
 
-	stored                          SequenceSet // failed, unknown or rolled back messages that some group received
+	receivedUnacked                 SequenceSet // failed, unknown or rolled back messages that some group received
 	failedReceived, unknownReceived int64
-	visible, corrupt, early         int64
+	visible, corrupt, tooEarly      int64
 
 	// The following sets are subsets of acked.
 	unsubscribed SequenceSet // no subscriber is to receive them
@@ -198,14 +198,14 @@ type account struct {
 	offsetsCompared         int64
 	mismatched, disappeared SequenceSet // see results.Consistency
 
-	locations locationTable
-	subs      []subscription // one for each subscriber of the producer's topic
+	locations     locationTable
+	subscriptions []subscription // one for each subscriber of the producer's topic
 
 	// The fields above are saved in the file. The fields below exist only during a run.
 
-	subIndex       []int // by subscriber: index of subs, or -1
-	filtered       bool  // some subscriber has a filter
-	pendingRetries int64 // messages that a handler failed, and that are neither retried nor dead
+	subscriptionIndex []int // by subscriber: index of subs, or -1
+	hasFilter         bool  // some subscriber has a filter
+	pendingRetries    int64 // messages that a handler failed, and that are neither retried nor dead
 
 	transactional bool        // see Producer
 	ackedBy       SequenceSet // the indices of the brokers that have acknowledged a message; only for Config.SharedTopics
@@ -214,13 +214,13 @@ type account struct {
 	// lastUnsubscribedStep is when the last message without a subscriber is due, as in heldBack, or 0.
 	lastUnsubscribedStep int64
 
-	delays  bool            // some message was delayed
-	byPhase []SequenceSet   // the messages that were sent
-	sender  *generatorState // nil until a send is reported
-	topic   *topicRings
-	// readFiltered has the received messages below maxTracked. The set is maintained only if filtered is set, because
+	hasDelayed bool            // some message was delayed
+	byPhase    []SequenceSet   // the messages that were sent
+	generator  *generatorState // nil until a send is reported
+	rings      *topicRings
+	// receivedByAny has the received messages below maxTracked. The set is maintained only if filtered is set, because
 	// seen then includes messages that were not received.
-	readFiltered SequenceSet
+	receivedByAny SequenceSet
 }
 
 // subscription is what one subscriber received from one producer.
@@ -228,7 +228,7 @@ type subscription struct {
 	subscriberIndex int64 // index of state.subscribers
 	// seen has the messages that were received or filtered out.
 	seen           SequenceSet
-	filtered       SequenceSet // subset of seen: excluded by the filter
+	filteredOut    SequenceSet // subset of seen: excluded by the filter
 	retryAllowed   SequenceSet // the handler failed, so one retry may arrive
 	pendingRetries SequenceSet // the handler failed, and nothing has arrived since
 	dead           SequenceSet // found in the dead letter queue
@@ -245,12 +245,12 @@ type subscription struct {
 	highest       int64     // maximum of seen
 	marksIndex    int       // index of worker.marks, if that element refers back to this subscription
 
-	outstanding  int64                   // expected deliveries that have not arrived
-	early        map[int64]earlyDelivery // by sequence number
-	undecided    map[int64]int64         // the due steps of the outstanding half messages, by sequence number
-	sentAtRewind *int64                  // account.next at the last rewind; the rewind cannot have skipped later messages
-	excused      SequenceSet             // outstanding, but skipped by a rewind
-	unverified   SequenceSet             // counted as received, but the checks of a first delivery wait for the watermark
+	outstanding    int64                        // expected deliveries that have not arrived
+	awaitingResult map[int64]unresolvedDelivery // by sequence number
+	undecided      map[int64]int64              // the due steps of the outstanding half messages, by sequence number
+	sentAtRewind   *int64                       // account.next at the last rewind; the rewind cannot have skipped later messages
+	excused        SequenceSet                  // outstanding, but skipped by a rewind
+	unverified     SequenceSet                  // counted as received, but the checks of a first delivery wait for the watermark
 
 	lastAcked []int64 // by broker: the last message of this round that is to be sampled, or -1; see waits.go
 
@@ -264,7 +264,7 @@ type queueState struct {
 	sync.Mutex
 	broker   string
 	id       int64
-	retry    bool        // a queue of the group's retry topic
+	isRetry  bool        // a queue of the group's retry topic
 	received SequenceSet // offsets
 	highest  int64       // maximum of received; -1 if it is empty
 	skipped  SequenceSet // offsets skipped by a forward rewind
@@ -296,7 +296,7 @@ type queueState struct {
 
 // messageViolation returns a violation about a message whose location is not known.
 func (v *subscriber) messageViolation(kind string, producer int, seq int64) results.Violation {
-	return violation(kind, v.displayName(), results.Observation{Producer: producer, Sequence: seq, Queue: -1, Offset: -1})
+	return newViolation(kind, v.displayName(), results.Observation{Producer: producer, Sequence: seq, Queue: -1, Offset: -1})
 }
 
 // offsetViolation returns a violation about an offset whose message is not known.
@@ -305,7 +305,7 @@ func (v *subscriber) offsetViolation(kind string, q *queueState, offset int64) r
 	out.Broker = q.broker
 	out.Queue = int(q.id)
 	out.Offset = offset
-	out.Retry = q.retry
+	out.Retry = q.isRetry
 	return out
 }
 
@@ -327,7 +327,7 @@ type locationTable struct {
 
 type locationSlot struct {
 	sequence int64 // plus one; 0: empty
-	place    location
+	location location
 }
 
 func newLocationTable(slots, maxOverflow int) locationTable {
@@ -359,7 +359,7 @@ func (p *locationTable) Put(sequence int64, at location) {
 	}
 	s := &p.table[p.sample.rank(sequence)&(len(p.table)-1)]
 	if s.sequence > 0 && s.sequence != sequence+1 {
-		p.putOverflow(s.sequence-1, s.place)
+		p.putOverflow(s.sequence-1, s.location)
 	}
 	*s = locationSlot{sequence + 1, at}
 }
@@ -381,7 +381,7 @@ func (p *locationTable) Take(sequence int64) (at location, ok bool) {
 	}
 	if s := &p.table[p.sample.rank(sequence)&(len(p.table)-1)]; s.sequence == sequence+1 {
 		s.sequence = 0
-		return s.place, true
+		return s.location, true
 	}
 	if len(p.overflow) == 0 {
 		return at, false
@@ -395,7 +395,7 @@ func (p *locationTable) Take(sequence int64) (at location, ok bool) {
 func (p *locationTable) Get(sequence int64) (at location, ok bool) {
 	if len(p.table) > 0 {
 		if s := &p.table[p.sample.rank(sequence)&(len(p.table)-1)]; s.sequence == sequence+1 {
-			return s.place, true
+			return s.location, true
 		}
 	}
 	at, ok = p.overflow[sequence]
@@ -406,7 +406,7 @@ func (p *locationTable) Get(sequence int64) (at location, ok bool) {
 func (p *locationTable) All() iter.Seq2[int64, location] {
 	return func(yield func(int64, location) bool) {
 		for _, s := range p.table {
-			if s.sequence > 0 && !yield(s.sequence-1, s.place) {
+			if s.sequence > 0 && !yield(s.sequence-1, s.location) {
 				return
 			}
 		}

@@ -75,7 +75,7 @@ func newSummarizer(s *state) *summarizer {
 		f.group = append(f.group, f.groupOf(v))
 		f.queueOf = append(f.queueOf, map[queueKey]*queueState{})
 		for _, q := range v.queues {
-			f.queueOf[i][queueKey{q.broker, q.id, q.retry}] = q
+			f.queueOf[i][queueKey{q.broker, q.id, q.isRetry}] = q
 		}
 	}
 
@@ -109,8 +109,8 @@ func (f *summarizer) countUnclaimed() {
 	}
 
 	for _, a := range f.s.accounts {
-		for k := range a.subs {
-			sub := a.subs[k].subscriberIndex
+		for k := range a.subscriptions {
+			sub := a.subscriptions[k].subscriberIndex
 			if f.unclaimed[sub] == 0 {
 				continue
 			}
@@ -139,16 +139,16 @@ func (f *summarizer) addAccount(a *account) {
 	f.disappeared += a.disappeared.Len()
 	f.addUnsubscribed(a)
 	if !f.s.interim {
-		f.out.Unknown += max(0, a.inFlight()) // more results than sends must remain visible as an imbalance
+		f.out.Unknown += max(0, a.countInFlight()) // more results than sends must remain visible as an imbalance
 	}
 
-	for k := range a.subs {
-		f.addSubscription(a, &a.subs[k])
+	for k := range a.subscriptions {
+		f.addSubscription(a, &a.subscriptions[k])
 	}
 }
 
 func (a *account) addOutcomes(out *results.Ledger) {
-	out.Sent += a.sent()
+	out.Sent += a.countSent()
 	out.Acked += a.acked.Len()
 	out.Failed += a.failed.Len()
 	out.Unknown += a.unknown.Len()
@@ -157,7 +157,7 @@ func (a *account) addOutcomes(out *results.Ledger) {
 	out.UnknownReceived += a.unknownReceived
 	out.Visible += a.visible
 	out.Corrupt += a.corrupt
-	out.Early += a.early
+	out.Early += a.tooEarly
 	out.Resent += a.resends
 }
 
@@ -177,8 +177,8 @@ func (f *summarizer) addUnsubscribed(a *account) {
 	}
 }
 
-func (a *account) inFlight() int64 {
-	return a.sent() - a.acked.Len() - a.failed.Len() - a.unknown.Len() - a.rolledBack.Len()
+func (a *account) countInFlight() int64 {
+	return a.countSent() - a.acked.Len() - a.failed.Len() - a.unknown.Len() - a.rolledBack.Len()
 }
 
 func (f *summarizer) addSubscription(a *account, v *subscription) {
@@ -213,7 +213,7 @@ func (f *summarizer) reportSkipped(a *account, v *subscription, seq int64) {
 	for phase := range a.byPhase {
 		if f.s.onSkipped != nil && a.byPhase[phase].Has(seq) {
 			at, known := a.locations.Get(seq)
-			f.s.onSkipped(v.subscriber.group, phase, a.delays && (!known || at.Offset < 0))
+			f.s.onSkipped(v.subscriber.group, phase, a.hasDelayed && (!known || at.Offset < 0))
 		}
 	}
 }
@@ -439,10 +439,10 @@ func (l *Ledger) Progress() (results.Ledger, Pending) {
 	for _, a := range l.accounts {
 		a.addOutcomes(&out)
 
-		for k := range a.subs {
-			v := &a.subs[k]
+		for k := range a.subscriptions {
+			v := &a.subscriptions[k]
 			out.Received += v.received
-			copies := v.copies.common(a.resent)
+			copies := v.copies.countCommon(a.resent)
 			out.Copies += copies
 			out.Duplicated += v.duplicated - copies
 			out.OutOfOrder += v.outOfOrder
@@ -452,7 +452,7 @@ func (l *Ledger) Progress() (results.Ledger, Pending) {
 		}
 
 		st.Retries += a.pendingRetries
-		st.Sends += a.inFlight()
+		st.Sends += a.countInFlight()
 	}
 
 	for i := 0; l.consumesOnly() && i < len(l.subscribers); i++ {
@@ -491,13 +491,13 @@ func (l *Ledger) Interim() (results.Ledger, error) {
 // the target reported that it has nothing more for the group, after the read-back if there was one. More entries may be
 // imported afterwards.
 func (l *Ledger) Finish(consumedAll []bool) results.Ledger {
-	out := l.finish(func(sub int) bool { return consumedAll[l.subscribers[sub].group] })
+	out := l.finishBySubscriber(func(sub int) bool { return consumedAll[l.subscribers[sub].group] })
 	l.markUnordered(out.Groups)
 	return out
 }
 
-// finish is Finish with consumedAll given by subscriber.
-func (l *Ledger) finish(consumedAll func(sub int) bool) results.Ledger {
+// finishBySubscriber is Finish with consumedAll given by subscriber.
+func (l *Ledger) finishBySubscriber(consumedAll func(sub int) bool) results.Ledger {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
