@@ -21,11 +21,15 @@ const maxSenders = 1 << 16
 
 // consumption is what a subscriber has received in a run without producers.
 type consumption struct {
-	received, identified, duplicated int64
-	gaps                             int64 // -1 unless Finish has counted the gaps
+	received   int64 // first deliveries
+	identified int64 // the part of received that has a sender
+	duplicated int64
+	gaps       int64 // -1 unless Finish has counted the gaps
 
-	senders  map[int64]*sender // by senderKey; not saved
-	unproven bool              // missing messages may have a legitimate cause, so gaps cannot be counted; not saved
+	// The fields above are saved in the file. The fields below exist only during a run.
+
+	senders     map[int64]*sender // by senderKey
+	mayHaveGaps bool              // missing messages may have a legitimate cause, so gaps cannot be counted
 }
 
 // sender is a producer of another run.
@@ -39,172 +43,205 @@ type sequenceRange struct{ lowest, highest int64 }
 
 // senderKey packs the high 32 bits of the run's hash and the number of the producer into one key.
 func senderKey(id *payload.Identity) int64 {
-	return int64(id.Run>>32<<32 | uint64(uint32(id.Producer)))
+	return int64(id.Run&^math.MaxUint32 | uint64(uint32(id.Producer)))
 }
+
+// producerOfKey returns the number of the producer in a senderKey.
+func producerOfKey(key int64) int { return int(int32(key)) }
 
 func (s *state) consumesOnly() bool { return len(s.accounts) == 0 && len(s.subscribers) > 0 }
 
-// recordDeliveryOfOthers is RecordDelivery for a run without producers. err is the error from payload.IdentityOf.
-func (j *Journal) recordDeliveryOfOthers(v *subscriber, r *driver.Received, id *payload.Identity, err error, at int64) {
-	e := receipt{
+// recordDeliveryOfOthers is RecordDelivery for a run without producers. identityErr is from payload.IdentityOf.
+func (j *Journal) recordDeliveryOfOthers(
+	subscriber *subscriber, message *driver.Received, id *payload.Identity, identityErr error, at int64,
+) {
+	// A message of another application has no identity, which is no fault here.
+	isCorrupt := identityErr != nil && !errors.Is(identityErr, payload.ErrNoIdentity)
+	receipt := receipt{
 		at:         at,
 		sequence:   -1,
-		location:   location{Offset: r.Offset, Broker: j.brokerIndex(r.Broker), Queue: r.Queue},
+		location:   location{Offset: message.Offset, Broker: j.brokerIndex(message.Broker), Queue: message.Queue},
 		producer:   -1,
-		subscriber: int32(v.index),
-		bytes:      int32(len(r.Body)),
-		flags:      flagRetryTopic.when(r.Retry) | flagCorrupt.when(err != nil && !errors.Is(err, payload.ErrNoIdentity)),
-	}
-	if err == nil || errors.Is(err, payload.ErrCorrupt) {
-		due := id.Intended
-		if id.Due != 0 {
-			due = id.Due * int64(time.Millisecond)
-			e.flags = e.flags | flagDelayed
-		}
-
-		e.sequence = id.Sequence
-		e.key = senderKey(id)
-		e.latencyMicros = time.Duration(at - due).Microseconds()
-		e.flags = e.flags | flagHasKey
+		subscriber: int32(subscriber.index),
+		bytes:      int32(len(message.Body)),
+		flags:      flagRetryTopic.when(message.Retry) | flagCorrupt.when(isCorrupt),
 	}
 
-	s := j.lockStripe(int(e.producer))
-	s.receipts = append(s.receipts, e)
-	s.Unlock()
+	hasIdentity := identityErr == nil || errors.Is(identityErr, payload.ErrCorrupt)
+	if hasIdentity {
+		due, isDelayed := dueTimeOf(id)
+		receipt.sequence = id.Sequence
+		receipt.key = senderKey(id)
+		receipt.latencyMicros = time.Duration(at - due).Microseconds()
+		receipt.flags |= flagHasKey | flagDelayed.when(isDelayed)
+	}
+
+	stripe := j.lockStripe(int(receipt.producer))
+	stripe.receipts = append(stripe.receipts, receipt)
+	stripe.Unlock()
 }
 
-// recordConsumed applies a receipt of a run without producers. q may be nil. Such a run has a single stripe, so only one
+// recordConsumed applies a receipt of a run without producers. queue may be nil. Such a run has a single stripe, so only one
 // worker calls recordConsumed.
-func (w *worker) recordConsumed(q *queueState, e *receipt) {
-	v := w.subscribers[e.subscriber]
-	offset := e.location.Offset
-	before := q != nil && offset >= 0 && !q.received.Add(offset)
-	if q != nil && !before {
-		q.recordFirst(offset)
+func (w *worker) recordConsumed(queue *queueState, receipt *receipt) {
+	subscriber := w.subscribers[receipt.subscriber]
+
+	offsetSeenBefore := false
+	if queue != nil && receipt.location.hasOffset() {
+		offsetSeenBefore = !queue.received.Add(receipt.location.Offset)
+		if !offsetSeenBefore {
+			queue.recordFirstDelivery(receipt.location.Offset)
+		}
 	}
 
-	from := v.consumption.senderOf(e)
-	first := !before
-	if from != nil {
-		first = from.add(q, e.sequence)
+	// An identity also reveals a message that was stored twice, which its offset does not.
+	isFirstDelivery := !offsetSeenBefore
+	sender := subscriber.consumption.senderOf(receipt)
+	if sender != nil {
+		isFirstDelivery = sender.addDelivery(queue, receipt.sequence)
 	}
-	if e.flags.has(flagCorrupt) {
+
+	if receipt.flags.has(flagCorrupt) {
 		w.corrupt++
-		w.reportViolationOfOthers(results.KindCorrupt, e)
+		w.reportViolationOfOthers(results.KindCorrupt, receipt)
 	}
 
-	switch c := &v.consumption; {
-	case first:
-		c.received = c.received + 1
-		c.identified = c.identified + boolToInt(from != nil)
-		c.unproven = c.unproven || e.flags.has(flagDelayed)
+	if isFirstDelivery {
+		w.countConsumed(subscriber, receipt, sender != nil)
+		return
+	}
 
-		w.first = FirstDelivery{
-			Group:   v.group,
-			Worker:  w.first.Worker,
-			Broker:  w.brokers[e.location.Broker],
-			At:      e.at,
-			Bytes:   int(e.bytes),
-			Latency: time.Duration(e.latencyMicros) * time.Microsecond,
-			Delayed: e.flags.has(flagDelayed) && from != nil,
-			Untimed: from == nil,
-		}
-		if w.config.OnFirst != nil {
-			w.config.OnFirst(&w.first)
-		}
-	case !before || !w.explainByEvent(q, e):
-		c.duplicated++
-		w.reportViolationOfOthers(results.KindDuplicated, e)
+	hasCause := offsetSeenBefore && w.explainByEvent(queue, receipt)
+	if !hasCause {
+		subscriber.consumption.duplicated++
+		w.reportViolationOfOthers(results.KindDuplicated, receipt)
 	}
 }
 
-func (l *Ledger) reportViolationOfOthers(kind string, e *receipt) {
-	v := l.violationOf(kind, e)
-	if e.flags.has(flagHasKey) {
-		v.Producer = int(int32(e.key))
+// countConsumed is countFirstDelivery for a run without producers.
+func (w *worker) countConsumed(subscriber *subscriber, receipt *receipt, isIdentified bool) {
+	consumption := &subscriber.consumption
+	consumption.received++
+	if isIdentified {
+		consumption.identified++
 	}
-	l.addViolation(v)
+
+	// If a sender delays messages, one that is missing may not be due yet.
+	isDelayed := receipt.flags.has(flagDelayed)
+	if isDelayed {
+		consumption.mayHaveGaps = true
+	}
+
+	w.firstDelivery = FirstDelivery{
+		Group:   subscriber.group,
+		Worker:  w.firstDelivery.Worker,
+		Broker:  w.brokers[receipt.location.Broker],
+		At:      receipt.at,
+		Bytes:   int(receipt.bytes),
+		Latency: time.Duration(receipt.latencyMicros) * time.Microsecond,
+		Delayed: isDelayed && isIdentified,
+		Untimed: !isIdentified,
+	}
+	if w.config.OnFirst != nil {
+		w.config.OnFirst(&w.firstDelivery)
+	}
+}
+
+func (s *state) reportViolationOfOthers(kind string, receipt *receipt) {
+	violation := s.violationOf(kind, receipt)
+	if receipt.flags.has(flagHasKey) {
+		violation.Producer = producerOfKey(receipt.key)
+	}
+	s.addViolation(violation)
 }
 
 // senderOf returns the producer of a message, or nil if the message has no identity or maxSenders is reached.
-func (c *consumption) senderOf(e *receipt) *sender {
-	if !e.flags.has(flagHasKey) || uint64(e.sequence) > maxNumber {
+func (c *consumption) senderOf(receipt *receipt) *sender {
+	if !receipt.flags.has(flagHasKey) || uint64(receipt.sequence) > maxNumber {
 		return nil
 	}
 
-	s := c.senders[e.key]
-	if s == nil && len(c.senders) < maxSenders {
-		s = &sender{byQueue: map[*queueState]*sequenceRange{}}
-		c.senders[e.key] = s
+	known := c.senders[receipt.key]
+	if known != nil || len(c.senders) >= maxSenders {
+		return known
 	}
-	return s
+
+	added := &sender{byQueue: map[*queueState]*sequenceRange{}}
+	c.senders[receipt.key] = added
+	return added
 }
 
-// add records a delivery from q, which may be nil, and reports whether this is the first delivery of the message.
-func (s *sender) add(q *queueState, sequence int64) (first bool) {
-	if q != nil && !q.isRetry {
-		r := s.byQueue[q]
-		if r == nil {
-			r = &sequenceRange{sequence, sequence}
-			s.byQueue[q] = r
+// addDelivery records a delivery, and reports whether it is the first one of its message. queue may be nil.
+func (s *sender) addDelivery(queue *queueState, seq int64) (isFirstDelivery bool) {
+	// A retry says nothing about how far the topic has been read.
+	if queue != nil && !queue.isRetry {
+		delivered := s.byQueue[queue]
+		if delivered == nil {
+			delivered = &sequenceRange{lowest: seq, highest: seq}
+			s.byQueue[queue] = delivered
 		}
-		r.lowest = min(r.lowest, sequence)
-		r.highest = max(r.highest, sequence)
+
+		delivered.lowest = min(delivered.lowest, seq)
+		delivered.highest = max(delivered.highest, seq)
 	}
 
-	return s.seen.Add(sequence)
+	return s.seen.Add(seq)
 }
 
-// countGaps returns how many sequence numbers are missing in the range that all of the sender's queues have covered. Below
-// that range the group may have consumed messages before the run. Above the range, messages may still be waiting.
-func (s *sender) countGaps(consumedAll bool) (missing int64) {
-	from := int64(0)
-	to := int64(math.MaxInt64)
+// countGaps returns how many sequence numbers are missing in the range that all of the sender's queues have covered.
+func (s *sender) countGaps(consumedAll bool) int64 {
+	begin := int64(0)
+	end := int64(math.MaxInt64)
 	highest := int64(0)
-	for q, r := range s.byQueue {
-		if !q.received.Has(0) {
-			from = max(from, r.lowest)
+	for queue, delivered := range s.byQueue {
+		// Unless a queue was read from its start, the group may have consumed its earlier messages before the run.
+		if !queue.received.Has(0) {
+			begin = max(begin, delivered.lowest)
 		}
-		to = min(to, r.highest)
-		highest = max(highest, r.highest)
+
+		// Later messages may still be waiting in the queue that is furthest behind.
+		end = min(end, delivered.highest)
+		highest = max(highest, delivered.highest)
 	}
 
 	if consumedAll || len(s.byQueue) == 0 {
-		to = highest
+		end = highest
 	}
 
-	missing = max(0, to-from)
-	for a, b := range s.seen.RangesFrom(from) {
-		missing -= max(0, min(b, to)-a)
+	missing := max(0, end-begin)
+	for from, to := range s.seen.RangesFrom(begin) {
+		missing -= max(0, min(to, end)-from)
 	}
 
 	return missing
 }
 
-// countGaps sets v.consumption.gaps. The result is -1 if the subscriber is not guaranteed to receive all of a sender's
+// countGaps returns the gaps of all senders, or -1 if the subscriber is not guaranteed to receive all of a sender's
 // messages in queue order.
-func (v *subscriber) countGaps() {
-	c := &v.consumption
-	c.gaps = -1
-	if c.unproven || c.identified == 0 || v.hasFilter() || v.filterUnknown || (v.member == popMember && !v.consumedAll) {
-		return
+func (s *subscriber) countGaps() (gaps int64) {
+	mayStillFillGaps := s.hasNoPosition && !s.consumedAll
+	if s.consumption.mayHaveGaps || s.consumption.identified == 0 || !s.selectsAll() || mayStillFillGaps {
+		return -1
 	}
 
-	c.gaps = 0
-	for _, s := range c.senders {
-		c.gaps += s.countGaps(v.consumedAll)
+	for _, sender := range s.consumption.senders {
+		gaps += sender.countGaps(s.consumedAll)
 	}
+	return gaps
 }
 
 // addConsumption adds a subscriber of a run without producers to the result.
-func (f *summarizer) addConsumption(sub int, c *consumption) {
-	g := &f.out.Groups[f.group[sub]]
-	g.Expected = -1
-	g.Received = g.Received + c.received
-	g.Duplicated = g.Duplicated + c.duplicated
-	g.ConsumerOrder.Add(&results.ConsumerOrder{Gaps: ifChecked(max(0, c.gaps), c.gaps >= 0)})
-	f.out.ConsumesOnly = true
-	f.out.Identified = f.out.Identified + c.identified
+func (s *summarizer) addConsumption(subscriber *subscriberSummary) {
+	consumption := &subscriber.consumption
+
+	counts := subscriber.counts
+	counts.Expected = -1
+	counts.Received += consumption.received
+	counts.Duplicated += consumption.duplicated
+	counts.ConsumerOrder.Add(&results.ConsumerOrder{Gaps: ifChecked(max(0, consumption.gaps), consumption.gaps >= 0)})
+
+	s.result.ConsumesOnly = true
+	s.result.Identified += consumption.identified
 }
 
 // SetPositions tells the ledger of a run without producers where a group's queues end, and what the group has committed.
@@ -212,20 +249,25 @@ func (l *Ledger) SetPositions(group int, positions map[driver.Queue]driver.Posit
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
-	for _, sub := range l.byGroup[group] {
-		for id, p := range positions {
-			if q := l.queueOf(l.subscribers[sub], internBroker(&l.brokers, id.Broker), id.ID, false); q != nil {
-				q.uncommittedFrom = max(q.uncommittedFrom, p.Max-p.Lag())
-				q.storedUntil = p.Max
+	l.forEachSubscriber(group, func(subscriber *subscriber) {
+		for name, position := range positions {
+			if queue := l.queueByName(subscriber, name); queue != nil {
+				queue.uncommittedFrom = max(queue.uncommittedFrom, position.Max-position.Lag())
+				queue.storedUntil = position.Max
 			}
 		}
-	}
+	})
 }
 
 // countUnread returns how many of the messages that SetPositions has reported lie beyond the subscriber's deliveries.
-func (v *subscriber) countUnread() (n int64) {
-	for _, q := range v.queues {
-		n += max(0, q.storedUntil-max(q.uncommittedFrom, q.highest+1))
+func (s *subscriber) countUnread() (count int64) {
+	for _, queue := range s.queues {
+		count += queue.countUnread()
 	}
-	return n
+	return count
+}
+
+func (q *queueState) countUnread() int64 {
+	next := max(q.uncommittedFrom, q.highest+1)
+	return max(0, q.storedUntil-next)
 }

@@ -1,9 +1,11 @@
 package ledger
 
 import (
+	"math/bits"
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/results"
 )
 
 // Entries is what a Journal recorded between two calls of Take. An Entries value can be used only once, because
@@ -11,12 +13,12 @@ import (
 type Entries struct {
 	at         int64 // everything recorded before this time (Unix nanoseconds) is in this or an earlier Entries
 	final      bool
-	sample     sample
+	sample     sample        // of the results that have kept their location
 	generators int           // of the run
 	span       time.Duration // since the previous Take
 	newBrokers []string      // brokers appended to the journal's list, which location.Broker indexes
 	stripes    []stripe      // nil once recycled
-	home       chan []stripe // where recycled stripes go, if there is room
+	pool       chan []stripe // where recycled stripes go, if there is room
 }
 
 // maxStripes is prime, so that the busiest producers of identically configured generators do not share a few
@@ -29,33 +31,42 @@ type stripe struct {
 	receipts       []receipt
 }
 
-// stripesFor returns the number of stripes in a run.
-func stripesFor(c *Config) int { return min(max(1, len(c.Producers)), maxStripes) }
+// countStripes returns the number of stripes in a run.
+func countStripes(config *Config) int { return min(max(1, len(config.Producers)), maxStripes) }
 
+// stripeOf returns the stripe of a producer. Messages without a known producer (-1) are in the first stripe.
 func stripeOf(producer int32) int { return int(uint32(max(0, producer)) % maxStripes) }
+
+func (e *Entries) countReceipts() (count int) {
+	for i := range e.stripes {
+		count += len(e.stripes[i].receipts)
+	}
+	return count
+}
 
 // decodedStripes has the recycled buffers of UnmarshalBinary, one for each generator of a round.
 var decodedStripes = make(chan []stripe, 1<<10)
 
-// reuseBuffers gives e recycled buffers from home, if there are any.
-func (e *Entries) reuseBuffers(home chan []stripe) {
-	e.home = home
+// reuseBuffers gives e recycled buffers from pool, if there are any, and makes them return there.
+func (e *Entries) reuseBuffers(pool chan []stripe) {
+	e.pool = pool
+
 	select {
-	case e.stripes = <-home:
+	case e.stripes = <-pool:
 	default:
 	}
 }
 
 func (e *Entries) recycleBuffers() {
 	for i := range e.stripes {
-		s := &e.stripes[i]
-		s.sends = s.sends[:0]
-		s.results = s.results[:0]
-		s.receipts = s.receipts[:0]
+		stripe := &e.stripes[i]
+		stripe.sends = stripe.sends[:0]
+		stripe.results = stripe.results[:0]
+		stripe.receipts = stripe.receipts[:0]
 	}
 
 	select {
-	case e.home <- e.stripes:
+	case e.pool <- e.stripes:
 	default:
 	}
 
@@ -64,7 +75,7 @@ func (e *Entries) recycleBuffers() {
 
 // sendEntry records the same event or result for count consecutive messages of a producer.
 type sendEntry struct {
-	sequence        int64
+	sequence        int64    // of the first message
 	location        location // of the first message, if acknowledged; the other messages have consecutive offsets
 	dueStep         int64    // see heldBack; 0 unless the broker holds the acknowledged message back
 	producer, count int32
@@ -77,9 +88,12 @@ type sendEntry struct {
 type sendKind uint8
 
 const (
+	// These kinds are in stripe.sends.
 	kindSent sendKind = iota
 	kindResent
 	kindFiltered // the subscriber should not receive the messages
+
+	// These kinds are in stripe.results.
 	kindAcked
 	kindRolledBack
 	kindUnknown
@@ -90,81 +104,138 @@ const (
 const maxEntryCount = 1 << 20
 
 // resembles reports whether two entries agree in the fields that rarely change.
-func (e *sendEntry) resembles(o *sendEntry) bool {
-	return e.kind == o.kind && e.subscriber == o.subscriber && e.dueStep == o.dueStep && e.delayed == o.delayed && e.phase == o.phase
+func (e *sendEntry) resembles(other *sendEntry) bool {
+	return e.kind == other.kind && e.subscriber == other.subscriber && e.dueStep == other.dueStep &&
+		e.delayed == other.delayed && e.phase == other.phase
 }
 
-// appendMerged appends e, or extends the last entry if e continues it.
-func appendMerged(all []sendEntry, e *sendEntry) []sendEntry {
-	if n := len(all); n > 0 && e.location == noLocation {
-		last := &all[n-1]
-		if last.sequence+int64(last.count) == e.sequence && last.producer == e.producer && e.resembles(last) &&
-			last.location == noLocation && last.count+e.count <= maxEntryCount {
-			last.count += e.count
-			return all
-		}
+// appendMerged appends an entry, or extends the last one if the entry continues it. Entries with a location are not merged,
+// because consecutive sends go to different queues.
+func appendMerged(entries []sendEntry, entry *sendEntry) []sendEntry {
+	if len(entries) == 0 || entry.location != noLocation {
+		return append(entries, *entry)
 	}
 
-	return append(all, *e)
+	last := &entries[len(entries)-1]
+	continuesLast := last.sequence+int64(last.count) == entry.sequence && last.producer == entry.producer
+	canGrow := last.location == noLocation && last.count+entry.count <= maxEntryCount
+	if continuesLast && canGrow && entry.resembles(last) {
+		last.count += entry.count
+		return entries
+	}
+
+	return append(entries, *entry)
 }
 
-// receipt records that one subscriber received one message or, with the flag handlerFailed, that the handler failed
+// receipt records that one subscriber received one message or, with flagHandlerFailed, that the handler failed
 // on the message.
 type receipt struct {
 	at                   int64 // Unix nanoseconds
 	sequence             int64
-	latencyMicros        int64 // see FirstDelivery.Latency
-	location             location
+	latencyMicros        int64    // see FirstDelivery.Latency
+	location             location // in the retry topic with flagRetryTopic; see topicLocation
 	producer, subscriber int32
 	bytes                int32
 	flags                receiptFlags
 	phase, priority      uint8
 	generator            int32 // set by Import
 
-	key           int64 // hash; valid with hasKey
-	previous, gap int64 // see driver.Fetch; valid with fetchIrregular
+	key           int64 // valid with flagHasKey: the hash of the message's key or, in a run without producers, its senderKey
+	previous, gap int64 // see driver.Fetch; valid with flagFetchIrregular
+}
+
+// isRetry reports whether the broker or the client has marked the delivery as another attempt.
+func (r *receipt) isRetry() bool { return r.flags.has(flagRetryTopic | flagReattempted) }
+
+// topicLocation returns the location of a delivery in its topic. The result is noLocation for a retry, which comes from
+// another topic or is repeated within the client.
+func (r *receipt) topicLocation() location {
+	if r.location.Queue < 0 || !r.location.hasOffset() || r.isRetry() {
+		return noLocation
+	}
+	return r.location
 }
 
 type receiptFlags uint16
 
 const (
-	flagFetchKnown receiptFlags = 1 << iota
+	flagFetchKnown receiptFlags = 1 << iota // the driver reports the order of fetching
 	flagDelayed
 	flagHasKey
-	flagRetryTopic
-	flagReattempted
+	flagRetryTopic  // the message comes from the group's retry topic
+	flagReattempted // the message has a positive count of attempts
 	flagHandlerFailed
 	flagFetchIrregular // the fetch skipped offsets or went backwards
-	flagFetchMoved
+	flagFetchMoved     // see driver.Fetch
 	flagCorrupt
-	flagForeign // the message belongs to no subscription; isCorrupt or isMisrouted may say why
+	flagForeign // the message belongs to no subscription; flagCorrupt or flagMisrouted may say why
 	flagMisrouted
 	flagSkipped // by a rewind; set by the ledger
-
-	flagsOfRetry = flagRetryTopic | flagReattempted
 )
 
-func (f receiptFlags) has(oneOf receiptFlags) bool { return f&oneOf != 0 }
+func (f receiptFlags) has(anyOf receiptFlags) bool { return f&anyOf != 0 }
 
-func (f receiptFlags) when(set bool) receiptFlags { return f * receiptFlags(boolToInt(set)) }
+// when returns f if a condition holds, and otherwise no flag.
+func (f receiptFlags) when(condition bool) receiptFlags {
+	if condition {
+		return f
+	}
+	return 0
+}
 
-// MarshalBinary returns the encoding of e, and recycles e. The entries are encoded like the ledger file, and most
-// numbers are deltas from the previous entry. The error is always nil.
+// maxLocationRate bounds the acknowledged locations per second that several generators together report. Storing and
+// comparing locations is the coordinator's most expensive work.
+const maxLocationRate = 1 << 18
+
+// sampleLocations drops locations from the results until the rest fit into one generator's share of maxLocationRate.
+func (e *Entries) sampleLocations() {
+	var messages int64
+	for i := range e.stripes {
+		for _, result := range e.stripes[i].results {
+			messages += int64(result.count)
+		}
+	}
+
+	// A short burst must not count as a high rate, and a long span must not need much memory.
+	span := min(max(e.span, time.Second/10), time.Second)
+	rateOfAll := results.PerSecond(messages*int64(e.generators), span)
+	e.sample = sample(bits.Len(uint(rateOfAll / maxLocationRate)))
+	if e.sample == 0 {
+		return
+	}
+
+	// The results without a location can be merged, which makes the entries much smaller.
+	for i := range e.stripes {
+		merged := e.stripes[i].results[:0]
+		for _, result := range e.stripes[i].results {
+			if result.count == 1 && !e.sample.has(result.sequence) {
+				result.location = noLocation
+			}
+			merged = appendMerged(merged, &result)
+		}
+		e.stripes[i].results = merged
+	}
+}
+
+// MarshalBinary returns the encoding of e, and recycles e. The entries are encoded with a coder, like the ledger file, and
+// most numbers are deltas from the previous entry. The error is always nil.
 func (e *Entries) MarshalBinary() ([]byte, error) {
 	if e.generators > 1 {
 		e.sampleLocations()
 	}
+
 	w := new(writer)
 	e.code(w)
 	e.recycleBuffers()
 	return w.buf, nil
 }
 
-// UnmarshalBinary sets e to what MarshalBinary encoded, and does not retain b. It fails if b is truncated.
-func (e *Entries) UnmarshalBinary(b []byte) error {
+// UnmarshalBinary sets e to what MarshalBinary encoded, and does not retain data. It fails if data is truncated.
+func (e *Entries) UnmarshalBinary(data []byte) error {
 	*e = Entries{}
 	e.reuseBuffers(decodedStripes)
-	r := &reader{buf: b}
+
+	r := &reader{buf: data}
 	e.code(r)
 	if r.err != nil {
 		return i18n.Errorf("read the ledger's journal: %w", r.err)
@@ -178,60 +249,64 @@ func (e *Entries) code(c coder) {
 	e.sample = sample(c.relative(int64(e.sample), 0))
 	codeList(c, &e.newBrokers, c.text)
 
+	// The deltas continue across lists and stripes.
 	lastSend := new(sendEntry)
 	lastReceipt := &receipt{at: e.at}
 	for i := range codeLength(c, &e.stripes) {
-		s := &e.stripes[i]
-		for _, list := range []*[]sendEntry{&s.sends, &s.results} {
-			for k := range codeLength(c, list) {
-				(*list)[k].code(c, lastSend)
-				lastSend = &(*list)[k]
-			}
-		}
+		stripe := &e.stripes[i]
+		lastSend = codeSendEntries(c, &stripe.sends, lastSend)
+		lastSend = codeSendEntries(c, &stripe.results, lastSend)
 
-		for k := range codeLength(c, &s.receipts) {
-			s.receipts[k].code(c, lastReceipt)
-			lastReceipt = &s.receipts[k]
+		for k := range codeLength(c, &stripe.receipts) {
+			stripe.receipts[k].code(c, lastReceipt)
+			lastReceipt = &stripe.receipts[k]
 		}
 	}
 }
 
-// codeLength codes and returns the length of a list. A reader resizes the list, without clearing its items.
-func codeLength[T any](c coder, list *[]T) int {
-	n := c.length(len(*list))
-	if n > cap(*list) {
-		*list = make([]T, n, n+n/4)
+// codeSendEntries codes a list of entries that follows the entry last, and returns the entry that was coded last.
+func codeSendEntries(c coder, entries *[]sendEntry, last *sendEntry) *sendEntry {
+	for i := range codeLength(c, entries) {
+		entry := &(*entries)[i]
+		entry.code(c, last)
+		last = entry
 	}
-	*list = (*list)[:n]
-	return n
+	return last
 }
 
-// codeProducer codes a producer number as a delta from last, together with the flag changed, which says whether the
-// rarely changing fields differ from the previous entry. It returns the flag.
-func codeProducer(c coder, producer *int32, last int32, changed bool) bool {
-	n := c.relative(int64(*producer-last)<<1|boolToInt(changed), 0)
-	*producer = last + int32(n>>1)
-	return n&1 != 0
+// codeProducer codes a producer number as a delta from last. The lowest bit holds the flag hasChanged, which says whether the
+// rarely changing fields differ from the previous entry. codeProducer returns the flag as it was written or read.
+func codeProducer(c coder, producer *int32, last int32, hasChanged bool) bool {
+	packed := c.relative(int64(*producer-last)<<1|bitOf(hasChanged), 0)
+	*producer = last + int32(packed>>1)
+	return packed&1 != 0
 }
 
-func (p *location) code(c coder, last *location) {
-	p.Offset = c.relative(p.Offset, last.Offset)
-	p.Broker = int32(c.relative(int64(p.Broker), 0))
-	p.Queue = int32(c.relative(int64(p.Queue), int64(last.Queue)))
+func (l *location) code(c coder, last *location) {
+	l.Offset = c.relative(l.Offset, last.Offset)
+	l.Broker = int32(c.relative(int64(l.Broker), 0))
+	l.Queue = int32(c.relative(int64(l.Queue), int64(last.Queue)))
 }
 
+// code codes an entry that follows last. A reader gets a recycled entry, so every field must be set on each path.
 func (e *sendEntry) code(c coder, last *sendEntry) {
-	if codeProducer(c, &e.producer, last.producer, e.count != last.count || !e.resembles(last)) {
-		e.dueStep, e.delayed = c.relative(e.dueStep, last.dueStep), c.relative(boolToInt(e.delayed), 0) != 0
-		e.kind, e.phase = sendKind(c.relative(int64(e.kind), 0)), uint8(c.relative(int64(e.phase), 0))
-		e.count, e.subscriber = int32(c.relative(int64(e.count), 0)), int32(c.relative(int64(e.subscriber), 0))
+	hasChanged := e.count != last.count || !e.resembles(last)
+	hasChanged = codeProducer(c, &e.producer, last.producer, hasChanged)
+
+	if hasChanged {
+		e.dueStep = c.relative(e.dueStep, last.dueStep)
+		e.delayed = c.relative(bitOf(e.delayed), 0) != 0
+		e.kind = sendKind(c.relative(int64(e.kind), 0))
+		e.phase = uint8(c.relative(int64(e.phase), 0))
+		e.count = int32(c.relative(int64(e.count), 0))
+		e.subscriber = int32(c.relative(int64(e.subscriber), 0))
 	} else {
-		e.kind = last.kind
-		e.count = last.count
-		e.subscriber = last.subscriber
 		e.dueStep = last.dueStep
 		e.delayed = last.delayed
+		e.kind = last.kind
 		e.phase = last.phase
+		e.count = last.count
+		e.subscriber = last.subscriber
 	}
 
 	e.sequence = c.relative(e.sequence, last.sequence)
@@ -243,29 +318,39 @@ func (e *sendEntry) code(c coder, last *sendEntry) {
 	}
 }
 
-func (e *receipt) code(c coder, last *receipt) {
-	changed := e.flags != last.flags || e.subscriber != last.subscriber || e.bytes != last.bytes || e.phase != last.phase ||
-		e.priority != last.priority
-	if codeProducer(c, &e.producer, last.producer, changed) {
-		e.flags = receiptFlags(c.relative(int64(e.flags), 0))
-		e.subscriber, e.bytes = int32(c.relative(int64(e.subscriber), 0)), int32(c.relative(int64(e.bytes), int64(last.bytes)))
-		e.phase, e.priority = uint8(c.relative(int64(e.phase), 0)), uint8(c.relative(int64(e.priority), 0))
+// resembles reports whether two receipts agree in the fields that rarely change.
+func (r *receipt) resembles(other *receipt) bool {
+	return r.flags == other.flags && r.subscriber == other.subscriber && r.bytes == other.bytes &&
+		r.phase == other.phase && r.priority == other.priority
+}
+
+// code codes a receipt that follows last. A reader leaves stale values in the fields that the flags do not make valid.
+func (r *receipt) code(c coder, last *receipt) {
+	hasChanged := codeProducer(c, &r.producer, last.producer, !r.resembles(last))
+
+	if hasChanged {
+		r.flags = receiptFlags(c.relative(int64(r.flags), 0))
+		r.subscriber = int32(c.relative(int64(r.subscriber), 0))
+		r.bytes = int32(c.relative(int64(r.bytes), int64(last.bytes)))
+		r.phase = uint8(c.relative(int64(r.phase), 0))
+		r.priority = uint8(c.relative(int64(r.priority), 0))
 	} else {
-		e.flags = last.flags
-		e.subscriber = last.subscriber
-		e.bytes = last.bytes
-		e.phase = last.phase
-		e.priority = last.priority
+		r.flags = last.flags
+		r.subscriber = last.subscriber
+		r.bytes = last.bytes
+		r.phase = last.phase
+		r.priority = last.priority
 	}
 
-	e.sequence = c.relative(e.sequence, last.sequence)
-	e.at = c.relative(e.at, last.at)
-	e.latencyMicros = c.relative(e.latencyMicros, last.latencyMicros)
-	e.location.code(c, &last.location)
-	if e.flags.has(flagHasKey) {
-		c.number(&e.key)
+	r.sequence = c.relative(r.sequence, last.sequence)
+	r.at = c.relative(r.at, last.at)
+	r.latencyMicros = c.relative(r.latencyMicros, last.latencyMicros)
+	r.location.code(c, &last.location)
+
+	if r.flags.has(flagHasKey) {
+		c.number(&r.key)
 	}
-	if e.flags.has(flagFetchIrregular) {
-		codeInts(c, &e.previous, &e.gap)
+	if r.flags.has(flagFetchIrregular) {
+		codeInts(c, &r.previous, &r.gap)
 	}
 }

@@ -37,11 +37,11 @@ func sampleState() *state {
 	a.subscriptions[0].seen.Add(4)
 
 	for i := int64(100_000); i < 110_000; i += 3 {
-		a.subscriptions[0].filteredOut.Add(i)
+		a.deferred.Add(i)
 	}
 
 	q := &queueState{
-		broker: "b", id: 1, highest: 40, windows: []redeliveryWindow{{event: 1, hi: 3}}, rewinds: []rewind{{event: 2, from: 1, to: 2}},
+		broker: "b", id: 1, highest: 40, rewinds: []rewind{{from: 1, to: 2}},
 	}
 	q.received.AddRange(30, 41)
 
@@ -113,7 +113,7 @@ func TestDamagedLedgerFiles(t *testing.T) {
 		"empty":                {nil, "does not begin"},
 		"other magic":          {[]byte("RMQBXXX2 and more"), "does not begin"},
 		"newer":                {[]byte("RMQBLDG9 and more"), "use the rmqbench that wrote it"},
-		"version 4":            {[]byte("RMQBLDG4 and more"), "use the rmqbench that wrote it"},
+		"older":                {[]byte("RMQBLDG7 and more"), "use the rmqbench that wrote it"},
 		"torn":                 {whole[:len(whole)-1], "checksum"},
 		"a flipped bit":        {flipped, "checksum"},
 		"cut, with a checksum": {encodedLedger(w.buf[:len(w.buf)/3]), "damaged"},

@@ -2,13 +2,11 @@ package ledger
 
 import (
 	"errors"
-	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/payload"
 )
@@ -16,6 +14,12 @@ import (
 // Journal collects what one generator sends and receives, until Take hands the entries over to the Ledger. A generator
 // sees only a part of each producer's deliveries, so the journal does not classify them. For each send, call RecordSend
 // and then RecordResult. A Journal is safe for concurrent use, and recording does not allocate in the steady state.
+//
+// Invariants:
+//   - Take cuts all stripes at one moment. If a call has returned before another began, the entry of the first is in the
+//     same Entries as that of the second, or in an earlier one.
+//   - The list of brokers only grows, so an index stays valid and readers need no lock.
+//   - mu is taken before the lock of a stripe, never after it.
 type Journal struct {
 	config      Config
 	subscribers []*subscriber
@@ -26,7 +30,7 @@ type Journal struct {
 
 	mu           sync.Mutex // serializes Take and additions to brokers
 	brokers      atomic.Pointer[[]string]
-	brokersTaken int
+	brokersTaken int   // how many of them earlier Entries have announced
 	takenAt      int64 // Unix nanoseconds
 }
 
@@ -49,12 +53,15 @@ type exclusion struct {
 	sequence             int64
 }
 
-// NewJournal returns an empty journal. c must describe the same run as the Config of the Ledger.
-func NewJournal(c Config) *Journal {
-	j := &Journal{config: c, producers: make([]journalProducer, len(c.Producers))}
-	j.subscribers, j.byGroup = newSubscribers(c.Groups)
-	j.stripes = make([]journalStripe, stripesFor(&c))
-	j.recycled = make(chan []stripe, 1)
+// NewJournal returns an empty journal. config must describe the same run as the Config of the Ledger.
+func NewJournal(config Config) *Journal {
+	j := &Journal{
+		config:    config,
+		producers: make([]journalProducer, len(config.Producers)),
+		stripes:   make([]journalStripe, countStripes(&config)),
+		recycled:  make(chan []stripe, 1),
+	}
+	j.subscribers, j.byGroup = newSubscribers(config.Groups)
 	j.brokers.Store(new([]string))
 
 	for i := range j.stripes {
@@ -62,14 +69,15 @@ func NewJournal(c Config) *Journal {
 	}
 
 	for i := range j.producers {
-		p := &j.producers[i]
-		for _, v := range j.subscribers {
-			if v.topic != c.Producers[i].Topic {
+		producer := &j.producers[i]
+		for _, subscriber := range j.subscribers {
+			if subscriber.topic != config.Producers[i].Topic {
 				continue
 			}
-			p.subscribers = append(p.subscribers, v)
-			if v.hasFilter() {
-				p.filtering = append(p.filtering, v)
+
+			producer.subscribers = append(producer.subscribers, subscriber)
+			if subscriber.hasFilter() {
+				producer.filtering = append(producer.filtering, subscriber)
 			}
 		}
 	}
@@ -84,83 +92,110 @@ func (j *Journal) SubscriberOf(group, member int) int {
 	return subscribers[member%len(subscribers)]
 }
 
+// lockStripe returns the stripe of a producer, which the caller must unlock.
 func (j *Journal) lockStripe(producer int) *journalStripe {
-	s := &j.stripes[stripeOf(int32(producer))]
-	s.Lock()
-	return s
+	stripe := &j.stripes[stripeOf(int32(producer))]
+	stripe.Lock()
+	return stripe
 }
 
-func newSendEntry(kind sendKind, m *driver.Message) sendEntry {
+func newSendEntry(kind sendKind, message *driver.Message) sendEntry {
 	return sendEntry{
 		kind:     kind,
-		producer: int32(m.Producer),
-		sequence: m.Sequence,
-		count:    int32(m.Messages()),
-		phase:    uint8(m.Phase),
+		producer: int32(message.Producer),
+		sequence: message.Sequence,
+		count:    int32(message.Messages()),
+		phase:    uint8(message.Phase),
 		location: noLocation,
 	}
 }
 
 // RecordSend records that a message or batch is about to be passed to the driver, and which filters exclude it.
-func (j *Journal) RecordSend(m *driver.Message) {
-	e := newSendEntry(kindSent, m)
-	s := j.lockStripe(m.Producer)
-	defer s.Unlock()
+func (j *Journal) RecordSend(message *driver.Message) {
+	entry := newSendEntry(kindSent, message)
 
-	s.sends = appendMerged(s.sends, &e)
-	for _, v := range j.producers[m.Producer].filtering {
-		for i := range m.Messages() {
-			if v.selectsMessage(m, i) {
-				continue
-			}
+	stripe := j.lockStripe(message.Producer)
+	defer stripe.Unlock()
 
-			e.kind = kindFiltered
-			e.subscriber = int32(v.index)
-			e.sequence = m.Sequence + int64(i)
-			e.count = 1
-			s.sends = appendMerged(s.sends, &e)
-			if v.match != nil {
-				s.excluded[exclusion{m.Producer, v.index, e.sequence}] = true
-			}
+	stripe.sends = appendMerged(stripe.sends, &entry)
+	for _, subscriber := range j.producers[message.Producer].filtering {
+		stripe.recordExclusions(subscriber, message)
+	}
+}
+
+// recordExclusions records the messages of a send that a subscriber's filter does not select.
+func (s *journalStripe) recordExclusions(subscriber *subscriber, message *driver.Message) {
+	entry := newSendEntry(kindFiltered, message)
+	entry.subscriber = int32(subscriber.index)
+	entry.count = 1
+
+	for i := range message.Messages() {
+		if subscriber.selectsMessage(message, i) {
+			continue
+		}
+
+		entry.sequence = message.Sequence + int64(i)
+		s.sends = appendMerged(s.sends, &entry)
+		if subscriber.match != nil {
+			s.excluded[exclusion{producer: message.Producer, subscriber: subscriber.index, sequence: entry.sequence}] = true
 		}
 	}
 }
 
-// RecordResend records that the client is about to send m again. Call it between RecordSend and RecordResult.
-func (j *Journal) RecordResend(m *driver.Message) {
-	s := j.lockStripe(m.Producer)
-	defer s.Unlock()
-	s.sends = append(s.sends, newSendEntry(kindResent, m))
+// takeExclusion reports whether a subscriber's filter excludes message i of a send, and deletes the exclusion that
+// recordExclusions has stored for the message.
+func (s *journalStripe) takeExclusion(subscriber *subscriber, message *driver.Message, i int) bool {
+	if subscriber.match == nil {
+		return !subscriber.selectsMessage(message, i)
+	}
+
+	// The length shows whether the key was there, without a second lookup.
+	lengthBefore := len(s.excluded)
+	delete(s.excluded, exclusion{producer: message.Producer, subscriber: subscriber.index, sequence: message.Sequence + int64(i)})
+	return len(s.excluded) < lengthBefore
+}
+
+// RecordResend records that the client is about to send a message again. Call it between RecordSend and RecordResult.
+func (j *Journal) RecordResend(message *driver.Message) {
+	stripe := j.lockStripe(message.Producer)
+	defer stripe.Unlock()
+
+	stripe.sends = append(stripe.sends, newSendEntry(kindResent, message))
 }
 
 // RecordResult records the result of sending a message or a batch. It returns how many deliveries are expected, one for
 // each group and for each member of a broadcast group, and calls Config.OnExpected for each expected delivery.
 // heldUntil is the time until which the broker should hold the message back, in Unix milliseconds, or 0.
-func (j *Journal) RecordResult(m *driver.Message, r *driver.Result, heldUntil int64) (expected int) {
-	e := newSendEntry(kindFailed, m)
+func (j *Journal) RecordResult(message *driver.Message, result *driver.Result, heldUntil int64) (expected int) {
+	entry := newSendEntry(kindFailed, message)
 	switch {
-	case r.Outcome == driver.Acked && m.RollsBack():
-		e.kind = kindRolledBack
-	case r.Outcome == driver.Acked:
-		e.kind, e.location = kindAcked, location{Offset: r.Offset, Broker: j.brokerIndex(r.Broker), Queue: r.Queue}
-		e.dueStep, e.delayed = heldUntil/dueStepMillis, m.IsDelayed()
-	case r.Outcome.Unknown():
-		e.kind = kindUnknown
+	case result.Outcome == driver.Acked && message.RollsBack():
+		entry.kind = kindRolledBack
+	case result.Outcome == driver.Acked:
+		entry.kind = kindAcked
+		entry.location = location{Offset: result.Offset, Broker: j.brokerIndex(result.Broker), Queue: result.Queue}
+		entry.dueStep = heldUntil / dueStepMillis
+		entry.delayed = message.IsDelayed()
+	case result.Outcome.Unknown():
+		entry.kind = kindUnknown
 	}
 
-	s := j.lockStripe(m.Producer)
-	defer s.Unlock()
+	stripe := j.lockStripe(message.Producer)
+	defer stripe.Unlock()
 
-	s.results = append(s.results, e)
+	stripe.results = append(stripe.results, entry)
 
-	for _, v := range j.producers[m.Producer].subscribers {
-		for i := range m.Messages() {
-			if (v.hasFilter() && s.takeExclusion(v, m, i)) || e.kind != kindAcked || v.filterUnknown {
+	for _, subscriber := range j.producers[message.Producer].subscribers {
+		for i := range message.Messages() {
+			// The exclusion is taken whatever the result is, or it would stay in the map for ever.
+			isExcluded := subscriber.hasFilter() && stripe.takeExclusion(subscriber, message, i)
+			if isExcluded || entry.kind != kindAcked || subscriber.filterUnknown {
 				continue
 			}
+
 			expected++
 			if j.config.OnExpected != nil {
-				j.config.OnExpected(v.group, m.Phase, m.IsDelayed())
+				j.config.OnExpected(subscriber.group, message.Phase, message.IsDelayed())
 			}
 		}
 	}
@@ -168,125 +203,143 @@ func (j *Journal) RecordResult(m *driver.Message, r *driver.Result, heldUntil in
 	return expected
 }
 
-// takeExclusion reports whether v's filter excludes message i of m, and deletes the exclusion that RecordSend stored
-// for the message.
-func (s *journalStripe) takeExclusion(v *subscriber, m *driver.Message, i int) bool {
-	if v.match == nil {
-		return !v.selectsMessage(m, i)
-	}
-	before := len(s.excluded)
-	delete(s.excluded, exclusion{m.Producer, v.index, m.Sequence + int64(i)})
-	return len(s.excluded) < before
-}
+// noIdentity stands in a receipt for a message that no producer of this run can be shown to have sent.
+var noIdentity = payload.Identity{Producer: -1, Sequence: -1}
 
-// RecordDelivery records that a subscriber received a message at a time (Unix nanoseconds). own is false, and id is not
-// valid, if the message is unidentifiable, not of this run, or not of the subscriber's topic and tags. The Ledger may
-// still find that a message with own set was never sent, or is excluded by an SQL filter. In a run without producers,
-// own is always true.
-func (j *Journal) RecordDelivery(sub int, r *driver.Received, at int64) (id payload.Identity, own bool) {
-	id, err := payload.IdentityOf(r)
-	v := j.subscribers[sub]
-	named := &id
-	flags := flagForeign
+// RecordDelivery records that the subscriber with an index received a message at a time (Unix nanoseconds). isOwn is false,
+// and id is not valid, if the message is unidentifiable, not of this run, or not of the subscriber's topic and tags. The
+// Ledger may still find that a message with isOwn set was never sent, or is excluded by an SQL filter. In a run without
+// producers, isOwn is always true.
+func (j *Journal) RecordDelivery(index int, message *driver.Received, at int64) (id payload.Identity, isOwn bool) {
+	subscriber := j.subscribers[index]
+	id, identityErr := payload.IdentityOf(message)
+
 	switch {
 	case len(j.producers) == 0:
-		j.recordDeliveryOfOthers(v, r, &id, err, at)
+		j.recordDeliveryOfOthers(subscriber, message, &id, identityErr, at)
 		return id, true
-	case j.isDamaged(r, err):
-		named = &noIdentity
-		flags = flagForeign | flagCorrupt
-	case errors.Is(err, payload.ErrNoIdentity) || id.Run != j.config.Run || id.Producer >= len(j.producers):
-		named = &noIdentity
-	default:
-		flags = j.compareWithSend(v, r, &id, err)
+	case j.isDamaged(message, identityErr):
+		j.addDelivery(subscriber, message, &noIdentity, flagForeign|flagCorrupt, at)
+		return id, false
+	case errors.Is(identityErr, payload.ErrNoIdentity) || id.Run != j.config.Run || id.Producer >= len(j.producers):
+		j.addDelivery(subscriber, message, &noIdentity, flagForeign, at)
+		return id, false
 	}
 
-	j.addDelivery(v, r, named, flags, at)
+	flags := j.compareWithSend(subscriber, message, &id, identityErr)
+	j.addDelivery(subscriber, message, &id, flags, at)
 	return id, !flags.has(flagForeign)
 }
 
-// isDamaged reports whether a message had an identity that can no longer be read. err is from payload.IdentityOf.
-func (j *Journal) isDamaged(r *driver.Received, err error) bool {
-	if errors.Is(err, payload.ErrNoIdentity) {
-		return payload.HasRemainsOf(j.config.Run, r.Body)
+// isDamaged reports whether a message had an identity that can no longer be read. identityErr is from payload.IdentityOf.
+func (j *Journal) isDamaged(message *driver.Received, identityErr error) bool {
+	if errors.Is(identityErr, payload.ErrNoIdentity) {
+		return payload.HasRemainsOf(j.config.Run, message.Body)
 	}
-	return errors.Is(err, payload.ErrDamaged)
+	return errors.Is(identityErr, payload.ErrDamaged)
 }
 
 // compareWithSend compares a delivery of this run with what was sent, and with the subscriber's topic and tags. err is
 // from payload.IdentityOf.
-func (j *Journal) compareWithSend(v *subscriber, r *driver.Received, id *payload.Identity, err error) receiptFlags {
-	p := &j.config.Producers[id.Producer]
+func (j *Journal) compareWithSend(
+	subscriber *subscriber, message *driver.Received, id *payload.Identity, err error,
+) receiptFlags {
+	producer := &j.config.Producers[id.Producer]
 	if err == nil {
-		err = p.Origin.Verify(r, id)
+		err = producer.Origin.Verify(message, id)
 	}
 
 	switch {
-	case p.Topic != v.topic || errors.Is(err, payload.ErrWrongTopic):
+	case producer.Topic != subscriber.topic || errors.Is(err, payload.ErrWrongTopic):
 		return flagForeign | flagMisrouted
-	case err != nil: // its tag may not be the one that was sent
+	case err != nil:
+		// The tag may not be the one that was sent, so the filter is left to subscription.wasFilteredOut.
 		return flagCorrupt
-	case !v.filter.matches(r.Tag):
+	case !subscriber.filter.matches(message.Tag):
 		return flagForeign | flagMisrouted
 	}
 	return 0
 }
 
-var noIdentity = payload.Identity{Producer: -1, Sequence: -1}
+// addDelivery appends the receipt of a delivery. flags has what the checks of the content have found.
+func (j *Journal) addDelivery(
+	subscriber *subscriber, message *driver.Received, id *payload.Identity, flags receiptFlags, at int64,
+) {
+	flags |= flagRetryTopic.when(message.Retry) | flagReattempted.when(message.Attempt > 0)
+	flags |= fetchFlags(subscriber, message)
 
-func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Identity, flags receiptFlags, at int64) {
-	flags |= flagFetchKnown.when(r.Fetch.Known) | flagRetryTopic.when(r.Retry) | flagReattempted.when(r.Attempt > 0)
-	if f := &r.Fetch; f.Known && ((f.Gap > 0 && v.contiguous) || r.Offset <= f.Previous) {
-		flags |= flagFetchIrregular | flagFetchMoved.when(f.Moved)
+	due, isDelayed := dueTimeOf(id)
+	flags |= flagDelayed.when(isDelayed)
+
+	var key uint64
+	if j.config.Ordered && message.Key != "" {
+		key = payload.KeyHash(message.Key)
+		flags |= flagHasKey
 	}
 
-	due := id.Intended
-	key := uint64(0)
-	broker := j.brokerIndex(r.Broker)
-	if id.Due != 0 {
-		due = id.Due * int64(time.Millisecond)
-		flags = flags | flagDelayed
-	}
-	if j.config.Ordered && r.Key != "" {
-		key = payload.KeyHash(r.Key)
-		flags = flags | flagHasKey
-	}
+	// brokerIndex may take j.mu, so it must be called before the stripe is locked.
+	broker := j.brokerIndex(message.Broker)
 
-	s := j.lockStripe(id.Producer)
-	s.receipts = append(s.receipts, receipt{
+	stripe := j.lockStripe(id.Producer)
+	stripe.receipts = append(stripe.receipts, receipt{
 		at:            at,
 		sequence:      id.Sequence,
 		latencyMicros: time.Duration(at - due).Microseconds(),
-		location:      location{Offset: r.Offset, Broker: broker, Queue: r.Queue},
+		location:      location{Offset: message.Offset, Broker: broker, Queue: message.Queue},
 		producer:      int32(id.Producer),
-		subscriber:    int32(v.index),
-		bytes:         int32(len(r.Body)),
+		subscriber:    int32(subscriber.index),
+		bytes:         int32(len(message.Body)),
 		flags:         flags,
 		phase:         id.Phase,
-		priority:      r.Priority,
+		priority:      message.Priority,
 		key:           int64(key),
-		previous:      r.Fetch.Previous,
-		gap:           r.Fetch.Gap,
+		previous:      message.Fetch.Previous,
+		gap:           message.Fetch.Gap,
 	})
-	s.Unlock()
+	stripe.Unlock()
 }
 
-// RecordHandlerFailure records that the handler failed on a delivery for which RecordDelivery returned own. at is in
+// fetchFlags describes how a member has fetched a message.
+func fetchFlags(subscriber *subscriber, message *driver.Received) receiptFlags {
+	fetch := &message.Fetch
+	if !fetch.Known {
+		return 0
+	}
+
+	// A gap is normal for a subscriber that does not receive every offset, such as one with a filter.
+	hasSkipped := fetch.Gap > 0 && subscriber.contiguous
+	wentBackwards := message.Offset <= fetch.Previous
+	if hasSkipped || wentBackwards {
+		return flagFetchKnown | flagFetchIrregular | flagFetchMoved.when(fetch.Moved)
+	}
+	return flagFetchKnown
+}
+
+// dueTimeOf returns the time from which the latency of a message counts, in Unix nanoseconds.
+func dueTimeOf(id *payload.Identity) (due int64, isDelayed bool) {
+	if id.Due != 0 {
+		return id.Due * int64(time.Millisecond), true
+	}
+	return id.Intended, false
+}
+
+// RecordHandlerFailure records that the handler failed on a delivery for which RecordDelivery returned isOwn. at is in
 // Unix nanoseconds, and must not precede the time of the delivery. The message must then be retried or become a dead
 // letter.
-func (j *Journal) RecordHandlerFailure(sub int, id payload.Identity, at int64) {
-	s := j.lockStripe(id.Producer)
-	defer s.Unlock()
+func (j *Journal) RecordHandlerFailure(subscriber int, id payload.Identity, at int64) {
+	stripe := j.lockStripe(id.Producer)
+	defer stripe.Unlock()
 
-	s.receipts = append(s.receipts, receipt{
+	stripe.receipts = append(stripe.receipts, receipt{
 		flags:      flagHandlerFailed,
 		at:         at,
 		producer:   int32(id.Producer),
 		sequence:   id.Sequence,
-		subscriber: int32(sub),
+		subscriber: int32(subscriber),
 	})
 }
 
+// brokerIndex returns the journal's index of a broker, and adds the broker if it is new.
 func (j *Journal) brokerIndex(name string) int32 {
 	if i := slices.Index(*j.brokers.Load(), name); i >= 0 {
 		return int32(i)
@@ -295,9 +348,10 @@ func (j *Journal) brokerIndex(name string) int32 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
-	all := *j.brokers.Load()
-	i := internBroker(&all, name)
-	j.brokers.Store(&all)
+	// Readers keep their own slice header, and never look at the element that is appended.
+	brokers := *j.brokers.Load()
+	i := internBroker(&brokers, name)
+	j.brokers.Store(&brokers)
 	return i
 }
 
@@ -308,53 +362,26 @@ func (j *Journal) Take(now int64, final bool) *Entries {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
-	out := &Entries{at: now, final: final, generators: j.config.Generators, span: time.Duration(now - j.takenAt)}
-	out.reuseBuffers(j.recycled)
-	if out.stripes == nil {
-		out.stripes = make([]stripe, len(j.stripes))
+	entries := &Entries{at: now, final: final, generators: j.config.Generators, span: time.Duration(now - j.takenAt)}
+	j.takenAt = now
+
+	entries.reuseBuffers(j.recycled)
+	if entries.stripes == nil {
+		entries.stripes = make([]stripe, len(j.stripes))
 	}
 
-	// Lock all stripes together, so that no queue appears to have skipped a message of another stripe.
+	// All stripes are locked together, so that no queue appears to have skipped a message of another stripe.
 	for i := range j.stripes {
 		j.stripes[i].Lock()
 	}
 
+	// The journal goes on with the empty buffers.
 	for i := range j.stripes {
-		s := &j.stripes[i]
-		s.stripe, out.stripes[i] = out.stripes[i], s.stripe
-		s.Unlock()
+		j.stripes[i].stripe, entries.stripes[i] = entries.stripes[i], j.stripes[i].stripe
+		j.stripes[i].Unlock()
 	}
 
-	out.newBrokers = (*j.brokers.Load())[j.brokersTaken:]
-	j.brokersTaken = j.brokersTaken + len(out.newBrokers)
-	j.takenAt = now
-	return out
-}
-
-// maxLocationRate bounds the acknowledged locations per second that several generators together report. Storing and
-// comparing locations is the coordinator's most expensive work.
-const maxLocationRate = 1 << 18
-
-// sampleLocations drops locations from the results until the rest fit into one generator's share of maxLocationRate.
-func (e *Entries) sampleLocations() {
-	var n int64
-	for i := range e.stripes {
-		for _, r := range e.stripes[i].results {
-			n += int64(r.count)
-		}
-	}
-
-	// A short burst must not count as a high rate, and a long span must not need much memory.
-	d := min(max(e.span, time.Second/10), time.Second)
-	e.sample = sample(bits.Len(uint(results.PerSecond(n*int64(e.generators), d) / maxLocationRate)))
-	for i := 0; e.sample > 0 && i < len(e.stripes); i++ {
-		merged := e.stripes[i].results[:0]
-		for _, r := range e.stripes[i].results {
-			if r.count == 1 && !e.sample.has(r.sequence) {
-				r.location = noLocation
-			}
-			merged = appendMerged(merged, &r)
-		}
-		e.stripes[i].results = merged
-	}
+	entries.newBrokers = (*j.brokers.Load())[j.brokersTaken:]
+	j.brokersTaken += len(entries.newBrokers)
+	return entries
 }

@@ -1,22 +1,3 @@
-// Package ledger accounts for every message of a run: whether the message was acknowledged, and how often and in which
-// order each consumer group received it. The package makes the checks of Jepsen's queue checker (jepsen.tests.kafka);
-// RocketMQ has no counterpart.
-//
-// A message is identified by its producer and sequence number (payload.Identity). Each producer has an account, and each
-// account has one subscription for each subscriber of its topic. A subscriber is a consumer group, or one member of a
-// broadcast group.
-//
-// Each generator, including the single generator of a local run, records into a Journal. The coordinator takes the
-// Entries of all journals in rounds and imports them into the Ledger. Only the Ledger classifies messages.
-//
-// Invariants:
-//   - Memory depends on what is in flight or missing, not on what was sent (SequenceSet). The exception is one bit for each
-//     message of a producer that mixes delayed and other messages, or whose messages are only partly subscribed to.
-//   - Recording a message does not allocate in the steady state.
-//   - A message counts as lost only on evidence, and never because time has passed; see summarizer.isLost.
-//   - A first delivery is reported once (Config.OnFirst), and is never retracted.
-//   - The counts do not depend on the number of generators, except that several generators compare only a sample of the
-//     locations at high rates (maxLocationRate).
 package ledger
 
 import (
@@ -25,20 +6,12 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/payload"
 )
 
-const (
-	// maxLocations bounds the acknowledged, undelivered messages whose location is remembered. Further lost
-	// messages are still reported, but without a location.
-	maxLocations = 1 << 18
-	// recentLocations is the total size of the tables that hold the latest locations.
-	recentLocations = 1 << 16
-	// maxBrokers bounds the number of broker names, so that faulty responses cannot exhaust memory.
-	maxBrokers = 1 << 10
-)
+// maxBrokers bounds the number of broker names, so that faulty responses cannot exhaust memory.
+const maxBrokers = 1 << 10
 
 // Config describes the producers and consumer groups of a run.
 type Config struct {
@@ -127,10 +100,14 @@ type Group struct {
 }
 
 // Ledger is the live ledger of a run. It is safe for concurrent use.
+//
+// Only one exported method runs at a time. Import may divide its work among several workers, which share it as follows:
+//
+//   - An account and its subscriptions belong to one stripe, and a stripe to one worker, so they need no lock.
+//   - Subscribers, queues, rings and the totals of the state are shared by all producers, and each has a lock. These locks
+//     are taken in this order: subscriber or queueState, topicRings, state.
 type Ledger struct {
-	// callMu serializes the exported methods. All other locks only synchronize the workers of one Import, and are taken
-	// in this order: subscriber or queueState, topicRings, state.
-	callMu sync.Mutex
+	callMu sync.Mutex // serializes the exported methods
 	state
 	importer
 
@@ -146,141 +123,127 @@ type Ledger struct {
 }
 
 // New returns an empty ledger.
-func New(c Config) *Ledger {
+func New(config Config) *Ledger {
 	l := &Ledger{
-		config:    c,
-		state:     state{run: c.Run, onSkipped: c.OnSkipped},
+		config:    config,
+		state:     state{run: config.Run, onSkipped: config.OnSkipped},
 		topics:    map[string]*topicRings{},
-		ringShift: ringShift(c.Queues),
+		ringShift: ringShift(config.Queues),
 	}
 
-	l.generators = make([]generatorState, c.Generators)
-	l.round = make([]*Entries, c.Generators)
-	l.held = make([][]receipt, stripesFor(&c))
+	l.generators = make([]generatorState, config.Generators)
+	l.round = make([]*Entries, config.Generators)
+	l.held = make([][]receipt, countStripes(&config))
 
-	l.workers = make([]worker, stripesFor(&c))
+	l.workers = make([]worker, countStripes(&config))
 	for i := range l.workers {
 		l.workers[i].Ledger = l
-		l.workers[i].first.Worker = i
+		l.workers[i].firstDelivery.Worker = i
 	}
 
-	l.subscribers, l.byGroup = newSubscribers(c.Groups)
-	for i := 0; len(c.Producers) == 0 && i < len(l.subscribers); i++ {
-		l.subscribers[i].contiguous = false
-		l.subscribers[i].consumption = consumption{gaps: -1, senders: map[int64]*sender{}}
+	l.subscribers, l.byGroup = newSubscribers(config.Groups)
+	for i := range config.Producers {
+		l.addAccount(&config.Producers[i])
 	}
 
-	for i := range c.Producers {
-		l.addAccount(&c.Producers[i])
+	if l.consumesOnly() {
+		for _, subscriber := range l.subscribers {
+			subscriber.contiguous = false
+			subscriber.consumption = consumption{gaps: -1, senders: map[int64]*sender{}}
+		}
 	}
 
 	return l
 }
 
-func newSubscribers(groups []Group) (all []*subscriber, byGroup [][]int) {
-	byGroup = make([][]int, len(groups))
-	for i, g := range groups {
-		for m := range max(1, g.Members) {
-			v := &subscriber{
-				groupName:     g.Name,
-				topic:         g.Topic,
-				member:        -1,
-				filterUnknown: g.SQL != "" && g.Match == nil,
-				index:         len(all),
-				group:         i,
-				match:         g.Match,
-				invisibleTime: g.InvisibleTime,
-				heldBack:      heldBack{byStep: map[int64]int64{}},
-			}
-
-			if g.Members > 0 {
-				v.member = int64(m)
-			} else if g.InvisibleTime > 0 {
-				v.member = popMember
-			}
-
-			if g.SQL == "" {
-				v.filter = workloads.SelectedTags(g.Tags)
-			}
-
-			v.contiguous = g.SQL == "" && v.filter == nil && g.InvisibleTime == 0 && !g.MaySkip
-			v.name = v.displayName()
-			all = append(all, v)
-			byGroup[i] = append(byGroup[i], v.index)
-		}
-	}
-
-	return all, byGroup
-}
-
-func (l *Ledger) addAccount(p *Producer) {
-	n := len(l.config.Producers)
-	a := &account{
+// addAccount adds the account of the next producer, with a subscription for each subscriber of its topic.
+func (l *Ledger) addAccount(producer *Producer) {
+	producers := len(l.config.Producers)
+	account := &account{
 		producer:      int64(len(l.accounts)),
 		complete:      len(l.generators) == 1,
-		rings:         l.ringsOf(p.Topic),
-		locations:     newLocationTable(max(64, recentLocations/n), max(1024, maxLocations/n)),
-		transactional: p.Transactional,
+		rings:         l.ringsOf(producer.Topic),
+		locations:     newLocationTable(max(64, recentLocations/producers), max(1024, maxLocations/producers)),
+		transactional: producer.Transactional,
 	}
 
-	for i, v := range l.subscribers {
-		if v.topic != p.Topic {
-			a.subscriptionIndex = append(a.subscriptionIndex, -1)
+	for _, subscriber := range l.subscribers {
+		if subscriber.topic != producer.Topic {
+			account.subscriptionIndex = append(account.subscriptionIndex, -1)
 			continue
 		}
 
-		a.subscriptionIndex = append(a.subscriptionIndex, len(a.subscriptions))
-		a.subscriptions = append(a.subscriptions, subscription{
-			subscriberIndex: int64(i),
-			account:         a,
-			subscriber:      v,
-			filterUnknown:   v.filterUnknown,
-			highest:         -1,
-			awaitingResult:  map[int64]unresolvedDelivery{},
-			undecided:       map[int64]int64{},
-			furtherRetries:  map[int64]int{},
-		})
+		subscription := newSubscription(account, subscriber)
 
-		a.hasFilter = a.hasFilter || v.hasFilter()
-		if perKey := v.messagesPerKey(p); l.config.Ordered && !p.Unordered && perKey != 1 {
-			a.subscriptions[len(a.subscriptions)-1].order = newKeyOrder(perKey)
+		// A key with a single message has no order.
+		perKey := subscriber.messagesPerKey(producer)
+		if l.config.Ordered && !producer.Unordered && perKey != 1 {
+			subscription.order = newKeyOrder(perKey)
 		}
+
+		account.subscriptionIndex = append(account.subscriptionIndex, len(account.subscriptions))
+		account.subscriptions = append(account.subscriptions, subscription)
+		account.hasFilter = account.hasFilter || subscriber.hasFilter()
 	}
 
-	l.accounts = append(l.accounts, a)
+	l.accounts = append(l.accounts, account)
 }
 
 // subscriptionOf returns what a subscriber received from a producer, or nil if the producer or the subscriber is
 // unknown, or their topics differ.
-func (l *Ledger) subscriptionOf(producer, sub int) *subscription {
-	if uint(producer) < uint(len(l.accounts)) && uint(sub) < uint(len(l.subscribers)) {
-		if a := l.accounts[producer]; a.subscriptionIndex[sub] >= 0 {
-			return &a.subscriptions[a.subscriptionIndex[sub]]
-		}
+func (l *Ledger) subscriptionOf(producer, subscriber int) *subscription {
+	if !isIndex(producer, l.accounts) || !isIndex(subscriber, l.subscribers) {
+		return nil
+	}
+
+	account := l.accounts[producer]
+	if i := account.subscriptionIndex[subscriber]; i >= 0 {
+		return &account.subscriptions[i]
 	}
 	return nil
 }
 
-// forEachSubscription calls f for every subscription of a group.
-func (l *Ledger) forEachSubscription(group int, f func(v *subscription)) {
-	for _, sub := range l.byGroup[group] {
+// isIndex reports whether i is a valid index of list.
+func isIndex[T any](i int, list []T) bool { return uint(i) < uint(len(list)) }
+
+// forEachSubscriber calls visit for every subscriber of a group.
+func (l *Ledger) forEachSubscriber(group int, visit func(*subscriber)) {
+	for _, i := range l.byGroup[group] {
+		visit(l.subscribers[i])
+	}
+}
+
+// forEachSubscription calls visit for every subscription of a group.
+func (l *Ledger) forEachSubscription(group int, visit func(*subscription)) {
+	for _, subscriber := range l.byGroup[group] {
 		for producer := range l.accounts {
-			if v := l.subscriptionOf(producer, sub); v != nil {
-				f(v)
+			if subscription := l.subscriptionOf(producer, subscriber); subscription != nil {
+				visit(subscription)
 			}
 		}
 	}
 }
 
+// forEachQueue calls visit for every queue of every subscriber of a group.
+func (l *Ledger) forEachQueue(group int, visit func(*subscriber, *queueState)) {
+	l.forEachSubscriber(group, func(subscriber *subscriber) {
+		for queue := range subscriber.queueTable.all {
+			visit(subscriber, queue)
+		}
+	})
+}
+
 // MarkShared records that a non-broadcast group had members outside the run. These members may have received any
-// message, so no message counts as lost or skipped for the group. Call MarkShared after the last delivery.
+// message, so a message counts as lost for the group only if it is gone from its topic, and no offset counts as skipped.
+// Call MarkShared after the last delivery.
 func (l *Ledger) MarkShared(group int) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
-	v := l.subscribers[l.byGroup[group][0]]
-	v.member = popMember
-	v.contiguous = false
-	v.consumption.unproven = true
+
+	subscriber := l.subscribers[l.byGroup[group][0]]
+	subscriber.hasNoPosition = true
+	subscriber.contiguous = false
+	subscriber.consumption.mayHaveGaps = true
 }
 
 // MarkAway records that the plan kept a group from consuming when the run ended. The messages that the group has not
@@ -289,63 +252,19 @@ func (l *Ledger) MarkAway(group int) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
-	for _, sub := range l.byGroup[group] {
-		l.subscribers[sub].away = true
-	}
+	l.forEachSubscriber(group, func(subscriber *subscriber) { subscriber.away = true })
 }
 
-func (v *subscriber) hasFilter() bool { return v.filter != nil || v.match != nil }
-
-// selectsMessage reports whether the subscriber's filter selects message i of m.
-func (v *subscriber) selectsMessage(m *driver.Message, i int) bool {
-	tag, properties := m.Tag, m.Properties
-	if len(m.Batch) > 0 {
-		tag = m.Batch[i].Tag
-		properties = m.Batch[i].Properties
-	}
-	if v.match != nil {
-		return v.match(tag, properties)
-	}
-
-	return v.filter.matches(tag)
-}
-
-// messagesPerKey returns how many messages of a key the subscriber receives, or 0 if unknown.
-func (v *subscriber) messagesPerKey(p *Producer) int {
-	switch {
-	case p.MessagesPerKey == 1:
-		return 1
-	case v.filterUnknown || v.match != nil:
-		return 0
-	case v.filter == nil:
-		return p.MessagesPerKey
-	}
-
-	n := 0
-	for _, tag := range p.Steps {
-		if v.filter.matches(tag) {
-			n++
-		}
-	}
-
-	return n
-}
-
-// internBroker returns the index of name in the list, and appends name first if it is new. Once the list has maxBrokers
+// internBroker returns the index of name in names, and appends name first if it is new. Once the list has maxBrokers
 // names, new names share the last index.
-func internBroker(all *[]string, name string) int32 {
-	if i := slices.Index(*all, name); i >= 0 {
+func internBroker(names *[]string, name string) int32 {
+	if i := slices.Index(*names, name); i >= 0 {
 		return int32(i)
 	}
-	if len(*all) < maxBrokers {
-		*all = append(*all, strings.Clone(name)) // the name may alias a frame
+
+	if len(*names) < maxBrokers {
+		// The name may share its memory with a frame that the driver reuses.
+		*names = append(*names, strings.Clone(name))
 	}
-	return int32(len(*all) - 1)
-}
-
-// tagFilter is a TAG subscription expression; nil matches everything.
-type tagFilter []string
-
-func (f tagFilter) matches(tag string) bool {
-	return f == nil || slices.Contains(f, tag)
+	return int32(len(*names) - 1)
 }

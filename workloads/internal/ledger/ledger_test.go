@@ -173,7 +173,7 @@ func put(l *direct, m *driver.Message, r driver.Result) int {
 
 func take(l *direct, sub int, seq int64, tag string) delivery {
 	return l.recordOwn(sub, &driver.Received{Topic: "t", Tag: tag, Broker: "b", Offset: seq},
-		payload.Identity{Run: l.run, Sequence: seq})
+		payload.Identity{Run: l.Ledger.config.Run, Sequence: seq})
 }
 
 // TestLedgerOfBatches: a batch stands for as many messages, each with a tag and a place of its own.

@@ -1,6 +1,10 @@
 package ledger
 
-import "rmqbench/results"
+import (
+	"time"
+
+	"rmqbench/results"
+)
 
 // A broker promises order only among the acknowledged messages of one queue. These messages therefore have no place in
 // the order, and are neither out of order nor make others so:
@@ -13,17 +17,20 @@ import "rmqbench/results"
 // A delivery often arrives before the result of its send. It then waits in keyOrder.waiting, and so do all later
 // deliveries, which keeps their order. The wait is limited by the timeout of the send.
 
-// checkOrder checks the order of a first delivery from q, which may be nil, as soon as the result of its send is known.
-func (l *Ledger) checkOrder(v *subscription, q *queueState, e *receipt) {
-	if q != nil && q.skipped.Has(e.location.Offset) {
-		e.flags |= flagSkipped
+// checkOrder checks the order of a first delivery as soon as the result of its send is known. queue may be nil.
+func (l *Ledger) checkOrder(subscription *subscription, queue *queueState, receipt *receipt) {
+	// This is noted now, because another rewind may change the skipped offsets while the receipt waits.
+	if queue != nil && queue.skipped.Has(receipt.location.Offset) {
+		receipt.flags |= flagSkipped
 	}
 
-	if len(v.order.waiting) == 0 && v.account.hasResult(e.sequence) {
-		l.judgeOrder(v, e)
+	order := subscription.order
+	if len(order.waiting) > 0 || !subscription.account.hasResult(receipt.sequence) {
+		order.waiting = append(order.waiting, *receipt)
 		return
 	}
-	v.order.waiting = append(v.order.waiting, *e)
+
+	l.judgeOrder(subscription, receipt)
 }
 
 // checkWaitingOrder checks the deliveries whose results have arrived. With flush it does not wait for further results.
@@ -32,33 +39,139 @@ func (l *Ledger) checkWaitingOrder(flush bool) {
 		return
 	}
 
-	for _, a := range l.accounts {
-		isFinal := flush || l.generatorOf(a).reportedUntil == never
-		for k := range a.subscriptions {
-			v := &a.subscriptions[k]
-			if v.order == nil {
-				continue
+	for _, account := range l.accounts {
+		hasAllResults := flush || l.generatorOf(account).hasEnded()
+		for i := range account.subscriptions {
+			if subscription := &account.subscriptions[i]; subscription.order != nil {
+				l.judgeWaiting(subscription, hasAllResults)
 			}
-
-			waiting := v.order.waiting
-			for len(waiting) > 0 && (isFinal || a.hasResult(waiting[0].sequence)) {
-				l.judgeOrder(v, &waiting[0])
-				waiting = waiting[1:]
-			}
-			v.order.waiting = append(v.order.waiting[:0], waiting...)
 		}
 	}
 }
 
-func (l *Ledger) judgeOrder(v *subscription, e *receipt) {
-	a := v.account
-	hasPlace := a.acked.Has(e.sequence) && !a.wasResent(e.sequence) && !e.flags.has(flagsOfRetry|flagSkipped)
-	if !v.order.check(e, hasPlace, l.config.ClockUncertainty) {
-		v.outOfOrder++
-		l.reportViolation(results.KindOutOfOrder, e)
+// judgeWaiting checks the waiting deliveries of a subscription, up to the first one whose result may still arrive.
+func (l *Ledger) judgeWaiting(subscription *subscription, hasAllResults bool) {
+	order := subscription.order
+
+	rest := order.waiting
+	for len(rest) > 0 && (hasAllResults || subscription.account.hasResult(rest[0].sequence)) {
+		l.judgeOrder(subscription, &rest[0])
+		rest = rest[1:]
+	}
+
+	// The rest moves to the front, so that the array is reused.
+	order.waiting = append(order.waiting[:0], rest...)
+}
+
+func (l *Ledger) judgeOrder(subscription *subscription, receipt *receipt) {
+	account := subscription.account
+	isStoredOnce := account.acked.Has(receipt.sequence) && !account.wasResent(receipt.sequence)
+	hasPlace := isStoredOnce && !receipt.isRetry() && !receipt.flags.has(flagSkipped)
+
+	if !subscription.order.check(receipt, hasPlace, l.config.ClockUncertainty) {
+		subscription.outOfOrder++
+		l.reportViolation(results.KindOutOfOrder, receipt)
 	}
 }
 
-func (a *account) hasResult(seq int64) bool {
-	return a.acked.Has(seq) || a.unknown.Has(seq) || a.failed.Has(seq) || a.rolledBack.Has(seq)
+// maxKeys is the minimum number of keys remembered per producer when messagesPerKey is unknown. Beyond that,
+// the least recently seen keys are forgotten.
+const maxKeys = 1 << 18
+
+// keyOrder checks that one subscriber receives a producer's messages in send order: per key or, without keys,
+// per queue. Only first deliveries count, so rebalances and missing messages do not affect it.
+//
+// Invariants:
+//   - A key is in at most one of young and old, and each delivery moves it to young.
+//   - If messagesPerKey is known, a key is forgotten after its last message, and old is empty. Otherwise each of the two
+//     generations has at most limit keys.
+type keyOrder struct {
+	messagesPerKey int // 0 if unknown
+	limit          int
+	young, old     map[uint64]lastOfKey
+	waiting        []receipt // first deliveries, in order, from the first one whose send has no result yet
+}
+
+// lastOfKey is the delivery with the highest sequence number of a key.
+type lastOfKey struct {
+	sequence  int64
+	at        int64  // Unix nanoseconds
+	queue     uint64 // see tableKey
+	generator int32
+	count     int32 // of the key's messages so far
+}
+
+func newKeyOrder(messagesPerKey int) *keyOrder {
+	return &keyOrder{messagesPerKey: messagesPerKey, limit: maxKeys, young: map[uint64]lastOfKey{}}
+}
+
+// check reports whether a message arrived in order. A message without a place in the order only counts towards the messages
+// of its key.
+func (o *keyOrder) check(receipt *receipt, hasPlace bool, clockUncertainty time.Duration) bool {
+	queue := tableKey(receipt.location.Broker, receipt.location.Queue, false)
+	hasKey := receipt.flags.has(flagHasKey)
+	key := queue
+	if hasKey {
+		key = uint64(receipt.key)
+	}
+
+	last, isYoung := o.young[key]
+	if !isYoung {
+		last = o.takeOld(key)
+	}
+
+	// A key moves to another queue when the route changes, and the deliveries of two queues have no order.
+	followsLast := receipt.sequence > last.sequence || queue != last.queue
+
+	// The clocks of two generators cannot tell which of two deliveries was first if these are close together.
+	isSimultaneous := receipt.generator != last.generator && receipt.at-last.at <= int64(clockUncertainty)
+
+	if hasPlace && followsLast {
+		last = lastOfKey{sequence: receipt.sequence, at: receipt.at, queue: queue, generator: receipt.generator, count: last.count}
+	}
+
+	last.count++
+	if hasKey && int(last.count) == o.messagesPerKey {
+		delete(o.young, key)
+	} else {
+		o.young[key] = last
+		o.rotateGenerations()
+	}
+
+	return !hasPlace || followsLast || isSimultaneous
+}
+
+// takeOld removes a key from the old generation, and returns its last delivery. Any message follows that of an unknown key.
+func (o *keyOrder) takeOld(key uint64) lastOfKey {
+	last, ok := o.old[key]
+	if !ok {
+		return lastOfKey{sequence: -1}
+	}
+
+	delete(o.old, key)
+	return last
+}
+
+// rotateGenerations drops the old generation of keys when the young generation is full.
+func (o *keyOrder) rotateGenerations() {
+	if o.messagesPerKey == 0 && len(o.young) >= o.limit {
+		o.old = o.young
+		o.young = map[uint64]lastOfKey{}
+	}
+}
+
+// markUnordered marks the groups that had no order check.
+func (l *Ledger) markUnordered(groups []results.GroupLedger) {
+	isChecked := map[string]bool{}
+	for _, account := range l.accounts {
+		for i := range account.subscriptions {
+			if subscription := &account.subscriptions[i]; subscription.order != nil {
+				isChecked[subscription.subscriber.groupName] = true
+			}
+		}
+	}
+
+	for i := range groups {
+		groups[i].Unordered = !isChecked[groups[i].Name]
+	}
 }

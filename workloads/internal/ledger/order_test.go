@@ -28,7 +28,7 @@ func TestOnlyAcknowledgedMessagesHaveAnOrder(t *testing.T) {
 		h.send(0)
 		h.send(1)
 		for _, seq := range []int64{1, 0} {
-			h.receive(seq, driver.Received{Key: "k", Offset: seq, Attempt: int(boolToInt(seq == c.retried))})
+			h.receive(seq, driver.Received{Key: "k", Offset: seq, Attempt: int(bitOf(seq == c.retried))})
 		}
 		if early, _ := l.Counts(); early.OutOfOrder != 0 {
 			t.Errorf("%s: out of order before the results", name)

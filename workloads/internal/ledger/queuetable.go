@@ -34,20 +34,28 @@ func SplitQueueID(id int) (topicIndex *int, queue int) {
 	return new((id - maxQueue) / topicStride), id % topicStride
 }
 
-func splitQueueIDs(all []results.Violation) {
-	for i := range all {
-		v := &all[i]
-		v.TopicIndex, v.Queue = SplitQueueID(v.Queue)
-		v.Earlier.TopicIndex, v.Earlier.Queue = SplitQueueID(v.Earlier.Queue)
+// splitQueueIDs replaces the ledger's queue IDs in violations with the topic index and the real ID.
+func splitQueueIDs(violations []results.Violation) {
+	for i := range violations {
+		violation := &violations[i]
+		violation.TopicIndex, violation.Queue = SplitQueueID(violation.Queue)
+		violation.Earlier.TopicIndex, violation.Earlier.Queue = SplitQueueID(violation.Earlier.Queue)
 	}
 }
 
 // queueTable maps queues to values. It is a hash table with linear probing that only grows, so that readers need no
 // lock. Writers must be serialized. The zero value is empty.
+//
+// Invariants:
+//   - The number of slots is a power of two, and at most half of them are used, so that every search ends.
+//   - A slot is written once, and only with a complete entry.
+//   - A reader that still has the slots from before a growth may miss a new entry. It then calls getOrAdd, which finds it.
 type queueTable[T any] struct {
-	slots atomic.Pointer[[]atomic.Pointer[queueEntry[T]]] // the length is a power of two; at most half are used
+	slots atomic.Pointer[queueSlots[T]]
 	used  int
 }
+
+type queueSlots[T any] []atomic.Pointer[queueEntry[T]]
 
 type queueEntry[T any] struct {
 	key   uint64
@@ -55,26 +63,31 @@ type queueEntry[T any] struct {
 }
 
 // tableKey returns the key of a queue of a topic, or of the retry topic.
-func tableKey(broker, queue int32, retry bool) uint64 {
-	return uint64(broker)<<33 | uint64(boolToInt(retry))<<32 | uint64(uint32(queue))
+func tableKey(broker, queue int32, isRetry bool) uint64 {
+	return uint64(broker)<<33 | uint64(bitOf(isRetry))<<32 | uint64(uint32(queue))
 }
 
 // findSlot returns the index and the entry of the slot that holds key. If key is absent, it returns the free slot for
 // key, and nil.
-func findSlot[T any](slots []atomic.Pointer[queueEntry[T]], key uint64) (int, *queueEntry[T]) {
-	for at := int(key * 0x9E3779B97F4A7C15 >> 40); ; at++ {
-		at &= len(slots) - 1
-		if e := slots[at].Load(); e == nil || e.key == key {
-			return at, e
+func findSlot[T any](slots queueSlots[T], key uint64) (int, *queueEntry[T]) {
+	// This is Fibonacci hashing, whose high bits spread consecutive keys well.
+	const goldenRatio = 0x9E3779B97F4A7C15
+	for i := int((key * goldenRatio) >> 40); ; i++ {
+		i &= len(slots) - 1
+		if entry := slots[i].Load(); entry == nil || entry.key == key {
+			return i, entry
 		}
 	}
 }
 
 func (t *queueTable[T]) get(key uint64) *T {
-	if slots := t.slots.Load(); slots != nil {
-		if _, e := findSlot(*slots, key); e != nil {
-			return e.value
-		}
+	slots := t.slots.Load()
+	if slots == nil {
+		return nil
+	}
+
+	if _, entry := findSlot(*slots, key); entry != nil {
+		return entry.value
 	}
 	return nil
 }
@@ -86,37 +99,48 @@ func (t *queueTable[T]) getOrAdd(key uint64, create func() *T) *T {
 		return value
 	}
 
-	var slots []atomic.Pointer[queueEntry[T]]
-	if p := t.slots.Load(); p != nil {
-		slots = *p
+	var slots queueSlots[T]
+	if current := t.slots.Load(); current != nil {
+		slots = *current
 	}
 
 	t.used++
 	if 2*t.used > len(slots) {
-		old := slots
-		slots = make([]atomic.Pointer[queueEntry[T]], max(64, 2*len(old)))
-		for i := range old {
-			if e := old[i].Load(); e != nil {
-				at, _ := findSlot(slots, e.key)
-				slots[at].Store(e)
-			}
-		}
+		slots = slots.doubled()
 	}
 
-	e := &queueEntry[T]{key, create()}
-	at, _ := findSlot(slots, key)
-	slots[at].Store(e)
+	entry := &queueEntry[T]{key: key, value: create()}
+	slots.insertEntry(entry)
 	t.slots.Store(&slots)
-	return e.value
+	return entry.value
+}
+
+// doubled returns new slots with the same entries. Readers may go on using the old ones.
+func (s queueSlots[T]) doubled() queueSlots[T] {
+	larger := make(queueSlots[T], max(64, 2*len(s)))
+	for i := range s {
+		if entry := s[i].Load(); entry != nil {
+			larger.insertEntry(entry)
+		}
+	}
+	return larger
+}
+
+func (s queueSlots[T]) insertEntry(entry *queueEntry[T]) {
+	free, _ := findSlot(s, entry.key)
+	s[free].Store(entry)
 }
 
 // all yields the values, in an order that depends only on their keys and on the order in which they were added.
 func (t *queueTable[T]) all(yield func(*T) bool) {
-	if slots := t.slots.Load(); slots != nil {
-		for i := range *slots {
-			if e := (*slots)[i].Load(); e != nil && !yield(e.value) {
-				return
-			}
+	slots := t.slots.Load()
+	if slots == nil {
+		return
+	}
+
+	for i := range *slots {
+		if entry := (*slots)[i].Load(); entry != nil && !yield(entry.value) {
+			return
 		}
 	}
 }

@@ -7,30 +7,6 @@ import (
 	"rmqbench/results"
 )
 
-// HasConflicts reports whether two messages were observed at some offset.
-func (l *Ledger) HasConflicts() bool {
-	l.callMu.Lock()
-	defer l.callMu.Unlock()
-	return len(l.conflicts) > 0
-}
-
-// receivedMessages returns the messages that any subscriber received.
-func (a *account) receivedMessages() *SequenceSet {
-	if a.hasFilter {
-		return &a.receivedByAny
-	}
-	if len(a.subscriptions) == 1 {
-		return &a.subscriptions[0].seen
-	}
-
-	all := new(SequenceSet)
-	for k := range a.subscriptions {
-		all.Union(&a.subscriptions[k].seen)
-	}
-
-	return all
-}
-
 // ReadBack has the messages of a run that were found in its topics after the load. Its memory is at most one bit for each
 // message. It is not safe for concurrent use.
 type ReadBack struct {
@@ -50,10 +26,12 @@ func (l *Ledger) NeedsReadBack() bool {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
-	isWaiting := func(v subscription) bool { return v.outstanding > 0 }
-	return slices.ContainsFunc(l.accounts, func(a *account) bool {
-		return a.unsubscribed.Len() > 0 || a.pendingRetries > 0 || slices.ContainsFunc(a.subscriptions, isWaiting)
-	})
+	return slices.ContainsFunc(l.accounts, (*account).needsReadBack)
+}
+
+func (a *account) needsReadBack() bool {
+	isWaiting := func(s subscription) bool { return s.outstanding > 0 }
+	return a.unsubscribed.Len() > 0 || a.pendingRetries > 0 || slices.ContainsFunc(a.subscriptions, isWaiting)
 }
 
 // LastUnsubscribedDue returns when the last of the held-back messages that have no subscriber is due. No delivery shows
@@ -63,9 +41,10 @@ func (l *Ledger) LastUnsubscribedDue() time.Time {
 	defer l.callMu.Unlock()
 
 	var step int64
-	for _, a := range l.accounts {
-		step = max(step, a.lastUnsubscribedStep)
+	for _, account := range l.accounts {
+		step = max(step, account.lastUnsubscribedStep)
 	}
+
 	return time.UnixMilli(step * dueStepMillis)
 }
 
@@ -74,104 +53,147 @@ func (l *Ledger) RecordReadBack(read *ReadBack) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
-	for i, a := range l.accounts {
-		var absent SequenceSet
-		addRanges(&absent, a.acked.Minus(&read.Found[i]))
-
-		seenUntil := l.seenUntil(read, a)
-		for from, to := range absent.Minus(&a.deferred) {
-			if from < seenUntil {
-				a.gone.AddRange(from, min(to, seenUntil))
-			}
-		}
-		addRanges(&a.unread, absent.Minus(&a.gone))
-	}
 	l.readBack = true
+	for producer, account := range l.accounts {
+		account.recordAbsent(&read.Found[producer], l.seenUntil(read, account))
+	}
 
 	for producer := range read.Altered {
-		for seq := range eachNumber(read.Altered[producer].Ranges()) {
-			if a := l.accounts[producer]; a.altered.Add(seq) { // a delivery may have shown it already
-				a.corrupt++
-				l.addViolation(storedViolation(results.KindCorrupt, producer, seq))
-			}
-		}
+		l.recordAltered(producer, &read.Altered[producer])
 	}
+
+	// Only a complete read shows that a received message is no longer stored.
 	if read.Complete && len(l.subscribers) > 0 {
 		l.recordDisappeared(read.Found)
+		l.readAll = !slices.ContainsFunc(l.accounts, (*account).exceedsMaxTracked)
+	}
+}
+
+// seenUntil returns the sequence number below which a read must have seen each stored message of a producer.
+func (l *Ledger) seenUntil(read *ReadBack, account *account) int64 {
+	if read.Complete {
+		return account.nextSequence
+	}
+	if read.Dispatched == nil || account.ackedBy.Len() == 0 {
+		return 0
+	}
+
+	// A message that is at least maxSpan below a dispatched one was acknowledged before that one was sent. If both are on
+	// the same broker, it was therefore dispatched too. Its broker is not known, so that must hold for each of them.
+	until := account.nextSequence
+	for broker := range eachNumber(account.ackedBy.Ranges()) {
+		dispatched := read.Dispatched[account.producer][l.brokers[broker]]
+		until = min(until, dispatched-account.maxSpan+1)
+	}
+
+	return until
+}
+
+// recordAbsent divides the acknowledged messages that were not found into those that are gone and those that are unread.
+func (a *account) recordAbsent(found *SequenceSet, seenUntil int64) {
+	var absent SequenceSet
+	addRanges(&absent, a.acked.Minus(found))
+
+	// A delayed or half message may not have reached its topic yet, so its absence proves nothing.
+	for from, to := range absent.Minus(&a.deferred) {
+		a.gone.AddRange(from, min(to, seenUntil))
+	}
+
+	addRanges(&a.unread, absent.Minus(&a.gone))
+}
+
+// recordAltered counts the stored messages of a producer that are not as they were sent.
+func (l *Ledger) recordAltered(producer int, altered *SequenceSet) {
+	for seq := range eachNumber(altered.Ranges()) {
+		// A delivery may already have shown that the message is corrupt.
+		account := l.accounts[producer]
+		if account.altered.Add(seq) {
+			account.corrupt++
+			l.addViolation(storedViolation(results.KindCorrupt, producer, seq))
+		}
 	}
 }
 
 // storedViolation returns a violation that the read-back has found, and that concerns no particular group.
 func storedViolation(kind string, producer int, seq int64) results.Violation {
-	return newViolation(kind, "", results.Observation{Producer: producer, Sequence: seq, Queue: -1, Offset: -1})
+	return newViolation(kind, "", withoutLocation(producer, seq))
 }
 
-// seenUntil returns the sequence number below which a read must have seen each stored message of a producer.
-func (l *Ledger) seenUntil(read *ReadBack, a *account) int64 {
-	if read.Complete {
-		return a.nextSequence
-	}
-	if read.Dispatched == nil || a.ackedBy.Len() == 0 {
-		return 0
-	}
-
-	until := a.nextSequence
-	for broker := range eachNumber(a.ackedBy.Ranges()) {
-		until = min(until, read.Dispatched[a.producer][l.brokers[broker]]-a.maxSpan+1)
-	}
-	return until
-}
-
-// recordDisappeared marks the messages that were received but are not in stored, which is indexed by producer number.
-func (l *Ledger) recordDisappeared(stored []SequenceSet) {
+// recordDisappeared marks the messages that were received but not found. found is indexed by producer number.
+func (l *Ledger) recordDisappeared(found []SequenceSet) {
 	var examples []results.Observation
-	index := map[uint64]int{} // of examples, by message number
-	for i, a := range l.accounts {
-		for from, to := range a.receivedMessages().Minus(&stored[i]) {
-			a.disappeared.AddRange(from, to)
+	for producer, account := range l.accounts {
+		for from, to := range account.receivedMessages().Minus(&found[producer]) {
+			account.disappeared.AddRange(from, to)
+
 			for seq := from; seq < to && len(examples) < results.MaxViolations; seq++ {
-				index[l.messageNumber(a, seq)] = len(examples)
-				examples = append(examples, results.Observation{Producer: i, Sequence: seq, Queue: -1, Offset: -1})
+				examples = append(examples, withoutLocation(producer, seq))
 			}
 		}
 	}
 
-	for _, t := range l.topics {
-		for r := range t.rings.all {
-			for offset, message := range r.all {
-				if i, ok := index[message]; ok {
-					examples[i].Broker = r.Broker
-					examples[i].Queue = int(r.Queue)
-					examples[i].Offset = offset
+	// The location of a received message has left its account, but a ring may still have it.
+	l.locateInRings(examples)
+
+	for _, example := range examples {
+		l.addViolation(newViolation(results.KindDisappeared, "", example))
+	}
+}
+
+// locateInRings fills in the locations of the messages that the rings remember.
+func (l *Ledger) locateInRings(messages []results.Observation) {
+	byNumber := map[uint64]*results.Observation{}
+	for i, message := range messages {
+		byNumber[l.messageNumber(l.accounts[message.Producer], message.Sequence)] = &messages[i]
+	}
+
+	for _, topic := range l.topics {
+		for ring := range topic.byQueue.all {
+			for offset, number := range ring.all {
+				if message := byNumber[number]; message != nil {
+					message.Broker = ring.Broker
+					message.Queue = int(ring.Queue)
+					message.Offset = offset
 				}
 			}
 		}
 	}
-
-	for _, o := range examples {
-		l.addViolation(newViolation(results.KindDisappeared, "", o))
-	}
-
-	l.readAll = !l.exceedsMaxTracked()
 }
 
-// maxTracked bounds account.readFiltered.
+// maxTracked bounds account.receivedByAny.
 const maxTracked = 2_000_000
 
-// exceedsMaxTracked reports whether account.received lacks messages of some producer.
-func (l *Ledger) exceedsMaxTracked() bool {
-	return slices.ContainsFunc(l.accounts, func(a *account) bool { return a.hasFilter && a.nextSequence > maxTracked })
+// receivedMessages returns the messages that any subscriber received. The caller must not change the set.
+func (a *account) receivedMessages() *SequenceSet {
+	if a.hasFilter {
+		return &a.receivedByAny
+	}
+	if len(a.subscriptions) == 1 {
+		return &a.subscriptions[0].seen
+	}
+
+	received := new(SequenceSet)
+	for i := range a.subscriptions {
+		received.Union(&a.subscriptions[i].seen)
+	}
+
+	return received
 }
+
+// exceedsMaxTracked reports whether receivedMessages may lack some messages.
+func (a *account) exceedsMaxTracked() bool { return a.hasFilter && a.nextSequence > maxTracked }
 
 // SnapshotAcked returns a copy of the acknowledged sequence numbers, by producer number.
 func (l *Ledger) SnapshotAcked() []SequenceSet {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
-	all := make([]SequenceSet, len(l.accounts))
-	for i, a := range l.accounts {
-		all[i].Union(&a.acked)
+
+	acked := make([]SequenceSet, len(l.accounts))
+	for producer, account := range l.accounts {
+		acked[producer].Union(&account.acked)
 	}
-	return all
+
+	return acked
 }
 
 // Locate returns what the ledger knows about an acknowledged message that is no longer in any queue: whether
@@ -180,13 +202,14 @@ func (l *Ledger) Locate(producer int, seq int64) results.Missing {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
-	a := l.accounts[producer]
-	m := results.Missing{Producer: producer, Sequence: seq, Offset: -1, Consumed: a.receivedMessages().Has(seq)}
-	if at, ok := a.locations.Get(seq); ok {
-		m.Broker = l.brokers[at.Broker]
-		m.Offset = at.Offset
-		m.TopicIndex, m.Queue = SplitQueueID(int(at.Queue))
+	account := l.accounts[producer]
+	missing := results.Missing{Producer: producer, Sequence: seq, Offset: -1, Consumed: account.receivedMessages().Has(seq)}
+
+	if ackedAt, ok := account.locations.Get(seq); ok {
+		missing.Broker = l.brokers[ackedAt.Broker]
+		missing.Offset = ackedAt.Offset
+		missing.TopicIndex, missing.Queue = SplitQueueID(int(ackedAt.Queue))
 	}
 
-	return m
+	return missing
 }

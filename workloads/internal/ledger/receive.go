@@ -6,309 +6,246 @@ import (
 	"rmqbench/results"
 )
 
-// queueOf returns a subscriber's state of a queue, or nil if the queue number is invalid.
-func (l *Ledger) queueOf(v *subscriber, broker, number int32, retry bool) *queueState {
-	if number < 0 {
-		return nil
-	}
-	if q := v.queueTable.get(tableKey(broker, number, retry)); q != nil {
-		return q
-	}
-	return l.addQueue(v, broker, number, retry)
-}
+// Two questions classify a delivery: whether the subscriber has received the message before (isFirstDelivery), and whether
+// it has received anything from that offset before (offsetSeenBefore).
+//
+//	               new offset                         offset seen before
+//	new message    the usual case                     two messages at one offset (a conflict)
+//	known message  a retry, or a second stored copy   a replay, a redelivery or a duplicate
+//
+// A delivery without a queue or an offset counts as coming from a new offset.
 
-// addQueue creates the state of a queue, unless there are too many.
-func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool) *queueState {
-	v.Lock()
-	defer v.Unlock()
+// recordDelivery records the delivery of a message of this run. queue may be nil.
+//
+// isPastWatermark means that earlier receipts may still arrive (see import.go). If those could change the meaning of this
+// receipt, recordDelivery returns false, and must be called for it again in a later round.
+func (w *worker) recordDelivery(subscription *subscription, queue *queueState, receipt *receipt, isPastWatermark bool) bool {
+	seq := receipt.sequence
 
-	return v.queueTable.getOrAdd(tableKey(broker, number, retry), func() *queueState {
-		q := &queueState{
-			position: -1,
-			broker:   l.brokers[broker],
-			id:       int64(number),
-			isRetry:  retry,
-			highest:  -1,
-		}
-		if v.rebalanceUntil > l.now {
-			q.openWindow(v.event, -1, v.rebalanceUntil)
-		}
-		if v.pendingRewind > 0 && !retry {
-			q.rewinds = []rewind{{event: v.pendingRewind, pending: true}}
-		}
-
-		v.queues = append(v.queues, q)
-		return q
-	})
-}
-
-// recordDelivery records the delivery of a message of this run from q, which may be nil. ahead means that earlier
-// receipts may still arrive. If recordDelivery returns false, it must be called again for e after these receipts
-// have arrived.
-func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahead bool) (done bool) {
-	seq := e.sequence
-	offset := e.location.Offset
-	first := v.seen.Add(seq)
-	if first {
-		w.countFirst(v, e)
+	// The message is counted at once, even if its checks have to wait: no earlier receipt can undo that it has arrived.
+	isFirstDelivery := subscription.seen.Add(seq)
+	if isFirstDelivery {
+		w.countFirstDelivery(subscription, receipt)
 	}
 
 	switch {
-	case !ahead:
-		first = first || v.unverified.Remove(seq)
-	case first && (v.order != nil || e.flags.has(flagsOfRetry)):
-		v.unverified.Add(seq)
+	case !isPastWatermark:
+		// If the checks of the first delivery were postponed, they are made on this receipt, which is the earliest.
+		isFirstDelivery = isFirstDelivery || subscription.unverified.Remove(seq)
+	case isFirstDelivery && subscription.dependsOnEarlierReceipts(receipt):
+		subscription.unverified.Add(seq)
 		return false
-	case !first && (e.flags.has(flagsOfRetry) || !q.awaitsReplay(offset) || v.unverified.Has(seq)):
+	case !isFirstDelivery && !subscription.isCertainReplay(queue, receipt):
 		return false
 	}
 
-	if e.flags.has(flagCorrupt) {
-		v.account.corrupt++
-		v.account.altered.Add(seq)
-		w.reportViolation(results.KindCorrupt, e)
+	if receipt.flags.has(flagCorrupt) {
+		subscription.account.corrupt++
+		subscription.account.altered.Add(seq)
+		w.reportViolation(results.KindCorrupt, receipt)
 	}
 
-	before := q != nil && offset >= 0 && !q.received.Add(offset) // whether this offset was delivered before
-	if q != nil && (first || !before) {
-		q.recordFirst(offset)
+	offsetSeenBefore := false
+	if queue != nil && receipt.location.hasOffset() {
+		offsetSeenBefore = !queue.received.Add(receipt.location.Offset)
+		if isFirstDelivery || !offsetSeenBefore {
+			queue.recordFirstDelivery(receipt.location.Offset)
+		}
 	}
 
-	duplicate := false
-	if first {
-		w.checkFirst(v, seq, e.topicLocation(), before)
-		if v.order != nil {
-			w.checkOrder(v, q, e)
+	isDuplicate := false
+	if isFirstDelivery {
+		w.checkFirstLocation(subscription, seq, receipt.topicLocation(), offsetSeenBefore)
+		if subscription.order != nil {
+			w.checkOrder(subscription, queue, receipt)
 		}
 	} else {
-		w.checkRepeat(v, seq, e.topicLocation(), before)
-		duplicate = !w.explainRepeat(v, q, e, before)
+		w.checkRepeatedLocation(subscription, seq, receipt.topicLocation(), offsetSeenBefore)
+		isDuplicate = !w.explainRepeat(subscription, queue, receipt, offsetSeenBefore)
 	}
 
-	if q != nil && !q.inOrder(e) {
-		w.checkFetch(q, e, before && duplicate)
+	if queue != nil && queue.needsFetchCheck(receipt) {
+		w.checkFetch(queue, receipt, offsetSeenBefore && isDuplicate)
 	}
 	return true
 }
 
-// countFirst counts a first delivery, and reports it to Config.OnFirst.
-func (w *worker) countFirst(v *subscription, e *receipt) {
-	a := v.account
-	seq := e.sequence
-	d := &w.first
-	d.Group = v.subscriber.group
-	d.Phase = int(e.phase)
-	d.Broker = w.brokers[e.location.Broker]
-	d.At = e.at
-	d.Latency = time.Duration(e.latencyMicros) * time.Microsecond
-	d.Delayed = e.flags.has(flagDelayed)
-	d.Bytes = int(e.bytes)
-	d.Priority = e.priority
-	v.received++
-	v.highest = max(v.highest, seq)
-	if a.hasFilter && seq < maxTracked {
-		a.receivedByAny.Add(seq)
+// dependsOnEarlierReceipts reports whether the checks of a first delivery need all earlier receipts. The order check compares
+// the delivery with them. A retry normally follows a delivery from the topic, which another generator may not have reported
+// yet, and which is the one to check.
+func (s *subscription) dependsOnEarlierReceipts(receipt *receipt) bool {
+	return s.order != nil || receipt.isRetry()
+}
+
+// isCertainReplay reports whether a repeated delivery is the replay that the last rewind is waiting for. The cause of any
+// other repeat may be in an earlier receipt, such as the failure of a handler. A replay must not overtake the postponed
+// checks of its first delivery either.
+func (s *subscription) isCertainReplay(queue *queueState, receipt *receipt) bool {
+	return !receipt.isRetry() && queue.awaitsReplay(receipt.location.Offset) && !s.unverified.Has(receipt.sequence)
+}
+
+// countFirstDelivery counts a first delivery, and reports it to Config.OnFirst.
+func (w *worker) countFirstDelivery(subscription *subscription, receipt *receipt) {
+	account := subscription.account
+	seq := receipt.sequence
+
+	subscription.received++
+	subscription.highest = max(subscription.highest, seq)
+	if account.hasFilter && seq < maxTracked {
+		account.receivedByAny.Add(seq)
 	}
+
+	// The worker's own FirstDelivery is filled in, because a new one would escape to the heap through the callback.
+	delivery := &w.firstDelivery
+	delivery.Group = subscription.subscriber.group
+	delivery.Phase = int(receipt.phase)
+	delivery.Broker = w.brokers[receipt.location.Broker]
+	delivery.At = receipt.at
+	delivery.Latency = time.Duration(receipt.latencyMicros) * time.Microsecond
+	delivery.Delayed = receipt.flags.has(flagDelayed)
+	delivery.Bytes = int(receipt.bytes)
+	delivery.Priority = receipt.priority
 
 	switch {
-	case !a.acked.Has(seq):
-		v.unacknowledged++
-		w.resolveDelivery(v, seq, unresolvedDelivery{location: noLocation, phase: e.phase, delayed: d.Delayed})
-		if a.rolledBack.Has(seq) {
-			w.reportViolation(results.KindVisible, e)
+	case !account.acked.Has(seq):
+		w.countUnackedDelivery(subscription, receipt)
+	case !subscription.filterUnknown:
+		// The message was outstanding, so this undoes subscription.awaitDelivery.
+		subscription.outstanding--
+		if subscription.subscriber.hasSkipped {
+			subscription.excused.Remove(seq)
 		}
-	case !v.filterUnknown:
-		v.outstanding--
-		if v.subscriber.hasSkipped {
-			v.excused.Remove(seq)
-		}
-		if d.Delayed || len(v.undecided) > 0 {
-			v.endHoldBack(e)
+		if delivery.Delayed || len(subscription.undecided) > 0 {
+			subscription.endHoldBack(receipt)
 		}
 	}
 
-	if d.Delayed && d.Latency < -w.config.EarlyTolerance {
-		a.tooEarly++
-		w.reportViolation(results.KindEarly, e)
+	if delivery.Delayed && delivery.Latency < -w.config.EarlyTolerance {
+		account.tooEarly++
+		w.reportViolation(results.KindEarly, receipt)
 	}
+
 	if w.config.OnFirst != nil {
-		w.config.OnFirst(d)
+		w.config.OnFirst(delivery)
 	}
 }
 
-// explainRepeat counts a repeated delivery by its cause, and reports whether a cause was found. before means that
-// the same offset was delivered before.
-func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, before bool) bool {
-	seq := e.sequence
-	retry := e.flags.has(flagsOfRetry)
-	if retry && l.abandoned { // the handler failure may be in entries that never arrived
-		v.recordHandlerFailure(seq)
+// countUnackedDelivery counts the first delivery of a message whose send has no result yet, or was not acknowledged.
+func (l *Ledger) countUnackedDelivery(subscription *subscription, receipt *receipt) {
+	subscription.unacknowledged++
+
+	// The location is filled in by checkFirstLocation, which may have to wait for the watermark.
+	delivery := unresolvedDelivery{location: noLocation, phase: receipt.phase, delayed: receipt.flags.has(flagDelayed)}
+	l.resolveDelivery(subscription, receipt.sequence, delivery)
+
+	if subscription.account.rolledBack.Has(receipt.sequence) {
+		l.reportViolation(results.KindVisible, receipt)
+	}
+}
+
+// explainRepeat counts a repeated delivery by its cause, and reports whether a cause was found. It applies the rules at the
+// top of redelivery.go. queue may be nil, unless offsetSeenBefore is set.
+func (l *Ledger) explainRepeat(subscription *subscription, queue *queueState, receipt *receipt, offsetSeenBefore bool) bool {
+	seq := receipt.sequence
+
+	// The failure of the handler may be in entries that never arrived.
+	if receipt.isRetry() && l.abandoned {
+		subscription.recordHandlerFailure(seq)
 	}
 
-	isCopy := !retry && !before && q != nil && e.location.Offset >= 0 // a copy is not the retry, so a retry is still expected
-	if !isCopy && v.pendingRetries.Remove(seq) && !v.dead.Has(seq) {
-		v.account.pendingRetries--
+	// A second stored copy of the message is not its retry, so a retry is still expected after it.
+	isFromNewOffset := queue != nil && receipt.location.hasOffset() && !offsetSeenBefore
+	isStoredCopy := isFromNewOffset && !receipt.isRetry()
+	if !isStoredCopy {
+		subscription.endPendingRetry(seq)
 	}
-	if before && (!retry || !v.retryAllowed.Has(seq)) && l.explainByEvent(q, e) {
-		return true
-	}
-	if !isCopy && v.takeRetry(seq) {
-		v.retried++
+
+	// Rewinds and events come first, so that a redelivery does not use up the retry, which may still follow.
+	isExpectedRetry := receipt.isRetry() && subscription.retryAllowed.Has(seq)
+	if offsetSeenBefore && !isExpectedRetry && l.explainByEvent(queue, receipt) {
 		return true
 	}
 
-	revived := e.location.Offset < 0 || (retry && v.subscriber.invisibleTime > 0)
-	if revived && q != nil && v.allowRevive(seq, l.now) {
-		q.redelivered++
+	if !isStoredCopy && subscription.takeRetry(seq) {
+		subscription.retried++
 		return true
 	}
 
-	v.duplicated++
-	if !before && v.recordCopy(seq) {
+	// The window of an event cannot explain a message without an offset, or one that a POP group gets again as a retry.
+	mayBeRevived := !receipt.location.hasOffset() || (receipt.isRetry() && subscription.subscriber.isPOP())
+	if mayBeRevived && queue != nil && subscription.takeRevival(seq, l.now) {
+		queue.redelivered++
 		return true
 	}
 
-	l.reportViolation(results.KindDuplicated, e)
+	// A copy is counted as a duplicate too, because its resend may be reported later. The summary subtracts the copies.
+	subscription.duplicated++
+	if !offsetSeenBefore && subscription.recordCopy(seq) {
+		return true
+	}
+
+	l.reportViolation(results.KindDuplicated, receipt)
 	return false
 }
 
 // explainByEvent reports whether a rewind or another event explains a repeated offset, and if so counts the repeat.
-func (l *Ledger) explainByEvent(q *queueState, e *receipt) bool {
-	awaited := q.awaitsReplay(e.location.Offset)
-	c := q.takeCause(e.location.Offset)
-	if c == causeNone {
+func (l *Ledger) explainByEvent(queue *queueState, receipt *receipt) bool {
+	offset := receipt.location.Offset
+	wasAwaited := queue.awaitsReplay(offset)
+
+	cause := queue.takeCause(offset)
+	if cause == causeNone {
 		return false
 	}
 
-	q.recordRepeat(e.location.Offset)
-	if c == causeRewind {
-		q.beginReplay(l.now)
+	queue.recordRepeat(offset)
+	if cause == causeRewind {
+		queue.beginReplay(l.now)
 	}
 
-	// A message that was in progress at the last rewind may be the replay of an earlier rewind.
-	if ofLastRewind := awaited && !q.awaitsReplay(e.location.Offset); ofLastRewind && l.config.OnReplay != nil {
-		l.config.OnReplay(l.subscribers[e.subscriber].group, e.at)
+	// Only the replay of the last rewind is reported. A message that was in progress at that rewind may be the replay of an
+	// earlier one.
+	isReplayOfLastRewind := wasAwaited && !queue.awaitsReplay(offset)
+	if isReplayOfLastRewind && l.config.OnReplay != nil {
+		l.config.OnReplay(l.subscribers[receipt.subscriber].group, receipt.at)
 	}
 	return true
 }
 
-// recordForeign counts a message that the subscriber should not have received. q may be nil.
-func (l *Ledger) recordForeign(q *queueState, e *receipt) {
-	if q != nil && l.subscribers[e.subscriber].contiguous {
-		q.foreign.Add(e.location.Offset)
+// recordForeign counts a message that the subscriber should not have received. queue may be nil.
+func (l *Ledger) recordForeign(queue *queueState, receipt *receipt) {
+	// The message occupies an offset all the same, which must not count as skipped.
+	if queue != nil && l.subscribers[receipt.subscriber].contiguous {
+		queue.foreign.Add(receipt.location.Offset)
 	}
-	if q != nil && !q.inOrder(e) {
-		l.checkFetch(q, e, false)
-	}
-
-	kind := results.KindForeign
-	count := &l.foreign
-	if e.flags.has(flagMisrouted) {
-		kind = results.KindMisrouted
-		count = &l.misrouted
-	} else if e.flags.has(flagCorrupt) {
-		kind = results.KindCorrupt
-		count = &l.corrupt
+	if queue != nil && queue.needsFetchCheck(receipt) {
+		l.checkFetch(queue, receipt, false)
 	}
 
-	l.mu.Lock()
-	*count++
-	l.mu.Unlock()
+	kind := l.countForeign(receipt.flags)
 
-	if ofOthers := kind == results.KindForeign && e.producer < 0; !ofOthers || !l.config.SharedTopics {
-		l.reportViolation(kind, e)
+	// A message with the identity of a producer of this run is a violation even in a shared topic: it was never sent.
+	isOfOtherSender := kind == results.KindForeign && receipt.producer < 0
+	if isOfOtherSender && l.config.SharedTopics {
+		return
 	}
+	l.reportViolation(kind, receipt)
 }
 
-func (l *Ledger) reportViolation(kind string, e *receipt) { l.addViolation(l.violationOf(kind, e)) }
+// countForeign counts a delivery that belongs to no subscription, and returns the kind of violation as which it counts.
+func (s *state) countForeign(flags receiptFlags) (kind string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-func (l *Ledger) violationOf(kind string, e *receipt) results.Violation {
-	v := newViolation(kind, l.subscribers[e.subscriber].name, l.newObservation(int64(e.producer), e.sequence, e.location))
-	v.Retry = e.flags.has(flagRetryTopic)
-	return v
-}
-
-// maxKeys is the minimum number of keys remembered per producer when messagesPerKey is unknown. Beyond that,
-// the least recently seen keys are forgotten.
-const maxKeys = 1 << 18
-
-// keyOrder checks that one subscriber receives a producer's messages in send order: per key or, without keys,
-// per queue. Only first deliveries count, so rebalances and missing messages do not affect it. A key is
-// forgotten after its last message. order.go says which messages have a place in the order.
-type keyOrder struct {
-	messagesPerKey int // 0: unknown
-	limit          int
-	young, old     map[uint64]lastOfKey
-	waiting        []receipt // first deliveries, in order, from the first one whose send has no result yet
-}
-
-// lastOfKey is the delivery with the highest sequence number of a key.
-type lastOfKey struct {
-	sequence, at int64
-	queue        uint64 // see tableKey
-	generator    int32
-	count        int32 // messages so far
-}
-
-func newKeyOrder(perKey int) *keyOrder {
-	return &keyOrder{messagesPerKey: perKey, limit: maxKeys, young: map[uint64]lastOfKey{}}
-}
-
-// check reports whether a message arrived in order. Deliveries to different generators within uncertainty of each
-// other always count as in order, because the clocks may differ by that much. A message without a place in the order
-// only counts towards the messages of its key.
-func (o *keyOrder) check(e *receipt, hasPlace bool, uncertainty time.Duration) bool {
-	queue := tableKey(e.location.Broker, e.location.Queue, false)
-	key := uint64(e.key)
-	if !e.flags.has(flagHasKey) {
-		key = queue
-	}
-	last, ok := o.young[key]
-	if !ok {
-		if last, ok = o.old[key]; ok {
-			delete(o.old, key)
-		} else {
-			last.sequence = -1
-		}
-	}
-
-	// A key moves to another queue when the route changes, and the deliveries of two queues have no order.
-	follows := e.sequence > last.sequence || queue != last.queue
-	isSimultaneous := e.generator != last.generator && e.at-last.at <= int64(uncertainty)
-	if hasPlace && follows {
-		last = lastOfKey{sequence: e.sequence, at: e.at, queue: queue, generator: e.generator, count: last.count}
-	}
-
-	last.count++
-	if e.flags.has(flagHasKey) && int(last.count) == o.messagesPerKey {
-		delete(o.young, key)
-	} else {
-		o.young[key] = last
-		o.rotateGenerations()
-	}
-	return !hasPlace || follows || isSimultaneous
-}
-
-// rotateGenerations drops the older generation of keys when the young generation is full.
-func (o *keyOrder) rotateGenerations() {
-	if o.messagesPerKey == 0 && len(o.young) >= o.limit {
-		o.old = o.young
-		o.young = map[uint64]lastOfKey{}
-	}
-}
-
-// markUnordered marks the groups that had no order check.
-func (l *Ledger) markUnordered(groups []results.GroupLedger) {
-	checked := map[string]bool{}
-	for _, a := range l.accounts {
-		for k := range a.subscriptions {
-			if v := &a.subscriptions[k]; v.order != nil {
-				checked[v.subscriber.groupName] = true
-			}
-		}
-	}
-
-	for i := range groups {
-		groups[i].Unordered = !checked[groups[i].Name]
+	switch {
+	case flags.has(flagMisrouted):
+		s.misrouted++
+		return results.KindMisrouted
+	case flags.has(flagCorrupt):
+		s.corrupt++
+		return results.KindCorrupt
+	default:
+		s.foreign++
+		return results.KindForeign
 	}
 }

@@ -16,7 +16,7 @@ func Recover(rec *results.Record) {
 		return
 	}
 
-	s, err := readStateFS(rec.Files(), rec.Dir)
+	saved, err := readStateFS(rec.Files(), rec.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
@@ -25,21 +25,22 @@ func Recover(rec *results.Record) {
 		return
 	}
 
-	rec.Run.Ledger = s.summarizeUnfinished()
+	rec.Run.Ledger = saved.summarizeUnfinished()
+	rec.LedgerAsOf = saved.savedAt
+
+	// JSON must have an empty list, not null.
 	if rec.Run.Ledger.Groups == nil {
-		rec.Run.Ledger.Groups = []results.GroupLedger{} // an empty list in JSON, not null
+		rec.Run.Ledger.Groups = []results.GroupLedger{}
 	}
 
 	// The file does not store whether order was checked, but the timeline has an out-of-order count only if
 	// order was checked.
-	ordered := slices.ContainsFunc(rec.Points, func(p results.Point) bool {
+	wasOrderChecked := slices.ContainsFunc(rec.Points, func(p results.Point) bool {
 		_, ok := p.Ledger[results.KindOutOfOrder]
 		return ok
 	})
 
 	for i := range rec.Run.Ledger.Groups {
-		rec.Run.Ledger.Groups[i].Unordered = !ordered
+		rec.Run.Ledger.Groups[i].Unordered = !wasOrderChecked
 	}
-
-	rec.LedgerAsOf = s.savedAt
 }

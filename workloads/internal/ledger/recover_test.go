@@ -39,7 +39,7 @@ func TestRecoverLedger(t *testing.T) {
 		}
 	}
 
-	if err := os.WriteFile(filepath.Join(dir, results.LedgerFile), []byte("RMQBLDG6torn"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, results.LedgerFile), []byte(fileMagic+"torn"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
@@ -47,5 +47,19 @@ func TestRecoverLedger(t *testing.T) {
 	Recover(r)
 	if len(r.Problems) != 1 || !strings.Contains(r.Problems[0].Text, "ledger could not be read") || r.Run.Ledger.Sent != 0 {
 		t.Errorf("%+v: %v", r.Run.Ledger, r.Problems)
+	}
+}
+
+// A run may be killed between its read-back and its summary.
+func TestRecoverLedgerAfterReadBack(t *testing.T) {
+	t.Parallel()
+
+	h := offsetHistory{oneLedger("*"), 0}
+	h.ackAll(10)
+	h.receiveAll(0, 1, 2)
+	h.l.RecordReadBack(&ReadBack{Found: h.l.SnapshotAcked(), Complete: true})
+
+	if got := reloaded(t, h.l).summarizeUnfinished(); got.Left != 7 || got.Lost != 0 {
+		t.Errorf("%d messages are left and %d lost, want 7 and 0", got.Left, got.Lost)
 	}
 }

@@ -5,6 +5,35 @@ package ledger
 // are recorded as duplicates and reclassified when they are counted, because a coordinator may learn of the delivery
 // before the resend.
 
+// recordCopy records that the subscriber received a message again from a new offset, and reports whether a resend
+// explains the copy.
+func (s *subscription) recordCopy(seq int64) bool {
+	earlierCopies := s.copies.add(seq)
+	return s.account.resent.hasMoreThan(earlierCopies, seq)
+}
+
+// countCopies returns how many of a subscription's repeated deliveries the resends of the producer explain.
+func (a *account) countCopies(subscription *subscription) int64 {
+	explained := subscription.copies.countCommon(a.resent)
+	if a.complete {
+		return explained
+	}
+
+	// If a send has no result, its generator may have died before it could report the resends.
+	for earlierCopies := range subscription.copies {
+		for seq := range eachNumber(subscription.copies[earlierCopies].Minus(&a.acked)) {
+			if !a.resent.hasMoreThan(earlierCopies, seq) && !a.hasResult(seq) {
+				explained++
+			}
+		}
+	}
+
+	return explained
+}
+
+// wasResent reports whether the client has sent a message more than once. That is known when the send has its result.
+func (a *account) wasResent(seq int64) bool { return a.resent.hasMoreThan(0, seq) }
+
 // maxMultiplicity bounds how often a multiset holds one number. Clients make three attempts by default.
 const maxMultiplicity = 64
 
@@ -12,54 +41,26 @@ const maxMultiplicity = 64
 type multiset []SequenceSet
 
 // add adds seq, and returns how often seq had been added before.
-func (m *multiset) add(seq int64) (before int) {
-	for ; before < maxMultiplicity; before++ {
-		if before == len(*m) {
+func (m *multiset) add(seq int64) (timesBefore int) {
+	for i := range maxMultiplicity {
+		if i == len(*m) {
 			*m = append(*m, SequenceSet{})
 		}
-		if (*m)[before].Add(seq) {
-			break
+		if (*m)[i].Add(seq) {
+			return i
 		}
 	}
 
-	return before
+	return maxMultiplicity
 }
 
-// countCommon returns the size of the intersection of m and o.
-func (m multiset) countCommon(o multiset) (n int64) {
-	for i := range min(len(m), len(o)) {
-		for from, to := range m[i].And(&o[i]) {
-			n += to - from
-		}
+// hasMoreThan reports whether seq was added more than a number of times.
+func (m multiset) hasMoreThan(times int, seq int64) bool { return times < len(m) && m[times].Has(seq) }
+
+// countCommon returns the size of the intersection of two multisets.
+func (m multiset) countCommon(other multiset) (count int64) {
+	for i := range min(len(m), len(other)) {
+		count += countNumbers(m[i].And(&other[i]))
 	}
-	return n
+	return count
 }
-
-// recordCopy records that the subscriber received a message again from a new offset, and reports whether a resend
-// explains the copy.
-func (v *subscription) recordCopy(seq int64) bool {
-	a := v.account
-	i := v.copies.add(seq)
-	return i < len(a.resent) && a.resent[i].Has(seq)
-}
-
-// countCopies returns how many repeated deliveries the resends of a producer explain. If a send has no result, its
-// generator may have died before it could report the resends.
-func (v *subscription) countCopies(a *account) int64 {
-	n := v.copies.countCommon(a.resent)
-	if a.complete {
-		return n
-	}
-
-	for i := range v.copies {
-		for seq := range eachNumber(v.copies[i].Minus(&a.acked)) {
-			isReported := i < len(a.resent) && a.resent[i].Has(seq)
-			hasResult := a.failed.Has(seq) || a.unknown.Has(seq) || a.rolledBack.Has(seq)
-			n += boolToInt(!isReported && !hasResult)
-		}
-	}
-	return n
-}
-
-// wasResent reports whether the client has sent a message more than once. That is known when the send has its result.
-func (a *account) wasResent(seq int64) bool { return len(a.resent) > 0 && a.resent[0].Has(seq) }

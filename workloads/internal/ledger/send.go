@@ -2,164 +2,219 @@ package ledger
 
 import "rmqbench/results"
 
+// The result of a send and the first delivery of its message arrive in either order, because a consumer may get the
+// message before the producer gets the response. Whichever comes second settles the message:
+//
+//   - If the acknowledgement comes first, the message is outstanding until worker.countFirstDelivery counts it.
+//   - If the delivery comes first, it counts as received at once. It waits in subscription.awaitingResult until recordAck
+//     or recordUnacked learns what became of the send.
+
 // unresolvedDelivery is a first delivery whose send has no result yet.
 type unresolvedDelivery struct {
-	location location
+	location location // with which the acknowledgement is to be compared, or noLocation
 	phase    uint8
 	delayed  bool
 	notified bool // Config.OnExpected was called
 }
 
-func (l *Ledger) applySendEntry(a *account, e *sendEntry) {
-	if e.kind == kindSent {
-		a.recordSend(e.sequence, int64(e.count))
-		for len(a.byPhase) <= int(e.phase) {
-			a.byPhase = append(a.byPhase, SequenceSet{})
-		}
-		a.byPhase[e.phase].AddRange(e.sequence, e.sequence+int64(e.count))
+// applySendEntry applies an entry to each of its messages.
+func (l *Ledger) applySendEntry(account *account, entry *sendEntry) {
+	end := entry.sequence + int64(entry.count)
+	if entry.kind == kindSent {
+		account.recordSend(entry.sequence, int64(entry.count))
+		account.sentInPhase(entry.phase).AddRange(entry.sequence, end)
 		return
 	}
 
-	at := e.location
-	for seq := e.sequence; seq < e.sequence+int64(e.count); seq++ {
-		switch e.kind {
+	ackedAt := entry.location
+	for seq := entry.sequence; seq < end; seq++ {
+		switch entry.kind {
 		case kindAcked:
-			l.recordAck(a, e, seq, at)
-			at.Offset += boolToInt(at.Offset >= 0)
+			l.recordAck(account, entry, seq, ackedAt)
+			if ackedAt.hasOffset() { // The messages of a batch have consecutive offsets.
+				ackedAt.Offset++
+			}
 		case kindResent:
-			a.resends++
-			a.resent.add(seq)
+			account.resends++
+			account.resent.add(seq)
 		case kindFiltered:
-			a.subscriptions[a.subscriptionIndex[e.subscriber]].filterOut(seq)
+			l.subscriptionOf(int(entry.producer), int(entry.subscriber)).filterOut(seq)
 		case kindRolledBack:
-			l.recordUnacked(a, seq, &a.rolledBack)
+			l.recordUnacked(account, seq, &account.rolledBack)
 		case kindUnknown:
-			l.recordUnacked(a, seq, &a.unknown)
+			l.recordUnacked(account, seq, &account.unknown)
 		default:
-			l.recordUnacked(a, seq, &a.failed)
+			l.recordUnacked(account, seq, &account.failed)
 		}
 	}
 }
 
-// recordSend records n messages from sequence on.
-func (a *account) recordSend(sequence, n int64) {
-	next := max(a.nextSequence, sequence+n)
-	a.nextSequence, a.unsent = next, a.unsent+next-a.nextSequence-n
+// recordSend records count messages from the sequence number first on. They may lie beyond numbers that were left out, or
+// fill such numbers in later.
+func (a *account) recordSend(first, count int64) {
+	next := max(a.nextSequence, first+count)
+	newNumbers := next - a.nextSequence
+
+	a.unsent += newNumbers - count
+	a.nextSequence = next
+}
+
+// sentInPhase returns the set of the messages that were sent in a phase.
+func (a *account) sentInPhase(phase uint8) *SequenceSet {
+	for len(a.byPhase) <= int(phase) {
+		a.byPhase = append(a.byPhase, SequenceSet{})
+	}
+	return &a.byPhase[phase]
 }
 
 // filterOut records that the subscriber should not receive a message. A delivery alone does not always show that: the
 // filter may be SQL, or the message may be corrupt.
-func (v *subscription) filterOut(seq int64) {
-	v.seen.Add(seq)
-	v.highest = max(v.highest, seq)
-	v.filteredOut.Add(seq)
+func (s *subscription) filterOut(seq int64) {
+	s.seen.Add(seq)
+	s.highest = max(s.highest, seq)
+	s.filteredOut.Add(seq)
 }
 
-func (v *subscription) isMissing(seq int64) bool { return seq > v.highest || !v.seen.Has(seq) }
-
-func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
-	if !a.acked.Add(seq) {
+// recordAck records that a broker has acknowledged one message of an entry.
+func (l *Ledger) recordAck(account *account, entry *sendEntry, seq int64, ackedAt location) {
+	isNew := account.acked.Add(seq)
+	if !isNew {
 		return
 	}
-	tracked := a.tracksLocation(seq)
-	missing := false
-	subscribed := false
-	if tracked && at.Offset >= 0 {
-		l.checkConflict(a, seq, at, "", false)
+
+	isTracked := account.tracksLocation(seq)
+	if isTracked && ackedAt.hasOffset() {
+		l.checkConflict(account, seq, ackedAt, "", false)
 	}
-	for k := range a.subscriptions {
-		v := &a.subscriptions[k]
-		if !v.isMissing(seq) {
-			d, received := v.awaitingResult[seq]
-			if !received { // filtered out
-				continue
-			}
-			delete(v.awaitingResult, seq)
-			v.unacknowledged--
-			l.compareOffsets(v, seq, at, d.location)
-			missing = missing || v.unverified.Has(seq)
-		} else if !v.filterUnknown {
-			v.outstanding++
-			if e.dueStep != 0 {
-				v.holdBack(seq, e)
-			}
-			missing = true
-			if v.subscriber.hasSkipped {
-				v.excuseIfSkipped(seq, at)
-			}
+
+	isSubscribed := false
+	needsLocation := false // The location of some first delivery has yet to be compared with ackedAt.
+	for i := range account.subscriptions {
+		subscription := &account.subscriptions[i]
+
+		if subscription.isMissing(seq) {
+			subscription.awaitDelivery(entry, seq, ackedAt)
+			needsLocation = needsLocation || !subscription.filterUnknown
+		} else if delivery, wasDelivered := subscription.awaitingResult[seq]; wasDelivered {
+			// The delivery has overtaken its acknowledgement.
+			delete(subscription.awaitingResult, seq)
+			subscription.unacknowledged--
+			l.compareOffsets(subscription, seq, ackedAt, delivery.location)
+			needsLocation = needsLocation || subscription.unverified.Has(seq)
+		} else {
+			// A message that is seen without a delivery was filtered out.
+			continue
 		}
 
-		v.sampleAck(seq, at.Broker, e.dueStep)
-		subscribed = true
-		v.expected += boolToInt(!v.filterUnknown)
+		isSubscribed = true
+		subscription.sampleAck(seq, ackedAt.Broker, entry.dueStep)
+		if !subscription.filterUnknown {
+			subscription.expected++
+		}
 	}
 
-	if !subscribed {
-		a.unsubscribed.Add(seq)
-		a.lastUnsubscribedStep = max(a.lastUnsubscribedStep, e.dueStep)
+	if needsLocation && isTracked && ackedAt != noLocation {
+		account.locations.Put(seq, ackedAt)
 	}
-	if e.delayed || a.transactional {
-		a.deferred.Add(seq)
+
+	// The rest is for the read-back, which must know which messages only it can check, and which it may not find yet.
+	if !isSubscribed {
+		account.unsubscribed.Add(seq)
+		account.lastUnsubscribedStep = max(account.lastUnsubscribedStep, entry.dueStep)
 	}
-	if l.config.SharedTopics && at != noLocation {
-		a.ackedBy.Add(int64(at.Broker))
+	if entry.delayed || account.transactional {
+		account.deferred.Add(seq)
 	}
-	a.maxSpan = max(a.maxSpan, a.nextSequence-seq)
-	if missing && tracked && at != noLocation {
-		a.locations.Put(seq, at)
+	if l.config.SharedTopics && ackedAt != noLocation {
+		account.ackedBy.Add(int64(ackedAt.Broker))
+	}
+	account.maxSpan = max(account.maxSpan, account.nextSequence-seq)
+}
+
+// awaitDelivery makes an acknowledged message outstanding, unless only the broker knows whether the subscriber is to get it.
+func (s *subscription) awaitDelivery(entry *sendEntry, seq int64, ackedAt location) {
+	if s.filterUnknown {
+		return
+	}
+
+	s.outstanding++
+	if entry.dueStep != 0 {
+		s.holdBack(seq, entry)
+	}
+
+	// The message may have been stored before a rewind, which has then skipped it before this acknowledgement arrived.
+	if s.subscriber.hasSkipped {
+		s.excuseIfSkipped(seq, ackedAt)
 	}
 }
 
 // recordUnacked adds a message to outcome, which is the set of failed, unknown or rolled back messages, and accounts
 // for the message's deliveries so far.
-func (l *Ledger) recordUnacked(a *account, seq int64, outcome *SequenceSet) {
+func (l *Ledger) recordUnacked(account *account, seq int64, outcome *SequenceSet) {
 	outcome.Add(seq)
 
-	for k := range a.subscriptions {
-		v := &a.subscriptions[k]
-		if d, received := v.awaitingResult[seq]; received {
-			delete(v.awaitingResult, seq)
-			l.resolveDelivery(v, seq, d)
-			if outcome == &a.rolledBack {
-				l.addViolation(v.subscriber.messageViolation(results.KindVisible, int(a.producer), seq))
-			}
+	for i := range account.subscriptions {
+		subscription := &account.subscriptions[i]
+		delivery, wasDelivered := subscription.awaitingResult[seq]
+		if !wasDelivered {
+			continue
+		}
+
+		delete(subscription.awaitingResult, seq)
+		l.resolveDelivery(subscription, seq, delivery)
+		if outcome == &account.rolledBack {
+			l.addViolation(subscription.subscriber.messageViolation(results.KindVisible, int(account.producer), seq))
 		}
 	}
 }
 
 // resolveDelivery accounts for the first delivery of a message without an acknowledgement, or stores the delivery
 // until the send has a result.
-func (l *Ledger) resolveDelivery(v *subscription, seq int64, d unresolvedDelivery) {
-	switch a := v.account; {
-	case a.failed.Has(seq):
-		a.failedReceived += boolToInt(a.receivedUnacked.Add(seq))
-	case a.unknown.Has(seq):
-		a.unknownReceived += boolToInt(a.receivedUnacked.Add(seq))
-	case a.rolledBack.Has(seq):
-		a.visible += boolToInt(a.receivedUnacked.Add(seq))
+func (l *Ledger) resolveDelivery(subscription *subscription, seq int64, delivery unresolvedDelivery) {
+	account := subscription.account
+	switch {
+	case account.failed.Has(seq):
+		account.countReceivedOnce(seq, &account.failedReceived)
+	case account.unknown.Has(seq):
+		account.countReceivedOnce(seq, &account.unknownReceived)
+	case account.rolledBack.Has(seq):
+		account.countReceivedOnce(seq, &account.visible)
 	default:
-		v.awaitingResult[seq] = d
+		subscription.awaitingResult[seq] = delivery
 		return
 	}
 
-	l.notifyExpected(v, &d)
+	l.notifyExpected(subscription, &delivery)
+}
+
+// countReceivedOnce counts a message without an acknowledgement in counter, unless another subscriber has received it before.
+func (a *account) countReceivedOnce(seq int64, counter *int64) {
+	if a.receivedUnacked.Add(seq) {
+		*counter++
+	}
 }
 
 // giveUpResults calls Config.OnExpected for the deliveries that still wait for the result of their send.
-func (l *Ledger) giveUpResults(a *account) {
-	for k := range a.subscriptions {
-		v := &a.subscriptions[k]
-		for seq, d := range v.awaitingResult {
-			a.unknownReceived += boolToInt(l.abandoned && seq < a.nextSequence && a.receivedUnacked.Add(seq))
-			l.notifyExpected(v, &d)
-			v.awaitingResult[seq] = d
+func (l *Ledger) giveUpResults(account *account) {
+	for i := range account.subscriptions {
+		subscription := &account.subscriptions[i]
+		for seq, delivery := range subscription.awaitingResult {
+			// The summary counts a send without a result as unknown, provided that the send itself was reported.
+			if l.abandoned && seq < account.nextSequence {
+				account.countReceivedOnce(seq, &account.unknownReceived)
+			}
+
+			// The delivery stays in the map, because entries may still be imported after Finish.
+			l.notifyExpected(subscription, &delivery)
+			subscription.awaitingResult[seq] = delivery
 		}
 	}
 }
 
-func (l *Ledger) notifyExpected(v *subscription, d *unresolvedDelivery) {
-	if l.config.OnExpected != nil && !v.filterUnknown && !d.notified {
-		l.config.OnExpected(v.subscriber.group, int(d.phase), d.delayed)
+// notifyExpected calls Config.OnExpected, at most once, for a delivery that the sender's journal has not announced.
+func (l *Ledger) notifyExpected(subscription *subscription, delivery *unresolvedDelivery) {
+	if l.config.OnExpected != nil && !subscription.filterUnknown && !delivery.notified {
+		l.config.OnExpected(subscription.subscriber.group, int(delivery.phase), delivery.delayed)
 	}
-	d.notified = true
+	delivery.notified = true
 }

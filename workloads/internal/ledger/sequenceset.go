@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"iter"
 	"math/bits"
 	"slices"
 )
@@ -9,13 +8,16 @@ import (
 const (
 	pageShift = 12
 	pageSize  = 1 << pageShift
-	// maxListLength is the maximum number of present or missing entries that a page stores as a list.
+	maxNumber = 1<<61 - 1
+
+	// maxListLength is the maximum number of present or missing numbers that a page stores as a list.
 	maxListLength = 32
 	// minSweep is the number of bitmaps below which no sweep is made.
-	minSweep  = 16
-	maxNumber = 1<<61 - 1
+	minSweep = 16
 	// maxSpare bounds the free list of bitmaps.
 	maxSpare = 8
+	// cacheSize is a power of two.
+	cacheSize = 8
 )
 
 // A SequenceSet is a set of non-negative integers, optimized for a few streams that arrive mostly in order. The
@@ -25,12 +27,19 @@ const (
 // are filling up; and lists for pages with few missing or few present numbers. Memory is therefore bounded by
 // what is in flight or missing: 56 bytes per full run, about 130 per page with few missing numbers, and 600 for
 // any other page. Add allocates once in thousands of consecutive numbers.
+//
+// Invariants:
+//   - The pieces do not overlap, and a page without a piece is empty.
+//   - A complete page is always part of a full piece, and two full pieces are never adjacent.
+//   - Each bitmap in the cache belongs to a piece, and each page of lastFull is complete.
 type SequenceSet struct {
-	pieces   []piece
-	count    int64
-	cache    [8]cachedBitmap // recently used bitmaps, by page
-	lastFull piece           // the full run that was last looked up; the run may have grown since
+	pieces []piece
+	count  int64
+
+	cache    [cacheSize]cachedBitmap // recently used bitmaps, by page modulo cacheSize
+	lastFull piece                   // the full run that was last looked up; the run may have grown since
 	spare    []*bitmap
+
 	// A sweep is made when the number of bitmaps reaches sweepAt.
 	bitmaps, sweepAt int
 }
@@ -38,8 +47,8 @@ type SequenceSet struct {
 // piece covers the pages from ≤ page < to. Only a full piece covers more than one page.
 type piece struct {
 	from, to int64
-	bits     *bitmap  // for isBitmap
-	list     []uint16 // for isHoles and isFew: sorted numbers within the page
+	bits     *bitmap  // for bitmapPiece
+	list     []uint16 // for holesPiece and sparsePiece: sorted positions within the page
 	kind     pieceKind
 }
 
@@ -48,9 +57,12 @@ type pieceKind uint8
 const (
 	fullPiece pieceKind = iota
 	bitmapPiece
-	holesPiece  // few lists what is missing
-	sparsePiece // few lists what is present
+	holesPiece  // the list has what is missing
+	sparsePiece // the list has what is present
 )
+
+// pageWords has a bit for each number of a page.
+type pageWords = [pageSize / 64]uint64
 
 type bitmap struct {
 	words   pageWords
@@ -63,75 +75,61 @@ type cachedBitmap struct {
 	bits *bitmap
 }
 
+// splitNumber returns the page of a number, and its position within that page.
+func splitNumber(number int64) (page int64, position uint16) {
+	return number >> pageShift, uint16(number & (pageSize - 1))
+}
+
+// maskOf returns the bit of a position within its word, which is the word position/64.
+func maskOf(position uint16) uint64 { return 1 << (position % 64) }
+
+func (s *SequenceSet) cacheSlot(page int64) *cachedBitmap { return &s.cache[page&(cacheSize-1)] }
+
 // Len returns how many numbers there are in s.
 func (s *SequenceSet) Len() int64 { return s.count }
 
-// Add adds i and reports whether it was new. Numbers below 0 or beyond 2^61 are ignored.
-func (s *SequenceSet) Add(i int64) bool {
-	if uint64(i) > maxNumber {
+// Has reports whether a number is in s.
+func (s *SequenceSet) Has(number int64) bool {
+	if number < 0 || s.count == 0 {
 		return false
 	}
 
-	page := i >> pageShift
-	c := &s.cache[page&7]
-	if c.bits == nil || c.page != page {
-		return s.addSlow(page, uint16(i&(pageSize-1)))
+	page, position := splitNumber(number)
+	if cached := s.cacheSlot(page); cached.bits != nil && cached.page == page {
+		return cached.bits.words[position/64]&maskOf(position) != 0
+	}
+	if s.lastFull.from <= page && page < s.lastFull.to {
+		return true
 	}
 
-	word := &c.bits.words[i&(pageSize-1)>>6]
-	bit := uint64(1) << (i & 63)
-	if *word&bit != 0 {
+	return s.hasSlow(page, position)
+}
+
+// hasSlow is Has for a page that is in neither cache.
+func (s *SequenceSet) hasSlow(page int64, position uint16) bool {
+	i, isFound := s.findPiece(page)
+	if !isFound {
 		return false
 	}
 
-	*word |= bit
-	s.count++
-	c.bits.count++
-	if c.bits.count == pageSize {
-		s.completePage(page)
-	}
-
-	return true
-}
-
-// Has reports whether i is in s.
-func (s *SequenceSet) Has(i int64) bool {
-	if i < 0 || s.count == 0 {
-		return false
-	}
-	page := i >> pageShift
-	if c := &s.cache[page&7]; c.bits != nil && c.page == page {
-		return c.bits.words[i&(pageSize-1)>>6]&(1<<(i&63)) != 0
-	}
-	return (s.lastFull.from <= page && page < s.lastFull.to) || s.hasSlow(page, uint16(i&(pageSize-1)))
-}
-
-func (s *SequenceSet) hasSlow(page int64, i uint16) bool {
-	j, ok := s.findPiece(page)
-	if ok && s.pieces[j].kind == fullPiece {
-		s.lastFull = s.pieces[j]
-	}
-	return ok && s.pieces[j].has(i)
-}
-
-func (p *piece) has(i uint16) bool {
-	switch p.kind {
+	switch piece := &s.pieces[i]; piece.kind {
 	case bitmapPiece:
-		return p.bits.words[i>>6]&(1<<(i&63)) != 0
+		return piece.bits.words[position/64]&maskOf(position) != 0
 	case holesPiece:
-		_, missing := slices.BinarySearch(p.list, i)
-		return !missing
+		_, isMissing := slices.BinarySearch(piece.list, position)
+		return !isMissing
 	case sparsePiece:
-		_, there := slices.BinarySearch(p.list, i)
-		return there
+		_, isPresent := slices.BinarySearch(piece.list, position)
+		return isPresent
+	default:
+		s.lastFull = *piece
+		return true
 	}
-
-	return true
 }
 
-// findPiece returns the index of the piece that covers page, or else the insertion point. It gallops from the end,
-// where sets grow.
-func (s *SequenceSet) findPiece(page int64) (int, bool) {
+// findPiece returns the index of the piece that covers page, or else the index at which such a piece would be inserted.
+func (s *SequenceSet) findPiece(page int64) (i int, isFound bool) {
+	// Sets grow at the end, so the search begins there, with steps that double.
 	hi := len(s.pieces)
 	lo := hi - 1
 	for step := 1; lo >= 0 && s.pieces[lo].from > page; step *= 2 {
@@ -139,7 +137,8 @@ func (s *SequenceSet) findPiece(page int64) (int, bool) {
 		lo -= step
 	}
 
-	lo = max(lo, -1) // pieces[lo] begins at page or before it, pieces[hi] after it
+	// Now pieces[lo] begins at page or before it, and pieces[hi] after it.
+	lo = max(lo, -1)
 	for lo+1 < hi {
 		if mid := int(uint(lo+hi) / 2); s.pieces[mid].from <= page {
 			lo = mid
@@ -154,420 +153,153 @@ func (s *SequenceSet) findPiece(page int64) (int, bool) {
 	return hi, false
 }
 
-// addSlow is Add to a page that is not in the cache.
-func (s *SequenceSet) addSlow(page int64, i uint16) bool {
-	j, ok := s.findPiece(page)
-	if !ok {
-		s.insertPage(j, page)
+// Add adds a number and reports whether it was new. Numbers below 0 or beyond 2^61 are ignored.
+func (s *SequenceSet) Add(number int64) bool {
+	if uint64(number) > maxNumber {
+		return false
 	}
 
-	p := &s.pieces[j]
-	switch p.kind {
+	page, position := splitNumber(number)
+	cached := s.cacheSlot(page)
+	if cached.bits == nil || cached.page != page {
+		return s.addSlow(page, position)
+	}
+
+	word := &cached.bits.words[position/64]
+	if *word&maskOf(position) != 0 {
+		return false
+	}
+
+	*word |= maskOf(position)
+	s.count++
+	cached.bits.count++
+
+	if cached.bits.count == pageSize {
+		s.completePage(page)
+	}
+	return true
+}
+
+// addSlow is Add to a page that is not in the cache.
+func (s *SequenceSet) addSlow(page int64, position uint16) bool {
+	i, isFound := s.findPiece(page)
+	if !isFound {
+		s.insertPage(i, page)
+	}
+
+	piece := &s.pieces[i]
+	switch piece.kind {
 	case fullPiece:
 		return false
 	case holesPiece:
-		return s.fillHole(j, i)
+		return s.fillHole(i, position)
 	case sparsePiece:
-		if len(p.list) < maxListLength {
-			var fresh bool
-			p.list, fresh = insertSorted(p.list, i)
-			s.count += boolToInt(fresh)
-			return fresh
+		if len(piece.list) < maxListLength {
+			return s.addToSparse(piece, position)
 		}
-		s.convertToBitmap(p)
+		s.convertToBitmap(piece)
 	}
 
-	p.bits.touched = true
-	s.cache[page&7] = cachedBitmap{page, p.bits}
-	return s.Add(page<<pageShift | int64(i))
+	// The page is a bitmap now. Once it is in the cache, the fast path does the rest.
+	piece.bits.touched = true
+	*s.cacheSlot(page) = cachedBitmap{page: page, bits: piece.bits}
+	return s.Add(page<<pageShift | int64(position))
 }
 
-// insertPage adds an empty page at index j: a bitmap next to dense pages, and a list among sparse pages.
-func (s *SequenceSet) insertPage(j int, page int64) {
-	p := piece{from: page, to: page + 1, kind: sparsePiece}
-	if page == 0 || (j > 0 && s.pieces[j-1].kind != sparsePiece) {
-		p.kind, p.bits = bitmapPiece, s.newBitmap()
-		p.bits.touched = true
+// insertPage adds an empty page at index i.
+func (s *SequenceSet) insertPage(i int, page int64) {
+	added := piece{from: page, to: page + 1, kind: sparsePiece}
+
+	// The first page, and one after a dense page, is likely to fill up.
+	followsDensePage := i > 0 && s.pieces[i-1].kind != sparsePiece
+	if page == 0 || followsDensePage {
+		added.kind = bitmapPiece
+		added.bits = s.newBitmap()
+		added.bits.touched = true
 	}
-	s.pieces = slices.Insert(s.pieces, j, p)
+
+	s.pieces = slices.Insert(s.pieces, i, added)
 	s.sweepBitmaps()
 }
 
-func (s *SequenceSet) fillHole(j int, i uint16) bool {
-	p := &s.pieces[j]
-	at, missing := slices.BinarySearch(p.list, i)
-	if !missing {
+func (s *SequenceSet) addToSparse(piece *piece, position uint16) bool {
+	isNew := piece.addToList(position)
+	if isNew {
+		s.count++
+	}
+	return isNew
+}
+
+// fillHole adds a position to the page with holes at index i, and reports whether it was missing.
+func (s *SequenceSet) fillHole(i int, position uint16) bool {
+	piece := &s.pieces[i]
+	wasMissing := piece.removeFromList(position)
+	if !wasMissing {
 		return false
 	}
 
 	s.count++
-	p.list = slices.Delete(p.list, at, at+1)
-	if len(p.list) == 0 {
-		s.becomeFull(j)
+	if len(piece.list) == 0 {
+		s.becomeFull(i)
 	}
-
 	return true
 }
 
-func insertSorted(few []uint16, i uint16) ([]uint16, bool) {
-	at, there := slices.BinarySearch(few, i)
-	if there {
-		return few, false
+// addToList reports whether the position was new to the list.
+func (p *piece) addToList(position uint16) bool {
+	i, isFound := slices.BinarySearch(p.list, position)
+	if !isFound {
+		p.list = slices.Insert(p.list, i, position)
 	}
-	return slices.Insert(few, at, i), true
+	return !isFound
 }
 
-func (s *SequenceSet) newBitmap() *bitmap {
-	s.bitmaps++
-	if n := len(s.spare); n > 0 {
-		b := s.spare[n-1]
-		s.spare = s.spare[:n-1]
-		return b
+// removeFromList reports whether the position was in the list.
+func (p *piece) removeFromList(position uint16) bool {
+	i, isFound := slices.BinarySearch(p.list, position)
+	if isFound {
+		p.list = slices.Delete(p.list, i, i+1)
 	}
-	return new(bitmap)
-}
-
-// recycleBitmap moves p's bitmap to the free list.
-func (s *SequenceSet) recycleBitmap(p *piece) {
-	s.bitmaps--
-	if c := &s.cache[p.from&7]; c.bits == p.bits {
-		*c = cachedBitmap{}
-	}
-	if len(s.spare) < maxSpare {
-		*p.bits = bitmap{}
-		s.spare = append(s.spare, p.bits)
-	}
-
-	p.bits = nil
-}
-
-// convertToBitmap turns a list into a bitmap.
-func (s *SequenceSet) convertToBitmap(p *piece) {
-	b := s.newBitmap()
-	p.copyWords(&b.words)
-
-	for _, w := range b.words {
-		b.count += bits.OnesCount64(w)
-	}
-
-	b.touched = true
-	p.bits = b
-	p.list = nil
-	p.kind = bitmapPiece
-}
-
-// copyWords writes the bitmap of one of p's pages to out.
-func (p *piece) copyWords(out *pageWords) {
-	switch p.kind {
-	case bitmapPiece:
-		*out = p.bits.words
-		return
-	case sparsePiece:
-		*out = pageWords{}
-	default:
-		for w := range out {
-			out[w] = ^uint64(0)
-		}
-	}
-
-	for _, i := range p.list { // clears holes, or sets members
-		out[i>>6] ^= 1 << (i & 63)
-	}
+	return isFound
 }
 
 // completePage turns a complete bitmap into a full piece.
 func (s *SequenceSet) completePage(page int64) {
-	j, _ := s.findPiece(page)
-	s.recycleBitmap(&s.pieces[j])
-	s.becomeFull(j)
+	i, _ := s.findPiece(page)
+	s.recycleBitmap(&s.pieces[i])
+	s.becomeFull(i)
 }
 
-// becomeFull joins the page with full neighbours.
-func (s *SequenceSet) becomeFull(j int) {
-	p := s.pieces[j]
-	p.kind = fullPiece
-	p.list = nil
-	from, to := j, j+1
-	if j > 0 && s.pieces[j-1].kind == fullPiece && s.pieces[j-1].to == p.from {
-		from = j - 1
-		p.from = s.pieces[j-1].from
+// becomeFull makes the piece at index i a full one, and joins it with full neighbours.
+func (s *SequenceSet) becomeFull(i int) {
+	joined := piece{from: s.pieces[i].from, to: s.pieces[i].to, kind: fullPiece}
+	first, last := i, i
+
+	if i > 0 && s.pieces[i-1].kind == fullPiece && s.pieces[i-1].to == joined.from {
+		first = i - 1
+		joined.from = s.pieces[first].from
 	}
-	if to < len(s.pieces) && s.pieces[to].kind == fullPiece && s.pieces[to].from == p.to {
-		p.to = s.pieces[to].to
-		to++
+	if i+1 < len(s.pieces) && s.pieces[i+1].kind == fullPiece && s.pieces[i+1].from == joined.to {
+		last = i + 1
+		joined.to = s.pieces[last].to
 	}
 
-	s.pieces[from] = p
-	s.pieces = slices.Delete(s.pieces, from+1, to)
+	s.pieces[first] = joined
+	s.pieces = slices.Delete(s.pieces, first+1, last+1)
 }
 
-// sweepBitmaps converts nearly empty and nearly full bitmaps to lists whenever the number of bitmaps has doubled. A
-// page that was touched since the last sweep is left for the next sweep.
-func (s *SequenceSet) sweepBitmaps() {
-	if s.bitmaps < max(minSweep, s.sweepAt) {
-		return
-	}
-
-	for j := range s.pieces {
-		if p := &s.pieces[j]; p.kind == bitmapPiece {
-			s.compactBitmap(p)
-		}
-	}
-
-	s.cache = [8]cachedBitmap{} // so that the next touch is seen
-	s.sweepAt = 2 * s.bitmaps
-}
-
-func (s *SequenceSet) compactBitmap(p *piece) {
-	n := p.bits.count
-	switch {
-	case p.bits.touched:
-		p.bits.touched = false
-		return
-	case n > maxListLength && n < pageSize-maxListLength:
-		return
-	}
-
-	p.kind = sparsePiece
-	flip := uint64(0)
-	if n > maxListLength {
-		p.kind = holesPiece
-		flip = ^uint64(0)
-		n = pageSize - n
-	}
-
-	p.list = make([]uint16, 0, n)
-	for w, word := range p.bits.words {
-		for m := word ^ flip; m != 0; m &= m - 1 {
-			p.list = append(p.list, uint16(w<<6|bits.TrailingZeros64(m)))
-		}
-	}
-
-	s.recycleBitmap(p)
-}
-
-// Remove removes i and reports whether it was in s.
-func (s *SequenceSet) Remove(i int64) bool {
-	if !s.Has(i) {
-		return false
-	}
-
-	s.count--
-	s.lastFull = piece{}
-	page := i >> pageShift
-	at := uint16(i & (pageSize - 1))
-
-	j, _ := s.findPiece(page)
-	switch p := &s.pieces[j]; p.kind {
-	case fullPiece:
-		s.isolatePage(j, page)
-		j, _ = s.findPiece(page)
-	case holesPiece:
-		if len(p.list) == maxListLength {
-			s.convertToBitmap(p)
-		}
-	}
-
-	s.removeFromPage(j, at)
-	return true
-}
-
-// isolatePage isolates page from the full piece j, as an empty list of holes.
-func (s *SequenceSet) isolatePage(j int, page int64) {
-	p := s.pieces[j]
-	parts := make([]piece, 0, 3)
-	if p.from < page {
-		parts = append(parts, piece{from: p.from, to: page})
-	}
-
-	parts = append(parts, piece{from: page, to: page + 1, kind: holesPiece})
-	if page+1 < p.to {
-		parts = append(parts, piece{from: page + 1, to: p.to})
-	}
-
-	s.pieces = slices.Replace(s.pieces, j, j+1, parts...)
-}
-
-func (s *SequenceSet) removeFromPage(j int, at uint16) {
-	p := &s.pieces[j]
-	switch p.kind {
-	case holesPiece:
-		p.list, _ = insertSorted(p.list, at)
-		return
-	case sparsePiece:
-		k, _ := slices.BinarySearch(p.list, at)
-		p.list = slices.Delete(p.list, k, k+1)
-	case bitmapPiece:
-		p.bits.words[at>>6] &^= 1 << (at & 63)
-		p.bits.count--
-		if p.bits.count == 0 {
-			s.recycleBitmap(p)
-			p.kind = sparsePiece
-		}
-	}
-
-	if p.kind == sparsePiece && len(p.list) == 0 {
-		s.pieces = slices.Delete(s.pieces, j, j+1)
-	}
-}
-
-func boolToInt(b bool) int64 {
-	if b {
-		return 1
-	}
-	return 0
-}
-
-type pageWords = [pageSize / 64]uint64
-
-// Ranges returns the numbers of s as ranges from ≤ i < to, in order and with adjacent ranges merged.
-func (s *SequenceSet) Ranges() iter.Seq2[int64, int64] { return s.RangesFrom(0) }
-
-// RangesFrom is Ranges for the numbers from first on.
-func (s *SequenceSet) RangesFrom(first int64) iter.Seq2[int64, int64] {
-	return func(yield func(from, to int64) bool) {
-		j, _ := s.findPiece(max(0, first) >> pageShift)
-		r := rangeMerger{first: first, yield: yield}
-		for ; j < len(s.pieces); j++ {
-			if !s.pieces[j].addRangesTo(&r) {
-				return
-			}
-		}
-		r.flush()
-	}
-}
-
-// rangeMerger coalesces adjacent ranges before it yields them.
-type rangeMerger struct {
-	first    int64 // lower numbers are omitted
-	from, to int64
-	yield    func(from, to int64) bool
-}
-
-func (r *rangeMerger) add(from, to int64) bool {
-	from = max(from, r.first)
-	switch {
-	case from >= to:
-		return true
-	case from == r.to && r.from < r.to:
-		r.to = to
-		return true
-	}
-
-	ok := r.flush()
-	r.from = from
-	r.to = to
-	return ok
-}
-
-func (r *rangeMerger) flush() bool { return r.from >= r.to || r.yield(r.from, r.to) }
-
-func (p *piece) addRangesTo(r *rangeMerger) bool {
-	if p.kind == fullPiece {
-		return r.add(p.from<<pageShift, p.to<<pageShift)
-	}
-	var w pageWords
-	p.copyWords(&w)
-	return eachRun(&w, p.from<<pageShift, r.add)
-}
-
-// eachRun calls f for each run of ones in w, whose first bit represents the number base.
-func eachRun(w *pageWords, base int64, f func(from, to int64) bool) bool {
-	for i := 0; i < pageSize; {
-		from := nextBit(w, i, 0)
-		if from == pageSize {
-			return true
-		}
-		i = nextBit(w, from, ^uint64(0))
-		if !f(base+int64(from), base+int64(i)) {
-			return false
-		}
-	}
-
-	return true
-}
-
-// nextBit returns the first bit of w from i on that is set (flip 0) or not (flip all ones), or pageSize.
-func nextBit(w *pageWords, i int, flip uint64) int {
-	for i < pageSize {
-		if m := (w[i>>6] ^ flip) >> (i & 63); m != 0 {
-			return i + bits.TrailingZeros64(m)
-		}
-		i = (i | 63) + 1
-	}
-	return pageSize
-}
-
-// Minus returns the ranges of numbers that are in s and not in t, in order.
-func (s *SequenceSet) Minus(t *SequenceSet) iter.Seq2[int64, int64] { return s.combineWith(t, false) }
-
-// And returns the ranges of numbers that are in both sets, in order.
-func (s *SequenceSet) And(t *SequenceSet) iter.Seq2[int64, int64] { return s.combineWith(t, true) }
-
-// combineWith compares both sets page by page, and full runs in one step.
-func (s *SequenceSet) combineWith(t *SequenceSet, both bool) iter.Seq2[int64, int64] {
-	return func(yield func(from, to int64) bool) {
-		r := rangeMerger{yield: yield}
-		for j := range s.pieces {
-			p := &s.pieces[j]
-			for page := p.from; page < p.to; {
-				next, ok := p.combinePages(t, page, both, &r)
-				if !ok {
-					return
-				}
-				page = next
-			}
-		}
-
-		r.flush()
-	}
-}
-
-// combinePages processes p's pages from page up to next.
-func (p *piece) combinePages(t *SequenceSet, page int64, both bool, r *rangeMerger) (next int64, ok bool) {
-	j, there := t.findPiece(page)
-	if !there || t.pieces[j].kind == fullPiece {
-		next = p.to
-		if j < len(t.pieces) {
-			next = min(next, t.pieces[j].from)
-		}
-		if there {
-			next = min(p.to, t.pieces[j].to)
-		}
-		if there != both {
-			return next, true
-		}
-
-		part := *p
-		part.from = page
-		part.to = next
-		return next, part.addRangesTo(r)
-	}
-
-	var a, b pageWords
-	p.copyWords(&a)
-	t.pieces[j].copyWords(&b)
-
-	for w := range a {
-		if !both {
-			b[w] = ^b[w]
-		}
-		a[w] &= b[w]
-	}
-
-	return page + 1, eachRun(&a, page<<pageShift, r.add)
-}
-
-// AddRange adds the numbers from ≤ i < to and returns how many of them were new.
+// AddRange adds the numbers from ≤ number < to and returns how many of them were new.
 func (s *SequenceSet) AddRange(from, to int64) (added int64) {
-	before := s.count
+	countBefore := s.count
 	from = max(0, from)
 	to = min(to, maxNumber+1)
+
 	for from < to {
-		page := from >> pageShift
-		if whole := to >> pageShift; from&(pageSize-1) == 0 && page < whole {
-			s.addPages(page, whole)
-			from = whole << pageShift
+		// Whole pages are added in one step, and the numbers around them one by one.
+		page, position := splitNumber(from)
+		if endPage := to >> pageShift; position == 0 && page < endPage {
+			s.addPages(page, endPage)
+			from = endPage << pageShift
 			continue
 		}
 
@@ -576,66 +308,236 @@ func (s *SequenceSet) AddRange(from, to int64) (added int64) {
 		}
 	}
 
-	return s.count - before
+	return s.count - countBefore
 }
 
 // addPages makes the pages from ≤ page < to full.
 func (s *SequenceSet) addPages(from, to int64) {
 	for page := from; page < to; {
-		j, there := s.findPiece(page)
-		if !there {
-			end := to
-			if j < len(s.pieces) {
-				end = min(end, s.pieces[j].from)
-			}
-			s.count += (end - page) << pageShift
-			s.pieces = slices.Insert(s.pieces, j, piece{from: page, to: end})
-			page = end
+		i, isFound := s.findPiece(page)
+		if isFound {
+			s.fillPiece(&s.pieces[i])
 		} else {
-			page = s.pieces[j].to
-			s.fillPiece(j)
+			// The new piece reaches up to the next existing one.
+			end := to
+			if i < len(s.pieces) {
+				end = min(end, s.pieces[i].from)
+			}
+
+			s.count += (end - page) << pageShift
+			s.pieces = slices.Insert(s.pieces, i, piece{from: page, to: end, kind: fullPiece})
 		}
 
-		j, _ = s.findPiece(page - 1)
-		s.becomeFull(j)
+		page = s.pieces[i].to
+		s.becomeFull(i)
 	}
 }
 
-func (s *SequenceSet) fillPiece(j int) {
-	p := &s.pieces[j]
+// fillPiece counts the numbers that a piece lacks, before it becomes full.
+func (s *SequenceSet) fillPiece(piece *piece) {
+	switch piece.kind {
+	case bitmapPiece:
+		s.count += int64(pageSize - piece.bits.count)
+		s.recycleBitmap(piece)
+	case holesPiece:
+		s.count += int64(len(piece.list))
+	case sparsePiece:
+		s.count += int64(pageSize - len(piece.list))
+	}
+}
+
+// Remove removes a number and reports whether it was in s.
+func (s *SequenceSet) Remove(number int64) bool {
+	if !s.Has(number) {
+		return false
+	}
+
+	s.count--
+	s.lastFull = piece{} // It may include the page.
+
+	// The page must first get a form that can have one more hole.
+	page, position := splitNumber(number)
+	i, _ := s.findPiece(page)
+	switch piece := &s.pieces[i]; {
+	case piece.kind == fullPiece:
+		s.isolatePage(i, page)
+		i, _ = s.findPiece(page)
+	case piece.kind == holesPiece && len(piece.list) == maxListLength:
+		s.convertToBitmap(piece)
+	}
+
+	s.removeFromPage(i, position)
+	return true
+}
+
+// isolatePage splits the full piece at index i, so that page becomes a piece with an empty list of holes.
+func (s *SequenceSet) isolatePage(i int, page int64) {
+	whole := s.pieces[i]
+
+	parts := make([]piece, 0, 3)
+	if whole.from < page {
+		parts = append(parts, piece{from: whole.from, to: page, kind: fullPiece})
+	}
+	parts = append(parts, piece{from: page, to: page + 1, kind: holesPiece})
+	if page+1 < whole.to {
+		parts = append(parts, piece{from: page + 1, to: whole.to, kind: fullPiece})
+	}
+
+	s.pieces = slices.Replace(s.pieces, i, i+1, parts...)
+}
+
+// removeFromPage removes a position that is present from the piece at index i, and drops the piece if it becomes empty.
+func (s *SequenceSet) removeFromPage(i int, position uint16) {
+	switch piece := &s.pieces[i]; piece.kind {
+	case holesPiece:
+		piece.addToList(position)
+	case sparsePiece:
+		piece.removeFromList(position)
+		if len(piece.list) == 0 {
+			s.pieces = slices.Delete(s.pieces, i, i+1)
+		}
+	case bitmapPiece:
+		piece.bits.words[position/64] &^= maskOf(position)
+		piece.bits.count--
+		if piece.bits.count == 0 {
+			s.recycleBitmap(piece)
+			s.pieces = slices.Delete(s.pieces, i, i+1)
+		}
+	}
+}
+
+func (s *SequenceSet) newBitmap() *bitmap {
+	s.bitmaps++
+	if len(s.spare) == 0 {
+		return new(bitmap)
+	}
+
+	last := len(s.spare) - 1
+	recycled := s.spare[last]
+	s.spare = s.spare[:last]
+	return recycled
+}
+
+// recycleBitmap moves the bitmap of a piece to the free list.
+func (s *SequenceSet) recycleBitmap(piece *piece) {
+	s.bitmaps--
+	if cached := s.cacheSlot(piece.from); cached.bits == piece.bits {
+		*cached = cachedBitmap{}
+	}
+
+	if len(s.spare) < maxSpare {
+		*piece.bits = bitmap{}
+		s.spare = append(s.spare, piece.bits)
+	}
+	piece.bits = nil
+}
+
+// convertToBitmap turns a list into a bitmap.
+func (s *SequenceSet) convertToBitmap(piece *piece) {
+	converted := s.newBitmap()
+	converted.touched = true
+
+	piece.copyWords(&converted.words)
+	for _, word := range converted.words {
+		converted.count += bits.OnesCount64(word)
+	}
+
+	piece.kind = bitmapPiece
+	piece.bits = converted
+	piece.list = nil
+}
+
+// copyWords writes the bitmap of one of p's pages to words.
+func (p *piece) copyWords(words *pageWords) {
 	switch p.kind {
 	case bitmapPiece:
-		s.count += int64(pageSize - p.bits.count)
-		s.recycleBitmap(p)
-	case holesPiece:
-		s.count += int64(len(p.list))
+		*words = p.bits.words
+		return
 	case sparsePiece:
-		s.count += int64(pageSize - len(p.list))
-	}
-
-	p.kind = fullPiece
-	p.list = nil
-}
-
-// Union adds the numbers of t to s.
-func (s *SequenceSet) Union(t *SequenceSet) { addRanges(s, t.Ranges()) }
-
-// addRanges adds ranges to s.
-func addRanges(s *SequenceSet, ranges iter.Seq2[int64, int64]) {
-	for from, to := range ranges {
-		s.AddRange(from, to)
-	}
-}
-
-// eachNumber yields the numbers in ranges one by one.
-func eachNumber(ranges iter.Seq2[int64, int64]) iter.Seq[int64] {
-	return func(yield func(int64) bool) {
-		for from, to := range ranges {
-			for ; from < to; from++ {
-				if !yield(from) {
-					return
-				}
-			}
+		*words = pageWords{}
+	default:
+		for i := range words {
+			words[i] = allOnes
 		}
 	}
+
+	// Flipping a bit clears a hole, or sets a member.
+	for _, position := range p.list {
+		words[position/64] ^= maskOf(position)
+	}
+}
+
+// sweepBitmaps converts nearly empty and nearly full bitmaps to lists whenever the number of bitmaps has doubled, which keeps
+// the cost per bitmap constant.
+func (s *SequenceSet) sweepBitmaps() {
+	if s.bitmaps < max(minSweep, s.sweepAt) {
+		return
+	}
+
+	for i := range s.pieces {
+		if piece := &s.pieces[i]; piece.kind == bitmapPiece {
+			s.compactBitmap(piece)
+		}
+	}
+
+	// Only the slow path marks a bitmap as touched, so the next Add to each page must take it.
+	clear(s.cache[:])
+	s.sweepAt = 2 * s.bitmaps
+}
+
+// compactBitmap turns a bitmap into a list, if the list is short.
+func (s *SequenceSet) compactBitmap(piece *piece) {
+	// A page that was touched since the last sweep may still be filling up, and is left for the next sweep.
+	if piece.bits.touched {
+		piece.bits.touched = false
+		return
+	}
+
+	present := piece.bits.count
+	missing := pageSize - present
+	switch {
+	case present <= maxListLength:
+		piece.kind = sparsePiece
+		piece.list = listBits(&piece.bits.words, findOnes, present)
+	case missing <= maxListLength:
+		piece.kind = holesPiece
+		piece.list = listBits(&piece.bits.words, findZeros, missing)
+	default:
+		return
+	}
+
+	s.recycleBitmap(piece)
+}
+
+const allOnes = ^uint64(0)
+
+// bitSearch says which bits of a page to look for. It is the mask that turns these bits into ones.
+type bitSearch uint64
+
+const (
+	findOnes  bitSearch = 0
+	findZeros           = bitSearch(allOnes)
+)
+
+// listBits returns the positions of the ones or the zeros of a page, of which there are count.
+func listBits(words *pageWords, search bitSearch, count int) []uint16 {
+	list := make([]uint16, 0, count)
+	for position := nextBit(words, 0, search); position < pageSize; position = nextBit(words, position+1, search) {
+		list = append(list, uint16(position))
+	}
+	return list
+}
+
+// nextBit returns the first one or zero of a page from a position on, or pageSize if there is none.
+func nextBit(words *pageWords, position int, search bitSearch) int {
+	for position < pageSize {
+		rest := (words[position>>6] ^ uint64(search)) >> (position & 63)
+		if rest != 0 {
+			return position + bits.TrailingZeros64(rest)
+		}
+
+		// The search goes on at the start of the next word.
+		position = (position | 63) + 1
+	}
+	return pageSize
 }

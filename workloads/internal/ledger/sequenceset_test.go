@@ -58,7 +58,7 @@ func draw(t *rapid.T) (*SequenceSet, map[int64]bool) {
 		case 1:
 			want := int64(0)
 			for i := max(0, from); i < to; i++ {
-				want += boolToInt(!model[i])
+				want += bitOf(!model[i])
 				model[i] = true
 			}
 			if got := s.AddRange(from, to); got != want {
@@ -126,7 +126,7 @@ func TestSequenceSetIsASet(t *testing.T) {
 		from, to, _ := numbers(t)
 		n := int64(0)
 		for i := range model {
-			n += boolToInt(from <= i && i < to)
+			n += bitOf(from <= i && i < to)
 		}
 
 		var got int64

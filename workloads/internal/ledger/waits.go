@@ -38,14 +38,14 @@ type followedMessage struct {
 // brokerWaits has the sampled messages that a subscriber has not received from one broker, the oldest first.
 type brokerWaits struct {
 	followed      []followedMessage
-	sampled       int64 // the number of the newest sample
-	newestArrived int64 // the highest number of a sample that has arrived
-	next          followedMessage
+	sampled       int64           // the number of the newest sample
+	newestArrived int64           // the highest number of a sample that has arrived
+	next          followedMessage // the sample of this round; its subscription is nil if there is none
 }
 
 // waitState is what Ledger.Waits remembers of a subscriber.
 type waitState struct {
-	brokers []brokerWaits
+	brokers []brokerWaits               // by index of state.brokers
 	notDue  map[int64][]followedMessage // by due step, one for each broker; guarded by heldBack.mu
 	unread  map[*queueState]unreadQueue // only in a run without producers
 }
@@ -57,33 +57,38 @@ type unreadQueue struct {
 }
 
 // sampleAck offers an acknowledged message to the sample.
-func (v *subscription) sampleAck(seq int64, broker int32, dueStep int64) {
+func (s *subscription) sampleAck(seq int64, broker int32, dueStep int64) {
+	// The acknowledgement has lost its location to Entries.sampleLocations.
 	if broker < 0 {
 		return
 	}
 
 	if dueStep != 0 {
-		v.subscriber.sampleHeldBack(followedMessage{subscription: v, sequence: seq, broker: broker}, dueStep)
+		s.subscriber.sampleHeldBack(followedMessage{subscription: s, sequence: seq, broker: broker}, dueStep)
 		return
 	}
 
-	for len(v.lastAcked) <= int(broker) {
-		v.lastAcked = append(v.lastAcked, -1)
+	for len(s.lastAcked) <= int(broker) {
+		s.lastAcked = append(s.lastAcked, -1)
 	}
-	v.lastAcked[broker] = seq
+	s.lastAcked[broker] = seq
 }
 
-func (v *subscriber) sampleHeldBack(m followedMessage, dueStep int64) {
-	v.heldBack.mu.Lock()
-	defer v.heldBack.mu.Unlock()
+// sampleHeldBack keeps a message until it is due, unless its broker already has a sample for that time.
+func (s *subscriber) sampleHeldBack(message followedMessage, dueStep int64) {
+	s.heldBack.mu.Lock()
+	defer s.heldBack.mu.Unlock()
 
-	if v.waits.notDue == nil {
-		v.waits.notDue = map[int64][]followedMessage{}
+	if s.waits.notDue == nil {
+		s.waits.notDue = map[int64][]followedMessage{}
 	}
 
-	step := max(dueStep, v.waitStep)
-	if !slices.ContainsFunc(v.waits.notDue[step], func(other followedMessage) bool { return other.broker == m.broker }) {
-		v.waits.notDue[step] = append(v.waits.notDue[step], m)
+	// A step that Ledger.Waits has passed is never looked at again.
+	step := max(dueStep, s.waitStep)
+
+	hasSameBroker := func(other followedMessage) bool { return other.broker == message.broker }
+	if !slices.ContainsFunc(s.waits.notDue[step], hasSameBroker) {
+		s.waits.notDue[step] = append(s.waits.notDue[step], message)
 	}
 }
 
@@ -96,65 +101,73 @@ func (l *Ledger) Waits(now time.Time, dueTimesKnown bool, report func(Wait)) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
-	previous := l.waitsKnownUntil
-	known := now
-	if l.watermark < now.UnixNano() { // a generator that is behind may have received any message
-		known = time.Unix(0, l.watermark)
+	// Nothing is known beyond the watermark, because a generator that is behind may have received any message.
+	round := waitRound{previous: l.waitsKnownUntil, knownUntil: now, report: report}
+	if l.watermark < now.UnixNano() {
+		round.knownUntil = time.Unix(0, l.watermark)
 	}
-	l.waitsKnownUntil = known
+	l.waitsKnownUntil = round.knownUntil
 
-	for _, v := range l.subscribers {
+	for _, subscriber := range l.subscribers {
 		if l.consumesOnly() {
-			v.reportUnread(previous, known, report)
+			subscriber.reportUnread(round)
 			continue
 		}
 
-		l.takeSamples(v, now, dueTimesKnown)
-		for broker := range v.waits.brokers {
-			waits := &v.waits.brokers[broker]
-			waits.followNext(now)
-			if since := waits.removeArrived(previous); !since.IsZero() {
-				report(Wait{Subscriber: v.index, Broker: l.brokers[broker], From: since, To: previous})
-			}
-
-			// With an unknown filter, the messages of the series may not be meant for the subscriber.
-			if since := waits.seriesSince(); !since.IsZero() && !v.filterUnknown {
-				report(Wait{Subscriber: v.index, Broker: l.brokers[broker], From: since, To: known, Ongoing: true})
-			}
-		}
+		l.takeSamples(subscriber, now, dueTimesKnown)
+		l.reportFollowed(subscriber, round)
 	}
 }
 
-// takeSamples chooses the next sample of each broker among the messages that were acknowledged or came due.
-func (l *Ledger) takeSamples(v *subscriber, now time.Time, dueTimesKnown bool) {
-	for len(v.waits.brokers) < len(l.brokers) {
-		v.waits.brokers = append(v.waits.brokers, brokerWaits{})
+// waitRound is one call of Ledger.Waits. A message that has arrived in the round is known to have been outstanding only
+// until previous. One that has not arrived has been so until knownUntil.
+type waitRound struct {
+	previous, knownUntil time.Time
+	report               func(Wait)
+}
+
+// takeSamples begins to follow one message of each broker, among those that were acknowledged or came due in this round.
+func (l *Ledger) takeSamples(subscriber *subscriber, now time.Time, dueTimesKnown bool) {
+	waits := &subscriber.waits
+	for len(waits.brokers) < len(l.brokers) {
+		waits.brokers = append(waits.brokers, brokerWaits{})
 	}
 
-	step := now.UnixMilli() / dueStepMillis
-	if v.waitStep == 0 {
-		v.waitStep = step
-	}
-	for ; v.waitStep < step; v.waitStep++ {
-		for _, m := range v.waits.notDue[v.waitStep] {
-			if dueTimesKnown {
-				v.waits.brokers[m.broker].next = m
-			}
-		}
-		delete(v.waits.notDue, v.waitStep)
-	}
+	subscriber.sampleDueMessages(stepOf(now), dueTimesKnown)
 
 	for producer := range l.accounts {
-		subscription := l.subscriptionOf(producer, v.index)
-		if subscription == nil {
-			continue
+		if subscription := l.subscriptionOf(producer, subscriber.index); subscription != nil {
+			subscription.sampleLastAcks()
 		}
+	}
 
-		for broker, seq := range subscription.lastAcked {
-			if seq >= 0 {
-				v.waits.brokers[broker].next = followedMessage{subscription: subscription, sequence: seq}
-				subscription.lastAcked[broker] = -1
+	for broker := range waits.brokers {
+		waits.brokers[broker].followNext(now)
+	}
+}
+
+// sampleDueMessages offers the held-back messages that were due before a step as the next samples of their brokers.
+func (s *subscriber) sampleDueMessages(step int64, dueTimesKnown bool) {
+	if s.waitStep == 0 {
+		s.waitStep = step
+	}
+
+	for ; s.waitStep < step; s.waitStep++ {
+		if dueTimesKnown {
+			for _, message := range s.waits.notDue[s.waitStep] {
+				s.waits.brokers[message.broker].next = message
 			}
+		}
+		delete(s.waits.notDue, s.waitStep)
+	}
+}
+
+// sampleLastAcks offers the message that each broker has acknowledged last as its next sample.
+func (s *subscription) sampleLastAcks() {
+	for broker, seq := range s.lastAcked {
+		if seq >= 0 {
+			s.subscriber.waits.brokers[broker].next = followedMessage{subscription: s, sequence: seq}
+			s.lastAcked[broker] = -1
 		}
 	}
 }
@@ -165,67 +178,91 @@ func (w *brokerWaits) followNext(now time.Time) {
 		return
 	}
 
+	// Taking turns thins out the older samples, and keeps the oldest one and the newest series.
 	if len(w.followed) == maxFollowed {
-		// Taking turns thins out the older samples, and keeps the oldest one and the newest series.
-		i := 1 + int(w.sampled%(maxFollowed-minWaitingSeries-1))
+		const droppable = maxFollowed - minWaitingSeries - 1
+		i := 1 + int(w.sampled%droppable)
 		w.followed = slices.Delete(w.followed, i, i+1)
 	}
 
 	w.sampled++
 	w.next.number = w.sampled
 	w.next.since = now
+
 	w.followed = append(w.followed, w.next)
 	w.next = followedMessage{}
 }
 
-// removeArrived stops following the messages that have arrived, or that a rewind has skipped. It returns since when the
-// oldest of the arrived messages was outstanding, or the zero time unless that was before a time.
-func (w *brokerWaits) removeArrived(before time.Time) (since time.Time) {
-	w.followed = slices.DeleteFunc(w.followed, func(m followedMessage) bool {
-		if m.subscription.isMissing(m.sequence) {
-			return m.subscription.excused.Has(m.sequence)
+// reportFollowed reports the waits that the samples of a subscriber show.
+func (l *Ledger) reportFollowed(subscriber *subscriber, round waitRound) {
+	for i := range subscriber.waits.brokers {
+		waits := &subscriber.waits.brokers[i]
+		broker := l.brokers[i]
+
+		if since := waits.removeArrived(round.previous); !since.IsZero() {
+			round.report(Wait{Subscriber: subscriber.index, Broker: broker, From: since, To: round.previous})
 		}
 
-		w.newestArrived = max(w.newestArrived, m.number)
-		if since.IsZero() && m.since.Before(before) {
-			since = m.since
+		// With an unknown filter, the messages of the series may not be meant for the subscriber.
+		if since := waits.seriesSince(); !since.IsZero() && !subscriber.filterUnknown {
+			round.report(Wait{Subscriber: subscriber.index, Broker: broker, From: since, To: round.knownUntil, Ongoing: true})
 		}
-		return true
-	})
+	}
+}
+
+// removeArrived stops following the messages that have arrived, or that a rewind has skipped. It returns since when the
+// oldest of the arrived messages was outstanding, or the zero time unless that was before previousRound.
+func (w *brokerWaits) removeArrived(previousRound time.Time) (since time.Time) {
+	remaining := w.followed[:0]
+	for _, message := range w.followed {
+		switch {
+		case !message.subscription.isMissing(message.sequence):
+			w.newestArrived = max(w.newestArrived, message.number)
+			if since.IsZero() && message.since.Before(previousRound) {
+				since = message.since
+			}
+		case !message.subscription.excused.Has(message.sequence):
+			remaining = append(remaining, message)
+		}
+	}
+
+	w.followed = remaining
 	return since
 }
 
 // seriesSince returns when the series of the newest outstanding samples began, or the zero time if it is too short.
 func (w *brokerWaits) seriesSince() time.Time {
-	first := slices.IndexFunc(w.followed, func(m followedMessage) bool { return m.number > w.newestArrived })
-	if first < 0 || len(w.followed)-first < minWaitingSeries {
+	start := slices.IndexFunc(w.followed, func(m followedMessage) bool { return m.number > w.newestArrived })
+	if start < 0 || len(w.followed)-start < minWaitingSeries {
 		return time.Time{}
 	}
-	return w.followed[first].since
+	return w.followed[start].since
 }
 
 // reportUnread is Ledger.Waits for a run without producers, in which only the ends of the queues show what is outstanding.
-func (v *subscriber) reportUnread(previous, now time.Time, report func(Wait)) {
-	if v.waits.unread == nil {
-		v.waits.unread = map[*queueState]unreadQueue{}
+func (s *subscriber) reportUnread(round waitRound) {
+	if s.waits.unread == nil {
+		s.waits.unread = map[*queueState]unreadQueue{}
 	}
 
-	// The messages at the end of a queue may all be excluded by a filter.
-	wantsAll := !v.hasFilter() && !v.filterUnknown
-	for _, q := range v.queues {
-		old, wasUnread := v.waits.unread[q]
-		if wasUnread && q.highest > old.highest && (wantsAll || q.highest < old.storedUntil) {
-			report(Wait{Subscriber: v.index, Broker: q.broker, From: old.since, To: previous})
+	for _, queue := range s.queues {
+		earlier, wasUnread := s.waits.unread[queue]
+		hasAdvanced := wasUnread && queue.highest > earlier.highest
+
+		// A filter may have excluded all of the unread messages. The subscriber has waited only if it got one of them.
+		hasWaited := s.selectsAll() || queue.highest < earlier.storedUntil
+		if hasAdvanced && hasWaited {
+			round.report(Wait{Subscriber: s.index, Broker: queue.broker, From: earlier.since, To: round.previous})
 		}
 
-		count := q.storedUntil - max(q.uncommittedFrom, q.highest+1)
+		unread := queue.countUnread()
 		switch {
-		case count <= 0:
-			delete(v.waits.unread, q)
-		case !wasUnread || q.highest > old.highest:
-			v.waits.unread[q] = unreadQueue{since: now, highest: q.highest, storedUntil: q.storedUntil}
-		case wantsAll && count >= minWaitingSeries:
-			report(Wait{Subscriber: v.index, Broker: q.broker, From: old.since, To: now, Ongoing: true})
+		case unread == 0:
+			delete(s.waits.unread, queue)
+		case !wasUnread || hasAdvanced:
+			s.waits.unread[queue] = unreadQueue{since: round.knownUntil, highest: queue.highest, storedUntil: queue.storedUntil}
+		case s.selectsAll() && unread >= minWaitingSeries:
+			round.report(Wait{Subscriber: s.index, Broker: queue.broker, From: earlier.since, To: round.knownUntil, Ongoing: true})
 		}
 	}
 }
