@@ -203,9 +203,9 @@ var defects = []defect{
 		mutation: mutation.Mutation{
 			Package: inLedger,
 			Func:    "Journal.addDelivery",
-			Old:     "$s := $j.lockStripe($id.Producer) $s.receipts",
+			Old:     "$stripe := $j.lockStripe($id.Producer)",
 			New:     "if ACTIVE { $due = $id.Intended }; §",
-			Context: []string{"$due := $id.Intended"},
+			Context: []string{"$due, $isDelayed := dueTimeOf($id)"},
 		},
 	},
 	{
@@ -224,9 +224,9 @@ var defects = []defect{
 		effect: "a first delivery that the broker counts as a retry has no latency",
 		mutation: mutation.Mutation{
 			Package: inLedger,
-			Func:    "worker.countFirst",
+			Func:    "worker.countFirstDelivery",
 			Old:     "$w.config.OnFirst != nil",
-			New:     "§ && !(ACTIVE && $e.flags.has(isRetry))",
+			New:     "§ && !(ACTIVE && $e.isRetry())",
 			Context: []string{"$e *receipt"},
 		},
 	},
@@ -237,7 +237,7 @@ var defects = []defect{
 			Package: inLedger,
 			Func:    "worker.recordDelivery",
 			Old:     "$duplicate = !$w.explainRepeat($v, $q, $e, $before)",
-			New:     "§; if ACTIVE && $before && !$duplicate && len($w.generators) > 1 { $w.countFirst($v, $e) }",
+			New:     "§; if ACTIVE && $before && !$duplicate && len($w.generators) > 1 { $w.countFirstDelivery($v, $e) }",
 		},
 	},
 	{
@@ -277,8 +277,8 @@ var defects = []defect{
 		mutation: mutation.Mutation{
 			Package: inLedger,
 			Func:    "heldBack.add",
-			Old:     "$step >= $h.current",
-			New:     "§ && !ACTIVE",
+			Old:     "$step < $h.current",
+			New:     "§ || ACTIVE",
 		},
 	},
 	{
@@ -306,8 +306,8 @@ var defects = []defect{
 		effect: "a loss is never proven",
 		mutation: mutation.Mutation{
 			Package: inLedger,
-			Func:    "summarizer.classify",
-			Old:     "if $f.isLost($a, $v, $q, $sequence, $missing.Offset)",
+			Func:    "summarizer.classifyMissing",
+			Old:     "if $s.isLost($message)",
 			New:     "§ && !ACTIVE",
 		},
 	},
