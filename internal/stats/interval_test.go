@@ -50,3 +50,27 @@ func TestMannWhitney(t *testing.T) {
 		}
 	}
 }
+
+// uCDF returns the probability that the U statistic of n ranks drawn at random is at most u.
+func uCDF(ranks []float64, n int, u float64) float64 {
+	limit := int(u) + n*(n+1)/2    // of the rank sum
+	ways := make([][]float64, n+1) // ways[k][sum] counts the sets of k ranks with that sum
+	for k := range ways {
+		ways[k] = make([]float64, limit+1)
+	}
+
+	ways[0][0] = 1
+	for _, rank := range ranks {
+		for k := n; k > 0; k-- {
+			for sum := int(rank); sum <= limit; sum++ {
+				ways[k][sum] += ways[k-1][sum-int(rank)]
+			}
+		}
+	}
+
+	total := 0.0
+	for _, count := range ways[n] {
+		total += count
+	}
+	return total / binomial(len(ranks), n)
+}
