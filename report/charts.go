@@ -27,63 +27,81 @@ const maxSeries = 7
 func seriesByName[V any](
 	g runReport, of func(timeline.Column) map[string]V, value func(timeline.Column, V) float64,
 ) []chart.Series {
-	values := map[string]plotter.XYs{}
-	for i, c := range g.Columns {
-		for name, v := range of(c) {
-			if y := value(c, v); !math.IsNaN(y) {
-				if values[name] == nil {
-					values[name] = g.Curve(func(timeline.Column) float64 { return chart.Gap })
-				}
-				values[name][i].Y = y
+	curves := namedCurves{}
+	for i, column := range g.Columns {
+		for name, v := range of(column) {
+			y := value(column, v)
+			if math.IsNaN(y) {
+				continue
 			}
+
+			if curves[name] == nil {
+				curves[name] = g.Curve(func(timeline.Column) float64 { return chart.Gap })
+			}
+			curves[name][i].Y = y
 		}
 	}
 
-	names := slices.Sorted(maps.Keys(values))
-	across := func(names []string, column int) (ys []float64) {
-		for _, name := range names {
-			if y := values[name][column].Y; !math.IsNaN(y) {
-				ys = append(ys, y)
-			}
-		}
-		slices.Sort(ys)
-		return ys
-	}
-
+	names := slices.Sorted(maps.Keys(curves))
 	var rest []chart.Series
 	if len(names) > maxSeries {
-		departure := map[string]float64{}
-		for i := range g.Columns {
-			median := stats.Median(across(names, i))
-			for name, pts := range values {
-				if d := pts[i].Y - median; !math.IsNaN(d) {
-					departure[name] += d * d
-				}
-			}
-		}
-
-		slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(departure[b], departure[a]) })
-		others := names[maxSeries-2:]
-		names = slices.Sorted(slices.Values(names[:maxSeries-2]))
-
-		rest = []chart.Series{{Label: g.Lang.Sprintf("%d others, max / min", len(others)), Style: chart.Reference},
-			{Style: chart.Reference}}
-		for i, c := range g.Columns {
-			low, high := chart.Gap, chart.Gap
-			if ys := across(others, i); len(ys) > 0 {
-				low, high = ys[0], ys[len(ys)-1]
-			}
-			rest[0].Points = append(rest[0].Points, plotter.XY{X: c.Time, Y: high})
-			rest[1].Points = append(rest[1].Points, plotter.XY{X: c.Time, Y: low})
-		}
+		const kept = maxSeries - 2 // the range of the rest takes two series
+		curves.sortByDeparture(names)
+		rest = g.rangeOfOthers(curves, names[kept:])
+		names = slices.Sorted(slices.Values(names[:kept]))
 	}
 
-	var out []chart.Series
+	var all []chart.Series
 	for i, name := range names {
-		out = append(out, chart.Series{Label: locale.Clean(name), Style: i, Points: values[name]})
+		all = append(all, chart.Series{Label: locale.Clean(name), Style: i, Points: curves[name]})
 	}
 
-	return append(out, rest...)
+	return append(all, rest...)
+}
+
+// namedCurves has curves with one point for each column of a timeline.
+type namedCurves map[string]plotter.XYs
+
+// valuesAt returns the values that the named curves have in a column, without gaps.
+func (c namedCurves) valuesAt(column int, names []string) (ys []float64) {
+	for _, name := range names {
+		if y := c[name][column].Y; !math.IsNaN(y) {
+			ys = append(ys, y)
+		}
+	}
+	return ys
+}
+
+// sortByDeparture sorts names by the squared distance of their curves from the median of all, the largest first.
+func (c namedCurves) sortByDeparture(names []string) {
+	departure := map[string]float64{}
+	for column := range c[names[0]] {
+		median := stats.Median(c.valuesAt(column, names))
+		for _, name := range names {
+			if d := c[name][column].Y - median; !math.IsNaN(d) {
+				departure[name] += d * d
+			}
+		}
+	}
+
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(departure[b], departure[a]) })
+}
+
+// rangeOfOthers returns two series: the maximum and the minimum of the named curves.
+func (g runReport) rangeOfOthers(curves namedCurves, others []string) []chart.Series {
+	upper := chart.Series{Label: g.Lang.Sprintf("%d others, max / min", len(others)), Style: chart.Reference}
+	lower := chart.Series{Style: chart.Reference}
+	for i, column := range g.Columns {
+		low, high := chart.Gap, chart.Gap
+		if ys := curves.valuesAt(i, others); len(ys) > 0 {
+			low, high = slices.Min(ys), slices.Max(ys)
+		}
+
+		upper.Points = append(upper.Points, plotter.XY{X: column.Time, Y: high})
+		lower.Points = append(lower.Points, plotter.XY{X: column.Time, Y: low})
+	}
+
+	return []chart.Series{upper, lower}
 }
 
 func anySamples(cols []timeline.LatencyColumn) bool {

@@ -57,6 +57,9 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	leads := hasOutage || failure || run.Workload.Drill
 	backlog, stopped := largestBacklog(run)
 	_, closedLoop := fastestClosedLoop(run)
+	delayed := hasSamples(run, results.OpDelivery)
+	immediate := hasSamples(run, results.OpReceive)
+
 	add(leads, outageConclusion)
 	add(slices.ContainsFunc(run.Events, func(e results.Event) bool { return e.Rewind != nil }), rewindConclusion)
 	add(stopped, backlogConclusion)
@@ -64,8 +67,6 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	add(faulted && !leads, outageConclusion)
 	add(closedLoop != nil, throughputConclusion)
 	add(backlog != nil && !stopped, backlogConclusion)
-	delayed := hasSamples(run, results.OpDelivery)
-	immediate := hasSamples(run, results.OpReceive)
 	add(delayed && !immediate, latenessConclusion)
 	add(closedLoop == nil && !run.Ledger.ConsumesOnly, latencyConclusion)
 	add(delayed && immediate, latenessConclusion)
@@ -137,11 +138,11 @@ func rewindConclusion(l locale.Language, run *results.Run) Conclusion {
 	var count, took int64
 	for _, e := range run.Events {
 		if r := e.Rewind; r != nil {
-			sum.Queues = sum.Queues + r.Queues
-			sum.Exact = sum.Exact + r.Exact
-			sum.Expected = sum.Expected + r.Expected
-			sum.Replayed = sum.Replayed + r.Replayed
-			count = count + 1
+			sum.Queues += r.Queues
+			sum.Exact += r.Exact
+			sum.Expected += r.Expected
+			sum.Replayed += r.Replayed
+			count++
 			took = max(took, e.TookMillis)
 		}
 	}

@@ -164,62 +164,79 @@ func faultRows(l locale.Language, run *results.Run) *doc.Table {
 
 // ledgerLines returns the counts of the ledger. It omits only zeros, so that they add up (see docs/reference/results.md).
 func ledgerLines(rec *results.Record, o tty.Options) []string {
-	l, sum := o.Lang, &rec.Run.Ledger
-	counts := func(names ...string) (parts []string) {
-		for _, name := range names {
-			showsZero := (name == "lost" && canLoseMessages(rec)) || (name == "acked" && !rec.Recovered)
-			if n, _ := sum.Value("", name); n > 0 || showsZero {
-				parts = append(parts, ledgerCount(l, name, ledgerCell(l, rec, "", name).Text))
-			}
+	l, ledger := o.Lang, &rec.Run.Ledger
+	wrapLedger := func(counts string) []string { return tty.Wrap(l.Sprintf("Ledger: %s", counts), o.Columns()) }
+	if ledger.ConsumesOnly {
+		gaps := ledgerCount(l, results.KindGap, ledgerCell(l, rec, "", results.KindGap).Text)
+		return wrapLedger(strings.Join(append(describeCounts(l, rec, "received", "duplicated", "corrupt"), gaps), " · "))
+	}
+
+	sends := strings.Join(describeCounts(l, rec, "sent", "acked", "failed", "unknown", "rolledBack"), " · ")
+	deliveries := strings.Join(describeDeliveries(l, rec), " · ")
+	if deliveries == "" {
+		return wrapLedger(sends)
+	}
+
+	lines := []string{l.Sprintf("Ledger: %s", strings.Trim(sends+" · "+deliveries, " ·"))}
+	switch {
+	case len(ledger.Groups) > 1: // each group gets its own copy, so more can be received than was sent
+		lines = append(wrapLedger(sends),
+			tty.Wrap(l.Sprintf("Deliveries, summed over %d groups: %s", len(ledger.Groups), deliveries), o.Columns())...)
+	case knowsExpected(rec) && ledger.Groups[0].Expected > ledger.Sent: // only a broadcast makes one group expect more
+		lines = append(wrapLedger(sends),
+			tty.Wrap(l.Sprintf("Deliveries, summed over the group's members: %s", deliveries), o.Columns())...)
+	case tty.Width(lines[0]) > o.Columns():
+		lines = append(wrapLedger(sends), tty.Wrap(l.Sprintf("Deliveries: %s", deliveries), o.Columns())...)
+	}
+
+	if len(rec.Run.Violations()) > 0 {
+		return present.Map(lines, func(line string) string { return o.Paint(tty.Bad, line) })
+	}
+	return lines
+}
+
+// describeCounts returns the named counts of the ledger, each with its name. It omits most zeros.
+func describeCounts(l locale.Language, rec *results.Record, names ...string) (parts []string) {
+	for _, name := range names {
+		showsZero := (name == "lost" && canLoseMessages(rec)) || (name == "acked" && !rec.Recovered)
+		if n, _ := rec.Run.Ledger.Value("", name); n > 0 || showsZero {
+			parts = append(parts, ledgerCount(l, name, ledgerCell(l, rec, "", name).Text))
 		}
-		return parts
 	}
-	if sum.ConsumesOnly {
-		parts := append(counts("received", "duplicated", "corrupt"),
-			ledgerCount(l, results.KindGap, ledgerCell(l, rec, "", results.KindGap).Text))
-		return tty.Wrap(l.Sprintf("Ledger: %s", strings.Join(parts, " · ")), o.Columns())
-	}
+	return parts
+}
 
-	expected := sum.Unchecked
-	known := len(sum.Groups) > 0 && !rec.Recovered
+// describeDeliveries returns the number of expected deliveries if that differs from the acknowledged messages, and what
+// became of them.
+func describeDeliveries(l locale.Language, rec *results.Record) (parts []string) {
+	ledger := &rec.Run.Ledger
+	expected := ledger.Unchecked
 	var skipped int64
-	for _, g := range sum.Groups {
-		expected += g.Expected + g.Unacknowledged + g.Unretried
-		skipped += g.Skipped
-		known = known && g.Expected >= 0
+	for _, group := range ledger.Groups {
+		expected += group.Expected + group.Unacknowledged + group.Unretried
+		skipped += group.Skipped
 	}
 
-	parts := counts("received", "left")
-	if known && expected != sum.Acked && sum.Acked > 0 { // without acknowledgements, nothing is expected
-		parts = slices.Insert(parts, 0, l.Lower(l.Sprintf("Expected"))+" "+locale.Count(expected))
+	if knowsExpected(rec) && expected != ledger.Acked && ledger.Acked > 0 { // without acknowledgements, nothing is expected
+		parts = append(parts, l.Lower(l.Sprintf("Expected"))+" "+locale.Count(expected))
 	}
+
+	parts = append(parts, describeCounts(l, rec, "received", "left")...)
 	if skipped > 0 {
 		parts = append(parts, l.Sprintf("skipped by a rewind %s", locale.Count(skipped)))
 	}
-	if sum.Unchecked > 0 && rec.Run.HasConsumers() {
-		parts = append(parts, ledgerCount(l, "unchecked", locale.Count(sum.Unchecked)))
+	if ledger.Unchecked > 0 && rec.Run.HasConsumers() {
+		parts = append(parts, ledgerCount(l, "unchecked", locale.Count(ledger.Unchecked)))
 	}
 
-	sends := strings.Join(counts("sent", "acked", "failed", "unknown", "rolledBack"), " · ")
-	deliveries := strings.Join(append(parts, counts("lost", "duplicated", "misrouted", "foreign")...), " · ")
-	lines := []string{l.Sprintf("Ledger: %s", strings.Trim(sends+" · "+deliveries, " ·"))}
-	if deliveries == "" {
-		return tty.Wrap(lines[0], o.Columns())
-	}
-	second := l.Sprintf("Deliveries: %s", deliveries)
-	copied := len(sum.Groups) > 1 || (known && sum.Groups[0].Expected > sum.Sent)
-	if len(sum.Groups) > 1 { // each group gets its own copy, so more can be received than was sent
-		second = l.Sprintf("Deliveries, summed over %d groups: %s", len(sum.Groups), deliveries)
-	} else if copied { // only a broadcast makes one group expect more than was sent
-		second = l.Sprintf("Deliveries, summed over the group's members: %s", deliveries)
-	}
-	if copied || tty.Width(lines[0]) > o.Columns() {
-		lines = append(tty.Wrap(l.Sprintf("Ledger: %s", sends), o.Columns()), tty.Wrap(second, o.Columns())...)
-	}
-	for i := 0; i < len(lines) && len(rec.Run.Violations()) > 0; i++ {
-		lines[i] = o.Paint(tty.Bad, lines[i])
-	}
-	return lines
+	return append(parts, describeCounts(l, rec, "lost", "duplicated", "misrouted", "foreign")...)
+}
+
+// knowsExpected reports whether the run has consumer groups, and knows how many messages each of them should get.
+func knowsExpected(rec *results.Record) bool {
+	groups := rec.Run.Ledger.Groups
+	isUnknown := func(group results.GroupLedger) bool { return group.Expected < 0 }
+	return len(groups) > 0 && !rec.Recovered && !slices.ContainsFunc(groups, isUnknown)
 }
 
 // SeriesSummary is Summary for the repeated runs of one workload: at least one, of the planned number. Its verdict
@@ -231,7 +248,6 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 	runs := &doc.Table{TextColumns: 2, Head: append(l.Headings("Run", "Verdict"), lead.Headlines[0].Label, l.Sprintf("Lost"))}
 	var conclusions []Conclusion
 	var reasons []i18n.Message
-	passed := 0
 	for _, rec := range recs {
 		value := locale.None
 		all := Conclusions(rec, l)
@@ -239,56 +255,74 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 			value = all[i].Headlines[0].Value
 			conclusions = append(conclusions, all[i])
 		}
-		if rec.Run.Result() == results.ResultPass {
-			passed++
-		}
 
 		reasons = append(reasons, rec.Run.Verdict.Reasons...)
 		runs.AddIf(VerdictOf(&rec.Run, l).Style != results.Valid, locale.Clean(filepath.Base(rec.Dir)), rec.Run.Result(),
 			value, ledgerCell(l, rec, "", "lost"))
 	}
 
-	v := VerdictOf(&worst.Run, l)
-	v.Sentence = l.Sprintf("%d of %d runs passed.", passed, planned)
-	if v.Style != results.Valid {
-		v.Sentence = l.Sprintf("%s Run %s: %s", v.Sentence, locale.Clean(filepath.Base(worst.Dir)), VerdictOf(&worst.Run, l).Sentence)
-	}
-	if v.Result == results.ResultPass && worst.Run.Verdict.SendsOnly && len(recs) == planned && v.Style == results.Valid {
-		v.Sentence = l.Paragraph(present.SendsOnly(l), v.Sentence)
-	}
-	if len(recs) < planned && results.ResultIncomplete.WorseThan(v.Result) {
-		v.Result = results.ResultIncomplete
-		v.Style = doc.StatusWarning
-	}
-
-	d := newDigest(&worst.Run, v, o)
+	verdict := seriesVerdict(l, recs, planned)
+	d := newDigest(&worst.Run, verdict, o)
 	slices.SortStableFunc(conclusions, func(a, b Conclusion) int { return cmp.Compare(a.Value, b.Value) })
 	median := conclusions[len(conclusions)/2].Headlines[0]
 	median.Note = l.Sprintf("median run; from %s to %s", conclusions[0].Headlines[0].Value,
 		conclusions[len(conclusions)-1].Headlines[0].Value)
 	d.Headlines([]Headline{median}, 1)
 
-	thresholds := doc.NewThresholds(l)
-	for _, t := range present.SumThresholds(recs) {
-		switch {
-		case t.Failures > 0:
-			thresholds.AddThreshold(l, t.Threshold, true, l.Sprintf("in %d of %d runs", t.Failures, len(recs)))
-		case v.Result.IsRepeatable():
-		case !t.Passed:
-			isValid := t.Result() == results.ResultInconclusive
-			thresholds.AddThreshold(l, t.Threshold, isValid, l.Sprintf("in %d of %d runs", t.Runs-t.Passes, len(recs)))
-		default:
-			thresholds.AddThreshold(l, t.Threshold, true, "")
-		}
-	}
+	d.Thresholds(seriesThresholds(l, recs, verdict.Result))
 
-	d.Thresholds(thresholds)
 	essential, reasons := splitEssential(reasons)
 	d.Notes(doc.Essential, doc.Essential, mergeReasons(l, append(worst.Run.ExplainSendErrors(), essential...))...)
 	addFindings(d, recs...)
 	d.Table(l.Sprintf("Runs"), runs)
 	d.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
 	return d.End(footer...)
+}
+
+func seriesVerdict(l locale.Language, recs []*results.Record, planned int) Verdict {
+	passed := 0
+	for _, rec := range recs {
+		if rec.Run.Result() == results.ResultPass {
+			passed++
+		}
+	}
+
+	worst := WorstRun(recs)
+	verdict := VerdictOf(&worst.Run, l)
+	count := l.Sprintf("%d of %d runs passed.", passed, planned)
+	switch {
+	case verdict.Style != results.Valid:
+		verdict.Sentence = l.Sprintf("%s Run %s: %s", count, locale.Clean(filepath.Base(worst.Dir)), verdict.Sentence)
+	case verdict.Result == results.ResultPass && worst.Run.Verdict.SendsOnly && len(recs) == planned:
+		verdict.Sentence = l.Paragraph(present.SendsOnly(l), count)
+	default:
+		verdict.Sentence = count
+	}
+
+	if len(recs) < planned && results.ResultIncomplete.WorseThan(verdict.Result) {
+		verdict.Result = results.ResultIncomplete
+		verdict.Style = doc.StatusWarning
+	}
+	return verdict
+}
+
+// seriesThresholds has a row for each threshold. If the series is invalid or incomplete, it has only those that failed.
+func seriesThresholds(l locale.Language, recs []*results.Record, result results.Result) *doc.Table {
+	table := doc.NewThresholds(l)
+	for _, t := range present.SumThresholds(recs) {
+		switch {
+		case t.Failures > 0:
+			table.AddThreshold(l, t.Threshold, true, l.Sprintf("in %d of %d runs", t.Failures, len(recs)))
+		case result.IsRepeatable():
+		case !t.Passed:
+			isValid := t.Result() == results.ResultInconclusive
+			table.AddThreshold(l, t.Threshold, isValid, l.Sprintf("in %d of %d runs", t.Runs-t.Passes, len(recs)))
+		default:
+			table.AddThreshold(l, t.Threshold, true, "")
+		}
+	}
+
+	return table
 }
 
 // WorstRun returns the first of the runs with the worst result, or else with the most kinds of violations.

@@ -123,7 +123,9 @@ func (g runReport) heatMap(name, title string, style int, cols []timeline.Latenc
 					chart.Box{From: col.Time - col.Span/2, Low: chart.BinEdge(bin), High: chart.BinEdge(bin + 1)})
 			}
 
-			level.Boxes[len(level.Boxes)-1].To, previous, first = col.Time+col.Span/2, level, min(first, bin)
+			level.Boxes[len(level.Boxes)-1].To = col.Time + col.Span/2
+			previous = level
+			first = min(first, bin)
 		}
 	}
 

@@ -33,7 +33,10 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	}
 
 	for _, r := range ledgerRows(l) {
-		r.violation = r.violation && !(r.metric == "foreign" && rec.Run.Profile.ClientOnly) // others may use the topics
+		if r.metric == "foreign" && rec.Run.Profile.ClientOnly { // other applications may use the topics
+			r.violation = false
+		}
+
 		n, _ := sum.Value("", r.metric)
 		shown := r.always || rec.Run.NeedsAdmin(r.metric)
 		if sum.ConsumesOnly {

@@ -154,105 +154,147 @@ func (g runReport) outageShades(who string, all []outage) (shades []chart.Shade)
 		name = g.Lang.Sprintf("consumer outage")
 	}
 
-	add := func(label string, style int, part func(outage) (from, to float64)) {
-		s := chart.Shade{Style: style, Opacity: 0.28}
-		sum := 0.0
-		atLeast := ""
-		if style == chart.Client { // it is hatched too
-			s.Opacity /= 2
+	shades = g.shadeParts(g.Lang.Sprintf("%s: cluster", name), chart.Cluster, all, outage.clusterPart)
+
+	clientLabel := g.Lang.Sprintf("%s: client", name)
+	if len(shades) > 0 { // the label before it has the name
+		clientLabel = g.Lang.Sprintf("client")
+	}
+
+	return slices.Concat(shades,
+		g.shadeParts(clientLabel, chart.Client, all, outage.clientPart),
+		g.shadeParts(name, chart.Failure, all, outage.undividedPart))
+}
+
+func (o outage) clusterPart() (from, to float64) { return o.from, o.split }
+func (o outage) clientPart() (from, to float64)  { return o.split, o.to }
+
+// undividedPart returns the whole outage if the shares of cluster and client are not known, and otherwise nothing.
+func (o outage) undividedPart() (from, to float64) {
+	if math.IsNaN(o.split) {
+		return o.from, o.to
+	}
+	return 0, 0
+}
+
+// shadeParts returns one shade with a band for a part of each outage, or none if no such part is within the charts.
+func (g runReport) shadeParts(label string, style int, all []outage, part func(outage) (from, to float64)) []chart.Shade {
+	shade := chart.Shade{Style: style, Opacity: 0.28}
+	if style == chart.Client { // it is hatched too
+		shade.Opacity /= 2
+	}
+
+	sum := 0.0
+	atLeast := ""
+	for _, o := range all {
+		from, to := part(o)
+		isVisible := to > from && to > g.From && from < g.End // false for NaN
+		if !isVisible {
+			continue
 		}
 
-		for _, o := range all {
-			if from, to := part(o); to > from && to > g.From && from < g.End {
-				s.Boxes = append(s.Boxes, chart.Box{From: from, To: to})
-				sum = sum + to - from
-				if o.open && to == o.to {
-					atLeast = "≥ "
-				}
-			}
-		}
-
-		s.Label = label + " " + atLeast + locale.Micros(math.Round(sum*1e6))
-		if len(s.Boxes) > 1 {
-			s.Label = g.Lang.Sprintf("%s in total", s.Label)
-		}
-		if sum > 0 {
-			shades = append(shades, s)
+		shade.Boxes = append(shade.Boxes, chart.Box{From: from, To: to})
+		sum += to - from
+		if o.open && to == o.to {
+			atLeast = "≥ "
 		}
 	}
 
-	add(g.Lang.Sprintf("%s: cluster", name), chart.Cluster, func(o outage) (float64, float64) { return o.from, o.split })
-	client := g.Lang.Sprintf("%s: client", name)
-	if len(shades) > 0 {
-		client = g.Lang.Sprintf("client")
+	if len(shade.Boxes) == 0 {
+		return nil
 	}
 
-	add(client, chart.Client, func(o outage) (float64, float64) { return o.split, o.to })
-	add(name, chart.Failure, func(o outage) (float64, float64) {
-		if math.IsNaN(o.split) {
-			return o.from, o.to
-		}
-		return 0, 0
-	})
-	return shades
+	shade.Label = label + " " + atLeast + locale.Micros(math.Round(sum*1e6))
+	if len(shade.Boxes) > 1 {
+		shade.Label = g.Lang.Sprintf("%s in total", shade.Label)
+	}
+	return []chart.Shade{shade}
 }
 
 // markers returns the faults, the returns of their nodes, the recoveries from outages and the events within the
 // charts. If there are many, only the first of each kind is labelled.
 func (g runReport) markers(outages []outage) []chart.Marker {
-	var all []chart.Marker
-	var kinds []string
-	add := func(kind, label string, at float64) {
-		if at >= g.From && at <= g.End {
-			all = append(all, chart.Marker{Label: label, At: at})
-			kinds = append(kinds, kind)
-		}
-	}
-
-	back := func(node string, at int64) {
-		add(results.LiveUndone, g.Lang.Sprintf("%s back", g.Lang.Term(node)), seconds(at))
-	}
-
-	for _, f := range g.Run.Faults {
-		add(f.Action, present.FaultName(g.Lang, &f), seconds(f.AtMillis))
-		at := f.AtMillis + f.ForMillis
-		for _, e := range g.Run.Events { // its event lasts until the node serves again
-			if e.What == f.Action && e.Target == f.Target && e.AtMillis <= f.AtMillis && e.AtMillis+e.TookMillis > at {
-				at = e.AtMillis + e.TookMillis
-			}
-		}
-
-		if f.ForMillis > 0 {
-			back(cmp.Or(f.Node, f.Target), at)
-		}
-	}
-
-	for _, e := range g.Run.Events {
-		isFault := func(f results.Fault) bool { return f.Action == e.What && f.Target == e.Target }
-		if len(all) < maxEvents && e.What != "route" && !slices.ContainsFunc(g.Run.Faults, isFault) {
-			add(e.What, eventName(g.Lang, e), seconds(e.AtMillis))
-		}
-	}
-
-	for e := range g.liveEvents {
-		if e.Kind == results.LiveUndone {
-			back(e.Subject, e.AtMillis)
-		} else if e.Kind == results.LiveFault || (e.Kind == results.LiveAction && len(all) < maxEvents) {
-			add(e.Action, eventName(g.Lang, results.Event{What: e.Action, Target: e.Subject}), seconds(e.AtMillis))
-		}
+	list := markerList{lang: g.Lang, from: g.From, end: g.End}
+	list.addFaults(&g.Run)
+	list.addEvents(&g.Run)
+	for event := range g.liveEvents {
+		list.addLiveEvent(event)
 	}
 
 	for _, o := range outages {
 		if !o.open {
-			add(results.LiveServed, g.Lang.Sprintf("recovered"), o.to)
+			list.add(results.LiveServed, g.Lang.Sprintf("recovered"), o.to)
 		}
 	}
 
-	for i, kind := range kinds {
-		if len(all) > maxMarkers && slices.Index(kinds, kind) < i {
-			all[i].Label = ""
+	if len(list.markers) > maxMarkers {
+		list.removeRepeatedLabels()
+	}
+	return list.markers
+}
+
+// markerList collects the markers between two times, in seconds since the start.
+type markerList struct {
+	lang      locale.Language
+	from, end float64
+	markers   []chart.Marker
+	kinds     []string // of each marker
+}
+
+func (m *markerList) add(kind, label string, at float64) {
+	if at >= m.from && at <= m.end {
+		m.markers = append(m.markers, chart.Marker{Label: label, At: at})
+		m.kinds = append(m.kinds, kind)
+	}
+}
+
+func (m *markerList) addReturn(node string, atMillis int64) {
+	m.add(results.LiveUndone, m.lang.Sprintf("%s back", m.lang.Term(node)), seconds(atMillis))
+}
+
+func (m *markerList) addFaults(run *results.Run) {
+	for _, f := range run.Faults {
+		m.add(f.Action, present.FaultName(m.lang, &f), seconds(f.AtMillis))
+		if f.ForMillis > 0 {
+			m.addReturn(cmp.Or(f.Node, f.Target), returnMillis(run, &f))
 		}
 	}
+}
 
-	return all
+// returnMillis returns when the node of a fault served again. The fault's event lasts until then.
+func returnMillis(run *results.Run, f *results.Fault) int64 {
+	at := f.AtMillis + f.ForMillis
+	for _, e := range run.Events {
+		if e.What == f.Action && e.Target == f.Target && e.AtMillis <= f.AtMillis {
+			at = max(at, e.AtMillis+e.TookMillis)
+		}
+	}
+	return at
+}
+
+// addEvents adds the events other than faults and changes of the route.
+func (m *markerList) addEvents(run *results.Run) {
+	for _, e := range run.Events {
+		isFault := func(f results.Fault) bool { return f.Action == e.What && f.Target == e.Target }
+		if len(m.markers) < maxEvents && e.What != "route" && !slices.ContainsFunc(run.Faults, isFault) {
+			m.add(e.What, eventName(m.lang, e), seconds(e.AtMillis))
+		}
+	}
+}
+
+func (m *markerList) addLiveEvent(e results.LiveEvent) {
+	switch {
+	case e.Kind == results.LiveUndone:
+		m.addReturn(e.Subject, e.AtMillis)
+	case e.Kind == results.LiveFault, e.Kind == results.LiveAction && len(m.markers) < maxEvents:
+		m.add(e.Action, eventName(m.lang, results.Event{What: e.Action, Target: e.Subject}), seconds(e.AtMillis))
+	}
+}
+
+func (m *markerList) removeRepeatedLabels() {
+	for i, kind := range m.kinds {
+		if slices.Index(m.kinds, kind) < i {
+			m.markers[i].Label = ""
+		}
+	}
 }

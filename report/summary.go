@@ -201,7 +201,8 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 		n.Note += l.Sprintf(", %s not checked (no group subscribes to them)", locale.Count(sum.Unchecked))
 	}
 	if missing := rec.Run.CountMissing(); missing > 0 { // also those that were consumed before they vanished, which are not "lost"
-		n.Bad, n.Note = true, n.Note+" · "+l.Sprintf("%s missing after faults", locale.Count(missing))
+		n.Bad = true
+		n.Note += " · " + l.Sprintf("%s missing after faults", locale.Count(missing))
 	}
 
 	for _, name := range []string{"duplicated", "resent", "outOfOrder", "corrupt", "unknown"} {

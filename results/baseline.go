@@ -108,26 +108,15 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 		})
 
 		r.AddPercentiles(named...)
-
 		for _, m := range r.Metrics() {
-			wanted := (isGated(m) && r.Run.isInformative(m)) || slices.Contains(named, m.Name)
-			if !wanted || math.IsInf(m.Value, 1) { // JSON cannot represent infinity
-				continue
+			isWanted := (isGated(m) && r.Run.isInformative(m)) || slices.Contains(named, m.Name)
+			if isWanted && !math.IsInf(m.Value, 1) { // JSON cannot represent infinity
+				b.ensureMetric(m, len(recs)).Values[i] = new(roundSignificant(m.Value))
 			}
-
-			if b.Metric(m.Name) == nil {
-				b.Metrics = append(b.Metrics, BaselineMetric{
-					Name:   m.Name,
-					Unit:   m.Unit,
-					Better: cmp.Or(m.Better, Higher).String(),
-					Values: make([]*float64, len(recs)),
-				})
-			}
-
-			b.Metric(m.Name).Values[i] = new(roundSignificant(m.Value))
 		}
 	}
 
+	// A run whose consumers never fell behind has no catch-up time, which counts as 0 and not as unmeasured.
 	for _, m := range b.Metrics {
 		for i, r := range recs {
 			if m.Values[i] == nil && r.Run.KeptUp(m.Name) {
@@ -137,6 +126,19 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 	}
 
 	return b
+}
+
+// ensureMetric returns the baseline's metric for m, and first adds it without values if necessary.
+func (b *Baseline) ensureMetric(m Metric, runs int) *BaselineMetric {
+	if b.Metric(m.Name) == nil {
+		b.Metrics = append(b.Metrics, BaselineMetric{
+			Name:   m.Name,
+			Unit:   m.Unit,
+			Better: cmp.Or(m.Better, Higher).String(),
+			Values: make([]*float64, runs),
+		})
+	}
+	return b.Metric(m.Name)
 }
 
 // Metric returns the metric with a name, or nil.

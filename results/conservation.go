@@ -15,7 +15,8 @@ import (
 func (r *Run) Imbalances() []i18n.Message {
 	b := balance{complete: !slices.ContainsFunc(r.Generators, func(g GeneratorShare) bool { return g.Usage == nil })}
 	b.checkLedger(&r.Ledger)
-	b.checkPhasesAgainstLedger(r)
+	b.checkReceived(r)
+	b.checkOutcomes(r)
 
 	for i := range r.Phases {
 		p := &r.Phases[i]
@@ -67,46 +68,53 @@ func (b *balance) checkLedger(l *Ledger) {
 	}
 }
 
-func (b *balance) checkPhasesAgainstLedger(r *Run) {
-	received := map[string]int64{}
-	outcomes := map[string]int64{}
-	for _, p := range r.Phases {
-		for _, o := range p.Operations {
-			if o.Name == OpReceive {
-				received[o.Group] += o.Count
-			} else if o.Name == OpSend && o.Group == "" {
-				outcomes["acked+rolledBack"] += o.Count
-				outcomes[string(ErrorUnknown)] += o.OneWay
-				for kind, n := range o.Errors {
-					outcomes[string(OutcomeOf(kind))] += n
-				}
-			}
+// checkReceived checks that the ledger has as many first deliveries as the phases.
+func (b *balance) checkReceived(r *Run) {
+	received := map[string]int64{} // by group
+	for _, o := range r.Operations {
+		if o.Name == OpReceive {
+			received[o.Group] += o.Count
 		}
 	}
 
-	l := &r.Ledger
-	checkReceived := func(name string, inLedger, inPhases int64) {
+	check := func(name string, inLedger, inPhases int64) {
 		if inLedger != inPhases {
 			b.report(i18n.Coded("imbalance.received", "%s is %d in the ledger, but the phases have %d first deliveries", name,
 				inLedger, inPhases))
 		}
 	}
 
-	checkReceived("received", l.Received, received[""])
+	check("received", r.Ledger.Received, received[""])
+	if len(r.Ledger.Groups) > 1 { // a single group has no operations of its own
+		for _, group := range r.Ledger.Groups {
+			check(group.Name+".received", group.Received, received[group.Name])
+		}
+	}
+}
 
-	for _, g := range l.Groups {
-		if len(l.Groups) > 1 { // a single group has no operations of its own
-			checkReceived(g.Name+".received", g.Received, received[g.Name])
+// checkOutcomes checks that the ledger has as many sends with each outcome as the phases.
+func (b *balance) checkOutcomes(r *Run) {
+	inPhases := map[string]int64{}
+	for _, o := range r.Operations {
+		if o.Name != OpSend || o.Group != "" {
+			continue
+		}
+
+		inPhases["acked+rolledBack"] += o.Count
+		inPhases[string(ErrorUnknown)] += o.OneWay
+		for kind, n := range o.Errors {
+			inPhases[string(OutcomeOf(kind))] += n
 		}
 	}
 
-	want := map[string]int64{
+	l := &r.Ledger
+	inLedger := map[string]int64{
 		"acked+rolledBack": l.Acked + l.RolledBack, string(ErrorFailed): l.Failed, string(ErrorUnknown): l.Unknown,
 	}
-	for _, name := range sortedKeys(want) {
-		if b.complete && want[name] != outcomes[name] {
+	for _, name := range sortedKeys(inLedger) {
+		if b.complete && inLedger[name] != inPhases[name] {
 			b.report(i18n.Coded("imbalance.outcomes", "%s is %d in the ledger, but the phases have %d such sends", name,
-				want[name], outcomes[name]))
+				inLedger[name], inPhases[name]))
 		}
 	}
 }

@@ -77,29 +77,14 @@ type Decoder struct {
 var errHistogram = i18n.Errorf("histogram is damaged")
 
 // Add adds the histogram of a log's line to each of the sums.
-func (d *Decoder) Add(encoded []byte, sums ...*Counts) (err error) {
-	if d.zipped, err = base64.StdEncoding.AppendDecode(d.zipped[:0], encoded); err != nil || len(d.zipped) < 8 {
-		return errHistogram
+func (d *Decoder) Add(encoded []byte, sums ...*Counts) error {
+	payload, err := d.inflate(encoded)
+	if err != nil {
+		return err
 	}
 
-	if from := bytes.NewReader(d.zipped[8:]); d.zip == nil {
-		d.zip, err = zlib.NewReader(from)
-	} else {
-		err = d.zip.(zlib.Resetter).Reset(from, nil)
-	}
-
-	d.raw.Reset()
-	if err == nil {
-		_, err = d.raw.ReadFrom(io.LimitReader(d.zip, maxLogLine))
-	}
-
-	raw := d.raw.Bytes()
-	if err != nil || len(raw) < 40 || binary.BigEndian.Uint32(raw[12:]) != digits ||
-		binary.BigEndian.Uint64(raw[16:]) != lowestMicros {
-		return errHistogram
-	}
-
-	for i, rest := int64(0), raw[40:]; len(rest) > 0; i++ {
+	// Each number is the count of a bucket or, if it is negative, a run of empty buckets.
+	for i, rest := int64(0), payload; len(rest) > 0; i++ {
 		n, size := binary.Varint(rest)
 		if size <= 0 || n < -maxBuckets || i >= maxBuckets {
 			return errHistogram
@@ -120,4 +105,40 @@ func (d *Decoder) Add(encoded []byte, sums ...*Counts) (err error) {
 	}
 
 	return nil
+}
+
+// Lengths of the headers of HdrHistogram's compressed encoding, before and after decompression.
+const (
+	compressedHeader = 8
+	histogramHeader  = 40
+)
+
+// inflate returns the counts of an encoded histogram, which are valid until the next call. It rejects a histogram with
+// another precision, whose buckets would have other bounds.
+func (d *Decoder) inflate(encoded []byte) (payload []byte, err error) {
+	d.zipped, err = base64.StdEncoding.AppendDecode(d.zipped[:0], encoded)
+	if err != nil || len(d.zipped) < compressedHeader {
+		return nil, errHistogram
+	}
+
+	if from := bytes.NewReader(d.zipped[compressedHeader:]); d.zip == nil {
+		d.zip, err = zlib.NewReader(from)
+	} else {
+		err = d.zip.(zlib.Resetter).Reset(from, nil)
+	}
+
+	d.raw.Reset()
+	if err == nil {
+		_, err = d.raw.ReadFrom(io.LimitReader(d.zip, maxLogLine))
+	}
+
+	raw := d.raw.Bytes()
+	if err != nil || len(raw) < histogramHeader {
+		return nil, errHistogram
+	}
+	if binary.BigEndian.Uint32(raw[12:]) != digits || binary.BigEndian.Uint64(raw[16:]) != lowestMicros {
+		return nil, errHistogram
+	}
+
+	return raw[histogramHeader:], nil
 }

@@ -178,24 +178,29 @@ func (r *Record) AddPercentiles(names ...string) {
 		}
 
 		for _, p := range r.Run.Phases {
-			for o, m := range p.TimedOperations {
-				l := m.Of(o)
-				if l.At(name) != nil {
-					continue
-				}
-
-				var h *hdrhistogram.Histogram
-				if l.hasValue(q) {
-					h = samples()[m.Tag]
-				}
-				if h != nil && h.TotalCount() != l.Count { // the log is damaged, or the samples come from an interval log
-					h = nil
-				}
-
-				l.compute(name, bucketsOf(h))
+			for op, timing := range p.TimedOperations {
+				timing.Of(op).addPercentile(name, q, func() *hdrhistogram.Histogram { return samples()[timing.Tag] })
 			}
 		}
 	}
+}
+
+// addPercentile computes percentile q unless l has it. Reading the samples is slow, so it calls readSamples only if the
+// percentile has a value.
+func (l *Latency) addPercentile(name string, q float64, readSamples func() *hdrhistogram.Histogram) {
+	if l.At(name) != nil {
+		return
+	}
+
+	var h *hdrhistogram.Histogram
+	if l.hasValue(q) {
+		h = readSamples()
+	}
+	if h != nil && h.TotalCount() != l.Count { // the log is damaged, or the samples come from an interval log
+		h = nil
+	}
+
+	l.compute(name, bucketsOf(h))
 }
 
 // rank returns the rank of percentile q among all messages that were due, from 1 for the fastest. Ranks beyond

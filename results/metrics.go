@@ -194,8 +194,8 @@ func (r *Run) MissingShare(op, phase, group string) (share float64, ok bool) {
 	for i := range r.Phases {
 		if p := &r.Phases[i]; p.Name == phase || (phase == "" && !p.Warmup) {
 			m, e := p.Missing(op, group)
-			missing = missing + m
-			expected = expected + e
+			missing += m
+			expected += e
 		}
 	}
 
@@ -208,8 +208,8 @@ func (p *Phase) Missing(op, group string) (missing, expected int64) {
 	each := group == "" && slices.ContainsFunc(p.Operations, func(o Operation) bool { return o.Name == op && o.Group != "" })
 	for _, o := range p.Operations {
 		if o.Name == op && o.Planned > 0 && ((each && o.Group != "") || (!each && o.Group == group)) {
-			missing = missing + max(0, o.Planned-o.Count)
-			expected = expected + o.Planned
+			missing += max(0, o.Planned-o.Count)
+			expected += o.Planned
 		}
 	}
 	return missing, expected
@@ -246,7 +246,7 @@ func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 			span = max(span, p.EndMillis-last)
 		}
 
-		seconds = seconds + max(0, use.CPU)*float64(span)/1000
+		seconds += max(0, use.CPU) * float64(span) / 1000
 		last = p.EndMillis
 	}
 

@@ -21,7 +21,7 @@ func (r *Record) PhaseSamples() Histograms {
 	})
 
 	r.AddLogError(LogPhases, err)
-	parts := map[string]Histograms{} // log → phase → sum, for runs without LogPhases
+	parts := map[string]Histograms{} // log → phase → sum, for a run that was killed before it wrote LogPhases
 	all := Histograms{}
 	for _, p := range r.Run.Phases {
 		for o, m := range p.TimedOperations {

@@ -119,10 +119,9 @@ func ReadRun(files fs.FS, dir string) (Run, error) {
 
 // AddProblem appends a sentence to Problems, unless it is there already.
 func (r *Record) AddProblem(code, format string, args ...any) {
-	if p := i18n.Coded(code, format, args...); !slices.ContainsFunc(r.Problems, func(m i18n.Message) bool {
-		return m.Text == p.Text
-	}) {
-		r.Problems = append(r.Problems, p)
+	problem := i18n.Coded(code, format, args...)
+	if !slices.Contains(Texts(r.Problems), problem.Text) {
+		r.Problems = append(r.Problems, problem)
 	}
 }
 

@@ -46,7 +46,7 @@ func (r *Record) setPhases(sums []Phase) {
 		}
 	}
 
-	// never begun
+	// The remaining planned phases never began.
 	r.Run.Phases = slices.DeleteFunc(r.Run.Phases, func(p Phase) bool { return len(p.Operations) == 0 && p.EndMillis == 0 })
 }
 
@@ -162,7 +162,13 @@ func (r *Record) recoverRejections() {
 			if err != nil { // a key without a code
 				number, kind = 0, key
 			}
-			r.Run.AddRejection(Rejection{Code: int32(number), Kind: kind, Count: n, FirstMillis: p.EndMillis - p.SpanMillis, LastMillis: p.EndMillis})
+			r.Run.AddRejection(Rejection{
+				Code:        int32(number),
+				Kind:        kind,
+				Count:       n,
+				FirstMillis: p.EndMillis - p.SpanMillis,
+				LastMillis:  p.EndMillis,
+			})
 		}
 	}
 }
@@ -176,7 +182,7 @@ func (f Rejection) Key() string {
 func (r *Run) AddRejection(f Rejection) {
 	if i := slices.IndexFunc(r.Rejections, func(o Rejection) bool { return o.Code == f.Code && o.Kind == f.Kind }); i >= 0 {
 		sum := &r.Rejections[i]
-		sum.Count = sum.Count + f.Count
+		sum.Count += f.Count
 		sum.FirstMillis = min(sum.FirstMillis, f.FirstMillis)
 		sum.LastMillis = max(sum.LastMillis, f.LastMillis)
 	} else if f.Count > 0 {

@@ -117,8 +117,8 @@ func (r *Run) ExplainSendErrors() []i18n.Message {
 	for _, o := range r.Operations {
 		for kind, n := range o.Errors {
 			if o.Name == OpSend && o.Group == "" && kind != unknownErrorKind {
-				counts[kind] = counts[kind] + n
-				total = total + n
+				counts[kind] += n
+				total += n
 			}
 		}
 	}

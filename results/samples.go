@@ -144,13 +144,13 @@ func (t *DeliveryTimes) Add(o DeliveryTimes) {
 		t.MinUntilStored = o.MinUntilStored
 	}
 
-	t.Count = t.Count + o.Count
-	t.Latency = t.Latency + o.Latency
-	t.Processing = t.Processing + o.Processing
-	t.Fetched = t.Fetched + o.Fetched
-	t.Waiting = t.Waiting + o.Waiting
-	t.Stored = t.Stored + o.Stored
-	t.UntilStored = t.UntilStored + o.UntilStored
+	t.Count += o.Count
+	t.Latency += o.Latency
+	t.Processing += o.Processing
+	t.Fetched += o.Fetched
+	t.Waiting += o.Waiting
+	t.Stored += o.Stored
+	t.UntilStored += o.UntilStored
 }
 
 // SendWindow says what limited a producer group with `arrivals: max` in a phase, in one generator.

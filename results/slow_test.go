@@ -44,9 +44,9 @@ func TestLongTimeline(t *testing.T) {
 	var sent, span, read int64
 	last := time.Duration(0)
 	for _, p := range r.Points {
-		sent = sent + p.Ops[OpSend].Count
-		span = span + p.SpanMillis
-		read = read + p.Nodes["a"].ReadBytes
+		sent += p.Ops[OpSend].Count
+		span += p.SpanMillis
+		read += p.Nodes["a"].ReadBytes
 		if at := millis(p.EndMillis - p.SpanMillis); at != last || p.Nodes["a"].CPU < 0.499 || p.Nodes["a"].CPU > 0.501 {
 			t.Fatalf("after %v comes %+v", last, p)
 		}

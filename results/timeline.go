@@ -268,7 +268,11 @@ func (p OpPoint) Significant() OpPoint {
 // WithSummary returns p with the statistics of l. Percentiles with too few samples are 0.
 func (p OpPoint) WithSummary(l Latency) OpPoint {
 	value := func(us *int64) int64 { return *cmp.Or(us, new(int64)) }
-	p.P50, p.P95, p.P99, p.P999, p.Max = value(l.P50), value(l.P95), value(l.P99), value(l.P999), l.Max
+	p.P50 = value(l.P50)
+	p.P95 = value(l.P95)
+	p.P99 = value(l.P99)
+	p.P999 = value(l.P999)
+	p.Max = l.Max
 	p.Mean = int64(math.Round(l.Mean))
 	return p
 }

@@ -50,7 +50,9 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary setting.Lis
 		f.set = append(f.set, setting.Setting{Scope: setting.Profile, Path: key, Value: address, Origin: flagOrigin(key)})
 	}
 
-	if address := strings.TrimSpace(s.getenv(envNameServers)); address != "" && !located && (!named || lacksAddress(f.profile)) {
+	address := strings.TrimSpace(s.getenv(envNameServers))
+	needsAddress := !located && (!named || lacksAddress(f.profile))
+	if address != "" && needsAddress {
 		if _, err := profiles.SplitAddresses(address); err != nil {
 			return usagef("%s: %w; correct or unset the variable, or name a target with --profile", envNameServers, err)
 		}

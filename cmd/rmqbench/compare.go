@@ -215,29 +215,9 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 		f.repeat *= 2
 	}
 
-	root := f.out
-	if root == "" && len(names) > 1 && !f.resume {
-		root = filepath.Join(results.DefaultRoot, results.ID(time.Now(), fmt.Sprintf("%d-workloads", len(names)), "turns"))
-	}
-
-	var all []*interleavedSeries
-	for _, name := range names {
-		own := f
-		if len(names) > 1 && root != "" {
-			own = new(*f)
-			own.out = filepath.Join(root, strings.TrimSuffix(filepath.Base(name), ".yaml"))
-		}
-		if slices.ContainsFunc(all, func(t *interleavedSeries) bool { return t.out == own.out }) {
-			return usagef("two workloads would be saved in one directory, %s: name each of them once, and give the files different names",
-				own.out)
-		}
-
-		t, err := s.prepareComparison(name, own, opt)
-		if err != nil {
-			return err
-		}
-
-		all = append(all, t)
+	all, err := s.prepareComparisons(names, f, opt)
+	if err != nil {
+		return err
 	}
 
 	groupBySettings(all)
@@ -264,6 +244,36 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 	}
 
 	return s.runRounds(all)
+}
+
+// prepareComparisons checks the input for all workloads. Of several, each gets a directory of its own.
+func (s *state) prepareComparisons(names []string, f *compareFlags, opt compare.Options) ([]*interleavedSeries, error) {
+	root := f.out
+	if root == "" && len(names) > 1 && !f.resume {
+		root = filepath.Join(results.DefaultRoot, results.ID(time.Now(), fmt.Sprintf("%d-workloads", len(names)), "turns"))
+	}
+
+	var all []*interleavedSeries
+	for _, name := range names {
+		own := f
+		if len(names) > 1 && root != "" {
+			own = new(*f)
+			own.out = filepath.Join(root, strings.TrimSuffix(filepath.Base(name), ".yaml"))
+		}
+		if slices.ContainsFunc(all, func(t *interleavedSeries) bool { return t.out == own.out }) {
+			return nil, usagef(
+				"two workloads would be saved in one directory, %s: name each of them once, and give the files different names", own.out)
+		}
+
+		t, err := s.prepareComparison(name, own, opt)
+		if err != nil {
+			return nil, err
+		}
+
+		all = append(all, t)
+	}
+
+	return all, nil
 }
 
 // groupBySettings moves workloads with equal broker settings next to each other, so that they can share

@@ -61,7 +61,7 @@ func TestUnfinishedExport(t *testing.T) {
 		hidden := filepath.Join(dir, listDir(t, dir))
 		tempFiles.Lock()
 		defer tempFiles.Unlock()
-		if isFile(path) || !slices.Contains(tempFiles.dirs, hidden) {
+		if isFile(path) || !slices.Contains(tempFiles.paths, hidden) {
 			t.Errorf("half of an export is in %s, which no interrupt removes", hidden)
 		}
 		return errors.New("no room")
@@ -149,7 +149,7 @@ func TestExport(t *testing.T) {
 		{[]string{"export", at("torn.tar.zst")}, "damaged or truncated"},
 		{[]string{"export", at("text")}, "not compressed with Zstandard"},
 		{[]string{"export", at("nothing")}, "not the directory of a run"},
-		{[]string{"export", at("newer")}, "its schema is rmqbench.run/v7"},
+		{[]string{"export", at("newer")}, `its schema is "rmqbench.run/v7"`},
 		{[]string{"export", at("cut")}, "damaged or truncated"},
 		{[]string{"export", at("empty")}, "nothing was measured"},
 		{[]string{"export", goldenRun, "--out", at("there.csv")}, "there.csv already exists"},

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/report/compare"
@@ -47,21 +48,8 @@ func newGate(s *state) *cobra.Command {
 		Args:              someArguments(i18n.Sprintf("at least one RUN, the directory of a run or a series")),
 		ValidArgsFunction: completeRuns,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			for _, name := range []string{"baseline", "junit", "markdown", "html"} {
-				// an unset shell variable must not make the gate pass
-				if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
-					return usagef("--%s names no file: give one, or omit the flag", name)
-				}
-			}
-
-			for _, name := range []string{"junit", "markdown", "html", "annotate", "min-effect"} {
-				if f.update && cmd.Flags().Changed(name) {
-					return usagef("--%s is for a decision, but --update writes a baseline instead: omit one of them", name)
-				}
-			}
-
-			if len(f.opt.Metrics) > 0 && !f.update {
-				return usagef("--metric adds a metric to a baseline: give --update too; the gate then tests every metric of the baseline")
+			if err := f.parse(cmd.Flags(), args); err != nil {
+				return err
 			}
 			return s.gate(args, f)
 		},
@@ -88,17 +76,40 @@ func newGate(s *state) *cobra.Command {
 	return cmd
 }
 
-func (s *state) gate(args []string, f *gateFlags) error {
-	if i := slices.IndexFunc(args, func(a string) bool { return f.markdown == toStdout && strings.HasSuffix(a, ".md") }); i >= 0 {
+// parse rejects flags that exclude each other, and completes f.opt.
+func (f *gateFlags) parse(flags *pflag.FlagSet, args []string) (err error) {
+	for _, name := range []string{"baseline", "junit", "markdown", "html"} {
+		// an unset shell variable must not make the gate pass
+		if flag := flags.Lookup(name); flag.Changed && flag.Value.String() == "" {
+			return usagef("--%s names no file: give one, or omit the flag", name)
+		}
+	}
+
+	for _, name := range []string{"junit", "markdown", "html", "annotate", "min-effect"} {
+		if f.update && flags.Changed(name) {
+			return usagef("--%s is for a decision, but --update writes a baseline instead: omit one of them", name)
+		}
+	}
+
+	if len(f.opt.Metrics) > 0 && !f.update {
+		return usagef("--metric adds a metric to a baseline: give --update too; the gate then tests every metric of the baseline")
+	}
+
+	isMarkdownFile := func(arg string) bool { return strings.HasSuffix(arg, ".md") }
+	if i := slices.IndexFunc(args, isMarkdownFile); i >= 0 && f.markdown == toStdout {
 		return usagef("%s is not a run; to write Markdown into that file, type --markdown=%s", args[i], args[i])
 	}
-	var err error
+
 	if f.opt.MinEffect, err = parseEffect(f.minEffect); err != nil {
 		return usageError(err)
 	}
 	if f.opt.Spare < 0 {
 		return usagef("--spare wants a number of 0 or more")
 	}
+	return nil
+}
+
+func (s *state) gate(args []string, f *gateFlags) error {
 	recs, _, err := openRuns(args)
 	if err != nil {
 		return usageError(err)
@@ -106,6 +117,7 @@ func (s *state) gate(args []string, f *gateFlags) error {
 	if f.update {
 		return s.updateBaseline(recs, f)
 	}
+
 	var base *results.Baseline
 	if f.baseline != "" {
 		if base, err = results.ReadBaseline(f.baseline); errors.Is(err, fs.ErrNotExist) {
@@ -114,11 +126,13 @@ func (s *state) gate(args []string, f *gateFlags) error {
 			return usageError(err)
 		}
 	}
+
 	f.opt.Lang = s.language()
 	g, err := gate.New(recs, base, f.opt)
 	if err != nil {
 		return usageError(err)
 	}
+
 	verdict := resultError(g.Result, errors.New(g.Summary()))
 	if g.Result == results.ResultInconclusive {
 		verdict = resultError(g.Result, i18n.Errorf("inconclusive: %s", g.Summary()))

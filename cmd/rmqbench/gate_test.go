@@ -236,7 +236,7 @@ func TestHistoryCommand(t *testing.T) {
 	}{
 		{[]string{root}, 0, "w against java-single with wire", ""},
 		{[]string{root, "--out", page}, 0, "History: " + page, ""},
-		{[]string{root}, 0, "its schema is rmqbench.run/v7", ""},
+		{[]string{root}, 0, `its schema is "rmqbench.run/v7"`, ""},
 		{[]string{root + "/", "--markdown"}, 0, "## History of 2 series", ""},
 		{[]string{root}, 0, "Excluded: the runs of the capacity search", ""},
 		{[]string{search}, 0, "History: smoke against go-single", ""},

@@ -90,7 +90,7 @@ func (t *interleavedSeries) dryRun() error {
 	for i, j := range t.jobs {
 		length := j.Plan.Duration()
 		longest = max(longest, length)
-		total = total + time.Duration(repeat)*(length+j.Overhead())
+		total += time.Duration(repeat) * (length + j.Overhead())
 		variant := describeTarget(j)
 		if sets := j.Options.Set.Redacted(); len(sets) > 0 {
 			variant = i18n.Sprintf("%s, with %s", variant, sets.String())

@@ -103,8 +103,8 @@ func (s *state) main(ctx context.Context) int {
 	s.stdout = terminal.NewWriter(s.stdout)
 	s.stderr = terminal.NewWriter(s.stderr)
 	s.stop = s.newInterrupts(ctx)
-	s.runs = new(runner.History)
 	defer s.stop.release()
+	s.runs = new(runner.History)
 	s.display = spool.New(maxDisplayUpdates)
 	defer s.display.Flush()
 
@@ -115,32 +115,46 @@ func (s *state) main(ctx context.Context) int {
 	}
 	root.SetArgs(s.args)
 	addExitCodes(root)
+
 	err := root.ExecuteContext(ctx)
 	s.display.Flush() // a full queue would skip the closing message
+	return s.printOutcome(asExitError(err))
+}
 
+// asExitError gives an exit code to the outcome of a command line, including the errors that cobra returns itself.
+func asExitError(err error) *exitError {
 	var exit *exitError
 	switch {
 	case err == nil:
-		exit = &exitError{code: exitOK}
+		return &exitError{code: exitOK}
 	case errors.As(err, &exit):
+		return exit
 	case errors.As(err, new(*fs.PathError)): // help could not be written
-		exit = &exitError{exitFailed, err}
-	default: // from cobra: an unknown command or flag
-		exit = &exitError{exitUsage, i18n.Errorf("%w\nType `rmqbench help` for a list of commands", err)}
+		return &exitError{exitFailed, err}
 	}
-	together := s.summary != "" && isSameFile(s.stdout, s.stderr)
+
+	// The command or a flag is unknown.
+	return &exitError{exitUsage, i18n.Errorf("%w\nType `rmqbench help` for a list of commands", err)}
+}
+
+// printOutcome prints the closing message and the summary, and returns the exit code.
+func (s *state) printOutcome(exit *exitError) int {
 	// Where both streams are read together, the summary says why a verdict is not PASS.
-	if exit.err != nil && !isBrokenPipe(exit.err) && (!together || endsSeries(exit)) {
+	areReadTogether := s.summary != "" && isSameFile(s.stdout, s.stderr)
+	summaryExplains := areReadTogether && !endsSeries(exit)
+	if exit.err != nil && !isBrokenPipe(exit.err) && !summaryExplains {
 		s.logf("rmqbench: %v\n", i18n.MessageOf(exit.err).Map(s.concealArguments))
 	}
-	if together {
+	if areReadTogether {
 		s.logf("\n")
 	}
-	if s.summary != "" {
-		if err := s.printf("%s", s.summary); err != nil && !isBrokenPipe(err) { // a closed pipe changes no verdict
-			s.logf("rmqbench: %v\n", err)
-			return exitFailed
-		}
+
+	if s.summary == "" {
+		return exit.code
+	}
+	if err := s.printf("%s", s.summary); err != nil && !isBrokenPipe(err) { // a closed pipe changes no verdict
+		s.logf("rmqbench: %v\n", err)
+		return exitFailed
 	}
 	return exit.code
 }

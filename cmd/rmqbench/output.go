@@ -135,9 +135,9 @@ func checkReplaceable(path string, generated func([]byte) bool) error {
 // printed.
 var tempFiles struct {
 	sync.Mutex
-	sync.Once
-	dirs  []string
-	locks []io.Closer
+	handleSignals sync.Once
+	paths         []string
+	locks         []io.Closer // of each path
 }
 
 // removeTempOnSignal makes a termination signal remove the temporary files and exit. Commands that read runs
@@ -154,7 +154,7 @@ func removeTempOnSignal() {
 }
 
 func openArchive(file string) (*results.Record, error) {
-	tempFiles.Do(removeTempOnSignal)
+	tempFiles.handleSignals.Do(removeTempOnSignal)
 	into, err := newArchiveDir(file)
 	if err != nil {
 		return nil, err
@@ -162,6 +162,7 @@ func openArchive(file string) (*results.Record, error) {
 
 	rec, err := runner.OpenArchive(file, into)
 
+	// If a signal has removed the directory meanwhile, this waits for the exit, and the error is not printed.
 	tempFiles.Lock()
 	defer tempFiles.Unlock()
 
@@ -179,7 +180,7 @@ func newArchiveDir(file string) (string, error) {
 	}
 
 	lock, err := dirlock.Claim(dir)
-	tempFiles.dirs = append(tempFiles.dirs, dir)
+	tempFiles.paths = append(tempFiles.paths, dir)
 	tempFiles.locks = append(tempFiles.locks, lock)
 	if err != nil {
 		return "", err
@@ -191,7 +192,7 @@ func newArchiveDir(file string) (string, error) {
 
 // createTemp creates a hidden temporary file beside path; see publishTemp.
 func createTemp(path string) (*os.File, error) {
-	tempFiles.Do(removeTempOnSignal)
+	tempFiles.handleSignals.Do(removeTempOnSignal)
 
 	tempFiles.Lock()
 	defer tempFiles.Unlock()
@@ -201,7 +202,7 @@ func createTemp(path string) (*os.File, error) {
 		return nil, &fs.PathError{Op: "create", Path: path, Err: errors.Unwrap(err)}
 	}
 
-	tempFiles.dirs = append(tempFiles.dirs, f.Name())
+	tempFiles.paths = append(tempFiles.paths, f.Name())
 	tempFiles.locks = append(tempFiles.locks, f)
 	return f, nil
 }
@@ -224,10 +225,10 @@ func removeTempFiles() {
 
 // removeTempLocked requires the lock of tempFiles.
 func removeTempLocked() {
-	for i, dir := range tempFiles.dirs {
-		_ = os.RemoveAll(dir) // the process is exiting
+	for i, path := range tempFiles.paths {
+		_ = os.RemoveAll(path) // the process is exiting
 		_ = tempFiles.locks[i].Close()
 	}
-	tempFiles.dirs = nil
+	tempFiles.paths = nil
 	tempFiles.locks = nil
 }

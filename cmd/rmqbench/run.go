@@ -270,25 +270,34 @@ func describeTarget(j *runner.Job) i18n.Message {
 		what = i18n.Sprintf("%s (%s)", what, p.File)
 	}
 
-	if !p.StartsNodes() {
-		what = i18n.Sprintf("%s, the cluster of %s", what, strings.Join(slices.Concat(p.NameServers, p.Endpoints), ";"))
-		if p.ClientOnly() {
-			what = i18n.Sprintf("%s, client-only (on its existing topics and groups)", what)
-		} else {
-			what = i18n.Sprintf("%s, on new topics and groups named rmqbench-NAME-…", what)
-		}
+	if p.StartsNodes() {
+		what = describeStartedNodes(what, j)
 	} else {
-		var nodes []string
-		for _, n := range p.Nodes {
-			nodes = append(nodes, n.Name)
-		}
-		what = i18n.Sprintf("%s, %s nodes that are started for it (%s)", what, p.Kind, strings.Join(nodes, ", "))
-		if j.WarmsUp() {
-			what = i18n.Sprintf("%s and warmed up first", what)
-		}
+		what = describeRunningCluster(what, p)
 	}
 
 	return i18n.Sprintf("%s, by %s", what, j.Options.Driver)
+}
+
+func describeStartedNodes(profile i18n.Message, j *runner.Job) i18n.Message {
+	var nodes []string
+	for _, n := range j.Profile.Nodes {
+		nodes = append(nodes, n.Name)
+	}
+
+	what := i18n.Sprintf("%s, %s nodes that are started for it (%s)", profile, j.Profile.Kind, strings.Join(nodes, ", "))
+	if j.WarmsUp() {
+		return i18n.Sprintf("%s and warmed up first", what)
+	}
+	return what
+}
+
+func describeRunningCluster(profile i18n.Message, p *profiles.Profile) i18n.Message {
+	what := i18n.Sprintf("%s, the cluster of %s", profile, strings.Join(slices.Concat(p.NameServers, p.Endpoints), ";"))
+	if p.ClientOnly() {
+		return i18n.Sprintf("%s, client-only (on its existing topics and groups)", what)
+	}
+	return i18n.Sprintf("%s, on new topics and groups named rmqbench-NAME-…", what)
 }
 
 // describeCommands lists what a profile may run besides its nodes. The options of a JVM can load code and run commands.

@@ -33,22 +33,12 @@ func resolveRunDir(arg string) string {
 // --resume has replaced.
 func openRuns(args []string) (recs []*results.Record, skipped int, err error) {
 	for _, arg := range args {
-		dir := resolveRunDir(arg)
-		if _, err := os.Stat(arg); dir == "" && errors.Is(err, fs.ErrNotExist) {
-			return nil, 0, i18n.Errorf("%s does not exist; give the directory of a run or a series, such as one below %s",
-				arg, results.DefaultRoot)
-		}
-
-		paths, superseded := []string{arg}, 0 // a file, which should be an archive
-		if dir != "" && !isArchive(arg) {
-			paths, superseded = runner.Find(dir)
-			if len(paths) == 0 {
-				return nil, 0, noRunIn(dir)
-			}
+		paths, superseded, err := findRuns(arg)
+		if err != nil {
+			return nil, 0, err
 		}
 
 		first := len(recs)
-
 		for _, path := range paths {
 			rec, err := openPath(path)
 			if err != nil && len(paths) > 1 {
@@ -65,6 +55,24 @@ func openRuns(args []string) (recs []*results.Record, skipped int, err error) {
 	}
 
 	return recs, skipped, nil
+}
+
+// findRuns is runner.Find for an argument, which may also be an archive or a name below results.DefaultRoot.
+func findRuns(arg string) (paths []string, superseded int, err error) {
+	dir := resolveRunDir(arg)
+	if _, err := os.Stat(arg); dir == "" && errors.Is(err, fs.ErrNotExist) {
+		return nil, 0, i18n.Errorf("%s does not exist; give the directory of a run or a series, such as one below %s",
+			arg, results.DefaultRoot)
+	}
+	if dir == "" || isArchive(arg) { // a file, which should be an archive
+		return []string{arg}, 0, nil
+	}
+
+	paths, superseded = runner.Find(dir)
+	if len(paths) == 0 {
+		return nil, 0, noRunIn(dir)
+	}
+	return paths, superseded, nil
 }
 
 func noRunIn(dir string) error {

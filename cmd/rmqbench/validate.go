@@ -115,7 +115,7 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 				asLines(append(plan.DescribeFiles(), warnings)))
 		} else {
 			code = cmp.Or(code, exitCode(err))
-			failed = failed + 1
+			failed++
 			text = i18n.Sprintf("%s: not valid\n%s\n", workload, err)
 			if problems, ok := errors.AsType[*language.Errors](err); ok {
 				result.Errors = problems.List

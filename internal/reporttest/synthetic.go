@@ -211,9 +211,9 @@ func (k *specWriter) all() error {
 				return err
 			}
 
-			planned = planned + int64(rate)
-			count = count + n
-			second = second + 1
+			planned += int64(rate)
+			count += n
+			second++
 		}
 
 		ph.EndMillis = int64(second) * 1000

@@ -141,8 +141,8 @@ func (f *splitFinder) bestSplit(values []float64) (at int, distance float64) {
 		between, after := 0.0, 0.0
 		for k := t; k < n; k++ {
 			toLeft := f.sums[t*n+k]
-			between = between + toLeft
-			after = after + f.sums[k*n+k] - toLeft
+			between += toLeft
+			after += f.sums[k*n+k] - toLeft
 			if k-t+1 < minSegment {
 				continue
 			}

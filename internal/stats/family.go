@@ -27,18 +27,19 @@ type Metric struct {
 func CompareAll(all []Metric, o Options) []Effect {
 	o = o.withDefaults()
 	out := make([]Effect, len(all))
-	runs := [2]int{}
+	baseRuns, otherRuns := 0, 0
 	for i, m := range all {
 		own := m.options(o)
 		own.Confidence = min(o.Confidence, 0.95) // for the interval only; the result is set below
 		out[i] = compare(m.Base, m.Other, own, func(_, _ []float64) float64 { return 1 })
-		runs[0], runs[1] = max(runs[0], len(m.Base)), max(runs[1], len(m.Other))
+		baseRuns = max(baseRuns, len(m.Base))
+		otherRuns = max(otherRuns, len(m.Other))
 	}
 
-	chances := maxTPValues(all, out, runs, o)
+	pValues := maxTPValues(all, out, baseRuns, otherRuns, o)
 	for i, m := range all {
 		e := &out[i]
-		e.P = chances[i]
+		e.P = pValues[i]
 		lowest := MinFamilyP(len(sorted(m.Base)), len(sorted(m.Other)))
 		e.Result = e.classify(lowest, m.options(o))
 		e.Detectable = math.Inf(1)
@@ -68,53 +69,60 @@ const maxPermutations = 2000
 // maxTPValues returns P for each metric. If there are more than maxPermutations, it samples that many and
 // counts the observed one too. It stops early once no metric can be significant (Besag and Clifford, Sequential
 // Monte Carlo p-values, 1991).
-func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float64 {
-	other := slices.Concat(make([]int, runs[0]), slices.Repeat([]int{1}, runs[1])) // the sample of each run
-	out := make([]float64, len(all))
-	var ranks []ranked
-	large := map[int]float64{} // test statistics of the changes that reach the minimum effect
+func maxTPValues(all []Metric, effects []Effect, baseRuns, otherRuns int, o Options) []float64 {
+	sampleOf := slices.Concat(make([]int, baseRuns), slices.Repeat([]int{1}, otherRuns)) // by run
+	pValues := slices.Repeat([]float64{1}, len(all))
+
+	var varying []ranked
+	observed := map[int]float64{} // by metric, the test statistics of the changes that reach the minimum effect
 	for i, m := range all {
-		out[i] = 1
-		r := rank(m, runs[0])
+		r := rank(m, baseRuns)
 		if len(r.values) == 0 || r.values[0] == r.values[len(r.values)-1] {
 			continue // constant, so never significant
 		}
 
-		ranks = append(ranks, r)
+		varying = append(varying, r)
 		if Change(effects[i].Ratio) >= m.options(o).MinEffect {
-			large[i] = r.distance(other)
+			observed[i] = r.distance(sampleOf)
 		}
 	}
 
-	if len(large) == 0 {
-		return out
+	if len(observed) == 0 {
+		return pValues
 	}
 
-	above, total := make([]int, len(all)), 0
-	forEachPermutation(other, runs[1], o.Seed, func(other []int) bool {
-		total++
-		up, down := 0.0, 0.0
-		for _, r := range ranks {
-			d := r.distance(other)
-			up, down = max(up, d), min(down, d)
-		}
+	asExtreme := make([]int, len(all))
+	permutations := 0
+	forEachPermutation(sampleOf, otherRuns, o.Seed, func(permuted []int) bool {
+		permutations++
+		lowest, highest := extremeDistances(varying, permuted)
 
-		open := false
-		for i, d := range large {
-			if (d >= 0 && up >= d-1e-9) || (d < 0 && down <= d+1e-9) {
-				above[i]++
+		mayBeSignificant := false
+		for i, d := range observed {
+			if (d >= 0 && highest >= d-1e-9) || (d < 0 && lowest <= d+1e-9) {
+				asExtreme[i]++
 			}
-			open = open || float64(above[i]) <= 2*o.alpha()*maxPermutations+10
+			mayBeSignificant = mayBeSignificant || float64(asExtreme[i]) <= 2*o.alpha()*maxPermutations+10
 		}
 
-		return open
+		return mayBeSignificant
 	})
 
-	for i := range large {
-		out[i] = float64(above[i]) / float64(total)
+	for i := range observed {
+		pValues[i] = float64(asExtreme[i]) / float64(permutations)
 	}
 
-	return out
+	return pValues
+}
+
+// extremeDistances returns the range of the metrics' test statistics for one assignment of runs. It includes 0.
+func extremeDistances(metrics []ranked, sampleOf []int) (lowest, highest float64) {
+	for _, r := range metrics {
+		d := r.distance(sampleOf)
+		lowest = min(lowest, d)
+		highest = max(highest, d)
+	}
+	return lowest, highest
 }
 
 // forEachPermutation calls f with assignments of n runs to the other sample: all of them if there are few, else
@@ -161,7 +169,8 @@ func rank(m Metric, baseRuns int) ranked {
 			if !math.IsNaN(v) && !math.IsInf(v, -1) {
 				v = min(v, limit)
 				all = append(all, value{v, first + i})
-				lowest, sum = min(lowest, v), sum+math.Abs(v)/1e3 // so that it stays finite
+				lowest = min(lowest, v)
+				sum += math.Abs(v) / 1e3 // so that it stays finite
 			}
 		}
 	}

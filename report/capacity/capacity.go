@@ -502,11 +502,11 @@ func addCurve(d *doc.Digest, c *results.Capacity) {
 		}
 
 		if p.rate == c.Result.Rate {
-			bar = bar + " ← " + l.Lower(l.Sprintf("Highest rate"))
+			bar += " ← " + l.Lower(l.Sprintf("Highest rate"))
 			rank = doc.Essential
 		}
 		if bends && p.rate == knee.rate {
-			bar = bar + " ← " + l.Lower(l.Sprintf("Knee"))
+			bar += " ← " + l.Lower(l.Sprintf("Knee"))
 			rank = doc.Essential
 		}
 

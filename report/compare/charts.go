@@ -122,7 +122,7 @@ func nodeSum(of func(results.NodePoint) float64) func(*timeline.Timeline) plotte
 			sum, found := 0.0, false
 			for name, n := range p.Nodes {
 				if !results.IsGenerator(name) {
-					sum = sum + of(n)
+					sum += of(n)
 					found = true
 				}
 			}

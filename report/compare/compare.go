@@ -100,35 +100,46 @@ func New(recs []*results.Record, opt Options) (*Comparison, error) {
 	return c, nil
 }
 
+// collectMetrics lists the metrics of all runs in the order of their first appearance, and gives each variant its values.
 func (c *Comparison) collectMetrics() {
 	known := map[string]bool{}
-	for _, s := range c.variants {
-		s.values = map[string][]float64{}
-		for _, g := range s.countedRuns() {
-			g.AddPercentiles(append([]string{c.opt.Metric}, c.opt.Percentiles...)...)
-
-			for _, m := range g.Metrics() {
-				if m.Name != c.opt.Metric && !isComparedByDefault(&g.Run, m) {
-					continue
-				}
-
-				s.values[m.Name] = append(s.values[m.Name], m.Value)
-
-				if !known[m.Name] {
-					known[m.Name] = true
-					m.Value = 0
-					c.metrics = append(c.metrics, m)
-				}
+	for _, v := range c.variants {
+		v.values = map[string][]float64{}
+		for _, m := range c.comparedMetrics(v) {
+			v.values[m.Name] = append(v.values[m.Name], m.Value)
+			if !known[m.Name] {
+				known[m.Name] = true
+				m.Value = 0
+				c.metrics = append(c.metrics, m)
 			}
 		}
 	}
 
-	for _, m := range c.metrics {
-		for _, s := range c.variants {
-			for _, g := range s.countedRuns() {
-				if g.Run.KeptUp(m.Name) {
-					s.values[m.Name] = append(s.values[m.Name], 0)
-				}
+	for _, v := range c.variants {
+		v.addKeptUp(c.metrics)
+	}
+}
+
+// comparedMetrics returns the metrics of each counted run of a variant that are requested or compared by default.
+func (c *Comparison) comparedMetrics(v *variant) (all []results.Metric) {
+	for _, rec := range v.countedRuns() {
+		rec.AddPercentiles(append([]string{c.opt.Metric}, c.opt.Percentiles...)...)
+		for _, m := range rec.Metrics() {
+			if m.Name == c.opt.Metric || isComparedByDefault(&rec.Run, m) {
+				all = append(all, m)
+			}
+		}
+	}
+
+	return all
+}
+
+// addKeptUp adds the value 0 for each run that lacks a metric only because its consumers never fell behind.
+func (v *variant) addKeptUp(metrics []results.Metric) {
+	for _, rec := range v.countedRuns() {
+		for _, m := range metrics {
+			if rec.Run.KeptUp(m.Name) {
+				v.values[m.Name] = append(v.values[m.Name], 0)
 			}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )
@@ -17,56 +18,75 @@ import (
 // Summary returns at most 30 lines about the comparison, for a terminal. They begin with result, unless that is
 // empty, and end with footer.
 func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...string) string {
-	v := c.document()
-	if result != "" && string(result) != v.Verdict {
-		v.Verdict, v.Sentence = string(result), c.l.Sprintf("%s: %s", v.Verdict, v.Sentence)
-		if result == results.ResultFail {
-			v.Status = results.Invalid
-		} else if result != results.ResultPass && v.Status != results.Invalid { // the colour that VerdictOf gives it
-			v.Status = doc.StatusWarning
-		}
+	page := c.document()
+	if result != "" && string(result) != page.Verdict {
+		c.leadWithResult(page, result)
 	}
+	page.Facts = page.Facts[1:] // the title names the base
 
-	v.Facts = v.Facts[1:] // the title names the base
-	d := doc.NewDigest(v, o)
-	d.Headlines(v.Headlines, 1)
-	d.Thresholds(v.Thresholds)
-	first := v.Sections[0]
+	digest := doc.NewDigest(page, o)
+	digest.Headlines(page.Headlines, 1)
+	digest.Thresholds(page.Thresholds)
+
+	first := page.Sections[0]
 	if len(c.variants) < manyVariants && first.ID != "matrix" { // more curves hide each other, and their tables need the lines
-		c.plotPercentiles(d)
+		c.plotPercentiles(digest)
 	}
+	c.addMainTables(digest, first)
 
-	if busiest := c.metricsInPhase(c.busiestPhase().Name, true); first.ID == "phases" && len(busiest) > 0 {
+	digest.Notes(doc.Failure, doc.Failure, slices.Concat([]string{page.Summary}, c.describeWorseMetrics(), c.blockers)...)
+	digest.Notes(doc.Essential, doc.Detail, c.warnings...)
+	return digest.End(footer...)
+}
+
+// leadWithResult puts the verdict on the runs in front of the conclusion of the comparison.
+func (c *Comparison) leadWithResult(page *doc.Document, result results.Result) {
+	page.Sentence = c.l.Sprintf("%s: %s", page.Verdict, page.Sentence)
+	page.Verdict = string(result)
+
+	if result == results.ResultFail {
+		page.Status = results.Invalid
+	} else if result != results.ResultPass && page.Status != results.Invalid { // the colour that VerdictOf gives it
+		page.Status = doc.StatusWarning
+	}
+}
+
+// addMainTables adds the short form of the page's first section.
+func (c *Comparison) addMainTables(digest *doc.Digest, first doc.Section) {
+	busiest := c.metricsInPhase(c.busiestPhase().Name, true)
+	switch {
+	case first.ID == "phases" && len(busiest) > 0:
 		if len(c.variants) >= manyVariants { // each metric is a column
 			busiest = slices.DeleteFunc(busiest, func(m results.Metric) bool {
 				return !slices.Contains([]string{"send.p50", "send.p99", "receive.p99"}, strings.TrimPrefix(m.Name, m.Phase+"."))
 			})
 		}
-		t := c.table("", busiest)
-		t.Head[0] = cmp.Or(t.Head[0], locale.Clean(c.busiestPhase().Name))
-		d.Table(c.l.Sprintf("Metrics"), &t)
-	} else if len(first.Tables) > 0 {
-		d.Table(first.Title, &first.Tables[0])
+
+		table := c.table("", busiest)
+		table.Head[0] = cmp.Or(table.Head[0], locale.Clean(c.busiestPhase().Name))
+		digest.Table(c.l.Sprintf("Metrics"), &table)
+	case len(first.Tables) > 0:
+		digest.Table(first.Title, &first.Tables[0])
 		if first.ID == "matrix" {
-			d.Table(c.l.Sprintf("Variants"), c.sendLatencyTable())
+			digest.Table(c.l.Sprintf("Variants"), c.sendLatencyTable())
 		}
 	}
+}
 
+// describeWorseMetrics returns a sentence with the principal metrics in which any variant is worse, if there are any.
+func (c *Comparison) describeWorseMetrics() []string {
 	var worse []string
 	for _, diff := range c.Differences() {
-		if name := locale.Clean(diff.Metric.Name); diff.Result == stats.Worse && isPrincipal(diff.Metric) &&
-			!slices.Contains(worse, name) {
+		name := locale.Clean(diff.Metric.Name)
+		if diff.Result == stats.Worse && isPrincipal(diff.Metric) && !slices.Contains(worse, name) {
 			worse = append(worse, name)
 		}
 	}
 
-	if len(worse) > 0 {
-		worse = []string{c.l.Sprintf("Worse in %s: %s.", c.l.Plural(int64(len(worse)), "metric"), c.l.List(worse))}
+	if len(worse) == 0 {
+		return nil
 	}
-
-	d.Notes(doc.Failure, doc.Failure, slices.Concat([]string{v.Summary}, worse, c.blockers)...)
-	d.Notes(doc.Essential, doc.Detail, c.warnings...)
-	return d.End(footer...)
+	return []string{c.l.Sprintf("Worse in %s: %s.", c.l.Plural(int64(len(worse)), "metric"), c.l.List(worse))}
 }
 
 // sendLatencyTable has a row for each variant, with its send latencies in the busiest phase. A matrix shows only one of
@@ -107,60 +127,30 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 	})
 	charts = charts[:min(len(charts), (d.Options.Columns()-labelWidth)/(plotColumns+3))]
 
-	type dot struct {
-		plot, column int
-		micros       float64
-		mark         byte
+	plots := present.Map(charts, dotsOf)
+	low, high := math.Inf(1), 0.0
+	for _, dot := range slices.Concat(plots...) {
+		low = min(low, dot.micros)
+		high = max(high, dot.micros)
 	}
 
-	var dots []dot
-	low := math.Inf(1)
-	high := 0.0
-	for i, ch := range charts {
-		for _, s := range ch.Series {
-			previous := -1
-			for _, p := range s.Points {
-				if x := int(math.Floor(10*p.X)) - 3; x > previous && x < plotColumns {
-					dots = append(dots, dot{i, x, p.Y, plotMarks[s.Style]})
-					previous = x
-					low = min(low, p.Y)
-					high = max(high, p.Y)
-				}
-			}
-		}
-	}
-
-	if len(dots) == 0 {
+	if math.IsInf(low, 1) { // there are no dots
 		return
 	}
 
+	// The first line has the titles, and the last one the percentiles. Between them, each row is a step above the next.
 	step := math.Log(max(2, high/low)) / (plotRows - 1)
-	lines := make([]string, plotRows+2)
-	for y := range plotRows {
-		lines[plotRows-y] = locale.Micros(low * math.Exp(float64(y)*step))
+	rowOf := func(micros float64) int { return int(math.Round(math.Log(micros/low) / step)) }
+	lines := slices.Repeat([]string{tty.Pad("", labelWidth)}, plotRows+2)
+	for row := range plotRows {
+		lines[plotRows-row] = tty.Pad(locale.Micros(low*math.Exp(float64(row)*step)), -labelWidth)
 	}
 
-	for i := range lines {
-		lines[i] = tty.Pad(lines[i], -labelWidth)
-	}
-
-	for i, ch := range charts {
-		lines[0] += "   " + d.Options.Paint(tty.Bold, tty.Pad(ch.Title, plotColumns))
+	for i, dots := range plots {
+		lines[0] += "   " + d.Options.Paint(tty.Bold, tty.Pad(charts[i].Title, plotColumns))
 		lines[plotRows+1] += "   " + plotAxis
-
-		for y := range plotRows {
-			row := []byte(strings.Repeat(" ", plotColumns))
-			for _, p := range dots {
-				if p.plot != i || int(math.Round(math.Log(p.micros/low)/step)) != y {
-					continue
-				}
-				if row[p.column] != ' ' && row[p.column] != p.mark {
-					p.mark = '*'
-				}
-				row[p.column] = p.mark
-			}
-
-			lines[plotRows-y] += " │ " + string(row)
+		for row := range plotRows {
+			lines[plotRows-row] += " │ " + drawRow(dots, row, rowOf)
 		}
 	}
 
@@ -169,11 +159,49 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 	}
 
 	var legend []string
-	for i, s := range c.variants {
-		legend = append(legend, plotMarks[i:i+1]+" "+s.label)
+	for i, v := range c.variants {
+		legend = append(legend, plotMarks[i:i+1]+" "+v.label)
 	}
+	lines = append(lines, tty.Wrap(c.l.Sprintf("%s · * several", strings.Join(legend, " · ")), d.Options.Columns())...)
 
 	d.Block(c.l.Sprintf("Plots"), true)
-	d.Lines(doc.Essential,
-		append(lines, tty.Wrap(c.l.Sprintf("%s · * several", strings.Join(legend, " · ")), d.Options.Columns())...)...)
+	d.Lines(doc.Essential, lines...)
+}
+
+// plotDot is a point of a percentile curve in a plot of characters.
+type plotDot struct {
+	column int
+	micros float64
+	mark   byte
+}
+
+// dotsOf returns the first point of each curve in each column.
+func dotsOf(percentiles *chart.Chart) (dots []plotDot) {
+	for _, curve := range percentiles.Series {
+		previous := -1
+		for _, p := range curve.Points {
+			if column := int(math.Floor(10*p.X)) - 3; column > previous && column < plotColumns {
+				dots = append(dots, plotDot{column, p.Y, plotMarks[curve.Style]})
+				previous = column
+			}
+		}
+	}
+
+	return dots
+}
+
+// drawRow returns one row of a plot. Where the dots of several variants meet, it has an asterisk.
+func drawRow(dots []plotDot, row int, rowOf func(micros float64) int) string {
+	cells := []byte(strings.Repeat(" ", plotColumns))
+	for _, dot := range dots {
+		switch cell := &cells[dot.column]; {
+		case rowOf(dot.micros) != row:
+		case *cell == ' ' || *cell == dot.mark:
+			*cell = dot.mark
+		default:
+			*cell = '*'
+		}
+	}
+
+	return string(cells)
 }

@@ -96,7 +96,7 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 		gone := int64(0)
 		unread := false
 		for _, f := range all {
-			gone = gone + f.MissingCount
+			gone += f.MissingCount
 			unread = unread || f.Unread
 		}
 

@@ -83,6 +83,7 @@ func New(recs []*results.Record, base *results.Baseline, o Options) (*Gate, erro
 	if err := g.checkCompatible(); err != nil {
 		return nil, err
 	}
+
 	g.thresholds = present.SumThresholds(g.judged)
 	if len(g.recs) > 0 {
 		g.judgeMetrics()
@@ -214,17 +215,7 @@ func (g *Gate) judgeMetrics() {
 	var all []stats.Metric
 	unbounded := unboundedRuns(g.recs)
 	for _, m := range g.base.Metrics {
-		now := make([]float64, len(g.now.Runs))
-		if own := g.now.Metric(m.Name); own != nil {
-			now = own.Numbers()
-		} else {
-			for i, r := range g.recs {
-				if !r.Run.KeptUp(m.Name) {
-					now[i] = math.NaN()
-				}
-			}
-		}
-
+		now := g.currentValues(m.Name)
 		for _, i := range unbounded[m.Name] {
 			now[i] = math.Inf(1)
 		}
@@ -253,6 +244,21 @@ func (g *Gate) judgeMetrics() {
 		g.blockers = append(g.blockers,
 			i18n.Sprintf("The baseline has metrics that many of these runs lack: %s.", strings.Join(names, ", ")))
 	}
+}
+
+// currentValues returns the value of a metric in each compared run, or NaN if the run has none.
+func (g *Gate) currentValues(name string) []float64 {
+	if measured := g.now.Metric(name); measured != nil {
+		return measured.Numbers()
+	}
+
+	values := make([]float64, len(g.now.Runs))
+	for i, rec := range g.recs {
+		if !rec.Run.KeptUp(name) { // a run that kept up has a catch-up time of 0
+			values[i] = math.NaN()
+		}
+	}
+	return values
 }
 
 // rankVanishedWorst gives the worst possible value to the runs that lack a metric which every run of a matching baseline

@@ -232,9 +232,9 @@ func (h *History) JSON(w io.Writer) error {
 	}
 
 	out := struct {
-		Schema string   `json:"schema"`
-		Series []series `json:"series"`
-		Left   []string `json:"leftOut"`
+		Schema  string   `json:"schema"`
+		Series  []series `json:"series"`
+		LeftOut []string `json:"leftOut"`
 	}{HistorySchema, []series{}, []string{}}
 
 	for _, s := range h.series {
@@ -246,7 +246,7 @@ func (h *History) JSON(w io.Writer) error {
 		out.Series = append(out.Series, one)
 	}
 
-	out.Left = append(out.Left, locale.English.All(h.skipped)...)
+	out.LeftOut = append(out.LeftOut, locale.English.All(h.skipped)...)
 	if err := json.NewEncoder(w).Encode(out); err != nil {
 		return i18n.Errorf("write the history: %w", err)
 	}
@@ -283,8 +283,8 @@ func (h *History) document() *doc.Document {
 	var newest *historyChange
 	var where *historySeries
 	for _, s := range h.series {
-		runs = runs + len(s.Runs)
-		changes = changes + len(s.changes)
+		runs += len(s.Runs)
+		changes += len(s.changes)
 
 		for i := range s.changes {
 			c := &s.changes[i]

@@ -90,9 +90,9 @@ func (g *Gate) JUnit(w io.Writer) error {
 			s.Skipped += countOutcome(c.Skipped)
 		}
 
-		all.Tests = all.Tests + s.Tests
-		all.Failures = all.Failures + s.Failures
-		all.Errors = all.Errors + s.Errors
+		all.Tests += s.Tests
+		all.Failures += s.Failures
+		all.Errors += s.Errors
 		all.Suites = append(all.Suites, s)
 	}
 

@@ -103,7 +103,8 @@ func (s *Server) open(id string) (*openRun, error) {
 	switch {
 	case running:
 		r.follower = cmp.Or(r.follower, results.Follow(s.files(id), id))
-		r.rec, err = r.follower.Record, r.follower.Refresh()
+		err = r.follower.Refresh()
+		r.rec = r.follower.Record
 		if errors.Is(err, fs.ErrNotExist) {
 			err = nil // run.json is about to be written
 		}

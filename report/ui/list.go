@@ -53,7 +53,19 @@ type entry struct {
 // columns are the values of the query's sort. The first textColumns are sorted as text.
 var columns = []string{"verdict", "workload", "target", "result", "started", "duration", "rate", "p99"}
 
-const textColumns = 4
+// The indexes of columns.
+const (
+	columnVerdict = iota
+	columnWorkload
+	columnTarget
+	columnResult
+	columnStarted
+	columnDuration
+	columnRate
+	columnP99
+
+	textColumns = columnStarted
+)
 
 // runList is the content of the list.
 type runList struct {
@@ -156,52 +168,73 @@ func (s *Server) scan(l locale.Language) (all []*entry, unread int, err error) {
 
 	defer root.Close()
 
-	old, read := s.entries, 0
-	s.entries = maps.Clone(old) // those of the other language stay
+	scan := dirScan{server: s, root: root, lang: l, old: s.entries}
+	s.entries = maps.Clone(scan.old) // those of the other language stay
 	maps.DeleteFunc(s.entries, func(k entryKey, _ *entry) bool { return k.lang == l })
-	var walk func(id, search string, depth int)
-	walk = func(id, search string, depth int) {
-		stamp := stampOf(root, id)
-		key := entryKey{id, l}
-		if stamp == noRun {
-			children, err := fs.ReadDir(root.FS(), id)
-			before := len(all)
-			isSearch := depth > 0 && slices.ContainsFunc(children, isCapacityFile)
-			if isSearch {
-				search = id
-			}
 
-			for _, c := range slices.Backward(children) {
-				if c.IsDir() && depth < maxDepth {
-					walk(path.Join(id, c.Name()), search, depth+1)
-				}
-			}
+	scan.walk(".", "", 0)
+	return scan.found, scan.unread, nil
+}
 
-			if isSearch {
-				s.entries[key] = s.searchEntry(l, root, id, old[key], all[before:])
-				all = append(all, s.entries[key])
-			}
-			if err == nil { // an unreadable directory is listed, with the reason
-				return
-			}
-		}
+// dirScan is one pass over the directory of runs. It stores what it finds in the server's entries.
+type dirScan struct {
+	server *Server
+	root   *os.Root
+	lang   locale.Language
+	old    map[entryKey]*entry // of the pass before
 
-		e := old[key]
-		if e == nil && read >= maxRead {
-			unread++
-			return
-		} else if e == nil || e.stamp != stamp || e.running {
-			e = s.newEntry(l, id, stamp)
-			read = read + 1
-		}
+	found        []*entry
+	read, unread int // runs
+}
 
-		e.search = search
-		all = append(all, e)
-		s.entries[key] = e
+// walk finds the runs in and below the directory id. search is the capacity search that contains it, if any.
+func (d *dirScan) walk(id, search string, depth int) {
+	stamp := stampOf(d.root, id)
+	if stamp != noRun {
+		d.addRun(id, search, stamp)
+		return
 	}
 
-	walk(".", "", 0)
-	return all, unread, nil
+	children, err := fs.ReadDir(d.root.FS(), id)
+	isSearch := depth > 0 && slices.ContainsFunc(children, isCapacityFile)
+	if isSearch {
+		search = id
+	}
+
+	before := len(d.found)
+	for _, child := range slices.Backward(children) {
+		if child.IsDir() && depth < maxDepth {
+			d.walk(path.Join(id, child.Name()), search, depth+1)
+		}
+	}
+
+	if isSearch {
+		d.addEntry(id, d.server.searchEntry(d.lang, d.root, id, d.old[entryKey{id, d.lang}], d.found[before:]))
+	}
+	if err != nil { // an unreadable directory is listed like a damaged run, with the reason
+		d.addRun(id, search, stamp)
+	}
+}
+
+// addRun adds the entry of a run, and reads the run only if it is new or has changed.
+func (d *dirScan) addRun(id, search string, stamp stamp) {
+	e := d.old[entryKey{id, d.lang}]
+	switch {
+	case e == nil && d.read >= maxRead:
+		d.unread++
+		return
+	case e == nil || e.stamp != stamp || e.running:
+		e = d.server.newEntry(d.lang, id, stamp)
+		d.read++
+	}
+
+	e.search = search
+	d.addEntry(id, e)
+}
+
+func (d *dirScan) addEntry(id string, e *entry) {
+	d.found = append(d.found, e)
+	d.server.entries[entryKey{id, d.lang}] = e
 }
 
 func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
@@ -220,7 +253,7 @@ func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
 	} else {
 		e.describe(l, &run)
 		if !e.running {
-			e.Notes[3] = strings.TrimSpace(l.Paragraph(s.damage(l, id, &run), e.Notes[3]))
+			e.Notes[columnResult] = strings.TrimSpace(l.Paragraph(s.damage(l, id, &run), e.Notes[columnResult]))
 		}
 	}
 
@@ -229,10 +262,10 @@ func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
 }
 
 func (e *entry) describeDamage(l locale.Language, err error) {
-	e.Cells[0] = doc.Plain(l.Sprintf("Damaged"))
-	e.Cells[1] = doc.Plain(locale.Clean(e.ID))
-	e.Notes[3] = errorText(l, err)
-	e.Cells[4] = timeCell(time.Unix(0, max(e.stamp[0].modified, e.stamp[1].modified)))
+	e.Cells[columnVerdict] = doc.Plain(l.Sprintf("Damaged"))
+	e.Cells[columnWorkload] = doc.Plain(locale.Clean(e.ID))
+	e.Notes[columnResult] = errorText(l, err)
+	e.Cells[columnStarted] = timeCell(time.Unix(0, max(e.stamp[0].modified, e.stamp[1].modified)))
 }
 
 // damage returns the first problem of a run's timeline and logs, or "". Reading them all would make the list slow,
@@ -259,21 +292,21 @@ func (s *Server) damage(l locale.Language, id string, run *results.Run) string {
 func (e *entry) describe(l locale.Language, run *results.Run) {
 	verdict := report.VerdictOf(run, l)
 	e.Style = verdict.Style
-	e.Cells[0] = doc.Plain(string(verdict.Result))
-	e.Cells[4] = timeCell(run.Started)
-	e.Cells[1] = doc.Plain(cmp.Or(locale.Clean(run.Workload.Name), locale.None))
-	e.Notes[1] = locale.Clean(e.ID)
-	e.Cells[2] = doc.Plain(locale.Clean(run.Profile.Name))
-	e.Notes[2] = locale.Clean(run.Driver + " " + run.Workload.Set.String())
+	e.Cells[columnVerdict] = doc.Plain(string(verdict.Result))
+	e.Cells[columnStarted] = timeCell(run.Started)
+	e.Cells[columnWorkload] = doc.Plain(cmp.Or(locale.Clean(run.Workload.Name), locale.None))
+	e.Notes[columnWorkload] = locale.Clean(e.ID)
+	e.Cells[columnTarget] = doc.Plain(locale.Clean(run.Profile.Name))
+	e.Notes[columnTarget] = locale.Clean(run.Driver + " " + run.Workload.Set.String())
 	if e.running {
-		e.Style, e.Cells[0] = doc.StatusNeutral, doc.Plain(l.Sprintf("Running"))
+		e.Style, e.Cells[columnVerdict] = doc.StatusNeutral, doc.Plain(l.Sprintf("Running"))
 		return
 	}
 
 	if verdict.Result.IsRepeatable() {
-		e.Notes[3] = l.Message(run.Verdict.Cause())
+		e.Notes[columnResult] = l.Message(run.Verdict.Cause())
 	} else if verdict.Style != results.Valid || run.Verdict.SendsOnly {
-		e.Notes[3] = verdict.Sentence
+		e.Notes[columnResult] = verdict.Sentence
 	}
 
 	if run.Finished.IsZero() {
@@ -282,11 +315,11 @@ func (e *entry) describe(l locale.Language, run *results.Run) {
 
 	lead := report.Conclusions(&results.Record{Run: *run}, l)[0].Headlines[0]
 	took := run.Finished.Sub(run.Started)
-	e.Cells[3] = doc.Plain(lead.Label + ": " + lead.Value)
-	e.Cells[5] = doc.Number(locale.LongDuration(took), took.Seconds())
+	e.Cells[columnResult] = doc.Plain(lead.Label + ": " + lead.Value)
+	e.Cells[columnDuration] = doc.Number(locale.LongDuration(took), took.Seconds())
 	if _, send := present.BusiestPhase(run); send != nil {
-		e.Cells[6] = doc.Rate(send.Rate)
-		e.Cells[7] = present.Latency(l, send.Name, &send.Latency, "p99")
+		e.Cells[columnRate] = doc.Rate(send.Rate)
+		e.Cells[columnP99] = present.Latency(l, send.Name, &send.Latency, "p99")
 	}
 }
 

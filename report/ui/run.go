@@ -68,16 +68,7 @@ func (s *Server) runPage(q *request) (*page, error) {
 		p.Live = true
 		v.describeProgress(l, r.follower)
 	} else {
-		if r.docs[l] == nil {
-			whole := r.viewer.View(r.rec, report.ViewOptions{Lang: l})
-			r.docs[l] = whole.Document()
-			if len(whole.Problems) > 0 {
-				s.damaged[id] = true
-				maps.DeleteFunc(s.entries, func(k entryKey, _ *entry) bool { return k.id == id })
-			}
-		}
-
-		v.Report = r.docs[l]
+		v.Report = s.finishedReport(l, r)
 	}
 
 	if !q.brief || q.ended {
@@ -86,6 +77,23 @@ func (s *Server) runPage(q *request) (*page, error) {
 
 	p.Content = v
 	return p, nil
+}
+
+// finishedReport returns the report of a finished run, which is built once for each language.
+func (s *Server) finishedReport(l locale.Language, r *openRun) *doc.Document {
+	if r.docs[l] != nil {
+		return r.docs[l]
+	}
+
+	whole := r.viewer.View(r.rec, report.ViewOptions{Lang: l})
+	r.docs[l] = whole.Document()
+
+	// The list checks only the ends of a run's files, so its entry must be made again to show the problem.
+	if len(whole.Problems) > 0 {
+		s.damaged[r.id] = true
+		maps.DeleteFunc(s.entries, func(k entryKey, _ *entry) bool { return k.id == r.id })
+	}
+	return r.docs[l]
 }
 
 // draw adds the plots and percentiles of the query's range. A negative from counts back from the end of the run.

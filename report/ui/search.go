@@ -56,19 +56,19 @@ func (e *entry) describeSearch(l locale.Language, c *results.Capacity) {
 	}
 
 	e.Style = style
-	e.Cells[0] = doc.Plain(word)
-	e.Cells[4] = timeCell(c.Started)
-	e.Cells[1] = doc.Plain(cmp.Or(locale.Clean(c.Workload.Name), locale.None))
-	e.Notes[1] = locale.Clean(e.ID)
-	e.Cells[2] = doc.Plain(locale.Clean(c.Profile.Name))
-	e.Notes[2] = locale.Clean(c.Driver + " " + c.Workload.Set.String())
-	e.Cells[3] = doc.Plain(highest.Label + ": " + highest.Value)
+	e.Cells[columnVerdict] = doc.Plain(word)
+	e.Cells[columnStarted] = timeCell(c.Started)
+	e.Cells[columnWorkload] = doc.Plain(cmp.Or(locale.Clean(c.Workload.Name), locale.None))
+	e.Notes[columnWorkload] = locale.Clean(e.ID)
+	e.Cells[columnTarget] = doc.Plain(locale.Clean(c.Profile.Name))
+	e.Notes[columnTarget] = locale.Clean(c.Driver + " " + c.Workload.Set.String())
+	e.Cells[columnResult] = doc.Plain(highest.Label + ": " + highest.Value)
 	if took := c.Finished.Sub(c.Started); took > 0 { // it is negative until the search has ended
-		e.Cells[5] = doc.Number(locale.LongDuration(took), took.Seconds())
+		e.Cells[columnDuration] = doc.Number(locale.LongDuration(took), took.Seconds())
 	}
 	if step := c.PlanStep(); step != nil {
-		e.Cells[6] = doc.Rate(step.Achieved)
-		e.Cells[7] = present.Latency(l, results.OpSend, &step.Latency, "p99")
+		e.Cells[columnRate] = doc.Rate(step.Achieved)
+		e.Cells[columnP99] = present.Latency(l, results.OpSend, &step.Latency, "p99")
 	}
 }
 

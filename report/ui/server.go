@@ -143,12 +143,14 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cache-Control", "no-store")
 	h.Set("Allow", "GET")
 
-	foreign := strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site") && r.Header.Get("Sec-Fetch-Dest") != "document"
+	isLoadedByOtherSite := strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site") &&
+		r.Header.Get("Sec-Fetch-Dest") != "document"
 	build := map[string]builder{
 		"/": s.listPage, "/run": s.runPage, "/report": s.reportPage, "/compare": s.comparePage, "/capacity": s.capacityPage,
 	}[q.Path]
+
 	switch {
-	case !s.acceptsHost(r.Host) || foreign: // other sites may link to a page, but not load it
+	case !s.acceptsHost(r.Host) || isLoadedByOtherSite: // other sites may link to a page, but not load it
 		http.Error(w, q.Lang.Sprintf("Open this page by its IP address, as localhost, or by the name on which it listens."),
 			http.StatusForbidden)
 	case r.Method != http.MethodGet:

@@ -288,36 +288,13 @@ func (c sink) messages(s *results.Snapshot) {
 	}
 }
 
+// emitGauge receives the value of a gauge, with the values of its labels.
+type emitGauge func(d *description, v float64, labels ...string)
+
 // intervalGauges calls gauge for each known value of an interval, in a fixed order.
-func intervalGauges(p *results.Point, knowsBacklog bool, gauge func(d *description, v float64, labels ...string)) {
+func intervalGauges(p *results.Point, knowsBacklog bool, gauge emitGauge) {
 	span := float64(max(1, p.SpanMillis)) / 1000
-	p.EachOp(func(broker, name string, op results.OpPoint) {
-		descs := brokerDescs
-		labels := []string{name, broker}
-		op = op.Significant()
-		if broker == "" {
-			descs, labels = totalDescs, labels[:1]
-			gauge(descPlannedRate, float64(op.Planned)/span, name)
-		}
-
-		gauge(descs[opRate], float64(op.Count)/span, labels...)
-		if name == results.OpSend || name == results.OpReply {
-			gauge(descs[opErrors], float64(op.Errors)/span, labels...)
-		}
-		if hasBytes(name, op) {
-			gauge(descs[opBytes], float64(op.Bytes)/span, labels...)
-		}
-		if op.Mean > 0 {
-			gauge(descs[opMean], float64(op.Mean)/1e6, labels...)
-		}
-
-		quantiles := map[string]int64{"0.5": op.P50, "0.95": op.P95, "0.99": op.P99, "0.999": op.P999, "1": op.Max}
-		for _, q := range sortedKeys(quantiles) {
-			if us := quantiles[q]; us > 0 {
-				gauge(descs[opLatency], float64(us)/1e6, append(labels, q)...)
-			}
-		}
-	})
+	p.EachOp(func(broker, name string, op results.OpPoint) { operationGauges(broker, name, op, span, gauge) })
 
 	for _, group := range sortedKeys(p.Lag) {
 		if n := p.Lag[group]; n >= 0 {
@@ -335,5 +312,34 @@ func intervalGauges(p *results.Point, knowsBacklog bool, gauge func(d *descripti
 	}
 	if p.HasLateness() {
 		gauge(descLate, float64(p.LateMicros)/1e6)
+	}
+}
+
+// operationGauges is intervalGauges for one operation, at one broker or at all (""). span is in seconds.
+func operationGauges(broker, name string, op results.OpPoint, span float64, gauge emitGauge) {
+	descs := brokerDescs
+	labels := []string{name, broker}
+	op = op.Significant()
+	if broker == "" {
+		descs, labels = totalDescs, labels[:1]
+		gauge(descPlannedRate, float64(op.Planned)/span, name)
+	}
+
+	gauge(descs[opRate], float64(op.Count)/span, labels...)
+	if name == results.OpSend || name == results.OpReply {
+		gauge(descs[opErrors], float64(op.Errors)/span, labels...)
+	}
+	if hasBytes(name, op) {
+		gauge(descs[opBytes], float64(op.Bytes)/span, labels...)
+	}
+	if op.Mean > 0 {
+		gauge(descs[opMean], float64(op.Mean)/1e6, labels...)
+	}
+
+	quantiles := map[string]int64{"0.5": op.P50, "0.95": op.P95, "0.99": op.P99, "0.999": op.P999, "1": op.Max}
+	for _, q := range sortedKeys(quantiles) {
+		if us := quantiles[q]; us > 0 {
+			gauge(descs[opLatency], float64(us)/1e6, append(labels, q)...)
+		}
 	}
 }

@@ -99,24 +99,8 @@ func (f *family) write(w io.Writer) error {
 	first := true
 	for _, s := range f.series {
 		for part := range slices.Chunk(s.points, 1000) {
-			mf := &dto.MetricFamily{Name: &f.name, Help: &f.help, Type: &f.kind}
-			if f.unit != "" {
-				mf.Unit = &f.unit
-			}
-
-			for i := range part {
-				p := &part[i]
-				m := &dto.Metric{Label: s.labels, TimestampMs: &p.millis}
-				if p.histogram != nil {
-					m.Histogram = p.histogram.cumulative()
-				} else {
-					m.Gauge = &dto.Gauge{Value: &p.value}
-				}
-				mf.Metric = append(mf.Metric, m)
-			}
-
 			text.Reset()
-			if _, err := expfmt.MetricFamilyToOpenMetrics(&text, mf); err != nil {
+			if _, err := expfmt.MetricFamilyToOpenMetrics(&text, f.toProto(s.labels, part)); err != nil {
 				return err
 			}
 
@@ -132,6 +116,27 @@ func (f *family) write(w io.Writer) error {
 	}
 
 	return nil
+}
+
+// toProto returns the family with only some points of one series.
+func (f *family) toProto(labels []*dto.LabelPair, points []point) *dto.MetricFamily {
+	out := &dto.MetricFamily{Name: &f.name, Help: &f.help, Type: &f.kind}
+	if f.unit != "" {
+		out.Unit = &f.unit
+	}
+
+	for i := range points {
+		p := &points[i]
+		m := &dto.Metric{Label: labels, TimestampMs: &p.millis}
+		if p.histogram != nil {
+			m.Histogram = p.histogram.cumulative()
+		} else {
+			m.Gauge = &dto.Gauge{Value: &p.value}
+		}
+		out.Metric = append(out.Metric, m)
+	}
+
+	return out
 }
 
 // resultFamilies maps each unit of results.Metric to a family, and to the factor that converts to its base
@@ -192,15 +197,7 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 				"phase", f.Phase, "what", f.What.Text, "evidence", f.Evidence.Text, "next_step", f.NextStep.Text)
 		}
 
-		samples := r.PhaseSamples()
-		for _, p := range run.Phases {
-			for o, m := range p.TimedOperations {
-				if h := samples[m.Tag]; h != nil && !p.Warmup {
-					latency.add(at, point{histogram: buckets{}.plus(h)}, "run", names[i], "phase", p.Name, "group", o.Group,
-						"operation", results.AtBroker(o.Name, o.Broker), "broker", o.Broker, "from", m.From)
-				}
-			}
-		}
+		latency.addPhaseHistograms(r, names[i])
 
 		for _, m := range finiteMetrics(r) {
 			f, ok := byUnit[m.Unit]
@@ -213,6 +210,19 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 	}
 
 	return write(w, all...)
+}
+
+// addPhaseHistograms adds the histogram of each latency of a run, without warm-ups.
+func (f *family) addPhaseHistograms(rec *results.Record, runName string) {
+	samples := rec.PhaseSamples()
+	for _, phase := range rec.Run.Phases {
+		for op, timing := range phase.TimedOperations {
+			if h := samples[timing.Tag]; h != nil && !phase.Warmup {
+				f.add(rec.Run.Finished, point{histogram: buckets{}.plus(h)}, "run", runName, "phase", phase.Name,
+					"group", op.Group, "operation", results.AtBroker(op.Name, op.Broker), "broker", op.Broker, "from", timing.From)
+			}
+		}
+	}
 }
 
 // TimelineOpenMetrics writes every interval of runs, with the time of its end. The

@@ -47,29 +47,13 @@ var statMetrics = map[string]sampleMetric{
 	results.StatLogEnd:    {"commitLog", "bytes", "commit_log", "Offset of the end of the commit log."},
 }
 
-// eachSample calls emit with each measured value, in the unit of its metric. The labels alternate names and values.
-func eachSample(s *results.Samples, emit func(m sampleMetric, v float64, labels ...string)) {
-	for _, n := range s.Nodes {
-		if len(n.RoundTrips)+n.Unanswered > 0 {
-			emit(probesAnswered, float64(len(n.RoundTrips)), "node", n.Name)
-			emit(probesUnanswered, float64(n.Unanswered), "node", n.Name)
-		}
-		if times := slices.Sorted(slices.Values(n.RoundTrips)); len(times) > 0 {
-			emit(probeMedian, float64(times[(len(times)-1)/2]), "node", n.Name)
-			emit(probeMax, float64(times[len(times)-1]), "node", n.Name)
-		}
+// emitSample receives a measured value, in the unit of its metric. The labels alternate names and values.
+type emitSample func(m sampleMetric, v float64, labels ...string)
 
-		for _, key := range sortedKeys(n.Stats) {
-			if m, known := statMetrics[key]; m.unit == "us" { // brokers report milliseconds
-				emit(m, n.Stats[key]*1000, "node", n.Name)
-			} else if known {
-				emit(m, n.Stats[key], "node", n.Name)
-			}
-		}
-
-		for _, duration := range sortedKeys(n.PutTimes) {
-			emit(putTimes, float64(n.PutTimes[duration]), "node", n.Name, "duration", duration)
-		}
+// eachSample calls emit with each measured value.
+func eachSample(s *results.Samples, emit emitSample) {
+	for i := range s.Nodes {
+		eachNodeSample(&s.Nodes[i], emit)
 	}
 
 	for _, broker := range sortedKeys(s.ReplicationLag) {
@@ -89,6 +73,29 @@ func eachSample(s *results.Samples, emit func(m sampleMetric, v float64, labels 
 	for _, address := range sortedKeys(s.Connections) {
 		emit(segmentsSent, float64(s.Connections[address].Sent), "address", address)
 		emit(retransmissions, float64(s.Connections[address].Retransmitted), "address", address)
+	}
+}
+
+func eachNodeSample(n *results.NodeSample, emit emitSample) {
+	if len(n.RoundTrips)+n.Unanswered > 0 {
+		emit(probesAnswered, float64(len(n.RoundTrips)), "node", n.Name)
+		emit(probesUnanswered, float64(n.Unanswered), "node", n.Name)
+	}
+	if times := slices.Sorted(slices.Values(n.RoundTrips)); len(times) > 0 {
+		emit(probeMedian, float64(times[(len(times)-1)/2]), "node", n.Name)
+		emit(probeMax, float64(times[len(times)-1]), "node", n.Name)
+	}
+
+	for _, key := range sortedKeys(n.Stats) {
+		if m, known := statMetrics[key]; m.unit == "us" { // brokers report milliseconds
+			emit(m, n.Stats[key]*1000, "node", n.Name)
+		} else if known {
+			emit(m, n.Stats[key], "node", n.Name)
+		}
+	}
+
+	for _, duration := range sortedKeys(n.PutTimes) {
+		emit(putTimes, float64(n.PutTimes[duration]), "node", n.Name, "duration", duration)
 	}
 }
 

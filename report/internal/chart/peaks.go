@@ -17,26 +17,7 @@ const (
 // ClipPeaks lowers the axis of a fitted chart if a few short peaks would flatten all its lines. A peak is then marked at
 // the top of the plot, and the legend gives its value. A series in the style Reference is never clipped.
 func (c *Chart) ClipPeaks(l locale.Language, u Unit) {
-	usual := 0.0
-	for _, s := range c.Series {
-		values := slices.Sorted(slices.Values(slices.DeleteFunc(YValues(s.Points), math.IsNaN)))
-		if s.Style != Reference {
-			values = values[:len(values)-len(values)/peakShare]
-		}
-		if len(values) > 0 {
-			usual = max(usual, values[len(values)-1])
-		}
-	}
-
-	top := 0.0
-	for _, s := range c.Series {
-		for _, p := range s.Points {
-			if p.Y <= peakFactor*usual {
-				top = max(top, p.Y)
-			}
-		}
-	}
-
+	top := c.highestBelowPeaks()
 	if top == 0 { // the peaks are all there is to see
 		return
 	}
@@ -63,4 +44,30 @@ func (c *Chart) ClipPeaks(l locale.Language, u Unit) {
 			c.peaks = append(c.peaks, marks)
 		}
 	}
+}
+
+// highestBelowPeaks returns the highest value that is at most peakFactor times the usual maximum, which ignores the
+// highest values of each series.
+func (c *Chart) highestBelowPeaks() float64 {
+	usual := 0.0
+	for _, s := range c.Series {
+		values := slices.Sorted(slices.Values(slices.DeleteFunc(YValues(s.Points), math.IsNaN)))
+		if s.Style != Reference {
+			values = values[:len(values)-len(values)/peakShare]
+		}
+		if len(values) > 0 {
+			usual = max(usual, values[len(values)-1])
+		}
+	}
+
+	top := 0.0
+	for _, s := range c.Series {
+		for _, p := range s.Points {
+			if p.Y <= peakFactor*usual {
+				top = max(top, p.Y)
+			}
+		}
+	}
+
+	return top
 }

@@ -202,8 +202,8 @@ func (d *Digest) thresholdRows(t *Table) {
 		mark, _, _ := strings.Cut(r.Cells[0].Text, " ")
 		text := d.Options.Paint(tty.Bad, tty.Truncate("  "+mark+" "+metricOf(r.Cells[1].Text), d.Options.Columns()))
 		if n := len(packed) - 1; n >= 0 && tty.Width(packed[n].lines[0]+text) <= d.Options.Columns() {
-			packed[n].lines[0] = packed[n].lines[0] + text
-			packed[n].items = packed[n].items + 1
+			packed[n].lines[0] += text
+			packed[n].items++
 		} else {
 			packed = append(packed, entry{[]string{text}, Failure, 1})
 		}

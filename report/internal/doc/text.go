@@ -302,13 +302,7 @@ func fitColumns(t Table, room int) (widths []int, ok bool) {
 	}
 
 	for totalWidth(widths) > room {
-		widest := -1
-		for i, n := range widths {
-			if n > max(8, minWidths[i]) && (widest < 0 || n > widths[widest]) {
-				widest = i
-			}
-		}
-
+		widest := widestShrinkable(widths, minWidths)
 		if widest < 0 {
 			return nil, false
 		}
@@ -317,6 +311,18 @@ func fitColumns(t Table, room int) (widths []int, ok bool) {
 	}
 
 	return widths, true
+}
+
+// widestShrinkable returns the index of the widest column that may become narrower, or -1.
+func widestShrinkable(widths, minWidths []int) int {
+	const narrowest = 8
+	widest := -1
+	for i, width := range widths {
+		if width > max(narrowest, minWidths[i]) && (widest < 0 || width > widths[widest]) {
+			widest = i
+		}
+	}
+	return widest
 }
 
 // longestUnbreakable returns the columns of the longest part of a cell that stays on one line.
