@@ -40,12 +40,28 @@ type effort struct {
 }
 
 var (
-	full  = effort{2 * time.Second, 500 * time.Millisecond, 8 * time.Second, 2 << 30, 6 * time.Second, 5000, 3_000_000}
-	quick = effort{500 * time.Millisecond, 200 * time.Millisecond, time.Second, 256 << 20, time.Second, 1000, 300_000}
+	fullEffort = effort{
+		round:  2 * time.Second,
+		leadIn: 500 * time.Millisecond,
+		append: 8 * time.Second,
+		bytes:  2 << 30,
+		sync:   6 * time.Second,
+		sleeps: 5000,
+		record: 3_000_000,
+	}
+	quickEffort = effort{
+		round:  500 * time.Millisecond,
+		leadIn: 200 * time.Millisecond,
+		append: time.Second,
+		bytes:  256 << 20,
+		sync:   time.Second,
+		sleeps: 1000,
+		record: 300_000,
+	}
 )
 
-// sleep is about what a pacer sleeps at a few thousand messages a second.
-const sleep = time.Millisecond
+// pacerSleep is about what a pacer sleeps at a few thousand messages a second.
+const pacerSleep = time.Millisecond
 
 // Measure measures the limits one after another. If the disk writes at least 100 MB/s, it takes less than a minute.
 //
@@ -56,14 +72,14 @@ const sleep = time.Millisecond
 //   - timer: how late the pacer's sleeps of 1 ms end.
 //   - recording: the cost of recording a message that is sent, acknowledged and received.
 func Measure(ctx context.Context, o Options) (*results.Calibration, error) {
-	size := full
+	size := fullEffort
 	if o.Quick {
-		size = quick
+		size = quickEffort
 	}
-	return measure(ctx, o, size)
+	return measureLimits(ctx, o, size)
 }
 
-func measure(ctx context.Context, o Options, size effort) (*results.Calibration, error) {
+func measureLimits(ctx context.Context, o Options, size effort) (*results.Calibration, error) {
 	if o.Notice == nil {
 		o.Notice = func(i18n.Message) {}
 	}
@@ -90,14 +106,14 @@ func measure(ctx context.Context, o Options, size effort) (*results.Calibration,
 		}},
 	} {
 		if ctx.Err() != nil {
-			return nil, interrupted(ctx)
+			return nil, interruptedError(ctx)
 		}
 
 		o.Notice(i18n.Sprintf("measuring the %s …", part.name))
 
 		if err := part.do(); err != nil {
 			if ctx.Err() != nil {
-				err = interrupted(ctx)
+				err = interruptedError(ctx)
 			}
 			return nil, i18n.Errorf("measuring the %s: %w", part.name, err)
 		}
@@ -107,21 +123,25 @@ func measure(ctx context.Context, o Options, size effort) (*results.Calibration,
 }
 
 func measureTimer(size effort, c *results.Calibration) {
-	late := load.SleepLateness(size.sleeps, sleep)
+	late := load.SleepLateness(size.sleeps, pacerSleep)
 	c.TimerP50 = results.ValueAtPercentile(late, 50)
 	c.TimerP999 = results.ValueAtPercentile(late, 99.9)
 }
 
-func interrupted(ctx context.Context) error {
+func interruptedError(ctx context.Context) error {
 	return i18n.Errorf("interrupted: %w", context.Cause(ctx))
 }
 
 // LoadAverage returns the one-minute load average, or 0 on a system without /proc, which therefore counts as quiet.
 func LoadAverage() float64 {
-	if fs, err := procfs.NewDefaultFS(); err == nil {
-		if avg, err := fs.LoadAvg(); err == nil {
-			return avg.Load1
-		}
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return 0
 	}
-	return 0
+
+	average, err := proc.LoadAvg()
+	if err != nil {
+		return 0
+	}
+	return average.Load1
 }

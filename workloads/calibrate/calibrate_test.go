@@ -39,12 +39,12 @@ func echo() []string { return []string{os.Args[0], "echo"} }
 
 // measureWithRetry repeats a measurement that got no response, as a short one may on a busy machine.
 func measureWithRetry(ctx context.Context, o Options, size effort) (*results.Calibration, error) {
-	c, err := measure(ctx, o, size)
+	c, err := measureLimits(ctx, o, size)
 	for range 100 {
 		if err == nil || !strings.Contains(err.Error(), "no send was acknowledged") {
 			break
 		}
-		c, err = measure(ctx, o, size)
+		c, err = measureLimits(ctx, o, size)
 	}
 	return c, err
 }
@@ -100,7 +100,7 @@ func TestMeasureFails(t *testing.T) {
 		"mute server":  {t.Context(), Options{Dir: t.TempDir(), Command: []string{os.Args[0], "mute"}}, "did not start"},
 		"interrupted":  {gone, Options{Dir: t.TempDir(), Command: echo()}, "interrupted: enough"},
 	} {
-		if _, err := measure(tt.ctx, tt.opt, tiny); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := measureLimits(tt.ctx, tt.opt, tiny); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", name, err, tt.want)
 		}
 	}
@@ -226,21 +226,21 @@ func TestMachine(t *testing.T) {
 	t.Parallel()
 
 	e := results.Environment{Cores: 2, CPU: "Model X", Kernel: "6.1", Filesystem: "ext4"}
-	if got, want := machine(e).Text, "2 cores, Model X, kernel 6.1, ext4"; got != want {
+	if got, want := describeMachine(e).Text, "2 cores, Model X, kernel 6.1, ext4"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 
-	seen := map[string]bool{machine(e).Text: true}
+	seen := map[string]bool{describeMachine(e).Text: true}
 	for _, change := range []func(*results.Environment){
 		func(e *results.Environment) { e.Cores = 4 }, func(e *results.Environment) { e.CPU = "" },
 		func(e *results.Environment) { e.Kernel = "6.2" }, func(e *results.Environment) { e.Filesystem = "xfs" },
 	} {
 		other := e
 		change(&other)
-		if seen[machine(other).Text] {
-			t.Errorf("%q is another machine", machine(other).Text)
+		if seen[describeMachine(other).Text] {
+			t.Errorf("%q is another machine", describeMachine(other).Text)
 		}
-		seen[machine(other).Text] = true
+		seen[describeMachine(other).Text] = true
 	}
 
 	file := filepath.Join(t.TempDir(), "c.json")

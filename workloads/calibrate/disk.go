@@ -23,43 +23,44 @@ const (
 )
 
 func measureDisk(ctx context.Context, dir string, size effort, c *results.Calibration) (err error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
+	var stat unix.Statfs_t
+	if err := unix.Statfs(dir, &stat); err != nil {
 		return i18n.Errorf("reading the free space of %s: %w; pass an existing directory with --data", dir, err)
 	}
 
-	usable := int64(st.Bavail) * int64(st.Bsize) / freeSpaceDivisor //nolint:unconvert // the type of Bsize depends on the system
+	usable := int64(stat.Bavail) * int64(stat.Bsize) / freeSpaceDivisor //nolint:unconvert // the type of Bsize depends on the system
 	if usable < 2*syncFile {
 		return i18n.Errorf("the disk of %s has only %d MB free: free some space, or pass another directory with --data", dir,
 			usable*freeSpaceDivisor>>20)
 	}
 
-	f, err := os.CreateTemp(dir, "calibrate-")
+	file, err := os.CreateTemp(dir, "calibrate-")
 	if err != nil {
 		return i18n.Errorf("%w; pass a writable directory with --data", err)
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
+	defer func() { err = errors.Join(err, file.Close()) }()
 
-	if err := os.Remove(f.Name()); err != nil { // an unlinked file disappears even if this process is killed
+	if err := os.Remove(file.Name()); err != nil { // an unlinked file disappears even if this process is killed
 		return err
 	}
-	if c.AppendBytesSec, err = appendRate(ctx, f, size.append, min(size.bytes, usable)); err != nil {
+	if c.AppendBytesSec, err = measureAppends(ctx, file, size.append, min(size.bytes, usable)); err != nil {
 		return err
 	}
-	return MeasureSyncs(ctx, f, syncSize, size.sync, c)
+	return MeasureSyncs(ctx, file, syncSize, size.sync, c)
 }
 
-// appendRate writes sequentially until a time or size limit, and returns the bytes per second that reached the
+// measureAppends writes sequentially until a time or size limit, and returns the bytes per second that reached the
 // disk.
-func appendRate(ctx context.Context, f *os.File, length time.Duration, maxBytes int64) (float64, error) {
+func measureAppends(ctx context.Context, f *os.File, length time.Duration, maxBytes int64) (float64, error) {
 	buf := randomBytes(appendSize)
 	began := time.Now()
-	synced, written := began, int64(0)
+	synced := began
+	var written int64
+
 	for written+appendSize <= maxBytes && time.Since(began) < length && ctx.Err() == nil {
 		if _, err := f.WriteAt(buf, written); err != nil {
 			return 0, err
 		}
-
 		written += appendSize
 
 		if time.Since(synced) >= syncEvery {
@@ -74,7 +75,7 @@ func appendRate(ctx context.Context, f *os.File, length time.Duration, maxBytes 
 		return 0, err
 	}
 	if ctx.Err() != nil {
-		return 0, interrupted(ctx)
+		return 0, interruptedError(ctx)
 	}
 	return float64(written) / time.Since(began).Seconds(), nil
 }
@@ -89,9 +90,11 @@ func MeasureSyncs(ctx context.Context, f *os.File, size int64, length time.Durat
 	buf := randomBytes(size)
 	hist := results.NewHistogram()
 	began := time.Now()
-	for at := int64(0); (hist.TotalCount() == 0 || time.Since(began) < length) &&
-		ctx.Err() == nil; at = (at + size) % (syncFile / size * size) {
-		one := time.Now()
+	wrapAt := syncFile / size * size
+	needsMore := func() bool { return hist.TotalCount() == 0 || time.Since(began) < length }
+
+	for at := int64(0); needsMore() && ctx.Err() == nil; at = (at + size) % wrapAt {
+		writeBegan := time.Now()
 		buf[0]++
 		if _, err := f.WriteAt(buf, at); err != nil {
 			return err
@@ -100,12 +103,13 @@ func MeasureSyncs(ctx context.Context, f *os.File, size int64, length time.Durat
 			return err
 		}
 
-		_ = hist.RecordValue(min(time.Since(one).Microseconds(), hist.HighestTrackableValue())) // cannot fail: clamped to the range
+		micros := time.Since(writeBegan).Microseconds()
+		_ = hist.RecordValue(min(micros, hist.HighestTrackableValue())) // cannot fail: clamped to the range
 	}
 
 	took := time.Since(began)
 	if ctx.Err() != nil {
-		return interrupted(ctx)
+		return interruptedError(ctx)
 	}
 
 	c.SyncsPerSec = float64(hist.TotalCount()) / took.Seconds()

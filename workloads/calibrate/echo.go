@@ -55,7 +55,7 @@ func StartEcho(ctx context.Context, command []string) (*Echo, error) {
 	if err != nil || !ready {
 		e.Close()
 		if ctx.Err() != nil {
-			return nil, interrupted(ctx)
+			return nil, interruptedError(ctx)
 		}
 		return nil, i18n.Errorf("the echo server did not start; its output was %q", line)
 	}
@@ -76,8 +76,11 @@ func (e *Echo) Close() {
 // ServeEcho runs an echo server until in ends. It prints its address to out.
 func ServeEcho(in io.Reader, out io.Writer) error {
 	s := remoting.NewServer(remoting.ServerOptions{})
+
+	// The handlers must be registered before the server listens, but their routes name the port that it gets.
 	address := make(chan string, 1)
 	handleEcho(s, sync.OnceValue(func() string { return <-address }))
+
 	bound, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		return i18n.Errorf("the echo server cannot listen: %w", err)

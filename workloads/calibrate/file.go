@@ -48,9 +48,9 @@ func File(getenv func(string) string) (string, error) {
 
 // Machine describes everything that the limits depend on, including the file system of dir: "2 cores, <model>,
 // kernel <version>, ext4".
-func Machine(dir string) i18n.Message { return machine(results.Probe(dir)) }
+func Machine(dir string) i18n.Message { return describeMachine(results.Probe(dir)) }
 
-func machine(e results.Environment) i18n.Message {
+func describeMachine(e results.Environment) i18n.Message {
 	const unknown = "unknown"
 	return i18n.Sprintf("%d cores, %s, kernel %s, %s", e.Cores, cmp.Or(e.CPU, unknown), cmp.Or(e.Kernel, unknown),
 		cmp.Or(e.Filesystem, unknown))
@@ -59,7 +59,7 @@ func machine(e results.Environment) i18n.Message {
 // Load returns the calibration in file for this machine and the disk of dir. If there is no usable one, it
 // returns nil and a sentence that says why and what to do.
 func Load(file, dir string, now time.Time) (c *results.Calibration, why string) {
-	all, err := read(file)
+	all, err := readCalibrations(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, "the limits of this machine were never measured: run `rmqbench calibrate` once"
@@ -83,7 +83,7 @@ func Load(file, dir string, now time.Time) (c *results.Calibration, why string) 
 
 var errVersion = i18n.Errorf("is not a calibration of this version")
 
-func read(file string) (*calibrationFile, error) {
+func readCalibrations(file string) (*calibrationFile, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, i18n.Errorf("reading the calibration: %w", err)
@@ -111,7 +111,7 @@ func Check(file string) error {
 	}
 
 	if info.Mode().IsRegular() { // reading a pipe could block forever
-		if _, err := read(file); err == nil || errors.Is(err, errVersion) {
+		if _, err := readCalibrations(file); err == nil || errors.Is(err, errVersion) {
 			return nil
 		}
 	}
@@ -126,7 +126,7 @@ func Save(file string, c *results.Calibration) error {
 		return err
 	}
 
-	all, err := read(file)
+	all, err := readCalibrations(file)
 	if err != nil || all.Machines == nil {
 		all = &calibrationFile{Schema: schema, Machines: map[string]results.Calibration{}}
 	}

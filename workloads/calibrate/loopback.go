@@ -28,26 +28,27 @@ func measureLoopback(ctx context.Context, command []string, size effort, c *resu
 	}
 	defer echo.Close()
 
-	d, err := wire.New(wire.Options{NameServers: []string{echo.Address}})
+	client, err := wire.New(wire.Options{NameServers: []string{echo.Address}})
 	if err != nil {
 		return err
 	}
-	defer d.Close() //nolint:errcheck // no request is in flight
+	defer client.Close() //nolint:errcheck // no request is in flight
 
-	one, err := runRound(ctx, d, latencyShape, size)
+	latency, err := runRound(ctx, client, latencyShape, size)
 	if err != nil {
 		return err
 	}
 
-	c.LoopbackPerSec = one.Rate
-	c.LoopbackP50, c.LoopbackP99 = one.P50.Microseconds(), one.P99.Microseconds()
+	c.LoopbackPerSec = latency.Rate
+	c.LoopbackP50 = latency.P50.Microseconds()
+	c.LoopbackP99 = latency.P99.Microseconds()
 
 	for _, s := range throughputShapes {
-		t, err := runRound(ctx, d, s, size)
+		throughput, err := runRound(ctx, client, s, size)
 		if err != nil {
 			return err
 		}
-		c.LoopbackPerSec = max(c.LoopbackPerSec, t.Rate)
+		c.LoopbackPerSec = max(c.LoopbackPerSec, throughput.Rate)
 	}
 
 	return nil

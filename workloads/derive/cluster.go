@@ -23,6 +23,7 @@ type cluster struct {
 	requests    atomic.Int64
 }
 
+// node returns a client whose requests wait for their turn, and are counted.
 func (c *cluster) node(address string) admin.Client {
 	return admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
 		select {
@@ -56,36 +57,13 @@ func (c *cluster) findQueues(ctx context.Context, t *topic) (err error) {
 			break
 		}
 	}
-
 	if err != nil {
 		return err
 	}
 
-	for _, b := range route.BrokerDatas {
-		if len(b.BrokerAddrs) == 0 {
-			continue
-		}
-
-		address := b.BrokerAddrs[slices.Min(slices.Collect(maps.Keys(b.BrokerAddrs)))] // the master, or else a slave
-		stats, err := c.node(address).TopicStats(ctx, t.name)
-		if err != nil {
-			return i18n.Errorf("broker %s: %w", b.BrokerName, err)
-		}
-
-		for q, o := range stats.OffsetTable {
-			if !slices.ContainsFunc(route.QueueDatas, func(d protocol.QueueData) bool {
-				return d.BrokerName == q.BrokerName && d.Perm&protocol.PermRead != 0 && q.QueueID < d.ReadQueueNums
-			}) {
-				t.unreadable++
-				continue
-			}
-
-			one := &queue{MessageQueue: q, address: address, minOffset: o.MinOffset, maxOffset: o.MaxOffset}
-			if o.MaxOffset > o.MinOffset {
-				one.newest = time.UnixMilli(o.LastUpdateTimestamp)
-			}
-
-			t.queues = append(t.queues, one)
+	for _, broker := range route.BrokerDatas {
+		if err := c.addQueues(ctx, t, broker, route.QueueDatas); err != nil {
+			return i18n.Errorf("broker %s: %w", broker.BrokerName, err)
 		}
 	}
 
@@ -93,6 +71,41 @@ func (c *cluster) findQueues(ctx context.Context, t *topic) (err error) {
 		return cmp.Or(cmp.Compare(a.BrokerName, b.BrokerName), cmp.Compare(a.QueueID, b.QueueID))
 	})
 	return nil
+}
+
+// addQueues adds the queues that one broker has to a topic. routed has the queues that the topic's route lists.
+func (c *cluster) addQueues(ctx context.Context, t *topic, broker protocol.BrokerData, routed []protocol.QueueData) error {
+	if len(broker.BrokerAddrs) == 0 {
+		return nil
+	}
+
+	address := broker.BrokerAddrs[slices.Min(slices.Collect(maps.Keys(broker.BrokerAddrs)))] // the master, or else a slave
+	stats, err := c.node(address).TopicStats(ctx, t.name)
+	if err != nil {
+		return err
+	}
+
+	for id, offsets := range stats.OffsetTable {
+		if !isReadable(id, routed) {
+			t.unreadable++
+			continue
+		}
+
+		q := &queue{MessageQueue: id, address: address, minOffset: offsets.MinOffset, maxOffset: offsets.MaxOffset}
+		if offsets.MaxOffset > offsets.MinOffset {
+			q.newest = time.UnixMilli(offsets.LastUpdateTimestamp)
+		}
+		t.queues = append(t.queues, q)
+	}
+
+	return nil
+}
+
+// isReadable reports whether a route lets consumers read a queue.
+func isReadable(q protocol.MessageQueue, routed []protocol.QueueData) bool {
+	return slices.ContainsFunc(routed, func(d protocol.QueueData) bool {
+		return d.BrokerName == q.BrokerName && d.Perm&protocol.PermRead != 0 && q.QueueID < d.ReadQueueNums
+	})
 }
 
 // findRanges finds the messages of each queue that were stored from one time until before another.
@@ -134,7 +147,8 @@ func (c *cluster) findRange(ctx context.Context, q *queue, from, to time.Time) (
 func clampTime(t, low, high time.Time) time.Time {
 	if t.Before(low) {
 		return low
-	} else if t.After(high) {
+	}
+	if t.After(high) {
 		return high
 	}
 	return t
@@ -161,12 +175,12 @@ func (c *cluster) offsetAt(ctx context.Context, q *queue, at time.Time) (int64, 
 
 // storeTime returns when the message at an offset was stored, or zero if it has expired.
 func (c *cluster) storeTime(ctx context.Context, q *queue, offset int64) (at time.Time, err error) {
-	err = c.pull(ctx, q, offset, 1, func(m *protocol.Message) { at = time.UnixMilli(m.StoreTimestamp) })
+	err = c.pullMessages(ctx, q, offset, 1, func(m *protocol.Message) { at = time.UnixMilli(m.StoreTimestamp) })
 	return at, err
 }
 
-// pull calls f for up to n messages from an offset on. The message is valid only during the call.
-func (c *cluster) pull(ctx context.Context, q *queue, offset int64, n int, f func(*protocol.Message)) error {
+// pullMessages calls f for up to n messages from an offset on. The message is valid only during the call.
+func (c *cluster) pullMessages(ctx context.Context, q *queue, offset int64, n int, f func(*protocol.Message)) error {
 	response, err := c.node(q.address).Do(ctx, protocol.NewRequest(protocol.CodePullMessage, &protocol.PullMessageRequestHeader{
 		ConsumerGroup:  protocol.ToolsGroup,
 		Topic:          q.Topic,
@@ -178,11 +192,10 @@ func (c *cluster) pull(ctx context.Context, q *queue, offset int64, n int, f fun
 		Subscription:   "*",
 		ExpressionType: protocol.ExpressionTag,
 	}))
-	if r, ok := errors.AsType[*protocol.ResponseError](err); ok &&
-		slices.Contains([]protocol.ResponseCode{protocol.RespPullNotFound, protocol.RespPullRetryImmediately,
-			protocol.RespPullOffsetMoved}, r.Code) {
-		return nil // the messages have expired meanwhile
-	} else if err != nil {
+	if hasExpired(err) {
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 
@@ -190,4 +203,11 @@ func (c *cluster) pull(ctx context.Context, q *queue, offset int64, n int, f fun
 		f(m)
 		return nil
 	})
+}
+
+// hasExpired reports whether a pull has failed because its messages were deleted after their offsets had been read.
+func hasExpired(err error) bool {
+	response, ok := errors.AsType[*protocol.ResponseError](err)
+	codes := []protocol.ResponseCode{protocol.RespPullNotFound, protocol.RespPullRetryImmediately, protocol.RespPullOffsetMoved}
+	return ok && slices.Contains(codes, response.Code)
 }

@@ -89,33 +89,28 @@ func Workload(ctx context.Context, cfg Config) (*Result, error) {
 	}
 
 	steps := chooseSteps(topics)
-	r := &Result{From: steps.start, To: steps.at(steps.count)}
+	result := &Result{From: steps.start, To: steps.at(steps.count)}
 	for _, t := range topics {
 		if err := c.readTopic(ctx, t, steps, len(topics), cfg.MessagesFile != nil); err != nil {
 			return nil, i18n.Errorf("topic %s: %w", t.name, err)
 		}
 
-		r.Messages = r.Messages + t.messages()
-		r.Sampled = r.Sampled + len(t.sample.sizes)
-		if t.unreadable > 0 {
-			r.Notes = append(r.Notes,
-				i18n.Sprintf("Topic %s has %d queues that cannot be read, whose messages are left out.", t.name, t.unreadable))
-		}
-		if first := t.expiredBefore(); !first.IsZero() {
-			r.Notes = append(r.Notes,
-				i18n.Sprintf("Topic %s may have had more messages before %s, which have expired.", t.name, formatTime(first)))
-		}
+		result.Messages += t.messageCount()
+		result.Sampled += len(t.sample.sizes)
+		result.Notes = append(result.Notes, t.describeGaps()...)
 	}
 
-	if err := c.readGroups(ctx, topics); errors.Is(err, ctx.Err()) && err != nil {
-		return nil, err
-	} else if err != nil { // the messages are worth having without the groups, which need more rights
-		r.Notes = append(r.Notes, i18n.Sprintf("Consumer groups may be missing: %s.", err))
+	if err := c.readGroups(ctx, topics); err != nil {
+		if errors.Is(err, ctx.Err()) {
+			return nil, err
+		}
+		// The messages are worth having without the groups, which need more rights.
+		result.Notes = append(result.Notes, i18n.Sprintf("Consumer groups may be missing: %s.", err))
 	}
 
-	r.Requests = c.requests.Load()
-	newWriter(r, cfg.MessagesFile).write(topics, steps)
-	return r, nil
+	result.Requests = c.requests.Load()
+	newWriter(result, cfg.MessagesFile).writeWorkload(topics, steps)
+	return result, nil
 }
 
 // findTopics returns the topics with the offset ranges of their queues. Each has a message in the time range.
@@ -131,7 +126,7 @@ func (c *cluster) findTopics(ctx context.Context, cfg Config) (topics []*topic, 
 		if err != nil {
 			return nil, i18n.Errorf("topic %s: %w", name, err)
 		}
-		if t.messages() == 0 {
+		if t.messageCount() == 0 {
 			return nil, InputError{t.explainEmpty(cfg.From, cfg.To)}
 		}
 
@@ -157,12 +152,25 @@ func (c *cluster) readTopic(ctx context.Context, t *topic, s steps, topics int, 
 	return nil
 }
 
-// messages returns the number of messages in the time range.
-func (t *topic) messages() (n int64) {
+// messageCount returns the number of messages in the time range.
+func (t *topic) messageCount() (n int64) {
 	for _, q := range t.queues {
 		n += q.end - q.begin
 	}
 	return n
+}
+
+// describeGaps says which messages of the time range could not be seen.
+func (t *topic) describeGaps() (notes []i18n.Message) {
+	if t.unreadable > 0 {
+		notes = append(notes,
+			i18n.Sprintf("Topic %s has %d queues that cannot be read, whose messages are left out.", t.name, t.unreadable))
+	}
+	if first := t.expiredBefore(); !first.IsZero() {
+		notes = append(notes,
+			i18n.Sprintf("Topic %s may have had more messages before %s, which have expired.", t.name, formatTime(first)))
+	}
+	return notes
 }
 
 // expiredBefore returns the time from which every queue still has its messages, if that is within the time range; otherwise zero.
@@ -180,7 +188,8 @@ func (t *topic) explainEmpty(from, to time.Time) error {
 	stored := slices.DeleteFunc(slices.Clone(t.queues), func(q *queue) bool { return q.oldest.IsZero() })
 	if len(stored) == 0 && t.unreadable > 0 {
 		return i18n.Errorf("topic %s has no messages in queues that can be read: check its perm and readQueueNums", t.name)
-	} else if len(stored) == 0 {
+	}
+	if len(stored) == 0 {
 		return i18n.Errorf("topic %s has no messages; if it had any, they have expired", t.name)
 	}
 
@@ -196,30 +205,31 @@ func formatTime(t time.Time) string { return t.Local().Format(time.RFC3339) }
 // ParseRange parses "FROM,TO". Each is a timestamp (see language.ParseTimestamp), by default in the zone and on the day of now,
 // or "now", or a time before now such as "-2h".
 func ParseRange(text string, now time.Time) (from, to time.Time, err error) {
-	parse := func(text string) (time.Time, bool) {
-		text = strings.TrimSpace(text)
-		if ago, ok := strings.CutPrefix(text, "-"); ok {
-			seconds, err := language.ParseTime(ago)
-			return now.Add(-time.Duration(seconds * float64(time.Second))), err == nil
-		}
-
-		t, ok := language.ParseTimestamp(text, now.Location())
-		if text == "now" {
-			return now, true
-		} else if t.Year() == 0 {
-			t = time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), now.Location())
-		}
-
-		return t, ok
-	}
-
 	first, second, _ := strings.Cut(text, ",")
-	from, validFrom := parse(first)
-	to, validTo := parse(second)
+	from, validFrom := parseRangeEnd(first, now)
+	to, validTo := parseRangeEnd(second, now)
 	if !validFrom || !validTo {
 		return from, to, i18n.Errorf("want two times with a comma, such as \"2026-11-11 20:00,2026-11-11 21:00\" or -2h,now, not %q",
 			text)
 	}
 
 	return from, to, nil
+}
+
+// parseRangeEnd parses one end of the range of ParseRange.
+func parseRangeEnd(text string, now time.Time) (t time.Time, ok bool) {
+	text = strings.TrimSpace(text)
+	if text == "now" {
+		return now, true
+	}
+	if ago, isRelative := strings.CutPrefix(text, "-"); isRelative {
+		seconds, err := language.ParseTime(ago)
+		return now.Add(-time.Duration(seconds * float64(time.Second))), err == nil
+	}
+
+	t, ok = language.ParseTimestamp(text, now.Location())
+	if hasNoDate := t.Year() == 0; hasNoDate {
+		t = time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), now.Location())
+	}
+	return t, ok
 }

@@ -34,6 +34,7 @@ func (c *cluster) readGroups(ctx context.Context, topics []*topic) error {
 			asked[address], err = c.readBrokerGroups(ctx, address, withOffsets)
 		}
 
+		// The groups that were read before an error are kept.
 		for _, name := range slices.Sorted(maps.Keys(asked[address])) {
 			g := asked[address][name]
 			subscription, subscribes := g.online.SubscriptionTable[t.name]
@@ -60,6 +61,7 @@ func (c *cluster) readBrokerGroups(ctx context.Context, address string, first []
 
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(table.SubscriptionGroupTable)), language.IsSystemName)
 	slices.SortStableFunc(names, func(a, b string) int { return min(0, slices.Index(first, b)) - min(0, slices.Index(first, a)) })
+
 	groups := map[string]group{}
 	var mu sync.Mutex
 	err = driver.ForEach(ctx, min(len(names), maxGroups), inFlight, func(ctx context.Context, i int) error {
@@ -67,6 +69,7 @@ func (c *cluster) readBrokerGroups(ctx context.Context, address string, first []
 		if err != nil && !protocol.IsResponseError(err, protocol.RespConsumerNotOnline) {
 			return err
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
 		groups[names[i]] = group{name: names[i], config: table.SubscriptionGroupTable[names[i]], online: online}

@@ -21,7 +21,7 @@ func fitKeys(counts []int) workloads.Keys {
 		n += c
 	}
 
-	if len(counts) >= n-n/200 {
+	if areDistinct := len(counts) >= n-n/200; areDistinct {
 		return workloads.Keys{Kind: workloads.KeySequential}
 	}
 
@@ -47,11 +47,11 @@ func fitExponent(counts []int) float64 {
 		if count >= minCount {
 			x := math.Log(float64(i + 1))
 			y := math.Log(float64(count))
-			n = n + 1
-			sumX = sumX + x
-			sumY = sumY + y
-			sumXX = sumXX + x*x
-			sumXY = sumXY + x*y
+			n++
+			sumX += x
+			sumY += y
+			sumXX += x * x
+			sumXY += x * y
 		}
 	}
 

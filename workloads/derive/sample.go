@@ -49,7 +49,7 @@ func chooseStretches(queues []*queue, total int64, limit int) (all []stretch) {
 
 // takeSample reads messages of the time range until it has about maxMessages, or maxBytes of bodies.
 func (c *cluster) takeSample(ctx context.Context, t *topic, maxMessages, maxBytes int) error {
-	stretches := chooseStretches(t.queues, t.messages(), maxMessages)
+	stretches := chooseStretches(t.queues, t.messageCount(), maxMessages)
 	var mu sync.Mutex
 	return driver.ForEach(ctx, len(stretches), inFlight, func(ctx context.Context, i int) error {
 		s := stretches[i]
@@ -62,7 +62,7 @@ func (c *cluster) takeSample(ctx context.Context, t *topic, maxMessages, maxByte
 			return nil
 		}
 
-		return c.pull(ctx, s.queue, s.offset, s.n, func(m *protocol.Message) {
+		return c.pullMessages(ctx, s.queue, s.offset, s.n, func(m *protocol.Message) {
 			mu.Lock()
 			defer mu.Unlock()
 			if t.sample.bytes < maxBytes {
@@ -119,42 +119,56 @@ func newSample(keepsMessages bool) sample {
 	}
 }
 
+// add counts a message from the queue q.
 func (s *sample) add(m *protocol.Message, q *queue) {
-	r := workloads.Record{Body: s.decompress(m)}
-	system := map[string]string{}
+	record := workloads.Record{Body: s.decompress(m)}
+	s.sizes = append(s.sizes, max(workloads.MinSize, len(record.Body)))
+	s.bytes += len(record.Body)
+
+	var system map[string]string
+	record.Properties, system = s.addProperties(m)
+	record.Key = cmp.Or(system[protocol.PropShardingKey], system[protocol.PropKeys])
+	record.Tag = system[protocol.PropTags]
+
+	s.tags[record.Tag]++
+	s.addKey(record.Key, q)
+	s.addKind(m, system)
+
+	if s.keepsMessages && record.Check() == nil {
+		record.Body = bytes.Clone(record.Body) // m is valid only during the call
+		s.bytes += 2 * len(m.Properties)       // they take room in the file too
+		s.messages = append(s.messages, keptMessage{record, m.StoreTimestamp, m.QueueOffset})
+	}
+}
+
+// addProperties counts the application's properties of a message. It returns them, and those of the system.
+func (s *sample) addProperties(m *protocol.Message) (own []workloads.RecordProperty, system map[string]string) {
+	system = map[string]string{}
 	protocol.EachProperty(strings.Clone(m.Properties), func(name, value string) bool {
 		if isSystemProperty(name) {
 			system[name] = value
 		} else if value != "" {
 			use := cmp.Or(s.properties[name], &propertyUse{})
+			use.count++
+			use.bytes += len(value)
 			s.properties[name] = use
-			use.count = use.count + 1
-			use.bytes = use.bytes + len(value)
-			r.Properties = append(r.Properties, workloads.RecordProperty{Name: name, Value: value})
+			own = append(own, workloads.RecordProperty{Name: name, Value: value})
 		}
-
 		return true
 	})
+	return own, system
+}
 
-	r.Key = cmp.Or(system[protocol.PropShardingKey], system[protocol.PropKeys])
-	r.Tag = system[protocol.PropTags]
-	s.sizes = append(s.sizes, max(workloads.MinSize, len(r.Body)))
-	s.bytes = s.bytes + len(r.Body)
-	s.tags[r.Tag]++
-
-	if r.Key != "" {
-		hash := payload.KeyHash(r.Key)
-		use := cmp.Or(s.keys[hash], &keyUse{queue: q})
-		s.keys[hash] = use
-		use.count = use.count + 1
-		use.spread = use.spread || use.queue != q
+func (s *sample) addKey(key string, q *queue) {
+	if key == "" {
+		return
 	}
 
-	s.addKind(m, system)
-	if s.keepsMessages && r.Check() == nil {
-		r.Body, s.bytes = bytes.Clone(r.Body), s.bytes+2*len(m.Properties) // they take room in the file too
-		s.messages = append(s.messages, keptMessage{r, m.StoreTimestamp, m.QueueOffset})
-	}
+	hash := payload.KeyHash(key)
+	use := cmp.Or(s.keys[hash], &keyUse{queue: q})
+	use.count++
+	use.spread = use.spread || use.queue != q
+	s.keys[hash] = use
 }
 
 // isSystemProperty also knows the properties that proxies and newer brokers add.
@@ -173,8 +187,8 @@ func (s *sample) decompress(m *protocol.Message) []byte {
 	s.buffer = rocketmq.Decompress(s.buffer[:0], m.Body)
 	c := &s.compression
 	c.smallest = min(cmp.Or(c.smallest, len(s.buffer)), len(s.buffer))
-	c.plain = c.plain + len(s.buffer)
-	c.compressed = c.compressed + len(m.Body)
+	c.plain += len(s.buffer)
+	c.compressed += len(m.Body)
 	algorithms := map[int32]workloads.Compression{
 		protocol.SysFlagCompressionLZ4: workloads.LZ4, protocol.SysFlagCompressionZSTD: workloads.Zstd,
 	}
@@ -193,7 +207,7 @@ func (s *sample) addKind(m *protocol.Message, system map[string]string) {
 		s.transactions++
 	case has(protocol.PropTimerOutMs, protocol.PropTimerDeliverMs, protocol.PropTimerDelayMs, protocol.PropTimerDelaySec):
 		s.delays = append(s.delays, timerDelay(m, system))
-		s.timers = s.timers + 1
+		s.timers++
 	case has(protocol.PropRealTopic):
 		s.delays = append(s.delays, time.Duration(m.StoreTimestamp-m.BornTimestamp)*time.Millisecond)
 	case has(protocol.PropShardingKey):
@@ -210,8 +224,8 @@ func timerDelay(m *protocol.Message, system map[string]string) time.Duration {
 		return n
 	}
 	due := cmp.Or(number(protocol.PropTimerDeliverMs), number(protocol.PropTimerOutMs), m.StoreTimestamp)
-	return time.Duration(cmp.Or(1000*number(protocol.PropTimerDelaySec), number(protocol.PropTimerDelayMs),
-		due-m.BornTimestamp)) * time.Millisecond
+	millis := cmp.Or(1000*number(protocol.PropTimerDelaySec), number(protocol.PropTimerDelayMs), due-m.BornTimestamp)
+	return time.Duration(millis) * time.Millisecond
 }
 
 // share returns n as a share of the sampled messages.
@@ -230,5 +244,6 @@ func (s *sample) isOrdered(queues int) bool {
 		}
 	}
 
-	return s.share(s.sharded) >= 0.5 || (queues > 1 && repeated >= minRepeated && spread <= repeated/100)
+	keysStayInOneQueue := queues > 1 && repeated >= minRepeated && spread <= repeated/100
+	return s.share(s.sharded) >= 0.5 || keysStayInOneQueue
 }

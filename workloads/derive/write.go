@@ -39,8 +39,8 @@ type writer struct {
 	consumers    int
 }
 
-// written is how a topic appears in the workload.
-type written struct {
+// writtenTopic is how a topic appears in the workload.
+type writtenTopic struct {
 	*topic
 	topicName, producer string
 	tags                map[string]string // the workload's tag for each that the sample has
@@ -56,10 +56,10 @@ func newWriter(r *Result, messagesFile func(topic string) string) *writer {
 // writef appends to the workload, whose comments are in English like those of the built-in ones.
 func (w *writer) writef(yaml string, args ...any) { fmt.Fprintf(&w.text, yaml, args...) }
 
-func (w *writer) note(m i18n.Message) { w.result.Notes = append(w.result.Notes, m) }
+func (w *writer) addNote(m i18n.Message) { w.result.Notes = append(w.result.Notes, m) }
 
-// wrap writes words after a prefix, on as many lines as they need. Further lines begin with indent.
-func (w *writer) wrap(prefix, indent string, words []string) {
+// writeWrapped writes words after a prefix, on as many lines as they need. Further lines begin with indent.
+func (w *writer) writeWrapped(prefix, indent string, words []string) {
 	line := prefix
 	for i, word := range words {
 		if i > 0 && len(line)+len(word) > lineWidth {
@@ -79,13 +79,14 @@ func (w *writer) writeList(prefix, brackets string, items []string) {
 	}
 	items[0] = brackets[:1] + items[0]
 	items[len(items)-1] += brackets[1:]
-	w.wrap(prefix, strings.Repeat(" ", len(prefix)-len(strings.TrimLeft(prefix, " "))+2), items)
+	w.writeWrapped(prefix, strings.Repeat(" ", len(prefix)-len(strings.TrimLeft(prefix, " "))+2), items)
 }
 
-// name returns an unused name that a workload may have, for one that a cluster has.
-func (w *writer) name(original string) string {
-	base := cmp.Or(language.ReduceName(original[strings.LastIndex(original, "%")+1:]), "unnamed") // without its namespace
-	if language.IsSystemName(base) || strings.EqualFold(base, "null") {                           // which is no value in YAML
+// chooseName returns an unused name that a workload may have, for one that a cluster has.
+func (w *writer) chooseName(original string) string {
+	withoutNamespace := original[strings.LastIndex(original, "%")+1:]
+	base := cmp.Or(language.ReduceName(withoutNamespace), "unnamed")
+	if language.IsSystemName(base) || strings.EqualFold(base, "null") { // YAML reads null as no value
 		base = "my-" + base
 	}
 
@@ -98,11 +99,11 @@ func (w *writer) name(original string) string {
 	return name
 }
 
-// rename is name for a topic or group. It notes a change.
+// rename is chooseName for a topic or group. It notes a change.
 func (w *writer) rename(original string) string {
-	name := w.name(original)
+	name := w.chooseName(original)
 	if name != original {
-		w.note(i18n.Sprintf("%s is called %s in the workload.", original, name))
+		w.addNote(i18n.Sprintf("%s is called %s in the workload.", original, name))
 	}
 	return name
 }
@@ -123,13 +124,12 @@ func oneLine(text string) string {
 
 func percent(share float64) string { return fmt.Sprintf("%.4g%%", 100*share) }
 
-func (w *writer) write(topics []*topic, s steps) {
-	var all []*written
+func (w *writer) writeWorkload(topics []*topic, s steps) {
+	var all []*writtenTopic
 	w.writef("topics:\n")
-
 	for _, t := range topics {
-		one := &written{topic: t, topicName: w.rename(t.name)}
-		one.producer = w.name("to-" + one.topicName)
+		one := &writtenTopic{topic: t, topicName: w.rename(t.name)}
+		one.producer = w.chooseName("to-" + one.topicName)
 		all = append(all, one)
 		queues, brokers := t.queuesPerBroker()
 		w.writef("  %s: {queues: %d}   # on each broker; the source has %d queues on %d\n", one.topicName, queues,
@@ -137,7 +137,6 @@ func (w *writer) write(topics []*topic, s steps) {
 	}
 
 	w.writef("\nproducers:\n")
-
 	for _, t := range all {
 		w.writeProducer(t)
 	}
@@ -153,9 +152,11 @@ func (w *writer) write(topics []*topic, s steps) {
 	}
 
 	w.writePhases(all, s)
-	w.note(i18n.Sprintf(
+	w.addNote(i18n.Sprintf(
 		"Brokers do not show the number of producers, their batches, the processing times and threads of consumers, " +
 			"or whether a member consumes in order. The workload has defaults for them."))
+
+	// The header comes first in the file, but is written last, because it lists the notes of all other parts.
 	body := w.text.String()
 	w.text.Reset()
 	w.writeHeader(all)
@@ -171,27 +172,27 @@ func (t *topic) queuesPerBroker() (most, brokers int) {
 	return most, len(counts)
 }
 
-func (w *writer) writeHeader(topics []*written) {
-	r := w.result
+func (w *writer) writeHeader(topics []*writtenTopic) {
+	result := w.result
 	var names []string
 	for _, t := range topics {
 		names = append(names, t.topicName)
 	}
 
-	w.writef("# The traffic of %s from %s to %s,\n# as `rmqbench init --from-topic` found it: %d messages, of which it "+
-		"sampled %d.\n",
-		strings.Join(names, ", "), formatTime(r.From), formatTime(r.To), r.Messages, r.Sampled)
+	w.writef("# The traffic of %s from %s to %s,\n# as `rmqbench init --from-topic` found it: "+
+		"%d messages, of which it sampled %d.\n",
+		strings.Join(names, ", "), formatTime(result.From), formatTime(result.To), result.Messages, result.Sampled)
 	w.writef("#\n# --set intensity=3 sends at three times the rate, and --set scale=0.1 plays the curve in a tenth of " +
 		"the time.\n#\n")
 
-	for _, note := range r.Notes {
-		w.wrap("# - ", "#   ", strings.Fields(oneLine(note.Text)))
+	for _, note := range result.Notes {
+		w.writeWrapped("# - ", "#   ", strings.Fields(oneLine(note.Text)))
 	}
 
-	w.writef("\ndescription: %s\n\n", quote("the traffic of "+strings.Join(names, ", ")+" from "+formatTime(r.From)))
+	w.writef("\ndescription: %s\n\n", quote("the traffic of "+strings.Join(names, ", ")+" from "+formatTime(result.From)))
 }
 
-func (w *writer) writeProducer(t *written) {
+func (w *writer) writeProducer(t *writtenTopic) {
 	s := &t.sample
 	w.writef("  %s:\n    topic: %s\n    count: 4   # a guess\n", t.producer, t.topicName)
 
@@ -214,7 +215,7 @@ func (w *writer) writeProducer(t *written) {
 }
 
 // writeMessages adds the file of the sampled messages, and reports whether each has a key.
-func (w *writer) writeMessages(t *written) (hasKeys bool) {
+func (w *writer) writeMessages(t *writtenTopic) (hasKeys bool) {
 	messages := t.sample.messages
 	slices.SortStableFunc(messages, func(a, b keptMessage) int {
 		return cmp.Or(cmp.Compare(a.stored, b.stored), cmp.Compare(a.offset, b.offset))
@@ -294,20 +295,29 @@ func (w *writer) writeSizes(s *sample) {
 		w.writeList("      values: ", "[]", values)
 	}
 
-	if c := s.compression; c.plain > 0 {
-		if ratio := max(0.05, float64(c.compressed)/float64(c.plain)); ratio < 1 &&
-			ratio*float64(s.bytes/len(s.sizes)) > 2*workloads.IdentitySize {
-			w.writef("    content: {kind: compressible, ratio: %s}\n", percent(ratio))
-		}
+	w.writeCompressibility(s)
+}
+
+// writeCompressibility writes how well the bodies compress, unless they are too small for a workload to imitate that.
+func (w *writer) writeCompressibility(s *sample) {
+	if s.compression.plain == 0 {
+		return
+	}
+
+	ratio := max(0.05, float64(s.compression.compressed)/float64(s.compression.plain))
+	compressedSize := ratio * float64(s.bytes/len(s.sizes))
+	if ratio < 1 && compressedSize > 2*workloads.IdentitySize {
+		w.writef("    content: {kind: compressible, ratio: %s}\n", percent(ratio))
 	}
 }
 
+// writeKeys writes the distribution of keys if most messages have one, and reports whether it has.
 func (w *writer) writeKeys(s *sample) (hasKeys bool) {
 	var counts []int
 	keyed := 0
 	for _, use := range s.keys {
 		counts = append(counts, use.count)
-		keyed = keyed + use.count
+		keyed += use.count
 	}
 
 	if s.share(keyed) < 0.5 {
@@ -328,7 +338,7 @@ func (w *writer) writeKeys(s *sample) (hasKeys bool) {
 }
 
 // writeTags writes the most frequent tags. Those that a workload cannot have get other names.
-func (w *writer) writeTags(t *written) {
+func (w *writer) writeTags(t *writtenTopic) {
 	s := &t.sample
 	t.tags = map[string]string{}
 	if s.tags[""] == len(s.sizes) {
@@ -347,7 +357,7 @@ func (w *writer) writeTags(t *written) {
 			name = "no-tag"
 		case !language.IsTag(tag):
 			name = fmt.Sprint("tag-", i+1)
-			w.note(i18n.Sprintf("%s is called %s in the workload.", oneLine(tag), name))
+			w.addNote(i18n.Sprintf("%s is called %s in the workload.", oneLine(tag), name))
 		}
 
 		if counts[name] == 0 {
@@ -383,7 +393,7 @@ func (w *writer) writeProperties(s *sample) {
 }
 
 // writeKind writes the kind that most messages have. A producer group has only one, but may delay a share of plain messages.
-func (w *writer) writeKind(t *written, hasKeys bool) {
+func (w *writer) writeKind(t *writtenTopic, hasKeys bool) {
 	s := &t.sample
 	queues, _ := t.queuesPerBroker()
 	var priorities []string
@@ -391,10 +401,11 @@ func (w *writer) writeKind(t *written, hasKeys bool) {
 	for _, p := range slices.Sorted(maps.Keys(s.priorities)) {
 		if p < queues {
 			priorities = append(priorities, fmt.Sprintf("%d: %s", p, percent(s.share(s.priorities[p]))))
-			prioritized = prioritized + s.priorities[p]
+			prioritized += s.priorities[p]
 		}
 	}
 
+	// missed counts the messages whose kind the workload does not reproduce.
 	missed := s.transactions + s.sharded + len(s.delays) + prioritized
 	switch {
 	case s.share(s.transactions) >= 0.5:
@@ -407,32 +418,37 @@ func (w *writer) writeKind(t *written, hasKeys bool) {
 	case hasKeys && s.isOrdered(len(t.queues)):
 		w.writef("    ordered: true   # the messages of a key are in one queue\n")
 		t.isOrdered = true
-		missed = missed - s.sharded
+		missed -= s.sharded
 	case len(s.delays) > 0:
-		slices.Sort(s.delays)
-		median := min(max(s.delays[len(s.delays)/2].Round(time.Second), time.Second), maxDelay)
-		delay := "after: " + median.String()
-		if 2*s.timers < len(s.delays) { // clusters before 5.0 have only levels
-			levels := payload.DelayLevels("")
-			level := slices.Index(levels,
-				slices.MinFunc(levels[1:], func(a, b time.Duration) int { return cmp.Compare((a - median).Abs(), (b - median).Abs()) }))
-			delay = fmt.Sprint("level: ", level)
-			median = levels[level]
-		}
-
-		w.writef("    delay: {%s, share: %s}   # the median, %s; the curve shows when these were due\n", delay,
-			percent(s.share(len(s.delays))), median)
-		w.longestDelay = max(w.longestDelay, median)
-		missed = missed - len(s.delays)
+		w.writeDelay(s)
+		missed -= len(s.delays)
 	}
 
 	if s.share(missed) >= 0.01 {
-		w.note(i18n.Sprintf("In topic %s, %s of the messages are of another kind than the workload sends.", t.name,
+		w.addNote(i18n.Sprintf("In topic %s, %s of the messages are of another kind than the workload sends.", t.name,
 			percent(s.share(missed))))
 	}
 }
 
-func (w *writer) writeConsumer(t *written, g *group) {
+// writeDelay writes the median delay: as a timer, or as the nearest level if most of the messages had one.
+func (w *writer) writeDelay(s *sample) {
+	slices.Sort(s.delays)
+	median := min(max(s.delays[len(s.delays)/2].Round(time.Second), time.Second), maxDelay)
+	delay := "after: " + median.String()
+
+	if 2*s.timers < len(s.delays) { // clusters before 5.0 have only levels
+		levels := payload.DelayLevels("")
+		byDistance := func(a, b time.Duration) int { return cmp.Compare((a - median).Abs(), (b - median).Abs()) }
+		median = slices.MinFunc(levels[1:], byDistance)
+		delay = fmt.Sprint("level: ", slices.Index(levels, median))
+	}
+
+	w.writef("    delay: {%s, share: %s}   # the median, %s; the curve shows when these were due\n", delay,
+		percent(s.share(len(s.delays))), median)
+	w.longestDelay = max(w.longestDelay, median)
+}
+
+func (w *writer) writeConsumer(t *writtenTopic, g *group) {
 	var tags []string
 	selected := workloads.SelectedTags(g.subscription.SubString)
 	isSQL := g.subscription.ExpressionType == protocol.ExpressionSQL92
@@ -445,38 +461,27 @@ func (w *writer) writeConsumer(t *written, g *group) {
 
 	switch {
 	case !isSQL && selected != nil && tags == nil:
-		w.note(i18n.Sprintf("Group %s is left out, because the sample of topic %s has none of its tags.", g.name, t.name))
+		w.addNote(i18n.Sprintf("Group %s is left out, because the sample of topic %s has none of its tags.", g.name, t.name))
 		return
 	case w.consumers == maxConsumers:
-		w.note(i18n.Sprintf("Group %s is left out, because a workload may have %d groups.", g.name, maxConsumers))
+		w.addNote(i18n.Sprintf("Group %s is left out, because a workload may have %d groups.", g.name, maxConsumers))
 		return
 	case len(g.online.ConnectionSet) == 0:
-		w.note(i18n.Sprintf("Group %s has no member now, so its members, mode and filter are not known.", g.name))
+		w.addNote(i18n.Sprintf("Group %s has no member now, so its members, mode and filter are not known.", g.name))
 	}
 
 	w.consumers++
 	w.writef("  %s:\n    topic: %s\n    members: %d\n", w.rename(g.name), t.topicName,
 		min(max(1, len(g.online.ConnectionSet)), maxMembers))
 
-	if mode := g.mode(); mode != workloads.Push && !t.hasPriorities {
-		w.writef("    mode: %s\n", mode)
-		if mode == workloads.Pop {
-			w.note(i18n.Sprintf("Group %s uses POP, so run the workload with --driver wire.", g.name))
-		}
-	} else if t.isOrdered {
-		w.writef("    mode: orderly   # a guess, because the messages are ordered\n")
-	}
-
-	if g.online.MessageModel == "BROADCASTING" && !t.hasPriorities {
-		w.writef("    broadcast: true\n")
-	}
+	w.writeMode(t, g)
 
 	switch {
 	case isSQL && t.hasProperties:
 		w.writef("    sql: %s\n", quote(g.subscription.SubString))
 	case isSQL:
 		w.writef("    # sql: %s\n", quote(g.subscription.SubString))
-		w.note(i18n.Sprintf("The SQL filter of group %s is a comment, because it needs the values of properties: "+
+		w.addNote(i18n.Sprintf("The SQL filter of group %s is a comment, because it needs the values of properties: "+
 			"write those under `properties`, or use --with-messages.", g.name))
 	case tags != nil:
 		w.writeList("    tags: ", "[]", tags)
@@ -485,10 +490,25 @@ func (w *writer) writeConsumer(t *written, g *group) {
 	w.writef("    processing: 0s   # not known\n")
 }
 
-func (w *writer) writePhases(topics []*written, s steps) {
-	w.writef("\nphases:\n  replay:\n    duration: %s\n    arrivals:   # the mean rate of each %s; `process: poisson` "+
-		"would add random bursts\n",
-		time.Duration(s.count)*s.length, s.length)
+// writeMode writes how a group consumes. With priorities, the group keeps the workload's defaults.
+func (w *writer) writeMode(t *writtenTopic, g *group) {
+	if mode := g.mode(); mode != workloads.Push && !t.hasPriorities {
+		w.writef("    mode: %s\n", mode)
+		if mode == workloads.Pop {
+			w.addNote(i18n.Sprintf("Group %s uses POP, so run the workload with --driver wire.", g.name))
+		}
+	} else if t.isOrdered {
+		w.writef("    mode: orderly   # a guess, because the messages are ordered\n")
+	}
+
+	if g.online.MessageModel == "BROADCASTING" && !t.hasPriorities {
+		w.writef("    broadcast: true\n")
+	}
+}
+
+func (w *writer) writePhases(topics []*writtenTopic, s steps) {
+	w.writef("\nphases:\n  replay:\n    duration: %s\n    arrivals:   # the mean rate of each %s; "+
+		"`process: poisson` would add random bursts\n", time.Duration(s.count)*s.length, s.length)
 
 	for _, t := range topics {
 		var rates []string

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	maxMessage = 400      // bytes at the end of a process's output that an error message quotes
-	maxStderr  = 16 << 10 // enough for kubectl's log lines, which are recognized by their beginning
+	maxQuotedBytes = 400      // bytes at the end of a process's output that an error message quotes
+	maxStderr      = 16 << 10 // enough for kubectl's log lines, which are recognized by their beginning
 )
 
 // attachment is the standard input and output of a pod, through `kubectl attach`.
@@ -21,8 +21,8 @@ type attachment struct {
 	stderr tail   // of kubectl and of the pod; may be read after close
 }
 
-func attach(c kubectl.Client, pod string) (a *attachment, err error) {
-	cmd := c.Command(context.Background(), "attach", pod, "--container="+container, "--stdin", "--quiet")
+func attachToPod(c kubectl.Client, pod string) (a *attachment, err error) {
+	cmd := c.Command(context.Background(), "attach", pod, "--container="+containerName, "--stdin", "--quiet")
 	a = new(attachment)
 	cmd.Stderr = &a.stderr
 	if a.Writer, err = cmd.StdinPipe(); err != nil {

@@ -39,7 +39,7 @@ type Options struct {
 
 // Deployment is the set of objects that serve one command.
 type Deployment struct {
-	o        Options
+	options  Options
 	name     string            // of the Secret, and the prefix of the Jobs
 	env      map[string]string // the content of the Secret
 	created  bool              // the coordinator's Job may exist
@@ -50,9 +50,9 @@ type Deployment struct {
 // New returns a Deployment of which nothing has been created.
 func New(o Options) *Deployment {
 	d := &Deployment{
-		o:    o,
-		name: "rmqbench-" + strings.ToLower(rand.Text()[:8]),
-		env:  map[string]string{runner.TokenEnv: rand.Text()},
+		options: o,
+		name:    "rmqbench-" + strings.ToLower(rand.Text()[:8]),
+		env:     map[string]string{runner.TokenEnv: rand.Text()},
 	}
 	maps.Copy(d.env, o.Secrets)
 	return d
@@ -61,14 +61,15 @@ func New(o Options) *Deployment {
 // Start creates the objects, and returns when all generators have connected to the coordinator. Errors in the kubeconfig, the
 // rights and the patch wrap runner.ErrUsage. Call Close also after an error.
 func (d *Deployment) Start(ctx context.Context, remote *runner.Remote) (err error) {
-	d.o.Client, err = d.o.Resolve(ctx)
+	d.options.Client, err = d.options.Resolve(ctx)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
-	} else if err != nil {
+	}
+	if err != nil {
 		return runner.UsageError(err)
 	}
 
-	if err := checkRights(ctx, d.o.Client); err != nil {
+	if err := checkRights(ctx, d.options.Client); err != nil {
 		return err
 	}
 
@@ -76,16 +77,17 @@ func (d *Deployment) Start(ctx context.Context, remote *runner.Remote) (err erro
 	if err != nil {
 		return err
 	}
-	if d.stream, err = attach(d.o.Client, pod.Metadata.Name); err != nil {
+	if d.stream, err = attachToPod(d.options.Client, pod.Metadata.Name); err != nil {
 		return err
 	}
 
-	if err := remote.Attach(ctx, d.stream, d.explain); err != nil {
+	if err := remote.Attach(ctx, d.stream, d.explainLoss); err != nil {
 		return err
 	}
 
+	// From now on the coordinator exits by itself when this process is gone, so it needs no deadline.
 	const removeDeadline = `--patch={"spec":{"activeDeadlineSeconds":null}}`
-	if _, err := d.o.Run(ctx, nil, "patch", "job", d.jobName(coordinator), removeDeadline); err != nil {
+	if _, err := d.options.Run(ctx, nil, "patch", "job", d.jobName(coordinator), removeDeadline); err != nil {
 		return err
 	}
 	return d.startGenerators(ctx, remote, pod.Status.PodIP)
@@ -98,18 +100,19 @@ func (d *Deployment) startCoordinator(ctx context.Context) (pod kubectl.Pod, err
 		return pod, err
 	}
 
-	d.o.Note(i18n.Sprintf("Starting the Jobs %s-* in namespace %s of context %q.", d.name, d.o.Namespace, d.o.Context))
+	d.options.Note(i18n.Sprintf("Starting the Jobs %s-* in namespace %s of context %q.", d.name, d.options.Namespace,
+		d.options.Context))
 	d.created = true
 
 	// A request that is interrupted could take effect after Close.
-	if d.ownerUID, err = d.create(context.WithoutCancel(ctx), job); err != nil {
+	if d.ownerUID, err = d.createObject(context.WithoutCancel(ctx), job); err != nil {
 		return pod, err
 	}
-	if _, err := d.create(ctx, d.secret()); err != nil {
+	if _, err := d.createObject(ctx, d.newSecret()); err != nil {
 		return pod, err
 	}
 
-	err = d.supervise(ctx, coordinator, 1, func(pods []kubectl.Pod) bool {
+	err = d.supervisePods(ctx, coordinator, 1, func(pods []kubectl.Pod) bool {
 		pod = pods[0]
 		return true
 	})
@@ -121,13 +124,16 @@ func (d *Deployment) startGenerators(ctx context.Context, remote *runner.Remote,
 	if err != nil {
 		return err
 	}
-	if _, err := d.create(ctx, job); err != nil {
+	if _, err := d.createObject(ctx, job); err != nil {
 		return err
 	}
 
+	// Running pods are not enough, because they must also reach the coordinator. So the supervisor goes on until Await
+	// returns, and ends the wait if the pods cannot start.
 	ctx, cancel := context.WithCancelCause(ctx)
+	neverDone := func([]kubectl.Pod) bool { return false }
 	var supervisor sync.WaitGroup
-	supervisor.Go(func() { cancel(d.supervise(ctx, generator, d.o.Generators, func([]kubectl.Pod) bool { return false })) })
+	supervisor.Go(func() { cancel(d.supervisePods(ctx, generator, d.options.Generators, neverDone)) })
 	defer supervisor.Wait()
 	defer cancel(nil)
 
@@ -137,10 +143,10 @@ func (d *Deployment) startGenerators(ctx context.Context, remote *runner.Remote,
 // invalidObject matches the API server's refusal of a manifest, of which kubectl gives only the text.
 var invalidObject = regexp.MustCompile(`\(BadRequest\)| is invalid: `)
 
-// create creates an object, and returns its UID.
-func (d *Deployment) create(ctx context.Context, manifest object) (string, error) {
-	uid, err := d.o.Run(ctx, []byte(toJSON(manifest)), "create", "--filename=-", "--output=jsonpath={.metadata.uid}")
-	if err != nil && d.o.PodPatch != "" && invalidObject.MatchString(err.Error()) {
+// createObject creates an object, and returns its UID.
+func (d *Deployment) createObject(ctx context.Context, manifest object) (string, error) {
+	uid, err := d.options.Run(ctx, []byte(toJSON(manifest)), "create", "--filename=-", "--output=jsonpath={.metadata.uid}")
+	if err != nil && d.options.PodPatch != "" && invalidObject.MatchString(err.Error()) {
 		err = d.patchError(err)
 	}
 	return string(uid), err
@@ -161,9 +167,9 @@ func (d *Deployment) Close() error {
 	defer cancel()
 
 	args := []string{"delete", "job", d.jobName(coordinator), d.jobName(generator), "--ignore-not-found"}
-	if _, err := d.o.Run(ctx, nil, append(args, "--wait=false")...); err != nil {
+	if _, err := d.options.Run(ctx, nil, append(args, "--wait=false")...); err != nil {
 		return i18n.Errorf("the Jobs could not be deleted (%w). Kubernetes deletes them within minutes; to do it now: kubectl %s",
-			err, strings.Join(d.o.Args(args...), " "))
+			err, strings.Join(d.options.Args(args...), " "))
 	}
 	return nil
 }

@@ -28,13 +28,13 @@ const (
 )
 
 const (
-	container       = "rmqbench" // see pod.yaml
+	containerName   = "rmqbench" // see pod.yaml
 	coordinatorPort = "7070"
 	instanceLabel   = "app.kubernetes.io/instance"
 	componentLabel  = "app.kubernetes.io/component"
 	indexLabel      = "batch.kubernetes.io/job-completion-index"
 
-	// finishedTTL is how long Kubernetes keeps the objects after the coordinator has exited, so that explain finds its pod.
+	// finishedTTL is how long Kubernetes keeps the objects after the coordinator has exited, so that explainLoss finds its pod.
 	finishedTTL = time.Minute
 )
 
@@ -55,7 +55,8 @@ func toJSON(value any) string {
 // Manifests returns as YAML what Start would create, without contacting the cluster. Secret values are concealed,
 // and those that Kubernetes assigns are placeholders.
 func (d *Deployment) Manifests(ctx context.Context) (string, error) {
-	d = &Deployment{o: d.o, name: d.name, env: maps.Clone(d.env), ownerUID: "UID_OF_THE_COORDINATOR_JOB"}
+	// The placeholders go into a copy, so that the Deployment can still be started.
+	d = &Deployment{options: d.options, name: d.name, env: maps.Clone(d.env), ownerUID: "UID_OF_THE_COORDINATOR_JOB"}
 	for key := range d.env {
 		d.env[key] = secret.Concealed
 	}
@@ -72,7 +73,7 @@ func (d *Deployment) Manifests(ctx context.Context) (string, error) {
 
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
-	for _, manifest := range []object{owner, d.secret(), generators} {
+	for _, manifest := range []object{owner, d.newSecret(), generators} {
 		concealPatch(manifest)
 		if err := encoder.Encode(manifest); err != nil {
 			return "", err
@@ -116,8 +117,8 @@ func (d *Deployment) labels(c component) object {
 
 func (d *Deployment) metadata(name string, c component) object {
 	metadata := object{"name": name, "labels": d.labels(c)}
-	if d.o.Namespace != "" {
-		metadata["namespace"] = d.o.Namespace
+	if d.options.Namespace != "" {
+		metadata["namespace"] = d.options.Namespace
 	}
 	if owner := d.jobName(coordinator); name != owner {
 		metadata["ownerReferences"] = []object{{"apiVersion": "batch/v1", "kind": "Job", "name": owner, "uid": d.ownerUID}}
@@ -125,7 +126,7 @@ func (d *Deployment) metadata(name string, c component) object {
 	return metadata
 }
 
-func (d *Deployment) secret() object {
+func (d *Deployment) newSecret() object {
 	return object{
 		"apiVersion": "v1", "kind": "Secret", "metadata": d.metadata(d.name, coordinator), "immutable": true, "stringData": d.env,
 	}
@@ -136,42 +137,59 @@ func (d *Deployment) secret() object {
 func (d *Deployment) coordinatorJob(ctx context.Context) (object, error) {
 	spec := object{
 		"ttlSecondsAfterFinished": int(finishedTTL.Seconds()),
-		"activeDeadlineSeconds":   int((d.o.StartTimeout + time.Minute).Seconds()),
+		"activeDeadlineSeconds":   int((d.options.StartTimeout + time.Minute).Seconds()),
 	}
-	return d.job(ctx, coordinator, 1, spec, "--listen", ":"+coordinatorPort, "--generators", strconv.Itoa(d.o.Generators))
+	return d.newJob(ctx, coordinator, 1, spec, "--listen", ":"+coordinatorPort, "--generators", strconv.Itoa(d.options.Generators))
 }
 
 func (d *Deployment) generatorJob(ctx context.Context, coordinatorIP string) (object, error) {
-	return d.job(ctx, generator, d.o.Generators, object{}, "--coordinator", net.JoinHostPort(coordinatorIP, coordinatorPort))
+	return d.newJob(ctx, generator, d.options.Generators, object{}, "--coordinator",
+		net.JoinHostPort(coordinatorIP, coordinatorPort))
 }
 
-// job returns an Indexed Job whose pods all run at once. A pod that fails is not replaced, and the others go on.
-func (d *Deployment) job(ctx context.Context, c component, pods int, spec object, args ...string) (object, error) {
-	pod, err := d.pod(ctx, c, args)
-	maps.Copy(spec,
-		object{"completionMode": "Indexed", "completions": pods, "parallelism": pods, "backoffLimitPerIndex": 0, "template": pod})
-	return object{"apiVersion": "batch/v1", "kind": "Job", "metadata": d.metadata(d.jobName(c), c), "spec": spec}, err
+// newJob returns an Indexed Job whose pods all run at once. A pod that fails is not replaced, and the others go on.
+func (d *Deployment) newJob(ctx context.Context, c component, pods int, spec object, args ...string) (object, error) {
+	pod, err := d.newPodTemplate(ctx, c, args)
+	if err != nil {
+		return nil, err
+	}
+
+	maps.Copy(spec, object{
+		"completionMode":       "Indexed",
+		"completions":          pods,
+		"parallelism":          pods,
+		"backoffLimitPerIndex": 0,
+		"template":             pod,
+	})
+	return object{"apiVersion": "batch/v1", "kind": "Job", "metadata": d.metadata(d.jobName(c), c), "spec": spec}, nil
 }
 
-// pod returns the pod template of a component, with the user's patch.
-func (d *Deployment) pod(ctx context.Context, c component, args []string) (pod object, err error) {
+// newPodTemplate returns the pod template of a component, with the user's patch.
+func (d *Deployment) newPodTemplate(ctx context.Context, c component, args []string) (pod object, err error) {
 	var text bytes.Buffer
 	err = podTemplate.Execute(&text, object{
-		"Labels": d.labels(c), "Image": d.o.Image, "CPU": d.o.CPU, "Memory": d.o.Memory, "Secret": d.name,
-		"Command": append([]string{"rmqbench", string(c)}, args...), "Stdin": c == coordinator,
+		"Labels":  d.labels(c),
+		"Image":   d.options.Image,
+		"CPU":     d.options.CPU,
+		"Memory":  d.options.Memory,
+		"Secret":  d.name,
+		"Command": append([]string{"rmqbench", string(c)}, args...),
+		"Stdin":   c == coordinator,
 	})
 	if err != nil {
 		return nil, err
 	}
 
 	manifest := text.Bytes()
-	if d.o.PodPatch != "" {
-		manifest, err = d.o.Run(ctx, manifest, "patch", "--local", "--filename=-", "--patch-file="+d.o.PodPatch, "--output=json")
+	if d.options.PodPatch != "" {
+		manifest, err = d.options.Run(ctx, manifest, "patch", "--local", "--filename=-", "--patch-file="+d.options.PodPatch,
+			"--output=json")
 		if err != nil {
 			return nil, cmp.Or(context.Cause(ctx), d.patchError(err))
 		}
 	}
 
+	// kubectl can patch only a whole Pod, but the template in a Job has neither a version nor a kind.
 	err = yaml.Unmarshal(manifest, &pod)
 	delete(pod, "apiVersion")
 	delete(pod, "kind")
@@ -179,5 +197,5 @@ func (d *Deployment) pod(ctx context.Context, c component, args []string) (pod o
 }
 
 func (d *Deployment) patchError(err error) error {
-	return runner.UsageError(i18n.Errorf("--pod-patch %s: %w", d.o.PodPatch, err))
+	return runner.UsageError(i18n.Errorf("--pod-patch %s: %w", d.options.PodPatch, err))
 }

@@ -19,7 +19,7 @@ const (
 	// errorGrace is how long an error may last that Kubernetes retries. A registry may throttle many pods at once,
 	// the pods of the previous command may still count against a quota, and a pod may start before its Secret exists.
 	errorGrace = 30 * time.Second
-	// explainTimeout is how long explain waits for the kubelet to report the end of a pod.
+	// explainTimeout is how long explainLoss waits for the kubelet to report the end of a pod.
 	explainTimeout = 10 * time.Second
 )
 
@@ -40,30 +40,35 @@ type problem struct {
 	err      error
 }
 
-// supervise polls the n pods of a component until all of them run and done returns true, or they cannot start.
-func (d *Deployment) supervise(ctx context.Context, c component, n int, done func([]kubectl.Pod) bool) error {
-	start, noted := time.Now(), false
-	for lastGood := start; ; {
-		pods, p := d.inspect(ctx, c, n)
-		if p.severity < retried {
-			lastGood = time.Now()
+// supervisePods polls the n pods of a component until all of them run and done returns true, or they cannot start.
+func (d *Deployment) supervisePods(ctx context.Context, c component, n int, done func([]kubectl.Pod) bool) error {
+	start := time.Now()
+	lastWithoutError := start
+	hasNoted := false
+
+	for {
+		pods, worst := d.inspectPods(ctx, c, n)
+		if worst.severity < retried {
+			lastWithoutError = time.Now()
 		}
 
-		switch expired := time.Since(start) >= d.o.StartTimeout; {
+		expired := time.Since(start) >= d.options.StartTimeout
+		hasRetriedEnough := expired || time.Since(lastWithoutError) >= errorGrace
+		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case p.severity == none && done(pods):
+		case worst.severity == none && done(pods):
 			return nil
-		case p.severity == permanent, p.severity == retried && (expired || time.Since(lastGood) >= errorGrace):
-			return p.err
-		case expired && p.severity == none:
+		case worst.severity == permanent, worst.severity == retried && hasRetriedEnough:
+			return worst.err
+		case expired && worst.severity == none:
 			return i18n.Errorf("the generators run, but have not all connected after %s: network policies must let them reach port %s "+
-				"of the coordinator's pod", d.o.StartTimeout, coordinatorPort)
+				"of the coordinator's pod", d.options.StartTimeout, coordinatorPort)
 		case expired:
-			return i18n.Errorf("not started after %s (see --start-timeout, --cpu and --memory): %w", d.o.StartTimeout, p.err)
-		case p.severity == pending && !noted:
-			noted = true
-			d.o.Note(i18n.Sprintf("Waiting up to %s: %s", d.o.StartTimeout, p.err))
+			return i18n.Errorf("not started after %s (see --start-timeout, --cpu and --memory): %w", d.options.StartTimeout, worst.err)
+		case worst.severity == pending && !hasNoted:
+			hasNoted = true
+			d.options.Note(i18n.Sprintf("Waiting up to %s: %s", d.options.StartTimeout, worst.err))
 		}
 
 		sleep(ctx, pollInterval)
@@ -77,9 +82,9 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// inspect returns the pods of a component, of which there should be n, and their worst problem.
-func (d *Deployment) inspect(ctx context.Context, c component, n int) (pods []kubectl.Pod, worst problem) {
-	pods, err := d.o.Pods(ctx, d.selector(c))
+// inspectPods returns the pods of a component, of which there should be n, and their worst problem.
+func (d *Deployment) inspectPods(ctx context.Context, c component, n int) (pods []kubectl.Pod, worst problem) {
+	pods, err := d.options.Pods(ctx, d.selector(c))
 	if err != nil {
 		return nil, problem{retried, apiError(err)}
 	}
@@ -103,7 +108,7 @@ func apiError(err error) error {
 // diagnoseJob says why a Job lacks pods. A refusal by a quota or by admission control shows only in its events.
 func (d *Deployment) diagnoseJob(ctx context.Context, job string, have, want int) problem {
 	type event struct{ Message string }
-	events, err := kubectl.Decode[struct{ Items []event }](ctx, d.o.Client, nil,
+	events, err := kubectl.Decode[struct{ Items []event }](ctx, d.options.Client, nil,
 		"get", "events", "--field-selector=reason=FailedCreate,involvedObject.name="+job)
 	switch n := len(events.Items); {
 	case err != nil:
@@ -122,15 +127,15 @@ func (d *Deployment) diagnosePod(pod kubectl.Pod) problem {
 	}
 
 	name := pod.Metadata.Name
-	for _, c := range pod.Status.Conditions {
-		if c.Type == "PodScheduled" && c.Status == "False" {
-			return problem{pending, i18n.Errorf("pod %s is Pending: %s", name, cmp.Or(c.Message, c.Reason))}
+	for _, condition := range pod.Status.Conditions {
+		if condition.Type == "PodScheduled" && condition.Status == "False" {
+			return problem{pending, i18n.Errorf("pod %s is Pending: %s", name, cmp.Or(condition.Message, condition.Reason))}
 		}
 	}
 
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		switch waiting := c.State.Waiting; {
-		case c.Name == container && c.State.Running != nil && pod.Status.PodIP != "":
+		case c.Name == containerName && c.State.Running != nil && pod.Status.PodIP != "":
 			return problem{}
 		case waiting == nil || waiting.Reason == "ContainerCreating" || waiting.Reason == "PodInitializing":
 		case strings.Contains(waiting.Reason, "Image"): // ErrImagePull, ImagePullBackOff, InvalidImageName, ...
@@ -155,7 +160,7 @@ func (d *Deployment) terminationError(pod kubectl.Pod) error {
 	case end != nil && end.Reason == "StartError":
 		return i18n.Errorf("pod %s cannot start rmqbench, which --image must have on its PATH: %s", pod.Metadata.Name, end.Message)
 	case end != nil && end.ExitCode == 2 && strings.Contains(end.Message, "unknown command"):
-		return i18n.Errorf("the rmqbench in image %s is too old for --on kubernetes: use an image of this build", d.o.Image)
+		return i18n.Errorf("the rmqbench in image %s is too old for --on kubernetes: use an image of this build", d.options.Image)
 	case end != nil:
 		return i18n.Errorf("pod %s exited with code %d: %s", pod.Metadata.Name, end.ExitCode, cmp.Or(lastText(end.Message), end.Reason))
 	case pod.Status.Phase == "Failed": // refused by the kubelet, or an init container failed
@@ -169,7 +174,7 @@ func (d *Deployment) terminationError(pod kubectl.Pod) error {
 func (d *Deployment) disruptionError(pod kubectl.Pod) error {
 	name := pod.Metadata.Name
 	if end := terminationState(pod); end != nil && end.Reason == "OOMKilled" {
-		return i18n.Errorf("pod %s ran out of memory (OOMKilled): raise --memory above %s", name, d.o.Memory)
+		return i18n.Errorf("pod %s ran out of memory (OOMKilled): raise --memory above %s", name, d.options.Memory)
 	}
 	if pod.Status.Reason == "Evicted" {
 		return i18n.Errorf("pod %s was evicted: %s", name, pod.Status.Message)
@@ -190,7 +195,7 @@ func (d *Deployment) disruptionError(pod kubectl.Pod) error {
 // terminationState returns how the container of rmqbench has ended, or nil.
 func terminationState(pod kubectl.Pod) *kubectl.ContainerState {
 	for _, c := range pod.Status.ContainerStatuses {
-		if c.Name == container {
+		if c.Name == containerName {
 			return c.State.Terminated
 		}
 	}
@@ -199,7 +204,7 @@ func terminationState(pod kubectl.Pod) *kubectl.ContainerState {
 
 // lastText returns the end of a container's log as one line. The coordinator's log begins with its binary output.
 func lastText(log string) string {
-	log = log[max(0, len(log)-maxMessage):]
+	log = log[max(0, len(log)-maxQuotedBytes):]
 	isBinary := func(r rune) bool {
 		return r == unicode.ReplacementChar || (unicode.IsControl(r) && !unicode.IsSpace(r))
 	}
@@ -209,9 +214,9 @@ func lastText(log string) string {
 	return strings.Join(strings.Fields(log), " ")
 }
 
-// explain says why the connection to a generator has ended, or that to the coordinator if index is negative. It
+// explainLoss says why the connection to a generator has ended, or that to the coordinator if index is negative. It
 // waits some seconds for the status of the pod, and returns nil if Kubernetes knows no reason.
-func (d *Deployment) explain(ctx context.Context, index int) error {
+func (d *Deployment) explainLoss(ctx context.Context, index int) error {
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
 
@@ -220,7 +225,7 @@ func (d *Deployment) explain(ctx context.Context, index int) error {
 	}
 
 	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
-		pods, err := d.o.Pods(ctx, d.selector(generator)+","+indexLabel+"="+strconv.Itoa(index))
+		pods, err := d.options.Pods(ctx, d.selector(generator)+","+indexLabel+"="+strconv.Itoa(index))
 		if err != nil {
 			continue
 		}
@@ -241,14 +246,16 @@ func (d *Deployment) explainCoordinator(ctx context.Context) error {
 	cause := cmp.Or(lastText(kubectl.Message(string(d.stream.stderr))), "kubectl attach: no response")
 
 	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
-		pods, err := d.o.Pods(ctx, d.selector(coordinator))
+		pods, err := d.options.Pods(ctx, d.selector(coordinator))
 		if err != nil {
 			break
 		}
 		if len(pods) == 0 {
 			return i18n.Errorf("the coordinator's pod no longer exists: it was evicted or deleted, or the connection was down for minutes")
 		}
-		if end := terminationState(pods[0]); end != nil && end.ExitCode <= 1 && d.disruptionError(pods[0]) == nil {
+
+		end := terminationState(pods[0])
+		if hasExitedByItself := end != nil && end.ExitCode <= 1 && d.disruptionError(pods[0]) == nil; hasExitedByItself {
 			break
 		}
 		if err := d.terminationError(pods[0]); err != nil {
