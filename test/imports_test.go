@@ -70,7 +70,8 @@ var importRules = []struct{ from, to string }{
 	{"workloads/internal/usage", "profiles/target"},
 	{"workloads/internal/overrides", "workloads workloads/language workloads/internal/inforce profiles profiles/target " +
 		"internal/filter internal/strictyaml"},
-	{"workloads/internal/inforce", "workloads workloads/internal/payload profiles profiles/target results internal/properties"},
+	{"workloads/internal/inforce",
+		"workloads workloads/internal/usage workloads/internal/payload profiles profiles/target results internal/properties"},
 	{"workloads/capacity", "workloads/... profiles results"},
 	{"workloads/kubernetes", "workloads/runner internal/kubectl results"},
 	{"workloads/internal/sampling", "workloads/driver results " + clientPackages},

@@ -102,7 +102,8 @@ func TestRecordWithoutSecrets(t *testing.T) {
 		t.Errorf("with the secret key from the environment it is another series: it differs in %s", why)
 	}
 
-	all := inforce.Cluster{Profile: j.Profile, Written: map[string]string{"initAuthenticationUser": "hush"}}.RecordedSettings()
+	running := inforce.Cluster{Profile: j.Profile, Written: map[string]string{"initAuthenticationUser": "hush"}}
+	all := inforce.Started{Cluster: running}.RecordedSettings()
 	if all["tls"] != "true" || all["accessKey"] != secret.Concealed || all["initAuthenticationUser"] != secret.Concealed {
 		t.Errorf("the report has %v", all)
 	}

@@ -9,6 +9,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
 	"rmqbench/results"
+	"rmqbench/workloads/internal/usage"
 )
 
 // Durability returns what the weakest master promises. A promise weaker than the requested durability is an error, which
@@ -80,6 +81,7 @@ func CheckPromise(promise target.Promise, want profiles.Durability) error {
 	}
 
 	given := results.Durability{Settings: secret.ConcealSettings(promise.Settings)}
-	return usagef("the target gives durability=%s (%s), which is less than %s: change these settings, or omit --set durability",
+	return usage.Errorf(
+		"the target gives durability=%s (%s), which is less than %s: change these settings, or omit --set durability",
 		string(promise.Level), given.SettingsText(), string(want))
 }

@@ -16,9 +16,9 @@ import (
 	"rmqbench/internal/properties"
 	"rmqbench/internal/secret"
 	"rmqbench/profiles"
-	"rmqbench/profiles/target"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/usage"
 )
 
 // ErrNotEffective means that a running node reports a different value than was requested.
@@ -33,38 +33,73 @@ type Cluster struct {
 	Nodes     []results.Node    // with the settings that they report
 }
 
-// Verify returns the requested settings that a node does not use, and an error for each. It also fails if the nodes'
-// limits are too low for plan.
-func (c Cluster) Verify(plan *workloads.Plan) ([]results.IgnoredSetting, error) {
-	advice := i18n.Sprintf(
-		"rmqbench does not change an external cluster: change its brokers, or run without the workload's settings (--set 'broker={}')")
-	required := RequiredOfExternal(plan)
-	if !c.Profile.StartsNodes() && len(required) > 0 && BrokerSettings(c.Nodes) == nil {
-		return nil, i18n.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
+// Target is a Cluster of one of the two kinds, Started or External, whose settings are requested in different ways.
+type Target interface {
+	// Verify returns the requested settings that a node does not use, and an error for each. It also fails if the nodes'
+	// limits are too low for plan.
+	Verify(plan *workloads.Plan) ([]results.IgnoredSetting, error)
+	// RecordedSettings returns the settings for the run's record.
+	RecordedSettings() map[string]string
+}
+
+type (
+	// Started is a Cluster whose configuration files the run has written.
+	Started struct{ Cluster }
+	// External is a Cluster that the run may not change.
+	External struct{ Cluster }
+)
+
+// Verify implements Target. It compares each node with its configuration file.
+func (c Started) Verify(plan *workloads.Plan) (ignored []results.IgnoredSetting, _ error) {
+	if err := c.checkLimits(plan); err != nil {
+		return nil, err
 	}
 
-	var ignored []results.IgnoredSetting
 	for _, n := range c.Nodes {
-		tooLarge := CheckMessageSize(plan, c.Profile, i18n.Plain(n.Name), n.Settings["maxMessageSize"])
-		if err := cmp.Or(tooLarge, checkPullBatch(plan, n)); err != nil {
-			return nil, err
-		}
+		ignored = append(ignored, findIgnored(n, c.userSettings(n))...)
+	}
+	return ignored, errors.Join(ignoredErrors(ignored)...)
+}
 
-		if c.Profile.StartsNodes() {
-			ignored = append(ignored, findIgnored(n, c.userSettings(n))...)
-		} else if isReportingBroker(n) {
+// Verify implements Target. It compares each broker with what the workload needs and what the user has declared.
+func (c External) Verify(plan *workloads.Plan) (ignored []results.IgnoredSetting, _ error) {
+	advice := i18n.Sprintf("rmqbench does not change an external cluster: " +
+		"change its brokers, or run without the workload's settings (--set 'broker={}')")
+	required := RequiredOfExternal(plan)
+	if len(required) > 0 && BrokerSettings(c.Nodes) == nil {
+		return nil, i18n.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
+	}
+	if err := c.checkLimits(plan); err != nil {
+		return nil, err
+	}
+
+	for _, n := range c.Nodes {
+		if isReportingBroker(n) {
 			ignored = slices.Concat(ignored, findIgnored(n, required), findIgnored(n, c.Declared))
 		}
 	}
+	if len(ignored) == 0 {
+		return nil, nil
+	}
+	return ignored, errors.Join(append(ignoredErrors(ignored), advice.Err())...)
+}
 
-	var errs []error
+// checkLimits returns a usage error if a node refuses the largest sends or pulls of plan.
+func (c Cluster) checkLimits(plan *workloads.Plan) error {
+	for _, n := range c.Nodes {
+		tooLarge := CheckMessageSize(plan, c.Profile, i18n.Plain(n.Name), n.Settings["maxMessageSize"])
+		if err := cmp.Or(tooLarge, checkPullBatch(plan, n)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func ignoredErrors(ignored []results.IgnoredSetting) (errs []error) {
 	for _, s := range ignored {
 		errs = append(errs, ignoredError(s))
 	}
-	if !c.Profile.StartsNodes() && len(errs) > 0 {
-		errs = append(errs, advice.Err())
-	}
-	return ignored, errors.Join(errs...)
+	return errs
 }
 
 func ignoredError(s results.IgnoredSetting) error {
@@ -76,7 +111,7 @@ func ignoredError(s results.IgnoredSetting) error {
 
 // userSettings returns the entries of a started node's configuration file that the node reports back,
 // without the addresses and paths that rmqbench chose.
-func (c Cluster) userSettings(n results.Node) map[string]string {
+func (c Started) userSettings(n results.Node) map[string]string {
 	all := map[string]string{}
 	for key := range n.Settings {
 		value, isWritten := c.Written[n.Name+"."+key]
@@ -159,7 +194,7 @@ func CheckMessageSize(plan *workloads.Plan, p *profiles.Profile, node i18n.Messa
 		if !p.StartsNodes() {
 			advice = i18n.Sprintf("raise it there")
 		}
-		return usagef("producer group %s sends %d bytes at once, and maxMessageSize of %s is %d: %s, or lower size or batch",
+		return usage.Errorf("producer group %s sends %d bytes at once, and maxMessageSize of %s is %d: %s, or lower size or batch",
 			producer.Name, bytes, node, maxBytes, advice)
 	}
 
@@ -173,12 +208,10 @@ func checkPullBatch(plan *workloads.Plan, n results.Node) error {
 	hasLimit := err == nil
 	for _, c := range plan.Consumers {
 		if hasLimit && c.PullBatch > limit {
-			return usagef("consumer group %s pulls %d messages at once, and %s of %s is %d: raise that, or lower `pullBatch`",
+			return usage.Errorf("consumer group %s pulls %d messages at once, and %s of %s is %d: raise that, or lower `pullBatch`",
 				c.Name, c.PullBatch, key, n.Name, limit)
 		}
 	}
 
 	return nil
 }
-
-func usagef(format string, args ...any) error { return target.UsageError(i18n.Errorf(format, args...)) }

@@ -42,7 +42,7 @@ func TestVerifySettings(t *testing.T) {
 	}}}
 	const want = `a setting is not in force: b uses timerPrecisionMs="200" instead of "300"`
 	c := Cluster{Profile: &profiles.Profile{Kind: profiles.Java}, Written: written, Nodes: nodes}
-	ignored, err := c.Verify(new(workloads.Plan))
+	ignored, err := Started{c}.Verify(new(workloads.Plan))
 	if !errors.Is(err, ErrNotEffective) || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
@@ -50,7 +50,7 @@ func TestVerifySettings(t *testing.T) {
 		got[0] != (results.IgnoredSetting{Node: "b", Key: "timerPrecisionMs", Requested: "300", Effective: "200"}) {
 		t.Errorf("the record has the ignored settings %+v", got)
 	}
-	if got := c.RecordedSettings()["brokerRole"]; got != "SYNC_MASTER" {
+	if got := (Started{c}).RecordedSettings()["brokerRole"]; got != "SYNC_MASTER" {
 		t.Errorf("the record has the role %q, want the elected one", got)
 	}
 }
@@ -106,7 +106,7 @@ func TestValueWithTrailingBlank(t *testing.T) {
 		Written: map[string]string{"b.traceOn": "true "},
 		Nodes:   []results.Node{{Name: "b", Role: profiles.RoleBroker, Settings: map[string]string{"traceOn": "false"}}},
 	}
-	if _, err := c.Verify(new(workloads.Plan)); err != nil || c.RecordedSettings()["traceOn"] != "false" {
-		t.Errorf("%v, %v", c.RecordedSettings(), err)
+	if _, err := (Started{c}).Verify(new(workloads.Plan)); err != nil || (Started{c}).RecordedSettings()["traceOn"] != "false" {
+		t.Errorf("%v, %v", Started{c}.RecordedSettings(), err)
 	}
 }

@@ -25,9 +25,8 @@ var locationSettings = []string{
 	"brokerName", "brokerId",
 }
 
-// RecordedSettings returns the settings for the run's record. For nodes that the run started, these are the configured
-// settings, with the roles that the election assigned. For an external cluster, they are the keys in reportedSettings.
-func (c Cluster) RecordedSettings() map[string]string {
+// RecordedSettings implements Target. They are the configured settings, with the roles that the election has assigned.
+func (c Started) RecordedSettings() map[string]string {
 	all := map[string]string{}
 	maps.Copy(all, secret.ConcealSettings(c.Written))
 	for _, n := range c.Nodes {
@@ -38,36 +37,50 @@ func (c Cluster) RecordedSettings() map[string]string {
 		}
 	}
 
-	brokers := c.addReported(all)
+	var brokers []string
+	for _, n := range c.Nodes {
+		if n.Role != profiles.RoleBroker {
+			continue
+		}
+
+		brokers = append(brokers, n.Name)
+		for _, key := range results.Elected {
+			_, isWritten := all[n.Name+"."+key]
+			if value, isReported := n.Settings[key]; isWritten && isReported {
+				all[n.Name+"."+key] = value
+			}
+		}
+	}
+
 	all = foldCommonSettings(all, brokers)
 	c.addClientSettings(all)
 	return all
 }
 
-// addReported adds to all what the brokers report, as BROKER.KEY, and returns their sorted names.
-func (c Cluster) addReported(all map[string]string) (brokers []string) {
+// RecordedSettings implements Target. They are the reportedSettings of the first replica of each broker.
+func (c External) RecordedSettings() map[string]string {
+	all := map[string]string{}
+	var brokers []string
 	for _, n := range c.Nodes {
-		name, keys := n.Name, results.Elected
-		if !c.Profile.StartsNodes() {
-			name, _, _ = strings.Cut(name, "/")
-			keys = reportedSettings
-		}
-		if n.Role != profiles.RoleBroker || slices.Contains(brokers, name) {
+		broker, _, _ := strings.Cut(n.Name, "/")
+		if n.Role != profiles.RoleBroker || slices.Contains(brokers, broker) {
 			continue
 		}
 
-		brokers = append(brokers, name)
-		for _, key := range keys {
-			value, isReported := n.Settings[key]
-			_, isWritten := all[name+"."+key]
-			if isReported && (isWritten || !c.Profile.StartsNodes()) {
-				all[name+"."+key] = value
+		brokers = append(brokers, broker)
+		for _, key := range reportedSettings {
+			if value, isReported := n.Settings[key]; isReported {
+				all[broker+"."+key] = value
 			}
 		}
 	}
 
-	slices.Sort(brokers)
-	return brokers
+	all = foldCommonSettings(all, brokers)
+	c.addClientSettings(all)
+	if c.Profile.UsesProxy() { // runs with and without the proxy count as runs on different targets
+		all["throughProxy"] = "true"
+	}
+	return all
 }
 
 // foldCommonSettings replaces BROKER.KEY with KEY where all brokers agree, so that targets with different
@@ -121,10 +134,5 @@ func (c Cluster) addClientSettings(all map[string]string) {
 	}
 	if p.Access.TLS {
 		all["tls"] = "true"
-	}
-
-	// Runs with and without the proxy count as runs on different targets.
-	if p.UsesProxy() && !c.Profile.StartsNodes() {
-		all["throughProxy"] = "true"
 	}
 }

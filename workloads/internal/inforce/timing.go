@@ -7,6 +7,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/payload"
+	"rmqbench/workloads/internal/usage"
 )
 
 // DelayTable is the broker setting that lists the delay of each level.
@@ -46,7 +47,7 @@ func (c Cluster) Timing(plan *workloads.Plan, protocol profiles.Protocol) (map[s
 	levels := len(payload.DelayLevels(timing[DelayTable])) - 1
 	for _, p := range plan.Producers {
 		if p.Delay.Level > levels {
-			return nil, usagef("producer group %s uses delay level %d, and messageDelayLevel has only %d levels",
+			return nil, usage.Errorf("producer group %s uses delay level %d, and messageDelayLevel has only %d levels",
 				p.Name, p.Delay.Level, levels)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/usage"
 )
@@ -127,6 +128,10 @@ func (t external) checkVersions(nodes []results.Node) error {
 	}
 
 	return nil
+}
+
+func (t external) settingsOf(running inforce.Cluster) inforce.Target {
+	return inforce.External{Cluster: running}
 }
 
 func (t external) claim(ctx context.Context, admin driver.Admin, warn func(i18n.Message)) (release func()) {

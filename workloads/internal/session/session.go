@@ -158,7 +158,8 @@ func (s *Session) Inspect(ctx context.Context) error {
 // recordSettings verifies and records the settings that are in force, and the durability that they give.
 func (s *Session) recordSettings(running inforce.Cluster) (err error) {
 	record := &s.cfg.Record.Profile
-	if record.Ignored, err = running.Verify(s.cfg.Plan); err != nil {
+	settings := s.target.settingsOf(running)
+	if record.Ignored, err = settings.Verify(s.cfg.Plan); err != nil {
 		return err
 	}
 	s.warn(diagnosis.DescribeSettings(running.Nodes))
@@ -166,7 +167,7 @@ func (s *Session) recordSettings(running inforce.Cluster) (err error) {
 	if s.timing, err = running.Timing(s.cfg.Plan, s.cfg.protocol()); err != nil {
 		return err
 	}
-	record.Settings = running.RecordedSettings()
+	record.Settings = settings.RecordedSettings()
 
 	durability, warning, err := running.Durability()
 	record.Durability = durability

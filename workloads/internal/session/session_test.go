@@ -172,7 +172,7 @@ func TestDescribeNodes(t *testing.T) {
 		t.Errorf("asked %v", seen)
 	}
 	running := inforce.Cluster{Profile: p, Written: cluster.Settings(), Nodes: nodes}
-	if got := running.RecordedSettings()["flushDiskType"]; got != "SYNC_FLUSH" {
+	if got := newTarget(cfg).settingsOf(running).RecordedSettings()["flushDiskType"]; got != "SYNC_FLUSH" {
 		t.Errorf("the brokers' common setting is %q", got)
 	}
 	if got := inforce.BrokerSettings(nodes)[0]["messageDelayLevel"]; got != "1s 2s 3s" {

@@ -49,6 +49,7 @@ func prepareOn(nodes []results.Node, workload, profile, driver string, set ...st
 	}
 
 	s := &Session{cfg: &Config{Plan: plan, Profile: p, Driver: spec, Record: &r.result, Note: func(i18n.Message) {}}}
+	s.target = newTarget(s.cfg)
 	brokers := loader.Brokers()
 	err = s.recordSettings(inforce.Cluster{Profile: p, Overrides: brokers.Overrides, Declared: brokers.Declared, Nodes: nodes})
 	return r, s.timing, err
@@ -143,7 +144,7 @@ func TestOversizedSends(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err = compat.Check(plan, p, driver.Spec{}); err == nil {
-			_, err = inforce.Cluster{Profile: p, Nodes: nodes}.Verify(plan)
+			_, err = inforce.Started{Cluster: inforce.Cluster{Profile: p, Nodes: nodes}}.Verify(plan)
 		}
 		if (err != nil) != (want != "") || (err != nil && (!errors.Is(err, usage.Err) || !strings.Contains(err.Error(), want))) {
 			t.Errorf("%s: %v, want %q", producer, err, want)

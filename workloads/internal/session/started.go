@@ -13,6 +13,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/internal/load"
 )
 
@@ -123,6 +124,10 @@ func (t *started) queryBrokers(ctx context.Context, inspector inspector, cluster
 
 // checkVersions has nothing to check, because the profile names the versions, which package compat has seen.
 func (t *started) checkVersions([]results.Node) error { return nil }
+
+func (t *started) settingsOf(running inforce.Cluster) inforce.Target {
+	return inforce.Started{Cluster: running}
+}
 
 // claim needs no lease, because the cluster ends with this process.
 func (t *started) claim(context.Context, driver.Admin, func(i18n.Message)) (release func()) {

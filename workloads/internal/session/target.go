@@ -7,6 +7,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/internal/load"
 )
 
@@ -32,6 +33,8 @@ type target interface {
 	queryBrokers(ctx context.Context, inspector inspector, cluster profiles.Cluster) BrokerState
 	// checkVersions returns a usage error if the version of a broker lacks a feature that the plan needs.
 	checkVersions(nodes []results.Node) error
+	// settingsOf says how the settings of the running nodes are verified and recorded.
+	settingsOf(running inforce.Cluster) inforce.Target
 
 	// claim implements Session.Claim.
 	claim(ctx context.Context, admin driver.Admin, warn func(i18n.Message)) (release func())
