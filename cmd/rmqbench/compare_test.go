@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"rmqbench/results"
-	"rmqbench/workloads/runner"
 )
 
 // writeTwoSeries writes the runs of two targets in the layout of an interleaved comparison.
@@ -138,7 +137,7 @@ func TestSeriesOfArchives(t *testing.T) {
 	if err := os.Rename(kept, filepath.Join(runs, "copies")); err != nil {
 		t.Fatal(err)
 	}
-	if found, _ := runner.Find(runs); len(found) != 10 {
+	if found, _ := results.Find(runs); len(found) != 10 {
 		t.Errorf("copies of runs count as runs: %v", found)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"rmqbench/results"
-	"rmqbench/workloads/runner"
 )
 
 const goldenRun = "../../results/testdata/smoke"
@@ -39,7 +38,7 @@ func TestDirectoryOfRuns(t *testing.T) {
 	}
 
 	gone := filepath.Join(root, "gone") // stands in for an unreadable directory
-	if runs, _ := runner.Find(gone); len(runs) != 1 || runs[0] != gone {
+	if runs, _ := results.Find(gone); len(runs) != 1 || runs[0] != gone {
 		t.Errorf("a directory that cannot be read is passed over: %v", runs)
 	}
 

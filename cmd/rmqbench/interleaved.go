@@ -245,7 +245,7 @@ func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []i18n.Message
 func (t *interleavedSeries) compareRound(round runner.Round, complete bool) error {
 	opt := t.opt
 	last := complete && round.Index+1 == t.flags.repeat
-	_, superseded := runner.Find(t.out)
+	_, superseded := results.Find(t.out)
 	opt.Dir, opt.Notes = t.out, append(supersededNotes(superseded), t.noiseNotes(round)...)
 	opt.MetricFallback = last // finished runs deserve a page even without the chosen metric
 

@@ -11,7 +11,6 @@ import (
 
 	"rmqbench/report"
 	"rmqbench/results"
-	"rmqbench/workloads/runner"
 )
 
 func newReport(s *state) *cobra.Command {
@@ -117,7 +116,7 @@ func (s *state) summarizeRun(rec *results.Record) {
 // latestRun returns the directory of the run that was saved last, or "". Runs that were made with --out are usually
 // near the current directory.
 func latestRun() (latest string) {
-	dirs, _ := runner.Find(results.DefaultRoot)
+	dirs, _ := results.Find(results.DefaultRoot)
 	for _, pattern := range []string{".", "*", "*/*"} {
 		near, _ := filepath.Glob(pattern) // only fails on a bad pattern
 		dirs = append(dirs, near...)

@@ -68,7 +68,7 @@ func findRuns(arg string) (paths []string, superseded int, err error) {
 		return []string{arg}, 0, nil
 	}
 
-	paths, superseded = runner.Find(dir)
+	paths, superseded = results.Find(dir)
 	if len(paths) == 0 {
 		return nil, 0, noRunIn(dir)
 	}
@@ -106,7 +106,7 @@ func openReadable(args []string) (recs []*results.Record, skipped []i18n.Message
 		case dir == "":
 			return nil, nil, i18n.Errorf("%s does not exist; give a directory with runs, such as %s", arg, results.DefaultRoot)
 		default:
-			paths, _ = runner.Find(dir)
+			paths, _ = results.Find(dir)
 			paths, searches = splitCapacitySteps(filepath.Clean(dir), paths)
 		}
 
@@ -153,7 +153,7 @@ func expandRuns(args []string) (runs []string) {
 	for _, arg := range args {
 		var below []string
 		if dir := resolveRunDir(arg); dir != "" {
-			below, _ = runner.Find(dir)
+			below, _ = results.Find(dir)
 		}
 		if len(below) == 0 {
 			below = []string{arg}

@@ -238,7 +238,7 @@ func TestCompareWithGenerators(t *testing.T) {
 		"--cool-down", "0s",
 		"--set", "scale=0.2")
 	c.run(t, 0)
-	dirs, _ := runner.Find(filepath.Join(c.dir, "one"))
+	dirs, _ := results.Find(filepath.Join(c.dir, "one"))
 	if len(dirs) != 2 {
 		t.Fatalf("runs: %v", dirs)
 	}

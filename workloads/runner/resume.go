@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
@@ -50,7 +49,7 @@ func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, 
 		return nil, otherMachine
 	}
 	for _, dir := range incomplete {
-		if err := markSuperseded(dir); err != nil {
+		if err := results.MarkSuperseded(dir); err != nil {
 			return nil, err
 		}
 	}
@@ -122,30 +121,6 @@ func (o *Options) CheckSameMachine(dir string, kept results.Environment) error {
 }
 
 func settingsText(all Settings) string { return cmp.Or(all.String(), "none") }
-
-// supersededSuffix marks the directory of an incomplete run that a resumed series has replaced.
-const supersededSuffix = "-incomplete"
-
-// markSuperseded renames dir to an unused name with supersededSuffix.
-func markSuperseded(dir string) error {
-	for n := 1; ; n++ {
-		to := dir + supersededSuffix
-		if n > 1 {
-			to += "-" + strconv.Itoa(n)
-		}
-
-		if _, err := os.Lstat(to); err == nil {
-			continue
-		} else if !errors.Is(err, fs.ErrNotExist) {
-			return i18n.Errorf("moving %s aside: %w", dir, err)
-		}
-
-		if err := os.Rename(dir, to); err != nil {
-			return i18n.Errorf("renaming the incomplete run %s: %w", filepath.Base(dir), err)
-		}
-		return nil
-	}
-}
 
 // describeMachine identifies a machine by its CPU, cores, memory and kernel. The memory size is rounded, because
 // it varies slightly from one boot to the next.
