@@ -6,6 +6,9 @@ import (
 	"rmqbench/internal/i18n"
 )
 
+// Message is a text of a record, which reports can translate. Its field Text has the English; the zero Message means "none".
+type Message = i18n.Message
+
 // Texts returns the English text of each message.
 func Texts(messages []i18n.Message) (texts []string) {
 	for _, m := range messages {

@@ -12,6 +12,9 @@ import (
 // Setting is a PATH=VALUE that the user gave for a run, with its scope and its origin.
 type Setting = setting.Setting
 
+// Settings are the settings of a run, in the order in which they were given.
+type Settings = setting.List
+
 // WorkloadSets returns the settings that changed the workload itself, as sorted PATH=VALUE.
 func (r *Run) WorkloadSets() []string { return r.Workload.Set.In(setting.Workload).SortedStrings() }
 

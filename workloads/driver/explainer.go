@@ -12,7 +12,7 @@ import (
 type Op string
 
 // Translatable returns the kind of request for a message.
-func (o Op) Translatable() i18n.Message { return i18n.Phrase(string(o)) }
+func (o Op) Translatable() Text { return i18n.Phrase(string(o)) }
 
 // The kinds of request. Their names appear in results.
 const (
@@ -106,10 +106,10 @@ type Selector interface {
 // Capabilities declares which features of the workload language a driver, an Admin or a target supports.
 type Capabilities struct {
 	// Provider names whose capabilities these are, for error messages: "the driver client-go".
-	Provider i18n.Message
-	// Unsupported returns why a feature is not available and what to do instead, or "" if it is
-	// available. A nil function means that all features are.
-	Unsupported func(workloads.Feature) i18n.Message
+	Provider Text
+	// Unsupported returns why a feature is not available and what to do instead, or the zero Text if
+	// it is available. A nil function means that all features are.
+	Unsupported func(workloads.Feature) Text
 	// InClient reports whether the driver provides a feature itself, because the server lacks it. It may be nil.
 	InClient func(workloads.Feature) bool
 	// SingleQueue says that a topic has one queue, whatever the plan says.
@@ -150,7 +150,7 @@ func CheckNeeds(needs []workloads.Need, providers ...Capabilities) error {
 // AdminCapabilities derives capabilities from the optional interfaces that admin implements. admin may be nil.
 func AdminCapabilities(admin Admin) Capabilities {
 	_, rewinds := admin.(Rewinder)
-	return Capabilities{Provider: i18n.Sprintf("the admin client"), Unsupported: func(f workloads.Feature) i18n.Message {
+	return Capabilities{Provider: i18n.Sprintf("the admin client"), Unsupported: func(f workloads.Feature) Text {
 		if f == workloads.Rewinds && !rewinds {
 			return i18n.Sprintf("it cannot reset consumer offsets; remove the rewind events")
 		}

@@ -5,9 +5,10 @@ import (
 	"log/slog"
 )
 
-// Spec describes a driver. The package of each driver declares one, and package runner lists them.
+// Spec describes a driver. The package of each driver declares one, and a caller of package runner passes
+// its own in Options.OwnDrivers.
 type Spec struct {
-	Name    string   // the value of --driver
+	Name    string   // by which users select the driver, and runs record it
 	Systems []string // the systems that the driver reaches, as profiles name them
 	// Protocol is "remoting" or "gRPC", and selects the port of a RocketMQ proxy. It is empty for other systems.
 	Protocol string
