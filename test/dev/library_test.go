@@ -36,12 +36,7 @@ func TestLibraryExample(t *testing.T) {
 		t.Errorf("%v\n%s", err, out)
 	}
 
-	requests := filepath.Join(dir, "requests.yaml")
-	text := "producers: {p: {request: true}}\nconsumers: {c: {reply: true}}\nphases: {a: {duration: 1s, arrivals: 10/s}}"
-	if err := os.WriteFile(requests, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := run(requests); err == nil || !strings.Contains(out, "it would not count the replies") {
+	if out, err := run("request"); err == nil || !strings.Contains(out, "it would not count the replies") {
 		t.Errorf("a feature that the driver lacks: %v\n%s", err, out)
 	}
 }
