@@ -140,8 +140,8 @@ func (c *localCluster) start(ctx context.Context) error {
 // createDirs creates the directories for logs and data, and checks that the disk has room.
 func (c *localCluster) createDirs() (err error) {
 	if c.opt.Data == "" {
-		parent := cmp.Or(c.opt.Temp, os.TempDir())
-		if c.opt.Temp != "" {
+		parent := cmp.Or(c.opt.DataParent, os.TempDir())
+		if c.opt.DataParent != "" {
 			err = os.MkdirAll(parent, 0o755)
 		}
 		if err == nil {
@@ -153,8 +153,8 @@ func (c *localCluster) createDirs() (err error) {
 		}
 
 		c.opt.Data = c.tempDir
-		if c.opt.Temporary != nil {
-			c.opt.Temporary(c.tempDir)
+		if c.opt.ClaimDataDir != nil {
+			c.opt.ClaimDataDir(c.tempDir)
 		}
 	}
 

@@ -189,10 +189,10 @@ func TestStartAndStop(t *testing.T) {
 	c, err := start(t, "node", func(p *Profile, o *Options) {
 		dir = o.Dir
 		o.Data = ""
-		o.Temp = parent
+		o.DataParent = parent
 		p.MaxProcs = 3
 
-		o.Temporary = func(dir string) {
+		o.ClaimDataDir = func(dir string) {
 			if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 				t.Errorf("told late of %s: %v, %v", dir, left, err)
 			}

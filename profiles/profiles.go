@@ -101,10 +101,10 @@ type Cluster interface {
 
 // Options are the arguments of Profile.Start.
 type Options struct {
-	Dir       string            // directory for the nodes' logs and configuration files; empty: Data
-	Data      string            // directory for the nodes' data, which is kept; empty: a temporary one, which Stop removes
-	Temp      string            // parent of the temporary directory; empty: TMPDIR
-	Overrides map[string]string // broker settings that override the profile's (--set broker.KEY=VALUE)
+	Dir        string            // directory for the nodes' logs and configuration files; empty: Data
+	Data       string            // directory for the nodes' data, which is kept; empty: a temporary one, which Stop removes
+	DataParent string            // parent of the temporary directory; empty: TMPDIR
+	Overrides  map[string]string // broker settings that override the profile's (--set broker.KEY=VALUE)
 
 	// Command starts a Go node, for example {"rmqbench", "node"}. It is required if the profile has any.
 	// The arguments "namesrv -c FILE", "controller -c FILE" or "broker -n ADDRESS -c FILE" are appended.
@@ -124,7 +124,7 @@ type Options struct {
 	// Operator carries out the faults of an external cluster; nil: a LocalOperator that may not delete pods.
 	Operator Operator
 	// Temporary, if not nil, is called with the temporary directory while that is still empty.
-	Temporary func(dir string)
+	ClaimDataDir func(dir string)
 	// Notice, if not nil, is called with a sentence about each step that takes long.
 	Notice func(i18n.Message)
 }

@@ -102,7 +102,7 @@ func selectBreakdowns(all []results.Breakdown) []results.Breakdown {
 	return present.Map(chosen, func(i int) results.Breakdown { return all[i] })
 }
 
-func (h pathHalf) table(l locale.Language, rows []results.Breakdown) doc.Table {
+func (h pathHalf) newTable(l locale.Language, rows []results.Breakdown) doc.Table {
 	t := doc.Table{
 		Caption:     l.Sprintf("%s: mean time by stage", h.title),
 		TextColumns: 2,
@@ -142,7 +142,7 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 
 	shown := selectBreakdowns(d.Breakdown)
 	for _, h := range pathHalves(l) {
-		s.AddTables(h.table(l, shown))
+		s.AddTables(h.newTable(l, shown))
 	}
 
 	if s.HasData() {
@@ -159,7 +159,7 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 			len(d.Breakdown), len(shown)))
 
 		for _, h := range pathHalves(l) {
-			t := h.table(l, d.Breakdown)
+			t := h.newTable(l, d.Breakdown)
 			t.Caption = l.Sprintf("%s: all phases and brokers", h.title)
 			t.Collapsed = true
 			t.PageOnly = true

@@ -40,7 +40,7 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 				errors := doc.Count(o.Failures())
 				errors = errors.If(o.Planned != 0) // the broker of a missing message is not known
 				t.AddIf(o.Failures() > 0, phaseName(l, p), name, doc.Count(o.Count+o.OneWay), errors,
-					ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytes(&o))
+					ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytesCell(&o))
 				if o.Latency.Count > 0 {
 					addLatency(l, rec, &times, o.Name, o.Latency, phaseName(l, p), name)
 				}

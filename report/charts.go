@@ -108,7 +108,7 @@ func anySamples(cols []timeline.LatencyColumn) bool {
 	return slices.ContainsFunc(cols, func(c timeline.LatencyColumn) bool { return c.Count > 0 })
 }
 
-func (g runReport) charts() []*chart.Chart {
+func (g runReport) newCharts() []*chart.Chart {
 	l := g.Lang
 	return chart.NonNil(slices.Concat([]*chart.Chart{
 		g.latencyChart("latency", l.Sprintf("Send latency over time, from the intended time"), chart.Send, g.Send),
@@ -142,13 +142,13 @@ func (g runReport) newTimeChart(name, title string, about int, series ...chart.S
 		axis.Start = g.Run.Started.In(g.zone)
 	}
 
-	outages := g.outages(who)
+	outages := g.visibleOutages(who)
 	c := &chart.Chart{
 		Name:     name,
 		Title:    title,
 		Series:   series,
 		Bands:    g.Bands(),
-		Markers:  g.markers(outages),
+		Markers:  g.newMarkers(outages),
 		Shades:   g.outageShades(who, outages),
 		Rejected: g.rejectedBands(),
 	}
@@ -157,8 +157,8 @@ func (g runReport) newTimeChart(name, title string, about int, series ...chart.S
 	return c
 }
 
-// finish hides series, and fits the chart to the others. It returns nil if c has no series.
-func (g runReport) finish(c *chart.Chart, unit chart.Unit) *chart.Chart {
+// fitChart hides series, and fits the chart to the others. It returns nil if c has no series.
+func (g runReport) fitChart(c *chart.Chart, unit chart.Unit) *chart.Chart {
 	hidden := false
 	for i := range c.Series {
 		s := &c.Series[i]
@@ -175,15 +175,15 @@ func (g runReport) finish(c *chart.Chart, unit chart.Unit) *chart.Chart {
 // finishRates is finish for a chart of rates. After an outage, clients catch up in a burst, which must not flatten the
 // rest of the run. A reader who zooms in sees the burst in full.
 func (g runReport) finishRates(c *chart.Chart, unit chart.Unit) *chart.Chart {
-	c = g.finish(c, unit)
-	if c != nil && !g.Zoomed && len(g.outages(results.Producers))+len(g.outages(results.Consumers)) > 0 {
+	c = g.fitChart(c, unit)
+	if c != nil && !g.Zoomed && len(g.visibleOutages(results.Producers))+len(g.visibleOutages(results.Consumers)) > 0 {
 		c.ClipPeaks(g.Lang, unit)
 	}
 	return c
 }
 
-// latencies has the axis that most runs share, unless the reader has chosen a detail. It reaches down to floor.
-func (g runReport) latencies(floor float64) chart.Unit {
+// latencyUnit has the axis that most runs share, unless the reader has chosen a detail. It reaches down to floor.
+func (g runReport) latencyUnit(floor float64) chart.Unit {
 	axis := chart.SharedLatencyScale
 	if g.Zoomed || len(g.hidden) > 0 {
 		axis = chart.LatencyScale
@@ -215,7 +215,7 @@ func (g runReport) latencyChart(name, title string, about int, cols []timeline.L
 	top.Label = g.Lang.Sprintf("max")
 	top.Dots = true
 	peak := g.describePeak(top.Points)
-	c := g.finish(g.newTimeChart(name, title, about, nonZero(all...)...), g.latencies(math.Inf(1)))
+	c := g.fitChart(g.newTimeChart(name, title, about, nonZero(all...)...), g.latencyUnit(math.Inf(1)))
 	if c != nil {
 		c.Description += peak
 	}
@@ -246,18 +246,18 @@ func (g runReport) opSeries(label string, style int, op string, count func(resul
 	return chart.Series{Label: label, Style: style, Points: g.RateCurve(func(c timeline.Column) int64 { return count(c.Ops[op]) })}
 }
 
-func succeeded(o results.OpPoint) int64 { return o.Count }
-func failed(o results.OpPoint) int64    { return o.Errors }
+func countSucceeded(o results.OpPoint) int64 { return o.Count }
+func countFailed(o results.OpPoint) int64    { return o.Errors }
 
 func (g runReport) rateChart() *chart.Chart {
 	l := g.Lang
 	return g.withConsumerOutages(
 		g.finishRates(g.newTimeChart("rate", l.Sprintf("Messages per second, planned and achieved"), chart.Send, nonZero(
 			chart.Series{Label: l.Sprintf("planned"), Style: chart.Reference, Points: g.RateCurve(timeline.Column.Planned)},
-			g.opSeries(l.Sprintf("acknowledged"), chart.Send, results.OpSend, succeeded),
+			g.opSeries(l.Sprintf("acknowledged"), chart.Send, results.OpSend, countSucceeded),
 			g.opSeries(l.Sprintf("one-way"), chart.Send, results.OpSend, func(o results.OpPoint) int64 { return o.OneWay }),
-			g.opSeries(l.Sprintf("received"), chart.Receive, results.OpReceive, succeeded),
-			g.opSeries(l.Sprintf("failed"), chart.Failure, results.OpSend, failed),
+			g.opSeries(l.Sprintf("received"), chart.Receive, results.OpReceive, countSucceeded),
+			g.opSeries(l.Sprintf("failed"), chart.Failure, results.OpSend, countFailed),
 		)...), chart.Rates))
 }
 
@@ -274,9 +274,9 @@ func (g runReport) throughputChart() *chart.Chart {
 // errorsChart has an axis of its own, on which a few errors show at any rate.
 func (g runReport) errorsChart() *chart.Chart {
 	l := g.Lang
-	return g.finish(g.newTimeChart("errors", l.Sprintf("Errors per second"), chart.Send, nonZero(
-		g.opSeries(l.Sprintf("failed"), chart.Failure, results.OpSend, failed),
-		g.opSeries(l.Sprintf("failed requests"), chart.Failures(1), results.OpReply, failed),
+	return g.fitChart(g.newTimeChart("errors", l.Sprintf("Errors per second"), chart.Send, nonZero(
+		g.opSeries(l.Sprintf("failed"), chart.Failure, results.OpSend, countFailed),
+		g.opSeries(l.Sprintf("failed requests"), chart.Failures(1), results.OpReply, countFailed),
 	)...), chart.Rates)
 }
 
@@ -291,7 +291,7 @@ func (g runReport) lagSeries() []chart.Series {
 
 func (g runReport) lagChart() *chart.Chart {
 	c := g.newTimeChart("lag", g.Lang.Sprintf("Consumer lag: uncommitted messages of each group"), chart.Receive, g.lagSeries()...)
-	return g.finish(c, chart.Counts)
+	return g.fitChart(c, chart.Counts)
 }
 
 // brokerCharts draws the sends of each broker. They come from the timeline, because the logs of many brokers would
@@ -306,24 +306,24 @@ func (g runReport) brokerCharts() []*chart.Chart {
 	}
 
 	title := l.Sprintf("Send p99 of each broker, in the worst interval of each point")
-	latency := seriesByName(g, func(c timeline.Column) map[string]int64 { return c.BrokerP99 }, positive)
-	if 2*countValues(latency) < countValues(nonZero(rate(succeeded)...)) { // most intervals have too few sends for a p99
+	latency := seriesByName(g, func(c timeline.Column) map[string]int64 { return c.BrokerP99 }, positiveOrGap)
+	if 2*countValues(latency) < countValues(nonZero(rate(countSucceeded)...)) { // most intervals have too few sends for a p99
 		title = l.Sprintf("Maximum send latency of each broker")
 		latency = seriesByName(g, sends, func(c timeline.Column, ops map[string]results.OpPoint) float64 {
-			return positive(c, ops[results.OpSend].Max)
+			return positiveOrGap(c, ops[results.OpSend].Max)
 		})
 	}
 
 	return []*chart.Chart{
 		g.finishRates(g.newTimeChart("broker-rate", l.Sprintf("Acknowledged messages per second, by broker"), chart.Send,
-			nonZero(rate(succeeded)...)...), chart.Rates),
-		g.finish(g.newTimeChart("broker-latency", title, chart.Send, latency...), chart.Latencies),
-		g.finish(g.newTimeChart("broker-errors", l.Sprintf("Failed sends per second, by broker"), chart.Send,
-			nonZero(rate(failed)...)...), chart.Rates),
+			nonZero(rate(countSucceeded)...)...), chart.Rates),
+		g.fitChart(g.newTimeChart("broker-latency", title, chart.Send, latency...), chart.Latencies),
+		g.fitChart(g.newTimeChart("broker-errors", l.Sprintf("Failed sends per second, by broker"), chart.Send,
+			nonZero(rate(countFailed)...)...), chart.Rates),
 	}
 }
 
-func positive(_ timeline.Column, n int64) float64 {
+func positiveOrGap(_ timeline.Column, n int64) float64 {
 	if n <= 0 {
 		return chart.Gap
 	}
@@ -346,10 +346,10 @@ func (g runReport) nodeCharts() []*chart.Chart {
 	behind := seriesByName(g, func(c timeline.Column) map[string]int64 { return c.Behind },
 		func(_ timeline.Column, n int64) float64 { return float64(n) })
 	return []*chart.Chart{
-		g.finish(g.newTimeChart("cpu", l.Sprintf("CPU usage of each process, in cores"), chart.Send, cpu...), chart.Cores(l)),
-		g.finish(g.newTimeChart("memory", l.Sprintf("Anonymous RSS of each process (without mapped files)"), chart.Send, memory...),
+		g.fitChart(g.newTimeChart("cpu", l.Sprintf("CPU usage of each process, in cores"), chart.Send, cpu...), chart.Cores(l)),
+		g.fitChart(g.newTimeChart("memory", l.Sprintf("Anonymous RSS of each process (without mapped files)"), chart.Send, memory...),
 			chart.Sizes),
-		g.finish(g.newTimeChart("replication", l.Sprintf("Maximum replication lag of each master's slaves"), chart.Send, behind...),
+		g.fitChart(g.newTimeChart("replication", l.Sprintf("Maximum replication lag of each master's slaves"), chart.Send, behind...),
 			chart.Sizes),
 	}
 }
@@ -380,7 +380,7 @@ func (g runReport) backlogChart() *chart.Chart {
 		return nil
 	}
 
-	return g.finish(g.newTimeChart("backlog", g.Lang.Sprintf("Backlog: acknowledged and not yet received"), chart.Receive, nonZero(
+	return g.fitChart(g.newTimeChart("backlog", g.Lang.Sprintf("Backlog: acknowledged and not yet received"), chart.Receive, nonZero(
 		chart.Series{
 			Label:  g.Lang.Sprintf("backlog"),
 			Style:  chart.Receive,
@@ -403,7 +403,7 @@ func (g runReport) orderChart() *chart.Chart {
 	}
 
 	c.Series = []chart.Series{{Label: g.Lang.Lower(g.Lang.Sprintf("Out of order")), Style: chart.Failure, Points: pts}}
-	return g.finish(c, chart.Counts)
+	return g.fitChart(c, chart.Counts)
 }
 
 // rejectionsChart draws the rejected sends by response code and kind of remark.
@@ -424,7 +424,7 @@ func (g runReport) rejectionsChart() *chart.Chart {
 	}
 
 	c.Series = c.Series[:min(len(c.Series), maxSeries)]
-	return g.finish(c, chart.Rates)
+	return g.fitChart(c, chart.Rates)
 }
 
 // rejectionLabel returns the display name for a rejection's key in the timeline.
@@ -460,7 +460,7 @@ func writeTrends(w *doc.TextWriter, g runReport) {
 	w.Line(w.Options.Paint(tty.Bold, g.Lang.Sprintf("Over time")) + g.Lang.Sprintf(" (each row from zero to its maximum)"))
 
 	if g.Run.Ledger.ConsumesOnly {
-		draw(g.Lang.Sprintf("rate received"), chart.YValues(g.opSeries("", 0, results.OpReceive, succeeded).Points), locale.Rate)
+		draw(g.Lang.Sprintf("rate received"), chart.YValues(g.opSeries("", 0, results.OpReceive, countSucceeded).Points), locale.Rate)
 	} else {
 		draw(g.Lang.Sprintf("rate planned"), chart.YValues(g.RateCurve(timeline.Column.Planned)), locale.Rate)
 		draw(g.Lang.Sprintf("rate achieved"), chart.YValues(g.RateCurve(timeline.Column.Achieved)), locale.Rate)

@@ -29,7 +29,7 @@ func TestPlots(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 
-			for _, f := range newRunReport(locale.English, m.Open(t, name)).charts() {
+			for _, f := range newRunReport(locale.English, m.Open(t, name)).newCharts() {
 				for kind, s := range map[string]chart.Size{"wide": chart.Wide, "narrow": chart.Narrow} {
 					b := f.SVG(s, "x", true)
 					checkPlot(t, f, b)
@@ -77,7 +77,7 @@ func TestChartsOfARun(t *testing.T) {
 	t.Parallel()
 
 	var names []string
-	for _, f := range newRunReport(locale.English, runs()["healthy"].Open(t, "healthy")).charts() {
+	for _, f := range newRunReport(locale.English, runs()["healthy"].Open(t, "healthy")).newCharts() {
 		names = append(names, f.Name)
 		svg := f.SVG(chart.Wide, f.Name, true)
 		if f.Time == nil {
@@ -95,7 +95,7 @@ func TestChartsOfARun(t *testing.T) {
 		"heatmap-end-to-end", "cpu", "memory"}, names); d != "" {
 		t.Error(d)
 	}
-	if n := len(newRunReport(locale.English, runs()["nothing"].Open(t, "nothing")).charts()); n != 0 {
+	if n := len(newRunReport(locale.English, runs()["nothing"].Open(t, "nothing")).newCharts()); n != 0 {
 		t.Errorf("%d plots of nothing", n)
 	}
 }
@@ -104,7 +104,7 @@ func TestChartsOfARun(t *testing.T) {
 func TestStallIsVisible(t *testing.T) {
 	t.Parallel()
 
-	for _, f := range newRunReport(locale.English, runs()["stalled"].Open(t, "stalled")).charts() {
+	for _, f := range newRunReport(locale.English, runs()["stalled"].Open(t, "stalled")).newCharts() {
 		if f.Name != "latency" {
 			continue
 		}
@@ -134,7 +134,7 @@ func TestAxesAreShared(t *testing.T) {
 	t.Parallel()
 
 	axes := func(slower float64) (all []string) {
-		for _, f := range newRunReport(locale.English, reporttest.Short(t, "go", slower, 0)).charts() {
+		for _, f := range newRunReport(locale.English, reporttest.Short(t, "go", slower, 0)).newCharts() {
 			if len(f.Shades) == 0 { // distributions are fitted, for their detail
 				all = append(all, fmt.Sprint(f.Name, f.Y.Min, f.Y.Max))
 			}
@@ -244,7 +244,7 @@ func TestOutageOfTwoFaultsIsShadedOnce(t *testing.T) {
 	g := newRunReport(locale.English, reporttest.Failover().Open(t, "failover"))
 	run := results.Run{Faults: []results.Fault{g.Run.Faults[0], g.Run.Faults[0]}, Outages: g.Run.Outages}
 	g.Record = &results.Record{Run: run}
-	if all := g.outages(results.Consumers); len(all) != 1 {
+	if all := g.visibleOutages(results.Consumers); len(all) != 1 {
 		t.Errorf("the outages are %v", all)
 	}
 }

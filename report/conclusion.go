@@ -175,14 +175,14 @@ func largestBacklog(run *results.Run) (largest *results.Phase, stopped bool) {
 			largest = &run.Phases[i]
 			stopped = 10*received < c.Backlog
 		}
-		sent = completed(p, results.OpSend)
-		received = completed(p, results.OpReceive)
+		sent = countCompleted(p, results.OpSend)
+		received = countCompleted(p, results.OpReceive)
 	}
 
 	return largest, stopped
 }
 
-func completed(p results.Phase, operation string) int64 {
+func countCompleted(p results.Phase, operation string) int64 {
 	return cmp.Or(present.Operation(p, operation), &results.Operation{}).Completed
 }
 

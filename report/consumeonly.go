@@ -29,7 +29,7 @@ func consumptionRows(l locale.Language, run *results.Run) *doc.Table {
 	for _, p := range run.Phases {
 		if o := present.Operation(p, results.OpReceive); o != nil {
 			t.Add(tty.TruncateMiddle(locale.Clean(p.Name), 14), doc.Count(p.Backlog).If(!run.Profile.Unknown.Backlog), doc.Count(o.Count),
-				ratePerSecond(o.Rate), megabytes(o), present.Latency(l, o.Name, &o.Latency, "p50"), present.Latency(l, o.Name,
+				ratePerSecond(o.Rate), megabytesCell(o), present.Latency(l, o.Name, &o.Latency, "p50"), present.Latency(l, o.Name,
 					&o.Latency, "p99"))
 		}
 	}

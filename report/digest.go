@@ -122,7 +122,7 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 	}
 	for _, p := range run.Phases {
 		if o := present.Operation(p, results.OpSend); o != nil {
-			row := []any{tty.TruncateMiddle(locale.Clean(p.Name), 14), ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytes(o),
+			row := []any{tty.TruncateMiddle(locale.Clean(p.Name), 14), ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytesCell(o),
 				doc.Count(o.Failures()), latency(o, "p50"), latency(o, "p95"), latency(o, "p99")}
 			for _, op := range arrivals {
 				row = append(row, latency(present.Operation(p, op), "p99"))

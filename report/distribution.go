@@ -18,8 +18,8 @@ type distribution struct {
 	style       int
 }
 
-// distributions returns the logs that have samples.
-func (g runReport) distributions() []distribution {
+// sampledDistributions returns the logs that have samples.
+func (g runReport) sampledDistributions() []distribution {
 	return slices.DeleteFunc([]distribution{
 		{results.LogSend, g.Lang.Sprintf("send, from intended time"), chart.Send},
 		{results.LogSendService, g.Lang.Sprintf("send, service time"), chart.Service},
@@ -39,7 +39,7 @@ func (g runReport) withScope(title string) string {
 func (g runReport) percentileChart() *chart.Chart {
 	c := &chart.Chart{Name: "percentiles", Title: g.withScope(g.Lang.Sprintf("Latency by percentile"))}
 	var most int64
-	for _, d := range g.distributions() {
+	for _, d := range g.sampledDistributions() {
 		h := g.Totals[d.name]
 		failed := g.FailedSends(d.name)
 		c.Series = append(c.Series, chart.Series{Label: d.label, Style: d.style, Points: timeline.PercentileCurve(h, failed)})
@@ -47,7 +47,7 @@ func (g runReport) percentileChart() *chart.Chart {
 	}
 
 	c.X = func(int) chart.Scale { return chart.PercentileScale(most) }
-	return g.finish(c, g.latencies(10)) // include the fastest message
+	return g.fitChart(c, g.latencyUnit(10)) // include the fastest message
 }
 
 // histogramChart draws the share of the successful messages in each bin of latency.
@@ -55,7 +55,7 @@ func (g runReport) histogramChart() *chart.Chart {
 	c := &chart.Chart{Name: "histogram", Title: g.withScope(g.Lang.Sprintf("Latency histogram"))}
 	low := math.Inf(1)
 	high := 0.0
-	for _, d := range g.distributions() {
+	for _, d := range g.sampledDistributions() {
 		if d.style == chart.Service {
 			continue
 		}
@@ -82,7 +82,7 @@ func (g runReport) histogramChart() *chart.Chart {
 	}
 
 	c.X = func(ticks int) chart.Scale { return chart.LogLatencyScale(low, high, ticks) }
-	return g.finish(c, chart.Unit{Format: locale.Percent,
+	return g.fitChart(c, chart.Unit{Format: locale.Percent,
 		Axis: func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, locale.Percent) }})
 }
 

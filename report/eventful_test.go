@@ -188,7 +188,7 @@ func TestEventfulReport(t *testing.T) {
 	}
 
 	var names []string
-	for _, f := range newRunReport(locale.English, rec).charts() {
+	for _, f := range newRunReport(locale.English, rec).newCharts() {
 		names = append(names, f.Name)
 		if f.Name == "latency" {
 			svg := f.SVG(chart.Wide, f.Name, true)
@@ -251,7 +251,7 @@ func TestManyEventsStayReadable(t *testing.T) {
 		t.Errorf("%d rows: %s", n, s.Tables[0].Caption)
 	}
 
-	marks := (runReport{Timeline: &timeline.Timeline{End: 5000, Record: &results.Record{Run: r}}}).markers(nil)
+	marks := (runReport{Timeline: &timeline.Timeline{End: 5000, Record: &results.Record{Run: r}}}).newMarkers(nil)
 	named := 0
 	for _, m := range marks {
 		if m.Label != "" {

@@ -38,7 +38,7 @@ func TestFaultReport(t *testing.T) {
 		}
 	}
 
-	for _, f := range newRunReport(locale.English, rec).charts() {
+	for _, f := range newRunReport(locale.English, rec).newCharts() {
 		if f.Name != "fault-1" {
 			continue
 		}
@@ -82,7 +82,7 @@ func TestManyFaults(t *testing.T) {
 
 	rec := reporttest.Failover().Open(t, "many faults")
 	rec.Run.Faults = slices.Repeat(rec.Run.Faults[:1], 30)
-	plots := newRunReport(locale.English, rec).charts()
+	plots := newRunReport(locale.English, rec).newCharts()
 	if !slices.ContainsFunc(plots, func(f *chart.Chart) bool { return f.Name == "fault-30" }) {
 		t.Errorf("the last of 30 faults has no plot; there are %d", len(plots))
 	}

@@ -18,7 +18,7 @@ func pageOf(t *testing.T, rec *results.Record) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	g := newRunReport(locale.English, rec)
-	if err := doc.WritePage(&b, newDocument(g), rec.Run.Tool, g.charts()); err != nil {
+	if err := doc.WritePage(&b, newDocument(g), rec.Run.Tool, g.newCharts()); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()
@@ -74,7 +74,7 @@ func TestSave(t *testing.T) {
 		}
 	}
 
-	for _, f := range newRunReport(locale.English, rec).charts() {
+	for _, f := range newRunReport(locale.English, rec).newCharts() {
 		svg, err := os.ReadFile(filepath.Join(rec.Dir, f.Name+".svg"))
 		if err != nil {
 			t.Fatal(err)

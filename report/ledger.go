@@ -43,7 +43,7 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 			shown = slices.Contains(results.ConsumerOnlyCounts, r.metric)
 		}
 		if shown || n > 0 {
-			t.AddIf(r.violation && n > 0 && coverage(rec, "", r.metric) == results.Checked, r.name,
+			t.AddIf(r.violation && n > 0 && recordCoverage(rec, "", r.metric) == results.Checked, r.name,
 				ledgerCell(l, rec, "", r.metric), doc.Prose(r.meaning))
 		}
 	}
@@ -63,8 +63,8 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	return s
 }
 
-// coverage is results.Run.Coverage for a record, whose ledger may be older than the end of its run.
-func coverage(rec *results.Record, group, metric string) results.Coverage {
+// recordCoverage is results.Run.Coverage for a record, whose ledger may be older than the end of its run.
+func recordCoverage(rec *results.Record, group, metric string) results.Coverage {
 	if rec.Recovered && metric == "lost" && rec.Run.HasConsumers() {
 		return results.NotKnown
 	}
@@ -77,7 +77,7 @@ func ledgerCell(l locale.Language, rec *results.Record, group, metric string) do
 		return doc.Plain(l.Sprintf("not measured"))
 	}
 
-	switch coverage(rec, group, metric) {
+	switch recordCoverage(rec, group, metric) {
 	case results.NotChecked:
 		return doc.Plain(l.Sprintf("not checked"))
 	case results.NotKnown:
@@ -221,7 +221,7 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 	t := doc.Table{Caption: l.Sprintf("By consumer group"), TextColumns: 1, Head: l.Headings("Group", "Expected")}
 	for _, g := range sum.Groups {
 		acked := doc.Count(g.Expected).If(g.Expected >= 0) // otherwise only the broker can evaluate the group's filter
-		lost := g.Lost > 0 && coverage(rec, g.Name, "lost") == results.Checked
+		lost := g.Lost > 0 && recordCoverage(rec, g.Name, "lost") == results.Checked
 		t.AddIf(lost || g.Duplicated+g.OutOfOrder+g.NotReplayed+present.OrZero(g.SkippedOffsets)+present.OrZero(g.BackwardSteps) > 0,
 			locale.Clean(g.Name), acked)
 	}

@@ -86,7 +86,7 @@ func groupTables(l locale.Language, rec *results.Record, op, caption, planned st
 			bad := o.Failures()
 			want := doc.Count(o.Planned).If(knowsPlanned(&o))
 			t.AddIf(bad > 0, phaseName(l, p), locale.Clean(o.Group), want, doc.Count(o.Count+o.OneWay), doc.Count(bad),
-				offeredRate(p, &o), ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytes(&o))
+				offeredRate(p, &o), ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytesCell(&o))
 			addLatency(l, rec, &times, o.Name, o.Latency, phaseName(l, p), locale.Clean(o.Group))
 		}
 	}
@@ -292,7 +292,7 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 
 		bad := o.Failures()
 		sent.AddIf(bad > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), doc.Count(bad),
-			ratePerSecond(present.OfferedRate(p, o)), ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytes(o))
+			ratePerSecond(present.OfferedRate(p, o)), ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytesCell(o))
 		if !o.IsOneWay() {
 			addLatency(l, rec, &intended, o.Name, o.Latency, phaseName(l, p))
 			addLatency(l, rec, &service, o.Name, o.ServiceTime, phaseName(l, p))
@@ -346,8 +346,8 @@ func addErrorKinds(l locale.Language, t *doc.Table, p results.Phase, o *results.
 	}
 }
 
-// megabytes returns the byte rate of an operation for a column of MB/s.
-func megabytes(o *results.Operation) doc.Cell {
+// megabytesCell returns the byte rate of an operation for a column of MB/s.
+func megabytesCell(o *results.Operation) doc.Cell {
 	v, ok := o.ByteRate()
 	return doc.Number(strings.TrimSuffix(locale.ByteRate(v), " MB/s"), v).If(ok)
 }
@@ -404,7 +404,7 @@ func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 			n, _ := p.Missing(o.Name, "")
 			missing := doc.Count(n).If(n > 0 || o.Count <= o.Planned) // otherwise the expected count is incomplete
 			got.AddIf(n > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), missing, offeredRate(p, o),
-				ratePerSecond(o.Rate), megabytes(o))
+				ratePerSecond(o.Rate), megabytesCell(o))
 			addLatency(l, rec, &lat, o.Name, o.Latency, phaseName(l, p))
 		}
 	}
@@ -424,7 +424,7 @@ func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 }
 
 func percentileSection(g runReport) *doc.Section {
-	if len(g.distributions()) == 0 {
+	if len(g.sampledDistributions()) == 0 {
 		return nil
 	}
 

@@ -24,8 +24,8 @@ type outage struct {
 
 func seconds(millis int64) float64 { return float64(millis) / 1000 }
 
-// outages returns those of results.Producers or results.Consumers that overlap the charts.
-func (g runReport) outages(who string) (all []outage) {
+// visibleOutages returns those of results.Producers or results.Consumers that overlap the charts.
+func (g runReport) visibleOutages(who string) (all []outage) {
 	for _, o := range g.Run.Outages {
 		split := math.NaN()
 		if share, ok := clusterShare(&g.Run, o); ok {
@@ -129,7 +129,7 @@ func (g runReport) withConsumerOutages(c *chart.Chart) *chart.Chart {
 		return nil
 	}
 
-	whole := g.outages(results.Consumers)
+	whole := g.visibleOutages(results.Consumers)
 	for i := range whole {
 		whole[i].split = math.NaN() // the strip is too thin for the shares, which the charts of deliveries show
 	}
@@ -211,9 +211,9 @@ func (g runReport) shadeParts(label string, style int, all []outage, part func(o
 	return []chart.Shade{shade}
 }
 
-// markers returns the faults, the returns of their nodes, the recoveries from outages and the events within the
+// newMarkers returns the faults, the returns of their nodes, the recoveries from outages and the events within the
 // charts. If there are many, only the first of each kind is labelled.
-func (g runReport) markers(outages []outage) []chart.Marker {
+func (g runReport) newMarkers(outages []outage) []chart.Marker {
 	list := markerList{lang: g.Lang, from: g.From, end: g.End}
 	list.addFaults(&g.Run)
 	list.addEvents(&g.Run)

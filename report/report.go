@@ -28,13 +28,13 @@ import (
 // page. The time axes have the wall-clock time of zone, unless zone is nil.
 func Save(rec *results.Record, l locale.Language, zone *time.Location) (string, error) {
 	g := runReport{Timeline: timeline.Read(l, rec), zone: zone}
-	return doc.SavePage(rec.Dir, newDocument(g), rec.Run.Tool, g.charts())
+	return doc.SavePage(rec.Dir, newDocument(g), rec.Run.Tool, g.newCharts())
 }
 
 // HTML writes the page that Save saves.
 func HTML(w io.Writer, rec *results.Record, l locale.Language) error {
 	g := newRunReport(l, rec)
-	return doc.WritePage(w, newDocument(g), rec.Run.Tool, g.charts())
+	return doc.WritePage(w, newDocument(g), rec.Run.Tool, g.newCharts())
 }
 
 // Line summarises a run in one line: the verdict, the conclusion about its leading question, and the lost messages.
@@ -42,7 +42,7 @@ func Line(rec *results.Record, o tty.Options) string {
 	l, run := o.Lang, &rec.Run
 	v := VerdictOf(run, l)
 	parts := []string{strings.TrimRight(v.Sentence, ".。")}
-	for _, n := range headlines(l, rec) {
+	for _, n := range leadHeadlines(l, rec) {
 		parts = append(parts, l.Lower(n.Label)+" "+n.Value)
 	}
 	return o.Paint(doc.StatusStyle(v.Style), string(v.Result)) + " " + l.Sprintf("%s against %s: %s",
@@ -56,9 +56,9 @@ func Markdown(rec *results.Record, l locale.Language) string {
 }
 
 // Text returns the report of a run for a terminal.
-func Text(rec *results.Record, o tty.Options) string { return newRunReport(o.Lang, rec).text(o) }
+func Text(rec *results.Record, o tty.Options) string { return newRunReport(o.Lang, rec).renderText(o) }
 
-func (g runReport) text(o tty.Options) string {
+func (g runReport) renderText(o tty.Options) string {
 	return newDocument(g).Text(o, func(w *doc.TextWriter) { writeTrends(w, g) })
 }
 
@@ -106,7 +106,7 @@ func newDocument(g runReport) *doc.Document {
 		Title:     present.RunTitle(l, run),
 		Facts:     headFacts(l, run),
 		Reasons:   l.Sentences(reasons),
-		Headlines: headlines(l, rec),
+		Headlines: leadHeadlines(l, rec),
 		Findings:  present.Findings(l, run.Diagnosis.Findings),
 		Charts:    lead.charts,
 		Footer:    l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),

@@ -92,8 +92,8 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 	return facts
 }
 
-// headlines returns the conclusion about the run's leading question, and its lost messages.
-func headlines(l locale.Language, rec *results.Record) []doc.Headline {
+// leadHeadlines returns the conclusion about the run's leading question, and its lost messages.
+func leadHeadlines(l locale.Language, rec *results.Record) []doc.Headline {
 	all := Conclusions(rec, l)[0].Headlines
 	if !canLoseMessages(rec) {
 		return all
@@ -103,7 +103,7 @@ func headlines(l locale.Language, rec *results.Record) []doc.Headline {
 
 // canLoseMessages reports whether the check for lost messages, or for gaps, applies to a run.
 func canLoseMessages(rec *results.Record) bool {
-	return rec.Run.Ledger.ConsumesOnly || coverage(rec, "", results.KindLost) != results.NotChecked
+	return rec.Run.Ledger.ConsumesOnly || recordCoverage(rec, "", results.KindLost) != results.NotChecked
 }
 
 // sendHeadlines describes the sends o of a phase, which may be nil.

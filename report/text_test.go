@@ -54,7 +54,7 @@ func TestTrendWithoutPercentiles(t *testing.T) {
 		g.Send[i] = timeline.NewLatencyColumn(few.Export().Counts)
 	}
 
-	text := g.text(tty.Options{})
+	text := g.renderText(tty.Options{})
 	for _, want := range []string{`(?m)^send p99 +max –$`, `(?m)^send max +\S+ +max 1`} {
 		if !regexp.MustCompile(want).MatchString(text) {
 			t.Errorf("no line like %s in\n%s", want, text)
@@ -68,7 +68,7 @@ func checkWidths(t *testing.T, g runReport) {
 
 	for _, w := range []int{40, 60, 80, 120, 200} {
 		for _, color := range []bool{false, true} {
-			for _, l := range strings.Split(g.text(tty.Options{Width: w, Color: color}), "\n") {
+			for _, l := range strings.Split(g.renderText(tty.Options{Width: w, Color: color}), "\n") {
 				if tty.Width(l) > w {
 					t.Errorf("%d columns in a width of %d: %q", tty.Width(l), w, l)
 				}

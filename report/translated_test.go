@@ -47,7 +47,7 @@ func TestChineseReportHasNoEnglish(t *testing.T) {
 
 			g := newRunReport(locale.Chinese, m.Open(t, name))
 			all := allTexts(newDocument(g))
-			for _, m := range g.markers(nil) {
+			for _, m := range g.newMarkers(nil) {
 				all = append(all, m.Label)
 			}
 

@@ -49,14 +49,14 @@ func (v *Viewer) View(rec *results.Record, o ViewOptions) View {
 		reader = &v.zoomed
 	}
 	g := runReport{Timeline: reader.Read(o.Lang, rec, o.From, o.To), hidden: o.Hidden, zone: o.Zone}
-	return View{From: g.From, To: g.End, Charts: g.charts(), Percentiles: g.percentileTable(), Problems: g.Problems, report: g}
+	return View{From: g.From, To: g.End, Charts: g.newCharts(), Percentiles: g.percentileTable(), Problems: g.Problems, report: g}
 }
 
 func (g runReport) percentileTable() doc.Table {
 	t := latencyTable(g.Lang, g.Record, g.withScope(g.Lang.Sprintf("Latency")), g.Lang.Sprintf("Count"))
 	t.Head[0] = ""
 	t.TextColumns = 1
-	for _, log := range g.distributions() {
+	for _, log := range g.sampledDistributions() {
 		of := results.LatencyOfDue(g.Totals[log.name], g.FailedSends(log.name), g.Percentiles...)
 		addLatency(g.Lang, g.Record, &t, log.name, of, log.label, doc.Count(of.Count))
 	}

@@ -45,8 +45,8 @@ func (r *Run) BrokerNames(op string) []string {
 	return sortedKeys(names)
 }
 
-// operation returns an operation of the phase, and adds the operation first if it is missing.
-func (p *Phase) operation(name, group, broker string) *Operation {
+// ensureOperation returns an operation of the phase, and adds the operation first if it is missing.
+func (p *Phase) ensureOperation(name, group, broker string) *Operation {
 	list := &p.Operations
 	if broker != "" {
 		list = &p.Brokers

@@ -36,7 +36,7 @@ type balance struct {
 	broken   []i18n.Message
 }
 
-func (b *balance) report(m i18n.Message) {
+func (b *balance) reportOnce(m i18n.Message) {
 	if !slices.ContainsFunc(b.broken, func(o i18n.Message) bool { return o.Code == m.Code }) {
 		b.broken = append(b.broken, m)
 	}
@@ -44,7 +44,7 @@ func (b *balance) report(m i18n.Message) {
 
 func (b *balance) checkLedger(l *Ledger) {
 	if n := l.Acked + l.Failed + l.Unknown + l.RolledBack; n != l.Sent {
-		b.report(i18n.Coded("imbalance.sent", "the ledger has %d sent messages, but %d outcomes", l.Sent, n))
+		b.reportOnce(i18n.Coded("imbalance.sent", "the ledger has %d sent messages, but %d outcomes", l.Sent, n))
 	}
 
 	sums := map[string]int64{KindLost: l.LostUnsubscribed}
@@ -52,7 +52,7 @@ func (b *balance) checkLedger(l *Ledger) {
 
 	for _, g := range l.Groups {
 		if in, out := g.Expected+g.Unacknowledged+g.Unretried, g.Received+g.Lost+g.Left+g.Skipped; g.Expected >= 0 && in != out {
-			b.report(i18n.Coded("imbalance.group",
+			b.reportOnce(i18n.Coded("imbalance.group",
 				"consumer group %s has %d messages to account for, but %d were received, lost, left or skipped", g.Name, in, out))
 		}
 		for name, n := range g.counts() {
@@ -62,7 +62,7 @@ func (b *balance) checkLedger(l *Ledger) {
 
 	for _, name := range sortedKeys(new(GroupLedger).counts()) {
 		if sums[name] != totals[name] {
-			b.report(i18n.Coded("imbalance.ledgerGroups", "%s is %d in the ledger, but %d over its groups", name, totals[name],
+			b.reportOnce(i18n.Coded("imbalance.ledgerGroups", "%s is %d in the ledger, but %d over its groups", name, totals[name],
 				sums[name]))
 		}
 	}
@@ -79,7 +79,7 @@ func (b *balance) checkReceived(r *Run) {
 
 	check := func(name string, inLedger, inPhases int64) {
 		if inLedger != inPhases {
-			b.report(i18n.Coded("imbalance.received", "%s is %d in the ledger, but the phases have %d first deliveries", name,
+			b.reportOnce(i18n.Coded("imbalance.received", "%s is %d in the ledger, but the phases have %d first deliveries", name,
 				inLedger, inPhases))
 		}
 	}
@@ -113,7 +113,7 @@ func (b *balance) checkOutcomes(r *Run) {
 	}
 	for _, name := range sortedKeys(inLedger) {
 		if b.complete && inLedger[name] != inPhases[name] {
-			b.report(i18n.Coded("imbalance.outcomes", "%s is %d in the ledger, but the phases have %d such sends", name,
+			b.reportOnce(i18n.Coded("imbalance.outcomes", "%s is %d in the ledger, but the phases have %d such sends", name,
 				inLedger[name], inPhases[name]))
 		}
 	}
@@ -123,7 +123,7 @@ func (b *balance) checkOperation(p *Phase, o *Operation) {
 	switch o.Name {
 	case OpSend:
 		if n := o.Count + o.Failures() + o.OneWay; b.complete && n != o.Planned {
-			b.report(i18n.Coded("imbalance.planned", "%s is %d, but %d messages have an outcome", o.countName(p, "planned"), o.Planned, n))
+			b.reportOnce(i18n.Coded("imbalance.planned", "%s is %d, but %d messages have an outcome", o.countName(p, "planned"), o.Planned, n))
 		}
 	case OpReceive:
 		n := o.Latency.Count + o.NegativeTime + o.Untimed
@@ -134,7 +134,7 @@ func (b *balance) checkOperation(p *Phase, o *Operation) {
 		}
 
 		if n != o.Count {
-			b.report(i18n.Coded("imbalance.histograms", "%s is %d, but %d latencies were recorded", o.countName(p, "count"), o.Count, n))
+			b.reportOnce(i18n.Coded("imbalance.histograms", "%s is %d, but %d latencies were recorded", o.countName(p, "count"), o.Count, n))
 		}
 	}
 }
@@ -162,11 +162,11 @@ func (b *balance) checkParts(p *Phase, total *Operation) {
 
 	for _, name := range sortedKeys(want) {
 		if len(groups) > 0 && groups[name] != want[name] {
-			b.report(i18n.Coded("imbalance.groups", "%s is %d, but %d over the groups", total.countName(p, name), want[name],
+			b.reportOnce(i18n.Coded("imbalance.groups", "%s is %d, but %d over the groups", total.countName(p, name), want[name],
 				groups[name]))
 		}
 		if name != "planned" && brokers[name] != want[name] { // nothing is planned for a particular broker
-			b.report(i18n.Coded("imbalance.brokers", "%s is %d, but %d over the brokers", total.countName(p, name), want[name],
+			b.reportOnce(i18n.Coded("imbalance.brokers", "%s is %d, but %d over the brokers", total.countName(p, name), want[name],
 				brokers[name]))
 		}
 	}

@@ -46,7 +46,7 @@ type Disk struct {
 // Probe describes this machine, with the filesystem that holds path. If path does not exist yet, its
 // nearest existing parent counts. A property that cannot be determined stays empty, and is not an error.
 func Probe(path string) Environment {
-	return probe(os.DirFS("/"), nearestExisting(path))
+	return probeEnvironment(os.DirFS("/"), nearestExisting(path))
 }
 
 // nearestExisting returns the nearest existing directory at or above path, with symbolic links resolved.
@@ -63,7 +63,7 @@ func nearestExisting(path string) string {
 	}
 }
 
-func probe(root fs.FS, path string) Environment {
+func probeEnvironment(root fs.FS, path string) Environment {
 	on := mountOf(readOrEmpty(root, "proc/self/mountinfo"), path)
 	cpus, memory := cgroupLimits(root)
 	all := meminfoBytes(root, "MemTotal")
@@ -100,7 +100,7 @@ func firstLine(root fs.FS, name string) string {
 // osName returns GOOS/GOARCH, with the name of the distribution if there is one.
 func osName(root fs.FS) string {
 	name := runtime.GOOS + "/" + runtime.GOARCH
-	if pretty := lookup(readOrEmpty(root, "etc/os-release"), "PRETTY_NAME", "="); pretty != "" {
+	if pretty := lookUpValue(readOrEmpty(root, "etc/os-release"), "PRETTY_NAME", "="); pretty != "" {
 		return strings.Trim(pretty, `"`) + " (" + name + ")"
 	}
 	return name
@@ -109,7 +109,7 @@ func osName(root fs.FS) string {
 // cpuModel reads /proc/cpuinfo, whose keys differ between architectures.
 func cpuModel(cpuinfo []byte) string {
 	for _, key := range []string{"model name", "Model", "Hardware", "cpu"} {
-		if v := lookup(cpuinfo, key, ":"); v != "" {
+		if v := lookUpValue(cpuinfo, key, ":"); v != "" {
 			return v
 		}
 	}
@@ -118,13 +118,13 @@ func cpuModel(cpuinfo []byte) string {
 
 // meminfoBytes returns a size from /proc/meminfo in bytes, or 0 if it is missing.
 func meminfoBytes(root fs.FS, key string) int64 {
-	kb, _, _ := strings.Cut(lookup(readOrEmpty(root, "proc/meminfo"), key, ":"), " ")
+	kb, _, _ := strings.Cut(lookUpValue(readOrEmpty(root, "proc/meminfo"), key, ":"), " ")
 	n, _ := strconv.ParseInt(kb, 10, 64) // 0 when unknown
 	return n << 10
 }
 
-// lookup returns the value of the first "key sep value" line with that key.
-func lookup(text []byte, key, sep string) string {
+// lookUpValue returns the value of the first "key sep value" line with that key.
+func lookUpValue(text []byte, key, sep string) string {
 	for line := range strings.Lines(string(text)) {
 		k, v, ok := strings.Cut(line, sep)
 		if ok && strings.TrimSpace(k) == key {
@@ -174,7 +174,7 @@ func isWithin(path, dir string) bool {
 // diskOf describes the disk below a mount, from sysfs.
 func diskOf(root fs.FS, on mount) Disk {
 	d := Disk{Mount: on.describeOptions()}
-	name := lookup(readOrEmpty(root, "sys/dev/block/"+on.device+"/uevent"), "DEVNAME", "=")
+	name := lookUpValue(readOrEmpty(root, "sys/dev/block/"+on.device+"/uevent"), "DEVNAME", "=")
 	if name == "" && strings.HasPrefix(on.source, "/dev/") { // btrfs reports a virtual device number
 		name = path.Base(on.source)
 	}

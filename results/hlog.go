@@ -92,8 +92,8 @@ var ErrTorn = i18n.Errorf("the log ends within a line")
 // maxLogLine bounds one line of a log: the largest histogram from NewHistogram takes well under 1 MiB of base64.
 const maxLogLine = 4 << 20
 
-// decoding adapts f to ScanLog: it decodes the histogram of each interval before it calls f.
-func decoding(f func(Interval) error) func(Interval, []byte) error {
+// withDecodedHistogram adapts f to ScanLog: it decodes the histogram of each interval before it calls f.
+func withDecodedHistogram(f func(Interval) error) func(Interval, []byte) error {
 	return func(i Interval, encoded []byte) (err error) {
 		if i.Histogram, err = hdrhistogram.Decode(encoded); err != nil {
 			return i18n.Errorf("%w: %w", errHistogram, err)
@@ -370,4 +370,4 @@ var Timings = []Timing{
 	{Log: LogDelivery, Operation: OpDelivery, From: FromIntended, Of: func(o *Operation) *Latency { return &o.Latency }},
 }
 
-func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
+func fromMillis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -194,7 +194,7 @@ func TestReadLogErrors(t *testing.T) {
 		{"base64", good + "1,2,3,!!\n", "line 7: histogram", 1},
 	} {
 		n := 0
-		err := new(Cursor).scan(strings.NewReader(c.text), decoding(func(Interval) error {
+		err := new(Cursor).scan(strings.NewReader(c.text), withDecodedHistogram(func(Interval) error {
 			n++
 			return nil
 		}))
@@ -216,7 +216,7 @@ func FuzzReadLog(f *testing.F) {
 	f.Add([]byte("Tag=\n#[BaseTime: x"))
 
 	f.Fuzz(func(t *testing.T, b []byte) {
-		_ = new(Cursor).scan(bytes.NewReader(b), decoding(func(i Interval) error {
+		_ = new(Cursor).scan(bytes.NewReader(b), withDecodedHistogram(func(i Interval) error {
 			if i.Histogram == nil {
 				t.Error("interval without histogram")
 			}

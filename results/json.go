@@ -13,16 +13,16 @@ import (
 
 // Encode returns the text of run.json for run.
 func Encode(run *Run) ([]byte, error) {
-	body, err := json.MarshalIndent(WithoutSecrets(normalize(*run)), "", "  ")
+	body, err := json.MarshalIndent(WithoutSecrets(normalizeRun(*run)), "", "  ")
 	if err != nil {
 		return nil, i18n.Errorf("encode the run: %w", err)
 	}
 	return append(body, '\n'), nil
 }
 
-// normalize returns run in the form of the schema: storable, with its derived fields, and incomplete until it
+// normalizeRun returns run in the form of the schema: storable, with its derived fields, and incomplete until it
 // has a verdict.
-func normalize(run Run) Run {
+func normalizeRun(run Run) Run {
 	run.Schema = Schema
 	if run.Verdict.Status == "" {
 		run.Verdict = Verdict{Status: Incomplete}
@@ -30,13 +30,13 @@ func normalize(run Run) Run {
 			"the results up to then are kept; run it again for a complete result"))
 	}
 	run.Verdict.Result, run.Ledger.NotChecked = run.Result(), run.uncheckedCounts()
-	return storable(run)
+	return storableCopy(run)
 }
 
-// storable returns a deep copy of v with times in UTC, empty lists and maps instead of null, and -1 for NaN and
+// storableCopy returns a deep copy of v with times in UTC, empty lists and maps instead of null, and -1 for NaN and
 // infinities. JSON cannot represent NaN and infinities, and a single such value would prevent saving the run. No
 // metric is negative, so -1 stands out. Optional fields that are zero stay zero.
-func storable[T any](v T) T { return storableValue(reflect.ValueOf(v)).Interface().(T) }
+func storableCopy[T any](v T) T { return storableValue(reflect.ValueOf(v)).Interface().(T) }
 
 func storableValue(v reflect.Value) reflect.Value {
 	out := reflect.New(v.Type()).Elem()
@@ -103,7 +103,7 @@ func Decode(body []byte, run *Run) error {
 		return i18n.Errorf("%w: %w", ErrSchema, describeJSONError(err))
 	}
 
-	*run = normalize(*run)
+	*run = normalizeRun(*run)
 	*run = WithoutSecrets(*run)
 	return nil
 }

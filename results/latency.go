@@ -35,8 +35,8 @@ func MinSamples(q float64) int64 {
 	return int64(math.Ceil(100 / (100 - q) * (1 - 1e-7))) // q has a rounding error
 }
 
-// fields returns the percentiles that every Latency has, by name.
-func (l *Latency) fields() map[string]**int64 {
+// fixedPercentiles returns the percentiles that every Latency has, by name.
+func (l *Latency) fixedPercentiles() map[string]**int64 {
 	return map[string]**int64{"p50": &l.P50, "p90": &l.P90, "p95": &l.P95, "p99": &l.P99, "p99.9": &l.P999, "p99.99": &l.P9999}
 }
 
@@ -74,7 +74,7 @@ func SortPercentiles(names []string) []string {
 
 // At returns a percentile by its name, or nil if l has no value for that percentile.
 func (l *Latency) At(name string) *int64 {
-	if us := l.fields()[name]; us != nil {
+	if us := l.fixedPercentiles()[name]; us != nil {
 		return *us
 	}
 	return l.Others[name]
@@ -124,30 +124,30 @@ func LatencyOfBuckets(all []Bucket, failed int64, others ...string) Latency {
 		l.Min, l.Max = all[0].lowest(), all[len(all)-1].highest()
 	}
 
-	for _, name := range append(sortedKeys(l.fields()), others...) {
-		l.compute(name, all)
+	for _, name := range append(sortedKeys(l.fixedPercentiles()), others...) {
+		l.computePercentile(name, all)
 	}
 
 	return l
 }
 
-// compute sets the named percentile from all, the buckets that l summarizes. Without buckets the percentile is
+// computePercentile sets the named percentile from all, the buckets that l summarizes. Without buckets the percentile is
 // nil. Names that are not percentiles are ignored.
-func (l *Latency) compute(name string, all []Bucket) {
+func (l *Latency) computePercentile(name string, all []Bucket) {
 	q, ok := Percentile(name)
 	if !ok {
 		return
 	}
 
 	var us *int64
-	for rank, enough := l.rank(q); enough && us == nil && len(all) > 0; all = all[1:] {
+	for rank, enough := l.rankAmongDue(q); enough && us == nil && len(all) > 0; all = all[1:] {
 		rank -= all[0].Count
 		if rank <= 0 {
 			us = new(all[0].highest())
 		}
 	}
 
-	if field := l.fields()[name]; field != nil {
+	if field := l.fixedPercentiles()[name]; field != nil {
 		*field = us
 		return
 	}
@@ -158,7 +158,7 @@ func (l *Latency) compute(name string, all []Bucket) {
 
 // hasValue reports whether percentile q has enough samples, and falls among the successful messages.
 func (l *Latency) hasValue(q float64) bool {
-	rank, enough := l.rank(q)
+	rank, enough := l.rankAmongDue(q)
 	return enough && rank <= l.Count
 }
 
@@ -167,7 +167,7 @@ func (l *Latency) hasValue(q float64) bool {
 // include these percentiles.
 func (r *Record) AddPercentiles(names ...string) {
 	samples := sync.OnceValue(r.PhaseSamples)
-	always := new(Latency).fields()
+	always := new(Latency).fixedPercentiles()
 	for _, name := range mapSlice(names, PercentileIn) {
 		q, ok := Percentile(name)
 		if ok {
@@ -200,12 +200,12 @@ func (l *Latency) addPercentile(name string, q float64, readSamples func() *hdrh
 		h = nil
 	}
 
-	l.compute(name, bucketsOf(h))
+	l.computePercentile(name, bucketsOf(h))
 }
 
-// rank returns the rank of percentile q among all messages that were due, from 1 for the fastest. Ranks beyond
+// rankAmongDue returns the rank of percentile q among all messages that were due, from 1 for the fastest. Ranks beyond
 // Count belong to failed messages. ok is false if there are too few messages for q.
-func (l *Latency) rank(q float64) (place int64, ok bool) {
+func (l *Latency) rankAmongDue(q float64) (place int64, ok bool) {
 	all := l.Count + l.Failed
 	return nearestRank(q, all), all >= MinSamples(q)
 }
@@ -239,7 +239,7 @@ func (l *Latency) AmongFailures(name string) bool {
 		return l.Failed > 0
 	}
 	q, known := Percentile(name)
-	place, enough := l.rank(q)
+	place, enough := l.rankAmongDue(q)
 	return known && enough && place > l.Count
 }
 

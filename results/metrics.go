@@ -44,10 +44,10 @@ func (r *Record) Metrics() []Metric {
 		}
 	}
 
-	all = append(all, source{Record: r}.metrics(OfLedger, "")...)
+	all = append(all, metricSource{Record: r}.metrics(OfLedger, "")...)
 	for _, g := range r.Run.Ledger.Groups {
 		if g.Name != "" {
-			all = append(all, source{Record: r, group: g.Name}.metrics(OfLedger, g.Name+".")...)
+			all = append(all, metricSource{Record: r, group: g.Name}.metrics(OfLedger, g.Name+".")...)
 		}
 	}
 
@@ -59,25 +59,25 @@ func (r *Record) Metrics() []Metric {
 	slices.Sort(actions)
 
 	for _, action := range slices.Compact(actions) {
-		all = append(all, source{Record: r, action: action}.metrics(OfFault, strings.ReplaceAll(action, " ", "-")+".")...)
+		all = append(all, metricSource{Record: r, action: action}.metrics(OfFault, strings.ReplaceAll(action, " ", "-")+".")...)
 	}
 
-	return append(all, source{Record: r}.metrics(OfRun, "")...)
+	return append(all, metricSource{Record: r}.metrics(OfRun, "")...)
 }
 
 func (r *Record) phaseMetrics(p *Phase) (all []Metric) {
 	for o := range p.allOperations {
 		others := append(sortedKeys(o.Latency.Others), sortedKeys(o.ServiceTime.Others)...)
-		all = append(all, source{Record: r, phase: p, op: o}.metrics(OfOperation, "", others...)...)
+		all = append(all, metricSource{Record: r, phase: p, op: o}.metrics(OfOperation, "", others...)...)
 	}
 	if p.CatchUp != nil {
-		all = append(all, source{Record: r, phase: p}.metrics(OfPhase, p.Name+".")...)
+		all = append(all, metricSource{Record: r, phase: p}.metrics(OfPhase, p.Name+".")...)
 	}
 	return all
 }
 
 // metrics reads all rows of a scope. prefix is prepended to the names, except in the scope OfOperation.
-func (s source) metrics(scope Scope, prefix string, percentiles ...string) (all []Metric) {
+func (s metricSource) metrics(scope Scope, prefix string, percentiles ...string) (all []Metric) {
 	for _, d := range MetricTable {
 		if d.Scope != scope {
 			continue
@@ -108,7 +108,7 @@ func (s source) metrics(scope Scope, prefix string, percentiles ...string) (all 
 
 // RunMetric returns the value of a metric of the scope OfRun. ok is false if the run did not measure it.
 func (r *Record) RunMetric(name string) (v float64, ok bool) {
-	return source{Record: r, name: name}.read(OfRun)
+	return metricSource{Record: r, name: name}.read(OfRun)
 }
 
 // Def returns the metric's row of MetricTable, or the zero value. It needs only Name.
@@ -165,7 +165,7 @@ func PerSecond(n int64, window time.Duration) float64 {
 }
 
 // Length returns how long the phase lasted.
-func (p *Phase) Length() time.Duration { return millis(p.EndMillis - p.StartMillis) }
+func (p *Phase) Length() time.Duration { return fromMillis(p.EndMillis - p.StartMillis) }
 
 // SetRates computes Rate and OfferedRate of the phase's operations from their counts.
 func (p *Phase) SetRates() {

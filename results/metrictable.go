@@ -11,14 +11,14 @@ var MetricTable = []MetricDef{
 	{anyStatistic, "us", Lower, "%s", Gated, ofLatency(func(o *Operation) *Latency { return &o.Latency })},
 	{ServiceTimePrefix + anyStatistic, "us", Lower, "%s (service time)", AtEnd,
 		ofLatency(func(o *Operation) *Latency { return &o.ServiceTime })},
-	{"rate", "/s", Higher, "per second, %s", Gated | Volume, accessor{OfOperation, source.rate}},
-	{"byteRate", "B/s", Higher, "bytes received", Volume, accessor{OfOperation, source.byteRate}},
-	{"offeredRate", "/s", Neither, "offered per second, %s", Volume | AtEnd, accessor{OfOperation, source.offeredRate}},
-	{"errorRate", "ratio", Lower, "error rate, %s", Gated, accessor{OfOperation, source.errorRate}},
-	{"count", "", Neither, "messages, %s", Volume | OnRequest, accessor{OfOperation, source.count}},
+	{"rate", "/s", Higher, "per second, %s", Gated | Volume, accessor{OfOperation, metricSource.rate}},
+	{"byteRate", "B/s", Higher, "bytes received", Volume, accessor{OfOperation, metricSource.byteRate}},
+	{"offeredRate", "/s", Neither, "offered per second, %s", Volume | AtEnd, accessor{OfOperation, metricSource.offeredRate}},
+	{"errorRate", "ratio", Lower, "error rate, %s", Gated, accessor{OfOperation, metricSource.errorRate}},
+	{"count", "", Neither, "messages, %s", Volume | OnRequest, accessor{OfOperation, metricSource.count}},
 
-	{"catchUp", "us", Lower, "time to catch up", Gated | NeedsConsumers | AtEnd, accessor{OfPhase, source.catchUp}},
-	{"drainRate", "/s", Higher, "drained per second", Gated | NeedsConsumers | AtEnd, accessor{OfPhase, source.drainRate}},
+	{"catchUp", "us", Lower, "time to catch up", Gated | NeedsConsumers | AtEnd, accessor{OfPhase, metricSource.catchUp}},
+	{"drainRate", "/s", Higher, "drained per second", Gated | NeedsConsumers | AtEnd, accessor{OfPhase, metricSource.drainRate}},
 
 	{"lost", "", Lower, "Messages lost", Gated | ByGroup, ofLedger},
 	{"duplicated", "", Lower, "Messages duplicated", Gated | ByGroup, ofLedger},
@@ -60,7 +60,7 @@ var MetricTable = []MetricDef{
 	{"outage.max", "us", Lower, "Longest outage for producers", Gated | AtEnd, ofOutages(Producers, OutageTotals.longest)},
 	{"outage.total", "us", Lower, "Total outage for producers", OnRequest | AtEnd,
 		ofOutages(Producers, OutageTotals.total)},
-	{MetricUnrecovered, "", Lower, "Brokers not serving at the end", OnRequest | AtEnd, accessor{OfRun, source.unrecovered}},
+	{MetricUnrecovered, "", Lower, "Brokers not serving at the end", OnRequest | AtEnd, accessor{OfRun, metricSource.unrecovered}},
 	{"outage.consumers.count", "", Lower, "Outages for consumers", NeedsConsumers | OnRequest | AtEnd,
 		ofOutages(Consumers, OutageTotals.count)},
 	{"outage.consumers.max", "us", Lower, "Longest outage for consumers", Gated | NeedsConsumers | AtEnd,
@@ -68,19 +68,19 @@ var MetricTable = []MetricDef{
 	{"outage.consumers.total", "us", Lower, "Total outage for consumers", NeedsConsumers | OnRequest | AtEnd,
 		ofOutages(Consumers, OutageTotals.total)},
 
-	{MetricFailedEvents, "", Lower, "Events that the target failed", OnRequest | AtEnd, accessor{OfRun, source.failedEvents}},
+	{MetricFailedEvents, "", Lower, "Events that the target failed", OnRequest | AtEnd, accessor{OfRun, metricSource.failedEvents}},
 
-	{"nodes.cpuPerMessage", "us", Lower, "CPU of the nodes per message", Gated | AtEnd, accessor{OfRun, source.nodesCPU}},
-	{"nodes.peakAnonBytes", "bytes", Lower, "Peak anonymous RSS of the nodes", Gated | AtEnd, accessor{OfRun, source.nodesMemory}},
+	{"nodes.cpuPerMessage", "us", Lower, "CPU of the nodes per message", Gated | AtEnd, accessor{OfRun, metricSource.nodesCPU}},
+	{"nodes.peakAnonBytes", "bytes", Lower, "Peak anonymous RSS of the nodes", Gated | AtEnd, accessor{OfRun, metricSource.nodesMemory}},
 	{"replication.p50", "bytes", Lower, "Replication lag p50", Gated | AtEnd,
-		ofWorstBroker(func(b Replication) (float64, bool) { return optional(b.P50) })},
+		ofWorstBroker(func(b Replication) (float64, bool) { return optionalValue(b.P50) })},
 	{"replication.p99", "bytes", Lower, "Replication lag p99", Gated | AtEnd,
-		ofWorstBroker(func(b Replication) (float64, bool) { return optional(b.P99) })},
+		ofWorstBroker(func(b Replication) (float64, bool) { return optionalValue(b.P99) })},
 	{"replication.max", "bytes", Lower, "Replication lag max", AtEnd,
 		ofWorstBroker(func(b Replication) (float64, bool) { return float64(b.Max), b.Samples > 0 })},
 	{"replication.catchUp", "us", Lower, "Slave catch-up time after an outage", Gated | AtEnd, ofWorstBroker(slaveCatchUp)},
-	{"lag.max", "", Lower, "Max consumer lag", NeedsConsumers | AtEnd, accessor{OfRun, source.maxLag}},
-	{"generator.lateness.p99", "us", Lower, "Generator lateness p99", AtEnd, accessor{OfRun, source.lateness}},
+	{"lag.max", "", Lower, "Max consumer lag", NeedsConsumers | AtEnd, accessor{OfRun, metricSource.maxLag}},
+	{"generator.lateness.p99", "us", Lower, "Generator lateness p99", AtEnd, accessor{OfRun, metricSource.lateness}},
 }
 
 // MetricDef is a row of MetricTable.
@@ -136,7 +136,7 @@ func (d MetricDef) Names(percentiles ...string) []string {
 	if !d.IsLatency() {
 		return []string{d.name}
 	}
-	statistics := append(SortPercentiles(append(sortedKeys(new(Latency).fields()), percentiles...)), "max", "mean")
+	statistics := append(SortPercentiles(append(sortedKeys(new(Latency).fixedPercentiles()), percentiles...)), "max", "mean")
 	return mapSlice(statistics, func(s string) string { return strings.TrimSuffix(d.name, anyStatistic) + s })
 }
 

@@ -11,11 +11,11 @@ import (
 // accessor reads a metric. ok is false if the run did not measure it.
 type accessor struct {
 	Scope Scope
-	read  func(source) (v float64, ok bool)
+	read  func(metricSource) (v float64, ok bool)
 }
 
-// source is the part of a record from which a metric is read. The metric's scope decides which fields are set.
-type source struct {
+// metricSource is the part of a record from which a metric is read. The metric's scope decides which fields are set.
+type metricSource struct {
 	*Record
 	phase         *Phase
 	op            *Operation
@@ -25,7 +25,7 @@ type source struct {
 }
 
 // read returns the metric s.name, if it has the given scope.
-func (s source) read(scope Scope) (v float64, ok bool) {
+func (s metricSource) read(scope Scope) (v float64, ok bool) {
 	if d := LookupMetric(s.name); d.Scope == scope {
 		return d.read(s)
 	}
@@ -35,30 +35,30 @@ func (s source) read(scope Scope) (v float64, ok bool) {
 // OperationMetric returns a metric of the scope OfOperation, for an operation that was summed over some time: several
 // phases, or the window of a threshold. ok is false if the metric was not measured.
 func OperationMetric(name string, o *Operation, span time.Duration) (v float64, ok bool) {
-	return source{op: o, span: span, name: name}.read(OfOperation)
+	return metricSource{op: o, span: span, name: name}.read(OfOperation)
 }
 
 // Metric returns a metric of the scope OfPhase, for a phase that began with a backlog. ok is false if the metric is
 // unknown, such as the catch-up time of a phase that ended before the consumers had caught up.
 func (p *Phase) Metric(name string) (v float64, ok bool) {
-	return source{phase: p, name: name}.read(OfPhase)
+	return metricSource{phase: p, name: name}.read(OfPhase)
 }
 
 func ofLatency(of func(*Operation) *Latency) accessor {
-	return accessor{OfOperation, func(s source) (float64, bool) {
+	return accessor{OfOperation, func(s metricSource) (float64, bool) {
 		return of(s.op).Value(strings.TrimPrefix(s.name, ServiceTimePrefix))
 	}}
 }
 
 // ofLedger reads nothing from a recovered run, whose ledger is out of date.
-var ofLedger = accessor{OfLedger, func(s source) (float64, bool) {
+var ofLedger = accessor{OfLedger, func(s metricSource) (float64, bool) {
 	n, ok := s.Run.Ledger.Value(s.group, s.name)
 	return float64(n), ok && !s.Recovered && (s.Run.Ledger.Sent > 0 || s.Run.Ledger.ConsumesOnly) &&
 		s.Run.Coverage(s.group, s.name) == Checked
 }}
 
 // ofFaults reads the median of a gap over the faults with one action.
-var ofFaults = accessor{OfFault, func(s source) (float64, bool) {
+var ofFaults = accessor{OfFault, func(s metricSource) (float64, bool) {
 	var gaps []float64
 	for _, f := range s.Run.Faults {
 		if us, ok := f.Length(s.name); ok && f.Action == s.action {
@@ -70,17 +70,17 @@ var ofFaults = accessor{OfFault, func(s source) (float64, bool) {
 }}
 
 func ofOutages(clients string, of func(OutageTotals) float64) accessor {
-	return accessor{OfRun, func(s source) (float64, bool) {
+	return accessor{OfRun, func(s metricSource) (float64, bool) {
 		t, ok := s.Run.OutageTotals[clients]
 		return of(t), ok
 	}}
 }
 
-func (s source) unrecovered() (float64, bool) {
+func (s metricSource) unrecovered() (float64, bool) {
 	return float64(len(s.Run.Unrecovered)), s.Run.Unrecovered != nil
 }
 
-func (s source) failedEvents() (float64, bool) {
+func (s metricSource) failedEvents() (float64, bool) {
 	return float64(len(s.Run.FailedEvents())), len(s.Run.Events) > 0
 }
 
@@ -99,7 +99,7 @@ func (t OutageTotals) micros(millis int64) float64 {
 
 // ofWorstBroker reads the highest value of any broker's replication.
 func ofWorstBroker(of func(Replication) (float64, bool)) accessor {
-	return accessor{OfRun, func(s source) (worst float64, found bool) {
+	return accessor{OfRun, func(s metricSource) (worst float64, found bool) {
 		for _, b := range s.Run.Replication {
 			if v, ok := of(b); ok {
 				worst, found = max(worst, v), true
@@ -109,7 +109,7 @@ func ofWorstBroker(of func(Replication) (float64, bool)) accessor {
 	}}
 }
 
-func optional(n *int64) (float64, bool) {
+func optionalValue(n *int64) (float64, bool) {
 	if n == nil {
 		return 0, false
 	}
@@ -125,30 +125,30 @@ func slaveCatchUp(b Replication) (float64, bool) {
 
 // hasRates reports whether the operation has rates. An idle operation has no rates in a phase, but has the rate 0 in
 // the window of a threshold. One-way sends have only an offered rate, because the other rates count acknowledgements.
-func (s source) hasRates() bool {
+func (s metricSource) hasRates() bool {
 	if s.op.IsOneWay() && s.name != "offeredRate" {
 		return false
 	}
 	return s.span > 0 || (s.phase != nil && (s.op.Planned > 0 || s.op.Count > 0 || s.op.Completed > 0))
 }
 
-func (s source) count() (float64, bool)    { return float64(s.op.Count), true }
-func (s source) rate() (float64, bool)     { return s.op.Rate, s.hasRates() }
-func (s source) lateness() (float64, bool) { return optional(s.Run.Generator.Lateness.P99) }
+func (s metricSource) count() (float64, bool)    { return float64(s.op.Count), true }
+func (s metricSource) rate() (float64, bool)     { return s.op.Rate, s.hasRates() }
+func (s metricSource) lateness() (float64, bool) { return optionalValue(s.Run.Generator.Lateness.P99) }
 
-func (s source) byteRate() (float64, bool) {
+func (s metricSource) byteRate() (float64, bool) {
 	v, ok := s.op.ByteRate()
 	return v, (ok || s.phase == nil) && s.hasRates()
 }
 
-func (s source) offeredRate() (float64, bool) {
+func (s metricSource) offeredRate() (float64, bool) {
 	if s.phase != nil {
 		s.span = s.phase.Length()
 	}
 	return PerSecond(s.op.Planned, s.span), s.op.Planned > 0 && s.hasRates()
 }
 
-func (s source) errorRate() (float64, bool) {
+func (s metricSource) errorRate() (float64, bool) {
 	o := s.op
 	missing, of := int64(0), o.Planned
 	if o.Broker == "" && (o.Name == OpReceive || o.Name == OpDelivery) {
@@ -157,13 +157,13 @@ func (s source) errorRate() (float64, bool) {
 	return float64(missing+o.Failures()) / float64(of), of > 0
 }
 
-func (s source) catchUp() (float64, bool) {
+func (s metricSource) catchUp() (float64, bool) {
 	return float64(s.phase.CatchUp.Millis) * 1000, s.phase.CatchUp.Millis >= 0
 }
 
-func (s source) drainRate() (float64, bool) { return s.phase.CatchUp.Rate, true }
+func (s metricSource) drainRate() (float64, bool) { return s.phase.CatchUp.Rate, true }
 
-func (s source) nodesCPU() (micros float64, ok bool) {
+func (s metricSource) nodesCPU() (micros float64, ok bool) {
 	for _, n := range s.Run.Nodes {
 		each, _ := s.CPUPerMessage(n.Name)
 		micros += each
@@ -171,14 +171,14 @@ func (s source) nodesCPU() (micros float64, ok bool) {
 	return micros, micros > 0
 }
 
-func (s source) nodesMemory() (bytes float64, ok bool) {
+func (s metricSource) nodesMemory() (bytes float64, ok bool) {
 	for _, n := range s.Run.Nodes {
 		bytes += float64(n.PeakAnonBytes)
 	}
 	return bytes, bytes > 0
 }
 
-func (s source) maxLag() (float64, bool) {
+func (s metricSource) maxLag() (float64, bool) {
 	lag := s.highestLag()
 	return float64(lag), lag >= 0
 }

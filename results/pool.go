@@ -80,7 +80,7 @@ func Pool(recs []*Record) (*Record, error) {
 		if slices.ContainsFunc(recs[:i], func(o *Record) bool { return o.Run.Same(&r.Run) }) {
 			return nil, i18n.Errorf("%w: %s is given twice", ErrNoPool, r.Source())
 		}
-		if err := out.pool(r); err != nil {
+		if err := out.addToPool(r); err != nil {
 			return nil, err
 		}
 		if r.Run.Finished.After(out.Run.Finished) {
@@ -122,9 +122,9 @@ func poolDiff(a, b *Run) i18n.Message {
 	return i18n.None
 }
 
-// pool adds a run. The lengths of phases are added too, so that the pooled rates are comparable to the rates of a
+// addToPool adds a run. The lengths of phases are added too, so that the pooled rates are comparable to the rates of a
 // single run.
-func (r *Record) pool(other *Record) error {
+func (r *Record) addToPool(other *Record) error {
 	samples := other.PhaseSamples()
 	for _, p := range other.Run.Phases {
 		for o, m := range p.TimedOperations {
@@ -208,7 +208,7 @@ func (r *Run) sumOf(p Phase) *Phase {
 // addCounts adds the counts of the same phase of another run. Call Finish afterwards.
 func (sum *Phase) addCounts(p Phase) {
 	for o := range p.allOperations {
-		s := sum.operation(o.Name, o.Group, o.Broker)
+		s := sum.ensureOperation(o.Name, o.Group, o.Broker)
 		addCountFields(s, o)
 		for kind, n := range o.Errors {
 			s.Errors[kind] += n

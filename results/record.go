@@ -72,16 +72,16 @@ func Open(dir string) (*Record, error) {
 	if filepath.Base(dir) == RunFile {
 		dir = filepath.Dir(dir)
 	}
-	return (&Record{Dir: dir}).read()
+	return (&Record{Dir: dir}).readFiles()
 }
 
 // OpenFS is like Open for the run in files, and reads nothing outside files. dir is used only as the run's
 // name.
 func OpenFS(files fs.FS, dir string) (*Record, error) {
-	return (&Record{Dir: dir, files: files}).read()
+	return (&Record{Dir: dir, files: files}).readFiles()
 }
 
-func (r *Record) read() (_ *Record, err error) {
+func (r *Record) readFiles() (_ *Record, err error) {
 	r.Run, err = ReadRun(r.Files(), r.Dir)
 	if err != nil {
 		return nil, err
@@ -164,7 +164,7 @@ func (r *Record) checkLogs() {
 // Intervals calls f for each interval of the log with a name, in order. A missing log has
 // no intervals. For a torn log, f gets all whole lines and the error is ErrTorn.
 func (r *Record) Intervals(name string, f func(Interval) error) error {
-	return r.ScanLog(name, &Cursor{}, decoding(f))
+	return r.ScanLog(name, &Cursor{}, withDecodedHistogram(f))
 }
 
 // Histogram returns the sum of a log over the phases that keep accepts; a nil keep

@@ -28,7 +28,7 @@ func (r *Record) recoverPhases() {
 		r.Run.Generator.Lateness = LatencyOf(r.Histogram(LogLateness, nil))
 	}
 	if n := len(r.Points); n > 0 {
-		r.Run.Finished = r.Run.Started.Add(millis(r.Points[n-1].EndMillis))
+		r.Run.Finished = r.Run.Started.Add(fromMillis(r.Points[n-1].EndMillis))
 	}
 }
 
@@ -75,7 +75,7 @@ func sumByPhase(phases []Phase, points []Point) []Phase {
 		}
 		p := &phases[len(phases)-1]
 		p.EndMillis = pt.EndMillis
-		pt.EachOp(func(broker, name string, op OpPoint) { p.operation(name, "", broker).addPoint(op) })
+		pt.EachOp(func(broker, name string, op OpPoint) { p.ensureOperation(name, "", broker).addPoint(op) })
 	}
 
 	for i := range phases {

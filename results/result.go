@@ -131,10 +131,10 @@ func (r *Run) ExplainSendErrors() []i18n.Message {
 	reason := i18n.Term(kind)
 	also := i18n.Message{}
 	if i := slices.IndexFunc(r.Rejections, func(f Rejection) bool { return f.Name == kind }); i >= 0 {
-		reason = r.Rejections[i].reason()
+		reason = r.Rejections[i].describeReason()
 	} else if len(r.Rejections) > 0 { // the few responses that arrive in time often explain the timeouts
 		also = i18n.Coded("send.topRejection", "brokers rejected %s with %s", i18n.Count(r.Rejections[0].Count),
-			r.Rejections[0].reason())
+			r.Rejections[0].describeReason())
 	} else if kind == "timeout" && r.Ledger.UnknownReceived > 0 {
 		also = i18n.Coded("send.storedLate",
 			"the brokers stored %s messages without responding in time, and a longer producer `timeout` may show why",
@@ -146,7 +146,7 @@ func (r *Run) ExplainSendErrors() []i18n.Message {
 	return []i18n.Message{top.And(also)}
 }
 
-func (f Rejection) reason() i18n.Message {
+func (f Rejection) describeReason() i18n.Message {
 	if f.Remark == "" {
 		return i18n.Plain(f.Name)
 	}

@@ -460,7 +460,7 @@ torn
 `)},
 	}
 
-	e := probe(root, "/data one/store")
+	e := probeEnvironment(root, "/data one/store")
 	if e.SwapBytes != 4096 || e.MemoryLimit != 1<<20 || e.CPULimit != 0 || e.Disk != (Disk{Mount: "rw"}) {
 		t.Errorf("%+v", e)
 	}
@@ -470,12 +470,12 @@ torn
 	}
 
 	for path, want := range map[string]string{"/data one/tmp/a": "tmpfs", "/data": "ext4", "/data one2": "ext4", "": ""} {
-		if got := probe(root, path).Filesystem; got != want {
+		if got := probeEnvironment(root, path).Filesystem; got != want {
 			t.Errorf("%s is on %q, want %q", path, got, want)
 		}
 	}
 
-	if e := probe(fstest.MapFS{}, ""); e.Kernel != "" || e.MemoryBytes != 0 || e.Cores < 1 {
+	if e := probeEnvironment(fstest.MapFS{}, ""); e.Kernel != "" || e.MemoryBytes != 0 || e.Cores < 1 {
 		t.Errorf("unknown machine: %+v", e)
 	}
 	if e := Probe(filepath.Join(t.TempDir(), "not", "there")); e.Cores < 1 {
@@ -518,7 +518,7 @@ func TestProbeDisk(t *testing.T) {
 		"/c": {Mount: "rw"},
 		"/n": {Mount: "rw,vers=3.0"},
 	} {
-		e := probe(root, path)
+		e := probeEnvironment(root, path)
 		if diff := cmp.Diff(want, e.Disk); diff != "" {
 			t.Errorf("%s: %s", path, diff)
 		}

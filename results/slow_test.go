@@ -47,10 +47,10 @@ func TestLongTimeline(t *testing.T) {
 		sent += p.Ops[OpSend].Count
 		span += p.SpanMillis
 		read += p.Nodes["a"].ReadBytes
-		if at := millis(p.EndMillis - p.SpanMillis); at != last || p.Nodes["a"].CPU < 0.499 || p.Nodes["a"].CPU > 0.501 {
+		if at := fromMillis(p.EndMillis - p.SpanMillis); at != last || p.Nodes["a"].CPU < 0.499 || p.Nodes["a"].CPU > 0.501 {
 			t.Fatalf("after %v comes %+v", last, p)
 		}
-		last = millis(p.EndMillis)
+		last = fromMillis(p.EndMillis)
 	}
 
 	if len(r.Points) > maxPoints || sent != 2*n || span != n*1000 || read != n || r.highestLag() != 999 || len(r.Problems) > 0 {

@@ -240,7 +240,7 @@ func (s *Snapshot) Anomalies() map[string]int64 {
 func (p *Point) HasLateness() bool { return p.LateMicros > 0 || p.Ops[OpSend].Planned > 0 }
 
 // PerSecond returns a count of the interval as a rate.
-func (p *Point) PerSecond(n int64) float64 { return PerSecond(n, millis(p.SpanMillis)) }
+func (p *Point) PerSecond(n int64) float64 { return PerSecond(n, fromMillis(p.SpanMillis)) }
 
 // MaxLag returns the lag of the consumer group that is furthest behind, or -1 if no lag is known.
 func (p *Point) MaxLag() int64 {

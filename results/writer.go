@@ -147,7 +147,7 @@ func createExclusive(path string) (*os.File, error) {
 
 // Point appends one line to the timeline.
 func (w *Writer) Point(p Point) error {
-	line, err := json.Marshal(storable(p))
+	line, err := json.Marshal(storableCopy(p))
 	if err != nil {
 		return i18n.Errorf("encode a point of the timeline: %w", err)
 	}
@@ -159,7 +159,7 @@ func (w *Writer) Point(p Point) error {
 		return i18n.Errorf("write the timeline: %w", err)
 	}
 
-	w.last = millis(p.EndMillis)
+	w.last = fromMillis(p.EndMillis)
 	return nil
 }
 
@@ -181,7 +181,7 @@ func (w *Writer) Interval(name string, start, end time.Time, h *hdrhistogram.His
 		return i18n.Errorf("histogram log %s: %w", name, err)
 	}
 
-	f, err := w.log(name)
+	f, err := w.ensureLog(name)
 	if err != nil {
 		return i18n.Errorf("histogram log %s: %w", name, err)
 	}
@@ -192,8 +192,8 @@ func (w *Writer) Interval(name string, start, end time.Time, h *hdrhistogram.His
 	return nil
 }
 
-// log returns the open log called name; w.mu is held.
-func (w *Writer) log(name string) (*os.File, error) {
+// ensureLog returns the open log called name; w.mu is held.
+func (w *Writer) ensureLog(name string) (*os.File, error) {
 	if f := w.logs[name]; f != nil {
 		return f, nil
 	}

@@ -32,7 +32,7 @@ func newCalibrate(s *state) *cobra.Command {
 			"that " + calibrate.FileEnv + " names. --file writes it elsewhere.",
 		Example: "  rmqbench calibrate\n  rmqbench calibrate --data /var/lib/rocketmq",
 		Args:    noArguments,
-		RunE:    func(*cobra.Command, []string) error { return s.calibrate(f) },
+		RunE:    func(*cobra.Command, []string) error { return s.calibrateMachine(f) },
 	}
 
 	cmd.Flags().StringVar(&f.data, "data", os.TempDir(), "`DIR` on the disk that brokers use")
@@ -54,7 +54,7 @@ func newEcho(s *state) *cobra.Command {
 	}
 }
 
-func (s *state) calibrate(f calibrateFlags) error {
+func (s *state) calibrateMachine(f calibrateFlags) error {
 	found, err := calibrate.File(s.getenv) // where runs look for it
 	file := cmp.Or(f.file, found)
 	if file == "" {

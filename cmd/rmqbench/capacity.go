@@ -57,7 +57,7 @@ func newCapacity(s *state) *cobra.Command {
 		Args:              oneArgument(i18n.Sprintf("WORKLOAD, for example: rmqbench capacity flashsale.yaml")),
 		ValidArgsFunction: s.completeWorkload,
 		PreRunE:           func(cmd *cobra.Command, _ []string) error { return s.chooseTarget(cmd.Flags(), &f.run, nil) },
-		RunE:              func(cmd *cobra.Command, args []string) error { return s.capacity(args[0], f) },
+		RunE:              func(cmd *cobra.Command, args []string) error { return s.searchCapacity(args[0], f) },
 	}
 
 	flags := cmd.Flags()
@@ -147,7 +147,7 @@ func (s *state) capacityConfig(workload string, f *capacityFlags) (c capacity.Co
 	return c, err
 }
 
-func (s *state) capacity(workload string, f *capacityFlags) error {
+func (s *state) searchCapacity(workload string, f *capacityFlags) error {
 	config, err := s.capacityConfig(workload, f)
 	if err != nil {
 		return err

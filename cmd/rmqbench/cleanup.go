@@ -21,7 +21,7 @@ func newCleanup(s *state) *cobra.Command {
 		Example: "  rmqbench cleanup --namesrv 10.0.0.1:9876 --dry-run\n  rmqbench cleanup --profile staging.yaml",
 		Args:    noArguments,
 		PreRunE: func(cmd *cobra.Command, _ []string) error { return s.chooseTarget(cmd.Flags(), f, nil) },
-		RunE:    func(cmd *cobra.Command, _ []string) error { return s.cleanup(cmd.Context(), f) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return s.removeLeftovers(cmd.Context(), f) },
 	}
 
 	flags := cmd.Flags()
@@ -33,7 +33,7 @@ func newCleanup(s *state) *cobra.Command {
 	return cmd
 }
 
-func (s *state) cleanup(ctx context.Context, f *runFlags) error {
+func (s *state) removeLeftovers(ctx context.Context, f *runFlags) error {
 	opt, err := s.baseOptions(f)
 	if err != nil {
 		return err

@@ -193,7 +193,7 @@ func newClusterFault(s *state, dir *string) *cobra.Command {
 			"  rmqbench cluster fault heal",
 		ValidArgsFunction: s.completeFault(dir),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			fault, err := f.fault(args)
+			fault, err := f.parseFault(args)
 			if err != nil {
 				return usageError(err)
 			}
@@ -217,8 +217,8 @@ func newClusterFault(s *state, dir *string) *cobra.Command {
 	return cmd
 }
 
-// fault parses the arguments and flags. A role of several words needs quotes only as the value of a flag.
-func (f *faultFlags) fault(args []string) (faults.Fault, error) {
+// parseFault parses the arguments and flags. A role of several words needs quotes only as the value of a flag.
+func (f *faultFlags) parseFault(args []string) (faults.Fault, error) {
 	if len(args) == 0 {
 		return faults.Fault{}, i18n.Errorf("name an action, for example: rmqbench cluster fault kill master of broker-a --for 5s")
 	}
@@ -386,7 +386,7 @@ func (s *state) clusterUp(name, dir string, f *upFlags) error {
 		return err
 	}
 	if !f.foreground {
-		return s.detach(client)
+		return s.detachCluster(client)
 	}
 
 	opt.Data, opt.Faults = f.data, s.preparedFaults(p, f)
@@ -420,9 +420,9 @@ func (s *state) preparedFaults(p *profiles.Profile, f *upFlags) []faults.Action 
 	return append(all, faults.Partition, faults.Delay, faults.Loss)
 }
 
-// detach runs this command again in the background, with --foreground, and relays its output until the
+// detachCluster runs this command again in the background, with --foreground, and relays its output until the
 // cluster is up or has failed to start.
-func (s *state) detach(client daemon.Client) error {
+func (s *state) detachCluster(client daemon.Client) error {
 	lock, err := daemon.Lock(s.stop.ctx, client.Dir) // protects the log of a cluster that is running
 	if err != nil {
 		return err

@@ -63,7 +63,7 @@ func newCompare(s *state) *cobra.Command {
 		Args: cobra.MatchAll(rejectUIAddress,
 			someArguments(i18n.Sprintf("a WORKLOAD to run, or the directories of at least two RUNs"))),
 		ValidArgsFunction: s.completeCompared,
-		RunE:              func(cmd *cobra.Command, args []string) error { return s.compare(cmd, args, f) },
+		RunE:              func(cmd *cobra.Command, args []string) error { return s.compareArguments(cmd, args, f) },
 	}
 
 	f.register(cmd.Flags())
@@ -154,7 +154,7 @@ func (s *state) completeCompared(
 	if len(args) > 0 {
 		return runs, cobra.ShellCompDirectiveDefault
 	}
-	return append(s.completions(libraryWorkloads(), toComplete), runs...), cobra.ShellCompDirectiveDefault
+	return append(s.matchingCompletions(libraryWorkloads(), toComplete), runs...), cobra.ShellCompDirectiveDefault
 }
 
 // newRunFlags do not apply to a comparison of finished runs.
@@ -179,7 +179,7 @@ func (s *state) compareOptions(f *compareFlags) (compare.Options, error) {
 	}, nil
 }
 
-func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) error {
+func (s *state) compareArguments(cmd *cobra.Command, args []string, f *compareFlags) error {
 	opt, err := s.compareOptions(f)
 	if err != nil {
 		return err

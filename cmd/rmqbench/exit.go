@@ -72,8 +72,8 @@ func (e *exitError) Error() string {
 
 func (e *exitError) Unwrap() error { return e.err }
 
-// failure forces the exit code exitFailed, whatever err wraps.
-func failure(err error) error { return &exitError{exitFailed, err} }
+// failureError forces the exit code exitFailed, whatever err wraps.
+func failureError(err error) error { return &exitError{exitFailed, err} }
 
 func usageError(err error) error { return &exitError{exitUsage, err} }
 

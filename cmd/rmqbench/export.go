@@ -47,7 +47,7 @@ func newExport(s *state) *cobra.Command {
 			"  rmqbench export results/runs/20250102T030405Z-flashsale-go-single --format archive",
 		Args:              someArguments(i18n.Sprintf("at least one RUN, the directory of a run")),
 		ValidArgsFunction: completeRuns,
-		RunE:              func(_ *cobra.Command, args []string) error { return s.export(args, f) },
+		RunE:              func(_ *cobra.Command, args []string) error { return s.exportRuns(args, f) },
 	}
 
 	flags := cmd.Flags()
@@ -81,7 +81,7 @@ func (f *exportFlags) check(runs int) error {
 	return nil
 }
 
-func (s *state) export(args []string, f *exportFlags) error {
+func (s *state) exportRuns(args []string, f *exportFlags) error {
 	args = expandRuns(args)
 	if err := f.check(len(args)); err != nil {
 		return usageError(err)

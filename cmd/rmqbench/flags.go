@@ -46,8 +46,8 @@ func (f *commaFlag) String() string { return *f.list }
 
 func (f *commaFlag) Type() string { return "string" }
 
-// completions returns the entries whose name begins with prefix.
-func (s *state) completions(all []listEntry, prefix string) (out []cobra.Completion) {
+// matchingCompletions returns the entries whose name begins with prefix.
+func (s *state) matchingCompletions(all []listEntry, prefix string) (out []cobra.Completion) {
 	for _, e := range all {
 		if strings.HasPrefix(e.Name, prefix) {
 			out = append(out, cobra.CompletionWithDesc(e.Name, s.translate(e.Description)))
@@ -63,7 +63,7 @@ func (s *state) completeWorkload(
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	out := s.completions(libraryWorkloads(), toComplete)
+	out := s.matchingCompletions(libraryWorkloads(), toComplete)
 	if len(out) == 0 {
 		return []cobra.Completion{"yaml", "yml"}, cobra.ShellCompDirectiveFilterFileExt
 	}
@@ -95,7 +95,7 @@ func (s *state) completeTarget(cmd *cobra.Command) {
 }
 
 func (s *state) completeProfile(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return s.completions(libraryProfiles(), ""), cobra.ShellCompDirectiveDefault
+	return s.matchingCompletions(libraryProfiles(), ""), cobra.ShellCompDirectiveDefault
 }
 
 func flagError(name, value string, err error, want i18n.Message) error {

@@ -47,8 +47,8 @@ func registerFleetFlags(flags *pflag.FlagSet) *fleetFlags {
 	return f
 }
 
-// distributed reports whether the load comes from other processes than this one.
-func (f *fleetFlags) distributed() bool {
+// isDistributed reports whether the load comes from other processes than this one.
+func (f *fleetFlags) isDistributed() bool {
 	return f.given("on") || f.given("generators") || f.given("listen")
 }
 
@@ -59,7 +59,7 @@ func (f *fleetFlags) configure(o *runner.Options) error {
 	}
 
 	switch {
-	case !f.distributed():
+	case !f.isDistributed():
 	case f.generators < 1 || f.generators > runner.MaxGenerators:
 		return i18n.Errorf("--generators wants a number from 1 to %d", runner.MaxGenerators)
 	case f.given("listen") && f.given("on"):
@@ -80,7 +80,7 @@ func (f *fleetFlags) configure(o *runner.Options) error {
 // startFleet starts the generators of a command, if it has any. All jobs must have been prepared.
 // Unless there is an error, the caller must call stop.
 func (s *state) startFleet(ctx context.Context, f *fleetFlags) (stop func(), err error) {
-	if !f.distributed() {
+	if !f.isDistributed() {
 		return func() {}, nil
 	}
 	if f.on == onKubernetes {

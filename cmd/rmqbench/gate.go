@@ -51,7 +51,7 @@ func newGate(s *state) *cobra.Command {
 			if err := f.parse(cmd.Flags(), args); err != nil {
 				return err
 			}
-			return s.gate(args, f)
+			return s.gateRuns(args, f)
 		},
 	}
 
@@ -109,7 +109,7 @@ func (f *gateFlags) parse(flags *pflag.FlagSet, args []string) (err error) {
 	return nil
 }
 
-func (s *state) gate(args []string, f *gateFlags) error {
+func (s *state) gateRuns(args []string, f *gateFlags) error {
 	recs, _, err := openRuns(args)
 	if err != nil {
 		return usageError(err)
@@ -140,7 +140,7 @@ func (s *state) gate(args []string, f *gateFlags) error {
 
 	writeErr := s.writeGate(g, f)
 	if err := s.printGate(g, f); err != nil && !isBrokenPipe(err) { // a closed pipe does not change the decision
-		return worseOutcome(failure(errors.Join(err, writeErr)), verdict)
+		return worseOutcome(failureError(errors.Join(err, writeErr)), verdict)
 	}
 	if writeErr != nil {
 		return worseOutcome(usageError(writeErr), verdict)

@@ -27,7 +27,7 @@ func newHistory(s *state) *cobra.Command {
 			"  rmqbench history nightly/ --metric rush.send --out history.html\n" +
 			"  rmqbench history nightly/ --json",
 		ValidArgsFunction: completeRuns,
-		RunE:              func(_ *cobra.Command, args []string) error { return s.history(args, f) },
+		RunE:              func(_ *cobra.Command, args []string) error { return s.showHistory(args, f) },
 	}
 
 	flags := cmd.Flags()
@@ -41,7 +41,7 @@ func newHistory(s *state) *cobra.Command {
 	return cmd
 }
 
-func (s *state) history(args []string, f *historyFlags) error {
+func (s *state) showHistory(args []string, f *historyFlags) error {
 	var err error
 	if f.MinEffect, err = parseEffect(f.minEffect); err != nil {
 		return usageError(err)

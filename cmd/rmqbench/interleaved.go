@@ -170,7 +170,7 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 			return worseOutcome(err, p.worst)
 		}
 		if ctx.Err() != nil { // even if the load was over and its run is valid, the comparison is incomplete
-			return worseOutcome(errors.Join(failure(context.Cause(ctx)), compareInterrupted(all, round)), p.worst)
+			return worseOutcome(errors.Join(failureError(context.Cause(ctx)), compareInterrupted(all, round)), p.worst)
 		}
 
 		for _, t := range all {
@@ -283,11 +283,11 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 		return nil
 	}
 
-	return t.s.printComparison(c, t.flags, t.result(c), page)
+	return t.s.printComparison(c, t.flags, t.worstResult(c), page)
 }
 
-// result returns the verdict on the runs of c, and on those that left no record.
-func (t *interleavedSeries) result(c *compare.Comparison) results.Result {
+// worstResult returns the verdict on the runs of c, and on those that left no record.
+func (t *interleavedSeries) worstResult(c *compare.Comparison) results.Result {
 	if len(t.ended) < len(t.jobs)*t.flags.repeat {
 		return results.Worst(c.Result(), results.ResultIncomplete)
 	}

@@ -55,7 +55,7 @@ func (s *state) writeNewFile(path string, write func(io.Writer) error) error {
 	case errors.Is(err, fs.ErrExist): // another process created it meanwhile
 		return errors.Join(exists, os.Remove(f.Name()))
 	case err != nil:
-		return failure(errors.Join(i18n.Errorf("writing %s: %w", path, err), os.Remove(f.Name())))
+		return failureError(errors.Join(i18n.Errorf("writing %s: %w", path, err), os.Remove(f.Name())))
 	}
 
 	return nil

@@ -38,7 +38,7 @@ func newReport(s *state) *cobra.Command {
 
 			var problems error
 			for _, arg := range expandRuns(args) { // a damaged or unwritable run does not stop the others
-				err := s.report(arg, more, asJSON, asMarkdown, wallClock)
+				err := s.reportRun(arg, more, asJSON, asMarkdown, wallClock)
 				if isBrokenPipe(err) {
 					return err
 				}
@@ -61,7 +61,7 @@ func newReport(s *state) *cobra.Command {
 	return cmd
 }
 
-func (s *state) report(arg string, more percentiles, asJSON, asMarkdown, wallClock bool) error {
+func (s *state) reportRun(arg string, more percentiles, asJSON, asMarkdown, wallClock bool) error {
 	rec, err := openRun(arg)
 	if err != nil {
 		return usageError(err)
@@ -87,7 +87,7 @@ func (s *state) report(arg string, more percentiles, asJSON, asMarkdown, wallClo
 	}
 
 	if err = errors.Join(err, unsaved); err != nil {
-		return failure(err)
+		return failureError(err)
 	}
 	return nil
 }

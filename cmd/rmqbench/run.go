@@ -241,7 +241,7 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 	}
 
 	lines := []i18n.Message{i18n.Sprintf("Target: %s", describeTarget(j)), i18n.Sprintf("Results: %s", out)}
-	if f.fleet.distributed() {
+	if f.fleet.isDistributed() {
 		lines = append(lines, i18n.Sprintf("Generators: %d (%s)", f.fleet.generators, f.fleet.on))
 	}
 

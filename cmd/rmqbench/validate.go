@@ -44,7 +44,7 @@ func newValidate(s *state) *cobra.Command {
 				return s.validateAll(args, f)
 			}
 
-			return s.validate(args[0], f)
+			return s.validateWorkload(args[0], f)
 		},
 	}
 
@@ -91,7 +91,7 @@ type validation struct {
 	Errors []*language.Error `json:"errors,omitempty"`
 }
 
-func (s *state) validate(workload string, f *runFlags) error {
+func (s *state) validateWorkload(workload string, f *runFlags) error {
 	plan, warnings, err := s.checkWorkload(workload, f)
 	switch {
 	case err != nil:

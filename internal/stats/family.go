@@ -29,9 +29,9 @@ func CompareAll(all []Metric, o Options) []Effect {
 	out := make([]Effect, len(all))
 	baseRuns, otherRuns := 0, 0
 	for i, m := range all {
-		own := m.options(o)
+		own := m.overrideOptions(o)
 		own.Confidence = min(o.Confidence, 0.95) // for the interval only; the result is set below
-		out[i] = compare(m.Base, m.Other, own, func(_, _ []float64) float64 { return 1 })
+		out[i] = compareWithTest(m.Base, m.Other, own, func(_, _ []float64) float64 { return 1 })
 		baseRuns = max(baseRuns, len(m.Base))
 		otherRuns = max(otherRuns, len(m.Other))
 	}
@@ -40,11 +40,11 @@ func CompareAll(all []Metric, o Options) []Effect {
 	for i, m := range all {
 		e := &out[i]
 		e.P = pValues[i]
-		lowest := MinFamilyP(len(sorted(m.Base)), len(sorted(m.Other)))
-		e.Result = e.classify(lowest, m.options(o))
+		lowest := MinFamilyP(len(sortedValues(m.Base)), len(sortedValues(m.Other)))
+		e.Result = e.classify(lowest, m.overrideOptions(o))
 		e.Detectable = math.Inf(1)
 		if lowest <= o.alpha() {
-			e.Detectable = minDetectableChange(*e, m.options(o).MinEffect, min(o.Confidence, 0.95),
+			e.Detectable = minDetectableChange(*e, m.overrideOptions(o).MinEffect, min(o.Confidence, 0.95),
 				normalQuantile(1-o.alpha()/float64(len(all))))
 		}
 	}
@@ -52,8 +52,8 @@ func CompareAll(all []Metric, o Options) []Effect {
 	return out
 }
 
-// options returns o with the metric's direction and minimum effect.
-func (m Metric) options(o Options) Options {
+// overrideOptions returns o with the metric's direction and minimum effect.
+func (m Metric) overrideOptions(o Options) Options {
 	o.Better = m.Better
 	o.MinEffect = cmp.Or(m.MinEffect, o.MinEffect)
 	return o
@@ -76,14 +76,14 @@ func maxTPValues(all []Metric, effects []Effect, baseRuns, otherRuns int, o Opti
 	var varying []ranked
 	observed := map[int]float64{} // by metric, the test statistics of the changes that reach the minimum effect
 	for i, m := range all {
-		r := rank(m, baseRuns)
+		r := rankValues(m, baseRuns)
 		if len(r.values) == 0 || r.values[0] == r.values[len(r.values)-1] {
 			continue // constant, so never significant
 		}
 
 		varying = append(varying, r)
-		if Change(effects[i].Ratio) >= m.options(o).MinEffect {
-			observed[i] = r.distance(sampleOf)
+		if Change(effects[i].Ratio) >= m.overrideOptions(o).MinEffect {
+			observed[i] = r.testStatistic(sampleOf)
 		}
 	}
 
@@ -118,7 +118,7 @@ func maxTPValues(all []Metric, effects []Effect, baseRuns, otherRuns int, o Opti
 // extremeDistances returns the range of the metrics' test statistics for one assignment of runs. It includes 0.
 func extremeDistances(metrics []ranked, sampleOf []int) (lowest, highest float64) {
 	for _, r := range metrics {
-		d := r.distance(sampleOf)
+		d := r.testStatistic(sampleOf)
 		lowest = min(lowest, d)
 		highest = max(highest, d)
 	}
@@ -153,9 +153,9 @@ type ranked struct {
 	runs   []int     // the run of each value; the base's runs are numbered first
 }
 
-// rank sorts a metric on a scale that turns ratios into distances: logarithms, or fractions of the mean if
+// rankValues sorts a metric on a scale that turns ratios into distances: logarithms, or fractions of the mean if
 // there are zeros. Larger is worse.
-func rank(m Metric, baseRuns int) ranked {
+func rankValues(m Metric, baseRuns int) ranked {
 	type value struct {
 		v   float64
 		run int
@@ -216,10 +216,10 @@ func finiteLimit(m Metric) float64 {
 // spreadFloor is added to the spread, so that runs which agree by chance do not inflate the statistic.
 const spreadFloor = 0.005
 
-// distance is the test statistic: the difference of the medians, in units of the spread.
-func (r ranked) distance(sampleOf []int) float64 {
+// testStatistic is the test statistic: the difference of the medians, in units of the spread.
+func (r ranked) testStatistic(sampleOf []int) float64 {
 	var samples [2]sampleMedian
-	spread := r.medians(sampleOf, samples[:])
+	spread := r.fillMedians(sampleOf, samples[:])
 	if samples[0].runs == 0 || samples[1].runs == 0 {
 		return 0
 	}
@@ -231,9 +231,9 @@ type sampleMedian struct {
 	median     float64
 }
 
-// medians fills in the zeroed samples for an assignment of runs. It returns the mean absolute
+// fillMedians fills in the zeroed samples for an assignment of runs. It returns the mean absolute
 // deviation of the runs from the median of their sample, plus spreadFloor.
-func (r ranked) medians(sampleOf []int, samples []sampleMedian) (spread float64) {
+func (r ranked) fillMedians(sampleOf []int, samples []sampleMedian) (spread float64) {
 	for _, run := range r.runs {
 		samples[sampleOf[run]].runs++
 	}
@@ -301,7 +301,7 @@ func rangePValue(samples [][]float64, o Options) float64 {
 		of = append(of, slices.Repeat([]int{i}, len(s))...)
 	}
 
-	m := rank(Metric{Base: all}, len(all))
+	m := rankValues(Metric{Base: all}, len(all))
 	medians := make([]sampleMedian, len(samples))
 	truth := m.medianRange(of, medians)
 	random := rand.New(rand.NewPCG(o.Seed, uint64(len(all))))
@@ -319,7 +319,7 @@ func rangePValue(samples [][]float64, o Options) float64 {
 // medianRange is distance for the two samples that are furthest apart. It overwrites samples.
 func (r ranked) medianRange(sampleOf []int, samples []sampleMedian) float64 {
 	clear(samples)
-	spread := r.medians(sampleOf, samples)
+	spread := r.fillMedians(sampleOf, samples)
 
 	low := math.Inf(1)
 	high := math.Inf(-1)

@@ -93,7 +93,7 @@ func TestDistance(t *testing.T) {
 		}
 
 		want := (logMedian(m.Other) - logMedian(m.Base)) / (spread/float64(len(of)) + 0.005)
-		if got := rank(m, len(m.Base)).distance(of); math.Abs(got-want) > 1e-9 {
+		if got := rankValues(m, len(m.Base)).testStatistic(of); math.Abs(got-want) > 1e-9 {
 			t.Fatalf("distance %v, want %v of %v", got, want, m)
 		}
 	}

@@ -10,14 +10,14 @@ import (
 	"gonum.org/v1/gonum/stat/distuv"
 )
 
-// interval returns the confidence interval of the ratio between two sorted samples. It is the
+// ratioInterval returns the confidence interval of the ratio between two sorted samples. It is the
 // union of two standard intervals, so it keeps its confidence if either one does: the rank
 // interval is exact for any distribution, provided that the samples differ only by a factor, and
 // Yuen's allows for samples with different spreads. The bootstrap is no alternative: with four
 // runs per sample, its 95% interval covers the true ratio in 92% of the cases.
 //
 // If there are too few runs for the confidence (three a sample for 95%), it is 0 to +Inf.
-func interval(base, other []float64, o Options) (low, high float64) {
+func ratioInterval(base, other []float64, o Options) (low, high float64) {
 	if minP(len(base), len(other)) > o.alpha() {
 		return 0, math.Inf(1)
 	}

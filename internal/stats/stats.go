@@ -93,20 +93,20 @@ func (o Options) alpha() float64 { return 1 - o.Confidence + 1e-12 }
 // an interval that excludes 1, and a change of at least MinEffect. NaN is ignored. +Inf, a latency that too
 // many errors left unbounded, ranks above all other values.
 func Compare(base, other []float64, o Options) Effect {
-	return compare(base, other, o.withDefaults(), mannWhitney)
+	return compareWithTest(base, other, o.withDefaults(), mannWhitney)
 }
 
-// compare is Compare with another test.
-func compare(base, other []float64, o Options, test func(base, other []float64) float64) Effect {
-	base = sorted(base)
-	other = sorted(other)
+// compareWithTest is Compare with another test.
+func compareWithTest(base, other []float64, o Options, test func(base, other []float64) float64) Effect {
+	base = sortedValues(base)
+	other = sortedValues(other)
 	if len(base) == 0 || len(other) == 0 {
 		return Effect{Base: Median(base), Other: Median(other), Ratio: 1, High: math.Inf(1), P: 1, Detectable: math.Inf(1)}
 	}
 
 	e := Effect{Base: Median(base), Other: Median(other), P: test(base, other)}
 	e.Ratio = Ratio(e.Base, e.Other)
-	e.Low, e.High = interval(base, other, o)
+	e.Low, e.High = ratioInterval(base, other, o)
 	lowest := minP(len(base), len(other))
 	e.Result = e.classify(lowest, o)
 	e.Detectable = math.Inf(1)
@@ -157,14 +157,14 @@ func Change(ratio float64) float64 {
 
 // Median returns the median of the values, ignoring NaN, or 0 if there are none.
 func Median(values []float64) float64 {
-	median, err := stats.Median(sorted(values))
+	median, err := stats.Median(sortedValues(values))
 	if err != nil {
 		return 0
 	}
 	return median
 }
 
-func sorted(values []float64) []float64 {
+func sortedValues(values []float64) []float64 {
 	out := slices.DeleteFunc(slices.Clone(values), func(v float64) bool { return math.IsNaN(v) || math.IsInf(v, -1) })
 	slices.Sort(out)
 	return out

@@ -70,8 +70,8 @@ func HTML(w io.Writer, c *results.Capacity, l locale.Language) error {
 
 // Conclusion returns how a search ended, for a list: as a colour, as a word, and with its highest rate.
 func Conclusion(c *results.Capacity, l locale.Language) (status results.Status, word string, highest doc.Headline) {
-	status, _, word, _ = verdict(l, c)
-	return status, word, headlines(l, c)[0]
+	status, _, word, _ = describeVerdict(l, c)
+	return status, word, newHeadlines(l, c)[0]
 }
 
 func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
@@ -85,11 +85,11 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 			{l.Sprintf("Started"), c.Started.UTC().Format("2006-01-02 15:04:05 UTC")},
 			{l.Sprintf("Steps"), strconv.Itoa(len(c.Steps))},
 		},
-		Headlines: headlines(l, c),
+		Headlines: newHeadlines(l, c),
 		Charts:    []string{"capacity"},
 	}
 
-	v.Status, v.Mark, v.Verdict, v.Sentence = verdict(l, c)
+	v.Status, v.Mark, v.Verdict, v.Sentence = describeVerdict(l, c)
 	v.Summary = describeBottleneck(l, c)
 	v.Reasons = describeMoreBrokers(l, c)
 	v.Findings = present.Findings(l, c.Findings)
@@ -101,8 +101,8 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 	return v
 }
 
-// verdict describes the result of the search.
-func verdict(l locale.Language, c *results.Capacity) (status results.Status, mark, word, sentence string) {
+// describeVerdict describes the result of the search.
+func describeVerdict(l locale.Language, c *results.Capacity) (status results.Status, mark, word, sentence string) {
 	status, mark, word, sentence = describeEnd(l, c)
 	switch result := c.Verdict(); {
 	case !c.Violation.IsZero():
@@ -151,7 +151,7 @@ func describeEnd(l locale.Language, c *results.Capacity) (status results.Status,
 		l.Sprintf("The search was aborted: in %s, the thresholds have been met at %s so far.", phase, rate)
 }
 
-func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
+func newHeadlines(l locale.Language, c *results.Capacity) []doc.Headline {
 	a := c.Result
 	top := doc.Headline{
 		Label: l.Sprintf("Highest rate"),

@@ -154,7 +154,7 @@ type planItem struct {
 	measured, extrapolated string
 }
 
-func (p planItem) note(l locale.Language) doc.Note {
+func (p planItem) toNote(l locale.Language) doc.Note {
 	return doc.Note{Title: l.Sprintf("%s: %s", p.name, p.value), Facts: doc.KnownFacts([]doc.Fact{
 		{l.Sprintf("Formula"), p.formula}, {l.Sprintf("Measured"), p.measured}, {l.Sprintf("Assumed"), p.extrapolated},
 	})}
@@ -182,7 +182,7 @@ func planSection(l locale.Language, c *results.Capacity) *doc.Section {
 	}
 
 	for _, one := range slices.Concat(planBrokers(l, c), planDisk(l, c), planMemory(l, c), planDrain(l, c)) {
-		s.Notes = append(s.Notes, one.note(l))
+		s.Notes = append(s.Notes, one.toNote(l))
 	}
 
 	return s

@@ -13,9 +13,9 @@ import (
 	"rmqbench/results"
 )
 
-// charts overlays the runs on the same axes. The runs of a variant share a style
+// newCharts overlays the runs on the same axes. The runs of a variant share a style
 // and one entry of the legend.
-func (c *Comparison) charts() []*chart.Chart {
+func (c *Comparison) newCharts() []*chart.Chart {
 	acked := func(g *timeline.Timeline) plotter.XYs { return g.RateCurve(timeline.Column.Acked) }
 	return chart.NonNil([]*chart.Chart{
 		c.runsChart(),
@@ -72,7 +72,7 @@ func (c *Comparison) runsChart() *chart.Chart {
 // overlayChart draws one series for every run.
 func (c *Comparison) overlayChart(name, title string, of func(*timeline.Timeline) plotter.XYs, unit chart.Unit) *chart.Chart {
 	end := 0.0
-	for _, r := range c.runs() {
+	for _, r := range c.allRuns() {
 		end = max(end, r.End)
 	}
 

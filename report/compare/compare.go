@@ -155,7 +155,7 @@ func isComparedByDefault(run *results.Run, m results.Metric) bool {
 
 // Result returns the verdict of the worst run.
 func (c *Comparison) Result() results.Result {
-	return results.Worst(present.Map(c.runs(), func(g *timeline.Timeline) results.Result { return g.Run.Result() })...)
+	return results.Worst(present.Map(c.allRuns(), func(g *timeline.Timeline) results.Result { return g.Run.Result() })...)
 }
 
 // Difference is the difference in one metric between a variant and the first variant.
@@ -173,7 +173,7 @@ func (c *Comparison) Differences() []Difference {
 	for _, s := range c.variants[1:] {
 		for _, m := range c.metrics {
 			if len(s.values[m.Name]) > 0 && len(c.variants[0].values[m.Name]) > 0 {
-				all = append(all, c.difference(s, m))
+				all = append(all, c.compareMetric(s, m))
 			}
 		}
 	}
@@ -181,34 +181,34 @@ func (c *Comparison) Differences() []Difference {
 	return all
 }
 
-// difference compares one metric. The result is TooFew if some runs lack the metric, because these may be the
+// compareMetric compares one metric. The result is TooFew if some runs lack the metric, because these may be the
 // worst runs, such as those that never caught up with a backlog.
-func (c *Comparison) difference(s *variant, m results.Metric) Difference {
+func (c *Comparison) compareMetric(s *variant, m results.Metric) Difference {
 	first := c.variants[0]
 	base := first.values[m.Name]
 	other := s.values[m.Name]
-	d := Difference{Metric: m, Variant: s.label, BaseRuns: base, Runs: other, Effect: c.effect(base, other, m.Better)}
-	if first.lacks(m) || s.lacks(m) {
+	d := Difference{Metric: m, Variant: s.label, BaseRuns: base, Runs: other, Effect: c.compareSamples(base, other, m.Better)}
+	if first.lacksMetric(m) || s.lacksMetric(m) {
 		d.Result = stats.TooFew
 	}
 
 	// A run that failed before its end has no complete metrics, which must not work in favour of its variant.
-	mayBeWorse := s.count(failedEarly) > 0 && d.Result != stats.Worse
-	mayBeBetter := first.count(failedEarly) > 0 && d.Result != stats.Better
+	mayBeWorse := s.countRuns(failedEarly) > 0 && d.Result != stats.Worse
+	mayBeBetter := first.countRuns(failedEarly) > 0 && d.Result != stats.Better
 	if mayBeWorse || mayBeBetter {
 		d.Result = stats.TooFew
 	}
 	return d
 }
 
-func failed(run *results.Run) bool { return run.Result() == results.ResultFail }
+func hasFailed(run *results.Run) bool { return run.Result() == results.ResultFail }
 
 func failedEarly(run *results.Run) bool {
-	return failed(run) && run.Verdict.Status == results.Incomplete
+	return hasFailed(run) && run.Verdict.Status == results.Incomplete
 }
 
-// median returns the median of a metric, and notes if only some of the runs have a value.
-func (c *Comparison) median(s *variant, m results.Metric) doc.Cell {
+// medianCell returns the median of a metric, and notes if only some of the runs have a value.
+func (c *Comparison) medianCell(s *variant, m results.Metric) doc.Cell {
 	values := s.values[m.Name]
 	runs := len(s.countedRuns())
 	text := present.Median(c.l, m, values)
@@ -218,13 +218,13 @@ func (c *Comparison) median(s *variant, m results.Metric) doc.Cell {
 	return text
 }
 
-func (c *Comparison) effect(base, other []float64, better results.Direction) stats.Effect {
+func (c *Comparison) compareSamples(base, other []float64, better results.Direction) stats.Effect {
 	return stats.Compare(base, other, stats.Options{Better: better, MinEffect: c.opt.MinEffect})
 }
 
 // Conclusion returns the headline result, preceded by any failed runs and lost or corrupt messages.
 func (c *Comparison) Conclusion() string {
-	_, _, sentence := c.conclusion()
+	_, _, sentence := c.describeConclusion()
 	return sentence
 }
 
@@ -234,11 +234,11 @@ func (c *Comparison) Warnings() []string {
 }
 
 // Markdown returns the comparison as GitHub-flavoured Markdown.
-func (c *Comparison) Markdown() string { return doc.Markdown(c.document()) }
+func (c *Comparison) Markdown() string { return doc.Markdown(c.newDocument()) }
 
 // HTML writes the comparison as one self-contained page.
 func (c *Comparison) HTML(w io.Writer) error {
-	return doc.WritePage(w, c.document(), c.variants[0].runs[0].Run.Tool, c.charts())
+	return doc.WritePage(w, c.newDocument(), c.variants[0].runs[0].Run.Tool, c.newCharts())
 }
 
 // commonPhases returns the measured phases that all runs have, as the first has them.

@@ -141,7 +141,7 @@ func TestComparisonPage(t *testing.T) {
 			}
 		}
 
-		for _, f := range c.charts() {
+		for _, f := range c.newCharts() {
 			if !strings.Contains(text, f.Title) {
 				t.Errorf("%s: plot %q is not there", name, f.Title)
 			}
@@ -526,13 +526,13 @@ func TestMatrix(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	rows, column, ok := c.axes()
+	rows, column, ok := c.matrixAxes()
 	if !ok || column.name != "Target" || len(rows) != 2 {
 		t.Fatalf("%v %s %d", ok, column.name, len(rows))
 	}
 
 	m, _ := findMetric(c.metrics, "rush.send.p50")
-	table := c.matrix(m, rows, column)
+	table := c.matrixTable(m, rows, column)
 	if got := strings.Join(table.Head, "|"); got != "size|flushDiskType|go|java" {
 		t.Errorf("head %s", got)
 	}
@@ -555,7 +555,7 @@ func TestMatrix(t *testing.T) {
 	}
 
 	checkAgainstFirst(t, c)
-	table = c.matrix(m, rows, column)
+	table = c.matrixTable(m, rows, column)
 	last := table.Rows[3]
 	if last.Cells[3].Text != locale.None || last.Cells[3].Heat != 0 || table.Rows[0].Cells[2].Heat != 1 ||
 		!strings.HasPrefix(table.Rows[0].Cells[2].Text, "▲ ") {
@@ -563,7 +563,7 @@ func TestMatrix(t *testing.T) {
 	}
 
 	c.variants[1].values[m.Name] = c.variants[0].values[m.Name]
-	if tied := c.matrix(m, rows, column).Rows; strings.Count(fmt.Sprint(tied), "▲") != 2 {
+	if tied := c.matrixTable(m, rows, column).Rows; strings.Count(fmt.Sprint(tied), "▲") != 2 {
 		t.Errorf("of two that are best, not both are marked: %v", tied)
 	}
 
@@ -571,7 +571,7 @@ func TestMatrix(t *testing.T) {
 		s.values[m.Name] = []float64{1000, 1001, 1002, 1003, 1004, 1005}
 	}
 
-	if same := c.matrix(m, rows, column).Rows; strings.ContainsAny(fmt.Sprint(same), "▲▼") || same[0].Cells[2].Heat != 0 {
+	if same := c.matrixTable(m, rows, column).Rows; strings.ContainsAny(fmt.Sprint(same), "▲▼") || same[0].Cells[2].Heat != 0 {
 		t.Errorf("cells that do not differ are marked: %v", same)
 	}
 
@@ -586,7 +586,7 @@ func TestMatrix(t *testing.T) {
 func checkAgainstFirst(t *testing.T, c *Comparison) {
 	t.Helper()
 
-	v := c.document()
+	v := c.newDocument()
 	i := slices.IndexFunc(v.Sections, func(s doc.Section) bool { return s.ID == "against" })
 	if i < 0 {
 		t.Fatal("no side is held against the first")
@@ -660,8 +660,8 @@ func TestMetricsThatRunsLack(t *testing.T) {
 	c := compareRuns(t, variants...)
 	all := c.Differences()
 	d := difference(t, all, "rush.catchUp")
-	base := c.median(c.variants[0], d.Metric).Text
-	other := c.median(c.variants[1], d.Metric).Text
+	base := c.medianCell(c.variants[0], d.Metric).Text
+	other := c.medianCell(c.variants[1], d.Metric).Text
 	if d.Result != stats.TooFew || base != "40.0 s" || other != "30.1 s in 3 of 5 runs" {
 		t.Errorf("%v: %s against %s", d.Result, other, base)
 	}
@@ -934,7 +934,7 @@ func TestSystems(t *testing.T) {
 	for level, unequal := range map[string]bool{"memory": false, "fsync": true, "": true} {
 		c := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"k", 2, 1, ofSystem("kafka", "memory")},
 			testRun{"a", 3, 2, ofSystem("artemis", level)})
-		v := c.document()
+		v := c.newDocument()
 		if strings.Contains(v.Sentence, "The promises are unequal: durability is memory (go and k) and ") != unequal {
 			t.Errorf("%q: %s", level, v.Sentence)
 		}
@@ -1001,7 +1001,7 @@ func TestHeadlineDoesNotFavourBrokerThatIsDown(t *testing.T) {
 	}
 
 	const want = "A broker did not serve at the end in 5 of 5 runs of b, so the metrics do not show which is better."
-	if _, word, sentence := c.conclusion(); word != "FAIL" || sentence != want {
+	if _, word, sentence := c.describeConclusion(); word != "FAIL" || sentence != want {
 		t.Errorf("%s: %s", word, sentence)
 	}
 }

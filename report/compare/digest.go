@@ -18,7 +18,7 @@ import (
 // Summary returns at most 30 lines about the comparison, for a terminal. They begin with result, unless that is
 // empty, and end with footer.
 func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...string) string {
-	page := c.document()
+	page := c.newDocument()
 	if result != "" && string(result) != page.Verdict {
 		c.leadWithResult(page, result)
 	}
@@ -62,7 +62,7 @@ func (c *Comparison) addMainTables(digest *doc.Digest, first doc.Section) {
 			})
 		}
 
-		table := c.table("", busiest)
+		table := c.metricsTable("", busiest)
 		table.Head[0] = cmp.Or(table.Head[0], locale.Clean(c.busiestPhase().Name))
 		digest.Table(c.l.Sprintf("Metrics"), &table)
 	case len(first.Tables) > 0:

@@ -3,4 +3,4 @@ package compare
 import "rmqbench/internal/tty"
 
 // Text returns the whole document, of which Summary shows a part.
-func (c *Comparison) Text(o tty.Options) string { return c.document().Text(o, nil) }
+func (c *Comparison) Text(o tty.Options) string { return c.newDocument().Text(o, nil) }

@@ -16,7 +16,7 @@ import (
 	"rmqbench/results"
 )
 
-func (c *Comparison) document() *doc.Document {
+func (c *Comparison) newDocument() *doc.Document {
 	labels := present.Map(c.variants, labelOf)
 	run := c.variants[0].runs[0].Run
 	v := &doc.Document{
@@ -26,13 +26,13 @@ func (c *Comparison) document() *doc.Document {
 		Charts:  []string{"compare-percentiles", "compare-end-to-end"},
 		Reasons: slices.Concat(c.blockers, c.warnings),
 		Facts: []doc.Fact{{c.l.Sprintf("Compared with"), labels[0]}, {c.l.Sprintf("Workload"), locale.Clean(run.Workload.Name)},
-			{c.l.Sprintf("Runs"), c.runsFact()}, {c.l.Sprintf("Started"), c.runs()[0].Run.Started.UTC().Format("2006-01-02 15:04 UTC")}},
+			{c.l.Sprintf("Runs"), c.runsFact()}, {c.l.Sprintf("Started"), c.allRuns()[0].Run.Started.UTC().Format("2006-01-02 15:04 UTC")}},
 	}
 	if varied := c.variedSettings(); varied != "" {
 		v.Facts = append(v.Facts, doc.Fact{c.l.Sprintf("Varied"), varied})
 	}
 
-	v.Mark, v.Verdict, v.Sentence = c.conclusion()
+	v.Mark, v.Verdict, v.Sentence = c.describeConclusion()
 	switch {
 	case len(c.blockers) > 0:
 		v.Status = results.Invalid
@@ -47,7 +47,7 @@ func (c *Comparison) document() *doc.Document {
 		v.Status = doc.StatusNeutral
 	}
 
-	v.Thresholds, v.Headlines = c.failedThresholdTable(), c.headlines()
+	v.Thresholds, v.Headlines = c.failedThresholdTable(), c.newHeadlines()
 	phases := c.phasesSection()
 	whole := c.wholeRunSection()
 	instead := append(c.matrixSections(), c.noiseFloorSection())
@@ -100,14 +100,14 @@ func (c *Comparison) runsFact() string {
 	return c.l.List(counts)
 }
 
-// conclusion returns the headline result. Failed runs, and lost and corrupt messages, take precedence over any metric.
-func (c *Comparison) conclusion() (mark, word, sentence string) {
+// describeConclusion returns the headline result. Failed runs, and lost and corrupt messages, take precedence over any metric.
+func (c *Comparison) describeConclusion() (mark, word, sentence string) {
 	mark, word, sentence = c.metricConclusion()
 	if unequal := c.describeUnequalPromises(); unequal != "" {
 		sentence = c.l.Paragraph(sentence, unequal)
 	}
 
-	if where := c.listRunsWhere(failed); where != "" {
+	if where := c.listRunsWhere(hasFailed); where != "" {
 		mark = "✗"
 		word = string(results.ResultFail)
 		sentence = c.l.Paragraph(c.l.Sprintf("Checks failed in %s.", where), sentence)
@@ -129,7 +129,7 @@ func (c *Comparison) conclusion() (mark, word, sentence string) {
 	return mark, word, sentence
 }
 
-func neverRecovered(r *results.Run) bool { return failed(r) && len(r.Unrecovered) > 0 }
+func neverRecovered(r *results.Run) bool { return hasFailed(r) && len(r.Unrecovered) > 0 }
 
 // metricConclusion compares the variants in the headline metric.
 func (c *Comparison) metricConclusion() (mark, word, sentence string) {
@@ -144,7 +144,7 @@ func (c *Comparison) metricConclusion() (mark, word, sentence string) {
 		return c.extremesConclusion(m)
 	}
 
-	d := c.difference(c.variants[1], m)
+	d := c.compareMetric(c.variants[1], m)
 	return present.ResultMarks[d.Result], locale.Capitalize(present.ResultText(c.l, d.Result)), describeDifference(c.l,
 		c.variants[0].label, d)
 }
@@ -234,13 +234,13 @@ func ratioCell(l locale.Language, e stats.Effect, base, other int) doc.Cell {
 	return doc.Cell{Text: locale.Ratio(e.Ratio) + " (" + formatInterval(e) + ")", Value: e.Ratio, Style: doc.StyleInterval}
 }
 
-func (d Difference) ratio(l locale.Language) doc.Cell {
+func (d Difference) ratioCell(l locale.Language) doc.Cell {
 	return ratioCell(l, d.Effect, len(d.BaseRuns), len(d.Runs))
 }
 
-// headlines returns the headline metric and two others. With more than two variants, it returns the headline
+// newHeadlines returns the headline metric and two others. With more than two variants, it returns the headline
 // metric of the best, the median and the worst variant.
-func (c *Comparison) headlines() []doc.Headline {
+func (c *Comparison) newHeadlines() []doc.Headline {
 	m, ok := c.headlineMetric()
 	if !ok {
 		return nil
@@ -265,13 +265,13 @@ func (c *Comparison) headlines() []doc.Headline {
 }
 
 func (c *Comparison) ratioHeadline(label string, m results.Metric) doc.Headline {
-	d := c.difference(c.variants[1], m)
-	value := d.ratio(c.l).Text
+	d := c.compareMetric(c.variants[1], m)
+	value := d.ratioCell(c.l).Text
 	if value == equalRatio {
 		value = c.l.Sprintf("equal")
 	}
 
-	note := c.l.Sprintf("%s %s, %s %s", d.Variant, c.median(c.variants[1], m), c.variants[0].label, c.median(c.variants[0], m))
+	note := c.l.Sprintf("%s %s, %s %s", d.Variant, c.medianCell(c.variants[1], m), c.variants[0].label, c.medianCell(c.variants[0], m))
 	switch m.Better {
 	case results.Lower:
 		note = c.l.Sprintf("%s; lower is better", note)
@@ -296,12 +296,12 @@ func (c *Comparison) effectsTable(caption string, metrics []results.Metric) doc.
 	}
 
 	for _, m := range metrics {
-		cells := []any{labelInPhase(c.l, m), c.median(c.variants[0], m)}
+		cells := []any{labelInPhase(c.l, m), c.medianCell(c.variants[0], m)}
 		bad := false
 		for _, s := range c.variants[1:] {
-			d := c.difference(s, m)
+			d := c.compareMetric(s, m)
 			bad = bad || d.Result == stats.Worse
-			cells = append(cells, c.median(s, m), d.ratio(c.l))
+			cells = append(cells, c.medianCell(s, m), d.ratioCell(c.l))
 			if c.enoughRuns {
 				cells = append(cells, resultCell(c.l, d))
 			}
@@ -323,8 +323,8 @@ func resultCell(l locale.Language, d Difference) doc.Cell {
 	return doc.Prose(present.MarkedResult(l, d.Result))
 }
 
-// table compares metrics in the layout that suits the number of variants.
-func (c *Comparison) table(caption string, metrics []results.Metric) doc.Table {
+// metricsTable compares metrics in the layout that suits the number of variants.
+func (c *Comparison) metricsTable(caption string, metrics []results.Metric) doc.Table {
 	if len(c.variants) < manyVariants {
 		return c.effectsTable(caption, metrics)
 	}
@@ -387,7 +387,7 @@ func (c *Comparison) phasesSection() *doc.Section {
 
 	for _, p := range c.commonPhases() {
 		if metrics := c.metricsInPhase(p.Name, true); len(metrics) > 0 {
-			s.Tables = append(s.Tables, c.table(locale.Clean(p.Name), metrics))
+			s.Tables = append(s.Tables, c.metricsTable(locale.Clean(p.Name), metrics))
 		}
 	}
 
@@ -403,7 +403,7 @@ func (c *Comparison) wholeRunSection() *doc.Section {
 		Title:  c.l.Sprintf("Whole run"),
 		Brief:  true,
 		Charts: []string{"compare-cpu", "compare-memory"},
-		Tables: []doc.Table{c.table(c.l.Sprintf("Resources and ledger"), c.metricsInPhase("", true))},
+		Tables: []doc.Table{c.metricsTable(c.l.Sprintf("Resources and ledger"), c.metricsInPhase("", true))},
 	}
 }
 
@@ -460,7 +460,7 @@ func reportURL(dir, run string) string {
 }
 
 func (c *Comparison) describePauses() string {
-	all := c.runs()
+	all := c.allRuns()
 	var rests []float64
 	for i := range all[1:] {
 		finished := all[i].Run.Finished
@@ -508,7 +508,7 @@ func (c *Comparison) otherMetricsSection() *doc.Section {
 // noiseFloorConclusion concludes an A/A comparison, in which all differences are noise. Their size gives the
 // minimum detectable change of an A/B comparison.
 func (c *Comparison) noiseFloorConclusion(m results.Metric) (mark, word, sentence string) {
-	d := c.difference(c.variants[1], m)
+	d := c.compareMetric(c.variants[1], m)
 	runs := min(len(d.BaseRuns), len(d.Runs))
 	switch {
 	case math.IsInf(d.Detectable, 1) || d.Result == stats.TooFew:
@@ -544,7 +544,7 @@ func (c *Comparison) noiseFloorSection() *doc.Section {
 			continue
 		}
 
-		d := c.difference(c.variants[1], m)
+		d := c.compareMetric(c.variants[1], m)
 		if len(d.BaseRuns) == 0 || len(d.Runs) == 0 {
 			continue
 		}
@@ -563,7 +563,7 @@ func (c *Comparison) noiseFloorSection() *doc.Section {
 			word = present.MarkedResult(c.l, d.Result)
 		}
 
-		t.AddIf(alarm, locale.MetricLabel(c.l, m), present.Median(c.l, m, slices.Concat(d.BaseRuns, d.Runs)), d.ratio(c.l),
+		t.AddIf(alarm, locale.MetricLabel(c.l, m), present.Median(c.l, m, slices.Concat(d.BaseRuns, d.Runs)), d.ratioCell(c.l),
 			from, doc.Prose(word))
 	}
 
@@ -600,7 +600,7 @@ func (c *Comparison) CSV() string {
 func (c *Comparison) csvLine(m results.Metric, s *variant) []string {
 	line := []string{s.label}
 	for _, f := range c.dimensions {
-		line = append(line, f.value(s))
+		line = append(line, f.valueOf(s))
 	}
 
 	of := s.values[m.Name]
@@ -609,7 +609,7 @@ func (c *Comparison) csvLine(m results.Metric, s *variant) []string {
 	if s == c.variants[0] || len(c.variants[0].values[m.Name]) == 0 {
 		line = append(line, "", "", "", "", "", "")
 	} else {
-		d := c.difference(s, m)
+		d := c.compareMetric(s, m)
 		ratio, low, high := d.exportedRatio()
 		line = append(line, csvNumber(ratio), csvNumber(low), csvNumber(high), csvNumber(d.P), d.Result.String(),
 			csvNumber(d.Detectable))

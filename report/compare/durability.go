@@ -10,8 +10,8 @@ import (
 	"rmqbench/results"
 )
 
-// promised returns the first run that has recorded its durability, or nil.
-func (s *variant) promised() *results.Run {
+// runWithDurability returns the first run that has recorded its durability, or nil.
+func (s *variant) runWithDurability() *results.Run {
 	if i := slices.IndexFunc(s.runs, func(g *timeline.Timeline) bool { return g.Run.Profile.Durability != nil }); i >= 0 {
 		return &s.runs[i].Run
 	}
@@ -20,8 +20,8 @@ func (s *variant) promised() *results.Run {
 
 // describeUnequalPromises returns a sentence if an acknowledgement does not mean the same in all variants, or else "".
 func (c *Comparison) describeUnequalPromises() string {
-	known := slices.DeleteFunc(slices.Clone(c.variants), func(s *variant) bool { return s.promised() == nil })
-	level := func(s *variant) string { return present.DurabilityLevel(c.l, s.promised().Profile.Durability) }
+	known := slices.DeleteFunc(slices.Clone(c.variants), func(s *variant) bool { return s.runWithDurability() == nil })
+	level := func(s *variant) string { return present.DurabilityLevel(c.l, s.runWithDurability().Profile.Durability) }
 	levels := present.Map(present.Group(known, level), func(alike []*variant) string {
 		return level(alike[0]) + c.l.Sprintf(" (%s)", c.l.List(present.Map(alike, labelOf)))
 	})
@@ -51,7 +51,7 @@ func (c *Comparison) promisesSection() *doc.Section {
 	}
 
 	for _, s := range c.variants {
-		r := s.promised()
+		r := s.runWithDurability()
 		if r == nil {
 			continue
 		}

@@ -38,7 +38,7 @@ func faultKind(l locale.Language, f *results.Fault) string {
 func (c *Comparison) faultKinds() []string {
 	var all []*results.Fault
 	for _, s := range c.variants {
-		all = append(all, s.faults("")...)
+		all = append(all, s.observedFaults("")...)
 	}
 	return present.Distinct(all, func(f *results.Fault) string { return faultKind(c.l, f) })
 }
@@ -56,7 +56,7 @@ func observedFaults(g *timeline.Timeline, kind string) (all []*results.Fault) {
 // hasGap reports whether any fault of a kind has the gap.
 func (c *Comparison) hasGap(kind, gap string) bool {
 	return slices.ContainsFunc(c.variants, func(s *variant) bool {
-		return slices.ContainsFunc(s.faults(kind), func(f *results.Fault) bool {
+		return slices.ContainsFunc(s.observedFaults(kind), func(f *results.Fault) bool {
 			_, ok := f.Gap[gap]
 			return ok
 		})
@@ -92,7 +92,7 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 			t.Head = append(t.Head, s.label, c.l.Sprintf("Ratio"))
 		}
 
-		all := s.faults(kind)
+		all := s.observedFaults(kind)
 		gone := int64(0)
 		unread := false
 		for _, f := range all {
@@ -115,12 +115,12 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 			continue
 		}
 
-		base := c.variants[0].gaps(kind, row.gap)
+		base := c.variants[0].gapValues(kind, row.gap)
 		cells := []any{withDirection(c.l, row.name, gap.Better), present.Median(c.l, gap, base)}
 		for _, s := range c.variants[1:] {
-			other := s.gaps(kind, row.gap)
+			other := s.gapValues(kind, row.gap)
 			cells = append(cells, present.Median(c.l, gap, other),
-				ratioCell(c.l, c.effect(base, other, gap.Better), len(base), len(other)))
+				ratioCell(c.l, c.compareSamples(base, other, gap.Better), len(base), len(other)))
 		}
 
 		t.Add(cells...)

@@ -22,12 +22,12 @@ func TestUnobservedGapIsNotZero(t *testing.T) {
 	}
 
 	s := &variant{runs: []*timeline.Timeline{{Record: rec}}}
-	if part := s.gaps("", results.GapElect); len(part) != 0 {
+	if part := s.gapValues("", results.GapElect); len(part) != 0 {
 		t.Errorf("without probes the election took %v", part)
 	}
 
 	rec.Run.Faults[0].Gap[results.GapServer] = 5
-	if whole, part := s.gaps("", results.GapConsume), s.gaps("", results.GapElect); len(whole) != 0 || len(part) != 1 {
+	if whole, part := s.gapValues("", results.GapConsume), s.gapValues("", results.GapElect); len(whole) != 0 || len(part) != 1 {
 		t.Errorf("consumers waited %v, the election took %v", whole, part)
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"rmqbench/results"
 )
 
-// axes returns the dimensions for the rows and the columns of a matrix. ok is false if the variants differ in
+// matrixAxes returns the dimensions for the rows and the columns of a matrix. ok is false if the variants differ in
 // fewer than two. The columns are the targets, drivers or versions, or else the setting that was varied last.
-func (c *Comparison) axes() (rows []dimension, column dimension, ok bool) {
+func (c *Comparison) matrixAxes() (rows []dimension, column dimension, ok bool) {
 	if len(c.dimensions) < 2 || len(c.variants) < 3 {
 		return nil, dimension{}, false
 	}
@@ -32,7 +32,7 @@ func (c *Comparison) axes() (rows []dimension, column dimension, ok bool) {
 // matrixSections returns one matrix per metric: first the headline metric, then those of the busiest phase and
 // the whole run. Only the HTML page shows the other phases.
 func (c *Comparison) matrixSections() []*doc.Section {
-	rows, column, ok := c.axes()
+	rows, column, ok := c.matrixAxes()
 	if !ok {
 		return nil
 	}
@@ -52,11 +52,11 @@ func (c *Comparison) matrixSections() []*doc.Section {
 		switch {
 		case !c.isShown(m) && m.Name != m.Phase+".send.max", !c.worthMatrix(m):
 		case m.Name == head.Name:
-			first.Tables = slices.Insert(first.Tables, 0, c.matrix(m, rows, column))
+			first.Tables = slices.Insert(first.Tables, 0, c.matrixTable(m, rows, column))
 		case m.Phase == "" || m.Phase == busy:
-			first.Tables = append(first.Tables, c.matrix(m, rows, column))
+			first.Tables = append(first.Tables, c.matrixTable(m, rows, column))
 		default:
-			others.Tables = append(others.Tables, c.matrix(m, rows, column))
+			others.Tables = append(others.Tables, c.matrixTable(m, rows, column))
 		}
 	}
 
@@ -70,8 +70,8 @@ func (c *Comparison) worthMatrix(m results.Metric) bool {
 		stats.Median(inOrder[0].values[m.Name]) != stats.Median(inOrder[len(inOrder)-1].values[m.Name])
 }
 
-func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension) doc.Table {
-	columns := column.values(c.variants)
+func (c *Comparison) matrixTable(m results.Metric, rows []dimension, column dimension) doc.Table {
+	columns := column.distinctValues(c.variants)
 	t := doc.Table{Caption: c.l.Sprintf("%s (%s), by %s", withDirection(c.l, locale.MetricLabel(c.l, m), m.Better),
 		locale.Clean(m.Name), column.head), TextColumns: len(rows)}
 	for _, f := range rows {
@@ -87,26 +87,26 @@ func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension
 	worst := last.values[m.Name]
 	known := map[string]int{}
 	for _, s := range c.variants {
-		head := present.Map(rows, func(f dimension) any { return formatValue(c.l, f.value(s)) })
+		head := present.Map(rows, func(f dimension) any { return formatValue(c.l, f.valueOf(s)) })
 		key := fmt.Sprintf("%q", head)
 		if _, ok := known[key]; !ok {
 			known[key] = len(t.Rows)
 			t.Add(append(head, slices.Repeat([]any{locale.None}, len(columns))...)...)
 		}
 
-		at := len(rows) + slices.Index(columns, column.value(s))
+		at := len(rows) + slices.Index(columns, column.valueOf(s))
 		of := s.values[m.Name]
 		if len(of) == 0 {
 			continue
 		}
 
 		cell := &t.Rows[known[key]].Cells[at]
-		*cell = c.median(s, m)
+		*cell = c.medianCell(s, m)
 		if !span.Result.Differs() {
 			continue
 		}
 
-		cell.Heat = heat(stats.Median(of), stats.Median(best), stats.Median(worst))
+		cell.Heat = heatLevel(stats.Median(of), stats.Median(best), stats.Median(worst))
 
 		switch present.Median(c.l, m, of).Text { // several may be shown as equally good
 		case present.Median(c.l, m, best).Text:
@@ -122,9 +122,9 @@ func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension
 // heatSteps is how many shades there are; 0 is none.
 const heatSteps = 5
 
-// heat returns the shade of a value between the best and the worst, on a logarithmic scale if all three are
+// heatLevel returns the shade of a value between the best and the worst, on a logarithmic scale if all three are
 // positive.
-func heat(v, best, worst float64) int {
+func heatLevel(v, best, worst float64) int {
 	if v > 0 && best > 0 && worst > 0 {
 		v = math.Log(v)
 		best = math.Log(best)
@@ -159,7 +159,7 @@ func (c *Comparison) bestAndWorst(m results.Metric) (best, worst *variant, e sta
 	inOrder := c.rankVariants(m)
 	all := present.Map(inOrder, func(s *variant) []float64 { return s.values[m.Name] })
 	e = stats.CompareExtremes(all, 0, len(all)-1, stats.Options{Better: m.Better, MinEffect: c.opt.MinEffect})
-	if slices.ContainsFunc(inOrder, func(s *variant) bool { return s.lacks(m) }) {
+	if slices.ContainsFunc(inOrder, func(s *variant) bool { return s.lacksMetric(m) }) {
 		e.Result = stats.TooFew
 	}
 	return inOrder[0], inOrder[len(inOrder)-1], e
@@ -185,7 +185,7 @@ func (c *Comparison) rankHeadlines(m results.Metric) []doc.Headline {
 	var out []doc.Headline
 	for i, at := range []int{0, len(inOrder) / 2, len(inOrder) - 1} {
 		if s := inOrder[at]; i == 0 || s != inOrder[0] {
-			out = append(out, doc.Headline{Label: labels[i], Value: c.median(s, m).Text, Note: s.label})
+			out = append(out, doc.Headline{Label: labels[i], Value: c.medianCell(s, m).Text, Note: s.label})
 		}
 	}
 
@@ -202,7 +202,7 @@ func (c *Comparison) mediansTable(caption string, metrics []results.Metric) doc.
 	for _, s := range c.variants {
 		cells := []any{s.label}
 		for _, m := range metrics {
-			cells = append(cells, c.median(s, m))
+			cells = append(cells, c.medianCell(s, m))
 		}
 		t.Add(cells...)
 	}
@@ -233,14 +233,14 @@ func (c *Comparison) ratiosTable(caption string, metrics []results.Metric) doc.T
 
 	for _, m := range metrics {
 		for i, s := range c.variants {
-			cells := []any{labelInPhase(c.l, m), s.label, c.median(s, m)}
+			cells := []any{labelInPhase(c.l, m), s.label, c.medianCell(s, m)}
 			if i == 0 {
 				t.Add(append(cells, slices.Repeat([]any{locale.None}, len(t.Head)-len(cells))...)...)
 				continue
 			}
 
-			d := c.difference(s, m)
-			cells = append(cells, d.ratio(c.l))
+			d := c.compareMetric(s, m)
+			cells = append(cells, d.ratioCell(c.l))
 			if c.enoughRuns {
 				cells = append(cells, resultCell(c.l, d))
 			}

@@ -46,12 +46,12 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 	for _, set := range distinctKeys(variants) {
 		name := set.ShortPath()
 		f := dimension{name, name, true, func(r *results.Run) string { return settingOf(r, set) }}
-		if len(f.values(slices.DeleteFunc(slices.Clone(variants), func(s *variant) bool { return !appliesTo(name, s) }))) > 1 {
+		if len(f.distinctValues(slices.DeleteFunc(slices.Clone(variants), func(s *variant) bool { return !appliesTo(name, s) }))) > 1 {
 			all = append(all, f)
 		}
 	}
 
-	return slices.DeleteFunc(all, func(f dimension) bool { return len(f.values(variants)) < 2 })
+	return slices.DeleteFunc(all, func(f dimension) bool { return len(f.distinctValues(variants)) < 2 })
 }
 
 // distinctKeys returns one setting for each key that any variant sets, except thresholds, which do not change the load.
@@ -95,7 +95,7 @@ func changedSettings(variants []*variant) (all []dimension) {
 
 	for _, key := range slices.Sorted(maps.Keys(inForce)) {
 		f := dimension{key, key, true, func(r *results.Run) string { return cmp.Or(r.EffectiveSettings()[key], unset) }}
-		if len(f.values(variants)) > 1 {
+		if len(f.distinctValues(variants)) > 1 {
 			all = append(all, f)
 		}
 	}
@@ -111,10 +111,12 @@ func settingOf(r *results.Run, set setting.Setting) string {
 	return unset
 }
 
-// values returns the distinct values of the dimension, in the order of the variants.
-func (f dimension) values(variants []*variant) []string { return present.Distinct(variants, f.value) }
+// distinctValues returns the distinct values of the dimension, in the order of the variants.
+func (f dimension) distinctValues(variants []*variant) []string {
+	return present.Distinct(variants, f.valueOf)
+}
 
-func (f dimension) value(s *variant) string { return locale.Clean(f.of(&s.runs[0].Run)) }
+func (f dimension) valueOf(s *variant) string { return locale.Clean(f.of(&s.runs[0].Run)) }
 
 func formatValue(l locale.Language, value string) string {
 	if value == unset {
@@ -129,11 +131,11 @@ func (c *Comparison) nameVariants() {
 	series := present.Distinct(c.variants, func(s *variant) string { return seriesDir(s.runs[0]) })
 	names := []func(*variant) string{c.shortName, c.nameByDimensions}
 	if len(series) == len(c.variants) && len(c.variants[0].runs) > 1 {
-		names = append(names, func(s *variant) string { return target(s) + " " + filepath.Base(seriesDir(s.runs[0])) })
+		names = append(names, func(s *variant) string { return profileNameOf(s) + " " + filepath.Base(seriesDir(s.runs[0])) })
 	}
 
 	for _, layout := range []string{time.TimeOnly, time.DateTime} {
-		names = append(names, func(s *variant) string { return target(s) + " " + s.runs[0].Run.Started.UTC().Format(layout) })
+		names = append(names, func(s *variant) string { return profileNameOf(s) + " " + s.runs[0].Run.Started.UTC().Format(layout) })
 	}
 
 	names = append(names, func(s *variant) string { return s.runs[0].Run.ID })
@@ -153,7 +155,7 @@ func (c *Comparison) nameVariants() {
 
 func labelOf(s *variant) string { return s.label }
 
-func target(s *variant) string { return s.runs[0].Run.Profile.Name }
+func profileNameOf(s *variant) string { return s.runs[0].Run.Profile.Name }
 
 // seriesDir returns the parent of a run's directory or archive.
 func seriesDir(g *timeline.Timeline) string { return filepath.Dir(filepath.Clean(g.Source())) }
@@ -171,11 +173,11 @@ func isSelfExplanatory(value string) bool {
 func (c *Comparison) nameByDimensions(s *variant) string {
 	var parts []string
 	if len(c.dimensions) == 0 || slices.ContainsFunc(c.dimensions, func(f dimension) bool { return !f.setting }) {
-		parts = append(parts, target(s))
+		parts = append(parts, profileNameOf(s))
 	}
 
 	for _, f := range c.dimensions {
-		switch v := f.value(s); {
+		switch v := f.valueOf(s); {
 		case f.name == "Target" || !appliesTo(f.name, s):
 		case f.setting && !isSelfExplanatory(v):
 			parts = append(parts, f.name[strings.LastIndexByte(f.name, '.')+1:]+"="+formatValue(c.l, v))
@@ -290,20 +292,22 @@ func (s *variant) countedRuns() []*timeline.Timeline {
 	return whole
 }
 
-// lacks reports whether any counted run has no value for the metric.
-func (s *variant) lacks(m results.Metric) bool { return len(s.values[m.Name]) < len(s.countedRuns()) }
+// lacksMetric reports whether any counted run has no value for the metric.
+func (s *variant) lacksMetric(m results.Metric) bool {
+	return len(s.values[m.Name]) < len(s.countedRuns())
+}
 
-// faults returns the observed faults of a kind in the counted runs.
-func (s *variant) faults(kind string) (all []*results.Fault) {
+// observedFaults returns the observed faults of a kind in the counted runs.
+func (s *variant) observedFaults(kind string) (all []*results.Fault) {
 	for _, r := range s.countedRuns() {
 		all = append(all, observedFaults(r, kind)...)
 	}
 	return all
 }
 
-// gaps returns one value in microseconds for each run that observed the gap: the median over its faults of the
+// gapValues returns one value in microseconds for each run that observed the gap: the median over its faults of the
 // kind, +Inf if the gap had not ended. A part that is absent from an observed gap counts as 0.
-func (s *variant) gaps(kind, gap string) []float64 {
+func (s *variant) gapValues(kind, gap string) []float64 {
 	var all []float64
 	for _, r := range s.countedRuns() {
 		var own []float64
@@ -322,8 +326,8 @@ func (s *variant) gaps(kind, gap string) []float64 {
 	return all
 }
 
-// count returns the number of runs that satisfy a predicate.
-func (s *variant) count(is func(*results.Run) bool) (n int) {
+// countRuns returns the number of runs that satisfy a predicate.
+func (s *variant) countRuns(is func(*results.Run) bool) (n int) {
 	for _, g := range s.runs {
 		if is(&g.Run) {
 			n++
@@ -346,8 +350,8 @@ func (s *variant) countStatus(status results.Status) (n int, why i18n.Message) {
 	return n, why
 }
 
-// runs returns the runs of all variants in chronological order.
-func (c *Comparison) runs() (all []*timeline.Timeline) {
+// allRuns returns the runs of all variants in chronological order.
+func (c *Comparison) allRuns() (all []*timeline.Timeline) {
 	for _, s := range c.variants {
 		all = append(all, s.runs...)
 	}

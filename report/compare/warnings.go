@@ -132,7 +132,7 @@ func (c *Comparison) warnUnsoundRuns() []string {
 // warnUnprovenChecks reports inconclusive runs with the step that would settle the first, and runs that cover only sends.
 func (c *Comparison) warnUnprovenChecks() (out []string) {
 	isInconclusive := func(r *results.Run) bool { return r.Result() == results.ResultInconclusive }
-	all := runsOf(c.runs())
+	all := runsOf(c.allRuns())
 	if i := slices.IndexFunc(all, isInconclusive); i >= 0 {
 		doubt := c.l.Message(all[i].UnknownThresholds()[0].Doubt())
 		out = append(out, c.l.Sprintf("Inconclusive in %s: %s.", c.listRunsWhere(isInconclusive), doubt))
@@ -365,7 +365,7 @@ func (c *Comparison) sumByVariant(count func(*results.Ledger) int64) string {
 func (c *Comparison) failedThresholdTable() *doc.Table {
 	t := doc.NewThresholds(c.l)
 	var known []string
-	for _, g := range c.runs() {
+	for _, g := range c.allRuns() {
 		for _, missed := range g.Run.MissedThresholds() {
 			if text := missed.Expression; !slices.Contains(known, text) {
 				known = append(known, text)
@@ -389,7 +389,7 @@ func (c *Comparison) listRunsWhere(is func(*results.Run) bool) string {
 	var parts []string
 	found, all := 0, 0
 	for _, s := range c.variants {
-		n := s.count(is)
+		n := s.countRuns(is)
 		found, all = found+n, all+len(s.runs)
 		if n > 0 {
 			parts = append(parts, c.formatRunCount(s, n))

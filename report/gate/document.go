@@ -21,7 +21,7 @@ import (
 
 // Text returns at most 30 lines about the decision, for a terminal.
 func (g *Gate) Text(o tty.Options) string {
-	v := g.document(false)
+	v := g.newDocument(false)
 	d := doc.NewDigest(v, o)
 	d.Headlines(v.Headlines, len(v.Headlines))
 	d.Thresholds(v.Thresholds)
@@ -35,7 +35,7 @@ func (g *Gate) Text(o tty.Options) string {
 		notes = append(notes, s.Caveats...)
 	}
 
-	d.Notes(doc.Essential, doc.Failure, slices.DeleteFunc(g.undecided(g.l), func(s string) bool { return s == v.Sentence })...)
+	d.Notes(doc.Essential, doc.Failure, slices.DeleteFunc(g.describeMissingEvidence(g.l), func(s string) bool { return s == v.Sentence })...)
 	d.Notes(doc.Detail, doc.Detail, notes...)
 	return d.End()
 }
@@ -45,12 +45,12 @@ func (g *Gate) Text(o tty.Options) string {
 func (g *Gate) Markdown() string {
 	var b strings.Builder
 	b.WriteString("<!-- rmqbench gate -->\n") // lets scripts find their last comment
-	b.WriteString(doc.Markdown(g.document(false)))
+	b.WriteString(doc.Markdown(g.newDocument(false)))
 
 	if len(g.metrics) > 0 {
 		fmt.Fprintf(&b, "<details><summary>%s</summary>\n\n", g.l.Plural(int64(len(g.metrics)), "metric"))
 		nonZero, zeros := g.nonZeroMetrics()
-		doc.WriteMarkdownTable(&b, g.table(g.l.Sprintf("All metrics"), nonZero))
+		doc.WriteMarkdownTable(&b, g.metricsTable(g.l.Sprintf("All metrics"), nonZero))
 		for _, s := range zeros {
 			fmt.Fprintf(&b, "%s\n\n", doc.EscapeMarkdown(s))
 		}
@@ -66,21 +66,21 @@ func (g *Gate) HTML(w io.Writer) error {
 	if len(g.recs) > 0 {
 		tool = g.recs[0].Run.Tool
 	}
-	return doc.WritePage(w, g.document(true), tool, chart.NonNil([]*chart.Chart{g.chart()}))
+	return doc.WritePage(w, g.newDocument(true), tool, chart.NonNil([]*chart.Chart{g.largestChangeChart()}))
 }
 
-func (g *Gate) document(everything bool) *doc.Document {
+func (g *Gate) newDocument(everything bool) *doc.Document {
 	v := &doc.Document{
 		Lang:      g.l,
 		Kind:      g.l.Sprintf("rmqbench gate"),
 		Title:     g.l.Sprintf("Gate: %s against %s", locale.Clean(g.now.Workload.Name), locale.Clean(g.now.Target.Profile)),
-		Facts:     g.facts(),
-		Reasons:   g.problems(g.l),
-		Headlines: g.headlines(),
+		Facts:     g.headFacts(),
+		Reasons:   g.describeProblems(g.l),
+		Headlines: g.newHeadlines(),
 		Charts:    []string{"gate"},
 	}
 	v.Verdict = string(g.Result)
-	v.Status, v.Mark = g.style()
+	v.Status, v.Mark = g.verdictStyle()
 	if len(v.Reasons) > 0 {
 		v.Sentence = v.Reasons[0]
 		v.Reasons = v.Reasons[1:]
@@ -89,11 +89,11 @@ func (g *Gate) document(everything bool) *doc.Document {
 	}
 
 	v.Thresholds, v.Summary, v.Failed = g.thresholdTable()
-	v.Sections = g.sections(everything)
+	v.Sections = g.newSections(everything)
 	return v
 }
 
-func (g *Gate) style() (status results.Status, mark string) {
+func (g *Gate) verdictStyle() (status results.Status, mark string) {
 	switch g.Result {
 	case results.ResultPass:
 		return results.Valid, "✓"
@@ -121,8 +121,8 @@ func (g *Gate) describePass() string {
 	return sentence
 }
 
-func (g *Gate) facts() []doc.Fact {
-	all := []doc.Fact{{g.l.Sprintf("Driver"), locale.Clean(g.now.Target.Driver)}, {g.l.Sprintf("Runs"), count(len(g.judged))}}
+func (g *Gate) headFacts() []doc.Fact {
+	all := []doc.Fact{{g.l.Sprintf("Driver"), locale.Clean(g.now.Target.Driver)}, {g.l.Sprintf("Runs"), formatCount(len(g.judged))}}
 	if g.base != nil {
 		all = append(all, doc.Fact{g.l.Sprintf("Baseline"), g.l.Plural(int64(len(g.base.Runs)), "run")})
 		if n := len(g.base.Runs); n > 0 {
@@ -144,7 +144,7 @@ func (g *Gate) thresholdTable() (*doc.Table, string, bool) {
 	for _, th := range g.thresholds {
 		measured := present.Measured(g.l, th.Threshold)
 		if th.Runs > 1 {
-			measured = g.l.Sprintf("passed in %s of %s runs", count(th.Passes), count(th.Runs))
+			measured = g.l.Sprintf("passed in %s of %s runs", formatCount(th.Passes), formatCount(th.Runs))
 		}
 		t.AddThreshold(g.l, th.Threshold, th.Result() != results.ResultInvalid, measured)
 		counts[th.Result()]++
@@ -160,14 +160,14 @@ func (g *Gate) thresholdTable() (*doc.Table, string, bool) {
 	return t, g.l.Sprintf("%s passed.", all), false
 }
 
-// headlines are the largest change for the worse, the number of regressions, and the
+// newHeadlines are the largest change for the worse, the number of regressions, and the
 // smallest regression that would have been found.
-func (g *Gate) headlines() []doc.Headline {
+func (g *Gate) newHeadlines() []doc.Headline {
 	if len(g.metrics) == 0 {
 		return nil
 	}
 
-	worse := append(g.regressions(), g.filter(func(m metric) bool { // a significant change precedes a larger one that is noise
+	worse := append(g.regressedMetrics(), g.filterMetrics(func(m metric) bool { // a significant change precedes a larger one that is noise
 		return (m.effect.Ratio > 1) == (m.Direction() == results.Lower) && stats.Change(m.effect.Ratio) > 0
 	})...)
 
@@ -177,7 +177,7 @@ func (g *Gate) headlines() []doc.Headline {
 		top.Value = describeChange(g.l, worst.effect).Text
 
 		top.Bad = worst.effect.Result == stats.Worse
-		of := definition(&worst.BaselineMetric)
+		of := metricDefinition(&worst.BaselineMetric)
 		top.Note = g.l.Sprintf("%s: %s, it was %s", locale.Clean(worst.Name),
 			present.MetricOrError(g.l, of, worst.effect.Other), present.MetricValue(of, worst.effect.Base))
 		switch {
@@ -198,10 +198,10 @@ func (g *Gate) headlines() []doc.Headline {
 		top.Value = locale.None
 	}
 
-	bad := len(g.regressions())
+	bad := len(g.regressedMetrics())
 	regressions := doc.Headline{
 		Label: g.l.Sprintf("Regressions"),
-		Value: count(bad),
+		Value: formatCount(bad),
 		Note:  g.l.Sprintf("of %s", g.l.Plural(int64(len(g.metrics)), "metric")),
 		Bad:   bad > 0,
 	}
@@ -241,7 +241,7 @@ func formatDetectable(l locale.Language, e stats.Effect) string {
 	return present.Change(l, 1+e.Detectable).Text
 }
 
-func (g *Gate) sections(everything bool) []doc.Section {
+func (g *Gate) newSections(everything bool) []doc.Section {
 	var all []doc.Section
 	if len(g.differences)+len(g.skipped)+len(g.notes) > 0 {
 		s := doc.Section{ID: "mind", Title: g.l.Sprintf("Notes"), Brief: true, Caveats: slices.Concat(g.l.All(g.skipped), g.notes)}
@@ -263,12 +263,12 @@ func (g *Gate) sections(everything bool) []doc.Section {
 				Title:   title,
 				Brief:   true,
 				Caveats: caveats,
-				Tables:  []doc.Table{g.table(g.l.Sprintf("Medians over the runs; = means a change below the minimum effect"), metrics)},
+				Tables:  []doc.Table{g.metricsTable(g.l.Sprintf("Medians over the runs; = means a change below the minimum effect"), metrics)},
 			})
 		}
 	}
 
-	add("worse", g.l.Sprintf("Worse than the baseline"), g.regressions())
+	add("worse", g.l.Sprintf("Worse than the baseline"), g.regressedMetrics())
 	if len(g.blockers) == 0 {
 		add("inconclusive", g.l.Sprintf("Inconclusive"), g.inconclusiveMetrics())
 	}
@@ -314,8 +314,8 @@ func (g *Gate) nonZeroMetrics() (metrics []metric, zeros []string) {
 	return metrics, zeros
 }
 
-// result is the verdict on a metric, short enough for a column.
-func (g *Gate) result(m metric) string {
+// describeResult is the verdict on a metric, short enough for a column.
+func (g *Gate) describeResult(m metric) string {
 	if m.effect.Result == stats.Inconclusive && !g.isInconclusive(m) {
 		if m.effect.RulesOutWorse(m.Direction(), g.minEffect(m)) { // it may have become better
 			return g.l.Sprintf("✓ not worse")
@@ -329,7 +329,7 @@ func (g *Gate) result(m metric) string {
 	}[m.effect.Result]
 }
 
-func (g *Gate) table(caption string, metrics []metric) doc.Table {
+func (g *Gate) metricsTable(caption string, metrics []metric) doc.Table {
 	t := doc.Table{
 		Caption:     caption,
 		TextColumns: 1,
@@ -338,28 +338,28 @@ func (g *Gate) table(caption string, metrics []metric) doc.Table {
 
 	for _, m := range metrics {
 		e := m.effect
-		of := definition(&m.BaselineMetric)
+		of := metricDefinition(&m.BaselineMetric)
 
 		change := doc.NoValue
 		interval := doc.NoValue
 		word := "? " + g.l.Sprintf("not measured")
 		if present.AnyMeasured(m.Numbers()) && present.AnyMeasured(m.now) {
 			change = describeChange(g.l, e)
-			word = g.result(m)
+			word = g.describeResult(m)
 			interval = doc.Number(g.l.Sprintf("%s to %s", present.Change(g.l, e.Low), present.Change(g.l, e.High)), e.Low)
 		}
 
 		interval = interval.If(!math.IsInf(e.High, 1)) // not if unbounded, a change from zero, or too few runs
 		t.AddIf(e.Result == stats.Worse, locale.Clean(m.Name), present.Median(g.l, of, m.Numbers()), present.Median(g.l, of, m.now),
-			change, interval, doc.Spark(m.spark()), doc.Prose(word))
+			change, interval, doc.Spark(m.drawSparkline()), doc.Prose(word))
 	}
 
 	return t
 }
 
-// spark draws the baseline's runs and, after a vertical line, the judged runs. The bars start at two thirds of
+// drawSparkline draws the baseline's runs and, after a vertical line, the judged runs. The bars start at two thirds of
 // the maximum, or at the minimum if that is lower, because from zero a change of 20% would hardly show.
-func (m *metric) spark() string {
+func (m *metric) drawSparkline() string {
 	const maxBars = 10 // bars for each of the two
 	before := tty.Downsample(m.Numbers(), maxBars)
 
@@ -381,13 +381,13 @@ func (m *metric) spark() string {
 	return string(bars[:len(before)]) + "│" + string(bars[len(before):])
 }
 
-// chart draws the metric that changed most, run by run.
-func (g *Gate) chart() *chart.Chart {
+// largestChangeChart draws the metric that changed most, run by run.
+func (g *Gate) largestChangeChart() *chart.Chart {
 	if len(g.metrics) == 0 {
 		return nil
 	}
 
-	worst := slices.Concat(g.regressions(), g.filter(func(m metric) bool { return m.effect.Ratio < math.Inf(1) }), g.metrics)[0]
+	worst := slices.Concat(g.regressedMetrics(), g.filterMetrics(func(m metric) bool { return m.effect.Ratio < math.Inf(1) }), g.metrics)[0]
 	before := plotter.XYs{}
 	now := plotter.XYs{}
 
@@ -402,7 +402,7 @@ func (g *Gate) chart() *chart.Chart {
 		now = append(now, plotter.XY{X: float64(len(before) + i + 1), Y: v})
 	}
 
-	return present.RunsChart(g.l, "gate", locale.Clean(worst.Name), definition(&worst.BaselineMetric), []chart.Series{
+	return present.RunsChart(g.l, "gate", locale.Clean(worst.Name), metricDefinition(&worst.BaselineMetric), []chart.Series{
 		{Label: g.l.Sprintf("baseline"), Style: chart.Reference, Points: before, Dots: true},
 		{Label: g.l.Sprintf("these runs"), Style: 0, Points: now, Dots: true},
 	})
@@ -410,7 +410,7 @@ func (g *Gate) chart() *chart.Chart {
 
 // Summary returns the decision in one sentence.
 func (g *Gate) Summary() string {
-	problems := g.problems(g.l)
+	problems := g.describeProblems(g.l)
 	if len(problems) == 0 {
 		return g.l.Sprintf("passed")
 	}
@@ -430,9 +430,9 @@ func (g *Gate) inconclusiveReason(l locale.Language) string {
 		present.AbridgedList(l, names))
 }
 
-// problems returns the reasons why the gate does not pass, as sentences, the most
+// describeProblems returns the reasons why the gate does not pass, as sentences, the most
 // serious first.
-func (g *Gate) problems(l locale.Language) []string {
+func (g *Gate) describeProblems(l locale.Language) []string {
 	var all []string
 	for _, t := range g.thresholds {
 		if t.Result() == results.ResultFail {
@@ -440,15 +440,15 @@ func (g *Gate) problems(l locale.Language) []string {
 		}
 	}
 
-	for _, m := range g.regressions() {
-		all = append(all, m.describe(l))
+	for _, m := range g.regressedMetrics() {
+		all = append(all, m.describeChange(l))
 	}
 
-	return append(all, g.undecided(l)...)
+	return append(all, g.describeMissingEvidence(l)...)
 }
 
-// undecided returns the reasons why the runs prove too little to pass.
-func (g *Gate) undecided(l locale.Language) []string {
+// describeMissingEvidence returns the reasons why the runs prove too little to pass.
+func (g *Gate) describeMissingEvidence(l locale.Language) []string {
 	all := l.All(g.blockers)
 	for _, t := range g.thresholds {
 		if t.Result() == results.ResultInconclusive {
@@ -476,15 +476,15 @@ func describeThreshold(l locale.Language, t present.ThresholdSum) string {
 	s := l.Sprintf("The threshold %s failed (%s): it was %s", locale.Clean(t.Expression), present.Blame(l, t.Threshold),
 		l.Message(t.Actual))
 	if t.Runs > 1 {
-		return l.Sprintf("%s, and passed in %s of %s runs.", s, count(t.Passes), count(t.Runs))
+		return l.Sprintf("%s, and passed in %s of %s runs.", s, formatCount(t.Passes), formatCount(t.Runs))
 	}
 	return l.Sprintf("%s.", s)
 }
 
-func (m *metric) describe(l locale.Language) string {
+func (m *metric) describeChange(l locale.Language) string {
 	e := m.effect
 	name := locale.Clean(m.Name)
-	of := definition(&m.BaselineMetric)
+	of := metricDefinition(&m.BaselineMetric)
 	was := present.MetricValue(of, e.Base)
 	is := present.MetricOrError(l, of, e.Other)
 	switch {
@@ -539,7 +539,7 @@ func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
 
 func baselineTable(l locale.Language, old, now *results.Baseline) doc.Table {
 	t := doc.Table{Caption: l.Sprintf("Differences"), TextColumns: 1, Head: l.Headings("Metric", "Before", "Now", "Change")}
-	median := func(m *results.BaselineMetric) doc.Cell { return present.Median(l, definition(m), m.Numbers()) }
+	median := func(m *results.BaselineMetric) doc.Cell { return present.Median(l, metricDefinition(m), m.Numbers()) }
 	size := map[string]float64{} // of each change
 	for _, m := range now.Metrics {
 		was := doc.NoValue

@@ -60,7 +60,7 @@ type metric struct {
 	vanished int // runs without a value that were ranked worst
 }
 
-func definition(m *results.BaselineMetric) results.Metric {
+func metricDefinition(m *results.BaselineMetric) results.Metric {
 	return results.Metric{Name: m.Name, Unit: m.Unit, Better: m.Direction()}
 }
 
@@ -324,22 +324,22 @@ func (g *Gate) checkRunCount() {
 
 	g.blockers = append(g.blockers,
 		i18n.Sprintf("%s against %s of the baseline cannot show a regression, however large: %s.", countRuns(runs),
-			count(base), enough))
+			formatCount(base), enough))
 }
 
 func countRuns(n int) i18n.Message {
 	if n == 1 {
-		return i18n.Sprintf("%s run", count(n))
+		return i18n.Sprintf("%s run", formatCount(n))
 	}
-	return i18n.Sprintf("%s runs", count(n))
+	return i18n.Sprintf("%s runs", formatCount(n))
 }
 
-func count(n int) string { return locale.Count(int64(n)) }
+func formatCount(n int) string { return locale.Count(int64(n)) }
 
 // baselineResult returns the verdict of the comparison with the baseline alone, or PASS without one.
 func (g *Gate) baselineResult() results.Result {
 	switch {
-	case len(g.regressions()) > 0:
+	case len(g.regressedMetrics()) > 0:
 		return results.ResultFail
 	case len(g.blockers) > 0, len(g.inconclusiveMetrics()) > 0:
 		return results.ResultInconclusive
@@ -377,16 +377,16 @@ func (g *Gate) isInconclusive(m metric) bool {
 }
 
 // inconclusiveMetrics returns the metrics for which isInconclusive holds, the largest change first.
-func (g *Gate) inconclusiveMetrics() []metric { return g.filter(g.isInconclusive) }
+func (g *Gate) inconclusiveMetrics() []metric { return g.filterMetrics(g.isInconclusive) }
 
-func (g *Gate) regressions() []metric { return g.withResult(stats.Worse) }
+func (g *Gate) regressedMetrics() []metric { return g.withResult(stats.Worse) }
 
 func (g *Gate) withResult(word stats.Result) []metric {
-	return g.filter(func(m metric) bool { return m.effect.Result == word })
+	return g.filterMetrics(func(m metric) bool { return m.effect.Result == word })
 }
 
-// filter returns the metrics that keep accepts, the largest change first.
-func (g *Gate) filter(keep func(metric) bool) []metric {
+// filterMetrics returns the metrics that keep accepts, the largest change first.
+func (g *Gate) filterMetrics(keep func(metric) bool) []metric {
 	all := slices.DeleteFunc(slices.Clone(g.metrics), func(m metric) bool { return !keep(m) })
 	slices.SortStableFunc(all, func(a, b metric) int {
 		return cmp.Compare(stats.Change(b.effect.Ratio), stats.Change(a.effect.Ratio))

@@ -85,7 +85,7 @@ func NewHistory(recs []*results.Record, o HistoryOptions) (*History, error) {
 	for _, runs := range groups {
 		if more := len(runs) - maxRuns; more > 0 {
 			h.skipped = append(h.skipped, i18n.Sprintf("%s of %s are excluded: only the newest %s are analysed.",
-				countRuns(more), runs[0].Run.Workload.Name, count(maxRuns)))
+				countRuns(more), runs[0].Run.Workload.Name, formatCount(maxRuns)))
 			runs = runs[more:]
 		}
 		if s := newSeries(runs, o); len(s.Metrics) > 0 {
@@ -255,12 +255,12 @@ func (h *History) JSON(w io.Writer) error {
 
 // Text returns the history for a terminal.
 func (h *History) Text(o tty.Options) string {
-	return h.document().Text(o, nil)
+	return h.newDocument().Text(o, nil)
 }
 
 // Markdown returns the history as GitHub-flavoured Markdown.
 func (h *History) Markdown() string {
-	return "<!-- rmqbench history -->\n" + doc.Markdown(h.document())
+	return "<!-- rmqbench history -->\n" + doc.Markdown(h.newDocument())
 }
 
 // HTML writes the history as one self-contained page.
@@ -268,15 +268,15 @@ func (h *History) HTML(w io.Writer) error {
 	var charts []*chart.Chart
 	for i, s := range h.series {
 		for n, m := range s.plottedMetrics() {
-			charts = append(charts, s.chart(chartName(i, n), m))
+			charts = append(charts, s.metricChart(chartName(i, n), m))
 		}
 	}
-	return doc.WritePage(w, h.document(), h.series[0].tool, chart.NonNil(charts))
+	return doc.WritePage(w, h.newDocument(), h.series[0].tool, chart.NonNil(charts))
 }
 
 func chartName(series, metric int) string { return fmt.Sprintf("history-%d-%d", series+1, metric+1) }
 
-func (h *History) document() *doc.Document {
+func (h *History) newDocument() *doc.Document {
 	runs := 0
 	changes := 0
 	worse := 0
@@ -301,7 +301,7 @@ func (h *History) document() *doc.Document {
 		Lang:    h.l,
 		Kind:    h.l.Sprintf("rmqbench history"),
 		Title:   h.title(),
-		Facts:   h.facts(runs),
+		Facts:   h.headFacts(runs),
 		Charts:  []string{chartName(0, 0)},
 		Reasons: h.l.All(h.skipped),
 	}
@@ -336,13 +336,13 @@ func (h *History) document() *doc.Document {
 	}
 
 	v.Headlines = []doc.Headline{
-		{Label: h.l.Sprintf("Runs"), Value: count(runs), Note: h.l.Sprintf("in %s", formatSeriesCount(h.l, len(h.series)))},
-		{Label: h.l.Sprintf("Changes"), Value: count(changes), Note: h.l.Sprintf("%s for the worse", count(worse)), Bad: worse > 0},
+		{Label: h.l.Sprintf("Runs"), Value: formatCount(runs), Note: h.l.Sprintf("in %s", formatSeriesCount(h.l, len(h.series)))},
+		{Label: h.l.Sprintf("Changes"), Value: formatCount(changes), Note: h.l.Sprintf("%s for the worse", formatCount(worse)), Bad: worse > 0},
 		last,
 	}
 
 	for i, s := range h.series {
-		v.Sections = append(v.Sections, s.section(i, len(h.series) > 1))
+		v.Sections = append(v.Sections, s.newSection(i, len(h.series) > 1))
 	}
 
 	v.Sections = append(v.Sections, doc.Section{
@@ -360,7 +360,7 @@ func formatSeriesCount(l locale.Language, n int) string {
 	if n == 1 {
 		return l.Sprintf("one series")
 	}
-	return l.Sprintf("%s series", count(n))
+	return l.Sprintf("%s series", formatCount(n))
 }
 
 func (h *History) title() string {
@@ -379,7 +379,7 @@ func (s *historySeries) name() string {
 	return name
 }
 
-func (h *History) facts(runs int) []doc.Fact {
+func (h *History) headFacts(runs int) []doc.Fact {
 	var starts []time.Time
 	for _, s := range h.series {
 		starts = append(starts, s.Runs[0].Started, s.Runs[len(s.Runs)-1].Started)
@@ -389,13 +389,13 @@ func (h *History) facts(runs int) []doc.Fact {
 	last := slices.MaxFunc(starts, time.Time.Compare)
 	const day = "2006-01-02 15:04"
 	return []doc.Fact{
-		{h.l.Sprintf("Runs"), count(runs)}, {h.l.Sprintf("From"), first.UTC().Format(day)}, {h.l.Sprintf("To"), last.UTC().Format(day)},
+		{h.l.Sprintf("Runs"), formatCount(runs)}, {h.l.Sprintf("From"), first.UTC().Format(day)}, {h.l.Sprintf("To"), last.UTC().Format(day)},
 	}
 }
 
 func (c *historyChange) describe(s *historySeries) string {
 	return s.l.Sprintf("Since %s, %s is %s; it was %s.", formatRun(s.Runs[c.At]), locale.Clean(c.metric.Name),
-		present.MetricOrError(s.l, definition(c.metric), c.Other), present.MetricOrError(s.l, definition(c.metric), c.Base))
+		present.MetricOrError(s.l, metricDefinition(c.metric), c.Other), present.MetricOrError(s.l, metricDefinition(c.metric), c.Base))
 }
 
 // formatRun names a run by its time and, where it is known, its commit.
@@ -426,12 +426,12 @@ func (s *historySeries) runsTable() doc.Table {
 	return t
 }
 
-// section describes the series. Among several, the metrics of a single run are only on the page.
-func (s *historySeries) section(i int, several bool) doc.Section {
+// newSection describes the series. Among several, the metrics of a single run are only on the page.
+func (s *historySeries) newSection(i int, several bool) doc.Section {
 	out := doc.Section{ID: fmt.Sprintf("series-%d", i+1), Title: s.name(), Brief: true}
 	if len(s.Runs) < s.minRuns {
 		out.Caveats = append(out.Caveats, s.l.Sprintf("%s cannot show a change: with %s, at least %s are needed.",
-			s.l.Plural(int64(len(s.Runs)), "run"), s.l.Plural(int64(len(s.Metrics)), "metric"), count(s.minRuns)))
+			s.l.Plural(int64(len(s.Runs)), "run"), s.l.Plural(int64(len(s.Metrics)), "metric"), formatCount(s.minRuns)))
 	} else if len(s.inconclusive) > 0 {
 		out.Caveats = append(out.Caveats,
 			s.l.Sprintf("Inconclusive, because a change cannot be ruled out: %s.", locale.Clean(s.l.List(s.inconclusive))))
@@ -449,12 +449,12 @@ func (s *historySeries) section(i int, several bool) doc.Section {
 			word = stats.Worse
 		}
 		changes.AddIf(c.isRegression(), formatRun(s.Runs[c.At]), locale.Clean(c.metric.Name),
-			present.MetricOrError(s.l, definition(c.metric), c.Base),
-			present.MetricOrError(s.l, definition(c.metric), c.Other), describeChange(s.l, c.Effect),
+			present.MetricOrError(s.l, metricDefinition(c.metric), c.Base),
+			present.MetricOrError(s.l, metricDefinition(c.metric), c.Other), describeChange(s.l, c.Effect),
 			doc.Prose(present.ResultText(s.l, word)))
 	}
 
-	metrics := s.table()
+	metrics := s.metricsTable()
 	metrics.PageOnly = several && len(s.Runs) == 1
 	out.AddTables(changes, metrics, s.runsTable())
 
@@ -465,8 +465,8 @@ func (s *historySeries) section(i int, several bool) doc.Section {
 	return out
 }
 
-// table has every metric with a bar for each run.
-func (s *historySeries) table() doc.Table {
+// metricsTable has every metric with a bar for each run.
+func (s *historySeries) metricsTable() doc.Table {
 	t := doc.Table{
 		Caption:     s.l.Sprintf("Every metric, a bar for each run, from zero"),
 		TextColumns: 1,
@@ -506,7 +506,7 @@ func (s *historySeries) plottedMetrics() []*results.BaselineMetric {
 	return all[:min(maxCharts, len(all))]
 }
 
-func (s *historySeries) chart(name string, m *results.BaselineMetric) *chart.Chart {
+func (s *historySeries) metricChart(name string, m *results.BaselineMetric) *chart.Chart {
 	if len(s.Runs) < 2 {
 		return nil
 	}
@@ -518,7 +518,7 @@ func (s *historySeries) chart(name string, m *results.BaselineMetric) *chart.Cha
 	}
 
 	c := present.RunsChart(s.l, name, s.l.Sprintf("%s of every run, by date (UTC) and commit", locale.Clean(m.Name)),
-		definition(m), []chart.Series{all})
+		metricDefinition(m), []chart.Series{all})
 	if c == nil {
 		return nil
 	}

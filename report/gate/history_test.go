@@ -57,7 +57,7 @@ func TestHistory(t *testing.T) {
 		}
 	}
 
-	for _, r := range h.series[1].table().Rows {
+	for _, r := range h.series[1].metricsTable().Rows {
 		if newest := r.Cells[4].Text; (newest == locale.None) != (r.Cells[0].Text == "rush.send.p99") {
 			t.Errorf("the newest run has %s: %s", r.Cells[0], newest)
 		}

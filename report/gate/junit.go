@@ -162,7 +162,7 @@ func (g *Gate) metricCases() (cases []junitCase) {
 		}
 		switch {
 		case m.effect.Result == stats.Worse:
-			c.Failure = &junitOutcome{Message: m.describe(locale.English), Type: "regression", Text: values}
+			c.Failure = &junitOutcome{Message: m.describeChange(locale.English), Type: "regression", Text: values}
 		case g.isInconclusive(m) && g.isTooNoisy():
 			c.Error = open
 			open.Type = "inconclusive"
@@ -182,7 +182,7 @@ func (g *Gate) metricCases() (cases []junitCase) {
 
 func (m *metric) formatValues() string {
 	text := func(v float64) string {
-		return present.Median(locale.English, definition(&m.BaselineMetric), []float64{v}).Text
+		return present.Median(locale.English, metricDefinition(&m.BaselineMetric), []float64{v}).Text
 	}
 	return "before: " + strings.Join(present.Map(m.Numbers(), text), ", ") + "\nnow: " + strings.Join(present.Map(m.now, text), ", ")
 }
@@ -204,7 +204,7 @@ func (g *Gate) Annotations() string {
 		title = g.now.Workload.Name + " is inconclusive"
 	}
 
-	problems := g.problems(locale.English)
+	problems := g.describeProblems(locale.English)
 	if more := len(problems) - maxAnnotations + 1; more > 1 {
 		problems = append(problems[:maxAnnotations-1:maxAnnotations-1], fmt.Sprintf("and %d more, see the summary of this job", more))
 	}

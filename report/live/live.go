@@ -70,8 +70,8 @@ func New(w io.Writer, o Options) *View {
 // Show writes the next state of the run.
 func (l *View) Show(s results.Snapshot) error {
 	op := mainOperation(s)
-	l.rates = tail(append(l.rates, achievedRate(s)), maxHistory)
-	l.p99s = tail(append(l.p99s, cmp.Or(float64(op.P99), math.NaN())), maxHistory)
+	l.rates = lastValues(append(l.rates, achievedRate(s)), maxHistory)
+	l.p99s = lastValues(append(l.p99s, cmp.Or(float64(op.P99), math.NaN())), maxHistory)
 	if err := l.showEvents(s.Point.Events); err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (l *View) showEvents(events []results.LiveEvent) (err error) {
 	}
 	for _, e := range events {
 		if l.o.Mode != JSON && err == nil {
-			text := l.options().Paint(cmp.Or(colors[e.Kind], tty.Bold), "» "+l.o.Lang.Message(e.Message))
+			text := l.screenOptions().Paint(cmp.Or(colors[e.Kind], tty.Bold), "» "+l.o.Lang.Message(e.Message))
 			err = l.printLine(locale.Clock(time.Duration(e.AtMillis)*time.Millisecond) + " " + text)
 		}
 	}
@@ -145,7 +145,7 @@ func (l *View) printLine(line string) error {
 
 	up := ""
 	if len(l.drawn) > 0 {
-		up = l.toBlockStart() + l.options().CSI("J")
+		up = l.toBlockStart() + l.screenOptions().CSI("J")
 	}
 
 	block := l.drawn
@@ -165,18 +165,18 @@ func (l *View) Done() error {
 	return l.redraw(nil)
 }
 
-func (l *View) options() tty.Options {
+func (l *View) screenOptions() tty.Options {
 	return tty.Options{Width: l.o.Width(), Color: l.o.Color, ControlTag: l.o.ControlTag, Lang: l.o.Lang}
 }
 
 // toBlockStart moves the cursor to where the last block begins.
 func (l *View) toBlockStart() string {
-	return l.options().CSI(fmt.Sprintf("%dA", len(l.drawn))) + "\r" + l.o.ControlTag
+	return l.screenOptions().CSI(fmt.Sprintf("%dA", len(l.drawn))) + "\r" + l.o.ControlTag
 }
 
 // redraw puts lines where the last block was.
 func (l *View) redraw(lines []string) error {
-	o := l.options()
+	o := l.screenOptions()
 	var b strings.Builder
 	if len(l.drawn) > 0 {
 		b.WriteString(l.toBlockStart())
@@ -197,14 +197,14 @@ func (l *View) redraw(lines []string) error {
 
 // Block returns the lines of the terminal view, none wider than the terminal.
 func (l *View) Block(s results.Snapshot) []string {
-	o := l.options()
+	o := l.screenOptions()
 	lines := []string{
 		l.headLine(s, o), phaseLine(s, o), rateLine(s, o), latencyLine(s, o.Lang),
 		lagLine(s, o.Lang), errorLine(s, o), ledgerLine(s, o),
 	}
 	if room := o.Columns() - 2*(labelWidth+3); room >= 20 {
-		lines = append(lines, label(o.Lang.Sprintf("trend"))+o.Lang.Sprintf("rate")+" "+tty.Sparkline(tail(l.rates, room/2))+
-			"   p99 "+tty.Sparkline(tail(l.p99s, room/2)))
+		lines = append(lines, padLabel(o.Lang.Sprintf("trend"))+o.Lang.Sprintf("rate")+" "+tty.Sparkline(lastValues(l.rates, room/2))+
+			"   p99 "+tty.Sparkline(lastValues(l.p99s, room/2)))
 	}
 
 	for i := range lines {
@@ -216,7 +216,7 @@ func (l *View) Block(s results.Snapshot) []string {
 
 const labelWidth = 9
 
-func label(s string) string { return tty.Pad(s, labelWidth) }
+func padLabel(s string) string { return tty.Pad(s, labelWidth) }
 
 func (l *View) headLine(s results.Snapshot, o tty.Options) string {
 	times := o.Lang.Text(i18n.Coded("live.elapsed", "%s of %s", locale.Clock(s.Elapsed), locale.Clock(s.Duration)))
@@ -252,7 +252,7 @@ func phaseLine(s results.Snapshot, o tty.Options) string {
 	after := fmt.Sprintf(" %3.0f%%  ", share*100) + o.Lang.Sprintf("%s left", locale.Clock(s.PhaseDuration-s.PhaseElapsed))
 	name = tty.Truncate(name, max(10, o.Columns()/3))
 	room := o.Columns() - 1 - labelWidth - tty.Width(name) - 1 - tty.Width(after)
-	return label(o.Lang.Sprintf("phase")) + o.Paint(tty.Bold, name) + " " + progressBar(share, min(room, 60)) + after
+	return padLabel(o.Lang.Sprintf("phase")) + o.Paint(tty.Bold, name) + " " + progressBar(share, min(room, 60)) + after
 }
 
 // progressBar draws a share of n columns, in eighths.
@@ -274,10 +274,10 @@ func rateLine(s results.Snapshot, o tty.Options) string {
 	planned := s.Point.PerSecond(s.Point.Ops[results.OpSend].Planned)
 	got := achievedRate(s)
 	if s.Ledger.ConsumesOnly {
-		return label(o.Lang.Sprintf("rate")) + o.Lang.Sprintf("received %s", locale.Rate(got))
+		return padLabel(o.Lang.Sprintf("rate")) + o.Lang.Sprintf("received %s", locale.Rate(got))
 	}
 
-	line := label(o.Lang.Sprintf("rate")) + tty.Pad(locale.Rate(got), 10)
+	line := padLabel(o.Lang.Sprintf("rate")) + tty.Pad(locale.Rate(got), 10)
 	if planned > 0 || got == 0 { // a closed loop has no plan
 		line += o.Lang.Sprintf(" of %s planned", locale.Rate(planned))
 	}
@@ -298,12 +298,12 @@ func latencyLine(s results.Snapshot, l locale.Language) string {
 	case s.Ledger.ConsumesOnly:
 		name = l.Sprintf("receive")
 	case p.Count == 0 && p.OneWay > 0:
-		return label(name) + l.Sprintf("one-way sends are not acknowledged")
+		return padLabel(name) + l.Sprintf("one-way sends are not acknowledged")
 	case p.Count == 0:
-		return label(name) + l.Sprintf("no responses in this interval")
+		return padLabel(name) + l.Sprintf("no responses in this interval")
 	}
 
-	line := label(name) + "p50 " + tty.Pad(locale.Sampled(p.P50), 8) + "  p99 " + tty.Pad(locale.Sampled(p.P99), 8) +
+	line := padLabel(name) + "p50 " + tty.Pad(locale.Sampled(p.P50), 8) + "  p99 " + tty.Pad(locale.Sampled(p.P99), 8) +
 		"  p99.9 " + tty.Pad(locale.Sampled(p.P999), 8) + l.Sprintf("  max %s", locale.Sampled(p.Max))
 	if s.Point.LateMicros > 0 {
 		line += l.Sprintf("  late %s", locale.Micros(s.Point.LateMicros))
@@ -313,13 +313,13 @@ func latencyLine(s results.Snapshot, l locale.Language) string {
 
 func lagLine(s results.Snapshot, l locale.Language) string {
 	if len(s.Point.Lag) == 0 {
-		return label(l.Sprintf("lag")) + l.Sprintf("no consumers")
+		return padLabel(l.Sprintf("lag")) + l.Sprintf("no consumers")
 	}
 	var parts []string
 	for _, g := range slices.Sorted(maps.Keys(s.Point.Lag)) {
 		parts = append(parts, locale.Clean(g)+" "+lagText(l, s.Point.Lag[g]))
 	}
-	return label(l.Sprintf("lag")) + strings.Join(parts, ", ")
+	return padLabel(l.Sprintf("lag")) + strings.Join(parts, ", ")
 }
 
 func lagText(l locale.Language, n int64) string {
@@ -331,9 +331,9 @@ func lagText(l locale.Language, n int64) string {
 
 func errorLine(s results.Snapshot, o tty.Options) string {
 	if s.Total.Errors == 0 {
-		return label(o.Lang.Sprintf("errors")) + o.Lang.Sprintf("none")
+		return padLabel(o.Lang.Sprintf("errors")) + o.Lang.Sprintf("none")
 	}
-	return label(o.Lang.Sprintf("errors")) + o.Paint(tty.Bad,
+	return padLabel(o.Lang.Sprintf("errors")) + o.Paint(tty.Bad,
 		locale.Count(s.Total.Errors)) + "  " + formatErrorCounts(o.Lang, s.Outcomes)
 }
 
@@ -367,7 +367,7 @@ func ledgerLine(s results.Snapshot, o tty.Options) string {
 		}
 	}
 
-	line := label(o.Lang.Sprintf("ledger"))
+	line := padLabel(o.Lang.Sprintf("ledger"))
 	if len(wrong) > 0 { // first, so that a narrow terminal does not truncate it
 		line += o.Paint(tty.Warn, strings.Join(wrong, ", ")) + "; "
 	}
@@ -458,4 +458,4 @@ func liveEvent(s results.Snapshot) event {
 // maxHistory bounds the values kept for the sparklines.
 const maxHistory = 200
 
-func tail(s []float64, n int) []float64 { return s[max(0, len(s)-n):] }
+func lastValues(s []float64, n int) []float64 { return s[max(0, len(s)-n):] }

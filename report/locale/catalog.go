@@ -25,8 +25,8 @@ var chinese = sync.OnceValue(func() (catalog map[string]string) {
 	return catalog
 })
 
-// lookup returns the catalog's entry for an English text, or else that text.
-func (l Language) lookup(english string) string {
+// lookUpText returns the catalog's entry for an English text, or else that text.
+func (l Language) lookUpText(english string) string {
 	if l != Chinese {
 		return english
 	}
@@ -38,7 +38,7 @@ func (l Language) Sprintf(format string, args ...any) string {
 	if l != Chinese {
 		return fmt.Sprintf(format, args...)
 	}
-	return tidyChinese(l.expand(l.lookup(format), i18n.Sprintf(format, args...), concat))
+	return tidyChinese(l.expandFormat(l.lookUpText(format), i18n.Sprintf(format, args...), concat))
 }
 
 // Text translates a message by its code. It returns the English text if the code is missing or unknown, or if
@@ -55,15 +55,15 @@ func (l Language) Text(m i18n.Message) string {
 	isFormat := strings.Contains(m.Code, "%")
 	switch {
 	case m.Code == m.Text && len(m.Args) == 0: // a phrase, in which "%" is no verb
-		return l.lookup(m.Text)
+		return l.lookUpText(m.Text)
 	case m.Code == i18n.TableCode && len(m.Args) == 1:
 		return i18n.Align(l.Text(m.Args[0]))
 	case isFormat && hasHan(format): // the same argument of an error may be Chinese or a name
-		return l.expand(format, m, joinChinese)
+		return l.expandFormat(format, m, joinChinese)
 	case format != "":
-		return l.expand(format, m, concat)
+		return l.expandFormat(format, m, concat)
 	case isFormat && !strings.Contains(m.Code, "["): // with indexes, a stored format could expand without bound
-		return l.expand(m.Code, m, concat) // formats such as "%s %w" have their words in the arguments
+		return l.expandFormat(m.Code, m, concat) // formats such as "%s %w" have their words in the arguments
 	}
 
 	return m.Text
@@ -82,9 +82,9 @@ func (l Language) Term(word string) string {
 	return cmp.Or(chinese()[word], chinese()[Capitalize(word)], word)
 }
 
-// expand replaces the verbs of format with the translated arguments of m, which are formatted already. It returns
+// expandFormat replaces the verbs of format with the translated arguments of m, which are formatted already. It returns
 // the English text if they do not fit.
-func (l Language) expand(format string, m i18n.Message, join func(a, b string) string) string {
+func (l Language) expandFormat(format string, m i18n.Message, join func(a, b string) string) string {
 	text := ""
 	end := 0
 	next := 0

@@ -31,7 +31,7 @@ func ParseLanguage(name string) (Language, error) {
 func (l Language) Headings(english ...string) []string {
 	all := make([]string, len(english))
 	for i, head := range english {
-		all[i] = l.lookup(head)
+		all[i] = l.lookUpText(head)
 	}
 	return all
 }

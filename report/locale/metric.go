@@ -15,7 +15,7 @@ func MetricLabel(l Language, m results.Metric) string {
 		return l.Sprintf("%s: %s", Clean(m.Phase), PhaseMetricLabel(l, m))
 	case d.Scope == results.OfFault:
 		action, _, _ := strings.Cut(m.Name, ".")
-		return l.Sprintf("%s: %s", l.Term(strings.ReplaceAll(action, "-", " ")), l.lookup(d.Label))
+		return l.Sprintf("%s: %s", l.Term(strings.ReplaceAll(action, "-", " ")), l.lookUpText(d.Label))
 	case d.Scope == results.OfLedger, d.Scope == results.OfRun:
 		return PhaseMetricLabel(l, m)
 	}
@@ -31,7 +31,7 @@ func PhaseMetricLabel(l Language, m results.Metric) string {
 		subject = latencyLabel(l, subject, strings.TrimPrefix(m.Suffix, results.ServiceTimePrefix))
 	}
 
-	label := cmp.Or(commonLabel(l, m), l.Sprintf("%s", strings.Replace(l.lookup(d.Label), "%s", subject, 1)))
+	label := cmp.Or(commonLabel(l, m), l.Sprintf("%s", strings.Replace(l.lookUpText(d.Label), "%s", subject, 1)))
 	if of := cmp.Or(m.Group, m.Broker); of != "" {
 		label = l.Sprintf("%s, %s", label, Clean(of))
 	}

@@ -21,7 +21,7 @@ import (
 // runFiles is the directory id within root. It opens nothing outside root, and no link or pipe in place of a file.
 type runFiles struct{ root, id string }
 
-func (s *Server) files(id string) runFiles { return runFiles{s.opt.Dir, id} }
+func (s *Server) filesOf(id string) runFiles { return runFiles{s.opt.Dir, id} }
 
 // Open implements fs.FS. The root is opened each time, because it may be created or replaced while the server runs.
 func (f runFiles) Open(name string) (fs.File, error) {
@@ -57,9 +57,9 @@ func stampOf(root *os.Root, id string) (s stamp) {
 	return s
 }
 
-// read reads a whole run as a finished one.
-func (s *Server) read(id string) (*results.Record, error) {
-	rec, err := results.OpenFS(s.files(id), id)
+// readFinishedRun reads a whole run as a finished one.
+func (s *Server) readFinishedRun(id string) (*results.Record, error) {
+	rec, err := results.OpenFS(s.filesOf(id), id)
 	if err == nil && s.opt.Recover != nil {
 		s.opt.Recover(rec)
 	}
@@ -79,15 +79,15 @@ type openRun struct {
 	docs     map[locale.Language]*doc.Document
 }
 
-// open returns the current state of a run.
-func (s *Server) open(id string) (*openRun, error) {
+// loadRun returns the current state of a run.
+func (s *Server) loadRun(id string) (*openRun, error) {
 	root, err := os.OpenRoot(s.opt.Dir)
 	if err != nil {
 		return nil, err
 	}
 	defer root.Close()
 
-	running := results.IsRunning(s.files(id))
+	running := results.IsRunning(s.filesOf(id))
 	r := &openRun{id: id, docs: map[locale.Language]*doc.Document{}}
 	if !running {
 		r.stamp = stampOf(root, id)
@@ -102,14 +102,14 @@ func (s *Server) open(id string) (*openRun, error) {
 
 	switch {
 	case running:
-		r.follower = cmp.Or(r.follower, results.Follow(s.files(id), id))
+		r.follower = cmp.Or(r.follower, results.Follow(s.filesOf(id), id))
 		err = r.follower.Refresh()
 		r.rec = r.follower.Record
 		if errors.Is(err, fs.ErrNotExist) {
 			err = nil // run.json is about to be written
 		}
 	case r.rec == nil:
-		r.rec, err = s.read(id)
+		r.rec, err = s.readFinishedRun(id)
 	}
 
 	if err == nil {

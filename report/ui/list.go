@@ -94,7 +94,7 @@ func (s *Server) listPage(q *request) (*page, error) {
 		list.Ticked[id] = true
 	}
 
-	all, unread, err := s.scan(q.Lang)
+	all, unread, err := s.scanRuns(q.Lang)
 	all = slices.DeleteFunc(all, func(e *entry) bool { // a step in progress stays in view, as the way to its live page
 		return e.search != list.Search && (!e.running || list.Search != "")
 	})
@@ -156,9 +156,9 @@ func sortEntries(q *request, all []*entry) (head []heading) {
 	return head
 }
 
-// scan returns the runs in the directory, and the number of those that it had no time to read. It reads only runs
+// scanRuns returns the runs in the directory, and the number of those that it had no time to read. It reads only runs
 // that have changed, and follows no links.
-func (s *Server) scan(l locale.Language) (all []*entry, unread int, err error) {
+func (s *Server) scanRuns(l locale.Language) (all []*entry, unread int, err error) {
 	root, err := os.OpenRoot(s.opt.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, nil
@@ -238,7 +238,7 @@ func (d *dirScan) addEntry(id string, e *entry) {
 }
 
 func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
-	files := s.files(id)
+	files := s.filesOf(id)
 	e := &entry{
 		ID:      files.id,
 		stamp:   stamp,
@@ -251,9 +251,9 @@ func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
 	if run, err := results.ReadRun(files, files.id); err != nil {
 		e.describeDamage(l, err)
 	} else {
-		e.describe(l, &run)
+		e.describeRun(l, &run)
 		if !e.running {
-			e.Notes[columnResult] = strings.TrimSpace(l.Paragraph(s.damage(l, id, &run), e.Notes[columnResult]))
+			e.Notes[columnResult] = strings.TrimSpace(l.Paragraph(s.findDamage(l, id, &run), e.Notes[columnResult]))
 		}
 	}
 
@@ -268,17 +268,17 @@ func (e *entry) describeDamage(l locale.Language, err error) {
 	e.Cells[columnStarted] = timeCell(time.Unix(0, max(e.stamp[0].modified, e.stamp[1].modified)))
 }
 
-// damage returns the first problem of a run's timeline and logs, or "". Reading them all would make the list slow,
+// findDamage returns the first problem of a run's timeline and logs, or "". Reading them all would make the list slow,
 // so only their ends are checked, unless the run's page has found a problem.
-func (s *Server) damage(l locale.Language, id string, run *results.Run) string {
-	if name := tornFile(s.files(id), run); name != "" && !run.Finished.IsZero() {
+func (s *Server) findDamage(l locale.Language, id string, run *results.Run) string {
+	if name := tornFile(s.filesOf(id), run); name != "" && !run.Finished.IsZero() {
 		return l.Sprintf("%s is missing or truncated.", locale.Clean(name))
 	}
 	if !s.damaged[id] {
 		return ""
 	}
 
-	rec, err := s.read(id)
+	rec, err := s.readFinishedRun(id)
 	if err != nil {
 		return errorText(l, err)
 	}
@@ -289,7 +289,7 @@ func (s *Server) damage(l locale.Language, id string, run *results.Run) string {
 	return ""
 }
 
-func (e *entry) describe(l locale.Language, run *results.Run) {
+func (e *entry) describeRun(l locale.Language, run *results.Run) {
 	verdict := report.VerdictOf(run, l)
 	e.Style = verdict.Style
 	e.Cells[columnVerdict] = doc.Plain(string(verdict.Result))

@@ -115,11 +115,11 @@ type page struct {
 // Body returns the rendered content.
 func (p *page) Body() template.HTML { return template.HTML(p.html) }
 
-// render builds and renders a page, or one that shows why that failed.
-func (q *request) render(build builder) *page {
+// renderPage builds and renders a page, or one that shows why that failed.
+func (q *request) renderPage(build builder) *page {
 	p, err := build(q)
 	if err == nil {
-		err = p.execute(q)
+		err = p.executeTemplates(q)
 	}
 
 	if err != nil {
@@ -133,7 +133,7 @@ func (q *request) render(build builder) *page {
 			p.status = http.StatusNotFound
 		}
 
-		_ = p.execute(q) // this template cannot fail
+		_ = p.executeTemplates(q) // this template cannot fail
 	}
 
 	return p
@@ -148,18 +148,18 @@ type problem struct {
 	CanForce bool
 }
 
-func (p *page) execute(q *request) (err error) {
+func (p *page) executeTemplates(q *request) (err error) {
 	p.request = q
 	if p.template == "" {
 		return nil
 	}
-	if p.html, err = p.text(p.template); err == nil && !q.update {
-		p.html, err = p.text("shell")
+	if p.html, err = p.renderTemplate(p.template); err == nil && !q.update {
+		p.html, err = p.renderTemplate("shell")
 	}
 	return err
 }
 
-func (p *page) text(name string) (string, error) {
+func (p *page) renderTemplate(name string) (string, error) {
 	var b strings.Builder
 	err := templates()[p.Lang].ExecuteTemplate(&b, name, p)
 	return b.String(), err
@@ -169,14 +169,14 @@ func (p *page) text(name string) (string, error) {
 func staticPage(q *request, write func(io.Writer) error) (*page, error) {
 	var b strings.Builder
 	p := &page{request: q}
-	bar, err := p.text("static")
+	bar, err := p.renderTemplate("static")
 	err = errors.Join(err, write(&b))
 	p.html = strings.Replace(b.String(), "<body>", "<body>"+bar, 1)
 	return p, err
 }
 
 func (s *Server) reportPage(q *request) (*page, error) {
-	rec, err := s.read(q.Get("id"))
+	rec, err := s.readFinishedRun(q.Get("id"))
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +195,7 @@ func (s *Server) comparePage(q *request) (*page, error) {
 
 	var recs []*results.Record
 	for _, id := range ids {
-		rec, err := s.read(id)
+		rec, err := s.readFinishedRun(id)
 		if err != nil {
 			return nil, err
 		}

@@ -48,7 +48,7 @@ func (s *Server) runPage(q *request) (*page, error) {
 		id = *following
 	}
 
-	r, err := s.open(id)
+	r, err := s.loadRun(id)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (s *Server) runPage(q *request) (*page, error) {
 	}
 
 	if !q.brief || q.ended {
-		v.draw(q, r)
+		v.addPlots(q, r)
 	}
 
 	p.Content = v
@@ -96,16 +96,16 @@ func (s *Server) finishedReport(l locale.Language, r *openRun) *doc.Document {
 	return r.docs[l]
 }
 
-// draw adds the plots and percentiles of the query's range. A negative from counts back from the end of the run.
-func (v *runView) draw(q *request, r *openRun) {
-	opt := report.ViewOptions{Lang: q.Lang, From: q.seconds("from"), To: q.seconds("to"), Hidden: q.Values["hide"]}
+// addPlots adds the plots and percentiles of the query's range. A negative from counts back from the end of the run.
+func (v *runView) addPlots(q *request, r *openRun) {
+	opt := report.ViewOptions{Lang: q.Lang, From: q.secondsParameter("from"), To: q.secondsParameter("to"), Hidden: q.Values["hide"]}
 	if n := len(r.rec.Points); opt.From < 0 && n > 0 {
 		opt.From += float64(r.rec.Points[n-1].EndMillis) / 1000
 	}
 
 	opt.From = max(0, opt.From)
 	if q.Get("clock") == "wall" {
-		opt.Zone = time.FixedZone("", int(q.seconds("zone"))%(24*3600))
+		opt.Zone = time.FixedZone("", int(q.secondsParameter("zone"))%(24*3600))
 	}
 	if opt.From > 0 && opt.To == 0 {
 		opt.To = math.MaxInt32
@@ -129,8 +129,8 @@ func (v *runView) draw(q *request, r *openRun) {
 	}
 }
 
-// seconds returns a number of the query, or 0 if it is missing or absurd.
-func (q *request) seconds(name string) float64 {
+// secondsParameter returns a number of the query, or 0 if it is missing or absurd.
+func (q *request) secondsParameter(name string) float64 {
 	if v, err := strconv.ParseFloat(q.Get(name), 64); err == nil && math.Abs(v) < 1e9 {
 		return v
 	}

@@ -38,7 +38,7 @@ func (s *Server) searchEntry(l locale.Language, root *os.Root, id string, old *e
 		return old
 	}
 
-	if c, err := results.OpenCapacityFS(s.files(id), id); err != nil {
+	if c, err := results.OpenCapacityFS(s.filesOf(id), id); err != nil {
 		e.describeDamage(l, err)
 	} else {
 		e.describeSearch(l, c)
@@ -84,7 +84,7 @@ func (q *request) LinkTo(e *entry) string {
 }
 
 func (s *Server) capacityPage(q *request) (*page, error) {
-	c, err := results.OpenCapacityFS(s.files(q.Get("id")), q.Get("id"))
+	c, err := results.OpenCapacityFS(s.filesOf(q.Get("id")), q.Get("id"))
 	if err != nil {
 		return nil, err
 	}

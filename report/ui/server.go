@@ -98,7 +98,7 @@ func Listen(address string, opt Options) (*Server, error) {
 	}
 
 	s.http = http.Server{
-		Handler:           http.HandlerFunc(s.serve),
+		Handler:           http.HandlerFunc(s.serveRequest),
 		ReadHeaderTimeout: ioTimeout,
 		IdleTimeout:       ioTimeout,
 		MaxHeaderBytes:    64 << 10,
@@ -135,7 +135,7 @@ func (s *Server) acceptsHost(header string) bool {
 	return host != "" && (strings.EqualFold(host, "localhost") || strings.EqualFold(host, s.host))
 }
 
-func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	q := s.newRequest(r.URL)
 	h.Set("Content-Security-Policy", securityPolicy())
@@ -160,18 +160,18 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	case build == nil:
 		http.NotFound(w, r)
 	case r.Header.Get("Accept") == "text/event-stream":
-		s.stream(r.Context(), w, q, build)
+		s.streamPage(r.Context(), w, q, build)
 	default:
-		if p, err := s.render(r.Context(), q, build); err == nil {
+		if p, err := s.renderInTurn(r.Context(), q, build); err == nil {
 			h.Set("Content-Type", "text/html; charset=utf-8")
 			w.WriteHeader(cmp.Or(p.status, http.StatusOK))
-			_ = send(w, p.html) // the browser has left
+			_ = sendText(w, p.html) // the browser has left
 		}
 	}
 }
 
-// stream sends the content of a page until it can no longer change.
-func (s *Server) stream(ctx context.Context, w http.ResponseWriter, q *request, build builder) {
+// streamPage sends the content of a page until it can no longer change.
+func (s *Server) streamPage(ctx context.Context, w http.ResponseWriter, q *request, build builder) {
 	if !s.streams.TryAcquire(1) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
@@ -184,18 +184,18 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, q *request, 
 	var redrawAt time.Time
 	for last := false; ; {
 		q.brief = !last && (time.Now().Before(redrawAt) || q.Has("hidden"))
-		p, err := s.render(ctx, q, build)
-		if err != nil || (p.html != "" && send(w, event("update", p.html)) != nil) {
+		p, err := s.renderInTurn(ctx, q, build)
+		if err != nil || (p.html != "" && sendText(w, formatEvent("update", p.html)) != nil) {
 			return
 		}
 
 		pause := time.Second
 		switch {
 		case last:
-			_ = send(w, event("closed", q.shown)) // the stream ends anyway
+			_ = sendText(w, formatEvent("closed", q.shown)) // the stream ends anyway
 			return
 		case !p.Live:
-			_ = send(w, event("done", ""))
+			_ = sendText(w, formatEvent("done", ""))
 			return
 		case p.loading:
 			pause = 0
@@ -215,20 +215,20 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, q *request, 
 
 var dataLines = strings.NewReplacer("\n", "\ndata:", "\r", "")
 
-func event(name, data string) string {
+func formatEvent(name, data string) string {
 	return "event:" + name + "\ndata:" + dataLines.Replace(data) + "\n\n"
 }
 
-func send(w http.ResponseWriter, text string) error {
+func sendText(w http.ResponseWriter, text string) error {
 	c := http.NewResponseController(w)
 	deadlineErr := c.SetWriteDeadline(time.Now().Add(ioTimeout))
 	_, err := io.WriteString(w, text)
 	return errors.Join(deadlineErr, err, c.Flush())
 }
 
-// render builds a page when it is the request's turn. Nothing is sent meanwhile, so a slow browser holds up no other.
+// renderInTurn builds a page when it is the request's turn. Nothing is sent meanwhile, so a slow browser holds up no other.
 // It fails only if ctx ends first.
-func (s *Server) render(ctx context.Context, q *request, build builder) (*page, error) {
+func (s *Server) renderInTurn(ctx context.Context, q *request, build builder) (*page, error) {
 	if err := s.turn.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
@@ -243,7 +243,7 @@ func (s *Server) render(ctx context.Context, q *request, build builder) (*page, 
 
 	began := time.Now()
 	used := processTime()
-	p := q.render(build)
+	p := q.renderPage(build)
 	p.cost = min(time.Since(began), processTime()-used) // the one includes waiting for a core, and the other the load
 	s.paidAt = time.Now().Add(max(0, time.Until(s.paidAt)) + workPause*p.cost)
 	return p, nil

@@ -374,7 +374,7 @@ func TestStuckBrowsersHoldUpNothing(t *testing.T) {
 		b := stuckBrowser{httptest.NewRecorder(), make(chan struct{}), t.Context().Done()}
 		req := httptest.NewRequest(http.MethodGet, s.URL+"run?id=a", nil)
 		req.Header.Set("Accept", "text/event-stream")
-		go s.serve(b, req)
+		go s.serveRequest(b, req)
 		<-b.writing
 	}
 

@@ -145,7 +145,7 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 		}
 
 		_ = r.EachPoint(func(p results.Point) error { // it fails only with err
-			for _, s := range append(readings(&p, r.Run.HasConsumers()), sampleReadings(&p.Samples)...) {
+			for _, s := range append(intervalReadings(&p, r.Run.HasConsumers()), sampleReadings(&p.Samples)...) {
 				write(time.Duration(p.EndMillis)*time.Millisecond, time.Duration(p.SpanMillis)*time.Millisecond, p.Phase, s)
 			}
 			return err
@@ -153,7 +153,7 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 		for _, op := range operations {
 			r.AddLogError(op, r.Intervals(op, func(line results.Interval) error {
 				span := line.End.Sub(line.Start)
-				buckets{}.plus(line.Histogram).each(func(metric string, n float64) {
+				buckets{}.plus(line.Histogram).eachBucket(func(metric string, n float64) {
 					write(line.Offset+span, span, r.PhaseOf(line), reading{op, "", metric, n, "count"})
 				})
 				return nil
@@ -168,8 +168,8 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 	return nil
 }
 
-// readings returns the values of an interval, without unknown lags and percentiles that have too few samples.
-func readings(p *results.Point, backlog bool) (all []reading) {
+// intervalReadings returns the values of an interval, without unknown lags and percentiles that have too few samples.
+func intervalReadings(p *results.Point, backlog bool) (all []reading) {
 	add := func(operation, about, metric string, n int64, unit string) {
 		all = append(all, reading{operation, about, metric, float64(n), unit})
 	}

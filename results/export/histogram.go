@@ -38,8 +38,8 @@ func (b buckets) plus(h *hdrhistogram.Histogram) *buckets {
 	return &b
 }
 
-// cumulative returns the buckets as Prometheus has them.
-func (b *buckets) cumulative() *dto.Histogram {
+// toCumulative returns the buckets as Prometheus has them.
+func (b *buckets) toCumulative() *dto.Histogram {
 	out := &dto.Histogram{SampleSum: &b.seconds}
 	below := uint64(0)
 	for i, bound := range bucketBounds {
@@ -50,8 +50,8 @@ func (b *buckets) cumulative() *dto.Histogram {
 	return out
 }
 
-// each calls f for the buckets that are not empty, named by their upper bound in microseconds: "histogram.500".
-func (b *buckets) each(f func(metric string, n float64)) {
+// eachBucket calls f for the buckets that are not empty, named by their upper bound in microseconds: "histogram.500".
+func (b *buckets) eachBucket(f func(metric string, n float64)) {
 	for i, n := range b.counts {
 		if n > 0 && i < len(bucketBounds) {
 			f("histogram."+formatNumber(float64(bucketBounds[i])), float64(n))

@@ -118,40 +118,40 @@ func (m *Endpoint) Update(s results.Snapshot) {
 
 // The live metrics. Other programs rely on their names and labels; docs/reference/metrics.md lists them.
 var (
-	descInfo     = desc("run_info", "Identity of the run; always 1.", "run", "workload", "profile", "driver")
-	descPhase    = desc("phase", "The current phase; always 1.", "phase")
-	descPhases   = desc("phase_index", "Number of the phase, from 1.")
-	descElapsed  = desc("elapsed_seconds", "Time since the load began.")
-	descDuration = desc("duration_seconds", "Planned time of the load, the drain phase included.")
-	descPlanned  = desc("messages_planned_total", "Arrivals of the schedule that came due.")
-	descSent     = desc("messages_sent_total", "Messages given to the driver.")
-	descAcked    = desc("messages_acked_total", "Messages acknowledged as stored.")
-	descFailed   = desc("messages_failed_total",
+	descInfo     = newDescription("run_info", "Identity of the run; always 1.", "run", "workload", "profile", "driver")
+	descPhase    = newDescription("phase", "The current phase; always 1.", "phase")
+	descPhases   = newDescription("phase_index", "Number of the phase, from 1.")
+	descElapsed  = newDescription("elapsed_seconds", "Time since the load began.")
+	descDuration = newDescription("duration_seconds", "Planned time of the load, the drain phase included.")
+	descPlanned  = newDescription("messages_planned_total", "Arrivals of the schedule that came due.")
+	descSent     = newDescription("messages_sent_total", "Messages given to the driver.")
+	descAcked    = newDescription("messages_acked_total", "Messages acknowledged as stored.")
+	descFailed   = newDescription("messages_failed_total",
 		"Messages that got an error response or could not be sent, by outcome.", "outcome")
-	descUnknown = desc("messages_unknown_total",
+	descUnknown = newDescription("messages_unknown_total",
 		"Messages without a response, which may have been stored, by outcome.", "outcome")
-	descDropped  = desc("messages_dropped_total", "Messages that were never given to the driver.", "outcome")
-	descRejected = desc("messages_refused_total",
+	descDropped  = newDescription("messages_dropped_total", "Messages that were never given to the driver.", "outcome")
+	descRejected = newDescription("messages_refused_total",
 		"Sends that brokers rejected, by response code and kind of remark.", "code", "kind")
-	descReceived  = desc("messages_received_total", "First deliveries, over all consumer groups.")
-	descAnomalies = desc("messages_wrong_total",
+	descReceived  = newDescription("messages_received_total", "First deliveries, over all consumer groups.")
+	descAnomalies = newDescription("messages_wrong_total",
 		"Messages duplicated, out of order, corrupt, misrouted or foreign.", "kind")
-	descOutstanding = desc("messages_outstanding", "Acknowledged and not yet received: on their way, or lost.")
-	descLag         = desc("consumer_lag_messages",
+	descOutstanding = newDescription("messages_outstanding", "Acknowledged and not yet received: on their way, or lost.")
+	descLag         = newDescription("consumer_lag_messages",
 		"Messages that a consumer group is behind; absent while unknown.", "group")
-	descBacklog     = desc("backlog_messages", "Acknowledged, due and not yet received at the end of the interval.")
-	descPlannedRate = desc("planned_rate_per_second", "Planned in the interval.", "operation")
-	descHistogram   = desc("message_latency_seconds", "Latencies of successful messages, from the intended time.",
+	descBacklog     = newDescription("backlog_messages", "Acknowledged, due and not yet received at the end of the interval.")
+	descPlannedRate = newDescription("planned_rate_per_second", "Planned in the interval.", "operation")
+	descHistogram   = newDescription("message_latency_seconds", "Latencies of successful messages, from the intended time.",
 		"operation")
 	totalDescs, brokerDescs = operationDescs("", "operation"), operationDescs("broker_", "operation", "broker")
-	descLate                = desc("lateness_seconds", "Greatest lateness of the generator in the interval.")
-	descCPU                 = desc("process_cpu_cores", "Cores that a process used in the interval.", "process")
-	descMemory              = desc("process_memory_bytes", "Anonymous memory of a process.", "process")
+	descLate                = newDescription("lateness_seconds", "Greatest lateness of the generator in the interval.")
+	descCPU                 = newDescription("process_cpu_cores", "Cores that a process used in the interval.", "process")
+	descMemory              = newDescription("process_memory_bytes", "Anonymous memory of a process.", "process")
 
-	descEvent = desc("event_timestamp_seconds", "Unix time of the latest fault, step of a recovery or other event.", "kind",
+	descEvent = newDescription("event_timestamp_seconds", "Unix time of the latest fault, step of a recovery or other event.", "kind",
 		"action", "subject")
-	descOutage = desc("outage_seconds", "Length of the latest outage that has ended.", "clients")
-	descNodeUp = desc("node_up", "1 if a node is up, 0 if it is down; absent while unknown.", "node", "role")
+	descOutage = newDescription("outage_seconds", "Length of the latest outage that has ended.", "clients")
+	descNodeUp = newDescription("node_up", "1 if a node is up, 0 if it is down; absent while unknown.", "node", "role")
 )
 
 // The metrics of an operation in an interval, as indexes of operationDescs.
@@ -165,11 +165,11 @@ const (
 
 func operationDescs(prefix string, labels ...string) [5]*description {
 	return [...]*description{
-		opRate:   desc(prefix+"rate_per_second", "Completed in the interval.", labels...),
-		opErrors: desc(prefix+"errors_per_second", "Failed in the interval.", labels...),
-		opBytes:  desc(prefix+"bytes_per_second", "Bodies that were completed in the interval.", labels...),
-		opMean:   desc(prefix+"latency_mean_seconds", "Mean of the interval, from the intended time.", labels...),
-		opLatency: desc(prefix+"latency_seconds",
+		opRate:   newDescription(prefix+"rate_per_second", "Completed in the interval.", labels...),
+		opErrors: newDescription(prefix+"errors_per_second", "Failed in the interval.", labels...),
+		opBytes:  newDescription(prefix+"bytes_per_second", "Bodies that were completed in the interval.", labels...),
+		opMean:   newDescription(prefix+"latency_mean_seconds", "Mean of the interval, from the intended time.", labels...),
+		opLatency: newDescription(prefix+"latency_seconds",
 			"Percentile of the interval, from the intended time; absent when its sample is too small.",
 			append(labels, "quantile")...),
 	}
@@ -181,7 +181,7 @@ type description struct {
 	labels     []string
 }
 
-func desc(name, help string, labels ...string) *description {
+func newDescription(name, help string, labels ...string) *description {
 	return &description{"rmqbench_" + name, help, labels}
 }
 
@@ -195,23 +195,23 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 
 	out := sink(ch)
 	if m.run != nil {
-		out.gauge(descInfo, 1, m.run...)
+		out.emitGauge(descInfo, 1, m.run...)
 	}
 	if m.last == nil {
 		return
 	}
 
-	out.progress(m.last)
-	out.messages(m.last)
-	intervalGauges(&m.last.Point, m.last.HasConsumers(), out.gauge)
+	out.emitProgress(m.last)
+	out.emitMessages(m.last)
+	intervalGauges(&m.last.Point, m.last.HasConsumers(), out.emitGauge)
 
 	for key, n := range m.rejections {
 		code, kind, _ := strings.Cut(key, " ")
-		out.counter(descRejected, n, code, kind)
+		out.emitCounter(descRejected, n, code, kind)
 	}
 
 	for op, b := range m.latencies {
-		h := b.cumulative()
+		h := b.toCumulative()
 		below := map[float64]uint64{}
 		for _, bucket := range h.Bucket {
 			below[*bucket.UpperBound] = *bucket.CumulativeCount
@@ -221,16 +221,16 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	for labels, at := range m.events {
-		out.gauge(descEvent, float64(at.UnixMilli())/1000, labels[:]...)
+		out.emitGauge(descEvent, float64(at.UnixMilli())/1000, labels[:]...)
 	}
 
 	for clients, ms := range m.outages {
-		out.gauge(descOutage, float64(ms)/1000, clients)
+		out.emitGauge(descOutage, float64(ms)/1000, clients)
 	}
 
 	for _, n := range m.nodes {
 		if n.Up != nil {
-			out.gauge(descNodeUp, map[bool]float64{true: 1}[*n.Up], n.Name, cmp.Or(n.Role, n.Type))
+			out.emitGauge(descNodeUp, map[bool]float64{true: 1}[*n.Up], n.Name, cmp.Or(n.Role, n.Type))
 		}
 	}
 }
@@ -238,11 +238,11 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 // sink is where the metrics of a scrape go.
 type sink chan<- prometheus.Metric
 
-func (c sink) gauge(d *description, v float64, labels ...string) {
+func (c sink) emitGauge(d *description, v float64, labels ...string) {
 	c <- newMetric(d, prometheus.GaugeValue, v, labels)
 }
 
-func (c sink) counter(d *description, n int64, labels ...string) {
+func (c sink) emitCounter(d *description, n int64, labels ...string) {
 	c <- newMetric(d, prometheus.CounterValue, float64(n), labels)
 }
 
@@ -261,30 +261,30 @@ func newMetric(d *description, kind prometheus.ValueType, v float64, labels []st
 	return m
 }
 
-func (c sink) progress(s *results.Snapshot) {
-	c.gauge(descPhase, 1, s.Phase)
-	c.gauge(descPhases, float64(s.PhaseIndex+1))
-	c.gauge(descElapsed, s.Elapsed.Seconds())
-	c.gauge(descDuration, s.Duration.Seconds())
+func (c sink) emitProgress(s *results.Snapshot) {
+	c.emitGauge(descPhase, 1, s.Phase)
+	c.emitGauge(descPhases, float64(s.PhaseIndex+1))
+	c.emitGauge(descElapsed, s.Elapsed.Seconds())
+	c.emitGauge(descDuration, s.Duration.Seconds())
 }
 
-func (c sink) messages(s *results.Snapshot) {
-	c.counter(descPlanned, s.Total.Planned)
-	c.counter(descSent, s.Ledger.Sent)
-	c.counter(descAcked, s.Ledger.Acked)
+func (c sink) emitMessages(s *results.Snapshot) {
+	c.emitCounter(descPlanned, s.Total.Planned)
+	c.emitCounter(descSent, s.Ledger.Sent)
+	c.emitCounter(descAcked, s.Ledger.Acked)
 
 	byOutcome := map[results.ErrorClass]*description{results.ErrorUnknown: descUnknown, results.ErrorDropped: descDropped}
 	for kind, n := range s.Outcomes {
-		c.counter(cmp.Or(byOutcome[results.OutcomeOf(kind)], descFailed), n, kind)
+		c.emitCounter(cmp.Or(byOutcome[results.OutcomeOf(kind)], descFailed), n, kind)
 	}
 
 	if s.HasConsumers() {
-		c.counter(descReceived, s.Ledger.Received)
-		c.gauge(descOutstanding, float64(s.Ledger.Lost))
+		c.emitCounter(descReceived, s.Ledger.Received)
+		c.emitGauge(descOutstanding, float64(s.Ledger.Lost))
 	}
 
 	for kind, n := range s.Anomalies() {
-		c.counter(descAnomalies, n, strings.Replace(kind, "outOfOrder", "out of order", 1))
+		c.emitCounter(descAnomalies, n, strings.Replace(kind, "outOfOrder", "out of order", 1))
 	}
 }
 

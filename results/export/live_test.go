@@ -149,7 +149,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 
 	names := map[string]bool{}
 	for n := range ast.Preorder(source) {
-		if call, ok := n.(*ast.CallExpr); ok && types.ExprString(call.Fun) == "desc" {
+		if call, ok := n.(*ast.CallExpr); ok && types.ExprString(call.Fun) == "newDescription" {
 			if name, err := strconv.Unquote(types.ExprString(call.Args[0])); err == nil {
 				names["rmqbench_"+name] = true
 			}

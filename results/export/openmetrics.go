@@ -38,7 +38,7 @@ type point struct {
 	histogram *buckets // instead of value
 }
 
-func (f *family) add(at time.Time, p point, labels ...string) {
+func (f *family) addPoint(at time.Time, p point, labels ...string) {
 	key := strings.Join(labels, "\xff")
 	s := f.byLabels[key]
 	if s == nil {
@@ -46,7 +46,7 @@ func (f *family) add(at time.Time, p point, labels ...string) {
 		for i := 0; i+1 < len(labels); i += 2 {
 			if labels[i+1] != "" { // in OpenMetrics an empty label equals a missing one
 				name := labels[i]
-				value := printable(labels[i+1])
+				value := replaceUnprintable(labels[i+1])
 				s.labels = append(s.labels, &dto.LabelPair{Name: &name, Value: &value})
 			}
 		}
@@ -63,9 +63,9 @@ func (f *family) add(at time.Time, p point, labels ...string) {
 	s.points = append(s.points, p)
 }
 
-// printable replaces invalid UTF-8 and the characters that a terminal would act on with
+// replaceUnprintable replaces invalid UTF-8 and the characters that a terminal would act on with
 // U+FFFD. OpenMetrics has no escape for them, except for the newline.
-func printable(label string) string {
+func replaceUnprintable(label string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\n' && unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
 			return unicode.ReplacementChar
@@ -74,12 +74,12 @@ func printable(label string) string {
 	}, label)
 }
 
-func (f *family) gauge(at time.Time, v float64, labels ...string) {
-	f.add(at, point{value: v}, labels...)
+func (f *family) addGauge(at time.Time, v float64, labels ...string) {
+	f.addPoint(at, point{value: v}, labels...)
 }
 
-// write writes the families, and the final # EOF.
-func write(w io.Writer, families ...*family) error {
+// writeFamilies writes the families, and the final # EOF.
+func writeFamilies(w io.Writer, families ...*family) error {
 	for _, f := range families {
 		if err := f.write(w); err != nil {
 			return i18n.Errorf("write %s: %w", f.name, err)
@@ -129,7 +129,7 @@ func (f *family) toProto(labels []*dto.LabelPair, points []point) *dto.MetricFam
 		p := &points[i]
 		m := &dto.Metric{Label: labels, TimestampMs: &p.millis}
 		if p.histogram != nil {
-			m.Histogram = p.histogram.cumulative()
+			m.Histogram = p.histogram.toCumulative()
 		} else {
 			m.Gauge = &dto.Gauge{Value: &p.value}
 		}
@@ -187,13 +187,13 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 	names := runNames(recs)
 	for i, r := range recs {
 		run, at := &r.Run, r.Run.Finished
-		info.gauge(at, 1, "run", names[i], "workload", run.Workload.Name, "profile", run.Profile.Name, "driver", run.Driver,
+		info.addGauge(at, 1, "run", names[i], "workload", run.Workload.Name, "profile", run.Profile.Name, "driver", run.Driver,
 			"status", string(run.Verdict.Status), "result", string(run.Result()), "version", run.Tool.Version, "commit",
 			run.Tool.Commit, "workload_sha256", run.Workload.SHA256,
 			"cpu", run.Environment.CPU, "kernel", run.Environment.Kernel)
 
 		for k, f := range run.Diagnosis.Findings {
-			findings.gauge(at, 1, "run", names[i], "rank", strconv.Itoa(k+1), "cause", string(f.Cause), "where", f.Where, "part", f.Part,
+			findings.addGauge(at, 1, "run", names[i], "rank", strconv.Itoa(k+1), "cause", string(f.Cause), "where", f.Where, "part", f.Part,
 				"phase", f.Phase, "what", f.What.Text, "evidence", f.Evidence.Text, "next_step", f.NextStep.Text)
 		}
 
@@ -204,12 +204,12 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 			if !ok {
 				return i18n.Errorf("the unit %q of %s has no OpenMetrics family", m.Unit, m.Name)
 			}
-			f.gauge(at, m.Value*resultFamilies[m.Unit].each, "run", names[i], "name", m.Name, "phase", m.Phase, "group", m.Group,
+			f.addGauge(at, m.Value*resultFamilies[m.Unit].each, "run", names[i], "name", m.Name, "phase", m.Phase, "group", m.Group,
 				"operation", results.AtBroker(m.Operation, m.Broker), "broker", m.Broker)
 		}
 	}
 
-	return write(w, all...)
+	return writeFamilies(w, all...)
 }
 
 // addPhaseHistograms adds the histogram of each latency of a run, without warm-ups.
@@ -218,7 +218,7 @@ func (f *family) addPhaseHistograms(rec *results.Record, runName string) {
 	for _, phase := range rec.Run.Phases {
 		for op, timing := range phase.TimedOperations {
 			if h := samples[timing.Tag]; h != nil && !phase.Warmup {
-				f.add(rec.Run.Finished, point{histogram: buckets{}.plus(h)}, "run", runName, "phase", phase.Name,
+				f.addPoint(rec.Run.Finished, point{histogram: buckets{}.plus(h)}, "run", runName, "phase", phase.Name,
 					"group", op.Group, "operation", results.AtBroker(op.Name, op.Broker), "broker", op.Broker, "from", timing.From)
 			}
 		}
@@ -252,7 +252,7 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 				for k, value := range values {
 					labels = append(labels, d.labels[k], value)
 				}
-				byDesc[d].gauge(at, v, labels...)
+				byDesc[d].addGauge(at, v, labels...)
 			})
 
 			eachSample(&p.Samples, func(m sampleMetric, v float64, labels ...string) {
@@ -260,11 +260,11 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 					bySample[m.name] = m.newFamily()
 					families = append(families, bySample[m.name])
 				}
-				bySample[m.name].gauge(at, v*cmp.Or(resultFamilies[m.unit].each, 1), append([]string{"run", name}, labels...)...)
+				bySample[m.name].addGauge(at, v*cmp.Or(resultFamilies[m.unit].each, 1), append([]string{"run", name}, labels...)...)
 			})
 			return nil
 		})
 	}
 
-	return write(w, families...)
+	return writeFamilies(w, families...)
 }

@@ -122,7 +122,7 @@ func (c *Chart) SVG(s Size, id string, standalone bool) []byte {
 		s.height += rowHeight + 8
 	}
 
-	p := c.plot(s)
+	p := c.newPlot(s)
 	_, sketch := s.newCanvas()
 	data := p.DataCanvas(sketch)
 	phases := c.placeLabels(c.Bands, inkMuted, data)
@@ -156,11 +156,11 @@ func (c *Chart) SVG(s Size, id string, standalone bool) []byte {
 		}
 	}
 
-	return c.frame(canvas.Bytes(), s, data.Rectangle, id, standalone)
+	return c.addRootElement(canvas.Bytes(), s, data.Rectangle, id, standalone)
 }
 
-// plot builds the plot without its legend and phase labels.
-func (c *Chart) plot(s Size) *plot.Plot {
+// newPlot builds the plot without its legend and phase labels.
+func (c *Chart) newPlot(s Size) *plot.Plot {
 	p := plot.New()
 	p.BackgroundColor = nil
 	x := c.X(s.ticks)
@@ -231,17 +231,17 @@ func (e LegendEntry) Sample() template.HTML {
 // Legend returns the labelled series, their clipped peaks, the labelled shades, and the mark of rejections.
 func (c *Chart) Legend() (all []LegendEntry) {
 	for _, l := range c.Series {
-		_, ink := appearance(l.Style)
+		_, ink := appearanceOf(l.Style)
 		all = append(all, LegendEntry{Label: l.Label, Class: ink.class, Hidden: l.Hidden, drawSample: l.drawSample})
 	}
 
 	for _, l := range c.peaks {
-		_, ink := appearance(l.Style)
+		_, ink := appearanceOf(l.Style)
 		all = append(all, LegendEntry{Label: l.Label, Class: ink.class, Fixed: true, drawSample: l.drawSample})
 	}
 
 	for _, s := range c.Shades {
-		_, ink := appearance(s.Style)
+		_, ink := appearanceOf(s.Style)
 		all = append(all,
 			LegendEntry{
 				Label: s.Label,

@@ -139,7 +139,7 @@ func TestSeriesStylesDiffer(t *testing.T) {
 
 	seen := map[string]int{}
 	for i := range 56 {
-		st, colour := appearance(i)
+		st, colour := appearanceOf(i)
 		look := fmt.Sprint(st, colour)
 		if other, ok := seen[look]; ok {
 			t.Errorf("styles %d and %d look the same: %s", other, i, look)

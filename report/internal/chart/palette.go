@@ -95,9 +95,9 @@ func StatisticStyle(name string) int {
 // Failures returns the style of the nth kind of failure. All have the colour of Failure.
 func Failures(n int) int { return maximum - 1 - n }
 
-// appearance returns the dashes, marker and colour of a style. When all colours are used up, they are used again
+// appearanceOf returns the dashes, marker and colour of a style. When all colours are used up, they are used again
 // with other dashes and markers.
-func appearance(style int) (lineStyle, palette) {
+func appearanceOf(style int) (lineStyle, palette) {
 	if m, ok := meanings[style]; ok {
 		return lineStyles[m.line], m.ink
 	}

@@ -46,7 +46,7 @@ func TestColoursHaveOneMeaning(t *testing.T) {
 	}
 
 	for style := Failures(20); style < 100; style++ {
-		_, ink := appearance(style)
+		_, ink := appearanceOf(style)
 		if bad := style == Failure || style == Cluster || style <= Failures(0); bad != (ink == inkBad) {
 			t.Errorf("style %d is %s", style, ink.class)
 		}
@@ -87,8 +87,8 @@ func TestColourBlindReadersCanTellSeriesApart(t *testing.T) {
 	for _, together := range [][]int{{Send, Receive, Reference, Failure}, {mean, p50, p95, p99, p999}} {
 		for i, one := range together {
 			for _, other := range together[:i] {
-				_, a := appearance(one)
-				_, b := appearance(other)
+				_, a := appearanceOf(one)
+				_, b := appearanceOf(other)
 				normal := [3][3]float64{{1, 0, 0}, {0, 1, 0}, {0, 0, 1}}
 				if d := min(distance(normal, a.light, b.light), distance(normal, a.dark, b.dark)); d < 34 {
 					t.Errorf("%s and %s are only %.0f apart", a.class, b.class, d)
@@ -102,8 +102,8 @@ func TestColourBlindReadersCanTellSeriesApart(t *testing.T) {
 	} {
 		for i, one := range together {
 			for _, other := range together[:i] {
-				lineA, a := appearance(one)
-				lineB, b := appearance(other)
+				lineA, a := appearanceOf(one)
+				lineB, b := appearanceOf(other)
 				for name, vision := range visions {
 					light := distance(vision, a.light, b.light)
 					dark := distance(vision, a.dark, b.dark)

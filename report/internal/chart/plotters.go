@@ -104,7 +104,7 @@ func (d backdrop) drawBars(c draw.Canvas, tx, ty transform) {
 		left := tx(one.from)
 		right := max(tx(one.To), tx(one.from)+1.5)
 		const half = barRow/2 - 3.5
-		_, ink := appearance(one.style)
+		_, ink := appearanceOf(one.style)
 		c.FillPolygon(ink, []vg.Point{
 			{X: left, Y: middle - half}, {X: right, Y: middle - half}, {X: right, Y: middle + half}, {X: left, Y: middle + half},
 		})

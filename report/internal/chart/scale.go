@@ -31,8 +31,8 @@ type Unit struct {
 // The units that several charts share.
 var (
 	Latencies = Unit{locale.Micros[float64], LatencyScale}
-	Rates     = Unit{locale.Rate, linear(ShortRate)}
-	ByteRates = Unit{locale.ByteRate, linear(locale.ByteRate)}
+	Rates     = Unit{locale.Rate, linearAxis(ShortRate)}
+	ByteRates = Unit{locale.ByteRate, linearAxis(locale.ByteRate)}
 	Sizes     = Unit{locale.Size, BytesScale}
 	Counts    = Unit{locale.Whole, func(_, high float64) Scale { return CountScale(RoundTop(high), 5) }}
 )
@@ -40,10 +40,10 @@ var (
 // Cores returns the unit of CPU usage, whose axis shows at least one core.
 func Cores(l locale.Language) Unit {
 	return Unit{func(v float64) string { return l.Sprintf("%s cores", locale.Decimal(v)) },
-		func(low, high float64) Scale { return linear(ShortCount)(low, max(1/Headroom, high)) }}
+		func(low, high float64) Scale { return linearAxis(ShortCount)(low, max(1/Headroom, high)) }}
 }
 
-func linear(tick func(float64) string) func(low, high float64) Scale {
+func linearAxis(tick func(float64) string) func(low, high float64) Scale {
 	return func(_, high float64) Scale { return LinearScale(RoundTop(high), 5, tick) }
 }
 

@@ -30,7 +30,7 @@ type Link struct{ Href, Title string }
 
 // styles returns how the line and the markers are drawn, in the plot and in the legend.
 func (l Series) styles() (draw.LineStyle, draw.GlyphStyle) {
-	st, color := appearance(l.Style)
+	st, color := appearanceOf(l.Style)
 	mark := draw.GlyphStyle{Color: color, Radius: 3, Shape: st.glyph}
 	if l.Rings {
 		mark.Radius = 6
@@ -236,7 +236,7 @@ func (c *Chart) Hover() *Hover {
 	}
 
 	for _, l := range c.Series {
-		h.add(l, place, axis.Format, c.Y.Format)
+		h.addSeries(l, place, axis.Format, c.Y.Format)
 	}
 
 	return h
@@ -253,18 +253,18 @@ func thinOut(sorted []int) []int {
 	return out
 }
 
-// add adds the values of a series at the nearest positions. An unlabelled series is a further run of the
+// addSeries adds the values of a series at the nearest positions. An unlabelled series is a further run of the
 // previous one, and shares its row.
-func (h *Hover) add(l Series, place func(float64) int, at, name func(float64) string) {
+func (h *Hover) addSeries(l Series, place func(float64) int, at, name func(float64) string) {
 	if l.Label != "" || len(h.Lines) == 0 {
-		_, ink := appearance(l.Style)
+		_, ink := appearanceOf(l.Style)
 		h.Lines = append(h.Lines, hoverSeries{Label: l.Label, Class: "f-" + ink.class, Values: make([]string, len(h.X))})
 	}
 
 	values := h.Lines[len(h.Lines)-1].Values
 	last := -1
 	for _, p := range l.Points {
-		i := h.nearest(place(p.X))
+		i := h.nearestPosition(place(p.X))
 		if math.IsNaN(p.Y) || i == last {
 			continue
 		}
@@ -281,7 +281,7 @@ func (h *Hover) add(l Series, place func(float64) int, at, name func(float64) st
 	}
 }
 
-func (h *Hover) nearest(x int) int {
+func (h *Hover) nearestPosition(x int) int {
 	i, _ := slices.BinarySearch(h.X, x)
 	if i == len(h.X) || (i > 0 && x-h.X[i-1] < h.X[i]-x) {
 		i--

@@ -65,7 +65,7 @@ func (s Shade) fill(c draw.Canvas, all ...vg.Rectangle) {
 		}
 	}
 
-	_, ink := appearance(s.Style)
+	_, ink := appearanceOf(s.Style)
 	c.SetColor(tint{ink, 1 - s.Opacity})
 	c.Fill(area)
 	if len(hatch) > 0 {

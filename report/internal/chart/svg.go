@@ -81,7 +81,7 @@ func (c *svgCanvas) FillString(f font.Face, at vg.Point, text string) {
 	c.writeLength(`" y="`, -at.Y)
 	c.writeLength(`" font-size="`, f.Font.Size)
 	c.writeLength(`" textLength="`, width)
-	c.WriteString(`" lengthAdjust="spacingAndGlyphs" fill="` + c.light + `" class="f-` + c.class + `">` + escape(text) + "</text>\n")
+	c.WriteString(`" lengthAdjust="spacingAndGlyphs" fill="` + c.light + `" class="f-` + c.class + `">` + escapeText(text) + "</text>\n")
 }
 
 // writePath opens a path element. An arc is always a whole circle.
@@ -110,18 +110,18 @@ func (c *svgCanvas) writeLength(prefix string, v vg.Length) {
 // writeLink adds an invisible link around a point.
 func (c *svgCanvas) writeLink(at vg.Point, href, title string) {
 	fmt.Fprintf(c, `<a href="%s"><title>%s</title><circle cx="%.1f" cy="%.1f" r="7" fill-opacity="0"/></a>`+"\n",
-		escape(href), escape(title), at.X, -at.Y)
+		escapeText(href), escapeText(title), at.X, -at.Y)
 }
 
-func escape(s string) string {
+func escapeText(s string) string {
 	var b bytes.Buffer
 	_ = xml.EscapeText(&b, []byte(s)) // a bytes.Buffer does not fail
 	return b.String()
 }
 
-// frame puts the root element around a drawing. In a page, its data-area has the left, top, right and bottom of
+// addRootElement puts the root element around a drawing. In a page, its data-area has the left, top, right and bottom of
 // what the axes enclose, and data-range the seconds at the ends of a time axis.
-func (c *Chart) frame(drawing []byte, s Size, data vg.Rectangle, id string, standalone bool) []byte {
+func (c *Chart) addRootElement(drawing []byte, s Size, data vg.Rectangle, id string, standalone bool) []byte {
 	b := fmt.Appendf(nil, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %g %g"`, s.width, s.height)
 	style := ""
 	h := vg.Length(s.height)
@@ -143,5 +143,5 @@ func (c *Chart) frame(drawing []byte, s Size, data vg.Rectangle, id string, stan
 %[5]s<rect class="f-paper" fill="%[6]s" width="%[7]g" height="%[8]g"/>
 <g transform="translate(0 %[8]g)">
 %[9]s</g></svg>
-`, escape(id), fontStack, escape(c.Title), escape(c.Description), style, inkPaper.light, s.width, s.height, drawing)
+`, escapeText(id), fontStack, escapeText(c.Title), escapeText(c.Description), style, inkPaper.light, s.width, s.height, drawing)
 }

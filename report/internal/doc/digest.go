@@ -70,11 +70,11 @@ func (d *Digest) Block(name string, spaced bool) {
 	d.blocks = append(d.blocks, &block{name: name, spaced: spaced})
 }
 
-func (d *Digest) last() *block { return d.blocks[len(d.blocks)-1] }
+func (d *Digest) lastBlock() *block { return d.blocks[len(d.blocks)-1] }
 
 // Lines adds lines to the current block. They are shown or left out together.
 func (d *Digest) Lines(rank Rank, lines ...string) {
-	d.last().entries = append(d.last().entries, entry{lines, rank, 1})
+	d.lastBlock().entries = append(d.lastBlock().entries, entry{lines, rank, 1})
 }
 
 // The most lines of an entry. The verdict and its first reason get enough for any sentence without excessive names,
@@ -82,9 +82,11 @@ func (d *Digest) Lines(rank Rank, lines ...string) {
 const entryLines, verdictLines = 4, 8
 
 // Write adds what write writes, cut after entryLines.
-func (d *Digest) Write(rank Rank, write func(*TextWriter)) { d.Lines(rank, d.render(write)...) }
+func (d *Digest) Write(rank Rank, write func(*TextWriter)) { d.Lines(rank, d.renderEntry(write)...) }
 
-func (d *Digest) render(write func(*TextWriter)) []string { return d.renderAtMost(entryLines, write) }
+func (d *Digest) renderEntry(write func(*TextWriter)) []string {
+	return d.renderAtMost(entryLines, write)
+}
 
 func (d *Digest) renderAtMost(most int, write func(*TextWriter)) []string {
 	w := &TextWriter{Options: d.Options}
@@ -140,7 +142,7 @@ func (d *Digest) Table(name string, t *Table) {
 
 	widths, fits := fitColumns(*t, d.Options.Columns())
 	if fits && !t.HiddenHead {
-		d.last().head = d.render(func(w *TextWriter) { w.writeRow(*t, t.Head, widths, tty.Faint) })
+		d.lastBlock().head = d.renderEntry(func(w *TextWriter) { w.writeRow(*t, t.Head, widths, tty.Faint) })
 	}
 
 	for _, r := range t.Rows {
@@ -209,14 +211,14 @@ func (d *Digest) thresholdRows(t *Table) {
 		}
 	}
 
-	d.last().entries = append(packed, d.last().entries...)
+	d.lastBlock().entries = append(packed, d.lastBlock().entries...)
 }
 
 // End returns the digest with the last lines of footer, which are never cut.
 func (d *Digest) End(footer ...string) string {
 	rank, gaps := Detail, len(d.blocks)
 	for {
-		lines := append(d.layout(gaps), footer...)
+		lines := append(d.layOutLines(gaps), footer...)
 		height := 0
 		for _, line := range lines {
 			height += 1 + max(0, tty.Width(line)-1)/d.Options.Columns()
@@ -229,7 +231,7 @@ func (d *Digest) End(footer ...string) string {
 		switch {
 		case gaps > 2: // the empty lines around the conclusion are worth more than details
 			gaps--
-		case d.omit(rank):
+		case d.omitEntry(rank):
 		case gaps > 0:
 			gaps--
 		default:
@@ -238,9 +240,9 @@ func (d *Digest) End(footer ...string) string {
 	}
 }
 
-// omit leaves out the last entry of a rank, in the block where that rank takes the most lines. It reports whether
+// omitEntry leaves out the last entry of a rank, in the block where that rank takes the most lines. It reports whether
 // there was one.
-func (d *Digest) omit(rank Rank) bool {
+func (d *Digest) omitEntry(rank Rank) bool {
 	var longest *block
 	var most, at int
 	for _, b := range d.blocks {
@@ -271,7 +273,7 @@ func (d *Digest) omit(rank Rank) bool {
 	return true
 }
 
-func (d *Digest) layout(gaps int) (lines []string) {
+func (d *Digest) layOutLines(gaps int) (lines []string) {
 	l := d.Options.Lang
 	omitted := []string(nil)
 	for _, b := range d.blocks {

@@ -13,7 +13,7 @@ func (d *Digest) Findings(all []Note) {
 		d.Write(titleRank, func(w *TextWriter) { w.writeFindingTitle(n) })
 		var facts []string
 		for _, f := range n.Facts {
-			facts = append(facts, d.render(func(w *TextWriter) { w.writeFindingFact(f) })...)
+			facts = append(facts, d.renderEntry(func(w *TextWriter) { w.writeFindingFact(f) })...)
 		}
 		d.Lines(factsRank, facts...)
 		titleRank = Essential

@@ -58,8 +58,8 @@ type logReader struct {
 
 var errBeyond = i18n.Errorf("beyond the last column")
 
-// read adds the new lines of a log. Column n lasts from edges[n] to edges[n+1].
-func (r *logReader) read(g *Timeline, name string, edges []float64) {
+// readNewLines adds the new lines of a log. Column n lasts from edges[n] to edges[n+1].
+func (r *logReader) readNewLines(g *Timeline, name string, edges []float64) {
 	r.err = g.ScanLog(name, &r.cursor, func(i results.Interval, encoded []byte) error {
 		middle := i.Offset.Seconds() + i.End.Sub(i.Start).Seconds()/2
 		if middle > edges[len(edges)-1] && (g.Zoomed || g.Run.Finished.IsZero()) {
@@ -84,8 +84,8 @@ func (r *logReader) read(g *Timeline, name string, edges []float64) {
 	}
 }
 
-// columns returns one column between each two edges.
-func (r *logReader) columns(edges []float64) []LatencyColumn {
+// columnsBetween returns one column between each two edges.
+func (r *logReader) columnsBetween(edges []float64) []LatencyColumn {
 	all := append(slices.Clone(r.closed), NewLatencyColumn(r.last))
 	for len(all)+1 < len(edges) {
 		all = append(all, LatencyColumn{Mean: chart.Gap})

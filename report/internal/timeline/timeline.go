@@ -91,7 +91,7 @@ func (r *Reader) Read(l locale.Language, rec *results.Record, from, to float64) 
 		points = points[first:last]
 	}
 	r.joinColumns(g, points)
-	edges := g.edges()
+	edges := g.columnEdges()
 	g.From = edges[0]
 	g.End = edges[len(edges)-1]
 
@@ -100,13 +100,13 @@ func (r *Reader) Read(l locale.Language, rec *results.Record, from, to float64) 
 	var readers sync.WaitGroup
 	for i, name := range logs {
 		if !summed || name != results.LogSendService {
-			readers.Go(func() { r.logs[i].read(g, name, edges) })
+			readers.Go(func() { r.logs[i].readNewLines(g, name, edges) })
 		}
 	}
 	readers.Wait()
 	for i, columns := range []*[]LatencyColumn{&g.Send, &g.Receive, &g.Reply, &g.Delivery, new([]LatencyColumn)} {
 		log, file := &r.logs[i], logs[i]+".hlog"
-		*columns, g.Totals[logs[i]] = log.columns(edges), log.total.Histogram()
+		*columns, g.Totals[logs[i]] = log.columnsBetween(edges), log.total.Histogram()
 		if summed {
 			g.Totals[logs[i]] = rec.Samples(logs[i], "", g.isMeasured)
 		}
@@ -152,9 +152,9 @@ func (r *Reader) joinColumns(g *Timeline, points []results.Point) {
 	r.columns = g.Columns
 }
 
-// edges returns the times between the columns of the logs, with both ends. They are those of the timeline. If that
+// columnEdges returns the times between the columns of the logs, with both ends. They are those of the timeline. If that
 // of a finished run ends before the phases, they go on in equal steps.
-func (g *Timeline) edges() []float64 {
+func (g *Timeline) columnEdges() []float64 {
 	edges := []float64{0}
 	if len(g.Columns) > 0 {
 		edges[0] = g.Columns[0].Time - g.Columns[0].Span/2

@@ -39,8 +39,8 @@ func (t *started) traits() traits {
 func (t *started) open(ctx, abort context.Context) (cluster profiles.Cluster, err error) {
 	options := t.cfg.clusterOptions()
 	options.Overrides = t.brokerOverrides()
-	options.Temp = t.cfg.Started.Data
-	options.Temporary = t.claimData
+	options.DataParent = t.cfg.Started.Data
+	options.ClaimDataDir = t.claimData
 	options.Command = t.cfg.Started.Command
 	options.Pprof = t.cfg.Started.Pprof
 
@@ -66,7 +66,7 @@ func (t *started) brokerOverrides() map[string]string {
 }
 
 func (t *started) startNodes(ctx context.Context, options profiles.Options) (profiles.Cluster, error) {
-	for _, dir := range dirlock.RemoveAbandoned(cmp.Or(options.Temp, os.TempDir())) {
+	for _, dir := range dirlock.RemoveAbandoned(cmp.Or(options.DataParent, os.TempDir())) {
 		t.cfg.Note(i18n.Sprintf("Removed the data of a run that was killed: %s", dir))
 	}
 
