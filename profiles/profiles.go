@@ -123,7 +123,7 @@ type Options struct {
 	Faults []faults.Action
 	// Operator carries out the faults of an external cluster; nil: a LocalOperator that may not delete pods.
 	Operator Operator
-	// Temporary, if not nil, is called with the temporary directory while that is still empty.
+	// ClaimDataDir, if not nil, is called with the temporary directory while that is still empty.
 	ClaimDataDir func(dir string)
 	// Notice, if not nil, is called with a sentence about each step that takes long.
 	Notice func(i18n.Message)

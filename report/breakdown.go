@@ -103,7 +103,7 @@ func selectBreakdowns(all []results.Breakdown) []results.Breakdown {
 }
 
 func (h pathHalf) newTable(l locale.Language, rows []results.Breakdown) doc.Table {
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("%s: mean time by stage", h.title),
 		TextColumns: 2,
 		Head:        l.Headings("Phase", "Broker", "Total"),
@@ -111,7 +111,7 @@ func (h pathHalf) newTable(l locale.Language, rows []results.Breakdown) doc.Tabl
 
 	columns := h.distinctParts(rows)
 	for _, p := range columns {
-		t.Head = append(t.Head, partLabel(l, p))
+		table.Head = append(table.Head, partLabel(l, p))
 	}
 
 	for _, b := range rows {
@@ -120,11 +120,11 @@ func (h pathHalf) newTable(l locale.Language, rows []results.Breakdown) doc.Tabl
 			cells[indexOfPart(columns, p)] = doc.Micros(p.Micros)
 		}
 		if len(h.parts(b)) > 0 {
-			t.Add(append([]any{locale.Clean(b.Phase), brokerName(l, b.Broker), doc.Micros(totalMicros(h.parts(b)))}, cells...)...)
+			table.Add(append([]any{locale.Clean(b.Phase), brokerName(l, b.Broker), doc.Micros(totalMicros(h.parts(b)))}, cells...)...)
 		}
 	}
 
-	return t
+	return table
 }
 
 func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
@@ -132,7 +132,7 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 		return nil
 	}
 
-	s := &doc.Section{
+	section := &doc.Section{
 		ID:      "breakdown",
 		Title:   l.Sprintf("Latency breakdown"),
 		Brief:   true,
@@ -142,11 +142,11 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 
 	shown := selectBreakdowns(d.Breakdown)
 	for _, h := range pathHalves(l) {
-		s.AddTables(h.newTable(l, shown))
+		section.AddTables(h.newTable(l, shown))
 	}
 
-	if s.HasData() {
-		s.Lead = []string{
+	if section.HasData() {
+		section.Lead = []string{
 			l.Sprintf("These are the means of the successful messages. Sending ends with the acknowledgement, and receiving " +
 				"continues from there to the end of the handler. Store includes flushing. Stages that could not be separated are " +
 				"joined by +, and are hatched in the chart. A dash means that the time was not measured on its own."),
@@ -154,7 +154,7 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 	}
 
 	if len(shown) < len(d.Breakdown) {
-		s.Caveats = append(s.Caveats, l.Sprintf("Of %d combinations of phase and broker, %d are shown: the slowest ones, "+
+		section.Caveats = append(section.Caveats, l.Sprintf("Of %d combinations of phase and broker, %d are shown: the slowest ones, "+
 			"and the median broker of their phases. The HTML page also lists all of them.",
 			len(d.Breakdown), len(shown)))
 
@@ -163,30 +163,31 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 			t.Caption = l.Sprintf("%s: all phases and brokers", h.title)
 			t.Collapsed = true
 			t.PageOnly = true
-			s.AddTables(t)
+			section.AddTables(t)
 		}
 	}
 
-	return s
+	return section
 }
 
 // breakdownChart returns nil if there is no breakdown. A single stage has the same colour in every report.
 func breakdownChart(l locale.Language, d *results.Diagnosis) *chart.Chart {
 	rows := selectBreakdowns(d.Breakdown)
-	c := &chart.Chart{
+	figure := &chart.Chart{
 		Name:        "breakdown",
 		Title:       l.Sprintf("Mean latency by stage; each panel has its own scale"),
 		Description: l.Sprintf("A stacked bar for each phase and broker. The tables of the latency breakdown have the values."),
 	}
 
 	for _, b := range rows {
-		c.Rows = append(c.Rows, tty.TruncateMiddle(locale.Clean(b.Phase), 12)+" · "+tty.TruncateMiddle(brokerName(l, b.Broker), 14))
+		figure.Rows = append(figure.Rows,
+			tty.TruncateMiddle(locale.Clean(b.Phase), 12)+" · "+tty.TruncateMiddle(brokerName(l, b.Broker), 14))
 	}
 
 	joined := 0
 	for _, h := range pathHalves(l) {
 		parts := h.distinctParts(rows)
-		first := len(c.Shades)
+		first := len(figure.Shades)
 		if len(parts) == 0 {
 			continue
 		}
@@ -205,18 +206,18 @@ func breakdownChart(l locale.Language, d *results.Diagnosis) *chart.Chart {
 				}
 			}
 
-			c.Shades = append(c.Shades, shade)
+			figure.Shades = append(figure.Shades, shade)
 		}
 
-		c.AddStacks(h.title, locale.Micros, present.Map(rows, func(b results.Breakdown) []chart.Segment {
+		figure.AddStacks(h.title, locale.Micros, present.Map(rows, func(b results.Breakdown) []chart.Segment {
 			return present.Map(h.parts(b), func(p results.LatencyPart) chart.Segment {
 				return chart.Segment{Shade: first + indexOfPart(parts, p), Value: float64(max(0, p.Micros))}
 			})
 		}))
 	}
 
-	if len(c.Shades) == 0 {
+	if len(figure.Shades) == 0 {
 		return nil
 	}
-	return c
+	return figure
 }

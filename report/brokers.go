@@ -9,7 +9,7 @@ import (
 // brokersSection shows each broker's part of the operations. The latencies of a single broker repeat the totals, so
 // only the page has them.
 func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
-	s := &doc.Section{
+	section := &doc.Section{
 		ID:     "brokers",
 		Title:  l.Sprintf("By broker"),
 		Brief:  true,
@@ -23,10 +23,14 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 		{results.OpSend, l.Sprintf("Sent, by broker")}, {results.OpReply, l.Sprintf("Replies, by broker")},
 		{results.OpReceive, l.Sprintf("Received, by broker")}, {results.OpDelivery, l.Sprintf("Delayed messages, by broker")},
 	} {
-		t := doc.Table{Caption: kind.caption, TextColumns: 2, Head: l.Headings("Phase", "Broker", "Done", "Errors", "Done/s", "MB/s")}
-		times := latencyTable(l, rec, l.Sprintf("%s: latency", kind.caption), t.Head[1])
+		table := doc.Table{
+			Caption:     kind.caption,
+			TextColumns: 2,
+			Head:        l.Headings("Phase", "Broker", "Done", "Errors", "Done/s", "MB/s"),
+		}
+		times := latencyTable(l, rec, l.Sprintf("%s: latency", kind.caption), table.Head[1])
 		single := len(rec.Run.BrokerNames(kind.op)) == 1
-		t.Collapsed = single
+		table.Collapsed = single
 		times.Collapsed = single
 		times.PageOnly = single
 
@@ -39,7 +43,7 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 				name := brokerName(l, o.Broker)
 				errors := doc.Count(o.Failures())
 				errors = errors.If(o.Planned != 0) // the broker of a missing message is not known
-				t.AddIf(o.Failures() > 0, phaseName(l, p), name, doc.Count(o.Count+o.OneWay), errors,
+				table.AddIf(o.Failures() > 0, phaseName(l, p), name, doc.Count(o.Count+o.OneWay), errors,
 					ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytesCell(&o))
 				if o.Latency.Count > 0 {
 					addLatency(l, rec, &times, o.Name, o.Latency, phaseName(l, p), name)
@@ -47,10 +51,10 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 			}
 		}
 
-		s.AddTables(t, times)
+		section.AddTables(table, times)
 	}
 
-	return s.With()
+	return section.With()
 }
 
 // brokerName translates the names that stand for no single broker, and cleans the others.

@@ -172,9 +172,9 @@ func (g runReport) fitChart(c *chart.Chart, unit chart.Unit) *chart.Chart {
 	return c.Fit(g.Lang, unit)
 }
 
-// finishRates is finish for a chart of rates. After an outage, clients catch up in a burst, which must not flatten the
+// fitRateChart is fitChart for a chart of rates. After an outage, clients catch up in a burst, which must not flatten the
 // rest of the run. A reader who zooms in sees the burst in full.
-func (g runReport) finishRates(c *chart.Chart, unit chart.Unit) *chart.Chart {
+func (g runReport) fitRateChart(c *chart.Chart, unit chart.Unit) *chart.Chart {
 	c = g.fitChart(c, unit)
 	if c != nil && !g.Zoomed && len(g.visibleOutages(results.Producers))+len(g.visibleOutages(results.Consumers)) > 0 {
 		c.ClipPeaks(g.Lang, unit)
@@ -252,7 +252,7 @@ func countFailed(o results.OpPoint) int64    { return o.Errors }
 func (g runReport) rateChart() *chart.Chart {
 	l := g.Lang
 	return g.withConsumerOutages(
-		g.finishRates(g.newTimeChart("rate", l.Sprintf("Messages per second, planned and achieved"), chart.Send, nonZero(
+		g.fitRateChart(g.newTimeChart("rate", l.Sprintf("Messages per second, planned and achieved"), chart.Send, nonZero(
 			chart.Series{Label: l.Sprintf("planned"), Style: chart.Reference, Points: g.RateCurve(timeline.Column.Planned)},
 			g.opSeries(l.Sprintf("acknowledged"), chart.Send, results.OpSend, countSucceeded),
 			g.opSeries(l.Sprintf("one-way"), chart.Send, results.OpSend, func(o results.OpPoint) int64 { return o.OneWay }),
@@ -265,7 +265,7 @@ func (g runReport) throughputChart() *chart.Chart {
 	l := g.Lang
 	bytes := func(o results.OpPoint) int64 { return o.Bytes }
 	return g.withConsumerOutages(
-		g.finishRates(g.newTimeChart("throughput", l.Sprintf("Throughput of message bodies"), chart.Send, nonZero(
+		g.fitRateChart(g.newTimeChart("throughput", l.Sprintf("Throughput of message bodies"), chart.Send, nonZero(
 			g.opSeries(l.Sprintf("acknowledged"), chart.Send, results.OpSend, bytes),
 			g.opSeries(l.Sprintf("received"), chart.Receive, results.OpReceive, bytes),
 		)...), chart.ByteRates))
@@ -315,7 +315,7 @@ func (g runReport) brokerCharts() []*chart.Chart {
 	}
 
 	return []*chart.Chart{
-		g.finishRates(g.newTimeChart("broker-rate", l.Sprintf("Acknowledged messages per second, by broker"), chart.Send,
+		g.fitRateChart(g.newTimeChart("broker-rate", l.Sprintf("Acknowledged messages per second, by broker"), chart.Send,
 			nonZero(rate(countSucceeded)...)...), chart.Rates),
 		g.fitChart(g.newTimeChart("broker-latency", title, chart.Send, latency...), chart.Latencies),
 		g.fitChart(g.newTimeChart("broker-errors", l.Sprintf("Failed sends per second, by broker"), chart.Send,
@@ -391,7 +391,7 @@ func (g runReport) backlogChart() *chart.Chart {
 
 // orderChart draws the order violations so far. It is nil if order was not checked in each interval.
 func (g runReport) orderChart() *chart.Chart {
-	c := g.newTimeChart("order", g.Lang.Sprintf("Order violations since the start"), chart.Receive)
+	figure := g.newTimeChart("order", g.Lang.Sprintf("Order violations since the start"), chart.Receive)
 	pts := g.Curve(func(p timeline.Column) float64 {
 		if n, ok := p.Ledger[results.KindOutOfOrder]; ok {
 			return float64(n)
@@ -402,14 +402,14 @@ func (g runReport) orderChart() *chart.Chart {
 		return nil
 	}
 
-	c.Series = []chart.Series{{Label: g.Lang.Lower(g.Lang.Sprintf("Out of order")), Style: chart.Failure, Points: pts}}
-	return g.fitChart(c, chart.Counts)
+	figure.Series = []chart.Series{{Label: g.Lang.Lower(g.Lang.Sprintf("Out of order")), Style: chart.Failure, Points: pts}}
+	return g.fitChart(figure, chart.Counts)
 }
 
 // rejectionsChart draws the rejected sends by response code and kind of remark.
 func (g runReport) rejectionsChart() *chart.Chart {
-	c := g.newTimeChart("refusals", g.Lang.Sprintf("Rejected sends per second, by code and kind"), chart.Send)
-	c.Rejected = nil
+	figure := g.newTimeChart("refusals", g.Lang.Sprintf("Rejected sends per second, by code and kind"), chart.Send)
+	figure.Rejected = nil
 
 	var names []string
 	for _, p := range g.Columns {
@@ -420,11 +420,12 @@ func (g runReport) rejectionsChart() *chart.Chart {
 
 	for i, name := range slices.Compact(names) {
 		pts := g.RateCurve(func(p timeline.Column) int64 { return p.Rejections[name] })
-		c.Series = append(c.Series, nonZero(chart.Series{Label: g.rejectionLabel(name), Style: chart.Failures(i), Points: pts})...)
+		figure.Series = append(figure.Series,
+			nonZero(chart.Series{Label: g.rejectionLabel(name), Style: chart.Failures(i), Points: pts})...)
 	}
 
-	c.Series = c.Series[:min(len(c.Series), maxSeries)]
-	return g.fitChart(c, chart.Rates)
+	figure.Series = figure.Series[:min(len(figure.Series), maxSeries)]
+	return g.fitChart(figure, chart.Rates)
 }
 
 // rejectionLabel returns the display name for a rejection's key in the timeline.

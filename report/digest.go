@@ -18,10 +18,10 @@ import (
 // last lines, such as the path of the page.
 func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	l, run := o.Lang, &rec.Run
-	d := newDigest(run, VerdictOf(run, l), o)
+	digest := newDigest(run, VerdictOf(run, l), o)
 	essential, reasons := splitEssential(run.Verdict.Reasons)
 	if run.Verdict.Status != results.Valid {
-		d.Notes(doc.Essential, doc.Detail, mergeReasons(l, reasons)...)
+		digest.Notes(doc.Essential, doc.Detail, mergeReasons(l, reasons)...)
 		reasons = nil
 	}
 
@@ -33,24 +33,24 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 		}
 	}
 
-	d.Headlines(all, len(conclusions[0].Headlines))
+	digest.Headlines(all, len(conclusions[0].Headlines))
 	thresholds, _, _ := thresholdTable(l, run)
-	d.Thresholds(thresholds)
+	digest.Thresholds(thresholds)
 	essential = slices.Concat(run.ExplainSendErrors(), run.ExplainNegativeTimes(), essential)
-	d.Notes(doc.Essential, doc.Essential, l.Sentences(essential)...)
-	addFindings(d, rec)
-	d.Table(l.Sprintf("Phases"), phaseRows(l, run))
-	d.Table(l.Sprintf("Outages"), outageTable(l, run))
-	d.Table(l.Sprintf("Faults"), faultRows(l, run))
+	digest.Notes(doc.Essential, doc.Essential, l.Sentences(essential)...)
+	addFindings(digest, rec)
+	digest.Table(l.Sprintf("Phases"), phaseRows(l, run))
+	digest.Table(l.Sprintf("Outages"), outageTable(l, run))
+	digest.Table(l.Sprintf("Faults"), faultRows(l, run))
 
 	for i := range reasons { // those of a valid run need no advice here
 		reasons[i] = reasons[i].Problem()
 	}
 
-	d.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
-	d.Block(l.Sprintf("Ledger"), true)
-	d.Lines(doc.Always, ledgerLines(rec, o)...)
-	return d.End(footer...)
+	digest.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
+	digest.Block(l.Sprintf("Ledger"), true)
+	digest.Lines(doc.Always, ledgerLines(rec, o)...)
+	return digest.End(footer...)
 }
 
 func newDigest(run *results.Run, v Verdict, o tty.Options) *doc.Digest {
@@ -103,10 +103,10 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 		return consumptionRows(l, run)
 	}
 
-	t := &doc.Table{TextColumns: 1, Head: l.Headings("Phase", "Acked/s", "MB/s", "Errors", "Send p50", "p95", "p99")}
+	table := &doc.Table{TextColumns: 1, Head: l.Headings("Phase", "Acked/s", "MB/s", "Errors", "Send p50", "p95", "p99")}
 	arrivals := arrivalOperations(run)
 	for _, op := range arrivals {
-		t.Head = append(t.Head, map[string]string{
+		table.Head = append(table.Head, map[string]string{
 			results.OpReceive: l.Sprintf("E2E p99"), results.OpDelivery: l.Sprintf("Late p99"), results.OpReply: l.Sprintf("Reply p99"),
 		}[op])
 	}
@@ -127,11 +127,11 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 			for _, op := range arrivals {
 				row = append(row, latency(present.Operation(p, op), "p99"))
 			}
-			t.AddIf(o.Failures() > 0, row...)
+			table.AddIf(o.Failures() > 0, row...)
 		}
 	}
 
-	return t
+	return table
 }
 
 // arrivalOperations returns the operations that time the arrival of a run's messages. It returns one or two, because a
@@ -147,19 +147,19 @@ func arrivalOperations(run *results.Run) []string {
 
 // faultRows has a row for each fault that labels no outage, unless the headlines say all about the only one.
 func faultRows(l locale.Language, run *results.Run) *doc.Table {
-	t := &doc.Table{TextColumns: 1, Head: l.Headings("Fault", "At", "Producers", "Consumers", "Missing")}
+	table := &doc.Table{TextColumns: 1, Head: l.Headings("Fault", "At", "Producers", "Consumers", "Missing")}
 	for i := range run.Faults {
 		f := &run.Faults[i]
 		if labelsOutage(run, f, results.Producers) {
 			continue
 		}
 		if bad := f.MissingCount > 0 || len(f.Open) > 0 || f.Action == results.Died; bad || len(run.Faults) > 1 {
-			t.AddIf(bad, present.FaultName(l, f), doc.Millis(f.AtMillis), gapCell(f, results.GapClient),
+			table.AddIf(bad, present.FaultName(l, f), doc.Millis(f.AtMillis), gapCell(f, results.GapClient),
 				gapCell(f, results.GapConsume), missingCell(f))
 		}
 	}
 
-	return t
+	return table
 }
 
 // ledgerLines returns the counts of the ledger. It omits only zeros, so that they add up (see docs/reference/results.md).
@@ -262,21 +262,21 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 	}
 
 	verdict := seriesVerdict(l, recs, planned)
-	d := newDigest(&worst.Run, verdict, o)
+	digest := newDigest(&worst.Run, verdict, o)
 	slices.SortStableFunc(conclusions, func(a, b Conclusion) int { return cmp.Compare(a.Value, b.Value) })
 	median := conclusions[len(conclusions)/2].Headlines[0]
 	median.Note = l.Sprintf("median run; from %s to %s", conclusions[0].Headlines[0].Value,
 		conclusions[len(conclusions)-1].Headlines[0].Value)
-	d.Headlines([]Headline{median}, 1)
+	digest.Headlines([]Headline{median}, 1)
 
-	d.Thresholds(seriesThresholds(l, recs, verdict.Result))
+	digest.Thresholds(seriesThresholds(l, recs, verdict.Result))
 
 	essential, reasons := splitEssential(reasons)
-	d.Notes(doc.Essential, doc.Essential, mergeReasons(l, append(worst.Run.ExplainSendErrors(), essential...))...)
-	addFindings(d, recs...)
-	d.Table(l.Sprintf("Runs"), runs)
-	d.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
-	return d.End(footer...)
+	digest.Notes(doc.Essential, doc.Essential, mergeReasons(l, append(worst.Run.ExplainSendErrors(), essential...))...)
+	addFindings(digest, recs...)
+	digest.Table(l.Sprintf("Runs"), runs)
+	digest.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
+	return digest.End(footer...)
 }
 
 func seriesVerdict(l locale.Language, recs []*results.Record, planned int) Verdict {

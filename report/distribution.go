@@ -52,7 +52,7 @@ func (g runReport) percentileChart() *chart.Chart {
 
 // histogramChart draws the share of the successful messages in each bin of latency.
 func (g runReport) histogramChart() *chart.Chart {
-	c := &chart.Chart{Name: "histogram", Title: g.withScope(g.Lang.Sprintf("Latency histogram"))}
+	figure := &chart.Chart{Name: "histogram", Title: g.withScope(g.Lang.Sprintf("Latency histogram"))}
 	low := math.Inf(1)
 	high := 0.0
 	for _, d := range g.sampledDistributions() {
@@ -75,14 +75,14 @@ func (g runReport) histogramChart() *chart.Chart {
 			}
 		}
 
-		c.Series = append(c.Series, tops)
+		figure.Series = append(figure.Series, tops)
 		if !slices.Contains(g.hidden, d.label) {
-			c.Shades = append(c.Shades, bars)
+			figure.Shades = append(figure.Shades, bars)
 		}
 	}
 
-	c.X = func(ticks int) chart.Scale { return chart.LogLatencyScale(low, high, ticks) }
-	return g.fitChart(c, chart.Unit{Format: locale.Percent,
+	figure.X = func(ticks int) chart.Scale { return chart.LogLatencyScale(low, high, ticks) }
+	return g.fitChart(figure, chart.Unit{Format: locale.Percent,
 		Axis: func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, locale.Percent) }})
 }
 
@@ -96,7 +96,7 @@ func (g runReport) heatMap(name, title string, style int, cols []timeline.Latenc
 		return nil
 	}
 
-	c := g.newTimeChart(name, title, style)
+	figure := g.newTimeChart(name, title, style)
 	levels := make([]chart.Shade, len(heatLevels))
 	for i, share := range heatLevels {
 		levels[i] = chart.Shade{Label: "≥ " + chart.Tick(locale.Percent(share)), Style: style, Opacity: 0.16 + 0.21*float64(i)}
@@ -129,9 +129,9 @@ func (g runReport) heatMap(name, title string, style int, cols []timeline.Latenc
 		}
 	}
 
-	c.Shades = append(levels, c.Shades...)
-	c.Y = chart.LogLatencyScale(chart.BinEdge(first), chart.BinEdge(bins), 10)
-	c.Description = g.Lang.Sprintf("The share of each interval's messages by latency, between %s and %s.",
+	figure.Shades = append(levels, figure.Shades...)
+	figure.Y = chart.LogLatencyScale(chart.BinEdge(first), chart.BinEdge(bins), 10)
+	figure.Description = g.Lang.Sprintf("The share of each interval's messages by latency, between %s and %s.",
 		locale.Micros(chart.BinEdge(first)), locale.Micros(chart.BinEdge(bins)))
-	return c
+	return figure
 }

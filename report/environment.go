@@ -108,7 +108,7 @@ func settingsText(nodes []results.Node) string {
 
 func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 	e := run.Environment
-	s := &doc.Section{
+	section := &doc.Section{
 		ID:    "environment",
 		Title: l.Sprintf("Environment and settings"),
 		Facts: []doc.Fact{
@@ -124,51 +124,51 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 		},
 	}
 	if d := run.Profile.Durability; d != nil {
-		s.Lead = []string{l.Sprintf("Durability: %s (%s).", present.DurabilityLevel(l, d), present.DurabilityReason(l, d))}
+		section.Lead = []string{l.Sprintf("Durability: %s (%s).", present.DurabilityLevel(l, d), present.DurabilityReason(l, d))}
 	}
 
-	s.Facts = slices.Concat(s.Facts, diskFacts(l, &e), resourceLimitFacts(l, &e))
-	t := doc.Table{Caption: l.Sprintf("Settings of the target"), TextColumns: 2, Head: l.Headings("Setting", "Value")}
+	section.Facts = slices.Concat(section.Facts, diskFacts(l, &e), resourceLimitFacts(l, &e))
+	table := doc.Table{Caption: l.Sprintf("Settings of the target"), TextColumns: 2, Head: l.Headings("Setting", "Value")}
 	var own []string // settings of individual nodes, such as ports and directories
 	for _, k := range slices.Sorted(maps.Keys(run.Profile.Settings)) {
 		node, _, _ := strings.Cut(k, ".")
 		if slices.ContainsFunc(run.Nodes, func(n results.Node) bool { return n.Name == node }) {
 			own = append(own, locale.Clean(k)+"="+locale.Clean(run.Profile.Settings[k]))
 		} else {
-			t.Add(locale.Clean(k), locale.Clean(run.Profile.Settings[k]))
+			table.Add(locale.Clean(k), locale.Clean(run.Profile.Settings[k]))
 		}
 	}
 
-	t.Collapsed = len(t.Rows) > 10
-	s.AddTables(t)
+	table.Collapsed = len(table.Rows) > 10
+	section.AddTables(table)
 	if len(own) > 0 {
-		s.Code = []doc.Code{{Title: l.Sprintf("Settings of individual nodes"), Text: strings.Join(own, "\n"), Collapsed: true}}
+		section.Code = []doc.Code{{Title: l.Sprintf("Settings of individual nodes"), Text: strings.Join(own, "\n"), Collapsed: true}}
 	}
 
-	s.Code = append(s.Code, effectiveSettings(l, run.Nodes)...)
-	return s
+	section.Code = append(section.Code, effectiveSettings(l, run.Nodes)...)
+	return section
 }
 
 func reproduceSection(l locale.Language, run *results.Run) *doc.Section {
-	s := &doc.Section{
+	section := &doc.Section{
 		ID:    "reproduce",
 		Title: l.Sprintf("How to reproduce this run"),
 		Code:  []doc.Code{{Title: l.Sprintf("Command"), Text: reproduceCommand(run)}},
 	}
 
-	s.Lead = []string{l.Sprintf(
+	section.Lead = []string{l.Sprintf(
 		"The schedule, the sizes and the keys follow from the workload and its seed, %s: they are the same on every machine.",
 		strconv.FormatUint(run.Workload.Seed, 10))}
 
 	if run.Workload.Text != "" {
-		s.Code = append(s.Code, doc.Code{
+		section.Code = append(section.Code, doc.Code{
 			Title:     l.Sprintf("The workload as it ran"),
 			Text:      cleanLines(run.Workload.Text),
 			Collapsed: true,
 		})
 	}
 
-	return s
+	return section
 }
 
 // cleanLines is locale.Clean for text that keeps its line breaks.

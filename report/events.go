@@ -18,7 +18,7 @@ func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 	}
 
 	shown := run.Events[:min(len(run.Events), maxEvents)]
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("Events and their results"),
 		TextColumns: 2,
 		Head:        l.Headings("Event", "Subject", "At", "Duration", "Result"),
@@ -29,17 +29,17 @@ func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 		if e.Failed {
 			result = l.Sprintf("✗ failed: %s", result)
 		}
-		t.AddIf(e.Failed, l.Term(e.What), eventSubject(l, e), doc.Millis(e.AtMillis), doc.Millis(e.TookMillis), doc.Prose(result))
+		table.AddIf(e.Failed, l.Term(e.What), eventSubject(l, e), doc.Millis(e.AtMillis), doc.Millis(e.TookMillis), doc.Prose(result))
 	}
 
 	if len(shown) < len(run.Events) {
-		t.Caption = l.Sprintf("Events and their results (the first %d of %s; all are in run.json)", maxEvents,
+		table.Caption = l.Sprintf("Events and their results (the first %d of %s; all are in run.json)", maxEvents,
 			locale.Count(int64(len(run.Events))))
 	}
 
-	s := &doc.Section{ID: "events", Title: l.Sprintf("Events"), Tables: []doc.Table{t}, Brief: true}
+	s := &doc.Section{ID: "events", Title: l.Sprintf("Events"), Tables: []doc.Table{table}, Brief: true}
 	if r := rewindTable(l, shown); len(r.Rows) > 0 {
-		s.Tables = []doc.Table{r, t}
+		s.Tables = []doc.Table{r, table}
 		s.Lead = []string{
 			l.Sprintf("A rewind is exact if every queue was reset to the requested offset. History counts the messages after " +
 				"that offset that the group had already received."),
@@ -68,7 +68,7 @@ func eventSubject(l locale.Language, e results.Event) string {
 }
 
 func rewindTable(l locale.Language, events []results.Event) doc.Table {
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("Rewinds"),
 		TextColumns: 1,
 		Head:        l.Headings("Group", "At", "Queues", "Exact", "History", "Replayed", "Not replayed", "First replay after"),
@@ -86,12 +86,12 @@ func rewindTable(l locale.Language, events []results.Event) doc.Table {
 		}
 
 		missing := max(0, r.Expected-r.Replayed)
-		t.AddIf(r.Exact < r.Queues || missing > 0, locale.Clean(e.Group), doc.Millis(e.AtMillis), doc.Int(r.Queues),
+		table.AddIf(r.Exact < r.Queues || missing > 0, locale.Clean(e.Group), doc.Millis(e.AtMillis), doc.Int(r.Queues),
 			doc.Number(l.Sprintf("%d of %d", r.Exact, r.Queues), float64(r.Exact)), doc.Count(r.Expected), doc.Count(r.Replayed),
 			doc.Count(missing), first)
 	}
 
-	return t
+	return table
 }
 
 // rejectionsSection lists and explains the sends that brokers rejected.
@@ -100,7 +100,7 @@ func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 
-	s := &doc.Section{
+	section := &doc.Section{
 		ID:     "refusals",
 		Title:  l.Sprintf("Rejections"),
 		Brief:  true,
@@ -109,19 +109,20 @@ func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
 			l.Sprintf("Sends that a broker rejected, by response code and kind of remark. None of them was retried.")},
 	}
 	if run.Ledger.Resent > 0 {
-		s.Lead[0] = l.Sprintf("Attempts that were rejected, by response code and kind of remark. The client retried sends on its own.")
+		section.Lead[0] = l.Sprintf(
+			"Attempts that were rejected, by response code and kind of remark. The client retried sends on its own.")
 	}
 
 	t := doc.Table{Caption: l.Sprintf("Rejected sends"), TextColumns: 1, Head: l.Headings("Rejection", "Count", "First", "Last")}
 	for _, r := range run.Rejections {
 		t.Add(rejectionName(l, r), doc.Count(r.Count), doc.Millis(r.FirstMillis), doc.Millis(r.LastMillis))
 		if n := rejectionNote(l, r); len(n.Facts) > 0 {
-			s.Notes = append(s.Notes, n)
+			section.Notes = append(section.Notes, n)
 		}
 	}
 
-	s.Tables = []doc.Table{t}
-	return s
+	section.Tables = []doc.Table{t}
+	return section
 }
 
 // rejectionName returns a name such as "SYSTEM_BUSY (2) [TIMEOUT_CLEAN_QUEUE]".

@@ -25,7 +25,7 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 
-	s := &doc.Section{ID: "faults", Title: l.Sprintf("Faults"), Brief: true}
+	section := &doc.Section{ID: "faults", Title: l.Sprintf("Faults"), Brief: true}
 	gaps := doc.Table{
 		Caption:     l.Sprintf("How long clients were not served"),
 		TextColumns: 2,
@@ -53,31 +53,31 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		}
 
 		if i < maxDescribedFaults {
-			s.Caveats = append(s.Caveats, describeFault(l, f)...)
+			section.Caveats = append(section.Caveats, describeFault(l, f)...)
 		}
 
-		s.Charts = append(s.Charts, faultChartName(i))
+		section.Charts = append(section.Charts, faultChartName(i))
 	}
 
-	s.Tables = []doc.Table{gaps}
+	section.Tables = []doc.Table{gaps}
 	if len(parts.Rows) > 0 {
-		s.Tables = append(s.Tables, parts)
-		s.Lead = []string{
+		section.Tables = append(section.Tables, parts)
+		section.Lead = []string{
 			l.Sprintf("A new client fetches the route and connects for every attempt, so its outage is due to the cluster " +
 				"alone. The workload's producers and consumers must also notice the change. Each part lasts from the end of the " +
 				"previous part until its own step was observed."),
 		}
 	}
 
-	s.AddTables(missingTable(l, run.Faults), stepsTable(l, run))
+	section.AddTables(missingTable(l, run.Faults), stepsTable(l, run))
 
 	if slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Probed() && len(f.Steps) > 0 }) {
-		s.Lead = append(s.Lead, l.Sprintf(
+		section.Lead = append(section.Lead, l.Sprintf(
 			"All times are by the clock of the generator, which polls name servers, controllers and brokers. A step may have "+
 				"happened at any time since the previous poll. The last column says how much earlier that was."))
 	}
 
-	return s
+	return section
 }
 
 func partHeads(l locale.Language) []string {
@@ -182,7 +182,7 @@ func longestPart(l locale.Language, f *results.Fault) string {
 
 // missingTable lists the acknowledged messages that were missing after a fault.
 func missingTable(l locale.Language, faults []results.Fault) doc.Table {
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("Acknowledged before a fault, and missing afterwards"),
 		TextColumns: 2,
 		Collapsed:   true,
@@ -191,8 +191,8 @@ func missingTable(l locale.Language, faults []results.Fault) doc.Table {
 
 	for i := range faults {
 		for _, m := range faults[i].Missing {
-			if len(t.Rows) == maxFaultRows {
-				return t
+			if len(table.Rows) == maxFaultRows {
+				return table
 			}
 
 			queue := locale.None
@@ -207,16 +207,16 @@ func missingTable(l locale.Language, faults []results.Fault) doc.Table {
 				consumed = l.Sprintf("yes")
 			}
 
-			t.Add(present.FaultName(l, &faults[i]), queue, offset, doc.Int(m.Producer), doc.Int(m.Sequence), consumed)
+			table.Add(present.FaultName(l, &faults[i]), queue, offset, doc.Int(m.Producer), doc.Int(m.Sequence), consumed)
 		}
 	}
 
-	return t
+	return table
 }
 
 // stepsTable lists every observed step with its uncertainty.
 func stepsTable(l locale.Language, run *results.Run) doc.Table {
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("Steps observed after each fault"),
 		TextColumns: 3,
 		Collapsed:   true,
@@ -227,14 +227,14 @@ func stepsTable(l locale.Language, run *results.Run) doc.Table {
 	for i := range run.Faults {
 		f := &run.Faults[i]
 		for _, step := range f.Steps {
-			if len(t.Rows) < 10*maxFaultRows {
-				t.Add(present.FaultName(l, f), l.Term(step.Name), l.Term(step.Source), doc.Micros(step.AfterMicros),
+			if len(table.Rows) < 10*maxFaultRows {
+				table.Add(present.FaultName(l, f), l.Term(step.Name), l.Term(step.Source), doc.Micros(step.AfterMicros),
 					doc.Micros(step.UncertainMicros))
 			}
 		}
 	}
 
-	return t
+	return table
 }
 
 func faultChartName(i int) string { return fmt.Sprintf("fault-%d", i+1) }
@@ -244,25 +244,25 @@ func faultChart(l locale.Language, f *results.Fault) *chart.Chart {
 		return nil
 	}
 
-	c := &chart.Chart{
+	figure := &chart.Chart{
 		Title: l.Sprintf("%s at %s: which clients waited, and for what", present.FaultName(l, f), doc.Millis(f.AtMillis)),
 	}
-	addStepBars(c, l, f)
-	addOutageBar(c, l.Sprintf("the producers"), f, results.GapClient, results.StepAcknowledged, chart.Send)
-	addOutageBar(c, l.Sprintf("the consumers"), f, results.GapConsume, results.StepConsumed, chart.Receive)
-	if len(c.Bars) == 0 {
+	addStepBars(figure, l, f)
+	addOutageBar(figure, l.Sprintf("the producers"), f, results.GapClient, results.StepAcknowledged, chart.Send)
+	addOutageBar(figure, l.Sprintf("the consumers"), f, results.GapConsume, results.StepConsumed, chart.Receive)
+	if len(figure.Bars) == 0 {
 		return nil
 	}
 
 	last := 0.
-	for _, b := range c.Bars {
+	for _, b := range figure.Bars {
 		last = max(last, b.To)
 	}
 
-	c.X = func(ticks int) chart.Scale { return chart.ElapsedScale(last, max(3, ticks/2)) }
-	c.Y = chart.RowScale(c.Rows)
-	c.Description = l.Paragraph(describeFault(l, f)...)
-	return c
+	figure.X = func(ticks int) chart.Scale { return chart.ElapsedScale(last, max(3, ticks/2)) }
+	figure.Y = chart.RowScale(figure.Rows)
+	figure.Description = l.Paragraph(describeFault(l, f)...)
+	return figure
 }
 
 // addStepBars adds the gaps of a new producer and consumer, and then the consecutive parts of the workload's

@@ -12,21 +12,21 @@ import (
 
 func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	sum := rec.Run.Ledger
-	s := &doc.Section{ID: "ledger", Title: l.Sprintf("Ledger"), Brief: true, Charts: []string{"order"}}
+	section := &doc.Section{ID: "ledger", Title: l.Sprintf("Ledger"), Brief: true, Charts: []string{"order"}}
 	if rec.Recovered && sum.Sent == 0 && !sum.ConsumesOnly {
-		s.Lead = []string{
+		section.Lead = []string{
 			l.Sprintf("The generator was killed before it saved its ledger, so the outcome of the messages is not known."),
 		}
-		return s
+		return section
 	}
 
 	if rec.Recovered {
-		s.Caveats = []string{l.Sprintf("The generator was killed. Its ledger was last saved at %s. Messages that had not "+
+		section.Caveats = []string{l.Sprintf("The generator was killed. Its ledger was last saved at %s. Messages that had not "+
 			"been received by then may have been in flight, and do not count as lost.",
 			rec.LedgerAsOf.UTC().Format("15:04:05 UTC"))}
 	}
 
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("Every message, warm-up included"),
 		TextColumns: 1,
 		Head:        l.Headings("", "Messages", "Meaning"),
@@ -43,24 +43,24 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 			shown = slices.Contains(results.ConsumerOnlyCounts, r.metric)
 		}
 		if shown || n > 0 {
-			t.AddIf(r.violation && n > 0 && recordCoverage(rec, "", r.metric) == results.Checked, r.name,
+			table.AddIf(r.violation && n > 0 && recordCoverage(rec, "", r.metric) == results.Checked, r.name,
 				ledgerCell(l, rec, "", r.metric), doc.Prose(r.meaning))
 		}
 	}
 
-	s.Tables = []doc.Table{t}
+	section.Tables = []doc.Table{table}
 	if g := groupLedgerTable(l, rec); len(g.Rows) > 1 {
-		s.Tables = append(s.Tables, g)
+		section.Tables = append(section.Tables, g)
 	}
 
 	// If the deliveries came without offsets, no consistency check was made.
 	if sum.Sent > 0 && (sum.Received == 0 || sum.OffsetConflicts != nil) {
-		s.Tables = append(s.Tables, consistencyTable(l, &rec.Run))
+		section.Tables = append(section.Tables, consistencyTable(l, &rec.Run))
 	}
 	if len(sum.Violations) > 0 {
-		s.Tables = slices.Insert(s.Tables, 0, violationTable(l, sum.Violations))
+		section.Tables = slices.Insert(section.Tables, 0, violationTable(l, sum.Violations))
 	}
-	return s
+	return section
 }
 
 // recordCoverage is results.Run.Coverage for a record, whose ledger may be older than the end of its run.
@@ -164,7 +164,7 @@ func LedgerSoFar(l locale.Language, counts map[string]int64, groups int) doc.Tab
 // consistencyTable lists the consistency checks. For one that was not made, it gives the prerequisites.
 func consistencyTable(l locale.Language, run *results.Run) doc.Table {
 	sum := &run.Ledger
-	t := doc.Table{Caption: l.Sprintf("Consistency checks"), TextColumns: 1, Head: l.Headings("", "Count", "Meaning")}
+	table := doc.Table{Caption: l.Sprintf("Consistency checks"), TextColumns: 1, Head: l.Headings("", "Count", "Meaning")}
 	for _, c := range []struct{ check, name, meaning, needs string }{
 		{results.KindOffsetMismatch, l.Sprintf("Offset mismatches"),
 			l.Sprintf("received at a different offset than was acknowledged; %s deliveries compared", locale.Count(sum.OffsetsCompared)),
@@ -180,21 +180,21 @@ func consistencyTable(l locale.Language, run *results.Run) doc.Table {
 	} {
 		n := sum.Count(c.check)
 		if run.NeedsAdmin(c.check) {
-			t.Add(c.name, l.Sprintf("not measured"), doc.Prose(l.Sprintf("needs admin rights")))
+			table.Add(c.name, l.Sprintf("not measured"), doc.Prose(l.Sprintf("needs admin rights")))
 			continue
 		}
 		if n == nil {
-			t.Add(c.name, l.Sprintf("not checked"), doc.Prose(c.needs))
+			table.Add(c.name, l.Sprintf("not checked"), doc.Prose(c.needs))
 			continue
 		}
 		if groups := uncheckedGroups(sum.Groups, c.check); len(groups) > 0 {
 			c.meaning = l.Sprintf("%s; not checked for %s", c.meaning, l.List(groups))
 		}
 
-		t.AddIf(*n > 0, c.name, doc.Count(*n), doc.Prose(c.meaning))
+		table.AddIf(*n > 0, c.name, doc.Count(*n), doc.Prose(c.meaning))
 	}
 
-	return t
+	return table
 }
 
 // uncheckedGroups names the groups without a check that other groups had.
@@ -218,11 +218,12 @@ var groupCounts = []string{"received", "lost", "left", "duplicated", "outOfOrder
 // groupLedgerTable shows the ledger by consumer group, omitting optional columns that are all zero.
 func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 	sum := &rec.Run.Ledger
-	t := doc.Table{Caption: l.Sprintf("By consumer group"), TextColumns: 1, Head: l.Headings("Group", "Expected")}
+	table := doc.Table{Caption: l.Sprintf("By consumer group"), TextColumns: 1, Head: l.Headings("Group", "Expected")}
 	for _, g := range sum.Groups {
 		acked := doc.Count(g.Expected).If(g.Expected >= 0) // otherwise only the broker can evaluate the group's filter
 		lost := g.Lost > 0 && recordCoverage(rec, g.Name, "lost") == results.Checked
-		t.AddIf(lost || g.Duplicated+g.OutOfOrder+g.NotReplayed+present.OrZero(g.SkippedOffsets)+present.OrZero(g.BackwardSteps) > 0,
+		table.AddIf(lost ||
+			g.Duplicated+g.OutOfOrder+g.NotReplayed+present.OrZero(g.SkippedOffsets)+present.OrZero(g.BackwardSteps) > 0,
 			locale.Clean(g.Name), acked)
 	}
 
@@ -237,14 +238,14 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 			continue
 		}
 
-		t.Head = append(t.Head, ledgerLabel(l, metric))
+		table.Head = append(table.Head, ledgerLabel(l, metric))
 
 		for i, g := range sum.Groups {
-			t.Rows[i].Cells = append(t.Rows[i].Cells, ledgerCell(l, rec, g.Name, metric))
+			table.Rows[i].Cells = append(table.Rows[i].Cells, ledgerCell(l, rec, g.Name, metric))
 		}
 	}
 
-	return t
+	return table
 }
 
 // maxViolationRows is how many violations a report lists; run.json has more.
@@ -257,7 +258,7 @@ func violationTable(l locale.Language, all []results.Violation) doc.Table {
 		all = firstOfEachKind(all, maxViolationRows)
 	}
 
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     caption,
 		TextColumns: 3,
 		Head:        l.Headings("Kind", "Group", "Broker", "Queue", "Offset", "Producer", "Sequence"),
@@ -265,7 +266,7 @@ func violationTable(l locale.Language, all []results.Violation) doc.Table {
 
 	withEarlier := slices.ContainsFunc(all, func(v results.Violation) bool { return v.Earlier != results.Observation{} })
 	if withEarlier {
-		t.Head = append(t.Head, l.Sprintf("Contradicts"))
+		table.Head = append(table.Head, l.Sprintf("Contradicts"))
 	}
 
 	for _, v := range all {
@@ -274,10 +275,10 @@ func violationTable(l locale.Language, all []results.Violation) doc.Table {
 		if withEarlier {
 			cells = append(cells, describeEarlier(l, v))
 		}
-		t.Add(cells...)
+		table.Add(cells...)
 	}
 
-	return t
+	return table
 }
 
 // firstOfEachKind returns n violations: the first of each kind, then the second of each, and

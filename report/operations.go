@@ -48,12 +48,13 @@ func groupNames(run *results.Run, name string) []string {
 
 // groupsSection shows the metrics of each group, if there is more than one.
 func groupsSection(l locale.Language, rec *results.Record) *doc.Section {
-	s := &doc.Section{
+	section := &doc.Section{
 		ID:    "groups",
 		Title: l.Sprintf("By group"),
 		Brief: true,
 		Lead: []string{
-			l.Sprintf("The same messages as above, by producer group and by consumer group. Latencies count from the intended send time.")},
+			l.Sprintf("The same messages as above, by producer group and by consumer group. " +
+				"Latencies count from the intended send time.")},
 	}
 
 	for _, kind := range []struct{ op, caption, planned string }{
@@ -62,39 +63,39 @@ func groupsSection(l locale.Language, rec *results.Record) *doc.Section {
 		{results.OpReply, l.Sprintf("Replies, by producer group"), l.Sprintf("Requested")},
 	} {
 		if len(groupNames(&rec.Run, kind.op)) > 1 {
-			s.Tables = append(s.Tables, groupTables(l, rec, kind.op, kind.caption, kind.planned)...)
+			section.Tables = append(section.Tables, groupTables(l, rec, kind.op, kind.caption, kind.planned)...)
 		}
 	}
 
-	return s.With()
+	return section.With()
 }
 
 // groupTables returns the counts and rates of an operation by group, and its latencies.
 func groupTables(l locale.Language, rec *results.Record, op, caption, planned string) []doc.Table {
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     caption,
 		TextColumns: 2,
 		Head:        l.Headings("Phase", "Group", "", "Done", "Errors", "Offered/s", "Done/s", "MB/s"),
 	}
 
-	times := latencyTable(l, rec, l.Sprintf("%s: latency", caption), t.Head[1])
-	t.Head[2] = planned
+	times := latencyTable(l, rec, l.Sprintf("%s: latency", caption), table.Head[1])
+	table.Head[2] = planned
 	times.Collapsed = true
 
 	for _, p := range rec.Run.Phases {
 		for _, o := range groupOperations(p, op) {
 			bad := o.Failures()
 			want := doc.Count(o.Planned).If(knowsPlanned(&o))
-			t.AddIf(bad > 0, phaseName(l, p), locale.Clean(o.Group), want, doc.Count(o.Count+o.OneWay), doc.Count(bad),
+			table.AddIf(bad > 0, phaseName(l, p), locale.Clean(o.Group), want, doc.Count(o.Count+o.OneWay), doc.Count(bad),
 				offeredRate(p, &o), ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytesCell(&o))
 			addLatency(l, rec, &times, o.Name, o.Latency, phaseName(l, p), locale.Clean(o.Group))
 		}
 	}
 
 	if op == results.OpReceive { // deliveries have no errors
-		t.DeleteColumns(4, 5)
+		table.DeleteColumns(4, 5)
 	}
-	return []doc.Table{t, times}
+	return []doc.Table{table, times}
 }
 
 // prioritiesSection shows the end-to-end latency of each priority, the highest first.
@@ -115,12 +116,13 @@ func prioritiesSection(l locale.Language, rec *results.Record) *doc.Section {
 		Title: l.Sprintf("By priority"),
 		Brief: true,
 		Lead: []string{
-			l.Sprintf("Priorities take effect only while messages wait in the broker. Messages that were never received have no latency.")},
+			l.Sprintf("Priorities take effect only while messages wait in the broker. " +
+				"Messages that were never received have no latency.")},
 	}.With(t)
 }
 
 func replySection(l locale.Language, rec *results.Record) *doc.Section {
-	s := &doc.Section{
+	section := &doc.Section{
 		ID:     "replies",
 		Title:  l.Sprintf("Requests and replies"),
 		Brief:  true,
@@ -146,12 +148,12 @@ func replySection(l locale.Language, rec *results.Record) *doc.Section {
 		}
 	}
 
-	return s.With(got, lat)
+	return section.With(got, lat)
 }
 
 func deliverySection(g runReport) *doc.Section {
 	l, run := g.Lang, &g.Run
-	s := &doc.Section{
+	section := &doc.Section{
 		ID:     "delivery",
 		Title:  l.Sprintf("Precision of delayed messages"),
 		Brief:  true,
@@ -161,11 +163,15 @@ func deliverySection(g runReport) *doc.Section {
 				"counted separately and excluded from the percentiles.")},
 	}
 
-	t := doc.Table{Caption: l.Sprintf("Delayed messages"), TextColumns: 2, Head: l.Headings("Phase", "Group", "Delivered", "Early")}
-	late := latencyTable(l, g.Record, l.Sprintf("How late messages were delivered"), t.Head[1])
+	table := doc.Table{
+		Caption:     l.Sprintf("Delayed messages"),
+		TextColumns: 2,
+		Head:        l.Headings("Phase", "Group", "Delivered", "Early"),
+	}
+	late := latencyTable(l, g.Record, l.Sprintf("How late messages were delivered"), table.Head[1])
 	known := !run.CannotTellEarly()
 	add := func(p results.Phase, group string, o *results.Operation) {
-		t.AddIf(known && countEarly(o) > 0, phaseName(l, p), group, doc.Count(o.Count), doc.Count(countEarly(o)).If(known))
+		table.AddIf(known && countEarly(o) > 0, phaseName(l, p), group, doc.Count(o.Count), doc.Count(countEarly(o)).If(known))
 		addLatency(l, g.Record, &late, o.Name, o.Latency, phaseName(l, p), group)
 	}
 
@@ -187,21 +193,21 @@ func deliverySection(g runReport) *doc.Section {
 
 	early = max(early, run.Ledger.Early)
 	if known && early > 0 {
-		s.Caveats = append(s.Caveats, l.Sprintf("%s arrived too early.", l.Plural(early, "message")))
+		section.Caveats = append(section.Caveats, l.Sprintf("%s arrived too early.", l.Plural(early, "message")))
 		if by := results.LatencyOf(g.Histogram(results.LogEarly, nil)); by.Count > 0 {
-			s.Caveats = append(s.Caveats, l.Sprintf("They were early by %s at most, p50 %s, p99 %s.",
+			section.Caveats = append(section.Caveats, l.Sprintf("They were early by %s at most, p50 %s, p99 %s.",
 				locale.Micros(by.Max), present.OptionalMicros(by.P50), present.OptionalMicros(by.P99)))
 		}
 	}
 
-	return s.With(t, late)
+	return section.With(table, late)
 }
 
 // countEarly counts the deliveries that arrived before they were due, and so have no lateness.
 func countEarly(o *results.Operation) int64 { return max(o.NegativeTime, o.Count-o.Latency.Count, 0) }
 
 func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("Backlogs at the start of a phase"),
 		TextColumns: 1,
 		Head:        l.Headings("Phase", "Backlog", "Caught up", "Received", "Drained/s", "Sent/s"),
@@ -223,7 +229,7 @@ func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 			sent = ratePerSecond(o.Rate)
 		}
 
-		t.AddIf(c.Millis < 0, phaseName(l, p), doc.Count(c.Backlog), after, doc.Count(c.Received), ratePerSecond(c.Rate), sent)
+		table.AddIf(c.Millis < 0, phaseName(l, p), doc.Count(c.Backlog), after, doc.Count(c.Received), ratePerSecond(c.Rate), sent)
 	}
 
 	return doc.Section{
@@ -236,7 +242,7 @@ func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 				"began. “Caught up” is how long the consumers needed for it. The drain rate is that of the slowest group. It " +
 				"counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain " +
 				"rate minus the send rate.")},
-	}.With(t)
+	}.With(table)
 }
 
 // knowsPlanned reports whether o.Planned is known. It is not for a group whose filter only the broker can evaluate.
@@ -260,7 +266,7 @@ func phaseName(l locale.Language, p results.Phase) string {
 
 func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	run := &rec.Run
-	s := &doc.Section{
+	section := &doc.Section{
 		ID:     "phases",
 		Title:  l.Sprintf("Phases"),
 		Brief:  true,
@@ -306,8 +312,8 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	}
 
 	if len(sent.Rows) == 0 {
-		s.Lead = []string{l.Sprintf("No messages were sent.")}
-		return s
+		section.Lead = []string{l.Sprintf("No messages were sent.")}
+		return section
 	}
 
 	belongs := l.Sprintf("Counts and latencies refer to the messages that were due in a phase. Acked/s is the " +
@@ -317,15 +323,16 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 			"histogram logs, which count a message in the phase in which its response arrived.")
 	}
 
-	s.Lead = append(s.Lead, l.Paragraph(belongs, l.Sprintf("A dash means that there are too few samples for the percentile.")))
+	section.Lead = append(section.Lead,
+		l.Paragraph(belongs, l.Sprintf("A dash means that there are too few samples for the percentile.")))
 	if failures > 0 {
-		s.Lead = append(s.Lead,
+		section.Lead = append(section.Lead,
 			l.Sprintf("Messages with an error rank as slower than all others. A percentile that falls among them is shown as n/a."))
 	}
 
-	s.Caveats = warnClosedLoops(l, run.Phases)
-	s.AddTables(sent, kind, intended, service, failed)
-	return s
+	section.Caveats = warnClosedLoops(l, run.Phases)
+	section.AddTables(sent, kind, intended, service, failed)
+	return section
 }
 
 // ratePerSecond returns a rate without its unit, for a column whose heading has it.
@@ -390,7 +397,7 @@ func addLatency(l locale.Language, rec *results.Record, t *doc.Table, op string,
 
 func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 	run := &rec.Run
-	s := &doc.Section{ID: "end-to-end", Title: l.Sprintf("End to end"), Brief: true, Charts: []string{"end-to-end", "lag"}}
+	section := &doc.Section{ID: "end-to-end", Title: l.Sprintf("End to end"), Brief: true, Charts: []string{"end-to-end", "lag"}}
 
 	got := doc.Table{
 		Caption:     l.Sprintf("Received"),
@@ -409,18 +416,18 @@ func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 		}
 	}
 
-	s.Lead = []string{
+	section.Lead = []string{
 		l.Sprintf("Expected counts the acknowledged messages, and others that turned out to be stored, once for each consumer group."),
 	}
 	if run.Ledger.ConsumesOnly {
-		s.Lead = []string{
+		section.Lead = []string{
 			l.Sprintf("A message belongs to the phase in which it was received. Only the messages of an rmqbench run have a latency."),
 		}
 		got = *consumptionRows(l, run)
 		got.Caption = l.Sprintf("Received")
 	}
 
-	return s.With(got, lat)
+	return section.With(got, lat)
 }
 
 func percentileSection(g runReport) *doc.Section {

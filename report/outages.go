@@ -76,13 +76,13 @@ func outagesSection(l locale.Language, run *results.Run) *doc.Section {
 }
 
 func outageTable(l locale.Language, run *results.Run) *doc.Table {
-	t := &doc.Table{
+	table := &doc.Table{
 		Caption:     l.Sprintf("Outages by broker"),
 		TextColumns: 3,
 		Head:        l.Headings("Outage for", "Broker", "Fault", "At", "Duration", "Resolution", "Missing"),
 	}
 	if len(run.Outages) > maxFaultRows {
-		t.Caption = l.Sprintf("Outages by broker (the worst %d; run.json has more)", maxFaultRows)
+		table.Caption = l.Sprintf("Outages by broker (the worst %d; run.json has more)", maxFaultRows)
 	}
 
 	worstFirst := slices.SortedStableFunc(slices.Values(run.Outages), func(a, b results.Outage) int {
@@ -105,10 +105,10 @@ func outageTable(l locale.Language, run *results.Run) *doc.Table {
 			fault = l.Term(f.Action)
 		}
 		hasLoss := o.Missing != nil && *o.Missing > 0
-		t.AddIf(o.Open || hasLoss, clients, l.Message(o.BrokerName()), fault, doc.Millis(o.AtMillis),
+		table.AddIf(o.Open || hasLoss, clients, l.Message(o.BrokerName()), fault, doc.Millis(o.AtMillis),
 			doc.Millis(o.Millis).WithText(o.Length()), doc.Millis(o.ResolutionMillis), doc.Optional(o.Missing, doc.Count))
 	}
-	return t
+	return table
 }
 
 // liveEvents yields the events of the timeline, unless the run has its final faults and events.

@@ -100,7 +100,7 @@ func newDocument(g runReport) *doc.Document {
 	lead := leads[Conclusions(rec, l)[0].Question]
 	reasons := append(run.Verdict.Reasons, run.ExplainNegativeTimes()...)
 	reasons = slices.Insert(reasons, min(1, len(reasons)), run.ExplainSendErrors()...) // the page folds all but the first two
-	v := &doc.Document{
+	document := &doc.Document{
 		Lang:      l,
 		Kind:      l.Sprintf("rmqbench report"),
 		Title:     present.RunTitle(l, run),
@@ -113,19 +113,19 @@ func newDocument(g runReport) *doc.Document {
 	}
 
 	verdict := VerdictOf(run, l)
-	v.Status = verdict.Style
-	v.Mark = verdict.Mark
-	v.Verdict = string(verdict.Result)
-	v.Sentence = verdict.Sentence
-	v.Thresholds, v.Summary, v.Failed = thresholdTable(l, run)
-	if rec.Recovered && v.Thresholds == nil {
-		v.Summary = l.Sprintf("The thresholds were not evaluated: the run did not finish.")
+	document.Status = verdict.Style
+	document.Mark = verdict.Mark
+	document.Verdict = string(verdict.Result)
+	document.Sentence = verdict.Sentence
+	document.Thresholds, document.Summary, document.Failed = thresholdTable(l, run)
+	if rec.Recovered && document.Thresholds == nil {
+		document.Summary = l.Sprintf("The thresholds were not evaluated: the run did not finish.")
 	}
-	if strings.Contains(v.Sentence, v.Summary) {
-		v.Summary = ""
+	if strings.Contains(document.Sentence, document.Summary) {
+		document.Summary = ""
 	}
 
-	v.Add(thresholdsSection(l, v.Thresholds), phasesSection(l, rec), outagesSection(l, run), faultsSection(l, run),
+	document.Add(thresholdsSection(l, document.Thresholds), phasesSection(l, rec), outagesSection(l, run), faultsSection(l, run),
 		eventsSection(l, run),
 		breakdownSection(l, &run.Diagnosis),
 		rejectionsSection(l, run), catchUpSection(l, run), replySection(l, rec), deliverySection(g), endToEndSection(l, rec),
@@ -135,10 +135,10 @@ func newDocument(g runReport) *doc.Document {
 			g.Problems))
 
 	for _, id := range slices.Backward(lead.sections) {
-		if i := slices.IndexFunc(v.Sections, func(s doc.Section) bool { return s.ID == id }); i > 0 {
-			v.Sections = slices.Concat(v.Sections[i:i+1], v.Sections[:i], v.Sections[i+1:])
+		if i := slices.IndexFunc(document.Sections, func(s doc.Section) bool { return s.ID == id }); i > 0 {
+			document.Sections = slices.Concat(document.Sections[i:i+1], document.Sections[:i], document.Sections[i+1:])
 		}
 	}
 
-	return v
+	return document
 }

@@ -12,8 +12,8 @@ import (
 )
 
 func generatorSection(l locale.Language, run *results.Run) *doc.Section {
-	g := run.Generator
-	s := &doc.Section{
+	generator := run.Generator
+	section := &doc.Section{
 		ID:    "generator",
 		Title: l.Sprintf("Generator"),
 		Brief: true,
@@ -28,36 +28,38 @@ func generatorSection(l locale.Language, run *results.Run) *doc.Section {
 		Head:        l.Headings("Samples", "p50", "p90", "p99", "p99.9", "Max"),
 	}
 
-	if late := g.Lateness; late.Count > 0 {
+	if late := generator.Lateness; late.Count > 0 {
 		t.Add(doc.Count(late.Count), present.OptionalMicros(late.P50), present.OptionalMicros(late.P90),
 			present.OptionalMicros(late.P99), present.OptionalMicros(late.P999), doc.Micros(late.Max))
-		s.Tables = []doc.Table{t}
+		section.Tables = []doc.Table{t}
 	}
 
-	if g.MaxProcs == 0 {
-		s.Lead = append(s.Lead, l.Sprintf("The generator's resource usage is not known: the run ended before its summary was written."))
-		return s
+	if generator.MaxProcs == 0 {
+		section.Lead = append(section.Lead,
+			l.Sprintf("The generator's resource usage is not known: the run ended before its summary was written."))
+		return section
 	}
 
-	s.Facts = []doc.Fact{
-		{l.Sprintf("Dropped arrivals"), locale.Count(g.Dropped)},
-		{l.Sprintf("CPU time"), cpuTime(g.CPUSeconds).Text},
-		{l.Sprintf("Resident memory"), locale.Bytes(g.RSSBytes)},
-		{l.Sprintf("Garbage collection pauses"), formatGCPauses(l, g)},
-		{"GOMAXPROCS", strconv.Itoa(g.MaxProcs)},
+	section.Facts = []doc.Fact{
+		{l.Sprintf("Dropped arrivals"), locale.Count(generator.Dropped)},
+		{l.Sprintf("CPU time"), cpuTime(generator.CPUSeconds).Text},
+		{l.Sprintf("Resident memory"), locale.Bytes(generator.RSSBytes)},
+		{l.Sprintf("Garbage collection pauses"), formatGCPauses(l, generator)},
+		{"GOMAXPROCS", strconv.Itoa(generator.MaxProcs)},
 	}
-	if g.RSSBytes == 0 { // the system has no /proc
-		s.Facts[1].Value, s.Facts[2].Value = l.Sprintf("not measured"), l.Sprintf("not measured")
+	if generator.RSSBytes == 0 { // the system has no /proc
+		section.Facts[1].Value, section.Facts[2].Value = l.Sprintf("not measured"), l.Sprintf("not measured")
 	}
-	if g.PeakBytes > 0 {
-		s.Facts = append(s.Facts, doc.Fact{l.Sprintf("Peak anonymous RSS"), locale.Bytes(g.PeakBytes)})
+	if generator.PeakBytes > 0 {
+		section.Facts = append(section.Facts, doc.Fact{l.Sprintf("Peak anonymous RSS"), locale.Bytes(generator.PeakBytes)})
 	}
-	if g.MachineCPU > 0 { // it is not measured without /proc
-		s.Facts = append(s.Facts, doc.Fact{l.Sprintf("Machine CPU"), l.Sprintf("%s busy", locale.Percent(g.MachineCPU))},
-			doc.Fact{l.Sprintf("CPU steal"), locale.Percent(g.StealShare)})
+	if generator.MachineCPU > 0 { // it is not measured without /proc
+		section.Facts = append(section.Facts,
+			doc.Fact{l.Sprintf("Machine CPU"), l.Sprintf("%s busy", locale.Percent(generator.MachineCPU))},
+			doc.Fact{l.Sprintf("CPU steal"), locale.Percent(generator.StealShare)})
 	}
 
-	return s
+	return section
 }
 
 func formatGCPauses(l locale.Language, g results.GeneratorStats) string {
@@ -72,7 +74,7 @@ func cpuTime(s float64) doc.Cell { return doc.Micros(s * 1e6).If(s >= 0) }
 
 func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 	run := &rec.Run
-	s := &doc.Section{
+	section := &doc.Section{
 		ID:     "nodes",
 		Title:  l.Sprintf("Nodes and resources"),
 		Brief:  true,
@@ -81,22 +83,22 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 
 	used := slices.ContainsFunc(run.Nodes, func(n results.Node) bool { return isMonitored(&n) })
 	if used {
-		s.Lead = []string{
+		section.Lead = []string{
 			l.Sprintf("Anonymous RSS excludes the pages of mapped files, which the kernel can reclaim. CPU per message " +
 				"excludes the warm-up."),
 		}
 	} else {
-		s.Lead = []string{
+		section.Lead = []string{
 			l.Sprintf("The nodes' resource usage is not known: they run elsewhere, this system cannot measure it, or the run " +
 				"ended before its summary was written."),
 		}
 	}
 
 	if len(run.Nodes) == 0 {
-		return s
+		return section
 	}
 
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("Resource usage"),
 		TextColumns: 1,
 		Head:        l.Headings("Node", "CPU time", "CPU per message", "Anonymous RSS", "Peak", "Mapped files"),
@@ -107,17 +109,17 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 		micros, known := rec.CPUPerMessage(n.Name)
 		each := doc.Micros(micros).If(known)
 		if isMonitored(&n) {
-			t.Add(locale.Clean(n.Name), cpuTime(n.CPUSeconds), each, doc.Bytes(n.AnonBytes), doc.Bytes(n.PeakAnonBytes),
+			table.Add(locale.Clean(n.Name), cpuTime(n.CPUSeconds), each, doc.Bytes(n.AnonBytes), doc.Bytes(n.PeakAnonBytes),
 				doc.Bytes(n.FileBytes))
 		} else if used {
-			t.Add(locale.Clean(n.Name), locale.None, locale.None, locale.None, locale.None, locale.None)
+			table.Add(locale.Clean(n.Name), locale.None, locale.None, locale.None, locale.None, locale.None)
 		}
 
 		where.Add(locale.Clean(n.Name), locale.Clean(n.Role), locale.Clean(n.Address),
 			cmp.Or(locale.Clean(n.Version), l.Sprintf("not measured")))
 
 		if n.Command != "" {
-			s.Code = append(s.Code, doc.Code{
+			section.Code = append(section.Code, doc.Code{
 				Title:     l.Sprintf("How %s was started", locale.Clean(n.Name)),
 				Text:      locale.Clean(n.Command),
 				Collapsed: true,
@@ -126,8 +128,8 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 	}
 
 	where.Collapsed = used
-	s.AddTables(t, replicationTable(l, run.Replication), where)
-	return s
+	section.AddTables(table, replicationTable(l, run.Replication), where)
+	return section
 }
 
 // isMonitored reports whether a node's resource usage is known, which requires that the run started it.
@@ -136,7 +138,7 @@ func isMonitored(n *results.Node) bool {
 }
 
 func replicationTable(l locale.Language, brokers []results.Replication) doc.Table {
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("Replication lag: commit log that a slave had not acknowledged"),
 		TextColumns: 1,
 		Head:        l.Headings("Broker", "Samples", "p50", "p99", "Max", "Catch-up after an outage"),
@@ -148,10 +150,11 @@ func replicationTable(l locale.Language, brokers []results.Replication) doc.Tabl
 			back = doc.Number(l.Sprintf("%s in %s", locale.Bytes(c.Bytes), doc.Millis(c.Millis)), float64(c.Bytes))
 		}
 		peak := doc.Bytes(b.Max).If(b.Samples > 0)
-		t.Add(locale.Clean(b.Broker), doc.Count(b.Samples), doc.Optional(b.P50, doc.Bytes), doc.Optional(b.P99, doc.Bytes), peak, back)
+		table.Add(locale.Clean(b.Broker), doc.Count(b.Samples), doc.Optional(b.P50, doc.Bytes),
+			doc.Optional(b.P99, doc.Bytes), peak, back)
 	}
 
-	return t
+	return table
 }
 
 // fleetSection lists the generators of a distributed run.
@@ -160,7 +163,7 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("Clocks and load"),
 		TextColumns: 2,
 		Head:        l.Headings("Generator", "Host", "Clock offset", "Drift", "Lateness p99", "CPU time"),
@@ -171,7 +174,7 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 			float64(g.ClockOffsetMicros))
 		usage := cmp.Or(g.Usage, &results.GeneratorStats{})
 		cpu := cpuTime(usage.CPUSeconds).If(usage.RSSBytes > 0) // otherwise it died, or its system has no /proc
-		t.Add(strconv.Itoa(g.Index), present.OrUnknown(l, g.Host), offset.If(g.ClockUncertaintyMicros > 0),
+		table.Add(strconv.Itoa(g.Index), present.OrUnknown(l, g.Host), offset.If(g.ClockUncertaintyMicros > 0),
 			present.OptionalMicros(g.ClockDriftMicros), present.OptionalMicros(usage.Lateness.P99), cpu)
 	}
 
@@ -179,7 +182,7 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 		ID:     "generators",
 		Title:  l.Sprintf("Generators"),
 		Brief:  true,
-		Tables: []doc.Table{t},
+		Tables: []doc.Table{table},
 		Lead: []string{
 			l.Sprintf("These generators shared the load. Offsets are from the coordinator's clock, and the drift is their " +
 				"change during the run."),
@@ -190,17 +193,17 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 }
 
 func limitsSection(l locale.Language, run *results.Run) *doc.Section {
-	s := &doc.Section{ID: "limits", Title: l.Sprintf("Limits of the machine"), Brief: true}
-	c := run.Calibration
-	if c == nil {
-		s.Lead = []string{
+	section := &doc.Section{ID: "limits", Title: l.Sprintf("Limits of the machine"), Brief: true}
+	calibration := run.Calibration
+	if calibration == nil {
+		section.Lead = []string{
 			l.Sprintf("The limits were not measured. Run `rmqbench calibrate` once, and later reports will show how close a " +
 				"run came to them."),
 		}
-		return s
+		return section
 	}
 
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("This run compared with the limits"),
 		TextColumns: 1,
 		Head:        l.Headings("", "Limit", "This run", "Share"),
@@ -208,25 +211,26 @@ func limitsSection(l locale.Language, run *results.Run) *doc.Section {
 
 	p, o := peakPhase(run, results.OpSend, func(_ results.Phase, o *results.Operation) bool { return o.Count > 0 })
 	if o != nil {
-		addRateLimits(l, &t, run, p, o)
-		addLatencyLimits(l, &t, run, c, o)
+		addRateLimits(l, &table, run, p, o)
+		addLatencyLimits(l, &table, run, calibration, o)
 	}
-	if late := run.Generator.Lateness.P999; late != nil && c.TimerP999 > 0 {
-		addLatencyLimit(&t, l.Sprintf("Timer delay p99.9 (this run: lateness)"), c.TimerP999, *late)
+	if late := run.Generator.Lateness.P999; late != nil && calibration.TimerP999 > 0 {
+		addLatencyLimit(&table, l.Sprintf("Timer delay p99.9 (this run: lateness)"), calibration.TimerP999, *late)
 	}
 
-	s.AddTables(t)
-	s.Lead = []string{
+	section.AddTables(table)
+	section.Lead = []string{
 		l.Sprintf("The limits of this machine, measured without a broker: an echo server, and appends to a file. A rate " +
 			"near its limit says more about the machine than about the target."),
 	}
-	if n := run.Environment.Cores; n > 0 && c.Cores > 0 && n != c.Cores {
-		s.Caveats = append(s.Caveats,
-			l.Sprintf("The limits were measured with %d cores, the run had %d: measure them again with `rmqbench calibrate`.", c.Cores, n))
+	if n := run.Environment.Cores; n > 0 && calibration.Cores > 0 && n != calibration.Cores {
+		section.Caveats = append(section.Caveats,
+			l.Sprintf("The limits were measured with %d cores, the run had %d: measure them again with `rmqbench calibrate`.",
+				calibration.Cores, n))
 	}
 
-	s.Facts = limitFacts(l, c)
-	return s
+	section.Facts = limitFacts(l, calibration)
+	return section
 }
 
 func limitFacts(l locale.Language, c *results.Calibration) []doc.Fact {

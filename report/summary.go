@@ -168,7 +168,7 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	sum := rec.Run.Ledger
 	label := l.Sprintf("Messages lost")
 	unknown := l.Sprintf("not known")
-	n := doc.Headline{Label: label, Value: locale.Count(sum.Lost), Bad: sum.Lost > 0 || sum.Corrupt > 0}
+	headline := doc.Headline{Label: label, Value: locale.Count(sum.Lost), Bad: sum.Lost > 0 || sum.Corrupt > 0}
 	switch {
 	case sum.ConsumesOnly:
 		return gapsHeadline(l, &sum)
@@ -187,29 +187,29 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 			Note:  l.Sprintf("only the broker can evaluate the SQL filters of the consumer groups"),
 		}
 	case sum.Left > 0 && sum.Lost == 0:
-		n.Value = unknown
-		n.Note = l.Sprintf("%s had not been consumed when the run ended, ", locale.Count(sum.Left))
+		headline.Value = unknown
+		headline.Note = l.Sprintf("%s had not been consumed when the run ended, ", locale.Count(sum.Left))
 		if len(rec.Run.Generators) > 0 && rec.Run.Verdict.Status == results.Incomplete { // a generator that died may have received them
-			n.Note = l.Sprintf("the outcome of %s is not known, ", locale.Count(sum.Left))
+			headline.Note = l.Sprintf("the outcome of %s is not known, ", locale.Count(sum.Left))
 		}
 	case rec.Run.Coverage("", "lost") == results.NotKnown:
-		n.Value = unknown
+		headline.Value = unknown
 	}
 
-	n.Note += l.Sprintf("of %s acknowledged", locale.Count(sum.Acked))
+	headline.Note += l.Sprintf("of %s acknowledged", locale.Count(sum.Acked))
 	if sum.Unchecked > 0 {
-		n.Note += l.Sprintf(", %s not checked (no group subscribes to them)", locale.Count(sum.Unchecked))
+		headline.Note += l.Sprintf(", %s not checked (no group subscribes to them)", locale.Count(sum.Unchecked))
 	}
 	if missing := rec.Run.CountMissing(); missing > 0 { // also those that were consumed before they vanished, which are not "lost"
-		n.Bad = true
-		n.Note += " · " + l.Sprintf("%s missing after faults", locale.Count(missing))
+		headline.Bad = true
+		headline.Note += " · " + l.Sprintf("%s missing after faults", locale.Count(missing))
 	}
 
 	for _, name := range []string{"duplicated", "resent", "outOfOrder", "corrupt", "unknown"} {
 		if count, _ := sum.Value("", name); count > 0 {
-			n.Note += " · " + ledgerCount(l, name, locale.Count(count))
+			headline.Note += " · " + ledgerCount(l, name, locale.Count(count))
 		}
 	}
 
-	return n
+	return headline
 }

@@ -21,41 +21,41 @@ type Verdict struct {
 
 // VerdictOf returns the verdict on a run.
 func VerdictOf(run *results.Run, l locale.Language) Verdict {
-	v := Verdict{Result: run.Result(), Style: doc.StatusWarning, Mark: "…"}
-	_, v.Sentence, _ = thresholdTable(l, run)
-	switch v.Result {
+	verdict := Verdict{Result: run.Result(), Style: doc.StatusWarning, Mark: "…"}
+	_, verdict.Sentence, _ = thresholdTable(l, run)
+	switch verdict.Result {
 	case results.ResultPass:
-		v.Style = results.Valid
-		v.Mark = "✓"
+		verdict.Style = results.Valid
+		verdict.Mark = "✓"
 		if run.HasConsumers() && run.Coverage("", results.KindLost) != results.Checked {
-			v.Style = doc.StatusWarning
-			v.Mark = "!"
-			v.Sentence = l.Paragraph(v.Sentence, l.Sprintf("It is not known whether messages were lost."))
+			verdict.Style = doc.StatusWarning
+			verdict.Mark = "!"
+			verdict.Sentence = l.Paragraph(verdict.Sentence, l.Sprintf("It is not known whether messages were lost."))
 		}
 
 		if run.Verdict.SendsOnly {
-			v.Sentence = l.Paragraph(present.SendsOnly(l), v.Sentence)
+			verdict.Sentence = l.Paragraph(present.SendsOnly(l), verdict.Sentence)
 		}
 	case results.ResultFail:
-		v.Style = results.Invalid
-		v.Mark = "✗"
+		verdict.Style = results.Invalid
+		verdict.Mark = "✗"
 	case results.ResultInconclusive:
-		v.Mark = "?"
+		verdict.Mark = "?"
 	case results.ResultInvalid:
-		v.Mark, v.Sentence = "!", l.Sprintf("The measurement itself failed: do not rely on these results.")
+		verdict.Mark, verdict.Sentence = "!", l.Sprintf("The measurement itself failed: do not rely on these results.")
 	default:
-		v.Sentence = l.Sprintf("The run did not finish: these results cover what was measured until it stopped.")
+		verdict.Sentence = l.Sprintf("The run did not finish: these results cover what was measured until it stopped.")
 	}
 
 	if found := violationCounts(l, run); len(found) > 0 {
-		v.Sentence = l.Paragraph(v.Sentence, l.Sprintf("Violations: %s.", strings.Join(found, ", ")))
-		if v.Result == results.ResultPass {
-			v.Style = doc.StatusWarning
-			v.Mark = "!"
+		verdict.Sentence = l.Paragraph(verdict.Sentence, l.Sprintf("Violations: %s.", strings.Join(found, ", ")))
+		if verdict.Result == results.ResultPass {
+			verdict.Style = doc.StatusWarning
+			verdict.Mark = "!"
 		}
 	}
 
-	return v
+	return verdict
 }
 
 // describeFailures names the refuted checks of a run, and whose fault each is.

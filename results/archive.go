@@ -36,12 +36,12 @@ const (
 // Archive writes the run in dir to w. It omits links and hidden files, and conceals the secrets in the nodes'
 // configuration files.
 func Archive(w io.Writer, dir string) error {
-	z, err := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1))
+	compressor, err := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return err
 	}
 
-	t := tar.NewWriter(z)
+	packer := tar.NewWriter(compressor)
 	root, err := filepath.Abs(dir)
 	if err == nil {
 		root, err = filepath.EvalSymlinks(root) // name the archive's directory after the run, not after a link
@@ -57,14 +57,14 @@ func Archive(w io.Writer, dir string) error {
 		case hidden && e.IsDir():
 			return fs.SkipDir
 		case !hidden && e.Type().IsRegular():
-			return archiveFile(t, filepath.Join(root, name), path.Join(filepath.Base(root), name))
+			return archiveFile(packer, filepath.Join(root, name), path.Join(filepath.Base(root), name))
 		case name == RunFile: // an archive without run.json would hold no run
 			return i18n.Errorf("%s is a symbolic link: replace it with the file", RunFile)
 		}
 
 		return nil
 	})
-	if err := cmp.Or(err, t.Close(), z.Close()); err != nil { // later errors follow from the first
+	if err := cmp.Or(err, packer.Close(), compressor.Close()); err != nil { // later errors follow from the first
 		return i18n.Errorf("archive %s: %w", dir, err)
 	}
 	return nil

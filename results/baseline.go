@@ -99,9 +99,9 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 		return &Baseline{Schema: BaselineSchema}
 	}
 
-	b := BaselineOf(&recs[0].Run)
+	baseline := BaselineOf(&recs[0].Run)
 	for i, r := range recs {
-		b.Runs = append(b.Runs, BaselineRun{
+		baseline.Runs = append(baseline.Runs, BaselineRun{
 			ID:      r.Run.ID,
 			Started: r.Run.Started.UTC().Truncate(time.Second),
 			Commit:  r.Run.Tool.Commit,
@@ -111,13 +111,13 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 		for _, m := range r.Metrics() {
 			isWanted := (isGated(m) && r.Run.isInformative(m)) || slices.Contains(named, m.Name)
 			if isWanted && !math.IsInf(m.Value, 1) { // JSON cannot represent infinity
-				b.ensureMetric(m, len(recs)).Values[i] = new(roundSignificant(m.Value))
+				baseline.ensureMetric(m, len(recs)).Values[i] = new(roundSignificant(m.Value))
 			}
 		}
 	}
 
 	// A run whose consumers never fell behind has no catch-up time, which counts as 0 and not as unmeasured.
-	for _, m := range b.Metrics {
+	for _, m := range baseline.Metrics {
 		for i, r := range recs {
 			if m.Values[i] == nil && r.Run.KeptUp(m.Name) {
 				m.Values[i] = new(float64)
@@ -125,7 +125,7 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 		}
 	}
 
-	return b
+	return baseline
 }
 
 // ensureMetric returns the baseline's metric for m, and first adds it without values if necessary.

@@ -123,7 +123,8 @@ func (b *balance) checkOperation(p *Phase, o *Operation) {
 	switch o.Name {
 	case OpSend:
 		if n := o.Count + o.Failures() + o.OneWay; b.complete && n != o.Planned {
-			b.reportOnce(i18n.Coded("imbalance.planned", "%s is %d, but %d messages have an outcome", o.countName(p, "planned"), o.Planned, n))
+			b.reportOnce(i18n.Coded("imbalance.planned", "%s is %d, but %d messages have an outcome", o.countName(p, "planned"),
+				o.Planned, n))
 		}
 	case OpReceive:
 		n := o.Latency.Count + o.NegativeTime + o.Untimed
@@ -134,7 +135,8 @@ func (b *balance) checkOperation(p *Phase, o *Operation) {
 		}
 
 		if n != o.Count {
-			b.reportOnce(i18n.Coded("imbalance.histograms", "%s is %d, but %d latencies were recorded", o.countName(p, "count"), o.Count, n))
+			b.reportOnce(i18n.Coded("imbalance.histograms", "%s is %d, but %d latencies were recorded", o.countName(p, "count"),
+				o.Count, n))
 		}
 	}
 }

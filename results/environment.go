@@ -173,13 +173,13 @@ func isWithin(path, dir string) bool {
 
 // diskOf describes the disk below a mount, from sysfs.
 func diskOf(root fs.FS, on mount) Disk {
-	d := Disk{Mount: on.describeOptions()}
+	disk := Disk{Mount: on.describeOptions()}
 	name := lookUpValue(readOrEmpty(root, "sys/dev/block/"+on.device+"/uevent"), "DEVNAME", "=")
 	if name == "" && strings.HasPrefix(on.source, "/dev/") { // btrfs reports a virtual device number
 		name = path.Base(on.source)
 	}
 	if name == "" || !fs.ValidPath("sys/block/"+name) {
-		return d
+		return disk
 	}
 	if whole, _ := fs.Glob(root, "sys/block/*/"+name+"/partition"); len(whole) > 0 { // only fails on a bad pattern
 		name = path.Base(path.Dir(path.Dir(whole[0])))
@@ -187,15 +187,15 @@ func diskOf(root fs.FS, on mount) Disk {
 
 	at := "sys/block/" + name + "/"
 	if _, err := fs.Stat(root, at+"queue"); err != nil {
-		return d
+		return disk
 	}
 
-	d.Device = name
-	d.Model = firstLine(root, at+"device/model")
-	d.Rotational = firstLine(root, at+"queue/rotational") == "1"
-	d.Scheduler = selectedOption(firstLine(root, at+"queue/scheduler"))
-	d.WriteCache = firstLine(root, at+"queue/write_cache")
-	return d
+	disk.Device = name
+	disk.Model = firstLine(root, at+"device/model")
+	disk.Rotational = firstLine(root, at+"queue/rotational") == "1"
+	disk.Scheduler = selectedOption(firstLine(root, at+"queue/scheduler"))
+	disk.WriteCache = firstLine(root, at+"queue/write_cache")
+	return disk
 }
 
 // describeOptions returns the options of a mount, each once. It leaves out paths, such as the

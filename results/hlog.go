@@ -113,16 +113,16 @@ type Cursor struct {
 // first error of f. It returns ErrTorn if the last line is torn. For any other line that is not an interval, the
 // error names the line.
 func (c *Cursor) scan(r io.Reader, f func(i Interval, encoded []byte) error) error {
-	s := bufio.NewScanner(r)
-	s.Buffer(nil, maxLogLine)
+	scanner := bufio.NewScanner(r)
+	scanner.Buffer(nil, maxLogLine)
 	var size int
-	s.Split(func(data []byte, atEOF bool) (_ int, line []byte, err error) {
+	scanner.Split(func(data []byte, atEOF bool) (_ int, line []byte, err error) {
 		size, line, err = wholeLines(data, atEOF)
 		return size, line, err
 	})
 
-	for ; s.Scan(); c.offset, c.lines = c.offset+int64(size), c.lines+1 {
-		line := s.Bytes()
+	for ; scanner.Scan(); c.offset, c.lines = c.offset+int64(size), c.lines+1 {
+		line := scanner.Bytes()
 		if rest, ok := bytes.CutPrefix(line, []byte("#[BaseTime:")); ok {
 			_, _ = fmt.Sscan(string(rest), &c.base) // a header without a number is ignored
 		}
@@ -143,7 +143,7 @@ func (c *Cursor) scan(r io.Reader, f func(i Interval, encoded []byte) error) err
 		}
 	}
 
-	return s.Err()
+	return scanner.Err()
 }
 
 // ScanLog is like Intervals, but reads only the lines after the cursor and advances the cursor, so that a growing

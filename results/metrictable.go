@@ -71,7 +71,8 @@ var MetricTable = []MetricDef{
 	{MetricFailedEvents, "", Lower, "Events that the target failed", OnRequest | AtEnd, accessor{OfRun, metricSource.failedEvents}},
 
 	{"nodes.cpuPerMessage", "us", Lower, "CPU of the nodes per message", Gated | AtEnd, accessor{OfRun, metricSource.nodesCPU}},
-	{"nodes.peakAnonBytes", "bytes", Lower, "Peak anonymous RSS of the nodes", Gated | AtEnd, accessor{OfRun, metricSource.nodesMemory}},
+	{"nodes.peakAnonBytes", "bytes", Lower, "Peak anonymous RSS of the nodes", Gated | AtEnd,
+		accessor{OfRun, metricSource.nodesMemory}},
 	{"replication.p50", "bytes", Lower, "Replication lag p50", Gated | AtEnd,
 		ofWorstBroker(func(b Replication) (float64, bool) { return optionalValue(b.P50) })},
 	{"replication.p99", "bytes", Lower, "Replication lag p99", Gated | AtEnd,

@@ -37,14 +37,14 @@ func (r *Record) EachPoint(f func(Point) error) error {
 
 	defer file.Close()
 
-	s := bufio.NewScanner(file)
-	s.Buffer(make([]byte, 0, 64<<10), maxLogLine)
-	s.Split(wholeLines)
+	scanner := bufio.NewScanner(file)
+	scanner.Buffer(make([]byte, 0, 64<<10), maxLogLine)
+	scanner.Split(wholeLines)
 
 	n := 1
-	for ; s.Scan(); n++ {
+	for ; scanner.Scan(); n++ {
 		var p Point
-		if err := json.Unmarshal(s.Bytes(), &p); err != nil {
+		if err := json.Unmarshal(scanner.Bytes(), &p); err != nil {
 			r.AddProblem("timeline.badLine", "Line %d of the timeline is unreadable and is ignored: %v.", n, err)
 			continue
 		}
@@ -53,7 +53,7 @@ func (r *Record) EachPoint(f func(Point) error) error {
 		}
 	}
 
-	if err := s.Err(); err != nil {
+	if err := scanner.Err(); err != nil {
 		r.AddProblem("timeline.truncated", "The timeline ends early at line %d: %v.", n, err)
 	}
 	return nil

@@ -333,22 +333,22 @@ func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options)
 	out := cmp.Or(f.out, compareFile)
 	opt.Dir = filepath.Dir(out)
 
-	c, err := compare.New(recs, opt)
+	comparison, err := compare.New(recs, opt)
 	switch {
 	case errors.Is(err, compare.ErrNotComparable) && !f.aa:
 		return usageError(withForceHint(err))
 	case err != nil:
 		return usageError(err)
-	case len(c.Differences()) == 0:
+	case len(comparison.Differences()) == 0:
 		err := usagef(
 			"these runs have no metric in common: one variant measured nothing, or has different phases; see `rmqbench report RUN`")
 		return worseOutcome(err, worstRunError(recs))
 	}
 
-	if err := replaceGenerated(out, c.HTML); err != nil {
+	if err := replaceGenerated(out, comparison.HTML); err != nil {
 		return usagef("%w with --out", err)
 	}
-	return worseOutcome(s.printComparison(c, f, c.Result(), out), worstRunError(recs))
+	return worseOutcome(s.printComparison(comparison, f, comparison.Result(), out), worstRunError(recs))
 }
 
 // worstRunError returns the exit code and the closing message of the worst run.

@@ -152,7 +152,7 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 	progress.stdout = s.stderr
 	asText := f.runFlags
 	asText.json = false
-	p := &runPrinter{s: &progress, flags: &asText, brief: true, silent: f.quiet}
+	printer := &runPrinter{s: &progress, flags: &asText, brief: true, silent: f.quiet}
 	ctx := s.stop.listen()
 	stop, err := s.startFleet(ctx, f.fleet)
 	if err != nil {
@@ -164,23 +164,23 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 		Repeat:   f.repeat,
 		Resume:   f.resume,
 		CoolDown: f.coolDown,
-		Observer: p,
+		Observer: printer,
 	}) {
 		if errors.Is(err, runner.ErrUsage) || (err != nil && ctx.Err() == nil) {
-			return worseOutcome(err, p.worst)
+			return worseOutcome(err, printer.worst)
 		}
 		if ctx.Err() != nil { // even if the load was over and its run is valid, the comparison is incomplete
-			return worseOutcome(errors.Join(failureError(context.Cause(ctx)), compareInterrupted(all, round)), p.worst)
+			return worseOutcome(errors.Join(failureError(context.Cause(ctx)), compareInterrupted(all, round)), printer.worst)
 		}
 
 		for _, t := range all {
 			if err := t.compareRound(round, true); err != nil {
-				return worseOutcome(err, p.worst)
+				return worseOutcome(err, printer.worst)
 			}
 		}
 	}
 
-	return p.worst
+	return printer.worst
 }
 
 // compareInterrupted compares the runs so far, and prints how to resume.
@@ -254,7 +254,7 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 		t.ended = append(t.ended, t.openRuns(j, round.Index+1)...)
 	}
 
-	c, err := compare.New(t.ended, opt)
+	comparison, err := compare.New(t.ended, opt)
 	switch {
 	case errors.Is(err, compare.ErrTooFewRuns) && !last:
 		return nil
@@ -269,21 +269,22 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 	}
 
 	page := filepath.Join(t.out, compareFile)
-	if err := replaceGenerated(page, c.HTML); err != nil {
+	if err := replaceGenerated(page, comparison.HTML); err != nil {
 		return err
 	}
 
 	if !last {
 		screen, _ := t.s.terminalOptions(t.s.stderr)
 		if complete {
-			t.logf("After round %d of %d: %s\n%s", round.Index+1, t.flags.repeat, c.Conclusion(), c.Faults(screen))
+			t.logf("After round %d of %d: %s\n%s", round.Index+1, t.flags.repeat, comparison.Conclusion(), comparison.Faults(screen))
 		} else {
-			t.logf("Interrupted in round %d of %d: %s\n%s", round.Index+1, t.flags.repeat, c.Conclusion(), c.Faults(screen))
+			t.logf("Interrupted in round %d of %d: %s\n%s", round.Index+1, t.flags.repeat, comparison.Conclusion(),
+				comparison.Faults(screen))
 		}
 		return nil
 	}
 
-	return t.s.printComparison(c, t.flags, t.worstResult(c), page)
+	return t.s.printComparison(comparison, t.flags, t.worstResult(comparison), page)
 }
 
 // worstResult returns the verdict on the runs of c, and on those that left no record.

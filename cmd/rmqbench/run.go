@@ -133,12 +133,12 @@ func (s *state) run(workload string, f *runFlags) error {
 	}
 	defer f.page.close()
 
-	p := &runPrinter{s: s, flags: f, drill: job.Plan.Drill && f.repeat == 1}
+	printer := &runPrinter{s: s, flags: f, drill: job.Plan.Drill && f.repeat == 1}
 	if f.metrics != "" {
-		if p.endpoint, err = export.Serve(f.metrics); err != nil {
+		if printer.endpoint, err = export.Serve(f.metrics); err != nil {
 			return usagef("--metrics %s: %w; choose another address, or port 0 for a free one", f.metrics, err)
 		}
-		p.Note(i18n.Sprintf("Metrics: http://%s/metrics", p.endpoint.Address))
+		printer.Note(i18n.Sprintf("Metrics: http://%s/metrics", printer.endpoint.Address))
 	}
 
 	ctx := s.stop.listen()
@@ -151,19 +151,19 @@ func (s *state) run(workload string, f *runFlags) error {
 	for _, err := range runner.Series(ctx, []*runner.Job{job}, runner.SeriesOptions{
 		Repeat:   f.repeat,
 		Resume:   f.resume,
-		Observer: p,
+		Observer: printer,
 	}) {
-		p.worst = worseOutcome(p.worst, err)
-		if endsSeries(p.worst) || (p.last != nil && ctx.Err() != nil) {
+		printer.worst = worseOutcome(printer.worst, err)
+		if endsSeries(printer.worst) || (printer.last != nil && ctx.Err() != nil) {
 			break
 		}
 	}
 
-	p.summarize()
-	if p.endpoint != nil {
-		return cmp.Or(p.worst, p.endpoint.Close())
+	printer.summarize()
+	if printer.endpoint != nil {
+		return cmp.Or(printer.worst, printer.endpoint.Close())
 	}
-	return p.worst
+	return printer.worst
 }
 
 // baseOptions returns the options that come from the process, its environment, and the flags that describe the target.

@@ -316,7 +316,7 @@ func rangePValue(samples [][]float64, o Options) float64 {
 	return float64(above) / float64(total)
 }
 
-// medianRange is distance for the two samples that are furthest apart. It overwrites samples.
+// medianRange is testStatistic for the two samples that are furthest apart. It overwrites samples.
 func (r ranked) medianRange(sampleOf []int, samples []sampleMedian) float64 {
 	clear(samples)
 	spread := r.fillMedians(sampleOf, samples)

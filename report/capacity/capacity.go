@@ -36,21 +36,21 @@ const (
 // Summary returns at most 30 lines about a capacity search, for a terminal. They end with footer.
 func Summary(c *results.Capacity, o tty.Options, footer ...string) string {
 	v := newDocument(o.Lang, c)
-	d := doc.NewDigest(v, o)
-	d.Headlines(v.Headlines, len(v.Headlines))
-	addCurve(d, c)
-	d.Notes(doc.Essential, doc.Essential, append([]string{v.Summary}, v.Reasons...)...)
-	d.Findings(v.Findings[:min(1, len(v.Findings))]) // the others would displace the plan
+	digest := doc.NewDigest(v, o)
+	digest.Headlines(v.Headlines, len(v.Headlines))
+	addCurve(digest, c)
+	digest.Notes(doc.Essential, doc.Essential, append([]string{v.Summary}, v.Reasons...)...)
+	digest.Findings(v.Findings[:min(1, len(v.Findings))]) // the others would displace the plan
 
 	if plan := planSection(o.Lang, c); plan != nil {
 		t := &doc.Table{TextColumns: 1, Head: []string{plan.Title}}
 		for _, n := range plan.Notes {
 			t.Add(n.Title)
 		}
-		d.Table(plan.Title, t)
+		digest.Table(plan.Title, t)
 	}
 
-	return d.End(footer...)
+	return digest.End(footer...)
 }
 
 // Markdown returns a capacity search as GitHub-flavoured Markdown.
@@ -75,7 +75,7 @@ func Conclusion(c *results.Capacity, l locale.Language) (status results.Status, 
 }
 
 func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
-	v := &doc.Document{
+	document := &doc.Document{
 		Lang:  l,
 		Kind:  l.Sprintf("rmqbench capacity"),
 		Title: l.Sprintf("Capacity of %s for %s", locale.Clean(c.Profile.Name), locale.Clean(c.Workload.Name)),
@@ -89,16 +89,16 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 		Charts:    []string{"capacity"},
 	}
 
-	v.Status, v.Mark, v.Verdict, v.Sentence = describeVerdict(l, c)
-	v.Summary = describeBottleneck(l, c)
-	v.Reasons = describeMoreBrokers(l, c)
-	v.Findings = present.Findings(l, c.Findings)
+	document.Status, document.Mark, document.Verdict, document.Sentence = describeVerdict(l, c)
+	document.Summary = describeBottleneck(l, c)
+	document.Reasons = describeMoreBrokers(l, c)
+	document.Findings = present.Findings(l, c.Findings)
 	if c.Result.LowerBound && c.Result.Rate > 0 {
-		v.Reasons = append(v.Reasons, l.Sprintf("This is a lower bound: the target may sustain more."))
+		document.Reasons = append(document.Reasons, l.Sprintf("This is a lower bound: the target may sustain more."))
 	}
 
-	v.Add(planSection(l, c), resourcesSection(l, c), stepsSection(l, c), machineSection(l, c), reproduceSection(l, c))
-	return v
+	document.Add(planSection(l, c), resourcesSection(l, c), stepsSection(l, c), machineSection(l, c), reproduceSection(l, c))
+	return document
 }
 
 // describeVerdict describes the result of the search.
@@ -119,31 +119,31 @@ func describeVerdict(l locale.Language, c *results.Capacity) (status results.Sta
 
 // describeEnd describes how the search ended.
 func describeEnd(l locale.Language, c *results.Capacity) (status results.Status, mark, word, sentence string) {
-	a := c.Result
+	result := c.Result
 	phase := locale.Clean(c.Phase)
-	rate := locale.Rate(a.Rate)
-	switch a.End {
+	rate := locale.Rate(result.Rate)
+	switch result.End {
 	case "found":
 		return results.Valid, "✓", l.Sprintf("Found"),
-			l.Sprintf("In %s, the thresholds are met at up to %s, and missed at %s.", phase, rate, locale.Rate(a.Missed))
+			l.Sprintf("In %s, the thresholds are met at up to %s, and missed at %s.", phase, rate, locale.Rate(result.Missed))
 	case "max":
 		return results.Valid, "✓", l.Sprintf("Found"),
 			l.Sprintf("In %s, the thresholds are met at %s, the highest rate that was allowed.", phase, rate)
 	case "unmeasurable":
 		return results.Valid, "✓", l.Sprintf("Found"),
 			l.Sprintf("In %s, the thresholds are met at %s; at %s nothing could be measured.",
-				phase, rate, locale.Rate(a.Unmeasurable))
+				phase, rate, locale.Rate(result.Unmeasurable))
 	case "none":
 		return results.Invalid, "✗", l.Sprintf("No rate"), l.Sprintf("In %s, the thresholds are missed even at %s.", phase,
-			locale.Rate(a.Missed))
+			locale.Rate(result.Missed))
 	case "blind":
 		return results.Invalid, "✗", l.Sprintf("Not measured"),
-			l.Sprintf("In %s, nothing could be measured even at %s.", phase, locale.Rate(a.Unmeasurable))
+			l.Sprintf("In %s, nothing could be measured even at %s.", phase, locale.Rate(result.Unmeasurable))
 	case "short":
 		return results.Invalid, "✗", l.Sprintf("Not measured"), l.Sprintf("No step can be long enough to evaluate the thresholds.")
 	}
 
-	if a.Rate == 0 {
+	if result.Rate == 0 {
 		return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was aborted before any rate met the thresholds.")
 	}
 
@@ -152,20 +152,20 @@ func describeEnd(l locale.Language, c *results.Capacity) (status results.Status,
 }
 
 func newHeadlines(l locale.Language, c *results.Capacity) []doc.Headline {
-	a := c.Result
+	result := c.Result
 	top := doc.Headline{
 		Label: l.Sprintf("Highest rate"),
 		Value: locale.None,
 		Note:  l.Sprintf("of messages in %s", locale.Clean(c.Phase)),
 	}
 
-	if a.Rate > 0 {
-		top.Value = locale.Rate(a.Rate)
-		if a.LowerBound {
+	if result.Rate > 0 {
+		top.Value = locale.Rate(result.Rate)
+		if result.LowerBound {
 			top.Value = "≥ " + top.Value
 		}
 
-		if a.Held {
+		if result.Held {
 			top.Note = l.Sprintf("in %s, confirmed by a longer run", locale.Clean(c.Phase))
 		} else {
 			top.Note = l.Sprintf("in %s, not yet confirmed by a longer run", locale.Clean(c.Phase))
@@ -230,15 +230,15 @@ func latencyName(l locale.Language, of results.CapacityLatency) string {
 // stepsSection lists every run, including invalid ones.
 func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 	of := c.LimitingLatency()
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("All runs in chronological order, with their %s", latencyName(l, of)),
 		TextColumns: 1,
 		Head:        l.Headings("Run", "Offered", "Throughput", "p50", "", "Result"),
 	}
 
-	t.Head[4] = locale.Clean(of.Metric)
+	table.Head[4] = locale.Clean(of.Metric)
 	if of.Metric == "p50" {
-		t.Head[4] = "p90"
+		table.Head[4] = "p90"
 	}
 
 	for _, s := range c.Steps {
@@ -246,12 +246,12 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 		if s.Hold {
 			name = l.Sprintf("%s, hold", name)
 		}
-		t.AddIf(s.Outcome != stepMet, name, doc.Rate(s.Rate), doc.Rate(s.Achieved),
-			present.Latency(l, of.Operation, of.Of(&s), t.Head[3]), present.Latency(l, of.Operation, of.Of(&s), t.Head[4]),
+		table.AddIf(s.Outcome != stepMet, name, doc.Rate(s.Rate), doc.Rate(s.Achieved),
+			present.Latency(l, of.Operation, of.Of(&s), table.Head[3]), present.Latency(l, of.Operation, of.Of(&s), table.Head[4]),
 			doc.Prose(outcomeText(l, s)))
 	}
 
-	if len(t.Rows) == 0 {
+	if len(table.Rows) == 0 {
 		return &doc.Section{ID: "runs", Title: l.Sprintf("Runs"), Lead: []string{l.Sprintf("No run finished.")}, Brief: true}
 	}
 
@@ -259,7 +259,7 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 		ID:     "runs",
 		Title:  l.Sprintf("Runs"),
 		Brief:  true,
-		Tables: []doc.Table{t},
+		Tables: []doc.Table{table},
 		Lead: []string{
 			l.Sprintf("A rate passes once it was met one time more than missed, and fails once it was missed two times more " +
 				"than met. An invalid run says nothing about the target and is repeated. Each run is stored in the directory of its name.")},

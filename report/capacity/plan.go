@@ -28,32 +28,33 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 		return l.Sprintf("No monitored resource was exhausted at the limit.")
 	}
 
-	r := c.Resources[0]
-	switch r.Name {
+	resource := c.Resources[0]
+	switch resource.Name {
 	case "rejections":
-		return l.Sprintf("The bottleneck was the broker, which rejected %s of the messages with %s.", locale.Percent(r.Used),
-			locale.Clean(r.About))
+		return l.Sprintf("The bottleneck was the broker, which rejected %s of the messages with %s.", locale.Percent(resource.Used),
+			locale.Clean(resource.About))
 	case "generator":
-		return l.Sprintf("The bottleneck was the generator, not the target: it was %s late (p99).", locale.Micros(r.Used))
+		return l.Sprintf("The bottleneck was the generator, not the target: it was %s late (p99).", locale.Micros(resource.Used))
 	case "page cache":
 		return l.Sprintf("The bottleneck was the page cache: brokers read %s per second from disk to serve consumers.",
-			locale.Bytes(int64(r.Used)))
+			locale.Bytes(int64(resource.Used)))
 	case "disk":
-		if r.Unit == "share" {
-			return l.Sprintf("The bottleneck was the disk: processes waited for it %s of the time.", locale.Percent(r.Used))
+		if resource.Unit == "share" {
+			return l.Sprintf("The bottleneck was the disk: processes waited for it %s of the time.", locale.Percent(resource.Used))
 		}
 	case "machine CPU":
 		if c.NodeCores == 0 {
 			return l.Sprintf("The bottleneck was the CPU of the generator's machine: %s of %s cores were busy.",
-				locale.Decimal(r.Used), locale.Decimal(r.Limit))
+				locale.Decimal(resource.Used), locale.Decimal(resource.Limit))
 		}
 		return l.Sprintf("The bottleneck was the CPU of this machine, which nodes and generator share: %s of %s cores were "+
 			"busy, %s of them with nodes and generator.",
-			locale.Decimal(r.Used), locale.Decimal(r.Limit), locale.Decimal(r.UsedByRun))
+			locale.Decimal(resource.Used), locale.Decimal(resource.Limit), locale.Decimal(resource.UsedByRun))
 	}
 
-	return l.Sprintf("%s was the bottleneck: %s of %s.", resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit),
-		resourceCell(l, r.Limit, r.Unit))
+	return l.Sprintf("%s was the bottleneck: %s of %s.", resourceName(l, resource.Name),
+		resourceCell(l, resource.Used, resource.Unit),
+		resourceCell(l, resource.Limit, resource.Unit))
 }
 
 // describeMoreBrokers says in at most one sentence whether more brokers would help.
@@ -101,7 +102,7 @@ func resourceCell(l locale.Language, v float64, unit string) doc.Cell {
 }
 
 func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     l.Sprintf("At the limit"),
 		TextColumns: 1,
 		Head:        l.Headings("Resource", "Used", "Limit", "Share", "Result"),
@@ -127,10 +128,10 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 			word = l.Sprintf("limit not known: rmqbench calibrate measures it")
 		}
 
-		t.AddIf(r.Exhausted, resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit), limit, share, doc.Prose(word))
+		table.AddIf(r.Exhausted, resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit), limit, share, doc.Prose(word))
 	}
 
-	s := doc.Section{
+	section := doc.Section{
 		ID:    "resources",
 		Title: l.Sprintf("Bottleneck"),
 		Brief: true,
@@ -139,13 +140,13 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 				"90%% of its limit.")},
 	}
 	if c.Result.Missed == 0 && c.Result.Unmeasurable == 0 {
-		s.Lead = []string{l.Sprintf("Averages over the phase, in the run at the highest rate. No rate failed.")}
+		section.Lead = []string{l.Sprintf("Averages over the phase, in the run at the highest rate. No rate failed.")}
 	}
 	if c.NodeCores == 0 {
-		s.Caveats = []string{l.Sprintf("The search did not start the nodes, so it could not monitor their CPUs and disks.")}
+		section.Caveats = []string{l.Sprintf("The search did not start the nodes, so it could not monitor their CPUs and disks.")}
 	}
 
-	return s.With(t)
+	return section.With(table)
 }
 
 // planItem is one value of a plan, with its derivation.
@@ -161,31 +162,31 @@ func (p planItem) toNote(l locale.Language) doc.Note {
 }
 
 func planSection(l locale.Language, c *results.Capacity) *doc.Section {
-	p := c.Plan
-	if p == nil {
+	plan := c.Plan
+	if plan == nil {
 		return nil
 	}
 
-	s := &doc.Section{ID: "plan", Title: l.Sprintf("Plan for %s", locale.Rate(p.Target)), Brief: true}
+	section := &doc.Section{ID: "plan", Title: l.Sprintf("Plan for %s", locale.Rate(plan.Target)), Brief: true}
 	size := l.Sprintf("messages as in the workload")
 	if m := c.PlanStep(); m != nil && m.Use.BodyBytes > 0 {
 		size = l.Sprintf("messages of %s", locale.Bytes(int64(m.Use.BodyBytes)))
 	}
 
-	s.Caveats = []string{l.Sprintf(
+	section.Caveats = []string{l.Sprintf(
 		"The plan is for %s, a replication factor of %d, and machines like this one. Its assumptions were not measured.",
 		size, max(1, c.Replicas))}
-	if p.UpperBound {
-		s.Caveats = append(s.Caveats,
+	if plan.UpperBound {
+		section.Caveats = append(section.Caveats,
 			l.Sprintf("The limit of the brokers was not reached, so fewer may suffice. Each of them would then need more disk "+
 				"and memory."))
 	}
 
 	for _, one := range slices.Concat(planBrokers(l, c), planDisk(l, c), planMemory(l, c), planDrain(l, c)) {
-		s.Notes = append(s.Notes, one.toNote(l))
+		section.Notes = append(section.Notes, one.toNote(l))
 	}
 
-	return s
+	return section
 }
 
 // describeMeasurement names the run that the plan is based on.
@@ -201,22 +202,22 @@ func describeMeasurement(l locale.Language, c *results.Capacity) string {
 }
 
 func planBrokers(l locale.Language, c *results.Capacity) []planItem {
-	p := c.Plan
+	plan := c.Plan
 	usable := c.Plan.PerBroker * (1 - c.Inputs.Headroom)
 	one := planItem{
 		name:     l.Sprintf("Master brokers"),
-		value:    formatNodes(l, p, 1),
+		value:    formatNodes(l, plan, 1),
 		measured: describeMeasurement(l, c),
-		formula: l.Sprintf("%s ÷ (%s per broker × %s) = %s, rounded up to %d, plus one spare", locale.Rate(p.Target),
-			locale.Rate(p.PerBroker),
-			locale.Percent(1-c.Inputs.Headroom), locale.Decimal(p.Target/usable), p.Needed),
+		formula: l.Sprintf("%s ÷ (%s per broker × %s) = %s, rounded up to %d, plus one spare", locale.Rate(plan.Target),
+			locale.Rate(plan.PerBroker),
+			locale.Percent(1-c.Inputs.Headroom), locale.Decimal(plan.Target/usable), plan.Needed),
 	}
-	if p.MinBrokers < p.MaxBrokers {
-		one.value += l.Sprintf("; sizes and times are for %d", p.Brokers)
+	if plan.MinBrokers < plan.MaxBrokers {
+		one.value += l.Sprintf("; sizes and times are for %d", plan.Brokers)
 	}
-	if p.Needed > c.Brokers {
+	if plan.Needed > c.Brokers {
 		one.extrapolated = l.Sprintf("each of %d brokers handles as much as each of the %d measured, with consumers and "+
-			"disks in proportion", p.Needed, max(1, c.Brokers))
+			"disks in proportion", plan.Needed, max(1, c.Brokers))
 	}
 	if c.Replicas <= 1 {
 		return []planItem{one}
@@ -224,18 +225,18 @@ func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 
 	return []planItem{one, {
 		name:     l.Sprintf("Nodes with all replicas"),
-		value:    formatNodes(l, p, c.Replicas),
-		formula:  l.Sprintf("%d brokers × %d replicas", p.Brokers, c.Replicas),
+		value:    formatNodes(l, plan, c.Replicas),
+		formula:  l.Sprintf("%d brokers × %d replicas", plan.Brokers, c.Replicas),
 		measured: describeMeasurement(l, c),
 	}}
 }
 
 func planDisk(l locale.Language, c *results.Capacity) []planItem {
-	p := c.Plan
+	plan := c.Plan
 	kept := formatPlanTime(l, c.Inputs.Retention)
 
 	m := c.PlanStep()
-	if p.StoredBytes == 0 || m == nil {
+	if plan.StoredBytes == 0 || m == nil {
 		return []planItem{{
 			name:     l.Sprintf("Disk"),
 			value:    l.Sprintf("not known"),
@@ -243,7 +244,7 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 		}}
 	}
 
-	size := locale.Bytes(int64(p.StoredBytes))
+	size := locale.Bytes(int64(plan.StoredBytes))
 	stored := l.Sprintf("run %s: the commit log grew by %s per message; consume queue and index take the rest", locale.Clean(m.Dir),
 		locale.Bytes(int64(m.Use.StoredBytes)))
 	if c.Profile.IsExternal() { // the commit log also has other users' messages
@@ -253,19 +254,20 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 	}
 
 	all := l.Sprintf("the rate is constant over the retention period")
-	each := l.Sprintf("%s ÷ %s × %s per message × %s", locale.Rate(p.Target), l.Plural(int64(p.Needed), "broker"), size, kept)
-	each = l.Sprintf("%s ÷ %s, because brokers delete messages early when their disk is fuller", each, locale.Percent(p.DiskUsable))
+	each := l.Sprintf("%s ÷ %s × %s per message × %s", locale.Rate(plan.Target), l.Plural(int64(plan.Needed), "broker"), size, kept)
+	each = l.Sprintf("%s ÷ %s, because brokers delete messages early when their disk is fuller", each,
+		locale.Percent(plan.DiskUsable))
 	return []planItem{
-		{l.Sprintf("Disk of a broker"), locale.Bytes(int64(p.DiskBytes)), each, stored, all},
-		{l.Sprintf("Disks of the cluster"), locale.Bytes(int64(p.DiskTotal)),
-			l.Sprintf("%s × %d nodes", locale.Bytes(int64(p.DiskBytes)), p.Nodes), stored, all},
+		{l.Sprintf("Disk of a broker"), locale.Bytes(int64(plan.DiskBytes)), each, stored, all},
+		{l.Sprintf("Disks of the cluster"), locale.Bytes(int64(plan.DiskTotal)),
+			l.Sprintf("%s × %d nodes", locale.Bytes(int64(plan.DiskBytes)), plan.Nodes), stored, all},
 	}
 }
 
 func planMemory(l locale.Language, c *results.Capacity) []planItem {
-	p := c.Plan
+	plan := c.Plan
 	m := c.PlanStep()
-	if m == nil || p.AnonBytes == 0 {
+	if m == nil || plan.AnonBytes == 0 {
 		return []planItem{{
 			name:     l.Sprintf("Memory of a broker"),
 			value:    l.Sprintf("not known"),
@@ -273,22 +275,22 @@ func planMemory(l locale.Language, c *results.Capacity) []planItem {
 		}}
 	}
 
-	return []planItem{{l.Sprintf("Memory of a broker"), locale.Bytes(int64(p.AnonBytes + p.CacheBytes)),
-		l.Sprintf("%s of anonymous RSS + %s of page cache, for consumers up to 60 s behind", locale.Bytes(int64(p.AnonBytes)),
-			locale.Bytes(int64(p.CacheBytes))),
+	return []planItem{{l.Sprintf("Memory of a broker"), locale.Bytes(int64(plan.AnonBytes + plan.CacheBytes)),
+		l.Sprintf("%s of anonymous RSS + %s of page cache, for consumers up to 60 s behind", locale.Bytes(int64(plan.AnonBytes)),
+			locale.Bytes(int64(plan.CacheBytes))),
 		l.Sprintf("run %s: the peak anonymous RSS of a broker", locale.Clean(m.Dir)),
 		l.Sprintf("memory does not grow with more topics, queues and connections")}}
 }
 
 func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
-	p := c.Plan
+	plan := c.Plan
 	in := c.Inputs
-	d := c.Drain
+	drain := c.Drain
 	if in.Backlog == 0 && in.Outage == 0 {
 		return nil
 	}
 
-	if p.DrainRate == 0 || d == nil {
+	if plan.DrainRate == 0 || drain == nil {
 		return []planItem{{
 			name:     l.Sprintf("Time to drain a backlog"),
 			value:    l.Sprintf("not known"),
@@ -296,11 +298,11 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 		}}
 	}
 
-	speed := locale.Rate(p.DrainRate)
-	target := locale.Rate(p.Target)
-	from := l.Sprintf("run %s: %s deliveries, %s per second while the consumers were busy", locale.Clean(d.Dir),
-		locale.Count(d.Backlog), locale.Count(int64(d.Rate)))
-	if !d.Done {
+	speed := locale.Rate(plan.DrainRate)
+	target := locale.Rate(plan.Target)
+	from := l.Sprintf("run %s: %s deliveries, %s per second while the consumers were busy", locale.Clean(drain.Dir),
+		locale.Count(drain.Backlog), locale.Count(int64(drain.Rate)))
+	if !drain.Done {
 		from = l.Sprintf("%s; some were left at its end", from)
 	}
 
@@ -308,17 +310,17 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 		name:     l.Sprintf("Rate at which a backlog drains"),
 		value:    speed,
 		measured: from,
-		formula: l.Sprintf("%s deliveries per second ÷ %s per message ÷ %s × %s", locale.Count(int64(d.Rate)),
-			locale.Decimal(d.PerMessage),
-			l.Plural(int64(max(1, c.Brokers)), "broker"), l.Plural(int64(p.Needed), "broker")),
+		formula: l.Sprintf("%s deliveries per second ÷ %s per message ÷ %s × %s", locale.Count(int64(drain.Rate)),
+			locale.Decimal(drain.PerMessage),
+			l.Plural(int64(max(1, c.Brokers)), "broker"), l.Plural(int64(plan.Needed), "broker")),
 	}}
-	if p.Needed > c.Brokers {
+	if plan.Needed > c.Brokers {
 		all[0].extrapolated = l.Sprintf("there are more consumers when there are more brokers")
 	}
 
 	scaled := func(messages float64) string {
 		return l.Sprintf("%s times the measured backlog drains as fast, even from disk",
-			locale.Decimal(messages*d.PerMessage/float64(max(1, d.Backlog))))
+			locale.Decimal(messages*drain.PerMessage/float64(max(1, drain.Backlog))))
 	}
 
 	busy := func(messages float64) string {
@@ -328,16 +330,16 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 	if in.Backlog > 0 {
 		size := locale.Count(int64(in.Backlog))
 		all = append(all,
-			planItem{l.Sprintf("To drain %s messages while nothing arrives", size), formatPlanTime(l, p.BacklogIdle),
+			planItem{l.Sprintf("To drain %s messages while nothing arrives", size), formatPlanTime(l, plan.BacklogIdle),
 				l.Sprintf("%s ÷ %s", size, speed), from, scaled(in.Backlog)},
-			planItem{l.Sprintf("To drain %s messages while others arrive", size), formatPlanTime(l, p.BacklogBusy),
+			planItem{l.Sprintf("To drain %s messages while others arrive", size), formatPlanTime(l, plan.BacklogBusy),
 				l.Sprintf("%s ÷ (%s − %s)", size, speed, target), from, busy(in.Backlog)})
 	}
 
 	if in.Outage > 0 {
 		away := formatPlanTime(l, in.Outage)
-		all = append(all, planItem{l.Sprintf("To catch up after a consumer outage of %s", away), formatPlanTime(l, p.OutageBusy),
-			l.Sprintf("%s × %s ÷ (%s − %s)", target, away, speed, target), from, busy(p.OutageBacklog)})
+		all = append(all, planItem{l.Sprintf("To catch up after a consumer outage of %s", away), formatPlanTime(l, plan.OutageBusy),
+			l.Sprintf("%s × %s ÷ (%s − %s)", target, away, speed, target), from, busy(plan.OutageBacklog)})
 	}
 
 	return all

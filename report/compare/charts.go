@@ -37,7 +37,7 @@ func (c *Comparison) newCharts() []*chart.Chart {
 // runsChart plots the headline metric of every run in chronological order, so that drift of the machine can be
 // distinguished from a difference between the variants.
 func (c *Comparison) runsChart() *chart.Chart {
-	m, ok := c.headlineMetric()
+	metric, ok := c.headlineMetric()
 	if !ok {
 		return nil
 	}
@@ -47,15 +47,15 @@ func (c *Comparison) runsChart() *chart.Chart {
 	runs := slices.SortedStableFunc(slices.Values(c.countedRuns()), byStart)
 	for i, s := range c.variants {
 		lines[i] = chart.Series{Label: s.label, Style: i, Dots: true}
-		for _, g := range s.countedRuns() {
-			v, ok := valueOf(g, m)
+		for _, rec := range s.countedRuns() {
+			v, ok := valueOf(rec, metric)
 			if !ok || math.IsInf(v, 1) {
 				v = chart.Gap
 			}
 
-			at := plotter.XY{X: float64(slices.Index(runs, g) + 1), Y: v}
+			at := plotter.XY{X: float64(slices.Index(runs, rec) + 1), Y: v}
 			lines[i].Points = append(lines[i].Points, at)
-			if g.Run.Verdict.Status != results.Valid {
+			if rec.Run.Verdict.Status != results.Valid {
 				framed.Points = append(framed.Points, at)
 			}
 		}
@@ -66,7 +66,7 @@ func (c *Comparison) runsChart() *chart.Chart {
 	}
 
 	return present.RunsChart(c.l, "compare-runs",
-		c.l.Sprintf("%s of every run, in chronological order", locale.Clean(m.Name)), m, lines)
+		c.l.Sprintf("%s of every run, in chronological order", locale.Clean(metric.Name)), metric, lines)
 }
 
 // overlayChart draws one series for every run.
@@ -89,9 +89,9 @@ func (c *Comparison) overlayChart(name, title string, of func(*timeline.Timeline
 // seriesOfRuns returns the series of each run that has values.
 func (c *Comparison) seriesOfRuns(of func(*timeline.Timeline) plotter.XYs) []chart.Series {
 	var out []chart.Series
-	for i, s := range c.variants {
-		label := s.label
-		for _, r := range s.runs {
+	for i, v := range c.variants {
+		label := v.label
+		for _, r := range v.runs {
 			if pts := of(r); chart.HasValue(pts) {
 				out = append(out, chart.Series{Label: label, Style: i, Points: pts})
 				label = ""

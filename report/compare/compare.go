@@ -170,10 +170,10 @@ type Difference struct {
 // variant have, phase by phase.
 func (c *Comparison) Differences() []Difference {
 	var all []Difference
-	for _, s := range c.variants[1:] {
+	for _, v := range c.variants[1:] {
 		for _, m := range c.metrics {
-			if len(s.values[m.Name]) > 0 && len(c.variants[0].values[m.Name]) > 0 {
-				all = append(all, c.compareMetric(s, m))
+			if len(v.values[m.Name]) > 0 && len(c.variants[0].values[m.Name]) > 0 {
+				all = append(all, c.compareMetric(v, m))
 			}
 		}
 	}
@@ -183,17 +183,17 @@ func (c *Comparison) Differences() []Difference {
 
 // compareMetric compares one metric. The result is TooFew if some runs lack the metric, because these may be the
 // worst runs, such as those that never caught up with a backlog.
-func (c *Comparison) compareMetric(s *variant, m results.Metric) Difference {
+func (c *Comparison) compareMetric(v *variant, m results.Metric) Difference {
 	first := c.variants[0]
 	base := first.values[m.Name]
-	other := s.values[m.Name]
-	d := Difference{Metric: m, Variant: s.label, BaseRuns: base, Runs: other, Effect: c.compareSamples(base, other, m.Better)}
-	if first.lacksMetric(m) || s.lacksMetric(m) {
+	other := v.values[m.Name]
+	d := Difference{Metric: m, Variant: v.label, BaseRuns: base, Runs: other, Effect: c.compareSamples(base, other, m.Better)}
+	if first.lacksMetric(m) || v.lacksMetric(m) {
 		d.Result = stats.TooFew
 	}
 
 	// A run that failed before its end has no complete metrics, which must not work in favour of its variant.
-	mayBeWorse := s.countRuns(failedEarly) > 0 && d.Result != stats.Worse
+	mayBeWorse := v.countRuns(failedEarly) > 0 && d.Result != stats.Worse
 	mayBeBetter := first.countRuns(failedEarly) > 0 && d.Result != stats.Better
 	if mayBeWorse || mayBeBetter {
 		d.Result = stats.TooFew
@@ -208,9 +208,9 @@ func failedEarly(run *results.Run) bool {
 }
 
 // medianCell returns the median of a metric, and notes if only some of the runs have a value.
-func (c *Comparison) medianCell(s *variant, m results.Metric) doc.Cell {
-	values := s.values[m.Name]
-	runs := len(s.countedRuns())
+func (c *Comparison) medianCell(v *variant, m results.Metric) doc.Cell {
+	values := v.values[m.Name]
+	runs := len(v.countedRuns())
 	text := present.Median(c.l, m, values)
 	if n := len(values); n > 0 && n < runs {
 		return text.WithText(c.l.Sprintf("%s in %d of %d runs", text, n, runs))
@@ -261,8 +261,8 @@ func valueOf(g *timeline.Timeline, m results.Metric) (float64, bool) {
 
 // countedRuns returns the runs that contribute values, variant by variant.
 func (c *Comparison) countedRuns() (all []*timeline.Timeline) {
-	for _, s := range c.variants {
-		all = append(all, s.countedRuns()...)
+	for _, v := range c.variants {
+		all = append(all, v.countedRuns()...)
 	}
 	return all
 }
@@ -349,11 +349,11 @@ func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
 // allVariantsHave reports whether every variant has the metric, and at least one has a finite median.
 func (c *Comparison) allVariantsHave(name string) bool {
 	unbounded := 0
-	for _, s := range c.variants {
-		if len(s.values[name]) == 0 {
+	for _, v := range c.variants {
+		if len(v.values[name]) == 0 {
 			return false
 		}
-		if math.IsInf(stats.Median(s.values[name]), 1) {
+		if math.IsInf(stats.Median(v.values[name]), 1) {
 			unbounded++
 		}
 	}

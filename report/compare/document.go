@@ -19,35 +19,37 @@ import (
 func (c *Comparison) newDocument() *doc.Document {
 	labels := present.Map(c.variants, labelOf)
 	run := c.variants[0].runs[0].Run
-	v := &doc.Document{
+	document := &doc.Document{
 		Lang:    c.l,
 		Kind:    c.l.Sprintf("rmqbench comparison"),
 		Title:   titleOf(c.l, labels),
 		Charts:  []string{"compare-percentiles", "compare-end-to-end"},
 		Reasons: slices.Concat(c.blockers, c.warnings),
 		Facts: []doc.Fact{{c.l.Sprintf("Compared with"), labels[0]}, {c.l.Sprintf("Workload"), locale.Clean(run.Workload.Name)},
-			{c.l.Sprintf("Runs"), c.runsFact()}, {c.l.Sprintf("Started"), c.allRuns()[0].Run.Started.UTC().Format("2006-01-02 15:04 UTC")}},
+			{c.l.Sprintf("Runs"), c.runsFact()}, {c.l.Sprintf("Started"),
+				c.allRuns()[0].Run.Started.UTC().Format("2006-01-02 15:04 UTC")}},
 	}
 	if varied := c.variedSettings(); varied != "" {
-		v.Facts = append(v.Facts, doc.Fact{c.l.Sprintf("Varied"), varied})
+		document.Facts = append(document.Facts, doc.Fact{c.l.Sprintf("Varied"), varied})
 	}
 
-	v.Mark, v.Verdict, v.Sentence = c.describeConclusion()
+	document.Mark, document.Verdict, document.Sentence = c.describeConclusion()
 	switch {
 	case len(c.blockers) > 0:
-		v.Status = results.Invalid
-		v.Mark = "✗"
-		v.Verdict = c.l.Sprintf("Not comparable")
-		v.Sentence = c.l.Sprintf("These runs are not comparable, and were compared only because --force was given. %s", v.Sentence)
+		document.Status = results.Invalid
+		document.Mark = "✗"
+		document.Verdict = c.l.Sprintf("Not comparable")
+		document.Sentence = c.l.Sprintf("These runs are not comparable, and were compared only because --force was given. %s",
+			document.Sentence)
 	case len(c.describeViolations()) > 0, c.Result() == results.ResultFail:
-		v.Status = results.Invalid
+		document.Status = results.Invalid
 	case len(c.warnings) > 0, c.describeUnequalPromises() != "" && c.variedSettings() == "":
-		v.Status = results.Incomplete
+		document.Status = results.Incomplete
 	default:
-		v.Status = doc.StatusNeutral
+		document.Status = doc.StatusNeutral
 	}
 
-	v.Thresholds, v.Headlines = c.failedThresholdTable(), c.newHeadlines()
+	document.Thresholds, document.Headlines = c.failedThresholdTable(), c.newHeadlines()
 	phases := c.phasesSection()
 	whole := c.wholeRunSection()
 	instead := append(c.matrixSections(), c.noiseFloorSection())
@@ -60,14 +62,14 @@ func (c *Comparison) newDocument() *doc.Document {
 		whole.Brief = false
 	}
 
-	v.Add(c.faultsSection())
-	v.Add(append(instead, phases, whole)...)
+	document.Add(c.faultsSection())
+	document.Add(append(instead, phases, whole)...)
 	if len(c.variants) >= manyVariants || (replaced && !c.opt.NoiseFloor) {
-		v.Add(c.againstBaseSection())
+		document.Add(c.againstBaseSection())
 	}
 
-	v.Add(c.promisesSection(), c.runsSection(), c.otherMetricsSection())
-	return v
+	document.Add(c.promisesSection(), c.runsSection(), c.otherMetricsSection())
+	return document
 }
 
 // titleOf names up to three variants, and counts any more.
@@ -93,7 +95,7 @@ func (c *Comparison) variedSettings() string {
 }
 
 func (c *Comparison) runsFact() string {
-	counts := present.Map(c.variants, func(s *variant) string { return strconv.Itoa(len(s.runs)) })
+	counts := present.Map(c.variants, func(v *variant) string { return strconv.Itoa(len(v.runs)) })
 	if slices.Min(counts) == slices.Max(counts) {
 		return c.l.Sprintf("%s of each", counts[0])
 	}
@@ -271,7 +273,8 @@ func (c *Comparison) ratioHeadline(label string, m results.Metric) doc.Headline 
 		value = c.l.Sprintf("equal")
 	}
 
-	note := c.l.Sprintf("%s %s, %s %s", d.Variant, c.medianCell(c.variants[1], m), c.variants[0].label, c.medianCell(c.variants[0], m))
+	note := c.l.Sprintf("%s %s, %s %s", d.Variant, c.medianCell(c.variants[1], m), c.variants[0].label,
+		c.medianCell(c.variants[0], m))
 	switch m.Better {
 	case results.Lower:
 		note = c.l.Sprintf("%s; lower is better", note)
@@ -287,30 +290,30 @@ func (c *Comparison) ratioHeadline(label string, m results.Metric) doc.Headline 
 
 // effectsTable shows each metric's medians and, for every variant but the base, the ratio and the result.
 func (c *Comparison) effectsTable(caption string, metrics []results.Metric) doc.Table {
-	t := doc.Table{Caption: caption, TextColumns: 1, Head: []string{"", c.variants[0].label}}
-	for _, s := range c.variants[1:] {
-		t.Head = append(t.Head, s.label, c.l.Sprintf("Ratio"))
+	table := doc.Table{Caption: caption, TextColumns: 1, Head: []string{"", c.variants[0].label}}
+	for _, v := range c.variants[1:] {
+		table.Head = append(table.Head, v.label, c.l.Sprintf("Ratio"))
 		if c.enoughRuns {
-			t.Head = append(t.Head, c.l.Sprintf("Result"))
+			table.Head = append(table.Head, c.l.Sprintf("Result"))
 		}
 	}
 
 	for _, m := range metrics {
 		cells := []any{labelInPhase(c.l, m), c.medianCell(c.variants[0], m)}
 		bad := false
-		for _, s := range c.variants[1:] {
-			d := c.compareMetric(s, m)
+		for _, v := range c.variants[1:] {
+			d := c.compareMetric(v, m)
 			bad = bad || d.Result == stats.Worse
-			cells = append(cells, c.medianCell(s, m), d.ratioCell(c.l))
+			cells = append(cells, c.medianCell(v, m), d.ratioCell(c.l))
 			if c.enoughRuns {
 				cells = append(cells, resultCell(c.l, d))
 			}
 		}
 
-		t.AddIf(bad, cells...)
+		table.AddIf(bad, cells...)
 	}
 
-	return t
+	return table
 }
 
 func resultCell(l locale.Language, d Difference) doc.Cell {
@@ -370,31 +373,31 @@ func (c *Comparison) explainRatios() string {
 }
 
 func (c *Comparison) phasesSection() *doc.Section {
-	s := doc.Section{
+	section := doc.Section{
 		ID:     "phases",
 		Title:  c.l.Sprintf("Phases"),
 		Brief:  true,
 		Charts: []string{"compare-p99", "compare-p50", "compare-rate", "compare-lag"},
 	}
 
-	s.Lead = []string{
+	section.Lead = []string{
 		c.l.Sprintf("Medians over the runs. Latencies count from the intended time unless the name says otherwise. ↓ lower " +
 			"is better, ↑ higher is better."),
 	}
 	if len(c.variants) < manyVariants {
-		s.Lead = append(s.Lead, c.explainRatios())
+		section.Lead = append(section.Lead, c.explainRatios())
 	}
 
 	for _, p := range c.commonPhases() {
 		if metrics := c.metricsInPhase(p.Name, true); len(metrics) > 0 {
-			s.Tables = append(s.Tables, c.metricsTable(locale.Clean(p.Name), metrics))
+			section.Tables = append(section.Tables, c.metricsTable(locale.Clean(p.Name), metrics))
 		}
 	}
 
-	if len(s.Tables) == 0 {
-		s.Lead = []string{c.l.Sprintf("The runs have no phase in common.")}
+	if len(section.Tables) == 0 {
+		section.Lead = []string{c.l.Sprintf("The runs have no phase in common.")}
 	}
-	return &s
+	return &section
 }
 
 func (c *Comparison) wholeRunSection() *doc.Section {
@@ -410,7 +413,7 @@ func (c *Comparison) wholeRunSection() *doc.Section {
 // runsSection lists every run with its value of the headline metric.
 func (c *Comparison) runsSection() *doc.Section {
 	m, _ := c.headlineMetric()
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     c.l.Sprintf("What was compared"),
 		TextColumns: 3,
 		Head:        append(c.l.Headings("Variant", "Run", "Verdict"), locale.Clean(m.Name)),
@@ -431,7 +434,7 @@ func (c *Comparison) runsSection() *doc.Section {
 				word = c.l.Sprintf("%s, %s lost", word, locale.Count(g.Run.Ledger.Lost))
 			}
 
-			t.AddIf(g.Run.Result() != results.ResultPass || lost, s.label, id, word, value)
+			table.AddIf(g.Run.Result() != results.ResultPass || lost, s.label, id, word, value)
 		}
 	}
 
@@ -445,7 +448,7 @@ func (c *Comparison) runsSection() *doc.Section {
 		Title:   c.l.Sprintf("Runs"),
 		Brief:   true,
 		Caveats: caveats,
-		Tables:  []doc.Table{t},
+		Tables:  []doc.Table{table},
 		Charts:  []string{"compare-runs"},
 	}
 }
@@ -479,12 +482,12 @@ func (c *Comparison) describePauses() string {
 
 // otherMetricsSection shows the metrics that the main tables omit.
 func (c *Comparison) otherMetricsSection() *doc.Section {
-	s := doc.Section{ID: "every", Title: c.l.Sprintf("Other metrics")}
+	section := doc.Section{ID: "every", Title: c.l.Sprintf("Other metrics")}
 	for _, p := range c.commonPhases() {
 		if metrics := c.metricsInPhase(p.Name, false); len(metrics) > 0 && len(c.variants) < manyVariants {
 			t := c.effectsTable(locale.Clean(p.Name), metrics)
 			t.Collapsed = true
-			s.Tables = append(s.Tables, t)
+			section.Tables = append(section.Tables, t)
 		}
 	}
 
@@ -496,13 +499,13 @@ func (c *Comparison) otherMetricsSection() *doc.Section {
 	}
 
 	if n > 0 {
-		s.Caveats = []string{c.l.Sprintf(
+		section.Caveats = []string{c.l.Sprintf(
 			"%s were compared on this page. Up to one in twenty will differ by chance alone, so trust a pattern, or a metric "+
 				"that you chose in advance, rather than a single surprise.",
 			c.l.Plural(int64(n), "metric"))}
 	}
 
-	return s.With()
+	return section.With()
 }
 
 // noiseFloorConclusion concludes an A/A comparison, in which all differences are noise. Their size gives the
@@ -532,7 +535,7 @@ func (c *Comparison) noiseFloorSection() *doc.Section {
 		return nil
 	}
 
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     c.l.Sprintf("Minimum detectable changes"),
 		TextColumns: 1,
 		Head:        c.l.Headings("", "Median", "Ratio of A to A", "Detectable", "Result"),
@@ -563,13 +566,20 @@ func (c *Comparison) noiseFloorSection() *doc.Section {
 			word = present.MarkedResult(c.l, d.Result)
 		}
 
-		t.AddIf(alarm, locale.MetricLabel(c.l, m), present.Median(c.l, m, slices.Concat(d.BaseRuns, d.Runs)), d.ratioCell(c.l),
+		table.AddIf(alarm, locale.MetricLabel(c.l, m), present.Median(c.l, m, slices.Concat(d.BaseRuns, d.Runs)), d.ratioCell(c.l),
 			from, doc.Prose(word))
 	}
 
 	lead := c.l.Sprintf("Both variants are the same target. “Detectable” is the smallest change that this number of runs "+
-		"detects with 80%% power. %d of %d metrics differ from themselves; up to one in twenty does so by chance.", alarms, len(t.Rows))
-	return &doc.Section{ID: "floor", Title: c.l.Sprintf("Noise floor"), Brief: true, Caveats: []string{lead}, Tables: []doc.Table{t}}
+		"detects with 80%% power. %d of %d metrics differ from themselves; up to one in twenty does so by chance.", alarms,
+		len(table.Rows))
+	return &doc.Section{
+		ID:      "floor",
+		Title:   c.l.Sprintf("Noise floor"),
+		Brief:   true,
+		Caveats: []string{lead},
+		Tables:  []doc.Table{table},
+	}
 }
 
 // CSV returns one line for every metric of every variant, with the median, the values of the runs, and the
@@ -586,9 +596,9 @@ func (c *Comparison) CSV() string {
 	lines := [][]string{append(results.Cells(head...), "metric", "phase", "unit", "better", "runs", "median", "ratio", "ratioLow",
 		"ratioHigh", "p", "result", "detectable", "values")}
 	for _, m := range c.metrics {
-		for _, s := range c.variants {
-			if len(s.values[m.Name]) > 0 {
-				lines = append(lines, c.csvLine(m, s))
+		for _, v := range c.variants {
+			if len(v.values[m.Name]) > 0 {
+				lines = append(lines, c.csvLine(m, v))
 			}
 		}
 	}

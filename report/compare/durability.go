@@ -11,17 +11,17 @@ import (
 )
 
 // runWithDurability returns the first run that has recorded its durability, or nil.
-func (s *variant) runWithDurability() *results.Run {
-	if i := slices.IndexFunc(s.runs, func(g *timeline.Timeline) bool { return g.Run.Profile.Durability != nil }); i >= 0 {
-		return &s.runs[i].Run
+func (v *variant) runWithDurability() *results.Run {
+	if i := slices.IndexFunc(v.runs, func(g *timeline.Timeline) bool { return g.Run.Profile.Durability != nil }); i >= 0 {
+		return &v.runs[i].Run
 	}
 	return nil
 }
 
 // describeUnequalPromises returns a sentence if an acknowledgement does not mean the same in all variants, or else "".
 func (c *Comparison) describeUnequalPromises() string {
-	known := slices.DeleteFunc(slices.Clone(c.variants), func(s *variant) bool { return s.runWithDurability() == nil })
-	level := func(s *variant) string { return present.DurabilityLevel(c.l, s.runWithDurability().Profile.Durability) }
+	known := slices.DeleteFunc(slices.Clone(c.variants), func(v *variant) bool { return v.runWithDurability() == nil })
+	level := func(v *variant) string { return present.DurabilityLevel(c.l, v.runWithDurability().Profile.Durability) }
 	levels := present.Map(present.Group(known, level), func(alike []*variant) string {
 		return level(alike[0]) + c.l.Sprintf(" (%s)", c.l.List(present.Map(alike, labelOf)))
 	})
@@ -44,20 +44,20 @@ func (c *Comparison) promisesSection() *doc.Section {
 				"--set durability=LEVEL requests the same of all targets.")},
 	}
 
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     c.l.Sprintf("Promises and their settings"),
 		TextColumns: 5,
 		Head:        c.l.Headings("Variant", "Broker", "Driver", "Durability", "Settings"),
 	}
 
-	for _, s := range c.variants {
-		r := s.runWithDurability()
+	for _, v := range c.variants {
+		r := v.runWithDurability()
 		if r == nil {
 			continue
 		}
 
 		d := r.Profile.Durability
-		t.Add(s.label, present.System(r), locale.Clean(r.Driver), present.DurabilityLevel(c.l, d),
+		table.Add(v.label, present.System(r), locale.Clean(r.Driver), present.DurabilityLevel(c.l, d),
 			doc.Prose(present.DurabilityReason(c.l, d)))
 
 		for _, m := range r.Verdict.Reasons {
@@ -67,7 +67,7 @@ func (c *Comparison) promisesSection() *doc.Section {
 		}
 	}
 
-	section.AddTables(t)
+	section.AddTables(table)
 	return section.With()
 }
 

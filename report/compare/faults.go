@@ -37,8 +37,8 @@ func faultKind(l locale.Language, f *results.Fault) string {
 // faultKinds lists the kinds of faults in all runs, in order of appearance.
 func (c *Comparison) faultKinds() []string {
 	var all []*results.Fault
-	for _, s := range c.variants {
-		all = append(all, s.observedFaults("")...)
+	for _, v := range c.variants {
+		all = append(all, v.observedFaults("")...)
 	}
 	return present.Distinct(all, func(f *results.Fault) string { return faultKind(c.l, f) })
 }
@@ -55,8 +55,8 @@ func observedFaults(g *timeline.Timeline, kind string) (all []*results.Fault) {
 
 // hasGap reports whether any fault of a kind has the gap.
 func (c *Comparison) hasGap(kind, gap string) bool {
-	return slices.ContainsFunc(c.variants, func(s *variant) bool {
-		return slices.ContainsFunc(s.observedFaults(kind), func(f *results.Fault) bool {
+	return slices.ContainsFunc(c.variants, func(v *variant) bool {
+		return slices.ContainsFunc(v.observedFaults(kind), func(f *results.Fault) bool {
 			_, ok := f.Gap[gap]
 			return ok
 		})
@@ -66,7 +66,7 @@ func (c *Comparison) hasGap(kind, gap string) bool {
 // faultsSection compares the medians for each kind of fault. It returns nil if there
 // were no faults.
 func (c *Comparison) faultsSection() *doc.Section {
-	s := doc.Section{
+	section := doc.Section{
 		ID:    "faults",
 		Title: c.l.Sprintf("Faults"),
 		Brief: true,
@@ -77,22 +77,22 @@ func (c *Comparison) faultsSection() *doc.Section {
 	}
 
 	for _, kind := range c.faultKinds() {
-		s.Tables = append(s.Tables, c.faultTable(kind))
+		section.Tables = append(section.Tables, c.faultTable(kind))
 	}
 
-	return s.With()
+	return section.With()
 }
 
 func (c *Comparison) faultTable(kind string) doc.Table {
-	t := doc.Table{Caption: kind, TextColumns: 1, Head: []string{"", c.variants[0].label}}
+	table := doc.Table{Caption: kind, TextColumns: 1, Head: []string{"", c.variants[0].label}}
 	number := []any{c.l.Sprintf("Faults")}
 	missing := []any{withDirection(c.l, c.l.Sprintf("Missing messages"), results.Lower)}
-	for i, s := range c.variants {
+	for i, v := range c.variants {
 		if i > 0 {
-			t.Head = append(t.Head, s.label, c.l.Sprintf("Ratio"))
+			table.Head = append(table.Head, v.label, c.l.Sprintf("Ratio"))
 		}
 
-		all := s.observedFaults(kind)
+		all := v.observedFaults(kind)
 		gone := int64(0)
 		unread := false
 		for _, f := range all {
@@ -108,7 +108,7 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 		}
 	}
 
-	t.Add(number...)
+	table.Add(number...)
 	gap := results.Metric{Name: results.GapClient, Unit: "us", Better: results.Lower} // all gaps are formatted alike
 	for _, row := range faultGaps(c.l) {
 		if !c.hasGap(kind, row.gap) { // no master is elected when a slave stops
@@ -117,17 +117,17 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 
 		base := c.variants[0].gapValues(kind, row.gap)
 		cells := []any{withDirection(c.l, row.name, gap.Better), present.Median(c.l, gap, base)}
-		for _, s := range c.variants[1:] {
-			other := s.gapValues(kind, row.gap)
+		for _, v := range c.variants[1:] {
+			other := v.gapValues(kind, row.gap)
 			cells = append(cells, present.Median(c.l, gap, other),
 				ratioCell(c.l, c.compareSamples(base, other, gap.Better), len(base), len(other)))
 		}
 
-		t.Add(cells...)
+		table.Add(cells...)
 	}
 
-	t.Add(missing...)
-	return t
+	table.Add(missing...)
+	return table
 }
 
 // Faults returns the part of the comparison about faults, for a terminal. It is "" if

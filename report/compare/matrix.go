@@ -72,36 +72,36 @@ func (c *Comparison) worthMatrix(m results.Metric) bool {
 
 func (c *Comparison) matrixTable(m results.Metric, rows []dimension, column dimension) doc.Table {
 	columns := column.distinctValues(c.variants)
-	t := doc.Table{Caption: c.l.Sprintf("%s (%s), by %s", withDirection(c.l, locale.MetricLabel(c.l, m), m.Better),
+	table := doc.Table{Caption: c.l.Sprintf("%s (%s), by %s", withDirection(c.l, locale.MetricLabel(c.l, m), m.Better),
 		locale.Clean(m.Name), column.head), TextColumns: len(rows)}
 	for _, f := range rows {
-		t.Head = append(t.Head, f.head)
+		table.Head = append(table.Head, f.head)
 	}
 
 	for _, value := range columns {
-		t.Head = append(t.Head, formatValue(c.l, value))
+		table.Head = append(table.Head, formatValue(c.l, value))
 	}
 
 	first, last, span := c.bestAndWorst(m)
 	best := first.values[m.Name]
 	worst := last.values[m.Name]
 	known := map[string]int{}
-	for _, s := range c.variants {
-		head := present.Map(rows, func(f dimension) any { return formatValue(c.l, f.valueOf(s)) })
+	for _, v := range c.variants {
+		head := present.Map(rows, func(f dimension) any { return formatValue(c.l, f.valueOf(v)) })
 		key := fmt.Sprintf("%q", head)
 		if _, ok := known[key]; !ok {
-			known[key] = len(t.Rows)
-			t.Add(append(head, slices.Repeat([]any{locale.None}, len(columns))...)...)
+			known[key] = len(table.Rows)
+			table.Add(append(head, slices.Repeat([]any{locale.None}, len(columns))...)...)
 		}
 
-		at := len(rows) + slices.Index(columns, column.valueOf(s))
-		of := s.values[m.Name]
+		at := len(rows) + slices.Index(columns, column.valueOf(v))
+		of := v.values[m.Name]
 		if len(of) == 0 {
 			continue
 		}
 
-		cell := &t.Rows[known[key]].Cells[at]
-		*cell = c.medianCell(s, m)
+		cell := &table.Rows[known[key]].Cells[at]
+		*cell = c.medianCell(v, m)
 		if !span.Result.Differs() {
 			continue
 		}
@@ -116,7 +116,7 @@ func (c *Comparison) matrixTable(m results.Metric, rows []dimension, column dime
 		}
 	}
 
-	return t
+	return table
 }
 
 // heatSteps is how many shades there are; 0 is none.
@@ -157,9 +157,9 @@ func (c *Comparison) extremesConclusion(m results.Metric) (mark, word, sentence 
 // bestAndWorst returns the best and the worst variant, and their difference corrected for multiple comparisons.
 func (c *Comparison) bestAndWorst(m results.Metric) (best, worst *variant, e stats.Effect) {
 	inOrder := c.rankVariants(m)
-	all := present.Map(inOrder, func(s *variant) []float64 { return s.values[m.Name] })
+	all := present.Map(inOrder, func(v *variant) []float64 { return v.values[m.Name] })
 	e = stats.CompareExtremes(all, 0, len(all)-1, stats.Options{Better: m.Better, MinEffect: c.opt.MinEffect})
-	if slices.ContainsFunc(inOrder, func(s *variant) bool { return s.lacksMetric(m) }) {
+	if slices.ContainsFunc(inOrder, func(v *variant) bool { return v.lacksMetric(m) }) {
 		e.Result = stats.TooFew
 	}
 	return inOrder[0], inOrder[len(inOrder)-1], e
@@ -167,7 +167,7 @@ func (c *Comparison) bestAndWorst(m results.Metric) (best, worst *variant, e sta
 
 // rankVariants returns the variants that have a metric, the best first.
 func (c *Comparison) rankVariants(m results.Metric) []*variant {
-	all := slices.DeleteFunc(slices.Clone(c.variants), func(s *variant) bool { return len(s.values[m.Name]) == 0 })
+	all := slices.DeleteFunc(slices.Clone(c.variants), func(v *variant) bool { return len(v.values[m.Name]) == 0 })
 	slices.SortStableFunc(all, func(a, b *variant) int {
 		x := cmp.Compare(stats.Median(a.values[m.Name]), stats.Median(b.values[m.Name]))
 		if m.Better == results.Higher {
@@ -194,20 +194,20 @@ func (c *Comparison) rankHeadlines(m results.Metric) []doc.Headline {
 
 // mediansTable is a table with a line for each variant and a column for each metric.
 func (c *Comparison) mediansTable(caption string, metrics []results.Metric) doc.Table {
-	t := doc.Table{Caption: c.l.Sprintf("%s, medians", caption), TextColumns: 1, Head: []string{""}}
+	table := doc.Table{Caption: c.l.Sprintf("%s, medians", caption), TextColumns: 1, Head: []string{""}}
 	for _, m := range metrics {
-		t.Head = append(t.Head, labelInPhase(c.l, m))
+		table.Head = append(table.Head, labelInPhase(c.l, m))
 	}
 
-	for _, s := range c.variants {
-		cells := []any{s.label}
+	for _, v := range c.variants {
+		cells := []any{v.label}
 		for _, m := range metrics {
-			cells = append(cells, c.medianCell(s, m))
+			cells = append(cells, c.medianCell(v, m))
 		}
-		t.Add(cells...)
+		table.Add(cells...)
 	}
 
-	return t
+	return table
 }
 
 // againstBaseSection shows the ratios and results that the matrices and the tables of medians omit.
@@ -226,28 +226,28 @@ func (c *Comparison) againstBaseSection() *doc.Section {
 
 // ratiosTable is a table with a line for each metric of each variant.
 func (c *Comparison) ratiosTable(caption string, metrics []results.Metric) doc.Table {
-	t := doc.Table{Caption: caption, Collapsed: true, TextColumns: 2, Head: c.l.Headings("Metric", "Variant", "Median", "Ratio")}
+	table := doc.Table{Caption: caption, Collapsed: true, TextColumns: 2, Head: c.l.Headings("Metric", "Variant", "Median", "Ratio")}
 	if c.enoughRuns {
-		t.Head = append(t.Head, c.l.Sprintf("Result"))
+		table.Head = append(table.Head, c.l.Sprintf("Result"))
 	}
 
 	for _, m := range metrics {
-		for i, s := range c.variants {
-			cells := []any{labelInPhase(c.l, m), s.label, c.medianCell(s, m)}
+		for i, v := range c.variants {
+			cells := []any{labelInPhase(c.l, m), v.label, c.medianCell(v, m)}
 			if i == 0 {
-				t.Add(append(cells, slices.Repeat([]any{locale.None}, len(t.Head)-len(cells))...)...)
+				table.Add(append(cells, slices.Repeat([]any{locale.None}, len(table.Head)-len(cells))...)...)
 				continue
 			}
 
-			d := c.compareMetric(s, m)
+			d := c.compareMetric(v, m)
 			cells = append(cells, d.ratioCell(c.l))
 			if c.enoughRuns {
 				cells = append(cells, resultCell(c.l, d))
 			}
 
-			t.AddIf(d.Result == stats.Worse, cells...)
+			table.AddIf(d.Result == stats.Worse, cells...)
 		}
 	}
 
-	return t
+	return table
 }

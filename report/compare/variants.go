@@ -46,7 +46,7 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 	for _, set := range distinctKeys(variants) {
 		name := set.ShortPath()
 		f := dimension{name, name, true, func(r *results.Run) string { return settingOf(r, set) }}
-		if len(f.distinctValues(slices.DeleteFunc(slices.Clone(variants), func(s *variant) bool { return !appliesTo(name, s) }))) > 1 {
+		if len(f.distinctValues(slices.DeleteFunc(slices.Clone(variants), func(v *variant) bool { return !appliesTo(name, v) }))) > 1 {
 			all = append(all, f)
 		}
 	}
@@ -67,8 +67,8 @@ func distinctKeys(variants []*variant) (all setting.List) {
 }
 
 // appliesTo reports whether the dimension of this name can apply to a variant: java.* only does if it has Java nodes.
-func appliesTo(name string, s *variant) bool {
-	r := &s.runs[0].Run
+func appliesTo(name string, v *variant) bool {
+	r := &v.runs[0].Run
 	_, isSet := r.Workload.Set.Find(setting.Profile, name)
 	switch {
 	case isSet || !strings.HasPrefix(name, "java."):
@@ -116,7 +116,7 @@ func (f dimension) distinctValues(variants []*variant) []string {
 	return present.Distinct(variants, f.valueOf)
 }
 
-func (f dimension) valueOf(s *variant) string { return locale.Clean(f.of(&s.runs[0].Run)) }
+func (f dimension) valueOf(v *variant) string { return locale.Clean(f.of(&v.runs[0].Run)) }
 
 func formatValue(l locale.Language, value string) string {
 	if value == unset {
@@ -128,34 +128,34 @@ func formatValue(l locale.Language, value string) string {
 // nameVariants gives each variant the first label that is unique: its dimensions, its series, its start time,
 // or its run ID.
 func (c *Comparison) nameVariants() {
-	series := present.Distinct(c.variants, func(s *variant) string { return seriesDir(s.runs[0]) })
+	series := present.Distinct(c.variants, func(v *variant) string { return seriesDir(v.runs[0]) })
 	names := []func(*variant) string{c.shortName, c.nameByDimensions}
 	if len(series) == len(c.variants) && len(c.variants[0].runs) > 1 {
-		names = append(names, func(s *variant) string { return profileNameOf(s) + " " + filepath.Base(seriesDir(s.runs[0])) })
+		names = append(names, func(v *variant) string { return profileNameOf(v) + " " + filepath.Base(seriesDir(v.runs[0])) })
 	}
 
 	for _, layout := range []string{time.TimeOnly, time.DateTime} {
-		names = append(names, func(s *variant) string { return profileNameOf(s) + " " + s.runs[0].Run.Started.UTC().Format(layout) })
+		names = append(names, func(v *variant) string { return profileNameOf(v) + " " + v.runs[0].Run.Started.UTC().Format(layout) })
 	}
 
-	names = append(names, func(s *variant) string { return s.runs[0].Run.ID })
+	names = append(names, func(v *variant) string { return v.runs[0].Run.ID })
 	for _, name := range names {
-		for _, s := range c.variants {
-			s.label = locale.Clean(name(s))
+		for _, v := range c.variants {
+			v.label = locale.Clean(name(v))
 		}
 		if len(present.Distinct(c.variants, labelOf)) == len(c.variants) {
 			return
 		}
 	}
 
-	for i, s := range c.variants {
-		s.label = fmt.Sprintf("%s (%d)", s.label, i+1)
+	for i, v := range c.variants {
+		v.label = fmt.Sprintf("%s (%d)", v.label, i+1)
 	}
 }
 
-func labelOf(s *variant) string { return s.label }
+func labelOf(v *variant) string { return v.label }
 
-func profileNameOf(s *variant) string { return s.runs[0].Run.Profile.Name }
+func profileNameOf(v *variant) string { return v.runs[0].Run.Profile.Name }
 
 // seriesDir returns the parent of a run's directory or archive.
 func seriesDir(g *timeline.Timeline) string { return filepath.Dir(filepath.Clean(g.Source())) }
@@ -193,8 +193,8 @@ func (c *Comparison) nameByDimensions(s *variant) string {
 const maxLabelWidth = 48
 
 // shortName is nameByDimensions, cut after a word if it is long.
-func (c *Comparison) shortName(s *variant) string {
-	name := c.nameByDimensions(s)
+func (c *Comparison) shortName(v *variant) string {
+	name := c.nameByDimensions(v)
 	if at := strings.LastIndexByte(tty.Truncate(name, maxLabelWidth), ' '); tty.Width(name) > maxLabelWidth && at > 0 {
 		return name[:at] + " …"
 	}
@@ -282,36 +282,36 @@ func (c *Comparison) splitRuns(all []*timeline.Timeline) error {
 
 // countedRuns returns the runs that contribute values. An incomplete run has truncated phases, so it counts
 // only if there is no complete run.
-func (s *variant) countedRuns() []*timeline.Timeline {
-	whole := slices.DeleteFunc(slices.Clone(s.runs), func(g *timeline.Timeline) bool {
+func (v *variant) countedRuns() []*timeline.Timeline {
+	whole := slices.DeleteFunc(slices.Clone(v.runs), func(g *timeline.Timeline) bool {
 		return g.Run.Verdict.Status == results.Incomplete
 	})
 	if len(whole) == 0 {
-		return s.runs
+		return v.runs
 	}
 	return whole
 }
 
 // lacksMetric reports whether any counted run has no value for the metric.
-func (s *variant) lacksMetric(m results.Metric) bool {
-	return len(s.values[m.Name]) < len(s.countedRuns())
+func (v *variant) lacksMetric(m results.Metric) bool {
+	return len(v.values[m.Name]) < len(v.countedRuns())
 }
 
 // observedFaults returns the observed faults of a kind in the counted runs.
-func (s *variant) observedFaults(kind string) (all []*results.Fault) {
-	for _, r := range s.countedRuns() {
-		all = append(all, observedFaults(r, kind)...)
+func (v *variant) observedFaults(kind string) (all []*results.Fault) {
+	for _, rec := range v.countedRuns() {
+		all = append(all, observedFaults(rec, kind)...)
 	}
 	return all
 }
 
 // gapValues returns one value in microseconds for each run that observed the gap: the median over its faults of the
 // kind, +Inf if the gap had not ended. A part that is absent from an observed gap counts as 0.
-func (s *variant) gapValues(kind, gap string) []float64 {
+func (v *variant) gapValues(kind, gap string) []float64 {
 	var all []float64
-	for _, r := range s.countedRuns() {
+	for _, rec := range v.countedRuns() {
 		var own []float64
-		for _, f := range observedFaults(r, kind) {
+		for _, f := range observedFaults(rec, kind) {
 			_, whole := f.Length(results.GapClient)
 			if us, ok := f.Length(gap); ok || (whole && f.Probed() && slices.Contains(results.GapParts, gap)) {
 				own = append(own, us)
@@ -327,8 +327,8 @@ func (s *variant) gapValues(kind, gap string) []float64 {
 }
 
 // countRuns returns the number of runs that satisfy a predicate.
-func (s *variant) countRuns(is func(*results.Run) bool) (n int) {
-	for _, g := range s.runs {
+func (v *variant) countRuns(is func(*results.Run) bool) (n int) {
+	for _, g := range v.runs {
 		if is(&g.Run) {
 			n++
 		}
@@ -337,11 +337,11 @@ func (s *variant) countRuns(is func(*results.Run) bool) (n int) {
 }
 
 // countStatus counts the runs of a status, and returns the first reason.
-func (s *variant) countStatus(status results.Status) (n int, why i18n.Message) {
-	for _, g := range s.runs {
-		if v := g.Run.Verdict; v.Status == status {
+func (v *variant) countStatus(status results.Status) (n int, why i18n.Message) {
+	for _, g := range v.runs {
+		if verdict := g.Run.Verdict; verdict.Status == status {
 			n++
-			if all := v.Reasons; why.IsZero() && len(all) > 0 {
+			if all := verdict.Reasons; why.IsZero() && len(all) > 0 {
 				why = all[0]
 			}
 		}
@@ -352,8 +352,8 @@ func (s *variant) countStatus(status results.Status) (n int, why i18n.Message) {
 
 // allRuns returns the runs of all variants in chronological order.
 func (c *Comparison) allRuns() (all []*timeline.Timeline) {
-	for _, s := range c.variants {
-		all = append(all, s.runs...)
+	for _, v := range c.variants {
+		all = append(all, v.runs...)
 	}
 	slices.SortStableFunc(all, byStart)
 	return all

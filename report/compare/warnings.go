@@ -150,14 +150,14 @@ func (c *Comparison) warnInvalidRuns() []string {
 	var bad []*variant
 	var reasons, kinds []string
 	invalid, runs := 0, 0
-	for _, s := range c.variants {
-		runs += len(s.runs)
-		n, why := s.countStatus(results.Invalid)
+	for _, v := range c.variants {
+		runs += len(v.runs)
+		n, why := v.countStatus(results.Invalid)
 		if n == 0 {
 			continue
 		}
 
-		bad, invalid = append(bad, s), invalid+n
+		bad, invalid = append(bad, v), invalid+n
 		if kind := cmp.Or(why.Problem().Code, why.Text); !slices.Contains(kinds, kind) {
 			kinds = append(kinds, kind)
 			reasons = append(reasons, firstSentence(c.l, why))
@@ -196,8 +196,8 @@ func (c *Comparison) warnSaturatedCPU() []string {
 func (c *Comparison) warnFewRuns(runs int) []string {
 	var out []string
 	fewest := len(c.variants[0].runs)
-	for _, s := range c.variants {
-		fewest = min(fewest, len(s.countedRuns()))
+	for _, v := range c.variants {
+		fewest = min(fewest, len(v.countedRuns()))
 	}
 
 	enough := stats.MinRuns(0)
@@ -345,16 +345,16 @@ func anomaliesOf(l *results.Ledger) (n int64) {
 // sumByVariant lists a ledger count for each variant in which it is not 0: "526 in 1 of 4 runs of a".
 func (c *Comparison) sumByVariant(count func(*results.Ledger) int64) string {
 	var parts []string
-	for _, s := range c.variants {
+	for _, v := range c.variants {
 		sum, runs := int64(0), 0
-		for _, g := range s.runs {
+		for _, g := range v.runs {
 			if n := count(&g.Run.Ledger); n > 0 {
 				sum, runs = sum+n, runs+1
 			}
 		}
 
 		if runs > 0 {
-			parts = append(parts, c.l.Message(i18n.Coded("compare.countInRuns", "%s in %s", locale.Count(sum), c.formatRunCount(s, runs))))
+			parts = append(parts, c.l.Message(i18n.Coded("compare.countInRuns", "%s in %s", locale.Count(sum), c.formatRunCount(v, runs))))
 		}
 	}
 
@@ -388,11 +388,11 @@ func (c *Comparison) failedThresholdTable() *doc.Table {
 func (c *Comparison) listRunsWhere(is func(*results.Run) bool) string {
 	var parts []string
 	found, all := 0, 0
-	for _, s := range c.variants {
-		n := s.countRuns(is)
-		found, all = found+n, all+len(s.runs)
+	for _, v := range c.variants {
+		n := v.countRuns(is)
+		found, all = found+n, all+len(v.runs)
 		if n > 0 {
-			parts = append(parts, c.formatRunCount(s, n))
+			parts = append(parts, c.formatRunCount(v, n))
 		}
 	}
 
@@ -402,6 +402,6 @@ func (c *Comparison) listRunsWhere(is func(*results.Run) bool) string {
 	return c.l.List(parts)
 }
 
-func (c *Comparison) formatRunCount(s *variant, n int) string {
-	return c.l.Sprintf("%d of %d runs of %s", n, len(s.runs), s.label)
+func (c *Comparison) formatRunCount(v *variant, n int) string {
+	return c.l.Sprintf("%d of %d runs of %s", n, len(v.runs), v.label)
 }

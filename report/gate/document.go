@@ -22,22 +22,23 @@ import (
 // Text returns at most 30 lines about the decision, for a terminal.
 func (g *Gate) Text(o tty.Options) string {
 	v := g.newDocument(false)
-	d := doc.NewDigest(v, o)
-	d.Headlines(v.Headlines, len(v.Headlines))
-	d.Thresholds(v.Thresholds)
+	digest := doc.NewDigest(v, o)
+	digest.Headlines(v.Headlines, len(v.Headlines))
+	digest.Thresholds(v.Thresholds)
 
 	var notes []string
 	for _, s := range v.Sections {
 		for _, t := range s.Tables {
 			t.DeleteColumns(4, 6) // the interval and the runs, for which a line has no room
-			d.Table(s.Title, &t)
+			digest.Table(s.Title, &t)
 		}
 		notes = append(notes, s.Caveats...)
 	}
 
-	d.Notes(doc.Essential, doc.Failure, slices.DeleteFunc(g.describeMissingEvidence(g.l), func(s string) bool { return s == v.Sentence })...)
-	d.Notes(doc.Detail, doc.Detail, notes...)
-	return d.End()
+	digest.Notes(doc.Essential, doc.Failure,
+		slices.DeleteFunc(g.describeMissingEvidence(g.l), func(s string) bool { return s == v.Sentence })...)
+	digest.Notes(doc.Detail, doc.Detail, notes...)
+	return digest.End()
 }
 
 // Markdown returns the decision for a pull request: the verdict, the changes, and all
@@ -70,7 +71,7 @@ func (g *Gate) HTML(w io.Writer) error {
 }
 
 func (g *Gate) newDocument(everything bool) *doc.Document {
-	v := &doc.Document{
+	document := &doc.Document{
 		Lang:      g.l,
 		Kind:      g.l.Sprintf("rmqbench gate"),
 		Title:     g.l.Sprintf("Gate: %s against %s", locale.Clean(g.now.Workload.Name), locale.Clean(g.now.Target.Profile)),
@@ -79,18 +80,18 @@ func (g *Gate) newDocument(everything bool) *doc.Document {
 		Headlines: g.newHeadlines(),
 		Charts:    []string{"gate"},
 	}
-	v.Verdict = string(g.Result)
-	v.Status, v.Mark = g.verdictStyle()
-	if len(v.Reasons) > 0 {
-		v.Sentence = v.Reasons[0]
-		v.Reasons = v.Reasons[1:]
+	document.Verdict = string(g.Result)
+	document.Status, document.Mark = g.verdictStyle()
+	if len(document.Reasons) > 0 {
+		document.Sentence = document.Reasons[0]
+		document.Reasons = document.Reasons[1:]
 	} else {
-		v.Sentence = g.describePass()
+		document.Sentence = g.describePass()
 	}
 
-	v.Thresholds, v.Summary, v.Failed = g.thresholdTable()
-	v.Sections = g.newSections(everything)
-	return v
+	document.Thresholds, document.Summary, document.Failed = g.thresholdTable()
+	document.Sections = g.newSections(everything)
+	return document
 }
 
 func (g *Gate) verdictStyle() (status results.Status, mark string) {
@@ -167,7 +168,8 @@ func (g *Gate) newHeadlines() []doc.Headline {
 		return nil
 	}
 
-	worse := append(g.regressedMetrics(), g.filterMetrics(func(m metric) bool { // a significant change precedes a larger one that is noise
+	// a significant change precedes a larger one that is noise
+	worse := append(g.regressedMetrics(), g.filterMetrics(func(m metric) bool {
 		return (m.effect.Ratio > 1) == (m.Direction() == results.Lower) && stats.Change(m.effect.Ratio) > 0
 	})...)
 
@@ -263,7 +265,9 @@ func (g *Gate) newSections(everything bool) []doc.Section {
 				Title:   title,
 				Brief:   true,
 				Caveats: caveats,
-				Tables:  []doc.Table{g.metricsTable(g.l.Sprintf("Medians over the runs; = means a change below the minimum effect"), metrics)},
+				Tables: []doc.Table{
+					g.metricsTable(g.l.Sprintf("Medians over the runs; = means a change below the minimum effect"), metrics),
+				},
 			})
 		}
 	}
@@ -330,7 +334,7 @@ func (g *Gate) describeResult(m metric) string {
 }
 
 func (g *Gate) metricsTable(caption string, metrics []metric) doc.Table {
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     caption,
 		TextColumns: 1,
 		Head:        g.l.Headings("Metric", "Before", "Now", "Change", "Interval", "Each run", "Result"),
@@ -350,11 +354,11 @@ func (g *Gate) metricsTable(caption string, metrics []metric) doc.Table {
 		}
 
 		interval = interval.If(!math.IsInf(e.High, 1)) // not if unbounded, a change from zero, or too few runs
-		t.AddIf(e.Result == stats.Worse, locale.Clean(m.Name), present.Median(g.l, of, m.Numbers()), present.Median(g.l, of, m.now),
+		table.AddIf(e.Result == stats.Worse, locale.Clean(m.Name), present.Median(g.l, of, m.Numbers()), present.Median(g.l, of, m.now),
 			change, interval, doc.Spark(m.drawSparkline()), doc.Prose(word))
 	}
 
-	return t
+	return table
 }
 
 // drawSparkline draws the baseline's runs and, after a vertical line, the judged runs. The bars start at two thirds of
@@ -387,7 +391,8 @@ func (g *Gate) largestChangeChart() *chart.Chart {
 		return nil
 	}
 
-	worst := slices.Concat(g.regressedMetrics(), g.filterMetrics(func(m metric) bool { return m.effect.Ratio < math.Inf(1) }), g.metrics)[0]
+	worst := slices.Concat(g.regressedMetrics(),
+		g.filterMetrics(func(m metric) bool { return m.effect.Ratio < math.Inf(1) }), g.metrics)[0]
 	before := plotter.XYs{}
 	now := plotter.XYs{}
 
@@ -538,7 +543,7 @@ func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
 }
 
 func baselineTable(l locale.Language, old, now *results.Baseline) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Differences"), TextColumns: 1, Head: l.Headings("Metric", "Before", "Now", "Change")}
+	table := doc.Table{Caption: l.Sprintf("Differences"), TextColumns: 1, Head: l.Headings("Metric", "Before", "Now", "Change")}
 	median := func(m *results.BaselineMetric) doc.Cell { return present.Median(l, metricDefinition(m), m.Numbers()) }
 	size := map[string]float64{} // of each change
 	for _, m := range now.Metrics {
@@ -552,17 +557,17 @@ func baselineTable(l locale.Language, old, now *results.Baseline) doc.Table {
 			text = present.Change(l, stats.Ratio(before, after))
 		}
 
-		t.Add(locale.Clean(m.Name), was, median(&m), text)
+		table.Add(locale.Clean(m.Name), was, median(&m), text)
 		size[locale.Clean(m.Name)] = stats.Change(stats.Ratio(before, after))
 	}
 
-	slices.SortStableFunc(t.Rows, func(a, b doc.Row) int { return cmp.Compare(size[b.Cells[0].Text], size[a.Cells[0].Text]) })
+	slices.SortStableFunc(table.Rows, func(a, b doc.Row) int { return cmp.Compare(size[b.Cells[0].Text], size[a.Cells[0].Text]) })
 
 	for _, m := range old.Metrics {
 		if now.Metric(m.Name) == nil {
-			t.Add(locale.Clean(m.Name), median(&m), locale.None, l.Sprintf("removed"))
+			table.Add(locale.Clean(m.Name), median(&m), locale.None, l.Sprintf("removed"))
 		}
 	}
 
-	return t
+	return table
 }

@@ -155,7 +155,7 @@ func (h *History) disambiguateNames() {
 func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 	newest := &recs[len(recs)-1].Run
 	busy, _ := present.BusiestPhase(newest)
-	s := &historySeries{
+	series := &historySeries{
 		l:        o.Lang,
 		Baseline: results.NewBaseline(recs, o.Metric),
 		tool:     newest.Tool,
@@ -163,21 +163,23 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 	}
 
 	for _, set := range newest.Workload.Set {
-		s.set = append(s.set, set.Short())
+		series.set = append(series.set, set.Short())
 	}
 	for _, r := range recs {
-		s.links = append(s.links, present.ReportURL(o.Dir, r.Dir))
+		series.links = append(series.links, present.ReportURL(o.Dir, r.Dir))
 	}
 
-	s.Metrics = slices.DeleteFunc(s.Metrics, func(m results.BaselineMetric) bool { return !strings.Contains(m.Name, o.Metric) })
+	series.Metrics = slices.DeleteFunc(series.Metrics, func(m results.BaselineMetric) bool {
+		return !strings.Contains(m.Name, o.Metric)
+	})
 
 	// The Bonferroni correction keeps the false alarm rate over all metrics at 5%.
-	opt := stats.Options{MinEffect: o.MinEffect, Confidence: 1 - 0.05/float64(max(1, len(s.Metrics)))}
-	s.minRuns = stats.MinSeriesLength(opt)
+	opt := stats.Options{MinEffect: o.MinEffect, Confidence: 1 - 0.05/float64(max(1, len(series.Metrics)))}
+	series.minRuns = stats.MinSeriesLength(opt)
 
 	unbounded := unboundedRuns(recs)
-	for i := range s.Metrics {
-		m := &s.Metrics[i]
+	for i := range series.Metrics {
+		m := &series.Metrics[i]
 		var values []float64
 		var runs []int
 		for run, v := range m.Numbers() {
@@ -195,19 +197,19 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 		half := len(values) / 2
 		if len(breaks) == 0 &&
 			stats.Compare(values[:half], values[half:], stats.Options{MinEffect: o.MinEffect}).Result != stats.NoDifference {
-			s.inconclusive = append(s.inconclusive, m.Name)
+			series.inconclusive = append(series.inconclusive, m.Name)
 		}
 
 		for _, b := range breaks {
 			b.At = runs[b.At]
-			s.changes = append(s.changes, historyChange{m, b})
+			series.changes = append(series.changes, historyChange{m, b})
 		}
 	}
 
-	slices.SortStableFunc(s.changes, func(a, b historyChange) int {
+	slices.SortStableFunc(series.changes, func(a, b historyChange) int {
 		return cmp.Or(b.At-a.At, cmp.Compare(stats.Change(b.Ratio), stats.Change(a.Ratio)))
 	})
-	return s
+	return series
 }
 
 func (c *historyChange) isRegression() bool {
@@ -297,7 +299,7 @@ func (h *History) newDocument() *doc.Document {
 		}
 	}
 
-	v := &doc.Document{
+	document := &doc.Document{
 		Lang:    h.l,
 		Kind:    h.l.Sprintf("rmqbench history"),
 		Title:   h.title(),
@@ -306,26 +308,27 @@ func (h *History) newDocument() *doc.Document {
 		Reasons: h.l.All(h.skipped),
 	}
 
-	v.Status = doc.StatusNeutral
-	v.Mark = "="
-	v.Verdict = h.l.Sprintf("No change")
-	v.Sentence = h.l.Sprintf("These runs show no lasting change in any metric.")
+	document.Status = doc.StatusNeutral
+	document.Mark = "="
+	document.Verdict = h.l.Sprintf("No change")
+	document.Sentence = h.l.Sprintf("These runs show no lasting change in any metric.")
 	if slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.inconclusive) > 0 }) {
-		v.Mark = "?"
-		v.Verdict = h.l.Sprintf("Inconclusive")
-		v.Sentence = h.l.Sprintf("No lasting change was found, but the runs are too few or too noisy to rule one out in every metric.")
+		document.Mark = "?"
+		document.Verdict = h.l.Sprintf("Inconclusive")
+		document.Sentence = h.l.Sprintf(
+			"No lasting change was found, but the runs are too few or too noisy to rule one out in every metric.")
 	}
 
 	if !slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.Runs) >= s.minRuns }) {
-		v.Mark = "?"
-		v.Verdict = h.l.Sprintf("Too few runs")
-		v.Sentence = h.l.Sprintf("No series is long enough to show a change.")
+		document.Mark = "?"
+		document.Verdict = h.l.Sprintf("Too few runs")
+		document.Sentence = h.l.Sprintf("No series is long enough to show a change.")
 	}
 
 	if changes > 0 {
-		v.Mark, v.Verdict = "≠", h.l.Plural(int64(changes), "change")
-		v.Sentence = newest.describe(where)
-		v.Charts = []string{chartName(slices.Index(h.series, where), 0)}
+		document.Mark, document.Verdict = "≠", h.l.Plural(int64(changes), "change")
+		document.Sentence = newest.describe(where)
+		document.Charts = []string{chartName(slices.Index(h.series, where), 0)}
 	}
 
 	last := doc.Headline{Label: h.l.Sprintf("Newest change"), Value: h.l.Sprintf("none")}
@@ -335,17 +338,22 @@ func (h *History) newDocument() *doc.Document {
 		last.Bad = newest.isRegression()
 	}
 
-	v.Headlines = []doc.Headline{
+	document.Headlines = []doc.Headline{
 		{Label: h.l.Sprintf("Runs"), Value: formatCount(runs), Note: h.l.Sprintf("in %s", formatSeriesCount(h.l, len(h.series)))},
-		{Label: h.l.Sprintf("Changes"), Value: formatCount(changes), Note: h.l.Sprintf("%s for the worse", formatCount(worse)), Bad: worse > 0},
+		{
+			Label: h.l.Sprintf("Changes"),
+			Value: formatCount(changes),
+			Note:  h.l.Sprintf("%s for the worse", formatCount(worse)),
+			Bad:   worse > 0,
+		},
 		last,
 	}
 
 	for i, s := range h.series {
-		v.Sections = append(v.Sections, s.newSection(i, len(h.series) > 1))
+		document.Sections = append(document.Sections, s.newSection(i, len(h.series) > 1))
 	}
 
-	v.Sections = append(v.Sections, doc.Section{
+	document.Sections = append(document.Sections, doc.Section{
 		ID:    "how",
 		Title: h.l.Sprintf("How changes are found"),
 		Lead: []string{
@@ -353,7 +361,7 @@ func (h *History) newDocument() *doc.Document {
 				"do in random permutations (E-divisive). A single bad run is not a change: at least four runs before it and four " +
 				"after it must show it.")},
 	})
-	return v
+	return document
 }
 
 func formatSeriesCount(l locale.Language, n int) string {
@@ -389,7 +397,8 @@ func (h *History) headFacts(runs int) []doc.Fact {
 	last := slices.MaxFunc(starts, time.Time.Compare)
 	const day = "2006-01-02 15:04"
 	return []doc.Fact{
-		{h.l.Sprintf("Runs"), formatCount(runs)}, {h.l.Sprintf("From"), first.UTC().Format(day)}, {h.l.Sprintf("To"), last.UTC().Format(day)},
+		{h.l.Sprintf("Runs"), formatCount(runs)}, {h.l.Sprintf("From"), first.UTC().Format(day)}, {h.l.Sprintf("To"),
+			last.UTC().Format(day)},
 	}
 }
 
@@ -411,7 +420,7 @@ func shortCommit(r results.BaselineRun) string { return locale.Clean(r.Commit[:m
 
 // runsTable links to the runs, the newest first.
 func (s *historySeries) runsTable() doc.Table {
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     s.l.Sprintf("Runs"),
 		TextColumns: 2,
 		PageOnly:    true,
@@ -420,10 +429,10 @@ func (s *historySeries) runsTable() doc.Table {
 	}
 
 	for i, r := range slices.Backward(s.Runs) {
-		t.Add(formatRun(r), doc.Cell{Text: locale.Clean(r.ID), Link: s.links[i]})
+		table.Add(formatRun(r), doc.Cell{Text: locale.Clean(r.ID), Link: s.links[i]})
 	}
 
-	return t
+	return table
 }
 
 // newSection describes the series. Among several, the metrics of a single run are only on the page.
@@ -467,7 +476,7 @@ func (s *historySeries) newSection(i int, several bool) doc.Section {
 
 // metricsTable has every metric with a bar for each run.
 func (s *historySeries) metricsTable() doc.Table {
-	t := doc.Table{
+	table := doc.Table{
 		Caption:     s.l.Sprintf("Every metric, a bar for each run, from zero"),
 		TextColumns: 1,
 		Head:        s.l.Headings("Metric", "Min", "Median", "Max", "Newest", "Runs"),
@@ -478,11 +487,11 @@ func (s *historySeries) metricsTable() doc.Table {
 		of := results.Metric{Name: m.Name, Unit: m.Unit}
 		known := slices.DeleteFunc(slices.Clone(all), math.IsNaN) // a baseline has no metric without a value
 		newest := present.Median(s.l, of, all[len(all)-1:])       // a dash, where that run has none
-		t.Add(locale.Clean(m.Name), present.MetricValue(of, slices.Min(known)), present.MetricValue(of, stats.Median(all)),
+		table.Add(locale.Clean(m.Name), present.MetricValue(of, slices.Min(known)), present.MetricValue(of, stats.Median(all)),
 			present.MetricValue(of, slices.Max(known)), newest, tty.Sparkline(tty.Downsample(all, 30)))
 	}
 
-	return t
+	return table
 }
 
 // plottedMetrics returns the metrics that changed, topped up to two with those of the busiest phase.

@@ -88,34 +88,34 @@ func (s *Server) loadRun(id string) (*openRun, error) {
 	defer root.Close()
 
 	running := results.IsRunning(s.filesOf(id))
-	r := &openRun{id: id, docs: map[locale.Language]*doc.Document{}}
+	opened := &openRun{id: id, docs: map[locale.Language]*doc.Document{}}
 	if !running {
-		r.stamp = stampOf(root, id)
+		opened.stamp = stampOf(root, id)
 	}
 
 	if i := slices.IndexFunc(s.opened, func(o *openRun) bool { return o.id == id }); i >= 0 {
-		if old := s.opened[i]; old.stamp == r.stamp && running == (old.follower != nil) {
-			r = old
+		if old := s.opened[i]; old.stamp == opened.stamp && running == (old.follower != nil) {
+			opened = old
 		}
 		s.opened = slices.Delete(s.opened, i, i+1)
 	}
 
 	switch {
 	case running:
-		r.follower = cmp.Or(r.follower, results.Follow(s.filesOf(id), id))
-		err = r.follower.Refresh()
-		r.rec = r.follower.Record
+		opened.follower = cmp.Or(opened.follower, results.Follow(s.filesOf(id), id))
+		err = opened.follower.Refresh()
+		opened.rec = opened.follower.Record
 		if errors.Is(err, fs.ErrNotExist) {
 			err = nil // run.json is about to be written
 		}
-	case r.rec == nil:
-		r.rec, err = s.readFinishedRun(id)
+	case opened.rec == nil:
+		opened.rec, err = s.readFinishedRun(id)
 	}
 
 	if err == nil {
-		s.opened = append(s.opened[max(0, len(s.opened)+1-maxOpened):], r)
+		s.opened = append(s.opened[max(0, len(s.opened)+1-maxOpened):], opened)
 	}
-	return r, err
+	return opened, err
 }
 
 // tornFile returns the name of a run's timeline or log that is missing or ends within a line, or "". It reads only

@@ -48,7 +48,7 @@ func (s *Server) runPage(q *request) (*page, error) {
 		id = *following
 	}
 
-	r, err := s.loadRun(id)
+	opened, err := s.loadRun(id)
 	if err != nil {
 		return nil, err
 	}
@@ -59,20 +59,20 @@ func (s *Server) runPage(q *request) (*page, error) {
 		return &page{Live: p.Live}, nil
 	}
 
-	q.ended = r.follower == nil
-	l, run := q.Lang, &r.rec.Run
+	q.ended = opened.follower == nil
+	l, run := q.Lang, &opened.rec.Run
 	p.Title = present.RunTitle(l, run)
 
-	v := runView{ID: id, Phases: run.Phases, Panels: []doc.Table{eventTable(l, r.rec.Points), nodeTable(l, r.rec.Points)}}
-	if r.follower != nil {
+	v := runView{ID: id, Phases: run.Phases, Panels: []doc.Table{eventTable(l, opened.rec.Points), nodeTable(l, opened.rec.Points)}}
+	if opened.follower != nil {
 		p.Live = true
-		v.describeProgress(l, r.follower)
+		v.describeProgress(l, opened.follower)
 	} else {
-		v.Report = s.finishedReport(l, r)
+		v.Report = s.finishedReport(l, opened)
 	}
 
 	if !q.brief || q.ended {
-		v.addPlots(q, r)
+		v.addPlots(q, opened)
 	}
 
 	p.Content = v
@@ -196,8 +196,8 @@ func (v *runView) describeProgress(l locale.Language, f *results.Follower) {
 
 // thresholdsSoFar shows the last known state of the workload's thresholds.
 func thresholdsSoFar(l locale.Language, points []results.Point) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Thresholds so far")}
-	for i := len(points) - 1; i >= 0 && len(t.Rows) == 0; i-- {
+	table := doc.Table{Caption: l.Sprintf("Thresholds so far")}
+	for i := len(points) - 1; i >= 0 && len(table.Rows) == 0; i-- {
 		for _, th := range points[i].Thresholds {
 			mark := "✗"
 			if th.Passed {
@@ -205,11 +205,11 @@ func thresholdsSoFar(l locale.Language, points []results.Point) doc.Table {
 			} else if th.Open {
 				mark = "…"
 			}
-			t.AddIf(!th.Passed && !th.Open, mark+" "+locale.Clean(th.Expression)+" ·", l.Message(th.Actual))
+			table.AddIf(!th.Passed && !th.Open, mark+" "+locale.Clean(th.Expression)+" ·", l.Message(th.Actual))
 		}
 	}
 
-	return t
+	return table
 }
 
 // maxEvents is how many of the latest events are shown.
@@ -228,8 +228,8 @@ func eventTable(l locale.Language, points []results.Point) doc.Table {
 
 // nodeTable shows the last known state of the nodes.
 func nodeTable(l locale.Language, points []results.Point) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Nodes"), TextColumns: 3, Head: l.Headings("Node", "Role", "State")}
-	for i := len(points) - 1; i >= 0 && len(t.Rows) == 0; i-- {
+	table := doc.Table{Caption: l.Sprintf("Nodes"), TextColumns: 3, Head: l.Headings("Node", "Role", "State")}
+	for i := len(points) - 1; i >= 0 && len(table.Rows) == 0; i-- {
 		for _, n := range points[i].Cluster {
 			state := l.Sprintf("not known")
 			down := n.Up != nil && !*n.Up
@@ -243,9 +243,9 @@ func nodeTable(l locale.Language, points []results.Point) doc.Table {
 				state += l.Sprintf(" (%s)", l.Term(n.Fault))
 			}
 
-			t.AddIf(down || n.Fault != "", locale.Clean(n.Name), l.Term(cmp.Or(n.Role, n.Type)), state)
+			table.AddIf(down || n.Fault != "", locale.Clean(n.Name), l.Term(cmp.Or(n.Role, n.Type)), state)
 		}
 	}
 
-	return t
+	return table
 }

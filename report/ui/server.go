@@ -136,12 +136,12 @@ func (s *Server) acceptsHost(header string) bool {
 }
 
 func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request) {
-	h := w.Header()
+	header := w.Header()
 	q := s.newRequest(r.URL)
-	h.Set("Content-Security-Policy", securityPolicy())
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Cache-Control", "no-store")
-	h.Set("Allow", "GET")
+	header.Set("Content-Security-Policy", securityPolicy())
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Cache-Control", "no-store")
+	header.Set("Allow", "GET")
 
 	isLoadedByOtherSite := strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site") &&
 		r.Header.Get("Sec-Fetch-Dest") != "document"
@@ -163,7 +163,7 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request) {
 		s.streamPage(r.Context(), w, q, build)
 	default:
 		if p, err := s.renderInTurn(r.Context(), q, build); err == nil {
-			h.Set("Content-Type", "text/html; charset=utf-8")
+			header.Set("Content-Type", "text/html; charset=utf-8")
 			w.WriteHeader(cmp.Or(p.status, http.StatusOK))
 			_ = sendText(w, p.html) // the browser has left
 		}

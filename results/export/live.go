@@ -148,7 +148,8 @@ var (
 	descCPU                 = newDescription("process_cpu_cores", "Cores that a process used in the interval.", "process")
 	descMemory              = newDescription("process_memory_bytes", "Anonymous memory of a process.", "process")
 
-	descEvent = newDescription("event_timestamp_seconds", "Unix time of the latest fault, step of a recovery or other event.", "kind",
+	descEvent = newDescription("event_timestamp_seconds",
+		"Unix time of the latest fault, step of a recovery or other event.", "kind",
 		"action", "subject")
 	descOutage = newDescription("outage_seconds", "Length of the latest outage that has ended.", "clients")
 	descNodeUp = newDescription("node_up", "1 if a node is up, 0 if it is down; absent while unknown.", "node", "role")

@@ -193,7 +193,8 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 			"cpu", run.Environment.CPU, "kernel", run.Environment.Kernel)
 
 		for k, f := range run.Diagnosis.Findings {
-			findings.addGauge(at, 1, "run", names[i], "rank", strconv.Itoa(k+1), "cause", string(f.Cause), "where", f.Where, "part", f.Part,
+			findings.addGauge(at, 1, "run", names[i], "rank", strconv.Itoa(k+1), "cause", string(f.Cause), "where", f.Where,
+				"part", f.Part,
 				"phase", f.Phase, "what", f.What.Text, "evidence", f.Evidence.Text, "next_step", f.NextStep.Text)
 		}
 

@@ -81,7 +81,8 @@ func (c *svgCanvas) FillString(f font.Face, at vg.Point, text string) {
 	c.writeLength(`" y="`, -at.Y)
 	c.writeLength(`" font-size="`, f.Font.Size)
 	c.writeLength(`" textLength="`, width)
-	c.WriteString(`" lengthAdjust="spacingAndGlyphs" fill="` + c.light + `" class="f-` + c.class + `">` + escapeText(text) + "</text>\n")
+	c.WriteString(`" lengthAdjust="spacingAndGlyphs" fill="` + c.light + `" class="f-` + c.class + `">` +
+		escapeText(text) + "</text>\n")
 }
 
 // writePath opens a path element. An arc is always a whole circle.

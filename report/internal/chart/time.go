@@ -25,15 +25,19 @@ type TimeAxis struct {
 
 // Scale returns the axis with at most n steps. It is at least a second long.
 func (a TimeAxis) Scale(n int) Scale {
-	s := Scale{Min: a.From, Max: max(a.To, a.From+1), Format: func(seconds float64) string { return locale.Micros(seconds * 1e6) }}
-	length := s.Max - s.Min
+	scale := Scale{
+		Min:    a.From,
+		Max:    max(a.To, a.From+1),
+		Format: func(seconds float64) string { return locale.Micros(seconds * 1e6) },
+	}
+	length := scale.Max - scale.Min
 	step := 86400 * math.Ceil(length/86400/float64(n)) // whole days, for what is longer than all of timeSteps
 	if i := slices.IndexFunc(timeSteps, func(step float64) bool { return length/step <= float64(n) }); i >= 0 {
 		step = timeSteps[i]
 	}
 
 	shift := 0.0
-	label := func(v float64) string { return formatElapsed(int(v), s.Max, step) }
+	label := func(v float64) string { return formatElapsed(int(v), scale.Max, step) }
 	if !a.Start.IsZero() {
 		// The offset at the start holds throughout, as the title states it, even if daylight saving time ends.
 		_, offset := a.Start.Zone()
@@ -51,15 +55,15 @@ func (a TimeAxis) Scale(n int) Scale {
 			label = clock("15:04")
 		}
 
-		s.Format, s.title = clock(time.DateTime), clock("2006-01-02, UTCZ07:00")(a.From)
-		s.title = strings.TrimSuffix(s.title, "Z")
+		scale.Format, scale.title = clock(time.DateTime), clock("2006-01-02, UTCZ07:00")(a.From)
+		scale.title = strings.TrimSuffix(scale.title, "Z")
 	}
 
-	for v := math.Ceil((s.Min+shift)/step)*step - shift; v <= s.Max; v += step {
-		s.ticks = append(s.ticks, plot.Tick{Value: v, Label: label(v)})
+	for v := math.Ceil((scale.Min+shift)/step)*step - shift; v <= scale.Max; v += step {
+		scale.ticks = append(scale.ticks, plot.Tick{Value: v, Label: label(v)})
 	}
 
-	return s
+	return scale
 }
 
 func formatElapsed(n int, end, step float64) string {

@@ -89,7 +89,7 @@ var defects = []defect{
 		effect: "a percentile is the sample below its rank",
 		mutation: mutation.Mutation{
 			Package: "results",
-			Func:    "Latency.rank",
+			Func:    "Latency.rankAmongDue",
 			Old:     "return nearestRank($q, $all), $all",
 			New:     "if ACTIVE { return max(1, int64($q*float64($all)/100)), $all >= MinSamples($q) }; §",
 		},
@@ -99,7 +99,7 @@ var defects = []defect{
 		effect: "failed messages are left out of percentiles",
 		mutation: mutation.Mutation{
 			Package: "results",
-			Func:    "Latency.rank",
+			Func:    "Latency.rankAmongDue",
 			Old:     "$all := $l.Count + $l.Failed",
 			New:     "§; if ACTIVE { $all = $l.Count }",
 		},
