@@ -61,7 +61,11 @@ func (r *Reader) LenientNumber(mapping *Node, key string, def float64) float64 {
 	}
 
 	text := strings.ReplaceAll(strings.TrimSpace(n.Text), "_", "")
-	if v, err := strconv.ParseInt(text, 0, 64); err == nil {
+	base := 0
+	if n.Quoted {
+		base = 10 // a string is not a number of YAML, so "010" is not octal
+	}
+	if v, err := strconv.ParseInt(text, base, 64); err == nil {
 		return float64(v)
 	}
 	if v, err := strconv.ParseFloat(text, 64); err == nil && math.Abs(v) <= math.MaxInt64 {

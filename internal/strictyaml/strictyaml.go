@@ -137,6 +137,8 @@ func (r *Reader) checkEncoding(whole Span, data []byte) bool {
 			i18n.Sprintf("a %s is a page of text; is this the right file?", r.Noun))
 	case len(bytes.TrimSpace(data)) == 0:
 		r.Report(whole, "", i18n.Sprintf("the file is empty"), i18n.Sprintf("a %s needs at least %s", r.Noun, r.Minimum))
+	case IsUTF16(data):
+		r.Report(whole, "", i18n.Sprintf("the file is in UTF-16"), i18n.Sprintf("save it as UTF-8"))
 	case bytes.IndexByte(data, 0) >= 0:
 		r.Report(whole, "", i18n.Sprintf("the file is not text"), i18n.Sprintf("a %s is a YAML file; is this the right one?", r.Noun))
 	case !utf8.Valid(data):
@@ -157,4 +159,9 @@ func (r *Reader) checkEncoding(whole Span, data []byte) bool {
 	}
 
 	return false
+}
+
+// IsUTF16 reports whether data starts with a byte order mark of UTF-16, as the files do that Windows PowerShell writes.
+func IsUTF16(data []byte) bool {
+	return bytes.HasPrefix(data, []byte{0xff, 0xfe}) || bytes.HasPrefix(data, []byte{0xfe, 0xff})
 }

@@ -1,6 +1,9 @@
 package strictyaml
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // The error messages are tested with the workload language, in workloads/language/testdata/errors.txt.
 
@@ -18,6 +21,17 @@ func TestScripts(t *testing.T) {
 		r = new(Reader)
 		if r.ParseFile("f", []byte(text)) != nil || r.ErrorCount() != 1 {
 			t.Errorf("%q without Scripts: %d errors, want 1", text, r.ErrorCount())
+		}
+	}
+}
+
+func TestUTF16IsNamed(t *testing.T) {
+	t.Parallel()
+
+	for _, text := range []string{"\xff\xfea\x00:\x00", "\xfe\xff\x00a\x00:"} {
+		r := new(Reader)
+		if r.ParseLenient("f", []byte(text)) != nil || r.ErrorCount() != 1 || !strings.Contains(r.Errors().Error(), "is in UTF-16") {
+			t.Errorf("%q: got %v", text, r.Errors())
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (d *decoder) readTemplate(o, f *object, p *workloads.Producer) {
 	case "path":
 		_, n = f.text(key)
 		if n != nil {
-			text = string(d.readContentFile(f, n))
+			text = strings.TrimPrefix(string(d.readContentFile(f, n)), byteOrderMark)
 			p.Content.Path = n.Text
 		}
 	default:

@@ -73,6 +73,7 @@ func TestOMBTranslation(t *testing.T) {
 		{after: "producerRate: &rate !!int 7_000\ntopics: \"3\"\nmessageSize: 2e2\npartitionsPerTopic: 0xC\n" +
 			"useRandomizedPayloads: True\n"},
 		{after: "name: 3 topics /\n  12 partitions, ${not a variable}\r\npayloadFile: null\r\nwarmupDurationMinutes:\r\n"},
+		{after: "partitionsPerTopic: \"012\"\n"},
 		{after: "testDurationMinutes: 2.9\n", note: "counts as 2"},
 		{after: "producerRat: 5\nother: {a: [1]}\n", note: "did you mean `producerRate`"},
 		{after: "producerRate: 10000000\n", ours: maxRate},

@@ -9,13 +9,18 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/strictyaml"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/format"
 )
 
 const maxRecords = 1_000_000
+
+// byteOrderMark is what some editors put at the start of a file in UTF-8. It is not part of the text.
+const byteOrderMark = "\ufeff"
 
 // RecordLine is one line of a file for ContentMessages.
 type RecordLine struct {
@@ -184,8 +189,13 @@ func readRegular(name string, limit int64) ([]byte, error) {
 
 // splitRecords returns a record for each line that is not empty. The line's end and a byte order mark are not part of it.
 func splitRecords(data []byte, kind workloads.ContentKind) (records []workloads.Record, err error) {
+	// The lines of UTF-16 would be cut in the middle of a character, and nobody can tell in which encoding to send them.
+	if strictyaml.IsUTF16(data) {
+		return nil, i18n.Errorf("it is in UTF-16; save it as UTF-8")
+	}
+
 	number := 0
-	for line := range bytes.Lines(bytes.TrimPrefix(data, []byte("\ufeff"))) {
+	for line := range bytes.Lines(bytes.TrimPrefix(data, []byte(byteOrderMark))) {
 		number++
 		r := workloads.Record{Body: bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))}
 		if len(r.Body) == 0 {
@@ -209,6 +219,10 @@ func splitRecords(data []byte, kind workloads.ContentKind) (records []workloads.
 
 // parseRecord parses a RecordLine. Its errors quote no value, because a workload may name any file.
 func parseRecord(line []byte) (workloads.Record, error) {
+	if !utf8.Valid(line) { // package json would silently replace the characters
+		return workloads.Record{}, i18n.Errorf("it is not UTF-8; save the file as UTF-8, or write the body as `bodyBase64`")
+	}
+
 	var l RecordLine
 	decoder := json.NewDecoder(bytes.NewReader(line))
 	decoder.DisallowUnknownFields()

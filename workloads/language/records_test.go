@@ -57,6 +57,10 @@ func TestVerbatimContentErrors(t *testing.T) {
 	const lines, messages = "content: {kind: lines, path: in}", "content: {kind: messages, path: in}"
 	for _, c := range []struct{ producer, file, want string }{
 		{lines, "\n\n", "it has no message"},
+		{lines, "\xff\xfea\x00\n\x00", "it is in UTF-16; save it as UTF-8"},
+		{messages, "\xfe\xff\x00{", "it is in UTF-16; save it as UTF-8"},
+		{messages, "{\"body\": \"hush \xb6\xa9\xb5\xa5\"}", "line 1: it is not UTF-8"},
+		{"content: {kind: template, path: in}", "\xff\xfea\x00", "a text in UTF-8"},
 		{lines + ", size: 1KiB", "a", "it decides the size"},
 		{"content: {kind: files, path: in}", "a", "it is not a directory"},
 		{"content: lines", "", "`lines` needs a `path`"},
@@ -82,6 +86,18 @@ func TestVerbatimContentErrors(t *testing.T) {
 			strings.Contains(err.Error(), "hush") {
 			t.Errorf("%s: got %v, want only %s", c.producer, err, c.want)
 		}
+	}
+}
+
+func TestTemplateHasNoByteOrderMark(t *testing.T) {
+	t.Parallel()
+
+	p, err := parseWithFiles(t, "producers: {p: {content: {kind: template, path: in}}}\n"+tiny, map[string]string{"in": "\ufeff{}"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := p.Producers[0].Content.Template; got != "{}" {
+		t.Errorf("the template is %q", got)
 	}
 }
 

@@ -21,7 +21,7 @@ const (
 // traceOptions are the keys of `trace` besides the file.
 type traceOptions struct {
 	speed  float64
-	values string // "counts", "rates", or "" if the file has to tell
+	values string // valuesAreCounts, valuesAreRates, or "" if the file has to tell
 	column string
 }
 
@@ -63,8 +63,12 @@ func (d *decoder) lengthOfTraces(o *object) (length time.Duration) {
 
 // newTrial returns copies of the decoder and a phase, for reading its arrivals without reporting errors.
 func (d *decoder) newTrial(o *object) (*decoder, *object) {
-	trial, phase := *d, *o
-	trial.Reader, trial.traces, phase.d = strictyaml.Reader{}, map[*node]parsedTrace{}, &trial
+	trial := *d
+	trial.Reader = strictyaml.Reader{}
+	trial.traces = map[*node]parsedTrace{}
+
+	phase := *o
+	phase.d = &trial
 	return &trial, &phase
 }
 
@@ -133,69 +137,101 @@ func (d *decoder) readTraceFile(o *object, length time.Duration) parsedTrace {
 }
 
 // readTrace reads single arrivals until the end of the phase, or a whole curve.
-func readTrace(file io.Reader, opt traceOptions, length time.Duration) (t parsedTrace, err error) {
+func readTrace(file io.Reader, opt traceOptions, length time.Duration) (parsedTrace, error) {
+	trace := parsedTrace{length: length}
 	var curve []traceRow
-	r := traceReader{column: opt.column, yield: func(row traceRow) (bool, error) {
+
+	r := &traceReader{column: opt.column}
+	r.yield = func(row traceRow) (more bool, err error) {
 		switch at := row.seconds / opt.speed; {
-		case row.hasValue && len(curve) == maxCurveRows:
+		case r.isCurve() && len(curve) == maxCurveRows:
 			return false, i18n.Errorf("a curve may have %s rows; export it with a longer step", format.Count(maxCurveRows))
-		case row.hasValue:
+		case r.isCurve():
 			curve = append(curve, row)
 		case at >= length.Seconds():
 			return false, nil
-		case len(t.times) == maxTrace:
+		case len(trace.times) == maxTrace:
 			return false, i18n.Errorf("more than %s arrivals in one phase", format.Count(maxTrace))
 		default:
-			t.times = append(t.times, time.Duration(math.Round(at*1e9)))
+			trace.times = append(trace.times, time.Duration(math.Round(at*1e9)))
 		}
 
 		return true, nil
-	}}
-	if err = r.read(file); err == nil && curve != nil {
-		t.rate, err = compileCurve(curve, opt, r.rowError)
+	}
+
+	err := r.read(file)
+	if err == nil && curve != nil {
+		trace.rate, err = r.compileCurve(curve, opt)
 	}
 	if err != nil {
 		return parsedTrace{length: length}, err
 	}
-
-	t.length = length
-	return t, nil
+	return trace, nil
 }
 
 // compileCurve turns rows into steps of the rate. Each value holds until the next row, and the last one for a usual step.
 // A higher speed sends the same messages in less time.
-func compileCurve(rows []traceRow, opt traceOptions, rowError func(line int, err error) error) ([]workloads.RatePoint, error) {
+func (t *traceReader) compileCurve(rows []traceRow, opt traceOptions) ([]workloads.RatePoint, error) {
+	values, err := t.parseValues(rows)
+	if err != nil {
+		return nil, err
+	}
+
 	step, line, err := findStep(rows)
 	if err != nil {
-		return nil, rowError(line, err)
+		return nil, t.rowError(line, err)
 	}
 
-	areCounts := opt.values == "counts" || (opt.values == "" && rows[0].isCount)
-	if opt.values == "" && !areCounts && !slices.ContainsFunc(rows, func(r traceRow) bool { return r.perSecond }) {
-		return nil, i18n.Errorf("its values could be the messages of each step or messages per second: " +
-			"write `values: counts` or `values: rates` beside `file`")
+	// Nobody records every 1,000 or 15,000 seconds: these may well be milliseconds.
+	if t.clock == (numberClock{}) && math.Mod(step, 1000) == 0 {
+		return nil, t.rowError(rows[1].line, errUnknownTimeUnit)
 	}
 
-	at := func(seconds float64) time.Duration { // the cap is far above any phase, and prevents an overflow
+	offset := func(seconds float64) time.Duration { // the cap is far above any phase, and prevents an overflow
 		return time.Duration(min((seconds-rows[0].seconds)/opt.speed, 1e7) * 1e9).Round(time.Microsecond)
 	}
 
 	var points []workloads.RatePoint
 	for i, row := range rows {
 		end := row.seconds + step
-		rate := row.value * opt.speed
 		if i+1 < len(rows) {
 			end = rows[i+1].seconds
 		}
-		if areCounts {
-			rate /= end - row.seconds
+
+		period, err := periodOf(values[i], opt.values, end-row.seconds, step)
+		if err != nil {
+			return nil, err
 		}
 
-		points = append(points, workloads.RatePoint{at(row.seconds), rate}, workloads.RatePoint{at(end), rate})
+		rate := values[i].number * opt.speed / period
+		points = append(points,
+			workloads.RatePoint{At: offset(row.seconds), PerSecond: rate},
+			workloads.RatePoint{At: offset(end), PerSecond: rate})
 	}
 
 	return append(points, workloads.RatePoint{At: points[len(points)-1].At}), nil
 }
+
+// periodOf returns the seconds in which the messages of a value were sent. declared is the key `values`. The value's row
+// lasts rowLength, and a usual one step.
+func periodOf(value traceValue, declared string, rowLength, step float64) (float64, error) {
+	unit := value.unit
+	switch values := cmp.Or(declared, unit.values); {
+	case values == valuesAreRates, value.number == 0:
+		return cmp.Or(unit.period, 1), nil
+	case values == "":
+		return 0, i18n.Errorf("its values could be the messages of each step or messages per second: " +
+			"write `values: counts` or `values: rates` beside `file`")
+	case unit.period > 0 && !isAbout(unit.period, step):
+		return 0, i18n.Errorf("its values are messages per %s, and its rows are %s apart, so they are not counts: "+
+			"write `values: rates`, or correct the unit in the file", format.Micros(unit.period*1e6), format.Micros(step*1e6))
+	}
+
+	return rowLength, nil
+}
+
+// isAbout reports whether a time is within a tenth of a step.
+func isAbout(seconds, step float64) bool { return math.Abs(seconds-step) <= step/10 }
 
 // findStep returns the median time between two rows, in seconds. If most rows are that far apart, a longer time is a gap in the
 // data: replaying it would either invent traffic or thin it out. line is the position of an error.
@@ -215,12 +251,13 @@ func findStep(rows []traceRow) (step float64, line int, err error) {
 	step = slices.Sorted(slices.Values(steps))[(len(steps)-1)/2]
 	usual := 0
 	for _, s := range steps {
-		if math.Abs(s-step) <= step/10 {
+		if isAbout(s, step) {
 			usual++
 		}
 	}
 
-	if i := slices.IndexFunc(steps, func(s float64) bool { return s > 1.5*step }); i >= 0 && 2*usual > len(steps) {
+	isRegular := 2*usual > len(steps)
+	if i := slices.IndexFunc(steps, func(s float64) bool { return s > 1.5*step }); i >= 0 && isRegular {
 		return 0, rows[i+1].line, i18n.Errorf("there is a gap of %s before it, and the other rows are %s apart; "+
 			"add the missing rows, with 0 if nothing was sent", format.Micros(steps[i]*1e6), format.Micros(step*1e6))
 	}

@@ -2,15 +2,16 @@ package language
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/csv"
 	"encoding/json"
 	"io"
-	"math"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/internal/format"
@@ -20,12 +21,9 @@ import (
 
 // traceRow is one line of a CSV file, or one sample of a Prometheus series.
 type traceRow struct {
-	line      int     // from 1; for Prometheus, the number of the sample
-	seconds   float64 // since the first row; if the file has relative times, as they are written
-	value     float64
-	hasValue  bool
-	perSecond bool // the file says that the value is a rate
-	isCount   bool // the file says that the value is a number of messages
+	line    int     // from 1; for Prometheus, the number of the sample
+	seconds float64 // since the first row; if the file has relative times, since their 0
+	value   string  // as it is written, because only the whole column tells how to read it
 }
 
 // traceReader reads the rows of a trace in order, and checks that they are sorted.
@@ -33,12 +31,23 @@ type traceReader struct {
 	column string // the heading of the values, or ""
 	yield  func(traceRow) (more bool, err error)
 
-	isJSON   bool
-	clock    *traceClock // nil before the first time
-	last     float64
-	headings []string
-	comma    rune
-	index    int // of the column with the values; 0 if there is none
+	isJSON      bool
+	separator   rune // 0 until a line has shown it
+	headings    []string
+	valueColumn int        // 0 if the rows have only times
+	clock       traceClock // nil before the first time
+	lastSeconds float64
+}
+
+// isCurve reports whether the rows have values. That is known from the first row on.
+func (t *traceReader) isCurve() bool { return t.valueColumn > 0 }
+
+// heading returns the heading of a column, or "".
+func (t *traceReader) heading(column int) string {
+	if column >= len(t.headings) {
+		return ""
+	}
+	return t.headings[column]
 }
 
 // rowError returns err with the position of a row.
@@ -51,13 +60,14 @@ func (t *traceReader) rowError(line int, err error) error {
 
 // read calls yield for each row, until that has had enough.
 func (t *traceReader) read(file io.Reader) error {
-	r := bufio.NewReader(file)
-	const byteOrderMark = "\ufeff"
-	if start, _ := r.Peek(len(byteOrderMark)); string(start) == byteOrderMark {
-		_, _ = r.Discard(len(start)) // they are in the buffer
-	}
+	// A byte order mark selects UTF-8 or UTF-16, in which Grafana exports for Excel. It is not part of the text.
+	r := bufio.NewReader(transform.NewReader(file, unicode.BOMOverride(transform.Nop)))
 
 	start, _ := r.Peek(64) // a shorter file is no error here, and the next read repeats any other
+	if bytes.IndexByte(start, 0) >= 0 {
+		return i18n.Errorf("it is not text in UTF-8, or in UTF-16 with a byte order mark; save it as UTF-8")
+	}
+
 	t.isJSON = strings.HasPrefix(strings.TrimSpace(string(start)), "{")
 	if t.isJSON {
 		return t.readPrometheus(r)
@@ -72,14 +82,18 @@ func (t *traceReader) readPrometheus(r io.Reader) error {
 		ErrorType, Error string
 		Data             struct {
 			ResultType string
-			Result     []struct{ Values [][2]json.RawMessage }
+			Result     []struct {
+				Metric map[string]string
+				Values [][2]json.RawMessage
+			}
 		}
 	}
 
 	err := json.NewDecoder(io.LimitReader(r, MaxContentSize)).Decode(&response)
 	if response.ErrorType != "" {
 		return i18n.Errorf("the query has failed: %s", quote(response.Error))
-	} else if err != nil || response.Data.ResultType != "matrix" {
+	}
+	if err != nil || response.Data.ResultType != "matrix" {
 		return i18n.Errorf("it is not the response to a range query of Prometheus, /api/v1/query_range")
 	}
 
@@ -87,12 +101,17 @@ func (t *traceReader) readPrometheus(r io.Reader) error {
 		return i18n.Errorf("the query returned %d series; use one that returns exactly one, such as sum(rate(…[1m]))", n)
 	}
 
-	t.index = 1
+	series := response.Data.Result[0]
+	t.headings = []string{"", series.Metric["__name__"]}
+	t.valueColumn = 1
+	t.clock = numberClock{unit: 1} // Prometheus has Unix seconds
 
-	for i, sample := range response.Data.Result[0].Values {
-		if more, err := t.addRow(i+1, []string{string(sample[0]), strings.Trim(string(sample[1]), `"`)}); err != nil {
+	for i, sample := range series.Values {
+		more, err := t.addRow(i+1, []string{string(sample[0]), strings.Trim(string(sample[1]), `"`)})
+		if err != nil {
 			return t.rowError(i+1, err)
-		} else if !more {
+		}
+		if !more {
 			break
 		}
 	}
@@ -100,80 +119,99 @@ func (t *traceReader) readPrometheus(r io.Reader) error {
 	return nil
 }
 
-// readCSV skips empty lines, comments (#) and Excel's "sep=". The first other line may have headings.
-func (t *traceReader) readCSV(r io.Reader) error {
-	const widest = 64 << 10
-	scan := bufio.NewScanner(r)
-	scan.Buffer(nil, widest)
+// separatorLine matches the line with which a file tells Excel its separator.
+var separatorLine = regexp.MustCompile(`^"?sep=([,;\t|])"?\s*$`)
 
-	for line := 1; scan.Scan(); line++ {
-		text := strings.TrimSpace(scan.Text())
-		if text == "" || strings.HasPrefix(text, "#") || (t.comma == 0 && strings.HasPrefix(text, "sep=")) {
+// readCSV skips empty lines and comments (#). The first other line may have headings.
+func (t *traceReader) readCSV(r io.Reader) error {
+	const maxLineLength = 64 << 10
+	scanner := bufio.NewScanner(r)
+	scanner.Buffer(nil, maxLineLength)
+
+	for line := 1; scanner.Scan(); line++ {
+		if t.separator == 0 && separatorLine.MatchString(scanner.Text()) {
+			t.separator = rune(separatorLine.FindStringSubmatch(scanner.Text())[1][0])
 			continue
 		}
 
-		if more, err := t.addLine(line, text); err != nil {
+		// A tab at the start stays, because it follows an empty heading.
+		text := strings.TrimLeft(strings.TrimRight(scanner.Text(), " \t\r"), " ")
+		if text == "" || strings.HasPrefix(strings.TrimSpace(text), "#") {
+			continue
+		}
+
+		more, err := t.addLine(line, text)
+		if err != nil {
 			return t.rowError(line, err)
-		} else if !more {
+		}
+		if !more {
 			return nil
 		}
 	}
 
-	if err := scan.Err(); err != nil {
+	if err := scanner.Err(); err != nil {
 		return i18n.Errorf("it is not a text file with short lines: %w", err)
 	}
 	return nil
 }
 
+// startsLikeTime matches a first column that is no heading. Skipping it as one would drop a row without a word.
+var startsLikeTime = regexp.MustCompile(`^[-+.]?\d`)
+
 func (t *traceReader) addLine(line int, text string) (more bool, err error) {
-	isFirst := t.comma == 0
-	if isFirst {
-		t.comma = findSeparator(text)
+	if t.separator == 0 {
+		t.separator = findSeparator(text)
 	}
 
-	columns, err := splitColumns(text, t.comma)
+	columns, err := splitColumns(text, t.separator)
 	if err != nil {
 		return false, err
 	}
 
-	if t.clock == nil {
-		if _, err := newTraceClock(columns[0]); err != nil && isFirst {
-			t.headings = columns
-			return true, nil
-		} else if err != nil {
+	isFirstRow := t.clock == nil
+	if isFirstRow && t.headings == nil && !startsLikeTime.MatchString(columns[0]) {
+		t.headings = columns
+		return true, nil
+	}
+
+	if isFirstRow {
+		if t.clock, err = newTraceClock(columns[0], t.heading(0)); err != nil {
 			return false, err
 		}
-
-		if err := t.chooseColumn(max(len(columns), len(t.headings))); err != nil {
+		if t.valueColumn, err = t.chooseColumn(max(len(columns), len(t.headings))); err != nil {
 			return false, err
 		}
 	}
 
-	if width := max(t.index+1, len(t.headings)); len(columns) > width {
-		return false, i18n.Errorf("it has more columns than the first line")
+	if width := max(t.valueColumn+1, len(t.headings)); len(columns) > width {
+		return false, errMoreColumns
 	}
 	return t.addRow(line, columns)
 }
 
+var errMoreColumns = i18n.Errorf("it has more columns than the first line")
+
 // findSeparator returns the first separator outside of quotes.
 func findSeparator(line string) rune {
-	quoted := false
+	inQuotes := false
 	for _, r := range line {
-		quoted = quoted != (r == '"')
-		if !quoted && strings.ContainsRune(",;\t", r) {
+		if r == '"' {
+			inQuotes = !inQuotes
+		}
+		if !inQuotes && strings.ContainsRune(",;\t", r) {
 			return r
 		}
 	}
 	return ','
 }
 
-func splitColumns(line string, comma rune) (columns []string, err error) {
-	columns = strings.Split(line, string(comma))
+func splitColumns(line string, separator rune) (columns []string, err error) {
+	columns = strings.Split(line, string(separator))
 	if strings.Contains(line, `"`) {
 		r := csv.NewReader(strings.NewReader(line))
-		r.Comma = comma
+		r.Comma = separator
 		r.LazyQuotes = true
-		r.TrimLeadingSpace = comma != '\t'
+		r.TrimLeadingSpace = separator != '\t'
 		if columns, err = r.Read(); err != nil {
 			return nil, i18n.Errorf("it is not valid CSV")
 		}
@@ -186,154 +224,46 @@ func splitColumns(line string, comma rune) (columns []string, err error) {
 	return columns, nil
 }
 
-// chooseColumn finds the values among n columns.
-func (t *traceReader) chooseColumn(n int) error {
-	t.index = n - 1
+// chooseColumn returns the index of the values among n columns, or 0 if there are only times.
+func (t *traceReader) chooseColumn(n int) (int, error) {
 	switch {
 	case t.column == "" && n <= 2:
+		return n - 1, nil
 	case t.headings == nil:
-		return i18n.Errorf("the file has %d columns and no headings; add a line with headings, and name one as `column`", n)
+		return 0, i18n.Errorf("the file has %d columns and no headings; add a line with headings, and name one as `column`", n)
+	case n > len(t.headings):
+		return 0, errMoreColumns
 	case t.column == "":
-		return i18n.Errorf("the file has several series; name one as `column`; %s", format.OneOf(t.headings[1:]))
-	default:
-		t.index = slices.Index(t.headings[1:], t.column) + 1
-		if t.index == 0 {
-			return i18n.Errorf("there is no column %s", quote(t.column))
-		}
+		return 0, i18n.Errorf("the file has several series; name one as `column`; %s", format.OneOf(t.headings[1:]))
 	}
 
-	return nil
+	i := slices.Index(t.headings[1:], t.column)
+	if i < 0 {
+		return 0, i18n.Errorf("there is no column %s", quote(t.column))
+	}
+	return i + 1, nil
 }
 
-// rateHeading matches the headings that leave no doubt that the values are rates.
-var rateHeading = regexp.MustCompile(`(?i)^(rate|tps|qps|.*/s)$`)
-
 func (t *traceReader) addRow(line int, columns []string) (more bool, err error) {
-	if t.clock == nil {
-		if t.clock, err = newTraceClock(columns[0]); err != nil {
-			return false, err
-		}
+	seconds, ok := t.clock.seconds(columns[0])
+	if !ok {
+		return false, i18n.Errorf("%s is not a time like those above it", quote(columns[0]))
 	}
+	if seconds < t.lastSeconds {
+		return false, t.outOfOrderError(columns[0])
+	}
+	t.lastSeconds = seconds
 
-	row := traceRow{line: line, hasValue: t.index > 0}
-	if row.seconds, err = t.clock.seconds(columns[0]); err != nil {
-		return false, err
-	} else if row.seconds < t.last && t.clock.isTimestamp && t.clock.start.Year() == 0 {
-		return false, i18n.Errorf("%s is before the time above it; a trace that passes midnight needs dates", quote(columns[0]))
-	} else if row.seconds < t.last {
-		return false, i18n.Errorf("%s is before the time above it", quote(columns[0]))
+	row := traceRow{line: line, seconds: seconds}
+	if t.isCurve() && t.valueColumn < len(columns) {
+		row.value = columns[t.valueColumn]
 	}
-
-	t.last = row.seconds
-	if !row.hasValue {
-		return t.yield(row)
-	}
-	if t.index >= len(columns) {
-		return false, errNoTraceValue
-	}
-
-	row.value, row.perSecond, err = parseTraceValue(columns[t.index], t.comma == ';')
-	if err != nil {
-		return false, err
-	}
-	if t.index < len(t.headings) && !row.perSecond {
-		row.perSecond = rateHeading.MatchString(t.headings[t.index])
-		row.isCount = strings.EqualFold(t.headings[t.index], "count")
-	}
-
 	return t.yield(row)
 }
 
-var (
-	errNoTraceValue = i18n.Errorf("the value is missing; write 0 if nothing was sent then")
-
-	// traceValue is a number as Grafana formats it, such as "1.2 K req/s".
-	traceValue      = regexp.MustCompile(`^([0-9.,]+(?:[eE][-+]?[0-9]+)?) *(K|k|Mil|M)? *((?:req|ops|msg|msgs|c|wr)?/s|mps)?$`)
-	groupedByCommas = regexp.MustCompile(`^[1-9][0-9]{0,2}(,[0-9]{3})+(\.[0-9]*)?$`)
-	oneGroup        = regexp.MustCompile(`^[1-9][0-9]{0,2}[.,][0-9]{3}$`)
-	valueFactors    = map[string]float64{"": 1, "K": 1e3, "k": 1e3, "M": 1e6, "Mil": 1e6}
-)
-
-// parseTraceValue returns a count or a rate, and whether its unit says that it is a rate. Files that separate their
-// columns by semicolons may have a decimal comma.
-func parseTraceValue(text string, decimalComma bool) (v float64, perSecond bool, err error) {
-	if slices.Contains([]string{"", "null", "undefined", "NaN"}, text) {
-		return 0, false, errNoTraceValue
+func (t *traceReader) outOfOrderError(text string) error {
+	if clock, ok := t.clock.(timestampClock); ok && !hasDate(clock.layout) {
+		return i18n.Errorf("%s is before the time above it; a trace that passes midnight needs dates", quote(text))
 	}
-
-	if m := traceValue.FindStringSubmatch(text); m != nil {
-		number := m[1]
-		switch {
-		case decimalComma && oneGroup.MatchString(number):
-			return 0, false, i18n.Errorf(
-				"%s may have a decimal mark or a thousands separator; export unformatted numbers, with commas between the columns",
-				quote(text))
-		case decimalComma && strings.Contains(number, ","):
-			whole, fraction, _ := strings.Cut(number, ",")
-			number = strings.ReplaceAll(whole, ".", "") + "." + fraction
-		case groupedByCommas.MatchString(number):
-			number = strings.ReplaceAll(number, ",", "")
-		}
-
-		if v, err = strconv.ParseFloat(number, 64); err == nil {
-			return v * valueFactors[m[2]], m[3] != "", nil
-		}
-	}
-
-	return 0, false, i18n.Errorf("%s is neither a number of messages nor a rate per second", quote(text))
-}
-
-// traceClock converts the times of a trace to seconds from its start. The first time decides the format: a timestamp, Unix
-// milliseconds, Unix seconds, or seconds from any start.
-type traceClock struct {
-	isTimestamp bool
-	unit        float64 // seconds
-	zero        float64 // for numbers
-	start       time.Time
-}
-
-func newTraceClock(first string) (*traceClock, error) {
-	if t, ok := ParseTimestamp(first, time.UTC); ok {
-		return &traceClock{isTimestamp: true, start: t}, nil
-	}
-
-	v, err := strconv.ParseFloat(first, 64)
-	switch {
-	case err != nil || math.IsNaN(v) || math.IsInf(v, 0):
-		return nil, i18n.Errorf("the first column is not a time")
-	case v >= 1e11: // as Unix seconds this would be after the year 5138
-		return &traceClock{unit: 1e-3, zero: v}, nil
-	case v >= 1e8: // as seconds from any start this would be more than three years
-		return &traceClock{unit: 1, zero: v}, nil
-	}
-
-	return &traceClock{unit: 1}, nil
-}
-
-func (c *traceClock) seconds(text string) (float64, error) {
-	if c.isTimestamp {
-		if t, ok := ParseTimestamp(text, time.UTC); ok {
-			return t.Sub(c.start).Seconds(), nil
-		}
-	} else if v, err := strconv.ParseFloat(text, 64); err == nil && !math.IsNaN(v) && !math.IsInf(v, 0) {
-		return (v - c.zero) * c.unit, nil // subtracted first, because the difference is small and exact
-	}
-	return 0, i18n.Errorf("%s is not a time like those above it", quote(text))
-}
-
-var timestampLayouts = []string{
-	"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04:05", "2006-01-02 15:04Z07:00", "2006-01-02 15:04", "2006-01-02 15:04:05 Z0700",
-	"2006/1/2 15:04:05", "2006/1/2 15:04", "2006-01-02", time.TimeOnly, "15:04",
-}
-
-// ParseTimestamp parses a time in RFC 3339, in which the T may be a space, and the seconds and the zone may be missing. It also
-// accepts slashes in the date, a date alone, and a time of day alone, whose year is then 0. zone applies if the text has none.
-func ParseTimestamp(text string, zone *time.Location) (time.Time, bool) {
-	text = strings.Replace(text, "T", " ", 1)
-	for _, layout := range timestampLayouts {
-		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
-			return t, true
-		}
-	}
-	return time.Time{}, false
+	return i18n.Errorf("%s is before the time above it", quote(text))
 }
