@@ -72,24 +72,34 @@ func (a Arrivals) integral(length time.Duration) float64 {
 // before the first point and after the last one.
 func (a Arrivals) segments(from, to time.Duration) iter.Seq2[RatePoint, RatePoint] {
 	return func(yield func(start, end RatePoint) bool) {
-		for i := 0; len(a.Rate) > 0 && i <= len(a.Rate); i++ {
-			p := a.Rate[max(i-1, 0)]
-			q := a.Rate[min(i, len(a.Rate)-1)]
+		if len(a.Rate) == 0 {
+			return
+		}
+
+		// Piece i lies between the points i-1 and i. The first and the last piece have only one point, and are flat.
+		for i := range len(a.Rate) + 1 {
+			left := a.Rate[max(i-1, 0)]
+			right := a.Rate[min(i, len(a.Rate)-1)]
 			switch i {
 			case 0:
-				p.At = 0
+				left.At = 0
 			case len(a.Rate):
-				q.At = to
+				right.At = to
 			}
 
-			at := func(t time.Duration) RatePoint {
-				return RatePoint{t, p.PerSecond + (q.PerSecond-p.PerSecond)*float64(t-p.At)/float64(q.At-p.At)}
-			}
-			if lo, hi := max(p.At, from), min(q.At, to); lo < hi && !yield(at(lo), at(hi)) {
+			start := max(left.At, from)
+			end := min(right.At, to)
+			if start < end && !yield(interpolate(left, right, start), interpolate(left, right, end)) {
 				return
 			}
 		}
 	}
+}
+
+// interpolate returns the point at a time on the line through left and right.
+func interpolate(left, right RatePoint, at time.Duration) RatePoint {
+	rise := (right.PerSecond - left.PerSecond) * float64(at-left.At) / float64(right.At-left.At)
+	return RatePoint{At: at, PerSecond: left.PerSecond + rise}
 }
 
 // Peak returns the highest rate per second; for a trace, the messages of its busiest

@@ -73,7 +73,8 @@ func (r *Record) Check() error {
 		size += len(p.Name) + len(p.Value) + 2
 		if IsSystemProperty(p.Name) {
 			return i18n.Errorf("%s is a system property of RocketMQ", i18n.Quote(p.Name))
-		} else if p.Name == "" || p.Value == "" || !isValid(p.Name) || !isValid(p.Value) {
+		}
+		if p.Name == "" || p.Value == "" || !isValid(p.Name) || !isValid(p.Value) {
 			return i18n.Errorf("the name or value of a property is empty, or has the byte 1 or 2")
 		}
 	}

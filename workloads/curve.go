@@ -26,6 +26,7 @@ func (p *Plan) Curve(width, height int) i18n.Message {
 	mean, high := p.columnRates(width)
 	top := slices.Max(high)
 	gutter := len(format.Rate(top))
+
 	var b strings.Builder
 	for row := height; row > 0; row-- {
 		label, edge := "", '│'
@@ -82,6 +83,7 @@ func (p *Plan) columnRates(width int) (mean, high []float64) {
 	high = make([]float64, width)
 	total := p.Duration()
 	part := func(i int) time.Duration { return time.Duration(float64(total) * float64(i) / float64(width)) }
+
 	for i := range mean {
 		from := part(i)
 		to := part(i + 1)

@@ -65,53 +65,69 @@ func (p *Plan) Uses(features ...Feature) bool {
 
 // Needs lists the features that the plan needs, each once, in the order of the file.
 func (p *Plan) Needs() []Need {
-	var all []Need
-	add := func(wanted bool, f Feature, who i18n.Message) {
-		if wanted && !slices.ContainsFunc(all, func(n Need) bool { return n.Feature == f }) {
-			all = append(all, Need{f, who})
-		}
+	var needs needList
+	for _, topic := range p.Topics {
+		needs.addIf(topic.Count > 1, TopicCounts, i18n.Sprintf("topic %s", i18n.Quote(topic.Name)))
 	}
 
-	for _, t := range p.Topics {
-		add(t.Count > 1, TopicCounts, i18n.Sprintf("topic %s", i18n.Quote(t.Name)))
+	for i := range p.Producers {
+		needs.addProducer(&p.Producers[i])
 	}
-
-	for _, g := range p.Producers {
-		who := i18n.Sprintf("producer group %s", i18n.Quote(g.Name))
-		add(g.SendsBatches(), Batches, who)
-		add(g.OneWay, OneWaySends, who)
-		add(g.Compression == Zlib, ZlibBodies, who)
-		add(g.Compression == LZ4 || g.Compression == Zstd, LZ4AndZstdBodies, who)
-		add(g.Delay.Level > 0, DelayLevels, who)
-		add(g.Delay.After.Kind != "", Timers, who)
-		add(g.Transaction.Enabled(), Transactions, who)
-		add(g.Request, Requests, who)
-		add(g.Priority != nil, Priorities, who)
-	}
-
-	for _, c := range p.Consumers {
-		who := i18n.Sprintf("consumer group %s", i18n.Quote(c.Name))
-		add(c.Mode == Orderly, OrderlyMode, who)
-		add(c.Broadcast, Broadcasts, who)
-		add(c.Mode == Pull, PullMode, who)
-		// Other systems deliver priorities in their own way, without an invisible time.
-		add(c.Mode == Pop && (!p.HasPriorities(c.Topic) || c.Invisible != DefaultInvisible), PopMode, who)
-		add(c.SQL == "" && c.Tags != "*", TagFilters, who)
-		add(c.SQL != "", SQLFilters, who)
+	for i := range p.Consumers {
+		needs.addConsumer(&p.Consumers[i], p.HasPriorities(p.Consumers[i].Topic))
 	}
 
 	for _, t := range p.Thresholds {
-		add(t.Broker != "" && t.Op == "send", SendsByBroker, i18n.Sprintf("threshold %s", i18n.Quote(t.Text)))
+		needs.addIf(t.Broker != "" && t.Op == "send", SendsByBroker, i18n.Sprintf("threshold %s", i18n.Quote(t.Text)))
 	}
 
-	for _, ph := range p.Phases {
-		for _, e := range ph.Events {
-			add(e.Rewind != nil, Rewinds, i18n.Sprintf("phase %s", i18n.Quote(ph.Name)))
-			if e.Fault != nil {
-				add(true, featureOf(e.Fault), i18n.Sprintf("phase %s", i18n.Quote(ph.Name)))
-			}
+	for i := range p.Phases {
+		needs.addEvents(&p.Phases[i])
+	}
+	return needs
+}
+
+// needList keeps the first need of each feature.
+type needList []Need
+
+func (l *needList) addIf(isNeeded bool, feature Feature, who i18n.Message) {
+	if isNeeded && !slices.ContainsFunc(*l, func(n Need) bool { return n.Feature == feature }) {
+		*l = append(*l, Need{Feature: feature, Who: who})
+	}
+}
+
+func (l *needList) addProducer(p *Producer) {
+	who := i18n.Sprintf("producer group %s", i18n.Quote(p.Name))
+	l.addIf(p.SendsBatches(), Batches, who)
+	l.addIf(p.OneWay, OneWaySends, who)
+	l.addIf(p.Compression == Zlib, ZlibBodies, who)
+	l.addIf(p.Compression == LZ4 || p.Compression == Zstd, LZ4AndZstdBodies, who)
+	l.addIf(p.Delay.Level > 0, DelayLevels, who)
+	l.addIf(p.Delay.After.Kind != "", Timers, who)
+	l.addIf(p.Transaction.Enabled(), Transactions, who)
+	l.addIf(p.Request, Requests, who)
+	l.addIf(p.Priority != nil, Priorities, who)
+}
+
+func (l *needList) addConsumer(c *Consumer, hasPriorities bool) {
+	// Other systems deliver priorities in their own way, without an invisible time.
+	popsOnlyForPriorities := hasPriorities && c.Invisible == DefaultInvisible
+
+	who := i18n.Sprintf("consumer group %s", i18n.Quote(c.Name))
+	l.addIf(c.Mode == Orderly, OrderlyMode, who)
+	l.addIf(c.Broadcast, Broadcasts, who)
+	l.addIf(c.Mode == Pull, PullMode, who)
+	l.addIf(c.Mode == Pop && !popsOnlyForPriorities, PopMode, who)
+	l.addIf(c.SQL == "" && c.Tags != "*", TagFilters, who)
+	l.addIf(c.SQL != "", SQLFilters, who)
+}
+
+func (l *needList) addEvents(phase *Phase) {
+	for _, event := range phase.Events {
+		who := i18n.Sprintf("phase %s", i18n.Quote(phase.Name))
+		l.addIf(event.Rewind != nil, Rewinds, who)
+		if event.Fault != nil {
+			l.addIf(true, featureOf(event.Fault), who)
 		}
 	}
-
-	return all
 }

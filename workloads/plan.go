@@ -37,9 +37,9 @@ const (
 	DefaultInvisible = 60 * time.Second
 )
 
-// A Plan is a workload file after all checks, with every default filled in. It is pure
-// data: the same Plan and seed give the same messages at the same intended times on
-// every machine.
+// A Plan describes a run. Producers send to Topics at the times that the Arrivals of each of the Phases give, and
+// Consumers read them. Thresholds decide whether the run passes, and Limits whether it is valid as a measurement.
+// Groups, topics and phases refer to each other by name.
 type Plan struct {
 	Name        string
 	Description string

@@ -180,10 +180,13 @@ func (p *Plan) HasPriorities(topic string) bool {
 
 // CheckPriorityQueues returns an error if a topic lacks a queue for one of its priorities, which RocketMQ needs.
 func (p *Plan) CheckPriorityQueues() error {
-	for _, g := range p.Producers {
-		if t := p.TopicOf(g.Topic); g.Priority != nil && t.Queues > 0 && (t.Queues < len(g.Priority) || t.Divided) {
+	for _, group := range p.Producers {
+		topic := p.TopicOf(group.Topic)
+		mayLackQueues := topic.Queues > 0 && (topic.Queues < len(group.Priority) || topic.Divided)
+		if group.Priority != nil && mayLackQueues {
 			return i18n.Errorf("RocketMQ keeps each priority in the queue of that number, and topic %s has %s: "+
-				"give the topic at least %s on each broker", i18n.Quote(g.Topic), t.describe(), format.Plural(len(g.Priority), "queue"))
+				"give the topic at least %s on each broker",
+				i18n.Quote(group.Topic), topic.describe(), format.Plural(len(group.Priority), "queue"))
 		}
 	}
 	return nil

@@ -36,23 +36,7 @@ func (p *Plan) Summary() i18n.Message {
 	b.Printf("\n")
 	p.writeEvents(&b)
 	p.writeGroups(&b)
-
-	if len(p.Thresholds) > 0 {
-		b.Printf("thresholds\n")
-
-		for _, t := range p.Thresholds {
-			switch {
-			case t.Default:
-				b.Printf("  %s (default)\n", t.Text)
-			case t.AbortOnFail:
-				b.Printf("  %s (stops the run if it fails)\n", t.Text)
-			default:
-				b.Printf("  %s\n", t.Text)
-			}
-		}
-
-		b.Printf("\n")
-	}
+	p.writeThresholds(&b)
 
 	if p.ConsumesOnly() {
 		b.Printf("The workload only consumes, for %s at most.\n", p.Duration().String())
@@ -79,6 +63,25 @@ func (p *Plan) Summary() i18n.Message {
 		"while it is late.\n",
 		p.Limits.LatenessP99, p.Limits.DropShare*100)
 	return b.Message()
+}
+
+func (p *Plan) writeThresholds(b *i18n.Builder) {
+	if len(p.Thresholds) == 0 {
+		return
+	}
+
+	b.Printf("thresholds\n")
+	for _, t := range p.Thresholds {
+		switch {
+		case t.Default:
+			b.Printf("  %s (default)\n", t.Text)
+		case t.AbortOnFail:
+			b.Printf("  %s (stops the run if it fails)\n", t.Text)
+		default:
+			b.Printf("  %s\n", t.Text)
+		}
+	}
+	b.Printf("\n")
 }
 
 // DescribeFiles returns a sentence for each of Shadowing and DataFiles.
@@ -330,14 +333,14 @@ func (d Delay) describe() i18n.Message {
 
 func (t Transaction) describe() i18n.Message {
 	var all []i18n.Message
-	for _, o := range []struct {
-		share float64
-		what  i18n.Message
-	}{{t.Commit, i18n.Sprintf("committed")}, {t.Rollback, i18n.Sprintf("rolled back")}, {t.Unknown, i18n.Sprintf("left open")}} {
-		if o.share > 0 {
-			all = append(all, i18n.Sprintf("%s %s", format.Percent(o.share), o.what))
+	addOutcome := func(share float64, outcome i18n.Message) {
+		if share > 0 {
+			all = append(all, i18n.Sprintf("%s %s", format.Percent(share), outcome))
 		}
 	}
+	addOutcome(t.Commit, i18n.Sprintf("committed"))
+	addOutcome(t.Rollback, i18n.Sprintf("rolled back"))
+	addOutcome(t.Unknown, i18n.Sprintf("left open"))
 
 	text := i18n.Sprintf("in transactions: %s", i18n.Join(all, ", "))
 	if t.Unknown > 0 {
@@ -458,8 +461,15 @@ func describeFault(f *faults.Fault) i18n.Message {
 		link = i18n.Sprintf("between %s and %s", f.Target, strings.Join(f.Peers, ", "))
 	}
 
-	link = i18n.Sprintf("%s%s", link, map[string]i18n.Message{faults.Out: i18n.Sprintf(", for what it sends,"),
-		faults.In: i18n.Sprintf(", for what it receives,")}[f.Way])
+	var way i18n.Message
+	switch f.Way {
+	case faults.Out:
+		way = i18n.Sprintf(", for what it sends,")
+	case faults.In:
+		way = i18n.Sprintf(", for what it receives,")
+	}
+	link = i18n.Sprintf("%s%s", link, way)
+
 	switch f.Action {
 	case faults.Freeze:
 		return i18n.Sprintf("%s is frozen for %s", f.Target, f.For)

@@ -59,7 +59,8 @@ func ParseTemplate(text string) ([]Segment, error) {
 		if err := s.parsePlaceholder(text[at[0]:at[1]]); err != nil {
 			return nil, err
 		}
-		all, from = append(all, s), at[1]
+		all = append(all, s)
+		from = at[1]
 	}
 
 	all = append(all, Segment{Text: text[from:]})

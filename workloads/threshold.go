@@ -78,13 +78,22 @@ func (t Threshold) IsWorse(v, than float64) bool {
 	return math.Abs(v-t.Value) > math.Abs(than-t.Value)
 }
 
+// roundersByUnit has the function that formats a value of each Threshold.Unit in reports.
+var roundersByUnit = map[string]func(float64) string{
+	"us":    i18n.Micros[float64],
+	"/s":    i18n.Rate,
+	"B/s":   i18n.ByteRate,
+	"ratio": i18n.Percent,
+}
+
 // FormatValue formats a finite value in the unit of the threshold; judge.FormatValue also handles +Inf. It is
 // rounded as in reports, unless it would then look like the limit that it differs from.
 func (t Threshold) FormatValue(v float64) string {
-	round := map[string]func(float64) string{"us": i18n.Micros[float64], "/s": i18n.Rate, "B/s": i18n.ByteRate,
-		"ratio": i18n.Percent}[t.Unit]
-	if round != nil && (v == t.Value || (round(v) != round(t.Value) && (t.Unit != "us" || i18n.Round3(v) != i18n.Round3(t.Value)))) {
-		return round(v)
+	if round := roundersByUnit[t.Unit]; round != nil {
+		looksLikeLimit := round(v) == round(t.Value) || (t.Unit == "us" && i18n.Round3(v) == i18n.Round3(t.Value))
+		if v == t.Value || !looksLikeLimit {
+			return round(v)
+		}
 	}
 
 	unit, size := "", 1.0

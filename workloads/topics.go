@@ -42,9 +42,17 @@ func TopicNames(name string, count int) []string {
 func TopicIndex(name string, count int, topic string) int {
 	suffix, ok := strings.CutPrefix(topic, name)
 	switch {
-	case ok && count <= 1 && suffix == "":
+	case !ok:
+		return -1
+	case count <= 1 && suffix == "":
 		return 0
-	case !ok || count <= 1 || len(suffix) < 2 || suffix[0] != '-' || (suffix != "-0" && suffix[1] < '1'):
+	case count <= 1:
+		return -1
+	}
+
+	// Atoi alone would also accept a sign and leading zeros.
+	isCanonical := suffix == "-0" || (len(suffix) >= 2 && suffix[0] == '-' && suffix[1] >= '1')
+	if !isCanonical {
 		return -1
 	}
 

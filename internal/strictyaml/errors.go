@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agnivade/levenshtein"
-
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/secret"
 )
@@ -148,9 +146,13 @@ func (r *Reader) addExcerpt(e *Error, line string) string {
 		return other.at.sameLine(e.at) && !slices.ContainsFunc(r.values, other.at.startsIn)
 	}
 
-	if !r.ShowValues || slices.ContainsFunc(r.errs, notAtValue) || secret.ConcealText(line) != line {
+	mayShowSecret := !r.ShowValues || slices.ContainsFunc(r.errs, notAtValue) || secret.ConcealText(line) != line
+	if mayShowSecret {
+		// The caret has to move with the text.
 		columns := func(n int) int { return len([]rune(r.elideValues(line, e.at, n))) }
-		column, width = columns(column), columns(column+width-1)-columns(column)+1
+		last := columns(column + width - 1)
+		column = columns(column)
+		width = last - column + 1
 		line = r.elideValues(line, e.at, len(line))
 	}
 
@@ -181,7 +183,7 @@ func (r *Reader) elideValues(line string, at Span, n int) (shown string) {
 	keep := func(from, to int) {
 		from = min(max(from, done), len(runes))
 		to = min(max(to, done), len(runes))
-		shown = shown + betweenKeys.ReplaceAllString(string(runes[done:from]), "…") + string(runes[from:to])
+		shown += betweenKeys.ReplaceAllString(string(runes[done:from]), "…") + string(runes[from:to])
 		done = to
 	}
 
@@ -212,7 +214,7 @@ func excerpt(line string, column, width int) (text, carets string) {
 	head, tail := "", ""
 	if start := from - excerptWidth/2; len(runes) > excerptWidth && start > 0 {
 		runes = runes[start:]
-		from = from - start
+		from -= start
 		head = "…"
 		carets = " "
 	}
@@ -222,6 +224,7 @@ func excerpt(line string, column, width int) (text, carets string) {
 		tail = "…"
 	}
 
+	// A wide character gets a wide space, so that the carets line up in any font.
 	for _, r := range runes[:from] {
 		carets += [...]string{"", " ", "\u3000"}[i18n.RuneWidth(r)]
 	}
@@ -234,59 +237,4 @@ func excerpt(line string, column, width int) (text, carets string) {
 		carets += "^"
 	}
 	return head + i18n.Printable(string(runes)) + tail, carets
-}
-
-// Synonyms has, for words of a language, the words that users write in their place.
-type Synonyms map[string][]string
-
-// Nearest is Synonyms.Nearest without synonyms.
-func Nearest(got string, candidates []string) string { return Synonyms(nil).Nearest(got, candidates) }
-
-// Nearest returns the candidate that the user most likely meant by got, or "" if none is similar.
-// It tries synonyms, then typing errors in up to a third of the letters, then abbreviations.
-func (s Synonyms) Nearest(got string, candidates []string) string {
-	got = normalize(got)
-	best, bestDistance := "", len(got)/3+2
-	for _, candidate := range candidates {
-		word := normalize(candidate)
-		if word == got || slices.ContainsFunc(s[candidate], func(synonym string) bool { return normalize(synonym) == got }) {
-			return candidate
-		}
-
-		d := Distance(got, word)
-		for _, synonym := range s[candidate] {
-			if len(synonym) > 4 && Distance(got, normalize(synonym)) == 1 {
-				d = min(d, 1)
-			}
-		}
-
-		if d < bestDistance && d <= max(1, len(word)/3) {
-			best, bestDistance = candidate, d
-		}
-	}
-
-	if best != "" || len(got) < 3 {
-		return best
-	}
-	if i := slices.IndexFunc(candidates, func(c string) bool { return strings.HasPrefix(normalize(c), got) }); i >= 0 {
-		return candidates[i]
-	}
-	return ""
-}
-
-// normalize removes case and separators, and bounds the length.
-func normalize(s string) string { return separators.Replace(strings.ToLower(s[:min(len(s), 64)])) }
-
-var separators = strings.NewReplacer("-", "", "_", "", " ", "")
-
-// Distance is the Levenshtein distance, except that words which differ only by two swapped
-// neighbouring letters have the distance 1.
-func Distance(a, b string) int {
-	d := levenshtein.ComputeDistance(a, b)
-	for i := 1; d == 2 && i < len(a); i++ {
-		if a[:i-1]+a[i:i+1]+a[i-1:i]+a[i+1:] == b {
-			return 1
-		}
-	}
-	return d
 }

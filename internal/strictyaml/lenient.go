@@ -35,6 +35,8 @@ func TopKeys(data []byte) []string {
 func withoutIgnored(tokens token.Tokens) (kept token.Tokens) {
 	directiveLine := 0
 	for i, tk := range tokens {
+		isAnchor := tk.Type == token.AnchorType || (i > 0 && tokens[i-1].Type == token.AnchorType) // the `&`, or its name
+
 		switch {
 		case tk.Type == token.DocumentHeaderType || tk.Type == token.DocumentEndType:
 			if len(kept) > 0 {
@@ -42,8 +44,7 @@ func withoutIgnored(tokens token.Tokens) (kept token.Tokens) {
 			}
 		case tk.Type == token.DirectiveType:
 			directiveLine = tk.Position.Line
-		case tk.Position.Line == directiveLine, tk.Type == token.CommentType, tk.Type == token.TagType,
-			tk.Type == token.AnchorType, i > 0 && tokens[i-1].Type == token.AnchorType:
+		case tk.Position.Line == directiveLine, tk.Type == token.CommentType, tk.Type == token.TagType, isAnchor:
 		default:
 			kept.Add(tk)
 		}

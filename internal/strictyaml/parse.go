@@ -30,7 +30,7 @@ func (p *yamlParser) span(line, column, width int) Span {
 	if p.origin.Set > 0 {
 		line = 0
 	}
-	return Span{p.origin.Set, p.origin.File, line, p.origin.Column + column, max(width, 1)}
+	return Span{Set: p.origin.Set, File: p.origin.File, Line: line, Column: p.origin.Column + column, Width: max(width, 1)}
 }
 
 func (p *yamlParser) tokenSpan(tk *token.Token) Span {
@@ -109,32 +109,12 @@ func unmask(text string) string {
 // checkTokens rejects the parts of YAML that are outside the subset. That must happen before the
 // recursive parser runs, because some of them can nest or multiply without bound.
 func (p *yamlParser) checkTokens(tokens token.Tokens) bool {
-	before, started := len(p.errs), false
-	depth := 0
-	dashes := 0
-	colons := 0
-	line := 0
+	before := len(p.errs)
+	started := false
+	var nesting nestingCounter
+
 	for i, tk := range tokens {
-		if tk.Position.Line != line {
-			line = tk.Position.Line
-			dashes = 0
-			colons = 0
-		}
-
-		switch tk.Type {
-		case token.MappingStartType, token.SequenceStartType:
-			depth++
-		case token.MappingEndType, token.SequenceEndType:
-			depth = max(depth-1, 0)
-		case token.SequenceEntryType:
-			dashes++
-		case token.MappingValueType:
-			if depth == 0 {
-				colons++
-			}
-		}
-
-		if max(depth, dashes, colons) > maxDepth {
+		if nesting.add(tk) > maxDepth {
 			p.reportTooDeep(p.tokenSpan(tk))
 			return false
 		}
@@ -156,6 +136,35 @@ func (p *yamlParser) checkTokens(tokens token.Tokens) bool {
 	}
 
 	return len(p.errs) == before
+}
+
+// nestingCounter follows the ways in which YAML can nest without indentation: `[[[`, `- - -` and `a: a: a:`.
+type nestingCounter struct {
+	brackets       int
+	line           int
+	dashes, colons int // in that line
+}
+
+// add counts a token, and returns the depth after it.
+func (c *nestingCounter) add(tk *token.Token) int {
+	if tk.Position.Line != c.line {
+		*c = nestingCounter{brackets: c.brackets, line: tk.Position.Line}
+	}
+
+	switch tk.Type {
+	case token.MappingStartType, token.SequenceStartType:
+		c.brackets++
+	case token.MappingEndType, token.SequenceEndType:
+		c.brackets = max(c.brackets-1, 0)
+	case token.SequenceEntryType:
+		c.dashes++
+	case token.MappingValueType:
+		if c.brackets == 0 {
+			c.colons++
+		}
+	}
+
+	return max(c.brackets, c.dashes, c.colons)
 }
 
 var unsupportedTokens = map[token.Type]struct{ name, hint i18n.Message }{
@@ -208,9 +217,12 @@ func (p *yamlParser) checkSingleLine(tokens token.Tokens, i int) bool {
 
 // isBlockScalar reports whether token i is the text of a `|` or `>`.
 func isBlockScalar(tokens token.Tokens, i int) bool {
-	for i--; i >= 0 && tokens[i].Type == token.CommentType; i-- {
+	for _, previous := range slices.Backward(tokens[:i]) {
+		if previous.Type != token.CommentType {
+			return previous.Type == token.LiteralType || previous.Type == token.FoldedType
+		}
 	}
-	return i >= 0 && (tokens[i].Type == token.LiteralType || tokens[i].Type == token.FoldedType)
+	return false
 }
 
 // missingSpace matches `key:value`.
@@ -358,29 +370,36 @@ func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth 
 
 		p.keys = append(p.keys, key.At)
 		value := p.build(pair.Value, key.At, depth+1)
-		if line, duplicate := lineOf[key.Text]; duplicate && p.lenient {
-			m.Entries[m.Index(key.Text)] = Entry{key.Text, key.At, value}
-			continue
-		} else if duplicate {
-			hint := i18n.Sprintf("keep one of the two")
-			if line > 0 {
-				hint = i18n.Sprintf("it is first used in line %d; give this one another name, or leave one out", line)
-			}
-			p.Report(key.At, key.Text, i18n.Sprintf("duplicate key %s", i18n.Quote(key.Text)), hint)
-			continue
-		}
+		entry := Entry{Key: key.Text, At: key.At, Value: value}
 
-		lineOf[key.Text] = key.At.Line
-		m.Entries = append(m.Entries, Entry{key.Text, key.At, value})
+		switch firstLine, isDuplicate := lineOf[key.Text]; {
+		case !isDuplicate:
+			lineOf[key.Text] = key.At.Line
+			m.Entries = append(m.Entries, entry)
+		case p.lenient:
+			m.Entries[m.Index(key.Text)] = entry
+		default:
+			p.reportDuplicateKey(key, firstLine)
+		}
 	}
 
 	return m
+}
+
+// reportDuplicateKey reports the second use of a key. firstLine is 0 in a --set.
+func (p *yamlParser) reportDuplicateKey(key *Node, firstLine int) {
+	hint := i18n.Sprintf("keep one of the two")
+	if firstLine > 0 {
+		hint = i18n.Sprintf("it is first used in line %d; give this one another name, or leave one out", firstLine)
+	}
+	p.Report(key.At, key.Text, i18n.Sprintf("duplicate key %s", i18n.Quote(key.Text)), hint)
 }
 
 // isMisreadValue reports whether a key may contain a value, which errors must not quote. That happens if ": " is
 // missing after a key, or if an unquoted value has a comma or a brace. alone says that the key has no value.
 func (p *yamlParser) isMisreadValue(key string, alone bool) bool {
 	hasColon := func(line string) bool { return strings.Contains(line, key+":") || strings.Contains(line, key+" :") }
-	return strings.ContainsAny(key, ":=") || (strings.Contains(key, " ") && (p.Scripts || alone)) ||
-		(p.Scripts && alone && !slices.ContainsFunc(p.lines, hasColon))
+	hasSeveralWords := strings.Contains(key, " ") && (p.Scripts || alone)
+	isPieceOfScript := p.Scripts && alone && !slices.ContainsFunc(p.lines, hasColon)
+	return strings.ContainsAny(key, ":=") || hasSeveralWords || isPieceOfScript
 }

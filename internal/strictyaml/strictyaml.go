@@ -109,7 +109,8 @@ func (r *Reader) ParseFile(name string, data []byte) *Node {
 
 	text := strings.ReplaceAll(string(data), "\r\n", "\n") // the parser would count two lines
 	r.files[origin.File].lines = strings.Split(text, "\n")
-	p := &yamlParser{r, origin, r.files[origin.File].lines}
+	p := &yamlParser{Reader: r, origin: origin, lines: r.files[origin.File].lines}
+
 	for i, line := range p.lines {
 		body := strings.TrimLeft(line, " \t")
 		if tab := strings.IndexByte(line[:len(line)-len(body)], '\t'); tab >= 0 && strings.TrimSpace(body) != "" && !r.Scripts {
@@ -142,15 +143,7 @@ func (r *Reader) checkEncoding(whole Span, data []byte) bool {
 	case bytes.IndexByte(data, 0) >= 0:
 		r.Report(whole, "", i18n.Sprintf("the file is not text"), i18n.Sprintf("a %s is a YAML file; is this the right one?", r.Noun))
 	case !utf8.Valid(data):
-		for c, n := utf8.DecodeRune(data); c != utf8.RuneError || n > 1; c, n = utf8.DecodeRune(data) {
-			at.Column++
-			if c == '\n' {
-				at.Line = at.Line + 1
-				at.Column = 1
-			}
-			data = data[n:]
-		}
-
+		at.Line, at.Column = findInvalidByte(data)
 		r.Report(at, "", i18n.Sprintf("the file is not UTF-8"), i18n.Sprintf("save it as UTF-8"))
 	case bytes.HasPrefix(data, []byte("\ufeff")):
 		r.Report(at, "", i18n.Sprintf("the file starts with a byte order mark"), i18n.Sprintf("save it as UTF-8 without BOM"))
@@ -159,6 +152,24 @@ func (r *Reader) checkEncoding(whole Span, data []byte) bool {
 	}
 
 	return false
+}
+
+// findInvalidByte returns the position of the first byte that is not UTF-8, or else that of the end.
+func findInvalidByte(data []byte) (line, column int) {
+	line, column = 1, 1
+	for {
+		r, size := utf8.DecodeRune(data)
+		if r == utf8.RuneError && size <= 1 {
+			return line, column
+		}
+
+		column++
+		if r == '\n' {
+			line++
+			column = 1
+		}
+		data = data[size:]
+	}
 }
 
 // IsUTF16 reports whether data starts with a byte order mark of UTF-16, as the files do that Windows PowerShell writes.

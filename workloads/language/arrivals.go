@@ -24,39 +24,45 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []workloads.Arri
 	if len(d.plan.Producers) > 0 {
 		d.messageSize = d.plan.Producers[0].Size.Mean()
 	}
-	if n.Kind == scalarNode {
-		return d.assignToSoleProducer(n, path, d.readRateOrMax(n, path, "arrivals"))
-	}
-	if n.Kind == mapNode && !d.isKeyedByProducer(n) {
-		return d.assignToSoleProducer(n, path, d.readArrivalSpec(n, path, i18n.Plain("`arrivals`"), length))
-	}
 
-	if n.Kind == listNode {
+	switch {
+	case n.Kind == scalarNode:
+		return d.assignToSoleProducer(n, path, d.readRateOrMax(n, path, "arrivals"))
+	case n.Kind == listNode:
 		d.Report(n.At, path, i18n.Sprintf("`arrivals` must be a rate or a mapping, found a list"),
 			i18n.Sprintf("for example `arrivals: 500/s` or `arrivals: {rate: 500/s, process: poisson}`"))
 		return nil
+	case !d.isKeyedByProducer(n):
+		return d.assignToSoleProducer(n, path, d.readArrivalSpec(n, path, i18n.Plain("`arrivals`"), length))
 	}
 
-	var all []workloads.Arrivals
+	return d.readArrivalsByProducer(o, length)
+}
+
+// readArrivalsByProducer reads `{shop: 500/s, payments: {ramp: …}}`.
+func (d *decoder) readArrivalsByProducer(o *object, length time.Duration) (all []workloads.Arrivals) {
 	o.eachNamed("arrivals", i18n.Sprintf("rates"), func(name string, at span, n *node) {
-		if !slices.Contains(d.producerNames(), name) {
+		path := o.pathTo("arrivals") + "." + name
+		i := slices.Index(d.producerNames(), name)
+		if i < 0 {
 			if !d.incomplete {
-				d.Report(at, path+"."+name, i18n.Sprintf("there is no producer group %s", quote(name)),
-					didYouMean(name, d.producerNames()))
+				d.Report(at, path, i18n.Sprintf("there is no producer group %s", quote(name)), didYouMean(name, d.producerNames()))
 			}
 			return
 		}
 
-		d.hasArrivals[name], d.messageSize = true, d.plan.Producers[slices.Index(d.producerNames(), name)].Size.Mean()
-		var a workloads.Arrivals
+		d.hasArrivals[name] = true
+		d.messageSize = d.plan.Producers[i].Size.Mean()
+
+		var arrivals workloads.Arrivals
 		if n.Kind == scalarNode {
-			a = d.readRateOrMax(n, path+"."+name, name)
+			arrivals = d.readRateOrMax(n, path, name)
 		} else {
-			a = d.readArrivalSpec(n, path+"."+name, i18n.Sprintf("arrivals of %s", quote(name)), length)
+			arrivals = d.readArrivalSpec(n, path, i18n.Sprintf("arrivals of %s", quote(name)), length)
 		}
 
-		a.Producer = name
-		all = append(all, a)
+		arrivals.Producer = name
+		all = append(all, arrivals)
 	})
 	return all
 }
@@ -74,9 +80,10 @@ func (d *decoder) isKeyedByProducer(n *node) bool {
 	if slices.ContainsFunc(d.producerNames(), func(name string) bool { return n.Get(name) != nil }) {
 		return true
 	}
-	return len(n.Entries) > 0 && !slices.ContainsFunc(n.Entries, func(e entry) bool {
-		return e.Value.Kind != mapNode || nearest(e.Key, keysOf("demand")) != ""
-	})
+
+	// No key is a group. If none could be a misspelt key of the language either, they are misspelt groups.
+	mayBeOfLanguage := func(e entry) bool { return e.Value.Kind != mapNode || nearest(e.Key, keysOf("demand")) != "" }
+	return len(n.Entries) > 0 && !slices.ContainsFunc(n.Entries, mayBeOfLanguage)
 }
 
 func (d *decoder) producerNames() []string {
@@ -115,10 +122,12 @@ func (d *decoder) readArrivalSpec(n *node, path string, what i18n.Message, lengt
 		o.required("rate", i18n.Sprintf("for example `rate: 500/s`, or `ramp: {from: 100/s, to: 2000/s}`"))
 	}
 
-	if v := o.value(form); v != nil && form == "rate" && v.Text == "max" { // so that --set and variables can replace a rate
-		return d.readRateOrMax(v, path, form)
-	} else if v != nil {
-		d.readArrivalForm(o, form, v, &a, length)
+	value := o.value(form)
+	if value != nil && form == "rate" && value.Text == "max" { // so that --set and variables can replace a rate
+		return d.readRateOrMax(value, path, form)
+	}
+	if value != nil {
+		d.readArrivalForm(o, form, value, &a, length)
 	}
 
 	if a.Process == workloads.Trace || a.Process == workloads.Closed {
@@ -202,7 +211,7 @@ func (d *decoder) readSteps(n *node, path string, length time.Duration) []worklo
 	for i, item := range n.Items {
 		r := d.readRate(item, fmt.Sprintf("%s.%d", path, i), "steps")
 		from := time.Duration(float64(length) * float64(i) / float64(len(n.Items)))
-		if i > 0 {
+		if i > 0 { // two points at one time make a step, and not a ramp
 			points = append(points, workloads.RatePoint{At: from, PerSecond: points[len(points)-1].PerSecond})
 		}
 		points = append(points, workloads.RatePoint{At: from, PerSecond: r})
@@ -300,14 +309,18 @@ func (d *decoder) readBursts(n *node, path string, length time.Duration) []workl
 	for start := time.Duration(0); start < length; start += period {
 		rise := start + period - width
 		fall := start + period
-		points = append(points, workloads.RatePoint{start, base}, workloads.RatePoint{rise, base}, workloads.RatePoint{rise, high}, workloads.RatePoint{fall, high})
+		points = append(points,
+			workloads.RatePoint{At: start, PerSecond: base},
+			workloads.RatePoint{At: rise, PerSecond: base},
+			workloads.RatePoint{At: rise, PerSecond: high},
+			workloads.RatePoint{At: fall, PerSecond: high})
 	}
 
 	return points
 }
 
 const (
-	hoursPerDay    = 24 * time.Hour
+	dayLength      = 24 * time.Hour
 	segmentsPerDay = 96     // one for each quarter of an hour
 	sineTolerance  = 0.0005 // relative error in the number of messages; half of what docs/reference/workloads.md promises
 	defaultPeak    = 20 * time.Hour
@@ -346,7 +359,7 @@ func (d *decoder) readSine(n *node, path string, length time.Duration) []workloa
 	}
 
 	w := wave{low: d.readRate(low, o.pathTo("low"), "low"), high: d.readRate(high, o.pathTo("high"), "high"), day: day.Seconds()}
-	w.peak = o.duration("peakAt", defaultPeak, 0, hoursPerDay).Hours() / 24 * w.day
+	w.peak = o.duration("peakAt", defaultPeak, 0, dayLength).Hours() / 24 * w.day
 
 	switch {
 	case w.low > w.high:
@@ -371,7 +384,7 @@ func (w wave) points(length time.Duration) []workloads.RatePoint {
 		points := make([]workloads.RatePoint, n+1)
 		for i := range points {
 			at := time.Duration(float64(length) * float64(i) / float64(n))
-			points[i] = workloads.RatePoint{at, max(0, w.at(at.Seconds()))}
+			points[i] = workloads.RatePoint{At: at, PerSecond: max(0, w.at(at.Seconds()))}
 		}
 
 		planned := workloads.Arrivals{Rate: points}.Planned(length)

@@ -90,11 +90,16 @@ func (d *decoder) checkConsumer(o *object, c *workloads.Consumer) {
 	case c.Slow.Factor > 1 && c.Processing.UpperBound() == 0 && !d.HasErrorIn(o.path):
 		o.reject("slow", i18n.Sprintf("`slow` multiplies the processing time, and the group has none"),
 			i18n.Sprintf("write `processing`, for example `processing: 1ms`"))
-	case o.has("reply") && c.Topic != "" && !d.incomplete &&
-		!slices.ContainsFunc(d.producersOf(c.Topic), func(p workloads.Producer) bool { return p.Request }):
+	case o.has("reply") && d.lacksRequests(c.Topic):
 		o.reject("reply", i18n.Sprintf("no producer group of topic %s sends requests", quote(c.Topic)),
 			i18n.Sprintf("write `request: true` in the producer group, or leave out `reply`"))
 	}
+}
+
+// lacksRequests reports whether it is certain that no producer group sends requests to a topic.
+func (d *decoder) lacksRequests(topic string) bool {
+	sendsRequests := func(p workloads.Producer) bool { return p.Request }
+	return topic != "" && !d.incomplete && !slices.ContainsFunc(d.producersOf(topic), sendsRequests)
 }
 
 // readFail reads `1%` or `{share: 10%, attempts: 2}`.
@@ -156,7 +161,10 @@ func (d *decoder) readSlow(o *object) workloads.Slow {
 // readConsumedTopic is readGroupTopic for a consumer group, whose topic must have a producer if any topic has one.
 func (d *decoder) readConsumedTopic(o *object) string {
 	topic := d.readGroupTopic(o)
-	if topic != "" && !d.consumesOnly && len(d.producersOf(topic)) == 0 && !d.incomplete && len(d.producersOf("")) == 0 {
+
+	// A producer group whose topic could not be read may be meant for this one.
+	areProducersKnown := !d.incomplete && len(d.producersOf("")) == 0
+	if topic != "" && !d.consumesOnly && areProducersKnown && len(d.producersOf(topic)) == 0 {
 		at := o.at
 		if n := o.fields["topic"]; n != nil {
 			at = n.At
@@ -192,7 +200,7 @@ func (d *decoder) readSQL(o *object) string {
 	return text
 }
 
-// findUnbalanced returns an error message if a quote or parenthesis is unmatched, or "".
+// findUnbalanced returns an error message if a quote or parenthesis is unmatched, or i18n.None.
 func findUnbalanced(text string) i18n.Message {
 	depth, inQuotes := 0, false
 	for _, r := range text {
@@ -236,10 +244,10 @@ func (d *decoder) readSubscription(o *object, topic string) string {
 		}
 	}
 
-	known := topic != "" && len(d.producersOf(topic)) > 0
-	check := func(name string, at span) {
+	areTagsKnown := topic != "" && len(d.producersOf(topic)) > 0 && !d.incomplete
+	addTag := func(name string, at span) {
 		names = append(names, name)
-		if name != "*" && known && !d.incomplete && !slices.Contains(sent, name) {
+		if name != "*" && areTagsKnown && !slices.Contains(sent, name) {
 			d.Report(at, o.pathTo("tags"),
 				i18n.Sprintf("no producer group of topic %s sets the tag %s", quote(topic), quote(name)), tagHint(name, sent))
 		}
@@ -248,7 +256,7 @@ func (d *decoder) readSubscription(o *object, topic string) string {
 	switch n.Kind {
 	case scalarNode:
 		for _, name := range strings.Split(n.Text, "||") {
-			check(workloads.TrimTag(name), n.At)
+			addTag(workloads.TrimTag(name), n.At)
 		}
 	case listNode:
 		for _, item := range n.Items {
@@ -257,7 +265,7 @@ func (d *decoder) readSubscription(o *object, topic string) string {
 					i18n.Sprintf("for example `[created, paid]`"))
 				continue
 			}
-			check(item.Text, item.At)
+			addTag(item.Text, item.At)
 		}
 	case mapNode:
 		d.Report(n.At, o.pathTo("tags"), i18n.Sprintf("`tags` of a consumer group is a list, not a mapping"),

@@ -29,7 +29,8 @@ func (d *decoder) readContent(o *object, p *workloads.Producer) {
 		}
 	case workloads.ContentFile:
 		if n := d.readContentPath(o, f, c.Kind, "payload.bin"); n != nil {
-			c.Data, c.Path = d.readContentFile(f, n), n.Text // as it is in the merged text
+			c.Data = d.readContentFile(f, n)
+			c.Path = n.Text // reading the file has made it right for the merged text
 		}
 	case workloads.ContentTemplate:
 		d.readTemplate(o, f, p)
@@ -43,7 +44,7 @@ func (d *decoder) readContent(o *object, p *workloads.Producer) {
 	}
 }
 
-// readContentPath returns the required `path` of f, which is the content of the group o; nil after an error.
+// readContentPath returns the required `path` of form, which is the content of the group o; nil after an error.
 func (d *decoder) readContentPath(o, f *object, kind workloads.ContentKind, example string) *node {
 	hint := i18n.Sprintf("for example `content: {kind: %s, path: %s}`", string(kind), example)
 	if n := o.fields["content"]; n.Kind == scalarNode {
@@ -141,16 +142,27 @@ func (d *decoder) fitContent(o *object, p *workloads.Producer) {
 		return
 	}
 
-	switch need := minJSONSize(p); {
-	case p.Content.Kind == workloads.ContentCompressible && p.Content.Ratio < 1 && p.Content.Ratio*p.Size.Mean() < workloads.IdentitySize:
+	content := &p.Content
+	compresses := content.Kind == workloads.ContentCompressible && content.Ratio < 1
+	if compresses && content.Ratio*p.Size.Mean() < workloads.IdentitySize {
 		o.reject("content", i18n.Sprintf("no body compresses to less than the %d bytes of its identity", workloads.IdentitySize),
 			i18n.Sprintf("raise `size` or `ratio`"))
-	case p.Content.Kind != workloads.ContentJSON || p.Size.LowerBound() >= need:
-	case p.Size.Min > 0 && p.Size.A >= need && o.fields["size"].Get("min") == nil:
-		p.Size.Min = need
+	}
+	if content.Kind != workloads.ContentJSON {
+		return
+	}
+
+	required := minJSONSize(p)
+	hasDefaultMin := p.Size.Min > 0 && o.fields["size"].Get("min") == nil
+	switch {
+	case p.Size.LowerBound() >= required:
+	case hasDefaultMin && p.Size.A >= required:
+		p.Size.Min = required
 	default:
-		o.reject("content", i18n.Sprintf("the identity and the template take up to %.0f bytes, and `size` allows bodies of %.0f",
-			need, p.Size.LowerBound()), i18n.Sprintf("raise `size`, or shorten the template"))
+		o.reject("content",
+			i18n.Sprintf("the identity and the template take up to %.0f bytes, and `size` allows bodies of %.0f",
+				required, p.Size.LowerBound()),
+			i18n.Sprintf("raise `size`, or shorten the template"))
 	}
 }
 
@@ -165,9 +177,9 @@ func fillTemplate(p *workloads.Producer) (shortest, longest string) {
 	var short, long strings.Builder
 	segments, _ := workloads.ParseTemplate(p.Content.Template)
 	for _, s := range segments {
-		a, b := extremes(&s, p)
-		short.WriteString(s.Text + a)
-		long.WriteString(s.Text + b)
+		shortValue, longValue := extremes(&s, p)
+		short.WriteString(s.Text + shortValue)
+		long.WriteString(s.Text + longValue)
 	}
 	return short.String(), long.String()
 }

@@ -23,13 +23,15 @@ const countSlack = 1e-6
 
 // readCounted reads the number of messages and the arrivals of a phase, and derives its duration from them.
 func (d *decoder) readCounted(o *object, p *workloads.Phase) {
-	p.Messages = max(1, int64(math.Ceil(float64(o.integer("messages", 1, 1, workloads.MaxMessages))*d.scale-countSlack)))
-	bounded := o.has("duration")
-	if !bounded {
+	written := float64(o.integer("messages", 1, 1, workloads.MaxMessages))
+	p.Messages = max(1, int64(math.Ceil(written*d.scale-countSlack)))
+
+	hasDuration := o.has("duration")
+	if !hasDuration {
 		p.Duration = d.lengthFor(o, p.Messages)
 	}
 
-	d.lengthDerived = !bounded
+	d.lengthDerived = !hasDuration
 	p.Arrivals = d.readArrivals(o, p.Duration)
 	d.lengthDerived = false
 
@@ -39,15 +41,17 @@ func (d *decoder) readCounted(o *object, p *workloads.Phase) {
 	case len(p.Arrivals) == 0:
 		o.required("arrivals", i18n.Sprintf("for example `arrivals: max` or `arrivals: 500/s`"))
 	case p.OpenEnded():
-		if !bounded && slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool { return len(a.Rate) > 1 }) {
+		changesRate := func(a workloads.Arrivals) bool { return len(a.Rate) > 1 }
+		if !hasDuration && slices.ContainsFunc(p.Arrivals, changesRate) {
 			o.required("duration", i18n.Sprintf("beside `max` or a closed loop, a rate that changes needs it"))
 		}
-	case !bounded && planned < float64(p.Messages):
+	case !hasDuration && planned < float64(p.Messages):
 		o.reject("messages", i18n.Sprintf("the arrivals have only %s messages within %s", format.Count(planned), workloads.MaxDuration),
 			i18n.Sprintf("lower `messages`, or give the phase a `duration`"))
 	default:
+		// With both limits, the phase ends at whichever comes first.
 		p.Messages = min(p.Messages, int64(planned))
-		if bounded && p.Messages > 0 {
+		if hasDuration && p.Messages > 0 {
 			p.Duration = shortestLength(p.Duration, func(t time.Duration) bool {
 				return sumPlanned(p.Arrivals, t)+countSlack >= float64(p.Messages)
 			})
@@ -64,21 +68,21 @@ func (d *decoder) lengthFor(o *object, n int64) time.Duration {
 		return workloads.MaxDuration
 	}
 
-	enough := func(t time.Duration) bool {
+	isEnough := func(t time.Duration) bool {
 		return sumPlanned(trial.readArrivals(phase, t), t)+countSlack >= float64(n)
 	}
 
 	length := time.Millisecond
-	for length < workloads.MaxDuration && !enough(length) {
+	for length < workloads.MaxDuration && !isEnough(length) {
 		length = min(2*length, workloads.MaxDuration)
 	}
 
-	return shortestLength(length, enough)
+	return shortestLength(length, isEnough)
 }
 
 // shortestLength returns the first whole number of microseconds, from a millisecond on, that is enough, or else limit.
-func shortestLength(limit time.Duration, enough func(time.Duration) bool) time.Duration {
-	n := sort.Search(int(limit/time.Microsecond), func(i int) bool { return enough(time.Duration(i) * time.Microsecond) })
+func shortestLength(limit time.Duration, isEnough func(time.Duration) bool) time.Duration {
+	n := sort.Search(int(limit/time.Microsecond), func(i int) bool { return isEnough(time.Duration(i) * time.Microsecond) })
 	return max(time.Millisecond, time.Duration(n)*time.Microsecond)
 }
 
@@ -88,6 +92,8 @@ func apportion(ph *workloads.Phase) {
 	total := sumPlanned(ph.Arrivals, ph.Duration)
 	sum := 0.
 	given := int64(0)
+
+	// Rounding the running sum, and not each share, makes the shares add up exactly.
 	for i := range ph.Arrivals {
 		a := &ph.Arrivals[i]
 		sum += a.Planned(ph.Duration)

@@ -21,41 +21,54 @@ type (
 	span  = strictyaml.Span
 )
 
-const nullNode, scalarNode, mapNode, listNode = strictyaml.Null, strictyaml.Scalar, strictyaml.Mapping, strictyaml.List
+const (
+	nullNode   = strictyaml.Null
+	scalarNode = strictyaml.Scalar
+	mapNode    = strictyaml.Mapping
+	listNode   = strictyaml.List
+)
 
 var quote, printable = i18n.Quote, i18n.Printable
 
 // decoder turns the YAML tree into a Plan and collects errors. It replaces each wrong value by a
 // harmless one and continues, so that one error yields one message.
+//
+// Each section has a read method, in the file of its name. In all of them, n is a node of the tree, o is the object
+// that is being read, form is an object nested in it, and path is where an error is reported: "phases.rush.duration".
 type decoder struct {
-	consumesOnly bool // see describesOnlyConsumers
-
 	strictyaml.Reader
-	plan  *workloads.Plan
-	files []*source // the workload and the files that it extends, indexed by span.File
+	plan *workloads.Plan
 
+	// From Options.
 	checkSQL func(expression string) error       // nil: only brokers check expressions
-	suggest  func(path, own string) i18n.Message // see Options.Suggest
-	omb      bool                                // one of the files is a workload of the OpenMessaging Benchmark
-	portable bool                                // see Options
+	suggest  func(path, own string) i18n.Message // may be nil
+	portable bool
 	defaults ProducerDefaults
+
+	// What is known about the text.
+	files []*source        // the workload and the files that it extends, indexed by span.File
+	paths map[*node]string // the results of resolvePath
+	omb   bool             // one of the files is a workload of the OpenMessaging Benchmark
 	// rewritten is set if `extends` or variables make the effective text differ from the file's.
 	rewritten bool
 	// incomplete is set if part of the text could not be read. Errors about missing or unknown names are
 	// suppressed then, because those may be in that part.
 	incomplete bool
 
-	scale               float64               // for durations and times in the current phase
-	lengthDerived       bool                  // the length of the current phase follows from its messages
-	traces              map[*node]parsedTrace // only in a trial, which may read the same arrivals repeatedly
-	paths               map[*node]string      // the results of resolvePath
-	messageSize         float64               // the mean, in bytes, of the group whose arrivals are being read
-	topicsBroken        bool                  // topics could not be read at all
-	topicNames          []string              // declared names, including those of broken sections
+	// What earlier sections leave for later ones, and for checkPlan.
+	consumesOnly        bool     // see describesOnlyConsumers
+	topicsBroken        bool     // topics could not be read at all
+	topicNames          []string // declared names, including those of broken sections
 	phaseAt             map[string]span
 	hasArrivals         map[string]bool // producers with arrivals
 	thresholdAt         []position      // parallel to plan.Thresholds
 	phaseThresholdLists []thresholdList // read once all phases are known
+
+	// The phase that is being read.
+	scale         float64               // for its durations and times
+	lengthDerived bool                  // its length follows from its messages
+	messageSize   float64               // the mean, in bytes, of the group whose arrivals are being read
+	traces        map[*node]parsedTrace // only in a trial, which may read the same arrivals repeatedly
 }
 
 // object is a mapping of the language with a fixed set of keys.
@@ -177,15 +190,16 @@ func (o *object) reportMissing(path string, message, hint i18n.Message) {
 	}
 }
 
-// eachNamed calls f for each entry of a mapping whose keys are names.
-func (o *object) eachNamed(key string, noun i18n.Message, f func(name string, at span, n *node)) {
+// eachNamed calls visit for each entry of a mapping whose keys are names.
+func (o *object) eachNamed(key string, noun i18n.Message, visit func(name string, at span, n *node)) {
 	n := o.fields[key]
 	if n == nil || n.Kind == nullNode {
 		return
 	}
 
 	if n.Kind != mapNode {
-		o.d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s must be a mapping from names to %s, found %s", quote(key), noun, n.Describe()),
+		o.d.Report(n.At, o.pathTo(key),
+			i18n.Sprintf("%s must be a mapping from names to %s, found %s", quote(key), noun, n.Describe()),
 			i18n.Sprintf("write each as `name:` with its keys below, indented"))
 		return
 	}
@@ -196,12 +210,18 @@ func (o *object) eachNamed(key string, noun i18n.Message, f func(name string, at
 	}
 
 	for _, e := range n.Entries {
+		// An error about the entry as a whole should point at its name.
 		value := *e.Value
 		if value.Kind == mapNode || value.Kind == nullNode {
 			value.At = e.At
 		}
-		f(e.Key, e.At, &value)
+		visit(e.Key, e.At, &value)
 	}
+}
+
+// isEmptySection reports whether a section of named entries is missing, or has none.
+func isEmptySection(n *node) bool {
+	return n == nil || n.Kind == nullNode || (n.Kind == mapNode && len(n.Entries) == 0)
 }
 
 // maxEntries bounds the number of phases, of topics, of groups, of tags and of thresholds.
@@ -263,12 +283,13 @@ func (d *decoder) readQuantity(n *node, path, key string, m measure, def, minimu
 		return def
 	}
 
-	called := m
+	// "a number" would not tell the user which value is meant.
+	named := m
 	if m.name.Text == numbers.name.Text {
-		called.name = i18n.Plain(quote(key))
+		named.name = i18n.Plain(quote(key))
 	}
 
-	v, err := called.parse(n.Text)
+	v, err := named.parse(n.Text)
 	if err != nil {
 		d.Report(n.At, path, err.message, err.hint)
 		return def
@@ -335,23 +356,38 @@ func quoteAll(words []string) (quoted []string) {
 
 // synonyms are words that people write instead of the keys of the language.
 var synonyms = strictyaml.Synonyms{
-	"rate": {"tps", "qps", "throughput", "mps"}, "duration": {"time", "for", "length", "seconds", "period", "testDurationMinutes",
-		"warmupDurationMinutes"},
-	"size":    {"bytes", "messageSize", "recordSize", "body", "payload"},
-	"count":   {"instances", "number", "connections", "clients", "workers", "producersPerTopic"},
-	"members": {"instances", "count", "consumers", "consumerPerSubscription"}, "threads": {"concurrency", "parallelism"},
-	"process": {"distribution", "pattern"}, "maxInFlight": {"inflight", "window", "pending", "threads"},
-	"processing": {"delay", "work", "latency", "sleep"}, "tags": {"filter", "subscription", "expression", "tag"},
-	"exponent": {"s", "skew", "theta", "alpha"}, "arrivals": {"load", "traffic", "producerRate"},
-	"queues":  {"partitions", "queueNums", "partitionsPerTopic"},
-	"content": {"payloadFile", "useRandomizedPayloads", "randomBytesRatio"}, "keys": {"keyDistributor"},
-	"closedLoop": {"vus", "users"},
-	"kind":       {"type"}, "distribution": {"type", "kind", "dist"}, "value": {"fixed"},
-	"from": {"start", "min"}, "to": {"end", "max"}, "lognormal": {"normal", "gaussian", "log-normal"},
-	"compressible": {"compressed", "text"}, "poisson": {"random"}, "constant": {"fixed", "uniform"},
-	"receive": {"consume", "e2e", "endToEnd"}, "send": {"produce", "publish"}, "errorRate": {"errors", "failures"},
-	"lost": {"loss", "missing"}, "duplicated": {"duplicates", "duplicate"},
-	"phases": {"stages", "steps"}, "thresholds": {"asserts", "checks", "slo"},
+	"arrivals":     {"load", "traffic", "producerRate"},
+	"closedLoop":   {"vus", "users"},
+	"compressible": {"compressed", "text"},
+	"constant":     {"fixed", "uniform"},
+	"content":      {"payloadFile", "useRandomizedPayloads", "randomBytesRatio"},
+	"count":        {"instances", "number", "connections", "clients", "workers", "producersPerTopic"},
+	"distribution": {"type", "kind", "dist"},
+	"duplicated":   {"duplicates", "duplicate"},
+	"duration":     {"time", "for", "length", "seconds", "period", "testDurationMinutes", "warmupDurationMinutes"},
+	"errorRate":    {"errors", "failures"},
+	"exponent":     {"s", "skew", "theta", "alpha"},
+	"from":         {"start", "min"},
+	"keys":         {"keyDistributor"},
+	"kind":         {"type"},
+	"lognormal":    {"normal", "gaussian", "log-normal"},
+	"lost":         {"loss", "missing"},
+	"maxInFlight":  {"inflight", "window", "pending", "threads"},
+	"members":      {"instances", "count", "consumers", "consumerPerSubscription"},
+	"phases":       {"stages", "steps"},
+	"poisson":      {"random"},
+	"process":      {"distribution", "pattern"},
+	"processing":   {"delay", "work", "latency", "sleep"},
+	"queues":       {"partitions", "queueNums", "partitionsPerTopic"},
+	"rate":         {"tps", "qps", "throughput", "mps"},
+	"receive":      {"consume", "e2e", "endToEnd"},
+	"send":         {"produce", "publish"},
+	"size":         {"bytes", "messageSize", "recordSize", "body", "payload"},
+	"tags":         {"filter", "subscription", "expression", "tag"},
+	"threads":      {"concurrency", "parallelism"},
+	"thresholds":   {"asserts", "checks", "slo"},
+	"to":           {"end", "max"},
+	"value":        {"fixed"},
 }
 
 func nearest(got string, candidates []string) string { return synonyms.Nearest(got, candidates) }
@@ -366,7 +402,10 @@ func didYouMean(got string, candidates []string) i18n.Message {
 
 // nestedObjects are the objects that have most keys of the language, with their paths.
 var nestedObjects = []struct{ name, path string }{
-	{"producer", "producers.NAME."}, {"consumer", "consumers.NAME."}, {"topic", "topics.NAME."}, {"phase", "phases.NAME."},
+	{"producer", "producers.NAME."},
+	{"consumer", "consumers.NAME."},
+	{"topic", "topics.NAME."},
+	{"phase", "phases.NAME."},
 	{"demand", "phases.NAME.arrivals."},
 }
 

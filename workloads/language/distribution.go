@@ -1,12 +1,8 @@
 package language
 
 import (
-	"hash/fnv"
-	"math"
-	"math/rand/v2"
 	"slices"
 	"strings"
-	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
@@ -47,7 +43,8 @@ func (d *decoder) readDist(o *object, key string, m measure, def workloads.Dist,
 	case workloads.DistFixed:
 		out.A = required("value", def.A)
 	case workloads.DistUniform:
-		out.A, out.B = required("from", minimum), required("to", maximum)
+		out.A = required("from", minimum)
+		out.B = required("to", maximum)
 		d.checkOrdered(f, "from", "to", out.A, out.B)
 	case workloads.DistExponential:
 		out.A = required("mean", def.A)
@@ -84,12 +81,12 @@ func (d *decoder) readEmpirical(f *object, m measure, minimum, maximum float64) 
 	}
 
 	for _, item := range n.Items {
-		all = append(all, workloads.Weighted{d.readQuantity(item, path, "values", m, minimum, minimum, maximum), 1})
+		all = append(all, workloads.Weighted{Value: d.readQuantity(item, path, "values", m, minimum, minimum, maximum), Weight: 1})
 	}
 
 	for _, e := range n.Entries {
 		value := d.readQuantity(&node{Kind: scalarNode, At: e.At, Text: e.Key}, path, "values", m, minimum, minimum, maximum)
-		all = append(all, workloads.Weighted{value, d.readWeight(e, path, i18n.Sprintf("value"))})
+		all = append(all, workloads.Weighted{Value: value, Weight: d.readWeight(e, path, i18n.Sprintf("value"))})
 	}
 
 	if !slices.ContainsFunc(all, func(w workloads.Weighted) bool { return w.Weight > 0 }) {
@@ -103,8 +100,15 @@ func distHint(m measure) i18n.Message {
 }
 
 // distributionKeys are the keys that identify a distribution if `distribution` is missing.
-var distributionKeys = []distributionKey{{"median", "lognormal"}, {"sigma", "lognormal"}, {"mean", "exponential"},
-	{"from", "uniform"}, {"to", "uniform"}, {"value", "fixed"}, {"values", "empirical"}}
+var distributionKeys = []distributionKey{
+	{"median", "lognormal"},
+	{"sigma", "lognormal"},
+	{"mean", "exponential"},
+	{"from", "uniform"},
+	{"to", "uniform"},
+	{"value", "fixed"},
+	{"values", "empirical"},
+}
 
 type distributionKey struct{ key, kind string }
 
@@ -138,7 +142,10 @@ func (d *decoder) readDistKind(n *node, path, key string, m measure) string {
 // readBounds reads min and max, which bound all samples. The parameter named middle must lie between them.
 func (d *decoder) readBounds(f *object, m measure, out *workloads.Dist, middle string, minimum, maximum float64) {
 	low, high := minimum, maximum
-	if m.name.Text == sizes.name.Text && out.A >= defaultMinSize && out.A <= workloads.DefaultMaxMessageSize { // the tails stay ordinary
+
+	// Around an ordinary size, the tails must not reach bodies that a broker rejects by default.
+	isOrdinarySize := m.name.Text == sizes.name.Text && out.A >= defaultMinSize && out.A <= workloads.DefaultMaxMessageSize
+	if isOrdinarySize {
 		low = max(low, defaultMinSize)
 		high = min(high, workloads.DefaultMaxMessageSize)
 	}
@@ -164,71 +171,6 @@ func (d *decoder) checkOrdered(f *object, low, high string, a, b float64) {
 
 	d.Report(at, f.pathTo(high), i18n.Sprintf("%s is greater than %s", quote(low), quote(high)),
 		i18n.Sprintf("samples lie between the two"))
-}
-
-// timeSampler samples the times of one event.
-type timeSampler struct{ *rand.Rand }
-
-func newTimeSampler(seed uint64, path string) timeSampler {
-	h := fnv.New64a()
-	h.Write([]byte(path))
-	return timeSampler{rand.New(rand.NewPCG(seed, h.Sum64()))}
-}
-
-// time samples a distribution of microseconds, rounded to milliseconds unless it is fixed. It rejects samples
-// outside the bounds, and clamps to them after 1,000 attempts.
-func (r timeSampler) time(d workloads.Dist) time.Duration {
-	v := r.value(d)
-	if d.Kind == workloads.DistFixed || d.Kind == "" {
-		return asDuration(v)
-	}
-
-	for range 1000 {
-		if v >= d.Min && (d.Max == 0 || v <= d.Max) {
-			return asDuration(v).Round(time.Millisecond)
-		}
-		v = r.value(d)
-	}
-
-	if d.Max > 0 {
-		v = min(v, d.Max)
-	}
-	return asDuration(max(v, d.Min))
-}
-
-func (r timeSampler) value(d workloads.Dist) float64 {
-	switch d.Kind {
-	case workloads.DistUniform:
-		return d.A + r.Float64()*(d.B-d.A)
-	case workloads.DistExponential:
-		return r.ExpFloat64() * d.A
-	case workloads.DistLogNormal:
-		return d.A * math.Exp(r.NormFloat64()*d.B)
-	case workloads.DistEmpirical:
-		return r.weighted(d.Values)
-	}
-
-	return d.A
-}
-
-func (r timeSampler) weighted(values []workloads.Weighted) float64 {
-	sum := 0.
-	for _, v := range values {
-		sum += v.Weight
-	}
-
-	at := r.Float64() * sum
-	for _, v := range values {
-		at -= v.Weight
-		if at < 0 {
-			return v.Value
-		}
-	}
-
-	if len(values) == 0 {
-		return 0
-	}
-	return values[len(values)-1].Value
 }
 
 // isDistribution reports whether n is a distribution rather than a mapping from values to shares.

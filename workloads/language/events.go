@@ -3,6 +3,9 @@ package language
 import (
 	"cmp"
 	"fmt"
+	"hash/fnv"
+	"math"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -60,7 +63,8 @@ func (d *decoder) readEvent(n *node, path string, p *workloads.Phase) []workload
 	all := make([]workloads.Event, len(times))
 	for i := range times {
 		all[i] = e
-		all[i].At, all[i].Drawn = times[i], d.hasRandomTime(o)
+		all[i].At = times[i]
+		all[i].Drawn = hasRandomTime(o)
 	}
 
 	return all
@@ -253,7 +257,8 @@ func (d *decoder) readEventTimes(o *object, path string, p *workloads.Phase) []t
 		all = append(all, next)
 	}
 
-	if next <= p.Duration && every.Kind != "" && !o.has("times") {
+	wouldRepeatAgain := every.Kind != "" && next <= p.Duration
+	if wouldRepeatAgain && !o.has("times") {
 		o.reject("every", i18n.Sprintf("the event would happen more than %s times in the phase", format.Count(maxOccurrences)),
 			i18n.Sprintf("make `every` longer, or limit it with `times`"))
 	}
@@ -273,9 +278,74 @@ func describeTime(n *node, drawn time.Duration) i18n.Message {
 }
 
 // hasRandomTime reports whether `at` or `every` is a distribution.
-func (d *decoder) hasRandomTime(o *object) bool {
+func hasRandomTime(o *object) bool {
 	return slices.ContainsFunc([]string{"at", "every"}, func(key string) bool {
 		n := o.fields[key]
 		return n != nil && n.Kind == mapNode
 	})
+}
+
+// timeSampler samples the times of one event. Its seed includes the event's path, so that no two events draw the same times.
+type timeSampler struct{ *rand.Rand }
+
+func newTimeSampler(seed uint64, path string) timeSampler {
+	h := fnv.New64a()
+	h.Write([]byte(path))
+	return timeSampler{rand.New(rand.NewPCG(seed, h.Sum64()))}
+}
+
+// time samples a distribution of microseconds, rounded to milliseconds unless it is fixed. It rejects samples
+// outside the bounds, and clamps to them after 1,000 attempts.
+func (r timeSampler) time(d workloads.Dist) time.Duration {
+	v := r.value(d)
+	if d.Kind == workloads.DistFixed || d.Kind == "" {
+		return asDuration(v)
+	}
+
+	for range 1000 {
+		if v >= d.Min && (d.Max == 0 || v <= d.Max) {
+			return asDuration(v).Round(time.Millisecond)
+		}
+		v = r.value(d)
+	}
+
+	if d.Max > 0 {
+		v = min(v, d.Max)
+	}
+	return asDuration(max(v, d.Min))
+}
+
+func (r timeSampler) value(d workloads.Dist) float64 {
+	switch d.Kind {
+	case workloads.DistUniform:
+		return d.A + r.Float64()*(d.B-d.A)
+	case workloads.DistExponential:
+		return r.ExpFloat64() * d.A
+	case workloads.DistLogNormal:
+		return d.A * math.Exp(r.NormFloat64()*d.B)
+	case workloads.DistEmpirical:
+		return r.weighted(d.Values)
+	}
+
+	return d.A
+}
+
+func (r timeSampler) weighted(values []workloads.Weighted) float64 {
+	sum := 0.
+	for _, v := range values {
+		sum += v.Weight
+	}
+
+	at := r.Float64() * sum
+	for _, v := range values {
+		at -= v.Weight
+		if at < 0 {
+			return v.Value
+		}
+	}
+
+	if len(values) == 0 {
+		return 0
+	}
+	return values[len(values)-1].Value
 }

@@ -40,8 +40,10 @@ func (d *decoder) readFault(n *node, path string) *faults.Fault {
 	if f.Target == "" {
 		return nil
 	}
-	if !slices.Contains([]faults.Action{faults.Kill, faults.Restart, faults.PowerCut, faults.Corrupt}, f.Action) &&
-		o.required("for", i18n.Sprintf("for example `fault: {%s: broker-a, for: 10s}`", f.Action)) == nil {
+
+	// These have an effect even if the node is started again at once.
+	mayBeInstant := slices.Contains([]faults.Action{faults.Kill, faults.Restart, faults.PowerCut, faults.Corrupt}, f.Action)
+	if !mayBeInstant && o.required("for", i18n.Sprintf("for example `fault: {%s: broker-a, for: 10s}`", f.Action)) == nil {
 		return nil
 	}
 
@@ -93,11 +95,11 @@ func (d *decoder) readLink(o *object, f *faults.Fault) {
 
 // readSeverity reads `by` and `share`.
 func (d *decoder) readSeverity(o *object, f *faults.Fault) {
-	slow := f.Action == faults.Delay || f.Action == faults.SlowDisk
+	slowsDown := f.Action == faults.Delay || f.Action == faults.SlowDisk
 	switch {
-	case o.has("by") && !slow:
+	case o.has("by") && !slowsDown:
 		o.reject("by", i18n.Sprintf("`by` has no meaning for `%s`", f.Action), i18n.Sprintf("it applies to `delay` and `slowDisk`"))
-	case slow && o.required("by", i18n.Sprintf("for example `fault: {%s: broker-a, by: 50ms, for: 10s}`", f.Action)) != nil:
+	case slowsDown && o.required("by", i18n.Sprintf("for example `fault: {%s: broker-a, by: 50ms, for: 10s}`", f.Action)) != nil:
 		f.By = o.duration("by", time.Millisecond, time.Microsecond, time.Minute)
 	}
 

@@ -79,6 +79,7 @@ func Parse(file string, text []byte, set setting.List) (*workloads.Plan, error) 
 	return load(fileSource(file, file), text, Options{Set: set})
 }
 
+// load compiles the text of a workload. The steps are those of the package comment.
 func load(src *source, text []byte, opt Options) (*workloads.Plan, error) {
 	d := &decoder{
 		Reader: strictyaml.Reader{
@@ -112,6 +113,8 @@ func load(src *source, text []byte, opt Options) (*workloads.Plan, error) {
 	}
 
 	d.addDefaultThresholds()
+
+	// A text that was used as it is keeps its comments and layout.
 	d.plan.Text = string(text)
 	if d.omb {
 		d.plan.Text = d.ombHeader() + root.YAML()
@@ -120,7 +123,8 @@ func load(src *source, text []byte, opt Options) (*workloads.Plan, error) {
 	}
 
 	sum := sha256.Sum256([]byte(d.plan.Text))
-	d.plan.SHA256, d.plan.FilesSHA256 = hex.EncodeToString(sum[:]), hashFiles(d.plan)
+	d.plan.SHA256 = hex.EncodeToString(sum[:])
+	d.plan.FilesSHA256 = hashFiles(d.plan)
 	return d.plan, nil
 }
 

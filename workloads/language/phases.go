@@ -38,7 +38,7 @@ func (d *decoder) readPhases(o *object) {
 		d.plan.Phases = append(d.plan.Phases, d.readPhase(name, path, n))
 	})
 
-	if n := o.fields["phases"]; !d.incomplete && (n.Kind == nullNode || (n.Kind == mapNode && len(n.Entries) == 0)) {
+	if isEmptySection(o.fields["phases"]) && !d.incomplete {
 		d.Report(o.keySpans["phases"], "phases", i18n.Sprintf("there are no phases"),
 			i18n.Sprintf("for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`"))
 	}
@@ -64,14 +64,7 @@ func (d *decoder) readPhase(name, path string, n *node) workloads.Phase {
 		d.scale = 1
 	}
 
-	if p.Drain {
-		p.Duration = d.drainTime(o.duration("duration", defaultDrain, time.Millisecond, workloads.MaxDuration))
-	} else if !o.has("duration") && !o.has("messages") && hasTrace(o.fields["arrivals"]) {
-		p.Duration = max(d.lengthOfTraces(o), time.Millisecond)
-	} else if (o.has("duration") || !o.has("messages")) &&
-		o.required("duration", i18n.Sprintf("for example `duration: 30s`")) != nil {
-		p.Duration = max(d.scaled(o.duration("duration", time.Second, time.Millisecond, workloads.MaxDuration)), time.Millisecond)
-	}
+	p.Duration = d.readPhaseDuration(o, p.Drain)
 
 	switch {
 	case p.Drain:
@@ -90,6 +83,22 @@ func (d *decoder) readPhase(name, path string, n *node) workloads.Phase {
 	d.readEvents(o, &p)
 	d.deferThresholds(o, name)
 	return p
+}
+
+// readPhaseDuration returns the length of a phase. It is 0 after an error, and if it follows from the number of messages.
+func (d *decoder) readPhaseDuration(o *object, isDrain bool) time.Duration {
+	switch {
+	case isDrain:
+		return d.drainTime(o.duration("duration", defaultDrain, time.Millisecond, workloads.MaxDuration))
+	case !o.has("duration") && o.has("messages"):
+		return 0
+	case !o.has("duration") && hasTrace(o.fields["arrivals"]):
+		return max(d.lengthOfTraces(o), time.Millisecond)
+	case o.required("duration", i18n.Sprintf("for example `duration: 30s`")) == nil:
+		return 0
+	}
+
+	return max(d.scaled(o.duration("duration", time.Second, time.Millisecond, workloads.MaxDuration)), time.Millisecond)
 }
 
 // checkPhaseOrder reports warm-ups that do not come first and drains that do not come last.

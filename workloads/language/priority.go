@@ -1,8 +1,6 @@
 package language
 
 import (
-	"strconv"
-
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 )
@@ -29,8 +27,10 @@ func (d *decoder) readPriority(o *object) (weights []float64) {
 	}
 
 	for _, one := range mix {
-		priority, _ := strconv.Atoi(one.Name)
-		weights = append(weights, make([]float64, max(0, priority+1-len(weights)))...)
+		priority := int(one.Name[0] - '0')
+		for len(weights) <= priority {
+			weights = append(weights, 0)
+		}
 		weights[priority] = one.Weight
 	}
 

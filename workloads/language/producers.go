@@ -23,10 +23,12 @@ func (d *decoder) readProducers(o *object) {
 		d.plan.Producers = append(d.plan.Producers, d.readProducer(name, path, n))
 	})
 
-	n := o.fields["producers"]
-	absent := n == nil || n.Kind == nullNode || (n.Kind == mapNode && len(n.Entries) == 0)
-	d.consumesOnly = absent && describesOnlyConsumers(o)
-	if absent && !d.consumesOnly {
+	if !isEmptySection(o.fields["producers"]) {
+		return
+	}
+
+	d.consumesOnly = describesOnlyConsumers(o)
+	if !d.consumesOnly {
 		d.plan.Producers = []workloads.Producer{d.readProducer(defaultProducer, "producers."+defaultProducer, &node{At: o.at})}
 	}
 }
@@ -51,8 +53,11 @@ func (d *decoder) readProducer(name, path string, n *node) workloads.Producer {
 
 	p.Batch, p.AutoBatch = d.readBatch(o)
 	d.readContent(o, &p)
+
+	// The content may have changed the size, on which this default depends.
 	inFlight := min(cmp.Or(d.defaults.MaxInFlight, defaultInFlight), int(maxInFlightBytes/p.Size.Mean()))
 	p.MaxInFlight = o.integer("maxInFlight", inFlight, 1, maxInFlight)
+
 	p.Priority = d.readPriority(o)
 	if name := o.word("compression", "none", choices("producer", "compression")...); name != "none" {
 		p.Compression = workloads.Compression(name)
@@ -94,43 +99,52 @@ func effectiveTags(p *workloads.Producer) []workloads.Tag {
 	return tags
 }
 
+// incompatibleKeys are the pairs of features that a producer group cannot have together.
+var incompatibleKeys = []struct {
+	key, with string
+	why       i18n.Message
+}{
+	{"batch", "delay", i18n.Sprintf("messages of a batch cannot be delayed")},
+	{"batch", "transaction", i18n.Sprintf("a batch cannot be a transaction")},
+	{"batch", "compression", i18n.Sprintf("producers do not compress batches")},
+	{"batch", "request", i18n.Sprintf("a batch cannot be a request")},
+	{"batch", "ordered", i18n.Sprintf("a batch goes to one queue, and the messages of a key to the queue of their key")},
+	{"oneWay", "ordered", i18n.Sprintf("the next message of a key waits for an acknowledgement")},
+	{"oneWay", "transaction", i18n.Sprintf("a transaction ends when its half message is acknowledged")},
+	{"oneWay", "request", i18n.Sprintf("a request waits for its reply")},
+	{"transaction", "delay", i18n.Sprintf("a half message cannot be delayed")},
+	{"transaction", "request", i18n.Sprintf("a half message cannot be a request")},
+	{"transaction", "ordered", i18n.Sprintf("a half message cannot be sent to the queue of its key")},
+	{"request", "delay", i18n.Sprintf("a delayed request would time out")},
+	{"ordered", "delay", i18n.Sprintf("delayed messages do not keep their order")},
+	{"batch", "priority", i18n.Sprintf("a batch goes to one queue, and each priority has its own")},
+	{"ordered", "priority", i18n.Sprintf("a message of a higher priority overtakes others")},
+	{"delay", "priority", i18n.Sprintf("a message has only one type")},
+	{"transaction", "priority", i18n.Sprintf("a message has only one type")},
+}
+
 // checkCompatible reports features that RocketMQ cannot combine.
 func (d *decoder) checkCompatible(o *object, p *workloads.Producer) {
-	if p.Ordered && p.Keys.Kind == workloads.KeyNone && !d.incomplete && !o.malformed && !d.HasErrorIn(o.pathTo("keys")) &&
-		!d.HasErrorIn(o.pathTo("content")) {
+	// Records may bring keys, so an error in the content also leaves them unknown.
+	areKeysKnown := !d.incomplete && !o.malformed && !d.HasErrorIn(o.pathTo("keys")) && !d.HasErrorIn(o.pathTo("content"))
+	if p.Ordered && p.Keys.Kind == workloads.KeyNone && areKeysKnown {
 		o.reject("ordered", i18n.Sprintf("`ordered` keeps the messages of a key in order, and the group has no keys"),
 			i18n.Sprintf("write `keys`, for example `keys: uniform`"))
 	}
 
-	set := map[string]bool{
-		"batch": p.SendsBatches(), "oneWay": p.OneWay, "ordered": p.Ordered, "request": p.Request,
+	uses := map[string]bool{
+		"batch":       p.SendsBatches(),
+		"compression": p.Compression != "",
+		"delay":       p.Delay.Enabled(),
+		"oneWay":      p.OneWay,
+		"ordered":     p.Ordered,
+		"priority":    p.Priority != nil,
+		"request":     p.Request,
 		"transaction": p.Transaction.Enabled(),
-		"delay":       p.Delay.Enabled(), "compression": p.Compression != "", "priority": p.Priority != nil,
 	}
 
-	for _, c := range []struct {
-		key, with string
-		why       i18n.Message
-	}{
-		{"batch", "delay", i18n.Sprintf("messages of a batch cannot be delayed")},
-		{"batch", "transaction", i18n.Sprintf("a batch cannot be a transaction")},
-		{"batch", "compression", i18n.Sprintf("producers do not compress batches")},
-		{"batch", "request", i18n.Sprintf("a batch cannot be a request")},
-		{"batch", "ordered", i18n.Sprintf("a batch goes to one queue, and the messages of a key to the queue of their key")},
-		{"oneWay", "ordered", i18n.Sprintf("the next message of a key waits for an acknowledgement")},
-		{"oneWay", "transaction", i18n.Sprintf("a transaction ends when its half message is acknowledged")},
-		{"oneWay", "request", i18n.Sprintf("a request waits for its reply")},
-		{"transaction", "delay", i18n.Sprintf("a half message cannot be delayed")},
-		{"transaction", "request", i18n.Sprintf("a half message cannot be a request")},
-		{"transaction", "ordered", i18n.Sprintf("a half message cannot be sent to the queue of its key")},
-		{"request", "delay", i18n.Sprintf("a delayed request would time out")},
-		{"ordered", "delay", i18n.Sprintf("delayed messages do not keep their order")},
-		{"batch", "priority", i18n.Sprintf("a batch goes to one queue, and each priority has its own")},
-		{"ordered", "priority", i18n.Sprintf("a message of a higher priority overtakes others")},
-		{"delay", "priority", i18n.Sprintf("a message has only one type")},
-		{"transaction", "priority", i18n.Sprintf("a message has only one type")},
-	} {
-		if set[c.key] && set[c.with] {
+	for _, c := range incompatibleKeys {
+		if uses[c.key] && uses[c.with] {
 			o.reject(c.with, i18n.Sprintf("%s and %s exclude each other: %s", quote(c.key), quote(c.with), c.why),
 				i18n.Sprintf("keep one, or make two producer groups"))
 			return
@@ -140,10 +154,13 @@ func (d *decoder) checkCompatible(o *object, p *workloads.Producer) {
 
 // applyDefaults gives a group those ProducerDefaults that it can be combined with.
 func (d *decoder) applyDefaults(o *object, p *workloads.Producer) {
-	if from := d.defaults.CompressFrom; from > 0 && p.Size.Mean() >= float64(from) && !o.has("compression") && !p.SendsBatches() {
+	isLarge := d.defaults.CompressFrom > 0 && p.Size.Mean() >= float64(d.defaults.CompressFrom)
+	if isLarge && !o.has("compression") && !p.SendsBatches() {
 		p.Compression = workloads.Zlib
-		p.CompressFrom = from
+		p.CompressFrom = d.defaults.CompressFrom
 	}
+
+	// Each of these excludes both a delay and batches, or has decided on one of them; see incompatibleKeys.
 	if p.SendsBatches() || o.has("delay") || p.Ordered || p.Request || p.Transaction.Enabled() || p.Priority != nil {
 		return
 	}
@@ -165,8 +182,8 @@ func (d *decoder) readDelay(o *object) workloads.Delay {
 	const minimum = 1e3 // one millisecond
 	maximum := float64(maxTimer) / 1e3
 	if n.Kind == scalarNode {
-		return workloads.Delay{Share: 1,
-			After: workloads.Dist{Kind: workloads.DistFixed, A: d.readQuantity(n, o.pathTo("delay"), "delay", times, minimum, minimum, maximum)}}
+		after := d.readQuantity(n, o.pathTo("delay"), "delay", times, minimum, minimum, maximum)
+		return workloads.Delay{Share: 1, After: workloads.Dist{Kind: workloads.DistFixed, A: after}}
 	}
 
 	f := o.nested("delay", "delayForm")
@@ -201,8 +218,7 @@ func (d *decoder) readTransaction(o *object) workloads.Transaction {
 	}
 
 	f := o.nested("transaction", "transactionForm")
-	weight := func(f *object, key string) float64 { return f.quantity(key, shares, 0, 0, 1e6) }
-	t := workloads.Transaction{Commit: weight(f, "commit"), Rollback: weight(f, "rollback"), Unknown: weight(f, "unknown")}
+	t := workloads.Transaction{Commit: f.weight("commit"), Rollback: f.weight("rollback"), Unknown: f.weight("unknown")}
 	sum := t.Commit + t.Rollback + t.Unknown
 	if sum == 0 {
 		if !d.HasErrorIn(f.path) {
@@ -212,30 +228,43 @@ func (d *decoder) readTransaction(o *object) workloads.Transaction {
 		return workloads.Transaction{}
 	}
 
-	t.Commit = t.Commit / sum
-	t.Rollback = t.Rollback / sum
-	t.Unknown = t.Unknown / sum
-	if t.Unknown > 0 {
-		t.CheckCommit = 1
-	}
-
-	if c := f.value("check"); c != nil && t.Unknown == 0 {
-		f.reject("check", i18n.Sprintf("`check` applies to `unknown` transactions, and there are none"),
-			i18n.Sprintf("give `unknown` a share, or leave out `check`"))
-	} else if c != nil {
-		g := f.nested("check", "check")
-		commit := weight(g, "commit")
-		rollback := weight(g, "rollback")
-		if commit+rollback > 0 {
-			t.CheckCommit = commit / (commit + rollback)
-		} else if !d.HasErrorIn(g.path) {
-			g.reportMissing(g.path, i18n.Sprintf("no outcome of `check` has a share"),
-				i18n.Sprintf("for example `check: {commit: 50%%, rollback: 50%%}`"))
-		}
-	}
-
+	t.Commit /= sum
+	t.Rollback /= sum
+	t.Unknown /= sum
+	t.CheckCommit = d.readTransactionCheck(f, t.Unknown > 0)
 	return t
 }
+
+// readTransactionCheck returns the share of the unknown transactions that the broker's check commits: by default all.
+func (d *decoder) readTransactionCheck(o *object, hasUnknown bool) float64 {
+	hasCheck := o.value("check") != nil
+	if !hasUnknown {
+		if hasCheck {
+			o.reject("check", i18n.Sprintf("`check` applies to `unknown` transactions, and there are none"),
+				i18n.Sprintf("give `unknown` a share, or leave out `check`"))
+		}
+		return 0
+	}
+	if !hasCheck {
+		return 1
+	}
+
+	form := o.nested("check", "check")
+	commit := form.weight("commit")
+	rollback := form.weight("rollback")
+	if commit+rollback > 0 {
+		return commit / (commit + rollback)
+	}
+
+	if !d.HasErrorIn(form.path) {
+		form.reportMissing(form.path, i18n.Sprintf("no outcome of `check` has a share"),
+			i18n.Sprintf("for example `check: {commit: 50%%, rollback: 50%%}`"))
+	}
+	return 1
+}
+
+// weight returns the share under key, which counts in proportion to its siblings. The default is 0.
+func (o *object) weight(key string) float64 { return o.quantity(key, shares, 0, 0, 1e6) }
 
 // readProducerTags reads `created`, `[created, paid]` or `{created: 70%, paid: 30%}`.
 func (d *decoder) readProducerTags(o *object) []workloads.Tag {
@@ -357,9 +386,7 @@ func (d *decoder) readProperty(f *object, key string, v *node) workloads.Propert
 
 	values := d.readWeighted(v, f.pathTo(key), i18n.Sprintf("value"), i18n.Sprintf("for example `[cn, us]`"),
 		func(value string, at span) {
-			if value == "" || len(value) > MaxPropertyValue || strings.ContainsFunc(value, func(r rune) bool {
-				return r < ' ' || r == 0x7f
-			}) {
+			if !isPropertyValue(value) {
 				d.Report(at, f.pathTo(key), i18n.Sprintf("a property cannot have the value %s", quote(value)),
 					i18n.Sprintf("use one line of text, at most %d bytes", MaxPropertyValue))
 			}
@@ -370,6 +397,12 @@ func (d *decoder) readProperty(f *object, key string, v *node) workloads.Propert
 	return workloads.Property{Name: key, Values: values}
 }
 
+func isPropertyValue(value string) bool {
+	isControl := func(r rune) bool { return r < ' ' || r == 0x7f }
+	return value != "" && len(value) <= MaxPropertyValue && !strings.ContainsFunc(value, isControl)
+}
+
+// readKeys reads `uniform` or `{kind: zipf, count: 1000}`.
 func (d *decoder) readKeys(o *object) workloads.Keys {
 	kind, f := d.readVariant(o, "keys", "none")
 	k := workloads.Keys{Kind: workloads.KeyKind(kind)}
@@ -452,6 +485,7 @@ func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 		return def, empty
 	}
 
+	// The definitions are called zipfKeys, fileContent and so on. While the kind is unknown, the keys of any are accepted.
 	ending := strings.ToUpper(key[:1]) + key[1:]
 	var all []string
 	for _, kind := range names {
@@ -467,4 +501,16 @@ func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 		return def, f
 	}
 	return f.word("kind", def, names...), f
+}
+
+// describesOnlyConsumers reports whether a workload has consumer groups, and no phase that sends.
+func describesOnlyConsumers(root *object) bool {
+	consumers := root.fields["consumers"]
+	phases := root.fields["phases"]
+	if consumers == nil || len(consumers.Entries) == 0 || phases == nil || len(phases.Entries) == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(phases.Entries, func(e entry) bool {
+		return e.Value.Get("arrivals") != nil || e.Value.Get("messages") != nil
+	})
 }

@@ -36,7 +36,12 @@ type RecordLine struct {
 func (d *decoder) readRecords(o, f *object, p *workloads.Producer) {
 	c := &p.Content
 	c.AtRandom = f.word("order", "sequential", choices("linesContent", "order")...) == "random"
-	n := d.readContentPath(o, f, c.Kind, map[bool]string{false: "orders.jsonl", true: "orders/"}[c.Kind == workloads.ContentFiles])
+
+	example := "orders.jsonl"
+	if c.Kind == workloads.ContentFiles {
+		example = "orders/"
+	}
+	n := d.readContentPath(o, f, c.Kind, example)
 	if n == nil {
 		return
 	}
@@ -67,19 +72,18 @@ func (d *decoder) readRecords(o, f *object, p *workloads.Producer) {
 func (d *decoder) adoptAttributes(o *object, p *workloads.Producer) {
 	records := p.Content.Records
 	hasKey := func(r workloads.Record) bool { return r.Key != "" }
-	for _, a := range []struct {
-		key string
-		has func(workloads.Record) bool
-	}{
-		{"keys", hasKey}, {"tags", func(r workloads.Record) bool { return r.Tag != "" }}, {"properties", func(r workloads.Record) bool {
-			return r.Properties != nil
-		}},
-	} {
-		if o.has(a.key) && slices.ContainsFunc(records, a.has) {
-			o.reject(a.key, i18n.Sprintf("the messages in %s have their own %s", quote(p.Content.Path), quote(a.key)),
+	hasTag := func(r workloads.Record) bool { return r.Tag != "" }
+	hasProperties := func(r workloads.Record) bool { return r.Properties != nil }
+
+	rejectIfRecorded := func(key string, isRecorded func(workloads.Record) bool) {
+		if o.has(key) && slices.ContainsFunc(records, isRecorded) {
+			o.reject(key, i18n.Sprintf("the messages in %s have their own %s", quote(p.Content.Path), quote(key)),
 				i18n.Sprintf("leave it out"))
 		}
 	}
+	rejectIfRecorded("keys", hasKey)
+	rejectIfRecorded("tags", hasTag)
+	rejectIfRecorded("properties", hasProperties)
 
 	if !slices.ContainsFunc(records, hasKey) {
 		return
@@ -107,7 +111,7 @@ func sizesOf(records []workloads.Record) workloads.Dist {
 
 	d := workloads.Dist{Kind: workloads.DistEmpirical}
 	for _, size := range slices.Sorted(maps.Keys(counts)) {
-		d.Values = append(d.Values, workloads.Weighted{float64(size), counts[size]})
+		d.Values = append(d.Values, workloads.Weighted{Value: float64(size), Weight: counts[size]})
 	}
 
 	return d
@@ -125,7 +129,7 @@ func tagsOf(records []workloads.Record) (tags []workloads.Tag) {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		tags = append(tags, workloads.Tag{name, counts[name]})
+		tags = append(tags, workloads.Tag{Name: name, Weight: counts[name]})
 	}
 
 	return tags
@@ -226,20 +230,23 @@ func parseRecord(line []byte) (workloads.Record, error) {
 	var l RecordLine
 	decoder := json.NewDecoder(bytes.NewReader(line))
 	decoder.DisallowUnknownFields()
-	if decoder.Decode(&l) != nil || !json.Valid(line) || (l.Body == nil) == (l.BodyBase64 == nil) {
+	isObject := decoder.Decode(&l) == nil && json.Valid(line) // Decode ignores what follows the object
+	hasOneBody := (l.Body == nil) != (l.BodyBase64 == nil)
+	if !isObject || !hasOneBody {
 		return workloads.Record{}, i18n.Errorf("want a JSON object with `body` or `bodyBase64`, and at most `key`, `tag` and `properties`, " +
 			"whose values are strings; `kind: lines` sends each line as it is")
 	}
 
 	r := workloads.Record{Body: l.BodyBase64, Key: l.Key, Tag: l.Tag}
-	if text := ""; json.Unmarshal(l.Body, &text) == nil {
+	var text string
+	if json.Unmarshal(l.Body, &text) == nil {
 		r.Body = []byte(text)
 	} else if l.Body != nil {
 		r.Body = l.Body
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(l.Properties)) {
-		r.Properties = append(r.Properties, workloads.RecordProperty{name, l.Properties[name]})
+		r.Properties = append(r.Properties, workloads.RecordProperty{Name: name, Value: l.Properties[name]})
 	}
 
 	return r, r.Check()

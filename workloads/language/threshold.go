@@ -1,7 +1,6 @@
 package language
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"regexp"
@@ -11,10 +10,8 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/internal/format"
 )
 
 // The operations and comparisons of thresholds.
@@ -23,9 +20,7 @@ var (
 	comparisons = []string{"<=", "<", ">=", ">", "==", "!="}
 )
 
-// lastPart matches the metric of a subject, which has a dot of its own if it is written like a percentile.
-var lastPart = regexp.MustCompile(`(?:^|\.)([pP]\d+\.\d+|[^.]*)$`)
-
+// thresholdPattern splits a threshold at its comparison. It also accepts misspelt ones, so that the error can correct them.
 var thresholdPattern = regexp.MustCompile(`^\s*([^\s<>=!]+)\s*(<=|>=|==|!=|<|>|=<|=>|=|!)\s*(.*?)\s*$`)
 
 // position is where a threshold is written.
@@ -106,7 +101,8 @@ func (d *decoder) readThresholdList(a thresholdList) {
 
 // readAbortOnFail reads the options of a threshold, which have the names that they have in k6.
 func (o *object) readAbortOnFail(t *workloads.Threshold) {
-	t.AbortOnFail, t.DelayAbortEval = o.flag("abortOnFail", false), o.duration("delayAbortEval", 0, 0, workloads.MaxDuration)
+	t.AbortOnFail = o.flag("abortOnFail", false)
+	t.DelayAbortEval = o.duration("delayAbortEval", 0, 0, workloads.MaxDuration)
 	if t.AbortOnFail && !canFailEarly(*t) {
 		o.reject("abortOnFail", i18n.Sprintf("%s can be judged only at the end of the run", quote(t.Text)),
 			i18n.Sprintf("leave out `abortOnFail`"))
@@ -137,11 +133,12 @@ func (d *decoder) readThreshold(n *node, path, phase string) (workloads.Threshol
 		return t, false
 	}
 
+	left, right := m[1], m[3]
 	t.Cmp = m[2]
 	if !slices.Contains(comparisons, t.Cmp) {
-		right := map[string]string{"=": "==", "=<": "<=", "=>": ">=", "!": "!="}[t.Cmp]
-		d.Report(d.subSpan(n, 0, m[2]), path, i18n.Sprintf("%s is not a comparison", quote(t.Cmp)),
-			i18n.Sprintf("did you mean `%s`?", right))
+		meant := map[string]string{"=": "==", "=<": "<=", "=>": ">=", "!": "!="}[t.Cmp]
+		d.Report(d.subSpan(n, 0, t.Cmp), path, i18n.Sprintf("%s is not a comparison", quote(t.Cmp)),
+			i18n.Sprintf("did you mean `%s`?", meant))
 		return t, false
 	}
 
@@ -149,8 +146,8 @@ func (d *decoder) readThreshold(n *node, path, phase string) (workloads.Threshol
 		t.Text = phase + "." + t.Text
 	}
 
-	value, window, windowed := cutWindow(m[3])
-	s := subject{d: d, n: n, path: path, text: m[1], t: &t, inPhaseSection: phase != ""}
+	value, window, windowed := cutWindow(right)
+	s := subject{d: d, n: n, path: path, text: left, t: &t, inPhaseSection: phase != ""}
 	ok := s.split() && s.check() && d.readLimitValue(n, path, value, &t)
 	if ok && windowed {
 		ok = d.readWindow(n, path, window, &t)
@@ -208,7 +205,7 @@ func (d *decoder) readWindow(n *node, path, text string, t *workloads.Threshold)
 // durationOf returns the duration of a phase or, for "", of all phases except warm-ups.
 func (d *decoder) durationOf(phase string) (length time.Duration) {
 	for _, p := range d.plan.Phases {
-		if p.Name == phase || (phase == "" && !p.Warmup) {
+		if coversPhase(phase, p) {
 			length += p.Duration
 		}
 	}
@@ -233,10 +230,13 @@ func (d *decoder) subSpan(n *node, from int, part string) span {
 	return at
 }
 
+// measuresByUnit has the measure for each Threshold.Unit.
+var measuresByUnit = map[string]measure{"": numbers, "us": times, "/s": rates, "B/s": byteRates, "ratio": shares, "bytes": sizes}
+
 // readLimitValue reads the value on the right, in a unit that fits the metric.
 func (d *decoder) readLimitValue(n *node, path, text string, t *workloads.Threshold) bool {
 	t.Unit = t.Def().Unit
-	m := map[string]measure{"": numbers, "us": times, "/s": rates, "B/s": byteRates, "ratio": shares, "bytes": sizes}[t.Unit]
+	m := measuresByUnit[t.Unit]
 	if t.Def().IsLatency() {
 		m.defaultUnit = "ms"
 	}
@@ -263,315 +263,8 @@ func (d *decoder) readLimitValue(n *node, path, text string, t *workloads.Thresh
 	return true
 }
 
-// subject parses the left side of a threshold into t.
-type subject struct {
-	d              *decoder
-	n              *node
-	path           string
-	text           string // "rush.analytics.receive.p99.9"
-	t              *workloads.Threshold
-	inPhaseSection bool // the threshold is listed in a phase, and does not name it
-}
-
-// fail reports an error in a part of the subject, and returns false.
-func (s *subject) fail(part string, message, hint i18n.Message) bool {
-	at := s.d.subSpan(s.n, 0, s.text)
-	if i := strings.Index("."+s.text+".", "."+part+"."); i >= 0 {
-		at.Column += len([]rune(s.text[:i]))
-		at.Width = len([]rune(part))
-	}
-	s.d.Report(at, s.path, message, hint)
-	return false
-}
-
-// split finds phase, group, operation and metric.
-func (s *subject) split() bool {
-	m := lastPart.FindStringSubmatch(s.text)
-	head := strings.TrimSuffix(s.text, m[0])
-	if family := s.misspeltFamily(); family != nil {
-		return s.fail(s.text, i18n.Sprintf("there is no metric %s", quote(s.text)), format.OneOf(family))
-	}
-	if s.namesRunMetric(head) {
-		s.t.Metric = s.text
-		return true
-	}
-	if results.LookupMetric(m[1]).IsLatency() {
-		head, s.t.ServiceTime = strings.CutSuffix(head, ".serviceTime")
-	}
-
-	head, broker, named := strings.Cut(head, "@")
-	s.t.Metric = m[1]
-	s.t.Broker = broker
-	var before []string
-	if m[1] != s.text {
-		before = strings.Split(head, ".")
-	}
-	if (named && (broker == "" || !slices.Contains(ops, before[len(before)-1]))) || strings.Contains(m[1], "@") {
-		return s.fail(s.text, i18n.Sprintf("a broker goes between the operation and the metric"),
-			i18n.Sprintf("for example `send@broker-a.p99`"))
-	}
-	if s.t.Def().Scope == results.OfFault ||
-		(len(before) == 1 && slices.Contains(faultActions, before[0]) && !s.d.isPhase(before[0]) && !s.isGroup(before[0])) {
-		return s.splitGap(before)
-	}
-
-	rest := s.cutOperation(before)
-	if s.inPhaseSection && len(rest) > 0 && rest[0] == s.t.Phase {
-		return s.fail(rest[0], i18n.Sprintf("the threshold is already listed in phase %s", quote(rest[0])),
-			i18n.Sprintf("leave out `%s.`", rest[0]))
-	}
-
-	maximum := 2
-	if s.inPhaseSection {
-		maximum = 1
-	}
-
-	switch {
-	case len(rest) > maximum:
-		return s.fail(s.text, i18n.Sprintf("%s has too many parts", quote(s.text)),
-			i18n.Sprintf("a threshold is `phase.group.send.p99`, `phase.send.p99`, `send.p99` or `lost`"))
-	case len(rest) == 2:
-		s.t.Phase = rest[0]
-		s.t.Group = rest[1]
-	case len(rest) == 1 && (s.inPhaseSection || (s.isGroup(rest[0]) && !s.d.isPhase(rest[0]))):
-		s.t.Group = rest[0]
-	case len(rest) == 1:
-		s.t.Phase = rest[0]
-	}
-
-	return true
-}
-
-// misspeltFamily returns the metrics of the run whose first word, such as `outage`, resembles that of a subject that
-// names nothing else. It returns nil for any other subject.
-func (s *subject) misspeltFamily() (family []string) {
-	first, rest, _ := strings.Cut(s.text, ".")
-	if results.LookupMetric(s.text).Scope != 0 || s.d.incomplete || s.d.isPhase(first) || s.isGroup(first) ||
-		slices.ContainsFunc(ops, func(op string) bool { return first == op || strings.Contains(rest, op) }) {
-		return nil
-	}
-
-	for _, name := range results.MetricNames(results.OfRun) {
-		if word, _, _ := strings.Cut(name, "."); nearest(first, []string{word}) != "" {
-			family = append(family, name)
-		}
-	}
-
-	return family
-}
-
-// namesRunMetric reports whether the subject is a metric such as `lag.max`, or begins like one. head is the subject
-// without its last part. `replication.catchUp` belongs to the phase if there is one of that name.
-func (s *subject) namesRunMetric(head string) bool {
-	if s.d.isPhase(head) || s.isGroup(head) {
-		last := results.LookupMetric(strings.TrimPrefix(s.text, head+"."))
-		return results.LookupMetric(s.text).Scope == results.OfRun && last.Scope != results.OfPhase
-	}
-	return slices.ContainsFunc(results.MetricNames(results.OfRun), func(name string) bool {
-		return strings.HasPrefix(name, head+".")
-	})
-}
-
-// splitGap parses the subject of a threshold on a failover gap. The word before the metric is always a kind of
-// fault, even if a phase or group has the same name.
-func (s *subject) splitGap(before []string) bool {
-	t, d := s.t, s.d
-	example := "`" + append([]string{string(faults.Kill)}, before...)[len(before)] + "." + t.Metric + " <= 5s`"
-	switch {
-	case t.Def().Scope != results.OfFault:
-		return s.fail(t.Metric, i18n.Sprintf("a fault has no %s", quote(t.Metric)),
-			didYouMean(t.Metric, results.MetricNames(results.OfFault)))
-	case len(before) == 0:
-		return s.fail(t.Metric, i18n.Sprintf("%s needs a kind of fault", quote(t.Metric)), i18n.Sprintf("for example %s", example))
-	case len(before) > 1 || s.inPhaseSection:
-		return s.fail(s.text, i18n.Sprintf("the outages of faults are judged over the whole run"),
-			i18n.Sprintf("write %s in the `thresholds` of the workload", example))
-	case t.Cmp != "<" && t.Cmp != "<=":
-		return s.fail(s.text, i18n.Sprintf("an outage can only have an upper limit"), i18n.Sprintf("write %s", example))
-	case d.incomplete || d.HasErrorIn("phases"):
-		return false
-	}
-
-	if !d.plan.HasFault(faults.Action(before[0])) {
-		return s.fail(before[0], i18n.Sprintf("%s needs a fault %s, and no phase has one", quote(s.text), quote(before[0])),
-			i18n.Sprintf("add one to the `events` of a phase, or leave out the threshold"))
-	}
-	if d.plan.SkipFaultProbes && (t.Metric == results.GapServer || t.Metric == results.GapRead) {
-		return s.fail(s.text, i18n.Sprintf("%s is measured by probes", quote(s.text)), i18n.Sprintf("remove `faultProbes: false`"))
-	}
-
-	t.Fault = before[0]
-	return true
-}
-
-// cutOperation removes the operation from the parts before the metric. A last part that is neither a phase nor
-// a group is taken for an operation. A group may be named like an operation, because ledger metrics have none.
-func (s *subject) cutOperation(parts []string) []string {
-	if len(parts) == 0 {
-		return parts
-	}
-
-	last := parts[len(parts)-1]
-	known := s.d.isPhase(last) || s.isGroup(last)
-	if (slices.Contains(ops, last) && !(known && s.hasNoOperation())) ||
-		(!known && ((len(parts) > 1 && !s.hasNoOperation()) || nearest(last, ops) != "")) {
-		s.t.Op = last
-		return parts[:len(parts)-1]
-	}
-
-	return parts
-}
-
-func (s *subject) hasNoOperation() bool {
-	return slices.Contains([]results.Scope{results.OfLedger, results.OfPhase, results.OfRun}, s.t.Def().Scope)
-}
-
 func (d *decoder) isPhase(name string) bool {
 	return slices.ContainsFunc(d.plan.Phases, func(p workloads.Phase) bool { return p.Name == name })
-}
-
-func (s *subject) isGroup(name string) bool {
-	return slices.Contains(s.d.producerNames(), name) || slices.Contains(s.d.consumerNames(), name)
-}
-
-// check reports phases, groups, operations and metrics that do not exist.
-func (s *subject) check() bool {
-	t, d := s.t, s.d
-	if t.Fault != "" {
-		return true
-	}
-
-	if t.Phase != "" && !d.isPhase(t.Phase) {
-		if d.incomplete {
-			return false
-		}
-
-		if len(d.plan.Phases) > 0 {
-			candidates := d.measuredPhases()
-			if t.Group == "" {
-				candidates = slices.Concat(candidates, s.groups())
-			}
-			if nearest(t.Phase, candidates) == "" {
-				candidates = d.measuredPhases()
-			}
-			return s.fail(t.Phase, i18n.Sprintf("there is no phase %s", quote(t.Phase)), s.suggest(t.Phase, candidates))
-		}
-	}
-
-	if t.Op != "" && !slices.Contains(ops, t.Op) {
-		return s.fail(t.Op, i18n.Sprintf("%s is not an operation", quote(t.Op)), didYouMean(t.Op, ops))
-	}
-	return s.checkMetric() && s.checkBroker() && s.checkGroup()
-}
-
-// checkBroker reports what is not measured by broker. Whether the broker exists depends on the target; see
-// Plan.CheckBrokers.
-func (s *subject) checkBroker() bool {
-	switch t := s.t; {
-	case t.Broker == "":
-	case t.Group != "" || t.Op == "":
-		return s.fail(s.text, i18n.Sprintf("a broker is measured over all groups together"),
-			i18n.Sprintf("for example `send@broker-a.p99`"))
-	case (t.Metric == "errorRate" || t.Metric == "offeredRate") && !s.isProducerSide():
-		return s.fail(s.text, i18n.Sprintf("the broker of a message that was not received is not known"),
-			i18n.Sprintf("leave out `@%s`", t.Broker))
-	}
-
-	return true
-}
-
-// suggest is didYouMean for a part before the operation, where a broker may have been written.
-func (s *subject) suggest(part string, candidates []string) i18n.Message {
-	if s.t.Op != "" && s.t.Broker == "" && strings.Contains(part, "broker") {
-		return i18n.Sprintf("for a broker, write `%s@%s.%s`", s.t.Op, part, s.t.Metric)
-	}
-	return didYouMean(part, candidates)
-}
-
-func (s *subject) checkMetric() bool {
-	t := s.t
-	lead := strings.TrimSuffix(s.text, t.Metric)
-	scope := t.Def().Scope
-	switch known := scope == results.OfOperation; {
-	case t.ServiceTime && (!s.isProducerSide() || t.Broker != ""):
-		return s.fail(s.text,
-			i18n.Sprintf("service time is measured for `send` and `reply` only, over all brokers together"), i18n.None)
-	case scope == results.OfPhase && t.Op != "":
-		return s.fail(t.Op, i18n.Sprintf("%s belongs to a phase, not to an operation", quote(t.Metric)),
-			i18n.Sprintf("write `%s.%s %s …`", cmp.Or(t.Phase, "drain"), t.Metric, t.Cmp))
-	case scope == results.OfPhase && t.Phase == "":
-		return s.fail(t.Metric, i18n.Sprintf("%s needs a phase", quote(t.Metric)),
-			i18n.Sprintf("for example `drain.%s %s …`", t.Metric, t.Cmp))
-	case scope == results.OfPhase && t.Group != "":
-		return s.fail(t.Group, i18n.Sprintf("%s applies to all consumer groups together", quote(t.Metric)),
-			i18n.Sprintf("write `%s.%s %s …`", t.Phase, t.Metric, t.Cmp))
-	case (scope == results.OfLedger || scope == results.OfRun) && (t.Phase != "" || t.Op != ""):
-		if t.Group != "" && t.Def().Has(results.ByGroup) {
-			return s.fail(t.Metric, i18n.Sprintf("%s is counted over the whole run", quote(t.Metric)),
-				i18n.Sprintf("write `%s.%s %s …`", t.Group, t.Metric, t.Cmp))
-		}
-		return s.fail(t.Metric, i18n.Sprintf("%s is counted over the whole run", quote(t.Metric)),
-			i18n.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
-	case known && t.Op == "":
-		return s.fail(t.Metric, i18n.Sprintf("%s needs an operation", quote(t.Metric)),
-			i18n.Sprintf("write `%ssend.%s` or `%sreceive.%s`", lead, t.Metric, lead, t.Metric))
-	case t.Metric == "byteRate" && t.Op != "send" && t.Op != "receive":
-		return s.fail(t.Op, i18n.Sprintf("bytes are counted for `send` and `receive` only"), i18n.None)
-	case !known && strings.TrimRight(t.Metric, "0123456789.") == "p":
-		return s.fail(t.Metric, i18n.Sprintf("%s is not a percentile", quote(t.Metric)),
-			i18n.Sprintf("write one between 0 and 100, with up to four decimals and no trailing zero, such as `p95` or `p99.9`"))
-	case !known && !s.hasNoOperation():
-		candidates := results.MetricNames(results.OfOperation)
-		if t.Op == "" {
-			candidates = slices.Concat(results.MetricNames(results.OfLedger), results.MetricNames(results.OfPhase), candidates,
-				results.MetricNames(results.OfRun))
-		}
-		return s.fail(t.Metric, i18n.Sprintf("there is no metric %s", quote(t.Metric)), didYouMean(t.Metric, candidates))
-	}
-
-	return true
-}
-
-// checkGroup reports a group that does not exist, or a consumer group where a producer
-// group is needed, and the other way round.
-func (s *subject) checkGroup() bool {
-	t, d := s.t, s.d
-	if t.Group == "" {
-		return true
-	}
-	if t.Op == "" && !t.Def().Has(results.ByGroup) {
-		return s.fail(t.Group, i18n.Sprintf("%s is not counted by group", quote(t.Metric)),
-			i18n.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
-	}
-	if slices.Contains(s.groups(), t.Group) {
-		return true
-	}
-	if d.incomplete {
-		return false
-	}
-
-	if s.isGroup(t.Group) {
-		kind := i18n.Sprintf("consumer group")
-		what := cmp.Or(t.Op, t.Metric)
-		if s.isProducerSide() {
-			kind = i18n.Sprintf("producer group")
-		}
-		return s.fail(t.Group, i18n.Sprintf("%s applies to a %s, which %s is not", quote(what), kind, quote(t.Group)),
-			didYouMean(t.Group, s.groups()))
-	}
-
-	return s.fail(t.Group, i18n.Sprintf("there is no group %s", quote(t.Group)), s.suggest(t.Group, s.groups()))
-}
-
-// isProducerSide reports whether the operation is one of producers.
-func (s *subject) isProducerSide() bool { return s.t.Op == "send" || s.t.Op == "reply" }
-
-// groups returns the groups that the threshold may name.
-func (s *subject) groups() []string {
-	if s.isProducerSide() {
-		return s.d.producerNames()
-	}
-	return s.d.consumerNames()
 }
 
 func (d *decoder) measuredPhases() []string {
@@ -592,7 +285,8 @@ func ParseThreshold(p *workloads.Plan, text string) (workloads.Threshold, error)
 	t, ok := d.readThreshold(&node{Kind: scalarNode, Text: text}, "", "")
 	if errs := d.Errors(); errs != nil {
 		return t, errorWithHint(errs.List[0].Parts())
-	} else if !ok {
+	}
+	if !ok {
 		return t, i18n.Errorf("%s is not a threshold", quote(text))
 	}
 

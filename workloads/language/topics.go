@@ -37,7 +37,8 @@ func (d *decoder) readTopic(name, path string, n *node) workloads.Topic {
 		queues = 1
 	}
 
-	t.Queues, t.Divided = o.integer("queues", queues, 1, 1e9), !o.flag("perBroker", true)
+	t.Queues = o.integer("queues", queues, 1, 1e9)
+	t.Divided = !o.flag("perBroker", true)
 	d.plan.SetsQueues = d.plan.SetsQueues || o.has("queues")
 	return t
 }

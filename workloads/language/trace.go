@@ -94,7 +94,7 @@ func (d *decoder) readTraceSpec(n *node, path string, length time.Duration, a *w
 		if i > 0 && t.rate[i-1].At >= length {
 			break
 		}
-		a.Rate = append(a.Rate, workloads.RatePoint{p.At, p.PerSecond * d.plan.Intensity})
+		a.Rate = append(a.Rate, workloads.RatePoint{At: p.At, PerSecond: p.PerSecond * d.plan.Intensity})
 	}
 
 	if peak := a.Peak(); peak > maxRate {

@@ -87,7 +87,7 @@ func inUTF16(order binary.AppendByteOrder, text string) string {
 func TestCurveFormats(t *testing.T) {
 	t.Parallel()
 
-	want := []workloads.RatePoint{{0, 500}, {time.Minute, 500}, {time.Minute, 1250.5}, {2 * time.Minute, 1250.5}}
+	want := []workloads.RatePoint{{At: 0, PerSecond: 500}, {At: time.Minute, PerSecond: 500}, {At: time.Minute, PerSecond: 1250.5}, {At: 2 * time.Minute, PerSecond: 1250.5}}
 	for name, c := range map[string]struct{ file, keys string }{
 		"counts":             {"0,30000\n60,75030\n", "values: counts"},
 		"counts by heading":  {"time,count\n20:00,30000\n20:01,75030\n", ""},

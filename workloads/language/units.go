@@ -132,7 +132,7 @@ func (m measure) parse(text string) (float64, *quantityError) {
 			value *= factor
 		}
 
-		total = total + value
+		total += value
 		rest = strings.TrimSpace(tail)
 		seen = true
 	}

@@ -35,7 +35,10 @@ func (d *decoder) substituteVariables(root *node) {
 	d.plan.Variables = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(v.names), maps.Keys(v.used)))))
 
 	for _, name := range v.names {
-		if at := v.at[name]; !v.used[name] && !v.values[name].Broken && !d.incomplete && at.File == 0 {
+		// A file that extends another may replace all values that use a variable of its base.
+		at := v.at[name]
+		isInherited := at.File != 0
+		if !v.used[name] && !isInherited && !v.values[name].Broken && !d.incomplete {
 			d.Report(at, "vars."+name, i18n.Sprintf("variable %s is not used", quote(name)),
 				i18n.Sprintf("write `${%s}` where its value is needed, or leave it out", name))
 		}

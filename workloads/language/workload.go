@@ -56,6 +56,7 @@ const (
 
 var (
 	plainName  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]*$`)
+	notInName  = regexp.MustCompile(`[^A-Za-z0-9_-]`)
 	phaseName  = regexp.MustCompile(`^[\pL\pN][\pL\pN_-]*$`)
 	tagName    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 	keyPrefix  = regexp.MustCompile(`^[A-Za-z0-9._:/-]{0,64}$`)
@@ -74,6 +75,7 @@ func (d *decoder) readWorkload(root *node) {
 	if n := o.fields["extends"]; n != nil && n.At.Set > 0 {
 		d.Report(o.keySpans["extends"], "extends", i18n.Sprintf("`extends` cannot be set"), i18n.Sprintf("write it into the file"))
 	}
+
 	if name, n := o.text("name"); n != nil {
 		d.checkName(name, n.At, "name", i18n.Sprintf("a workload's name"), plainName)
 		d.plan.Name = name
@@ -87,6 +89,8 @@ func (d *decoder) readWorkload(root *node) {
 	d.plan.Intensity = o.quantity("intensity", numbers, 1, 1e-6, 1e6)
 	d.plan.Drill = o.flag("drill", false)
 	d.plan.SkipFaultProbes = !o.flag("faultProbes", true)
+
+	// The order matters: each section may name what those before it have declared.
 	d.readBroker(o)
 	d.readTopics(o)
 	d.readProducers(o)
@@ -100,12 +104,7 @@ func (d *decoder) readWorkload(root *node) {
 // ReduceName reduces a text to the characters and the length that the names of topics, groups and tags may have. The
 // result may be empty.
 func ReduceName(text string) string {
-	name := strings.Trim(strings.Map(func(r rune) rune {
-		if r < 128 && plainName.MatchString("x"+string(r)) {
-			return r
-		}
-		return '-'
-	}, text), "-_")
+	name := strings.Trim(notInName.ReplaceAllString(text, "-"), "-_")
 	return name[:min(len(name), maxName)]
 }
 
