@@ -126,8 +126,8 @@ func (p *Plan) phaseAxis(width int) string {
 	line := []rune(strings.Repeat(" ", width))
 	start := time.Duration(0)
 	for _, ph := range p.Phases {
-		from := p.column(start, width)
-		to := p.column(start+ph.KnownDuration(), width)
+		from := p.columnAt(start, width)
+		to := p.columnAt(start+ph.KnownDuration(), width)
 		start += ph.KnownDuration()
 		if from >= width {
 			break
@@ -156,7 +156,7 @@ func (p *Plan) phaseAxis(width int) string {
 	return strings.ReplaceAll(string(line), "\x00", "")
 }
 
-func (p *Plan) column(t time.Duration, width int) int {
+func (p *Plan) columnAt(t time.Duration, width int) int {
 	return int(math.Round(float64(t) / float64(max(p.Duration(), 1)) * float64(width)))
 }
 

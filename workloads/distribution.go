@@ -99,9 +99,9 @@ func (d Dist) exponentialMean() float64 {
 // log-normal distribution, weighted by size, is again log-normal, with its logarithm
 // shifted by the variance.
 func (d Dist) logNormalMean() float64 {
-	between := func(moved float64) float64 {
+	shareWithinBounds := func(shift float64) float64 {
 		below := func(bound float64) float64 {
-			return math.Erfc((moved-math.Log(bound/d.A)/d.B)/math.Sqrt2) / 2
+			return math.Erfc((shift-math.Log(bound/d.A)/d.B)/math.Sqrt2) / 2
 		}
 		if d.Max == 0 {
 			return 1 - below(d.Min)
@@ -109,9 +109,9 @@ func (d Dist) logNormalMean() float64 {
 		return below(d.Max) - below(d.Min)
 	}
 
-	share := between(0)
+	share := shareWithinBounds(0)
 	if !(share > 1e-9) { // almost no sample is within the bounds, so all are clamped
 		return max(d.Min, min(d.A, cmp.Or(d.Max, d.A)))
 	}
-	return d.A * math.Exp(d.B*d.B/2) * between(d.B) / share
+	return d.A * math.Exp(d.B*d.B/2) * shareWithinBounds(d.B) / share
 }

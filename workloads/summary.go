@@ -102,16 +102,16 @@ func (p *Plan) writePhaseTable(b *i18n.Builder) (messages, bytes, peak float64) 
 		size[producer.Name] = producer.Size.Mean()
 	}
 
-	var w i18n.Builder
-	w.Printf("phase\tduration\tmessages\tarrivals\n")
+	var table i18n.Builder
+	table.Printf("phase\tduration\tmessages\tarrivals\n")
 
 	for _, phase := range p.Phases {
-		n, at := 0., 0.
+		phaseMessages, phasePeak := 0., 0.
 		var arrivals []i18n.Message
 		for _, a := range phase.Arrivals {
 			planned := phase.Planned(a)
-			n += planned
-			at += a.Peak()
+			phaseMessages += planned
+			phasePeak += a.Peak()
 			bytes += planned * size[a.Producer]
 			text := a.describe(phase.Duration)
 			if len(p.Producers) > 1 {
@@ -121,13 +121,13 @@ func (p *Plan) writePhaseTable(b *i18n.Builder) (messages, bytes, peak float64) 
 			arrivals = append(arrivals, text)
 		}
 
-		messages += n
-		peak = max(peak, at)
-		w.Printf("%s\t%s\t%s\t%s\n", phase.Name, phase.formatDuration(), phase.formatMessageCount(n),
+		messages += phaseMessages
+		peak = max(peak, phasePeak)
+		table.Printf("%s\t%s\t%s\t%s\n", phase.Name, phase.formatDuration(), phase.formatMessageCount(phaseMessages),
 			phase.describeArrivals(arrivals))
 	}
 
-	b.Printf("%s", i18n.Table(w.Message()))
+	b.Printf("%s", i18n.Table(table.Message()))
 	return messages, bytes, peak
 }
 

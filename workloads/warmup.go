@@ -14,17 +14,17 @@ const maxInitialWarmUpRate = 2000.
 // group has members. If that exceeds 2,000 messages per second, the first load is capped to that and a second
 // one has the full rates, which exercise other code paths.
 func (p *Plan) WarmUp(length time.Duration) []*Plan {
-	full := p.warmUp(length)
+	full := p.warmUpPlan(length)
 	mean, _ := full.Phases[0].ScalableRates()
 	if mean <= maxInitialWarmUpRate {
 		return []*Plan{full}
 	}
-	slow := p.warmUp(length)
+	slow := p.warmUpPlan(length)
 	slow.Phases[0].scaleRates(maxInitialWarmUpRate / mean)
 	return []*Plan{slow, full}
 }
 
-func (p *Plan) warmUp(length time.Duration) *Plan {
+func (p *Plan) warmUpPlan(length time.Duration) *Plan {
 	warm := *p
 	warm.Thresholds = nil
 	warm.Phases = []Phase{{Name: "warm-up", Duration: length, Warmup: true, Arrivals: p.busiestArrivals()}}

@@ -156,7 +156,7 @@ func (r *Reader) addExcerpt(e *Error, line string) string {
 		line = r.elideValues(line, e.at, len(line))
 	}
 
-	e.Excerpt, e.caret = excerpt(line, column, width)
+	e.Excerpt, e.caret = cropExcerpt(line, column, width)
 	return line
 }
 
@@ -207,8 +207,8 @@ func (r *Reader) elideValues(line string, at Span, n int) (shown string) {
 // excerptWidth is the longest part of a line that is shown. A longer line is cropped around the caret.
 const excerptWidth = 100
 
-// excerpt returns a line, made safe for a terminal, and the line of carets to print below it.
-func excerpt(line string, column, width int) (text, carets string) {
+// cropExcerpt returns a line, made safe for a terminal, and the line of carets to print below it.
+func cropExcerpt(line string, column, width int) (text, carets string) {
 	runes := []rune(strings.TrimRight(line, "\r\n"))
 	from := min(max(column-1, 0), len(runes))
 	head, tail := "", ""

@@ -53,7 +53,7 @@ func (p *yamlParser) parse(text string) (root *Node) {
 		}
 	}()
 
-	tokens := lexer.Tokenize(mask(text))
+	tokens := lexer.Tokenize(maskReferences(text))
 	if p.lenient {
 		tokens = withoutIgnored(tokens)
 	}
@@ -70,7 +70,7 @@ func (p *yamlParser) parse(text string) (root *Node) {
 		return &Node{At: start}
 	}
 
-	return p.build(file.Docs[0].Body, start, 0)
+	return p.buildNode(file.Docs[0].Body, start, 0)
 }
 
 // References are masked while the text is parsed: each character of maskedChars is replaced by one
@@ -82,7 +82,7 @@ const (
 
 var referencePattern = regexp.MustCompile(`\$\{[^{}"'\n]*\}`) // never beyond the quotes in which it begins
 
-func mask(text string) string {
+func maskReferences(text string) string {
 	return referencePattern.ReplaceAllStringFunc(text, func(reference string) string {
 		return strings.Map(func(r rune) rune {
 			if i := strings.IndexRune(maskedChars, r); i >= 0 {
@@ -93,7 +93,7 @@ func mask(text string) string {
 	})
 }
 
-func unmask(text string) string {
+func unmaskReferences(text string) string {
 	if !strings.ContainsRune(text, firstMask) {
 		return text
 	}
@@ -190,7 +190,7 @@ func (p *yamlParser) checkSingleLine(tokens token.Tokens, i int) bool {
 		return true
 	}
 
-	first = unmask(first)
+	first = unmaskReferences(first)
 	at := p.tokenSpan(tk)
 	prefix := ""
 	for line := min(tk.Position.Line, len(p.lines)); line > 0; line-- { // the token's position may be in any of its lines
@@ -307,8 +307,8 @@ func syntaxHint(message string) i18n.Message {
 	return i18n.Sprintf("check the indentation and the quotes around this place")
 }
 
-// build converts the library's syntax tree. at is the position of the key that n belongs to.
-func (p *yamlParser) build(n ast.Node, at Span, depth int) *Node {
+// buildNode converts the library's syntax tree. at is the position of the key that n belongs to.
+func (p *yamlParser) buildNode(n ast.Node, at Span, depth int) *Node {
 	if depth > maxDepth {
 		p.reportTooDeep(at)
 		return &Node{At: at}
@@ -330,11 +330,11 @@ func (p *yamlParser) build(n ast.Node, at Span, depth int) *Node {
 		}
 		list := &Node{Kind: List, At: at}
 		for _, v := range n.Values {
-			list.Items = append(list.Items, p.build(v, at, depth+1))
+			list.Items = append(list.Items, p.buildNode(v, at, depth+1))
 		}
 		return list
 	case *ast.LiteralNode:
-		return &Node{Kind: Scalar, At: p.tokenSpan(n.Start), Text: unmask(n.Value.Value), Quoted: true}
+		return &Node{Kind: Scalar, At: p.tokenSpan(n.Start), Text: unmaskReferences(n.Value.Value), Quoted: true}
 	}
 
 	value := p.buildScalar(n, at)
@@ -355,7 +355,7 @@ func (p *yamlParser) buildScalar(n ast.Node, at Span) *Node {
 	if tk.Position != nil {
 		at = p.tokenSpan(tk)
 	}
-	return &Node{Kind: Scalar, At: at, Text: unmask(tk.Value), Quoted: isQuoted(tk)}
+	return &Node{Kind: Scalar, At: at, Text: unmaskReferences(tk.Value), Quoted: isQuoted(tk)}
 }
 
 func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth int) *Node {
@@ -369,7 +369,7 @@ func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth 
 		}
 
 		p.keys = append(p.keys, key.At)
-		value := p.build(pair.Value, key.At, depth+1)
+		value := p.buildNode(pair.Value, key.At, depth+1)
 		entry := Entry{Key: key.Text, At: key.At, Value: value}
 
 		switch firstLine, isDuplicate := lineOf[key.Text]; {

@@ -63,7 +63,7 @@ func (r *Reader) file(index int) file {
 // be empty.
 func (r *Reader) Report(at Span, path string, message, suggestion i18n.Message) {
 	if !r.muted[at] {
-		clean := func(s string) string { return i18n.Printable(secret.ConcealURLs(unmask(s))) }
+		clean := func(s string) string { return i18n.Printable(secret.ConcealURLs(unmaskReferences(s))) }
 		message = message.Map(clean)
 		suggestion = suggestion.Map(clean)
 		r.errs = append(r.errs, &Error{

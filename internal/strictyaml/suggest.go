@@ -16,17 +16,17 @@ func Nearest(got string, candidates []string) string { return Synonyms(nil).Near
 // Nearest returns the candidate that the user most likely meant by got, or "" if none is similar.
 // It tries synonyms, then typing errors in up to a third of the letters, then abbreviations.
 func (s Synonyms) Nearest(got string, candidates []string) string {
-	got = normalize(got)
+	got = normalizeWord(got)
 	best, bestDistance := "", len(got)/3+2
 	for _, candidate := range candidates {
-		word := normalize(candidate)
-		if word == got || slices.ContainsFunc(s[candidate], func(synonym string) bool { return normalize(synonym) == got }) {
+		word := normalizeWord(candidate)
+		if word == got || slices.ContainsFunc(s[candidate], func(synonym string) bool { return normalizeWord(synonym) == got }) {
 			return candidate
 		}
 
 		d := Distance(got, word)
 		for _, synonym := range s[candidate] {
-			if len(synonym) > 4 && Distance(got, normalize(synonym)) == 1 {
+			if len(synonym) > 4 && Distance(got, normalizeWord(synonym)) == 1 {
 				d = min(d, 1)
 			}
 		}
@@ -39,14 +39,14 @@ func (s Synonyms) Nearest(got string, candidates []string) string {
 	if best != "" || len(got) < 3 {
 		return best
 	}
-	if i := slices.IndexFunc(candidates, func(c string) bool { return strings.HasPrefix(normalize(c), got) }); i >= 0 {
+	if i := slices.IndexFunc(candidates, func(c string) bool { return strings.HasPrefix(normalizeWord(c), got) }); i >= 0 {
 		return candidates[i]
 	}
 	return ""
 }
 
-// normalize removes case and separators, and bounds the length.
-func normalize(s string) string { return separators.Replace(strings.ToLower(s[:min(len(s), 64)])) }
+// normalizeWord removes case and separators, and bounds the length.
+func normalizeWord(s string) string { return separators.Replace(strings.ToLower(s[:min(len(s), 64)])) }
 
 var separators = strings.NewReplacer("-", "", "_", "", " ", "")
 

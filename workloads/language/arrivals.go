@@ -115,8 +115,10 @@ func arrivalForms() []string { return without(keysOf("demand"), "process") }
 
 // readArrivalSpec reads one form of arrivals, and the arrival process.
 func (d *decoder) readArrivalSpec(n *node, path string, what i18n.Message, length time.Duration) workloads.Arrivals {
-	o := d.object(n, path, what, "demand")
-	a := workloads.Arrivals{Process: workloads.Process(o.word("process", string(workloads.Constant), choices("demand", "process")...))}
+	o := d.readObject(n, path, what, "demand")
+	a := workloads.Arrivals{
+		Process: workloads.Process(o.word("process", string(workloads.Constant), choicesOf("demand", "process")...)),
+	}
 	form := o.exclusiveKey(arrivalForms()...)
 	if form == "" {
 		o.required("rate", i18n.Sprintf("for example `rate: 500/s`, or `ramp: {from: 100/s, to: 2000/s}`"))
@@ -184,7 +186,7 @@ func (d *decoder) readRate(n *node, path, key string) (v float64) {
 }
 
 func (d *decoder) readRamp(n *node, path string, length time.Duration) []workloads.RatePoint {
-	o := d.object(n, path, i18n.Plain("`ramp`"), "ramp")
+	o := d.readObject(n, path, i18n.Plain("`ramp`"), "ramp")
 	var ends [2]float64
 	for i, key := range []string{"from", "to"} {
 		if v := o.required(key, i18n.Sprintf("for example `ramp: {from: 100/s, to: 2000/s}`")); v != nil {
@@ -230,7 +232,7 @@ func (d *decoder) readPoints(n *node, path string, length time.Duration) []workl
 
 	var points []workloads.RatePoint
 	for i, item := range n.Items {
-		o := d.object(item, fmt.Sprintf("%s.%d", path, i), i18n.Sprintf("a point"), "point")
+		o := d.readObject(item, fmt.Sprintf("%s.%d", path, i), i18n.Sprintf("a point"), "point")
 		at := o.required("at", hint)
 		rate := o.required("rate", hint)
 		if at == nil || rate == nil {
@@ -240,7 +242,7 @@ func (d *decoder) readPoints(n *node, path string, length time.Duration) []workl
 		p := workloads.RatePoint{At: d.readPhaseTime(o, "at"), PerSecond: d.readRate(rate, o.pathTo("rate"), "rate")}
 		if length > 0 && p.At > length && !d.lengthDerived {
 			d.Report(at.At, o.pathTo("at"),
-				i18n.Sprintf("%s is after the end of the phase (%s)", quote(at.Text), d.unscaled(length)), i18n.None)
+				i18n.Sprintf("%s is after the end of the phase (%s)", quote(at.Text), d.unscaleTime(length)), i18n.None)
 		}
 		if len(points) > 0 && p.At < points[len(points)-1].At {
 			d.Report(at.At, o.pathTo("at"), i18n.Sprintf("%s is before the point above it", quote(at.Text)),
@@ -255,10 +257,10 @@ func (d *decoder) readPoints(n *node, path string, length time.Duration) []workl
 
 // readPhaseTime reads a time within the phase. `scale` changes it together with the phase.
 func (d *decoder) readPhaseTime(o *object, key string) time.Duration {
-	return d.scaled(o.duration(key, 0, 0, workloads.MaxDuration))
+	return d.scaleTime(o.duration(key, 0, 0, workloads.MaxDuration))
 }
 
-func (d *decoder) scaled(t time.Duration) time.Duration {
+func (d *decoder) scaleTime(t time.Duration) time.Duration {
 	if d.scale == 1 {
 		return t
 	}
@@ -266,8 +268,8 @@ func (d *decoder) scaled(t time.Duration) time.Duration {
 	return time.Duration(min(float64(t)*d.scale, 1e16)).Round(time.Microsecond)
 }
 
-// unscaled returns a time as it was written, for error messages.
-func (d *decoder) unscaled(t time.Duration) time.Duration {
+// unscaleTime returns a time as it was written, for error messages.
+func (d *decoder) unscaleTime(t time.Duration) time.Duration {
 	if d.scale == 1 {
 		return t
 	}
@@ -278,7 +280,7 @@ func (d *decoder) unscaled(t time.Duration) time.Duration {
 // the base rate.
 func (d *decoder) readBursts(n *node, path string, length time.Duration) []workloads.RatePoint {
 	hint := i18n.Sprintf("for example `bursts: {rate: 100/s, burst: 2000/s, every: 10s, for: 1s}`")
-	o := d.object(n, path, i18n.Plain("`bursts`"), "bursts")
+	o := d.readObject(n, path, i18n.Plain("`bursts`"), "bursts")
 	burst := o.required("burst", hint)
 	every := o.required("every", hint)
 	duration := o.required("for", hint)
@@ -292,12 +294,12 @@ func (d *decoder) readBursts(n *node, path string, length time.Duration) []workl
 		base = d.readRate(v, o.pathTo("rate"), "rate")
 	}
 
-	period := d.scaled(o.duration("every", time.Second, time.Millisecond, workloads.MaxDuration))
-	width := d.scaled(o.duration("for", time.Millisecond, time.Millisecond, workloads.MaxDuration))
+	period := d.scaleTime(o.duration("every", time.Second, time.Millisecond, workloads.MaxDuration))
+	width := d.scaleTime(o.duration("for", time.Millisecond, time.Millisecond, workloads.MaxDuration))
 	switch {
 	case width >= period:
 		d.Report(duration.At, o.pathTo("for"),
-			i18n.Sprintf("%s is not shorter than the period of %s", quote(duration.Text), d.unscaled(period)), hint)
+			i18n.Sprintf("%s is not shorter than the period of %s", quote(duration.Text), d.unscaleTime(period)), hint)
 		return nil
 	case length/period > maxSegments/4:
 		d.Report(every.At, o.pathTo("every"), i18n.Sprintf("the phase has more than %s bursts", format.Count(maxSegments/4)),
@@ -333,7 +335,7 @@ type wave struct {
 	day, peak float64 // seconds
 }
 
-func (w wave) at(t float64) float64 {
+func (w wave) rateAt(t float64) float64 {
 	return w.low + (w.high-w.low)*(1+math.Cos(2*math.Pi*(t-w.peak)/w.day))/2
 }
 
@@ -346,7 +348,7 @@ func (w wave) integral(t float64) float64 {
 // readSine reads a compressed daily cycle, and approximates it by linear segments.
 func (d *decoder) readSine(n *node, path string, length time.Duration) []workloads.RatePoint {
 	hint := i18n.Sprintf("for example `sine: {low: 100/s, high: 2000/s, day: 60s, peakAt: 20h}`")
-	o := d.object(n, path, i18n.Plain("`sine`"), "sine")
+	o := d.readObject(n, path, i18n.Plain("`sine`"), "sine")
 	low := o.required("low", hint)
 	high := o.required("high", hint)
 	if low == nil || high == nil || length <= 0 {
@@ -355,7 +357,7 @@ func (d *decoder) readSine(n *node, path string, length time.Duration) []workloa
 
 	day := length
 	if o.has("day") {
-		day = d.scaled(o.duration("day", time.Second, 100*time.Millisecond, workloads.MaxDuration))
+		day = d.scaleTime(o.duration("day", time.Second, 100*time.Millisecond, workloads.MaxDuration))
 	}
 
 	w := wave{low: d.readRate(low, o.pathTo("low"), "low"), high: d.readRate(high, o.pathTo("high"), "high"), day: day.Seconds()}
@@ -369,22 +371,22 @@ func (d *decoder) readSine(n *node, path string, length time.Duration) []workloa
 			i18n.Sprintf("the phase has more than %s days", format.Count(maxSegments/segmentsPerDay)),
 			i18n.Sprintf("make the day longer, or the phase shorter"))
 	default:
-		return w.points(length)
+		return w.approximate(length)
 	}
 
 	return nil
 }
 
-// points returns linear segments with as many messages as the wave, within sineTolerance. A phase that covers
+// approximate returns linear segments with as many messages as the wave, within sineTolerance. A phase that covers
 // only a trough needs more segments for that.
-func (w wave) points(length time.Duration) []workloads.RatePoint {
+func (w wave) approximate(length time.Duration) []workloads.RatePoint {
 	n := int(math.Ceil(length.Seconds() / w.day * segmentsPerDay))
 	want := w.integral(length.Seconds())
 	for ; ; n *= 2 {
 		points := make([]workloads.RatePoint, n+1)
 		for i := range points {
 			at := time.Duration(float64(length) * float64(i) / float64(n))
-			points[i] = workloads.RatePoint{At: at, PerSecond: max(0, w.at(at.Seconds()))}
+			points[i] = workloads.RatePoint{At: at, PerSecond: max(0, w.rateAt(at.Seconds()))}
 		}
 
 		planned := workloads.Arrivals{Rate: points}.Planned(length)
@@ -407,7 +409,7 @@ func (d *decoder) readClosedLoop(n *node, path string, a *workloads.Arrivals) {
 		return
 	}
 
-	o := d.object(n, path, i18n.Plain("`closedLoop`"), "closedLoopForm")
+	o := d.readObject(n, path, i18n.Plain("`closedLoop`"), "closedLoopForm")
 	if o.required("concurrency", hint) != nil {
 		a.Concurrency = o.integer("concurrency", 1, 1, maximum)
 	}

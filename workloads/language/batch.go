@@ -19,13 +19,13 @@ func (d *decoder) readBatch(o *object) (together int, auto *workloads.AutoBatch)
 		return o.integer("batch", 1, 1, maxBatch), nil
 	}
 
-	f := o.nested("batch", "batchForm")
-	f.required("linger", i18n.Sprintf("for example `batch: {linger: 5ms, size: 32KiB}`"))
+	form := o.nested("batch", "batchForm")
+	form.required("linger", i18n.Sprintf("for example `batch: {linger: 5ms, size: 32KiB}`"))
 
 	return 1, &workloads.AutoBatch{
-		Linger:   f.duration("linger", time.Millisecond, 100*time.Microsecond, maxLinger),
-		Bytes:    int(f.quantity("size", sizes, defaultBatchBytes, workloads.MinSize, workloads.MaxSize)),
-		Messages: f.integer("messages", maxBatch, 2, maxBatch),
+		Linger:   form.duration("linger", time.Millisecond, 100*time.Microsecond, maxLinger),
+		Bytes:    int(form.quantity("size", sizes, defaultBatchBytes, workloads.MinSize, workloads.MaxSize)),
+		Messages: form.integer("messages", maxBatch, 2, maxBatch),
 	}
 }
 

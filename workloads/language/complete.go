@@ -24,7 +24,7 @@ func Completions(workload string, path []string) (keys, values []string) {
 		}
 	}
 
-	forms := alternatives(schemaRoot())
+	forms := alternativesOf(schemaRoot())
 	for _, key := range path {
 		forms = formsBelow(forms, key)
 		tree = childOf(tree, key)
@@ -55,17 +55,17 @@ func Completions(workload string, path []string) (keys, values []string) {
 	return keys, without(values, "")
 }
 
-// alternatives returns a schema with all of its alternatives and parts. It leaves out variables, which fit anywhere.
-func alternatives(schema *schemaNode) []*schemaNode {
+// alternativesOf returns a schema with all of its alternatives and parts. It leaves out variables, which fit anywhere.
+func alternativesOf(schema *schemaNode) []*schemaNode {
 	schema = resolveRef(schema)
-	if schema == nil || len(schema.keys) == 0 || schema == definition("variable") {
+	if schema == nil || len(schema.keys) == 0 || schema == definitionOf("variable") {
 		return nil
 	}
 
 	forms := []*schemaNode{schema}
 	for _, list := range []*schemaNode{schema.at("anyOf"), schema.at("allOf")} {
 		for _, form := range cmp.Or(list, new(schemaNode)).items {
-			forms = append(forms, alternatives(form)...)
+			forms = append(forms, alternativesOf(form)...)
 		}
 	}
 
@@ -77,9 +77,9 @@ func formsBelow(forms []*schemaNode, key string) (below []*schemaNode) {
 	named := slices.ContainsFunc(forms, func(f *schemaNode) bool { return f.at("properties", key) != nil })
 	for _, form := range forms {
 		if named {
-			below = append(below, alternatives(form.at("properties", key))...)
+			below = append(below, alternativesOf(form.at("properties", key))...)
 		} else {
-			below = append(below, alternatives(cmp.Or(form.at("additionalProperties"), form.at("items")))...)
+			below = append(below, alternativesOf(cmp.Or(form.at("additionalProperties"), form.at("items")))...)
 		}
 	}
 

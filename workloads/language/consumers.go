@@ -18,7 +18,7 @@ func (d *decoder) readConsumers(o *object) {
 }
 
 func (d *decoder) readConsumer(name, path string, n *node) workloads.Consumer {
-	o := d.object(n, path, i18n.Sprintf("consumer group %s", quote(name)), "consumer")
+	o := d.readObject(n, path, i18n.Sprintf("consumer group %s", quote(name)), "consumer")
 	topic := d.readConsumedTopic(o)
 	mode := workloads.Push
 	if d.plan.HasPriorities(topic) {
@@ -29,11 +29,11 @@ func (d *decoder) readConsumer(name, path string, n *node) workloads.Consumer {
 		Name:         name,
 		Topic:        topic,
 		Members:      o.integer("members", 1, 0, maxInstances),
-		Mode:         workloads.Mode(o.word("mode", string(mode), choices("consumer", "mode")...)),
+		Mode:         workloads.Mode(o.word("mode", string(mode), choicesOf("consumer", "mode")...)),
 		Broadcast:    o.flag("broadcast", false),
 		Tags:         d.readSubscription(o, topic),
 		SQL:          d.readSQL(o),
-		FromLast:     o.word("from", "first", choices("consumer", "from")...) == "last",
+		FromLast:     o.word("from", "first", choicesOf("consumer", "from")...) == "last",
 		Processing:   d.readDist(o, "processing", times, workloads.Dist{Kind: workloads.DistFixed}, 0, float64(maxProcessing)/1e3),
 		Threads:      o.integer("threads", defaultThreads, 1, maxThreads),
 		PullBatch:    o.integer("pullBatch", 0, 1, maxPullBatch),
@@ -112,16 +112,16 @@ func (d *decoder) readFail(o *object) workloads.Fail {
 		return workloads.Fail{Share: d.readQuantity(n, o.pathTo("fail"), "fail", shares, 0, 0, 1), Attempts: 1}
 	}
 
-	f := o.nested("fail", "failForm")
+	form := o.nested("fail", "failForm")
 	out := workloads.Fail{Attempts: 1}
-	if f.required("share", i18n.Sprintf("for example `fail: {share: 1%%, attempts: 2}`")) != nil {
-		out.Share = f.quantity("share", shares, 0, 0, 1)
+	if form.required("share", i18n.Sprintf("for example `fail: {share: 1%%, attempts: 2}`")) != nil {
+		out.Share = form.quantity("share", shares, 0, 0, 1)
 	}
 
-	if v := f.value("attempts"); v != nil && v.Text == "always" {
+	if v := form.value("attempts"); v != nil && v.Text == "always" {
 		out.Attempts = -1
 	} else if v != nil {
-		out.Attempts = f.integer("attempts", 1, 1, 1000)
+		out.Attempts = form.integer("attempts", 1, 1, 1000)
 	}
 
 	return out
@@ -134,18 +134,18 @@ func (d *decoder) readEvery(o *object, key string) workloads.Every {
 	}
 
 	hint := i18n.Sprintf("for example `%s: {every: 10s, for: 2s}`", key)
-	f := o.nested(key, "every")
+	form := o.nested(key, "every")
 	duration := func(key string) time.Duration {
-		if f.required(key, hint) == nil {
+		if form.required(key, hint) == nil {
 			return 0
 		}
-		return f.duration(key, 0, time.Millisecond, workloads.MaxDuration)
+		return form.duration(key, 0, time.Millisecond, workloads.MaxDuration)
 	}
 
 	e := workloads.Every{Period: duration("every"), For: duration("for")}
 	if e.Period > 0 && e.For >= e.Period {
-		d.Report(f.fields["for"].At, f.pathTo("for"),
-			i18n.Sprintf("%s is not shorter than the period of %s", quote(f.fields["for"].Text), e.Period), hint)
+		d.Report(form.fields["for"].At, form.pathTo("for"),
+			i18n.Sprintf("%s is not shorter than the period of %s", quote(form.fields["for"].Text), e.Period), hint)
 	}
 	return e
 }
@@ -154,8 +154,11 @@ func (d *decoder) readSlow(o *object) workloads.Slow {
 	if o.value("slow") == nil {
 		return workloads.Slow{}
 	}
-	f := o.nested("slow", "slow")
-	return workloads.Slow{Members: f.integer("members", 1, 1, maxInstances), Factor: f.quantity("factor", numbers, defaultSlow, 1, 1e6)}
+	form := o.nested("slow", "slow")
+	return workloads.Slow{
+		Members: form.integer("members", 1, 1, maxInstances),
+		Factor:  form.quantity("factor", numbers, defaultSlow, 1, 1e6),
+	}
 }
 
 // readConsumedTopic is readGroupTopic for a consumer group, whose topic must have a producer if any topic has one.

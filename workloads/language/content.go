@@ -15,27 +15,27 @@ import (
 
 // readContent reads the content of a group whose other keys are known. Verbatim content also decides the size.
 func (d *decoder) readContent(o *object, p *workloads.Producer) {
-	kind, f := d.readVariant(o, "content", "random")
+	kind, form := d.readVariant(o, "content", "random")
 	c := &p.Content
 	c.Kind = workloads.ContentKind(kind)
 	switch c.Kind {
 	case workloads.ContentCompressible:
-		c.Ratio = f.quantity("ratio", shares, defaultRatio, minRatio, 1)
+		c.Ratio = form.quantity("ratio", shares, defaultRatio, minRatio, 1)
 	case workloads.ContentJSON:
 		c.Template = defaultTemplate
-		if text, n := f.text("template"); n != nil && d.checkTemplate(text, p.Keys, n, f.pathTo("template")) {
+		if text, n := form.text("template"); n != nil && d.checkTemplate(text, p.Keys, n, form.pathTo("template")) {
 			c.Template = strings.TrimSpace(text)
-			d.checkJSONTemplate(p, n, f.pathTo("template"))
+			d.checkJSONTemplate(p, n, form.pathTo("template"))
 		}
 	case workloads.ContentFile:
-		if n := d.readContentPath(o, f, c.Kind, "payload.bin"); n != nil {
-			c.Data = d.readContentFile(f, n)
+		if n := d.readContentPath(o, form, c.Kind, "payload.bin"); n != nil {
+			c.Data = d.readContentFile(form, n)
 			c.Path = n.Text // reading the file has made it right for the merged text
 		}
 	case workloads.ContentTemplate:
-		d.readTemplate(o, f, p)
+		d.readTemplate(o, form, p)
 	case workloads.ContentLines, workloads.ContentFiles, workloads.ContentMessages:
-		d.readRecords(o, f, p)
+		d.readRecords(o, form, p)
 	}
 
 	if c.Kind.IsVerbatim() && o.has("size") {
@@ -45,30 +45,30 @@ func (d *decoder) readContent(o *object, p *workloads.Producer) {
 }
 
 // readContentPath returns the required `path` of form, which is the content of the group o; nil after an error.
-func (d *decoder) readContentPath(o, f *object, kind workloads.ContentKind, example string) *node {
+func (d *decoder) readContentPath(o, form *object, kind workloads.ContentKind, example string) *node {
 	hint := i18n.Sprintf("for example `content: {kind: %s, path: %s}`", string(kind), example)
 	if n := o.fields["content"]; n.Kind == scalarNode {
-		d.Report(n.At, f.path, i18n.Sprintf("%s needs a `path`", quote(string(kind))), hint)
+		d.Report(n.At, form.path, i18n.Sprintf("%s needs a `path`", quote(string(kind))), hint)
 		return nil
 	}
-	_, n := f.requiredText("path", hint)
+	_, n := form.requiredText("path", hint)
 	return n
 }
 
 const maxTemplateSize = 4 << 20
 
 // readTemplate reads a template of any text, which is in the workload or in a file.
-func (d *decoder) readTemplate(o, f *object, p *workloads.Producer) {
+func (d *decoder) readTemplate(o, form *object, p *workloads.Producer) {
 	var text string
 	var n *node
-	key := f.exclusiveKey("template", "path")
+	key := form.exclusiveKey("template", "path")
 	switch key {
 	case "template":
-		text, n = f.text(key)
+		text, n = form.text(key)
 	case "path":
-		_, n = f.text(key)
+		_, n = form.text(key)
 		if n != nil {
-			text = strings.TrimPrefix(string(d.readContentFile(f, n)), byteOrderMark)
+			text = strings.TrimPrefix(string(d.readContentFile(form, n)), byteOrderMark)
 			p.Content.Path = n.Text
 		}
 	default:
@@ -76,14 +76,15 @@ func (d *decoder) readTemplate(o, f *object, p *workloads.Producer) {
 			i18n.Sprintf("for example `content: {kind: template, template: 'order {{uuid}}'}`"))
 	}
 
-	if n == nil || d.HasErrorIn(f.path) || !d.checkTemplate(text, p.Keys, n, f.pathTo(key)) {
+	if n == nil || d.HasErrorIn(form.path) || !d.checkTemplate(text, p.Keys, n, form.pathTo(key)) {
 		return
 	}
 
 	p.Content.Template = text
 	shortest, longest := fillTemplate(p)
 	if shortest == "" || len(longest) > maxTemplateSize || !utf8.ValidString(text) {
-		d.Report(n.At, f.pathTo(key), i18n.Sprintf("a template must give a text in UTF-8, of 1 B to %s", format.Size(maxTemplateSize)),
+		d.Report(n.At, form.pathTo(key),
+			i18n.Sprintf("a template must give a text in UTF-8, of 1 B to %s", format.Size(maxTemplateSize)),
 			i18n.Sprintf("send other bodies with `kind: files`"))
 		return
 	}
@@ -177,15 +178,15 @@ func fillTemplate(p *workloads.Producer) (shortest, longest string) {
 	var short, long strings.Builder
 	segments, _ := workloads.ParseTemplate(p.Content.Template)
 	for _, s := range segments {
-		shortValue, longValue := extremes(&s, p)
+		shortValue, longValue := extremeValues(&s, p)
 		short.WriteString(s.Text + shortValue)
 		long.WriteString(s.Text + longValue)
 	}
 	return short.String(), long.String()
 }
 
-// extremes returns the shortest and the longest value of the placeholder in the messages of a group.
-func extremes(s *workloads.Segment, p *workloads.Producer) (shortest, longest string) {
+// extremeValues returns the shortest and the longest value of the placeholder in the messages of a group.
+func extremeValues(s *workloads.Segment, p *workloads.Producer) (shortest, longest string) {
 	var values []string
 	switch s.Field {
 	case workloads.FieldKey:

@@ -22,41 +22,41 @@ func sumPlanned(all []workloads.Arrivals, length time.Duration) (n float64) {
 const countSlack = 1e-6
 
 // readCounted reads the number of messages and the arrivals of a phase, and derives its duration from them.
-func (d *decoder) readCounted(o *object, p *workloads.Phase) {
+func (d *decoder) readCounted(o *object, phase *workloads.Phase) {
 	written := float64(o.integer("messages", 1, 1, workloads.MaxMessages))
-	p.Messages = max(1, int64(math.Ceil(written*d.scale-countSlack)))
+	phase.Messages = max(1, int64(math.Ceil(written*d.scale-countSlack)))
 
 	hasDuration := o.has("duration")
 	if !hasDuration {
-		p.Duration = d.lengthFor(o, p.Messages)
+		phase.Duration = d.lengthFor(o, phase.Messages)
 	}
 
 	d.lengthDerived = !hasDuration
-	p.Arrivals = d.readArrivals(o, p.Duration)
+	phase.Arrivals = d.readArrivals(o, phase.Duration)
 	d.lengthDerived = false
 
-	planned := sumPlanned(p.Arrivals, p.Duration) + countSlack
+	planned := sumPlanned(phase.Arrivals, phase.Duration) + countSlack
 	switch {
 	case d.HasErrorIn(o.path):
-	case len(p.Arrivals) == 0:
+	case len(phase.Arrivals) == 0:
 		o.required("arrivals", i18n.Sprintf("for example `arrivals: max` or `arrivals: 500/s`"))
-	case p.OpenEnded():
+	case phase.OpenEnded():
 		changesRate := func(a workloads.Arrivals) bool { return len(a.Rate) > 1 }
-		if !hasDuration && slices.ContainsFunc(p.Arrivals, changesRate) {
+		if !hasDuration && slices.ContainsFunc(phase.Arrivals, changesRate) {
 			o.required("duration", i18n.Sprintf("beside `max` or a closed loop, a rate that changes needs it"))
 		}
-	case !hasDuration && planned < float64(p.Messages):
+	case !hasDuration && planned < float64(phase.Messages):
 		o.reject("messages", i18n.Sprintf("the arrivals have only %s messages within %s", format.Count(planned), workloads.MaxDuration),
 			i18n.Sprintf("lower `messages`, or give the phase a `duration`"))
 	default:
 		// With both limits, the phase ends at whichever comes first.
-		p.Messages = min(p.Messages, int64(planned))
-		if hasDuration && p.Messages > 0 {
-			p.Duration = shortestLength(p.Duration, func(t time.Duration) bool {
-				return sumPlanned(p.Arrivals, t)+countSlack >= float64(p.Messages)
+		phase.Messages = min(phase.Messages, int64(planned))
+		if hasDuration && phase.Messages > 0 {
+			phase.Duration = shortestLength(phase.Duration, func(t time.Duration) bool {
+				return sumPlanned(phase.Arrivals, t)+countSlack >= float64(phase.Messages)
 			})
 		}
-		apportion(p)
+		apportionMessages(phase)
 	}
 }
 
@@ -86,9 +86,9 @@ func shortestLength(limit time.Duration, isEnough func(time.Duration) bool) time
 	return max(time.Millisecond, time.Duration(n)*time.Microsecond)
 }
 
-// apportion divides the messages of a phase among its groups in proportion to their rates. A group without a share
+// apportionMessages divides the messages of a phase among its groups in proportion to their rates. A group without a share
 // has no arrivals.
-func apportion(ph *workloads.Phase) {
+func apportionMessages(ph *workloads.Phase) {
 	total := sumPlanned(ph.Arrivals, ph.Duration)
 	sum := 0.
 	given := int64(0)

@@ -82,10 +82,10 @@ type object struct {
 	malformed bool // it is not a mapping, so missing keys are not reported
 }
 
-// object checks that n is a mapping, and that the schema has all of its keys. A
+// readObject checks that n is a mapping, and that the schema has all of its keys. A
 // misspelt key is reported, and then read as the right one.
-func (d *decoder) object(n *node, path string, what i18n.Message, name string) *object {
-	return d.objectOf(n, path, what, keysOf(name))
+func (d *decoder) readObject(n *node, path string, what i18n.Message, name string) *object {
+	return d.readObjectWithKeys(n, path, what, keysOf(name))
 }
 
 // reportWrongKind reports that n, the value of what, is not of the kind that is expected.
@@ -98,7 +98,7 @@ func (d *decoder) newObject(n *node, path string, what i18n.Message) *object {
 	return &object{d: d, path: path, label: what, at: n.At, fields: map[string]*node{}, keySpans: map[string]span{}}
 }
 
-func (d *decoder) objectOf(n *node, path string, what i18n.Message, allowed []string) *object {
+func (d *decoder) readObjectWithKeys(n *node, path string, what i18n.Message, allowed []string) *object {
 	o := d.newObject(n, path, what)
 	if n.Kind == nullNode {
 		return o
@@ -154,7 +154,7 @@ func (o *object) pathTo(key string) string {
 
 // nested returns the object under key, whose definition in the schema has the given name. The key must have a value.
 func (o *object) nested(key, name string) *object {
-	return o.d.object(o.fields[key], o.pathTo(key), i18n.Plain(quote(key)), name)
+	return o.d.readObject(o.fields[key], o.pathTo(key), i18n.Plain(quote(key)), name)
 }
 
 // has reports whether the key was written, with or without a value.
@@ -320,7 +320,7 @@ func (o *object) integer(key string, def, minimum, maximum int) int {
 }
 
 func (o *object) duration(key string, def, minimum, maximum time.Duration) time.Duration {
-	return asDuration(o.quantity(key, times, micros(def), micros(minimum), micros(maximum)))
+	return asDuration(o.quantity(key, times, asMicros(def), asMicros(minimum), asMicros(maximum)))
 }
 
 // exclusiveKey returns which of the keys is present, or "". More than one is an error.

@@ -100,7 +100,9 @@ func canCount(p *workloads.Plan, metric string) bool {
 // changesGroups reports whether the plan rewinds a consumer group, or starts a member during the load.
 func changesGroups(p *workloads.Plan) bool {
 	changesGroup := func(e workloads.Event) bool { return e.Rewind != nil || len(e.Members) > 0 }
-	return slices.ContainsFunc(p.Phases, func(phase workloads.Phase) bool { return slices.ContainsFunc(phase.Events, changesGroup) }) ||
+	return slices.ContainsFunc(p.Phases, func(phase workloads.Phase) bool {
+		return slices.ContainsFunc(phase.Events, changesGroup)
+	}) ||
 		slices.ContainsFunc(p.Consumers, func(c workloads.Consumer) bool { return c.Churn.Period > 0 })
 }
 

@@ -30,12 +30,12 @@ func (d *decoder) readDist(o *object, key string, m measure, def workloads.Dist,
 		return def
 	}
 
-	f := d.object(n, o.pathTo(key), i18n.Sprintf("%s (%s)", quote(key), kind), kind+"Distribution")
+	form := d.readObject(n, o.pathTo(key), i18n.Sprintf("%s (%s)", quote(key), kind), kind+"Distribution")
 	required := func(name string, def float64) float64 {
-		if f.required(name, i18n.Sprintf("a %s distribution needs it, for example %s", kind, m.example)) == nil {
+		if form.required(name, i18n.Sprintf("a %s distribution needs it, for example %s", kind, m.example)) == nil {
 			return def
 		}
-		return f.quantity(name, m, def, minimum, maximum)
+		return form.quantity(name, m, def, minimum, maximum)
 	}
 
 	out := workloads.Dist{Kind: workloads.DistKind(kind)}
@@ -45,16 +45,16 @@ func (d *decoder) readDist(o *object, key string, m measure, def workloads.Dist,
 	case workloads.DistUniform:
 		out.A = required("from", minimum)
 		out.B = required("to", maximum)
-		d.checkOrdered(f, "from", "to", out.A, out.B)
+		d.checkOrdered(form, "from", "to", out.A, out.B)
 	case workloads.DistExponential:
 		out.A = required("mean", def.A)
-		d.readBounds(f, m, &out, "mean", minimum, maximum)
+		d.readBounds(form, m, &out, "mean", minimum, maximum)
 	case workloads.DistLogNormal:
 		out.A = required("median", def.A)
-		out.B = f.quantity("sigma", numbers, defaultSigma, 0, 5)
-		d.readBounds(f, m, &out, "median", minimum, maximum)
+		out.B = form.quantity("sigma", numbers, defaultSigma, 0, 5)
+		d.readBounds(form, m, &out, "median", minimum, maximum)
 	case workloads.DistEmpirical:
-		out.Values = d.readEmpirical(f, m, minimum, maximum)
+		out.Values = d.readEmpirical(form, m, minimum, maximum)
 	}
 
 	return out
@@ -62,15 +62,15 @@ func (d *decoder) readDist(o *object, key string, m measure, def workloads.Dist,
 
 // readEmpirical reads the values of an empirical distribution: a share for each value, or a list
 // of values with equal shares.
-func (d *decoder) readEmpirical(f *object, m measure, minimum, maximum float64) []workloads.Weighted {
+func (d *decoder) readEmpirical(form *object, m measure, minimum, maximum float64) []workloads.Weighted {
 	hint := i18n.Sprintf("for example `values: {%s: 30%%, …}`", strings.Trim(strings.Split(m.example.Text, " ")[0], "`,"))
-	n := f.required("values", hint)
+	n := form.required("values", hint)
 	if n == nil {
 		return nil
 	}
 
 	var all []workloads.Weighted
-	path := f.pathTo("values")
+	path := form.pathTo("values")
 	switch {
 	case n.Kind == scalarNode || len(n.Entries)+len(n.Items) == 0:
 		d.reportWrongKind(n, path, i18n.Plain("`values`"), i18n.Sprintf("a mapping from values to shares"), hint)
@@ -140,7 +140,7 @@ func (d *decoder) readDistKind(n *node, path, key string, m measure) string {
 }
 
 // readBounds reads min and max, which bound all samples. The parameter named middle must lie between them.
-func (d *decoder) readBounds(f *object, m measure, out *workloads.Dist, middle string, minimum, maximum float64) {
+func (d *decoder) readBounds(form *object, m measure, out *workloads.Dist, middle string, minimum, maximum float64) {
 	low, high := minimum, maximum
 
 	// Around an ordinary size, the tails must not reach bodies that a broker rejects by default.
@@ -150,26 +150,26 @@ func (d *decoder) readBounds(f *object, m measure, out *workloads.Dist, middle s
 		high = min(high, workloads.DefaultMaxMessageSize)
 	}
 
-	out.Min = f.quantity("min", m, low, minimum, maximum)
-	out.Max = f.quantity("max", m, high, minimum, maximum)
-	d.checkOrdered(f, "min", middle, out.Min, out.A)
-	d.checkOrdered(f, middle, "max", out.A, out.Max)
+	out.Min = form.quantity("min", m, low, minimum, maximum)
+	out.Max = form.quantity("max", m, high, minimum, maximum)
+	d.checkOrdered(form, "min", middle, out.Min, out.A)
+	d.checkOrdered(form, middle, "max", out.A, out.Max)
 }
 
 // checkOrdered reports an error if a, the value of the key low, is greater than b, the value of high.
-func (d *decoder) checkOrdered(f *object, low, high string, a, b float64) {
+func (d *decoder) checkOrdered(form *object, low, high string, a, b float64) {
 	if a <= b {
 		return
 	}
 
-	at := f.at
+	at := form.at
 	for _, key := range []string{low, high} {
-		if n := f.fields[key]; n != nil {
+		if n := form.fields[key]; n != nil {
 			at = n.At
 		}
 	}
 
-	d.Report(at, f.pathTo(high), i18n.Sprintf("%s is greater than %s", quote(low), quote(high)),
+	d.Report(at, form.pathTo(high), i18n.Sprintf("%s is greater than %s", quote(low), quote(high)),
 		i18n.Sprintf("samples lie between the two"))
 }
 

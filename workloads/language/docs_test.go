@@ -78,7 +78,7 @@ func TestDocumentation(t *testing.T) {
 		}
 	}
 
-	words := slices.Concat(distNames(), kinds("content"), kinds("keys"), ops, comparisons, faultActions)
+	words := slices.Concat(distNames(), kindsOf("content"), kindsOf("keys"), operations, comparisons, faultActions)
 	for _, d := range results.MetricTable { // some are ordinary words: they have to be there as names
 		words = append(words, "`"+d.Names()[0]+"`")
 	}
@@ -144,7 +144,7 @@ func TestDocsReference(t *testing.T) {
 func referenceTables() string {
 	var b strings.Builder
 	for _, name := range append([]string{""}, objects()...) {
-		def := definition(name)
+		def := definitionOf(name)
 		fmt.Fprintf(&b, "## %s\n%s\n\n| key | value | default | |\n|---|---|---|---|\n", heading(def.at("title").text()),
 			def.at("description").text())
 
@@ -165,7 +165,7 @@ func referenceTables() string {
 	b.WriteString("## Values in the reference\n\n| | |\n|---|---|\n")
 
 	for _, name := range schemaRoot().at("$defs").keys {
-		if def := definition(name); len(keysOf(name)) == 0 && def.at("description") != nil {
+		if def := definitionOf(name); len(keysOf(name)) == 0 && def.at("description") != nil {
 			fmt.Fprintf(&b, "| %s | %s |\n", def.at("title").text(), cell(def.at("description").text()))
 		}
 	}
@@ -192,7 +192,7 @@ func defaultOf(p *schemaNode) string {
 // valueOf says in a few words what a schema takes.
 func valueOf(p *schemaNode) string {
 	if name, ok := strings.CutPrefix(p.at("$ref").text(), "#/$defs/"); ok {
-		def := definition(name)
+		def := definitionOf(name)
 		if len(keysOf(name)) > 0 {
 			return "[" + def.at("title").text() + "](" + anchor(def.at("title").text()) + ")"
 		}

@@ -15,10 +15,10 @@ import (
 )
 
 // readEvents reads `members` at the start of a phase and the list `events`.
-func (d *decoder) readEvents(o *object, p *workloads.Phase) {
+func (d *decoder) readEvents(o *object, phase *workloads.Phase) {
 	if n := o.value("members"); n != nil {
 		if m := d.readMembers(n, o.pathTo("members")); m != nil {
-			p.Events = append(p.Events, workloads.Event{Members: m})
+			phase.Events = append(phase.Events, workloads.Event{Members: m})
 		}
 	}
 
@@ -38,24 +38,24 @@ func (d *decoder) readEvents(o *object, p *workloads.Phase) {
 	}
 
 	for i, item := range n.Items {
-		p.Events = append(p.Events, d.readEvent(item, fmt.Sprintf("%s.%d", o.pathTo("events"), i), p)...)
+		phase.Events = append(phase.Events, d.readEvent(item, fmt.Sprintf("%s.%d", o.pathTo("events"), i), phase)...)
 	}
 
-	slices.SortStableFunc(p.Events, func(a, b workloads.Event) int { return cmp.Compare(a.At, b.At) })
+	slices.SortStableFunc(phase.Events, func(a, b workloads.Event) int { return cmp.Compare(a.At, b.At) })
 }
 
 // readEvent reads one entry of the list, and returns an event for each time that it happens.
-func (d *decoder) readEvent(n *node, path string, p *workloads.Phase) []workloads.Event {
-	o := d.object(n, path, i18n.Sprintf("an event"), "event")
+func (d *decoder) readEvent(n *node, path string, phase *workloads.Phase) []workloads.Event {
+	o := d.readObject(n, path, i18n.Sprintf("an event"), "event")
 	actions := without(keysOf("event"), "at", "every", "times")
-	times := d.readEventTimes(o, path, p)
+	times := d.readEventTimes(o, path, phase)
 	action := o.exclusiveKey(actions...)
 	if action == "" {
 		o.reportMissing(path, i18n.Sprintf("the event has no action"), format.OneOf(actions))
 		return nil
 	}
 
-	e, ok := d.readAction(o, action, p)
+	e, ok := d.readAction(o, action, phase)
 	if !ok {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (d *decoder) readEvent(n *node, path string, p *workloads.Phase) []workload
 }
 
 // readAction reads the action of an event.
-func (d *decoder) readAction(o *object, action string, p *workloads.Phase) (e workloads.Event, ok bool) {
+func (d *decoder) readAction(o *object, action string, phase *workloads.Phase) (e workloads.Event, ok bool) {
 	v := o.value(action)
 	if v == nil {
 		return e, false
@@ -81,7 +81,7 @@ func (d *decoder) readAction(o *object, action string, p *workloads.Phase) (e wo
 	case "members":
 		e.Members = d.readMembers(v, path)
 	case "rewind":
-		e.Rewind = d.readRewind(v, path, p)
+		e.Rewind = d.readRewind(v, path, phase)
 	case "pause":
 		e.Pause = d.readPause(v, path)
 	case "fault":
@@ -160,9 +160,9 @@ func (d *decoder) readEventGroup(o *object, hint i18n.Message) *workloads.Consum
 	return d.findConsumer(name, n.At, o.pathTo("group"))
 }
 
-func (d *decoder) readRewind(n *node, path string, p *workloads.Phase) *workloads.Rewind {
+func (d *decoder) readRewind(n *node, path string, phase *workloads.Phase) *workloads.Rewind {
 	hint := i18n.Sprintf("for example `rewind: {group: analytics, to: first}` or `rewind: {group: analytics, back: 30s}`")
-	o := d.object(n, path, i18n.Plain("`rewind`"), "rewind")
+	o := d.readObject(n, path, i18n.Plain("`rewind`"), "rewind")
 	group := d.readEventGroup(o, hint)
 	position := o.exclusiveKey(without(keysOf("rewind"), "group")...)
 	if position == "" {
@@ -182,30 +182,30 @@ func (d *decoder) readRewind(n *node, path string, p *workloads.Phase) *workload
 	r := &workloads.Rewind{Group: group.Name}
 	switch position {
 	case "to":
-		to := o.word("to", "first", choices("rewind", "to")...)
+		to := o.word("to", "first", choicesOf("rewind", "to")...)
 		r.First = to == "first"
 		r.Last = to == "last"
 	case "offset":
 		r.Offset = new(int64(o.integer("offset", 0, 0, 1<<53)))
 	case "back":
-		r.Back = d.scaled(o.duration("back", time.Second, time.Millisecond, workloads.MaxDuration))
+		r.Back = d.scaleTime(o.duration("back", time.Second, time.Millisecond, workloads.MaxDuration))
 	case "phase":
-		r.Phase = d.readStartedPhase(o, p)
+		r.Phase = d.readStartedPhase(o, phase)
 	}
 
 	return r
 }
 
 // readStartedPhase reads the name of this phase or an earlier one.
-func (d *decoder) readStartedPhase(o *object, p *workloads.Phase) string {
+func (d *decoder) readStartedPhase(o *object, phase *workloads.Phase) string {
 	name, n := o.text("phase")
 	if n == nil {
 		return ""
 	}
 
-	begun := []string{p.Name}
-	for _, q := range d.plan.Phases {
-		begun = append(begun, q.Name)
+	begun := []string{phase.Name}
+	for _, earlier := range d.plan.Phases {
+		begun = append(begun, earlier.Name)
 	}
 
 	if !slices.Contains(begun, name) && !d.incomplete {
@@ -216,7 +216,7 @@ func (d *decoder) readStartedPhase(o *object, p *workloads.Phase) string {
 
 func (d *decoder) readPause(n *node, path string) *workloads.Pause {
 	hint := i18n.Sprintf("for example `pause: {group: fulfilment, for: 5s}`")
-	o := d.object(n, path, i18n.Plain("`pause`"), "pauseEvent")
+	o := d.readObject(n, path, i18n.Plain("`pause`"), "pauseEvent")
 	group := d.readEventGroup(o, hint)
 	duration := o.required("for", hint)
 	if group == nil || duration == nil {
@@ -231,42 +231,43 @@ const maxOccurrences = 1000
 // readEventTimes returns when an event happens within its phase: at the time `at` and, with `every`, repeatedly
 // until the phase ends or `times` is reached. `at` and `every` may be distributions, whose samples depend on
 // the seed and the event's path.
-func (d *decoder) readEventTimes(o *object, path string, p *workloads.Phase) []time.Duration {
-	at := d.readDist(o, "at", times, workloads.Dist{Kind: workloads.DistFixed}, 0, micros(workloads.MaxDuration))
-	every := d.readDist(o, "every", times, workloads.Dist{}, micros(time.Millisecond), micros(workloads.MaxDuration))
+func (d *decoder) readEventTimes(o *object, path string, phase *workloads.Phase) []time.Duration {
+	at := d.readDist(o, "at", times, workloads.Dist{Kind: workloads.DistFixed}, 0, asMicros(workloads.MaxDuration))
+	every := d.readDist(o, "every", times, workloads.Dist{}, asMicros(time.Millisecond), asMicros(workloads.MaxDuration))
 	maximum := o.integer("times", maxOccurrences, 1, maxOccurrences)
 	if o.has("times") && !o.has("every") {
 		o.reject("times", i18n.Sprintf("`times` needs `every`"), i18n.Sprintf("add `every`, for example `every: 45s`"))
 		return nil
 	}
 
-	draw := newTimeSampler(d.plan.Seed, path)
-	next := d.scaled(draw.time(at))
-	if p.Duration > 0 && next > p.Duration {
+	sampler := newTimeSampler(d.plan.Seed, path)
+	next := d.scaleTime(sampler.sampleTime(at))
+	if phase.Duration > 0 && next > phase.Duration {
 		d.Report(o.fields["at"].At, o.pathTo("at"), i18n.Sprintf("%s is after the end of the phase (%s)",
-			describeTime(o.fields["at"], d.unscaled(next)), d.unscaled(p.Duration)), i18n.None)
+			describeTime(o.fields["at"], d.unscaleTime(next)), d.unscaleTime(phase.Duration)), i18n.None)
 		return nil
 	}
 
-	all := []time.Duration{next}
+	occurrences := []time.Duration{next}
 	for every.Kind != "" {
-		next += max(time.Millisecond, d.scaled(draw.time(every)))
-		if next > p.Duration || len(all) == maximum {
+		next += max(time.Millisecond, d.scaleTime(sampler.sampleTime(every)))
+		if next > phase.Duration || len(occurrences) == maximum {
 			break
 		}
-		all = append(all, next)
+		occurrences = append(occurrences, next)
 	}
 
-	wouldRepeatAgain := every.Kind != "" && next <= p.Duration
+	wouldRepeatAgain := every.Kind != "" && next <= phase.Duration
 	if wouldRepeatAgain && !o.has("times") {
 		o.reject("every", i18n.Sprintf("the event would happen more than %s times in the phase", format.Count(maxOccurrences)),
 			i18n.Sprintf("make `every` longer, or limit it with `times`"))
 	}
-	if o.has("times") && len(all) < maximum && p.Duration > 0 {
-		o.reject("times", i18n.Sprintf("only %d of %d fit into the phase (%s)", len(all), maximum, d.unscaled(p.Duration)),
+	if o.has("times") && len(occurrences) < maximum && phase.Duration > 0 {
+		o.reject("times",
+			i18n.Sprintf("only %d of %d fit into the phase (%s)", len(occurrences), maximum, d.unscaleTime(phase.Duration)),
 			i18n.Sprintf("make the phase longer, or leave out `times` for as many as fit"))
 	}
-	return all
+	return occurrences
 }
 
 // describeTime returns a time as it was written or, for a distribution, the sample.
@@ -294,10 +295,10 @@ func newTimeSampler(seed uint64, path string) timeSampler {
 	return timeSampler{rand.New(rand.NewPCG(seed, h.Sum64()))}
 }
 
-// time samples a distribution of microseconds, rounded to milliseconds unless it is fixed. It rejects samples
+// sampleTime samples a distribution of microseconds, rounded to milliseconds unless it is fixed. It rejects samples
 // outside the bounds, and clamps to them after 1,000 attempts.
-func (r timeSampler) time(d workloads.Dist) time.Duration {
-	v := r.value(d)
+func (r timeSampler) sampleTime(d workloads.Dist) time.Duration {
+	v := r.sampleValue(d)
 	if d.Kind == workloads.DistFixed || d.Kind == "" {
 		return asDuration(v)
 	}
@@ -306,7 +307,7 @@ func (r timeSampler) time(d workloads.Dist) time.Duration {
 		if v >= d.Min && (d.Max == 0 || v <= d.Max) {
 			return asDuration(v).Round(time.Millisecond)
 		}
-		v = r.value(d)
+		v = r.sampleValue(d)
 	}
 
 	if d.Max > 0 {
@@ -315,7 +316,7 @@ func (r timeSampler) time(d workloads.Dist) time.Duration {
 	return asDuration(max(v, d.Min))
 }
 
-func (r timeSampler) value(d workloads.Dist) float64 {
+func (r timeSampler) sampleValue(d workloads.Dist) float64 {
 	switch d.Kind {
 	case workloads.DistUniform:
 		return d.A + r.Float64()*(d.B-d.A)
@@ -324,13 +325,13 @@ func (r timeSampler) value(d workloads.Dist) float64 {
 	case workloads.DistLogNormal:
 		return d.A * math.Exp(r.NormFloat64()*d.B)
 	case workloads.DistEmpirical:
-		return r.weighted(d.Values)
+		return r.sampleWeighted(d.Values)
 	}
 
 	return d.A
 }
 
-func (r timeSampler) weighted(values []workloads.Weighted) float64 {
+func (r timeSampler) sampleWeighted(values []workloads.Weighted) float64 {
 	sum := 0.
 	for _, v := range values {
 		sum += v.Weight

@@ -17,8 +17,8 @@ import (
 // maxExtendsDepth is how many files may extend one another.
 const maxExtendsDepth = 8
 
-// extend reads the file with this name, and merges root over it.
-func (d *decoder) extend(src *source, root, name *node) *node {
+// mergeOverBase reads the file with this name, and merges root over it.
+func (d *decoder) mergeOverBase(src *source, root, name *node) *node {
 	reject := func(message, hint i18n.Message) *node {
 		d.Report(name.At, "extends", message, hint)
 		d.incomplete = true
@@ -130,7 +130,7 @@ func mergeNodes(under, over *node, key string) *node {
 	// A form of arrivals replaces the inherited one, although their keys differ.
 	if i := slices.IndexFunc(over.Entries, func(e entry) bool { return isArrivalForm(e.Key) }); key == "arrivals" && i >= 0 {
 		out.Entries = slices.DeleteFunc(out.Entries,
-			func(e entry) bool { return over.Index(e.Key) < 0 && excludes(over.Entries[i].Key, e.Key) })
+			func(e entry) bool { return over.Index(e.Key) < 0 && formExcludes(over.Entries[i].Key, e.Key) })
 	}
 
 	next := -1 // index for the next new key; not known yet
@@ -180,8 +180,8 @@ func differInKind(under, over *node) bool {
 
 func isArrivalForm(key string) bool { return slices.Contains(arrivalForms(), key) }
 
-// excludes reports whether a form of `arrivals` cannot be combined with another key.
-func excludes(form, key string) bool {
+// formExcludes reports whether a form of `arrivals` cannot be combined with another key.
+func formExcludes(form, key string) bool {
 	return (key != form && isArrivalForm(key)) || (key == "process" && (form == "trace" || form == "closedLoop"))
 }
 

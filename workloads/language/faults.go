@@ -29,29 +29,29 @@ var (
 )
 
 func (d *decoder) readFault(n *node, path string) *faults.Fault {
-	o := d.object(n, path, i18n.Plain("`fault`"), "fault")
-	f := &faults.Fault{Action: faults.Action(o.exclusiveKey(faultActions...))}
-	if f.Action == "" {
+	o := d.readObject(n, path, i18n.Plain("`fault`"), "fault")
+	fault := &faults.Fault{Action: faults.Action(o.exclusiveKey(faultActions...))}
+	if fault.Action == "" {
 		o.reportMissing(path, i18n.Sprintf("`fault` has no action"), faultHint)
 		return nil
 	}
 
-	f.Target = d.readFaultTarget(o, string(f.Action))
-	if f.Target == "" {
+	fault.Target = d.readFaultTarget(o, string(fault.Action))
+	if fault.Target == "" {
 		return nil
 	}
 
 	// These have an effect even if the node is started again at once.
-	mayBeInstant := slices.Contains([]faults.Action{faults.Kill, faults.Restart, faults.PowerCut, faults.Corrupt}, f.Action)
-	if !mayBeInstant && o.required("for", i18n.Sprintf("for example `fault: {%s: broker-a, for: 10s}`", f.Action)) == nil {
+	mayBeInstant := slices.Contains([]faults.Action{faults.Kill, faults.Restart, faults.PowerCut, faults.Corrupt}, fault.Action)
+	if !mayBeInstant && o.required("for", i18n.Sprintf("for example `fault: {%s: broker-a, for: 10s}`", fault.Action)) == nil {
 		return nil
 	}
 
-	f.For = o.duration("for", 0, 0, workloads.MaxDuration)
-	d.readLink(o, f)
-	d.readSeverity(o, f)
-	readDamage(o, f)
-	return f
+	fault.For = o.duration("for", 0, 0, workloads.MaxDuration)
+	d.readLink(o, fault)
+	d.readSeverity(o, fault)
+	readDamage(o, fault)
+	return fault
 }
 
 // readFaultTarget reads the name or the role of a node; "" if it is neither.
@@ -76,50 +76,50 @@ func (d *decoder) readFaultTarget(o *object, key string) string {
 }
 
 // readLink reads which connections of a node a network fault affects.
-func (d *decoder) readLink(o *object, f *faults.Fault) {
+func (d *decoder) readLink(o *object, fault *faults.Fault) {
 	for _, key := range []string{"from", "way"} {
-		if o.has(key) && f.Action.Kind() != faults.Link {
-			o.reject(key, i18n.Sprintf("%s applies to network faults, not to `%s`", quote(key), f.Action),
+		if o.has(key) && fault.Action.Kind() != faults.Link {
+			o.reject(key, i18n.Sprintf("%s applies to network faults, not to `%s`", quote(key), fault.Action),
 				i18n.Sprintf("it applies to `partition`, `delay` and `loss`"))
 			return
 		}
 	}
 
 	if peer := d.readFaultTarget(o, "from"); peer != "" {
-		f.Peers = []string{peer}
+		fault.Peers = []string{peer}
 	}
-	if way := o.word("way", "both", choices("fault", "way")...); way != "both" {
-		f.Way = way
+	if way := o.word("way", "both", choicesOf("fault", "way")...); way != "both" {
+		fault.Way = way
 	}
 }
 
 // readSeverity reads `by` and `share`.
-func (d *decoder) readSeverity(o *object, f *faults.Fault) {
-	slowsDown := f.Action == faults.Delay || f.Action == faults.SlowDisk
+func (d *decoder) readSeverity(o *object, fault *faults.Fault) {
+	slowsDown := fault.Action == faults.Delay || fault.Action == faults.SlowDisk
 	switch {
 	case o.has("by") && !slowsDown:
-		o.reject("by", i18n.Sprintf("`by` has no meaning for `%s`", f.Action), i18n.Sprintf("it applies to `delay` and `slowDisk`"))
-	case slowsDown && o.required("by", i18n.Sprintf("for example `fault: {%s: broker-a, by: 50ms, for: 10s}`", f.Action)) != nil:
-		f.By = o.duration("by", time.Millisecond, time.Microsecond, time.Minute)
+		o.reject("by", i18n.Sprintf("`by` has no meaning for `%s`", fault.Action), i18n.Sprintf("it applies to `delay` and `slowDisk`"))
+	case slowsDown && o.required("by", i18n.Sprintf("for example `fault: {%s: broker-a, by: 50ms, for: 10s}`", fault.Action)) != nil:
+		fault.By = o.duration("by", time.Millisecond, time.Microsecond, time.Minute)
 	}
 
 	switch {
-	case o.has("share") && f.Action != faults.Loss:
-		o.reject("share", i18n.Sprintf("`share` has no meaning for `%s`", f.Action), i18n.Sprintf("it applies to `loss`"))
-	case f.Action == faults.Loss &&
+	case o.has("share") && fault.Action != faults.Loss:
+		o.reject("share", i18n.Sprintf("`share` has no meaning for `%s`", fault.Action), i18n.Sprintf("it applies to `loss`"))
+	case fault.Action == faults.Loss &&
 		o.required("share", i18n.Sprintf("for example `fault: {loss: broker-a, share: 5%%, for: 10s}`")) != nil:
-		f.Share = o.quantity("share", shares, 0, 0, 1)
+		fault.Share = o.quantity("share", shares, 0, 0, 1)
 	}
 }
 
 // readDamage reads `files` and `damage`.
-func readDamage(o *object, f *faults.Fault) {
+func readDamage(o *object, fault *faults.Fault) {
 	for _, key := range []string{"files", "damage"} {
-		if o.has(key) && f.Action != faults.Corrupt {
-			o.reject(key, i18n.Sprintf("%s has no meaning for `%s`", quote(key), f.Action), i18n.Sprintf("it applies to `corrupt`"))
+		if o.has(key) && fault.Action != faults.Corrupt {
+			o.reject(key, i18n.Sprintf("%s has no meaning for `%s`", quote(key), fault.Action), i18n.Sprintf("it applies to `corrupt`"))
 			return
 		}
 	}
-	f.Files, _ = o.text("files")
-	f.Damage = faults.Damage(o.word("damage", "", choices("fault", "damage")...))
+	fault.Files, _ = o.text("files")
+	fault.Damage = faults.Damage(o.word("damage", "", choicesOf("fault", "damage")...))
 }

@@ -25,7 +25,7 @@ func Library() (all []Entry) {
 	for _, name := range libraryNames() {
 		e := Entry{Name: name + ".yaml"}
 		text, _ := library.Files.ReadFile(e.Name)
-		if p, err := load(librarySource(e.Name, e.Name, ""), text, Options{}); err == nil {
+		if p, err := compileSource(librarySource(e.Name, e.Name, ""), text, Options{}); err == nil {
 			e.Description = p.Description
 			e.HasFaults = len(p.Faults()) > 0
 		}

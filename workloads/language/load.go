@@ -70,17 +70,17 @@ func Load(name string, opt Options) (*workloads.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	return load(src, text, opt)
+	return compileSource(src, text, opt)
 }
 
 // Parse reads a workload from text. file is its name in messages and results, and the default for its name.
 // Paths in the text are relative to the directory of file.
 func Parse(file string, text []byte, set setting.List) (*workloads.Plan, error) {
-	return load(fileSource(file, file), text, Options{Set: set})
+	return compileSource(fileSource(file, file), text, Options{Set: set})
 }
 
-// load compiles the text of a workload. The steps are those of the package comment.
-func load(src *source, text []byte, opt Options) (*workloads.Plan, error) {
+// compileSource compiles the text of a workload. The steps are those of the package comment.
+func compileSource(src *source, text []byte, opt Options) (*workloads.Plan, error) {
 	d := &decoder{
 		Reader: strictyaml.Reader{
 			Noun:       i18n.Sprintf("workload"),

@@ -69,20 +69,20 @@ func (d *decoder) readOMB(src *source, text []byte) *node {
 	d.applySets(t.in, true)
 	t.checkKeys()
 	if len(d.files) == 1 {
-		t.put("name", "name", d.plan.Name)
+		t.setPath("name", "name", d.plan.Name)
 	}
 	if name := t.LenientText(t.in, "name"); name != "" {
-		t.put("name", "description", strings.ReplaceAll(strings.Join(strings.Fields(name), " "), "${", "$ {"))
+		t.setPath("name", "description", strings.ReplaceAll(strings.Join(strings.Fields(name), " "), "${", "$ {"))
 	}
 
-	t.put("topics", ombTopic+"count", t.positive("topics"))
+	t.setPath("topics", ombTopic+"count", t.readPositive("topics"))
 
 	// OMB gives each broker at least one queue, whatever the number is.
-	t.put("partitionsPerTopic", ombTopic+"queues", max(1, t.integer("partitionsPerTopic", 1)))
-	t.put("partitionsPerTopic", ombTopic+"perBroker", false)
-	size := t.positive("messageSize")
-	t.put("producersPerTopic", ombProducer+"count", t.positive("producersPerTopic"))
-	t.put("messageSize", ombProducer+"size", exactSize(size))
+	t.setPath("partitionsPerTopic", ombTopic+"queues", max(1, t.readInteger("partitionsPerTopic", 1)))
+	t.setPath("partitionsPerTopic", ombTopic+"perBroker", false)
+	size := t.readPositive("messageSize")
+	t.setPath("producersPerTopic", ombProducer+"count", t.readPositive("producersPerTopic"))
+	t.setPath("messageSize", ombProducer+"size", exactSize(size))
 	t.translatePayload(size)
 	t.translateKeys()
 	t.translatePhases(size, t.translateSubscriptions())
@@ -114,18 +114,18 @@ func (t *ombTranslator) notef(format string, args ...any) {
 	t.plan.Notes = append(t.plan.Notes, i18n.Sprintf(format, args...))
 }
 
-// at returns the position of a key's value, or that of the file if the key is missing.
-func (t *ombTranslator) at(key string) span {
+// spanOf returns the position of a key's value, or that of the file if the key is missing.
+func (t *ombTranslator) spanOf(key string) span {
 	if n := t.in.Get(key); n != nil {
 		return n.At
 	}
 	return t.whole
 }
 
-// put sets a path of the new tree to a value that follows from an OMB key.
-func (t *ombTranslator) put(key, path string, value any) {
+// setPath sets a path of the new tree to a value that follows from an OMB key.
+func (t *ombTranslator) setPath(key, path string, value any) {
 	n := t.out
-	at := t.at(key)
+	at := t.spanOf(key)
 	for part := range strings.SplitSeq(path, ".") {
 		if n.Index(part) < 0 {
 			n.Entries = append(n.Entries, entry{Key: part, At: at, Value: &node{Kind: mapNode, At: at}})
@@ -137,8 +137,8 @@ func (t *ombTranslator) put(key, path string, value any) {
 	n.Text = fmt.Sprint(value)
 }
 
-// integer returns the value of a key. Like Jackson, it truncates a fraction.
-func (t *ombTranslator) integer(key string, def float64) int64 {
+// readInteger returns the value of a key. Like Jackson, it truncates a fraction.
+func (t *ombTranslator) readInteger(key string, def float64) int64 {
 	v := t.LenientNumber(t.in, key, def)
 	if v != math.Trunc(v) {
 		t.notef("`%s: %v` counts as %.0f, as in OMB", key, v, math.Trunc(v))
@@ -146,9 +146,9 @@ func (t *ombTranslator) integer(key string, def float64) int64 {
 	return int64(v)
 }
 
-// positive is integer for a key whose default in OMB, 0, gives no load or no end.
-func (t *ombTranslator) positive(key string) int64 {
-	v := t.integer(key, 0)
+// readPositive is integer for a key whose default in OMB, 0, gives no load or no end.
+func (t *ombTranslator) readPositive(key string) int64 {
+	v := t.readInteger(key, 0)
 	if v > 0 {
 		return v
 	}
@@ -163,7 +163,7 @@ func (t *ombTranslator) positive(key string) int64 {
 		}
 	}
 
-	t.Report(t.at(key), key, message, hint)
+	t.Report(t.spanOf(key), key, message, hint)
 	return 1
 }
 
@@ -184,7 +184,7 @@ func (t *ombTranslator) translatePayload(size int64) {
 	switch path, info := t.findPayload(file); {
 	case t.LenientBool(t.in, "useRandomizedPayloads"):
 		if ratio < 0 || ratio > 1 {
-			t.Report(t.at(key), key, i18n.Sprintf("`randomBytesRatio` must be between 0 and 1"), i18n.None)
+			t.Report(t.spanOf(key), key, i18n.Sprintf("`randomBytesRatio` must be between 0 and 1"), i18n.None)
 		}
 	case file == "":
 		t.notef("there is neither `payloadFile` nor `useRandomizedPayloads`, so bodies are random")
@@ -193,26 +193,26 @@ func (t *ombTranslator) translatePayload(size int64) {
 		t.notef("%s was not found, so bodies are generated; like OMB's file, they compress to about half", quote(file))
 		ratio = 0.5
 	case info == nil:
-		t.Report(t.at("payloadFile"), "payloadFile", i18n.Sprintf("there is no file %s", quote(file)),
+		t.Report(t.spanOf("payloadFile"), "payloadFile", i18n.Sprintf("there is no file %s", quote(file)),
 			i18n.Sprintf("it is looked up in the working directory, and from the workload's directory upwards"))
 	case info.Size() != size:
-		t.Report(t.at("payloadFile"), "payloadFile",
+		t.Report(t.spanOf("payloadFile"), "payloadFile",
 			i18n.Sprintf("%s has %d bytes, but `messageSize` is %d", quote(file), info.Size(), size),
 			i18n.Sprintf("OMB needs them to be equal; for generated bodies, set `useRandomizedPayloads=true` and `randomBytesRatio`"))
 	default:
-		t.put("payloadFile", ombProducer+"content.kind", workloads.ContentFile)
-		t.put("payloadFile", ombProducer+"content.path", path)
+		t.setPath("payloadFile", ombProducer+"content.kind", workloads.ContentFile)
+		t.setPath("payloadFile", ombProducer+"content.path", path)
 		return
 	}
 
 	switch {
 	case ratio < minRatio:
-		t.put(key, ombProducer+"content", workloads.ContentZero)
+		t.setPath(key, ombProducer+"content", workloads.ContentZero)
 	case ratio == 1:
-		t.put(key, ombProducer+"content", workloads.ContentRandom)
+		t.setPath(key, ombProducer+"content", workloads.ContentRandom)
 	default:
-		t.put(key, ombProducer+"content.kind", workloads.ContentCompressible)
-		t.put(key, ombProducer+"content.ratio", format.Percent(ratio))
+		t.setPath(key, ombProducer+"content.kind", workloads.ContentCompressible)
+		t.setPath(key, ombProducer+"content.ratio", format.Percent(ratio))
 	}
 }
 
@@ -249,8 +249,8 @@ func (t *ombTranslator) translateKeys() {
 	const key = "keyDistributor"
 	switch kind := t.LenientText(t.in, key); kind {
 	case "KEY_ROUND_ROBIN", "RANDOM_NANO":
-		t.put(key, ombProducer+"keys.kind", workloads.KeyUniform)
-		t.put(key, ombProducer+"keys.count", ombKeyCount)
+		t.setPath(key, ombProducer+"keys.kind", workloads.KeyUniform)
+		t.setPath(key, ombProducer+"keys.count", ombKeyCount)
 	case "", "NO_KEY":
 	default:
 		t.notef("`keyDistributor` %s counts as NO_KEY, as in OMB; the others are KEY_ROUND_ROBIN and RANDOM_NANO", quote(kind))
@@ -260,10 +260,10 @@ func (t *ombTranslator) translateKeys() {
 // translateSubscriptions adds a consumer group for each subscription, and returns their names.
 func (t *ombTranslator) translateSubscriptions() (groups []string) {
 	const key = "subscriptionsPerTopic"
-	count := t.integer(key, 0)
-	members := t.integer("consumerPerSubscription", 0)
+	count := t.readInteger(key, 0)
+	members := t.readInteger("consumerPerSubscription", 0)
 	if count > maxEntries {
-		t.Report(t.at(key), key, i18n.Sprintf("%s must be at most %d", quote(key), maxEntries), i18n.None)
+		t.Report(t.spanOf(key), key, i18n.Sprintf("%s must be at most %d", quote(key), maxEntries), i18n.None)
 		return nil
 	}
 	if count < 1 || members < 1 {
@@ -273,7 +273,7 @@ func (t *ombTranslator) translateSubscriptions() (groups []string) {
 
 	for i := range int(count) {
 		groups = append(groups, "sub-"+strconv.Itoa(i+1))
-		t.put("consumerPerSubscription", "consumers."+groups[i]+".members", members)
+		t.setPath("consumerPerSubscription", "consumers."+groups[i]+".members", members)
 	}
 
 	return groups
@@ -281,7 +281,7 @@ func (t *ombTranslator) translateSubscriptions() (groups []string) {
 
 // translatePhases follows WorkloadGenerator.run: the warm-up, the backlog if there is one, and the test.
 func (t *ombTranslator) translatePhases(size int64, groups []string) {
-	rate := t.integer("producerRate", 0)
+	rate := t.readInteger("producerRate", 0)
 	arrivals := "max"
 	if rate > 0 && rate < ombMaxRate {
 		arrivals = fmt.Sprintf("%d/s", rate)
@@ -290,19 +290,19 @@ func (t *ombTranslator) translatePhases(size int64, groups []string) {
 	}
 
 	phase := func(name, key, limit string, value any) {
-		t.put(key, "phases."+name+"."+limit, value)
-		t.put("producerRate", "phases."+name+".arrivals", arrivals)
+		t.setPath(key, "phases."+name+"."+limit, value)
+		t.setPath("producerRate", "phases."+name+".arrivals", arrivals)
 	}
-	if minutes := t.integer("warmupDurationMinutes", 1); minutes > 0 {
+	if minutes := t.readInteger("warmupDurationMinutes", 1); minutes > 0 {
 		phase("warm-up", "warmupDurationMinutes", "duration", fmt.Sprintf("%dm", minutes))
 	}
 
 	const key = "consumerBacklogSizeGB"
-	switch gib := t.integer(key, 0); {
+	switch gib := t.readInteger(key, 0); {
 	case gib > 0 && rate <= 0:
-		t.Report(t.at(key), key, i18n.Sprintf("a backlog needs a `producerRate` above 0, as in OMB"), i18n.None)
+		t.Report(t.spanOf(key), key, i18n.Sprintf("a backlog needs a `producerRate` above 0, as in OMB"), i18n.None)
 	case gib > 0 && len(groups) == 0:
-		t.Report(t.at(key), key, i18n.Sprintf("a backlog needs consumers"),
+		t.Report(t.spanOf(key), key, i18n.Sprintf("a backlog needs consumers"),
 			i18n.Sprintf("set `subscriptionsPerTopic` and `consumerPerSubscription`"))
 	case gib > 0: // OMB counts a message once for each subscription
 		messages := fmt.Sprintf("%.0f", math.Ceil(float64(gib)*(1<<30)/float64(size)/float64(len(groups))))
@@ -310,15 +310,15 @@ func (t *ombTranslator) translatePhases(size int64, groups []string) {
 		phase("catch-up", key, "messages", messages)
 		t.notef("the phase `catch-up` is as long as `backlog`; OMB would end it when the backlog is down to `backlogDrainRatio`")
 		for _, g := range groups {
-			t.put(key, "phases.backlog.members."+g, 0)
-			t.put(key, "phases.catch-up.members."+g, t.out.Get("consumers").Get(g).Get("members").Text)
+			t.setPath(key, "phases.backlog.members."+g, 0)
+			t.setPath(key, "phases.catch-up.members."+g, t.out.Get("consumers").Get(g).Get("members").Text)
 		}
 	case rate <= 0:
 		t.notef("`producerRate: 0` sends as fast as the brokers acknowledge; for the highest rate at which consumers keep up, " +
 			"use `rmqbench capacity` with `--threshold 'lag bounded'`")
 	}
 
-	phase("load", "testDurationMinutes", "duration", fmt.Sprintf("%dm", t.positive("testDurationMinutes")))
+	phase("load", "testDurationMinutes", "duration", fmt.Sprintf("%dm", t.readPositive("testDurationMinutes")))
 }
 
 // ombHeader returns the comment at the top of a translated workload.
@@ -339,7 +339,7 @@ func Import(name string, opt Options) (string, error) {
 	}
 
 	opt.portable = true
-	p, err := load(src, text, opt)
+	p, err := compileSource(src, text, opt)
 	if err != nil {
 		return "", err
 	}

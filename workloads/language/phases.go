@@ -48,26 +48,26 @@ func (d *decoder) readPhases(o *object) {
 }
 
 func (d *decoder) readPhase(name, path string, n *node) workloads.Phase {
-	o := d.object(n, path, i18n.Sprintf("phase %s", quote(name)), "phase")
-	p := workloads.Phase{Name: name}
-	p.Warmup = o.flag("warmup", name == "warm-up" || name == "warmup")
-	p.Drain = o.flag("drain", name == workloads.DrainName)
-	if p.Warmup && p.Drain {
+	o := d.readObject(n, path, i18n.Sprintf("phase %s", quote(name)), "phase")
+	phase := workloads.Phase{Name: name}
+	phase.Warmup = o.flag("warmup", name == "warm-up" || name == "warmup")
+	phase.Drain = o.flag("drain", name == workloads.DrainName)
+	if phase.Warmup && phase.Drain {
 		d.Report(o.at, path, i18n.Sprintf("a phase cannot be `warmup` and `drain`"), i18n.Sprintf("leave one out"))
-		p.Warmup = false
-		p.Drain = false
-		return p
+		phase.Warmup = false
+		phase.Drain = false
+		return phase
 	}
 
 	d.scale = d.plan.Scale
-	if p.Warmup {
+	if phase.Warmup {
 		d.scale = 1
 	}
 
-	p.Duration = d.readPhaseDuration(o, p.Drain)
+	phase.Duration = d.readPhaseDuration(o, phase.Drain)
 
 	switch {
-	case p.Drain:
+	case phase.Drain:
 		for _, key := range []string{"arrivals", "messages"} {
 			if o.has(key) {
 				o.reject(key, i18n.Sprintf("a drain phase has no %s", key),
@@ -75,14 +75,14 @@ func (d *decoder) readPhase(name, path string, n *node) workloads.Phase {
 			}
 		}
 	case o.has("messages"):
-		d.readCounted(o, &p)
+		d.readCounted(o, &phase)
 	default:
-		p.Arrivals = d.readArrivals(o, p.Duration)
+		phase.Arrivals = d.readArrivals(o, phase.Duration)
 	}
 
-	d.readEvents(o, &p)
+	d.readEvents(o, &phase)
 	d.deferThresholds(o, name)
-	return p
+	return phase
 }
 
 // readPhaseDuration returns the length of a phase. It is 0 after an error, and if it follows from the number of messages.
@@ -98,7 +98,7 @@ func (d *decoder) readPhaseDuration(o *object, isDrain bool) time.Duration {
 		return 0
 	}
 
-	return max(d.scaled(o.duration("duration", time.Second, time.Millisecond, workloads.MaxDuration)), time.Millisecond)
+	return max(d.scaleTime(o.duration("duration", time.Second, time.Millisecond, workloads.MaxDuration)), time.Millisecond)
 }
 
 // checkPhaseOrder reports warm-ups that do not come first and drains that do not come last.
@@ -141,5 +141,5 @@ func (d *decoder) addDrain() {
 // drainTime returns how long a drain may take. `scale` can make it longer, because a
 // longer run may have a larger backlog at its end, but never shorter.
 func (d *decoder) drainTime(t time.Duration) time.Duration {
-	return max(t, d.scaled(t)) + d.defaults.Delay
+	return max(t, d.scaleTime(t)) + d.defaults.Delay
 }

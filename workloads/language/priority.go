@@ -18,7 +18,8 @@ func (d *decoder) readPriority(o *object) (weights []float64) {
 
 	mix := d.readWeighted(n, path, i18n.Sprintf("value"), example, func(text string, at span) {
 		if len(text) != 1 || text[0] < '0' || text[0] > '0'+workloads.MaxPriority {
-			d.Report(at, path, i18n.Sprintf("a priority is a whole number from 0 to %d, found %s", workloads.MaxPriority, quote(text)), example)
+			d.Report(at, path,
+				i18n.Sprintf("a priority is a whole number from 0 to %d, found %s", workloads.MaxPriority, quote(text)), example)
 		}
 	})
 

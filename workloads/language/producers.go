@@ -34,13 +34,14 @@ func (d *decoder) readProducers(o *object) {
 }
 
 func (d *decoder) readProducer(name, path string, n *node) workloads.Producer {
-	o := d.object(n, path, i18n.Sprintf("producer group %s", quote(name)), "producer")
+	o := d.readObject(n, path, i18n.Sprintf("producer group %s", quote(name)), "producer")
 	p := workloads.Producer{
-		Name:        name,
-		Topic:       d.readGroupTopic(o),
-		Count:       o.integer("count", 1, 1, maxInstances),
-		Timeout:     o.duration("timeout", defaultTimeout, time.Millisecond, maxTimeout),
-		Size:        d.readDist(o, "size", sizes, workloads.Dist{Kind: workloads.DistFixed, A: defaultSize}, workloads.MinSize, workloads.MaxSize),
+		Name:    name,
+		Topic:   d.readGroupTopic(o),
+		Count:   o.integer("count", 1, 1, maxInstances),
+		Timeout: o.duration("timeout", defaultTimeout, time.Millisecond, maxTimeout),
+		Size: d.readDist(o, "size", sizes, workloads.Dist{Kind: workloads.DistFixed, A: defaultSize},
+			workloads.MinSize, workloads.MaxSize),
 		Keys:        d.readKeys(o),
 		Tags:        d.readProducerTags(o),
 		Properties:  d.readProperties(o),
@@ -59,7 +60,7 @@ func (d *decoder) readProducer(name, path string, n *node) workloads.Producer {
 	p.MaxInFlight = o.integer("maxInFlight", inFlight, 1, maxInFlight)
 
 	p.Priority = d.readPriority(o)
-	if name := o.word("compression", "none", choices("producer", "compression")...); name != "none" {
+	if name := o.word("compression", "none", choicesOf("producer", "compression")...); name != "none" {
 		p.Compression = workloads.Compression(name)
 	}
 
@@ -166,7 +167,7 @@ func (d *decoder) applyDefaults(o *object, p *workloads.Producer) {
 	}
 
 	if d.defaults.Delay > 0 {
-		p.Delay = workloads.Delay{Share: 1, After: workloads.Dist{Kind: workloads.DistFixed, A: micros(d.defaults.Delay)}}
+		p.Delay = workloads.Delay{Share: 1, After: workloads.Dist{Kind: workloads.DistFixed, A: asMicros(d.defaults.Delay)}}
 	} else if d.defaults.Linger > 0 && !o.has("batch") && p.Compression == "" {
 		p.AutoBatch = &workloads.AutoBatch{Linger: d.defaults.Linger, Bytes: defaultBatchBytes, Messages: maxBatch}
 	}
@@ -186,18 +187,18 @@ func (d *decoder) readDelay(o *object) workloads.Delay {
 		return workloads.Delay{Share: 1, After: workloads.Dist{Kind: workloads.DistFixed, A: after}}
 	}
 
-	f := o.nested("delay", "delayForm")
-	out := workloads.Delay{Share: f.quantity("share", shares, 1, 0, 1)}
-	switch f.exclusiveKey("level", "after", "at") {
+	form := o.nested("delay", "delayForm")
+	out := workloads.Delay{Share: form.quantity("share", shares, 1, 0, 1)}
+	switch form.exclusiveKey("level", "after", "at") {
 	case "level":
-		out.Level = f.integer("level", 1, 1, maxLevel)
+		out.Level = form.integer("level", 1, 1, maxLevel)
 	case "after":
-		out.After = d.readDist(f, "after", times, workloads.Dist{Kind: workloads.DistFixed, A: minimum}, minimum, maximum)
+		out.After = d.readDist(form, "after", times, workloads.Dist{Kind: workloads.DistFixed, A: minimum}, minimum, maximum)
 	case "at":
-		out.After = workloads.Dist{Kind: workloads.DistFixed, A: f.quantity("at", times, minimum, minimum, maximum)}
+		out.After = workloads.Dist{Kind: workloads.DistFixed, A: form.quantity("at", times, minimum, minimum, maximum)}
 		out.FromStart = true
 	default:
-		f.required("after", i18n.Sprintf("for example `delay: 5s`, `delay: {level: 3}` or `delay: {after: 5s, share: 20%%}`"))
+		form.required("after", i18n.Sprintf("for example `delay: 5s`, `delay: {level: 3}` or `delay: {after: 5s, share: 20%%}`"))
 	}
 
 	return out
@@ -217,12 +218,12 @@ func (d *decoder) readTransaction(o *object) workloads.Transaction {
 		return workloads.Transaction{}
 	}
 
-	f := o.nested("transaction", "transactionForm")
-	t := workloads.Transaction{Commit: f.weight("commit"), Rollback: f.weight("rollback"), Unknown: f.weight("unknown")}
+	form := o.nested("transaction", "transactionForm")
+	t := workloads.Transaction{Commit: form.weight("commit"), Rollback: form.weight("rollback"), Unknown: form.weight("unknown")}
 	sum := t.Commit + t.Rollback + t.Unknown
 	if sum == 0 {
-		if !d.HasErrorIn(f.path) {
-			f.reportMissing(f.path, i18n.Sprintf("no outcome of `transaction` has a share"),
+		if !d.HasErrorIn(form.path) {
+			form.reportMissing(form.path, i18n.Sprintf("no outcome of `transaction` has a share"),
 				i18n.Sprintf("for example `transaction: {commit: 90%%, rollback: 10%%}`"))
 		}
 		return workloads.Transaction{}
@@ -231,7 +232,7 @@ func (d *decoder) readTransaction(o *object) workloads.Transaction {
 	t.Commit /= sum
 	t.Rollback /= sum
 	t.Unknown /= sum
-	t.CheckCommit = d.readTransactionCheck(f, t.Unknown > 0)
+	t.CheckCommit = d.readTransactionCheck(form, t.Unknown > 0)
 	return t
 }
 
@@ -284,7 +285,9 @@ func (d *decoder) readProducerTags(o *object) []workloads.Tag {
 
 // readWeighted reads one word, a list of words with equal shares, or a share for each word.
 // what says in messages what such a word is.
-func (d *decoder) readWeighted(n *node, path string, what, example i18n.Message, check func(name string, at span)) []workloads.Tag {
+func (d *decoder) readWeighted(
+	n *node, path string, what, example i18n.Message, check func(name string, at span),
+) []workloads.Tag {
 	var tags []workloads.Tag
 	add := func(name string, at span, weight float64) {
 		check(name, at)
@@ -358,41 +361,41 @@ func (d *decoder) readProperties(o *object) []workloads.Property {
 	var all []workloads.Property
 
 	// Each property is read like a key of one object.
-	f := d.newObject(n, o.pathTo("properties"), i18n.Plain("`properties`"))
+	form := d.newObject(n, o.pathTo("properties"), i18n.Plain("`properties`"))
 	for _, e := range n.Entries {
-		f.fields[e.Key] = e.Value
-		f.keySpans[e.Key] = e.At
+		form.fields[e.Key] = e.Value
+		form.keySpans[e.Key] = e.At
 
 		if !propertyName.MatchString(e.Key) {
-			d.Report(e.At, f.pathTo(e.Key), i18n.Sprintf("a property cannot be called %s", quote(e.Key)),
+			d.Report(e.At, form.pathTo(e.Key), i18n.Sprintf("a property cannot be called %s", quote(e.Key)),
 				i18n.Sprintf("use letters, digits and `._-`, a letter first, at most 64"))
 		} else if workloads.IsSystemProperty(e.Key) {
-			d.Report(e.At, f.pathTo(e.Key), i18n.Sprintf("%s is a system property of RocketMQ", quote(e.Key)),
+			d.Report(e.At, form.pathTo(e.Key), i18n.Sprintf("%s is a system property of RocketMQ", quote(e.Key)),
 				i18n.Sprintf("choose another name"))
 		}
 
-		if v := f.value(e.Key); v != nil {
-			all = append(all, d.readProperty(f, e.Key, v))
+		if v := form.value(e.Key); v != nil {
+			all = append(all, d.readProperty(form, e.Key, v))
 		}
 	}
 
 	return all
 }
 
-func (d *decoder) readProperty(f *object, key string, v *node) workloads.Property {
+func (d *decoder) readProperty(form *object, key string, v *node) workloads.Property {
 	if v.Kind == mapNode && isDistribution(v) {
-		return workloads.Property{Name: key, Number: d.readDist(f, key, numbers, workloads.Dist{Kind: workloads.DistFixed}, 0, 1e15)}
+		return workloads.Property{Name: key, Number: d.readDist(form, key, numbers, workloads.Dist{Kind: workloads.DistFixed}, 0, 1e15)}
 	}
 
-	values := d.readWeighted(v, f.pathTo(key), i18n.Sprintf("value"), i18n.Sprintf("for example `[cn, us]`"),
+	values := d.readWeighted(v, form.pathTo(key), i18n.Sprintf("value"), i18n.Sprintf("for example `[cn, us]`"),
 		func(value string, at span) {
 			if !isPropertyValue(value) {
-				d.Report(at, f.pathTo(key), i18n.Sprintf("a property cannot have the value %s", quote(value)),
+				d.Report(at, form.pathTo(key), i18n.Sprintf("a property cannot have the value %s", quote(value)),
 					i18n.Sprintf("use one line of text, at most %d bytes", MaxPropertyValue))
 			}
 		})
 	if len(values) == 0 && d.ErrorCount() == 0 {
-		d.Report(v.At, f.pathTo(key), i18n.Sprintf("property %s has no value", quote(key)), i18n.Sprintf("for example `[cn, us]`"))
+		d.Report(v.At, form.pathTo(key), i18n.Sprintf("property %s has no value", quote(key)), i18n.Sprintf("for example `[cn, us]`"))
 	}
 	return workloads.Property{Name: key, Values: values}
 }
@@ -404,16 +407,16 @@ func isPropertyValue(value string) bool {
 
 // readKeys reads `uniform` or `{kind: zipf, count: 1000}`.
 func (d *decoder) readKeys(o *object) workloads.Keys {
-	kind, f := d.readVariant(o, "keys", "none")
+	kind, form := d.readVariant(o, "keys", "none")
 	k := workloads.Keys{Kind: workloads.KeyKind(kind)}
 	if k.Kind == workloads.KeyNone {
 		return k
 	}
 
 	k.Prefix = defaultPrefix
-	if prefix, n := f.text("prefix"); n != nil {
+	if prefix, n := form.text("prefix"); n != nil {
 		if !keyPrefix.MatchString(prefix) {
-			d.Report(n.At, f.pathTo("prefix"), i18n.Sprintf("a key cannot begin with %s", quote(prefix)),
+			d.Report(n.At, form.pathTo("prefix"), i18n.Sprintf("a key cannot begin with %s", quote(prefix)),
 				i18n.Sprintf("use letters, digits and `._:/-`, at most 64"))
 		}
 		k.Prefix = prefix
@@ -421,44 +424,44 @@ func (d *decoder) readKeys(o *object) workloads.Keys {
 
 	switch k.Kind {
 	case workloads.KeyUniform:
-		k.Count = f.integer("count", defaultKeys, 1, maxKeys)
+		k.Count = form.integer("count", defaultKeys, 1, maxKeys)
 	case workloads.KeyZipf:
-		k.Count = f.integer("count", defaultKeys, 1, maxKeys)
-		k.S = f.quantity("exponent", numbers, defaultExponent, 0.01, 10)
+		k.Count = form.integer("count", defaultKeys, 1, maxKeys)
+		k.S = form.quantity("exponent", numbers, defaultExponent, 0.01, 10)
 	case workloads.KeyFlow:
-		d.readFlow(o, f, &k)
+		d.readFlow(o, form, &k)
 	}
 
 	return k
 }
 
 // readFlow reads the steps that each key goes through.
-func (d *decoder) readFlow(o, f *object, k *workloads.Keys) {
+func (d *decoder) readFlow(o, form *object, k *workloads.Keys) {
 	hint := i18n.Sprintf("for example `keys: {kind: flow, steps: [created, paid, shipped, received]}`")
 	if n := o.fields["keys"]; n.Kind == scalarNode {
-		d.Report(n.At, f.path, i18n.Sprintf("`flow` needs `steps`"), hint)
+		d.Report(n.At, form.path, i18n.Sprintf("`flow` needs `steps`"), hint)
 		return
 	}
 
-	k.Open = f.integer("open", defaultOpen, 1, maxKeys)
-	n := f.required("steps", hint)
+	k.Open = form.integer("open", defaultOpen, 1, maxKeys)
+	n := form.required("steps", hint)
 	if n == nil {
 		return
 	}
 	if n.Kind != listNode || len(n.Items) == 0 || len(n.Items) > maxEntries {
-		d.reportWrongKind(n, f.pathTo("steps"), i18n.Plain("`steps`"), i18n.Sprintf("a list of names"), hint)
+		d.reportWrongKind(n, form.pathTo("steps"), i18n.Plain("`steps`"), i18n.Sprintf("a list of names"), hint)
 		return
 	}
 
 	for _, item := range n.Items {
 		switch {
 		case item.Kind != scalarNode:
-			d.reportWrongKind(item, f.pathTo("steps"), i18n.Sprintf("a step"), i18n.Sprintf("a single value"), hint)
+			d.reportWrongKind(item, form.pathTo("steps"), i18n.Sprintf("a step"), i18n.Sprintf("a single value"), hint)
 		case !tagName.MatchString(item.Text):
-			d.Report(item.At, f.pathTo("steps"), i18n.Sprintf("a step cannot be %s", quote(item.Text)),
+			d.Report(item.At, form.pathTo("steps"), i18n.Sprintf("a step cannot be %s", quote(item.Text)),
 				i18n.Sprintf("it is the tag of its messages: use letters, digits and `._-`, at most 64"))
 		case slices.Contains(k.Steps, item.Text):
-			d.Report(item.At, f.pathTo("steps"), i18n.Sprintf("step %s appears twice", quote(item.Text)),
+			d.Report(item.At, form.pathTo("steps"), i18n.Sprintf("step %s appears twice", quote(item.Text)),
 				i18n.Sprintf("give it another name"))
 		}
 
@@ -470,7 +473,7 @@ func (d *decoder) readFlow(o, f *object, k *workloads.Keys) {
 // and the mapping, which is empty after a name and nil without a value.
 // The schema has a definition for each kind.
 func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
-	names := kinds(key)
+	names := kindsOf(key)
 	n := o.value(key)
 	if n == nil {
 		return def, nil
@@ -496,11 +499,11 @@ func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 		all = keysOf(k.Text + ending)
 	}
 
-	f := d.objectOf(n, o.pathTo(key), i18n.Plain(quote(key)), slices.Compact(slices.Sorted(slices.Values(all))))
-	if f.required("kind", format.OneOf(names)) == nil {
-		return def, f
+	form := d.readObjectWithKeys(n, o.pathTo(key), i18n.Plain(quote(key)), slices.Compact(slices.Sorted(slices.Values(all))))
+	if form.required("kind", format.OneOf(names)) == nil {
+		return def, form
 	}
-	return f.word("kind", def, names...), f
+	return form.word("kind", def, names...), form
 }
 
 // describesOnlyConsumers reports whether a workload has consumer groups, and no phase that sends.

@@ -33,15 +33,15 @@ type RecordLine struct {
 }
 
 // readRecords reads captured messages, which decide the sizes of the group's messages, and may decide their keys.
-func (d *decoder) readRecords(o, f *object, p *workloads.Producer) {
+func (d *decoder) readRecords(o, form *object, p *workloads.Producer) {
 	c := &p.Content
-	c.AtRandom = f.word("order", "sequential", choices("linesContent", "order")...) == "random"
+	c.AtRandom = form.word("order", "sequential", choicesOf("linesContent", "order")...) == "random"
 
 	example := "orders.jsonl"
 	if c.Kind == workloads.ContentFiles {
 		example = "orders/"
 	}
-	n := d.readContentPath(o, f, c.Kind, example)
+	n := d.readContentPath(o, form, c.Kind, example)
 	if n == nil {
 		return
 	}
@@ -49,7 +49,7 @@ func (d *decoder) readRecords(o, f *object, p *workloads.Producer) {
 	var err error
 	if c.Kind == workloads.ContentFiles {
 		c.Records, err = d.readDirectory(d.resolvePath(n))
-	} else if data := d.readContentFile(f, n); data != nil {
+	} else if data := d.readContentFile(form, n); data != nil {
 		c.Records, err = splitRecords(data, c.Kind)
 	} else {
 		return
@@ -60,7 +60,7 @@ func (d *decoder) readRecords(o, f *object, p *workloads.Producer) {
 		err = i18n.Errorf("it has no message")
 	}
 	if err != nil {
-		d.Report(n.At, f.pathTo("path"), i18n.Sprintf("%s: %s", quote(n.Text), errorWithoutPath(err)), i18n.None)
+		d.Report(n.At, form.pathTo("path"), i18n.Sprintf("%s: %s", quote(n.Text), errorWithoutPath(err)), i18n.None)
 		return
 	}
 
@@ -227,26 +227,27 @@ func parseRecord(line []byte) (workloads.Record, error) {
 		return workloads.Record{}, i18n.Errorf("it is not UTF-8; save the file as UTF-8, or write the body as `bodyBase64`")
 	}
 
-	var l RecordLine
+	var parsed RecordLine
 	decoder := json.NewDecoder(bytes.NewReader(line))
 	decoder.DisallowUnknownFields()
-	isObject := decoder.Decode(&l) == nil && json.Valid(line) // Decode ignores what follows the object
-	hasOneBody := (l.Body == nil) != (l.BodyBase64 == nil)
+	isObject := decoder.Decode(&parsed) == nil && json.Valid(line) // Decode ignores what follows the object
+	hasOneBody := (parsed.Body == nil) != (parsed.BodyBase64 == nil)
 	if !isObject || !hasOneBody {
-		return workloads.Record{}, i18n.Errorf("want a JSON object with `body` or `bodyBase64`, and at most `key`, `tag` and `properties`, " +
-			"whose values are strings; `kind: lines` sends each line as it is")
+		return workloads.Record{},
+			i18n.Errorf("want a JSON object with `body` or `bodyBase64`, and at most `key`, `tag` and `properties`, " +
+				"whose values are strings; `kind: lines` sends each line as it is")
 	}
 
-	r := workloads.Record{Body: l.BodyBase64, Key: l.Key, Tag: l.Tag}
+	r := workloads.Record{Body: parsed.BodyBase64, Key: parsed.Key, Tag: parsed.Tag}
 	var text string
-	if json.Unmarshal(l.Body, &text) == nil {
+	if json.Unmarshal(parsed.Body, &text) == nil {
 		r.Body = []byte(text)
-	} else if l.Body != nil {
-		r.Body = l.Body
+	} else if parsed.Body != nil {
+		r.Body = parsed.Body
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(l.Properties)) {
-		r.Properties = append(r.Properties, workloads.RecordProperty{Name: name, Value: l.Properties[name]})
+	for _, name := range slices.Sorted(maps.Keys(parsed.Properties)) {
+		r.Properties = append(r.Properties, workloads.RecordProperty{Name: name, Value: parsed.Properties[name]})
 	}
 
 	return r, r.Check()

@@ -28,7 +28,8 @@ func TestRecords(t *testing.T) {
 {"body": "a\nb"}
 {"bodyBase64": "/wA="}`},
 			[]workloads.Record{
-				{Body: []byte(`{ "n": 1.0 }`), Key: "k", Tag: "已付", Properties: []workloads.RecordProperty{{Name: "a", Value: "1"}, {Name: "b", Value: "2"}}},
+				{Body: []byte(`{ "n": 1.0 }`), Key: "k", Tag: "已付",
+					Properties: []workloads.RecordProperty{{Name: "a", Value: "1"}, {Name: "b", Value: "2"}}},
 				{Body: []byte("a\nb")}, {Body: []byte("\xff\x00")},
 			},
 		},

@@ -86,8 +86,8 @@ func (n *schemaNode) text() string {
 	return s
 }
 
-// definition returns the definition with this name. "" stands for the whole file.
-func definition(name string) *schemaNode {
+// definitionOf returns the definition with this name. "" stands for the whole file.
+func definitionOf(name string) *schemaNode {
 	if name == "" {
 		return schemaRoot()
 	}
@@ -99,22 +99,24 @@ func TopKeys() []string { return slices.Clone(keysOf("")) }
 
 // keysOf lists the keys of an object, in the order of the schema.
 func keysOf(name string) []string {
-	p := definition(name).at("properties")
+	p := definitionOf(name).at("properties")
 	if p == nil {
 		return nil
 	}
 	return p.keys
 }
 
-// choices lists the words that are allowed as the value of a key.
-func choices(name, key string) []string { return allowedWords(definition(name).at("properties", key)) }
+// choicesOf lists the words that are allowed as the value of a key.
+func choicesOf(name, key string) []string {
+	return allowedWords(definitionOf(name).at("properties", key))
+}
 
-// kinds lists the values of `kind` in the forms of a definition.
-func kinds(name string) []string { return formConstants(name, "kind") }
+// kindsOf lists the values of `kind` in the forms of a definition.
+func kindsOf(name string) []string { return formConstants(name, "kind") }
 
 // formConstants lists the constant values that a key has in the forms of a definition.
 func formConstants(name, key string) (all []string) {
-	for _, form := range definition(name).at("anyOf").items {
+	for _, form := range definitionOf(name).at("anyOf").items {
 		if kind := resolveRef(form).at("properties", key, "const"); kind != nil {
 			all = append(all, kind.text())
 		}
@@ -151,7 +153,7 @@ func allowedWords(n *schemaNode) []string {
 // resolveRef follows a $ref within the schema.
 func resolveRef(n *schemaNode) *schemaNode {
 	if name, ok := strings.CutPrefix(n.at("$ref").text(), "#/$defs/"); ok {
-		return definition(name)
+		return definitionOf(name)
 	}
 	return n
 }

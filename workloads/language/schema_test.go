@@ -242,7 +242,7 @@ func TestSchemaDefaults(t *testing.T) {
 	for name, text := range around {
 		plain := parse(t, strings.Replace(strings.ReplaceAll(text, "%%", "%"), "%s", "", 1))
 		for _, key := range keysOf(name) {
-			def := definition(name).at("properties", key, "default")
+			def := definitionOf(name).at("properties", key, "default")
 			if def == nil || key == "invisible" || (name == "transactionForm" && key == "commit") {
 				continue
 			}

@@ -58,7 +58,8 @@ func (d *decoder) checkSetForm(index int) bool {
 		d.Report(whole, "", i18n.Sprintf("expected `path=value`"),
 			i18n.Sprintf("for example `%[1]sphases.rush.arrivals.rate=5000/s` or `%[1]sseed=7`", prefix))
 	case strings.TrimSpace(set.Value) == "":
-		d.Report(whole, set.Path, i18n.Sprintf("no value after the `=`"), i18n.Sprintf("for example `%s=…`", prefix+printable(set.Path)))
+		d.Report(whole, set.Path, i18n.Sprintf("no value after the `=`"),
+			i18n.Sprintf("for example `%s=…`", prefix+printable(set.Path)))
 	case strings.ContainsAny(set.Value, "\n\r\x00") || !utf8.ValidString(text) || len(text) > maxLength:
 		d.Report(whole, set.Path, i18n.Sprintf("the value must be one line of text"), i18n.None)
 	default:
@@ -182,7 +183,7 @@ func (s *setter) intoMapping(n *node, k int) {
 	}
 
 	if isArrivalForm(part) && s.inArrivals(k) {
-		n.Entries = slices.DeleteFunc(n.Entries, func(e entry) bool { return excludes(part, e.Key) })
+		n.Entries = slices.DeleteFunc(n.Entries, func(e entry) bool { return formExcludes(part, e.Key) })
 	}
 
 	i := n.Index(part)

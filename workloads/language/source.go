@@ -71,7 +71,7 @@ func (d *decoder) readSource(src *source, text []byte) *node {
 
 	root.Entries = slices.Delete(root.Entries, i, i+1)
 	d.rewritten = true
-	return d.extend(src, root, base)
+	return d.mergeOverBase(src, root, base)
 }
 
 // noteShadowing records a file that is read where the user may expect the built-in workload of the same name.

@@ -26,8 +26,8 @@ type subject struct {
 	inPhaseSection bool // the threshold is listed in a phase, and does not name it
 }
 
-// fail reports an error in a part of the subject, and returns false.
-func (s *subject) fail(part string, message, hint i18n.Message) bool {
+// reportPart reports an error in a part of the subject, and returns false.
+func (s *subject) reportPart(part string, message, hint i18n.Message) bool {
 	at := s.d.subSpan(s.n, 0, s.text)
 	if i := strings.Index("."+s.text+".", "."+part+"."); i >= 0 {
 		at.Column += len([]rune(s.text[:i]))
@@ -37,10 +37,10 @@ func (s *subject) fail(part string, message, hint i18n.Message) bool {
 	return false
 }
 
-// split finds phase, group, operation and metric. It goes from right to left, because only the metric is required.
-func (s *subject) split() bool {
+// splitParts finds phase, group, operation and metric. It goes from right to left, because only the metric is required.
+func (s *subject) splitParts() bool {
 	if family := s.misspeltFamily(); family != nil {
-		return s.fail(s.text, i18n.Sprintf("there is no metric %s", quote(s.text)), format.OneOf(family))
+		return s.reportPart(s.text, i18n.Sprintf("there is no metric %s", quote(s.text)), format.OneOf(family))
 	}
 
 	match := lastPart.FindStringSubmatch(s.text)
@@ -64,9 +64,9 @@ func (s *subject) split() bool {
 		before = strings.Split(head, ".")
 	}
 
-	isBrokerMisplaced := hasBroker && (broker == "" || !slices.Contains(ops, before[len(before)-1]))
+	isBrokerMisplaced := hasBroker && (broker == "" || !slices.Contains(operations, before[len(before)-1]))
 	if isBrokerMisplaced || strings.Contains(metric, "@") {
-		return s.fail(s.text, i18n.Sprintf("a broker goes between the operation and the metric"),
+		return s.reportPart(s.text, i18n.Sprintf("a broker goes between the operation and the metric"),
 			i18n.Sprintf("for example `send@broker-a.p99`"))
 	}
 
@@ -80,7 +80,7 @@ func (s *subject) split() bool {
 // splitPhaseAndGroup interprets the parts before the operation. A single name of both a phase and a group means the phase.
 func (s *subject) splitPhaseAndGroup(rest []string) bool {
 	if s.inPhaseSection && len(rest) > 0 && rest[0] == s.t.Phase {
-		return s.fail(rest[0], i18n.Sprintf("the threshold is already listed in phase %s", quote(rest[0])),
+		return s.reportPart(rest[0], i18n.Sprintf("the threshold is already listed in phase %s", quote(rest[0])),
 			i18n.Sprintf("leave out `%s.`", rest[0]))
 	}
 
@@ -91,7 +91,7 @@ func (s *subject) splitPhaseAndGroup(rest []string) bool {
 
 	switch {
 	case len(rest) > maximum:
-		return s.fail(s.text, i18n.Sprintf("%s has too many parts", quote(s.text)),
+		return s.reportPart(s.text, i18n.Sprintf("%s has too many parts", quote(s.text)),
 			i18n.Sprintf("a threshold is `phase.group.send.p99`, `phase.send.p99`, `send.p99` or `lost`"))
 	case len(rest) == 2:
 		s.t.Phase = rest[0]
@@ -110,7 +110,7 @@ func (s *subject) splitPhaseAndGroup(rest []string) bool {
 func (s *subject) misspeltFamily() (family []string) {
 	first, rest, _ := strings.Cut(s.text, ".")
 	isMetric := results.LookupMetric(s.text).Scope != 0
-	hasOperation := slices.ContainsFunc(ops, func(op string) bool { return first == op || strings.Contains(rest, op) })
+	hasOperation := slices.ContainsFunc(operations, func(op string) bool { return first == op || strings.Contains(rest, op) })
 	if isMetric || hasOperation || s.isPhaseOrGroup(first) || s.d.incomplete {
 		return nil
 	}
@@ -148,25 +148,27 @@ func (s *subject) splitGap(before []string) bool {
 
 	switch {
 	case t.Def().Scope != results.OfFault:
-		return s.fail(t.Metric, i18n.Sprintf("a fault has no %s", quote(t.Metric)),
+		return s.reportPart(t.Metric, i18n.Sprintf("a fault has no %s", quote(t.Metric)),
 			didYouMean(t.Metric, results.MetricNames(results.OfFault)))
 	case len(before) == 0:
-		return s.fail(t.Metric, i18n.Sprintf("%s needs a kind of fault", quote(t.Metric)), i18n.Sprintf("for example %s", example))
+		return s.reportPart(t.Metric, i18n.Sprintf("%s needs a kind of fault", quote(t.Metric)),
+			i18n.Sprintf("for example %s", example))
 	case len(before) > 1 || s.inPhaseSection:
-		return s.fail(s.text, i18n.Sprintf("the outages of faults are judged over the whole run"),
+		return s.reportPart(s.text, i18n.Sprintf("the outages of faults are judged over the whole run"),
 			i18n.Sprintf("write %s in the `thresholds` of the workload", example))
 	case t.Cmp != "<" && t.Cmp != "<=":
-		return s.fail(s.text, i18n.Sprintf("an outage can only have an upper limit"), i18n.Sprintf("write %s", example))
+		return s.reportPart(s.text, i18n.Sprintf("an outage can only have an upper limit"), i18n.Sprintf("write %s", example))
 	case d.incomplete || d.HasErrorIn("phases"):
 		return false
 	}
 
 	if !d.plan.HasFault(faults.Action(before[0])) {
-		return s.fail(before[0], i18n.Sprintf("%s needs a fault %s, and no phase has one", quote(s.text), quote(before[0])),
+		return s.reportPart(before[0], i18n.Sprintf("%s needs a fault %s, and no phase has one", quote(s.text), quote(before[0])),
 			i18n.Sprintf("add one to the `events` of a phase, or leave out the threshold"))
 	}
 	if d.plan.SkipFaultProbes && (t.Metric == results.GapServer || t.Metric == results.GapRead) {
-		return s.fail(s.text, i18n.Sprintf("%s is measured by probes", quote(s.text)), i18n.Sprintf("remove `faultProbes: false`"))
+		return s.reportPart(s.text, i18n.Sprintf("%s is measured by probes", quote(s.text)),
+			i18n.Sprintf("remove `faultProbes: false`"))
 	}
 
 	t.Fault = before[0]
@@ -182,9 +184,9 @@ func (s *subject) cutOperation(parts []string) []string {
 
 	last := parts[len(parts)-1]
 	isName := s.isPhaseOrGroup(last)
-	isOperation := slices.Contains(ops, last) && (!isName || !s.hasNoOperation())
+	isOperation := slices.Contains(operations, last) && (!isName || !s.hasNoOperation())
 	isInPlaceOfOperation := len(parts) > 1 && !s.hasNoOperation()
-	isMisspeltOperation := !isName && (isInPlaceOfOperation || nearest(last, ops) != "")
+	isMisspeltOperation := !isName && (isInPlaceOfOperation || nearest(last, operations) != "")
 	if isOperation || isMisspeltOperation {
 		s.t.Op = last
 		return parts[:len(parts)-1]
@@ -203,8 +205,8 @@ func (s *subject) isGroup(name string) bool {
 	return slices.Contains(s.d.producerNames(), name) || slices.Contains(s.d.consumerNames(), name)
 }
 
-// check reports phases, groups, operations and metrics that do not exist.
-func (s *subject) check() bool {
+// checkParts reports phases, groups, operations and metrics that do not exist.
+func (s *subject) checkParts() bool {
 	t := s.t
 	if t.Fault != "" {
 		return true
@@ -213,8 +215,8 @@ func (s *subject) check() bool {
 	if !s.checkPhase() {
 		return false
 	}
-	if t.Op != "" && !slices.Contains(ops, t.Op) {
-		return s.fail(t.Op, i18n.Sprintf("%s is not an operation", quote(t.Op)), didYouMean(t.Op, ops))
+	if t.Op != "" && !slices.Contains(operations, t.Op) {
+		return s.reportPart(t.Op, i18n.Sprintf("%s is not an operation", quote(t.Op)), didYouMean(t.Op, operations))
 	}
 	return s.checkMetric() && s.checkBroker() && s.checkGroup()
 }
@@ -233,10 +235,10 @@ func (s *subject) checkPhase() bool {
 
 	// A single name before the operation may also be a misspelt group.
 	candidates := d.measuredPhases()
-	if withGroups := slices.Concat(candidates, s.groups()); t.Group == "" && nearest(t.Phase, withGroups) != "" {
+	if withGroups := slices.Concat(candidates, s.allowedGroups()); t.Group == "" && nearest(t.Phase, withGroups) != "" {
 		candidates = withGroups
 	}
-	return s.fail(t.Phase, i18n.Sprintf("there is no phase %s", quote(t.Phase)), s.suggest(t.Phase, candidates))
+	return s.reportPart(t.Phase, i18n.Sprintf("there is no phase %s", quote(t.Phase)), s.suggestPart(t.Phase, candidates))
 }
 
 // checkBroker reports what is not measured by broker. Whether the broker exists depends on the target; see
@@ -245,18 +247,18 @@ func (s *subject) checkBroker() bool {
 	switch t := s.t; {
 	case t.Broker == "":
 	case t.Group != "" || t.Op == "":
-		return s.fail(s.text, i18n.Sprintf("a broker is measured over all groups together"),
+		return s.reportPart(s.text, i18n.Sprintf("a broker is measured over all groups together"),
 			i18n.Sprintf("for example `send@broker-a.p99`"))
 	case countsAttempts(*t) && !s.isProducerSide():
-		return s.fail(s.text, i18n.Sprintf("the broker of a message that was not received is not known"),
+		return s.reportPart(s.text, i18n.Sprintf("the broker of a message that was not received is not known"),
 			i18n.Sprintf("leave out `@%s`", t.Broker))
 	}
 
 	return true
 }
 
-// suggest is didYouMean for a part before the operation, where a broker may have been written.
-func (s *subject) suggest(part string, candidates []string) i18n.Message {
+// suggestPart is didYouMean for a part before the operation, where a broker may have been written.
+func (s *subject) suggestPart(part string, candidates []string) i18n.Message {
 	if s.t.Op != "" && s.t.Broker == "" && strings.Contains(part, "broker") {
 		return i18n.Sprintf("for a broker, write `%s@%s.%s`", s.t.Op, part, s.t.Metric)
 	}
@@ -272,31 +274,31 @@ func (s *subject) checkMetric() bool {
 
 	switch {
 	case t.ServiceTime && (!s.isProducerSide() || t.Broker != ""):
-		return s.fail(s.text,
+		return s.reportPart(s.text,
 			i18n.Sprintf("service time is measured for `send` and `reply` only, over all brokers together"), i18n.None)
 	case scope == results.OfPhase && t.Op != "":
-		return s.fail(t.Op, i18n.Sprintf("%s belongs to a phase, not to an operation", quote(t.Metric)),
+		return s.reportPart(t.Op, i18n.Sprintf("%s belongs to a phase, not to an operation", quote(t.Metric)),
 			i18n.Sprintf("write `%s.%s %s …`", cmp.Or(t.Phase, "drain"), t.Metric, t.Cmp))
 	case scope == results.OfPhase && t.Phase == "":
-		return s.fail(t.Metric, i18n.Sprintf("%s needs a phase", quote(t.Metric)),
+		return s.reportPart(t.Metric, i18n.Sprintf("%s needs a phase", quote(t.Metric)),
 			i18n.Sprintf("for example `drain.%s %s …`", t.Metric, t.Cmp))
 	case scope == results.OfPhase && t.Group != "":
-		return s.fail(t.Group, i18n.Sprintf("%s applies to all consumer groups together", quote(t.Metric)),
+		return s.reportPart(t.Group, i18n.Sprintf("%s applies to all consumer groups together", quote(t.Metric)),
 			i18n.Sprintf("write `%s.%s %s …`", t.Phase, t.Metric, t.Cmp))
 	case (scope == results.OfLedger || scope == results.OfRun) && (t.Phase != "" || t.Op != ""):
 		if t.Group != "" && t.Def().Has(results.ByGroup) {
-			return s.fail(t.Metric, i18n.Sprintf("%s is counted over the whole run", quote(t.Metric)),
+			return s.reportPart(t.Metric, i18n.Sprintf("%s is counted over the whole run", quote(t.Metric)),
 				i18n.Sprintf("write `%s.%s %s …`", t.Group, t.Metric, t.Cmp))
 		}
-		return s.fail(t.Metric, i18n.Sprintf("%s is counted over the whole run", quote(t.Metric)),
+		return s.reportPart(t.Metric, i18n.Sprintf("%s is counted over the whole run", quote(t.Metric)),
 			i18n.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
 	case isOfOperation && t.Op == "":
-		return s.fail(t.Metric, i18n.Sprintf("%s needs an operation", quote(t.Metric)),
+		return s.reportPart(t.Metric, i18n.Sprintf("%s needs an operation", quote(t.Metric)),
 			i18n.Sprintf("write `%ssend.%s` or `%sreceive.%s`", lead, t.Metric, lead, t.Metric))
 	case t.Metric == "byteRate" && t.Op != "send" && t.Op != "receive":
-		return s.fail(t.Op, i18n.Sprintf("bytes are counted for `send` and `receive` only"), i18n.None)
+		return s.reportPart(t.Op, i18n.Sprintf("bytes are counted for `send` and `receive` only"), i18n.None)
 	case !isOfOperation && strings.TrimRight(t.Metric, "0123456789.") == "p":
-		return s.fail(t.Metric, i18n.Sprintf("%s is not a percentile", quote(t.Metric)),
+		return s.reportPart(t.Metric, i18n.Sprintf("%s is not a percentile", quote(t.Metric)),
 			i18n.Sprintf("write one between 0 and 100, with up to four decimals and no trailing zero, such as `p95` or `p99.9`"))
 	case !isOfOperation && !s.hasNoOperation():
 		candidates := results.MetricNames(results.OfOperation)
@@ -304,7 +306,7 @@ func (s *subject) checkMetric() bool {
 			candidates = slices.Concat(results.MetricNames(results.OfLedger), results.MetricNames(results.OfPhase), candidates,
 				results.MetricNames(results.OfRun))
 		}
-		return s.fail(t.Metric, i18n.Sprintf("there is no metric %s", quote(t.Metric)), didYouMean(t.Metric, candidates))
+		return s.reportPart(t.Metric, i18n.Sprintf("there is no metric %s", quote(t.Metric)), didYouMean(t.Metric, candidates))
 	}
 
 	return true
@@ -318,10 +320,10 @@ func (s *subject) checkGroup() bool {
 		return true
 	}
 	if t.Op == "" && !t.Def().Has(results.ByGroup) {
-		return s.fail(t.Group, i18n.Sprintf("%s is not counted by group", quote(t.Metric)),
+		return s.reportPart(t.Group, i18n.Sprintf("%s is not counted by group", quote(t.Metric)),
 			i18n.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
 	}
-	if slices.Contains(s.groups(), t.Group) {
+	if slices.Contains(s.allowedGroups(), t.Group) {
 		return true
 	}
 	if d.incomplete {
@@ -334,18 +336,18 @@ func (s *subject) checkGroup() bool {
 		if s.isProducerSide() {
 			kind = i18n.Sprintf("producer group")
 		}
-		return s.fail(t.Group, i18n.Sprintf("%s applies to a %s, which %s is not", quote(what), kind, quote(t.Group)),
-			didYouMean(t.Group, s.groups()))
+		return s.reportPart(t.Group, i18n.Sprintf("%s applies to a %s, which %s is not", quote(what), kind, quote(t.Group)),
+			didYouMean(t.Group, s.allowedGroups()))
 	}
 
-	return s.fail(t.Group, i18n.Sprintf("there is no group %s", quote(t.Group)), s.suggest(t.Group, s.groups()))
+	return s.reportPart(t.Group, i18n.Sprintf("there is no group %s", quote(t.Group)), s.suggestPart(t.Group, s.allowedGroups()))
 }
 
 // isProducerSide reports whether the operation is one of producers.
 func (s *subject) isProducerSide() bool { return s.t.Op == "send" || s.t.Op == "reply" }
 
-// groups returns the groups that the threshold may name.
-func (s *subject) groups() []string {
+// allowedGroups returns the groups that the threshold may name.
+func (s *subject) allowedGroups() []string {
 	if s.isProducerSide() {
 		return s.d.producerNames()
 	}

@@ -16,7 +16,7 @@ import (
 
 // The operations and comparisons of thresholds.
 var (
-	ops         = []string{"send", "receive", "reply", "delivery"}
+	operations  = []string{"send", "receive", "reply", "delivery"}
 	comparisons = []string{"<=", "<", ">=", ">", "==", "!="}
 )
 
@@ -47,33 +47,33 @@ func (d *decoder) readThresholds(o *object) {
 	if n := o.fields["thresholds"]; n != nil {
 		d.readThresholdList(thresholdList{list: n, path: "thresholds"})
 	}
-	for _, a := range d.phaseThresholdLists {
-		d.readThresholdList(a)
+	for _, list := range d.phaseThresholdLists {
+		d.readThresholdList(list)
 	}
 }
 
-func (d *decoder) readThresholdList(a thresholdList) {
-	n := a.list
+func (d *decoder) readThresholdList(list thresholdList) {
+	n := list.list
 	if n.Kind == nullNode {
 		return
 	}
 
 	if n.Kind != listNode {
-		d.reportWrongKind(n, a.path, i18n.Plain("`thresholds`"), i18n.Sprintf("a list"),
+		d.reportWrongKind(n, list.path, i18n.Plain("`thresholds`"), i18n.Sprintf("a list"),
 			i18n.Sprintf("for example `- rush.send.p99 <= 50ms`"))
 		return
 	}
 
 	if len(n.Items)+len(d.plan.Thresholds) > maxEntries {
-		d.Report(n.At, a.path, i18n.Sprintf("more than %d thresholds", maxEntries), i18n.None)
+		d.Report(n.At, list.path, i18n.Sprintf("more than %d thresholds", maxEntries), i18n.None)
 		return
 	}
 
 	for i, item := range n.Items {
-		path := fmt.Sprintf("%s.%d", a.path, i)
+		path := fmt.Sprintf("%s.%d", list.path, i)
 		o := d.newObject(item, path, i18n.None)
 		if item.Kind == mapNode {
-			o = d.object(item, path, i18n.Sprintf("a threshold"), "thresholdWithOptions")
+			o = d.readObject(item, path, i18n.Sprintf("a threshold"), "thresholdWithOptions")
 			item = o.required("threshold", i18n.Sprintf("for example `- {threshold: lost == 0, abortOnFail: true}`"))
 			if item == nil {
 				continue
@@ -90,7 +90,7 @@ func (d *decoder) readThresholdList(a thresholdList) {
 			continue // it uses an unknown variable
 		}
 
-		if t, ok := d.readThreshold(item, path, a.phase); ok {
+		if t, ok := d.readThreshold(item, path, list.phase); ok {
 			o.readAbortOnFail(&t)
 			o.readReplacesDefault(&t)
 			d.plan.Thresholds = append(d.plan.Thresholds, t)
@@ -148,7 +148,7 @@ func (d *decoder) readThreshold(n *node, path, phase string) (workloads.Threshol
 
 	value, window, windowed := cutWindow(right)
 	s := subject{d: d, n: n, path: path, text: left, t: &t, inPhaseSection: phase != ""}
-	ok := s.split() && s.check() && d.readLimitValue(n, path, value, &t)
+	ok := s.splitParts() && s.checkParts() && d.readLimitValue(n, path, value, &t)
 	if ok && windowed {
 		ok = d.readWindow(n, path, window, &t)
 	}

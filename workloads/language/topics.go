@@ -29,7 +29,7 @@ func (d *decoder) readTopics(o *object) {
 }
 
 func (d *decoder) readTopic(name, path string, n *node) workloads.Topic {
-	o := d.object(n, path, i18n.Sprintf("topic %s", quote(name)), "topic")
+	o := d.readObject(n, path, i18n.Sprintf("topic %s", quote(name)), "topic")
 	t := workloads.Topic{Name: name}
 	queues := defaultQueues
 	if count := o.integer("count", 1, 1, 1e9); count > 1 {

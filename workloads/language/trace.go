@@ -76,7 +76,7 @@ func (d *decoder) newTrial(o *object) (*decoder, *object) {
 func (d *decoder) readTraceSpec(n *node, path string, length time.Duration, a *workloads.Arrivals) {
 	t, ok := d.traces[n]
 	if !ok || t.length < length {
-		t = d.readTraceFile(d.object(n, path, i18n.Plain("`trace`"), "trace"), length)
+		t = d.readTraceFile(d.readObject(n, path, i18n.Plain("`trace`"), "trace"), length)
 	}
 	if d.traces != nil {
 		d.traces[n] = t
@@ -107,7 +107,7 @@ func (d *decoder) readTraceFile(o *object, length time.Duration) parsedTrace {
 	hint := i18n.Sprintf("for example `trace: {file: arrivals.csv, speed: 10}`")
 	opt := traceOptions{
 		speed:  o.quantity("speed", numbers, 1, 1e-6, 1e6),
-		values: o.word("values", "", choices("trace", "values")...),
+		values: o.word("values", "", choicesOf("trace", "values")...),
 	}
 	opt.column, _ = o.text("column")
 	_, file := o.requiredText("file", hint)

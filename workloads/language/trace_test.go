@@ -87,7 +87,10 @@ func inUTF16(order binary.AppendByteOrder, text string) string {
 func TestCurveFormats(t *testing.T) {
 	t.Parallel()
 
-	want := []workloads.RatePoint{{At: 0, PerSecond: 500}, {At: time.Minute, PerSecond: 500}, {At: time.Minute, PerSecond: 1250.5}, {At: 2 * time.Minute, PerSecond: 1250.5}}
+	want := []workloads.RatePoint{
+		{At: 0, PerSecond: 500}, {At: time.Minute, PerSecond: 500}, {At: time.Minute, PerSecond: 1250.5},
+		{At: 2 * time.Minute, PerSecond: 1250.5},
+	}
 	for name, c := range map[string]struct{ file, keys string }{
 		"counts":             {"0,30000\n60,75030\n", "values: counts"},
 		"counts by heading":  {"time,count\n20:00,30000\n20:01,75030\n", ""},
@@ -97,7 +100,8 @@ func TestCurveFormats(t *testing.T) {
 		"decimal comma":      {"time;TPS\n2026/1/2 3:04;500\n2026/1/2 3:05;1.250,5\n", ""},
 		"Grafana": {"\ufeff\"Time\",\"sum(x{a=\"\"b\"\",c=1})\"\r\n2026-01-02 03:04:00,500\r\n" +
 			"2026-01-02 03:05:00,\"1,250.5\"\r\n", "values: rates"},
-		"Grafana with units":          {"sep=,\n\"Time\",\"orders\"\n2026-01-02 03:04:00,500 req/s\n2026-01-02 03:05:00,1.2505K req/s\n", ""},
+		"Grafana with units": {"sep=,\n\"Time\",\"orders\"\n2026-01-02 03:04:00,500 req/s\n" +
+			"2026-01-02 03:05:00,1.2505K req/s\n", ""},
 		"compact seconds":             {"20261111205900,500\n20261111210000,1250.5\n", "values: rates"},
 		"compact minutes":             {"minute,tps\n202611112059,500\n202611112100,1250.5\n", ""},
 		"Unix by minute":              {"minute,count\n1700000040,30000\n1700000100,75030\n", ""},

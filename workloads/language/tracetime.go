@@ -64,8 +64,9 @@ func newTraceClock(first, heading string) (traceClock, error) {
 	return clock, nil
 }
 
-var errUnknownTimeUnit = i18n.Errorf("the unit of the times is not clear; give their column a heading such as `seconds` or `ms`, " +
-	"or write them as `2026-11-11 20:00:00`")
+var errUnknownTimeUnit = i18n.Errorf(
+	"the unit of the times is not clear; give their column a heading such as `seconds` or `ms`, " +
+		"or write them as `2026-11-11 20:00:00`")
 
 // unixUnitOf returns the unit, in seconds, in which v is a Unix time between 2001 and 2049, or 0 if there is none.
 func unixUnitOf(v float64) float64 {

@@ -111,19 +111,19 @@ func (m measure) parse(text string) (float64, *quantityError) {
 		number, name, tail := splitQuantity(rest)
 		value, err := strconv.ParseFloat(strings.ReplaceAll(number, "_", ""), 64)
 		if (err != nil && !errors.Is(err, strconv.ErrRange)) || strings.HasPrefix(number, "_") {
-			return 0, m.mismatch(text)
+			return 0, m.mismatchError(text)
 		}
 		if value < 0 {
 			return 0, &quantityError{i18n.Sprintf("%s cannot be negative: %s", m.name, quote(text)),
 				i18n.Sprintf("for example %s", m.example)}
 		}
 
-		factor, unitErr := m.factor(text, number, name, value)
+		factor, unitErr := m.factorOf(text, number, name, value)
 		if unitErr != nil {
 			return 0, unitErr
 		}
 		if seen && !m.compound {
-			return 0, m.mismatch(text)
+			return 0, m.mismatchError(text)
 		}
 
 		if factor < 0 {
@@ -143,7 +143,7 @@ func (m measure) parse(text string) (float64, *quantityError) {
 	return total, nil
 }
 
-func (m measure) mismatch(text string) *quantityError {
+func (m measure) mismatchError(text string) *quantityError {
 	what := m.name
 	if strings.HasPrefix(what.Text, "`") {
 		what = i18n.Sprintf("a number for %s", what)
@@ -159,9 +159,9 @@ func splitQuantity(s string) (number, unit, rest string) {
 
 var quantityPattern = regexp.MustCompile(`^((?:[-+0-9._][0-9._]*(?:[eE][-+]?[0-9]+)?)?)([^-0-9.]*)`)
 
-// factor returns the factor of a unit. For an unknown unit, the error says which one
+// factorOf returns the factor of a unit. For an unknown unit, the error says which one
 // was meant.
-func (m measure) factor(text, number, name string, value float64) (float64, *quantityError) {
+func (m measure) factorOf(text, number, name string, value float64) (float64, *quantityError) {
 	if i := slices.IndexFunc(m.units, func(u unit) bool { return u.name == name }); i >= 0 {
 		return m.units[i].factor, nil
 	}
@@ -218,7 +218,7 @@ func (m measure) format(v float64) string {
 	return format.Number(v)
 }
 
-func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
+func asMicros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
 
 // ParseRate parses a rate, "200k/s", and returns messages per second.
 func ParseRate(text string) (float64, error) { return parseQuantity(rates, text) }

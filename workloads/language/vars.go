@@ -26,12 +26,12 @@ func (d *decoder) substituteVariables(root *node) {
 
 	v := resolver{d: d, values: map[string]*node{}, used: map[string]bool{}}
 	if i := root.Index("vars"); i >= 0 {
-		v.declare(root.Entries[i].Value)
+		v.declareVariables(root.Entries[i].Value)
 		root.Entries = slices.Delete(root.Entries, i, i+1)
 		d.rewritten = true
 	}
 
-	v.walk(root, "")
+	v.substituteTree(root, "")
 	d.plan.Variables = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(v.names), maps.Keys(v.used)))))
 
 	for _, name := range v.names {
@@ -55,7 +55,7 @@ type resolver struct {
 	stack  []string // the variables that are being resolved
 }
 
-func (v *resolver) declare(n *node) {
+func (v *resolver) declareVariables(n *node) {
 	v.at = map[string]span{}
 
 	if n.Kind != mapNode && n.Kind != nullNode {
@@ -93,23 +93,23 @@ func (v *resolver) declare(n *node) {
 	}
 }
 
-func (v *resolver) walk(n *node, path string) {
+func (v *resolver) substituteTree(n *node, path string) {
 	switch n.Kind {
 	case scalarNode:
-		v.substitute(n, path)
+		v.substituteScalar(n, path)
 	case mapNode:
 		for _, e := range n.Entries {
-			v.walk(e.Value, strings.TrimPrefix(path+"."+e.Key, "."))
+			v.substituteTree(e.Value, strings.TrimPrefix(path+"."+e.Key, "."))
 		}
 	case listNode:
 		for i, item := range n.Items {
-			v.walk(item, fmt.Sprintf("%s.%d", path, i))
+			v.substituteTree(item, fmt.Sprintf("%s.%d", path, i))
 		}
 	}
 }
 
-// substitute replaces the variables in n. If one cannot be resolved, it reports that once and mutes n.
-func (v *resolver) substitute(n *node, path string) {
+// substituteScalar replaces the variables in n. If one cannot be resolved, it reports that once and mutes n.
+func (v *resolver) substituteScalar(n *node, path string) {
 	if !strings.Contains(n.Text, "${") {
 		return
 	}
@@ -117,29 +117,30 @@ func (v *resolver) substitute(n *node, path string) {
 	v.d.rewritten = true
 	rest := referencePattern.ReplaceAllString(n.Text, "")
 	if strings.Contains(rest, "${") {
-		v.fail(n, path, i18n.Sprintf("`${` is not closed"), i18n.Sprintf("write `${name}` or `${name:-default}`"))
+		v.reportAndMute(n, path, i18n.Sprintf("`${` is not closed"), i18n.Sprintf("write `${name}` or `${name:-default}`"))
 		return
 	}
 
-	text := referencePattern.ReplaceAllStringFunc(n.Text, func(ref string) string { return v.value(n, path, ref) })
+	text := referencePattern.ReplaceAllStringFunc(n.Text, func(ref string) string { return v.resolveReference(n, path, ref) })
 	if len(text) > strictyaml.MaxFileSize {
-		v.fail(n, path, i18n.Sprintf("the value is too long after its variables are substituted"), i18n.None)
+		v.reportAndMute(n, path, i18n.Sprintf("the value is too long after its variables are substituted"), i18n.None)
 		return
 	}
 
 	n.Text = text
 }
 
-func (v *resolver) fail(n *node, path string, message, hint i18n.Message) {
+func (v *resolver) reportAndMute(n *node, path string, message, hint i18n.Message) {
 	v.d.Report(n.At, path, message, hint)
 	v.d.Mute(n)
 }
 
-// value returns the value of one variable.
-func (v *resolver) value(n *node, path, ref string) string {
+// resolveReference returns the value of one variable.
+func (v *resolver) resolveReference(n *node, path, ref string) string {
 	m := variablePattern.FindStringSubmatch(ref[2 : len(ref)-1])
 	if m == nil {
-		v.fail(n, path, i18n.Sprintf("%s is not a variable", quote(ref)), i18n.Sprintf("write `${name}` or `${name:-default}`"))
+		v.reportAndMute(n, path, i18n.Sprintf("%s is not a variable", quote(ref)),
+			i18n.Sprintf("write `${name}` or `${name:-default}`"))
 		return ""
 	}
 
@@ -154,13 +155,13 @@ func (v *resolver) value(n *node, path, ref string) string {
 		v.reportUnknown(n, path, name)
 		return ""
 	case slices.Contains(v.stack, name):
-		v.fail(n, path, i18n.Sprintf("variable %s refers to itself", quote(name)),
+		v.reportAndMute(n, path, i18n.Sprintf("variable %s refers to itself", quote(name)),
 			i18n.Sprintf("give it a value without that reference"))
 		return ""
 	}
 
 	v.stack = append(v.stack, name)
-	v.substitute(target, "vars."+name)
+	v.substituteScalar(target, "vars."+name)
 	v.stack = v.stack[:len(v.stack)-1]
 	if target.Broken {
 		v.d.Mute(n)
@@ -180,5 +181,5 @@ func (v *resolver) reportUnknown(n *node, path, name string) {
 		return
 	}
 
-	v.fail(n, path, i18n.Sprintf("there is no variable %s", quote(name)), hint)
+	v.reportAndMute(n, path, i18n.Sprintf("there is no variable %s", quote(name)), hint)
 }

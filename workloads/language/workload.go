@@ -68,7 +68,7 @@ var (
 
 // readWorkload reads the whole tree into d.plan.
 func (d *decoder) readWorkload(root *node) {
-	o := d.object(root, "", i18n.Sprintf("the workload"), "")
+	o := d.readObject(root, "", i18n.Sprintf("the workload"), "")
 	if root.Kind != mapNode && root.Kind != nullNode {
 		return
 	}
@@ -136,7 +136,7 @@ func (d *decoder) readLimits(o *object) {
 		n.At = o.keySpans["limits"]
 	}
 
-	l := d.object(n, "limits", i18n.Plain("`limits`"), "limits")
+	l := d.readObject(n, "limits", i18n.Plain("`limits`"), "limits")
 	d.plan.Limits = workloads.Limits{
 		LatenessP99: l.duration("lateness", defaultLateness, time.Microsecond, time.Hour),
 		DropShare:   l.quantity("drops", shares, defaultDropShare, 0, 1),
