@@ -52,18 +52,19 @@ func TestAdvancedFeatures(t *testing.T) {
 		group(workloads.Producer{Name: "shop", Topic: "orders", Ordered: true,
 			Content: workloads.Content{Kind: workloads.ContentJSON, Template: `{"step":"{{step}}"}`},
 			Keys:    workloads.Keys{Kind: workloads.KeyFlow, Steps: []string{"created", "paid"}, Open: 50, Prefix: "order-"},
-			Properties: []workloads.Property{{Name: "region", Values: []workloads.Tag{{"cn", .7}, {"us", .3}}},
-				{Name: "channel", Values: []workloads.Tag{{"app", 1}}},
-				{Name: "kind", Values: []workloads.Tag{{"a", 1}, {"1", 1}}}, {Name: "amount",
+			Properties: []workloads.Property{{Name: "region", Values: []workloads.Tag{{Name: "cn", Weight: .7}, {Name: "us", Weight: .3}}},
+				{Name: "channel", Values: []workloads.Tag{{Name: "app", Weight: 1}}},
+				{Name: "kind", Values: []workloads.Tag{{Name: "a", Weight: 1}, {Name: "1", Weight: 1}}}, {Name: "amount",
 					Number: workloads.Dist{Kind: workloads.DistUniform, A: 1, B: 1000}}}}),
 		group(workloads.Producer{
 			Name: "logger", Topic: "logs", Batch: 16, Size: workloads.Dist{
-				Kind: workloads.DistEmpirical, Values: []workloads.Weighted{{512, .3}, {1024, .6}},
+				Kind: workloads.DistEmpirical, Values: []workloads.Weighted{{Value: 512, Weight: .3}, {Value: 1024, Weight: .6}},
 			},
 		}),
 		group(workloads.Producer{
 			Name: "timer", Topic: "later", Delay: workloads.Delay{
-				After: workloads.Dist{Kind: workloads.DistEmpirical, Values: []workloads.Weighted{{1e6, 1}, {2e6, 1}}}, Share: .2,
+				After: workloads.Dist{Kind: workloads.DistEmpirical,
+					Values: []workloads.Weighted{{Value: 1e6, Weight: 1}, {Value: 2e6, Weight: 1}}}, Share: .2,
 			},
 		}),
 		group(workloads.Producer{Name: "level", Topic: "later", Delay: workloads.Delay{Level: 3, Share: 1}}),
@@ -82,7 +83,7 @@ func TestAdvancedFeatures(t *testing.T) {
 
 	none := workloads.Dist{Kind: workloads.DistFixed}
 	sql := withConsumerDefaults(workloads.Consumer{Name: "sql", Members: 1, SQL: "region = 'cn' AND (amount > 100)", FromLast: true,
-		Processing: none, Fail: workloads.Fail{.1, -1}}, "orders", 20)
+		Processing: none, Fail: workloads.Fail{Share: .1, Attempts: -1}}, "orders", 20)
 	sql.PullBatch = 8
 	sql.MaxReconsume = 3
 
@@ -102,14 +103,19 @@ func TestAdvancedFeatures(t *testing.T) {
 	}
 
 	consumers := []workloads.Consumer{
-		of(workloads.Consumer{Name: "orderly", Tags: "paid", Fail: workloads.Fail{.01, 1}}, "orders", workloads.Orderly),
+		of(workloads.Consumer{Name: "orderly", Tags: "paid", Fail: workloads.Fail{Share: .01, Attempts: 1}}, "orders",
+			workloads.Orderly),
 		sql,
-		of(workloads.Consumer{Name: "all", Members: 1, Broadcast: true, Pause: workloads.Every{10 * s, 2 * s}}, "logs", workloads.Push),
-		of(workloads.Consumer{Name: "pop", Members: 1, Invisible: 30 * s, Slow: workloads.Slow{2, 10}}, "later", workloads.Pop),
-		of(workloads.Consumer{Name: "pull", Members: 1, Slow: workloads.Slow{1, 3}, Churn: workloads.Every{20 * s, 3 * s}},
+		of(workloads.Consumer{Name: "all", Members: 1, Broadcast: true, Pause: workloads.Every{Period: 10 * s, For: 2 * s}},
+			"logs", workloads.Push),
+		of(workloads.Consumer{Name: "pop", Members: 1, Invisible: 30 * s, Slow: workloads.Slow{Members: 2, Factor: 10}},
+			"later", workloads.Pop),
+		of(workloads.Consumer{
+			Name: "pull", Members: 1, Slow: workloads.Slow{Members: 1, Factor: 3}, Churn: workloads.Every{Period: 20 * s, For: 3 * s},
+		},
 			"bank", workloads.Pull),
 		of(workloads.Consumer{Name: "desk", Members: 1, Reply: workloads.Dist{Kind: workloads.DistFixed, A: 128},
-			Fail: workloads.Fail{.05, 2}}, "quotes", workloads.Push),
+			Fail: workloads.Fail{Share: .05, Attempts: 2}}, "quotes", workloads.Push),
 	}
 	if diff := cmp.Diff(consumers, got.Consumers); diff != "" {
 		t.Errorf("consumers (-want +got):\n%s", diff)
@@ -120,7 +126,7 @@ func TestAdvancedFeatures(t *testing.T) {
 		{Members: map[string]int{"orderly": 2}},
 		{Fault: &faults.Fault{Action: faults.Kill, Target: "broker-b", For: s}},
 		{At: 10 * s, Members: map[string]int{"orderly": 0, "pop": 3}},
-		{At: 12 * s, Pause: &workloads.Pause{"pull", s}},
+		{At: 12 * s, Pause: &workloads.Pause{Group: "pull", For: s}},
 		{At: 14 * s, Fault: &faults.Fault{Action: faults.Restart, Target: "broker-a"}},
 		{At: 16 * s, Fault: &faults.Fault{Action: faults.Freeze, Target: "broker-a", For: 2 * s}},
 		{At: 30 * s, Rewind: &workloads.Rewind{Group: "sql", First: true}},
@@ -139,7 +145,10 @@ func TestAdvancedFeatures(t *testing.T) {
 		t.Errorf("scale gives %+v", got.Phases)
 	}
 
-	bursts := []workloads.RatePoint{{0, 10}, {7 * s, 10}, {7 * s, 200}, {8 * s, 200}, {8 * s, 10}}
+	bursts := []workloads.RatePoint{
+		{At: 0, PerSecond: 10}, {At: 7 * s, PerSecond: 10}, {At: 7 * s, PerSecond: 200}, {At: 8 * s, PerSecond: 200},
+		{At: 8 * s, PerSecond: 10},
+	}
 	if diff := cmp.Diff(bursts, base.Arrivals[0].Rate[:5]); diff != "" || base.Arrivals[0].Planned(40*s) != 5*(70+200) {
 		t.Errorf("bursts plan %g (-want +got):\n%s", base.Arrivals[0].Planned(40*s), diff)
 	}

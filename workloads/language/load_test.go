@@ -110,13 +110,13 @@ func TestEverything(t *testing.T) {
 			Size:    workloads.Dist{Kind: workloads.DistLogNormal, A: 1024, B: .25, Min: 256, Max: 1 << 20},
 			Content: workloads.Content{Kind: workloads.ContentJSON, Template: `{"k":"{{key}}","s":{{sequence}},"p":{{producer}}}`},
 			Keys:    workloads.Keys{Kind: workloads.KeyZipf, Count: 1000, S: 1.5, Prefix: "sku-"},
-			Tags:    []workloads.Tag{{"created", .7}, {"paid", .3}},
+			Tags:    []workloads.Tag{{Name: "created", Weight: .7}, {Name: "paid", Weight: .3}},
 		}, {
 			Name: "logger", Topic: "logs", Batch: 1, Count: 1, MaxInFlight: 1024, Timeout: 3 * s,
 			Size:    workloads.Dist{Kind: workloads.DistUniform, A: 100, B: 2000},
 			Content: workloads.Content{Kind: workloads.ContentCompressible, Ratio: .25},
 			Keys:    workloads.Keys{Kind: workloads.KeySequential, Prefix: "l"},
-			Tags:    []workloads.Tag{{"info", 1}, {"warn", 1}},
+			Tags:    []workloads.Tag{{Name: "info", Weight: 1}, {Name: "warn", Weight: 1}},
 		}},
 		Consumers: []workloads.Consumer{
 			withConsumerDefaults(workloads.Consumer{Name: "billing", Members: 2, Tags: "paid || created",
@@ -133,12 +133,15 @@ func TestEverything(t *testing.T) {
 		Phases: []workloads.Phase{
 			{Name: "start", Duration: s, Warmup: true, Arrivals: []workloads.Arrivals{constant("shop", 20)}},
 			{Name: "calm", Duration: 4 * s, Arrivals: []workloads.Arrivals{
-				{Producer: "shop", Process: workloads.Poisson, Rate: []workloads.RatePoint{{0, 20}, {2 * s, 20}, {2 * s, 40}}},
-				{Producer: "logger", Process: workloads.Constant, Rate: []workloads.RatePoint{{s, 2}, {3 * s, 2000}}},
+				{Producer: "shop", Process: workloads.Poisson,
+					Rate: []workloads.RatePoint{{At: 0, PerSecond: 20}, {At: 2 * s, PerSecond: 20}, {At: 2 * s, PerSecond: 40}}},
+				{Producer: "logger", Process: workloads.Constant,
+					Rate: []workloads.RatePoint{{At: s, PerSecond: 2}, {At: 3 * s, PerSecond: 2000}}},
 			}},
 			{Name: "ramp", Duration: 2 * s,
 				Arrivals: []workloads.Arrivals{
-					{Producer: "shop", Process: workloads.Constant, Rate: []workloads.RatePoint{{0, 0}, {2 * s, 2000}}},
+					{Producer: "shop", Process: workloads.Constant,
+						Rate: []workloads.RatePoint{{At: 0, PerSecond: 0}, {At: 2 * s, PerSecond: 2000}}},
 				}},
 			{Name: "pause", Duration: s / 2},
 			{Name: "end", Duration: 60 * s, Drain: true},
