@@ -15,11 +15,12 @@ import (
 var (
 	// numberSettings matches the families of settings that may be given a number or a boolean.
 	numberSettings = regexp.MustCompile(`^(accessMessage|ack|allAck|asyncSend|autoCreate|brokerFastFailure|brokerHeartbeat|` +
-		`brokerNotActive|brokerPermission|checkCRC|checkSync|clean|commit|consumer|default|delete|disk|fileReserved|filterSupport|flush|` +
-		`haMax|haSend|haTransfer|inSync|longPolling|mappedFile|max|messageIndex|minInSync|osPageCache|pop|priority|pull|putMessage|query|` +
-		`registerNameServerPeriod|reject|revive|send|shortPolling|slave|sync|timer|totalReplicas|trace|transaction|transfer|transient|` +
-		`useReentrantLock|wait|warmMaped|enable(AutoInSync|CalcFilter|ConsumeQueueExt|Lmq|Mixed|MultiDispatch|Pop|PropertyFilter|Retry|` +
-		`Schedule|SlaveActing))|ThreadPool(Nums|QueueCapacity)$`)
+		`brokerNotActive|brokerPermission|checkCRC|checkSync|clean|commit|consumer|default|delete|disk|fileReserved|` +
+		`filterSupport|flush|haMax|haSend|haTransfer|inSync|longPolling|mappedFile|max|messageIndex|minInSync|osPageCache|` +
+		`pop|priority|pull|putMessage|query|registerNameServerPeriod|reject|revive|send|shortPolling|slave|sync|timer|` +
+		`totalReplicas|trace|transaction|transfer|transient|useReentrantLock|wait|warmMaped|enable(AutoInSync|CalcFilter|` +
+		`ConsumeQueueExt|Lmq|Mixed|MultiDispatch|Pop|PropertyFilter|Retry|Schedule|SlaveActing))|ThreadPool(Nums|` +
+		`QueueCapacity)$`)
 	numberValue = regexp.MustCompile(`(?i)^(-?\d+(\.\d+)?|true|false)$`)
 
 	// wordSettings may be given words.
