@@ -72,7 +72,6 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 		aborted:  make(chan struct{}),
 		active:   map[string]bool{},
 	}
-
 	endpoints.Nodes = c.Nodes
 	c.inspector = p.adapter(opt).Inspector(endpoints)
 	if c.operator == nil {
@@ -341,9 +340,13 @@ func (c *externalCluster) awaitRecovery(n Node, interval time.Duration, check fu
 // checkServing returns an error if a node does not accept connections, or is a broker that has not
 // registered yet, which the next run would not find.
 func (c *externalCluster) checkServing(n Node) error {
-	if err := dialAny(context.Background(), n.Address); err != nil || n.Role != RoleBroker || !c.profile.System.HasNameServers() {
+	if err := dialAny(context.Background(), n.Address); err != nil {
 		return err
 	}
+	if n.Role != RoleBroker || !c.profile.System.HasNameServers() {
+		return nil
+	}
+
 	groups, err := c.inspector.Groups(context.Background())
 	if err == nil && groupOf(groups, n.Address) == "" {
 		err = i18n.Errorf("the name servers do not know it")

@@ -3,6 +3,7 @@ package profiles
 import (
 	"context"
 	"io/fs"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -79,7 +80,8 @@ func (e *Effect) Undo(ctx context.Context) error {
 // closed. It returns errStopped if stopping is closed first.
 func (e *Effect) awaitEnd(exited, stopping <-chan struct{}) error {
 	var after <-chan time.Time // nil, which never fires, if the fault has no duration
-	if e.Fault.For > 0 || e.Fault.Action == faults.Restart || e.Fault.Action == faults.Corrupt {
+	endsByItself := e.Fault.For > 0 || e.Fault.Action == faults.Restart || e.Fault.Action == faults.Corrupt
+	if endsByItself {
 		after = time.After(e.Fault.For)
 	}
 
@@ -117,7 +119,7 @@ func CheckFaultFields(f faults.Fault) error {
 		return i18n.Errorf("%s: the direction must be out (what the target sends) or in (what it receives), not %q", f.Action, f.Way)
 	case (f.Action == faults.Delay || f.Action == faults.SlowDisk) != (f.By > 0):
 		return i18n.Errorf("%s: delay and slowDisk need an amount such as 50ms, and other faults take none", f.Action)
-	case (f.Action == faults.Loss) != (f.Share > 0) || f.Share > 1 || f.Share != f.Share:
+	case (f.Action == faults.Loss) != (f.Share > 0) || f.Share > 1 || math.IsNaN(f.Share):
 		return i18n.Errorf("%s: loss needs a share of the packets, above 0 and up to 100%%, and other faults take none", f.Action)
 	case faults.SelectsAll(f.Target) && f.Action != faults.PowerCut && kind != faults.Repair:
 		return i18n.Errorf("%s takes one node: only power-cut applies to %s", f.Action, f.Target)
@@ -147,7 +149,8 @@ func (p *Profile) CheckFault(f faults.Fault) error {
 	}
 
 	for i, name := range append([]string{f.Target}, f.Peers...) {
-		if name == "" || faults.SelectsAll(f.Target) || (i > 0 && name == faults.Clients) {
+		isClientsAsPeer := i > 0 && name == faults.Clients
+		if name == "" || faults.SelectsAll(f.Target) || isClientsAsPeer {
 			continue
 		}
 		if err := p.checkFaultTarget(name); err != nil {
@@ -161,8 +164,9 @@ func (p *Profile) CheckFault(f faults.Fault) error {
 // hasCommitLog reports whether the node with a name or role has a commit log, if there is such a node.
 func (p *Profile) hasCommitLog(nameOrRole string) bool {
 	role, _ := faults.ParseRole(nameOrRole)
-	return p.IsRocketMQ() && role.Name != faults.Leader && role.Name != faults.Follower &&
-		!slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.Name == nameOrRole && n.Role != RoleBroker })
+	isControllerRole := role.Name == faults.Leader || role.Name == faults.Follower
+	namesOtherNode := slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.Name == nameOrRole && n.Role != RoleBroker })
+	return p.IsRocketMQ() && !isControllerRole && !namesOtherNode
 }
 
 // Unsupported returns in one sentence why this profile does not offer a feature on this machine, and

@@ -103,7 +103,8 @@ func startLocal(ctx context.Context, p *Profile, opt Options) (Cluster, error) {
 
 		canceled, cancel := context.WithCancel(ctx)
 		cancel() // no need for a graceful stop
-		if err = errors.Join(err, c.Stop(canceled)); !errors.Is(err, errPortTaken) || attempt == maxStartAttempts {
+		err = errors.Join(err, c.Stop(canceled))
+		if !errors.Is(err, errPortTaken) || attempt == maxStartAttempts {
 			return nil, err
 		}
 	}
@@ -138,23 +139,10 @@ func (c *localCluster) start(ctx context.Context) error {
 }
 
 // createDirs creates the directories for logs and data, and checks that the disk has room.
-func (c *localCluster) createDirs() (err error) {
+func (c *localCluster) createDirs() error {
 	if c.opt.Data == "" {
-		parent := cmp.Or(c.opt.DataParent, os.TempDir())
-		if c.opt.DataParent != "" {
-			err = os.MkdirAll(parent, 0o755)
-		}
-		if err == nil {
-			c.tempDir, err = os.MkdirTemp(parent, "rmqbench-"+c.profile.Name+"-")
-		}
-		if err != nil {
-			return target.UsageError(
-				i18n.Errorf("creating a temporary directory for the nodes' data: %w; set TMPDIR or --data to a writable directory", err))
-		}
-
-		c.opt.Data = c.tempDir
-		if c.opt.ClaimDataDir != nil {
-			c.opt.ClaimDataDir(c.tempDir)
+		if err := c.createTempDir(); err != nil {
+			return err
 		}
 	}
 
@@ -171,6 +159,26 @@ func (c *localCluster) createDirs() (err error) {
 	}
 
 	return checkDisk(c.opt.Data)
+}
+
+// createTempDir creates a data directory that Stop removes.
+func (c *localCluster) createTempDir() (err error) {
+	if c.opt.Temp != "" {
+		err = os.MkdirAll(c.opt.Temp, 0o755)
+	}
+	if err == nil {
+		c.tempDir, err = os.MkdirTemp(c.opt.Temp, "rmqbench-"+c.profile.Name+"-")
+	}
+	if err != nil {
+		return target.UsageError(
+			i18n.Errorf("creating a temporary directory for the nodes' data: %w; set TMPDIR or --data to a writable directory", err))
+	}
+
+	c.opt.Data = c.tempDir
+	if c.opt.Temporary != nil {
+		c.opt.Temporary(c.tempDir)
+	}
+	return nil
 }
 
 // createSlots assigns all ports before any node starts, because controllers must know each other's.
@@ -247,12 +255,18 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 		}
 
 		portTaken := strings.Contains(strings.ToLower(strings.Join(p.Log.Tail(), "\n")), "address already in use")
+		asksForRetry := s.launch.RetryLine != "" && strings.Contains(err.Error(), s.launch.RetryLine)
+		// The members of a Raft group, and the nodes of other systems, have each other's ports in their files.
+		othersKnowPort := s.spec.Role == RoleController || c.profile.spec().UsesDLedger(&s.spec) || !c.profile.System.HasNameServers()
+
 		switch {
-		case s.launch.RetryLine != "" && strings.Contains(err.Error(), s.launch.RetryLine) && attempt < maxStartAttempts:
-			continue
-		case !s.portReserved || !portTaken || attempt == maxStartAttempts:
+		case attempt == maxStartAttempts:
 			return err
-		case s.spec.Role == RoleController || c.profile.spec().UsesDLedger(&s.spec) || !c.profile.System.HasNameServers():
+		case asksForRetry:
+			continue
+		case !s.portReserved || !portTaken:
+			return err
+		case othersKnowPort:
 			return i18n.Errorf("%w: %w", errPortTaken, err)
 		}
 
@@ -296,7 +310,8 @@ func (c *localCluster) writeConfig(s *nodeSlot) error {
 	for path, content := range s.launch.Files { // they may contain secrets
 		var err error
 		s.sandbox.Do(func() { err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o600)) })
-		if err == nil && filepath.Dir(path) == c.opt.Data && c.opt.Dir != c.opt.Data {
+		needsCopy := filepath.Dir(path) == c.opt.Data && c.opt.Dir != c.opt.Data
+		if err == nil && needsCopy {
 			content = []byte(c.secretFilter(s).Replace(string(secret.ConcealConfig(content))))
 			err = os.WriteFile(filepath.Join(c.opt.Dir, filepath.Base(path)), content, 0o600)
 		}
@@ -361,7 +376,7 @@ func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, er
 
 	node.PID = process.PID()
 	s.proc = &nodeProcess{Process: process, node: node, terminating: make(chan struct{})}
-	s.proc.exitExpected.Store(true)
+	s.proc.exitExpected.Store(true) // until watchForExit
 	if c.relay != nil {
 		s.proc.reachable = make(chan struct{})
 		go c.relayPorts(s, s.proc, s.Port, s.launch.Standby, restart)
@@ -412,7 +427,9 @@ func (c *localCluster) awaitHealthy(ctx context.Context) error {
 		return nil
 	}
 
-	for start, reported := time.Now(), ""; ; {
+	start := time.Now()
+	reported := ""
+	for {
 		pending := c.inspector().Pending(ctx, c.Nodes())
 		if pending.IsZero() {
 			return nil
@@ -424,9 +441,11 @@ func (c *localCluster) awaitHealthy(ctx context.Context) error {
 			}
 		}
 
-		if elapsed := time.Since(start); elapsed > healthTimeout {
+		elapsed := time.Since(start)
+		if elapsed > healthTimeout {
 			return i18n.Errorf("the nodes are running, but after %s %s; their logs are in %s", healthTimeout, pending, c.opt.Dir)
-		} else if elapsed > healthNoticeAfter && pending.Text != reported {
+		}
+		if elapsed > healthNoticeAfter && pending.Text != reported {
 			reported = pending.Text
 			c.opt.Notice(i18n.Sprintf("waiting: %s", pending))
 		}
@@ -519,7 +538,8 @@ func (c *localCluster) Nodes() (all []Node) {
 			continue
 		}
 		node := s.proc.node
-		if (s.proc.exitExpected.Load() || s.proc.HasExited()) && !isClosed(c.stopping) {
+		isDown := s.proc.exitExpected.Load() || s.proc.HasExited()
+		if isDown && !isClosed(c.stopping) {
 			node.PID = 0
 		}
 		all = append(all, node)

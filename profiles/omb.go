@@ -71,37 +71,15 @@ func (d *ombDecoder) decode() {
 	p.Kind = External
 	p.Description = "a driver file of the OpenMessaging Benchmark"
 	p.Name = cmp.Or(strings.Trim(notInName.ReplaceAllString(d.textOf("name"), "-"), "-_"), "omb")
-	p.NameServers, p.Cluster = d.addresses("namesrvAddr"), d.textOf("clusterName")
+	p.NameServers = d.addresses("namesrvAddr")
+	p.Cluster = d.textOf("clusterName")
 	p.Access.AccessKey, p.Access.SecretKey = d.user("accessKey", "secretKey")
 
 	switch class := d.textOf("driverClass"); class[strings.LastIndexByte(class, '.')+1:] {
 	case ombRemoting:
-		if d.LenientBool(d.root, d.use("autoBatch")) { // Java then sends every message in a batch, and does not compress batches
-			p.Producers.Linger = ombLinger
-		} else {
-			p.Producers.CompressFrom = max(1, int(d.LenientNumber(d.root, d.use("compressMsgBodyOverHowmuch"), ombCompressFrom)))
-		}
-
-		if d.LenientBool(d.root, d.use("enableBackpressure")) {
-			p.Producers.MaxInFlight = d.count("backpressureConcurrency", 1024, 1<<16)
-		}
-
-		for _, key := range []string{"vipChannelEnabled", "batchCQ"} {
-			if !d.LenientBool(d.root, key) { // off is how rmqbench works
-				d.use(key)
-			}
-		}
+		d.decodeRemoting()
 	case ombGRPC:
-		p.Endpoints = d.addresses("grpcEndpoint")
-		if p.Endpoints == nil && d.ErrorCount() == 0 {
-			d.failf(d.root, "%s needs grpcEndpoint, the HOST:PORT of a proxy", ombGRPC)
-		}
-
-		p.EndpointProtocol = GRPC
-		p.AdminAccess.AccessKey, p.AdminAccess.SecretKey = d.user("adminAccessKey", "adminSecretKey")
-		if d.LenientBool(d.root, d.use("sendDelayMsg")) {
-			p.Producers.Delay = time.Duration(d.count("delayTimeInSec", 0, 3*24*3600)) * time.Second
-		}
+		d.decodeGRPC()
 	default:
 		d.Report(d.root.Get("driverClass").At, "", i18n.Sprintf("this file of the OpenMessaging Benchmark is not for RocketMQ: "+
 			"want the driverClass %s or %s", ombRemoting, ombGRPC), i18n.None)
@@ -111,5 +89,38 @@ func (d *ombDecoder) decode() {
 		if e.Value.Kind != strictyaml.Null && !slices.Contains(d.used, e.Key) {
 			p.Ignored = append(p.Ignored, i18n.Printable(e.Key))
 		}
+	}
+}
+
+func (d *ombDecoder) decodeRemoting() {
+	p := d.profile
+	if d.LenientBool(d.root, d.use("autoBatch")) { // Java then sends every message in a batch, and does not compress batches
+		p.Producers.Linger = ombLinger
+	} else {
+		p.Producers.CompressFrom = max(1, int(d.LenientNumber(d.root, d.use("compressMsgBodyOverHowmuch"), ombCompressFrom)))
+	}
+
+	if d.LenientBool(d.root, d.use("enableBackpressure")) {
+		p.Producers.MaxInFlight = d.count("backpressureConcurrency", 1024, 1<<16)
+	}
+
+	for _, key := range []string{"vipChannelEnabled", "batchCQ"} {
+		if !d.LenientBool(d.root, key) { // off is how rmqbench works
+			d.use(key)
+		}
+	}
+}
+
+func (d *ombDecoder) decodeGRPC() {
+	p := d.profile
+	p.Endpoints = d.addresses("grpcEndpoint")
+	if p.Endpoints == nil && d.ErrorCount() == 0 {
+		d.failf(d.root, "%s needs grpcEndpoint, the HOST:PORT of a proxy", ombGRPC)
+	}
+
+	p.EndpointProtocol = GRPC
+	p.AdminAccess.AccessKey, p.AdminAccess.SecretKey = d.user("adminAccessKey", "adminSecretKey")
+	if d.LenientBool(d.root, d.use("sendDelayMsg")) {
+		p.Producers.Delay = time.Duration(d.count("delayTimeInSec", 0, 3*24*3600)) * time.Second
 	}
 }

@@ -119,12 +119,16 @@ func resolveIP(ctx context.Context, address string) string {
 // podAt returns the running pod with an IP address. It is nil if there are several, as in the network of a host.
 func podAt(ip string, pods []kubectl.Pod) (found *kubectl.Pod) {
 	for i := range pods {
-		if p := &pods[i]; ip != "" && p.Status.PodIP == ip && p.Status.Phase == "Running" && p.Metadata.DeletionTimestamp.IsZero() {
-			if found != nil {
-				return nil
-			}
-			found = p
+		pod := &pods[i]
+		isRunning := pod.Status.Phase == "Running" && pod.Metadata.DeletionTimestamp.IsZero()
+		if ip == "" || pod.Status.PodIP != ip || !isRunning {
+			continue
 		}
+
+		if found != nil {
+			return nil
+		}
+		found = pod
 	}
 
 	return found

@@ -36,7 +36,6 @@ func (c *localCluster) cutPower(ctx context.Context, e *Effect) (finish func() e
 	}
 
 	var processes []*nodeProcess
-
 	c.mu.Lock()
 	for _, s := range slots {
 		s.proc.exitExpected.Store(true)
@@ -45,9 +44,9 @@ func (c *localCluster) cutPower(ctx context.Context, e *Effect) (finish func() e
 	}
 	c.mu.Unlock()
 
-	// No node may react to the death of another, or to the errors of a disk without power.
+	// All nodes are stopped before any is killed: none may react to the death of another, or to the errors of a disk
+	// without power.
 	e.At = time.Now()
-
 	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
 		for _, p := range processes {
 			_ = p.Signal(signal) // a node that has crashed loses its unsynced data all the same
@@ -99,7 +98,6 @@ func (c *localCluster) corrupt(e *Effect, s *nodeSlot) error {
 	if len(done) > maxListed {
 		done = append(done[:maxListed], i18n.Sprintf("damaged %d more files", len(done)-maxListed))
 	}
-
 	e.damage.Store(&done)
 
 	for _, what := range done {

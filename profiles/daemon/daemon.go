@@ -229,6 +229,7 @@ func (s *server) serve(ctx context.Context, dir string, stop func() error) error
 
 	s.err = errors.Join(err, stop())
 	close(s.stopped)
+
 	over, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 
@@ -238,7 +239,16 @@ func (s *server) serve(ctx context.Context, dir string, stop func() error) error
 
 func (s *server) writeEndpoint(file, control string) error {
 	host, _ := os.Hostname() // "" matches any host
-	text, err := json.Marshal(&endpoint{s.profile.Name, host, os.Getpid(), s.cluster.NameServers(), control, s.token})
+	text, err := json.Marshal(&endpoint{
+		Profile:     s.profile.Name,
+		Host:        host,
+		PID:         os.Getpid(),
+		NameServers: s.cluster.NameServers(),
+		Control:     control,
+		Token:       s.token,
+	})
+
+	// The file is renamed into place, so that a client never reads a part of it.
 	if err == nil {
 		err = os.WriteFile(file+".new", text, 0o600)
 	}
@@ -370,26 +380,23 @@ func statusOf(n profiles.Node, roles *profiles.Roles, known bool) NodeStatus {
 // setReplication fills in a broker's epoch, in-sync state and lag.
 func (n *NodeStatus) setReplication(roles *profiles.Roles) {
 	for _, g := range roles.Groups {
-		if g.Name != n.Group {
+		own, isMember := findReplica(g, n.Address)
+		if g.Name != n.Group || !isMember {
 			continue
 		}
 
-		end := int64(-1)
-		for _, r := range g.Replicas {
-			if r.Address == g.Master {
-				end = r.Offset
-			}
-		}
-
-		for _, r := range g.Replicas {
-			if r.Address != n.Address {
-				continue
-			}
-			n.Epoch = g.Epoch
-			n.InSync = r.InSync
-			if lag := end - r.Offset; end >= 0 && r.Offset >= 0 {
-				n.Lag = &lag
-			}
+		n.Epoch = g.Epoch
+		n.InSync = own.InSync
+		if master, hasMaster := findReplica(g, g.Master); hasMaster && master.Offset >= 0 && own.Offset >= 0 {
+			n.Lag = new(master.Offset - own.Offset)
 		}
 	}
+}
+
+func findReplica(g profiles.Group, address string) (profiles.Replica, bool) {
+	i := slices.IndexFunc(g.Replicas, func(r profiles.Replica) bool { return r.Address == address })
+	if i < 0 {
+		return profiles.Replica{}, false
+	}
+	return g.Replicas[i], true
 }

@@ -97,9 +97,13 @@ func FindJars(ctx context.Context, version string, download bool, notice func(i1
 func (d *Distribution) findJars(ctx context.Context, download bool, notice func(i18n.Message)) error {
 	home := os.Getenv("ROCKETMQ_HOME")
 	if home == "" {
-		if err := d.useCache(ctx, download, notice); err != nil || !d.hasJar("broker") || d.hasJar("namesrv") {
+		if err := d.useCache(ctx, download, notice); err != nil {
 			return err
 		}
+		if hasOnlyBroker := d.hasJar("broker") && !d.hasJar("namesrv"); !hasOnlyBroker {
+			return nil
+		}
+
 		d.rest = &Distribution{Java: d.Java, JVM: d.JVM, Major: d.Major, Version: DefaultVersion}
 		return d.rest.useCache(ctx, download, notice)
 	}

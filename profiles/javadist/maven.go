@@ -43,14 +43,15 @@ func (p Product) Fetch(ctx context.Context, notice func(i18n.Message)) (*Distrib
 		cause, err := d.runMaven(ctx, p.Artifacts)
 		if errors.Is(err, exec.ErrNotFound) {
 			return i18n.Errorf("%w: found no mvn, which fetches the jars of %s; install Maven", ErrNoJava, p.Name)
-		} else if err != nil {
-			if notServed.MatchString(cause) && strings.Contains(cause, p.Version) {
-				err = target.UsageError(err)
-			}
-			return i18n.Errorf("fetching %s %s by Maven failed (%w); %s\n    %s", p.Name, p.Version, err, checkNetwork, cause)
+		}
+		if err == nil {
+			return nil
 		}
 
-		return nil
+		if notServed.MatchString(cause) && strings.Contains(cause, p.Version) { // the user has chosen a version that does not exist
+			err = target.UsageError(err)
+		}
+		return i18n.Errorf("fetching %s %s by Maven failed (%w); %s\n    %s", p.Name, p.Version, err, checkNetwork, cause)
 	})
 }
 

@@ -133,6 +133,7 @@ type bisection struct {
 
 // choose returns the next step, or the end.
 func (s *bisection) choose(at State) (Step, End) {
+	// A rate is repeated until it has a verdict, before the search moves on.
 	if n := len(s.done); n > 0 {
 		if last := s.done[n-1].Step; s.verdictOf(last.Rate, last.Hold) == undecided {
 			return s.step(last.Rate, last.Hold), Running
@@ -153,6 +154,7 @@ func (s *bisection) choose(at State) (Step, End) {
 		}
 	}
 
+	// The interval cannot be narrowed further. What remains is to confirm its two ends.
 	switch {
 	case !at.Held && top > 0 && s.needsRecheck(top):
 		return s.step(top, false), Running
@@ -297,10 +299,9 @@ func (s *bisection) state() State {
 	met := map[float64]bool{} // good rates; true if a hold run confirmed it
 	for _, r := range s.done {
 		v := s.verdictOf(r.Rate, true)
-		held := true
-		if v == undecided {
+		held := v != undecided
+		if !held {
 			v = s.verdictOf(r.Rate, false)
-			held = false
 		}
 
 		switch {
@@ -313,6 +314,7 @@ func (s *bisection) state() State {
 		}
 	}
 
+	// A good rate above a bad one does not count.
 	top := at.ceiling()
 	for rate, held := range met {
 		if rate > at.Rate && (top == 0 || rate < top) {

@@ -38,7 +38,9 @@ func rateRange(c *results.Capacity) (low, high float64, outliers int) {
 	low = rate
 	high = max(rate, c.Result.Missed)
 	for _, s := range c.Steps {
-		switch met, missed := s.Outcome == string(Met), s.Outcome == string(Missed); {
+		met := s.Outcome == string(Met)
+		missed := s.Outcome == string(Missed)
+		switch {
 		case met && s.Rate > rate*maxSpread, missed && s.Rate < rate/maxSpread:
 			outliers++
 		case met:
@@ -53,9 +55,13 @@ func rateRange(c *results.Capacity) (low, high float64, outliers int) {
 
 // explainNoPlan returns why the rate that was found cannot be extrapolated, or nothing if it can.
 func explainNoPlan(c *results.Capacity) i18n.Message {
-	switch low, high, outliers := rateRange(c); {
+	low, high, outliers := rateRange(c)
+	// A wide range is no contradiction if the bisection has not narrowed it either.
+	isScattered := high > low*maxSpread && high/low > c.Result.Missed/c.Result.Rate
+
+	switch {
 	case c.Result.Rate == 0:
-	case outliers > 1 || (high > low*maxSpread && high/low > c.Result.Missed/c.Result.Rate):
+	case outliers > 1 || isScattered:
 		return i18n.Coded("plan.noisy", "no plan: the runs contradict each other; use longer steps or a quieter machine")
 	case c.Result.End == string(Unmeasurable) && c.Inputs.Target > maxBlindFactor*c.Result.Rate:
 		return i18n.Coded("plan.unmeasurable", "no plan: --target is more than %d times the rate that could be measured",
@@ -72,12 +78,14 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 	if rate <= 0 {
 		return nil
 	}
+
 	in := &c.Inputs
 	p := &results.CapacityPlan{Target: in.Target, PerBroker: rate / float64(max(1, c.Brokers))}
 	p.UpperBound = c.Result.LowerBound || c.Result.End != string(Found)
 	if p.Target <= 0 {
 		p.Target = rate
 	}
+
 	usable := p.PerBroker * (1 - in.Headroom)
 	neededAt := func(limit float64) int { return max(1, int(math.Ceil(p.Target/usable*c.Result.Rate/limit-1e-9))) }
 	low, high, _ := rateRange(c)
@@ -93,6 +101,7 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 		}
 		p.AnonBytes = float64(s.Use.PeakAnonBytes)
 	}
+
 	// While one broker is down, the others have to take the whole load.
 	each := p.Target / float64(p.Needed)
 	p.DiskUsable = diskUsable
@@ -130,7 +139,6 @@ func planDrain(p *results.CapacityPlan, c *results.Capacity) {
 func (s *Search) measureDrain(ctx context.Context) error {
 	c := s.record
 	found := slices.Contains([]string{string(Found), string(MaxReached), string(Unmeasurable)}, c.Result.End)
-	away, back := memberOverrides(s.job.Plan)
 	if !found || c.Drain != nil || !s.needsDrain() || !explainNoPlan(c).IsZero() {
 		return nil
 	}
@@ -146,6 +154,7 @@ func (s *Search) measureDrain(ctx context.Context) error {
 	}
 
 	s.listener.DrainStarting(c.Phase, step.Rate)
+	away, back := memberOverrides(s.job.Plan)
 	last := s.lastSendingPhase()
 	rec, _, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverrides(s.loosenedDefaults()), setting.List{
 		override("limits.interval", "100ms"),
@@ -221,11 +230,12 @@ func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 
 	d := &results.CapacityDrain{Dir: runDirName(rec), Done: run.Ledger.Left == 0}
 	var worked []results.Point
+	lastPhase := run.Phases[len(run.Phases)-1].Name
 	for _, p := range rec.Points {
-		if n := p.Ops[results.OpReceive].Count; p.Phase == run.Phases[len(run.Phases)-1].Name && n > 0 && p.SpanMillis > 0 {
+		if n := p.Ops[results.OpReceive].Count; p.Phase == lastPhase && n > 0 && p.SpanMillis > 0 {
 			worked = append(worked, p)
-			d.Backlog = d.Backlog + n
-			d.Seconds = d.Seconds + float64(p.SpanMillis)/1e3
+			d.Backlog += n
+			d.Seconds += float64(p.SpanMillis) / 1e3
 		}
 	}
 
@@ -258,10 +268,11 @@ func drainRate(worked []results.Point, backlog int64) float64 {
 	var done, count, millis, all int64
 	for i, p := range worked {
 		n := p.Ops[results.OpReceive].Count
-		done, all = done+n, all+p.SpanMillis
+		done += n
+		all += p.SpanMillis
 		if i > 0 && float64(done) < 0.99*float64(backlog) {
-			count = count + n
-			millis = millis + p.SpanMillis
+			count += n
+			millis += p.SpanMillis
 		}
 	}
 

@@ -216,7 +216,7 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 		named = append(named, o.Phase)
 	}
 
-	best := false // the current choice is named by a threshold
+	choiceIsNamed := false
 	for _, p := range s.job.Plan.Phases {
 		mean, top := p.ScalableRates()
 		peak = max(peak, top)
@@ -224,11 +224,12 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 			continue
 		}
 
-		is := slices.Contains(named, p.Name)
-		if s.baseRate == 0 || (is && !best) || (is == best && mean > s.baseRate) {
+		isNamed := slices.Contains(named, p.Name)
+		isBetter := (isNamed && !choiceIsNamed) || (isNamed == choiceIsNamed && mean > s.baseRate)
+		if s.baseRate == 0 || isBetter {
 			s.baseRate = mean
 			s.record.Phase = p.Name
-			best = is
+			choiceIsNamed = isNamed
 		}
 	}
 
@@ -303,7 +304,8 @@ func (s *Search) minWindowRate() (lowest float64) {
 		}
 
 		const rounding = 1.01
-		lowest = max(lowest, rounding*s.baseRate*float64(results.MinSamples(q))*span/s.plannedMessages(o.Threshold)/o.Window.Seconds())
+		needed := rounding * s.baseRate * float64(results.MinSamples(q)) * span / s.plannedMessages(o.Threshold) / o.Window.Seconds()
+		lowest = max(lowest, needed)
 	}
 
 	return lowest
@@ -336,7 +338,8 @@ func (s *Search) thresholdPhase(o threshold) string { return cmp.Or(o.Phase, s.r
 // plannedMessages returns how many messages a threshold covers in the workload as written.
 func (s *Search) plannedMessages(t workloads.Threshold) (n float64) {
 	for _, p := range s.job.Plan.Phases {
-		if (t.Phase != "" && p.Name != t.Phase) || (t.Phase == "" && p.Warmup) {
+		isCovered := (t.Phase == "" && !p.Warmup) || (t.Phase != "" && p.Name == t.Phase)
+		if !isCovered {
 			continue
 		}
 		for _, a := range p.Arrivals {
@@ -382,9 +385,18 @@ func (s *Search) Estimate() Estimate {
 	for limit := s.options.Start; len(all) == 0 || limit < min(s.options.Max, 100*s.options.Start); limit *= 3 {
 		all = append(all, s.simulate(limit))
 	}
+
 	slices.SortStableFunc(all, func(a, b dryRun) int { return cmp.Compare(b.took, a.took) })
 	first, _ := Next(s.options, nil)
-	return Estimate{s.record.Thresholds, s.record.Phase, first.Rate, all[0].runs, all[len(all)-1].took, all[0].took}
+	longest, shortest := all[0], all[len(all)-1]
+	return Estimate{
+		Thresholds: s.record.Thresholds,
+		Phase:      s.record.Phase,
+		FirstRate:  first.Rate,
+		Runs:       longest.runs,
+		Shortest:   shortest.took,
+		Longest:    longest.took,
+	}
 }
 
 // dryRun is the cost of a simulated search.

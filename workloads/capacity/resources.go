@@ -47,7 +47,8 @@ func limitingStep(c *results.Capacity) *results.CapacityStep {
 	var edge *results.CapacityStep
 	for i := range c.Steps {
 		s := &c.Steps[i]
-		if s.Rate == bound && (s.Outcome != string(Met) || edge == nil || bound == c.Result.Rate) {
+		contradictsBound := s.Outcome == string(Met) && bound != c.Result.Rate // a bad rate may have been met once
+		if s.Rate == bound && (edge == nil || !contradictsBound) {
 			edge = s
 		}
 	}
@@ -88,63 +89,65 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 	return append(exhausted, others...)
 }
 
-func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.ResourceUse) {
-	rejected, kind := 0, ""
-	for _, k := range slices.Sorted(maps.Keys(u.Rejected)) {
-		rejected += u.Rejected[k]
-		if kind == "" || u.Rejected[k] > u.Rejected[kind] {
-			kind = k
-		}
+func brokerResources(c *results.Capacity, use *results.StepUse) (all []results.ResourceUse) {
+	if use.Planned > 0 {
+		all = append(all, rejectionUse(use))
 	}
-
-	if u.Planned > 0 {
-		share := float64(rejected) / float64(u.Planned)
-		all = append(all, results.ResourceUse{
-			Name:      Rejections,
-			Used:      share,
-			Unit:      "share",
-			Exhausted: share > maxErrorShare,
-			About:     kind,
-		})
-	}
-
-	disk := results.ResourceUse{Name: Disk, Used: u.WriteBytesSec, Unit: "bytes/s"}
-	if c.Calibration != nil {
-		disk.Limit = c.Calibration.AppendBytesSec
-	}
-
-	disk.Exhausted = nearLimit(disk)
-	if u.SyncFlush && u.IOStall != nil {
-		disk = results.ResourceUse{
-			Name:      Disk,
-			Used:      *u.IOStall,
-			Limit:     1,
-			Unit:      "share",
-			Exhausted: *u.IOStall >= stallShare || disk.Exhausted,
-		}
-	}
-
-	delivered := u.DeliveredSec * u.BodyBytes
-	cache := results.ResourceUse{
-		Name:      PageCache,
-		Used:      u.ReadBytesSec,
-		Unit:      "bytes/s",
-		Exhausted: delivered > 0 && u.ReadBytesSec > coldShare*delivered,
-	}
-
 	if c.NodeCores == 0 { // an external cluster, whose disks and CPUs are unknown
 		return all
 	}
 
-	broker := results.ResourceUse{
+	deliveredBytesSec := use.DeliveredSec * use.BodyBytes
+	cache := results.ResourceUse{
+		Name:      PageCache,
+		Used:      use.ReadBytesSec,
+		Unit:      "bytes/s",
+		Exhausted: deliveredBytesSec > 0 && use.ReadBytesSec > coldShare*deliveredBytesSec,
+	}
+
+	cpu := results.ResourceUse{
 		Name:  BrokerCPU,
-		Used:  u.BrokerCPU,
+		Used:  use.BrokerCPU,
 		Limit: min(float64(c.NodeCores), coresOf(&c.Environment)),
 		Unit:  "cores",
 	}
+	cpu.Exhausted = nearLimit(cpu)
 
-	broker.Exhausted = nearLimit(broker)
-	return append(all, disk, cache, broker)
+	return append(all, diskUse(c, use), cache, cpu)
+}
+
+// rejectionUse returns the share of sends that brokers rejected, with the most frequent reason.
+func rejectionUse(use *results.StepUse) results.ResourceUse {
+	total, mostFrequent := 0, ""
+	for _, reason := range slices.Sorted(maps.Keys(use.Rejected)) {
+		total += use.Rejected[reason]
+		if mostFrequent == "" || use.Rejected[reason] > use.Rejected[mostFrequent] {
+			mostFrequent = reason
+		}
+	}
+
+	share := float64(total) / float64(use.Planned)
+	return results.ResourceUse{Name: Rejections, Used: share, Unit: "share", Exhausted: share > maxErrorShare, About: mostFrequent}
+}
+
+// diskUse returns the bytes written or, if sends wait for the disk, the share of the time in which processes did so.
+func diskUse(c *results.Capacity, use *results.StepUse) results.ResourceUse {
+	written := results.ResourceUse{Name: Disk, Used: use.WriteBytesSec, Unit: "bytes/s"}
+	if c.Calibration != nil {
+		written.Limit = c.Calibration.AppendBytesSec
+	}
+	written.Exhausted = nearLimit(written)
+	if !use.SyncFlush || use.IOStall == nil {
+		return written
+	}
+
+	return results.ResourceUse{
+		Name:      Disk,
+		Used:      *use.IOStall,
+		Limit:     1,
+		Unit:      "share",
+		Exhausted: *use.IOStall >= stallShare || written.Exhausted,
+	}
 }
 
 func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []results.ResourceUse) {
@@ -159,9 +162,9 @@ func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []res
 		GeneratorSide: true,
 		UsedByRun:     min(u.NodesCPU+u.GeneratorCPU, cores),
 	}
-
 	machine.Exhausted = nearLimit(machine)
 	all = append(all, machine)
+
 	if c.Calibration != nil && c.NodeCores > 0 {
 		loop := results.ResourceUse{
 			Name:          Loopback,
@@ -170,7 +173,6 @@ func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []res
 			Unit:          "/s",
 			GeneratorSide: true,
 		}
-
 		loop.Exhausted = nearLimit(loop)
 		all = append(all, loop)
 	}
@@ -217,8 +219,8 @@ func setResult(c *results.Capacity, at State) {
 
 	c.Resources = resourcesOf(c)
 	setFindings(c)
-	bounded := at.Missed > 0 && (at.Unmeasurable == 0 || at.Missed < at.Unmeasurable)
 
+	bounded := at.Missed > 0 && (at.Unmeasurable == 0 || at.Missed < at.Unmeasurable)
 	ours := false
 	if len(c.Resources) > 0 && c.Resources[0].Exhausted {
 		ours = c.Resources[0].GeneratorSide
@@ -288,13 +290,13 @@ func (s *Search) addMessageUsage(run *results.Run, monitor *stepMonitor, u *resu
 		case o.Name == results.OpReceive:
 			u.DeliveredSec = o.Rate
 		case o.Name == results.OpSend && o.Count > 0:
-			u.BodyBytes, u.SendsSec = float64(o.Bytes)/float64(o.Count), o.SendRate()
+			u.BodyBytes = float64(o.Bytes) / float64(o.Count)
+			u.SendsSec = o.SendRate()
 		}
 	}
 
-	if n := len(monitor.logBytes); n > 1 && monitor.logBytes[0] >= 0 && monitor.logBytes[n-1] > monitor.logBytes[0] &&
-		run.Ledger.Acked > 0 {
-		u.StoredBytes = float64(monitor.logBytes[n-1]-monitor.logBytes[0]) / float64(run.Ledger.Acked)
+	if growth := monitor.logGrowth(); growth > 0 && run.Ledger.Acked > 0 {
+		u.StoredBytes = float64(growth) / float64(run.Ledger.Acked)
 	}
 
 	for _, p := range s.job.Plan.Producers {
@@ -320,7 +322,6 @@ func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
 
 		s := float64(p.SpanMillis) / 1e3
 		span += s
-
 		for name, n := range p.Nodes {
 			if name == results.GeneratorNode {
 				u.GeneratorCPU += n.CPU * s
@@ -328,7 +329,6 @@ func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
 			}
 
 			u.NodesCPU += n.CPU * s
-
 			if slices.ContainsFunc(rec.Run.Nodes, func(n results.Node) bool { return n.Name == name && n.Role == profiles.RoleBroker }) {
 				brokers[name] += n.CPU * s
 				u.WriteBytesSec += float64(n.WriteBytes)
@@ -373,6 +373,14 @@ func (w *stepMonitor) BrokersQueried(state runner.BrokerState) {
 	w.masters = max(w.masters, state.Masters)
 	w.replicas = max(w.replicas, state.Replicas)
 	w.logBytes = append(w.logBytes, state.LogBytes)
+}
+
+// logGrowth returns by how many bytes the commit logs grew during the load. It is not positive if that is unknown.
+func (w *stepMonitor) logGrowth() int64 {
+	if len(w.logBytes) < 2 || w.logBytes[0] < 0 {
+		return 0
+	}
+	return w.logBytes[len(w.logBytes)-1] - w.logBytes[0]
 }
 
 func (w *stepMonitor) Note(text i18n.Message) {

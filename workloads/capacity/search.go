@@ -60,7 +60,8 @@ func (s *Search) Run(ctx context.Context, listener Listener) (*results.Capacity,
 // finish computes the plan and saves the record.
 func (s *Search) finish() error {
 	c := s.record
-	c.Plan, c.NoPlan = nil, explainNoPlan(c)
+	c.Plan = nil
+	c.NoPlan = explainNoPlan(c)
 	if c.NoPlan.IsZero() {
 		c.Plan = planFor(c)
 	}
@@ -231,6 +232,7 @@ func (s *Search) runWorkload(ctx context.Context, sets ...setting.List) (*result
 	if err != nil {
 		return nil, nil, err
 	}
+
 	monitor.next = s.listener.RunStarting(job)
 	rec, problem := job.Run(ctx, monitor)
 	s.listener.RunEnded(runner.Result{Job: job, Record: rec, Err: problem})
@@ -244,8 +246,9 @@ func (s *Search) runWorkload(ctx context.Context, sets ...setting.List) (*result
 	}
 	s.record.SendsOnly = s.record.SendsOnly || rec.Run.Verdict.SendsOnly
 
-	// says nothing about the rate
-	if (ctx.Err() != nil || job.Options.Generators.Err() != nil) && rec.Run.Verdict.Status == results.Incomplete {
+	// A run that was cut short from outside says nothing about the rate.
+	wasCutShort := ctx.Err() != nil || job.Options.Generators.Err() != nil
+	if wasCutShort && rec.Run.Verdict.Status == results.Incomplete {
 		cause := rec.Run.Verdict.Cause()
 		s.record.Interrupted = append(s.record.Interrupted, results.InterruptedRun{
 			Dir:    runDirName(rec),
@@ -388,7 +391,7 @@ func (s *Search) errorLimits() (limits []workloads.Threshold) {
 	return limits
 }
 
-// thresholdOverrides returns the --set values that replace all thresholds of the workload, including those of its phases.
+// thresholdOverrides returns the settings that replace all thresholds of the workload, including those of its phases.
 func (s *Search) thresholdOverrides(thresholds []workloads.Threshold) setting.List {
 	var items []string
 	for _, t := range thresholds {

@@ -115,8 +115,9 @@ func findViolation(plan *workloads.Plan, rec *results.Record) i18n.Message {
 // generatorLate reports whether the generator fell behind its schedule, or stalled for too long.
 func (s *Search) generatorLate(g *results.GeneratorStats) bool {
 	limit := s.job.Plan.Limits.LatenessP99
-	return (g.Lateness.P99 != nil && time.Duration(*g.Lateness.P99)*time.Microsecond > limit) ||
-		time.Duration(g.GCMaxPauseMillis*float64(time.Millisecond)) > limit
+	fellBehind := g.Lateness.P99 != nil && time.Duration(*g.Lateness.P99)*time.Microsecond > limit
+	longestPause := time.Duration(g.GCMaxPauseMillis * float64(time.Millisecond))
+	return fellBehind || longestPause > limit
 }
 
 // evaluateThreshold returns the result of one threshold. short is a reason if a longer step would settle it.
@@ -167,8 +168,8 @@ func backlogTrend(rec *results.Record, phase string) trend {
 	for _, p := range rec.Points {
 		if p.Phase == phase {
 			samples = append(samples, sample{Seconds: float64(p.EndMillis) / 1e3, Messages: float64(p.Backlog)})
-			acked = acked + p.Ops[results.OpSend].Count
-			span = span + p.SpanMillis
+			acked += p.Ops[results.OpSend].Count
+			span += p.SpanMillis
 		}
 	}
 

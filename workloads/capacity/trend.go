@@ -127,8 +127,8 @@ func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 		}
 
 		send := p.Ops[results.OpSend]
-		offered = offered + send.Planned
-		completed = completed + send.Count + send.Errors
+		offered += send.Planned
+		completed += send.Count + send.Errors
 
 		// A distant target has rate × round trip in flight without any queue, and more as a ramp rises.
 		inTransit := math.Round(results.PerSecond(send.Planned, time.Duration(p.SpanMillis)*time.Millisecond) * fastest.Seconds())

@@ -16,8 +16,8 @@ import (
 // The pattern is relative to dir, and nothing outside dir is touched. It is an error if there is nothing to damage.
 func (s *Sandbox) Corrupt(dir, pattern string, damage faults.Damage) (done []i18n.Message, err error) {
 	var root *os.Root
-	s.Do(func() { root, err = os.OpenRoot(dir) })
-	if err != nil { // dir may be mounted only there
+	s.Do(func() { root, err = os.OpenRoot(dir) }) // dir may be mounted only there
+	if err != nil {
 		return nil, err
 	}
 	defer root.Close()

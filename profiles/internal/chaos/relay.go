@@ -94,8 +94,10 @@ func (r *Relay) SetPortOpen(node *Sandbox, port int, open bool) error {
 	for _, from := range r.ends {
 		key := listenerKey{direction{from, node}, port}
 		l := r.listeners[key]
+		isOpen := l != nil
 		switch {
-		case from == node || (l != nil) == open || (open && r.closed):
+		case from == node: // the node itself listens there
+		case isOpen == open, open && r.closed:
 		case !open:
 			_ = l.Close()
 			delete(r.listeners, key)
@@ -123,7 +125,8 @@ func (s *Sandbox) listen(port int) (l net.Listener, err error) {
 // filterListener applies the loss of both directions, because a handshake needs both. The caller
 // holds mu.
 func (r *Relay) filterListener(key listenerKey) {
-	setPacketLoss(r.listeners[key], 1-(1-r.links[key.direction].loss())*(1-r.links[key.reverse()].loss()))
+	passesBoth := (1 - r.links[key.direction].loss()) * (1 - r.links[key.reverse()].loss())
+	setPacketLoss(r.listeners[key], 1-passesBoth)
 }
 
 // filterConn applies the loss of each direction to the socket that receives it. The caller holds mu.
@@ -236,6 +239,8 @@ func (l *link) forward(dst, src *net.TCPConn) {
 		if err == nil {
 			continue
 		}
+
+		// The end of the stream must not overtake the data that is still in transit.
 		if queue != nil {
 			close(queue)
 			delivering.Wait()

@@ -58,8 +58,13 @@ func interceptSyncCalls(d *delay) error {
 // syncFilter returns a filter that intercepts syncCalls and allows all others. In struct
 // seccomp_data the number of the call is at offset 0, the architecture at 4.
 func syncFilter() []unix.SockFilter {
-	const load, equal, ret = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ |
-		unix.BPF_K, unix.BPF_RET | unix.BPF_K
+	const (
+		load  = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
+		equal = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
+		ret   = unix.BPF_RET | unix.BPF_K
+	)
+
+	// A jump counts the instructions that it skips. Those for syncCalls lead to the last one, and the other to the one before.
 	n := uint8(len(syncCalls))
 	program := []unix.SockFilter{
 		{Code: load, K: 4}, {Code: equal, K: auditArch, Jf: n + 1},

@@ -43,6 +43,7 @@ func Run(ctx context.Context, program string, args []string, env ...string) (str
 	cmd.Stdout = &out
 	cmd.Stderr = &out
 	cmd.WaitDelay = outputTimeout
+
 	wait, err := startChild(cmd)
 	if err == nil {
 		err = wait()
@@ -102,6 +103,7 @@ func Start(c Config) (*Process, error) {
 	cmd.Stdout = log
 	cmd.Stderr = log
 	cmd.WaitDelay = outputTimeout
+
 	p := &Process{Log: log, name: c.Name, cmd: cmd, started: time.Now(), exited: make(chan struct{})}
 	started := make(chan error)
 	go func() {
@@ -316,7 +318,8 @@ func (l *Log) copyErrors(dir, pattern string, earlier map[string]int64) {
 		}
 
 		_, _ = file.Seek(earlier[name], io.SeekStart) // or else it has some errors too many
-		for lines, isError := bufio.NewScanner(file), false; lines.Scan(); {
+		isError := false                              // an entry goes on until the next one begins
+		for lines := bufio.NewScanner(file); lines.Scan(); {
 			if entry := logEntry.FindStringSubmatch(lines.Text()); entry != nil {
 				isError = entry[1] == "ERROR"
 			}

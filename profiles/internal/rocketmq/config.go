@@ -45,8 +45,8 @@ func (a *adapter) config(node int, all []target.Placement) map[string]string {
 		conf["configStorePath"] = filepath.Join(at.Dir, "namesrv.properties")
 	case target.RoleController: // it takes its port from the list of peers
 		conf["controllerDLegerGroup"] = "controllers"
-		conf["controllerDLegerSelfId"], conf["controllerDLegerPeers"] = dledgerPeers(node,
-			a.spec.WithRole(target.RoleController), all, 0)
+		controllers := a.spec.WithRole(target.RoleController)
+		conf["controllerDLegerSelfId"], conf["controllerDLegerPeers"] = dledgerPeers(node, controllers, all, 0)
 		conf["controllerStorePath"] = filepath.Join(at.Dir, "controller")
 		conf["configStorePath"] = filepath.Join(at.Dir, "controller.properties")
 	case target.RoleBroker:
@@ -56,10 +56,13 @@ func (a *adapter) config(node int, all []target.Placement) map[string]string {
 		conf["brokerIP1"] = target.Loopback
 		conf["brokerIP2"] = target.Loopback
 		conf["storePathRootDir"] = filepath.Join(at.Dir, "store")
-		conf["brokerName"], conf["brokerId"] = a.spec.Nodes[node].Group(), cmp.Or(conf["brokerId"], "0")
+		conf["brokerName"] = a.spec.Nodes[node].Group()
+		conf["brokerId"] = cmp.Or(conf["brokerId"], "0")
 		if a.spec.Controllers() > 0 {
-			conf["enableControllerMode"], conf["controllerAddr"] = "true", a.addresses(target.RoleController, all)
-			conf["brokerId"], conf["brokerRole"] = "-1", "SLAVE" // until it is elected
+			conf["enableControllerMode"] = "true"
+			conf["controllerAddr"] = a.addresses(target.RoleController, all)
+			conf["brokerId"] = "-1"
+			conf["brokerRole"] = "SLAVE" // until it is elected
 		}
 		if a.spec.UsesDLedger(&a.spec.Nodes[node]) { // on the replication port, which has no other use then
 			conf["dLegerGroup"] = conf["brokerName"]

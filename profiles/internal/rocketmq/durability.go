@@ -54,25 +54,29 @@ func (a *adapter) Promise(broker map[string]string) target.Promise {
 		p.Level = target.Fsync
 	}
 
+	// It is false for a key that the broker does not report. 4.x has no keys for the number of replicas.
 	isOne := func(key string) bool {
 		n, err := strconv.Atoi(broker[key])
 		return err == nil && n < 2
-	} // 4.x has neither key
+	}
 
+	hasNoSlave := a.spec.StartsNodes() && len(a.replicasOf(a.spec.WithRole(target.RoleBroker)[0])) == 1
 	controlled := isTrue(broker, "enableControllerMode")
 	canShrink := false
 	switch {
-	case a.spec.StartsNodes() && len(a.replicasOf(a.spec.WithRole(target.RoleBroker)[0])) == 1:
+	case hasNoSlave:
 	case isTrue(broker, "enableDLegerCommitLog"):
 		cite("enableDLegerCommitLog")
 		p.Level = target.Replicated
 	case controlled && isTrue(broker, "allAckInSyncStateSet"):
 		cite("allAckInSyncStateSet", "minInSyncReplicas")
-		p.Level, canShrink = target.Replicated, isOne("minInSyncReplicas")
+		p.Level = target.Replicated
+		canShrink = isOne("minInSyncReplicas")
 	case controlled || SameValue(broker["brokerRole"], "SYNC_MASTER"):
 		cite("inSyncReplicas")
 		if !isOne("inSyncReplicas") {
-			p.Level, canShrink = target.Replicated, isTrue(broker, "enableAutoInSyncReplicas") && isOne("minInSyncReplicas")
+			p.Level = target.Replicated
+			canShrink = isTrue(broker, "enableAutoInSyncReplicas") && isOne("minInSyncReplicas")
 		}
 	}
 

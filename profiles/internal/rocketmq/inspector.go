@@ -97,9 +97,11 @@ func (v *inspector) Groups(ctx context.Context) (groups []target.Group, errs err
 func (v *inspector) FindControllers(ctx context.Context, groups []target.Group) []string {
 	for _, g := range groups {
 		for _, r := range g.Replicas {
-			if config, err := v.at(r.Address).Config(ctx, admin.Broker); config["enableControllerMode"] == "true" {
+			config, err := v.at(r.Address).Config(ctx, admin.Broker)
+			if config["enableControllerMode"] == "true" {
 				return strings.FieldsFunc(config["controllerAddr"], func(c rune) bool { return c == ';' })
-			} else if err == nil {
+			}
+			if err == nil {
 				return nil
 			}
 		}
@@ -233,8 +235,8 @@ func (v *inspector) countCaughtUp(ctx context.Context, g target.Group) int {
 	if end == 0 {
 		header := protocol.SendMessageRequestHeader{
 			ProducerGroup: "rmqbench",
-			Topic:         "BenchmarkTest",
-			DefaultTopic:  protocol.TopicAutoCreate, // 4.x always has the topic
+			Topic:         "BenchmarkTest", // 4.x always has this topic
+			DefaultTopic:  protocol.TopicAutoCreate,
 			BornTimestamp: time.Now().UnixMilli(),
 		}
 
@@ -263,6 +265,14 @@ func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started 
 		}
 	}
 
+	usesDLedger := slices.ContainsFunc(v.spec.Nodes, func(n target.NodeSpec) bool {
+		return n.Group() == g.Name && v.spec.UsesDLedger(&n)
+	})
+	masterIsVersion4 := slices.ContainsFunc(started, func(n target.Node) bool {
+		return n.Address == g.Master && strings.HasPrefix(n.Version, "4.")
+	})
+
+	// Only controllers report which replicas are in sync. Without them, each kind of group has its own evidence.
 	switch {
 	case slices.ContainsFunc(started, func(n target.Node) bool { return !registered[n.Address] }):
 		return i18n.Sprintf("%d of %d replicas of %s are registered", len(registered), len(started), g.Name)
@@ -270,11 +280,9 @@ func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started 
 		return i18n.Sprintf("%s has no master yet", g.Name)
 	case len(started) == 1:
 		return i18n.None
-	case slices.ContainsFunc(v.spec.Nodes, func(n target.NodeSpec) bool { return n.Group() == g.Name && v.spec.UsesDLedger(&n) }):
+	case usesDLedger:
 		inSync = 1 + countFunc(g.Replicas, func(r target.Replica) bool { return r.ID > 0 }) // a follower has found the leader
-	case slices.ContainsFunc(started, func(n target.Node) bool {
-		return n.Address == g.Master && strings.HasPrefix(n.Version, "4.")
-	}):
+	case masterIsVersion4:
 		inSync = v.countCaughtUp(ctx, g)
 	case len(v.Controllers) == 0:
 		status, _ := v.at(g.Master).HAStatus(ctx)

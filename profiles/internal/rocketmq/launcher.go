@@ -140,9 +140,10 @@ func (l *launcher) FixedPort(node int) (int, error) {
 func (l *launcher) StartOrder() [][]int {
 	nodes := l.spec.Nodes
 	brokers := l.spec.WithRole(target.RoleBroker)
-	first := map[string]int{}
+	first := map[string]int{} // by broker name: its first master or, without any, its first node
 	for _, i := range brokers {
-		if k, seen := first[nodes[i].Group()]; !seen || (isSlave(nodes[k].Settings) && !isSlave(nodes[i].Settings)) {
+		chosen, isChosen := first[nodes[i].Group()]
+		if !isChosen || (isSlave(nodes[chosen].Settings) && !isSlave(nodes[i].Settings)) {
 			first[nodes[i].Group()] = i
 		}
 	}
