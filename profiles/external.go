@@ -243,7 +243,7 @@ func (c *externalCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, e
 
 	n, err := findNode(ctx, c, f.Target)
 	if err == nil {
-		_, err = c.profile.command(n.Name, injectCommand(f.Action))
+		_, err = c.profile.findCommand(n.Name, injectCommand(f.Action))
 	}
 	if err == nil {
 		err = c.beginFault(n)
@@ -255,14 +255,14 @@ func (c *externalCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, e
 	e := newEffect(f)
 	e.Nodes = []Node{n}
 	e.At = time.Now()
-	injectErr := c.apply(n, injectCommand(f.Action))
+	injectErr := c.applyAction(n, injectCommand(f.Action))
 	e.Uncertainty = time.Since(e.At)
 
 	go func() {
 		if injectErr == nil {
 			_ = e.awaitEnd(nil, c.stopping) // it is undone in any case
 		}
-		c.endFault(e, c.undo(n, f))
+		c.endFault(e, c.undoFault(n, f))
 	}()
 
 	if injectErr != nil { // it may have taken effect all the same
@@ -272,8 +272,8 @@ func (c *externalCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, e
 	return e, nil
 }
 
-// apply runs a command to its end, so that the command that undoes it cannot overtake it.
-func (c *externalCluster) apply(n Node, a faults.Action) error {
+// applyAction runs a command to its end, so that the command that undoes it cannot overtake it.
+func (c *externalCluster) applyAction(n Node, a faults.Action) error {
 	return c.operator.Apply(context.Background(), Operation{Action: a, Node: n.Name})
 }
 
@@ -310,9 +310,9 @@ func (c *externalCluster) endFault(e *Effect, err error) {
 	c.faults.Done()
 }
 
-// undo ends a fault and waits until the node serves again.
-func (c *externalCluster) undo(n Node, f faults.Fault) error {
-	if err := c.apply(n, undoCommand(f.Action)); err != nil {
+// undoFault ends a fault and waits until the node serves again.
+func (c *externalCluster) undoFault(n Node, f faults.Fault) error {
+	if err := c.applyAction(n, undoCommand(f.Action)); err != nil {
 		return err
 	}
 	return c.awaitRecovery(n, recoveryPoll, func() (pending, fatal error) { return c.checkServing(n), nil })

@@ -96,7 +96,7 @@ func startLocal(ctx context.Context, p *Profile, opt Options) (Cluster, error) {
 			stopping:     make(chan struct{}),
 		}
 
-		err := c.start(ctx)
+		err := c.startNodes(ctx)
 		if err == nil {
 			return c, nil
 		}
@@ -110,7 +110,7 @@ func startLocal(ctx context.Context, p *Profile, opt Options) (Cluster, error) {
 	}
 }
 
-func (c *localCluster) start(ctx context.Context) error {
+func (c *localCluster) startNodes(ctx context.Context) error {
 	for _, step := range []func() error{c.createDirs, c.createSlots, c.createSandboxes} {
 		if err := step(); err != nil {
 			return err
@@ -129,8 +129,8 @@ func (c *localCluster) start(ctx context.Context) error {
 		}
 	}
 
-	for _, s := range c.slots {
-		if err := c.watchForExit(s.proc); err != nil {
+	for _, slot := range c.slots {
+		if err := c.watchForExit(slot.proc); err != nil {
 			return err
 		}
 	}
@@ -163,11 +163,11 @@ func (c *localCluster) createDirs() error {
 
 // createTempDir creates a data directory that Stop removes.
 func (c *localCluster) createTempDir() (err error) {
-	if c.opt.Temp != "" {
-		err = os.MkdirAll(c.opt.Temp, 0o755)
+	if c.opt.DataParent != "" {
+		err = os.MkdirAll(c.opt.DataParent, 0o755)
 	}
 	if err == nil {
-		c.tempDir, err = os.MkdirTemp(c.opt.Temp, "rmqbench-"+c.profile.Name+"-")
+		c.tempDir, err = os.MkdirTemp(c.opt.DataParent, "rmqbench-"+c.profile.Name+"-")
 	}
 	if err != nil {
 		return target.UsageError(
@@ -175,8 +175,8 @@ func (c *localCluster) createTempDir() (err error) {
 	}
 
 	c.opt.Data = c.tempDir
-	if c.opt.Temporary != nil {
-		c.opt.Temporary(c.tempDir)
+	if c.opt.ClaimDataDir != nil {
+		c.opt.ClaimDataDir(c.tempDir)
 	}
 	return nil
 }
@@ -184,26 +184,26 @@ func (c *localCluster) createTempDir() (err error) {
 // createSlots assigns all ports before any node starts, because controllers must know each other's.
 func (c *localCluster) createSlots() (err error) {
 	for i, spec := range c.profile.Nodes {
-		s := &nodeSlot{index: i, spec: spec, portOffsets: c.launcher.PortOffsets(i)}
-		s.Dir = filepath.Join(c.opt.Data, spec.Name)
-		s.ConfigFile = filepath.Join(c.opt.Data, spec.Name+".conf")
-		c.slots = append(c.slots, s)
+		slot := &nodeSlot{index: i, spec: spec, portOffsets: c.launcher.PortOffsets(i)}
+		slot.Dir = filepath.Join(c.opt.Data, spec.Name)
+		slot.ConfigFile = filepath.Join(c.opt.Data, spec.Name+".conf")
+		c.slots = append(c.slots, slot)
 
 		if c.opt.Pprof && c.profile.spec().KindOf(&spec) == Go {
-			if s.PprofPort, err = reservePorts(spec.Role, []int{0}); err != nil {
+			if slot.PprofPort, err = reservePorts(spec.Role, []int{0}); err != nil {
 				return err
 			}
 		}
 
-		if s.Port, err = c.launcher.FixedPort(i); err != nil {
+		if slot.Port, err = c.launcher.FixedPort(i); err != nil {
 			return err
 		}
 
-		if s.Port == 0 {
-			if err := c.assignPort(s); err != nil {
+		if slot.Port == 0 {
+			if err := c.assignPort(slot); err != nil {
 				return err
 			}
-		} else if busy := findBusyPort(s.Port, s.portOffsets); busy != 0 {
+		} else if busy := findBusyPort(slot.Port, slot.portOffsets); busy != 0 {
 			return i18n.Errorf("%s cannot start: port %d is in use by another process; stop that one, "+
 				"or leave listenPort out and let free ports be chosen", spec.Name, busy)
 		}
@@ -213,14 +213,14 @@ func (c *localCluster) createSlots() (err error) {
 }
 
 // assignPort reserves new ports for a node, in place of those that it has.
-func (c *localCluster) assignPort(s *nodeSlot) (err error) {
+func (c *localCluster) assignPort(slot *nodeSlot) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.portReserved {
-		releasePorts(s.Port, s.portOffsets)
+	if slot.portReserved {
+		releasePorts(slot.Port, slot.portOffsets)
 	}
-	s.Port, err = reservePorts(s.spec.Role, s.portOffsets)
-	s.portReserved = err == nil
+	slot.Port, err = reservePorts(slot.spec.Role, slot.portOffsets)
+	slot.portReserved = err == nil
 	return err
 }
 
@@ -234,58 +234,59 @@ func (c *localCluster) startStage(ctx context.Context, nodes []int) error {
 }
 
 // startNode starts a node for the first time and waits until it is ready.
-func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
+func (c *localCluster) startNode(ctx context.Context, slot *nodeSlot) error {
 	for attempt := 1; ; attempt++ {
-		if err := c.writeConfig(s); err != nil {
+		if err := c.writeConfig(slot); err != nil {
 			return err
 		}
-		if err := s.runInit(ctx, c.secretFilter(s)); err != nil {
+		if err := slot.runInit(ctx, c.secretFilter(slot)); err != nil {
 			return err
 		}
-		if err := s.sandbox.SyncDisk(); err != nil { // a power cut must take only what the node has written
-			return i18n.Errorf("creating the data directory of %s: %w", s.spec.Name, err)
+		if err := slot.sandbox.SyncDisk(); err != nil { // a power cut must take only what the node has written
+			return i18n.Errorf("creating the data directory of %s: %w", slot.spec.Name, err)
 		}
 
-		p, err := c.startProcess(s, false)
+		p, err := c.startProcess(slot, false)
 		if err != nil {
 			return err
 		}
-		if err = c.awaitReady(ctx, s, p); err == nil {
+		if err = c.awaitReady(ctx, slot, p); err == nil {
 			return nil
 		}
 
 		portTaken := strings.Contains(strings.ToLower(strings.Join(p.Log.Tail(), "\n")), "address already in use")
-		asksForRetry := s.launch.RetryLine != "" && strings.Contains(err.Error(), s.launch.RetryLine)
+		asksForRetry := slot.launch.RetryLine != "" && strings.Contains(err.Error(), slot.launch.RetryLine)
 		// The members of a Raft group, and the nodes of other systems, have each other's ports in their files.
-		othersKnowPort := s.spec.Role == RoleController || c.profile.spec().UsesDLedger(&s.spec) || !c.profile.System.HasNameServers()
+		othersKnowPort := slot.spec.Role == RoleController || c.profile.spec().UsesDLedger(&slot.spec) ||
+			!c.profile.System.HasNameServers()
 
 		switch {
 		case attempt == maxStartAttempts:
 			return err
 		case asksForRetry:
 			continue
-		case !s.portReserved || !portTaken:
+		case !slot.portReserved || !portTaken:
 			return err
 		case othersKnowPort:
 			return i18n.Errorf("%w: %w", errPortTaken, err)
 		}
 
-		if err := c.assignPort(s); err != nil {
+		if err := c.assignPort(slot); err != nil {
 			return err
 		}
 	}
 }
 
 // runInit runs Launch.Init in the sandbox, which may have its own file system.
-func (s *nodeSlot) runInit(ctx context.Context, filter *strings.Replacer) (err error) {
-	if len(s.launch.Init) == 0 {
+func (slot *nodeSlot) runInit(ctx context.Context, filter *strings.Replacer) (err error) {
+	if len(slot.launch.Init) == 0 {
 		return nil
 	}
 
 	var out string
-	s.sandbox.Do(func() { out, err = proc.Run(ctx, s.launch.Init[0], s.launch.Init[1:], s.launch.Env...) })
+	slot.sandbox.Do(func() { out, err = proc.Run(ctx, slot.launch.Init[0], slot.launch.Init[1:], slot.launch.Env...) })
 	if err != nil {
-		return i18n.Errorf("preparing the data directory of %s: %w; %s", s.spec.Name, err, proc.Cause(filter.Replace(out)))
+		return i18n.Errorf("preparing the data directory of %s: %w; %s", slot.spec.Name, err, proc.Cause(filter.Replace(out)))
 	}
 
 	return nil
@@ -293,7 +294,7 @@ func (s *nodeSlot) runInit(ctx context.Context, filter *strings.Replacer) (err e
 
 // writeConfig creates the data directory and the configuration file of a node. The directory of the logs, which
 // users keep and share, gets a copy without secrets.
-func (c *localCluster) writeConfig(s *nodeSlot) error {
+func (c *localCluster) writeConfig(slot *nodeSlot) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -302,42 +303,42 @@ func (c *localCluster) writeConfig(s *nodeSlot) error {
 		placements = append(placements, other.Placement)
 	}
 
-	s.launch = c.launcher.Configure(s.index, placements)
-	if err := os.MkdirAll(s.Dir, 0o755); err != nil {
-		return i18n.Errorf("creating the data directory of %s: %w", s.spec.Name, err)
+	slot.launch = c.launcher.Configure(slot.index, placements)
+	if err := os.MkdirAll(slot.Dir, 0o755); err != nil {
+		return i18n.Errorf("creating the data directory of %s: %w", slot.spec.Name, err)
 	}
 
-	for path, content := range s.launch.Files { // they may contain secrets
+	for path, content := range slot.launch.Files { // they may contain secrets
 		var err error
-		s.sandbox.Do(func() { err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o600)) })
+		slot.sandbox.Do(func() { err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o600)) })
 		needsCopy := filepath.Dir(path) == c.opt.Data && c.opt.Dir != c.opt.Data
 		if err == nil && needsCopy {
-			content = []byte(c.secretFilter(s).Replace(string(secret.ConcealConfig(content))))
+			content = []byte(c.secretFilter(slot).Replace(string(secret.ConcealConfig(content))))
 			err = os.WriteFile(filepath.Join(c.opt.Dir, filepath.Base(path)), content, 0o600)
 		}
 		if err != nil {
-			return i18n.Errorf("writing the config file of %s: %w", s.spec.Name, err)
+			return i18n.Errorf("writing the config file of %s: %w", slot.spec.Name, err)
 		}
 	}
 
-	for key, value := range s.launch.Settings {
-		c.settings[s.spec.Name+"."+key] = value
+	for key, value := range slot.launch.Settings {
+		c.settings[slot.spec.Name+"."+key] = value
 	}
 
 	return nil
 }
 
 // secretFilter returns a filter for the secrets that a node has been given.
-func (c *localCluster) secretFilter(s *nodeSlot) *strings.Replacer {
+func (c *localCluster) secretFilter(slot *nodeSlot) *strings.Replacer {
 	given := map[string]string{"secretKey": c.profile.Access.SecretKey}
 	maps.Copy(given, c.launcher.Settings())
-	maps.Copy(given, s.launch.Settings)
-	return secret.NewFilter(strings.Join(s.launch.Argv, " "), given)
+	maps.Copy(given, slot.launch.Settings)
+	return secret.NewFilter(strings.Join(slot.launch.Argv, " "), given)
 }
 
 // startProcess starts a new process in a slot, unless the cluster is stopping. Until watchForExit is
 // called, it is the caller who reports if the process exits.
-func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, error) {
+func (c *localCluster) startProcess(slot *nodeSlot, restart bool) (*nodeProcess, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -346,57 +347,57 @@ func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, er
 	}
 
 	node := Node{
-		Name:      s.spec.Name,
-		Role:      s.spec.Role,
-		Group:     s.spec.Group(),
-		Kind:      c.profile.spec().KindOf(&s.spec),
-		Version:   s.launch.Version,
-		Address:   s.Address(),
-		Command:   secret.ConcealCommand(strings.Join(s.launch.Argv, " ")),
-		Data:      s.Dir,
-		Log:       filepath.Join(c.opt.Dir, s.spec.Name+".log"),
-		Endpoints: s.launch.Endpoints,
+		Name:      slot.spec.Name,
+		Role:      slot.spec.Role,
+		Group:     slot.spec.Group(),
+		Kind:      c.profile.spec().KindOf(&slot.spec),
+		Version:   slot.launch.Version,
+		Address:   slot.Address(),
+		Command:   secret.ConcealCommand(strings.Join(slot.launch.Argv, " ")),
+		Data:      slot.Dir,
+		Log:       filepath.Join(c.opt.Dir, slot.spec.Name+".log"),
+		Endpoints: slot.launch.Endpoints,
 	}
 
 	process, err := proc.Start(proc.Config{
 		Name:      node.Name,
-		Argv:      s.launch.Argv,
-		Env:       slices.Concat(s.launch.Env, c.opt.Env),
-		Dir:       s.Dir,
+		Argv:      slot.launch.Argv,
+		Env:       slices.Concat(slot.launch.Env, c.opt.Env),
+		Dir:       slot.Dir,
 		LogFile:   node.Log,
 		AppendLog: restart,
-		ReadyLine: s.launch.ReadyLine,
-		OwnLogs:   s.launch.OwnLogs,
-		OnThread:  s.sandbox.Do,
-		Filter:    c.secretFilter(s),
+		ReadyLine: slot.launch.ReadyLine,
+		OwnLogs:   slot.launch.OwnLogs,
+		OnThread:  slot.sandbox.Do,
+		Filter:    c.secretFilter(slot),
 	})
 	if err != nil {
 		return nil, err
 	}
 
 	node.PID = process.PID()
-	s.proc = &nodeProcess{Process: process, node: node, terminating: make(chan struct{})}
-	s.proc.exitExpected.Store(true) // until watchForExit
+	slot.proc = &nodeProcess{Process: process, node: node, terminating: make(chan struct{})}
+	slot.proc.exitExpected.Store(true) // until watchForExit
 	if c.relay != nil {
-		s.proc.reachable = make(chan struct{})
-		go c.relayPorts(s, s.proc, s.Port, s.launch.Standby, restart)
+		slot.proc.reachable = make(chan struct{})
+		go c.relayPorts(slot, slot.proc, slot.Port, slot.launch.Standby, restart)
 	}
 
-	return s.proc, nil
+	return slot.proc, nil
 }
 
 // awaitReady waits until a process is ready. After an error the process has exited.
-func (c *localCluster) awaitReady(ctx context.Context, s *nodeSlot, p *nodeProcess) error {
+func (c *localCluster) awaitReady(ctx context.Context, slot *nodeSlot, p *nodeProcess) error {
 	reachable := p.reachable
-	if s.launch.Standby {
+	if slot.launch.Standby {
 		reachable = nil
 	}
 
-	boot, err := p.AwaitReady(ctx, s.launch.ReadyTimeout, reachable)
-	if err == nil && s.launch.CheckLog != nil {
+	boot, err := p.AwaitReady(ctx, slot.launch.ReadyTimeout, reachable)
+	if err == nil && slot.launch.CheckLog != nil {
 		var log []byte
 		if log, err = os.ReadFile(p.node.Log); err == nil {
-			err = s.launch.CheckLog(string(log))
+			err = slot.launch.CheckLog(string(log))
 		}
 	}
 
@@ -430,14 +431,14 @@ func (c *localCluster) awaitHealthy(ctx context.Context) error {
 	start := time.Now()
 	reported := ""
 	for {
-		pending := c.inspector().Pending(ctx, c.Nodes())
+		pending := c.newInspector().Pending(ctx, c.Nodes())
 		if pending.IsZero() {
 			return nil
 		}
 
-		for _, s := range c.slots {
-			if p := s.proc; p != nil && p.HasExited() {
-				return i18n.Errorf("%s died while the cluster was starting: %w; %s", s.spec.Name, p.ExitError(), p.Log.Excerpt())
+		for _, slot := range c.slots {
+			if p := slot.proc; p != nil && p.HasExited() {
+				return i18n.Errorf("%s died while the cluster was starting: %w; %s", slot.spec.Name, p.ExitError(), p.Log.Excerpt())
 			}
 		}
 
@@ -496,7 +497,7 @@ func isClosed(ch <-chan struct{}) bool {
 	}
 }
 
-func (c *localCluster) addresses(role string) (all []string) {
+func (c *localCluster) addressesOf(role string) (all []string) {
 	for _, i := range c.profile.spec().WithRole(role) {
 		all = append(all, c.slots[i].Address())
 	}
@@ -512,20 +513,20 @@ func (c *localCluster) Endpoints(protocol Protocol) (all []string) {
 	return all
 }
 
-func (c *localCluster) inspector() target.Inspector {
+func (c *localCluster) newInspector() target.Inspector {
 	return c.adapter.Inspector(target.Endpoints{
 		NameServers: c.NameServers(),
-		Controllers: c.addresses(RoleController),
+		Controllers: c.addressesOf(RoleController),
 		Nodes:       c.Nodes,
 	})
 }
 
-func (c *localCluster) NameServers() []string                     { return c.addresses(RoleNameServer) }
+func (c *localCluster) NameServers() []string                     { return c.addressesOf(RoleNameServer) }
 func (c *localCluster) Settings() map[string]string               { return maps.Clone(c.settings) }
 func (c *localCluster) Exits() <-chan Exit                        { return c.exits }
-func (c *localCluster) Roles(ctx context.Context) (*Roles, error) { return c.inspector().Roles(ctx) }
+func (c *localCluster) Roles(ctx context.Context) (*Roles, error) { return c.newInspector().Roles(ctx) }
 func (c *localCluster) FetchOffsets(ctx context.Context, r *Roles) {
-	c.inspector().FetchOffsets(ctx, r)
+	c.newInspector().FetchOffsets(ctx, r)
 }
 
 // Nodes leaves out the nodes that were never started, of which there are none once Start has returned.
@@ -533,12 +534,12 @@ func (c *localCluster) Nodes() (all []Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	for _, s := range c.slots {
-		if s.proc == nil {
+	for _, slot := range c.slots {
+		if slot.proc == nil {
 			continue
 		}
-		node := s.proc.node
-		isDown := s.proc.exitExpected.Load() || s.proc.HasExited()
+		node := slot.proc.node
+		isDown := slot.proc.exitExpected.Load() || slot.proc.HasExited()
 		if isDown && !isClosed(c.stopping) {
 			node.PID = 0
 		}
@@ -549,12 +550,12 @@ func (c *localCluster) Nodes() (all []Node) {
 }
 
 func (c *localCluster) DialPprof(node string) (conn *net.TCPConn, err error) {
-	i := slices.IndexFunc(c.slots, func(s *nodeSlot) bool { return s.spec.Name == node && s.PprofPort != 0 })
+	i := slices.IndexFunc(c.slots, func(slot *nodeSlot) bool { return slot.spec.Name == node && slot.PprofPort != 0 })
 	if i < 0 {
 		return nil, errors.ErrUnsupported
 	}
 
-	s := c.slots[i]
+	slot := c.slots[i]
 
 	c.mu.Lock()
 	if isClosed(c.stopping) {
@@ -566,29 +567,29 @@ func (c *localCluster) DialPprof(node string) (conn *net.TCPConn, err error) {
 	c.mu.Unlock()
 	defer c.watchers.Done()
 
-	s.sandbox.Do(func() {
-		conn, err = net.DialTCP("tcp", nil, &net.TCPAddr{IP: net.ParseIP(target.Loopback), Port: s.PprofPort})
+	slot.sandbox.Do(func() {
+		conn, err = net.DialTCP("tcp", nil, &net.TCPAddr{IP: net.ParseIP(target.Loopback), Port: slot.PprofPort})
 	})
 	return conn, err
 }
 
 func (c *localCluster) Stop(ctx context.Context) (err error) {
-	c.stopOnce.Do(func() { err = c.shutdown(ctx) })
+	c.stopOnce.Do(func() { err = c.stopNodes(ctx) })
 	return err
 }
 
-// shutdown stops proxies and brokers first, so that they can unregister.
-func (c *localCluster) shutdown(ctx context.Context) error {
+// stopNodes stops proxies and brokers first, so that they can unregister.
+func (c *localCluster) stopNodes(ctx context.Context) error {
 	c.mu.Lock()
 	close(c.stopping)
 	c.mu.Unlock()
 
 	for _, role := range []string{RoleProxy, RoleBroker, RoleController, RoleNameServer} {
 		var exited sync.WaitGroup
-		for _, s := range c.slots {
-			if s.spec.Role == role && s.proc != nil {
-				_ = s.proc.Signal(syscall.SIGTERM)
-				exited.Go(func() { s.proc.AwaitExit(ctx, s.launch.StopTimeout) })
+		for _, slot := range c.slots {
+			if slot.spec.Role == role && slot.proc != nil {
+				_ = slot.proc.Signal(syscall.SIGTERM)
+				exited.Go(func() { slot.proc.AwaitExit(ctx, slot.launch.StopTimeout) })
 			}
 		}
 		exited.Wait()
@@ -601,11 +602,11 @@ func (c *localCluster) shutdown(ctx context.Context) error {
 		c.relay.Close()
 	}
 
-	for _, s := range c.slots {
-		s.sandbox.Close()
-		releasePorts(s.PprofPort, []int{0})
-		if s.portReserved {
-			releasePorts(s.Port, s.portOffsets)
+	for _, slot := range c.slots {
+		slot.sandbox.Close()
+		releasePorts(slot.PprofPort, []int{0})
+		if slot.portReserved {
+			releasePorts(slot.Port, slot.portOffsets)
 		}
 	}
 

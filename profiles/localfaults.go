@@ -28,20 +28,20 @@ func (c *localCluster) createSandboxes() (err error) {
 	}
 
 	var sandboxes []*chaos.Sandbox
-	for _, s := range c.slots {
-		isBroker := s.spec.Role == RoleBroker
+	for _, slot := range c.slots {
+		isBroker := slot.spec.Role == RoleBroker
 		opt := chaos.Options{Network: network, SlowDisk: isBroker && slices.Contains(c.opt.Faults, faults.SlowDisk)}
 		if powerCut || (isBroker && slices.Contains(c.opt.Faults, faults.FullDisk)) {
-			opt.DiskDir = s.Dir
+			opt.DiskDir = slot.Dir
 		}
 		if opt == (chaos.Options{}) {
 			continue
 		}
-		if s.sandbox, err = chaos.NewSandbox(opt); err != nil {
-			return i18n.Errorf("preparing %s for faults: %w", s.spec.Name, err)
+		if slot.sandbox, err = chaos.NewSandbox(opt); err != nil {
+			return i18n.Errorf("preparing %s for faults: %w", slot.spec.Name, err)
 		}
 
-		sandboxes = append(sandboxes, s.sandbox)
+		sandboxes = append(sandboxes, slot.sandbox)
 	}
 
 	if network {
@@ -56,25 +56,25 @@ const standbyPollInterval = 50 * time.Millisecond
 // relayPorts keeps each port of a process open in the relay for as long as the process listens on
 // it. It closes p.reachable when the ports of clients are first open, and returns when the process exits.
 // mainPort and standby are parameters because the slot's next start may change them before relayPorts has returned.
-func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, standby, restart bool) {
+func (c *localCluster) relayPorts(slot *nodeSlot, process *nodeProcess, mainPort int, standby, restart bool) {
 	var firstFailure sync.Once
 	onFailure := func(err error) {
 		if errors.Is(err, syscall.EADDRINUSE) && !restart {
-			_, _ = fmt.Fprintln(p.Log, err) // as if the node had failed to bind, so that startNode tries another port
-			_ = p.Signal(syscall.SIGKILL)
+			_, _ = fmt.Fprintln(process.Log, err) // as if the node had failed to bind, so that startNode tries another port
+			_ = process.Signal(syscall.SIGKILL)
 			return
 		}
 		firstFailure.Do(func() { c.opt.Notice(i18n.MessageOf(err)) })
 	}
 
 	start := time.Now()
-	terminating := p.terminating
+	terminating := process.terminating
 	for {
-		listening := chaos.ListeningPorts(p.PID())
-		listensOnAll := !slices.ContainsFunc(s.portOffsets, func(offset int) bool { return !listening[mainPort+offset] })
-		open := c.mirrorPorts(s, mainPort, listening, onFailure)
-		if s.servesClients(mainPort, open) && !isClosed(p.reachable) {
-			close(p.reachable)
+		listening := chaos.ListeningPorts(process.PID())
+		listensOnAll := !slices.ContainsFunc(slot.portOffsets, func(offset int) bool { return !listening[mainPort+offset] })
+		open := c.mirrorPorts(slot, mainPort, listening, onFailure)
+		if slot.servesClients(mainPort, open) && !isClosed(process.reachable) {
+			close(process.reachable)
 		}
 
 		interval := pollInterval(start, time.Second)
@@ -85,8 +85,8 @@ func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, sta
 		}
 
 		select {
-		case <-p.Exited():
-			c.mirrorPorts(s, mainPort, nil, onFailure)
+		case <-process.Exited():
+			c.mirrorPorts(slot, mainPort, nil, onFailure)
 			return
 		case <-terminating:
 			start = time.Now()
@@ -98,12 +98,12 @@ func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, sta
 
 // mirrorPorts opens the ports of a node in the relay on which the node is listening, and closes the others. It returns
 // those that are open. A port that cannot be opened is not among them, because clients might reach another process there.
-func (c *localCluster) mirrorPorts(s *nodeSlot, mainPort int, listening map[int]bool, onFailure func(error)) map[int]bool {
+func (c *localCluster) mirrorPorts(slot *nodeSlot, mainPort int, listening map[int]bool, onFailure func(error)) map[int]bool {
 	open := map[int]bool{}
-	for _, offset := range s.portOffsets {
+	for _, offset := range slot.portOffsets {
 		port := mainPort + offset
-		if err := c.relay.SetPortOpen(s.sandbox, port, listening[port]); err != nil {
-			onFailure(i18n.Errorf("relaying port %d of %s: %w", port, s.spec.Name, err))
+		if err := c.relay.SetPortOpen(slot.sandbox, port, listening[port]); err != nil {
+			onFailure(i18n.Errorf("relaying port %d of %s: %w", port, slot.spec.Name, err))
 			continue
 		}
 		open[port] = listening[port]
@@ -113,9 +113,9 @@ func (c *localCluster) mirrorPorts(s *nodeSlot, mainPort int, listening map[int]
 }
 
 // servesClients reports whether the ports to which clients connect are open: the main one, and the last two of a proxy.
-func (s *nodeSlot) servesClients(mainPort int, open map[int]bool) bool {
-	lastPort := mainPort + s.portOffsets[len(s.portOffsets)-1]
-	return open[mainPort] && (!s.spec.IsProxy() || (open[lastPort-1] && open[lastPort]))
+func (slot *nodeSlot) servesClients(mainPort int, open map[int]bool) bool {
+	lastPort := mainPort + slot.portOffsets[len(slot.portOffsets)-1]
+	return open[mainPort] && (!slot.spec.IsProxy() || (open[lastPort-1] && open[lastPort]))
 }
 
 func (c *localCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, error) {
@@ -132,71 +132,71 @@ func (c *localCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, erro
 	c.faults.Add(1)
 	c.mu.Unlock()
 
-	e := newEffect(f)
-	finish, err := c.inject(ctx, e)
+	effect := newEffect(f)
+	finish, err := c.injectFault(ctx, effect)
 	if err != nil {
 		c.faults.Done()
 		return nil, i18n.Errorf("%s: %w", f, err)
 	}
 
 	c.mu.Lock()
-	c.effects = append(c.effects, e)
+	c.effects = append(c.effects, effect)
 	c.mu.Unlock()
 
 	go func() {
 		defer c.faults.Done()
 		if err := finish(); err != nil {
-			e.err = i18n.Errorf("%s: %w", f, err)
+			effect.err = i18n.Errorf("%s: %w", f, err)
 		}
 		c.mu.Lock()
-		c.effects = slices.DeleteFunc(c.effects, func(other *Effect) bool { return other == e })
+		c.effects = slices.DeleteFunc(c.effects, func(other *Effect) bool { return other == effect })
 		c.mu.Unlock()
-		close(e.done)
+		close(effect.done)
 	}()
-	return e, nil
+	return effect, nil
 }
 
-// inject applies a fault and sets e.Nodes and e.At. The returned function waits until the fault has
+// injectFault applies a fault and sets e.Nodes and e.At. The returned function waits until the fault has
 // to end, and ends it.
-func (c *localCluster) inject(ctx context.Context, e *Effect) (finish func() error, err error) {
-	kind := e.Fault.Action.Kind()
+func (c *localCluster) injectFault(ctx context.Context, effect *Effect) (finish func() error, err error) {
+	kind := effect.Fault.Action.Kind()
 	switch {
 	case kind == faults.Repair:
-		return c.repair(ctx, e)
+		return c.endFaults(ctx, effect)
 	case kind == faults.Link && c.relay == nil:
 		return nil, errNoRelay
-	case e.Fault.Action == faults.PowerCut:
-		return c.cutPower(ctx, e)
+	case effect.Fault.Action == faults.PowerCut:
+		return c.cutPower(ctx, effect)
 	}
 
-	s, err := c.findSlot(ctx, e.Fault.Target)
+	slot, err := c.findSlot(ctx, effect.Fault.Target)
 	if err != nil {
 		return nil, err
 	}
-	if kind == faults.Process && !s.faultMu.TryLock() {
-		return nil, errFaultActive(s.spec.Name)
+	if kind == faults.Process && !slot.faultMu.TryLock() {
+		return nil, errFaultActive(slot.spec.Name)
 	}
 
 	c.mu.Lock()
-	p := s.proc
-	e.Nodes = []Node{p.node}
+	process := slot.proc
+	effect.Nodes = []Node{process.node}
 	c.mu.Unlock()
 
 	switch {
 	case kind == faults.Link:
-		return c.injectLinkFault(ctx, e, s)
+		return c.injectLinkFault(ctx, effect, slot)
 	case kind == faults.Disk:
-		undo, err := s.sandbox.InjectDiskFault(e.Fault)
-		e.At = time.Now()
-		return func() error { return errors.Join(e.awaitEnd(nil, c.stopping), undo()) }, err
-	case p.HasExited():
-		s.faultMu.Unlock()
-		return nil, i18n.Errorf("%s is not running", s.spec.Name)
-	case e.Fault.Action == faults.Freeze:
-		return c.freeze(e, s, p)
+		undo, err := slot.sandbox.InjectDiskFault(effect.Fault)
+		effect.At = time.Now()
+		return func() error { return errors.Join(effect.awaitEnd(nil, c.stopping), undo()) }, err
+	case process.HasExited():
+		slot.faultMu.Unlock()
+		return nil, i18n.Errorf("%s is not running", slot.spec.Name)
+	case effect.Fault.Action == faults.Freeze:
+		return c.freezeNode(effect, slot, process)
 	}
 
-	return c.terminate(e, s, p), nil
+	return c.terminateNode(effect, slot, process), nil
 }
 
 // findSlot returns the node with a name, or the first node that has a role now.
@@ -208,14 +208,14 @@ func (c *localCluster) findSlot(ctx context.Context, nameOrRole string) (*nodeSl
 	if err != nil {
 		return nil, err
 	}
-	return c.slots[slices.IndexFunc(c.slots, func(s *nodeSlot) bool { return s.spec.Name == n.Name })], nil
+	return c.slots[slices.IndexFunc(c.slots, func(slot *nodeSlot) bool { return slot.spec.Name == n.Name })], nil
 }
 
 var errNoRelay = i18n.Errorf("the cluster was started without the relay that network faults need: request them when it starts")
 
-func (c *localCluster) injectLinkFault(ctx context.Context, e *Effect, s *nodeSlot) (finish func() error, err error) {
-	peers := make([]*chaos.Sandbox, len(e.Fault.Peers)) // nil stands for the clients
-	for i, name := range e.Fault.Peers {
+func (c *localCluster) injectLinkFault(ctx context.Context, effect *Effect, slot *nodeSlot) (finish func() error, err error) {
+	peers := make([]*chaos.Sandbox, len(effect.Fault.Peers)) // nil stands for the clients
+	for i, name := range effect.Fault.Peers {
 		if name == faults.Clients {
 			continue
 		}
@@ -224,18 +224,18 @@ func (c *localCluster) injectLinkFault(ctx context.Context, e *Effect, s *nodeSl
 		if err != nil {
 			return nil, err
 		}
-		if peer == s {
+		if peer == slot {
 			return nil, i18n.Errorf("%s is the node itself: name another one", name)
 		}
 
 		peers[i] = peer.sandbox
 	}
 
-	e.At = time.Now()
-	undo := c.relay.Inject(e.Fault, s.sandbox, peers)
+	effect.At = time.Now()
+	undo := c.relay.Inject(effect.Fault, slot.sandbox, peers)
 	return func() error {
 		defer undo()
-		return e.awaitEnd(nil, c.stopping)
+		return effect.awaitEnd(nil, c.stopping)
 	}, nil
 }
 
@@ -243,89 +243,89 @@ func (c *localCluster) injectLinkFault(ctx context.Context, e *Effect, s *nodeSl
 // because a broker under load has much to flush, and that is part of what is measured.
 const restartGrace = time.Minute
 
-// terminate ends a process, and restarts the node when the fault ends. It takes over s.faultMu.
-func (c *localCluster) terminate(e *Effect, s *nodeSlot, p *nodeProcess) (finish func() error) {
-	p.exitExpected.Store(true)
+// terminateNode ends a process, and restarts the node when the fault ends. It takes over s.faultMu.
+func (c *localCluster) terminateNode(effect *Effect, slot *nodeSlot, process *nodeProcess) (finish func() error) {
+	process.exitExpected.Store(true)
 	signal := syscall.SIGTERM
-	if e.Fault.Action == faults.Kill {
+	if effect.Fault.Action == faults.Kill {
 		signal = syscall.SIGKILL
 	}
 
-	e.At = time.Now()
-	_ = p.Signal(signal)
-	close(p.terminating)
+	effect.At = time.Now()
+	_ = process.Signal(signal)
+	close(process.terminating)
 
 	return func() error {
-		defer s.faultMu.Unlock()
+		defer slot.faultMu.Unlock()
 
 		var killed error
-		if !p.AwaitExit(context.Background(), c.restartGrace) && !isClosed(c.stopping) {
+		if !process.AwaitExit(context.Background(), c.restartGrace) && !isClosed(c.stopping) {
 			killed = i18n.Errorf("it did not end within %s of SIGTERM and was killed", c.restartGrace)
 		}
-		if e.Fault.Action == faults.Corrupt && !isClosed(c.stopping) {
-			return cmp.Or(c.corrupt(e, s), killed)
+		if effect.Fault.Action == faults.Corrupt && !isClosed(c.stopping) {
+			return cmp.Or(c.corruptFiles(effect, slot), killed)
 		}
-		if err := e.awaitEnd(nil, c.stopping); err != nil {
+		if err := effect.awaitEnd(nil, c.stopping); err != nil {
 			return err
 		}
 
-		return errors.Join(killed, c.restart(s))
+		return errors.Join(killed, c.restartNode(slot))
 	}
 }
 
-// freeze suspends a process, and takes over s.faultMu. The process is resumed also when the cluster
+// freezeNode suspends a process, and takes over s.faultMu. The process is resumed also when the cluster
 // stops, because it would not react to SIGTERM otherwise.
-func (c *localCluster) freeze(e *Effect, s *nodeSlot, p *nodeProcess) (finish func() error, err error) {
-	e.At = time.Now()
-	if err := p.Signal(syscall.SIGSTOP); err != nil {
-		s.faultMu.Unlock()
+func (c *localCluster) freezeNode(effect *Effect, slot *nodeSlot, process *nodeProcess) (finish func() error, err error) {
+	effect.At = time.Now()
+	if err := process.Signal(syscall.SIGSTOP); err != nil {
+		slot.faultMu.Unlock()
 		return nil, err
 	}
 
 	return func() error {
-		defer s.faultMu.Unlock()
-		err := e.awaitEnd(p.Exited(), c.stopping)
-		_ = p.Signal(syscall.SIGCONT)
-		if p.HasExited() && err == nil {
-			return p.ExitError()
+		defer slot.faultMu.Unlock()
+		err := effect.awaitEnd(process.Exited(), c.stopping)
+		_ = process.Signal(syscall.SIGCONT)
+		if process.HasExited() && err == nil {
+			return process.ExitError()
 		}
 		return err
 	}, nil
 }
 
-// restart starts a node again and waits until it is ready.
-func (c *localCluster) restart(s *nodeSlot) error {
-	p, err := c.startProcess(s, true)
+// restartNode starts a node again and waits until it is ready.
+func (c *localCluster) restartNode(slot *nodeSlot) error {
+	process, err := c.startProcess(slot, true)
 	if err != nil {
 		return err
 	}
-	if err := c.awaitReady(context.Background(), s, p); err != nil && !isClosed(c.stopping) {
+	if err := c.awaitReady(context.Background(), slot, process); err != nil && !isClosed(c.stopping) {
 		return err
 	}
-	return c.watchForExit(p)
+	return c.watchForExit(process)
 }
 
-// repair ends the faults that its action undoes, of one node or of all. Start also restarts nodes
+// endFaults ends the faults that its action undoes, of one node or of all. Start also restarts nodes
 // that have crashed.
-func (c *localCluster) repair(ctx context.Context, e *Effect) (finish func() error, err error) {
+func (c *localCluster) endFaults(ctx context.Context, effect *Effect) (finish func() error, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	e.At = time.Now()
+	effect.At = time.Now()
 	var active []*Effect
 	for _, other := range c.effects {
-		if e.Fault.Action.Ends(other.Fault.Action) && other.affects(e.Fault.Target) {
+		if effect.Fault.Action.Ends(other.Fault.Action) && other.affects(effect.Fault.Target) {
 			active = append(active, other)
-			e.Nodes = append(e.Nodes, other.Nodes...)
+			effect.Nodes = append(effect.Nodes, other.Nodes...)
 		}
 	}
 
 	var crashed []*nodeSlot
-	for _, s := range c.slots {
-		selected := e.Fault.Action == faults.Start && (e.Fault.Target == "" || e.Fault.Target == s.spec.Name)
-		if selected && s.proc.HasExited() && s.faultMu.TryLock() {
-			crashed = append(crashed, s)
-			e.Nodes = append(e.Nodes, s.proc.node)
+	for _, slot := range c.slots {
+		selected := effect.Fault.Action == faults.Start && (effect.Fault.Target == "" || effect.Fault.Target == slot.spec.Name)
+		if selected && slot.proc.HasExited() && slot.faultMu.TryLock() {
+			crashed = append(crashed, slot)
+			effect.Nodes = append(effect.Nodes, slot.proc.node)
 		}
 	}
 
@@ -334,9 +334,9 @@ func (c *localCluster) repair(ctx context.Context, e *Effect) (finish func() err
 	}
 
 	return func() (err error) {
-		for _, s := range crashed {
-			err = errors.Join(err, c.restart(s))
-			s.faultMu.Unlock()
+		for _, slot := range crashed {
+			err = errors.Join(err, c.restartNode(slot))
+			slot.faultMu.Unlock()
 		}
 		for _, other := range active {
 			err = errors.Join(err, other.Undo(context.WithoutCancel(ctx)))

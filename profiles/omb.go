@@ -32,24 +32,24 @@ type ombDecoder struct {
 	used []string // the keys that were honoured
 }
 
-// use returns key, and records that it is honoured.
-func (d *ombDecoder) use(key string) string {
+// markUsed returns key, and records that it is honoured.
+func (d *ombDecoder) markUsed(key string) string {
 	d.used = append(d.used, key)
 	return key
 }
 
-func (d *ombDecoder) textOf(key string) string { return d.LenientText(d.root, d.use(key)) }
+func (d *ombDecoder) textOf(key string) string { return d.LenientText(d.root, d.markUsed(key)) }
 
-// count returns the number under key, which must be between 1 and maximum, or def.
-func (d *ombDecoder) count(key string, def, maximum int) int {
-	v := d.LenientNumber(d.root, d.use(key), float64(def))
+// countOf returns the number under key, which must be between 1 and maximum, or def.
+func (d *ombDecoder) countOf(key string, def, maximum int) int {
+	v := d.LenientNumber(d.root, d.markUsed(key), float64(def))
 	if v < 1 || v > float64(maximum) {
 		d.failf(cmp.Or(d.root.Get(key), d.root), "%s: want a number from 1 to %d", key, maximum)
 	}
 	return int(v)
 }
 
-func (d *ombDecoder) addresses(key string) []string {
+func (d *ombDecoder) addressesOf(key string) []string {
 	list := strings.NewReplacer("http://", "", "https://", "").Replace(d.textOf(key))
 	all, err := SplitAddresses(list)
 	if err != nil && list != "" {
@@ -58,8 +58,8 @@ func (d *ombDecoder) addresses(key string) []string {
 	return all
 }
 
-// user returns a pair of credentials. Like OMB, it uses neither unless it has both.
-func (d *ombDecoder) user(accessKey, secretKey string) (name, secret string) {
+// credentialsOf returns a pair of credentials. Like OMB, it uses neither unless it has both.
+func (d *ombDecoder) credentialsOf(accessKey, secretKey string) (name, secret string) {
 	if d.LenientText(d.root, accessKey) == "" || d.LenientText(d.root, secretKey) == "" {
 		return "", ""
 	}
@@ -71,9 +71,9 @@ func (d *ombDecoder) decode() {
 	p.Kind = External
 	p.Description = "a driver file of the OpenMessaging Benchmark"
 	p.Name = cmp.Or(strings.Trim(notInName.ReplaceAllString(d.textOf("name"), "-"), "-_"), "omb")
-	p.NameServers = d.addresses("namesrvAddr")
+	p.NameServers = d.addressesOf("namesrvAddr")
 	p.Cluster = d.textOf("clusterName")
-	p.Access.AccessKey, p.Access.SecretKey = d.user("accessKey", "secretKey")
+	p.Access.AccessKey, p.Access.SecretKey = d.credentialsOf("accessKey", "secretKey")
 
 	switch class := d.textOf("driverClass"); class[strings.LastIndexByte(class, '.')+1:] {
 	case ombRemoting:
@@ -94,33 +94,33 @@ func (d *ombDecoder) decode() {
 
 func (d *ombDecoder) decodeRemoting() {
 	p := d.profile
-	if d.LenientBool(d.root, d.use("autoBatch")) { // Java then sends every message in a batch, and does not compress batches
+	if d.LenientBool(d.root, d.markUsed("autoBatch")) { // Java then sends every message in a batch, and does not compress batches
 		p.Producers.Linger = ombLinger
 	} else {
-		p.Producers.CompressFrom = max(1, int(d.LenientNumber(d.root, d.use("compressMsgBodyOverHowmuch"), ombCompressFrom)))
+		p.Producers.CompressFrom = max(1, int(d.LenientNumber(d.root, d.markUsed("compressMsgBodyOverHowmuch"), ombCompressFrom)))
 	}
 
-	if d.LenientBool(d.root, d.use("enableBackpressure")) {
-		p.Producers.MaxInFlight = d.count("backpressureConcurrency", 1024, 1<<16)
+	if d.LenientBool(d.root, d.markUsed("enableBackpressure")) {
+		p.Producers.MaxInFlight = d.countOf("backpressureConcurrency", 1024, 1<<16)
 	}
 
 	for _, key := range []string{"vipChannelEnabled", "batchCQ"} {
 		if !d.LenientBool(d.root, key) { // off is how rmqbench works
-			d.use(key)
+			d.markUsed(key)
 		}
 	}
 }
 
 func (d *ombDecoder) decodeGRPC() {
 	p := d.profile
-	p.Endpoints = d.addresses("grpcEndpoint")
+	p.Endpoints = d.addressesOf("grpcEndpoint")
 	if p.Endpoints == nil && d.ErrorCount() == 0 {
 		d.failf(d.root, "%s needs grpcEndpoint, the HOST:PORT of a proxy", ombGRPC)
 	}
 
 	p.EndpointProtocol = GRPC
-	p.AdminAccess.AccessKey, p.AdminAccess.SecretKey = d.user("adminAccessKey", "adminSecretKey")
-	if d.LenientBool(d.root, d.use("sendDelayMsg")) {
-		p.Producers.Delay = time.Duration(d.count("delayTimeInSec", 0, 3*24*3600)) * time.Second
+	p.AdminAccess.AccessKey, p.AdminAccess.SecretKey = d.credentialsOf("adminAccessKey", "adminSecretKey")
+	if d.LenientBool(d.root, d.markUsed("sendDelayMsg")) {
+		p.Producers.Delay = time.Duration(d.countOf("delayTimeInSec", 0, 3*24*3600)) * time.Second
 	}
 }

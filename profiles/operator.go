@@ -108,8 +108,8 @@ func (o *LocalOperator) Restore() (errs error) {
 	return errs
 }
 
-// command returns the shell command that the profile has for an action on a node.
-func (p *Profile) command(node string, a faults.Action) (string, error) {
+// findCommand returns the shell command that the profile has for an action on a node.
+func (p *Profile) findCommand(node string, a faults.Action) (string, error) {
 	for _, n := range p.Nodes {
 		if n.Name == node && n.Commands[a] != "" {
 			return n.Commands[a], nil
@@ -147,7 +147,7 @@ func (p *Profile) FaultCommands() (all []FaultCommand) {
 // to a file, so it can finish undoing a fault after the user has killed us. It has no terminal, so
 // Ctrl-C does not reach it and a password prompt fails at once.
 func (o *LocalOperator) runCommand(node string, a faults.Action) error {
-	command, err := o.Profile.command(node, a)
+	command, err := o.Profile.findCommand(node, a)
 	if err != nil {
 		return err
 	}

@@ -18,35 +18,35 @@ import (
 type RecoveryError struct{ error }
 
 // Unwrap returns the errors of the nodes, which quote the causes from their logs.
-func (e RecoveryError) Unwrap() error { return e.error }
+func (effect RecoveryError) Unwrap() error { return effect.error }
 
 // cutPower ends the processes of the fault's nodes at once, discards what they have not synced, and starts them again
 // when the fault ends.
-func (c *localCluster) cutPower(ctx context.Context, e *Effect) (finish func() error, err error) {
-	slots, err := c.findSlots(ctx, e.Fault.Target)
+func (c *localCluster) cutPower(ctx context.Context, effect *Effect) (finish func() error, err error) {
+	slots, err := c.findSlots(ctx, effect.Fault.Target)
 	if err != nil {
 		return nil, err
 	}
 	if !slots[0].sandbox.CanCutPower() {
 		return nil, i18n.Errorf("the disks were not prepared for this fault: use `cluster up --disks`")
 	}
-	if i := slices.IndexFunc(slots, func(s *nodeSlot) bool { return !s.faultMu.TryLock() }); i >= 0 {
+	if i := slices.IndexFunc(slots, func(slot *nodeSlot) bool { return !slot.faultMu.TryLock() }); i >= 0 {
 		unlockFaults(slots[:i])
 		return nil, errFaultActive(slots[i].spec.Name)
 	}
 
 	var processes []*nodeProcess
 	c.mu.Lock()
-	for _, s := range slots {
-		s.proc.exitExpected.Store(true)
-		processes = append(processes, s.proc)
-		e.Nodes = append(e.Nodes, s.proc.node)
+	for _, slot := range slots {
+		slot.proc.exitExpected.Store(true)
+		processes = append(processes, slot.proc)
+		effect.Nodes = append(effect.Nodes, slot.proc.node)
 	}
 	c.mu.Unlock()
 
 	// All nodes are stopped before any is killed: none may react to the death of another, or to the errors of a disk
 	// without power.
-	e.At = time.Now()
+	effect.At = time.Now()
 	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
 		for _, p := range processes {
 			_ = p.Signal(signal) // a node that has crashed loses its unsynced data all the same
@@ -54,19 +54,19 @@ func (c *localCluster) cutPower(ctx context.Context, e *Effect) (finish func() e
 	}
 
 	var diskErr error
-	for _, s := range slots {
-		diskErr = errors.Join(diskErr, s.sandbox.CutPower())
+	for _, slot := range slots {
+		diskErr = errors.Join(diskErr, slot.sandbox.CutPower())
 	}
 
 	return func() error {
 		defer unlockFaults(slots)
 
-		for i, s := range slots {
+		for i, slot := range slots {
 			<-processes[i].Exited()
-			diskErr = errors.Join(diskErr, s.sandbox.RestorePower())
+			diskErr = errors.Join(diskErr, slot.sandbox.RestorePower())
 		}
 
-		if err := cmp.Or(diskErr, e.awaitEnd(nil, c.stopping)); err != nil {
+		if err := cmp.Or(diskErr, effect.awaitEnd(nil, c.stopping)); err != nil {
 			return err
 		}
 		return c.recoverNodes(slots)
@@ -74,8 +74,8 @@ func (c *localCluster) cutPower(ctx context.Context, e *Effect) (finish func() e
 }
 
 func unlockFaults(slots []*nodeSlot) {
-	for _, s := range slots {
-		s.faultMu.Unlock()
+	for _, slot := range slots {
+		slot.faultMu.Unlock()
 	}
 }
 
@@ -85,32 +85,32 @@ func (c *localCluster) findSlots(ctx context.Context, target string) ([]*nodeSlo
 	case faults.AllNodes:
 		return c.slots, nil
 	case faults.AllBrokers:
-		return slices.DeleteFunc(slices.Clone(c.slots), func(s *nodeSlot) bool { return s.spec.Role != RoleBroker }), nil
+		return slices.DeleteFunc(slices.Clone(c.slots), func(slot *nodeSlot) bool { return slot.spec.Role != RoleBroker }), nil
 	}
-	s, err := c.findSlot(ctx, target)
-	return []*nodeSlot{s}, err
+	slot, err := c.findSlot(ctx, target)
+	return []*nodeSlot{slot}, err
 }
 
-// corrupt damages the files of a node that has exited, and starts it again when the fault ends.
-func (c *localCluster) corrupt(e *Effect, s *nodeSlot) error {
-	done, err := s.sandbox.Corrupt(s.Dir, cmp.Or(e.Fault.Files, s.launch.CommitLog), e.Fault.Damage)
+// corruptFiles damages the files of a node that has exited, and starts it again when the fault ends.
+func (c *localCluster) corruptFiles(effect *Effect, slot *nodeSlot) error {
+	done, err := slot.sandbox.Corrupt(slot.Dir, cmp.Or(effect.Fault.Files, slot.launch.CommitLog), effect.Fault.Damage)
 	const maxListed = 8
 	if len(done) > maxListed {
 		done = append(done[:maxListed], i18n.Sprintf("damaged %d more files", len(done)-maxListed))
 	}
-	e.damage.Store(&done)
+	effect.damage.Store(&done)
 
 	for _, what := range done {
-		c.opt.Notice(i18n.Sprintf("%s: %s", s.spec.Name, what))
+		c.opt.Notice(i18n.Sprintf("%s: %s", slot.spec.Name, what))
 	}
 
 	if err != nil {
-		return errors.Join(err, c.restart(s))
+		return errors.Join(err, c.restartNode(slot))
 	}
-	if err := e.awaitEnd(nil, c.stopping); err != nil {
+	if err := effect.awaitEnd(nil, c.stopping); err != nil {
 		return err
 	}
-	return c.recoverNodes([]*nodeSlot{s})
+	return c.recoverNodes([]*nodeSlot{slot})
 }
 
 // recoverNodes starts nodes whose data may be damaged, each after those that it registers with. Nodes of one role
@@ -119,9 +119,9 @@ func (c *localCluster) recoverNodes(slots []*nodeSlot) error {
 	errs := make([]error, len(slots))
 	for _, role := range []string{RoleNameServer, RoleController, RoleBroker, RoleProxy} {
 		var starting sync.WaitGroup
-		for i, s := range slots {
-			if s.spec.Role == role {
-				starting.Go(func() { errs[i] = c.restart(s) })
+		for i, slot := range slots {
+			if slot.spec.Role == role {
+				starting.Go(func() { errs[i] = c.restartNode(slot) })
 			}
 		}
 		starting.Wait()

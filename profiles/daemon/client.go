@@ -102,7 +102,7 @@ func (c Client) call(ctx context.Context, path string, in, out any) error {
 		return target.UsageError(errNotUp)
 	case err != nil:
 		return usagef("reading the cluster's state: %w", err)
-	case !u.reachable(ctx):
+	case !u.isReachable(ctx):
 		return usagef("the cluster in %s %w: %s", c.Dir, errUnreachable, u.whyUnreachable())
 	}
 
@@ -158,8 +158,8 @@ func (u *endpoint) whyUnreachable() i18n.Message {
 	return i18n.Sprintf("its rmqbench process (%d) has exited; `rmqbench cluster down` removes the leftovers", u.PID)
 }
 
-// reachable reports whether the daemon accepts connections.
-func (u *endpoint) reachable(ctx context.Context) bool {
+// isReachable reports whether the daemon accepts connections.
+func (u *endpoint) isReachable(ctx context.Context) bool {
 	d := net.Dialer{Timeout: 10 * time.Second}
 	conn, err := d.DialContext(ctx, "tcp", u.Control)
 	if err == nil {

@@ -52,8 +52,8 @@ func readEndpoint(dir string) (*endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := new(endpoint)
-	return u, json.Unmarshal(text, u)
+	state := new(endpoint)
+	return state, json.Unmarshal(text, state)
 }
 
 // Status is the current state of a cluster.
@@ -130,9 +130,9 @@ func lockDir(ctx context.Context, dir string) (io.Closer, error) {
 		return nil, usagef("locking the cluster's directory %s: %w; name another one with --dir", dir, err)
 	}
 
-	if u, err := readEndpoint(dir); err == nil && u.reachable(ctx) {
+	if state, err := readEndpoint(dir); err == nil && state.isReachable(ctx) {
 		return nil, usagef("a cluster is up in %s already (%s): stop it with `rmqbench cluster down`, or use another --dir",
-			dir, u.Profile)
+			dir, state.Profile)
 	}
 	return nil, usagef("a cluster is starting or stopping in %s: wait until it is done, or use another --dir", dir)
 }

@@ -100,7 +100,9 @@ func Plugins(settings map[string]string) []string {
 
 // HasForeignPlugin reports whether a broker with these settings loads a store plugin that is not part of RocketMQ.
 func HasForeignPlugin(settings map[string]string) bool {
-	return slices.ContainsFunc(Plugins(settings), func(class string) bool { return !strings.HasPrefix(class, "org.apache.rocketmq.") })
+	return slices.ContainsFunc(Plugins(settings), func(class string) bool {
+		return !strings.HasPrefix(class, "org.apache.rocketmq.")
+	})
 }
 
 // PluginOf returns the class of the store plugin that reads a key, or "" if the key is not a plugin's.

@@ -109,8 +109,8 @@ func (s State) ceiling() float64 {
 // missed the rate, it is unmeasurable instead of bad. A single violation makes a rate bad.
 func Next(o Options, done []Result) (Step, State) {
 	s := bisection{Options: o, done: done}
-	at := s.state()
-	step, end := s.choose(at)
+	state := s.summarizeVerdicts()
+	step, end := s.chooseStep(state)
 	switch {
 	case end != Running:
 	case len(s.done) >= s.MaxSteps:
@@ -119,11 +119,11 @@ func Next(o Options, done []Result) (Step, State) {
 		end = TooShort
 	}
 
-	at.End = end
+	state.End = end
 	if end != Running {
-		return Step{}, at
+		return Step{}, state
 	}
-	return step, at
+	return step, state
 }
 
 type bisection struct {
@@ -131,38 +131,38 @@ type bisection struct {
 	done []Result
 }
 
-// choose returns the next step, or the end.
-func (s *bisection) choose(at State) (Step, End) {
+// chooseStep returns the next step, or the end.
+func (s *bisection) chooseStep(state State) (Step, End) {
 	// A rate is repeated until it has a verdict, before the search moves on.
 	if n := len(s.done); n > 0 {
 		if last := s.done[n-1].Step; s.verdictOf(last.Rate, last.Hold) == undecided {
-			return s.step(last.Rate, last.Hold), Running
+			return s.stepAt(last.Rate, last.Hold), Running
 		}
 	}
 
-	top := at.ceiling()
+	ceiling := state.ceiling()
 	switch {
 	case len(s.done) == 0:
-		return s.step(min(max(s.Start, s.Min), s.Max), false), Running
-	case at.Rate == 0:
-		return s.stepDown(top, at)
-	case top == 0 && at.Rate < s.Max:
-		return s.step(min(s.round(at.Rate*s.Grow), s.Max), false), Running
-	case top > at.Rate*(1+s.Tolerance):
-		if middle := s.midpoint(at.Rate, top); middle > 0 {
-			return s.step(middle, false), Running
+		return s.stepAt(min(max(s.Start, s.Min), s.Max), false), Running
+	case state.Rate == 0:
+		return s.stepDown(ceiling, state)
+	case ceiling == 0 && state.Rate < s.Max:
+		return s.stepAt(min(s.roundRate(state.Rate*s.Grow), s.Max), false), Running
+	case ceiling > state.Rate*(1+s.Tolerance):
+		if middle := s.midpoint(state.Rate, ceiling); middle > 0 {
+			return s.stepAt(middle, false), Running
 		}
 	}
 
 	// The interval cannot be narrowed further. What remains is to confirm its two ends.
 	switch {
-	case !at.Held && top > 0 && s.needsRecheck(top):
-		return s.step(top, false), Running
-	case !at.Held:
-		return s.step(at.Rate, true), Running
-	case top == 0:
+	case !state.Held && ceiling > 0 && s.needsRecheck(ceiling):
+		return s.stepAt(ceiling, false), Running
+	case !state.Held:
+		return s.stepAt(state.Rate, true), Running
+	case ceiling == 0:
 		return Step{}, MaxReached
-	case top == at.Missed:
+	case ceiling == state.Missed:
 		return Step{}, Found
 	}
 
@@ -170,9 +170,9 @@ func (s *bisection) choose(at State) (Step, End) {
 }
 
 // stepDown looks for any rate that meets the thresholds, with a growing divisor.
-func (s *bisection) stepDown(top float64, at State) (Step, End) {
-	if top <= s.Min {
-		if at.Missed > 0 {
+func (s *bisection) stepDown(ceiling float64, state State) (Step, End) {
+	if ceiling <= s.Min {
+		if state.Missed > 0 {
 			return Step{}, None
 		}
 		return Step{}, NoneMeasurable
@@ -183,13 +183,13 @@ func (s *bisection) stepDown(top float64, at State) (Step, End) {
 		tried[r.Rate] = true
 	}
 
-	return s.step(max(s.Min, s.round(top/math.Pow(2, float64(len(tried))))), false), Running
+	return s.stepAt(max(s.Min, s.roundRate(ceiling/math.Pow(2, float64(len(tried))))), false), Running
 }
 
 // midpoint returns the geometric mean of two rates, 0 if they are too close.
 func (s *bisection) midpoint(low, high float64) float64 {
 	middle := math.Sqrt(low * high)
-	if r := s.round(middle); r > low && r < high {
+	if r := s.roundRate(middle); r > low && r < high {
 		return r
 	}
 	if middle > low && middle < high {
@@ -198,8 +198,8 @@ func (s *bisection) midpoint(low, high float64) float64 {
 	return 0
 }
 
-// round makes a rate easy to read, and changes it by much less than the tolerance.
-func (s *bisection) round(rate float64) float64 {
+// roundRate makes a rate easy to read, and changes it by much less than the tolerance.
+func (s *bisection) roundRate(rate float64) float64 {
 	digits := math.Ceil(-math.Log10(max(s.Tolerance, 1e-9))) + 1
 	unit := math.Pow(10, math.Floor(math.Log10(rate))-digits+1)
 	if unit >= 1 {
@@ -208,9 +208,9 @@ func (s *bisection) round(rate float64) float64 {
 	return math.Round(rate*math.Round(1/unit)) / math.Round(1/unit)
 }
 
-// step returns a step at a rate, with the length that earlier steps have shown to be
+// stepAt returns a step at a rate, with the length that earlier steps have shown to be
 // needed.
-func (s *bisection) step(rate float64, hold bool) Step {
+func (s *bisection) stepAt(rate float64, hold bool) Step {
 	length := 1.
 	if s.Length != nil {
 		length = max(length, s.Length(rate))
@@ -246,7 +246,7 @@ const (
 
 // verdictOf returns the verdict on a rate, either from its hold runs or from its other steps.
 func (s *bisection) verdictOf(rate float64, hold bool) verdict {
-	met, missed, invalid := s.count(rate, hold)
+	met, missed, invalid := s.countOutcomes(rate, hold)
 	isOutvoted := missed-met >= missMargin || met+missed >= maxTries
 	hasViolation := slices.ContainsFunc(s.done, func(r Result) bool { return r.Rate == rate && r.Violation })
 	hasMiss := slices.ContainsFunc(s.done, func(r Result) bool { return r.Rate == rate && r.Outcome == Missed })
@@ -264,7 +264,7 @@ func (s *bisection) verdictOf(rate float64, hold bool) verdict {
 	return undecided
 }
 
-func (s *bisection) count(rate float64, hold bool) (met, missed, invalid int) {
+func (s *bisection) countOutcomes(rate float64, hold bool) (met, missed, invalid int) {
 	for _, r := range s.done {
 		if r.Rate != rate || r.Hold != hold {
 			continue
@@ -289,13 +289,13 @@ func (s *bisection) needsRecheck(rate float64) bool {
 	if s.verdictOf(rate, true) != undecided {
 		return false
 	}
-	met, missed, invalid := s.count(rate, false)
+	met, missed, invalid := s.countOutcomes(rate, false)
 	return missed-met <= missMargin && met+missed < maxTries && invalid <= maxInvalidTries
 }
 
-// state summarizes the verdicts of all rates. Hold runs take precedence over other steps.
-func (s *bisection) state() State {
-	var at State
+// summarizeVerdicts summarizes the verdicts of all rates. Hold runs take precedence over other steps.
+func (s *bisection) summarizeVerdicts() State {
+	var state State
 	met := map[float64]bool{} // good rates; true if a hold run confirmed it
 	for _, r := range s.done {
 		v := s.verdictOf(r.Rate, true)
@@ -307,21 +307,21 @@ func (s *bisection) state() State {
 		switch {
 		case v == good:
 			met[r.Rate] = held
-		case v == bad && (at.Missed == 0 || r.Rate < at.Missed):
-			at.Missed = r.Rate
-		case v == unmeasurable && (at.Unmeasurable == 0 || r.Rate < at.Unmeasurable):
-			at.Unmeasurable = r.Rate
+		case v == bad && (state.Missed == 0 || r.Rate < state.Missed):
+			state.Missed = r.Rate
+		case v == unmeasurable && (state.Unmeasurable == 0 || r.Rate < state.Unmeasurable):
+			state.Unmeasurable = r.Rate
 		}
 	}
 
 	// A good rate above a bad one does not count.
-	top := at.ceiling()
+	ceiling := state.ceiling()
 	for rate, held := range met {
-		if rate > at.Rate && (top == 0 || rate < top) {
-			at.Rate = rate
-			at.Held = held
+		if rate > state.Rate && (ceiling == 0 || rate < ceiling) {
+			state.Rate = rate
+			state.Held = held
 		}
 	}
 
-	return at
+	return state
 }

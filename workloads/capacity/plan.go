@@ -80,58 +80,58 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 	}
 
 	in := &c.Inputs
-	p := &results.CapacityPlan{Target: in.Target, PerBroker: rate / float64(max(1, c.Brokers))}
-	p.UpperBound = c.Result.LowerBound || c.Result.End != string(Found)
-	if p.Target <= 0 {
-		p.Target = rate
+	plan := &results.CapacityPlan{Target: in.Target, PerBroker: rate / float64(max(1, c.Brokers))}
+	plan.UpperBound = c.Result.LowerBound || c.Result.End != string(Found)
+	if plan.Target <= 0 {
+		plan.Target = rate
 	}
 
-	usable := p.PerBroker * (1 - in.Headroom)
-	neededAt := func(limit float64) int { return max(1, int(math.Ceil(p.Target/usable*c.Result.Rate/limit-1e-9))) }
+	usable := plan.PerBroker * (1 - in.Headroom)
+	neededAt := func(limit float64) int { return max(1, int(math.Ceil(plan.Target/usable*c.Result.Rate/limit-1e-9))) }
 	low, high, _ := rateRange(c)
-	p.Needed = neededAt(c.Result.Rate)
-	p.Brokers = p.Needed + 1
-	p.MinBrokers = neededAt(high) + 1
-	p.MaxBrokers = neededAt(low) + 1
-	p.Nodes = p.Brokers * max(1, c.Replicas)
+	plan.Needed = neededAt(c.Result.Rate)
+	plan.Brokers = plan.Needed + 1
+	plan.MinBrokers = neededAt(high) + 1
+	plan.MaxBrokers = neededAt(low) + 1
+	plan.Nodes = plan.Brokers * max(1, c.Replicas)
 
 	if s := c.PlanStep(); s != nil {
 		if s.Use.StoredBytes > 0 {
-			p.StoredBytes = s.Use.StoredBytes + queueEntryBytes + indexEntryBytes*s.Use.KeysPerRecord
+			plan.StoredBytes = s.Use.StoredBytes + queueEntryBytes + indexEntryBytes*s.Use.KeysPerRecord
 		}
-		p.AnonBytes = float64(s.Use.PeakAnonBytes)
+		plan.AnonBytes = float64(s.Use.PeakAnonBytes)
 	}
 
 	// While one broker is down, the others have to take the whole load.
-	each := p.Target / float64(p.Needed)
-	p.DiskUsable = diskUsable
-	p.DiskBytes = each * p.StoredBytes * in.Retention / diskUsable
-	p.DiskTotal = p.DiskBytes * float64(p.Nodes)
-	p.CacheBytes = each * p.StoredBytes * cacheSeconds
-	planDrain(p, c)
-	return p
+	ratePerBroker := plan.Target / float64(plan.Needed)
+	plan.DiskUsable = diskUsable
+	plan.DiskBytes = ratePerBroker * plan.StoredBytes * in.Retention / diskUsable
+	plan.DiskTotal = plan.DiskBytes * float64(plan.Nodes)
+	plan.CacheBytes = ratePerBroker * plan.StoredBytes * cacheSeconds
+	planDrain(plan, c)
+	return plan
 }
 
 // planDrain computes how long a backlog takes to drain. It assumes that consumers scale with the brokers.
-func planDrain(p *results.CapacityPlan, c *results.Capacity) {
-	p.OutageBacklog = p.Target * c.Inputs.Outage
+func planDrain(plan *results.CapacityPlan, c *results.Capacity) {
+	plan.OutageBacklog = plan.Target * c.Inputs.Outage
 	d := c.Drain
 	if d == nil || d.Rate <= 0 || d.PerMessage <= 0 {
 		return
 	}
 
-	p.DrainRate = d.Rate / d.PerMessage * float64(p.Needed) / float64(max(1, c.Brokers))
-	left := p.DrainRate - p.Target // what remains after new arrivals
-	took := func(messages float64) float64 {
-		if left <= 0 {
+	plan.DrainRate = d.Rate / d.PerMessage * float64(plan.Needed) / float64(max(1, c.Brokers))
+	spareRate := plan.DrainRate - plan.Target // what remains after new arrivals
+	secondsToDrain := func(messages float64) float64 {
+		if spareRate <= 0 {
 			return -1
 		}
-		return messages / left
+		return messages / spareRate
 	}
 
-	p.BacklogIdle = c.Inputs.Backlog / p.DrainRate
-	p.BacklogBusy = took(c.Inputs.Backlog)
-	p.OutageBusy = took(p.OutageBacklog)
+	plan.BacklogIdle = c.Inputs.Backlog / plan.DrainRate
+	plan.BacklogBusy = secondsToDrain(c.Inputs.Backlog)
+	plan.OutageBusy = secondsToDrain(plan.OutageBacklog)
 }
 
 // measureDrain measures the drain rate if the plan needs it. It runs the workload at the rate that was found,
@@ -157,10 +157,10 @@ func (s *Search) measureDrain(ctx context.Context) error {
 	away, back := memberOverrides(s.job.Plan)
 	last := s.lastSendingPhase()
 	rec, _, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverrides(s.loosenedDefaults()), setting.List{
-		override("limits.interval", "100ms"),
-		override("phases."+c.Phase+".members", "{"+strings.Join(away, ", ")+"}"),
-		override("phases."+last.Name+".events",
-			fmt.Sprintf("[{at: %s, members: {%s}}]", s.unscaled(last.Duration), strings.Join(back, ", "))),
+		newOverride("limits.interval", "100ms"),
+		newOverride("phases."+c.Phase+".members", "{"+strings.Join(away, ", ")+"}"),
+		newOverride("phases."+last.Name+".events",
+			fmt.Sprintf("[{at: %s, members: {%s}}]", s.unscaleDuration(last.Duration), strings.Join(back, ", "))),
 	})
 	if err != nil {
 		return err
@@ -211,8 +211,8 @@ func (s *Search) lastSendingPhase() *workloads.Phase {
 	return last
 }
 
-// unscaled returns a duration as it must be written in the workload, before its scale is applied.
-func (s *Search) unscaled(d time.Duration) time.Duration {
+// unscaleDuration returns a duration as it must be written in the workload, before its scale is applied.
+func (s *Search) unscaleDuration(d time.Duration) time.Duration {
 	return time.Duration(float64(d) / s.job.Plan.Scale).Truncate(time.Microsecond)
 }
 
@@ -265,11 +265,11 @@ func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 // The first and the last interval are only partly used, so they count only if there are no others. The first
 // one also counts if it raises the rate, because a fast group may have done all its work in it.
 func drainRate(worked []results.Point, backlog int64) float64 {
-	var done, count, millis, all int64
+	var done, count, millis, totalMillis int64
 	for i, p := range worked {
 		n := p.Ops[results.OpReceive].Count
 		done += n
-		all += p.SpanMillis
+		totalMillis += p.SpanMillis
 		if i > 0 && float64(done) < 0.99*float64(backlog) {
 			count += n
 			millis += p.SpanMillis
@@ -277,7 +277,7 @@ func drainRate(worked []results.Point, backlog int64) float64 {
 	}
 
 	if millis == 0 {
-		return float64(backlog) * 1e3 / float64(all)
+		return float64(backlog) * 1e3 / float64(totalMillis)
 	}
 
 	first := worked[0]

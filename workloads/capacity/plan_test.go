@@ -77,7 +77,7 @@ func TestPlanOfNoisySearch(t *testing.T) {
 			c.Steps = append(c.Steps, results.CapacityStep{Rate: rate, Outcome: string(outcome)})
 		}
 
-		err := (&Search{record: c, dir: t.TempDir()}).finish()
+		err := (&Search{record: c, dir: t.TempDir()}).savePlan()
 		got := c.NoPlan.Code
 		if c.Plan != nil {
 			got += fmt.Sprintf("%d to %d", c.Plan.MinBrokers, c.Plan.MaxBrokers)

@@ -50,8 +50,9 @@ type threshold struct {
 }
 
 // dependsOnConsumers reports whether slow consumers alone can make a run miss the threshold.
-func (o threshold) dependsOnConsumers() bool {
-	return o.lag || (o.Op != "" && o.Op != results.OpSend) || o.Metric == "catchUp" || o.Metric == "drainRate"
+func (wanted threshold) dependsOnConsumers() bool {
+	return wanted.lag || (wanted.Op != "" && wanted.Op != results.OpSend) || wanted.Metric == "catchUp" ||
+		wanted.Metric == "drainRate"
 }
 
 var lagBounded = regexp.MustCompile(`^\s*(?:(\S+)\.)?lag\s+(?:is\s+)?bounded\s*$`)
@@ -79,7 +80,7 @@ func Prepare(ctx context.Context, c Config) (*Search, error) {
 	}
 
 	s := &Search{config: c, job: job, dir: c.Run.Out, began: time.Now()}
-	if err := s.prepare(); err != nil {
+	if err := s.planSearch(); err != nil {
 		return nil, runner.UsageError(err)
 	}
 	return s, nil
@@ -91,7 +92,7 @@ func (s *Search) Job() *runner.Job { return s.job }
 // Dir returns the directory of the search. The default one is chosen by Run.
 func (s *Search) Dir() string { return s.dir }
 
-func (s *Search) prepare() error {
+func (s *Search) planSearch() error {
 	c := &s.config
 	switch {
 	case c.Resume && s.dir == "":
@@ -212,8 +213,8 @@ func findPhase(plan *workloads.Plan, name string) *workloads.Phase {
 // else the busiest of all. It returns the workload's peak rate.
 func (s *Search) chooseReferencePhase() (peak float64, err error) {
 	var named []string
-	for _, o := range s.thresholds {
-		named = append(named, o.Phase)
+	for _, wanted := range s.thresholds {
+		named = append(named, wanted.Phase)
 	}
 
 	choiceIsNamed := false
@@ -246,10 +247,10 @@ func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 	c.MaxRate = maxRate
 	c.Tolerance = tolerance
 
-	for _, o := range s.thresholds {
-		if t, ok := s.latencyOf(o); ok {
+	for _, wanted := range s.thresholds {
+		if t, ok := s.latencyOf(wanted); ok {
 			c.Latencies = append(c.Latencies, results.CapacityLatency{
-				Threshold: o.Text,
+				Threshold: wanted.Text,
 				Operation: t.Op,
 				Metric:    t.Metric,
 				Bound:     t.Value,
@@ -280,31 +281,32 @@ func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 
 // latencyOf returns the latency that shows how close a step came to a threshold; ok is false
 // if there is none. A growing backlog shows in the receive latency, which then has no limit.
-func (s *Search) latencyOf(o threshold) (t workloads.Threshold, ok bool) {
-	if o.lag {
-		return workloads.Threshold{Phase: s.thresholdPhase(o), Op: results.OpReceive, Metric: "p99"}, true
+func (s *Search) latencyOf(wanted threshold) (t workloads.Threshold, ok bool) {
+	if wanted.lag {
+		return workloads.Threshold{Phase: s.thresholdPhase(wanted), Op: results.OpReceive, Metric: "p99"}, true
 	}
-	return o.Threshold, o.Op != "" && o.Unit == "us"
+	return wanted.Threshold, wanted.Op != "" && wanted.Unit == "us"
 }
 
 // minWindowRate returns the lowest rate at which each window of a threshold has enough messages for its
 // percentile, or 0 without windows. A longer step would not help: it has more windows, not larger ones.
 func (s *Search) minWindowRate() (lowest float64) {
-	for _, o := range s.thresholds {
-		q, ok := results.Percentile(o.Metric)
-		if !ok || o.Window == 0 {
+	for _, wanted := range s.thresholds {
+		q, ok := results.Percentile(wanted.Metric)
+		if !ok || wanted.Window == 0 {
 			continue
 		}
 
 		span := 0.
 		for _, p := range s.job.Plan.Phases {
-			if o.Phase == p.Name || (o.Phase == "" && !p.Warmup && len(p.Arrivals) > 0) {
+			if wanted.Phase == p.Name || (wanted.Phase == "" && !p.Warmup && len(p.Arrivals) > 0) {
 				span += p.Duration.Seconds()
 			}
 		}
 
 		const rounding = 1.01
-		needed := rounding * s.baseRate * float64(results.MinSamples(q)) * span / s.plannedMessages(o.Threshold) / o.Window.Seconds()
+		needed := rounding * s.baseRate * float64(results.MinSamples(q)) * span / s.plannedMessages(wanted.Threshold) /
+			wanted.Window.Seconds()
 		lowest = max(lowest, needed)
 	}
 
@@ -316,15 +318,15 @@ func (s *Search) minWindowRate() (lowest float64) {
 func (s *Search) stepLength(rate float64) float64 {
 	shortest := (trendSamples + 1) * stepInterval(s.job.Plan.Limits.Interval, 0)
 	need := max(1, shortest.Seconds()/findPhase(s.job.Plan, s.record.Phase).Duration.Seconds())
-	for _, o := range s.thresholds {
-		if o.lag {
-			p := findPhase(s.job.Plan, s.thresholdPhase(o))
+	for _, wanted := range s.thresholds {
+		if wanted.lag {
+			p := findPhase(s.job.Plan, s.thresholdPhase(wanted))
 			need = max(need, (trendSamples+1)*s.job.Plan.Limits.Interval.Seconds()/p.Duration.Seconds())
 			continue
 		}
 
-		if q, ok := results.Percentile(o.Metric); ok {
-			samples := s.plannedMessages(o.Threshold) * rate / s.baseRate
+		if q, ok := results.Percentile(wanted.Metric); ok {
+			samples := s.plannedMessages(wanted.Threshold) * rate / s.baseRate
 			need = max(need, samplesBeyond*float64(results.MinSamples(q))/max(samples, 1e-9))
 		}
 	}
@@ -333,7 +335,7 @@ func (s *Search) stepLength(rate float64) float64 {
 }
 
 // thresholdPhase returns the phase that a threshold names, or else the reference phase.
-func (s *Search) thresholdPhase(o threshold) string { return cmp.Or(o.Phase, s.record.Phase) }
+func (s *Search) thresholdPhase(wanted threshold) string { return cmp.Or(wanted.Phase, s.record.Phase) }
 
 // plannedMessages returns how many messages a threshold covers in the workload as written.
 func (s *Search) plannedMessages(t workloads.Threshold) (n float64) {
@@ -383,7 +385,7 @@ type Estimate struct {
 func (s *Search) Estimate() Estimate {
 	var all []dryRun
 	for limit := s.options.Start; len(all) == 0 || limit < min(s.options.Max, 100*s.options.Start); limit *= 3 {
-		all = append(all, s.simulate(limit))
+		all = append(all, s.simulateSearch(limit))
 	}
 
 	slices.SortStableFunc(all, func(a, b dryRun) int { return cmp.Compare(b.took, a.took) })
@@ -405,8 +407,8 @@ type dryRun struct {
 	took time.Duration // at most
 }
 
-// simulate returns the cost of a search against a target that meets the thresholds up to limit.
-func (s *Search) simulate(limit float64) dryRun {
+// simulateSearch returns the cost of a search against a target that meets the thresholds up to limit.
+func (s *Search) simulateSearch(limit float64) dryRun {
 	var done []Result
 	var took time.Duration
 	for {

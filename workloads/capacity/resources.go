@@ -151,16 +151,16 @@ func diskUse(c *results.Capacity, use *results.StepUse) results.ResourceUse {
 }
 
 func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []results.ResourceUse) {
-	u := &s.Use
+	use := &s.Use
 	cores := cmp.Or(float64(s.Use.GeneratorCores), coresOf(&c.Environment))
-	busy := max(u.MachineCPU*cores, u.NodesCPU+u.GeneratorCPU)
+	busy := max(use.MachineCPU*cores, use.NodesCPU+use.GeneratorCPU)
 	machine := results.ResourceUse{
 		Name:          MachineCPU,
 		Used:          min(busy, cores),
 		Limit:         cores,
 		Unit:          "cores",
 		GeneratorSide: true,
-		UsedByRun:     min(u.NodesCPU+u.GeneratorCPU, cores),
+		UsedByRun:     min(use.NodesCPU+use.GeneratorCPU, cores),
 	}
 	machine.Exhausted = nearLimit(machine)
 	all = append(all, machine)
@@ -168,7 +168,7 @@ func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []res
 	if c.Calibration != nil && c.NodeCores > 0 {
 		loop := results.ResourceUse{
 			Name:          Loopback,
-			Used:          u.SendsSec,
+			Used:          use.SendsSec,
 			Limit:         c.Calibration.LoopbackPerSec,
 			Unit:          "/s",
 			GeneratorSide: true,
@@ -181,10 +181,10 @@ func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []res
 		Name:          GeneratorLimit,
 		Unit:          "us",
 		GeneratorSide: true,
-		Exhausted:     u.Late && s.Outcome == string(Invalid),
+		Exhausted:     use.Late && s.Outcome == string(Invalid),
 	}
-	if u.Lateness != nil {
-		late.Used = float64(*u.Lateness)
+	if use.Lateness != nil {
+		late.Used = float64(*use.Lateness)
 	} else if !late.Exhausted { // too few messages for a percentile
 		return all
 	}
@@ -205,13 +205,13 @@ func nearLimit(r results.ResourceUse) bool { return r.Limit > 0 && r.Used >= ful
 
 // setResult stores the state of a search in c, whose Steps must be up to date. The resources that they
 // exhausted and their findings decide whether the result is only a lower bound.
-func setResult(c *results.Capacity, at State) {
+func setResult(c *results.Capacity, state State) {
 	c.Result = results.CapacityResult{
-		End:          cmp.Or(string(at.End), c.Result.End),
-		Rate:         at.Rate,
-		Held:         at.Held,
-		Missed:       at.Missed,
-		Unmeasurable: at.Unmeasurable,
+		End:          cmp.Or(string(state.End), c.Result.End),
+		Rate:         state.Rate,
+		Held:         state.Held,
+		Missed:       state.Missed,
+		Unmeasurable: state.Unmeasurable,
 	}
 	if s := c.PlanStep(); s != nil {
 		c.Result.Throughput = s.Achieved
@@ -220,15 +220,15 @@ func setResult(c *results.Capacity, at State) {
 	c.Resources = resourcesOf(c)
 	setFindings(c)
 
-	bounded := at.Missed > 0 && (at.Unmeasurable == 0 || at.Missed < at.Unmeasurable)
-	ours := false
+	endsAtMiss := state.Missed > 0 && (state.Unmeasurable == 0 || state.Missed < state.Unmeasurable)
+	isGeneratorsLimit := false
 	if len(c.Resources) > 0 && c.Resources[0].Exhausted {
-		ours = c.Resources[0].GeneratorSide
+		isGeneratorsLimit = c.Resources[0].GeneratorSide
 	} else if s := limitingStep(c); s != nil { // consumers can miss a threshold without causing a finding
-		ours = s.OnlyConsumers
+		isGeneratorsLimit = s.OnlyConsumers
 	}
 
-	c.Result.LowerBound = at.Rate > 0 && (!bounded || ours || c.Result.Cause.IsInLoad())
+	c.Result.LowerBound = state.Rate > 0 && (!endsAtMiss || isGeneratorsLimit || c.Result.Cause.IsInLoad())
 }
 
 func runDirName(rec *results.Record) string { return filepath.Base(rec.Dir) }
@@ -236,7 +236,7 @@ func runDirName(rec *results.Record) string { return filepath.Base(rec.Dir) }
 // resourceUsage summarizes the run's use of the machine and the target.
 func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) results.StepUse {
 	run := &rec.Run
-	u := results.StepUse{
+	use := results.StepUse{
 		MachineCPU: run.Generator.MachineCPU,
 		StealShare: run.Generator.StealShare,
 		Lateness:   run.Generator.Lateness.P99,
@@ -247,25 +247,25 @@ func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) result
 	}
 
 	own, _ := os.Hostname() // without one, generators count as remote
-	u.GeneratorCores = remoteCores(run.Generators, own)
+	use.GeneratorCores = remoteCores(run.Generators, own)
 
 	for _, r := range run.Rejections {
-		u.Rejected[strings.TrimSpace(r.Name+" "+r.Kind)] += int(r.Count)
+		use.Rejected[strings.TrimSpace(r.Name+" "+r.Kind)] += int(r.Count)
 	}
 
 	for _, n := range run.Nodes {
 		if n.Role == profiles.RoleBroker {
-			u.PeakAnonBytes = max(u.PeakAnonBytes, n.PeakAnonBytes)
+			use.PeakAnonBytes = max(use.PeakAnonBytes, n.PeakAnonBytes)
 		}
 	}
 
 	if monitor.span > 0 {
-		u.IOStall = new(float64(monitor.waited) / float64(monitor.span))
+		use.IOStall = new(float64(monitor.waited) / float64(monitor.span))
 	}
 
-	s.addMessageUsage(run, monitor, &u)
-	addNodeUsage(rec, s.record.Phase, &u)
-	return u
+	s.addMessageUsage(run, monitor, &use)
+	addNodeUsage(rec, s.record.Phase, &use)
+	return use
 }
 
 // remoteCores adds up the cores of the generators that ran on other hosts than own, each in a pod of its own.
@@ -279,24 +279,24 @@ func remoteCores(all []results.GeneratorShare, own string) (cores int) {
 }
 
 // addMessageUsage fills in the number and the size of messages.
-func (s *Search) addMessageUsage(run *results.Run, monitor *stepMonitor, u *results.StepUse) {
+func (s *Search) addMessageUsage(run *results.Run, monitor *stepMonitor, use *results.StepUse) {
 	for p, o := range run.Operations {
 		if o.Name == results.OpSend && o.Group == "" {
-			u.Planned += o.Planned
+			use.Planned += o.Planned
 		}
 
 		switch {
 		case p.Name != s.record.Phase || o.Group != "":
 		case o.Name == results.OpReceive:
-			u.DeliveredSec = o.Rate
+			use.DeliveredSec = o.Rate
 		case o.Name == results.OpSend && o.Count > 0:
-			u.BodyBytes = float64(o.Bytes) / float64(o.Count)
-			u.SendsSec = o.SendRate()
+			use.BodyBytes = float64(o.Bytes) / float64(o.Count)
+			use.SendsSec = o.SendRate()
 		}
 	}
 
 	if growth := monitor.logGrowth(); growth > 0 && run.Ledger.Acked > 0 {
-		u.StoredBytes = float64(growth) / float64(run.Ledger.Acked)
+		use.StoredBytes = float64(growth) / float64(run.Ledger.Acked)
 	}
 
 	for _, p := range s.job.Plan.Producers {
@@ -307,12 +307,12 @@ func (s *Search) addMessageUsage(run *results.Run, monitor *stepMonitor, u *resu
 		if run.Driver == clientgo.Name && p.Batch <= 1 { // the client gives each message a unique key
 			keys++
 		}
-		u.KeysPerRecord = max(u.KeysPerRecord, keys)
+		use.KeysPerRecord = max(use.KeysPerRecord, keys)
 	}
 }
 
 // addNodeUsage fills in the CPU and disk use of the processes, averaged over a phase.
-func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
+func addNodeUsage(rec *results.Record, phase string, use *results.StepUse) {
 	brokers := map[string]float64{} // core seconds
 	var span float64
 	for _, p := range rec.Points {
@@ -320,19 +320,19 @@ func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
 			continue
 		}
 
-		s := float64(p.SpanMillis) / 1e3
-		span += s
+		seconds := float64(p.SpanMillis) / 1e3
+		span += seconds
 		for name, n := range p.Nodes {
 			if name == results.GeneratorNode {
-				u.GeneratorCPU += n.CPU * s
+				use.GeneratorCPU += n.CPU * seconds
 				continue
 			}
 
-			u.NodesCPU += n.CPU * s
+			use.NodesCPU += n.CPU * seconds
 			if slices.ContainsFunc(rec.Run.Nodes, func(n results.Node) bool { return n.Name == name && n.Role == profiles.RoleBroker }) {
-				brokers[name] += n.CPU * s
-				u.WriteBytesSec += float64(n.WriteBytes)
-				u.ReadBytesSec += float64(n.ReadBytes)
+				brokers[name] += n.CPU * seconds
+				use.WriteBytesSec += float64(n.WriteBytes)
+				use.ReadBytesSec += float64(n.ReadBytes)
 			}
 		}
 	}
@@ -342,10 +342,10 @@ func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
 	}
 
 	for _, v := range brokers {
-		u.BrokerCPU = max(u.BrokerCPU, v/span)
+		use.BrokerCPU = max(use.BrokerCPU, v/span)
 	}
 
-	for _, v := range []*float64{&u.GeneratorCPU, &u.NodesCPU, &u.WriteBytesSec, &u.ReadBytesSec} {
+	for _, v := range []*float64{&use.GeneratorCPU, &use.NodesCPU, &use.WriteBytesSec, &use.ReadBytesSec} {
 		*v /= span
 	}
 }

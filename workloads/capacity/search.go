@@ -54,11 +54,11 @@ func (s *Search) Run(ctx context.Context, listener Listener) (*results.Capacity,
 	if err == nil {
 		err = s.measureDrain(ctx)
 	}
-	return s.record, errors.Join(err, s.finish())
+	return s.record, errors.Join(err, s.savePlan())
 }
 
-// finish computes the plan and saves the record.
-func (s *Search) finish() error {
+// savePlan computes the plan and saves the record.
+func (s *Search) savePlan() error {
 	c := s.record
 	c.Plan = nil
 	c.NoPlan = explainNoPlan(c)
@@ -88,7 +88,7 @@ func (s *Search) openDir() (err error) {
 	case err == nil && !s.config.Resume:
 		return i18n.Errorf("%s already holds a search: continue it with --resume, or choose another directory with --out", s.dir)
 	case err == nil:
-		return s.resume(saved)
+		return s.resumeFrom(saved)
 	case !errors.Is(err, fs.ErrNotExist):
 		return i18n.Errorf("%w; nothing was changed; choose another directory with --out", err)
 	}
@@ -108,8 +108,8 @@ func (s *Search) openDir() (err error) {
 	return s.record.Save(s.dir)
 }
 
-// resume continues a saved search, provided that its workload, target and thresholds are the same.
-func (s *Search) resume(saved *results.Capacity) error {
+// resumeFrom continues a saved search, provided that its workload, target and thresholds are the same.
+func (s *Search) resumeFrom(saved *results.Capacity) error {
 	own := s.record
 	asRun := func(c *results.Capacity) *results.Run {
 		generators := make([]results.GeneratorShare, min(max(0, c.Generators), runner.MaxGenerators))
@@ -165,8 +165,8 @@ func (s *Search) stepResults() []Result {
 func (s *Search) runSteps(ctx context.Context) error {
 	failures := 0
 	for {
-		step, at := Next(s.options, s.stepResults())
-		end := at.End
+		step, state := Next(s.options, s.stepResults())
+		end := state.End
 		switch {
 		case end != Running:
 		case ctx.Err() != nil:
@@ -176,15 +176,15 @@ func (s *Search) runSteps(ctx context.Context) error {
 		}
 
 		s.record.Result.End = string(end)
-		setResult(s.record, at)
+		setResult(s.record, state)
 		if end != Running {
 			return nil
 		}
 
 		s.record.Finished = time.Time{}
 		result, err := s.runStep(ctx, step)
-		if err != nil && !errors.Is(err, runner.ErrUsage) && failures == 0 && ctx.Err() == nil &&
-			s.job.Options.Generators.Err() == nil {
+		mayPassOnRetry := !errors.Is(err, runner.ErrUsage) && ctx.Err() == nil && s.job.Options.Generators.Err() == nil
+		if err != nil && mayPassOnRetry && failures == 0 {
 			failures++
 			s.notef("  could not start, retrying · %v", err)
 			continue
@@ -279,8 +279,8 @@ func (s *Search) nextRunDir() string {
 // origin marks the settings that the search makes, in errors and in the records of its runs.
 const origin setting.Origin = "capacity"
 
-// override returns a setting of the search, which always changes the workload.
-func override(path, value string) setting.Setting {
+// newOverride returns a setting of the search, which always changes the workload.
+func newOverride(path, value string) setting.Setting {
 	return setting.Setting{Scope: setting.Workload, Path: path, Value: value, Origin: origin}
 }
 
@@ -289,9 +289,9 @@ func (s *Search) stepOverrides(step Step) setting.List {
 	plan := s.job.Plan
 	factor := step.Rate / s.baseRate
 	number := func(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
-	sets := setting.List{override("intensity", number(plan.Intensity*factor))}
+	sets := setting.List{newOverride("intensity", number(plan.Intensity*factor))}
 	if step.Length != 1 {
-		sets = append(sets, override("scale", strconv.FormatFloat(plan.Scale*step.Length, 'g', 12, 64))) // 0.669, not 0.66899…
+		sets = append(sets, newOverride("scale", strconv.FormatFloat(plan.Scale*step.Length, 'g', 12, 64))) // 0.669, not 0.66899…
 	}
 
 	for _, p := range plan.Phases { // a phase with a number of messages keeps its length at other rates
@@ -300,7 +300,7 @@ func (s *Search) stepOverrides(step Step) setting.List {
 			if !p.Warmup {
 				n /= plan.Scale
 			}
-			sets = append(sets, override("phases."+p.Name+".messages", number(math.Ceil(n))))
+			sets = append(sets, newOverride("phases."+p.Name+".messages", number(math.Ceil(n))))
 		}
 	}
 
@@ -312,7 +312,7 @@ func (s *Search) intervalOverride(step Step) setting.List {
 	own := s.job.Plan.Limits.Interval
 	phase := time.Duration(float64(findPhase(s.job.Plan, s.record.Phase).Duration) * step.Length)
 	if interval := stepInterval(own, phase); interval != own {
-		return setting.List{override("limits.interval", fmt.Sprintf("%dus", interval.Microseconds()))}
+		return setting.List{newOverride("limits.interval", fmt.Sprintf("%dus", interval.Microseconds()))}
 	}
 	return nil
 }
@@ -341,7 +341,7 @@ func (s *Search) inFlightOverrides(factor float64) (sets setting.List) {
 		need := int(top*wait/float64(max(1, p.Count*p.Batch))) + 1
 		if need > p.MaxInFlight {
 			// A workload without the section has one producer group, which --set may add to.
-			sets = append(sets, override("producers."+p.Name+".maxInFlight", strconv.Itoa(min(need, maxInFlight))))
+			sets = append(sets, newOverride("producers."+p.Name+".maxInFlight", strconv.Itoa(min(need, maxInFlight))))
 		}
 	}
 
@@ -399,11 +399,11 @@ func (s *Search) thresholdOverrides(thresholds []workloads.Threshold) setting.Li
 			items = append(items, item)
 		}
 	}
-	sets := setting.List{override("thresholds", "["+strings.Join(items, ",")+"]")}
+	sets := setting.List{newOverride("thresholds", "["+strings.Join(items, ",")+"]")}
 
 	for _, p := range s.job.Plan.Phases {
 		if slices.ContainsFunc(s.job.Plan.Thresholds, func(t workloads.Threshold) bool { return t.Phase == p.Name && !t.Default }) {
-			sets = append(sets, override("phases."+p.Name+".thresholds", "[]"))
+			sets = append(sets, newOverride("phases."+p.Name+".thresholds", "[]"))
 		}
 	}
 	return sets

@@ -46,21 +46,23 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 	missed := run.MissedThresholds()
 	var short i18n.Message
 
-	for _, o := range s.thresholds {
-		t, tooFew := s.evaluateThreshold(rec, o)
+	for _, wanted := range s.thresholds {
+		t, tooFew := s.evaluateThreshold(rec, wanted)
 		result.Thresholds = append(result.Thresholds, t)
 
 		switch {
 		case !tooFew.IsZero():
 			short = tooFew
-			result.Need = max(result.Need, s.requiredLength(rec, o, result.Length))
-		case o.lag && !t.Passed:
+			result.Need = max(result.Need, s.requiredLength(rec, wanted, result.Length))
+		case wanted.lag && !t.Passed:
 			missed = append(missed, t)
 		}
 	}
 
 	for _, t := range run.Thresholds {
-		isListed := slices.ContainsFunc(result.Thresholds, func(o results.Threshold) bool { return o.Expression == t.Expression })
+		isListed := slices.ContainsFunc(result.Thresholds, func(wanted results.Threshold) bool {
+			return wanted.Expression == t.Expression
+		})
 		if !isListed && (!t.Default || t.State() == results.Refuted) {
 			result.Thresholds = append(result.Thresholds, t)
 		}
@@ -121,40 +123,40 @@ func (s *Search) generatorLate(g *results.GeneratorStats) bool {
 }
 
 // evaluateThreshold returns the result of one threshold. short is a reason if a longer step would settle it.
-func (s *Search) evaluateThreshold(rec *results.Record, o threshold) (t results.Threshold, short i18n.Message) {
-	if o.lag {
-		return s.evaluateLag(rec, o)
+func (s *Search) evaluateThreshold(rec *results.Record, wanted threshold) (t results.Threshold, short i18n.Message) {
+	if wanted.lag {
+		return s.evaluateLag(rec, wanted)
 	}
 
-	t = results.Threshold{Expression: o.Text, Open: true, Actual: i18n.Coded("actual.unknown", "not known")}
+	t = results.Threshold{Expression: wanted.Text, Open: true, Actual: i18n.Coded("actual.unknown", "not known")}
 	for _, judged := range rec.Run.Thresholds {
-		if judged.Expression == o.Text {
+		if judged.Expression == wanted.Text {
 			t = judged
 		}
 	}
 
-	q, isPercentile := results.Percentile(o.Metric)
+	q, isPercentile := results.Percentile(wanted.Metric)
 	if t.State() != results.Unknown || !isPercentile {
 		return t, i18n.Message{}
 	}
 
-	n := s.sampleCount(rec, o)
+	n := s.sampleCount(rec, wanted)
 	if need := results.MinSamples(q); n > 0 && n < need && rec.Run.Ledger.Acked > 0 {
-		return t, i18n.Coded("step.fewSamples", "%s needs %d samples and had %d", o.Text, need, n)
+		return t, i18n.Coded("step.fewSamples", "%s needs %d samples and had %d", wanted.Text, need, n)
 	}
 	return t, i18n.Message{}
 }
 
-func (s *Search) sampleCount(rec *results.Record, o threshold) int64 {
-	return judge.Of(s.job.Plan, rec).Sum(o.Threshold).Samples()
+func (s *Search) sampleCount(rec *results.Record, wanted threshold) int64 {
+	return judge.Of(s.job.Plan, rec).Sum(wanted.Threshold).Samples()
 }
 
 // evaluateLag checks that the backlog does not grow. Its results are those of evaluateThreshold.
-func (s *Search) evaluateLag(rec *results.Record, o threshold) (results.Threshold, i18n.Message) {
-	t := results.Threshold{Expression: o.Text, Actual: i18n.Coded("actual.unknown", "not known")}
-	trend := backlogTrend(rec, s.thresholdPhase(o))
+func (s *Search) evaluateLag(rec *results.Record, wanted threshold) (results.Threshold, i18n.Message) {
+	t := results.Threshold{Expression: wanted.Text, Actual: i18n.Coded("actual.unknown", "not known")}
+	trend := backlogTrend(rec, s.thresholdPhase(wanted))
 	if !trend.Enough {
-		return t, i18n.Coded("step.fewIntervals", "%s needs %d intervals of the phase", o.Text, trendSamples)
+		return t, i18n.Coded("step.fewIntervals", "%s needs %d intervals of the phase", wanted.Text, trendSamples)
 	}
 	t.Passed = !trend.Grows
 	t.Actual = i18n.Coded("actual.lagGrowth", "%+.0f messages per second (%+.2f%% of arrivals)", trend.Slope, 100*trend.Share)
@@ -180,10 +182,10 @@ func backlogTrend(rec *results.Record, phase string) trend {
 }
 
 // requiredLength returns the length with which a Short step would have had enough samples.
-func (s *Search) requiredLength(rec *results.Record, o threshold, length float64) float64 {
-	if o.lag {
+func (s *Search) requiredLength(rec *results.Record, wanted threshold, length float64) float64 {
+	if wanted.lag {
 		return 2 * length
 	}
-	q, _ := results.Percentile(o.Metric)
-	return length * 2 * float64(results.MinSamples(q)) / float64(max(1, s.sampleCount(rec, o)))
+	q, _ := results.Percentile(wanted.Metric)
+	return length * 2 * float64(results.MinSamples(q)) / float64(max(1, s.sampleCount(rec, wanted)))
 }

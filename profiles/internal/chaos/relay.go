@@ -49,8 +49,8 @@ type link struct {
 	delay  delay
 }
 
-// loss returns the share of packets that all faults of the link together drop.
-func (l *link) loss() float64 {
+// lossShare returns the share of packets that all faults of the link together drop.
+func (l *link) lossShare() float64 {
 	passed := 1.
 	for _, f := range l.faults {
 		if f.Action == faults.Partition {
@@ -108,7 +108,7 @@ func (r *Relay) SetPortOpen(node *Sandbox, port int, open bool) error {
 			}
 			r.listeners[key] = l.(*net.TCPListener)
 			r.filterListener(key)
-			go r.accept(key, r.listeners[key])
+			go r.acceptConns(key, r.listeners[key])
 		}
 	}
 
@@ -125,17 +125,17 @@ func (s *Sandbox) listen(port int) (l net.Listener, err error) {
 // filterListener applies the loss of both directions, because a handshake needs both. The caller
 // holds mu.
 func (r *Relay) filterListener(key listenerKey) {
-	passesBoth := (1 - r.links[key.direction].loss()) * (1 - r.links[key.reverse()].loss())
+	passesBoth := (1 - r.links[key.direction].lossShare()) * (1 - r.links[key.reverse()].lossShare())
 	setPacketLoss(r.listeners[key], 1-passesBoth)
 }
 
 // filterConn applies the loss of each direction to the socket that receives it. The caller holds mu.
 func (r *Relay) filterConn(c *relayedConn) {
-	setPacketLoss(c.client, r.links[c.direction].loss())
-	setPacketLoss(c.server, r.links[c.reverse()].loss())
+	setPacketLoss(c.client, r.links[c.direction].lossShare())
+	setPacketLoss(c.server, r.links[c.reverse()].lossShare())
 }
 
-func (r *Relay) accept(key listenerKey, l *net.TCPListener) {
+func (r *Relay) acceptConns(key listenerKey, l *net.TCPListener) {
 	for {
 		client, err := l.AcceptTCP()
 		switch {
@@ -144,9 +144,9 @@ func (r *Relay) accept(key listenerKey, l *net.TCPListener) {
 		case err != nil:
 			time.Sleep(time.Millisecond) // probably out of file descriptors for a moment
 		case r.beginDial():
-			go r.serve(key, client)
+			go r.relayConn(key, client)
 		default:
-			reset(client)
+			resetConns(client)
 		}
 	}
 }
@@ -161,12 +161,12 @@ func (r *Relay) beginDial() bool {
 	return !r.closed
 }
 
-// serve connects to the node and forwards data until both directions have ended.
-func (r *Relay) serve(key listenerKey, client *net.TCPConn) {
+// relayConn connects to the node and forwards data until both directions have ended.
+func (r *Relay) relayConn(key listenerKey, client *net.TCPConn) {
 	server, err := key.to.dial(key.port)
 	r.dialing.Done()
 	if err != nil {
-		reset(client)
+		resetConns(client)
 		return
 	}
 
@@ -175,7 +175,7 @@ func (r *Relay) serve(key listenerKey, client *net.TCPConn) {
 	r.mu.Lock()
 	if r.closed {
 		r.mu.Unlock()
-		reset(client, server)
+		resetConns(client, server)
 		return
 	}
 
@@ -195,8 +195,8 @@ func (r *Relay) serve(key listenerKey, client *net.TCPConn) {
 	r.mu.Unlock()
 }
 
-// reset closes connections with RST, like a process that dies with unread data.
-func reset(conns ...*net.TCPConn) {
+// resetConns closes connections with RST, like a process that dies with unread data.
+func resetConns(conns ...*net.TCPConn) {
 	for _, c := range conns {
 		_ = c.SetLinger(0)
 		_ = c.Close()
@@ -231,7 +231,7 @@ func (l *link) forward(dst, src *net.TCPConn) {
 			queue <- delayedChunk{bytes.Clone(buf[:n]), time.Now(), delay}
 		} else if n > 0 {
 			if _, err := dst.Write(buf[:n]); err != nil {
-				reset(src, dst)
+				resetConns(src, dst)
 				return
 			}
 		}
@@ -246,7 +246,7 @@ func (l *link) forward(dst, src *net.TCPConn) {
 			delivering.Wait()
 		}
 		if errors.Is(err, syscall.ECONNRESET) {
-			reset(src, dst)
+			resetConns(src, dst)
 		}
 
 		_ = dst.CloseWrite()
@@ -262,7 +262,7 @@ func (l *link) deliverDelayed(dst, src *net.TCPConn, queue <-chan delayedChunk) 
 		}
 		l.delay.wait(chunk.received, chunk.delay)
 		if _, err = dst.Write(chunk.data); err != nil {
-			reset(src, dst)
+			resetConns(src, dst)
 		}
 	}
 }
@@ -331,6 +331,6 @@ func (r *Relay) Close() {
 	}
 
 	for c := range r.conns {
-		reset(c.client, c.server)
+		resetConns(c.client, c.server)
 	}
 }

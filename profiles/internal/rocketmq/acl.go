@@ -83,9 +83,9 @@ func checkACLKeys(r *strictyaml.Reader, n *strictyaml.Node, known []string) {
 	}
 }
 
-// accounts returns the content of a broker's aclFile: the user's own, or else one in which the run's user is an
+// aclFileContent returns the content of a broker's aclFile: the user's own, or else one in which the run's user is an
 // admin. It is nil if the broker needs none.
-func (a *adapter) accounts(settings map[string]string) []byte {
+func (a *adapter) aclFileContent(settings map[string]string) []byte {
 	if a.spec.ACLText != nil || !isTrue(settings, "aclEnable") {
 		return a.spec.ACLText
 	}

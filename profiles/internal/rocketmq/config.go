@@ -31,9 +31,9 @@ func (a *adapter) userSettings(node int) map[string]string {
 	return all
 }
 
-// config returns all settings in the configuration file of a node. They confine it to the loopback
+// nodeConfig returns all settings in the configuration file of a node. They confine it to the loopback
 // interface and its own directory.
-func (a *adapter) config(node int, all []target.Placement) map[string]string {
+func (a *adapter) nodeConfig(node int, all []target.Placement) map[string]string {
 	conf := a.userSettings(node)
 	at := all[node]
 	conf["bindAddress"] = target.Loopback
@@ -52,7 +52,7 @@ func (a *adapter) config(node int, all []target.Placement) map[string]string {
 	case target.RoleBroker:
 		conf["listenPort"] = strconv.Itoa(at.Port)
 		conf["haListenPort"] = strconv.Itoa(at.Port + 1)
-		conf["namesrvAddr"] = a.addresses(target.RoleNameServer, all)
+		conf["namesrvAddr"] = a.joinAddresses(target.RoleNameServer, all)
 		conf["brokerIP1"] = target.Loopback
 		conf["brokerIP2"] = target.Loopback
 		conf["storePathRootDir"] = filepath.Join(at.Dir, "store")
@@ -60,7 +60,7 @@ func (a *adapter) config(node int, all []target.Placement) map[string]string {
 		conf["brokerId"] = cmp.Or(conf["brokerId"], "0")
 		if a.spec.Controllers() > 0 {
 			conf["enableControllerMode"] = "true"
-			conf["controllerAddr"] = a.addresses(target.RoleController, all)
+			conf["controllerAddr"] = a.joinAddresses(target.RoleController, all)
 			conf["brokerId"] = "-1"
 			conf["brokerRole"] = "SLAVE" // until it is elected
 		}
@@ -119,8 +119,8 @@ func (a *adapter) replicasOf(node int) []int {
 	return slices.DeleteFunc(a.spec.WithRole(target.RoleBroker), func(i int) bool { return a.spec.Nodes[i].Group() != group })
 }
 
-// addresses returns the addresses of the nodes with a role, joined as in RocketMQ's settings.
-func (a *adapter) addresses(role string, all []target.Placement) string {
+// joinAddresses returns the addresses of the nodes with a role, joined as in RocketMQ's settings.
+func (a *adapter) joinAddresses(role string, all []target.Placement) string {
 	var list []string
 	for _, i := range a.spec.WithRole(role) {
 		list = append(list, all[i].Address())

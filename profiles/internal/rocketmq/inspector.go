@@ -31,8 +31,8 @@ func (a *adapter) Inspector(endpoints target.Endpoints) target.Inspector {
 	return &inspector{endpoints, a.opt.Admin, a.spec}
 }
 
-// at returns a client for one node.
-func (v *inspector) at(address string) admin.Client {
+// clientFor returns a client for one node.
+func (v *inspector) clientFor(address string) admin.Client {
 	return admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
@@ -67,7 +67,7 @@ func (v *inspector) Groups(ctx context.Context) (groups []target.Group, errs err
 	}
 
 	for _, address := range v.NameServers {
-		info, err := v.at(address).ClusterInfo(ctx)
+		info, err := v.clientFor(address).ClusterInfo(ctx)
 		if err != nil {
 			errs = errors.Join(errs, i18n.Errorf("querying name server %s for the brokers: %w", address, err))
 			continue
@@ -97,7 +97,7 @@ func (v *inspector) Groups(ctx context.Context) (groups []target.Group, errs err
 func (v *inspector) FindControllers(ctx context.Context, groups []target.Group) []string {
 	for _, g := range groups {
 		for _, r := range g.Replicas {
-			config, err := v.at(r.Address).Config(ctx, admin.Broker)
+			config, err := v.clientFor(r.Address).Config(ctx, admin.Broker)
 			if config["enableControllerMode"] == "true" {
 				return strings.FieldsFunc(config["controllerAddr"], func(c rune) bool { return c == ';' })
 			}
@@ -120,7 +120,7 @@ func (v *inspector) findLeader(ctx context.Context) (leader string) {
 	var all sync.WaitGroup
 	for i, address := range v.Controllers {
 		all.Go(func() {
-			responses[i], _ = v.at(address).ControllerMetadata(ctx)
+			responses[i], _ = v.clientFor(address).ControllerMetadata(ctx)
 			if responses[i].IsLeader {
 				cancel()
 			}
@@ -141,7 +141,7 @@ func (v *inspector) findLeader(ctx context.Context) (leader string) {
 
 // fetchElection sets the master, epoch and SyncStateSet of a group from the controller leader.
 func (v *inspector) fetchElection(ctx context.Context, leader string, g *target.Group) error {
-	master, set, err := v.at(leader).ReplicaInfo(ctx, g.Name)
+	master, set, err := v.clientFor(leader).ReplicaInfo(ctx, g.Name)
 	if err != nil {
 		return i18n.Errorf("querying controller %s for the master of %s: %w", leader, g.Name, err)
 	}
@@ -164,7 +164,7 @@ func (v *inspector) FetchOffsets(ctx context.Context, r *target.Roles) {
 	for _, g := range r.Groups {
 		for i := range g.Replicas {
 			all.Go(func() {
-				info, _ := v.at(g.Replicas[i].Address).RuntimeInfo(ctx)
+				info, _ := v.clientFor(g.Replicas[i].Address).RuntimeInfo(ctx)
 				offset, err := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
 				if err != nil {
 					offset = -1
@@ -178,7 +178,7 @@ func (v *inspector) FetchOffsets(ctx context.Context, r *target.Roles) {
 }
 
 func (v *inspector) DiskUsage(ctx context.Context, address string) (percent, capacity float64) {
-	info, _ := v.at(address).RuntimeInfo(ctx)
+	info, _ := v.clientFor(address).RuntimeInfo(ctx)
 	for _, key := range []string{"commitLogDiskRatio", "consumeQueueDiskRatio"} {
 		if ratio, ok := admin.ParseRuntimeNumber(info[key]); ok {
 			percent = max(percent, 100*ratio)
@@ -240,7 +240,11 @@ func (v *inspector) countCaughtUp(ctx context.Context, g target.Group) int {
 			BornTimestamp: time.Now().UnixMilli(),
 		}
 
-		_, err := v.at(g.Master).Do(ctx, &protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header, Body: []byte("probe")})
+		_, err := v.clientFor(g.Master).Do(ctx, &protocol.Command{
+			Code:   protocol.CodeSendMessageV2,
+			Header: &header,
+			Body:   []byte("probe"),
+		})
 		if !protocol.IsResponseError(err, protocol.RespSystemError) { // with that, access control denies it: do not wait
 			return 1
 		}
@@ -285,7 +289,7 @@ func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started 
 	case masterIsVersion4:
 		inSync = v.countCaughtUp(ctx, g)
 	case len(v.Controllers) == 0:
-		status, _ := v.at(g.Master).HAStatus(ctx)
+		status, _ := v.clientFor(g.Master).HAStatus(ctx)
 		inSync = 1 + int(status.InSyncSlaveNums)
 	}
 

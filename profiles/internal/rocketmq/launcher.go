@@ -160,7 +160,7 @@ func (l *launcher) StartOrder() [][]int {
 func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 	n := &l.spec.Nodes[node]
 	at := all[node]
-	settings := l.config(node, all)
+	settings := l.nodeConfig(node, all)
 	var launch target.Launch
 	if l.spec.KindOf(n) == target.Java {
 		launch = l.javaLaunch(n, at.Dir)
@@ -175,7 +175,7 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 	}
 
 	launch.Files = map[string][]byte{}
-	if accounts := l.accounts(settings); accounts != nil && n.Role == target.RoleBroker {
+	if accounts := l.aclFileContent(settings); accounts != nil && n.Role == target.RoleBroker {
 		launch.Files[filepath.Join(at.Dir, aclFile)] = accounts
 		if l.spec.KindOf(n) == target.Java { // it reads the accounts below the variable, and all else below the setting
 			launch.Env = []string{"ROCKETMQ_HOME=" + at.Dir}
@@ -184,7 +184,7 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 	}
 
 	if n.Role == target.RoleBroker {
-		launch.Argv = append(launch.Argv, "-n", l.addresses(target.RoleNameServer, all))
+		launch.Argv = append(launch.Argv, "-n", l.joinAddresses(target.RoleNameServer, all))
 		launch.CommitLog = "store/commitlog"
 		if l.spec.UsesDLedger(n) {
 			launch.CommitLog = "store/dledger-*/data"

@@ -47,10 +47,10 @@ func (a *adapter) proxyConfig(node int, all []target.Placement) map[string]strin
 	}
 
 	port := all[node].Port + proxyPortOffset(n)
-	ofBroker := a.config(broker, all)
+	ofBroker := a.nodeConfig(broker, all)
 	conf["remotingListenPort"] = strconv.Itoa(port)
 	conf["grpcServerPort"] = strconv.Itoa(port + 1)
-	conf["namesrvAddr"] = a.addresses(target.RoleNameServer, all)
+	conf["namesrvAddr"] = a.joinAddresses(target.RoleNameServer, all)
 	conf["proxyName"] = n.Name
 	conf["rocketMQClusterName"] = cmp.Or(ofBroker["brokerClusterName"], "DefaultCluster")
 	conf["localServeAddr"] = target.Loopback

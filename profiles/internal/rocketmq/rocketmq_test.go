@@ -83,7 +83,7 @@ func TestAddNodeCredentials(t *testing.T) {
 		}}
 
 		for node := range 3 {
-			conf := a.config(node, make([]target.Placement, 4))
+			conf := a.nodeConfig(node, make([]target.Placement, 4))
 			if conf["innerClientAuthenticationCredentials"] != `{"accessKey":"bench","secretKey":"hush"}` ||
 				conf["allowUnauthenticatedNodes"] != allow {
 				t.Errorf("with a %s broker, node %d has %v", second, node, conf)

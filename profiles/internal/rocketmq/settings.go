@@ -107,7 +107,7 @@ type settingsChecker struct {
 func (k *settingsChecker) checkNode(node int, placements []target.Placement) (problems []*target.SettingError) {
 	n := &k.spec.Nodes[node]
 	if n.Role != target.RoleProxy {
-		problems = k.checkFile(n, k.userSettings(node), k.config(node, placements))
+		problems = k.checkFile(n, k.userSettings(node), k.nodeConfig(node, placements))
 	}
 	if n.IsProxy() {
 		proxy := &target.NodeSpec{Name: n.Name, Role: target.RoleProxy, Settings: n.Settings} // overrides are for brokers
@@ -128,7 +128,7 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 		case problem == nil:
 			valid = append(valid, key)
 			k.warnIfPluginIsOff(n, key, file)
-		case !k.tolerate(n, problem, file):
+		case !k.warnIfTolerable(n, problem, file):
 			problems = append(problems, problem)
 		}
 	}
@@ -148,7 +148,7 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 	for _, key := range valid {
 		if !SameValue(requested[key], effective[key]) {
 			problems = append(problems, &target.SettingError{
-				Source: k.source(n, key),
+				Source: k.sourceOf(n, key),
 				Key:    key,
 				Reason: i18n.Sprintf("%s: %s would use %q instead of %q", key, k.name,
 					secret.ConcealValue(key, effective[key]), secret.ConcealValue(key, requested[key])),
@@ -177,14 +177,15 @@ func (k *settingsChecker) skipTranslatedKeys(n *target.NodeSpec, requested, file
 
 // checkEntry returns why a node would not use a value, or nil.
 func (k *settingsChecker) checkEntry(n *target.NodeSpec, key, value string) *target.SettingError {
-	problem := &target.SettingError{Source: k.source(n, key), Key: key}
+	problem := &target.SettingError{Source: k.sourceOf(n, key), Key: key}
 	if err := k.checkOverride(key); err != nil && k.findOverride(n, key) != nil { // parsing has checked the others
 		problem.Reason = i18n.MessageOf(err)
 		return problem
 	}
 
 	if unmarked, isMarked := strings.CutPrefix(key, byteOrderMark); isMarked {
-		problem.Reason = i18n.Sprintf("the file starts with a byte order mark, so %s does not recognize %s: save it as UTF-8 without BOM",
+		problem.Reason = i18n.Sprintf(
+			"the file starts with a byte order mark, so %s does not recognize %s: save it as UTF-8 without BOM",
 			k.name, unmarked)
 		problem.Unknown = true
 		return problem
@@ -215,8 +216,8 @@ func (k *settingsChecker) keysOf(role string) []string {
 	return k.keys[role]
 }
 
-// tolerate reports whether a problem is only worth a warning, and gives that warning.
-func (k *settingsChecker) tolerate(n *target.NodeSpec, problem *target.SettingError, file map[string]string) bool {
+// warnIfTolerable reports whether a problem is only worth a warning, and gives that warning.
+func (k *settingsChecker) warnIfTolerable(n *target.NodeSpec, problem *target.SettingError, file map[string]string) bool {
 	key := problem.Key
 	value := file[key]
 
@@ -249,7 +250,7 @@ func (k *settingsChecker) tolerate(n *target.NodeSpec, problem *target.SettingEr
 func (k *settingsChecker) warnIfPluginIsOff(n *target.NodeSpec, key string, file map[string]string) {
 	if plugin := k.javaSchema.PluginOf(n.Role, key); plugin != "" && !slices.Contains(javadist.Plugins(file), plugin) {
 		k.check.Ignored(&target.SettingError{
-			Source: k.source(n, key),
+			Source: k.sourceOf(n, key),
 			Key:    key,
 			Reason: i18n.Sprintf("%s is read only with %s=%s", key, javadist.PluginKey, plugin),
 		})
@@ -266,8 +267,8 @@ func (k *settingsChecker) findOverride(n *target.NodeSpec, key string) *target.O
 	return nil
 }
 
-// source says where the user has set a key of a node.
-func (k *settingsChecker) source(n *target.NodeSpec, key string) i18n.Message {
+// sourceOf says where the user has set a key of a node.
+func (k *settingsChecker) sourceOf(n *target.NodeSpec, key string) i18n.Message {
 	if o := k.findOverride(n, key); o != nil {
 		return o.Source
 	}

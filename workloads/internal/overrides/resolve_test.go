@@ -107,7 +107,8 @@ phases: {a: {duration: "${scale}s", arrivals: 10/s}}`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c := got.plan.Consumers[0]; c.Members != 5 || c.PullBatch != 7 || got.plan.Scale != 2 || got.profile.Groups()["broker-a"] != 3 {
+	if c := got.plan.Consumers[0]; c.Members != 5 || c.PullBatch != 7 || got.plan.Scale != 2 ||
+		got.profile.Groups()["broker-a"] != 3 {
 		t.Errorf("consumers %+v, scale %g, brokers %v", c, got.plan.Scale, got.profile.Groups())
 	}
 
@@ -209,7 +210,8 @@ func TestOwnFileIsReadAsByTheBroker(t *testing.T) {
 		{conf: "fileReservedTime=500\u3000", wantError: "is not a whole number"},
 	} {
 		conf := writeFile(t, "b.conf", tt.conf)
-		profile := writeFile(t, "p.yaml", "name: p\nkind: go\nnodes: [{name: n, role: namesrv}, {name: b, role: broker, conf: "+conf+"}]")
+		profile := writeFile(t, "p.yaml",
+			"name: p\nkind: go\nnodes: [{name: n, role: namesrv}, {name: b, role: broker, conf: "+conf+"}]")
 		got, err := loadAll(t, "smoke", profile, nil)
 		if err != nil || tt.wantError != "" {
 			if err == nil || tt.wantError == "" || !strings.Contains(err.Error(), tt.wantError) {
