@@ -1,7 +1,6 @@
 package judge
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -24,43 +23,46 @@ var longestOutages = map[string]struct{ clients, newClientGap string }{
 
 // holdsForNewClients reports whether a threshold on the length of outages would hold for clients without a stale route.
 // Only the probes of a planned fault show how long those would wait.
-func (c *Case) holdsForNewClients(t workloads.Threshold) bool {
-	metric, isOfOutages := longestOutages[t.Metric]
+func (c *Case) holdsForNewClients(threshold workloads.Threshold) bool {
+	metric, isOfOutages := longestOutages[threshold.Metric]
 	if !isOfOutages {
-		gap, isKnown := c.Run.LongestGap(t.Fault, newClientGaps[t.Metric])
-		return isKnown && t.Holds(gap)
+		gap, isKnown := c.Run.LongestGap(threshold.Fault, newClientGaps[threshold.Metric])
+		return isKnown && threshold.Holds(gap)
 	}
 
+	// Each outage that was too long needs a fault whose probes were served in time.
 	hasLongOutage := false
-	for _, o := range c.Run.Outages {
-		wasShort := !o.Open && t.Holds(float64(o.Millis)*1000)
-		if o.Clients != metric.clients || wasShort {
+	for _, outage := range c.Run.Outages {
+		wasShort := !outage.Open && threshold.Holds(float64(outage.Millis)*1000)
+		if outage.Clients != metric.clients || wasShort {
 			continue
 		}
 
-		f := c.Run.FaultOf(o)
-		if f == nil {
+		fault := c.Run.FaultOf(outage)
+		if fault == nil {
 			return false
 		}
-		if gap, isKnown := f.Length(metric.newClientGap); !isKnown || !t.Holds(gap) {
+		if gap, isKnown := fault.Length(metric.newClientGap); !isKnown || !threshold.Holds(gap) {
 			return false
 		}
 		hasLongOutage = true
 	}
+
 	return hasLongOutage
 }
 
-// blame returns whose fault a refuted threshold is, if it is not the generator's.
-func (c *Case) blame(t workloads.Threshold) results.Party {
-	dependsOnHandlers := isOfDeliveries(t) || t.Def().Scope == results.OfPhase || t.Metric == "lag.max"
-	isLimited := func(g workloads.Consumer) bool { return c.handlersLimit(&g, t) }
+// assignBlame returns whose fault a refuted threshold is, if it is not the generator's.
+func (c *Case) assignBlame(threshold workloads.Threshold) results.Party {
+	dependsOnHandlers := isOfDeliveries(threshold) || threshold.Def().Scope == results.OfPhase || threshold.Metric == "lag.max"
+	isLimited := func(group workloads.Consumer) bool { return c.isLimitedByHandlers(&group, threshold) }
 
 	switch {
-	case t.Metric == "resent", t.Metric == "copies":
+	case threshold.Metric == "resent", threshold.Metric == "copies":
+		// It is the client that decides to send a message again.
 		return results.PartyClient
-	case c.holdsForNewClients(t):
+	case c.holdsForNewClients(threshold):
 		return results.PartyClient
-	case t.Metric == results.KindOutOfOrder && !c.hasOrderlyDisorder(t.Group):
+	case threshold.Metric == results.KindOutOfOrder && !c.hasOrderlyDisorder(threshold.Group):
 		return results.PartyClient
 	case dependsOnHandlers && slices.ContainsFunc(c.Plan.Consumers, isLimited):
 		return results.PartyClient
@@ -70,66 +72,78 @@ func (c *Case) blame(t workloads.Threshold) results.Party {
 
 // hasOrderlyDisorder reports whether messages were out of order in an orderly group: the named one, or any (""). The
 // handlers of other groups run concurrently, and reorder messages by themselves.
-func (c *Case) hasOrderlyDisorder(group string) bool {
-	return slices.ContainsFunc(c.Plan.Consumers, func(g workloads.Consumer) bool {
-		n, _ := c.Run.Ledger.Value(g.Name, results.KindOutOfOrder)
-		return g.Mode == workloads.Orderly && cmp.Or(group, g.Name) == g.Name && n > 0
+func (c *Case) hasOrderlyDisorder(named string) bool {
+	return slices.ContainsFunc(c.Plan.Consumers, func(group workloads.Consumer) bool {
+		outOfOrder, _ := c.Run.Ledger.Value(group.Name, results.KindOutOfOrder)
+		return group.Mode == workloads.Orderly && covers(named, group.Name) && outOfOrder > 0
 	})
 }
 
-// handlersLimit reports whether the handlers of a group were fully occupied in a phase that a threshold covers.
-func (c *Case) handlersLimit(g *workloads.Consumer, t workloads.Threshold) bool {
-	if t.Group != "" && t.Group != g.Name {
+// isLimitedByHandlers reports whether the handlers of a group were fully occupied in a phase that a threshold covers.
+func (c *Case) isLimitedByHandlers(group *workloads.Consumer, threshold workloads.Threshold) bool {
+	if !covers(threshold.Group, group.Name) {
 		return false
 	}
 
-	handlers := float64(max(1, g.Members) * max(1, g.Threads))
-	isBusyAt := func(perSecond float64) bool { return perSecond*g.Processing.Mean()/1e6 >= busyShare*handlers }
+	// By Little's law, the rate times the processing time is the number of handlers that are occupied.
+	handlers := float64(max(1, group.Members) * max(1, group.Threads))
+	isBusyAt := func(perSecond float64) bool { return perSecond*group.Processing.Mean()/1e6 >= busyShare*handlers }
 	isBusy := func(o results.Operation) bool {
-		return o.Name == results.OpReceive && o.Group == GroupName(c.Plan, o.Name, g.Name) && isBusyAt(o.Rate)
+		return o.Name == results.OpReceive && o.Group == GroupName(c.Plan, o.Name, group.Name) && isBusyAt(o.Rate)
 	}
 
-	return slices.ContainsFunc(c.Run.Phases, func(p results.Phase) bool {
-		wasBusyCatchingUp := p.CatchUp != nil && isBusyAt(p.CatchUp.Rate)
-		return c.appliesTo(p.Name, t.Phase) && (wasBusyCatchingUp || slices.ContainsFunc(p.Operations, isBusy))
+	return slices.ContainsFunc(c.Run.Phases, func(phase results.Phase) bool {
+		wasBusyCatchingUp := phase.CatchUp != nil && isBusyAt(phase.CatchUp.Rate)
+		return c.appliesTo(phase.Name, threshold.Phase) && (wasBusyCatchingUp || slices.ContainsFunc(phase.Operations, isBusy))
 	})
 }
 
 // survivesInterruption reports whether the rest of the run could not have undone the failure of a threshold. That is so
 // if value is a count which is already too high.
-func survivesInterruption(t workloads.Threshold, value float64) bool {
-	isCount := t.Def().Scope == results.OfLedger || t.Metric == results.MetricUnrecovered
-	return isCount && value >= t.Value && !t.Holds(math.Inf(1))
+func survivesInterruption(threshold workloads.Threshold, value float64) bool {
+	isCount := threshold.Def().Scope == results.OfLedger || threshold.Metric == results.MetricUnrecovered
+	return isCount && value >= threshold.Value && !threshold.Holds(math.Inf(1))
+}
+
+// mayBeDueToDisturbance reports whether a threshold that has failed with a value might have held with a perfect generator.
+func (r *review) mayBeDueToDisturbance(threshold workloads.Threshold, value float64) bool {
+	return r.isDisturbed && !r.survivesDisturbance(threshold, value)
 }
 
 // survivesDisturbance reports whether a threshold would have failed with a perfect generator too. value is the value with
 // which it has failed.
-func (r *review) survivesDisturbance(t workloads.Threshold, value float64) bool {
+func (r *review) survivesDisturbance(threshold workloads.Threshold, value float64) bool {
 	switch {
-	case t.Metric == results.KindEarly:
+	case threshold.Metric == results.KindEarly:
+		// Only a step of the clock can make a punctual message look early.
 		return !slices.ContainsFunc(r.Generators, func(g GeneratorHealth) bool { return g.ClockStep != 0 })
-	case slices.Contains(results.ViolationCounts, t.Metric):
+	case slices.Contains(results.ViolationCounts, threshold.Metric):
+		// No disturbance of a generator makes the target lose, repeat or change a message.
 		return true
 	case len(r.GeneratorFaults) > 0:
+		// A generator without files or ports may have caused any of the rest.
 		return false
-	case t.Metric == results.MetricUnrecovered, t.Metric == "failed", t.Metric == "unknown":
+	case threshold.Metric == results.MetricUnrecovered, threshold.Metric == "failed", threshold.Metric == "unknown":
 		return true
-	case t.Metric == "errorRate" && t.Window == 0:
-		return !t.Holds(value - float64(r.lateDrops())/float64(max(1, r.Sum(t).Planned)))
-	case t.Default, t.Metric == "errorRate", t.Op != "" && math.IsInf(value, 1):
-		return r.lateDrops() == 0
-	case t.Unit == "us":
-		return !t.Holds(value - float64(r.longestGeneratorDelay().Microseconds()))
+	case threshold.Metric == "errorRate" && threshold.Window == 0:
+		generatorShare := float64(r.countLateDrops()) / float64(max(1, r.Sum(threshold).Planned))
+		return !threshold.Holds(value - generatorShare)
+	case threshold.Default, threshold.Metric == "errorRate", threshold.Op != "" && math.IsInf(value, 1):
+		// These fail through errors too, but the generator's share of those is not known.
+		return r.countLateDrops() == 0
+	case threshold.Unit == "us":
+		return !threshold.Holds(value - float64(r.longestGeneratorDelay().Microseconds()))
 	}
 
 	return false
 }
 
 // longestGeneratorDelay returns the most that the generators can have added to a time.
-func (r *review) longestGeneratorDelay() (d time.Duration) {
-	for _, g := range r.Generators {
-		lateness := time.Duration(g.Lateness.Max) * time.Microsecond
-		d = max(d, max(lateness, g.Interference.GC.Longest)+g.ClockStep)
+func (r *review) longestGeneratorDelay() (longest time.Duration) {
+	for _, generator := range r.Generators {
+		lateness := time.Duration(generator.Lateness.Max) * time.Microsecond
+		delay := max(lateness, generator.Interference.GC.Longest) + generator.ClockStep
+		longest = max(longest, delay)
 	}
-	return d
+	return longest
 }

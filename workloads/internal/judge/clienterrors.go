@@ -23,52 +23,55 @@ type ClientError struct {
 
 // Persists reports whether a request that consumers depend on keeps failing. Rebalancing is exempt: it normally
 // fails until the broker knows the group.
-func (k *ClientError) Persists() bool {
-	other := []driver.Op{
+func (e *ClientError) Persists() bool {
+	exempt := []driver.Op{
 		driver.OpMembership, driver.OpReply, driver.OpEndTransaction,
 		driver.OpSend, driver.OpRetriedSend, driver.OpQueryLag, driver.OpDeadLetters,
 	}
-	return !slices.Contains(other, k.Op) && k.Last.Sub(k.Since) >= persistentAfter
+	return !slices.Contains(exempt, e.Op) && e.Last.Sub(e.Since) >= persistentAfter
 }
 
 // Failure says that the consumers cannot work.
-func (k *ClientError) Failure() i18n.Message {
-	return i18n.Coded("client.failing", "the consumers' requests (%s) keep failing: %s", k.Op, k.Reason)
+func (e *ClientError) Failure() i18n.Message {
+	return i18n.Coded("client.failing", "the consumers' requests (%s) keep failing: %s", e.Op, e.Reason)
 }
 
 // Note describes the errors.
-func (k *ClientError) Note() i18n.Message {
-	return i18n.Coded("client.errors", "failed client requests (%s): %d; the error was: %s", k.Op, k.Count, k.Reason)
+func (e *ClientError) Note() i18n.Message {
+	return i18n.Coded("client.errors", "failed client requests (%s): %d; the error was: %s", e.Op, e.Count, e.Reason)
 }
 
 // consumerFailure returns a kind of request that consumers depend on, and that kept failing until the end of the run, or nil.
 func (r *review) consumerFailure() *ClientError {
-	i := slices.IndexFunc(r.ClientErrors, func(k ClientError) bool { return k.Persists() && r.lastsUntilEnd(&k) })
+	i := slices.IndexFunc(r.ClientErrors, func(e ClientError) bool { return e.Persists() && r.lastsUntilEnd(&e) })
 	if i < 0 {
 		return nil
 	}
 	return &r.ClientErrors[i]
 }
 
-func (r *review) lastsUntilEnd(k *ClientError) bool {
-	return !r.Run.Started.Add(r.Stopped).After(k.Until)
+// lastsUntilEnd reports whether a series of errors had not ended when the run stopped.
+func (r *review) lastsUntilEnd(clientErr *ClientError) bool {
+	return !r.Run.Started.Add(r.Stopped).After(clientErr.Until)
 }
 
 // clientErrorNotes describes the errors that a user would want to know of. Other errors are signs of overload, or the
 // expected effects of a fault.
 func (r *review) clientErrorNotes() (notes []i18n.Message) {
 	hasFaults := r.hadFaults()
-	for _, k := range r.ClientErrors {
-		isByFault := hasFaults && k.Since.Sub(r.Run.Started) > persistentAfter
-		mayExplainEnd := r.lastsUntilEnd(&k) && (r.Run.Ledger.Unaccounted("") > 0 || len(r.Run.Unrecovered) > 0)
+	for _, clientErr := range r.ClientErrors {
+		isByFault := hasFaults && clientErr.Since.Sub(r.Run.Started) > persistentAfter
+		mayExplainEnd := r.lastsUntilEnd(&clientErr) && (r.Run.Ledger.Unaccounted("") > 0 || len(r.Run.Unrecovered) > 0)
 
 		switch {
-		case k.Last.Before(r.Run.Started):
-		case mayExplainEnd, k.Op == driver.OpRetriedSend:
-			notes = append(notes, k.Note())
-		case isByFault, k.Op == driver.OpMembership:
-		case k.Permanent, k.Op == driver.OpSend:
-			notes = append(notes, k.Note())
+		case clientErr.Last.Before(r.Run.Started):
+			// The errors had ended before the load began.
+		case mayExplainEnd, clientErr.Op == driver.OpRetriedSend:
+			notes = append(notes, clientErr.Note())
+		case isByFault, clientErr.Op == driver.OpMembership:
+			// Such errors are to be expected.
+		case clientErr.Permanent, clientErr.Op == driver.OpSend:
+			notes = append(notes, clientErr.Note())
 		}
 	}
 

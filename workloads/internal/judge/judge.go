@@ -4,7 +4,14 @@
 // Each check is proven, refuted or unknown, and PASS needs all of them proven. The judge therefore needs evidence both to
 // pass a target and to blame it, and the passing of time is never evidence.
 //
-// A Judge follows the run while it is in progress. When the run has ended, Measurement.Conclude gives the verdict.
+// A Judge follows the run while it is in progress (progress.go), and keeps what is not stored: the windows of thresholds
+// (window.go) and the history of the sends (senderrors.go). When the run has ended, Measurement.Conclude (verdict.go) gives
+// the verdict in four steps:
+//
+//  1. It finds out which brokers serve at the end (serving.go).
+//  2. It looks for disturbances, which make the run invalid: a late generator, or a machine that interfered (machine.go).
+//  3. It evaluates each threshold (this file), and decides whose fault a failure is (blame.go).
+//  4. It adds the reasons and notes (notes.go). If the run is not valid, no threshold remains proven.
 package judge
 
 import (
@@ -40,9 +47,9 @@ func Of(plan *workloads.Plan, rec *results.Record) *Case {
 	return &Case{Plan: plan, Run: &rec.Run, Points: rec.Points, Samples: samples}
 }
 
-// HasBroker reports whether t names no broker, or one that had its operation in the run.
-func (c *Case) HasBroker(t workloads.Threshold) bool {
-	return t.Broker == "" || slices.Contains(c.Run.BrokerNames(t.Op), t.Broker)
+// HasBroker reports whether a threshold names no broker, or one that had its operation in the run.
+func (c *Case) HasBroker(threshold workloads.Threshold) bool {
+	return threshold.Broker == "" || slices.Contains(c.Run.BrokerNames(threshold.Op), threshold.Broker)
 }
 
 // evaluation is the result of a threshold, before the judge has decided whose fault a failure is.
@@ -53,113 +60,133 @@ type evaluation struct {
 	generatorLag i18n.Message // set if the threshold has failed only because the generator was late
 }
 
-// Threshold evaluates t over all the phases that it applies to. The result does not say whose fault a failure is.
-func (c *Case) Threshold(t workloads.Threshold) results.Threshold {
-	return c.evaluateWhole(t).Threshold
+// Threshold evaluates a threshold over all the phases that it applies to. The result does not say whose fault a failure
+// is.
+func (c *Case) Threshold(threshold workloads.Threshold) results.Threshold {
+	return c.evaluateWhole(threshold).Threshold
 }
 
-// evaluateWhole evaluates t over all the phases that it applies to.
-func (c *Case) evaluateWhole(t workloads.Threshold) evaluation {
-	if e, ok := c.findObstacle(t); ok {
-		return e
+// evaluateWhole evaluates a threshold over all the phases that it applies to.
+func (c *Case) evaluateWhole(threshold workloads.Threshold) evaluation {
+	if result, hasObstacle := c.findObstacle(threshold); hasObstacle {
+		return result
 	}
-	if t.Def().Scope == results.OfLedger {
-		return c.evaluateCount(t)
+	if threshold.Def().Scope == results.OfLedger {
+		return c.evaluateCount(threshold)
 	}
 
-	v, text, ok := c.value(t)
-	if !ok {
-		return c.withoutValue(t)
+	value, actual, hasValue := c.computeMetric(threshold)
+	if !hasValue {
+		return c.withoutValue(threshold)
 	}
-	return c.allowForOmitted(t, evaluated(t, v, text))
+	return c.allowForOmitted(threshold, newEvaluation(threshold, value, actual))
 }
 
 // allowForOmitted withdraws the proof of a threshold that would fail if the messages without a valid time were the slowest.
-func (c *Case) allowForOmitted(t workloads.Threshold, e evaluation) evaluation {
-	if !e.Passed || !t.Def().IsLatency() {
-		return e
+func (c *Case) allowForOmitted(threshold workloads.Threshold, result evaluation) evaluation {
+	if !result.Passed || !threshold.Def().IsLatency() {
+		return result
 	}
 
-	s := c.Sum(t)
-	s.Failed = s.Omitted
-	if worst, _ := s.Value(t.Metric); !math.IsInf(worst, 1) {
-		return e
+	// Failed messages rank slowest, so the omitted ones take their place.
+	sum := c.Sum(threshold)
+	sum.Failed = sum.Omitted
+	if worst, _ := sum.Value(threshold.Metric); !math.IsInf(worst, 1) {
+		return result
 	}
-	return unknown(t, i18n.Coded("actual.omitted", "%s, but %s messages have no valid time", e.Actual, i18n.Count(s.Omitted)),
+
+	return unknownEvaluation(threshold,
+		i18n.Coded("actual.omitted", "%s, but %s messages have no valid time", result.Actual, i18n.Count(sum.Omitted)),
 		i18n.Coded("advice.clocks", "synchronize the clocks of the machines that send and receive"))
 }
 
 // findObstacle returns the result of a threshold that the run had no means to measure. ok is false for any other.
-func (c *Case) findObstacle(t workloads.Threshold) (e evaluation, ok bool) {
+func (c *Case) findObstacle(threshold workloads.Threshold) (result evaluation, ok bool) {
 	switch {
-	case !c.HasBroker(t):
-		measured := cmp.Or(strings.Join(c.Run.BrokerNames(t.Op), ", "), "–")
-		e = unknown(t, i18n.Coded("actual.noBroker", "no samples of broker %s (measured: %s)", t.Broker, measured),
+	case !c.HasBroker(threshold):
+		measured := cmp.Or(strings.Join(c.Run.BrokerNames(threshold.Op), ", "), "–")
+		result = unknownEvaluation(threshold,
+			i18n.Coded("actual.noBroker", "no samples of broker %s (measured: %s)", threshold.Broker, measured),
 			i18n.Coded("advice.broker", "name a broker that has queues of the workload's topics"))
-	case c.needsDelayTable(t):
-		e = unknown(t, i18n.Coded("actual.noDelayTable", "not checked: the delay table is unknown"),
+	case c.needsDelayTable(threshold):
+		result = unknownEvaluation(threshold,
+			i18n.Coded("actual.noDelayTable", "not checked: the delay table is unknown"),
 			i18n.Coded("advice.delayTable", "give the table with --set 'broker.messageDelayLevel=1s 5s …'"))
-	case t.Def().Scope == results.OfPhase && c.Run.Profile.Unknown.Backlog:
-		e = unknown(t, i18n.Coded("actual.backlogUnknown", "not measured: the driver does not show the backlog"),
+	case threshold.Def().Scope == results.OfPhase && c.Run.Profile.Unknown.Backlog:
+		result = unknownEvaluation(threshold,
+			i18n.Coded("actual.backlogUnknown", "not measured: the driver does not show the backlog"),
 			i18n.Coded("advice.namesrv", "add --namesrv HOST:PORT"))
-	case c.Run.NeedsAdmin(t.Metric):
-		e = unknown(t, i18n.Coded("actual.needsAdmin", "not measured (needs admin rights)"),
+	case c.Run.NeedsAdmin(threshold.Metric):
+		result = unknownEvaluation(threshold,
+			i18n.Coded("actual.needsAdmin", "not measured (needs admin rights)"),
 			i18n.Coded("advice.admin", "use an account with admin rights, without provision=false"))
 	default:
-		return e, false
+		return result, false
 	}
 
-	e.inapplicable = true
-	return e, true
+	result.inapplicable = true
+	return result, true
 }
 
 // withoutValue returns the result of a threshold whose metric has no value.
-func (c *Case) withoutValue(t workloads.Threshold) evaluation {
-	q, isPercentile := results.Percentile(t.Metric)
-	if !isPercentile || c.Sum(t).Samples() == 0 {
-		return nothingToCheck(t)
+func (c *Case) withoutValue(threshold workloads.Threshold) evaluation {
+	percentile, isPercentile := results.Percentile(threshold.Metric)
+	if !isPercentile || c.Sum(threshold).Samples() == 0 {
+		return nothingToCheck(threshold)
 	}
 
 	actual := i18n.Coded("actual.fewSamples", "%s needs %d samples, and there are %d",
-		t.Metric, results.MinSamples(q), c.Sum(t).Samples())
-	return unknown(t, actual, i18n.Coded("advice.samples", "send more messages, or use a lower percentile"))
+		threshold.Metric, results.MinSamples(percentile), c.Sum(threshold).Samples())
+	return unknownEvaluation(threshold, actual, i18n.Coded("advice.samples", "send more messages, or use a lower percentile"))
 }
 
 // evaluateCount evaluates a threshold on a count of the ledger. It is proven only if it would also hold with every message
 // whose fate is not known.
-func (c *Case) evaluateCount(t workloads.Threshold) evaluation {
-	l := &c.Run.Ledger
-	n, _ := l.Value(t.Group, t.Metric)
-	if c.Run.Coverage(t.Group, t.Metric) == results.NotChecked {
-		return nothingToCheck(t)
+func (c *Case) evaluateCount(threshold workloads.Threshold) evaluation {
+	if c.Run.Coverage(threshold.Group, threshold.Metric) == results.NotChecked {
+		return nothingToCheck(threshold)
 	}
 
-	e := evaluated(t, float64(n), FormatValue(t, float64(n)))
-	if !e.Passed {
-		return e
+	ledger := &c.Run.Ledger
+	count, _ := ledger.Value(threshold.Group, threshold.Metric)
+	result := newEvaluation(threshold, float64(count), FormatValue(threshold, float64(count)))
+	if !result.Passed {
+		return result
 	}
 
-	longerDrain := c.adviseLongerDrain(0)
-	notReached, _ := l.Value(t.Group, "notReached")
-	isOpaque := func(name string) bool { return t.Group == "" || t.Group == name }
-	switch {
-	case t.Metric == results.KindLost && slices.ContainsFunc(l.GroupsWithUnknownTotal(), isOpaque):
-		return unknown(t, i18n.Coded("actual.opaqueFilter", "not known: only the broker can evaluate an SQL filter"), i18n.None)
-	case t.Metric == results.KindLost && !t.Holds(float64(n+l.Unaccounted(t.Group))):
-		return unknown(t, describeUnaccounted(e.Actual, l.Unaccounted(t.Group)), longerDrain)
-	case t.Metric == results.KindNotReplayed && !t.Holds(float64(n+notReached)):
-		return unknown(t,
-			i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended", e.Actual, notReached), longerDrain)
-	case t.Metric == results.KindOffsetMismatch && l.OffsetsCompared < l.Received: // it is a sample by design
-		e.Actual = i18n.Coded("actual.ofDeliveries", "%s in %s of %s deliveries",
-			e.Actual, i18n.Count(l.OffsetsCompared), i18n.Count(l.Received))
+	switch threshold.Metric {
+	case results.KindLost:
+		coversGroup := func(name string) bool { return covers(threshold.Group, name) }
+		if slices.ContainsFunc(ledger.GroupsWithUnknownTotal(), coversGroup) {
+			actual := i18n.Coded("actual.opaqueFilter", "not known: only the broker can evaluate an SQL filter")
+			return unknownEvaluation(threshold, actual, i18n.None)
+		}
+
+		if unaccounted := ledger.Unaccounted(threshold.Group); !threshold.Holds(float64(count + unaccounted)) {
+			return unknownEvaluation(threshold, describeUnaccounted(result.Actual, unaccounted), c.adviseLongerDrain(0))
+		}
+	case results.KindNotReplayed:
+		if notReached, _ := ledger.Value(threshold.Group, "notReached"); !threshold.Holds(float64(count + notReached)) {
+			actual := i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended", result.Actual, notReached)
+			return unknownEvaluation(threshold, actual, c.adviseLongerDrain(0))
+		}
+	case results.KindOffsetMismatch:
+		// This check is a sample by design, so the threshold stays proven, and only the size of the sample is added.
+		if ledger.OffsetsCompared < ledger.Received {
+			result.Actual = i18n.Coded("actual.ofDeliveries", "%s in %s of %s deliveries",
+				result.Actual, i18n.Count(ledger.OffsetsCompared), i18n.Count(ledger.Received))
+		}
 	}
-	return e
+
+	return result
 }
 
+// covers reports whether the consumer group that a threshold names includes a group. The empty name stands for all groups.
+func covers(named, group string) bool { return named == "" || named == group }
+
 // describeUnaccounted adds to the number of lost messages how many were neither delivered nor read back.
-func describeUnaccounted(lost i18n.Message, n int64) i18n.Message {
-	return i18n.Coded("actual.unaccounted", "%s, but %s not accounted for", lost, i18n.Count(n))
+func describeUnaccounted(lost i18n.Message, unaccounted int64) i18n.Message {
+	return i18n.Coded("actual.unaccounted", "%s, but %s not accounted for", lost, i18n.Count(unaccounted))
 }
 
 // adviseLongerDrain proposes a drain that is twice as long as the plan's, plus the longest delay of a message.
@@ -174,78 +201,95 @@ func (c *Case) adviseLongerDrain(longestDelay time.Duration) i18n.Message {
 		drain.Name, int64(seconds))
 }
 
-// value returns the value and the text of a metric that is no count of the ledger. ok is false without samples.
-func (c *Case) value(t workloads.Threshold) (v float64, text i18n.Message, ok bool) {
-	switch scope := t.Def().Scope; {
+// computeMetric returns the value and the text of a metric that is no count of the ledger. ok is false without samples.
+func (c *Case) computeMetric(threshold workloads.Threshold) (value float64, actual i18n.Message, ok bool) {
+	switch scope := threshold.Def().Scope; {
 	case scope == results.OfRun:
-		v, ok = (&results.Record{Run: *c.Run, Points: c.Points}).RunMetric(t.Metric)
-		if failed := c.Run.FailedEvents(); t.Metric == results.MetricFailedEvents && v > 0 {
-			return v, i18n.Coded("actual.failedEvents", "%s; %s", t.FormatValue(v), describeFailure(&failed[0])), ok
+		record := &results.Record{Run: *c.Run, Points: c.Points}
+		value, ok = record.RunMetric(threshold.Metric)
+
+		// A number of failed events says little, so the first one is named.
+		if threshold.Metric == results.MetricFailedEvents && value > 0 {
+			firstFailure := describeFailure(&c.Run.FailedEvents()[0])
+			return value, i18n.Coded("actual.failedEvents", "%s; %s", threshold.FormatValue(value), firstFailure), ok
 		}
 	case scope == results.OfPhase:
-		v, ok = c.backlogValue(t)
-	case t.Fault != "":
-		v, ok = c.Run.LongestGap(t.Fault, t.Metric)
-	case isMissingShare(t):
-		v, ok = c.Run.MissingShare(t.Op, t.Phase, GroupName(c.Plan, t.Op, t.Group))
+		value, ok = c.backlogValue(threshold)
+	case threshold.Fault != "":
+		value, ok = c.Run.LongestGap(threshold.Fault, threshold.Metric)
+	case isMissingShare(threshold):
+		value, ok = c.Run.MissingShare(threshold.Op, threshold.Phase, GroupName(c.Plan, threshold.Op, threshold.Group))
 	default:
-		s := c.Sum(t)
-		v, ok = s.Value(t.Metric)
-		return v, s.Format(t, v), ok
+		sum := c.Sum(threshold)
+		value, ok = sum.Value(threshold.Metric)
+		return value, sum.Format(threshold, value), ok
 	}
 
-	return v, FormatValue(t, v), ok
+	return value, FormatValue(threshold, value), ok
 }
 
-// backlogValue returns catchUp in microseconds (+Inf if the phase was too short) or drainRate. Consumers that kept up
-// had nothing to drain, so they meet any rate, unless the run had no delivery at all.
-func (c *Case) backlogValue(t workloads.Threshold) (v float64, ok bool) {
-	i := slices.IndexFunc(c.Run.Phases, func(p results.Phase) bool { return p.Name == t.Phase })
-	if i < 0 || (c.Run.Phases[i].CatchUp == nil && c.Run.Ledger.Received == 0) {
+// backlogValue returns catchUp in microseconds (+Inf if the phase was too short) or drainRate.
+func (c *Case) backlogValue(threshold workloads.Threshold) (value float64, ok bool) {
+	phase := c.findPhase(threshold.Phase)
+	switch {
+	case phase == nil:
 		return 0, false
-	}
-
-	switch p := &c.Run.Phases[i]; {
-	case p.CatchUp != nil:
-		if v, ok = p.Metric(t.Metric); ok {
-			return v, true
+	case phase.CatchUp != nil:
+		if value, ok = phase.Metric(threshold.Metric); ok {
+			return value, true
 		}
-	case t.Def().Better == results.Lower:
-		return float64(p.TransitMillis) * 1000, true
+		return math.Inf(1), true
+	case c.Run.Ledger.Received == 0:
+		// Without any delivery, the absence of a backlog does not show that the consumers kept up.
+		return 0, false
+	case threshold.Def().Better == results.Lower:
+		// Consumers that kept up had to catch up only with what was in transit.
+		return float64(phase.TransitMillis) * 1000, true
+	default:
+		// They had nothing to drain, so they meet any rate.
+		return math.Inf(1), true
 	}
-
-	return math.Inf(1), true
 }
 
-// Sum adds up the operations that t refers to.
-func (c *Case) Sum(t workloads.Threshold) *Sum {
-	group := GroupName(c.Plan, t.Op, t.Group)
-	log := t.Op
-	if t.ServiceTime {
-		log = serviceLogs[t.Op]
+// findPhase returns the results of a phase, or nil if the run has not reached it.
+func (c *Case) findPhase(name string) *results.Phase {
+	i := slices.IndexFunc(c.Run.Phases, func(p results.Phase) bool { return p.Name == name })
+	if i < 0 {
+		return nil
+	}
+	return &c.Run.Phases[i]
+}
+
+// Sum adds up the operations that a threshold refers to.
+func (c *Case) Sum(threshold workloads.Threshold) *Sum {
+	group := GroupName(c.Plan, threshold.Op, threshold.Group)
+	log := threshold.Op
+	if threshold.ServiceTime {
+		log = serviceLogs[threshold.Op]
 	}
 
-	s := &Sum{Times: c.Samples(log, group, t.Broker, func(phase string) bool { return c.appliesTo(phase, t.Phase) })}
+	isCovered := func(phase string) bool { return c.appliesTo(phase, threshold.Phase) }
+	sum := &Sum{Times: c.Samples(log, group, threshold.Broker, isCovered)}
+
 	for i := range c.Run.Phases {
-		p := &c.Run.Phases[i]
-		if !c.appliesTo(p.Name, t.Phase) {
+		phase := &c.Run.Phases[i]
+		if !isCovered(phase.Name) {
 			continue
 		}
-		if t.Phase != "" || !c.isDrain(p.Name) {
-			s.Span += p.Length()
+
+		// A drain offers no load, so its length would lower the rate of the whole run.
+		if threshold.Phase != "" || !c.isDrain(phase.Name) {
+			sum.Span += phase.Length()
 		}
 
-		for _, o := range slices.Concat(p.Operations, p.Brokers) {
-			if o.Name == t.Op && o.Group == group && o.Broker == t.Broker {
-				if t.ServiceTime {
-					o.Latency = o.ServiceTime
-				}
-				s.add(&o, t.Metric)
+		for _, operation := range slices.Concat(phase.Operations, phase.Brokers) {
+			if operation.Name == threshold.Op && operation.Group == group && operation.Broker == threshold.Broker {
+				sum.addOperation(&operation, threshold)
 			}
 		}
 	}
 
-	return s
+	return sum
 }
 
 // appliesTo reports whether a threshold applies to a phase: the one that it names, or else all but the warm-up.
@@ -274,46 +318,51 @@ func GroupName(plan *workloads.Plan, op, group string) string {
 	return group
 }
 
-// needsDelayTable reports whether t is about the time at which messages were due, by delay levels that the run could not read.
-func (c *Case) needsDelayTable(t workloads.Threshold) bool {
-	isLateness := t.Op == results.OpDelivery && t.Def().IsLatency()
-	return c.Run.Profile.Unknown.DelayLevels && (t.Metric == results.KindEarly || isLateness)
+// needsDelayTable reports whether a threshold is about the time at which messages were due, by delay levels that the run
+// could not read.
+func (c *Case) needsDelayTable(threshold workloads.Threshold) bool {
+	isLateness := threshold.Op == results.OpDelivery && threshold.Def().IsLatency()
+	return c.Run.Profile.Unknown.DelayLevels && (threshold.Metric == results.KindEarly || isLateness)
 }
 
-// isOfDeliveries reports whether t is about an operation of the consumers.
-func isOfDeliveries(t workloads.Threshold) bool {
-	return t.Op == results.OpReceive || t.Op == results.OpDelivery
+// isOfDeliveries reports whether a threshold is about an operation of the consumers.
+func isOfDeliveries(threshold workloads.Threshold) bool {
+	return threshold.Op == results.OpReceive || threshold.Op == results.OpDelivery
 }
 
-// isMissingShare reports whether t is about the share of the messages that were never received.
-func isMissingShare(t workloads.Threshold) bool { return t.Metric == "errorRate" && isOfDeliveries(t) }
-
-// evaluated returns the result of a threshold whose metric has the value v. actual describes that value.
-func evaluated(t workloads.Threshold, v float64, actual i18n.Message) evaluation {
-	return evaluation{Threshold: results.Threshold{Expression: t.Text, Passed: t.Holds(v), Actual: actual}, value: v}
+// isMissingShare reports whether a threshold is about the share of the messages that were never received.
+func isMissingShare(threshold workloads.Threshold) bool {
+	return threshold.Metric == "errorRate" && isOfDeliveries(threshold)
 }
 
-// unknown returns the result of a threshold that the run can neither prove nor refute. advice is the step that would.
-func unknown(t workloads.Threshold, actual, advice i18n.Message) evaluation {
-	return evaluation{Threshold: results.Threshold{Expression: t.Text, Open: true, Advice: advice, Actual: actual}}
+// newEvaluation returns the result of a threshold whose metric has a value. actual describes that value.
+func newEvaluation(threshold workloads.Threshold, value float64, actual i18n.Message) evaluation {
+	result := results.Threshold{Expression: threshold.Text, Passed: threshold.Holds(value), Actual: actual}
+	return evaluation{Threshold: result, value: value}
+}
+
+// unknownEvaluation returns the result of a threshold that the run can neither prove nor refute. advice is the step that would.
+func unknownEvaluation(threshold workloads.Threshold, actual, advice i18n.Message) evaluation {
+	return evaluation{Threshold: results.Threshold{Expression: threshold.Text, Open: true, Advice: advice, Actual: actual}}
 }
 
 // nothingToCheck returns the result of a threshold on something that the run did not have, or could not measure.
-func nothingToCheck(t workloads.Threshold) evaluation {
-	e := unknown(t, i18n.Coded("actual.notMeasured", "not measured"),
+func nothingToCheck(threshold workloads.Threshold) evaluation {
+	result := unknownEvaluation(threshold,
+		i18n.Coded("actual.notMeasured", "not measured"),
 		i18n.Coded("advice.removeThreshold", "remove the threshold, or change the run so that it has what the threshold measures"))
-	e.inapplicable = true
-	return e
+	result.inapplicable = true
+	return result
 }
 
 // FormatValue is workloads.Threshold.FormatValue for a value that may be +Inf.
-func FormatValue(t workloads.Threshold, v float64) i18n.Message {
+func FormatValue(threshold workloads.Threshold, value float64) i18n.Message {
 	switch {
-	case !math.IsInf(v, 1):
-		return i18n.Message{Text: t.FormatValue(v)}
-	case t.Fault != "", t.Def().Scope == results.OfRun:
+	case !math.IsInf(value, 1):
+		return i18n.Message{Text: threshold.FormatValue(value)}
+	case threshold.Fault != "", threshold.Def().Scope == results.OfRun:
 		return i18n.Coded("actual.notRecovered", "an outage that did not end")
-	case t.Unit == "us":
+	case threshold.Unit == "us":
 		return i18n.Coded("actual.notCaughtUp", "not within the phase")
 	}
 
@@ -323,81 +372,4 @@ func FormatValue(t workloads.Threshold, v float64) i18n.Message {
 // InWindow attributes a value to the window of a threshold that ended at a time of the run.
 func InWindow(value i18n.Message, window, end time.Duration) i18n.Message {
 	return i18n.Coded("actual.window", "%s in the %s until %s", value, window, end)
-}
-
-// Sum has the totals of an operation over some time. All counts are messages.
-type Sum struct {
-	Times   *hdrhistogram.Histogram // latencies of successes, in microseconds; may be nil
-	Planned int64
-	Count   int64 // successes
-	Failed  int64
-	Span    time.Duration
-
-	// Completed counts the successes that occurred within Span, whenever their messages were due. The other
-	// counts are of the messages that were due within Span.
-	Completed int64
-	Bytes     int64 // of the bodies of Completed
-	// Offered is Planned if that is known from the schedule, and otherwise 0.
-	Offered int64
-	// Omitted counts the successes that are missing from Times, because their time was negative or unknown.
-	Omitted int64
-}
-
-// Value returns a metric by its name in thresholds. A percentile that falls among failed messages is +Inf,
-// because those rank slowest. ok is false if there are too few samples.
-func (s *Sum) Value(metric string) (v float64, ok bool) {
-	o := results.Operation{
-		Planned:        s.Planned,
-		Count:          s.Count,
-		Completed:      s.Completed,
-		CompletedBytes: s.Bytes,
-		Errors:         map[string]int64{"": s.Failed},
-		Rate:           results.PerSecond(s.Completed, s.Span),
-		Latency:        results.LatencyOfDue(s.Times, s.Failed, metric),
-	}
-	return results.OperationMetric(metric, &o, s.Span)
-}
-
-// Format formats a value in the unit of its threshold.
-func (s *Sum) Format(t workloads.Threshold, v float64) i18n.Message {
-	if math.IsInf(v, 1) {
-		share := i18n.Percent(float64(s.Failed) / float64(s.Samples()))
-		if isOfDeliveries(t) {
-			return i18n.Coded("actual.neverReceived", "not received: %s of the messages", share)
-		}
-		return i18n.Coded("actual.errors", "n/a: %s of the messages had errors", share)
-	}
-
-	if t.Metric == "rate" && s.Offered > 0 {
-		return i18n.Coded("actual.ofOffered", "%s of %s offered", t.FormatValue(v),
-			t.FormatValue(results.PerSecond(s.Offered, s.Span)))
-	}
-	return FormatValue(t, v)
-}
-
-// Samples returns how many messages the percentiles rank, including failed ones.
-func (s *Sum) Samples() int64 {
-	if s.Times == nil {
-		return s.Failed
-	}
-	return s.Times.TotalCount() + s.Failed
-}
-
-// add adds an operation of a phase. What counts as failed depends on the metric: failed requests are among the
-// errors of sends, but not in their latencies.
-func (s *Sum) add(o *results.Operation, metric string) {
-	s.Offered += o.Planned
-	s.Count += o.Count
-	s.Omitted += o.Omitted()
-	s.Completed += o.Completed
-	s.Bytes += o.CompletedBytes
-
-	if metric != "errorRate" {
-		s.Planned += o.Planned
-		s.Failed += o.Latency.Failed
-		return
-	}
-
-	s.Failed += o.Failures()
-	s.Planned += o.Count + o.Failures() + o.OneWay // without the sends that a dead generator had in flight
 }

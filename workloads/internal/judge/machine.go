@@ -36,56 +36,70 @@ type GeneratorHealth struct {
 
 // judgeMachines returns the disturbances of the generators' machines: those that invalidate the run, and notes.
 func (r *review) judgeMachines() (invalidating, notes []i18n.Message) {
-	invalidating = r.generatorReasons(func(g *GeneratorHealth) []i18n.Message { return r.disturbances(g, true) })
-	notes = r.generatorReasons(func(g *GeneratorHealth) []i18n.Message { return r.disturbances(g, false) })
+	invalidating = r.generatorReasons(func(g *GeneratorHealth) []i18n.Message { return r.findDisturbances(g).invalidating })
+	notes = r.generatorReasons(func(g *GeneratorHealth) []i18n.Message { return r.findDisturbances(g).notes })
 	return invalidating, notes
 }
 
-// disturbances returns those of a generator that invalidate the run, or the others.
-func (r *review) disturbances(g *GeneratorHealth, invalidating bool) (out []i18n.Message) {
-	add := func(reason i18n.Message, invalidates bool) {
-		if invalidates == invalidating {
-			out = append(out, reason)
-		}
-	}
+// disturbances are those of one generator's machine. A zero message stands for one that did not occur.
+type disturbances struct {
+	invalidating, notes []i18n.Message
+}
 
-	limit := r.Plan.Limits.LatenessP99
-	cpu := &g.Interference.CPU
-	add(steppedClock(g.ClockStep), true)
+func (d *disturbances) add(reason i18n.Message, invalidates bool) {
+	if invalidates {
+		d.invalidating = append(d.invalidating, reason)
+	} else {
+		d.notes = append(d.notes, reason)
+	}
+}
+
+func (r *review) findDisturbances(generator *GeneratorHealth) (found disturbances) {
+	latenessLimit := r.Plan.Limits.LatenessP99
+	interference := &generator.Interference
+
+	found.invalidating = append(found.invalidating, clockStepReason(generator.ClockStep))
 
 	// With `arrivals: max`, pauses are to be expected. In the other phases they show as lateness.
-	add(gcPauseReason(g.Interference.GC, g.Interference.Span, limit), !slices.ContainsFunc(r.Plan.Phases, saturatesTarget))
-	add(saturationReason(cpu), false)
-	add(stealReason(cpu), cpu.StealShare() >= stealInvalidShare && limit < untimedLateness)
-	return out
+	expectsPauses := slices.ContainsFunc(r.Plan.Phases, saturatesTarget)
+	found.add(gcPauseReason(interference.GC, interference.Span, latenessLimit), !expectsPauses)
+
+	found.notes = append(found.notes, saturationReason(&interference.CPU))
+
+	stealSpoilsLatency := interference.CPU.StealShare() >= stealInvalidShare && latenessLimit < untimedLateness
+	found.add(stealReason(&interference.CPU), stealSpoilsLatency)
+	return found
 }
 
 // generatorReasons returns the reasons that pick finds. Each kind appears once, with the values of the first generator
 // that has it, and names the generators of a distributed run.
 func (r *review) generatorReasons(pick func(*GeneratorHealth) []i18n.Message) (reasons []i18n.Message) {
-	var names [][]string
-	for _, g := range r.Generators {
-		for _, m := range slices.DeleteFunc(pick(&g), i18n.Message.IsZero) {
-			i := slices.IndexFunc(reasons, func(other i18n.Message) bool { return other.Problem().Code == m.Problem().Code })
+	var names [][]string // parallel to reasons
+	for _, generator := range r.Generators {
+		for _, reason := range slices.DeleteFunc(pick(&generator), i18n.Message.IsZero) {
+			isSameKind := func(other i18n.Message) bool { return other.Problem().Code == reason.Problem().Code }
+			i := slices.IndexFunc(reasons, isSameKind)
 			if i < 0 {
 				i = len(reasons)
-				reasons = append(reasons, m)
+				reasons = append(reasons, reason)
 				names = append(names, nil)
 			}
-			names[i] = append(names[i], fmt.Sprintf("%d (%s)", g.Index, g.Host))
+			names[i] = append(names[i], fmt.Sprintf("%d (%s)", generator.Index, generator.Host))
 		}
 	}
 
-	for i, m := range reasons {
-		if len(r.Run.Generators) > 0 {
-			reasons[i] = m.WithProblem(i18n.Coded("generator.named", "%s, on generator %s", m.Problem(), results.ListNames(names[i])))
-		}
+	if isDistributed := len(r.Run.Generators) > 0; !isDistributed {
+		return reasons
 	}
 
+	for i, reason := range reasons {
+		named := i18n.Coded("generator.named", "%s, on generator %s", reason.Problem(), results.ListNames(names[i]))
+		reasons[i] = reason.WithProblem(named)
+	}
 	return reasons
 }
 
-func steppedClock(largest time.Duration) i18n.Message {
+func clockStepReason(largest time.Duration) i18n.Message {
 	if largest == 0 {
 		return i18n.Message{}
 	}
@@ -95,32 +109,32 @@ func steppedClock(largest time.Duration) i18n.Message {
 
 // gcPauseReason reports a GC pause beyond the lateness limit, which inflates the latency of responses that
 // arrived during it.
-func gcPauseReason(p sysmon.GCPauses, span, limit time.Duration) i18n.Message {
-	if limit <= 0 || p.Longest <= limit {
+func gcPauseReason(pauses sysmon.GCPauses, span, limit time.Duration) i18n.Message {
+	if limit <= 0 || pauses.Longest <= limit {
 		return i18n.Message{}
 	}
 	return i18n.Coded("generator.gcPause",
 		"garbage collection paused the generator for up to %s (limit %s; %d collections, %.2f%% of the time)",
-		formatTime(p.Longest), formatTime(limit), p.Cycles, 100*min(1, p.Paused.Seconds()/span.Seconds())).
+		formatTime(pauses.Longest), formatTime(limit), pauses.Cycles, 100*min(1, pauses.Paused.Seconds()/span.Seconds())).
 		Advise("advice.gc", "give it more memory (GOGC), or lower the rate")
 }
 
-func saturationReason(u *sysmon.CPUUsage) i18n.Message {
-	if u.Intervals == 0 || float64(u.Saturated)/float64(u.Intervals) <= saturatedShare {
+func saturationReason(cpu *sysmon.CPUUsage) i18n.Message {
+	if cpu.Intervals == 0 || float64(cpu.Saturated)/float64(cpu.Intervals) <= saturatedShare {
 		return i18n.Message{}
 	}
 	return i18n.Coded("machine.saturated",
 		"the results include waiting for a CPU: all CPUs were busy in %d of %d intervals (%.0f%% busy on average)",
-		u.Saturated, u.Intervals, 100*u.BusyShare()).
+		cpu.Saturated, cpu.Intervals, 100*cpu.BusyShare()).
 		Advise("advice.machines", "lower the rate, or run generator and target on separate machines")
 }
 
-func stealReason(u *sysmon.CPUUsage) i18n.Message {
-	if u.StealShare() < stealNoteShare && u.MaxSteal < stealBurstShare {
+func stealReason(cpu *sysmon.CPUUsage) i18n.Message {
+	if cpu.StealShare() < stealNoteShare && cpu.MaxSteal < stealBurstShare {
 		return i18n.Message{}
 	}
 	return i18n.Coded("machine.steal",
 		"the hypervisor took %.1f%% of the CPU time, up to %.0f%% in an interval",
-		100*u.StealShare(), 100*u.MaxSteal).
+		100*cpu.StealShare(), 100*cpu.MaxSteal).
 		Advise("advice.dedicated", "use a machine with dedicated CPUs")
 }

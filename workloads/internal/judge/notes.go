@@ -9,26 +9,27 @@ import (
 	"rmqbench/workloads/internal/arrival"
 )
 
-// notes lists remarks that do not affect the result.
-func (r *review) notes() (out []i18n.Message) {
-	for _, p := range r.Plan.Phases {
-		if k := slices.IndexFunc(r.Run.Phases, func(ran results.Phase) bool { return ran.Name == p.Name }); k >= 0 && !p.Warmup {
-			out = append(out, r.notesOnPhase(&p, &r.Run.Phases[k])...)
+// workloadNotes lists remarks on the workload that do not affect the result.
+func (r *review) workloadNotes() (notes []i18n.Message) {
+	for _, planned := range r.Plan.Phases {
+		if ran := r.findPhase(planned.Name); ran != nil && !planned.Warmup {
+			notes = append(notes, r.notesOnPhase(&planned, ran)...)
 		}
 	}
 
-	out = slices.Concat(out, r.oneWayNotes(), r.consumerOnlyNotes(), r.Run.Ledger.FailedChecks())
+	notes = slices.Concat(notes, r.oneWayNotes(), r.consumerOnlyNotes(), r.Run.Ledger.FailedChecks())
 	if err := r.ReadBackErr; err != nil {
-		out = append(out, i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
+		notes = append(notes, i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
 	}
 
-	for g, p := range r.Plan.Producers {
-		if !slices.ContainsFunc(r.Plan.Phases, func(ph workloads.Phase) bool { return arrival.InPhase(r.Plan, g, &ph) != nil }) {
-			out = append(out, idleProducerNote(p.Name))
+	for group, producer := range r.Plan.Producers {
+		hasArrivals := func(phase workloads.Phase) bool { return arrival.InPhase(r.Plan, group, &phase) != nil }
+		if !slices.ContainsFunc(r.Plan.Phases, hasArrivals) {
+			notes = append(notes, idleProducerNote(producer.Name))
 		}
 	}
 
-	return out
+	return notes
 }
 
 // oneWayNotes says what is known of the messages that were sent one-way.
@@ -44,111 +45,115 @@ func (r *review) oneWayNotes() []i18n.Message {
 
 	note := i18n.Coded("oneWay.sent",
 		"%s messages were sent one-way and are unacknowledged, so none of them can count as lost", i18n.Count(sent))
-	if l := &r.Run.Ledger; len(r.Plan.Consumers) > 0 {
+	if len(r.Plan.Consumers) > 0 {
+		ledger := &r.Run.Ledger
 		note = note.And(i18n.Coded("oneWay.received", "consumers received %s of the %s messages without a response",
-			i18n.Count(l.UnknownReceived), i18n.Count(l.Unknown)))
+			i18n.Count(ledger.UnknownReceived), i18n.Count(ledger.Unknown)))
 	}
 	return []i18n.Message{note}
 }
 
 // consumerOnlyNotes says what a run without producers could not measure.
-func (r *review) consumerOnlyNotes() (out []i18n.Message) {
-	l := &r.Run.Ledger
-	if n := l.Received - l.Identified; l.ConsumesOnly && n > 0 {
-		out = append(out, i18n.Coded("consumerOnly.untimed",
+func (r *review) consumerOnlyNotes() (notes []i18n.Message) {
+	ledger := &r.Run.Ledger
+	if unidentified := ledger.Received - ledger.Identified; ledger.ConsumesOnly && unidentified > 0 {
+		notes = append(notes, i18n.Coded("consumerOnly.untimed",
 			"%s of the %s messages were not sent by rmqbench, so they have no latency and are not checked for gaps",
-			i18n.Count(n), i18n.Count(l.Received)))
+			i18n.Count(unidentified), i18n.Count(ledger.Received)))
 	}
 
-	if l.Identified > 0 {
-		out = append(out, i18n.Coded("consumerOnly.clocks",
+	if ledger.Identified > 0 {
+		notes = append(notes, i18n.Coded("consumerOnly.clocks",
 			"latencies count from the sender's clock, and include the time that messages were stored before the run"))
 	}
 	if r.Run.Profile.Unknown.Backlog {
-		out = append(out, i18n.Coded("consumerOnly.backlog", "the backlog and the time to drain it were not measured, "+
+		notes = append(notes, i18n.Coded("consumerOnly.backlog", "the backlog and the time to drain it were not measured, "+
 			"because this driver's protocol does not show where the queues end"))
 	}
-	return out
+	return notes
 }
 
 // timingNotes says what was not checked because the run could not read the target's timers.
-func (r *review) timingNotes() (out []i18n.Message) {
+func (r *review) timingNotes() (notes []i18n.Message) {
 	unknown := r.Run.Profile.Unknown
 	if unknown.DelayLevels {
-		out = append(out,
+		notes = append(notes,
 			i18n.Coded("unknown.delayLevels", "delays were not checked: the delay table is unknown, or differs between brokers; "+
 				"give it with --set 'broker.messageDelayLevel=1s 5s …'"))
 	}
 
 	if unknown.Clock {
-		out = append(out, i18n.Coded("unknown.clock", "the brokers' clocks could not be read, so the lateness of delayed messages "+
+		notes = append(notes, i18n.Coded("unknown.clock", "the brokers' clocks could not be read, so the lateness of delayed messages "+
 			"includes their offset, and no message counts as early"))
 	}
-	return out
+	return notes
 }
 
 // backlogNotes names the phases whose latencies include the wait for earlier messages.
-func (r *review) backlogNotes() (out []i18n.Message) {
+func (r *review) backlogNotes() (notes []i18n.Message) {
 	for i, behind := range r.Backlogs {
-		p := &r.Run.Phases[i]
-		if p.Warmup || sendsOf(p).Planned == 0 {
+		phase := &r.Run.Phases[i]
+		if phase.Warmup || sendsOf(phase).Planned == 0 {
 			continue
 		}
 
 		if behind.Sends > 0 {
-			out = append(out, i18n.Coded("phase.sendBacklog",
+			notes = append(notes, i18n.Coded("phase.sendBacklog",
 				"phase %s started while %s earlier messages were still being sent, and its latencies include waiting for them",
-				p.Name, i18n.Count(behind.Sends)))
+				phase.Name, i18n.Count(behind.Sends)))
 		}
 
 		if behind.Deliveries > 0 {
-			out = append(out, i18n.Coded("phase.backlog",
+			notes = append(notes, i18n.Coded("phase.backlog",
 				"phase %s started behind a backlog of %s earlier messages, and its end-to-end latency includes waiting for them",
-				p.Name, i18n.Count(behind.Deliveries)))
+				phase.Name, i18n.Count(behind.Deliveries)))
 		}
 	}
 
-	return out
+	return notes
 }
 
 // notesOnPhase lists caveats on the latencies of a phase.
-func (r *review) notesOnPhase(p *workloads.Phase, ran *results.Phase) (out []i18n.Message) {
+func (r *review) notesOnPhase(planned *workloads.Phase, ran *results.Phase) (notes []i18n.Message) {
 	sends := sendsOf(ran)
-	byCount := p.OpenEnded() && r.Abort.Reason.IsZero()
-	if saturatesTarget(*p) {
-		out = append(out, i18n.Coded("phase.max", "phase %s sent as fast as the target acknowledged, so its result is "+
-			"the throughput; its latencies are closed-loop and depend on the number of sends in flight", p.Name))
-	}
-	if n := sends.Count; n > 0 && sends.Planned < results.MinSamples(99) {
-		out = append(out, i18n.Coded("phase.fewSamples",
-			"phase %s has only %d acknowledged messages, too few for p99 and above", p.Name, n))
+	if saturatesTarget(*planned) {
+		notes = append(notes, i18n.Coded("phase.max", "phase %s sent as fast as the target acknowledged, so its result is "+
+			"the throughput; its latencies are closed-loop and depend on the number of sends in flight", planned.Name))
 	}
 
-	late := results.LatencyOf(r.Samples(results.LogLateness, "", "", func(phase string) bool { return phase == p.Name }))
-	if late.P99 != nil && !tooLate(late, r.Plan.Limits.LatenessP99).IsZero() {
-		out = append(out, i18n.Coded("phase.generatorLate",
+	if sends.Count > 0 && sends.Planned < results.MinSamples(99) {
+		notes = append(notes, i18n.Coded("phase.fewSamples",
+			"phase %s has only %d acknowledged messages, too few for p99 and above", planned.Name, sends.Count))
+	}
+
+	late := results.LatencyOf(r.Samples(results.LogLateness, "", "", func(phase string) bool { return phase == planned.Name }))
+	if late.P99 != nil && !latenessReason(late, r.Plan.Limits.LatenessP99).IsZero() {
+		notes = append(notes, i18n.Coded("phase.generatorLate",
 			"the latencies of phase %s include generator lateness: 1%% of its messages were sent more than %s late (limit %s)",
-			p.Name, i18n.Micros(*late.P99), formatTime(r.Plan.Limits.LatenessP99)))
+			planned.Name, i18n.Micros(*late.P99), formatTime(r.Plan.Limits.LatenessP99)))
 	}
 
-	if missed := slices.IndexFunc(p.Events, func(ev workloads.Event) bool { return ev.At > ran.Length() }); byCount && missed >= 0 {
-		out = append(out,
-			i18n.Coded("phase.eventsSkipped", "phase %s had sent its messages after %s, so %d of its events did not happen",
-				p.Name, i18n.Tenths(ran.Length()), len(p.Events)-missed))
+	// A phase with a number of messages ends when they are sent, which may be before its events, or at its duration.
+	endedByItself := planned.OpenEnded() && !r.wasStopped()
+	firstMissed := slices.IndexFunc(planned.Events, func(event workloads.Event) bool { return event.At > ran.Length() })
+	if endedByItself && firstMissed >= 0 {
+		notes = append(notes, i18n.Coded("phase.eventsSkipped",
+			"phase %s had sent its messages after %s, so %d of its events did not happen",
+			planned.Name, i18n.Tenths(ran.Length()), len(planned.Events)-firstMissed))
+	}
+	if endedByItself && sends.Planned < planned.Messages {
+		notes = append(notes, i18n.Coded("phase.countNotReached", "phase %s reached its duration after %d of %d messages",
+			planned.Name, sends.Planned, planned.Messages))
 	}
 
-	if byCount && sends.Planned < p.Messages {
-		out = append(out, i18n.Coded("phase.countNotReached", "phase %s reached its duration after %d of %d messages",
-			p.Name, sends.Planned, p.Messages))
-	}
-
-	if slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool { return a.Process == workloads.Closed && !a.Max }) {
-		out = append(out, i18n.Coded("phase.closedLoop",
+	isClosedLoop := func(a workloads.Arrivals) bool { return a.Process == workloads.Closed && !a.Max }
+	if slices.ContainsFunc(planned.Arrivals, isClosedLoop) {
+		notes = append(notes, i18n.Coded("phase.closedLoop",
 			"phase %s is a closed loop: its senders wait while the target stalls, so its latencies omit queueing "+
-				"delay; use arrivals with a rate to measure it", p.Name))
+				"delay; use arrivals with a rate to measure it", planned.Name))
 	}
 
-	return out
+	return notes
 }
 
 func saturatesTarget(p workloads.Phase) bool {

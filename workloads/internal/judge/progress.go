@@ -21,6 +21,10 @@ const (
 
 // Judge follows a run in progress, because windows and intervals are not stored, and says when the run must stop. Times
 // count from the start of the load. It is not safe for concurrent use.
+//
+// Invariants:
+//   - Its time advances only with AddInterval. Faults therefore begin and end between two intervals.
+//   - Its memory grows only with the faults, and with the intervals that have errors.
 type Judge struct {
 	plan       *workloads.Plan
 	abortAfter time.Duration
@@ -40,8 +44,8 @@ type Judge struct {
 // New returns the judge of a run. It stops the run when most sends have failed for abortAfter, unless that is 0.
 func New(plan *workloads.Plan, abortAfter time.Duration) *Judge {
 	j := &Judge{plan: plan, abortAfter: abortAfter, sends: map[string]*sendHistory{}}
-	for _, t := range plan.Thresholds {
-		j.windows = append(j.windows, windowResults{Threshold: t, limit: plan.Limits.LatenessP99})
+	for _, threshold := range plan.Thresholds {
+		j.windows = append(j.windows, windowResults{Threshold: threshold, latenessLimit: plan.Limits.LatenessP99})
 	}
 	return j
 }
@@ -58,6 +62,7 @@ func (f *failingSends) add(from, to time.Duration, sends SendCount, isDuringFaul
 	if f.All == 0 {
 		f.from = from
 	}
+
 	f.SendCount.add(sends)
 	if sends.mostFailed() {
 		f.to = to
@@ -73,7 +78,7 @@ func (f *failingSends) add(from, to time.Duration, sends SendCount, isDuringFaul
 func (c SendCount) mostFailed() bool { return 2*(c.Failed-c.LateDrops) > c.All-c.LateDrops }
 
 // AddWindow evaluates a window that has ended, for the threshold with this index in the plan.
-func (j *Judge) AddWindow(threshold int, w *Window) { j.windows[threshold].evaluate(w) }
+func (j *Judge) AddWindow(index int, window *Window) { j.windows[index].addWindow(window) }
 
 // NeedsLedger reports whether Abort depends on AddLedger.
 func (j *Judge) NeedsLedger() bool {
@@ -81,34 +86,40 @@ func (j *Judge) NeedsLedger() bool {
 }
 
 // AddLedger takes the ledger so far, in which a message counts as lost if its group is well past it.
-func (j *Judge) AddLedger(l results.Ledger) {
-	j.lossConfirmed = slices.ContainsFunc(l.Violations, func(v results.Violation) bool {
-		return slices.ContainsFunc(j.interim.Violations, func(o results.Violation) bool {
-			return v.Kind == results.KindLost && o.Kind == v.Kind && o.Producer == v.Producer && o.Sequence == v.Sequence
-		})
+func (j *Judge) AddLedger(ledger results.Ledger) {
+	j.lossConfirmed = slices.ContainsFunc(ledger.Violations, func(v results.Violation) bool {
+		return v.Kind == results.KindLost && j.wasListedBefore(v)
 	})
-	j.interim = l
+	j.interim = ledger
+}
+
+// wasListedBefore reports whether the previous ledger had the same kind of violation for the same message.
+func (j *Judge) wasListedBefore(violation results.Violation) bool {
+	return slices.ContainsFunc(j.interim.Violations, func(earlier results.Violation) bool {
+		return earlier.Kind == violation.Kind && earlier.Producer == violation.Producer && earlier.Sequence == violation.Sequence
+	})
 }
 
 // HasRunningValue reports whether SoFar needs the open window of a threshold. Missing deliveries, and the metrics that
 // are computed at the end, have no value before then.
-func HasRunningValue(t workloads.Threshold) bool {
-	return t.Op != "" && !t.Default && !isMissingShare(t) && !t.Def().Has(results.AtEnd)
+func HasRunningValue(threshold workloads.Threshold) bool {
+	return threshold.Op != "" && !threshold.Default && !isMissingShare(threshold) && !threshold.Def().Has(results.AtEnd)
 }
 
 // SoFar returns the workload's own thresholds with their values up to now, for display. It has no effect on the verdict.
 // counts are those of results.Snapshot.LedgerCounts, and open is as for Abort.
-func (j *Judge) SoFar(counts map[string]int64, open func(threshold int) *Window) (all []results.Threshold) {
-	for i, t := range j.plan.Thresholds {
-		n, counted := counts[t.Metric]
+func (j *Judge) SoFar(counts map[string]int64, open func(index int) *Window) (all []results.Threshold) {
+	for i, threshold := range j.plan.Thresholds {
+		count, isCounted := counts[threshold.Metric]
 		switch {
-		case t.Default:
-		case HasRunningValue(t):
+		case threshold.Default:
+			// The user has not asked for it.
+		case HasRunningValue(threshold):
 			all = append(all, j.windows[i].soFar(open(i)))
-		case counted && t.Group == "" && !t.Def().Has(results.Volume):
-			all = append(all, evaluated(t, float64(n), FormatValue(t, float64(n))).Threshold)
+		case isCounted && threshold.Group == "" && !threshold.Def().Has(results.Volume):
+			all = append(all, newEvaluation(threshold, float64(count), FormatValue(threshold, float64(count))).Threshold)
 		default:
-			all = append(all, unknown(t, i18n.Coded("actual.atEnd", "at the end"), i18n.None).Threshold)
+			all = append(all, unknownEvaluation(threshold, i18n.Coded("actual.atEnd", "at the end"), i18n.None).Threshold)
 		}
 	}
 
@@ -123,39 +134,53 @@ type Abort struct {
 
 // Abort says whether the load must stop after the latest interval, because a threshold with abortOnFail fails or most sends
 // have failed for too long. open returns the unfinished window of a threshold on an operation, or nil.
-func (j *Judge) Abort(open func(threshold int) *Window) Abort {
-	if limit := j.abortAfter; limit > 0 && j.failing.to-j.failing.from >= limit {
-		t := results.Threshold{
-			Expression: "send.errorRate <= 50% per " + limit.String(),
-			Default:    true,
-			Aborted:    true,
-			Actual:     i18n.Plain(i18n.Percent(j.failing.errorRate())),
-		}
-		return Abort{i18n.Coded("run.outage",
-			"the run was stopped after %s because most sends had failed for %s (limits.abortAfter)", i18n.Tenths(j.now), limit), &t}
+func (j *Judge) Abort(open func(index int) *Window) Abort {
+	if j.abortAfter > 0 && j.failing.to-j.failing.from >= j.abortAfter {
+		return j.abortForOutage()
 	}
 
-	for i, t := range j.plan.Thresholds {
-		if !t.AbortOnFail || j.now < t.DelayAbortEval {
+	for i, threshold := range j.plan.Thresholds {
+		if !threshold.AbortOnFail || j.now < threshold.DelayAbortEval {
 			continue
 		}
 
-		n, _ := j.interim.Value(t.Group, t.Metric)
-		isConfirmed := t.Metric != results.KindLost || j.lossConfirmed
-		var actual i18n.Message
-		if t.Op != "" {
-			actual = j.windows[i].failureSoFar(open(i))
-		} else if isConfirmed && !t.Holds(float64(n)) {
-			actual = FormatValue(t, float64(n))
-		}
-		if !actual.IsZero() {
+		if actual := j.failureSoFar(i, open); !actual.IsZero() {
 			return Abort{
-				i18n.Coded("run.abortOnFail", "the run was stopped after %s because threshold %s failed (abortOnFail)",
-					i18n.Tenths(j.now), t.Text),
-				new(results.Threshold{Expression: t.Text, Aborted: true, Actual: actual}),
+				Reason: i18n.Coded("run.abortOnFail", "the run was stopped after %s because threshold %s failed (abortOnFail)",
+					i18n.Tenths(j.now), threshold.Text),
+				Threshold: &results.Threshold{Expression: threshold.Text, Aborted: true, Actual: actual},
 			}
 		}
 	}
 
 	return Abort{}
+}
+
+// abortForOutage describes limits.abortAfter as a threshold that has failed, although the plan does not have it.
+func (j *Judge) abortForOutage() Abort {
+	return Abort{
+		Reason: i18n.Coded("run.outage", "the run was stopped after %s because most sends had failed for %s (limits.abortAfter)",
+			i18n.Tenths(j.now), j.abortAfter),
+		Threshold: &results.Threshold{
+			Expression: "send.errorRate <= 50% per " + j.abortAfter.String(),
+			Default:    true,
+			Aborted:    true,
+			Actual:     i18n.Plain(i18n.Percent(j.failing.errorRate())),
+		},
+	}
+}
+
+// failureSoFar returns the value with which the threshold with an index in the plan has failed, or the zero message.
+func (j *Judge) failureSoFar(index int, open func(index int) *Window) i18n.Message {
+	threshold := j.plan.Thresholds[index]
+	if threshold.Op != "" {
+		return j.windows[index].failureSoFar(open(index))
+	}
+
+	count, _ := j.interim.Value(threshold.Group, threshold.Metric)
+	isConfirmed := threshold.Metric != results.KindLost || j.lossConfirmed
+	if isConfirmed && !threshold.Holds(float64(count)) {
+		return FormatValue(threshold, float64(count))
+	}
+	return i18n.Message{}
 }

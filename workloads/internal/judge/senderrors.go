@@ -24,15 +24,15 @@ type SendCount struct {
 	OneWay int64
 }
 
-func (c *SendCount) add(o SendCount) {
-	c.All += o.All
-	c.Failed += o.Failed
-	c.LateDrops += o.LateDrops
-	c.OneWay += o.OneWay
+func (c *SendCount) add(other SendCount) {
+	c.All += other.All
+	c.Failed += other.Failed
+	c.LateDrops += other.LateDrops
+	c.OneWay += other.OneWay
 }
 
-func (c SendCount) succeeded() int64   { return c.All - c.Failed }
-func (c SendCount) errorRate() float64 { return float64(c.Failed) / float64(max(1, c.All)) }
+func (c SendCount) countSuccesses() int64 { return c.All - c.Failed }
+func (c SendCount) errorRate() float64    { return float64(c.Failed) / float64(max(1, c.All)) }
 
 // isHealthy reports whether the sends would pass the default check on errors.
 func (c SendCount) isHealthy() bool { return c.errorRate() <= workloads.DefaultErrorRate }
@@ -80,6 +80,10 @@ func (j *Judge) hasLastingFault(broker string) bool {
 }
 
 // sendHistory has the sends to one broker. Its memory grows only with the intervals that have errors.
+//
+// Invariants:
+//   - The intervals are in order, and have no gaps between them.
+//   - An interval that has errors is never merged with another.
 type sendHistory struct {
 	intervals             []sendInterval
 	lastAck, lastErrorEnd time.Duration // as in Sends
@@ -95,26 +99,27 @@ type sendInterval struct {
 }
 
 // add appends an interval. An interval is not merged across lastFaultEnd, because only later sends show a recovery.
-func (h *sendHistory) add(in sendInterval, lastFaultEnd time.Duration) {
-	if n := len(h.intervals); n > 0 {
-		last := &h.intervals[n-1]
-		if last.all.Failed+in.all.Failed == 0 && last.from >= lastFaultEnd {
-			last.to = in.to
-			last.all.add(in.all)
-			last.checked.add(in.checked)
+func (h *sendHistory) add(interval sendInterval, lastFaultEnd time.Duration) {
+	if len(h.intervals) > 0 {
+		last := &h.intervals[len(h.intervals)-1]
+		areBothFreeOfErrors := last.all.Failed+interval.all.Failed == 0
+		if areBothFreeOfErrors && last.from >= lastFaultEnd {
+			last.to = interval.to
+			last.all.add(interval.all)
+			last.checked.add(interval.checked)
 			return
 		}
 	}
 
-	h.intervals = append(h.intervals, in)
+	h.intervals = append(h.intervals, interval)
 }
 
 // latestSends returns the sends of the fewest last intervals that have minRecoverySends acknowledgements, without those
 // that were sent one-way.
 func (h *sendHistory) latestSends() (sum SendCount) {
-	for _, in := range slices.Backward(h.intervals) {
-		sum.add(SendCount{All: in.all.All - in.all.OneWay, Failed: in.all.Failed})
-		if sum.succeeded() >= minRecoverySends {
+	for _, interval := range slices.Backward(h.intervals) {
+		sum.add(SendCount{All: interval.all.All - interval.all.OneWay, Failed: interval.all.Failed})
+		if sum.countSuccesses() >= minRecoverySends {
 			break
 		}
 	}
@@ -131,46 +136,53 @@ const (
 	excused
 )
 
-// excuses returns the excuse of each interval.
-func (h *sendHistory) excuses(f fault) []excuse {
-	all := make([]excuse, len(h.intervals))
-	recovery := h.recoveryFrom(f)
+// excuseIntervals returns the excuse of each interval.
+func (h *sendHistory) excuseIntervals(fault fault) []excuse {
+	excuses := make([]excuse, len(h.intervals))
+	recovery := h.recoveryFrom(fault)
 
-	for i, in := range h.intervals {
+	for i, interval := range h.intervals {
 		switch {
-		case in.to <= f.from:
-		case in.from < f.to, in.lastError < f.to:
-			all[i] = excused
+		case interval.to <= fault.from:
+			// The fault had not begun.
+		case interval.from < fault.to, interval.lastError < fault.to:
+			// The interval overlaps the fault, or its failed sends were called before the fault ended.
+			excuses[i] = excused
 		case recovery == never:
-			all[i] = awaitingRecovery
-		case in.lastError < recovery: // a send from before the recovery may time out after it
-			all[i] = excused
+			excuses[i] = awaitingRecovery
+		case interval.lastError < recovery:
+			// A send from before the recovery may time out after it.
+			excuses[i] = excused
 		}
 	}
-	return all
+	return excuses
 }
 
 // recoveryFrom returns when the broker recovered from a fault, or never. One success is enough if the fault has caused no
 // error.
-func (h *sendHistory) recoveryFrom(f fault) time.Duration {
-	var inARow int64
-	var since time.Duration
-	needed := int64(1)
+func (h *sendHistory) recoveryFrom(fault fault) time.Duration {
+	var successesInARow int64
+	var healthySince time.Duration
+	successesNeeded := int64(1)
 
-	for _, in := range h.intervals {
-		if in.to > f.from && in.all.Failed > 0 {
-			needed = minRecoverySends
+	for _, interval := range h.intervals {
+		if interval.to > fault.from && interval.all.Failed > 0 {
+			successesNeeded = minRecoverySends
 		}
 
-		inARow += in.all.succeeded()
-		if in.from < f.to || !in.all.isHealthy() {
-			inARow = 0
-			since = in.to
+		// The series begins again as long as the fault lasts, and after each interval with too many errors.
+		successesInARow += interval.all.countSuccesses()
+		if interval.from < fault.to || !interval.all.isHealthy() {
+			successesInARow = 0
+			healthySince = interval.to
 		}
-		if inARow >= needed && in.to >= since+minRecoveryTime {
-			return max(in.firstEnd, since+minRecoveryTime)
+
+		// Merged intervals have no errors, so the recovery is dated to the first of them.
+		if successesInARow >= successesNeeded && interval.to >= healthySince+minRecoveryTime {
+			return max(interval.firstEnd, healthySince+minRecoveryTime)
 		}
 	}
+
 	return never
 }
 
@@ -181,33 +193,34 @@ type errorAccount struct {
 }
 
 // accountErrors applies the faults to the errors of all brokers.
-func (j *Judge) accountErrors(faults []fault) (a errorAccount) {
-	for broker, h := range j.sends {
-		best := make([]excuse, len(h.intervals))
-		for _, f := range faults {
-			if !f.affects(broker) {
+func (j *Judge) accountErrors(faults []fault) (account errorAccount) {
+	for broker, history := range j.sends {
+		// Each interval gets the best excuse that any fault gives it.
+		best := make([]excuse, len(history.intervals))
+		for _, fault := range faults {
+			if !fault.affects(broker) {
 				continue
 			}
-			for i, e := range h.excuses(f) {
-				best[i] = max(best[i], e)
+			for i, excuse := range history.excuseIntervals(fault) {
+				best[i] = max(best[i], excuse)
 			}
 		}
 
-		for i, in := range h.intervals {
-			a.add(in.checked, best[i])
+		for i, interval := range history.intervals {
+			account.add(interval.checked, best[i])
 		}
 	}
 
-	return a
+	return account
 }
 
 func (a *errorAccount) add(c SendCount, e excuse) {
-	a.succeeded += c.succeeded()
+	a.succeeded += c.countSuccesses()
 	a.byExcuse[e].add(SendCount{Failed: c.Failed, LateDrops: c.LateDrops})
 }
 
-// count returns the sends that succeeded, together with the errors that have one of the excuses.
-func (a *errorAccount) count(excuses ...excuse) SendCount {
+// countWith returns the sends that succeeded, together with the errors that have one of the excuses.
+func (a *errorAccount) countWith(excuses ...excuse) SendCount {
 	sum := SendCount{All: a.succeeded}
 	for _, e := range excuses {
 		sum.add(a.byExcuse[e])
@@ -234,58 +247,73 @@ func (j *Judge) BeginFault(broker string) (end func()) {
 // expectedFaults returns the planned faults and, in a drill, the outages for producers.
 func (j *Judge) expectedFaults(outages []results.Outage) []fault {
 	all := slices.Clone(j.faults)
-	for _, o := range outages {
-		if j.plan.Drill && o.Clients == results.Producers {
-			all = append(all, fault{broker: o.Broker, from: millis(o.AtMillis), to: millis(o.EndMillis())})
+	for _, outage := range outages {
+		if j.plan.Drill && outage.Clients == results.Producers {
+			all = append(all, fault{broker: outage.Broker, from: fromMillis(outage.AtMillis), to: fromMillis(outage.EndMillis())})
 		}
 	}
 	return all
 }
 
-func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+func fromMillis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
 // AddInterval takes the sends that have ended since the last call.
-func (j *Judge) AddInterval(in Interval) {
-	var total SendCount
+func (j *Judge) AddInterval(interval Interval) {
+	// Every known broker gets an interval, because a time without sends has no errors, and so counts towards a recovery.
 	byBroker := map[string]sendInterval{results.Unattributed: {}}
-	for broker := range j.sends { // a time without sends has no errors, and so counts towards a recovery
+	for broker := range j.sends {
 		byBroker[broker] = sendInterval{}
 	}
 
-	for _, s := range in.Sends {
-		total.add(s.SendCount)
-		own := byBroker[s.Broker]
-		own.all.add(s.SendCount)
-		own.lastError = max(own.lastError, s.LastError)
-		if !s.Phase.Warmup {
-			j.measured.add(s.SendCount)
-			if !j.plan.LimitsErrors(s.Phase.Name, s.Group, s.Broker) {
-				own.checked.add(s.SendCount)
-			}
-		}
-		byBroker[s.Broker] = own
+	var total SendCount
+	for _, sends := range interval.Sends {
+		total.add(sends.SendCount)
 
-		h := j.historyOf(s.Broker)
-		h.lastAck = max(h.lastAck, s.LastAck)
-		h.lastErrorEnd = max(h.lastErrorEnd, s.LastErrorEnd)
+		ofBroker := byBroker[sends.Broker]
+		j.addSends(&ofBroker, &sends)
+		byBroker[sends.Broker] = ofBroker
 	}
 
-	if j.plan.Drill { // an outage may have just ended, which is known only after the run
+	// In a drill, an outage may have just ended, which is known only after the run.
+	if j.plan.Drill {
 		j.lastFaultEnd = j.now
 	}
-	for broker, own := range byBroker {
-		if broker == results.Unattributed { // errors without a broker end when any broker serves without them
-			own.all.All = own.all.Failed + total.succeeded()
+
+	for broker, ofBroker := range byBroker {
+		// Errors without a broker end when any broker serves without them.
+		if broker == results.Unattributed {
+			ofBroker.all.All = ofBroker.all.Failed + total.countSuccesses()
 		}
-		own.from = j.now
-		own.to = in.To
-		own.firstEnd = in.To
-		j.historyOf(broker).add(own, j.lastFaultEnd)
+
+		ofBroker.from = j.now
+		ofBroker.to = interval.To
+		ofBroker.firstEnd = interval.To
+		j.historyOf(broker).add(ofBroker, j.lastFaultEnd)
 	}
 
-	isDuringFault := slices.ContainsFunc(j.faults, func(f fault) bool { return f.to == never })
-	j.failing.add(j.now, in.To, total, isDuringFault)
-	j.now = in.To
+	isDuringFault := j.hasLastingFault(results.Unattributed)
+	j.failing.add(j.now, interval.To, total, isDuringFault)
+	j.now = interval.To
+}
+
+// addSends adds sends to the current interval of their broker, and to the totals.
+func (j *Judge) addSends(ofBroker *sendInterval, sends *Sends) {
+	ofBroker.all.add(sends.SendCount)
+	ofBroker.lastError = max(ofBroker.lastError, sends.LastError)
+
+	history := j.historyOf(sends.Broker)
+	history.lastAck = max(history.lastAck, sends.LastAck)
+	history.lastErrorEnd = max(history.lastErrorEnd, sends.LastErrorEnd)
+
+	if sends.Phase.Warmup {
+		return
+	}
+	j.measured.add(sends.SendCount)
+
+	// The default check leaves out the sends whose errors a threshold of the plan limits.
+	if !j.plan.LimitsErrors(sends.Phase.Name, sends.Group, sends.Broker) {
+		ofBroker.checked.add(sends.SendCount)
+	}
 }
 
 func (j *Judge) historyOf(broker string) *sendHistory {

@@ -28,10 +28,10 @@ const probeMargin = 0.2
 
 // CountBrokers returns the number of brokers that a probe has to reach. The run must have ended, and all its sends must
 // have been added.
-func (j *Judge) CountBrokers(end *EndState) int { return len(j.brokers(end)) }
+func (j *Judge) CountBrokers(end *EndState) int { return len(j.listUsedBrokers(end)) }
 
-// brokers returns the brokers that the load has used, or results.Unattributed if the driver has named none.
-func (j *Judge) brokers(end *EndState) []string {
+// listUsedBrokers returns the brokers that the load has used, or results.Unattributed if the driver has named none.
+func (j *Judge) listUsedBrokers(end *EndState) []string {
 	all := slices.Concat(slices.Collect(maps.Keys(j.sends)), end.Unrouted)
 	all = slices.DeleteFunc(all, func(broker string) bool { return broker == results.Unattributed })
 	if len(all) == 0 {
@@ -46,14 +46,16 @@ func (j *Judge) brokers(end *EndState) []string {
 // A run that was stopped early has had no chance to see a recovery, so it proves only the death of a node.
 func (r *review) judgeServing() (down, unknown []string) {
 	down = slices.Clone(r.End.Down)
-	brokers := r.judge.brokers(&r.End)
+	brokers := r.judge.listUsedBrokers(&r.End)
 	if r.wasStopped() {
 		return down, brokers
 	}
 
-	if r.probeHasUnattributedErrors() && !r.judge.hasLastingFault(results.Unattributed) { // they count against all together
+	// Errors without a broker count against all brokers together.
+	if r.probeHasUnattributedErrors() && !r.judge.hasLastingFault(results.Unattributed) {
 		brokers = append(brokers, results.Unattributed)
 	}
+
 	for _, broker := range brokers {
 		switch r.acceptsSends(broker) {
 		case results.Refuted:
@@ -64,16 +66,18 @@ func (r *review) judgeServing() (down, unknown []string) {
 	}
 
 	// Consumers that wait prove nothing, because their client may be at fault. The read-back is a new reader.
-	for _, o := range r.Run.Outages {
+	for _, outage := range r.Run.Outages {
 		switch {
-		case o.Clients != results.Consumers, !o.Unrecovered, slices.Contains(r.End.LeftDown, o.Broker):
+		case outage.Clients != results.Consumers, !outage.Unrecovered, slices.Contains(r.End.LeftDown, outage.Broker):
 		case r.ReadBackErr != nil:
-			down = append(down, o.Broker)
-		case r.Plan.ConsumesOnly(): // in other runs, the check on loss is unknown
-			unknown = append(unknown, o.Broker)
+			down = append(down, outage.Broker)
+		case r.Plan.ConsumesOnly():
+			// In other runs, it is the check on loss that becomes unknown.
+			unknown = append(unknown, outage.Broker)
 		}
 	}
-	if r.rejectsConsumers() {
+
+	if r.targetRejectsConsumers() {
 		down = append(down, results.Unattributed)
 	}
 	return down, unknown
@@ -86,9 +90,10 @@ func (r *review) acceptsSends(broker string) results.State {
 		return results.Proven
 	}
 
+	// A fault that lasts, such as that of a slave or a name server, may explain any error. So only a success proves anything.
 	probe := r.probeOf(broker)
-	if r.judge.hasLastingFault(broker) { // such as that of a slave or a name server, which may explain any error
-		if probe.succeeded() > 0 || (probe.All == 0 && r.servedLast(broker)) {
+	if r.judge.hasLastingFault(broker) {
+		if probe.countSuccesses() > 0 || (probe.All == 0 && r.servedLast(broker)) {
 			return results.Proven
 		}
 		return results.Unknown
@@ -96,7 +101,7 @@ func (r *review) acceptsSends(broker string) results.State {
 
 	hasLeftRoute := slices.Contains(r.End.Unrouted, broker)
 	switch {
-	case probe.succeeded() > 0 && probe.errorRate() <= r.Plan.AllowedErrorRate()+probeMargin:
+	case probe.countSuccesses() > 0 && probe.errorRate() <= r.Plan.AllowedErrorRate()+probeMargin:
 		return results.Proven
 	case probe.All > 0:
 		return results.Refuted
@@ -119,16 +124,18 @@ func (r *review) servedLast(broker string) bool {
 	if isUnexplained || slices.Contains(r.End.Unrouted, broker) {
 		return false
 	}
+
+	// Such a run has no sends that could show more.
 	if r.Plan.ConsumesOnly() {
 		return true
 	}
 
-	h := r.judge.historyOf(broker)
-	lastErrorEnd := max(h.lastErrorEnd, r.judge.historyOf(results.Unattributed).lastErrorEnd)
-	isLater := func(f fault) bool { return f.affects(broker) && f.lastChange() > h.lastAck }
-	hasLaterTrouble := lastErrorEnd > h.lastAck || slices.ContainsFunc(r.judge.faults, isLater)
+	history := r.judge.historyOf(broker)
+	lastErrorEnd := max(history.lastErrorEnd, r.judge.historyOf(results.Unattributed).lastErrorEnd)
+	isLater := func(f fault) bool { return f.affects(broker) && f.lastChange() > history.lastAck }
+	hasLaterTrouble := lastErrorEnd > history.lastAck || slices.ContainsFunc(r.judge.faults, isLater)
 
-	return h.lastAck > 0 && !hasLaterTrouble && h.latestSends().errorRate() <= r.Plan.AllowedErrorRate()
+	return history.lastAck > 0 && !hasLaterTrouble && history.latestSends().errorRate() <= r.Plan.AllowedErrorRate()
 }
 
 func (r *review) probeHasUnattributedErrors() bool {
@@ -166,12 +173,12 @@ func (r *review) neverRecovered(clients, broker string) bool {
 	})
 }
 
-// rejectsConsumers reports whether the target has rejected the consumers until the end, for a reason that does not pass.
+// targetRejectsConsumers reports whether the target has rejected the consumers until the end, for a reason that does not pass.
 // After a fault, a broker also does that until the next heartbeat of a client has registered its group again. A correct
 // broker rejects acknowledgements that come after the invisible time.
-func (r *review) rejectsConsumers() bool {
-	isRejection := func(k ClientError) bool {
-		return k.Permanent && k.Op != driver.OpAck && k.Persists() && r.lastsUntilEnd(&k)
+func (r *review) targetRejectsConsumers() bool {
+	isRejection := func(e ClientError) bool {
+		return e.Permanent && e.Op != driver.OpAck && e.Persists() && r.lastsUntilEnd(&e)
 	}
 	return slices.ContainsFunc(r.ClientErrors, isRejection) && !r.hadFaults()
 }

@@ -66,8 +66,9 @@ type review struct {
 	*Evidence
 	judge *Judge
 
-	errors         errorAccount
+	sendErrors     errorAccount
 	unknownServing []string // the brokers of which it is not known whether they serve at the end
+	isDisturbed    bool     // a generator has disturbed the whole measurement
 }
 
 // Conclude sets the thresholds and the verdict of the run. It may be called again after evidence has been added.
@@ -77,25 +78,36 @@ func (m *Measurement) Conclude() {
 	run.Verdict = results.Verdict{Status: results.Valid}
 	run.Verdict.SendsOnly = len(r.Plan.Consumers) == 0 && (r.CannotRead || run.Ledger.Acked == 0)
 
-	r.errors = r.judge.accountErrors(r.judge.expectedFaults(run.Outages))
-	down, unknown := r.judgeServing()
-	r.unknownServing = displayNames(unknown)
-	run.Unrecovered = displayNames(down)
-	if len(down) == 0 && len(unknown) > 0 {
-		run.Unrecovered = nil
-	}
-
+	// The thresholds depend on all of these: the errors that faults excuse, the brokers that serve, and the disturbances.
+	r.sendErrors = r.judge.accountErrors(r.judge.expectedFaults(run.Outages))
+	r.recordServing()
 	machineFaults, machineNotes := r.judgeMachines()
-	disturbances := slices.Concat(r.GeneratorFaults, r.imbalances(), r.judgeLateness(), r.judgeDrops(), r.failedFaults(),
-		machineFaults)
-	thresholds, missedByLag := r.judgeThresholds(len(disturbances) > 0)
+	disturbances := slices.Concat(
+		r.GeneratorFaults, r.judgeBalance(), r.judgeLateness(), r.judgeDrops(), r.judgeFaults(), machineFaults)
+	r.isDisturbed = len(disturbances) > 0
+
+	thresholds, missedByLag := r.judgeThresholds()
 	run.Thresholds = thresholds
 
+	// The gravest reasons come first.
 	r.addReasons(results.Incomplete, append([]i18n.Message{r.Abort.Reason}, r.Failures...))
 	r.addReasons(results.Invalid, slices.Concat(disturbances, missedByLag))
 	r.addReasons(results.Valid, slices.Concat(r.TargetNotes, r.probeNotes(), r.backlogNotes(), machineNotes, r.clientErrorNotes()))
-	r.addReasons(results.Valid, slices.Concat(r.timingNotes(), r.notes(), r.Notes))
+	r.addReasons(results.Valid, slices.Concat(r.timingNotes(), r.workloadNotes(), r.Notes))
+
 	withdrawProofs(run)
+}
+
+// recordServing sets the run's list of the brokers that do not serve at the end.
+func (r *review) recordServing() {
+	down, unknown := r.judgeServing()
+	r.unknownServing = displayNames(unknown)
+	r.Run.Unrecovered = displayNames(down)
+
+	// An empty list says that all brokers serve, and nil that this is not known.
+	if len(down) == 0 && len(unknown) > 0 {
+		r.Run.Unrecovered = nil
+	}
 }
 
 // Unfinished gives its verdict to a run without a Measurement: one that could not begin, or whose coordinator was lost.
@@ -115,28 +127,28 @@ func withdrawProofs(run *results.Run) {
 		return
 	}
 
-	for i, t := range run.Thresholds {
-		if t.State() != results.Refuted {
-			run.Thresholds[i] = withoutProof(t)
+	for i, threshold := range run.Thresholds {
+		if threshold.State() != results.Refuted {
+			run.Thresholds[i] = withoutProof(threshold)
 		}
 	}
 }
 
-func withoutProof(t results.Threshold) results.Threshold {
-	t.Passed = false
-	t.Open = true
-	t.Blame = ""
-	t.Advice = i18n.None
-	return t
+func withoutProof(threshold results.Threshold) results.Threshold {
+	threshold.Passed = false
+	threshold.Open = true
+	threshold.Blame = ""
+	threshold.Advice = i18n.None
+	return threshold
 }
 
 // addReasons adds reasons to the verdict, and lowers its status if there are any.
 func (r *review) addReasons(status results.Status, reasons []i18n.Message) {
-	v := &r.Run.Verdict
+	verdict := &r.Run.Verdict
 	for _, reason := range slices.DeleteFunc(reasons, i18n.Message.IsZero) {
-		v.AddReasons(adviseDriver(reason, r.Driver))
-		if status.WorseThan(v.Status) {
-			v.Status = status
+		verdict.AddReasons(adviseDriver(reason, r.Driver))
+		if status.WorseThan(verdict.Status) {
+			verdict.Status = status
 		}
 	}
 }
@@ -154,116 +166,148 @@ func adviseDriver(reason i18n.Message, driverName string) i18n.Message {
 // wasStopped reports whether the run ended before its drain was over.
 func (r *review) wasStopped() bool { return !r.Abort.Reason.IsZero() }
 
-// judgeThresholds evaluates the thresholds that apply to the run. disturbed says that the generator has disturbed the whole
-// measurement. missedByLag explains the thresholds that a briefly late generator has made fail.
-func (r *review) judgeThresholds(disturbed bool) (all []results.Threshold, missedByLag []i18n.Message) {
-	all = []results.Threshold{}
-	if failed := r.Abort.Threshold; failed != nil { // it comes first, with the value that stopped the run
-		all = append(all, *failed)
-		all[0].Blame = results.PartyTarget
+// judgeThresholds evaluates the thresholds that apply to the run. missedByLag explains the thresholds that a briefly late
+// generator has made fail.
+func (r *review) judgeThresholds() (judged []results.Threshold, missedByLag []i18n.Message) {
+	judged = []results.Threshold{}
+
+	// The threshold that has stopped the run comes first, with the value that it had then.
+	aborting := r.Abort.Threshold
+	if aborting != nil {
+		judged = append(judged, *aborting)
+		judged[0].Blame = results.PartyTarget
 		if len(r.GeneratorFaults) > 0 {
-			all[0].Blame = results.PartyGenerator
+			judged[0].Blame = results.PartyGenerator
 		}
 	}
 
-	for i, t := range r.Plan.Thresholds {
-		e := r.evaluate(i, t)
-		if t.Default && e.inapplicable {
-			continue
-		}
-		if r.Abort.Threshold != nil && r.Abort.Threshold.Expression == t.Text {
-			all[0].Blame = r.blame(t)
-			if disturbed && !r.survivesDisturbance(t, e.value) {
-				all[0].Blame = results.PartyGenerator
-			}
-			continue
-		}
-
-		result := e.Threshold
-		result.Default = t.Default
+	for i, threshold := range r.Plan.Thresholds {
+		evaluation := r.evaluateThreshold(i, threshold)
 		switch {
-		case result.State() != results.Refuted:
-		case r.wasStopped() && !survivesInterruption(t, e.value), disturbed && !r.survivesDisturbance(t, e.value):
-			result = withoutProof(result)
-		case !e.generatorLag.IsZero():
-			result.Blame = results.PartyGenerator
-			missedByLag = append(missedByLag, e.generatorLag)
+		case threshold.Default && evaluation.inapplicable:
+			// The user has not asked for this check, so it must not keep the run from passing.
+		case aborting != nil && aborting.Expression == threshold.Text:
+			judged[0].Blame = r.blameAbort(threshold, evaluation.value)
 		default:
-			result.Blame = r.blame(t)
-		}
-		all = append(all, result)
-	}
-	return all, missedByLag
-}
-
-// evaluate evaluates the threshold with an index in the plan.
-func (r *review) evaluate(index int, t workloads.Threshold) evaluation {
-	switch {
-	case t.Default && t.Metric == "errorRate":
-		return r.evaluateErrors(t)
-	case t.Metric == results.MetricUnrecovered:
-		return r.evaluateServing(t)
-	}
-
-	whole := r.evaluateWhole(t)
-	switch {
-	case t.Metric == results.KindLost && whole.Open && !whole.inapplicable:
-		whole.Advice = r.adviseOnLoss(t.Group)
-	case t.Metric == results.KindLost && whole.Passed && r.unreadSkips(t.Group) > 0:
-		return unknown(t, describeUnaccounted(whole.Actual, r.unreadSkips(t.Group)), r.adviseOnLoss(t.Group))
-	case t.Metric == "generator.lateness.p99":
-		whole.generatorLag = whole.Miss()
-	case t.Window > 0 && r.canUseWindows(t):
-		return r.allowForOmitted(t, r.judge.windows[index].result())
-	case t.Op != "":
-		whole.generatorLag = r.judge.windows[index].explainGeneratorLag(r.asWindow(t))
-	}
-	return whole
-}
-
-// unreadSkips returns how many messages rewinds have skipped for a group, or for all groups (""), unless a read-back has
-// accounted for them.
-func (r *review) unreadSkips(group string) (n int64) {
-	if r.ReadBackErr == nil && !r.Expired && !r.CannotRead {
-		return 0
-	}
-
-	for _, g := range r.Run.Ledger.Groups {
-		if cmp.Or(group, g.Name) == g.Name {
-			n += g.Skipped
+			result := r.judgeFailure(threshold, evaluation)
+			result.Default = threshold.Default
+			judged = append(judged, result)
+			if result.Blame == results.PartyGenerator {
+				missedByLag = append(missedByLag, evaluation.generatorLag)
+			}
 		}
 	}
-	return n
+
+	return judged, missedByLag
+}
+
+// blameAbort returns whose fault it is that a threshold of the plan has stopped the run.
+func (r *review) blameAbort(threshold workloads.Threshold, value float64) results.Party {
+	if r.mayBeDueToDisturbance(threshold, value) {
+		return results.PartyGenerator
+	}
+	return r.assignBlame(threshold)
+}
+
+// judgeFailure returns the result of a threshold. If it is refuted, it gets the party that is to blame, or loses its proof.
+func (r *review) judgeFailure(threshold workloads.Threshold, evaluation evaluation) results.Threshold {
+	result := evaluation.Threshold
+	if result.State() != results.Refuted {
+		return result
+	}
+
+	mayBeDueToStop := r.wasStopped() && !survivesInterruption(threshold, evaluation.value)
+	switch {
+	case mayBeDueToStop, r.mayBeDueToDisturbance(threshold, evaluation.value):
+		return withoutProof(result)
+	case !evaluation.generatorLag.IsZero():
+		result.Blame = results.PartyGenerator
+	default:
+		result.Blame = r.assignBlame(threshold)
+	}
+	return result
+}
+
+// evaluateThreshold evaluates the threshold with an index in the plan.
+func (r *review) evaluateThreshold(index int, threshold workloads.Threshold) evaluation {
+	switch {
+	case threshold.Default && threshold.Metric == "errorRate":
+		return r.evaluateErrors(threshold)
+	case threshold.Metric == results.MetricUnrecovered:
+		return r.evaluateServing(threshold)
+	case threshold.Metric == results.KindLost:
+		return r.evaluateLoss(threshold)
+	}
+
+	result := r.evaluateWhole(threshold)
+	switch {
+	case threshold.Metric == "generator.lateness.p99":
+		// Nobody but the generator can miss this threshold.
+		result.generatorLag = result.Miss()
+	case threshold.Window > 0 && r.canUseWindows(threshold):
+		return r.allowForOmitted(threshold, r.judge.windows[index].evaluateWorst())
+	case threshold.Op != "":
+		result.generatorLag = r.judge.windows[index].explainGeneratorLag(r.asWindow(threshold))
+	}
+	return result
+}
+
+// evaluateLoss evaluates a threshold on lost messages. It adds what the ledger's counts do not show: whether the read-back
+// has worked, and why messages are unaccounted for.
+func (r *review) evaluateLoss(threshold workloads.Threshold) evaluation {
+	result := r.evaluateWhole(threshold)
+	if result.Open && !result.inapplicable {
+		result.Advice = r.adviseOnLoss(threshold.Group)
+	}
+
+	// A message that a rewind has skipped is never delivered, so only the read-back can show that it is not lost.
+	lacksReadBack := r.ReadBackErr != nil || r.Expired || r.CannotRead
+	if skipped := r.countSkipped(threshold.Group); result.Passed && skipped > 0 && lacksReadBack {
+		return unknownEvaluation(threshold, describeUnaccounted(result.Actual, skipped), r.adviseOnLoss(threshold.Group))
+	}
+	return result
+}
+
+// countSkipped returns how many messages rewinds have skipped for a group, or for all groups ("").
+func (r *review) countSkipped(named string) (skipped int64) {
+	for _, group := range r.Run.Ledger.Groups {
+		if covers(named, group.Name) {
+			skipped += group.Skipped
+		}
+	}
+	return skipped
 }
 
 // evaluateErrors evaluates the default check on errors, which leaves out what planned faults have caused.
-func (r *review) evaluateErrors(t workloads.Threshold) evaluation {
+func (r *review) evaluateErrors(threshold workloads.Threshold) evaluation {
 	// Errors that lasted until the end of the load may be a part of the fault only if the broker has recovered since.
-	possible := r.errors.count(notExcused, awaitingRecovery)
+	possible := r.sendErrors.countWith(notExcused, awaitingRecovery)
 	certain := possible
 	if r.probeIsHealthy() {
-		certain = r.errors.count(notExcused)
+		certain = r.sendErrors.countWith(notExcused)
 	}
 	if possible.All == 0 {
-		return nothingToCheck(t)
+		return nothingToCheck(threshold)
 	}
 
-	actual := FormatValue(t, possible.errorRate())
-	if n := r.errors.byExcuse[excused].Failed; n > 0 {
-		actual = i18n.Coded("actual.withoutFaults", "%s, not counting the errors during faults (%s)", actual, i18n.Count(n))
+	actual := FormatValue(threshold, possible.errorRate())
+	if duringFaults := r.sendErrors.byExcuse[excused].Failed; duringFaults > 0 {
+		actual = i18n.Coded("actual.withoutFaults", "%s, not counting the errors during faults (%s)", actual, i18n.Count(duringFaults))
 	}
 
+	// The threshold is refuted only if it also fails without the doubtful errors and those of a late generator.
 	certain.Failed -= certain.LateDrops
-	if t.Holds(certain.errorRate()) && !t.Holds(possible.errorRate()) {
-		return unknown(t, actual, i18n.Coded("advice.longerLoad", "let the load go on for longer, so that the clients can recover"))
+	if threshold.Holds(certain.errorRate()) && !threshold.Holds(possible.errorRate()) {
+		advice := i18n.Coded("advice.longerLoad", "let the load go on for longer, so that the clients can recover")
+		return unknownEvaluation(threshold, actual, advice)
 	}
-	return evaluated(t, possible.errorRate(), actual)
+	return newEvaluation(threshold, possible.errorRate(), actual)
 }
 
 // evaluateServing evaluates a threshold on the brokers that do not serve at the end.
-func (r *review) evaluateServing(t workloads.Threshold) evaluation {
+func (r *review) evaluateServing(threshold workloads.Threshold) evaluation {
 	down := float64(len(r.Run.Unrecovered))
-	actual := FormatValue(t, down)
+	actual := FormatValue(threshold, down)
 	if down > 0 {
 		actual = i18n.Coded("actual.unrecovered", "%s; %s did not serve at the end", actual, listBrokers(r.Run.Unrecovered))
 	}
@@ -271,11 +315,11 @@ func (r *review) evaluateServing(t workloads.Threshold) evaluation {
 		actual = i18n.Coded("actual.probeErrors", "%s (%d of the %d sends of a new producer failed)", actual, probe.Failed, probe.All)
 	}
 
-	if t.Holds(down) && !t.Holds(down+float64(len(r.unknownServing))) {
+	if threshold.Holds(down) && !threshold.Holds(down+float64(len(r.unknownServing))) {
 		actual = i18n.Coded("actual.servingUnknown", "not known whether %s served at the end", listBrokers(r.unknownServing))
-		return unknown(t, actual, r.adviseOnServing())
+		return unknownEvaluation(threshold, actual, r.adviseOnServing())
 	}
-	return evaluated(t, down, actual)
+	return newEvaluation(threshold, down, actual)
 }
 
 func listBrokers(names []string) i18n.Message {
@@ -286,60 +330,68 @@ func listBrokers(names []string) i18n.Message {
 }
 
 // adviseOnLoss returns the one step that would show whether the messages of a group, or of all groups (""), are lost.
-func (r *review) adviseOnLoss(group string) i18n.Message {
-	for i, g := range r.Run.Ledger.Groups {
+func (r *review) adviseOnLoss(named string) i18n.Message {
+	// An obstacle in a group comes first, because no change to the run as a whole would remove it.
+	for i, group := range r.Run.Ledger.Groups {
 		switch {
-		case group != "" && group != g.Name:
-		case g.Expected < 0:
+		case !covers(named, group.Name):
+		case group.Expected < 0:
 			return i18n.Coded("advice.ownProperties",
-				"let consumer group %s filter only on TAGS and the producers' own properties", g.Name)
-		case g.Left == g.LeftAsPlanned:
+				"let consumer group %s filter only on TAGS and the producers' own properties", group.Name)
+		case group.Left == group.LeftAsPlanned:
+			// All messages of this group are accounted for.
 		case r.Groups[i].Shared:
-			return i18n.Coded("advice.ownGroup", "stop the other members of consumer group %s, or use another group", g.Name)
+			return i18n.Coded("advice.ownGroup", "stop the other members of consumer group %s, or use another group", group.Name)
 		case r.Groups[i].DeadLettersUnread:
-			return i18n.Coded("advice.deadLetters", "use an account that may read the dead letter queue of consumer group %s", g.Name)
+			return i18n.Coded("advice.deadLetters",
+				"use an account that may read the dead letter queue of consumer group %s", group.Name)
 		}
 	}
 
-	isOwed := r.Run.Ledger.Left > r.Run.Ledger.LeftAsPlanned
+	awaitsDeliveries := r.Run.Ledger.Left > r.Run.Ledger.LeftAsPlanned
 	failure := r.consumerFailure()
 	switch {
-	case isOwed && r.Receiving:
+	case awaitsDeliveries && r.Receiving:
+		// The consumers were making progress, so they need only more time.
 	case r.judge.hasLastingFault(results.Unattributed):
 		return adviseShorterFault()
 	case r.ReadBackErr != nil:
 		return i18n.Coded("advice.readBack", "make sure that all brokers can be read after the load, which failed: %v", r.ReadBackErr)
 	case r.Expired:
 		return i18n.Coded("advice.retention", "let the brokers keep the messages until the run has ended")
-	case failure != nil && !r.hadFaults(): // after a fault, the next heartbeat of the consumers ends their errors
+	case failure != nil && !r.hadFaults():
+		// After a fault, the next heartbeat of the consumers would end their errors.
 		return i18n.Coded("advice.clientFailure", "remove the cause of this error: %s", failure.Failure())
 	case r.CannotRead:
 		return i18n.Coded("advice.canRead", "let the run read its messages back, which needs --namesrv and the right to "+
 			"subscribe, or give each message a consumer group and time to arrive")
 	}
+
 	return r.adviseLongerDrain(r.LongestDelay)
 }
 
-// imbalances lists the counts that do not add up. No behaviour of a target can cause that.
-func (r *review) imbalances() (out []i18n.Message) {
-	for _, m := range r.Run.Imbalances() {
-		out = append(out, m.Advise("advice.bug", "this is a defect of rmqbench: please report it, and attach run.json"))
+// judgeBalance lists the counts that do not add up. No behaviour of a target can cause that.
+func (r *review) judgeBalance() (reasons []i18n.Message) {
+	for _, imbalance := range r.Run.Imbalances() {
+		reasons = append(reasons, imbalance.Advise("advice.bug", "this is a defect of rmqbench: please report it, and attach run.json"))
 	}
-	return out
+	return reasons
 }
 
 // judgeLateness returns a reason if a generator was too late. Each of several generators must keep its own schedule.
 func (r *review) judgeLateness() []i18n.Message {
 	late := r.generatorReasons(func(g *GeneratorHealth) []i18n.Message {
-		return []i18n.Message{tooLate(g.Lateness, r.Plan.Limits.LatenessP99)}
+		return []i18n.Message{latenessReason(g.Lateness, r.Plan.Limits.LatenessP99)}
 	})
+
+	// The message has two forms, which generatorReasons takes for two reasons.
 	return late[:min(1, len(late))]
 }
 
 // judgeDrops returns a reason if the generator has dropped too many messages because it was late. Any other message is
 // dropped because the target has not responded to earlier ones, and counts as an error of the target.
 func (r *review) judgeDrops() []i18n.Message {
-	drops := r.lateDrops()
+	drops := r.countLateDrops()
 	share := float64(drops) / float64(max(1, r.judge.measured.All))
 	limit := r.Plan.Limits.DropShare
 	if share <= limit {
@@ -352,48 +404,51 @@ func (r *review) judgeDrops() []i18n.Message {
 	return []i18n.Message{reason.Advise("advice.generator", "lower the rate, or give the generator more CPU")}
 }
 
-func (r *review) lateDrops() int64 { return r.judge.measured.LateDrops }
+func (r *review) countLateDrops() int64 { return r.judge.measured.LateDrops }
 
-// failedFaults lists the faults that could not be injected, so that the load was not the planned one. A fault that was
+// judgeFaults lists the faults that could not be injected, so that the load was not the planned one. A fault that was
 // due after the run had stopped has changed nothing.
-func (r *review) failedFaults() (out []i18n.Message) {
-	for _, ev := range r.Run.Events {
-		if ev.Failed && ev.Group == "" && millis(ev.AtMillis) < r.Stopped {
-			out = append(out, describeFailure(&ev))
+func (r *review) judgeFaults() (reasons []i18n.Message) {
+	for _, event := range r.Run.Events {
+		isFault := event.Group == "" // The other events act on a group of clients.
+		if event.Failed && isFault && fromMillis(event.AtMillis) < r.Stopped {
+			reasons = append(reasons, describeFailure(&event))
 		}
 	}
-	return out
+	return reasons
 }
 
-func describeFailure(ev *results.Event) i18n.Message {
+func describeFailure(event *results.Event) i18n.Message {
 	return i18n.Coded("event.failed", "event \"%s\" on %s at %s failed: %s",
-		i18n.Term(ev.What), i18n.Term(ev.Group+ev.Target), i18n.Tenths(millis(ev.AtMillis)), ev.Result)
+		i18n.Term(event.What), i18n.Term(event.Group+event.Target), i18n.Tenths(fromMillis(event.AtMillis)), event.Result)
 }
 
 // sendsOf returns the sends of all producer groups in a phase. They are zero in a drain.
-func sendsOf(p *results.Phase) *results.Operation {
-	if i := slices.IndexFunc(p.Operations,
-		func(o results.Operation) bool { return o.Name == results.OpSend && o.Group == "" }); i >= 0 {
-		return &p.Operations[i]
+func sendsOf(phase *results.Phase) *results.Operation {
+	isAllSends := func(o results.Operation) bool { return o.Name == results.OpSend && o.Group == "" }
+	if i := slices.IndexFunc(phase.Operations, isAllSends); i >= 0 {
+		return &phase.Operations[i]
 	}
 	return new(results.Operation)
 }
 
 func formatTime(d time.Duration) string { return i18n.Micros(d.Microseconds()) }
 
-func tooLate(l results.Latency, limit time.Duration) i18n.Message {
-	p99 := *cmp.Or(l.P99, &l.Max) // of fewer than 100 samples, the highest has that rank
+// latenessReason returns the reason that a generator was too late, or the zero message. A limit of 0 allows any lateness.
+func latenessReason(lateness results.Latency, limit time.Duration) i18n.Message {
+	// Of fewer than 100 samples, the highest has the rank of p99.
+	p99 := *cmp.Or(lateness.P99, &lateness.Max)
 	if limit <= 0 || time.Duration(p99)*time.Microsecond <= limit {
 		return i18n.Message{}
 	}
 
 	late := i18n.Coded("generator.late",
 		"the generator could not keep its schedule: 1%% of the messages were sent more than %s late, the worst %s (limit %s)",
-		i18n.Micros(p99), i18n.Micros(l.Max), formatTime(limit))
-	if l.P999 != nil {
+		i18n.Micros(p99), i18n.Micros(lateness.Max), formatTime(limit))
+	if lateness.P999 != nil {
 		late = i18n.Coded("generator.lateTail", "the generator could not keep its schedule: "+
 			"1%% of the messages were sent more than %s late, 0.1%% more than %s, the worst %s (limit %s)",
-			i18n.Micros(p99), i18n.Micros(*l.P999), i18n.Micros(l.Max), formatTime(limit))
+			i18n.Micros(p99), i18n.Micros(*lateness.P999), i18n.Micros(lateness.Max), formatTime(limit))
 	}
 	return late.Advise("advice.generator", "lower the rate, or give the generator more CPU")
 }
