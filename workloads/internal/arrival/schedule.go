@@ -51,19 +51,22 @@ type Arrival struct {
 //
 // the form of the root that neither cancels nor divides by k.
 type Schedule struct {
-	phases  []phaseCurve
-	phase   int           // current
-	segment int           // current, within the phase
-	sum     float64       // Λ of the next arrival within the phase
-	offset  float64       // Λ of the first constant arrival; keeps the groups of a plan out of step
-	gaps    random.Stream // random numbers for the current Poisson phase
-	number  int64
-	first   int64 // number at the start of the phase
-	sent    int64 // messages so far in a phase with an exact number
-	last    time.Duration
-	batch   int
-	shard   int64 // only arrivals with Number mod shards == shard are returned
-	shards  int64
+	phases []phaseCurve
+	batch  int     // messages in each send
+	offset float64 // Λ of the first constant arrival; keeps the groups of a plan out of step
+	shard  int64   // only arrivals with Number mod shards == shard are returned
+	shards int64
+
+	nextNumber int64
+	lastAt     time.Duration // of the previous arrival
+
+	// The following fields describe the current phase.
+	phase       int
+	segment     int           // that contains the next arrival
+	integral    float64       // Λ of the next arrival
+	gaps        random.Stream // random numbers for Poisson arrivals
+	firstNumber int64
+	sent        int64 // messages so far, if the phase has an exact number
 }
 
 // phaseCurve is the group's rate curve, or trace, in one phase.
@@ -80,163 +83,181 @@ type phaseCurve struct {
 
 // segment is a part of a phase in which the rate is linear.
 type segment struct {
-	start, length float64 // seconds, within the phase
-	from, slope   float64 // per second, per second²
-	before, area  float64 // Λ at its start, and how much Λ grows in it
+	start, length    float64 // seconds, within the phase
+	startRate, slope float64 // per second, per second²
+	areaBefore, area float64 // Λ at its start, and how much Λ grows in it
 }
 
 // roundingSlack absorbs floating-point error: 0.3/s for ten seconds is three arrivals, although 0.3 is not
 // exact in binary.
 const roundingSlack = 1e-6
 
-// NewSchedule returns the arrivals of producer group g of the plan.
-func NewSchedule(plan *workloads.Plan, g int) *Schedule { return NewShardSchedule(plan, g, 0, 1) }
+// NewSchedule returns the arrivals of a producer group of the plan.
+func NewSchedule(plan *workloads.Plan, group int) *Schedule {
+	return NewShardSchedule(plan, group, 0, 1)
+}
 
-// NewShardSchedule returns what one of several generators sends: every of-th arrival of producer group g, beginning
-// with number (shard+g) mod of, so that a generator does not send for all groups at once and then for none. Times and
+// NewShardSchedule returns what one of several generators sends: every shards-th arrival of a producer group, beginning
+// with number (shard+group) mod shards, so that a generator does not send for all groups at once and then for none. Times and
 // indices are those of the whole schedule, which all shards together make up.
-func NewShardSchedule(plan *workloads.Plan, g, shard, of int) *Schedule {
-	s := &Schedule{batch: BatchSize(plan, g), shard: int64((shard + g) % max(1, of)), shards: int64(max(1, of))}
-	s.offset = random.Stagger(g) * float64(s.batch)
+func NewShardSchedule(plan *workloads.Plan, group, shard, shards int) *Schedule {
+	shards = max(1, shards)
+	s := &Schedule{batch: BatchSize(plan, group), shard: int64((shard + group) % shards), shards: int64(shards)}
+	s.offset = random.Stagger(group) * float64(s.batch)
 
-	start := time.Duration(0)
+	var start time.Duration
 	for i := range plan.Phases {
-		p := &plan.Phases[i]
-		d := phaseCurve{
+		phase := &plan.Phases[i]
+		curve := phaseCurve{
 			start:  start,
-			length: p.Duration,
-			seed:   random.NewStream(plan.Seed, random.PurposeGaps, uint64(g), uint64(i)),
+			length: phase.Duration,
+			seed:   random.NewStream(plan.Seed, random.PurposeGaps, uint64(group), uint64(i)),
 		}
 
-		start += p.Duration
-
-		if a := InPhase(plan, g, p); a != nil {
-			d.setArrivals(a)
-			d.messages = a.Messages
-			if p.OpenEnded() && a.Process != workloads.Closed {
-				d.reserved = p.Messages
+		if arrivals := InPhase(plan, group, phase); arrivals != nil {
+			curve.setArrivals(arrivals)
+			curve.messages = arrivals.Messages
+			if phase.OpenEnded() && arrivals.Process != workloads.Closed {
+				curve.reserved = phase.Messages
 			}
 		}
 
-		s.phases = append(s.phases, d)
+		s.phases = append(s.phases, curve)
+		start += phase.Duration
 	}
 
 	s.enterPhase(0, s.offset)
 	return s
 }
 
-// BatchSize returns the number of messages in each send of producer group g.
-func BatchSize(plan *workloads.Plan, g int) int { return max(1, plan.Producers[g].Batch) }
+// BatchSize returns the number of messages in each send of a producer group.
+func BatchSize(plan *workloads.Plan, group int) int { return max(1, plan.Producers[group].Batch) }
 
-// InPhase returns the arrivals that phase p specifies for producer group g, or nil.
-func InPhase(plan *workloads.Plan, g int, p *workloads.Phase) *workloads.Arrivals {
-	for i := range p.Arrivals {
-		if p.Arrivals[i].Producer == plan.Producers[g].Name && !p.Drain {
-			return &p.Arrivals[i]
+// InPhase returns the arrivals that a phase specifies for a producer group, or nil.
+func InPhase(plan *workloads.Plan, group int, phase *workloads.Phase) *workloads.Arrivals {
+	if phase.Drain {
+		return nil
+	}
+
+	for i := range phase.Arrivals {
+		if phase.Arrivals[i].Producer == plan.Producers[group].Name {
+			return &phase.Arrivals[i]
 		}
 	}
 	return nil
 }
 
-func (d *phaseCurve) setArrivals(a *workloads.Arrivals) {
-	switch a.Process {
+func (c *phaseCurve) setArrivals(arrivals *workloads.Arrivals) {
+	switch arrivals.Process {
 	case workloads.Closed:
+		// A closed loop has no arrivals.
 	case workloads.Trace:
-		n := sort.Search(len(a.Times), func(i int) bool { return a.Times[i] >= d.length })
-		d.trace = a.Times[:n]
-		d.total = float64(n)
+		inPhase := sort.Search(len(arrivals.Times), func(i int) bool { return arrivals.Times[i] >= c.length })
+		c.trace = arrivals.Times[:inPhase]
+		c.total = float64(inPhase)
 	default:
-		d.poisson = a.Process == workloads.Poisson
-		d.setRate(a.Rate)
+		c.poisson = arrivals.Process == workloads.Poisson
+		c.setRate(arrivals.Rate)
 	}
 }
 
 // poissonSigmas bounds a Poisson count: it exceeds its mean by this many standard deviations once in 10³² runs.
 const poissonSigmas = 12
 
-// FirstClosed returns the number of the first closed-loop send of producer group g. It lies just above all
+// FirstClosed returns the number of the first closed-loop send of a producer group. It lies just above all
 // numbers that the schedule can reach, so that neither numbering depends on the speed of the target. It is a
 // multiple of the group's Count, so that producer p still sends the numbers p mod Count.
-func FirstClosed(plan *workloads.Plan, g int) int64 {
-	batch := float64(BatchSize(plan, g))
-	bound := 0.
+func FirstClosed(plan *workloads.Plan, group int) int64 {
+	batch := float64(BatchSize(plan, group))
+
+	var bound float64
 	for i := range plan.Phases {
-		p := &plan.Phases[i]
-		a := InPhase(plan, g, p)
-		if a == nil || a.Process == workloads.Closed {
+		phase := &plan.Phases[i]
+		arrivals := InPhase(plan, group, phase)
+		if arrivals == nil || arrivals.Process == workloads.Closed {
 			continue
 		}
 
-		sends := a.Planned(p.Duration) / batch
-		if p.OpenEnded() {
-			sends = float64(p.Messages)
+		// An open-ended phase uses up a number for each message; see phaseCurve.reserved.
+		sends := arrivals.Planned(phase.Duration) / batch
+		if phase.OpenEnded() {
+			sends = float64(phase.Messages)
 		}
 
 		bound += math.Ceil(sends) + 1
-		if a.Process == workloads.Poisson {
+		if arrivals.Process == workloads.Poisson {
 			bound += poissonSigmas * (math.Sqrt(sends) + poissonSigmas)
 		}
 	}
 
-	count := int64(max(1, plan.Producers[g].Count))
-	return (int64(bound)/count + 1) * count
+	producers := int64(max(1, plan.Producers[group].Count))
+	return (int64(bound)/producers + 1) * producers
 }
 
 // setRate builds the segments. The first rate also holds before its point, and the last one after it.
-func (d *phaseCurve) setRate(points []workloads.RatePoint) {
-	for i, p := range points {
-		from := p.At
-		end := d.length
-		rate := p.PerSecond
-		if i == 0 {
-			d.addSegment(0, min(from, d.length), d.length, rate, rate)
-		}
-		if i+1 < len(points) {
-			end = points[i+1].At
-			rate = points[i+1].PerSecond
-		}
-
-		d.addSegment(from, end, d.length, p.PerSecond, rate)
-	}
-}
-
-// addSegment appends the segment from a to b, truncated at limit, in which the rate goes from p to q.
-func (d *phaseCurve) addSegment(a, b, limit time.Duration, p, q float64) {
-	if a >= b || a >= limit {
+func (c *phaseCurve) setRate(points []workloads.RatePoint) {
+	if len(points) == 0 {
 		return
 	}
 
-	seg := segment{start: a.Seconds(), from: p, slope: (q - p) / (b - a).Seconds(), before: d.total}
-	seg.length = (min(b, limit) - a).Seconds()
-	end := p + float64(seg.slope*seg.length)
-	seg.area = float64((p+end)/2) * seg.length
-	d.total += seg.area
-	d.segments = append(d.segments, seg)
+	previous := workloads.RatePoint{At: 0, PerSecond: points[0].PerSecond}
+	for _, point := range points {
+		c.addSegment(previous, point)
+		previous = point
+	}
+	c.addSegment(previous, workloads.RatePoint{At: c.length, PerSecond: previous.PerSecond})
+}
+
+// addSegment appends the segment between two points, truncated at the end of the phase.
+func (c *phaseCurve) addSegment(from, to workloads.RatePoint) {
+	if from.At >= to.At || from.At >= c.length {
+		return
+	}
+
+	added := segment{
+		start:      from.At.Seconds(),
+		length:     (min(to.At, c.length) - from.At).Seconds(),
+		startRate:  from.PerSecond,
+		slope:      (to.PerSecond - from.PerSecond) / (to.At - from.At).Seconds(),
+		areaBefore: c.total,
+	}
+
+	// The conversions to float64, here and below, keep the compiler from fusing a product with a sum. Only some CPUs can do
+	// that, and it changes the rounding.
+	endRate := added.startRate + float64(added.slope*added.length)
+	added.area = float64((added.startRate+endRate)/2) * added.length
+
+	c.total += added.area
+	c.segments = append(c.segments, added)
 }
 
 // enterPhase makes phase i the current one. carry is the value of Λ at its first constant arrival.
 func (s *Schedule) enterPhase(i int, carry float64) {
-	if i > 0 && s.phases[i-1].reserved > 0 { // so that all shards continue with the same number
-		s.number = s.first + s.phases[i-1].reserved
+	// The shards may end an open-ended phase at different arrivals, but must continue with the same number and time.
+	if i > 0 && s.phases[i-1].reserved > 0 {
+		s.nextNumber = s.firstNumber + s.phases[i-1].reserved
 		carry = s.offset
 	}
 
 	s.phase = i
 	s.segment = 0
-	s.sum = carry
-	s.first = s.number
+	s.integral = carry
+	s.firstNumber = s.nextNumber
 	s.sent = 0
+	if i == len(s.phases) {
+		return
+	}
 
-	switch {
-	case i == len(s.phases):
-	case s.phases[i].messages > 0:
-		s.gaps = s.phases[i].seed
-		s.sum = 0
-	case s.phases[i].poisson:
-		s.gaps = s.phases[i].seed
-		s.sum = s.drawGap()
-	case len(s.phases[i].trace) > 0: // recorded times have no offset
-		s.sum = max(0, carry-s.offset)
+	switch curve := &s.phases[i]; {
+	case curve.messages > 0:
+		s.gaps = curve.seed
+		s.integral = 0
+	case curve.poisson:
+		s.gaps = curve.seed
+		s.integral = s.drawGap()
+	case len(curve.trace) > 0:
+		// Recorded times have no offset.
+		s.integral = max(0, carry-s.offset)
 	}
 }
 
@@ -244,10 +265,11 @@ func (s *Schedule) enterPhase(i int, carry float64) {
 func (s *Schedule) drawGap() float64 { return float64(s.batch) * s.gaps.Exponential() }
 
 // Next returns the next arrival; ok is false when there are no more.
-func (s *Schedule) Next() (a Arrival, ok bool) {
+func (s *Schedule) Next() (arrival Arrival, ok bool) {
 	for {
-		if a, ok = s.nextOfAll(); !ok || a.Number%s.shards == s.shard {
-			return a, ok
+		arrival, ok = s.nextOfAll()
+		if !ok || arrival.Number%s.shards == s.shard {
+			return arrival, ok
 		}
 	}
 }
@@ -255,94 +277,127 @@ func (s *Schedule) Next() (a Arrival, ok bool) {
 // SkipPhase drops the remaining arrivals of the phase to which the last one belongs.
 func (s *Schedule) SkipPhase() { s.enterPhase(s.phase+1, s.offset) }
 
-// nextCounted returns the next arrival of a phase with an exact number of messages.
-func (s *Schedule) nextCounted(p *phaseCurve) (a Arrival) {
-	left := p.messages - s.sent
-	batch := int64(s.batch)
-	n := min(left, batch)
-	if p.poisson { // the lowest of the remaining uniform samples
-		s.sum -= float64((p.total - s.sum) * math.Expm1(-s.gaps.Exponential()/float64((left+batch-1)/batch)))
-	} else {
-		s.sum = (float64(s.sent) + s.offset*float64(n)/float64(batch)) * p.total / float64(p.messages)
-	}
-
-	if len(p.trace) > 0 {
-		a = s.newArrival(p.start + max(0, p.trace[s.sent]))
-	} else {
-		a = s.newArrival(s.currentTime(p))
-	}
-
-	a.Messages = int(n)
-	s.sent += n
-	return a
-}
-
 // nextOfAll returns the next arrival of any shard.
-func (s *Schedule) nextOfAll() (a Arrival, ok bool) {
+func (s *Schedule) nextOfAll() (arrival Arrival, ok bool) {
 	for s.phase < len(s.phases) {
-		p := &s.phases[s.phase]
-		if s.sent < p.messages {
-			return s.nextCounted(p), true
-		}
-		if p.messages > 0 {
+		switch curve := &s.phases[s.phase]; {
+		case s.sent < curve.messages:
+			return s.nextCounted(curve), true
+		case curve.messages > 0:
+			// The phase has sent its exact number, so nothing carries over.
 			s.SkipPhase()
-			continue
-		}
-		if i := int(s.sum); i < len(p.trace) {
-			s.sum += float64(s.batch)
-			return s.newArrival(p.start + max(0, p.trace[i])), true
-		}
-
-		if s.sum < p.total-roundingSlack || (p.poisson && s.sum < p.total) {
-			at := s.currentTime(p)
-			if p.poisson {
-				s.sum += s.drawGap()
+		case int(s.integral) < len(curve.trace):
+			at := curve.recordedTime(int64(s.integral))
+			s.integral += float64(s.batch)
+			return s.newArrival(at), true
+		case curve.contains(s.integral):
+			at := s.currentTime(curve)
+			if curve.poisson {
+				s.integral += s.drawGap()
 			} else {
-				s.sum += float64(s.batch)
+				s.integral += float64(s.batch)
 			}
 			return s.newArrival(at), true
+		default:
+			s.enterPhase(s.phase+1, s.carryFrom(curve))
 		}
-
-		carry := 0.
-		if !p.poisson && s.sum-p.total > roundingSlack {
-			carry = s.sum - p.total
-		}
-		if p.poisson || len(p.trace) > 0 {
-			carry = max(carry, s.offset)
-		}
-
-		s.enterPhase(s.phase+1, carry)
 	}
 
 	return Arrival{}, false
 }
 
+// contains reports whether the arrival at a value of Λ lies within the phase. A constant arrival at the very end belongs to
+// the next phase, even if rounding has put it just before the end.
+func (c *phaseCurve) contains(integral float64) bool {
+	if c.poisson {
+		return integral < c.total
+	}
+	return integral < c.total-roundingSlack
+}
+
+// recordedTime returns the time of a message of the phase's trace.
+func (c *phaseCurve) recordedTime(message int64) time.Duration {
+	return c.start + max(0, c.trace[message])
+}
+
+// carryFrom returns the value of Λ at the first constant arrival after a phase that has no more arrivals.
+func (s *Schedule) carryFrom(curve *phaseCurve) (carry float64) {
+	// A Poisson process is memoryless, so the group begins again at its offset.
+	if curve.poisson {
+		return s.offset
+	}
+
+	if excess := s.integral - curve.total; excess > roundingSlack {
+		carry = excess
+	}
+
+	// The group gets back the offset that enterPhase has removed for a trace.
+	if len(curve.trace) > 0 {
+		carry = max(carry, s.offset)
+	}
+	return carry
+}
+
+// nextCounted returns the next arrival of a phase with an exact number of messages.
+func (s *Schedule) nextCounted(curve *phaseCurve) (arrival Arrival) {
+	batch := int64(s.batch)
+	messagesLeft := curve.messages - s.sent
+	messages := min(messagesLeft, batch)
+
+	if curve.poisson {
+		// This draws the lowest of the remaining uniform samples.
+		sendsLeft := (messagesLeft + batch - 1) / batch
+		s.integral -= float64((curve.total - s.integral) * math.Expm1(-s.gaps.Exponential()/float64(sendsLeft)))
+	} else {
+		// The offset shrinks with a short last batch, which keeps that batch within the phase.
+		position := float64(s.sent) + s.offset*float64(messages)/float64(batch)
+		s.integral = position * curve.total / float64(curve.messages)
+	}
+
+	if len(curve.trace) > 0 {
+		arrival = s.newArrival(curve.recordedTime(s.sent))
+	} else {
+		arrival = s.newArrival(s.currentTime(curve))
+	}
+
+	arrival.Messages = int(messages)
+	s.sent += messages
+	return arrival
+}
+
 // newArrival returns the arrival at a time, with the next number. Despite rounding, times never go back.
 func (s *Schedule) newArrival(at time.Duration) Arrival {
-	s.last = max(at, s.last)
-	a := Arrival{Number: s.number, Index: s.number * int64(s.batch), Messages: s.batch, At: s.last, Phase: s.phase}
-	s.number++
-	return a
+	number := s.nextNumber
+	s.nextNumber++
+	s.lastAt = max(at, s.lastAt)
+
+	return Arrival{Number: number, Index: number * int64(s.batch), Messages: s.batch, At: s.lastAt, Phase: s.phase}
 }
 
-// currentTime returns the time at which Λ is s.sum.
-func (s *Schedule) currentTime(p *phaseCurve) time.Duration {
-	for s.segment+1 < len(p.segments) && s.sum >= p.segments[s.segment+1].before {
+// currentTime returns the time at which Λ is s.integral.
+func (s *Schedule) currentTime(curve *phaseCurve) time.Duration {
+	for s.segment+1 < len(curve.segments) && s.integral >= curve.segments[s.segment+1].areaBefore {
 		s.segment++
 	}
-	q := &p.segments[s.segment]
-	x := q.start + q.timeOf(s.sum-q.before)
-	return p.start + min(time.Duration(x*1e9), p.length-1)
+
+	segment := &curve.segments[s.segment]
+	seconds := segment.start + segment.timeOf(s.integral-segment.areaBefore)
+
+	// Rounding must not move the arrival into the next phase.
+	return curve.start + min(time.Duration(seconds*1e9), curve.length-1)
 }
 
-// timeOf returns the seconds into the segment at which its Λ reaches a.
-func (q *segment) timeOf(a float64) float64 {
-	if a <= 0 {
+// timeOf returns the seconds into the segment at which its Λ has grown by area. Schedule has the formula.
+func (s *segment) timeOf(area float64) float64 {
+	if area <= 0 {
 		return 0
 	}
-	if q.slope == 0 { // the same result to the last bit, without the square root
-		return min(a/q.from, q.length)
+
+	// This gives the same result to the last bit, without the square root.
+	if s.slope == 0 {
+		return min(area/s.startRate, s.length)
 	}
-	root := math.Sqrt(max(0, float64(q.from*q.from)+float64(2*q.slope*a)))
-	return min(2*a/(q.from+root), q.length)
+
+	root := math.Sqrt(max(0, float64(s.startRate*s.startRate)+float64(2*s.slope*area)))
+	return min(2*area/(s.startRate+root), s.length)
 }

@@ -32,42 +32,59 @@ type sendPath struct {
 func (p *phaseEvidence) sendPaths() (all []*sendPath) {
 	for _, o := range p.Brokers {
 		// Unattributed sends without any success were dropped, or had no route.
-		if o.Name == results.OpSend && (o.Latency.Count > 0 || (o.Count == 0 && o.Broker != results.Unattributed)) {
+		hasOnlyFailures := o.Count == 0 && o.Broker != results.Unattributed
+		if o.Name == results.OpSend && (o.Latency.Count > 0 || hasOnlyFailures) {
 			all = append(all, p.newSendPath(o))
 		}
 	}
 	return all
 }
 
-func (p *phaseEvidence) newSendPath(o results.Operation) *sendPath {
-	s := &sendPath{phase: p, name: o.Broker, sends: o}
+func (p *phaseEvidence) newSendPath(sends results.Operation) *sendPath {
+	s := &sendPath{phase: p, name: sends.Broker, sends: sends}
+
+	// Sends without a broker can only have gone to the single master.
 	masters := p.nodesWith(results.RoleMaster)
 	if s.name == results.Unattributed && len(masters) == 1 {
 		s.name = masters[0].Name
 	}
+
+	isOfOtherBroker := func(n *nodeEvidence) bool { return !s.covers(n.Broker) }
 	s.master = cmp.Or(p.nodes[s.name], new(nodeEvidence))
-	s.settings = commonSettings(p.run.Nodes, slices.DeleteFunc(masters, func(n *nodeEvidence) bool { return !s.covers(n.Broker) }))
-	s.slaves = slices.DeleteFunc(p.nodesWith(results.RoleSlave), func(n *nodeEvidence) bool { return !s.covers(n.Broker) })
-	for key, t := range p.deliveries {
+	s.settings = commonSettings(p.run.Nodes, slices.DeleteFunc(masters, isOfOtherBroker))
+	s.slaves = slices.DeleteFunc(p.nodesWith(results.RoleSlave), isOfOtherBroker)
+
+	// Counting from the fastest store removes the offset of each broker's clock.
+	for key, times := range p.deliveries {
 		if s.covers(key.broker) {
-			t.UntilStored -= t.Stored * p.run.fastestStore[key.broker]
-			s.received.Add(t)
+			times.UntilStored -= times.Stored * p.run.fastestStore[key.broker]
+			s.received.Add(times)
 		}
 	}
-	s.generator = min(p.lateness[o.Broker].value(), o.Latency.Mean)
-	s.network = min(s.measureLink(), o.Latency.Mean-s.generator)
-	s.inside = o.Latency.Mean - s.generator - s.network
 
-	// Other systems give messages the producer's time. Truncation lowers the fastest store time by a millisecond, and the
-	// mean by half.
+	s.divideLatency()
+	return s
+}
+
+// divideLatency divides the mean latency among the generator, the network and the inside of the broker.
+func (s *sendPath) divideLatency() {
+	latency := s.sends.Latency.Mean
+	s.generator = min(s.phase.lateness[s.sends.Broker].value(), latency)
+	s.network = min(s.measureLink(), latency-s.generator)
+	s.inside = latency - s.generator - s.network
+
+	// Truncation lowers the fastest store time by a millisecond, and the mean by half.
 	waited := ratio(s.received.UntilStored, s.received.Stored) - millisecond/2 - s.generator
-	clockMoved := waited > 2*s.inside && o.Failures() == 0
-	s.isDivided = p.run.Profile.System == "" && s.received.Stored > 0 && s.inside >= minDivisible && !clockMoved
+	clockMoved := waited > 2*s.inside && s.sends.Failures() == 0
+
+	// Other systems give messages the producer's time.
+	hasStoreTimestamps := s.phase.run.Profile.System == "" && s.received.Stored > 0
+
+	s.isDivided = hasStoreTimestamps && s.inside >= minDivisible && !clockMoved
 	if s.isDivided {
 		s.beforeStore = min(max(0, waited), s.inside)
 		s.afterStore = s.inside - s.beforeStore
 	}
-	return s
 }
 
 func (s *sendPath) covers(broker string) bool {
@@ -87,10 +104,11 @@ func (s *sendPath) measureLink() float64 {
 	var base mean
 	for _, n := range ends {
 		s.link = s.link.Plus(p.connections[cmp.Or(n.Resolved, n.Address)])
-		base = base.plus(n.baseRoundTrip(), min(1, n.roundTrips.above(0).weight))
+		base = base.plus(n.baseRoundTrip(), min(1, n.roundTrips.meanFrom(0).weight))
 	}
 
-	if len(p.nodes) == 0 { // the busiest address is that of the load
+	// Without samples of nodes, the busiest address is taken for that of the load.
+	if len(p.nodes) == 0 {
 		for _, address := range sortedKeys(p.connections) {
 			if c := p.connections[address]; c.Sent > s.link.Sent {
 				s.link = c
@@ -107,48 +125,52 @@ func (s *sendPath) mayWaitForSlave() bool {
 }
 
 func (s *sendPath) breakdown() results.Breakdown {
-	var anywhere []results.Stage // these stages may have a share in the time on either side of the store timestamp
-	after := []results.Stage{results.StageStore}
+	return results.Breakdown{Phase: s.phase.Name, Broker: s.name, Send: s.sendParts(), Receive: s.receiveParts()}
+}
 
-	// such a generator also reads responses late
-	if s.phase.pacerLateness() >= minDelay || (s.phase.isMachineBusy() && s.inside >= minDivisible) {
-		anywhere = append(anywhere, results.StageGenerator)
+// sendParts divides the mean send latency. Each part lists all stages that may have a share in it.
+func (s *sendPath) sendParts() []results.LatencyPart {
+	parts := []results.LatencyPart{newPart(s.generator, results.StageGenerator)}
+	if s.network > 0 {
+		parts = append(parts, newPart(s.network, results.StageNetwork))
 	}
-	if s.network == 0 || s.isLossy() {
-		anywhere = append(anywhere, results.StageNetwork)
-	}
-	if s.phase.run.isProxied() {
-		anywhere = append(anywhere, results.StageProxy)
-	}
+
+	anywhere := s.stagesOnEitherSide()
+	before := slices.Concat(anywhere, []results.Stage{results.StageQueue})
+	after := []results.Stage{results.StageStore}
 	if s.mayWaitForSlave() {
 		after = append(after, results.StageReplication)
 	}
 
-	b := results.Breakdown{
-		Phase:  s.phase.Name,
-		Broker: s.name,
-		Send:   []results.LatencyPart{part(s.generator, results.StageGenerator)},
-	}
-	if s.network > 0 {
-		b.Send = append(b.Send, part(s.network, results.StageNetwork))
-	}
-
-	before := append(slices.Clip(anywhere), results.StageQueue)
 	if !s.isDivided {
-		b.Send = append(b.Send, part(s.inside, slices.Concat(before, after)...))
-	} else {
-		switch { // without a flush, storing is a copy to memory, which takes microseconds
-		case s.settings.mayFlushSynchronously() || s.afterStore < minDivisible:
-		case s.mayWaitForSlave():
-			after = []results.Stage{results.StageReplication}
-		default: // responses have waited
-			after = []results.Stage{results.StageQueue, results.StageStore}
-		}
-		b.Send = append(b.Send, part(s.beforeStore, before...), part(s.afterStore, slices.Concat(anywhere, after)...))
+		return append(parts, newPart(s.inside, slices.Concat(before, after)...))
 	}
 
-	b.Receive = s.receiveParts()
-	return b
+	// Without a flush, storing is a copy to memory, which takes microseconds. A longer time is then due to the slave, or else
+	// responses have waited.
+	if !s.settings.mayFlushSynchronously() && s.afterStore >= minDivisible {
+		after = []results.Stage{results.StageQueue, results.StageStore}
+		if s.mayWaitForSlave() {
+			after = []results.Stage{results.StageReplication}
+		}
+	}
+
+	return append(parts, newPart(s.beforeStore, before...), newPart(s.afterStore, slices.Concat(anywhere, after)...))
+}
+
+// stagesOnEitherSide returns the stages that may have a share in the time both before and after the store timestamp.
+func (s *sendPath) stagesOnEitherSide() (stages []results.Stage) {
+	// A generator that is late or short of CPU also reads responses late.
+	if s.phase.pacerLateness() >= minDelay || (s.phase.isMachineBusy() && s.inside >= minDivisible) {
+		stages = append(stages, results.StageGenerator)
+	}
+	if s.network == 0 || s.isLossy() {
+		stages = append(stages, results.StageNetwork)
+	}
+	if s.phase.run.isProxied() {
+		stages = append(stages, results.StageProxy)
+	}
+	return stages
 }
 
 // receiveParts begins at the acknowledgement. A message that is delivered before that has no time in delivery.
@@ -160,20 +182,24 @@ func (s *sendPath) receiveParts() []results.LatencyPart {
 		}
 	}
 
-	t := s.received
+	times := s.received
 	untilHandler := max(0, endToEnd.value()-s.sends.Latency.Mean)
-	processing := part(ratio(t.Processing, t.Count), results.StageProcessing)
+	processing := newPart(ratio(times.Processing, times.Count), results.StageProcessing)
 	switch {
-	case t.Count == 0 || endToEnd.weight == 0:
+	case times.Count == 0 || endToEnd.weight == 0:
 		return nil
-	case t.Fetched == 0:
-		return []results.LatencyPart{part(untilHandler, results.StageDelivery, results.StageConsumer), processing}
+	case times.Fetched == 0:
+		return []results.LatencyPart{newPart(untilHandler, results.StageDelivery, results.StageConsumer), processing}
 	}
 
-	waiting := min(ratio(t.Waiting, t.Fetched), untilHandler)
-	return []results.LatencyPart{part(untilHandler-waiting, results.StageDelivery), part(waiting, results.StageConsumer), processing}
+	waiting := min(ratio(times.Waiting, times.Fetched), untilHandler)
+	return []results.LatencyPart{
+		newPart(untilHandler-waiting, results.StageDelivery),
+		newPart(waiting, results.StageConsumer),
+		processing,
+	}
 }
 
-func part(micros float64, stages ...results.Stage) results.LatencyPart {
+func newPart(micros float64, stages ...results.Stage) results.LatencyPart {
 	return results.LatencyPart{Stages: stages, Micros: int64(math.Round(micros))}
 }

@@ -24,16 +24,19 @@ const (
 // clusterFindings returns the findings about brokers, slaves and proxies.
 func (p *phaseEvidence) clusterFindings(paths []*sendPath) []candidate {
 	proxies := p.proxyFindings()
-	all := []candidate(nil)
-	for _, s := range paths {
-		b := &brokerReview{
-			sendPath: s,
-			peers:    slices.DeleteFunc(slices.Clone(paths), func(o *sendPath) bool { return o == s || o.sends.Count == 0 }),
+
+	var all []candidate
+	for _, path := range paths {
+		review := &brokerReview{
+			sendPath: path,
+			peers:    slices.DeleteFunc(slices.Clone(paths), func(o *sendPath) bool { return o == path || o.sends.Count == 0 }),
 		}
+
+		// A slow proxy delays the sends to every broker.
 		for _, c := range proxies {
-			b.explained = max(b.explained, ratio(c.impact, float64(p.sends.Planned)))
+			review.explained = max(review.explained, ratio(c.impact, float64(p.sends.Planned)))
 		}
-		all = append(all, b.findings()...)
+		all = append(all, review.findings()...)
 	}
 
 	return slices.Concat(proxies, p.joinCommon(all, paths), p.silentNodeFindings(paths))
@@ -44,27 +47,32 @@ func (p *phaseEvidence) joinCommon(all []candidate, paths []*sendPath) []candida
 	brokers := len(paths)
 	count := map[results.Cause]int{}
 	impact := map[results.Cause]float64{}
-	for _, c := range all {
-		count[c.Cause] = count[c.Cause] + 1
-		impact[c.Cause] = impact[c.Cause] + c.impact
+	for _, found := range all {
+		count[found.Cause]++
+		impact[found.Cause] += found.impact
 	}
 
 	for i := range all {
-		c := &all[i]
-		if count[c.Cause] < brokers && (c.Cause != results.CauseUnexplained || !areEquallySlow(paths)) {
+		found := &all[i]
+		isUnexplained := found.Cause == results.CauseUnexplained
+		isCommon := count[found.Cause] >= brokers || (isUnexplained && areEquallySlow(paths))
+		if !isCommon {
 			continue
 		}
 
-		c.impact = impact[c.Cause]
+		found.impact = impact[found.Cause]
 
+		mayBeMachine := isUnexplained || (found.Cause == results.CauseBrokerCPU && p.sharesMachine())
 		switch {
-		case p.isMachineBusy() && (c.Cause == results.CauseUnexplained || (c.Cause == results.CauseBrokerCPU && p.sharesMachine())):
-			c.Finding = p.busyMachineFinding()
-		case c.Cause == results.CauseProxy:
-		case c.Where == results.Unattributed:
-			c.Where = results.WholeCluster
+		case mayBeMachine && p.isMachineBusy():
+			found.Finding = p.busyMachineFinding()
+		case found.Cause == results.CauseProxy:
+			// Its place is the proxy, whichever brokers have shown it.
+		case found.Where == results.Unattributed:
+			found.Where = results.WholeCluster
 		case brokers > 1:
-			c.Where, c.Evidence = results.WholeCluster, i18n.Sprintf("on %s, %s", c.Where, c.Evidence)
+			found.Evidence = i18n.Sprintf("on %s, %s", found.Where, found.Evidence)
+			found.Where = results.WholeCluster
 		}
 	}
 
@@ -78,11 +86,12 @@ func areEquallySlow(paths []*sendPath) bool {
 	return slices.MaxFunc(paths, byDelay).inside < 2*slices.MinFunc(paths, byDelay).inside
 }
 
-// noise returns the delay that this machine adds to any request. The name server has no load, so its probes are the control.
-func (p *phaseEvidence) noise() float64 {
+// measureNoise returns the delay that this machine adds to any request. The name server has no load, so its probes are
+// the control.
+func (p *phaseEvidence) measureNoise() float64 {
 	noise := p.pacerLateness()
 	for _, n := range p.nodesWith(results.RoleNameServer) {
-		noise = max(noise, n.stall())
+		noise = max(noise, n.meanStall())
 	}
 	return noise
 }
@@ -90,15 +99,15 @@ func (p *phaseEvidence) noise() float64 {
 // proxyFindings compares the probes of each proxy with those of the fastest master.
 func (p *phaseEvidence) proxyFindings() (all []candidate) {
 	var direct []float64
-	for _, n := range p.nodesWith(results.RoleMaster) {
-		if len(n.roundTrips) > 0 {
-			direct = append(direct, n.roundTrips.above(0).value())
+	for _, node := range p.nodesWith(results.RoleMaster) {
+		if len(node.roundTrips) > 0 {
+			direct = append(direct, node.roundTrips.meanFrom(0).value())
 		}
 	}
 
 	proxies := p.nodesWith(results.RoleProxy)
-	for _, n := range proxies {
-		trip := n.roundTrips.above(0).value()
+	for _, node := range proxies {
+		trip := node.roundTrips.meanFrom(0).value()
 		limit := minCommonDelay
 		evidence := i18n.Sprintf("a trivial request to it takes %s, and a send %s", i18n.Micros(trip),
 			i18n.Micros(p.sends.Latency.Mean))
@@ -106,8 +115,11 @@ func (p *phaseEvidence) proxyFindings() (all []candidate) {
 			limit = max(2*minDelay, peerFactor*slices.Min(direct))
 			evidence = evidence.And(i18n.Sprintf("one to a broker takes %s", i18n.Micros(slices.Min(direct))))
 		}
-		if trip >= limit+noiseFactor*p.noise() {
-			all = append(all, candidate{proxyFinding(n.Name, evidence), trip * float64(p.sends.Planned) / float64(len(proxies))})
+
+		if trip >= limit+noiseFactor*p.measureNoise() {
+			// Each proxy is taken to carry an equal share of the sends.
+			impact := trip * float64(p.sends.Planned) / float64(len(proxies))
+			all = append(all, candidate{Finding: proxyFinding(node.Name, evidence), impact: impact})
 		}
 	}
 
@@ -124,31 +136,40 @@ func (n *nodeEvidence) isSilent() bool { return n.unanswered >= minUnanswered }
 // silentNodeFindings returns a finding for each node that left probes unanswered.
 func (p *phaseEvidence) silentNodeFindings(paths []*sendPath) (all []candidate) {
 	for _, name := range sortedKeys(p.nodes) {
-		n := p.nodes[name]
+		node := p.nodes[name]
 
 		// The brokers behind a proxy are often out of the clients' reach.
-		if !n.isSilent() || n.Role == results.RoleNameServer || (n.Broker != "" && p.run.isProxied() && !p.run.reachesBrokers) {
+		isOutOfReach := node.Broker != "" && p.run.isProxied() && !p.run.reachesBrokers
+		if !node.isSilent() || node.Role == results.RoleNameServer || isOutOfReach {
 			continue
 		}
 
-		c := candidate{Finding: newFinding(results.CauseNoResponse, name, i18n.Sprintf("it did not respond"),
-			i18n.Sprintf("%d of %d trivial requests to %s had no response", n.unanswered, n.probes(), n.Address),
+		found := candidate{Finding: newFinding(results.CauseNoResponse, name, i18n.Sprintf("it did not respond"),
+			i18n.Sprintf("%d of %d trivial requests to %s had no response", node.unanswered, node.countProbes(), node.Address),
 			i18n.Sprintf("check that its process runs, and read its log and its garbage collection log"))}
-		if n.Role == results.RoleSlave {
-			c.Cause = results.CauseSlaveDown
-			c.Where = n.Broker
-			c.Part = name
-			c.What = i18n.Sprintf("its slave %s did not respond", name)
+		if node.Role == results.RoleSlave {
+			found.Cause = results.CauseSlaveDown
+			found.Where = node.Broker
+			found.Part = name
+			found.What = i18n.Sprintf("its slave %s did not respond", name)
 		}
 
-		for _, s := range paths {
-			if (n.Broker == "" || s.covers(n.Broker)) && !s.isLossy() && (n.Role != results.RoleSlave || s.mayWaitForSlave()) {
-				c.impact, c.Evidence = c.impact+s.cost(s.inside), c.Evidence.And(s.describeFailures())
+		for _, path := range paths {
+			// On a lossy link, the delay belongs to the finding about packet loss.
+			if path.dependsOn(node) && !path.isLossy() {
+				found.impact += path.impactOf(path.inside)
+				found.Evidence = found.Evidence.And(path.describeFailures())
 			}
 		}
 
-		all = append(all, c)
+		all = append(all, found)
 	}
 
 	return all
+}
+
+// dependsOn reports whether the sends to a broker may wait for a node: a proxy, the master, or a slave that they wait for.
+func (s *sendPath) dependsOn(node *nodeEvidence) bool {
+	isOnPath := node.Broker == "" || s.covers(node.Broker)
+	return isOnPath && (node.Role != results.RoleSlave || s.mayWaitForSlave())
 }

@@ -31,39 +31,49 @@ type candidate struct {
 }
 
 // Of returns the diagnosis of a run. It reads the record's timeline, and uses as much of it as is readable.
-func Of(rec *results.Record) (d results.Diagnosis) {
+func Of(rec *results.Record) (diagnosis results.Diagnosis) {
 	run := readEvidence(rec)
-	all := run.topologyFindings()
-	for _, p := range run.phases {
-		paths := p.sendPaths()
+
+	candidates := run.topologyFindings()
+	for _, phase := range run.phases {
+		paths := phase.sendPaths()
 		for _, path := range paths {
 			if path.sends.Count > 0 {
-				d.Breakdown = append(d.Breakdown, path.breakdown())
+				diagnosis.Breakdown = append(diagnosis.Breakdown, path.breakdown())
 			}
 		}
 
-		for _, c := range slices.Concat(p.generatorFindings(), p.clusterFindings(paths), p.consumerFindings()) {
-			c.Phase = p.Name
-			all = append(all, c)
+		for _, found := range slices.Concat(phase.generatorFindings(), phase.clusterFindings(paths), phase.consumerFindings()) {
+			found.Phase = phase.Name
+			candidates = append(candidates, found)
 		}
 	}
 
-	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(b.impact, a.impact) })
-
-	for _, c := range all {
-		repeats := func(f results.Finding) bool { return f.Cause == c.Cause && f.Where == c.Where }
-		if len(d.Findings) < maxFindings && !slices.ContainsFunc(d.Findings, repeats) {
-			d.Findings = append(d.Findings, c.Finding)
-		}
-	}
-
+	diagnosis.Findings = selectFindings(candidates)
 	if len(run.phases) > 0 {
-		d.Limitation = run.limitation()
+		diagnosis.Limitation = run.describeLimitation()
 	}
-	return d
+	return diagnosis
 }
 
-func (r *runEvidence) limitation() i18n.Message {
+// selectFindings returns the findings with the highest impact. A cause that a place has in several phases appears once.
+func selectFindings(candidates []candidate) (findings []results.Finding) {
+	slices.SortStableFunc(candidates, func(a, b candidate) int { return cmp.Compare(b.impact, a.impact) })
+
+	for _, candidate := range candidates {
+		if len(findings) < maxFindings && !isKnown(candidate.Finding, findings) {
+			findings = append(findings, candidate.Finding)
+		}
+	}
+	return findings
+}
+
+// isKnown reports whether a known finding has the same cause in the same place.
+func isKnown(finding results.Finding, known []results.Finding) bool {
+	return slices.ContainsFunc(known, func(k results.Finding) bool { return k.Cause == finding.Cause && k.Where == finding.Where })
+}
+
+func (r *runEvidence) describeLimitation() i18n.Message {
 	switch {
 	case r.Profile.System != "":
 		return i18n.Sprintf(

@@ -77,71 +77,78 @@ func readEvidence(rec *results.Record) *runEvidence {
 		}
 	}
 
-	_ = rec.EachPoint(func(point results.Point) error { // the callback never fails
-		r.add(&point.Samples, byName)
+	_ = rec.EachPoint(func(point results.Point) error { // The callback never fails.
+		r.addSamples(&point.Samples, byName)
 		if p := byName[point.Phase]; p != nil {
-			p.add(&point)
+			p.addPoint(&point)
 		}
 		return nil
 	})
 	return r
 }
 
-// add takes the samples that do not belong to the phase in which they were reported.
-func (r *runEvidence) add(s *results.Samples, phases map[string]*phaseEvidence) {
-	if s.Topology != nil {
-		r.ofTopology = append(r.ofTopology, withoutKnown(OfTopology(r.topology, s.Topology), r.ofTopology)...)
-		r.topology = s.Topology
+// addSamples takes the samples that do not belong to the phase in which they were reported.
+func (r *runEvidence) addSamples(samples *results.Samples, phases map[string]*phaseEvidence) {
+	if samples.Topology != nil {
+		r.ofTopology = append(r.ofTopology, withoutKnown(OfTopology(r.topology, samples.Topology), r.ofTopology)...)
+		r.topology = samples.Topology
 	}
 
-	for _, n := range s.Nodes {
-		r.reachesBrokers = r.reachesBrokers || (n.Broker != "" && n.RoundTrips != nil)
-		r.hasStats = r.hasStats || n.Stats != nil
+	for _, node := range samples.Nodes {
+		r.reachesBrokers = r.reachesBrokers || (node.Broker != "" && node.RoundTrips != nil)
+		r.hasStats = r.hasStats || node.Stats != nil
 	}
 
-	for _, d := range s.Deliveries {
-		if fastest, ok := r.fastestStore[d.Broker]; d.Stored > 0 && (!ok || d.MinUntilStored < fastest) {
-			r.fastestStore[d.Broker] = d.MinUntilStored
+	for _, delivery := range samples.Deliveries {
+		fastest, hasFastest := r.fastestStore[delivery.Broker]
+		isFaster := !hasFastest || delivery.MinUntilStored < fastest
+		if delivery.Stored > 0 && isFaster {
+			r.fastestStore[delivery.Broker] = delivery.MinUntilStored
 		}
-		if p := phases[d.Phase]; p != nil {
-			addTimes(p.deliveries, deliveryKey{d.Group, d.Broker, d.Member, d.Queue}, d.DeliveryTimes)
+
+		if p := phases[delivery.Phase]; p != nil {
+			key := deliveryKey{group: delivery.Group, broker: delivery.Broker, member: delivery.Member, queue: delivery.Queue}
+			addTimes(p.deliveries, key, delivery.DeliveryTimes)
 		}
 	}
 
-	for _, w := range s.SendWindows {
+	for _, w := range samples.SendWindows {
 		if p := phases[w.Phase]; p != nil {
 			p.windows = append(p.windows, w)
 		}
 	}
 }
 
-func (p *phaseEvidence) add(point *results.Point) {
-	s := &point.Samples
-	for _, sample := range s.Nodes {
-		n := cmp.Or(p.nodes[sample.Name], &nodeEvidence{roundTrips: distribution{}, stats: means{}})
-		n.NodeSample, n.unanswered, p.nodes[sample.Name] = sample, n.unanswered+sample.Unanswered, n
+func (p *phaseEvidence) addPoint(point *results.Point) {
+	samples := &point.Samples
+	for _, sample := range samples.Nodes {
+		node := cmp.Or(p.nodes[sample.Name], &nodeEvidence{roundTrips: distribution{}, stats: means{}})
+		p.nodes[sample.Name] = node
+
+		node.NodeSample = sample
+		node.unanswered += sample.Unanswered
 		for _, micros := range sample.RoundTrips {
-			n.roundTrips[i18n.Round3(float64(micros))]++
+			node.roundTrips[i18n.Round3(float64(micros))]++
 		}
 		for name, v := range sample.Stats {
-			n.stats.add(name, v, 1)
+			node.stats.add(name, v, 1)
 		}
 	}
 
-	for address, c := range s.Connections {
+	for address, c := range samples.Connections {
 		p.connections[address] = p.connections[address].Plus(c)
 	}
 
-	for broker, lag := range s.ReplicationLag {
+	for broker, lag := range samples.ReplicationLag {
 		p.replicationLag.add(broker, float64(lag), 1)
 	}
 
-	for broker, late := range s.Lateness {
+	for broker, late := range samples.Lateness {
 		p.lateness.add(broker, float64(late), float64(point.Brokers[broker][results.OpSend].Count))
 	}
 
-	for key, n := range point.Rejections {
-		p.rejections[key] += n
+	for key, count := range point.Rejections {
+		p.rejections[key] += count
 	}
 
 	for _, g := range cmp.Or(p.run.topology, new(results.Topology)).Groups {
@@ -166,12 +173,12 @@ func (p *phaseEvidence) nodesWith(role string) (all []*nodeEvidence) {
 // baseRoundTrip is the round trip while the node is ready to respond.
 func (n *nodeEvidence) baseRoundTrip() float64 { return n.roundTrips.quantile(0.1) }
 
-// stall is the mean time for which the node kept a probe waiting. Probes arrive at random times, so sends waited as long.
-func (n *nodeEvidence) stall() float64 {
-	return max(0, n.roundTrips.above(0).value()-n.baseRoundTrip())
+// meanStall is the mean time for which the node kept a probe waiting. Probes arrive at random times, so sends waited as long.
+func (n *nodeEvidence) meanStall() float64 {
+	return max(0, n.roundTrips.meanFrom(0).value()-n.baseRoundTrip())
 }
 
-func (n *nodeEvidence) probes() int { return int(n.roundTrips.above(0).weight) + n.unanswered }
+func (n *nodeEvidence) countProbes() int { return int(n.roundTrips.meanFrom(0).weight) + n.unanswered }
 
 // mean is a weighted mean, which is 0 without values.
 type mean struct{ sum, weight float64 }
@@ -186,8 +193,8 @@ func (m means) add(key string, v, weight float64) { m[key] = m[key].plus(v, weig
 // distribution counts rounded values.
 type distribution map[float64]float64
 
-// above returns the mean of the values from a limit on.
-func (d distribution) above(limit float64) (m mean) {
+// meanFrom returns the mean of the values from a limit on.
+func (d distribution) meanFrom(limit float64) (m mean) {
 	for _, v := range sortedKeys(d) {
 		if v >= limit {
 			m = m.plus(v, d[v])
@@ -197,7 +204,7 @@ func (d distribution) above(limit float64) (m mean) {
 }
 
 func (d distribution) quantile(q float64) (v float64) {
-	rank := q * d.above(0).weight
+	rank := q * d.meanFrom(0).weight
 	for _, v = range sortedKeys(d) {
 		rank -= d[v]
 		if rank < 0 {

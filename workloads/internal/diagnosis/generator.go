@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
@@ -17,57 +18,88 @@ const (
 )
 
 // generatorFindings returns the ways in which rmqbench or its machine was measured in place of the target.
-func (p *phaseEvidence) generatorFindings() (all []candidate) {
-	add := func(delay float64, what, evidence, next i18n.Message) {
-		all = append(all,
-			candidate{newFinding(results.CauseGenerator, results.GeneratorNode, what, evidence, next), delay * float64(p.sends.Planned)})
+func (p *phaseEvidence) generatorFindings() []candidate {
+	return slices.Concat(p.latenessFindings(), p.calibrationFindings(), p.windowFindings())
+}
+
+// blameGenerator returns a finding about the generator, which has delayed each planned message by delay.
+func (p *phaseEvidence) blameGenerator(delay float64, what, evidence, next i18n.Message) candidate {
+	finding := newFinding(results.CauseGenerator, results.GeneratorNode, what, evidence, next)
+	return candidate{Finding: finding, impact: delay * float64(p.sends.Planned)}
+}
+
+func (p *phaseEvidence) adviseMoreCPU() i18n.Message {
+	return results.WithLighterDriver(i18n.Sprintf("give it more CPU, or use several generators (--generators)"), p.run.Driver)
+}
+
+func (p *phaseEvidence) latenessFindings() []candidate {
+	lateness := p.pacerLateness()
+	if lateness < minDelay {
+		return nil
 	}
 
-	more := results.WithLighterDriver(i18n.Sprintf("give it more CPU, or use several generators (--generators)"), p.run.Driver)
-	if late := p.pacerLateness(); late >= minDelay {
-		add(late, i18n.Sprintf("rmqbench could not keep its schedule"),
-			i18n.Sprintf("messages left %s late on average, of %s in all", i18n.Micros(late), i18n.Micros(p.sends.Latency.Mean)), more)
+	return []candidate{p.blameGenerator(lateness, i18n.Sprintf("rmqbench could not keep its schedule"),
+		i18n.Sprintf("messages left %s late on average, of %s in all", i18n.Micros(lateness), i18n.Micros(p.sends.Latency.Mean)),
+		p.adviseMoreCPU())}
+}
+
+// calibrationFindings compares the load with the limits of the machine, which apply only if the target runs on it.
+func (p *phaseEvidence) calibrationFindings() (found []candidate) {
+	limits := p.run.Calibration
+	if limits == nil || !p.sharesMachine() || p.Length() < time.Second {
+		return nil
 	}
 
-	if c := p.run.Calibration; c != nil && p.sharesMachine() && p.Length().Seconds() >= 1 {
-		if share := ratio(p.sends.SendRate(), c.LoopbackPerSec); share >= limitReached {
-			add(p.sends.Latency.Mean, i18n.Sprintf("this machine was measured, not the broker"),
-				i18n.Sprintf("the sends reached %s of its loopback limit of %s", i18n.Percent(share), i18n.Rate(c.LoopbackPerSec)),
-				i18n.Sprintf("lower the rate, or use larger machines"))
-		}
-
-		if share := ratio(results.PerSecond(p.sends.CompletedBytes, p.Length()), c.AppendBytesSec); share >= limitReached {
-			all = append(all, candidate{newFinding(results.CauseDisk, results.WholeCluster, i18n.Sprintf("the disk is at its limit"),
-				i18n.Sprintf("the messages reached %s of the %s that it can write", i18n.Percent(share), i18n.ByteRate(c.AppendBytesSec)),
-				i18n.Sprintf("lower the rate, or use a faster disk")), p.sends.Latency.Mean * float64(p.sends.Planned)})
-		}
+	if share := ratio(p.sends.SendRate(), limits.LoopbackPerSec); share >= limitReached {
+		found = append(found, p.blameGenerator(p.sends.Latency.Mean, i18n.Sprintf("this machine was measured, not the broker"),
+			i18n.Sprintf("the sends reached %s of its loopback limit of %s", i18n.Percent(share), i18n.Rate(limits.LoopbackPerSec)),
+			i18n.Sprintf("lower the rate, or use larger machines")))
 	}
 
+	if share := ratio(results.PerSecond(p.sends.CompletedBytes, p.Length()), limits.AppendBytesSec); share >= limitReached {
+		finding := newFinding(results.CauseDisk, results.WholeCluster, i18n.Sprintf("the disk is at its limit"),
+			i18n.Sprintf("the messages reached %s of the %s that it can write",
+				i18n.Percent(share), i18n.ByteRate(limits.AppendBytesSec)),
+			i18n.Sprintf("lower the rate, or use a faster disk"))
+		found = append(found, candidate{Finding: finding, impact: p.sends.Latency.Mean * float64(p.sends.Planned)})
+	}
+
+	return found
+}
+
+// windowFindings names the producer groups whose window of sends in flight was limited by something other than the target.
+func (p *phaseEvidence) windowFindings() (found []candidate) {
 	byGroup := map[string]results.SendWindow{}
-	for _, w := range p.windows {
-		sum := byGroup[w.Group]
-		byGroup[w.Group] = results.SendWindow{
-			Max:         sum.Max + w.Max,
-			ByTarget:    sum.ByTarget + w.ByTarget,
-			ByGenerator: sum.ByGenerator + w.ByGenerator,
-			ByMax:       sum.ByMax + w.ByMax,
-			CPU:         sum.CPU + w.CPU,
-			CPUs:        sum.CPUs + w.CPUs,
-		}
+	for _, window := range p.windows {
+		sum := byGroup[window.Group]
+		sum.Max += window.Max
+		sum.ByTarget += window.ByTarget
+		sum.ByGenerator += window.ByGenerator
+		sum.ByMax += window.ByMax
+		sum.CPU += window.CPU
+		sum.CPUs += window.CPUs
+		byGroup[window.Group] = sum
 	}
 
 	for _, group := range sortedKeys(byGroup) {
-		switch w, what := byGroup[group],
-			i18n.Sprintf("rmqbench limited the rate of producer group %s, and the target may take more", group); {
-		case w.ByGenerator > w.ByTarget+w.ByMax || w.CPU >= busyShare*float64(w.CPUs) || p.fillsMachine():
-			add(p.sends.Latency.Mean, what, i18n.Sprintf("it used %.1f of %d cores", w.CPU, w.CPUs), more)
-		case w.ByMax > w.ByTarget+w.ByGenerator:
-			add(p.sends.Latency.Mean, what, i18n.Sprintf("it had its limit of %d sends in flight", w.Max),
-				i18n.Sprintf("raise maxInFlight or count"))
+		window := byGroup[group]
+		what := i18n.Sprintf("rmqbench limited the rate of producer group %s, and the target may take more", group)
+
+		wasMostlyGenerator := window.ByGenerator > window.ByTarget+window.ByMax
+		wasMostlyMax := window.ByMax > window.ByTarget+window.ByGenerator
+		lackedCPU := window.CPU >= busyShare*float64(window.CPUs) || p.fillsMachine()
+
+		switch {
+		case wasMostlyGenerator || lackedCPU:
+			evidence := i18n.Sprintf("it used %.1f of %d cores", window.CPU, window.CPUs)
+			found = append(found, p.blameGenerator(p.sends.Latency.Mean, what, evidence, p.adviseMoreCPU()))
+		case wasMostlyMax:
+			evidence := i18n.Sprintf("it had its limit of %d sends in flight", window.Max)
+			found = append(found, p.blameGenerator(p.sends.Latency.Mean, what, evidence, i18n.Sprintf("raise maxInFlight or count")))
 		}
 	}
 
-	return all
+	return found
 }
 
 // pacerLateness returns the mean lateness of the sends. An ordered message also waits for the previous one of its key, which
@@ -76,8 +108,12 @@ func (p *phaseEvidence) pacerLateness() float64 {
 	if p.sends.ServiceTime.Count == 0 {
 		return 0
 	}
-	all := p.run.Generator.Lateness
-	return min(p.sends.Latency.Mean-p.sends.ServiceTime.Mean, ratio(all.Mean*float64(all.Count), float64(p.sends.Planned)))
+
+	beforeSend := p.sends.Latency.Mean - p.sends.ServiceTime.Mean
+
+	// The lateness of the pacers is known only for the whole run, so this assumes that all of it fell into this phase.
+	ofRun := p.run.Generator.Lateness
+	return min(beforeSend, ratio(ofRun.Mean*float64(ofRun.Count), float64(p.sends.Planned)))
 }
 
 // sharesMachine reports whether the target runs on the generator's machine.
@@ -101,7 +137,10 @@ func (p *phaseEvidence) fillsMachine() bool {
 	for _, n := range p.run.Nodes {
 		excess -= n.CPUSeconds
 	}
-	return p.isMachineBusy() && (!p.sharesMachine() || (excess > 0 && !p.run.Profile.IsExternal()))
+
+	// The CPU time of an external target is not known.
+	usesMoreThanTarget := excess > 0 && !p.run.Profile.IsExternal()
+	return p.isMachineBusy() && (!p.sharesMachine() || usesMoreThanTarget)
 }
 
 func (p *phaseEvidence) busyMachineFinding() results.Finding {

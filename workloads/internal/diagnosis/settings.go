@@ -15,11 +15,13 @@ type settings map[string]string
 // commonSettings returns the settings on which some masters agree.
 func commonSettings(reported []results.Node, masters []*nodeEvidence) (common settings) {
 	for _, n := range reported {
-		switch {
-		case !slices.ContainsFunc(masters, func(m *nodeEvidence) bool { return m.Address == n.Address }):
-		case common == nil:
+		if !slices.ContainsFunc(masters, func(m *nodeEvidence) bool { return m.Address == n.Address }) {
+			continue
+		}
+
+		if common == nil {
 			common = maps.Clone(n.Settings)
-		default:
+		} else {
 			maps.DeleteFunc(common, func(key, value string) bool { return n.Settings[key] != value })
 		}
 	}
@@ -31,13 +33,16 @@ func (s settings) mayFlushSynchronously() bool { return s["flushDiskType"] != "A
 
 // mayReplicateSynchronously knows that from version 5 on, a SYNC_MASTER waits only if inSyncReplicas is above 1.
 func (s settings) mayReplicateSynchronously() bool {
-	controlled := s["enableControllerMode"] == "true"
-	return s["enableDLegerCommitLog"] == "true" || (controlled && s["allAckInSyncStateSet"] != "false") ||
-		((controlled || s["brokerRole"] != "ASYNC_MASTER") && s["inSyncReplicas"] != "1")
+	hasController := s["enableControllerMode"] == "true"
+
+	waitsForQuorum := s["enableDLegerCommitLog"] == "true"
+	waitsForAllInSync := hasController && s["allAckInSyncStateSet"] != "false"
+	waitsForSomeReplicas := (hasController || s["brokerRole"] != "ASYNC_MASTER") && s["inSyncReplicas"] != "1"
+	return waitsForQuorum || waitsForAllInSync || waitsForSomeReplicas
 }
 
-// cite returns "key=value" for those of the keys that are known.
-func (s settings) cite(keys ...string) i18n.Message {
+// citeKeys returns "key=value" for those of the keys that are known.
+func (s settings) citeKeys(keys ...string) i18n.Message {
 	var pairs []string
 	for _, key := range keys {
 		if value, ok := s[key]; ok {
@@ -62,10 +67,12 @@ func DescribeSettings(nodes []results.Node) (differences i18n.Message) {
 			}
 		}
 
+		if len(byValue) < 2 {
+			continue
+		}
+
 		for _, value := range sortedKeys(byValue) {
-			if len(byValue) > 1 {
-				differences = differences.And(i18n.Sprintf("%s=%s on %s", key, value, results.ListNames(byValue[value])))
-			}
+			differences = differences.And(i18n.Sprintf("%s=%s on %s", key, value, results.ListNames(byValue[value])))
 		}
 	}
 

@@ -10,18 +10,23 @@ import (
 
 // OfTopology returns what a topology shows without any load, and the one before it did not. before is nil for the first.
 func OfTopology(before, now *results.Topology) (found []results.Finding) {
-	for _, t := range now.Topics {
-		found = append(found, checkReadable(t)...)
-		if before == nil { // later, a broker that is missing has an outage
-			found = append(found, checkSpread(t, now.Masters)...)
+	for _, topic := range now.Topics {
+		found = append(found, checkReadable(topic)...)
+
+		// The spread is checked only at first. Later, a broker that is missing has an outage.
+		if before == nil {
+			found = append(found, checkSpread(topic, now.Masters)...)
 		} else {
-			found = append(found, checkChange(routeOf(before, t.Name), t)...)
+			found = append(found, checkChange(routeOf(before, topic.Name), topic)...)
 		}
 	}
 
-	for _, g := range now.Groups {
-		if route := routeOf(now, g.Topic); before == nil || len(route.Brokers) >= len(routeOf(before, g.Topic).Brokers) {
-			found = append(found, checkMembers(g, route)...)
+	for _, group := range now.Groups {
+		// Likewise, members that are idle because a broker has left are a part of its outage.
+		route := routeOf(now, group.Topic)
+		hasLostBroker := before != nil && len(route.Brokers) < len(routeOf(before, group.Topic).Brokers)
+		if !hasLostBroker {
+			found = append(found, checkMembers(group, route)...)
 		}
 	}
 
@@ -32,9 +37,7 @@ func OfTopology(before, now *results.Topology) (found []results.Finding) {
 }
 
 func withoutKnown(found, known []results.Finding) []results.Finding {
-	return slices.DeleteFunc(found, func(f results.Finding) bool {
-		return slices.ContainsFunc(known, func(k results.Finding) bool { return k.Cause == f.Cause && k.Where == f.Where })
-	})
+	return slices.DeleteFunc(found, func(f results.Finding) bool { return isKnown(f, known) })
 }
 
 func routeOf(t *results.Topology, topic string) (route results.TopicRoute) {
@@ -44,10 +47,10 @@ func routeOf(t *results.Topology, topic string) (route results.TopicRoute) {
 	return route
 }
 
-func checkReadable(t results.TopicRoute) []results.Finding {
-	for _, broker := range sortedKeys(t.Brokers) {
-		if q := t.Brokers[broker]; q.Write > q.Read {
-			return []results.Finding{newFinding(results.CauseUnreadableQueues, t.Name,
+func checkReadable(route results.TopicRoute) []results.Finding {
+	for _, broker := range sortedKeys(route.Brokers) {
+		if q := route.Brokers[broker]; q.Write > q.Read {
+			return []results.Finding{newFinding(results.CauseUnreadableQueues, route.Name,
 				i18n.Sprintf("consumers cannot read all of its queues"),
 				i18n.Sprintf("%s has %d write queues and %d read queues, and the messages in the others are never delivered",
 					broker, q.Write, q.Read),
@@ -59,33 +62,36 @@ func checkReadable(t results.TopicRoute) []results.Finding {
 }
 
 // checkSpread relies on producers sending to all queues in turn.
-func checkSpread(t results.TopicRoute, masters []string) []results.Finding {
+func checkSpread(route results.TopicRoute, masters []string) []results.Finding {
 	if len(masters) < 2 {
 		return nil
 	}
 
-	byQueues := func(a, b string) int { return t.Brokers[a].Write - t.Brokers[b].Write }
+	byQueues := func(a, b string) int { return route.Brokers[a].Write - route.Brokers[b].Write }
 	low := slices.MinFunc(masters, byQueues)
 	high := slices.MaxFunc(masters, byQueues)
-	idle := slices.DeleteFunc(slices.Clone(masters), func(broker string) bool { return t.Brokers[broker].Write > 0 })
-	what := i18n.Sprintf("%d of %d brokers get none of its load", len(idle), len(masters))
-	evidence := i18n.Sprintf("it has no writable queue on %s", results.ListNames(idle))
-	switch {
-	case t.Brokers[high].Write < 2*t.Brokers[low].Write:
+	if route.Brokers[high].Write < 2*route.Brokers[low].Write {
 		return nil
-	case len(idle) == 0:
-		what = i18n.Sprintf("its load is spread unevenly")
-		evidence = i18n.Sprintf("it has %d write queues on %s, and %d on %s", t.Brokers[high].Write, high, t.Brokers[low].Write, low)
 	}
 
-	return []results.Finding{newFinding(results.CauseUnevenRoute, t.Name, what, evidence,
+	idle := slices.DeleteFunc(slices.Clone(masters), func(broker string) bool { return route.Brokers[broker].Write > 0 })
+	what := i18n.Sprintf("%d of %d brokers get none of its load", len(idle), len(masters))
+	evidence := i18n.Sprintf("it has no writable queue on %s", results.ListNames(idle))
+	if len(idle) == 0 {
+		what = i18n.Sprintf("its load is spread unevenly")
+		evidence = i18n.Sprintf("it has %d write queues on %s, and %d on %s",
+			route.Brokers[high].Write, high, route.Brokers[low].Write, low)
+	}
+
+	return []results.Finding{newFinding(results.CauseUnevenRoute, route.Name, what, evidence,
 		i18n.Sprintf("give it the same queues on all brokers with mqadmin updateTopic -c CLUSTER, and check brokerPermission"))}
 }
 
 // checkChange leaves out brokers that join or leave, which the run records as events.
 func checkChange(before, now results.TopicRoute) []results.Finding {
 	for _, broker := range sortedKeys(now.Brokers) {
-		if was, is := before.Brokers[broker], now.Brokers[broker]; was != is && was.Write > 0 && is.Write > 0 {
+		was, is := before.Brokers[broker], now.Brokers[broker]
+		if was != is && was.Write > 0 && is.Write > 0 {
 			return []results.Finding{newFinding(results.CauseRouteChange, now.Name,
 				i18n.Sprintf("its queues changed during the run"),
 				i18n.Sprintf("%s went from %d to %d write queues and from %d to %d read queues, which clients may notice only after 30 s",
@@ -97,40 +103,47 @@ func checkChange(before, now results.TopicRoute) []results.Finding {
 	return nil
 }
 
-func checkMembers(g results.GroupTopology, t results.TopicRoute) []results.Finding {
+func checkMembers(group results.GroupTopology, route results.TopicRoute) []results.Finding {
 	queues := 0
-	for _, q := range t.Brokers {
+	for _, q := range route.Brokers {
 		queues += min(q.Read, q.Write)
 	}
 
-	if !g.Exclusive || queues == 0 || g.Members <= queues {
+	if !group.Exclusive || queues == 0 || group.Members <= queues {
 		return nil
 	}
 
-	return []results.Finding{newFinding(results.CauseIdleMembers, g.Name,
-		i18n.Sprintf("%d of its %d members have no queue", g.Members-queues, g.Members),
-		i18n.Sprintf("topic %s has %d queues, and each goes to one member", t.Name, queues),
-		i18n.Sprintf("give the topic at least %d queues, or consume with mode: pop", g.Members))}
+	return []results.Finding{newFinding(results.CauseIdleMembers, group.Name,
+		i18n.Sprintf("%d of its %d members have no queue", group.Members-queues, group.Members),
+		i18n.Sprintf("topic %s has %d queues, and each goes to one member", route.Name, queues),
+		i18n.Sprintf("give the topic at least %d queues, or consume with mode: pop", group.Members))}
 }
 
 // topologyFindings ranks what the routes showed. Without a measured effect, a finding comes last.
-func (r *runEvidence) topologyFindings() (all []candidate) {
-	for _, f := range r.ofTopology {
-		c := candidate{Finding: f}
-		for _, p := range r.phases {
-			for key, t := range p.deliveries {
-				if f.Cause == results.CauseRouteChange && p.groups[key.group].Topic == f.Where {
-					c.impact += p.waitAfterAck(t)
-				}
-			}
+func (r *runEvidence) topologyFindings() (found []candidate) {
+	for _, finding := range r.ofTopology {
+		var impact float64
+		switch finding.Cause {
+		case results.CauseRouteChange:
+			impact = r.waitOfTopic(finding.Where)
+		case results.CauseUnreadableQueues:
+			// Some messages are never delivered.
+			impact = math.Inf(1)
 		}
-
-		if f.Cause == results.CauseUnreadableQueues {
-			c.impact = math.Inf(1)
-		}
-
-		all = append(all, c)
+		found = append(found, candidate{Finding: finding, impact: impact})
 	}
 
-	return all
+	return found
+}
+
+// waitOfTopic returns the sum of the times that the messages of a topic took from the acknowledgement to a handler.
+func (r *runEvidence) waitOfTopic(topic string) (wait float64) {
+	for _, phase := range r.phases {
+		for key, times := range phase.deliveries {
+			if phase.groups[key.group].Topic == topic {
+				wait += phase.waitAfterAck(times)
+			}
+		}
+	}
+	return wait
 }

@@ -28,23 +28,23 @@ type Builder struct {
 	// Start is when the load began. The caller sets it for delays that count from there.
 	Start time.Time
 
-	group            workloads.Producer
-	root, attributes random.Stream
-	batch            int64 // messages of one send
-	count            int64 // of producers in the group
-	size             random.Dist
-	tags             []string
-	tag              random.Picker
-	key              keyChooser
-	properties       []property
-	json             jsonTemplate
-	template         template
-	draws            random.Stream // of records
-	intended         time.Time     // of the message that is being filled
-	after            random.Dist
-	priority         random.Picker
-	scratch          []byte      // the key
-	measured         driver.Item // see Size
+	group               workloads.Producer
+	content, attributes random.Stream
+	batch               int64 // messages of one send
+	producers           int64 // of producers in the group
+	size                random.Dist
+	tags                []string
+	tag                 random.Picker
+	key                 keyChooser
+	properties          []property
+	json                jsonTemplate
+	template            template
+	recordDraws         random.Stream // of records
+	intended            time.Time     // of the message that is being filled
+	delay               random.Dist
+	priority            random.Picker
+	keyBuffer           []byte      // the key
+	measured            driver.Item // see Size
 }
 
 // property generates one user property.
@@ -55,41 +55,42 @@ type property struct {
 	number random.Dist   // when there are no values
 }
 
-// NewBuilder returns the generator of producer group g of the plan.
-func NewBuilder(plan *workloads.Plan, g int) *Builder {
-	p := &plan.Producers[g]
-	gen := &Builder{
-		root:       random.NewStream(plan.Seed, random.PurposeMessages, uint64(g)),
-		attributes: random.NewStream(plan.Seed, random.PurposeAttributes, uint64(g)),
-		draws:      random.NewStream(plan.Seed, random.PurposeRecords, uint64(g)),
-		group:      *p,
-		batch:      int64(max(1, p.Batch)),
-		count:      int64(max(1, p.Count)),
-		size:       random.NewDist(p.Size),
-		key:        newKeyChooser(p.Keys),
-		after:      random.NewDist(p.Delay.After),
-		priority:   random.NewPicker(p.Priority),
+// NewBuilder returns the builder of a producer group of the plan.
+func NewBuilder(plan *workloads.Plan, group int) *Builder {
+	producer := &plan.Producers[group]
+	builder := &Builder{
+		content:     random.NewStream(plan.Seed, random.PurposeMessages, uint64(group)),
+		attributes:  random.NewStream(plan.Seed, random.PurposeAttributes, uint64(group)),
+		recordDraws: random.NewStream(plan.Seed, random.PurposeRecords, uint64(group)),
+		group:       *producer,
+		batch:       int64(max(1, producer.Batch)),
+		producers:   int64(max(1, producer.Count)),
+		size:        random.NewDist(producer.Size),
+		key:         newKeyChooser(producer.Keys),
+		delay:       random.NewDist(producer.Delay.After),
+		priority:    random.NewPicker(producer.Priority),
 	}
 
-	gen.tags, gen.tag = pickerOfTags(p.Tags)
+	builder.tags, builder.tag = pickerOfTags(producer.Tags)
 
-	for _, q := range p.Properties {
-		t := property{name: q.Name, number: random.NewDist(q.Number)}
-		t.values, t.picker = pickerOfTags(q.Values)
-		gen.properties = append(gen.properties, t)
+	for _, planned := range producer.Properties {
+		added := property{name: planned.Name, number: random.NewDist(planned.Number)}
+		added.values, added.picker = pickerOfTags(planned.Values)
+		builder.properties = append(builder.properties, added)
 	}
 
-	switch p.Content.Kind {
+	switch producer.Content.Kind {
 	case workloads.ContentJSON:
-		gen.json = newJSONTemplate(p.Content.Template)
+		builder.json = newJSONTemplate(producer.Content.Template)
 	case workloads.ContentTemplate:
-		gen.template = newTemplate(p.Content.Template)
+		builder.template = newTemplate(producer.Content.Template)
 	}
 
-	if p.Content.Kind.IsVerbatim() { // the content decides the size, and sampling it could take long
-		gen.size = random.NewDist(workloads.Dist{Kind: workloads.DistFixed})
+	// Verbatim content decides the size itself, and sampling the distribution could take long.
+	if producer.Content.Kind.IsVerbatim() {
+		builder.size = random.NewDist(workloads.Dist{Kind: workloads.DistFixed})
 	}
-	return gen
+	return builder
 }
 
 func pickerOfTags(tags []workloads.Tag) (names []string, _ random.Picker) {
@@ -101,20 +102,22 @@ func pickerOfTags(tags []workloads.Tag) (names []string, _ random.Picker) {
 	return names, random.NewPicker(weights)
 }
 
-// Fill turns m into message index of the group or, with n > 1, into a batch of n messages that begins with it. It sets
+// Fill turns m into message index of the group or, with count > 1, into a batch of count messages that begins with it. It sets
 // body, key, tag, properties, delay, priority and transaction. The caller has to set m.Intended before, because delivery times
 // count from it. Fill reuses the arrays of m when they are large enough. The key and numeric properties share the array
 // of the body: like the body, they are valid until m is filled again.
-func (g *Builder) Fill(m *driver.Message, index int64, n int) {
-	if n > 1 {
-		g.FillBatch(m, n, func(i int) (int64, time.Duration) { return index + int64(i), 0 })
+func (b *Builder) Fill(m *driver.Message, index int64, count int) {
+	if count > 1 {
+		b.FillBatch(m, count, func(i int) (int64, time.Duration) { return index + int64(i), 0 })
 		return
 	}
 
-	g.intended = m.Intended
-	g.setDelivery(m, index)
+	b.intended = m.Intended
+	b.setDelivery(m, index)
+
 	one := driver.Item{Body: m.Body, Properties: m.Properties}
-	g.fillItem(&one, index)
+	b.fillItem(&one, index)
+
 	m.Body = one.Body
 	m.Key = one.Key
 	m.Tag = one.Tag
@@ -122,209 +125,227 @@ func (g *Builder) Fill(m *driver.Message, index int64, n int) {
 	m.Batch = m.Batch[:0]
 }
 
-// FillBatch is Fill for a batch that leaves at m.Intended, and whose n messages arrived earlier. item returns the index of
+// FillBatch is Fill for a batch that leaves at m.Intended, and whose messages arrived earlier. itemAt returns the index of
 // each, and how long it has waited.
-func (g *Builder) FillBatch(m *driver.Message, n int, item func(i int) (index int64, waited time.Duration)) {
-	first, _ := item(0)
-	g.setDelivery(m, first)
+func (b *Builder) FillBatch(m *driver.Message, count int, itemAt func(i int) (index int64, waited time.Duration)) {
+	first, _ := itemAt(0)
+	b.setDelivery(m, first)
 	m.Body = m.Body[:0]
 	m.Key = ""
 	m.Tag = ""
 	m.Properties = m.Properties[:0]
 
-	m.Batch = slices.Grow(m.Batch[:0], n)[:n] // items that it had before keep their arrays
+	// The items that the batch had before keep their arrays.
+	m.Batch = slices.Grow(m.Batch[:0], count)[:count]
 	for i := range m.Batch {
-		index, waited := item(i)
-		g.intended = m.Intended.Add(-waited)
-		g.fillItem(&m.Batch[i], index)
+		index, waited := itemAt(i)
+		b.intended = m.Intended.Add(-waited)
+		b.fillItem(&m.Batch[i], index)
 		m.Batch[i].Waited = waited
 	}
 }
 
 // Size returns the size of the body of message index, in bytes.
-func (g *Builder) Size(index int64) int {
+func (b *Builder) Size(index int64) int {
 	switch {
-	case g.group.Content.Records != nil:
-		return len(g.record(index).Body)
-	case g.group.Content.Kind == workloads.ContentTemplate:
-		g.fillItem(&g.measured, index)
-		return len(g.measured.Body)
+	case b.group.Content.Records != nil:
+		return len(b.recordOf(index).Body)
+	case b.group.Content.Kind == workloads.ContentTemplate:
+		b.fillItem(&b.measured, index)
+		return len(b.measured.Body)
 	}
 
-	s := g.root.Sub(uint64(index))
-	return int(g.size.Sample(&s))
+	stream := b.content.Sub(uint64(index))
+	return int(b.size.Sample(&stream))
 }
 
-// Key returns the key of message index without making the message. It is valid until the generator is used again.
-func (g *Builder) Key(index int64) string {
-	if g.key.Kind == workloads.KeyRecorded {
-		return g.record(index).Key
+// Key returns the key of message index without making the message. It is valid until the builder is used again.
+func (b *Builder) Key(index int64) string {
+	if b.key.Kind == workloads.KeyRecorded {
+		return b.recordOf(index).Key
 	}
 
-	s := g.root.Sub(uint64(index))
-	if g.key.isRandom() { // skip what is drawn before the key
-		g.size.Sample(&s)
-		g.tag.Pick(&s)
+	// The numbers that fillItem draws before the key must be drawn here too, or the key would differ.
+	stream := b.content.Sub(uint64(index))
+	if b.key.isRandom() {
+		b.size.Sample(&stream)
+		b.tag.Pick(&stream)
 	}
 
-	g.scratch = g.key.append(g.scratch[:0], &s, index)
-	return aliasString(g.scratch)
+	b.keyBuffer = b.key.appendKey(b.keyBuffer[:0], &stream, index)
+	return aliasString(b.keyBuffer)
 }
 
-// record returns the captured message that message index repeats.
-func (g *Builder) record(index int64) *workloads.Record {
-	records := g.group.Content.Records
-	if g.group.Content.AtRandom {
-		s := g.draws.Sub(uint64(index))
-		return &records[s.Uint64N(uint64(len(records)))]
+// recordOf returns the captured message that message index repeats.
+func (b *Builder) recordOf(index int64) *workloads.Record {
+	records := b.group.Content.Records
+	if b.group.Content.AtRandom {
+		stream := b.recordDraws.Sub(uint64(index))
+		return &records[stream.Uint64N(uint64(len(records)))]
 	}
 	return &records[index%int64(len(records))]
 }
 
 // Owner returns which producer of an ordered group sends the messages of a key.
-func (g *Builder) Owner(key string) int { return int(KeyHash(key) >> 32 % uint64(g.count)) }
+func (b *Builder) Owner(key string) int { return int((KeyHash(key) >> 32) % uint64(b.producers)) }
 
 // KeyHash returns a well-mixed hash of key (FNV-1a, then SplitMix64's finalizer) that is the same on every machine.
 func KeyHash(key string) uint64 {
-	h := uint64(14695981039346656037)
+	h := uint64(fnvOffset)
 	for i := range len(key) {
-		h = (h ^ uint64(key[i])) * 1099511628211
+		h = (h ^ uint64(key[i])) * fnvPrime
 	}
 	return random.Mix(h)
 }
 
-func (g *Builder) fillItem(it *driver.Item, index int64) {
-	s := g.root.Sub(uint64(index))
-	size := int(g.size.Sample(&s))
-	step := g.key.step(index)
-	it.Tag = step
-	if i := g.tag.Pick(&s); i >= 0 {
-		it.Tag = g.tags[i]
+// fillItem makes message index. One array holds its body, then its key, its numeric properties, and the identity if that
+// travels as a property.
+func (b *Builder) fillItem(item *driver.Item, index int64) {
+	// Size and Key rely on the order of these draws.
+	stream := b.content.Sub(uint64(index))
+	size := int(b.size.Sample(&stream))
+	tag := b.tag.Pick(&stream)
+	b.keyBuffer = b.key.appendKey(b.keyBuffer[:0], &stream, index)
+
+	step := b.key.stepOf(index)
+	item.Tag = step
+	if tag >= 0 {
+		item.Tag = b.tags[tag]
 	}
+	item.Properties = item.Properties[:0]
+	item.Waited = 0
 
-	g.scratch = g.key.append(g.scratch[:0], &s, index)
-	b := it.Body[:0]
-	it.Properties = it.Properties[:0]
-	it.Waited = 0
-
+	buf := item.Body[:0]
 	switch {
-	case g.group.Content.Records != nil:
-		b = g.appendRecord(it, b, index)
-	case g.group.Content.Kind == workloads.ContentJSON:
-		v := g.placeholders(index, step)
-		b = g.json.append(b, &v, size, &s)
-	case g.group.Content.Kind == workloads.ContentTemplate:
-		v := g.placeholders(index, step)
-		b = g.template.append(b, &v, &s)
+	case b.group.Content.Records != nil:
+		buf = b.appendRecord(item, buf, index)
+	case b.group.Content.Kind == workloads.ContentJSON:
+		values := b.placeholdersOf(index, step)
+		buf = b.json.appendBody(buf, &values, size, &stream)
+	case b.group.Content.Kind == workloads.ContentTemplate:
+		values := b.placeholdersOf(index, step)
+		buf = b.template.appendText(buf, &values, &stream)
 	default:
-		b = g.appendPlain(b, size, &s)
+		buf = b.appendPlain(buf, size, &stream)
+	}
+	bodySize := len(buf)
+
+	buf = append(buf, b.keyBuffer...)
+	item.Key = aliasString(buf[bodySize:])
+	buf = b.fillProperties(item, buf, index)
+
+	// stampItem writes the identity into this space later, and expects it to be the last property.
+	needsIdentityProperty := bodySize < IdentitySize || b.group.Content.Kind.IsVerbatim()
+	if needsIdentityProperty {
+		from := len(buf)
+		buf = slices.Grow(buf, hexIdentitySize)[:from+hexIdentitySize]
+		item.Properties = append(item.Properties, driver.Property{Name: driver.IdentityProperty, Value: aliasString(buf[from:])})
 	}
 
-	end := len(b)
-	b = append(b, g.scratch...)
-	it.Key = aliasString(b[end:])
-
-	b = g.fillProperties(it, b, index)
-	if end < IdentitySize || g.group.Content.Kind.IsVerbatim() {
-		from := len(b)
-		b = slices.Grow(b, 2*IdentitySize)[:from+2*IdentitySize]
-		it.Properties = append(it.Properties, driver.Property{Name: driver.IdentityProperty, Value: aliasString(b[from:])})
-	}
-
-	it.Body = b[:end]
+	item.Body = buf[:bodySize]
 }
 
 // appendRecord appends the body of a captured message. It also gives the message the record's key, tag and properties.
-func (g *Builder) appendRecord(it *driver.Item, b []byte, index int64) []byte {
-	r := g.record(index)
-	g.scratch = append(g.scratch, r.Key...)
-	it.Tag = cmp.Or(r.Tag, it.Tag)
-	for _, p := range r.Properties {
-		it.Properties = append(it.Properties, driver.Property{Name: p.Name, Value: p.Value})
+func (b *Builder) appendRecord(item *driver.Item, buf []byte, index int64) []byte {
+	record := b.recordOf(index)
+	b.keyBuffer = append(b.keyBuffer, record.Key...)
+	item.Tag = cmp.Or(record.Tag, item.Tag)
+	for _, p := range record.Properties {
+		item.Properties = append(item.Properties, driver.Property{Name: p.Name, Value: p.Value})
 	}
-	return append(b, r.Body...)
+	return append(buf, record.Body...)
 }
 
-// fillProperties adds the group's properties to message index. Numbers are appended to b. If an append
-// moves b to a new array, strings in the old array stay valid.
-func (g *Builder) fillProperties(it *driver.Item, b []byte, index int64) []byte {
-	s := g.attributes.Sub(uint64(index)).Sub(0)
-	for i := range g.properties {
-		t := &g.properties[i]
+// fillProperties adds the group's properties to message index. Numbers are appended to buf. If an append
+// moves buf to a new array, strings in the old array stay valid.
+func (b *Builder) fillProperties(item *driver.Item, buf []byte, index int64) []byte {
+	stream := b.attributes.Sub(uint64(index)).Sub(0)
+	for i := range b.properties {
+		property := &b.properties[i]
 		var value string
-		if k := t.picker.Pick(&s); k >= 0 {
-			value = t.values[k]
+		if k := property.picker.Pick(&stream); k >= 0 {
+			value = property.values[k]
 		} else {
-			from := len(b)
-			b = strconv.AppendInt(b, t.number.SampleInt(&s), 10)
-			value = aliasString(b[from:])
+			from := len(buf)
+			buf = strconv.AppendInt(buf, property.number.SampleInt(&stream), 10)
+			value = aliasString(buf[from:])
 		}
 
-		it.Properties = append(it.Properties, driver.Property{Name: t.name, Value: value})
+		item.Properties = append(item.Properties, driver.Property{Name: property.name, Value: value})
 	}
 
-	return b
+	return buf
 }
 
-// aliasString returns b as a string that shares its memory.
-func aliasString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+// aliasString returns buf as a string that shares its memory.
+func aliasString(buf []byte) string { return unsafe.String(unsafe.SliceData(buf), len(buf)) }
 
-// placeholders returns the values for the template of message index. If keys choose the producer, the sequence counts over
+// placeholdersOf returns the values for the template of message index. If keys choose the producer, the sequence counts over
 // the whole group.
-func (g *Builder) placeholders(index int64, step string) placeholders {
-	v := placeholders{key: g.scratch, step: step, intended: g.intended}
-	if number := index / g.batch; g.group.Ordered {
-		v.producer = int64(g.Owner(aliasString(g.scratch)))
-		v.sequence = index
-	} else {
-		v.producer = number % g.count
-		v.sequence = number/g.count*g.batch + index%g.batch
+func (b *Builder) placeholdersOf(index int64, step string) placeholders {
+	values := placeholders{key: b.keyBuffer, step: step, intended: b.intended}
+	if b.group.Ordered {
+		values.producer = int64(b.Owner(aliasString(b.keyBuffer)))
+		values.sequence = index
+		return values
 	}
 
-	return v
+	// The producers take turns with whole sends.
+	send := index / b.batch
+	values.producer = send % b.producers
+	values.sequence = (send/b.producers)*b.batch + index%b.batch
+	return values
 }
 
 // setDelivery sets what decides when and whether a message is delivered.
-func (g *Builder) setDelivery(m *driver.Message, index int64) {
-	m.Request = g.group.Request
-	m.OneWay = g.group.OneWay
+func (b *Builder) setDelivery(m *driver.Message, index int64) {
+	m.Request = b.group.Request
+	m.OneWay = b.group.OneWay
 	m.DelayLevel = 0
 	m.DeliverAt = time.Time{}
 	m.Transaction = driver.TxNone
 	m.Check = driver.TxNone
 
-	s := g.attributes.Sub(uint64(index)).Sub(1)
-	if g.group.Delay.Share > 0 && s.Uniform() < g.group.Delay.Share {
-		m.DelayLevel = int32(g.group.Delay.Level)
-		if g.group.Delay.After.Kind != "" {
-			after := time.Duration(g.after.Sample(&s) * float64(time.Microsecond))
-			if g.group.Delay.FromStart { // a message that is sent later than that is due at once
-				after = max(0, after-m.Intended.Sub(g.Start))
-			}
-			m.DeliverAt = m.Intended.Add(after).Round(time.Millisecond)
+	stream := b.attributes.Sub(uint64(index)).Sub(1)
+	if b.group.Delay.Share > 0 && stream.Uniform() < b.group.Delay.Share {
+		m.DelayLevel = int32(b.group.Delay.Level)
+		if b.group.Delay.After.Kind != "" {
+			m.DeliverAt = b.drawDeliveryTime(m.Intended, &stream)
 		}
 	}
 
-	if g.group.Transaction.Enabled() {
-		m.Transaction, m.Check = g.drawTransaction(&s)
+	if b.group.Transaction.Enabled() {
+		m.Transaction, m.Check = b.drawTransaction(&stream)
 	}
 
-	priority := g.priority.Pick(&s)
+	priority := b.priority.Pick(&stream)
 	m.HasPriority = priority >= 0
 	m.Priority = uint8(max(0, priority))
 }
 
+// drawDeliveryTime draws when a timed message is due.
+func (b *Builder) drawDeliveryTime(intended time.Time, stream *random.Stream) time.Time {
+	delay := time.Duration(b.delay.Sample(stream) * float64(time.Microsecond))
+
+	// If the delay counts from the start of the load, a message that is sent after it has passed is due at once.
+	if b.group.Delay.FromStart {
+		delay = max(0, delay-intended.Sub(b.Start))
+	}
+
+	return intended.Add(delay).Round(time.Millisecond)
+}
+
 // drawTransaction draws how a transaction ends, and the response to the broker's check.
-func (g *Builder) drawTransaction(s *random.Stream) (action, check driver.TxAction) {
-	t := &g.group.Transaction
-	switch u := s.Uniform() * (t.Commit + t.Rollback + t.Unknown); {
-	case u < t.Commit:
+func (b *Builder) drawTransaction(stream *random.Stream) (action, check driver.TxAction) {
+	shares := &b.group.Transaction
+	switch draw := stream.Uniform() * (shares.Commit + shares.Rollback + shares.Unknown); {
+	case draw < shares.Commit:
 		return driver.TxCommit, driver.TxCommit
-	case u < t.Commit+t.Rollback:
+	case draw < shares.Commit+shares.Rollback:
 		return driver.TxRollback, driver.TxRollback
 	}
 
-	if s.Uniform() < t.CheckCommit {
+	if stream.Uniform() < shares.CheckCommit {
 		return driver.TxUnknown, driver.TxCommit
 	}
 	return driver.TxUnknown, driver.TxRollback
@@ -332,12 +353,14 @@ func (g *Builder) drawTransaction(s *random.Stream) (action, check driver.TxActi
 
 // ShouldFail reports whether a consumer group fails on a message that was delivered attempt
 // times before. Only the message decides that, so all members agree.
-func ShouldFail(f workloads.Fail, seed uint64, group int, id Identity, attempt int) bool {
-	if f.Share <= 0 || (f.Attempts >= 0 && attempt >= f.Attempts) {
+func ShouldFail(fail workloads.Fail, seed uint64, group int, id Identity, attempt int) bool {
+	hasFailedEnough := fail.Attempts >= 0 && attempt >= fail.Attempts
+	if fail.Share <= 0 || hasFailedEnough {
 		return false
 	}
-	s := random.NewStream(seed, random.PurposeFailing, uint64(group), uint64(id.Producer), uint64(id.Sequence))
-	return s.Uniform() < f.Share
+
+	stream := random.NewStream(seed, random.PurposeFailing, uint64(group), uint64(id.Producer), uint64(id.Sequence))
+	return stream.Uniform() < fail.Share
 }
 
 type keyChooser struct {
@@ -358,28 +381,30 @@ func (k *keyChooser) isRandom() bool {
 	return k.Kind == workloads.KeyUniform || k.Kind == workloads.KeyZipf
 }
 
-// append appends the key of message index, if messages have keys.
-func (k *keyChooser) append(b []byte, s *random.Stream, index int64) []byte {
+// appendKey appends the key of message index, if messages have keys.
+func (k *keyChooser) appendKey(buf []byte, stream *random.Stream, index int64) []byte {
 	var number uint64
 	switch k.Kind {
 	case workloads.KeyUniform:
-		number = s.Uint64N(uint64(max(1, k.Count)))
+		number = stream.Uint64N(uint64(max(1, k.Count)))
 	case workloads.KeyZipf:
-		number = k.zipf.Sample(s)
+		number = k.zipf.Sample(stream)
 	case workloads.KeySequential:
 		number = uint64(index)
 	case workloads.KeyFlow:
+		// Each round has one message for each step. A key's next step follows Open rounds later.
 		steps := int64(max(1, len(k.Steps)))
-		number = uint64(index/steps + (steps-1-index%steps)*int64(k.Open))
+		round, stepsLeft := index/steps, steps-1-index%steps
+		number = uint64(round + stepsLeft*int64(k.Open))
 	default:
-		return b
+		return buf
 	}
 
-	return strconv.AppendUint(append(b, k.Prefix...), number, 10)
+	return strconv.AppendUint(append(buf, k.Prefix...), number, 10)
 }
 
-// step returns the name of the step that message index is in its key's flow, or "".
-func (k *keyChooser) step(index int64) string {
+// stepOf returns the name of the step that message index is in its key's flow, or "".
+func (k *keyChooser) stepOf(index int64) string {
 	if k.Kind != workloads.KeyFlow || len(k.Steps) == 0 {
 		return ""
 	}
@@ -387,33 +412,35 @@ func (k *keyChooser) step(index int64) string {
 }
 
 // appendPlain appends a body that is not JSON. The identity is written over its first bytes later.
-func (g *Builder) appendPlain(b []byte, size int, s *random.Stream) []byte {
-	b = resize(b, size)
-	switch g.group.Content.Kind {
+func (b *Builder) appendPlain(buf []byte, size int, stream *random.Stream) []byte {
+	buf = resizeBuffer(buf, size)
+	switch b.group.Content.Kind {
 	case workloads.ContentZero:
-		clear(b)
+		clear(buf)
 	case workloads.ContentFile:
-		copyCyclic(b, g.group.Content.Data, s)
+		copyCyclic(buf, b.group.Content.Data, stream)
+
+		// The magic keeps a file's content from being taken for a JSON identity.
 		if size >= IdentitySize {
-			copy(b, identityMagic) // keeps a file's content from being parsed as a JSON identity
+			copy(buf, identityMagic)
 		}
 	case workloads.ContentCompressible:
-		fillCompressible(b, randomBytesFor(size, g.group.Content.Ratio), s)
+		fillCompressible(buf, randomBytesFor(size, b.group.Content.Ratio), stream)
 	default:
-		fillIncompressible(b, s)
+		fillIncompressible(buf, stream)
 	}
 
-	return b
+	return buf
 }
 
 // fillIncompressible copies short bodies from a random position in randomPool, which is ten times faster than
 // generating them.
-func fillIncompressible(b []byte, s *random.Stream) {
-	if len(b) > maxPooledBody {
-		fillRandom(b, s)
+func fillIncompressible(buf []byte, stream *random.Stream) {
+	if len(buf) > maxPooledBody {
+		fillRandom(buf, stream)
 		return
 	}
-	copyCyclic(b, randomPool(), s)
+	copyCyclic(buf, randomPool(), stream)
 }
 
 const maxPooledBody = 16 << 10
@@ -426,56 +453,67 @@ var randomPool = sync.OnceValue(func() []byte {
 	return pool
 })
 
-// copyCyclic fills b with data from a random position on, wrapping around at its end.
-func copyCyclic(b, data []byte, s *random.Stream) {
+// copyCyclic fills buf with data from a random position on, wrapping around at its end.
+func copyCyclic(buf, data []byte, stream *random.Stream) {
 	if len(data) == 0 {
-		fillRandom(b, s)
+		fillRandom(buf, stream)
 		return
 	}
-	for at := s.Uint64N(uint64(len(data))); len(b) > 0; at = 0 {
-		b = b[copy(b, data[at:]):]
+
+	for from := stream.Uint64N(uint64(len(data))); len(buf) > 0; from = 0 {
+		copied := copy(buf, data[from:])
+		buf = buf[copied:]
 	}
 }
 
-// resize returns b with length n. Its content is undefined.
-func resize(b []byte, n int) []byte {
-	if cap(b) < n {
+// resizeBuffer returns buf with length n. Its content is undefined.
+func resizeBuffer(buf []byte, n int) []byte {
+	if cap(buf) < n {
 		return make([]byte, n, n+n/4+64)
 	}
-	return b[:n]
+	return buf[:n]
 }
 
-func fillRandom(b []byte, s *random.Stream) {
-	at := *s // a copy stays in a register
-	for len(b) >= 8 {
-		binary.LittleEndian.PutUint64(b, at.Uint64())
-		b = b[8:]
+func fillRandom(buf []byte, stream *random.Stream) {
+	// A copy of the stream stays in a register.
+	local := *stream
+	for len(buf) >= 8 {
+		binary.LittleEndian.PutUint64(buf, local.Uint64())
+		buf = buf[8:]
 	}
 
-	for u := at.Uint64(); len(b) > 0; b, u = b[1:], u>>8 {
-		b[0] = byte(u)
+	word := local.Uint64()
+	for i := range buf {
+		buf[i] = byte(word)
+		word >>= 8
 	}
 
-	*s = at
+	*stream = local
 }
 
-// chunk is the period of compressible content: random bytes, then zeros.
+// chunkSize is the period of compressible content: random bytes, then zeros.
 // Deflate codes the zeros of one chunk as one match.
-const chunk = 256
+const chunkSize = 256
 
-// fillCompressible fills b, after the space for the identity, with n random bytes and zeros.
+// fillCompressible fills buf, after the space for the identity, with a number of random bytes and with zeros.
 // The random bytes are spread evenly over the chunks.
-func fillCompressible(b []byte, n int, s *random.Stream) {
-	clear(b[:min(IdentitySize, len(b))])
-	b = b[min(IdentitySize, len(b)):]
-	for at, used := 0, 0; at < len(b); at += chunk {
-		end := min(at+chunk, len(b))
-		upTo := int(int64(n) * int64(end) / int64(len(b)))
-		part := b[at:end]
-		randomBytes := min(upTo-used, len(part))
-		fillRandom(part[:randomBytes], s)
-		clear(part[randomBytes:])
-		used = upTo
+func fillCompressible(buf []byte, randomBytes int, stream *random.Stream) {
+	identityEnd := min(IdentitySize, len(buf))
+	clear(buf[:identityEnd])
+	buf = buf[identityEnd:]
+
+	dueBefore := 0
+	for from := 0; from < len(buf); from += chunkSize {
+		to := min(from+chunkSize, len(buf))
+		part := buf[from:to]
+
+		// The share is computed for all chunks so far, so that rounding errors do not add up.
+		due := int(int64(randomBytes) * int64(to) / int64(len(buf)))
+		inPart := min(due-dueBefore, len(part))
+		dueBefore = due
+
+		fillRandom(part[:inPart], stream)
+		clear(part[inPart:])
 	}
 }
 
@@ -497,7 +535,9 @@ func randomBytesFor(size int, ratio float64) int {
 	if ratio >= 1 || rest <= 0 {
 		return max(0, rest)
 	}
-	left := ratio*float64(size) - costIdentity - costWrap - costRun*float64((rest+chunk-1)/chunk)
-	n := max(left/costFixed, (left-costCodes)/costDynamic)
-	return int(min(max(n, 0), float64(rest)))
+
+	chunks := (rest + chunkSize - 1) / chunkSize
+	budget := ratio*float64(size) - costIdentity - costWrap - costRun*float64(chunks)
+	randomBytes := max(budget/costFixed, (budget-costCodes)/costDynamic)
+	return int(min(max(randomBytes, 0), float64(rest)))
 }

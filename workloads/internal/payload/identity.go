@@ -36,6 +36,8 @@ const (
 	IdentitySize       = workloads.IdentitySize
 	IdentityJSONPrefix = `{"id":"`
 
+	hexIdentitySize = 2 * IdentitySize
+
 	offRun      = 4
 	offProducer = 12
 	offSequence = 16
@@ -45,7 +47,9 @@ const (
 	offSum      = 44
 
 	producerBits = 24
+	producerMask = 1<<producerBits - 1
 	sequenceBits = 40
+	sequenceMask = 1<<sequenceBits - 1
 
 	flagHidden    = 1 << 56
 	flagSealed    = 1 << 57
@@ -90,7 +94,7 @@ func Stamp(body []byte, id Identity) {
 		return
 	}
 
-	end := len(IdentityJSONPrefix) + 2*IdentitySize
+	end := len(IdentityJSONPrefix) + hexIdentitySize
 	if len(body) < end {
 		return
 	}
@@ -103,20 +107,25 @@ func Stamp(body []byte, id Identity) {
 func stampItem(m *driver.Message, item *driver.Item, id Identity) {
 	id.Seal = newSeal(m, item, id.Sequence)
 
-	body := item.Body
-	properties := item.Properties
-	if n := len(properties); n > 0 && properties[n-1].Name == driver.IdentityProperty {
-		value := properties[n-1].Value
-		encodeHex(unsafe.Slice(unsafe.StringData(value), len(value)), id, body)
+	last := len(item.Properties) - 1
+	if last < 0 || item.Properties[last].Name != driver.IdentityProperty {
+		Stamp(item.Body, id)
 		return
 	}
-	Stamp(body, id)
+
+	encodeHex(aliasBytes(item.Properties[last].Value), id, item.Body)
 }
 
+// aliasBytes returns the memory of a string.
+func aliasBytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
+
+// encodeHex writes id in hex to place, which has hexIdentitySize bytes.
 func encodeHex(place []byte, id Identity, content []byte) {
 	encodeIdentity(place[:IdentitySize], id, content)
+
+	// The bytes are expanded in place. From the end, two digits never reach a byte that is still needed.
 	const digits = "0123456789abcdef"
-	for i := IdentitySize - 1; i >= 0; i-- { // from the end: two digits never reach a byte that is still needed
+	for i := IdentitySize - 1; i >= 0; i-- {
 		b := place[i]
 		place[2*i] = digits[b>>4]
 		place[2*i+1] = digits[b&15]
@@ -126,14 +135,19 @@ func encodeHex(place []byte, id Identity, content []byte) {
 // encodeIdentity writes id to raw. raw has to be part of the body: an array of its own
 // would be allocated on the heap, because it is passed to package crc32.
 func encodeIdentity(raw []byte, id Identity, content []byte) {
-	copy(raw, identityMagic)
-	binary.BigEndian.PutUint64(raw[offRun:], id.Run)
-	binary.BigEndian.PutUint32(raw[offProducer:], uint32(id.Seal.labels)<<producerBits|uint32(id.Producer)&(1<<producerBits-1))
-	binary.BigEndian.PutUint64(raw[offSequence:], uint64(id.Seal.all)<<sequenceBits|uint64(id.Sequence)&(1<<sequenceBits-1))
-	binary.BigEndian.PutUint64(raw[offIntended:], uint64(id.Intended))
+	// The checksums of the seal share their words with the producer and the sequence number.
+	producer := uint32(id.Seal.labels)<<producerBits | uint32(id.Producer)&producerMask
+	sequence := uint64(id.Seal.all)<<sequenceBits | uint64(id.Sequence)&sequenceMask
+
 	due := uint64(id.Phase)<<phaseShift | uint64(id.Due)&dueMask
 	due |= flagIf(id.Hidden, flagHidden) | flagIf(id.Seal.isSet, flagSealed) | flagIf(id.Seal.hasGroup, flagGroup)
 	due |= flagIf(id.Seal.hasPriority, flagPriority) | uint64(id.Seal.priority)<<priorityShift
+
+	copy(raw, identityMagic)
+	binary.BigEndian.PutUint64(raw[offRun:], id.Run)
+	binary.BigEndian.PutUint32(raw[offProducer:], producer)
+	binary.BigEndian.PutUint64(raw[offSequence:], sequence)
+	binary.BigEndian.PutUint64(raw[offIntended:], uint64(id.Intended))
 	binary.BigEndian.PutUint64(raw[offDue:], due)
 	binary.BigEndian.PutUint32(raw[offContent:], crc32.Checksum(content, castagnoli))
 	binary.BigEndian.PutUint32(raw[offSum:], crc32.Checksum(raw[:offSum], castagnoli))
@@ -152,11 +166,12 @@ func IdentityOf(r *driver.Received) (id Identity, err error) {
 	if r.Identity == "" {
 		id, err = ReadIdentity(r.Body)
 	} else {
-		id, err = decodeHex(unsafe.Slice(unsafe.StringData(r.Identity), len(r.Identity)), r.Body)
+		id, err = decodeHex(aliasBytes(r.Identity), r.Body)
 	}
 
 	switch {
-	case r.Identity != "" && errors.Is(err, ErrNoIdentity): // only this tool sets the property
+	case r.Identity != "" && errors.Is(err, ErrNoIdentity):
+		// Only this tool sets the property, so it once held an identity.
 		return id, ErrDamaged
 	case err == nil && (r.Flag != 0 || !id.Seal.matches(r, id.Sequence)):
 		return id, ErrCorrupt
@@ -167,26 +182,29 @@ func IdentityOf(r *driver.Received) (id Identity, err error) {
 // SentBy returns the identity of a message, and whether this run sent it. Its content may be corrupt.
 func SentBy(run uint64, r *driver.Received) (Identity, bool) {
 	id, err := IdentityOf(r)
-	return id, (err == nil || errors.Is(err, ErrCorrupt)) && id.Run == run
+	isValid := err == nil || errors.Is(err, ErrCorrupt)
+	return id, isValid && id.Run == run
 }
 
 // ReadIdentity returns the identity in body. With ErrCorrupt the identity is valid as well.
 func ReadIdentity(body []byte) (Identity, error) {
-	if !isJSON(body) {
-		if len(body) < IdentitySize || string(body[:len(identityMagic)]) != identityMagic {
-			return Identity{}, ErrNoIdentity
-		}
-		return decodeIdentity(body[:IdentitySize], crc32.Checksum(body[:offSum], castagnoli), body[IdentitySize:])
+	if isJSON(body) {
+		end := min(len(body), len(IdentityJSONPrefix)+hexIdentitySize)
+		return decodeHex(body[len(IdentityJSONPrefix):end], body[end:])
 	}
-	end := min(len(body), len(IdentityJSONPrefix)+2*IdentitySize)
-	return decodeHex(body[len(IdentityJSONPrefix):end], body[end:])
+
+	if len(body) < IdentitySize || string(body[:len(identityMagic)]) != identityMagic {
+		return Identity{}, ErrNoIdentity
+	}
+	return decodeIdentity(body[:IdentitySize], crc32.Checksum(body[:offSum], castagnoli), body[IdentitySize:])
 }
 
 func decodeHex(digits, content []byte) (Identity, error) {
-	var raw [IdentitySize]byte
-	if len(digits) != 2*IdentitySize {
+	if len(digits) != hexIdentitySize {
 		return Identity{}, ErrNoIdentity
 	}
+
+	var raw [IdentitySize]byte
 	if _, err := hex.Decode(raw[:], digits); err != nil || string(raw[:len(identityMagic)]) != identityMagic {
 		return Identity{}, ErrNoIdentity
 	}
@@ -203,8 +221,8 @@ func decodeIdentity(raw []byte, sum uint32, content []byte) (Identity, error) {
 	sequence := binary.BigEndian.Uint64(raw[offSequence:])
 	id := Identity{
 		Run:      binary.BigEndian.Uint64(raw[offRun:]),
-		Producer: int(producer & (1<<producerBits - 1)),
-		Sequence: int64(sequence & (1<<sequenceBits - 1)),
+		Producer: int(producer & producerMask),
+		Sequence: int64(sequence & sequenceMask),
 		Intended: int64(binary.BigEndian.Uint64(raw[offIntended:])),
 		Due:      int64(due & dueMask),
 		Phase:    uint8(due >> phaseShift),
@@ -218,6 +236,7 @@ func decodeIdentity(raw []byte, sum uint32, content []byte) (Identity, error) {
 			all:         uint32(sequence >> sequenceBits),
 		},
 	}
+
 	if crc32.Checksum(content, castagnoli) != binary.BigEndian.Uint32(raw[offContent:]) {
 		return id, ErrCorrupt
 	}
@@ -250,6 +269,7 @@ func StampMessage(m *driver.Message, run uint64, levels []time.Duration) {
 	if due := DueTime(m, levels); !due.IsZero() {
 		id.Due = due.UnixMilli()
 	}
+
 	if len(m.Batch) == 0 {
 		stampItem(m, &driver.Item{Tag: m.Tag, Key: m.Key, Body: m.Body, Properties: m.Properties}, id)
 		return
@@ -266,8 +286,8 @@ func StampMessage(m *driver.Message, run uint64, levels []time.Duration) {
 // intended time. The broker counts from the later arrival, so a message that seems early really is. Like a
 // broker, it uses the last level in place of a higher one.
 func DueTime(m *driver.Message, levels []time.Duration) time.Time {
-	if l := int(m.DelayLevel); l > 0 {
-		return m.Intended.Add(levels[min(l, len(levels)-1)])
+	if level := int(m.DelayLevel); level > 0 {
+		return m.Intended.Add(levels[min(level, len(levels)-1)])
 	}
 	return m.DeliverAt
 }
@@ -284,20 +304,21 @@ func DelayLevels(text string) []time.Duration {
 
 	levels := []time.Duration{0}
 	for _, word := range strings.Fields(text) {
+		// time.ParseDuration knows no days, so they are parsed as hours and multiplied afterwards.
 		days, inDays := strings.CutSuffix(word, "d")
 		if inDays {
 			word = days + "h"
 		}
 
-		d, err := time.ParseDuration(word)
+		delay, err := time.ParseDuration(word)
 		if err != nil {
-			return DelayLevels("") // as brokers do
+			return DelayLevels("") // Brokers do the same.
 		}
 		if inDays {
-			d *= 24
+			delay *= 24
 		}
 
-		levels = append(levels, d)
+		levels = append(levels, delay)
 	}
 
 	return levels

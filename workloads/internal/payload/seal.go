@@ -41,16 +41,16 @@ func newSeal(m *driver.Message, item *driver.Item, sequence int64) Seal {
 		}
 	}
 
-	s := Seal{isSet: true, labels: uint8(labels >> 56), all: (uint32(sum) + uint32(m.TopicIndex)) & sealMask}
+	seal := Seal{isSet: true, labels: uint8(labels >> 56), all: (uint32(sum) + uint32(m.TopicIndex)) & sealMask}
 
 	// A message has only one type in the gRPC protocol, and the messages of a batch have none.
 	isPlain := m.Transaction == driver.TxNone && !m.IsDelayed() && len(m.Batch) == 0
 	if isPlain && m.HasPriority {
-		s.hasPriority = true
-		s.priority = m.Priority
+		seal.hasPriority = true
+		seal.priority = m.Priority
 	}
-	s.hasGroup = isPlain && m.FIFO && !m.HasPriority
-	return s
+	seal.hasGroup = isPlain && m.FIFO && !m.HasPriority
+	return seal
 }
 
 // matches reports whether tag, keys, priority and message group are as they were sent.
@@ -69,13 +69,17 @@ func (s *Seal) matches(r *driver.Received, sequence int64) bool {
 	return uint8(hashLabels(sequence, r.Tag, r.Key)>>56) == s.labels
 }
 
-const fnvPrime = 1099511628211
+// These are the constants of the hash function FNV-1a.
+const (
+	fnvOffset = 14695981039346656037
+	fnvPrime  = 1099511628211
+)
 
 func hashText(h uint64, text string) uint64 {
 	for i := range len(text) {
 		h = (h ^ uint64(text[i])) * fnvPrime
 	}
-	return (h ^ 0x100) * fnvPrime // no byte has this value, so it separates texts
+	return (h ^ 0x100) * fnvPrime // No byte has this value, so it separates texts.
 }
 
 // hashKeys hashes the words of keys. Proxies split keys at spaces, and clients trim them, so the spaces do not count.
@@ -115,13 +119,13 @@ type Origin struct {
 
 // NewOrigin returns the origin of a producer group that sends to a topic, named as on the target. topicCount is as
 // in driver.ProducerConfig.
-func NewOrigin(p *workloads.Producer, topic string, topicCount int) Origin {
+func NewOrigin(producer *workloads.Producer, topic string, topicCount int) Origin {
 	var names []string
-	for _, property := range p.Properties {
+	for _, property := range producer.Properties {
 		names = append(names, property.Name)
 	}
-	for i := range p.Content.Records {
-		for _, property := range p.Content.Records[i].Properties {
+	for i := range producer.Content.Records {
+		for _, property := range producer.Content.Records[i].Properties {
 			names = append(names, property.Name)
 		}
 	}
@@ -146,6 +150,7 @@ func (o *Origin) Verify(r *driver.Received, id *Identity) error {
 		}
 	}
 
+	// If the properties are intact, what remains of the sum is the index of the topic.
 	sentTo := int((id.Seal.all - uint32(sum)) & sealMask)
 	switch {
 	case sentTo >= max(1, o.topicCount):

@@ -28,48 +28,50 @@ type placeholders struct {
 	intended           time.Time
 }
 
-func (t template) append(b []byte, of *placeholders, s *random.Stream) []byte {
+func (t template) appendText(buf []byte, values *placeholders, stream *random.Stream) []byte {
 	for i := range t {
 		segment := &t[i]
-		b = append(b, segment.Text...)
+		buf = append(buf, segment.Text...)
 		switch segment.Field {
 		case workloads.FieldKey:
-			b = append(b, of.key...)
+			buf = append(buf, values.key...)
 		case workloads.FieldSequence:
-			b = strconv.AppendInt(b, of.sequence, 10)
+			buf = strconv.AppendInt(buf, values.sequence, 10)
 		case workloads.FieldProducer:
-			b = strconv.AppendInt(b, of.producer, 10)
+			buf = strconv.AppendInt(buf, values.producer, 10)
 		case workloads.FieldStep:
-			b = append(b, of.step...)
+			buf = append(buf, values.step...)
 		case workloads.FieldUUID:
-			b = appendUUID(b, s)
+			buf = appendUUID(buf, stream)
 		case workloads.FieldTime:
-			b = of.intended.UTC().AppendFormat(b, workloads.TimeLayout)
+			buf = values.intended.UTC().AppendFormat(buf, workloads.TimeLayout)
 		case workloads.FieldUnixMillis:
-			b = strconv.AppendInt(b, of.intended.UnixMilli(), 10)
+			buf = strconv.AppendInt(buf, values.intended.UnixMilli(), 10)
 		case workloads.FieldRandom:
-			b = segment.AppendNumber(b, segment.Low+int64(s.Uint64N(uint64(segment.High-segment.Low)+1)))
+			choices := uint64(segment.High-segment.Low) + 1
+			buf = segment.AppendNumber(buf, segment.Low+int64(stream.Uint64N(choices)))
 		case workloads.FieldChoice:
-			b = append(b, segment.Choices[s.Uint64N(uint64(len(segment.Choices)))]...)
+			buf = append(buf, segment.Choices[stream.Uint64N(uint64(len(segment.Choices)))]...)
 		}
 	}
 
-	return b
+	return buf
 }
 
 // appendUUID appends a random UUID (RFC 9562, section 5.4).
-func appendUUID(b []byte, s *random.Stream) []byte {
+func appendUUID(buf []byte, stream *random.Stream) []byte {
 	var id [16]byte
-	binary.BigEndian.PutUint64(id[:], s.Uint64())
-	binary.BigEndian.PutUint64(id[8:], s.Uint64())
-	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // version and variant
+	binary.BigEndian.PutUint64(id[:], stream.Uint64())
+	binary.BigEndian.PutUint64(id[8:], stream.Uint64())
+	id[6] = id[6]&0x0f | 0x40 // version
+	id[8] = id[8]&0x3f | 0x80 // variant
 
-	b = hex.AppendEncode(b, id[:4])
+	buf = hex.AppendEncode(buf, id[:4])
 	for _, part := range [][]byte{id[4:6], id[6:8], id[8:10], id[10:]} {
-		b = hex.AppendEncode(append(b, '-'), part)
+		buf = hex.AppendEncode(append(buf, '-'), part)
 	}
 
-	return b
+	return buf
 }
 
 // jsonTemplate makes JSON objects of a given size that carry the identity.
@@ -93,43 +95,46 @@ func newJSONTemplate(text string) jsonTemplate {
 		t.members = newTemplate("," + inner)
 	}
 
-	s := random.NewStream(random.PurposePadding)
+	stream := random.NewStream(random.PurposePadding)
 	for i := range t.padding {
-		t.padding[i] = letters[s.Uint64()%64]
+		t.padding[i] = letters[stream.Uint64()%64]
 	}
 
 	return t
 }
 
-// append appends a body of size bytes, or of as many as template and identity
+// appendBody appends a body of size bytes, or of as many as template and identity
 // need: `{"id":"<identity>",` the members of the template, and `"pad":"…"}`.
-func (t *jsonTemplate) append(b []byte, of *placeholders, size int, s *random.Stream) []byte {
-	start := len(b)
-	b = append(b, IdentityJSONPrefix...)
-	for range 2 * IdentitySize / 8 {
-		b = append(b, "00000000"...)
+func (t *jsonTemplate) appendBody(buf []byte, values *placeholders, size int, stream *random.Stream) []byte {
+	start := len(buf)
+	buf = append(buf, IdentityJSONPrefix...)
+	for range hexIdentitySize / 8 {
+		buf = append(buf, "00000000"...)
 	}
+	buf = append(buf, '"')
+	buf = t.members.appendText(buf, values, stream)
 
-	b = t.members.append(append(b, '"'), of, s)
+	// If there is no room for a member that pads the body, spaces fill it up.
 	const prefix, suffix = `,"pad":"`, `"}`
-	rest := size - (len(b) - start)
+	rest := size - (len(buf) - start)
 	if rest < len(prefix)+len(suffix) {
 		for ; rest > 1; rest-- {
-			b = append(b, ' ')
+			buf = append(buf, ' ')
 		}
-		return append(b, '}')
+		return append(buf, '}')
 	}
 
-	b = append(b, prefix...)
-	b = t.pad(b, rest-len(prefix)-len(suffix), s)
-	return append(b, suffix...)
+	buf = append(buf, prefix...)
+	buf = t.appendPadding(buf, rest-len(prefix)-len(suffix), stream)
+	return append(buf, suffix...)
 }
 
-// pad appends n random letters.
-func (t *jsonTemplate) pad(b []byte, n int, s *random.Stream) []byte {
-	for at := int(s.Uint64() % paddingSize); n > 0; at = 0 {
+// appendPadding appends n random letters.
+func (t *jsonTemplate) appendPadding(buf []byte, n int, stream *random.Stream) []byte {
+	for at := int(stream.Uint64() % paddingSize); n > 0; at = 0 {
 		run := t.padding[at:min(paddingSize, at+n)]
-		b, n = append(b, run...), n-len(run)
+		buf = append(buf, run...)
+		n -= len(run)
 	}
-	return b
+	return buf
 }

@@ -17,36 +17,41 @@ import (
 // the store or the send threads. Version 4 logs an exception if the subscription is missing.
 var probeBody = []byte(`{"subscriptionData":{"expressionType":"TAG"}}`)
 
-// probe measures the round trip of one trivial request. Any response counts, even a rejection.
-func (s *Sampler) probe(ctx context.Context, n *node, role, address string, connected bool) {
+// probeNode measures the round trip of one trivial request. Any response counts, even a rejection.
+func (s *Sampler) probeNode(ctx context.Context, node *node, role, address string, wasConnected bool) {
 	attempt, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	began := time.Now()
 	err := s.sendProbe(attempt, role, address)
 	took := time.Since(began)
+
 	resolved := ""
-	if err == nil && !connected {
-		resolved = resolve(attempt, address)
+	if err == nil && !wasConnected {
+		resolved = resolveHost(attempt, address)
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n.connected = err == nil
+
+	node.connected = err == nil
 	switch {
 	case ctx.Err() != nil:
+		// Sampling has ended, which says nothing about the node.
 	case err != nil:
-		n.sample.Unanswered++
-	case connected:
-		n.sample.RoundTrips = append(n.sample.RoundTrips, took.Microseconds())
-		n.fastest = min(cmp.Or(n.fastest, took), took)
+		node.sample.Unanswered++
+	case wasConnected:
+		node.sample.RoundTrips = append(node.sample.RoundTrips, took.Microseconds())
+		node.fastest = min(cmp.Or(node.fastest, took), took)
 	default:
-		n.sample.Resolved = resolved
+		// This probe has included a handshake, so its time is no round trip.
+		node.sample.Resolved = resolved
 	}
 }
 
-// resolve returns an address with an IP address in place of its host name, or "" if it has none or the lookup fails.
-func resolve(ctx context.Context, address string) string {
-	host, port, _ := net.SplitHostPort(address) // it has just been dialed
+// resolveHost returns an address with an IP address in place of its host name, or "" if it has none or the lookup fails.
+func resolveHost(ctx context.Context, address string) string {
+	host, port, _ := net.SplitHostPort(address) // It is valid, because it has just been dialed.
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil || net.ParseIP(host) != nil {
 		return ""
@@ -60,7 +65,8 @@ func (s *Sampler) sendProbe(ctx context.Context, role, address string) error {
 	switch {
 	case role == results.RoleProxy && s.cfg.GRPC:
 		return s.checkHealth(ctx, address)
-	case role == results.RoleProxy: // refbroker's proxy would forward the other request to a broker
+	case role == results.RoleProxy:
+		// refbroker's proxy would forward the other request to a broker.
 		client = s.proxies
 		request = &protocol.Command{Code: protocol.CodeGetKVConfig}
 	case role == results.RoleNameServer:

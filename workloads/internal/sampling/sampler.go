@@ -99,50 +99,66 @@ func (s *Sampler) Run(ctx context.Context) {
 
 	requests.Go(func() {
 		for driver.Sleep(ctx, discoveryInterval) {
-			s.refresh(ctx)
+			s.refreshTopology(ctx)
 		}
 	})
 
 	for pause := time.Duration(0); driver.Sleep(ctx, pause); {
-		s.mu.Lock()
-		now, mean := time.Now(), probeInterval
-		watching := now.Before(s.watchUntil)
-		if watching {
-			mean = closeProbeInterval
-		}
+		meanPause := s.startRequests(ctx, &requests)
 
-		for address, n := range s.nodes {
-			role := n.sample.Role
-			connected := n.connected
-			requests.Go(func() { s.probe(ctx, n, role, address, connected) })
-			if n.sample.Broker != "" && !s.cfg.ClientOnly && connected && n.stats.begin(now, watching && role == results.RoleMaster) {
-				requests.Go(func() { s.fetchStats(ctx, n, address) })
-			}
-		}
-		s.mu.Unlock()
-
-		pause = mean/4 + rand.N(3*mean/2)
+		// The pause is uniform between a quarter and seven quarters of its mean.
+		pause = meanPause/4 + rand.N(3*meanPause/2)
 	}
 }
 
-// Take returns the samples since the last call, by name, and the latest topology. p is the interval that has just ended.
-func (s *Sampler) Take(p *results.Point) (samples []results.NodeSample, _ results.Topology) {
+// startRequests probes all nodes, and asks for the statistics that are due. It returns the mean time until the next round.
+func (s *Sampler) startRequests(ctx context.Context, requests *sync.WaitGroup) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, ops := range p.Brokers {
-		if send := ops[results.OpSend]; send.Errors > 0 || send.Mean >= slowMean.Microseconds() || send.Max >= slowMax.Microseconds() {
+	now := time.Now()
+	isWatching := now.Before(s.watchUntil)
+
+	for address, node := range s.nodes {
+		// The goroutine gets copies, because it runs without the lock.
+		role := node.sample.Role
+		wasConnected := node.connected
+		requests.Go(func() { s.probeNode(ctx, node, role, address, wasConnected) })
+
+		// Only brokers have statistics, and reading them needs admin rights.
+		canFetchStats := node.sample.Broker != "" && !s.cfg.ClientOnly && wasConnected
+		if canFetchStats && node.stats.beginIfDue(now, isWatching && role == results.RoleMaster) {
+			requests.Go(func() { s.fetchStats(ctx, node, address) })
+		}
+	}
+
+	if isWatching {
+		return closeProbeInterval
+	}
+	return probeInterval
+}
+
+// Take returns the samples since the last call, by name, and the latest topology. interval has just ended.
+func (s *Sampler) Take(interval *results.Point) (samples []results.NodeSample, _ results.Topology) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, operations := range interval.Brokers {
+		sends := operations[results.OpSend]
+		wasSlow := sends.Mean >= slowMean.Microseconds() || sends.Max >= slowMax.Microseconds()
+		if sends.Errors > 0 || wasSlow {
 			s.watchUntil = time.Now().Add(closeWatch)
 		}
 	}
 
 	byName := func(a, b *node) int { return cmp.Compare(a.sample.Name, b.sample.Name) }
-	for _, n := range slices.SortedFunc(maps.Values(s.nodes), byName) {
-		samples = append(samples, n.sample)
-		n.sample.RoundTrips = nil
-		n.sample.Unanswered = 0
-		n.sample.Stats = nil
-		n.sample.PutTimes = nil
+	for _, node := range slices.SortedFunc(maps.Values(s.nodes), byName) {
+		samples = append(samples, node.sample)
+
+		node.sample.RoundTrips = nil
+		node.sample.Unanswered = 0
+		node.sample.Stats = nil
+		node.sample.PutTimes = nil
 	}
 
 	return samples, s.topology

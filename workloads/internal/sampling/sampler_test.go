@@ -169,7 +169,7 @@ func TestExpensiveStatsAreRare(t *testing.T) {
 		s := statsSchedule{cost: 40 * time.Millisecond}
 		got := 0
 		for second := range int64(60) {
-			if s.begin(time.Unix(second, 0), watching) {
+			if s.beginIfDue(time.Unix(second, 0), watching) {
 				s.pending = false
 				got = got + 1
 			}

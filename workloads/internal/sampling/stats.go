@@ -29,13 +29,15 @@ type statsSchedule struct {
 	putTimes string // as last reported
 }
 
-// begin reports whether a request is due, which then counts as pending.
-func (s *statsSchedule) begin(now time.Time, watching bool) bool {
+// beginIfDue reports whether a request is due, which then counts as pending.
+func (s *statsSchedule) beginIfDue(now time.Time, isWatching bool) bool {
 	pause := statsCostFactor * s.cost
-	if watching {
+	if isWatching {
 		pause = closeStatsCostFactor * s.cost
 	}
-	if s.pending || now.Sub(s.last) < min(max(pause, minStatsInterval), maxStatsInterval) {
+	pause = min(max(pause, minStatsInterval), maxStatsInterval)
+
+	if s.pending || now.Sub(s.last) < pause {
 		return false
 	}
 
@@ -44,36 +46,44 @@ func (s *statsSchedule) begin(now time.Time, watching bool) bool {
 	return true
 }
 
-func (s *Sampler) fetchStats(ctx context.Context, n *node, address string) {
+func (s *Sampler) fetchStats(ctx context.Context, node *node, address string) {
 	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
 	info, err := admin.At(s.client, address).RuntimeInfo(ctx)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	cost := max(time.Microsecond, time.Since(n.stats.last)-n.fastest)
-	n.stats.pending = false
-	n.stats.cost = min(cmp.Or(n.stats.cost, cost), cost)
+
+	// The broker's own work is the time of the request without a round trip. It is positive, because 0 means unknown.
+	cost := max(time.Microsecond, time.Since(node.stats.last)-node.fastest)
+	node.stats.pending = false
+	node.stats.cost = min(cmp.Or(node.stats.cost, cost), cost)
+
 	if err != nil {
 		s.cfg.Log.Debug("fetching runtime statistics", "address", address, "error", err)
 		return
 	}
-	n.sample.Stats = parseStats(info)
+	node.sample.Stats = parseStats(info)
+
 	// Brokers refresh the distribution once a minute, so the first one is about the time before the run.
 	text := info["putMessageDistributeTime"]
-	if n.stats.putTimes != "" && text != n.stats.putTimes {
-		n.sample.PutTimes = parsePutTimes(text)
+	if node.stats.putTimes != "" && text != node.stats.putTimes {
+		node.sample.PutTimes = parsePutTimes(text)
 	}
-	n.stats.putTimes = text
+	node.stats.putTimes = text
 }
 
 // statNames maps Java's names to those of results.NodeSample.Stats.
 var statNames = map[string]string{
-	"sendThreadPoolQueueSize": results.StatSendQueue, "sendThreadPoolQueueHeadWaitTimeMills": results.StatSendQueueWait,
-	"pullThreadPoolQueueSize": results.StatPullQueue, "pullThreadPoolQueueHeadWaitTimeMills": results.StatPullQueueWait,
-	"pageCacheLockTimeMills": results.StatPageCacheLock, "remainHowManyDataToFlush": results.StatUnflushed,
-	"dispatchBehindBytes": results.StatUndispatched, "commitLogDiskRatio": results.StatDiskUsage,
-	"commitLogMaxOffset": results.StatLogEnd,
+	"sendThreadPoolQueueSize":              results.StatSendQueue,
+	"sendThreadPoolQueueHeadWaitTimeMills": results.StatSendQueueWait,
+	"pullThreadPoolQueueSize":              results.StatPullQueue,
+	"pullThreadPoolQueueHeadWaitTimeMills": results.StatPullQueueWait,
+	"pageCacheLockTimeMills":               results.StatPageCacheLock,
+	"remainHowManyDataToFlush":             results.StatUnflushed,
+	"dispatchBehindBytes":                  results.StatUndispatched,
+	"commitLogDiskRatio":                   results.StatDiskUsage,
+	"commitLogMaxOffset":                   results.StatLogEnd,
 }
 
 // parseStats leaves out what is missing or malformed.

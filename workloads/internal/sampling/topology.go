@@ -17,12 +17,12 @@ import (
 func (s *Sampler) Discover(ctx context.Context, topics map[string]string) results.Topology {
 	s.topics = topics
 	s.setNodes(nil)
-	s.refresh(ctx)
+	s.refreshTopology(ctx)
 	return s.topology
 }
 
-// refresh asks the name servers in turn. If none responds, the previous nodes and routes remain.
-func (s *Sampler) refresh(ctx context.Context) {
+// refreshTopology asks the name servers in turn. If none responds, the previous nodes and routes remain.
+func (s *Sampler) refreshTopology(ctx context.Context) {
 	for _, address := range s.cfg.NameServers {
 		brokers, topology, err := s.fetchTopology(ctx, admin.At(s.client, address))
 		if err != nil {
@@ -30,17 +30,8 @@ func (s *Sampler) refresh(ctx context.Context) {
 			continue
 		}
 
-		found := []results.NodeSample{{Name: address, Role: results.RoleNameServer, Address: address}}
-		for name, b := range brokers {
-			for id, address := range b.BrokerAddrs {
-				n := results.NodeSample{Name: name, Role: results.RoleMaster, Broker: name, Address: address}
-				if id != protocol.MasterID {
-					n.Name = fmt.Sprint(name, "/", id)
-					n.Role = results.RoleSlave
-				}
-				found = append(found, n)
-			}
-		}
+		nameServer := results.NodeSample{Name: address, Role: results.RoleNameServer, Address: address}
+		found := append([]results.NodeSample{nameServer}, listReplicas(brokers)...)
 
 		s.mu.Lock()
 		s.topology = topology
@@ -48,6 +39,21 @@ func (s *Sampler) refresh(ctx context.Context) {
 		s.mu.Unlock()
 		return
 	}
+}
+
+// listReplicas returns the masters and slaves of brokers. A slave is named after its broker and its ID.
+func listReplicas(brokers map[string]protocol.BrokerData) (replicas []results.NodeSample) {
+	for name, broker := range brokers {
+		for id, address := range broker.BrokerAddrs {
+			replica := results.NodeSample{Name: name, Role: results.RoleMaster, Broker: name, Address: address}
+			if id != protocol.MasterID {
+				replica.Name = fmt.Sprint(name, "/", id)
+				replica.Role = results.RoleSlave
+			}
+			replicas = append(replicas, replica)
+		}
+	}
+	return replicas
 }
 
 // fetchTopology also returns the brokers by name: those of the topics and, with admin rights, the others of the cluster.
@@ -58,11 +64,11 @@ func (s *Sampler) fetchTopology(
 	defer cancel()
 
 	brokers := map[string]protocol.BrokerData{}
-	t := results.Topology{}
+	topology := results.Topology{}
 	if !s.cfg.ClientOnly {
 		info, err := nameServer.ClusterInfo(ctx)
 		if err != nil {
-			return nil, t, err
+			return nil, topology, err
 		}
 		maps.Copy(brokers, info.BrokerAddrTable)
 		maps.DeleteFunc(brokers, func(_ string, b protocol.BrokerData) bool {
@@ -73,9 +79,9 @@ func (s *Sampler) fetchTopology(
 	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
 		data, err := nameServer.Route(ctx, s.topics[name])
 		if err != nil {
-			return nil, t, err
+			return nil, topology, err
 		}
-		t.Topics = append(t.Topics, countQueues(name, data.QueueDatas))
+		topology.Topics = append(topology.Topics, countQueues(name, data.QueueDatas))
 		for _, b := range data.BrokerDatas {
 			brokers[b.BrokerName] = b
 		}
@@ -87,11 +93,11 @@ func (s *Sampler) fetchTopology(
 
 	for _, name := range slices.Sorted(maps.Keys(brokers)) {
 		if brokers[name].BrokerAddrs[protocol.MasterID] != "" {
-			t.Masters = append(t.Masters, name)
+			topology.Masters = append(topology.Masters, name)
 		}
 	}
 
-	return brokers, t, nil
+	return brokers, topology, nil
 }
 
 // addClusterMembers adds the other brokers of the same clusters with a client's request. Each broker has a topic with the
@@ -103,7 +109,7 @@ func addClusterMembers(ctx context.Context, nameServer admin.Client, brokers map
 	}
 
 	for cluster := range clusters {
-		data, _ := nameServer.Route(ctx, cluster) // without it, the others remain unknown
+		data, _ := nameServer.Route(ctx, cluster) // Without the route, the others remain unknown.
 		for _, b := range data.BrokerDatas {
 			brokers[b.BrokerName] = b
 		}
@@ -133,9 +139,11 @@ func (s *Sampler) setNodes(found []results.NodeSample) {
 	}
 
 	nodes := map[string]*node{}
-	for _, f := range found {
-		n := cmp.Or(s.nodes[f.Address], &node{sample: f})
-		n.sample.Name, n.sample.Role, nodes[f.Address] = f.Name, f.Role, n
+	for _, identity := range found {
+		known := cmp.Or(s.nodes[identity.Address], &node{sample: identity})
+		known.sample.Name = identity.Name
+		known.sample.Role = identity.Role
+		nodes[identity.Address] = known
 	}
 
 	s.nodes = nodes

@@ -357,7 +357,7 @@ var defects = []defect{
 		effect: "a threshold reports its last window instead of the worst",
 		mutation: mutation.Mutation{
 			Package: inJudge,
-			Func:    "windowResults.evaluate",
+			Func:    "windowResults.addWindow",
 			Old:     "$w.IsWorse($v, $w.worst)",
 			New:     "§ || ACTIVE",
 		},
@@ -378,7 +378,7 @@ var defects = []defect{
 		mutation: mutation.Mutation{
 			Package: inJudge,
 			Func:    "Case.evaluateCount",
-			Old:     "!$t.Holds(float64($n+$l.Unaccounted($t.Group)))",
+			Old:     "!$t.Holds(float64($count + $unaccounted))",
 			New:     "§ && !ACTIVE",
 		},
 	},
