@@ -378,7 +378,7 @@ var defects = []defect{
 		mutation: mutation.Mutation{
 			Package: inJudge,
 			Func:    "Case.evaluateCount",
-			Old:     "!$t.Holds(float64($count + $unaccounted))",
+			Old:     "$unaccounted := $ledger.Unaccounted($t.Group); !$t.Holds(float64($count + $unaccounted))",
 			New:     "§ && !ACTIVE",
 		},
 	},
