@@ -26,12 +26,14 @@ var optionOfFlag = map[string]string{
 	"--resume":           "SeriesOptions.Resume",
 	"--vary":             "Matrix.Vary",
 	"--aa":               "a second series",
+	"--threshold":        "the threshold",
 	"--from-topic":       "Config.Topics",
 }
 
 // flagPattern matches a word that looks like a flag, and an address after it. Its groups are the character before the
 // flag, the flag, and the address. A flag begins a word, so that a path or a name with two hyphens stays as it is.
-var flagPattern = regexp.MustCompile("(^|[\\s(`'])(--on [a-z]+|--[a-z][a-z-]*)(?: (\\S+:\\w+))?")
+// An equals sign counts as part of the flag, so that --context=NAME in a command of kubectl is none of ours.
+var flagPattern = regexp.MustCompile("(^|[\\s(`'])(--on [a-z]+|--[a-z][a-z-]*=?)(?: (\\S+:\\w+))?")
 
 // WithoutFlags returns an error that wraps err, and whose text names the options of package runner where err names the
 // flags of rmqbench. The flags of other programs, such as kubectl, stay. It returns nil if err is nil.
