@@ -170,7 +170,7 @@ func TestResumeRejectsOtherSeries(t *testing.T) {
 }
 
 func resume(out string, repeat int, own *results.Run) (map[int]bool, error) {
-	return (&SeriesOptions{Repeat: repeat, Resume: true}).keptRuns(&Options{Out: out}, own)
+	return (&SeriesOptions{Repeat: repeat, Resume: true}).keptRuns(&Options{Out: out, Console: asCommand}, own)
 }
 
 // The variants alternate in order, and the workloads of one variant follow each other.

@@ -43,18 +43,21 @@ func checkJob(job Job, n int) error {
 // receiver's files or environment.
 type packedJob struct {
 	Plan     *workloads.Plan
-	Notes    []i18n.Message       // Notes, Bodies, Records and Traces are missing from the JSON of a plan
-	Bodies   [][]byte             // by producer group
-	Records  [][]workloads.Record // by producer group
-	Traces   [][]time.Duration    // by phase, then by producer group
 	Profile  profiles.Profile
 	TLSFiles map[string][]byte // by their names in tlsFiles
 	Driver   string
+
+	// These are missing from the JSON of a plan.
+	Notes     []i18n.Message
+	Variables []string
+	Bodies    [][]byte             // by producer group
+	Records   [][]workloads.Record // by producer group
+	Traces    [][]time.Duration    // by phase, then by producer group
 }
 
 func (j Job) pack() (p packedJob, err error) {
 	plan := j.Plan
-	p = packedJob{Plan: plan, Notes: plan.Notes, Profile: *j.Profile, Driver: j.Driver}
+	p = packedJob{Plan: plan, Profile: *j.Profile, Driver: j.Driver, Notes: plan.Notes, Variables: plan.Variables}
 
 	for _, producer := range plan.Producers {
 		p.Bodies = append(p.Bodies, producer.Content.Data)
@@ -87,6 +90,7 @@ func tlsFiles(a *profiles.Access) map[string]*string {
 // unpack returns the job, and writes the job's TLS files to dir, which must exist as long as the job runs.
 func (p *packedJob) unpack(dir string) (Job, error) {
 	p.Plan.Notes = p.Notes
+	p.Plan.Variables = p.Variables
 
 	for i, body := range p.Bodies {
 		p.Plan.Producers[i].Content.Data = body
