@@ -1,11 +1,9 @@
 package driver
 
 import (
-	"errors"
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/workloads"
 )
 
 // Op is a kind of request that a client sends on its own, so that no caller gets its error.
@@ -101,59 +99,4 @@ type Selector interface {
 	// SystemProperties returns the properties in the expression that a broker or a client library may set.
 	// Match cannot know their values unless the producer sets them.
 	SystemProperties() []string
-}
-
-// Capabilities declares which features of the workload language a driver, an Admin or a target supports.
-type Capabilities struct {
-	// Provider names whose capabilities these are, for error messages: "the driver client-go".
-	Provider Text
-	// Unsupported returns why a feature is not available and what to do instead, or the zero Text if
-	// it is available. A nil function means that all features are.
-	Unsupported func(workloads.Feature) Text
-	// InClient reports whether the driver provides a feature itself, because the server lacks it. It may be nil.
-	InClient func(workloads.Feature) bool
-	// SingleQueue says that a topic has one queue, whatever the plan says.
-	SingleQueue bool
-	// CheckLimits returns an error that states the limit if a value of a plan cannot be applied. It may be nil.
-	CheckLimits func(*workloads.Plan) error
-}
-
-// CheckPlan is CheckNeeds for the needs of a plan, followed by the providers' CheckLimits.
-func CheckPlan(plan *workloads.Plan, providers ...Capabilities) error {
-	err := CheckNeeds(plan.Needs(), providers...)
-	for _, p := range providers {
-		if err == nil && p.CheckLimits != nil {
-			err = p.CheckLimits(plan)
-		}
-	}
-	return err
-}
-
-// CheckNeeds compares what a plan needs (workloads.Plan.Needs) with what the providers support. The
-// error has one line for each feature that one of them lacks.
-func CheckNeeds(needs []workloads.Need, providers ...Capabilities) error {
-	var errs []error
-	for _, n := range needs {
-		for _, p := range providers {
-			if p.Unsupported == nil {
-				continue
-			}
-			if why := p.Unsupported(n.Feature); !why.IsZero() {
-				errs = append(errs, i18n.Errorf("%s needs %s, which %s does not offer: %s", n.Who, n.Feature, p.Provider, why))
-			}
-		}
-	}
-
-	return errors.Join(errs...)
-}
-
-// AdminCapabilities derives capabilities from the optional interfaces that admin implements. admin may be nil.
-func AdminCapabilities(admin Admin) Capabilities {
-	_, rewinds := admin.(Rewinder)
-	return Capabilities{Provider: i18n.Sprintf("the admin client"), Unsupported: func(f workloads.Feature) Text {
-		if f == workloads.Rewinds && !rewinds {
-			return i18n.Sprintf("it cannot reset consumer offsets; remove the rewind events")
-		}
-		return i18n.None
-	}}
 }

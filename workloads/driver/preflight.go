@@ -97,7 +97,7 @@ func MessageTypes(p *workloads.Producer) []MessageType {
 	}
 
 	switch {
-	case p.Delay.Level == 0 && p.Delay.After.Kind == "":
+	case !p.Delay.Enabled():
 		return []MessageType{plain}
 	case p.Delay.Share < 1:
 		return []MessageType{plain, TypeDelay}

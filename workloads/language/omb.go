@@ -146,7 +146,7 @@ func (t *ombTranslator) readInteger(key string, def float64) int64 {
 	return int64(v)
 }
 
-// readPositive is integer for a key whose default in OMB, 0, gives no load or no end.
+// readPositive is readInteger for a key whose default in OMB, 0, gives no load or no end.
 func (t *ombTranslator) readPositive(key string) int64 {
 	v := t.readInteger(key, 0)
 	if v > 0 {

@@ -21,9 +21,12 @@ var shorthands = map[string]string{
 
 // namedSections are the sections whose keys are the user's names. --set can change
 // their entries, but not add new ones.
-var namedSections = map[string]i18n.Message{"topics": i18n.Sprintf("topic"), "producers": i18n.Sprintf("producer group"),
+var namedSections = map[string]i18n.Message{
+	"topics":    i18n.Sprintf("topic"),
+	"producers": i18n.Sprintf("producer group"),
 	"consumers": i18n.Sprintf("consumer group"),
-	"phases":    i18n.Sprintf("phase")}
+	"phases":    i18n.Sprintf("phase"),
+}
 
 // applySets changes the tree by every --set that is meant for it: that of an OMB workload, or that of our language.
 // It reports those whose path does not exist.
@@ -125,12 +128,13 @@ func (s *setter) partSpan(k int) span {
 	return span{Set: s.set, Column: column, Width: max(utf8.RuneCountInString(s.parts[k]), 1)}
 }
 
-func (s *setter) path(k int) string { return strings.Join(s.parts[:k+1], ".") }
+func (s *setter) pathUpTo(k int) string { return strings.Join(s.parts[:k+1], ".") }
 
 // descend goes from n into the k-th part of the path.
 func (s *setter) descend(n *node, k int) {
 	part := s.parts[k]
 	if n.Kind == nullNode {
+		// The path decides what a new value becomes: an index makes it a list, unless a name could be "0".
 		n.Kind = mapNode
 		if k > 0 && part == "0" && !hasUserKeys(s.parts[k-1]) {
 			n.Kind = listNode
@@ -140,8 +144,9 @@ func (s *setter) descend(n *node, k int) {
 	switch n.Kind {
 	case scalarNode:
 		if k == 0 || (shorthands[s.parts[k-1]] == "" && !s.inArrivals(k)) {
-			s.d.Report(s.partSpan(k), s.path(k), i18n.Sprintf("%s is a single value and has no %s", quote(s.path(k-1)), quote(part)),
-				i18n.Sprintf("set it as a whole: `%s=…`", s.d.Sets[s.set-1].Origin.Prefix()+s.path(k-1)))
+			s.d.Report(s.partSpan(k), s.pathUpTo(k),
+				i18n.Sprintf("%s is a single value and has no %s", quote(s.pathUpTo(k-1)), quote(part)),
+				i18n.Sprintf("set it as a whole: `%s=…`", s.d.Sets[s.set-1].Origin.Prefix()+s.pathUpTo(k-1)))
 			return
 		}
 		s.expandShorthand(n, k)
@@ -156,7 +161,9 @@ func (s *setter) descend(n *node, k int) {
 // inArrivals reports whether part k is directly below `arrivals`, or below a producer
 // group there.
 func (s *setter) inArrivals(k int) bool {
-	return (k > 0 && s.parts[k-1] == "arrivals") || (k > 1 && s.parts[k-2] == "arrivals" && !isArrivalForm(s.parts[k-1]))
+	isBelowArrivals := k > 0 && s.parts[k-1] == "arrivals"
+	isBelowGroup := k > 1 && s.parts[k-2] == "arrivals" && !isArrivalForm(s.parts[k-1])
+	return isBelowArrivals || isBelowGroup
 }
 
 // expandShorthand turns a shorthand into the mapping it stands for.
@@ -177,7 +184,7 @@ func (s *setter) intoMapping(n *node, k int) {
 	isNewName := k == 1 && !namedSections[s.parts[0]].IsZero() && n.Index(part) < 0 && len(n.Entries) > 0
 	isImplicitDrain := s.parts[0] == "phases" && part == workloads.DrainName // a workload may have one without writing it
 	if isNewName && !isImplicitDrain {
-		s.d.Report(s.partSpan(k), s.path(k), i18n.Sprintf("there is no %s %s", namedSections[s.parts[0]], quote(part)),
+		s.d.Report(s.partSpan(k), s.pathUpTo(k), i18n.Sprintf("there is no %s %s", namedSections[s.parts[0]], quote(part)),
 			didYouMean(part, n.Keys()))
 		return
 	}
@@ -192,14 +199,14 @@ func (s *setter) intoMapping(n *node, k int) {
 		i = len(n.Entries) - 1
 	}
 
-	s.step(n.Entries[i].Value, k)
+	s.setOrDescend(n.Entries[i].Value, k)
 }
 
 // intoList sets or descends into an element of a list, or adds one at its end.
 func (s *setter) intoList(n *node, k int) {
 	i, err := strconv.Atoi(s.parts[k])
 	if err != nil || i < 0 || i > len(n.Items) {
-		s.d.Report(s.partSpan(k), s.path(k), i18n.Sprintf("%s is a list with %s: %s is not a valid index", quote(s.path(k-1)),
+		s.d.Report(s.partSpan(k), s.pathUpTo(k), i18n.Sprintf("%s is a list with %s: %s is not a valid index", quote(s.pathUpTo(k-1)),
 			format.Plural(len(n.Items), "element"), quote(s.parts[k])),
 			i18n.Sprintf("indexes start at 0; %d appends an element", len(n.Items)))
 		return
@@ -209,10 +216,10 @@ func (s *setter) intoList(n *node, k int) {
 		n.Items = append(n.Items, &node{At: s.partSpan(k)})
 	}
 
-	s.step(n.Items[i], k)
+	s.setOrDescend(n.Items[i], k)
 }
 
-func (s *setter) step(n *node, k int) {
+func (s *setter) setOrDescend(n *node, k int) {
 	if k == len(s.parts)-1 {
 		*n = *s.value
 		return

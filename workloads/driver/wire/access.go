@@ -84,7 +84,8 @@ var ErrConnectionClosed = remoting.ErrClosed
 // CheckSendSize returns an error if a frame of the remoting protocol cannot hold a body of n bytes and the largest header.
 func CheckSendSize(n int) error {
 	limit, err := remoting.FrameLimit()
-	if need := n + 64<<10; err == nil && need > limit {
+	const maxHeaderSize = 64 << 10
+	if err == nil && n+maxHeaderSize > limit {
 		err = i18n.Errorf("a send of %d bytes does not fit into a frame of %d bytes: send less, or set "+
 			"JAVA_OPT_EXT=-Dcom.rocketmq.remoting.frameMaxLength=%d for rmqbench and for the brokers", n, limit, 2*n)
 	}

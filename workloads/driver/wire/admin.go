@@ -54,7 +54,7 @@ func NewAdmin(opts Options) (*Admin, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Admin{nameServers: names, client: opts.client(0), knownBrokers: map[string][]string{}}, nil
+	return &Admin{nameServers: names, client: opts.newClient(0), knownBrokers: map[string][]string{}}, nil
 }
 
 // Close ends all connections.
@@ -70,7 +70,7 @@ func (a *Admin) awaitRoute(ctx context.Context, topic string, masters map[string
 	defer cancel()
 
 	for {
-		r, err := a.nameServers.route(ctx, topic)
+		r, err := a.nameServers.fetchRoute(ctx, topic)
 		if err == nil && coversAll(r, masters) {
 			return nil
 		}
@@ -106,7 +106,7 @@ func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 // deleteAtMasters is forMasters with concurrent calls, so that a frozen master does not use up the time of the others.
 // A master that has let a deletion time out gets only frozenTimeout, until one succeeds.
 func (a *Admin) deleteAtMasters(ctx context.Context, remove func(admin.Client) error) error {
-	masters, err := a.nameServers.masters(ctx)
+	masters, err := a.nameServers.fetchMasters(ctx)
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (a *Admin) deleteAtMasters(ctx context.Context, remove func(admin.Client) e
 
 // forMasters calls f for every master, even if some calls fail. A request may wait behind many others.
 func (a *Admin) forMasters(ctx context.Context, f func(admin.Client) error) error {
-	masters, err := a.nameServers.masters(ctx)
+	masters, err := a.nameServers.fetchMasters(ctx)
 	if err != nil {
 		return err
 	}
@@ -166,10 +166,11 @@ func (a *Admin) nodeWithin(addr string, timeout time.Duration) admin.Client {
 // respond, or if this client cannot authenticate. The runtime information would be a poor probe, because Java's broker
 // scans its whole timer wheel for it, which can take seconds.
 func (a *Admin) Ping(ctx context.Context) error {
-	masters, err := a.nameServers.masters(ctx)
+	masters, err := a.nameServers.fetchMasters(ctx)
 	if errors.Is(err, ErrCluster) {
 		return err
-	} else if err != nil {
+	}
+	if err != nil {
 		return i18n.Errorf("the cluster does not respond: %w", err)
 	}
 
@@ -194,12 +195,12 @@ func (a *Admin) Ping(ctx context.Context) error {
 // queues of the topic has no master now: its messages are not lost, but can be neither
 // counted nor read.
 func (a *Admin) completeRoute(ctx context.Context, topic string) (*route, error) {
-	r, err := a.nameServers.route(ctx, topic)
+	r, err := a.nameServers.fetchRoute(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
 
-	now := brokerNames(r.readable)
+	current := brokerNames(r.readable)
 	if err := r.checkReadable(topic); err != nil {
 		return nil, err
 	}
@@ -208,12 +209,12 @@ func (a *Admin) completeRoute(ctx context.Context, topic string) (*route, error)
 	defer a.mu.Unlock()
 
 	for _, b := range a.knownBrokers[topic] {
-		if !slices.Contains(now, b) {
+		if !slices.Contains(current, b) {
 			return nil, i18n.Errorf("broker %s has no master now, and had queues of topic %s", b, topic)
 		}
 	}
 
-	a.knownBrokers[topic] = now
+	a.knownBrokers[topic] = current
 	return r, nil
 }
 
@@ -234,7 +235,7 @@ func (r *route) checkReadable(topic string) error {
 // means RocketMQ's default, 16.
 func (a *Admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
 	group := g.Name
-	masters, err := a.nameServers.masters(ctx)
+	masters, err := a.nameServers.fetchMasters(ctx)
 	if err != nil {
 		return false, i18n.Errorf("creating group %s: %w", group, err)
 	}
@@ -281,7 +282,7 @@ func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
 // Slaves returns the replication lag of each broker name's slowest slave, as mqadmin haStatus shows it. A
 // master that fails is left out and reported in the error.
 func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
-	masters, err := a.nameServers.masters(ctx)
+	masters, err := a.nameServers.fetchMasters(ctx)
 	if err != nil {
 		return nil, i18n.Errorf("replication of the cluster: %w", err)
 	}
@@ -301,9 +302,10 @@ func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
 				return
 			}
 
-			for _, s := range status.HAConnectionInfo {
-				if have, ok := out[name]; s.SlaveAckOffset >= 0 && (!ok || s.Diff > have.Behind) { // negative: the slave has not reported yet
-					out[name] = driver.Slave{Confirmed: s.SlaveAckOffset, Behind: s.Diff}
+			for _, slave := range status.HAConnectionInfo {
+				hasReported := slave.SlaveAckOffset >= 0
+				if slowest, ok := out[name]; hasReported && (!ok || slave.Diff > slowest.Behind) {
+					out[name] = driver.Slave{Confirmed: slave.SlaveAckOffset, Behind: slave.Diff}
 				}
 			}
 		})
@@ -311,83 +313,4 @@ func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
 
 	requested.Wait()
 	return out, err
-}
-
-var errNoTime = i18n.Errorf("the broker does not list its producers with the time of their heartbeat")
-
-const (
-	clockTries = 8
-	clockGroup = "rmqbench_clock"
-	clockStep  = time.Millisecond // resolution of the broker's timestamps
-)
-
-// Clocks compares the clock of each master, by name, with this machine's.
-func (a *Admin) Clocks(ctx context.Context) ([]driver.Clock, error) {
-	masters, err := a.nameServers.masters(ctx)
-	if err != nil {
-		return nil, i18n.Errorf("clocks of the cluster: %w", err)
-	}
-
-	names := slices.Sorted(maps.Keys(masters))
-	all := make([]driver.Clock, len(names))
-	errs := make([]error, len(names))
-	var requested sync.WaitGroup
-	for i, name := range names {
-		requested.Go(func() { all[i], errs[i] = a.clock(ctx, masters[name]) })
-	}
-
-	requested.Wait()
-	unknown := func(c driver.Clock) bool { return c.Uncertain == 0 }
-	return slices.DeleteFunc(all, unknown), errors.Join(errs...)
-}
-
-// clock compares the clock of one broker with this machine's. The broker records the
-// time of every heartbeat. Of several heartbeats, clock uses the one with the shortest
-// round trip. The result may be wrong by half of that round trip and one millisecond.
-func (a *Admin) clock(ctx context.Context, addr string) (best driver.Clock, err error) {
-	id := clientID("clock-" + protocol.NewUniqKey())
-	defer a.unregisterClockClient(ctx, addr, id)
-
-	for range clockTries {
-		ahead, uncertain, err := a.clockOnce(ctx, addr, id)
-		if err != nil {
-			return driver.Clock{}, i18n.Errorf("clock of %s: %w", addr, err)
-		}
-		if best.Uncertain == 0 || uncertain < best.Uncertain {
-			best = driver.Clock{Ahead: ahead, Uncertain: uncertain}
-		}
-	}
-
-	return best, nil
-}
-
-func (a *Admin) clockOnce(ctx context.Context, addr, id string) (ahead, uncertain time.Duration, err error) {
-	body := producerHeartbeat(id, clockGroup)
-	requested := time.Now()
-	if _, err = a.Node(addr).Do(ctx, &protocol.Command{Code: protocol.CodeHeartBeat, Body: body}); err != nil {
-		return 0, 0, err
-	}
-
-	trip := time.Since(requested)
-	table, err := a.Node(addr).Producers(ctx)
-	if err != nil {
-		return 0, 0, err
-	}
-
-	for _, p := range table.Data[clockGroup] {
-		if p.ClientID == id {
-			then := time.UnixMilli(p.LastUpdateTimestamp).Add(clockStep / 2)
-			return then.Sub(requested.Add(trip / 2)), (trip + clockStep) / 2, nil
-		}
-	}
-
-	return 0, 0, errNoTime
-}
-
-func (a *Admin) unregisterClockClient(ctx context.Context, addr, id string) {
-	_, err := a.Node(addr).Do(ctx, protocol.NewRequest(protocol.CodeUnregisterClient,
-		&protocol.UnregisterClientRequestHeader{ClientID: id, ProducerGroup: clockGroup}))
-	if err != nil {
-		a.nameServers.log.Debug("unregistering the clock probe failed", "broker", addr, "error", err)
-	}
 }

@@ -51,7 +51,7 @@ func (a *Admin) HoldLease(ctx context.Context, name string) (release func(contex
 
 	var created sync.Map // has the addresses of the masters that have the group
 	renew := func() {
-		masters, err := a.nameServers.masters(ctx)
+		masters, err := a.nameServers.fetchMasters(ctx)
 		failed := fanOut(ctx, stragglerTimeout, maps.Values(masters), func(ctx context.Context, addr string) error {
 			if _, has := created.Load(addr); !has {
 				if err := a.Node(addr).CreateGroup(ctx, &config); err != nil {

@@ -3,7 +3,6 @@ package wire
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,7 +16,7 @@ import (
 // Positions returns the position of the group in each queue of topic.
 func (a *Admin) Positions(ctx context.Context, group, topic string) (map[driver.Queue]driver.Position, error) {
 	out := map[driver.Queue]driver.Position{}
-	r, err := a.nameServers.route(ctx, topic)
+	r, err := a.nameServers.fetchRoute(ctx, topic)
 	if err == nil {
 		err = a.eachQueue(ctx, r, func(q routedQueue, e protocol.TopicOffset) error {
 			at, err := a.committedOffset(ctx, q, group)
@@ -78,7 +77,7 @@ func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place
 }
 
 func (a *Admin) rewind(ctx context.Context, group, topic string, to driver.Place, online bool) (map[driver.Queue]int64, error) {
-	r, err := a.nameServers.route(ctx, topic)
+	r, err := a.nameServers.fetchRoute(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -217,7 +216,7 @@ func (a *Admin) setCommitted(ctx context.Context, q routedQueue, group string, o
 // broker. Topic is the topic that the message was sent to. Broker, Queue and Offset are
 // its place in the dead letter queue.
 func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Received)) error {
-	masters, err := a.nameServers.masters(ctx)
+	masters, err := a.nameServers.fetchMasters(ctx)
 	if err != nil {
 		return i18n.Errorf("dead letters of group %s: %w", group, err)
 	}
@@ -260,7 +259,7 @@ func (a *Admin) readQueue(
 	ctx context.Context, group string, q routedQueue, extent protocol.TopicOffset, f func(*driver.Received),
 ) error {
 	for at := extent.MinOffset; at < extent.MaxOffset; {
-		header, resp, err := a.pull(ctx, group, q, at, defaultPullBatch)
+		header, resp, err := a.pullMessages(ctx, group, q, at, defaultPullBatch)
 		if err != nil {
 			return err
 		}
@@ -286,8 +285,8 @@ func (a *Admin) readQueue(
 	return nil
 }
 
-// pull requests up to n messages, without long polling or a commit. An empty response with a next offset is not an error.
-func (a *Admin) pull(
+// pullMessages requests up to n messages, without long polling or a commit. An empty response with a next offset is not an error.
+func (a *Admin) pullMessages(
 	ctx context.Context, group string, q routedQueue, at int64, n int32,
 ) (h protocol.PullMessageResponseHeader, _ *protocol.Command, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
@@ -328,13 +327,13 @@ func isPullResult(code protocol.ResponseCode) bool {
 
 // Stored returns when the message at an offset of a queue was stored.
 func (a *Admin) Stored(ctx context.Context, topic string, q driver.Queue, offset int64) (at time.Time, found bool, err error) {
-	masters, err := a.nameServers.masters(ctx)
+	masters, err := a.nameServers.fetchMasters(ctx)
 	if err != nil {
 		return at, false, i18n.Errorf("message %d of topic %s: %w", offset, topic, err)
 	}
 
 	from := routedQueue{protocol.MessageQueue{Topic: topic, BrokerName: q.Broker, QueueID: q.ID}, masters[q.Broker]}
-	_, resp, err := a.pull(ctx, protocol.ToolsGroup, from, offset, 1)
+	_, resp, err := a.pullMessages(ctx, protocol.ToolsGroup, from, offset, 1)
 	if err != nil {
 		return at, false, i18n.Errorf("message %d of topic %s: %w", offset, topic, err)
 	}
@@ -368,6 +367,7 @@ func (a *Admin) readTopic(ctx context.Context, topic string, f func(*driver.Rece
 			return i18n.Errorf("broker %s: %w", q.BrokerName, err)
 		}
 	}
+
 	return a.eachQueue(ctx, r, func(q routedQueue, extent protocol.TopicOffset) error {
 		return a.readQueue(ctx, protocol.ToolsGroup, q, extent, f)
 	})
@@ -397,6 +397,7 @@ func (a *Admin) readableOffset(ctx context.Context, addr string) (stored, readab
 	if err != nil {
 		return 0, 0, err
 	}
+
 	stored, errStored := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
 	behind, errBehind := strconv.ParseInt(info["dispatchBehindBytes"], 10, 64)
 	if err := cmp.Or(errStored, errBehind); err != nil {
@@ -409,11 +410,12 @@ func (a *Admin) readableOffset(ctx context.Context, addr string) (stored, readab
 	if err != nil && !protocol.IsResponseError(err) {
 		return 0, 0, err
 	}
+
 	confirmed := stored
-	for _, slave := range slices.DeleteFunc(status.HAConnectionInfo, func(s protocol.HAConnectionRuntimeInfo) bool {
-		return !s.InSync
-	}) {
-		confirmed = min(confirmed, slave.SlaveAckOffset)
+	for _, slave := range status.HAConnectionInfo {
+		if slave.InSync {
+			confirmed = min(confirmed, slave.SlaveAckOffset)
+		}
 	}
 	return stored, confirmed - behind, nil
 }

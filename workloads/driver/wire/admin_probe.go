@@ -20,7 +20,7 @@ func (a *Admin) Master(ctx context.Context, topic, broker string) (string, error
 // Masters implements driver.RouteReader.
 func (a *Admin) Masters(ctx context.Context, topic string) (map[string]string, error) {
 	masters := map[string]string{}
-	r, err := a.nameServers.route(ctx, topic)
+	r, err := a.nameServers.fetchRoute(ctx, topic)
 	if protocol.IsResponseError(err, protocol.RespTopicNotExist) { // no broker has it any more
 		return masters, nil
 	}

@@ -130,7 +130,7 @@ func TestOneOfSeveralClusters(t *testing.T) {
 		}
 		defer names.client.Close()
 
-		got, err := names.masters(t.Context())
+		got, err := names.fetchMasters(t.Context())
 		if said := fmt.Sprint(got, err); !strings.Contains(said, want) {
 			t.Errorf("cluster %q: %s, want %q", cluster, said, want)
 		}

@@ -58,7 +58,7 @@ func (o *ClientOnlyAdmin) Brokers(ctx context.Context, topic string) ([]string, 
 
 // Brokers implements driver.BrokerLister.
 func (a *Admin) Brokers(ctx context.Context, topic string) ([]string, error) {
-	r, err := a.nameServers.route(ctx, topic)
+	r, err := a.nameServers.fetchRoute(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -80,16 +80,19 @@ func firstOfEachBroker(queues []routedQueue) []routedQueue {
 }
 
 // typeProperties has the property by which a proxy recognizes each type of message.
-var typeProperties = map[driver.MessageType][2]string{
-	driver.TypeNormal: {protocol.PropWait, "true"}, driver.TypeFIFO: {protocol.PropShardingKey, "rmqbench"},
-	driver.TypeDelay: {protocol.PropDelay, "1"}, driver.TypeTransaction: {protocol.PropTransactionPrepared, "true"},
-	driver.TypePriority: {protocol.PropPriority, "0"}, // the broker rejects the queue before it looks at the priority
+var typeProperties = map[driver.MessageType]driver.Property{
+	driver.TypeNormal:      {Name: protocol.PropWait, Value: "true"},
+	driver.TypeFIFO:        {Name: protocol.PropShardingKey, Value: "rmqbench"},
+	driver.TypeDelay:       {Name: protocol.PropDelay, Value: "1"},
+	driver.TypeTransaction: {Name: protocol.PropTransactionPrepared, Value: "true"},
+	// The broker rejects the queue before it looks at the priority.
+	driver.TypePriority: {Name: protocol.PropPriority, Value: "0"},
 }
 
 // CheckSend sends a message to a queue that no topic has. Access control and a proxy's check of the type come first,
 // and then the broker rejects the queue number, so nothing is stored.
 func (o *ClientOnlyAdmin) CheckSend(ctx context.Context, group, topic string, types []driver.MessageType) error {
-	r, err := o.admin.nameServers.route(ctx, topic)
+	r, err := o.admin.nameServers.fetchRoute(ctx, topic)
 	if err != nil {
 		return err
 	}
@@ -111,10 +114,12 @@ func (o *ClientOnlyAdmin) CheckSend(ctx context.Context, group, topic string, ty
 					QueueID:               math.MaxInt32,
 					BornTimestamp:         time.Now().UnixMilli(),
 					BrokerName:            q.BrokerName,
-					Properties:            string(protocol.AppendProperty(appendUniqKey(nil), property[0], property[1])),
+					Properties:            string(protocol.AppendProperty(appendUniqKey(nil), property.Name, property.Value)),
 				},
 			})
-			if err != nil && (!protocol.IsResponseError(err) || driver.IsSetupError(err)) {
+
+			isQueueRejected := protocol.IsResponseError(err) && !driver.IsSetupError(err)
+			if err != nil && !isQueueRejected {
 				return err
 			}
 		}
@@ -151,7 +156,7 @@ func (o *ClientOnlyAdmin) position(ctx context.Context, group string, q routedQu
 	if err != nil {
 		return driver.Position{}, err
 	}
-	h, _, err := o.admin.pull(ctx, group, q, max(0, at), 1)
+	h, _, err := o.admin.pullMessages(ctx, group, q, max(0, at), 1)
 	return driver.Position{Min: h.MinOffset, Max: h.MaxOffset, Committed: at}, err
 }
 
@@ -159,7 +164,9 @@ func (o *ClientOnlyAdmin) position(ctx context.Context, group string, q routedQu
 const queueQueryWorkers = 8
 
 // eachPosition calls f, concurrently, with the position of a group in each queue of a topic. It stops at an error.
-func (o *ClientOnlyAdmin) eachPosition(ctx context.Context, group, topic string, f func(routedQueue, driver.Position) error) error {
+func (o *ClientOnlyAdmin) eachPosition(
+	ctx context.Context, group, topic string, f func(routedQueue, driver.Position) error,
+) error {
 	r, err := o.route(ctx, topic)
 	if err != nil {
 		return err
@@ -219,8 +226,8 @@ func (o *ClientOnlyAdmin) Members(ctx context.Context, group, topic string) (all
 	for _, q := range firstOfEachBroker(r.readable) {
 		ids, err := o.admin.Node(q.Addr).ConsumerIDs(ctx, group)
 		// Brokers and proxies report a group without members as an error, each in its own words.
-		if err != nil &&
-			(!protocol.IsResponseError(err, protocol.RespSystemError, protocol.RespConsumerNotOnline) || driver.IsSetupError(err)) {
+		isEmpty := protocol.IsResponseError(err, protocol.RespSystemError, protocol.RespConsumerNotOnline) && !driver.IsSetupError(err)
+		if err != nil && !isEmpty {
 			return nil, err
 		}
 		all = append(all, ids...)

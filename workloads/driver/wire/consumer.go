@@ -56,7 +56,7 @@ type consumer struct {
 	seenBrokers brokerLastSeen // owned by maintain
 	maintainer  sync.WaitGroup
 	loops       sync.WaitGroup // pullers and poppers
-	releases    sync.WaitGroup // running calls of puller.release
+	releases    sync.WaitGroup // running calls of puller.releaseQueue
 	workers     sync.WaitGroup
 
 	mu           sync.Mutex
@@ -71,20 +71,7 @@ type consumer struct {
 // NewConsumer joins the group. It returns before queues are assigned: see Ready.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
 	c := d.newConsumer(cfg)
-	routes, err := d.nameServers.routes(ctx, c.topics)
-	for i := 0; err == nil && i < len(routes); i++ {
-		err = routes[i].checkReadable(c.topics[i])
-	}
-
-	if err == nil {
-		c.routes = routes
-		err = c.checkExpression(ctx)
-	}
-	if err == nil {
-		err = c.fatalError(c.sendToBrokers(ctx, c.heartbeatRequest())) // maintain retries the brokers that failed
-	}
-
-	if err != nil {
+	if err := c.joinGroup(ctx); err != nil {
 		c.client.Close()
 		d.nameServers.reportError(driver.OpSubscribe, err) // during the load the engine retries without reporting
 		return nil, i18n.Errorf("consumer %s: %w", cfg.Instance, err)
@@ -97,6 +84,26 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 	c.nameServers.watchers.add(c.topics[0], c.needRebalance)
 	c.maintainer.Go(c.maintain)
 	return c, nil
+}
+
+// joinGroup looks up the routes, and registers the member and its subscription with the brokers.
+func (c *consumer) joinGroup(ctx context.Context) error {
+	routes, err := c.nameServers.fetchRoutes(ctx, c.topics)
+	if err != nil {
+		return err
+	}
+
+	for i, r := range routes {
+		if err := r.checkReadable(c.topics[i]); err != nil {
+			return err
+		}
+	}
+	c.routes = routes
+
+	if err := c.checkExpression(ctx); err != nil {
+		return err
+	}
+	return c.fatalError(c.sendToBrokers(ctx, c.heartbeatRequest())) // maintain retries the brokers that failed
 }
 
 func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
@@ -143,7 +150,7 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 		c.retryTopic = protocol.PrefixRetry + cfg.Group
 	}
 
-	c.client = opts.client(0)
+	c.client = opts.newClient(0)
 	c.client.Handle(protocol.CodeNotifyConsumerIDsChanged, c.onConsumersChanged, remoting.Inline())
 	c.client.Handle(protocol.CodeResetConsumerClientOffset, c.onResetOffset, remoting.Inline())
 	return c
@@ -206,49 +213,52 @@ func (c *consumer) onResetOffset(r *remoting.Request) {
 		p := c.owned[q]
 		c.mu.Unlock()
 		if p != nil {
-			c.restart(p, offset)
+			c.restartPuller(p, offset)
 		}
 	}
 }
 
+// maintain runs the periodic and the triggered steps of the member, one at a time, until it is closed.
 func (c *consumer) maintain() {
-	beat := staggeredTicks(c.ctx, heartbeatInterval, c.cfg.Stagger)
-	balance := staggeredTicks(c.ctx, rebalanceInterval, c.cfg.Stagger)
-	commit := staggeredTicks(c.ctx, commitInterval, c.cfg.Stagger)
-	lock := staggeredTicks(c.ctx, lockInterval, c.cfg.Stagger)
+	heartbeatTicks := staggeredTicks(c.ctx, heartbeatInterval, c.cfg.Stagger)
+	rebalanceTicks := staggeredTicks(c.ctx, rebalanceInterval, c.cfg.Stagger)
+	commitTicks := staggeredTicks(c.ctx, commitInterval, c.cfg.Stagger)
+	lockTicks := staggeredTicks(c.ctx, lockInterval, c.cfg.Stagger)
 	retry, relock := time.NewTimer(0), time.NewTimer(0) // the first rebalance and lock
 	defer retry.Stop()
 	defer relock.Stop()
 
 	for {
-		var rebalanced error
+		var rebalanceErr error
 		select {
 		case <-c.ctx.Done():
 			return
-		case <-commit:
+		case <-commitTicks:
 			for _, p := range c.pullers() {
 				p.commit()
 			}
 			continue
-		case <-beat:
-			c.runStep(driver.OpMembership, c.heartbeat) //nolint:errcheck // logged; the next one follows
+		case <-heartbeatTicks:
+			c.runStep(driver.OpMembership, c.sendHeartbeat) //nolint:errcheck // logged; the next one follows
 			continue
 		case <-c.needHeartbeat:
-			c.runStep(driver.OpMembership, c.heartbeat) //nolint:errcheck // logged; the puller triggers another one
+			c.runStep(driver.OpMembership, c.sendHeartbeat) //nolint:errcheck // logged; the puller triggers another one
 			continue
-		case <-lock:
+		case <-lockTicks:
 		case <-relock.C:
 		case <-c.needRebalance:
-			rebalanced = c.runStep(driver.OpMembership, c.rebalance)
+			rebalanceErr = c.runStep(driver.OpMembership, c.rebalance)
 		case <-retry.C:
-			rebalanced = c.runStep(driver.OpMembership, c.rebalance)
-		case <-balance:
-			rebalanced = c.runStep(driver.OpMembership, c.rebalance)
+			rebalanceErr = c.runStep(driver.OpMembership, c.rebalance)
+		case <-rebalanceTicks:
+			rebalanceErr = c.runStep(driver.OpMembership, c.rebalance)
 		}
 
-		if rebalanced != nil {
+		if rebalanceErr != nil {
 			retry.Reset(rebalanceRetry)
 		}
+
+		// A rebalance may have brought queues that are not locked yet.
 		if c.strategy.locks && c.runStep(driver.OpLock, c.lockAll) != nil {
 			relock.Reset(rebalanceRetry)
 		}
@@ -299,13 +309,14 @@ func (c *consumer) Close(ctx context.Context) error {
 
 	c.maintainer.Wait() // returns promptly, because c.ctx cancels its step
 	c.releases.Wait()
-	err = errors.Join(err, c.leave(ctx))
+	err = errors.Join(err, c.leaveGroup(ctx))
 	c.client.Close()
 	c.loops.Wait()
 	return err
 }
 
-func (c *consumer) leave(ctx context.Context) error {
+// leaveGroup commits the offsets, unlocks the queues and unregisters the member, in the order that its successors need.
+func (c *consumer) leaveGroup(ctx context.Context) error {
 	owned := c.pullers()
 	errs := make([]error, len(owned))
 	_ = driver.ForEach(context.Background(), len(owned), maxConcurrent, func(_ context.Context, i int) error {
@@ -314,7 +325,7 @@ func (c *consumer) leave(ctx context.Context) error {
 	})
 
 	failed := cmp.Or(errs...)
-	c.unlock(ctx, owned)
+	c.unlockQueues(ctx, owned)
 
 	header := &protocol.UnregisterClientRequestHeader{ClientID: c.id, ConsumerGroup: c.cfg.Group}
 	for _, err := range c.sendToBrokers(ctx, protocol.NewRequest(protocol.CodeUnregisterClient, header)) {

@@ -189,8 +189,8 @@ func TestLostQueueStopsImmediately(t *testing.T) {
 	c.updateAssignment(nil, nil)
 
 	for _, p := range had {
-		if !p.stopped() {
-			t.Errorf("%v goes on", p.q)
+		if !p.isStopped() {
+			t.Errorf("%v goes on", p.queue)
 		}
 	}
 
@@ -200,7 +200,7 @@ func TestLostQueueStopsImmediately(t *testing.T) {
 // ownedQueues counts the queues of the topic itself.
 func ownedQueues(c driver.Consumer) (n int) {
 	for _, p := range c.(*consumer).pullers() {
-		if p.q.Topic == "orders" {
+		if p.queue.Topic == "orders" {
 			n++
 		}
 	}
@@ -364,7 +364,7 @@ func TestFailover(t *testing.T) {
 
 	for _, now := range []map[string]string{nil, {"broker-a": successor.addr}} {
 		masters.Store(&now)
-		if _, err := d.nameServers.route(t.Context(), "orders"); err != nil { // as a producer does whose send failed
+		if _, err := d.nameServers.fetchRoute(t.Context(), "orders"); err != nil { // as a producer does whose send failed
 			t.Fatal(err)
 		}
 	}
@@ -476,14 +476,14 @@ func TestMembersOfAllBrokers(t *testing.T) {
 	var got []string
 	var err error
 	eventually.True(t, "both are known", func() bool { // a busy broker may respond after the timeout
-		got, err = c.members(t.Context(), []string{restarted.addr, hangs.addr, nobody.addr, other.addr})
+		got, err = c.fetchMembers(t.Context(), []string{restarted.addr, hangs.addr, nobody.addr, other.addr})
 		return len(got) > 1
 	})
 
 	if d := cmp.Diff([]string{"one", "two"}, got); d != "" || err != nil {
 		t.Errorf("%v, members (-want +got):\n%s", err, d)
 	}
-	if got, err := c.members(t.Context(), []string{nobody.addr}); err == nil {
+	if got, err := c.fetchMembers(t.Context(), []string{nobody.addr}); err == nil {
 		t.Errorf("a broker that knows nobody: %v", got)
 	}
 }
@@ -511,7 +511,7 @@ func TestHangingNameServer(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
-	if r, err := names.route(ctx, "orders"); err != nil || len(r.readable) != 2 {
+	if r, err := names.fetchRoute(ctx, "orders"); err != nil || len(r.readable) != 2 {
 		t.Fatalf("%v, route %+v", err, r)
 	}
 	if first := names.addrs[names.next.Load()]; first != alive.addr {

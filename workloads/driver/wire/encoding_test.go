@@ -68,7 +68,7 @@ func TestJSONSendHeader(t *testing.T) {
 	p := &producer{cfg: driver.ProducerConfig{Group: "pg"}}
 	to := p.newMaster(&routedQueue{MessageQueue: protocol.MessageQueue{Topic: "orders", BrokerName: "broker-a"}}, nil)
 	var f requestBuffer
-	if err := f.fill(&sendCall{p: p, m: &driver.Message{Tag: "TagA", Called: time.UnixMilli(77)},
+	if err := f.fill(&sendCall{producer: p, message: &driver.Message{Tag: "TagA", Called: time.UnixMilli(77)},
 		to: writeQueue{to, 3}}); err != nil {
 		t.Fatal(err)
 	}

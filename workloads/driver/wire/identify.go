@@ -10,6 +10,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -53,37 +54,54 @@ func (a Access) Identify(ctx context.Context, addr string, preferGRPC bool) (_ S
 		other.TLS = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // only to learn that the port requires TLS
 	}
 
-	probes := []func(Access, context.Context, string) (Service, error){Access.probeRemoting, Access.probeHTTP2}
-	if preferGRPC {
-		probes[0], probes[1] = probes[1], probes[0]
-	}
-
 	for _, access := range []Access{a, other} {
-		silent := true
 		askedForCertificate := access.watchCertificateRequests()
+		service, isSilent, err := access.probeProtocols(ctx, addr, preferGRPC)
 
-		for _, probe := range probes {
-			attempt, cancel := context.WithTimeout(ctx, identifyTimeout)
-			service, err := probe(access, attempt, addr)
-			silent = silent && attempt.Err() != nil
-			cancel()
-			if err == nil {
-				return service, access.TLS != nil, nil
-			}
-			if op, ok := errors.AsType[*net.OpError](err); (ok && op.Op == "dial") || isUntrusted(err) || ctx.Err() != nil {
-				return "", false, err
-			}
-		}
-
-		if !silent && askedForCertificate.Load() {
+		switch {
+		case err != nil:
+			return "", false, err
+		case service != ServiceUnknown:
+			return service, access.TLS != nil, nil
+		case !isSilent && askedForCertificate.Load():
 			return "", true, i18n.Errorf("%s: %w", addr, ErrClientCertificate)
-		}
-		if silent && access.TLS == nil { // a port that requires TLS would have closed the connection
-			break
+		case isSilent && access.TLS == nil: // a port that requires TLS would have closed the connection
+			return ServiceUnknown, a.TLS != nil, nil
 		}
 	}
 
 	return ServiceUnknown, a.TLS != nil, nil
+}
+
+// probeProtocols tries remoting and HTTP/2 with the TLS setting of a. isSilent says that both attempts timed out. It
+// returns an error only if no further attempt can succeed.
+func (a Access) probeProtocols(ctx context.Context, addr string, preferGRPC bool) (_ Service, isSilent bool, _ error) {
+	probes := []func(context.Context, string) (Service, error){a.probeRemoting, a.probeHTTP2}
+	if preferGRPC {
+		slices.Reverse(probes)
+	}
+
+	isSilent = true
+	for _, probe := range probes {
+		attempt, cancel := context.WithTimeout(ctx, identifyTimeout)
+		service, err := probe(attempt, addr)
+		isSilent = isSilent && attempt.Err() != nil
+		cancel()
+
+		if err == nil {
+			return service, false, nil
+		}
+		if isDialError(err) || isUntrusted(err) || ctx.Err() != nil {
+			return "", false, err
+		}
+	}
+
+	return ServiceUnknown, isSilent, nil
+}
+
+func isDialError(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
 }
 
 // ErrClientCertificate says that a server has asked for the client's certificate, and has then closed the connection.
@@ -140,20 +158,20 @@ func (a Access) probeRemoting(ctx context.Context, addr string) (Service, error)
 		return r != nil && strings.HasPrefix(protocol.VersionName(r.Version), "V4_")
 	}
 
-	first, err := routeResponse()
-	if isVersion4(first) && (first.Status == protocol.RespSuccess || first.Status == protocol.RespTopicNotExist) {
+	routeReply, err := routeResponse()
+	if isVersion4(routeReply) && (routeReply.Status == protocol.RespSuccess || routeReply.Status == protocol.RespTopicNotExist) {
 		return ServiceNameServer, nil
 	}
 
-	second, secondErr := clientResponse()
-	if first == nil && isVersion4(second) {
+	clientReply, clientErr := clientResponse()
+	if routeReply == nil && isVersion4(clientReply) {
 		return ServiceBroker, nil
 	}
-	if err = cmp.Or(err, secondErr); err != nil {
+	if err = cmp.Or(err, clientErr); err != nil {
 		return "", err
 	}
 
-	switch routes, clients := responseError(first), responseError(second); {
+	switch routes, clients := responseError(routeReply), responseError(clientReply); {
 	case isUnsupported(routes) && isUnsupported(clients):
 		return ServiceController, nil
 	case isUnsupported(routes):
@@ -222,8 +240,9 @@ func (i *Inspector) Advertised(ctx context.Context, addr, topic string) (map[str
 // proxyRequests has, for each feature that a proxy's remoting port may lack, a request that only proxies with the
 // feature implement.
 var proxyRequests = map[workloads.Feature]protocol.RequestCode{
-	workloads.PopMode: protocol.CodeQueryAssignment, workloads.Priorities: protocol.CodeQueryAssignment,
-	workloads.Requests: protocol.CodeSendReplyMessageV2,
+	workloads.PopMode:    protocol.CodeQueryAssignment,
+	workloads.Priorities: protocol.CodeQueryAssignment,
+	workloads.Requests:   protocol.CodeSendReplyMessageV2,
 }
 
 // ProxyLacks reports whether the remoting port of the proxy at addr is known not to offer a feature. The request

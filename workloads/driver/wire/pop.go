@@ -28,17 +28,17 @@ type popSource struct{ topic, broker string }
 // acknowledged.
 type popper struct {
 	popSource
-	c       *consumer
-	addr    atomic.Pointer[string]
-	moved   chan struct{}   // the broker has another master
-	ctx     context.Context // ends when the broker goes away or the consumer is closed
-	halt    context.CancelFunc
-	started bool // guarded by consumer.mu
+	consumer *consumer
+	addr     atomic.Pointer[string]
+	moved    chan struct{}   // the broker has another master
+	ctx      context.Context // ends when the broker goes away or the consumer is closed
+	halt     context.CancelFunc
+	started  bool // guarded by consumer.mu
 }
 
 // popBatch is one pop request and its result.
 type popBatch struct {
-	p       *popper
+	popper  *popper
 	addr    string        // where the request was sent
 	done    chan struct{} // closed when the fields below are set
 	err     error
@@ -56,14 +56,14 @@ func (c *consumer) updatePoppers(queues []routedQueue) {
 		return
 	}
 
-	there := map[popSource]bool{}
+	isCurrent := map[popSource]bool{}
 	for _, q := range queues {
 		from := popSource{q.Topic, q.BrokerName}
-		there[from] = true
+		isCurrent[from] = true
 
 		p := c.poppers[from]
 		if p == nil {
-			p = &popper{c: c, popSource: from, moved: make(chan struct{}, 1)}
+			p = &popper{consumer: c, popSource: from, moved: make(chan struct{}, 1)}
 			p.ctx, p.halt = context.WithCancel(c.ctx)
 			c.poppers[from] = p
 			p.addr.Store(&q.Addr)
@@ -76,7 +76,7 @@ func (c *consumer) updatePoppers(queues []routedQueue) {
 	}
 
 	for name, p := range c.poppers {
-		if !there[name] {
+		if !isCurrent[name] {
 			delete(c.poppers, name)
 			p.halt()
 		}
@@ -88,7 +88,8 @@ func (c *consumer) updatePoppers(queues []routedQueue) {
 
 // run pops until the broker goes away or the consumer is closed.
 func (p *popper) run() {
-	for b := p.sendPop(); ; {
+	b := p.sendPop()
+	for {
 		select {
 		case <-b.done:
 			if !p.deliver(b) {
@@ -106,23 +107,23 @@ func (p *popper) run() {
 }
 
 func (p *popper) sendPop() *popBatch {
-	kind, text := p.c.expression()
+	kind, text := p.consumer.expression()
 	mode := int32(protocol.PopFromMin)
-	if p.c.cfg.FromLast {
+	if p.consumer.cfg.FromLast {
 		mode = protocol.PopFromMax
 	}
 
 	born := int64(0)
-	if p.c.signsRequests { // with access control, Java's broker does not accept 0 as "now"
+	if p.consumer.signsRequests { // with access control, Java's broker does not accept 0 as "now"
 		born = time.Now().UnixMilli()
 	}
 
 	cmd := protocol.Command{Code: protocol.CodePopMessage, Header: &protocol.PopMessageRequestHeader{
-		ConsumerGroup:  p.c.cfg.Group,
+		ConsumerGroup:  p.consumer.cfg.Group,
 		Topic:          p.topic,
 		QueueID:        -1,
-		MaxMsgNums:     int32(p.c.cfg.PullBatch),
-		InvisibleTime:  p.c.cfg.Invisible.Milliseconds(),
+		MaxMsgNums:     int32(p.consumer.cfg.PullBatch),
+		InvisibleTime:  p.consumer.cfg.Invisible.Milliseconds(),
 		PollTime:       pullSuspend.Milliseconds(),
 		BornTime:       born,
 		InitMode:       mode,
@@ -131,32 +132,32 @@ func (p *popper) sendPop() *popBatch {
 		BrokerName:     p.broker,
 	}}
 
-	b := &popBatch{p: p, addr: *p.addr.Load(), done: make(chan struct{})}
-	if err := p.c.client.GoTimeout(b.addr, &cmd, pullTimeout, b.complete); err != nil {
+	b := &popBatch{popper: p, addr: *p.addr.Load(), done: make(chan struct{})}
+	if err := p.consumer.client.GoTimeout(b.addr, &cmd, pullTimeout, b.complete); err != nil {
 		b.complete(nil, err)
 		return b
 	}
 
-	p.c.mu.Lock()
-	defer p.c.mu.Unlock()
+	p.consumer.mu.Lock()
+	defer p.consumer.mu.Unlock()
 
 	p.started = true
-	p.c.checkReady()
+	p.consumer.checkReady()
 	return b
 }
 
 // complete copies the response. It runs on the connection's reader. The invisible time counts from now, because
 // the pop may have waited for messages.
 func (b *popBatch) complete(resp *protocol.Command, err error) {
-	b.expires = time.Now().Add(b.p.c.cfg.Invisible)
+	b.expires = time.Now().Add(b.popper.consumer.cfg.Invisible)
 	b.err = err
 	if err == nil {
-		b.err = b.read(resp)
+		b.err = b.decodeResponse(resp)
 	}
 	close(b.done)
 }
 
-func (b *popBatch) read(resp *protocol.Command) error {
+func (b *popBatch) decodeResponse(resp *protocol.Command) error {
 	switch resp.Status {
 	case protocol.RespSuccess:
 	case protocol.RespPollingTimeout, protocol.RespPullNotFound:
@@ -171,13 +172,13 @@ func (b *popBatch) read(resp *protocol.Command) error {
 	}
 
 	err := protocol.DecodeMessages(bytes.Clone(resp.Body), func(m *protocol.Message) error {
-		info, err := header.Info(m, b.p.broker)
+		info, err := header.Info(m, b.popper.broker)
 		b.msgs = append(b.msgs, *m)
 		b.info = append(b.info, info)
 		return err
 	})
 	if err != nil {
-		return i18n.Errorf("messages popped from %s: %w", b.p.broker, err)
+		return i18n.Errorf("messages popped from %s: %w", b.popper.broker, err)
 	}
 	return nil
 }
@@ -191,7 +192,7 @@ func (p *popper) deliver(b *popBatch) bool {
 
 	for i := range b.msgs {
 		select {
-		case p.c.work <- workItem{b, i}:
+		case p.consumer.work <- workItem{b, i}:
 		case <-p.ctx.Done():
 			return false
 		}
@@ -203,12 +204,12 @@ func (p *popper) deliver(b *popBatch) bool {
 // handleFailure reports a failed pop, triggers recovery and backs off. It returns false if the popper has been
 // stopped.
 func (p *popper) handleFailure(err error) bool {
-	p.c.nameServers.reportError(driver.OpPop, err)
-	driver.Notify(p.c.needHeartbeat)
+	p.consumer.nameServers.reportError(driver.OpPop, err)
+	driver.Notify(p.consumer.needHeartbeat)
 	if !protocol.IsResponseError(err) && !errors.Is(err, remoting.ErrTimeout) {
-		driver.Notify(p.c.needRebalance)
+		driver.Notify(p.consumer.needRebalance)
 	}
-	return driver.Sleep(p.ctx, p.c.backoff)
+	return driver.Sleep(p.ctx, p.consumer.backoff)
 }
 
 // begin reports whether a message may still be handled. Like Java's client, it skips messages whose invisible
@@ -219,22 +220,22 @@ func (b *popBatch) begin() bool { return time.Now().Before(b.expires) }
 // message.
 func (b *popBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr string) {
 	m = &b.msgs[i]
-	fillReceived(r, m, b.p.broker)
+	fillReceived(r, m, b.popper.broker)
 	r.Retry = b.info[i].Retry != protocol.PopNormal
 	if r.Retry {
-		r.Topic = b.p.topic
+		r.Topic = b.popper.topic
 	}
-	r.Fetched = b.expires.Add(-b.p.c.cfg.Invisible)
-	return m, *b.p.addr.Load()
+	r.Fetched = b.expires.Add(-b.popper.consumer.cfg.Invisible)
+	return m, *b.popper.addr.Load()
 }
 
 // end acknowledges a message, or delays the redelivery of a failed one. The broker does not limit the attempts,
 // so after the last one end sends the message to the dead-letter queue.
 func (b *popBatch) end(i int, failed error) {
-	p := b.p
+	p := b.popper
 	m := &b.msgs[i]
 	info := &b.info[i]
-	cfg := &p.c.cfg
+	cfg := &p.consumer.cfg
 	if failed != nil && m.ReconsumeTimes < int32(cfg.MaxReconsume) {
 		wait := popRetryDelays[min(int(m.ReconsumeTimes), len(popRetryDelays)-1)]
 		b.reportResult(protocol.CodeChangeMessageInvisibleTime, info.ChangeInvisibleTimeHeader(p.topic, cfg.Group, wait))
@@ -251,12 +252,12 @@ func (b *popBatch) end(i int, failed error) {
 // sendToDeadLetters moves a message to the dead letter queue, and reports whether that succeeded.
 func (p *popper) sendToDeadLetters(m *protocol.Message, info *protocol.PopInfo) bool {
 	for range sendBackTries {
-		err := p.c.sendBack(*p.addr.Load(), p.broker, m, info.Topic(p.topic, p.c.cfg.Group), -1)
+		err := p.consumer.sendBack(*p.addr.Load(), p.broker, m, info.Topic(p.topic, p.consumer.cfg.Group), -1)
 		if err == nil {
 			return true
 		}
 
-		p.c.nameServers.reportError(driver.OpSendBack, err)
+		p.consumer.nameServers.reportError(driver.OpSendBack, err)
 		if !driver.Sleep(p.ctx, sendBackPause) {
 			break
 		}
@@ -268,24 +269,24 @@ func (p *popper) sendToDeadLetters(m *protocol.Message, info *protocol.PopInfo) 
 // reportResult reports the result of a message without waiting. It repeats a request that fails until the invisible
 // time is over, because the broker would deliver the message again.
 func (b *popBatch) reportResult(code protocol.RequestCode, header protocol.Header) {
-	p := b.p
+	p := b.popper
 	done := func(resp *protocol.Command, err error) {
 		if err == nil {
 			err = responseError(resp)
 		}
-		p.c.nameServers.reportError(driver.OpAck, err)
+		p.consumer.nameServers.reportError(driver.OpAck, err)
 		if err == nil || !isRepeatable(code, err) {
 			return
 		}
 
 		time.AfterFunc(sendBackPause, func() {
-			if p.c.ctx.Err() == nil && time.Now().Before(b.expires) {
+			if p.consumer.ctx.Err() == nil && time.Now().Before(b.expires) {
 				b.reportResult(code, header)
 			}
 		})
 	}
 
-	if err := p.c.client.GoTimeout(*p.addr.Load(), protocol.NewRequest(code, header), requestTimeout, done); err != nil {
+	if err := p.consumer.client.GoTimeout(*p.addr.Load(), protocol.NewRequest(code, header), requestTimeout, done); err != nil {
 		done(nil, err)
 	}
 }
@@ -293,5 +294,5 @@ func (b *popBatch) reportResult(code protocol.RequestCode, header protocol.Heade
 // isRepeatable reports whether a failed result may be sent again. A change of the invisible time that got no response
 // may have succeeded, and each change causes one delivery.
 func isRepeatable(code protocol.RequestCode, err error) bool {
-	return code == protocol.CodeAckMessage || protocol.IsResponseError(err) || outcomeOf(err) == driver.Unsent
+	return code == protocol.CodeAckMessage || protocol.IsResponseError(err) || outcomeOfError(err) == driver.Unsent
 }

@@ -60,7 +60,9 @@ func TestPoppedMessagesExpire(t *testing.T) {
 	t.Parallel()
 
 	synctest.Test(t, func(t *testing.T) {
-		b := &popBatch{p: &popper{c: &consumer{cfg: driver.ConsumerConfig{Invisible: time.Second}}}, done: make(chan struct{})}
+		b := &popBatch{
+			popper: &popper{consumer: &consumer{cfg: driver.ConsumerConfig{Invisible: time.Second}}}, done: make(chan struct{}),
+		}
 		time.Sleep(pullSuspend)
 		b.complete(&protocol.Command{Status: protocol.RespPullNotFound}, nil)
 
@@ -91,8 +93,8 @@ func TestFailedAckIsRepeated(t *testing.T) {
 	})
 	c := joinAs(t, f, driver.ConsumerConfig{Mode: driver.Pop, Threads: 1, Handle: (&transcript{}).take})
 
-	b := &popBatch{p: &popper{c: c}, expires: time.Now().Add(time.Hour)}
-	b.p.addr.Store(&f.addr)
+	b := &popBatch{popper: &popper{consumer: c}, expires: time.Now().Add(time.Hour)}
+	b.popper.addr.Store(&f.addr)
 	b.reportResult(protocol.CodeAckMessage, new(protocol.PopInfo).AckHeader("orders", "g"))
 	eventually.True(t, "a second ack", func() bool { return f.count(protocol.CodeAckMessage) > 1 })
 }

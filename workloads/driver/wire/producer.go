@@ -51,7 +51,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	}
 
 	topics := cfg.Topics()
-	routes, err := d.nameServers.routes(ctx, topics)
+	routes, err := d.nameServers.fetchRoutes(ctx, topics)
 	if err != nil {
 		return nil, i18n.Errorf("producer %s: %w", cfg.Instance, err)
 	}
@@ -62,7 +62,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	p := &producer{
 		cfg:           cfg,
 		nameServers:   d.nameServers,
-		client:        d.opts.client(max(cfg.MaxInFlight+16, 64)),
+		client:        d.opts.newClient(max(cfg.MaxInFlight+16, 64)),
 		id:            clientID(cfg.Instance),
 		needRoute:     make(chan struct{}, 1),
 		needHeartbeat: make(chan struct{}, 1),
@@ -76,7 +76,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	p.applyRoutes(routes) //nolint:errcheck // nothing can be missing yet
 	p.client.Handle(protocol.CodeCheckTransactionState, p.onCheckTransaction, remoting.Inline())
 	p.client.Handle(protocol.CodePushReplyMessageToClient, p.onReply, remoting.Inline())
-	if err := p.heartbeat(ctx); err != nil {
+	if err := p.sendHeartbeat(ctx); err != nil {
 		p.client.Close()
 		return nil, i18n.Errorf("producer %s: %w", cfg.Instance, err)
 	}
@@ -96,17 +96,19 @@ func (p *producer) Copies() {}
 // Send sends m to the broker of the next queue.
 func (p *producer) Send(m *driver.Message) { p.send(m, false) }
 
+// send chooses a queue, and sends m or, with buffer, keeps it for Flush. Every path ends in one call of sendCall.finish.
 func (p *producer) send(m *driver.Message, buffer bool) {
-	c := p.callOf(m)
+	call := p.callOf(m)
 	queues := p.queues.Load().byTopic[m.TopicIndex]
 	n, open := p.inFlight.begin()
 	if !open || len(queues) == 0 {
-		c.finish(driver.Result{Outcome: driver.Unsent, Remark: "no queue of the topic can be written", Offset: -1})
+		call.finish(driver.Result{Outcome: driver.Unsent, Remark: "no queue of the topic can be written", Offset: -1})
 		p.requestRoute()
 		return
 	}
 
-	if len(p.topics) > 1 { // each pass over the topics moves on by one queue, and they begin at different queues
+	// The queues take turns. Each pass over several topics moves on by one queue, and the topics begin at different ones.
+	if len(p.topics) > 1 {
 		n = n/int64(len(p.topics)) + int64(m.TopicIndex)
 	}
 
@@ -115,33 +117,33 @@ func (p *producer) send(m *driver.Message, buffer bool) {
 		n = int64(m.Queue)
 	}
 
-	c.to = queues[n%int64(len(queues))]
-	if err := p.transmit(c, buffer); err != nil {
-		p.requests.drop(c)
-		c.finish(driver.Result{Outcome: driver.Unsent, Remark: err.Error(), Broker: c.to.name, Queue: c.to.queue, Offset: -1})
+	call.to = queues[n%int64(len(queues))]
+	if err := p.transmitCall(call, buffer); err != nil {
+		p.requests.drop(call)
+		call.finish(driver.Result{Outcome: driver.Unsent, Remark: err.Error(), Broker: call.to.name, Queue: call.to.queue, Offset: -1})
 		p.requestRoute()
 	}
 }
 
-// transmit encodes a call and sends or buffers it. After an error nothing was sent.
-func (p *producer) transmit(c *sendCall, buffer bool) error {
-	f := requestBuffers.Get().(*requestBuffer)
-	defer requestBuffers.Put(f)
+// transmitCall encodes a call and sends or buffers it. After an error nothing was sent.
+func (p *producer) transmitCall(call *sendCall, buffer bool) error {
+	request := requestBuffers.Get().(*requestBuffer)
+	defer requestBuffers.Put(request)
 
-	err := f.fill(c)
+	err := request.fill(call)
 	switch {
 	case err != nil:
 		return err
-	case c.m.OneWay:
-		if err = p.client.Oneway(c.to.addr, &f.command); err == nil {
-			c.finish(driver.Result{Outcome: driver.OneWay, Broker: c.to.name, Queue: c.to.queue, Offset: -1})
+	case call.message.OneWay:
+		if err = p.client.Oneway(call.to.addr, &request.command); err == nil {
+			call.finish(driver.Result{Outcome: driver.OneWay, Broker: call.to.name, Queue: call.to.queue, Offset: -1})
 		}
 		return err
 	case buffer:
-		return p.buffer(c, &f.command)
+		return p.bufferCall(call, &request.command)
 	}
 
-	return p.client.GoTimeout(c.to.addr, &f.command, p.cfg.Timeout, c.done)
+	return p.client.GoTimeout(call.to.addr, &request.command, p.cfg.Timeout, call.done)
 }
 
 // requestRoute triggers a route lookup without waiting for it.
@@ -149,15 +151,17 @@ func (p *producer) requestRoute() { driver.Notify(p.needRoute) }
 
 // routeLoop keeps the route up to date.
 func (p *producer) routeLoop() {
-	look := staggeredTicks(p.ctx, routeInterval, p.cfg.Stagger)
+	ticks := staggeredTicks(p.ctx, routeInterval, p.cfg.Stagger)
 	for {
 		select {
 		case <-p.ctx.Done():
 			return
-		case <-look:
+		case <-ticks:
 			p.runStep(p.refreshRoute) //nolint:errcheck // logged; the next one follows
 		case <-p.needRoute:
 			p.runStep(p.refreshRoute) //nolint:errcheck // logged; failed sends trigger another lookup
+
+			// Sends have failed, so a broker may have restarted. It sends checks and replies only to producers that it knows.
 			if p.cfg.Transaction || p.cfg.Request {
 				driver.Notify(p.needHeartbeat)
 			}
@@ -184,23 +188,23 @@ func (p *producer) runStep(f func(context.Context) error) error {
 // routeLoop, because a heartbeat to a stalled master blocks for seconds and must not delay finding the new
 // master.
 func (p *producer) heartbeatLoop() {
-	beat := staggeredTicks(p.ctx, heartbeatInterval, p.cfg.Stagger)
+	ticks := staggeredTicks(p.ctx, heartbeatInterval, p.cfg.Stagger)
 	for {
 		select {
 		case <-p.ctx.Done():
 			return
-		case <-beat:
+		case <-ticks:
 		case <-p.needHeartbeat:
 		}
 
-		if p.runStep(p.heartbeat) != nil {
+		if p.runStep(p.sendHeartbeat) != nil {
 			p.requestRoute()
 		}
 	}
 }
 
 func (p *producer) refreshRoute(ctx context.Context) error {
-	routes, err := p.nameServers.routes(ctx, p.topics)
+	routes, err := p.nameServers.fetchRoutes(ctx, p.topics)
 	if err == nil {
 		err = p.applyRoutes(routes)
 	}
@@ -220,8 +224,8 @@ func (p *producer) applyRoutes(routes []*route) error {
 	return nil
 }
 
-// heartbeat registers this producer with every master of the topic.
-func (p *producer) heartbeat(ctx context.Context) error {
+// sendHeartbeat registers this producer with every master of the topic.
+func (p *producer) sendHeartbeat(ctx context.Context) error {
 	body := producerHeartbeat(p.id, p.cfg.Group)
 	var first error
 	for _, m := range p.queues.Load().masters {
@@ -254,7 +258,7 @@ func (p *producer) Close(ctx context.Context) error {
 	select {
 	case <-p.inFlight.idle:
 		if p.cfg.OneWay { // the response shows that the broker has read the sends before it
-			err = p.heartbeat(ctx)
+			err = p.sendHeartbeat(ctx)
 		}
 	case <-ctx.Done():
 		err = i18n.Errorf("producer %s: %d sends without a response: %w", p.cfg.Instance, p.inFlight.count(), ctx.Err())
@@ -294,23 +298,23 @@ type writeQueues struct {
 }
 
 func (p *producer) newWriteQueues(routes []*route) *writeQueues {
-	o := &writeQueues{routes: routes, byTopic: make([][]writeQueue, len(routes))}
+	queues := &writeQueues{routes: routes, byTopic: make([][]writeQueue, len(routes))}
 	buffers := map[string]*sendBuffer{} // by broker name: behind a proxy, all have the same address
-	for t, r := range routes {
+	for topicIndex, r := range routes {
 		var m *master
 		for _, q := range r.writable {
 			if buffers[q.BrokerName] == nil {
 				buffers[q.BrokerName] = &sendBuffer{buffered: p.client.Batch(q.Addr, p.cfg.Timeout)}
-				o.masters = append(o.masters, q)
+				queues.masters = append(queues.masters, q)
 			}
 			if m == nil || m.name != q.BrokerName {
 				m = p.newMaster(&q, buffers[q.BrokerName])
 			}
-			o.byTopic[t] = append(o.byTopic[t], writeQueue{m, q.QueueID})
+			queues.byTopic[topicIndex] = append(queues.byTopic[topicIndex], writeQueue{m, q.QueueID})
 		}
 	}
 
-	return o
+	return queues
 }
 
 func (p *producer) newMaster(q *routedQueue, buffer *sendBuffer) *master {
@@ -340,9 +344,9 @@ func (p *producer) Flush() {
 	p.buffered = p.buffered[:0]
 }
 
-// buffer adds a call to those that wait for Flush. It is called by the goroutine that
+// bufferCall adds a call to those that wait for Flush. It is called by the goroutine that
 // calls Flush.
-func (p *producer) buffer(c *sendCall, cmd *protocol.Command) error {
+func (p *producer) bufferCall(c *sendCall, cmd *protocol.Command) error {
 	if m := c.to.sendBuffer; !m.hasBuffered {
 		m.hasBuffered = true
 		p.buffered = append(p.buffered, m)

@@ -27,8 +27,8 @@ var errNotMoved = i18n.Errorf("PULL_OFFSET_MOVED names the offset that was reque
 // and never commits beyond the first of them. With prefetch, the next pull is outstanding while messages are
 // handled.
 type puller struct {
-	c             *consumer
-	q             protocol.MessageQueue
+	consumer      *consumer
+	queue         protocol.MessageQueue
 	addr          atomic.Pointer[string]
 	ctx           context.Context           // ends when the puller is halted or the consumer is closed
 	halt          context.CancelFunc        // stops the puller; workers skip the messages that they have not begun
@@ -45,7 +45,7 @@ type puller struct {
 	header    protocol.PullMessageRequestHeader
 	responses chan *pullBatch
 
-	previous atomic.Int64 // offset of the last message fetched, -1 none; restart reads it
+	previous atomic.Int64 // offset of the last message fetched, -1 none; restartPuller reads it
 	frontier int64        // one past the highest offset fetched, or the start offset; owned by run
 
 	mu            sync.Mutex
@@ -59,25 +59,25 @@ type puller struct {
 
 // pullBatch is one pull request and its result. It is reused.
 type pullBatch struct {
-	p        *puller
-	code     protocol.ResponseCode
-	err      error
-	next     int64
-	fetched  time.Time
-	buf      []byte
-	msgs     []protocol.Message // alias buf
-	fetches  []driver.Fetch     // of each message
-	finished []bool
-	left     int
-	response protocol.PullMessageResponseHeader
-	done     remoting.Callback
-	state    atomic.Int32 // pullPending, pullCompleted or pullAbandoned
+	puller     *puller
+	code       protocol.ResponseCode
+	err        error
+	next       int64
+	fetched    time.Time
+	buf        []byte
+	msgs       []protocol.Message // alias buf
+	fetches    []driver.Fetch     // of each message
+	finished   []bool
+	unfinished int
+	response   protocol.PullMessageResponseHeader
+	done       remoting.Callback
+	state      atomic.Int32 // pullPending, pullCompleted or pullAbandoned
 }
 
-func newPuller(c *consumer, t routedQueue) *puller {
+func newPuller(c *consumer, queue routedQueue) *puller {
 	p := &puller{
-		c:             c,
-		q:             t.MessageQueue,
+		consumer:      c,
+		queue:         queue.MessageQueue,
 		responses:     make(chan *pullBatch, 1),
 		orderlyResult: make(chan bool, 1),
 		emptied:       make(chan struct{}, 1),
@@ -86,52 +86,54 @@ func newPuller(c *consumer, t routedQueue) *puller {
 	}
 
 	p.ctx, p.halt = context.WithCancel(c.ctx)
-	p.addr.Store(&t.Addr)
+	p.addr.Store(&queue.Addr)
 	p.previous.Store(-1)
 
 	p.header = protocol.PullMessageRequestHeader{
 		ConsumerGroup:        c.cfg.Group,
-		Topic:                t.Topic,
-		QueueID:              t.QueueID,
+		Topic:                queue.Topic,
+		QueueID:              queue.QueueID,
 		MaxMsgNums:           int32(c.cfg.PullBatch),
 		SuspendTimeoutMillis: pullSuspend.Milliseconds(),
 		ExpressionType:       protocol.ExpressionTag,
-		BrokerName:           t.BrokerName,
+		BrokerName:           queue.BrokerName,
 	}
-	if t.Topic != c.retryTopic {
+	if queue.Topic != c.retryTopic {
 		p.header.ExpressionType, _ = c.expression()
 	}
 	return p
 }
 
-func (p *puller) stopped() bool { return p.ctx.Err() != nil }
+func (p *puller) isStopped() bool { return p.ctx.Err() != nil }
 
-// pause waits for d. It returns false if the puller has been stopped.
-func (p *puller) pause(d time.Duration) bool { return driver.Sleep(p.ctx, d) }
+// sleep waits for d. It returns false if the puller has been stopped.
+func (p *puller) sleep(d time.Duration) bool { return driver.Sleep(p.ctx, d) }
 
 // run pulls until the queue goes away or the consumer is closed.
 func (p *puller) run() {
-	if !p.awaitLock() || !p.locate() || !p.awaitPredecessor() {
+	if !p.awaitLock() || !p.findStartOffset() || !p.awaitPredecessor() {
 		return
 	}
 
 	p.frontier = p.next
+	p.sendPull()
 
-	for p.sendPull(); ; {
+	for {
 		b, ok := p.awaitResponse()
 		if !ok {
 			return
 		}
-		if wait := p.accept(b); wait > 0 && !p.pause(wait) {
+		if wait := p.acceptResponse(b); wait > 0 && !p.sleep(wait) {
 			return
 		}
-		if p.c.strategy.prefetch {
+
+		if p.consumer.strategy.prefetch {
 			p.sendPull() // the next pull is outstanding while b is handled
 		}
-		if !p.c.strategy.deliver(p, b) {
+		if !p.consumer.strategy.deliver(p, b) {
 			return
 		}
-		if !p.c.strategy.prefetch {
+		if !p.consumer.strategy.prefetch {
 			p.sendPull()
 		}
 	}
@@ -151,9 +153,9 @@ func (p *puller) awaitResponse() (b *pullBatch, ok bool) {
 	}
 }
 
-// locate determines the start offset: the committed one, or else the beginning or end of the queue. It retries
+// findStartOffset determines the start offset: the committed one, or else the beginning or end of the queue. It retries
 // until it succeeds, and returns false if the puller has been stopped.
-func (p *puller) locate() bool {
+func (p *puller) findStartOffset() bool {
 	for !p.isLocated() {
 		offset, err := p.fetchStartOffset()
 		if err == nil {
@@ -161,9 +163,9 @@ func (p *puller) locate() bool {
 			return true
 		}
 
-		p.c.nameServers.reportError(driver.OpQueryOffset, err)
-		driver.Notify(p.c.needRebalance)
-		if !p.pause(p.c.backoff) {
+		p.consumer.nameServers.reportError(driver.OpQueryOffset, err)
+		driver.Notify(p.consumer.needRebalance)
+		if !p.sleep(p.consumer.backoff) {
 			return false
 		}
 	}
@@ -172,49 +174,52 @@ func (p *puller) locate() bool {
 }
 
 func (p *puller) isLocated() bool {
-	p.c.mu.Lock()
-	defer p.c.mu.Unlock()
+	p.consumer.mu.Lock()
+	defer p.consumer.mu.Unlock()
 	return p.located
 }
 
 func (p *puller) setStartOffset(offset int64) {
 	p.next = offset
+
 	p.mu.Lock()
 	p.position = offset
 	p.mu.Unlock()
-	p.c.mu.Lock()
-	defer p.c.mu.Unlock()
+
+	p.consumer.mu.Lock()
+	defer p.consumer.mu.Unlock()
+
 	p.located = true
-	p.c.checkReady()
+	p.consumer.checkReady()
 }
 
 func (p *puller) fetchStartOffset() (int64, error) {
-	p.c.locating <- struct{}{}
-	defer func() { <-p.c.locating }()
+	p.consumer.locating <- struct{}{}
+	defer func() { <-p.consumer.locating }()
 
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 
-	q := routedQueue{p.q, *p.addr.Load()}
-	if p.c.cfg.Broadcast {
-		if at, ok := p.c.localOffset(p.q); ok {
+	q := routedQueue{p.queue, *p.addr.Load()}
+	if p.consumer.cfg.Broadcast {
+		if at, ok := p.consumer.localOffset(p.queue); ok {
 			return at, nil
 		}
 		return p.defaultOffset(ctx, q)
 	}
 
-	at, err := nodeAt(p.c.client, q.Addr).CommittedOffset(ctx, p.c.cfg.Group, p.q)
+	at, err := nodeAt(p.consumer.client, q.Addr).CommittedOffset(ctx, p.consumer.cfg.Group, p.queue)
 	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		at, err = p.defaultOffset(ctx, q)
 	} else if at > 0 { // 0 is also the response for a group without an offset, if the queue is young
 		return at, err
 	}
 
-	if err == nil && !p.stopped() {
+	if err == nil && !p.isStopped() {
 		// If a group's first commits for a topic arrive together, Java's broker acknowledges all of them but may keep only one
 		// (ConsumerOffsetManager.commitOffset in 5.3.3). The first commits therefore carry the start offsets, which are repeated.
-		_, failed := invoke(ctx, p.c.client, q.Addr, commitCommand(p.c.cfg.Group, p.q, at))
-		p.c.nameServers.reportError(driver.OpCommit, failed)
+		_, failed := invoke(ctx, p.consumer.client, q.Addr, commitCommand(p.consumer.cfg.Group, p.queue, at))
+		p.consumer.nameServers.reportError(driver.OpCommit, failed)
 	}
 
 	return at, err
@@ -222,8 +227,8 @@ func (p *puller) fetchStartOffset() (int64, error) {
 
 // defaultOffset returns where a group without an offset starts.
 func (p *puller) defaultOffset(ctx context.Context, q routedQueue) (int64, error) {
-	if p.c.cfg.FromLast && p.q.Topic != p.c.retryTopic {
-		return nodeAt(p.c.client, q.Addr).MaxOffset(ctx, q.header())
+	if p.consumer.cfg.FromLast && p.queue.Topic != p.consumer.retryTopic {
+		return nodeAt(p.consumer.client, q.Addr).MaxOffset(ctx, q.header())
 	}
 	// Like Java's client, begin at 0 and let the broker correct that in its response to the pull. Querying the
 	// minimum offset needs the permission Get, which a consumer may lack.
@@ -240,12 +245,12 @@ func (c *consumer) localOffset(q protocol.MessageQueue) (int64, bool) {
 // awaitPredecessor waits for the current message of the previous puller, if messages are handled
 // one at a time. It returns false if the puller has been stopped.
 func (p *puller) awaitPredecessor() bool {
-	if p.predecessor == nil || !p.c.strategy.sequential {
+	if p.predecessor == nil || !p.consumer.strategy.sequential {
 		return true
 	}
 
-	for p.predecessor.busy() {
-		if !p.pause(time.Millisecond) {
+	for p.predecessor.hasRunningHandlers() {
+		if !p.sleep(time.Millisecond) {
 			return false
 		}
 	}
@@ -261,7 +266,7 @@ func (p *puller) sendPull() {
 	p.header.QueueOffset = p.next
 	p.header.SysFlag = protocol.PullSuspend
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &p.header}
-	if err := p.c.client.GoTimeout(*p.addr.Load(), &cmd, pullTimeout, b.done); err != nil {
+	if err := p.consumer.client.GoTimeout(*p.addr.Load(), &cmd, pullTimeout, b.done); err != nil {
 		b.complete(nil, err)
 	}
 }
@@ -276,7 +281,7 @@ func (p *puller) newBatch() *pullBatch {
 		return b
 	}
 
-	b := &pullBatch{p: p}
+	b := &pullBatch{puller: p}
 	b.done = b.complete
 	return b
 }
@@ -292,21 +297,21 @@ func (b *pullBatch) complete(resp *protocol.Command, err error) {
 	b.buf = b.buf[:0]
 	b.msgs = b.msgs[:0]
 	b.finished = b.finished[:0]
-	b.left = 0
+	b.unfinished = 0
 	if err == nil {
 		b.code = resp.Status
-		b.read(resp)
+		b.decodeResponse(resp)
 	}
 
 	if b.err == nil && b.code == protocol.RespPullOffsetMoved {
-		if b.next != b.p.header.QueueOffset {
-			b.p.c.restart(b.p, b.p.resumeOffset(b.next))
+		if b.next != b.puller.header.QueueOffset {
+			b.puller.consumer.restartPuller(b.puller, b.puller.resumeOffset(b.next))
 			return
 		}
 		b.err = errNotMoved
 	}
 
-	b.p.responses <- b // never blocks: only one pull is outstanding
+	b.puller.responses <- b // never blocks: only one pull is outstanding
 }
 
 // resumeOffset returns where to continue after PULL_OFFSET_MOVED to next. The log of a new master may end below
@@ -318,7 +323,7 @@ func (p *puller) resumeOffset(next int64) int64 {
 	return min(next, p.processedOffset())
 }
 
-func (b *pullBatch) read(resp *protocol.Command) {
+func (b *pullBatch) decodeResponse(resp *protocol.Command) {
 	if !isPullResult(resp.Status) {
 		b.err = responseError(resp)
 		return
@@ -340,20 +345,20 @@ func (b *pullBatch) read(resp *protocol.Command) {
 		b.msgs = append(b.msgs, protocol.Message{})
 		n, err := protocol.DecodeMessage(b.buf[at:], &b.msgs[len(b.msgs)-1])
 		if err != nil {
-			b.err = i18n.Errorf("messages of %s queue %d: %w", b.p.q.Topic, b.p.q.QueueID, err)
+			b.err = i18n.Errorf("messages of %s queue %d: %w", b.puller.queue.Topic, b.puller.queue.QueueID, err)
 			return
 		}
 		at += n
 	}
 }
 
-// accept advances past a response, and returns how long to wait before the next pull.
-func (p *puller) accept(b *pullBatch) (wait time.Duration) {
+// acceptResponse advances past a response, and returns how long to wait before the next pull.
+func (p *puller) acceptResponse(b *pullBatch) (wait time.Duration) {
 	if b.err != nil {
 		p.handleFailure(b.err)
 		b.msgs = b.msgs[:0]
 		b.next = p.next
-		return p.c.backoff
+		return p.consumer.backoff
 	}
 
 	p.recordFetches(b)
@@ -383,18 +388,18 @@ func (p *puller) recordFetches(b *pullBatch) {
 
 // handleFailure reports a failed pull and triggers recovery.
 func (p *puller) handleFailure(err error) {
-	if p.stopped() {
+	if p.isStopped() {
 		return
 	}
 
 	if protocol.IsResponseError(err) {
-		driver.Notify(p.c.needHeartbeat) // after a restart the broker does not know this member
+		driver.Notify(p.consumer.needHeartbeat) // after a restart the broker does not know this member
 	} else if !errors.Is(err, remoting.ErrTimeout) {
-		driver.Notify(p.c.needHeartbeat)
-		driver.Notify(p.c.needRebalance)
+		driver.Notify(p.consumer.needHeartbeat)
+		driver.Notify(p.consumer.needRebalance)
 	}
 
-	p.c.nameServers.reportError(driver.OpPull, err)
+	p.consumer.nameServers.reportError(driver.OpPull, err)
 }
 
 // States of a pull.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -44,7 +43,8 @@ func (c *consumer) subscriptions() []protocol.SubscriptionData {
 	}
 
 	out := make([]protocol.SubscriptionData, 0, len(c.topics)+1)
-	for _, own.Topic = range c.topics {
+	for _, topic := range c.topics {
+		own.Topic = topic
 		out = append(out, own)
 	}
 
@@ -57,7 +57,7 @@ func (c *consumer) subscriptions() []protocol.SubscriptionData {
 
 // sendToBrokers sends a request to every broker of the topics, and returns the errors.
 func (c *consumer) sendToBrokers(ctx context.Context, cmd *protocol.Command) (failed []error) {
-	return fanOut(ctx, stragglerTimeout, slices.Values(c.brokers()), func(ctx context.Context, addr string) error {
+	return fanOut(ctx, stragglerTimeout, slices.Values(c.brokerAddresses()), func(ctx context.Context, addr string) error {
 		_, err := invoke(ctx, c.client, addr, cmd)
 		return err
 	})
@@ -85,14 +85,14 @@ func (c *consumer) checkExpression(ctx context.Context) error {
 // perhaps only a slave, is tolerated.
 func (c *consumer) fatalError(failed []error) error {
 	err := errors.Join(failed...)
-	if protocol.IsResponseError(err) || len(failed) == len(c.brokers()) {
+	if protocol.IsResponseError(err) || len(failed) == len(c.brokerAddresses()) {
 		return err
 	}
 	return nil
 }
 
-// heartbeat makes this client a member of the group at every broker of its topics.
-func (c *consumer) heartbeat(ctx context.Context) error {
+// sendHeartbeat makes this client a member of the group at every broker of its topics.
+func (c *consumer) sendHeartbeat(ctx context.Context) error {
 	return errors.Join(c.sendToBrokers(ctx, c.heartbeatRequest())...)
 }
 
@@ -126,7 +126,7 @@ func (c *consumer) heartbeatRequest() *protocol.Command {
 	})}
 }
 
-func (c *consumer) brokers() []string {
+func (c *consumer) brokerAddresses() []string {
 	out := slices.Clone(c.retryRoute.brokers)
 	for _, r := range c.routes {
 		out = append(out, r.brokers...)
@@ -138,7 +138,7 @@ func (c *consumer) brokers() []string {
 // rebalance looks up the routes and takes this member's share of the queues. If it cannot get the member list,
 // it keeps its current queues.
 func (c *consumer) rebalance(ctx context.Context) error {
-	routes, err := c.nameServers.routes(ctx, c.topics)
+	routes, err := c.nameServers.fetchRoutes(ctx, c.topics)
 	if err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (c *consumer) rebalance(ctx context.Context) error {
 	c.routes = routes
 
 	if c.retryTopic != "" {
-		if r, err := c.nameServers.route(ctx, c.retryTopic); err == nil { // it may not exist yet
+		if r, err := c.nameServers.fetchRoute(ctx, c.retryTopic); err == nil { // it may not exist yet
 			c.retryRoute = r
 		}
 	}
@@ -175,20 +175,9 @@ func (c *consumer) rebalance(ctx context.Context) error {
 
 // allocateQueues returns this member's queues. With broadcasting these are all queues.
 func (c *consumer) allocateQueues(ctx context.Context) (map[protocol.MessageQueue]routedQueue, error) {
-	var members []string
-	if !c.cfg.Broadcast {
-		var err error
-		if members, err = c.members(ctx, c.routes[0].brokers); err != nil {
-			driver.Notify(c.needHeartbeat) // a new master does not know the group's members yet
-			return nil, err
-		}
-		if !slices.Contains(members, c.id) {
-			driver.Notify(c.needHeartbeat)
-			return nil, i18n.Errorf("group %s does not know %s yet", c.cfg.Group, c.id)
-		}
-		if !c.assembled(len(members)) {
-			return nil, i18n.Errorf("group %s has %d of the %d members that start together", c.cfg.Group, len(members), c.cfg.Together)
-		}
+	members, err := c.membersToShareWith(ctx)
+	if err != nil {
+		return nil, err
 	}
 
 	mine := map[protocol.MessageQueue]routedQueue{}
@@ -205,10 +194,32 @@ func (c *consumer) allocateQueues(ctx context.Context) (map[protocol.MessageQueu
 	return mine, nil
 }
 
-// assembled reports whether the group has enough members for this one to take queues. Members that start
+// membersToShareWith returns the members among which the queues are divided, or an error if it is too early to divide them.
+// With broadcasting there are none.
+func (c *consumer) membersToShareWith(ctx context.Context) ([]string, error) {
+	if c.cfg.Broadcast {
+		return nil, nil
+	}
+
+	members, err := c.fetchMembers(ctx, c.routes[0].brokers)
+	switch {
+	case err != nil:
+		driver.Notify(c.needHeartbeat) // a new master does not know the group's members yet
+		return nil, err
+	case !slices.Contains(members, c.id):
+		driver.Notify(c.needHeartbeat)
+		return nil, i18n.Errorf("group %s does not know %s yet", c.cfg.Group, c.id)
+	case !c.isAssembled(len(members)):
+		return nil, i18n.Errorf("group %s has %d of the %d members that start together", c.cfg.Group, len(members), c.cfg.Together)
+	}
+
+	return members, nil
+}
+
+// isAssembled reports whether the group has enough members for this one to take queues. Members that start
 // together wait for each other. Otherwise the first one would take all queues, and consume duplicates until it
 // learned of the others.
-func (c *consumer) assembled(members int) bool {
+func (c *consumer) isAssembled(members int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.balanced || members >= c.cfg.Together || time.Since(c.started) > assemblyTimeout
@@ -218,10 +229,10 @@ func (c *consumer) assembled(members int) bool {
 const stragglerTimeout = time.Second
 
 // fanOut calls f for all addresses at the same time, so that a frozen broker does not
-// delay the others, and returns the errors. left is the time that the others have once
+// delay the others, and returns the errors. grace is the time that the others have once
 // one has succeeded.
 func fanOut(
-	ctx context.Context, left time.Duration, addrs iter.Seq[string], f func(ctx context.Context, addr string) error,
+	ctx context.Context, grace time.Duration, addrs iter.Seq[string], f func(ctx context.Context, addr string) error,
 ) (failed []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -232,7 +243,7 @@ func fanOut(
 		all.Go(func() {
 			err := f(ctx, addr)
 			if err == nil {
-				time.AfterFunc(left, cancel)
+				time.AfterFunc(grace, cancel)
 				return
 			}
 			mu.Lock()
@@ -245,10 +256,10 @@ func fanOut(
 	return failed
 }
 
-// members returns the union of the group's members over all brokers. One broker is not enough: after a restart
+// fetchMembers returns the union of the group's members over all brokers. One broker is not enough: after a restart
 // it knows only the clients that have sent a heartbeat since, and a member that took the others' queues would
 // consume duplicates.
-func (c *consumer) members(ctx context.Context, brokers []string) ([]string, error) {
+func (c *consumer) fetchMembers(ctx context.Context, brokers []string) ([]string, error) {
 	var mu sync.Mutex
 	var ids []string
 	failed := fanOut(ctx, stragglerTimeout, slices.Values(brokers), func(ctx context.Context, addr string) error {
@@ -296,8 +307,8 @@ func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, 
 	}
 
 	for q, p := range c.owned {
-		if t, ok := mine[q]; ok {
-			p.setMaster(t.Addr)
+		if routed, ok := mine[q]; ok {
+			p.setMaster(routed.Addr)
 			continue
 		}
 		if missing[q.BrokerName] {
@@ -307,12 +318,12 @@ func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, 
 		delete(c.owned, q)
 		c.releasing[q] = true
 		p.halt() // immediately: another member may already consume the queue
-		c.releases.Go(p.release)
+		c.releases.Go(p.releaseQueue)
 	}
 
-	for q, t := range mine {
+	for q, routed := range mine {
 		if c.owned[q] == nil && !c.releasing[q] {
-			c.start(newPuller(c, t))
+			c.startPuller(newPuller(c, routed))
 		}
 	}
 
@@ -320,18 +331,18 @@ func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, 
 	c.checkReady()
 }
 
-// start runs a puller. The caller holds c.mu.
-func (c *consumer) start(p *puller) {
-	c.owned[p.q] = p
+// startPuller runs a puller. The caller holds c.mu.
+func (c *consumer) startPuller(p *puller) {
+	c.owned[p.queue] = p
 	c.loops.Go(p.run)
 }
 
-// restart replaces p with a puller that starts at offset. Messages that p is still handling are not committed.
-func (c *consumer) restart(p *puller, offset int64) {
+// restartPuller replaces p with a puller that starts at offset. Messages that p is still handling are not committed.
+func (c *consumer) restartPuller(p *puller, offset int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.ctx.Err() != nil || c.owned[p.q] != p {
+	if c.ctx.Err() != nil || c.owned[p.queue] != p {
 		return
 	}
 
@@ -341,146 +352,22 @@ func (c *consumer) restart(p *puller, offset int64) {
 	}
 
 	c.nameServers.log.Log(context.Background(), level, "queue restarts at another offset",
-		"topic", p.q.Topic, "queue", p.q.QueueID, "offset", offset)
-	next := newPuller(c, routedQueue{p.q, *p.addr.Load()})
+		"topic", p.queue.Topic, "queue", p.queue.QueueID, "offset", offset)
+
+	next := newPuller(c, routedQueue{p.queue, *p.addr.Load()})
 	next.predecessor = p
 	next.next = offset
 	next.position = offset
 	next.located = true
 	next.lockedAt.Store(p.lockedAt.Load())
 	next.previous.Store(p.previous.Load())
+
 	p.halt()
-	c.start(next)
+	c.startPuller(next)
 	c.checkReady()
 }
 
 // matchesTag compares the text of a tag: the broker only compares hashes.
 func (c *consumer) matchesTag(topic, tag string) bool {
 	return c.tags == nil || c.cfg.SQL != "" || topic == c.retryTopic || slices.Contains(c.tags, tag)
-}
-
-// A broker keeps a queue lock for one minute after the last request for it. A member renews it every 20 s, and
-// relies on it for only half of that minute.
-const (
-	lockInterval = 20 * time.Second
-	lockValidity = 30 * time.Second
-	lockTTL      = time.Minute
-)
-
-// lockAll locks all owned queues at their brokers, and renews existing locks. It
-// returns an error if some could not be locked because another member still has them.
-func (c *consumer) lockAll(ctx context.Context) error {
-	byName := byBroker(c.pullers())
-	return errors.Join(fanOut(ctx, requestTimeout, maps.Keys(byName), func(ctx context.Context, name string) error {
-		return c.lockAt(ctx, *byName[name][0].addr.Load(), byName[name])
-	})...)
-}
-
-// byBroker returns pullers by the name of their broker. A proxy forwards a request to only one.
-func byBroker(pullers []*puller) map[string][]*puller {
-	out := map[string][]*puller{}
-	for _, p := range pullers {
-		out[p.q.BrokerName] = append(out[p.q.BrokerName], p)
-	}
-	return out
-}
-
-func (c *consumer) lockAt(ctx context.Context, addr string, pullers []*puller) error {
-	requested := time.Now()
-	resp, err := invoke(ctx, c.client, addr, &protocol.Command{Code: protocol.CodeLockBatchMQ, Body: c.lockBody(pullers)})
-	if err != nil {
-		return err
-	}
-
-	var result protocol.LockBatchResult
-	if err := protocol.Unmarshal(resp.Body, &result); err != nil {
-		return i18n.Errorf("queues locked at %s: %w", addr, err)
-	}
-
-	locked := map[protocol.MessageQueue]bool{}
-	for _, q := range result.LockOKMQSet {
-		locked[q] = true
-	}
-
-	missing := 0
-	for _, p := range pullers {
-		if !p.recordLock(locked[p.q], requested) {
-			missing++
-		}
-	}
-
-	if missing > 0 {
-		return i18n.Errorf("group %s: %d queues of %s are locked by others", c.cfg.Group, missing, addr)
-	}
-	return nil
-}
-
-func (c *consumer) lockBody(pullers []*puller) []byte {
-	body := protocol.LockBatchBody{ConsumerGroup: c.cfg.Group, ClientID: c.id}
-	for _, p := range pullers {
-		body.MQSet = append(body.MQSet, p.q)
-	}
-	return protocol.Marshal(&body)
-}
-
-// recordLock records the result of a lock request, and reports whether p holds its queue. If another member may
-// have held the lock in between, the queue is dropped, so that the next rebalance restarts it at the committed
-// offset.
-func (p *puller) recordLock(held bool, requested time.Time) bool {
-	before := p.lockedAt.Load()
-	if before != nil && (!held || requested.Sub(*before) > lockTTL) {
-		p.c.dropQueue(p)
-		return false
-	}
-	if held {
-		p.lockedAt.Store(&requested)
-		driver.Notify(p.locked)
-	}
-
-	return held
-}
-
-// dropQueue stops the puller of a queue whose lock was lost.
-func (c *consumer) dropQueue(p *puller) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.owned[p.q] == p {
-		delete(c.owned, p.q)
-		p.halt()
-		driver.Notify(c.needRebalance)
-	}
-}
-
-func (p *puller) hasValidLock() bool {
-	at := p.lockedAt.Load()
-	return at != nil && time.Since(*at) <= lockValidity
-}
-
-// awaitLock waits until the queue is locked, if it needs a lock. It returns false if
-// the puller has been stopped.
-func (p *puller) awaitLock() bool {
-	for p.c.strategy.locks && !p.hasValidLock() {
-		select {
-		case <-p.locked:
-		case <-p.ctx.Done():
-			return false
-		}
-	}
-	return !p.stopped()
-}
-
-// unlock releases the locks of queues. If that fails, the locks expire within a minute.
-func (c *consumer) unlock(ctx context.Context, pullers []*puller) {
-	if !c.strategy.locks {
-		return
-	}
-
-	byName := byBroker(pullers)
-	for _, err := range fanOut(ctx, stragglerTimeout, maps.Keys(byName), func(ctx context.Context, name string) error {
-		unlock := &protocol.Command{Code: protocol.CodeUnlockBatchMQ, Body: c.lockBody(byName[name])}
-		_, err := invoke(ctx, c.client, *byName[name][0].addr.Load(), unlock)
-		return err
-	}) {
-		c.nameServers.log.Debug("unlocking queues failed", "group", c.cfg.Group, "error", err)
-	}
 }

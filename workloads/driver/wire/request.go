@@ -23,11 +23,11 @@ type pendingRequests struct {
 // pendingRequest is one request that waits for its reply. The goroutine that removes it from
 // the map ends its call.
 type pendingRequest struct {
-	c        *sendCall
+	call     *sendCall
 	deadline time.Time
 	stored   bool // the send has completed with res
 	replied  bool
-	res      driver.Result
+	result   driver.Result
 }
 
 // add registers a call as a request, and appends the properties that Java's client sets for one.
@@ -39,13 +39,13 @@ func (q *pendingRequests) add(c *sendCall, b []byte) []byte {
 		q.waiting = map[string]*pendingRequest{}
 	}
 
-	q.waiting[c.correlationID] = &pendingRequest{c: c, deadline: time.Now().Add(c.p.cfg.Timeout)}
+	q.waiting[c.correlationID] = &pendingRequest{call: c, deadline: time.Now().Add(c.producer.cfg.Timeout)}
 	q.mu.Unlock()
 
 	b = appendUniqKey(b)
 	b = protocol.AppendProperty(b, protocol.PropCorrelationID, c.correlationID)
-	b = protocol.AppendProperty(b, protocol.PropReplyToClient, c.p.id)
-	return appendNumber(b, protocol.PropTTL, c.p.cfg.Timeout.Milliseconds())
+	b = protocol.AppendProperty(b, protocol.PropReplyToClient, c.producer.id)
+	return appendNumber(b, protocol.PropTTL, c.producer.cfg.Timeout.Milliseconds())
 }
 
 // drop forgets a call that was not sent.
@@ -62,8 +62,8 @@ func (q *pendingRequests) drop(c *sendCall) {
 func (q *pendingRequests) onSendResult(c *sendCall, res driver.Result) {
 	q.mu.Lock()
 	r := q.waiting[c.correlationID]
-	over := r.replied || res.Outcome != driver.Acked
-	if over {
+	isFinished := r.replied || res.Outcome != driver.Acked
+	if isFinished {
 		delete(q.waiting, c.correlationID)
 	}
 	if r.replied {
@@ -71,10 +71,10 @@ func (q *pendingRequests) onSendResult(c *sendCall, res driver.Result) {
 	}
 
 	r.stored = true
-	r.res = res
+	r.result = res
 	q.mu.Unlock()
 
-	if over {
+	if isFinished {
 		c.finish(res)
 	}
 }
@@ -94,16 +94,16 @@ func (p *producer) onReply(r *remoting.Request) {
 func (q *pendingRequests) reply(id string) {
 	q.mu.Lock()
 	r := q.waiting[id]
-	over := r != nil && r.stored
-	if over {
+	isFinished := r != nil && r.stored
+	if isFinished {
 		delete(q.waiting, id)
 	} else if r != nil {
 		r.replied = true
 	}
 	q.mu.Unlock()
 
-	if over {
-		r.c.finish(r.res)
+	if isFinished {
+		r.call.finish(r.result)
 	}
 }
 
@@ -124,18 +124,18 @@ func (p *producer) sweepRequests() {
 
 func (q *pendingRequests) expire(now time.Time) {
 	for _, r := range q.removeIf(func(r *pendingRequest) bool { return r.stored && !now.Before(r.deadline) }) {
-		r.res.Outcome = driver.NoReply
-		r.res.Remark = "the message was stored; nobody replied in time"
-		r.c.finish(r.res)
+		r.result.Outcome = driver.NoReply
+		r.result.Remark = "the message was stored; nobody replied in time"
+		r.call.finish(r.result)
 	}
 }
 
 // abandon ends the remaining requests when the connections are closed.
 func (q *pendingRequests) abandon() {
 	for _, r := range q.removeIf(func(*pendingRequest) bool { return true }) {
-		r.res.Outcome = driver.Broken
-		r.res.Remark = "closed before the reply arrived"
-		r.c.finish(r.res)
+		r.result.Outcome = driver.Broken
+		r.result.Remark = "closed before the reply arrived"
+		r.call.finish(r.result)
 	}
 }
 
@@ -154,9 +154,9 @@ func (q *pendingRequests) removeIf(f func(*pendingRequest) bool) (out []*pending
 	return out
 }
 
-// reply sends the reply to a request, through the broker that the request came from. It
+// sendReply sends the reply to a request, through the broker that the request came from. It
 // does not wait for the result.
-func (c *consumer) reply(m *protocol.Message, r *driver.Received, addr string) {
+func (c *consumer) sendReply(m *protocol.Message, r *driver.Received, addr string) {
 	if c.cfg.Reply == nil {
 		return
 	}
@@ -177,15 +177,15 @@ func (c *consumer) reply(m *protocol.Message, r *driver.Received, addr string) {
 func replyTo(m *protocol.Message, group, broker string) (cmd *protocol.Command, ok bool) {
 	props := protocol.AppendProperty(nil, protocol.PropMessageType, protocol.ReplyMessageType)
 	for _, name := range []string{protocol.PropCorrelationID, protocol.PropReplyToClient, protocol.PropTTL} {
-		v, there := protocol.Property(m.Properties, name)
-		if !there {
+		v, found := protocol.Property(m.Properties, name)
+		if !found {
 			return nil, false
 		}
 		props = protocol.AppendProperty(props, name, v)
 	}
 
-	cluster, there := protocol.Property(m.Properties, protocol.PropCluster)
-	if !there {
+	cluster, found := protocol.Property(m.Properties, protocol.PropCluster)
+	if !found {
 		return nil, false
 	}
 

@@ -120,12 +120,12 @@ func (w *routeWatchers) observe(topic string, r *route) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	now := strings.Join(r.masters, ";")
-	if len(w.channels[topic]) == 0 || w.masters[topic] == now {
+	masters := strings.Join(r.masters, ";")
+	if len(w.channels[topic]) == 0 || w.masters[topic] == masters {
 		return
 	}
 
-	w.masters[topic] = now
+	w.masters[topic] = masters
 
 	for _, c := range w.channels[topic] {
 		driver.Notify(c)
@@ -188,7 +188,7 @@ func newNameServers(opts *Options) (*nameServers, error) {
 	if opts.Log == nil {
 		opts.Log = slog.Default()
 	}
-	return &nameServers{addrs: opts.NameServers, client: opts.client(0), log: opts.Log, cluster: opts.Cluster}, nil
+	return &nameServers{addrs: opts.NameServers, client: opts.newClient(0), log: opts.Log, cluster: opts.Cluster}, nil
 }
 
 // invoke tries the name servers in turn until one responds, even with an error code. One that does not respond
@@ -224,8 +224,8 @@ func (n *nameServers) invokeOne(ctx context.Context, addr string, left int, cmd 
 	return invoke(ctx, n.client, addr, cmd)
 }
 
-// route looks up the route of a topic, and notifies the watchers of a change.
-func (n *nameServers) route(ctx context.Context, topic string) (*route, error) {
+// fetchRoute looks up the route of a topic, and notifies the watchers of a change.
+func (n *nameServers) fetchRoute(ctx context.Context, topic string) (*route, error) {
 	data, err := admin.New(n.invoke).Route(ctx, topic)
 	if err != nil {
 		return nil, i18n.Errorf("route of topic %s: %w", topic, err)
@@ -265,8 +265,8 @@ func brokersOfCluster(info *protocol.ClusterInfo, cluster string) (map[string]pr
 	return found[cluster], nil
 }
 
-// masters returns the addresses of all masters of the cluster by broker name.
-func (n *nameServers) masters(ctx context.Context) (map[string]string, error) {
+// fetchMasters returns the addresses of all masters of the cluster by broker name.
+func (n *nameServers) fetchMasters(ctx context.Context) (map[string]string, error) {
 	info, err := admin.New(n.invoke).ClusterInfo(ctx)
 	if err != nil {
 		return nil, i18n.Errorf("brokers of the cluster: %w", err)

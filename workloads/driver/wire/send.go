@@ -17,8 +17,8 @@ import (
 // sendCall is one outstanding send. It is cached in its message, so that sending does not allocate. It is kept
 // small, because one CPU writes it and another, which receives the response, reads it.
 type sendCall struct {
-	p             *producer
-	m             *driver.Message
+	producer      *producer
+	message       *driver.Message
 	to            writeQueue
 	done          remoting.Callback
 	correlationID string // of a request-reply message, else ""
@@ -27,12 +27,12 @@ type sendCall struct {
 // callOf returns the call of m, or makes one.
 func (p *producer) callOf(m *driver.Message) *sendCall {
 	c, ok := m.Driver.(*sendCall)
-	if !ok || c.m != m { // it belongs to another driver, or m is a copy
-		c = &sendCall{m: m}
+	if !ok || c.message != m { // it belongs to another driver, or m is a copy
+		c = &sendCall{message: m}
 		c.done = c.complete
 		m.Driver = c
 	}
-	c.p = p
+	c.producer = p
 	return c
 }
 
@@ -42,10 +42,10 @@ func (c *sendCall) complete(resp *protocol.Command, err error) {
 	var response protocol.SendMessageResponseHeader
 	res := c.result(resp, &response, err)
 	switch {
-	case c.m.Transaction != driver.TxNone && len(c.m.Batch) == 0:
+	case c.message.Transaction != driver.TxNone && len(c.message.Batch) == 0:
 		c.endTransaction(res, &response)
 	case c.correlationID != "":
-		c.p.requests.onSendResult(c, res)
+		c.producer.requests.onSendResult(c, res)
 	default:
 		c.finish(res)
 	}
@@ -54,8 +54,9 @@ func (c *sendCall) complete(resp *protocol.Command, err error) {
 func (c *sendCall) result(resp *protocol.Command, response *protocol.SendMessageResponseHeader, err error) driver.Result {
 	res := driver.Result{Broker: c.to.name, Queue: c.to.queue, Offset: -1}
 	if err != nil {
-		c.p.requestRoute()
-		res.Outcome, res.Remark = outcomeOf(err), err.Error()
+		c.producer.requestRoute()
+		res.Outcome = outcomeOfError(err)
+		res.Remark = err.Error()
 		return res
 	}
 
@@ -70,18 +71,18 @@ func (c *sendCall) result(resp *protocol.Command, response *protocol.SendMessage
 		if err := response.Decode(resp.Fields); err == nil {
 			res.Queue = response.QueueID
 			res.Offset = response.QueueOffset
-			if c.m.IsDelayed() {
+			if c.message.IsDelayed() {
 				res.Offset = -1 // the response has the offset in the delay queue
 			}
 		}
 	case driver.Rejected, driver.Busy: // a master that has become a slave reports busy
-		c.p.requestRoute()
+		c.producer.requestRoute()
 	}
 
 	return res
 }
 
-func outcomeOf(err error) driver.Outcome {
+func outcomeOfError(err error) driver.Outcome {
 	switch {
 	case errors.Is(err, remoting.ErrTimeout):
 		return driver.Timeout
@@ -93,19 +94,19 @@ func outcomeOf(err error) driver.Outcome {
 
 // finish returns the message, with its call, to the engine.
 func (c *sendCall) finish(r driver.Result) {
-	p := c.p
+	p := c.producer
 	c.correlationID = ""
-	p.cfg.Done(c.m, r)
+	p.cfg.Done(c.message, r)
 	p.inFlight.end()
 }
 
 // requestBuffer is the memory in which a send request is built. It is pooled, so that it stays in the CPU
 // cache.
 type requestBuffer struct {
-	command protocol.Command
-	header  protocol.TemplateSend
-	props   []byte
-	batch   []byte // or a compressed body
+	command           protocol.Command
+	header            protocol.TemplateSend
+	encodedProperties []byte
+	batch             []byte // or a compressed body
 }
 
 var requestBuffers = sync.Pool{New: func() any { return new(requestBuffer) }}
@@ -114,13 +115,14 @@ var requestBuffers = sync.Pool{New: func() any { return new(requestBuffer) }}
 const defaultProperties = protocol.PropWait + "\x01true\x02"
 
 var compressionFlags = map[workloads.Compression]int32{
-	workloads.Zlib: protocol.SysFlagCompressionZLIB, workloads.LZ4: protocol.SysFlagCompressionLZ4,
+	workloads.Zlib: protocol.SysFlagCompressionZLIB,
+	workloads.LZ4:  protocol.SysFlagCompressionLZ4,
 	workloads.Zstd: protocol.SysFlagCompressionZSTD,
 }
 
 // fill builds the request of a call, which is valid until the next fill.
 func (f *requestBuffer) fill(c *sendCall) error {
-	m := c.m
+	m := c.message
 	f.header = protocol.TemplateSend{
 		SendTemplate:  c.to.single,
 		QueueID:       c.to.queue,
@@ -136,27 +138,27 @@ func (f *requestBuffer) fill(c *sendCall) error {
 		f.header.SysFlag = protocol.SysFlagPrepared
 	}
 
-	if body, ok := rocketmq.Compress(f.batch[:0], m.Body, c.p.cfg.Compression, c.p.cfg.CompressFrom); ok {
+	if body, ok := rocketmq.Compress(f.batch[:0], m.Body, c.producer.cfg.Compression, c.producer.cfg.CompressFrom); ok {
 		f.batch = body
 		f.command.Body = body
-		f.header.SysFlag |= protocol.SysFlagCompressed | compressionFlags[c.p.cfg.Compression]
+		f.header.SysFlag |= protocol.SysFlagCompressed | compressionFlags[c.producer.cfg.Compression]
 	}
 
-	if b := f.properties(c); len(b) > 0 {
+	if b := f.encodeProperties(c); len(b) > 0 {
 		f.header.Properties = protocol.UnsafeString(b)
 	}
 	return nil
 }
 
-// properties encodes the properties of a message. It returns nil if defaultProperties will do.
-func (f *requestBuffer) properties(c *sendCall) []byte {
-	m := c.m
+// encodeProperties encodes the properties of a message. It returns nil if defaultProperties will do.
+func (f *requestBuffer) encodeProperties(c *sendCall) []byte {
+	m := c.message
 	plain := m.Key == "" && m.Tag == "" && len(m.Properties) == 0 && m.DelayLevel <= 0 && !m.HasPriority
 	if plain && m.DeliverAt.IsZero() && m.Transaction == driver.TxNone && !m.Request {
 		return nil
 	}
 
-	b := appendProperties(f.props[:0], m.Key, m.Tag)
+	b := appendProperties(f.encodedProperties[:0], m.Key, m.Tag)
 	if m.FIFO {
 		b = protocol.AppendProperty(b, protocol.PropShardingKey, m.Key)
 	}
@@ -170,27 +172,27 @@ func (f *requestBuffer) properties(c *sendCall) []byte {
 		b = appendNumber(b, protocol.PropTimerDeliverMs, m.DeliverAt.UnixMilli())
 	}
 	if m.Transaction != driver.TxNone {
-		b = appendTransaction(b, c.p.cfg.Group, m.Check)
+		b = appendTransaction(b, c.producer.cfg.Group, m.Check)
 	}
 	if m.Request {
-		b = c.p.requests.add(c, b)
+		b = c.producer.requests.add(c, b)
 	}
 
-	f.props = appendUser(b, m.Properties)
-	return f.props
+	f.encodedProperties = appendUserProperties(b, m.Properties)
+	return f.encodedProperties
 }
 
 // fillBatch encodes a batch in the broker's format.
 func (f *requestBuffer) fillBatch(c *sendCall) error {
 	f.batch = f.batch[:0]
-	for i := range c.m.Batch {
-		item := &c.m.Batch[i]
-		f.props = appendUser(appendProperties(f.props[:0], item.Key, item.Tag), item.Properties)
-		if len(f.props) > protocol.MaxPropertiesLen {
-			return i18n.Errorf("message %d of a batch has properties of %d bytes, at most %d fit", i, len(f.props),
+	for i := range c.message.Batch {
+		item := &c.message.Batch[i]
+		f.encodedProperties = appendUserProperties(appendProperties(f.encodedProperties[:0], item.Key, item.Tag), item.Properties)
+		if len(f.encodedProperties) > protocol.MaxPropertiesLen {
+			return i18n.Errorf("message %d of a batch has properties of %d bytes, at most %d fit", i, len(f.encodedProperties),
 				protocol.MaxPropertiesLen)
 		}
-		f.batch = protocol.AppendBatchItem(f.batch, 0, item.Body, protocol.UnsafeString(f.props))
+		f.batch = protocol.AppendBatchItem(f.batch, 0, item.Body, protocol.UnsafeString(f.encodedProperties))
 	}
 
 	f.header.SendTemplate = c.to.batch
@@ -211,7 +213,7 @@ func appendProperties(b []byte, key, tag string) []byte {
 	return b
 }
 
-func appendUser(b []byte, properties []driver.Property) []byte {
+func appendUserProperties(b []byte, properties []driver.Property) []byte {
 	for i := range properties {
 		b = protocol.AppendProperty(b, properties[i].Name, properties[i].Value)
 	}

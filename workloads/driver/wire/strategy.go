@@ -31,10 +31,10 @@ type consumeStrategy struct {
 }
 
 func strategyFor(cfg *driver.ConsumerConfig) consumeStrategy {
-	w := consumeStrategy{deliver: (*puller).deliverConcurrently, onFailure: (*puller).sendBack, prefetch: true}
+	strategy := consumeStrategy{deliver: (*puller).deliverConcurrently, onFailure: (*puller).sendBack, prefetch: true}
 	switch cfg.Mode {
 	case driver.Orderly:
-		w = consumeStrategy{
+		strategy = consumeStrategy{
 			deliver:    (*puller).deliverInOrder,
 			onFailure:  retryLocally,
 			prefetch:   true,
@@ -42,14 +42,14 @@ func strategyFor(cfg *driver.ConsumerConfig) consumeStrategy {
 			locks:      !cfg.Broadcast,
 		}
 	case driver.Pull:
-		w.deliver = (*puller).deliverAndCommit
-		w.prefetch = false
+		strategy.deliver = (*puller).deliverAndCommit
+		strategy.prefetch = false
 	}
 
-	if cfg.Broadcast && !w.sequential {
-		w.onFailure = skipMessage
+	if cfg.Broadcast && !strategy.sequential {
+		strategy.onFailure = skipMessage
 	}
-	return w
+	return strategy
 }
 
 // retryLocally and skipMessage are values for consumeStrategy.onFailure.
@@ -66,8 +66,8 @@ type messageSource interface {
 
 // workItem is one message for a worker.
 type workItem struct {
-	from messageSource
-	i    int
+	from  messageSource
+	index int
 }
 
 // runWorker calls the handler for one message at a time until the consumer is closed.
@@ -77,32 +77,32 @@ func (c *consumer) runWorker() {
 		select {
 		case <-c.ctx.Done():
 			return
-		case it := <-c.work:
-			if it.from.begin() {
-				it.from.end(it.i, c.handle(it, &r))
+		case item := <-c.work:
+			if item.from.begin() {
+				item.from.end(item.index, c.handleMessage(item, &r))
 			}
 		}
 	}
 }
 
-func (c *consumer) handle(it workItem, r *driver.Received) error {
-	m, addr := it.from.fill(it.i, r)
+func (c *consumer) handleMessage(item workItem, r *driver.Received) error {
+	m, addr := item.from.fill(item.index, r)
 	if !c.matchesTag(m.Topic, r.Tag) {
 		return nil
 	}
 
 	err := c.cfg.Handle(r)
 	if err == nil {
-		c.reply(m, r, addr)
+		c.sendReply(m, r, addr)
 	}
 	return err
 }
 
-// dispatch passes message i of a batch to a worker. It returns false if the puller has been
+// dispatchMessage passes message i of a batch to a worker. It returns false if the puller has been
 // stopped.
-func (p *puller) dispatch(b *pullBatch, i int) bool {
+func (p *puller) dispatchMessage(b *pullBatch, i int) bool {
 	select {
-	case p.c.work <- workItem{b, i}:
+	case p.consumer.work <- workItem{b, i}:
 		return true
 	case <-p.ctx.Done():
 	}
@@ -112,7 +112,7 @@ func (p *puller) dispatch(b *pullBatch, i int) bool {
 // deliverConcurrently passes all messages to workers, as fast as these take them.
 func (p *puller) deliverConcurrently(b *pullBatch) bool {
 	for i := range p.addToWindow(b) { // b is reused as soon as the last one is finished
-		if !p.dispatch(b, i) {
+		if !p.dispatchMessage(b, i) {
 			return false
 		}
 	}
@@ -126,7 +126,7 @@ func (p *puller) deliverAndCommit(b *pullBatch) bool {
 		return false
 	}
 
-	for !p.empty() {
+	for !p.isWindowEmpty() {
 		select {
 		case <-p.emptied:
 		case <-p.ctx.Done():
@@ -142,17 +142,17 @@ func (p *puller) deliverAndCommit(b *pullBatch) bool {
 func (p *puller) deliverInOrder(b *pullBatch) bool {
 	for i := range p.addToWindow(b) {
 		for !p.handleOnce(b, i) && !p.deadLetterIfExhausted(b, i) {
-			if !p.pause(orderlyRetryDelay) {
+			if !p.sleep(orderlyRetryDelay) {
 				return false
 			}
 		}
 	}
-	return !p.stopped()
+	return !p.isStopped()
 }
 
 // handleOnce waits until message i was handled once, and reports whether it is done.
 func (p *puller) handleOnce(b *pullBatch, i int) bool {
-	if !p.awaitLock() || !p.dispatch(b, i) {
+	if !p.awaitLock() || !p.dispatchMessage(b, i) {
 		return false
 	}
 
@@ -170,10 +170,10 @@ func (p *puller) handleOnce(b *pullBatch, i int) bool {
 // letter queue.
 func (p *puller) deadLetterIfExhausted(b *pullBatch, i int) bool {
 	m := &b.msgs[i]
-	if p.stopped() {
+	if p.isStopped() {
 		return false
 	}
-	if m.ReconsumeTimes >= int32(p.c.cfg.MaxReconsume) && !p.c.cfg.Broadcast && p.sendToRetry(m) {
+	if m.ReconsumeTimes >= int32(p.consumer.cfg.MaxReconsume) && !p.consumer.cfg.Broadcast && p.sendToRetry(m) {
 		p.markDone(b, i)
 		return true
 	}
@@ -185,12 +185,12 @@ func (p *puller) deadLetterIfExhausted(b *pullBatch, i int) bool {
 // sendBack returns m to the broker for a retry, and reports whether that succeeded.
 func (p *puller) sendBack(m *protocol.Message) bool {
 	for range sendBackTries {
-		err := p.c.sendBack(*p.addr.Load(), p.q.BrokerName, m, m.Topic, 0)
+		err := p.consumer.sendBack(*p.addr.Load(), p.queue.BrokerName, m, m.Topic, 0)
 		if err == nil {
 			return true
 		}
-		p.c.nameServers.reportError(driver.OpSendBack, err)
-		if !p.pause(sendBackPause) {
+		p.consumer.nameServers.reportError(driver.OpSendBack, err)
+		if !p.sleep(sendBackPause) {
 			break
 		}
 	}
@@ -233,12 +233,12 @@ func (p *puller) sendToRetry(m *protocol.Message) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 
-	_, err := invoke(ctx, p.c.client, *p.addr.Load(), &protocol.Command{
+	_, err := invoke(ctx, p.consumer.client, *p.addr.Load(), &protocol.Command{
 		Code: protocol.CodeSendMessageV2,
 		Body: m.Body,
 		Header: &protocol.SendMessageRequestHeader{
 			ProducerGroup:         "CLIENT_INNER_PRODUCER",
-			Topic:                 protocol.PrefixRetry + p.c.cfg.Group,
+			Topic:                 protocol.PrefixRetry + p.consumer.cfg.Group,
 			DefaultTopic:          protocol.TopicAutoCreate,
 			DefaultTopicQueueNums: defaultQueueNums,
 			SysFlag:               m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask),
@@ -246,13 +246,13 @@ func (p *puller) sendToRetry(m *protocol.Message) bool {
 			BornTimestamp:         m.BornTimestamp,
 			Properties:            string(b),
 			ReconsumeTimes:        m.ReconsumeTimes,
-			MaxReconsumeTimes:     int32(p.c.cfg.MaxReconsume),
+			MaxReconsumeTimes:     int32(p.consumer.cfg.MaxReconsume),
 			HasMaxReconsumeTimes:  true,
-			BrokerName:            p.q.BrokerName,
+			BrokerName:            p.queue.BrokerName,
 		},
 	})
 
-	p.c.nameServers.reportError(driver.OpSendBack, err)
+	p.consumer.nameServers.reportError(driver.OpSendBack, err)
 	return err == nil
 }
 

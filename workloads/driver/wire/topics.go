@@ -33,34 +33,35 @@ type routeCache struct {
 	routes  []*route // nil: to be looked up
 }
 
-// routes returns the route of each topic. Only the first one is looked up each time. The others are looked up once
+// fetchRoutes returns the route of each topic. Only the first one is looked up each time. The others are looked up once
 // in routeInterval, or when the brokers of the first have changed. A call that times out keeps its progress.
-func (n *nameServers) routes(ctx context.Context, topics []string) ([]*route, error) {
-	first, err := n.route(ctx, topics[0])
+func (n *nameServers) fetchRoutes(ctx context.Context, topics []string) ([]*route, error) {
+	first, err := n.fetchRoute(ctx, topics[0])
 	if err != nil || len(topics) == 1 {
 		return []*route{first}, err
 	}
 
 	entry, _ := n.routeCaches.LoadOrStore(topics[len(topics)-1], &routeCache{busy: make(chan struct{}, 1)})
-	c := entry.(*routeCache)
+	cache := entry.(*routeCache)
 	select {
-	case c.busy <- struct{}{}:
-		defer func() { <-c.busy }()
+	case cache.busy <- struct{}{}:
+		defer func() { <-cache.busy }()
 	case <-ctx.Done():
 		return nil, i18n.Errorf("routes of %d topics: %w", len(topics), context.Cause(ctx))
 	}
 
-	if time.Now().After(c.expires) || !first.equal(c.routes[0]) {
-		c.routes, c.expires = make([]*route, len(topics)), time.Now().Add(routeInterval)
-		c.routes[0] = first
+	if time.Now().After(cache.expires) || !first.equal(cache.routes[0]) {
+		cache.routes = make([]*route, len(topics))
+		cache.routes[0] = first
+		cache.expires = time.Now().Add(routeInterval)
 	}
-	if !slices.Contains(c.routes, nil) {
-		return c.routes, nil
+	if !slices.Contains(cache.routes, nil) {
+		return cache.routes, nil
 	}
 
-	return c.routes, driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) (err error) {
-		if c.routes[i] == nil {
-			c.routes[i], err = n.route(ctx, topics[i])
+	return cache.routes, driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) (err error) {
+		if cache.routes[i] == nil {
+			cache.routes[i], err = n.fetchRoute(ctx, topics[i])
 		}
 		return err
 	})
@@ -81,22 +82,12 @@ func (a *Admin) CreateTopic(ctx context.Context, topic string, queues int, accep
 func (a *Admin) CreateTopics(
 	ctx context.Context, topics []string, queues int, accepts driver.MessageType,
 ) (created []string, err error) {
-	created = slices.Clone(topics)
-	err = driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) error {
-		_, err := a.nameServers.route(ctx, topics[i])
-		if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
-			return nil
-		}
-		created[i] = ""
-		return err
-	})
-
-	created = slices.DeleteFunc(created, func(topic string) bool { return topic == "" })
+	created, err = a.missingTopics(ctx, topics)
 	if err != nil || len(created) == 0 {
 		return nil, err
 	}
 
-	masters, err := a.nameServers.masters(ctx)
+	masters, err := a.nameServers.fetchMasters(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -131,11 +122,27 @@ func (a *Admin) CreateTopics(
 	})
 }
 
+// missingTopics returns the topics that have no route, in their order.
+func (a *Admin) missingTopics(ctx context.Context, topics []string) ([]string, error) {
+	missing := slices.Clone(topics)
+	err := driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) error {
+		_, err := a.nameServers.fetchRoute(ctx, topics[i])
+		if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
+			return nil
+		}
+		missing[i] = ""
+		return err
+	})
+
+	return slices.DeleteFunc(missing, func(topic string) bool { return topic == "" }), err
+}
+
 // createBatch creates topics on one broker, with a request for each if the broker is older than 5.3.
 func (a *Admin) createBatch(ctx context.Context, addr string, topics []string, config protocol.TopicConfig) error {
 	if len(topics) > 1 {
 		var list protocol.TopicConfigList
-		for _, config.TopicName = range topics {
+		for _, topic := range topics {
+			config.TopicName = topic
 			list.TopicConfigList = append(list.TopicConfigList, config)
 		}
 
@@ -158,7 +165,8 @@ func (a *Admin) createBatch(ctx context.Context, addr string, topics []string, c
 		header.Attributes = protocol.Some(change + "=" + value)
 	}
 
-	for _, header.Topic = range topics {
+	for _, topic := range topics {
+		header.Topic = topic
 		if err := a.Node(addr).CreateTopic(ctx, &header); err != nil {
 			return err
 		}

@@ -26,7 +26,7 @@ func appendTransaction(b []byte, group string, check driver.TxAction) []byte {
 // endTransaction commits or rolls back once the broker has the half message. Like Java's client, it rolls back
 // if the half message missed its flush or replication guarantee.
 func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMessageResponseHeader) {
-	action := c.m.Transaction
+	action := c.message.Transaction
 	switch res.Outcome {
 	case driver.FlushDiskTimeout, driver.FlushSlaveTimeout, driver.SlaveNotAvailable:
 		action = driver.TxRollback
@@ -50,7 +50,7 @@ func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMess
 
 	cmd := protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
 		Topic:                c.to.topic,
-		ProducerGroup:        c.p.cfg.Group,
+		ProducerGroup:        c.producer.cfg.Group,
 		TranStateTableOffset: half,
 		CommitLogOffset:      logOffset,
 		CommitOrRollback:     transactionFlags[action],
@@ -68,7 +68,7 @@ func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMess
 		}
 		c.finish(res)
 	}
-	if err := c.p.client.GoTimeout(c.to.addr, cmd, c.p.cfg.Timeout, complete); err != nil {
+	if err := c.producer.client.GoTimeout(c.to.addr, cmd, c.producer.cfg.Timeout, complete); err != nil {
 		complete(nil, err)
 	}
 }
@@ -78,7 +78,7 @@ func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMess
 func unresolvedResult(res driver.Result, err error) driver.Result {
 	res.Remark = err.Error()
 	if res.Outcome == driver.Acked {
-		res.Outcome = outcomeOf(err)
+		res.Outcome = outcomeOfError(err)
 		if !res.Outcome.Unknown() {
 			res.Outcome = driver.Broken
 		}

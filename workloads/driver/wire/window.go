@@ -23,7 +23,7 @@ const (
 // addToWindow puts a batch into the window, and returns how many messages it has.
 func (p *puller) addToWindow(b *pullBatch) int {
 	n := len(b.msgs)
-	b.left = n
+	b.unfinished = n
 
 	for range b.msgs {
 		b.finished = append(b.finished, false)
@@ -33,13 +33,13 @@ func (p *puller) addToWindow(b *pullBatch) int {
 	defer p.mu.Unlock()
 
 	p.window = append(p.window, b)
-	p.advance()
+	p.advanceWindow()
 	return n
 }
 
-// advance drops finished batches from the front of the window. The caller holds p.mu.
-func (p *puller) advance() {
-	for len(p.window) > 0 && p.window[0].left == 0 {
+// advanceWindow drops finished batches from the front of the window. The caller holds p.mu.
+func (p *puller) advanceWindow() {
+	for len(p.window) > 0 && p.window[0].unfinished == 0 {
 		b := p.window[0]
 		p.position = b.next
 		p.window = append(p.window[:0], p.window[1:]...)
@@ -76,13 +76,13 @@ func (p *puller) processedOffsetLocked() int64 {
 	return b.next
 }
 
-func (p *puller) empty() bool {
+func (p *puller) isWindowEmpty() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.window) == 0
 }
 
-func (p *puller) busy() bool {
+func (p *puller) hasRunningHandlers() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.active > 0
@@ -91,10 +91,10 @@ func (p *puller) busy() bool {
 // begin reports whether a worker may start on a message. awaitIdle uses the same lock,
 // so no handler starts once a lost queue was found idle.
 func (b *pullBatch) begin() bool {
-	p := b.p
+	p := b.puller
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.stopped() {
+	if p.isStopped() {
 		return false
 	}
 	p.active++
@@ -103,25 +103,25 @@ func (b *pullBatch) begin() bool {
 
 func (b *pullBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr string) {
 	m = &b.msgs[i]
-	fillReceived(r, m, b.p.q.BrokerName)
+	fillReceived(r, m, b.puller.queue.BrokerName)
 	r.Fetch = b.fetches[i]
 	r.Fetched = b.fetched
-	return m, *b.p.addr.Load()
+	return m, *b.puller.addr.Load()
 }
 
 // end records the result of message i. If its handler failed and the message could not
 // be sent back, it is handled again, as in RocketMQ's client.
 func (b *pullBatch) end(i int, failed error) {
-	p := b.p
+	p := b.puller
 	declined := errors.Is(failed, driver.ErrDeclined)
 	if declined {
 		p.halt() // the message stays in the window, so no commit passes it
 	}
 
-	done := failed == nil || (!declined && p.c.strategy.onFailure(p, &b.msgs[i]))
-	if !done && !declined && !p.c.strategy.sequential {
+	done := failed == nil || (!declined && p.consumer.strategy.onFailure(p, &b.msgs[i]))
+	if !done && !declined && !p.consumer.strategy.sequential {
 		b.msgs[i].ReconsumeTimes++
-		time.AfterFunc(localRetryDelay, func() { p.dispatch(b, i) })
+		time.AfterFunc(localRetryDelay, func() { p.dispatchMessage(b, i) })
 	}
 
 	p.mu.Lock()
@@ -131,7 +131,7 @@ func (b *pullBatch) end(i int, failed error) {
 	}
 	p.mu.Unlock()
 
-	if p.c.strategy.sequential {
+	if p.consumer.strategy.sequential {
 		p.orderlyResult <- done
 	}
 }
@@ -146,8 +146,8 @@ func (p *puller) markDone(b *pullBatch, i int) {
 // markDoneLocked is markDone for callers that hold p.mu.
 func (p *puller) markDoneLocked(b *pullBatch, i int) {
 	b.finished[i] = true
-	b.left--
-	p.advance()
+	b.unfinished--
+	p.advanceWindow()
 }
 
 // offsetCommit is an offset and the broker that it is sent to. A new master gets the offset even if it has not
@@ -169,10 +169,11 @@ func (p *puller) commit() {
 		if err == nil {
 			err = responseError(resp)
 		}
-		p.c.nameServers.reportError(driver.OpCommit, err)
+		p.consumer.nameServers.reportError(driver.OpCommit, err)
 		p.endCommit(next, err == nil, done)
 	}
-	if err := p.c.client.GoTimeout(next.addr, commitCommand(p.c.cfg.Group, p.q, next.offset), requestTimeout, complete); err != nil {
+	if err := p.consumer.client.GoTimeout(next.addr, commitCommand(p.consumer.cfg.Group, p.queue, next.offset),
+		requestTimeout, complete); err != nil {
 		complete(nil, err)
 	}
 }
@@ -186,7 +187,7 @@ func (p *puller) beginCommit() (next offsetCommit, done chan struct{}) {
 	defer p.mu.Unlock()
 
 	next = offsetCommit{*p.addr.Load(), p.processedOffsetLocked()}
-	if !located || p.commitDone != nil || next == p.lastCommitted || p.c.cfg.Broadcast {
+	if !located || p.commitDone != nil || next == p.lastCommitted || p.consumer.cfg.Broadcast {
 		return next, nil
 	}
 
@@ -206,16 +207,16 @@ func (p *puller) endCommit(c offsetCommit, ok bool, done chan struct{}) {
 
 // commitNow commits and waits until the broker has it.
 func (p *puller) commitNow(ctx context.Context) error {
-	if !p.isLocated() || p.c.cfg.Broadcast {
+	if !p.isLocated() || p.consumer.cfg.Broadcast {
 		return nil
 	}
 
 	err := p.awaitCommit(ctx)
 	if err == nil {
-		_, err = invoke(ctx, p.c.client, *p.addr.Load(), commitCommand(p.c.cfg.Group, p.q, p.processedOffset()))
+		_, err = invoke(ctx, p.consumer.client, *p.addr.Load(), commitCommand(p.consumer.cfg.Group, p.queue, p.processedOffset()))
 	}
 	if err != nil {
-		return i18n.Errorf("committing the offset of %s queue %d: %w", p.q.Topic, p.q.QueueID, err)
+		return i18n.Errorf("committing the offset of %s queue %d: %w", p.queue.Topic, p.queue.QueueID, err)
 	}
 
 	return nil
@@ -239,23 +240,24 @@ func (p *puller) awaitCommit(ctx context.Context) error {
 	}
 }
 
-// release hands the queue over to another member. It waits for running handlers and then commits, so that the
+// releaseQueue hands the queue over to another member. It waits for running handlers and then commits, so that the
 // other member starts after their messages. An ordered queue stays locked until then.
-func (p *puller) release() {
+func (p *puller) releaseQueue() {
 	p.halt()
 	p.awaitIdle()
+
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 
-	p.c.nameServers.reportError(driver.OpCommit, p.commitNow(ctx))
-	p.c.unlock(ctx, []*puller{p})
+	p.consumer.nameServers.reportError(driver.OpCommit, p.commitNow(ctx))
+	p.consumer.unlockQueues(ctx, []*puller{p})
 
-	p.c.mu.Lock()
-	defer p.c.mu.Unlock()
+	p.consumer.mu.Lock()
+	defer p.consumer.mu.Unlock()
 
-	p.c.localOffsets[p.q] = p.processedOffset()
-	delete(p.c.releasing, p.q)
-	driver.Notify(p.c.needRebalance) // the queue may belong to this member again
+	p.consumer.localOffsets[p.queue] = p.processedOffset()
+	delete(p.consumer.releasing, p.queue)
+	driver.Notify(p.consumer.needRebalance) // the queue may belong to this member again
 }
 
 // awaitIdle waits for running handlers, for at most releaseTimeout. For an ordered queue that limit applies
@@ -265,15 +267,17 @@ func (p *puller) awaitIdle() {
 	defer tick.Stop()
 
 	limit := time.Now().Add(releaseTimeout)
-	for stop := p.c.ctx.Done(); p.busy(); {
+	closing := p.consumer.ctx.Done() // nil once the consumer is being closed
+	for p.hasRunningHandlers() {
 		select {
-		case <-stop:
-			stop = nil
+		case <-closing:
+			closing = nil
 			limit = time.Now().Add(releaseTimeout)
 		case <-tick.C:
 		}
 
-		if time.Now().After(limit) && (stop == nil || !p.c.strategy.sequential) {
+		isLimited := closing == nil || !p.consumer.strategy.sequential
+		if isLimited && time.Now().After(limit) {
 			return
 		}
 	}

@@ -114,7 +114,7 @@ func TestIdleMeansProcessed(t *testing.T) {
 
 	for round := range int64(3000) {
 		p := newPuller(c, routedQueue{MessageQueue: protocol.MessageQueue{Topic: "orders"}})
-		b := &pullBatch{p: p, msgs: make([]protocol.Message, 1), next: round + 1}
+		b := &pullBatch{puller: p, msgs: make([]protocol.Message, 1), next: round + 1}
 		b.msgs[0].QueueOffset = round
 		p.addToWindow(b)
 		if !b.begin() {
@@ -124,7 +124,7 @@ func TestIdleMeansProcessed(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() { b.end(0, nil) })
 
-		for p.busy() {
+		for p.hasRunningHandlers() {
 		}
 
 		if at := p.processedOffset(); at != b.next {

@@ -135,17 +135,17 @@ func (n *nameServers) reportError(op driver.Op, err error) {
 	}
 }
 
-func (o *Options) client(inFlight int) *remoting.Client {
-	e := protocol.Binary
+func (o *Options) newClient(inFlight int) *remoting.Client {
+	encoding := protocol.Binary
 	if o.JSONHeaders {
-		e = protocol.JSON
+		encoding = protocol.JSON
 	}
 
 	return remoting.NewClient(remoting.ClientOptions{
 		Network:     o.Network,
 		Log:         o.Log,
 		DialTimeout: o.DialTimeout,
-		Encoding:    e,
+		Encoding:    encoding,
 		MaxInFlight: inFlight,
 		Credentials: o.Access.Credentials,
 		TLS:         o.Access.TLS,

@@ -232,7 +232,7 @@ func TestRejectionLooksUpTheRoute(t *testing.T) {
 		protocol.RespSuccess: 0, protocol.RespSystemBusy: 1, protocol.RespServiceNotAvailable: 1,
 	} {
 		p := &producer{needRoute: make(chan struct{}, 1)}
-		c := &sendCall{p: p, m: &driver.Message{}, to: writeQueue{master: &master{}}}
+		c := &sendCall{producer: p, message: &driver.Message{}, to: writeQueue{master: &master{}}}
 		c.result(&protocol.Command{Status: code}, &protocol.SendMessageResponseHeader{}, nil)
 		if lookups := len(p.needRoute); lookups != want {
 			t.Errorf("after code %d the producer triggers %d route lookups", code, lookups)

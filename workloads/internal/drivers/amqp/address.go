@@ -31,9 +31,9 @@ func consumerQueue(group, topic string) string {
 // groupQueue returns a group's queue on Artemis.
 func groupQueue(group, topic string) string { return group + "." + topic }
 
-// selector returns the JMS selector for a subscription, or "" for all messages. Properties are strings, as in
+// jmsSelector returns the JMS selector for a subscription, or "" for all messages. Properties are strings, as in
 // RocketMQ, and the prefix makes both servers convert them when they are compared with numbers.
-func selector(tags, sql string) string {
+func jmsSelector(tags, sql string) string {
 	if sql != "" {
 		return "convert_string_expressions:" + sql
 	}
@@ -57,7 +57,7 @@ type source struct {
 }
 
 func sourceOf(o *driver.Options, cfg *driver.ConsumerConfig) (s source) {
-	if filter := selector(cfg.Tags, cfg.SQL); filter != "" {
+	if filter := jmsSelector(cfg.Tags, cfg.SQL); filter != "" {
 		s.options.Filters = []client.LinkFilter{client.NewSelectorFilter(filter)}
 	}
 

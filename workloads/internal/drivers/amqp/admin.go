@@ -19,7 +19,7 @@ const managementTimeout = 15 * time.Second
 // NewAdmin returns an Admin that is a Pinger, a Provisioner and a LagReader. It connects when it is first used.
 func NewAdmin(o driver.Options) (driver.Admin, error) {
 	a := &admin{options: o, turn: semaphore.NewWeighted(1)}
-	a.server = (classic{a})
+	a.server = classic{a}
 	if !isClassic(&o) {
 		a.server = artemis{a}
 		a.target = managementAddress
@@ -80,7 +80,7 @@ func (a *admin) exchange(ctx context.Context, f func(*channel) error) (err error
 	if a.channel == nil || a.channel.client.Err() != nil {
 		if a.channel, a.first, err = othersystem.Dial(ctx, a.options.Addresses, a.first, a.dial); err != nil {
 			a.channel = nil
-			a.first = a.first + 1
+			a.first++
 			return err
 		}
 	}
@@ -98,7 +98,7 @@ func (a *admin) exchange(ctx context.Context, f func(*channel) error) (err error
 	if err != nil {
 		a.channel.abort()
 		a.channel = nil
-		return classify(err, driver.ErrForbidden)
+		return wrapDenial(err, driver.ErrForbidden)
 	}
 
 	return nil

@@ -10,7 +10,7 @@ import (
 func TestSelector(t *testing.T) {
 	t.Parallel()
 	for tags, want := range map[string]string{"*": "", "": "", "a || it's": "TAGS IN ('a', 'it''s')"} {
-		if got := selector(tags, ""); got != want {
+		if got := jmsSelector(tags, ""); got != want {
 			t.Errorf("%q: %q, want %q", tags, got, want)
 		}
 	}

@@ -19,7 +19,9 @@ const (
 	groupBuckets      = 1024 // bounds the message groups that a queue remembers, as Classic does
 
 	// The codes with which Artemis begins the text of a failed operation.
-	noSuchQueue, queueExists, addressExists = "AMQ229017", "AMQ229019", "AMQ229204"
+	noSuchQueue   = "AMQ229017"
+	queueExists   = "AMQ229019"
+	addressExists = "AMQ229204"
 )
 
 // invoke calls an operation of a resource, and returns its result or the reason for its failure, as a JSON array.
@@ -74,7 +76,7 @@ func (a artemis) DeleteTopic(ctx context.Context, topic string) error {
 func (a artemis) createGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
 	return a.change(ctx, queueExists, "createQueue", toJSON(map[string]any{
 		"name": groupQueue(g.Name, g.Topics[0]), "address": g.Topics[0], "routing-type": "MULTICAST", "durable": true,
-		"filter-string": selector(g.Tags, g.SQL), "group-buckets": groupBuckets,
+		"filter-string": jmsSelector(g.Tags, g.SQL), "group-buckets": groupBuckets,
 		"group-rebalance": g.Orderly, "group-rebalance-pause-dispatch": g.Orderly,
 	}), false)
 }

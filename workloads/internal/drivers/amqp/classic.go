@@ -67,7 +67,7 @@ func (a classic) createGroup(ctx context.Context, g driver.GroupConfig) (exists 
 
 // deleteGroup can delete a durable subscription, but not a queue.
 func (a classic) deleteGroup(ctx context.Context, g driver.GroupConfig) error {
-	if selector(g.Tags, g.SQL) == "" {
+	if jmsSelector(g.Tags, g.SQL) == "" {
 		return errNeedsJMX
 	}
 	return a.attach(ctx, g, true)

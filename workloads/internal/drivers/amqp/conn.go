@@ -51,18 +51,18 @@ func dial(ctx context.Context, o *driver.Options, address, container string, att
 	}
 	if err != nil {
 		c.abort()
-		return nil, classify(err, driver.ErrUnauthenticated)
+		return nil, wrapDenial(err, driver.ErrUnauthenticated)
 	}
 	if err := attach(c); err != nil {
 		c.abort()
-		return nil, classify(err, driver.ErrForbidden)
+		return nil, wrapDenial(err, driver.ErrForbidden)
 	}
 
 	return c, nil
 }
 
-// classify wraps denied around an error of access control. The client has only a text for a failed SASL exchange.
-func classify(err, denied error) error {
+// wrapDenial wraps denied around an error of access control. The client has only a text for a failed SASL exchange.
+func wrapDenial(err, denied error) error {
 	remote, ok := errors.AsType[*client.Error](err)
 	switch {
 	case ok && remote.Condition == client.ErrCondUnauthorizedAccess:

@@ -84,7 +84,9 @@ func (c *consumer) serve(member context.Context, r *receiver) error {
 
 	m, err := r.link.Receive(ctx, nil)
 	for ; err == nil; m, err = r.link.Receive(ctx, nil) {
-		handlers.Add(int32(crc32.ChecksumIEEE([]byte(property(m, othersystem.KeyProperty)))&math.MaxInt32), m)
+		// A topic has no queues here, so the key decides which messages an orderly member handles one at a time.
+		keyHash := crc32.ChecksumIEEE([]byte(propertyOf(m, othersystem.KeyProperty)))
+		handlers.Add(int32(keyHash&math.MaxInt32), m)
 	}
 
 	stop()
@@ -102,12 +104,12 @@ func (c *consumer) serve(member context.Context, r *receiver) error {
 func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.Message) error {
 	r := driver.Received{
 		Topic:      c.cfg.Topic,
-		Tag:        property(m, othersystem.TagProperty),
-		Key:        property(m, othersystem.KeyProperty),
+		Tag:        propertyOf(m, othersystem.TagProperty),
+		Key:        propertyOf(m, othersystem.KeyProperty),
 		Broker:     othersystem.Broker,
 		Offset:     -1,
 		Body:       m.GetData(),
-		Identity:   property(m, driver.IdentityProperty),
+		Identity:   propertyOf(m, driver.IdentityProperty),
 		Properties: driver.PropertyMap[any](m.ApplicationProperties),
 	}
 	if m.Properties != nil && m.Properties.GroupID != nil {
@@ -137,7 +139,7 @@ func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.
 	}
 }
 
-func property(m *client.Message, name string) string {
+func propertyOf(m *client.Message, name string) string {
 	value, _ := m.ApplicationProperties[name].(string)
 	return value
 }

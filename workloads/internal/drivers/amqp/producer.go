@@ -20,18 +20,25 @@ const (
 
 // NewProducer connects, and attaches a link to the topic.
 func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (driver.Producer, error) {
-	return othersystem.NewProducer(ctx, cfg, d.options.Addresses, func(ctx context.Context, address string) (_ othersystem.Sender, err error) {
-		s := &sender{delayLevels: cfg.DelayLevels, properties: map[string]any{}}
-		s.failed, s.fail = context.WithCancelCause(context.Background())
+	connect := func(ctx context.Context, address string) (othersystem.Sender, error) {
+		return d.dialSender(ctx, address, &cfg)
+	}
+	report := func(err error) { d.Report(driver.OpConnect, err) }
+	return othersystem.NewProducer(ctx, cfg, d.options.Addresses, connect, report)
+}
 
-		s.conn, err = dial(ctx, &d.options, address, "", func(c *conn) (err error) {
-			s.link, err = c.NewSender(ctx, topicAddress(&d.options, cfg.Topic), &client.SenderOptions{
-				TargetCapabilities: isTopic, SettlementMode: client.SenderSettleModeUnsettled.Ptr(),
-			})
-			return err
+func (d *Driver) dialSender(ctx context.Context, address string, cfg *driver.ProducerConfig) (s *sender, err error) {
+	s = &sender{delayLevels: cfg.DelayLevels, properties: map[string]any{}}
+	s.failed, s.fail = context.WithCancelCause(context.Background())
+
+	s.conn, err = dial(ctx, &d.options, address, "", func(c *conn) (err error) {
+		s.link, err = c.NewSender(ctx, topicAddress(&d.options, cfg.Topic), &client.SenderOptions{
+			TargetCapabilities: isTopic,
+			SettlementMode:     client.SenderSettleModeUnsettled.Ptr(),
 		})
-		return s, err
-	}, func(err error) { d.Report(driver.OpConnect, err) })
+		return err
+	})
+	return s, err
 }
 
 // sender implements othersystem.Sender.

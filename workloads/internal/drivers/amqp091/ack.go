@@ -41,7 +41,7 @@ func (b *ackBatcher) finish(tag uint64, needsAck bool) error {
 		b.prefix++
 		delete(b.finished, b.prefix)
 		if needsAck {
-			b.waiting = b.waiting + 1
+			b.waiting++
 			b.last = b.prefix
 		}
 	}

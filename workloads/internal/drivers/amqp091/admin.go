@@ -44,8 +44,8 @@ func offsetsName(group, topic string) string { return group + ":" + topic + ":of
 func lockName(group, topic string) string    { return group + ":" + topic + ":lock" }
 func alternateName(topic string) string      { return topic + ":unrouted" }
 
-// do calls f with a session, and interrupts it when ctx ends. After an error, the next connection goes to another node.
-func (a *admin) do(ctx context.Context, f func(*session) error) (err error) {
+// withSession calls f with a session, and interrupts it when ctx ends. After an error, the next connection goes to another node.
+func (a *admin) withSession(ctx context.Context, f func(*session) error) (err error) {
 	var s *session
 	for s == nil || s.IsClosed() {
 		select {
@@ -79,7 +79,7 @@ func (a *admin) Close() error {
 }
 
 func (a *admin) Ping(ctx context.Context) error {
-	return a.do(ctx, func(*session) error { return nil })
+	return a.withSession(ctx, func(*session) error { return nil })
 }
 
 // exists reports whether there is a queue or an exchange. It asks on a new channel, which the server closes if not.
@@ -87,7 +87,9 @@ func (s *session) exists(name string, exchange bool) (bool, error) {
 	ch, err := s.conn.Channel()
 	if err != nil {
 		return false, err
-	} else if exchange {
+	}
+
+	if exchange {
 		err = ch.ExchangeDeclarePassive(name, amqp.ExchangeTopic, true, false, false, false, nil)
 	} else {
 		_, err = ch.QueueDeclarePassive(name, true, false, false, false, nil)
@@ -126,13 +128,14 @@ func (s *session) declareBound(queue string, args amqp.Table, exchange, tags str
 func (a *admin) CreateTopics(
 	ctx context.Context, topics []string, _ int, accepts driver.MessageType,
 ) (created []string, err error) {
-	err = a.do(ctx, func(s *session) error {
+	err = a.withSession(ctx, func(s *session) error {
 		for _, topic := range topics {
 			hasExchange, exchangeErr := s.exists(topic, true)
 			hasQueue, queueErr := s.exists(topic, false)
 			if err := cmp.Or(exchangeErr, queueErr); err != nil {
 				return err
-			} else if hasExchange || hasQueue {
+			}
+			if hasExchange || hasQueue {
 				continue
 			}
 
@@ -162,7 +165,7 @@ func (a *admin) createTopic(s *session, topic string) error {
 }
 
 func (a *admin) DeleteTopic(ctx context.Context, topic string) error {
-	return a.do(ctx, func(s *session) error {
+	return a.withSession(ctx, func(s *session) error {
 		_, err := s.QueueDelete(topic, false, false, false)
 		return cmp.Or(err, s.ExchangeDelete(topic, false, false), s.ExchangeDelete(alternateName(topic), false, false))
 	})
@@ -182,7 +185,7 @@ func (a *admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists b
 		create = a.createStreamGroup
 	}
 
-	err = a.do(ctx, func(s *session) (err error) {
+	err = a.withSession(ctx, func(s *session) (err error) {
 		if exists, err = s.exists(queues[0], false); exists || err != nil {
 			return err
 		}
@@ -220,7 +223,7 @@ func (a *admin) broadcasts(group string) bool {
 func (a *admin) DeleteGroup(ctx context.Context, group string) error {
 	created, _ := a.groups.Load(group)
 	queues, _ := created.([]string)
-	return a.do(ctx, func(s *session) (err error) {
+	return a.withSession(ctx, func(s *session) (err error) {
 		for i := 0; i < len(queues) && err == nil; i++ {
 			_, err = s.QueueDelete(queues[i], false, false, false)
 		}
@@ -236,7 +239,7 @@ func (a *admin) Lag(ctx context.Context, group string, topics ...string) (int64,
 	}
 
 	var q amqp.Queue
-	err := a.do(ctx, func(s *session) (err error) {
+	err := a.withSession(ctx, func(s *session) (err error) {
 		q, err = s.QueueDeclarePassive(queueName(group, topics[0]), true, false, false, false, nil)
 		return err
 	})

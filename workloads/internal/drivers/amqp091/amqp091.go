@@ -12,9 +12,8 @@
 // SQL filters are applied in the client: RabbitMQ has them only for streams that are read over AMQP 1.0.
 //
 // Two more client options save work on the server. With exchange=fanout, a topic is a fanout exchange, and tags are
-// filtered in the
-// client. With ackInterval, the members of a queue acknowledge in batches: after that time, or when half of the
-// prefetch is used up.
+// filtered in the client. With ackInterval, the members of a queue acknowledge in batches: after that time, or when half
+// of the prefetch is used up.
 package amqp091
 
 import (
@@ -92,13 +91,23 @@ func Describe(o driver.Options) (driver.Capabilities, error) {
 	return driver.Capabilities{
 		Provider:    i18n.Sprintf("the driver %s with %s queues", Name, c.queueType),
 		Unsupported: c.unsupported,
-		InClient: func(f workloads.Feature) bool {
-			return f == workloads.SQLFilters || (f == workloads.TagFilters && c.exchange == amqp.ExchangeFanout) ||
-				(c.usesStreams() && (f == workloads.TagFilters || f == workloads.Redelivery))
-		},
+		InClient:    c.isInClient,
 		CheckLimits: c.checkLimits,
 		SingleQueue: true,
 	}, err
+}
+
+// isInClient reports whether members provide a feature themselves.
+func (c *client) isInClient(f workloads.Feature) bool {
+	switch f {
+	case workloads.SQLFilters:
+		return true
+	case workloads.TagFilters:
+		return c.exchange == amqp.ExchangeFanout || c.usesStreams()
+	case workloads.Redelivery:
+		return c.usesStreams()
+	}
+	return false
 }
 
 func (c *client) unsupported(f workloads.Feature) i18n.Message {

@@ -115,11 +115,11 @@ func (m *member) consumeQueue(ctx context.Context, s *session) error {
 		switch {
 		case !m.selects(d):
 		case m.cfg.Mode == driver.Orderly:
-			if !othersystem.HandleInPlace(serving, &m.cfg, received(d)) {
+			if !othersystem.HandleInPlace(serving, &m.cfg, toReceived(d)) {
 				return
 			}
 		default:
-			if err := m.cfg.Handle(received(d)); errors.Is(err, driver.ErrDeclined) {
+			if err := m.cfg.Handle(toReceived(d)); errors.Is(err, driver.ErrDeclined) {
 				return
 			} else if err != nil {
 				m.d.Report(driver.OpSendBack, d.Reject(true))
@@ -225,7 +225,7 @@ func header[T any](d *amqp.Delivery, name string) T {
 // queueID returns the queue of the workload's topic that the producer chose, or 0.
 func queueID(d *amqp.Delivery) int32 { return max(0, header[int32](d, othersystem.QueueProperty)) }
 
-func received(d *amqp.Delivery) *driver.Received {
+func toReceived(d *amqp.Delivery) *driver.Received {
 	r := &driver.Received{
 		Topic:      d.Exchange,
 		Tag:        d.RoutingKey,

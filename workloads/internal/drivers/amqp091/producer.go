@@ -88,7 +88,12 @@ func (p *publisher) awaitConfirm(ctx context.Context, confirm *amqp.DeferredConf
 	case !acked && p.IsClosed():
 		return othersystem.Failure(ctx, p.closeReason())
 	case !acked: // the outcome is unknown, because some of the queues may have the message
-		return driver.Result{Outcome: driver.Broken, Remark: "basic.nack: a queue is down or full", Broker: othersystem.Broker, Offset: -1}
+		return driver.Result{
+			Outcome: driver.Broken,
+			Remark:  "basic.nack: a queue is down or full",
+			Broker:  othersystem.Broker,
+			Offset:  -1,
+		}
 	}
 
 	p.mu.Lock()

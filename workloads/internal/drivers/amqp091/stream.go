@@ -85,7 +85,7 @@ func (m *member) readUntilReset(ctx context.Context, s *session, entries <-chan 
 	var unfinished sync.Map // offsets; it has some only after ctx has ended
 	handlers := othersystem.StartHandlers(context.WithoutCancel(ctx), &m.cfg, m.prefetch, func(d *amqp.Delivery) {
 		defer pending.Done()
-		if r := received(d); m.selects(d) && !othersystem.HandleInPlace(ctx, &m.cfg, r) {
+		if r := toReceived(d); m.selects(d) && !othersystem.HandleInPlace(ctx, &m.cfg, r) {
 			unfinished.Store(r.Offset, nil)
 		}
 		_ = d.Ack(false) // only grants credit
@@ -183,7 +183,7 @@ func (s *session) tail(stream string) (last amqp.Delivery, end int64, err error)
 		last = d
 	}
 
-	return last, received(&last).Offset + 1, ch.Close()
+	return last, toReceived(&last).Offset + 1, ch.Close()
 }
 
 // streamAdmin is the Admin for streams. It takes a stream to begin at offset 0, because those that it creates have no retention.
@@ -196,7 +196,7 @@ var (
 )
 
 func (a streamAdmin) Positions(ctx context.Context, group, topic string) (positions map[driver.Queue]driver.Position, err error) {
-	err = a.do(ctx, func(s *session) (err error) {
+	err = a.withSession(ctx, func(s *session) (err error) {
 		var entry amqp.Delivery
 		if !a.broadcasts(group) {
 			if entry, _, err = s.tail(offsetsName(group, topic)); err != nil {
@@ -219,13 +219,13 @@ func (a streamAdmin) Lag(ctx context.Context, group string, topics ...string) (i
 // scan calls f for the messages of a stream from a place on, until f returns false. It returns the offset at which it
 // stopped, which is at most the end that the stream had at the call.
 func (a streamAdmin) scan(ctx context.Context, stream string, from any, f func(*driver.Received) bool) (at int64, err error) {
-	err = a.do(ctx, func(s *session) error {
+	err = a.withSession(ctx, func(s *session) error {
 		last, end, err := s.tail(stream)
 		at = end
 
 		offset, _ := from.(int64)
 		since, byTime := from.(time.Time)
-		switch stored := received(&last).Stored; {
+		switch stored := toReceived(&last).Stored; {
 		case err != nil || offset >= end: // nothing would arrive from beyond the end
 			return err
 		case byTime && stored.IsZero():
@@ -240,7 +240,7 @@ func (a streamAdmin) scan(ctx context.Context, stream string, from any, f func(*
 		}
 
 		for d := range deliveries {
-			if r := received(&d); !f(r) {
+			if r := toReceived(&d); !f(r) {
 				at = r.Offset
 				return ch.Close()
 			} else if r.Offset+1 >= end {
@@ -287,7 +287,7 @@ func (a streamAdmin) Rewind(ctx context.Context, group, topic string, to driver.
 
 	offset, err := a.scan(ctx, topic, from, func(r *driver.Received) bool { return r.Stored.Before(at) })
 	if err == nil {
-		err = a.do(ctx, func(s *session) error { return s.appendEntry(offsetsName(group, topic), typeReset, offset) })
+		err = a.withSession(ctx, func(s *session) error { return s.appendEntry(offsetsName(group, topic), typeReset, offset) })
 	}
 	if err != nil {
 		return nil, err

@@ -21,8 +21,9 @@ import (
 // locks to expire.
 func (c *consumer) allocate(group, me string, queues []*primitive.MessageQueue, members []string) []*primitive.MessageQueue {
 	topics := max(1, c.cfg.TopicCount)
-	if (c.cfg.Mode == driver.Orderly || topics > 1) && len(members) < c.cfg.Together &&
-		time.Since(c.began) < groupJoinTimeout+time.Duration(topics)*joinTimePerTopic {
+	waitsForOthers := c.cfg.Mode == driver.Orderly || topics > 1
+	joinTimeout := groupJoinTimeout + time.Duration(topics)*joinTimePerTopic
+	if waitsForOthers && len(members) < c.cfg.Together && time.Since(c.began) < joinTimeout {
 		return nil
 	}
 

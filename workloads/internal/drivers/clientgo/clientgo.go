@@ -4,14 +4,11 @@
 // The driver keeps the client's side effects out of the measurement:
 //   - Each producer and consumer has its own client instance, so they share no socket or lock.
 //   - Retries are off, and so is compression unless the plan has it. A send that times out has an unknown result,
-//
-// because the client does not
-//
-//	  report a dropped connection.
-//	- Sends are synchronous on a bounded number of workers; the client's asynchronous send starts two
-//	  goroutines per message without a bound. Requests wait on the same workers.
-//	- The pull batch size is explicit, and messages are consumed one by one.
-//	- The driver bounds the handlers. The client has one bound per topic, and none for orderly consumers.
+//     because the client does not report a dropped connection.
+//   - Sends are synchronous on a bounded number of workers; the client's asynchronous send starts two
+//     goroutines per message without a bound. Requests wait on the same workers.
+//   - The pull batch size is explicit, and messages are consumed one by one.
+//   - The driver bounds the handlers. The client has one bound per topic, and none for orderly consumers.
 //
 // The client's log and TLS setting are global to the process.
 //
@@ -144,7 +141,7 @@ func New(opts driver.Options) (*Driver, error) {
 	}
 
 	for _, a := range opts.Addresses {
-		addr, err := resolve(a)
+		addr, err := resolveAddress(a)
 		if err != nil {
 			return nil, i18n.Errorf("client-go: name server %q: %w", a, err)
 		}
@@ -156,7 +153,7 @@ func New(opts driver.Options) (*Driver, error) {
 	return d, nil
 }
 
-func resolve(addr string) (string, error) {
+func resolveAddress(addr string) (string, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return "", err
@@ -214,8 +211,8 @@ func offsetsDir(group string) string {
 // broadcaster identifies a member whose offsets are in a file.
 type broadcaster struct{ group, instance string }
 
-// freshOffsets removes the offsets of a member, unless this driver had that member before.
-func (d *Driver) freshOffsets(group, instance string) error {
+// removeStaleOffsets removes the offsets of a member, unless this driver had that member before.
+func (d *Driver) removeStaleOffsets(group, instance string) error {
 	if !filepath.IsLocal(group) || strings.ContainsRune(group, filepath.Separator) {
 		return i18n.Errorf("group name %q is not a valid name for the client's offset directory", group)
 	}

@@ -87,7 +87,7 @@ func (d *Driver) newConsumer(ctx context.Context, cfg driver.ConsumerConfig) (*c
 	}
 
 	if cfg.Broadcast {
-		if err := d.freshOffsets(cfg.Group, cfg.Instance); err != nil {
+		if err := d.removeStaleOffsets(cfg.Group, cfg.Instance); err != nil {
 			return nil, err
 		}
 	}
@@ -219,10 +219,10 @@ func (c *consumer) awaitFirstPulls() {
 // queue pauses after a failed pull.
 func (c *consumer) Ready() <-chan struct{} { return c.ready }
 
-// admit reports whether a message should be handled. While the consumer is leaving, that is only so if a later
+// shouldHandle reports whether a message should be handled. While the consumer is leaving, that is only so if a later
 // message of its queue has overtaken it. The client commits the offset of the first unhandled message, so
 // everything after it is redelivered.
-func (c *consumer) admit(m *primitive.MessageExt) bool {
+func (c *consumer) shouldHandle(m *primitive.MessageExt) bool {
 	if m.Queue == nil {
 		return c.ctx.Err() == nil
 	}
@@ -252,7 +252,7 @@ func (c *consumer) acquireSlot(done <-chan struct{}) bool {
 func (c *consumer) releaseSlot() { <-c.slots }
 
 func (c *consumer) handle(m *primitive.MessageExt) error {
-	r := received(m)
+	r := toReceived(m)
 	if err := c.cfg.Handle(&r); err != nil {
 		return err
 	}
@@ -266,9 +266,9 @@ func (c *consumer) handle(m *primitive.MessageExt) error {
 	return nil
 }
 
-// received converts a message of the client. For a retried message, the queue is one of the retry topic, and Topic is
+// toReceived converts a message of the client. For a retried message, the queue is one of the retry topic, and Topic is
 // the topic that the message was sent to: a push consumer of the client sets that itself, a pull consumer does not.
-func received(m *primitive.MessageExt) driver.Received {
+func toReceived(m *primitive.MessageExt) driver.Received {
 	r := driver.Received{
 		Topic:        m.Topic,
 		Tag:          m.GetTags(),
@@ -319,8 +319,10 @@ func (c *consumer) close(ctx context.Context) error {
 	c.cancel()
 	driver.Sleep(ctx, shutdownGrace)
 	err := c.awaitHandlers(ctx)
+
 	c.client.pause()
 	driver.Sleep(ctx, shutdownGrace)
+
 	shut := make(chan error, 1)
 	go func() {
 		shut <- errors.Join(c.client.shutdown(), c.reply.Shutdown())
@@ -430,7 +432,7 @@ func (c *consumer) startPush(d *Driver) (member, error) {
 // consume is called by the client with one message. It takes a slot, because the client bounds handlers separately for
 // the topic and the retry topic, and not at all for an orderly consumer.
 func (c *consumer) consume(_ context.Context, msgs ...*primitive.MessageExt) (client.ConsumeResult, error) {
-	if c.admit(msgs[0]) && c.acquireSlot(c.shutDown) {
+	if c.shouldHandle(msgs[0]) && c.acquireSlot(c.shutDown) {
 		result, declined := c.handleFetch(msgs)
 		c.releaseSlot()
 		if !declined {

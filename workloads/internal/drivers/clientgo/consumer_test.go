@@ -48,7 +48,7 @@ func TestReceived(t *testing.T) {
 			c.want.Key = "key"
 			c.want.Offset = 7
 			c.want.Stored = time.UnixMilli(5)
-			got := received(m)
+			got := toReceived(m)
 			if tag, _ := got.Properties.Lookup("TAGS"); tag != "tag" {
 				t.Errorf("the property TAGS is %q", tag)
 			}
@@ -291,7 +291,7 @@ func TestBroadcastOffsets(t *testing.T) {
 	write("10.0.0.1@one", "10.0.0.1@other")
 
 	for _, when := range []string{"at first", "again"} {
-		if err := d.freshOffsets("g", "one"); err != nil {
+		if err := d.removeStaleOffsets("g", "one"); err != nil {
 			t.Fatal(err)
 		}
 		if when == "at first" {

@@ -123,8 +123,8 @@ func (s selector) Select(m *primitive.Message, queues []*primitive.MessageQueue,
 	return chosen
 }
 
-// probe returns a message that cannot be sent. The attempt makes the client look up the route.
-func probe(topic string) *primitive.Message {
+// newRouteProbe returns a message that cannot be sent. The attempt makes the client look up the route.
+func newRouteProbe(topic string) *primitive.Message {
 	m := primitive.NewMessage(topic, nil)
 	m.Queue = &primitive.MessageQueue{QueueId: noQueue}
 	return m
@@ -134,7 +134,7 @@ func probe(topic string) *primitive.Message {
 // SendStatus for come as the text of an error.
 func resultOf(res *primitive.SendResult, err error) driver.Result {
 	if err != nil {
-		return failure(err)
+		return resultOfError(err)
 	}
 
 	out := driver.Result{Offset: res.QueueOffset}
@@ -148,13 +148,13 @@ func resultOf(res *primitive.SendResult, err error) driver.Result {
 		out.Outcome = driver.Acked
 	case primitive.SendFlushDiskTimeout:
 		out.Outcome = driver.FlushDiskTimeout
-		out.Code = 10
+		out.Code = rocketmq.CodeFlushDiskTimeout
 	case primitive.SendFlushSlaveTimeout:
 		out.Outcome = driver.FlushSlaveTimeout
-		out.Code = 12
+		out.Code = rocketmq.CodeFlushSlaveTimeout
 	case primitive.SendSlaveNotAvailable:
 		out.Outcome = driver.SlaveNotAvailable
-		out.Code = 11
+		out.Code = rocketmq.CodeSlaveNotAvailable
 	default:
 		out.Outcome = driver.Broken
 		out.Remark = "the client returned an unknown send status"
@@ -163,7 +163,7 @@ func resultOf(res *primitive.SendResult, err error) driver.Result {
 	return out
 }
 
-func failure(err error) driver.Result {
+func resultOfError(err error) driver.Result {
 	out := driver.Result{Outcome: driver.Broken, Offset: -1, Remark: err.Error()}
 	var op *net.OpError
 	switch {
@@ -192,10 +192,10 @@ func brokerCode(err error, code *int32) bool {
 	return n == 1
 }
 
-func unsent(why string) driver.Result {
+func unsentResult(why string) driver.Result {
 	return driver.Result{Outcome: driver.Unsent, Offset: -1, Remark: why}
 }
 
-func broken(why string) driver.Result {
+func brokenResult(why string) driver.Result {
 	return driver.Result{Outcome: driver.Broken, Offset: -1, Remark: why}
 }

@@ -34,8 +34,8 @@ type producer struct {
 
 // worker has one message in flight. The goroutine that removes it from message reports its outcome.
 type worker struct {
-	p       *producer
-	message atomic.Pointer[driver.Message]
+	producer *producer
+	message  atomic.Pointer[driver.Message]
 }
 
 // ConnectionsPerClient implements driver.ConnectionCounter. Each client also connects to a name server.
@@ -89,18 +89,18 @@ func (p *producer) Send(m *driver.Message) {
 	default:
 	}
 
-	if closed, started := p.start(m); closed {
-		p.cfg.Done(m, unsent("the producer is closed"))
+	if closed, started := p.startWorker(m); closed {
+		p.cfg.Done(m, unsentResult("the producer is closed"))
 	} else if !started { // a worker is about to become idle
 		select {
 		case p.jobs <- m:
 		case <-p.ctx.Done():
-			p.cfg.Done(m, unsent("the producer is closed"))
+			p.cfg.Done(m, unsentResult("the producer is closed"))
 		}
 	}
 }
 
-func (p *producer) start(m *driver.Message) (closed, started bool) {
+func (p *producer) startWorker(m *driver.Message) (closed, started bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -108,7 +108,7 @@ func (p *producer) start(m *driver.Message) (closed, started bool) {
 		return p.closed, false
 	}
 
-	w := &worker{p: p}
+	w := &worker{producer: p}
 	w.message.Store(m)
 	p.workers = append(p.workers, w)
 	p.wg.Go(func() { w.run(m) })
@@ -119,18 +119,18 @@ func (w *worker) run(m *driver.Message) {
 	for {
 		w.send(m)
 		select {
-		case m = <-w.p.jobs:
+		case m = <-w.producer.jobs:
 			w.message.Store(m)
-		case <-w.p.ctx.Done():
+		case <-w.producer.ctx.Done():
 			return
 		}
 	}
 }
 
 func (w *worker) send(m *driver.Message) {
-	result := w.p.client.send(w.p.ctx, m)
+	result := w.producer.client.send(w.producer.ctx, m)
 	if w.message.CompareAndSwap(m, nil) { // else Close has reported it
-		w.p.cfg.Done(m, result)
+		w.producer.cfg.Done(m, result)
 	}
 }
 
@@ -150,7 +150,7 @@ func (p *producer) Close(ctx context.Context) error {
 
 	for _, w := range workers {
 		if m := w.message.Swap(nil); m != nil {
-			p.cfg.Done(m, broken("the producer was closed"))
+			p.cfg.Done(m, brokenResult("the producer was closed"))
 		}
 	}
 

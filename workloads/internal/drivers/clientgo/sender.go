@@ -66,7 +66,7 @@ type oneWaySender struct {
 func (p *oneWaySender) send(ctx context.Context, m *driver.Message) driver.Result {
 	out := outgoingOf(m)
 	if err := p.sendOneWay(ctx, out.messages...); err != nil {
-		return out.withQueue(failure(err))
+		return out.withQueue(resultOfError(err))
 	}
 	return out.withQueue(driver.Result{Outcome: driver.OneWay, Offset: -1})
 }
@@ -81,17 +81,17 @@ type syncClient interface {
 }
 
 func (p *plainSender) fetchRoute(ctx context.Context, topic string) {
-	_, _ = p.SendSync(ctx, probe(topic))
+	_, _ = p.SendSync(ctx, newRouteProbe(topic))
 }
 
 func (p *plainSender) send(ctx context.Context, m *driver.Message) driver.Result {
 	switch {
 	case m.Transaction != driver.TxNone:
-		return unsent("the producer was not started for transactions")
+		return unsentResult("the producer was not started for transactions")
 	case m.Request:
-		return unsent("the producer was not started for requests")
+		return unsentResult("the producer was not started for requests")
 	case len(m.Batch) > 0 && m.IsDelayed():
-		return unsent("the messages of a batch cannot be delayed")
+		return unsentResult("the messages of a batch cannot be delayed")
 	}
 
 	out := outgoingOf(m)
@@ -119,7 +119,7 @@ type replyCallback = func(ctx context.Context, reply *primitive.Message, err err
 func (r *requestSender) Shutdown() error { return r.shutdown() }
 
 func (r *requestSender) fetchRoute(ctx context.Context, topic string) {
-	_ = r.request(ctx, r.timeout, func(context.Context, *primitive.Message, error) {}, probe(topic))
+	_ = r.request(ctx, r.timeout, func(context.Context, *primitive.Message, error) {}, newRouteProbe(topic))
 }
 
 // noTopic is the name of a topic that does not exist. Nothing is ever sent to it.
@@ -132,7 +132,7 @@ func (r *requestSender) announce(ctx context.Context) { r.fetchRoute(ctx, noTopi
 
 func (r *requestSender) send(ctx context.Context, m *driver.Message) driver.Result {
 	if !m.Request || len(m.Batch) > 0 || m.Transaction != driver.TxNone {
-		return unsent("the producer was started for requests only")
+		return unsentResult("the producer was started for requests only")
 	}
 
 	out := outgoingOf(m)
@@ -150,18 +150,18 @@ func (r *requestSender) send(ctx context.Context, m *driver.Message) driver.Resu
 		}
 	}, msg)
 	if err != nil {
-		return out.withQueue(failure(err))
+		return out.withQueue(resultOfError(err))
 	}
-	return out.withQueue(r.await(ctx, begun, ended))
+	return out.withQueue(r.awaitReply(ctx, begun, ended))
 }
 
-func (r *requestSender) await(ctx context.Context, begun time.Time, ended <-chan error) driver.Result {
+func (r *requestSender) awaitReply(ctx context.Context, begun time.Time, ended <-chan error) driver.Result {
 	select {
 	case err := <-ended:
 		if err == nil {
 			return driver.Result{Outcome: driver.Acked, Offset: -1}
 		}
-		out := failure(err)
+		out := resultOfError(err)
 		if out.Code == 0 && time.Since(begun) >= r.timeout {
 			out.Outcome = driver.Timeout // after the timeout the client replaces any other error
 		}
@@ -169,7 +169,7 @@ func (r *requestSender) await(ctx context.Context, begun time.Time, ended <-chan
 	case <-time.After(r.timeout):
 		return driver.Result{Outcome: driver.NoReply, Offset: -1, Remark: "no reply within the timeout"}
 	case <-ctx.Done():
-		return broken("the producer was closed")
+		return brokenResult("the producer was closed")
 	}
 }
 
@@ -227,7 +227,7 @@ func newTransactionSender(opts ...client.Option) (sender, error) {
 func (t *transactionSender) Shutdown() error { return t.client.Shutdown() }
 
 func (t *transactionSender) fetchRoute(ctx context.Context, topic string) {
-	_, _ = t.client.SendMessageInTransaction(ctx, probe(topic))
+	_, _ = t.client.SendMessageInTransaction(ctx, newRouteProbe(topic))
 }
 
 // send returns when the half message is acknowledged and its commit or rollback has been sent. The client sends
@@ -235,7 +235,7 @@ func (t *transactionSender) fetchRoute(ctx context.Context, topic string) {
 // SEND_OK, the client rolls it back.
 func (t *transactionSender) send(ctx context.Context, m *driver.Message) (r driver.Result) {
 	if m.Transaction == driver.TxNone || m.Request || len(m.Batch) > 0 {
-		return unsent("the producer was started for transactions only")
+		return unsentResult("the producer was started for transactions only")
 	}
 
 	out := outgoingOf(m)
@@ -248,13 +248,13 @@ func (t *transactionSender) send(ctx context.Context, m *driver.Message) (r driv
 	defer t.listener.pending.Delete(msg)
 	defer func() { // the client panics on a malformed message id
 		if err := recover(); err != nil {
-			r = out.withQueue(broken(fmt.Sprintf("the client could not parse the broker's response: %v", err)))
+			r = out.withQueue(brokenResult(fmt.Sprintf("the client could not parse the broker's response: %v", err)))
 		}
 	}()
 
 	res, err := t.client.SendMessageInTransaction(ctx, msg)
 	if err != nil {
-		return out.withQueue(failure(err))
+		return out.withQueue(resultOfError(err))
 	}
 
 	r = out.withQueue(resultOf(res.SendResult, nil))

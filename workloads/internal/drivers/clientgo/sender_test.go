@@ -56,7 +56,7 @@ func TestOutgoing(t *testing.T) {
 			if q := newSelector(&driver.ProducerConfig{Stagger: 0}).Select(out.messages[0], fourQueues, ""); q.QueueId != 2 {
 				t.Errorf("queue %d, want 6 modulo 4", q.QueueId)
 			}
-			if r := out.withQueue(failure(errors.New("x"))); r.Broker != "b" || r.Queue != 2 {
+			if r := out.withQueue(resultOfError(errors.New("x"))); r.Broker != "b" || r.Queue != 2 {
 				t.Errorf("a failed send is told to have gone to %s, queue %d", r.Broker, r.Queue)
 			}
 		})
@@ -67,7 +67,7 @@ func TestSelectorSpreads(t *testing.T) {
 	t.Parallel()
 
 	s := newSelector(&driver.ProducerConfig{Stagger: 0})
-	if q := s.Select(probe("t"), fourQueues, ""); q != nil || !s.hasRoute.Load() {
+	if q := s.Select(newRouteProbe("t"), fourQueues, ""); q != nil || !s.hasRoute.Load() {
 		t.Errorf("a probe is sent to %v; asked: %v", q, s.hasRoute.Load())
 	}
 

@@ -116,7 +116,9 @@ func (c *consumer) receive(simple client.SimpleConsumer) {
 	invisible := cmp.Or(c.cfg.Invisible, driver.DefaultInvisible)
 	for c.stopping.Err() == nil {
 		messages, err := simple.Receive(context.Background(), batch, invisible)
-		if status, _ := client.AsErrRpcStatus(err); err != nil && (status == nil || status.Code != int32(v2.Code_MESSAGE_NOT_FOUND)) {
+		status, _ := client.AsErrRpcStatus(err)
+		isEmpty := status != nil && status.Code == int32(v2.Code_MESSAGE_NOT_FOUND)
+		if err != nil && !isEmpty {
 			time.Sleep(failurePause)
 		}
 
@@ -132,18 +134,20 @@ func (c *consumer) receive(simple client.SimpleConsumer) {
 func (c *consumer) watchReceive() (ended func(failed bool)) {
 	select {
 	case <-c.ready:
+		return func(bool) {}
 	default:
-		if c.awaited.Add(-1) <= 0 {
-			waiting := time.AfterFunc(settleTime, c.markReady)
-			return func(failed bool) {
-				if failed {
-					waiting.Stop()
-				}
-			}
-		}
 	}
 
-	return func(bool) {}
+	if c.awaited.Add(-1) > 0 {
+		return func(bool) {}
+	}
+
+	waiting := time.AfterFunc(settleTime, c.markReady)
+	return func(failed bool) {
+		if failed {
+			waiting.Stop()
+		}
+	}
 }
 
 // handle reports whether the client is done with a message, and should acknowledge it.

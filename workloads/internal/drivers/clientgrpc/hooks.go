@@ -107,8 +107,8 @@ func (c *connection) stream(
 	return open(ctx)
 }
 
-// field returns a pointer to a field of the client's, by its path from the struct that v points to.
-func field[T any](v any, path ...string) *T {
+// fieldOf returns a pointer to a field of the client's, by its path from the struct that v points to.
+func fieldOf[T any](v any, path ...string) *T {
 	at := reflect.ValueOf(v)
 	for _, name := range path {
 		for at.Kind() != reflect.Struct {
@@ -119,15 +119,15 @@ func field[T any](v any, path ...string) *T {
 	return (*T)(at.Addr().UnsafePointer())
 }
 
-func clientID(c lifecycle) string { return *field[string](c, "cli", "clientID") }
+func clientID(c lifecycle) string { return *fieldOf[string](c, "cli", "clientID") }
 
 // stopTickers ends the four periodic tasks of a client that has been started and stopped.
-func stopTickers(c lifecycle) { close(*field[chan struct{}](c, "cli", "clientManager", "done")) }
+func stopTickers(c lifecycle) { close(*fieldOf[chan struct{}](c, "cli", "clientManager", "done")) }
 
 // ignoreLongPolls keeps a push consumer from waiting for its receives when it stops. It never counts an empty one as
 // finished, and would always wait for 23 s.
 func ignoreLongPolls(c lifecycle) {
 	if _, push := c.(interface{ WrapHeartbeatRequest() *v2.HeartbeatRequest }); push {
-		field[atomic.Int64](c, "inflightRequestCountInterceptor", "inflightReceiveRequestCount").Store(math.MinInt32)
+		fieldOf[atomic.Int64](c, "inflightRequestCountInterceptor", "inflightReceiveRequestCount").Store(math.MinInt32)
 	}
 }

@@ -62,13 +62,13 @@ func (p *producer) Send(m *driver.Message) {
 	}
 	go func() {
 		defer p.inFlight.End()
-		p.cfg.Done(m, (&send{p: p, m: m}).run())
+		p.cfg.Done(m, (&send{producer: p, message: m}).run())
 	}()
 }
 
 func (p *producer) Close(ctx context.Context) error { return p.close(ctx, p.inFlight.Close) }
 
-func (p *producer) message(m *driver.Message) *client.Message {
+func (p *producer) toClientMessage(m *driver.Message) *client.Message {
 	out := &client.Message{Topic: p.d.Resource(m.Topic).Name, Body: m.Body}
 	if m.Tag != "" {
 		out.SetTag(m.Tag)
@@ -97,8 +97,8 @@ func (p *producer) message(m *driver.Message) *client.Message {
 
 // send follows the attempts of one message. Its context carries it, under sendKey, through the client.
 type send struct {
-	p        *producer
-	m        *driver.Message
+	producer *producer
+	message  *driver.Message
 	attempts int
 	last     driver.Result
 	unknown  driver.Result // of the last attempt that may have stored the message; zero if there is none
@@ -110,8 +110,8 @@ type sendKey struct{}
 func (s *send) run() driver.Result {
 	ctx := context.WithValue(context.Background(), sendKey{}, s)
 	var err error
-	if s.m.Transaction == driver.TxNone {
-		_, err = s.p.client.Send(ctx, s.p.message(s.m))
+	if s.message.Transaction == driver.TxNone {
+		_, err = s.producer.client.Send(ctx, s.producer.toClientMessage(s.message))
 	} else {
 		err = s.runTransaction(ctx)
 	}
@@ -128,13 +128,13 @@ func (s *send) run() driver.Result {
 
 // runTransaction returns the error of the half message. The session reports that of its end, which a check makes up for.
 func (s *send) runTransaction(ctx context.Context) error {
-	t := s.p.client.BeginTransaction()
-	_, err := s.p.client.SendWithTransaction(ctx, s.p.message(s.m), t)
+	t := s.producer.client.BeginTransaction()
+	_, err := s.producer.client.SendWithTransaction(ctx, s.producer.toClientMessage(s.message), t)
 	switch {
 	case err != nil:
-	case s.m.Transaction == driver.TxCommit:
+	case s.message.Transaction == driver.TxCommit:
 		_ = t.Commit()
-	case s.m.Transaction == driver.TxRollback:
+	case s.message.Transaction == driver.TxRollback:
 		_ = t.RollBack()
 	}
 
@@ -143,13 +143,13 @@ func (s *send) runTransaction(ctx context.Context) error {
 
 // attempt makes one call that sends the message.
 func (s *send) attempt(reply response, call func() error) error {
-	if s.p.closed.Err() != nil {
+	if s.producer.closed.Err() != nil {
 		return grpcapi.ErrClosed
 	}
 
 	s.attempts++
-	if s.attempts > 1 && s.p.cfg.Resend != nil {
-		s.p.cfg.Resend(s.m, s.last)
+	if s.attempts > 1 && s.producer.cfg.Resend != nil {
+		s.producer.cfg.Resend(s.message, s.last)
 	}
 
 	err := call()

@@ -138,7 +138,7 @@ func (s *session) observeCall(ctx context.Context, method string, reply response
 
 	if s.stopping.Err() != nil && (op == driver.OpAck || op == driver.OpSendBack) {
 		// A push consumer would repeat these every second until the process ends. The proxy redelivers the message.
-		*field[*v2.Status](reply, "Status") = &v2.Status{Code: v2.Code_OK}
+		*fieldOf[*v2.Status](reply, "Status") = &v2.Status{Code: v2.Code_OK}
 		return nil
 	}
 
@@ -149,7 +149,7 @@ func (s *session) observeCall(ctx context.Context, method string, reply response
 func (s *session) observeStream(
 	ctx context.Context, method string, open func(context.Context) (grpc.ClientStream, error),
 ) (_ grpc.ClientStream, err error) {
-	o := &observedStream{s: s, op: ops[method], ended: func(bool) {}}
+	o := &observedStream{session: s, op: ops[method], ended: func(bool) {}}
 	if o.op == driver.OpPop {
 		if err := s.stopping.Err(); err != nil {
 			return nil, err
@@ -178,10 +178,10 @@ func (s *session) observeStream(
 // observedStream reports the first error of a stream. The client reads it from one goroutine, until it has ended.
 type observedStream struct {
 	grpc.ClientStream
-	s      *session
-	op     driver.Op
-	failed bool
-	ended  func(failed bool)
+	session *session
+	op      driver.Op
+	failed  bool
+	ended   func(failed bool)
 }
 
 func (o *observedStream) RecvMsg(m any) error {
@@ -190,12 +190,12 @@ func (o *observedStream) RecvMsg(m any) error {
 
 	switch m := m.(type) {
 	case *v2.ReceiveMessageResponse:
-		o.s.restoreName(m.GetMessage().GetTopic())
+		o.session.restoreName(m.GetMessage().GetTopic())
 		keepDroppedFields(m.GetMessage())
 	case *v2.TelemetryCommand:
-		o.s.restoreName(m.GetRecoverOrphanedTransactionCommand().GetMessage().GetTopic())
+		o.session.restoreName(m.GetRecoverOrphanedTransactionCommand().GetMessage().GetTopic())
 		if m.GetSettings() != nil {
-			o.s.settings.Store(m.GetSettings())
+			o.session.settings.Store(m.GetSettings())
 		}
 	}
 
@@ -228,14 +228,14 @@ func keepDroppedFields(m *v2.Message) {
 
 func (o *observedStream) fail(err error) {
 	code := grpcapi.CodeOf(err)
-	if err == nil || code == v2.Code_MESSAGE_NOT_FOUND || o.failed || o.s.stopping.Err() != nil {
+	if err == nil || code == v2.Code_MESSAGE_NOT_FOUND || o.failed || o.session.stopping.Err() != nil {
 		return
 	}
 
 	o.failed = true
-	o.s.d.Report(o.op, err)
+	o.session.d.Report(o.op, err)
 	if code != 0 && o.op == driver.OpMembership {
-		o.s.rejected.Store(&err)
+		o.session.rejected.Store(&err)
 	}
 }
 

@@ -109,10 +109,10 @@ func newConn(timeout time.Duration, cancel context.CancelCauseFunc) *conn {
 	c.encoder = hpack.NewEncoder(&c.block)
 	c.decoder = hpack.NewDecoder(4096, c.onField)
 	c.decoder.SetMaxStringLength(1 << 20)
-	c.sweeper = time.AfterFunc(math.MaxInt64, c.sweep)
+	c.sweeper = time.AfterFunc(math.MaxInt64, c.expireStreams)
 	settings := []byte{0, byte(http2.SettingEnablePush), 0, 0, 0, 0, 0, byte(http2.SettingInitialWindowSize)}
-	c.frame(http2.FrameSettings, 0, 0, binary.BigEndian.AppendUint32(settings, maxResponseSize))
-	c.frame32(http2.FrameWindowUpdate, 0, maxResponseSize)
+	c.appendFrame(http2.FrameSettings, 0, 0, binary.BigEndian.AppendUint32(settings, maxResponseSize))
+	c.appendUint32Frame(http2.FrameWindowUpdate, 0, maxResponseSize)
 	return c
 }
 
@@ -144,16 +144,17 @@ func (c *conn) run(ctx context.Context, addr string, config *tls.Config) error {
 	}
 
 	context.AfterFunc(ctx, func() { _ = nc.Close() })
-	go func() { c.cancel(c.write(ctx, nc)) }()
+	go func() { c.cancel(c.writeLoop(ctx, nc)) }()
 
-	for r := bufio.NewReaderSize(nc, frameHeaderSize+maxFrameSize); err == nil; {
+	r := bufio.NewReaderSize(nc, frameHeaderSize+maxFrameSize)
+	for err == nil {
 		err = c.readFrame(r)
 	}
 
 	return i18n.Errorf("connection to %s: %w", addr, err)
 }
 
-func (c *conn) write(ctx context.Context, nc net.Conn) error {
+func (c *conn) writeLoop(ctx context.Context, nc net.Conn) error {
 	var batch []byte
 	for {
 		select {
@@ -203,7 +204,7 @@ func (c *conn) start(s *stream) bool {
 	}
 
 	c.waiting = append(c.waiting, s)
-	c.pump()
+	c.writeWaiting()
 	return true
 }
 
@@ -219,7 +220,7 @@ func (c *conn) unlock() {
 		c.abandoned = false
 	}
 
-	c.pump()
+	c.writeWaiting()
 	if len(c.out) > 0 {
 		c.flush()
 	}
@@ -234,13 +235,14 @@ func (c *conn) unlock() {
 	}
 }
 
-// pump turns waiting streams into frames, as far as the proxy's limits allow.
-func (c *conn) pump() {
+// writeWaiting turns waiting streams into frames, as far as the proxy's limits allow.
+func (c *conn) writeWaiting() {
 	n := 0
 	for _, s := range c.waiting {
 		if s.id == 0 && (len(c.open) >= c.maxStreams || c.window <= 0) {
 			break
-		} else if s.id == 0 {
+		}
+		if s.id == 0 {
 			c.openStream(s)
 		}
 
@@ -255,7 +257,8 @@ func (c *conn) pump() {
 }
 
 func (c *conn) openStream(s *stream) {
-	s.id, c.open[c.nextID] = c.nextID, s
+	s.id = c.nextID
+	c.open[s.id] = s
 	c.nextID += 2
 	if c.nextID > 1<<30 { // leaves enough IDs for those that wait
 		c.refusal = i18n.Errorf("the connection has used up its stream IDs")
@@ -272,7 +275,7 @@ func (c *conn) openStream(s *stream) {
 		}
 	}
 
-	c.frame(http2.FrameHeaders, http2.FlagHeadersEndHeaders, s.id, c.block.Bytes())
+	c.appendFrame(http2.FrameHeaders, http2.FlagHeadersEndHeaders, s.id, c.block.Bytes())
 }
 
 // writeData reports whether the request of s has been written completely.
@@ -288,23 +291,23 @@ func (c *conn) writeData(s *stream) bool {
 			flags = http2.FlagDataEndStream
 		}
 
-		c.frame(http2.FrameData, flags, s.id, s.request[s.sent:s.sent+n])
-		s.sent = s.sent + n
-		s.credit = s.credit - n
-		c.window = c.window - n
+		c.appendFrame(http2.FrameData, flags, s.id, s.request[s.sent:s.sent+n])
+		s.sent += n
+		s.credit -= n
+		c.window -= n
 	}
 
 	return true
 }
 
-func (c *conn) frame(kind http2.FrameType, flags http2.Flags, id uint32, payload []byte) {
+func (c *conn) appendFrame(kind http2.FrameType, flags http2.Flags, id uint32, payload []byte) {
 	c.out = append(binary.BigEndian.AppendUint32(c.out, uint32(len(payload))<<8|uint32(kind)), byte(flags))
 	c.out = append(binary.BigEndian.AppendUint32(c.out, id), payload...)
 }
 
-func (c *conn) frame32(kind http2.FrameType, id, value uint32) {
+func (c *conn) appendUint32Frame(kind http2.FrameType, id, value uint32) {
 	var payload [4]byte
-	c.frame(kind, 0, id, binary.BigEndian.AppendUint32(payload[:0], value))
+	c.appendFrame(kind, 0, id, binary.BigEndian.AppendUint32(payload[:0], value))
 }
 
 // finish ends a stream with err. A request that is incomplete has not been processed.
@@ -326,7 +329,7 @@ func (c *conn) finish(s *stream, err error) {
 func (c *conn) finishAll(errorOf func(*stream) error) {
 	for _, s := range c.open {
 		if err := errorOf(s); err != nil {
-			c.frame32(http2.FrameRSTStream, s.id, uint32(http2.ErrCodeCancel))
+			c.appendUint32Frame(http2.FrameRSTStream, s.id, uint32(http2.ErrCodeCancel))
 			c.finish(s, err)
 		}
 	}
@@ -355,9 +358,9 @@ func (c *conn) setReady() {
 	}
 }
 
-// sweep finishes the streams whose time is up. If the proxy has sent nothing at all for a whole timeout, its machine
+// expireStreams finishes the streams whose time is up. If the proxy has sent nothing at all for a whole timeout, its machine
 // may be gone, so further calls get a new connection.
-func (c *conn) sweep() {
+func (c *conn) expireStreams() {
 	c.mu.Lock()
 	defer c.unlock()
 
@@ -434,7 +437,7 @@ func (c *conn) onFrame(kind http2.FrameType, flags http2.Flags, id uint32, b []b
 		}
 	case http2.FramePing:
 		if !flags.Has(http2.FlagPingAck) {
-			c.frame(kind, http2.FlagPingAck, 0, b)
+			c.appendFrame(kind, http2.FlagPingAck, 0, b)
 		}
 	case http2.FrameGoAway:
 		c.refusal = errGoAway
@@ -473,56 +476,81 @@ func (c *conn) onSettings(b []byte) {
 		}
 	}
 
-	c.frame(http2.FrameSettings, http2.FlagSettingsAck, 0, nil)
+	c.appendFrame(http2.FrameSettings, http2.FlagSettingsAck, 0, nil)
 	c.setReady()
 }
 
 // onResponse handles a part of a response: headers, a message, and trailers with the status.
 func (c *conn) onResponse(kind http2.FrameType, flags http2.Flags, id uint32, b []byte) error {
-	size := len(b)
-	from := 0
-	to := len(b)
-	if kind != http2.FrameContinuation && flags.Has(http2.FlagDataPadded) && size > 0 {
-		from, to = 1, size-int(b[0])
-	}
-	if kind == http2.FrameHeaders && flags.Has(http2.FlagHeadersPriority) {
-		from += 5
-	}
-	if from > to {
+	content, ok := contentOf(kind, flags, b)
+	if !ok {
 		return errProtocol
 	}
 
-	s, b := c.open[id], b[from:to]
+	s := c.open[id]
 	if kind != http2.FrameContinuation {
 		c.fields = responseFields{ends: flags.Has(http2.FlagDataEndStream)}
 	}
 
 	if kind == http2.FrameData {
-		c.unacked += size
-		if c.unacked > maxResponseSize/4 {
-			c.frame32(http2.FrameWindowUpdate, 0, uint32(c.unacked))
-			c.unacked = 0
+		if err := c.onData(s, content, len(b)); err != nil {
+			return err
 		}
-
-		if s != nil {
-			s.response = append(s.response, b...)
-			if len(s.response) > maxResponseSize {
-				return errProtocol
-			}
+	} else {
+		// Headers are decoded even if their stream has timed out, because they update the connection's table.
+		if _, err := c.decoder.Write(content); err != nil || !flags.Has(http2.FlagHeadersEndHeaders) {
+			return err
 		}
-	} else if _, err := c.decoder.Write(b); err != nil || !flags.Has(http2.FlagHeadersEndHeaders) {
-		return err
-	} else if err := c.decoder.Close(); err != nil {
-		return err
+		if err := c.decoder.Close(); err != nil {
+			return err
+		}
 	}
 
 	if s != nil && c.fields.ends {
 		if s.sent < len(s.request) {
-			c.frame32(http2.FrameRSTStream, id, uint32(http2.ErrCodeCancel))
+			c.appendUint32Frame(http2.FrameRSTStream, id, uint32(http2.ErrCodeCancel))
 		}
 		c.finish(s, c.fields.err())
 	}
 
+	return nil
+}
+
+// contentOf returns the payload of a frame without its padding and priority. ok is false if it is too short for them.
+func contentOf(kind http2.FrameType, flags http2.Flags, b []byte) (content []byte, ok bool) {
+	const prioritySize = 5
+
+	from, to := 0, len(b)
+	if kind != http2.FrameContinuation && flags.Has(http2.FlagDataPadded) && len(b) > 0 {
+		from = 1
+		to -= int(b[0])
+	}
+	if kind == http2.FrameHeaders && flags.Has(http2.FlagHeadersPriority) {
+		from += prioritySize
+	}
+
+	if from > to {
+		return nil, false
+	}
+	return b[from:to], true
+}
+
+// onData adds to the response of s, which may be nil. For flow control, the whole size of the frame counts.
+func (c *conn) onData(s *stream, content []byte, size int) error {
+	c.unacked += size
+	if c.unacked > maxResponseSize/4 {
+		c.appendUint32Frame(http2.FrameWindowUpdate, 0, uint32(c.unacked))
+		c.unacked = 0
+	}
+
+	if s == nil {
+		return nil
+	}
+
+	s.response = append(s.response, content...)
+	if len(s.response) > maxResponseSize {
+		return errProtocol
+	}
 	return nil
 }
 

@@ -55,15 +55,15 @@ type pollerKey struct {
 
 // poller either has one receive outstanding or is passing its messages to the workers.
 type poller struct {
-	c     *consumer
-	topic string
-	queue atomic.Pointer[queue] // any queue of its broker; nil while there is none
-	acks  chan *v2.AckMessageEntry
+	consumer *consumer
+	topic    string
+	queue    atomic.Pointer[queue] // any queue of its broker; nil while there is none
+	acks     chan *v2.AckMessageEntry
 }
 
 // job has messages that one worker processes in order: one message or, in an ordered group, those of one queue.
 type job struct {
-	p        *poller
+	poller   *poller
 	from     *queue
 	messages []*v2.Message
 	received time.Time
@@ -75,7 +75,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 	c := &consumer{cfg: cfg, work: make(chan job), ready: make(chan struct{}), pollers: map[pollerKey]*poller{}}
 	c.client = client{
 		Client:    d.Consumer(&cfg),
-		d:         d,
+		driver:    d,
 		onRoutes:  c.setRoutes,
 		onCommand: func(*grpcapi.Session, *v2.TelemetryCommand) {},
 	}
@@ -143,11 +143,11 @@ func (c *consumer) setRoutes(routes [][]queue) {
 			key := pollerKey{topic, q.Broker.Name}
 			p := c.pollers[key]
 			if p == nil && c.open.Err() == nil {
-				p = &poller{c: c, topic: names[topic], acks: make(chan *v2.AckMessageEntry, maxAckBatch)}
+				p = &poller{consumer: c, topic: names[topic], acks: make(chan *v2.AckMessageEntry, maxAckBatch)}
 				p.queue.Store(&queues[i])
 				c.pollers[key] = p
-				c.receiving.Go(p.receive)
-				c.acks.Go(p.acknowledge)
+				c.receiving.Go(p.receiveLoop)
+				c.acks.Go(p.ackLoop)
 			}
 
 			current[p] = cmp.Or(current[p], &queues[i]) // a master comes before its slaves
@@ -159,10 +159,12 @@ func (c *consumer) setRoutes(routes [][]queue) {
 	}
 }
 
-func (p *poller) receive() {
-	c := p.c
+func (p *poller) receiveLoop() {
+	c := p.consumer
 	attemptID := rand.Text()
-	for accepted := false; c.open.Err() == nil; {
+	accepted := false // a receive has succeeded
+
+	for c.open.Err() == nil {
 		q := p.queue.Load()
 		if q == nil {
 			driver.Sleep(c.open, retryDelay)
@@ -182,7 +184,7 @@ func (p *poller) receive() {
 
 		if err != nil {
 			if c.open.Err() == nil {
-				c.failed(driver.OpPop, err)
+				c.reportFailure(driver.OpPop, err)
 			}
 			driver.Sleep(c.open, retryDelay)
 			continue
@@ -209,7 +211,7 @@ func (p *poller) dispatch(q *queue, messages []*v2.Message) {
 		for ordered && n < len(messages) && queueOf(messages[n]) == queueOf(messages[0]) {
 			n++
 		}
-		p.c.work <- job{p, q, messages[:n], now}
+		p.consumer.work <- job{p, q, messages[:n], now}
 		messages = messages[n:]
 	}
 }
@@ -238,7 +240,7 @@ func (j *job) fill(r *driver.Received, m *v2.Message) {
 	system := m.GetSystemProperties()
 	broker, _, retry := grpcapi.ParseHandle(system.GetReceiptHandle())
 	*r = driver.Received{
-		Topic:        grpcapi.ReceivedTopic(j.p.topic, m.GetTopic().GetName()),
+		Topic:        grpcapi.ReceivedTopic(j.poller.topic, m.GetTopic().GetName()),
 		Tag:          system.GetTag(),
 		Key:          strings.Join(system.GetKeys(), " "),
 		MessageGroup: system.GetMessageGroup(),
@@ -267,21 +269,21 @@ func (j *job) fill(r *driver.Received, m *v2.Message) {
 // process handles a message, and tells the proxy the result. In an ordered group it retries the message itself, and
 // returns false if the member is closed meanwhile.
 func (j *job) process(r *driver.Received, m *v2.Message) bool {
-	c := j.p.c
+	c := j.poller.consumer
 	s := j.from.session
 	system := m.GetSystemProperties()
 	for ; ; r.Attempt++ {
 		switch err, policy := c.cfg.Handle(r), s.Settings.GetBackoffPolicy(); {
 		case err == nil:
-			j.p.acks <- &v2.AckMessageEntry{MessageId: system.GetMessageId(), ReceiptHandle: system.GetReceiptHandle()}
+			j.poller.acks <- &v2.AckMessageEntry{MessageId: system.GetMessageId(), ReceiptHandle: system.GetReceiptHandle()}
 			return true
 		case r.Attempt+1 >= int(cmp.Or(policy.GetMaxAttempts(), math.MaxInt32)):
 			j.forwardToDeadLetters(m, int32(r.Attempt+1), policy.GetMaxAttempts())
 			return true
 		case !s.Settings.GetSubscription().GetFifo():
-			j.redeliver(m, backoff(policy, r.Attempt))
+			j.redeliver(m, retryBackoff(policy, r.Attempt))
 			return true
-		case !driver.Sleep(c.open, backoff(policy, r.Attempt)):
+		case !driver.Sleep(c.open, retryBackoff(policy, r.Attempt)):
 			return false
 		}
 	}
@@ -289,7 +291,7 @@ func (j *job) process(r *driver.Received, m *v2.Message) bool {
 
 // forwardToDeadLetters moves a message to the dead letter queue, after its last attempt.
 func (j *job) forwardToDeadLetters(m *v2.Message, attempt, maxAttempts int32) {
-	c := j.p.c
+	c := j.poller.consumer
 	system := m.GetSystemProperties()
 	j.sendBack(func(q *queue) error {
 		ctx, cancel := c.Context(c.ctx)
@@ -308,26 +310,26 @@ func (j *job) forwardToDeadLetters(m *v2.Message, attempt, maxAttempts int32) {
 
 // redeliver makes the broker deliver a message again after a delay.
 func (j *job) redeliver(m *v2.Message, delay time.Duration) {
-	c := j.p.c
+	c := j.poller.consumer
 	j.sendBack(func(q *queue) error { return q.session.Redeliver(c.ctx, q.Topic, m, delay) })
 }
 
 // sendBack makes a request that returns a message to the broker. Like the official clients, it repeats the request in
 // the background until that succeeds or the receipt handle has expired. The message would otherwise stay invisible.
 func (j *job) sendBack(request func(*queue) error) {
-	p, from := j.p, j.from
+	p, from := j.poller, j.from
 	isSettled := func() bool {
 		err := request(cmp.Or(p.queue.Load(), from))
-		p.c.failed(driver.OpSendBack, err)
+		p.consumer.reportFailure(driver.OpSendBack, err)
 		return err == nil || grpcapi.CodeOf(err) == v2.Code_INVALID_RECEIPT_HANDLE
 	}
 	if isSettled() {
 		return
 	}
 
-	until := time.Now().Add(cmp.Or(p.c.cfg.Invisible, driver.DefaultInvisible))
-	p.c.acks.Go(func() {
-		for time.Now().Before(until) && driver.Sleep(p.c.ctx, retryDelay) {
+	until := time.Now().Add(cmp.Or(p.consumer.cfg.Invisible, driver.DefaultInvisible))
+	p.consumer.acks.Go(func() {
+		for time.Now().Before(until) && driver.Sleep(p.consumer.ctx, retryDelay) {
 			if isSettled() {
 				return
 			}
@@ -335,8 +337,8 @@ func (j *job) sendBack(request func(*queue) error) {
 	})
 }
 
-// backoff returns the delay before the retry of a message that has failed this many times before.
-func backoff(policy *v2.RetryPolicy, failures int) time.Duration {
+// retryBackoff returns the delay before the retry of a message that has failed this many times before.
+func retryBackoff(policy *v2.RetryPolicy, failures int) time.Duration {
 	if next := policy.GetCustomizedBackoff().GetNext(); len(next) > 0 {
 		return next[min(failures, len(next)-1)].AsDuration()
 	}
@@ -345,17 +347,17 @@ func backoff(policy *v2.RetryPolicy, failures int) time.Duration {
 	return cmp.Or(time.Duration(min(d, float64(e.GetMax().AsDuration()))), time.Second)
 }
 
-// acknowledge sends the acknowledgements that have gathered during the previous request. In an ordered group they do
+// ackLoop sends the acknowledgements that have gathered during the previous request. In an ordered group they do
 // not wait for that request, because the broker holds back a queue's next messages until it has them.
-func (p *poller) acknowledge() {
+func (p *poller) ackLoop() {
 	for first := range p.acks {
 		entries := []*v2.AckMessageEntry{first}
 		for range len(p.acks) {
 			entries = append(entries, <-p.acks)
 		}
 
-		if p.c.cfg.Mode == driver.Orderly {
-			p.c.acks.Go(func() { p.sendAcksWithRetry(entries) })
+		if p.consumer.cfg.Mode == driver.Orderly {
+			p.consumer.acks.Go(func() { p.sendAcksWithRetry(entries) })
 		} else {
 			p.sendAcksWithRetry(entries)
 		}
@@ -364,9 +366,10 @@ func (p *poller) acknowledge() {
 
 // sendAcksWithRetry repeats the entries that fail, like the official clients, because their messages would be delivered again.
 func (p *poller) sendAcksWithRetry(entries []*v2.AckMessageEntry) {
-	for until := time.Now().Add(driver.DefaultInvisible); ; {
+	until := time.Now().Add(driver.DefaultInvisible)
+	for {
 		entries = p.sendAcks(entries)
-		if len(entries) == 0 || time.Now().After(until) || !driver.Sleep(p.c.ctx, retryDelay) {
+		if len(entries) == 0 || time.Now().After(until) || !driver.Sleep(p.consumer.ctx, retryDelay) {
 			return
 		}
 	}
@@ -379,23 +382,34 @@ func (p *poller) sendAcks(entries []*v2.AckMessageEntry) (again []*v2.AckMessage
 		return entries
 	}
 
-	ctx, cancel := p.c.Context(p.c.ctx)
+	ctx, cancel := p.consumer.Context(p.consumer.ctx)
 	defer cancel()
 
-	r, err := q.session.AckMessage(ctx, &v2.AckMessageRequest{Group: p.c.Group, Topic: q.Topic, Entries: entries})
+	r, err := q.session.AckMessage(ctx, &v2.AckMessageRequest{Group: p.consumer.Group, Topic: q.Topic, Entries: entries})
 	for _, entry := range entries {
-		failure := grpcapi.Err(r, err)
-		if grpcapi.CodeOf(failure) == v2.Code_MULTIPLE_RESULTS { // they come in any order
-			if i := slices.IndexFunc(r.Entries, func(e *v2.AckMessageResultEntry) bool { return e.MessageId == entry.MessageId }); i >= 0 {
-				failure = grpcapi.Err(r.Entries[i], nil)
-			}
-		}
+		failure := ackError(r, err, entry)
+		p.consumer.reportFailure(driver.OpAck, failure)
 
-		p.c.failed(driver.OpAck, failure)
+		// The lower codes say that the request itself is wrong, as with a receipt handle that has expired.
 		if code := grpcapi.CodeOf(failure); failure != nil && (code == 0 || code >= v2.Code_TOO_MANY_REQUESTS) {
 			again = append(again, entry)
 		}
 	}
 
 	return again
+}
+
+// ackError returns the error of one entry of an acknowledgement, given the response to all of them.
+func ackError(response *v2.AckMessageResponse, err error, entry *v2.AckMessageEntry) error {
+	failure := grpcapi.Err(response, err)
+	if grpcapi.CodeOf(failure) != v2.Code_MULTIPLE_RESULTS {
+		return failure
+	}
+
+	for _, result := range response.Entries { // they come in any order
+		if result.MessageId == entry.MessageId {
+			return grpcapi.Err(result, nil)
+		}
+	}
+	return failure
 }

@@ -47,7 +47,7 @@ func TestFailedSendBackIsRepeated(t *testing.T) {
 		c.mu.Lock()
 		p := c.pollers[pollerKey{broker: "a"}]
 		c.mu.Unlock()
-		sendBack(&job{p: p, from: p.queue.Load()})
+		sendBack(&job{poller: p, from: p.queue.Load()})
 
 		if err := c.Close(t.Context()); err != nil || f.calls.Load() != 2 {
 			t.Errorf("%s: %d requests, want 2; closing: %v", name, f.calls.Load(), err)

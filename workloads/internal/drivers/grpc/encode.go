@@ -15,25 +15,53 @@ import (
 
 // This file encodes SendMessageRequest without allocating. The field numbers are those of apache/rocketmq/v2.
 
+// The numbers of the fields, by their message.
+const (
+	requestMessages = 1
+
+	messageTopic            = 1
+	messageUserProperties   = 2
+	messageSystemProperties = 3
+	messageBody             = 4
+
+	resourceNamespace = 1
+	resourceName      = 2
+
+	systemTag               = 1
+	systemKeys              = 2
+	systemMessageID         = 3
+	systemBodyEncoding      = 5
+	systemMessageType       = 6
+	systemBornTimestamp     = 7
+	systemDeliveryTimestamp = 11
+	systemMessageGroup      = 17
+	systemPriority          = 22
+
+	timestampSeconds = 1
+	timestampNanos   = 2
+
+	mapEntryKey   = 1
+	mapEntryValue = 2
+)
+
 // encode sets the call's request to the gRPC message that sends its message.
 func (c *call) encode() {
-	m := c.m
+	m := c.message
 	b := append(c.request[:0], make([]byte, messagePrefix)...)
 	if len(m.Batch) == 0 {
 		body := m.Body
 		encoding := v2.Encoding_IDENTITY
-		if compressed, ok := rocketmq.Compress(c.compressed[:0], body, c.p.cfg.Compression, c.p.cfg.CompressFrom); ok {
-			// clients recognize zlib by its header
+		if compressed, ok := rocketmq.Compress(c.compressed[:0], body, c.producer.cfg.Compression, c.producer.cfg.CompressFrom); ok {
 			c.compressed = compressed
 			body = compressed
-			encoding = v2.Encoding_GZIP
+			encoding = v2.Encoding_GZIP // clients recognize zlib by its header
 		}
 
-		b = c.p.appendMessage(b, m, &driver.Item{Tag: m.Tag, Key: m.Key, Body: body, Properties: m.Properties}, encoding)
+		b = c.producer.appendMessage(b, m, &driver.Item{Tag: m.Tag, Key: m.Key, Body: body, Properties: m.Properties}, encoding)
 	}
 
 	for i := range m.Batch {
-		b = c.p.appendMessage(b, m, &m.Batch[i], v2.Encoding_IDENTITY)
+		b = c.producer.appendMessage(b, m, &m.Batch[i], v2.Encoding_IDENTITY)
 	}
 
 	c.request = b
@@ -43,7 +71,10 @@ func (c *call) encode() {
 func (p *producer) appendMessage(b []byte, m *driver.Message, item *driver.Item, encoding v2.Encoding) []byte {
 	message := len(b)
 	topic := p.Topics[m.TopicIndex]
-	b = nest(appendString(appendString(b, 1, topic.ResourceNamespace), 2, topic.Name), message, 1, 0)
+	b = appendString(b, resourceNamespace, topic.ResourceNamespace)
+	b = appendString(b, resourceName, topic.Name)
+	b = wrapInField(b, message, messageTopic, 0)
+
 	for _, property := range item.Properties {
 		b = appendProperty(b, property.Name, property.Value)
 	}
@@ -52,38 +83,48 @@ func (p *producer) appendMessage(b []byte, m *driver.Message, item *driver.Item,
 		b = appendProperty(b, driver.CheckProperty, m.Check.Name())
 	}
 
-	b = nest(appendNumber(p.appendSystemProperties(b, m, item), 5, int64(encoding)), len(b), 3, 0)
-	b = protowire.AppendVarint(protowire.AppendTag(b, 4, protowire.BytesType), uint64(len(item.Body)))
-	return append(nest(b, message, 1, len(item.Body)), item.Body...)
+	system := len(b)
+	b = p.appendSystemProperties(b, m, item)
+	b = appendNumber(b, systemBodyEncoding, int64(encoding))
+	b = wrapInField(b, system, messageSystemProperties, 0)
+
+	// The body is appended last, so that wrapInField does not have to move it.
+	b = protowire.AppendVarint(protowire.AppendTag(b, messageBody, protowire.BytesType), uint64(len(item.Body)))
+	return append(wrapInField(b, message, requestMessages, len(item.Body)), item.Body...)
 }
 
 func (p *producer) appendSystemProperties(b []byte, m *driver.Message, item *driver.Item) []byte {
-	b = appendString(appendString(b, 1, item.Tag), 2, item.Key)
+	b = appendString(b, systemTag, item.Tag)
+	b = appendString(b, systemKeys, item.Key)
+
 	var count [8]byte
 	binary.BigEndian.PutUint64(count[:], uint64(p.messages.Add(1)))
+	id := len(b)
+	b = hex.AppendEncode(append(b, p.idPrefix...), count[:])
+	b = wrapInField(b, id, systemMessageID, 0)
 
-	b = nest(hex.AppendEncode(append(b, p.idPrefix...), count[:]), len(b), 3, 0)
-	b = appendTime(b, 7, m.Called)
+	b = appendTime(b, systemBornTimestamp, m.Called)
+
 	kind := v2.MessageType_NORMAL
 	switch {
 	case m.Transaction != driver.TxNone:
 		kind = v2.MessageType_TRANSACTION
 	case m.IsDelayed():
 		kind = v2.MessageType_DELAY
-		b = appendTime(b, 11, m.DeliveryTime(p.cfg.DelayLevels))
+		b = appendTime(b, systemDeliveryTimestamp, m.DeliveryTime(p.cfg.DelayLevels))
 	case m.HasPriority:
 		kind = v2.MessageType_PRIORITY
-		b = appendNumber(b, 22, int64(m.Priority))
+		b = appendNumber(b, systemPriority, int64(m.Priority))
 	case m.Queue >= 0: // the proxy chooses the queue by the message group
 		kind = v2.MessageType_FIFO
-		b = appendString(b, 17, item.Key)
+		b = appendString(b, systemMessageGroup, item.Key)
 	}
 
-	return appendNumber(b, 6, int64(kind))
+	return appendNumber(b, systemMessageType, int64(kind))
 }
 
-// nest makes b[from:] the content of a field, together with the next more bytes that the caller appends.
-func nest(b []byte, from int, field protowire.Number, more int) []byte {
+// wrapInField makes b[from:] the content of a field, together with the next more bytes that the caller appends.
+func wrapInField(b []byte, from int, field protowire.Number, more int) []byte {
 	var room [12]byte
 	head := protowire.AppendVarint(protowire.AppendTag(room[:0], field, protowire.BytesType), uint64(len(b)-from+more))
 	return slices.Insert(b, from, head...)
@@ -101,11 +142,17 @@ func appendNumber(b []byte, field protowire.Number, n int64) []byte {
 }
 
 func appendTime(b []byte, field protowire.Number, t time.Time) []byte {
-	return nest(appendNumber(appendNumber(b, 1, t.Unix()), 2, int64(t.Nanosecond())), len(b), field, 0)
+	from := len(b)
+	b = appendNumber(b, timestampSeconds, t.Unix())
+	b = appendNumber(b, timestampNanos, int64(t.Nanosecond()))
+	return wrapInField(b, from, field, 0)
 }
 
 func appendProperty(b []byte, name, value string) []byte {
-	return nest(appendString(appendString(b, 1, name), 2, value), len(b), 2, 0)
+	from := len(b)
+	b = appendString(b, mapEntryKey, name)
+	b = appendString(b, mapEntryValue, value)
+	return wrapInField(b, from, messageUserProperties, 0)
 }
 
 // isOK reports whether a response begins with the status OK, as those of all known proxies do if they have it.

@@ -55,7 +55,7 @@ func New(o driver.Options) (*Driver, error) {
 type client struct {
 	*grpcapi.Client
 
-	d         *Driver
+	driver    *Driver
 	ctx       context.Context // ends all requests
 	cancel    context.CancelFunc
 	onRoutes  func([][]queue) // gets the usable queues of each topic
@@ -83,7 +83,7 @@ func (c *client) start(ctx context.Context, stagger float64) error {
 	c.stopped = make(chan struct{})
 	c.routes = make([][]*v2.MessageQueue, len(c.Topics))
 
-	if err := c.update(ctx); err != nil {
+	if err := c.updateRoutes(ctx); err != nil {
 		close(c.stopped)
 		_ = c.close(ctx) // err says what matters
 		return err
@@ -105,7 +105,7 @@ func (c *client) maintain(first time.Duration) {
 		}
 
 		began := time.Now()
-		c.failed(driver.OpMembership, c.update(c.ctx))
+		c.reportFailure(driver.OpMembership, c.updateRoutes(c.ctx))
 		if len(c.Topics) > 1 { // so many routes take time, and must not be queried without a break
 			driver.Sleep(c.ctx, min(time.Since(began), heartbeatInterval))
 		}
@@ -114,9 +114,9 @@ func (c *client) maintain(first time.Duration) {
 	}
 }
 
-// update queries the routes, sends a heartbeat in each session or opens a new one, and passes the result on. A topic
+// updateRoutes queries the routes, sends a heartbeat in each session or opens a new one, and passes the result on. A topic
 // whose query fails keeps its route.
-func (c *client) update(ctx context.Context) (failure error) {
+func (c *client) updateRoutes(ctx context.Context) (failure error) {
 	for i, topic := range c.Topics {
 		route, err := c.Route(ctx, topic)
 		if err != nil {
@@ -166,21 +166,21 @@ func (c *client) renewSession(ctx context.Context, addr string) (*grpcapi.Sessio
 
 	s, err := c.Open(ctx, addr, c.onCommand)
 	if err == nil {
-		context.AfterFunc(s.Ended, c.refresh)
+		context.AfterFunc(s.Ended, c.requestUpdate)
 	}
 	return s, err
 }
 
-// refresh makes the client update its routes and sessions soon.
-func (c *client) refresh() { driver.Notify(c.outdated) }
+// requestUpdate makes the client update its routes and sessions soon.
+func (c *client) requestUpdate() { driver.Notify(c.outdated) }
 
-// failed reports the error of a request that no caller waits for, and refreshes. It ignores nil.
-func (c *client) failed(op driver.Op, err error) {
+// reportFailure reports the error of a request that no caller waits for, and refreshes. It ignores nil.
+func (c *client) reportFailure(op driver.Op, err error) {
 	if err == nil || c.ctx.Err() != nil {
 		return
 	}
-	c.refresh()
-	c.d.Report(op, err)
+	c.requestUpdate()
+	c.driver.Report(op, err)
 }
 
 // close ends all requests and leaves the proxies.

@@ -55,7 +55,7 @@ type callHeaders struct{ send, endTransaction []hpack.HeaderField }
 // NewProducer implements driver.Driver.
 func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (driver.Producer, error) {
 	p := &producer{cfg: cfg, idPrefix: []byte(rand.Text()[:18])}
-	p.client = client{Client: d.Producer(cfg.Topics()...), d: d, onRoutes: p.setRoutes, onCommand: p.checkTransaction}
+	p.client = client{Client: d.Producer(cfg.Topics()...), driver: d, onRoutes: p.setRoutes, onCommand: p.checkTransaction}
 	p.table.Store(new(linkTable))
 	if err := p.start(ctx, cfg.Stagger); err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func (p *producer) setRoutes(routes [][]queue) {
 			if i < 0 {
 				i = len(t.all)
 				t.all = append(t.all, &link{addr: q.addr})
-				t.all[i].conn.Store(dial(p.ctx, q.addr, p.d.TLS, p.cfg.Timeout))
+				t.all[i].conn.Store(dial(p.ctx, q.addr, p.driver.TLS, p.cfg.Timeout))
 				p.settings.Store(q.session.Settings)
 			}
 			t.queues[topic] = append(t.queues[topic], t.all[i])
@@ -104,14 +104,21 @@ func (p *producer) setRoutes(routes [][]queue) {
 
 func (p *producer) headers(addr, method string) (fields []hpack.HeaderField) {
 	scheme := "http"
-	if p.d.TLS != nil {
+	if p.driver.TLS != nil {
 		scheme = "https"
 	}
 
-	for pair := range slices.Chunk(append([]string{
-		":method", "POST", ":scheme", scheme, ":path", method, ":authority", addr, "content-type", "application/grpc",
-		"te", "trailers", "grpc-timeout", fmt.Sprintf("%dm", min(p.cfg.Timeout.Milliseconds()+1, 99_999_999)),
-	}, p.Metadata()...), 2) {
+	pairs := []string{
+		":method", "POST",
+		":scheme", scheme,
+		":path", method,
+		":authority", addr,
+		"content-type", "application/grpc",
+		"te", "trailers",
+		"grpc-timeout", fmt.Sprintf("%dm", min(p.cfg.Timeout.Milliseconds()+1, 99_999_999)),
+	}
+
+	for pair := range slices.Chunk(append(pairs, p.Metadata()...), 2) {
 		fields = append(fields, hpack.HeaderField{Name: pair[0], Value: pair[1]})
 	}
 
@@ -172,8 +179,8 @@ func (p *producer) Close(ctx context.Context) error {
 type call struct {
 	stream
 
-	p          *producer
-	m          *driver.Message
+	producer   *producer
+	message    *driver.Message
 	to         *link
 	compressed []byte
 	ending     bool // the half message is stored, and the stream ends its transaction
@@ -181,18 +188,20 @@ type call struct {
 
 func (p *producer) callOf(m *driver.Message) *call {
 	c, ok := m.Driver.(*call)
-	if !ok || c.m != m { // it belongs to another driver, or m is a copy
-		c = &call{m: m}
-		c.done, m.Driver = c.complete, c
+	if !ok || c.message != m { // it belongs to another driver, or m is a copy
+		c = &call{message: m}
+		c.done = c.complete
+		m.Driver = c
 	}
-	c.p = p
+	c.producer = p
 	c.ending = false
 	return c
 }
 
 // begin starts the call's stream.
 func (c *call) begin() {
-	for l := c.to; ; {
+	l := c.to
+	for {
 		conn := l.conn.Load()
 		if conn.start(&c.stream) {
 			return
@@ -200,7 +209,7 @@ func (c *call) begin() {
 
 		l.mu.Lock()
 		if l.conn.Load() == conn {
-			l.conn.Store(dial(c.p.ctx, l.addr, c.p.d.TLS, c.p.cfg.Timeout))
+			l.conn.Store(dial(c.producer.ctx, l.addr, c.producer.driver.TLS, c.producer.cfg.Timeout))
 		}
 		l.mu.Unlock()
 	}
@@ -208,7 +217,7 @@ func (c *call) begin() {
 
 // complete handles a response. Those of both methods have their status in the same field.
 func (c *call) complete(response []byte, err error) {
-	decision, decided := resolutions[c.m.Transaction]
+	decision, decided := resolutions[c.message.Transaction]
 	decided = decided && !c.ending
 	if err == nil && !decided && isOK(response) {
 		c.finish(nil)
@@ -226,7 +235,7 @@ func (c *call) complete(response []byte, err error) {
 
 	c.request, err = proto.MarshalOptions{}.MarshalAppend(append(c.request[:0], make([]byte, messagePrefix)...),
 		&v2.EndTransactionRequest{
-			Topic:         c.p.Topics[c.m.TopicIndex],
+			Topic:         c.producer.Topics[c.message.TopicIndex],
 			MessageId:     r.Entries[0].MessageId,
 			TransactionId: r.Entries[0].TransactionId,
 			Resolution:    decision,
@@ -247,16 +256,16 @@ func (c *call) complete(response []byte, err error) {
 
 // finish returns the message, with its call, to the engine.
 func (c *call) finish(err error) {
-	p := c.p
+	p := c.producer
 	r := grpcapi.ResultOf(err)
 	if c.ending && err != nil && !r.Outcome.Unknown() { // a transaction check decides its fate
 		r.Outcome = driver.Broken
 	}
 	if err != nil && r.Outcome != driver.Busy {
-		p.refresh()
+		p.requestUpdate()
 	}
 
-	p.cfg.Done(c.m, r)
+	p.cfg.Done(c.message, r)
 	p.inFlight.End()
 }
 
@@ -274,8 +283,8 @@ func (p *producer) checkTransaction(s *grpcapi.Session, command *v2.TelemetryCom
 		ctx, cancel := p.Context(p.ctx)
 		defer cancel()
 
-		p.failed(driver.OpEndTransaction, grpcapi.Err(s.EndTransaction(ctx, &v2.EndTransactionRequest{
-			Topic:         p.d.TopicOf(m.GetTopic()),
+		p.reportFailure(driver.OpEndTransaction, grpcapi.Err(s.EndTransaction(ctx, &v2.EndTransactionRequest{
+			Topic:         p.driver.TopicOf(m.GetTopic()),
 			MessageId:     m.GetSystemProperties().GetMessageId(),
 			TransactionId: check.TransactionId,
 			Resolution:    decision,

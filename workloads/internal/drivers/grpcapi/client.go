@@ -29,7 +29,7 @@ type Client struct {
 	Topics []*v2.Resource
 	Group  *v2.Resource // nil for a producer
 
-	p         *Proxies
+	proxies   *Proxies
 	id        string
 	number    int
 	endpoint  atomic.Int64 // counts through p.Addresses, so that clients spread over them
@@ -40,7 +40,7 @@ type Client struct {
 
 // Producer returns a new client that sends to topics.
 func (p *Proxies) Producer(topics ...string) *Client {
-	c := &Client{p: p, id: "rmqbench@" + rand.Text(), kind: v2.ClientType_PRODUCER}
+	c := &Client{proxies: p, id: "rmqbench@" + rand.Text(), kind: v2.ClientType_PRODUCER}
 	for _, name := range topics {
 		c.Topics = append(c.Topics, p.Resource(name))
 	}
@@ -53,7 +53,7 @@ func (p *Proxies) Producer(topics ...string) *Client {
 // push consumer.
 func (p *Proxies) Consumer(cfg *driver.ConsumerConfig) *Client {
 	c := p.Producer(cfg.Topics()...)
-	c.id = c.id + "@" + cfg.Instance
+	c.id += "@" + cfg.Instance
 	c.Group = p.Resource(cfg.Group)
 	c.kind = v2.ClientType_PUSH_CONSUMER
 	if cfg.Mode == driver.Pop || cfg.Mode == driver.Pull {
@@ -74,16 +74,16 @@ func (c *Client) Metadata() []string {
 	now := time.Now().UTC().Format("20060102T150405Z")
 	pairs := []string{
 		"x-mq-client-id", c.id, "x-mq-language", "GO", "x-mq-client-version", "5.1.4", "x-mq-protocol", "v2",
-		"x-mq-namespace", c.p.Namespace, "x-mq-date-time", now,
+		"x-mq-namespace", c.proxies.Namespace, "x-mq-date-time", now,
 	}
-	if c.p.User == "" {
+	if c.proxies.User == "" {
 		return pairs
 	}
 
-	mac := hmac.New(sha1.New, []byte(c.p.Password))
+	mac := hmac.New(sha1.New, []byte(c.proxies.Password))
 	mac.Write([]byte(now))
 	return append(pairs, "authorization", fmt.Sprintf(
-		"MQv2-HMAC-SHA1 Credential=%s//Rocketmq, SignedHeaders=x-mq-date-time, Signature=%X", c.p.User, mac.Sum(nil)))
+		"MQv2-HMAC-SHA1 Credential=%s//Rocketmq, SignedHeaders=x-mq-date-time, Signature=%X", c.proxies.User, mac.Sum(nil)))
 }
 
 // Context returns the context of a request, with its metadata and RequestTimeout.
@@ -94,8 +94,8 @@ func (c *Client) Context(ctx context.Context) (context.Context, context.CancelFu
 // Route returns the queues of a topic that the client can use, at least one. If an endpoint does not respond, it goes
 // on to the next one, and stays there.
 func (c *Client) Route(ctx context.Context, topic *v2.Resource) (queues []*v2.MessageQueue, err error) {
-	for range c.p.Addresses {
-		addr := c.p.Addresses[int(c.endpoint.Load())%len(c.p.Addresses)]
+	for range c.proxies.Addresses {
+		addr := c.proxies.Addresses[int(c.endpoint.Load())%len(c.proxies.Addresses)]
 		if queues, err = c.routeFrom(ctx, addr, topic); err == nil || CodeOf(err) != 0 {
 			break
 		}
@@ -117,13 +117,18 @@ func (c *Client) cannotUse(q *v2.MessageQueue) bool {
 	if c.Group == nil {
 		needed = v2.Permission_WRITE
 	}
-	return len(q.GetBroker().GetEndpoints().GetAddresses()) == 0 || (c.Group == nil && q.Broker.Id != 0) ||
-		(q.Permission != needed && q.Permission != v2.Permission_READ_WRITE)
+	if len(q.GetBroker().GetEndpoints().GetAddresses()) == 0 {
+		return true
+	}
+
+	isProducerAtSlave := c.Group == nil && q.Broker.Id != 0
+	isPermitted := q.Permission == needed || q.Permission == v2.Permission_READ_WRITE
+	return isProducerAtSlave || !isPermitted
 }
 
 // routeFrom names only addr in its request, because a proxy in cluster mode advertises what it is told, with its own port.
 func (c *Client) routeFrom(ctx context.Context, addr string, topic *v2.Resource) ([]*v2.MessageQueue, error) {
-	stub, err := c.p.stub(addr, c.number)
+	stub, err := c.proxies.stub(addr, c.number)
 	if err != nil {
 		return nil, err
 	}
@@ -160,14 +165,14 @@ type Session struct {
 	Ended    context.Context // canceled when the session has ended
 	Close    context.CancelFunc
 
-	c *Client
+	client *Client
 }
 
 // Open registers the client at the proxy addr. ctx limits only that. handle is called, from one goroutine, with each
 // later command of the proxy.
 func (c *Client) Open(ctx context.Context, addr string, handle func(*Session, *v2.TelemetryCommand)) (_ *Session, err error) {
-	s := &Session{c: c}
-	if s.MessagingServiceClient, err = c.p.stub(addr, c.number); err != nil {
+	s := &Session{client: c}
+	if s.MessagingServiceClient, err = c.proxies.stub(addr, c.number); err != nil {
 		return nil, err
 	}
 
@@ -179,7 +184,8 @@ func (c *Client) Open(ctx context.Context, addr string, handle func(*Session, *v
 	var command *v2.TelemetryCommand
 	stream, err := s.Telemetry(metadata.AppendToOutgoingContext(s.Ended, c.Metadata()...))
 	if err == nil {
-		_ = stream.Send(&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: c.settings(addr)}}) // Recv has the error
+		settings := &v2.TelemetryCommand_Settings{Settings: c.settings(addr)}
+		_ = stream.Send(&v2.TelemetryCommand{Command: settings}) // Recv has the error
 	}
 
 	for err == nil && command.GetStatus() == nil { // a transaction check that comes first is repeated later
@@ -188,7 +194,7 @@ func (c *Client) Open(ctx context.Context, addr string, handle func(*Session, *v
 
 	if err = Err(command, err); err != nil {
 		s.Close()
-		if CodeOf(err) == 0 && !slices.Contains(c.p.Addresses, addr) {
+		if CodeOf(err) == 0 && !slices.Contains(c.proxies.Addresses, addr) {
 			err = i18n.Errorf("the route advertises the proxy %s, which cannot be reached: %w; make it reachable, or set "+
 				"useEndpointPortFromRequest=true in a proxy in cluster mode, or brokerIP1 in local mode", addr, cmp.Or(ctx.Err(), err))
 		}
@@ -227,39 +233,39 @@ func (c *Client) settings(addr string) *v2.Settings {
 
 // KeepAlive sends a heartbeat.
 func (s *Session) KeepAlive(ctx context.Context) error {
-	ctx, cancel := s.c.Context(ctx)
+	ctx, cancel := s.client.Context(ctx)
 	defer cancel()
-	return Err(s.Heartbeat(ctx, &v2.HeartbeatRequest{Group: s.c.Group, ClientType: s.c.kind}))
+	return Err(s.Heartbeat(ctx, &v2.HeartbeatRequest{Group: s.client.Group, ClientType: s.client.kind}))
 }
 
 // Leave tells the proxy that the client terminates, and closes the session.
 func (s *Session) Leave(ctx context.Context) error {
 	defer s.Close()
-	ctx, cancel := s.c.Context(ctx)
+	ctx, cancel := s.client.Context(ctx)
 	defer cancel()
-	return Err(s.NotifyClientTermination(ctx, &v2.NotifyClientTerminationRequest{Group: s.c.Group}))
+	return Err(s.NotifyClientTermination(ctx, &v2.NotifyClientTerminationRequest{Group: s.client.Group}))
 }
 
 // Receive pops at most n messages from all queues of q's topic on q's broker, or waits for some. An ordered group gets the
 // messages of an earlier attempt again if it repeats that attempt's ID.
 func (s *Session) Receive(ctx context.Context, q *v2.MessageQueue, n int, attemptID string) ([]*v2.Message, error) {
-	return s.receive(ctx, q, s.c.filter, n, attemptID)
+	return s.receive(ctx, q, s.client.filter, n, attemptID)
 }
 
 func (s *Session) receive(
 	ctx context.Context, q *v2.MessageQueue, filter *v2.FilterExpression, n int, attemptID string,
 ) ([]*v2.Message, error) {
-	ctx, cancel := s.c.Context(ctx)
+	ctx, cancel := s.client.Context(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.Ended, cancel)()
 
 	stream, err := s.ReceiveMessage(ctx, &v2.ReceiveMessageRequest{
-		Group:              s.c.Group,
+		Group:              s.client.Group,
 		MessageQueue:       &v2.MessageQueue{Topic: q.Topic, Id: -1, Broker: q.Broker},
 		FilterExpression:   filter,
 		BatchSize:          int32(n),
-		InvisibleDuration:  s.c.invisible,
-		AutoRenew:          s.c.invisible == nil,
+		InvisibleDuration:  s.client.invisible,
+		AutoRenew:          s.client.invisible == nil,
 		LongPollingTimeout: durationpb.New(driver.PollTime),
 		AttemptId:          &attemptID,
 	})
@@ -286,11 +292,11 @@ func (s *Session) receive(
 
 // Redeliver makes a received message visible again after d.
 func (s *Session) Redeliver(ctx context.Context, topic *v2.Resource, m *v2.Message, d time.Duration) error {
-	ctx, cancel := s.c.Context(ctx)
+	ctx, cancel := s.client.Context(ctx)
 	defer cancel()
 
 	return Err(s.ChangeInvisibleDuration(ctx, &v2.ChangeInvisibleDurationRequest{
-		Group:             s.c.Group,
+		Group:             s.client.Group,
 		Topic:             topic,
 		InvisibleDuration: durationpb.New(d),
 		ReceiptHandle:     m.GetSystemProperties().GetReceiptHandle(),

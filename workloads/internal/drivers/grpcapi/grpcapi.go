@@ -166,14 +166,16 @@ func ReceivedTopic(subscribed, named string) string {
 // ParseHandle returns the broker and queue of a received message, and whether it came through the group's retry topic.
 // They are words of its receipt handle (Java: ReceiptHandle). For other formats it returns "" and -1.
 func ParseHandle(handle string) (broker string, queue int32, retry bool) {
-	var words [7]string
+	const retryWord, brokerWord, queueWord = 4, 5, 6
+
+	var words [queueWord + 1]string
 	for i := range words {
 		words[i], handle, _ = strings.Cut(handle, " ")
 	}
 
-	id, err := strconv.ParseInt(words[6], 10, 32)
+	id, err := strconv.ParseInt(words[queueWord], 10, 32)
 	if err != nil {
 		return "", -1, false
 	}
-	return words[5], int32(id), words[4] != "0"
+	return words[brokerWord], int32(id), words[retryWord] != "0"
 }

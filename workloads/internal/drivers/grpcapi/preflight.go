@@ -87,27 +87,26 @@ func (p *Proxies) detectBareNames(ctx context.Context, topic string) {
 func checkBrokers(ctx context.Context, c *Client, check func(*Session, *v2.MessageQueue) error) error {
 	queues, err := c.Route(ctx, c.Topics[0])
 	if err != nil {
-		return classify(err)
+		return wrapCause(err)
 	}
 
-	for _, q := range slices.CompactFunc(queues, func(a, b *v2.MessageQueue) bool {
-		return a.Broker.GetName() == b.Broker.GetName()
-	}) {
+	sameBroker := func(a, b *v2.MessageQueue) bool { return a.Broker.GetName() == b.Broker.GetName() }
+	for _, q := range slices.CompactFunc(queues, sameBroker) {
 		s, err := c.Open(ctx, c.Address(q), func(*Session, *v2.TelemetryCommand) {})
 		if err == nil {
 			err = check(s, q)
 			_ = s.Leave(ctx) // otherwise the registration expires
 		}
 		if err != nil {
-			return classify(err)
+			return wrapCause(err)
 		}
 	}
 
 	return nil
 }
 
-// classify wraps the cause of an error around it, if that is known.
-func classify(err error) error {
+// wrapCause wraps the cause of an error around it, if that is known.
+func wrapCause(err error) error {
 	if cause := causeOf(err); cause != nil {
 		return i18n.Errorf("%w: %w", cause, err)
 	}

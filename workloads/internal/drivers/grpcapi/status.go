@@ -28,9 +28,11 @@ var ErrUnsent = i18n.Errorf("not sent")
 
 // rejections has the gRPC errors with which a proxy rejects a request before it processes it.
 var rejections = map[codes.Code]v2.Code{
-	codes.InvalidArgument: v2.Code_BAD_REQUEST, codes.Unauthenticated: v2.Code_UNAUTHORIZED,
+	codes.InvalidArgument:   v2.Code_BAD_REQUEST,
+	codes.Unauthenticated:   v2.Code_UNAUTHORIZED,
 	codes.PermissionDenied:  v2.Code_UNAUTHORIZED, // ACL 1.0
-	codes.ResourceExhausted: v2.Code_PAYLOAD_TOO_LARGE, codes.Unimplemented: v2.Code_NOT_IMPLEMENTED,
+	codes.ResourceExhausted: v2.Code_PAYLOAD_TOO_LARGE,
+	codes.Unimplemented:     v2.Code_NOT_IMPLEMENTED,
 }
 
 // Err returns the error of a call: nil, an *Error if the proxy rejected the request, or else err.
@@ -93,8 +95,12 @@ func ResultOf(err error) driver.Result {
 
 // brokerCodes has, for the codes with which a proxy passes on a broker's rejection, the broker's codes.
 var brokerCodes = map[v2.Code][]int32{
-	v2.Code_TOO_MANY_REQUESTS: {2}, v2.Code_MASTER_PERSISTENCE_TIMEOUT: {10}, v2.Code_HA_NOT_AVAILABLE: {11},
-	v2.Code_SLAVE_PERSISTENCE_TIMEOUT: {12}, v2.Code_INTERNAL_SERVER_ERROR: {1, 13, 14, 16, 29},
+	v2.Code_TOO_MANY_REQUESTS:          {rocketmq.CodeSystemBusy},
+	v2.Code_MASTER_PERSISTENCE_TIMEOUT: {rocketmq.CodeFlushDiskTimeout},
+	v2.Code_HA_NOT_AVAILABLE:           {rocketmq.CodeSlaveNotAvailable},
+	v2.Code_SLAVE_PERSISTENCE_TIMEOUT:  {rocketmq.CodeFlushSlaveTimeout},
+	// SYSTEM_ERROR, MESSAGE_ILLEGAL, SERVICE_NOT_AVAILABLE, NO_PERMISSION and INVALID_PARAMETER
+	v2.Code_INTERNAL_SERVER_ERROR: {1, 13, 14, 16, 29},
 }
 
 // Explainer implements driver.Explainer and driver.Popper.

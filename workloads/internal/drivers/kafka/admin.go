@@ -49,7 +49,7 @@ func (a *Admin) Close() error {
 }
 
 // Ping returns nil if a broker responds.
-func (a *Admin) Ping(ctx context.Context) error { return explain(a.client.Ping(ctx)) }
+func (a *Admin) Ping(ctx context.Context) error { return wrapCause(a.client.Ping(ctx)) }
 
 // CreateTopics creates topics with the brokers' default replication factor, whose timestamps are the brokers'.
 func (a *Admin) CreateTopics(
@@ -57,7 +57,7 @@ func (a *Admin) CreateTopics(
 ) (created []string, err error) {
 	existing, err := a.admin.ListTopics(ctx)
 	if err != nil {
-		return nil, explain(err)
+		return nil, wrapCause(err)
 	}
 
 	settings := map[string]*string{"message.timestamp.type": new("LogAppendTime")}
@@ -72,7 +72,7 @@ func (a *Admin) CreateTopics(
 		}
 
 		if err != nil {
-			return created, explain(err)
+			return created, wrapCause(err)
 		}
 	}
 
@@ -83,7 +83,7 @@ func (a *Admin) CreateTopics(
 // DeleteTopic deletes a topic, if it exists.
 func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 	if _, err := a.admin.DeleteTopic(ctx, topic); !errors.Is(err, kerr.UnknownTopicOrPartition) {
-		return explain(err)
+		return wrapCause(err)
 	}
 	return nil
 }
@@ -92,14 +92,14 @@ func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 func (a *Admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
 	groups, err := a.admin.ListGroups(ctx)
 	_, exists = groups[g.Name]
-	return exists || err != nil, explain(err) // a group that may be another's must not be deleted
+	return exists || err != nil, wrapCause(err) // a group that may be another's must not be deleted
 }
 
 // DeleteGroup deletes a group, if it exists, even with members that could not leave.
 func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
-	_ = a.evict(ctx, group) // if members remain, the deletion fails
+	_ = a.evictMembers(ctx, group) // if members remain, the deletion fails
 	if r, err := a.admin.DeleteGroup(ctx, group); !errors.Is(cmp.Or(err, r.Err), kerr.GroupIDNotFound) {
-		return explain(cmp.Or(err, r.Err))
+		return wrapCause(cmp.Or(err, r.Err))
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func listOffsets(ctx context.Context, list offsetLister, topics ...string) (kadm
 	for deadline := time.Now().Add(propagationTimeout); ; time.Sleep(backoff) {
 		offsets, err := list(ctx, topics...)
 		if err = cmp.Or(err, offsets.Error()); !kerr.IsRetriable(err) || ctx.Err() != nil || time.Now().After(deadline) {
-			return offsets, explain(err)
+			return offsets, wrapCause(err)
 		}
 	}
 }
@@ -125,7 +125,7 @@ func (a *Admin) eachPosition(
 		commits, err = a.admin.FetchOffsets(ctx, group)
 	}
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-		return explain(err)
+		return wrapCause(err)
 	}
 
 	starts, err := listOffsets(ctx, a.admin.ListStartOffsets, topics...)
@@ -175,20 +175,20 @@ func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place
 	set := map[driver.Queue]int64{}
 	commits := kadm.Offsets{}
 	for q, p := range positions {
-		if listed, found := byTime.Lookup(topic, q.ID); found {
+		switch listed, found := byTime.Lookup(topic, q.ID); {
+		case found:
 			set[q] = listed.Offset
-		} else {
+		case to.Offset >= 0:
+			set[q] = min(max(to.Offset, p.Min), p.Max)
+		default:
 			set[q] = p.Max
-			if to.Offset >= 0 {
-				set[q] = min(max(to.Offset, p.Min), p.Max)
-			}
 		}
 
 		commits.AddOffset(topic, q.ID, set[q], -1)
 	}
 
 	for range maxEvictions {
-		if err = a.evict(ctx, group); err == nil {
+		if err = a.evictMembers(ctx, group); err == nil {
 			err = a.admin.CommitAllOffsets(ctx, group, commits)
 		}
 		if err == nil {
@@ -196,15 +196,15 @@ func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place
 		}
 	}
 
-	return nil, explain(err)
+	return nil, wrapCause(err)
 }
 
-// evict removes all members from a group, as Kafka's tool for resetting applications does. They
+// evictMembers removes all members from a group, as Kafka's tool for resetting applications does. They
 // learn of it by their next heartbeat, join again, and continue at the committed offsets.
-func (a *Admin) evict(ctx context.Context, group string) error {
+func (a *Admin) evictMembers(ctx context.Context, group string) error {
 	described, err := a.admin.DescribeGroups(ctx, group)
 	if err != nil || len(described[group].Members) == 0 {
-		return explain(err)
+		return wrapCause(err)
 	}
 
 	request := kmsg.LeaveGroupRequest{Group: group}
@@ -221,7 +221,7 @@ func (a *Admin) Stored(ctx context.Context, topic string, q driver.Queue, offset
 	positions, err := a.Positions(ctx, "", topic)
 	if p := positions[q]; err == nil && p.Min <= offset && offset < p.Max {
 		one := map[driver.Queue]driver.Position{q: {Min: offset, Max: offset + 1}}
-		err = a.read(ctx, topic, one, func(m *driver.Received) { at, found = m.Stored, true })
+		err = a.readRanges(ctx, topic, one, func(m *driver.Received) { at, found = m.Stored, true })
 	}
 	return at, found, err
 }
@@ -232,11 +232,13 @@ func (a *Admin) Messages(ctx context.Context, topic string, f func(*driver.Recei
 	if err != nil {
 		return err
 	}
-	return a.read(ctx, topic, positions, f)
+	return a.readRanges(ctx, topic, positions, f)
 }
 
-// read calls f for the messages from Min up to Max of each queue.
-func (a *Admin) read(ctx context.Context, topic string, ranges map[driver.Queue]driver.Position, f func(*driver.Received)) error {
+// readRanges calls f for the messages from Min up to Max of each queue.
+func (a *Admin) readRanges(
+	ctx context.Context, topic string, ranges map[driver.Queue]driver.Position, f func(*driver.Received),
+) error {
 	starts := map[int32]kgo.Offset{}
 	ends := map[int32]int64{}
 	for q, p := range ranges {
@@ -256,7 +258,7 @@ func (a *Admin) read(ctx context.Context, topic string, ranges map[driver.Queue]
 		fetches := client.PollFetches(ctx)
 		for r := range fetches.RecordsAll() {
 			if r.Offset < ends[r.Partition] {
-				f(new(receive(r)))
+				f(new(toReceived(r)))
 			}
 			if r.Offset+1 >= ends[r.Partition] {
 				delete(ends, r.Partition)
@@ -266,5 +268,5 @@ func (a *Admin) read(ctx context.Context, topic string, ranges map[driver.Queue]
 		err = fetches.Err()
 	}
 
-	return explain(err)
+	return wrapCause(err)
 }

@@ -23,7 +23,7 @@ const (
 	fetchMaxWait   = 500 * time.Millisecond // likewise
 	// heartbeatInterval bounds how late a member learns of a rebalance or a rewind.
 	heartbeatInterval = 500 * time.Millisecond
-	rejoinDelay       = time.Second // in which a rewind can commit; see Admin.evict
+	rejoinDelay       = time.Second // in which a rewind can commit; see Admin.evictMembers
 	commitInterval    = time.Second
 	requestTimeout    = 3 * time.Second // as that of a send; the client's 10 s would prolong the outage of a frozen broker
 )
@@ -58,7 +58,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 	}
 	if err := c.client.Ping(ctx); err != nil {
 		c.client.Close()
-		return nil, explain(err)
+		return nil, wrapCause(err)
 	}
 
 	ctx, c.stop = context.WithCancel(requests)
@@ -122,12 +122,14 @@ func (c *consumer) poll(ctx context.Context) {
 	})
 	defer handlers.Stop()
 
-	for tasks := make([]task, 0, batch); ctx.Err() == nil; tasks = tasks[:0] {
+	tasks := make([]task, 0, batch) // it must not grow, because handlers get pointers into it
+	for ctx.Err() == nil {
+		tasks = tasks[:0]
 		fetches := c.client.PollRecords(ctx, batch)
 		fetches.EachError(func(_ string, _ int32, err error) { c.report(driver.OpPull, err) })
 
 		for r := range fetches.RecordsAll() {
-			tasks = append(tasks, task{record: r, received: receive(r)})
+			tasks = append(tasks, task{record: r, received: toReceived(r)})
 			t := &tasks[len(tasks)-1]
 			t.done = !c.selects(t)
 			if !t.done {
@@ -137,12 +139,12 @@ func (c *consumer) poll(ctx context.Context) {
 		}
 
 		pending.Wait()
-		c.mark(tasks)
+		c.markHandled(tasks)
 		c.client.AllowRebalance()
 	}
 }
 
-func receive(r *kgo.Record) driver.Received {
+func toReceived(r *kgo.Record) driver.Received {
 	m := driver.Received{
 		Topic:      r.Topic,
 		Key:        string(r.Key),
@@ -189,10 +191,11 @@ func (c *consumer) selects(t *task) bool {
 	return c.selector.Match(t.received.Tag, properties)
 }
 
-// mark marks the records of each partition up to the first that is not done. A poll returns them together.
-func (c *consumer) mark(tasks []task) {
+// markHandled marks the records of each partition up to the first that is not done. A poll returns them together.
+func (c *consumer) markHandled(tasks []task) {
 	var last []*kgo.Record
-	for i, complete := 0, false; i < len(tasks); i++ {
+	complete := false // all records of the current partition so far are done
+	for i := range tasks {
 		r := tasks[i].record
 		begins := i == 0 || r.Partition != tasks[i-1].record.Partition || r.Topic != tasks[i-1].record.Topic
 		complete = (complete || begins) && tasks[i].done

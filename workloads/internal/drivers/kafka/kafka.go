@@ -104,7 +104,7 @@ func newConfig(o driver.Options) (*config, error) {
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(o.Client)) {
-		if !c.set(key, o.Client[key]) {
+		if !c.setOption(key, o.Client[key]) {
 			return nil, i18n.Errorf(
 				"client: the driver %s has no option %s: %s; it has acks (all, 1), linger (up to 1m), retries (a number), "+
 					"compression (none, gzip, snappy, lz4, zstd) and sasl (PLAIN, SCRAM-SHA-256, SCRAM-SHA-512)",
@@ -115,8 +115,8 @@ func newConfig(o driver.Options) (*config, error) {
 	return c, nil
 }
 
-// set reports whether the option exists and its value is valid.
-func (c *config) set(key, value string) (ok bool) {
+// setOption reports whether the option exists and its value is valid.
+func (c *config) setOption(key, value string) (ok bool) {
 	var err error
 	switch key {
 	case "acks":
@@ -147,8 +147,8 @@ func (c *config) newClient(options ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(options...)
 }
 
-// explain adds the cause that package driver has for an error, if any.
-func explain(err error) error {
+// wrapCause adds the cause that package driver has for an error, if any.
+func wrapCause(err error) error {
 	isAny := func(all ...error) bool {
 		return slices.ContainsFunc(all, func(e error) bool { return errors.Is(err, e) })
 	}

@@ -56,7 +56,8 @@ func TestOutcomeOfFailedSend(t *testing.T) {
 	} {
 		p := &producer{cfg: driver.ProducerConfig{Timeout: time.Hour}, retries: c.retries}
 		p.writes.Store(c.writes)
-		if got, _ := (&send{p: p, err: c.err, stored: c.stored, began: time.Now().Add(-c.age)}).classify(new(pipeline)); got != c.want {
+		if got, _ := (&send{producer: p, err: c.err, stored: c.stored, began: time.Now().Add(-c.age)}).classifyFailure(
+			new(pipeline)); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
@@ -85,7 +86,7 @@ func TestRefusalWithRequestsInFlight(t *testing.T) {
 		{before, nil, driver.Acked}, {before, kerr.NotEnoughReplicas, driver.Rejected},
 		{before, kerr.NotEnoughReplicas, driver.Broken}, {after, kerr.NotEnoughReplicas, driver.Rejected},
 	} {
-		s := &send{p: p, m: new(driver.Message), records: make([]kgo.Record, 1), began: step.began}
+		s := &send{producer: p, message: new(driver.Message), records: make([]kgo.Record, 1), began: step.began}
 		s.complete(&s.records[0], step.err)
 		if got != step.want {
 			t.Errorf("send %d: %s, want %s", i, got, step.want)

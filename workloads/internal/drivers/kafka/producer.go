@@ -126,14 +126,14 @@ func (p *producer) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ ti
 
 // send is the state of a message in flight. It stays in Message.Driver, so that its memory is reused.
 type send struct {
-	p       *producer
-	m       *driver.Message
-	promise func(*kgo.Record, error) // complete, which the client calls for one record at a time
-	records []kgo.Record
-	headers []kgo.RecordHeader
-	text    []byte // the keys and the values of headers
-	began   time.Time
-	writes  int64 // producer.writes at that time
+	producer *producer
+	message  *driver.Message
+	promise  func(*kgo.Record, error) // complete, which the client calls for one record at a time
+	records  []kgo.Record
+	headers  []kgo.RecordHeader
+	text     []byte // the keys and the values of headers
+	began    time.Time
+	writes   int64 // producer.writes at that time
 
 	stored, failed int
 	err            error // the first
@@ -150,14 +150,14 @@ func (p *producer) Send(m *driver.Message) {
 	}
 
 	*s = send{
-		p:       p,
-		m:       m,
-		promise: s.promise,
-		records: s.records[:0],
-		headers: s.headers[:0],
-		text:    s.text[:0],
-		began:   time.Now(),
-		writes:  p.writes.Load(),
+		producer: p,
+		message:  m,
+		promise:  s.promise,
+		records:  s.records[:0],
+		headers:  s.headers[:0],
+		text:     s.text[:0],
+		began:    time.Now(),
+		writes:   p.writes.Load(),
 	}
 
 	topic := &p.topics[m.TopicIndex]
@@ -168,11 +168,11 @@ func (p *producer) Send(m *driver.Message) {
 
 	partition := int32(queue % topic.partitions)
 	if len(m.Batch) == 0 {
-		s.add(partition, &driver.Item{Tag: m.Tag, Key: m.Key, Body: m.Body, Properties: m.Properties})
+		s.addRecord(partition, &driver.Item{Tag: m.Tag, Key: m.Key, Body: m.Body, Properties: m.Properties})
 	}
 
 	for i := range m.Batch {
-		s.add(partition, &m.Batch[i])
+		s.addRecord(partition, &m.Batch[i])
 	}
 
 	for i := range s.records {
@@ -191,27 +191,27 @@ var withoutWaiting = func() context.Context {
 	return ctx
 }()
 
-func (s *send) add(partition int32, item *driver.Item) {
+func (s *send) addRecord(partition int32, item *driver.Item) {
 	first := len(s.headers)
 	if item.Tag != "" {
-		s.headers = append(s.headers, kgo.RecordHeader{Key: othersystem.TagProperty, Value: s.bytes(item.Tag)})
+		s.headers = append(s.headers, kgo.RecordHeader{Key: othersystem.TagProperty, Value: s.copyText(item.Tag)})
 	}
 
 	for _, property := range item.Properties {
-		s.headers = append(s.headers, kgo.RecordHeader{Key: property.Name, Value: s.bytes(property.Value)})
+		s.headers = append(s.headers, kgo.RecordHeader{Key: property.Name, Value: s.copyText(property.Value)})
 	}
 
 	s.records = append(s.records, kgo.Record{
-		Topic:     s.m.Topic,
+		Topic:     s.message.Topic,
 		Partition: partition,
-		Key:       s.bytes(item.Key),
+		Key:       s.copyText(item.Key),
 		Value:     item.Body,
 		Headers:   s.headers[first:],
 		Timestamp: s.began,
 	})
 }
 
-func (s *send) bytes(text string) []byte {
+func (s *send) copyText(text string) []byte {
 	if text == "" {
 		return nil
 	}
@@ -220,12 +220,12 @@ func (s *send) bytes(text string) []byte {
 }
 
 func (s *send) complete(last *kgo.Record, err error) {
-	line := &s.p.topics[s.m.TopicIndex].pipelines[last.Partition]
+	line := &s.producer.topics[s.message.TopicIndex].pipelines[last.Partition]
 	if err == nil {
-		s.stored = s.stored + 1
+		s.stored++
 		line.open = true
 	} else {
-		s.failed = s.failed + 1
+		s.failed++
 		s.err = cmp.Or(s.err, err)
 	}
 
@@ -235,32 +235,32 @@ func (s *send) complete(last *kgo.Record, err error) {
 
 	result := driver.Result{Broker: othersystem.Broker, Queue: last.Partition, Offset: -1}
 	if s.err != nil {
-		s.p.client.ForceMetadataRefresh() // the client looks for a new leader only if it retries
-		result.Outcome, result.Code = s.classify(line)
+		s.producer.client.ForceMetadataRefresh() // the client looks for a new leader only if it retries
+		result.Outcome, result.Code = s.classifyFailure(line)
 		result.Remark = s.err.Error()
-	} else if s.m.OneWay {
+	} else if s.message.OneWay {
 		result.Outcome = driver.OneWay
 	} else if first := s.records[0].Offset; last.Offset == first+int64(s.stored-1) {
 		result.Offset = first
 	}
 
-	s.p.cfg.Done(s.m, result)
+	s.producer.cfg.Done(s.message, result)
 }
 
-// classify returns the outcome of a failed send. Most of Kafka's retriable errors leave it unknown: a leader that
+// classifyFailure returns the outcome of a failed send. Most of Kafka's retriable errors leave it unknown: a leader that
 // has appended a message and is then replaced responds with NOT_LEADER_FOR_PARTITION.
-func (s *send) classify(line *pipeline) (_ driver.Outcome, code int32) {
+func (s *send) classifyFailure(line *pipeline) (_ driver.Outcome, code int32) {
 	response, responded := errors.AsType[*kerr.Error](s.err)
 	if responded {
 		code = int32(response.Code)
 	}
 
 	switch {
-	case responded && isRefusal(response) && line.recordRefusal(s) && s.stored == 0 && !s.p.retries:
+	case responded && isRefusal(response) && line.recordRefusal(s) && s.stored == 0 && !s.producer.retries:
 		return driver.Rejected, code
-	case errors.Is(s.err, kgo.ErrRecordRetries) && s.p.writes.Load() == s.writes: // other errors may come during a write
+	case errors.Is(s.err, kgo.ErrRecordRetries) && s.producer.writes.Load() == s.writes: // other errors may come during a write
 		return driver.Unsent, code
-	case response == kerr.RequestTimedOut || time.Since(s.began) >= s.p.cfg.Timeout*9/10:
+	case response == kerr.RequestTimedOut || time.Since(s.began) >= s.producer.cfg.Timeout*9/10:
 		return driver.Timeout, code
 	}
 

@@ -84,7 +84,7 @@ func NewProducer(ctx context.Context, cfg driver.ProducerConfig, addresses []str
 	}
 
 	ctx, p.abort = context.WithCancel(context.Background())
-	p.running.Go(func() { p.write(ctx) })
+	p.running.Go(func() { p.writeLoop(ctx) })
 	return p, nil
 }
 
@@ -99,8 +99,8 @@ func (p *Producer) Send(m *driver.Message) {
 	p.queue <- send{m: m, deadline: time.Now().Add(p.cfg.Timeout)}
 }
 
-// write empties the queue. Sends share a context, and with it a timer, if their deadlines are within 0.1% of the timeout.
-func (p *Producer) write(producer context.Context) {
+// writeLoop empties the queue. Sends share a context, and with it a timer, if their deadlines are within 0.1% of the timeout.
+func (p *Producer) writeLoop(producer context.Context) {
 	ctx := producer
 	waiters := map[route]chan written{}
 	for s := range p.queue {

@@ -16,7 +16,7 @@ func (Explainer) RejectionKind(code int32, remark string) string {
 	if row := findExplanation(code, remark); row != nil {
 		return row.kind
 	}
-	return bracketed(remark)
+	return bracketedWord(remark)
 }
 
 // findExplanation returns the row of the table for a remark. A row without words is for all other
@@ -30,9 +30,9 @@ func findExplanation(code int32, remark string) *explanation {
 	return nil
 }
 
-// bracketed returns the word in brackets at the start of s, if it looks like those of
+// bracketedWord returns the word in brackets at the start of s, if it looks like those of
 // Java's brokers: capitals, digits and underscores.
-func bracketed(s string) string {
+func bracketedWord(s string) string {
 	if !strings.HasPrefix(s, "[") {
 		return ""
 	}

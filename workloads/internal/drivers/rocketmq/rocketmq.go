@@ -30,6 +30,21 @@ type Explainer struct{}
 
 var _ driver.Explainer = Explainer{}
 
+// The response codes that drivers tell apart (Java: ResponseCode).
+const (
+	codeSuccess           = 0
+	CodeSystemBusy        = 2
+	CodeFlushDiskTimeout  = 10
+	CodeSlaveNotAvailable = 11
+	CodeFlushSlaveTimeout = 12
+	codeNoSubscription    = 24
+	codeOldSubscription   = 25
+	codeNoFilterData      = 27
+	codeOldFilterData     = 28
+	codePollingFull       = 209
+	codeFlowControl       = 215
+)
+
 // codeNames has the codes with which a broker can reject a send (Java: ResponseCode).
 var codeNames = map[int32]string{
 	1: "SYSTEM_ERROR", 2: "SYSTEM_BUSY", 3: "REQUEST_CODE_NOT_SUPPORTED",
@@ -47,10 +62,9 @@ func (Explainer) CodeName(code int32) string { return codeNames[code] }
 // IsTransient implements driver.Explainer. Flow control is transient, and so is a missing or outdated
 // subscription, which the next heartbeat registers.
 func (Explainer) IsTransient(code int32) bool {
-	const busy, noSubscription, oldSubscription, noFilterData, oldFilterData = 2, 24, 25, 27, 28
-	const pollingFull, flowControl = 209, 215
 	switch code {
-	case busy, noSubscription, oldSubscription, noFilterData, oldFilterData, pollingFull, flowControl:
+	case CodeSystemBusy, codeFlowControl, codePollingFull,
+		codeNoSubscription, codeOldSubscription, codeNoFilterData, codeOldFilterData:
 		return true
 	}
 	return false
@@ -65,15 +79,15 @@ func (Explainer) PopRetryTopics(group, topic string) []string {
 // OutcomeOf returns the outcome for the response code of a send.
 func OutcomeOf(code int32) driver.Outcome {
 	switch code {
-	case 0:
+	case codeSuccess:
 		return driver.Acked
-	case 2, 215:
+	case CodeSystemBusy, codeFlowControl:
 		return driver.Busy
-	case 10:
+	case CodeFlushDiskTimeout:
 		return driver.FlushDiskTimeout
-	case 11:
+	case CodeSlaveNotAvailable:
 		return driver.SlaveNotAvailable
-	case 12:
+	case CodeFlushSlaveTimeout:
 		return driver.FlushSlaveTimeout
 	}
 
@@ -119,7 +133,9 @@ func (s *selector) Match(tag string, properties []driver.Property) bool {
 }
 
 func appendProperty(b []byte, name, value string) []byte {
-	return append(append(append(append(b, name...), 1), value...), 2)
+	const endOfName, endOfValue = 1, 2
+	b = append(append(b, name...), endOfName)
+	return append(append(b, value...), endOfValue)
 }
 
 // SystemProperties relies on all names in Java's MessageConst being upper case or beginning with two

@@ -1,0 +1,105 @@
+package driver
+
+import (
+	"context"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
+)
+
+// Consumer is a running group member.
+type Consumer interface {
+	// Ready is closed once the member owns queues, or knows that there are none for it.
+	Ready() <-chan struct{}
+	// Close commits offsets and leaves the group.
+	Close(ctx context.Context) error
+}
+
+// ConsumerConfig configures one member of a consumer group.
+type ConsumerConfig struct {
+	Group        string
+	Instance     string // unique in the process
+	Topic        string
+	TopicCount   int    // see Topics
+	Tags         string // subscription expression
+	SQL          string // SQL92 expression instead of Tags, or ""
+	Mode         Mode
+	Together     int  // members that start together: a client may wait for them before it takes queues
+	Broadcast    bool // this member gets every message; offsets are its own
+	FromLast     bool // a new group begins after the messages that are there
+	Threads      int  // messages processed at once
+	PullBatch    int  // messages per pull, or the prefetch; 0: the client's default
+	MaxReconsume int  // retries before a message goes to the dead letter queue; 0: 16
+	Invisible    time.Duration
+	// Stagger, in [0, 1), keeps members that start together out of step. It is the share of a
+	// period by which the driver's own periodic requests, such as offset commits, come early.
+	Stagger float64
+	// Handle is called for every message, from up to Threads goroutines. It returns when the message has been
+	// processed. After an error the message is delivered again; see also ErrDeclined.
+	Handle func(*Received) error
+	// Reply, when not nil, returns the body of the reply to a request. It is called after Handle. If it
+	// returns nil, no reply is sent.
+	Reply func(*Received) []byte
+}
+
+// Topics returns the topics that the member subscribes to, all with the same filter; see ProducerConfig.Topics.
+func (c *ConsumerConfig) Topics() []string { return workloads.TopicNames(c.Topic, c.TopicCount) }
+
+// ErrDeclined is what ConsumerConfig.Handle returns for a message that the member must leave to others. The driver then
+// does nothing with the message: it does not acknowledge, retry or dead-letter it, and commits no offset beyond it. The
+// group gets the message again when the member has been closed. The member may stop consuming, so the caller should
+// close it. A member that pops cannot decline a message, because the broker has already moved the group past it.
+var ErrDeclined = i18n.Errorf("the message belongs to another application")
+
+// Mode is how a consumer gets its messages.
+type Mode uint8
+
+// The modes of consumption.
+const (
+	Push    Mode = iota // the client pulls, and handles several messages of a queue at once
+	Orderly             // queues are locked at the broker and processed one message at a time
+	Pull                // batches are fetched, handled and committed, one after the other
+	Pop                 // the broker hands out messages, which are acknowledged one by one
+)
+
+// Received is one message as a consumer got it. Body is valid only during the call.
+type Received struct {
+	Topic    string // to which it was sent, also for a retry
+	Tag      string
+	Key      string
+	Broker   string
+	Queue    int32
+	Offset   int64
+	Stored   time.Time // the broker's store time, by which a client-only run tells a backlog from new messages
+	Body     []byte    // decompressed
+	Identity string    // the value of IdentityProperty, or ""
+	Attempt  int       // deliveries before this one, as the broker counts (reconsumeTimes)
+	Priority uint8     // as the message was delivered; 0 if it has none
+	Flag     int32     // RocketMQ's flag for applications, which drivers send as 0; 0 if the protocol has none
+	// MessageGroup is the message group (sharding key) of a FIFO message, or "".
+	MessageGroup string
+	// Properties is valid only during the call. It may be nil if the message has no user properties.
+	Properties Properties
+	// Retry means that the message came through the group's retry topic, to which Broker, Queue and Offset then refer.
+	Retry bool
+	Fetch Fetch
+	// Fetched is when the client got the message from the broker, or zero if the driver does not know.
+	Fetched time.Time
+
+	Buffer []byte // private to the driver: memory for a decompressed Body
+}
+
+// Fetch relates a message to those that the member fetched before it from the same queue, since the queue was assigned
+// to it. Handlers run concurrently and cannot see that order. A driver that cannot see it either leaves Fetch zero.
+type Fetch struct {
+	Known bool
+	// Moved says that the broker had told the member to continue at an offset that it had
+	// already passed, as after a rewind.
+	Moved bool
+	// Previous is the offset of the message that was fetched just before; -1 if there is none.
+	Previous int64
+	// Gap is how many offsets directly below this one the member passed over, including
+	// those that its filter does not match. A reset to a higher offset leaves no gap.
+	Gap int64
+}
