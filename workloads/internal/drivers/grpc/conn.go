@@ -496,14 +496,8 @@ func (c *conn) onResponse(kind http2.FrameType, flags http2.Flags, id uint32, b 
 		if err := c.onData(s, content, len(b)); err != nil {
 			return err
 		}
-	} else {
-		// Headers are decoded even if their stream has timed out, because they update the connection's table.
-		if _, err := c.decoder.Write(content); err != nil || !flags.Has(http2.FlagHeadersEndHeaders) {
-			return err
-		}
-		if err := c.decoder.Close(); err != nil {
-			return err
-		}
+	} else if isComplete, err := c.decodeHeaders(flags, content); err != nil || !isComplete {
+		return err
 	}
 
 	if s != nil && c.fields.ends {
@@ -552,6 +546,15 @@ func (c *conn) onData(s *stream, content []byte, size int) error {
 		return errProtocol
 	}
 	return nil
+}
+
+// decodeHeaders adds a part of a header block to c.fields. Even the headers of a stream that has timed out must be decoded,
+// because they update the connection's table.
+func (c *conn) decodeHeaders(flags http2.Flags, content []byte) (isComplete bool, err error) {
+	if _, err := c.decoder.Write(content); err != nil || !flags.Has(http2.FlagHeadersEndHeaders) {
+		return false, err
+	}
+	return true, c.decoder.Close()
 }
 
 // responseFields has what matters of a header block.
