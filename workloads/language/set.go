@@ -59,7 +59,7 @@ func (d *decoder) checkSetForm(index int) bool {
 	switch {
 	case set.LacksEquals || strings.TrimSpace(set.Path) == "":
 		d.Report(whole, "", i18n.Sprintf("expected `path=value`"),
-			i18n.Sprintf("for example `%[1]sphases.rush.arrivals.rate=5000/s` or `%[1]sseed=7`", prefix))
+			i18n.Sprintf("for example `%s` or `%s`", prefix+"phases.rush.arrivals.rate=5000/s", prefix+"seed=7"))
 	case strings.TrimSpace(set.Value) == "":
 		d.Report(whole, set.Path, i18n.Sprintf("no value after the `=`"),
 			i18n.Sprintf("for example `%s=…`", prefix+printable(set.Path)))
