@@ -234,11 +234,11 @@ func (k *settingsChecker) warnIfTolerable(n *target.NodeSpec, problem *target.Se
 		if strings.EqualFold(properties.Trim(value), "true") {
 			reading = i18n.Sprintf("reads it as false")
 		}
-		k.check.Warn(i18n.Coded("conf.trailingBlank", "%s: the value %q of %s ends with a blank, so %s %s",
-			problem.Source, value, key, k.name, reading))
+		k.check.Warn(i18n.Coded("conf.trailingBlank", "the value %q of %s in %s ends with a blank, so %s %s",
+			value, key, problem.Source, k.name, reading))
 	case mayBelongToPlugin:
-		k.check.Warn(i18n.Coded("conf.uncheckedKey", "%s: %s is passed on unchecked, because only a store plugin can know it",
-			problem.Source, key))
+		k.check.Warn(i18n.Coded("conf.uncheckedKey", "the key %s is passed on unchecked, because only a store plugin can know it (%s)",
+			key, problem.Source))
 	default:
 		return false
 	}

@@ -196,7 +196,7 @@ func TestOwnFileIsReadAsByTheBroker(t *testing.T) {
 	t.Parallel()
 
 	for _, tt := range []struct{ conf, key, wantValue, wantWarning, wantError string }{
-		{conf: "traceOn=true ", key: "traceOn", wantValue: "false", wantWarning: "b.conf:1: the value \"true \" of traceOn ends with"},
+		{conf: "traceOn=true ", key: "traceOn", wantValue: "false", wantWarning: "b.conf:1 ends with a blank"},
 		{conf: "\nfileReservedTime=500\t", key: "fileReservedTime", wantValue: "72", wantWarning: "ignores it and uses its default"},
 		{conf: "authenticationEnabled=TRUE ", key: "authenticationEnabled", wantValue: "false", wantWarning: "reads it as false"},
 		{conf: "enableControllerMode=true ", wantWarning: "are not used: enableControllerMode"},
