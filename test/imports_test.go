@@ -22,7 +22,7 @@ var importRules = []struct{ from, to string }{
 	{"internal/secret", ""},
 	{"internal/setting/...", ""},
 	{"internal/eventually", ""},
-	{"internal/reporttest", "results"},
+	{"internal/reporttest", "results internal/setting/settingtest"},
 	{"results/...", "results/..."},
 	{"report/...", "report/... results"},
 

@@ -22,7 +22,7 @@ jobs:
           java-version: "17"
       - run: .ci/run
 
-  # .ci/run leaves these out: each takes some minutes of processor time.
+  # .ci/run leaves these out: each takes some minutes of CPU time.
   check:
     runs-on: ubuntu-latest
     timeout-minutes: 30

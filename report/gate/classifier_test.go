@@ -161,7 +161,7 @@ func TestGateAsClassifier(t *testing.T) {
 	t.Parallel()
 
 	if testing.Short() {
-		t.Skip("some thousands of gates take half a minute of processor time")
+		t.Skip("some thousands of gates take half a minute of CPU time")
 	}
 
 	text, failed := classify(t)

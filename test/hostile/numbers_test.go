@@ -365,7 +365,9 @@ func plantOutage() (scenario, func(*comparison)) {
 	return scenario{harm: harm{rejectSends, harmReads}, adjust: with(adjust, drill, mediumDrain)}, func(c *comparison) {
 		c.wantCount("outages", int64(len(c.run.Outages)), 2)
 		for _, o := range c.run.Outages {
-			c.wantTime("outage for "+o.Clients, time.Duration(o.Millis)*time.Millisecond, length, 30*time.Millisecond)
+			// A stall of the machine that delays the last response before the outage makes the outage shorter.
+			tolerance := 30*time.Millisecond + c.machineStall
+			c.wantTime("outage for "+o.Clients, time.Duration(o.Millis)*time.Millisecond, length, tolerance)
 			if o.Clients == results.Producers {
 				c.wantCount("missing", *cmp.Or(o.Missing, new(int64)), lost)
 			}
@@ -425,7 +427,7 @@ func (c *comparison) wantLatency(name string, reported *int64, calculated time.D
 	c.wantTime(name, micros(reported), calculated, 15*time.Millisecond)
 }
 
-// wantTime checks a time to within a tolerance. The machine can only make it longer, so the lower bound is strict.
+// wantTime checks a time to within a tolerance. Only the upper bound allows for the noise of the machine.
 func (c *comparison) wantTime(name string, reported, planted, tolerance time.Duration) {
 	// A message can meet a stall of the machine in the generator, in the target and on its way back. The target also needs
 	// some time for the requests that the proxy releases at once.

@@ -82,8 +82,7 @@ func runOnRefbroker(t *testing.T, driverName string, s subject) {
 	if !viaProxy {
 		observer, err := wire.NewClientOnlyAdmin(wireOptions(c.NameServer(), password))
 		harness.Must(t, err)
-		t.Cleanup(func() { harness.Must(t, observer.Close()) })
-		s.observer = observer
+		s.observer = observer // runSuite closes it
 	}
 
 	s.connect = func(password string) (driver.Driver, driver.Admin, error) {

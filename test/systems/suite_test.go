@@ -32,7 +32,10 @@ type subject struct {
 	connect      func(password string) (driver.Driver, driver.Admin, error)
 	relay        *relay // all sends pass it
 	// observer lists the members of groups. It is nil except for the remoting drivers.
-	observer driver.GroupClient
+	observer interface {
+		driver.GroupClient
+		driver.Admin
+	}
 	// daemons are parts of the stacks of goroutines that the client library does not end with its clients.
 	daemons []string
 	// resends says that the client cannot be kept from retrying, which the driver's documentation must state.
@@ -69,6 +72,11 @@ func runSuite(t *testing.T, s *subject) {
 			s.runCase(t, c)
 		}
 	})
+
+	// The cases have opened the observer's connections, whose goroutines would otherwise last until they are idle for too long.
+	if s.observer != nil {
+		harness.Must(t, s.observer.Close())
+	}
 
 	t.Run("no goroutine is left", func(t *testing.T) {
 		eventually.NoError(t, func() error { return findGoroutines(label, s.daemons) })
