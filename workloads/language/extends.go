@@ -81,25 +81,8 @@ func describeCycle(chain []*source, again *source) i18n.Message {
 // comes first. findBase returns nil if there is neither.
 func findBase(src *source, name string) (*source, []byte, error) {
 	if src.entry == "" && !slices.Contains(libraryNames(), name) {
-		where, label := name, name
-		if !filepath.IsAbs(name) {
-			where = filepath.Join(src.dir, name)
-			label = filepath.Join(filepath.Dir(src.name), name)
-		}
-
-		for _, end := range []string{"", ".yaml"} {
-			base := fileSource(label+end, where+end)
-			if base.id == src.id && libraryFile(name) != "" {
-				continue
-			}
-
-			text, err := readBase(where + end)
-			if err == nil {
-				return base, text, nil
-			}
-			if !errors.Is(err, fs.ErrNotExist) {
-				return nil, nil, i18n.Errorf("%s cannot be read: %s", quote(name), errorWithoutPath(err))
-			}
+		if base, text, err := findBaseFile(src, name); base != nil || err != nil {
+			return base, text, err
 		}
 	}
 
@@ -107,6 +90,32 @@ func findBase(src *source, name string) (*source, []byte, error) {
 		text, err := library.Files.ReadFile(entry)
 		return librarySource(entry+" of the library", entry, src.dir), text, err
 	}
+	return nil, nil, nil
+}
+
+// findBaseFile is findBase without the library.
+func findBaseFile(src *source, name string) (*source, []byte, error) {
+	where, label := name, name
+	if !filepath.IsAbs(name) {
+		where = filepath.Join(src.dir, name)
+		label = filepath.Join(filepath.Dir(src.name), name)
+	}
+
+	for _, extension := range []string{"", ".yaml"} {
+		base := fileSource(label+extension, where+extension)
+		if base.id == src.id && libraryFile(name) != "" {
+			continue // a file that is named like a built-in workload extends that one, and not itself
+		}
+
+		text, err := readBase(where + extension)
+		if err == nil {
+			return base, text, nil
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			return nil, nil, i18n.Errorf("%s cannot be read: %s", quote(name), errorWithoutPath(err))
+		}
+	}
+
 	return nil, nil, nil
 }
 
