@@ -244,7 +244,12 @@ func TestEveryField(t *testing.T) {
 		"phases: {a: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n"
 	files += "thresholds: [{threshold: failed == 0, abortOnFail: true, delayAbortEval: 1s}, send.serviceTime.max < 1s,\n" +
 		"  {threshold: send.errorRate <= 5%, replacesDefault: true}]\nlimits: {abortAfter: 5s}\ndrill: true\nfaultProbes: false\n"
-	seen := map[string]bool{"Plan.LeftOut": true, "Plan.Shadowing": true, "Message.Args": true}
+	files += "vars: {note: files}\ndescription: ${note}\n"
+	seen := map[string]bool{
+		"Plan.LeftOut": true, "Plan.Shadowing": true, "Message.Args": true,
+		// Plan.SearchFrom is a setting that no user has typed.
+		"Setting.Origin": true, "Setting.LacksEquals": true, "Setting.IsLocation": true,
+	}
 	for _, text := range []string{
 		full, fuller, files, captured, collected, disasters, storageFaults, counted, ombSample + "producerRate: 0",
 	} {
