@@ -11,9 +11,11 @@ import (
 )
 
 // Before reports whether a version such as "4.9.7" is older than another. A suffix such as -SNAPSHOT is ignored.
-func Before(version, other string) bool { return slices.Compare(numbers(version), numbers(other)) < 0 }
+func Before(version, other string) bool {
+	return slices.Compare(parseVersion(version), parseVersion(other)) < 0
+}
 
-func numbers(version string) (all []int) {
+func parseVersion(version string) (all []int) {
 	version, _, _ = strings.Cut(version, "-")
 	for part := range strings.SplitSeq(version, ".") {
 		n, _ := strconv.Atoi(part)
@@ -37,26 +39,26 @@ func (d *Distribution) Flags(role string) []string {
 			"-XX:+UseGCLogFileRotation -XX:NumberOfGCLogFiles=5 -XX:GCLogFileSize=30m"
 	)
 
-	broker := role == "broker"
-	java8 := d.Major == 8
-	lenient := !Before(d.Version, "5.3.2")
+	isBroker := role == "broker"
+	isJava8 := d.Major == 8
+	isLenient := !Before(d.Version, "5.3.2")
 	var all []string
 	for _, f := range []struct {
 		used  bool
 		flags string
 	}{
 		{true, "-server"},
-		{!broker, "-XX:MetaspaceSize=128m -XX:MaxMetaspaceSize=320m"},
-		{broker || !java8, g1},
-		{!broker && java8, cms},
-		{!java8, gcLog},
-		{java8, gcLog8},
-		{broker && java8, "-XX:+PrintGCApplicationStoppedTime -XX:+PrintAdaptiveSizePolicy"},
+		{!isBroker, "-XX:MetaspaceSize=128m -XX:MaxMetaspaceSize=320m"},
+		{isBroker || !isJava8, g1},
+		{!isBroker && isJava8, cms},
+		{!isJava8, gcLog},
+		{isJava8, gcLog8},
+		{isBroker && isJava8, "-XX:+PrintGCApplicationStoppedTime -XX:+PrintAdaptiveSizePolicy"},
 		{true, "-XX:-OmitStackTraceInFastThrow -XX:-UseLargePages"},
-		{broker, "-XX:+AlwaysPreTouch -XX:MaxDirectMemorySize=15g"},
-		{broker && (lenient || d.Major < 19), "-XX:-UseBiasedLocking"}, // the older scripts fail on JDKs that lack it
-		{broker && lenient, "-XX:+IgnoreUnrecognizedVMOptions"},
-		{broker && !d.IsVersion4() && Before(d.Version, "5.1.4"), "-Drocketmq.client.logUseSlf4j=true"},
+		{isBroker, "-XX:+AlwaysPreTouch -XX:MaxDirectMemorySize=15g"},
+		{isBroker && (isLenient || d.Major < 19), "-XX:-UseBiasedLocking"}, // the older scripts fail on JDKs that lack it
+		{isBroker && isLenient, "-XX:+IgnoreUnrecognizedVMOptions"},
+		{isBroker && !d.IsVersion4() && Before(d.Version, "5.1.4"), "-Drocketmq.client.logUseSlf4j=true"},
 	} {
 		if f.used {
 			all = append(all, strings.Fields(f.flags)...)

@@ -106,9 +106,12 @@ org.apache.activemq.jaas.properties.user="users" org.apache.activemq.jaas.proper
 func (a *artemis) Configure(node int, all []target.Placement) target.Launch {
 	at, user := all[node], a.Spec.Access
 	etc := func(name string) string { return filepath.Join(at.Dir, "etc", name) }
-	launch := a.Launch(node, at, "-XX:+AlwaysPreTouch", "-XX:+UseStringDeduplication", // as in artemis.profile
-		// it would log every message
-		"-Djava.security.auth.login.config="+etc("login.config"), "-Dorg.slf4j.simpleLogger.log.org.apache.activemq.audit=off")
+	launch := a.Launch(node, at,
+		"-XX:+AlwaysPreTouch", "-XX:+UseStringDeduplication", // as in artemis.profile
+		"-Djava.security.auth.login.config="+etc("login.config"),
+		"-Dorg.slf4j.simpleLogger.log.org.apache.activemq.audit=off", // it would log every message
+	)
+
 	elements := func(prefix string) string { return formatSettings(launch.Settings, prefix, "<%[1]s>%[2]s</%[1]s>\n") }
 	var pair, permissions string
 	if len(all) > 1 {
@@ -129,7 +132,8 @@ func (a *artemis) Configure(node int, all []target.Placement) target.Launch {
 		etc("users"): []byte(user.AccessKey + "=" + user.SecretKey), etc("roles"): []byte("users=" + user.AccessKey),
 	}
 	launch.Argv = append(launch.Argv, "org.apache.activemq.artemis.core.server.embedded.Main", at.Dir)
-	launch.ReadyLine, launch.Standby = " version "+launch.Version+" [", len(all) > 1 // AMQ221001 if active, else AMQ221109
+	launch.ReadyLine = " version " + launch.Version + " [" // AMQ221001 if active, else AMQ221109
+	launch.Standby = len(all) > 1
 	return launch
 }
 

@@ -33,10 +33,13 @@ func (in inspector) fetchMetadata(ctx context.Context) (kadm.Metadata, error) {
 	}
 
 	options := []kgo.Opt{
-		kgo.SeedBrokers(seeds...), kgo.DialTLSConfig(in.Options.TLS), kgo.DisableClientMetrics(), kgo.DialTimeout(requestTimeout),
-		kgo.RequestTimeoutOverhead(requestTimeout), kgo.RequestRetries(len(seeds)), kgo.RetryBackoffFn(func(int) time.Duration {
-			return 0
-		}),
+		kgo.SeedBrokers(seeds...),
+		kgo.DialTLSConfig(in.Options.TLS),
+		kgo.DisableClientMetrics(),
+		kgo.DialTimeout(requestTimeout),
+		kgo.RequestTimeoutOverhead(requestTimeout),
+		kgo.RequestRetries(len(seeds)),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 0 }),
 	}
 
 	if user := (scram.Auth{User: in.Spec.Access.AccessKey, Pass: in.Spec.Access.SecretKey}); user.User != "" {
@@ -60,11 +63,11 @@ func (in inspector) fetchMetadata(ctx context.Context) (kadm.Metadata, error) {
 // and could be elected, for which a majority of the controllers has to remain without the master.
 func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 	metadata, err := in.fetchMetadata(ctx)
-	led := map[int32]int{}
+	partitionsLed := map[int32]int{}
 	behind := map[int32]bool{}
 	metadata.Topics.EachPartition(func(p kadm.PartitionDetail) {
 		if !metadata.Topics[p.Topic].IsInternal {
-			led[p.Leader]++
+			partitionsLed[p.Leader]++
 		}
 		for _, id := range p.Replicas {
 			behind[id] = behind[id] || !slices.Contains(p.ISR, id)
@@ -72,7 +75,7 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 	})
 
 	group := target.Group{Name: target.SingleGroup}
-	most := -1
+	maxLed := -1
 	for _, b := range metadata.Brokers {
 		address := net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 		group.Replicas = append(group.Replicas, target.Replica{
@@ -82,13 +85,14 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 			Offset:  -1,
 		})
 
-		if led[b.NodeID] > most {
+		if partitionsLed[b.NodeID] > maxLed {
 			group.Master = address
-			most = led[b.NodeID]
+			maxLed = partitionsLed[b.NodeID]
 		}
 	}
 
-	if in.Spec.StartsNodes() && len(group.Replicas)-1 <= len(in.nodes())/2 {
+	lacksMajorityWithoutMaster := in.Spec.StartsNodes() && len(group.Replicas)-1 <= len(in.nodes())/2
+	if lacksMajorityWithoutMaster {
 		for i, r := range group.Replicas {
 			group.Replicas[i].InSync = r.InSync && r.Address == group.Master
 		}

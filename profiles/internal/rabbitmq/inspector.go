@@ -99,7 +99,7 @@ func (i *inspector) get(ctx context.Context, n target.Node, path string, into an
 		return err
 	}
 
-	request.SetBasicAuth(i.login())
+	request.SetBasicAuth(i.userAndPassword())
 	request.Close = true
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {

@@ -135,7 +135,7 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 		settings["message_interceptors.incoming.set_header_timestamp.overwrite"] = "true"
 	}
 
-	user, password := a.login()
+	user, password := a.userAndPassword()
 	conf := map[string]string{
 		"listeners.tcp.1": self.Address(), "distribution.listener.interface": target.Loopback, "default_user": user,
 		"log.console": "true", "log.console.use_colors": "off", "log.file": "false",
@@ -159,8 +159,8 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 
 	// The helper VMs that a node starts inherit these flags. RabbitMQ asks the standard module for its own port.
 	distributionPort := strconv.Itoa(self.Port + distributionOffset)
-	flags := "-noinput -start_epmd false -erl_epmd_port " + distributionPort + " -epmd_module rmqbench_epmd -pa '" +
-		self.Dir + "' " +
+	flags := "-noinput -start_epmd false -erl_epmd_port " + distributionPort +
+		" -epmd_module rmqbench_epmd -pa '" + self.Dir + "' " +
 		"-eval 'code:which(rmqbench_epmd) == non_existing andalso compile:file(rmqbench_epmd)'"
 	if a.Spec.MaxProcs > 0 {
 		flags += fmt.Sprintf(" +S %d", a.Spec.MaxProcs)
@@ -190,6 +190,6 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 	}
 }
 
-func (a *adapter) login() (user, password string) {
+func (a *adapter) userAndPassword() (user, password string) {
 	return cmp.Or(a.Spec.Access.AccessKey, "guest"), cmp.Or(a.Spec.Access.SecretKey, "guest")
 }
