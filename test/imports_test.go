@@ -11,78 +11,76 @@ import (
 	"testing"
 )
 
-// importRules are the walls of docs/design.md. A package that matches from may import, of this
-// module, only the packages that match one of the space-separated patterns in to. The first
-// matching rule applies, and a pattern that ends in /... also matches everything below it. All of the load generator
-// may import internal/i18n, internal/secret and internal/setting.
+// importRules are the walls of docs/design.md. A package that matches from may import, of this module, only the packages
+// that match one of the space-separated patterns in to. The first matching rule applies, and a pattern that ends in /...
+// also matches everything below it. To keep the rules short, ~ stands for workloads/internal, and ~~ for
+// workloads/internal/load/internal.
 var importRules = []struct{ from, to string }{
 	{"cmd/...", "..."},
 	{"test/...", "..."},
-	{"internal/i18n", ""},
-	{"internal/secret", ""},
-	{"internal/setting/...", ""},
-	{"internal/eventually", ""},
+
+	// Most shared helpers know nothing of the project.
+	{"internal/closedloop", "workloads/driver results"},
+	{"internal/profilestest", "profiles/javadist"},
 	{"internal/reporttest", "results internal/setting/settingtest"},
+	{"internal/statictopic", "refbroker/protocol"},
+	{"internal/stats", "results"},
+	{"internal/sysmon", "profiles results"},
+	{"internal/tty", "report/locale"},
+	{"internal/...", ""},
+
+	// Reports know only the record of a run.
 	{"results/...", "results/..."},
-	{"report/...", "report/... results"},
+	{"report/...", "report/... results internal/stats internal/tty"},
 
 	{"profiles/faults", ""},
-	{"internal/strictyaml", ""},
-	{"profiles/internal/rocketmq", "profiles/... " + clientPackages},
-	{"profiles/...", "profiles/... refbroker/admin"},
+	{"profiles/internal/rocketmq", profilePackages + clientPackages},
+	{"profiles/...", profilePackages + "refbroker/admin"},
+
+	// The plan knows nothing of the language from which it is compiled.
+	{"workloads", "~/format profiles/faults results"},
+	{"~/format", ""},
+	{"workloads/language", "workloads ~/format workloads/library profiles/faults internal/strictyaml results"},
+
+	// Drivers know the plan and their own protocol.
+	{"workloads/driver", "workloads"},
+	{"workloads/driver/wire", "workloads workloads/driver ~/drivers/rocketmq " + clientPackages},
+	{"~/drivers/*/...", "workloads workloads/driver ~/drivers/rocketmq ~/drivers/grpcapi ~/drivers/othersystem"},
+	{"~/drivers", "workloads/driver/... ~/drivers/... ~/usage profiles profiles/target internal/filter"},
 
 	// The engine knows no protocol: it reaches a cluster through a driver.
-	{"workloads", "workloads/internal/format profiles/faults results"},
-	{"workloads/internal/format", ""},
-	{"workloads/language", "workloads workloads/internal/format workloads/library profiles/faults internal/strictyaml results"},
-	{"workloads/driver/wire", "workloads workloads/driver workloads/internal/drivers/rocketmq " + clientPackages},
-	{"workloads/driver/...", "workloads workloads/driver workloads/internal/drivers/rocketmq " +
-		"workloads/internal/drivers/grpcapi workloads/internal/drivers/othersystem"},
-	{"workloads/internal/judge", "workloads workloads/internal/arrival workloads/driver internal/sysmon results"},
-	{"workloads/internal/load/internal/generator",
-		"workloads/internal/load/internal/clock workloads/internal/load/internal/failover internal/sysmon " +
-			"workloads/internal/arrival " + observationPackages + enginePackages},
-	{"workloads/internal/load/internal/accounting",
-		observationPackages + "workloads/internal/judge workloads workloads/driver results"},
-	{"workloads/internal/load/internal/provision", "workloads/internal/load/internal/layout workloads workloads/driver results"},
-	{"workloads/internal/load/internal/readback", "workloads/internal/load/internal/layout workloads/internal/ledger " +
-		"workloads/internal/payload workloads workloads/driver profiles/faults results"},
-	{"workloads/internal/load/internal/probe", "workloads/internal/load/internal/clock workloads/internal/load/internal/layout " +
-		"workloads/internal/judge workloads/internal/payload workloads/driver results"},
-	{"workloads/internal/load/...", "workloads/internal/load/... workloads/internal/arrival workloads/internal/judge " +
-		"workloads/internal/ledger internal/spool profiles " +
-		"profiles/faults workloads/internal/diagnosis " + enginePackages},
+	{"~/judge", "workloads ~/arrival workloads/driver internal/sysmon results"},
+	{"~~/generator", enginePackages + observationPackages + "~~/clock ~~/failover ~/arrival ~/rpc internal/sysmon"},
+	{"~~/accounting", observationPackages + "~/judge workloads workloads/driver results"},
+	{"~~/provision", "~~/layout workloads workloads/driver results"},
+	{"~~/readback", enginePackages + "~~/layout ~/ledger profiles/faults"},
+	{"~~/probe", enginePackages + "~~/clock ~~/layout ~/judge"},
+	{"~/load/...", enginePackages + "~/load/... ~/arrival ~/diagnosis ~/judge ~/ledger ~/rpc " +
+		"profiles profiles/faults internal/spool internal/sysmon"},
+
+	// What surrounds the engine. Only runner knows all of it, and none of it knows runner.
 	{"workloads/runner", "workloads/... profiles/... results/... internal/kubectl internal/spool"},
-	{"workloads/internal/fleet", targetPackages + "workloads/internal/build workloads/internal/judge workloads/internal/load " +
-		"workloads/internal/profiling workloads/internal/rpc workloads/internal/session internal/kubectl"},
-	{"workloads/internal/session", targetPackages + "workloads/internal/compat workloads/internal/diagnosis " +
-		"workloads/internal/drivers/grpcapi workloads/internal/inforce workloads/internal/load workloads/internal/sampling " +
-		"workloads/internal/warmup internal/dirlock"},
-	{"workloads/internal/compat", targetPackages + "workloads/internal/inforce"},
-	{"workloads/internal/access", "workloads/driver/... workloads/internal/usage profiles profiles/target"},
-	{"workloads/internal/drivers", "workloads/driver/... workloads/internal/drivers/... workloads/internal/usage profiles " +
-		"profiles/target internal/filter"},
-	{"workloads/internal/profiling", "workloads/internal/load workloads/internal/rpc profiles results"},
-	{"workloads/internal/warmup", "workloads/driver profiles"},
-	{"workloads/internal/cooldown", "workloads/driver"},
-	{"workloads/internal/gonode", "refbroker/cli"},
-	{"workloads/internal/build", "results"},
-	{"workloads/internal/usage", "profiles/target"},
-	{"workloads/internal/overrides", "workloads workloads/language workloads/internal/inforce profiles profiles/target " +
-		"internal/filter internal/strictyaml"},
-	{"workloads/internal/inforce",
-		"workloads workloads/internal/usage workloads/internal/payload profiles profiles/target results internal/properties"},
+	{"~/fleet", targetPackages + "~/build ~/judge ~/load ~/profiling ~/rpc ~/session internal/kubectl"},
+	{"~/session", targetPackages + "~/compat ~/diagnosis ~/drivers/grpcapi ~/inforce ~/load ~/sampling ~/warmup internal/dirlock"},
+	{"~/compat", targetPackages + "~/inforce"},
+	{"~/overrides", "workloads workloads/language ~/inforce profiles profiles/target internal/filter internal/strictyaml"},
+	{"~/inforce", "workloads ~/usage ~/payload profiles profiles/target results internal/properties"},
+	{"~/access", "workloads/driver/... ~/usage profiles profiles/target"},
+	{"~/profiling", "~/load ~/rpc profiles results"},
+	{"~/sampling", "workloads/driver results " + clientPackages},
+	{"~/warmup", "workloads/driver profiles"},
+	{"~/gonode", "refbroker/cli"},
+	{"~/usage", "profiles/target"},
+
+	// The commands that are built on runner or on the engine.
 	{"workloads/capacity", "workloads/... profiles results"},
 	{"workloads/kubernetes", "workloads/runner internal/kubectl results"},
-	{"workloads/internal/sampling", "workloads/driver results " + clientPackages},
-	{"workloads/derive",
-		"workloads workloads/language workloads/driver workloads/internal/drivers/rocketmq workloads/internal/payload " +
-			clientPackages},
-	{"workloads/calibrate", "workloads/... results " + clientPackages},
+	{"workloads/derive", enginePackages + "workloads/language ~/drivers/rocketmq " + clientPackages},
+	{"workloads/calibrate", "workloads/... results internal/closedloop " + clientPackages},
 	{"workloads/...", enginePackages},
 
 	{"refbroker", "refbroker/internal/... " + clientPackages},
-	{"refbroker/cli", "refbroker refbroker/internal/... " + clientPackages},
+	{"refbroker/cli", "refbroker refbroker/internal/... internal/fastjson " + clientPackages},
 	{"refbroker/remoting", basePackages},
 	{"refbroker/internal/broker", "refbroker/internal/broker/... " + brokerPackages},
 	{"refbroker/internal/broker/brokertest", "refbroker/internal/... internal/eventually " + clientPackages},
@@ -95,35 +93,42 @@ var importRules = []struct{ from, to string }{
 	{"refbroker/internal/timer", "refbroker/internal/store " + basePackages},
 	{"refbroker/internal/sim/history", ""},
 	{"refbroker/internal/sim/check", "refbroker/internal/sim/history"},
-	{"refbroker/internal/sim/workload",
-		"refbroker/internal/sim/history workloads/driver/... " + clientPackages + " " + basePackages},
-	{simulator, "refbroker/internal/... " + clientPackages},
+	{"refbroker/internal/sim/workload", "refbroker/internal/sim/history workloads/driver/... " + clientPackages + basePackages},
+	{simulator, "refbroker/internal/... internal/mutation " + clientPackages},
 	{"refbroker/internal/ha", "refbroker/internal/auth refbroker/internal/store " + basePackages},
 	{"refbroker/internal/...", basePackages},
-	{"refbroker/...", "refbroker/protocol/..."},
+	{"refbroker/...", "refbroker/protocol/... internal/fastjson"},
 }
 
+// Each group of patterns ends with a space, so that groups can be added.
 const (
-	simulator = "refbroker/internal/sim/..." // which no other package may import
+	// textPackages may be imported by every package outside refbroker.
+	textPackages = "internal/i18n internal/secret internal/setting "
 
-	observationPackages = "workloads/internal/load/internal/outage workloads/internal/ledger " +
-		"workloads/internal/load/internal/layout workloads/internal/load/internal/observation " +
-		"workloads/internal/load/internal/recorder "
+	enginePackages      = "workloads workloads/driver ~/payload ~/random results "
+	observationPackages = "~/ledger ~~/layout ~~/observation ~~/outage ~~/recorder "
+	targetPackages      = "workloads workloads/driver/... ~/access ~/drivers ~/usage profiles profiles/faults results "
+	profilePackages     = "profiles/... internal/dirlock internal/kubectl internal/properties internal/strictyaml "
 
-	targetPackages = "workloads workloads/driver/... workloads/internal/access workloads/internal/drivers " +
-		"workloads/internal/usage profiles profiles/faults results "
-
-	clientPackages = "refbroker/admin refbroker/protocol/... refbroker/remoting"
-	enginePackages = "workloads workloads/driver workloads/internal/payload workloads/internal/... results"
+	clientPackages = "refbroker/admin refbroker/protocol/... refbroker/remoting "
 	basePackages   = "refbroker/protocol/... refbroker/internal/budget refbroker/internal/conf refbroker/internal/jsonfile " +
-		"refbroker/internal/task refbroker/internal/vfs refbroker/internal/vnet"
-	nodePackages = basePackages + " " + clientPackages +
-		" internal/statictopic refbroker/internal/auth refbroker/internal/exporter"
-	brokerPackages = nodePackages + " internal/filter refbroker/internal/ha refbroker/internal/store refbroker/internal/timer"
+		"refbroker/internal/task refbroker/internal/vfs refbroker/internal/vnet internal/fastjson internal/properties "
+	nodePackages   = basePackages + clientPackages + "internal/statictopic refbroker/internal/auth refbroker/internal/exporter "
+	brokerPackages = nodePackages + "internal/filter refbroker/internal/ha refbroker/internal/store refbroker/internal/timer "
 )
+
+// simulator may be imported by no other package.
+const simulator = "refbroker/internal/sim/..."
+
+// maxPublicPackages bounds the packages that other modules can import, because users will rely on each of them.
+const maxPublicPackages = 30
+
+var expandTildes = strings.NewReplacer("~~", "workloads/internal/load/internal", "~", "workloads/internal").Replace
 
 type goPackage struct {
 	ImportPath string
+	Name       string
+	GoFiles    []string
 	Imports    []string
 }
 
@@ -140,7 +145,7 @@ func root(t testing.TB) string {
 func packages(t *testing.T) []goPackage {
 	t.Helper()
 
-	cmd := exec.Command("go", "list", "-json=ImportPath,Imports", "./...")
+	cmd := exec.Command("go", "list", "-json=ImportPath,Name,GoFiles,Imports", "./...")
 	cmd.Dir = root(t)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -164,6 +169,7 @@ func packages(t *testing.T) []goPackage {
 // matches reports whether pattern matches a package path that is relative to the module. A
 // pattern that ends in /*/... matches only the packages below a directory.
 func matches(pattern, path string) bool {
+	pattern = expandTildes(pattern)
 	if parent, ok := strings.CutSuffix(pattern, "*/..."); ok {
 		return strings.HasPrefix(path, parent)
 	}
@@ -173,30 +179,28 @@ func matches(pattern, path string) bool {
 	return path == pattern
 }
 
-// forbidden returns the imports that no rule allows the package, and whether
-// there is a rule for it at all.
+// forbidden returns the imports that no rule allows the package, and whether there is a rule for it at all.
 func forbidden(from string, imports []string) (bad []string, ruled bool) {
-	for _, rule := range importRules {
-		if !matches(rule.from, from) {
-			continue
-		}
-
-		for _, imported := range imports {
-			path, ours := strings.CutPrefix(imported, "rmqbench/")
-			allowed := func(pattern string) bool {
-				return matches(pattern, path) && (matches(simulator, from) || !matches(simulator, path))
-			}
-			if ours && !((path == "internal/i18n" || path == "internal/secret" || path == "internal/setting") &&
-				!matches("refbroker/...", from)) &&
-				!slices.ContainsFunc(strings.Fields(rule.to), allowed) {
-				bad = append(bad, path)
-			}
-		}
-
-		return bad, true
+	i := slices.IndexFunc(importRules, func(rule struct{ from, to string }) bool { return matches(rule.from, from) })
+	if i < 0 {
+		return nil, false
 	}
 
-	return nil, false
+	patterns := strings.Fields(importRules[i].to)
+	if !matches("refbroker/...", from) {
+		patterns = append(patterns, strings.Fields(textPackages)...)
+	}
+
+	for _, imported := range imports {
+		path, isOurs := strings.CutPrefix(imported, "rmqbench/")
+		isListed := slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, path) })
+		entersSimulator := matches(simulator, path) && !matches(simulator, from)
+		if isOurs && (!isListed || entersSimulator) {
+			bad = append(bad, path)
+		}
+	}
+
+	return bad, true
 }
 
 func TestImportsGoOneWay(t *testing.T) {
@@ -216,6 +220,23 @@ func TestImportsGoOneWay(t *testing.T) {
 		for _, b := range bad {
 			t.Errorf("%s imports %s, which docs/design.md forbids", from, b)
 		}
+	}
+}
+
+func TestFewPackagesArePublic(t *testing.T) {
+	t.Parallel()
+
+	var public []string
+	for _, p := range packages(t) {
+		isImportable := p.Name != "main" && len(p.GoFiles) > 0
+		if isImportable && !slices.Contains(strings.Split(p.ImportPath, "/"), "internal") {
+			public = append(public, p.ImportPath)
+		}
+	}
+
+	t.Logf("%d packages are public", len(public))
+	if len(public) > maxPublicPackages {
+		t.Errorf("want at most %d; move the new package below a directory internal:\n%s", maxPublicPackages, strings.Join(public, "\n"))
 	}
 }
 
@@ -246,6 +267,13 @@ func TestImportRules(t *testing.T) {
 		{"workloads/calibrate", "rmqbench/profiles", true},
 		{"workloads/driver/wire", "rmqbench/refbroker/remoting", false},
 		{"workloads/driver/wire", "rmqbench/refbroker/internal/store", true},
+		{"workloads", "rmqbench/internal/strictyaml", true},
+		{"workloads/internal/ledger", "rmqbench/workloads/language", true},
+		{"workloads/internal/drivers/kafka", "rmqbench/workloads/language", true},
+		{"workloads/internal/load", "rmqbench/workloads/internal/session", true},
+		{"workloads/internal/session", "rmqbench/workloads/runner", true},
+		{"internal/spool", "rmqbench/results", true},
+		{"refbroker/protocol", "rmqbench/internal/i18n", true},
 		{"report", "rmqbench/workloads", true},
 		{"refbroker/internal/store", "rmqbench/refbroker/internal/vfs", false},
 		{"refbroker/internal/store", "rmqbench/refbroker/remoting", true},
@@ -284,7 +312,7 @@ func TestTopLevel(t *testing.T) {
 	t.Parallel()
 
 	allowed := []string{
-		"cmd", "refbroker", "workloads", "report", "profiles", "results", "test", "docs", "deploy", ".ci", ".github",
+		"cmd", "refbroker", "workloads", "report", "profiles", "results", "test", "docs", "internal", "deploy", ".ci", ".github",
 		"go.mod", "go.sum", "README.md", "README.zh-CN.md", "CHANGELOG.md", "LICENSE", "Makefile", ".gitignore", ".golangci.yml",
 	}
 	for _, file := range tracked(t) {
