@@ -46,7 +46,7 @@ func TestNoSecretIsWritten(t *testing.T) {
 
 	for _, want := range []string{
 		"flushDiskType: SYNC_FLUSH", "brokerRole: SLAVE}", `"broker-a.heap": "2g"`, `"tls.server.keyPassword": ""`,
-		"rate=5000/s", `"brokerRole": "SLAVE"`,
+		`"value": "5000/s"`, `"brokerRole": "SLAVE"`,
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%s is gone:\n%s", want, text)
