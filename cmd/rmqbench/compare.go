@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/internal/setting"
 	"rmqbench/internal/tty"
 	"rmqbench/profiles"
@@ -117,33 +118,37 @@ func (s *state) asksForComparison(flag string) bool {
 	return slices.Contains(comparisonFlags, flag) || (flag == "profiles" && slices.ContainsFunc(s.args, isList))
 }
 
-// referToCompare returns the error for a `run` with several variants. It shows the same command line with `compare`,
-// or an example if the line has a flag that `compare` lacks.
+// referToCompare returns the error for a `run` with several variants. It shows the same command line with `compare`, or an
+// example if the line has a flag that `compare` lacks or a value that may be a secret.
 func (s *state) referToCompare() error {
 	compareCmd, _, _ := newRoot(&state{}).Find([]string{"compare"}) // it exists
-	words := []string{"rmqbench"}
-	for i, arg := range s.args {
-		flag, value, hasValue := strings.Cut(arg, "=")
-		name, isFlag := strings.CutPrefix(flag, "--")
-		switch {
-		case i == slices.Index(s.args, "run"):
-			arg = "compare"
-		case !isFlag:
-			arg = concealArgument(arg)
-		case compareCmd.Flag(name) == nil:
-			return useCompare("rmqbench compare WORKLOAD --profiles A,B")
-		case hasValue:
-			arg = flag + "=" + concealArgument(value)
+	isUnfit := func(arg string) bool {
+		flag, isFlag := strings.CutPrefix(arg, "--")
+		if !isFlag {
+			return mayHoldSecret(arg)
 		}
-
-		words = append(words, tty.ShellQuote(arg))
+		name, value, _ := strings.Cut(flag, "=")
+		return compareCmd.Flag(name) == nil || mayHoldSecret(value)
 	}
 
-	return useCompare(strings.Join(words, " "))
+	words := []string{"rmqbench", "compare", "WORKLOAD", "--profiles", "A,B"}
+	if !slices.ContainsFunc(s.args, isUnfit) {
+		words = words[:1]
+		for _, arg := range s.args {
+			words = append(words, tty.ShellQuote(arg))
+		}
+		words[slices.Index(words, "run")] = "compare"
+	}
+
+	return usagef("run takes one target and one driver, and compares nothing; for a comparison, use:\n  %s",
+		strings.Join(words, " "))
 }
 
-func useCompare(command string) error {
-	return usagef("run takes one target and one driver, and compares nothing; for a comparison, use:\n  %s", command)
+// mayHoldSecret reports whether an argument has the form KEY=VALUE,… and a value that must not be shown.
+func mayHoldSecret(arg string) bool {
+	key, values, _ := strings.Cut(arg, "=")
+	isConcealed := func(value string) bool { return value != "" && secret.ConcealValue(key, value) != value }
+	return slices.ContainsFunc(strings.Split(values, ","), isConcealed)
 }
 
 // completeCompared completes finished runs, and for the first argument also workloads.

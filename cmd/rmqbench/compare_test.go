@@ -318,7 +318,7 @@ func TestRunRefersToCompare(t *testing.T) {
 	}
 
 	for line, want := range map[string]string{
-		"run smoke --aa --set consumers={}":      "compare smoke --aa --set 'consumers={}'\n",
+		"run smoke --aa --out a;b":               "compare smoke --aa --out 'a;b'\n",
 		"run --rate 5/s --driver wire,client-go": "rmqbench compare WORKLOAD --profiles A,B",
 		"run smoke --profiles go-single":         "did you mean --profile?",
 	} {
