@@ -221,15 +221,22 @@ func fieldLiteral(n ast.Node, field string) (string, bool) {
 	return "", false
 }
 
-// driverRemark returns the remark on a send that n, a node of a driver's source, has.
-func driverRemark(n ast.Node) (string, bool) {
+// makesResult reports whether a function turns one string, a remark, into a driver.Result.
+func makesResult(f *ast.FuncType) bool {
+	return f.Params.NumFields() == 1 && types.ExprString(f.Params.List[0].Type) == "string" &&
+		f.Results.NumFields() == 1 && types.ExprString(f.Results.List[0].Type) == "driver.Result"
+}
+
+// driverRemark returns the remark on a send that n, a node of a driver's source, has. resultMakers has the names of the
+// functions that satisfy makesResult.
+func driverRemark(n ast.Node, resultMakers map[string]bool) (string, bool) {
 	call, isCall := n.(*ast.CallExpr)
 	if !isCall {
 		return fieldLiteral(n, "Remark")
 	}
 
 	switch name := types.ExprString(call.Fun); {
-	case name == "unsent", name == "broken":
+	case resultMakers[name]:
 		return stringLiteral(call.Args[0])
 	case len(call.Args) == 2 && strings.HasSuffix(types.ExprString(call.Args[1]), "ErrUnsent"):
 		format, _ := stringLiteral(call.Args[0])
@@ -328,8 +335,15 @@ func (s *sourceTexts) addTerms() {
 	}
 
 	for _, dir := range []string{"workloads/driver", "workloads/internal/drivers"} {
+		resultMakers := map[string]bool{}
+		s.inspect(dir, func(n ast.Node, _ string) {
+			if f, ok := n.(*ast.FuncDecl); ok && makesResult(f.Type) {
+				resultMakers[f.Name.Name] = true
+			}
+		})
+
 		s.inspect(dir, func(n ast.Node, place string) {
-			if remark, ok := driverRemark(n); ok && remark != "" {
+			if remark, ok := driverRemark(n, resultMakers); ok && remark != "" {
 				s.addTerm(remark, place)
 			}
 		})
