@@ -25,7 +25,7 @@ var importRules = []struct{ from, to string }{
 	{"internal/reporttest", "results internal/setting/settingtest"},
 	{"internal/statictopic", "refbroker/protocol"},
 	{"internal/stats", "results"},
-	{"internal/sysmon", "profiles results"},
+	{"internal/sysmon", "internal/sysmon/interference profiles results"},
 	{"internal/tty", "report/locale"},
 	{"internal/...", ""},
 
@@ -49,14 +49,14 @@ var importRules = []struct{ from, to string }{
 	{"~/drivers", "workloads/driver/... ~/drivers/... ~/usage profiles profiles/target internal/filter"},
 
 	// The engine knows no protocol: it reaches a cluster through a driver.
-	{"~/judge", "workloads ~/arrival workloads/driver internal/sysmon results"},
+	{"~/judge", "workloads ~/arrival workloads/driver internal/sysmon/interference results"},
 	{"~~/generator", enginePackages + observationPackages + "~~/clock ~~/failover ~/arrival ~/rpc internal/sysmon"},
 	{"~~/accounting", observationPackages + "~/judge workloads workloads/driver results"},
 	{"~~/provision", "~~/layout workloads workloads/driver results"},
 	{"~~/readback", enginePackages + "~~/layout ~/ledger profiles/faults"},
 	{"~~/probe", enginePackages + "~~/clock ~~/layout ~/judge"},
 	{"~/load/...", enginePackages + "~/load/... ~/arrival ~/diagnosis ~/judge ~/ledger ~/rpc " +
-		"profiles profiles/faults internal/spool internal/sysmon"},
+		"profiles profiles/faults internal/spool internal/sysmon/..."},
 
 	// What surrounds the engine. Only runner knows all of it, and none of it knows runner.
 	{"workloads/runner", "workloads/... profiles/... results/... internal/kubectl internal/spool"},
@@ -269,6 +269,7 @@ func TestImportRules(t *testing.T) {
 		{"workloads/driver/wire", "rmqbench/refbroker/internal/store", true},
 		{"workloads", "rmqbench/internal/strictyaml", true},
 		{"workloads/internal/ledger", "rmqbench/workloads/language", true},
+		{"workloads/internal/judge", "rmqbench/internal/sysmon", true},
 		{"workloads/internal/drivers/kafka", "rmqbench/workloads/language", true},
 		{"workloads/internal/load", "rmqbench/workloads/internal/session", true},
 		{"workloads/internal/session", "rmqbench/workloads/runner", true},

@@ -104,7 +104,8 @@ func findCompressedStatements(t *testing.T, name, source string) (problems []str
 		}
 	}
 	for i, line := range strings.Split(source, "\n") {
-		if utf8.RuneCountInString(line) > maxColumns {
+		isExempt := strings.Contains(line, "//nolint:lll") // for a struct tag, which cannot be wrapped
+		if utf8.RuneCountInString(line) > maxColumns && !isExempt {
 			report(i+1, longLine)
 		}
 	}

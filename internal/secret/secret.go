@@ -18,8 +18,8 @@ const Concealed = "(hidden)"
 
 // names matches the names of secrets: those of RocketMQ's access control, of exporter headers, proxies and TLS keys,
 // the logins of Kafka and RabbitMQ, and common synonyms.
-const names = `secret|passw|pwd|credential|access[-_.]?key|api[-_.]?key|token|initAuthenticationUser|exporterHeader|socksProxyConfig|` +
-	`jaas\.config|default_pass`
+const names = `secret|passw|pwd|credential|access[-_.]?key|api[-_.]?key|token|initAuthenticationUser|` +
+	`exporterHeader|socksProxyConfig|jaas\.config|default_pass`
 
 var (
 	secretName = regexp.MustCompile(`(?i)` + names)

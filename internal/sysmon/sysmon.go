@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
+	"rmqbench/internal/sysmon/interference"
 	"rmqbench/profiles"
 	"rmqbench/results"
 )
@@ -214,41 +215,17 @@ func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisec
 // Steal returns the share of the machine's CPU time that the hypervisor took in the last interval.
 func (u *SelfMonitor) Steal() float64 { return u.cpu.steal() }
 
-// Interference is what may have disturbed the measured intervals of a run.
-type Interference struct {
-	CPU  CPUUsage // zero if it was not measured
-	GC   GCPauses
-	Span time.Duration // total length of the intervals
-}
-
 // Interference returns the sums over the intervals that were sampled as measured.
-func (u *SelfMonitor) Interference() Interference {
-	return Interference{CPU: u.cpu.measured, GC: u.gc.measured, Span: u.gc.span}
-}
-
-// saturationThreshold is the CPU utilization above which threads mostly have to wait. The value is below 1 because
-// the kernel counts in ticks.
-const saturationThreshold = 0.95
-
-// CPUTimes are CPU seconds of the machine, summed over all cores.
-type CPUTimes struct {
-	Idle, Steal, Total float64
+func (u *SelfMonitor) Interference() interference.Totals {
+	return interference.Totals{CPU: u.cpu.measured, GC: u.gc.measured, Span: u.gc.span}
 }
 
 type cpuMonitor struct {
 	fs       procfs.FS
 	known    bool // there is a /proc/stat
-	before   CPUTimes
-	last     CPUTimes // within the last interval
-	measured CPUUsage
-}
-
-// CPUUsage adds up the measured intervals.
-type CPUUsage struct {
-	Times     CPUTimes
-	Intervals int64
-	Saturated int64   // intervals
-	MaxSteal  float64 // highest share of steal in an interval
+	before   interference.CPUTimes
+	last     interference.CPUTimes // within the last interval
+	measured interference.CPUUsage
 }
 
 func (m *cpuMonitor) begin() {
@@ -259,15 +236,15 @@ func (m *cpuMonitor) begin() {
 	m.before, m.known = m.read()
 }
 
-func (m *cpuMonitor) read() (CPUTimes, bool) {
+func (m *cpuMonitor) read() (interference.CPUTimes, bool) {
 	stat, err := m.fs.Stat()
 	if err != nil {
-		return CPUTimes{}, false
+		return interference.CPUTimes{}, false
 	}
 
 	c := stat.CPUTotal
 	idle := c.Idle + c.Iowait
-	return CPUTimes{
+	return interference.CPUTimes{
 		Idle:  idle,
 		Steal: c.Steal,
 		Total: idle + c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ + c.Steal, // guests are part of User
@@ -284,65 +261,23 @@ func (m *cpuMonitor) sample(measured bool) {
 		return
 	}
 
-	m.last = CPUTimes{Idle: now.Idle - m.before.Idle, Steal: now.Steal - m.before.Steal, Total: now.Total - m.before.Total}
+	m.last = interference.CPUTimes{Idle: now.Idle - m.before.Idle, Steal: now.Steal - m.before.Steal, Total: now.Total - m.before.Total}
 	m.before = now
 	if measured {
-		m.measured.add(m.last)
+		m.measured.Add(m.last)
 	}
 }
 
-func (m *cpuMonitor) steal() float64 { return share(m.last.Steal, m.last.Total) }
-
-// add counts an interval, unless it is too short for the kernel's ticks.
-func (u *CPUUsage) add(t CPUTimes) {
-	if t.Total <= 0 {
-		return
-	}
-
-	u.Times.Idle += t.Idle
-	u.Times.Steal += t.Steal
-	u.Times.Total += t.Total
-	u.Intervals++
-	if 1-share(t.Idle, t.Total) >= saturationThreshold {
-		u.Saturated++
-	}
-
-	u.MaxSteal = max(u.MaxSteal, share(t.Steal, t.Total))
-}
-
-// BusyShare returns the share of CPU time that was in use or stolen.
-func (u *CPUUsage) BusyShare() float64 {
-	if u.Times.Total <= 0 {
-		return 0
-	}
-	return 1 - share(u.Times.Idle, u.Times.Total)
-}
-
-// StealShare returns the share of CPU time that the hypervisor took.
-func (u *CPUUsage) StealShare() float64 { return share(u.Times.Steal, u.Times.Total) }
-
-// share returns part/whole, limited to 0…1, because counters in /proc/stat can go back a little.
-func share(part, whole float64) float64 {
-	if whole <= 0 {
-		return 0
-	}
-	return min(1, max(0, part/whole))
-}
+func (m *cpuMonitor) steal() float64 { return m.last.StealShare() }
 
 // gcMonitor watches the garbage collector of this process. Go reports one pause per cycle. That value is the sum of
 // the cycle's two pauses, and so an upper bound for each pause.
 type gcMonitor struct {
 	stats    debug.GCStats // reused, so that sampling does not allocate
-	all      GCPauses
-	measured GCPauses
+	all      interference.GCPauses
+	measured interference.GCPauses
 	span     time.Duration
 	at       time.Time
-}
-
-// GCPauses sums up garbage collection pauses.
-type GCPauses struct {
-	Cycles          int64
-	Paused, Longest time.Duration
 }
 
 func (g *gcMonitor) begin() {
@@ -361,15 +296,9 @@ func (g *gcMonitor) sample(measured bool) {
 	g.at = now
 	n := g.stats.NumGC - before
 	for _, p := range g.stats.Pause[:min(n, int64(len(g.stats.Pause)))] { // newest first; the runtime keeps 256
-		g.all.add(p)
+		g.all.Add(p)
 		if measured {
-			g.measured.add(p)
+			g.measured.Add(p)
 		}
 	}
-}
-
-func (p *GCPauses) add(d time.Duration) {
-	p.Cycles++
-	p.Paused += d
-	p.Longest = max(p.Longest, d)
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/sysmon"
+	"rmqbench/internal/sysmon/interference"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/judge"
 )
@@ -24,19 +24,19 @@ func beLate(w *world)        { w.lateGenerator(0, theEnd, 20*ms) }
 func runOutOfFiles(w *world) { w.GeneratorFaults = []i18n.Message{i18n.Plain(outOfFiles)} }
 
 func pauseForGC(w *world) {
-	w.Generators[0].Interference.GC = sysmon.GCPauses{Cycles: 1, Paused: 20 * ms, Longest: 20 * ms}
+	w.Generators[0].Interference.GC = interference.GCPauses{Cycles: 1, Paused: 20 * ms, Longest: 20 * ms}
 	w.Generators[0].Interference.Span = seconds(10)
 }
 
 func steal(overall, worst float64) func(*world) {
 	return func(w *world) {
-		w.Generators[0].Interference.CPU = sysmon.CPUUsage{Times: sysmon.CPUTimes{Steal: overall, Total: 1}, MaxSteal: worst}
+		w.Generators[0].Interference.CPU = interference.CPUUsage{Times: interference.CPUTimes{Steal: overall, Total: 1}, MaxSteal: worst}
 	}
 }
 
 func saturate(intervals int64) func(*world) {
 	return func(w *world) {
-		w.Generators[0].Interference.CPU = sysmon.CPUUsage{Intervals: 10, Saturated: intervals}
+		w.Generators[0].Interference.CPU = interference.CPUUsage{Intervals: 10, Saturated: intervals}
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/sysmon"
+	"rmqbench/internal/sysmon/interference"
 	"rmqbench/results"
 )
 
@@ -30,7 +30,7 @@ type GeneratorHealth struct {
 	Index        int
 	Host         string // empty unless the run is distributed
 	Lateness     results.Latency
-	Interference sysmon.Interference
+	Interference interference.Totals
 	ClockStep    time.Duration // the largest step of its wall clock; 0 if there was none
 }
 
@@ -56,18 +56,18 @@ func (d *disturbances) add(reason i18n.Message, invalidates bool) {
 
 func (r *review) findDisturbances(generator *GeneratorHealth) (found disturbances) {
 	latenessLimit := r.Plan.Limits.LatenessP99
-	interference := &generator.Interference
+	disturbance := &generator.Interference
 
 	found.invalidating = append(found.invalidating, clockStepReason(generator.ClockStep))
 
 	// With `arrivals: max`, pauses are to be expected. In the other phases they show as lateness.
 	expectsPauses := slices.ContainsFunc(r.Plan.Phases, saturatesTarget)
-	found.add(gcPauseReason(interference.GC, interference.Span, latenessLimit), !expectsPauses)
+	found.add(gcPauseReason(disturbance.GC, disturbance.Span, latenessLimit), !expectsPauses)
 
-	found.notes = append(found.notes, saturationReason(&interference.CPU))
+	found.notes = append(found.notes, saturationReason(&disturbance.CPU))
 
-	stealSpoilsLatency := interference.CPU.StealShare() >= stealInvalidShare && latenessLimit < untimedLateness
-	found.add(stealReason(&interference.CPU), stealSpoilsLatency)
+	stealSpoilsLatency := disturbance.CPU.StealShare() >= stealInvalidShare && latenessLimit < untimedLateness
+	found.add(stealReason(&disturbance.CPU), stealSpoilsLatency)
 	return found
 }
 
@@ -109,7 +109,7 @@ func clockStepReason(largest time.Duration) i18n.Message {
 
 // gcPauseReason reports a GC pause beyond the lateness limit, which inflates the latency of responses that
 // arrived during it.
-func gcPauseReason(pauses sysmon.GCPauses, span, limit time.Duration) i18n.Message {
+func gcPauseReason(pauses interference.GCPauses, span, limit time.Duration) i18n.Message {
 	if limit <= 0 || pauses.Longest <= limit {
 		return i18n.Message{}
 	}
@@ -119,7 +119,7 @@ func gcPauseReason(pauses sysmon.GCPauses, span, limit time.Duration) i18n.Messa
 		Advise("advice.gc", "give it more memory (GOGC), or lower the rate")
 }
 
-func saturationReason(cpu *sysmon.CPUUsage) i18n.Message {
+func saturationReason(cpu *interference.CPUUsage) i18n.Message {
 	if cpu.Intervals == 0 || float64(cpu.Saturated)/float64(cpu.Intervals) <= saturatedShare {
 		return i18n.Message{}
 	}
@@ -129,7 +129,7 @@ func saturationReason(cpu *sysmon.CPUUsage) i18n.Message {
 		Advise("advice.machines", "lower the rate, or run generator and target on separate machines")
 }
 
-func stealReason(cpu *sysmon.CPUUsage) i18n.Message {
+func stealReason(cpu *interference.CPUUsage) i18n.Message {
 	if cpu.StealShare() < stealNoteShare && cpu.MaxSteal < stealBurstShare {
 		return i18n.Message{}
 	}

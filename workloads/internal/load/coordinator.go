@@ -66,21 +66,28 @@ type coordinator struct {
 }
 
 // run makes the measurement. Its stages are in setup.go, in this file, and in evidence.go.
-func (co *coordinator) run(ctx context.Context) (*judge.Measurement, error) {
+func (co *coordinator) run(ctx context.Context) (m *judge.Measurement, err error) {
 	defer co.collector.out.display.Flush()
 	stopErrorFeed := co.showClientErrors()
 	defer stopErrorFeed()
 
+	// However the run ends, it deletes what it has created, and says what it could not delete.
+	defer func() {
+		leftovers := co.resources.Delete(co.route.lacksBroker())
+		if m != nil {
+			m.Notes = append(m.Notes, leftovers)
+		} else if err != nil && !leftovers.IsZero() {
+			err = i18n.Errorf("%w; %s", err, leftovers)
+		}
+	}()
+
 	if err := runSteps(ctx, co.setUpUnlessStopped, co.startLoad); err != nil {
-		return nil, co.abandonStart(err)
+		co.abandonStart(err)
+		return nil, err
 	}
 
 	co.runLoad(ctx)
-	m := co.gatherEvidence(ctx)
-
-	leftovers := co.resources.Delete(co.route.lacksBroker())
-	m.Notes = append(m.Notes, leftovers)
-	return m, nil
+	return co.gatherEvidence(ctx), nil
 }
 
 // showClientErrors implements Config.ShowErrors, until stop is called.
@@ -93,19 +100,14 @@ func (co *coordinator) showClientErrors() (stop func()) {
 	return startErrorFeed(&co.collector.errors, co.protocol, show)
 }
 
-// abandonStart undoes the set-up of a run that cannot start. It returns cause, together with what remains on the target.
-func (co *coordinator) abandonStart(cause error) error {
+// abandonStart closes the clients of a run that cannot start.
+func (co *coordinator) abandonStart(cause error) {
 	co.end.abort(i18n.MessageOf(cause))
 	co.stopGenerators()
 	if co.collector.ledger != nil { // the rounds have begun
 		co.collector.awaitJournals() // the last errors of the clients may explain the failure
 	}
 	co.collector.close()
-
-	if leftovers := co.resources.Delete(co.route.lacksBroker()); !leftovers.IsZero() {
-		return i18n.Errorf("%w; %s", cause, leftovers)
-	}
-	return cause
 }
 
 // startLoad sets when the load begins, here and in all generators.

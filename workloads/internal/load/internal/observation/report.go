@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/sysmon"
+	"rmqbench/internal/sysmon/interference"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/internal/outage"
@@ -58,7 +58,7 @@ type Declined struct {
 type Final struct {
 	Usage        results.GeneratorStats
 	Lateness     results.Latency // after the warm-up
-	Interference sysmon.Interference
+	Interference interference.Totals
 	ClockStep    time.Duration // the largest step of the generator's wall clock; 0 if there was no step
 }
 
