@@ -145,8 +145,8 @@ func topicRoute(c *invocation) error {
 
 	for _, b := range sortedBrokers(route.BrokerDatas) {
 		q := queues[b.BrokerName]
-		reads = reads + q.ReadQueueNums
-		writes = writes + q.WriteQueueNums
+		reads += q.ReadQueueNums
+		writes += q.WriteQueueNums
 		c.printf(routeRow, b.Cluster, b.BrokerName, formatMap(b.BrokerAddrs), q.ReadQueueNums, q.WriteQueueNums, q.Perm)
 	}
 

@@ -101,7 +101,7 @@ func AppendMembers[M ~struct{ Key, Value string }](s *Scanner, all []M, limit in
 				break
 			}
 			all = append(all, M{key, value})
-			s.i = s.i + size
+			s.i += size
 		}
 	})
 	return all
@@ -295,7 +295,7 @@ func (s *Scanner) quoted() []byte {
 		}
 
 		end := skipPlain(b, i, quote)
-		w = w + copy(b[w:], b[i:end])
+		w += copy(b[w:], b[i:end])
 		i = end
 	}
 

@@ -87,7 +87,7 @@ func runQueries(t *testing.T, all ...queries) {
 	total := 0
 	for _, q := range all {
 		lines = append(lines, q.lines...)
-		total = total + q.count
+		total += q.count
 	}
 
 	outputs := oracle(t, lines)

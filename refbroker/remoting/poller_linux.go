@@ -177,7 +177,7 @@ func (p *poller) runRound(events []unix.EpollEvent) bool {
 
 	for p.head < len(p.queue) {
 		s := p.queue[p.head]
-		p.head = p.head + 1
+		p.head++
 		p.current = s
 		p.mu.Unlock()
 

@@ -118,7 +118,7 @@ func serve(t *testing.T, dir string, args ...string) (address string, interrupt 
 	for err == nil && address == "" {
 		var line string
 		line, err = lines.ReadString('\n')
-		output = output + line
+		output += line
 		address = pageAddress.FindString(line)
 	}
 

@@ -393,7 +393,7 @@ func pullFrom(group, topic string, queue int32, offset int64, tags string) *prot
 // longPoll lets the broker hold a pull.
 func longPoll(pull *protocol.Command) *protocol.Command {
 	h := pull.Header.(*protocol.PullMessageRequestHeader)
-	h.SysFlag = h.SysFlag | protocol.PullSuspend
+	h.SysFlag |= protocol.PullSuspend
 	h.SuspendTimeoutMillis = 30_000
 	return pull
 }

@@ -190,7 +190,7 @@ func TestSimulatedSystems(t *testing.T) {
 				if at.Rate >= s.knee*0.9 && at.Rate <= s.knee*1.1 {
 					right++
 				}
-				steps = steps + len(done)
+				steps += len(done)
 				most = max(most, len(done))
 			}
 

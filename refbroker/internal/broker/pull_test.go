@@ -286,7 +286,7 @@ func TestResetIsPulledOnce(t *testing.T) {
 	}
 
 	first := brokertest.PullHeader("g", "T", 0, 3, 0, "*")
-	first.SysFlag = first.SysFlag | protocol.PullCommitOffset
+	first.SysFlag |= protocol.PullCommitOffset
 	first.CommitOffset = 3
 	if got := p.Pull(first); got.Code != 21 || got.Remark != "OFFSET_RESET" || got.Header.NextBeginOffset != 1 {
 		t.Errorf("first pull: code %d %s, next %d", got.Code, got.Remark, got.Header.NextBeginOffset)

@@ -129,7 +129,7 @@ func (s *segment) addUnit(u *unit) {
 	if s.count == 0 {
 		s.first = u.offset
 	}
-	s.count = s.count + 1
+	s.count++
 	s.end = u.end() - s.base
 	s.last = u.offset
 }

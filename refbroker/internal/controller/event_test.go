@@ -49,9 +49,9 @@ func TestEvents(t *testing.T) {
 	became := func(master int64) *syncStateInfo {
 		return with(func(s *syncStateInfo) {
 			s.Master = master
-			s.MasterEpoch = s.MasterEpoch + 1
+			s.MasterEpoch++
 			s.InSync = []int64{master}
-			s.SetEpoch = s.SetEpoch + 1
+			s.SetEpoch++
 		})
 	}
 

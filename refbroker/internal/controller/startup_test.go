@@ -323,7 +323,7 @@ func TestRejectedByPeers(t *testing.T) {
 
 	g.start(0)
 	more := elsewhere(func(c *Config) {
-		c.Peers = c.Peers + ";n2-127.9.9.9:9878"
+		c.Peers += ";n2-127.9.9.9:9878"
 		c.SelfID = "n2"
 		c.BindAddress = "127.9.9.9"
 	})

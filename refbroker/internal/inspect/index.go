@@ -271,7 +271,7 @@ func (v *verifier) collectEntries(rec *Record) error {
 			if x.file == len(x.files)-1 {
 				return nil
 			}
-			x.file = x.file + 1
+			x.file++
 			x.next = 1
 			continue
 		}

@@ -365,7 +365,7 @@ func (v *verifier) countMissingUnit(q *queueCheck, offset int64) {
 	if next := max(q.next, q.last); !q.batch() && offset > next && next > 0 && v.logIsDamaged() {
 		v.addAffected(q, next, offset-next, true)
 	}
-	q.missing = q.missing + 1
+	q.missing++
 	q.next = offset + 1
 }
 

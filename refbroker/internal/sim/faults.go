@@ -162,7 +162,7 @@ func (c *cluster) keepDown(fault history.Fault, nodes []*node, f func(*node)) {
 			calls.Go(func() {
 				f(n)
 				c.update(func() {
-					n.holds = n.holds - 1
+					n.holds--
 					n.outages = append(n.outages, i)
 				})
 			})
@@ -345,7 +345,7 @@ func (in *injection) impairDisk() {
 	rate := pick(in.random, 0.05, 0.3, 1)
 
 	in.update(func() {
-		n.diskFaults = n.diskFaults + 1
+		n.diskFaults++
 		n.excused = n.excused || in.Kind != history.SlowDisk
 	})
 
@@ -372,7 +372,7 @@ func (in *injection) impairDisk() {
 	undo()
 	var readOnly bool
 	in.update(func() {
-		n.diskFaults = n.diskFaults - 1
+		n.diskFaults--
 		readOnly = n.readOnly
 	})
 

@@ -123,7 +123,7 @@ func (q *queue) checksum(crc uint32, n, end int64) (uint32, error) {
 			return 0, err
 		}
 		crc = crc32.Update(crc, crc32.IEEETable, b)
-		n = n + int64(len(b))/q.unitSize
+		n += int64(len(b)) / q.unitSize
 	}
 
 	return crc, nil

@@ -58,7 +58,7 @@ func (b *Batcher[F]) Join(f F) []F {
 
 	all := b.waiting
 	b.waiting = nil
-	b.taken = b.taken + len(all)
+	b.taken += len(all)
 	return all
 }
 

@@ -76,8 +76,8 @@ func (t *Timer) enqueue() (n int, err error) {
 			}
 		}
 
-		n = n + 1
-		next = next + 1
+		n++
+		next++
 		seen = u.Phys
 		return n < enqueueBatch
 	})

@@ -116,7 +116,7 @@ func (p pulls) loop(queue int32) requestLoop {
 	}
 	if p.groups != nil {
 		header.MaxMsgNums = 1
-		header.SysFlag = header.SysFlag | protocol.PullCommitOffset
+		header.SysFlag |= protocol.PullCommitOffset
 	}
 
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &header}

@@ -54,8 +54,8 @@ func (m *model) record(t *testing.T) *results.Record {
 		name := s.Topology.Masters[member]
 		trips := slices.Repeat([]int64{b.network}, 20)
 		for i, stall := range b.stalls {
-			trips[i] = trips[i] + stall
-			b.queue = b.queue + stall/20
+			trips[i] += stall
+			b.queue += stall / 20
 		}
 
 		latency := m.lateness + b.network + b.queue + max(b.flush, b.replication)

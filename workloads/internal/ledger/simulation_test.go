@@ -370,7 +370,7 @@ func (s *simulation) offsetsOf(messages map[payload.Identity]bool) (n int64) {
 			switch {
 			case !messages[m.Identity]:
 				begun = true
-				n = n + run
+				n += run
 				run = 0
 			case begun:
 				run++

@@ -36,8 +36,8 @@ func TestTimelineHasRejections(t *testing.T) {
 	var told, requested, failed int64
 	cfg.Progress = func(s results.Snapshot) {
 		reply := s.Point.Ops[results.OpReply]
-		requested = requested + reply.Planned
-		failed = failed + reply.Errors
+		requested += reply.Planned
+		failed += reply.Errors
 		for kind, n := range s.Point.Rejections {
 			if kind == "14" {
 				told += n

@@ -213,8 +213,8 @@ func TestCompressible(t *testing.T) {
 			for i := range int64(3) {
 				g.Fill(&m, i, 1)
 				Stamp(m.Body, Identity{Run: 0x1234567812345678, Sequence: i, Intended: 1_800_000_000_123_456_789 + i*77_001})
-				in = in + len(m.Body)
-				out = out + deflated(t, m.Body)
+				in += len(m.Body)
+				out += deflated(t, m.Body)
 			}
 
 			if got := float64(out) / float64(in); math.Abs(got-ratio) > max(.032*ratio, .006) {
@@ -371,7 +371,7 @@ func chiSquare(counts, expected []float64) (chi, limit float64) {
 		c, e = c+counts[i], e+expected[i]
 		if e >= 10 {
 			chi += (c - e) * (c - e) / e
-			cells = cells + 1
+			cells++
 			c = 0
 			e = 0
 		}

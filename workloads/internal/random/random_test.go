@@ -49,7 +49,7 @@ func chiSquare(counts, expected []float64) (chi, limit float64) {
 		c, e = c+counts[i], e+expected[i]
 		if e >= 10 {
 			chi += (c - e) * (c - e) / e
-			cells = cells + 1
+			cells++
 			c = 0
 			e = 0
 		}

@@ -171,7 +171,7 @@ func TestExpensiveStatsAreRare(t *testing.T) {
 		for second := range int64(60) {
 			if s.beginIfDue(time.Unix(second, 0), watching) {
 				s.pending = false
-				got = got + 1
+				got++
 			}
 		}
 

@@ -284,7 +284,7 @@ func (p *Processor) EstimateMatches(k protocol.TopicGroup, queue int32, at, end 
 				return false
 			}
 
-			seen = seen + 1
+			seen++
 			next = u.Offset + int64(u.Count)
 			if filter.MatchUnit(u.Tags, u.Ext) {
 				match++

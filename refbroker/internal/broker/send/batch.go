@@ -101,7 +101,7 @@ func (c *sendCall) readBatch(queue int32, cfg *config.Config) error {
 func (c *sendCall) reserveBatch(common int, cfg *config.Config) error {
 	count, text := 0, common
 	err := protocol.DecodeBatch(c.r.Body, func(_ int32, _ []byte, properties string) error {
-		count = count + 1
+		count++
 		text = text + len(properties) + 1 + common
 		return nil
 	})

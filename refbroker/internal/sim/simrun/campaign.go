@@ -42,9 +42,9 @@ type speed struct {
 }
 
 func (s *speed) add(r *response) {
-	s.seeds = s.seeds + 1
-	s.simulated = s.simulated + r.Simulated
-	s.cpu = s.cpu + r.CPU
+	s.seeds++
+	s.simulated += r.Simulated
+	s.cpu += r.CPU
 }
 
 func (s *speed) print(label string) {

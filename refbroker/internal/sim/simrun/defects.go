@@ -102,7 +102,7 @@ func (s *search) run(d defect.Defect) error {
 			return err
 		}
 
-		s.Runs = s.Runs + 1
+		s.Runs++
 		s.Found = v.Kind
 		if s.Found != "" {
 			fmt.Printf("%s: seed %d: %v\n", d.Name, s.Seed, v)

@@ -170,8 +170,8 @@ func (r *reference) checkCatchUp(phase node, s span, backlogOf func(*consumerGro
 		}
 		slices.Sort(p.firsts)
 
-		low = low + p.low.at(s.from)
-		high = high + p.high.at(s.from)
+		low += p.low.at(s.from)
+		high += p.high.at(s.from)
 		if p.high.at(s.from) > 0 {
 			may = append(may, r.boundCatchUp(c, p, s))
 		}

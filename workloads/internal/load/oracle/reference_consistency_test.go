@@ -122,7 +122,7 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 		for q := range lowest {
 			for offset := lowest[q]; offset < highest[q]; offset++ {
 				if p := q.at(offset); !seen[p] && !passed[p] && !r.passedOver[c.name][p] {
-					holes = holes + 1
+					holes++
 					passed[p] = true
 				}
 			}

@@ -70,7 +70,7 @@ func (r *reference) collectSkips() {
 				n := r.run.element("phases", p.name).element("operations", op, strings.Repeat(g.name, oneIf(len(r.consumers) > 1)))
 				for _, c := range candidates[:min(len(candidates), max(0, len(rest)-n.child("latency").count("failed")))] {
 					r.skipped[c] = true
-					chosen = chosen + 1
+					chosen++
 				}
 			}
 		}
@@ -137,7 +137,7 @@ func (r *reference) checkReplays(n node, c *consumerGroup) {
 	earlier, last := 0, 0
 	for _, w := range where(r.rewinds, func(w *rewind) bool { return w.group == c.name }) {
 		expected, replayed := r.replays(w)
-		earlier = earlier + last
+		earlier += last
 		last = expected - len(replayed)
 	}
 

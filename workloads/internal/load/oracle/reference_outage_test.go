@@ -288,7 +288,7 @@ func (r *reference) checkOutageTotals(clients string, measured bool, limit time.
 	longest, total := 0, 0
 	for _, s := range own {
 		longest = max(longest, int((s.end-s.start)/ms))
-		total = total + int((s.end-s.start)/ms)
+		total += int((s.end - s.start) / ms)
 	}
 
 	n := r.run.child("outageTotals").child(clients)

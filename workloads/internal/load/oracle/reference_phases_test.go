@@ -25,7 +25,7 @@ func (d distribution) statistic(name string) float64 {
 	total := 0.0
 	for _, t := range d.times {
 		all = append(all, float64(t/us))
-		total = total + float64(t/us)
+		total += float64(t / us)
 	}
 
 	slices.Sort(all)

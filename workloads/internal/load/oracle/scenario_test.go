@@ -220,7 +220,7 @@ func (s *scenario) drawClientOptions(d dice, g *producerGroup) {
 	}
 
 	g.kind = "one-way"
-	g.options = g.options + ", oneWay: true"
+	g.options += ", oneWay: true"
 	s.thresholds = where(s.thresholds, func(t threshold) bool { return t.op != "send" || t.metric == "errorRate" })
 }
 
@@ -351,7 +351,7 @@ func (s *scenario) drawPhases(d dice) (length time.Duration) {
 		}
 
 		s.phases = append(s.phases, p)
-		length = length + p.duration
+		length += p.duration
 	}
 
 	s.phases = append(s.phases, &phase{name: "drain", duration: pick(d, 100*ms, 500*ms, 2*sec, 2*sec, 4*sec, 4*sec, 7*sec, 12*sec)})
@@ -552,7 +552,7 @@ func (s *scenario) drawThreshold(d dice) {
 		if d.chance(0.3) {
 			t.metric += "count"
 		} else {
-			t.metric = t.metric + pick(d, "max", "total")
+			t.metric += pick(d, "max", "total")
 			t.limit = 1_205_000
 			t.unit = "us"
 		}

@@ -194,7 +194,7 @@ func (f *fake) NewConsumer(_ context.Context, c driver.ConsumerConfig) (driver.C
 					next = f.topics[c.Topic][own[c.Group]:]
 					if len(next) > 0 {
 						next = slices.Clone(next[:1])
-						own[c.Group] = own[c.Group] + 1
+						own[c.Group]++
 					}
 				})
 
