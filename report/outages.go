@@ -184,8 +184,8 @@ func (g runReport) shadeParts(label string, style int, all []outage, part func(o
 		shade.Opacity /= 2
 	}
 
-	sum := 0.0
-	atLeast := ""
+	var sum float64
+	var atLeast string
 	for _, o := range all {
 		from, to := part(o)
 		isVisible := to > from && to > g.From && from < g.End // false for NaN

@@ -113,7 +113,7 @@ func (r *Run) Violations() []string {
 // if the broker sent a remark. It returns no sentence if no send failed, or if the reasons were not recorded.
 func (r *Run) ExplainSendErrors() []i18n.Message {
 	counts := map[string]int64{}
-	total := int64(0)
+	var total int64
 	for _, o := range r.Operations {
 		for kind, n := range o.Errors {
 			if o.Name == OpSend && o.Group == "" && kind != unknownErrorKind {

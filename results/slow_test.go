@@ -42,7 +42,7 @@ func TestLongTimeline(t *testing.T) {
 	}
 
 	var sent, span, read int64
-	last := time.Duration(0)
+	var last time.Duration
 	for _, p := range r.Points {
 		sent += p.Ops[OpSend].Count
 		span += p.SpanMillis

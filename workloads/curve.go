@@ -87,7 +87,7 @@ func (p *Plan) columnRates(width int) (mean, high []float64) {
 	for i := range mean {
 		from := part(i)
 		to := part(i + 1)
-		start := time.Duration(0)
+		var start time.Duration
 		for _, ph := range p.Phases {
 			lo := max(from-start, 0)
 			hi := min(to-start, ph.KnownDuration())
@@ -124,7 +124,7 @@ func (a Arrivals) maxRateBetween(from, to time.Duration) float64 {
 // phaseAxis returns the line with the names of the phases, each at the column of its start.
 func (p *Plan) phaseAxis(width int) string {
 	line := []rune(strings.Repeat(" ", width))
-	start := time.Duration(0)
+	var start time.Duration
 	for _, ph := range p.Phases {
 		from := p.columnAt(start, width)
 		to := p.columnAt(start+ph.KnownDuration(), width)

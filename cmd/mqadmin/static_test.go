@@ -89,7 +89,7 @@ func (s *shop) consume(group string, knows int) {
 
 	for queue := range int32(2) {
 		about := []string{"consumerGroup", group, "topic", "Static", "queueId", fmt.Sprint(queue)}
-		offset := int64(0)
+		var offset int64
 		if resp := s.invokeLeader(queue,
 			&protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields(about...)}); resp.Status == protocol.RespSuccess {
 			var h protocol.OffsetResponseHeader

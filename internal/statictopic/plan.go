@@ -253,7 +253,7 @@ func (b Brokers) finish(p *Plan, total int32, now int64) (*Plan, error) {
 // AddBrokers adds brokers without queues to the plan. All brokers of a cluster have to know its
 // static topics.
 func (p *Plan) AddBrokers(names ...string) {
-	total := int32(0)
+	var total int32
 	for _, c := range p.Brokers {
 		total = max(total, c.MappingDetail.TotalQueues)
 	}

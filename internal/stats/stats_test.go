@@ -100,9 +100,7 @@ func TestErrorRates(t *testing.T) {
 	const trials, truth = 200, 1.1
 	for _, n := range []int{4, 5, 10} {
 		random := rand.New(rand.NewPCG(7, uint64(n)))
-		held := 0
-		seen := 0
-		alarms := 0
+		var held, seen, alarms int
 		for i := range trials {
 			o := Options{Better: results.Lower, MinEffect: 1e-9, Seed: uint64(i)}
 			base := runs(random, n, 100, 0.05)

@@ -231,9 +231,7 @@ func canonical(fields Fields) map[string]string {
 func TestGoldenMessages(t *testing.T) {
 	t.Parallel()
 
-	messages := 0
-	batches := 0
-	sealed := 0
+	var messages, batches, sealed int
 	for _, g := range goldens(t) {
 		c := g.command(t)
 		if c.Body == nil {

@@ -21,7 +21,7 @@ import (
 // JavaHash returns what Java's String.hashCode returns for s: h = 31*h + c over
 // the UTF-16 units, in 32 bits.
 func JavaHash(s string) int32 {
-	h := int32(0)
+	var h int32
 	for i := 0; i < len(s); i++ {
 		if s[i] >= utf8.RuneSelf {
 			return hashRunes(h, s[i:])

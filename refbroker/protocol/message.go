@@ -355,7 +355,7 @@ func cutSized(b []byte, width int) (v, rest []byte, ok bool) {
 		return nil, nil, false
 	}
 
-	n := uint32(0)
+	var n uint32
 	for _, c := range b[:width] {
 		n = n<<8 | uint32(c)
 	}

@@ -75,7 +75,7 @@ func BenchmarkSweep(b *testing.B) {
 		cl.conns[c] = struct{}{}
 	}
 
-	pauses := time.Duration(0)
+	var pauses time.Duration
 	for b.Loop() {
 		pause, _ := cl.sweep(time.Now())
 		pauses += pause

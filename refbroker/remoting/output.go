@@ -306,7 +306,7 @@ func (c *Conn) flush() {
 func (c *Conn) writeOnce() {
 	o := &c.output
 	buf := o.head
-	parts := []bodyPart(nil)
+	var parts []bodyPart
 	cut := o.headWritten
 
 	if len(buf) > 0 {
@@ -380,8 +380,7 @@ func (c *Conn) recordWritten(n int64, buf []byte, parts []bodyPart) {
 func (c *Conn) write(buf []byte, parts []bodyPart) error {
 	o := &c.output
 	v := o.vectors[:0]
-	size := 0
-	from := 0
+	var size, from int
 	for i := range parts {
 		p := &parts[i]
 		v = append(v, buf[from:p.end])

@@ -481,7 +481,7 @@ func TestOneWritePerBatch(t *testing.T) {
 	})
 
 	var batch []byte
-	n := int32(0)
+	var n int32
 	for len(batch) < minReadBuffer-200 {
 		batch = append(batch, frame(t, protocol.Command{Code: codeInline, Opaque: n, Body: []byte("x")})...)
 		n++

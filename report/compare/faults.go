@@ -93,8 +93,8 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 		}
 
 		all := v.observedFaults(kind)
-		gone := int64(0)
-		unread := false
+		var gone int64
+		var unread bool
 		for _, f := range all {
 			gone += f.MissingCount
 			unread = unread || f.Unread

@@ -268,9 +268,7 @@ func checkJUnit(t *testing.T, g *Gate) {
 		t.Fatal(err)
 	}
 
-	tests := 0
-	failures := 0
-	errs := 0
+	var tests, failures, errs int
 	for _, s := range file.Suites {
 		for _, c := range s.Cases {
 			tests++

@@ -279,9 +279,7 @@ func (h *History) HTML(w io.Writer) error {
 func chartName(series, metric int) string { return fmt.Sprintf("history-%d-%d", series+1, metric+1) }
 
 func (h *History) newDocument() *doc.Document {
-	runs := 0
-	changes := 0
-	worse := 0
+	var runs, changes, worse int
 	var newest *historyChange
 	var where *historySeries
 	for _, s := range h.series {

@@ -60,7 +60,7 @@ func (g *Gate) JUnit(w io.Writer) error {
 	all := junitSuites{Name: "rmqbench gate"}
 
 	var took time.Duration
-	started := time.Time{}
+	var started time.Time
 	for i, r := range g.recs {
 		took += r.Run.Finished.Sub(r.Run.Started)
 		if i == 0 {

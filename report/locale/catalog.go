@@ -85,10 +85,8 @@ func (l Language) Term(word string) string {
 // expandFormat replaces the verbs of format with the translated arguments of m, which are formatted already. It returns
 // the English text if they do not fit.
 func (l Language) expandFormat(format string, m i18n.Message, join func(a, b string) string) string {
-	text := ""
-	end := 0
-	next := 0
-	used := 0
+	var text string
+	var end, next, used int
 	for _, at := range i18n.Verb.FindAllStringSubmatchIndex(format, -1) {
 		text = join(text, format[end:at[0]])
 		end = at[1]

@@ -150,7 +150,7 @@ func checkHistogram(t *testing.T, f *dto.MetricFamily, run string, send *results
 		}
 
 		h := m.Histogram
-		last := uint64(0)
+		var last uint64
 		for _, b := range h.Bucket {
 			if n := b.GetCumulativeCount(); n < last || (b.GetUpperBound() > float64(send.Latency.Max)/1e6 && n != h.GetSampleCount()) {
 				t.Errorf("%d samples up to %v s, after %d of %d", n, b.GetUpperBound(), last, h.GetSampleCount())

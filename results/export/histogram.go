@@ -41,7 +41,7 @@ func (b buckets) plus(h *hdrhistogram.Histogram) *buckets {
 // toCumulative returns the buckets as Prometheus has them.
 func (b *buckets) toCumulative() *dto.Histogram {
 	out := &dto.Histogram{SampleSum: &b.seconds}
-	below := uint64(0)
+	var below uint64
 	for i, bound := range bucketBounds {
 		below += b.counts[i]
 		out.Bucket = append(out.Bucket, &dto.Bucket{UpperBound: new(float64(bound) / 1e6), CumulativeCount: new(below)})

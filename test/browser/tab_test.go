@@ -120,7 +120,7 @@ func eval[T any](p *tab, expression string) T {
 func (p *tab) await(format string, args ...any) {
 	p.Helper()
 	condition := fmt.Sprintf(format, args...)
-	last := error(nil)
+	var last error
 	for end := time.Now().Add(patience / 3); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		var holds bool
 		holds, last = chromedp.Run(p.ctx, chromedp.Evaluate[bool]("isLoaded() && !!("+condition+")"))

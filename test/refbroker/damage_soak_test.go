@@ -473,7 +473,7 @@ func (g *damageGroup) readAll() (lost, damaged int) {
 	deadline := time.Now().Add(stallTimeout)
 	for queue := range int32(damageQueues) {
 		missing := map[*sentMessage]bool{}
-		end := int64(0)
+		var end int64
 		byOffset := map[int64]*sentMessage{}
 		for _, s := range g.sent {
 			if s.acked && s.QueueID == queue {

@@ -180,9 +180,7 @@ func TestSimulatedSystems(t *testing.T) {
 		t.Run(fmt.Sprintf("softness %g hiccups %g invalid %g", tt.softness, tt.hiccups, tt.invalid), func(t *testing.T) {
 			t.Parallel()
 
-			right := 0
-			steps := 0
-			most := 0
+			var right, steps, most int
 			for seed := range uint64(runs) {
 				r := rand.New(rand.NewPCG(seed, 7))
 				s := system{math.Exp(r.Float64()*10 + 3), tt.softness, tt.hiccups, tt.invalid, r}

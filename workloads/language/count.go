@@ -91,7 +91,7 @@ func shortestLength(limit time.Duration, isEnough func(time.Duration) bool) time
 func apportionMessages(ph *workloads.Phase) {
 	total := sumPlanned(ph.Arrivals, ph.Duration)
 	sum := 0.
-	given := int64(0)
+	var given int64
 
 	// Rounding the running sum, and not each share, makes the shares add up exactly.
 	for i := range ph.Arrivals {

@@ -259,8 +259,8 @@ func countFunc(all []target.Replica, f func(target.Replica) bool) int {
 
 func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started []target.Node) i18n.Message {
 	registered := map[string]bool{}
-	inSync := 0
-	hasMaster := false
+	var inSync int
+	var hasMaster bool
 	for _, r := range g.Replicas {
 		registered[r.Address] = true
 		hasMaster = hasMaster || (r.ID == 0 && r.Address == g.Master)

@@ -20,7 +20,7 @@ func TestCheckAllocates(t *testing.T) {
 		{Code: protocol.CodePullMessage, Fields: fields("consumerGroup", "g", "topic", "T")},
 	} {
 		cmd := signedBy("alice", c)
-		failed := error(nil)
+		var failed error
 		if n := testing.AllocsPerRun(200, func() { failed = g.Check(t.Context(), cmd, here) }); n > 0 || failed != nil {
 			t.Errorf("%s: %v allocations, %v", c.Code.Name(), n, failed)
 		}

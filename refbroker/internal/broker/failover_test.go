@@ -372,7 +372,7 @@ func TestSlaveLeaves(t *testing.T) {
 			}
 		}()
 
-		slowest := time.Duration(0)
+		var slowest time.Duration
 		for sent := 0; ; sent++ {
 			began := time.Now()
 			master.Send("T", 0, "m", "")

@@ -467,7 +467,7 @@ func (b *Budget) checkStall() {
 	b.rounds++
 	if !b.granted || b.rounds%starvationRounds == 0 {
 		held := make(map[*Account]int64, len(b.accounts))
-		sum := int64(0)
+		var sum int64
 		for a := range b.accounts {
 			held[a] = a.minHeld.Load()
 			sum += held[a]

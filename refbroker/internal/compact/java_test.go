@@ -73,7 +73,7 @@ func replaceLikeJava(disk *vfstest.Disk, old []segment, steps int, reader bool) 
 	var all []func() error
 	for _, dir := range []string{f.Records, f.Units} { // "compacting" is called "new" here until now
 		below := filepath.Join(dir, javaTempDir)
-		entries := []fs.DirEntry(nil)
+		var entries []fs.DirEntry
 		err := disk.Rename(filepath.Join(dir, stagingDir), below)
 		if err == nil {
 			entries, err = disk.ReadDir(below)

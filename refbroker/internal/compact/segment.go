@@ -309,7 +309,7 @@ func (w *writer) flush() error {
 
 // roll ends the last segment and begins the next one.
 func (w *writer) roll() error {
-	base := int64(0)
+	var base int64
 	if n := len(w.segments); n > 0 {
 		if err := w.seal(); err != nil {
 			return err

@@ -149,7 +149,7 @@ func message(topic string, queue int32, body string) *protocol.Message {
 // put stores messages "name 0", "name 1" … in two queues.
 func (r *replica) put(name string, n int) int64 {
 	r.t.Helper()
-	end := int64(0)
+	var end int64
 	for i := range n {
 		body := fmt.Sprint(name, " ", i, " ", string(bytes.Repeat([]byte("x"), i%300)))
 		res := r.st.Append(message("T", int32(i%2), body))

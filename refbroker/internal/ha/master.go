@@ -558,8 +558,8 @@ func (a *ackWaiters) await(end int64, acks int, w store.Waiter) {
 // completeAcked completes the messages that enough replicas have.
 func (a *ackWaiters) completeAcked() {
 	// Nearly all messages need the same number of replicas, so the offset is computed again only when that number changes.
-	acks := 0
-	covered := int64(0)
+	var acks int
+	var covered int64
 	a.list.Complete(store.PutOK, func(w *store.WaitEntry) bool {
 		if w.Acks != acks {
 			acks = w.Acks

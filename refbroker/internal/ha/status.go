@@ -123,7 +123,7 @@ func (m *meter) rotate(now time.Time) {
 		return
 	}
 
-	last := int64(0)
+	var last int64
 	if second == was+1 {
 		last = m.now.Load()
 	}

@@ -34,7 +34,7 @@ func (f *Directory) Timers(fn func(Timer) error) (end int64, err error) {
 	}
 
 	var b [timerUnit]byte
-	at := int64(0)
+	var at int64
 	for p, ok := seq.next(at); ok; p, ok = seq.next(at) {
 		at = max(at, p.base)
 		if k, err := seq.read(b[:], at); err != nil {

@@ -16,8 +16,8 @@ func TestCache(t *testing.T) {
 	t.Parallel()
 
 	synctest.Test(t, func(t *testing.T) {
-		started := 0
-		failure := error(nil)
+		var started int
+		var failure error
 		c := cache[int]{
 			fetch: func(context.Context, string) (int, error) {
 				started++
@@ -126,8 +126,8 @@ func TestStrictCache(t *testing.T) {
 	t.Parallel()
 
 	synctest.Test(t, func(t *testing.T) {
-		started := 0
-		failure := error(nil)
+		var started int
+		var failure error
 		c := cache[int]{
 			fetch: func(_ context.Context, name string) (int, error) {
 				started++

@@ -42,7 +42,7 @@ func (p *Proxy) ReceiveMessage(r *v2.ReceiveMessageRequest, s v2.MessagingServic
 		err = statusErrorf(v2.Code_MESSAGE_NOT_FOUND, "no new message")
 	}
 
-	size := int64(0) // held for as long as the client takes to read the messages
+	var size int64 // held for as long as the client takes to read the messages
 	for i := range messages {
 		size += int64(messages[i].StoreSize)
 	}

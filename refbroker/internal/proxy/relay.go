@@ -139,7 +139,7 @@ func (r *relay) handle(pool *remoting.Pool, f relayHandler, codes ...protocol.Re
 
 // timeout returns how long the proxy waits for a broker's response to a request.
 func (r *relay) timeout(cmd *protocol.Command) time.Duration {
-	poll := int64(0)
+	var poll int64
 	switch cmd.Code {
 	case protocol.CodeLockBatchMQ, protocol.CodeUnlockBatchMQ:
 		return min(lockTimeout, r.p.relayTimeout)

@@ -356,7 +356,7 @@ func appendQueues(all []*v2.MessageQueue, q *protocol.QueueData, template *v2.Me
 		counts[permission] = max(1, reads, writes)
 	}
 
-	id := int32(0)
+	var id int32
 	for _, permission := range []v2.Permission{
 		v2.Permission_READ, v2.Permission_WRITE, v2.Permission_READ_WRITE, v2.Permission_NONE,
 	} {

@@ -474,7 +474,7 @@ func (p *offsetProps) fill(record []byte, q *queue, queued bool) []byte {
 	}
 
 	if p.inner {
-		base := int64(0)
+		var base int64
 		if queued {
 			base = q.next
 		}

@@ -79,7 +79,7 @@ func TestDamagedRecordBeforeWhatIsReplayed(t *testing.T) {
 	cfg := smallConfig("/store")
 	s := openWithoutLoops(t, disk, cfg)
 	size := s.LogFileSize()
-	n := int64(0)
+	var n int64
 	var last *protocol.Message
 	for ; s.MaxPhysical() < 2*size+3000; n++ {
 		m := message("T", 0, fmt.Sprint("m", n), protocol.PropKeys, "k")
@@ -154,9 +154,7 @@ func TestConcurrentSyncFailure(t *testing.T) {
 		cfg := smallConfig("/store")
 		cfg.MessageIndexEnable = false
 		var s *testStore
-		begun := false
-		beside := false
-		failed := false
+		var begun, beside, failed bool
 		fsys := vfstest.Inject(disk, func(op vfstest.Op, path string) error {
 			b := strings.Contains(path, "/consumequeue/B/")
 			switch {

@@ -251,7 +251,7 @@ func TestSlaveCrashWithClockSkew(t *testing.T) {
 
 		s = clocked(t, disk, index, now)
 		end := s.MaxPhysical()
-		want := int64(0)
+		var want int64
 		for _, e := range ends {
 			if e <= end {
 				want++

@@ -254,7 +254,7 @@ func (c *compaction) ingest(q *queue) (more bool, err error) {
 // ingestFromLog copies messages from the commit log, starting at unit n.
 func (c *compaction) ingestFromLog(q *queue, compacted *compact.Log, n int64) (more bool, err error) {
 	limit := min(c.s.ConfirmOffset(), c.s.log.flushed.Load())
-	bytes := int64(0)
+	var bytes int64
 	for ; n < q.end.Load() && bytes < roundBytes; n++ {
 		u, err := q.unit(n)
 		if err != nil {
@@ -321,7 +321,7 @@ func addOlder(compacted *compact.Log, records []byte, next int64) error {
 
 // firstNotIngested returns the first unit of a queue that is not in its compacted log yet.
 func (c *compaction) firstNotIngested(q *queue) (int64, error) {
-	next := int64(0)
+	var next int64
 	if compacted := q.compacted.Load(); compacted != nil {
 		next = compacted.Next()
 	}

@@ -135,7 +135,7 @@ func TestCompaction(t *testing.T) {
 
 	q.compactMu.Lock() // blocks ingestion
 	s.putKeyUpdates(199)
-	taken := int64(0)
+	var taken int64
 	if compacted := q.compacted.Load(); compacted != nil {
 		taken = compacted.Next()
 	}

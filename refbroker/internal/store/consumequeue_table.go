@@ -324,7 +324,7 @@ func (t *queueTable) each(f func(*queue) error) error {
 
 // maxPhys returns the end of the last record that has a unit in any queue.
 func (t *queueTable) maxPhys() int64 {
-	end := int64(0)
+	var end int64
 	for _, q := range t.all() {
 		end = max(end, q.maxPhys)
 	}

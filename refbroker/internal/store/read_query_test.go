@@ -305,7 +305,7 @@ func TestStats(t *testing.T) {
 	equal(t, []int64{st.PutMessages, st.PutFailed, st.DispatchBehind, st.CommitLogMin}, []int64{2, 1, 0, 0})
 	equal(t, st.PutBytes, st.CommitLogMax)
 
-	sum := int64(0)
+	var sum int64
 	for _, n := range st.PutDistribution {
 		sum += n
 	}

@@ -40,8 +40,8 @@ func TestCrashAtEveryOperation(t *testing.T) {
 				t.Parallel()
 
 				for k := int64(0); ; k += stride {
-					ended := false
-					err := error(nil)
+					var ended bool
+					var err error
 					synctest.Test(t, func(*testing.T) { ended, err = crashAt(mode, power, k) })
 					if err != nil {
 						t.Fatalf("operation %d: %v", k, err)

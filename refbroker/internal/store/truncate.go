@@ -523,7 +523,7 @@ func (s *Store) savedTails() []savedTail {
 
 // deleteOldTails enforces the limits on saved tails and, unless age is 0, deletes the tails that are older than age.
 func (s *Store) deleteOldTails(age time.Duration) {
-	total := int64(0)
+	var total int64
 	for i, tail := range s.savedTails() {
 		total += tail.bytes
 		hasExpired := age > 0 && time.Since(tail.created) >= age
@@ -551,7 +551,7 @@ func treeSize(fsys vfs.FS, path string) int64 {
 	}
 
 	entries, _ := fsys.ReadDir(path) // an unreadable directory counts as empty
-	n := int64(0)
+	var n int64
 	for _, e := range entries {
 		n += treeSize(fsys, filepath.Join(path, e.Name()))
 	}

@@ -36,7 +36,7 @@ func BenchmarkDeliver(b *testing.B) {
 	defer tm.Close() //nolint:errcheck // a benchmark
 
 	for i := range b.N {
-		props := []byte(nil)
+		var props []byte
 		for _, p := range [][2]string{
 			{protocol.PropUniqKey, strconv.Itoa(i)}, {protocol.PropTimerOutMs, strconv.FormatInt(start+2000+int64(i/5000)*1000, 10)},
 			{protocol.PropRealTopic, "T"}, {protocol.PropRealQueueID, "3"},

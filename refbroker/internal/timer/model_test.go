@@ -255,7 +255,7 @@ func (w *world) put() {
 func (w *world) putAt(out int64, id, deletes string) { w.putKeyed(out, id, id, deletes) }
 
 func (w *world) putKeyed(out int64, key, body, deletes string) {
-	props := []byte(nil)
+	var props []byte
 	set := func(name, value string) { props = protocol.AppendProperty(props, name, value) }
 	set(protocol.PropUniqKey, key)
 	set(protocol.PropTimerOutMs, strconv.FormatInt(out, 10))

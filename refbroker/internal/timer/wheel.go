@@ -125,7 +125,7 @@ func (w *wheel) clearInvalid(b []byte, first, now int64) (damaged int) {
 
 // latest returns the latest time of the slots of a chunk, ms.
 func (w *wheel) latest(b []byte) int64 {
-	latest := int64(0)
+	var latest int64
 	for ; len(b) > 0; b = b[slotSize:] {
 		latest = max(latest, int64(be.Uint64(b)))
 	}

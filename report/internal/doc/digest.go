@@ -275,7 +275,7 @@ func (d *Digest) omitEntry(rank Rank) bool {
 
 func (d *Digest) layOutLines(gaps int) (lines []string) {
 	l := d.Options.Lang
-	omitted := []string(nil)
+	var omitted []string
 	for _, b := range d.blocks {
 		if len(b.entries) > 0 && b.spaced && gaps > 0 {
 			lines, gaps = append(lines, ""), gaps-1

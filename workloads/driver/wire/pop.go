@@ -113,7 +113,7 @@ func (p *popper) sendPop() *popBatch {
 		mode = protocol.PopFromMax
 	}
 
-	born := int64(0)
+	var born int64
 	if p.consumer.signsRequests { // with access control, Java's broker does not accept 0 as "now"
 		born = time.Now().UnixMilli()
 	}

@@ -256,7 +256,7 @@ func drawPhase(t *rapid.T) workloads.Phase {
 	}
 
 	p := phaseOf(length, rapid.SampledFrom([]workloads.Process{workloads.Constant, workloads.Poisson}).Draw(t, "process"))
-	at := time.Duration(0)
+	var at time.Duration
 	for range rapid.IntRange(1, 4).Draw(t, "points") {
 		rate := rapid.SampledFrom([]float64{0, .3, 7, 100, 999.9}).Draw(t, "rate")
 		p.Arrivals[0].Rate = append(p.Arrivals[0].Rate, workloads.RatePoint{At: at, PerSecond: rate})

@@ -27,8 +27,8 @@ func TestWaiter(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			busy := 0.0
-			at := 0
+			var busy float64
+			var at int
 			q := &Waiter{limit: 10 * time.Second, cpuTimes: func() (float64, float64, error) {
 				for ; at < int(time.Since(began)/time.Second); at++ {
 					busy += tt.share[min(at, len(tt.share)-1)]

@@ -190,9 +190,9 @@ func (s *sender) addDelivery(queue *queueState, seq int64) (isFirstDelivery bool
 
 // countGaps returns how many sequence numbers are missing in the range that all of the sender's queues have covered.
 func (s *sender) countGaps(consumedAll bool) int64 {
-	begin := int64(0)
+	var begin int64
 	end := int64(math.MaxInt64)
-	highest := int64(0)
+	var highest int64
 	for queue, delivered := range s.byQueue {
 		// Unless a queue was read from its start, the group may have consumed its earlier messages before the run.
 		if !queue.received.Has(0) {

@@ -218,7 +218,7 @@ func TestSentCountDuringBurst(t *testing.T) {
 		}
 	}()
 
-	last := int64(0)
+	var last int64
 	for i := range looks {
 		least := done.Load()
 		var got int64

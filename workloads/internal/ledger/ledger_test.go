@@ -218,7 +218,7 @@ func TestOutcomesAreKeptApart(t *testing.T) {
 
 	for _, early := range []bool{false, true} {
 		l := oneLedger("*", "*")
-		promised := int64(0)
+		var promised int64
 		l.Ledger.config.OnExpected = func(int, int, bool) { promised++ }
 		l.Journal.config = l.Ledger.config
 		messages := []*driver.Message{{Sequence: 0}, {Sequence: 1}, {Sequence: 2, Transaction: driver.TxRollback},

@@ -87,8 +87,8 @@ func (l *Ledger) recordAck(account *account, entry *sendEntry, seq int64, ackedA
 		l.checkConflict(account, seq, ackedAt, "", false)
 	}
 
-	isSubscribed := false
-	needsLocation := false // The location of some first delivery has yet to be compared with ackedAt.
+	var isSubscribed bool
+	var needsLocation bool // The location of some first delivery has yet to be compared with ackedAt.
 	for i := range account.subscriptions {
 		subscription := &account.subscriptions[i]
 

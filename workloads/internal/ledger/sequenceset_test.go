@@ -56,7 +56,7 @@ func draw(t *rapid.T) (*SequenceSet, map[int64]bool) {
 				delete(model, i)
 			}
 		case 1:
-			want := int64(0)
+			var want int64
 			for i := max(0, from); i < to; i++ {
 				want += bitOf(!model[i])
 				model[i] = true
@@ -124,7 +124,7 @@ func TestSequenceSetIsASet(t *testing.T) {
 		}
 
 		from, to, _ := numbers(t)
-		n := int64(0)
+		var n int64
 		for i := range model {
 			n += bitOf(from <= i && i < to)
 		}

@@ -210,7 +210,7 @@ func TestStallShowsInLatency(t *testing.T) {
 			tg := newTarget()
 			plan := simplePlan(1000, 10*time.Second)
 			plan.Producers[0].MaxInFlight = c.slots
-			begin := time.Time{}
+			var begin time.Time
 			tg.stall = func(at time.Time) time.Duration {
 				if begin.IsZero() {
 					begin = at

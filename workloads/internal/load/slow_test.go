@@ -129,7 +129,7 @@ func TestWindowsFindTheStall(t *testing.T) {
 
 	tg := newTarget()
 	plan := simplePlan(1000, 10*time.Second)
-	begin := time.Time{}
+	var begin time.Time
 	tg.stall = func(at time.Time) time.Duration {
 		if begin.IsZero() {
 			begin = at

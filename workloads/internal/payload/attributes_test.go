@@ -414,7 +414,7 @@ func TestFillAllocatesNothingWithAll(t *testing.T) {
 		p.Batch = n
 		g := generatorOf(p, 1)
 		m := driver.Message{Intended: time.Unix(1, 0)}
-		i := int64(0)
+		var i int64
 		one := func() {
 			g.Fill(&m, i, n)
 			StampMessage(&m, 1, usualLevels)

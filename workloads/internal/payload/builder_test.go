@@ -101,7 +101,7 @@ func TestFillAllocatesNothing(t *testing.T) {
 		p.Content.Ratio = .5
 		g := generatorOf(p, 1)
 		m := driver.Message{Body: make([]byte, 0, 16<<10)}
-		i := int64(0)
+		var i int64
 		g.Fill(&m, i, 1)
 
 		if n := testing.AllocsPerRun(2000, func() {
@@ -207,8 +207,7 @@ func TestCompressible(t *testing.T) {
 				Size: fixed(float64(size)), Content: workloads.Content{Kind: workloads.ContentCompressible, Ratio: ratio},
 			}
 			g := generatorOf(p, 1)
-			in := 0
-			out := 0
+			var in, out int
 			var m driver.Message
 			for i := range int64(3) {
 				g.Fill(&m, i, 1)
@@ -350,7 +349,7 @@ func BenchmarkFill(b *testing.B) {
 			p.Content.Ratio = .5
 			g := generatorOf(p, 1)
 			m := driver.Message{}
-			i := int64(0)
+			var i int64
 			b.ReportAllocs()
 
 			for b.Loop() {

@@ -85,8 +85,8 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 	}
 
 	changed := data.HeartbeatFingerprint == 0
-	created := false
-	rejection := "" // reported at the end, so that the client stays in its other groups
+	var created bool
+	var rejection string // reported at the end, so that the client stays in its other groups
 	for i := range data.ConsumerDataSet {
 		other, isNew, err := m.joinConsumers(member, &data, &data.ConsumerDataSet[i])
 		if err != nil {

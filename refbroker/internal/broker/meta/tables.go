@@ -60,7 +60,7 @@ func LogUnsaved(log *slog.Logger, what string, err error) {
 // RocksDB rewrites its file CURRENT at each start. A topics.json that is newer than CURRENT means that Java has exported the
 // topics; an older topics.json predates the move to RocksDB.
 func checkNoRocksDB(fsys vfs.FS, dir string) error {
-	saved := time.Time{}
+	var saved time.Time
 	for _, file := range []string{"topics.json", "topics.json.bak"} {
 		if info, err := fsys.Stat(filepath.Join(dir, file)); err == nil && info.ModTime().After(saved) {
 			saved = info.ModTime()

@@ -499,7 +499,7 @@ const (
 
 // UnitSysFlag returns a topic's system flag for unit mode.
 func UnitSysFlag(unit, unitSub bool) int32 {
-	flag := int32(0)
+	var flag int32
 	if unit {
 		flag |= flagUnit
 	}

@@ -169,7 +169,7 @@ func TestChangeWhileRegistering(t *testing.T) {
 	t.Parallel()
 
 	n := &Registrar{}
-	told := []string(nil)
+	var told []string
 	l := &nameServerLink{registrar: n, wakeup: make(chan struct{}, 1)}
 	n.links = []*nameServerLink{l}
 

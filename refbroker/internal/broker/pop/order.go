@@ -67,7 +67,7 @@ func (o *orderInfoTable) isBlocked(k QueueKey, attempt string, at int64) bool {
 // blockedUntil returns when the last unacknowledged message is redelivered, ms, or 0 if all
 // are acknowledged. The caller holds mu.
 func (o *orderInfoTable) blockedUntil(p *protocol.PopOrder) int64 {
-	last := int64(0)
+	var last int64
 	for i := range p.Offsets {
 		if p.Acked&(1<<i) == 0 {
 			last = max(last, p.Visible(i))
@@ -127,7 +127,7 @@ func deliveryCounts(old, p *protocol.PopOrder) map[int64]int32 {
 }
 
 func appendDeliveryCounts(text []byte, k QueueKey, p *protocol.PopOrder) []byte {
-	first := int32(0)
+	var first int32
 	for i := range p.Offsets {
 		at := p.Offset(i)
 		n := p.Delivered[at]

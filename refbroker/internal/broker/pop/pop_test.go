@@ -392,7 +392,7 @@ func TestChangeInvisibleTime(t *testing.T) {
 
 	p := startConnected(t, brokertest.WithFastRevive, withManualRevive)
 	p.SendAll("T", "later", "sooner", "done", "with")
-	due := int64(0)
+	var due int64
 	var batch protocol.BatchAckBody
 	batch.BrokerName = p.b.Name()
 	batch.Acks = []protocol.BatchAck{{ConsumerGroup: "G", Topic: "T", Retry: "0", QueueID: 99, BitSet: []byte{1}}}

@@ -153,7 +153,7 @@ func (v *reviver) run(settled int64, stop <-chan struct{}) error {
 		v.pending = v.pending[1:]
 	}
 
-	behind := int64(0)
+	var behind int64
 	if len(v.pending) > 0 {
 		behind = max(0, time.Now().UnixMilli()-v.pending[0].Due())
 	} else {

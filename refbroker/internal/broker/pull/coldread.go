@@ -338,7 +338,7 @@ func (p *Processor) bytesBehind(k protocol.TopicGroup) int64 {
 		return 0
 	}
 
-	farthest := int64(0)
+	var farthest int64
 	for id := range t.ReadQueueNums {
 		if next, _, _, ok := p.Store.ConsumeQueueUnit(k.Topic, id, p.Offsets.PullOffset(k, id)); ok {
 			farthest = max(farthest, p.Store.MaxPhysical()-next)

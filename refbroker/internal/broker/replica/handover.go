@@ -93,7 +93,7 @@ func (r *replicasManager) resign() {
 // awaitReplicas waits until the replicas in sync have the whole log.
 func (r *replicasManager) awaitReplicas(ctx context.Context) error {
 	for {
-		behind := int64(0)
+		var behind int64
 		s := r.ha.Status()
 		for _, c := range s.Connections {
 			if c.InSync {

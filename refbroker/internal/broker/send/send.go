@@ -188,7 +188,7 @@ func (c *sendCall) createTopic() (protocol.ResponseCode, string) {
 		return protocol.RespTopicNotExist, "topic " + c.header.Topic + ": " + err.Error()
 	}
 
-	flag := int32(0)
+	var flag int32
 	if c.header.UnitMode {
 		flag = meta.UnitSysFlag(!retry, retry)
 	}

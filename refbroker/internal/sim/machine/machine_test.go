@@ -83,7 +83,7 @@ func TestRaftStoreSurvivesPowerCut(t *testing.T) {
 			store, _, _ := env.OpenRaftStores("/raft.db")
 			m.PowerCutAfter(ops)
 
-			stored := uint64(0)
+			var stored uint64
 			for store.StoreLog(&raft.Log{Index: stored + 1}) == nil {
 				stored++
 			}

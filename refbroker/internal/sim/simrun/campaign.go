@@ -213,8 +213,8 @@ func addCounts[K comparable](sum, counts map[K]int) {
 
 // formatCounts returns a text such as "5 (kill 3, pause 2)".
 func formatCounts[K ~string](counts map[K]int) string {
-	total := 0
-	parts := []string(nil)
+	var total int
+	var parts []string
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {
 		total += counts[kind]
 		parts = append(parts, fmt.Sprint(kind, " ", counts[kind]))

@@ -173,7 +173,7 @@ func (f *indexFile) put(hash int32, phys, storeTime int64) {
 		h.SlotCount++
 	}
 
-	seconds := int64(0)
+	var seconds int64
 	if h.BeginTime > 0 {
 		seconds = min(max((storeTime-h.BeginTime)/1000, 0), 1<<31-1)
 	}

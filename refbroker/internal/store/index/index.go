@@ -356,7 +356,7 @@ func (x *Index) Close() {
 func (x *Index) Size() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	n := int64(0)
+	var n int64
 	for _, f := range x.files {
 		n += f.entryOffset(f.limit)
 	}

@@ -465,7 +465,7 @@ func (d *Disk) set(c nameChange) {
 func (d *Disk) String() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	dirty := int64(0)
+	var dirty int64
 	for _, n := range d.all() {
 		dirty += n.bytesWhere(func(p *page) bool { return p.dirty })
 	}

@@ -86,7 +86,7 @@ func (f *fakeProxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 func (f *fakeProxy) SendMessage(_ context.Context, r *v2.SendMessageRequest) (*v2.SendMessageResponse, error) {
 	f.calls.Add(1)
 	s := statusOK
-	err := error(nil)
+	var err error
 	if f.send != nil {
 		s, err = f.send(r)
 	}

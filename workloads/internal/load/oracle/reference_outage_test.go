@@ -303,7 +303,7 @@ func (r *reference) checkOutageTotals(clients string, measured bool, limit time.
 func (r *reference) checkMissing() {
 	gone := r.gone()
 	fault := r.run.element("faults", 0)
-	until := time.Duration(0)
+	var until time.Duration
 	r.missing = fault.within("missingCount", 0, len(gone))
 
 	for _, f := range r.faults {

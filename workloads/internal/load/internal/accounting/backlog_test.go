@@ -27,7 +27,7 @@ func TestCatchUpTracker(t *testing.T) {
 		"new but away": {3, 1, 1, true, results.Phase{CatchUp: &results.CatchUp{Millis: 60, Received: 3, Rate: 50}}},
 	} {
 		tracker := newBacklogTracker(2, 1)
-		received := int64(0)
+		var received int64
 		for i := range int64(300) {
 			at := time.Duration(i) * round
 			due := max(c.backlog*min(i, 1), i*c.arrivals)

@@ -134,7 +134,7 @@ func (a *Aggregator) phaseResult(phase int, total *recorder.Tally) results.Phase
 // group.
 func (a *Aggregator) sendOperations(phase int, planned int64, total *recorder.Tally) []results.Operation {
 	requested := new(recorder.Tally)
-	requests := int64(0)
+	var requests int64
 	var groups []results.Operation
 	for g := range a.plan.Producers {
 		p := &a.plan.Producers[g]

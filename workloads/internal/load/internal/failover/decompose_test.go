@@ -80,7 +80,7 @@ func (p *scenario) observe() *observations {
 	}
 	var responses []response // in the order in which they come
 
-	stored := int64(0)
+	var stored int64
 	tell := func(at time.Duration, told func()) { responses = append(responses, response{at, told}) }
 	for requested := -100 * ms; requested < p.end; requested += step {
 		now := requested + trip
@@ -256,7 +256,7 @@ func TestDecompose(t *testing.T) {
 				t.Errorf("steps (-want +got):\n%s", diff)
 			}
 
-			sum := int64(0)
+			var sum int64
 			for _, part := range results.GapParts {
 				sum += f.Gap[part]
 			}

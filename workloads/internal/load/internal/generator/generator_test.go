@@ -122,7 +122,7 @@ func TestNoAllocationPerMessage(t *testing.T) {
 		g, advance := manualGenerator(t, "topics: {t: "+topic+"}\nconsumers: {c: }\nphases: {a: {duration: 1h, arrivals: 1/s}}")
 		a, round := account(t, g)
 		const perRound = 2000
-		seq := int64(0)
+		var seq int64
 		send := func() {
 			for range perRound {
 				g.pacers[0].sendArrival(arrival.Arrival{At: g.clock.Elapsed(), Number: seq, Index: seq, Messages: 1}, false)

@@ -302,7 +302,7 @@ func BenchmarkRecord(b *testing.B) {
 	} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
-			i := int64(0)
+			var i int64
 			for b.Loop() {
 				i++
 				f(i)

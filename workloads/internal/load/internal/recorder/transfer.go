@@ -201,7 +201,7 @@ func (d *decoder) addHistogram(to **Histogram) {
 		}
 
 		page := (*to).page(i)
-		slot := uint(0)
+		var slot uint
 		for k := 1; k < len(pairs); k += 2 {
 			slot += uint(pairs[k-1])
 			page[slot%pageCounts] += int64(pairs[k])
