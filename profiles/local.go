@@ -400,7 +400,6 @@ func (c *localCluster) awaitReady(ctx context.Context, slot *nodeSlot, p *nodePr
 			err = slot.launch.CheckLog(string(log))
 		}
 	}
-
 	if err != nil {
 		p.Kill()
 		return err

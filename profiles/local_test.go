@@ -347,7 +347,6 @@ func TestBusyPort(t *testing.T) {
 		l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", busy))
 		return !errors.Is(err, syscall.EADDRINUSE)
 	})
-
 	if err != nil {
 		t.Fatal(err)
 	}

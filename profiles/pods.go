@@ -177,7 +177,6 @@ func (c *podCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, error)
 	default:
 		err = c.beginFault(n)
 	}
-
 	if err != nil {
 		return nil, i18n.Errorf("%s: %w", f, err)
 	}

@@ -325,7 +325,6 @@ func (c *Cluster) withNode(verb, addr string, f func(*node) error) error {
 			err = f(n)
 		}
 	}
-
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", verb, addr, err)
 	}

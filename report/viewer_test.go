@@ -97,7 +97,6 @@ func writeLongRun(t testing.TB, seconds, messages, brokers int) (dir string) {
 		}
 		err = errors.Join(err, readErr, os.WriteFile(path, long, 0o600))
 	}
-
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -137,7 +137,6 @@ func (c *Cursor) scan(r io.Reader, f func(i Interval, encoded []byte) error) err
 				return err
 			}
 		}
-
 		if err != nil {
 			return i18n.Errorf("line %d: %w", c.lines+1, err)
 		}
@@ -156,7 +155,6 @@ func (r *Record) ScanLog(name string, c *Cursor, f func(i Interval, encoded []by
 	} else if err != nil {
 		return err
 	}
-
 	defer file.Close()
 
 	if c.offset > 0 {

@@ -34,7 +34,6 @@ func (r *Record) EachPoint(f func(Point) error) error {
 		r.AddProblem("timeline.unreadable", "The timeline is missing: %v.", err)
 		return nil
 	}
-
 	defer file.Close()
 
 	scanner := bufio.NewScanner(file)

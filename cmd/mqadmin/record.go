@@ -73,7 +73,6 @@ func decompress(kind int32, body []byte) ([]byte, error) {
 	default:
 		from, err = zlib.NewReader(bytes.NewReader(body))
 	}
-
 	if err != nil {
 		return nil, err
 	}

@@ -52,7 +52,6 @@ func (c *invocation) changeStatic(plan planner) error {
 	} else {
 		p, file, err = c.planStatic(&info, plan)
 	}
-
 	if err != nil {
 		return err
 	}
@@ -131,7 +130,6 @@ func readPlan(path, topic string) (*statictopic.Plan, error) {
 			err = errors.New("it has no settings for " + name)
 		}
 	}
-
 	if err != nil {
 		return nil, usagef("%s: %v", path, err)
 	}

@@ -114,7 +114,6 @@ func (s *shop) consume(group string, knows int) {
 					return nil
 				})
 			}
-
 			if err != nil {
 				s.t.Fatalf("pull from %d: %d %s, %v", offset, resp.Status, resp.Remark, err)
 			}

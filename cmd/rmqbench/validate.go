@@ -130,7 +130,6 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 			err = s.printf("%s\n",
 				strings.Join(strings.FieldsFunc(s.sprintf("%s", text), func(r rune) bool { return r == '\n' }), "\n    "))
 		}
-
 		if err != nil {
 			return err
 		}

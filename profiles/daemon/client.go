@@ -71,7 +71,6 @@ func (c Client) Down(ctx context.Context) (wasKilled bool, err error) {
 	case busy != nil:
 		return false, busy
 	}
-
 	defer lock.Close()
 
 	var leftovers []string

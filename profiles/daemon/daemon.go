@@ -305,7 +305,6 @@ func (s *server) handleFault(w http.ResponseWriter, r *http.Request) {
 			err = e.Wait(r.Context())
 		}
 	}
-
 	if err != nil {
 		writeError(w, err, http.StatusConflict)
 		return

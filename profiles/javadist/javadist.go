@@ -292,7 +292,6 @@ func (d *Distribution) writeLogConfig() error {
 			err = errors.Join(err, os.WriteFile(temp, []byte(text), 0o644), os.Rename(temp, path))
 		}
 	}
-
 	if err != nil {
 		return i18n.Errorf("configuring the logs of Apache RocketMQ %s: %w", d.Version, err)
 	}

@@ -83,7 +83,6 @@ func (s Schema) CheckValue(role, key, value string) error {
 		_, err = strconv.ParseFloat(properties.Trim(value), 64)
 		want = i18n.Sprintf("a number")
 	}
-
 	if err != nil {
 		return i18n.Errorf("%q is not %s", value, want)
 	}

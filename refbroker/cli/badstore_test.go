@@ -377,7 +377,6 @@ func (b *badStore) share(dir string) string {
 			err = os.Chmod(d, 0o755)
 		}
 	}
-
 	if err != nil {
 		b.t.Fatal(err)
 	}

@@ -61,7 +61,6 @@ func DecodeRegisterBrokerBody(body []byte, version int32) (*RegisterBrokerBody, 
 	default:
 		err = UnmarshalRequest(body, b)
 	}
-
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadRegistration, err)
 	}

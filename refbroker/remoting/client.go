@@ -193,7 +193,6 @@ func (cl *Client) Dial(ctx context.Context, addr string) (*Conn, error) {
 	case <-ctx.Done():
 		err = fmt.Errorf("%s: %w: %w", addr, ErrConnect, ctx.Err())
 	}
-
 	if err != nil {
 		c.Close()
 		return nil, err
@@ -265,7 +264,6 @@ func (cl *Client) dial(c *Conn) (net.Conn, error) {
 		}
 		nc = tc
 	}
-
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConnect, err)
 	}

@@ -165,7 +165,6 @@ func (s *Server) scanRuns(l locale.Language) (all []*entry, unread int, err erro
 	} else if err != nil {
 		return nil, 0, err
 	}
-
 	defer root.Close()
 
 	scan := dirScan{server: s, root: root, lang: l, old: s.entries}

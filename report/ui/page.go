@@ -121,7 +121,6 @@ func (q *request) renderPage(build builder) *page {
 	if err == nil {
 		err = p.executeTemplates(q)
 	}
-
 	if err != nil {
 		p = &page{
 			Title:    q.Lang.Sprintf("This cannot be shown"),

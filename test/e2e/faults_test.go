@@ -71,7 +71,6 @@ func faultBroker(t *testing.T, c profiles.Cluster, action faults.Action) {
 
 	for err = admin.Ping(ctx); err != nil && ctx.Err() == nil; err = admin.Ping(ctx) {
 	}
-
 	if err != nil {
 		t.Errorf("%s: the broker is not found again: %v", action, err)
 	}

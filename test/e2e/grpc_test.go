@@ -56,7 +56,6 @@ func runGRPCWorkload(t *testing.T, target ...string) {
 				}
 			}
 		}
-
 		if err != nil {
 			return fmt.Errorf("%w: %s%s", err, cmd.stdout, cmd.stderr)
 		}

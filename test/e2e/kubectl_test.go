@@ -185,7 +185,6 @@ func (k *fakeCluster) create() error {
 		err = decodeStrictly(string(text), job)
 		name = job.Labels["app.kubernetes.io/component"]
 	}
-
 	if err != nil {
 		return fmt.Errorf("(BadRequest) %w", err)
 	}

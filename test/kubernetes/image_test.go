@@ -66,7 +66,6 @@ func buildImage(dir string) (image, error) {
 		default:
 			err = errors.New("this test cannot carry out the instruction")
 		}
-
 		if err != nil {
 			return image{}, fmt.Errorf("deploy/Dockerfile: %s %s: %w", instruction, rest, err)
 		}

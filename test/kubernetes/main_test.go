@@ -38,7 +38,6 @@ func TestMain(m *testing.M) {
 	} else {
 		err = runTests(m)
 	}
-
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)

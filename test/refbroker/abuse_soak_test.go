@@ -212,7 +212,6 @@ func (a *abusedBroker) repeat(ctx context.Context, name string, inFlight int, re
 							}
 						}
 					}
-
 					if err != nil {
 						time.Sleep(500 * time.Millisecond)
 					} else {

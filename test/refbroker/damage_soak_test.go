@@ -279,7 +279,6 @@ func (g *damageGroup) runRound(p damagePlan) damageTally {
 			err = g.awaitRecovery(p.random)
 		}
 	}
-
 	if err != nil { // the operator stops the replica, and the others must have the messages
 		if errors.Is(err, errOutOfSync) {
 			result.outOfSync++

@@ -64,7 +64,6 @@ func (f *storeDir) startSecondBroker(java bool) string {
 			fmt.Appendf(nil, "listenPort=%d", harness.BrokerPort(f.t)), 1)
 		err = os.WriteFile(other.conf, text, 0o644)
 	}
-
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -140,7 +140,6 @@ func (b *fakeBroker) derive(t *testing.T, change func(*Config)) (r *Result, plan
 		r, err = Workload(t.Context(), cfg)
 		took = time.Since(start)
 	})
-
 	if err != nil {
 		return nil, nil, took, err
 	}

@@ -56,7 +56,6 @@ func readSchema(dec *json.Decoder) (*schemaNode, error) {
 		} else {
 			n.items = append(n.items, child)
 		}
-
 		if err != nil {
 			return nil, err
 		}

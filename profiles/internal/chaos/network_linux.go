@@ -53,7 +53,6 @@ func (s *Sandbox) dial(port int) (*net.TCPConn, error) {
 		s.Do(func() {
 			inside, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		})
-
 		if err != nil {
 			return err
 		}

@@ -39,7 +39,6 @@ func newSandbox(opt Options, diskSize int64) (*Sandbox, error) {
 			err = interceptSyncCalls(&s.syncDelay)
 		}
 	})
-
 	if err != nil {
 		s.Close()
 		return nil, err

@@ -86,7 +86,6 @@ func (a *adapter) javaChecker(ctx context.Context, opt target.CheckOptions) (*se
 			err = i18n.Errorf("found no configuration classes of %s", javadist.MainClass(n.Role))
 		}
 	}
-
 	if err != nil {
 		return nil, i18n.Errorf("reading the settings of %s from %s: %w", name, java.Home, err)
 	}

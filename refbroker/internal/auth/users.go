@@ -95,7 +95,6 @@ func (u *Users) Load(path string) error {
 			all[a.Username] = user
 		}
 	}
-
 	if err != nil {
 		return fmt.Errorf("the users in %s cannot be read: %w; fix the file, or remove it and its .bak to start without users", path,
 			err)

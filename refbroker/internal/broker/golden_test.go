@@ -187,7 +187,6 @@ func TestBackups(t *testing.T) {
 		case torn:
 			err = os.WriteFile(path, text[:len(text)/2], 0o644)
 		}
-
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -117,7 +117,6 @@ func (b *Broker) bind(cfg *Config) error {
 			break
 		}
 	}
-
 	if err != nil {
 		return err
 	}

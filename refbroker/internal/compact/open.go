@@ -39,7 +39,6 @@ func Open(f Dirs, log *slog.Logger) (*Log, error) {
 			segments, err = f.loadSegments()
 		}
 	}
-
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +78,6 @@ func (f *Dirs) loadSegments() ([]segment, error) {
 		default: // a file without messages would confuse Java's readers
 			err = f.remove(base)
 		}
-
 		if err != nil {
 			return nil, err
 		}

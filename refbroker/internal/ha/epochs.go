@@ -37,7 +37,6 @@ func openEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 	if err != nil || len(all) == 0 {
 		all, backupErr = readEpochs(fsys, path+".bak")
 	}
-
 	if backupErr != nil {
 		if vfs.FinishFirstWrite(fsys, path) {
 			return openEpochs(fsys, path)

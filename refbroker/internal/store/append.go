@@ -255,7 +255,6 @@ func (s *Store) stageRecords(records encodedRecords, m *protocol.Message, res *P
 		}
 		err = s.log.stage(records, s.queues.getForAppend(m.Topic, m.QueueID), isQueued(m), res)
 	}
-
 	if err != nil {
 		s.logAppendError(err, "topic", m.Topic, "queue", m.QueueID, "bytes", len(records.bytes))
 		*res = PutResult{Status: statusForError(err)}

@@ -118,7 +118,6 @@ func (l *commitLog) load() error {
 		default:
 			seg, err = openSegment(l.fs, filepath.Dir(file.path), file.base, l.fileSize)
 		}
-
 		if err != nil {
 			return fmt.Errorf("load commit log: %w", err)
 		}

@@ -227,7 +227,6 @@ func TestCompactionFollowsQueue(t *testing.T) {
 	s.dispatcher.mu.lock()
 	err := q.truncate(40)
 	s.dispatcher.mu.Unlock()
-
 	if err != nil || compacted.Next() != 40 {
 		t.Fatalf("the queue ends at 40, what was taken at %d: %v", compacted.Next(), err)
 	}

@@ -638,7 +638,6 @@ func (q *queue) usedEnd(n int64) (int64, error) {
 
 		last, err := lastUsed(f.file, at-f.base, q.fileSize)
 		q.mu.RUnlock()
-
 		if err != nil {
 			return 0, err
 		}

@@ -140,7 +140,6 @@ func (x *extension) load(q *queue, clean, restore bool) error {
 		_, limit := x.bounds()
 		x.end.Store(limit)
 	}
-
 	if err != nil {
 		return fmt.Errorf("consume queue extension: %w", err)
 	}

@@ -237,7 +237,6 @@ func readLog(s *Store) (log []protocol.Message, err error) {
 			return nil, fmt.Errorf("log cannot be read at %d of %d", at, end)
 		}
 	}
-
 	if err != nil {
 		return nil, err
 	}

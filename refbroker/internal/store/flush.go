@@ -272,7 +272,6 @@ func (s *Store) recordFlushFailure(reason error) {
 		}
 		err = errors.Join(err, f.Close())
 	}
-
 	if err != nil {
 		s.logger.Error("cannot record the failed flush in the abort file; if the broker is killed, reboot before restarting it",
 			"err", err)

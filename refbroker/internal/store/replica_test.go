@@ -178,7 +178,6 @@ func TestTruncateFails(t *testing.T) {
 		if err == nil {
 			err = s.copyLog(random, now)
 		}
-
 		if err != nil {
 			if s.truncateFailed.Load() && s.BecomeMaster(context.Background(), noopBegin) == nil {
 				t.Fatalf("operation %d: %v, and then the replica leads", k, err)

@@ -123,7 +123,6 @@ func (j *javaClient) call(ctx context.Context, cmd agentCommand) (agentEvent, er
 	j.mu.Lock()
 	err := j.in.Encode(cmd)
 	j.mu.Unlock()
-
 	if err != nil {
 		return agentEvent{}, err
 	}

@@ -376,7 +376,6 @@ func (j *comparisonJob) tryFeatures(ctx context.Context) (map[string][]features.
 				err = writeJSON(dir+".json", target)
 			}
 		}
-
 		if err != nil {
 			return nil, fmt.Errorf("features of %s: %w", en.profile, err)
 		}

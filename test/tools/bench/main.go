@@ -60,7 +60,6 @@ func main() {
 	default:
 		err = run(ctx, parse(os.Args[1:]))
 	}
-
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("interrupted: %w", err)
 	}

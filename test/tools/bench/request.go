@@ -49,7 +49,6 @@ func (l *requestLoop) Run(m *closedloop.Meter) error {
 			n, err = l.count(resp)
 			m.RecordSuccess(began, n)
 		}
-
 		if err != nil {
 			done <- err
 			return

@@ -24,7 +24,6 @@ func (a *Admin) Positions(ctx context.Context, group, topic string) (map[driver.
 			return err
 		})
 	}
-
 	if err != nil {
 		return nil, i18n.Errorf("positions of group %s in topic %s: %w", group, topic, err)
 	}
@@ -100,7 +99,6 @@ func (a *Admin) rewind(ctx context.Context, group, topic string, to driver.Place
 		} else if err == nil {
 			err = a.setCommitted(ctx, q, group, at)
 		}
-
 		if err != nil {
 			return out, i18n.Errorf("%s queue %d: %w", q.BrokerName, q.QueueID, err)
 		}
@@ -235,7 +233,6 @@ func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Re
 				})
 			}
 		}
-
 		if err != nil {
 			return i18n.Errorf("dead letters of group %s on broker %s: %w", group, name, err)
 		}
@@ -309,7 +306,6 @@ func (a *Admin) pullMessages(
 	} else if err == nil {
 		err = h.Decode(resp.Fields)
 	}
-
 	if err != nil {
 		return h, nil, i18n.Errorf("pulling from %s: %w", q.Addr, err)
 	}

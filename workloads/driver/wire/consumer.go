@@ -253,7 +253,6 @@ func (c *consumer) maintain() {
 		case <-rebalanceTicks:
 			rebalanceErr = c.runStep(driver.OpMembership, c.rebalance)
 		}
-
 		if rebalanceErr != nil {
 			retry.Reset(rebalanceRetry)
 		}

@@ -85,7 +85,6 @@ func applyChanges(dir string, changes []fileChange) error {
 		default:
 			err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), appendFile(path, c.Data))
 		}
-
 		if err != nil {
 			return i18n.Errorf("copying %s from the coordinator: %w", c.Name, err)
 		}

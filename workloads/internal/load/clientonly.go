@@ -245,7 +245,6 @@ func (s *sharingMonitor) settleGroup(g *consumerGroup) (consumedAll bool, err er
 			err = errors.Join(err, s.client.Commit(commitCtx, g.name(), topic, offsets))
 			cancel()
 		}
-
 		if err != nil && !errors.Is(err, driver.ErrNoTopic) {
 			return false, err
 		}

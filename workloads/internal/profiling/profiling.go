@@ -217,7 +217,6 @@ func (p *Profiler) save(name string, data recording, err error) {
 			err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644), err)
 		}
 	}
-
 	if err != nil {
 		p.note(i18n.Sprintf("Profiles of %s are missing: %s.", name, i18n.MessageOf(err)))
 	}

@@ -237,7 +237,6 @@ func (v *reviver) handleRecord(m *protocol.Message, at int64) {
 			v.ack(&a)
 		}
 	}
-
 	if err != nil {
 		v.p.Log.Error("record of the revive topic is skipped", "queue", v.queue, "offset", at, "err", err)
 	}
@@ -546,7 +545,6 @@ func (p *Processor) sendRetry(topic string, m *protocol.Message) store.PutResult
 	default:
 		err = p.Writer.SendTo(ctx, addr, 0, m)
 	}
-
 	if err != nil {
 		p.Log.Warn("cannot store a redelivered message on another broker; will retry", "topic", m.Topic, "err", err)
 		return store.PutResult{Status: store.ServiceNotAvailable}

@@ -39,7 +39,6 @@ func (r *replicasManager) handOver() {
 			err = r.electSuccessor(ctx, r.ha.CaughtUpReplicas())
 		}
 	}
-
 	if err != nil {
 		r.Log.Warn("master stops without a successor", "broker", r.Config.Get().BrokerName, "err", err)
 		return
@@ -170,7 +169,6 @@ func (s *slaveSync) syncFromOldMaster() {
 		defer cancel()
 		err = s.syncFrom(ctx, addr)
 	}
-
 	if err != nil {
 		s.Log.Info("cannot sync from the old master; using the tables of the last periodic sync", "master", addr, "err", err)
 	}

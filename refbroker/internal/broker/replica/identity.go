@@ -48,7 +48,6 @@ func (i *Identity) load(log *slog.Logger) (id int64, err error) {
 	} else {
 		id, _, err = i.read(i.path, 3)
 	}
-
 	if err != nil || id == 0 {
 		return 0, err
 	}

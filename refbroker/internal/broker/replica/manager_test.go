@@ -71,7 +71,6 @@ func loseTail(t *testing.T, dir string, from int64) {
 			os.Remove(filepath.Join(dir, "checkpoint.bak")),
 			os.WriteFile(filepath.Join(dir, "abort"), nil, 0o600))
 	}
-
 	if err != nil {
 		t.Fatal(err)
 	}

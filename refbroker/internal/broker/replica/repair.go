@@ -228,7 +228,6 @@ func (r *repairer) fetchRecords(ctx context.Context, addr string, from, to int64
 			return store.Records{}, nil
 		}
 	}
-
 	if err != nil {
 		return store.Records{}, err
 	}

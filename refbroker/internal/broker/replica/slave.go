@@ -42,7 +42,6 @@ func (s *slaveSync) stayConnected(stop <-chan struct{}) {
 			err = s.connect(ctx)
 			pause = min(2*pause, maxConnectDelay)
 		}
-
 		if err != nil && ctx.Err() == nil && err.Error() != lastError {
 			lastError = err.Error()
 			s.Log.Warn("not replicating", "err", err)

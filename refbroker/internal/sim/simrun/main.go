@@ -66,7 +66,6 @@ func main() {
 	if err == nil {
 		err = run()
 	}
-
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "simrun:", err)
 		if errors.Is(err, errSeed) {

@@ -30,7 +30,6 @@ func saveFailure(w *worker, s sim.Scenario, kind check.Kind) (err error) {
 		r, err = w.run(request{Scenario: candidate})
 		return slices.ContainsFunc(r.Violations, func(v check.Violation) bool { return v.Kind == kind })
 	})
-
 	if err != nil {
 		return err
 	}

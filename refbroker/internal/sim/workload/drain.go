@@ -156,7 +156,6 @@ func (w *Workload) readReplica(n history.Node) history.Replica {
 	for queue := int32(0); err == nil && queue < topic.ReadQueueNums; queue++ {
 		err = w.readQueue(n, queue, &r)
 	}
-
 	if err != nil {
 		r.Error = err.Error()
 	}

@@ -94,7 +94,6 @@ func (a *admin) exchange(ctx context.Context, f func(*channel) error) (err error
 			"check that the server is %s, or choose the profile of its system (`rmqbench list`)",
 			a.options.Addresses[a.first], managementTimeout, a.options.System)
 	}
-
 	if err != nil {
 		a.channel.abort()
 		a.channel = nil

@@ -104,7 +104,6 @@ func (d *Driver) newConsumer(ctx context.Context, cfg driver.ConsumerConfig) (*c
 	} else if err == nil {
 		c.client, err = c.startPush(d)
 	}
-
 	if err != nil {
 		c.cancel()
 		return nil, errors.Join(err, c.reply.Shutdown())

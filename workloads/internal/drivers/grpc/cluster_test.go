@@ -40,7 +40,6 @@ func startCluster(t *testing.T) (*refbroker.Cluster, *Driver) {
 		g.RetryMaxTimes = 1
 		err = errors.Join(err, c.CreateGroup(t.Context(), g))
 	}
-
 	if err != nil {
 		t.Fatal(err)
 	}

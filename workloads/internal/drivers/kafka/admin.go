@@ -70,7 +70,6 @@ func (a *Admin) CreateTopics(
 				err = i18n.Errorf("%w: %s", r.Err, r.ErrMessage)
 			}
 		}
-
 		if err != nil {
 			return created, wrapCause(err)
 		}
@@ -167,7 +166,6 @@ func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place
 			return a.admin.ListOffsetsAfterMilli(ctx, to.At.UnixMilli(), topics...)
 		}, topic)
 	}
-
 	if err != nil {
 		return nil, err
 	}

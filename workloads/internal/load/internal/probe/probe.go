@@ -130,7 +130,6 @@ func (p *Probe) runPass(ctx context.Context, pass schedule) Result {
 		for attempt := 1; err != nil && attempt < maxStarts; attempt++ {
 			err = p.runProducer(ctx, p.cfg.Groups[i], pass, record)
 		}
-
 		if err != nil {
 			for range pass.sends {
 				record(driver.Result{Outcome: driver.Unsent, Remark: err.Error()})

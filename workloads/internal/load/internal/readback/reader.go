@@ -154,7 +154,6 @@ func (r *Reader) Read(ctx context.Context, limit rate.Limit, absentBrokers []str
 	if err == nil && MayExpire(r.cfg.Layout.Plan) {
 		err = r.checkRetention(ctx)
 	}
-
 	if err != nil {
 		s.read.Dispatched = nil
 	}
