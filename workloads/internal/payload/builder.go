@@ -28,23 +28,27 @@ type Builder struct {
 	// Start is when the load began. The caller sets it for delays that count from there.
 	Start time.Time
 
-	group               workloads.Producer
-	content, attributes random.Stream
-	batch               int64 // messages of one send
-	producers           int64 // of producers in the group
-	size                random.Dist
-	tags                []string
-	tag                 random.Picker
-	key                 keyChooser
-	properties          []property
-	json                jsonTemplate
-	template            template
-	recordDraws         random.Stream // of records
-	intended            time.Time     // of the message that is being filled
-	delay               random.Dist
-	priority            random.Picker
-	keyBuffer           []byte      // the key
-	measured            driver.Item // see Size
+	group     workloads.Producer
+	batch     int64 // messages of one send
+	producers int64 // in the group
+
+	// Each message has its own substream of these, so it does not depend on the messages before it.
+	content, attributes, recordDraws random.Stream
+
+	size       random.Dist
+	tags       []string
+	tag        random.Picker
+	key        keyChooser
+	properties []property
+	json       jsonTemplate
+	template   template
+	delay      random.Dist
+	priority   random.Picker
+
+	// The following fields are scratch memory.
+	intended  time.Time // of the message that is being filled
+	keyBuffer []byte
+	measured  driver.Item // see Size
 }
 
 // property generates one user property.
