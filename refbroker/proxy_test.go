@@ -80,7 +80,7 @@ func receiveTwice(t *testing.T, client v2.MessagingServiceClient, topic string) 
 	where := &v2.Resource{Name: topic}
 	group := &v2.Resource{Name: "g" + topic}
 
-	// the first time it is delivered again, the second time it is acknowledged before that
+	// The first time, the message is delivered again. The second time, it is acknowledged before that.
 	for attempt, postponed := range []time.Duration{time.Second, time.Minute} {
 		m := receiveOne(t, client, where, group)
 		if string(m.GetBody()) != topic || m.GetSystemProperties().GetDeliveryAttempt() != int32(attempt)+1 {

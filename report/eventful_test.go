@@ -225,7 +225,7 @@ func TestSmallSamplesHaveNoTail(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// a gap is NaN
+	// A gap is NaN.
 	if c := timeline.NewLatencyColumn(few.Export().Counts); c.Percentile(99.9) == c.Percentile(99.9) || c.Percentile(99) < 5_000 {
 		t.Errorf("a column of 200 samples: %v", c.Micros)
 	}

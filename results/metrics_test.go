@@ -45,7 +45,7 @@ func TestMetrics(t *testing.T) {
 			Nodes: map[string]NodePoint{"a": {CPU: 0.1}, "b": {CPU: 0.05}}},
 		{EndMillis: 3000, SpanMillis: 1000, Phase: "rush", Ops: map[string]OpPoint{OpSend: {Count: 190}},
 			Lag: map[string]int64{"readers": -1}, Nodes: map[string]NodePoint{"b": {CPU: 0.05}}},
-		// a has no earlier sample
+		// Node a has no earlier sample.
 		{EndMillis: 4000, SpanMillis: 1000, Phase: "rush",
 			Nodes: map[string]NodePoint{"a": {CPU: 0.35}, "b": {CPU: 0.05}, "generator": {CPU: 9}}},
 	}}

@@ -45,7 +45,7 @@ func TestUsers(t *testing.T) {
 		{"listAcl -b SECOND", 0, `^#Subject .*\nUser:bob {10}null {8}\* {23}\[All\] {17}null {22}Deny {6}\n$`},
 		{"deleteAcl -b SECOND -s User:bob -r Topic:a,bob", 2, `-r Topic:a,bob: want Topic:NAME`},
 		{"deleteAcl -b SECOND -s User:bob -r ,", 2, `want Topic:NAME`},
-		// the fake has deleted everything
+		// The fake has deleted everything.
 		{"deleteAcl -b FIRST -s User:bob -r Topic:a,group:b*", 1,
 			`^delete acl to FIRST success.\nmqadmin: FIRST has no entry for group:b\* `},
 		{"deleteAcl -b SECOND -s User:bob", 0, exactly("delete acl to SECOND success.\n")},

@@ -85,7 +85,7 @@ func await(t *testing.T, line, want string) {
 // fill sends messages to the topic broker-a and waits until its queue has them all.
 func fill(t *testing.T, names string, count int) {
 	t.Helper()
-	// and one before it measures
+	// The command sends one more message before it measures.
 	if out, code := execute(t, fmt.Sprintf("sendMsgStatus -b broker-a -s 10 -c %d -n %s", count-1, names)); code != 0 {
 		t.Fatal(out)
 	}

@@ -59,7 +59,7 @@ func TestCompareSeries(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// the others have none
+	// Only this run gets a report.
 	if err := os.WriteFile(filepath.Join(root, "go-single-wire", "1", results.ReportFile), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

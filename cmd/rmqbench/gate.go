@@ -79,7 +79,7 @@ func newGate(s *state) *cobra.Command {
 // parse rejects flags that exclude each other, and completes f.opt.
 func (f *gateFlags) parse(flags *pflag.FlagSet, args []string) (err error) {
 	for _, name := range []string{"baseline", "junit", "markdown", "html"} {
-		// an unset shell variable must not make the gate pass
+		// An unset shell variable must not make the gate pass.
 		if flag := flags.Lookup(name); flag.Changed && flag.Value.String() == "" {
 			return usagef("--%s names no file: give one, or omit the flag", name)
 		}

@@ -53,7 +53,7 @@ func TestCapacity(t *testing.T) {
 	}
 	for _, s := range c.Steps {
 		rec, err := results.Open(filepath.Join(out, s.Dir))
-		// the third limits errors
+		// The third threshold limits errors.
 		if err != nil || slices.IndexFunc(rec.Run.Thresholds, func(t results.Threshold) bool { return t.Default }) != 3 {
 			t.Errorf("step %s is no ordinary run with the thresholds as thresholds: %v", s.Dir, err)
 		}

@@ -375,7 +375,7 @@ type PopOrder struct {
 	LastConsume   int64           `json:"l"`           // ms since 1970
 	Offsets       []int64         `json:"o"`           // the first queue offset, then the others minus the first
 	Delivered     map[int64]int32 `json:"oc,omitempty"`
-	// by offset, ms since 1970: messages with another time than PopTime + InvisibleTime
+	// NextVisible has the messages with another time than PopTime + InvisibleTime, by offset, in ms since 1970.
 	NextVisible map[int64]int64 `json:"ot,omitempty"`
 	PopTime     int64           `json:"popTime"`      // ms since 1970
 	Suspended   uint64          `json:"sp,omitempty"` // a bit for each of Offsets whose redelivery does not count; Java ignores it

@@ -208,7 +208,7 @@ const (
 
 // bind adds the binding to the other fields of a request.
 func (w *signer) bind(code RequestCode, fields Fields, now time.Time) Fields {
-	// a proxy signs the fields of its clients
+	// A proxy signs the fields of its clients.
 	fields = slices.DeleteFunc(fields, func(f Field) bool { return f.Key <= fieldBinding })
 	w.sort(fields)
 	return append(fields, Field{fieldBinding, string(w.binding(code, now.Unix()))})

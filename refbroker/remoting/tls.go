@@ -29,10 +29,10 @@ type TLSSettings struct {
 	KeyPath     string `conf:"tls.server.keyPath"` // PEM
 	KeyPassword string `conf:"tls.server.keyPassword"`
 	ClientAuth  string `conf:"tls.server.need.client.auth" oneof:"none|optional|require"`
-	// verify the clients' certificate chains; empty: true if TrustPath is set
+	// AuthClient says whether to verify the clients' certificate chains; empty means true if TrustPath is set.
 	AuthClient string `conf:"tls.server.authClient" oneof:"|true|false"`
 	TrustPath  string `conf:"tls.server.trustCertPath"` // trusted CAs; empty: the system's
-	// a file with more of these settings; the command reads it, not this package
+	// ConfigFile is a file with more of these settings. The command reads it, not this package.
 	ConfigFile string `conf:"tls.config.file"`
 	TLSClientSettings
 }
@@ -101,7 +101,7 @@ func (s *TLSSettings) ClientConfig(log *slog.Logger) (*tls.Config, error) {
 type TLSClientSettings struct {
 	Enable string `conf:"tls.enable" oneof:"|true|false"` // empty: true if the node's own servers enforce TLS
 	UseTLS string `conf:"useTLS" oneof:"|true|false"`     // overrides Enable; Java saves it in a node's file
-	// verify the servers' certificate chains; host names are never checked
+	// AuthServer says whether to verify the servers' certificate chains. Host names are never checked.
 	AuthServer        bool   `conf:"tls.client.authServer"`
 	ClientTrustPath   string `conf:"tls.client.trustCertPath"` // trusted CAs; empty: the system's
 	ClientCertPath    string `conf:"tls.client.certPath"`      // presented to servers that request it

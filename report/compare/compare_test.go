@@ -757,7 +757,7 @@ func TestRatioOfOneRun(t *testing.T) {
 
 	table := compareRuns(t, testRun{"a", 1, 0, reporttest.FailHalfOfRush}, testRun{"b", 1, 1, nil}).CSV()
 
-	// p99 of a is unbounded
+	// The p99 of a is unbounded.
 	for _, want := range []string{
 		`rush\.send\.p50,rush,us,lower,1,[\d.]+,[\d.]+,,,1,`, `rush\.send\.p99,rush,us,lower,1,[\d.]+,,,,1,`,
 	} {

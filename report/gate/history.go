@@ -109,7 +109,7 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 	slices.SortStableFunc(recs, func(a, b *results.Record) int {
 		return cmp.Or(a.Run.Started.Compare(b.Run.Started), strings.Compare(a.Run.ID, b.Run.ID))
 	})
-	// a run may be named both directly and by its series
+	// A run may be named both directly and by its series.
 	recs = slices.CompactFunc(recs, func(a, b *results.Record) bool { return a.Run.Same(&b.Run) })
 
 	var of []*results.Baseline // one for each group

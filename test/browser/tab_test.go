@@ -144,7 +144,7 @@ func (p *tab) expect(format string, args ...any) {
 func (p *tab) resize(width int64) {
 	p.Helper()
 	p.do(chromedp.EmulateViewport(width, 900))
-	// media queries have fired
+	// After two frames, the media queries have fired.
 	eval[chromedp.Void](p, "new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))")
 }
 

@@ -13,7 +13,7 @@ import (
 
 func TestNodeFaultsOnJava(t *testing.T) {
 	t.Parallel()
-	// a clean stop would take half a minute
+	// A clean stop would take half a minute.
 	injectNodeFaults(t, harness.StartCluster(t, "java-single", nil), faults.Kill, faults.Freeze)
 }
 

@@ -118,7 +118,7 @@ func aclResponses(t *testing.T, addr string) []string {
 	} {
 		var who *protocol.Credentials
 		if q.user != "" {
-			// Java has to accept bound signatures
+			// Java has to accept bound signatures.
 			who = &protocol.Credentials{AccessKey: q.user, SecretKey: q.secret, Bound: q.user == "root"}
 		}
 

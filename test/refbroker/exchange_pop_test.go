@@ -21,7 +21,7 @@ const (
 	popOrderTopic = "PoppedInOrder"
 	popGroup      = "Popping"
 	popCount      = 40
-	// much longer than an ack takes, and about as long as a start of Java's broker on a busy machine
+	// popInvisibleTime is much longer than an ack takes, and about as long as a start of Java's broker on a busy machine.
 	popInvisibleTime = 15 * time.Second
 )
 

@@ -173,11 +173,11 @@ var harmless = regexp.MustCompile(strings.Join([]string{
 	"Load default HA Service", "Maybe try to build consume queue repeatedly", "Build batch consume queue repeatedly",
 	"found a illegal magic code 0x0",
 	"Over index file capacity", "is full, trying to create another one", "The commitlog files are deleted, and delete",
-	// of any compacted queue: it lacks the file that is written to
+	// Java logs this for any compacted queue, because the cache lacks the file that is written to.
 	"cache is not working on BCQ",
-	// Java left them so, see package compact
+	// Java left the files so; see package compact.
 	"files of a compacted queue do not match",
-	// slow disks and machines
+	// Slow disks and machines cause these.
 	"configuration entry ignored", "these settings have no effect", `\b(cost|costs|spent|elapsed|eclipse)\b`,
 }, "|"))
 

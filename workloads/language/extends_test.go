@@ -201,7 +201,7 @@ func TestRelativePaths(t *testing.T) {
 		t.Errorf("the trace has %d arrivals", n)
 	}
 
-	// another load, with the same text
+	// Each of these files gives another load, with the same text.
 	for name, text := range map[string]string{"base/a.csv": "2\n", "base/bin/payload": "9876543210"} {
 		was := loaded(t, dir, "mine/mine.yaml").FilesSHA256
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {

@@ -37,7 +37,7 @@ func interceptSyncCalls(d *delay) error {
 	prog := unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]}
 
 	flags := []uintptr{
-		// Linux 5.19: signals do not restart the call
+		// WAIT_KILLABLE_RECV needs Linux 5.19. With it, signals do not restart the call.
 		unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV,
 		unix.SECCOMP_FILTER_FLAG_NEW_LISTENER,
 	}

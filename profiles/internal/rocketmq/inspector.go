@@ -185,7 +185,7 @@ func (v *inspector) DiskUsage(ctx context.Context, address string) (percent, cap
 		}
 	}
 
-	// "Total : 1.8 TiB, Free : 1.1 TiB."
+	// The value has the form "Total : 1.8 TiB, Free : 1.1 TiB."
 	total, _, _ := strings.Cut(strings.TrimPrefix(info["commitLogDirCapacity"], "Total : "), ", Free")
 	if size, ok := admin.ParseRuntimeNumber(total); ok {
 		capacity = size

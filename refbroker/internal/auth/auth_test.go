@@ -508,7 +508,7 @@ accounts:
 			[]byte("accounts:\n- {accessKey: chief, secretKey: abc, admin: true}\n- {accessKey: root, secretKey: other}\n"+
 				"- {accessKey: 0042, secretKey: 01234567}\n"), 0o644))
 
-	// as Java reads them
+	// These values are written as loosely as Java reads them.
 	s := &Settings{
 		InitUser:     `{'username':'root',"password":1234}`,
 		NodeSettings: NodeSettings{InnerClient: `{accessKey:"inner","secretKey":"hush"}`}, Migrate: true,

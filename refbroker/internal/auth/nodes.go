@@ -12,7 +12,7 @@ import (
 
 // NodeSettings say how the nodes of a cluster authenticate to each other. Every kind of node has them.
 type NodeSettings struct {
-	// JSON with accessKey and secretKey of a superuser, for requests between nodes
+	// InnerClient is JSON with the accessKey and secretKey of a superuser, for requests between nodes.
 	InnerClient string `conf:"innerClientAuthenticationCredentials"`
 	// AllowUnauthenticatedNodes turns off the authentication that Java's nodes lack: that of replication, and of
 	// changes at name servers, controllers and containers. Java does not have this setting.

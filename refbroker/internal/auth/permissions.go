@@ -185,7 +185,7 @@ var requestRules = map[protocol.RequestCode]requestRule{
 	protocol.CodeSendMessage:      requires(actPub, topicField, lmqFieldV1),
 	protocol.CodeSendMessageV2:    requires(actPub, resourceField{"b", topicKind, required}, lmqFieldV2),
 	protocol.CodeSendBatchMessage: requires(actPub, resourceField{"b", topicKind, required}, lmqFieldV2),
-	// Java checks neither reply code
+	// Java checks neither reply code.
 	protocol.CodeSendReplyMessage:            requires(actPub, resourceField{"topic", topicKind, replyTopic}, lmqFieldV1),
 	protocol.CodeSendReplyMessageV2:          requires(actPub, resourceField{"b", topicKind, replyTopic}, lmqFieldV2),
 	protocol.CodeRecallMessage:               requires(actPub, topicField),

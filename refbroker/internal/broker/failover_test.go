@@ -77,7 +77,7 @@ func TestFailover(t *testing.T) {
 		t.Logf("kill=%v: another master after %s", kill, took.Round(time.Millisecond))
 		next.WantBodies(brokertest.NumberedBodies(0, sent))
 
-		// otherwise the new master's request may have timed out
+		// After a slow handover, the new master's request may have timed out.
 		if at := next.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0); at != int64(sent) &&
 			(kill || took < 200*time.Millisecond) {
 			t.Errorf("kill=%v: the group's offset is %d, want %d", kill, at, sent)

@@ -87,7 +87,7 @@ func TestSQLPull(t *testing.T) {
 		}
 	}
 
-	// removes the filter, then adds an old one
+	// The first subscription removes the filter, and the second adds an old one.
 	for _, s := range []protocol.SubscriptionData{sqlSub("T", "((", 100), sqlSub("T", "n > 1", 4)} {
 		if err := p.b.tables.Filters.Register("joined", []protocol.SubscriptionData{s}); err != nil {
 			t.Fatal(err)

@@ -40,7 +40,7 @@ func startPair(t *testing.T) (s *pair, a, b *connectedBroker) {
 	s = &pair{t: t, names: brokertest.StartNameServer(t), peers: map[string]*connectedBroker{}, brokers: statictopic.Brokers{}}
 	for _, name := range []string{"broker-a", "broker-b"} {
 		s.peers[name] = startConnected(t, brokertest.WithNameServer(s.names, func(c *Config) {
-			// so that one blocked worker blocks the pool
+			// Each pool has one thread, so that one blocked worker blocks the pool.
 			c.BrokerName = name
 			c.PullThreads = 1
 			c.ConsumerManageThreads = 1
@@ -322,7 +322,7 @@ func (s *pair) checkOffsets(a, b *connectedBroker) {
 	const search = protocol.CodeSearchOffsetByTimestamp
 	later := number(time.Now().Add(time.Hour).UnixMilli())
 
-	// of the new part: it has the same number
+	// This is the time of the new part, which has the same number.
 	began := b.queryNumber(protocol.CodeGetEarliestMsgStoreTime, "queueId", "1", "lo", "false")
 	for _, c := range []struct {
 		name  string

@@ -470,7 +470,7 @@ func TestFailover(t *testing.T) {
 
 			another := func() bool { return len(g.log.find("controller leads")) > 1 } // leader, after a stall of half a second
 			eventually.True(t, "events in the log", func() bool {
-				// two elections, two living replicas at least
+				// There are two elections, and at least two living replicas.
 				return another() || (len(g.log.find(logChanged)) >= 4 && len(g.log.find(logNotified)) == 2)
 			})
 

@@ -67,7 +67,7 @@ func (l *liveness) recordHeartbeat(h *protocol.BrokerHeartbeatRequestHeader, con
 	if p == nil {
 		p = &lastHeartbeat{}
 		appeared = true
-		// do not retain the header
+		// The strings are cloned, so that the table does not retain the header.
 		l.live[identity{strings.Clone(who.cluster), strings.Clone(who.name), who.id, strings.Clone(who.addr)}] = p
 		delete(l.lost, who)
 	}
@@ -97,7 +97,7 @@ func (l *liveness) removeConn(conn *remoting.Conn) []brokerLoss {
 		case other.conn == conn:
 			p.other = nil
 		case p.conn == conn && time.Since(other.last) <= other.timeout:
-			// last stays, because a lease may depend on it
+			// p.last stays, because a lease may depend on it.
 			p.conn = other.conn
 			p.candidate = other.candidate
 			p.other = nil

@@ -146,7 +146,7 @@ func TestLostTogether(t *testing.T) {
 	g.sync(1, 2, 3)
 	two.hang()
 
-	// its last heartbeat has arrived
+	// Once this request has a response, the last heartbeat has arrived.
 	if _, err := two.client.Invoke(t.Context(), g.addr(0),
 		&protocol.Command{Code: protocol.CodeControllerGetMetadataInfo}); err != nil {
 		t.Fatal(err)

@@ -326,7 +326,7 @@ func TestExpiredLog(t *testing.T) {
 	if err := a.st.Flush(); err != nil { // what is not durable does not expire
 		t.Fatal(err)
 	}
-	// nor does what they lack
+	// What the queues lack does not expire either.
 	eventually.True(t, "the queues have everything", func() bool { return a.st.Stats().Dispatched == a.st.MaxPhysical() })
 	a.st.DeleteExpired()
 	eventually.True(t, "the first files expire", func() bool { return a.st.MinPhysical() > stopped })

@@ -49,7 +49,7 @@ func TestDisconnectAnywhere(t *testing.T) {
 					master.put("more", 30)
 				}
 
-				// the slave keeps only whole records, and reconnects at once only if it has got one
+				// The slave keeps only whole records, and reconnects at once only if it has got one.
 				return row.head + known + n%130 + 500*(n%2)
 			})
 			if err := slave.BecomeSlave(1, cut.addr); err != nil {

@@ -273,7 +273,7 @@ type Config struct {
 	DefaultThreads          int   `conf:"defaultThreadPoolNums"`
 	DefaultQueueCapacity    int   `conf:"defaultThreadPoolQueueCapacity"`
 
-	// run a controller in the same process; the command does it, not this package
+	// WithController runs a controller in the same process. The command does that, not this package.
 	WithController bool `conf:"enableControllerInNamesrv"`
 
 	remoting.TLSSettings

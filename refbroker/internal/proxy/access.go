@@ -245,7 +245,7 @@ func permissionsOf(request any) []auth.Permission {
 	case *v2.SendMessageRequest:
 		if all := r.GetMessages(); len(all) > 0 { // they have one topic
 			required := []auth.Permission{auth.Publish(all[0].GetTopic().GetName())}
-			// batches are not dispatched
+			// Batches are not dispatched.
 			return auth.AppendLightQueues(required, all[0].GetUserProperties()[protocol.PropInnerMultiDispatch])
 		}
 	case *v2.RecallMessageRequest:

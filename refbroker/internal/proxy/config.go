@@ -22,7 +22,7 @@ type Config struct {
 	ProxyClusterName string `conf:"proxyClusterName"`
 	ProxyName        string `conf:"proxyName"`
 	NamesrvAddr      string `conf:"namesrvAddr"` // host:port, separated by semicolons
-	// if namesrvAddr is empty: the web server that lists the name servers, host or host:port
+	// NamesrvDomain is the web server that lists the name servers if namesrvAddr is empty, as host or host:port.
 	NamesrvDomain    string `conf:"namesrvDomain"`
 	NamesrvPage      string `conf:"namesrvDomainSubgroup"` // the page with the list, such as nsaddr
 	Mode             string `conf:"proxyMode"`             // CLUSTER or LOCAL, in any case
@@ -37,9 +37,9 @@ type Config struct {
 	ClientNum           int    `conf:"rocketmqMQClientNum"` // connections to each broker
 
 	RemotingListenPort int `conf:"remotingListenPort"` // negative: none
-	// host or host:port in the routes for remoting clients; empty: LocalServeAddr
+	// RemotingAccessAddr is the host or host:port in the routes for remoting clients; empty means LocalServeAddr.
 	RemotingAccessAddr string `conf:"remotingAccessAddr"`
-	// the address of the machine; empty: the one to which a client is connected
+	// LocalServeAddr is the address of the machine; empty means the one to which a client is connected.
 	LocalServeAddr string `conf:"localServeAddr"`
 
 	TLSMode     string `conf:"tls.server.mode" oneof:"disabled|permissive|enforcing"`

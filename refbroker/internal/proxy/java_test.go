@@ -39,7 +39,7 @@ func javaCluster(t *testing.T) (dist *javadist.Distribution, names, broker strin
 	for key, value := range map[string]string{
 		"recallMessageEnable": "true", "enableMixedMessageType": "true",
 		"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "120000",
-		// it would keep a CPU busy
+		// With their defaults, these would keep a CPU busy.
 		"timerFlushIntervalMs": "5000", "timerProgressLogIntervalMs": "3600000", "transactionMetricFlushInterval": "300",
 	} {
 		p.Settings[key] = value

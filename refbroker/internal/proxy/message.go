@@ -34,7 +34,7 @@ func toMessage(m *protocol.Message, topic, handle string) *v2.Message {
 	attempt := protocol.Increment(m.ReconsumeTimes)
 	offset := m.QueueOffset
 	system := &v2.SystemProperties{
-		// detects corruption, not tampering
+		// The digest detects corruption, not tampering.
 		BodyDigest:      &v2.Digest{Type: v2.DigestType_MD5, Checksum: fmt.Sprintf("%X", md5.Sum(m.Body))},
 		BodyEncoding:    encoding,
 		MessageType:     messageTypes[typeOf(m.Properties)],

@@ -150,7 +150,7 @@ func TestMessagesForDepartedConsumer(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// shortPoll, and 50 ms because brokers respond early
+	// The poll time is shortPoll, and 50 ms more because brokers respond early.
 	r := f.next(protocol.CodePopMessage, "invisibleTime", "20000", "pollTime", "350")
 	cancel()
 	stream.Recv()

@@ -56,7 +56,7 @@ var brokerRequestCodes = []protocol.RequestCode{
 
 const (
 	relayWorkers = 4096 // many, because they mostly wait, and exist only while there is work
-	// how long Close waits for running requests; pulls take longer, and clients repeat them elsewhere
+	// relayShutdownTimeout is how long Close waits for running requests. Pulls take longer, and clients repeat them elsewhere.
 	relayShutdownTimeout = time.Second
 	// relayTimeout is how long the proxy waits for a broker's response to a client's request. After 3 s the
 	// client would close its connection, which here is the one to all brokers.

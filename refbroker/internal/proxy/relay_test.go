@@ -49,7 +49,7 @@ func TestRelay(t *testing.T) {
 	client.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) { r.Reply(&protocol.Command{Remark: "running"}) })
 	invoke := relayInvoker(t, client, p)
 
-	// the client may have got its routes on another connection
+	// The client may have got its routes on another connection.
 	for _, code := range []protocol.RequestCode{protocol.CodeHeartBeat, protocol.CodeCheckClientConfig, protocol.CodeGetMaxOffset} {
 		go func() { f.next(code).Reply(&protocol.Command{Remark: "of the broker"}) }()
 		if a := invoke(code); a.Status != protocol.RespSuccess || a.Remark != "of the broker" {
@@ -101,7 +101,7 @@ func TestRelay(t *testing.T) {
 		r.Reply(&protocol.Command{Fields: protocol.Fields{{Key: "IS_SUPPORT_HEART_BEAT_V2", Value: "true"}}})
 	}()
 
-	// what one broker has, another may lack
+	// What one broker has, another may lack.
 	if a := invoke(protocol.CodeHeartBeat); a.Status != protocol.RespSuccess || len(a.Fields) > 0 {
 		t.Errorf("heartbeat: %+v", a)
 	}

@@ -76,7 +76,7 @@ func (t *Timer) saveLoweredOffset() {
 	c.LastTimerQueueOffset = t.next
 	c.MasterTimerQueueOffset = t.next
 
-	// a failing disk must not prevent the start, and the next flush tries again
+	// A failing disk must not prevent the start, and the next flush tries again.
 	if err := t.checkpointFile.write(c, true); err != nil {
 		t.log.Error("the timer's corrected offset is not saved", "err", err)
 	}

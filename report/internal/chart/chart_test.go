@@ -79,7 +79,7 @@ func TestAxes(t *testing.T) {
 		}
 	}
 
-	// runs of about the same height share an axis
+	// Runs of about the same height share an axis.
 	for high, want := range map[float64]float64{
 		0.97: 2, 1.5: 2, 2: 3, 1960: 3000, 2100: 3000, 2800: 3000, 4700: 5000, 4900: 10_000, 96: 100,
 	} {

@@ -55,7 +55,7 @@ func newColumn(part []results.Point) Column {
 	to := float64(p.EndMillis) / 1000
 	c := Column{Point: p, Time: (from + to) / 2, Span: to - from, BrokerP99: map[string]int64{}, failed: map[string]int64{}}
 	for i := range part {
-		// a request counts under its reply
+		// A request counts under its reply.
 		c.failed[part[i].Phase] += part[i].Ops[results.OpSend].Errors - part[i].Ops[results.OpReply].Errors
 		for broker, ops := range part[i].Brokers {
 			c.BrokerP99[broker] = max(c.BrokerP99[broker], ops[results.OpSend].P99)

@@ -68,7 +68,7 @@ func StartProfile(t testing.TB, p *profiles.Profile, o profiles.Options) profile
 	Must(t, err)
 	t.Cleanup(func() { Must(t, c.Stop(stopContext)) })
 
-	// with Admin, Start has waited
+	// With Admin, Start has waited.
 	if p.Kind == profiles.Java && len(c.NameServers()) > 0 && o.Admin == nil && p.Settings["namesrvAddr"] == "" {
 		awaitRegistration(t, c.NameServers()[0])
 	}

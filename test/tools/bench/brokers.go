@@ -48,7 +48,7 @@ var (
 	singleKafka     = entrant{name: "Kafka", profile: "kafka-single"}
 	singleRabbitMQ  = entrant{name: "RabbitMQ classic", profile: "rabbitmq-single"}
 	singleArtemis   = entrant{name: "Artemis", profile: "artemis-single"}
-	// the defaults, which the profile changes for syncs and priorities
+	// These settings restore the defaults, which the profile changes for syncs and priorities.
 	singleActiveMQ = entrant{"ActiveMQ", "activemq-single", "", runner.ParseSettings(
 		"broker.kahadb.concurrentStoreAndDispatchQueues=true", "broker.policy.prioritizedMessages=false",
 	)}

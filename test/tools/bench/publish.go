@@ -29,7 +29,7 @@ type stageRecord struct {
 	JVM      string        `json:"jvm"`
 	Heap     string        `json:"heap"`          // of each Java broker and proxy, unless a row sets it
 	Duration time.Duration `json:"durationNanos"` // of one measurement
-	// a line that is added by hand when the method changes after the measurement
+	// Remark is a line that is added by hand when the method changes after the measurement.
 	Remark  string                         `json:"remark,omitempty"`
 	Samples map[string]map[string][]sample `json:"samples"` // by row and target, in the order of the rounds
 }

@@ -133,7 +133,7 @@ func TestRejectedDuringSetup(t *testing.T) {
 		}
 		begin := time.Now()
 
-		// the timeout for getting queues
+		// The run must fail before the timeout for getting queues.
 		if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "no SQL92") ||
 			time.Since(begin) >= 30*time.Second {
 			t.Errorf("after %s: %v", time.Since(begin), err)

@@ -233,7 +233,7 @@ func TestInheritedBacklogIsNoted(t *testing.T) {
 	}{
 		"none":       {ms, ms, 0, ""},
 		"deliveries": {10 * ms, ms, 600, "phase load started behind a backlog of 600 earlier messages"},
-		// one is due at the boundary
+		// One send is due at the boundary.
 		"sends": {ms, 2001 * ms, 0, "phase load started while 60[01] earlier messages were still being sent"},
 	} {
 		t.Run(name, func(t *testing.T) {

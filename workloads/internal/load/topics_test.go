@@ -76,7 +76,7 @@ func TestTopicCount(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			// a stall rejects nothing
+			// A stall rejects nothing.
 			patient := map[string]string{"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "600000"}
 			cfg := configFor(t, name, []string{start(t, refbroker.Config{Brokers: 2, Broker: patient}).NameServer()}, plan)
 			admin := &inspectingAdmin{

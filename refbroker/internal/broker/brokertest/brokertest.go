@@ -33,7 +33,7 @@ func Config(dir string) config.Config {
 	c.MaxHashSlotNum = 100
 	c.MaxIndexNum = 400
 
-	// a busy machine must not fail a test
+	// A busy machine must not fail a test.
 	c.SyncFlushTimeout = 120_000
 	c.SlaveTimeout = 120_000
 	c.OSPageCacheBusyTimeOutMills = 120_000

@@ -61,7 +61,7 @@ type Config struct {
 	BrokerIP2         string `conf:"brokerIP2" important:"true"` // advertised to slaves
 	BindAddress       string `conf:"bindAddress"`
 	ListenPort        int    `conf:"listenPort" important:"true"` // 0: any free port
-	// the port in routes, behind a port mapping; 0: listenPort. Not a key in Java
+	// AdvertisedPort is the port in routes, behind a port mapping; 0 means listenPort. Java does not have this key.
 	AdvertisedPort int    `conf:"advertisedPort"`
 	HAListenPort   int    `conf:"haListenPort" important:"true"` // 0: listenPort + 1
 	NamesrvAddr    string `conf:"namesrvAddr" important:"true"`  // host:port, separated by ;

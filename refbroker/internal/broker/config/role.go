@@ -22,7 +22,7 @@ type RoleSettings struct {
 	EnableControllerMode       bool   `conf:"enableControllerMode" important:"true"`
 	ControllerAddr             string `conf:"controllerAddr" important:"true"` // host:port, separated by ;
 	ControllerHeartbeatTimeout int64  `conf:"controllerHeartBeatTimeoutMills"` // after this, controllers consider a broker dead
-	// to controllers, or to name servers with acting masters
+	// BrokerHeartbeatInterval applies to heartbeats to controllers, or to name servers with acting masters.
 	BrokerHeartbeatInterval  int64  `conf:"brokerHeartbeatInterval"`
 	SyncBrokerMetadataPeriod int64  `conf:"syncBrokerMetadataPeriod"` // between queries to the controller for the master
 	BrokerElectionPriority   int32  `conf:"brokerElectionPriority"`   // among equal candidates the lowest wins
@@ -32,7 +32,7 @@ type RoleSettings struct {
 	EnableRemoteEscape      bool  `conf:"enableRemoteEscape"` // an acting master may use brokers outside its container
 	SkipPreOnline           bool  `conf:"skipPreOnline"`      // a returning master does not sync from the acting master
 	BrokerNotActiveTimeout  int64 `conf:"brokerNotActiveTimeoutMillis"`
-	// between queries to the name servers for the live replicas
+	// SyncBrokerMemberGroupPeriod is the time between queries to the name servers for the live replicas.
 	SyncBrokerMemberGroupPeriod int64 `conf:"syncBrokerMemberGroupPeriod"`
 	CompatibleWithOldNameSrv    bool  `conf:"compatibleWithOldNameSrv"` // send QUERY_DATA_VERSION as heartbeat
 

@@ -186,7 +186,7 @@ type RetryFilter struct {
 // initializes and returns f. Otherwise it returns subscription itself.
 func (f *RetryFilter) Restrict(groups *Groups, subscription store.Filter, topic, group string) store.Filter {
 	name, isRetry := strings.CutPrefix(topic, protocol.PrefixRetry)
-	// other groups, such as mqadmin's, see everything
+	// Other groups, such as mqadmin's, see everything.
 	if !isRetry || !strings.Contains(name, "_") || !mayOwnRetryTopic(group, name) {
 		return subscription
 	}

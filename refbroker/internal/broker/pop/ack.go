@@ -210,7 +210,7 @@ func (c *ackCall) resolveQueue(topic, group string, queue, revive int32) (protoc
 	switch {
 	case t == nil:
 		return protocol.RespTopicNotExist, meta.NoTopicRemark(topic)
-		// the topic may have shrunk since the pop
+		// The topic may have shrunk since the pop.
 	case queue < 0 || (queue >= t.ReadQueueNums && c.p.Store.MaxOffset(t.TopicName, queue) <= 0):
 		return protocol.RespMessageIllegal, meta.IllegalQueueRemark(t, queue, c.r.Conn.Remote())
 	case g == nil:

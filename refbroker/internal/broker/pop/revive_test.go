@@ -153,7 +153,7 @@ func TestReviveStops(t *testing.T) {
 	v := p.popDue(1)
 	stop := make(chan struct{})
 
-	// by the retry topic of the first message
+	// The retry topic of the first message closes stop.
 	own, err := meta.New(vfs.OS, p.b.cfg.Get, brokertest.Log(t), func(...string) { close(stop) })
 	if err != nil || own.Load() != nil {
 		t.Fatal("no tables: ", err)

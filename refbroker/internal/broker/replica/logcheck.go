@@ -219,7 +219,7 @@ func (c *logCheck) step(ctx context.Context) error {
 		return err
 	}
 
-	// in a tie, this replica or else a member
+	// In a tie, this replica wins, or else a member.
 	best := longestLog(append([]replicaLog{{self, c.electionEntries()}}, logs...), members)
 	if best == self {
 		if !complete && master.MasterBrokerID == self && master.MasterEpoch == c.lastEpoch() && c.muted.Load() {

@@ -24,7 +24,7 @@ func TestMachineReset(t *testing.T) {
 			cfg := g.ReplicaConfig(brokertest.OwnAddress(t))
 			old := startWith(t, cfg)
 
-			// a new controller gets its heartbeat late
+			// A new controller gets its heartbeat late.
 			next := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerHeartbeatInterval = 60_000 }))
 			old.awaitInSync(2)
 			old.Send("T", 0, "m0", "")

@@ -48,7 +48,7 @@ func TestForeignMaster(t *testing.T) {
 
 	master.Send("T", 0, "m", "")
 
-	// as if it had another one's address by now
+	// The broker registers as if it had another one's address by now.
 	resp, err := master.Conn.Invoke(t.Context(), names.Addr().String(), &protocol.Command{
 		Code: protocol.CodeRegisterBroker, Version: protocol.Version,
 		Fields: brokertest.Fields("clusterName", "DefaultCluster", "brokerName", "gone", "brokerAddr", master.b.Addr(),

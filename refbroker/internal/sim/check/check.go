@@ -52,7 +52,7 @@ const (
 	masterBehind   Rule = "master behind"    // the final master may lack the record
 	logDamaged     Rule = "log damaged"      // a record that only the damaged replica had leaves a gap
 	readBeforeLoss Rule = "read before loss" // the group had read another message at that offset
-	// a timer, transaction or retry was stored again, in a part of the log that was given up
+	// secondCopyLost means that a timer, transaction or retry was stored again, in a part of the log that was given up.
 	secondCopyLost  Rule = "second copy lost"
 	slaveStartsLate Rule = "slave starts late"
 	deposedMaster   Rule = "deposed master"

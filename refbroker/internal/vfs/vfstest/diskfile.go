@@ -264,7 +264,7 @@ func (n *fileNode) resetToMedium() {
 	n.size = n.diskSize
 	n.resized = false
 
-	// restart misses a file whose removal the power loss undoes
+	// The method restart misses a file whose removal the power loss undoes, so these are reset here too.
 	n.lockedBy = nil
 	n.mapped = 0
 	n.view = nil

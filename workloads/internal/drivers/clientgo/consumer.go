@@ -33,7 +33,8 @@ const (
 	firstPullDelay        = 200 * time.Millisecond // from the assignment of queues to their first pulls
 	failedPullPause       = 3200 * time.Millisecond
 	readyDelayLimit       = 15 * time.Second
-	// for overtaken handlers to begin; then for the client to record their offsets and pause its pulls
+	// shutdownGrace is the time for overtaken handlers to begin, and then for the client to record their offsets and pause its
+	// pulls.
 	shutdownGrace = 100 * time.Millisecond
 )
 

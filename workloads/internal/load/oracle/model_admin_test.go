@@ -51,7 +51,7 @@ func (a admin) Lag(_ context.Context, group string, _ ...string) (int64, error) 
 
 	lag := len(a.subscriber(group).uncommitted())
 
-	// a frozen broker may store more later
+	// A frozen broker may store more later.
 	if lag == 0 && !some(a.log.members, func(m *membership) bool { return m.left == never }) && now() >= a.log.stopped {
 		a.log.finalLag[group] = 0
 	}
@@ -124,7 +124,7 @@ func (a admin) Rewind(_ context.Context, group, topic string, to driver.Place, _
 		set[q.id()] = int64(offset)
 	}
 
-	// the calls are concurrent
+	// The calls are concurrent.
 	slices.SortStableFunc(s.pending, func(a, b *transfer) int { return strings.Compare(a.queue.topic, b.queue.topic) })
 	return set, nil
 }

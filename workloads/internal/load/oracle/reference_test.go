@@ -112,7 +112,7 @@ func (r *reference) timeOf(name string) time.Duration {
 func (r *reference) layOutPhases() {
 	r.start, r.stop = r.timeOf("started"), min(r.stopped, r.interrupted) // checkSchedule fails if the start is wrong
 
-	// the only generator died in the warm-up, and the log lacks when the coordinator noticed that
+	// The only generator died in the warm-up, and the log lacks when the coordinator noticed that.
 	if r.stop == never {
 		r.stop = r.died
 		for _, n := range r.run.list("phases") {

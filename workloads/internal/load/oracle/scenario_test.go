@@ -447,7 +447,7 @@ func (s *scenario) drawEvent(d dice, p *phase) {
 		p.events = append(p.events, e)
 	}
 
-	// run.json tells events apart by time
+	// run.json tells events apart by time.
 	if len(s.consumers) == 0 || some(p.events, func(e event) bool { return (e.at - at).Abs() < 2*ms }) {
 		return
 	}

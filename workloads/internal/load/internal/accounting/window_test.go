@@ -132,7 +132,7 @@ func TestWindowsWithoutSuccesses(t *testing.T) {
 	} {
 		w := twoGroups(true, windowed("", "p90", "<=", 2000, "us", 4*time.Second))
 
-		// is in no latency of sends
+		// This tally is in no latency of sends.
 		requested := recorder.Tally{Used: true, Outcomes: [driver.NumOutcomes]int64{driver.Acked: 50, driver.Rejected: 50}}
 		for i, n := range []struct{ acked, rejected int }{{100, 0}, {c.acked, c.rejected}, {100, 0}} {
 			var s recorder.Tally
