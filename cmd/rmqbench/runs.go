@@ -101,8 +101,8 @@ func openReadable(args []string) (recs []*results.Record, skipped []i18n.Message
 		switch {
 		case isArchive(arg):
 		case dir == "" && arg == results.DefaultRoot:
-			return nil, nil,
-				i18n.Errorf("there are no runs in %s: make some with `rmqbench run flashsale.yaml`, or name their directory", arg)
+			return nil, nil, i18n.Errorf("there are no runs in %s: "+
+				"make some with `rmqbench run flashsale.yaml`, or name their directory", arg)
 		case dir == "":
 			return nil, nil, i18n.Errorf("%s does not exist; give a directory with runs, such as %s", arg, results.DefaultRoot)
 		default:

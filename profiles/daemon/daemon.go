@@ -188,8 +188,8 @@ func Serve(ctx, abort context.Context, dir string, p *profiles.Profile, opt prof
 // content is an error.
 func resetDataDir(dir string) (*dirlock.Lock, error) {
 	if entries, err := os.ReadDir(dir); err == nil && len(entries) > 0 && !dirlock.IsAbandoned(dir) {
-		return nil,
-			i18n.Errorf("%s exists and is not the data of a stopped cluster: move it away, or name another directory with --dir", dir)
+		return nil, i18n.Errorf("%s exists and is not the data of a stopped cluster: "+
+			"move it away, or name another directory with --dir", dir)
 	}
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
 		return nil, i18n.Errorf("creating the nodes' data directory: %w", err)

@@ -233,9 +233,8 @@ func parseRecord(line []byte) (workloads.Record, error) {
 	isObject := decoder.Decode(&parsed) == nil && json.Valid(line) // Decode ignores what follows the object
 	hasOneBody := (parsed.Body == nil) != (parsed.BodyBase64 == nil)
 	if !isObject || !hasOneBody {
-		return workloads.Record{},
-			i18n.Errorf("want a JSON object with `body` or `bodyBase64`, and at most `key`, `tag` and `properties`, " +
-				"whose values are strings; `kind: lines` sends each line as it is")
+		return workloads.Record{}, i18n.Errorf("want a JSON object with `body` or `bodyBase64`, " +
+			"and at most `key`, `tag` and `properties`, whose values are strings; `kind: lines` sends each line as it is")
 	}
 
 	r := workloads.Record{Body: parsed.BodyBase64, Key: parsed.Key, Tag: parsed.Tag}

@@ -204,9 +204,8 @@ type peerKeys struct{ peers, self, selfID string }
 func (c *Config) groupOfDLedger() (*group, peerKeys, error) {
 	keys := peerKeys{"controllerDLegerPeers", "controllerDLegerSelfId", c.SelfID}
 	if c.Peers == "" || c.SelfID == "" {
-		return nil, keys,
-			configErrorf("controllerDLegerPeers is %q and controllerDLegerSelfId %q: both are needed, such as n0-127.0.0.1:9878 and n0",
-				c.Peers, c.SelfID)
+		return nil, keys, configErrorf("controllerDLegerPeers is %q and controllerDLegerSelfId %q: "+
+			"both are needed, such as n0-127.0.0.1:9878 and n0", c.Peers, c.SelfID)
 	}
 
 	g := &group{name: c.Group}
