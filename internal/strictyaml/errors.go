@@ -23,6 +23,8 @@ type Error struct {
 	Suggestion string `json:"suggestion,omitempty"` // a sentence: what to write instead
 	Excerpt    string `json:"excerpt,omitempty"`    // the line with the error, made safe for a terminal
 
+	IsUnknownKey bool `json:"-"` // the document cannot have the key at Path
+
 	message, suggestion i18n.Message
 	setPrefix           string // of the origin of Set
 	caret               string // the line below the excerpt

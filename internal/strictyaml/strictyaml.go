@@ -81,6 +81,14 @@ func (r *Reader) Report(at Span, path string, message, suggestion i18n.Message) 
 	}
 }
 
+// ReportUnknownKey is Report for a key that the document cannot have.
+func (r *Reader) ReportUnknownKey(at Span, path string, message, suggestion i18n.Message) {
+	if !r.muted[at] {
+		r.Report(at, path, message, suggestion)
+		r.errs[len(r.errs)-1].IsUnknownKey = true
+	}
+}
+
 // Mute marks a node as broken and drops further errors at its position, which would only follow from
 // the first.
 func (r *Reader) Mute(n *Node) {

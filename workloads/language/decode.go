@@ -134,7 +134,7 @@ func (o *object) reportUnknownKey(e entry, n *node, allowed []string) string {
 		hint = o.d.hintForSetting(e.At, cmp.Or(meant, nearestNestedPath(e.Key)), hint)
 	}
 
-	o.d.Report(e.At, o.pathTo(e.Key), i18n.Sprintf("unknown key %s in %s", quote(e.Key), o.label), hint)
+	o.d.ReportUnknownKey(e.At, o.pathTo(e.Key), i18n.Sprintf("unknown key %s in %s", quote(e.Key), o.label), hint)
 	if e.Value.Kind == scalarNode {
 		o.d.Mute(e.Value) // further errors would quote it, and it may be a secret
 	}

@@ -101,7 +101,7 @@ func (t *ombTranslator) checkKeys() {
 		switch near := nearest(e.Key, known); {
 		case slices.Contains(known, e.Key):
 		case e.At.Set > 0:
-			t.Report(e.At, e.Key, i18n.Sprintf("unknown key %s", quote(e.Key)), didYouMean(e.Key, known))
+			t.ReportUnknownKey(e.At, e.Key, i18n.Sprintf("unknown key %s", quote(e.Key)), didYouMean(e.Key, known))
 		case near != "":
 			t.notef("the unknown key %s is ignored, as by OMB; did you mean `%s`?", quote(e.Key), near)
 		default:

@@ -146,9 +146,7 @@ func tryOnWorkload(ctx context.Context, workload string, common Config, s settin
 // isUnknownKey reports whether err says that the workload has no key with the path of s.
 func isUnknownKey(err error, s setting.Setting) bool {
 	all, ok := errors.AsType[*language.Errors](err)
-	return ok && slices.ContainsFunc(all.List, func(e *language.Error) bool {
-		return e.Path == s.Path && strings.HasPrefix(e.Message, "unknown key")
-	})
+	return ok && slices.ContainsFunc(all.List, func(e *language.Error) bool { return e.IsUnknownKey && e.Path == s.Path })
 }
 
 // Combinations returns the settings for every combination of values on one of the profiles. Without axes there is one
