@@ -191,11 +191,12 @@ func (p *Profile) overrideHeap(value string) error {
 	return p.Java.SetHeap(value)
 }
 
-// requestDurability only notes the level. SetDurability tunes the target for it, once all other keys have their values.
-func (p *Profile) requestDurability(level string) error {
-	if err := checkDurability(Durability(level)); err != nil {
-		return err
+// requestDurability only notes the level. TuneForDurability acts on it, once all other keys have their values.
+func (p *Profile) requestDurability(value string) error {
+	level := Durability(value)
+	if !slices.Contains([]Durability{target.Memory, target.Fsync, target.Replicated}, level) {
+		return i18n.Errorf("want memory, fsync or replicated")
 	}
-	p.Durability = Durability(level)
+	p.Durability = level
 	return nil
 }

@@ -80,26 +80,20 @@ func (p *Profile) CheckOtherSystem() error {
 	return errors.Join(p.adapter(Options{}).CheckTopology()...)
 }
 
-// SetDurability requests a promise, and adds the client options for it to p. It returns the broker settings for it,
+// TuneForDurability adds the client options for p.Durability to p. It returns the broker settings for that promise,
 // which belong into Options.Overrides; an external cluster has none. The error says why the promise cannot be given.
-func (p *Profile) SetDurability(level Durability) (broker map[string]string, err error) {
-	if err := checkDurability(level); err != nil {
-		return nil, err
-	}
-
+func (p *Profile) TuneForDurability() (broker map[string]string, err error) {
 	for group, replicas := range p.Groups() {
-		if level == target.Replicated && p.StartsNodes() && replicas < 2 {
+		if p.Durability == target.Replicated && p.StartsNodes() && replicas < 2 {
 			return nil, i18n.Errorf("%s has one node in profile %s, so no second one can have a message: "+
 				"choose a profile with replicas (`rmqbench list`)", group, p.Name)
 		}
 	}
 
-	tuning, err := p.adapter(Options{}).Tune(level)
+	tuning, err := p.adapter(Options{}).Tune(p.Durability)
 	if err != nil {
 		return nil, err
 	}
-
-	p.Durability = level
 
 	for key, value := range tuning.Client {
 		p.SetClientOption(key, value)
@@ -109,13 +103,6 @@ func (p *Profile) SetDurability(level Durability) (broker map[string]string, err
 		return nil, nil
 	}
 	return tuning.Broker, nil
-}
-
-func checkDurability(level Durability) error {
-	if !slices.Contains([]Durability{target.Memory, target.Fsync, target.Replicated}, level) {
-		return i18n.Errorf("want memory, fsync or replicated")
-	}
-	return nil
 }
 
 // SetClientOption sets an option of the driver.

@@ -110,7 +110,7 @@ func (l *Loader) tuneForDurability() error {
 		return nil
 	}
 
-	tuning, err := p.SetDurability(p.Durability)
+	tuning, err := p.TuneForDurability()
 	if err != nil {
 		return err
 	}
@@ -120,6 +120,8 @@ func (l *Loader) tuneForDurability() error {
 			l.brokers.Overrides[key] = value
 		}
 	}
+
+	// The tuning depends on the user's client options, so they were applied before it. It may have replaced some of them.
 	for _, s := range l.settings.In(setting.Client) {
 		p.SetClientOption(s.Key(), s.Value)
 	}
