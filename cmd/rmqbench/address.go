@@ -43,7 +43,7 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary setting.Lis
 		if _, err := profiles.SplitAddresses(address); err != nil {
 			return usagef("--%s: %w", key, err)
 		}
-		if p, err := profiles.Load(f.profile); named && err == nil && p.StartsNodes() {
+		if named && startsNodes(f.profile) {
 			return usagef("--%s names a running cluster, but --profile %s starts one: omit one of them", key, f.profile)
 		}
 
@@ -66,6 +66,12 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary setting.Lis
 		f.profile = profiles.ExternalName
 	}
 	return nil
+}
+
+// startsNodes reports whether a profile starts a cluster. If the profile cannot be read, runner.Prepare reports that.
+func startsNodes(profile string) bool {
+	p, err := profiles.Load(profile)
+	return err == nil && p.StartsNodes()
 }
 
 // lacksAddress reports whether a profile is that of a running RocketMQ cluster, and does not say where it is.

@@ -146,9 +146,9 @@ func (s *state) referToCompare() error {
 
 // mayHoldSecret reports whether an argument has the form KEY=VALUE,… and a value that must not be shown.
 func mayHoldSecret(arg string) bool {
-	key, values, _ := strings.Cut(arg, "=")
-	isConcealed := func(value string) bool { return value != "" && secret.ConcealValue(key, value) != value }
-	return slices.ContainsFunc(strings.Split(values, ","), isConcealed)
+	given := setting.Parse("", arg)
+	isConcealed := func(value string) bool { return value != "" && secret.ConcealValue(given.Path, value) != value }
+	return slices.ContainsFunc(strings.Split(given.Value, ","), isConcealed)
 }
 
 // completeCompared completes finished runs, and for the first argument also workloads.

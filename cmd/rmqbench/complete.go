@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/setting"
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
 	"rmqbench/workloads/language"
@@ -27,7 +28,9 @@ func completeSet(cmd *cobra.Command, args []string, toComplete string) ([]cobra.
 	}
 
 	all := profiles.SetCompletions(cmp.Or(profile, profiles.DefaultName))
-	path, _, hasValue := strings.Cut(toComplete, "=")
+	typed := setting.Parse(setting.SetFlag, toComplete)
+	path := typed.Path
+	hasValue := !typed.LacksEquals
 	parent := path[:strings.LastIndex(path, ".")+1]
 	directive := cobra.ShellCompDirectiveNoSpace
 	if hasValue {
