@@ -134,7 +134,7 @@ func (c *coordinator) startRun(ctx context.Context, conn *rpc.Conn, start startR
 	return nil
 }
 
-// callerProxy stands in for the Caller of one run. As an Observer it queues events for the Remote's polls, and blocks while
+// callerProxy stands in for the Caller of one run. As a RemoteObserver it queues events for the Remote's polls, and blocks while
 // the stream is slow, as any observer may.
 type callerProxy struct {
 	conn      *rpc.Conn

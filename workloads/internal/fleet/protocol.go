@@ -34,7 +34,7 @@ type Request struct {
 // gets one that forwards everything to it.
 type Caller struct {
 	Dir        string // of the run; the user's directory is a mirror of the coordinator's
-	Observer   Observer
+	Observer   RemoteObserver
 	Interrupts Interrupts
 	// Operator carries out faults, with the user's shell and kubeconfig.
 	Operator profiles.Operator
@@ -42,8 +42,8 @@ type Caller struct {
 	Confirm func(ctx context.Context, consequences i18n.Message) error
 }
 
-// Observer follows a remote run. It has the methods of the observers of package runner.
-type Observer interface {
+// RemoteObserver follows a remote run. It has the methods of the observers of package runner.
+type RemoteObserver interface {
 	Note(i18n.Message)
 	LoadStarting(*results.Run)
 	Progress(results.Snapshot)

@@ -274,7 +274,7 @@ func (r *Remote) forwardInterrupts(ctx context.Context, interrupts Interrupts) (
 	}
 }
 
-func (e event) relayTo(observer Observer) {
+func (e event) relayTo(observer RemoteObserver) {
 	switch {
 	case e.Progress != nil:
 		observer.Progress(e.Progress.unpack())
