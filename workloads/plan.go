@@ -47,7 +47,7 @@ type Plan struct {
 	Text        string   // the YAML, after extends, variables and Set
 	SHA256      string   // of Text
 	FilesSHA256 string   // of the arrivals and bodies in other files; "" if it uses none
-	Set         []string // the settings that changed it, for display; secrets are concealed
+	Set         []string // the settings that changed it, only for printing the plan as JSON; secrets are concealed
 	Variables   []string `json:"-"` // the names that the workload declares or refers to, sorted
 	LeftOut     []string // actions of the faults that RemoveFaults has removed, in order
 	Seed        uint64

@@ -1,4 +1,4 @@
-// Package activemq has the target.Adapters for ActiveMQ Classic and Artemis. Each node is one JVM that serves AMQP 1.0
+// Package activemq implements target.Adapter for ActiveMQ Classic and Artemis. Each node is one JVM that serves AMQP 1.0
 // on one port.
 //
 // Of a pair of servers only one is active, and is the master. The other does not listen, so the roles of any

@@ -101,7 +101,7 @@ type behaviour struct {
 	truncates        int    // messages that each queue loses when its broker is killed
 	admin            string // full, "lag unknown", "lag fails" or none
 	reportsFetches   bool
-	buffers          bool // its producers are driver.BufferedProducers
+	buffers          bool // its producers implement driver.BufferedProducer
 	hasSlaves        bool
 	hidesLevels      bool          // its table of delay levels cannot be read
 	routeDelay       time.Duration // until a killed broker has left the route, and producers avoid it
