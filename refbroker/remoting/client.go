@@ -321,7 +321,6 @@ func (cl *Client) Close() {
 	if !cl.closed {
 		close(cl.stop)
 	}
-
 	cl.closed = true
 	cl.mu.Unlock()
 

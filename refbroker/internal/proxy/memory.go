@@ -194,7 +194,6 @@ func (c *meteredConn) Close() error {
 	for stream := range c.streams {
 		c.end(stream)
 	}
-
 	c.account.Release(c.responses)
 	c.streams = nil
 	c.responses = 0

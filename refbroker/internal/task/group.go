@@ -37,7 +37,6 @@ func (g *Group) Wait() {
 	if g.running > 0 && g.idle == nil {
 		g.idle = make(chan struct{})
 	}
-
 	idle := g.idle
 	g.mu.Unlock()
 

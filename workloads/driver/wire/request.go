@@ -38,7 +38,6 @@ func (q *pendingRequests) add(c *sendCall, b []byte) []byte {
 	if q.waiting == nil {
 		q.waiting = map[string]*pendingRequest{}
 	}
-
 	q.waiting[c.correlationID] = &pendingRequest{call: c, deadline: time.Now().Add(c.producer.cfg.Timeout)}
 	q.mu.Unlock()
 

@@ -109,7 +109,6 @@ func (g *Groups) change(f func() bool) {
 	for _, f := range all {
 		changed = f() || changed
 	}
-
 	if changed {
 		g.version.Next(g.version.StateVersion, time.Now().UnixMilli())
 	}

@@ -386,7 +386,6 @@ func (w *waitTable) waiting(k QueueKey) int {
 func (w *waitTable) close() {
 	w.mu.Lock()
 	w.closed = true
-
 	for _, list := range w.lists {
 		for len(list.waiters) > 0 {
 			w.wakeAt(list, 0)

@@ -119,7 +119,6 @@ func (m *member) handle(r *driver.Received) error {
 	if r.Attempt == 0 && chance < w.Mix.FailRate && !w.draining.Load() {
 		op.Outcome = history.Fail
 	}
-
 	w.record(&op)
 	w.mu.Unlock()
 

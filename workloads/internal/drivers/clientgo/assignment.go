@@ -89,7 +89,6 @@ func (a *assignment) update(index, topics int, mine []*primitive.MessageQueue) [
 	if a.byTopic == nil {
 		a.byTopic = map[int][]*primitive.MessageQueue{}
 	}
-
 	a.byTopic[index] = mine
 	started := a.started
 	a.started = len(a.byTopic) == topics
