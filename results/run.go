@@ -268,7 +268,7 @@ const (
 type Operation struct {
 	Name  string `json:"name"`
 	Group string `json:"group"` // producer or consumer group; empty: all together
-	// arrivals of the schedule; for receive: messages that were acknowledged or received
+	// Planned counts the arrivals of the schedule; for receive, the messages that were acknowledged or received.
 	Planned      int64            `json:"planned"`
 	Count        int64            `json:"count"`           // how many of Planned succeeded, however late
 	Errors       map[string]int64 `json:"errors"`          // outcome → count, "FLUSH_DISK_TIMEOUT", "timeout", …

@@ -231,8 +231,8 @@ func startError(err error, portKey string) error {
 		return usagef("the port is in use: %w; stop the other process or set %s in the file given with -c", err, portKey)
 	}
 	if errors.Is(err, syscall.EACCES) || errors.Is(err, fs.ErrPermission) {
-		return usagef("permission denied: %w; run as a user with permission, or set another path or port in the file given with -c",
-			err)
+		return usagef("permission denied: %w; "+
+			"run as a user with permission, or set another path or port in the file given with -c", err)
 	}
 
 	return err

@@ -168,7 +168,7 @@ func (g *Gate) newHeadlines() []doc.Headline {
 		return nil
 	}
 
-	// a significant change precedes a larger one that is noise
+	// A significant change precedes a larger one that is noise.
 	worse := append(g.regressedMetrics(), g.filterMetrics(func(m metric) bool {
 		return (m.effect.Ratio > 1) == (m.Direction() == results.Lower) && stats.Change(m.effect.Ratio) > 0
 	})...)

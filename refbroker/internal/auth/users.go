@@ -96,8 +96,8 @@ func (u *Users) Load(path string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("the users in %s cannot be read: %w; fix the file, or remove it and its .bak to start without users", path,
-			err)
+		return fmt.Errorf("the users in %s cannot be read: %w; "+
+			"fix the file, or remove it and its .bak to start without users", path, err)
 	}
 
 	u.current.Store(&all)

@@ -419,8 +419,8 @@ func (r *replicasManager) checkFormerID(ctx context.Context) error {
 					BrokerIDs:   fmt.Sprint(r.Identity.ID()),
 					CleanLiving: true,
 				}, nil, nil)
-				return errors.Join(fmt.Errorf("this broker must take its former id %d, the only member of the SyncStateSet", member.BrokerID),
-					err)
+				return errors.Join(fmt.Errorf("this broker must take its former id %d, the only member of the SyncStateSet",
+					member.BrokerID), err)
 			}
 
 			return fmt.Errorf("this broker has lost the store of replica %d, which is still in the SyncStateSet; if that has no "+
