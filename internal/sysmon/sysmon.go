@@ -261,7 +261,11 @@ func (m *cpuMonitor) sample(measured bool) {
 		return
 	}
 
-	m.last = interference.CPUTimes{Idle: now.Idle - m.before.Idle, Steal: now.Steal - m.before.Steal, Total: now.Total - m.before.Total}
+	m.last = interference.CPUTimes{
+		Idle:  now.Idle - m.before.Idle,
+		Steal: now.Steal - m.before.Steal,
+		Total: now.Total - m.before.Total,
+	}
 	m.before = now
 	if measured {
 		m.measured.Add(m.last)
