@@ -73,6 +73,7 @@ func fullRun() *Run {
 	run := filled[Run]()
 	run.Verdict.Status = Valid
 	run.Workload.SHA256 = strings.Repeat("ab", 32)
+	run.Workload.Set[0].LacksEquals = false // such a setting is refused before a run begins
 	return &run
 }
 
