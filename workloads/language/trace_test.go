@@ -228,6 +228,8 @@ func TestTraceErrors(t *testing.T) {
 		{"1700000000\n1700000001000\n", "", "line 2: `1700000001000` is not a time like those above it"},
 		{"20261111200000\n20261111200060\n", "", "line 2: `20261111200060` is not a time like those above it"},
 		{"2026-01-02T03:04:05+08:00\n2026-01-02 03:04:06\n", "", "line 2: `2026-01-02 03:04:06` is not a time like"},
+		{"mm:ss,tps\n00:00,1\n00:30,1\n", "", "line 2: the unit of the times is not clear"},
+		{"time,\xcc\xf5/\xb7\xd6\xd6\xd3\n0,1\n60,1\n", rates, "save it as UTF-8"}, // 条/分钟 in GBK
 		{"1st\n2\n", "", "line 1: the first column is not a time"},
 		{inUTF16(binary.LittleEndian, "0\n1\n"), "", "save it as UTF-8"},
 		{fmt.Sprintf(prometheusResponse, `{"metric":{"__name__":"sent_total"},"values":[[1,"10"],[2,"20"]]}`), "values: counts",
@@ -280,6 +282,7 @@ func TestHeadingsOfValues(t *testing.T) {
 	for _, heading := range []string{
 		"MB/s", "KiB/s", "kB/s", "B/s", "Mbps", "Mbit/s", "GB/h", "bytes", "BytesInPerSec", "In (MiB)", "size [B]", "字节/秒",
 		"rate(node_network_receive_bytes_total[1m])", "%", "CPU %", "ms", "p99 (ms)", "wait (s)", "latency_seconds",
+		"sum(rate(rocketmq_throughput_in_total[1m]))", "rocketmq_producer_message_size",
 		"k msg/s", "kTPS", "K/s", "M/s", "orders (thousands)", "万条/秒",
 	} {
 		if got, err := valueUnitOf(heading); err == nil {

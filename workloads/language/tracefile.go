@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -58,6 +59,8 @@ func (t *traceReader) rowError(line int, err error) error {
 	return i18n.Errorf("line %d: %w", line, err)
 }
 
+var errUnknownEncoding = i18n.Errorf("it is not text in UTF-8, or in UTF-16 with a byte order mark; save it as UTF-8")
+
 // read calls yield for each row, until that has had enough.
 func (t *traceReader) read(file io.Reader) error {
 	// A byte order mark selects UTF-8 or UTF-16, in which Grafana exports for Excel. It is not part of the text.
@@ -65,7 +68,7 @@ func (t *traceReader) read(file io.Reader) error {
 
 	start, _ := r.Peek(64) // a shorter file is no error here, and the next read repeats any other
 	if bytes.IndexByte(start, 0) >= 0 {
-		return i18n.Errorf("it is not text in UTF-8, or in UTF-16 with a byte order mark; save it as UTF-8")
+		return errUnknownEncoding
 	}
 
 	t.isJSON = strings.HasPrefix(strings.TrimSpace(string(start)), "{")
@@ -170,6 +173,10 @@ func (t *traceReader) addLine(line int, text string) (more bool, err error) {
 
 	isFirstRow := t.clock == nil
 	if isFirstRow && t.headings == nil && !startsLikeTime.MatchString(columns[0]) {
+		// In another encoding, such as GBK, a unit in the headings would be overlooked.
+		if !utf8.ValidString(text) {
+			return false, errUnknownEncoding
+		}
 		t.headings = columns
 		return true, nil
 	}

@@ -50,9 +50,10 @@ var (
 	// countedThing matches what is one message each: a usual abbreviation, or a plural such as `orders`.
 	countedThing = regexp.MustCompile(`^(|msg|message|req|request|ops?|c|wr|count|rate|条|次|[a-z]{3,}s)$`)
 
-	// otherQuantity matches the units of data and of shares.
+	// otherQuantity matches the units of data and of shares, and the metrics of RocketMQ and of its exporter that count
+	// bytes without saying so.
 	otherQuantity = regexp.MustCompile(`\b((kilo|mega|giga|[kmgt]i?)?(bytes?|bits?|octets?|bps)|[kmgt]i?b|b per)\b|` +
-		`\b(percent(age)?|pct)\b|字节|比特|百分比`)
+		`\b(percent(age)?|pct)\b|字节|比特|百分比|\brocketmq (throughput (in|out)|\w+ message size)\b`)
 	// scaleFactor matches what says that the values are thousands or millions.
 	scaleFactor = regexp.MustCompile(`\b(\d*k|thousands?|mil|millions?|x?10{3,}s?)\b|[万千]|` +
 		`\b([km](msgs?|reqs?|ops|[tqr]ps)|m (per|msgs?|reqs?|ops))\b`)

@@ -29,11 +29,16 @@ var (
 	roundedNumber = regexp.MustCompile(`^\d(\.\d{0,8})?[eE]`)
 	// paddedNumber matches a number with a leading zero, such as the time of day 0930.
 	paddedNumber = regexp.MustCompile(`^0\d`)
+	// minutesAndSeconds matches the words of a heading such as `mm:ss`, under which 00:30 is not half an hour.
+	minutesAndSeconds = regexp.MustCompile(`\b(mm?|mins?|minutes?) (ss?|secs?|seconds?)\b|分钟? ?秒`)
 )
 
 // newTraceClock returns the clock for a trace with this first time. heading may be empty.
 func newTraceClock(first, heading string) (traceClock, error) {
 	if start, layout := parseTraceTimestamp(first); layout != "" {
+		if layout == hourAndMinute && minutesAndSeconds.MatchString(wordsOf(heading)) {
+			return nil, errUnknownTimeUnit
+		}
 		return timestampClock{start: start, layout: layout}, nil
 	}
 	if yearLast.MatchString(first) {
@@ -160,9 +165,11 @@ func parseTraceTimestamp(text string) (time.Time, string) {
 	return time.Time{}, ""
 }
 
+const hourAndMinute = "15:04"
+
 var timestampLayouts = []string{
 	"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04:05", "2006-01-02 15:04Z07:00", "2006-01-02 15:04", "2006-01-02 15:04:05 Z0700",
-	"2006/1/2 15:04:05", "2006/1/2 15:04", "2006-01-02", time.TimeOnly, "15:04",
+	"2006/1/2 15:04:05", "2006/1/2 15:04", "2006-01-02", time.TimeOnly, hourAndMinute,
 }
 
 // ParseTimestamp parses a time in RFC 3339, in which the T may be a space, and the seconds and the zone may be missing. It also
