@@ -172,10 +172,11 @@ type NodeSpec struct {
 	Heap     string            // overrides JavaSettings.Heap
 	Settings map[string]string // override those of the profile
 
-	Conf      string         // path of the user's own configuration file; optional
-	ConfLines map[string]int // for the keys of Settings that come from that file, their line
-	Replaced  []string       // its other keys, whose values rmqbench chooses: addresses, ports and directories
-	WithProxy bool           // a broker has a proxy in its process (local mode)
+	Conf      string          // path of the user's own configuration file; optional
+	ConfLines map[string]int  // for the keys of Settings that come from that file, their line
+	Trimmed   map[string]bool // for these keys, whether the file has blanks after the value, which Settings leaves out
+	Replaced  []string        // its other keys, whose values rmqbench chooses: addresses, ports and directories
+	WithProxy bool            // a broker has a proxy in its process (local mode)
 
 	Address  string                   // external only: host:port
 	Commands map[faults.Action]string // external only: shell commands for kill, stop, freeze, start and thaw

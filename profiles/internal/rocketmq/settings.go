@@ -166,12 +166,24 @@ func (k *settingsChecker) skipTranslatedKeys(n *target.NodeSpec, requested, file
 		file["listenPort"] = port // instead of the placeholder
 	}
 
-	if k.spec.KindOf(n) == target.Java && javadist.Before(javadist.VersionToRun(k.spec.Java.Version), "5.0.0") {
+	if k.runsVersion4(n) {
 		delete(requested, "transactionOpBatchInterval") // it shortens a delay that 4.x does not have
 		if requested["inSyncReplicas"] == "2" && file["brokerRole"] != "ASYNC_MASTER" {
 			delete(requested, "inSyncReplicas") // SYNC_MASTER always waits for one slave
 		}
 	}
+}
+
+// runsVersion4 reports whether a node runs Apache RocketMQ 4.x.
+func (k *settingsChecker) runsVersion4(n *target.NodeSpec) bool {
+	return k.spec.KindOf(n) == target.Java && javadist.Before(javadist.VersionToRun(k.spec.Java.Version), "5.0.0")
+}
+
+// keepsBlanks reports whether a node would read a value of the user's file differently because of the blanks after it.
+// RocketMQ 4 does not trim text (Java: MixAll.properties2Object), so it ignores "SYNC_FLUSH " and uses its default.
+func (k *settingsChecker) keepsBlanks(n *target.NodeSpec, key, value string) bool {
+	isSameWithBlanks := strings.EqualFold(value, "false") || key == "brokerId" // a trimmed ID is 0, the default
+	return n.Trimmed[key] && k.findOverride(n, key) == nil && k.runsVersion4(n) && !isSameWithBlanks
 }
 
 // checkEntry returns why a node would not use a value, or nil.
@@ -194,6 +206,11 @@ func (k *settingsChecker) checkEntry(n *target.NodeSpec, key, value string) *tar
 		problem.Reason = i18n.Sprintf("%s has no %s setting %s", k.name, n.Role, key)
 		problem.Unknown = true
 		problem.Similar = SimilarKey(key, keys)
+		return problem
+	}
+
+	if k.keepsBlanks(n, key, value) {
+		problem.Reason = i18n.Sprintf("the value of %s ends with a blank, which %s takes as part of it: remove the blank", key, k.name)
 		return problem
 	}
 

@@ -70,7 +70,11 @@ func (a *adapter) mergeConf(n *target.NodeSpec) ([]properties.Entry, error) {
 	own := n.Settings
 	n.Settings = map[string]string{}
 	n.ConfLines = map[string]int{}
-	for _, e := range entries {
+	n.Trimmed = map[string]bool{}
+	for i, written := range entries {
+		e := trimEntry(written)
+		entries[i] = e
+
 		_, isSetForNode := own[e.Key]
 		_, isSetForBrokers := a.spec.Settings[e.Key]
 		makesSlave := e.Key == "brokerRole" && e.Value == "SLAVE"
@@ -82,6 +86,7 @@ func (a *adapter) mergeConf(n *target.NodeSpec) ([]properties.Entry, error) {
 		case !isOverridden:
 			n.Settings[e.Key] = e.Value
 			n.ConfLines[e.Key] = e.Line
+			n.Trimmed[e.Key] = e.Value != written.Value
 		}
 	}
 
@@ -108,9 +113,6 @@ func isReplaced(key string) bool {
 }
 
 // readConf reads a node's configuration file with the reader that refbroker uses.
-//
-// It trims a value only where every node would. What blanks after "true" or "500" do depends on the type of the setting,
-// so such a value reaches the node as it is written, and CheckSettings, which knows the types, warns about it.
 func readConf(path string) ([]properties.Entry, error) {
 	text, err := readUserFile(path)
 	if err != nil {
@@ -122,15 +124,19 @@ func readConf(path string) ([]properties.Entry, error) {
 		return nil, err
 	}
 
-	for i, e := range entries {
-		trimmed := properties.Trim(e.Value)
-		isDefaultID := e.Key == "brokerId" && trimmed == "0"
-		if !untrimmedValue.MatchString(trimmed) || slices.Contains(textKeys, e.Key) || isDefaultID {
-			entries[i].Value = trimmed
-		}
-	}
-
 	return slices.DeleteFunc(entries, isMarkedComment), nil
+}
+
+// trimEntry removes the blanks after a value where refbroker and RocketMQ 5 do. What blanks after "true" or "500" do
+// depends on the type of the setting, so such a value reaches the node as it is written, and CheckSettings, which knows
+// the types, warns about it. CheckSettings also knows whether the node is of RocketMQ 4, which does not trim text.
+func trimEntry(e properties.Entry) properties.Entry {
+	trimmed := properties.Trim(e.Value)
+	isDefaultID := e.Key == "brokerId" && trimmed == "0"
+	if !untrimmedValue.MatchString(trimmed) || slices.Contains(textKeys, e.Key) || isDefaultID {
+		e.Value = trimmed
+	}
+	return e
 }
 
 // isMarkedComment reports whether an entry is a comment or an empty line after a byte order mark. Nodes take it for an
