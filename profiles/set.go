@@ -22,11 +22,20 @@ func (p *Profile) Set(path, value string) error {
 		paths := settablePaths(func(key) bool { return true })
 		return i18n.Errorf("unknown key %s; the settings of a target are %s, broker.KEY and proxy.KEY%s",
 			path, strings.Join(paths, ", "), didYouMean(path, paths))
-	case !k.appliesTo.contains(p):
-		return i18n.Errorf("%s applies only to %s, not to profile %s", path, k.appliesTo.name, p.Name)
 	}
 
+	if err := p.CheckApplies(path); err != nil {
+		return err
+	}
 	return k.set(p, value)
+}
+
+// CheckApplies returns an error if path is a key that Set can change only in other profiles than p.
+func (p *Profile) CheckApplies(path string) error {
+	if k := findKey(path); k.set != nil && !k.appliesTo.contains(p) {
+		return i18n.Errorf("%s applies only to %s, not to profile %s", path, k.appliesTo.name, p.Name)
+	}
+	return nil
 }
 
 // ReservedKeys returns the keys that belong to p rather than to the workload if a setting names no scope. They include

@@ -14,6 +14,8 @@ type Spec struct {
 	Protocol string
 	// SkipsTLSVerification is set if the client cannot verify the certificates of servers, nor present one.
 	SkipsTLSVerification bool
+	// ClientKeys has the keys of Options.Client that the driver knows, so that errors can suggest them. It is optional.
+	ClientKeys []string
 
 	// Describe returns what the driver supports, or an error about Options.Client. It does no I/O, and gets no addresses.
 	Describe func(Options) (Capabilities, error)

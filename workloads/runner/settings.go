@@ -2,6 +2,7 @@ package runner
 
 import (
 	"rmqbench/internal/setting"
+	"rmqbench/workloads/internal/drivers"
 	"rmqbench/workloads/internal/gonode"
 	"rmqbench/workloads/internal/overrides"
 )
@@ -20,10 +21,11 @@ func ParseSettings(texts ...string) Settings { return setting.ParseAll("", texts
 
 func (o *Options) overridesConfig() overrides.Config {
 	return overrides.Config{
-		Profile:  o.Profile,
-		Settings: o.Set,
-		GoSchema: gonode.Schema{},
-		Download: o.Nodes.Download,
-		Notice:   o.Console.Notice,
+		Profile:    o.Profile,
+		Settings:   o.Set,
+		GoSchema:   gonode.Schema{},
+		ClientKeys: drivers.ClientKeys,
+		Download:   o.Nodes.Download,
+		Notice:     o.Console.Notice,
 	}
 }

@@ -52,10 +52,11 @@ const Name = "wire"
 
 // Spec describes the driver.
 var Spec = driver.Spec{
-	Name:     Name,
-	Systems:  []string{"rocketmq"},
-	Protocol: "remoting",
-	Describe: describe,
+	Name:       Name,
+	Systems:    []string{"rocketmq"},
+	Protocol:   "remoting",
+	ClientKeys: []string{serializeTypeOption},
+	Describe:   describe,
 	New: func(o driver.Options) (driver.Driver, error) {
 		return New(Options{
 			NameServers: o.Addresses,

@@ -105,6 +105,14 @@ func reaches(spec driver.Spec, p *profiles.Profile) bool {
 	return slices.Contains(spec.Systems, p.System.String())
 }
 
+// ClientKeys returns the client options of the built-in drivers that reach the system of p.
+func ClientKeys(p *profiles.Profile) (keys []string) {
+	for _, spec := range reaching(p) {
+		keys = append(keys, spec.ClientKeys...)
+	}
+	return keys
+}
+
 // MostCapable returns the built-in driver that supports the most features with p.
 func MostCapable(p *profiles.Profile) driver.Spec {
 	all := reaching(p)

@@ -130,8 +130,14 @@ func tryOnWorkload(ctx context.Context, workload string, common Config, s settin
 	}
 
 	// The errors that the workload has anyway must not be attributed to the setting.
-	if _, err := without.compile(ctx, workload); err != nil {
+	plan, err := without.compile(ctx, workload)
+	if err != nil {
 		return err
+	}
+
+	isVariable := slices.Contains(plan.Variables, s.Path)
+	if isVariable && slices.Contains(without.configKeys(ctx, setting.Broker), s.Path) {
+		return ambiguityError(s, setting.Broker, i18n.Sprintf("a broker setting"))
 	}
 
 	common.Settings = append(slices.Clone(common.Settings), s)

@@ -43,7 +43,7 @@ func (l *Loader) Check(ctx context.Context, plan *workloads.Plan) (warnings []i1
 	err = p.CheckSettings(ctx, profiles.CheckOptions{
 		Overrides: []profiles.Overrides{
 			{Source: i18n.Sprintf("workload %s", plan.Name), Values: plan.Broker},
-			{Source: i18n.Sprintf("command line"), Values: l.brokers.Overrides},
+			{Source: l.overridesSource(), Values: l.brokers.Overrides},
 		},
 		Go:       l.config.GoSchema,
 		Download: l.config.Download,
@@ -64,6 +64,14 @@ func (l *Loader) Check(ctx context.Context, plan *workloads.Plan) (warnings []i1
 	}
 	limit := cmp.Or(l.brokers.With(plan)["maxMessageSize"], strconv.Itoa(workloads.DefaultMaxMessageSize))
 	return warnings, inforce.CheckMessageSize(plan, p, i18n.Sprintf("the brokers"), limit)
+}
+
+// overridesSource says where the overrides of broker settings come from. The settings of a program have no origin.
+func (l *Loader) overridesSource() i18n.Message {
+	if slices.ContainsFunc(l.settings, func(s setting.Setting) bool { return s.Origin == "" && s.Scope == setting.Broker }) {
+		return i18n.Plain("Options.Set")
+	}
+	return i18n.Sprintf("command line")
 }
 
 // suggestOtherScopes improves the errors in err that are about an unknown key which the user has put into the wrong

@@ -29,6 +29,9 @@ type Config struct {
 	Profile  string // a file or a built-in profile; default profiles.DefaultName
 	Settings setting.List
 
+	// ClientKeys returns the options of the drivers for a profile, as candidates for a suggestion. It may be nil.
+	ClientKeys func(*profiles.Profile) []string
+
 	GoSchema target.Schema      // the settings of Go nodes
 	Download bool               // Check may download the jars that have the settings of Java nodes
 	Notice   func(i18n.Message) // is told of such a download; may be nil

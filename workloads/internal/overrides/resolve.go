@@ -75,11 +75,16 @@ func (l *Loader) checkUnambiguous(variables []string) error {
 		if s.Scope == setting.Profile {
 			owner = i18n.Sprintf("a key of the profile")
 		}
-		errs = append(errs, i18n.Errorf("%s is ambiguous: %s is both a variable of the workload and %s; write %s or %s",
-			s.Label(), s.Path, owner, "vars."+s.Path, s.Scope.Qualify(s.Path)))
+		errs = append(errs, ambiguityError(s, s.Scope, owner))
 	}
 
 	return errors.Join(errs...)
+}
+
+// ambiguityError says that the path of s is both a variable and a key of a scope. owner describes that key.
+func ambiguityError(s setting.Setting, scope setting.Scope, owner i18n.Message) error {
+	return i18n.Errorf("%s is ambiguous: %s is both a variable of the workload and %s; write %s or %s",
+		s.Label(), s.Path, owner, "vars."+s.Path, scope.Qualify(s.Path))
 }
 
 // suggestOutsideWorkload returns a hint for a path that the workload does not have, if it resembles a key of another
@@ -87,6 +92,11 @@ func (l *Loader) checkUnambiguous(variables []string) error {
 func (l *Loader) suggestOutsideWorkload(ctx context.Context, path, own string) i18n.Message {
 	if profiles.IsFileOnlyKey(path) {
 		return i18n.Sprintf("%s can be set only in a profile file", path)
+	}
+
+	// A key that is a common word, such as cluster, is left to the workload if it does not apply to the profile.
+	if err := l.profile.CheckApplies(path); err != nil && own == "" && l.profileErr == nil {
+		return i18n.MessageOf(err)
 	}
 
 	best := own
@@ -98,6 +108,9 @@ func (l *Loader) suggestOutsideWorkload(ctx context.Context, path, own string) i
 
 	if best == own {
 		return i18n.None
+	}
+	if best == path { // only the scope is wrong, as in workload.replicas
+		best = setting.Profile.Qualify(path)
 	}
 	return i18n.Sprintf("did you mean `%s`?", best)
 }
@@ -114,38 +127,49 @@ func (l *Loader) nearestPaths(ctx context.Context, mistaken string) (paths []str
 		paths = append(paths, key)
 	}
 
-	for _, scope := range l.nodeScopes() {
-		if key := profiles.SimilarNodeKey(lastPart(mistaken), l.nodeKeys(ctx, scope)); key != "" {
+	for _, scope := range l.configScopes() {
+		if key := profiles.SimilarNodeKey(lastPart(mistaken), l.configKeys(ctx, scope)); key != "" {
 			paths = append(paths, scope.Qualify(key))
 		}
 	}
 	return paths
 }
 
-// findInOtherScope returns the path of a key that the nodes of one scope lack, if another scope has exactly this key.
+// findInOtherScope returns the path of a key that the nodes of one scope lack, if another scope has exactly this key. The
+// path names its scope, because the error that suggests it shows the mistaken key without one.
 func (l *Loader) findInOtherScope(ctx context.Context, key string, lacking setting.Scope) string {
-	if slices.Contains(l.profile.ReservedKeys(), key) || slices.Contains(language.TopKeys(), key) {
-		return key
+	if slices.Contains(l.profile.ReservedKeys(), key) {
+		return setting.Profile.Qualify(key)
+	}
+	if slices.Contains(language.TopKeys(), key) {
+		return setting.Workload.Qualify(key)
 	}
 
-	for _, scope := range l.nodeScopes() {
-		if scope != lacking && slices.Contains(l.nodeKeys(ctx, scope), key) {
+	for _, scope := range l.configScopes() {
+		if scope != lacking && slices.Contains(l.configKeys(ctx, scope), key) {
 			return scope.Qualify(key)
 		}
 	}
 	return ""
 }
 
-// nodeScopes returns the scopes of the nodes that the target has. Their names are also the roles of these nodes.
-func (l *Loader) nodeScopes() []setting.Scope {
+// configScopes returns the scopes of the clients, and of the nodes that the target has.
+func (l *Loader) configScopes() []setting.Scope {
 	if l.profile.UsesProxy() {
-		return []setting.Scope{setting.Broker, setting.Proxy}
+		return []setting.Scope{setting.Broker, setting.Proxy, setting.Client}
 	}
-	return []setting.Scope{setting.Broker}
+	return []setting.Scope{setting.Broker, setting.Client}
 }
 
-func (l *Loader) nodeKeys(ctx context.Context, scope setting.Scope) []string {
-	return l.profile.NodeKeys(ctx, string(scope), l.config.GoSchema)
+// configKeys returns the known keys of one of configScopes.
+func (l *Loader) configKeys(ctx context.Context, scope setting.Scope) []string {
+	if scope != setting.Client {
+		return l.profile.NodeKeys(ctx, string(scope), l.config.GoSchema) // the scope of nodes is named after their role
+	}
+	if l.config.ClientKeys == nil {
+		return nil
+	}
+	return l.config.ClientKeys(l.profile)
 }
 
 // distance says how far a mistaken path is from a candidate, with or without the candidate's sections.

@@ -13,6 +13,7 @@ import (
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/drivers"
 	"rmqbench/workloads/language"
 )
 
@@ -26,7 +27,8 @@ type loaded struct {
 func loadAll(t *testing.T, workload, profile string, settings setting.List) (all loaded, err error) {
 	t.Helper()
 
-	if all.Loader, err = NewLoader(Config{Profile: profile, Settings: settings, GoSchema: cli.Schema{}}); err != nil {
+	config := Config{Profile: profile, Settings: settings, ClientKeys: drivers.ClientKeys, GoSchema: cli.Schema{}}
+	if all.Loader, err = NewLoader(config); err != nil {
 		return all, err
 	}
 	if all.plan, err = all.LoadPlan(t.Context(), workload); err != nil {
@@ -68,8 +70,15 @@ func TestUnknownKeysAreSuggestedFromAnyScope(t *testing.T) {
 		{"external", "nameserv=h:1", "did you mean `namesrv`?"},
 		{"go-proxy", "remotingListenPort=1", "did you mean `proxy.remotingListenPort`?"},
 		{"go-proxy", "proxy.flushDiskType=SYNC_FLUSH", "did you mean broker.flushDiskType?"},
-		{"go-controller", "broker.replicas=3", "did you mean replicas?"},
-		{"go-single", "broker.intensity=2", "did you mean intensity?"},
+		{"go-controller", "broker.replicas=3", "did you mean profile.replicas?"},
+		{"go-controller", "workload.replicas=3", "did you mean `profile.replicas`?"},
+		{"go-single", "serializeType=JSON", "did you mean `client.serializeType`?"},
+		{"go-single", "broker.serializeType=JSON", "did you mean client.serializeType?"},
+		{"kafka-single", "acks=1", "did you mean `client.acks`?"},
+		{"rabbitmq-single", "queuetype=quorum", "did you mean `client.queueType`?"},
+		{"go-single", "cluster=east", "cluster applies only to "},
+		{"go-single", "pods.selector=a=b", "pods.selector applies only to "},
+		{"go-single", "broker.intensity=2", "did you mean workload.intensity?"},
 		{"go-single", "acl=mine.yml", "acl can be set only in a profile file"},
 		{"java-single", "java.options=-ea", "java.options can be set only in a profile file"},
 		{"go-single", "sede=3", "did you mean `seed`?"},
@@ -119,6 +128,29 @@ phases: {a: {duration: "${scale}s", arrivals: 10/s}}`)
 	}
 }
 
+// A varied setting may be the plain name of a broker setting.
+func TestAmbiguousAxis(t *testing.T) {
+	t.Parallel()
+
+	workload := writeFile(t, "w.yaml", `vars: {maxMessageSize: 1024}
+producers: {p: {size: "${maxMessageSize}B"}}
+phases: {a: {duration: 1s, arrivals: 10/s}}`)
+	parse := func(varied string) error {
+		_, err := ParseAxes(t.Context(), workload, Config{GoSchema: cli.Schema{}}, setting.ParseAll(setting.VaryFlag, varied))
+		return err
+	}
+
+	const want = "write vars.maxMessageSize or broker.maxMessageSize"
+	if err := parse("maxMessageSize=2048,4096"); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q", err, want)
+	}
+	for _, varied := range []string{"vars.maxMessageSize=2048,4096", "broker.maxMessageSize=2048,4096"} {
+		if err := parse(varied); err != nil {
+			t.Errorf("%s: %v", varied, err)
+		}
+	}
+}
+
 // Otherwise a plain name that the documentation uses would be ambiguous.
 func TestBuiltInNamesAreDistinct(t *testing.T) {
 	t.Parallel()
@@ -139,7 +171,7 @@ func TestBuiltInNamesAreDistinct(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, name := range plan.Variables {
-			if slices.Contains(keys, name) {
+			if slices.Contains(keys, name) || slices.Contains(cli.Schema{}.Keys(profiles.RoleBroker), name) {
 				t.Errorf("the variable %s of %s is also a key", name, entry.Name)
 			}
 		}
@@ -167,6 +199,17 @@ func TestAllInvalidSettingsAreReportedInOrder(t *testing.T) {
 	want := []string{"--set tls", "--set durability", "--set broker.namesrvAddr", "--vary maxProcs", "--endpoint", "namespace"}
 	if !slices.Equal(labels, want) {
 		t.Errorf("got %v, want errors of %q", err, want)
+	}
+}
+
+func TestSourceOfBrokerSettings(t *testing.T) {
+	t.Parallel()
+
+	for origin, want := range map[setting.Origin]string{setting.SetFlag: "command line: ", "": "Options.Set: "} {
+		_, err := loadAll(t, "smoke", "go-single", setting.ParseAll(origin, "broker.nothing=1"))
+		if err == nil || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("got %v, want the source %q", err, want)
+		}
 	}
 }
 

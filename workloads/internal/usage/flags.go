@@ -35,6 +35,9 @@ var optionOfFlag = map[string]string{
 // An equals sign counts as part of the flag, so that --context=NAME in a command of kubectl is none of ours.
 var flagPattern = regexp.MustCompile("(^|[\\s(`'])(--on [a-z]+|--[a-z][a-z-]*=?)(?: (\\S+:\\w+))?")
 
+// secretKeyVariable matches the environment variable for the secret key. rmqbench reads it, and package runner does not.
+var secretKeyVariable = regexp.MustCompile(`(the environment variable )?\bRMQBENCH_SECRET_KEY\b`)
+
 // WithoutFlags returns an error that wraps err, and whose text names the options of package runner where err names the
 // flags of rmqbench. The flags of other programs, such as kubectl, stay. It returns nil if err is nil.
 func WithoutFlags(err error) error {
@@ -43,6 +46,7 @@ func WithoutFlags(err error) error {
 	}
 
 	text := flagPattern.ReplaceAllStringFunc(err.Error(), replaceFlag)
+	text = secretKeyVariable.ReplaceAllString(text, "Options.Credentials.SecretKey")
 	if text == err.Error() {
 		return err
 	}

@@ -36,7 +36,17 @@ import (
 const Name = "amqp091"
 
 // Spec describes the driver.
-var Spec = driver.Spec{Name: Name, Systems: []string{"rabbitmq"}, Describe: Describe, New: New, NewAdmin: NewAdmin, Port: 5672}
+var Spec = driver.Spec{
+	Name:       Name,
+	Systems:    []string{"rabbitmq"},
+	ClientKeys: clientKeys,
+	Describe:   Describe,
+	New:        New,
+	NewAdmin:   NewAdmin,
+	Port:       5672,
+}
+
+var clientKeys = []string{"queueType", "exchange", "ackInterval", "vhost"}
 
 const (
 	// heartbeat is the lowest timeout that RabbitMQ advises. It decides when a client leaves a frozen node.
@@ -64,7 +74,7 @@ func newClient(o driver.Options) (_ client, err error) {
 	}
 
 	for key := range o.Client {
-		if !slices.Contains([]string{"queueType", "exchange", "ackInterval", "vhost"}, key) {
+		if !slices.Contains(clientKeys, key) {
 			return c, i18n.Errorf("the driver %s has no client option %q, only queueType, exchange, ackInterval and vhost", Name, key)
 		}
 	}

@@ -32,7 +32,15 @@ import (
 const Name = "kafka"
 
 // Spec describes the driver.
-var Spec = driver.Spec{Name: Name, Systems: []string{"kafka"}, Describe: Describe, New: New, NewAdmin: NewAdmin, Port: 9092}
+var Spec = driver.Spec{
+	Name:       Name,
+	Systems:    []string{"kafka"},
+	ClientKeys: []string{"acks", "linger", "retries", "compression", "sasl"},
+	Describe:   Describe,
+	New:        New,
+	NewAdmin:   NewAdmin,
+	Port:       9092,
+}
 
 // backoff replaces the client's pauses of up to 5 s, which would be measured as part of an outage.
 const backoff = 100 * time.Millisecond
