@@ -116,6 +116,7 @@ func TestCurveFormats(t *testing.T) {
 		"decimal comma with tabs":     {"0\t30.000\n60\t75030,0\n", "values: counts"},
 		"declared separator":          {"sep=;\nTime, UTC;tps\n0;500\n60;1250,5\n", ""},
 		"empty heading":               {"\tmsg/min\n0\t30000\n60\t75030\n", ""},
+		"carriage returns":            {"time,tps\r0,500\r60,1250.5\r", ""},
 		"UTF-16 LE":                   {inUTF16(binary.LittleEndian, grafanaForExcel), ""},
 		"UTF-16 BE":                   {inUTF16(binary.BigEndian, grafanaForExcel), ""},
 		"one of many columns":         {"Time,in,out\n0,1,500\n60,,1250.5\n", "values: rates, column: out"},

@@ -125,11 +125,22 @@ func (t *traceReader) readPrometheus(r io.Reader) error {
 // separatorLine matches the line with which a file tells Excel its separator.
 var separatorLine = regexp.MustCompile(`^"?sep=([,;\t|])"?\s*$`)
 
+// scanAnyLines is bufio.ScanLines, except that a carriage return alone also ends a line, as in Excel's "CSV (Macintosh)".
+func scanAnyLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
+	end := bytes.IndexAny(data, "\r\n")
+	isFollowedByText := end >= 0 && end+1 < len(data) && data[end+1] != '\n'
+	if isFollowedByText && data[end] == '\r' {
+		return end + 1, data[:end], nil
+	}
+	return bufio.ScanLines(data, atEOF)
+}
+
 // readCSV skips empty lines and comments (#). The first other line may have headings.
 func (t *traceReader) readCSV(r io.Reader) error {
 	const maxLineLength = 64 << 10
 	scanner := bufio.NewScanner(r)
 	scanner.Buffer(nil, maxLineLength)
+	scanner.Split(scanAnyLines)
 
 	for line := 1; scanner.Scan(); line++ {
 		if t.separator == 0 && separatorLine.MatchString(scanner.Text()) {
