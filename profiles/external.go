@@ -24,6 +24,81 @@ const (
 var ErrUnmanaged = i18n.Errorf("the nodes of an external target were not started by this program, which cannot restart, " +
 	"kill or freeze them: use a profile whose nodes it starts, or one with pods.selector or commands for them")
 
+// externalKind is the profileKind of a cluster that is already running. This program neither installs nor configures its
+// nodes, and knows only those that the profile names.
+type externalKind struct{ profile *Profile }
+
+func (externalKind) prepare(context.Context, func(i18n.Message)) error { return nil }
+func (externalKind) topology() Topology                                { return Topology{} }
+func (externalKind) checkOtherSystemNodes() error                      { return nil }
+func (externalKind) checkSettings(context.Context, CheckOptions) error { return nil }
+
+func (k externalKind) unsupported(feature string) i18n.Message {
+	p := k.profile
+	action := faults.Action(feature)
+	hasCommand := func(n NodeSpec) bool { return n.Commands[injectCommand(action)] != "" }
+	switch {
+	case p.HasPods() && action.Kind() != 0 && action != faults.Kill && injectCommand(action) != faults.Stop:
+		return i18n.Sprintf("pods can only be deleted, by kill, stop or restart")
+	case p.HasPods():
+	case len(p.Nodes) == 0 && (feature == "faults" || action.Kind() != 0):
+		return i18n.MessageOf(ErrUnmanaged)
+	case action.Kind() != 0 && !slices.ContainsFunc(p.Nodes, hasCommand):
+		return i18n.Sprintf("no node of the profile has a command for it; only kill, stop and freeze can have one")
+	}
+
+	return i18n.None
+}
+
+func (k externalKind) checkFile(c profileChecker) {
+	p := k.profile
+	nodeAt := map[string]string{}
+	for _, n := range p.Nodes {
+		c.failIf(n.Address == "", "node %s: an external profile starts no nodes: "+
+			"give the address of a running one, or set kind to go or java", n.Name)
+
+		// A fault could be injected into the wrong one of two nodes with the same address.
+		other := nodeAt[n.Address]
+		c.failIf(n.Address != "" && other != "", "nodes %s and %s have the same address, %s", other, n.Name, n.Address)
+		nodeAt[n.Address] = n.Name
+
+		saysHowToStart := n.Heap != "" || n.Kind != "" || n.Entry != "" || len(n.Settings) > 0 || n.WithProxy || n.Conf != ""
+		c.failIf(saysHowToStart, "node %s: in an external profile a node has only a name, a role, an address and commands", n.Name)
+
+		for _, action := range []faults.Action{faults.Kill, faults.Stop, faults.Freeze} {
+			undo := undoCommand(action)
+			lacksUndo := n.Commands[action] != "" && n.Commands[undo] == ""
+			c.failIf(lacksUndo, "node %s: %s needs a command %s, which undoes it", n.Name, action, undo)
+		}
+	}
+
+	c.failIf(len(p.Settings)+len(p.ProxySettings) > 0 || p.MaxProcs != 0 || p.hasJavaKeys(),
+		"settings, proxy, maxProcs and java have no effect on an external cluster")
+	c.failIf(p.HasPods() && len(p.Nodes) > 0, "a profile has either pods or nodes with commands: remove one of them")
+	c.failIf(p.ACL != "", "acl has no effect on an external cluster")
+}
+
+func (k externalKind) checkLocation() error {
+	p := k.profile
+	switch {
+	case !p.System.HasNameServers() && len(p.Endpoints) == 0:
+		return i18n.Errorf("profile %s needs the address of a broker: add --endpoint HOST:PORT", p.Name)
+	case len(p.NameServers)+len(p.Endpoints) == 0:
+		return i18n.Errorf("profile %s needs the address of a name server or a proxy: "+
+			"add --namesrv HOST:PORT or --endpoint HOST:PORT", p.Name)
+	}
+	return nil
+}
+
+func (k externalKind) tune() (target.Tuning, error) {
+	client, err := k.profile.adapter(Options{}).TuneClients(k.profile.Durability)
+	return target.Tuning{Client: client}, err
+}
+
+func (k externalKind) promise(broker map[string]string) target.Promise {
+	return k.profile.adapter(Options{}).ObservedPromise(broker)
+}
+
 // externalCluster is a cluster that was already running. Its faults are injected by the shell commands
 // in the profile. Once such a command has been started the fault is always undone, even if the
 // command failed or the run is interrupted.
@@ -43,8 +118,9 @@ type externalCluster struct {
 	undoErr error           // faults that could not be undone
 }
 
-// attachExternal checks that a name server accepts connections, and that the masters have disk space.
-func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, error) {
+// start checks that a name server accepts connections, and that the masters have disk space.
+func (k externalKind) start(ctx context.Context, opt Options) (Cluster, error) {
+	p := k.profile
 	if len(opt.Overrides) > 0 {
 		return nil, i18n.Errorf("the settings of a broker in an external cluster cannot be changed: leave out --set broker.…")
 	}

@@ -13,7 +13,6 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
-	"rmqbench/profiles/internal/chaos"
 )
 
 var errStopped = i18n.Errorf("the target was stopped meanwhile")
@@ -172,28 +171,13 @@ func (p *Profile) hasCommitLog(nameOrRole string) bool {
 // Unsupported returns in one sentence why this profile does not offer a feature on this machine, and
 // what to use instead, or "" if it does. A feature is a name from the workload language ("faults",
 // "pop consumers") or the action of a fault ("partition").
-func (p *Profile) Unsupported(feature string) i18n.Message {
-	action := faults.Action(feature)
-	hasCommand := func(n NodeSpec) bool { return n.Commands[injectCommand(action)] != "" }
-	switch {
-	case p.StartsNodes():
-		return i18n.Or(chaos.Unsupported(action), p.adapter(Options{}).Unsupported(feature))
-	case p.HasPods() && action.Kind() != 0 && action != faults.Kill && injectCommand(action) != faults.Stop:
-		return i18n.Sprintf("pods can only be deleted, by kill, stop or restart")
-	case p.HasPods():
-	case len(p.Nodes) == 0 && (feature == "faults" || action.Kind() != 0):
-		return i18n.MessageOf(ErrUnmanaged)
-	case action.Kind() != 0 && !slices.ContainsFunc(p.Nodes, hasCommand):
-		return i18n.Sprintf("no node of the profile has a command for it; only kill, stop and freeze can have one")
-	}
-
-	return i18n.None
-}
+func (p *Profile) Unsupported(feature string) i18n.Message { return p.kind().unsupported(feature) }
 
 // checkFaultTarget returns an error if no node of the profile has the name, or can have the role.
 func (p *Profile) checkFaultTarget(nameOrRole string) error {
 	seeList := i18n.Sprintf("; `rmqbench list` shows other profiles")
 	role, isRole := faults.ParseRole(nameOrRole)
+	topology := p.Topology()
 
 	var names []string
 	for _, n := range p.Nodes {
@@ -205,18 +189,18 @@ func (p *Profile) checkFaultTarget(nameOrRole string) error {
 		return nil
 	case !isRole:
 		return unknownNodeError(nameOrRole, names)
-	case !p.StartsNodes(): // only the running cluster knows its roles
+	case !topology.IsKnown: // only the running cluster knows its roles
 		return nil
 	}
 
 	if required := map[string]int{faults.Leader: 1, faults.Follower: 2}[role.Name]; required > 0 {
-		if p.Controllers() < required {
-			return i18n.Errorf("%s has %d controllers%s", p.Name, p.Controllers(), seeList)
+		if topology.Controllers < required {
+			return i18n.Errorf("%s has %d controllers%s", p.Name, topology.Controllers, seeList)
 		}
 		return nil
 	}
 
-	for group, replicas := range p.Groups() {
+	for group, replicas := range topology.Groups {
 		if (role.Group == "" || role.Group == group) && (role.Name == faults.Master || replicas > 1) {
 			return nil
 		}

@@ -39,6 +39,14 @@ type targetClass struct {
 	contains func(*Profile) bool
 }
 
+// checkKey returns an error if p is not in the class, to which the key with this path applies.
+func (c targetClass) checkKey(path string, p *Profile) error {
+	if !c.contains(p) {
+		return i18n.Errorf("%s applies only to %s, not to profile %s", path, c.name, p.Name)
+	}
+	return nil
+}
+
 var (
 	anyTarget      = targetClass{i18n.None, func(*Profile) bool { return true }}
 	externalTarget = targetClass{i18n.Sprintf("external targets (--profile external)"),

@@ -19,10 +19,98 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/secret"
+	"rmqbench/profiles/faults"
 	"rmqbench/profiles/internal/chaos"
 	"rmqbench/profiles/internal/proc"
 	"rmqbench/profiles/target"
 )
+
+// localKind is the profileKind of a profile whose nodes this program starts. The program chooses their settings, and knows
+// their topology.
+type localKind struct{ profile *Profile }
+
+func (k localKind) prepare(ctx context.Context, notice func(i18n.Message)) error {
+	return k.profile.adapter(Options{Notice: notice}).Install(ctx)
+}
+
+func (k localKind) topology() Topology {
+	p := k.profile
+	return Topology{
+		IsKnown:     true,
+		Groups:      p.Groups(),
+		Controllers: p.Controllers(),
+		Elects:      p.Elects(),
+		HasProxy:    slices.ContainsFunc(p.Nodes, NodeSpec.IsProxy),
+	}
+}
+
+func (k localKind) unsupported(feature string) i18n.Message {
+	return i18n.Or(chaos.Unsupported(faults.Action(feature)), k.profile.adapter(Options{}).Unsupported(feature))
+}
+
+func (k localKind) checkFile(c profileChecker) {
+	p := k.profile
+	for _, n := range p.Nodes {
+		c.failIf(n.Address != "" || len(n.Commands) > 0, "node %s: an address and commands apply only to kind external", n.Name)
+		c.failIf(n.Heap != "" && p.spec().KindOf(&n) != Java, "node %s: heap applies only to kind java", n.Name)
+	}
+
+	c.failIf(len(p.NameServers) > 0, "namesrv: applies only to kind external; here the name server is one of the nodes")
+	c.failIf(len(p.Endpoints) > 0, "endpoint: applies only to kind external; here a proxy is one of the nodes")
+	c.failIf(p.Cluster != "", "cluster: applies only to kind external; here all nodes form one cluster")
+	c.failIf((p.Provision != nil && !*p.Provision) || len(p.SharedGroups) > 0,
+		"provision and allowSharedGroups: apply only to kind external; a new cluster has no topics")
+	c.failIf(p.Pods != target.Pods{}, "pods: applies only to kind external; here the nodes are local processes")
+	c.failIf(p.MaxDisk != 0, "maxDisk: applies only to kind external; here the nodes use the local disk")
+
+	runsJava := p.spec().Runs(Java)
+	c.failIf(runsJava && (p.Java.Version == "" || p.Java.Heap == ""),
+		"a profile with Java nodes needs java.version and java.heap (for example 5.3.3 and 2g)")
+	c.failIf(!runsJava && p.hasJavaKeys(), "java: applies only to kind java, and no node is of that kind")
+
+	// The user's own files contribute settings, such as brokerName, on which the topology depends.
+	errs := p.adapter(Options{}).ReadFiles()
+	if len(errs) == 0 {
+		errs = p.adapter(Options{}).CheckTopology()
+	}
+
+	for _, err := range errs {
+		c.decoder.failf(c.root, "%v", err)
+	}
+}
+
+func (k localKind) checkOtherSystemNodes() error {
+	p := k.profile
+	if groups := p.Groups(); len(groups) != 1 || groups[target.SingleGroup] == 0 {
+		return i18n.Errorf("nodes: %s has one entry, with the name %s and optionally replicas", p.System, target.SingleGroup)
+	}
+	return errors.Join(p.adapter(Options{}).CheckTopology()...)
+}
+
+// checkLocation has nothing to check, because start chooses the addresses.
+func (localKind) checkLocation() error { return nil }
+
+func (k localKind) checkSettings(ctx context.Context, opt CheckOptions) error {
+	return k.profile.adapter(Options{}).CheckSettings(ctx, opt)
+}
+
+func (k localKind) tune() (target.Tuning, error) {
+	p := k.profile
+	for group, replicas := range p.Groups() {
+		if p.Durability == target.Replicated && replicas < 2 {
+			return target.Tuning{}, i18n.Errorf("%s has one node in profile %s, so no second one can have a message: "+
+				"choose a profile with replicas (`rmqbench list`)", group, p.Name)
+		}
+	}
+
+	return p.adapter(Options{}).Tune(p.Durability)
+}
+
+func (k localKind) promise(broker map[string]string) target.Promise {
+	spec := k.profile.spec()
+	firstBroker := spec.WithRole(RoleBroker)[0]
+	return k.profile.adapter(Options{}).Promise(spec.BrokerSettings(firstBroker, broker))
+}
 
 // localCluster is a cluster whose nodes are child processes of this one.
 type localCluster struct {
@@ -76,8 +164,9 @@ const maxStartAttempts = 5
 // errPortTaken means that a node lost a port that other nodes already know, so all must start again.
 var errPortTaken = i18n.Errorf("its port was taken meanwhile")
 
-// startLocal starts all nodes of p, or none.
-func startLocal(ctx context.Context, p *Profile, opt Options) (Cluster, error) {
+// start starts all nodes of the profile, or none.
+func (k localKind) start(ctx context.Context, opt Options) (Cluster, error) {
+	p := k.profile
 	adapter := p.adapter(opt)
 	launcher, err := adapter.Launcher(ctx)
 	if err != nil {
@@ -514,6 +603,7 @@ func (c *localCluster) Endpoints(protocol Protocol) (all []string) {
 
 func (c *localCluster) newInspector() target.Inspector {
 	return c.adapter.Inspector(target.Endpoints{
+		ClusterSize: len(c.profile.Nodes),
 		NameServers: c.NameServers(),
 		Controllers: c.addressesOf(RoleController),
 		Nodes:       c.Nodes,

@@ -126,8 +126,8 @@ func (d *decoder) decodeNodes(n *yamlNode) {
 }
 
 func (d *decoder) decodeReplicas(n *yamlNode) {
-	if !d.profile.StartsNodes() {
-		d.failf(n, "%s applies only to %s, not to profile %s", "replicas", startedTarget.name, d.profile.Name)
+	if err := startedTarget.checkKey("replicas", d.profile); err != nil {
+		d.failf(n, "%v", err)
 		return
 	}
 	d.readChecked(n, d.profile.setReplicaCount)
@@ -211,11 +211,7 @@ func (d *decoder) checkProfile(root *yamlNode) {
 		names[n.Name] = true
 	}
 
-	if p.StartsNodes() {
-		c.checkStarted(p)
-	} else {
-		c.checkExternal(p)
-	}
+	p.kind().checkFile(c)
 }
 
 // profileChecker reports errors that belong to no single value, at the beginning of the file.
@@ -227,63 +223,6 @@ type profileChecker struct {
 func (c profileChecker) failIf(isWrong bool, format string, args ...any) {
 	if isWrong {
 		c.decoder.failf(c.root, format, args...)
-	}
-}
-
-func (c profileChecker) checkExternal(p *Profile) {
-	nodeAt := map[string]string{}
-	for _, n := range p.Nodes {
-		c.failIf(n.Address == "", "node %s: an external profile starts no nodes: "+
-			"give the address of a running one, or set kind to go or java", n.Name)
-
-		// A fault could be injected into the wrong one of two nodes with the same address.
-		other := nodeAt[n.Address]
-		c.failIf(n.Address != "" && other != "", "nodes %s and %s have the same address, %s", other, n.Name, n.Address)
-		nodeAt[n.Address] = n.Name
-
-		saysHowToStart := n.Heap != "" || n.Kind != "" || n.Entry != "" || len(n.Settings) > 0 || n.WithProxy || n.Conf != ""
-		c.failIf(saysHowToStart, "node %s: in an external profile a node has only a name, a role, an address and commands", n.Name)
-
-		for _, action := range []faults.Action{faults.Kill, faults.Stop, faults.Freeze} {
-			undo := undoCommand(action)
-			lacksUndo := n.Commands[action] != "" && n.Commands[undo] == ""
-			c.failIf(lacksUndo, "node %s: %s needs a command %s, which undoes it", n.Name, action, undo)
-		}
-	}
-
-	c.failIf(len(p.Settings)+len(p.ProxySettings) > 0 || p.MaxProcs != 0 || p.hasJavaKeys(),
-		"settings, proxy, maxProcs and java have no effect on an external cluster")
-	c.failIf(p.HasPods() && len(p.Nodes) > 0, "a profile has either pods or nodes with commands: remove one of them")
-	c.failIf(p.ACL != "", "acl has no effect on an external cluster")
-}
-
-func (c profileChecker) checkStarted(p *Profile) {
-	for _, n := range p.Nodes {
-		c.failIf(n.Address != "" || len(n.Commands) > 0, "node %s: an address and commands apply only to kind external", n.Name)
-		c.failIf(n.Heap != "" && p.spec().KindOf(&n) != Java, "node %s: heap applies only to kind java", n.Name)
-	}
-
-	c.failIf(len(p.NameServers) > 0, "namesrv: applies only to kind external; here the name server is one of the nodes")
-	c.failIf(len(p.Endpoints) > 0, "endpoint: applies only to kind external; here a proxy is one of the nodes")
-	c.failIf(p.Cluster != "", "cluster: applies only to kind external; here all nodes form one cluster")
-	c.failIf(p.ClientOnly() || len(p.SharedGroups) > 0,
-		"provision and allowSharedGroups: apply only to kind external; a new cluster has no topics")
-	c.failIf(p.Pods != target.Pods{}, "pods: applies only to kind external; here the nodes are local processes")
-	c.failIf(p.MaxDisk != 0, "maxDisk: applies only to kind external; here the nodes use the local disk")
-
-	runsJava := p.spec().Runs(Java)
-	c.failIf(runsJava && (p.Java.Version == "" || p.Java.Heap == ""),
-		"a profile with Java nodes needs java.version and java.heap (for example 5.3.3 and 2g)")
-	c.failIf(!runsJava && p.hasJavaKeys(), "java: applies only to kind java, and no node is of that kind")
-
-	// The user's own files contribute settings, such as brokerName, on which the topology depends.
-	errs := p.adapter(Options{}).ReadFiles()
-	if len(errs) == 0 {
-		errs = p.adapter(Options{}).CheckTopology()
-	}
-
-	for _, err := range errs {
-		c.decoder.failf(c.root, "%v", err)
 	}
 }
 

@@ -35,10 +35,16 @@ func (p *Profile) Groups() map[string]int { return p.spec().Groups() }
 func (p *Profile) Controllers() int { return p.spec().Controllers() }
 
 // StartsNodes reports whether Start starts the nodes, rather than connect to a cluster that is already running.
-func (p *Profile) StartsNodes() bool { return p.spec().StartsNodes() }
+func (p *Profile) StartsNodes() bool { return p.Kind.IsStarted() }
 
 // UsesProxy reports whether the load goes through proxies.
-func (p *Profile) UsesProxy() bool { return p.spec().UsesProxy() }
+func (p *Profile) UsesProxy() bool { return p.namesProxies() || p.Topology().HasProxy }
+
+// NamesOnlyProxies reports whether p has the addresses of proxies, and of no name server.
+func (p *Profile) NamesOnlyProxies() bool { return p.namesProxies() && len(p.NameServers) == 0 }
+
+// namesProxies reports whether p has the addresses of proxies. The endpoints of a system without name servers are brokers.
+func (p *Profile) namesProxies() bool { return p.System.HasNameServers() && len(p.Endpoints) > 0 }
 
 // ClientOnly reports whether runs use existing topics and groups, and send only the requests of producers and
 // consumers. Admin requests need name servers, so that is the default of a target that has only endpoints.
@@ -46,7 +52,7 @@ func (p *Profile) ClientOnly() bool {
 	if p.Provision != nil {
 		return !*p.Provision
 	}
-	return p.UsesProxy() && !p.StartsNodes() && len(p.NameServers) == 0
+	return p.NamesOnlyProxies()
 }
 
 // SetSharedGroups sets allowSharedGroups: the names of groups with commas between them, true for all, or false.
@@ -103,7 +109,7 @@ func (p *Profile) ServesOnlyGRPC() bool {
 
 // SetProxySetting sets a key for all proxies, in place of any value that the profile has for it.
 func (p *Profile) SetProxySetting(key, value string) error {
-	if !p.StartsNodes() || !p.UsesProxy() {
+	if !p.Topology().HasProxy {
 		return i18n.Errorf("profile %s starts no proxy: use one that does, such as go-proxy", p.Name)
 	}
 	if p.ProxySettings == nil {

@@ -135,29 +135,23 @@ func (p *Profile) Start(ctx context.Context, opt Options) (Cluster, error) {
 	if opt.Notice == nil {
 		opt.Notice = func(i18n.Message) {}
 	}
-	if !p.StartsNodes() {
-		return attachExternal(ctx, p, opt)
-	}
-	return startLocal(ctx, p, opt)
+	return p.kind().start(ctx, opt)
 }
 
 // Prepare finds the software that the nodes need, and downloads jars if necessary.
 // Start does that too; call Prepare to learn early that something is missing.
 func (p *Profile) Prepare(ctx context.Context, notice func(i18n.Message)) error {
-	if !p.StartsNodes() {
-		return nil
-	}
-	return p.adapter(Options{Notice: notice}).Install(ctx)
+	return p.kind().prepare(ctx, notice)
 }
+
+// CheckLocation returns an error if p does not say where its cluster is.
+func (p *Profile) CheckLocation() error { return p.kind().checkLocation() }
 
 // CheckSettings checks the settings of every node against the implementation that will run it,
 // without starting anything. It returns a *SettingError, joined with the others, for each unknown
 // key and each value that a node cannot parse, rejects or overrides. Any other error means that
 // Java nodes could not be checked; it wraps javadist.ErrNoJava if their jars are not available.
 func (p *Profile) CheckSettings(ctx context.Context, opt CheckOptions) error {
-	if !p.StartsNodes() {
-		return nil
-	}
 	if opt.Notice == nil {
 		opt.Notice = func(i18n.Message) {}
 	}
@@ -168,7 +162,7 @@ func (p *Profile) CheckSettings(ctx context.Context, opt CheckOptions) error {
 		opt.Warn = func(i18n.Message) {}
 	}
 
-	return p.adapter(Options{}).CheckSettings(ctx, opt)
+	return p.kind().checkSettings(ctx, opt)
 }
 
 // CheckSetting returns an error if users may not set a key for all RocketMQ brokers. It does not check

@@ -32,8 +32,8 @@ func (p *Profile) Set(path, value string) error {
 
 // CheckApplies returns an error if path is a key that Set can change only in other profiles than p.
 func (p *Profile) CheckApplies(path string) error {
-	if k := findKey(path); k.set != nil && !k.appliesTo.contains(p) {
-		return i18n.Errorf("%s applies only to %s, not to profile %s", path, k.appliesTo.name, p.Name)
+	if k := findKey(path); k.set != nil {
+		return k.appliesTo.checkKey(path, p)
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package profiles
 
 import (
-	"errors"
 	"maps"
 	"slices"
 
@@ -46,7 +45,7 @@ func (p *Profile) CheckOverride(key string) error { return p.adapter(Options{}).
 func (p *Profile) IsRocketMQ() bool { return p.System == target.RocketMQ }
 
 // TakesRocketMQSettings reports whether p starts brokers that are configured with the keys of RocketMQ's broker.conf.
-func (p *Profile) TakesRocketMQSettings() bool { return p.StartsNodes() && p.IsRocketMQ() }
+func (p *Profile) TakesRocketMQSettings() bool { return p.IsRocketMQ() && len(p.Topology().Groups) > 0 }
 
 // CheckOtherSystem returns an error if the profile of another system has keys that only RocketMQ has, or nodes that form
 // no cluster.
@@ -68,39 +67,22 @@ func (p *Profile) CheckOtherSystem() error {
 		}
 	}
 
-	switch {
-	case len(p.spec().WithRole(RoleBroker)) < len(p.Nodes):
+	if len(p.spec().WithRole(RoleBroker)) < len(p.Nodes) {
 		return i18n.Errorf("nodes: all nodes of %s have the role broker", p.System)
-	case !p.StartsNodes():
-		return nil
-	case len(p.Groups()) != 1 || p.Groups()[target.SingleGroup] == 0:
-		return i18n.Errorf("nodes: %s has one entry, with the name %s and optionally replicas", p.System, target.SingleGroup)
 	}
-
-	return errors.Join(p.adapter(Options{}).CheckTopology()...)
+	return p.kind().checkOtherSystemNodes()
 }
 
 // TuneForDurability adds the client options for p.Durability to p. It returns the broker settings for that promise,
 // which belong into Options.Overrides; an external cluster has none. The error says why the promise cannot be given.
 func (p *Profile) TuneForDurability() (broker map[string]string, err error) {
-	for group, replicas := range p.Groups() {
-		if p.Durability == target.Replicated && p.StartsNodes() && replicas < 2 {
-			return nil, i18n.Errorf("%s has one node in profile %s, so no second one can have a message: "+
-				"choose a profile with replicas (`rmqbench list`)", group, p.Name)
-		}
-	}
-
-	tuning, err := p.adapter(Options{}).Tune(p.Durability)
+	tuning, err := p.kind().tune()
 	if err != nil {
 		return nil, err
 	}
 
 	for key, value := range tuning.Client {
 		p.SetClientOption(key, value)
-	}
-
-	if !p.StartsNodes() {
-		return nil, nil
 	}
 	return tuning.Broker, nil
 }
@@ -114,9 +96,4 @@ func (p *Profile) SetClientOption(key, value string) {
 }
 
 // Promise returns the durability that p gives if its brokers have these settings in addition to the profile's.
-func (p *Profile) Promise(broker map[string]string) target.Promise {
-	if p.StartsNodes() {
-		broker = p.spec().BrokerSettings(p.spec().WithRole(RoleBroker)[0], broker)
-	}
-	return p.adapter(Options{}).Promise(broker)
-}
+func (p *Profile) Promise(broker map[string]string) target.Promise { return p.kind().promise(broker) }

@@ -43,7 +43,7 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary setting.Lis
 		if _, err := profiles.SplitAddresses(address); err != nil {
 			return usagef("--%s: %w", key, err)
 		}
-		if named && startsNodes(f.profile) {
+		if named && refusesKey(f.profile, key) {
 			return usagef("--%s names a running cluster, but --profile %s starts one: omit one of them", key, f.profile)
 		}
 
@@ -68,14 +68,14 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary setting.Lis
 	return nil
 }
 
-// startsNodes reports whether a profile starts a cluster. If the profile cannot be read, runner.Prepare reports that.
-func startsNodes(profile string) bool {
+// refusesKey reports whether a key does not apply to a profile. If the profile cannot be read, runner.Prepare reports that.
+func refusesKey(profile, key string) bool {
 	p, err := profiles.Load(profile)
-	return err == nil && p.StartsNodes()
+	return err == nil && p.CheckApplies(key) != nil
 }
 
 // lacksAddress reports whether a profile is that of a running RocketMQ cluster, and does not say where it is.
 func lacksAddress(profile string) bool {
 	p, err := profiles.Load(profile)
-	return err == nil && !p.StartsNodes() && p.System.HasNameServers() && len(p.NameServers)+len(p.Endpoints) == 0
+	return err == nil && p.System.HasNameServers() && p.CheckLocation() != nil
 }

@@ -46,7 +46,7 @@ const (
 )
 
 // IsStarted reports whether the nodes of this kind are child processes of this program. It is the only comparison with
-// External: all other code asks for what follows from it, such as Spec.StartsNodes.
+// External. Adapters never ask: package profiles calls the methods that fit the kind.
 func (k Kind) IsStarted() bool { return k != External }
 
 // Roles of nodes.
@@ -200,16 +200,6 @@ func (n NodeSpec) Program() string {
 		return RoleProxy
 	}
 	return n.Role
-}
-
-// StartsNodes reports whether this program starts the nodes. It then chooses their settings, knows their topology, and is
-// their only user.
-func (s *Spec) StartsNodes() bool { return s.Kind.IsStarted() }
-
-// UsesProxy reports whether the load goes through proxies.
-func (s *Spec) UsesProxy() bool {
-	return (s.System.HasNameServers() && len(s.Endpoints) > 0) ||
-		(s.StartsNodes() && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy))
 }
 
 // Groups returns the number of replicas for each broker name.

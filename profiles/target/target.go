@@ -35,9 +35,13 @@ type Adapter interface {
 	CheckSettings(context.Context, CheckOptions) error
 	// Tune returns the settings that give a promise, or else the nearest one, or an error with the reason.
 	Tune(Durability) (Tuning, error)
-	// Promise returns what Spec.Client gives together with these broker settings. If another system is external, its
-	// settings are not known.
+	// TuneClients is Tune for brokers that cannot be configured: it returns only the options of the clients.
+	TuneClients(Durability) (map[string]string, error)
+	// Promise returns what Spec.Client gives together with the nodes of the Spec, if the brokers have these settings.
 	Promise(broker map[string]string) Promise
+	// ObservedPromise is Promise for brokers that somebody else has configured. Their number is not known, and their
+	// settings only as far as they report them.
+	ObservedPromise(reported map[string]string) Promise
 	// Install finds the software that the nodes need, and downloads it if necessary.
 	Install(context.Context) error
 	// Launcher checks the options, installs the software, and returns how to start the nodes.
@@ -108,6 +112,8 @@ type Launch struct {
 // Endpoints are the addresses at which a cluster can be queried.
 type Endpoints struct {
 	NameServers, Controllers []string
+	// ClusterSize is the number of nodes in the whole cluster, or 0 if that is not known.
+	ClusterSize int
 	// Nodes returns the current state of the nodes, with their addresses, logs and data directories. Those of an external
 	// target other than RocketMQ are the profile's nodes and endpoints, which have only an address.
 	Nodes func() []Node
@@ -147,6 +153,9 @@ type Node struct {
 	Endpoints map[Protocol]string `json:",omitempty"` // host:port of the node's proxy; nil if it has none
 }
 
+// IsDown reports whether the process of the node is known not to run. That is never known of an external node.
+func (n Node) IsDown() bool { return n.PID == 0 && n.Kind.IsStarted() }
+
 // Roles is a snapshot of the roles in a cluster.
 type Roles struct {
 	Leader string  `json:"leader,omitempty"` // address of the controller leader; empty if there is none
@@ -178,7 +187,7 @@ type Replica struct {
 // yet. While there is no controller leader, there are no followers.
 func (r *Roles) Of(n Node) faults.Role {
 	switch {
-	case n.PID == 0 && n.Kind.IsStarted(), n.Role == RoleController && r.Leader == "":
+	case n.IsDown(), n.Role == RoleController && r.Leader == "":
 		return faults.Role{}
 	case n.Role == RoleController && n.Address == r.Leader:
 		return faults.Role{Name: faults.Leader}

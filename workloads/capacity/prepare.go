@@ -97,7 +97,7 @@ func (s *Search) planSearch() error {
 	switch {
 	case c.Resume && s.dir == "":
 		return i18n.Errorf("--resume continues a search: add its --out")
-	case !s.job.Profile.StartsNodes() && c.MaxRate == 0:
+	case limitsOf(s.job.Profile).needsMaxRate && c.MaxRate == 0:
 		return i18n.Errorf("an external target needs a rate limit: add --max-rate, for example --max-rate 20k/s")
 	}
 
@@ -268,14 +268,11 @@ func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 		Start:     s.baseRate,
 		Max:       highest,
 		Min:       min(lowest, highest),
-		Grow:      4,
+		Grow:      limitsOf(s.job.Profile).grow,
 		Tolerance: tolerance,
 		Hold:      holdLength,
 		MaxSteps:  maxSteps,
 		Length:    s.stepLength,
-	}
-	if !s.job.Profile.StartsNodes() {
-		s.options.Grow = 2 // the cluster may have other users
 	}
 }
 

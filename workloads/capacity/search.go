@@ -440,11 +440,5 @@ func (s *Search) recordTarget(rec *results.Record, monitor *stepMonitor) {
 	c.Profile = rec.Run.Profile
 	c.Brokers = max(1, monitor.masters)
 	c.Replicas = max(1, monitor.replicas)
-
-	if s.job.Profile.StartsNodes() {
-		c.NodeCores = c.Environment.Cores
-		if n := s.job.Profile.MaxProcs; n > 0 {
-			c.NodeCores = min(n, c.NodeCores)
-		}
-	}
+	c.NodeCores = min(c.Environment.Cores, limitsOf(s.job.Profile).maxNodeCores)
 }

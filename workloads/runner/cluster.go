@@ -145,7 +145,7 @@ func Derive(ctx context.Context, o Options, cfg derive.Config) (result *derive.R
 // returns unsuitable if the target is not an external RocketMQ cluster with known name servers.
 func withAdmin(ctx context.Context, o Options, unsuitable error, use func(*profiles.Profile, *wire.Admin) error) error {
 	p, err := profiles.Load(cmp.Or(o.Profile, profiles.DefaultName))
-	if err == nil && (p.StartsNodes() || !p.System.HasNameServers()) { // Prepare reports the error
+	if err == nil && (!p.System.HasNameServers() || p.CheckApplies("namesrv") != nil) { // Prepare reports the error
 		return unsuitable
 	}
 

@@ -36,12 +36,12 @@ func (s *server) StartOrder() (stages [][]int) {
 	return stages
 }
 
-// promise returns the promise of one server that syncs its journal, unless one of the switches has another value.
-func (s *server) promise(broker, switches map[string]string) target.Promise {
-	if !s.Spec.StartsNodes() {
-		return target.Promise{Note: i18n.Sprintf("it depends on the configuration of the servers, which clients cannot read")}
-	}
+func (*server) ObservedPromise(map[string]string) target.Promise {
+	return target.Promise{Note: i18n.Sprintf("it depends on the configuration of the servers, which clients cannot read")}
+}
 
+// promise returns the promise of one server that syncs its journal, unless one of the switches has another value.
+func (*server) promise(broker, switches map[string]string) target.Promise {
 	p := target.Promise{Level: target.Fsync, Settings: maps.Clone(switches)}
 	for key, syncing := range switches {
 		if value, set := broker[key]; set && !strings.EqualFold(value, syncing) {

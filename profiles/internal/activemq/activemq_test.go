@@ -25,13 +25,17 @@ func TestTuneKeepsItsPromise(t *testing.T) {
 		{NewArtemis, target.Java, 1, target.Fsync, target.Fsync},
 		{NewArtemis, target.Java, 2, target.Replicated, target.Replicated},
 		{NewArtemis, target.Java, 2, target.Memory, target.Replicated},
-		{NewArtemis, target.External, 2, target.Fsync, ""},
 	} {
 		a := tt.newAdapter(&target.Spec{Kind: tt.kind, Nodes: make([]target.NodeSpec, tt.nodes)}, target.Options{})
 		tuning, err := a.Tune(tt.level)
 		if got := a.Promise(tuning.Broker); err != nil || got.Level != tt.want {
 			t.Errorf("%T with %d %s nodes, tuned for %s: %+v, %v", a, tt.nodes, tt.kind, tt.level, got, err)
 		}
+	}
+
+	external := NewArtemis(&target.Spec{Kind: target.External, Nodes: make([]target.NodeSpec, 2)}, target.Options{})
+	if _, err := external.TuneClients(target.Fsync); err != nil || external.ObservedPromise(nil).Level != "" {
+		t.Errorf("external Artemis promises %+v, %v", external.ObservedPromise(nil), err)
 	}
 
 	if _, err := NewClassic(new(target.Spec), target.Options{}).Tune(target.Replicated); err == nil {

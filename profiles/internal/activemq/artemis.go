@@ -67,6 +67,8 @@ func (*artemis) Tune(level target.Durability) (target.Tuning, error) {
 		"journal-buffer-timeout": "0"}}, nil
 }
 
+func (*artemis) TuneClients(target.Durability) (map[string]string, error) { return nil, nil }
+
 func (a *artemis) Promise(broker map[string]string) target.Promise {
 	p := a.promise(broker,
 		map[string]string{"journal-datasync": "true", "journal-sync-non-transactional": "true", "persistence-enabled": "true"})

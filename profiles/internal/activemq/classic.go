@@ -59,6 +59,12 @@ func (*classic) Tune(level target.Durability) (target.Tuning, error) {
 	return target.Tuning{Broker: map[string]string{syncStrategy: strategy}}, nil
 }
 
+// TuneClients sets no option, but refuses a level that no server can give.
+func (c *classic) TuneClients(level target.Durability) (map[string]string, error) {
+	_, err := c.Tune(level)
+	return nil, err
+}
+
 func (c *classic) Promise(broker map[string]string) target.Promise {
 	return c.promise(broker, map[string]string{syncStrategy: "always", "persistent": "true"})
 }

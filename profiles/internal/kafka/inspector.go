@@ -21,10 +21,13 @@ const requestTimeout = 2 * time.Second
 
 type inspector struct {
 	*adapter
-	nodes func() []target.Node
+	nodes  func() []target.Node
+	voters int // the number of controllers, of which each node runs one; 0 if it is not known
 }
 
-func (a *adapter) Inspector(e target.Endpoints) target.Inspector { return inspector{a, e.Nodes} }
+func (a *adapter) Inspector(e target.Endpoints) target.Inspector {
+	return inspector{adapter: a, nodes: e.Nodes, voters: e.ClusterSize}
+}
 
 func (in inspector) fetchMetadata(ctx context.Context) (kadm.Metadata, error) {
 	var seeds []string
@@ -91,7 +94,8 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 		}
 	}
 
-	lacksMajorityWithoutMaster := in.Spec.StartsNodes() && len(group.Replicas)-1 <= len(in.nodes())/2
+	// Without a known number of voters this holds only for a single broker, which is the master and stays in sync.
+	lacksMajorityWithoutMaster := len(group.Replicas)-1 <= in.voters/2
 	if lacksMajorityWithoutMaster {
 		for i, r := range group.Replicas {
 			group.Replicas[i].InSync = r.InSync && r.Address == group.Master

@@ -59,9 +59,6 @@ func New(spec *target.Spec, opt target.Options) target.Adapter {
 func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
 	switch level {
 	case target.Fsync:
-		if !a.Spec.StartsNodes() { // its brokers are not changed, so acks=1 would only weaken the promise
-			return target.Tuning{}, nil
-		}
 		return target.Tuning{Broker: map[string]string{flushKey: "1"}, Client: map[string]string{"acks": "1"}}, nil
 	case target.Replicated:
 		return target.Tuning{Broker: map[string]string{minInSyncKey: "2"}, Client: map[string]string{"acks": "all"}}, nil
@@ -70,12 +67,25 @@ func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
 	return target.Tuning{Client: map[string]string{"acks": "1"}}, nil
 }
 
-func (a *adapter) Promise(broker map[string]string) target.Promise {
-	settings := map[string]string{"acks": cmp.Or(a.Spec.Client["acks"], "all")}
-	if !a.Spec.StartsNodes() {
-		return target.Promise{Settings: settings, Note: i18n.Sprintf("it depends on the settings of the brokers and topics")}
+func (a *adapter) TuneClients(level target.Durability) (map[string]string, error) {
+	if level == target.Fsync { // the brokers are not told to sync, so acks=1 would only weaken the promise
+		return nil, nil
 	}
+	tuning, err := a.Tune(level)
+	return tuning.Client, err
+}
 
+// clientSettings returns the options of the clients on which a promise depends.
+func (a *adapter) clientSettings() map[string]string {
+	return map[string]string{"acks": cmp.Or(a.Spec.Client["acks"], "all")}
+}
+
+func (a *adapter) ObservedPromise(map[string]string) target.Promise {
+	return target.Promise{Settings: a.clientSettings(), Note: i18n.Sprintf("it depends on the settings of the brokers and topics")}
+}
+
+func (a *adapter) Promise(broker map[string]string) target.Promise {
+	settings := a.clientSettings()
 	number := func(key string, byDefault int64) int64 {
 		settings[key] = cmp.Or(broker[key], strconv.FormatInt(byDefault, 10))
 		n, _ := strconv.ParseInt(settings[key], 10, 64) // a broker does not start with another value

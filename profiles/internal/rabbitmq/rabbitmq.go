@@ -50,24 +50,38 @@ func New(spec *target.Spec, opt target.Options) target.Adapter {
 
 // Tune chooses the type of queue. A profile with streams keeps them where they give the promise.
 func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
-	queueType := "quorum"
-	switch {
-	case a.Spec.Client[queueTypeKey] == "stream" && a.Promise(nil).Level == level:
-		queueType = "stream"
-	case level == target.Memory:
-		queueType = "classic"
+	if a.queueType() == "stream" && a.Promise(nil).Level == level {
+		return target.Tuning{Client: map[string]string{queueTypeKey: "stream"}}, nil
 	}
-	return target.Tuning{Client: map[string]string{queueTypeKey: queueType}}, nil
+	client, err := a.TuneClients(level)
+	return target.Tuning{Client: client}, err
+}
+
+// TuneClients never keeps streams, because their promise depends on the number of nodes.
+func (*adapter) TuneClients(level target.Durability) (map[string]string, error) {
+	if level == target.Memory {
+		return map[string]string{queueTypeKey: "classic"}, nil
+	}
+	return map[string]string{queueTypeKey: "quorum"}, nil
+}
+
+func (a *adapter) queueType() string { return cmp.Or(a.Spec.Client[queueTypeKey], "classic") }
+
+func (a *adapter) ObservedPromise(map[string]string) target.Promise {
+	p := target.Promise{Settings: map[string]string{queueTypeKey: a.queueType()}}
+	if a.queueType() == "classic" {
+		p.Level = target.Memory
+	} else {
+		p.Note = i18n.Sprintf("a majority of a queue's replicas has each message, but their number is not known")
+	}
+	return p
 }
 
 func (a *adapter) Promise(map[string]string) target.Promise {
-	queueType := cmp.Or(a.Spec.Client[queueTypeKey], "classic")
+	queueType := a.queueType()
 	p := target.Promise{Level: target.Memory, Settings: map[string]string{queueTypeKey: queueType}}
 	switch {
 	case queueType == "classic":
-	case !a.Spec.StartsNodes():
-		p.Level = ""
-		p.Note = i18n.Sprintf("a majority of a queue's replicas has each message, but their number is not known")
 	case len(a.Spec.Nodes) > 1 && queueType == "quorum":
 		p.Level = target.Replicated
 		p.Note = i18n.Sprintf("a majority of the replicas has also synced each message to disk")

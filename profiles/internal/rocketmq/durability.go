@@ -34,8 +34,21 @@ func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
 	return target.Tuning{Broker: broker}, nil
 }
 
-// Promise expects the settings that a running master reports, which include its defaults.
+// TuneClients sets no option, because the promise depends only on the brokers.
+func (*adapter) TuneClients(target.Durability) (map[string]string, error) { return nil, nil }
+
 func (a *adapter) Promise(broker map[string]string) target.Promise {
+	hasNoSlave := len(a.replicasOf(a.spec.WithRole(target.RoleBroker)[0])) == 1
+	return promiseOfMaster(broker, hasNoSlave)
+}
+
+// ObservedPromise assumes that a master has the slaves which its settings require.
+func (*adapter) ObservedPromise(reported map[string]string) target.Promise {
+	return promiseOfMaster(reported, false)
+}
+
+// promiseOfMaster expects the settings that a running master reports, which include its defaults.
+func promiseOfMaster(broker map[string]string, hasNoSlave bool) target.Promise {
 	if broker["flushDiskType"] == "" {
 		return target.Promise{Note: i18n.Sprintf("no broker reports its settings")}
 	}
@@ -60,7 +73,6 @@ func (a *adapter) Promise(broker map[string]string) target.Promise {
 		return err == nil && n < 2
 	}
 
-	hasNoSlave := a.spec.StartsNodes() && len(a.replicasOf(a.spec.WithRole(target.RoleBroker)[0])) == 1
 	controlled := isTrue(broker, "enableControllerMode")
 	canShrink := false
 	switch {

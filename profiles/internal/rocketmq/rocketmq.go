@@ -122,7 +122,8 @@ func (c *topologyChecker) checkProxies() {
 		}
 	}
 
-	if len(c.spec.ProxySettings) > 0 && !c.spec.UsesProxy() {
+	hasProxy := len(c.spec.Endpoints) > 0 || slices.ContainsFunc(c.spec.Nodes, target.NodeSpec.IsProxy)
+	if len(c.spec.ProxySettings) > 0 && !hasProxy {
 		c.failf("proxy: no node is a proxy or has one")
 	}
 }

@@ -20,7 +20,7 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 	switch {
 	case p.ClientOnly():
 		return checkNeedsNoAdmin(plan, p)
-	case p.UsesProxy() && !p.StartsNodes() && len(p.NameServers) == 0:
+	case p.NamesOnlyProxies():
 		return i18n.Errorf("provision=true needs a name server, because proxies accept no admin requests: add --namesrv HOST:PORT")
 	case len(p.SharedGroups) > 0:
 		return i18n.Errorf("allowSharedGroups applies only with provision=false; otherwise a run has groups of its own")

@@ -38,7 +38,7 @@ func Check(plan *workloads.Plan, p *profiles.Profile, spec driver.Spec) (warning
 	if err := cmp.Or(checkProxies(plan, p, spec), driver.CheckPlan(plan, capabilities, TargetCapabilities(p))); err != nil {
 		return nil, usage.Wrap(err)
 	}
-	if err := cmp.Or(checkPopLimits(plan, p, spec), checkBrokerNames(plan, p), checkFaults(plan, p)); err != nil {
+	if err := cmp.Or(checkPopLimits(plan, p, spec), checkBrokerNames(plan, p.Topology()), checkFaults(plan, p)); err != nil {
 		return nil, usage.Wrap(err)
 	}
 
@@ -62,12 +62,12 @@ func CheckDriver(plan *workloads.Plan, p *profiles.Profile, spec driver.Spec) er
 	return usage.Wrap(err)
 }
 
-// checkBrokerNames checks the brokers that plan names. Only a profile that starts its nodes knows all of them.
-func checkBrokerNames(plan *workloads.Plan, p *profiles.Profile) error {
-	if !p.StartsNodes() {
+// checkBrokerNames checks the brokers that plan names, if all brokers are known before the run.
+func checkBrokerNames(plan *workloads.Plan, topology profiles.Topology) error {
+	if !topology.IsKnown {
 		return nil
 	}
-	return plan.CheckBrokers(slices.Collect(maps.Keys(p.Groups())))
+	return plan.CheckBrokers(slices.Collect(maps.Keys(topology.Groups)))
 }
 
 // TargetCapabilities returns what the system and the nodes of a profile support.

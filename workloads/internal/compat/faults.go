@@ -61,7 +61,9 @@ func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []i18n.Message {
 		role, _ := faults.ParseRole(f.Target)
 		return role.Name == faults.Master && f.Action != faults.Restart && f.Action != faults.Corrupt
 	}
-	if p.Elects() || !p.StartsNodes() || !slices.ContainsFunc(plan.Faults(), ofMaster) {
+	topology := p.Topology()
+	mayFailOver := topology.Elects || !topology.IsKnown
+	if mayFailOver || !slices.ContainsFunc(plan.Faults(), ofMaster) {
 		return nil
 	}
 

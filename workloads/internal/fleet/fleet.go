@@ -63,9 +63,17 @@ func (f *Fleet) CheckJob(job Job) error { return checkJob(job, len(f.generators)
 
 // CheckTarget returns a usage error if the generators cannot reach the target of a profile.
 func (f *Fleet) CheckTarget(p *profiles.Profile) error {
-	if f.elsewhere && p.StartsNodes() {
-		return usage.Errorf("profile %s starts its nodes on this machine, where other machines cannot reach them: "+
-			"name a running cluster with --namesrv or --endpoint, or omit --listen", p.Name)
+	if !f.elsewhere {
+		return nil
+	}
+	return refuseLocalNodes(p, usage.Errorf("profile %s starts its nodes on this machine, where other machines cannot reach them: "+
+		"name a running cluster with --namesrv or --endpoint, or omit --listen", p.Name))
+}
+
+// refuseLocalNodes returns refusal if p starts its nodes. They listen on loopback, which no generator elsewhere can reach.
+func refuseLocalNodes(p *profiles.Profile, refusal error) error {
+	if p.StartsNodes() {
+		return refusal
 	}
 	return nil
 }

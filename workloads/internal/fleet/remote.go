@@ -43,11 +43,8 @@ func NewRemote(n int, image string) *Remote { return &Remote{generators: n, imag
 
 // CheckTarget returns a usage error if pods cannot reach the target of a profile.
 func (r *Remote) CheckTarget(p *profiles.Profile) error {
-	if p.StartsNodes() {
-		return usage.Errorf("profile %s starts its nodes on this machine, where pods cannot reach them: "+
-			"name a running cluster with --namesrv or --endpoint, or use --on local", p.Name)
-	}
-	return nil
+	return refuseLocalNodes(p, usage.Errorf("profile %s starts its nodes on this machine, where pods cannot reach them: "+
+		"name a running cluster with --namesrv or --endpoint, or use --on local", p.Name))
 }
 
 // AddJob returns a usage error if the generators cannot run a job, and otherwise adds its secret keys to Secrets.

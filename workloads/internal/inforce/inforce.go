@@ -51,7 +51,7 @@ type (
 
 // Verify implements Target. It compares each node with its configuration file.
 func (c Started) Verify(plan *workloads.Plan) (ignored []results.IgnoredSetting, _ error) {
-	if err := c.checkLimits(plan); err != nil {
+	if err := c.checkLimits(plan, adviseOverride); err != nil {
 		return nil, err
 	}
 
@@ -69,7 +69,7 @@ func (c External) Verify(plan *workloads.Plan) (ignored []results.IgnoredSetting
 	if len(required) > 0 && BrokerSettings(c.Nodes) == nil {
 		return nil, i18n.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
 	}
-	if err := c.checkLimits(plan); err != nil {
+	if err := c.checkLimits(plan, adviseOperator); err != nil {
 		return nil, err
 	}
 
@@ -85,9 +85,9 @@ func (c External) Verify(plan *workloads.Plan) (ignored []results.IgnoredSetting
 }
 
 // checkLimits returns a usage error if a node refuses the largest sends or pulls of plan.
-func (c Cluster) checkLimits(plan *workloads.Plan) error {
+func (c Cluster) checkLimits(plan *workloads.Plan, advise sizeAdvice) error {
 	for _, n := range c.Nodes {
-		tooLarge := CheckMessageSize(plan, c.Profile, i18n.Plain(n.Name), n.Settings["maxMessageSize"])
+		tooLarge := checkMessageSize(plan, i18n.Plain(n.Name), n.Settings["maxMessageSize"], advise)
 		if err := cmp.Or(tooLarge, checkPullBatch(plan, n)); err != nil {
 			return err
 		}
@@ -179,9 +179,22 @@ func isReportingBroker(n results.Node) bool {
 	return n.Role == profiles.RoleBroker && n.Settings != nil
 }
 
+// sizeAdvice says how the user can raise maxMessageSize so that it allows a send of this size.
+type sizeAdvice func(bytes int) i18n.Message
+
+func adviseOverride(bytes int) i18n.Message {
+	return i18n.Sprintf("add --set broker.maxMessageSize=%d", 2*bytes)
+}
+
+func adviseOperator(int) i18n.Message { return i18n.Sprintf("raise it there") }
+
 // CheckMessageSize returns a usage error if a single send of plan is larger than limit, which is the maxMessageSize of a
-// node of p. A limit that is no number, because the node has none, allows any size.
-func CheckMessageSize(plan *workloads.Plan, p *profiles.Profile, node i18n.Message, limit string) error {
+// node that the run will start. A limit that is no number, because the node has none, allows any size.
+func CheckMessageSize(plan *workloads.Plan, node i18n.Message, limit string) error {
+	return checkMessageSize(plan, node, limit, adviseOverride)
+}
+
+func checkMessageSize(plan *workloads.Plan, node i18n.Message, limit string, advise sizeAdvice) error {
 	maxBytes, err := strconv.Atoi(limit)
 	hasLimit := err == nil
 	for _, producer := range plan.Producers {
@@ -190,12 +203,8 @@ func CheckMessageSize(plan *workloads.Plan, p *profiles.Profile, node i18n.Messa
 			continue
 		}
 
-		advice := i18n.Sprintf("add --set broker.maxMessageSize=%d", 2*bytes)
-		if !p.StartsNodes() {
-			advice = i18n.Sprintf("raise it there")
-		}
 		return usage.Errorf("producer group %s sends %d bytes at once, and maxMessageSize of %s is %d: %s, or lower size or batch",
-			producer.Name, bytes, node, maxBytes, advice)
+			producer.Name, bytes, node, maxBytes, advise(bytes))
 	}
 
 	return nil

@@ -63,7 +63,7 @@ func (l *Loader) Check(ctx context.Context, plan *workloads.Plan) (warnings []i1
 		return warnings, nil
 	}
 	limit := cmp.Or(l.brokers.With(plan)["maxMessageSize"], strconv.Itoa(workloads.DefaultMaxMessageSize))
-	return warnings, inforce.CheckMessageSize(plan, p, i18n.Sprintf("the brokers"), limit)
+	return warnings, inforce.CheckMessageSize(plan, i18n.Sprintf("the brokers"), limit)
 }
 
 // overridesSource says where the overrides of broker settings come from. The settings of a program have no origin.

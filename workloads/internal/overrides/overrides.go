@@ -62,6 +62,9 @@ type Loader struct {
 	profileErr error // is held back until the errors of the workload have been reported
 	brokers    Brokers
 	unused     map[string]string // the workload's broker settings, if the target is not RocketMQ
+
+	// changesExternal says that a setting would change the brokers of an external cluster, which LoadProfile refuses.
+	changesExternal bool
 }
 
 // NewLoader reads the profile and resolves the scopes of the settings.

@@ -13,16 +13,12 @@ import (
 // LoadRunnableProfile is like LoadProfile, but also requires an external target to have an address.
 func (l *Loader) LoadRunnableProfile() (*profiles.Profile, error) {
 	p, err := l.LoadProfile()
-	switch {
-	case err != nil || p.StartsNodes():
-		return p, err
-	case !p.System.HasNameServers() && len(p.Endpoints) == 0:
-		return nil, i18n.Errorf("profile %s needs the address of a broker: add --endpoint HOST:PORT", p.Name)
-	case len(p.NameServers)+len(p.Endpoints) == 0:
-		return nil, i18n.Errorf("profile %s needs the address of a name server or a proxy: "+
-			"add --namesrv HOST:PORT or --endpoint HOST:PORT", p.Name)
+	if err != nil {
+		return nil, err
 	}
-
+	if err := p.CheckLocation(); err != nil {
+		return nil, err
+	}
 	return p, nil
 }
 
@@ -52,7 +48,7 @@ func (l *Loader) LoadProfile() (*profiles.Profile, error) {
 		return nil, errors.Join(errs...)
 	}
 
-	if !p.StartsNodes() && len(l.brokers.Overrides) > 0 {
+	if l.changesExternal {
 		first := l.settings.In(setting.Broker)[0]
 		return nil, i18n.Errorf("the broker settings of an external cluster cannot be changed: omit %sbroker.…", first.Origin.Prefix())
 	}
@@ -82,6 +78,8 @@ func (l *Loader) applyToTarget(s setting.Setting) error {
 	return nil
 }
 
+// setBrokerKey overrides a setting of the brokers that the run starts. Of an external cluster's settings, the user can
+// only declare those on which the timing of messages depends.
 func (l *Loader) setBrokerKey(key, value string) error {
 	p := l.profile
 	if err := p.CheckOverride(key); err != nil {
@@ -89,10 +87,11 @@ func (l *Loader) setBrokerKey(key, value string) error {
 	}
 
 	pattern := inforce.TimingPattern(key)
-	isDeclaration := pattern != nil && !p.StartsNodes() && p.IsRocketMQ()
 	switch {
-	case !isDeclaration:
+	case p.StartsNodes():
 		l.brokers.Overrides[key] = value
+	case pattern == nil || !p.IsRocketMQ():
+		l.changesExternal = true
 	case !pattern.MatchString(value):
 		return i18n.Errorf("%q is not valid; copy the value from the brokers' configuration", value)
 	default:

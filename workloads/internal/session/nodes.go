@@ -151,9 +151,12 @@ func nodeStates(cluster profiles.Cluster, described []results.Node) func(context
 			}
 
 			state := results.NodeState{Name: d.Name, Type: d.Role, Role: roles.Of(node).Name}
-			if node.Kind.IsStarted() {
-				state.Up = new(node.PID != 0)
-			} else if err == nil && node.Role == profiles.RoleBroker {
+			switch {
+			case node.PID != 0:
+				state.Up = new(true)
+			case node.IsDown():
+				state.Up = new(false)
+			case err == nil && node.Role == profiles.RoleBroker: // without a process to look at, its role shows that it is up
 				state.Up = new(state.Role != "")
 			}
 			states = append(states, state)
