@@ -1,7 +1,7 @@
 version: "2"
 run:
   allow-serial-runners: true # two at once take turns, instead of one failing
-  timeout: 10m
+  timeout: 20m
   build-tags: [e2e, java, browser, kubernetes, diagnosis, guides]
 linters:
   default: none

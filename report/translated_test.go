@@ -18,7 +18,7 @@ func TestChineseMeasured(t *testing.T) {
 	actual := i18n.Coded("actual.window", "%s in the %s until %s", i18n.Coded("actual.noSamples", "no samples"), "10s", "40s")
 	run := &results.Run{
 		Thresholds: []results.Threshold{
-			results.Threshold{Actual: actual}, {Actual: i18n.Plain("12ms")}, {Actual: i18n.Plain(actual.Text)},
+			{Actual: actual}, {Actual: i18n.Plain("12ms")}, {Actual: i18n.Plain(actual.Text)},
 		},
 	}
 	table, _, _ := thresholdTable(locale.Chinese, run)

@@ -97,7 +97,9 @@ func findCompressedStatements(t *testing.T, name, source string) (problems []str
 		return nil
 	}
 
-	report := func(line int, advice string) { problems = append(problems, fmt.Sprintf("%s:%d: %s", name, line, advice)) }
+	report := func(line int, advice string) {
+		problems = append(problems, fmt.Sprintf("%s:%d: %s", name, line, advice))
+	}
 	for node := range ast.Preorder(file) {
 		if advice := adviseOn(node); advice != "" {
 			report(positions.Position(node.Pos()).Line, advice)

@@ -58,7 +58,7 @@ func decompressBody(m *protocol.Message) {
 	}
 	if body, err := decompress(m.SysFlag&protocol.SysFlagCompressionMask, m.Body); err == nil && len(body) < maxBodySize {
 		m.Body = body
-		m.SysFlag = m.SysFlag &^ protocol.SysFlagCompressed
+		m.SysFlag &^= protocol.SysFlagCompressed
 	}
 }
 

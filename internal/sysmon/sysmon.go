@@ -194,7 +194,7 @@ func (u *SelfMonitor) Sample(measured bool) *results.NodePoint {
 	return u.process.sample(time.Now())
 }
 
-// GeneratorStats returns the totals of this process, and the totals of the machine over the measured intervals.
+// Generator returns the totals of this process, and the totals of the machine over the measured intervals.
 func (u *SelfMonitor) Generator() results.GeneratorStats {
 	p := &u.process
 	return results.GeneratorStats{

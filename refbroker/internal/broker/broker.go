@@ -318,8 +318,24 @@ func (b *Broker) openStore(ctx context.Context, cfg *Config, host netip.AddrPort
 }
 
 // createParts creates the parts that need the store. Each part is created after the parts that it uses.
-func (b *Broker) createParts(cfg *Config) (err error) {
-	t, started := b.tables, time.Now()
+func (b *Broker) createParts(cfg *Config) error {
+	started := time.Now()
+	if err := b.createSharedParts(cfg); err != nil {
+		return err
+	}
+	b.createClientParts(started)
+	b.createClusterParts(started)
+
+	t := b.tables
+	cfg.Memory.BoundTables(&t.Topics.Memory, &t.Groups.Memory, &t.Offsets.Memory, &t.Filters.Memory, &t.Modes.Memory,
+		&b.stats.Memory, &b.clients.Registry.Memory, &b.clients.Locks.Memory,
+		b.store.QueueMemory(), b.acl.Memory(), b.pop.Memory(), b.pull.Memory())
+	return nil
+}
+
+// createSharedParts creates the parts on which the handlers of several kinds of request depend.
+func (b *Broker) createSharedParts(cfg *Config) (err error) {
+	t := b.tables
 	b.registrar = peers.NewRegistrar(peers.Deps{
 		Config: b.cfg,
 		Log:    b.log,
@@ -375,6 +391,12 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		Writer:  b.writer,
 	})
 
+	return nil
+}
+
+// createClientParts creates the parts that serve consumers and producers.
+func (b *Broker) createClientParts(started time.Time) {
+	t := b.tables
 	b.pop = pop.New(pop.Deps{
 		Config:  b.cfg,
 		Log:     b.log,
@@ -431,7 +453,11 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		Txn:       b.txn,
 		Deliver:   b.deliver,
 	})
+}
 
+// createClusterParts creates the parts that serve other replicas and operators.
+func (b *Broker) createClusterParts(started time.Time) {
+	t := b.tables
 	b.replica = replica.New(replica.Deps{
 		Config:      b.cfg,
 		Log:         b.log,
@@ -478,11 +504,6 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		Advertise: b.readvertise,
 		Started:   started,
 	})
-
-	cfg.Memory.BoundTables(&t.Topics.Memory, &t.Groups.Memory, &t.Offsets.Memory, &t.Filters.Memory, &t.Modes.Memory,
-		&b.stats.Memory, &b.clients.Registry.Memory, &b.clients.Locks.Memory,
-		b.store.QueueMemory(), b.acl.Memory(), b.pop.Memory(), b.pull.Memory())
-	return nil
 }
 
 // isBatchTopic tells dispatch whether a topic has batch consume queues. During recovery there is no master to query.

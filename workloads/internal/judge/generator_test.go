@@ -30,7 +30,8 @@ func pauseForGC(w *world) {
 
 func steal(overall, worst float64) func(*world) {
 	return func(w *world) {
-		w.Generators[0].Interference.CPU = interference.CPUUsage{Times: interference.CPUTimes{Steal: overall, Total: 1}, MaxSteal: worst}
+		times := interference.CPUTimes{Steal: overall, Total: 1}
+		w.Generators[0].Interference.CPU = interference.CPUUsage{Times: times, MaxSteal: worst}
 	}
 }
 

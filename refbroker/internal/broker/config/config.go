@@ -186,6 +186,8 @@ type LagSettings struct {
 }
 
 // Default returns Java's defaults: the host's name and address, and a store in ~/store.
+//
+//nolint:funlen // one line for each setting
 func Default() Config {
 	cpus := runtime.NumCPU()
 	ip := localAddress()
