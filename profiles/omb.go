@@ -118,7 +118,7 @@ func (d *ombDecoder) decodeGRPC() {
 		d.failf(d.root, "%s needs grpcEndpoint, the HOST:PORT of a proxy", ombGRPC)
 	}
 
-	p.EndpointProtocol = GRPC
+	p.Protocol = GRPC
 	p.AdminAccess.AccessKey, p.AdminAccess.SecretKey = d.credentialsOf("adminAccessKey", "adminSecretKey")
 	if d.LenientBool(d.root, d.markUsed("sendDelayMsg")) {
 		p.Producers.Delay = time.Duration(d.countOf("delayTimeInSec", 0, 3*24*3600)) * time.Second

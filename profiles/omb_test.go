@@ -32,10 +32,10 @@ func TestOMBDriverFiles(t *testing.T) {
 				"batchCQ", "accessKey", "x",
 			},
 		},
-		ombGRPCFile + "sendDelayMsg: false\ndelayTimeInSec: 9\n": {Endpoints: []string{"p:3"}, EndpointProtocol: GRPC,
+		ombGRPCFile + "sendDelayMsg: false\ndelayTimeInSec: 9\n": {Endpoints: []string{"p:3"}, Protocol: GRPC,
 			Ignored: []string{"delayTimeInSec"}},
 		ombGRPCFile + "sendDelayMsg: true\ndelayTimeInSec: 9\nadminAccessKey: root\nadminSecretKey: s\n": {
-			Endpoints: []string{"p:3"}, EndpointProtocol: GRPC, AdminAccess: Access{AccessKey: "root", SecretKey: "s"},
+			Endpoints: []string{"p:3"}, Protocol: GRPC, AdminAccess: Access{AccessKey: "root", SecretKey: "s"},
 			Producers: target.ProducerDefaults{Delay: 9 * time.Second},
 		},
 	} {

@@ -99,12 +99,9 @@ func (p *Profile) HasJavaProxy() bool {
 	return slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.IsProxy() && p.spec().KindOf(&n) == Java })
 }
 
-// ServesOnlyGRPC reports whether the profile says that its endpoints are gRPC ports, or starts Java's proxy in local
-// mode, which forwards no remoting request.
+// ServesOnlyGRPC reports whether the profile starts Java's proxy in local mode, which forwards no remoting request.
 func (p *Profile) ServesOnlyGRPC() bool {
-	return p.EndpointProtocol == GRPC || slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool {
-		return n.WithProxy && p.spec().KindOf(&n) == Java
-	})
+	return slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.WithProxy && p.spec().KindOf(&n) == Java })
 }
 
 // SetProxySetting sets a key for all proxies, in place of any value that the profile has for it.

@@ -445,7 +445,7 @@ func TestWrongPort(t *testing.T) {
 
 	runs.Wait()
 
-	for endpoint, want := range map[string]string{c.Proxy(): "grpc", c.RemotingProxy(): "client-go"} {
+	for endpoint, want := range map[string]string{c.Proxy(): "wire", c.RemotingProxy(): "client-go"} {
 		j, err := runner.Prepare(t.Context(),
 			runner.Options{Workload: "smoke.yaml", Profile: "external", Set: settingtest.Flags("endpoint=" + endpoint)})
 		if err != nil || j.Options.Driver != want {

@@ -97,12 +97,15 @@ type Spec struct {
 	// messages of others, without their namespace. "true" stands for all groups.
 	SharedGroups []string
 
+	// Protocol is what the load speaks to RocketMQ. It selects one port of a proxy that the profile starts, and one protocol of
+	// an endpoint that serves both. If it is empty, the endpoint decides; a prepared run has the result here.
+	Protocol Protocol
+
 	// Only a driver file of the OpenMessaging Benchmark sets the following.
 
-	EndpointProtocol Protocol // of Endpoints; "" if it is not known
-	AdminAccess      Access   // the user for admin requests, if it is not that of Access
-	Producers        ProducerDefaults
-	Ignored          []string // keys of the file that have no effect
+	AdminAccess Access // the user for admin requests, if it is not that of Access
+	Producers   ProducerDefaults
+	Ignored     []string // keys of the file that have no effect
 }
 
 // Pods selects pods in Kubernetes.

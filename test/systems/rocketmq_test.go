@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/profiles"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
@@ -64,7 +63,7 @@ func runOnRefbroker(t *testing.T, driverName string, s subject) {
 	harness.Must(t, err)
 	s.capabilities = capabilities
 
-	viaProxy := spec.Protocol == string(profiles.GRPC)
+	viaProxy := spec.Protocols[0] == driver.GRPC
 	network := &relayedNetwork{t: t}
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: viaProxy, Network: network, Broker: refbrokerSettings})
 	harness.Must(t, err)

@@ -18,6 +18,8 @@ type Capabilities struct {
 	InClient func(workloads.Feature) bool
 	// SingleQueue says that a topic has one queue, whatever the plan says.
 	SingleQueue bool
+	// SkipsTLSVerification says that the client cannot verify the certificates of servers, nor present one.
+	SkipsTLSVerification bool
 	// CheckLimits returns an error that states the limit if a value of a plan cannot be applied. It may be nil.
 	CheckLimits func(*workloads.Plan) error
 }

@@ -5,19 +5,27 @@ import (
 	"log/slog"
 )
 
+// Protocol is what a client speaks to RocketMQ. The endpoint of a run decides which one the run uses.
+type Protocol string
+
+// The protocols of RocketMQ's clients.
+const (
+	Remoting Protocol = "remoting" // of name servers, brokers and proxies
+	GRPC     Protocol = "gRPC"     // only of proxies
+)
+
 // Spec describes a driver. The package of each driver declares one, and a caller of package runner passes
 // its own in Options.OwnDrivers.
 type Spec struct {
 	Name    string   // by which users select the driver, and runs record it
 	Systems []string // the systems that the driver reaches, as profiles name them
-	// Protocol is "remoting" or "gRPC", and selects the port of a RocketMQ proxy. It is empty for other systems.
-	Protocol string
-	// SkipsTLSVerification is set if the client cannot verify the certificates of servers, nor present one.
-	SkipsTLSVerification bool
+	// Protocols has what the driver can speak to RocketMQ. It is empty for other systems.
+	Protocols []Protocol
 	// ClientKeys has the keys of Options.Client that the driver knows, so that errors can suggest them. It is optional.
 	ClientKeys []string
 
-	// Describe returns what the driver supports, or an error about Options.Client. It does no I/O, and gets no addresses.
+	// Describe returns what the driver supports over Options.Protocol, or an error about Options.Client. It does no I/O,
+	// and gets no addresses.
 	Describe func(Options) (Capabilities, error)
 	// New returns a driver, which the caller must close.
 	New func(Options) (Driver, error)
@@ -30,7 +38,8 @@ type Spec struct {
 
 // Options say how a driver and its Admin reach their target.
 type Options struct {
-	System string // one of Spec.Systems
+	System   string   // one of Spec.Systems
+	Protocol Protocol // the one of Spec.Protocols that the run speaks; empty for other systems than RocketMQ
 	// Addresses has host:port of the proxies or, without them, of the name servers. For a system that has neither, it
 	// has the brokers in the order of the profile.
 	Addresses          []string

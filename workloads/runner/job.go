@@ -13,11 +13,11 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/access"
 	"rmqbench/workloads/internal/build"
 	"rmqbench/workloads/internal/compat"
 	"rmqbench/workloads/internal/drivers"
+	"rmqbench/workloads/internal/fleet"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/overrides"
 	"rmqbench/workloads/internal/session"
@@ -38,12 +38,12 @@ type Job struct {
 	access   access.Access
 	operator profiles.Operator // carries out the faults of an external target
 
-	driver        driver.Spec
-	guessedDriver bool // the Remote must resolve AutoDriver again, because only the Remote can reach the target
+	driver    driver.Spec
+	requested fleet.Choice // a Remote's coordinator chooses again from this, because only it can reach the target
 }
 
 // Prepare loads the workload and the profile, and checks that the workload, the profile and the driver are compatible. It
-// starts nothing, but may connect to an external target to resolve AutoDriver. Errors in the input wrap ErrUsage; errors in
+// starts nothing, but may connect to an external target to learn its protocol. Errors in the input wrap ErrUsage; errors in
 // the workload file also wrap *language.Errors.
 func Prepare(ctx context.Context, o Options) (*Job, error) {
 	j := &Job{Options: o}
@@ -66,11 +66,6 @@ func (j *Job) prepare(ctx context.Context) error {
 		return err
 	}
 
-	j.resolveAutoDriver(ctx)
-	if err := access.CheckDriver(j.Profile, j.driver); err != nil {
-		return err
-	}
-
 	// Missing jars are not an error yet. Starting the nodes downloads the jars, or fails.
 	settingWarnings, err := loader.Check(ctx, j.Plan)
 	if err != nil && !errors.Is(err, javadist.ErrNoJava) {
@@ -84,7 +79,8 @@ func (j *Job) prepare(ctx context.Context) error {
 		return err
 	}
 
-	if j.Warnings, err = compat.Check(j.Plan, j.Profile, j.driver); err != nil {
+	j.requested = fleet.Choice{Driver: j.Options.Driver, Protocol: j.Profile.Protocol}
+	if err := j.chooseDriver(ctx); err != nil {
 		return err
 	}
 	j.Warnings = append(j.Warnings, settingWarnings...)
@@ -129,20 +125,27 @@ func (j *Job) loadFiles(ctx context.Context) (*overrides.Loader, error) {
 	return loader, err
 }
 
-// resolveAutoDriver chooses the driver if the caller has left the choice.
-func (j *Job) resolveAutoDriver(ctx context.Context) {
-	o := &j.Options
-	if o.Driver != AutoDriver {
-		return
-	}
-
-	j.guessedDriver = o.isRemote()
-	if o.DryRun || j.guessedDriver {
-		j.driver = drivers.Guess(j.Profile)
+// chooseDriver decides the run's protocol, and its driver if the caller has left that choice. It then checks that they fit
+// the plan and the profile.
+func (j *Job) chooseDriver(ctx context.Context) error {
+	o, p := &j.Options, j.Profile
+	if o.DryRun || o.isRemote() {
+		j.driver, p.Protocol = drivers.Guess(j.driver, p)
 	} else {
-		j.driver = drivers.Choose(ctx, j.Profile, wire.Access{})
+		j.driver, p.Protocol = drivers.Choose(ctx, j.driver, p, j.access.Load)
 	}
 	o.Driver = j.driver.Name
+
+	capabilities, err := drivers.Capabilities(j.driver, p)
+	if err != nil {
+		return usage.Wrap(err)
+	}
+	if err := access.CheckDriver(p, o.Driver, capabilities); err != nil {
+		return err
+	}
+
+	j.Warnings, err = compat.Check(j.Plan, p, j.driver)
+	return err
 }
 
 // recordedSettings returns the settings by which the job's runs are told from others. They have no secrets. maxDisk is left

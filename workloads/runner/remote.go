@@ -12,7 +12,6 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/access"
-	"rmqbench/workloads/internal/compat"
 	"rmqbench/workloads/internal/drivers"
 	"rmqbench/workloads/internal/fleet"
 	"rmqbench/workloads/internal/session"
@@ -72,14 +71,14 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 	o.Console.Interrupts.BeforeExit(func() { _ = restore() })
 
 	request := fleet.Request{
-		Job:           j.fleetJob(j.Plan),
-		ID:            r.record.ID,
-		Workload:      j.workload,
-		Warnings:      j.Warnings,
-		GuessedDriver: j.guessedDriver,
-		Verbose:       o.Console.Verbose,
-		Pprof:         o.Pprof,
-		WantsBrokers:  r.observer.wantsBrokers,
+		Job:          j.fleetJob(j.Plan),
+		ID:           r.record.ID,
+		Workload:     j.workload,
+		Warnings:     j.Warnings,
+		Requested:    j.requested,
+		Verbose:      o.Console.Verbose,
+		Pprof:        o.Pprof,
+		WantsBrokers: r.observer.wantsBrokers,
 	}
 	caller := fleet.Caller{
 		Dir:        r.dir,
@@ -146,10 +145,8 @@ func (r *run) executeForRemote(ctx context.Context, request fleet.Request) error
 	defer r.observer.flush() // the end of the run must be its last event
 	r.observer.wantsBrokers = request.WantsBrokers
 
-	if request.GuessedDriver {
-		if err := r.correctDriver(); err != nil {
-			return err
-		}
+	if err := r.correctGuess(request.Requested); err != nil {
+		return err
 	}
 	if err := r.createRecord(request.ID); err != nil {
 		return err
@@ -164,17 +161,23 @@ func (r *run) executeForRemote(ctx context.Context, request fleet.Request) error
 	return errors.Join(problem, r.writer.Save(r.record), r.writer.Close())
 }
 
-// correctDriver replaces the Remote's guess with the driver that the endpoint needs.
-func (r *run) correctDriver() (err error) {
+// correctGuess replaces the driver and the protocol that the Remote has guessed with those that the endpoint needs.
+func (r *run) correctGuess(requested fleet.Choice) (err error) {
 	j := r.job
-	needed := drivers.Choose(r.abortContext(), j.Profile, j.access.Load)
-	if needed.Name == j.driver.Name {
-		return nil
+	guessed := j.Profile.Protocol
+	warnings := j.Warnings
+
+	j.Profile.Protocol = requested.Protocol
+	if j.driver, err = drivers.Find(requested.Driver); err != nil {
+		return err
 	}
 
-	r.observer.Note(i18n.Sprintf("The endpoint needs the driver %s.", needed.Name))
-	j.driver = needed
-	j.Options.Driver = needed.Name
-	j.Warnings, err = compat.Check(j.Plan, j.Profile, needed)
+	err = j.chooseDriver(r.abortContext())
+	if j.Profile.Protocol == guessed {
+		j.Warnings = warnings // the Remote knows more of them
+		return err
+	}
+
+	r.observer.Note(i18n.Sprintf("The endpoint needs the driver %s.", j.driver.Name))
 	return err
 }

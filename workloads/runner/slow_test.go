@@ -58,7 +58,7 @@ func TestRemoteCredentialsAndDriver(t *testing.T) {
 	if rec, err = job.WithOut(t.TempDir()).Run(t.Context(), nil); err != nil {
 		t.Fatal(err)
 	}
-	if job.Options.Driver != DefaultDriver || rec.Run.Driver != "grpc" || rec.Run.Ledger.Acked == 0 {
+	if job.Options.Driver != DefaultDriver || rec.Run.Driver != "wire" || rec.Run.Ledger.Acked == 0 {
 		t.Errorf("the guess was %s, the driver %s; %+v", job.Options.Driver, rec.Run.Driver, rec.Run.Ledger)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/compat"
 	"rmqbench/workloads/internal/drivers"
 	"rmqbench/workloads/internal/inforce"
@@ -37,6 +38,7 @@ func Validate(ctx context.Context, o Options) (plan *workloads.Plan, warnings []
 		return nil, nil, usage.Wrap(err)
 	}
 
+	_, profile.Protocol = drivers.Guess(spec, profile) // without a named driver, any driver may run the workload
 	if o.Profile == "" {
 		err = compat.CheckDriver(plan, profile, spec)
 	} else {
@@ -70,7 +72,8 @@ func CheckDefaults(plan *workloads.Plan, console Console) (warnings []Message, e
 		return nil, err
 	}
 
-	spec, _ := BuiltInDriver(DefaultDriver)
+	var spec driver.Spec
+	spec, profile.Protocol = drivers.Guess(spec, profile)
 	warnings, err = compat.Check(plan, profile, spec)
 	return warnings, console.reword(err)
 }

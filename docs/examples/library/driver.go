@@ -16,10 +16,10 @@ type counters struct{ sent, received atomic.Int64 }
 // client library has the same parts.
 func countingSpec(counted *counters) driver.Spec {
 	return driver.Spec{
-		Name:     "counting",
-		Systems:  []string{"rocketmq"},
-		Protocol: "remoting",
-		Describe: describe,
+		Name:      "counting",
+		Systems:   []string{"rocketmq"},
+		Protocols: []driver.Protocol{driver.Remoting},
+		Describe:  describe,
 		New: func(options driver.Options) (driver.Driver, error) {
 			client, err := wire.Spec.New(options)
 			if err != nil {

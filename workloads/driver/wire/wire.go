@@ -50,11 +50,11 @@ type Options struct {
 // Name is what the driver is called on the command line.
 const Name = "wire"
 
-// Spec describes the driver.
+// Spec describes the driver on the remoting protocol. The built-in driver of this name also speaks gRPC.
 var Spec = driver.Spec{
 	Name:       Name,
 	Systems:    []string{"rocketmq"},
-	Protocol:   "remoting",
+	Protocols:  []driver.Protocol{driver.Remoting},
 	ClientKeys: []string{serializeTypeOption},
 	Describe:   describe,
 	New: func(o driver.Options) (driver.Driver, error) {

@@ -110,14 +110,14 @@ func newClientAccess(a profiles.Access) (wire.Access, error) {
 	return access, nil
 }
 
-// CheckDriver returns a usage error if p has TLS files that the driver would ignore.
-func CheckDriver(p *profiles.Profile, spec driver.Spec) error {
+// CheckDriver returns a usage error if p has TLS files that the driver with a name and these capabilities would ignore.
+func CheckDriver(p *profiles.Profile, name string, capabilities driver.Capabilities) error {
 	switch {
-	case !spec.SkipsTLSVerification:
+	case !capabilities.SkipsTLSVerification:
 	case p.Access.CA != "":
-		return usage.Errorf("tlsCA: the driver %s does not verify certificates; omit tlsCA, or use --driver wire", spec.Name)
+		return usage.Errorf("tlsCA: the driver %s does not verify certificates; omit tlsCA, or use --driver wire", name)
 	case p.Access.Cert != "":
-		return usage.Errorf("tlsCert: the driver %s cannot present a certificate; use --driver wire", spec.Name)
+		return usage.Errorf("tlsCert: the driver %s cannot present a certificate; use --driver wire", name)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func Check(plan *workloads.Plan, p *profiles.Profile, spec driver.Spec) (warning
 	if err := cmp.Or(checkProxies(plan, p, spec), driver.CheckPlan(plan, capabilities, TargetCapabilities(p))); err != nil {
 		return nil, usage.Wrap(err)
 	}
-	if err := cmp.Or(checkPopLimits(plan, p, spec), checkBrokerNames(plan, p.Topology()), checkFaults(plan, p)); err != nil {
+	if err := cmp.Or(checkPopLimits(plan, p), checkBrokerNames(plan, p.Topology()), checkFaults(plan, p)); err != nil {
 		return nil, usage.Wrap(err)
 	}
 
@@ -96,12 +96,12 @@ func checkRocketMQLimits(plan *workloads.Plan) error {
 }
 
 // checkPopLimits returns an error for settings that RocketMQ does not apply to POP consumers. All gRPC consumers use POP.
-func checkPopLimits(plan *workloads.Plan, p *profiles.Profile, spec driver.Spec) error {
+func checkPopLimits(plan *workloads.Plan, p *profiles.Profile) error {
 	if !p.IsRocketMQ() {
 		return nil
 	}
 
-	overGRPC := drivers.ProtocolOf(spec) == profiles.GRPC
+	overGRPC := p.Protocol == profiles.GRPC
 	const maxPopBatch = 32
 	for _, c := range plan.Consumers {
 		switch {

@@ -10,11 +10,15 @@ import (
 
 // checkProxies returns an error if the proxies that a profile starts cannot serve a plan through the driver.
 func checkProxies(plan *workloads.Plan, p *profiles.Profile, spec driver.Spec) error {
-	switch protocol := drivers.ProtocolOf(spec); {
-	case protocol == profiles.GRPC && !p.UsesProxy():
+	switch {
+	case spec.Name == "" || !p.IsRocketMQ():
+		return nil
+	case p.Protocol != "" && !drivers.Speaks(spec, p.Protocol):
+		return i18n.Errorf("profile %s cannot serve the driver %s: %s", p.Name, spec.Name, LocalModeAdvice())
+	case p.Protocol == profiles.GRPC && !p.UsesProxy():
 		return i18n.Errorf("the driver %s needs a proxy, and profile %s has none: use --profile go-proxy, "+
 			"or --endpoint HOST:PORT for a running one", spec.Name, p.Name)
-	case protocol != profiles.Remoting:
+	case p.Protocol != profiles.Remoting:
 		return nil
 	case p.ServesOnlyGRPC():
 		return i18n.Errorf("profile %s cannot serve the driver %s: %s", p.Name, spec.Name, LocalModeAdvice())

@@ -5,7 +5,6 @@
 package drivers
 
 import (
-	"context"
 	"log/slog"
 	"slices"
 	"strings"
@@ -34,7 +33,23 @@ const (
 )
 
 // builtIn lists the drivers. The last driver of a system must support every feature that its other drivers support.
-var builtIn = []driver.Spec{clientgo.Spec, clientgrpc.Spec, grpc.Spec, wire.Spec, amqp.Spec, amqp091.Spec, kafka.Spec}
+var builtIn = []driver.Spec{clientgo.Spec, clientgrpc.Spec, grpc.Spec, wireSpec(), amqp.Spec, amqp091.Spec, kafka.Spec}
+
+// wireSpec joins the two packages of the driver wire, each of which speaks one protocol.
+func wireSpec() driver.Spec {
+	specOf := func(o driver.Options) driver.Spec {
+		if o.Protocol == driver.GRPC {
+			return grpc.Spec
+		}
+		return wire.Spec
+	}
+
+	joined := wire.Spec
+	joined.Protocols = []driver.Protocol{driver.Remoting, driver.GRPC}
+	joined.Describe = func(o driver.Options) (driver.Capabilities, error) { return specOf(o).Describe(o) }
+	joined.New = func(o driver.Options) (driver.Driver, error) { return specOf(o).New(o) }
+	return joined
+}
 
 // Names returns the names of the built-in drivers, RocketMQ's first.
 func Names() []string { return namesOf(builtIn) }
@@ -69,15 +84,15 @@ func Find(name string, own ...driver.Spec) (driver.Spec, error) {
 func checkOwn(spec driver.Spec) error {
 	reachesRocketMQ := slices.Contains(spec.Systems, target.RocketMQ.String())
 	reachesOthers := slices.ContainsFunc(spec.Systems, func(system string) bool { return system != target.RocketMQ.String() })
-	protocol := ProtocolOf(spec)
+	hasProtocol := Speaks(spec, profiles.Remoting) || Speaks(spec, profiles.GRPC)
 
 	switch {
 	case spec.Name == "" || spec.Name == Auto || IsBuiltIn(spec.Name): // runs are compared by the names of their drivers
 		return usage.Errorf("the driver %q needs a name of its own in Spec.Name", spec.Name)
 	case len(spec.Systems) == 0 || spec.Describe == nil || spec.New == nil:
 		return usage.Errorf("the driver %s needs %s", spec.Name, "Spec.Systems, Spec.Describe, Spec.New")
-	case reachesRocketMQ && protocol != profiles.Remoting && protocol != profiles.GRPC:
-		return usage.Errorf("the driver %s needs %s", spec.Name, "Spec.Protocol (remoting, gRPC)")
+	case reachesRocketMQ && !hasProtocol:
+		return usage.Errorf("the driver %s needs %s", spec.Name, "Spec.Protocols (driver.Remoting, driver.GRPC)")
 	case reachesOthers && spec.NewAdmin == nil:
 		return usage.Errorf("the driver %s needs %s", spec.Name, "Spec.NewAdmin")
 	}
@@ -87,12 +102,14 @@ func checkOwn(spec driver.Spec) error {
 // IsBuiltIn reports whether every build of this module has a driver of that name.
 func IsBuiltIn(name string) bool { return slices.Contains(Names(), name) }
 
-// ProtocolOf returns the protocol that a driver speaks to RocketMQ, or "" for a driver of another system.
-func ProtocolOf(spec driver.Spec) profiles.Protocol { return profiles.Protocol(spec.Protocol) }
+// Speaks reports whether a driver can speak a protocol.
+func Speaks(spec driver.Spec, protocol profiles.Protocol) bool {
+	return slices.Contains(spec.Protocols, driver.Protocol(protocol))
+}
 
 // Speaking lists the built-in drivers that speak a protocol, for a message.
 func Speaking(protocol profiles.Protocol) i18n.Message {
-	speaking := slices.DeleteFunc(slices.Clone(builtIn), func(spec driver.Spec) bool { return ProtocolOf(spec) != protocol })
+	speaking := slices.DeleteFunc(slices.Clone(builtIn), func(spec driver.Spec) bool { return !Speaks(spec, protocol) })
 	return i18n.Join(i18n.Plains(namesOf(speaking)), " or ")
 }
 
@@ -119,44 +136,11 @@ func MostCapable(p *profiles.Profile) driver.Spec {
 	return all[len(all)-1]
 }
 
-// Choose resolves Auto: for RocketMQ to Default, or to the driver grpc if the target serves only gRPC. The protocol of
-// the first endpoint that responds decides.
-func Choose(ctx context.Context, p *profiles.Profile, access wire.Access) driver.Spec {
-	if !reaches(clientgo.Spec, p) {
-		return reaching(p)[0]
-	}
-
-	for _, address := range p.Endpoints {
-		if service, _, err := access.Identify(ctx, address, false); err == nil {
-			return rocketMQDriver(service == wire.ServiceGRPC)
-		}
-	}
-	return rocketMQDriver(p.ServesOnlyGRPC())
-}
-
-// Guess is Choose without a connection. It assumes that an endpoint on the default gRPC port serves only gRPC.
-func Guess(p *profiles.Profile) driver.Spec {
-	if !reaches(clientgo.Spec, p) {
-		return reaching(p)[0]
-	}
-
-	if n := len(p.Endpoints); n > 0 {
-		return rocketMQDriver(strings.HasSuffix(p.Endpoints[n-1], ":8081"))
-	}
-	return rocketMQDriver(p.ServesOnlyGRPC())
-}
-
-func rocketMQDriver(onlyGRPC bool) driver.Spec {
-	if onlyGRPC {
-		return grpc.Spec
-	}
-	return clientgo.Spec
-}
-
 // Options returns the options with which a driver reaches the target of p at addresses.
 func Options(p *profiles.Profile, access wire.Access, addresses []string, log *slog.Logger) driver.Options {
 	return driver.Options{
 		System:     p.System.String(),
+		Protocol:   driver.Protocol(p.Protocol),
 		Addresses:  addresses,
 		User:       p.Access.AccessKey,
 		Password:   p.Access.SecretKey,

@@ -11,7 +11,7 @@ import (
 	"rmqbench/workloads/internal/usage"
 )
 
-// A Spec names its systems and its protocol as strings, which the compiler does not check.
+// A Spec names its systems as strings, which the compiler does not check.
 func TestDriverSpecs(t *testing.T) {
 	t.Parallel()
 
@@ -25,7 +25,7 @@ func TestDriverSpecs(t *testing.T) {
 				t.Errorf("%s: %v", d.Name, err)
 			}
 
-			hasProtocol := d.Protocol == string(profiles.Remoting) || d.Protocol == string(profiles.GRPC)
+			hasProtocol := Speaks(d, profiles.Remoting) || Speaks(d, profiles.GRPC)
 			if hasAdmin := d.NewAdmin != nil && d.Port != 0; d.New == nil || hasProtocol != p.IsRocketMQ() || hasAdmin == p.IsRocketMQ() {
 				t.Errorf("the Spec does not fit %s: %+v", system, d)
 			}
@@ -41,7 +41,7 @@ func TestFindOwnDriver(t *testing.T) {
 		"":                  func(*driver.Spec) {},
 		"a name of its own": func(s *driver.Spec) { s.Name = wire.Name },
 		"Spec.New":          func(s *driver.Spec) { s.New = nil },
-		"Spec.Protocol":     func(s *driver.Spec) { s.Protocol = "" },
+		"Spec.Protocols":    func(s *driver.Spec) { s.Protocols = nil },
 		"Spec.NewAdmin":     func(s *driver.Spec) { s.Systems = []string{"kafka"} },
 	} {
 		own := wire.Spec

@@ -24,10 +24,19 @@ type Request struct {
 	Workload results.Workload
 	Warnings []i18n.Message
 
-	GuessedDriver bool // the coordinator must choose the driver again, because only it can reach the target
-	Verbose       bool // the caller wants the errors of clients as notes
-	Pprof         bool // the caller wants profiles
-	WantsBrokers  bool // the caller wants calls of BrokersQueried
+	// Requested is what the user has asked for. Job has a guess, which the coordinator corrects, because only it can reach
+	// the target.
+	Requested Choice
+
+	Verbose      bool // the caller wants the errors of clients as notes
+	Pprof        bool // the caller wants profiles
+	WantsBrokers bool // the caller wants calls of BrokersQueried
+}
+
+// Choice is the driver and the protocol of a run, before the endpoint has decided what the user left open.
+type Choice struct {
+	Driver   string            // may be drivers.Auto
+	Protocol profiles.Protocol // may be empty
 }
 
 // Caller is the user's side of a remote run. The user's process gives one to Remote.Execute, and the coordinator's run

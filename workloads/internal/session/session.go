@@ -23,7 +23,6 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/access"
 	"rmqbench/workloads/internal/diagnosis"
-	"rmqbench/workloads/internal/drivers"
 	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/sampling"
@@ -50,7 +49,7 @@ type Config struct {
 	Log  *slog.Logger
 }
 
-func (c *Config) protocol() profiles.Protocol { return drivers.ProtocolOf(c.Driver) }
+func (c *Config) protocol() profiles.Protocol { return c.Profile.Protocol }
 
 // clusterOptions returns the options that every kind of target starts or attaches its cluster with.
 func (c *Config) clusterOptions() profiles.Options {

@@ -44,6 +44,8 @@ func prepareOn(nodes []results.Node, workload, profile, driver string, set ...st
 	if err = cmp.Or(planErr, setErr, driverErr, err); err != nil {
 		return r, nil, err
 	}
+
+	_, p.Protocol = drivers.Guess(spec, p)
 	if r.Warnings, err = compat.Check(plan, p, spec); err != nil {
 		return r, nil, err
 	}

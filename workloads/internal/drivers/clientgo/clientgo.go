@@ -82,12 +82,11 @@ const Name = "client-go"
 
 // Spec describes the driver.
 var Spec = driver.Spec{
-	Name:                 Name,
-	Systems:              []string{"rocketmq"},
-	Protocol:             "remoting",
-	SkipsTLSVerification: true,
-	Describe:             rocketmq.WithoutOptions(Name, Capabilities),
-	New:                  func(o driver.Options) (driver.Driver, error) { return New(o) },
+	Name:      Name,
+	Systems:   []string{"rocketmq"},
+	Protocols: []driver.Protocol{driver.Remoting},
+	Describe:  rocketmq.WithoutOptions(Name, Capabilities),
+	New:       func(o driver.Options) (driver.Driver, error) { return New(o) },
 }
 
 const neverCompress = math.MaxInt
@@ -96,8 +95,9 @@ var noPop = i18n.Sprintf("client-go has no POP consumer; use the driver wire, or
 
 // Capabilities declares that the driver supports every feature except POP consumers, LZ4 and Zstandard.
 var Capabilities = driver.Capabilities{
-	Provider:    i18n.Sprintf("the driver %s", Name),
-	CheckLimits: checkLimits,
+	Provider:             i18n.Sprintf("the driver %s", Name),
+	SkipsTLSVerification: true,
+	CheckLimits:          checkLimits,
 	Unsupported: func(f workloads.Feature) i18n.Message {
 		switch f {
 		case workloads.LZ4AndZstdBodies:

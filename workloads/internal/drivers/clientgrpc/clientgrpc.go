@@ -34,11 +34,11 @@ const Name = "client-grpc"
 
 // Spec describes the driver.
 var Spec = driver.Spec{
-	Name:     Name,
-	Systems:  []string{"rocketmq"},
-	Protocol: "gRPC",
-	Describe: rocketmq.WithoutOptions(Name, Capabilities),
-	New:      func(o driver.Options) (driver.Driver, error) { return New(o) },
+	Name:      Name,
+	Systems:   []string{"rocketmq"},
+	Protocols: []driver.Protocol{driver.GRPC},
+	Describe:  rocketmq.WithoutOptions(Name, Capabilities),
+	New:       func(o driver.Options) (driver.Driver, error) { return New(o) },
 }
 
 // Capabilities declares what the client lacks, beyond what the protocol does.

@@ -26,11 +26,11 @@ const Name = "grpc"
 
 // Spec describes the driver.
 var Spec = driver.Spec{
-	Name:     Name,
-	Systems:  []string{"rocketmq"},
-	Protocol: "gRPC",
-	Describe: rocketmq.WithoutOptions(Name, Capabilities),
-	New:      func(o driver.Options) (driver.Driver, error) { return New(o) },
+	Name:      Name,
+	Systems:   []string{"rocketmq"},
+	Protocols: []driver.Protocol{driver.GRPC},
+	Describe:  rocketmq.WithoutOptions(Name, Capabilities),
+	New:       func(o driver.Options) (driver.Driver, error) { return New(o) },
 }
 
 // Capabilities declares that the driver supports all that the protocol does.

@@ -107,7 +107,7 @@ func mostCapableDriver(p *profiles.Profile) (last driver.Spec) {
 func entryPoints(p *profiles.Profile, cluster profiles.Cluster, spec driver.Spec) (addresses []string) {
 	switch {
 	case p.UsesProxy():
-		return cluster.Endpoints(profiles.Protocol(spec.Protocol))
+		return cluster.Endpoints(profiles.Protocol(spec.Protocols[0]))
 	case p.System.HasNameServers():
 		return cluster.NameServers()
 	}
