@@ -20,6 +20,7 @@ type Run struct {
 	Workload    Workload         `json:"workload"`
 	Profile     Profile          `json:"profile"`
 	Driver      string           `json:"driver"`
+	Client      string           `json:"client,omitempty"` // the library that client-java ran, such as "rocketmq-client 5.3.3"
 	Environment Environment      `json:"environment"`
 	Started     time.Time        `json:"started"`
 	Finished    time.Time        `json:"finished"` // 0001-01-01T00:00:00Z while the run goes on, or if the generator was killed

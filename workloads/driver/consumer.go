@@ -32,6 +32,8 @@ type ConsumerConfig struct {
 	PullBatch    int  // messages per pull, or the prefetch; 0: the client's default
 	MaxReconsume int  // retries before a message goes to the dead letter queue; 0: 16
 	Invisible    time.Duration
+	// OthersWithin is how much later than this member the last of Together starts. It is 0 unless the driver is a RoutePoller.
+	OthersWithin time.Duration
 	// Stagger, in [0, 1), keeps members that start together out of step. It is the share of a
 	// period by which the driver's own periodic requests, such as offset commits, come early.
 	Stagger float64

@@ -77,6 +77,14 @@ type ConnectionCounter interface {
 	ConnectionsPerClient(servers int) int
 }
 
+// RoutePoller is a Driver whose clients each refresh their routes at a fixed interval, counted from their own start. The
+// outage of such a client depends on where in that interval a fault falls, so a run with faults spreads the starts of its
+// clients over the interval.
+type RoutePoller interface {
+	// RoutePollInterval returns that interval, or 0 if the clients have none with the driver's options.
+	RoutePollInterval() time.Duration
+}
+
 // DefaultInvisible is the invisible time that proxies give to push consumers.
 const DefaultInvisible = time.Minute
 

@@ -22,7 +22,7 @@ import (
 func (c *consumer) allocate(group, me string, queues []*primitive.MessageQueue, members []string) []*primitive.MessageQueue {
 	topics := max(1, c.cfg.TopicCount)
 	waitsForOthers := c.cfg.Mode == driver.Orderly || topics > 1
-	joinTimeout := groupJoinTimeout + time.Duration(topics)*joinTimePerTopic
+	joinTimeout := c.cfg.OthersWithin + groupJoinTimeout + time.Duration(topics)*joinTimePerTopic
 	if waitsForOthers && len(members) < c.cfg.Together && time.Since(c.began) < joinTimeout {
 		return nil
 	}

@@ -67,6 +67,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/apache/rocketmq-client-go/v2/primitive"
 	client "github.com/apache/rocketmq-client-go/v2/producer"
@@ -171,6 +172,10 @@ func resolveAddress(addr string) (string, error) {
 	}
 	return net.JoinHostPort(ips[0].String(), port), nil
 }
+
+// RoutePollInterval implements driver.RoutePoller. Each client instance starts a timer of its own, whose interval
+// (_PullNameServerInterval) cannot be set.
+func (*Driver) RoutePollInterval() time.Duration { return 30 * time.Second }
 
 // resolver passes the addresses to the client, which copies them.
 func (d *Driver) resolver() primitive.NsResolver {
