@@ -127,8 +127,7 @@ func run(ctx context.Context, o options) error {
 	}
 
 	headers := map[bool]string{false: "JSON", true: "binary"}[o.binary]
-	fmt.Printf("\nMedians of %d interleaved rounds of %s, with %s headers, after %s in all.\n%s\n%s\n%s%s",
-		o.rounds, o.duration, headers, time.Since(began).Round(time.Second), legend,
-		resultsTable(lines, cpuMetric, p99Metric).Text(), growthTable(lines).Text(), notesList(lines))
+	fmt.Printf("\nMedians of %d interleaved rounds of %s, with %s headers, after %s in all.\n%s\n%s",
+		o.rounds, o.duration, headers, time.Since(began).Round(time.Second), legend, formatResults(lines))
 	return err
 }

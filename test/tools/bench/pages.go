@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -70,10 +71,15 @@ func (p pages) plots() map[string]string {
 	return files
 }
 
-// rows returns the table of all rows that are not points of a curve.
+// rows returns the table of all rows that are not points of a curve, and not about the driver client-java.
 func (p pages) rows() string {
-	lines := slices.DeleteFunc(slices.Clone(p.lines), func(l line) bool { return l.row.curve != nil })
+	lines := slices.DeleteFunc(slices.Clone(p.lines), func(l line) bool { return l.row.curve != nil || isClientLine(l) })
 	return resultsTable(lines, cpuMetric).Markdown() + "\n" + legend + "\n" + notesList(lines)
+}
+
+// client returns the comparison of the driver client-java with a bare loop.
+func (p pages) client() string {
+	return cmp.Or(clientTable(p.lines).Markdown(), "The comparison has not been measured.\n")
 }
 
 // growth returns the plots and the table of the curves.

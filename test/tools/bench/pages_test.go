@@ -102,7 +102,7 @@ func TestGenerate(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	page := pageWithParts("rows", "growth", "circumstances")
+	page := pageWithParts("rows", "growth", "client", "circumstances")
 	repository := fstest.MapFS{benchmarksPage: page}
 	files, err := data.generate(repository, all)
 	if err != nil {

@@ -105,6 +105,7 @@ func publish(ctx context.Context, o options) (failed error) {
 		}
 
 		fmt.Fprintf(os.Stderr, "%s is saved, after %s\n", due[i].name, record.To.Sub(record.From))
+		fmt.Print(formatResults(data.lines(due[i : i+1])))
 	}
 
 	return cmp.Or(failed, ctx.Err())
@@ -159,8 +160,8 @@ func (d dataset) save(root string) error {
 // generate returns the content of each file that shows the data, by its name in the repository.
 func (d dataset) generate(repository fs.FS, all []stage) (map[string]string, error) {
 	p := pages{d, d.lines(all)}
-	files, err := replaceParts(repository,
-		map[string]map[string]string{benchmarksPage: {"rows": p.rows(), "growth": p.growth(), "circumstances": p.circumstances()}})
+	parts := map[string]string{"rows": p.rows(), "growth": p.growth(), "client": p.client(), "circumstances": p.circumstances()}
+	files, err := replaceParts(repository, map[string]map[string]string{benchmarksPage: parts})
 	if err != nil {
 		return nil, err
 	}

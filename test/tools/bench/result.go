@@ -135,6 +135,8 @@ func (r result) verdict() string {
 		return fmt.Sprintf("%g×: %s", factor, metOrMissed(java.Ratio >= factor))
 	case r.metric == valueMetric && g.atMost > 0 && len(r.values(goName)) > 0:
 		return fmt.Sprintf("at most %s: %s", formatNumber(g.atMost, r.unit().digits), metOrMissed(r.median(goName) <= g.atMost))
+	case r.metric == valueMetric && g.atLeast > 0 && len(r.values(goName)) > 0:
+		return fmt.Sprintf("at least %s: %s", formatNumber(g.atLeast, r.unit().digits), metOrMissed(r.median(goName) >= g.atLeast))
 	}
 
 	return ""

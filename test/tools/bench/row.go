@@ -34,6 +34,7 @@ var stages = []stage{
 	topicsStage,
 	heapStage,
 	hugeStage,
+	clientStage,
 }
 
 // stage is one setup of the brokers. Its rows share the broker processes, or start their own.
@@ -86,9 +87,10 @@ const warmUpRound = -1
 
 // goal is what refbroker has to reach at a row. Factors refer to the better version of Java. Zero fields set no goal.
 type goal struct {
-	value  float64 // factor by which the row's value is better than Java's
-	cpu    float64 // Java's CPU time per message, divided by refbroker's
-	atMost float64 // bound on refbroker's value
+	value float64 // factor by which the row's value is better than Java's
+	cpu   float64 // Java's CPU time per message, divided by refbroker's
+
+	atMost, atLeast float64 // bounds on the value that is measured on refbroker
 }
 
 // curve shows how the CPU time per message grows with one property of the load.

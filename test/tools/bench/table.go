@@ -17,6 +17,13 @@ func heading(target string) string {
 	return map[string]string{goName: "Go", oldName: "old Go"}[target]
 }
 
+// formatResults returns all tables and notes of the lines, for a terminal.
+func formatResults(lines []line) string {
+	ofBrokers := slices.DeleteFunc(slices.Clone(lines), isClientLine)
+	return resultsTable(ofBrokers, cpuMetric, p99Metric).Text() + "\n" + growthTable(lines).Text() + clientTable(lines).Text() +
+		notesList(lines)
+}
+
 // resultsTable has a row for each line, and below it one for each of the further metrics that the line has.
 func resultsTable(lines []line, further ...metric) compare.Table {
 	targets := targetNames(lines)

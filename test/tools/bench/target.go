@@ -57,6 +57,8 @@ type target struct {
 	disk      *os.File // of the limit that is a bare disk
 	stopLimit func()   // stops the limit
 
+	bareLoop *bareLoop // of clientStage
+
 	checkpoint      []byte        // the file from which each round of the recovery row starts; nil: there is none
 	timerScheduling time.Duration // how long the last measurement of the timer row took to schedule its messages
 }
@@ -161,6 +163,11 @@ func (t *target) stop() error { return t.stopWithin(stopTimeout) }
 
 // stopWithin stops the nodes, and kills those that take longer.
 func (t *target) stopWithin(timeout time.Duration) error {
+	if t.bareLoop != nil {
+		t.bareLoop.stop()
+		t.bareLoop = nil
+	}
+
 	if t.client != nil {
 		t.client.Close()
 		t.driver.Close() //nolint:errcheck // no request is outstanding

@@ -62,15 +62,9 @@ func workloadStage(workload string, wanted ...workloadResult) stage {
 	return s
 }
 
-// runWorkload runs a workload until the run says something about the target, at most three times. A warm-up is one short run.
+// runWorkload runs a workload of the library with the driver wire. A warm-up is one short run.
 func (t *target) runWorkload(ctx context.Context, workload string) (*results.Record, error) {
-	o := runner.Options{
-		Workload: workload,
-		Profile:  profiles.ExternalName,
-		Driver:   wire.Name,
-		Out:      filepath.Join(t.dir, "run"),
-		Set:      runner.Settings{{Path: "namesrv", Value: strings.Join(t.cluster.NameServers(), ";")}},
-	}
+	o := t.runOptions(workload, wire.Name)
 	if !t.bench.binary {
 		o.Set = append(o.Set, runner.Setting{Path: "client.serializeType", Value: "JSON"})
 	}
@@ -78,6 +72,22 @@ func (t *target) runWorkload(ctx context.Context, workload string) (*results.Rec
 		o.Set = append(o.Set, runner.Setting{Path: "scale", Value: "0.2"})
 	}
 
+	return t.runUntilValid(ctx, o)
+}
+
+// runOptions returns the options of a run on the target's running cluster.
+func (t *target) runOptions(workload, driver string) runner.Options {
+	return runner.Options{
+		Workload: workload,
+		Profile:  profiles.ExternalName,
+		Driver:   driver,
+		Out:      filepath.Join(t.dir, "run"),
+		Set:      runner.Settings{{Path: "namesrv", Value: strings.Join(t.cluster.NameServers(), ";")}},
+	}
+}
+
+// runUntilValid repeats a run until it says something about the target, at most three times. It does not repeat a warm-up.
+func (t *target) runUntilValid(ctx context.Context, o runner.Options) (*results.Record, error) {
 	for attempt := 1; ; attempt++ {
 		if err := os.RemoveAll(o.Out); err != nil {
 			return nil, err
@@ -94,7 +104,7 @@ func (t *target) runWorkload(ctx context.Context, workload string) (*results.Rec
 			return record, err
 		}
 
-		fmt.Fprintf(os.Stderr, "%s on %s is repeated: %s\n", workload, t.name, record.Run.Verdict.Cause().Problem())
+		fmt.Fprintf(os.Stderr, "%s on %s is repeated: %s\n", o.Workload, t.name, record.Run.Verdict.Cause().Problem())
 	}
 }
 
