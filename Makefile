@@ -31,7 +31,7 @@ test-e2e: ## the programs and drivers from outside, and the slow tests of the pa
 	@$(GO) test -count 1 -p 3 -timeout 20m $(call tagged,e2e)
 
 # test-e2e runs each harm with only one driver and consumer mode.
-test-hostile: ## the verdicts and numbers behind a hostile proxy, for each harm, driver and consumer mode; ONLY=discard/grpc selects, RMQBENCH=FILE tests another build
+test-hostile: ## the verdicts and numbers behind a hostile proxy, for each harm, driver and consumer mode; ONLY=discard/wire-grpc selects, RMQBENCH=FILE tests another build
 	$(GO) test -tags e2e -count 1 -timeout 30m -run '^TestHostile/$(ONLY)' ./test/hostile -all -rmqbench '$(abspath $(RMQBENCH))'
 
 # Java's clients have fixed timeouts, which expire if more tests run at once.

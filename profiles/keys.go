@@ -51,8 +51,9 @@ var (
 	anyTarget      = targetClass{i18n.None, func(*Profile) bool { return true }}
 	externalTarget = targetClass{i18n.Sprintf("external targets (--profile external)"),
 		func(p *Profile) bool { return !p.StartsNodes() }}
-	startedTarget = targetClass{i18n.Sprintf("targets that rmqbench starts"), (*Profile).StartsNodes}
-	javaTarget    = targetClass{i18n.Sprintf("profiles with Java nodes"), (*Profile).HasJavaNodes}
+	rocketMQTarget = targetClass{i18n.Plain("RocketMQ"), (*Profile).IsRocketMQ}
+	startedTarget  = targetClass{i18n.Sprintf("targets that rmqbench starts"), (*Profile).StartsNodes}
+	javaTarget     = targetClass{i18n.Sprintf("profiles with Java nodes"), (*Profile).HasJavaNodes}
 )
 
 // keys has all keys of a profile. A file is decoded in this order, whatever its own is: the system selects the adapter
@@ -94,6 +95,8 @@ var keys = []key{
 	},
 	{path: "allowSharedGroups", appliesTo: externalTarget, set: (*Profile).SetSharedGroups},
 
+	// The protocol selects a port, so it is a location. Runs record the protocol that they spoke, however it was chosen.
+	{path: "protocol", appliesTo: rocketMQTarget, isLocation: true, isCommonWord: true, set: (*Profile).setProtocol},
 	{path: "durability", appliesTo: anyTarget, set: (*Profile).requestDurability},
 	{path: "namespace", appliesTo: anyTarget, isLocation: true, set: (*Profile).SetNamespace},
 	{path: "accessKey", appliesTo: anyTarget, set: setText(func(p *Profile) *string { return &p.Access.AccessKey })},
@@ -173,6 +176,16 @@ func setBool(store func(*Profile, bool)) func(*Profile, string) error {
 func setAddresses(list *[]string, value string) (err error) {
 	*list, err = SplitAddresses(value)
 	return err
+}
+
+func (p *Profile) setProtocol(value string) error {
+	for _, protocol := range []Protocol{Remoting, GRPC} {
+		if strings.EqualFold(value, string(protocol)) {
+			p.Protocol = protocol
+			return nil
+		}
+	}
+	return i18n.Errorf("want remoting or grpc")
 }
 
 func (p *Profile) setMaxProcs(value string) error {

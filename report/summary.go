@@ -82,7 +82,7 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 
 	facts := []doc.Fact{
 		{l.Sprintf("Target"), kind},
-		{l.Sprintf("Driver"), locale.Clean(run.Driver)},
+		{l.Sprintf("Driver"), locale.Clean(run.DriverLabel())},
 		{l.Sprintf("Started"), run.Started.UTC().Format("2006-01-02 15:04:05 UTC")},
 		{l.Sprintf("Duration"), took},
 	}

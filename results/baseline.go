@@ -58,10 +58,14 @@ func (w BaselineWorkload) diff(other BaselineWorkload) (what, own, others string
 type BaselineTarget struct {
 	Profile  string   `json:"profile"`
 	Driver   string   `json:"driver"`
+	Protocol string   `json:"protocol,omitempty"` // see Run.Protocol
 	Settings []string `json:"settings,omitempty"` // given with --set: "flushDiskType=SYNC_FLUSH", "replicas=3"
 	// InForce holds Run.EffectiveSettings, which an external target may not report.
 	InForce map[string]string `json:"inForce,omitempty"`
 }
+
+// DriverLabel is Run.DriverLabel for the runs of a baseline.
+func (t *BaselineTarget) DriverLabel() string { return driverLabel(t.Driver, t.Protocol) }
 
 // BaselineMachine describes a machine. Metrics are comparable only between machines with equal descriptions.
 type BaselineMachine struct {
@@ -166,6 +170,7 @@ func BaselineOf(run *Run) *Baseline {
 		Target: BaselineTarget{
 			Profile:  run.Profile.Name,
 			Driver:   run.Driver,
+			Protocol: run.Protocol,
 			Settings: run.targetSettings(),
 			InForce:  run.EffectiveSettings(),
 		},
@@ -245,7 +250,7 @@ func (b *Baseline) Diff(other *Baseline) []i18n.Message {
 
 	add("the seed", strconv.FormatUint(b.Workload.Seed, 10), strconv.FormatUint(other.Workload.Seed, 10))
 	add("the target", b.Target.Profile, other.Target.Profile)
-	add("the driver", b.Target.Driver, other.Target.Driver)
+	add("the driver", b.Target.DriverLabel(), other.Target.DriverLabel())
 	add("the settings of the target", strings.Join(b.Target.Settings, " "), strings.Join(other.Target.Settings, " "))
 	add("the machine", b.Machine.String(), other.Machine.String())
 	return all
@@ -270,7 +275,7 @@ func (b *Baseline) SharesRuns(other *Baseline) bool {
 
 // Subject names the workload, the target and the driver in a few words.
 func (b *Baseline) Subject() i18n.Message {
-	return i18n.Sprintf("%s on %s with %s", orNone(b.Workload.Name), orNone(b.Target.Profile), orNone(b.Target.Driver))
+	return i18n.Sprintf("%s on %s with %s", orNone(b.Workload.Name), orNone(b.Target.Profile), orNone(b.Target.DriverLabel()))
 }
 
 // ShortHash returns the first characters of a checksum.

@@ -92,6 +92,25 @@ func TestBaselineRoundTrip(t *testing.T) {
 	}
 }
 
+// A baseline that was saved without a protocol stays valid for runs over remoting.
+func TestProtocolsAreNotComparable(t *testing.T) {
+	t.Parallel()
+
+	for _, tt := range []struct {
+		kept, now string
+		differ    bool
+	}{{"remoting", "gRPC", true}, {"", "gRPC", true}, {"", "remoting", false}, {"gRPC", "gRPC", false}} {
+		kept := &Run{Driver: "wire", Protocol: tt.kept}
+		now := &Run{Driver: "wire", Protocol: tt.now}
+		if diff := BaselineOf(kept).Diff(BaselineOf(now)); (len(diff) > 0) != tt.differ {
+			t.Errorf("the baselines of %q and %q differ in %v", tt.kept, tt.now, diff)
+		}
+		if diff := poolDiff(kept, now); diff.IsZero() == tt.differ {
+			t.Errorf("the runs of %q and %q differ in %v", tt.kept, tt.now, diff)
+		}
+	}
+}
+
 func TestDamagedBaselines(t *testing.T) {
 	t.Parallel()
 

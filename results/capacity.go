@@ -28,6 +28,7 @@ type Capacity struct {
 	Workload    Workload     `json:"workload"` // as written; each step overrides its rates
 	Profile     Profile      `json:"profile"`
 	Driver      string       `json:"driver"`
+	Protocol    string       `json:"protocol,omitempty"`   // see Run.Protocol
 	Generators  int          `json:"generators,omitempty"` // of a distributed search
 	Image       string       `json:"image,omitempty"`      // of the generators' pods, if they ran on Kubernetes
 	Environment Environment  `json:"environment"`
@@ -62,6 +63,9 @@ type Capacity struct {
 	Violation i18n.Message `json:"violation,omitzero"`
 	SendsOnly bool         `json:"sendsOnly,omitempty"` // as in Verdict
 }
+
+// DriverLabel is Run.DriverLabel for the steps of the search.
+func (c *Capacity) DriverLabel() string { return driverLabel(c.Driver, c.Protocol) }
 
 // Verdict returns the verdict on the search as a whole. Steps that miss their rate are how a search finds its result,
 // so they fail it only if no rate is left, or by a Violation.

@@ -27,8 +27,8 @@ func appendNonZero(list, more []i18n.Message) []i18n.Message {
 	return append(list, slices.DeleteFunc(slices.Clone(more), i18n.Message.IsZero)...)
 }
 
-// lighterDrivers has, for each driver on an official client, the driver that speaks the same protocol with less CPU time.
-var lighterDrivers = map[string]string{"client-go": "wire", "client-grpc": "grpc"}
+// lighterDrivers has, for each driver on an official client, the driver that speaks the same protocols with less CPU time.
+var lighterDrivers = map[string]string{"client-go": "wire", "client-java": "wire"}
 
 // WithLighterDriver extends the advice for an overloaded generator by a driver that needs less CPU time than the run's
 // own, if there is one.

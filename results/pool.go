@@ -110,7 +110,7 @@ func poolDiff(a, b *Run) i18n.Message {
 	switch {
 	case !a.Workload.SameLoad(&b.Workload):
 		return i18n.Sprintf("their workload")
-	case a.Profile.Name != b.Profile.Name || a.Driver != b.Driver:
+	case a.Profile.Name != b.Profile.Name || a.DriverLabel() != b.DriverLabel():
 		return i18n.Sprintf("their target or driver")
 	case !slices.Equal(a.targetSettings(), b.targetSettings()) ||
 		len(diffSettings(a.EffectiveSettings(), b.EffectiveSettings())) > 0:

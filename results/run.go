@@ -20,7 +20,8 @@ type Run struct {
 	Workload    Workload         `json:"workload"`
 	Profile     Profile          `json:"profile"`
 	Driver      string           `json:"driver"`
-	Client      string           `json:"client,omitempty"` // the library that client-java ran, such as "rocketmq-client 5.3.3"
+	Client      string           `json:"client,omitempty"`   // the library that client-java ran, such as "rocketmq-client 5.3.3"
+	Protocol    string           `json:"protocol,omitempty"` // remoting or gRPC; empty for other systems than RocketMQ
 	Environment Environment      `json:"environment"`
 	Started     time.Time        `json:"started"`
 	Finished    time.Time        `json:"finished"` // 0001-01-01T00:00:00Z while the run goes on, or if the generator was killed
@@ -49,6 +50,17 @@ type Run struct {
 	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
 	Rejections  []Rejection  `json:"rejections"`            // what brokers rejected, most frequent first
 	Calibration *Calibration `json:"calibration,omitempty"` // limits of the machine, if it was calibrated
+}
+
+// DriverLabel names the run's driver for a reader, and tells its protocols apart: "wire" or "wire (gRPC)".
+func (r *Run) DriverLabel() string { return driverLabel(r.Driver, r.Protocol) }
+
+// driverLabel leaves out remoting, which is what RocketMQ's clients speak unless they go to a proxy's gRPC port.
+func driverLabel(driver, protocol string) string {
+	if protocol == "" || protocol == "remoting" {
+		return driver
+	}
+	return driver + " (" + protocol + ")"
 }
 
 // GeneratorCount returns the number of processes that generated the load.

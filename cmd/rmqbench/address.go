@@ -20,7 +20,8 @@ func registerAddressFlags(flags *pflag.FlagSet) {
 	flags.StringP("namesrv", "n", "",
 		"`HOST:PORT` of a running cluster's name servers, separated by semicolons (default "+envNameServers+", if no target is named)")
 	flags.String("endpoint", "",
-		"`HOST:PORT` of a running cluster's proxy, or of its brokers with a --profile such as kafka-external")
+		"`HOST:PORT` of a running cluster's proxy, whose port decides between remoting and gRPC, "+
+			"or of its brokers with a --profile such as kafka-external")
 }
 
 // chooseTarget turns --namesrv and --endpoint into values of f.set, and selects the profile external if there is

@@ -273,8 +273,8 @@ func (s *sourceTexts) addRejections() {
 		}
 	})
 
-	spec, _ := runner.BuiltInDriver("grpc")
-	client, err := spec.New(driver.Options{Addresses: []string{"127.0.0.1:1"}})
+	spec, _ := runner.BuiltInDriver("wire")
+	client, err := spec.New(driver.Options{Protocol: driver.GRPC, Addresses: []string{"127.0.0.1:1"}})
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -101,7 +101,7 @@ func TestExport(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	table, _, code := execute(t, "export", goldenRun)
-	if code != 0 || !strings.Contains(table, ",rush.send.p99,PASS\n") {
+	if code != 0 || !strings.Contains(table, ",rush.send.p99,PASS,\n") {
 		t.Errorf("%d: %s", code, table)
 	}
 

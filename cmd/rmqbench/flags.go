@@ -175,9 +175,8 @@ func wantArguments(check cobra.PositionalArgs, what i18n.Message) cobra.Position
 	}
 }
 
-const driverHelp = "`NAME` of the driver: client-go (what applications see) or wire (what the broker does); " +
-	"for a proxy's gRPC port, client-grpc or grpc; kafka, amqp091 or amqp for other systems; " +
-	"auto is the profile's: for RocketMQ client-go, or grpc where that cannot connect"
+const driverHelp = "`NAME` of the driver: client-java or client-go (what applications see), or wire (what the broker does); " +
+	"kafka, amqp091 or amqp for other systems; auto is the profile's: for RocketMQ client-go, or wire over gRPC"
 
 // percentiles is the value of --percentiles: names such as "p75".
 type percentiles []string

@@ -37,7 +37,7 @@ func (p *runPrinter) Note(text i18n.Message) {
 }
 
 func (p *runPrinter) RunStarting(j *runner.Job) runner.Observer {
-	p.view = p.newView(p.s.sprintf("%s on %s by %s", j.Plan.Name, j.Profile.Name, j.Options.Driver))
+	p.view = p.newView(p.s.sprintf("%s on %s by %s", j.Plan.Name, j.Profile.Name, j.Describe().DriverLabel()))
 	p.s.stop.setNote(p.view.Note)
 	return p.view
 }

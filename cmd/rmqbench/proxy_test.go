@@ -100,9 +100,15 @@ func TestProxyProfileErrors(t *testing.T) {
 	for args, want := range map[string]string{
 		"--profile go-proxy --set proxy.maxMessageSise=1": "no proxy setting maxMessageSise; did you " +
 			"mean maxMessageSize?",
-		"--profile go-single --set proxy.maxMessageSize=1": "starts no proxy",
-		"--profile go-single --driver grpc":                "needs a proxy",
-		"--profile java-proxy-local --driver wire":         "serves only gRPC clients",
+		"--profile go-single --set proxy.maxMessageSize=1":          "starts no proxy",
+		"--profile go-single --set protocol=grpc":                   "needs a proxy",
+		"--profile go-proxy --set protocol=http":                    "want remoting or grpc",
+		"--profile kafka-single --set profile.protocol=grpc":        "applies only to RocketMQ",
+		"--profile go-proxy --set protocol=grpc --driver client-go": "client-go does not speak gRPC: use --driver",
+		"--profile go-proxy --driver grpc":                          "use --driver wire, and give --endpoint",
+		"--profile go-proxy --driver client-grpc":                   "use --driver client-java, and give --endpoint",
+		"--profile java-proxy-local --driver client-go":             "serves only gRPC clients",
+		"--profile java-proxy-local --set protocol=remoting":        "use --set protocol=grpc",
 		"--profile java-proxy --driver wire --set consumers.payments.mode=pop": "which the remoting port of the proxy of " +
 			"java-proxy does not offer",
 	} {

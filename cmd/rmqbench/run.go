@@ -276,7 +276,7 @@ func describeTarget(j *runner.Job) i18n.Message {
 		what = describeRunningCluster(what, p)
 	}
 
-	return i18n.Sprintf("%s, by %s", what, j.Options.Driver)
+	return i18n.Sprintf("%s, by %s", what, j.Describe().DriverLabel())
 }
 
 func describeStartedNodes(profile i18n.Message, j *runner.Job) i18n.Message {

@@ -429,15 +429,16 @@ func TestWrongPort(t *testing.T) {
 		"WEB", web.Listener.Addr().String(), "OTHER", other.Addr().String())
 	var runs sync.WaitGroup // some wait for a timeout
 	for args, want := range map[string]string{
-		"--namesrv GRPC":                    "is a gRPC proxy: use --endpoint GRPC in place of namesrv",
-		"--namesrv NS;REMOTING":             "namesrv REMOTING is the remoting port of a proxy: use --endpoint REMOTING",
-		"--namesrv BROKER":                  "is a broker: use --namesrv HOST:PORT",
-		"--namesrv WEB":                     "is an HTTP server",
-		"--endpoint OTHER":                  "neither remoting nor gRPC",
-		"--endpoint NS":                     "is a name server: use --namesrv NS",
-		"--endpoint BROKER":                 "is a broker",
-		"--endpoint GRPC --driver wire":     "grpc, or give the driver wire the proxy's remoting port",
-		"--endpoint REMOTING --driver grpc": "is the remoting port of a proxy: use --driver client-go or wire",
+		"--namesrv GRPC":                     "is a gRPC proxy: use --endpoint GRPC in place of namesrv",
+		"--namesrv NS;REMOTING":              "namesrv REMOTING is the remoting port of a proxy: use --endpoint REMOTING",
+		"--namesrv BROKER":                   "is a broker: use --namesrv HOST:PORT",
+		"--namesrv WEB":                      "is an HTTP server",
+		"--endpoint OTHER":                   "neither remoting nor gRPC",
+		"--endpoint NS":                      "is a name server: use --namesrv NS",
+		"--endpoint BROKER":                  "is a broker",
+		"--endpoint GRPC --driver client-go": "or give the driver client-go the proxy's remoting port",
+		"--endpoint REMOTING;GRPC":           "endpoint GRPC is a gRPC proxy: another endpoint serves remoting",
+		"--endpoint GRPC --driver wire --set protocol=remoting": "or use --set protocol=grpc",
 	} {
 		runs.Go(func() { wantUsageError(t, addresses.Replace(args), addresses.Replace(want)) })
 		runs.Go(func() { wantUsageError(t, addresses.Replace(args)+" --set tls=true", addresses.Replace(want)) })

@@ -12,10 +12,8 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// clientModules names the driver that is built on each client library.
-var clientModules = map[string]string{
-	"github.com/apache/rocketmq-client-go/v2": "client-go", "github.com/apache/rocketmq-clients/golang/v5": "client-grpc",
-}
+// clientGoModule is the client library of the driver client-go.
+const clientGoModule = "github.com/apache/rocketmq-client-go/v2"
 
 func newVersion(s *state) *cobra.Command {
 	return &cobra.Command{
@@ -39,9 +37,9 @@ func (s *state) printVersion() error {
 
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, module := range info.Deps {
-			if name := clientModules[module.Path]; name != "" {
+			if module.Path == clientGoModule {
 				module = cmp.Or(module.Replace, module)
-				b.Printf("%s\t%s %s\n", name, module.Path, module.Version)
+				b.Printf("%s\t%s %s\n", "client-go", module.Path, module.Version)
 			}
 		}
 	}

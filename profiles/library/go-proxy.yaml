@@ -1,5 +1,5 @@
 # go-single with a proxy in cluster mode, a process of its own. The load goes through the
-# proxy: to its gRPC port or its remoting port, depending on the driver.
+# proxy: to its remoting port or, with --set protocol=grpc, to its gRPC port.
 name: go-proxy
 description: name server, broker and proxy (cluster mode) in Go; the load goes through the proxy
 kind: go

@@ -1,7 +1,7 @@
 # java-single with a proxy in local mode, in the broker's process (mqbroker --enable-proxy).
 # In this mode Java's proxy serves only gRPC clients.
 name: java-proxy-local
-description: name server, and broker and proxy in one process (local mode), in Java; for the gRPC drivers
+description: name server, and broker and proxy in one process (local mode), in Java; only for gRPC
 kind: java
 java:
   version: 5.3.3

@@ -81,7 +81,7 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 		Title: l.Sprintf("Capacity of %s for %s", locale.Clean(c.Profile.Name), locale.Clean(c.Workload.Name)),
 		Facts: []doc.Fact{
 			{l.Sprintf("Thresholds"), locale.Clean(strings.Join(c.Thresholds, " · "))},
-			{l.Sprintf("Driver"), locale.Clean(c.Driver)},
+			{l.Sprintf("Driver"), locale.Clean(c.DriverLabel())},
 			{l.Sprintf("Started"), c.Started.UTC().Format("2006-01-02 15:04:05 UTC")},
 			{l.Sprintf("Steps"), strconv.Itoa(len(c.Steps))},
 		},

@@ -475,6 +475,33 @@ func TestNamesWithJavaSettings(t *testing.T) {
 	}
 }
 
+// The protocol tells variants apart, whether it was set or the endpoint has decided it. Other systems have none.
+func TestNamesWithProtocols(t *testing.T) {
+	t.Parallel()
+
+	variant := func(profile string, order int, protocol string, set ...string) testRun {
+		return testRun{profile, 1, order, func(r *results.Run) {
+			r.Profile.Name = profile
+			r.Protocol = protocol
+			r.Workload.Set = settingtest.Recorded(set...)
+		}}
+	}
+
+	for want, runs := range map[string][]testRun{
+		"p remoting, p gRPC":    {variant("p", 0, "remoting"), variant("p", 1, "gRPC")},
+		"p remoting, p gRPC, k": {variant("p", 0, "remoting"), variant("p", 1, "gRPC", "profile.protocol=grpc"), variant("k", 2, "")},
+		"p, k":                  {variant("p", 0, "remoting"), variant("k", 1, "")},
+	} {
+		var labels []string
+		for _, v := range compareRuns(t, runs...).variants {
+			labels = append(labels, v.label)
+		}
+		if got := strings.Join(labels, ", "); got != want {
+			t.Errorf("the labels are %q, want %q", got, want)
+		}
+	}
+}
+
 func TestSummaryOfFiveSystemsHasARowForEach(t *testing.T) {
 	t.Parallel()
 

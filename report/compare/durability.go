@@ -57,7 +57,7 @@ func (c *Comparison) promisesSection() *doc.Section {
 		}
 
 		d := r.Profile.Durability
-		table.Add(v.label, present.System(r), locale.Clean(r.Driver), present.DurabilityLevel(c.l, d),
+		table.Add(v.label, present.System(r), locale.Clean(r.DriverLabel()), present.DurabilityLevel(c.l, d),
 			doc.Prose(present.DurabilityReason(c.l, d)))
 
 		for _, m := range r.Verdict.Reasons {

@@ -31,22 +31,26 @@ type dimension struct {
 // unset stands for a setting that a variant does not change.
 const unset = "default"
 
-// differingDimensions returns the dimensions in which the variants differ: target, driver, version, and then
-// the settings in the order given.
+// differingDimensions returns the dimensions in which the variants differ: target, driver, protocol, version, and
+// then the settings in the order given.
 func differingDimensions(l locale.Language, variants []*variant) []dimension {
 	all := []dimension{
 		{"Target", l.Sprintf("Target"), false, func(r *results.Run) string { return r.Profile.Name }},
-		{"Driver", l.Sprintf("Driver"), false, func(r *results.Run) string { return r.Driver }},
-		{"Version", l.Sprintf("Version"), false, versionOf},
 	}
-	if driverFollowsSystem(variants) {
-		all = slices.Delete(all, 1, 2)
+	if !driverFollowsSystem(variants) {
+		all = append(all, dimension{"Driver", l.Sprintf("Driver"), false, func(r *results.Run) string { return r.Driver }})
 	}
+
+	protocol := dimension{"Protocol", l.Sprintf("Protocol"), false, func(r *results.Run) string { return r.Protocol }}
+	if protocol.differsWhereItApplies(variants) {
+		all = append(all, protocol)
+	}
+	all = append(all, dimension{"Version", l.Sprintf("Version"), false, versionOf})
 
 	for _, set := range distinctKeys(variants) {
 		name := set.ShortPath()
 		f := dimension{name, name, true, func(r *results.Run) string { return settingOf(r, set) }}
-		if len(f.distinctValues(slices.DeleteFunc(slices.Clone(variants), func(v *variant) bool { return !appliesTo(name, v) }))) > 1 {
+		if f.differsWhereItApplies(variants) {
 			all = append(all, f)
 		}
 	}
@@ -54,11 +58,20 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 	return slices.DeleteFunc(all, func(f dimension) bool { return len(f.distinctValues(variants)) < 2 })
 }
 
-// distinctKeys returns one setting for each key that any variant sets, except thresholds, which do not change the load.
+// differsWhereItApplies reports whether the variants to which the dimension applies have different values.
+func (f dimension) differsWhereItApplies(variants []*variant) bool {
+	applicable := slices.DeleteFunc(slices.Clone(variants), func(v *variant) bool { return !appliesTo(f.name, v) })
+	return len(f.distinctValues(applicable)) > 1
+}
+
+// distinctKeys returns one setting for each key that any variant sets. It leaves out thresholds, which do not change the
+// load, and the protocol, which is a dimension whether it was set or not.
 func distinctKeys(variants []*variant) (all setting.List) {
 	for _, s := range variants {
 		for _, set := range s.runs[0].Run.Workload.Set {
-			if _, isListed := all.Find(set.Scope, set.Key()); !isListed && !set.Is(setting.Workload, "thresholds") {
+			_, isListed := all.Find(set.Scope, set.Key())
+			isLeftOut := set.Is(setting.Workload, "thresholds") || set.Is(setting.Profile, "protocol")
+			if !isListed && !isLeftOut {
 				all = append(all, set)
 			}
 		}
@@ -66,11 +79,14 @@ func distinctKeys(variants []*variant) (all setting.List) {
 	return all
 }
 
-// appliesTo reports whether the dimension of this name can apply to a variant: java.* only does if it has Java nodes.
+// appliesTo reports whether the dimension of this name can apply to a variant: java.* only does if it has Java nodes,
+// and the protocol if it runs RocketMQ.
 func appliesTo(name string, v *variant) bool {
 	r := &v.runs[0].Run
 	_, isSet := r.Workload.Set.Find(setting.Profile, name)
 	switch {
+	case name == "Protocol":
+		return r.Protocol != ""
 	case isSet || !strings.HasPrefix(name, "java."):
 		return true
 	case name == "java.version" && r.Profile.System != "": // beside RocketMQ, it is RocketMQ's
@@ -211,7 +227,7 @@ type variant struct {
 // runKey identifies the variant of a run.
 func runKey(r *results.Run, version string) string {
 	sets := r.Workload.Set.SortedStrings()
-	return strings.Join(append(sets, r.Profile.Name, r.Driver, version, r.Workload.SHA256), "\x00")
+	return strings.Join(append(sets, r.Profile.Name, r.DriverLabel(), version, r.Workload.SHA256), "\x00")
 }
 
 // versionKeys returns a function that identifies the rmqbench version of a run. The numbered runs of one series

@@ -123,7 +123,7 @@ func (g *Gate) describePass() string {
 }
 
 func (g *Gate) headFacts() []doc.Fact {
-	all := []doc.Fact{{g.l.Sprintf("Driver"), locale.Clean(g.now.Target.Driver)}, {g.l.Sprintf("Runs"), formatCount(len(g.judged))}}
+	all := []doc.Fact{{g.l.Sprintf("Driver"), locale.Clean(g.now.Target.DriverLabel())}, {g.l.Sprintf("Runs"), formatCount(len(g.judged))}}
 	if g.base != nil {
 		all = append(all, doc.Fact{g.l.Sprintf("Baseline"), g.l.Plural(int64(len(g.base.Runs)), "run")})
 		if n := len(g.base.Runs); n > 0 {
@@ -521,7 +521,7 @@ func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
 	w := &doc.TextWriter{Options: o}
 	if old == nil {
 		w.Paragraph(l.Sprintf("New baseline for %s on %s with %s: %s from %s.", locale.Clean(now.Workload.Name),
-			locale.Clean(now.Target.Profile), locale.Clean(now.Target.Driver),
+			locale.Clean(now.Target.Profile), locale.Clean(now.Target.DriverLabel()),
 			l.Plural(int64(len(now.Metrics)), "metric"), l.Plural(int64(len(now.Runs)), "run")), "")
 		return w.String()
 	}

@@ -378,7 +378,7 @@ func (h *History) title() string {
 
 func (s *historySeries) name() string {
 	name := s.l.Sprintf("%s against %s with %s", locale.Clean(s.Workload.Name), locale.Clean(s.Target.Profile),
-		locale.Clean(s.Target.Driver))
+		locale.Clean(s.Target.DriverLabel()))
 	if len(s.distinctions) > 0 {
 		name = s.l.Sprintf("%s: %s", name, strings.Join(s.distinctions, " "))
 	}

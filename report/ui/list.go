@@ -296,7 +296,7 @@ func (e *entry) describeRun(l locale.Language, run *results.Run) {
 	e.Cells[columnWorkload] = doc.Plain(cmp.Or(locale.Clean(run.Workload.Name), locale.None))
 	e.Notes[columnWorkload] = locale.Clean(e.ID)
 	e.Cells[columnTarget] = doc.Plain(locale.Clean(run.Profile.Name))
-	e.Notes[columnTarget] = locale.Clean(run.Driver + " " + run.Workload.Set.String())
+	e.Notes[columnTarget] = locale.Clean(run.DriverLabel() + " " + run.Workload.Set.String())
 	if e.running {
 		e.Style, e.Cells[columnVerdict] = doc.StatusNeutral, doc.Plain(l.Sprintf("Running"))
 		return

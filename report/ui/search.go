@@ -61,7 +61,7 @@ func (e *entry) describeSearch(l locale.Language, c *results.Capacity) {
 	e.Cells[columnWorkload] = doc.Plain(cmp.Or(locale.Clean(c.Workload.Name), locale.None))
 	e.Notes[columnWorkload] = locale.Clean(e.ID)
 	e.Cells[columnTarget] = doc.Plain(locale.Clean(c.Profile.Name))
-	e.Notes[columnTarget] = locale.Clean(c.Driver + " " + c.Workload.Set.String())
+	e.Notes[columnTarget] = locale.Clean(c.DriverLabel() + " " + c.Workload.Set.String())
 	e.Cells[columnResult] = doc.Plain(highest.Label + ": " + highest.Value)
 	if took := c.Finished.Sub(c.Started); took > 0 { // it is negative until the search has ended
 		e.Cells[columnDuration] = doc.Number(locale.LongDuration(took), took.Seconds())

@@ -22,7 +22,7 @@ import (
 // that of thresholds and comparisons, "rush.send.p99"; metric is its last part.
 var columns = []string{
 	"run", "started", "workload", "profile", "driver", "status", "phase", "group", "operation", "metric", "value", "unit",
-	"name", "result",
+	"name", "result", "protocol",
 }
 
 // CSV writes the metrics of runs, without warm-ups.
@@ -38,7 +38,7 @@ func CSV(w io.Writer, recs []*results.Record) error {
 		for _, m := range slices.Concat(operationCounts(r), finiteMetrics(r), findingRanks(r)) {
 			rows = append(rows,
 				results.Cells(append(slices.Clone(head), m.Phase, m.Group, results.AtBroker(m.Operation, m.Broker), m.Suffix,
-					formatNumber(m.Value), cmp.Or(m.Unit, "count"), m.Name, string(r.Run.Result()))...))
+					formatNumber(m.Value), cmp.Or(m.Unit, "count"), m.Name, string(r.Run.Result()), r.Run.Protocol)...))
 		}
 	}
 

@@ -83,7 +83,7 @@ func (m *Endpoint) Begin(run *results.Run) {
 	m.events = map[[3]string]time.Time{}
 	m.outages = map[string]int64{}
 	m.nodes = nil
-	m.run = []string{run.ID, run.Workload.Name, run.Profile.Name, run.Driver}
+	m.run = []string{run.ID, run.Workload.Name, run.Profile.Name, run.Driver, run.Protocol}
 }
 
 // Update replaces the snapshot.
@@ -118,7 +118,7 @@ func (m *Endpoint) Update(s results.Snapshot) {
 
 // The live metrics. Other programs rely on their names and labels; docs/reference/metrics.md lists them.
 var (
-	descInfo     = newDescription("run_info", "Identity of the run; always 1.", "run", "workload", "profile", "driver")
+	descInfo     = newDescription("run_info", "Identity of the run; always 1.", "run", "workload", "profile", "driver", "protocol")
 	descPhase    = newDescription("phase", "The current phase; always 1.", "phase")
 	descPhases   = newDescription("phase_index", "Number of the phase, from 1.")
 	descElapsed  = newDescription("elapsed_seconds", "Time since the load began.")

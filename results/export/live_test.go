@@ -48,7 +48,7 @@ func TestMetrics(t *testing.T) {
 		t.Errorf("before any run: %s", text)
 	}
 
-	m.Begin(&results.Run{ID: "r1", Driver: "wire", Workload: results.Workload{Name: "w"}, Profile: results.Profile{Name: "p"}})
+	m.Begin(&results.Run{ID: "r1", Driver: "wire", Protocol: "gRPC", Workload: results.Workload{Name: "w"}, Profile: results.Profile{Name: "p"}})
 	s := results.Snapshot{Phase: "rush", PhaseIndex: 2, Elapsed: 3 * time.Second, Duration: time.Minute,
 		Outcomes: map[string]int64{"timeout": 6},
 		Ledger:   results.Ledger{Sent: 100, Acked: 90, Received: 80, Lost: 10, Duplicated: 1},
@@ -71,7 +71,7 @@ func TestMetrics(t *testing.T) {
 
 	text := scrape(t, m)
 	for _, want := range []string{
-		`rmqbench_run_info{driver="wire",profile="p",run="r1",workload="w"} 1`,
+		`rmqbench_run_info{driver="wire",profile="p",protocol="gRPC",run="r1",workload="w"} 1`,
 		`rmqbench_phase{phase="rush"} 1`, "rmqbench_phase_index 3", "rmqbench_elapsed_seconds 3", "rmqbench_duration_seconds 60",
 		"rmqbench_messages_sent_total 100", "rmqbench_messages_acked_total 90", "rmqbench_messages_received_total 80",
 		"rmqbench_messages_outstanding 10",

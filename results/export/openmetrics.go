@@ -188,8 +188,8 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 	for i, r := range recs {
 		run, at := &r.Run, r.Run.Finished
 		info.addGauge(at, 1, "run", names[i], "workload", run.Workload.Name, "profile", run.Profile.Name, "driver", run.Driver,
-			"status", string(run.Verdict.Status), "result", string(run.Result()), "version", run.Tool.Version, "commit",
-			run.Tool.Commit, "workload_sha256", run.Workload.SHA256,
+			"protocol", run.Protocol, "status", string(run.Verdict.Status), "result", string(run.Result()),
+			"version", run.Tool.Version, "commit", run.Tool.Commit, "workload_sha256", run.Workload.SHA256,
 			"cpu", run.Environment.CPU, "kernel", run.Environment.Kernel)
 
 		for k, f := range run.Diagnosis.Findings {

@@ -134,7 +134,7 @@ func runScenarios(t *testing.T, all []*scenario, dir string, total *score) {
 		awaitHealthy("client-go", false, 3*time.Second)
 		if slices.ContainsFunc(all, func(s *scenario) bool { return s.proxied }) {
 			awaitHealthy("wire", true, 2*time.Second)
-			awaitHealthy("grpc", true, 15*time.Second)
+			awaitHealthy("wire-grpc", true, 15*time.Second)
 		}
 	}
 

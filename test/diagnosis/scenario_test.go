@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -46,8 +47,8 @@ type scenario struct {
 	layout      layout
 	syncSlaves  bool // in the layout durable
 	fastFailure bool
-	proxied     bool // in the layout plain
-	driver      string
+	proxied     bool   // in the layout plain
+	driver      string // with the suffix -grpc, the driver gets the proxy's gRPC port
 
 	topic, group                   string
 	rate, queues, members, threads int // per second, per broker, per group and per member
@@ -84,11 +85,11 @@ func (s *scenario) drawMillis(low, high float64) time.Duration {
 }
 
 func (s *scenario) useProxy() {
-	s.layout, s.proxied, s.driver = plain, true, pick(s, "wire", "client-go", "grpc", "grpc")
+	s.layout, s.proxied, s.driver = plain, true, pick(s, "wire", "client-go", "wire-grpc", "wire-grpc")
 }
 
 func (s *scenario) endpoint(c *cluster) string {
-	if s.driver == "grpc" {
+	if strings.HasSuffix(s.driver, "-grpc") {
 		return c.Endpoints(profiles.GRPC)[0]
 	}
 	return c.Endpoints(profiles.Remoting)[0]
@@ -133,7 +134,7 @@ func (s *scenario) run(t *testing.T, c *cluster, dir string) *results.Run {
 		step(t, c)
 	}
 
-	args := []string{"--driver", s.driver}
+	args := []string{"--driver", strings.TrimSuffix(s.driver, "-grpc")}
 	if s.proxied {
 		args = append(args, "--endpoint", s.endpoint(c))
 	}

@@ -17,11 +17,11 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// BenchmarkGRPCDrivers reports how many messages of 1 KiB each gRPC driver moves per second of this process's CPU
-// time, and the ratio of the two. The drivers take turns, and the cluster runs in other processes:
+// BenchmarkWireOverGRPC reports how many messages of 1 KiB the driver wire moves over gRPC per second of this process's
+// CPU time. The cluster runs in other processes:
 //
-//	go test -tags e2e ./test/drivers -run '^$' -bench GRPCDrivers -benchtime 5x
-func BenchmarkGRPCDrivers(b *testing.B) {
+//	go test -tags e2e ./test/drivers -run '^$' -bench WireOverGRPC -benchtime 5x
+func BenchmarkWireOverGRPC(b *testing.B) {
 	const round = 10_000 // messages
 	cluster := harness.StartCluster(b, "go-proxy", nil)
 	admin, err := wire.NewAdmin(wire.Options{NameServers: cluster.NameServers()})
@@ -30,31 +30,24 @@ func BenchmarkGRPCDrivers(b *testing.B) {
 	}
 	defer admin.Close()
 
-	options := driver.Options{Addresses: cluster.Endpoints(profiles.GRPC)}
+	options := driver.Options{Protocol: driver.GRPC, Addresses: cluster.Endpoints(profiles.GRPC)}
 	for _, work := range []string{"send", "send-and-receive"} {
 		b.Run(work, func(b *testing.B) {
-			var loads []*closedLoad
-			for _, name := range []string{"grpc", "client-grpc"} {
-				topic := fmt.Sprintf("%s-%s-%d", name, work, time.Now().UnixNano())
-				if _, err := admin.CreateTopic(b.Context(), topic, 8, driver.TypeNormal); err != nil {
-					b.Fatal(err)
-				}
-				l := startClosedLoad(b, name, options, topic, work != "send")
-				l.run(round / 5) // warms up
-				loads = append(loads, l)
+			topic := fmt.Sprintf("%s-%d", work, time.Now().UnixNano())
+			if _, err := admin.CreateTopic(b.Context(), topic, 8, driver.TypeNormal); err != nil {
+				b.Fatal(err)
 			}
 
-			var used [2]time.Duration
+			load := startClosedLoad(b, wire.Name, options, topic, work != "send")
+			load.run(round / 5) // warms up
+
+			var used time.Duration
 			for b.Loop() {
-				for i, l := range loads {
-					used[i] += l.run(round)
-				}
+				used += load.run(round)
 			}
 
 			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(float64(b.N*round)/used[0].Seconds(), "grpc-msgs/core-s")
-			b.ReportMetric(float64(b.N*round)/used[1].Seconds(), "client-grpc-msgs/core-s")
-			b.ReportMetric(float64(used[1])/float64(used[0]), "ratio")
+			b.ReportMetric(float64(b.N*round)/used.Seconds(), "msgs/core-s")
 		})
 	}
 }

@@ -250,7 +250,7 @@ func TestClientOnlyBareNames(t *testing.T) {
 		Topic: "orders", DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: 1, WriteQueueNums: 1,
 		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
 	}))
-	run := n.command("grpc", "endpoint="+c.Proxy(), "namespace=typo", "accessKey=root", "consumers={}")
+	run := n.command("wire", "endpoint="+c.Proxy(), "namespace=typo", "accessKey=root", "consumers={}")
 	run.Env = append(run.Env, "RMQBENCH_SECRET_KEY=root-secret")
 	run.run(t, 0)
 	if v := run.record(t, "one").Run.Verdict; !strings.Contains(strings.Join(results.Texts(v.Reasons), "\n"),

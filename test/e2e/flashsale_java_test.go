@@ -23,7 +23,7 @@ import (
 // Java's proxy, and an account that may only publish and subscribe.
 func TestFlashSaleThroughJavaProxy(t *testing.T) {
 	t.Parallel()
-	flashSaleThroughProxy(t, harness.Profile(t, "java-proxy", nil), []string{"grpc", "client-grpc"},
+	flashSaleThroughProxy(t, harness.Profile(t, "java-proxy", nil), []string{"wire"},
 		"--set", "scale=0.05", "--set", "intensity=0.1", "--set",
 		"thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]", "--set", "limits.lateness=1m",
 		"--set", "limits.drops=100%", "--set", "phases.drain.duration=2m", "--set", "phases.warm-up.duration=1s", "--set",

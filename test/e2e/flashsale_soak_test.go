@@ -17,5 +17,5 @@ func TestSoakFlashSaleThroughJavaProxy(t *testing.T) {
 	harness.Must(t, err)
 	p.Java.Heap = "1g"
 	maps.Copy(p.Settings, harness.JavaSettings)
-	flashSaleThroughProxy(t, p, []string{"grpc"}, "--set", "thresholds=[lost == 0, duplicated == 0, send.errorRate <= 0.1%]")
+	flashSaleThroughProxy(t, p, []string{"wire"}, "--set", "thresholds=[lost == 0, duplicated == 0, send.errorRate <= 0.1%]")
 }

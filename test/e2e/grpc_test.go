@@ -35,7 +35,7 @@ thresholds: [lost == 0, corrupt == 0, outOfOrder == 0, visible == 0, early == 0,
 limits: {lateness: 1m, drops: 100%}
 `
 
-// runGRPCWorkload sends and receives every type of message with the driver grpc.
+// runGRPCWorkload sends and receives every type of message with the driver wire over gRPC.
 func runGRPCWorkload(t *testing.T, target ...string) {
 	t.Helper()
 
@@ -45,7 +45,7 @@ func runGRPCWorkload(t *testing.T, target ...string) {
 	}
 
 	harness.Attempt(t, func() error { // a proxy's requests to the broker may time out on a busy machine
-		cmd := rmqbench(t, append([]string{"run", file, "--out", "out", "--driver", "grpc"}, target...)...)
+		cmd := rmqbench(t, append([]string{"run", file, "--out", "out", "--driver", "wire"}, target...)...)
 		cmd.start(t)
 
 		err := cmd.Wait()
@@ -65,5 +65,5 @@ func runGRPCWorkload(t *testing.T, target ...string) {
 
 func TestDriverGRPC(t *testing.T) {
 	t.Parallel()
-	runGRPCWorkload(t, "--profile", "go-proxy-local")
+	runGRPCWorkload(t, "--profile", "go-proxy-local", "--set", "protocol=grpc")
 }

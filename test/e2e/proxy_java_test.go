@@ -25,8 +25,8 @@ thresholds: [lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true
 limits: {lateness: 1m, drops: 100%}
 `
 
-// Both remoting drivers and the driver grpc work through Java's proxy, which validates the type of messages, and its
-// ports are recognized.
+// The drivers client-go and wire, the latter over both protocols, work through Java's proxy, which validates the type of
+// messages, and its ports are recognized.
 func TestJavaProxyRemotingPort(t *testing.T) {
 	t.Parallel()
 

@@ -60,17 +60,16 @@ func checkSharedCluster(t *testing.T, n int, c sharedCluster, states ...string) 
 	}
 
 	for name, args := range map[string]string{
-		"grpc":        grpc + " --generators 2",
-		"client-grpc": grpc + " --driver client-grpc",
-		"both":        remoting + " " + grpc,
-		"wire":        remoting + " --driver wire",
+		"grpc": grpc + " --generators 2",
+		"both": remoting + " " + grpc,
+		"wire": remoting + " --driver wire",
 	} {
 		checks["pop-"+name] = func(s *shop) { s.checkPopIsRefused(args) }
 	}
 
 	harness.RunConcurrently(t, n, checks, func(t *testing.T, check func(*shop)) {
-		if harness.Race() && (strings.HasSuffix(t.Name(), "grpc") || strings.HasSuffix(t.Name(), "client-go")) {
-			t.Skip("the official clients have data races of their own")
+		if harness.Race() && strings.HasSuffix(t.Name(), "client-go") {
+			t.Skip("the official client has data races of its own")
 		}
 		s := &shop{T: t, sharedCluster: c}
 		s.open()

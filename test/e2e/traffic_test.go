@@ -39,7 +39,8 @@ phases: {load: {arrivals: {shop: {trace: {file: curve.csv}}, web: 20/s}}, drain:
 thresholds: [send.errorRate == 0]
 limits: {lateness: 1m}`
 	for args, mode := range map[string]string{
-		"--driver client-go": "push", "--driver wire --generators 2": "push", "--driver grpc --profile go-proxy": "pop",
+		"--driver client-go": "push", "--driver wire --generators 2": "push",
+		"--profile go-proxy --set protocol=grpc": "pop",
 	} {
 		c := rmqbench(t, strings.Fields("run own.yaml --out run "+args)...)
 		for name, text := range map[string]string{

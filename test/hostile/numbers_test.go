@@ -22,7 +22,7 @@ import (
 	"rmqbench/test/internal/harness"
 )
 
-var drivers = []string{"wire", "client-go", "grpc", "client-grpc"}
+var drivers = []string{"wire", "client-go", "wire-grpc"}
 
 // A measurement is a harm whose effect is known in numbers.
 type measurement struct {
@@ -36,7 +36,7 @@ type measurement struct {
 
 var measurements = []measurement{
 	{name: "counts", mode: "push", quick: drivers, plant: plantCounts},
-	{name: "reordering", mode: "orderly", quick: []string{"wire", "grpc"}, plant: plantReordering},
+	{name: "reordering", mode: "orderly", quick: []string{"wire", "wire-grpc"}, plant: plantReordering},
 	{name: "stall", mode: "none", quick: drivers, isTimed: true, plant: plantStall},
 	{name: "late-timers", mode: "push", quick: []string{"client-go"}, isTimed: true, plant: plantLateTimers},
 	{name: "outage", mode: "push", quick: []string{"client-go"}, isTimed: true, plant: plantOutage},

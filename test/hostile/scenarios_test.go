@@ -38,14 +38,13 @@ func TestMain(m *testing.M) { harness.Main(m, 28) }
 var clients = []client{
 	{"wire", "push"}, {"wire", "pull"}, {"wire", "orderly"}, {"wire", "pop"}, {"wire", "broadcast"}, {"wire", "none"},
 	{"client-go", "push"}, {"client-go", "pull"}, {"client-go", "orderly"}, {"client-go", "broadcast"}, {"client-go", "none"},
-	{"grpc", "push"}, {"grpc", "pull"}, {"grpc", "orderly"}, {"grpc", "pop"}, {"grpc", "none"},
-	{"client-grpc", "push"}, {"client-grpc", "pull"}, {"client-grpc", "orderly"}, {"client-grpc", "pop"}, {"client-grpc", "none"},
+	{"wire-grpc", "push"}, {"wire-grpc", "pull"}, {"wire-grpc", "orderly"}, {"wire-grpc", "pop"}, {"wire-grpc", "none"},
 }
 
 // sample has each driver and each mode at least once.
 var sample = []client{
 	{"wire", "pop"}, {"wire", "none"}, {"client-go", "push"}, {"client-go", "broadcast"},
-	{"grpc", "orderly"}, {"grpc", "pull"}, {"client-grpc", "push"},
+	{"wire-grpc", "orderly"}, {"wire-grpc", "pull"}, {"wire-grpc", "push"},
 }
 
 // scenario is a harm, the workload that meets it, and what a user must be told.
@@ -78,11 +77,11 @@ func filtersBySQL(c client) bool {
 }
 
 var scenarios = []scenario{
-	{name: "healthy", adjust: with(strictOrder, longDrain), want: passes, quick: "grpc/push"},
+	{name: "healthy", adjust: with(strictOrder, longDrain), want: passes, quick: "wire-grpc/push"},
 	{name: "healthy-client-only", access: clientOnly, adjust: with(longDrain), want: passes, isVariant: true},
 	{name: "healthy-endpoint", access: endpointOnly, adjust: with(longDrain), want: passes, isVariant: true},
 
-	{name: "discard-share", harm: discard(every(10), nextOffset), want: provesLoss, quick: "grpc/pop"},
+	{name: "discard-share", harm: discard(every(10), nextOffset), want: provesLoss, quick: "wire-grpc/pop"},
 	{name: "discard-last", harm: discard(only(messages), nextOffset), want: provesLoss, quick: "wire/none"},
 	{name: "discard-second-half", harm: discard(after(messages/2), madeUpOffset), want: provesLoss, isVariant: true},
 	{
@@ -102,7 +101,7 @@ var scenarios = []scenario{
 	},
 	{
 		name: "alter-keys", harm: alterStored(setProperty("KEYS", "other")), adjust: with(mediumDrain),
-		want: provesCorruption, quick: "grpc/pull",
+		want: provesCorruption, quick: "wire-grpc/pull",
 	},
 	{
 		name: "alter-property", harm: alterStored(swapProperty(userProperty, "cn", "us")), adjust: with(mediumDrain),
@@ -141,7 +140,7 @@ var scenarios = []scenario{
 	{name: "withhold-message", harm: withholdMessages(isEarlyMessage), applies: consuming, want: doesNotPass},
 
 	{name: "reject-last-two", harm: rejectSendsAfter(messages - 2), want: failsWithoutAccusation, quick: "wire/push"},
-	{name: "reject-after-load", harm: rejectWhen(isSendAfterLoad), want: failsWithoutAccusation, quick: "grpc/none"},
+	{name: "reject-after-load", harm: rejectWhen(isSendAfterLoad), want: failsWithoutAccusation, quick: "wire-grpc/none"},
 	{
 		name: "reject-one-way", harm: rejectSendsAfter(early), adjust: with(oneWay), applies: sendsOneWay,
 		want: failsWithoutAccusation,
@@ -168,7 +167,7 @@ var scenarios = []scenario{
 
 	{
 		name: "slow-responses", harm: harm{onResponse: delayResponses}, adjust: with(strictOrder, longDrain),
-		want: passes, quick: "client-grpc/pop",
+		want: passes, quick: "wire-grpc/pop",
 	},
 	{
 		name: "late-store", harm: storeLate(early, 2*time.Second), adjust: with(shortTimeout, strictOrder, longDrain),
@@ -184,7 +183,7 @@ var scenarios = []scenario{
 	},
 	{
 		name: "reject-dead-letter", harm: harm{onRequest: rejectFirstDeadLetter, onResponse: noteRetries},
-		adjust: with(poisonMessages, longDrain), applies: reconsuming, want: passes, quick: "grpc/orderly",
+		adjust: with(poisonMessages, longDrain), applies: reconsuming, want: passes, quick: "wire-grpc/orderly",
 	},
 	{
 		name: "reset", harm: resetConnections(early), adjust: with(mediumTimeout, strictOrder, mediumDrain),

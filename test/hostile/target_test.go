@@ -36,10 +36,10 @@ const (
 	endpointOnly access = "endpoint"    // by the cluster's own proxy alone
 )
 
-// client is a driver in one of its consumer modes.
+// client is a driver in one of its consumer modes. With the suffix -grpc, the driver gets a proxy's gRPC port.
 type client struct{ driver, mode string }
 
-func (c client) usesGRPC() bool     { return strings.HasSuffix(c.driver, "grpc") }
+func (c client) usesGRPC() bool     { return strings.HasSuffix(c.driver, "-grpc") }
 func (c client) hasConsumers() bool { return c.mode != "none" }
 
 // receivers returns how many consumers of the first group must receive each message.
@@ -147,7 +147,7 @@ func startTarget(t *testing.T, h harm, brokers int, withProxy bool) *target {
 
 // connect returns the flags with which a client reaches the target. Without admin rights, it creates the topic and the group.
 func (g *target) connect(c client, a access) []string {
-	flags := []string{"--driver", c.driver}
+	flags := []string{"--driver", strings.TrimSuffix(c.driver, "-grpc")}
 	if a != endpointOnly {
 		flags = append(flags, "--namesrv", g.nameServer)
 	}

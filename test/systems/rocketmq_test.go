@@ -17,20 +17,15 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-func TestWire(t *testing.T) { runOnRefbroker(t, "wire", subject{}) }
+func TestWire(t *testing.T) { runOnRefbroker(t, "wire", driver.Remoting, subject{}) }
 
 func TestClientGo(t *testing.T) {
 	skipUnderRaceDetector(t)
 	// See clientgo for what the client leaves behind.
-	runOnRefbroker(t, "client-go", subject{daemons: []string{"apache/rocketmq-client-go"}})
+	runOnRefbroker(t, "client-go", driver.Remoting, subject{daemons: []string{"apache/rocketmq-client-go"}})
 }
 
-func TestGRPC(t *testing.T) { runOnRefbroker(t, "grpc", subject{}) }
-
-func TestClientGRPC(t *testing.T) {
-	skipUnderRaceDetector(t)
-	runOnRefbroker(t, "client-grpc", subject{resends: true, overtakes: true, daemons: []string{"time.Sleep"}})
-}
+func TestWireOverGRPC(t *testing.T) { runOnRefbroker(t, "wire", driver.GRPC, subject{}) }
 
 func skipUnderRaceDetector(t *testing.T) {
 	if harness.Race() {
@@ -55,15 +50,15 @@ var refbrokerSettings = map[string]string{
 }
 
 // runOnRefbroker runs the suite with a driver, which connects to the name server or to a gRPC proxy.
-func runOnRefbroker(t *testing.T, driverName string, s subject) {
+func runOnRefbroker(t *testing.T, driverName string, speaks driver.Protocol, s subject) {
 	t.Parallel()
 
 	spec := harness.Driver(t, driverName)
-	capabilities, err := spec.Describe(driver.Options{})
+	capabilities, err := spec.Describe(driver.Options{Protocol: speaks})
 	harness.Must(t, err)
 	s.capabilities = capabilities
 
-	viaProxy := spec.Protocols[0] == driver.GRPC
+	viaProxy := speaks == driver.GRPC
 	network := &relayedNetwork{t: t}
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: viaProxy, Network: network, Broker: refbrokerSettings})
 	harness.Must(t, err)
@@ -85,7 +80,7 @@ func runOnRefbroker(t *testing.T, driverName string, s subject) {
 	}
 
 	s.connect = func(password string) (driver.Driver, driver.Admin, error) {
-		d, err := spec.New(driver.Options{Addresses: []string{address}, Log: quiet, User: user, Password: password})
+		d, err := spec.New(driver.Options{Protocol: speaks, Addresses: []string{address}, Log: quiet, User: user, Password: password})
 		if err != nil {
 			return nil, nil, err
 		}

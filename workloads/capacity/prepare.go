@@ -122,6 +122,7 @@ func (s *Search) planSearch() error {
 	s.record.Workload = base.Workload
 	s.record.Profile = base.Profile
 	s.record.Driver = base.Driver
+	s.record.Protocol = base.Protocol
 	s.record.Inputs = c.Inputs
 	s.record.Generators = len(base.Generators)
 	s.record.Image = base.Image

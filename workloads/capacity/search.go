@@ -113,7 +113,7 @@ func (s *Search) resumeFrom(saved *results.Capacity) error {
 	own := s.record
 	asRun := func(c *results.Capacity) *results.Run {
 		generators := make([]results.GeneratorShare, min(max(0, c.Generators), runner.MaxGenerators))
-		return &results.Run{Workload: c.Workload, Profile: c.Profile, Driver: c.Driver, Generators: generators}
+		return &results.Run{Workload: c.Workload, Profile: c.Profile, Driver: c.Driver, Protocol: c.Protocol, Generators: generators}
 	}
 
 	why := runner.SeriesDiff(asRun(own), asRun(saved))
@@ -438,6 +438,10 @@ func (s *Search) recordTarget(rec *results.Record, monitor *stepMonitor) {
 	c.Environment = rec.Run.Environment
 	c.Calibration = rec.Run.Calibration
 	c.Profile = rec.Run.Profile
+	if rec.Run.Driver == c.Driver { // with a remote coordinator, only a step knows the protocol
+		c.Protocol = rec.Run.Protocol
+	}
+
 	c.Brokers = max(1, monitor.masters)
 	c.Replicas = max(1, monitor.replicas)
 	c.NodeCores = min(c.Environment.Cores, limitsOf(s.job.Profile).maxNodeCores)

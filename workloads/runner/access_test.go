@@ -1,7 +1,9 @@
 package runner
 
 import (
+	"encoding/pem"
 	"errors"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -23,11 +25,21 @@ func prepareSmoke(t *testing.T, secret, profile, driver string, set ...string) (
 	})
 }
 
+// writeCertificate returns the path of a valid PEM file.
+func writeCertificate(t *testing.T) string {
+	server := httptest.NewTLSServer(nil)
+	defer server.Close()
+
+	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	return writeFile(t, t.TempDir(), "ca.pem", string(text))
+}
+
 // Inconsistent credentials and TLS settings are rejected by Prepare.
 func TestAccess(t *testing.T) {
 	t.Parallel()
 
 	noCA := "tlsCA=" + writeFile(t, t.TempDir(), "ca.pem", "nothing")
+	withCA := "tlsCA=" + writeCertificate(t)
 	const at, user, guarded = "namesrv=h:1", "accessKey=bench", "broker.authenticationEnabled=true"
 	tests := []struct {
 		secret, profile, driver string
@@ -46,7 +58,7 @@ func TestAccess(t *testing.T) {
 		{"hush", "java-single", "wire", []string{guarded, user}, "", true, false},
 		{"", "external", "wire", []string{at, noCA}, "add --set tls=true", false, false},
 		{"", "external", "wire", []string{at, noCA, "tls=true"}, "contains no PEM certificate", false, false},
-		{"", "external", "client-go", []string{at, noCA, "tls=true"}, "the driver client-go does not verify certificates",
+		{"", "external", "client-go", []string{at, withCA, "tls=true"}, "the driver client-go does not verify certificates",
 			false, false},
 	}
 	for _, tt := range tests {
@@ -131,7 +143,7 @@ func TestAdminUser(t *testing.T) {
 
 	for provision, admin := range map[string]string{"true": "root", "false": "app"} {
 		j, err := Prepare(t.Context(),
-			Options{Workload: "quick", Profile: file, Driver: "grpc", Set: settingtest.Flags("provision=" + provision)})
+			Options{Workload: "quick", Profile: file, Driver: "wire", Set: settingtest.Flags("provision=" + provision)})
 		if err != nil {
 			t.Fatal(err)
 		}

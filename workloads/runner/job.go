@@ -192,9 +192,16 @@ func (j *Job) Describe() *results.Run {
 		},
 	}
 
+	if !j.isProtocolGuessed() {
+		record.Protocol = string(j.Profile.Protocol)
+	}
+
 	j.Options.Generators.describe(record)
 	return record
 }
+
+// isProtocolGuessed reports whether the coordinator of a Remote may still find another protocol at the endpoint.
+func (j *Job) isProtocolGuessed() bool { return j.Options.isRemote() && j.requested.Protocol == "" }
 
 // PossibleMetrics lists the names of the metrics that a run of the job can have. Any broker and any percentile is
 // possible, so the list has only the broker and the percentile that the name wanted contains.

@@ -178,6 +178,7 @@ func (r *run) correctGuess(requested fleet.Choice) (err error) {
 		return err
 	}
 
-	r.observer.Note(i18n.Sprintf("The endpoint needs the driver %s.", j.driver.Name))
+	r.observer.Note(i18n.Sprintf("The endpoint serves %s, so the run uses that, with the driver %s.",
+		j.Profile.Protocol, j.driver.Name))
 	return err
 }

@@ -97,6 +97,8 @@ func SeriesDiff(own, kept *results.Run) Message {
 		return i18n.Sprintf("its target (%s, requested %s)", kept.Profile.Name, own.Profile.Name)
 	case own.Driver != kept.Driver:
 		return i18n.Sprintf("its driver (%s, requested %s)", kept.Driver, own.Driver)
+	case own.Protocol != kept.Protocol && own.Protocol != "" && kept.Protocol != "": // a Remote does not know it in advance
+		return i18n.Sprintf("its protocol (%s, requested %s)", kept.Protocol, own.Protocol)
 	case own.GeneratorCount() != kept.GeneratorCount():
 		return i18n.Sprintf("its number of generators (%d, requested %d)", kept.GeneratorCount(), own.GeneratorCount())
 	case !slices.Equal(own.Workload.Set.SortedStrings(), kept.Workload.Set.SortedStrings()):

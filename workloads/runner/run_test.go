@@ -123,7 +123,7 @@ func TestErrorsNameNoFlag(t *testing.T) {
 		"the setting namesrv=HOST:PORT":  {Profile: "external"},
 		"the setting tls=true":           {Set: ParseSettings("tlsCA=ca.pem"), Driver: wire.Name},
 		"Options.Driver":                 {Profile: "kafka-single", Driver: wire.Name},
-		"Options.Profile":                {Driver: "grpc"},
+		"Options.Profile":                {Set: ParseSettings("protocol=grpc")},
 		"Options.Nodes.Data":             {Nodes: NodeOptions{Data: "run_test.go"}},
 		"a local Fleet":                  {Generators: NewRemote(1, "image")},
 		"scal":                           {Set: ParseSettings("scal=2")},

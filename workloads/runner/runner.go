@@ -38,8 +38,8 @@ func UsageError(err error) error { return usage.Wrap(err) }
 const (
 	// DefaultDriver is the official Go client, which measures what applications see.
 	DefaultDriver = drivers.Default
-	// AutoDriver selects the driver by the profile's system. For RocketMQ it selects DefaultDriver, or the driver grpc if
-	// the target serves only gRPC.
+	// AutoDriver selects the driver by the profile's system. For RocketMQ it selects DefaultDriver, or the driver wire if
+	// the run speaks gRPC.
 	AutoDriver = drivers.Auto
 )
 

@@ -58,8 +58,8 @@ func TestRemoteCredentialsAndDriver(t *testing.T) {
 	if rec, err = job.WithOut(t.TempDir()).Run(t.Context(), nil); err != nil {
 		t.Fatal(err)
 	}
-	if job.Options.Driver != DefaultDriver || rec.Run.Driver != "wire" || rec.Run.Ledger.Acked == 0 {
-		t.Errorf("the guess was %s, the driver %s; %+v", job.Options.Driver, rec.Run.Driver, rec.Run.Ledger)
+	if job.Options.Driver != DefaultDriver || rec.Run.DriverLabel() != "wire (gRPC)" || rec.Run.Ledger.Acked == 0 {
+		t.Errorf("the guess was %s, the driver %s; %+v", job.Options.Driver, rec.Run.DriverLabel(), rec.Run.Ledger)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	grpcstatus "google.golang.org/grpc/status"
 
 	"rmqbench/refbroker/internal/proxy/proxytest"
@@ -296,5 +297,21 @@ func TestMessagesOfOthers(t *testing.T) {
 		&v2.ChangeInvisibleDurationRequest{Topic: named("other"), Group: named("g"), ReceiptHandle: receipt})
 	if err != nil || a.GetStatus().GetCode() != v2.Code_UNAUTHORIZED {
 		t.Errorf("a message of another topic is postponed: %v, %v", a, err)
+	}
+}
+
+// The official Go client for gRPC keeps the headers of a failed attempt, and adds those of its retry after them.
+func TestRetryIsSignedByItsLastHeaders(t *testing.T) {
+	const header = "MQv2-HMAC-SHA1 Credential=shop//Rocketmq, SignedHeaders=x-mq-date-time, Signature="
+	signature, err := signatureFromMetadata(metadata.Pairs(
+		"x-mq-date-time", "20250101T000000Z", "authorization", header+"01",
+		"x-mq-date-time", "20250101T000003Z", "authorization", header+"02",
+	))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if signature.User != "shop" || signature.Text != "20250101T000003Z" || !slices.Equal(signature.Sum, []byte{2}) {
+		t.Errorf("the signature is %+v", signature)
 	}
 }

@@ -47,12 +47,11 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 	run("retries", testRetries)
 
 	log := slog.New(slog.DiscardHandler)
-	for name, address := range map[string]string{"wire": nameServer, "grpc": proxy, "client-grpc": proxy} {
+	for name, options := range map[string]driver.Options{
+		"wire":      {Protocol: driver.Remoting, Addresses: []string{nameServer}, Log: log},
+		"wire-grpc": {Protocol: driver.GRPC, Addresses: []string{proxy}, Log: log},
+	} {
 		run(name, func(b broker) {
-			if name == "client-grpc" && harness.Race() {
-				b.t.Skip("the official client has data races of its own")
-			}
-
 			b.createTopic(name, "PRIORITY", 8)
 			b.createTopic(name+"-normal", "NORMAL", 1)
 
@@ -61,7 +60,7 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 				return err
 			})
 
-			d, err := harness.Driver(b.t, name).New(driver.Options{Addresses: []string{address}, Log: log})
+			d, err := harness.Driver(b.t, strings.TrimSuffix(name, "-grpc")).New(options)
 			harness.Must(b.t, err)
 			defer d.Close()
 

@@ -173,7 +173,7 @@ func (t *target) measureOrders(
 	return sample{Value: r.rate(), CPU: cpu}, nil
 }
 
-// measureReceive consumes with simple consumers of the gRPC driver, which acknowledge in batches.
+// measureReceive consumes with simple consumers over gRPC, which acknowledge in batches.
 func measureReceive(ctx context.Context, t *target, _ int) (sample, error) {
 	return t.measureOrders(ctx, receiveMessages, func(group string, r *receipts) (int64, error) {
 		cfg := driver.ConsumerConfig{Group: group, Topic: ordersTopic, Mode: driver.Pop, Invisible: invisibleTime}

@@ -83,7 +83,7 @@ func preparePaths(ctx context.Context, t *target) error {
 	return errors.Join(t.createTopic(ctx, benchTopic, benchQueues), t.createTopic(ctx, timerTopic, benchQueues))
 }
 
-// prepareProxy leaves the target with the gRPC driver.
+// prepareProxy leaves the target with the driver wire over gRPC.
 func prepareProxy(ctx context.Context, t *target) error {
 	if err := t.startWithOrders(ctx, receiveMessages); err != nil {
 		return err
@@ -94,14 +94,14 @@ func prepareProxy(ctx context.Context, t *target) error {
 	return t.useGRPC(t.cluster.Endpoints(profiles.GRPC))
 }
 
-// useGRPC replaces the target's driver with the gRPC driver.
+// useGRPC replaces the target's driver with the driver wire over gRPC.
 func (t *target) useGRPC(endpoints []string) error {
-	grpc, ok := runner.BuiltInDriver("grpc")
+	spec, ok := runner.BuiltInDriver("wire")
 	if !ok {
-		return errors.New("there is no driver grpc")
+		return errors.New("there is no driver wire")
 	}
 
-	d, err := grpc.New(driver.Options{Addresses: endpoints})
+	d, err := spec.New(driver.Options{Protocol: driver.GRPC, Addresses: endpoints})
 	if err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ type load struct {
 	queues int // of each of these topics
 
 	transaction driver.TxAction // ends each message; a send lasts until the broker has responded to that
-	grpc        bool            // the target has the gRPC driver, which sets the unique keys itself
+	grpc        bool            // the driver speaks gRPC, and so sets the unique keys itself
 }
 
 // topic returns the load's topic, or the common part of the names of its topics. Loads with equally many queues share topics.

@@ -75,7 +75,8 @@ func describe(o driver.Options) (driver.Capabilities, error) {
 	for _, key := range slices.Sorted(maps.Keys(o.Client)) {
 		switch value := o.Client[key]; {
 		case key != serializeTypeOption:
-			return Capabilities, i18n.Errorf("client.%s: the only option of the drivers for RocketMQ is %s", key, serializeTypeOption)
+			return Capabilities, i18n.Errorf("client.%s: the only option of the driver wire is %s; "+
+				"use --driver client-java for the settings of Java's client", key, serializeTypeOption)
 		case value != "JSON" && value != "ROCKETMQ":
 			return Capabilities, i18n.Errorf("client.%s: want JSON or ROCKETMQ (binary), not %q", key, value)
 		}

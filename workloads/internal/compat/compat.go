@@ -35,7 +35,7 @@ func Check(plan *workloads.Plan, p *profiles.Profile, spec driver.Spec) (warning
 	}
 
 	omitted := omitUnsupportedFaults(plan, p, p.Unsupported)
-	if err := cmp.Or(checkProxies(plan, p, spec), driver.CheckPlan(plan, capabilities, TargetCapabilities(p))); err != nil {
+	if err := cmp.Or(checkProxies(plan, p), driver.CheckPlan(plan, capabilities, TargetCapabilities(p))); err != nil {
 		return nil, usage.Wrap(err)
 	}
 	if err := cmp.Or(checkPopLimits(plan, p), checkBrokerNames(plan, p.Topology()), checkFaults(plan, p)); err != nil {

@@ -63,12 +63,20 @@ func defaultDriver(p *profiles.Profile, protocol profiles.Protocol) driver.Spec 
 func identifyProtocol(ctx context.Context, endpoints []string, access wire.Access) profiles.Protocol {
 	for _, address := range endpoints {
 		service, _, _ := access.Identify(ctx, address, false) // the session reports an endpoint that cannot be reached
-		switch service {
-		case wire.ServiceGRPC:
-			return profiles.GRPC
-		case wire.ServiceProxy, wire.ServiceSecured:
-			return profiles.Remoting
+		if protocol := ProtocolOf(service); protocol != "" {
+			return protocol
 		}
+	}
+	return ""
+}
+
+// ProtocolOf returns the protocol of the endpoint at which a service was found, or "" if that service is no proxy.
+func ProtocolOf(service wire.Service) profiles.Protocol {
+	switch service {
+	case wire.ServiceGRPC:
+		return profiles.GRPC
+	case wire.ServiceProxy, wire.ServiceSecured:
+		return profiles.Remoting
 	}
 	return ""
 }

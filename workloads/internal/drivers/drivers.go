@@ -1,5 +1,5 @@
 // Package drivers is the registry of the built-in drivers, which are the packages below it and wire. It knows which
-// driver reaches which system, chooses one for a profile, and gives it its options.
+// driver reaches which system, chooses the driver and the protocol of a run, and gives the driver its options.
 //
 // The registry never changes, so the package is safe for concurrent use.
 package drivers
@@ -18,7 +18,6 @@ import (
 	"rmqbench/workloads/internal/drivers/amqp"
 	"rmqbench/workloads/internal/drivers/amqp091"
 	"rmqbench/workloads/internal/drivers/clientgo"
-	"rmqbench/workloads/internal/drivers/clientgrpc"
 	"rmqbench/workloads/internal/drivers/grpc"
 	"rmqbench/workloads/internal/drivers/kafka"
 	"rmqbench/workloads/internal/drivers/rocketmq"
@@ -33,7 +32,7 @@ const (
 )
 
 // builtIn lists the drivers. The last driver of a system must support every feature that its other drivers support.
-var builtIn = []driver.Spec{clientgo.Spec, clientgrpc.Spec, grpc.Spec, wireSpec(), amqp.Spec, amqp091.Spec, kafka.Spec}
+var builtIn = []driver.Spec{clientgo.Spec, wireSpec(), amqp.Spec, amqp091.Spec, kafka.Spec}
 
 // wireSpec joins the two packages of the driver wire, each of which speaks one protocol.
 func wireSpec() driver.Spec {
@@ -74,10 +73,22 @@ func Find(name string, own ...driver.Spec) (driver.Spec, error) {
 	if i := slices.Index(namesOf(all), name); i >= 0 {
 		return all[i], nil
 	}
-	if name == Auto {
+
+	switch name {
+	case Auto:
 		return driver.Spec{}, nil
+	case "grpc":
+		return driver.Spec{}, removedError(name, wire.Name)
+	case "client-grpc":
+		return driver.Spec{}, removedError(name, "client-java")
 	}
 	return driver.Spec{}, usage.Errorf("there is no driver %q: want one of %s", name, strings.Join(namesOf(all), ", "))
+}
+
+// removedError explains how to get what a former driver for gRPC did.
+func removedError(name, successor string) error {
+	return usage.Errorf("there is no driver %s any more, because the endpoint decides the protocol: use --driver %s, "+
+		"and give --endpoint a proxy's gRPC port, or add --set protocol=grpc if the profile starts the proxy", name, successor)
 }
 
 // checkOwn returns a usage error if the Spec of a caller's driver lacks what a run needs.
@@ -153,8 +164,8 @@ func Options(p *profiles.Profile, access wire.Access, addresses []string, log *s
 	}
 }
 
-// Capabilities returns what a driver supports with the client options of p, or an error if the driver cannot be used
-// with p. The zero Spec stands for the most capable driver of the system.
+// Capabilities returns what a driver supports with the protocol and the client options of p, or an error if the driver
+// cannot be used with p. The zero Spec stands for the most capable driver of the system.
 func Capabilities(spec driver.Spec, p *profiles.Profile) (driver.Capabilities, error) {
 	if spec.Name == "" {
 		spec = MostCapable(p)
@@ -162,6 +173,11 @@ func Capabilities(spec driver.Spec, p *profiles.Profile) (driver.Capabilities, e
 	if !reaches(spec, p) {
 		return driver.Capabilities{}, unreachableError(spec, p)
 	}
+	if p.Protocol != "" && !Speaks(spec, p.Protocol) {
+		return driver.Capabilities{}, i18n.Errorf("the driver %s does not speak %s: use --driver %s",
+			spec.Name, p.Protocol, Speaking(p.Protocol))
+	}
+
 	return spec.Describe(Options(p, wire.Access{}, nil, nil))
 }
 

@@ -49,7 +49,7 @@ func checkPorts(ctx context.Context, cfg *Config) error {
 		}
 
 		hasOther := slices.ContainsFunc(ports, func(other port) bool { return other.key == p.key && other.found == other.want })
-		if advice := adviseOnPort(cfg, &p); !advice.IsZero() && (p.found != wire.ServiceUnknown || !hasOther) {
+		if advice := adviseOnPort(cfg, &p, hasOther); !advice.IsZero() && (p.found != wire.ServiceUnknown || !hasOther) {
 			return usage.Errorf("%s %s is %s: %s", p.key, p.address, p.found, advice)
 		}
 	}
@@ -78,7 +78,7 @@ func identifyPorts(ctx context.Context, cfg *Config) (ports []port) {
 	return ports
 }
 
-// proxyService returns what the run's driver needs at an endpoint.
+// proxyService returns what the run's protocol needs at an endpoint.
 func (c *Config) proxyService() wire.Service {
 	if c.protocol() == profiles.GRPC {
 		return wire.ServiceGRPC
@@ -87,23 +87,19 @@ func (c *Config) proxyService() wire.Service {
 }
 
 // adviseOnPort returns what the user has to change about a port, or the zero Message if the port is correct.
-func adviseOnPort(cfg *Config, p *port) (advice i18n.Message) {
+// hasOther says that another address of the same kind is correct.
+func adviseOnPort(cfg *Config, p *port, hasOther bool) (advice i18n.Message) {
 	defaults := i18n.Sprintf("by default a name server listens on port 9876, and a proxy on 8080 (remoting) and 8081 (gRPC)")
 	switch {
 	case p.found == p.want, p.found == wire.ServiceSecured && p.want != wire.ServiceGRPC: // the first request reports the denial
-	case p.found == wire.ServiceGRPC && p.key == "namesrv":
+	case p.key == "namesrv" && p.found == wire.ServiceGRPC:
 		advice = i18n.Sprintf("use --endpoint %s in place of namesrv, with --driver %s", p.address, drivers.Speaking(profiles.GRPC))
-	case p.found == wire.ServiceGRPC:
-		advice = i18n.Sprintf("use --driver %s, or give the driver %s the proxy's remoting port (8080 by default)",
-			drivers.Speaking(profiles.GRPC), cfg.Driver.Name)
-	case p.found == wire.ServiceProxy && p.key == "namesrv":
+	case p.key == "namesrv" && p.found == wire.ServiceProxy:
 		advice = i18n.Sprintf("use --endpoint %s in place of namesrv", p.address)
-	case p.found == wire.ServiceProxy:
-		advice = i18n.Sprintf("use --driver %s, or give the driver %s the proxy's gRPC port (8081 by default)",
-			drivers.Speaking(profiles.Remoting), cfg.Driver.Name)
+	case drivers.ProtocolOf(p.found) != "":
+		advice = adviseOnProtocol(cfg, drivers.ProtocolOf(p.found), hasOther)
 	case p.found == wire.ServiceNameServer:
-		advice = i18n.Sprintf("use --namesrv %s in place of endpoint, with --driver %s, or give the address of a proxy",
-			p.address, drivers.Speaking(profiles.Remoting))
+		advice = i18n.Sprintf("use --namesrv %s in place of endpoint, or give the address of a proxy", p.address)
 	default:
 		return i18n.Sprintf("use --namesrv HOST:PORT for a name server, or --endpoint HOST:PORT for a proxy; %s", defaults)
 	}
@@ -119,6 +115,25 @@ func adviseOnPort(cfg *Config, p *port) (advice i18n.Message) {
 		return i18n.Sprintf("%sit requires TLS, so add --set tls=true", advice)
 	}
 	return i18n.Sprintf("%sit does not use TLS, so omit tls=true", advice)
+}
+
+// adviseOnProtocol returns what the user has to change about an endpoint that serves another protocol than the run's.
+// isMixed says that another endpoint serves the run's protocol.
+func adviseOnProtocol(cfg *Config, found profiles.Protocol, isMixed bool) i18n.Message {
+	ownPort := i18n.Sprintf("the proxy's remoting port (8080 by default)")
+	if cfg.protocol() == profiles.GRPC {
+		ownPort = i18n.Sprintf("the proxy's gRPC port (8081 by default)")
+	}
+
+	switch {
+	case isMixed:
+		return i18n.Sprintf("another endpoint serves %s, and a run has one protocol; give the same kind of port of each proxy",
+			cfg.protocol())
+	case !drivers.Speaks(cfg.Driver, found):
+		return i18n.Sprintf("use --driver %s, or give the driver %s %s", drivers.Speaking(found), cfg.Driver.Name, ownPort)
+	}
+	return i18n.Sprintf("the run is set to %s, so give %s, or use --set protocol=%s",
+		cfg.protocol(), ownPort, strings.ToLower(string(found)))
 }
 
 // checkMasters returns a usage error if one of the masters, by broker name, accepts no connection from here.
@@ -167,7 +182,7 @@ func checkAdvertisedProxy(ctx context.Context, cfg *Config, address string) erro
 	case err == nil && (found == want || found == wire.ServiceSecured):
 		return nil
 	case found == wire.ServiceGRPC:
-		return usage.Errorf("the proxy sends remoting clients to its gRPC port, %s: %s", address, compat.LocalModeAdvice())
+		return usage.Errorf("the proxy sends remoting clients to its gRPC port, %s: %s", address, compat.LocalModeAdvice(cfg.Profile))
 	case err == nil:
 		err = i18n.Errorf("it is %s", found)
 	}
@@ -235,10 +250,10 @@ func (s *Session) checkProxyFeatures(ctx context.Context, endpoints []string) er
 	}
 	if s.cfg.Plan.Uses(workloads.Transactions) && lacks(workloads.Requests) {
 		s.warn(i18n.Coded("proxy.slowCommit", "Java's proxy discards the commits of remoting clients, so a transaction "+
-			"ends only when the broker checks it: let the drain phase outlast transactionCheckInterval, or use a gRPC driver"))
+			"ends only when the broker checks it: let the drain phase outlast transactionCheckInterval, or use the gRPC port"))
 	}
 
-	capabilities := compat.RemotingProxyCapabilities(i18n.Plain(strings.Join(endpoints, ", ")), lacks)
+	capabilities := compat.RemotingProxyCapabilities(s.cfg.Profile, i18n.Plain(strings.Join(endpoints, ", ")), lacks)
 	return usage.Wrap(driver.CheckNeeds(s.cfg.Plan.Needs(), capabilities))
 }
 

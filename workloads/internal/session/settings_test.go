@@ -60,7 +60,7 @@ func prepareOn(nodes []results.Node, workload, profile, driver string, set ...st
 func TestNoSettingIsIgnoredSilently(t *testing.T) {
 	t.Parallel()
 
-	const fine, local, cloud = "<nil> []", "go-single wire", "external grpc endpoint=127.0.0.1:8081"
+	const fine, local, cloud = "<nil> []", "go-single wire", "external wire endpoint=127.0.0.1:8081"
 	for _, tt := range []struct{ workload, on, want string }{
 		{"producers: {p: {size: 40B, content: json}}", local, "take up to 151 bytes"},
 		{"producers: {p: {size: {values: [1KiB, 90B]}, content: json}}", local, "bodies of 90"},
@@ -79,7 +79,6 @@ func TestNoSettingIsIgnoredSilently(t *testing.T) {
 		{"consumers: {c: {pullBatch: 32}}", local, fine},
 		{"consumers: {c: {pullBatch: 33}}", local, "maxTransferCountOnMessageInMemory"},
 		{"consumers: {c: {pullBatch: 33}}", cloud, "at most 32"},
-		{"consumers: {c: {pullBatch: 8}}", "go-proxy client-grpc", "the proxy sets"},
 		{"consumers: {c: {maxReconsume: 3}}", cloud, "its own limit"},
 		{"consumers: {c: {mode: orderly, broadcast: true}}", "go-single client-go", "lock their queues"},
 		{"producers: {p: {priority: 1}}\nconsumers: {c: {invisible: 5s}}", "artemis-single amqp", "no invisible time"},

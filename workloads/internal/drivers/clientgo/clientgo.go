@@ -86,7 +86,7 @@ var Spec = driver.Spec{
 	Name:      Name,
 	Systems:   []string{"rocketmq"},
 	Protocols: []driver.Protocol{driver.Remoting},
-	Describe:  rocketmq.WithoutOptions(Name, Capabilities),
+	Describe:  rocketmq.WithoutOptions(Capabilities),
 	New:       func(o driver.Options) (driver.Driver, error) { return New(o) },
 }
 

@@ -1,4 +1,4 @@
-// Package grpc is rmqbench's own driver for the gRPC port of a proxy. It is built on the bare protocol, because the
+// Package grpc is the driver wire on the gRPC port of a proxy. It is built on the bare protocol, because the
 // official clients retry sends on their own: here each message is sent once, and gets exactly one result.
 //
 // Sends use a small HTTP/2 client (conn.go) and do not allocate. All other requests use the generated stubs. A
@@ -21,20 +21,17 @@ import (
 	"rmqbench/workloads/internal/drivers/rocketmq"
 )
 
-// Name is what the driver is called on the command line.
-const Name = "grpc"
+// name is that of the driver whose other half is package wire.
+const name = "wire"
 
-// Spec describes the driver.
+// Spec describes the driver on the gRPC protocol. It supports all that the protocol does.
 var Spec = driver.Spec{
-	Name:      Name,
+	Name:      name,
 	Systems:   []string{"rocketmq"},
 	Protocols: []driver.Protocol{driver.GRPC},
-	Describe:  rocketmq.WithoutOptions(Name, Capabilities),
+	Describe:  rocketmq.WithoutOptions(grpcapi.Capabilities(name)),
 	New:       func(o driver.Options) (driver.Driver, error) { return New(o) },
 }
-
-// Capabilities declares that the driver supports all that the protocol does.
-var Capabilities = grpcapi.Capabilities(Name)
 
 const (
 	heartbeatInterval = 10 * time.Second

@@ -24,7 +24,8 @@ import (
 
 // Capabilities declares what a driver can do over gRPC.
 func Capabilities(name string) driver.Capabilities {
-	return driver.Capabilities{Provider: i18n.Sprintf("the driver %s", name), Unsupported: func(f workloads.Feature) i18n.Message {
+	provider := i18n.Sprintf("the driver %s over gRPC", name)
+	return driver.Capabilities{Provider: provider, Unsupported: func(f workloads.Feature) i18n.Message {
 		why := map[workloads.Feature]i18n.Message{
 			workloads.Requests:      i18n.Sprintf("the gRPC protocol has no replies"),
 			workloads.OneWaySends:   i18n.Sprintf("over gRPC, every send gets a response"),
@@ -38,7 +39,7 @@ func Capabilities(name string) driver.Capabilities {
 			return i18n.None
 		}
 
-		return i18n.Sprintf("%s; use --driver wire, which also works through a proxy's remoting port", why)
+		return i18n.Sprintf("%s; use the remoting protocol, through the name servers or a proxy's remoting port", why)
 	}}
 }
 

@@ -16,10 +16,11 @@ import (
 )
 
 // WithoutOptions returns driver.Spec.Describe for a driver that has no client options.
-func WithoutOptions(name string, c driver.Capabilities) func(driver.Options) (driver.Capabilities, error) {
+func WithoutOptions(c driver.Capabilities) func(driver.Options) (driver.Capabilities, error) {
 	return func(o driver.Options) (driver.Capabilities, error) {
 		if keys := slices.Sorted(maps.Keys(o.Client)); len(keys) > 0 {
-			return c, i18n.Errorf("client.%s: the driver %s has no options; leave it out, or use --driver wire", keys[0], name)
+			return c, i18n.Errorf("client.%s: %s has no options; leave it out, or use --driver client-java for the settings of "+
+				"Java's client, or --driver wire over remoting for serializeType", keys[0], c.Provider)
 		}
 		return c, nil
 	}

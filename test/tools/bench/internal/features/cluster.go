@@ -40,7 +40,7 @@ func Try(ctx context.Context, p *profiles.Profile, opt profiles.Options, log *sl
 
 func tryCluster(ctx context.Context, p *profiles.Profile, cluster profiles.Cluster, log *slog.Logger) (*Result, error) {
 	spec := mostCapableDriver(p)
-	options := driver.Options{System: p.System.String(), Addresses: entryPoints(p, cluster, spec), Client: p.Client, Log: log}
+	options := driver.Options{System: p.System.String(), Addresses: entryPoints(p, cluster), Client: p.Client, Log: log}
 	ofDriver, err := spec.Describe(options)
 	if err != nil {
 		return nil, err
@@ -104,10 +104,10 @@ func mostCapableDriver(p *profiles.Profile) (last driver.Spec) {
 }
 
 // entryPoints returns the addresses to which the driver connects first.
-func entryPoints(p *profiles.Profile, cluster profiles.Cluster, spec driver.Spec) (addresses []string) {
+func entryPoints(p *profiles.Profile, cluster profiles.Cluster) (addresses []string) {
 	switch {
 	case p.UsesProxy():
-		return cluster.Endpoints(profiles.Protocol(spec.Protocols[0]))
+		return cluster.Endpoints(profiles.Remoting)
 	case p.System.HasNameServers():
 		return cluster.NameServers()
 	}

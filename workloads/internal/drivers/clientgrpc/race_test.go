@@ -1,5 +1,0 @@
-//go:build race
-
-package clientgrpc
-
-const raceEnabled = true
