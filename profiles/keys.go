@@ -130,7 +130,8 @@ var keys = []key{
 			d.profile.Java.Version = d.readChecked(n, new(target.JavaSettings).SetVersion)
 		},
 	},
-	{path: "java.warmUp", appliesTo: javaTarget, form: boolForm, set: setBool(func(p *Profile, on bool) { p.Java.Cold = !on })},
+	// Any target may get its load from the JVM of the driver client-java.
+	{path: "java.warmUp", appliesTo: anyTarget, form: boolForm, set: setBool(func(p *Profile, on bool) { p.Java.Cold = !on })},
 	{path: "java.options", decode: (*decoder).decodeJavaOptions},
 }
 

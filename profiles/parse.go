@@ -227,7 +227,7 @@ func (c profileChecker) failIf(isWrong bool, format string, args ...any) {
 }
 
 func (p *Profile) hasJavaKeys() bool {
-	return p.Java.Version != "" || p.Java.Heap != "" || len(p.Java.Options) > 0 || p.Java.Cold
+	return p.Java.Version != "" || p.Java.Heap != "" || len(p.Java.Options) > 0
 }
 
 // failf reports an error at a node or, for a mapping, at its first key.

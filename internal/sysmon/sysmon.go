@@ -170,16 +170,35 @@ func (u *Monitor) Nodes() []results.Node {
 	return out
 }
 
-// SelfMonitor samples this process and its machine.
+// Child is a child process that does part of this process's work.
+type Child struct {
+	PID        int
+	TakePauses func() []time.Duration // returns its pauses for garbage collection since the last call
+}
+
+// CPUTime returns the CPU time that the child has used, or 0 if that cannot be read.
+func (c *Child) CPUTime() time.Duration {
+	stats, _ := readProcess(c.PID)
+	return time.Duration(stats.cpu * float64(time.Second))
+}
+
+// SelfMonitor samples this process and its machine. What a Child uses counts as used by this process.
 type SelfMonitor struct {
 	process process
+	child   process
 	cpu     cpuMonitor
 	gc      gcMonitor
 }
 
-// NewSelf takes the first sample.
-func NewSelf() *SelfMonitor {
+// NewSelf takes the first sample. child may be nil.
+func NewSelf(child *Child) *SelfMonitor {
 	u := &SelfMonitor{process: process{node: profiles.Node{PID: os.Getpid()}}}
+	if child != nil {
+		u.child.node.PID = child.PID
+		u.gc.takeChildPauses = child.TakePauses
+		child.TakePauses() // the pauses so far are not part of the run
+	}
+
 	u.cpu.begin()
 	u.gc.begin()
 	u.Sample(false)
@@ -191,16 +210,24 @@ func NewSelf() *SelfMonitor {
 func (u *SelfMonitor) Sample(measured bool) *results.NodePoint {
 	u.cpu.sample(measured)
 	u.gc.sample(measured)
-	return u.process.sample(time.Now())
+
+	now := time.Now()
+	point := u.process.sample(now)
+	if child := u.child.sample(now); point != nil && child != nil {
+		point.CPU += child.CPU
+		point.RSSBytes += child.RSSBytes
+		point.AnonBytes += child.AnonBytes
+	}
+	return point
 }
 
 // Generator returns the totals of this process, and the totals of the machine over the measured intervals.
 func (u *SelfMonitor) Generator() results.GeneratorStats {
 	p := &u.process
 	return results.GeneratorStats{
-		CPUSeconds:       p.cpu(),
-		RSSBytes:         p.last.rss,
-		PeakBytes:        p.peakAnon,
+		CPUSeconds:       p.cpu() + u.child.cpu(),
+		RSSBytes:         p.last.rss + u.child.last.rss,
+		PeakBytes:        p.peakAnon + u.child.peakAnon,
 		MaxProcs:         runtime.GOMAXPROCS(0),
 		GCCycles:         u.gc.all.Cycles,
 		GCPauseMillis:    millis(u.gc.all.Paused),
@@ -282,6 +309,8 @@ type gcMonitor struct {
 	measured interference.GCPauses
 	span     time.Duration
 	at       time.Time
+
+	takeChildPauses func() []time.Duration // nil without a Child
 }
 
 func (g *gcMonitor) begin() {
@@ -299,7 +328,14 @@ func (g *gcMonitor) sample(measured bool) {
 
 	g.at = now
 	n := g.stats.NumGC - before
-	for _, p := range g.stats.Pause[:min(n, int64(len(g.stats.Pause)))] { // newest first; the runtime keeps 256
+	g.addPauses(g.stats.Pause[:min(n, int64(len(g.stats.Pause)))], measured) // newest first; the runtime keeps 256
+	if g.takeChildPauses != nil {
+		g.addPauses(g.takeChildPauses(), measured)
+	}
+}
+
+func (g *gcMonitor) addPauses(pauses []time.Duration, measured bool) {
+	for _, p := range pauses {
 		g.all.Add(p)
 		if measured {
 			g.measured.Add(p)

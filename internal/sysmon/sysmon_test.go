@@ -46,7 +46,7 @@ func TestUsageFollowsRestarts(t *testing.T) {
 func TestGeneratorUsage(t *testing.T) {
 	t.Parallel()
 
-	u := NewSelf()
+	u := NewSelf(nil)
 
 	for range 3 {
 		runtime.GC()

@@ -1,5 +1,5 @@
 // Package javadist finds a JDK and the jars of Apache RocketMQ or of another Product, and reads from
-// RocketMQ's jars which settings that version has.
+// RocketMQ's jars which settings that version has. It also compiles and starts rmqbench's own Java code.
 //
 // Maven downloads jars once into the user's cache directory; a file lock lets any number of processes do that
 // concurrently. RocketMQ's jars come from ROCKETMQ_HOME instead if that is set.
@@ -22,9 +22,9 @@ import (
 	"rmqbench/profiles/target"
 )
 
-// ErrNoJava is wrapped by errors that mean that this machine cannot run a Java server. Their text
+// ErrNoJava is wrapped by errors that mean that this machine cannot run a Java program. Their text
 // says what to install or set.
-var ErrNoJava = i18n.Errorf("cannot run Java nodes")
+var ErrNoJava = i18n.Errorf("cannot run Java")
 
 // DefaultVersion is the release that refbroker is compatible with. (Maven Central lacks parts of 5.3.2.)
 const DefaultVersion = "5.3.3"
@@ -38,6 +38,7 @@ type Distribution struct {
 	Classpath string
 	Version   string // of RocketMQ or the Product
 
+	javac string // set by FindJDK
 	// rest is DefaultVersion if Maven's repository has only the broker of Version, and otherwise nil.
 	rest *Distribution
 }
@@ -133,7 +134,16 @@ func (d *Distribution) Run(ctx context.Context, class string, args ...string) (s
 	return out, nil
 }
 
+// findJava is locateJava for the nodes of a profile.
 func (d *Distribution) findJava(ctx context.Context, minMajor int) error {
+	if err := d.locateJava(ctx, minMajor); err != nil {
+		return i18n.Errorf("%w: %w, or use --profile go-single, which needs only Go", ErrNoJava, err)
+	}
+	return nil
+}
+
+// locateJava sets Java, JVM and Major. Its error ends with what to install.
+func (d *Distribution) locateJava(ctx context.Context, minMajor int) error {
 	d.Java = "java"
 	if home := os.Getenv("JAVA_HOME"); home != "" {
 		d.Java = filepath.Join(home, "bin", "java")
@@ -144,14 +154,13 @@ func (d *Distribution) findJava(ctx context.Context, minMajor int) error {
 		path, err = filepath.Abs(path) // nodes run in other working directories
 	}
 	if err != nil {
-		return i18n.Errorf("%w: found no java (%w); install a JDK, %d or newer, "+
-			"put it on PATH or set JAVA_HOME, or use --profile go-single, which needs none", ErrNoJava, err, minMajor)
+		return i18n.Errorf("found no java (%w); install a JDK, %d or newer, put it on PATH or set JAVA_HOME", err, minMajor)
 	}
 
 	d.Java = path
 	out, err := proc.Run(ctx, d.Java, []string{"-version"})
 	if err != nil {
-		return i18n.Errorf("%w: %s -version failed: %w", ErrNoJava, d.Java, err)
+		return i18n.Errorf("%s -version failed (%w); install a JDK, %d or newer, and set JAVA_HOME", d.Java, err, minMajor)
 	}
 
 	for line := range strings.Lines(out) { // "Picked up JAVA_TOOL_OPTIONS" may come first
@@ -163,7 +172,7 @@ func (d *Distribution) findJava(ctx context.Context, minMajor int) error {
 
 	d.Major = javaMajor(out)
 	if d.Major > 0 && d.Major < minMajor {
-		return i18n.Errorf("%w: %s is Java %d; install a JDK, %d or newer, and set JAVA_HOME", ErrNoJava, d.Java, d.Major, minMajor)
+		return i18n.Errorf("%s is Java %d; install a JDK, %d or newer, and set JAVA_HOME", d.Java, d.Major, minMajor)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 	"rmqbench/profiles/target"
 )
 
-// Product is a server that runs from artifacts in Maven's repository.
+// Product is a server or a client that runs from artifacts in Maven's repository.
 type Product struct {
 	Name      string // "Kafka"
 	Version   string

@@ -137,7 +137,7 @@ type JavaSettings struct {
 	Version string   // of the system, not of Java
 	Heap    string   // -Xms and -Xmx of each node that has no heap of its own, "2g"
 	Options []string // further JVM options
-	Cold    bool     // the nodes are not warmed up before a run
+	Cold    bool     // no JVM is warmed up before a run, neither a node's nor a driver's
 
 	VersionRequired bool // the user requested Version, so ROCKETMQ_HOME must not replace it
 }

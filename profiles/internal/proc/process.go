@@ -69,6 +69,8 @@ type Config struct {
 	LogFile   string   // receives standard output and standard error
 	AppendLog bool     // keep the output of an earlier process
 	ReadyLine string   // part of the line that the process prints once it serves
+	// Files become the descriptors 3, 4 and so on of the process.
+	Files []*os.File
 	// Filter removes secrets from the output. It may be nil.
 	Filter *strings.Replacer
 	// OwnLogs is a pattern, relative to Dir, for the log files that the process writes itself. Their errors are
@@ -100,6 +102,7 @@ func Start(c Config) (*Process, error) {
 	cmd := exec.Command(c.Argv[0], c.Argv[1:]...)
 	cmd.Env = append(os.Environ(), c.Env...)
 	cmd.Dir = c.Dir
+	cmd.ExtraFiles = c.Files
 	cmd.Stdout = log
 	cmd.Stderr = log
 	cmd.WaitDelay = outputTimeout
