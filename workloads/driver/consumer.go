@@ -40,6 +40,8 @@ type ConsumerConfig struct {
 	// Handle is called for every message, from up to Threads goroutines. It returns when the message has been
 	// processed. After an error the message is delivered again; see also ErrDeclined.
 	Handle func(*Received) error
+	// HandlesAtOnce promises that Handle neither blocks nor fails, and that Reply is nil. The client need not wait for it then.
+	HandlesAtOnce bool
 	// Reply, when not nil, returns the body of the reply to a request. It is called after Handle. If it
 	// returns nil, no reply is sent.
 	Reply func(*Received) []byte
@@ -88,6 +90,8 @@ type Received struct {
 	Fetch Fetch
 	// Fetched is when the client got the message from the broker, or zero if the driver does not know.
 	Fetched time.Time
+	// Age is how long before the call of Handle the client handed the message over. Only a Subprocess sets it.
+	Age time.Duration
 
 	Buffer []byte // private to the driver: memory for a decompressed Body
 }

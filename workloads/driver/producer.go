@@ -147,6 +147,7 @@ type Message struct {
 	Producer int
 	Phase    int
 	Token    any
+	Lateness time.Duration // of the call of Send, if the driver is a Subprocess
 
 	Driver any // private to the driver; preserved when the message is reused
 
@@ -222,4 +223,8 @@ type Result struct {
 	Broker  string
 	Queue   int32
 	Offset  int64 // queue offset; -1 unknown
+
+	// A Subprocess sets these two. Queued is the time from the call of Send until the client was called, and counts as the
+	// generator's lateness. Age is the time from the client's result until the call of Done, and counts for nothing.
+	Queued, Age time.Duration
 }

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"context"
 	"crypto/tls"
 	"log/slog"
 )
@@ -27,6 +28,9 @@ type Spec struct {
 	// Describe returns what the driver supports over Options.Protocol, or an error about Options.Client. It does no I/O,
 	// and gets no addresses.
 	Describe func(Options) (Capabilities, error)
+	// Install fetches and builds what the client needs on this machine, and checks Options.Client against it. It tells notice
+	// of a download, and returns the client's name and version. It gets no addresses. It is optional.
+	Install func(ctx context.Context, o Options, notice func(Text)) (client string, err error)
 	// New returns a driver, which the caller must close.
 	New func(Options) (Driver, error)
 	// NewAdmin returns an admin client that is also a Provisioner and a Pinger. It is nil in the drivers for RocketMQ,
@@ -45,10 +49,19 @@ type Options struct {
 	Addresses          []string
 	User, Password     string      // RocketMQ's access key and secret key; empty: no login
 	TLS                *tls.Config // nil: plain connections
+	TLSFiles           TLSFiles    // from which TLS was made
 	Cluster, Namespace string      // optional, and only for RocketMQ
 	// Client has the profile's client options, with those that its durability needs. The driver defines the keys.
 	Client map[string]string
+	// Cold says that a Subprocess is not to be warmed up.
+	Cold bool
 	// CompileSQL is for drivers that apply SQL filters themselves.
 	CompileSQL func(expression string) (Selector, error)
 	Log        *slog.Logger
+}
+
+// TLSFiles has the paths of PEM files, for a client that cannot use a tls.Config. Each may be "".
+type TLSFiles struct {
+	CA        string // the certificates against which servers are verified
+	Cert, Key string // what the client presents
 }

@@ -39,6 +39,7 @@ type Job struct {
 	operator profiles.Operator // carries out the faults of an external target
 
 	driver    driver.Spec
+	client    string       // see results.Run.Client
 	requested fleet.Choice // a Remote's coordinator chooses again from this, because only it can reach the target
 }
 
@@ -144,7 +145,24 @@ func (j *Job) chooseDriver(ctx context.Context) error {
 		return err
 	}
 
-	j.Warnings, err = compat.Check(j.Plan, p, j.driver)
+	if j.Warnings, err = compat.Check(j.Plan, p, j.driver); err != nil {
+		return err
+	}
+	return j.installClient(ctx)
+}
+
+// installClient prepares the driver's client, so that a missing JDK or an unknown setting is found before anything starts.
+// A Remote does that on its own machine.
+func (j *Job) installClient(ctx context.Context) (err error) {
+	if j.driver.Install == nil || j.Options.isRemote() {
+		return nil
+	}
+
+	notice := j.Options.Console.Notice
+	if notice == nil {
+		notice = func(Message) {}
+	}
+	j.client, err = j.driver.Install(ctx, drivers.Options(j.Profile, j.access.Load, nil, nil), notice)
 	return err
 }
 
@@ -180,6 +198,7 @@ func (j *Job) Describe() *results.Run {
 	record := &results.Run{
 		Schema:   results.Schema,
 		Driver:   j.Options.Driver,
+		Client:   j.client,
 		Tool:     build.Identify(),
 		Workload: j.workload,
 		Profile: results.Profile{

@@ -18,6 +18,7 @@ import (
 	"rmqbench/workloads/internal/drivers/amqp"
 	"rmqbench/workloads/internal/drivers/amqp091"
 	"rmqbench/workloads/internal/drivers/clientgo"
+	"rmqbench/workloads/internal/drivers/clientjava"
 	"rmqbench/workloads/internal/drivers/grpc"
 	"rmqbench/workloads/internal/drivers/kafka"
 	"rmqbench/workloads/internal/drivers/rocketmq"
@@ -32,7 +33,7 @@ const (
 )
 
 // builtIn lists the drivers. The last driver of a system must support every feature that its other drivers support.
-var builtIn = []driver.Spec{clientgo.Spec, wireSpec(), amqp.Spec, amqp091.Spec, kafka.Spec}
+var builtIn = []driver.Spec{clientgo.Spec, clientjava.Spec, wireSpec(), amqp.Spec, amqp091.Spec, kafka.Spec}
 
 // wireSpec joins the two packages of the driver wire, each of which speaks one protocol.
 func wireSpec() driver.Spec {
@@ -156,6 +157,8 @@ func Options(p *profiles.Profile, access wire.Access, addresses []string, log *s
 		User:       p.Access.AccessKey,
 		Password:   p.Access.SecretKey,
 		TLS:        access.TLS,
+		TLSFiles:   driver.TLSFiles{CA: p.Access.CA, Cert: p.Access.Cert, Key: p.Access.Key},
+		Cold:       p.Java.Cold,
 		Cluster:    p.Cluster,
 		Namespace:  p.Namespace,
 		Client:     p.Client,

@@ -140,6 +140,7 @@ func (c *collector) runRound(request observation.Request) time.Duration {
 		if err := c.accounting.Add(request.At, reports); err != nil {
 			c.end.fail(i18n.MessageOf(err))
 		}
+		c.abandonFailedGenerators(reports, request.At)
 		if !isStale {
 			return request.At
 		}
@@ -164,6 +165,21 @@ func (c *collector) abandonGenerator(g *link, at time.Duration, err error) {
 		c.end.fail(i18n.Coded("generator.died", "generator %d (%s) was lost %s into the run (%v); the results up to then are kept, "+
 			"except for what it had not reported yet",
 			g.index, g.Host, i18n.Tenths(at), err))
+	}
+}
+
+// abandonFailedGenerators considers the generators dead whose clients have failed. Their reports are the last that count.
+func (c *collector) abandonFailedGenerators(reports []*observation.Report, at time.Duration) {
+	for i, r := range reports {
+		if r == nil || r.Failure.IsZero() {
+			continue
+		}
+
+		g := c.generators[i]
+		g.dead = true
+		c.accounting.Abandon(g.index)
+		c.end.fail(i18n.Coded("generator.clientsFailed", "the run was stopped after %s, and the results up to then are kept: %v",
+			i18n.Tenths(at), g.annotateError(r.Failure.Err())))
 	}
 }
 

@@ -196,6 +196,9 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 		Groups:      co.sharing.groupStates(),
 		EarlierRuns: co.sharing.earlierRuns,
 	}
+	if _, hasProcess := co.cfg.Driver.(driver.Subprocess); hasProcess {
+		co.collector.out.showNotice(i18n.Sprintf("Preparing the JVM of the clients …"))
+	}
 	if err := co.generators.prepare(ctx, co.clock, common); err != nil {
 		return err
 	}

@@ -28,8 +28,9 @@ func (c *Clients) Close() {
 }
 
 // Connect returns the run's driver and an admin client, which the caller must close.
-func (s *Session) Connect() (*Clients, error) {
-	options := s.cfg.driverOptions(s.Addresses())
+func (s *Session) Connect() (*Clients, error) { return s.connect(s.cfg.driverOptions(s.Addresses())) }
+
+func (s *Session) connect(options driver.Options) (*Clients, error) {
 	admin, err := s.newAdmin(options)
 	if err != nil {
 		return nil, err

@@ -36,7 +36,9 @@ func (s *Session) WarmUp(ctx context.Context, generate func(context.Context, Loa
 		return nil
 	}
 
-	clients, err := s.Connect()
+	options := s.cfg.driverOptions(s.Addresses())
+	options.Cold = true // these clients are not measured
+	clients, err := s.connect(options)
 	if err != nil {
 		return err
 	}

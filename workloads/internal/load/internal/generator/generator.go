@@ -134,13 +134,13 @@ func (g *Generator) Now(context.Context) (time.Time, error) { return g.clock.Now
 
 // Prepare implements Control.
 func (g *Generator) Prepare(ctx context.Context, p Preparation) error {
-	return g.unlessStopped(ctx, func(context.Context) error {
+	return g.unlessStopped(ctx, func(ctx context.Context) error {
 		g.clock.SetOffset(-p.ClockAhead)
 		g.timerSkew = p.TimerSkew
 		for i := range p.Groups {
 			g.groups = append(g.groups, newGroup(i, p, g.cfg.Layout, g.clock, g.records))
 		}
-		return nil
+		return g.records.process.start(ctx)
 	})
 }
 

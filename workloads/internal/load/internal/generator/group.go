@@ -79,6 +79,7 @@ func (g *group) startMember(ctx context.Context, d driver.Driver, request Member
 	cfg := g.layout.ConsumerConfig(g.spec, g.Guarded)
 	cfg.Instance = m.name
 	cfg.Handle = m.handleDelivery
+	cfg.HandlesAtOnce = g.handlesAtOnce()
 	cfg.Together = request.Together
 	cfg.Stagger = random.Stagger(g.index*g.spec.Members + request.Number)
 	if g.Guarded {
@@ -99,6 +100,18 @@ func (g *group) startMember(ctx context.Context, d driver.Driver, request Member
 
 	g.members[request.Number] = m
 	return nil
+}
+
+// handlesAtOnce reports whether the group's handlers only record their messages, throughout the run.
+func (g *group) handlesAtOnce() bool {
+	isPausedIn := func(phase workloads.Phase) bool {
+		return slices.ContainsFunc(phase.Events, func(e workloads.Event) bool { return e.Pause != nil && e.Pause.Group == g.spec.Name })
+	}
+
+	plan := g.layout.Plan
+	mayPause := g.spec.Pause.Period > 0 || plan.ConsumesOnly() || slices.ContainsFunc(plan.Phases, isPausedIn)
+	mayFail := g.spec.Fail.Share > 0 || g.Guarded
+	return !mayPause && !mayFail && !g.processes && g.spec.Reply.Kind == ""
 }
 
 func (g *group) currentMembers() map[int]*member {

@@ -66,12 +66,14 @@ func (m *member) cancelProcessing() { m.leavingOnce.Do(func() { close(m.leaving)
 // handleDelivery records a delivery and simulates its processing. It returns an error if the plan makes this message fail.
 func (m *member) handleDelivery(r *driver.Received) error {
 	// A paused group keeps its members and queues, and blocks in its handlers. Another pause may began during the sleep.
+	age := r.Age
 	pause := m.remainingPause()
 	for pause > 0 && clock.Sleep(pause, m.leaving) {
+		age = 0 // the message is received when the pause ends
 		pause = m.remainingPause()
 	}
 
-	now := m.clock.Timestamp()
+	now := m.clock.Timestamp().Add(-age)
 	m.deliveries.activity.AddDelivery(r.Broker, r.Queue, m.timeOfRun(now))
 
 	id, isOwn, shouldFail := m.recordDelivery(r, now)

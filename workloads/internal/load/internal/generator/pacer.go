@@ -183,10 +183,13 @@ func (p *pacer) sendMessage(m *driver.Message, a arrival.Arrival, token any, isN
 	now := p.clock.Elapsed()
 	isOneOfSeveral := isNextDue || len(p.unflushed) > 0
 	waitsForFlush := maySend && instance.buffered != nil && isOneOfSeveral
-	isScheduled := token == nil
-	if isScheduled && waitsForFlush { // the send is late until it is written
+	switch {
+	case token != nil:
+	case p.records.process.isSeparate(): // the send is late until the client is called, and its result says when that was
+		m.Lateness = now - a.At
+	case waitsForFlush: // the send is late until it is written
 		p.buffered = append(p.buffered, recorder.BufferedSend{Phase: a.Phase, Messages: a.Messages, At: a.At})
-	} else if isScheduled {
+	default:
 		p.lane.RecordLateness(a.Phase, now-a.At, a.Messages)
 	}
 	p.mu.Unlock()

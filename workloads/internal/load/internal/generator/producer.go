@@ -102,12 +102,15 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 		r.Remark = ""
 	}
 
-	at := i.clock.Elapsed()
+	at := i.clock.Elapsed() - r.Age
 	now := i.clock.Start.Add(at)
 	inLedger := r // the ledger numbers the queues of all topics of a count together
 	inLedger.Queue = i.topics.QueueID(int(m.TopicIndex), r.Queue)
 
 	i.resultMu.Lock()
+	if i.records.process.isSeparate() {
+		i.recordHandover(m, r.Queued)
+	}
 	i.records.journal.RecordResult(m, &inLedger, i.heldUntil(m, now))
 	i.lane.RecordResult(m, &r, now, i.clock.CompletionPhase(m.Phase, at))
 	if r.Outcome.IsError() {
@@ -140,6 +143,15 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 		sender.release(r.Outcome, sent, now) // this wakes the pacer, which must find m in the pool
 	default:
 		i.pool.put(m)
+	}
+}
+
+// recordHandover moves the time that a send took to reach the client of a driver.Subprocess from the send's service time to the
+// generator's lateness.
+func (i *producerInstance) recordHandover(m *driver.Message, queued time.Duration) {
+	m.Called = m.Called.Add(queued)
+	if isScheduled := m.Token == nil; isScheduled {
+		i.lane.RecordLateness(m.Phase, m.Lateness+queued, m.Messages())
 	}
 }
 

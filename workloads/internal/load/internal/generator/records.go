@@ -20,6 +20,7 @@ type clientRecords struct {
 	recorder *recorder.Recorder
 	locator  failover.Locator
 	errors   *clientErrors
+	process  clientProcess
 	// due counts the messages that came due since the last report, by phase and producer group. source.mu guards it.
 	due recorder.Grid[int64]
 
@@ -38,6 +39,8 @@ func newClientRecords(cfg Config, c *clock.Run) *clientRecords {
 		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
 		due:      recorder.NewGrid[int64](phases, producers),
 	}
+
+	records.process.subprocess, _ = cfg.Driver.(driver.Subprocess)
 
 	journal := cfg.Layout.LedgerConfig()
 	journal.OnExpected = records.recorder.RecordExpected

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/internal/sysmon"
 	"rmqbench/results"
 	"rmqbench/workloads"
@@ -52,7 +53,7 @@ func (r *reporter) start(pacers []*pacer) {
 	defer r.mu.Unlock()
 
 	r.pacers = pacers
-	r.usage = sysmon.NewSelf()
+	r.usage = sysmon.NewSelf(r.records.process.child)
 	r.steps = clock.NewSteps()
 
 	for _, p := range pacers {
@@ -82,15 +83,25 @@ func (r *reporter) takeReport(request observation.Request, isLast bool) *observa
 	defer r.mu.Unlock()
 
 	hasStarted := r.usage != nil
-	withTallies := hasStarted && (request.Tallies || request.EndsInterval || isLast)
-	out := r.takeCut(withTallies, isLast)
+	var process driver.ProcessStatus
+	if hasStarted { // until then, the commands report a failure
+		process = r.records.process.status()
+	}
+
+	hasFailed := process.Err != nil
+	withTallies := hasStarted && (request.Tallies || request.EndsInterval || isLast || hasFailed)
+	out := r.takeCut(withTallies, isLast && !hasFailed)
 	out.LastDisconnect = r.records.lastDisconnect.Load()
 	out.Declined = r.records.declined.Load()
 	if !hasStarted {
 		return out
 	}
 
+	if hasFailed {
+		out.Failure = i18n.MessageOf(process.Err)
+	}
 	if r.clock.HasStart() {
+		r.heartbeat.AddSilence(r.clock.Elapsed(), process.Silence)
 		r.addShortage(out)
 		r.addMarks(out)
 	}
@@ -107,7 +118,7 @@ func (r *reporter) takeReport(request observation.Request, isLast bool) *observa
 		r.lastDeliveries = request.At
 	}
 
-	if isLast {
+	if isLast && !hasFailed {
 		out.Final = r.finalTotals()
 		out.SendWindows = r.takeSendWindows()
 	}

@@ -2,7 +2,6 @@ package generator
 
 import (
 	"sync"
-	"syscall"
 	"time"
 
 	"rmqbench/results"
@@ -118,11 +117,12 @@ func (p *pacer) saturatePhase(phase int) {
 	}
 
 	w := p.addSendWindow(phase)
-	cpuBefore := processCPU()
+	cpuBefore := p.records.process.cpuTime()
 	began := p.clock.Elapsed()
 	if p.clock.IsReal() {
 		defer func() {
-			w.CPU = (processCPU() - cpuBefore).Seconds() / max(time.Millisecond, p.clock.Elapsed()-began).Seconds()
+			used := p.records.process.cpuTime() - cpuBefore
+			w.CPU = used.Seconds() / max(time.Millisecond, p.clock.Elapsed()-began).Seconds()
 		}()
 	}
 
@@ -194,10 +194,4 @@ func (p *pacer) fillWindow(w *sendWindow, phase int, next *arrival.Arrival) (isF
 	}
 
 	return false, false
-}
-
-func processCPU() time.Duration {
-	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // fails only for an invalid argument
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

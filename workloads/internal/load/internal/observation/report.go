@@ -31,6 +31,9 @@ type Report struct {
 	Declined *Declined
 	// Fault is set once requests have failed because the generator lacked files or ports.
 	Fault i18n.Message
+	// Failure is set once the process of the clients has died or hung. The generator then counts as dead, because it may have
+	// missed deliveries. The report has tallies.
+	Failure i18n.Message
 
 	// The following fields are set if the request asks for tallies, and together with Final.
 	Tallies   []byte  // see recorder.Recorder.Export

@@ -144,3 +144,10 @@ func (h *Heartbeat) Beat(now time.Duration) {
 	}
 	h.last = max(h.last, now)
 }
+
+// AddSilence records that the process in which the clients run has shown no sign of life for some time before now.
+func (h *Heartbeat) AddSilence(now, silence time.Duration) {
+	if silence > maxBeatGap && now > 0 {
+		h.Stalls = append(h.Stalls, Mark{Kind: Stalled, First: max(0, now-silence), At: now})
+	}
+}

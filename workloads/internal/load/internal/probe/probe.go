@@ -182,6 +182,8 @@ func (p *Probe) runProducer(ctx context.Context, group int, pass schedule, recor
 		MaxSend:      spec.LargestSend(),
 		Compression:  spec.Compression,
 		CompressFrom: spec.CompressFrom,
+		// A client that retries at another broker would hide the one that does not serve.
+		Resend: func(_ *driver.Message, r driver.Result) { record(r) },
 		Done: func(m *driver.Message, r driver.Result) {
 			record(r)
 

@@ -1,0 +1,157 @@
+package rmqbench;
+
+import java.io.IOException;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import org.apache.rocketmq.client.apis.ClientConfiguration;
+import org.apache.rocketmq.client.apis.ClientException;
+import org.apache.rocketmq.client.apis.message.Message;
+import org.apache.rocketmq.client.apis.message.MessageBuilder;
+import org.apache.rocketmq.client.apis.message.MessageId;
+import org.apache.rocketmq.client.apis.message.MessageView;
+import org.apache.rocketmq.client.apis.producer.Producer;
+import org.apache.rocketmq.client.apis.producer.Transaction;
+import org.apache.rocketmq.client.apis.producer.TransactionResolution;
+import org.apache.rocketmq.client.java.impl.producer.ObservedProducer;
+
+/** A Producer, whose synchronous methods the adapter calls. */
+final class GrpcProducer implements Adapter.Producer {
+    /** The settings of ProducerBuilder, with its defaults. */
+    public static final class Options {
+        private int maxAttempts = 3;
+
+        public void setMaxAttempts(int maxAttempts) {
+            if (maxAttempts <= 0) {
+                throw new IllegalArgumentException("maxAttempts should be positive");
+            }
+            this.maxAttempts = maxAttempts;
+        }
+    }
+
+    /** A send with the ID that the client has given to its message. */
+    private static final class Call {
+        final Send send;
+        MessageId id;
+
+        Call(Send send) {
+            this.send = send;
+        }
+    }
+
+    /** The first attempt of a send begins in the caller's thread, and the others in the client's threads. */
+    private static final ThreadLocal<Call> CURRENT = new ThreadLocal<>();
+
+    private final Map<MessageId, Send> sends = new ConcurrentHashMap<>();
+    private final List<String> topics;
+    private final Link link;
+    private final Producer producer;
+
+    GrpcProducer(ClientSpec spec, Link link) throws Exception {
+        this.topics = spec.topics;
+        this.link = link;
+
+        Options options = new Options();
+        ClientConfiguration configuration = GrpcLibrary.configure(options, spec);
+        producer = ObservedProducer.start(configuration, new HashSet<>(topics), options.maxAttempts, GrpcProducer::checkTransaction,
+            this::beginAttempt, this::failAttempt);
+    }
+
+    @Override
+    public Outcome send(Send send) {
+        Call call = new Call(send);
+        CURRENT.set(call);
+        try {
+            Message message = buildMessage(topics.get(send.topic), send.items.get(0));
+            if (send.isTransaction()) {
+                sendInTransaction(message, send.kind);
+            } else {
+                producer.send(message);
+            }
+            return new Outcome(Outcome.Kind.RESPONSE, 0, null);
+        } catch (Exception e) {
+            return call.id == null ? Outcome.of(Outcome.Kind.UNSENT, e) : GrpcLibrary.describeFailure(e);
+        } finally {
+            CURRENT.remove();
+            if (call.id != null) {
+                sends.remove(call.id);
+            }
+        }
+    }
+
+    private void sendInTransaction(Message message, Send.Kind kind) throws ClientException {
+        Transaction transaction = producer.beginTransaction();
+        producer.send(message, transaction);
+
+        try {
+            if (kind == Send.Kind.COMMIT) {
+                transaction.commit();
+            } else if (kind == Send.Kind.ROLL_BACK) {
+                transaction.rollback();
+            }
+        } catch (ClientException | RuntimeException e) { // the half message is stored, and the broker will check it
+            link.reportError(GrpcLibrary.END_TRANSACTION, GrpcLibrary.describeFailure(e));
+        }
+    }
+
+    private static Message buildMessage(String topic, Send.Item item) throws ReflectiveOperationException {
+        MessageBuilder message = GrpcLibrary.PROVIDER.newMessageBuilder().setTopic(topic).setBody(item.body);
+        for (Map.Entry<String, String> property : item.properties.entrySet()) {
+            String value = property.getValue();
+            switch (property.getKey()) {
+                case GrpcLibrary.TAGS:
+                    message.setTag(value);
+                    break;
+                case GrpcLibrary.KEYS:
+                    message.setKeys(value);
+                    break;
+                case GrpcLibrary.MESSAGE_GROUP:
+                    message.setMessageGroup(value);
+                    break;
+                case GrpcLibrary.DELIVERY_TIME:
+                    message.setDeliveryTimestamp(Long.parseLong(value));
+                    break;
+                case GrpcLibrary.PRIORITY: // since 5.2
+                    MessageBuilder.class.getMethod("setPriority", int.class).invoke(message, Integer.valueOf(value));
+                    break;
+                default:
+                    message.addProperty(property.getKey(), value);
+            }
+        }
+        return message.build();
+    }
+
+    private void beginAttempt(MessageId id) {
+        Call call = CURRENT.get();
+        if (call != null && call.id == null) {
+            call.id = id;
+            sends.put(id, call.send);
+        }
+
+        Send send = sends.get(id);
+        if (send != null) {
+            send.beginAttempt();
+        }
+    }
+
+    private void failAttempt(MessageId id, Throwable error) {
+        Send send = sends.get(id);
+        if (send != null) {
+            send.endAttempt(GrpcLibrary.describeFailure(error));
+        }
+    }
+
+    private static TransactionResolution checkTransaction(MessageView message) {
+        String check = message.getProperties().get(Send.CHECK_PROPERTY);
+        if ("commit".equals(check)) {
+            return TransactionResolution.COMMIT;
+        }
+        return "rollback".equals(check) ? TransactionResolution.ROLLBACK : TransactionResolution.UNKNOWN;
+    }
+
+    @Override
+    public void close() throws IOException {
+        producer.close();
+    }
+}

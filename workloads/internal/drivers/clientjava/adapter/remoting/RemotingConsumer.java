@@ -1,0 +1,225 @@
+package rmqbench;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import org.apache.rocketmq.client.ClientConfig;
+import org.apache.rocketmq.client.consumer.AllocateMessageQueueStrategy;
+import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
+import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
+import org.apache.rocketmq.client.consumer.MessageSelector;
+import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
+import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
+import org.apache.rocketmq.client.impl.consumer.RebalanceImpl;
+import org.apache.rocketmq.client.producer.DefaultMQProducer;
+import org.apache.rocketmq.client.utils.MessageUtil;
+import org.apache.rocketmq.common.message.MessageExt;
+import org.apache.rocketmq.common.message.MessageQueue;
+
+/** A DefaultMQPushConsumer or, for the kind PULL, a DefaultLitePullConsumer with an application's loop around it. */
+final class RemotingConsumer implements AutoCloseable {
+    private static final long POLL_MILLIS = 100;
+
+    /** How long closing waits for the batch that the loop of a pull consumer is handling. */
+    private static final long LOOP_END_MILLIS = 1000;
+
+    private final ClientSpec spec;
+    private final Listener listener;
+    private final Allocation allocation = new Allocation();
+    private final AutoCloseable consumer;
+    private DefaultMQProducer replier;
+
+    RemotingConsumer(ClientSpec spec, Listener listener, RequestHook requests) throws Exception {
+        this.spec = spec;
+        this.listener = listener;
+
+        if (spec.replies) {
+            replier = new DefaultMQProducer(spec.group, requests);
+            RemotingLibrary.configureConnection(replier, spec);
+            replier.setInstanceName(spec.instance + "-replies");
+            spec.settings.ofUserOnly().applyTo(replier);
+            replier.start();
+        }
+        consumer = spec.kind == ClientSpec.Kind.PULL ? startPullConsumer(requests) : startPushConsumer(requests);
+    }
+
+    private AutoCloseable startPushConsumer(RequestHook requests) throws Exception {
+        DefaultMQPushConsumer push = new DefaultMQPushConsumer(spec.group, requests, allocation);
+        configure(push);
+        for (String topic : spec.topics) {
+            push.subscribe(topic, newSelector());
+        }
+
+        if (spec.kind == ClientSpec.Kind.ORDERLY) {
+            push.registerMessageListener((MessageListenerOrderly) (messages, context) ->
+                handleInOrder(messages) == messages.size()
+                    ? ConsumeOrderlyStatus.SUCCESS : ConsumeOrderlyStatus.SUSPEND_CURRENT_QUEUE_A_MOMENT);
+        } else {
+            push.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+                int consumed = handleInOrder(messages);
+                context.setAckIndex(consumed - 1);
+                return consumed > 0 ? ConsumeConcurrentlyStatus.CONSUME_SUCCESS : ConsumeConcurrentlyStatus.RECONSUME_LATER;
+            });
+        }
+        push.start();
+
+        @SuppressWarnings("deprecation") // there is no other way to see the queues
+        RebalanceImpl rebalance = push.getDefaultMQPushConsumerImpl().getRebalanceImpl();
+        if (spec.kind == ClientSpec.Kind.POP) {
+            Map<?, ?> popped = (Map<?, ?>) RebalanceImpl.class.getMethod("getPopProcessQueueTable").invoke(rebalance); // since 5.0
+            listener.announceReadyWhen(() -> !popped.isEmpty(), Listener.FIRST_FETCH_MILLIS);
+        } else {
+            listener.announceReadyWhen(() -> allocation.isOwned(rebalance.getProcessQueueTable().keySet()), 0);
+        }
+        return push::shutdown;
+    }
+
+    private AutoCloseable startPullConsumer(RequestHook requests) throws Exception {
+        DefaultLitePullConsumer pull = new DefaultLitePullConsumer(spec.group, requests);
+        pull.setAllocateMessageQueueStrategy(allocation);
+        pull.setAutoCommit(false);
+        configure(pull);
+        for (String topic : spec.topics) {
+            pull.subscribe(topic, newSelector());
+        }
+        pull.start();
+        listener.announceReadyWhen(allocation::isComplete, Listener.FIRST_FETCH_MILLIS);
+
+        CompletableFuture<Void> loopEnd = new CompletableFuture<>();
+        Adapter.inBackground(() -> {
+            pollUntilClosing(pull);
+            loopEnd.complete(null);
+        });
+
+        return () -> {
+            try {
+                loopEnd.get(LOOP_END_MILLIS, TimeUnit.MILLISECONDS);
+            } catch (TimeoutException e) {
+                // The loop is blocked by a declined message, and has not committed its batch.
+            }
+            pull.shutdown();
+        };
+    }
+
+    private void configure(ClientConfig client) throws Exception {
+        RemotingLibrary.configureConnection(client, spec);
+        spec.settings.applyTo(client);
+    }
+
+    private MessageSelector newSelector() {
+        return spec.isSql ? MessageSelector.bySql(spec.expression) : MessageSelector.byTag(spec.expression);
+    }
+
+    @SuppressWarnings("deprecation") // 4.9 has only commitSync
+    private void pollUntilClosing(DefaultLitePullConsumer pull) {
+        while (!listener.isClosing()) {
+            List<MessageExt> messages = pull.poll(POLL_MILLIS);
+            long received = System.nanoTime();
+
+            List<CompletableFuture<Listener.Verdict>> verdicts = new ArrayList<>(messages.size());
+            for (MessageExt message : messages) {
+                verdicts.add(listener.deliver(describe(message), received));
+            }
+            for (int i = 0; i < messages.size(); i++) {
+                followVerdict(messages.get(i), verdicts.get(i).join());
+            }
+
+            if (!messages.isEmpty()) {
+                pull.commitSync();
+            }
+        }
+    }
+
+    /** Returns how many messages were consumed before the first one failed. */
+    private int handleInOrder(List<MessageExt> messages) {
+        int consumed = 0;
+        for (MessageExt message : messages) {
+            long received = System.nanoTime();
+            if (!followVerdict(message, listener.deliver(describe(message), received).join())) {
+                break;
+            }
+            consumed++;
+        }
+        return consumed;
+    }
+
+    /** Sends the reply, if there is one, and reports whether the message was consumed. */
+    private boolean followVerdict(MessageExt message, Listener.Verdict verdict) {
+        if (verdict.kind == Listener.Verdict.Kind.DECLINED) {
+            Listener.blockForever();
+        }
+
+        if (verdict.reply != null) {
+            try {
+                replier.send(MessageUtil.createReplyMessage(message, verdict.reply));
+            } catch (Exception e) {
+                listener.link.reportError(RequestHook.SEND_REPLY_MESSAGE, RemotingProducer.describeFailure(e));
+            }
+        }
+        return verdict.kind == Listener.Verdict.Kind.CONSUMED;
+    }
+
+    private static Listener.Delivery describe(MessageExt message) {
+        Listener.Delivery delivery = new Listener.Delivery();
+        delivery.topic = message.getTopic();
+        delivery.broker = message.getBrokerName();
+        delivery.queue = message.getQueueId();
+        delivery.offset = message.getQueueOffset();
+        delivery.storedMillis = message.getStoreTimestamp();
+        delivery.reconsumeTimes = message.getReconsumeTimes();
+        delivery.flag = message.getFlag();
+        delivery.properties = message.getProperties();
+        delivery.body = message.getBody();
+        return delivery;
+    }
+
+    @Override
+    public void close() throws Exception {
+        consumer.close();
+        if (replier != null) {
+            replier.shutdown();
+        }
+    }
+
+    /** The client's default strategy. It remembers its results, which tell when the member has its queues. */
+    private final class Allocation implements AllocateMessageQueueStrategy {
+        private final AllocateMessageQueueStrategy strategy = new AllocateMessageQueueAveragely();
+
+        /** By topic, the latest result for a group that had all members which start together. */
+        private final Map<String, List<MessageQueue>> results = new ConcurrentHashMap<>();
+
+        @Override
+        public List<MessageQueue> allocate(String group, String member, List<MessageQueue> queues, List<String> members) {
+            List<MessageQueue> result = strategy.allocate(group, member, queues, members);
+            if (members.size() >= spec.together && members.contains(member)) {
+                results.put(queues.get(0).getTopic(), result);
+            }
+            return result;
+        }
+
+        @Override
+        public String getName() {
+            return strategy.getName();
+        }
+
+        /** A broadcast consumer takes all queues, without a strategy. */
+        boolean isComplete() {
+            return spec.isBroadcast || results.keySet().containsAll(spec.topics);
+        }
+
+        boolean isOwned(Set<MessageQueue> owned) {
+            if (spec.isBroadcast) {
+                return owned.stream().map(MessageQueue::getTopic).distinct().count() >= spec.topics.size();
+            }
+            return isComplete() && spec.topics.stream().allMatch(topic -> owned.containsAll(results.get(topic)));
+        }
+    }
+}

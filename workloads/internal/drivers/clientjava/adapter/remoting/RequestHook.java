@@ -1,0 +1,64 @@
+package rmqbench;
+
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import org.apache.rocketmq.remoting.RPCHook;
+import org.apache.rocketmq.remoting.protocol.RemotingCommand;
+
+/** Sees the requests of one client. It signs them, and reports the errors that the client would only log. */
+final class RequestHook implements RPCHook {
+    // The values of RequestCode and ResponseCode, whose package differs between versions.
+    static final int SEND_REPLY_MESSAGE = 324;
+    private static final int SEND_MESSAGE = 10;
+    private static final int SEND_MESSAGE_V2 = 310;
+    private static final int SUCCESS = 0;
+    private static final int PULL_NOT_FOUND = 19;
+
+    private final RPCHook signer;
+    private final Link link;
+
+    /** The request-reply message that the current thread is sending. */
+    private final ThreadLocal<Send> currentRequest = new ThreadLocal<>();
+    private final Map<RemotingCommand, Send> requests = new ConcurrentHashMap<>();
+
+    RequestHook(RPCHook signer, Link link) {
+        this.signer = signer;
+        this.link = link;
+    }
+
+    /**
+     * Counts the attempts of a request-reply message until endRequest. The client sends such a message asynchronously, and
+     * repeats the same command from another thread, without calling a SendMessageHook.
+     */
+    void beginRequest(Send send) {
+        currentRequest.set(send);
+    }
+
+    void endRequest(Send send) {
+        currentRequest.remove();
+        requests.values().remove(send);
+    }
+
+    @Override
+    public void doBeforeRequest(String address, RemotingCommand request) {
+        if (request.getCode() == SEND_MESSAGE || request.getCode() == SEND_MESSAGE_V2) {
+            Send repeated = requests.get(request);
+            if (repeated != null) {
+                repeated.beginAttempt();
+            } else if (currentRequest.get() != null) {
+                requests.put(request, currentRequest.get());
+            }
+        }
+
+        if (signer != null) {
+            signer.doBeforeRequest(address, request);
+        }
+    }
+
+    @Override
+    public void doAfterResponse(String address, RemotingCommand request, RemotingCommand response) {
+        if (response != null && response.getCode() != SUCCESS && response.getCode() != PULL_NOT_FOUND) {
+            link.reportError(request.getCode(), new Outcome(Outcome.Kind.RESPONSE, response.getCode(), response.getRemark()));
+        }
+    }
+}

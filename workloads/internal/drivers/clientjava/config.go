@@ -1,0 +1,166 @@
+package clientjava
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/strictyaml"
+	"rmqbench/profiles/javadist"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/drivers/grpcapi"
+)
+
+// The client options that this package reads. All others are settings of the Java client, which the adapter applies.
+const (
+	versionOption      = "version"
+	jarsOption         = "jars"
+	pollIntervalOption = "pollNameServerInterval"
+)
+
+// defaultPollInterval is how often both clients refresh their routes.
+const defaultPollInterval = 30 * time.Second
+
+// suggestedKeys has the options that matter most in a failover. Only the client's classes know all of them.
+var suggestedKeys = []string{
+	versionOption, jarsOption, pollIntervalOption, "heartbeatBrokerInterval", "retryTimesWhenSendFailed",
+	"retryAnotherBrokerWhenNotStoreOK", "sendLatencyFaultEnable", "sendMsgTimeout", "requestTimeout",
+}
+
+// reservedSettings has the settings that the ledger and the judge have to know, with what a user sets instead.
+var reservedSettings = map[string]string{
+	"namesrvAddr":            "--namesrv",
+	"endpoints":              "--endpoint",
+	"namespace":              "--set namespace",
+	"useTLS":                 "--set tls",
+	"instanceName":           "producers.NAME, consumers.NAME",
+	"producerGroup":          "producers.NAME",
+	"consumerGroup":          "consumers.NAME",
+	"messageModel":           "consumers.NAME.broadcast",
+	"consumeFromWhere":       "consumers.NAME.from",
+	"consumeThreadMin":       "consumers.NAME.threads",
+	"consumeThreadMax":       "consumers.NAME.threads",
+	"consumptionThreadCount": "consumers.NAME.threads",
+	"maxReconsumeTimes":      "consumers.NAME.maxReconsume",
+	"popInvisibleTime":       "consumers.NAME.invisible",
+	"clientRebalance":        "consumers.NAME.mode",
+	"autoCommit":             "consumers.NAME.mode",
+	"decodeReadBody":         "consumers.NAME",
+	"decodeDecompressBody":   "consumers.NAME",
+}
+
+// config is what the client options say.
+type config struct {
+	library           *library
+	version           string // "" for the default
+	jars              string // "" for those of the version
+	settings          map[string]string
+	routePollInterval time.Duration
+}
+
+var versionPattern = regexp.MustCompile(`^\d+\.\d+\.\d+[-.\w]*$`)
+
+func parseConfig(o driver.Options) (config, error) {
+	c := config{
+		library:           &remotingLibrary,
+		version:           o.Client[versionOption],
+		jars:              o.Client[jarsOption],
+		settings:          maps.Clone(o.Client),
+		routePollInterval: defaultPollInterval,
+	}
+	if o.Protocol == driver.GRPC {
+		c.library = &grpcLibrary
+	}
+	delete(c.settings, versionOption)
+	delete(c.settings, jarsOption)
+
+	for _, name := range slices.Sorted(maps.Keys(c.settings)) {
+		if instead, isReserved := reservedSettings[name]; isReserved {
+			return c, i18n.Errorf("client.%s: the run decides this setting; see %s", name, instead)
+		}
+	}
+
+	if text, isSet := c.settings[pollIntervalOption]; isSet {
+		millis, err := strconv.ParseInt(text, 10, 32)
+		if err != nil || millis <= 0 {
+			return c, i18n.Errorf("client.%s: want milliseconds, as in Java, such as 5000, not %q", pollIntervalOption, text)
+		}
+		c.routePollInterval = time.Duration(millis) * time.Millisecond
+	}
+
+	return c, c.checkVersion()
+}
+
+func (c *config) checkVersion() error {
+	switch {
+	case c.version == "":
+		return nil
+	case c.jars != "":
+		return i18n.Errorf("client.version and client.jars both choose the client: leave one of them out")
+	case !versionPattern.MatchString(c.version) || javadist.Before(c.version, c.library.oldestVersion):
+		return i18n.Errorf("client.version: want a version of %s from %s on, such as %s, not %q",
+			c.library.artifact, c.library.oldestVersion, c.library.defaultVersion, c.version)
+	}
+	return nil
+}
+
+// unknownSettingError returns the error for a name that is not among the settings that a client has.
+func unknownSettingError(name, client string, known []string) error {
+	known = slices.DeleteFunc(append(known, versionOption, jarsOption), func(name string) bool { return reservedSettings[name] != "" })
+	if nearest := strictyaml.Nearest(name, known); nearest != "" {
+		return i18n.Errorf("client.%s: %s has no such setting; did you mean client.%s?", name, client, nearest)
+	}
+	return i18n.Errorf("client.%s: %s has no such setting; it has %s", name, client, strings.Join(known, ", "))
+}
+
+// describe implements driver.Spec.Describe.
+func describe(o driver.Options) (driver.Capabilities, error) {
+	c, err := parseConfig(o)
+	capabilities := driver.Capabilities{
+		Provider:             i18n.Sprintf("the driver %s", Name),
+		Unsupported:          c.explainMissingFeature,
+		CheckLimits:          c.checkLimits,
+		SkipsTLSVerification: c.library.isGRPC(), // rocketmq-client-java trusts every certificate
+	}
+	return capabilities, err
+}
+
+func (c *config) explainMissingFeature(f workloads.Feature) i18n.Message {
+	if since, isNew := c.library.introduced[f]; isNew && c.version != "" && javadist.Before(c.version, since) {
+		return i18n.Sprintf("%s has it from version %s on; choose another client.version", c.library.artifact, since)
+	}
+	if !c.library.isGRPC() {
+		return i18n.None
+	}
+
+	switch f {
+	case workloads.Batches:
+		return i18n.Sprintf("Java's gRPC client sends messages one by one; use --driver wire")
+	case workloads.ZlibBodies, workloads.LZ4AndZstdBodies:
+		return i18n.Sprintf("Java's gRPC client does not compress; use --driver wire")
+	}
+	return grpcapi.Capabilities(Name).Unsupported(f)
+}
+
+// checkLimits returns an error if a plan combines features in a way for which the client has no method.
+func (c *config) checkLimits(plan *workloads.Plan) error {
+	for i := range plan.Consumers {
+		group := &plan.Consumers[i]
+		isPush := group.Mode == workloads.Push || group.Mode == workloads.Orderly
+		switch {
+		case c.library.isGRPC() && isPush && group.PullBatch > 0:
+			return i18n.Errorf("consumer group %s: the proxy sets the batch size of Java's gRPC push consumer; "+
+				"leave out `pullBatch`, or use --driver wire", group.Name)
+		case !c.library.isGRPC() && group.Mode == workloads.Pull && group.Fail.Share > 0:
+			return i18n.Errorf("consumer group %s: Java's pull consumer cannot send a failed message back; "+
+				"leave out `fail`, or use `mode: push`", group.Name)
+		}
+	}
+
+	return nil
+}
