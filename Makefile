@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist image-dev test test-e2e test-hostile test-java test-other-systems test-browser test-guides test-kubernetes test-diagnosis vet cross portable race lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
+.PHONY: build dist image-dev test test-e2e test-hostile test-java test-other-systems test-browser test-guides test-kubernetes test-diagnosis test-application vet cross portable race lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -56,8 +56,11 @@ test-diagnosis: ## the blind test of the findings; needs Linux, root and Java; T
 	@cd test/diagnosis && $(GO) test -vet=off -tags diagnosis -timeout 0 $(if $(TARGETS),-targets '$(TARGETS)') -causes '$(CAUSES)' \
 	  -from $(or $(FROM),1) -seeds $(or $(SEEDS),-1) -healthy $(or $(HEALTHY),-1) -pairs $(or $(PAIRS),-1) -keep '$(abspath $(KEEP))'
 
+test-application: ## the outages that client-java reports, against those of a Java application; needs Java, takes half an hour; ONLY=go-one-master and ROUNDS select, KEEP=DIR keeps the runs
+	@cd test/application && $(GO) test -vet=off -tags application -timeout 0 -run '/$(ONLY)' -rounds $(or $(ROUNDS),10) -keep '$(abspath $(KEEP))'
+
 vet: ## vet with every build tag, so that no test stops compiling unnoticed
-	$(GO) vet -tags e2e,java,soak,browser,kubernetes,diagnosis,guides ./...
+	$(GO) vet -tags e2e,java,soak,browser,kubernetes,diagnosis,application,guides ./...
 	$(GO) vet -race -tags e2e,java,soak $(sort $(dir $(shell grep -rlE --include='*.go' '^//go:build .*race' .)))
 
 # vet needs only the types of dependencies, so they are compiled without optimization. darwin/amd64 has the same files as darwin/arm64.

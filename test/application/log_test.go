@@ -1,0 +1,109 @@
+//go:build application
+
+package application
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"rmqbench/test/internal/harness"
+)
+
+// The events of the application's log.
+const (
+	started  = "started"  // the producer has started, and with it the period of its route refresh
+	sent     = "sent"     // send has returned SEND_OK
+	failed   = "failed"   // send has thrown an exception, or returned another status
+	received = "received" // the listener has got a message
+)
+
+// anyBroker selects the entries of all brokers.
+const anyBroker = ""
+
+type entry struct {
+	at     time.Time
+	event  string
+	broker string
+}
+
+// applicationLog is all that the application's operator knows. Its entries are in the order of time.
+type applicationLog []entry
+
+// window is the time that belongs to one fault. It includes from, and excludes to.
+type window struct{ from, to time.Time }
+
+func (w window) contains(at time.Time) bool { return !at.Before(w.from) && at.Before(w.to) }
+
+func parseLog(text string) (log applicationLog, _ error) {
+	for line := range strings.Lines(text) {
+		var e entry
+		var millis int64
+		if _, err := fmt.Sscan(line, &millis, &e.event, &e.broker); err != nil {
+			return nil, fmt.Errorf("the application has logged %q: %w", line, err)
+		}
+
+		e.at = time.UnixMilli(millis)
+		log = append(log, e)
+	}
+
+	return log, nil
+}
+
+// times returns when an event happened at a broker.
+func (l applicationLog) times(event, broker string) (all []time.Time) {
+	for _, e := range l {
+		if e.event == event && (broker == anyBroker || e.broker == broker) {
+			all = append(all, e.at)
+		}
+	}
+	return all
+}
+
+func (l applicationLog) count(event, broker string, w window) (n int64) {
+	for _, at := range l.times(event, broker) {
+		if w.contains(at) {
+			n++
+		}
+	}
+	return n
+}
+
+// outage returns the longest time within the window in which an event did not happen at a broker. For the event sent that is
+// the producer's outage, and for the event received the consumer's.
+func (l applicationLog) outage(event, broker string, w window) (longest time.Duration) {
+	previous := w.from
+	for _, at := range l.times(event, broker) {
+		if w.contains(at) {
+			longest = max(longest, at.Sub(previous))
+			previous = at
+		}
+	}
+
+	return max(longest, w.to.Sub(previous))
+}
+
+func TestOutageInLog(t *testing.T) {
+	log, err := parseLog("0 sent a\n1000 sent a\n2000 failed - timeout\n3000 sent b\n4000 received a\n7000 sent a\n9000 sent a\n")
+	harness.Must(t, err)
+
+	w := window{time.UnixMilli(500), time.UnixMilli(9000)}
+	for _, c := range []struct {
+		event, broker string
+		want          time.Duration
+	}{
+		{sent, "a", 6 * time.Second},
+		{sent, anyBroker, 4 * time.Second},
+		{received, "a", 5 * time.Second}, // it has not ended
+		{received, "b", 8500 * time.Millisecond},
+	} {
+		if got := log.outage(c.event, c.broker, w); got != c.want {
+			t.Errorf("%s at %q: an outage of %s, want %s", c.event, c.broker, got, c.want)
+		}
+	}
+
+	if n := log.count(failed, anyBroker, w); n != 1 {
+		t.Errorf("%d failed sends, want 1", n)
+	}
+}

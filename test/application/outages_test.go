@@ -1,0 +1,268 @@
+//go:build application
+
+package application
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"rmqbench/report/compare"
+	"rmqbench/results"
+	"rmqbench/test/internal/harness"
+)
+
+const javaDriver = "client-java"
+
+var (
+	driverFlag  = flag.String("driver", javaDriver, "the driver of the runs")
+	roundsFlag  = flag.Int("rounds", 10, "how often the master of each set-up is killed, and how often it is frozen")
+	keepFlag    = flag.String("keep", "", "the directory that keeps the run and the application's log of each set-up")
+	measureFlag = flag.Bool("measure", true, "false compares what -keep has from an earlier test")
+)
+
+const (
+	tolerance        = time.Second // by which an outage may lie outside the reported range
+	minPercentWithin = 90          // of the faults of each set-up
+	routeRefresh     = 30 * time.Second
+
+	// lead is how long before a fault its window begins, so that the window has the sends that were in flight.
+	lead = time.Second
+)
+
+func TestMain(m *testing.M) { harness.Main(m, len(setups)) }
+
+// TestOutages runs all set-ups at the same time, because they mostly wait.
+func TestOutages(t *testing.T) {
+	keep, err := filepath.Abs(cmp.Or(*keepFlag, t.TempDir()))
+	harness.Must(t, err)
+
+	bySetup := make([][]comparison, len(setups))
+	t.Cleanup(func() { printTables(bySetup) })
+
+	for i, s := range setups {
+		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
+
+			dir := filepath.Join(keep, s.name)
+			if *measureFlag {
+				s.measure(t, dir)
+			}
+
+			bySetup[i] = compareFaults(t, dir)
+			summarize(bySetup[i]).check(t)
+		})
+	}
+}
+
+// comparison is what the application and the run say about one fault.
+type comparison struct {
+	action       string
+	sinceRefresh time.Duration // from the last route refresh of the application's producer to the fault
+
+	producer, consumer outageComparison
+	failedInShop       int64
+	failedInRun        int64
+}
+
+func (c comparison) isWithinRange() bool {
+	return c.producer.isWithinRange() && c.consumer.isWithinRange()
+}
+
+func (c comparison) failedOnlyInRun() bool { return c.failedInShop == 0 && c.failedInRun > 0 }
+
+// outageComparison is the outage of the application's producer or consumer, beside the range of the run's.
+type outageComparison struct {
+	atBroker    time.Duration // at the broker of the fault, which is how the reports define an outage
+	atAnyBroker time.Duration // it is shorter if another master took over the load
+
+	shortest, median, longest time.Duration // all 0 if the run reports no outage
+}
+
+func (o outageComparison) isWithinRange() bool {
+	return o.atBroker >= o.shortest-tolerance && o.atBroker <= o.longest+tolerance
+}
+
+// compareFaults reads the directory of a set-up, and returns a comparison for each fault.
+func compareFaults(t *testing.T, dir string) (all []comparison) {
+	record, err := results.Open(filepath.Join(dir, runDir))
+	harness.Must(t, err)
+
+	run := &record.Run
+	if run.Verdict.Status == results.Incomplete || len(run.Faults) != 2**roundsFlag {
+		output, _ := os.ReadFile(filepath.Join(dir, runOutput))
+		t.Fatalf("the run is %s, and has %d of %d faults:\n%s", run.Result(), len(run.Faults), 2**roundsFlag, output)
+	}
+
+	text, err := os.ReadFile(filepath.Join(dir, shopLog))
+	harness.Must(t, err)
+	log, err := parseLog(string(text))
+	harness.Must(t, err)
+
+	windows := faultWindows(run)
+	before := window{windows[0].from.Add(-5 * time.Second), windows[0].from}
+	if log.count(received, run.Faults[0].Broker, before) == 0 {
+		t.Fatal("the application was not served before the first fault")
+	}
+
+	for i, w := range windows {
+		fault := &run.Faults[i]
+		all = append(all, comparison{
+			action:       fault.Action,
+			sinceRefresh: timeOf(run, fault.AtMillis).Sub(log.times(started, anyBroker)[0]) % routeRefresh,
+			producer:     compareOutage(log, sent, w, fault, results.GapClient),
+			consumer:     compareOutage(log, received, w, fault, results.GapConsume),
+			failedInShop: log.count(failed, anyBroker, w),
+			failedInRun:  countFailedSends(record, w),
+		})
+	}
+
+	return all
+}
+
+func timeOf(run *results.Run, millis int64) time.Time {
+	return run.Started.Add(time.Duration(millis) * time.Millisecond)
+}
+
+// faultWindows divides the load among the faults. Each window ends where the next begins, and the last one with the load.
+func faultWindows(run *results.Run) []window {
+	windows := make([]window, len(run.Faults))
+	end := timeOf(run, run.Phases[1].EndMillis)
+	for i := len(windows) - 1; i >= 0; i-- {
+		windows[i] = window{timeOf(run, run.Faults[i].AtMillis).Add(-lead), end}
+		end = windows[i].from
+	}
+
+	return windows
+}
+
+func compareOutage(log applicationLog, event string, w window, fault *results.Fault, gap string) outageComparison {
+	reported := time.Duration(fault.Gap[gap]) * time.Millisecond
+	return outageComparison{
+		atBroker:    log.outage(event, fault.Broker, w),
+		atAnyBroker: log.outage(event, anyBroker, w),
+		shortest:    reported,
+		median:      reported,
+		longest:     reported,
+	}
+}
+
+// countFailedSends returns the run's send errors of all kinds, in the intervals that end within the window.
+func countFailedSends(record *results.Record, w window) (n int64) {
+	for _, point := range record.Points {
+		if w.contains(timeOf(&record.Run, point.EndMillis)) {
+			n += point.Ops[results.OpSend].Errors
+		}
+	}
+	return n
+}
+
+// summary counts faults.
+type summary struct {
+	faults          int
+	producerWithin  int
+	consumerWithin  int
+	bothWithin      int
+	noneFailed      int // the application had no failed send
+	failedOnlyInRun int
+}
+
+func summarize(all []comparison) summary {
+	count := func(holds func(comparison) bool) (n int) {
+		for _, c := range all {
+			if holds(c) {
+				n++
+			}
+		}
+		return n
+	}
+
+	return summary{
+		faults:          len(all),
+		producerWithin:  count(func(c comparison) bool { return c.producer.isWithinRange() }),
+		consumerWithin:  count(func(c comparison) bool { return c.consumer.isWithinRange() }),
+		bothWithin:      count(comparison.isWithinRange),
+		noneFailed:      count(func(c comparison) bool { return c.failedInShop == 0 }),
+		failedOnlyInRun: count(comparison.failedOnlyInRun),
+	}
+}
+
+func (s summary) check(t *testing.T) {
+	if 100*s.bothWithin < minPercentWithin*s.faults {
+		t.Errorf("the application's outages lie within the range in %d of %d faults, want at least %d%%",
+			s.bothWithin, s.faults, minPercentWithin)
+	}
+	if s.failedOnlyInRun > 0 {
+		t.Errorf("the run has failed sends in %d faults in which the application has none", s.failedOnlyInRun)
+	}
+}
+
+// printTables prints the faults of each set-up that has results, and then a summary, as Markdown.
+func printTables(bySetup [][]comparison) {
+	var all []comparison
+	summaries := compare.Table{{
+		"set-up", "faults", "producer within the range", "consumer within the range", "both",
+		"no failed send in the application", "… but in the run",
+	}}
+
+	for i, comparisons := range bySetup {
+		if len(comparisons) > 0 {
+			fmt.Printf("\n%s (times in seconds)\n\n%s\n", setups[i].name, faultTable(comparisons, setups[i].masters).Markdown())
+			summaries = append(summaries, summarize(comparisons).cells(setups[i].name))
+			all = append(all, comparisons...)
+		}
+	}
+
+	summaries = append(summaries, summarize(all).cells("all"))
+	fmt.Printf("\n%s\n", summaries.Markdown())
+}
+
+func (s summary) cells(title string) []string {
+	cells := []string{title}
+	for _, n := range []int{s.faults, s.producerWithin, s.consumerWithin, s.bothWithin, s.noneFailed, s.failedOnlyInRun} {
+		cells = append(cells, fmt.Sprint(n))
+	}
+	return cells
+}
+
+func faultTable(all []comparison, masters int) compare.Table {
+	table := compare.Table{{
+		"fault", "after the refresh", "producer", "the run's producers", "consumer", "the run's consumers",
+		"failed sends", "in the run",
+	}}
+	if masters > 1 {
+		table[0] = append(table[0], "producer / consumer, at any broker")
+	}
+
+	for i, c := range all {
+		row := []string{
+			fmt.Sprint(c.action, " ", i/2+1), seconds(c.sinceRefresh),
+			markMiss(seconds(c.producer.atBroker), !c.producer.isWithinRange()), c.producer.formatRange(),
+			markMiss(seconds(c.consumer.atBroker), !c.consumer.isWithinRange()), c.consumer.formatRange(),
+			fmt.Sprint(c.failedInShop), markMiss(fmt.Sprint(c.failedInRun), c.failedOnlyInRun()),
+		}
+		if masters > 1 {
+			row = append(row, seconds(c.producer.atAnyBroker)+" / "+seconds(c.consumer.atAnyBroker))
+		}
+		table = append(table, row)
+	}
+
+	return table
+}
+
+func (o outageComparison) formatRange() string {
+	return fmt.Sprintf("%s (%s – %s)", seconds(o.median), seconds(o.shortest), seconds(o.longest))
+}
+
+func markMiss(cell string, missed bool) string {
+	if missed {
+		return cell + " MISSED"
+	}
+	return cell
+}
+
+func seconds(d time.Duration) string { return fmt.Sprintf("%.1f", d.Seconds()) }
