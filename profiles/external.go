@@ -83,7 +83,7 @@ func (k externalKind) checkLocation() error {
 	switch {
 	case !p.System.HasNameServers() && len(p.Endpoints) == 0:
 		return i18n.Errorf("profile %s needs the address of a broker: add --endpoint HOST:PORT", p.Name)
-	case len(p.NameServers)+len(p.Endpoints) == 0:
+	case !p.NamesNameServers() && len(p.Endpoints) == 0:
 		return i18n.Errorf("profile %s needs the address of a name server or a proxy: "+
 			"add --namesrv HOST:PORT or --endpoint HOST:PORT", p.Name)
 	}
@@ -120,7 +120,11 @@ type externalCluster struct {
 
 // start checks that a name server accepts connections, and that the masters have disk space.
 func (k externalKind) start(ctx context.Context, opt Options) (Cluster, error) {
-	p := k.profile
+	p, err := k.profile.Locate(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	if len(opt.Overrides) > 0 {
 		return nil, i18n.Errorf("the settings of a broker in an external cluster cannot be changed: leave out --set broker.…")
 	}

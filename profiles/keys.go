@@ -71,13 +71,13 @@ var keys = []key{
 
 	{
 		path: "namesrv", appliesTo: externalTarget, isLocation: true,
-		set:    func(p *Profile, value string) error { return setAddresses(&p.NameServers, value) },
-		decode: func(d *decoder, n *yamlNode) { d.profile.NameServers = d.readAddresses(n) },
+		set:    (*Profile).setNameServers,
+		decode: func(d *decoder, n *yamlNode) { d.readAddresses(n, d.profile.setNameServers) },
 	},
 	{
 		path: "endpoint", appliesTo: externalTarget, isLocation: true,
-		set:    func(p *Profile, value string) error { return setAddresses(&p.Endpoints, value) },
-		decode: func(d *decoder, n *yamlNode) { d.profile.Endpoints = d.readAddresses(n) },
+		set:    (*Profile).setEndpoints,
+		decode: func(d *decoder, n *yamlNode) { d.readAddresses(n, d.profile.setEndpoints) },
 	},
 	{
 		path: "cluster", appliesTo: externalTarget, isLocation: true, isCommonWord: true,
@@ -172,11 +172,6 @@ func setBool(store func(*Profile, bool)) func(*Profile, string) error {
 		store(p, value == "true")
 		return nil
 	}
-}
-
-func setAddresses(list *[]string, value string) (err error) {
-	*list, err = SplitAddresses(value)
-	return err
 }
 
 func (p *Profile) setProtocol(value string) error {

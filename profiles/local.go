@@ -55,7 +55,7 @@ func (k localKind) checkFile(c profileChecker) {
 		c.failIf(n.Heap != "" && p.spec().KindOf(&n) != Java, "node %s: heap applies only to kind java", n.Name)
 	}
 
-	c.failIf(len(p.NameServers) > 0, "namesrv: applies only to kind external; here the name server is one of the nodes")
+	c.failIf(p.NamesNameServers(), "namesrv: applies only to kind external; here the name server is one of the nodes")
 	c.failIf(len(p.Endpoints) > 0, "endpoint: applies only to kind external; here a proxy is one of the nodes")
 	c.failIf(p.Cluster != "", "cluster: applies only to kind external; here all nodes form one cluster")
 	c.failIf((p.Provision != nil && !*p.Provision) || len(p.SharedGroups) > 0,

@@ -49,13 +49,15 @@ func (d *ombDecoder) countOf(key string, def, maximum int) int {
 	return int(v)
 }
 
-func (d *ombDecoder) addressesOf(key string) []string {
-	list := strings.NewReplacer("http://", "", "https://", "").Replace(d.textOf(key))
-	all, err := SplitAddresses(list)
-	if err != nil && list != "" {
+// decodeAddresses passes the value of a key to set, unless it is empty.
+func (d *ombDecoder) decodeAddresses(key string, set func(string) error) {
+	list := d.textOf(key)
+	if list == "" {
+		return
+	}
+	if err := set(list); err != nil {
 		d.failf(d.root.Get(key), "%v", err)
 	}
-	return all
 }
 
 // credentialsOf returns a pair of credentials. Like OMB, it uses neither unless it has both.
@@ -71,7 +73,7 @@ func (d *ombDecoder) decode() {
 	p.Kind = External
 	p.Description = "a driver file of the OpenMessaging Benchmark"
 	p.Name = cmp.Or(strings.Trim(notInName.ReplaceAllString(d.textOf("name"), "-"), "-_"), "omb")
-	p.NameServers = d.addressesOf("namesrvAddr")
+	d.decodeAddresses("namesrvAddr", p.setNameServers)
 	p.Cluster = d.textOf("clusterName")
 	p.Access.AccessKey, p.Access.SecretKey = d.credentialsOf("accessKey", "secretKey")
 
@@ -113,7 +115,7 @@ func (d *ombDecoder) decodeRemoting() {
 
 func (d *ombDecoder) decodeGRPC() {
 	p := d.profile
-	p.Endpoints = d.addressesOf("grpcEndpoint")
+	d.decodeAddresses("grpcEndpoint", p.setEndpoints)
 	if p.Endpoints == nil && d.ErrorCount() == 0 {
 		d.failf(d.root, "%s needs grpcEndpoint, the HOST:PORT of a proxy", ombGRPC)
 	}

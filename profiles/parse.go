@@ -3,7 +3,6 @@ package profiles
 import (
 	"errors"
 	"maps"
-	"net"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -262,11 +261,25 @@ func (d *decoder) readItems(n *yamlNode) []*yamlNode {
 	return n.Items
 }
 
-func (d *decoder) readAddresses(n *yamlNode) (all []string) {
-	for _, item := range d.readItems(n) {
-		all = append(all, d.readChecked(item, CheckAddress))
+// readAddresses passes a list of addresses, or a single text, to set in the form of --set.
+func (d *decoder) readAddresses(n *yamlNode, set func(string) error) {
+	items := []*yamlNode{n}
+	if n.Kind != strictyaml.Scalar {
+		items = d.readItems(n)
 	}
-	return all
+
+	// Each item is tried alone first, so that an error has its position.
+	var texts []string
+	before := d.ErrorCount()
+	for _, item := range items {
+		texts = append(texts, d.readChecked(item, set))
+	}
+
+	if len(texts) > 1 && d.ErrorCount() == before {
+		if err := set(strings.Join(texts, ";")); err != nil {
+			d.failf(n, "%v", err)
+		}
+	}
 }
 
 func (d *decoder) readBool(n *yamlNode) bool { return d.readChoice(n, "true", "false") == "true" }
@@ -327,32 +340,4 @@ func (d *decoder) readSettings(n *yamlNode, allBrokers bool) map[string]string {
 		settings[e.Key] = d.readText(e.Value)
 	}
 	return settings
-}
-
-// SplitAddresses splits a list of HOST:PORT at semicolons, as RocketMQ's tools do, or at commas.
-func SplitAddresses(list string) ([]string, error) {
-	all := strings.FieldsFunc(list, func(r rune) bool { return r == ';' || r == ',' || r == ' ' })
-	if len(all) == 0 || strings.Contains(list, "@") { // a password may contain separators
-		return nil, CheckAddress(list)
-	}
-
-	for _, address := range all {
-		if err := CheckAddress(address); err != nil {
-			return nil, err
-		}
-	}
-
-	return all, nil
-}
-
-// CheckAddress returns an error unless s has the form HOST:PORT.
-func CheckAddress(s string) error {
-	if strings.ContainsAny(s, "@?=") {
-		return i18n.Errorf("an address cannot have a user or a query: write HOST:PORT, and give the user with accessKey")
-	}
-	host, port, _ := net.SplitHostPort(s)
-	if n, err := strconv.Atoi(port); err != nil || host == "" || n < 1 || n > 65535 {
-		return i18n.Errorf("%q is not an address: write HOST:PORT, for example 10.0.0.1:9876 (name server) or 10.0.0.1:8081 (proxy)", s)
-	}
-	return nil
 }

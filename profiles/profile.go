@@ -41,7 +41,7 @@ func (p *Profile) StartsNodes() bool { return p.Kind.IsStarted() }
 func (p *Profile) UsesProxy() bool { return p.namesProxies() || p.Topology().HasProxy }
 
 // NamesOnlyProxies reports whether p has the addresses of proxies, and of no name server.
-func (p *Profile) NamesOnlyProxies() bool { return p.namesProxies() && len(p.NameServers) == 0 }
+func (p *Profile) NamesOnlyProxies() bool { return p.namesProxies() && !p.NamesNameServers() }
 
 // namesProxies reports whether p has the addresses of proxies. The endpoints of a system without name servers are brokers.
 func (p *Profile) namesProxies() bool { return p.System.HasNameServers() && len(p.Endpoints) > 0 }

@@ -55,7 +55,7 @@ func (p *Profile) CheckOtherSystem() error {
 	}
 
 	given := map[string]bool{
-		"namesrv": len(p.NameServers) > 0, "cluster": p.Cluster != "", "namespace": p.Namespace != "", "maxDisk": p.MaxDisk != 0,
+		"namesrv": p.NamesNameServers(), "cluster": p.Cluster != "", "namespace": p.Namespace != "", "maxDisk": p.MaxDisk != 0,
 		"pods": p.Pods != target.Pods{}, "provision": p.ClientOnly(), "allowSharedGroups": len(p.SharedGroups) > 0,
 		"acl": p.ACL != "", "proxy": len(p.ProxySettings) > 0 || slices.ContainsFunc(p.Nodes, NodeSpec.IsProxy),
 		"conf": slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.Conf != "" }),

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/goccy/go-yaml"
@@ -53,6 +54,10 @@ func newInvocation(ctx context.Context, g options, out *bufio.Writer, errOut io.
 	}
 
 	names := split(cmp.Or(g["n"], java["rocketmq.namesrv.addr"], os.Getenv("NAMESRV_ADDR")), ";, ")
+	for i, name := range names { // Java's tools take an address as the consoles of cloud services give it
+		names[i] = strings.TrimPrefix(name, "http://")
+	}
+
 	client := remoting.NewClient(remoting.ClientOptions{
 		Log:         slog.New(slog.DiscardHandler),
 		Timeout:     requestTimeout,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"rmqbench/internal/secret"
 	"rmqbench/internal/setting"
 	"rmqbench/profiles"
 )
@@ -18,7 +19,8 @@ var addressKeys = []string{"namesrv", "endpoint"}
 
 func registerAddressFlags(flags *pflag.FlagSet) {
 	flags.StringP("namesrv", "n", "",
-		"`HOST:PORT` of a running cluster's name servers, separated by semicolons (default "+envNameServers+", if no target is named)")
+		"`HOST:PORT` of a running cluster's name servers, separated by semicolons, or the URL of an address server "+
+			"(default "+envNameServers+", if no target is named)")
 	flags.String("endpoint", "",
 		"`HOST:PORT` of a running cluster's proxy, whose port decides between remoting and gRPC, "+
 			"or of its brokers with a --profile such as kafka-external")
@@ -41,7 +43,7 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary setting.Lis
 		if isSet {
 			return usagef("the address is given twice, by --%s and by %s=…: omit one of them", key, key)
 		}
-		if _, err := profiles.SplitAddresses(address); err != nil {
+		if err := checkAddresses(key, address); err != nil {
 			return usagef("--%s: %w", key, err)
 		}
 		if named && refusesKey(f.profile, key) {
@@ -54,11 +56,11 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary setting.Lis
 	address := strings.TrimSpace(s.getenv(envNameServers))
 	needsAddress := !located && (!named || lacksAddress(f.profile))
 	if address != "" && needsAddress {
-		if _, err := profiles.SplitAddresses(address); err != nil {
+		if err := checkAddresses("namesrv", address); err != nil {
 			return usagef("%s: %w; correct or unset the variable, or name a target with --profile", envNameServers, err)
 		}
 		s.logf("Using the cluster at %s, from %s. To start a local one instead, use --profile %s.\n",
-			address, envNameServers, profiles.DefaultName)
+			secret.ConcealURLs(address), envNameServers, profiles.DefaultName)
 		f.set = append(f.set, setting.Setting{Scope: setting.Profile, Path: "namesrv", Value: address, Origin: envNameServers})
 		located = true
 	}
@@ -67,6 +69,16 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary setting.Lis
 		f.profile = profiles.ExternalName
 	}
 	return nil
+}
+
+// checkAddresses returns an error if value is not valid for one of the addressKeys.
+func checkAddresses(key, value string) (err error) {
+	if key == "namesrv" {
+		_, _, err = profiles.ParseNameServers(value)
+	} else {
+		_, err = profiles.SplitAddresses(value)
+	}
+	return err
 }
 
 // refusesKey reports whether a key does not apply to a profile. If the profile cannot be read, runner.Prepare reports that.

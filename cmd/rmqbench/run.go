@@ -293,7 +293,12 @@ func describeStartedNodes(profile i18n.Message, j *runner.Job) i18n.Message {
 }
 
 func describeRunningCluster(profile i18n.Message, p *profiles.Profile) i18n.Message {
-	what := i18n.Sprintf("%s, the cluster of %s", profile, strings.Join(slices.Concat(p.NameServers, p.Endpoints), ";"))
+	addresses := slices.Concat(p.NameServers, p.Endpoints)
+	if p.AddressServer != "" {
+		addresses = slices.Insert(addresses, 0, secret.ConcealURLs(p.AddressServer))
+	}
+
+	what := i18n.Sprintf("%s, the cluster of %s", profile, strings.Join(addresses, ";"))
 	if p.ClientOnly() {
 		return i18n.Sprintf("%s, client-only (on its existing topics and groups)", what)
 	}

@@ -83,11 +83,15 @@ type Spec struct {
 	Nodes       []NodeSpec // the nodes to start; in an external cluster, those that can have faults
 	NameServers []string   // external only: their addresses
 	Endpoints   []string   // external only: addresses of proxies, through which the load goes, or of another system's brokers
-	Cluster     string     // external only: its name, if the name servers know several
-	MaxDisk     int        // external only: limit for the disk usage of masters, in percent; 0: the default
-	Pods        Pods       // external only: the pods that faults may delete
-	Access      Access     // for every client
-	Namespace   string     // clients put it before the names of topics and groups: "namespace%name"
+	// AddressServer is the URL of a page that lists the name servers of an external cluster. It may contain secrets.
+	// NameServers is then empty until the list has been fetched.
+	AddressServer string
+
+	Cluster   string // external only: its name, if the name servers know several
+	MaxDisk   int    // external only: limit for the disk usage of masters, in percent; 0: the default
+	Pods      Pods   // external only: the pods that faults may delete
+	Access    Access // for every client
+	Namespace string // clients put it before the names of topics and groups: "namespace%name"
 
 	ProxySettings map[string]string // of every proxy, with the keys of Java's rmq-proxy.json
 

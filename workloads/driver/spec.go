@@ -45,8 +45,13 @@ type Options struct {
 	System   string   // one of Spec.Systems
 	Protocol Protocol // the one of Spec.Protocols that the run speaks; empty for other systems than RocketMQ
 	// Addresses has host:port of the proxies or, without them, of the name servers. For a system that has neither, it
-	// has the brokers in the order of the profile.
-	Addresses          []string
+	// has the brokers in the order of the profile. A driver resolves a host name at each connection, because its IP
+	// address may change during a run.
+	Addresses []string
+	// FetchAddresses returns the name servers that an address server lists now, at least one. It is nil unless Addresses
+	// came from an address server, and is safe for concurrent use.
+	FetchAddresses func(context.Context) ([]string, error)
+
 	User, Password     string      // RocketMQ's access key and secret key; empty: no login
 	TLS                *tls.Config // nil: plain connections
 	TLSFiles           TLSFiles    // from which TLS was made

@@ -155,8 +155,11 @@ func withAdmin(ctx context.Context, o Options, unsuitable error, use func(*profi
 	if err != nil {
 		return err
 	}
-	if len(j.Profile.NameServers) == 0 {
+	if !j.Profile.NamesNameServers() {
 		return unsuitable
+	}
+	if j.Profile, err = j.Profile.Locate(ctx); err != nil {
+		return err
 	}
 
 	admin, err := wire.NewAdmin(wire.Options{

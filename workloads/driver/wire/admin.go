@@ -94,13 +94,21 @@ func coversAll(r *route, masters map[string]string) bool {
 // DeleteTopic removes a topic from every master and name server.
 func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 	failed := a.deleteAtMasters(ctx, func(master admin.Client) error { return master.DeleteTopic(ctx, topic) })
-	for _, addr := range a.nameServers.addrs {
-		failed = errors.Join(failed, a.Node(addr).DeleteRoute(ctx, topic, ""))
-	}
-	if failed != nil {
+	if failed = errors.Join(failed, a.deleteRoute(ctx, topic)); failed != nil {
 		return i18n.Errorf("deleting topic %s: %w", topic, failed)
 	}
 	return nil
+}
+
+// deleteRoute removes a topic from every name server that is up. One that is down has lost its routes already, and if all
+// are down, the masters cannot be found either.
+func (a *Admin) deleteRoute(ctx context.Context, topic string) (failed error) {
+	for _, addr := range a.nameServers.list.Addresses() {
+		if err := a.Node(addr).DeleteRoute(ctx, topic, ""); !errors.Is(err, remoting.ErrConnect) {
+			failed = errors.Join(failed, err)
+		}
+	}
+	return failed
 }
 
 // deleteAtMasters is forMasters with concurrent calls, so that a frozen master does not use up the time of the others.

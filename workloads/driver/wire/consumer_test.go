@@ -514,7 +514,7 @@ func TestHangingNameServer(t *testing.T) {
 	if r, err := names.fetchRoute(ctx, "orders"); err != nil || len(r.readable) != 2 {
 		t.Fatalf("%v, route %+v", err, r)
 	}
-	if first := names.addrs[names.next.Load()]; first != alive.addr {
+	if first := names.list.Addresses()[names.next.Load()]; first != alive.addr {
 		t.Errorf("the next request goes to %s first, want %s", first, alive.addr)
 	}
 

@@ -17,6 +17,7 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/drivers/rocketmq"
 )
 
 // routedQueue is one queue with the master that holds it.
@@ -162,11 +163,13 @@ func (q routedQueue) header() *protocol.TopicQueueRequestHeader {
 // nameServers looks up routes with failover between name servers. It also holds what the clients of a driver
 // share: route watchers, log and error reporting.
 type nameServers struct {
-	addrs   []string
+	list    *rocketmq.NameServerList
 	client  *remoting.Client
 	log     *slog.Logger
-	next    atomic.Uint32
 	cluster string // name of the cluster; "" for the only one
+
+	next           atomic.Uint32 // index in list of the name server to try first
+	areUnreachable atomic.Bool   // the last request got no response from any of them
 
 	routeCaches sync.Map // *routeCache by the last of its topics
 
@@ -188,23 +191,36 @@ func newNameServers(opts *Options) (*nameServers, error) {
 	if opts.Log == nil {
 		opts.Log = slog.Default()
 	}
-	return &nameServers{addrs: opts.NameServers, client: opts.newClient(0), log: opts.Log, cluster: opts.Cluster}, nil
+
+	list := rocketmq.NewNameServerList(opts.NameServers, opts.FetchNameServers, opts.Log)
+	return &nameServers{list: list, client: opts.newClient(0), log: opts.Log, cluster: opts.Cluster}, nil
 }
 
 // invoke tries the name servers in turn until one responds, even with an error code. One that does not respond
 // is tried last from then on.
 func (n *nameServers) invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
+	if n.areUnreachable.Load() {
+		n.list.Refresh(ctx)
+	}
+
+	addrs := n.list.Addresses()
+	count := uint32(len(addrs))
+	first := n.next.Load()
+
 	var failed error
-	for left := len(n.addrs); left > 0 && (failed == nil || ctx.Err() == nil); left-- {
-		k := n.next.Load()
-		resp, err := n.invokeOne(ctx, n.addrs[k], left, cmd)
+	for tried := uint32(0); tried < count && (failed == nil || ctx.Err() == nil); tried++ {
+		index := (first + tried) % count
+		resp, err := n.invokeOne(ctx, addrs[index], int(count-tried), cmd)
 		if err == nil || protocol.IsResponseError(err) {
+			n.areUnreachable.Store(false)
 			return resp, err
 		}
-		n.next.CompareAndSwap(k, (k+1)%uint32(len(n.addrs)))
+
+		n.next.CompareAndSwap(index, (index+1)%count)
 		failed = errors.Join(failed, err)
 	}
 
+	n.areUnreachable.Store(true)
 	return nil, failed
 }
 

@@ -18,6 +18,8 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"net"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -31,7 +33,10 @@ import (
 
 // Options configure a Driver or an Admin. NameServers is required.
 type Options struct {
-	NameServers []string // host:port
+	NameServers []string // host:port; a host name is resolved at each connection
+	// FetchNameServers replaces NameServers when none of them responds. It may be nil; see driver.Options.FetchAddresses.
+	FetchNameServers func(context.Context) ([]string, error)
+
 	Log         *slog.Logger
 	DialTimeout time.Duration // default 3 s
 	// PullBackoff is how long a consumer waits after a failed pull or pop. The default is 20 ms, because a late
@@ -59,11 +64,12 @@ var Spec = driver.Spec{
 	Describe:   describe,
 	New: func(o driver.Options) (driver.Driver, error) {
 		return New(Options{
-			NameServers: o.Addresses,
-			Log:         o.Log,
-			Cluster:     o.Cluster,
-			Access:      Access{newCredentials(o.User, o.Password), o.TLS},
-			JSONHeaders: o.Client[serializeTypeOption] == "JSON",
+			NameServers:      o.Addresses,
+			FetchNameServers: o.FetchAddresses,
+			Log:              o.Log,
+			Cluster:          o.Cluster,
+			Access:           Access{newCredentials(o.User, o.Password), o.TLS},
+			JSONHeaders:      o.Client[serializeTypeOption] == "JSON",
 		})
 	},
 }
@@ -157,6 +163,9 @@ func (o *Options) newClient(inFlight int) *remoting.Client {
 // invoke sends a request to addr. Any response code but success is an error.
 func invoke(ctx context.Context, cl *remoting.Client, addr string, cmd *protocol.Command) (*protocol.Command, error) {
 	resp, err := cl.Invoke(ctx, addr, cmd)
+	if errors.Is(err, remoting.ErrTimeout) {
+		go closeIfMoved(cl, addr)
+	}
 	if err != nil {
 		return nil, i18n.Errorf("request to %s: %w", addr, err)
 	}
@@ -164,6 +173,29 @@ func invoke(ctx context.Context, cl *remoting.Client, addr string, cmd *protocol
 		return nil, i18n.Errorf("%s responded with %w", addr, err)
 	}
 	return resp, nil
+}
+
+// closeIfMoved closes the connection to addr if the host name in addr now stands for other IP addresses. A pod that is lost
+// with its machine does not close its connections, and the kernel would take a quarter of an hour to give up on them.
+func closeIfMoved(cl *remoting.Client, addr string) {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil || net.ParseIP(host) != nil {
+		return
+	}
+
+	conn, err := cl.Conn(addr)
+	if err != nil || !conn.Peer().IsValid() { // the next connection resolves the name anyway
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+
+	current, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	isPeer := func(ip netip.Addr) bool { return ip.Unmap() == conn.Peer().Addr().Unmap() }
+	if err == nil && !slices.ContainsFunc(current, isPeer) {
+		conn.Close()
+	}
 }
 
 // nodeAt returns a client for the node at addr whose errors are those of invoke.

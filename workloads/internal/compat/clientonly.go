@@ -31,7 +31,7 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 // checkNeedsNoAdmin returns an error for whatever only an admin request could do or verify.
 func checkNeedsNoAdmin(plan *workloads.Plan, p *profiles.Profile) error {
 	advice := i18n.Sprintf("use an account with admin rights, without provision=false")
-	if len(p.NameServers) == 0 {
+	if !p.NamesNameServers() {
 		advice = i18n.Sprintf("add --namesrv HOST:PORT, and use an account with admin rights")
 	}
 

@@ -5,6 +5,7 @@
 package drivers
 
 import (
+	"context"
 	"log/slog"
 	"slices"
 	"strings"
@@ -150,7 +151,7 @@ func MostCapable(p *profiles.Profile) driver.Spec {
 
 // Options returns the options with which a driver reaches the target of p at addresses.
 func Options(p *profiles.Profile, access wire.Access, addresses []string, log *slog.Logger) driver.Options {
-	return driver.Options{
+	options := driver.Options{
 		System:     p.System.String(),
 		Protocol:   driver.Protocol(p.Protocol),
 		Addresses:  addresses,
@@ -165,6 +166,18 @@ func Options(p *profiles.Profile, access wire.Access, addresses []string, log *s
 		CompileSQL: CompileSQL,
 		Log:        log,
 	}
+	if !p.UsesProxy() {
+		options.FetchAddresses = NameServerFetcher(p)
+	}
+	return options
+}
+
+// NameServerFetcher returns the function that asks the address server of p for the name servers, or nil if p has none.
+func NameServerFetcher(p *profiles.Profile) func(context.Context) ([]string, error) {
+	if p.AddressServer == "" {
+		return nil
+	}
+	return p.FetchNameServers
 }
 
 // Capabilities returns what a driver supports with the protocol and the client options of p, or an error if the driver

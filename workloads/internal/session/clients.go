@@ -105,16 +105,21 @@ func newWireAdmin(cfg *Config, cluster profiles.Cluster) (driver.Admin, error) {
 		return noAdmin{}, nil
 	}
 	return wire.NewAdmin(wire.Options{
-		NameServers: nameServers,
-		Cluster:     cfg.Profile.Cluster,
-		Access:      cfg.Access.Admin,
-		Log:         cfg.Log,
+		NameServers:      nameServers,
+		FetchNameServers: drivers.NameServerFetcher(cfg.Profile),
+		Cluster:          cfg.Profile.Cluster,
+		Access:           cfg.Access.Admin,
+		Log:              cfg.Log,
 	})
 }
 
 // newClientOnlyAdmin returns a client that observes the target with the rights of the load.
 func newClientOnlyAdmin(cfg *Config, addresses []string) (*wire.ClientOnlyAdmin, error) {
-	return wire.NewClientOnlyAdmin(wire.Options{NameServers: addresses, Access: cfg.Access.Load, Log: cfg.Log})
+	options := wire.Options{NameServers: addresses, Access: cfg.Access.Load, Log: cfg.Log}
+	if slices.Equal(addresses, cfg.Profile.NameServers) { // otherwise they are those of proxies
+		options.FetchNameServers = drivers.NameServerFetcher(cfg.Profile)
+	}
+	return wire.NewClientOnlyAdmin(options)
 }
 
 // noAdmin implements none of the optional interfaces of driver.Admin.

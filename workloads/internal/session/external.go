@@ -38,6 +38,12 @@ func (t external) traits() traits {
 }
 
 func (t external) open(ctx, abort context.Context) (profiles.Cluster, error) {
+	located, err := t.cfg.Profile.Locate(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t.cfg.Profile = located
+
 	if err := checkPorts(ctx, t.cfg); err != nil {
 		return nil, err
 	}

@@ -100,6 +100,9 @@ func adviseOnPort(cfg *Config, p *port, hasOther bool) (advice i18n.Message) {
 		advice = adviseOnProtocol(cfg, drivers.ProtocolOf(p.found), hasOther)
 	case p.found == wire.ServiceNameServer:
 		advice = i18n.Sprintf("use --namesrv %s in place of endpoint, or give the address of a proxy", p.address)
+	case p.key == "namesrv" && p.found == wire.ServiceHTTP:
+		return i18n.Sprintf("give the HOST:PORT of a name server, or the whole URL of an address server, "+
+			"as in http://%s/rocketmq/nsaddr; %s", p.address, defaults)
 	default:
 		return i18n.Sprintf("use --namesrv HOST:PORT for a name server, or --endpoint HOST:PORT for a proxy; %s", defaults)
 	}

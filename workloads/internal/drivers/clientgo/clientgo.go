@@ -63,7 +63,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -117,7 +116,7 @@ var Capabilities = driver.Capabilities{
 type Driver struct {
 	rocketmq.Explainer
 
-	nameServers []string // ip:port, the only form that the client takes
+	nameServers *rocketmq.NameServerList
 	log         *slog.Logger
 	credentials primitive.Credentials // empty without access control
 
@@ -127,12 +126,17 @@ type Driver struct {
 
 var _ driver.Driver = (*Driver)(nil)
 
-// New returns a driver. It looks up host names now, because the client takes only addresses. All clients of a process
-// share the log and the choice of TLS: those of the last New count. The client does not check certificates, and its
-// own log goes to opts.Log at level debug.
+// New returns a driver. Nothing is resolved or connected yet. All clients of a process share the log and the choice of
+// TLS: those of the last New count. The client does not check certificates, and its own log goes to opts.Log at level debug.
 func New(opts driver.Options) (*Driver, error) {
 	if len(opts.Addresses) == 0 {
 		return nil, i18n.Errorf("client-go: no name server given")
+	}
+
+	for _, address := range opts.Addresses {
+		if err := checkAddress(address); err != nil {
+			return nil, i18n.Errorf("client-go: name server %q: %w", address, err)
+		}
 	}
 
 	d := &Driver{
@@ -140,46 +144,43 @@ func New(opts driver.Options) (*Driver, error) {
 		credentials:  primitive.Credentials{AccessKey: opts.User, SecretKey: opts.Password},
 		broadcasters: map[broadcaster]bool{},
 	}
-
-	for _, a := range opts.Addresses {
-		addr, err := resolveAddress(a)
-		if err != nil {
-			return nil, i18n.Errorf("client-go: name server %q: %w", a, err)
-		}
-		d.nameServers = append(d.nameServers, addr)
-	}
+	d.nameServers = rocketmq.NewNameServerList(opts.Addresses, opts.FetchAddresses, d.log)
 
 	setLog(d.log)
 	setTLS(opts.TLS != nil)
 	return d, nil
 }
 
-func resolveAddress(addr string) (string, error) {
-	host, port, err := net.SplitHostPort(addr)
+func checkAddress(address string) error {
+	_, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return "", err
+		return err
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > math.MaxUint16 {
-		return "", i18n.Errorf("invalid port %q", port)
+		return i18n.Errorf("invalid port %q", port)
 	}
-	if net.ParseIP(host) != nil {
-		return addr, nil
-	}
-
-	ips, err := net.DefaultResolver.LookupIP(context.Background(), "ip4", host)
-	if err != nil {
-		return "", err
-	}
-	return net.JoinHostPort(ips[0].String(), port), nil
+	return nil
 }
 
 // RoutePollInterval implements driver.RoutePoller. Each client instance starts a timer of its own, whose interval
 // (_PullNameServerInterval) cannot be set.
 func (*Driver) RoutePollInterval() time.Duration { return 30 * time.Second }
 
-// resolver passes the addresses to the client, which copies them.
-func (d *Driver) resolver() primitive.NsResolver {
-	return primitive.NewPassthroughResolver(slices.Clone(d.nameServers))
+// nameServerResolver implements primitive.NsResolver. A client calls it when it is created, after 10 s, and then every 2 min.
+type nameServerResolver struct{ list *rocketmq.NameServerList }
+
+func (d *Driver) resolver() nameServerResolver { return nameServerResolver{d.nameServers} }
+
+func (nameServerResolver) Description() string { return "the name servers of the run" }
+
+// Resolve returns the name servers as URLs, which is the only form in which the client accepts a host name. The client
+// removes the scheme again, and resolves the name whenever it connects.
+func (r nameServerResolver) Resolve() (urls []string) {
+	r.list.Refresh(context.Background())
+	for _, address := range r.list.Addresses() {
+		urls = append(urls, "http://"+address)
+	}
+	return urls
 }
 
 // tlsState is the client's current TLS setting.

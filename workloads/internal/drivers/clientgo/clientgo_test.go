@@ -160,14 +160,15 @@ func TestAddresses(t *testing.T) {
 	t.Parallel()
 
 	for addr, want := range map[string]string{
-		"127.0.0.1:9876": "127.0.0.1:9876", "localhost:1": "127.0.0.1:1", "x": "", "127.0.0.1:http": "", "127.0.0.1:70000": "",
+		"127.0.0.1:9876": "http://127.0.0.1:9876", "[::1]:9876": "http://[::1]:9876", "gone.invalid:1": "http://gone.invalid:1",
+		"x": "", "127.0.0.1:http": "", "127.0.0.1:70000": "",
 	} {
 		d, err := New(driver.Options{Addresses: []string{addr}})
 		if (err == nil) != (want != "") {
 			t.Errorf("%s: error %v", addr, err)
 		}
-		if err == nil && d.nameServers[0] != want {
-			t.Errorf("%s became %s, want %s", addr, d.nameServers[0], want)
+		if err == nil && d.resolver().Resolve()[0] != want {
+			t.Errorf("%s became %s, want %s", addr, d.resolver().Resolve()[0], want)
 		}
 	}
 

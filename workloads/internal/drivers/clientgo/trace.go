@@ -1,7 +1,6 @@
 package clientgo
 
 import (
-	"slices"
 	"sync/atomic"
 
 	"github.com/apache/rocketmq-client-go/v2/primitive"
@@ -12,9 +11,11 @@ import (
 // through one instance, which it never closes, and which refuses a resolver that disagrees with its first one.
 var traceResolver sharedResolver
 
-type sharedResolver struct{ addresses atomic.Pointer[[]string] }
+type sharedResolver struct {
+	latest atomic.Pointer[nameServerResolver]
+}
 
-func (r *sharedResolver) Resolve() []string { return slices.Clone(*r.addresses.Load()) }
+func (r *sharedResolver) Resolve() []string { return r.latest.Load().Resolve() }
 func (*sharedResolver) Description() string { return "trace" }
 
 // traceOptions returns the options for ProducerConfig.TraceTopic.
@@ -22,7 +23,7 @@ func (d *Driver) traceOptions(topic string) []client.Option {
 	if topic == "" {
 		return nil
 	}
-	traceResolver.addresses.Store(&d.nameServers)
+	traceResolver.latest.Store(new(d.resolver()))
 	return []client.Option{
 		client.WithTrace(&primitive.TraceConfig{TraceTopic: topic, Resolver: &traceResolver, Credentials: d.credentials}),
 	}

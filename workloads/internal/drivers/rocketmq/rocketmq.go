@@ -1,6 +1,6 @@
 // Package rocketmq has the knowledge of RocketMQ's remoting protocol that its drivers share: the names of
 // response codes, the outcome and explanation of each rejection, and how SQL92 filters see a message.
-// It is stateless and safe for concurrent use.
+// Its only state is in a NameServerList, and all of it is safe for concurrent use.
 package rocketmq
 
 import (
