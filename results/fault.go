@@ -54,7 +54,7 @@ const (
 // Total gaps.
 const (
 	GapServer  = "server"  // for a client that fetches the route and reconnects for every send
-	GapRead    = "read"    // for a new consumer, until it can read what was sent since the fault
+	GapRead    = "read"    // for a new consumer, until it can read what was sent since the fault, or a slave serves it
 	GapClient  = "client"  // the fault's worst outage for producers
 	GapConsume = "consume" // the fault's worst outage for consumers
 )
@@ -72,14 +72,15 @@ const (
 	StepServed       = "served"       // a new client is served
 	StepLearned      = "learned"      // one of the workload's clients sends to the new master
 	StepAcknowledged = "acknowledged" // the workload's clients are served
-	StepReadable     = "readable"     // a new consumer can read what was sent since the fault
+	StepReadable     = "readable"     // the gap of a new consumer ends; see GapRead
+	StepSlaveRead    = "slaveRead"    // a slave serves a new consumer while the broker has no master
 	StepConsumed     = "consumed"     // the workload's consumers are served
 	StepLed          = "led"          // the controllers have a new leader
 )
 
 // FaultStep is one observed step of the recovery from a fault.
 type FaultStep struct {
-	// Name is silent, detected, elected, switched, published, served, readable, learned, acknowledged, consumed or led.
+	// Name is silent, detected, elected, switched, published, served, slaveRead, readable, learned, acknowledged, consumed or led.
 	Name string `json:"name"`
 	// AfterMicros is the time from the fault until the step was seen, by the generator's
 	// clock. The step may have happened up to UncertainMicros earlier.

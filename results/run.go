@@ -149,6 +149,9 @@ type Durability struct {
 	Note     i18n.Message      `json:"note,omitzero"`      // a limit of the promise, or why the promise is unknown
 }
 
+// IsReplicated reports whether at least two nodes have each acknowledged message. d may be nil.
+func (d *Durability) IsReplicated() bool { return d != nil && d.Level == "replicated" }
+
 // IgnoredSetting is a setting whose effective value differs from the requested value.
 type IgnoredSetting struct {
 	Node      string `json:"node,omitempty"`

@@ -301,7 +301,7 @@ var storedTerms = []string{
 func (s *sourceTexts) addTerms() {
 	words := []string{
 		results.StepSilent, results.StepDetected, results.StepElected, results.StepSwitched, results.StepPublished,
-		results.StepServed, results.StepLearned,
+		results.StepServed, results.StepLearned, results.StepSlaveRead,
 		results.StepAcknowledged, results.StepReadable, results.StepConsumed, results.StepLed, "controllers",
 		results.KindLost, results.KindDuplicated, results.KindOutOfOrder, results.KindCorrupt, results.KindForeign,
 		results.KindMisrouted, results.KindVisible,

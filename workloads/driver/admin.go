@@ -130,6 +130,11 @@ type Prober interface {
 	// Newest returns how many messages a consumer can read from the first queue of a topic at addr.
 	// Brokers that wait for their replicas make a message readable later than they acknowledge it.
 	Newest(ctx context.Context, addr, topic, broker string) (int64, error)
+	// StandIn returns the replica to which the route of topic leads consumers while a broker has no writable master, and
+	// otherwise "". isActingMaster says that the route lists it as the master, so that it also gets locks and pops.
+	StandIn(ctx context.Context, topic, broker string) (addr string, isActingMaster bool, err error)
+	// Pull pulls from the first queue of a topic at addr. It returns nil if that replica serves consumers.
+	Pull(ctx context.Context, addr, topic, broker string) error
 	// HasTopic reports whether the broker at addr, master or slave, knows a topic.
 	HasTopic(ctx context.Context, addr, topic string) (bool, error)
 }

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"rmqbench/internal/i18n"
@@ -104,6 +105,29 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 // Newest returns the maximum offset that consumers can read in the first queue of topic.
 func (a *Admin) Newest(ctx context.Context, addr, topic, broker string) (int64, error) {
 	return nodeAt(a.client, addr).MaxOffset(ctx, &protocol.TopicQueueRequestHeader{Topic: topic, BrokerName: broker})
+}
+
+// StandIn returns the replica to which the route of topic leads consumers, if the broker has no writable master.
+func (a *Admin) StandIn(ctx context.Context, topic, broker string) (addr string, isActingMaster bool, err error) {
+	r, err := a.nameServers.fetchRoute(ctx, topic)
+	if err != nil {
+		return "", false, err
+	}
+
+	isOfBroker := func(q routedQueue) bool { return q.BrokerName == broker }
+	if slices.ContainsFunc(r.writable, isOfBroker) || !slices.ContainsFunc(r.pullable, isOfBroker) {
+		return "", false, nil
+	}
+
+	replicas := r.replicas[broker]
+	return replicas.masterOrSlave(), replicas.master() != "", nil
+}
+
+// Pull pulls from the first queue of topic at addr, as an administrative tool does.
+func (a *Admin) Pull(ctx context.Context, addr, topic, broker string) error {
+	queue := routedQueue{protocol.MessageQueue{Topic: topic, BrokerName: broker}, addr}
+	_, _, err := a.pullMessages(ctx, "", queue, 0, 1)
+	return err
 }
 
 // HasTopic reports whether the broker at addr has a topic.

@@ -103,7 +103,9 @@ func (c *consumer) joinGroup(ctx context.Context) error {
 	if err := c.checkExpression(ctx); err != nil {
 		return err
 	}
-	return c.fatalError(c.sendToBrokers(ctx, c.heartbeatRequest())) // maintain retries the brokers that failed
+
+	failed := c.sendToBrokers(ctx, c.heartbeatRequest())
+	return fatalError(failed, len(c.brokerAddresses())) // maintain retries the brokers that failed
 }
 
 func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
@@ -168,7 +170,7 @@ func (c *consumer) checkReady() {
 	}
 
 	for _, p := range c.owned {
-		if !p.located {
+		if !p.located && p.hasMaster() { // without a master, a queue may get neither its lock nor its start offset
 			return
 		}
 	}

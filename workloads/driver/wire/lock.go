@@ -24,7 +24,7 @@ const (
 func (c *consumer) lockAll(ctx context.Context) error {
 	byName := groupByBroker(c.pullers())
 	return errors.Join(fanOut(ctx, requestTimeout, maps.Keys(byName), func(ctx context.Context, name string) error {
-		return c.lockAt(ctx, *byName[name][0].addr.Load(), byName[name])
+		return c.lockAt(ctx, byName[name][0].replicas().master(), byName[name])
 	})...)
 }
 
@@ -37,7 +37,12 @@ func groupByBroker(pullers []*puller) map[string][]*puller {
 	return out
 }
 
+// lockAt locks queues at their master, whose address is "" if there is none.
 func (c *consumer) lockAt(ctx context.Context, addr string, pullers []*puller) error {
+	if addr == "" { // a slave would grant the locks that the master has granted to others
+		return errNoMaster
+	}
+
 	requested := time.Now()
 	resp, err := invoke(ctx, c.client, addr, &protocol.Command{Code: protocol.CodeLockBatchMQ, Body: c.lockBody(pullers)})
 	if err != nil {
@@ -129,8 +134,13 @@ func (c *consumer) unlockQueues(ctx context.Context, pullers []*puller) {
 
 	byName := groupByBroker(pullers)
 	failed := fanOut(ctx, stragglerTimeout, maps.Keys(byName), func(ctx context.Context, name string) error {
+		master := byName[name][0].replicas().master()
+		if master == "" {
+			return errNoMaster
+		}
+
 		unlock := &protocol.Command{Code: protocol.CodeUnlockBatchMQ, Body: c.lockBody(byName[name])}
-		_, err := invoke(ctx, c.client, *byName[name][0].addr.Load(), unlock)
+		_, err := invoke(ctx, c.client, master, unlock)
 		return err
 	})
 

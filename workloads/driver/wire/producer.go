@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -44,7 +45,7 @@ type producer struct {
 	inFlight      inFlight
 }
 
-// NewProducer connects to every broker of the topic.
+// NewProducer connects to every broker of the topic. It fails if one of them rejects it, or if none responds.
 func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (driver.Producer, error) {
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = driver.DefaultTimeout
@@ -76,7 +77,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	p.applyRoutes(routes) //nolint:errcheck // nothing can be missing yet
 	p.client.Handle(protocol.CodeCheckTransactionState, p.onCheckTransaction, remoting.Inline())
 	p.client.Handle(protocol.CodePushReplyMessageToClient, p.onReply, remoting.Inline())
-	if err := p.sendHeartbeat(ctx); err != nil {
+	if err := p.register(ctx); err != nil {
 		p.client.Close()
 		return nil, i18n.Errorf("producer %s: %w", cfg.Instance, err)
 	}
@@ -224,18 +225,39 @@ func (p *producer) applyRoutes(routes []*route) error {
 	return nil
 }
 
-// sendHeartbeat registers this producer with every master of the topic.
-func (p *producer) sendHeartbeat(ctx context.Context) error {
-	body := producerHeartbeat(p.id, p.cfg.Group)
-	var first error
-	for _, m := range p.queues.Load().masters {
-		_, err := invoke(ctx, p.client, m.Addr, &protocol.Command{Code: protocol.CodeHeartBeat, Body: body})
-		if err != nil && first == nil {
-			first = i18n.Errorf("heartbeat: %w", err)
-		}
+// register sends the first heartbeat. Like Java's producer, this one starts even though some masters of its route are down.
+func (p *producer) register(ctx context.Context) error {
+	failed := p.sendToMasters(ctx, stragglerTimeout)
+	if err := fatalError(failed, len(p.queues.Load().masters)); err != nil {
+		return i18n.Errorf("heartbeat: %w", err)
 	}
 
-	return first
+	if len(failed) > 0 {
+		driver.Notify(p.needHeartbeat)
+	}
+	return nil
+}
+
+// sendHeartbeat registers this producer with every master of the topic.
+func (p *producer) sendHeartbeat(ctx context.Context) error {
+	if err := errors.Join(p.sendToMasters(ctx, heartbeatInterval)...); err != nil {
+		return i18n.Errorf("heartbeat: %w", err)
+	}
+	return nil
+}
+
+// sendToMasters sends a heartbeat to all masters at once, and returns the errors. For grace, see fanOut.
+func (p *producer) sendToMasters(ctx context.Context, grace time.Duration) (failed []error) {
+	var addrs []string
+	for _, m := range p.queues.Load().masters {
+		addrs = append(addrs, m.Addr)
+	}
+
+	body := producerHeartbeat(p.id, p.cfg.Group)
+	return fanOut(ctx, grace, slices.Values(addrs), func(ctx context.Context, addr string) error {
+		_, err := invoke(ctx, p.client, addr, &protocol.Command{Code: protocol.CodeHeartBeat, Body: body})
+		return err
+	})
 }
 
 // producerHeartbeat returns the heartbeat of a producer of the group.

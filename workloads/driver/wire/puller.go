@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"errors"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,17 +30,18 @@ var errNotMoved = i18n.Errorf("PULL_OFFSET_MOVED names the offset that was reque
 type puller struct {
 	consumer      *consumer
 	queue         protocol.MessageQueue
-	addr          atomic.Pointer[string]
-	ctx           context.Context           // ends when the puller is halted or the consumer is closed
-	halt          context.CancelFunc        // stops the puller; workers skip the messages that they have not begun
-	located       bool                      // the start offset is known; guarded by consumer.mu
-	predecessor   *puller                   // the puller that had the queue until its offset was reset, or nil
-	orderlyResult chan bool                 // in sequential mode: whether the current message succeeded
-	emptied       chan struct{}             // the window became empty
-	locked        chan struct{}             // the lock was taken or renewed
-	lockedAt      atomic.Pointer[time.Time] // when the lock was last requested; nil until it was granted
+	routed        atomic.Pointer[replicaSet] // see replicas
+	ctx           context.Context            // ends when the puller is halted or the consumer is closed
+	halt          context.CancelFunc         // stops the puller; workers skip the messages that they have not begun
+	located       bool                       // the start offset is known; guarded by consumer.mu
+	predecessor   *puller                    // the puller that had the queue until its offset was reset, or nil
+	orderlyResult chan bool                  // in sequential mode: whether the current message succeeded
+	emptied       chan struct{}              // the window became empty
+	locked        chan struct{}              // the lock was taken or renewed
+	lockedAt      atomic.Pointer[time.Time]  // when the lock was last requested; nil until it was granted
 
-	moved     chan struct{} // another master has the queue
+	moved     chan struct{} // the broker has other replicas
+	suggested int64         // ID of the replica to pull from next; owned by run
 	next      int64         // offset of the next pull; owned by run
 	pending   *pullBatch    // the outstanding pull; owned by run
 	header    protocol.PullMessageRequestHeader
@@ -60,9 +62,11 @@ type puller struct {
 // pullBatch is one pull request and its result. It is reused.
 type pullBatch struct {
 	puller     *puller
+	addr       string // where the request was sent
 	code       protocol.ResponseCode
 	err        error
 	next       int64
+	suggested  int64 // ID of the replica for the next pull
 	fetched    time.Time
 	buf        []byte
 	msgs       []protocol.Message // alias buf
@@ -74,10 +78,10 @@ type pullBatch struct {
 	state      atomic.Int32 // pullPending, pullCompleted or pullAbandoned
 }
 
-func newPuller(c *consumer, queue routedQueue) *puller {
+func newPuller(c *consumer, queue protocol.MessageQueue, replicas replicaSet) *puller {
 	p := &puller{
 		consumer:      c,
-		queue:         queue.MessageQueue,
+		queue:         queue,
 		responses:     make(chan *pullBatch, 1),
 		orderlyResult: make(chan bool, 1),
 		emptied:       make(chan struct{}, 1),
@@ -86,7 +90,7 @@ func newPuller(c *consumer, queue routedQueue) *puller {
 	}
 
 	p.ctx, p.halt = context.WithCancel(c.ctx)
-	p.addr.Store(&queue.Addr)
+	p.routed.Store(&replicas)
 	p.previous.Store(-1)
 
 	p.header = protocol.PullMessageRequestHeader{
@@ -103,6 +107,11 @@ func newPuller(c *consumer, queue routedQueue) *puller {
 	}
 	return p
 }
+
+// replicas returns the replicas of the queue's broker, from the last route that had any.
+func (p *puller) replicas() replicaSet { return *p.routed.Load() }
+
+func (p *puller) hasMaster() bool { return p.replicas().master() != "" }
 
 func (p *puller) isStopped() bool { return p.ctx.Err() != nil }
 
@@ -200,7 +209,7 @@ func (p *puller) fetchStartOffset() (int64, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 
-	q := routedQueue{p.queue, *p.addr.Load()}
+	q := routedQueue{p.queue, p.replicas().masterOrSlave()}
 	if p.consumer.cfg.Broadcast {
 		if at, ok := p.consumer.localOffset(p.queue); ok {
 			return at, nil
@@ -228,8 +237,12 @@ func (p *puller) fetchStartOffset() (int64, error) {
 // defaultOffset returns where a group without an offset starts.
 func (p *puller) defaultOffset(ctx context.Context, q routedQueue) (int64, error) {
 	if p.consumer.cfg.FromLast && p.queue.Topic != p.consumer.retryTopic {
+		if q.Addr != p.replicas().master() { // a slave may be behind, and may merely lack the group's offset
+			return 0, errNoMaster
+		}
 		return nodeAt(p.consumer.client, q.Addr).MaxOffset(ctx, q.header())
 	}
+
 	// Like Java's client, begin at 0 and let the broker correct that in its response to the pull. Querying the
 	// minimum offset needs the permission Get, which a consumer may lack.
 	return 0, nil
@@ -262,11 +275,13 @@ func (p *puller) awaitPredecessor() bool {
 func (p *puller) sendPull() {
 	b := p.newBatch()
 	b.state.Store(pullPending)
+	b.addr = p.replicas().forPull(p.suggested)
 	p.pending = b
+
 	p.header.QueueOffset = p.next
 	p.header.SysFlag = protocol.PullSuspend
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &p.header}
-	if err := p.consumer.client.GoTimeout(*p.addr.Load(), &cmd, pullTimeout, b.done); err != nil {
+	if err := p.consumer.client.GoTimeout(b.addr, &cmd, pullTimeout, b.done); err != nil {
 		b.complete(nil, err)
 	}
 }
@@ -333,6 +348,7 @@ func (b *pullBatch) decodeResponse(resp *protocol.Command) {
 	}
 
 	b.next = b.response.NextBeginOffset
+	b.suggested = b.response.SuggestWhichBrokerID
 	b.response = protocol.PullMessageResponseHeader{}
 	if resp.Status != protocol.RespSuccess {
 		return
@@ -358,12 +374,20 @@ func (p *puller) acceptResponse(b *pullBatch) (wait time.Duration) {
 		p.handleFailure(b.err)
 		b.msgs = b.msgs[:0]
 		b.next = p.next
+		p.suggested = protocol.MasterID // the suggested slave may be gone
 		return p.consumer.backoff
+	}
+
+	// A slave that has nothing new may refer to the master without holding the pull, even if there is no master.
+	p.suggested = b.suggested
+	isSamePull := b.next == p.next && p.replicas().forPull(p.suggested) == b.addr
+	if b.code == protocol.RespPullRetryImmediately && isSamePull {
+		wait = p.consumer.backoff
 	}
 
 	p.recordFetches(b)
 	p.next = b.next
-	return 0
+	return wait
 }
 
 // recordFetches records the order of the messages of b, the response to a pull from p.next.
@@ -406,20 +430,22 @@ func (p *puller) handleFailure(err error) {
 const (
 	pullPending int32 = iota
 	pullCompleted
-	pullAbandoned // the queue has a new master, so the response is ignored
+	pullAbandoned // the pull was sent to another replica, so the response is ignored
 )
 
-// setMaster makes the puller read the queue from another master. Its current pull may hang
+// setReplicas makes the puller use the replicas of a new route. It does not wait for the current pull, which may hang
 // for as long as the old master is frozen.
-func (p *puller) setMaster(addr string) {
-	if *p.addr.Swap(&addr) != addr {
+func (p *puller) setReplicas(replicas replicaSet) {
+	if before := p.routed.Swap(&replicas); !maps.Equal(*before, replicas) {
 		driver.Notify(p.moved)
 	}
 }
 
-// resendPull sends the pull to the new master, unless the old one has responded. Only run calls it.
+// resendPull sends the outstanding pull again if another replica has to serve it now, unless the former one has
+// responded. Only run calls it.
 func (p *puller) resendPull() {
-	if p.pending.state.CompareAndSwap(pullPending, pullAbandoned) {
+	hasMoved := p.pending.addr != p.replicas().forPull(p.suggested)
+	if hasMoved && p.pending.state.CompareAndSwap(pullPending, pullAbandoned) {
 		p.sendPull()
 	}
 }

@@ -1,10 +1,12 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -75,17 +77,18 @@ func (c *consumer) checkExpression(ctx context.Context) error {
 		Group:            c.cfg.Group,
 		SubscriptionData: &c.subscriptions()[0],
 	})
-	if err := c.fatalError(c.sendToBrokers(ctx, &protocol.Command{Code: protocol.CodeCheckClientConfig, Body: body})); err != nil {
+	failed := c.sendToBrokers(ctx, &protocol.Command{Code: protocol.CodeCheckClientConfig, Body: body})
+	if err := fatalError(failed, len(c.brokerAddresses())); err != nil {
 		return i18n.Errorf("SQL expression %q: %w", c.cfg.SQL, err)
 	}
 	return nil
 }
 
-// fatalError returns an error if a broker rejected the request, or if none responded. One unreachable broker,
-// perhaps only a slave, is tolerated.
-func (c *consumer) fatalError(failed []error) error {
+// fatalError returns an error if one of the brokers that were asked rejected the request, or if none responded. One
+// unreachable broker, perhaps only a slave, is tolerated.
+func fatalError(failed []error, asked int) error {
 	err := errors.Join(failed...)
-	if protocol.IsResponseError(err) || len(failed) == len(c.brokerAddresses()) {
+	if protocol.IsResponseError(err) || len(failed) == asked {
 		return err
 	}
 	return nil
@@ -138,21 +141,14 @@ func (c *consumer) brokerAddresses() []string {
 // rebalance looks up the routes and takes this member's share of the queues. If it cannot get the member list,
 // it keeps its current queues.
 func (c *consumer) rebalance(ctx context.Context) error {
-	routes, err := c.nameServers.fetchRoutes(ctx, c.topics)
-	if err != nil {
-		return err
-	}
-
-	c.routes = routes
-
-	if c.retryTopic != "" {
-		if r, err := c.nameServers.fetchRoute(ctx, c.retryTopic); err == nil { // it may not exist yet
-			c.retryRoute = r
-		}
+	// Like Java's client, a member goes on with the routes that it has while no name server responds.
+	routeErr := c.refreshRoutes(ctx)
+	if protocol.IsResponseError(routeErr) {
+		return routeErr
 	}
 
 	var queues []routedQueue
-	for _, r := range routes {
+	for _, r := range c.routes {
 		queues = append(queues, r.readable...)
 	}
 
@@ -162,32 +158,60 @@ func (c *consumer) rebalance(ctx context.Context) error {
 	} else {
 		mine, err := c.allocateQueues(ctx)
 		if err != nil {
-			return err
+			return cmp.Or(routeErr, err)
 		}
-		c.updateAssignment(mine, missing)
+		c.updateAssignment(mine, c.withoutReplicas(missing))
 	}
 
 	if len(missing) > 0 {
-		return errNoMaster
+		return cmp.Or(routeErr, errNoMaster)
+	}
+	return routeErr
+}
+
+// refreshRoutes replaces the routes, unless the lookup fails. It leaves half of a rebalance's time for the other steps.
+func (c *consumer) refreshRoutes(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout/2)
+	defer cancel()
+
+	routes, err := c.nameServers.fetchRoutes(ctx, c.topics)
+	if err != nil {
+		return err
+	}
+	c.routes = routes
+
+	if c.retryTopic != "" {
+		if r, err := c.nameServers.fetchRoute(ctx, c.retryTopic); err == nil { // it may not exist yet
+			c.retryRoute = r
+		}
 	}
 	return nil
 }
 
-// allocateQueues returns this member's queues. With broadcasting these are all queues.
-func (c *consumer) allocateQueues(ctx context.Context) (map[protocol.MessageQueue]routedQueue, error) {
+// withoutReplicas returns those of the brokers without a master that have no slave in the route either.
+func (c *consumer) withoutReplicas(missing map[string]bool) map[string]bool {
+	absent := maps.Clone(missing)
+	for _, q := range c.routes[0].pullable {
+		delete(absent, q.BrokerName)
+	}
+	return absent
+}
+
+// allocateQueues returns this member's queues, with the replicas of their brokers. With broadcasting these are all queues.
+func (c *consumer) allocateQueues(ctx context.Context) (map[protocol.MessageQueue]replicaSet, error) {
 	members, err := c.membersToShareWith(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	mine := map[protocol.MessageQueue]routedQueue{}
+	mine := map[protocol.MessageQueue]replicaSet{}
 	for i, r := range append(slices.Clip(c.routes), c.retryRoute) {
-		queues := r.readable
+		queues := r.pullable
 		if !c.cfg.Broadcast {
 			queues = allocateAveragely(queues, rocketmq.RotateMembers(members, i%len(c.routes)), c.id)
 		}
 		for _, q := range queues {
-			mine[q.MessageQueue] = q
+			mine[q.MessageQueue] = r.replicas[q.BrokerName]
 		}
 	}
 
@@ -296,9 +320,9 @@ func allocateAveragely(queues []routedQueue, members []string, me string) []rout
 }
 
 // updateAssignment starts pullers for new queues and releases the queues that this member has lost. A queue
-// that comes back during its release is started after that. Queues of the missing brokers, which have no
-// master, are kept.
-func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, missing map[string]bool) {
+// that comes back during its release is started after that. Queues of the absent brokers, which have
+// just left the route, are kept.
+func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]replicaSet, absent map[string]bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -307,11 +331,11 @@ func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, 
 	}
 
 	for q, p := range c.owned {
-		if routed, ok := mine[q]; ok {
-			p.setMaster(routed.Addr)
+		if replicas, ok := mine[q]; ok {
+			p.setReplicas(replicas)
 			continue
 		}
-		if missing[q.BrokerName] {
+		if absent[q.BrokerName] {
 			continue
 		}
 
@@ -321,9 +345,9 @@ func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, 
 		c.releases.Go(p.releaseQueue)
 	}
 
-	for q, routed := range mine {
+	for q, replicas := range mine {
 		if c.owned[q] == nil && !c.releasing[q] {
-			c.startPuller(newPuller(c, routed))
+			c.startPuller(newPuller(c, q, replicas))
 		}
 	}
 
@@ -354,7 +378,7 @@ func (c *consumer) restartPuller(p *puller, offset int64) {
 	c.nameServers.log.Log(context.Background(), level, "queue restarts at another offset",
 		"topic", p.queue.Topic, "queue", p.queue.QueueID, "offset", offset)
 
-	next := newPuller(c, routedQueue{p.queue, *p.addr.Load()})
+	next := newPuller(c, p.queue, p.replicas())
 	next.predecessor = p
 	next.next = offset
 	next.position = offset

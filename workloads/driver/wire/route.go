@@ -20,42 +20,33 @@ import (
 	"rmqbench/workloads/internal/drivers/rocketmq"
 )
 
-// routedQueue is one queue with the master that holds it.
+// routedQueue is one queue with the address of the replica that serves it.
 type routedQueue struct {
 	protocol.MessageQueue
 	Addr string
 }
 
-// route has what a client needs from the route of a topic: the writable and the
-// readable queues, in RocketMQ's order, and the addresses of all brokers.
+// route has what a client needs from the route of a topic: its queues, in RocketMQ's order, and the addresses of all
+// brokers.
 type route struct {
-	writable []routedQueue
-	readable []routedQueue
-	brokers  []string // masters and slaves
-	masters  []string // masters with a writable queue
+	writable []routedQueue // at their masters
+	readable []routedQueue // at their masters
+	pullable []routedQueue // the readable queues, and those of brokers that have only slaves, at a slave
+
+	replicas map[string]replicaSet // by broker name
+	brokers  []string              // masters and slaves
+	masters  []string              // masters with a writable queue
 }
 
 func newRoute(topic string, data *protocol.TopicRouteData) *route {
-	r := &route{}
-	masters := map[string]string{}
+	r := &route{replicas: map[string]replicaSet{}}
 	for _, b := range data.BrokerDatas {
-		masters[b.BrokerName] = b.BrokerAddrs[protocol.MasterID]
-		for _, addr := range b.BrokerAddrs {
-			r.brokers = append(r.brokers, addr)
-		}
+		r.replicas[b.BrokerName] = b.BrokerAddrs
+		r.brokers = slices.AppendSeq(r.brokers, maps.Values(b.BrokerAddrs))
 	}
 
 	for _, q := range data.QueueDatas {
-		addr := masters[q.BrokerName]
-		if addr == "" {
-			continue
-		}
-		if q.Perm&protocol.PermWrite != 0 {
-			r.writable = append(r.writable, routedQueues(topic, q.BrokerName, addr, q.WriteQueueNums)...)
-		}
-		if q.Perm&protocol.PermRead != 0 {
-			r.readable = append(r.readable, routedQueues(topic, q.BrokerName, addr, q.ReadQueueNums)...)
-		}
+		r.addQueues(topic, q)
 	}
 
 	for _, q := range r.writable {
@@ -68,7 +59,26 @@ func newRoute(topic string, data *protocol.TopicRouteData) *route {
 	r.brokers = slices.Compact(r.brokers)
 	slices.SortFunc(r.writable, compareQueues)
 	slices.SortFunc(r.readable, compareQueues)
+	slices.SortFunc(r.pullable, compareQueues)
 	return r
+}
+
+// addQueues adds the queues that one broker has of the topic.
+func (r *route) addQueues(topic string, q protocol.QueueData) {
+	replicas := r.replicas[q.BrokerName]
+	master := replicas.master()
+	mayRead := q.Perm&protocol.PermRead != 0
+	mayWrite := q.Perm&protocol.PermWrite != 0
+
+	if mayWrite && master != "" {
+		r.writable = append(r.writable, routedQueues(topic, q.BrokerName, master, q.WriteQueueNums)...)
+	}
+	if mayRead && master != "" {
+		r.readable = append(r.readable, routedQueues(topic, q.BrokerName, master, q.ReadQueueNums)...)
+	}
+	if mayRead && len(replicas) > 0 {
+		r.pullable = append(r.pullable, routedQueues(topic, q.BrokerName, replicas.masterOrSlave(), q.ReadQueueNums)...)
+	}
 }
 
 // maxQueues bounds the number of queues that a route may have.

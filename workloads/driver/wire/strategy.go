@@ -182,10 +182,17 @@ func (p *puller) deadLetterIfExhausted(b *pullBatch, i int) bool {
 	return false
 }
 
-// sendBack returns m to the broker for a retry, and reports whether that succeeded.
+// sendBack returns m to the broker for a retry, and reports whether that succeeded. It does not keep its worker waiting
+// for a master, because a slave may be delivering other messages meanwhile.
 func (p *puller) sendBack(m *protocol.Message) bool {
 	for range sendBackTries {
-		err := p.consumer.sendBack(*p.addr.Load(), p.queue.BrokerName, m, m.Topic, 0)
+		master := p.replicas().master()
+		if master == "" {
+			p.consumer.nameServers.reportError(driver.OpSendBack, errNoMaster)
+			break
+		}
+
+		err := p.consumer.sendBack(master, p.queue.BrokerName, m, m.Topic, 0)
 		if err == nil {
 			return true
 		}
@@ -233,7 +240,7 @@ func (p *puller) sendToRetry(m *protocol.Message) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 
-	_, err := invoke(ctx, p.consumer.client, *p.addr.Load(), &protocol.Command{
+	_, err := invoke(ctx, p.consumer.client, p.replicas().masterOrSlave(), &protocol.Command{
 		Code: protocol.CodeSendMessageV2,
 		Body: m.Body,
 		Header: &protocol.SendMessageRequestHeader{

@@ -114,8 +114,8 @@ func TestLocksOfAllBrokers(t *testing.T) {
 			return false
 		})
 
-		q := routedQueue{protocol.MessageQueue{Topic: "orders", BrokerName: f.addr}, f.addr}
-		c.owned[q.MessageQueue] = newPuller(c, q)
+		q := protocol.MessageQueue{Topic: "orders", BrokerName: f.addr}
+		c.owned[q] = newPuller(c, q, replicaSet{0: f.addr})
 	}
 
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)

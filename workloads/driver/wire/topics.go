@@ -68,8 +68,8 @@ func (n *nameServers) fetchRoutes(ctx context.Context, topics []string) ([]*rout
 }
 
 func (r *route) equal(other *route) bool {
-	return slices.Equal(r.writable, other.writable) && slices.Equal(r.readable, other.readable) &&
-		slices.Equal(r.brokers, other.brokers)
+	return slices.Equal(r.writable, other.writable) && slices.Equal(r.pullable, other.pullable) &&
+		maps.EqualFunc(r.replicas, other.replicas, maps.Equal)
 }
 
 // CreateTopic is CreateTopics for one topic.

@@ -106,7 +106,7 @@ func (b *pullBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr s
 	fillReceived(r, m, b.puller.queue.BrokerName)
 	r.Fetch = b.fetches[i]
 	r.Fetched = b.fetched
-	return m, *b.puller.addr.Load()
+	return m, b.puller.replicas().masterOrSlave()
 }
 
 // end records the result of message i. If its handler failed and the message could not
@@ -186,7 +186,7 @@ func (p *puller) beginCommit() (next offsetCommit, done chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	next = offsetCommit{*p.addr.Load(), p.processedOffsetLocked()}
+	next = offsetCommit{p.replicas().masterOrSlave(), p.processedOffsetLocked()}
 	if !located || p.commitDone != nil || next == p.lastCommitted || p.consumer.cfg.Broadcast {
 		return next, nil
 	}
@@ -213,7 +213,8 @@ func (p *puller) commitNow(ctx context.Context) error {
 
 	err := p.awaitCommit(ctx)
 	if err == nil {
-		_, err = invoke(ctx, p.consumer.client, *p.addr.Load(), commitCommand(p.consumer.cfg.Group, p.queue, p.processedOffset()))
+		commit := commitCommand(p.consumer.cfg.Group, p.queue, p.processedOffset())
+		_, err = invoke(ctx, p.consumer.client, p.replicas().masterOrSlave(), commit)
 	}
 	if err != nil {
 		return i18n.Errorf("committing the offset of %s queue %d: %w", p.queue.Topic, p.queue.QueueID, err)

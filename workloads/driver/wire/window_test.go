@@ -83,12 +83,12 @@ func TestFirstCommitsAreLost(t *testing.T) {
 func TestNewMasterGetsTheOffset(t *testing.T) {
 	t.Parallel()
 
-	p := newPuller(&consumer{ctx: t.Context()}, routedQueue{Addr: "old"})
+	p := newPuller(&consumer{ctx: t.Context()}, protocol.MessageQueue{}, replicaSet{0: "old"})
 	p.located = true
 	p.position = 45
 
 	for _, master := range []string{"old", "new"} {
-		p.setMaster(master)
+		p.setReplicas(replicaSet{0: master})
 		next, done := p.beginCommit()
 		if done == nil || next != (offsetCommit{master, 45}) {
 			t.Fatalf("the %s master does not get offset 45: %v, begun=%t", master, next, done != nil)
@@ -113,7 +113,7 @@ func TestIdleMeansProcessed(t *testing.T) {
 	}
 
 	for round := range int64(3000) {
-		p := newPuller(c, routedQueue{MessageQueue: protocol.MessageQueue{Topic: "orders"}})
+		p := newPuller(c, protocol.MessageQueue{Topic: "orders"}, nil)
 		b := &pullBatch{puller: p, msgs: make([]protocol.Message, 1), next: round + 1}
 		b.msgs[0].QueueOffset = round
 		p.addToWindow(b)

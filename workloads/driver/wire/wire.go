@@ -8,7 +8,8 @@
 //
 // A consumer is a full member of its group, and can share one with Java's consumers. It sends heartbeats,
 // rebalances, pulls with long polling, commits offsets and sends failed messages back. It never commits beyond
-// an unfinished message. Ordered, broadcast, pull and POP modes are supported too.
+// an unfinished message, and reads from a slave when Java's consumer would (see replicaSet). Ordered, broadcast, pull
+// and POP modes are supported too.
 //
 // Driver and Admin are safe for concurrent use.
 package wire

@@ -332,14 +332,17 @@ func newFaultMonitor(
 		topics = append(topics, l.Topics[t.Name].Names[max(1, t.Count)-1]) // the last of a count is created last
 	}
 
+	needsMaster := func(c workloads.Consumer) bool { return l.Pops(&c) || (c.Mode == workloads.Orderly && !c.Broadcast) }
+
 	return failover.NewMonitor(failover.Config{
-		Now:        clk.Now,
-		Nodes:      nodes,
-		Prober:     prober,
-		ProbeTopic: l.Name(probeTopic),
-		SkipProbes: l.Plan.SkipFaultProbes,
-		Topics:     topics,
-		OnLeader:   func(address string) { live.addLeader(nodes.nameOf(address), clk.Elapsed()) },
+		Now:                 clk.Now,
+		Nodes:               nodes,
+		Prober:              prober,
+		ProbeTopic:          l.Name(probeTopic),
+		SkipProbes:          l.Plan.SkipFaultProbes,
+		Topics:              topics,
+		ConsumersNeedMaster: slices.ContainsFunc(l.Plan.Consumers, needsMaster),
+		OnLeader:            func(address string) { live.addLeader(nodes.nameOf(address), clk.Elapsed()) },
 		TrackLocations: func(on bool) {
 			// The call fails only if the load has stopped or a generator has died, and a dead generator stops the load.
 			_ = generators.each(func(g *link) error { return g.TrackLocations(context.Background(), on) })

@@ -69,6 +69,7 @@ func (o *observations) addSteps(f *results.Fault, producers, consumers interval,
 		name, source string
 		transition
 	}{
+		{results.StepSlaveRead, "new consumer", o.slaveRead},
 		{results.StepLed, "controllers", o.leaderChanged},
 		{results.StepDetected, "controller", o.detected},
 		{results.StepElected, "controller", o.elected},
@@ -118,6 +119,7 @@ func Attribute(run *results.Run) {
 		if o := addGap(run, f, results.Consumers, results.GapConsume); o != nil && !o.Open {
 			addClientStep(f, results.StepConsumed, o.EndMillis(), o)
 		}
+		creditSlaveReads(run, f)
 
 		beganEarlier := func(o results.Outage) bool {
 			return o.AtMillis < f.AtMillis && f.AtMillis < o.EndMillis() && run.FaultOf(o) != f && !hitsOtherBroker(f, &o)

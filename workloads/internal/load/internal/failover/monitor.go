@@ -36,6 +36,8 @@ type Config struct {
 	ProbeTopic string        // has one queue on each broker, and is used only by the prober
 	SkipProbes bool          // a watch sends no probes; Prober still serves the queries before a fault
 	Topics     []string      // of the load
+	// ConsumersNeedMaster says that some consumers pop or lock their queues, so that a slave cannot serve them.
+	ConsumersNeedMaster bool
 	// TrackLocations calls Locator.SetActive of all generators.
 	TrackLocations func(on bool)
 	OnLeader       func(address string) // is called when the probes find a new controller leader
@@ -68,6 +70,7 @@ type Watch struct {
 func (m *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch {
 	seen := newObservations(at, at.Sub(m.cfg.Now()))
 	seen.master = target.Master
+	seen.isProxied = len(target.Proxies) > 0
 	seen.unprobed = m.cfg.Prober == nil || m.cfg.SkipProbes || target.Broker == ""
 	if target.Role == faults.Master || target.Role == faults.Slave || faults.SelectsAll(target.Name) {
 		seen.targetAddr = target.Address
@@ -199,7 +202,7 @@ type Target struct {
 	Master       string   // address of that broker's master
 	Replicas     []string // addresses of all replicas of that broker
 	Controller   string   // address of the leading controller; "" if there is none
-	IsProxy      bool     // the node is a proxy: probes go through it, and it takes the place of the master
+	Proxies      []string // addresses of all proxies if the node is one: probes go through them, and it takes the master's place
 	InSyncSlaves int      // replicas that could take the master's place
 }
 
@@ -207,7 +210,7 @@ type Target struct {
 // A selector of all nodes or brokers stands for the master of the first group.
 func ChooseTarget(selector string, nodes []profiles.Node, roles *profiles.Roles, rng *rand.Rand) (Target, error) {
 	if faults.SelectsAll(selector) {
-		all := targetOf(profiles.Node{}, roles)
+		all := targetOf(profiles.Node{}, nodes, roles)
 		all.Name = selector
 		all.Address = all.Master
 		return all, nil
@@ -227,10 +230,10 @@ func ChooseTarget(selector string, nodes []profiles.Node, roles *profiles.Roles,
 	if len(matches) == 0 {
 		return Target{}, i18n.Errorf("there is no %s now; there are %s", strings.TrimPrefix(selector, "any "), strings.Join(all, ", "))
 	}
-	return targetOf(matches[rng.IntN(len(matches))], roles), nil
+	return targetOf(matches[rng.IntN(len(matches))], nodes, roles), nil
 }
 
-func targetOf(n profiles.Node, r *profiles.Roles) Target {
+func targetOf(n profiles.Node, nodes []profiles.Node, r *profiles.Roles) Target {
 	target := Target{Name: n.Name, Address: n.Address, Role: r.Of(n).Name, Controller: r.Leader}
 	if len(r.Groups) == 0 {
 		return target
@@ -241,10 +244,10 @@ func targetOf(n profiles.Node, r *profiles.Roles) Target {
 	target.Broker = watched.Name
 
 	target.Master = watched.Master
-	target.IsProxy = n.Role == profiles.RoleProxy
-	if target.IsProxy {
+	if n.Role == profiles.RoleProxy {
 		target.Master = n.Address
 		target.Controller = ""
+		target.Proxies = proxyAddresses(nodes)
 		return target
 	}
 
@@ -253,4 +256,13 @@ func targetOf(n profiles.Node, r *profiles.Roles) Target {
 	}
 
 	return target
+}
+
+func proxyAddresses(nodes []profiles.Node) (addresses []string) {
+	for _, n := range nodes {
+		if n.Role == profiles.RoleProxy {
+			addresses = append(addresses, n.Address)
+		}
+	}
+	return addresses
 }

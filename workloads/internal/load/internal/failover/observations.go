@@ -19,6 +19,7 @@ type observations struct {
 	dueAt      time.Time
 	targetAddr string        // "" unless the fault hits a replica
 	master     string        // address of the master before the fault; "" if unknown
+	isProxied  bool          // the probes go through proxies, and not to replicas
 	unprobed   bool          // there are no probes
 	nextFault  time.Duration // when the next fault is due, or never
 
@@ -33,6 +34,7 @@ type observations struct {
 
 	newConsumers *gapTracker // served when a probe's message becomes readable
 	readable     int64       // last observed number of readable messages
+	slaveRead    transition  // a slave has served a pull while the broker had no master
 }
 
 // transition is a step of the recovery. The step happened between notBefore, which is the last poll that did not show
@@ -133,7 +135,7 @@ func (o *observations) recordProbe(requested, now time.Duration, addr string, ro
 	}
 
 	// Only a master accepts a message, so another replica that accepts one has switched its role.
-	if now > 0 && !o.switched.seen && addr != o.master {
+	if now > 0 && !o.switched.seen && addr != o.master && !o.isProxied {
 		o.switched = transition{seen: true, at: now, notBefore: max(requested-probeInterval, o.lastRejected[addr]), detail: addr}
 	}
 }
@@ -153,6 +155,20 @@ func (o *observations) recordReadable(now time.Duration, newest int64) {
 		o.newConsumers.recordServed(now, now, now)
 		o.readable = newest
 	}
+}
+
+func (o *observations) recordSlaveRead(requested, now time.Duration, addr string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if now > 0 && requested < o.nextFault {
+		o.slaveRead = polledTransition(requested-probeInterval, now, addr)
+	}
+}
+
+func (o *observations) hasSlaveRead() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.slaveRead.seen
 }
 
 // probeWait returns how long a new producer has been waiting.

@@ -23,8 +23,8 @@ const (
 	maxProbes = 64
 )
 
-// prober polls the route and the controller, sends a message to every replica, and reads from the master. Each
-// kind of probe has its own loop, so that a probe without a response does not delay the other kinds.
+// prober polls the route and the controller, sends a message to every replica, and reads from the master or, without
+// one, from a slave. Each kind of probe has its own loop, so that a probe without a response does not delay the other kinds.
 type prober struct {
 	cfg    *Config
 	obs    *observations
@@ -37,26 +37,42 @@ type prober struct {
 }
 
 func (p *prober) run(ctx context.Context) {
-	p.inFlight = map[string]int{p.target.Master: 0}
+	p.inFlight = map[string]int{}
+	if len(p.target.Proxies) > 0 {
+		p.probeProxies(ctx)
+	} else {
+		p.probeBroker(ctx)
+	}
+	p.sends.Wait()
+}
+
+// probeProxies sends and reads through every proxy, because a new client can use any of them. A proxy's routes always name
+// the proxy itself.
+func (p *prober) probeProxies(ctx context.Context) {
+	var loops sync.WaitGroup
+	for _, addr := range p.target.Proxies {
+		loops.Go(func() { clock.Repeat(ctx, probeInterval, func(ctx context.Context) { p.sendTo(ctx, addr, true) }) })
+		loops.Go(func() { clock.Repeat(ctx, probeInterval, func(ctx context.Context) { p.readFrom(ctx, addr) }) })
+	}
+	loops.Wait()
+}
+
+func (p *prober) probeBroker(ctx context.Context) {
+	p.inFlight[p.target.Master] = 0
 	for _, addr := range p.target.Replicas {
 		p.inFlight[addr] = 0
 	}
 
 	var loops sync.WaitGroup
-	if p.target.IsProxy { // a proxy's routes always name the proxy itself
-		p.routedMaster.Store(&p.target.Address)
-	} else {
-		loops.Go(func() { clock.Repeat(ctx, probeInterval, p.probeRoute) })
-	}
-
+	loops.Go(func() { clock.Repeat(ctx, probeInterval, p.probeRoute) })
 	if p.target.Controller != "" {
 		loops.Go(func() { clock.Repeat(ctx, probeInterval, p.probeController) })
 	}
 
 	loops.Go(func() { clock.Repeat(ctx, probeInterval, p.probeSends) })
 	loops.Go(func() { clock.Repeat(ctx, probeInterval, p.probeReads) })
+	loops.Go(func() { clock.Repeat(ctx, probeInterval, p.probeStandIn) })
 	loops.Wait()
-	p.sends.Wait()
 }
 
 func (p *prober) now() time.Duration { return p.cfg.Now().Sub(p.obs.dueAt) }
@@ -131,16 +147,38 @@ func (p *prober) probeSends(ctx context.Context) {
 }
 
 func (p *prober) probeReads(ctx context.Context) {
-	routed := p.routedMaster.Load()
-	if routed == nil || *routed == "" {
+	if routed := p.routedMaster.Load(); routed != nil && *routed != "" {
+		p.readFrom(ctx, *routed)
+	}
+}
+
+func (p *prober) readFrom(ctx context.Context, addr string) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+
+	if n, err := p.cfg.Prober.Newest(ctx, addr, p.cfg.ProbeTopic, p.target.Broker); err == nil {
+		p.obs.recordReadable(p.now(), n)
+	}
+}
+
+// probeStandIn finds out when a slave begins to serve the consumers of a broker that has no master.
+func (p *prober) probeStandIn(ctx context.Context) {
+	if routed := p.routedMaster.Load(); routed == nil || *routed != "" || p.obs.hasSlaveRead() {
 		return
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
-	if n, err := p.cfg.Prober.Newest(ctx, *routed, p.cfg.ProbeTopic, p.target.Broker); err == nil {
-		p.obs.recordReadable(p.now(), n)
+	requested := p.now()
+	addr, isActingMaster, err := p.cfg.Prober.StandIn(ctx, p.cfg.ProbeTopic, p.target.Broker)
+	suitsConsumers := isActingMaster || !p.cfg.ConsumersNeedMaster
+	if err != nil || addr == "" || !suitsConsumers {
+		return
+	}
+
+	if p.cfg.Prober.Pull(ctx, addr, p.cfg.ProbeTopic, p.target.Broker) == nil {
+		p.obs.recordSlaveRead(requested, p.now(), addr)
 	}
 }
 
