@@ -67,10 +67,11 @@ func newDigest(run *results.Run, v Verdict, o tty.Options) *doc.Digest {
 	}, o)
 }
 
-// splitEssential separates the notes that a summary must show: what the verdict has ignored, and what the user has to clean up.
+// splitEssential separates the notes that a summary must show: what the verdict has ignored, what the client has caused, and
+// what the user has to clean up.
 func splitEssential(all []i18n.Message) (essential, others []i18n.Message) {
 	isEssential := func(m i18n.Message) bool {
-		return m.Code == "drill.excused" || m.Code == "consumerOnly.untimed" || m.Code == "cleanup.failed"
+		return slices.Contains([]string{"drill.excused", "consumerOnly.untimed", "client.behavior", "cleanup.failed"}, m.Code)
 	}
 	essential = slices.DeleteFunc(slices.Clone(all), func(m i18n.Message) bool { return !isEssential(m) })
 	return essential, slices.DeleteFunc(slices.Clone(all), isEssential)

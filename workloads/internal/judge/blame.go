@@ -51,20 +51,26 @@ func (c *Case) holdsForNewClients(threshold workloads.Threshold) bool {
 	return hasLongOutage
 }
 
-// assignBlame returns whose fault a refuted threshold is, if it is not the generator's.
-func (c *Case) assignBlame(threshold workloads.Threshold) results.Party {
-	dependsOnHandlers := isOfDeliveries(threshold) || threshold.Def().Scope == results.OfPhase || threshold.Metric == "lag.max"
-	isLimited := func(group workloads.Consumer) bool { return c.isLimitedByHandlers(&group, threshold) }
+// dependsOnConsumers reports whether a threshold is about how fast the consumers take their messages.
+func dependsOnConsumers(threshold workloads.Threshold) bool {
+	return isOfDeliveries(threshold) || threshold.Def().Scope == results.OfPhase || threshold.Metric == "lag.max"
+}
+
+// assignBlame returns whose fault it is that a threshold has failed with a value, if it is not the generator's.
+func (r *review) assignBlame(threshold workloads.Threshold, value float64) results.Party {
+	isLimited := func(group workloads.Consumer) bool { return r.isLimitedByHandlers(&group, threshold) }
 
 	switch {
 	case threshold.Metric == "resent", threshold.Metric == "copies":
 		// It is the client that decides to send a message again.
 		return results.PartyClient
-	case c.holdsForNewClients(threshold):
+	case r.holdsForNewClients(threshold):
 		return results.PartyClient
-	case threshold.Metric == results.KindOutOfOrder && !c.hasOrderlyDisorder(threshold.Group):
+	case threshold.Metric == results.KindOutOfOrder && !r.hasOrderlyDisorder(threshold.Group):
 		return results.PartyClient
-	case dependsOnHandlers && slices.ContainsFunc(c.Plan.Consumers, isLimited):
+	case dependsOnConsumers(threshold) && slices.ContainsFunc(r.Plan.Consumers, isLimited):
+		return results.PartyClient
+	case r.isDueToBehaviors(threshold, value):
 		return results.PartyClient
 	}
 	return results.PartyTarget

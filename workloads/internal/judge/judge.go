@@ -10,7 +10,7 @@
 //
 //  1. It finds out which brokers serve at the end (serving.go).
 //  2. It looks for disturbances, which make the run invalid: a late generator, or a machine that interfered (machine.go).
-//  3. It evaluates each threshold (this file), and decides whose fault a failure is (blame.go).
+//  3. It evaluates each threshold (this file), and decides whose fault a failure is (blame.go, behaviors.go).
 //  4. It adds the reasons and notes (notes.go). If the run is not valid, no threshold remains proven.
 package judge
 

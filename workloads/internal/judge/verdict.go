@@ -8,6 +8,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
 )
 
 // Evidence is what the verdict depends on besides a Case.
@@ -34,6 +35,8 @@ type Evidence struct {
 
 	Backlogs     []Backlog // by phase of the run
 	ClientErrors []ClientError
+	// Behaviors are those of all generators. Their groups have the names of the plan, and their times are times of the run.
+	Behaviors []driver.Behavior
 
 	Generators []GeneratorHealth // without those that have died
 	// GeneratorFaults say that requests failed because a generator lacked files or ports. Such errors are not the target's.
@@ -93,7 +96,7 @@ func (m *Measurement) Conclude() {
 	r.addReasons(results.Incomplete, append([]i18n.Message{r.Abort.Reason}, r.Failures...))
 	r.addReasons(results.Invalid, slices.Concat(disturbances, missedByLag))
 	r.addReasons(results.Valid, slices.Concat(r.TargetNotes, r.probeNotes(), r.backlogNotes(), machineNotes, r.clientErrorNotes()))
-	r.addReasons(results.Valid, slices.Concat(r.timingNotes(), r.workloadNotes(), r.Notes))
+	r.addReasons(results.Valid, slices.Concat(r.behaviorNotes(), r.timingNotes(), r.workloadNotes(), r.Notes))
 
 	withdrawProofs(run)
 }
@@ -206,7 +209,7 @@ func (r *review) blameAbort(threshold workloads.Threshold, value float64) result
 	if r.mayBeDueToDisturbance(threshold, value) {
 		return results.PartyGenerator
 	}
-	return r.assignBlame(threshold)
+	return r.assignBlame(threshold, value)
 }
 
 // judgeFailure returns the result of a threshold. If it is refuted, it gets the party that is to blame, or loses its proof.
@@ -223,7 +226,7 @@ func (r *review) judgeFailure(threshold workloads.Threshold, evaluation evaluati
 	case !evaluation.generatorLag.IsZero():
 		result.Blame = results.PartyGenerator
 	default:
-		result.Blame = r.assignBlame(threshold)
+		result.Blame = r.assignBlame(threshold, evaluation.value)
 	}
 	return result
 }
@@ -333,7 +336,7 @@ func listBrokers(names []string) i18n.Message {
 func (r *review) adviseOnLoss(named string) i18n.Message {
 	// An obstacle in a group comes first, because no change to the run as a whole would remove it.
 	for i, group := range r.Run.Ledger.Groups {
-		switch {
+		switch onClient := r.adviseOnWaitingClient(group.Name); {
 		case !covers(named, group.Name):
 		case group.Expected < 0:
 			return i18n.Coded("advice.ownProperties",
@@ -345,6 +348,8 @@ func (r *review) adviseOnLoss(named string) i18n.Message {
 		case r.Groups[i].DeadLettersUnread:
 			return i18n.Coded("advice.deadLetters",
 				"use an account that may read the dead letter queue of consumer group %s", group.Name)
+		case !onClient.IsZero():
+			return onClient
 		}
 	}
 
