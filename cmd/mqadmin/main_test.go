@@ -163,6 +163,7 @@ func TestAddressServer(t *testing.T) {
 		want    string
 	}{
 		{"", 2, `^mqadmin: no name server given: `},
+		{"-Drocketmq.namesrv.addr=http://127.0.0.1:4", 1, `^mqadmin: request to 127\.0\.0\.1:4: `},
 		{domain, 1, `^mqadmin: request to 127\.0\.0\.1:1: .*\nrequest to 127\.0\.0\.1:2: `},
 		{domain + " -Drocketmq.namesrv.domain.subgroup=mine", 1, `^mqadmin: request to 127\.0\.0\.1:3: `},
 		{domain + " -Drocketmq.namesrv.domain.subgroup=none", 1,

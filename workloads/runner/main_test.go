@@ -7,6 +7,7 @@ import (
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "8") // the tests mostly wait
+	useFakeDNS()
 	m.Run()
 }
 

@@ -41,7 +41,31 @@ func (c *consumer) allocate(group, me string, queues []*primitive.MessageQueue, 
 		return client.AllocateByAveragely(group, me, queues, members)
 	}
 
-	return c.assignment.update(index, topics, client.AllocateByAveragely(group, me, queues, rocketmq.RotateMembers(members, index)))
+	mine := client.AllocateByAveragely(group, me, queues, rocketmq.RotateMembers(members, index))
+	c.reportLoss(c.assignment.of(index), mine)
+	return c.assignment.update(index, topics, mine)
+}
+
+// reportLoss tells the behavior watches if a rebalance takes a queue from the member.
+func (c *consumer) reportLoss(before, after []*primitive.MessageQueue) {
+	kept := map[primitive.MessageQueue]bool{}
+	for _, queue := range after {
+		kept[*queue] = true
+	}
+	if !slices.ContainsFunc(before, func(queue *primitive.MessageQueue) bool { return !kept[*queue] }) {
+		return
+	}
+
+	handled := map[primitive.MessageQueue]offsetRange{}
+	c.mu.Lock()
+	for _, queue := range before {
+		if offsets, ok := c.begun[*queue]; ok {
+			handled[*queue] = offsets
+		}
+	}
+	c.mu.Unlock()
+
+	forEachWatch(func(w *behaviorWatch) { w.recordLoss(c.cfg.Group, handled) })
 }
 
 // assignment has the queues of a member in each of its topics.

@@ -14,7 +14,8 @@
 //
 // # Delays of the client
 //
-// These delays come from the client and are part of the measurement. Its names for them are in parentheses.
+// These delays come from the client and are part of the measurement. Its names for them are in parentheses. The driver
+// tells the run when those occur that would look like faults of the target; see behavior.go.
 //
 // All consumers: a failed pull pauses its queue for 3 s (_PullDelayTimeWhenError). Offsets are committed every
 // 5 s, first after 10 s (_PersistOffsetInterval), and at Close. Queues are rebalanced when the broker announces

@@ -53,11 +53,14 @@ type consumer struct {
 	once     sync.Once
 
 	mu    sync.Mutex
-	begun map[primitive.MessageQueue]int64 // the highest offset that a handler was given
+	begun map[primitive.MessageQueue]offsetRange // the offsets that handlers were given
 
 	began      time.Time
 	assignment assignment
 }
+
+// offsetRange has the lowest and the highest of some offsets.
+type offsetRange struct{ lowest, highest int64 }
 
 // checkSupported returns why this driver cannot run a consumer with these settings, or nil. See also Capabilities.
 func checkSupported(cfg *driver.ConsumerConfig) error {
@@ -121,7 +124,7 @@ func newConsumer(cfg driver.ConsumerConfig) *consumer {
 		ready:    make(chan struct{}),
 		shutDown: make(chan struct{}),
 		slots:    make(chan struct{}, max(1, cfg.Threads)),
-		begun:    map[primitive.MessageQueue]int64{},
+		begun:    map[primitive.MessageQueue]offsetRange{},
 	}
 }
 
@@ -231,11 +234,14 @@ func (c *consumer) shouldHandle(m *primitive.MessageExt) bool {
 	defer c.mu.Unlock()
 
 	begun, known := c.begun[*m.Queue]
-	if c.ctx.Err() != nil && (!known || m.QueueOffset > begun) {
+	if c.ctx.Err() != nil && (!known || m.QueueOffset > begun.highest) {
 		return false
 	}
 
-	c.begun[*m.Queue] = max(begun, m.QueueOffset)
+	if !known {
+		begun.lowest = m.QueueOffset
+	}
+	c.begun[*m.Queue] = offsetRange{min(begun.lowest, m.QueueOffset), max(begun.highest, m.QueueOffset)}
 	return true
 }
 

@@ -36,13 +36,13 @@ var failedRequests = map[string]driver.Op{
 	"send heart beat to broker error":              driver.OpMembership,
 	"send heart beat to broker failed":             driver.OpMembership,
 	"get consumer list of group from broker error": driver.OpMembership,
-	"lock MessageQueue to broker invoke error":     driver.OpLock,
-	"fetch offset of mq from broker error":         driver.OpQueryOffset,
-	"query max offset error":                       driver.OpQueryOffset,
-	"update offset to broker error":                driver.OpCommit,
-	"sendMessageBackAsNormal failed to invoke":     driver.OpSendBack,
-	"sendMessageBackAsNormal failed to send":       driver.OpSendBack,
-	"send ReqENDTransaction to broker error":       driver.OpEndTransaction,
+	lockFailed:                                 driver.OpLock,
+	"fetch offset of mq from broker error":     driver.OpQueryOffset,
+	"query max offset error":                   driver.OpQueryOffset,
+	"update offset to broker error":            driver.OpCommit,
+	"sendMessageBackAsNormal failed to invoke": driver.OpSendBack,
+	"sendMessageBackAsNormal failed to send":   driver.OpSendBack,
+	"send ReqENDTransaction to broker error":   driver.OpEndTransaction,
 }
 
 // responsePattern extracts the response code and remark from the client's errors.
@@ -77,8 +77,11 @@ func setLog(l *slog.Logger) {
 	install.Do(func() { rlog.SetLogger(&log) })
 }
 
-// write reports a failed request, and logs every message at level debug, with the client's own level as an attribute.
+// write reports a failed request or a behavior, and logs every message at level debug, with the client's own level as an
+// attribute.
 func (l *logger) write(level, msg string, fields map[string]any) {
+	observeLine(msg, fields)
+
 	if op, ok := failedRequests[msg]; ok {
 		if err, ok := fields[rlog.LogKeyUnderlayError]; ok {
 			l.reportFailure(op, fmt.Sprint(err))
@@ -110,7 +113,7 @@ func (l *logger) trackAndWrite(level, msg string, fields map[string]any) {
 	l.write(level, msg, fields)
 }
 
-func (l *logger) Debug(string, map[string]any)              {} // a line for each pull
+func (l *logger) Debug(msg string, fields map[string]any)   { observeLine(msg, fields) } // too many lines to log
 func (l *logger) Info(msg string, fields map[string]any)    { l.trackAndWrite("info", msg, fields) }
 func (l *logger) Warning(msg string, fields map[string]any) { l.trackAndWrite("warning", msg, fields) }
 func (l *logger) Error(msg string, fields map[string]any)   { l.write("error", msg, fields) }

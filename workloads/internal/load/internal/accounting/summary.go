@@ -70,6 +70,7 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 			continue
 		}
 		addUsage(&run.Generator, &g.final.Usage)
+		evidence.Behaviors = append(evidence.Behaviors, g.final.Behaviors...)
 
 		health := judge.GeneratorHealth{
 			Index:        i,

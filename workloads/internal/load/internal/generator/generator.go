@@ -205,6 +205,7 @@ func (g *Generator) Start(ctx context.Context, at time.Time) error {
 		g.reporter.start(g.pacers)
 		g.clock.SetStart(at)
 		g.records.recorder.SetStart(g.clock.Start)
+		g.records.behaviors.start(g.cfg.Driver)
 
 		g.watching.Go(func() { g.reporter.watchStalls(g.closed) })
 		for _, p := range g.pacers {
@@ -285,6 +286,7 @@ func (g *Generator) stop(grace time.Duration) {
 	g.commands.Wait()
 	g.sending.Wait()
 	g.records.errors.closing.Store(true)
+	g.records.behaviors.stop(g.cfg.Layout)
 
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()

@@ -25,6 +25,7 @@ type clientRecords struct {
 	due recorder.Grid[int64]
 
 	deliveries deliveryLogs
+	behaviors  behaviorWatch
 
 	lastDisconnect atomic.Int64 // for this field and the next, see observation.Report
 	declined       atomic.Pointer[observation.Declined]

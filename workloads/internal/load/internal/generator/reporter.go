@@ -220,6 +220,7 @@ func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
 func (r *reporter) finalTotals() *observation.Final {
 	latenessOf := func(t *recorder.Tally) results.Latency { return t.Hist[recorder.Lateness].Latency(0) }
 	f := &observation.Final{Usage: r.usage.Generator(), Lateness: latenessOf(&r.measured), ClockStep: r.steps.Largest}
+	f.Behaviors = r.records.behaviors.observed
 	f.Usage.Lateness = latenessOf(&r.lateness)
 	f.Usage.Dropped = r.lateness.Outcomes[driver.Dropped]
 	if r.clock.IsReal() { // the machine cannot disturb a run in virtual time

@@ -8,6 +8,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/sysmon/interference"
 	"rmqbench/results"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/internal/outage"
 	"rmqbench/workloads/internal/load/internal/recorder"
@@ -63,6 +64,8 @@ type Final struct {
 	Lateness     results.Latency // after the warm-up
 	Interference interference.Totals
 	ClockStep    time.Duration // the largest step of the generator's wall clock; 0 if there was no step
+	// Behaviors are those of the generator's consumers. Their groups have the names of the plan.
+	Behaviors []driver.Behavior
 }
 
 // GobEncode encodes f as JSON, because gob would turn a percentile of 0 into nil, which means unknown.
