@@ -80,7 +80,8 @@ const (
 
 // FaultStep is one observed step of the recovery from a fault.
 type FaultStep struct {
-	// Name is silent, detected, elected, switched, published, served, slaveRead, readable, learned, acknowledged, consumed or led.
+	// Name is silent, detected, elected, switched, published, served, slaveRead, readable, learned, acknowledged, consumed
+	// or led.
 	Name string `json:"name"`
 	// AfterMicros is the time from the fault until the step was seen, by the generator's
 	// clock. The step may have happened up to UncertainMicros earlier.

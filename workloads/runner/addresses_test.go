@@ -159,7 +159,12 @@ func TestNameServerMoves(t *testing.T) {
 }
 
 func moveNameServer(t *testing.T, driverName, how string) {
-	nameServer := startCluster(t).NameServer()
+	cluster := startCluster(t)
+	if err := cluster.CreateTopic(t.Context(), "orders", 1); err != nil {
+		t.Fatal(err)
+	}
+
+	nameServer := cluster.NameServer()
 	before := forward(t, "127.0.0.2:0", nameServer)
 	after := forward(t, "127.0.0.3:"+before.port, nameServer)
 

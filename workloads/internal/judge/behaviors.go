@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -25,9 +26,12 @@ func (r *review) behaviorsOf(group string) []driver.Behavior {
 	})
 }
 
-// behaviorNotes names the behaviors that have had an effect on the results.
+// behaviorNotes names the behaviors that have had an effect on the results, beginning with the longest wait.
 func (r *review) behaviorNotes() (notes []i18n.Message) {
-	for _, b := range r.behaviorsOf("") {
+	behaviors := r.behaviorsOf("")
+	slices.SortStableFunc(behaviors, func(a, b driver.Behavior) int { return cmp.Compare(b.Wait, a.Wait) })
+
+	for _, b := range behaviors {
 		duplicates, _ := r.Run.Ledger.Value(b.Group, results.KindDuplicated)
 
 		var effect i18n.Message

@@ -33,6 +33,7 @@ type Client struct {
 	id        string
 	number    int
 	endpoint  atomic.Int64 // counts through p.Addresses, so that clients spread over them
+	skipped   atomic.Int64 // proxies that could not be reached; see Address
 	kind      v2.ClientType
 	filter    *v2.FilterExpression
 	invisible *durationpb.Duration // nil: the proxy renews the invisible time
@@ -151,10 +152,11 @@ func endpointsOf(addr string) *v2.Endpoints {
 	return &v2.Endpoints{Scheme: scheme, Addresses: []*v2.Address{{Host: host, Port: int32(port)}}}
 }
 
-// Address returns the proxy through which the client uses a queue of its Route.
+// Address returns the proxy through which the client uses a queue of its Route. If the route lists several, the client
+// goes on to the next one after Open could not reach one.
 func (c *Client) Address(q *v2.MessageQueue) string {
 	all := q.Broker.Endpoints.Addresses
-	a := all[c.number%len(all)]
+	a := all[(c.number+int(c.skipped.Load()))%len(all)]
 	return net.JoinHostPort(a.GetHost(), strconv.Itoa(int(a.GetPort())))
 }
 
@@ -194,6 +196,9 @@ func (c *Client) Open(ctx context.Context, addr string, handle func(*Session, *v
 
 	if err = Err(command, err); err != nil {
 		s.Close()
+		if CodeOf(err) == 0 {
+			c.skipped.Add(1)
+		}
 		if CodeOf(err) == 0 && !slices.Contains(c.proxies.Addresses, addr) {
 			err = i18n.Errorf("the route advertises the proxy %s, which cannot be reached: %w; make it reachable, or set "+
 				"useEndpointPortFromRequest=true in a proxy in cluster mode, or brokerIP1 in local mode", addr, cmp.Or(ctx.Err(), err))
