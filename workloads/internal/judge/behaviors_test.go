@@ -60,7 +60,8 @@ func TestClientBehaviors(t *testing.T) {
 			w.outage(results.Producers, brokerA, 0, 9)
 			w.outage(results.Consumers, brokerA, 0, 1)
 			w.outage(results.Consumers, brokerA, from, to)
-			w.Run.OutageTotals = map[string]results.OutageTotals{results.Consumers: {MaxMillis: 1000 * int64(to-from)}}
+			millis := 1000 * int64(to-from)
+			w.Run.OutageTotals = map[string]results.OutageTotals{results.Consumers: {MaxMillis: millis, TotalMillis: millis}}
 			w.behave(waits(4, 7))
 		}
 	}
@@ -113,6 +114,26 @@ func TestClientBehaviors(t *testing.T) {
 		}, {
 			name: "a long wait lowers the rate", workload: "thresholds: [receive.rate >= 1000/s]",
 			happens: slow(ms, waits(1, 9)), want: fail, says: lines{waited, ofClient},
+		}, {
+			name: "a wait until the end lowers the rate", workload: "thresholds: [receive.rate >= 1000/s]",
+			happens: slow(ms, waits(9, 11)), want: fail, says: lines{stillWaiting, ofClient},
+		}, {
+			name: "every outage counts, and a short one is not explained", workload: "thresholds: [outage.consumers.total <= 1s]",
+			happens: stall(4, 7), want: fail, says: lines{waited, ofTarget},
+		}, {
+			name: "an outage that is not explained has not ended", workload: limitsOutages,
+			happens: func(w *world) {
+				stall(4, 7)(w)
+				w.Run.Outages[1].Open = true
+			},
+			want: fail, says: lines{waited, ofTarget},
+		}, {
+			name: "one kind of wait lasts, and another is over", workload: limitsLatency,
+			happens: func(w *world) {
+				leave(waits(5, 11), waits(2, 5))(w)
+				w.Behaviors[1].What = driver.PlainText("it pauses")
+			},
+			want: fail, says: lines{isClients, stillWaiting, "it pauses", ofClient},
 		}, {
 			name: "a short wait does not explain the rate", workload: "thresholds: [receive.rate >= 1000/s]",
 			happens: slow(ms, waits(1, 2)), want: fail, says: lines{waited, ofTarget},

@@ -53,7 +53,7 @@ func New(o driver.Options) (driver.Driver, error) {
 		return nil, err
 	}
 
-	d := &subprocess{options: o, config: config}
+	d := &subprocess{options: o, config: config, addresses: rocketmq.NewNameServerList(o.Addresses, o.FetchAddresses, o.Log)}
 	if o.Protocol != driver.GRPC {
 		d.nameOf = func(name string) string { return name }
 		return remotingDriver{subprocess: d}, nil
@@ -84,9 +84,10 @@ func (d grpcDriver) Close() error { return errors.Join(d.subprocess.Close(), d.P
 
 // subprocess is what the drivers of both protocols have in common.
 type subprocess struct {
-	options driver.Options
-	config  config
-	nameOf  func(string) string // returns a topic or group as the client has to name it
+	options   driver.Options
+	config    config
+	addresses *rocketmq.NameServerList // a client keeps those that it has started with
+	nameOf    func(string) string      // returns a topic or group as the client has to name it
 
 	report   atomic.Pointer[func(driver.ClientError)]
 	starting sync.Mutex
@@ -124,8 +125,9 @@ func (d *subprocess) targetClients(ctx context.Context) (*clients, error) {
 		return nil, err
 	}
 
+	d.addresses.Refresh(ctx)
 	target := d.connection()
-	target.addresses = strings.Join(d.options.Addresses, ";")
+	target.addresses = strings.Join(d.addresses.Addresses(), ";")
 	if target.tlsFiles, err = makeAbsolute(d.options.TLSFiles); err != nil {
 		return nil, err
 	}
