@@ -224,7 +224,8 @@ type Result struct {
 	Queue   int32
 	Offset  int64 // queue offset; -1 unknown
 
-	// A Subprocess sets these two. Queued is the time from the call of Send until the client was called, and counts as the
-	// generator's lateness. Age is the time from the client's result until the call of Done, and counts for nothing.
-	Queued, Age time.Duration
+	// Only a Subprocess sets the following fields.
+	Queued  time.Duration // from the call of Send until the client was called; it counts as the generator's lateness
+	Stalled time.Duration // for how long the process did not run during the send
+	Age     time.Duration // from the client's result until the call of Done; it is not part of the latency
 }

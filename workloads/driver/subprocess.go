@@ -6,7 +6,7 @@ import (
 )
 
 // Subprocess is a Driver whose clients run in a child process. That process counts as part of the generator: its CPU time,
-// its pauses and its failure are never charged to the target. The driver sets Result.Queued, Result.Age and Received.Age.
+// its pauses and its failure are never charged to the target. Result and Received have fields for it.
 type Subprocess interface {
 	// Start starts the process and, unless Options.Cold is set, warms it up without load on the target. The other methods
 	// need a call of Start that has succeeded.

@@ -39,7 +39,8 @@ type Evidence struct {
 	Behaviors []driver.Behavior
 
 	Generators []GeneratorHealth // without those that have died
-	// GeneratorFaults say that requests failed because a generator lacked files or ports. Such errors are not the target's.
+	// GeneratorFaults say that requests failed because a generator lacked files or ports, or because its JVM stalled.
+	// Such errors are not the target's.
 	GeneratorFaults []i18n.Message
 
 	// TargetNotes are about the target, and Notes about the run and what it could not see. Neither affects the result.

@@ -28,6 +28,9 @@ const (
 	hangTimeout  = 10 * time.Second
 	startTimeout = time.Minute
 
+	// minStall is the shortest silence that shows that the JVM did not run.
+	minStall = 200 * time.Millisecond
+
 	watchInterval = 100 * time.Millisecond
 	// exitGrace is how long a JVM that has closed its pipe may take to exit by itself, and so to show why.
 	exitGrace = 5 * time.Second
@@ -51,6 +54,7 @@ type jvm struct {
 	epoch       time.Time
 	clockOffset atomic.Int64
 	lastHeard   atomic.Int64 // 0 before the first frame
+	stalled     atomic.Int64 // the sum of the silences of at least minStall
 
 	writeMu  sync.Mutex
 	commands *os.File
@@ -264,7 +268,10 @@ func (j *jvm) readFrames(events *os.File) {
 		}
 
 		now := j.now()
-		j.lastHeard.Store(int64(now))
+		if silence := now - time.Duration(j.lastHeard.Swap(int64(now))); silence >= minStall {
+			j.stalled.Add(int64(silence))
+		}
+
 		fields.rest = frame[lengthSize+1:]
 		j.handleFrame(frameType(frame[lengthSize]), &fields, now)
 	}

@@ -50,8 +50,9 @@ type producer struct {
 }
 
 type sendSlot struct {
-	message  *driver.Message // nil if the slot is free
-	enqueued time.Duration
+	message       *driver.Message // nil if the slot is free
+	enqueued      time.Duration
+	stalledBefore int64 // jvm.stalled at that time
 	// unknown is the outcome of the last attempt that may have stored the message although it failed, or else Acked.
 	unknown driver.Outcome
 }
@@ -130,7 +131,7 @@ func (p *producer) takeSlot(m *driver.Message) (slot int, isOpen bool) {
 		p.slots = append(p.slots, sendSlot{})
 	}
 
-	p.slots[slot] = sendSlot{message: m, enqueued: p.jvm.now()}
+	p.slots[slot] = sendSlot{message: m, enqueued: p.jvm.now(), stalledBefore: p.jvm.stalled.Load()}
 	p.inFlight.Add(1)
 	return slot, true
 }
@@ -255,13 +256,14 @@ func (p *producer) handleResult(fields *decoder) {
 	if send.unknown.Unknown() && result.Outcome.IsError() && !result.Outcome.Unknown() {
 		result.Outcome = send.unknown
 	}
-	if send.message.IsDelayed() { // the response has the offset in the delay queue
+	if send.message.IsDelayed() || send.message.Transaction != driver.TxNone { // the offset is in a queue of the broker's own
 		result.Offset = -1
 	}
 
 	// The clocks are aligned to some microseconds, and may seem to put the call before its cause by that much.
 	result.Queued = max(0, started-send.enqueued)
 	result.Age = max(0, p.jvm.now()-completed)
+	result.Stalled = min(time.Duration(p.jvm.stalled.Load()-send.stalledBefore), completed-send.enqueued)
 	p.cfg.Done(send.message, result)
 }
 

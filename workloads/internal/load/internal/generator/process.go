@@ -2,9 +2,11 @@ package generator
 
 import (
 	"context"
+	"sync/atomic"
 	"syscall"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/internal/sysmon"
 	"rmqbench/workloads/driver"
 )
@@ -14,6 +16,8 @@ import (
 type clientProcess struct {
 	subprocess driver.Subprocess // nil if the clients run in the generator's process
 	child      *sysmon.Child     // describes the subprocess, once that has started
+	// fatalDelay is by how much the subprocess has held up the last send that may have failed for that reason, or 0.
+	fatalDelay atomic.Int64
 }
 
 func (p *clientProcess) isSeparate() bool { return p.subprocess != nil }
@@ -36,6 +40,17 @@ func (p *clientProcess) status() driver.ProcessStatus {
 		return driver.ProcessStatus{}
 	}
 	return p.subprocess.Status()
+}
+
+// describeFault returns why sends have failed through no fault of the target, or the zero Message.
+func (p *clientProcess) describeFault() i18n.Message {
+	delay := time.Duration(p.fatalDelay.Load())
+	if delay == 0 {
+		return i18n.None
+	}
+
+	problem := i18n.Coded("generator.jvmStalled", "sends failed while the JVM of the clients was stalled for %s", i18n.Tenths(delay))
+	return problem.Advise("advice.generator", "lower the rate, or give the generator more CPU")
 }
 
 // cpuTime returns the CPU time of the generator and its clients.

@@ -109,7 +109,7 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 
 	i.resultMu.Lock()
 	if i.records.process.isSeparate() {
-		i.recordHandover(m, r.Queued)
+		i.recordHandover(m, &r)
 	}
 	i.records.journal.RecordResult(m, &inLedger, i.heldUntil(m, now))
 	i.lane.RecordResult(m, &r, now, i.clock.CompletionPhase(m.Phase, at))
@@ -148,10 +148,16 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 
 // recordHandover moves the time that a send took to reach the client of a driver.Subprocess from the send's service time to the
 // generator's lateness.
-func (i *producerInstance) recordHandover(m *driver.Message, queued time.Duration) {
-	m.Called = m.Called.Add(queued)
+func (i *producerInstance) recordHandover(m *driver.Message, r *driver.Result) {
+	m.Called = m.Called.Add(r.Queued)
 	if isScheduled := m.Token == nil; isScheduled {
-		i.lane.RecordLateness(m.Phase, m.Lateness+queued, m.Messages())
+		i.lane.RecordLateness(m.Phase, m.Lateness+r.Queued, m.Messages())
+	}
+
+	// The client's timeout runs on while its process does not, so such a failure says nothing about the target.
+	delay := max(r.Queued, r.Stalled)
+	if r.Outcome.IsError() && 2*delay >= cmp.Or(i.spec.Timeout, driver.DefaultTimeout) {
+		i.records.process.fatalDelay.Store(int64(delay))
 	}
 }
 

@@ -162,6 +162,9 @@ func (r *reporter) addShortage(out *observation.Report) {
 	if isActive {
 		r.heartbeat.Stalls = append(r.heartbeat.Stalls, outage.Mark{Kind: outage.Stalled, First: r.lastReport, At: elapsed})
 	}
+	if fault.IsZero() {
+		fault = r.records.process.describeFault()
+	}
 	out.Fault = fault
 	r.lastReport = elapsed
 }

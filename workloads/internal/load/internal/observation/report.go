@@ -30,7 +30,7 @@ type Report struct {
 	LastDisconnect int64
 	// Declined is set once a guarded group has received a foreign message.
 	Declined *Declined
-	// Fault is set once requests have failed because the generator lacked files or ports.
+	// Fault is set once requests have failed because the generator lacked files or ports, or its clients' process stalled.
 	Fault i18n.Message
 	// Failure is set once the process of the clients has died or hung. The generator then counts as dead, because it may have
 	// missed deliveries. The report has tallies.

@@ -79,7 +79,7 @@ final class RemotingConsumer implements AutoCloseable {
         } else {
             listener.announceReadyWhen(() -> allocation.isOwned(rebalance.getProcessQueueTable().keySet()), 0);
         }
-        return push::shutdown;
+        return () -> requests.leaveGroup(push::shutdown);
     }
 
     private AutoCloseable startPullConsumer(RequestHook requests) throws Exception {
@@ -105,7 +105,7 @@ final class RemotingConsumer implements AutoCloseable {
             } catch (TimeoutException e) {
                 // The loop is blocked by a declined message, and has not committed its batch.
             }
-            pull.shutdown();
+            requests.leaveGroup(pull::shutdown);
         };
     }
 
@@ -185,7 +185,7 @@ final class RemotingConsumer implements AutoCloseable {
     public void close() throws Exception {
         consumer.close();
         if (replier != null) {
-            replier.shutdown();
+            Adapter.inBackground(replier::shutdown);
         }
     }
 

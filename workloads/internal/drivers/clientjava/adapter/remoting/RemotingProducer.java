@@ -2,6 +2,9 @@ package rmqbench;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import org.apache.rocketmq.client.exception.MQBrokerException;
 import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.exception.RequestTimeoutException;
@@ -12,6 +15,7 @@ import org.apache.rocketmq.client.impl.factory.MQClientInstance;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.LocalTransactionState;
 import org.apache.rocketmq.client.producer.MessageQueueSelector;
+import org.apache.rocketmq.client.producer.RequestCallback;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.TransactionListener;
 import org.apache.rocketmq.client.producer.TransactionMQProducer;
@@ -27,6 +31,8 @@ import org.apache.rocketmq.remoting.exception.RemotingTooMuchRequestException;
 final class RemotingProducer implements Adapter.Producer, SendMessageHook, TransactionListener {
     /** The response code of each SendStatus, by its ordinal. */
     private static final int[] STATUS_CODES = {0, 10, 12, 11};
+
+    private static final int IDLE_BATCH_DELAY_MILLIS = 400;
 
     private static final MessageQueueSelector BY_INDEX = (queues, message, index) -> queues.get((Integer) index % queues.size());
 
@@ -54,6 +60,7 @@ final class RemotingProducer implements Adapter.Producer, SendMessageHook, Trans
         spec.settings.applyTo(producer);
         producer.getDefaultMQProducerImpl().registerSendMessageHook(this);
         producer.start();
+        slowDownIdleBatching();
 
         // An application that has been running has its routes and connections. The first sends must not pay for them.
         MQClientInstance instance = MQClientManager.getInstance().getOrCreateMQClientInstance(producer);
@@ -61,13 +68,25 @@ final class RemotingProducer implements Adapter.Producer, SendMessageHook, Trans
         instance.sendHeartbeatToAllBrokerWithLock();
     }
 
+    /**
+     * In 5.x, two threads of each producer look for due batches every 5 ms, even if autoBatch is off. With many producers
+     * in one JVM, that alone makes the generator late. No send depends on the interval then.
+     */
+    private void slowDownIdleBatching() throws ReflectiveOperationException {
+        try {
+            if (!(Boolean) DefaultMQProducer.class.getMethod("getAutoBatch").invoke(producer)) {
+                DefaultMQProducer.class.getMethod("batchMaxDelayMs", int.class).invoke(producer, IDLE_BATCH_DELAY_MILLIS);
+            }
+        } catch (NoSuchMethodException e) {
+            // This version has no such threads.
+        }
+    }
+
     @Override
     public Outcome send(Send send) {
         CURRENT.set(send);
         try {
             return call(send);
-        } catch (RequestTimeoutException e) {
-            return Outcome.of(Outcome.Kind.NO_REPLY, e);
         } catch (Exception e) {
             // The exception of the whole call does not name the broker, and may say only that the time is up.
             Outcome last = send.lastAttempt();
@@ -93,32 +112,41 @@ final class RemotingProducer implements Adapter.Producer, SendMessageHook, Trans
             case BATCH:
                 return describeResult(producer.send(messages));
             case ONE_WAY:
-                sendOneWay(message, send.queue);
+                producer.sendOneway(message);
                 return send.lastAttempt();
             case REQUEST:
-                request(message, send);
-                return new Outcome(Outcome.Kind.RESPONSE, 0, null);
+                return request(message, send);
             default:
                 return describeResult(producer.sendMessageInTransaction(message, send.kind));
         }
     }
 
-    private void sendOneWay(Message message, int queue) throws Exception {
-        if (queue >= 0) {
-            producer.sendOneway(message, BY_INDEX, queue);
-        } else {
-            producer.sendOneway(message);
-        }
-    }
+    /**
+     * Sends a request, and waits for its reply. The client's synchronous method cannot do that: in 5.3.3 it reports a timeout
+     * as soon as the broker has stored the request.
+     */
+    private Outcome request(Message message, Send send) throws Exception {
+        CompletableFuture<Outcome> outcome = new CompletableFuture<>();
+        RequestCallback callback = new RequestCallback() {
+            @Override
+            public void onSuccess(Message reply) {
+                if (reply != null) { // null says only that the request is stored
+                    outcome.complete(new Outcome(Outcome.Kind.RESPONSE, 0, null));
+                }
+            }
 
-    private void request(Message message, Send send) throws Exception {
+            @Override
+            public void onException(Throwable error) {
+                outcome.complete(describeFailure(error));
+            }
+        };
+
         requests.beginRequest(send);
         try {
-            if (send.queue >= 0) {
-                producer.request(message, BY_INDEX, send.queue, producer.getSendMsgTimeout());
-            } else {
-                producer.request(message, producer.getSendMsgTimeout());
-            }
+            producer.request(message, callback, producer.getSendMsgTimeout());
+            return outcome.get(producer.getSendMsgTimeout(), TimeUnit.MILLISECONDS);
+        } catch (TimeoutException e) {
+            return new Outcome(Outcome.Kind.NO_REPLY, 0, null);
         } finally {
             requests.endRequest(send);
         }
@@ -134,6 +162,8 @@ final class RemotingProducer implements Adapter.Producer, SendMessageHook, Trans
         if (error instanceof MQBrokerException) {
             MQBrokerException rejection = (MQBrokerException) error;
             return new Outcome(Outcome.Kind.RESPONSE, rejection.getResponseCode(), rejection.getErrorMessage());
+        } else if (error instanceof RequestTimeoutException) {
+            return Outcome.of(Outcome.Kind.NO_REPLY, error);
         } else if (error instanceof RemotingTimeoutException) {
             return Outcome.of(Outcome.Kind.TIMEOUT, error);
         } else if (error instanceof RemotingConnectException || error instanceof RemotingTooMuchRequestException) {
@@ -193,6 +223,6 @@ final class RemotingProducer implements Adapter.Producer, SendMessageHook, Trans
 
     @Override
     public void close() {
-        producer.shutdown();
+        requests.leaveGroup(producer::shutdown);
     }
 }

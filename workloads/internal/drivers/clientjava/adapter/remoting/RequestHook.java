@@ -1,6 +1,7 @@
 package rmqbench;
 
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import org.apache.rocketmq.remoting.RPCHook;
 import org.apache.rocketmq.remoting.protocol.RemotingCommand;
@@ -11,6 +12,7 @@ final class RequestHook implements RPCHook {
     static final int SEND_REPLY_MESSAGE = 324;
     private static final int SEND_MESSAGE = 10;
     private static final int SEND_MESSAGE_V2 = 310;
+    private static final int UNREGISTER_CLIENT = 35;
     private static final int SUCCESS = 0;
     private static final int PULL_NOT_FOUND = 19;
 
@@ -20,6 +22,7 @@ final class RequestHook implements RPCHook {
     /** The request-reply message that the current thread is sending. */
     private final ThreadLocal<Send> currentRequest = new ThreadLocal<>();
     private final Map<RemotingCommand, Send> requests = new ConcurrentHashMap<>();
+    private final CompletableFuture<Void> unregistered = new CompletableFuture<>();
 
     RequestHook(RPCHook signer, Link link) {
         this.signer = signer;
@@ -37,6 +40,22 @@ final class RequestHook implements RPCHook {
     void endRequest(Send send) {
         currentRequest.remove();
         requests.values().remove(send);
+    }
+
+    /**
+     * Shuts the client down, and returns when it has committed its offsets and left its group. The rest of the shutdown
+     * only waits for the client's threads, for up to three seconds.
+     */
+    void leaveGroup(Runnable shutdown) {
+        Adapter.inBackground(() -> {
+            try {
+                shutdown.run();
+                unregistered.complete(null);
+            } catch (RuntimeException e) {
+                unregistered.completeExceptionally(e);
+            }
+        });
+        unregistered.join();
     }
 
     @Override
@@ -57,7 +76,9 @@ final class RequestHook implements RPCHook {
 
     @Override
     public void doAfterResponse(String address, RemotingCommand request, RemotingCommand response) {
-        if (response != null && response.getCode() != SUCCESS && response.getCode() != PULL_NOT_FOUND) {
+        if (request.getCode() == UNREGISTER_CLIENT) {
+            unregistered.complete(null);
+        } else if (response != null && response.getCode() != SUCCESS && response.getCode() != PULL_NOT_FOUND) {
             link.reportError(request.getCode(), new Outcome(Outcome.Kind.RESPONSE, response.getCode(), response.getRemark()));
         }
     }
