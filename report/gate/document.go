@@ -123,7 +123,10 @@ func (g *Gate) describePass() string {
 }
 
 func (g *Gate) headFacts() []doc.Fact {
-	all := []doc.Fact{{g.l.Sprintf("Driver"), locale.Clean(g.now.Target.DriverLabel())}, {g.l.Sprintf("Runs"), formatCount(len(g.judged))}}
+	all := []doc.Fact{
+		{g.l.Sprintf("Driver"), locale.Clean(g.now.Target.DriverLabel())},
+		{g.l.Sprintf("Runs"), formatCount(len(g.judged))},
+	}
 	if g.base != nil {
 		all = append(all, doc.Fact{g.l.Sprintf("Baseline"), g.l.Plural(int64(len(g.base.Runs)), "run")})
 		if n := len(g.base.Runs); n > 0 {

@@ -48,7 +48,9 @@ func TestMetrics(t *testing.T) {
 		t.Errorf("before any run: %s", text)
 	}
 
-	m.Begin(&results.Run{ID: "r1", Driver: "wire", Protocol: "gRPC", Workload: results.Workload{Name: "w"}, Profile: results.Profile{Name: "p"}})
+	m.Begin(&results.Run{
+		ID: "r1", Driver: "wire", Protocol: "gRPC", Workload: results.Workload{Name: "w"}, Profile: results.Profile{Name: "p"},
+	})
 	s := results.Snapshot{Phase: "rush", PhaseIndex: 2, Elapsed: 3 * time.Second, Duration: time.Minute,
 		Outcomes: map[string]int64{"timeout": 6},
 		Ledger:   results.Ledger{Sent: 100, Acked: 90, Received: 80, Lost: 10, Duplicated: 1},

@@ -81,10 +81,15 @@ func (j *Job) prepare(ctx context.Context) error {
 	}
 
 	j.requested = fleet.Choice{Driver: j.Options.Driver, Protocol: j.Profile.Protocol}
-	if err := j.chooseDriver(ctx); err != nil {
+	j.chooseDriver(ctx)
+	if err := j.checkDriver(); err != nil {
 		return err
 	}
 	j.Warnings = append(j.Warnings, settingWarnings...)
+
+	if err := j.installClient(ctx); err != nil {
+		return err
+	}
 
 	// The plan is final now, because compat.Check has removed the faults that this machine does not support.
 	j.workload = load.Workload(j.Plan, j.recordedSettings())
@@ -126,9 +131,8 @@ func (j *Job) loadFiles(ctx context.Context) (*overrides.Loader, error) {
 	return loader, err
 }
 
-// chooseDriver decides the run's protocol, and its driver if the caller has left that choice. It then checks that they fit
-// the plan and the profile.
-func (j *Job) chooseDriver(ctx context.Context) error {
+// chooseDriver decides the run's protocol, and its driver if the caller has left that choice.
+func (j *Job) chooseDriver(ctx context.Context) {
 	o, p := &j.Options, j.Profile
 	if o.DryRun || o.isRemote() {
 		j.driver, p.Protocol = drivers.Guess(j.driver, p)
@@ -136,19 +140,20 @@ func (j *Job) chooseDriver(ctx context.Context) error {
 		j.driver, p.Protocol = drivers.Choose(ctx, j.driver, p, j.access.Load)
 	}
 	o.Driver = j.driver.Name
+}
 
-	capabilities, err := drivers.Capabilities(j.driver, p)
+// checkDriver checks that the driver and the protocol fit the plan and the profile, and sets the job's warnings.
+func (j *Job) checkDriver() error {
+	capabilities, err := drivers.Capabilities(j.driver, j.Profile)
 	if err != nil {
 		return usage.Wrap(err)
 	}
-	if err := access.CheckDriver(p, o.Driver, capabilities); err != nil {
+	if err := access.CheckDriver(j.Profile, j.driver.Name, capabilities); err != nil {
 		return err
 	}
 
-	if j.Warnings, err = compat.Check(j.Plan, p, j.driver); err != nil {
-		return err
-	}
-	return j.installClient(ctx)
+	j.Warnings, err = compat.Check(j.Plan, j.Profile, j.driver)
+	return err
 }
 
 // installClient prepares the driver's client, so that a missing JDK or an unknown setting is found before anything starts.

@@ -148,6 +148,9 @@ func (r *run) executeForRemote(ctx context.Context, request fleet.Request) error
 	if err := r.correctGuess(request.Requested); err != nil {
 		return err
 	}
+	if err := r.job.installClient(r.abortContext()); err != nil {
+		return err
+	}
 	if err := r.createRecord(request.ID); err != nil {
 		return err
 	}
@@ -165,20 +168,18 @@ func (r *run) executeForRemote(ctx context.Context, request fleet.Request) error
 func (r *run) correctGuess(requested fleet.Choice) (err error) {
 	j := r.job
 	guessed := j.Profile.Protocol
-	warnings := j.Warnings
 
 	j.Profile.Protocol = requested.Protocol
 	if j.driver, err = drivers.Find(requested.Driver); err != nil {
 		return err
 	}
 
-	err = j.chooseDriver(r.abortContext())
+	j.chooseDriver(r.abortContext())
 	if j.Profile.Protocol == guessed {
-		j.Warnings = warnings // the Remote knows more of them
-		return err
+		return nil
 	}
 
 	r.observer.Note(i18n.Sprintf("The endpoint serves %s, so the run uses that, with the driver %s.",
 		j.Profile.Protocol, j.driver.Name))
-	return err
+	return j.checkDriver()
 }

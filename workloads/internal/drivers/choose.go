@@ -17,7 +17,9 @@ import (
 // The first endpoint that responds like a proxy decides the protocol, unless the profile names one or the driver has only
 // one. Choose refuses nothing: package compat checks its result against the profile, and package session against what
 // listens at each endpoint.
-func Choose(ctx context.Context, requested driver.Spec, p *profiles.Profile, access wire.Access) (driver.Spec, profiles.Protocol) {
+func Choose(
+	ctx context.Context, requested driver.Spec, p *profiles.Profile, access wire.Access,
+) (driver.Spec, profiles.Protocol) {
 	return choose(requested, p, func() profiles.Protocol {
 		return cmp.Or(identifyProtocol(ctx, p.Endpoints, access), guessProtocol(p))
 	})

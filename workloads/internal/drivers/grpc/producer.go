@@ -33,7 +33,7 @@ type producer struct {
 	sends    atomic.Int64                // counter of the round robin
 	settings atomic.Pointer[v2.Settings] // as a proxy returned them
 	table    atomic.Pointer[linkTable]
-	inFlight grpcapi.InFlight
+	inFlight sendCounter
 }
 
 // linkTable says where messages go. It is immutable.
@@ -133,8 +133,8 @@ func (p *producer) Send(m *driver.Message) {
 
 // Enqueue implements driver.BufferedProducer.
 func (p *producer) Enqueue(m *driver.Message) {
-	if !p.inFlight.Begin() {
-		p.cfg.Done(m, grpcapi.ResultOf(grpcapi.ErrClosed))
+	if !p.inFlight.begin() {
+		p.cfg.Done(m, grpcapi.ResultOf(errClosed))
 		return
 	}
 
@@ -171,7 +171,7 @@ func (p *producer) Copies() {}
 // Close implements driver.Producer.
 func (p *producer) Close(ctx context.Context) error {
 	defer context.AfterFunc(ctx, p.cancel)() // fails the connections
-	p.inFlight.Close()
+	p.inFlight.close()
 	return p.close(ctx)
 }
 
@@ -266,7 +266,7 @@ func (c *call) finish(err error) {
 	}
 
 	p.cfg.Done(c.message, r)
-	p.inFlight.End()
+	p.inFlight.end()
 }
 
 // checkTransaction responds to a transaction check according to the message's driver.CheckProperty. Without a decision

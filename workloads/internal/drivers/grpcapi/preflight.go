@@ -38,7 +38,7 @@ func (p *Proxies) CheckReceive(ctx context.Context, cfg driver.ConsumerConfig) e
 	cfg.TopicCount = 0
 	c := p.Consumer(&cfg)
 	return checkBrokers(ctx, c, func(s *Session, q *v2.MessageQueue) error {
-		if err := CheckOrdered(s.Settings, &cfg); err != nil {
+		if err := checkOrdered(s.Settings, &cfg); err != nil {
 			return err
 		}
 
@@ -58,9 +58,9 @@ func (p *Proxies) CheckReceive(ctx context.Context, cfg driver.ConsumerConfig) e
 	})
 }
 
-// CheckOrdered returns an error if a member is to consume in order, but the settings that a proxy has returned say
+// checkOrdered returns an error if a member is to consume in order, but the settings that a proxy has returned say
 // that its group does not.
-func CheckOrdered(settings *v2.Settings, cfg *driver.ConsumerConfig) error {
+func checkOrdered(settings *v2.Settings, cfg *driver.ConsumerConfig) error {
 	if cfg.Mode == driver.Orderly && !settings.GetSubscription().GetFifo() {
 		return i18n.Errorf("the workload needs an ordered group, but for the proxy this one does not consume in order: "+
 			"use a group that was created with mqadmin updateSubGroup -g %s -o true", cfg.Group)
@@ -130,5 +130,14 @@ func causeOf(err error) error {
 		return driver.ErrUnauthenticated
 	}
 
+	return nil
+}
+
+// CheckSendSize returns an error if the settings that a proxy has returned do not allow a send of n bytes.
+func CheckSendSize(settings *v2.Settings, n int) error {
+	if limit := int(settings.GetPublishing().GetMaxBodySize()); limit > 0 && n > limit {
+		return i18n.Errorf("the workload sends up to %d bytes at once, but the proxy accepts only %d: make the messages "+
+			"smaller, or raise maxMessageSize in the proxy and the brokers", n, limit)
+	}
 	return nil
 }
