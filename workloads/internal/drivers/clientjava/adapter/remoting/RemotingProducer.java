@@ -143,7 +143,11 @@ final class RemotingProducer implements Adapter.Producer, SendMessageHook, Trans
 
         requests.beginRequest(send);
         try {
-            producer.request(message, callback, producer.getSendMsgTimeout());
+            if (send.queue >= 0) {
+                producer.request(message, BY_INDEX, send.queue, callback, producer.getSendMsgTimeout());
+            } else {
+                producer.request(message, callback, producer.getSendMsgTimeout());
+            }
             return outcome.get(producer.getSendMsgTimeout(), TimeUnit.MILLISECONDS);
         } catch (TimeoutException e) {
             return new Outcome(Outcome.Kind.NO_REPLY, 0, null);
