@@ -65,7 +65,7 @@ func TestUsageErrors(t *testing.T) {
 		{"unknown workload", []string{"run", "flashsail.yaml"}, []string{"did you mean `flashsale.yaml`?"}},
 		{"profile", []string{"run", "smoke.yaml", "--profile", "go-singel"}, []string{"did you mean go-single?"}},
 		{"driver", []string{"run", "smoke.yaml", "--driver", "pulsar"},
-			[]string{"one of client-go, wire, amqp, amqp091, kafka"}},
+			[]string{"one of client-go, client-java, wire, amqp, amqp091, kafka"}},
 		{"repeat", []string{"run", "smoke.yaml", "--repeat", "0"}, []string{"--repeat"}},
 		{"workload set", []string{"run", "smoke.yaml", "--set", "phases.rsh.duration=1s"}, []string{"did you mean `rush`?"}},
 		{"our setting", []string{"run", "smoke.yaml", "--set", "broker.brokerIP1=1.1.1.1"}, []string{"set by rmqbench itself"}},

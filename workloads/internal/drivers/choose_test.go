@@ -51,6 +51,8 @@ func TestGuess(t *testing.T) {
 		{"auto go-proxy protocol=grpc", "wire gRPC"},
 		{"auto java-proxy-local", "wire gRPC"},
 		{"wire java-proxy-local", "wire gRPC"},
+		{"client-java java-proxy-local", "client-java gRPC"},
+		{"client-java go-proxy", "client-java remoting"},
 		{"auto external endpoint=h:8080", "client-go remoting"},
 		{"auto external endpoint=h:8081", "wire gRPC"},
 		{"wire external endpoint=h:8080 protocol=gRPC", "wire gRPC"},

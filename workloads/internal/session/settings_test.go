@@ -79,6 +79,7 @@ func TestNoSettingIsIgnoredSilently(t *testing.T) {
 		{"consumers: {c: {pullBatch: 32}}", local, fine},
 		{"consumers: {c: {pullBatch: 33}}", local, "maxTransferCountOnMessageInMemory"},
 		{"consumers: {c: {pullBatch: 33}}", cloud, "at most 32"},
+		{"consumers: {c: {pullBatch: 8}}", "go-proxy client-java protocol=grpc", "the proxy sets"},
 		{"consumers: {c: {maxReconsume: 3}}", cloud, "its own limit"},
 		{"consumers: {c: {mode: orderly, broadcast: true}}", "go-single client-go", "lock their queues"},
 		{"producers: {p: {priority: 1}}\nconsumers: {c: {invisible: 5s}}", "artemis-single amqp", "no invisible time"},
