@@ -14,12 +14,15 @@ type Fault struct {
 	Target   string `json:"target"` // as the workload names it: a node, or a role
 	AtMillis int64  `json:"atMillis"`
 	// Gap holds how many milliseconds clients were not served, in total and in parts. The totals are server, read, client
-	// and consume. The last two are the lengths of the fault's worst outages for producers and for consumers, or 0 if the
-	// fault began none. The parts, which add up to client, are detect, elect, switch, publish, connect, learn and acknowledge.
+	// and consume. The last two are the longest outages of a single producer and of a single member, or 0 if the fault began
+	// none. The parts, which add up to client, are detect, elect, switch, publish, connect, learn and acknowledge.
 	Gap map[string]int64 `json:"gap"`
 	// Open names the total gaps that were still open when the observation ended. In Gap, these gaps last until the end of
 	// the observation.
 	Open []string `json:"open,omitempty"`
+	// Ranges has the outages of the individual clients. Its keys are producers and consumers, each present only if such
+	// clients were in use at the time of the fault.
+	Ranges map[string]OutageRange `json:"ranges,omitempty"`
 
 	Node      string `json:"node,omitempty"`   // the node into which the fault was injected
 	Broker    string `json:"broker,omitempty"` // the broker that was probed; the node itself, if it is a broker
@@ -55,9 +58,35 @@ const (
 const (
 	GapServer  = "server"  // for a client that fetches the route and reconnects for every send
 	GapRead    = "read"    // for a new consumer, until it can read what was sent since the fault, or a slave serves it
-	GapClient  = "client"  // the fault's worst outage for producers
-	GapConsume = "consume" // the fault's worst outage for consumers
+	GapClient  = "client"  // the longest outage of a single producer
+	GapConsume = "consume" // the longest outage of a single member
 )
+
+// The other values of a fault's ranges. Fault.Length knows them, but they are not in Fault.Gap.
+const (
+	GapClientMin     = "clientMin"
+	GapClientMedian  = "clientMedian"
+	GapConsumeMin    = "consumeMin"
+	GapConsumeMedian = "consumeMedian"
+)
+
+var rangeGaps = map[string]struct {
+	clients string
+	read    func(OutageRange) (millis int64, open bool)
+}{
+	GapClientMin:     {Producers, OutageRange.Shortest},
+	GapClientMedian:  {Producers, OutageRange.Median},
+	GapConsumeMin:    {Consumers, OutageRange.Shortest},
+	GapConsumeMedian: {Consumers, OutageRange.Median},
+}
+
+// LongestGapOf returns the name of the gap that has the longest outage of Producers or of Consumers.
+func LongestGapOf(clients string) string {
+	if clients == Consumers {
+		return GapConsume
+	}
+	return GapClient
+}
 
 // GapParts lists the parts in the order of time.
 var GapParts = []string{GapDetect, GapElect, GapSwitch, GapPublish, GapConnect, GapLearn, GapAcknowledge}
@@ -70,11 +99,11 @@ const (
 	StepSwitched     = "switched"     // the new master acknowledges sends
 	StepPublished    = "published"    // the name servers show the new master
 	StepServed       = "served"       // a new client is served
-	StepLearned      = "learned"      // one of the workload's clients sends to the new master
-	StepAcknowledged = "acknowledged" // the workload's clients are served
+	StepLearned      = "learned"      // the producer with the longest outage sends to the new master
+	StepAcknowledged = "acknowledged" // that producer is served
 	StepReadable     = "readable"     // the gap of a new consumer ends; see GapRead
 	StepSlaveRead    = "slaveRead"    // a slave serves a new consumer while the broker has no master
-	StepConsumed     = "consumed"     // the workload's consumers are served
+	StepConsumed     = "consumed"     // the member with the longest outage is served
 	StepLed          = "led"          // the controllers have a new leader
 )
 
@@ -107,10 +136,18 @@ type Missing struct {
 // Length returns the length of a gap in microseconds, or +Inf if the gap had not ended. ok is false if the length is
 // unknown.
 func (f *Fault) Length(gap string) (micros float64, ok bool) {
-	if slices.Contains(f.Open, gap) {
+	ms, ok := f.Gap[gap]
+	isOpen := slices.Contains(f.Open, gap)
+	if value, isOfRange := rangeGaps[gap]; isOfRange {
+		var r OutageRange
+		if r, ok = f.Ranges[value.clients]; ok {
+			ms, isOpen = value.read(r)
+		}
+	}
+
+	if isOpen {
 		return math.Inf(1), true
 	}
-	ms, ok := f.Gap[gap]
 	return float64(ms) * 1000, ok
 }
 

@@ -51,7 +51,11 @@ var MetricTable = []MetricDef{
 	{"disappeared", "", Lower, "Messages that disappeared", NeedsConsumers | AtEnd, ofLedger},
 
 	{GapClient, "us", Lower, "producers wait", Gated | AtEnd, ofFaults},
+	{GapClientMedian, "us", Lower, "the median producer waits", AtEnd, ofFaults},
+	{GapClientMin, "us", Lower, "the first producer waits", AtEnd, ofFaults},
 	{GapConsume, "us", Lower, "consumers wait", Gated | NeedsConsumers | AtEnd, ofFaults},
+	{GapConsumeMedian, "us", Lower, "the median consumer waits", NeedsConsumers | AtEnd, ofFaults},
+	{GapConsumeMin, "us", Lower, "the first consumer waits", NeedsConsumers | AtEnd, ofFaults},
 	{GapRead, "us", Lower, "new consumers wait", Gated | AtEnd, ofFaults},
 	{GapServer, "us", Lower, "new producers wait", Gated | AtEnd, ofFaults},
 

@@ -10,7 +10,8 @@ import (
 const MaxOutages = 1000
 
 // Outage is a time in which a broker served none of the workload's producers, or delivered nothing to a consumer group that
-// was waiting. Outages are derived from what the clients observed, regardless of the cause.
+// was waiting. Outages are derived from what the clients observed, regardless of the cause. An outage that an injected fault
+// began lasts until the last client is served again, and any other until the first is.
 type Outage struct {
 	Clients  string `json:"clients"`         // producers or consumers
 	Broker   string `json:"broker"`          // "unattributed" if the driver does not report the broker
@@ -41,6 +42,26 @@ type OutageTotals struct {
 	LimitMillis int64 `json:"limitMillis"`    // the shortest stall that counted as an outage, at the final rate
 }
 
+// OutageRange sums up the outages that a fault has caused for the individual producers, or for the individual members of the
+// consumer groups. A client without an outage counts with 0.
+type OutageRange struct {
+	Clients int `json:"clients"` // that were sending or receiving at the time of the fault
+	// Open counts the clients that were not seen to be served again. They rank as the longest, with lower bounds.
+	Open         int   `json:"open,omitempty"`
+	MinMillis    int64 `json:"minMillis"`
+	MedianMillis int64 `json:"medianMillis"` // of an even number of clients, the longer of the two in the middle
+	MaxMillis    int64 `json:"maxMillis"`
+}
+
+// Shortest returns the shortest outage in milliseconds, and whether that is only a lower bound.
+func (r OutageRange) Shortest() (millis int64, open bool) { return r.MinMillis, r.Open == r.Clients }
+
+// Median is like Shortest, for the median.
+func (r OutageRange) Median() (millis int64, open bool) { return r.MedianMillis, 2*r.Open >= r.Clients }
+
+// Longest is like Shortest, for the longest outage.
+func (r OutageRange) Longest() (millis int64, open bool) { return r.MaxMillis, r.Open > 0 }
+
 // Plus returns the combined totals of t and o.
 func (t OutageTotals) Plus(o OutageTotals) OutageTotals {
 	return OutageTotals{
@@ -51,6 +72,27 @@ func (t OutageTotals) Plus(o OutageTotals) OutageTotals {
 
 // EndMillis returns when the outage ended or, if it is open, when it was last observed.
 func (o Outage) EndMillis() int64 { return o.AtMillis + o.Millis }
+
+// Overlaps reports whether two outages are of the same clients, and have some time in common.
+func (o Outage) Overlaps(other Outage) bool {
+	return o.Clients == other.Clients && o.AtMillis < other.EndMillis() && other.AtMillis < o.EndMillis()
+}
+
+// ProlongTo makes a broker's outage at least as long as the outage of a single client, if the two overlap.
+func (o *Outage) ProlongTo(client Outage) {
+	if !o.Overlaps(client) {
+		return
+	}
+
+	o.Open = o.Open || client.Open
+	if client.Millis > o.Millis {
+		o.Millis = client.Millis
+		o.ResumedMillis = min(client.ResumedMillis, o.EndMillis())
+	}
+	if o.Open {
+		o.ResumedMillis = 0
+	}
+}
 
 // Length returns the length for display, as a lower bound if the outage is open.
 func (o Outage) Length() string {

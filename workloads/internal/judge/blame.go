@@ -13,7 +13,10 @@ import (
 const busyShare = 0.8
 
 // newClientGaps has, for each gap of the workload's clients, the gap of a new client, which has no stale route.
-var newClientGaps = map[string]string{results.GapClient: results.GapServer, results.GapConsume: results.GapRead}
+var newClientGaps = map[string]string{
+	results.GapClient: results.GapServer, results.GapClientMedian: results.GapServer, results.GapClientMin: results.GapServer,
+	results.GapConsume: results.GapRead, results.GapConsumeMedian: results.GapRead, results.GapConsumeMin: results.GapRead,
+}
 
 // longestOutages has the clients and the gap of a new client for each metric that is the longest of some outages.
 var longestOutages = map[string]struct{ clients, newClientGap string }{

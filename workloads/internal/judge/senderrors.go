@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -59,6 +60,8 @@ type Sends struct {
 type fault struct {
 	broker   string // results.Unattributed if the fault may affect any broker
 	from, to time.Duration
+	// hasRecovered says that the producers are known to have recovered at to, so that no later error is excused.
+	hasRecovered bool
 }
 
 // affects reports whether the fault can cause errors on a broker. An error without a broker may be on any broker.
@@ -148,6 +151,7 @@ func (h *sendHistory) excuseIntervals(fault fault) []excuse {
 		case interval.from < fault.to, interval.lastError < fault.to:
 			// The interval overlaps the fault, or its failed sends were called before the fault ended.
 			excuses[i] = excused
+		case fault.hasRecovered:
 		case recovery == never:
 			excuses[i] = awaitingRecovery
 		case interval.lastError < recovery:
@@ -250,6 +254,24 @@ func (j *Judge) expectedFaults(outages []results.Outage) []fault {
 	for _, outage := range outages {
 		if j.plan.Drill && outage.Clients == results.Producers {
 			all = append(all, fault{broker: outage.Broker, from: fromMillis(outage.AtMillis), to: fromMillis(outage.EndMillis())})
+		}
+	}
+	return all
+}
+
+// lastProducerOutages returns, for each injected fault, the outage of the producer that waited longest. The errors of a few
+// producers with a stale route may be too rare for recoveryFrom, which sees only the sum of all producers.
+func lastProducerOutages(faults []results.Fault) (all []fault) {
+	for _, f := range faults {
+		served := f.Step(results.StepAcknowledged)
+		if served == nil {
+			continue
+		}
+
+		to := fromMillis(f.AtMillis) + time.Duration(served.AfterMicros)*time.Microsecond
+		from := to - fromMillis(f.Gap[results.GapClient])
+		if beganDuringFault := from <= fromMillis(f.AtMillis+f.ForMillis); beganDuringFault {
+			all = append(all, fault{broker: cmp.Or(f.Broker, results.Unattributed), from: from, to: to, hasRecovered: true})
 		}
 	}
 	return all

@@ -8,6 +8,7 @@ import (
 	"rmqbench/workloads/internal/judge"
 	"rmqbench/workloads/internal/load/internal/accounting"
 	"rmqbench/workloads/internal/load/internal/failover"
+	"rmqbench/workloads/internal/load/internal/outage"
 	"rmqbench/workloads/internal/load/internal/readback"
 )
 
@@ -17,7 +18,11 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	// The timeline ends first, so that the following requests do not count as the work of the load.
 	var outages []results.Outage
 	var outageTotals map[string]results.OutageTotals
-	co.collector.view(func(a *accounting.Aggregator) { outages, outageTotals = a.FinishOutages() })
+	var ranges []outage.Range
+	co.collector.view(func(a *accounting.Aggregator) {
+		outages, outageTotals = a.FinishOutages()
+		ranges = a.OutageRanges()
+	})
 	co.collector.close()
 
 	// The lag is read after the read-back, so that it includes every message that the read-back has found. The probe comes
@@ -40,7 +45,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	}
 	run.Outages = outages
 	run.OutageTotals = outageTotals
-	failover.Attribute(run)
+	failover.Attribute(run, ranges)
 	co.generators.describeClocks(co.clock, run.Generators)
 
 	m.Driver = co.cfg.DriverName
@@ -51,7 +56,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	m.Receiving = co.wasReceiving
 	m.LongestDelay = co.layout.LongestDelay()
 	m.TargetNotes = co.faults.notes
-	m.Notes = co.sharing.describeBlindSpots()
+	m.Notes = append(co.sharing.describeBlindSpots(), describeSparseRanges(co.layout, run.Faults)...)
 
 	m.CannotRead = !co.topics.CanRead() || readback.IsDenied(readErr)
 	m.Expired = errors.Is(readErr, readback.ErrExpired)

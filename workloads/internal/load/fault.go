@@ -19,6 +19,7 @@ import (
 	"rmqbench/workloads/internal/load/internal/clock"
 	"rmqbench/workloads/internal/load/internal/failover"
 	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/internal/outage"
 )
 
 // FaultInjector injects the faults of a workload into the target's nodes.
@@ -216,6 +217,7 @@ func (r *faultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 		err = errLeftDown
 	} else {
 		endFault()
+		r.collector.view(func(a *accounting.Aggregator) { a.EndFault(injectedAt, r.clock.Elapsed()) })
 		watching.Go(func() { r.collector.followRecovery(watchCtx) })
 	}
 	r.expectRedelivery(1)
@@ -303,11 +305,11 @@ func (r *faultRunner) expectRedeliveryOnFailover(ctx context.Context, watch *fai
 	}
 }
 
-// awaitRecovery returns when no client has been stalled for failover.RecoveryQuietPeriod, when the next fault is due,
+// awaitRecovery returns when no client has been stalled for outage.RecoveryQuietPeriod, when the next fault is due,
 // or when the run is over.
 func (r *faultRunner) awaitRecovery(watch *failover.Watch) {
 	quietSince := r.clock.Elapsed()
-	for r.clock.Elapsed()-quietSince < failover.RecoveryQuietPeriod {
+	for r.clock.Elapsed()-quietSince < outage.RecoveryQuietPeriod {
 		if watch.Superseded() || !r.clock.WaitUntil(r.clock.Elapsed()+faultPollInterval) {
 			return
 		}

@@ -39,10 +39,16 @@ func (groups consumerGroups) each(f func(*consumerGroup) error) error {
 
 // startMembers starts the initial members of all groups, and waits until they own their queues.
 func (groups consumerGroups) startMembers(ctx context.Context) error {
+	starts, startCtx := errgroup.WithContext(ctx)
+	if len(groups) > 0 && !groups[0].layout.SpreadsClients() { // otherwise the groups share one interval
+		starts.SetLimit(1)
+	}
+
 	for _, g := range groups {
-		if err := g.startInitialMembers(ctx); err != nil {
-			return err
-		}
+		starts.Go(func() error { return g.startInitialMembers(startCtx) })
+	}
+	if err := starts.Wait(); err != nil {
+		return err
 	}
 
 	// The waiting comes after all starts, so that the groups rebalance at the same time.
@@ -122,17 +128,27 @@ func (g *consumerGroup) skipToEnd(ctx context.Context, isNew bool) error {
 	return nil
 }
 
-// startInitialMembers starts the initial members concurrently. An orderly member that started before the others would lock all
-// queues, and could hold the locks for a minute.
+// startInitialMembers starts the initial members concurrently, each after its layout.Layout.StartOffset. They know of each
+// other, because an orderly member that took its queues before the others came could hold all locks for a minute.
 func (g *consumerGroup) startInitialMembers(ctx context.Context) error {
 	g.want = g.layout.MembersAtStart(g.spec)
-	errs := make([]error, g.want)
-	var wg sync.WaitGroup
-	for i := range errs {
-		wg.Go(func() { _, errs[i] = g.startMember(ctx, g.want) })
+	began := time.Now()
+
+	starts, ctx := errgroup.WithContext(ctx)
+	for i := range g.want {
+		offset := g.layout.StartOffset(i, g.want)
+		m := g.newMember()
+		m.Together = g.want
+		m.OthersWithin = g.layout.StartOffset(g.want-1, g.want) - offset
+
+		starts.Go(func() error {
+			if err := clock.AwaitOffset(ctx, began, offset); err != nil {
+				return err
+			}
+			return g.joinMember(ctx, m)
+		})
 	}
-	wg.Wait()
-	return errors.Join(errs...)
+	return starts.Wait()
 }
 
 // setMembers resizes the group to n members, waits until the new members own their queues, and describes the change.
@@ -203,15 +219,23 @@ func (g *consumerGroup) describeCommitFailure(m *member, err error) i18n.Message
 
 var errRunEnded = i18n.CodedErrorf("member.notJoined", "the run ended before the member had joined")
 
-// startMember starts one member, without waiting until it owns queues. For together, see driver.ConsumerConfig.Together.
-func (g *consumerGroup) startMember(ctx context.Context, together int) (*member, error) {
-	m := g.newMember(together)
+// startMember starts one more member, without waiting until it owns queues.
+func (g *consumerGroup) startMember(ctx context.Context) (*member, error) {
+	m := g.newMember()
+	if err := g.joinMember(ctx, m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// joinMember starts a member in its generator, and adds it to the group.
+func (g *consumerGroup) joinMember(ctx context.Context, m *member) error {
 	if err := m.host.annotateError(m.host.Join(ctx, m.Member)); err != nil {
 		g.forgetMember(m)
 		if g.clock.IsStopped() {
 			err = errRunEnded
 		}
-		return nil, i18n.Errorf("starting consumer %s: %w", m.name, err)
+		return i18n.Errorf("starting consumer %s: %w", m.name, err)
 	}
 
 	g.mu.Lock()
@@ -219,21 +243,21 @@ func (g *consumerGroup) startMember(ctx context.Context, together int) (*member,
 
 	g.members = append(g.members, m)
 	slices.SortFunc(g.members, func(a, b *member) int { return a.Number - b.Number })
-	return m, nil
+	return nil
 }
 
 // startMemberWithRetry retries startMember until the run ends, because a broker may be down during the load.
 func (g *consumerGroup) startMemberWithRetry(ctx context.Context) (*member, error) {
-	m, err := g.startMember(ctx, 0)
+	m, err := g.startMember(ctx)
 	for err != nil && g.clock.WaitUntil(g.clock.Elapsed()+time.Second) {
-		m, err = g.startMember(ctx, 0)
+		m, err = g.startMember(ctx)
 	}
 	return m, err
 }
 
 // newMember describes the next member. The members of all groups are spread round-robin over the generators, and the
 // replacement of a slow member is slow too.
-func (g *consumerGroup) newMember(together int) *member {
+func (g *consumerGroup) newMember() *member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -246,7 +270,6 @@ func (g *consumerGroup) newMember(together int) *member {
 	m.Group = g.index
 	m.Number = g.started
 	m.Slowdown = 1
-	m.Together = together
 	g.started++
 
 	if g.slow < g.spec.Slow.Members {
@@ -269,6 +292,8 @@ func (g *consumerGroup) forgetMember(m *member) {
 // closeMember closes a member, which commits its offsets. A generator that has stopped closes its members itself.
 func (g *consumerGroup) closeMember(m *member) error {
 	g.forgetMember(m)
+	g.collector.view(func(a *accounting.Aggregator) { a.RemoveMember(g.index, m.Number) })
+
 	if err := m.host.Leave(context.Background(), m.MemberID); !errors.Is(err, generator.ErrStopped) {
 		return m.host.annotateError(err)
 	}

@@ -146,7 +146,7 @@ func TestSlowMembersComeBack(t *testing.T) {
 			}
 
 			_, left := g.removeOldest()
-			_, joined := g.startMember(context.Background(), 0)
+			_, joined := g.startMember(context.Background())
 			err = errors.Join(left, joined)
 		}
 	})

@@ -212,6 +212,11 @@ func (c *Config) complete() (*layout.Layout, error) {
 
 	c.Record = cmp.Or(c.Record, new(results.Run))
 	_, pops := c.Driver.(driver.Popper)
+	var pollInterval time.Duration
+	if poller, ok := c.Driver.(driver.RoutePoller); ok {
+		pollInterval = poller.RoutePollInterval()
+	}
+
 	return layout.New(layout.Config{
 		Plan:       c.Plan,
 		RunID:      c.RunID,
@@ -223,6 +228,8 @@ func (c *Config) complete() (*layout.Layout, error) {
 		CompileSQL: c.CompileSQL,
 		Generators: max(1, len(c.Generators), c.Shard.Of),
 		AlwaysPops: pops,
+
+		RoutePollInterval: pollInterval,
 	}), nil
 }
 

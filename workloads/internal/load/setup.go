@@ -35,8 +35,7 @@ func (co *coordinator) setUp(ctx context.Context) error {
 		co.setStartOffsets,
 		co.prepareFaults,
 		co.prepareGenerators,
-		co.groups.startMembers,
-		co.startProducers,
+		co.startClients,
 	)
 }
 
@@ -207,14 +206,5 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 	if co.backlogs != nil {
 		return co.backlogs.readBacklogs(ctx)
 	}
-	return nil
-}
-
-func (co *coordinator) startProducers(ctx context.Context) error {
-	if err := co.generators.each(func(g *link) error { return g.StartProducers(ctx) }); err != nil {
-		return err
-	}
-
-	co.collector.awaitJournals() // nothing is sent if a member has just declined a message
 	return nil
 }

@@ -480,7 +480,7 @@ var defects = []defect{
 		mutation: mutation.Mutation{
 			Package: inFailover,
 			Func:    "MayHaveBegun",
-			Old:     "$f.AtMillis > $o.AtMillis+inFlightMillis",
+			Old:     "$f.AtMillis > $o.AtMillis+outage.InFlight.Milliseconds()",
 			New:     "(§ && !ACTIVE)",
 		},
 	},

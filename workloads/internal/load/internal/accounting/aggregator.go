@@ -184,6 +184,7 @@ func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
 	g.final = r.Final
 	g.fault = r.Fault
 	a.outages.detector.Add(r.Marks...)
+	a.outages.detector.AddClientMarks(r.ClientMarks...)
 	a.evidence.addReport(r)
 	if r.Usage != nil {
 		g.usage = r.Usage

@@ -42,14 +42,15 @@ func (a *Aggregator) ExpectRedelivery(group, times int) {
 // expectRestart allows redeliveries during and after a broken connection, an outage or a change of the route, because
 // brokers may fail without an event in the plan. A planned fault records its own redelivery events, and a series of
 // events from expectRestart would evict them from the ledger. So if the plan has faults, expectRestart records only one
-// event for each disruption.
+// event for each disruption. Members that are spread need the series nevertheless: they find a new master one by one, and
+// each causes a rebalance.
 func (a *Aggregator) expectRestart() {
 	now := a.start.Add(a.now)
 	wasDisconnected := slices.ContainsFunc(a.generators, func(g generatorState) bool {
 		return now.UnixNano()-g.lastDisconnect < int64(RebalanceAfterRestart)
 	})
 	wasDisrupted := now.Sub(a.outages.disruptedAt) < RebalanceAfterRestart
-	needsSeries := (wasDisconnected || wasDisrupted) && len(a.plan.Faults()) == 0
+	needsSeries := (wasDisconnected || wasDisrupted) && (len(a.plan.Faults()) == 0 || a.cfg.Layout.SpreadsClients())
 	isNewDisruption := a.outages.disruptedAt.After(a.restartExpectedAt)
 	isCovered := now.Sub(a.restartExpectedAt) < ledger.RebalanceWindow // by the previous event
 

@@ -18,6 +18,8 @@ const (
 	outageStep = 100 * time.Millisecond
 	// maxAckSnapshots bounds how many outages are distinguished when missing messages are attributed.
 	maxAckSnapshots = 100
+	// minUndelivered is the number of undelivered messages from which a silent member is taken to wait. Fewer may be lost.
+	minUndelivered = 5
 )
 
 // outageState feeds the detector, and keeps the state that is derived from the detected outages.
@@ -53,7 +55,13 @@ type outageEnd struct {
 func (a *Aggregator) addSubscribers() {
 	for g, c := range a.plan.Consumers {
 		holdsBack := func(p workloads.Producer) bool { return p.Topic == c.Topic && layout.HoldsBack(&p) }
-		subscriber := outage.Subscriber{Group: c.Name, ReadsHeldBack: slices.ContainsFunc(a.plan.Producers, holdsBack)}
+		subscriber := outage.Subscriber{
+			Group:         c.Name,
+			ReadsHeldBack: slices.ContainsFunc(a.plan.Producers, holdsBack),
+			Members:       a.groups[g].members,
+			Producers:     a.cfg.Layout.ProducersByStart(c.Topic),
+		}
+
 		for range a.Ledger.Subscribers(g) {
 			a.outages.detector.AddSubscriber(subscriber)
 			a.outages.groupOf = append(a.outages.groupOf, g)
@@ -113,8 +121,10 @@ func (a *Aggregator) detectOutages() {
 
 	state.until = until
 	state.detector.MeasuredFrom = a.timeline.MeasuredFrom()
-	for _, ev := range state.detector.Advance(until) {
-		state.events = append(state.events, ev)
+	events := state.detector.Advance(until)
+	state.events = append(state.events, state.detector.AwaitLastClient(events)...)
+
+	for _, ev := range events {
 		state.disruptedAt = a.start.Add(a.now)
 
 		// An outage can have lost only the messages that were acknowledged by its end; see AckedBy.
@@ -136,7 +146,20 @@ func (a *Aggregator) AddFault(broker string, at time.Duration) {
 	a.outages.detector.AddFault(broker, at)
 }
 
-// HasOngoingOutage reports whether clients are waiting in an outage.
+// EndFault calls outage.Detector.EndFault.
+func (a *Aggregator) EndFault(injectedAt, at time.Duration) {
+	a.outages.detector.EndFault(injectedAt, at)
+}
+
+// RemoveMember records that the member with a number leaves its group, so that its silence is no outage.
+func (a *Aggregator) RemoveMember(group, number int) {
+	subscribers := a.Ledger.Subscribers(group)
+	if len(a.plan.Faults()) > 0 && len(subscribers) > 0 {
+		a.outages.detector.RemoveMember(outage.ClientID{Subscriber: subscribers[number%len(subscribers)], Number: number}, a.now)
+	}
+}
+
+// HasOngoingOutage reports whether any client is waiting in an outage.
 func (a *Aggregator) HasOngoingOutage() bool { return a.outages.detector.IsOngoing(a.now) }
 
 // measuredClients returns the kinds of clients whose outages the run can see. One-way sends show neither whether a broker
@@ -168,9 +191,18 @@ func (a *Aggregator) TakeOutageEvents() (events []results.LiveEvent) {
 // FinishOutages returns Run.Outages and Run.OutageTotals. It is called once, after the generators' final reports.
 func (a *Aggregator) FinishOutages() ([]results.Outage, map[string]results.OutageTotals) {
 	events, all, totals := a.outages.detector.Finish(a.measuredClients()...)
-	a.outages.events = append(a.outages.events, events...)
+	a.outages.events = append(a.outages.events, a.outages.detector.AwaitLastClient(events)...)
 	a.outages.finished = true
 	return all, totals
+}
+
+// OutageRanges returns the outages of the individual clients after each fault. It must follow FinishOutages.
+func (a *Aggregator) OutageRanges() []outage.Range {
+	_, pending := a.Ledger.Progress()
+	measured := a.measuredClients()
+
+	ranges := a.outages.detector.Ranges(pending.Deliveries >= minUndelivered)
+	return slices.DeleteFunc(ranges, func(r outage.Range) bool { return !slices.Contains(measured, r.Longest.Clients) })
 }
 
 // AckedBy returns, by producer, the messages that were acknowledged when the end of an outage was detected. If there is

@@ -49,6 +49,14 @@ func Sleep(d time.Duration, done <-chan struct{}) bool {
 	}
 }
 
+// AwaitOffset waits on an ordinary timer until offset has passed since began. It returns the cause if ctx has ended.
+func AwaitOffset(ctx context.Context, began time.Time, offset time.Duration) error {
+	if remaining := offset - time.Since(began); remaining > 0 {
+		Sleep(remaining, ctx.Done())
+	}
+	return context.Cause(ctx)
+}
+
 // Repeat calls f at once and then at each interval, until ctx ends.
 func Repeat(ctx context.Context, interval time.Duration, f func(context.Context)) {
 	tick := time.NewTicker(interval)

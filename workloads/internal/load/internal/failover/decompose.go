@@ -8,13 +8,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
-)
-
-const (
-	// RecoveryQuietPeriod is how long a fault is watched after it is over and every client is served.
-	RecoveryQuietPeriod = 5 * time.Second
-	// inFlightMillis is how long before a fault its outage may begin, because requests were in flight.
-	inFlightMillis = 200
+	"rmqbench/workloads/internal/load/internal/outage"
 )
 
 // addProbeResults fills f from the observations until now. injectedAt is when the fault took effect.
@@ -87,18 +81,18 @@ func (o *observations) addSteps(f *results.Fault, producers, consumers interval,
 
 // MayHaveBegun reports whether an outage began while an injected fault was in effect, or shortly afterwards.
 func MayHaveBegun(f *results.Fault, o *results.Outage) bool {
-	cameTooLate := f.AtMillis > o.AtMillis+inFlightMillis || f.AtMillis >= o.EndMillis()
+	cameTooLate := f.AtMillis > o.AtMillis+outage.InFlight.Milliseconds() || f.AtMillis >= o.EndMillis()
 	if f.Action == results.Died || cameTooLate {
 		return false
 	}
 
 	staysDown := f.ForMillis == 0 && f.Broker == o.Broker && slices.Contains(f.Open, results.GapServer)
-	return staysDown || o.AtMillis <= f.AtMillis+f.ForMillis+RecoveryQuietPeriod.Milliseconds()
+	return staysDown || o.AtMillis <= f.AtMillis+f.ForMillis+outage.RecoveryQuietPeriod.Milliseconds()
 }
 
-// Attribute gives each outage of a run the fault that began it, and each injected fault the durations and the steps of its
-// outages. The faults must be in the order of time.
-func Attribute(run *results.Run) {
+// Attribute gives each outage of a run the fault that began it, and each injected fault its ranges, and the durations
+// and the steps of its longest outages. The faults must be in the order of time.
+func Attribute(run *results.Run, ranges []outage.Range) {
 	for k := range run.Outages {
 		o := &run.Outages[k]
 		o.Fault = findCause(run.Faults, o)
@@ -113,10 +107,10 @@ func Attribute(run *results.Run) {
 			continue
 		}
 
-		if o := addGap(run, f, results.Producers, results.GapClient); o != nil {
+		if o := addGap(run, f, results.Producers, ranges); o != nil {
 			addProducerSteps(f, o)
 		}
-		if o := addGap(run, f, results.Consumers, results.GapConsume); o != nil && !o.Open {
+		if o := addGap(run, f, results.Consumers, ranges); o != nil && !o.Open {
 			addClientStep(f, results.StepConsumed, o.EndMillis(), o)
 		}
 		creditSlaveReads(run, f)
@@ -152,9 +146,17 @@ func hitsOtherBroker(f *results.Fault, o *results.Outage) bool {
 	return isReplica && f.Broker != o.Broker && o.Broker != results.Unattributed
 }
 
-// addGap sets a gap of a fault to the length of its worst outage for some clients, and returns that outage or nil.
-func addGap(run *results.Run, f *results.Fault, clients, gap string) *results.Outage {
+// addGap sets the gap of a fault for some clients, and returns the outage that has this length, or nil. That is the longest
+// outage of a single client or, if the fault has no range, the worst outage of a broker.
+func addGap(run *results.Run, f *results.Fault, clients string, ranges []outage.Range) *results.Outage {
+	gap := results.LongestGapOf(clients)
 	worst := run.WorstOutage(func(o results.Outage) bool { return o.Clients == clients && run.FaultOf(o) == f })
+
+	isOwn := func(r outage.Range) bool { return r.FaultMillis == f.AtMillis && r.Longest.Clients == clients }
+	if i := slices.IndexFunc(ranges, isOwn); i >= 0 {
+		worst = addRange(run, f, &ranges[i])
+	}
+
 	if worst == nil {
 		if _, measured := run.OutageTotals[clients]; measured {
 			f.Gap[gap] = 0
@@ -167,6 +169,43 @@ func addGap(run *results.Run, f *results.Fault, clients, gap string) *results.Ou
 		f.Open = append(f.Open, gap)
 	}
 	return worst
+}
+
+// addRange gives a fault a range, and makes its outages last until the last client was served. It returns the longest outage
+// of a client, or nil if no client had one.
+func addRange(run *results.Run, f *results.Fault, r *outage.Range) *results.Outage {
+	clients := r.Longest.Clients
+	if f.Ranges == nil {
+		f.Ranges = map[string]results.OutageRange{}
+	}
+	f.Ranges[clients] = r.OutageRange
+
+	if r.MaxMillis == 0 {
+		return nil
+	}
+
+	overlaps := func(o results.Outage) bool { return run.FaultOf(o) == f && o.Overlaps(r.Longest) }
+	if o := run.WorstOutage(overlaps); o != nil {
+		before := *o
+		o.ProlongTo(r.Longest)
+		updateTotals(run, before, *o)
+	}
+	return &r.Longest
+}
+
+// updateTotals adds to the totals of a run by how much an outage was prolonged.
+func updateTotals(run *results.Run, before, after results.Outage) {
+	first := slices.IndexFunc(run.Phases, func(p results.Phase) bool { return !p.Warmup })
+	if first < 0 || after.EndMillis() <= run.Phases[first].StartMillis {
+		return
+	}
+
+	added := results.OutageTotals{MaxMillis: after.Millis, TotalMillis: after.Millis - before.Millis, Open: after.Open}
+	if before.EndMillis() <= run.Phases[first].StartMillis { // so far, it has counted as a part of the warm-up
+		added.Count = 1
+		added.TotalMillis = after.Millis
+	}
+	run.OutageTotals[after.Clients] = run.OutageTotals[after.Clients].Plus(added)
 }
 
 func addClientStep(f *results.Fault, name string, atMillis int64, o *results.Outage) {

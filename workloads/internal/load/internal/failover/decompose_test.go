@@ -137,7 +137,7 @@ func (p *scenario) decompose(action string) results.Fault {
 		run.Outages = append(run.Outages, o)
 	}
 
-	Attribute(run)
+	Attribute(run, nil)
 	return run.Faults[0]
 }
 
@@ -159,7 +159,7 @@ func TestOutageBelongsToTheFaultThatBeganIt(t *testing.T) {
 		OutageTotals: map[string]results.OutageTotals{results.Producers: {}, results.Consumers: {}},
 	}
 
-	Attribute(run)
+	Attribute(run, nil)
 	want := []map[string]int64{{"client": 9000, "consume": 3000}, {"client": 70, "consume": 0}, {"client": 0, "consume": 0}}
 	for i, f := range run.Faults {
 		if diff := cmp.Diff(want[i], f.Gap); diff != "" || (f.Open != nil) != (i == 0) || (f.Notes != nil) != (i == 2) {

@@ -22,7 +22,9 @@ type Control interface {
 	Join(ctx context.Context, m Member) error
 	// AwaitReady returns when the members own their queues or have left, or with an error after a timeout.
 	AwaitReady(ctx context.Context, members []MemberID) error
-	// StartProducers waits until the members have consumed what was there before the run, and connects the producers.
+	// AwaitBacklogs waits until the members have consumed what was there before the run.
+	AwaitBacklogs(ctx context.Context) error
+	// StartProducers connects the producers, each after its layout.Layout.StartOffset.
 	StartProducers(ctx context.Context) error
 	// Start begins the load at a time in the near future.
 	Start(ctx context.Context, at time.Time) error
@@ -73,7 +75,10 @@ type MemberID struct{ Group, Number int }
 type Member struct {
 	MemberID
 	Slowdown float64 // factor for the member's processing time
-	Together int     // see driver.ConsumerConfig
+
+	// These fields are as in driver.ConsumerConfig.
+	Together     int
+	OthersWithin time.Duration
 }
 
 // Pause is a pause of a consumer group until a time of the run.

@@ -110,6 +110,17 @@ func (d *deliveryLogs) takeMarks(out []outage.Mark, now time.Duration) []outage.
 	return outage.Merge(out)
 }
 
+// takeClientMarks appends the marks of the individual members to out.
+func (d *deliveryLogs) takeClientMarks(out []outage.ClientMark, now time.Duration, isLast bool) []outage.ClientMark {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	for _, l := range d.logs {
+		out = l.activity.TakeClientMarks(out, now, isLast)
+	}
+	return out
+}
+
 // take empties all logs.
 func (d *deliveryLogs) take(phaseName func(int) string) (all []results.DeliverySample) {
 	d.mu.Lock()

@@ -173,29 +173,37 @@ func (g *Generator) Pause(_ context.Context, p Pause) error {
 	return nil
 }
 
-// StartProducers implements Control.
-func (g *Generator) StartProducers(ctx context.Context) error {
+// AwaitBacklogs implements Control.
+func (g *Generator) AwaitBacklogs(ctx context.Context) error {
 	return g.unlessStopped(ctx, func(ctx context.Context) error {
 		var backlogs errgroup.Group
 		for _, consumers := range g.groups {
 			backlogs.Go(func() error { return consumers.awaitBacklog(ctx) })
 		}
-		if err := backlogs.Wait(); err != nil {
-			return err
+		return backlogs.Wait()
+	})
+}
+
+// StartProducers implements Control.
+func (g *Generator) StartProducers(ctx context.Context) error {
+	return g.unlessStopped(ctx, func(ctx context.Context) error {
+		starts, ctx := errgroup.WithContext(ctx)
+		if !g.cfg.Layout.SpreadsClients() { // otherwise the groups share one interval
+			starts.SetLimit(1)
 		}
 
 		// Each generator has all producers of the plan, and the ledger numbers them generator by generator.
-		firstProducer := g.shard.index * g.cfg.Layout.Producers()
+		next := g.shard.index * g.cfg.Layout.Producers()
 		for group := range g.cfg.Layout.Plan.Producers {
 			s := newSource(group, g.cfg.Layout, g.shard, g.clock, g.records, g.quotas, g.timerSkew)
 			g.pacers = append(g.pacers, newPacer(s)) // even after an error, so that Stop closes the instances that started
-			if err := s.startInstances(ctx, g.cfg.Driver, firstProducer); err != nil {
-				return err
-			}
-			firstProducer += len(s.instances)
+
+			first := next
+			next += max(1, s.spec.Count)
+			starts.Go(func() error { return s.startInstances(ctx, g.cfg.Driver, first) })
 		}
 
-		return nil
+		return starts.Wait()
 	})
 }
 

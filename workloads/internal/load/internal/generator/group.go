@@ -81,6 +81,7 @@ func (g *group) startMember(ctx context.Context, d driver.Driver, request Member
 	cfg.Handle = m.handleDelivery
 	cfg.HandlesAtOnce = g.handlesAtOnce()
 	cfg.Together = request.Together
+	cfg.OthersWithin = request.OthersWithin
 	cfg.Stagger = random.Stagger(g.index*g.spec.Members + request.Number)
 	if g.Guarded {
 		cfg.Handle = m.handleGuarded

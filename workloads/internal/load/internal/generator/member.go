@@ -45,7 +45,12 @@ func newMember(g *group, request Member) *member {
 		leaving:    make(chan struct{}),
 	}
 
-	m.deliveries = g.records.deliveries.open(spec.Name, n, outage.NewActivity(m.subscriber, threads))
+	activity := outage.NewActivity(m.subscriber, threads)
+	if g.records.followsClients {
+		activity.FollowMember(n)
+	}
+	m.deliveries = g.records.deliveries.open(spec.Name, n, activity)
+
 	if spec.Reply.Kind != "" {
 		seed := random.NewStream(g.layout.Plan.Seed, random.PurposeReplies, uint64(g.index), uint64(n))
 		m.replies = random.NewSequence(spec.Reply, uint64(seed))
@@ -74,9 +79,8 @@ func (m *member) handleDelivery(r *driver.Received) error {
 	}
 
 	now := m.clock.Timestamp().Add(-age)
-	m.deliveries.activity.AddDelivery(r.Broker, r.Queue, m.timeOfRun(now))
-
 	id, isOwn, shouldFail := m.recordDelivery(r, now)
+	m.recordActivity(r, &id, isOwn, now)
 	if !isOwn { // a foreign message is not processed, so that it delays no message of the run
 		if r.Stored.Before(m.setupBegan) {
 			m.oldReceived.Add(1)
@@ -100,6 +104,22 @@ func (m *member) handleDelivery(r *driver.Received) error {
 		m.deliveries.activity.AddRetry(r.Broker, r.Queue, m.timeOfRun(now))
 	}
 	return errPlannedFailure
+}
+
+// recordActivity records a delivery for the outage detector.
+func (m *member) recordActivity(r *driver.Received, id *payload.Identity, isOwn bool, now time.Time) {
+	at := m.timeOfRun(now)
+	due := at
+
+	switch {
+	case !m.records.followsClients, r.Retry, r.Attempt > 0: // a retry is late on purpose
+	case m.layout.Plan.ConsumesOnly() && !r.Stored.IsZero():
+		due = m.timeOfRun(r.Stored)
+	case isOwn:
+		due = m.timeOfRun(time.Unix(0, max(id.Intended, id.Due*int64(time.Millisecond))))
+	}
+
+	m.deliveries.activity.AddDelivery(r.Broker, r.Queue, at, due)
 }
 
 // simulateProcessing occupies one of the member's workers with a message of a broker, and returns for how long.

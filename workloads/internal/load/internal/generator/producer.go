@@ -10,6 +10,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/internal/outage"
 	"rmqbench/workloads/internal/load/internal/recorder"
 	"rmqbench/workloads/internal/payload"
 	"rmqbench/workloads/internal/random"
@@ -28,8 +29,9 @@ type producerInstance struct {
 	sequence   int64                   // of the next message; guarded by source.mu
 	nextTopic  int                     // index of the topic of the next send; guarded by source.mu
 
-	_        [64]byte   // padding, because results are handled on other CPUs
-	resultMu sync.Mutex // is held while a result is recorded; see reporter.takeCut
+	_        [64]byte        // padding, because results are handled on other CPUs
+	resultMu sync.Mutex      // is held while a result is recorded; see reporter.takeCut
+	sendLog  *outage.SendLog // nil unless the outages of the instance are measured; guarded by resultMu
 }
 
 // startInstance connects instance n of a producer group, counted over all shards. number is as in producerInstance.
@@ -42,6 +44,10 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 		pool:      &messagePool{uncreated: max(1, spec.MaxInFlight)},
 		lane:      s.records.recorder.Lane(number, s.group),
 		nextTopic: n * s.topics.Count / (max(1, spec.Count) * s.shard.of), // together, the instances cover the topics evenly
+	}
+
+	if s.records.followsClients && !spec.OneWay { // without responses, nothing shows when an outage is over
+		i.sendLog = outage.NewSendLog(number, spec.Timeout)
 	}
 
 	levels := slices.Clone(s.layout.DelayLevels) // drivers convert the levels into times, which must be in the target's clock
@@ -113,6 +119,9 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 	}
 	i.records.journal.RecordResult(m, &inLedger, i.heldUntil(m, now))
 	i.lane.RecordResult(m, &r, now, i.clock.CompletionPhase(m.Phase, at))
+	if i.sendLog != nil {
+		i.sendLog.AddResult(&r, m.Request, at-now.Sub(m.Called), at)
+	}
 	if r.Outcome.IsError() {
 		failures := i.records.errors.addSend(driver.OpSend, r, m.Messages(), now)
 		i.resultMu.Unlock()
@@ -159,6 +168,17 @@ func (i *producerInstance) recordHandover(m *driver.Message, r *driver.Result) {
 	if r.Outcome.IsError() && 2*delay >= cmp.Or(i.spec.Timeout, driver.DefaultTimeout) {
 		i.records.process.fatalDelay.Store(int64(delay))
 	}
+}
+
+// takeClientMarks appends the marks of the instance's sends to out.
+func (i *producerInstance) takeClientMarks(out []outage.ClientMark, now time.Duration, isLast bool) []outage.ClientMark {
+	if i.sendLog == nil {
+		return out
+	}
+
+	i.resultMu.Lock()
+	defer i.resultMu.Unlock()
+	return i.sendLog.Take(out, now, isLast)
 }
 
 // heldUntil returns the time until which the broker should hold a message back, in Unix milliseconds, or 0. The broker

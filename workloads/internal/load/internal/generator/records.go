@@ -26,6 +26,8 @@ type clientRecords struct {
 
 	deliveries deliveryLogs
 	behaviors  behaviorWatch
+	// followsClients says that the plan has faults, whose outages are measured for each client.
+	followsClients bool
 
 	lastDisconnect atomic.Int64 // for this field and the next, see observation.Report
 	declined       atomic.Pointer[observation.Declined]
@@ -40,6 +42,7 @@ func newClientRecords(cfg Config, c *clock.Run) *clientRecords {
 		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
 		due:      recorder.NewGrid[int64](phases, producers),
 	}
+	records.followsClients = len(plan.Faults()) > 0
 
 	records.process.subprocess, _ = cfg.Driver.(driver.Subprocess)
 

@@ -18,6 +18,7 @@ const (
 	prepareMethod        command[Preparation]   = "load.prepare"
 	joinMethod           command[Member]        = "load.join"
 	awaitReadyMethod     command[[]MemberID]    = "load.awaitReady"
+	awaitBacklogsMethod  command[rpc.None]      = "load.awaitBacklogs"
 	startProducersMethod command[rpc.None]      = "load.startProducers"
 	startMethod          command[time.Time]     = "load.start"
 	pauseMethod          command[Pause]         = "load.pause"
@@ -39,6 +40,7 @@ func Serve(conn *rpc.Conn, g Control) {
 	handleCommand(conn, prepareMethod, g.Prepare)
 	handleCommand(conn, joinMethod, g.Join)
 	handleCommand(conn, awaitReadyMethod, g.AwaitReady)
+	handleCommand(conn, awaitBacklogsMethod, func(ctx context.Context, _ rpc.None) error { return g.AwaitBacklogs(ctx) })
 	handleCommand(conn, startProducersMethod, func(ctx context.Context, _ rpc.None) error { return g.StartProducers(ctx) })
 	handleCommand(conn, startMethod, g.Start)
 	handleCommand(conn, pauseMethod, g.Pause)
@@ -95,6 +97,10 @@ func (r remote) Join(ctx context.Context, m Member) error { return callCommand(c
 
 func (r remote) AwaitReady(ctx context.Context, members []MemberID) error {
 	return callCommand(ctx, r, awaitReadyMethod, members)
+}
+
+func (r remote) AwaitBacklogs(ctx context.Context) error {
+	return callCommand(ctx, r, awaitBacklogsMethod, rpc.None{})
 }
 
 func (r remote) StartProducers(ctx context.Context) error {

@@ -103,6 +103,7 @@ func (r *reporter) takeReport(request observation.Request, isLast bool) *observa
 	if r.clock.HasStart() {
 		r.heartbeat.AddSilence(r.clock.Elapsed(), process.Silence)
 		r.addShortage(out)
+		r.addClientMarks(out, isLast)
 		r.addMarks(out)
 	}
 	if withTallies {
@@ -131,6 +132,21 @@ func (r *reporter) addMarks(out *observation.Report) {
 	r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that the stall delayed
 	out.Marks = append(marks, r.heartbeat.Stalls...)
 	r.heartbeat.Stalls = nil
+}
+
+// addClientMarks adds the marks of the individual clients, if the run needs them.
+func (r *reporter) addClientMarks(out *observation.Report, isLast bool) {
+	if !r.records.followsClients {
+		return
+	}
+
+	now := r.clock.Elapsed()
+	out.ClientMarks = r.records.deliveries.takeClientMarks(nil, now, isLast)
+	for _, p := range r.pacers {
+		for _, i := range p.instances {
+			out.ClientMarks = i.takeClientMarks(out.ClientMarks, now, isLast)
+		}
+	}
 }
 
 // addUsage adds the resources that the generator has used in the interval that ends at a time of the run.

@@ -75,8 +75,15 @@ func newSource(
 
 // startInstances starts the instances. first is the ledger's producer number for the first instance.
 func (s *source) startInstances(ctx context.Context, d driver.Driver, first int) error {
-	for n := range max(1, s.spec.Count) {
-		i, err := startInstance(ctx, d, s, first+n, s.shard.globalIndex(n))
+	began := time.Now()
+	count := max(1, s.spec.Count)
+	for n := range count {
+		index := s.shard.globalIndex(n)
+		if err := clock.AwaitOffset(ctx, began, s.layout.StartOffset(index, count*s.shard.of)); err != nil {
+			return err
+		}
+
+		i, err := startInstance(ctx, d, s, first+n, index)
 		if err != nil {
 			return err
 		}

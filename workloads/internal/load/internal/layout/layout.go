@@ -25,6 +25,8 @@ type Config struct {
 
 	Generators int  // that share the load; at least 1
 	AlwaysPops bool // the driver is a driver.Popper
+	// RoutePollInterval is that of a driver.RoutePoller, or 0.
+	RoutePollInterval time.Duration
 }
 
 // Layout maps a plan to the target's topics and groups. It does not change, so it is safe for concurrent use.
@@ -105,7 +107,7 @@ func (l *Layout) TransactionCheckDelay() time.Duration {
 // HoldsBack reports whether the broker holds a producer group's messages back, instead of storing them in their topic at
 // once. Delayed messages and half messages are stored elsewhere first.
 func HoldsBack(p *workloads.Producer) bool {
-	return p.Delay.Level > 0 || p.Delay.After.Kind != "" || p.Transaction.Enabled()
+	return isDelayed(p) || p.Transaction.Enabled()
 }
 
 // HasClosedLoop reports whether a phase has a closed loop for a producer group or, with "", for any producer group.

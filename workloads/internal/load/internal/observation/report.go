@@ -26,6 +26,8 @@ type Report struct {
 	Journal *ledger.Entries // nil after the first report with Final
 	Errors  []recorder.ErrorCount
 	Marks   []outage.Mark // of the generator's sends, deliveries and stalls
+	// ClientMarks describe the individual producers and members, in a run with faults.
+	ClientMarks []outage.ClientMark
 	// LastDisconnect is when a connection was last missing or broken, in Unix nanoseconds.
 	LastDisconnect int64
 	// Declined is set once a guarded group has received a foreign message.

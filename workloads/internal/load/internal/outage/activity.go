@@ -25,6 +25,7 @@ type Activity struct {
 	mu      sync.Mutex
 	brokers []brokerActivity
 	marks   []Mark
+	member  *memberLog // nil unless FollowMember was called
 
 	working           int
 	changed, lastBeat time.Duration
@@ -43,6 +44,12 @@ func NewActivity(subscriber, threads int) *Activity {
 	return &Activity{subscriber: subscriber, threads: threads}
 }
 
+// FollowMember makes the activity keep the marks for TakeClientMarks. It must precede all other calls.
+func (a *Activity) FollowMember(number int) {
+	a.member = new(memberLog)
+	a.member.client = ClientID{a.subscriber, number}
+}
+
 func (a *Activity) brokerOf(name string) *brokerActivity {
 	name = cmp.Or(name, results.Unattributed)
 	for i := range a.brokers {
@@ -55,21 +62,25 @@ func (a *Activity) brokerOf(name string) *brokerActivity {
 	return &a.brokers[len(a.brokers)-1]
 }
 
-// markServed adds a mark of the kind Delivered, at most one for each tick.
-func (a *Activity) markServed(b *brokerActivity, at time.Duration) {
+// markServed adds a mark of the kind Delivered, at most one for each tick. due is as for AddDelivery.
+func (a *Activity) markServed(b *brokerActivity, at, due time.Duration) {
+	if a.member != nil {
+		a.member.addServed(at, due)
+	}
+
 	if tick := at / Tick * Tick; tick > b.lastTick {
 		b.lastTick = tick
 		a.marks = append(a.marks, Mark{Kind: Delivered, Broker: b.name, Subscriber: a.subscriber, At: tick})
 	}
 }
 
-// AddDelivery records a delivery of any message.
-func (a *Activity) AddDelivery(broker string, queue int32, at time.Duration) {
+// AddDelivery records a delivery of any message. due is since when the member should have had it, or at if that is unknown.
+func (a *Activity) AddDelivery(broker string, queue int32, at, due time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	b := a.brokerOf(broker)
-	a.markServed(b, at)
+	a.markServed(b, at, due)
 	if len(b.retries) > 0 {
 		delete(b.retries, queue)
 	}
@@ -119,7 +130,7 @@ func (a *Activity) Take(out []Mark, now time.Duration) []Mark {
 		}
 
 		if b.working > 0 || len(b.retries) > 0 {
-			a.markServed(b, now)
+			a.markServed(b, now, now)
 		}
 	}
 
@@ -135,4 +146,15 @@ func (a *Activity) Take(out []Mark, now time.Duration) []Mark {
 	out = append(out, a.marks...)
 	a.marks = slices.Delete(a.marks, 0, len(a.marks))
 	return out
+}
+
+// TakeClientMarks appends the member's marks since the last call to out. isLast says that there will be no further call.
+func (a *Activity) TakeClientMarks(out []ClientMark, now time.Duration, isLast bool) []ClientMark {
+	if a.member == nil {
+		return out
+	}
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.member.take(out, now, isLast)
 }

@@ -25,16 +25,25 @@ type Subscriber struct {
 	Group string
 	// ReadsHeldBack says that brokers hold some of its messages back, and release them by a timer of limited precision.
 	ReadsHeldBack bool
+
+	Members   int   // of the group, when the load begins
+	Producers []int // of its topic, by their numbers in the ledger and in the order of their starts
 }
 
 // subscriber follows what all brokers deliver to a Subscriber.
 type subscriber struct {
 	Subscriber
-	held         []span        // the times in which it was not ready for deliveries: in order, and disjoint
+	readiness
+	awaitedUntil time.Duration // the latest time at which a message is known to have waited
 	settlesUntil time.Duration // see firstLimit
 	rewindsUntil time.Duration // see rewindLimit
 	lastUnnamed  time.Duration // the latest delivery that named no broker, and therefore counts for all brokers
 	feeds        []*feed
+}
+
+// readiness has the times in which clients were not ready to be served.
+type readiness struct {
+	held []span // in order, and disjoint
 }
 
 // feed follows the deliveries of one broker to one subscriber. The feed of results.Unattributed has those of all brokers.
@@ -63,9 +72,17 @@ type deliveryOutage struct {
 	silences          []*feedSilence
 }
 
+// usualLimit returns for how long messages must wait to show an outage, while the subscriber is not rebalancing.
+func (s *subscriber) usualLimit() time.Duration {
+	if s.ReadsHeldBack {
+		return firstLimit
+	}
+	return minLimit
+}
+
 func (s *subscriber) newSilence(from time.Duration) *feedSilence {
-	silence := &feedSilence{span: span{from, never}, demand: span{from: never}, spacing: Tick, limit: minLimit}
-	if s.ReadsHeldBack || from <= s.settlesUntil {
+	silence := &feedSilence{span: span{from, never}, demand: span{from: never}, spacing: Tick, limit: s.usualLimit()}
+	if from <= s.settlesUntil {
 		silence.limit = firstLimit
 	}
 	if from < s.rewindsUntil {
@@ -119,6 +136,7 @@ func (s *subscriber) applyMark(m Mark) {
 		}
 	case Awaited:
 		s.feedOf(m.Broker).addDemand(span{m.First, m.At})
+		s.awaitedUntil = max(s.awaitedUntil, m.At)
 	case Held:
 		s.recordHeld(span{m.First, m.At})
 	case Rebalanced:
@@ -174,7 +192,7 @@ func (f *feed) addDemand(waited span) {
 }
 
 // recordHeld records a time in which the subscriber was not ready.
-func (s *subscriber) recordHeld(during span) {
+func (s *readiness) recordHeld(during span) {
 	if during.length() == 0 {
 		return
 	}
@@ -192,7 +210,7 @@ func (s *subscriber) recordHeld(during span) {
 }
 
 // heldIn returns the spans of s.held that overlap or touch a span.
-func (s *subscriber) heldIn(during span) []span {
+func (s *readiness) heldIn(during span) []span {
 	first, _ := slices.BinarySearchFunc(s.held, during.from, func(h span, at time.Duration) int { return cmp.Compare(h.to, at) })
 	end := first
 	for end < len(s.held) && s.held[end].from <= during.to {
@@ -202,7 +220,7 @@ func (s *subscriber) heldIn(during span) []span {
 }
 
 // readyTime returns for how much of a span the subscriber was ready for deliveries.
-func (s *subscriber) readyTime(during span) time.Duration {
+func (s *readiness) readyTime(during span) time.Duration {
 	ready := during.length()
 	for _, h := range s.heldIn(during) {
 		ready -= h.within(during).length()
@@ -213,7 +231,7 @@ func (s *subscriber) readyTime(during span) time.Duration {
 // trimHeld removes the time in which the subscriber was not ready from both ends of a span. A short wait before a long pause
 // shows no outage yet, and a delivery soon after a pause does not show when the broker was back, so these pauses are removed
 // as well.
-func (s *subscriber) trimHeld(during span, endsWithDelivery bool) span {
+func (s *readiness) trimHeld(during span, endsWithDelivery bool) span {
 	held := s.heldIn(during)
 	if len(held) == 0 {
 		return during

@@ -30,6 +30,9 @@ type Detector struct {
 	// lastAck is the latest tick in which a send was acknowledged, and lastSend the latest tick in which a send ended.
 	lastAck, lastSend time.Duration
 	hasAck            bool
+	lastCall          time.Duration // of the sends that have ended
+
+	clients clientTracker
 
 	outages []results.Outage // the outages that are final
 	totals  map[string]results.OutageTotals
@@ -43,6 +46,7 @@ func (d *Detector) AddSubscriber(s Subscriber) {
 // AddFault records that a fault was injected into a broker or, with "", into an unknown part of the target.
 func (d *Detector) AddFault(broker string, at time.Duration) {
 	d.Add(Mark{Kind: disrupted, Broker: broker, First: at, At: at + handoffTime})
+	d.watchClients(at)
 }
 
 // Add queues marks for Advance.
@@ -154,9 +158,10 @@ func (d *Detector) appendEvent(
 	return events
 }
 
-// IsOngoing reports whether the last call of Advance found an outage in which clients still waited shortly before now.
+// IsOngoing reports whether the last call of Advance found an outage in which clients still waited shortly before now, or
+// a single client that has not recovered from a fault.
 func (d *Detector) IsOngoing(now time.Duration) bool {
-	return d.totals != nil && now-d.ongoingUntil <= maxRequestGap
+	return d.totals != nil && (now-d.ongoingUntil <= maxRequestGap || d.awaitsClients(results.Consumers))
 }
 
 // Finish replays the remaining marks, and returns the last events, Run.Outages and Run.OutageTotals. The totals have an
@@ -225,6 +230,7 @@ func (d *Detector) replayUntil(until time.Duration) {
 	}
 
 	d.pending = append(d.pending[:0], rest...)
+	d.clients.replayUntil(until)
 }
 
 // applyMark replays a mark. lastSend is the last earlier tick in which a send ended.
@@ -234,6 +240,7 @@ func (d *Detector) applyMark(m Mark, lastSend time.Duration) {
 		d.addBroker(m.Broker, m.At)
 		findService(d.sends, m.Broker).recordServed(m, lastSend)
 		d.hasAck = true
+		d.lastCall = max(d.lastCall, m.Last)
 		d.lastAck = max(d.lastAck, m.At)
 		d.lastSend = max(d.lastSend, m.At)
 	case Delivered, Awaited, Held, Rebalanced, Rewound:
@@ -260,6 +267,7 @@ func (d *Detector) applyMark(m Mark, lastSend time.Duration) {
 // applyFailure replays a mark of failed sends. A failure that names no broker counts for every broker.
 func (d *Detector) applyFailure(m Mark) {
 	d.lastSend = max(d.lastSend, m.At)
+	d.lastCall = max(d.lastCall, m.Last)
 	d.addBroker(m.Broker, m.At)
 
 	isUnnamed := m.Broker == results.Unattributed
@@ -294,6 +302,7 @@ func (d *Detector) applyStall(stall span) {
 	for _, s := range d.subscribers {
 		s.recordHeld(stall)
 	}
+	d.clients.stalls.recordHeld(stall)
 }
 
 // noteAcks records a tick with acknowledgements as diverted, for each silent broker that the route lacks. Clients do not

@@ -1,0 +1,80 @@
+package load
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/results"
+	"rmqbench/workloads/internal/load/internal/layout"
+)
+
+// startClients starts the members and the producers. It returns when the members own their queues and have consumed what was
+// there before the run.
+func (co *coordinator) startClients(ctx context.Context) error {
+	start := []func(context.Context) error{co.groups.startMembers, co.awaitBacklogs, co.startProducers}
+	if co.layout.SpreadsClients() {
+		start = []func(context.Context) error{co.spreadClients, co.awaitBacklogs}
+	}
+	if err := runSteps(ctx, start...); err != nil {
+		return err
+	}
+
+	co.collector.awaitJournals() // nothing is sent if a member has just declined a message
+	return nil
+}
+
+// spreadClients starts the members and the producers side by side, so that both take one interval together; see
+// layout.Layout.StartOffset.
+func (co *coordinator) spreadClients(ctx context.Context) error {
+	co.collector.out.showNotice(i18n.Sprintf("Starting the clients one by one over %s, the interval at which each polls its "+
+		"routes, so that a fault meets them at different points of it …", co.layout.RoutePollInterval.String()))
+
+	starts, ctx := errgroup.WithContext(ctx)
+	starts.Go(func() error { return co.groups.startMembers(ctx) })
+	starts.Go(func() error { return co.startProducers(ctx) })
+	return starts.Wait()
+}
+
+func (co *coordinator) awaitBacklogs(ctx context.Context) error {
+	return co.generators.each(func(g *link) error { return g.AwaitBacklogs(ctx) })
+}
+
+func (co *coordinator) startProducers(ctx context.Context) error {
+	return co.generators.each(func(g *link) error { return g.StartProducers(ctx) })
+}
+
+// describeSparseRanges says so if a fault has caused an outage, and too few clients cover the interval of their route polls.
+func describeSparseRanges(l *layout.Layout, faults []results.Fault) (notes []i18n.Message) {
+	if !l.MaySpreadClients() {
+		return nil
+	}
+
+	interval := l.RoutePollInterval.String()
+	enough := l.EnoughClients()
+	if n := countStartTimes(faults, results.Producers, l.MostProducers()); l.LeavesGaps(n) {
+		notes = append(notes, i18n.Coded("range.fewProducers",
+			"too few producers (%d) cover the %s between route polls, so an application's outage will lie outside their range "+
+				"in about %d%% of the faults: give a producer group `count: %d`",
+			n, interval, l.PercentOutsideRange(n), enough))
+	}
+	if n := countStartTimes(faults, results.Consumers, l.MostMembers()); l.LeavesGaps(n) {
+		notes = append(notes, i18n.Coded("range.fewMembers",
+			"too few consumers with queues (%d) cover the %s between route polls, so an application's outage will lie outside "+
+				"their range in about %d%% of the faults: give a consumer group `members: %d`, and its topic as many queues",
+			n, interval, l.PercentOutsideRange(n), enough))
+	}
+	return notes
+}
+
+// countStartTimes returns at how many different times the clients of the best range with an outage have started, or 0 if there
+// is no such range. All groups start side by side, so the number is at most the size of the largest group.
+func countStartTimes(faults []results.Fault, clients string, largestGroup int) (n int) {
+	for _, f := range faults {
+		if r := f.Ranges[clients]; r.MaxMillis > 0 {
+			n = max(n, min(r.Clients, largestGroup))
+		}
+	}
+	return n
+}
