@@ -76,12 +76,13 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 
 // outageConclusion begins with the clients that had the worst outage.
 func outageConclusion(l locale.Language, run *results.Run) Conclusion {
+	noticed := &results.Run{Outages: clientOutages(run)}
 	c := Conclusion{Question: QuestionOutage, Headlines: []Headline{
-		outageHeadline(l, run, l.Sprintf("Outage for producers"), results.Producers),
-		outageHeadline(l, run, l.Sprintf("Outage for consumers"), results.Consumers),
+		outageHeadline(l, run, noticed, l.Sprintf("Outage for producers"), results.Producers),
+		outageHeadline(l, run, noticed, l.Sprintf("Outage for consumers"), results.Consumers),
 	}}
 
-	if worst := run.WorstOutage(func(results.Outage) bool { return true }); worst != nil {
+	if worst := noticed.WorstOutage(func(results.Outage) bool { return true }); worst != nil {
 		c.Value = float64(worst.Millis) * 1000
 		if worst.Clients == results.Consumers {
 			slices.Reverse(c.Headlines)
@@ -90,23 +91,17 @@ func outageConclusion(l locale.Language, run *results.Run) Conclusion {
 	return c
 }
 
-// outageHeadline describes the worst outage of some clients.
-func outageHeadline(l locale.Language, run *results.Run, label, clients string) Headline {
+// outageHeadline describes the worst outage of some clients, among the outages of noticed.
+func outageHeadline(l locale.Language, run, noticed *results.Run, label, clients string) Headline {
 	var count int64
-	o := run.WorstOutage(func(o results.Outage) bool {
+	o := noticed.WorstOutage(func(o results.Outage) bool {
 		if o.Clients == clients {
 			count++
 		}
 		return o.Clients == clients
 	})
-
-	totals, measured := run.OutageTotals[clients]
-	switch {
-	case o == nil && measured:
-		note := l.Sprintf("a stall counts from %s", doc.Millis(totals.LimitMillis))
-		return Headline{Label: label, Value: l.Sprintf("none"), Note: note}
-	case o == nil:
-		return Headline{Label: label, Value: l.Sprintf("not measured"), Note: explainUnmeasuredOutage(l, run, clients)}
+	if o == nil {
+		return noOutageHeadline(l, run, label, clients)
 	}
 
 	h := Headline{Label: label, Value: o.Length(), Bad: o.Open}
@@ -114,11 +109,40 @@ func outageHeadline(l locale.Language, run *results.Run, label, clients string) 
 	if f := run.FaultOf(*o); f != nil {
 		h.Note = present.FaultName(l, f)
 	}
-	if count > 1 {
-		h.Note = l.Sprintf("longest of %d outages: %s", max(count, totals.Count), h.Note)
+
+	if len(run.Outages) == results.MaxOutages { // the list has only the longest
+		count = max(count, run.OutageTotals[clients].Count)
 	}
+	if count > 1 {
+		h.Note = l.Sprintf("longest of %d outages: %s", count, h.Note)
+	}
+
 	if share, ok := clusterShare(run, *o); ok && !o.Open {
 		h.Note = l.Sprintf("cluster %s + client %s; %s", doc.Millis(share), doc.Millis(o.Millis-share), h.Note)
+	}
+	if r := rangeOf(run, *o); r.Clients > 1 {
+		h.Note = l.Sprintf("%s; %s", describeRange(l, r), h.Note)
+	}
+	return h
+}
+
+// noOutageHeadline says why there is no outage to show for some clients.
+func noOutageHeadline(l locale.Language, run *results.Run, label, clients string) Headline {
+	totals, measured := run.OutageTotals[clients]
+	ofBroker := run.WorstOutage(func(o results.Outage) bool { return o.Clients == clients })
+
+	h := Headline{Label: label, Value: l.Sprintf("none")}
+	switch {
+	case ofBroker != nil && clients == results.Producers:
+		h.Note = l.Sprintf("no send failed or hung, although %s was out for %s", l.Message(ofBroker.BrokerName()), ofBroker.Length())
+	case ofBroker != nil:
+		h.Note = l.Sprintf("no consumer waited for a message, although %s was out for %s", l.Message(ofBroker.BrokerName()),
+			ofBroker.Length())
+	case measured:
+		h.Note = l.Sprintf("a stall counts from %s", doc.Millis(totals.LimitMillis))
+	default:
+		h.Value = l.Sprintf("not measured")
+		h.Note = explainUnmeasuredOutage(l, run, clients)
 	}
 	return h
 }

@@ -34,13 +34,17 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	}
 
 	digest.Headlines(all, len(conclusions[0].Headlines))
+	digest.Notes(doc.Essential, doc.Essential, present.OutageClient(l, run))
 	thresholds, _, _ := thresholdTable(l, run)
 	digest.Thresholds(thresholds)
 	essential = slices.Concat(run.ExplainSendErrors(), run.ExplainNegativeTimes(), essential)
 	digest.Notes(doc.Essential, doc.Essential, l.Sentences(essential)...)
 	addFindings(digest, rec)
 	digest.Table(l.Sprintf("Phases"), phaseRows(l, run))
-	digest.Table(l.Sprintf("Outages"), outageTable(l, run))
+	digest.Table(l.Sprintf("Ranges"), rangeTable(l, run))
+
+	others := slices.DeleteFunc(slices.Clone(run.Outages), func(o results.Outage) bool { return isInRangeTable(run, o) })
+	digest.Table(l.Sprintf("Outages"), outageTable(l, run, others))
 	digest.Table(l.Sprintf("Faults"), faultRows(l, run))
 
 	for i := range reasons { // those of a valid run need no advice here
@@ -67,12 +71,12 @@ func newDigest(run *results.Run, v Verdict, o tty.Options) *doc.Digest {
 	}, o)
 }
 
-// splitEssential separates the notes that a summary must show: what the verdict has ignored, what the client has caused, and
-// what the user has to clean up.
+// splitEssential separates the notes that a summary must show: what the verdict has ignored, what the client has caused,
+// which ranges have too few clients, and what the user has to clean up.
 func splitEssential(all []i18n.Message) (essential, others []i18n.Message) {
-	isEssential := func(m i18n.Message) bool {
-		return slices.Contains([]string{"drill.excused", "consumerOnly.untimed", "client.behavior", "cleanup.failed"}, m.Code)
-	}
+	codes := []string{"drill.excused", "consumerOnly.untimed", "client.behavior", "range.sparse", "cleanup.failed"}
+	isEssential := func(m i18n.Message) bool { return slices.Contains(codes, m.Code) }
+
 	essential = slices.DeleteFunc(slices.Clone(all), func(m i18n.Message) bool { return !isEssential(m) })
 	return essential, slices.DeleteFunc(slices.Clone(all), isEssential)
 }

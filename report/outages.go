@@ -43,19 +43,16 @@ func labelsOutage(run *results.Run, f *results.Fault, clients string) bool {
 	return slices.ContainsFunc(run.Outages, func(o results.Outage) bool { return run.FaultOf(o) == f && o.Clients == clients })
 }
 
-// gapOf names, by clients, the gap of a fault that has the length of their outage.
-var gapOf = map[string]string{results.Producers: results.GapClient, results.Consumers: results.GapConsume}
-
-// clusterShare returns how many milliseconds of an outage were due to the cluster. That is known only for the worst outage
-// of a fault, and only for the broker that was probed.
+// clusterShare returns how many milliseconds of an outage were due to the cluster. That is known only for the outage whose
+// length is the gap of its fault, and only for the broker that was probed.
 func clusterShare(run *results.Run, o results.Outage) (millis int64, ok bool) {
 	f := run.FaultOf(o)
 	if f == nil || !f.Probed() || (o.Broker != f.Broker && o.Broker != results.Unattributed) {
 		return 0, false
 	}
 
-	worst := run.WorstOutage(func(other results.Outage) bool { return other.Clients == o.Clients && run.FaultOf(other) == f })
-	return min(o.Millis, clusterMillis(f, gapOf[o.Clients])), worst.AtMillis == o.AtMillis && worst.Broker == o.Broker
+	gap := results.LongestGapOf(o.Clients)
+	return clusterMillis(f, gap), f.Gap[gap] == o.Millis
 }
 
 func outagesSection(l locale.Language, run *results.Run) *doc.Section {
@@ -67,25 +64,29 @@ func outagesSection(l locale.Language, run *results.Run) *doc.Section {
 		ID:     "outages",
 		Title:  l.Sprintf("Outages"),
 		Brief:  true,
-		Tables: []doc.Table{*outageTable(l, run)},
+		Tables: []doc.Table{*outageTable(l, run, run.Outages)},
 		Lead: []string{
 			l.Sprintf("In an outage, a broker served none of the workload's producers, or delivered nothing to a consumer " +
 				"group that was waiting. Its start and its end are each uncertain by the resolution, which a higher rate " +
-				"improves. Missing messages were acknowledged, and in no queue after the run.")},
+				"improves. Missing messages were acknowledged, and in no queue after the run."),
+			l.Sprintf("An outage that a fault began lasts until the last client is served again. Clients that can use another " +
+				"broker may notice less of it, or nothing."),
+		},
 	}
 }
 
-func outageTable(l locale.Language, run *results.Run) *doc.Table {
+// outageTable lists some outages of a run, the worst first.
+func outageTable(l locale.Language, run *results.Run, outages []results.Outage) *doc.Table {
 	table := &doc.Table{
 		Caption:     l.Sprintf("Outages by broker"),
 		TextColumns: 3,
 		Head:        l.Headings("Outage for", "Broker", "Fault", "At", "Duration", "Resolution", "Missing"),
 	}
-	if len(run.Outages) > maxFaultRows {
+	if len(outages) > maxFaultRows {
 		table.Caption = l.Sprintf("Outages by broker (the worst %d; run.json has more)", maxFaultRows)
 	}
 
-	worstFirst := slices.SortedStableFunc(slices.Values(run.Outages), func(a, b results.Outage) int {
+	worstFirst := slices.SortedStableFunc(slices.Values(outages), func(a, b results.Outage) int {
 		switch {
 		case a.IsWorse(b):
 			return -1

@@ -112,6 +112,10 @@ func newDocument(g runReport) *doc.Document {
 		Footer:    l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),
 	}
 
+	if present.ReportsOutages(run) {
+		document.Reasons = slices.Insert(document.Reasons, min(1, len(document.Reasons)), present.OutageClient(l, run))
+	}
+
 	verdict := VerdictOf(run, l)
 	document.Status = verdict.Style
 	document.Mark = verdict.Mark

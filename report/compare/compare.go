@@ -319,13 +319,19 @@ func isPrincipal(m results.Metric) bool {
 }
 
 // headlineMetric returns the requested metric if possible, else the outage of producers if there were
-// faults, else the send latency in the busiest phase or, if that is a closed loop, its throughput.
+// faults, else the send latency in the busiest phase or, if that is a closed loop, its throughput. The outage is that
+// of a new producer, unless it is the clients that are compared.
 func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
 	busy := c.busiestPhase().Name
+	gap := results.GapServer
+	if c.differsInClient() {
+		gap = results.GapClient
+	}
+
 	for _, fits := range []func(results.Metric) bool{
 		func(m results.Metric) bool { return m.Name == c.opt.Metric },
-		func(m results.Metric) bool { return m.Name == "kill."+results.GapServer },
-		func(m results.Metric) bool { return strings.HasSuffix(m.Name, "."+results.GapServer) && m.Phase == "" },
+		func(m results.Metric) bool { return m.Name == "kill."+gap },
+		func(m results.Metric) bool { return strings.HasSuffix(m.Name, "."+gap) && m.Phase == "" },
 		func(m results.Metric) bool { return m.Name == "kill."+results.GapClient },
 		func(m results.Metric) bool { return strings.HasSuffix(m.Name, "."+results.GapClient) && m.Phase == "" },
 		func(m results.Metric) bool {

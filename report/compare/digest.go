@@ -26,6 +26,7 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 
 	digest := doc.NewDigest(page, o)
 	digest.Headlines(page.Headlines, 1)
+	digest.Notes(doc.Essential, doc.Essential, c.describeClients())
 	digest.Thresholds(page.Thresholds)
 
 	first := page.Sections[0]

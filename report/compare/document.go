@@ -33,6 +33,10 @@ func (c *Comparison) newDocument() *doc.Document {
 		document.Facts = append(document.Facts, doc.Fact{c.l.Sprintf("Varied"), varied})
 	}
 
+	if clients := c.describeClients(); clients != "" {
+		document.Reasons = slices.Insert(document.Reasons, len(c.blockers), clients)
+	}
+
 	document.Mark, document.Verdict, document.Sentence = c.describeConclusion()
 	switch {
 	case len(c.blockers) > 0:

@@ -3,6 +3,7 @@ package compare
 import (
 	"slices"
 
+	"rmqbench/internal/setting"
 	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
@@ -15,14 +16,49 @@ type faultGap struct{ name, gap string }
 
 func faultGaps(l locale.Language) []faultGap {
 	return []faultGap{
-		{l.Sprintf("New producer"), results.GapServer}, {l.Sprintf("New consumer"), results.GapRead},
-		{l.Sprintf("Producers"), results.GapClient}, {l.Sprintf("Consumers"), results.GapConsume},
-		{l.Sprintf("… detect"), results.GapDetect}, {l.Sprintf("… elect"), results.GapElect}, {l.Sprintf("… switch"),
-			results.GapSwitch},
-		{l.Sprintf("… publish"), results.GapPublish}, {l.Sprintf("… connect"), results.GapConnect}, {l.Sprintf("… learn"),
-			results.GapLearn},
+		{l.Sprintf("Producers"), results.GapClient},
+		{l.Sprintf("Producers, median"), results.GapClientMedian},
+		{l.Sprintf("Producers, shortest"), results.GapClientMin},
+		{l.Sprintf("Consumers"), results.GapConsume},
+		{l.Sprintf("Consumers, median"), results.GapConsumeMedian},
+		{l.Sprintf("Consumers, shortest"), results.GapConsumeMin},
+		{l.Sprintf("New producer"), results.GapServer},
+		{l.Sprintf("New consumer"), results.GapRead},
+		{l.Sprintf("… detect"), results.GapDetect},
+		{l.Sprintf("… elect"), results.GapElect},
+		{l.Sprintf("… switch"), results.GapSwitch},
+		{l.Sprintf("… publish"), results.GapPublish},
+		{l.Sprintf("… connect"), results.GapConnect},
+		{l.Sprintf("… learn"), results.GapLearn},
 		{l.Sprintf("… acknowledge"), results.GapAcknowledge},
 	}
+}
+
+// describeClients says whose clients the outages of the variants describe. It returns "" if no run reports outages.
+func (c *Comparison) describeClients() string {
+	if !slices.ContainsFunc(c.allRuns(), func(g *timeline.Timeline) bool { return present.ReportsOutages(&g.Run) }) {
+		return ""
+	}
+
+	clientOf := func(v *variant) string { return present.ClientName(c.l, &v.runs[0].Run) }
+	byClient := present.Group(c.variants, clientOf)
+	if len(byClient) == 1 {
+		return c.l.Sprintf("The outages are those of %s.", clientOf(c.variants[0]))
+	}
+
+	var sentences []string
+	for _, alike := range byClient {
+		labels := c.l.List(present.Map(alike, labelOf))
+		sentences = append(sentences, c.l.Sprintf("The outages of %s are those of %s.", labels, clientOf(alike[0])))
+	}
+	return c.l.Paragraph(sentences...)
+}
+
+// differsInClient reports whether the variants differ in their drivers or in a setting of the client, and in no target.
+func (c *Comparison) differsInClient() bool {
+	isOfClient := func(d dimension) bool { return d.name == "Driver" || d.scope == setting.Client }
+	isTarget := func(d dimension) bool { return d.name == "Target" }
+	return slices.ContainsFunc(c.dimensions, isOfClient) && !slices.ContainsFunc(c.dimensions, isTarget)
 }
 
 // faultKind returns the kind of a fault, "kill master". Only faults of one kind are
@@ -57,7 +93,7 @@ func observedFaults(g *timeline.Timeline, kind string) (all []*results.Fault) {
 func (c *Comparison) hasGap(kind, gap string) bool {
 	return slices.ContainsFunc(c.variants, func(v *variant) bool {
 		return slices.ContainsFunc(v.observedFaults(kind), func(f *results.Fault) bool {
-			_, ok := f.Gap[gap]
+			_, ok := f.Length(gap)
 			return ok
 		})
 	})
@@ -73,7 +109,9 @@ func (c *Comparison) faultsSection() *doc.Section {
 		Lead: []string{
 			c.l.Sprintf("The duration of the outage, as medians over the runs. A run with several faults of one kind counts " +
 				"with their median. The rows that begin with “…” are the parts of the producers' outage. New clients fetch the " +
-				"route and connect for every attempt, so their outage is due to the cluster alone.")},
+				"route and connect for every attempt, so their outage is due to the cluster alone."),
+			c.l.Sprintf("“Producers” and “Consumers” are the longest outage among the individual clients."),
+		},
 	}
 
 	for _, kind := range c.faultKinds() {

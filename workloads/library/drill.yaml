@@ -7,8 +7,9 @@
 #
 # What to look at: "Outages" lists each outage with its broker, start and length, and
 # the acknowledged messages that were missing afterwards. "Events" has the changes of
-# master. The official client fetches routes only every 30 s, which its outages include;
-# --driver wire shows how long the cluster itself needs.
+# master. The official client fetches routes only every 30 s, which its outages include,
+# so one outage may be anything up to 30 s longer than the cluster's own. failover.yaml
+# measures that range, and --driver wire shows how long the cluster itself needs.
 #
 # To set a limit: --set 'thresholds.1=outage.max <= 30s'
 description: "a steady load while you break the cluster: how long is each outage, and what is lost?"

@@ -3,17 +3,20 @@
 # time? For clusters with an elected master:
 #
 #   rmqbench run failover.yaml --profile go-controller
-#   rmqbench run failover.yaml --profile go-controller --driver wire
+#   rmqbench run failover.yaml --profile go-controller --driver client-java
 #
 # What to look at: "Faults" in the report. It has two kinds of gap. One is the
 # cluster's own: a new producer and a new consumer, which fetch the route and
 # connect each time, find no broker that serves them. The other is what the clients of the
-# load see. They have to notice the new master first: the official client fetches
-# the route every 30 s, the wire driver notices within milliseconds. The plot of each
-# fault shows the steps of the recovery and the gap of each queue. The ledger lists
-# messages that were acknowledged and are gone.
+# load see. They have to notice the new master first. Apache's clients fetch the route
+# every 30 s, so their outage depends on when they last did. The run therefore starts
+# its 15 producers and 15 consumers 2 s apart, and reports the shortest, the median
+# and the longest outage among them. The wire driver notices a new master within
+# milliseconds, which no application does. The plot of each fault shows the steps of the
+# recovery. The ledger lists messages that were acknowledged and are gone.
 #
-# How long a gap may last depends on the cluster's settings, so set the limits yourself:
+# How long a gap may last depends on the cluster's settings, so set the limits yourself.
+# kill.client is the outage of the producer that waited longest:
 #   --set 'thresholds.1=kill.server <= 5s' --set 'thresholds.2=kill.client <= 35s'
 #
 # More faults, other faults, another victim:
@@ -21,22 +24,20 @@
 #   --set stop=63s --set freeze=127s --set round=190s --set length=190s
 #                                                  more time between faults: Java's replicas need it to be in sync again
 #   --set 'phases.faults.events.0.fault={partition: master of broker-a, for: 12s}'
+#   --set clients=30                               more producers, consumers and queues, for a longer route poll
 #   --set victim='controller leader'               also: any slave, master of broker-a
 # Compare Go and Java, interleaved, with twelve faults of each kind. This takes some hours; when
 # interrupted, the same command resumes where it stopped:
 #   rmqbench compare failover.yaml --profiles go-controller,java-controller --driver client-go,wire --repeat 4 --out failover --resume \
 #     --set stop=63s --set freeze=127s --set round=190s --set length=570s
-# The official client fetches routes every 30 s, so what its users wait for depends on
-# the moment of the fault. With three rounds of 190 s, each kind of fault occurs at three
-# points of the 30 s, 10 s apart.
 name: failover
 description: "the master is killed, stopped and frozen under load: who has to wait, how long, and why?"
-vars: {rate: 200/s, victim: master of broker-a, length: 126s, stop: 43s, freeze: 85s, round: 126s}
-topics: {orders: {queues: 8}}
+vars: {rate: 200/s, clients: 15, victim: master of broker-a, length: 126s, stop: 43s, freeze: 85s, round: 126s}
+topics: {orders: {queues: "${clients}"}}
 producers:
-  shop: {topic: orders, count: 2, size: 512B}
+  shop: {topic: orders, count: "${clients}", size: 512B}
 consumers:
-  fulfilment: {members: 2}
+  fulfilment: {members: "${clients}"}
 phases:
   warm-up: {duration: 8s, arrivals: "${rate}"}
   faults:

@@ -46,26 +46,31 @@ func (co *coordinator) startProducers(ctx context.Context) error {
 }
 
 // describeSparseRanges says so if a fault has caused an outage, and too few clients cover the interval of their route polls.
-func describeSparseRanges(l *layout.Layout, faults []results.Fault) (notes []i18n.Message) {
+func describeSparseRanges(l *layout.Layout, faults []results.Fault) []i18n.Message {
 	if !l.MaySpreadClients() {
 		return nil
 	}
 
-	interval := l.RoutePollInterval.String()
 	enough := l.EnoughClients()
+	fewest := enough
+	var advice i18n.Message
+
 	if n := countStartTimes(faults, results.Producers, l.MostProducers()); l.LeavesGaps(n) {
-		notes = append(notes, i18n.Coded("range.fewProducers",
-			"too few producers (%d) cover the %s between route polls, so an application's outage will lie outside their range "+
-				"in about %d%% of the faults: give a producer group `count: %d`",
-			n, interval, l.PercentOutsideRange(n), enough))
+		fewest = n
+		advice = i18n.Coded("advice.moreProducers", "give a producer group `count: %d`", enough)
 	}
 	if n := countStartTimes(faults, results.Consumers, l.MostMembers()); l.LeavesGaps(n) {
-		notes = append(notes, i18n.Coded("range.fewMembers",
-			"too few consumers with queues (%d) cover the %s between route polls, so an application's outage will lie outside "+
-				"their range in about %d%% of the faults: give a consumer group `members: %d`, and its topic as many queues",
-			n, interval, l.PercentOutsideRange(n), enough))
+		fewest = min(fewest, n)
+		advice = advice.And(i18n.Coded("advice.moreMembers", "give a consumer group `members: %d`, and its topic as many queues", enough))
 	}
-	return notes
+	if advice.IsZero() {
+		return nil
+	}
+
+	return []i18n.Message{i18n.Coded("range.sparse",
+		"too few clients (%d) cover the %s between route polls, so an application's outage lies outside the measured range in "+
+			"about %d%% of the faults: %s",
+		fewest, l.RoutePollInterval.String(), l.PercentOutsideRange(fewest), advice)}
 }
 
 // countStartTimes returns at how many different times the clients of the best range with an outage have started, or 0 if there

@@ -101,7 +101,7 @@ func TestSlaveEndsTheReadGap(t *testing.T) {
 				run := cluster.probe(t, Target{Broker: "a", Master: oldMaster, Replicas: []string{oldMaster, newMaster}}, c.needsMaster)
 				run.Profile.Durability = &results.Durability{Level: c.durability}
 				run.Outages = []results.Outage{{Clients: results.Consumers, Millis: c.outageMillis}}
-				Attribute(run)
+				Attribute(run, nil)
 
 				f := &run.Faults[0]
 				readableAt := f.Step(results.StepReadable).AfterMicros / 1000

@@ -54,6 +54,14 @@ type ClientMark struct {
 	IsUnusual bool
 }
 
+// completedAt returns the latest time of which a mark speaks. A send may end long after a later send was acknowledged.
+func (m *ClientMark) completedAt() time.Duration {
+	if m.Kind == SendsWaited {
+		return max(m.To, m.From+m.Wait)
+	}
+	return m.To
+}
+
 // extend makes a mark of sends cover those of another mark as well.
 func (m *ClientMark) extend(other ClientMark) {
 	if other.From < m.From {

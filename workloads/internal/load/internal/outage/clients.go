@@ -113,7 +113,7 @@ func (t *clientTracker) replayUntil(until time.Duration) {
 	rest := t.pending[:0]
 	for _, m := range t.pending {
 		switch {
-		case early[m.Client] || m.To > until:
+		case early[m.Client] || m.completedAt() > until:
 			early[m.Client] = true
 			rest = append(rest, m)
 		case m.Client.Subscriber == noSubscriber:
