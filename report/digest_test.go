@@ -163,7 +163,8 @@ func inject(r *results.Run, faults ...results.Fault) {
 	r.Faults = faults
 	r.OutageTotals = map[string]results.OutageTotals{results.Producers: {}, results.Consumers: {}}
 	for i, f := range faults {
-		for clients, gap := range gapOf {
+		for _, clients := range []string{results.Producers, results.Consumers} {
+			gap := results.LongestGapOf(clients)
 			r.Outages = append(r.Outages, results.Outage{Clients: clients, Millis: f.Gap[gap], Fault: &i})
 		}
 	}

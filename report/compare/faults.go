@@ -54,11 +54,14 @@ func (c *Comparison) describeClients() string {
 	return c.l.Paragraph(sentences...)
 }
 
-// differsInClient reports whether the variants differ in their drivers or in a setting of the client, and in no target.
+// differsInClient reports whether the variants have one target, and differ in their drivers or in a setting of the client.
 func (c *Comparison) differsInClient() bool {
-	isOfClient := func(d dimension) bool { return d.name == "Driver" || d.scope == setting.Client }
-	isTarget := func(d dimension) bool { return d.name == "Target" }
-	return slices.ContainsFunc(c.dimensions, isOfClient) && !slices.ContainsFunc(c.dimensions, isTarget)
+	differsIn := func(name string) bool {
+		return slices.ContainsFunc(c.dimensions, func(d dimension) bool { return d.name == name })
+	}
+	isVariedForClient := func(s setting.Setting) bool { return s.Scope == setting.Client && differsIn(s.ShortPath()) }
+
+	return !differsIn("Target") && (differsIn("Driver") || slices.ContainsFunc(distinctKeys(c.variants), isVariedForClient))
 }
 
 // faultKind returns the kind of a fault, "kill master". Only faults of one kind are

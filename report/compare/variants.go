@@ -26,7 +26,6 @@ type dimension struct {
 	head    string // column heading
 	setting bool   // true for a key of --set
 	of      func(*results.Run) string
-	scope   setting.Scope // of a setting
 }
 
 // unset stands for a setting that a variant does not change.
@@ -36,7 +35,7 @@ const unset = "default"
 // then the settings in the order given.
 func differingDimensions(l locale.Language, variants []*variant) []dimension {
 	all := []dimension{
-		{"Target", l.Sprintf("Target"), false, func(r *results.Run) string { return r.Profile.Name }, ""},
+		{"Target", l.Sprintf("Target"), false, func(r *results.Run) string { return r.Profile.Name }},
 	}
 	if !driverFollowsSystem(variants) {
 		all = append(all, dimension{"Driver", l.Sprintf("Driver"), false, func(r *results.Run) string { return r.Driver }})

@@ -484,4 +484,34 @@ var defects = []defect{
 			New:     "(§ && !ACTIVE)",
 		},
 	},
+	{
+		name:   "range-of-first-client",
+		effect: "the longest outage of a range is that of the luckiest client",
+		mutation: mutation.Mutation{
+			Package: inOutage,
+			Func:    "newRange",
+			Old:     "$longest := $outages[len($outages)-1]",
+			New:     "§; if ACTIVE { $longest = $outages[0] }",
+		},
+	},
+	{
+		name:   "range-ends-at-other-broker",
+		effect: "a producer's outage ends as soon as another broker acknowledges a send",
+		mutation: mutation.Mutation{
+			Package: inOutage,
+			Func:    "failureSeries.isContinuedBy",
+			Old:     "$next.AckedByAll <= $s.Last",
+			New:     "§ && !(ACTIVE && $next.Acked > $s.Last)",
+		},
+	},
+	{
+		name:   "range-ignores-waiting-messages",
+		effect: "a member has an outage only while producers have one",
+		mutation: mutation.Mutation{
+			Package: inOutage,
+			Func:    "memberView.outageIn",
+			Old:     "$waited.from <= $v.fault.onset.to",
+			New:     "§ && !ACTIVE",
+		},
+	},
 }

@@ -80,6 +80,7 @@ type delivery struct {
 	claim
 	place
 	consumers         *consumerGroup
+	member            string // its name
 	receiver          int    // the generator
 	cause             string // why the target sent it, if it is not the first: the name of a count in the ledger
 	attempt           int

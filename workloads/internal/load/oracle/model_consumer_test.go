@@ -206,6 +206,7 @@ func (m *member) deliver(t *transfer, handOver, commit time.Duration) {
 
 	d := &delivery{
 		claim: claim{m.name, t.message}, place: place{r.Topic, r.Broker, int(r.Queue), int(r.Offset)}, consumers: m.group,
+		member:   m.cfg.Instance,
 		receiver: m.generator, cause: t.cause, attempt: t.attempt, handed: now(), corrupt: t.message != nil && m.has("corrupt", t.id),
 	}
 	if m.target.reportsFetches && m.group.mode != "pop" && t.attempt == 0 {

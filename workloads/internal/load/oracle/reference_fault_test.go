@@ -26,6 +26,7 @@ func (r *reference) checkFault(n node, e event) {
 		}), "consumed")
 	}
 
+	r.checkRanges(n, e)
 	r.checkClientSteps(n)
 }
 
@@ -61,7 +62,8 @@ func (r *reference) checkFaultGap(n node, clients, gap string) (worst *node) {
 	return nil
 }
 
-// checkClientSteps checks that the steps of a fault are the ends of its worst outages.
+// checkClientSteps checks that the steps of a fault are the ends of its worst outages: those of single clients if it has
+// ranges, and otherwise those of brokers.
 func (r *reference) checkClientSteps(n node) {
 	step := func(name string, outage *node, at int) {
 		s := n.element("steps", name)
@@ -71,13 +73,18 @@ func (r *reference) checkClientSteps(n node) {
 		s.equal("detail", "")
 	}
 
-	if o := r.checkFaultGap(n, "producers", "client"); o != nil {
+	if r.faultRange("producers").exists() {
+		r.checkLongestProducer(n)
+	} else if o := r.checkFaultGap(n, "producers", "client"); o != nil {
 		step("silent", o, o.count("atMillis"))
 		if !o.flag("open") {
 			step("acknowledged", o, o.count("atMillis")+o.count("millis"))
 		}
 	}
-	if o := r.checkFaultGap(n, "consumers", "consume"); o != nil && !o.flag("open") {
+
+	if r.faultRange("consumers").exists() {
+		r.checkLongestClient(n, "consumers", "consume", "consumed")
+	} else if o := r.checkFaultGap(n, "consumers", "consume"); o != nil && !o.flag("open") {
 		step("consumed", o, o.count("atMillis")+o.count("millis"))
 	}
 }

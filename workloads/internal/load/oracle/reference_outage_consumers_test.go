@@ -135,7 +135,8 @@ func (r *reference) checkConsumerOutage(n node, droughts []*drought) {
 			}
 		}
 	}
-	n.require("millis", extent.length() > 0 && covered >= extent.to, fmt.Sprint("an end by ", r.millis(covered)))
+	isCovered := covered >= extent.to || (covered > extent.from && r.isProlonged(n))
+	n.require("millis", extent.length() > 0 && isCovered, fmt.Sprint("an end by ", r.millis(covered)))
 	ofSeveralGroups := some(droughts, func(d *drought) bool { return d.group != droughts[0].group })
 	n.require("group", n.text("group") != "" || ofSeveralGroups, "a group")
 	n.within("resolutionMillis", int(tick/ms), r.millis(r.returned))
@@ -147,7 +148,7 @@ func (r *reference) checkConsumerOutage(n node, droughts []*drought) {
 	mayBeOpen := neverEnded || some(droughts, func(d *drought) bool {
 		return d.to-extent.to > sec-sampling || r.refusals(d) != nil
 	})
-	n.require("open", !n.flag("open") || mayBeOpen || r.hasEvent("rewind"), false)
+	n.require("open", !n.flag("open") || mayBeOpen || r.hasEvent("rewind") || r.mayBeOpenForClient(n), false)
 
 	s := &silence{clients: "consumers", broker: n.text("broker"), start: extent.from - r.start, end: extent.to - r.start}
 	s.open = n.flag("open")

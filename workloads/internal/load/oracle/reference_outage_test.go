@@ -238,16 +238,12 @@ func (r *reference) checkOutages() {
 		}
 	}
 
-	for _, s := range r.outages {
-		n := r.run.element("outages", s.clients, s.broker, int(s.start/ms))
-		n.equal("millis", int((s.end-s.start)/ms))
-		n.equal("resolutionMillis", int(s.resolution()/ms))
-		n.equal("open", s.open)
-		if !s.open {
-			n.equal("resumedMillis", int(max(s.start, s.resumed)/ms))
-		}
-	}
+	// The outages for consumers follow from those of the brokers, before these are prolonged.
+	ofProducers := r.outages
 	r.checkConsumerOutages()
+	for _, s := range ofProducers {
+		r.checkProducerOutage(s)
+	}
 
 	for _, s := range r.outages {
 		n := r.run.element("outages", s.clients, s.broker, int(s.start/ms))
@@ -273,6 +269,25 @@ func (r *reference) checkOutages() {
 	}
 	r.checkOutageTotals("consumers", readsFrom(isAcknowledged), limit)
 	r.checkMissing()
+}
+
+// checkProducerOutage checks an outage, and prolongs it if it lasts until the last client of a fault was served.
+func (r *reference) checkProducerOutage(s *silence) {
+	n := r.run.element("outages", s.clients, s.broker, int(s.start/ms))
+	n.equal("resolutionMillis", int(s.resolution()/ms))
+
+	resumed := span{max(s.start, s.resumed), max(s.start, s.resumed)}
+	if end := s.start + ms*time.Duration(n.count("millis")); r.isProlonged(n) && end > s.end {
+		s.end = end
+		resumed = span{s.start, end}
+	}
+	s.open = s.open || (n.flag("open") && r.mayBeOpenForClient(n))
+
+	n.equal("millis", int((s.end-s.start)/ms))
+	n.equal("open", s.open)
+	if !s.open {
+		n.within("resumedMillis", int(resumed.from/ms), int(resumed.to/ms))
+	}
 }
 
 func (r *reference) isTargetFlawless() bool {

@@ -1,0 +1,48 @@
+package report
+
+import (
+	"strings"
+	"testing"
+
+	"rmqbench/internal/reporttest"
+	"rmqbench/internal/tty"
+	"rmqbench/results"
+)
+
+// summaryWith returns the summary of a failover with ranges, as one line.
+func summaryWith(t *testing.T, edit func(*results.Run)) string {
+	rec := reporttest.Failover().Open(t, "failover")
+	rec.Run.Faults[0].Ranges = map[string]results.OutageRange{
+		results.Producers: {Clients: 15, MinMillis: 1200, MedianMillis: 8000, MaxMillis: 14_900},
+		results.Consumers: {Clients: 14, MinMillis: 1300, MedianMillis: 8100, MaxMillis: 15_213},
+	}
+	edit(&rec.Run)
+	return strings.Join(strings.Fields(Summary(rec, tty.Options{})), " ")
+}
+
+func TestSummaryOfRanges(t *testing.T) {
+	t.Parallel()
+
+	for want, edit := range map[string]func(*results.Run){
+		"Outage for producers 14.9 s longest of 15 clients, median 8.00 s, shortest 1.20 s; cluster 402 ms": func(*results.Run) {},
+		"consumers 14 1.30 s 8.10 s 15.2 s": func(*results.Run) {},
+		"Outage for producers none no send failed or hung, although broker-a was out for 14.9 s": func(r *results.Run) {
+			r.Faults[0].Ranges[results.Producers] = results.OutageRange{Clients: 15}
+			r.Faults[0].Gap[results.GapClient] = 0
+		},
+		"Outage for producers ≥ 40.0 s longest of 15 clients, median 8.00 s": func(r *results.Run) {
+			r.Faults[0].Ranges[results.Producers] = results.OutageRange{Clients: 15, Open: 1, MedianMillis: 8000, MaxMillis: 40_000}
+		},
+		"those of Apache's Java client (rocketmq-client 5.3.3, remoting).": func(r *results.Run) {
+			r.Driver = "client-java"
+			r.Client = "rocketmq-client 5.3.3"
+			r.Protocol = "remoting"
+		},
+		"those of Apache's Go client.":     func(r *results.Run) { r.Driver = "client-go" },
+		"does not predict an application.": func(r *results.Run) { r.Driver = "wire" },
+	} {
+		if got := summaryWith(t, edit); !strings.Contains(got, want) {
+			t.Errorf("no %q in:\n%s", want, got)
+		}
+	}
+}
