@@ -52,7 +52,8 @@ func clusterShare(run *results.Run, o results.Outage) (millis int64, ok bool) {
 	}
 
 	gap := results.LongestGapOf(o.Clients)
-	return clusterMillis(f, gap), f.Gap[gap] == o.Millis
+	excess := o.Millis - f.Gap[gap]
+	return clusterMillis(f, gap), 0 <= excess && excess <= o.ResolutionMillis
 }
 
 func outagesSection(l locale.Language, run *results.Run) *doc.Section {

@@ -57,7 +57,7 @@ func rangeOf(run *results.Run, o results.Outage) results.OutageRange {
 func isInRangeTable(run *results.Run, o results.Outage) bool {
 	r := rangeOf(run, o)
 	hasLoss := o.Missing != nil && *o.Missing > 0
-	return r.Clients > 1 && r.MaxMillis == o.Millis && !hasLoss
+	return r.Clients > 1 && o.Millis-r.MaxMillis <= o.ResolutionMillis && o.Open == (r.Open > 0) && !hasLoss
 }
 
 // clientOutages returns the outages as applications notice them: for a fault with a range, the longest outage of a client

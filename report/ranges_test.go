@@ -24,13 +24,13 @@ func TestSummaryOfRanges(t *testing.T) {
 	t.Parallel()
 
 	for want, edit := range map[string]func(*results.Run){
-		"Outage for producers 14.9 s longest of 15 clients, median 8.00 s, shortest 1.20 s; cluster 402 ms": func(*results.Run) {},
+		"Outage for producers 14.9 s longest of 15 clients, median 8 s, shortest 1.20 s; cluster 402 ms": func(*results.Run) {},
 		"consumers 14 1.30 s 8.10 s 15.2 s": func(*results.Run) {},
 		"Outage for producers none no send failed or hung, although broker-a was out for 14.9 s": func(r *results.Run) {
 			r.Faults[0].Ranges[results.Producers] = results.OutageRange{Clients: 15}
 			r.Faults[0].Gap[results.GapClient] = 0
 		},
-		"Outage for producers ≥ 40.0 s longest of 15 clients, median 8.00 s": func(r *results.Run) {
+		"Outage for producers ≥ 40 s longest of 15 clients, median 8 s": func(r *results.Run) {
 			r.Faults[0].Ranges[results.Producers] = results.OutageRange{Clients: 15, Open: 1, MedianMillis: 8000, MaxMillis: 40_000}
 		},
 		"those of Apache's Java client (rocketmq-client 5.3.3, remoting).": func(r *results.Run) {

@@ -16,14 +16,14 @@ type faultGap struct{ name, gap string }
 
 func faultGaps(l locale.Language) []faultGap {
 	return []faultGap{
+		{l.Sprintf("New producer"), results.GapServer},
+		{l.Sprintf("New consumer"), results.GapRead},
 		{l.Sprintf("Producers"), results.GapClient},
 		{l.Sprintf("Producers, median"), results.GapClientMedian},
 		{l.Sprintf("Producers, shortest"), results.GapClientMin},
 		{l.Sprintf("Consumers"), results.GapConsume},
 		{l.Sprintf("Consumers, median"), results.GapConsumeMedian},
 		{l.Sprintf("Consumers, shortest"), results.GapConsumeMin},
-		{l.Sprintf("New producer"), results.GapServer},
-		{l.Sprintf("New consumer"), results.GapRead},
 		{l.Sprintf("… detect"), results.GapDetect},
 		{l.Sprintf("… elect"), results.GapElect},
 		{l.Sprintf("… switch"), results.GapSwitch},

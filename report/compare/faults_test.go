@@ -110,3 +110,36 @@ func TestCompareFaults(t *testing.T) {
 		t.Errorf("runs without faults: %v, %q", err, c.Faults(tty.Options{}))
 	}
 }
+
+// A comparison of clients leads with the outage of the clients, shows its range, and says whose client each variant has.
+func TestCompareClients(t *testing.T) {
+	t.Parallel()
+
+	var recs []*results.Record
+	for i, driver := range []string{"client-go", "wire"} {
+		rec := reporttest.Failover().Open(t, "outage with "+driver)
+		rec.Run.Driver = driver
+		rec.Run.ID += driver
+		rec.Run.Faults[0].Ranges = map[string]results.OutageRange{
+			results.Producers: {Clients: 15, MinMillis: 1200, MedianMillis: int64(8100 + i*100), MaxMillis: 14_900},
+		}
+		recs = append(recs, rec)
+	}
+
+	c, err := New(recs, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if m, _ := c.headlineMetric(); m.Name != "kill.client" {
+		t.Errorf("the comparison leads with %s", m.Name)
+	}
+
+	text := strings.Join(strings.Fields(c.Summary(tty.Options{Width: 200}, "")), " ")
+	for _, want := range []string{
+		"Producers, median ↓ 8.10 s 8.20 s", "The outages of client-go are those of Apache's Go client.", "of wire are those of rmqbench's",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("no %q in\n%s", want, text)
+		}
+	}
+}

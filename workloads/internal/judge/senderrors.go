@@ -268,10 +268,12 @@ func lastProducerOutages(faults []results.Fault) (all []fault) {
 			continue
 		}
 
+		// The errors until the end of the fault are excused anyway, and an outage that begins much later has another cause.
+		over := fromMillis(f.AtMillis + f.ForMillis + 1)
 		to := fromMillis(f.AtMillis) + time.Duration(served.AfterMicros)*time.Microsecond
-		from := to - fromMillis(f.Gap[results.GapClient])
-		if beganDuringFault := from <= fromMillis(f.AtMillis+f.ForMillis); beganDuringFault {
-			all = append(all, fault{broker: cmp.Or(f.Broker, results.Unattributed), from: from, to: to, hasRecovered: true})
+		began := to - fromMillis(f.Gap[results.GapClient])
+		if began < over+minRecoveryTime && over < to {
+			all = append(all, fault{broker: cmp.Or(f.Broker, results.Unattributed), from: over, to: to, hasRecovered: true})
 		}
 	}
 	return all

@@ -238,10 +238,11 @@ func TestFaultWithGenerators(t *testing.T) {
 
 		cfg := configOf(tg, parsePlan(t, `
 producers: {a: {}}
-consumers: {c: {members: 3}}
+consumers: {c: {members: 3, threads: 1}}
 phases:
   only: {duration: 4s, arrivals: 100/s, events: [{at: 1s, fault: {kill: mq-0, for: 10s}}]}
 `))
+		cfg.Plan.Producers[0].Count = 3 / max(1, generators) // both runs have the same clients, whose outages make the ranges
 
 		tg.plant = pod.plant
 		cfg.Admin = pod

@@ -202,10 +202,19 @@ phases:
 	return cfg
 }
 
-// inSeconds describes a range. The five clients poll 3.65 s after the fault, and then every 6 s.
+func runInBubble(t *testing.T, generators int, cfg Config) (r *results.Run) {
+	synctest.Test(t, func(t *testing.T) {
+		var err error
+		r, err = Run(t.Context(), (&testFleet{size: generators}).serve(t, cfg))
+		must(t, err)
+	})
+	return r
+}
+
+// inSeconds describes a range, rounded up. The five clients poll 3.65 s after the fault, and then every 6 s.
 func inSeconds(r results.OutageRange) string {
-	round := func(millis int64) int64 { return (millis + 500) / 1000 }
-	return fmt.Sprintf("%d clients, %d open: %d, %d, %d", r.Clients, r.Open, round(r.MinMillis), round(r.MedianMillis), round(r.MaxMillis))
+	up := func(millis int64) int64 { return (millis + 999) / 1000 }
+	return fmt.Sprintf("%d clients, %d open: %d, %d, %d", r.Clients, r.Open, up(r.MinMillis), up(r.MedianMillis), up(r.MaxMillis))
 }
 
 func TestRangeOfSpreadClients(t *testing.T) {
@@ -227,12 +236,12 @@ func TestRangeOfSpreadClients(t *testing.T) {
 		"members wait for their producer": {&pollingCluster{brokers: one, membersLearn: true}, byPolls, byPolls},
 		"a kill with two masters":         {&pollingCluster{brokers: two, retries: true}, none, none},
 		"a freeze with two masters":       {&pollingCluster{brokers: two, hangs: true}, byPolls, none},
-		"a member is stuck":               {&pollingCluster{brokers: one, lastIsStuck: true}, byPolls, "5 clients, 1 open: 4, 16, 45"},
+		"a member is stuck":               {&pollingCluster{brokers: one, lastIsStuck: true}, byPolls, "5 clients, 1 open: 4, 16, 46"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 
-			r := new(testFleet).run(t, tt.cluster.config(t, 5, 5, ""), nil)
+			r := runInBubble(t, 0, tt.cluster.config(t, 5, 5, ""))
 			f := r.Faults[0]
 			got := []string{inSeconds(f.Ranges[results.Producers]), inSeconds(f.Ranges[results.Consumers])}
 			if diff := cmp.Diff([]string{tt.producers, tt.consumers}, got); diff != "" {
@@ -258,7 +267,7 @@ func TestOutageLastsUntilLastClient(t *testing.T) {
   [kill.client <= 20s, kill.consume <= 20s, outage.max <= 20s, outage.consumers.max <= 20s, kill.clientMedian <= 20s]`)
 	sink := new(memorySink)
 	cfg.Out = sink
-	r := new(testFleet).run(t, cfg, nil)
+	r := runInBubble(t, 0, cfg)
 
 	var got []string
 	for _, missed := range r.MissedThresholds() {
@@ -308,7 +317,7 @@ func TestClientsStartEvenlySpread(t *testing.T) {
 
 		notices := 0
 		cfg.Notice = func(m i18n.Message) { notices += strings.Count(m.Text, "one by one over 30s") }
-		(&testFleet{size: tt.generators}).run(t, cfg, nil)
+		runInBubble(t, tt.generators, cfg)
 
 		first := cluster.members[0].started
 		var producers, members []string

@@ -107,7 +107,7 @@ func (l *Layout) TransactionCheckDelay() time.Duration {
 // HoldsBack reports whether the broker holds a producer group's messages back, instead of storing them in their topic at
 // once. Delayed messages and half messages are stored elsewhere first.
 func HoldsBack(p *workloads.Producer) bool {
-	return isDelayed(p) || p.Transaction.Enabled()
+	return p.Delay.Level > 0 || p.Delay.After.Kind != "" || p.Transaction.Enabled()
 }
 
 // HasClosedLoop reports whether a phase has a closed loop for a producer group or, with "", for any producer group.

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"rmqbench/workloads"
 )
 
 const (
@@ -68,8 +66,7 @@ func (l *Layout) EnoughClients() int {
 	return int((l.RoutePollInterval + 2*rangeTolerance - 1) / (2 * rangeTolerance))
 }
 
-// ProducersByStart returns the ledger's numbers of the producers whose messages go straight to a topic, in the order in
-// which StartOffset starts them.
+// ProducersByStart returns the ledger's numbers of the producers of a topic, in the order of their StartOffset.
 func (l *Layout) ProducersByStart(topic string) (numbers []int) {
 	perGenerator := l.Producers()
 	share := map[int]float64{} // of the interval, after which a producer starts
@@ -77,7 +74,7 @@ func (l *Layout) ProducersByStart(topic string) (numbers []int) {
 	first := 0
 	for _, p := range l.Plan.Producers {
 		count := max(1, p.Count)
-		if p.Topic == topic && !isDelayed(&p) {
+		if p.Topic == topic {
 			for n := range count * l.Generators {
 				number := n%l.Generators*perGenerator + first + n/l.Generators
 				numbers = append(numbers, number)
@@ -90,5 +87,3 @@ func (l *Layout) ProducersByStart(topic string) (numbers []int) {
 	slices.SortStableFunc(numbers, func(a, b int) int { return cmp.Compare(share[a], share[b]) })
 	return numbers
 }
-
-func isDelayed(p *workloads.Producer) bool { return p.Delay.Level > 0 || p.Delay.After.Kind != "" }

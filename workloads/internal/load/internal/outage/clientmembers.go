@@ -163,9 +163,13 @@ func (v *memberView) outageIn(m ClientMark) clientOutage {
 	waited.from = waited.from / Tick * Tick
 	hasWaited := v.subscriber.readyTime(waited) >= v.subscriber.usualLimit() && waited.from <= v.fault.onset.to
 
+	// A message that is sent well after the refusal, and arrives at once, shows only that none was for the member before.
+	pause := waited.from - refused.to
+	followsRefusal := !m.Open && (pause <= minSendWait || (pause <= minLimit && waited.length() >= minSendWait))
+
 	o := clientOutage{resolution: Tick}
 	switch {
-	case refused.length() > 0 && (hasWaited || (!m.Open && waited.from-refused.to <= minLimit)):
+	case refused.length() > 0 && (hasWaited || followsRefusal):
 		o.span = refused.join(waited)
 		o.open = m.Open
 	case refused.length() > 0:

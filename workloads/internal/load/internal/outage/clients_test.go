@@ -51,9 +51,9 @@ func TestOutageOfOneProducer(t *testing.T) {
 		want   string
 	}{
 		"no effect":               {change: func(*send) {}, want: "0.0 s, 0 open"},
-		"every other send fails":  {change: func(s *send) { s.fail(10*sec, 25*sec, driver.Unsent) }, want: "15.0 s, 0 open"},
+		"every other send fails":  {change: func(s *send) { s.fail(10*sec, 25*sec, driver.Unsent) }, want: "14.9 s, 0 open"},
 		"sends hang, then return": {change: func(s *send) { s.freeze(10*sec, 12*sec) }, want: "1.1 s, 0 open"},
-		"failures until the end":  {change: func(s *send) { s.fail(10*sec, 50*sec, driver.Unsent) }, want: "30.0 s, 1 open"},
+		"failures until the end":  {change: func(s *send) { s.fail(10*sec, 50*sec, driver.Unsent) }, want: "29.9 s, 1 open"},
 		"failures long after":     {change: func(s *send) { s.fail(20*sec, 25*sec, driver.Unsent) }, want: "0.0 s, 0 open"},
 		"failures from before":    {change: func(s *send) { s.fail(5*sec, 25*sec, driver.Unsent) }, want: "no range"},
 		"scattered errors do not prolong it": {
@@ -63,7 +63,7 @@ func TestOutageOfOneProducer(t *testing.T) {
 					s.outcome = driver.Busy
 				}
 			},
-			want: "2.0 s, 0 open",
+			want: "1.9 s, 0 open",
 		},
 		"the generator stalls": {
 			change: func(s *send) {
