@@ -56,7 +56,7 @@ test-diagnosis: ## the blind test of the findings; needs Linux, root and Java; T
 	@cd test/diagnosis && $(GO) test -vet=off -tags diagnosis -timeout 0 $(if $(TARGETS),-targets '$(TARGETS)') -causes '$(CAUSES)' \
 	  -from $(or $(FROM),1) -seeds $(or $(SEEDS),-1) -healthy $(or $(HEALTHY),-1) -pairs $(or $(PAIRS),-1) -keep '$(abspath $(KEEP))'
 
-test-application: ## the outages that client-java reports, against those of a Java application; needs Java, takes half an hour; ONLY=go-one-master and ROUNDS select, KEEP=DIR keeps the runs
+test-application: ## the outages that client-java reports, against those of a Java application; needs Java, takes 25 minutes on four cores; ONLY=go-one-master and ROUNDS select, KEEP=DIR keeps the runs
 	@cd test/application && $(GO) test -vet=off -tags application -timeout 0 -run '/$(ONLY)' -rounds $(or $(ROUNDS),10) -keep '$(abspath $(KEEP))'
 
 vet: ## vet with every build tag, so that no test stops compiling unnoticed

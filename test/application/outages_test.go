@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 	"time"
 
@@ -34,9 +35,9 @@ const (
 	lead = time.Second
 )
 
-func TestMain(m *testing.M) { harness.Main(m, len(setups)) }
+// TestMain runs one set-up for each core. The threads of a set-up's JVMs keep most of a core busy, even at a low rate.
+func TestMain(m *testing.M) { harness.Main(m, runtime.NumCPU()) }
 
-// TestOutages runs all set-ups at the same time, because they mostly wait.
 func TestOutages(t *testing.T) {
 	keep, err := filepath.Abs(cmp.Or(*keepFlag, t.TempDir()))
 	harness.Must(t, err)
@@ -80,11 +81,11 @@ type outageComparison struct {
 	atBroker    time.Duration // at the broker of the fault, which is how the reports define an outage
 	atAnyBroker time.Duration // it is shorter if another master took over the load
 
-	shortest, median, longest time.Duration // all 0 if the run reports no outage
+	reported results.OutageRange // zero if the run reports none
 }
 
 func (o outageComparison) isWithinRange() bool {
-	return o.atBroker >= o.shortest-tolerance && o.atBroker <= o.longest+tolerance
+	return o.atBroker >= millis(o.reported.MinMillis)-tolerance && o.atBroker <= millis(o.reported.MaxMillis)+tolerance
 }
 
 // compareFaults reads the directory of a set-up, and returns a comparison for each fault.
@@ -114,8 +115,8 @@ func compareFaults(t *testing.T, dir string) (all []comparison) {
 		all = append(all, comparison{
 			action:       fault.Action,
 			sinceRefresh: timeOf(run, fault.AtMillis).Sub(log.times(started, anyBroker)[0]) % routeRefresh,
-			producer:     compareOutage(log, sent, w, fault, results.GapClient),
-			consumer:     compareOutage(log, received, w, fault, results.GapConsume),
+			producer:     compareOutage(log, sent, w, fault, results.Producers),
+			consumer:     compareOutage(log, received, w, fault, results.Consumers),
 			failedInShop: log.count(failed, anyBroker, w),
 			failedInRun:  countFailedSends(record, w),
 		})
@@ -124,9 +125,9 @@ func compareFaults(t *testing.T, dir string) (all []comparison) {
 	return all
 }
 
-func timeOf(run *results.Run, millis int64) time.Time {
-	return run.Started.Add(time.Duration(millis) * time.Millisecond)
-}
+func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+
+func timeOf(run *results.Run, atMillis int64) time.Time { return run.Started.Add(millis(atMillis)) }
 
 // faultWindows divides the load among the faults. Each window ends where the next begins, and the last one with the load.
 func faultWindows(run *results.Run) []window {
@@ -140,14 +141,11 @@ func faultWindows(run *results.Run) []window {
 	return windows
 }
 
-func compareOutage(log applicationLog, event string, w window, fault *results.Fault, gap string) outageComparison {
-	reported := time.Duration(fault.Gap[gap]) * time.Millisecond
+func compareOutage(log applicationLog, event string, w window, fault *results.Fault, clients string) outageComparison {
 	return outageComparison{
 		atBroker:    log.outage(event, fault.Broker, w),
 		atAnyBroker: log.outage(event, anyBroker, w),
-		shortest:    reported,
-		median:      reported,
-		longest:     reported,
+		reported:    fault.Ranges[clients],
 	}
 }
 
@@ -255,7 +253,12 @@ func faultTable(all []comparison, masters int) compare.Table {
 }
 
 func (o outageComparison) formatRange() string {
-	return fmt.Sprintf("%s (%s – %s)", seconds(o.median), seconds(o.shortest), seconds(o.longest))
+	r := o.reported
+	text := fmt.Sprintf("%s (%s – %s)", seconds(millis(r.MedianMillis)), seconds(millis(r.MinMillis)), seconds(millis(r.MaxMillis)))
+	if r.Open > 0 {
+		text += fmt.Sprintf(", %d not served again", r.Open)
+	}
+	return text
 }
 
 func markMiss(cell string, missed bool) string {

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -37,7 +38,7 @@ const (
 	shopTopic = "shop-orders"
 
 	// roundLength is the period of the faults in testdata/faults.yaml. Each round has a kill and a freeze.
-	roundLength = 141 * time.Second
+	roundLength = 129 * time.Second
 )
 
 // The topologies of the built-in profiles go-controller and go-2m-2s-async.
@@ -144,7 +145,11 @@ func (s setup) runCommand(t *testing.T, dir, data string) *exec.Cmd {
 
 	path := filepath.Join(dir, "profile.yaml")
 	harness.Must(t, os.WriteFile(path, []byte(profile), 0o600))
-	return exec.Command(harness.Program(t, "rmqbench"), append(args, "--profile", path)...)
+
+	// At this rate, the optimizing compiler of the driver's JVM would take more CPU time than it saves.
+	cmd := exec.Command(harness.Program(t, "rmqbench"), append(args, "--profile", path)...)
+	cmd.Env = append(os.Environ(), "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1")
+	return cmd
 }
 
 // awaitMasters waits until all masters of the run's cluster are registered, and returns the address of the name server.
@@ -196,20 +201,25 @@ func findNameServer(data string) (string, error) {
 	return "", fmt.Errorf("%s has no listenPort (%v)", files[0], err)
 }
 
+// serverJar matches the jars of the distribution that no application has. They would replace the client's log configuration.
+var serverJar = regexp.MustCompile(`/rocketmq-(broker|container|controller|namesrv|proxy|tiered-store|tools)-[^/]*$`)
+
 // compileShop compiles the application into dir, and returns its command without the arguments. It does not use harness.Java,
 // whose options change the client's timeouts.
 func compileShop(t *testing.T, dir string) *exec.Cmd {
 	java, err := javadist.Find(t.Context())
 	harness.Must(t, err)
 
-	jars, _ := filepath.Glob(filepath.Join(java.Home, "lib", "rocketmq-*.jar"))
+	jars, _ := filepath.Glob(filepath.Join(java.Home, "lib", "*.jar"))
+	classpath := strings.Join(slices.DeleteFunc(jars, serverJar.MatchString), ":")
+
 	javac := exec.Command(java.Java, "-XX:TieredStopAtLevel=1", "-m", "jdk.compiler/com.sun.tools.javac.Main", "-proc:none",
-		"-cp", strings.Join(jars, ":"), "-d", dir, "testdata/Shop.java")
+		"-cp", classpath, "-d", dir, "testdata/Shop.java")
 	if out, err := javac.CombinedOutput(); err != nil {
 		t.Fatalf("compiling the application: %v\n%s", err, out)
 	}
 
-	return exec.Command(java.Java, "-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home="+dir, "-cp", dir+":"+java.Classpath, "Shop")
+	return exec.Command(java.Java, "-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home="+dir, "-cp", dir+":"+classpath, "Shop")
 }
 
 // startShop starts the application, and waits until it has received an order.
