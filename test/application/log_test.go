@@ -4,6 +4,7 @@ package application
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +27,7 @@ type entry struct {
 	at     time.Time
 	event  string
 	broker string
+	called time.Time // of a send
 }
 
 // applicationLog is all that the application's operator knows. Its entries are in the order of time.
@@ -45,6 +47,13 @@ func parseLog(text string) (log applicationLog, _ error) {
 		}
 
 		e.at = time.UnixMilli(millis)
+		if _, call, isSend := strings.Cut(line, " called="); isSend {
+			if _, err := fmt.Sscan(call, &millis); err != nil {
+				return nil, fmt.Errorf("the application has logged %q: %w", line, err)
+			}
+			e.called = time.UnixMilli(millis)
+		}
+
 		log = append(log, e)
 	}
 
@@ -84,8 +93,39 @@ func (l applicationLog) outage(event, broker string, w window) (longest time.Dur
 	return max(longest, w.to.Sub(previous))
 }
 
+// failingTime returns the time from the call of the window's first failed send to the first acknowledgement of a send that was
+// called after the last one. It is 0 if no send failed.
+func (l applicationLog) failingTime(w window) time.Duration {
+	var calls []time.Time
+	for _, e := range l {
+		if e.event == failed && w.contains(e.at) {
+			calls = append(calls, e.called)
+		}
+	}
+	if len(calls) == 0 {
+		return 0
+	}
+
+	first := slices.MinFunc(calls, time.Time.Compare)
+	last := slices.MaxFunc(calls, time.Time.Compare)
+	for _, e := range l {
+		if e.event == sent && w.contains(e.at) && e.called.After(last) {
+			return e.at.Sub(first)
+		}
+	}
+
+	return w.to.Sub(first)
+}
+
 func TestOutageInLog(t *testing.T) {
-	log, err := parseLog("0 sent a\n1000 sent a\n2000 failed - timeout\n3000 sent b\n4000 received a\n7000 sent a\n9000 sent a\n")
+	log, err := parseLog(`0 sent a order-1 called=0
+1000 sent a order-2 called=900
+2000 failed - order-3 called=1500 timeout
+3000 sent b order-4 called=2900
+4000 received a order-2
+7000 sent a order-5 called=6900
+9000 sent a order-6 called=8900
+`)
 	harness.Must(t, err)
 
 	w := window{time.UnixMilli(500), time.UnixMilli(9000)}
@@ -105,5 +145,8 @@ func TestOutageInLog(t *testing.T) {
 
 	if n := log.count(failed, anyBroker, w); n != 1 {
 		t.Errorf("%d failed sends, want 1", n)
+	}
+	if got := log.failingTime(w); got != 1500*time.Millisecond {
+		t.Errorf("sends failed for %s, want 1.5s", got)
 	}
 }

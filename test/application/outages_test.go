@@ -76,16 +76,25 @@ func (c comparison) isWithinRange() bool {
 
 func (c comparison) failedOnlyInRun() bool { return c.failedInShop == 0 && c.failedInRun > 0 }
 
+func (c comparison) isNoticedWithinRange() bool {
+	return c.producer.rangeContains(c.producer.noticed) && c.consumer.rangeContains(c.consumer.noticed)
+}
+
 // outageComparison is the outage of the application's producer or consumer, beside the range of the run's.
 type outageComparison struct {
-	atBroker    time.Duration // at the broker of the fault, which is how the reports define an outage
-	atAnyBroker time.Duration // it is shorter if another master took over the load
+	// atBroker is the outage at the broker of the fault. It decides the test.
+	atBroker time.Duration
+	// noticed is the time in which sends failed, or in which nothing was delivered. It is shorter than atBroker if another master
+	// took over the load, and is only printed.
+	noticed time.Duration
 
 	reported results.OutageRange // zero if the run reports none
 }
 
-func (o outageComparison) isWithinRange() bool {
-	return o.atBroker >= millis(o.reported.MinMillis)-tolerance && o.atBroker <= millis(o.reported.MaxMillis)+tolerance
+func (o outageComparison) isWithinRange() bool { return o.rangeContains(o.atBroker) }
+
+func (o outageComparison) rangeContains(outage time.Duration) bool {
+	return outage >= millis(o.reported.MinMillis)-tolerance && outage <= millis(o.reported.MaxMillis)+tolerance
 }
 
 // compareFaults reads the directory of a set-up, and returns a comparison for each fault.
@@ -115,8 +124,16 @@ func compareFaults(t *testing.T, dir string) (all []comparison) {
 		all = append(all, comparison{
 			action:       fault.Action,
 			sinceRefresh: timeOf(run, fault.AtMillis).Sub(log.times(started, anyBroker)[0]) % routeRefresh,
-			producer:     compareOutage(log, sent, w, fault, results.Producers),
-			consumer:     compareOutage(log, received, w, fault, results.Consumers),
+			producer: outageComparison{
+				atBroker: log.outage(sent, fault.Broker, w),
+				noticed:  log.failingTime(w),
+				reported: fault.Ranges[results.Producers],
+			},
+			consumer: outageComparison{
+				atBroker: log.outage(received, fault.Broker, w),
+				noticed:  log.outage(received, anyBroker, w),
+				reported: fault.Ranges[results.Consumers],
+			},
 			failedInShop: log.count(failed, anyBroker, w),
 			failedInRun:  countFailedSends(record, w),
 		})
@@ -141,14 +158,6 @@ func faultWindows(run *results.Run) []window {
 	return windows
 }
 
-func compareOutage(log applicationLog, event string, w window, fault *results.Fault, clients string) outageComparison {
-	return outageComparison{
-		atBroker:    log.outage(event, fault.Broker, w),
-		atAnyBroker: log.outage(event, anyBroker, w),
-		reported:    fault.Ranges[clients],
-	}
-}
-
 // countFailedSends returns the run's send errors of all kinds, in the intervals that end within the window.
 func countFailedSends(record *results.Record, w window) (n int64) {
 	for _, point := range record.Points {
@@ -165,6 +174,7 @@ type summary struct {
 	producerWithin  int
 	consumerWithin  int
 	bothWithin      int
+	noticedWithin   int
 	noneFailed      int // the application had no failed send
 	failedOnlyInRun int
 }
@@ -184,6 +194,7 @@ func summarize(all []comparison) summary {
 		producerWithin:  count(func(c comparison) bool { return c.producer.isWithinRange() }),
 		consumerWithin:  count(func(c comparison) bool { return c.consumer.isWithinRange() }),
 		bothWithin:      count(comparison.isWithinRange),
+		noticedWithin:   count(comparison.isNoticedWithinRange),
 		noneFailed:      count(func(c comparison) bool { return c.failedInShop == 0 }),
 		failedOnlyInRun: count(comparison.failedOnlyInRun),
 	}
@@ -203,7 +214,7 @@ func (s summary) check(t *testing.T) {
 func printTables(bySetup [][]comparison) {
 	var all []comparison
 	summaries := compare.Table{{
-		"set-up", "faults", "producer within the range", "consumer within the range", "both",
+		"set-up", "faults", "producer within the range", "consumer within the range", "both", "both, as noticed",
 		"no failed send in the application", "… but in the run",
 	}}
 
@@ -221,7 +232,8 @@ func printTables(bySetup [][]comparison) {
 
 func (s summary) cells(title string) []string {
 	cells := []string{title}
-	for _, n := range []int{s.faults, s.producerWithin, s.consumerWithin, s.bothWithin, s.noneFailed, s.failedOnlyInRun} {
+	counts := []int{s.faults, s.producerWithin, s.consumerWithin, s.bothWithin, s.noticedWithin, s.noneFailed, s.failedOnlyInRun}
+	for _, n := range counts {
 		cells = append(cells, fmt.Sprint(n))
 	}
 	return cells
@@ -233,7 +245,7 @@ func faultTable(all []comparison, masters int) compare.Table {
 		"failed sends", "in the run",
 	}}
 	if masters > 1 {
-		table[0] = append(table[0], "producer / consumer, at any broker")
+		table[0] = append(table[0], "producer / consumer, as noticed")
 	}
 
 	for i, c := range all {
@@ -244,7 +256,8 @@ func faultTable(all []comparison, masters int) compare.Table {
 			fmt.Sprint(c.failedInShop), markMiss(fmt.Sprint(c.failedInRun), c.failedOnlyInRun()),
 		}
 		if masters > 1 {
-			row = append(row, seconds(c.producer.atAnyBroker)+" / "+seconds(c.consumer.atAnyBroker))
+			noticed := seconds(c.producer.noticed) + " / " + seconds(c.consumer.noticed)
+			row = append(row, markMiss(noticed, !c.isNoticedWithinRange()))
 		}
 		table = append(table, row)
 	}
@@ -254,7 +267,8 @@ func faultTable(all []comparison, masters int) compare.Table {
 
 func (o outageComparison) formatRange() string {
 	r := o.reported
-	text := fmt.Sprintf("%s (%s – %s)", seconds(millis(r.MedianMillis)), seconds(millis(r.MinMillis)), seconds(millis(r.MaxMillis)))
+	text := fmt.Sprintf("%s (%s – %s)",
+		seconds(millis(r.MedianMillis)), seconds(millis(r.MinMillis)), seconds(millis(r.MaxMillis)))
 	if r.Open > 0 {
 		text += fmt.Sprintf(", %d not served again", r.Open)
 	}
