@@ -114,3 +114,21 @@ func TestGCMonitorDoesNotAllocate(t *testing.T) {
 		t.Errorf("%+v", g)
 	}
 }
+
+func TestChildCountsAsGenerator(t *testing.T) {
+	t.Parallel()
+	if !hasProc {
+		t.Skip("processes are measured only on Linux")
+	}
+
+	// The parent process stands in for a child, because it runs for as long as this test.
+	u := NewSelf(&Child{PID: os.Getppid(), TakePauses: func() []time.Duration { return []time.Duration{time.Hour} }})
+	point := u.Sample(true)
+
+	if own := u.process.last.rss; point.RSSBytes <= own || u.Generator().RSSBytes != point.RSSBytes {
+		t.Errorf("%d bytes in all, %d of them in this process", point.RSSBytes, own)
+	}
+	if longest := u.Interference().GC.Longest; longest != time.Hour {
+		t.Errorf("the longest pause is %s", longest)
+	}
+}
