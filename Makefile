@@ -31,8 +31,8 @@ test-e2e: ## the programs and drivers from outside, and the slow tests of the pa
 	@$(GO) test -count 1 -p 3 -timeout 20m $(call tagged,e2e)
 
 # test-e2e runs each harm with only one driver and consumer mode.
-test-hostile: ## the verdicts and numbers behind a hostile proxy, for each harm, driver and consumer mode; ONLY=discard/wire-grpc selects, RMQBENCH=FILE tests another build
-	$(GO) test -tags e2e -count 1 -timeout 30m -run '^TestHostile/$(ONLY)' ./test/hostile -all -rmqbench '$(abspath $(RMQBENCH))'
+test-hostile: ## the verdicts and numbers behind a hostile proxy, for each harm, driver and consumer mode; needs Java; ONLY=discard/wire-grpc selects, RMQBENCH=FILE tests another build
+	$(GO) test -tags e2e -count 1 -timeout 120m -run '^TestHostile/$(ONLY)' ./test/hostile -all -rmqbench '$(abspath $(RMQBENCH))'
 
 # Java's clients have fixed timeouts, which expire if more tests run at once.
 test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients and tools, and docs/examples; needs Java and Python

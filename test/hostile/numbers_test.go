@@ -24,6 +24,9 @@ import (
 
 var drivers = []string{"wire", "client-go", "wire-grpc"}
 
+// javaDrivers run only with -all, because they need Java.
+var javaDrivers = []string{"client-java", "client-java-grpc"}
+
 // A measurement is a harm whose effect is known in numbers.
 type measurement struct {
 	name    string
@@ -51,7 +54,7 @@ func TestHostileNumbers(t *testing.T) {
 	t.Parallel()
 
 	for _, m := range measurements {
-		for _, driver := range drivers {
+		for _, driver := range slices.Concat(drivers, javaDrivers) {
 			if !*all && !slices.Contains(m.quick, driver) {
 				continue
 			}

@@ -39,12 +39,19 @@ var clients = []client{
 	{"wire", "push"}, {"wire", "pull"}, {"wire", "orderly"}, {"wire", "pop"}, {"wire", "broadcast"}, {"wire", "none"},
 	{"client-go", "push"}, {"client-go", "pull"}, {"client-go", "orderly"}, {"client-go", "broadcast"}, {"client-go", "none"},
 	{"wire-grpc", "push"}, {"wire-grpc", "pull"}, {"wire-grpc", "orderly"}, {"wire-grpc", "pop"}, {"wire-grpc", "none"},
+
+	// These need Java, so no scenario names them as its quick client.
+	{"client-java", "push"}, {"client-java", "pull"}, {"client-java", "orderly"}, {"client-java", "pop"},
+	{"client-java", "broadcast"}, {"client-java", "none"},
+	{"client-java-grpc", "push"}, {"client-java-grpc", "pull"}, {"client-java-grpc", "orderly"}, {"client-java-grpc", "pop"},
+	{"client-java-grpc", "none"},
 }
 
 // sample has each driver and each mode at least once.
 var sample = []client{
 	{"wire", "pop"}, {"wire", "none"}, {"client-go", "push"}, {"client-go", "broadcast"},
 	{"wire-grpc", "orderly"}, {"wire-grpc", "pull"}, {"wire-grpc", "push"},
+	{"client-java", "push"}, {"client-java-grpc", "push"},
 }
 
 // scenario is a harm, the workload that meets it, and what a user must be told.
@@ -334,6 +341,11 @@ type outcome struct {
 var exitCodes = map[string]int{"PASS": 0, "INCONCLUSIVE": 97, "INVALID": 98, "INCOMPLETE": 1, "FAIL": 99}
 
 func (s scenario) run(t *testing.T, c client) *outcome {
+	if c.usesJava() {
+		runningJVMs <- struct{}{}
+		defer func() { <-runningJVMs }()
+	}
+
 	w := newWorkload(c)
 	for _, adjust := range s.adjust {
 		adjust(w)

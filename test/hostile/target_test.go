@@ -9,6 +9,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,6 +42,7 @@ const (
 type client struct{ driver, mode string }
 
 func (c client) usesGRPC() bool     { return strings.HasSuffix(c.driver, "-grpc") }
+func (c client) usesJava() bool     { return strings.HasPrefix(c.driver, "client-java") }
 func (c client) hasConsumers() bool { return c.mode != "none" }
 
 // receivers returns how many consumers of the first group must receive each message.
@@ -148,6 +151,12 @@ func startTarget(t *testing.T, h harm, brokers int, withProxy bool) *target {
 // connect returns the flags with which a client reaches the target. Without admin rights, it creates the topic and the group.
 func (g *target) connect(c client, a access) []string {
 	flags := []string{"--driver", strings.TrimSuffix(c.driver, "-grpc")}
+	if c.usesJava() {
+		flags = append(flags, "--set", "java.warmUp=false")
+	}
+	if c.usesJava() && !c.usesGRPC() { // on a busy machine, a cold client does not get its first route within 3 s
+		flags = append(flags, "--set", "client.mqClientApiTimeout=60000")
+	}
 	if a != endpointOnly {
 		flags = append(flags, "--namesrv", g.nameServer)
 	}
@@ -230,6 +239,9 @@ func (g *target) writeFile(name string, content []byte) {
 // starting limits how many programs prepare their load at once. That takes most of their CPU time, and has short timeouts.
 var starting = make(chan struct{}, 4)
 
+// runningJVMs limits the runs with a Java client. A cold JVM that waits for a CPU exceeds the client's fixed timeouts.
+var runningJVMs = make(chan struct{}, 3*runtime.GOMAXPROCS(0))
+
 // rmqbench runs the program to its end, and returns its exit code and its standard output. The test's log gets all output.
 func (g *target) rmqbench(args ...string) (code int, stdout string) {
 	program := *otherBuild
@@ -241,7 +253,10 @@ func (g *target) rmqbench(args ...string) (code int, stdout string) {
 	cmd := exec.Command(program, args...)
 	cmd.Dir = g.dir
 	cmd.Stdout = output
-	cmd.Env = append(os.Environ(), "HOME="+g.dir) // client-go keeps the offsets of broadcast consumers there
+	cmd.Env = append(os.Environ(), harness.QuickClientJVM())
+	if slices.Contains(args, "client-go") { // it keeps the offsets of broadcast consumers there
+		cmd.Env = append(cmd.Env, "HOME="+g.dir)
+	}
 
 	ctx, exited := context.WithCancel(g.t.Context())
 	defer exited()

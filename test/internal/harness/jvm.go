@@ -29,6 +29,13 @@ var JavaSettings = map[string]string{
 // more than these tests gain from them.
 var QuickJVM = []string{"-XX:TieredStopAtLevel=1", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"}
 
+// QuickClientJVM returns the environment variable that makes the JVM of the driver client-java start fast. The cold client
+// also gets more time to connect, which it needs on a busy machine.
+func QuickClientJVM() string {
+	options := append(slices.Clone(QuickJVM), "-XX:+UseSerialGC", "-Dcom.rocketmq.remoting.client.connect.timeout=60000")
+	return "JAVA_TOOL_OPTIONS=" + strings.Join(options, " ")
+}
+
 // JVMOptions returns QuickJVM and the options for RocketMQ's JVMs.
 func JVMOptions(t testing.TB) []string {
 	t.Helper()
