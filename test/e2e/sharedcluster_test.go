@@ -155,12 +155,16 @@ func (s *shop) quickRun(args string, more ...string) *command {
 }
 
 // neighborRun is a run that joins the shop's group.
-type neighborRun struct{ args, consumer string }
+type neighborRun struct {
+	args, consumer string
+	env            []string
+}
 
 // checkApplication checks that the run stops, and that the application gets all its orders. state says whether the
 // application is up before the run, down until after it, or joins late.
 func (s *shop) checkApplication(state string, n neighborRun) {
 	run := s.quickRun(n.args, "--yes", "--duration", "3m", "--set", fmt.Sprintf("consumers={%s: {%s}}", s.group, n.consumer))
+	run.Env = append(run.Env, n.env...)
 	code := 1
 	reason := "allowSharedGroups=" + s.group
 	if state == "up" {
