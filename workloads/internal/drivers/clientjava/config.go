@@ -18,9 +18,10 @@ import (
 
 // The client options that this package reads. All others are settings of the Java client, which the adapter applies.
 const (
-	versionOption      = "version"
-	jarsOption         = "jars"
-	pollIntervalOption = "pollNameServerInterval"
+	versionOption       = "version"
+	jarsOption          = "jars"
+	pollIntervalOption  = "pollNameServerInterval"
+	listenerBatchOption = "consumeMessageBatchMaxSize"
 )
 
 // defaultPollInterval is how often both clients refresh their routes.
@@ -159,8 +160,18 @@ func (c *config) checkLimits(plan *workloads.Plan) error {
 		case !c.library.isGRPC() && group.Mode == workloads.Pull && group.Fail.Share > 0:
 			return i18n.Errorf("consumer group %s: Java's pull consumer cannot send a failed message back; "+
 				"leave out `fail`, or use `mode: push`", group.Name)
+		case group.Fail.Share > 0 && c.consumesInBatches():
+			return i18n.Errorf("consumer group %s: with client.%s, a failed message takes the rest of its batch with it; "+
+				"leave out `fail`, or that setting", group.Name, listenerBatchOption)
 		}
 	}
 
 	return nil
+}
+
+// consumesInBatches reports whether a listener may get several messages at once. After a failure, the client then repeats
+// messages that have not failed, and sends back some that the handler has never seen, even those of another application.
+func (c *config) consumesInBatches() bool {
+	size, err := strconv.Atoi(c.settings[listenerBatchOption])
+	return err == nil && size > 1
 }
