@@ -45,8 +45,8 @@ var importRules = []struct{ from, to string }{
 	// Drivers know the plan and their own protocol.
 	{"workloads/driver", "workloads"},
 	{"workloads/driver/wire", "workloads workloads/driver ~/drivers/rocketmq " + clientPackages},
-	{"~/drivers/clientjava", "workloads workloads/driver/... ~/drivers/rocketmq ~/drivers/grpcapi profiles/javadist profiles/target " +
-		"internal/dirlock internal/strictyaml refbroker " + clientPackages},
+	{"~/drivers/clientjava", "workloads workloads/driver/... ~/drivers/rocketmq ~/drivers/grpcapi " +
+		"profiles/javadist profiles/target internal/dirlock internal/strictyaml refbroker " + clientPackages},
 	{"~/drivers/*/...", "workloads workloads/driver ~/drivers/rocketmq ~/drivers/grpcapi ~/drivers/othersystem"},
 	{"~/drivers", "workloads/driver/... ~/drivers/... ~/usage profiles profiles/target internal/filter"},
 

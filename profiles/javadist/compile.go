@@ -37,7 +37,8 @@ func FindJDK(ctx context.Context, minMajor int) (*Distribution, error) {
 			return d, nil
 		}
 	}
-	return nil, i18n.Errorf("%s has no javac beside it; install a JDK, %d or newer, put it on PATH or set JAVA_HOME", d.Java, minMajor)
+	return nil, i18n.Errorf("%s has no javac beside it; install a JDK, %d or newer, put it on PATH or set JAVA_HOME",
+		d.Java, minMajor)
 }
 
 // Compile compiles the sources that match the patterns against jars, and returns the directory of the classes. The directory

@@ -235,7 +235,8 @@ func TestEachSendGetsOneResult(t *testing.T) {
 
 	var outcomes []driver.Outcome
 	j := newFakeJVM(t)
-	p := addProducer(j, driver.ProducerConfig{Done: func(_ *driver.Message, r driver.Result) { outcomes = append(outcomes, r.Outcome) }})
+	record := func(_ *driver.Message, r driver.Result) { outcomes = append(outcomes, r.Outcome) }
+	p := addProducer(j, driver.ProducerConfig{Done: record})
 
 	p.Send(new(driver.Message))
 	p.abandonSends(driver.Broken)

@@ -112,7 +112,9 @@ func (c *config) checkVersion() error {
 
 // unknownSettingError returns the error for a name that is not among the settings that a client has.
 func unknownSettingError(name, client string, known []string) error {
-	known = slices.DeleteFunc(append(known, versionOption, jarsOption), func(name string) bool { return reservedSettings[name] != "" })
+	known = slices.DeleteFunc(known, func(name string) bool { return reservedSettings[name] != "" })
+	known = append(known, versionOption, jarsOption)
+
 	if nearest := strictyaml.Nearest(name, known); nearest != "" {
 		return i18n.Errorf("client.%s: %s has no such setting; did you mean client.%s?", name, client, nearest)
 	}

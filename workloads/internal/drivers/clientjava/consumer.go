@@ -32,7 +32,12 @@ const (
 	verdictDeclined
 )
 
-var consumerKinds = [...]clientKind{driver.Push: kindPush, driver.Orderly: kindOrderly, driver.Pull: kindPull, driver.Pop: kindPop}
+var consumerKinds = [...]clientKind{
+	driver.Push:    kindPush,
+	driver.Orderly: kindOrderly,
+	driver.Pull:    kindPull,
+	driver.Pop:     kindPop,
+}
 
 // consumer is a consumer in the JVM. Its listener waits while a worker here calls the handler, so the client's own threads
 // and flow control decide how fast it consumes.

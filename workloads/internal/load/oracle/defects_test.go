@@ -140,7 +140,7 @@ var defects = []defect{
 		mutation: mutation.Mutation{
 			Package: inGenerator,
 			Func:    "producerInstance.handleResult",
-			Old:     "$at := $i.clock.Elapsed()",
+			Old:     "$at := $i.clock.Elapsed() - $r.Age",
 			New:     "§; if ACTIVE && $m.OneWay { $r.Outcome = driver.Acked }",
 			Context: []string{"$m *driver.Message, $r driver.Result"},
 		},

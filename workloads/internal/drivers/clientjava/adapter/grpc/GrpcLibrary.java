@@ -61,7 +61,8 @@ public final class GrpcLibrary implements Adapter.Library {
 
     /** Applies the settings of a client to its builder, and returns its configuration. */
     static ClientConfiguration configure(Object builder, ClientSpec spec) throws Exception {
-        ClientConfigurationBuilder configuration = ClientConfiguration.newBuilder().setEndpoints(spec.addresses).enableSsl(spec.useTls);
+        ClientConfigurationBuilder configuration = ClientConfiguration.newBuilder();
+        configuration.setEndpoints(spec.addresses).enableSsl(spec.useTls);
         if (!spec.accessKey.isEmpty()) {
             configuration.setCredentialProvider(new StaticSessionCredentialsProvider(spec.accessKey, spec.secretKey));
         }

@@ -54,8 +54,8 @@ final class GrpcProducer implements Adapter.Producer {
 
         Options options = new Options();
         ClientConfiguration configuration = GrpcLibrary.configure(options, spec);
-        producer = ObservedProducer.start(configuration, new HashSet<>(topics), options.maxAttempts, GrpcProducer::checkTransaction,
-            this::beginAttempt, this::failAttempt);
+        producer = ObservedProducer.start(configuration, new HashSet<>(topics), options.maxAttempts,
+            GrpcProducer::checkTransaction, this::beginAttempt, this::failAttempt);
     }
 
     @Override

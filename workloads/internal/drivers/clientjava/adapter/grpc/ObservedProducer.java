@@ -24,8 +24,8 @@ public final class ObservedProducer extends ProducerImpl {
     }
 
     /** Starts a producer, as ProducerBuilder.build does. Versions before 5.1 never call onFailure. */
-    public static Producer start(ClientConfiguration configuration, Set<String> topics, int maxAttempts, TransactionChecker checker,
-        Consumer<MessageId> onAttempt, BiConsumer<MessageId, Throwable> onFailure) {
+    public static Producer start(ClientConfiguration configuration, Set<String> topics, int maxAttempts,
+        TransactionChecker checker, Consumer<MessageId> onAttempt, BiConsumer<MessageId, Throwable> onFailure) {
         ObservedProducer producer = new ObservedProducer(configuration, topics, maxAttempts, checker);
         producer.addMessageInterceptor(new MessageInterceptor() {
             @Override

@@ -74,7 +74,8 @@ final class RemotingConsumer implements AutoCloseable {
         @SuppressWarnings("deprecation") // there is no other way to see the queues
         RebalanceImpl rebalance = push.getDefaultMQPushConsumerImpl().getRebalanceImpl();
         if (spec.kind == ClientSpec.Kind.POP) {
-            Map<?, ?> popped = (Map<?, ?>) RebalanceImpl.class.getMethod("getPopProcessQueueTable").invoke(rebalance); // since 5.0
+            // 4.9 lacks this method, and POP.
+            Map<?, ?> popped = (Map<?, ?>) RebalanceImpl.class.getMethod("getPopProcessQueueTable").invoke(rebalance);
             listener.announceReadyWhen(() -> !popped.isEmpty(), Listener.FIRST_FETCH_MILLIS);
         } else {
             listener.announceReadyWhen(() -> allocation.isOwned(rebalance.getProcessQueueTable().keySet()), 0);
