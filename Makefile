@@ -47,7 +47,7 @@ test-browser: ## the pages in headless Chromium, which must be on the PATH or na
 test-guides: ## the commands of the tutorial and the guides, as they are written; prints their output; needs Linux; ONLY=gate-in-ci selects
 	$(GO) test -tags guides -count 1 -timeout 60m -v -run 'TestGuides/$(ONLY)' ./test/guides
 
-test-kubernetes: ## deploy/ and --on kubernetes with real pods; needs Linux, root, micromamba and apt-get
+test-kubernetes: ## deploy/ and --on kubernetes with real pods; needs Linux, root, Java, micromamba and apt-get
 	@test "$$(uname)" = Linux || { echo "these tests start a kubelet, which needs Linux"; exit 1; }
 	$(GO) test -tags kubernetes -count 1 -timeout 40m -v ./test/kubernetes
 

@@ -21,6 +21,24 @@ EXPOSE 9876 10911 8081 9880
 HEALTHCHECK --interval=1s --timeout=12s --retries=10 CMD ["refbroker", "ready"]
 ENTRYPOINT ["refbroker", "dev"]
 
+# A dry run fetches a client's jars, verifies them, and compiles the adapter. The classes fit only this major version of Java.
+FROM maven:3.9.11-eclipse-temurin-17 AS clients
+COPY --from=build /image/usr/local/bin /usr/local/bin
+RUN export XDG_CACHE_HOME=/image/opt/cache && \
+    rmqbench run smoke.yaml --driver client-java --dry-run && \
+    rmqbench run smoke.yaml --driver client-java --dry-run --profile go-proxy --set protocol=grpc
+
+# The image for --driver client-java: see docs/guides/kubernetes.md. Add --target java to build it.
+# The user owns the cache, so that an image on top of this one can compile the adapter for other jars.
+FROM eclipse-temurin:17.0.16_8-jdk-noble AS java
+COPY --from=build /image/usr/local/bin /usr/local/bin
+COPY --from=clients --chown=65532:65532 /image/opt/cache /opt/cache
+ENV HOME=/tmp XDG_CACHE_HOME=/opt/cache
+USER 65532:65532
+WORKDIR /tmp
+ENTRYPOINT ["rmqbench"]
+
+# The last stage is the default target.
 FROM scratch
 COPY --from=build /image /
 ENV PATH=/usr/local/bin HOME=/tmp

@@ -28,3 +28,10 @@ jobs:
             --tag "ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME//[\/+]/-}" .
       - name: The image of refbroker dev becomes healthy
         run: docker compose -f deploy/compose.yaml up --build --wait
+      - name: The image with Java runs both clients without a network, on a read-only root
+        run: |
+          docker buildx build -f deploy/Dockerfile --target java --load --tag rmqbench-java .
+          for protocol in remoting grpc; do
+            docker run --rm --read-only --tmpfs /tmp:exec --network none rmqbench-java run smoke.yaml --driver client-java \
+              --profile go-proxy --set "protocol=$protocol" --set limits.lateness=5s
+          done

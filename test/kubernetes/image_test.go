@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing/fstest"
 )
@@ -31,47 +32,98 @@ type imageConfig struct {
 	Env, Entrypoint  []string
 }
 
-// buildImage does what Docker does with deploy/Dockerfile, with the host's Go and certificates in place of the build
-// stage's. That stage fills dir, where it says /image. An instruction that is not understood here is an error.
-func buildImage(dir string) (image, error) {
+// defaultTarget names the last stage of the Dockerfile.
+const defaultTarget = ""
+
+// buildImage does what Docker does with stages of deploy/Dockerfile, of which the last one is the image. The others run on the
+// host, with its Go, Maven and certificates, and fill dir/image where they say /image. An instruction that is not understood
+// here is an error.
+func buildImage(dir string, stages ...string) (image, error) {
 	text, err := os.ReadFile(filepath.Join(repository, "deploy/Dockerfile"))
 	if err != nil {
 		return image{}, err
 	}
 
-	im := image{}
-	final := false
+	target := stages[len(stages)-1]
+	b := builder{dir: dir, root: filepath.Join(dir, "root-"+target)}
+	stage := "none"
 	for line := range strings.Lines(strings.ReplaceAll(string(text), "\\\n", "")) {
 		instruction, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if instruction == "FROM" {
+			_, stage, _ = strings.Cut(rest, " AS ")
+		}
+
 		switch {
-		case instruction == "FROM":
-			final = rest == "scratch"
-		case !final && instruction == "RUN":
-			script := regexp.MustCompile(`--mount=\S+`).ReplaceAllString(rest, "")
-			cmd := exec.Command("sh", "-c", strings.ReplaceAll(script, " /image/", ` "$IMAGE"/`))
-			cmd.Dir = repository
-			cmd.Env = append(os.Environ(), "IMAGE="+dir, "TARGETARCH="+runtime.GOARCH)
-			_, err = output(cmd)
-		case !final || instruction == "" || instruction == "#":
-		case instruction == "COPY" && rest == "--from=build /image /":
-			im.files = os.DirFS(dir)
-		case instruction == "ENV":
-			im.config.Env = append(im.config.Env, strings.Fields(rest)...)
-		case instruction == "USER":
-			im.config.User = rest
-		case instruction == "WORKDIR":
-			im.config.WorkingDir = rest
-		case instruction == "ENTRYPOINT":
-			err = json.Unmarshal([]byte(rest), &im.config.Entrypoint)
-		default:
-			err = errors.New("this test cannot carry out the instruction")
+		case instruction == "" || instruction == "#":
+		case stage == target:
+			err = b.apply(instruction, rest)
+		case slices.Contains(stages, stage) && instruction == "RUN":
+			err = b.run(rest)
 		}
 		if err != nil {
 			return image{}, fmt.Errorf("deploy/Dockerfile: %s %s: %w", instruction, rest, err)
 		}
 	}
 
-	return im, nil
+	return image{files: os.DirFS(b.root), config: b.config}, nil
+}
+
+// builder collects the files of an image in root.
+type builder struct {
+	dir, root string
+	config    imageConfig
+}
+
+// run carries out a RUN instruction on the host, with the programs that earlier stages have built.
+func (b *builder) run(arguments string) error {
+	script := regexp.MustCompile(`--mount=\S+`).ReplaceAllString(arguments, "")
+	cmd := exec.Command("sh", "-c", strings.ReplaceAll(script, "/image/", `"$IMAGE"/`))
+	cmd.Dir = repository
+	cmd.Env = append(os.Environ(), "IMAGE="+filepath.Join(b.dir, "image"), "TARGETARCH="+runtime.GOARCH, "ROCKETMQ_HOME=",
+		"PATH="+filepath.Join(b.dir, "image/usr/local/bin")+":"+os.Getenv("PATH"))
+
+	_, err := output(cmd)
+	return err
+}
+
+// apply carries out an instruction of the image's own stage. Its files all belong to root.
+func (b *builder) apply(instruction, arguments string) error {
+	fields := strings.Fields(arguments)
+	switch {
+	case instruction == "FROM" && fields[0] == "scratch":
+	case instruction == "FROM" && strings.HasPrefix(fields[0], "eclipse-temurin:"):
+		return b.copyHostJDK()
+	case instruction == "COPY" && strings.HasPrefix(fields[0], "--from="):
+		from := fields[len(fields)-2]
+		to := fields[len(fields)-1]
+		return os.CopyFS(filepath.Join(b.root, to), os.DirFS(filepath.Join(b.dir, from)))
+	case instruction == "ENV":
+		b.config.Env = append(b.config.Env, fields...)
+	case instruction == "USER":
+		b.config.User = arguments
+	case instruction == "WORKDIR":
+		b.config.WorkingDir = arguments
+	case instruction == "ENTRYPOINT":
+		return json.Unmarshal([]byte(arguments), &b.config.Entrypoint)
+	default:
+		return errors.New("this test cannot carry out the instruction")
+	}
+
+	return nil
+}
+
+// copyHostJDK stands in for Temurin's image: the host's JDK, in the same place, with the system libraries that it loads.
+func (b *builder) copyHostJDK() error {
+	const home = "/opt/java/openjdk"
+	b.config.Env = append(b.config.Env, "JAVA_HOME="+home, "PATH="+home+"/bin:/usr/local/bin")
+
+	_, err := output(exec.Command("sh", "-ec", `
+		cd "${JAVA_HOME:-$(dirname "$(realpath "$(command -v javac)")")/..}"
+		mkdir -p "$1$2" "$1/tmp"
+		find -L bin conf lib release -type f -exec cp --dereference --parents -t "$1$2" {} +
+		ldd bin/java lib/server/libjvm.so | grep -v libjli | grep -o '[[:space:]]/[^ ]*' | sort -u |
+			xargs cp --dereference --parents -t "$1"`, "sh", b.root, home))
+	return err
 }
 
 // archive returns the image in the format of `docker save`.

@@ -58,7 +58,7 @@ func runTests(m *testing.M) error {
 	if err != nil {
 		return err
 	}
-	if built, err = buildImage(filepath.Join(dir, "image")); err != nil {
+	if built, err = buildImage(dir, "build", defaultTarget); err != nil {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
 
