@@ -19,6 +19,15 @@ import (
 // ErrNotCompiled is wrapped by the error of Compile if the compiler has rejected the sources.
 var ErrNotCompiled = i18n.Errorf("javac")
 
+// ErrNoJDK is wrapped by the errors of FindJDK.
+var ErrNoJDK error = noJDKError{exec.ErrNotFound}
+
+// noJDKError marks an error as ErrNoJDK, and keeps its text.
+type noJDKError struct{ error }
+
+func (e noJDKError) Unwrap() error      { return e.error }
+func (noJDKError) Is(target error) bool { return target == ErrNoJDK }
+
 // Process is a running JVM, which cannot outlive this process.
 type Process = proc.Process
 
@@ -26,7 +35,7 @@ type Process = proc.Process
 func FindJDK(ctx context.Context, minMajor int) (*Distribution, error) {
 	d := new(Distribution)
 	if err := d.locateJava(ctx, minMajor); err != nil {
-		return nil, err
+		return nil, noJDKError{err}
 	}
 
 	// The java of Java 8 is in the directory jre of its JDK.
@@ -37,8 +46,9 @@ func FindJDK(ctx context.Context, minMajor int) (*Distribution, error) {
 			return d, nil
 		}
 	}
-	return nil, i18n.Errorf("%s has no javac beside it; install a JDK, %d or newer, put it on PATH or set JAVA_HOME",
-		d.Java, minMajor)
+
+	err := i18n.Errorf("%s has no javac beside it; install a JDK, %d or newer, put it on PATH or set JAVA_HOME", d.Java, minMajor)
+	return nil, noJDKError{err}
 }
 
 // Compile compiles the sources that match the patterns against jars, and returns the directory of the classes. The directory

@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"io"
+	"io/fs"
 	"net"
 	"sync"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/access"
 	"rmqbench/workloads/internal/drivers"
@@ -149,7 +151,7 @@ func (r *run) executeForRemote(ctx context.Context, request fleet.Request) error
 		return err
 	}
 	if err := r.job.installClient(r.abortContext()); err != nil {
-		return err
+		return explainImage(err, r.job.driver.Name)
 	}
 	if err := r.createRecord(request.ID); err != nil {
 		return err
@@ -162,6 +164,20 @@ func (r *run) executeForRemote(ctx context.Context, request fleet.Request) error
 
 	r.conclude(nil) // the Remote adds the problem to the verdict, once it has explained it
 	return errors.Join(problem, r.writer.Save(r.record), r.writer.Close())
+}
+
+// explainImage rewords an error of installClient for a pod, in which the user can install nothing.
+func explainImage(err error, driver string) error {
+	_, lacksFiles := errors.AsType[*fs.PathError](err)
+
+	switch {
+	case errors.Is(err, javadist.ErrNoJDK):
+		return usage.Errorf("the image has no JDK, which the driver %s needs: "+
+			"build the image with `docker build -f deploy/Dockerfile --target java`, and name it with --image", driver)
+	case lacksFiles, errors.Is(err, javadist.ErrNoJava):
+		return usage.Errorf("the image lacks the client; docs/guides/kubernetes.md shows how to add its jars. The pod says: %w", err)
+	}
+	return err
 }
 
 // correctGuess replaces the driver and the protocol that the Remote has guessed with those that the endpoint needs.

@@ -77,6 +77,9 @@ func (r *run) execute(ctx context.Context) (*results.Record, error) {
 // measure opens the target, drives the load and closes the target. It fills in r.record as far as it gets.
 func (r *run) measure(ctx context.Context) (err error) {
 	r.announce()
+	if err := r.installOnGenerators(ctx); err != nil {
+		return err
+	}
 
 	target, err := session.Open(ctx, r.abortContext(), r.sessionConfig())
 	if err != nil {
@@ -110,6 +113,16 @@ func (r *run) measure(ctx context.Context) (err error) {
 	}
 
 	return r.measureLoad(ctx, target, clients)
+}
+
+// installOnGenerators does for the machines of a Fleet what Prepare has done for this one.
+func (r *run) installOnGenerators(ctx context.Context) error {
+	j := r.job
+	generators, hasFleet := j.Options.Generators.(*Fleet)
+	if !hasFleet || j.driver.Install == nil {
+		return nil
+	}
+	return generators.fleet.Install(ctx, j.fleetJob(j.Plan), j.client, r.observer.Note)
 }
 
 // measureLoad drives the run's own load, and keeps the measurement for the verdict.
@@ -153,7 +166,7 @@ func (r *run) generate(ctx context.Context, target *session.Session, l session.L
 
 	if generators, ok := r.job.Options.Generators.(*Fleet); ok {
 		defer r.endGenerators(generators.fleet)
-		assignment := fleet.Assignment{Job: r.job.fleetJob(l.Plan), Addresses: target.Addresses(), Scope: l.Scope}
+		assignment := fleet.Assignment{Job: r.job.fleetJob(l.Plan), Addresses: target.Addresses(), Scope: l.Scope, Cold: l.IsWarmUp}
 		if err := generators.fleet.Begin(ctx, assignment, r.log.writer); err != nil {
 			return nil, err
 		}
@@ -183,17 +196,19 @@ func (r *run) endGenerators(generators *fleet.Fleet) {
 func (r *run) sessionConfig() session.Config {
 	j, o := r.job, &r.job.Options
 	runID := session.NewRunID(r.record.Started, r.suffix)
+	_, hasFleet := o.Generators.(*Fleet)
 
 	return session.Config{
-		Plan:    j.Plan,
-		Profile: j.Profile,
-		Driver:  j.driver,
-		Access:  j.access,
-		Record:  r.record,
-		RunID:   runID,
-		Dir:     r.dir,
-		Note:    r.observer.Note,
-		Log:     r.log.Logger,
+		Plan:     j.Plan,
+		Profile:  j.Profile,
+		Driver:   j.driver,
+		Access:   j.access,
+		Record:   r.record,
+		RunID:    runID,
+		Dir:      r.dir,
+		HasFleet: hasFleet,
+		Note:     r.observer.Note,
+		Log:      r.log.Logger,
 		Started: session.StartedConfig{
 			Broker:  j.brokers.With(j.Plan),
 			Data:    o.Nodes.Data,

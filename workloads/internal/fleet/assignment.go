@@ -15,6 +15,7 @@ type Assignment struct {
 	Job       Job
 	Addresses []string // see driver.Options
 	Scope     load.Scope
+	Cold      bool // the load is not measured, so the clients need no warm-up
 }
 
 // share is an Assignment as one generator receives it.
@@ -44,6 +45,7 @@ func (f *Fleet) Begin(ctx context.Context, a Assignment, log io.Writer) error {
 		return err
 	}
 	job.Profile.AdminAccess = profiles.Access{} // generators send no admin requests
+	job.Profile.Java.Cold = job.Profile.Java.Cold || a.Cold
 
 	return load.CallAll(f.generators, func(i int, conn *rpc.Conn) error {
 		logMethod.Handle(conn, func(_ context.Context, line string) (rpc.None, error) {

@@ -88,6 +88,11 @@ type generator struct {
 }
 
 func (g *generator) handleCalls(conn *rpc.Conn) {
+	installMethod.Handle(conn, func(ctx context.Context, request installRequest) (installResponse, error) {
+		client, err := request.install(ctx, conn)
+		return installResponse{Client: client, End: runEndOf(err)}, nil
+	})
+
 	beginMethod.Handle(conn, func(_ context.Context, s share) (_ rpc.None, err error) {
 		g.endRun() // the coordinator may have stopped waiting for the previous run to end
 		g.mu.Lock()

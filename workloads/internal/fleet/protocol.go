@@ -100,7 +100,7 @@ type event struct {
 	End          *runEnd
 }
 
-// runEnd says how a run, or the wait for generators, has ended. It carries the error
+// runEnd says how a run, an installation or the wait for generators has ended. It carries the error
 // together with its class, because package rpc does not preserve the class.
 type runEnd struct {
 	Error i18n.Message

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/judge"
 	"rmqbench/workloads/internal/load/internal/accounting"
 	"rmqbench/workloads/internal/load/internal/failover"
 	"rmqbench/workloads/internal/load/internal/outage"
+	"rmqbench/workloads/internal/load/internal/probe"
 	"rmqbench/workloads/internal/load/internal/readback"
 )
 
@@ -109,12 +112,32 @@ func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) jud
 	}
 
 	total, _ := co.collector.ledger.Progress()
-	probed := co.newProbe(producerGroups).Run(ctx, co.collector.judge.CountBrokers(&state), total.Sent)
+	probed, err := co.runProbe(ctx, producerGroups, co.collector.judge.CountBrokers(&state), total.Sent)
 	state.Probe = probed.ByBroker
 	state.ProbeError = probed.LastError
 	if ctx.Err() != nil {
 		co.end.fail(describeInterruption(ctx, co.clock.Elapsed()))
 	}
+	if err != nil {
+		co.end.fail(i18n.Coded("probe.clientsFailed",
+			"the results of the load are kept, but the run could not check whether the brokers serve after it: %v", err))
+	}
 
 	return state
+}
+
+// runProbe returns an error instead of a result if the process of the probe's clients fails. That says nothing about the brokers.
+func (co *coordinator) runProbe(ctx context.Context, producerGroups []int, brokers int, sent int64) (probe.Result, error) {
+	process, hasProcess := co.cfg.Driver.(driver.Subprocess)
+	if hasProcess && co.generators.isRemote() { // a generator in this process would have started it
+		if err := process.Start(ctx); err != nil {
+			return probe.Result{}, err
+		}
+	}
+
+	result := co.newProbe(producerGroups).Run(ctx, brokers, sent)
+	if hasProcess && process.Status().Err != nil {
+		return probe.Result{}, process.Status().Err
+	}
+	return result, nil
 }

@@ -28,7 +28,11 @@ func (c *Clients) Close() {
 }
 
 // Connect returns the run's driver and an admin client, which the caller must close.
-func (s *Session) Connect() (*Clients, error) { return s.connect(s.cfg.driverOptions(s.Addresses())) }
+func (s *Session) Connect() (*Clients, error) {
+	options := s.cfg.driverOptions(s.Addresses())
+	options.Cold = options.Cold || s.cfg.HasFleet
+	return s.connect(options)
+}
 
 func (s *Session) connect(options driver.Options) (*Clients, error) {
 	admin, err := s.newAdmin(options)

@@ -40,6 +40,8 @@ type Config struct {
 	RunID string
 	// Dir is the directory of the run.
 	Dir string
+	// HasFleet says that other processes generate the load, so that the clients of this one are not measured.
+	HasFleet bool
 
 	// Started applies if the run starts the nodes, and External if it does not.
 	Started  StartedConfig

@@ -23,6 +23,7 @@ type Load struct {
 	Scope     load.Scope
 	Target    load.Target
 	Reporting load.Reporting
+	IsWarmUp  bool
 }
 
 // WarmsUp reports whether the nodes of a profile get load before the run. Only Java nodes do.
@@ -82,7 +83,7 @@ func (s *Session) warmUpLoad(index int, plan *workloads.Plan, clients *Clients) 
 	scope.RunID = fmt.Sprintf("%s-warm-up-%d", scope.RunID, index+1)
 	scope.Isolate = true
 	scope.Broker = nil
-	return Load{Plan: plan, Clients: clients, Scope: scope, Target: load.Target{Exits: s.exits.forward}}
+	return Load{Plan: plan, Clients: clients, Scope: scope, Target: load.Target{Exits: s.exits.forward}, IsWarmUp: true}
 }
 
 // loadUntilJITIdle runs a load until the compilers are idle. It returns false if the load ends first.
