@@ -84,7 +84,7 @@ func TestClientJavaRefusesBadInput(t *testing.T) {
 		{set: "client.pollNameServerIntervall=1000", want: "did you mean client.pollNameServerInterval?", code: 2},
 		{set: "client.sendLatencyFaultEnable=yes", want: "true | false", code: 2},
 	} {
-		run := rmqbench(t, "run", "--driver", "client-java", "--set", c.set)
+		run := rmqbench(t, "run", "--rate", "10/s", "--driver", "client-java", "--set", c.set)
 		run.Env = append(run.Env, harness.QuickClientJVM())
 		if c.env != "" {
 			run.Env = append(run.Env, c.env)
