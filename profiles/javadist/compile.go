@@ -17,7 +17,7 @@ import (
 )
 
 // ErrNotCompiled is wrapped by the error of Compile if the compiler has rejected the sources.
-var ErrNotCompiled = i18n.Errorf("javac")
+var ErrNotCompiled = i18n.Errorf("javac has failed")
 
 // ErrNoJDK is wrapped by the errors of FindJDK.
 var ErrNoJDK error = noJDKError{exec.ErrNotFound}
