@@ -159,12 +159,14 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 // generator's lateness.
 func (i *producerInstance) recordHandover(m *driver.Message, r *driver.Result) {
 	m.Called = m.Called.Add(r.Queued)
+	lateness := r.Queued
 	if isScheduled := m.Token == nil; isScheduled {
-		i.lane.RecordLateness(m.Phase, m.Lateness+r.Queued, m.Messages())
+		lateness += m.Lateness
+		i.lane.RecordLateness(m.Phase, lateness, m.Messages())
 	}
 
 	// The client's timeout runs on while its process does not, so such a failure says nothing about the target.
-	delay := max(r.Queued, r.Stalled)
+	delay := max(lateness, r.Stalled)
 	if r.Outcome.IsError() && 2*delay >= cmp.Or(i.spec.Timeout, driver.DefaultTimeout) {
 		i.records.process.fatalDelay.Store(int64(delay))
 	}
