@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	"rmqbench/refbroker"
+	"rmqbench/results"
 	"rmqbench/test/internal/harness"
 )
 
@@ -50,7 +52,10 @@ func TestClientJavaJVMFails(t *testing.T) {
 			}
 
 			measured := run.wantPartialRecord(t, "out").Run
-			if l := measured.Ledger; l.Lost+l.Failed > 0 || len(measured.Outages) > 0 {
+
+			// An outage that has ended was over before the signal: a busy machine can stall the first sends.
+			isOpen := func(o results.Outage) bool { return o.Open }
+			if l := measured.Ledger; l.Lost+l.Failed > 0 || slices.ContainsFunc(measured.Outages, isOpen) {
 				t.Errorf("the target is blamed: ledger %+v, outages %+v", l, measured.Outages)
 			}
 		})

@@ -27,7 +27,12 @@ func enablePop(ctx context.Context, o driver.Options, cfg *driver.ConsumerConfig
 	for _, topic := range cfg.Topics() {
 		// With a popShareQueueNum of 0, every member pops from all queues.
 		mode := protocol.MessageRequestMode{Topic: topic, ConsumerGroup: cfg.Group, Mode: "POP"}
-		for name, replicas := range inspector.BrokersOfTopic(ctx, o.Addresses, topic) {
+		brokers := inspector.BrokersOfTopic(ctx, o.Addresses, topic)
+		if len(brokers) == 0 {
+			return i18n.Errorf("route of topic %s: %w", topic, driver.ErrNoBroker)
+		}
+
+		for name, replicas := range brokers {
 			var err error
 			for id, address := range replicas {
 				request := &protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&mode)}
