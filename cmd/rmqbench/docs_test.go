@@ -45,12 +45,15 @@ func documented(t *testing.T, page string) (all [][]string) {
 
 var builtInWorkloads = sync.OnceValue(language.Library)
 
-// isRunnable reports whether a command runs a built-in workload and has no placeholders.
+// isRunnable reports whether a command runs a built-in workload, has no placeholders, and needs only Go.
 func isRunnable(args []string) bool {
 	if len(args) < 2 || !slices.Contains([]string{"run", "capacity", "compare"}, args[0]) {
 		return false
 	}
-	own := func(arg string) bool { return strings.ContainsAny(arg, "…$") || strings.HasSuffix(arg, ".yaml") }
+	own := func(arg string) bool {
+		needsJava := strings.Contains(arg, "client-java") // even its dry run needs a JDK and the jars
+		return strings.ContainsAny(arg, "…$") || strings.HasSuffix(arg, ".yaml") || needsJava
+	}
 	name := strings.TrimSuffix(filepath.Base(args[1]), ".yaml") + ".yaml"
 	return !slices.ContainsFunc(args[2:], own) &&
 		slices.ContainsFunc(builtInWorkloads(), func(e language.Entry) bool { return e.Name == name })

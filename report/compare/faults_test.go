@@ -136,7 +136,7 @@ func TestCompareClients(t *testing.T) {
 
 	text := strings.Join(strings.Fields(c.Summary(tty.Options{Width: 200}, "")), " ")
 	for _, want := range []string{
-		"Producers, median ↓ 8.10 s 8.20 s", "The outages of client-go are those of Apache's Go client.", "of wire are those of rmqbench's",
+		"Producers, median ↓ 8.10 s 8.20 s", "client-go are those of Apache's Go client.", "wire are those of rmqbench's own client",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)

@@ -170,7 +170,7 @@ func literal(n ast.Node) (string, bool) {
 
 // alike are names that are the same in every language, and keys.
 var alike = regexp.MustCompile(
-	`^(p\d+(\.\d+)?|GOMAXPROCS|Go|Kafka|ActiveMQ Classic|Artemis|Target|Driver|Version|default|page cache| \(A ` +
+	`^(p\d+(\.\d+)?|GOMAXPROCS|Go|Kafka|ActiveMQ Classic|Artemis|Target|Driver|Protocol|Version|default|page cache| \(A ` +
 		`again\)|<!-- [a-z ]+ -->\n)$`)
 
 func hasWords(s string) bool {

@@ -18,7 +18,8 @@ var libraryOverrides = map[string][]string{
 	"orderstream":        {"--set", "intensity=0.5"},
 	"backlog":            {"--set", "pile=2000/s"},
 	"steady":             {"--set", "intensity=0.1"},
-	"failover":           {"--set", "scale=0.4"}, // fault durations are not scaled
+	// Fault durations are not scaled. Many members would pass queues on while they rejoin, and so get messages twice.
+	"failover": {"--set", "scale=0.4", "--set", "clients=2"},
 }
 
 // unsupportedWorkloads need features that the default target lacks. The values are the expected errors.

@@ -268,6 +268,10 @@ phases:
 
 		slices.SortFunc(f.Missing, func(a, b results.Missing) int { return int(a.Offset - b.Offset) })
 
+		// The fake gives each message to whichever member asks first, so only the longest wait is determined.
+		members := f.Ranges[results.Consumers]
+		f.Ranges[results.Consumers] = results.OutageRange{Clients: members.Clients, Open: members.Open, MaxMillis: members.MaxMillis}
+
 		for _, p := range sink.points {
 			live = append(live, p.Events...)
 		}

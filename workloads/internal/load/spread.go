@@ -61,7 +61,8 @@ func describeSparseRanges(l *layout.Layout, faults []results.Fault) []i18n.Messa
 	}
 	if n := countStartTimes(faults, results.Consumers, l.MostMembers()); l.LeavesGaps(n) {
 		fewest = min(fewest, n)
-		advice = advice.And(i18n.Coded("advice.moreMembers", "give a consumer group `members: %d`, and its topic as many queues", enough))
+		more := i18n.Coded("advice.moreMembers", "give a consumer group `members: %d`, and its topic as many queues", enough)
+		advice = advice.And(more)
 	}
 	if advice.IsZero() {
 		return nil

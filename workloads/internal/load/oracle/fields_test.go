@@ -25,7 +25,8 @@ var exemptions = func() map[string]string {
 		}
 	}
 
-	add("it describes the set-up", "", "schema id tool workload profile driver client environment image calibration generators.host")
+	add("it describes the set-up", "",
+		"schema id tool workload profile driver client protocol environment image calibration generators.host")
 	const ofProcess = "it measures a process, and not messages"
 	add(ofProcess, "", "nodes")
 	add(ofProcess, "generator.", processUsage)

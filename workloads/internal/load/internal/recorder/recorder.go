@@ -297,8 +297,12 @@ func (r *Recorder) SetStart(at time.Time) {
 	}
 }
 
+// usualMarks is room for the marks of an ordinary round, to which the caller adds those of its members.
+const usualMarks = 16
+
 // TakeMarks returns the marks of the results since the last call.
-func (r *Recorder) TakeMarks() (marks []outage.Mark) {
+func (r *Recorder) TakeMarks() []outage.Mark {
+	marks := make([]outage.Mark, 0, usualMarks)
 	for _, s := range r.stripes {
 		s.mu.Lock()
 		marks = s.marks.Take(marks, s.brokers.nameOf)
