@@ -16,6 +16,8 @@ import (
 	"rmqbench/test/internal/harness"
 )
 
+// These tests are not parallel. A cold JVM takes both cores, and the Java brokers of other tests would miss their timeouts.
+
 // coldJavaClient has the flags of a run with the driver client-java, whose first requests may be slow.
 const coldJavaClient = "--driver client-java --set java.warmUp=false --set client.mqClientApiTimeout=60000"
 
@@ -39,8 +41,6 @@ func startJavaLoad(t *testing.T) (run *command, jvm int) {
 }
 
 func TestClientJavaJVMFails(t *testing.T) {
-	t.Parallel()
-
 	for cause, s := range map[string]syscall.Signal{"has ended": syscall.SIGKILL, "did not respond": syscall.SIGSTOP} {
 		t.Run(cause, func(t *testing.T) {
 			run, jvm := startJavaLoad(t)
@@ -64,8 +64,6 @@ func TestClientJavaJVMFails(t *testing.T) {
 
 // A stopped JVM cannot notice that its pipe has been closed.
 func TestClientJavaJVMEndsWithKilledRun(t *testing.T) {
-	t.Parallel()
-
 	run, jvm := startJavaLoad(t)
 	signal(t, jvm, syscall.SIGSTOP)
 	signal(t, run.Process.Pid, syscall.SIGKILL)
@@ -73,8 +71,6 @@ func TestClientJavaJVMEndsWithKilledRun(t *testing.T) {
 }
 
 func TestClientJavaRefusesBadInput(t *testing.T) {
-	t.Parallel()
-
 	damaged := filepath.Join(t.TempDir(), "client.jar")
 	harness.Must(t, os.WriteFile(damaged, []byte("text"), 0o600))
 
@@ -105,8 +101,6 @@ func TestClientJavaRefusesBadInput(t *testing.T) {
 
 // TestClientJavaLeavesForeignMessages checks that an application gets the orders that have reached a guarded member.
 func TestClientJavaLeavesForeignMessages(t *testing.T) {
-	t.Parallel()
-
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Broker: map[string]string{
 		"waitTimeMillsInSendQueue": "60000", "osPageCacheBusyTimeOutMills": "60000", // a busy machine must not cause rejections
 	}})

@@ -12,13 +12,13 @@ import (
 	"rmqbench/workloads/runner"
 )
 
+// These tests are not parallel. A cold JVM takes both cores, and the Java brokers of other tests would miss their timeouts.
+
 // quickJVMs makes the JVMs of a command cheap to start. A collector of the user's choice replaces the driver's.
 var quickJVMs = "JAVA_TOOL_OPTIONS=-XX:+UseSerialGC " + strings.Join(harness.QuickJVM, " ")
 
 // A JVM that dies takes the deliveries of its consumers with it, and they must not count as lost.
 func TestLostJVMOfGenerator(t *testing.T) {
-	t.Parallel()
-
 	c := distributed(t, "run", "smoke.yaml", "--driver", "client-java", "--set", "java.warmUp=false",
 		"--set", "intensity=0.05", "--set", "phases.rush.duration=5m")
 	c.Env = append(c.Env, quickJVMs)
@@ -49,8 +49,6 @@ func TestLostJVMOfGenerator(t *testing.T) {
 }
 
 func TestGeneratorWithoutJDK(t *testing.T) {
-	t.Parallel()
-
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{})
 	harness.Must(t, err)
 	t.Cleanup(func() { harness.Must(t, cluster.Stop()) })
@@ -71,8 +69,6 @@ func TestGeneratorWithoutJDK(t *testing.T) {
 
 // The pods of the fake cluster have no programs on their PATH, like those of the default image.
 func TestImageWithoutJDK(t *testing.T) {
-	t.Parallel()
-
 	c := new(fakeCluster).command(t, "run", "smoke.yaml", "--driver", "client-java", "--namesrv", "127.0.0.1:1")
 	c.Env = append(c.Env, "JAVA_HOME=")
 	c.start(t)
