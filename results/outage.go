@@ -78,6 +78,12 @@ func (o Outage) Overlaps(other Outage) bool {
 	return o.Clients == other.Clients && o.AtMillis < other.EndMillis() && other.AtMillis < o.EndMillis()
 }
 
+// Contains reports whether another outage of the same broker and clients begins after o, and ends no later.
+func (o Outage) Contains(other Outage) bool {
+	endsWithin := other.EndMillis() <= o.EndMillis() && (o.Open || !other.Open)
+	return o.Clients == other.Clients && o.Broker == other.Broker && o.AtMillis < other.AtMillis && endsWithin
+}
+
 // ProlongTo makes a broker's outage at least as long as the outage of a single client, if the two overlap.
 func (o *Outage) ProlongTo(client Outage) {
 	if !o.Overlaps(client) {

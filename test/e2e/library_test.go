@@ -19,7 +19,7 @@ var libraryOverrides = map[string][]string{
 	"backlog":            {"--set", "pile=2000/s"},
 	"steady":             {"--set", "intensity=0.1"},
 	// Fault durations are not scaled. Many members would pass queues on while they rejoin, and so get messages twice.
-	"failover": {"--set", "scale=0.4", "--set", "clients=2"},
+	"failover": {"--set", "scale=0.4", "--set", "length=126s", "--set", "clients=2"},
 }
 
 // unsupportedWorkloads need features that the default target lacks. The values are the expected errors.

@@ -20,7 +20,7 @@
 #   --set 'thresholds.1=kill.server <= 5s' --set 'thresholds.2=kill.client <= 35s'
 #
 # More faults, other faults, another victim:
-#   --set length=21m                               ten of each kind
+#   --set length=23m                               ten of each kind
 #   --set stop=63s --set freeze=127s --set round=190s --set length=190s
 #                                                  more time between faults: Java's replicas need it to be in sync again
 #   --set 'phases.faults.events.0.fault={partition: master of broker-a, for: 12s}'
@@ -32,7 +32,7 @@
 #     --set stop=63s --set freeze=127s --set round=190s --set length=570s
 name: failover
 description: "the master is killed, stopped and frozen under load: who has to wait, how long, and why?"
-vars: {rate: 200/s, clients: 15, victim: master of broker-a, length: 126s, stop: 43s, freeze: 85s, round: 126s}
+vars: {rate: 200/s, clients: 15, victim: master of broker-a, length: 138s, stop: 43s, freeze: 85s, round: 138s}
 topics: {orders: {queues: "${clients}"}}
 producers:
   shop: {topic: orders, count: "${clients}", size: 512B}

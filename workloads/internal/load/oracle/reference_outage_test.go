@@ -242,7 +242,11 @@ func (r *reference) checkOutages() {
 	ofProducers := r.outages
 	r.checkConsumerOutages()
 	for _, s := range ofProducers {
-		r.checkProducerOutage(s)
+		if r.isPartOfProlonged(s) {
+			r.outages = where(r.outages, func(other *silence) bool { return other != s })
+		} else {
+			r.checkProducerOutage(s)
+		}
 	}
 
 	for _, s := range r.outages {

@@ -72,7 +72,8 @@ func (r *reference) producerBounds(sends []*message, e event) (b outageBounds) {
 		return b
 	}
 
-	b.isCounted = some(sends, func(m *message) bool { return !hasFailed(m) && span{onset.from + tick, onset.to - 2*sec}.has(m.done) })
+	reported := span{onset.from + tick, onset.to - 2*sec}
+	b.isCounted = some(sends, func(m *message) bool { return !hasFailed(m) && reported.has(m.done) })
 	for i, first := range sends {
 		if !hasFailed(first) || !onset.has(first.called) {
 			continue
@@ -93,7 +94,9 @@ func (r *reference) producerBounds(sends []*message, e event) (b outageBounds) {
 // brokers may serve it in between, if it has used that broker before.
 func lastOfSeries(sends []*message, i int, broker string) *message {
 	last := sends[i]
-	hasUsedBroker := some(sends[:i], func(m *message) bool { return !hasFailed(m) && m.broker == broker && m.done < last.called-sec })
+	hasUsedBroker := some(sends[:i], func(m *message) bool {
+		return !hasFailed(m) && m.broker == broker && m.done < last.called-sec
+	})
 
 	for _, m := range sends[i+1:] {
 		switch {
@@ -184,7 +187,8 @@ func checkRange(n node, all []outageBounds, isMeasured bool) {
 
 	counted := count(all, func(b outageBounds) bool { return b.isCounted })
 	clients := n.within("clients", counted, len(all))
-	open := n.within("open", count(all, func(b outageBounds) bool { return b.isOpen }), count(all, func(b outageBounds) bool { return b.mayBeOpen }))
+	certainlyOpen := count(all, func(b outageBounds) bool { return b.isOpen })
+	open := n.within("open", certainlyOpen, count(all, func(b outageBounds) bool { return b.mayBeOpen }))
 	if clients == 0 || clients > len(all) {
 		return
 	}
@@ -219,6 +223,17 @@ func (r *reference) faultRange(clients string) node {
 // isProlonged reports whether an outage has the length of the longest outage of a client.
 func (r *reference) isProlonged(outage node) bool {
 	return outage.values["fault"] != nil && outage.count("millis") == r.faultRange(outage.text("clients")).count("maxMillis")
+}
+
+// isPartOfProlonged reports whether the run has left out an outage for producers because a prolonged outage contains it.
+func (r *reference) isPartOfProlonged(s *silence) bool {
+	contains := func(n node) bool {
+		extent := r.extentOf(n)
+		isAlike := n.text("clients") == s.clients && n.text("broker") == s.broker
+		return isAlike && r.isProlonged(n) && extent.from < r.start+s.start && r.start+s.end <= extent.to
+	}
+	isListed := r.run.element("outages", s.clients, s.broker, int(s.start/ms)).exists()
+	return !isListed && some(r.run.list("outages"), contains)
 }
 
 // mayBeOpenForClient reports whether an outage may be open because a single client was not served again.

@@ -185,27 +185,43 @@ func addRange(run *results.Run, f *results.Fault, r *outage.Range) *results.Outa
 	}
 
 	overlaps := func(o results.Outage) bool { return run.FaultOf(o) == f && o.Overlaps(r.Longest) }
-	if o := run.WorstOutage(overlaps); o != nil {
-		before := *o
-		o.ProlongTo(r.Longest)
-		updateTotals(run, before, *o)
+	if worst := run.WorstOutage(overlaps); worst != nil {
+		isOfSameBroker := func(o results.Outage) bool { return overlaps(o) && o.Broker == worst.Broker }
+		prolongOutage(run, slices.IndexFunc(run.Outages, isOfSameBroker), r.Longest)
 	}
 	return &r.Longest
 }
 
-// updateTotals adds to the totals of a run by how much an outage was prolonged.
-func updateTotals(run *results.Run, before, after results.Outage) {
+// prolongOutage prolongs the outage with an index to that of a client. While few clients are served, the broker may seem to
+// fail again and again. Those outages become a part of the prolonged one, unless they have a cause or a loss of their own.
+func prolongOutage(run *results.Run, index int, client results.Outage) {
+	prolonged := run.Outages[index]
+	countOutage(run, prolonged, -1)
+	prolonged.ProlongTo(client)
+	countOutage(run, prolonged, 1)
+	run.Outages[index] = prolonged
+
+	run.Outages = slices.DeleteFunc(run.Outages, func(o results.Outage) bool {
+		hasOwnLoss := o.Fault == nil && o.Missing != nil && *o.Missing > 0
+		hasOwnCause := o.Fault != nil && *o.Fault != *prolonged.Fault
+		isPart := prolonged.Contains(o) && !hasOwnLoss && !hasOwnCause && !o.Unrecovered
+		if isPart {
+			countOutage(run, o, -1)
+		}
+		return isPart
+	})
+}
+
+// countOutage adds an outage to the totals of a run (1) or removes it (-1), unless it has ended in the warm-up. An outage that
+// is removed must be a part of one that is added.
+func countOutage(run *results.Run, o results.Outage, change int64) {
 	first := slices.IndexFunc(run.Phases, func(p results.Phase) bool { return !p.Warmup })
-	if first < 0 || after.EndMillis() <= run.Phases[first].StartMillis {
+	if first < 0 || o.EndMillis() <= run.Phases[first].StartMillis {
 		return
 	}
 
-	added := results.OutageTotals{MaxMillis: after.Millis, TotalMillis: after.Millis - before.Millis, Open: after.Open}
-	if before.EndMillis() <= run.Phases[first].StartMillis { // so far, it has counted as a part of the warm-up
-		added.Count = 1
-		added.TotalMillis = after.Millis
-	}
-	run.OutageTotals[after.Clients] = run.OutageTotals[after.Clients].Plus(added)
+	counted := results.OutageTotals{Count: change, MaxMillis: o.Millis, TotalMillis: change * o.Millis, Open: o.Open}
+	run.OutageTotals[o.Clients] = run.OutageTotals[o.Clients].Plus(counted)
 }
 
 func addClientStep(f *results.Fault, name string, atMillis int64, o *results.Outage) {

@@ -14,6 +14,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/load/internal/outage"
 )
 
 const ms = time.Millisecond
@@ -335,5 +336,29 @@ func TestFrozenBrokerKeepsReadersWaiting(t *testing.T) {
 		if gap, _ := s.newConsumers.mainGap(3*time.Second, never); gap.length() < thaw {
 			t.Errorf("the read comes first: %t: a new consumer waits %s, want %s", readComesFirst, gap.length(), thaw)
 		}
+	}
+}
+
+// While few clients are served, a broker may seem to fail again and again. That is one outage, until the last client is served.
+func TestLastClientProlongsTheOutage(t *testing.T) {
+	t.Parallel()
+
+	at := func(from, to int64) results.Outage {
+		return results.Outage{Clients: results.Producers, Broker: "a", AtMillis: from, Millis: to - from}
+	}
+	run := &results.Run{
+		Phases:       []results.Phase{{}},
+		Faults:       []results.Fault{{Action: "kill", AtMillis: 1000, Gap: map[string]int64{}}},
+		Outages:      []results.Outage{at(1000, 1200), at(1500, 2500), at(20_000, 20_100), at(50_000, 52_000)},
+		OutageTotals: map[string]results.OutageTotals{results.Producers: {Count: 4, MaxMillis: 2000, TotalMillis: 3300}},
+	}
+
+	r := outage.Range{FaultMillis: 1000, Longest: at(1000, 31_000)}
+	r.OutageRange = results.OutageRange{Clients: 2, MinMillis: 200, MedianMillis: 30_000, MaxMillis: 30_000}
+	Attribute(run, []outage.Range{r})
+
+	want := results.OutageTotals{Count: 2, MaxMillis: 30_000, TotalMillis: 32_000}
+	if got := run.OutageTotals[results.Producers]; got != want || len(run.Outages) != 2 || run.Outages[0].Millis != 30_000 {
+		t.Errorf("totals %+v, outages %+v", got, run.Outages)
 	}
 }

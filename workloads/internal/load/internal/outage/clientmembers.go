@@ -201,22 +201,21 @@ func (v *memberView) awaitPartner(o *clientOutage) {
 	}
 }
 
-// awaitsMembers reports whether a member has got nothing since a recent fault, although there are messages for its group. The
-// member may merely have lost its queues, so it is awaited for at most evidenceHorizon.
-func (d *Detector) awaitsMembers() bool {
+// awaitsMembers reports whether a member has got nothing since a fault, although there are messages for its group. The member
+// may merely have lost its queues, so it is awaited for at most evidenceHorizon.
+func (d *Detector) awaitsMembers(f *faultEffects) bool {
 	t := &d.clients
-	for _, f := range t.faultsDuring(span{t.now - evidenceHorizon, t.now}) {
-		// A member reports only once in servedInterval that it is being served.
-		silentSince := min(max(f.at+InFlight, t.now-2*servedInterval), f.onset.to)
 
-		for id := range f.members {
-			s := d.subscribers[id.Subscriber]
-			servedAt := t.memberServed[id]
-			isSilent := servedAt <= silentSince && t.now-servedAt < evidenceHorizon
-			hasDemand := t.now-max(d.lastAck, s.awaitedUntil) < minLimit
-			if isSilent && hasDemand && s.readyTime(span{t.now - minLimit, t.now}) > 0 {
-				return true
-			}
+	// A member reports only once in servedInterval that it is being served.
+	silentSince := min(max(f.at+InFlight, t.now-2*servedInterval), f.onset.to)
+
+	for id := range f.members {
+		s := d.subscribers[id.Subscriber]
+		servedAt := t.memberServed[id]
+		isSilent := servedAt <= silentSince && t.now-servedAt < evidenceHorizon
+		hasDemand := t.now-max(d.lastAck, s.awaitedUntil) < minLimit
+		if isSilent && hasDemand && s.readyTime(span{t.now - minLimit, t.now}) > 0 {
+			return true
 		}
 	}
 	return false

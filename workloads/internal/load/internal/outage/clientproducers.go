@@ -145,7 +145,7 @@ func (d *Detector) producerOutages(f *faultEffects) map[int]clientOutage {
 }
 
 // awaitsProducers reports whether a producer is still in a series that a fault has begun.
-func (t *clientTracker) awaitsProducers() bool {
+func (t *clientTracker) awaitsProducers(f *faultEffects) bool {
 	for _, series := range t.failures {
 		last := &series[len(series)-1]
 		patience := 2 * last.longestGap
@@ -153,7 +153,7 @@ func (t *clientTracker) awaitsProducers() bool {
 			patience = maxRequestGap
 		}
 
-		if t.now-last.updatedAt < patience && len(t.causesOf(span{last.From, last.To})) > 0 {
+		if t.now-last.updatedAt < patience && slices.Contains(t.causesOf(span{last.From, last.To}), f) {
 			return true
 		}
 	}

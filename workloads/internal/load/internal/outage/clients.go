@@ -63,7 +63,7 @@ type clientTracker struct {
 	failures     map[int][]failureSeries    // by producer: the latest series, in order
 	memberServed map[ClientID]time.Duration // when each member was last served
 	hasLeft      map[ClientID]bool
-	heldEvents   []results.LiveEvent // see Detector.AwaitLastClient
+	heldEnds     []*heldEnd
 }
 
 // AddClientMarks queues marks for Advance.
@@ -208,43 +208,80 @@ func newRange(f *faultEffects, clients string, outages []clientOutage) Range {
 
 // awaitsClients reports whether some of results.Producers or results.Consumers are still in the outage of a fault. Members
 // wait for the producers too.
-func (d *Detector) awaitsClients(clients string) bool {
-	return d.clients.awaitsProducers() || (clients == results.Consumers && d.awaitsMembers())
+func (d *Detector) awaitsClients(f *faultEffects, clients string) bool {
+	return d.clients.awaitsProducers(f) || (clients == results.Consumers && d.awaitsMembers(f))
+}
+
+// awaitsAnyClient is awaitsClients for all clients and the last fault.
+func (d *Detector) awaitsAnyClient() bool {
+	faults := d.clients.faults
+	return len(faults) > 0 && d.awaitsClients(faults[len(faults)-1], results.Consumers)
+}
+
+// heldEnd is the end of a broker's outage, which is not announced before the last client has recovered from its fault.
+type heldEnd struct {
+	outage results.Outage
+	fault  *faultEffects
+	// later has the events of the same broker and clients since. While few clients are served, the broker may seem to fail
+	// again and again, which is a part of the same outage.
+	later []results.LiveEvent
 }
 
 // AwaitLastClient takes the events of Advance or Finish, and returns those that are due. The end of a fault's outage is held
 // back until the last client is served again, and then has that client's duration.
 func (d *Detector) AwaitLastClient(events []results.LiveEvent) (due []results.LiveEvent) {
 	t := &d.clients
-	all := slices.Concat(t.heldEvents, events)
-	t.heldEvents = nil
-
-	for _, ev := range all {
-		o := *ev.Detail
-		causes := t.causesOf(span{fromMillis(o.AtMillis), fromMillis(o.EndMillis())})
-		switch {
-		case ev.Kind != results.LiveServed || len(causes) == 0:
+	for _, ev := range events {
+		if !t.holdBack(ev) {
 			due = append(due, ev)
-		case t.now != never && d.awaitsClients(o.Clients):
-			t.heldEvents = append(t.heldEvents, ev)
-		default:
-			due = append(due, d.lastClientEvent(o, causes[0]))
 		}
 	}
+
+	t.heldEnds = slices.DeleteFunc(t.heldEnds, func(held *heldEnd) bool {
+		isDue := t.now == never || !d.awaitsClients(held.fault, held.outage.Clients)
+		if isDue {
+			due = append(due, d.releaseEnd(held)...)
+		}
+		return isDue
+	})
 	return due
 }
 
-// lastClientEvent announces the end of a fault's outage or, if a client was not served again, that the outage lasts.
-func (d *Detector) lastClientEvent(o results.Outage, f *faultEffects) results.LiveEvent {
-	wasOpen := o.Open
-	for _, r := range d.rangesOf(f, false) {
-		o.ProlongTo(r.Longest)
+// holdBack keeps an event if it ends the outage of a fault, or follows such an end, and reports whether it did.
+func (t *clientTracker) holdBack(ev results.LiveEvent) bool {
+	o := *ev.Detail
+	var cause *faultEffects
+	if causes := t.causesOf(span{fromMillis(o.AtMillis), fromMillis(o.EndMillis())}); len(causes) > 0 {
+		cause = causes[0]
 	}
 
-	if o.Open && !wasOpen {
-		return o.BeginEvent()
+	for _, held := range t.heldEnds {
+		isOfNewFault := cause != nil && cause != held.fault
+		if held.outage.Clients == o.Clients && held.outage.Broker == o.Broker && !isOfNewFault {
+			held.later = append(held.later, ev)
+			return true
+		}
 	}
-	return o.EndEvent()
+
+	if ev.Kind != results.LiveServed || cause == nil {
+		return false
+	}
+	t.heldEnds = append(t.heldEnds, &heldEnd{outage: o, fault: cause})
+	return true
+}
+
+// releaseEnd returns the event that ends an outage, unless a client was not served again, and those of later outages.
+func (d *Detector) releaseEnd(held *heldEnd) (events []results.LiveEvent) {
+	o := held.outage
+	for _, r := range d.rangesOf(held.fault, false) {
+		o.ProlongTo(r.Longest)
+	}
+	if o.Open == held.outage.Open {
+		events = append(events, o.EndEvent())
+	}
+
+	isPart := func(ev results.LiveEvent) bool { return o.Contains(*ev.Detail) }
+	return append(events, slices.DeleteFunc(held.later, isPart)...)
 }
 
 func fromMillis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/results"
 	"rmqbench/workloads/driver"
 )
 
@@ -82,6 +83,30 @@ func TestOutageOfOneProducer(t *testing.T) {
 		if got := producerRange(tt.change, tt.stalls...); got != tt.want {
 			t.Errorf("%s: %s, want %s", name, got, tt.want)
 		}
+	}
+}
+
+func TestOutageIsAnnouncedOnce(t *testing.T) {
+	t.Parallel()
+
+	var d Detector
+	d.AddFault("a", 10*sec)
+	first := results.Outage{Clients: results.Producers, Broker: "a", AtMillis: 10_000, Millis: 500}
+	second := results.Outage{Clients: results.Producers, Broker: "a", AtMillis: 11_000, Millis: 200}
+
+	failures := ClientMark{Kind: SendsFailed, From: 10 * sec, Last: 12 * sec, To: 12 * sec, Open: true}
+	failures.Client.Subscriber = noSubscriber
+	d.AddClientMarks(failures)
+	d.Advance(12 * sec)
+	if due := d.AwaitLastClient([]results.LiveEvent{first.EndEvent(), second.BeginEvent(), second.EndEvent()}); len(due) > 0 {
+		t.Errorf("while a producer fails: %+v", due)
+	}
+
+	failures.close(ack{called: 13 * sec, at: 13 * sec})
+	d.AddClientMarks(failures)
+	d.Advance(14 * sec)
+	if due := d.AwaitLastClient(nil); len(due) != 1 || due[0].Outage != 3000 {
+		t.Errorf("after the last producer: %+v", due)
 	}
 }
 

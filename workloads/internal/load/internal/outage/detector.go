@@ -161,7 +161,7 @@ func (d *Detector) appendEvent(
 // IsOngoing reports whether the last call of Advance found an outage in which clients still waited shortly before now, or
 // a single client that has not recovered from a fault.
 func (d *Detector) IsOngoing(now time.Duration) bool {
-	return d.totals != nil && (now-d.ongoingUntil <= maxRequestGap || d.awaitsClients(results.Consumers))
+	return d.totals != nil && (now-d.ongoingUntil <= maxRequestGap || d.awaitsAnyClient())
 }
 
 // Finish replays the remaining marks, and returns the last events, Run.Outages and Run.OutageTotals. The totals have an
