@@ -18,8 +18,8 @@ import (
 
 // These tests are not parallel. A cold JVM takes both cores, and the Java brokers of other tests would miss their timeouts.
 
-// coldJavaClient has the flags of a run with the driver client-java, whose first requests may be slow.
-const coldJavaClient = "--driver client-java --set java.warmUp=false --set client.mqClientApiTimeout=60000"
+// coldJavaClient has the flags of a run with the driver client-java, without the warm-up.
+const coldJavaClient = "--driver client-java --set java.warmUp=false"
 
 // startJavaLoad starts a long run with the driver client-java, and returns it with its JVM once the load is running.
 func startJavaLoad(t *testing.T) (run *command, jvm int) {

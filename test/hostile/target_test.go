@@ -154,9 +154,6 @@ func (g *target) connect(c client, a access) []string {
 	if c.usesJava() {
 		flags = append(flags, "--set", "java.warmUp=false")
 	}
-	if c.usesJava() && !c.usesGRPC() { // on a busy machine, a cold client does not get its first route within 3 s
-		flags = append(flags, "--set", "client.mqClientApiTimeout=60000")
-	}
 	if a != endpointOnly {
 		flags = append(flags, "--namesrv", g.nameServer)
 	}

@@ -16,6 +16,9 @@ import (
 // A JVM is several times slower until its JIT compilers have compiled the client. The warm-up therefore sends and consumes
 // until the compilers are idle. It uses a broker inside this process, so that the target gets no load that the workload does
 // not describe.
+//
+// A JVM that is to stay cold still sends a few messages to that broker. Loading the client's classes can take longer than the
+// client's timeouts on a busy machine, and the first requests to the target would then fail.
 const (
 	warmUpName     = "warm-up" // of the topic, the groups and the clients
 	warmUpInFlight = 8
@@ -29,10 +32,13 @@ const (
 	jitIdleSamples    = 2   // consecutive samples that must find the compilers idle
 )
 
+// warmUpTimeouts lets the first requests of a cold JVM take their time. Each client takes the settings that it has.
+var warmUpTimeouts = map[string]string{"mqClientApiTimeout": "60000", "sendMsgTimeout": "60000", "requestTimeout": "60s"}
+
 // Start implements driver.Subprocess.
 func (d *subprocess) Start(ctx context.Context) error {
 	running, err := d.runningJVM(ctx)
-	if err != nil || d.options.Cold {
+	if err != nil {
 		return err
 	}
 
@@ -46,9 +52,10 @@ func (d *subprocess) Start(ctx context.Context) error {
 		return i18n.Errorf("warming up the JVM of the driver %s: %w", Name, err)
 	}
 
-	if took := time.Since(began).Round(time.Second); isWarm {
+	switch took := time.Since(began).Round(time.Second); {
+	case isWarm:
 		d.options.Log.Info("the JVM of the clients is warm", "after", took)
-	} else {
+	case !d.options.Cold:
 		d.options.Log.Warn("the JIT compilers of the clients' JVM were still busy at the end of its warm-up", "after", took)
 	}
 	return nil
@@ -68,6 +75,7 @@ func (d *subprocess) warmUp(ctx context.Context, running *jvm) (isWarm bool, err
 	}
 
 	c := &clients{jvm: running, target: d.connection(), nameOf: func(name string) string { return name }}
+	c.settings = warmUpTimeouts
 	c.target.addresses = cluster.NameServer()
 	if running.isGRPC() {
 		c.target.addresses = cluster.Proxy()
@@ -86,10 +94,11 @@ func (d *subprocess) warmUp(ctx context.Context, running *jvm) (isWarm bool, err
 	}
 	defer func() { err = errors.Join(err, closeWarmUpClient(member)) }()
 
-	return c.sendUntilWarm(ctx)
+	return c.sendUntilWarm(ctx, d.options.Cold)
 }
 
-func (c *clients) sendUntilWarm(ctx context.Context) (isWarm bool, err error) {
+// sendUntilWarm sends until the compilers are idle or, if the JVM stays cold, until the first send has been acknowledged.
+func (c *clients) sendUntilWarm(ctx context.Context, staysCold bool) (isWarm bool, err error) {
 	free := make(chan *driver.Message, warmUpInFlight)
 	for range warmUpInFlight {
 		free <- &driver.Message{Topic: warmUpName, Tag: "tag", Key: "key", Queue: -1, Body: make([]byte, warmUpBodySize)}
@@ -120,6 +129,9 @@ func (c *clients) sendUntilWarm(ctx context.Context) (isWarm bool, err error) {
 	for {
 		select {
 		case m := <-free:
+			if staysCold && acked.Load() > 0 {
+				return false, nil
+			}
 			sender.Send(m)
 		case <-samples.C:
 			if compilers.areIdle(c.jvm.compileTime()) && acked.Load() >= minWarmUpSends {
