@@ -79,8 +79,8 @@ func (l applicationLog) count(event, broker string, w window) (n int64) {
 	return n
 }
 
-// outage returns the longest time within the window in which an event did not happen at a broker. For the event sent that is
-// the producer's outage, and for the event received the consumer's.
+// outage returns the longest time within the window in which an event did not happen at a broker. For the event received and
+// anyBroker, that is the consumer's outage.
 func (l applicationLog) outage(event, broker string, w window) (longest time.Duration) {
 	previous := w.from
 	for _, at := range l.times(event, broker) {
@@ -94,7 +94,7 @@ func (l applicationLog) outage(event, broker string, w window) (longest time.Dur
 }
 
 // failingTime returns the time from the call of the window's first failed send to the first acknowledgement of a send that was
-// called after the last one. It is 0 if no send failed.
+// called after the last one. That is the producer's outage. It is 0 if no send failed.
 func (l applicationLog) failingTime(w window) time.Duration {
 	var calls []time.Time
 	for _, e := range l {

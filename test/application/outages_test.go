@@ -76,25 +76,19 @@ func (c comparison) isWithinRange() bool {
 
 func (c comparison) failedOnlyInRun() bool { return c.failedInShop == 0 && c.failedInRun > 0 }
 
-func (c comparison) isNoticedWithinRange() bool {
-	return c.producer.rangeContains(c.producer.noticed) && c.consumer.rangeContains(c.consumer.noticed)
-}
-
 // outageComparison is the outage of the application's producer or consumer, beside the range of the run's.
 type outageComparison struct {
-	// atBroker is the outage at the broker of the fault. It decides the test.
+	// outage is the time in which sends failed, or in which nothing was delivered.
+	outage time.Duration
+	// atBroker is the time in which the application did not use the broker of the fault. It is only printed, because the
+	// application is not out while another master takes the load.
 	atBroker time.Duration
-	// noticed is the time in which sends failed, or in which nothing was delivered. It is shorter than atBroker if another master
-	// took over the load, and is only printed.
-	noticed time.Duration
 
 	reported results.OutageRange // zero if the run reports none
 }
 
-func (o outageComparison) isWithinRange() bool { return o.rangeContains(o.atBroker) }
-
-func (o outageComparison) rangeContains(outage time.Duration) bool {
-	return outage >= millis(o.reported.MinMillis)-tolerance && outage <= millis(o.reported.MaxMillis)+tolerance
+func (o outageComparison) isWithinRange() bool {
+	return o.outage >= millis(o.reported.MinMillis)-tolerance && o.outage <= millis(o.reported.MaxMillis)+tolerance
 }
 
 // compareFaults reads the directory of a set-up, and returns a comparison for each fault.
@@ -126,12 +120,12 @@ func compareFaults(t *testing.T, dir string) (all []comparison) {
 			sinceRefresh: timeOf(run, fault.AtMillis).Sub(log.times(started, anyBroker)[0]) % routeRefresh,
 			producer: outageComparison{
 				atBroker: log.outage(sent, fault.Broker, w),
-				noticed:  log.failingTime(w),
+				outage:   log.failingTime(w),
 				reported: fault.Ranges[results.Producers],
 			},
 			consumer: outageComparison{
 				atBroker: log.outage(received, fault.Broker, w),
-				noticed:  log.outage(received, anyBroker, w),
+				outage:   log.outage(received, anyBroker, w),
 				reported: fault.Ranges[results.Consumers],
 			},
 			failedInShop: log.count(failed, anyBroker, w),
@@ -174,7 +168,6 @@ type summary struct {
 	producerWithin  int
 	consumerWithin  int
 	bothWithin      int
-	noticedWithin   int
 	noneFailed      int // the application had no failed send
 	failedOnlyInRun int
 }
@@ -194,7 +187,6 @@ func summarize(all []comparison) summary {
 		producerWithin:  count(func(c comparison) bool { return c.producer.isWithinRange() }),
 		consumerWithin:  count(func(c comparison) bool { return c.consumer.isWithinRange() }),
 		bothWithin:      count(comparison.isWithinRange),
-		noticedWithin:   count(comparison.isNoticedWithinRange),
 		noneFailed:      count(func(c comparison) bool { return c.failedInShop == 0 }),
 		failedOnlyInRun: count(comparison.failedOnlyInRun),
 	}
@@ -214,7 +206,7 @@ func (s summary) check(t *testing.T) {
 func printTables(bySetup [][]comparison) {
 	var all []comparison
 	summaries := compare.Table{{
-		"set-up", "faults", "producer within the range", "consumer within the range", "both", "both, as noticed",
+		"set-up", "faults", "producer within the range", "consumer within the range", "both",
 		"no failed send in the application", "… but in the run",
 	}}
 
@@ -232,7 +224,7 @@ func printTables(bySetup [][]comparison) {
 
 func (s summary) cells(title string) []string {
 	cells := []string{title}
-	counts := []int{s.faults, s.producerWithin, s.consumerWithin, s.bothWithin, s.noticedWithin, s.noneFailed, s.failedOnlyInRun}
+	counts := []int{s.faults, s.producerWithin, s.consumerWithin, s.bothWithin, s.noneFailed, s.failedOnlyInRun}
 	for _, n := range counts {
 		cells = append(cells, fmt.Sprint(n))
 	}
@@ -245,19 +237,18 @@ func faultTable(all []comparison, masters int) compare.Table {
 		"failed sends", "in the run",
 	}}
 	if masters > 1 {
-		table[0] = append(table[0], "producer / consumer, as noticed")
+		table[0] = append(table[0], "producer / consumer without broker-a")
 	}
 
 	for i, c := range all {
 		row := []string{
 			fmt.Sprint(c.action, " ", i/2+1), seconds(c.sinceRefresh),
-			markMiss(seconds(c.producer.atBroker), !c.producer.isWithinRange()), c.producer.formatRange(),
-			markMiss(seconds(c.consumer.atBroker), !c.consumer.isWithinRange()), c.consumer.formatRange(),
+			markMiss(seconds(c.producer.outage), !c.producer.isWithinRange()), c.producer.formatRange(),
+			markMiss(seconds(c.consumer.outage), !c.consumer.isWithinRange()), c.consumer.formatRange(),
 			fmt.Sprint(c.failedInShop), markMiss(fmt.Sprint(c.failedInRun), c.failedOnlyInRun()),
 		}
 		if masters > 1 {
-			noticed := seconds(c.producer.noticed) + " / " + seconds(c.consumer.noticed)
-			row = append(row, markMiss(noticed, !c.isNoticedWithinRange()))
+			row = append(row, seconds(c.producer.atBroker)+" / "+seconds(c.consumer.atBroker))
 		}
 		table = append(table, row)
 	}
