@@ -69,14 +69,7 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		}
 	}
 
-	if ranges := rangeTable(l, run); len(ranges.Rows) > 0 {
-		section.Tables = slices.Insert(section.Tables, 0, *ranges)
-		section.Lead = slices.Insert(section.Lead, 0,
-			l.Sprintf("A producer's outage is the time in which its sends failed or hung. A consumer's is the time in which it "+
-				"got nothing because of the fault, which includes the wait for a producer. An application with the same client can "+
-				"expect an outage between the shortest and the longest. The other tables describe the client that waited longest."))
-	}
-
+	addRanges(l, run, section)
 	section.AddTables(missingTable(l, run.Faults), stepsTable(l, run))
 
 	if slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Probed() && len(f.Steps) > 0 }) {

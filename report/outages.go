@@ -61,7 +61,7 @@ func outagesSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 
-	return &doc.Section{
+	section := &doc.Section{
 		ID:     "outages",
 		Title:  l.Sprintf("Outages"),
 		Brief:  true,
@@ -74,6 +74,11 @@ func outagesSection(l locale.Language, run *results.Run) *doc.Section {
 				"broker may notice less of it, or nothing."),
 		},
 	}
+
+	if len(run.Disruptions) > 0 { // the ranges of injected faults are in faultsSection
+		addRanges(l, run, section)
+	}
+	return section
 }
 
 // outageTable lists some outages of a run, the worst first.

@@ -9,7 +9,7 @@ import (
 	"rmqbench/results"
 )
 
-// rangeTable has a row for each range of a fault that covers several clients.
+// rangeTable has a row for each range of a fault or a disruption that covers several clients.
 func rangeTable(l locale.Language, run *results.Run) *doc.Table {
 	table := &doc.Table{
 		Caption:     l.Sprintf("Outages of the individual clients"),
@@ -19,22 +19,44 @@ func rangeTable(l locale.Language, run *results.Run) *doc.Table {
 
 	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {
 		f := &run.Faults[i]
-		for _, clients := range []string{results.Producers, results.Consumers} {
-			r := f.Ranges[clients]
-			if r.Clients < 2 {
-				continue
-			}
-
-			count := doc.Int(r.Clients)
-			if r.Open > 0 {
-				count = count.WithText(l.Sprintf("%d (%d open)", r.Clients, r.Open))
-			}
-			table.AddIf(r.Open > 0, present.FaultName(l, f), l.Term(clients), count,
-				lengthCell(r.Shortest()), lengthCell(r.Median()), lengthCell(r.Longest()))
-		}
+		addRangeRows(l, table, present.FaultName(l, f), f.Ranges)
+	}
+	for _, d := range run.Disruptions[:min(len(run.Disruptions), maxFaultRows)] {
+		broker := results.Outage{Broker: d.Broker}.BrokerName()
+		addRangeRows(l, table, l.Sprintf("%s, from %s on", l.Message(broker), doc.Millis(d.AtMillis)), d.Ranges)
 	}
 
 	return table
+}
+
+func addRangeRows(l locale.Language, table *doc.Table, fault string, ranges map[string]results.OutageRange) {
+	for _, clients := range []string{results.Producers, results.Consumers} {
+		r := ranges[clients]
+		if r.Clients < 2 {
+			continue
+		}
+
+		count := doc.Int(r.Clients)
+		if r.Open > 0 {
+			count = count.WithText(l.Sprintf("%d (%d open)", r.Clients, r.Open))
+		}
+		table.AddIf(r.Open > 0, fault, l.Term(clients), count,
+			lengthCell(r.Shortest()), lengthCell(r.Median()), lengthCell(r.Longest()))
+	}
+}
+
+// addRanges puts the table of ranges and its explanation at the beginning of a section, if the run has any.
+func addRanges(l locale.Language, run *results.Run, section *doc.Section) {
+	ranges := rangeTable(l, run)
+	if len(ranges.Rows) == 0 {
+		return
+	}
+
+	section.Tables = slices.Insert(section.Tables, 0, *ranges)
+	section.Lead = slices.Insert(section.Lead, 0,
+		l.Sprintf("A producer's outage is the time in which its sends failed or hung. A consumer's is the time in which it "+
+			"got nothing because of the fault, which includes the wait for a producer. An application with the same client can "+
+			"expect an outage between the shortest and the longest. The other tables describe the client that waited longest."))
 }
 
 // lengthCell returns the length of an outage, as a lower bound if it is open.
@@ -45,10 +67,13 @@ func lengthCell(millis int64, open bool) doc.Cell {
 	return doc.Millis(millis).WithText(results.Outage{Millis: millis, Open: open}.Length())
 }
 
-// rangeOf returns the range of the fault that began an outage. It has no clients if there is none.
+// rangeOf returns the range of the fault or the disruption of an outage. It has no clients if there is none.
 func rangeOf(run *results.Run, o results.Outage) results.OutageRange {
 	if f := run.FaultOf(o); f != nil {
 		return f.Ranges[o.Clients]
+	}
+	if d := run.DisruptionOf(o); d != nil {
+		return d.Ranges[o.Clients]
 	}
 	return results.OutageRange{}
 }
@@ -65,12 +90,21 @@ func isInRangeTable(run *results.Run, o results.Outage) bool {
 func clientOutages(run *results.Run) []results.Outage {
 	all := slices.DeleteFunc(slices.Clone(run.Outages), func(o results.Outage) bool { return rangeOf(run, o).Clients > 0 })
 
-	for i, f := range run.Faults {
+	addLongest := func(o results.Outage) {
 		for _, clients := range []string{results.Producers, results.Consumers} {
-			if r := f.Ranges[clients]; r.MaxMillis > 0 {
-				all = append(all, results.Outage{Clients: clients, Broker: f.Broker, Millis: r.MaxMillis, Open: r.Open > 0, Fault: &i})
+			o.Clients = clients
+			if r := rangeOf(run, o); r.MaxMillis > 0 {
+				o.Millis, o.Open = r.Longest()
+				all = append(all, o)
 			}
 		}
+	}
+
+	for i, f := range run.Faults {
+		addLongest(results.Outage{Broker: f.Broker, Fault: &i})
+	}
+	for i, d := range run.Disruptions {
+		addLongest(results.Outage{Broker: d.Broker, AtMillis: d.AtMillis, Disruption: &i})
 	}
 	return all
 }

@@ -46,3 +46,25 @@ func TestSummaryOfRanges(t *testing.T) {
 		}
 	}
 }
+
+func TestSummaryOfDisruption(t *testing.T) {
+	t.Parallel()
+
+	got := summaryWith(t, func(r *results.Run) {
+		r.Disruptions = []results.Disruption{{AtMillis: 2000, Broker: "broker-a", Ranges: r.Faults[0].Ranges}}
+		r.Faults = nil
+		for i := range r.Outages {
+			r.Outages[i].Fault = nil
+			r.Outages[i].Disruption = new(0)
+		}
+	})
+
+	for _, want := range []string{
+		"Outage for producers 14.9 s longest of 15 clients, median 8 s, shortest 1.20 s; broker-a, from 2 s on",
+		"broker-a, from 2 s on consumers 14 1.30 s 8.10 s 15.2 s",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("no %q in:\n%s", want, got)
+		}
+	}
+}

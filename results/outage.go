@@ -10,8 +10,8 @@ import (
 const MaxOutages = 1000
 
 // Outage is a time in which a broker served none of the workload's producers, or delivered nothing to a consumer group that
-// was waiting. Outages are derived from what the clients observed, regardless of the cause. An outage that an injected fault
-// began lasts until the last client is served again, and any other until the first is.
+// was waiting. Outages are derived from what the clients observed, regardless of the cause. An outage that has a Fault or a
+// Disruption lasts until the last client is served again, and any other until the first is.
 type Outage struct {
 	Clients  string `json:"clients"`         // producers or consumers
 	Broker   string `json:"broker"`          // "unattributed" if the driver does not report the broker
@@ -25,6 +25,8 @@ type Outage struct {
 	ResumedMillis int64 `json:"resumedMillis,omitempty"`
 	Open          bool  `json:"open,omitempty"`  // the end was not observed, so Millis is a lower bound
 	Fault         *int  `json:"fault,omitempty"` // the index in Run.Faults of the fault that began it
+	// Disruption is the index in Run.Disruptions of the disruption to which the outage belongs.
+	Disruption *int `json:"disruption,omitempty"`
 	// Unrecovered is set if the broker never served these clients again, although they had demand. Other open outages
 	// ended while the clients had none.
 	Unrecovered bool `json:"unrecovered,omitempty"`
@@ -40,6 +42,14 @@ type OutageTotals struct {
 	TotalMillis int64 `json:"totalMillis"`    // over all brokers
 	Open        bool  `json:"open,omitempty"` // the end of at least one outage was not observed
 	LimitMillis int64 `json:"limitMillis"`    // the shortest stall that counted as an outage, at the final rate
+}
+
+// Disruption is a fault that a drill has not injected, but inferred from outages that belong together.
+type Disruption struct {
+	AtMillis int64  `json:"atMillis"` // when its first outage began
+	Broker   string `json:"broker"`   // of the outage that was detected first
+	// Ranges has the keys producers and consumers, each provided that such clients were in use.
+	Ranges map[string]OutageRange `json:"ranges,omitempty"`
 }
 
 // OutageRange sums up the outages that a fault has caused for the individual producers, or for the individual members of the
@@ -165,6 +175,14 @@ func (r *Run) FaultOf(o Outage) *Fault {
 		return nil
 	}
 	return &r.Faults[*o.Fault]
+}
+
+// DisruptionOf returns the disruption to which an outage belongs, or nil.
+func (r *Run) DisruptionOf(o Outage) *Disruption {
+	if o.Disruption == nil || *o.Disruption < 0 || *o.Disruption >= len(r.Disruptions) {
+		return nil
+	}
+	return &r.Disruptions[*o.Disruption]
 }
 
 // MetricUnrecovered is the name of the metric that counts Run.Unrecovered.

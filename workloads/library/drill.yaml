@@ -7,22 +7,23 @@
 #
 # What to look at: "Outages" lists each outage with its broker, start and length, and
 # the acknowledged messages that were missing afterwards. "Events" has the changes of
-# master. The official client fetches routes only every 30 s, which its outages include,
-# so one outage may be anything up to 30 s longer than the cluster's own. failover.yaml
-# measures that range, and --driver wire shows how long the cluster itself needs.
+# master. The official clients fetch routes only every 30 s, which their outages include.
+# The drill therefore starts its clients spread over 30 s, and "Ranges" has the shortest,
+# median and longest outage among them. --driver client-java shows what a Java application
+# gets, and --driver wire how long the cluster itself needs.
 #
 # To set a limit: --set 'thresholds.1=outage.max <= 30s'
 description: "a steady load while you break the cluster: how long is each outage, and what is lost?"
 drill: true
-vars: {rate: 200/s, length: 10m}
-topics: {rmqbench: {queues: 8}}
+vars: {rate: 200/s, length: 10m, clients: 15}
+topics: {rmqbench: {queues: "${clients}"}}
 producers:
-  producer: {size: 512B}
+  producer: {count: "${clients}", size: 512B}
 consumers:
-  consumer: {}
+  consumer: {members: "${clients}"}
 phases:
   load: {duration: "${length}", arrivals: "${rate}"}
-  drain: {duration: 2m}       # ends as soon as the consumer has caught up
+  drain: {duration: 2m}       # ends as soon as the consumers have caught up
 thresholds:
   - lost == 0
 limits: {lateness: 50ms}

@@ -21,9 +21,11 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	// The timeline ends first, so that the following requests do not count as the work of the load.
 	var outages []results.Outage
 	var outageTotals map[string]results.OutageTotals
+	var disruptions []results.Disruption
 	var ranges []outage.Range
 	co.collector.view(func(a *accounting.Aggregator) {
 		outages, outageTotals = a.FinishOutages()
+		disruptions = a.Disruptions()
 		ranges = a.OutageRanges()
 	})
 	co.collector.close()
@@ -48,6 +50,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	}
 	run.Outages = outages
 	run.OutageTotals = outageTotals
+	run.Disruptions = disruptions
 	failover.Attribute(run, ranges)
 	co.generators.describeClocks(co.clock, run.Generators)
 
@@ -59,7 +62,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	m.Receiving = co.wasReceiving
 	m.LongestDelay = co.layout.LongestDelay()
 	m.TargetNotes = co.faults.notes
-	m.Notes = append(co.sharing.describeBlindSpots(), describeSparseRanges(co.layout, run.Faults)...)
+	m.Notes = append(co.sharing.describeBlindSpots(), describeSparseRanges(co.layout, run)...)
 
 	m.CannotRead = !co.topics.CanRead() || readback.IsDenied(readErr)
 	m.Expired = errors.Is(readErr, readback.ErrExpired)

@@ -46,7 +46,7 @@ func (co *coordinator) startProducers(ctx context.Context) error {
 }
 
 // describeSparseRanges says so if a fault has caused an outage, and too few clients cover the interval of their route polls.
-func describeSparseRanges(l *layout.Layout, faults []results.Fault) []i18n.Message {
+func describeSparseRanges(l *layout.Layout, run *results.Run) []i18n.Message {
 	if !l.MaySpreadClients() {
 		return nil
 	}
@@ -55,11 +55,11 @@ func describeSparseRanges(l *layout.Layout, faults []results.Fault) []i18n.Messa
 	fewest := enough
 	var advice i18n.Message
 
-	if n := countStartTimes(faults, results.Producers, l.MostProducers()); l.LeavesGaps(n) {
+	if n := countStartTimes(run, results.Producers, l.MostProducers()); l.LeavesGaps(n) {
 		fewest = n
 		advice = i18n.Coded("advice.moreProducers", "give a producer group `count: %d`", enough)
 	}
-	if n := countStartTimes(faults, results.Consumers, l.MostMembers()); l.LeavesGaps(n) {
+	if n := countStartTimes(run, results.Consumers, l.MostMembers()); l.LeavesGaps(n) {
 		fewest = min(fewest, n)
 		more := i18n.Coded("advice.moreMembers", "give a consumer group `members: %d`, and its topic as many queues", enough)
 		advice = advice.And(more)
@@ -76,11 +76,18 @@ func describeSparseRanges(l *layout.Layout, faults []results.Fault) []i18n.Messa
 
 // countStartTimes returns at how many different times the clients of the best range with an outage have started, or 0 if there
 // is no such range. All groups start side by side, so the number is at most the size of the largest group.
-func countStartTimes(faults []results.Fault, clients string, largestGroup int) (n int) {
-	for _, f := range faults {
-		if r := f.Ranges[clients]; r.MaxMillis > 0 {
+func countStartTimes(run *results.Run, clients string, largestGroup int) (n int) {
+	consider := func(r results.OutageRange) {
+		if r.MaxMillis > 0 {
 			n = max(n, min(r.Clients, largestGroup))
 		}
+	}
+
+	for _, f := range run.Faults {
+		consider(f.Ranges[clients])
+	}
+	for _, d := range run.Disruptions {
+		consider(d.Ranges[clients])
 	}
 	return n
 }

@@ -258,6 +258,75 @@ func TestRangeOfSpreadClients(t *testing.T) {
 	}
 }
 
+// drillConfig returns a drill in which the master fails at some times after the last of five clients has started.
+func (c *pollingCluster) drillConfig(t *testing.T, failures ...time.Duration) Config {
+	c.offsets = map[driver.Queue]int64{}
+	cfg := configOf(nil, parsePlan(t, fmt.Sprintf(`
+drill: true
+producers: {p: {count: 5}}
+consumers: {c: {members: 5, threads: 1}}
+phases:
+  load: {duration: %s, arrivals: 100/s}
+  drain: {duration: 5s}
+`, failures[len(failures)-1]+40*time.Second)))
+
+	cfg.Driver = c
+	cfg.Admin = nil
+	cfg.Notice = func(m i18n.Message) {
+		if !strings.Contains(m.Text, "one by one") {
+			return
+		}
+
+		const lastStart = pollInterval * 4 / 5
+		for _, after := range failures {
+			time.AfterFunc(lastStart+after, func() { _, _ = c.Fault(t.Context(), faults.Fault{}) })
+		}
+	}
+	return cfg
+}
+
+// A drill is not told about the faults, and must find the same ranges as a run that injects them.
+func TestRangesOfDrill(t *testing.T) {
+	t.Parallel()
+
+	const (
+		byPolls = "5 clients, 0 open: 4, 16, 28"
+		none    = "5 clients, 0 open: 0, 0, 0"
+	)
+	one := []string{"broker-a"}
+	two := []string{"broker-a", "broker-b"}
+
+	for name, tt := range map[string]struct {
+		cluster              *pollingCluster
+		producers, consumers string
+	}{
+		"a kill":                          {&pollingCluster{brokers: one}, byPolls, byPolls},
+		"a freeze":                        {&pollingCluster{brokers: one, hangs: true}, byPolls, byPolls},
+		"members wait for their producer": {&pollingCluster{brokers: one, membersLearn: true}, byPolls, byPolls},
+		"a freeze with two masters":       {&pollingCluster{brokers: two, hangs: true}, byPolls, none},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+
+			r := runInBubble(t, 0, tt.cluster.drillConfig(t, 2500*time.Millisecond, 62500*time.Millisecond))
+			var got []string
+			for _, d := range r.Disruptions {
+				got = append(got, inSeconds(d.Ranges[results.Producers]), inSeconds(d.Ranges[results.Consumers]))
+			}
+			if diff := cmp.Diff([]string{tt.producers, tt.consumers, tt.producers, tt.consumers}, got); diff != "" {
+				t.Errorf("(-want +got):\n%s%+v\n%+v", diff, r.Disruptions, r.Outages)
+			}
+
+			if totals := r.OutageTotals[results.Producers]; totals.Count != 2 || totals.MaxMillis < 27_000 {
+				t.Errorf("the outages do not last until the last producer is served: %+v", r.Outages)
+			}
+			if missed := r.MissedThresholds(); len(missed) > 0 {
+				t.Errorf("missed %+v", missed)
+			}
+		})
+	}
+}
+
 // Thresholds, totals and the live events describe the client that waited longest.
 func TestOutageLastsUntilLastClient(t *testing.T) {
 	t.Parallel()

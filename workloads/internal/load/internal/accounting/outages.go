@@ -40,6 +40,7 @@ func newOutageState(cfg Config) outageState {
 	checkTimeUnknown := l.Plan.Uses(workloads.Transactions) && l.IsUnknown("transactionTimeOut", "transactionCheckInterval")
 
 	return outageState{
+		detector:      outage.Detector{InfersFaults: l.InfersFaults()},
 		acked:         map[outageEnd][]ledger.SequenceSet{},
 		dueTimesKnown: !cfg.Unknown.DelayLevels && !cfg.Unknown.Clock && !checkTimeUnknown,
 	}
@@ -154,7 +155,7 @@ func (a *Aggregator) EndFault(injectedAt, at time.Duration) {
 // RemoveMember records that the member with a number leaves its group, so that its silence is no outage.
 func (a *Aggregator) RemoveMember(group, number int) {
 	subscribers := a.Ledger.Subscribers(group)
-	if len(a.plan.Faults()) > 0 && len(subscribers) > 0 {
+	if a.cfg.Layout.FollowsClients() && len(subscribers) > 0 {
 		a.outages.detector.RemoveMember(outage.ClientID{Subscriber: subscribers[number%len(subscribers)], Number: number}, a.now)
 	}
 }
@@ -204,6 +205,9 @@ func (a *Aggregator) OutageRanges() []outage.Range {
 	ranges := a.outages.detector.Ranges(pending.Deliveries >= minUndelivered)
 	return slices.DeleteFunc(ranges, func(r outage.Range) bool { return !slices.Contains(measured, r.Longest.Clients) })
 }
+
+// Disruptions calls outage.Detector.Disruptions.
+func (a *Aggregator) Disruptions() []results.Disruption { return a.outages.detector.Disruptions() }
 
 // AckedBy returns, by producer, the messages that were acknowledged when the end of an outage was detected. If there is
 // no such snapshot, it returns all acknowledged messages.

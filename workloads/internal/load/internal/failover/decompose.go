@@ -91,8 +91,10 @@ func MayHaveBegun(f *results.Fault, o *results.Outage) bool {
 }
 
 // Attribute gives each outage of a run the fault that began it, and each injected fault its ranges, and the durations
-// and the steps of its longest outages. The faults must be in the order of time.
+// and the steps of its longest outages. It does the like for the disruptions of a drill. Both must be in the order of time.
 func Attribute(run *results.Run, ranges []outage.Range) {
+	attributeToDisruptions(run, ranges)
+
 	for k := range run.Outages {
 		o := &run.Outages[k]
 		o.Fault = findCause(run.Faults, o)
@@ -121,6 +123,32 @@ func Attribute(run *results.Run, ranges []outage.Range) {
 		if slices.ContainsFunc(run.Outages, beganEarlier) {
 			f.AddNotes(i18n.Coded("fault.overlap",
 				"clients were already not being served when the fault was injected: leave more time between faults"))
+		}
+	}
+}
+
+// attributeToDisruptions gives each outage its disruption, and each disruption its ranges.
+func attributeToDisruptions(run *results.Run, ranges []outage.Range) {
+	for k := range run.Outages {
+		o := &run.Outages[k]
+
+		// Late results may show that an outage began a little before the disruption that was inferred from it.
+		latest := min(o.EndMillis(), o.AtMillis+outage.RecoveryQuietPeriod.Milliseconds())
+		for i, d := range run.Disruptions {
+			if d.AtMillis <= latest {
+				o.Disruption = &i
+			}
+		}
+	}
+
+	for i := range run.Disruptions {
+		d := &run.Disruptions[i]
+		d.Ranges = map[string]results.OutageRange{}
+		for _, r := range ranges {
+			if r.FaultMillis == d.AtMillis {
+				d.Ranges[r.Longest.Clients] = r.OutageRange
+				prolongOutages(run, r.Longest, func(o results.Outage) bool { return run.DisruptionOf(o) == d })
+			}
 		}
 	}
 }
@@ -184,17 +212,21 @@ func addRange(run *results.Run, f *results.Fault, r *outage.Range) *results.Outa
 		return nil
 	}
 
-	overlaps := func(o results.Outage) bool { return run.FaultOf(o) == f && o.Overlaps(r.Longest) }
-	if worst := run.WorstOutage(overlaps); worst != nil {
-		isOfSameBroker := func(o results.Outage) bool { return overlaps(o) && o.Broker == worst.Broker }
-		prolongOutage(run, slices.IndexFunc(run.Outages, isOfSameBroker), r.Longest)
-	}
+	prolongOutages(run, r.Longest, func(o results.Outage) bool { return run.FaultOf(o) == f })
 	return &r.Longest
 }
 
-// prolongOutage prolongs the outage with an index to that of a client. While few clients are served, the broker may seem to
-// fail again and again. Those outages become a part of the prolonged one, unless they have a cause or a loss of their own.
-func prolongOutage(run *results.Run, index int, client results.Outage) {
+// prolongOutages makes the outages of a broker last as long as that of a client. The broker is the one with the worst outage that
+// overlaps the client's and has the same cause. While few clients are served, that broker may seem to fail again and again. Those
+// outages become a part of its first one, unless they have a cause or a loss of their own.
+func prolongOutages(run *results.Run, client results.Outage, hasSameCause func(results.Outage) bool) {
+	overlaps := func(o results.Outage) bool { return hasSameCause(o) && o.Overlaps(client) }
+	worst := run.WorstOutage(overlaps)
+	if worst == nil || client.Millis == 0 {
+		return
+	}
+
+	index := slices.IndexFunc(run.Outages, func(o results.Outage) bool { return overlaps(o) && o.Broker == worst.Broker })
 	prolonged := run.Outages[index]
 	countOutage(run, prolonged, -1)
 	prolonged.ProlongTo(client)
@@ -203,7 +235,7 @@ func prolongOutage(run *results.Run, index int, client results.Outage) {
 
 	run.Outages = slices.DeleteFunc(run.Outages, func(o results.Outage) bool {
 		hasOwnLoss := o.Fault == nil && o.Missing != nil && *o.Missing > 0
-		hasOwnCause := o.Fault != nil && *o.Fault != *prolonged.Fault
+		hasOwnCause := (o.Fault != nil || o.Disruption != nil) && !hasSameCause(o)
 		isPart := prolonged.Contains(o) && !hasOwnLoss && !hasOwnCause && !o.Unrecovered
 		if isPart {
 			countOutage(run, o, -1)

@@ -42,7 +42,7 @@ func newClientRecords(cfg Config, c *clock.Run) *clientRecords {
 		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
 		due:      recorder.NewGrid[int64](phases, producers),
 	}
-	records.followsClients = len(plan.Faults()) > 0
+	records.followsClients = cfg.Layout.FollowsClients()
 
 	records.process.subprocess, _ = cfg.Driver.(driver.Subprocess)
 

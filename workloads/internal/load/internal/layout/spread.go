@@ -13,10 +13,19 @@ const (
 	minPercentOutside = 5
 )
 
+// FollowsClients reports whether the run measures the outage of each client. A drill does so only if its clients poll their
+// routes, because other clients recover together.
+func (l *Layout) FollowsClients() bool {
+	return len(l.Plan.Faults()) > 0 || (l.Plan.Drill && l.RoutePollInterval > 0)
+}
+
+// InfersFaults reports whether the run follows its clients through faults that it does not inject.
+func (l *Layout) InfersFaults() bool { return l.FollowsClients() && len(l.Plan.Faults()) == 0 }
+
 // MaySpreadClients reports whether the outages of the run depend on when its clients start. A run without producers is
 // exempt: its members hold their first messages until the load begins, so a later member would get them a second time.
 func (l *Layout) MaySpreadClients() bool {
-	return l.RoutePollInterval > 0 && len(l.Plan.Faults()) > 0 && !l.Plan.ConsumesOnly()
+	return l.RoutePollInterval > 0 && l.FollowsClients() && !l.Plan.ConsumesOnly()
 }
 
 // SpreadsClients reports whether StartOffset is above 0 for any client.

@@ -34,7 +34,7 @@ const (
 	MemberSilent                   // the member got nothing from From until To
 )
 
-// ClientMark is an observation of a single client. Unlike a Mark, it is made only in a run with faults.
+// ClientMark is an observation of a single client. Unlike a Mark, it is made only in a run with faults, or in a drill.
 type ClientMark struct {
 	Kind     ClientKind
 	Client   ClientID

@@ -148,12 +148,12 @@ func (d *Detector) producerOutages(f *faultEffects) map[int]clientOutage {
 func (t *clientTracker) awaitsProducers(f *faultEffects) bool {
 	for _, series := range t.failures {
 		last := &series[len(series)-1]
-		patience := 2 * last.longestGap
+		maxSilence := 2 * last.longestGap
 		if last.Open {
-			patience = maxRequestGap
+			maxSilence = maxRequestGap
 		}
 
-		if t.now-last.updatedAt < patience && slices.Contains(t.causesOf(span{last.From, last.To}), f) {
+		if t.now-last.updatedAt < maxSilence && slices.Contains(t.causesOf(span{last.From, last.To}), f) {
 			return true
 		}
 	}

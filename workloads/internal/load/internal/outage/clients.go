@@ -23,7 +23,7 @@ const (
 // Range has the outages that one fault has caused for the individual producers, or for the individual members.
 type Range struct {
 	results.OutageRange
-	FaultMillis int64          // when the fault was injected
+	FaultMillis int64          // when the fault was injected, or when the disruption began
 	Longest     results.Outage // of one client; it is open if any is, and names no broker
 }
 
@@ -47,6 +47,7 @@ type faultEffects struct {
 	at        time.Duration
 	onset     span          // in which the fault's outages begin; to is never while the fault lasts
 	usualWait time.Duration // for an acknowledgement, before the fault
+	inferred  *disruption   // nil if the fault was injected
 
 	producers map[int]clientOutage      // those that sent during the fault, with the worst of their retired outages
 	members   map[ClientID][]ClientMark // those that got messages before the fault, with their longest silences
@@ -82,7 +83,7 @@ func (d *Detector) EndFault(injectedAt, at time.Duration) {
 }
 
 // watchClients begins to collect the effects of a fault.
-func (d *Detector) watchClients(at time.Duration) {
+func (d *Detector) watchClients(at time.Duration) *faultEffects {
 	f := &faultEffects{at: at, producers: map[int]clientOutage{}, members: map[ClientID][]ClientMark{}, excluded: map[int]bool{}}
 	for _, svc := range d.sends {
 		if svc.served > 0 {
@@ -98,6 +99,7 @@ func (d *Detector) watchClients(at time.Duration) {
 	// Faults that are injected at nearly the same time may be reported in any order.
 	d.clients.faults = append(d.clients.faults, f)
 	slices.SortStableFunc(d.clients.faults, func(a, b *faultEffects) int { return cmp.Compare(a.at, b.at) })
+	return f
 }
 
 // replayUntil applies the marks that were complete by until. The stalls up to then must have been recorded.

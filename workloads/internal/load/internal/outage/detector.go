@@ -21,6 +21,8 @@ type Detector struct {
 	MeasuredFrom time.Duration
 	// Observed is the time up to which marks of the kind Awaited have been added.
 	Observed time.Duration
+	// InfersFaults makes the detector derive faults from the outages; see Disruptions. AddFault must not be called then.
+	InfersFaults bool
 
 	pending      []Mark
 	subscribers  []*subscriber
@@ -78,7 +80,7 @@ func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
 		d.totals = map[string]results.OutageTotals{}
 		d.addBroker(results.Unattributed, 0)
 	}
-	d.replayUntil(until)
+	replayed := d.replayUntil(until)
 
 	d.ongoingUntil = -never
 	sendOutages := map[string][]sendOutage{}
@@ -87,7 +89,13 @@ func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
 			events, sendOutages[svc.broker] = d.advanceProducers(events, svc, until)
 		}
 	}
-	return append(events, d.advanceConsumers(until, sendOutages)...)
+	events = append(events, d.advanceConsumers(until, sendOutages)...)
+
+	if d.InfersFaults {
+		d.inferFaults(events)
+	}
+	d.clients.replayUntil(replayed)
+	return events
 }
 
 // isFinal reports whether no more evidence can arrive for a silence with this end.
@@ -209,8 +217,9 @@ func (d *Detector) keepOutage(o results.Outage) {
 	}
 }
 
-// replayUntil applies the pending marks of the ticks that have ended by until.
-func (d *Detector) replayUntil(until time.Duration) {
+// replayUntil applies the pending marks of the ticks that have ended by until. It stops earlier at a stall that has not
+// ended by then, and returns how far it has come.
+func (d *Detector) replayUntil(until time.Duration) time.Duration {
 	rest := Merge(d.pending)
 	for _, m := range slices.Backward(rest) {
 		if m.Kind == Stalled && m.At+Tick > until { // the results that the stall delayed may precede the stall's mark
@@ -230,7 +239,7 @@ func (d *Detector) replayUntil(until time.Duration) {
 	}
 
 	d.pending = append(d.pending[:0], rest...)
-	d.clients.replayUntil(until)
+	return until
 }
 
 // applyMark replays a mark. lastSend is the last earlier tick in which a send ended.

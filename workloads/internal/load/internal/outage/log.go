@@ -5,8 +5,8 @@
 // repeated and reordered without changing the result, so the marks of all stripes and generators are simply concatenated.
 // The Detector replays the marks in time order. Nothing here reads a clock, and times count from the start of the run.
 //
-// In a run with faults, each client also reports ClientMarks. From these, the Detector finds the Range of each fault: the
-// outages of the individual clients.
+// In a run with faults and in a drill, each client also reports ClientMarks. From these, the Detector finds the Range of each
+// fault: the outages of the individual clients.
 package outage
 
 import (
