@@ -286,16 +286,3 @@ func TestSendAndDeliveryDoNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations; the delivery was right: %v", allocations, isRight)
 	}
 }
-
-func TestWarmUpWaitsForIdleCompilers(t *testing.T) {
-	t.Parallel()
-
-	var compilers jitWatch
-	var idle []bool
-	for _, millis := range []time.Duration{900, 950, 1500, 1520, 1530} {
-		idle = append(idle, compilers.areIdle(millis*time.Millisecond))
-	}
-	if want := []bool{false, false, false, false, true}; !slices.Equal(idle, want) {
-		t.Errorf("idle %v, want %v", idle, want)
-	}
-}

@@ -3,6 +3,7 @@ package clientjava
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -22,14 +23,14 @@ import (
 const (
 	warmUpName     = "warm-up" // of the topic, the groups and the clients
 	warmUpInFlight = 8
-	warmUpBodySize = 256
+	warmUpSizeStep = 200 // bytes between the sizes of the messages
 
 	// minWarmUpSends is above the 15,000 calls after which HotSpot compiles a method with its optimizing compiler.
-	minWarmUpSends    = 20_000
-	maxWarmUp         = time.Minute
-	jitSampleInterval = time.Second
-	jitIdleShare      = 0.1 // of the time, for which idle compilers may work
-	jitIdleSamples    = 2   // consecutive samples that must find the compilers idle
+	minWarmUpSends     = 20_000
+	maxWarmUp          = time.Minute
+	warmUpRound        = 3 * time.Second
+	maxIdleCompileTime = warmUpRound / 10 // for which idle compilers may work in a round
+	grpcCloseTimeout   = 200 * time.Millisecond
 )
 
 // warmUpTimeouts lets the first requests of a cold JVM take their time. Each client takes the settings that it has.
@@ -81,90 +82,106 @@ func (d *subprocess) warmUp(ctx context.Context, running *jvm) (isWarm bool, err
 		c.target.addresses = cluster.Proxy()
 	}
 
+	if d.options.Cold {
+		_, err := c.runWarmUpRound(ctx, 0, 0)
+		return false, err
+	}
+	return c.repeatUntilWarm(ctx)
+}
+
+// repeatUntilWarm runs rounds until one of them leaves the compilers idle. Each round has new clients. Starting and closing a
+// client takes branches that the compiled code lacks, so the JVM would otherwise compile much of it again during the load.
+func (c *clients) repeatUntilWarm(ctx context.Context) (isWarm bool, err error) {
+	var acked int64
+	began := time.Now()
+	for round := 0; time.Since(began) < maxWarmUp; round++ {
+		compiledBefore := c.jvm.compileTime()
+		n, err := c.runWarmUpRound(ctx, round, warmUpRound)
+		if err != nil {
+			return false, err
+		}
+
+		acked += n
+		if acked >= minWarmUpSends && c.jvm.compileTime()-compiledBefore <= maxIdleCompileTime {
+			return true, nil
+		}
+	}
+
+	return false, nil
+}
+
+// runWarmUpRound starts a consumer and a producer, sends for some time, and closes both. It returns how many sends were
+// acknowledged.
+func (c *clients) runWarmUpRound(ctx context.Context, round int, length time.Duration) (acked int64, err error) {
 	member, err := c.startConsumer(ctx, driver.ConsumerConfig{
 		Group:         warmUpName,
-		Instance:      warmUpName + "-consumer",
+		Instance:      fmt.Sprint(warmUpName, "-consumer-", round),
 		Topic:         warmUpName,
 		Threads:       warmUpInFlight,
 		Handle:        func(*driver.Received) error { return nil },
 		HandlesAtOnce: true,
 	})
 	if err != nil {
-		return false, err
+		return 0, err
 	}
-	defer func() { err = errors.Join(err, closeWarmUpClient(member)) }()
+	defer func() { err = errors.Join(err, c.closeWarmUpClient(member)) }()
 
-	return c.sendUntilWarm(ctx, d.options.Cold)
-}
-
-// sendUntilWarm sends until the compilers are idle or, if the JVM stays cold, until the first send has been acknowledged.
-func (c *clients) sendUntilWarm(ctx context.Context, staysCold bool) (isWarm bool, err error) {
+	var acks atomic.Int64
 	free := make(chan *driver.Message, warmUpInFlight)
-	for range warmUpInFlight {
-		free <- &driver.Message{Topic: warmUpName, Tag: "tag", Key: "key", Queue: -1, Body: make([]byte, warmUpBodySize)}
-	}
-
-	var acked atomic.Int64
 	sender, err := c.startProducer(ctx, driver.ProducerConfig{
 		Group:    warmUpName,
-		Instance: warmUpName + "-producer",
+		Instance: fmt.Sprint(warmUpName, "-producer-", round),
 		Topic:    warmUpName,
 		Done: func(m *driver.Message, r driver.Result) {
 			if r.Outcome == driver.Acked {
-				acked.Add(1)
+				acks.Add(1)
 			}
 			free <- m
 		},
 	})
 	if err != nil {
-		return false, err
+		return 0, err
 	}
-	defer func() { err = errors.Join(err, closeWarmUpClient(sender)) }()
+	defer func() { err = errors.Join(err, c.closeWarmUpClient(sender)) }()
 
-	samples := time.NewTicker(jitSampleInterval)
-	defer samples.Stop()
-	timeUp := time.After(maxWarmUp)
-	var compilers jitWatch
+	for n := range warmUpInFlight {
+		sender.Send(newWarmUpMessage(n))
+	}
 
-	for {
+	began := time.Now()
+	for inFlight := warmUpInFlight; inFlight > 0; {
 		select {
 		case m := <-free:
-			if staysCold && acked.Load() > 0 {
-				return false, nil
+			if time.Since(began) < length {
+				sender.Send(m)
+			} else {
+				inFlight--
 			}
-			sender.Send(m)
-		case <-samples.C:
-			if compilers.areIdle(c.jvm.compileTime()) && acked.Load() >= minWarmUpSends {
-				return true, nil
-			}
-		case <-timeUp:
-			return false, nil
-		case <-c.jvm.ctx.Done():
-			return false, context.Cause(c.jvm.ctx)
 		case <-ctx.Done():
-			return false, context.Cause(ctx)
+			return 0, context.Cause(ctx)
 		}
 	}
+
+	return acks.Load(), context.Cause(c.jvm.ctx)
 }
 
-func closeWarmUpClient(client interface{ Close(context.Context) error }) error {
-	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
-	defer cancel()
-	return client.Close(ctx)
+// newWarmUpMessage returns the n-th of the messages in flight. They differ, so that the compiled code suits most workloads.
+func newWarmUpMessage(n int) *driver.Message {
+	m := &driver.Message{Topic: warmUpName, Queue: -1, Body: make([]byte, (n+1)*warmUpSizeStep)}
+	if n%2 == 0 {
+		m.Tag = "tag"
+		m.Key = "key"
+	}
+	return m
 }
 
-// jitWatch follows the compile time of a JVM, which is sampled every jitSampleInterval.
-type jitWatch struct {
-	compiled    time.Duration
-	idleSamples int
-}
-
-func (w *jitWatch) areIdle(compiled time.Duration) bool {
-	w.idleSamples++
-	if compiled-w.compiled > time.Duration(jitIdleShare*float64(jitSampleInterval)) {
-		w.idleSamples = 0
+func (c *clients) closeWarmUpClient(client interface{ Close(context.Context) error }) error {
+	timeout := hangTimeout
+	if c.jvm.isGRPC() { // its consumer only waits for long polls, which the JVM can do in the background
+		timeout = grpcCloseTimeout
 	}
 
-	w.compiled = compiled
-	return w.idleSamples >= jitIdleSamples
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return client.Close(ctx)
 }

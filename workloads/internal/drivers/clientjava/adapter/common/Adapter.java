@@ -42,6 +42,7 @@ final class Adapter {
 
     private final Link link;
     private final Library library;
+    private final SendQueue sends = new SendQueue();
     private final Map<Integer, AutoCloseable> clients = new ConcurrentHashMap<>();
     private final Map<Integer, Listener> listeners = new ConcurrentHashMap<>();
 
@@ -73,22 +74,21 @@ final class Adapter {
     private void readCommands() throws Exception {
         while (true) {
             Frame.Input command = link.read();
-            if (command.type != Frame.SEND) {
+            if (command.type == Frame.SEND) {
+                Send send = new Send(command, link);
+                Producer producer = (Producer) clients.get(send.producer);
+                sends.add(() -> send.run(producer));
+            } else {
                 dispatch(command);
-                continue;
             }
 
-            Send send = new Send(command, link);
-            Producer producer = (Producer) clients.get(send.producer);
-            if (link.hasBufferedInput()) {
-                inBackground(() -> send.run(producer));
-                continue;
+            // Waking another thread would delay a single send, so this thread sends, and another one goes on reading.
+            if (command.type == Frame.SEND && !link.hasBufferedInput()) {
+                inBackground(this::readCommands);
+                sends.runSends();
+                return;
             }
-
-            // Waking another thread would delay the send, so this thread sends, and another one goes on reading.
-            inBackground(this::readCommands);
-            send.run(producer);
-            return;
+            sends.wakeThread();
         }
     }
 
