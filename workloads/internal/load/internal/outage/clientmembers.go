@@ -167,9 +167,15 @@ func (v *memberView) outageIn(m ClientMark) clientOutage {
 	pause := waited.from - refused.to
 	followsRefusal := !m.Open && (pause <= minSendWait || (pause <= minLimit && waited.length() >= minSendWait))
 
+	// Long after the producers have recovered, the fault has kept nothing from the member. Its messages went to another broker.
+	areApart := waited.from-v.refusal.some.to > max(minLimit, v.refusal.some.length())
+
 	o := clientOutage{resolution: Tick}
 	switch {
-	case refused.length() > 0 && (hasWaited || followsRefusal):
+	case hasWaited && areApart && waited.length() > refused.length():
+		o.span = waited
+		o.open = m.Open
+	case refused.length() > 0 && !areApart && (hasWaited || followsRefusal):
 		o.span = refused.join(waited)
 		o.open = m.Open
 	case refused.length() > 0:

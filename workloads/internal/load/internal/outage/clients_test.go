@@ -86,6 +86,28 @@ func TestOutageOfOneProducer(t *testing.T) {
 	}
 }
 
+// With two masters, a member may get nothing for long, only because the producers use the broker whose queues it lacks.
+func TestMemberWithoutMessagesHasNoOutage(t *testing.T) {
+	t.Parallel()
+
+	// The member gets nothing from 10 s until 70 s. The message that it gets then has waited for 20 s.
+	silence := ClientMark{Kind: MemberSilent, From: 10 * sec, To: 70 * sec, Wait: 20 * sec, IsUnusual: true}
+
+	for name, tt := range map[string]struct{ refusedUntil, want time.Duration }{
+		"the producers turn to another broker at once": {10300 * ms, 20 * sec},
+		"the producers are out for most of the time":   {45 * sec, 60 * sec},
+	} {
+		view := memberView{
+			fault:      &faultEffects{at: 10 * sec, onset: span{10 * sec, 60 * sec}},
+			subscriber: &subscriber{},
+			refusal:    refusal{some: span{10 * sec, tt.refusedUntil}},
+		}
+		if got := view.outageIn(silence).length(); got != tt.want {
+			t.Errorf("%s: an outage of %s, want %s", name, got, tt.want)
+		}
+	}
+}
+
 func TestOutageIsAnnouncedOnce(t *testing.T) {
 	t.Parallel()
 
