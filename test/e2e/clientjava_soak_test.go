@@ -140,6 +140,7 @@ func startForFeatures(t *testing.T, profile, version string) []string {
 		"enablePropertyFilter": "true", "transactionCheckInterval": "2000", "timerWheelEnable": "true",
 	})
 	p.Java.Version = version
+	p.Java.Options = append(p.Java.Options, "-Dtls.server.mode=permissive")
 
 	access, err := wire.NewAccess(p.Access.AccessKey, p.Access.SecretKey, false, "")
 	harness.Must(t, err)

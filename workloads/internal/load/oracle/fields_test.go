@@ -32,6 +32,7 @@ var exemptions = func() map[string]string {
 	add(ofProcess, "generator.", processUsage)
 	add(ofProcess, "generators.usage.", processUsage)
 	add("the runner derives it from the record, and test/diagnosis checks it", "", "diagnosis")
+	add("the model has no drills, and TestRangesOfDrill in the package load checks it", "", "disruptions outages.disruption")
 	add("it is prose", "", "verdict.reasons thresholds.actual.code thresholds.actual.args thresholds.advice events.result "+
 		"faults.notes rejections.kind rejections.meaning rejections.setting rejections.help rejections.explanation")
 	return all
