@@ -66,6 +66,10 @@ final class Send {
         lastAttempt = null;
     }
 
+    synchronized boolean hasAttempt() {
+        return hasAttempt;
+    }
+
     synchronized void endAttempt(Outcome outcome) {
         lastAttempt = outcome;
     }

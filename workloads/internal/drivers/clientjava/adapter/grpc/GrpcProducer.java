@@ -1,6 +1,8 @@
 package rmqbench;
 
 import java.io.IOException;
+import java.nio.ByteBuffer;
+import java.util.Arrays;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -9,12 +11,12 @@ import org.apache.rocketmq.client.apis.ClientConfiguration;
 import org.apache.rocketmq.client.apis.ClientException;
 import org.apache.rocketmq.client.apis.message.Message;
 import org.apache.rocketmq.client.apis.message.MessageBuilder;
-import org.apache.rocketmq.client.apis.message.MessageId;
 import org.apache.rocketmq.client.apis.message.MessageView;
 import org.apache.rocketmq.client.apis.producer.Producer;
 import org.apache.rocketmq.client.apis.producer.Transaction;
 import org.apache.rocketmq.client.apis.producer.TransactionResolution;
 import org.apache.rocketmq.client.java.impl.producer.ObservedProducer;
+import org.apache.rocketmq.client.java.message.GeneralMessage;
 
 /** A Producer, whose synchronous methods the adapter calls. */
 final class GrpcProducer implements Adapter.Producer {
@@ -30,20 +32,11 @@ final class GrpcProducer implements Adapter.Producer {
         }
     }
 
-    /** A send with the ID that the client has given to its message. */
-    private static final class Call {
-        final Send send;
-        MessageId id;
+    /** The number of bytes at the start of a body within which the driver puts the identity, unless that is a property. */
+    private static final int IDENTITY_BYTES = 128;
 
-        Call(Send send) {
-            this.send = send;
-        }
-    }
-
-    /** The first attempt of a send begins in the caller's thread, and the others in the client's threads. */
-    private static final ThreadLocal<Call> CURRENT = new ThreadLocal<>();
-
-    private final Map<MessageId, Send> sends = new ConcurrentHashMap<>();
+    /** The sends in flight, by the result of identify. */
+    private final Map<Object, Send> sends = new ConcurrentHashMap<>();
     private final List<String> topics;
     private final Link link;
     private final Producer producer;
@@ -60,10 +53,16 @@ final class GrpcProducer implements Adapter.Producer {
 
     @Override
     public Outcome send(Send send) {
-        Call call = new Call(send);
-        CURRENT.set(call);
+        Message message;
         try {
-            Message message = buildMessage(topics.get(send.topic), send.items.get(0));
+            message = buildMessage(topics.get(send.topic), send.items.get(0));
+        } catch (ReflectiveOperationException | RuntimeException e) {
+            return Outcome.of(Outcome.Kind.UNSENT, e);
+        }
+
+        Object identity = identify(message.getBody(), message.getProperties());
+        sends.put(identity, send);
+        try {
             if (send.isTransaction()) {
                 sendInTransaction(message, send.kind);
             } else {
@@ -71,13 +70,21 @@ final class GrpcProducer implements Adapter.Producer {
             }
             return new Outcome(Outcome.Kind.RESPONSE, 0, null);
         } catch (Exception e) {
-            return call.id == null ? Outcome.of(Outcome.Kind.UNSENT, e) : GrpcLibrary.describeFailure(e);
+            return send.hasAttempt() ? GrpcLibrary.describeFailure(e) : Outcome.of(Outcome.Kind.UNSENT, e);
         } finally {
-            CURRENT.remove();
-            if (call.id != null) {
-                sends.remove(call.id);
-            }
+            sends.remove(identity);
         }
+    }
+
+    /**
+     * Returns a value that is equal for a message and for its copies. An interceptor gets only a copy, without the message's
+     * ID, and is called in another thread for each retry.
+     */
+    private static Object identify(ByteBuffer body, Map<String, String> properties) {
+        int length = body.remaining();
+        byte[] start = new byte[Math.min(length, IDENTITY_BYTES)];
+        body.get(start);
+        return Arrays.asList(length, ByteBuffer.wrap(start), properties);
     }
 
     private void sendInTransaction(Message message, Send.Kind kind) throws ClientException {
@@ -122,21 +129,15 @@ final class GrpcProducer implements Adapter.Producer {
         return message.build();
     }
 
-    private void beginAttempt(MessageId id) {
-        Call call = CURRENT.get();
-        if (call != null && call.id == null) {
-            call.id = id;
-            sends.put(id, call.send);
-        }
-
-        Send send = sends.get(id);
+    private void beginAttempt(GeneralMessage message) {
+        Send send = sends.get(identify(message.getBody(), message.getProperties()));
         if (send != null) {
             send.beginAttempt();
         }
     }
 
-    private void failAttempt(MessageId id, Throwable error) {
-        Send send = sends.get(id);
+    private void failAttempt(GeneralMessage message, Throwable error) {
+        Send send = sends.get(identify(message.getBody(), message.getProperties()));
         if (send != null) {
             send.endAttempt(GrpcLibrary.describeFailure(error));
         }

@@ -5,7 +5,6 @@ import java.util.Set;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 import org.apache.rocketmq.client.apis.ClientConfiguration;
-import org.apache.rocketmq.client.apis.message.MessageId;
 import org.apache.rocketmq.client.apis.producer.Producer;
 import org.apache.rocketmq.client.apis.producer.TransactionChecker;
 import org.apache.rocketmq.client.java.hook.MessageHookPoints;
@@ -25,13 +24,13 @@ public final class ObservedProducer extends ProducerImpl {
 
     /** Starts a producer, as ProducerBuilder.build does. Versions before 5.1 never call onFailure. */
     public static Producer start(ClientConfiguration configuration, Set<String> topics, int maxAttempts,
-        TransactionChecker checker, Consumer<MessageId> onAttempt, BiConsumer<MessageId, Throwable> onFailure) {
+        TransactionChecker checker, Consumer<GeneralMessage> onAttempt, BiConsumer<GeneralMessage, Throwable> onFailure) {
         ObservedProducer producer = new ObservedProducer(configuration, topics, maxAttempts, checker);
         producer.addMessageInterceptor(new MessageInterceptor() {
             @Override
             public void doBefore(MessageInterceptorContext context, List<GeneralMessage> messages) {
                 if (context.getMessageHookPoints() == MessageHookPoints.SEND) {
-                    messages.get(0).getMessageId().ifPresent(onAttempt);
+                    onAttempt.accept(messages.get(0));
                 }
             }
 
@@ -43,7 +42,7 @@ public final class ObservedProducer extends ProducerImpl {
 
                 ((MessageInterceptorContextImpl) context).getAttributes().values().forEach(attribute -> {
                     if (attribute.get() instanceof Throwable) {
-                        messages.get(0).getMessageId().ifPresent(id -> onFailure.accept(id, (Throwable) attribute.get()));
+                        onFailure.accept(messages.get(0), (Throwable) attribute.get());
                     }
                 });
             }
