@@ -80,6 +80,10 @@ func rangeOf(run *results.Run, o results.Outage) results.OutageRange {
 
 // isInRangeTable reports whether rangeTable says all that matters about an outage.
 func isInRangeTable(run *results.Run, o results.Outage) bool {
+	if d := run.DisruptionOf(o); d != nil && d.Broker != o.Broker { // the table names only one broker
+		return false
+	}
+
 	r := rangeOf(run, o)
 	hasLoss := o.Missing != nil && *o.Missing > 0
 	return r.Clients > 1 && o.Millis-r.MaxMillis <= o.ResolutionMillis && o.Open == (r.Open > 0) && !hasLoss
@@ -88,7 +92,11 @@ func isInRangeTable(run *results.Run, o results.Outage) bool {
 // clientOutages returns the outages as applications notice them: for a fault with a range, the longest outage of a client
 // takes the place of the brokers' outages. The two differ if clients can use another broker.
 func clientOutages(run *results.Run) []results.Outage {
-	all := slices.DeleteFunc(slices.Clone(run.Outages), func(o results.Outage) bool { return rangeOf(run, o).Clients > 0 })
+	all := slices.DeleteFunc(slices.Clone(run.Outages), func(o results.Outage) bool {
+		// Messages that a broker never delivers are missed, even if another broker keeps the members busy.
+		strandsMessages := o.Unrecovered && o.Clients == results.Consumers
+		return rangeOf(run, o).Clients > 0 && !strandsMessages
+	})
 
 	addLongest := func(o results.Outage) {
 		for _, clients := range []string{results.Producers, results.Consumers} {

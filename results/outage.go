@@ -94,15 +94,24 @@ func (o Outage) Contains(other Outage) bool {
 	return o.Clients == other.Clients && o.Broker == other.Broker && o.AtMillis < other.AtMillis && endsWithin
 }
 
+// maxStartSkewMillis is by how much the outages of a client and of a broker may begin apart if they have the same cause.
+const maxStartSkewMillis = 5000
+
 // ProlongTo makes a broker's outage at least as long as the outage of a single client, if the two overlap.
 func (o *Outage) ProlongTo(client Outage) {
 	if !o.Overlaps(client) {
 		return
 	}
 
+	// A client that failed long before the broker did has waited for another broker first.
+	millis := client.Millis
+	if o.AtMillis-client.AtMillis > maxStartSkewMillis {
+		millis = client.EndMillis() - o.AtMillis
+	}
+
 	o.Open = o.Open || client.Open
-	if client.Millis > o.Millis {
-		o.Millis = client.Millis
+	if millis > o.Millis {
+		o.Millis = millis
 		o.ResumedMillis = min(client.ResumedMillis, o.EndMillis())
 	}
 	if o.Open {

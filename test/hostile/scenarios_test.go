@@ -71,6 +71,9 @@ func consuming(c client) bool   { return c.hasConsumers() }
 func ordered(c client) bool     { return c.mode == "orderly" }
 func reconsuming(c client) bool { return c.mode == "push" || c.mode == "orderly" || c.mode == "pop" }
 
+// makesDeadLetters leaves out the POP consumer of Java's remoting client, which only keeps a message invisible for longer.
+func makesDeadLetters(c client) bool { return reconsuming(c) && c != client{"client-java", "pop"} }
+
 func receivesFlags(c client) bool { return consuming(c) && !c.usesGRPC() }
 func sendsOneWay(c client) bool   { return consuming(c) && !c.usesGRPC() && !ordered(c) }
 
@@ -190,7 +193,7 @@ var scenarios = []scenario{
 	},
 	{
 		name: "reject-dead-letter", harm: harm{onRequest: rejectFirstDeadLetter, onResponse: noteRetries},
-		adjust: with(poisonMessages, longDrain), applies: reconsuming, want: passes, quick: "wire-grpc/orderly",
+		adjust: with(poisonMessages, longDrain), applies: makesDeadLetters, want: passes, quick: "wire-grpc/orderly",
 	},
 	{
 		name: "reset", harm: resetConnections(early), adjust: with(mediumTimeout, strictOrder, mediumDrain),

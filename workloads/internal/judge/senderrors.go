@@ -249,12 +249,18 @@ func (j *Judge) BeginFault(broker string) (end func()) {
 }
 
 // expectedFaults returns the planned faults and, in a drill, the outages for producers.
-func (j *Judge) expectedFaults(outages []results.Outage) []fault {
+func (j *Judge) expectedFaults(run *results.Run) []fault {
 	all := slices.Clone(j.faults)
-	for _, outage := range outages {
-		if j.plan.Drill && outage.Clients == results.Producers {
-			all = append(all, fault{broker: outage.Broker, from: fromMillis(outage.AtMillis), to: fromMillis(outage.EndMillis())})
+	for _, outage := range run.Outages {
+		if !j.plan.Drill || outage.Clients != results.Producers {
+			continue
 		}
+
+		// The errors of a producer that was never served again are excused only until the first producer was.
+		if d := run.DisruptionOf(outage); d != nil && outage.Open && !outage.Unrecovered {
+			outage.Millis = min(outage.Millis, d.Ranges[results.Producers].MinMillis)
+		}
+		all = append(all, fault{broker: outage.Broker, from: fromMillis(outage.AtMillis), to: fromMillis(outage.EndMillis())})
 	}
 	return all
 }

@@ -183,7 +183,7 @@ func (r *review) targetRejectsConsumers() bool {
 	return slices.ContainsFunc(r.ClientErrors, isRejection) && !r.hadFaults()
 }
 
-func (r *review) hadFaults() bool { return len(r.judge.expectedFaults(r.Run.Outages)) > 0 }
+func (r *review) hadFaults() bool { return len(r.judge.expectedFaults(r.Run)) > 0 }
 
 // probeOf returns the sends of the probe to a broker. results.Unattributed stands for all that should serve at the end.
 func (r *review) probeOf(broker string) (sum SendCount) {

@@ -83,7 +83,7 @@ func (m *Measurement) Conclude() {
 	run.Verdict.SendsOnly = len(r.Plan.Consumers) == 0 && (r.CannotRead || run.Ledger.Acked == 0)
 
 	// The thresholds depend on all of these: the errors that faults excuse, the brokers that serve, and the disturbances.
-	r.sendErrors = r.judge.accountErrors(append(r.judge.expectedFaults(run.Outages), lastProducerOutages(run.Faults)...))
+	r.sendErrors = r.judge.accountErrors(append(r.judge.expectedFaults(run), lastProducerOutages(run.Faults)...))
 	r.recordServing()
 	machineFaults, machineNotes := r.judgeMachines()
 	disturbances := slices.Concat(

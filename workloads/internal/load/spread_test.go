@@ -327,6 +327,24 @@ func TestRangesOfDrill(t *testing.T) {
 	}
 }
 
+func TestDrillThatEndsBeforeTheLastClientRecovers(t *testing.T) {
+	t.Parallel()
+
+	cluster := &pollingCluster{brokers: []string{"broker-a"}}
+	cfg := cluster.drillConfig(t, 2500*time.Millisecond)
+	cfg.Plan.Phases[0].Duration = 26 * time.Second // four producers have polled by then
+
+	r := runInBubble(t, 0, cfg)
+	if len(r.Disruptions) != 1 || r.Disruptions[0].Ranges[results.Producers].Open != 1 {
+		t.Fatalf("disruptions %+v", r.Disruptions)
+	}
+	for _, th := range r.Thresholds {
+		if strings.Contains(th.Expression, "errorRate") && th.Passed {
+			t.Errorf("%s has passed, although a producer fails until the end: %s", th.Expression, th.Actual.Text)
+		}
+	}
+}
+
 // Thresholds, totals and the live events describe the client that waited longest.
 func TestOutageLastsUntilLastClient(t *testing.T) {
 	t.Parallel()

@@ -162,6 +162,9 @@ func (c *config) checkLimits(plan *workloads.Plan) error {
 		case !c.library.isGRPC() && group.Mode == workloads.Pull && group.Fail.Share > 0:
 			return i18n.Errorf("consumer group %s: Java's pull consumer cannot send a failed message back; "+
 				"leave out `fail`, or use `mode: push`", group.Name)
+		case !c.library.isGRPC() && group.Mode == workloads.Pop && makesDeadLetters(group):
+			return i18n.Errorf("consumer group %s: Java's remoting client never moves a message that it has popped to the dead "+
+				"letter queue; set `fail.attempts` to at most `maxReconsume`, or use `mode: push`", group.Name)
 		case group.Fail.Share > 0 && c.consumesInBatches():
 			return i18n.Errorf("consumer group %s: with client.%s, a failed message takes the rest of its batch with it; "+
 				"leave out `fail`, or that setting", group.Name, listenerBatchOption)
@@ -169,6 +172,12 @@ func (c *config) checkLimits(plan *workloads.Plan) error {
 	}
 
 	return nil
+}
+
+// makesDeadLetters reports whether some messages of a group fail more often than they are retried.
+func makesDeadLetters(group *workloads.Consumer) bool {
+	fail := group.Fail
+	return fail.Share > 0 && (fail.Attempts < 0 || fail.Attempts > group.MaxReconsume)
 }
 
 // consumesInBatches reports whether a listener may get several messages at once. After a failure, the client then repeats

@@ -17,3 +17,16 @@ func TestFailuresNeedAListenerWithoutBatches(t *testing.T) {
 		}
 	}
 }
+
+// Java's remoting client keeps such a message invisible for hours, and the run would wait for its dead letter.
+func TestDeadLettersOfPopAreRefused(t *testing.T) {
+	t.Parallel()
+
+	for attempts, wantRefusal := range map[int]bool{2: false, 3: true, -1: true} {
+		group := workloads.Consumer{Mode: workloads.Pop, MaxReconsume: 2, Fail: workloads.Fail{Share: 0.1, Attempts: attempts}}
+		c := config{library: &remotingLibrary}
+		if err := c.checkLimits(&workloads.Plan{Consumers: []workloads.Consumer{group}}); (err != nil) != wantRefusal {
+			t.Errorf("%d failing attempts: %v", attempts, err)
+		}
+	}
+}

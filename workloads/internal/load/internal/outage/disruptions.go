@@ -43,32 +43,48 @@ func (d *Detector) inferFaults(events []results.LiveEvent) {
 		known := f.inferred
 		known.isOut[key] = ev.Kind != results.LiveServed
 		known.lastEnd = max(known.lastEnd, fromMillis(o.EndMillis()))
+		d.updateOnsets()
+	}
+}
 
-		f.onset.to = known.lastEnd + RecoveryQuietPeriod
-		if slices.Contains(slices.Collect(maps.Values(known.isOut)), true) {
-			f.onset.to = never
+// updateOnsets ends the onset of each fault shortly after its last outage, or else with the next fault. A broker may stay down
+// for good, and must not be charged with the later faults of other brokers.
+func (d *Detector) updateOnsets() {
+	nextOnset := never
+	for _, f := range slices.Backward(d.clients.faults) {
+		f.onset.to = nextOnset
+		if !slices.Contains(slices.Collect(maps.Values(f.inferred.isOut)), true) {
+			f.onset.to = min(nextOnset, f.inferred.lastEnd+RecoveryQuietPeriod)
 		}
+		nextOnset = f.onset.from
 	}
 }
 
 // explainingFault returns the inferred fault to which an outage belongs, or nil.
 func (d *Detector) explainingFault(key outageKey, start time.Duration) *faultEffects {
-	faults := d.clients.faults
-	if len(faults) == 0 {
+	var last *faultEffects // an outage may be detected long after it began, when a later fault is already known
+	for _, f := range d.clients.faults {
+		if f.inferred.isOut[key] {
+			return f
+		}
+		if f.at <= start+RecoveryQuietPeriod {
+			last = f
+		}
+	}
+	if last == nil {
 		return nil
 	}
-	if i := slices.IndexFunc(faults, func(f *faultEffects) bool { return f.inferred.isOut[key] }); i >= 0 {
-		return faults[i]
-	}
 
-	// A broker may stay down for good. That must not hide the later faults of other brokers.
-	last := faults[len(faults)-1]
 	known := last.inferred
-	isOfSameBroker := known.isOut[outageKey{results.Producers, key.broker}] || known.isOut[outageKey{results.Consumers, key.broker}]
+	producersAreOut, hasHitProducers := known.isOut[outageKey{results.Producers, key.broker}]
+	consumersAreOut, hasHitConsumers := known.isOut[outageKey{results.Consumers, key.broker}]
 	followsClosely := start <= known.lastEnd+RecoveryQuietPeriod
 
 	// While few clients are served, the broker may seem to fail again and again.
-	if isOfSameBroker || followsClosely || d.awaitsClients(last, results.Consumers) {
+	hasHitBroker := hasHitProducers || hasHitConsumers || key.broker == results.Unattributed
+	isRelapse := hasHitBroker && d.awaitsClients(last, results.Consumers)
+
+	if producersAreOut || consumersAreOut || followsClosely || isRelapse {
 		return last
 	}
 	return nil
