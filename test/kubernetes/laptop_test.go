@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -113,7 +114,10 @@ func (l *laptop) start(command, workload string, args ...string) {
 	harness.Must(l.t, err)
 	l.cmd = exec.Command(shared.file("image/usr/local/bin/rmqbench"), command, workload,
 		"--on", "kubernetes", "--generators", "2", "--image", imageName,
-		"--profile", shared.file("deploy/refbroker/profile.yaml"), "--driver", "wire", "--out", "out")
+		"--profile", shared.file("deploy/refbroker/profile.yaml"), "--out", "out")
+	if !slices.Contains(args, "--driver") { // a second --driver would add a driver to the first
+		l.cmd.Args = append(l.cmd.Args, "--driver", "wire")
+	}
 	l.cmd.Args = append(l.cmd.Args, args...)
 	l.cmd.Dir = l.dir
 	l.cmd.Env = []string{"HOME=" + l.dir, "KUBECONFIG=" + l.file("kubeconfig"), "PATH=" + shared.programs.path()}
