@@ -189,18 +189,23 @@ func (c *cluster) replaceLostMasters() {
 	})
 }
 
-// recreateTopic creates the workload's topic again if the master among the replicas of n does not have it.
+// recreateTopic creates the workload's topic again if the master among the replicas of n does not list it. A master that has yet
+// to copy its topics from another replica says so instead, and the operator waits. If that lasts, the group counts as unavailable.
 func (c *cluster) recreateTopic(n *node) {
 	var masters []*node
 	c.update(func() { masters = filter(c.replicasOf(n), (*node).isLeading) })
 
 	for _, m := range masters {
 		at := admin.At(c.client, m.Addr)
-		_, err := at.TopicMapping(context.Background(), workload.Topic)
+		topics, err := at.TopicConfigs(context.Background())
+		if _, isListed := topics.TopicConfigTable[workload.Topic]; isListed || err != nil {
+			continue
+		}
+
 		var stillLeads bool // after a power cut, the response can come from the node's next process, which has no role yet
 		c.update(func() { stillLeads = m.isLeading() })
-		if stillLeads && protocol.IsResponseError(err, protocol.RespTopicNotExist) {
-			c.requireCause(needsOperator, m, err, isVictim)
+		if stillLeads {
+			c.requireCause(needsOperator, m, errors.New("it has lost the topic"), isVictim)
 			c.updateTopic(at, workload.Topic)
 		}
 	}

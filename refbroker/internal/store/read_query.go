@@ -3,7 +3,7 @@ package store
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
+	"fmt"
 	"slices"
 	"sort"
 
@@ -334,6 +334,7 @@ func (s *Store) QueryKeys(topic, key string, limit int, begin, end int64, f func
 		s.logger.Error("query by key", "topic", topic, "key", key, "err", err)
 	}
 
+	confirmed := s.ConfirmOffset()
 	for _, phys := range found {
 		err := s.Lookup(phys, func(record []byte) error {
 			if hasTopicAndKey(record, topic, key) {
@@ -342,9 +343,10 @@ func (s *Store) QueryKeys(topic, key string, limit int, begin, end int64, f func
 			return nil
 		})
 
-		// An expired record simply counts as not found.
-		if err != nil && phys >= s.log.minOffset() {
-			s.logger.Error("query by key", "topic", topic, "key", key, "record", phys, "err", errors.Join(err, index.ErrDamaged))
+		// The index also has the records that have expired, and those that are not confirmed yet.
+		if err != nil && phys >= s.log.minOffset() && phys < confirmed {
+			err = fmt.Errorf("%w; unless this part of the log was reported as damaged, %w", err, index.ErrDamaged)
+			s.logger.Error("query by key", "topic", topic, "key", key, "record", phys, "err", err)
 		}
 	}
 

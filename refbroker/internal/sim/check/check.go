@@ -51,7 +51,7 @@ const (
 	copiesLost     Rule = "copies lost"      // the hazards of the configuration threaten the record
 	masterBehind   Rule = "master behind"    // the final master may lack the record
 	logDamaged     Rule = "log damaged"      // a record that only the damaged replica had leaves a gap
-	readBeforeLoss Rule = "read before loss" // the group had read another message at that offset
+	readBeforeLoss Rule = "read before loss" // the group had passed another message at that offset
 	// secondCopyLost means that a timer, transaction or retry was stored again, in a part of the log that was given up.
 	secondCopyLost  Rule = "second copy lost"
 	slaveIncomplete Rule = "slave incomplete"

@@ -407,6 +407,11 @@ func TestRules(t *testing.T) {
 			r.Ops[2].Outcome = history.Fail
 			r.op(history.SendBack, 20, "a", at(1, 0))
 		}, func(r *run) { r.GivenUp = []history.Event{{At: 50 * time.Second, Node: "a"}} }},
+		{"to a group that has skipped a damaged record", Undelivered, func(r *run) {
+			r.Ops[3].Outcome = history.Fail
+			r.GivenUp = []history.Event{{At: 20 * time.Second, Node: "a"}}
+			r.op(history.CommitOffset, 30, "a").Offset = 2
+		}, flip(history.CommitLog, 50, "a")},
 		{"ahead of its master", Lagging, func(r *run) {
 			r.configure(history.AsyncMaster, 1)
 			r.Replicas[2].Messages = r.Replicas[2].Messages[1:]

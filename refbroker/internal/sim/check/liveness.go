@@ -94,7 +94,7 @@ func (c *checker) checkConsumed(m *message, g *group, consumed map[delivery]int)
 }
 
 // mayBeSkipped reports whether a group had passed a position before the message was there: it read another message
-// at that offset or a later one, which the log then lost. That loss is judged as a Conflict.
+// at that offset or a later one, or skipped a damaged one, and the log then lost that offset. That loss is judged as a Conflict.
 func (c *checker) mayBeSkipped(group string, at position, id int64) bool {
 	for op, seen := range c.each(history.Pull, history.Pop) {
 		if op.Group != group || seen.Queue != at.queue || seen.Offset < at.offset {
@@ -105,7 +105,23 @@ func (c *checker) mayBeSkipped(group string, at position, id int64) bool {
 		}
 	}
 
-	return false
+	return c.hasSkippedBeforeLoss(group, at, c.byID[id])
+}
+
+// hasSkippedBeforeLoss reports whether these events happened in this order: a broker gave up damaged records, a group committed
+// an offset past a position, the broker's log was damaged again, and m was sent. The group has read nothing at that position, but
+// its clients keep their offset, which no broker can correct.
+func (c *checker) hasSkippedBeforeLoss(group string, at position, m *message) bool {
+	return slices.ContainsFunc(c.ops, func(op *history.Op) bool {
+		isCommit := op.Kind == history.CommitOffset && op.Group == group && op.Queue == at.queue
+		if !isCommit || op.Offset <= at.offset || op.Start >= m.sent {
+			return false
+		}
+
+		b := c.brokers[op.Addr]
+		hadGivenUp := slices.ContainsFunc(c.GivenUp, func(e history.Event) bool { return e.Node == b.Name && e.At <= op.Start })
+		return hadGivenUp && b.isDamaged(op.Start, m.sent, history.CommitLog)
+	})
 }
 
 // excuseLostRetry returns the rule by which the copy of a message in a group's retry topic may be lost. A send-back succeeds

@@ -62,7 +62,7 @@ var Regressions = []Defect{
 	{
 		Name:   "damaged-log-loses-election",
 		Effect: "a damaged log counts only up to its confirm offset",
-		Commit: "c403ae73",
+		Commit: "f62bbfd2",
 		Breaks: kinds(check.Lost, check.Conflict),
 		Mutation: mutation.Mutation{
 			Package: internal + "broker/replica",
@@ -141,8 +141,8 @@ var Regressions = []Defect{
 		Mutation: mutation.Mutation{
 			Package: internal + "sim",
 			Func:    "cluster.recreateTopic",
-			Old:     "if $stillLeads &&",
-			New:     "§ !ACTIVE &&",
+			Old:     "if stillLeads",
+			New:     "§ && !ACTIVE",
 		},
 	},
 	{
@@ -180,7 +180,7 @@ var Regressions = []Defect{
 	{
 		Name:   "last-copy-outside-sync-state-set",
 		Effect: "crashed members do not wait for a replica outside the SyncStateSet",
-		Commit: "2a2fec43",
+		Commit: "f62bbfd2",
 		Breaks: kinds(check.Lost),
 		Mutation: mutation.Mutation{
 			Package: internal + "broker/replica",
@@ -240,7 +240,7 @@ var Regressions = []Defect{
 	{
 		Name:   "op-message-outlives-its-commit",
 		Effect: "an op message does not wait for the replicas",
-		Commit: "c403ae73",
+		Commit: "f62bbfd2",
 		Breaks: kinds(check.Undelivered),
 		Mutation: mutation.Mutation{
 			Package: internal + "broker/txn",
@@ -351,7 +351,7 @@ var Regressions = []Defect{
 	{
 		Name:   "zero-sector-truncates-last-copy",
 		Effect: "recovery truncates the log at a sector of zeros",
-		Commit: "c403ae73",
+		Commit: "f62bbfd2",
 		Breaks: kinds(check.Lost, check.Conflict),
 		Mutation: mutation.Mutation{
 			Package: internal + "store",
