@@ -12,6 +12,17 @@ mkdir -p $out/completions $out/licenses/go
 git archive HEAD LICENSE 'README*.md' CHANGELOG.md docs deploy/compose.yaml 'deploy/role*.yaml' deploy/refbroker \
   results/run.schema.json .github/workflows/rmqbench-example.yml | tar -x -C $out
 
+# The archive has no source code, so a link to it becomes the path in the repository.
+find $out -name '*.md' | while read -r page; do
+  text=$(<"$page")
+  while IFS=$'\t' read -r label target; do
+    if [ ! -e "$(dirname "$page")/$target" ]; then
+      text=${text//"[$label]($target)"/$label (\`${target##*../}\` in the source code)}
+    fi
+  done < <(grep -oE '\[[^][]+\]\(\.\./[^)#]+\)' "$page" | sed -E $'s/^.(.*)\\]\\((.*).$/\\1\t\\2/')
+  printf '%s\n' "$text" >"$page"
+done
+
 for program in rmqbench refbroker; do
   for shell in bash zsh fish; do
     go run -trimpath ./cmd/$program completion $shell >$out/completions/$program.$shell

@@ -137,6 +137,9 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 				row = append(row, latency(present.Operation(p, op), "p99"))
 			}
 			table.AddIf(o.Failures() > 0, row...)
+
+			isOfPhase := func(f results.Finding) bool { return f.Phase == p.Name }
+			table.Rows[len(table.Rows)-1].HasFinding = slices.ContainsFunc(run.Diagnosis.Findings, isOfPhase)
 		}
 	}
 

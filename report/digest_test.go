@@ -133,6 +133,14 @@ func TestSummaryKeepsFailures(t *testing.T) {
 	wantAll(t, text, fmt.Sprintf("%d thresholds (%d with failures)", left, left))
 }
 
+func TestSummaryKeepsThePhaseOfAFinding(t *testing.T) {
+	t.Parallel()
+
+	rec := sale(40)
+	rec.Run.Diagnosis.Findings = []results.Finding{{Where: "payment", Phase: "step-38", Cause: results.CauseFallsBehind}}
+	wantAll(t, Summary(rec, tty.Options{}), "step-38 1,000", "No room here for")
+}
+
 func TestVerdict(t *testing.T) {
 	t.Parallel()
 

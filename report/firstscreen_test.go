@@ -87,7 +87,7 @@ func TestEveryFormatHasTheConditions(t *testing.T) {
 		wantAll(t, text, warning, "rmqbench run sale --set java.warmUp=false", "Go client")
 	}
 
-	wantAll(t, Line(rec, wide), "unfair test")
+	wantAll(t, Line(rec, wide), "warning: Java was not warmed up")
 	if lines := strings.Split(Summary(rec, wide), "\n"); !strings.HasPrefix(lines[1], "Warning: "+warning) {
 		t.Errorf("the verdict is followed by %q", lines[1])
 	}

@@ -45,8 +45,8 @@ func Line(rec *results.Record, o tty.Options) string {
 	for _, n := range leadHeadlines(l, rec) {
 		parts = append(parts, l.Lower(n.Label)+" "+n.Value)
 	}
-	if warnings := present.Conditions(l, run).Warnings; len(warnings) > 0 {
-		parts = append(parts, l.Sprintf("unfair test, see the report"))
+	if warning := present.BriefWarning(l, run); warning != "" {
+		parts = append(parts, l.Sprintf("warning: %s", warning))
 	}
 
 	return o.Paint(doc.StatusStyle(v.Style), string(v.Result)) + " " + l.Sprintf("%s against %s: %s",

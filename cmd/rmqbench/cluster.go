@@ -287,7 +287,7 @@ func (s *state) injectFault(ctx context.Context, dir string, fault faults.Fault,
 	lasts := i18n.None
 	switch {
 	case f.wait:
-		lasts = i18n.Sprintf(", and is over")
+		lasts = i18n.Sprintf("; the fault has ended")
 	case fault.For > 0:
 		lasts = i18n.Sprintf(", for %s", fault.For.String())
 	}
@@ -387,6 +387,10 @@ func (s *state) clusterUp(name, dir string, f *upFlags) error {
 	}
 	if !f.foreground {
 		return s.detachCluster(client)
+	}
+
+	if p.HasJavaNodes() {
+		s.logf("The Java nodes are not warmed up, so they are slow at first. Send load for a minute before you measure.\n")
 	}
 
 	opt.Data, opt.Faults = f.data, s.preparedFaults(p, f)

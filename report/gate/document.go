@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -35,10 +36,25 @@ func (g *Gate) Text(o tty.Options) string {
 		notes = append(notes, s.Caveats...)
 	}
 
+	digest.Notes(doc.Essential, doc.Essential, g.explainSendErrors()...)
 	digest.Notes(doc.Essential, doc.Failure,
 		slices.DeleteFunc(g.describeMissingEvidence(g.l), func(s string) bool { return s == v.Sentence })...)
-	digest.Notes(doc.Detail, doc.Detail, notes...)
+	digest.Notes(doc.Failure, doc.Detail, notes...) // a changed setting often explains all the rows above
 	return digest.End()
+}
+
+// explainSendErrors returns the most frequent send error of the first run that had errors, unless the gate passes.
+func (g *Gate) explainSendErrors() []string {
+	if g.Result == results.ResultPass {
+		return nil
+	}
+
+	for _, rec := range g.judged {
+		if explanation := rec.Run.ExplainSendErrors(); len(explanation) > 0 {
+			return []string{g.l.Sprintf("Run %s: %s", locale.Clean(filepath.Base(rec.Dir)), g.l.Sentences(explanation)[0])}
+		}
+	}
+	return nil
 }
 
 // Markdown returns the decision for a pull request: the verdict, the changes, and all
@@ -88,6 +104,7 @@ func (g *Gate) newDocument(everything bool) *doc.Document {
 	} else {
 		document.Sentence = g.describePass()
 	}
+	document.Reasons = append(g.explainSendErrors(), document.Reasons...)
 
 	document.Conditions = present.Conditions(g.l, runs...)
 	document.Conditions.Warnings = append(g.warnUnfitBaseline(), document.Conditions.Warnings...)

@@ -397,6 +397,26 @@ func TestGateNotes(t *testing.T) {
 	}
 }
 
+func TestFailedGateNamesTheSendError(t *testing.T) {
+	t.Parallel()
+
+	base := results.NewBaseline(seriesOfRuns(t, 6, 1, func(int, *results.Run) {}))
+	failing := seriesOfRuns(t, 6, 5, func(_ int, r *results.Run) {
+		failed := results.Operation{Name: results.OpSend, Errors: map[string]int64{"SYSTEM_ERROR": 9}}
+		r.Phases[0].Operations = append(r.Phases[0].Operations, failed)
+	})
+	g, err := New(failing, base, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, text := range []string{g.Text(tty.Options{}), g.Markdown()} {
+		if !strings.Contains(text, "most frequent send error") {
+			t.Errorf("the send error is missing:\n%s", text)
+		}
+	}
+}
+
 // A baseline has p50 and p99 unless others are asked for, and the gate computes those that it finds there.
 func TestAskedPercentile(t *testing.T) {
 	t.Parallel()

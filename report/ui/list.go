@@ -308,9 +308,8 @@ func (e *entry) describeRun(l locale.Language, run *results.Run) {
 		e.Notes[columnResult] = verdict.Sentence
 	}
 
-	if len(present.Conditions(l, run).Warnings) > 0 {
-		warning := "⚠ " + l.Sprintf("unfair test, see the report")
-		e.Notes[columnResult] = strings.TrimSpace(l.Paragraph(e.Notes[columnResult], warning))
+	if warning := present.BriefWarning(l, run); warning != "" {
+		e.Notes[columnResult] = strings.TrimSpace(l.Paragraph(e.Notes[columnResult], "⚠ "+warning))
 	}
 
 	if run.Finished.IsZero() {

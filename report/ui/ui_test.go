@@ -133,7 +133,7 @@ func TestListWarnsOfAnUnfairTest(t *testing.T) {
 	cold.Edit = func(r *results.Run) { r.Profile.Settings["java.warmUp"] = "none" }
 	addRun(t, dir, "cold", cold.Open(t, "cold"))
 
-	get(t, listen(t, dir), "", 200, "⚠ unfair test")
+	get(t, listen(t, dir), "", 200, "⚠ Java was not warmed up")
 }
 
 func TestListIsPaged(t *testing.T) {

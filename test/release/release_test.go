@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -36,6 +37,25 @@ func TestChecksums(t *testing.T) {
 	for _, platform := range platforms {
 		if !strings.Contains(verified, platform+".tar.gz: OK") {
 			t.Errorf("%s has no checksum:\n%s", platform, verified)
+		}
+	}
+}
+
+// TestLinks checks that the documentation links to no file that only the repository has.
+func TestLinks(t *testing.T) {
+	dir := unpack(t, platforms[0])
+	relativeLink := regexp.MustCompile(`\]\(([^):#]+)[)#]`)
+
+	for page := range strings.FieldsSeq(output(t, dir, "find", ".", "-name", "*.md", "-not", "-path", "./licenses/*")) {
+		text, err := os.ReadFile(filepath.Join(dir, page))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for _, link := range relativeLink.FindAllStringSubmatch(string(text), -1) {
+			if _, err := os.Stat(filepath.Join(dir, filepath.Dir(page), link[1])); err != nil {
+				t.Errorf("%s: %v", page, err)
+			}
 		}
 	}
 }

@@ -204,7 +204,7 @@ func (s *series) awaitIdle(ctx context.Context) bool {
 		s.options.Observer.Note(i18n.Sprintf("The machine is busy with something else: it did not become idle within %s. Continuing.",
 			took.Round(time.Second)))
 	} else if took > 0 {
-		s.options.Observer.Note(i18n.Sprintf("The machine was idle again after %s.", took.Round(100*time.Millisecond)))
+		s.options.Observer.Note(i18n.Sprintf("Waited %s for the last run's CPU use to end.", took.Round(100*time.Millisecond)))
 	}
 	return isIdle
 }

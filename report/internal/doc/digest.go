@@ -156,7 +156,11 @@ func (d *Digest) Table(name string, t *Table) {
 	}
 
 	for _, r := range t.Rows {
-		d.Write(rankOf(r.Bad), func(w *TextWriter) { w.writeBody(*t, r, widths) })
+		rank := rankOf(r.Bad)
+		if r.HasFinding {
+			rank = max(rank, Explanation)
+		}
+		d.Write(rank, func(w *TextWriter) { w.writeBody(*t, r, widths) })
 	}
 }
 

@@ -247,6 +247,8 @@ type Table struct {
 type Row struct {
 	Cells []Cell
 	Bad   bool // highlighted; a word in the row says why
+	// HasFinding makes a digest keep the row as long as the explanation of the finding.
+	HasFinding bool
 
 	meaning  string // of a threshold, in words
 	isFolded bool   // a default check that needs no row of its own in a digest

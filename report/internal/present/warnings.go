@@ -38,20 +38,44 @@ func Warnings(l locale.Language, runs []*results.Run, listRuns func(has func(*re
 	})
 }
 
+// BriefWarning returns the first of a run's Warnings in a few words, or "" if the run was fair.
+func BriefWarning(l locale.Language, run *results.Run) string {
+	all := warningsOf(l, run)
+	if len(all) == 0 {
+		return ""
+	}
+
+	switch all[0].kind {
+	case kindColdNodes, kindColdClient, kindNotWarm:
+		return l.Sprintf("Java was not warmed up")
+	case kindSaturated:
+		return l.Sprintf("all CPUs were busy")
+	case kindSharedMachine, kindSteal:
+		return l.Sprintf("other work competed for the CPUs")
+	case kindDurability:
+		return l.Sprintf("the durability was not the one requested")
+	}
+	return l.Sprintf("the generator was late")
+}
+
 func hasKind(all []warning, kind string) bool {
 	return slices.ContainsFunc(all, func(w warning) bool { return w.kind == kind })
 }
 
 // Kinds of warnings. That of a recorded reason is the reason's code.
 const (
-	kindColdNodes  = "coldNodes"
-	kindColdClient = "coldClient"
-	kindSaturated  = "machine.saturated"
+	kindColdNodes     = "coldNodes"
+	kindColdClient    = "coldClient"
+	kindNotWarm       = "java.notWarm"
+	kindSaturated     = "machine.saturated"
+	kindSharedMachine = "sharedMachine"
+	kindSteal         = "machine.steal"
+	kindDurability    = "durability.differs"
 )
 
 // unfairCodes are the codes of the recorded reasons that make a run unfair.
 var unfairCodes = []string{
-	"java.notWarm", kindSaturated, "machine.steal", "durability.differs",
+	kindNotWarm, kindSaturated, kindSteal, kindDurability,
 	"generator.late", "generator.lateTail", "phase.generatorLate", "generator.gcPause",
 }
 
@@ -111,7 +135,7 @@ func warningsOf(l locale.Language, run *results.Run) (all []warning) {
 	switch share := foreignCPUShare(run); {
 	case share >= foreignShare: // that is why the CPUs were busy, and a lower rate would not help
 		all = slices.DeleteFunc(all, func(w warning) bool { return w.kind == kindSaturated })
-		all = append(all, warning{"sharedMachine", l.Sprintf("Other programs used at least %s of the machine's CPU time. For a "+
+		all = append(all, warning{kindSharedMachine, l.Sprintf("Other programs used at least %s of the machine's CPU time. For a "+
 			"fair test, run it again on an idle machine.", locale.Percent(share))})
 	case isSaturated && !hasKind(all, kindSaturated):
 		all = append(all, warning{kindSaturated, l.Sprintf("All CPUs were busy, so the results include waiting for a CPU.")})

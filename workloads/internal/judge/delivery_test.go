@@ -133,7 +133,7 @@ func TestLoss(t *testing.T) {
 			happens: func(w *world) { w.reject("", 0, theEnd, 100) },
 			want:    fail,
 			says: lines{
-				tooManyErrors, "refuted send.count > 0", "unknown lost == 0: not measured. Advice: remove the threshold",
+				tooManyErrors, "refuted send.count > 0", "unknown lost == 0: not measured. Advice: every send has failed",
 			},
 		}, {
 			name: "the read-back fails",

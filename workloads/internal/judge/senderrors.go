@@ -33,6 +33,7 @@ func (c *SendCount) add(other SendCount) {
 }
 
 func (c SendCount) countSuccesses() int64 { return c.All - c.Failed }
+func (c SendCount) hasOnlyErrors() bool   { return c.All > 0 && c.Failed == c.All }
 func (c SendCount) errorRate() float64    { return float64(c.Failed) / float64(max(1, c.All)) }
 
 // isHealthy reports whether the sends would pass the default check on errors.

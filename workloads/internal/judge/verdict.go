@@ -191,6 +191,10 @@ func (r *review) judgeThresholds() (judged []results.Threshold, missedByLag []i1
 
 	for i, threshold := range r.Plan.Thresholds {
 		evaluation := r.evaluateThreshold(i, threshold)
+		if evaluation.Open && r.judge.measured.hasOnlyErrors() {
+			evaluation.Advice = i18n.Coded("advice.sendErrors", "every send has failed, so fix that first")
+		}
+
 		switch {
 		case threshold.Default && evaluation.inapplicable:
 			// The user has not asked for this check, so it must not keep the run from passing.

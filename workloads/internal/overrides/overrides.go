@@ -113,8 +113,8 @@ func (l *Loader) compile(ctx context.Context, workload string) (*workloads.Plan,
 	})
 }
 
-// RejectWorkloadSettings returns an error if a setting belongs to the workload. It replaces LoadPlan for a cluster that
-// runs without one.
+// RejectWorkloadSettings returns an error if a setting belongs to the workload or to its clients. It replaces LoadPlan for a
+// cluster that runs without one.
 func (l *Loader) RejectWorkloadSettings(ctx context.Context) error {
 	var errs []error
 	for _, s := range l.settings.In(setting.Workload) {
@@ -124,6 +124,12 @@ func (l *Loader) RejectWorkloadSettings(ctx context.Context) error {
 			err = i18n.Errorf("%w; %s", err, hint)
 		}
 		errs = append(errs, err)
+	}
+
+	for _, s := range l.settings {
+		if s.Scope == setting.Client || s.Is(setting.Profile, "protocol") {
+			errs = append(errs, i18n.Errorf("%s: this is a setting of the clients; give it to each run instead", s.Concealed().Label()))
+		}
 	}
 
 	return errors.Join(errs...)
