@@ -60,6 +60,7 @@ type Sends struct {
 // fault is a time in which errors are expected: a planned fault or, in a drill, an outage.
 type fault struct {
 	broker   string // results.Unattributed if the fault may affect any broker
+	group    string // the only producer group whose errors are expected, or "" for all
 	from, to time.Duration
 	// hasRecovered says that the producers are known to have recovered at to, so that no later error is excused.
 	hasRecovered bool
@@ -96,10 +97,19 @@ type sendHistory struct {
 // sendInterval has the sends to one broker that ended in one interval, or in consecutive intervals without errors.
 type sendInterval struct {
 	from, to  time.Duration
-	firstEnd  time.Duration         // of the first of the consecutive intervals
-	lastError time.Duration         // as in Sends
-	all       SendCount             // show whether the broker has recovered
-	checked   [numSenders]SendCount // the part that the default check on errors covers
+	firstEnd  time.Duration // of the first of the consecutive intervals
+	lastError time.Duration // as in Sends
+	all       SendCount     // show whether the broker has recovered
+
+	// The part of all that the default check on errors covers.
+	succeeded [numSenders]int64
+	errors    []groupErrors
+}
+
+// groupErrors counts failed sends of one producer group.
+type groupErrors struct {
+	group string
+	count SendCount // only Failed and LateDrops are set
 }
 
 // The default check on errors applies to each kind of sender. In a sum, the successes of the steps would hide errors of
@@ -118,8 +128,8 @@ func (h *sendHistory) add(interval sendInterval, lastFaultEnd time.Duration) {
 		if areBothFreeOfErrors && last.from >= lastFaultEnd {
 			last.to = interval.to
 			last.all.add(interval.all)
-			for senders, checked := range interval.checked {
-				last.checked[senders].add(checked)
+			for senders, n := range interval.succeeded {
+				last.succeeded[senders] += n
 			}
 			return
 		}
@@ -211,20 +221,13 @@ type errorAccount struct {
 func (j *Judge) accountErrors(faults []fault) errorAccount {
 	var accounts [numSenders]errorAccount
 	for broker, history := range j.sends {
-		// Each interval gets the best excuse that any fault gives it.
-		best := make([]excuse, len(history.intervals))
-		for _, fault := range faults {
-			if !fault.affects(broker) {
-				continue
-			}
-			for i, excuse := range history.excuseIntervals(fault) {
-				best[i] = max(best[i], excuse)
-			}
+		for _, interval := range history.intervals {
+			accounts[ofArrivals].succeeded += interval.succeeded[ofArrivals]
+			accounts[ofSteps].succeeded += interval.succeeded[ofSteps]
 		}
 
-		for i, interval := range history.intervals {
-			accounts[ofArrivals].add(interval.checked[ofArrivals], best[i])
-			accounts[ofSteps].add(interval.checked[ofSteps], best[i])
+		for _, p := range j.plan.Producers {
+			accounts[j.sendersOf(p.Name)].addErrors(history, p.Name, history.bestExcuses(faults, broker, p.Name))
 		}
 	}
 
@@ -238,9 +241,30 @@ func (j *Judge) accountErrors(faults []fault) errorAccount {
 	return accounts[ofArrivals]
 }
 
-func (a *errorAccount) add(c SendCount, e excuse) {
-	a.succeeded += c.countSuccesses()
-	a.byExcuse[e].add(SendCount{Failed: c.Failed, LateDrops: c.LateDrops})
+// bestExcuses returns, for each interval, the best excuse that any fault gives to the errors of a producer group.
+func (h *sendHistory) bestExcuses(faults []fault, broker, group string) []excuse {
+	best := make([]excuse, len(h.intervals))
+	for _, fault := range faults {
+		isOfOtherGroup := fault.group != "" && fault.group != group
+		if isOfOtherGroup || !fault.affects(broker) {
+			continue
+		}
+		for i, excuse := range h.excuseIntervals(fault) {
+			best[i] = max(best[i], excuse)
+		}
+	}
+	return best
+}
+
+// addErrors adds the errors of a producer group, given the excuse of each interval.
+func (a *errorAccount) addErrors(history *sendHistory, group string, excuses []excuse) {
+	for i, interval := range history.intervals {
+		for _, failed := range interval.errors {
+			if failed.group == group {
+				a.byExcuse[excuses[i]].add(failed.count)
+			}
+		}
+	}
 }
 
 // countWith returns the sends that succeeded, together with the errors that have one of the excuses.
@@ -285,10 +309,17 @@ func (j *Judge) expectedFaults(run *results.Run) []fault {
 	return all
 }
 
-// lastProducerOutages returns, for each injected fault, the outage of the producer that waited longest. The errors of a few
-// producers with a stale route may be too rare for recoveryFrom, which sees only the sum of all producers.
-func lastProducerOutages(faults []results.Fault) (all []fault) {
-	for _, f := range faults {
+// FaultGroup identifies a producer group after the fault that was injected at a time.
+type FaultGroup struct {
+	FaultMillis int64
+	Group       string
+}
+
+// lastProducerOutages returns, for each injected fault and producer group, the time until the group's last producer was served
+// again. The errors of a few producers with a stale route may be too rare for recoveryFrom, which sees only the sum of all
+// producers. Each group has its own end, because an idle group is served late, which explains no error of the others.
+func (r *review) lastProducerOutages() (all []fault) {
+	for _, f := range r.Run.Faults {
 		served := f.Step(results.StepAcknowledged)
 		if served == nil {
 			continue
@@ -298,8 +329,18 @@ func lastProducerOutages(faults []results.Fault) (all []fault) {
 		over := fromMillis(f.AtMillis + f.ForMillis + 1)
 		to := fromMillis(f.AtMillis) + time.Duration(served.AfterMicros)*time.Microsecond
 		began := to - fromMillis(f.Gap[results.GapClient])
-		if began < over+minRecoveryTime && over < to {
-			all = append(all, fault{broker: cmp.Or(f.Broker, results.Unattributed), from: over, to: to, hasRecovered: true})
+		if began >= over+minRecoveryTime {
+			continue
+		}
+
+		for _, p := range r.Plan.Producers {
+			outage := fault{broker: cmp.Or(f.Broker, results.Unattributed), group: p.Name, from: over, to: to, hasRecovered: true}
+			if !p.OneWay { // without responses, nothing shows when a group is served
+				outage.to = min(to, r.ServedAgain[FaultGroup{f.AtMillis, p.Name}])
+			}
+			if over < outage.to {
+				all = append(all, outage)
+			}
 		}
 	}
 	return all
@@ -365,11 +406,18 @@ func (j *Judge) addSends(ofBroker *sendInterval, sends *Sends) {
 		return
 	}
 
-	senders := ofArrivals
-	if slices.ContainsFunc(j.plan.Producers, func(p workloads.Producer) bool { return p.IsStep && p.Name == sends.Group }) {
-		senders = ofSteps
+	ofBroker.succeeded[j.sendersOf(sends.Group)] += sends.countSuccesses()
+	if sends.Failed > 0 {
+		ofBroker.errors = append(ofBroker.errors, groupErrors{sends.Group, SendCount{Failed: sends.Failed, LateDrops: sends.LateDrops}})
 	}
-	ofBroker.checked[senders].add(sends.SendCount)
+}
+
+// sendersOf returns the kind of sender that a producer group is.
+func (j *Judge) sendersOf(group string) int {
+	if slices.ContainsFunc(j.plan.Producers, func(p workloads.Producer) bool { return p.IsStep && p.Name == group }) {
+		return ofSteps
+	}
+	return ofArrivals
 }
 
 func (j *Judge) historyOf(broker string) *sendHistory {

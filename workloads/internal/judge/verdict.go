@@ -20,6 +20,9 @@ type Evidence struct {
 	// incomplete.
 	Failures []i18n.Message
 
+	// ServedAgain says when the last producer of a group was served again after a fault. Unaffected groups are absent.
+	ServedAgain map[FaultGroup]time.Duration
+
 	End EndState
 	// CannotRead means that the run has no means or no right to read its topics back.
 	CannotRead bool
@@ -84,7 +87,7 @@ func (m *Measurement) Conclude() {
 	run.Verdict.SendsOnly = !r.Plan.ReceivesOwnMessages() && (r.CannotRead || run.Ledger.Acked == 0)
 
 	// The thresholds depend on all of these: the errors that faults excuse, the brokers that serve, and the disturbances.
-	r.sendErrors = r.judge.accountErrors(append(r.judge.expectedFaults(run), lastProducerOutages(run.Faults)...))
+	r.sendErrors = r.judge.accountErrors(append(r.judge.expectedFaults(run), r.lastProducerOutages()...))
 	r.recordServing()
 	machineFaults, machineNotes := r.judgeMachines()
 	disturbances := slices.Concat(

@@ -3,6 +3,7 @@ package load
 import (
 	"context"
 	"errors"
+	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
@@ -57,6 +58,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	m.Driver = co.cfg.DriverName
 	m.Abort = co.end.cause()
 	m.Stopped = co.clock.StoppedAt()
+	m.ServedAgain = co.servedAgainByGroup(ranges)
 	m.End = endState
 	m.Groups = groups
 	m.Receiving = co.afterDrain.wasReceiving
@@ -72,6 +74,25 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	}
 
 	return m
+}
+
+// servedAgainByGroup returns judge.Evidence.ServedAgain.
+func (co *coordinator) servedAgainByGroup(ranges []outage.Range) map[judge.FaultGroup]time.Duration {
+	var groupOf []string // by the number of a producer within its generator
+	for _, p := range co.layout.Plan.Producers {
+		for range max(1, p.Count) {
+			groupOf = append(groupOf, p.Name)
+		}
+	}
+
+	latest := map[judge.FaultGroup]time.Duration{}
+	for _, r := range ranges {
+		for producer, at := range r.ServedAgain {
+			key := judge.FaultGroup{FaultMillis: r.FaultMillis, Group: groupOf[producer%len(groupOf)]}
+			latest[key] = max(latest[key], at)
+		}
+	}
+	return latest
 }
 
 // inspectGroups reads the dead letter queues for the last time, and tells the ledger which groups the plan keeps from

@@ -34,6 +34,7 @@ type pollingCluster struct {
 	retries      bool // a send that fails at once is repeated at the next broker
 	membersLearn bool // members notice the new master without a poll
 	lastIsStuck  bool // the last member to start never finds the new master
+	failsAgain   bool // every send fails from 35 s until 38 s after the fault, when all clients have polled
 
 	mu        sync.Mutex
 	failedAt  time.Time
@@ -72,6 +73,14 @@ func (c *pollingCluster) staleFor(started time.Time) time.Duration {
 	return max(0, time.Until(started.Add(polls*pollInterval)))
 }
 
+func (c *pollingCluster) isFailingAgain() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	since := time.Since(c.failedAt)
+	return c.failsAgain && 35*time.Second <= since && since < 38*time.Second
+}
+
 type pollingProducer struct {
 	*pollingCluster
 	done    func(*driver.Message, driver.Result)
@@ -92,7 +101,7 @@ func (c *pollingCluster) NewProducer(_ context.Context, cfg driver.ProducerConfi
 func (p *pollingProducer) Send(m *driver.Message) {
 	p.next++
 	queue := driver.Queue{Broker: p.brokers[p.next/len(p.members)%len(p.brokers)], ID: int32(p.next % len(p.members))}
-	fails := queue.Broker == "broker-a" && p.staleFor(p.started) > 0
+	fails := queue.Broker == "broker-a" && (p.staleFor(p.started) > 0 || p.isFailingAgain())
 
 	p.sending.Go(func() {
 		time.Sleep(time.Millisecond)
@@ -255,6 +264,41 @@ func TestRangeOfSpreadClients(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A group that pauses during its outage is served late. That excuses its own stale route, but no error of a recovered group.
+func TestIdleProducerExcusesOnlyItsGroup(t *testing.T) {
+	t.Parallel()
+
+	for name, tt := range map[string]struct {
+		pause      time.Duration
+		failsAgain bool
+	}{
+		"the broker fails again during the pause":  {40 * time.Second, true},
+		"the route is still stale after the pause": {22 * time.Second, false},
+	} {
+		for _, generators := range []int{0, 2} {
+			cluster := &pollingCluster{brokers: []string{"broker-a"}, failsAgain: tt.failsAgain}
+			cfg := cluster.config(t, 1, 1, "")
+			cfg.Plan = parsePlan(t, fmt.Sprintf(`
+producers: {busy: {}, idle: {count: 5}}
+consumers: {c: {members: 1, threads: 1}}
+phases:
+  before: {duration: 3s, arrivals: {busy: 100/s, idle: 100/s}, events: [{at: 1s, fault: {kill: broker-a-1, for: 2s}}]}
+  pause: {duration: %s, arrivals: {busy: 100/s}}
+  after: {duration: 15s, arrivals: {busy: 100/s, idle: 100/s}}
+  drain: {duration: 5s}
+`, tt.pause))
+
+			r := runInBubble(t, generators, cfg)
+			i := slices.IndexFunc(r.Thresholds, func(th results.Threshold) bool { return strings.Contains(th.Expression, "errorRate") })
+			check := r.Thresholds[i]
+			areAllExcused := strings.HasPrefix(check.Actual.Text, "0%")
+			if check.Passed == tt.failsAgain || areAllExcused == tt.failsAgain {
+				t.Errorf("%s, %d generators: passed %t with %s", name, generators, check.Passed, check.Actual.Text)
+			}
+		}
 	}
 }
 

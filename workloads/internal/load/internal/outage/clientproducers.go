@@ -12,6 +12,9 @@ const (
 	maxSeriesGap = 5 * time.Second
 	// maxSeries bounds the series of a producer that late results can still extend.
 	maxSeries = 8
+	// settleTime is how long after a fault an acknowledgement does not prove a current route, because a former master may
+	// still accept sends.
+	settleTime = time.Second
 )
 
 // failureSeries is a series of sends of one producer that failed or hung. Other sends may succeed in between, as long as some
@@ -47,6 +50,18 @@ func (t *clientTracker) applyProducerMark(m ClientMark) {
 		}
 	case m.Kind == SendsFailed, t.hasHung(m):
 		t.addFailures(m)
+		t.postponeRecovery(m)
+	}
+}
+
+// postponeRecovery records failed or hung sends for each fault after which their producer may still have a stale route. The route
+// is current once all of the producer's brokers have served it, so that later failures have another cause.
+func (t *clientTracker) postponeRecovery(m ClientMark) {
+	for _, f := range t.faults {
+		over := f.onset.to - RecoveryQuietPeriod
+		if m.AckedByAll < over+settleTime {
+			f.servedAgain[m.Client.Number] = max(f.servedAgain[m.Client.Number], m.To)
+		}
 	}
 }
 

@@ -25,6 +25,8 @@ type Range struct {
 	results.OutageRange
 	FaultMillis int64          // when the fault was injected, or when the disruption began
 	Longest     results.Outage // of one client; it is open if any is, and names no broker
+	// ServedAgain says, by producer, when the failures ended that a stale route can explain. It is nil for members.
+	ServedAgain map[int]time.Duration
 }
 
 // clientOutage is the outage of one client. The zero value says that the client had none.
@@ -52,6 +54,8 @@ type faultEffects struct {
 	producers map[int]clientOutage      // those that sent during the fault, with the worst of their retired outages
 	members   map[ClientID][]ClientMark // those that got messages before the fault, with their longest silences
 	excluded  map[int]bool              // producers that were already not being served
+
+	servedAgain map[int]time.Duration // as in Range
 }
 
 // clientTracker follows the individual clients.
@@ -85,6 +89,7 @@ func (d *Detector) EndFault(injectedAt, at time.Duration) {
 // watchClients begins to collect the effects of a fault.
 func (d *Detector) watchClients(at time.Duration) *faultEffects {
 	f := &faultEffects{at: at, producers: map[int]clientOutage{}, members: map[ClientID][]ClientMark{}, excluded: map[int]bool{}}
+	f.servedAgain = map[int]time.Duration{}
 	for _, svc := range d.sends {
 		if svc.served > 0 {
 			f.usualWait = max(f.usualWait, median(svc.waits, svc.served))
@@ -163,7 +168,9 @@ func (d *Detector) Ranges(hasUndelivered bool) (all []Range) {
 func (d *Detector) rangesOf(f *faultEffects, hasUndelivered bool) (all []Range) {
 	producers := d.producerOutages(f)
 	if len(producers) > 0 {
-		all = append(all, newRange(f, results.Producers, slices.Collect(maps.Values(producers))))
+		r := newRange(f, results.Producers, slices.Collect(maps.Values(producers)))
+		r.ServedAgain = f.servedAgain
+		all = append(all, r)
 	}
 
 	if members := d.memberOutages(f, producers, hasUndelivered); len(members) > 0 {
