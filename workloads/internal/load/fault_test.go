@@ -333,3 +333,44 @@ phases:
 		t.Errorf("%+v\n%+v", got, gotLive)
 	}
 }
+
+// briefFailover stalls no client. Each member that registers with the new master causes a message to be delivered again.
+type briefFailover struct {
+	deletedPod
+	members int
+}
+
+func (f *briefFailover) Fault(context.Context, faults.Fault) (Effect, error) {
+	return Effect{At: time.Now(), Over: func(context.Context) error {
+		time.Sleep(500 * time.Millisecond)
+
+		f.t.mu.Lock()
+		defer f.t.mu.Unlock()
+		for range f.members {
+			f.t.deliver(f.t.stored[len(f.t.stored)-1], false)
+		}
+		return nil
+	}}, nil
+}
+
+// Without probes, nothing shows a brief failover, so the run must expect its rebalances in advance.
+func TestRedeliveriesWithoutFaultProbes(t *testing.T) {
+	t.Parallel()
+
+	tg := newTarget()
+	cfg := configOf(tg, parsePlan(t, `
+faultProbes: false
+producers: {a: {}}
+consumers: {c: {members: 4}}
+phases:
+  only: {duration: 4s, arrivals: 100/s, events: [{at: 1s, fault: {kill: broker-a-1}}]}
+`))
+	cfg.Faults = &briefFailover{deletedPod: deletedPod{fakeAdmin: fakeAdmin{t: tg}}, members: 4}
+	cfg.Admin = nil
+	cfg.Nodes = fakeCluster{}.nodes
+
+	r := new(testFleet).run(t, cfg, nil)
+	if r.Ledger.Redelivered != 4 || r.Ledger.Duplicated != 0 {
+		t.Errorf("%d redelivered and %d duplicated, want 4 and 0", r.Ledger.Redelivered, r.Ledger.Duplicated)
+	}
+}
