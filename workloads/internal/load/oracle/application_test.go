@@ -223,6 +223,9 @@ func (s *scenario) drawHandlerThreshold(d dice) {
 	t := threshold{phase: pick(d, "", "first"), group: pick(d, "", c.name), op: "processed", cmp: "<="}
 	if c == s.reader() || (s.endsChain(c) && d.chance(0.7)) {
 		t.op = "flow"
+		if len(where(s.groups(), s.endsChain)) > 1 || (s.reader() != nil && some(s.groups(), s.endsChain)) {
+			t.group = c.name // the flows of several groups have no sum
+		}
 	}
 
 	switch t.metric = pick(d, "p50", "p90", "max", "mean", "count", "rate", "errorRate"); t.metric {
