@@ -77,7 +77,7 @@ func newDigest(run *results.Run, v Verdict, conditions doc.Conditions, o tty.Opt
 // which ranges have too few clients, why no result was matched, what offsets cannot show, and what the user has to clean up.
 func splitEssential(all []i18n.Message) (essential, others []i18n.Message) {
 	codes := []string{"drill.excused", "consumerOnly.untimed", "client.behavior", "range.sparse", "cleanup.failed",
-		"match.noMessages", "match.noneEqual", "watch.resolution", "watch.unread"}
+		"cleanup.heldPulls", "match.noMessages", "match.noneEqual", "watch.resolution", "watch.unread"}
 	isEssential := func(m i18n.Message) bool { return slices.Contains(codes, m.Code) }
 
 	essential = slices.DeleteFunc(slices.Clone(all), func(m i18n.Message) bool { return !isEssential(m) })

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"rmqbench/profiles"
 	"rmqbench/test/internal/harness"
@@ -68,6 +69,7 @@ func TestSharedClusterOnJava(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, "java-proxy", nil)
 	checkSharedCluster(t, 3, sharedCluster{
-		nameServer: c.NameServers()[0], broker: harness.Broker(c), endpoint: c.Endpoints(profiles.GRPC)[0], recreatesGroups: true,
+		nameServer: c.NameServers()[0], broker: harness.Broker(c), endpoint: c.Endpoints(profiles.GRPC)[0],
+		pullExpiry: 21 * time.Second, // wire asks for 15 s, and the broker checks every 5 s
 	}, "down")
 }

@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -40,8 +41,9 @@ func TestSharedCluster(t *testing.T) {
 // sharedCluster is the cluster that a run shares with applications.
 type sharedCluster struct {
 	nameServer, broker, endpoint string
-	// recreatesGroups is set for Java's broker, which creates a deleted group again when a held pull of the group expires.
-	recreatesGroups bool
+	// pullExpiry is how long the broker holds the pull of a consumer that has gone. When Java's broker ends such a pull, it
+	// creates the pull's group again.
+	pullExpiry time.Duration
 }
 
 // checkSharedCluster runs the checks of TestSharedCluster, n at a time, for applications in the given states.
@@ -267,17 +269,22 @@ func (s *shop) checkLeftovers() {
 	left := slices.DeleteFunc(names(), func(name string) bool { return slices.Contains(others, name) })
 	eventually.True(s, "the end of the lease", func() bool { return strings.Contains(cleanup(" --dry-run"), "Would delete") })
 
-	live := s.quickRun(target, "--duration", "5m", "--driver", "wire")
+	live := s.quickRun(target, "--duration", "5m", "--driver", "wire", "--set", "consumers={tagged: {tags: [test]}}")
 	live.start(s.T)
 	live.awaitLoad(s.T)
 	live.wantStderrLine(s.T, append(left, "rmqbench cleanup")...)
 	want := slices.DeleteFunc(names(), func(name string) bool { return slices.Contains(left, name) })
 	printed := cleanup("")
-	got := slices.DeleteFunc(names(), func(name string) bool {
-		return s.recreatesGroups && slices.Contains(left, name) && strings.Contains(printed, "group "+name)
-	})
+	got := names()
 	if len(left) != 5 || len(want) != 7 || !slices.Equal(got, want) {
 		s.Errorf("the killed run left %q; now the cluster has %q, want %q\n%s", left, got, want, printed)
+	}
+
+	s.must(live.Process.Signal(os.Interrupt))
+	live.wait(s.T, 1)
+	time.Sleep(s.pullExpiry)
+	if got := names(); !slices.Equal(got, others) {
+		s.Errorf("after both runs the cluster has %q, want %q", got, others)
 	}
 }
 

@@ -30,6 +30,15 @@ type Provisioner interface {
 	DeleteGroup(ctx context.Context, group string) error
 }
 
+// PullReleaser ends the long polls that brokers still hold for consumers that have stopped. Such a pull would create
+// its group again after the deletion. Without a PullReleaser, groups are deleted at once.
+type PullReleaser interface {
+	// ReleasePulls ends the pulls on the given topics, and on the retry topics of groups. A pull that filters ends only
+	// if it accepts one of its topic's tags. ReleasePulls sends messages, so the caller must be about to delete all
+	// these topics and groups.
+	ReleasePulls(ctx context.Context, tagsByTopic map[string][]string, groups []string) error
+}
+
 // Inventory finds what runs that were killed have left on a target. A run holds a lease there for as long as its
 // process lives, so that other machines can tell it from a dead one. Without an Inventory, leftovers go unnoticed.
 type Inventory interface {

@@ -40,6 +40,7 @@ var _ interface {
 	driver.Admin
 	driver.Pinger
 	driver.Inventory
+	driver.PullReleaser
 	driver.LagReader
 	driver.Rewinder
 	driver.TopicReader

@@ -23,6 +23,11 @@ type inspectingAdmin struct {
 	topics map[string]map[string]bool      // by key
 }
 
+// ReleasePulls sends nothing, so that the topics have only the messages of the load.
+func (*inspectingAdmin) ReleasePulls(context.Context, map[string][]string, []string) error {
+	return nil
+}
+
 func (a *inspectingAdmin) DeleteTopic(ctx context.Context, topic string) error {
 	if strings.HasPrefix(topic, "rmqbench-") {
 		a.mu.Lock()

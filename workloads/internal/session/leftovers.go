@@ -6,6 +6,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"rmqbench/internal/i18n"
@@ -121,8 +122,8 @@ func warnLeftovers(ctx context.Context, cfg *Config, inventory driver.Inventory)
 
 	var names []string
 	for _, leftover := range dead {
-		// A leftover group alone does not indicate a killed run: Java's broker creates a deleted group again when the
-		// last suspended pull expires.
+		// A leftover group alone does not indicate a killed run: Java's broker creates a deleted group again when a
+		// pull expires that the run could not release.
 		if len(leftover.Topics) > 0 && leftover.Run != cfg.RunID {
 			names = slices.Concat(names, leftover.Topics, leftover.Groups)
 		}
@@ -149,6 +150,7 @@ func DeleteLeftovers(ctx context.Context, inventory driver.Inventory, namespace 
 	}
 
 	for i, leftover := range dead {
+		releasePulls(ctx, inventory, leftover)
 		err := cmp.Or(deleteAll(ctx, leftover.Topics, inventory.DeleteTopic), deleteAll(ctx, leftover.Groups, inventory.DeleteGroup))
 		if err != nil {
 			return dead[:i], err
@@ -156,6 +158,26 @@ func DeleteLeftovers(ctx context.Context, inventory driver.Inventory, namespace 
 	}
 
 	return dead, nil
+}
+
+// releasePulls ends the pulls that brokers hold for a run that has just been killed, except for those that filter. A failure
+// is ignored, because most leftovers are too old to have pulls, and a broker that rejects messages can still delete.
+func releasePulls(ctx context.Context, inventory driver.Inventory, leftover Leftover) {
+	releaser, ok := inventory.(driver.PullReleaser)
+	if !ok {
+		return
+	}
+
+	topics := map[string][]string{}
+	for _, topic := range leftover.Topics {
+		// A message to a POP retry topic would create a group with that topic's name, and one to a dead-letter topic
+		// could raise an alert.
+		if !strings.HasPrefix(topic, "%") {
+			topics[topic] = nil
+		}
+	}
+
+	_ = releaser.ReleasePulls(ctx, topics, leftover.Groups)
 }
 
 func deleteAll(ctx context.Context, names []string, remove func(context.Context, string) error) error {

@@ -139,6 +139,8 @@ func (r *Resources) Delete(isBrokerAbsent bool) (leftovers i18n.Message) {
 		return i18n.Message{}
 	}
 
+	unreleased := r.releasePulls()
+
 	// Topics go first, because brokers find POP retry topics through the groups that have offsets in a topic.
 	left := r.deleteAll(slices.Concat(r.topics, r.popRetryTopics()), r.admin.DeleteTopic)
 	left = append(left, r.deleteAll(r.groups, r.admin.DeleteGroup)...)
@@ -146,13 +148,69 @@ func (r *Resources) Delete(isBrokerAbsent bool) (leftovers i18n.Message) {
 		left = slices.Concat(r.topics, r.groups)
 	}
 	if len(left) == 0 {
-		return i18n.Message{}
+		return describeUnreleased(unreleased)
 	}
 
 	return i18n.Coded("cleanup.failed",
 		"topics and groups of this run may be left on the cluster; when all brokers are back, use `rmqbench cleanup` "+
 			"(RocketMQ only) or remove them by hand: %s",
 		results.ListNames(left))
+}
+
+// releasePulls ends the pulls that brokers hold for the run's groups, and returns the groups that may still have some.
+func (r *Resources) releasePulls() (unreleased []string) {
+	releaser, ok := r.admin.(driver.PullReleaser)
+	if !ok {
+		return nil
+	}
+
+	tagsByTopic := map[string][]string{}
+	for _, c := range r.layout.Plan.Consumers {
+		if !r.HasCreatedGroup(&c) || r.layout.Pops(&c) {
+			continue
+		}
+
+		// The topic of an application must get no extra messages, and an SQL filter would reject them.
+		topics := r.layout.Topics[c.Topic].Names
+		if c.SQL != "" || !r.hasCreatedTopics(topics) {
+			unreleased = append(unreleased, r.layout.Name(c.Name))
+			continue
+		}
+
+		selected := workloads.SelectedTags(c.Tags)
+		for _, topic := range topics {
+			tags := tagsByTopic[topic]
+			if len(selected) > 0 && !slices.Contains(tags, selected[0]) {
+				tags = append(tags, selected[0])
+			}
+			tagsByTopic[topic] = tags
+		}
+	}
+
+	if err := releaser.ReleasePulls(context.Background(), tagsByTopic, r.groups); err != nil {
+		r.log.Warn("releasing the held pulls of the run's groups", "error", err)
+		return r.groups
+	}
+	return unreleased
+}
+
+// hasCreatedTopics reports whether the run has created all topics with these names on the target.
+func (r *Resources) hasCreatedTopics(names []string) bool {
+	created := map[string]bool{}
+	for _, topic := range r.topics {
+		created[topic] = true
+	}
+	return !slices.ContainsFunc(names, func(name string) bool { return !created[name] })
+}
+
+// describeUnreleased says what to do about groups that were deleted while brokers may still hold their pulls.
+func describeUnreleased(groups []string) i18n.Message {
+	if len(groups) == 0 {
+		return i18n.Message{}
+	}
+	return i18n.Coded("cleanup.heldPulls",
+		"a Java broker may create these deleted groups again when their last pulls expire, so run `rmqbench cleanup` "+
+			"in a minute: %s", results.ListNames(groups))
 }
 
 // popRetryTopics returns the retry topics that brokers may have created for the groups that pop.
