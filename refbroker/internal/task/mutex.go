@@ -4,10 +4,14 @@ import "sync"
 
 // Mutex is a lock that is held while its holder waits for the network or for time. Unlike a wait for
 // a sync.Mutex, a wait for it lets the clock of testing/synctest advance. The zero value is unlocked.
+//
+// Unlock hands the lock directly to a waiter. Otherwise a periodic task that holds the lock for its whole period would
+// take it again at once, and starve the others.
 type Mutex struct {
 	mu       sync.Mutex
 	released sync.Cond
 	held     bool
+	waiters  int // not counting one to which the lock has been handed
 }
 
 // Lock waits until the lock is free, and takes it.
@@ -19,8 +23,9 @@ func (m *Mutex) Lock() {
 		m.released.L = &m.mu
 	}
 
-	for m.held {
-		m.released.Wait()
+	if m.held {
+		m.waiters++
+		m.released.Wait() // returns only after a Signal, which wakes exactly one waiter
 	}
 
 	m.held = true
@@ -39,6 +44,12 @@ func (m *Mutex) TryLock() bool {
 func (m *Mutex) Unlock() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.held = false
+
+	if m.waiters == 0 {
+		m.held = false
+		return
+	}
+
+	m.waiters--
 	m.released.Signal()
 }
