@@ -141,8 +141,8 @@ var Regressions = []Defect{
 		Mutation: mutation.Mutation{
 			Package: internal + "sim",
 			Func:    "cluster.recreateTopic",
-			Old:     "if stillLeads",
-			New:     "§ && !ACTIVE",
+			Old:     "$c.updateTopic($at, workload.Topic)",
+			New:     "if !ACTIVE { § }",
 		},
 	},
 	{
