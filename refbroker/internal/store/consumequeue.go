@@ -140,11 +140,20 @@ func (q *queue) scan(from int64) (int64, error) {
 				return max(n+int64(i)-1, from), nil
 			}
 
-			q.maxPhys = max(q.maxPhys, u.endOrZero())
+			q.maxPhys = max(q.maxPhys, q.recordEnd(u))
 		}
 
 		n += int64(k)
 	}
+}
+
+// recordEnd returns the end of u's record, or 0 for a blank unit. The size of an expired record cannot be checked, so that
+// record ends at the start of the log at the latest. Otherwise a damaged size could make isNew reject later records.
+func (q *queue) recordEnd(u unit) int64 {
+	if logStart := q.log.minOffset(); u.phys < logStart {
+		return min(u.endOrZero(), logStart)
+	}
+	return u.endOrZero()
 }
 
 // maxQueueOffset exceeds any real queue offset. No checksum covers offsets, so a larger offset indicates damage.
@@ -201,7 +210,7 @@ func (q *queue) truncateFromPhys(phys int64) error {
 		if err != nil {
 			return err
 		}
-		q.maxPhys = last.endOrZero()
+		q.maxPhys = min(q.recordEnd(last), phys) // the size in the unit may be damaged
 	}
 
 	if n == end {
@@ -584,7 +593,7 @@ func (q *queue) trimDangling(end int64) (int64, error) {
 			return 0, err
 		}
 		if q.log.hasRecord(last) {
-			q.maxPhys = last.endOrZero()
+			q.maxPhys = q.recordEnd(last)
 			break
 		}
 	}
@@ -622,7 +631,7 @@ func (q *queue) findCleanEnd(from int64) (n int64, ok bool, err error) {
 	}
 
 	last, err := q.unit(n - 1)
-	q.maxPhys = last.endOrZero()
+	q.maxPhys = q.recordEnd(last)
 	return n, q.log.hasRecord(last), err
 }
 
@@ -672,7 +681,7 @@ func (q *queue) isOrdered(u unit, before int64) bool {
 	if u.blank() {
 		return true
 	}
-	return u.phys >= before && u.end() > u.phys && u.end() <= q.log.FileEnd()
+	return u.phys >= before && u.end() > u.phys && q.recordEnd(u) <= q.log.FileEnd()
 }
 
 // damageAttrs returns log attributes that locate the damage.

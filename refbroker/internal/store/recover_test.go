@@ -519,9 +519,9 @@ func TestEmptyQueueFile(t *testing.T) {
 	}
 }
 
-// TestDamagedQueueOfExpiredRecords: a queue whose records have all expired does not reuse its offsets.
-func TestDamagedQueueOfExpiredRecords(t *testing.T) {
-	t.Parallel()
+// storeWithExpiredQueue returns a closed store in which all ten records of the topic Old have expired.
+func storeWithExpiredQueue(t *testing.T) *tail {
+	t.Helper()
 
 	cfg := tailConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{FirstCleanDelay: time.Hour})
@@ -540,9 +540,46 @@ func TestDamagedQueueOfExpiredRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	d := &tail{t: t, cfg: cfg, size: cfg.MappedFileSizeCommitLog}
+	return &tail{t: t, cfg: cfg, size: cfg.MappedFileSizeCommitLog}
+}
+
+// TestDamagedSizeOfAnExpiredRecord: no record can show that the size in the last unit is wrong. A size that reaches past the
+// end of the log must not make dispatch take new records for ones that the queue already has.
+func TestDamagedSizeOfAnExpiredRecord(t *testing.T) {
+	t.Parallel()
+
+	d := storeWithExpiredQueue(t)
+	s := open(t, d.cfg, Options{})
+	fileEnd := s.log.FileEnd()
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	d.edit("consumequeue/Old/0/"+fileName(0), 9*cqUnitSize, func(b []byte) {
+		phys := int64(binary.BigEndian.Uint64(b))
+		binary.BigEndian.PutUint32(b[8:], uint32(fileEnd-phys))
+	})
+
+	// At the second start, the damaged unit is no longer the last one.
+	var want []string
+	for _, body := range []string{"first", "second"} {
+		s = open(t, d.cfg, Options{})
+		s.put(message("Old", 0, body))
+		want = append(want, body)
+		equal(t, s.awaitDispatch().bodies("Old", 0, 10), want)
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestDamagedQueueOfExpiredRecords: a queue whose records have all expired does not reuse its offsets.
+func TestDamagedQueueOfExpiredRecords(t *testing.T) {
+	t.Parallel()
+
+	d := storeWithExpiredQueue(t)
 	d.edit("consumequeue/Old/0/"+fileName(0), 4*cqUnitSize, func(b []byte) { clear(b[:cqUnitSize]) })
-	again := open(t, cfg, Options{})
+	again := open(t, d.cfg, Options{})
 	m := message("Old", 0, "new")
 	again.put(m)
 	equal(t, m.QueueOffset, 10)

@@ -311,7 +311,7 @@ func (r *repair) rebuildUnits(q *queue, n int64) error {
 	first := n
 	for ; first > q.firstUnit(); first-- {
 		if u, isRight := q.checkUnit(first - 1); isRight {
-			between.from = max(between.from, u.endOrZero())
+			between.from = max(between.from, q.recordEnd(u))
 			break
 		}
 	}
