@@ -192,6 +192,12 @@ func (d *Digest) Thresholds(t *Table) {
 
 	d.thresholdRows(&own)
 
+	// The first failure has the measured value behind the verdict.
+	entries := d.lastBlock().entries
+	if i := slices.IndexFunc(entries, func(e entry) bool { return e.rank == Failure }); i >= 0 {
+		entries[i].rank = Always
+	}
+
 	for _, word := range slices.Backward(slices.Sorted(maps.Keys(folded))) {
 		d.Write(Detail, func(w *TextWriter) {
 			w.hangingIndent("  "+word, l.Sprintf("%d default checks", folded[word]), width+4)
