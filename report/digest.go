@@ -42,12 +42,12 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	digest.Notes(doc.Essential, doc.Essential, l.Sentences(essential)...)
 	addFindings(digest, rec)
 	digest.Table(l.Sprintf("Phases"), phaseRows(l, run))
-	digest.Table(l.Sprintf("Steps of the chain"), stepRows(l, run))
+	digest.Table(l.Sprintf("Steps of the chain"), stepRows(l, run).Ranked(doc.Explanation))
 	digest.Table(l.Sprintf("Watched groups"), watchedRows(l, run))
 	digest.Table(l.Sprintf("Outage ranges"), rangeTable(l, run))
 
 	others := slices.DeleteFunc(slices.Clone(run.Outages), func(o results.Outage) bool { return isInRangeTable(run, o) })
-	digest.Table(l.Sprintf("Outages"), outageTable(l, run, others))
+	digest.Table(l.Sprintf("Outages"), outageTable(l, run, others).Ranked(doc.Explanation))
 	digest.Table(l.Sprintf("Faults"), faultRows(l, run))
 
 	for i := range reasons { // those of a valid run need no advice here
@@ -76,12 +76,16 @@ func newDigest(run *results.Run, v Verdict, conditions doc.Conditions, o tty.Opt
 // splitEssential separates the notes that a summary must show: what the verdict has ignored, what the client has caused,
 // which ranges have too few clients, why no result was matched, what offsets cannot show, and what the user has to clean up.
 func splitEssential(all []i18n.Message) (essential, others []i18n.Message) {
-	codes := []string{"drill.excused", "consumerOnly.untimed", "client.behavior", "range.sparse", "cleanup.failed",
-		"cleanup.heldPulls", "match.noMessages", "match.noneEqual", "watch.resolution", "watch.unread"}
-	isEssential := func(m i18n.Message) bool { return slices.Contains(codes, m.Code) }
+	codes := []string{"drill.excused", "consumerOnly.untimed", "client.behavior", "range.sparse",
+		"match.noMessages", "match.noneEqual", "watch.resolution", "watch.unread"}
+	isEssential := func(m i18n.Message) bool { return slices.Contains(codes, m.Code) || isAboutCleanup(m) }
 
 	essential = slices.DeleteFunc(slices.Clone(all), func(m i18n.Message) bool { return !isEssential(m) })
 	return essential, slices.DeleteFunc(slices.Clone(all), isEssential)
+}
+
+func isAboutCleanup(m i18n.Message) bool {
+	return m.Code == "cleanup.failed" || m.Code == "cleanup.heldPulls"
 }
 
 // mergeReasons returns a sentence for each kind of reason: the first of that kind, and how many there are.
@@ -139,7 +143,12 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 			table.AddIf(o.Failures() > 0, row...)
 
 			isOfPhase := func(f results.Finding) bool { return f.Phase == p.Name }
-			table.Rows[len(table.Rows)-1].HasFinding = slices.ContainsFunc(run.Diagnosis.Findings, isOfPhase)
+			switch last := &table.Rows[len(table.Rows)-1]; {
+			case slices.ContainsFunc(run.Diagnosis.Findings, isOfPhase):
+				last.Rank = doc.Explanation
+			case p.Warmup:
+				last.Rank = doc.Minor
+			}
 		}
 	}
 

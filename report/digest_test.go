@@ -377,3 +377,13 @@ func TestVerdictIsShownInFull(t *testing.T) {
 		t.Errorf("a page folds a single reason: %q", open)
 	}
 }
+
+func TestLineHasTheSendErrorAndTheCleanup(t *testing.T) {
+	t.Parallel()
+
+	rec := sale(1)
+	addThresholds(&rec.Run, 1, func(int) bool { return false })
+	rec.Run.Phases[0].Operations[0].Errors = map[string]int64{"SYSTEM_ERROR": 9}
+	rec.Run.Verdict.Reasons = []i18n.Message{i18n.Coded("cleanup.heldPulls", "run cleanup")}
+	wantAll(t, Line(rec, tty.Options{}), "SYSTEM_ERROR", "run cleanup")
+}

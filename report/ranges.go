@@ -38,7 +38,7 @@ func addRangeRows(l locale.Language, table *doc.Table, fault string, ranges map[
 
 		count := doc.Int(r.Clients)
 		if r.Open > 0 {
-			count = count.WithText(l.Sprintf("%d (%d open)", r.Clients, r.Open))
+			count = count.WithText(l.Sprintf("%d (%d still waiting)", r.Clients, r.Open))
 		}
 		table.AddIf(r.Open > 0, fault, l.Term(clients), count,
 			lengthCell(r.Shortest()), lengthCell(r.Median()), lengthCell(r.Longest()))

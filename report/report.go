@@ -37,7 +37,8 @@ func HTML(w io.Writer, rec *results.Record, l locale.Language) error {
 	return doc.WritePage(w, newDocument(g), rec.Run.Tool, g.newPageCharts())
 }
 
-// Line summarises a run in one line: the verdict, the conclusion about its leading question, and the lost messages.
+// Line summarises a run in one line: the verdict, the conclusion about its leading question, and the lost messages. It adds
+// the send error of a run that has not passed, the first warning, and what the user has to clean up.
 func Line(rec *results.Record, o tty.Options) string {
 	l, run := o.Lang, &rec.Run
 	v := VerdictOf(run, l)
@@ -45,8 +46,16 @@ func Line(rec *results.Record, o tty.Options) string {
 	for _, n := range leadHeadlines(l, rec) {
 		parts = append(parts, l.Lower(n.Label)+" "+n.Value)
 	}
+	if run.Result() != results.ResultPass {
+		parts = append(parts, l.All(run.ExplainSendErrors())...)
+	}
 	if warning := present.BriefWarning(l, run); warning != "" {
 		parts = append(parts, l.Sprintf("warning: %s", warning))
+	}
+	for _, reason := range run.Verdict.Reasons {
+		if isAboutCleanup(reason) {
+			parts = append(parts, l.Message(reason))
+		}
 	}
 
 	return o.Paint(doc.StatusStyle(v.Style), string(v.Result)) + " " + l.Sprintf("%s against %s: %s",

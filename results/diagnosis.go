@@ -84,6 +84,7 @@ const (
 	CauseOpenFiles    Cause = "openFiles"  // the process can open no more files or connections
 	CauseClock        Cause = "clock"      // the machine's clock is wrong, or has jumped
 	CauseNoResponse   Cause = "noResponse" // the process is down or hangs
+	CauseFailover     Cause = "failover"   // another replica has become the master
 	CauseOtherTraffic Cause = "otherTraffic"
 )
 

@@ -387,7 +387,7 @@ func (n *NodeStatus) setReplication(roles *profiles.Roles) {
 		n.Epoch = g.Epoch
 		n.InSync = own.InSync
 		if master, hasMaster := findReplica(g, g.Master); hasMaster && master.Offset >= 0 && own.Offset >= 0 {
-			n.Lag = new(master.Offset - own.Offset)
+			n.Lag = new(max(0, master.Offset-own.Offset)) // the slave may have been asked later
 		}
 	}
 }

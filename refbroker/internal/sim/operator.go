@@ -190,7 +190,8 @@ func (c *cluster) replaceLostMasters() {
 }
 
 // recreateTopic creates the workload's topic again if the master among the replicas of n does not list it. A master that has yet
-// to copy its topics from another replica says so instead, and the operator waits. If that lasts, the group counts as unavailable.
+// to copy its topics from another replica says so instead, and the operator waits. If that lasts, the group
+// counts as unavailable.
 func (c *cluster) recreateTopic(n *node) {
 	var masters []*node
 	c.update(func() { masters = filter(c.replicasOf(n), (*node).isLeading) })

@@ -18,8 +18,9 @@ type Rank int
 
 // The ranks. A row or headline that is Bad has at least the rank Failure.
 const (
-	Detail      Rank = iota
-	Explanation      // of a finding; empty lines go before any of these does
+	Minor       Rank = iota - 1
+	Detail           // the default
+	Explanation      // of the conclusion or of a finding; empty lines go before any of these does
 	Failure
 	Essential
 	Always
@@ -143,6 +144,18 @@ func rankOf(bad bool) Rank {
 	return Detail
 }
 
+// Ranked gives all rows a rank, and returns the table, which may be nil.
+func (t *Table) Ranked(rank Rank) *Table {
+	if t == nil {
+		return nil
+	}
+
+	for i := range t.Rows {
+		t.Rows[i].Rank = rank
+	}
+	return t
+}
+
 // Table adds a block with the rows of a table, which may be nil.
 func (d *Digest) Table(name string, t *Table) {
 	d.Block(name, true)
@@ -156,9 +169,9 @@ func (d *Digest) Table(name string, t *Table) {
 	}
 
 	for _, r := range t.Rows {
-		rank := rankOf(r.Bad)
-		if r.HasFinding {
-			rank = max(rank, Explanation)
+		rank := r.Rank
+		if r.Bad {
+			rank = Failure
 		}
 		d.Write(rank, func(w *TextWriter) { w.writeBody(*t, r, widths) })
 	}
@@ -199,7 +212,7 @@ func (d *Digest) Thresholds(t *Table) {
 	}
 
 	for _, word := range slices.Backward(slices.Sorted(maps.Keys(folded))) {
-		d.Write(Detail, func(w *TextWriter) {
+		d.Write(Minor, func(w *TextWriter) {
 			w.hangingIndent("  "+word, l.Sprintf("%d default checks", folded[word]), width+4)
 		})
 	}
@@ -251,7 +264,7 @@ func (d *Digest) End(footer ...string) string {
 		switch {
 		case gaps > 2: // the empty lines around the conclusion are worth more than details
 			gaps--
-		case d.omitEntry(rank):
+		case d.omitEntry(Minor), d.omitEntry(rank):
 		case gaps > 0:
 			gaps--
 		default:
@@ -295,7 +308,6 @@ func (d *Digest) omitEntry(rank Rank) bool {
 
 func (d *Digest) layOutLines(gaps int) (lines []string) {
 	l := d.Options.Lang
-	var omitted []string
 	for _, b := range d.blocks {
 		if len(b.entries) > 0 && b.spaced && gaps > 0 {
 			lines, gaps = append(lines, ""), gaps-1
@@ -307,16 +319,31 @@ func (d *Digest) layOutLines(gaps int) (lines []string) {
 		for _, e := range b.entries {
 			lines = append(lines, e.lines...)
 		}
-
-		if b.omitted > 0 {
-			omitted = append(omitted, b.describeOmitted(l))
-		}
 	}
 
+	omitted := d.listOmitted()
 	if len(omitted) == 0 {
 		return lines
 	}
 	return append(lines, tty.Wrap(l.Sprintf("No room here for %s.", l.List(omitted)), d.Options.Columns())...)
+}
+
+// listOmitted counts what was left out, once for all blocks of one name.
+func (d *Digest) listOmitted() (counts []string) {
+	var sums []block
+	for _, b := range d.blocks {
+		if i := slices.IndexFunc(sums, func(sum block) bool { return sum.name == b.name }); i >= 0 {
+			sums[i].omitted += b.omitted
+			sums[i].failed += b.failed
+		} else if b.omitted > 0 {
+			sums = append(sums, *b)
+		}
+	}
+
+	for _, sum := range sums {
+		counts = append(counts, sum.describeOmitted(d.Options.Lang))
+	}
+	return counts
 }
 
 // describeOmitted counts what was left out of a block: "3 phases".

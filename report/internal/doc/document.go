@@ -247,8 +247,7 @@ type Table struct {
 type Row struct {
 	Cells []Cell
 	Bad   bool // highlighted; a word in the row says why
-	// HasFinding makes a digest keep the row as long as the explanation of the finding.
-	HasFinding bool
+	Rank  Rank // in a digest, unless the row is Bad
 
 	meaning  string // of a threshold, in words
 	isFolded bool   // a default check that needs no row of its own in a digest

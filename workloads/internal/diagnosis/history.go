@@ -26,6 +26,9 @@ type brokerHistory struct {
 	recordSize       float64 // of the latest acknowledged ones
 	first, last      *counters
 
+	masterAddress string // the latest
+	failovers     []failover
+
 	fullestDisk     float64
 	slowPuts        int64 // that took 200 ms or more
 	otherTraffic    []results.Traffic
@@ -42,6 +45,23 @@ type counters struct {
 	ownMessages          float64
 	ownBytes             float64
 	longestPut           float64
+}
+
+// failover is a change of a broker's master, and the end of the first interval that shows it.
+type failover struct {
+	from, to string // addresses
+	atMillis int64
+}
+
+// failoverDuring returns the first failover at the time of a trouble, or nil.
+func (h *brokerHistory) failoverDuring(t *trouble) *failover {
+	const marginMillis = 2000 // the sampler reads the route on a schedule of its own
+	for _, f := range h.failovers {
+		if f.atMillis >= t.fromMillis && f.atMillis <= t.toMillis+marginMillis {
+			return &f
+		}
+	}
+	return nil
 }
 
 type clockJump struct {
@@ -116,6 +136,11 @@ func (h *brokerHistory) addStoreOffset(offset float64, atMillis int64) {
 }
 
 func (h *brokerHistory) addMaster(sample *results.NodeSample, atMillis int64) {
+	if h.masterAddress != "" && h.masterAddress != sample.Address {
+		h.failovers = append(h.failovers, failover{from: h.masterAddress, to: sample.Address, atMillis: atMillis})
+	}
+	h.masterAddress = sample.Address
+
 	for _, age := range sample.NewestAges {
 		h.newestAges.add(float64(age))
 	}

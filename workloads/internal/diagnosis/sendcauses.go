@@ -189,6 +189,7 @@ func (r *sendReview) checkPresence() *inquiry {
 	master := r.master
 	isOutOfReach := !r.phase.run.reachesBrokers
 	name := r.mainError()
+	failover := r.history.failoverDuring(r.trouble)
 
 	switch {
 	case master.refused > 0 && !isOutOfReach:
@@ -197,6 +198,10 @@ func (r *sendReview) checkPresence() *inquiry {
 		// It was still silent when the trouble ended. Its kernel has acknowledged the requests, or the link would be lossy.
 		q := newInquiry(master.describeSilence(), results.StageQueue).suspect(likely, results.CauseNoResponse)
 		return q.suspect(possible, results.CauseDisk, results.CauseMemory)
+	case failover != nil && name != "":
+		// After a quick failover, no probe has met the former master.
+		q := newInquiry(i18n.Sprintf("%s replaced %s as the master", failover.to, failover.from), results.StageQueue)
+		return q.suspect(certain, results.CauseFailover)
 	case master.wasUnlisted && r.trouble.own.errors < minFailures && r.trouble.stalls.length.weight == 0:
 		q := newInquiry(i18n.Sprintf("it responds to trivial requests, but has left the route"), results.StageNetwork)
 		return q.suspect(certain, results.CauseUnregistered)

@@ -214,6 +214,10 @@ func describeCause(cause results.Cause) causeText {
 			i18n.Sprintf("its clock is wrong"), i18n.Sprintf("its clock"),
 			i18n.Sprintf("check the clocks of its machine and of this one with chronyc tracking"),
 		},
+		results.CauseFailover: {
+			i18n.Sprintf("its master was replaced"), i18n.Sprintf("a failover"),
+			i18n.Sprintf("unless you caused the failover, read the logs of the former master and of the controllers"),
+		},
 		results.CauseNoResponse: {
 			i18n.Sprintf("its process is down"), i18n.Sprintf("a process that hangs or is down"),
 			i18n.Sprintf("check that its process runs, and read the end of its broker.log and of its garbage collection log"),

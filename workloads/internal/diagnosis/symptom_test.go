@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,6 +54,18 @@ func TestSymptomsAndTheirCauses(t *testing.T) {
 			m.a.rejection = m.b.rejection
 			m.finish = func(run *results.Run, _ *results.Samples) { run.Generator.MachineCPU = 1 }
 		}, "failingSends 0-10: unexplained cluster", "ClassCastException"},
+		"a quick failover on a busy machine": {func(m *model) {
+			rejectAll(m, results.Rejection{Code: 2, Name: "SYSTEM_BUSY"})
+			second := 0
+			m.finish = func(run *results.Run, samples *results.Samples) {
+				run.Generator.MachineCPU = 1
+				second++
+				if second > 5 {
+					master := slices.IndexFunc(samples.Nodes, func(n results.NodeSample) bool { return n.Name == "b" })
+					samples.Nodes[master].Address = "elected:1"
+				}
+			}
+		}, "failingSends 0-10: failover b", "elected:1 replaced b as the master"},
 		"a limit that is too low": {func(m *model) {
 			rejectAll(m, results.Rejection{Code: 13, Name: "MESSAGE_ILLEGAL", Setting: "maxMessageSize (4194304)"})
 			m.b.settings = map[string]string{"maxMessageSize": "512"}

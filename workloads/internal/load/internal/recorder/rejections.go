@@ -116,10 +116,11 @@ func cleanRemark(s string) string {
 		return s
 	}
 
-	end := maxRemark
+	const ellipsis = "…"
+	end := maxRemark - len(ellipsis)
 	for !utf8.RuneStart(s[end]) {
 		end--
 	}
 
-	return s[:end]
+	return s[:end] + ellipsis
 }

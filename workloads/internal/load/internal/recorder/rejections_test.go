@@ -108,8 +108,8 @@ func TestCleanRemark(t *testing.T) {
 		"  a\tb\r\n\x00c\x1b[31m ":     "a b c [31m",
 		"\xff\xfeok":                   "ok",
 		"":                             "",
-		strings.Repeat("é", 150):       strings.Repeat("é", 100),
-		"x" + strings.Repeat("é", 150): "x" + strings.Repeat("é", 99),
+		strings.Repeat("é", 150):       strings.Repeat("é", 98) + "…",
+		"x" + strings.Repeat("é", 150): "x" + strings.Repeat("é", 98) + "…",
 	} {
 		got := cleanRemark(in)
 		if got != want || len(got) > maxRemark || !utf8.ValidString(got) {
