@@ -38,11 +38,15 @@ func HTML(w io.Writer, rec *results.Record, l locale.Language) error {
 }
 
 // Line summarises a run in one line: the verdict, the conclusion about its leading question, and the lost messages. It adds
-// the send error of a run that has not passed, the first warning, and what the user has to clean up.
+// the cause and the send error of a run that has not passed, the first warning, and what the user has to clean up.
 func Line(rec *results.Record, o tty.Options) string {
 	l, run := o.Lang, &rec.Run
 	v := VerdictOf(run, l)
 	parts := []string{strings.TrimRight(v.Sentence, ".。")}
+	if run.Result().IsRepeatable() {
+		parts = append(parts, l.Message(run.Verdict.Cause()))
+	}
+
 	for _, n := range leadHeadlines(l, rec) {
 		parts = append(parts, l.Lower(n.Label)+" "+n.Value)
 	}

@@ -51,7 +51,7 @@ func (c faultInjector) awaitEnd(ctx context.Context, fault faults.Fault, effect 
 	}
 
 	if errors.Is(err, context.Canceled) {
-		return i18n.Errorf("the run ended before %s was back", fault.Target)
+		return i18n.Errorf("the run ended before %s was back; lengthen the last phase, or give the node more CPU time", fault.Target)
 	}
 	return err
 }
