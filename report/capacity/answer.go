@@ -293,7 +293,7 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 	finding := c.Result.Finding
 	switch bottleneck := c.Result.Bottleneck; {
 	case bottleneck == results.BottleneckGenerator && c.Tested.Profile.IsExternal():
-		return l.Sprintf("the machine that sent the load, and not the cluster")
+		return l.Sprintf("the machine that sent the load")
 	case bottleneck == results.BottleneckGenerator:
 		return l.Sprintf("this machine, which the cluster had to share with rmqbench")
 	case finding == nil:

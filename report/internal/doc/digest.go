@@ -130,7 +130,10 @@ func (d *Digest) Headlines(all []Headline, n int) {
 	d.Block(d.Options.Lang.Sprintf("Key figures"), true)
 	for i, h := range all {
 		rank := rankOf(h.Bad)
-		if i < n {
+		switch {
+		case i == 0:
+			rank = Always
+		case i < n:
 			rank = Essential
 		}
 		d.Write(rank, func(w *TextWriter) { w.writeHeadline(h, all) })
