@@ -23,6 +23,7 @@ const (
 	Explanation      // of the conclusion or of a finding; empty lines go before any of these does
 	Failure
 	Essential
+	leading // the first headline and the first failed threshold, which go only on a very narrow terminal
 	Always
 )
 
@@ -132,7 +133,7 @@ func (d *Digest) Headlines(all []Headline, n int) {
 		rank := rankOf(h.Bad)
 		switch {
 		case i == 0:
-			rank = Always
+			rank = leading
 		case i < n:
 			rank = Essential
 		}
@@ -211,7 +212,7 @@ func (d *Digest) Thresholds(t *Table) {
 	// The first failure has the measured value behind the verdict.
 	entries := d.lastBlock().entries
 	if i := slices.IndexFunc(entries, func(e entry) bool { return e.rank == Failure }); i >= 0 {
-		entries[i].rank = Always
+		entries[i].rank = leading
 	}
 
 	for _, word := range slices.Backward(slices.Sorted(maps.Keys(folded))) {
