@@ -35,6 +35,7 @@ const (
 	maxConnections = 128
 	maxStreams     = 32
 	ioTimeout      = 10 * time.Second
+	reconnectGrace = time.Second
 
 	// A page pauses between redraws for redrawPause times their CPU time, so they take 1% of a core.
 	redrawPause    = 100
@@ -56,13 +57,14 @@ type Options struct {
 type Server struct {
 	URL string // of the list of runs, with a final slash
 
-	opt      Options
-	host     string // as it was given to Listen
-	loopback bool
-	http     http.Server
-	streams  *semaphore.Weighted
-	closing  chan struct{}
-	followed atomic.Pointer[string]
+	opt         Options
+	host        string // as it was given to Listen
+	loopback    bool
+	http        http.Server
+	streams     *semaphore.Weighted
+	closing     chan struct{}
+	followed    atomic.Pointer[string]
+	hasStreamed atomic.Bool // a page has asked for updates
 
 	turn    *semaphore.Weighted // of one; it guards the rest
 	paidAt  time.Time           // when the work so far fits into the share of workPause
@@ -115,10 +117,16 @@ func (s *Server) IsPublic() bool { return !s.loopback }
 // its process with a generator.
 func (s *Server) Follow(id string) { s.followed.Store(&id) }
 
-// Close sends open pages their last update, waiting at most ioTimeout, and stops the server. It must be called
-// once.
+// Close sends open pages their last update, waiting at most reconnectGrace and ioTimeout, and stops the server. It must be
+// called once.
 func (s *Server) Close() error {
 	close(s.closing)
+
+	// A page reconnects whenever other plots come into view, and would miss the verdict if it did so just now.
+	if s.hasStreamed.Load() {
+		time.Sleep(reconnectGrace)
+	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), ioTimeout)
 	defer cancel()
 	_ = s.streams.Acquire(ctx, maxStreams) // a browser that does not read goes without
@@ -177,6 +185,7 @@ func (s *Server) streamPage(ctx context.Context, w http.ResponseWriter, q *reque
 		return
 	}
 	defer s.streams.Release(1)
+	s.hasStreamed.Store(true)
 
 	w.Header().Set("Content-Type", "text/event-stream")
 	q.update = true
