@@ -25,7 +25,7 @@ func listPlannedFaults(run *results.Run) (all []plannedFault) {
 			continue
 		}
 
-		planned := plannedFault{fromMillis: fault.AtMillis, toMillis: math.MaxInt64}
+		planned := plannedFault{fromMillis: startOfFault(run, i), toMillis: math.MaxInt64}
 		if fault.Role == results.RoleMaster || fault.Role == results.RoleSlave {
 			planned.broker = fault.Broker
 		}
@@ -48,6 +48,18 @@ func listPlannedFaults(run *results.Run) (all []plannedFault) {
 	}
 
 	return all
+}
+
+// startOfFault returns when the fault with an index was injected, or when its first outage began. An outage begins with the last
+// request that was served, which can lie in the interval before the fault.
+func startOfFault(run *results.Run, fault int) int64 {
+	millis := run.Faults[fault].AtMillis
+	for _, outage := range run.Outages {
+		if outage.Fault != nil && *outage.Fault == fault {
+			millis = min(millis, outage.AtMillis)
+		}
+	}
+	return millis
 }
 
 // endOfFault returns when a fault was undone. One without a length lasts until an event undoes it, unless it is a restart.

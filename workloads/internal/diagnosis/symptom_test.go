@@ -138,6 +138,12 @@ func TestSymptomsAndTheirCauses(t *testing.T) {
 				run.Faults = []results.Fault{{Action: "restart", Broker: "b", Role: results.RoleMaster, ForMillis: 3000}}
 			}
 		}, "", ""},
+		"the outage of a planned kill begins in the interval before it": {func(m *model) {
+			m.finish = func(run *results.Run, _ *results.Samples) {
+				run.Faults = []results.Fault{{Action: "kill", Broker: "b", Role: results.RoleMaster, AtMillis: 4001, ForMillis: 500}}
+				run.Outages = []results.Outage{{Clients: results.Producers, Broker: "b", AtMillis: 3990, Millis: 900, Fault: new(0)}}
+			}
+		}, "", ""},
 		"a restart excuses only its own time": {func(m *model) {
 			rejectAll(m, noSlave)
 			m.finish = func(run *results.Run, _ *results.Samples) {
