@@ -289,7 +289,15 @@ func (d *Detector) releaseEnd(held *heldEnd) (events []results.LiveEvent) {
 		events = append(events, o.EndEvent())
 	}
 
-	isPart := func(ev results.LiveEvent) bool { return o.Contains(*ev.Detail) }
+	// Every outage looks unrecovered when it begins, so only its end shows whether it was a part of this one.
+	var partsEndMillis int64
+	for _, ev := range held.later {
+		if ev.Kind == results.LiveServed && o.Contains(*ev.Detail) {
+			partsEndMillis = max(partsEndMillis, ev.AtMillis)
+		}
+	}
+
+	isPart := func(ev results.LiveEvent) bool { return ev.AtMillis < partsEndMillis || o.Contains(*ev.Detail) }
 	return append(events, slices.DeleteFunc(held.later, isPart)...)
 }
 

@@ -115,12 +115,13 @@ func TestOutageIsAnnouncedOnce(t *testing.T) {
 	d.AddFault("a", 10*sec)
 	first := results.Outage{Clients: results.Producers, Broker: "a", AtMillis: 10_000, Millis: 500}
 	second := results.Outage{Clients: results.Producers, Broker: "a", AtMillis: 11_000, Millis: 200}
+	ongoing := results.Outage{Clients: results.Producers, Broker: "a", AtMillis: 11_000, Open: true, Unrecovered: true}
 
 	failures := ClientMark{Kind: SendsFailed, From: 10 * sec, Last: 12 * sec, To: 12 * sec, Open: true}
 	failures.Client.Subscriber = noSubscriber
 	d.AddClientMarks(failures)
 	d.Advance(12 * sec)
-	if due := d.AwaitLastClient([]results.LiveEvent{first.EndEvent(), second.BeginEvent(), second.EndEvent()}); len(due) > 0 {
+	if due := d.AwaitLastClient([]results.LiveEvent{first.EndEvent(), ongoing.BeginEvent(), second.EndEvent()}); len(due) > 0 {
 		t.Errorf("while a producer fails: %+v", due)
 	}
 
