@@ -2,6 +2,7 @@ package doc
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -132,6 +133,27 @@ func WriteMarkdownTable(b *strings.Builder, t Table) {
 	b.WriteByte('\n')
 }
 
-// EscapeMarkdown keeps names from being read as markup.
-var EscapeMarkdown = strings.NewReplacer(`\`, `\\`, "`", "\\`", "*", `\*`, "_", `\_`, "|", `\|`, "<", "&lt;", ">", "&gt;",
+// EscapeMarkdown keeps names from being read as markup. A flag or a command in backticks remains a code span.
+func EscapeMarkdown(text string) string {
+	var b strings.Builder
+	end := 0
+	for _, span := range codeSpan.FindAllStringIndex(text, -1) {
+		if code := text[span[0]:span[1]]; plainCode.MatchString(code) {
+			b.WriteString(escapeMarkup(text[end:span[0]]))
+			b.WriteString(code)
+			end = span[1]
+		}
+	}
+
+	b.WriteString(escapeMarkup(text[end:]))
+	return b.String()
+}
+
+var (
+	codeSpan = regexp.MustCompile("`[^`]*`")
+	// plainCode matches a span that is harmless even if a renderer pairs the backticks in another way.
+	plainCode = regexp.MustCompile("^`[\\w .,:=/%-]+`$")
+)
+
+var escapeMarkup = strings.NewReplacer(`\`, `\\`, "`", "\\`", "*", `\*`, "_", `\_`, "|", `\|`, "<", "&lt;", ">", "&gt;",
 	"[", `\[`, "]", `\]`, "#", `\#`, "@", "&#64;").Replace
