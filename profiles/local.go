@@ -65,7 +65,7 @@ func (k localKind) checkFile(c profileChecker) {
 
 	runsJava := p.spec().Runs(Java)
 	c.failIf(runsJava && (p.Java.Version == "" || p.Java.Heap == ""),
-		"a profile with Java nodes needs java.version and java.heap (for example 5.3.3 and 2g)")
+		"a profile with Java nodes needs java.version and java.heap: add a line such as `java: {version: 5.3.3, heap: 2g}`")
 	c.failIf(!runsJava && p.hasJavaKeys(), "java: applies only to kind java, and no node is of that kind")
 
 	// The user's own files contribute settings, such as brokerName, on which the topology depends.

@@ -91,6 +91,8 @@ type CapacityLimit struct {
 
 	// FailedShare is the share of the sends that failed while the rate was held. Only a workload can allow more than 0.1%.
 	FailedShare float64 `json:"failedShare,omitempty"`
+	// SendErrors is the result of Run.ExplainSendErrors for all steps together.
+	SendErrors []i18n.Message `json:"sendErrors,omitempty"`
 
 	// Proven has the checks on lost and damaged messages that the run has passed.
 	Proven []string `json:"proven,omitempty"`

@@ -143,6 +143,12 @@ func (r *Run) ExplainSendErrors() []i18n.Message {
 			i18n.Count(r.Ledger.UnknownReceived))
 	}
 
+	// An application that sends such a message again produces a duplicate.
+	if received := r.Ledger.FailedReceived; received > 0 {
+		also = also.And(i18n.Coded("send.failedReceived", "consumers nevertheless received %s of the failed messages",
+			i18n.Count(received)))
+	}
+
 	top := i18n.Coded("send.topError", "the most frequent send error (%s of %s) was: %s", i18n.Count(counts[kind]),
 		i18n.Count(total), reason)
 	return []i18n.Message{top.And(also)}

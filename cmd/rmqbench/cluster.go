@@ -152,14 +152,33 @@ func newClusterDown(s *state, dir *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-
-			wasKilled, err := client.Down(cmd.Context())
-			if wasKilled {
-				s.note(i18n.Sprintf("The cluster had been killed; its leftovers have been removed."))
-			}
-			return err
+			return s.stopCluster(cmd.Context(), client)
 		},
 	}
+}
+
+func (s *state) stopCluster(ctx context.Context, client daemon.Client) (err error) {
+	var wasKilled bool
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		wasKilled, err = client.Down(ctx)
+	}()
+
+	select {
+	case <-done:
+	case <-time.After(time.Second): // Java brokers need many seconds
+		s.note(i18n.Sprintf("Waiting for the nodes to stop."))
+		<-done
+	}
+
+	switch {
+	case wasKilled:
+		s.note(i18n.Sprintf("The cluster had been killed; its leftovers have been removed."))
+	case err == nil:
+		s.note(i18n.Sprintf("The cluster has stopped."))
+	}
+	return err
 }
 
 type faultFlags struct {

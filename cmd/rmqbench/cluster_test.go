@@ -125,7 +125,7 @@ func TestCluster(t *testing.T) {
 		{"fault fullDisk broker-a", 1, "", "was not prepared for this"},
 		{"up go-single", 2, "", "a cluster is up in " + dir + " already (go-single)"},
 		{"fault restart broker-a --json", 0, `"action":"restart"`, ""},
-		{"down", 0, "", ""},
+		{"down", 0, "", "The cluster has stopped."},
 		{"down", 2, "", "no cluster is up"},
 	} {
 		if strings.Contains(tt.args, "fullDisk") && !target.Unsupported("fullDisk").IsZero() {

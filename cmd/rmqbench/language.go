@@ -112,7 +112,7 @@ func parserError(err error) error {
 		}
 		return i18n.Errorf("unknown flag: --%s", e.GetSpecifiedName())
 	case *pflag.ValueRequiredError:
-		return i18n.Errorf("flag needs an argument: --%s", e.GetFlag().Name)
+		return i18n.Errorf("--%s needs a value (if you gave a shell variable, check that it is set)", e.GetFlag().Name)
 	case *pflag.InvalidSyntaxError:
 		return i18n.Errorf("bad flag syntax: %s", e.GetSpecifiedFlag())
 	case *pflag.InvalidValueError:

@@ -275,6 +275,10 @@ func explainLimit(l locale.Language, c *results.Capacity) (sentences []string) {
 		decisive = l.Sprintf("%s; the throughput was %s", decisive, locale.Rate(miss.Throughput))
 	}
 
+	if reasons := c.Limit.SendErrors; miss.Kind == results.MissFailedSends && len(reasons) > 0 {
+		decisive = l.Sprintf("%s; in the whole search, %s", decisive, locale.Clean(l.Message(reasons[0])))
+	}
+
 	sentences = []string{
 		l.Sprintf("What decided: at %s, %s.", locale.Rate(miss.Rate), decisive),
 		l.Sprintf("Bottleneck: %s.", describeBottleneck(l, c)),

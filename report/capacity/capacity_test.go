@@ -118,6 +118,14 @@ var outcomes = map[string]struct {
 		want:   []string{"Not proven", "at least 38,400/s", "the machine that sent the load"},
 		absent: []string{"Not enough", "Brokers needed"},
 	},
+	"failed sends": {
+		change: func(c *results.Capacity) {
+			c.Result.Miss.Kind = results.MissFailedSends
+			c.Limit.SendErrors = []i18n.Message{i18n.Plain("the most frequent send error was: SYSTEM_BUSY")}
+		},
+		status: results.Invalid,
+		want:   []string{"SYSTEM_BUSY"},
+	},
 	"no rate": {
 		change: func(c *results.Capacity) {
 			c.Limit.End = results.SearchNone

@@ -570,6 +570,13 @@ func describeChange(l locale.Language, e stats.Effect) doc.Cell {
 func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
 	l := o.Lang
 	w := &doc.TextWriter{Options: o}
+
+	// A job usually makes as many runs as the baseline has.
+	if needed := stats.MinRunsAgainst(len(now.Runs), familyConfidence); needed > len(now.Runs) {
+		w.Paragraph(l.Sprintf("Warning: against a baseline of only %d runs, the gate needs %d runs to show any regression. "+
+			"Make the baseline with `--repeat 10`.", len(now.Runs), needed), "")
+	}
+
 	if old == nil {
 		w.Paragraph(l.Sprintf("New baseline for %s on %s with %s: %s from %s.", locale.Clean(now.Workload.Name),
 			locale.Clean(now.Target.Profile), locale.Clean(now.Target.DriverLabel()),

@@ -397,6 +397,18 @@ func TestGateNotes(t *testing.T) {
 	}
 }
 
+func TestSmallBaselineHasAWarning(t *testing.T) {
+	t.Parallel()
+
+	runs := seriesOfRuns(t, 6, 1, func(int, *results.Run) {})
+	for count, wantsWarning := range map[int]bool{2: true, 6: false} {
+		text := BaselineDiff(nil, results.NewBaseline(runs[:count]), tty.Options{})
+		if strings.Contains(text, "Warning") != wantsWarning {
+			t.Errorf("%d runs: %s", count, text)
+		}
+	}
+}
+
 func TestFailedGateNamesTheSendError(t *testing.T) {
 	t.Parallel()
 

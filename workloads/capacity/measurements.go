@@ -55,10 +55,11 @@ func copySearch(plan *workloads.Plan, thresholds []workloads.Threshold, rec *res
 	search := rec.Run.Search
 	shown := chooseLatency(thresholds, search.Miss)
 	limit := &results.CapacityLimit{
-		Dir:       dirName(rec),
-		Search:    *search,
-		Latency:   results.CapacityLatency{Operation: shown.Op, Metric: shown.Metric, Bound: shown.Value},
-		Latencies: map[string]results.Latency{},
+		Dir:        dirName(rec),
+		Search:     *search,
+		Latency:    results.CapacityLatency{Operation: shown.Op, Metric: shown.Metric, Bound: shown.Value},
+		Latencies:  map[string]results.Latency{},
+		SendErrors: rec.Run.ExplainSendErrors(),
 	}
 
 	steps := map[string]results.SearchStep{}
