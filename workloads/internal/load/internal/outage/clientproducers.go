@@ -132,9 +132,31 @@ func (t *clientTracker) chargeSeries(f *faultEffects, s *failureSeries, lastCall
 		open:       s.Open || endedWithLoad,
 		isTotal:    s.longestGap == 0,
 	}
-	if o.isWorse(f.producers[producer]) {
+
+	switch worst := f.producers[producer]; {
+	case o.isRelapseOf(worst):
+		f.producers[producer] = worst.joinRelapse(o)
+	case o.isWorse(worst):
 		f.producers[producer] = o
 	}
+}
+
+// isRelapseOf reports whether a producer was served so briefly between an earlier outage and o that it had not recovered. A new
+// master may acknowledge a few sends, and then stall under those that have piled up. Scattered errors are too short to count.
+func (o clientOutage) isRelapseOf(earlier clientOutage) bool {
+	shorter := min(o.length(), earlier.length())
+	isLater := o.from > earlier.from && o.to > earlier.to
+	return isLater && shorter >= minSendWait && o.from-earlier.to < min(shorter, minLimit)
+}
+
+// joinRelapse returns the outage from the start of o to the end of its relapse. The longer part decides whether it is total.
+func (o clientOutage) joinRelapse(relapse clientOutage) clientOutage {
+	joined := relapse
+	joined.from = o.from
+	if o.length() > relapse.length() {
+		joined.isTotal = o.isTotal
+	}
+	return joined
 }
 
 // producerOutages returns the worst outage of each producer that sent during a fault, as far as it is known.

@@ -66,6 +66,20 @@ func TestOutageOfOneProducer(t *testing.T) {
 			},
 			want: "1.9 s, 0 open",
 		},
+		"the new master serves for a moment, and fails again": {
+			change: func(s *send) {
+				s.fail(10*sec, 11*sec, driver.Unsent)
+				s.fail(11400*ms, 13*sec, driver.Busy)
+			},
+			want: "3.0 s, 0 open",
+		},
+		"it fails again after a recovery": {
+			change: func(s *send) {
+				s.fail(10*sec, 11*sec, driver.Unsent)
+				s.fail(13*sec, 15*sec, driver.Busy)
+			},
+			want: "1.9 s, 0 open",
+		},
 		"the generator stalls": {
 			change: func(s *send) {
 				if s.in(11*sec, 11100*ms) {
