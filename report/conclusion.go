@@ -101,7 +101,9 @@ func outageConclusion(l locale.Language, run *results.Run) Conclusion {
 func outageHeadline(l locale.Language, run, noticed *results.Run, label, clients string) Headline {
 	var count int64
 	o := noticed.WorstOutage(func(o results.Outage) bool {
-		if o.Clients == clients {
+		// The longest outage of a client already stands for this one; see clientOutages.
+		isListedTwice := o.Unrecovered && rangeOf(run, o).MaxMillis > 0
+		if o.Clients == clients && !isListedTwice {
 			count++
 		}
 		return o.Clients == clients

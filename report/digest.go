@@ -44,7 +44,12 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	digest.Table(l.Sprintf("Phases"), phaseRows(l, run))
 	digest.Table(l.Sprintf("Steps of the chain"), stepRows(l, run).Ranked(doc.Explanation))
 	digest.Table(l.Sprintf("Watched groups"), watchedRows(l, run))
-	digest.Table(l.Sprintf("Outage ranges"), rangeTable(l, run))
+
+	ranges := rangeTable(l, run)
+	if len(run.Faults)+len(run.Disruptions) == 1 { // the headlines have the same figures
+		ranges = ranges.Ranked(doc.Minor)
+	}
+	digest.Table(l.Sprintf("Outage ranges"), ranges)
 
 	others := slices.DeleteFunc(slices.Clone(run.Outages), func(o results.Outage) bool { return isInRangeTable(run, o) })
 	digest.Table(l.Sprintf("Outages"), outageTable(l, run, others).Ranked(doc.Explanation))

@@ -44,7 +44,7 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 			gapCell(f, results.GapServer), gapCell(f, results.GapRead), gapCell(f, results.GapClient), gapCell(f,
 				results.GapConsume), missingCell(f))
 
-		if producersWaited(f) && f.Probed() {
+		if producersWaited(f) && hasShares(f, results.GapClient) {
 			row := []any{present.FaultName(l, f)}
 			for _, part := range results.GapParts {
 				row = append(row, gapCell(f, part))
@@ -105,6 +105,16 @@ func missingCell(f *results.Fault) doc.Cell {
 
 func producersWaited(f *results.Fault) bool { return f.Gap[results.GapClient] > 0 }
 
+// hasShares reports whether results.GapClient or results.GapConsume can be divided between the cluster and the client. If a new
+// client waited at another time than the workload's client, the probes have measured another outage.
+func hasShares(f *results.Fault, gap string) bool {
+	ofNewClient := results.GapServer
+	if gap == results.GapConsume {
+		ofNewClient = results.GapRead
+	}
+	return f.Probed() && (f.Gap[ofNewClient] == 0 || clusterMillis(f, gap) > 0)
+}
+
 // clusterMillis returns how much of results.GapClient or results.GapConsume was due to the cluster.
 func clusterMillis(f *results.Fault, gap string) int64 {
 	if gap == results.GapConsume {
@@ -149,7 +159,7 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 			what, locale.Micros(f.Gap[results.GapClient]*1000)))
 	case !producersWaited(f):
 		text = append(text, l.Sprintf("%s: the producers had no outage.", what))
-	case !f.Probed():
+	case !hasShares(f, results.GapClient):
 		text = append(text,
 			l.Sprintf("%s: the producers were not served for %s. How much of that was due to the cluster was not observed.",
 				what, gapCell(f, results.GapClient)))
@@ -279,7 +289,7 @@ func addStepBars(c *chart.Chart, l locale.Language, f *results.Fault) {
 	}
 
 	end := f.Step(results.StepAcknowledged)
-	if end == nil || !producersWaited(f) {
+	if end == nil || !producersWaited(f) || !hasShares(f, results.GapClient) {
 		return
 	}
 

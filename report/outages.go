@@ -47,11 +47,11 @@ func labelsOutage(run *results.Run, f *results.Fault, clients string) bool {
 // length is the gap of its fault, and only for the broker that was probed.
 func clusterShare(run *results.Run, o results.Outage) (millis int64, ok bool) {
 	f := run.FaultOf(o)
-	if f == nil || !f.Probed() || (o.Broker != f.Broker && o.Broker != results.Unattributed) {
+	gap := results.LongestGapOf(o.Clients)
+	if f == nil || !hasShares(f, gap) || (o.Broker != f.Broker && o.Broker != results.Unattributed) {
 		return 0, false
 	}
 
-	gap := results.LongestGapOf(o.Clients)
 	excess := o.Millis - f.Gap[gap]
 	return clusterMillis(f, gap), 0 <= excess && excess <= o.ResolutionMillis
 }

@@ -33,6 +33,11 @@ func TestSummaryOfRanges(t *testing.T) {
 		"Outage for producers ≥ 40 s longest of 15 clients, median 8 s": func(r *results.Run) {
 			r.Faults[0].Ranges[results.Producers] = results.OutageRange{Clients: 15, Open: 1, MedianMillis: 8000, MaxMillis: 40_000}
 		},
+		"shortest 1.20 s; kill": func(r *results.Run) { // the longest outage began after that of a new client
+			for _, part := range results.GapParts[:clusterParts] {
+				r.Faults[0].Gap[part] = 0
+			}
+		},
 		"those of Apache's Java client (rocketmq-client 5.3.3, remoting).": func(r *results.Run) {
 			r.Driver = "client-java"
 			r.Client = "rocketmq-client 5.3.3"

@@ -114,7 +114,7 @@ func (s *state) printCluster(status *daemon.Status, asJSON bool) error {
 			epoch = fmt.Sprint(n.Epoch)
 		}
 		if n.Lag != nil {
-			lag = fmt.Sprint(*n.Lag)
+			lag = fmt.Sprintf("%d B", *n.Lag)
 		}
 
 		w.Printf("%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, n.Kind, i18n.Term(n.Role), pid, n.Address, epoch, lag)

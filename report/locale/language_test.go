@@ -46,7 +46,7 @@ func TestMessage(t *testing.T) {
 		want string
 	}{
 		{back, "broker-a-1 已恢复"},
-		{i18n.Coded("target.startFailed", "reworded: %s", back), "集群未能启动：broker-a-1 已恢复"},
+		{i18n.Coded("target.startFailed", "reworded: %s", back), "集群不可用：broker-a-1 已恢复"},
 		{i18n.Coded("rewind.done", "reset to %s in %d queues", i18n.Coded("rewind.last", "the end"), 8), "8 个队列已重置到末尾"},
 		{i18n.Coded("clock.stepped", "stepped by %s", "1s").Advise("advice.dedicated", "x"), "本机时钟跳变，最多 1s。请使用独占 CPU 的机器"},
 		{i18n.MessageOf(i18n.CodedErrorf("target.stopFailed", "stopping: %w", errors.New("exit\x1b 1"))), "停止集群时出错：exit? 1"},

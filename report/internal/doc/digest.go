@@ -62,7 +62,7 @@ func NewDigest(v *Document, o tty.Options) *Digest {
 	rank := Always
 	for _, warning := range v.Conditions.Warnings {
 		d.Write(rank, func(w *TextWriter) { w.writeWarning(warning) })
-		rank = Detail
+		rank = Explanation
 	}
 
 	d.Block("", false)

@@ -36,7 +36,7 @@ func startError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return i18n.CodedErrorf("target.startFailed", "the cluster could not be started: %w", err)
+	return i18n.CodedErrorf("target.startFailed", "the cluster is not available: %w", err)
 }
 
 // ExplainLoadError says why the load could not begin, and what to do: err is often only the consequence of a node's

@@ -210,7 +210,7 @@ func describeUnreleased(groups []string) i18n.Message {
 	}
 	return i18n.Coded("cleanup.heldPulls",
 		"a Java broker may create these deleted groups again when their last pulls expire, so run `rmqbench cleanup` "+
-			"in a minute: %s", results.ListNames(groups))
+			"with the same `--namesrv` in a minute: %s", results.ListNames(groups))
 }
 
 // popRetryTopics returns the retry topics that brokers may have created for the groups that pop.
