@@ -39,6 +39,12 @@ func (Precise) SleepUntil(t time.Time, done <-chan struct{}) {
 
 // Sleep waits for d on an ordinary timer. It returns false if done is closed first.
 func Sleep(d time.Duration, done <-chan struct{}) bool {
+	// A timer that is already due fires in the calling goroutine. Go 1.26's race detector can crash if several goroutines of
+	// a synctest bubble do that at once, because they share one race context.
+	if d <= 0 {
+		return !IsClosed(done)
+	}
+
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
