@@ -82,6 +82,7 @@ func (p *Pool) put(r *Request) bool {
 	p.ring[(p.head+p.count)%len(p.ring)] = r
 	r.weight = queueWeight(p.count)
 	r.Conn.queued.Add(r.weight)
+	r.Conn.routes.inPools.Add(1)
 	p.count++
 
 	if p.running < p.workers {
@@ -131,7 +132,9 @@ func (p *Pool) work() {
 		}
 		p.mu.Unlock()
 
+		routes := r.Conn.routes // the reply may recycle r
 		r.run()
+		routes.inPools.Add(-1)
 	}
 }
 
@@ -167,6 +170,7 @@ func (p *Pool) rejectExpired() {
 		r := p.take()
 		p.mu.Unlock()
 
+		r.Conn.routes.inPools.Add(-1)
 		r.Error(protocol.RespSystemBusy, fmt.Sprintf(remarkCleanQueue, age.Milliseconds(), waiting))
 	}
 }

@@ -652,6 +652,39 @@ func TestShutdownFinishesAcceptedRequests(t *testing.T) {
 	}
 }
 
+func TestShutdownWaitsForHandlersOfDisconnectedClients(t *testing.T) {
+	t.Parallel()
+
+	entered := make(chan struct{})
+	release := make(chan struct{})
+	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
+		g.server.Handle(codeLater, func(r *Request) {
+			close(entered)
+			<-release
+			echo(r)
+		})
+	})
+
+	if err := g.client.Go(g.addr, &protocol.Command{Code: codeLater}, func(*protocol.Command, error) {}); err != nil {
+		t.Fatal(err)
+	}
+	<-entered
+	g.client.Close()
+	eventually.True(t, "the connection has ended", func() bool { return len(g.server.Conns()) == 0 })
+
+	// Shutdown returns the error of a canceled context only if it has something to wait for.
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := g.server.Shutdown(canceled); !errors.Is(err, context.Canceled) {
+		t.Errorf("Shutdown returned %v while a handler was running", err)
+	}
+
+	close(release)
+	if err := g.server.Shutdown(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestShutdownGivesUp(t *testing.T) {
 	t.Parallel()
 

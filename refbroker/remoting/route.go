@@ -54,6 +54,9 @@ type routes struct {
 	guard      func(*Request) error
 
 	interceptors *Interceptors // nil outside of tests
+
+	// inPools counts the requests that wait in a pool, or whose handler runs there. They can outlive their connection.
+	inPools atomic.Int64
 }
 
 func newRoutes(pool *Pool) *routes {

@@ -226,7 +226,8 @@ func (s *Server) sweepLoop() {
 }
 
 // Shutdown stops accepting connections and requests, waits until all accepted requests have their responses or
-// ctx ends, and then closes all connections. If ctx ended first, it returns the error of ctx.
+// ctx ends, and then closes all connections. It also waits for the handlers of one-way requests and of clients that have
+// disconnected, because they use what the caller closes next. If ctx ended first, it returns the error of ctx.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	again := s.closing
@@ -265,10 +266,10 @@ func (s *Server) Close() error {
 	return nil
 }
 
-// drain waits until no connection has an unanswered request or unwritten output.
+// drain waits until no connection has an unanswered request or unwritten output, and no request is in a pool.
 func (s *Server) drain(ctx context.Context) error {
 	busy := func(c *Conn) bool { return c.unanswered.Load() > 0 || c.output.pending.Load() > 0 }
-	for slices.ContainsFunc(s.Conns(), busy) {
+	for slices.ContainsFunc(s.Conns(), busy) || s.routes.inPools.Load() > 0 {
 		if !task.Sleep(ctx.Done(), 2*time.Millisecond) {
 			return ctx.Err()
 		}
