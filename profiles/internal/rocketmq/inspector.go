@@ -17,8 +17,12 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// requestTimeout is how long a node may take to respond. A frozen node never does.
-const requestTimeout = 2 * time.Second
+const (
+	// requestTimeout is how long a broker or a controller may take to respond. A frozen node never does.
+	requestTimeout = 2 * time.Second
+	// nameServerTimeout is longer, because a run cannot start without the response. It is the timeout of mqadmin.
+	nameServerTimeout = 5 * time.Second
+)
 
 // inspector implements target.Inspector with administrative requests.
 type inspector struct {
@@ -31,10 +35,14 @@ func (a *adapter) Inspector(endpoints target.Endpoints) target.Inspector {
 	return &inspector{endpoints, a.opt.Admin, a.spec}
 }
 
-// clientFor returns a client for one node.
+// clientFor returns a client for one broker or controller.
 func (v *inspector) clientFor(address string) admin.Client {
+	return v.clientWithTimeout(address, requestTimeout)
+}
+
+func (v *inspector) clientWithTimeout(address string, timeout time.Duration) admin.Client {
 	return admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
-		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		return v.transport.Invoke(ctx, address, request)
 	})
@@ -66,8 +74,15 @@ func (v *inspector) Groups(ctx context.Context) (groups []target.Group, errs err
 		return nil, i18n.Errorf("nodes cannot be found by role here: name the node")
 	}
 
-	for _, address := range v.NameServers {
-		info, err := v.clientFor(address).ClusterInfo(ctx)
+	for i, address := range v.NameServers {
+		// A frozen name server must leave the others their share of the caller's time.
+		timeout := nameServerTimeout
+		if deadline, ok := ctx.Deadline(); ok {
+			untried := len(v.NameServers) - i
+			timeout = min(timeout, time.Until(deadline)/time.Duration(untried))
+		}
+
+		info, err := v.clientWithTimeout(address, timeout).ClusterInfo(ctx)
 		if err != nil {
 			errs = errors.Join(errs, i18n.Errorf("querying name server %s for the brokers: %w", address, err))
 			continue
