@@ -46,7 +46,7 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	digest.Table(l.Sprintf("Watched groups"), watchedRows(l, run))
 
 	ranges := rangeTable(l, run)
-	if len(run.Faults)+len(run.Disruptions) == 1 { // the headlines have the same figures
+	if len(run.Faults)+len(run.Disruptions) == 1 { // the headlines have the same metrics
 		ranges = ranges.Ranked(doc.Minor)
 	}
 	digest.Table(l.Sprintf("Outage ranges"), ranges)

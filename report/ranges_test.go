@@ -52,6 +52,21 @@ func TestSummaryOfRanges(t *testing.T) {
 	}
 }
 
+// The outage of a broker that never recovers, and the longest outage of its consumers, are the same outage.
+func TestUnrecoveredOutageCountsOnce(t *testing.T) {
+	t.Parallel()
+
+	got := summaryWith(t, func(r *results.Run) {
+		for i := range r.Outages {
+			r.Outages[i].Open = true
+			r.Outages[i].Unrecovered = true
+		}
+	})
+	if !strings.Contains(got, "Outage for consumers") || strings.Contains(got, "longest of 2 outages") {
+		t.Errorf("want one outage for consumers in:\n%s", got)
+	}
+}
+
 func TestSummaryOfDisruption(t *testing.T) {
 	t.Parallel()
 

@@ -25,12 +25,13 @@ func listPlannedFaults(run *results.Run) (all []plannedFault) {
 			continue
 		}
 
-		planned := plannedFault{fromMillis: startOfFault(run, i), toMillis: math.MaxInt64}
+		fromMillis, toMillis := spanWithOutages(run, i)
+		planned := plannedFault{fromMillis: fromMillis, toMillis: math.MaxInt64}
 		if fault.Role == results.RoleMaster || fault.Role == results.RoleSlave {
 			planned.broker = fault.Broker
 		}
 		if end, hasEnded := endOfFault(run, &fault); hasEnded {
-			planned.toMillis = extendByOutages(end, run, i) + settleTime.Milliseconds()
+			planned.toMillis = max(end, toMillis) + settleTime.Milliseconds()
 		}
 		all = append(all, planned)
 	}
@@ -50,16 +51,19 @@ func listPlannedFaults(run *results.Run) (all []plannedFault) {
 	return all
 }
 
-// startOfFault returns when the fault with an index was injected, or when its first outage began. An outage begins with the last
-// request that was served, which can lie in the interval before the fault.
-func startOfFault(run *results.Run, fault int) int64 {
-	millis := run.Faults[fault].AtMillis
+// spanWithOutages returns the period that covers the injection of the fault with an index, and all its outages. An outage begins
+// with the last request that was served, which can lie in the interval before the fault.
+func spanWithOutages(run *results.Run, fault int) (fromMillis, toMillis int64) {
+	fromMillis = run.Faults[fault].AtMillis
+	toMillis = fromMillis
+
 	for _, outage := range run.Outages {
 		if outage.Fault != nil && *outage.Fault == fault {
-			millis = min(millis, outage.AtMillis)
+			fromMillis = min(fromMillis, outage.AtMillis)
+			toMillis = max(toMillis, outage.AtMillis+outage.Millis)
 		}
 	}
-	return millis
+	return fromMillis, toMillis
 }
 
 // endOfFault returns when a fault was undone. One without a length lasts until an event undoes it, unless it is a restart.
@@ -74,16 +78,6 @@ func endOfFault(run *results.Run, fault *results.Fault) (millis int64, hasEnded 
 		}
 	}
 	return 0, false
-}
-
-// extendByOutages returns a time, or the end of the last outage of the fault with an index if that is later.
-func extendByOutages(millis int64, run *results.Run, fault int) int64 {
-	for _, outage := range run.Outages {
-		if outage.Fault != nil && *outage.Fault == fault {
-			millis = max(millis, outage.AtMillis+outage.Millis)
-		}
-	}
-	return millis
 }
 
 // isPlanned reports whether a planned fault affects a broker in an interval.
