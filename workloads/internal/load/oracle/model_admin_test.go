@@ -105,8 +105,10 @@ func (a admin) Positions(_ context.Context, group, topic string) (map[driver.Que
 func (a admin) Rewind(_ context.Context, group, topic string, to driver.Place, _ bool) (map[driver.Queue]int64, error) {
 	defer a.lock()()
 
-	if s := a.subscriber(group); len(a.log.messages) == 0 && a.service != nil && to.Offset < 0 && to.At.IsZero() {
-		s.isPositioned = true // at the end of the backlog
+	// A planned rewind can come before the first message too, but only the set-up comes before the first member.
+	isSetUp := len(a.log.messages) == 0 && len(a.log.members) == 0
+	if isSetUp && a.service != nil && to.Offset < 0 && to.At.IsZero() {
+		a.subscriber(group).isPositioned = true // at the end of the backlog
 		return nil, nil
 	}
 

@@ -161,6 +161,16 @@ func (r *reference) lossBounds(c *consumerGroup, skipped int) (low, high int) {
 	return skipped * oneIf(r.hasPassedAll(c)), skipped
 }
 
+// awaitsRetry reports whether the target has not repeated a message since a handler last failed it. The first delivery of a second
+// stored copy is no repetition: the target still holds the retry of the copy that failed.
+func (r *reference) awaitsRetry(c claim) (awaits bool) {
+	for _, d := range r.byClaim[c] {
+		isNewCopy := d.cause == "" && d.attempt == 0
+		awaits = r.isUnfinished(d) || (awaits && isNewCopy)
+	}
+	return awaits
+}
+
 func (r *reference) checkLosses(n node, c *consumerGroup, firsts []receipt) {
 	expected := r.claims(c)
 	missing := where(expected, func(c claim) bool { return r.byClaim[c] == nil })
@@ -170,7 +180,7 @@ func (r *reference) checkLosses(n node, c *consumerGroup, firsts []receipt) {
 	n.equal("dead", count(r.messages, func(m *message) bool { return r.isDead(claim{c.name, m}) }))
 	var unretried []claim
 	for _, d := range firsts {
-		if all := r.byClaim[d.claim]; r.isUnfinished(all[len(all)-1]) && !r.isDead(d.claim) {
+		if r.awaitsRetry(d.claim) && !r.isDead(d.claim) {
 			unretried = append(unretried, d.claim)
 		}
 	}

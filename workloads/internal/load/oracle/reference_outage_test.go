@@ -177,9 +177,9 @@ func (s *silence) isProducerOutage(sends []observation, handoff bool) bool {
 			(len(unreachable) >= 5 && length >= 4*s.spacing) || handoff)
 }
 
-// disruptions returns the periods of rule 4.
+// disruptions returns the periods of rule 4. Queries of the route after the drain are not polls: they belong to the read-back.
 func (r *reference) disruptions(broker string) (all []span) {
-	for i := 1; i < len(r.routes); i++ {
+	for i := 1; i < len(r.routes) && r.routes[i].at <= r.stop; i++ {
 		if before := r.routes[i-1].masters[broker]; before != "" && before != r.routes[i].masters[broker] {
 			all = append(all, span{r.tick(r.routes[i-1].at), r.tick(r.routes[i].at + sec)})
 		}

@@ -184,7 +184,11 @@ func (r *reference) events() (all []event) {
 	for i, p := range r.phases {
 		for _, e := range p.events {
 			e.at += r.planned[i].from
-			if e.at <= r.actual(i).to && r.planned[i].from < r.stop {
+			wasDue := e.at <= r.actual(i).to && r.planned[i].from < r.stop
+
+			// If a phase is due at the very moment at which the run is stopped, either may come first.
+			cameFirst := e.at == r.stop && r.run.element("events", e.what, e.group, e.broker, r.millis(e.at)).exists()
+			if wasDue || cameFirst {
 				all = append(all, e)
 			}
 		}
