@@ -36,11 +36,11 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	groups := co.inspectGroups()
 	readErr := co.newLossCheck().run(ctx, outages)
 	consumedAll := make([]bool, len(co.groups))
-	var lagErr error
+	var unreachable bool
 	if co.nodeDeath == nil {
-		consumedAll, lagErr = co.newFinalLagCheck().run()
+		consumedAll, unreachable = co.newFinalLagCheck().run()
 	}
-	endState := co.inspectBrokers(ctx, lagErr != nil || isReadFailure(readErr))
+	endState := co.inspectBrokers(ctx, unreachable || isReadFailure(readErr))
 
 	m := co.collector.finish(co.cfg.Record, consumedAll)
 	run := m.Run

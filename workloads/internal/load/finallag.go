@@ -20,6 +20,7 @@ const (
 // nothing is a message that never arrived lost, rather than not consumed yet.
 type finalLagCheck struct {
 	reader    driver.LagReader // may be nil
+	poller    *lagPoller
 	layout    *layout.Layout
 	clock     *clock.Run
 	log       *slog.Logger
@@ -29,9 +30,9 @@ type finalLagCheck struct {
 	sharing   *sharingMonitor
 }
 
-// run returns, by group, whether the target has nothing more for the group. The error is that of the last query that
-// failed.
-func (c *finalLagCheck) run() (consumedAll []bool, lastErr error) {
+// run returns, by group, whether the target has nothing more for the group. unreachable means that a failed query
+// suggests that a broker is down.
+func (c *finalLagCheck) run() (consumedAll []bool, unreachable bool) {
 	consumedAll = make([]bool, len(c.groups))
 	deadline := c.clock.Now().Add(c.layout.ScaleTimeout(commitTimeout)) // one deadline for all groups
 
@@ -47,7 +48,7 @@ func (c *finalLagCheck) run() (consumedAll []bool, lastErr error) {
 		lag, err := c.awaitCommits(g.spec, deadline)
 		if err != nil {
 			c.collector.recordFailedRequest(driver.OpQueryLag, err)
-			lastErr = err
+			unreachable = unreachable || c.failureSuggestsOutage(g)
 		}
 		isDone := err == nil && lag == 0
 		isSettled := c.settleGroup(g)
@@ -58,7 +59,13 @@ func (c *finalLagCheck) run() (consumedAll []bool, lastErr error) {
 		consumedAll[i] = (isDone || isSettled) && isLagProof
 	}
 
-	return consumedAll, lastErr
+	return consumedAll, unreachable
+}
+
+// failureSuggestsOutage reports whether a failed query for the lag of a group says anything about the brokers. It does not if
+// the query has never worked, for example for lack of a permission, and the sends of the load show which brokers have served.
+func (c *finalLagCheck) failureSuggestsOutage(g *consumerGroup) bool {
+	return c.layout.Plan.ConsumesOnly() || !c.poller.wasNeverReadable(g.spec.Name)
 }
 
 // settleGroup calls sharingMonitor.settleGroup in a client-only run that has sent messages.

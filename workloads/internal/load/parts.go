@@ -239,6 +239,7 @@ func (co *coordinator) newLossCheck() *lossCheck {
 func (co *coordinator) newFinalLagCheck() *finalLagCheck {
 	return &finalLagCheck{
 		reader:    co.admin.lag,
+		poller:    co.collector.samplers.lag,
 		layout:    co.layout,
 		clock:     co.clock,
 		log:       co.log,

@@ -225,6 +225,7 @@ type lagPoller struct {
 	byGroup map[string]int64              // the last periodic sample
 	peaks   map[string]int64              // the highest of samplePeak since the last take
 	queues  map[string]map[string][]int64 // see results.Samples.QueueLag
+	wasRead map[string]bool               // whether a periodic sample has ever had a lag; a group has no entry before its first sample
 }
 
 func newLagPoller(reader driver.LagReader, of *layout.Layout) *lagPoller {
@@ -234,6 +235,7 @@ func newLagPoller(reader driver.LagReader, of *layout.Layout) *lagPoller {
 		byGroup: map[string]int64{},
 		peaks:   map[string]int64{},
 		queues:  map[string]map[string][]int64{},
+		wasRead: map[string]bool{},
 	}
 
 	for _, c := range of.Plan.Consumers {
@@ -264,10 +266,20 @@ func (l *lagPoller) pollGroups(ctx context.Context) {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			l.byGroup[c.Name] = n
+			l.wasRead[c.Name] = l.wasRead[c.Name] || n != unknownLag
 		})
 	}
 
 	all.Wait()
+}
+
+// wasNeverReadable reports whether a group has been sampled, and no sample had a lag.
+func (l *lagPoller) wasNeverReadable(group string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	wasRead, wasSampled := l.wasRead[group]
+	return wasSampled && !wasRead
 }
 
 // samplePeak takes an extra sample of a group.

@@ -79,7 +79,10 @@ var hazardRegressionSeeds = []uint64{
 }
 
 // applicationRegressionSeeds have failed since scenarios have had applications.
-var applicationRegressionSeeds = []uint64{2046, 2367, 2796, 2921, 4754}
+var applicationRegressionSeeds = []uint64{
+	2046, 2367, 2796, 2921, 4754, 1798745724364, 1798745744003, 1798745744035, 1798745744483, 1798745744636, 1798745745426,
+	1798745745506, 1798745746089, 1798745746880,
+}
 
 func scenarioOf(seed uint64) *scenario {
 	s := drawScenario(seed)
