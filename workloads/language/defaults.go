@@ -25,9 +25,10 @@ func (d *decoder) addDefaultThresholds() {
 	// Nothing replaces these two, because a run in which nothing got through must not pass.
 	acknowledged := workloads.Threshold{Text: "send.count > 0", Op: results.OpSend, Metric: "count", Cmp: ">"}
 	planned, _, known := d.plannedSamples(acknowledged)
+	measuresReceive := func(c workloads.Consumer) bool { return c.Match == nil } // the others measure only flows
 	if !p.ConsumesOnly() && (planned > 0 || !known) {
 		addDefault(p, acknowledged)
-	} else if len(p.Consumers) > 0 {
+	} else if slices.ContainsFunc(p.Consumers, measuresReceive) {
 		addDefault(p, workloads.Threshold{Text: "receive.count > 0", Op: results.OpReceive, Metric: "count", Cmp: ">"})
 	}
 

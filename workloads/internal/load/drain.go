@@ -45,8 +45,9 @@ type drain struct {
 
 // activity says who was still busy at the end of a drain.
 type activity struct {
-	wasReceiving bool // any consumer group
-	wasAnswering bool // a service whose results the run matches
+	wasReceiving bool  // any consumer group
+	wasAnswering bool  // a service whose results the run matches
+	results      int64 // of services, as far as the drain has seen them
 }
 
 // run returns when the drain is over, or the run has stopped.
@@ -60,6 +61,7 @@ func (d *drain) run() activity {
 			return activity{
 				wasReceiving: d.received > 0 && !d.areConsumersIdle(),
 				wasAnswering: d.results > 0 && d.clock.Elapsed()-d.lastResult < idleAfter,
+				results:      d.results,
 			}
 		}
 	}

@@ -24,10 +24,12 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	var outageTotals map[string]results.OutageTotals
 	var disruptions []results.Disruption
 	var ranges []outage.Range
+	var work accounting.Work
 	co.collector.view(func(a *accounting.Aggregator) {
 		outages, outageTotals = a.FinishOutages()
 		disruptions = a.Disruptions()
 		ranges = a.OutageRanges()
+		work = a.Work()
 	})
 	co.collector.close()
 
@@ -62,7 +64,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	m.End = endState
 	m.Groups = groups
 	m.Receiving = co.afterDrain.wasReceiving
-	m.Answering = co.afterDrain.wasAnswering
+	m.Answering = co.afterDrain.wasAnswering || work.Results > co.afterDrain.results // the last reports come after the drain
 	m.LongestDelay = co.layout.LongestDelay()
 	m.TargetNotes = co.faults.notes
 	m.Notes = append(co.sharing.describeBlindSpots(), describeSparseRanges(co.layout, run)...)

@@ -210,7 +210,8 @@ func (r *reference) handoffs(broker string, all []*silence, sends []observation)
 
 		isExempt := func(s *silence) bool { return !s.isProducerOutage(sends, true) }
 		mayBeNone := !some(candidates, hasFailure) || some(candidates, isExempt)
-		r.run.require("outages", reported != nil || mayBeNone, fmt.Sprint("an outage of ", broker, " during ", during))
+		isCovered := some(candidates, func(s *silence) bool { return s.start != never && r.isPartOfProlonged(s) })
+		r.run.require("outages", reported != nil || isCovered || mayBeNone, fmt.Sprint("an outage of ", broker, " during ", during))
 	}
 
 	return found

@@ -233,7 +233,9 @@ func (r *reference) checkPhases() {
 			check("brokers", op, "", broker)
 		}
 
-		for _, g := range where(r.producers, func(*producerGroup) bool { return len(r.producers) > 1 }) {
+		// A step of a chain has one name as a producer group and as a consumer group.
+		isOfProducers := op == "send" || op == "reply"
+		for _, g := range where(r.producers, func(*producerGroup) bool { return isOfProducers && len(r.producers) > 1 }) {
 			check("operations", op, g.name, "")
 		}
 
