@@ -225,7 +225,7 @@ type lagPoller struct {
 	byGroup map[string]int64              // the last periodic sample
 	peaks   map[string]int64              // the highest of samplePeak since the last take
 	queues  map[string]map[string][]int64 // see results.Samples.QueueLag
-	wasRead map[string]bool               // whether a periodic sample has ever had a lag; a group has no entry before its first sample
+	wasRead map[string]bool               // by sampled group: whether a periodic sample has ever had a lag
 }
 
 func newLagPoller(reader driver.LagReader, of *layout.Layout) *lagPoller {

@@ -161,8 +161,8 @@ func (r *reference) lossBounds(c *consumerGroup, skipped int) (low, high int) {
 	return skipped * oneIf(r.hasPassedAll(c)), skipped
 }
 
-// awaitsRetry reports whether the target has not repeated a message since a handler last failed it. The first delivery of a second
-// stored copy is no repetition: the target still holds the retry of the copy that failed.
+// awaitsRetry reports whether the target has not repeated a message since a handler last failed it. The first delivery of a
+// second stored copy is no repetition: the target still holds the retry of the copy that failed.
 func (r *reference) awaitsRetry(c claim) (awaits bool) {
 	for _, d := range r.byClaim[c] {
 		isNewCopy := d.cause == "" && d.attempt == 0
