@@ -55,13 +55,25 @@ const (
 	maxFillRate             = 1 << 30 // bytes per second
 )
 
-func (c *localCluster) CheckDisks(context.Context) (time.Duration, error) {
+// DiskCheck is the result of a check that has found no disk too full.
+type DiskCheck struct {
+	Next    time.Duration // after which to check again
+	Unknown []UnknownDisk
+}
+
+// UnknownDisk is a disk that could not be checked.
+type UnknownDisk struct {
+	Broker string // "" if the brokers could not be listed
+	Err    error  // names the broker
+}
+
+func (c *localCluster) CheckDisks(context.Context) (DiskCheck, error) {
 	for _, i := range c.profile.spec().WithRole(RoleBroker) {
 		if err := checkDisk(c.slots[i].Dir); err != nil {
-			return 0, err
+			return DiskCheck{}, err
 		}
 	}
-	return localDiskInterval, nil
+	return DiskCheck{Next: localDiskInterval}, nil
 }
 
 // Limits for the disks of an external cluster, in percent. Others may use it, and from 85% on
@@ -83,37 +95,47 @@ func (p *Profile) SetMaxDisk(text string) error {
 	return nil
 }
 
-func (c *externalCluster) CheckDisks(ctx context.Context) (time.Duration, error) {
-	if c.profile.ClientOnly() { // only admins may ask
-		return maxExternalDiskInterval, nil
+func (c *externalCluster) CheckDisks(ctx context.Context) (DiskCheck, error) {
+	if c.profile.ClientOnly() || !c.profile.IsRocketMQ() { // only RocketMQ tells, and only an admin
+		return DiskCheck{Next: maxExternalDiskInterval}, nil
 	}
 	return c.checkDisks(ctx, c.profile.maxDisk())
 }
 
-// checkDisks is CheckDisks for the masters, with a limit in percent. A master that is missing or does not respond is no
-// error, because the load reports it, but the next check follows soon.
-func (c *externalCluster) checkDisks(ctx context.Context, limit int) (time.Duration, error) {
-	groups, _ := c.inspector.Groups(ctx)
+// checkDisks is CheckDisks for the masters, with a limit in percent. If a master is missing or does not respond, the next
+// check follows soon.
+func (c *externalCluster) checkDisks(ctx context.Context, limit int) (DiskCheck, error) {
+	check := DiskCheck{Next: minExternalDiskInterval}
+	groups, err := c.inspector.Groups(ctx)
+	if err != nil {
+		check.Unknown = []UnknownDisk{{Err: err}}
+	}
 	if len(groups) == 0 {
-		return minExternalDiskInterval, nil
+		return check, nil
 	}
 
 	untilLimit := maxExternalDiskInterval.Seconds()
 	for _, g := range groups {
-		var used, capacity float64
-		if g.Master != "" {
-			used, capacity = c.inspector.DiskUsage(ctx, g.Master)
+		if g.Master == "" { // this broker stores nothing until it has a master again
+			untilLimit = 0
+			continue
 		}
 
-		if used > float64(limit) {
-			return 0, i18n.CodedErrorf("disk.aboveLimit",
+		switch used, capacity, err := c.inspector.DiskUsage(ctx, g.Master); {
+		case err != nil:
+			err = i18n.CodedErrorf("disk.unknown", "the disk usage of %s could not be read (%w)", g.Name, err)
+			check.Unknown = append(check.Unknown, UnknownDisk{Broker: g.Name, Err: err})
+			untilLimit = 0
+		case used > float64(limit):
+			return DiskCheck{}, i18n.CodedErrorf("disk.aboveLimit",
 				"the disk of %s is %.0f%% full, and the limit is %d%%, because from 85%% on brokers "+
 					"delete messages early: free space, or allow more, for example with --set maxDisk=90%%",
 				g.Name, used, limit)
+		default:
+			untilLimit = min(untilLimit, (float64(limit)-used)/100*capacity/maxFillRate)
 		}
-
-		untilLimit = min(untilLimit, (float64(limit)-used)/100*capacity/maxFillRate)
 	}
 
-	return max(minExternalDiskInterval, time.Duration(untilLimit*float64(time.Second))), nil
+	check.Next = max(check.Next, time.Duration(untilLimit*float64(time.Second)))
+	return check, nil
 }

@@ -64,7 +64,7 @@ func TestExternalDiskLimit(t *testing.T) {
 	// One percent is 1 GiB, which takes a second to fill.
 	for used, want := range map[float64]time.Duration{0.9: 2 * time.Second, 0.75: 15 * time.Second, 0.2: time.Minute} {
 		use.ours = used
-		if got, err := c.CheckDisks(t.Context()); err != nil || got.Round(time.Millisecond) != want {
+		if got, err := c.CheckDisks(t.Context()); err != nil || got.Next.Round(time.Millisecond) != want || got.Unknown != nil {
 			t.Errorf("at %v: the next check is after %v, want %v (%v)", used, got, want, err)
 		}
 	}

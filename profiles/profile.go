@@ -75,11 +75,6 @@ func (p *Profile) SetSharedGroups(list string) error {
 
 var groupName = regexp.MustCompile(`^[\w%|-]+$`) // Java: Validators
 
-// AllowsSharing reports whether a run may consume the messages of others in an existing group.
-func (p *Profile) AllowsSharing(group string) bool {
-	return slices.Contains(p.SharedGroups, group) || slices.Contains(p.SharedGroups, "true")
-}
-
 var namespacePattern = regexp.MustCompile(`^[A-Za-z0-9_|-]{1,64}$`)
 
 // SetNamespace sets Namespace, or returns an error if topic names cannot begin with it.

@@ -78,9 +78,8 @@ type Cluster interface {
 	Settings() map[string]string
 	// Exits receives a message for each node that exits other than by a fault or Stop, which closes it.
 	Exits() <-chan Exit
-	// CheckDisks returns an error if the disk of a broker is too full for the load to continue. Otherwise it returns the
-	// time after which to check again.
-	CheckDisks(ctx context.Context) (time.Duration, error)
+	// CheckDisks returns an error if the disk of a broker is too full for the load to continue.
+	CheckDisks(ctx context.Context) (DiskCheck, error)
 	// DialPprof connects to the pprof endpoint of a node (see Options.Pprof). Network faults do not affect it. The
 	// error is errors.ErrUnsupported if the node has none.
 	DialPprof(node string) (*net.TCPConn, error)

@@ -53,20 +53,22 @@ var importRules = []struct{ from, to string }{
 	// The engine knows no protocol: it reaches a cluster through a driver.
 	{"~/judge", "workloads ~/arrival workloads/driver internal/sysmon/interference results"},
 	{"~/flow", enginePackages},
+	{"~/resources", "workloads workloads/driver"},
 	{"~~/generator", enginePackages + observationPackages + "~~/clock ~~/failover ~/arrival ~/rpc internal/sysmon"},
 	{"~~/accounting", observationPackages + "~~/lag ~~/search ~/judge workloads workloads/driver results"},
 	{"~~/lag", "workloads/driver results internal/stats"},
 	{"~~/search", "workloads results"},
-	{"~~/provision", "~~/layout workloads workloads/driver results"},
+	{"~~/provision", "~~/layout ~/resources workloads workloads/driver results"},
 	{"~~/readback", enginePackages + "~~/layout ~/ledger profiles/faults"},
 	{"~~/probe", enginePackages + "~~/clock ~~/layout ~/judge"},
-	{"~/load/...", enginePackages + "~/load/... ~/arrival ~/diagnosis ~/flow ~/judge ~/ledger ~/rpc " +
+	{"~/load/...", enginePackages + "~/load/... ~/arrival ~/diagnosis ~/flow ~/judge ~/ledger ~/resources ~/rpc " +
 		"profiles profiles/faults internal/spool internal/sysmon/..."},
 
 	// What surrounds the engine. Only runner knows all of it, and none of it knows runner.
 	{"workloads/runner", "workloads/... profiles/... results/... internal/kubectl internal/spool"},
 	{"~/fleet", targetPackages + "~/build ~/judge ~/load ~/profiling ~/rpc ~/session internal/kubectl"},
-	{"~/session", targetPackages + "~/compat ~/diagnosis ~/drivers/grpcapi ~/inforce ~/load ~/sampling ~/warmup internal/dirlock"},
+	{"~/session", targetPackages + "~/compat ~/diagnosis ~/drivers/grpcapi ~/inforce ~/load ~/resources " +
+		"~/sampling ~/warmup internal/dirlock"},
 	{"~/compat", targetPackages + "~/flow ~/inforce"},
 	{"~/overrides", "workloads workloads/language ~/inforce profiles profiles/target internal/filter internal/strictyaml"},
 	{"~/inforce", "workloads ~/usage ~/payload profiles profiles/target results internal/properties"},

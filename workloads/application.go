@@ -24,7 +24,21 @@ type Place struct {
 }
 
 // TestsApplication reports whether an application takes part in the run, because the plan watches one of its groups or
-// matches its results. The topics of such a plan are the application's: they exist, and have their names as written.
+// matches its results.
 func (p *Plan) TestsApplication() bool {
 	return len(p.Watched) > 0 || slices.ContainsFunc(p.Consumers, func(c Consumer) bool { return c.Match != nil })
+}
+
+// IsApplicationTopic reports whether the plan says that an application uses a topic: a watched group
+// consumes it, or it has the requests or the results of a Match. Such a topic exists before the run.
+func (p *Plan) IsApplicationTopic(topic string) bool {
+	watches := func(w WatchedGroup) bool { return w.Topic == topic }
+	matches := func(c Consumer) bool { return c.Match != nil && (c.Topic == topic || c.Match.Topic == topic) }
+	return slices.ContainsFunc(p.Watched, watches) || slices.ContainsFunc(p.Consumers, matches)
+}
+
+// LoadsApplication reports whether the plan sends to a topic of an application. If it does not, its
+// watched groups are neighbors, which only share the brokers with the run.
+func (p *Plan) LoadsApplication() bool {
+	return slices.ContainsFunc(p.Producers, func(g Producer) bool { return p.IsApplicationTopic(g.Topic) })
 }

@@ -259,8 +259,10 @@ func (p *Plan) writeGroups(b *i18n.Builder) {
 	for _, w := range p.Watched {
 		b.Printf("watched group %s: of %s; the run only reads its offsets and members\n", w.Name, w.Topic)
 	}
-	if p.TestsApplication() {
-		b.Printf("The topics are the application's: they must exist, and keep their names and queues.\n")
+	for _, t := range p.Topics {
+		if p.IsApplicationTopic(t.Name) {
+			b.Printf("Topic %s is the application's: it must exist, and keeps its name and queues.\n", t.Name)
+		}
 	}
 
 	b.Printf("\n")

@@ -232,12 +232,13 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 			Plan        any                     `json:"plan"`
 			Target      string                  `json:"target"`
 			Out         string                  `json:"out"`
+			Resources   runner.Resources        `json:"resources"`
 			Generators  int                     `json:"generators"`
 			Commands    []profiles.FaultCommand `json:"commands,omitempty"`
 			JavaOptions string                  `json:"javaOptions,omitempty"`
 		}{
-			j.Plan.WithoutSecrets(), describeTarget(j).Text, out.Text, f.fleet.generators, j.Profile.FaultCommands(),
-			javaOptions(j.Profile),
+			j.Plan.WithoutSecrets(), describeTarget(j).Text, out.Text, j.Resources(), f.fleet.generators,
+			j.Profile.FaultCommands(), javaOptions(j.Profile),
 		})
 	}
 
@@ -246,7 +247,7 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 		lines = append(lines, i18n.Sprintf("Generators: %d (%s)", f.fleet.generators, f.fleet.on))
 	}
 
-	lines = slices.Concat(lines, describeCommands(j.Profile), j.Warnings)
+	lines = slices.Concat(lines, describeResources(j), describeCommands(j.Profile), j.Warnings)
 	if j.Unchecked != nil {
 		lines = append(lines, i18n.MessageOf(j.Unchecked))
 	}
@@ -304,10 +305,15 @@ func describeRunningCluster(profile i18n.Message, j *runner.Job) i18n.Message {
 	if p.ClientOnly() {
 		return i18n.Sprintf("%s, client-only (on its existing topics and groups)", what)
 	}
-	if j.Plan.TestsApplication() {
+	if j.Plan.LoadsApplication() {
 		return i18n.Sprintf("%s, on the application's topics", what)
 	}
 	return i18n.Sprintf("%s, on new topics and groups named rmqbench-NAME-…", what)
+}
+
+// describeResources lists what a job touches on its cluster, and which safeguards it lacks there.
+func describeResources(j *runner.Job) []i18n.Message {
+	return append(j.Resources().Describe(), j.MissingSafeguards()...)
 }
 
 // describeCommands lists what a profile may run besides its nodes. The options of a JVM can load code and run commands.
@@ -325,7 +331,7 @@ func javaOptions(p *profiles.Profile) string {
 	return secret.ConcealCommand(strings.Join(p.Java.Options, " "))
 }
 
-// describeFilesAndCommands lists, for a dry run, the files that a job reads and the commands that it may run.
-func describeFilesAndCommands(j *runner.Job) []i18n.Message {
-	return append(j.Plan.DescribeFiles(), describeCommands(j.Profile)...)
+// describeEffects lists, for a dry run, what a job touches, the files that it reads and the commands that it may run.
+func describeEffects(j *runner.Job) []i18n.Message {
+	return slices.Concat(describeResources(j), j.Plan.DescribeFiles(), describeCommands(j.Profile), j.Warnings)
 }

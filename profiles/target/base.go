@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -39,7 +40,11 @@ func (*Base) FixedPort(int) (int, error)                        { return 0, nil 
 func (*Base) Groups(context.Context) ([]Group, error)           { return nil, nil }  //nolint:revive // see Inspector
 func (*Base) FindControllers(context.Context, []Group) []string { return nil }       //nolint:revive // see Inspector
 func (*Base) FetchOffsets(context.Context, *Roles)              {}                   //nolint:revive // see Inspector
-func (*Base) DiskUsage(context.Context, string) (_, _ float64)  { return 0, 0 }      //nolint:revive // see Inspector
+
+// DiskUsage returns errors.ErrUnsupported.
+func (*Base) DiskUsage(context.Context, string) (_, _ float64, _ error) {
+	return 0, 0, errors.ErrUnsupported
+}
 
 // FormatSettings returns a line key=value for each setting, sorted.
 func FormatSettings(settings map[string]string) (text []byte) {

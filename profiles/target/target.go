@@ -132,8 +132,8 @@ type Inspector interface {
 	// Pending says what is missing until the started nodes form a healthy cluster; "" if nothing is.
 	Pending(ctx context.Context, started []Node) i18n.Message
 	// DiskUsage returns how full the disks of a broker are, in percent, and the capacity of the commit log's disk, in bytes.
-	// Either is 0 if the broker does not report it.
-	DiskUsage(ctx context.Context, address string) (percent, capacity float64)
+	// The capacity is 0 if the broker does not report it. An error means that the usage is not known.
+	DiskUsage(ctx context.Context, address string) (percent, capacity float64, err error)
 }
 
 // Node is one process of a cluster.

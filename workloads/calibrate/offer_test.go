@@ -11,6 +11,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/resources"
 )
 
 // This file compares the rate that the load engine reaches with the wire driver to the
@@ -46,7 +47,8 @@ func offer(tb testing.TB, d driver.Driver, rate float64, length time.Duration) o
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	r, err := load.Run(tb.Context(), load.Config{
-		Plan: offerPlan(rate, length), Driver: d, Scope: load.Scope{RunID: "offer"}, Log: slog.New(slog.DiscardHandler),
+		Plan: offerPlan(rate, length), Driver: d, Log: slog.New(slog.DiscardHandler),
+		Scope: load.Scope{Policy: resources.Policy{RunID: "offer"}},
 	})
 	if err != nil {
 		tb.Fatal(err)

@@ -25,6 +25,18 @@ type Capabilities struct {
 	SkipsTLSVerification bool
 	// CheckLimits returns an error that states the limit if a value of a plan cannot be applied. It may be nil.
 	CheckLimits func(*workloads.Plan) error
+	// SideEffects are those of a driver with its options.
+	SideEffects SideEffects
+}
+
+// SideEffects is what a driver does to the target besides sending and consuming the messages of the
+// workload. A run lists it among its resources, so a driver must declare all of it.
+type SideEffects struct {
+	// TraceTopics has the names on the target of the topics to which the client sends message traces.
+	TraceTopics []string
+	// SetsRequestMode says that a group in the mode Pop is switched to POP on the brokers, as with
+	// `mqadmin setConsumeMode`. The brokers keep that mode after the run.
+	SetsRequestMode bool
 }
 
 // withoutBatchHandlers adds workloads.BatchHandlers to the features that unsupported explains. unsupported may be nil.

@@ -22,6 +22,13 @@ type Preflight interface {
 	CheckReceive(ctx context.Context, c ConsumerConfig) error
 }
 
+// TransactionPreflight is the Preflight of a protocol in which all producers of a topic get its
+// transaction checks. Without it, a run assumes that any topic may have open transactions.
+type TransactionPreflight interface {
+	// AcceptsTransactions reports whether producers can send transactional messages to a topic.
+	AcceptsTransactions(ctx context.Context, topic string) (bool, error)
+}
+
 // GroupClient is an Admin that works with existing consumer groups, and needs only the rights of their members.
 // Without it, a client-only run cannot see other members, and finds a backlog only by receiving from it.
 type GroupClient interface {

@@ -2,14 +2,14 @@ package language
 
 import "rmqbench/internal/i18n"
 
-// startGroupsAtEnd makes the consumer groups of a workload that tests an application leave out what its topics already have.
+// startGroupsAtEnd makes the consumer groups of an application's topics leave out what these topics already have.
 func (d *decoder) startGroupsAtEnd(root *node) {
-	if !d.plan.TestsApplication() {
-		return
-	}
-
 	for i := range d.plan.Consumers {
 		c := &d.plan.Consumers[i]
+		if !d.plan.IsApplicationTopic(c.Topic) {
+			continue
+		}
+
 		if from := nodeAt(root, "consumers", c.Name, "from"); from != nil && from.Text == "first" {
 			d.Report(from.At, "consumers."+c.Name+".from",
 				i18n.Sprintf("`from: first` would read all that the application has stored in topic %s", quote(c.Topic)),

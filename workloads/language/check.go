@@ -54,7 +54,7 @@ func (d *decoder) checkUnusedTopics(root *node) {
 
 	for _, e := range topics.Entries {
 		isRead := slices.ContainsFunc(d.plan.Consumers, func(c workloads.Consumer) bool { return c.Topic == e.Key })
-		if len(d.producersOf(e.Key)) == 0 && !isRead && !d.isWatchedTopic(e.Key) {
+		if len(d.producersOf(e.Key)) == 0 && !isRead && !d.plan.IsApplicationTopic(e.Key) {
 			d.Report(e.At, "topics."+e.Key, i18n.Sprintf("topic %s is not used", quote(e.Key)),
 				i18n.Sprintf("write its name as the `topic` of a producer group, or leave it out"))
 		}

@@ -252,7 +252,7 @@ func (d *decoder) readRewind(n *node, path string, phase *workloads.Phase) *work
 		r.Phase = d.readStartedPhase(o, phase)
 	}
 
-	if d.plan.TestsApplication() && (r.First || r.Offset != nil) {
+	if d.plan.IsApplicationTopic(group.Topic) && (r.First || r.Offset != nil) {
 		o.reject(position, i18n.Sprintf("this rewind would read what the application has stored in topic %s", quote(group.Topic)),
 			i18n.Sprintf("rewind to the start of a `phase`, or by a time with `back`"))
 	}

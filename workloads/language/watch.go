@@ -34,7 +34,3 @@ func (d *decoder) watchedNames() (names []string) {
 	}
 	return names
 }
-
-func (d *decoder) isWatchedTopic(topic string) bool {
-	return slices.ContainsFunc(d.plan.Watched, func(w workloads.WatchedGroup) bool { return w.Topic == topic })
-}

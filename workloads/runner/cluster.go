@@ -13,9 +13,9 @@ import (
 	"rmqbench/workloads/derive"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/access"
-	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/overrides"
 	"rmqbench/workloads/internal/profiling"
+	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/session"
 	"rmqbench/workloads/internal/usage"
 	"rmqbench/workloads/internal/warmup"
@@ -129,7 +129,7 @@ func Derive(ctx context.Context, o Options, cfg derive.Config) (result *derive.R
 		cfg.Node = admin.Node
 		cfg.Topics = slices.Clone(cfg.Topics)
 		for i, name := range cfg.Topics {
-			cfg.Topics[i] = load.InNamespace(p.Namespace, name)
+			cfg.Topics[i] = resources.InNamespace(p.Namespace, name)
 		}
 
 		result, err = derive.Workload(ctx, cfg)

@@ -20,6 +20,7 @@ import (
 	"rmqbench/workloads/internal/fleet"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/overrides"
+	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/session"
 	"rmqbench/workloads/internal/usage"
 )
@@ -35,6 +36,7 @@ type Job struct {
 
 	workload results.Workload // identifies Plan in the record
 	brokers  overrides.Brokers
+	policy   resources.Policy // without a RunID
 	access   access.Access
 	operator profiles.Operator // carries out the faults of an external target
 
@@ -152,8 +154,12 @@ func (j *Job) checkDriver() error {
 		return err
 	}
 
-	j.Warnings, err = compat.Check(j.Plan, j.Profile, j.driver)
-	return err
+	if j.Warnings, err = compat.Check(j.Plan, j.Profile, j.driver); err != nil {
+		return err
+	}
+
+	j.policy = session.NewPolicy(j.Plan, j.Profile, capabilities.SideEffects, j.brokers.With(j.Plan))
+	return j.checkResources()
 }
 
 // installClient prepares the driver's client, so that a missing JDK or an unknown setting is found before anything starts.

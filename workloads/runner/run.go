@@ -207,8 +207,11 @@ func (r *run) endGenerators(generators *fleet.Fleet) {
 // sessionConfig describes the run's target, and enters the run in the job's History.
 func (r *run) sessionConfig() session.Config {
 	j, o := r.job, &r.job.Options
-	runID := session.NewRunID(r.record.Started, r.suffix)
 	_, hasFleet := o.Generators.(*Fleet)
+
+	policy := j.policy
+	policy.RunID = session.NewRunID(r.record.Started, r.suffix)
+	policy.Isolate = policy.Isolate || (r.shared != nil && !policy.External) // the nodes outlive the run
 
 	return session.Config{
 		Plan:     j.Plan,
@@ -216,7 +219,7 @@ func (r *run) sessionConfig() session.Config {
 		Driver:   j.driver,
 		Access:   j.access,
 		Record:   r.record,
-		RunID:    runID,
+		Policy:   policy,
 		Dir:      r.dir,
 		HasFleet: hasFleet,
 		Note:     r.observer.Note,
@@ -230,7 +233,7 @@ func (r *run) sessionConfig() session.Config {
 		},
 		External: session.ExternalConfig{
 			Declared:      j.brokers.Declared,
-			EarlierRuns:   o.History.add(runID),
+			EarlierRuns:   o.History.add(policy.RunID),
 			StartCaughtUp: o.StartCaughtUp,
 			Operator:      j.operator,
 			Confirm:       r.confirm,

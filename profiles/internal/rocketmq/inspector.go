@@ -192,12 +192,21 @@ func (v *inspector) FetchOffsets(ctx context.Context, r *target.Roles) {
 	all.Wait()
 }
 
-func (v *inspector) DiskUsage(ctx context.Context, address string) (percent, capacity float64) {
-	info, _ := v.clientFor(address).RuntimeInfo(ctx)
+func (v *inspector) DiskUsage(ctx context.Context, address string) (percent, capacity float64, err error) {
+	// Java's broker scans its timer wheel for this request, which can take seconds.
+	info, err := v.clientWithTimeout(address, nameServerTimeout).RuntimeInfo(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+
+	percent = -1 // Java's broker also reports a negative ratio for a directory that it cannot measure
 	for _, key := range []string{"commitLogDiskRatio", "consumeQueueDiskRatio"} {
 		if ratio, ok := admin.ParseRuntimeNumber(info[key]); ok {
 			percent = max(percent, 100*ratio)
 		}
+	}
+	if percent < 0 {
+		return 0, 0, i18n.Errorf("its statistics have no valid commitLogDiskRatio")
 	}
 
 	// The value has the form "Total : 1.8 TiB, Free : 1.1 TiB."
@@ -205,7 +214,7 @@ func (v *inspector) DiskUsage(ctx context.Context, address string) (percent, cap
 	if size, ok := admin.ParseRuntimeNumber(total); ok {
 		capacity = size
 	}
-	return percent, capacity
+	return percent, capacity, nil
 }
 
 func (v *inspector) Pending(ctx context.Context, started []target.Node) i18n.Message {

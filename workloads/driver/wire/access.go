@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"log/slog"
 	"regexp"
 	"slices"
@@ -159,6 +160,26 @@ func (i *Inspector) BrokersOfTopic(ctx context.Context, nameServers []string, to
 	}
 
 	return all
+}
+
+// ClustersOfTopic returns the names of the clusters in the route of a topic, once for each broker. It
+// returns none if the topic does not exist, and an error if no name server responds.
+func (i *Inspector) ClustersOfTopic(ctx context.Context, nameServers []string, topic string) (clusters []string, err error) {
+	for _, address := range nameServers {
+		attempt, cancel := context.WithTimeout(ctx, adminTimeout)
+		route, failure := nodeAt(i.client, address).Route(attempt, topic)
+		cancel()
+		if failure != nil && !errors.Is(failure, driver.ErrNoTopic) {
+			err = errors.Join(err, failure)
+			continue
+		}
+
+		for _, broker := range route.BrokerDatas {
+			clusters = append(clusters, broker.Cluster)
+		}
+		return clusters, nil
+	}
+	return nil, err
 }
 
 // GroupsOfTopic returns the sorted names of the consumer groups that subscribe to a topic or have offsets in it. It

@@ -1,8 +1,6 @@
 package compat
 
 import (
-	"strings"
-
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/workloads"
@@ -13,16 +11,15 @@ import (
 // checkClientOnly returns an error if the plan or the profile needs admin requests that the profile does not allow, or if
 // the profile has keys of the other mode.
 func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
-	if err := checkConsumesOnly(plan, p); err != nil {
-		return err
-	}
-
 	switch {
 	case p.ClientOnly():
 		return checkNeedsNoAdmin(plan, p)
+	case plan.ConsumesOnly():
+		return i18n.Errorf("no phase has `arrivals`, so the workload only consumes, and the topics that a run creates are empty: " +
+			"use existing ones with --namesrv HOST:PORT --set provision=false, or give a phase `arrivals`")
 	case p.NamesOnlyProxies():
 		return i18n.Errorf("provision=true needs a name server, because proxies accept no admin requests: add --namesrv HOST:PORT")
-	case len(p.SharedGroups) > 0:
+	case len(p.SharedGroups) > 0 && !plan.LoadsApplication():
 		return i18n.Errorf("allowSharedGroups applies only with provision=false; otherwise a run has groups of its own")
 	}
 	return nil
@@ -53,31 +50,4 @@ func checkNeedsNoAdmin(plan *workloads.Plan, p *profiles.Profile) error {
 		return i18n.None
 	}
 	return driver.CheckNeeds(plan.Needs(), driver.Capabilities{Provider: i18n.Sprintf("client-only mode"), Unsupported: unsupported})
-}
-
-// checkConsumesOnly checks a plan without producers. Such a plan needs existing topics, and the user's consent to consume
-// the messages in them.
-func checkConsumesOnly(plan *workloads.Plan, p *profiles.Profile) error {
-	if !plan.ConsumesOnly() {
-		return nil
-	}
-	if !p.ClientOnly() {
-		return i18n.Errorf("no phase has `arrivals`, so the workload only consumes, and the topics that a run creates are empty: " +
-			"use existing ones with --namesrv HOST:PORT --set provision=false, or give a phase `arrivals`")
-	}
-
-	var names []string
-	refused := false
-	for _, c := range plan.Consumers {
-		if !c.Broadcast {
-			names = append(names, c.Name)
-			refused = refused || !p.AllowsSharing(c.Name)
-		}
-	}
-
-	if refused {
-		return i18n.Errorf("the workload only consumes, and what it receives is gone for the other users of its groups: "+
-			"if no application needs those messages, allow that with --set allowSharedGroups=%s", strings.Join(names, ","))
-	}
-	return nil
 }

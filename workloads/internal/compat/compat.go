@@ -166,7 +166,7 @@ func warnNoEffect(plan *workloads.Plan, p *profiles.Profile, c driver.Capabiliti
 	} else if plan.SetsQueues && p.ClientOnly() {
 		warnings = append(warnings,
 			i18n.Coded("queues.existing", "`queues` has no effect: client-only mode uses the queues that exist"))
-	} else if plan.SetsQueues && plan.TestsApplication() {
+	} else if plan.SetsQueues && plan.LoadsApplication() {
 		warnings = append(warnings,
 			i18n.Coded("queues.ofApplication", "`queues` has no effect: the application's topics keep the queues that they have"))
 	}

@@ -443,7 +443,7 @@ func (c *Case) hasCausedBacklog(threshold workloads.Threshold, phase *results.Ph
 // an orderly one gives each queue one handler.
 func (c *Case) usableHandlers(group *workloads.Consumer, members int) int {
 	threads := max(1, group.Threads)
-	knowsQueues := !c.Run.SharesTopics()
+	knowsQueues := !c.Run.Profile.ClientOnly && !c.Plan.IsApplicationTopic(group.Topic)
 	if !knowsQueues || group.Mode == workloads.Pop || group.Broadcast {
 		return members * threads
 	}

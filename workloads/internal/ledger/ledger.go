@@ -21,9 +21,9 @@ type Config struct {
 	Ordered   bool // check per-key order
 	Queues    int  // number of queues on one broker, over all topics; sizes the offset rings
 
-	// SharedTopics means that other applications send to the topics too. Their messages are counted, but are not
+	// SharedTopics has the topics to which other applications send too. Their messages are counted, but are not
 	// violations.
-	SharedTopics bool
+	SharedTopics []string
 
 	// Generators is the number of journals, at least 1.
 	Generators int

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"slices"
 	"time"
 
 	"rmqbench/results"
@@ -226,7 +227,7 @@ func (l *Ledger) recordForeign(queue *queueState, receipt *receipt) {
 
 	// A message with the identity of a producer of this run is a violation even in a shared topic: it was never sent.
 	isOfOtherSender := kind == results.KindForeign && receipt.producer < 0
-	if isOfOtherSender && l.config.SharedTopics {
+	if isOfOtherSender && slices.Contains(l.config.SharedTopics, l.subscribers[receipt.subscriber].topic) {
 		return
 	}
 	l.reportViolation(kind, receipt)

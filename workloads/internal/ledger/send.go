@@ -130,7 +130,7 @@ func (l *Ledger) recordAck(account *account, entry *sendEntry, seq int64, ackedA
 	if entry.delayed || account.transactional {
 		account.deferred.Add(seq)
 	}
-	if l.config.SharedTopics && ackedAt != noLocation {
+	if len(l.config.SharedTopics) > 0 && ackedAt != noLocation {
 		account.ackedBy.Add(int64(ackedAt.Broker))
 	}
 	account.maxSpan = max(account.maxSpan, account.nextSequence-seq)

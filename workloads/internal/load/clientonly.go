@@ -25,8 +25,6 @@ const (
 
 // groupSharing is what a client-only run knows about the other users of a group.
 type groupSharing struct {
-	consumable bool // the run created the group, or the user allows the run to consume foreign messages in it
-
 	backlog int64       // messages that the first members will get before the run's messages
 	others  []string    // the other members, as of the last listing
 	shared  atomic.Bool // the group had other members at some time
@@ -84,8 +82,8 @@ func (s *sharingMonitor) checkMembersOf(ctx context.Context, g *consumerGroup) e
 		if mayBeOfEarlierRun && clock.Sleep(setupPollInterval, ctx.Done()) {
 			continue
 		}
-		if !g.sharing.consumable {
-			return g.refusalError(i18n.Sprintf("consumer group %s has other members (%d, such as %s)", g.name(), len(others), others[0]))
+		if !g.resource.MayReceiveAll() {
+			return g.resource.Refuse(i18n.Sprintf("consumer group %s has other members (%d, such as %s)", g.name(), len(others), others[0]))
 		}
 
 		g.sharing.others = others
@@ -119,7 +117,7 @@ func (s *sharingMonitor) updateMembers(ctx context.Context, g *consumerGroup) {
 
 	// A change of the members rebalances the queues.
 	s.collector.recordAfterRound(func(a *accounting.Aggregator) { a.ExpectRedelivery(g.index, 1) })
-	if len(others) > 0 && !g.sharing.consumable {
+	if len(others) > 0 && !g.resource.MayReceiveAll() {
 		s.end.abort(i18n.Coded("group.joined", "the run was stopped because %s joined consumer group %s, and would have lost "+
 			"messages to it; the results up to then are kept", others[0], g.name()))
 	}
@@ -148,7 +146,7 @@ func (s *sharingMonitor) checkBacklogs(ctx context.Context) error {
 			return i18n.Errorf("finding the backlog of consumer group %s: %w", g.name(), err)
 		}
 		if g.sharing.backlog > 0 && g.isGuarded() && len(s.earlierRuns) == 0 {
-			return g.refusalError(i18n.Sprintf("consumer group %s has a backlog of %d messages", g.name(), g.sharing.backlog))
+			return g.resource.Refuse(i18n.Sprintf("consumer group %s has a backlog of %d messages", g.name(), g.sharing.backlog))
 		}
 		return nil
 	})

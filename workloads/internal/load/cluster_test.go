@@ -16,6 +16,7 @@ import (
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/drivers/clientgo"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/language"
 )
 
@@ -91,7 +92,8 @@ func configFor(t *testing.T, name string, ns []string, plan *workloads.Plan) loa
 		_ = d.Close()
 		_ = admin.Close()
 	})
-	return load.Config{Plan: plan, Driver: d, Admin: admin, Scope: load.Scope{RunID: "run-" + t.Name(), Isolate: true}, Log: quiet}
+	policy := resources.Policy{RunID: "run-" + t.Name(), Isolate: true}
+	return load.Config{Plan: plan, Driver: d, Admin: admin, Scope: load.Scope{Policy: policy}, Log: quiet}
 }
 
 // TestRealCluster runs each driver against a real cluster of two brokers:

@@ -46,7 +46,7 @@ type coordinator struct {
 	generators   fleet
 	collector    *collector
 	groups       consumerGroups
-	resources    *provision.Resources
+	provisioner  *provision.Provisioner
 	sharing      *sharingMonitor
 	backlogs     *backlogReader // nil unless the run only consumes, and can read positions
 	offsets      *offsetWatcher
@@ -74,7 +74,7 @@ func (co *coordinator) run(ctx context.Context) (m *judge.Measurement, err error
 
 	// However the run ends, it deletes what it has created, and says what it could not delete.
 	defer func() {
-		leftovers := co.resources.Delete(co.route.lacksBroker())
+		leftovers := co.provisioner.Delete(co.route.lacksBroker())
 		if m != nil {
 			m.Notes = append(m.Notes, leftovers)
 		} else if err != nil && !leftovers.IsZero() {

@@ -19,6 +19,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/rpc"
 )
 
@@ -363,7 +364,7 @@ func TestSetupFailsInAGenerator(t *testing.T) {
 		}}
 
 		_, err := Run(context.Background(), f.serve(t, configOf(tg, simplePlan(10, time.Second))))
-		if !errors.Is(err, driver.ErrForbidden) || errors.Is(err, ErrGroupInUse) || tg.open != 0 ||
+		if !errors.Is(err, driver.ErrForbidden) || errors.Is(err, resources.ErrInUse) || tg.open != 0 ||
 			!strings.HasPrefix(err.Error(), "generator 2 (pod-2): starting producer") {
 			t.Errorf("%v; %d clients are open", err, tg.open)
 		}

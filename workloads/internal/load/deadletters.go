@@ -61,7 +61,7 @@ func (p *deadLetterPoller) readQueues() (unread []bool) {
 		}
 
 		ctx, cancel := context.WithTimeout(context.Background(), deadLetterTimeout)
-		err := p.reader.DeadLetters(ctx, p.layout.Name(c.Name), func(r *driver.Received) {
+		err := p.reader.DeadLetters(ctx, p.layout.GroupName(c.Name), func(r *driver.Received) {
 			p.collector.ledger.RecordDeadLetter(g, r)
 		})
 		cancel()

@@ -133,7 +133,7 @@ func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) jud
 	}
 
 	// In a topic that the run has not created, others would consume the messages of a probe.
-	producerGroups := co.resources.ProducersOfOwnTopics()
+	producerGroups := co.provisioner.ProducersOfOwnTopics()
 	if len(producerGroups) == 0 || co.end.isAborted() {
 		return state
 	}

@@ -17,6 +17,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/drivers/rocketmq"
 	"rmqbench/workloads/internal/payload"
+	"rmqbench/workloads/internal/resources"
 )
 
 // anomaly is what the fake target does wrong with one message.
@@ -459,7 +460,8 @@ func simplePlan(rate float64, d time.Duration) *workloads.Plan {
 
 func configOf(t *target, plan *workloads.Plan) Config {
 	return Config{
-		Plan: plan, Driver: t, Admin: fakeAdmin{t: t}, Scope: Scope{RunID: "20260101T000000Z-simple-fake"}, Clock: plainClock{},
-		Log: slog.New(slog.DiscardHandler),
+		Plan: plan, Driver: t, Admin: fakeAdmin{t: t}, Clock: plainClock{},
+		Scope: Scope{Policy: resources.Policy{RunID: "20260101T000000Z-simple-fake"}},
+		Log:   slog.New(slog.DiscardHandler),
 	}
 }

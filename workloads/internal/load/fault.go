@@ -20,6 +20,7 @@ import (
 	"rmqbench/workloads/internal/load/internal/failover"
 	"rmqbench/workloads/internal/load/internal/layout"
 	"rmqbench/workloads/internal/load/internal/outage"
+	"rmqbench/workloads/internal/resources"
 )
 
 // FaultInjector injects the faults of a workload into the target's nodes.
@@ -70,7 +71,6 @@ func (e *Effect) addNotes(f *results.Fault, lasted time.Duration) {
 }
 
 const (
-	probeTopic        = "scout"
 	faultLead         = 500 * time.Millisecond // how long before a fault the cluster is watched
 	faultPollInterval = 50 * time.Millisecond
 	// maxUnstatedUncertainty is the longest injection time that gets no note. It is close to the uncertainty of the
@@ -341,7 +341,7 @@ func newFaultMonitor(
 		Now:                 clk.Now,
 		Nodes:               nodes,
 		Prober:              prober,
-		ProbeTopic:          l.Name(probeTopic),
+		ProbeTopic:          l.Resources.For(resources.FaultProbes).Name,
 		SkipProbes:          l.Plan.SkipFaultProbes,
 		Topics:              topics,
 		ConsumersNeedMaster: slices.ContainsFunc(l.Plan.Consumers, needsMaster),

@@ -17,6 +17,7 @@ import (
 	"rmqbench/workloads/internal/load/internal/clock"
 	"rmqbench/workloads/internal/load/internal/generator"
 	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/resources"
 )
 
 // consumerGroups has the consumer groups of a run, in the order of the plan.
@@ -72,11 +73,12 @@ type consumerGroup struct {
 	generators fleet
 	collector  *collector
 
-	index   int // in the plan
-	spec    *workloads.Consumer
-	topics  *layout.TopicSet
-	sharing groupSharing
-	replay  *replay // the rewind being followed, or nil; guarded by the collector's lock
+	index    int // in the plan
+	spec     *workloads.Consumer
+	resource resources.Resource
+	topics   *layout.TopicSet
+	sharing  groupSharing
+	replay   *replay // the rewind being followed, or nil; guarded by the collector's lock
 
 	changing lock // serializes membership changes and rewinds
 	want     int  // number of members that the group should have
@@ -94,7 +96,7 @@ type member struct {
 	host *link
 }
 
-func (g *consumerGroup) name() string { return g.layout.Name(g.spec.Name) }
+func (g *consumerGroup) name() string { return g.resource.Name }
 
 // config returns the part of the configuration that all members share.
 func (g *consumerGroup) config() driver.ConsumerConfig {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/resources"
 )
 
 // poppingTarget is reached through a driver that has only POP.
@@ -24,11 +25,13 @@ func TestPopIsRefusedInAnExistingGroup(t *testing.T) {
 		tg.topics["c"] = true
 		cfg := configOf(tg, parsePlan(t, "consumers: {c: {"+consumer+"}}\nphases: {a: {duration: 1s, arrivals: 5/s}}"))
 		cfg.Preflight = unusablePreflight{}
+		cfg.ClientOnly = true
+		cfg.GRPC = overGRPC
 		if overGRPC {
 			cfg.Driver = poppingTarget{tg}
 		}
 
-		if _, err := Run(t.Context(), cfg); !errors.Is(err, ErrGroupInUse) || len(tg.groups) > 0 {
+		if _, err := Run(t.Context(), cfg); !errors.Is(err, resources.ErrInUse) || len(tg.groups) > 0 {
 			t.Errorf("%s: %v; %d groups were joined", consumer, err, len(tg.groups))
 		}
 	}

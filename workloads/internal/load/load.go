@@ -12,7 +12,8 @@
 // parts.go builds from what the job needs. The jobs that need neither the generators nor the accounting are packages:
 // provision, readback and probe.
 //
-// In a group that the run has not created, the run consumes only its own messages; guard.go describes how.
+// The run touches only what resources.List returns. In a group that is not its own, it consumes only its own messages;
+// guard.go describes how.
 //
 // Concurrency: events, churn and faults run in goroutines of their own, and reach the accounting through the collector.
 // The summary is computed after all these goroutines have ended.
@@ -35,6 +36,7 @@ import (
 	"rmqbench/workloads/internal/load/internal/clock"
 	"rmqbench/workloads/internal/load/internal/generator"
 	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/rpc"
 )
 
@@ -72,16 +74,8 @@ type Config struct {
 // Scope says which topics and groups a run uses, and how they behave. The coordinator and all its generators must have
 // the same Scope, which is plain data.
 type Scope struct {
-	// RunID names the run. The ID is part of the identity of every message and, with Isolate, of the names of topics and
-	// groups.
-	RunID string
-	// Isolate is for a shared cluster: topics and groups get run-specific names, and the topics and groups that the run
-	// created are deleted when the run ends.
-	Isolate bool
-	// Namespace, if not empty, is put before the names of topics and groups; see InNamespace.
-	Namespace string
-	// ClientOnly is set for a run on existing topics and groups. Admin must then send no admin request.
-	ClientOnly bool
+	// Policy decides the names and the owners. With ClientOnly, Admin must send no admin request.
+	resources.Policy
 	// Proxied says that the load goes through proxies, which accept only messages of a topic's type.
 	Proxied bool
 	// Broker has the effective broker settings, by Java's names. A missing setting has its default value, and a setting with
@@ -99,16 +93,13 @@ type Target struct {
 	// AbortAfter stops the run when most sends have failed for this long outside planned faults. Zero disables this check.
 	AbortAfter time.Duration
 
-	// SharedGroups has the plan's names of the existing groups in which the run may consume the messages of others.
-	SharedGroups []string
 	// EarlierRuns has the RunID of each run whose unconsumed messages this run may consume in any group.
 	EarlierRuns []string
 	// StartCaughtUp delays the load until the watched groups have caught up. The run does not start if their lag stops falling.
 	StartCaughtUp bool
-	// Confirm is called before any client starts, if the run will send to topics that it has not created. topics are the
-	// names of these topics on the target. An error from Confirm ends the run. Confirm may be nil if the target has no
-	// other users.
-	Confirm func(ctx context.Context, topics []string) error
+	// Confirm is called before any client starts, if the run will send to topics that are not its own. An error from
+	// Confirm ends the run. Confirm may be nil if the target has no other users.
+	Confirm func(context.Context) error
 	// Preflight checks the producers and consumers before they start. It may be nil.
 	Preflight driver.Preflight
 
@@ -169,6 +160,9 @@ func Measure(ctx context.Context, cfg Config) (*judge.Measurement, error) {
 	if err := driver.CheckNeeds(cfg.Plan.Needs(), driver.AdminCapabilities(cfg.Admin)); err != nil {
 		return nil, err
 	}
+	if err := l.Resources.Check(cfg.Plan, cfg.Policy); err != nil {
+		return nil, err
+	}
 
 	generators := remoteFleet(cfg.Generators)
 	if len(generators) == 0 {
@@ -221,10 +215,7 @@ func (c *Config) complete() (*layout.Layout, error) {
 
 	return layout.New(layout.Config{
 		Plan:       c.Plan,
-		RunID:      c.RunID,
-		Namespace:  c.Namespace,
-		Isolate:    c.Isolate,
-		ClientOnly: c.ClientOnly,
+		Policy:     c.Policy,
 		Proxied:    c.Proxied,
 		Broker:     c.Broker,
 		CompileSQL: c.CompileSQL,
@@ -245,12 +236,6 @@ func (c *Config) newGenerator(l *layout.Layout) *generator.Generator {
 		Log:      c.Log,
 	})
 }
-
-// InNamespace returns the name of a topic or group as the clients of a namespace use it.
-func InNamespace(namespace, name string) string { return layout.InNamespace(namespace, name) }
-
-// OwnName returns the name under which an isolated run creates a topic or group of its plan. The name ends with runID.
-func OwnName(namespace, name, runID string) string { return layout.OwnName(namespace, name, runID) }
 
 // Sink writes measurements during the run, so that the measurements survive if the generator dies. The coordinator calls a
 // Sink from one goroutine, about once an interval. The measurement does not wait for a Sink. An error ends the run as

@@ -1,8 +1,6 @@
 package load
 
 import (
-	"slices"
-
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/judge"
 	"rmqbench/workloads/internal/load/internal/accounting"
@@ -12,6 +10,7 @@ import (
 	"rmqbench/workloads/internal/load/internal/probe"
 	"rmqbench/workloads/internal/load/internal/provision"
 	"rmqbench/workloads/internal/load/internal/readback"
+	"rmqbench/workloads/internal/resources"
 )
 
 // This file builds the parts of a coordinator, and gives each what it depends on. newCoordinator builds the parts that serve
@@ -49,7 +48,7 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 	}
 	samplers.groups = co.groups
 
-	co.resources = provision.New(admin.provisioner, co.protocol, l, cfg.Log)
+	co.provisioner = provision.New(admin.provisioner, co.protocol, l, cfg.Log)
 	co.events = newEventLog(clk, co.live)
 	co.deadLetters = newDeadLetterPoller(admin.deadLetters, l, clk, co.collector)
 	co.topics = readback.New(readback.Config{
@@ -104,7 +103,7 @@ func (co *coordinator) newConsumerGroup(index int) *consumerGroup {
 		spec:       spec,
 		topics:     co.layout.Topics[spec.Topic],
 		changing:   newLock(),
-		sharing:    groupSharing{consumable: slices.Contains(co.cfg.SharedGroups, spec.Name)},
+		resource:   co.layout.Resources.Find(resources.ConsumerGroup, spec.Name),
 	}
 }
 

@@ -130,7 +130,7 @@ func Workload(p *workloads.Plan, set setting.List) results.Workload {
 		Text:        p.Text,
 		Drill:       p.Drill,
 
-		TestsApplication: p.TestsApplication(),
+		TestsApplication: p.LoadsApplication(),
 	}
 }
 

@@ -296,14 +296,14 @@ func (l *lagPoller) queryLag(ctx context.Context, c *workloads.Consumer) int64 {
 	defer cancel()
 
 	if reader, ok := l.reader.(driver.QueueLagReader); ok && l.layout.Topics[c.Topic].Count == 0 {
-		lags, err := reader.QueueLags(ctx, l.layout.Name(c.Name), l.layout.TopicName(c.Topic))
+		lags, err := reader.QueueLags(ctx, l.layout.GroupName(c.Name), l.layout.TopicName(c.Topic))
 		if err != nil {
 			return unknownLag
 		}
 		return l.keepQueues(c.Name, lags)
 	}
 
-	n, err := l.reader.Lag(ctx, l.layout.Name(c.Name), l.layout.Topics[c.Topic].Names...)
+	n, err := l.reader.Lag(ctx, l.layout.GroupName(c.Name), l.layout.Topics[c.Topic].Names...)
 	if err != nil {
 		return unknownLag
 	}

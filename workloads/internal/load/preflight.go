@@ -11,6 +11,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/resources"
 )
 
 // maxChecks bounds how many checks before the load run concurrently.
@@ -31,17 +32,46 @@ type preflight struct {
 
 // run makes all checks, and returns the first error.
 func (p *preflight) run(ctx context.Context) error {
-	return runSteps(ctx, p.checkClients, p.checkBrokers, p.checkFileLimits)
+	return runSteps(ctx, p.checkProducerGroups, p.checkClients, p.checkBrokers, p.checkFileLimits)
 }
 
 // topicsToCheck returns the names of a plan's topic on the target. The run creates all topics of a count
 // identically, so only the first is checked, unless they have existed before.
 func (p *preflight) topicsToCheck(name string) []string {
 	all := p.layout.Topics[name].Names
-	if !p.layout.SharesTopics() {
+	if p.layout.Topics[name].Own {
 		return all[:1]
 	}
 	return all
+}
+
+// checkProducerGroups refuses the producer groups in which the run could get the transaction checks of
+// others. It must precede checkClients, which joins these groups.
+func (p *preflight) checkProducerGroups(ctx context.Context) error {
+	transactions, canAsk := p.clients.(driver.TransactionPreflight)
+
+	for _, group := range p.layout.Resources.OfKind(resources.ProducerGroup) {
+		if group.MayReceiveAll() {
+			continue
+		}
+		if !canAsk {
+			return group.RefuseTransactions()
+		}
+
+		err := forEachTopic(ctx, p.layout.Topics[group.Topic], func(ctx context.Context, _ int, topic string) error {
+			switch accepts, err := transactions.AcceptsTransactions(ctx, topic); {
+			case err != nil:
+				return i18n.Errorf("%s %s cannot use topic %s: %w", i18n.Sprintf("producer group"), group.PlanName, topic, err)
+			case accepts:
+				return group.RefuseTransactions()
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkClients checks that the target accepts the producers and consumers of the plan, and returns the first error.
@@ -66,7 +96,7 @@ func (p *preflight) checkClients(ctx context.Context) error {
 		spec := &p.layout.Plan.Producers[i]
 		group := p.layout.ProducerGroup(spec)
 		for _, topic := range p.topicsToCheck(spec.Topic) {
-			check(i18n.Sprintf("producer group"), group, topic, func() error {
+			check(i18n.Sprintf("producer group"), spec.Name, topic, func() error {
 				return p.clients.CheckSend(ctx, group, topic, driver.MessageTypes(spec))
 			})
 		}

@@ -13,6 +13,7 @@ import (
 	"rmqbench/workloads/internal/load/internal/accounting"
 	"rmqbench/workloads/internal/load/internal/clock"
 	"rmqbench/workloads/internal/load/internal/generator"
+	"rmqbench/workloads/internal/load/internal/layout"
 )
 
 // rewindRunner carries out the rewinds of the plan.
@@ -36,7 +37,7 @@ func (r *rewindRunner) startRewind(ctx context.Context, at time.Duration, g *con
 		defer cancel()
 
 		r.collector.awaitJournals()
-		to, place := r.resolvePlace(spec, at)
+		to, place := r.resolvePlace(spec, at, g.topics)
 		progress := &replay{ev.Rewind, r.clock.Timestamp()}
 		before, offsets, err := r.resetGroup(ctx, g, progress, to)
 		if err != nil {
@@ -110,7 +111,9 @@ func (r *rewindRunner) resetGroup(
 }
 
 // resolvePlace returns the place to which a rewind goes, in the broker's clock, and a description of it.
-func (r *rewindRunner) resolvePlace(spec *workloads.Rewind, at time.Duration) (driver.Place, i18n.Message) {
+func (r *rewindRunner) resolvePlace(
+	spec *workloads.Rewind, at time.Duration, topics *layout.TopicSet,
+) (driver.Place, i18n.Message) {
 	placeAt := func(d time.Duration) driver.Place { return driver.Place{At: r.clock.Start.Add(d + r.targetAhead)} }
 
 	switch {
@@ -123,6 +126,8 @@ func (r *rewindRunner) resolvePlace(spec *workloads.Rewind, at time.Duration) (d
 	case spec.Phase != "":
 		phase := slices.IndexFunc(r.clock.Phases, func(p workloads.Phase) bool { return p.Name == spec.Phase })
 		return placeAt(r.clock.From(phase)), i18n.Coded("rewind.phase", "the start of phase %s", spec.Phase)
+	case spec.Back > at && !topics.Own: // what came before the run is the application's history
+		return placeAt(0), i18n.Coded("rewind.start", "the start of the run")
 	default:
 		return placeAt(at - spec.Back), i18n.Coded("rewind.earlier", "%s earlier", spec.Back)
 	}

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load/internal/accounting"
 	"rmqbench/workloads/internal/load/internal/clock"
 	"rmqbench/workloads/internal/load/internal/generator"
+	"rmqbench/workloads/internal/resources"
 )
 
 const (
@@ -26,8 +26,9 @@ const (
 func (co *coordinator) setUp(ctx context.Context) error {
 	return runSteps(ctx,
 		co.awaitTarget,
-		co.provideTopics,
+		co.checkTopicsExist,
 		co.offsets.findGroups,
+		co.createTopics,
 		co.createGroups,
 		co.sharing.checkMembers,
 		co.newPreflight().run,
@@ -85,7 +86,7 @@ func (co *coordinator) watchSetup(over <-chan struct{}) error {
 			}
 			exits = nil
 		case declined := <-co.collector.declined:
-			return i18n.Errorf("%w: %s", ErrGroupInUse, co.groups.describeDeclined(declined))
+			return i18n.Errorf("%w: %s", resources.ErrInUse, co.groups.describeDeclined(declined))
 		case <-time.After(setupPollInterval):
 			for _, clientErr := range accounting.ClientErrors(&co.collector.errors, co.protocol) {
 				if clientErr.Permanent && clientErr.Persists() {
@@ -119,49 +120,48 @@ func (co *coordinator) awaitTarget(ctx context.Context) error {
 	}
 }
 
-// provideTopics creates the topics of the plan. If they are an application's, it only checks that they exist.
-func (co *coordinator) provideTopics(ctx context.Context) error {
-	provide := co.resources.CreateTopic
-	if co.plan.TestsApplication() {
-		provide = co.checkTopicExists
-	}
-
+// createTopics creates the run's own topics.
+func (co *coordinator) createTopics(ctx context.Context) error {
 	for _, t := range co.plan.Topics {
-		if err := provide(ctx, t); err != nil {
+		topic := co.layout.Resources.Find(resources.Topic, t.Name)
+		if err := co.provisioner.CreateTopic(ctx, topic, t.Queues); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkTopicExists must precede every send, because a broker with autoCreateTopicEnable would create a missing topic.
-func (co *coordinator) checkTopicExists(ctx context.Context, t workloads.Topic) error {
+// checkTopicsExist must precede every send, because a broker with autoCreateTopicEnable would create a missing topic.
+func (co *coordinator) checkTopicsExist(ctx context.Context) error {
 	if co.admin.brokers == nil {
-		return nil // the preflight finds out
+		return nil
 	}
 
-	return forEachTopic(ctx, co.layout.Topics[t.Name], func(ctx context.Context, _ int, topic string) error {
+	// The preflight checks the other existing topics, in the way in which their clients reach them.
+	var names []string
+	for _, t := range co.layout.Resources.OfKind(resources.Topic).Existing() {
+		if co.plan.IsApplicationTopic(t.PlanName) || t.Purpose == resources.Traces {
+			names = append(names, t.Names()...)
+		}
+	}
+
+	return driver.ForEach(ctx, len(names), adminConcurrency, func(ctx context.Context, i int) error {
+		topic := names[i]
 		_, err := co.admin.brokers.Brokers(ctx, topic)
 		if errors.Is(err, driver.ErrNoTopic) {
 			err = driver.ErrNoTopic // the name server's own words add nothing
 		}
 		if err != nil {
-			return i18n.Errorf("looking up the application's topic %s: %w", topic, err)
+			return i18n.Errorf("looking up the existing topic %s: %w", topic, err)
 		}
 		return nil
 	})
 }
 
-// createGroups creates the consumer groups of the plan. It refuses an existing group that the run could not guard.
+// createGroups creates the run's own consumer groups.
 func (co *coordinator) createGroups(ctx context.Context) error {
 	for _, g := range co.groups {
-		if err := co.resources.CreateGroup(ctx, g.spec); err != nil {
-			return err
-		}
-		if co.resources.HasCreatedGroup(g.spec) {
-			g.sharing.consumable = true
-		}
-		if err := g.checkGuardable(); err != nil {
+		if err := co.provisioner.CreateGroup(ctx, g.spec); err != nil {
 			return err
 		}
 	}
@@ -177,14 +177,14 @@ func (co *coordinator) announceTopology(ctx context.Context) error {
 	return nil
 }
 
-// confirmSending calls Config.Confirm for the topics that the run sends to, and has not created.
+// confirmSending calls Config.Confirm if the run sends to a topic that is not its own.
 func (co *coordinator) confirmSending(ctx context.Context) error {
-	existing := co.resources.ExistingSentTopics()
+	existing := co.layout.Resources.Existing().With(resources.Send)
 	if len(existing) == 0 || co.cfg.Confirm == nil {
 		return nil
 	}
 
-	if err := co.cfg.Confirm(ctx, existing); err != nil {
+	if err := co.cfg.Confirm(ctx); err != nil {
 		return err
 	}
 	return co.sharing.checkMembers(ctx) // check again, because the user may have taken a long time
@@ -193,7 +193,7 @@ func (co *coordinator) confirmSending(ctx context.Context) error {
 // setStartOffsets decides where the groups and the read-back begin.
 func (co *coordinator) setStartOffsets(ctx context.Context) error {
 	for _, g := range co.groups {
-		if err := g.skipToEnd(ctx, co.resources.HasCreatedGroup(g.spec)); err != nil {
+		if err := g.skipToEnd(ctx, co.provisioner.HasCreatedGroup(g.spec)); err != nil {
 			return err
 		}
 	}
@@ -209,7 +209,7 @@ func (co *coordinator) prepareFaults(ctx context.Context) error {
 	}
 
 	// This topic is created last, so that a replica with this topic has copied the groups as well.
-	if err := co.resources.CreateTopic(ctx, workloads.Topic{Name: probeTopic, Queues: 1}); err != nil {
+	if err := co.provisioner.CreateTopic(ctx, co.layout.Resources.For(resources.FaultProbes), 1); err != nil {
 		return err
 	}
 	return co.replicas.awaitReplicas(ctx)

@@ -49,7 +49,7 @@ func (g *consumerGroup) fetchPositions(ctx context.Context) (map[driver.Queue]dr
 // resetOffsets rewinds a group in all of its topics; see driver.Rewinder.
 func (g *consumerGroup) resetOffsets(ctx context.Context, to driver.Place, online bool) (map[driver.Queue]int64, error) {
 	if g.isGuarded() {
-		return nil, g.refusalError(i18n.Sprintf("the run has not created consumer group %s", g.name()))
+		return nil, g.resource.Refuse(i18n.Sprintf("the run has not created consumer group %s", g.name()))
 	}
 	return collectQueues(ctx, g.topics, func(ctx context.Context, topic string) (map[driver.Queue]int64, error) {
 		return g.rewinder.Rewind(ctx, g.name(), topic, to, online)

@@ -41,9 +41,14 @@ func (s *samplers) discoverTopology(ctx context.Context, l *layout.Layout) (find
 	topics := map[string]string{}
 	own := map[string]bool{}
 	for _, c := range l.Plan.Consumers {
-		own[l.Name(c.Name)] = true
+		own[l.GroupName(c.Name)] = true
 	}
 	for _, t := range l.Plan.Topics {
+		isOfNeighbor := l.Plan.IsApplicationTopic(t.Name) && !l.Plan.LoadsApplication()
+		if isOfNeighbor {
+			continue
+		}
+
 		for _, name := range l.Topics[t.Name].Names {
 			own[name] = true
 		}

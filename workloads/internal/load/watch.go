@@ -59,7 +59,7 @@ func (w *offsetWatcher) findGroups(ctx context.Context) error {
 	for _, watched := range w.layout.Plan.Watched {
 		g := &observedGroup{
 			name:      watched.Name,
-			onTarget:  layout.InNamespace(w.layout.Namespace, watched.Name),
+			onTarget:  w.layout.GroupName(watched.Name),
 			topics:    w.layout.Topics[watched.Topic],
 			isWatched: true,
 		}
@@ -71,7 +71,7 @@ func (w *offsetWatcher) findGroups(ctx context.Context) error {
 
 	for _, c := range w.layout.Plan.Consumers {
 		if c.Match != nil && !c.Broadcast && w.reader != nil {
-			g := &observedGroup{name: c.Name, onTarget: w.layout.Name(c.Name), topics: w.layout.Topics[c.Topic]}
+			g := &observedGroup{name: c.Name, onTarget: w.layout.GroupName(c.Name), topics: w.layout.Topics[c.Topic]}
 			g.client = lag.Client{Pops: w.layout.Pops(&c), Filters: c.SQL != "" || workloads.SelectedTags(c.Tags) != nil}
 			g.interval = offsetInterval * time.Duration(len(g.topics.Names))
 			w.groups = append(w.groups, g)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/language"
 )
 
@@ -103,9 +103,9 @@ func TestWatchLeavesApplicationAlone(t *testing.T) {
 	before := app.names(t)
 	var sent int64
 	runWatching := func(cfg load.Config) *results.Run {
-		var confirmed []string
-		cfg.Confirm = func(_ context.Context, topics []string) error {
-			confirmed = topics
+		var confirmed bool
+		cfg.Confirm = func(context.Context) error {
+			confirmed = true
 			return nil
 		}
 
@@ -116,7 +116,7 @@ func TestWatchLeavesApplicationAlone(t *testing.T) {
 
 		// The drain has waited for the application, and no probe has sent anything to it.
 		sent += r.Ledger.Acked
-		if app.received.Load() != sent || !slices.Equal(confirmed, []string{"shop%orders"}) || r.Ledger.Foreign > 0 {
+		if app.received.Load() != sent || !confirmed || r.Ledger.Foreign > 0 {
 			t.Errorf("the application has %d of %d; confirmed %v; %+v", app.received.Load(), sent, confirmed, r.Ledger)
 		}
 		if g := r.Phases[0].Group("app"); g.Trend == nil || g.Trend.Rate == 0 || len(r.MissedThresholds()) > 0 {
@@ -260,7 +260,7 @@ func TestMatchRefusesExistingGroup(t *testing.T) {
 	cfg.ClientOnly = true
 	cfg.Isolate = false
 
-	if _, err := load.Run(t.Context(), cfg); !errors.Is(err, load.ErrGroupInUse) || !strings.Contains(err.Error(), "`match`") {
+	if _, err := load.Run(t.Context(), cfg); !errors.Is(err, resources.ErrInUse) || !strings.Contains(err.Error(), "`match`") {
 		t.Error(err)
 	}
 }

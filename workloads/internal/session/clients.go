@@ -59,7 +59,7 @@ func (s *Session) newAdmin(options driver.Options) (driver.Admin, error) {
 
 // newPreflight returns the checks that run before the load, or nil if there are none.
 func (s *Session) newPreflight(clients *Clients) (driver.Preflight, error) {
-	if !s.target.traits().needsPreflight {
+	if !s.target.needsPreflight() {
 		return nil, nil
 	}
 	if own, ok := clients.Driver.(driver.Preflight); ok || s.cfg.protocol() != profiles.Remoting {

@@ -10,11 +10,15 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/resources"
 )
 
-// confirmSending implements load.Target.Confirm. It tells the user who else will get the messages of the run.
-func confirmSending(ctx context.Context, cfg *Config, topics []string) error {
+// confirmSending implements load.Target.Confirm. It shows the resources that are not the run's own, and
+// who else will get the messages. The text has no run's ID, so one consent covers a series of runs.
+func confirmSending(ctx context.Context, cfg *Config) error {
+	existing := cfg.resources.Existing()
+	topics := existing.With(resources.Send)
+
 	receivers := i18n.Sprintf("The brokers know no other consumer group there, but one that subscribes later may get the messages.")
 	if groups, err := otherGroups(ctx, cfg, topics); err != nil {
 		receivers = i18n.Sprintf("rmqbench cannot see which other consumer groups will get them (%v).", err)
@@ -22,37 +26,58 @@ func confirmSending(ctx context.Context, cfg *Config, topics []string) error {
 		receivers = i18n.Sprintf("These other consumer groups will get them: %s.", strings.Join(groups, ", "))
 	}
 
-	return cfg.External.Confirm(ctx,
-		i18n.Sprintf("The run sends test messages to the existing topic %s.\n%s", results.ListNames(topics), receivers))
+	var names []string
+	for _, topic := range topics {
+		names = append(names, topic.DescribeNames())
+	}
+	sending := i18n.Sprintf("The run sends test messages to the existing topic %s.\n%s", strings.Join(names, ", "), receivers)
+	return cfg.External.Confirm(ctx, i18n.Join(append(existing.Describe(), sending), "\n"))
 }
 
 // otherGroups returns the sorted names of the groups that will receive messages of the topics, except for the groups in
 // which the run itself consumes these topics.
-func otherGroups(ctx context.Context, cfg *Config, topics []string) (all []string, err error) {
+func otherGroups(ctx context.Context, cfg *Config, topics resources.Set) (all []string, err error) {
 	client := wire.NewInspector(cfg.Access.Admin)
 	defer client.Close()
 
 	for _, topic := range topics {
-		ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
-		groups, err := client.GroupsOfTopic(ctx, cfg.Profile.NameServers, topic)
-		cancel()
-		if err != nil {
-			return nil, err
+		for _, name := range topic.Names() {
+			ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+			groups, err := client.GroupsOfTopic(ctx, cfg.Profile.NameServers, name)
+			cancel()
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, slices.DeleteFunc(groups, func(group string) bool { return consumesIn(cfg, group, topic) })...)
 		}
-		all = append(all, slices.DeleteFunc(groups, func(group string) bool { return consumesIn(cfg, group, topic) })...)
 	}
 
 	slices.Sort(all)
 	return slices.Compact(all), nil
 }
 
-// consumesIn reports whether the run consumes a topic in an existing group. group and topic are the names on the target,
-// including the namespace.
-func consumesIn(cfg *Config, group, topic string) bool {
-	return cfg.Profile.ClientOnly() && slices.ContainsFunc(cfg.Plan.Consumers, func(c workloads.Consumer) bool {
-		return !c.Broadcast && load.InNamespace(cfg.Profile.Namespace, c.Name) == group &&
-			workloads.TopicIndex(load.InNamespace(cfg.Profile.Namespace, c.Topic), cfg.Plan.TopicOf(c.Topic).Count, topic) >= 0
+// consumesIn reports whether the run takes the messages of a topic in the group with a name on the target.
+func consumesIn(cfg *Config, group string, topic resources.Resource) bool {
+	return slices.ContainsFunc(cfg.Plan.Consumers, func(c workloads.Consumer) bool {
+		return !c.Broadcast && c.Topic == topic.PlanName && cfg.resources.Find(resources.ConsumerGroup, c.Name).Name == group
 	})
+}
+
+// describeForeign returns a note if the run has consumed the messages of others with the user's permission.
+func describeForeign(cfg *Config) []i18n.Message {
+	var shared []string
+	for _, group := range cfg.resources.OfKind(resources.ConsumerGroup) {
+		if group.Allowed {
+			shared = append(shared, group.PlanName)
+		}
+	}
+
+	foreign := cfg.Record.Ledger.Foreign
+	if len(shared) == 0 || foreign == 0 {
+		return nil
+	}
+	return []i18n.Message{i18n.Coded("group.consumedForeign", "%d messages that the run did not send were received; "+
+		"allowSharedGroups lets it consume them in %s", foreign, results.ListNames(shared))}
 }
 
 // announceOwnTopics tells the user the names of the topics that the run creates on an external target. If the target
@@ -61,14 +86,23 @@ func consumesIn(cfg *Config, group, topic string) bool {
 func announceOwnTopics(ctx context.Context, cfg *Config, admin driver.Admin, warn func(i18n.Message)) {
 	var names []string
 	for _, t := range cfg.Plan.Topics {
-		name := load.OwnName(cfg.Profile.Namespace, t.Name, cfg.RunID)
-		names = append(names, name)
-		if hasTopic(ctx, admin, existingName(cfg.Profile, t)) {
+		topic := cfg.resources.Find(resources.Topic, t.Name)
+		if !topic.Own {
+			continue
+		}
+
+		names = append(names, topic.Name)
+		namesake := workloads.TopicNames(resources.InNamespace(cfg.Profile.Namespace, t.Name), t.Count)[0]
+		if hasTopic(ctx, admin, namesake) {
 			warn(i18n.Coded("topic.notUsed", "the existing topic %s gets no messages: the run uses its own topic %s; "+
-				"to use existing topics and groups, add --set provision=false", existingName(cfg.Profile, t), name))
+				"to use existing topics and groups, add --set provision=false", namesake, topic.Name))
 		}
 	}
 
+	if len(names) == 0 {
+		cfg.Note(i18n.Sprintf("The run uses the application's topics. It creates its own groups, and deletes them at the end."))
+		return
+	}
 	cfg.Note(i18n.Sprintf("The run creates its own topics and groups, and deletes them at the end: %s",
 		results.ListNames(names)))
 }

@@ -13,13 +13,14 @@ import (
 	"rmqbench/workloads/internal/access"
 	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/resources"
 )
 
 // IsSetupProblem reports whether an error that has prevented a run would prevent every other run too.
 func IsSetupProblem(err error) bool {
 	for _, cause := range []error{
-		load.ErrGroupInUse, load.ErrCannotWatch, load.ErrFileLimit, workloads.ErrUnknownBroker, wire.ErrCluster,
-		inforce.ErrNotEffective,
+		resources.ErrInUse, load.ErrCannotWatch, load.ErrFileLimit, workloads.ErrUnknownBroker, wire.ErrCluster,
+		inforce.ErrNotEffective, resources.ErrOtherCluster,
 	} {
 		if errors.Is(err, cause) {
 			return true
@@ -42,8 +43,11 @@ func startError(err error) error {
 // ExplainLoadError says why the load could not begin, and what to do: err is often only the consequence of a node's
 // death, or of a permission that the user lacks.
 func (s *Session) ExplainLoadError(err error) error {
-	p := s.cfg.Profile
-	return loadStartError(explainSetupError(access.Explain(err, p), s.cfg.Plan, p), s.exits.firstExit(exitGrace))
+	return loadStartError(s.explain(err), s.exits.firstExit(exitGrace))
+}
+
+func (s *Session) explain(err error) error {
+	return explainSetupError(access.Explain(err, s.cfg.Profile), s.cfg.Plan, s.cfg.Profile)
 }
 
 func loadStartError(err error, exit *profiles.Exit) error {
@@ -63,7 +67,7 @@ func explainSetupError(err error, plan *workloads.Plan, p *profiles.Profile) err
 		help = i18n.Sprintf("Use a topic of the type that the producers send (mqadmin updateTopic -a +message.type=TYPE), " +
 			"or change their `ordered`, `delay` or `transaction`")
 	case errors.Is(err, driver.ErrNoTopic) && plan.TestsApplication():
-		help = i18n.Sprintf("A workload with `watch` or `match` creates no topic. Write the names that the application uses, " +
+		help = i18n.Sprintf("A run does not create the topics of `watch` and `match`. Write the names that the application uses, " +
 			"add --set namespace if it has one, or have the topic created (mqadmin updateTopic)")
 	case !p.ClientOnly():
 		return err

@@ -35,9 +35,7 @@ type ExternalConfig struct {
 // run changes none of its settings, creates topics and groups of its own, and deletes them at the end.
 type external struct{ cfg *Config }
 
-func (t external) traits() traits {
-	return traits{createsTopics: true, outlivesRun: true, needsPreflight: true}
-}
+func (t external) needsPreflight() bool { return true }
 
 func (t external) open(ctx, abort context.Context) (profiles.Cluster, error) {
 	located, err := t.cfg.Profile.Locate(ctx)
@@ -142,26 +140,6 @@ func (t external) settingsOf(running inforce.Cluster) inforce.Target {
 	return inforce.External{Cluster: running}
 }
 
-func (t external) claim(ctx context.Context, admin driver.Admin, warn func(i18n.Message)) (release func()) {
-	plan := t.cfg.Plan
-	release = func() {}
-	if plan.TestsApplication() && len(plan.Consumers)+len(plan.Faults()) == 0 {
-		return release // the run creates nothing, not even the group of a lease
-	}
-
-	if inventory, ok := admin.(driver.Inventory); ok {
-		release = holdLease(ctx, t.cfg, inventory)
-		warn(warnLeftovers(ctx, t.cfg, inventory))
-	}
-
-	if plan.TestsApplication() {
-		t.cfg.Note(i18n.Sprintf("The run uses the application's topics. It creates its own groups, and deletes them at the end."))
-	} else {
-		announceOwnTopics(ctx, t.cfg, admin, warn)
-	}
-	return release
-}
-
 // defaultAbortAfter is how long most sends may fail before a run spares an external cluster, on which other users may
 // depend. It is longer than a failover plus the 30 s after which clients refresh their routes.
 const defaultAbortAfter = time.Minute
@@ -173,7 +151,7 @@ func (t external) loadTarget(cluster profiles.Cluster) load.Target {
 		HasOwnClock:   true,
 		EarlierRuns:   cfg.External.EarlierRuns,
 		StartCaughtUp: cfg.External.StartCaughtUp,
-		Confirm:       func(ctx context.Context, topics []string) error { return confirmSending(ctx, cfg, topics) },
+		Confirm:       func(ctx context.Context) error { return confirmSending(ctx, cfg) },
 	}
 
 	if !cfg.Plan.Drill { // a drill expects outages

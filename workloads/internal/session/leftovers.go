@@ -12,7 +12,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/resources"
 )
 
 // A run that is killed cannot delete its topics and groups, and its machine may be gone too. Leftovers must therefore
@@ -25,23 +25,19 @@ type Leftover struct {
 	Topics, Groups []string
 }
 
-// NewRunID returns a Config.RunID. suffix must be six hexadecimal digits; it tells apart runs that start in the same second.
+// NewRunID returns a resources.Policy.RunID. suffix must be six hexadecimal digits; it tells apart runs that start in the same second.
 func NewRunID(start time.Time, suffix string) string {
 	return start.Format("20060102T150405") + "-" + suffix
 }
-
-// leaseName returns the name of a run's lease. The name has the same form as the names of the run's groups, so the
-// lease of a dead run is found as a leftover too.
-func leaseName(namespace, runID string) string { return load.OwnName(namespace, "_lease", runID) }
 
 // ownNames returns a pattern for the names that runs create in a namespace. One of its two capture groups matches the
 // run's ID.
 func ownNames(namespace string) *regexp.Regexp {
 	const (
 		id         = `(\d{8}T\d{6}-[0-9a-f]{6})`  // see NewRunID
-		ofWorkload = `[\w-]*-` + id + `(?:-\d+)?` // see load.OwnName and workloads.TopicNames
+		ofWorkload = `[\w-]*-` + id + `(?:-\d+)?` // see resources.UniqueName and workloads.TopicNames
 	)
-	prefix := regexp.QuoteMeta(load.InNamespace(namespace, "rmqbench-"))
+	prefix := regexp.QuoteMeta(resources.InNamespace(namespace, "rmqbench-"))
 	// Brokers name the retry and dead-letter topics after their group. For POP, brokers also append the topic's name, which
 	// may be an application's.
 	return regexp.MustCompile(`^(?:%DLQ%)?` + prefix + ofWorkload + `$|^%RETRY%` + prefix + ofWorkload + `(?:[_+].+)?$`)
@@ -86,7 +82,7 @@ func findLeftovers(ctx context.Context, inventory driver.Inventory, namespace st
 func withoutLeased(ctx context.Context, inventory driver.Inventory, namespace string, candidates []Leftover) ([]Leftover, error) {
 	var dead []Leftover
 	for _, candidate := range candidates {
-		isLeased, err := inventory.IsLeased(ctx, leaseName(namespace, candidate.Run))
+		isLeased, err := inventory.IsLeased(ctx, resources.LeaseName(namespace, candidate.Run))
 		if err != nil {
 			return nil, err
 		}
@@ -98,8 +94,19 @@ func withoutLeased(ctx context.Context, inventory driver.Inventory, namespace st
 }
 
 // holdLease holds the run's lease until release is called.
-func holdLease(ctx context.Context, cfg *Config, inventory driver.Inventory) (release func()) {
-	endLease := inventory.HoldLease(ctx, leaseName(cfg.Profile.Namespace, cfg.RunID))
+func holdLease(ctx context.Context, cfg *Config, inventory driver.Inventory, warn func(i18n.Message)) (release func()) {
+	name := cfg.resources.For(resources.Lease).Name
+	endLease := inventory.HoldLease(ctx, name)
+
+	check, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+
+	// An error keeps `cleanup` from deleting anything too.
+	if isLeased, err := inventory.IsLeased(check, name); err == nil && !isLeased {
+		warn(i18n.Coded("lease.notHeld", "the run could not join its lease group %s, so `rmqbench cleanup` may delete "+
+			"its topics and groups while it is running", name))
+	}
+
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), inspectTimeout)
 		defer cancel()
@@ -124,7 +131,7 @@ func warnLeftovers(ctx context.Context, cfg *Config, inventory driver.Inventory)
 	for _, leftover := range dead {
 		// A leftover group alone does not indicate a killed run: Java's broker creates a deleted group again when a
 		// pull expires that the run could not release.
-		if len(leftover.Topics) > 0 && leftover.Run != cfg.RunID {
+		if len(leftover.Topics) > 0 && leftover.Run != cfg.Policy.RunID {
 			names = slices.Concat(names, leftover.Topics, leftover.Groups)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
@@ -25,6 +26,7 @@ import (
 	"rmqbench/workloads/internal/diagnosis"
 	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/sampling"
 )
 
@@ -36,8 +38,8 @@ type Config struct {
 	Access  access.Access
 	Record  *results.Run
 
-	// RunID marks the run's messages, and is part of the names of the topics and groups that the run creates.
-	RunID string
+	// Policy decides what the run touches; see NewPolicy.
+	Policy resources.Policy
 	// Dir is the directory of the run.
 	Dir string
 	// HasFleet says that other processes generate the load, so that the clients of this one are not measured.
@@ -49,6 +51,8 @@ type Config struct {
 
 	Note func(i18n.Message) // tells the user something
 	Log  *slog.Logger
+
+	resources resources.Set // set by Open
 }
 
 func (c *Config) protocol() profiles.Protocol { return c.Profile.Protocol }
@@ -71,14 +75,17 @@ type Session struct {
 	cluster profiles.Cluster
 	stop    func() error
 
-	exits    *exitWatcher      // set by Watch
-	timing   map[string]string // set by Inspect; see load.Scope.Broker
+	exits  *exitWatcher      // set by Watch
+	timing map[string]string // set by Inspect; see load.Scope.Broker
+
+	mu       sync.Mutex // guards warnings, to which the safeguards of Watch add
 	warnings []i18n.Message
 }
 
 // Open starts the target or connects to it, and checks that the run's clients can reach it. When abort ends, the target
 // is stopped at once, which also unblocks everything that waits for its nodes. The caller must close the session.
 func Open(ctx, abort context.Context, cfg Config) (*Session, error) {
+	cfg.resources = resources.List(cfg.Plan, cfg.Policy)
 	s := &Session{cfg: &cfg, target: newTarget(&cfg)}
 
 	var err error
@@ -95,6 +102,9 @@ func Open(ctx, abort context.Context, cfg Config) (*Session, error) {
 
 	if err := s.checkReachable(ctx); err != nil {
 		return nil, s.Close(err)
+	}
+	if cfg.resources, err = s.locateResources(ctx); err != nil {
+		return nil, s.Close(s.explain(err))
 	}
 
 	cfg.Record.Environment = s.target.probeEnvironment(s.DataDir())
@@ -183,7 +193,7 @@ func (s *Session) recordSettings(running inforce.Cluster) (err error) {
 func (s *Session) PlacePlan(ctx context.Context) (*workloads.Plan, error) {
 	plan := s.cfg.Plan
 	isDivided := func(t workloads.Topic) bool { return t.Divided }
-	if !s.target.traits().createsTopics || !slices.ContainsFunc(plan.Topics, isDivided) {
+	if s.cfg.Policy.ClientOnly || !slices.ContainsFunc(plan.Topics, isDivided) {
 		return plan, nil
 	}
 
@@ -199,20 +209,22 @@ func (s *Session) PlacePlan(ctx context.Context) (*workloads.Plan, error) {
 
 // Claim marks the names that the run is about to create as in use, until release is called.
 func (s *Session) Claim(ctx context.Context, clients *Clients) (release func()) {
-	return s.target.claim(ctx, clients.Admin, s.warn)
+	release = func() {}
+	if !s.cfg.Policy.External || len(s.cfg.resources.With(resources.Create)) == 0 {
+		return release
+	}
+
+	if inventory, ok := clients.Admin.(driver.Inventory); ok && s.cfg.Policy.Leases {
+		release = holdLease(ctx, s.cfg, inventory, s.warn)
+		s.warn(warnLeftovers(ctx, s.cfg, inventory))
+	}
+	announceOwnTopics(ctx, s.cfg, clients.Admin, s.warn)
+	return release
 }
 
 // Scope says which topics and groups the load uses.
 func (s *Session) Scope() load.Scope {
-	traits := s.target.traits()
-	return load.Scope{
-		RunID:      s.cfg.RunID,
-		Isolate:    traits.createsTopics && traits.outlivesRun,
-		Namespace:  s.cfg.Profile.Namespace,
-		ClientOnly: !traits.createsTopics,
-		Proxied:    s.cfg.Profile.UsesProxy(),
-		Broker:     s.timing,
-	}
+	return load.Scope{Policy: s.cfg.Policy, Proxied: s.cfg.Profile.UsesProxy(), Broker: s.timing}
 }
 
 // LoadTarget returns the target as the engine sees it. It is valid until clients is closed.
@@ -264,12 +276,6 @@ func (s *Session) Conclude(clients *Clients) []i18n.Message {
 			"without it; Apache's proxies then ignore the namespace: check its spelling", s.cfg.Profile.Namespace))
 	}
 
-	foreign := s.cfg.Record.Ledger.Foreign
-	if shared := sharedGroups(s.cfg); len(shared) > 0 && foreign > 0 {
-		s.warnings = append(s.warnings, i18n.Coded("group.consumedForeign", "%d messages that the run did not send were received; "+
-			"allowSharedGroups lets it consume them in %s", foreign, results.ListNames(shared)))
-	}
-
 	if exit := s.exits.firstExit(0); exit != nil && len(exit.Last) > 0 {
 		s.cfg.Note(i18n.Sprintf("%s printed last:", exit.Node.Name))
 		for _, line := range exit.Last {
@@ -277,13 +283,19 @@ func (s *Session) Conclude(clients *Clients) []i18n.Message {
 		}
 	}
 
-	return s.warnings
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Concat(s.warnings, describeForeign(s.cfg))
 }
 
 // warn shows a warning about the running target, and keeps it for the verdict. It ignores the zero Message.
 func (s *Session) warn(warning i18n.Message) {
-	if !warning.IsZero() {
-		s.cfg.Note(warning)
-		s.warnings = append(s.warnings, warning)
+	if warning.IsZero() {
+		return
 	}
+	s.cfg.Note(warning)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.warnings = append(s.warnings, warning)
 }

@@ -32,13 +32,11 @@ type started struct {
 	dataLock *dirlock.Lock // held while the nodes have temporary data, unless a Shared has taken it over
 }
 
-func (t *started) traits() traits {
-	return traits{createsTopics: true, outlivesRun: t.cfg.Started.Shared != nil, needsPreflight: t.cfg.Profile.UsesProxy()}
-}
+func (t *started) needsPreflight() bool { return t.cfg.Profile.UsesProxy() }
 
 func (t *started) open(ctx, abort context.Context) (cluster profiles.Cluster, err error) {
 	options := t.cfg.clusterOptions()
-	options.Overrides = t.brokerOverrides()
+	options.Overrides = brokerOverrides(t.cfg.Plan, t.cfg.Profile, t.cfg.Started.Broker)
 	options.DataParent = t.cfg.Started.Data
 	options.ClaimDataDir = t.claimData
 	options.Command = t.cfg.Started.Command
@@ -53,13 +51,12 @@ func (t *started) open(ctx, abort context.Context) (cluster profiles.Cluster, er
 }
 
 // brokerOverrides returns the requested broker settings, and the one that topics of mixed type need behind a proxy.
-func (t *started) brokerOverrides() map[string]string {
+func brokerOverrides(plan *workloads.Plan, p *profiles.Profile, requested map[string]string) map[string]string {
 	overrides := map[string]string{}
-	maps.Copy(overrides, t.cfg.Started.Broker)
+	maps.Copy(overrides, requested)
 
-	plan := t.cfg.Plan
 	isMixed := func(topic workloads.Topic) bool { return driver.TopicType(plan, topic.Name) == driver.TypeMixed }
-	if t.cfg.Profile.UsesProxy() && slices.ContainsFunc(plan.Topics, isMixed) {
+	if p.UsesProxy() && slices.ContainsFunc(plan.Topics, isMixed) {
 		overrides["enableMixedMessageType"] = cmp.Or(overrides["enableMixedMessageType"], "true")
 	}
 	return overrides
@@ -127,11 +124,6 @@ func (t *started) checkVersions([]results.Node) error { return nil }
 
 func (t *started) settingsOf(running inforce.Cluster) inforce.Target {
 	return inforce.Started{Cluster: running}
-}
-
-// claim needs no lease, because the cluster ends with this process.
-func (t *started) claim(context.Context, driver.Admin, func(i18n.Message)) (release func()) {
-	return func() {}
 }
 
 func (t *started) loadTarget(cluster profiles.Cluster) load.Target {

@@ -3,7 +3,6 @@ package session
 import (
 	"context"
 
-	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
@@ -13,7 +12,8 @@ import (
 
 // target is what differs between the kinds of target: started, external and clientOnly.
 type target interface {
-	traits() traits
+	// needsPreflight reports whether the target may refuse the run's clients, so that they are checked before the load.
+	needsPreflight() bool
 
 	// open returns the running cluster. release frees what open has acquired besides, also if open has failed.
 	open(ctx, abort context.Context) (profiles.Cluster, error)
@@ -36,22 +36,10 @@ type target interface {
 	// settingsOf says how the settings of the running nodes are verified and recorded.
 	settingsOf(running inforce.Cluster) inforce.Target
 
-	// claim implements Session.Claim.
-	claim(ctx context.Context, admin driver.Admin, warn func(i18n.Message)) (release func())
 	// loadTarget returns the fields of Session.LoadTarget that depend on the kind of target.
 	loadTarget(cluster profiles.Cluster) load.Target
 	// unprofiledNodes implements Session.UnprofiledNodes.
 	unprofiledNodes(cluster profiles.Cluster) []string
-}
-
-// traits are the facts about a target that the steps of a session ask for.
-type traits struct {
-	// createsTopics says that the run creates its topics and groups, and does not use those that exist.
-	createsTopics bool
-	// outlivesRun says that others will use the cluster after the run, so the run must leave nothing on it.
-	outlivesRun bool
-	// needsPreflight says that the target may refuse the run's clients, so they are checked before the load.
-	needsPreflight bool
 }
 
 // newTarget decides which kind of target a run has.

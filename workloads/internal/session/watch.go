@@ -2,32 +2,75 @@ package session
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/resources"
 )
 
-// Watch observes the nodes until stop is called. The returned context also ends when the disk of a broker is too full.
+// locateInterval is shorter than the 30 s after which clients refresh their routes.
+const locateInterval = 10 * time.Second
+
+// Watch observes the target until stop is called. The returned context also ends when the disk of a
+// broker is too full, or when a topic has spread to a cluster whose disks are not watched.
 func (s *Session) Watch(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	go watchDisks(ctx, s.cluster, cancel)
 	s.exits = watchNodes(ctx, s.cluster)
-	return ctx, func() { cancel(nil) }
+	for _, warning := range MissingSafeguards(s.cfg.Profile) {
+		s.cfg.Note(warning)
+	}
+
+	// Open has checked that the topics are in the cluster, so its disks are all that the run fills.
+	var guards sync.WaitGroup
+	if len(s.cfg.resources.With(resources.Send)) > 0 {
+		guards.Go(func() { cancel(s.watchDisks(ctx)) })
+	}
+	if len(s.cfg.resources.Existing()) > 0 && s.cfg.Profile.Cluster != "" {
+		guards.Go(func() { cancel(s.watchClusters(ctx)) })
+	}
+
+	return ctx, func() {
+		cancel(nil)
+		guards.Wait()
+	}
 }
 
-// watchDisks ends the run when the disk of a broker is too full.
-func watchDisks(ctx context.Context, cluster profiles.Cluster, cancel context.CancelCauseFunc) {
+// watchDisks returns an error when the disk of a broker is too full, and nil when ctx ends. It warns
+// once of each broker whose disk it cannot see.
+func (s *Session) watchDisks(ctx context.Context) error {
+	hasWarned := map[string]bool{}
 	for {
-		pause, err := cluster.CheckDisks(ctx)
-		if err != nil {
-			cancel(err)
-			return
+		check, err := s.cluster.CheckDisks(ctx)
+		if err != nil || ctx.Err() != nil {
+			return err
 		}
-		if !driver.Sleep(ctx, pause) {
-			return
+
+		for _, unknown := range check.Unknown {
+			if !hasWarned[unknown.Broker] {
+				hasWarned[unknown.Broker] = true
+				s.warn(i18n.Coded("disk.unguarded", "%v; nothing stops the run from filling a disk that it cannot see", unknown.Err))
+			}
+		}
+
+		if !driver.Sleep(ctx, check.Next) {
+			return nil
 		}
 	}
+}
+
+// watchClusters returns an error when a topic has queues in another cluster, and nil when ctx ends.
+func (s *Session) watchClusters(ctx context.Context) error {
+	for driver.Sleep(ctx, locateInterval) {
+		// While no name server responds, the clients learn of no new queues either.
+		if _, err := s.locateResources(ctx); errors.Is(err, resources.ErrOtherCluster) {
+			return err
+		}
+	}
+	return nil
 }
 
 // exitGrace is how long to wait for a node's exit to be reported, after an error that the exit might explain.

@@ -138,8 +138,25 @@ func describe(o driver.Options) (driver.Capabilities, error) {
 		CheckLimits:          c.checkLimits,
 		HandlesBatches:       true,
 		SkipsTLSVerification: c.library.isGRPC(), // rocketmq-client-java trusts every certificate
+		SideEffects:          driver.SideEffects{TraceTopics: c.traceTopics(), SetsRequestMode: !c.library.isGRPC()},
 	}
 	return capabilities, err
+}
+
+// traceTopics returns the topics to which the client's settings make it send message traces.
+func (c *config) traceTopics() (topics []string) {
+	const defaultTopic = "RMQ_SYS_TRACE_TOPIC"
+
+	// ClientConfig has the first pair of settings, and DefaultLitePullConsumer the second.
+	for _, names := range []struct{ enable, topic string }{
+		{"enableTrace", "traceTopic"},
+		{"enableMsgTrace", "customizedTraceTopic"},
+	} {
+		if topic := c.settings[names.topic]; topic != "" || strings.EqualFold(c.settings[names.enable], "true") {
+			topics = append(topics, cmp.Or(topic, defaultTopic))
+		}
+	}
+	return slices.Compact(topics)
 }
 
 func (c *config) explainMissingFeature(f workloads.Feature) i18n.Message {

@@ -11,8 +11,8 @@ import (
 )
 
 // enablePop does what `mqadmin setConsumeMode` does for an application: the remoting client pops only if the brokers tell it
-// to. Slaves get the mode too, because they may become masters. The engine lets a group pop only if the run may consume all
-// of its messages.
+// to. Slaves get the mode too, because they may become masters. The driver declares this side effect, so the group is always
+// the run's own.
 func enablePop(ctx context.Context, o driver.Options, cfg *driver.ConsumerConfig) error {
 	access := wire.Access{TLS: o.TLS}
 	if o.User != "" {

@@ -14,7 +14,24 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-var _ driver.Preflight = (*Proxies)(nil)
+var _ interface {
+	driver.Preflight
+	driver.TransactionPreflight
+} = (*Proxies)(nil)
+
+// AcceptsTransactions implements driver.TransactionPreflight. It registers no producer for the topic,
+// because that is enough to get a check.
+func (p *Proxies) AcceptsTransactions(ctx context.Context, topic string) (bool, error) {
+	p.detectBareNames(ctx, topic)
+	c := p.Producer(topic)
+	queues, err := c.Route(ctx, c.Topics[0])
+
+	// A topic without a type can be used only where the proxy checks no types.
+	return slices.ContainsFunc(queues, func(q *v2.MessageQueue) bool {
+		return slices.Contains(q.AcceptMessageTypes, v2.MessageType_TRANSACTION) ||
+			slices.Contains(q.AcceptMessageTypes, v2.MessageType_MESSAGE_TYPE_UNSPECIFIED)
+	}), wrapCause(err)
+}
 
 // CheckSend implements driver.Preflight. A proxy authorizes a producer when it registers.
 func (p *Proxies) CheckSend(ctx context.Context, _, topic string, types []driver.MessageType) error {

@@ -21,6 +21,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/language"
 )
@@ -64,11 +65,10 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 	cfg := load.Config{
 		Plan: plan, Driver: client{model: m}, Clock: clock{model: m}, Log: slog.New(slog.DiscardHandler),
 		Scope: load.Scope{
-			RunID: "oracle",
+			Policy: resources.Policy{RunID: "oracle", ClientOnly: m.target.admin == "none"},
 			Broker: map[string]string{
 				"messageDelayLevel": delayLevels, "transactionTimeOut": "200", "transactionCheckInterval": "300",
 			},
-			ClientOnly: m.target.admin == "none",
 		},
 		CompileSQL: func(expression string) (driver.Selector, error) { return selector(expression), nil },
 	}

@@ -27,7 +27,7 @@ func (w *behaviorWatch) stop(l *layout.Layout) {
 
 	names := map[string]string{}
 	for _, group := range l.Plan.Consumers {
-		names[l.Name(group.Name)] = group.Name
+		names[l.GroupName(group.Name)] = group.Name
 	}
 
 	for _, behavior := range w.finish() {

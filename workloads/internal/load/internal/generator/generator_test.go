@@ -18,6 +18,7 @@ import (
 	"rmqbench/workloads/internal/load/internal/layout"
 	"rmqbench/workloads/internal/load/internal/observation"
 	"rmqbench/workloads/internal/load/internal/recorder"
+	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/language"
 )
 
@@ -78,7 +79,8 @@ func idleGenerator(t testing.TB, plan *workloads.Plan, c clock.Clock) *Generator
 	t.Helper()
 
 	g := New(Config{
-		Layout: layout.New(layout.Config{Plan: plan, RunID: "run", Generators: 1}), Driver: new(loopback),
+		Layout:   layout.New(layout.Config{Plan: plan, Policy: resources.Policy{RunID: "run"}, Generators: 1}),
+		Driver:   new(loopback),
 		Protocol: rocketmq.Explainer{},
 		Clock:    c, Log: slog.New(slog.DiscardHandler),
 	})

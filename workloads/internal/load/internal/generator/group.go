@@ -193,7 +193,7 @@ func (g *group) awaitBacklog(ctx context.Context) error {
 			return nil
 		case time.Since(began) > backlogTimeout:
 			return i18n.Errorf("consumer group %s has not consumed its backlog within %s, only %d messages: "+
-				"run again, or use a new group with `from: last`", g.layout.Name(g.spec.Name), backlogTimeout, received)
+				"run again, or use a new group with `from: last`", g.layout.GroupName(g.spec.Name), backlogTimeout, received)
 		}
 	}
 

@@ -20,7 +20,7 @@ var modes = map[workloads.Mode]driver.Mode{
 func (l *Layout) ConsumerConfig(c *workloads.Consumer, guarded bool) driver.ConsumerConfig {
 	topics := l.Topics[c.Topic]
 	cfg := driver.ConsumerConfig{
-		Group:        l.Name(c.Name),
+		Group:        l.GroupName(c.Name),
 		Topic:        topics.Name,
 		TopicCount:   topics.Count,
 		Tags:         c.Tags,

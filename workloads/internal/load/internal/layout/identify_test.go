@@ -9,6 +9,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/payload"
+	"rmqbench/workloads/internal/resources"
 )
 
 // deliveryTest has one message of a run, which group 0 subscribes to, and a correct delivery of it.
@@ -31,7 +32,7 @@ func newDeliveryTest(size float64, change func(*driver.Message)) *deliveryTest {
 			{Name: "paid", Topic: "orders", Tags: "paid"}, {Name: "new", Topic: "orders", Tags: "new"}, {Name: "other", Topic: "other"},
 		},
 	}
-	d := &deliveryTest{layout: New(Config{Plan: plan, RunID: "run", Namespace: "ns", Generators: 1})}
+	d := &deliveryTest{layout: New(Config{Plan: plan, Policy: resources.Policy{RunID: "run", Namespace: "ns"}, Generators: 1})}
 
 	m := &d.message
 	payload.NewBuilder(plan, 0).Fill(m, 0, 1)

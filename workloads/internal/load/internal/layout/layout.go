@@ -10,6 +10,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/payload"
+	"rmqbench/workloads/internal/resources"
 )
 
 // OrdinaryQueues is the number of queues up to which timeouts and polling intervals are not scaled; see ScaleTimeout.
@@ -17,11 +18,11 @@ const OrdinaryQueues = 2000
 
 // Config holds the inputs of a Layout. Fields without a comment are the same as in load.Config.
 type Config struct {
-	Plan                         *workloads.Plan
-	RunID, Namespace             string
-	Isolate, ClientOnly, Proxied bool
-	Broker                       map[string]string
-	CompileSQL                   func(expression string) (driver.Selector, error)
+	resources.Policy
+	Plan       *workloads.Plan
+	Proxied    bool
+	Broker     map[string]string
+	CompileSQL func(expression string) (driver.Selector, error)
 
 	Generators int  // that share the load; at least 1
 	AlwaysPops bool // the driver is a driver.Popper
@@ -32,6 +33,7 @@ type Config struct {
 // Layout maps a plan to the target's topics and groups. It does not change, so it is safe for concurrent use.
 type Layout struct {
 	Config
+	Resources   resources.Set        // the only source of names on the target
 	Run         uint64               // the hash of RunID, which every message of the run carries
 	Topics      map[string]*TopicSet // by their names in the plan
 	DelayLevels []time.Duration      // indexed by level
@@ -42,6 +44,7 @@ type Layout struct {
 // New returns the layout of a run.
 func New(cfg Config) *Layout {
 	l := &Layout{Config: cfg, Run: Hash(cfg.RunID), DelayLevels: payload.DelayLevels(cfg.Broker["messageDelayLevel"])}
+	l.Resources = resources.List(cfg.Plan, cfg.Policy)
 	l.Topics = l.newTopicSets()
 	l.origins = l.newOrigins()
 	return l

@@ -18,7 +18,7 @@ func (l *Layout) LedgerConfig() ledger.Config {
 		Groups:       l.ledgerGroups(),
 		Ordered:      ChecksOrder(l.Plan),
 		Queues:       l.TotalQueues(),
-		SharedTopics: l.SharesTopics(),
+		SharedTopics: l.sharedTopics(),
 		Generators:   l.Generators,
 	}
 }

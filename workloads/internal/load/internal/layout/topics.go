@@ -4,6 +4,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/ledger"
+	"rmqbench/workloads/internal/resources"
 )
 
 // TopicSet has the topics on the target that one topic of the plan stands for. The rest of the engine treats these
@@ -12,30 +13,27 @@ type TopicSet struct {
 	Name  string // on the target, without an index
 	Count int    // see workloads.Topic
 	Names []string
+	Own   bool // see resources.Resource
 }
 
 func (l *Layout) newTopicSets() map[string]*TopicSet {
-	plan := l.Plan
 	all := map[string]*TopicSet{}
-	add := func(topic string) {
-		if name, count := l.TopicName(topic), plan.TopicOf(topic).Count; all[topic] == nil {
-			all[topic] = &TopicSet{Name: name, Count: count, Names: workloads.TopicNames(name, count)}
+	for _, t := range l.Resources.OfKind(resources.Topic) {
+		if t.Purpose == "" {
+			all[t.PlanName] = &TopicSet{Name: t.Name, Count: t.Count, Names: t.Names(), Own: t.Own}
 		}
 	}
-
-	for _, t := range plan.Topics {
-		add(t.Name)
-	}
-
-	for i := range plan.Producers {
-		add(plan.Producers[i].Topic)
-	}
-
-	for i := range plan.Consumers {
-		add(plan.Consumers[i].Topic)
-	}
-
 	return all
+}
+
+// sharedTopics returns the plan's names of the topics that may have the messages of others.
+func (l *Layout) sharedTopics() (names []string) {
+	for name, t := range l.Topics {
+		if !t.Own {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // QueueID returns the ledger's ID for a queue of the topic with this index.

@@ -1,13 +1,12 @@
-// Package provision creates the topics and groups of a run, and deletes them when an isolated run ends.
+// Package provision creates and deletes the topics and groups of a run, as its list of resources says.
 //
-// It remembers what it has created, because that decides what the run may do: it never changes or deletes a topic or group
-// that existed before. Resources is not safe for concurrent use.
+// It deletes only what it has really created, so a name that was taken before the run is safe.
+// A Provisioner is not safe for concurrent use.
 package provision
 
 import (
 	"context"
 	"log/slog"
-	"maps"
 	"slices"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/resources"
 )
 
 const (
@@ -27,8 +27,8 @@ const (
 	deleteConcurrency = 128
 )
 
-// Resources are the topics and groups that a run has created on the target.
-type Resources struct {
+// Provisioner remembers the topics and groups that it has created on the target.
+type Provisioner struct {
 	admin    driver.Provisioner
 	protocol driver.Explainer
 	layout   *layout.Layout
@@ -37,22 +37,22 @@ type Resources struct {
 	topics, groups []string // by their names on the target
 }
 
-// New returns the resources of a run that has created nothing yet. If admin is nil, nothing is ever created.
-func New(admin driver.Provisioner, protocol driver.Explainer, l *layout.Layout, log *slog.Logger) *Resources {
-	return &Resources{admin: admin, protocol: protocol, layout: l, log: log}
+// New returns the provisioner of a run. If admin is nil, nothing is ever created.
+func New(admin driver.Provisioner, protocol driver.Explainer, l *layout.Layout, log *slog.Logger) *Provisioner {
+	return &Provisioner{admin: admin, protocol: protocol, layout: l, log: log}
 }
 
-// CreateTopic creates a topic of the plan, or all topics of its count. An existing topic is used as it is.
-func (r *Resources) CreateTopic(ctx context.Context, t workloads.Topic) error {
-	if r.admin == nil {
+// CreateTopic creates a topic, or all topics of its count, if the list of resources says so.
+func (p *Provisioner) CreateTopic(ctx context.Context, topic resources.Resource, queues int) error {
+	if p.admin == nil || !topic.Does(resources.Create) {
 		return nil
 	}
 
-	name := r.layout.Name(t.Name)
-	names := workloads.TopicNames(name, t.Count)
-	created, err := r.admin.CreateTopics(ctx, names, t.Queues, r.topicType(t.Name))
-	r.topics = append(r.topics, created...) // even after an error, so that they are deleted
-	if err != nil && r.topicType(t.Name) == driver.TypeMixed {
+	name := topic.Name
+	names := topic.Names()
+	created, err := p.admin.CreateTopics(ctx, names, queues, p.topicType(topic.PlanName))
+	p.topics = append(p.topics, created...) // even after an error, so that they are deleted
+	if err != nil && p.topicType(topic.PlanName) == driver.TypeMixed {
 		return i18n.Errorf("creating topic %s: %w; behind a proxy a topic has one type of message, and this one gets several: "+
 			"give each type its own topic, or set enableMixedMessageType=true on the brokers", name, err)
 	}
@@ -60,38 +60,39 @@ func (r *Resources) CreateTopic(ctx context.Context, t workloads.Topic) error {
 		return i18n.Errorf("creating topic %s: %w", name, err)
 	}
 	if len(created) < len(names) {
-		r.log.Info("using an existing topic unchanged", "topic", name, "count", len(names)-len(created))
+		p.log.Info("using an existing topic unchanged", "topic", name, "count", len(names)-len(created))
 	}
 
 	return nil
 }
 
 // topicType returns the message type with which a topic of the plan is created.
-func (r *Resources) topicType(topic string) driver.MessageType {
-	if !r.layout.Proxied && !r.layout.Plan.HasPriorities(topic) {
+func (p *Provisioner) topicType(topic string) driver.MessageType {
+	if !p.layout.Proxied && !p.layout.Plan.HasPriorities(topic) {
 		return ""
 	}
-	return driver.TopicType(r.layout.Plan, topic)
+	return driver.TopicType(p.layout.Plan, topic)
 }
 
-// CreateGroup creates a consumer group of the plan, unless the group exists.
-func (r *Resources) CreateGroup(ctx context.Context, c *workloads.Consumer) error {
-	if r.admin == nil {
+// CreateGroup creates a consumer group of the plan, if the list of resources says so.
+func (p *Provisioner) CreateGroup(ctx context.Context, c *workloads.Consumer) error {
+	group := p.layout.Resources.Find(resources.ConsumerGroup, c.Name)
+	if p.admin == nil || !group.Does(resources.Create) {
 		return nil
 	}
 
-	name := r.layout.Name(c.Name)
-	existed, err := r.admin.CreateGroup(ctx, driver.GroupConfig{
+	name := group.Name
+	existed, err := p.admin.CreateGroup(ctx, driver.GroupConfig{
 		Name:      name,
 		RetryMax:  c.MaxReconsume,
 		Broadcast: c.Broadcast,
 		Orderly:   c.Mode == workloads.Orderly,
-		Topics:    r.layout.Topics[c.Topic].Names,
+		Topics:    p.layout.Topics[c.Topic].Names,
 		Tags:      c.Tags,
 		SQL:       c.SQL,
 	})
 	if !existed {
-		r.groups = append(r.groups, name) // even after an error, so that it is deleted
+		p.groups = append(p.groups, name) // even after an error, so that it is deleted
 	}
 	if err != nil {
 		return i18n.Errorf("creating consumer group %s: %w", name, err)
@@ -101,51 +102,37 @@ func (r *Resources) CreateGroup(ctx context.Context, c *workloads.Consumer) erro
 }
 
 // HasCreatedGroup reports whether the run has created a consumer group of its plan.
-func (r *Resources) HasCreatedGroup(c *workloads.Consumer) bool {
-	return slices.Contains(r.groups, r.layout.Name(c.Name))
+func (p *Provisioner) HasCreatedGroup(c *workloads.Consumer) bool {
+	return slices.Contains(p.groups, p.layout.GroupName(c.Name))
 }
 
 // ProducersOfOwnTopics returns the indexes of the producer groups whose topics the run has created. It leaves out steps,
 // which make no messages of their own.
-func (r *Resources) ProducersOfOwnTopics() (groups []int) {
-	for i, p := range r.layout.Plan.Producers {
-		if !p.IsStep && slices.Contains(r.topics, r.layout.Topics[p.Topic].Names[0]) {
+func (p *Provisioner) ProducersOfOwnTopics() (groups []int) {
+	for i, producer := range p.layout.Plan.Producers {
+		if !producer.IsStep && slices.Contains(p.topics, p.layout.Topics[producer.Topic].Names[0]) {
 			groups = append(groups, i)
 		}
 	}
 	return groups
 }
 
-// ExistingSentTopics returns the sorted names on the target of the topics that the run sends to, and has not created.
-func (r *Resources) ExistingSentTopics() []string {
-	existing := map[string]bool{}
-	for _, p := range r.layout.Plan.Producers {
-		for _, topic := range r.layout.Topics[p.Topic].Names {
-			existing[topic] = true
-		}
-	}
-
-	for _, topic := range r.topics {
-		delete(existing, topic)
-	}
-
-	return slices.Sorted(maps.Keys(existing))
-}
-
-// Delete deletes what an isolated run has created, and describes what remains. isBrokerAbsent says that a broker has left
+// Delete deletes what the run must not leave behind, and describes what remains. isBrokerAbsent says that a broker has left
 // the route. The deletion has its own timeout, because the run's context may have ended.
-func (r *Resources) Delete(isBrokerAbsent bool) (leftovers i18n.Message) {
-	if !r.layout.Isolate || len(r.topics)+len(r.groups) == 0 {
+func (p *Provisioner) Delete(isBrokerAbsent bool) (leftovers i18n.Message) {
+	p.topics = p.deletable(resources.Topic, p.topics)
+	p.groups = p.deletable(resources.ConsumerGroup, p.groups)
+	if len(p.topics)+len(p.groups) == 0 {
 		return i18n.Message{}
 	}
 
-	unreleased := r.releasePulls()
+	unreleased := p.releasePulls()
 
 	// Topics go first, because brokers find POP retry topics through the groups that have offsets in a topic.
-	left := r.deleteAll(slices.Concat(r.topics, r.popRetryTopics()), r.admin.DeleteTopic)
-	left = append(left, r.deleteAll(r.groups, r.admin.DeleteGroup)...)
+	left := p.deleteAll(slices.Concat(p.topics, p.popRetryTopics()), p.admin.DeleteTopic)
+	left = append(left, p.deleteAll(p.groups, p.admin.DeleteGroup)...)
 	if isBrokerAbsent { // the deletions did not reach that broker
-		left = slices.Concat(r.topics, r.groups)
+		left = slices.Concat(p.topics, p.groups)
 	}
 	if len(left) == 0 {
 		return describeUnreleased(unreleased)
@@ -157,23 +144,34 @@ func (r *Resources) Delete(isBrokerAbsent bool) (leftovers i18n.Message) {
 		results.ListNames(left))
 }
 
+// deletable returns those of the created names that the list of resources says to delete.
+func (p *Provisioner) deletable(kind resources.Kind, created []string) []string {
+	isListed := map[string]bool{}
+	for _, resource := range p.layout.Resources.OfKind(kind).With(resources.Delete) {
+		for _, name := range resource.Names() {
+			isListed[name] = true
+		}
+	}
+	return slices.DeleteFunc(created, func(name string) bool { return !isListed[name] })
+}
+
 // releasePulls ends the pulls that brokers hold for the run's groups, and returns the groups that may still have some.
-func (r *Resources) releasePulls() (unreleased []string) {
-	releaser, ok := r.admin.(driver.PullReleaser)
+func (p *Provisioner) releasePulls() (unreleased []string) {
+	releaser, ok := p.admin.(driver.PullReleaser)
 	if !ok {
 		return nil
 	}
 
 	tagsByTopic := map[string][]string{}
-	for _, c := range r.layout.Plan.Consumers {
-		if !r.HasCreatedGroup(&c) || r.layout.Pops(&c) {
+	for _, c := range p.layout.Plan.Consumers {
+		if !p.HasCreatedGroup(&c) || p.layout.Pops(&c) {
 			continue
 		}
 
 		// The topic of an application must get no extra messages, and an SQL filter would reject them.
-		topics := r.layout.Topics[c.Topic].Names
-		if c.SQL != "" || !r.hasCreatedTopics(topics) {
-			unreleased = append(unreleased, r.layout.Name(c.Name))
+		topics := p.layout.Topics[c.Topic].Names
+		if c.SQL != "" || !p.hasCreatedTopics(topics) {
+			unreleased = append(unreleased, p.layout.GroupName(c.Name))
 			continue
 		}
 
@@ -187,17 +185,17 @@ func (r *Resources) releasePulls() (unreleased []string) {
 		}
 	}
 
-	if err := releaser.ReleasePulls(context.Background(), tagsByTopic, r.groups); err != nil {
-		r.log.Warn("releasing the held pulls of the run's groups", "error", err)
-		return r.groups
+	if err := releaser.ReleasePulls(context.Background(), tagsByTopic, p.groups); err != nil {
+		p.log.Warn("releasing the held pulls of the run's groups", "error", err)
+		return p.groups
 	}
 	return unreleased
 }
 
 // hasCreatedTopics reports whether the run has created all topics with these names on the target.
-func (r *Resources) hasCreatedTopics(names []string) bool {
+func (p *Provisioner) hasCreatedTopics(names []string) bool {
 	created := map[string]bool{}
-	for _, topic := range r.topics {
+	for _, topic := range p.topics {
 		created[topic] = true
 	}
 	return !slices.ContainsFunc(names, func(name string) bool { return !created[name] })
@@ -214,13 +212,13 @@ func describeUnreleased(groups []string) i18n.Message {
 }
 
 // popRetryTopics returns the retry topics that brokers may have created for the groups that pop.
-func (r *Resources) popRetryTopics() (names []string) {
-	for _, c := range r.layout.Plan.Consumers {
-		if !r.layout.Pops(&c) {
+func (p *Provisioner) popRetryTopics() (names []string) {
+	for _, c := range p.layout.Plan.Consumers {
+		if !p.layout.Pops(&c) || !p.HasCreatedGroup(&c) {
 			continue
 		}
-		for _, topic := range r.layout.Topics[c.Topic].Names {
-			names = append(names, r.protocol.PopRetryTopics(r.layout.Name(c.Name), topic)...)
+		for _, topic := range p.layout.Topics[c.Topic].Names {
+			names = append(names, p.protocol.PopRetryTopics(p.layout.GroupName(c.Name), topic)...)
 		}
 	}
 
@@ -229,14 +227,14 @@ func (r *Resources) popRetryTopics() (names []string) {
 
 // deleteAll deletes topics or groups concurrently, and returns the names that remain. It gives up when no deletion has
 // succeeded for a while.
-func (r *Resources) deleteAll(names []string, remove func(context.Context, string) error) (left []string) {
+func (p *Provisioner) deleteAll(names []string, remove func(context.Context, string) error) (left []string) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 
 	timeout := deleteTimeout + time.Duration(min(len(names), deleteConcurrency))*deleteStep
 
 	// With many queues, a single deletion may have to remove the files of all queues.
-	if queues := r.layout.TotalQueues(); queues > layout.OrdinaryQueues {
+	if queues := p.layout.TotalQueues(); queues > layout.OrdinaryQueues {
 		timeout += time.Duration(queues) * deleteQueueStep
 	}
 
@@ -258,7 +256,7 @@ func (r *Resources) deleteAll(names []string, remove func(context.Context, strin
 		}
 		left = append(left, names[i])
 		if len(left) <= results.MaxListedNames {
-			r.log.Warn("removing what the run created", "name", names[i], "error", err)
+			p.log.Warn("removing what the run created", "name", names[i], "error", err)
 		}
 	}
 

@@ -32,9 +32,8 @@ func TestPullsAreReleasedOnlyInOwnTopics(t *testing.T) {
 		{Name: "guest", Topic: "orders", Tags: "*"},
 		{Name: "pop", Topic: "orders", Tags: "*", Mode: workloads.Pop},
 	}}
-	topics := map[string]*layout.TopicSet{"own": {Names: []string{"own"}}, "orders": {Names: []string{"orders"}}}
 	admin := &fakeReleaser{}
-	r := New(admin, nil, &layout.Layout{Config: layout.Config{Plan: plan}, Topics: topics}, slog.New(slog.DiscardHandler))
+	r := New(admin, nil, layout.New(layout.Config{Plan: plan}), slog.New(slog.DiscardHandler))
 	r.topics = []string{"own"}
 	r.groups = []string{"tagged", "all", "sql", "guest", "pop"}
 

@@ -85,10 +85,15 @@ func New(cfg Config) *Reader { return &Reader{cfg: cfg} }
 
 // CanRead reports whether the run has the means to read its topics.
 func (r *Reader) CanRead() bool {
-	if r.cfg.Layout.Plan.TestsApplication() && r.from == nil {
+	if r.sendsToSharedTopic() && r.from == nil {
 		return false // reading all that an application has ever stored would burden its cluster
 	}
 	return r.cfg.Topics != nil || r.ReadsAsClient()
+}
+
+func (r *Reader) sendsToSharedTopic() bool {
+	l := r.cfg.Layout
+	return slices.ContainsFunc(l.Plan.Producers, func(p workloads.Producer) bool { return !l.Topics[p.Topic].Own })
 }
 
 // ReadsAsClient reports whether Read uses the rights of a consumer.
@@ -107,9 +112,7 @@ func RateOfLoad(messages, bytes int64, took time.Duration) rate.Limit {
 // FindTopicEnds records where the run's messages will begin in topics that it shares with others, so that the
 // read-back does not read what the topics held before. A run that may not read goes on without a read-back.
 func (r *Reader) FindTopicEnds(ctx context.Context) {
-	plan := r.cfg.Layout.Plan
-	needsEnds := r.cfg.Groups != nil || plan.TestsApplication()
-	if !needsEnds || r.cfg.Positions == nil || plan.ConsumesOnly() {
+	if !r.sendsToSharedTopic() || r.cfg.Positions == nil {
 		return
 	}
 
@@ -244,7 +247,7 @@ func (r *Reader) sentTopics() (readers map[string]string) {
 	for _, p := range l.Plan.Producers {
 		reader := ""
 		if i := slices.IndexFunc(l.Plan.Consumers, func(c workloads.Consumer) bool { return c.Topic == p.Topic }); i >= 0 {
-			reader = l.Name(l.Plan.Consumers[i].Name)
+			reader = l.GroupName(l.Plan.Consumers[i].Name)
 		}
 
 		for _, topic := range l.Topics[p.Topic].Names {
