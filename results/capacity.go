@@ -46,6 +46,8 @@ type Capacity struct {
 	// Violation describes the first check that any run refuted by losing or damaging messages.
 	Violation i18n.Message `json:"violation,omitzero"`
 	SendsOnly bool         `json:"sendsOnly,omitempty"` // as in Verdict
+	// Abort says which threshold with abortOnFail has stopped a run, and with it the search.
+	Abort i18n.Message `json:"abort,omitzero"`
 
 	// These follow from the fields above.
 	Result CapacityResult `json:"result"`
@@ -59,7 +61,7 @@ func (c *Capacity) Verdict() Result {
 	hasNoRate := c.Limit != nil && c.Limit.End == SearchNone
 
 	switch {
-	case !c.Violation.IsZero():
+	case !c.Violation.IsZero(), !c.Abort.IsZero():
 		return ResultFail
 	case c.Finished.IsZero():
 		return ResultIncomplete

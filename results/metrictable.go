@@ -89,7 +89,7 @@ var MetricTable = []MetricDef{
 	{"replication.catchUp", "us", Lower, "Slave catch-up time after an outage", Gated | AtEnd, ofWorstBroker(slaveCatchUp)},
 	{"generator.lateness.p99", "us", Lower, "Generator lateness p99", AtEnd, accessor{OfRun, metricSource.lateness}},
 
-	{MetricMaxLag, "", Lower, "Max consumer lag", NeedsConsumers | AtEnd, accessor{OfGroups, metricSource.maxLag}},
+	{MetricMaxLag, "", Lower, "Max consumer lag", NeedsConsumers, accessor{OfGroups, metricSource.maxLag}},
 	{MetricLagGrowth, "/s", Lower, "Lag growth per second", NeedsConsumers | OnRequest | AtEnd,
 		accessor{OfGroups, metricSource.lagGrowth}},
 	{MetricConsumeRate, "/s", Higher, "Consumed per second", OfWatched | Volume | AtEnd,

@@ -61,6 +61,8 @@ const (
 	PartyGenerator Party = "generator" // rmqbench and its machine
 
 	PartyApplication Party = "application" // a real application, whose group the run watches or whose results it matches
+	// PartyNeighbor is a watched application that gets no message of the run. The run cannot tell whether it is the cause.
+	PartyNeighbor Party = "neighbor"
 )
 
 // Result names the worst of what the judge has recorded in the run's thresholds and status. It has no rule of its own.

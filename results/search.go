@@ -12,6 +12,8 @@ type Search struct {
 	// Miss is what keeps the rate from being higher. It is absent if nothing did.
 	Miss  *Miss        `json:"miss,omitempty"`
 	Steps []SearchStep `json:"steps"`
+	// LastRate is the rate of the last phase with arrivals, even if the run was stopped in it.
+	LastRate float64 `json:"lastRate,omitempty"`
 }
 
 // SearchEnd says why a search has ended.

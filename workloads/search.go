@@ -73,8 +73,8 @@ func (p *Plan) PeakPhase() (busiest *Phase, peak float64) {
 }
 
 // Searching returns the plan of a search on the traffic of the peak phase, which p must have. The groups are as at the end of
-// that phase, and never pause or leave. Delayed messages are due after a second. The only thresholds are the checks on lost
-// and damaged messages, because overloads are part of this plan.
+// that phase, and never pause or leave. Delayed messages are due after a second. Overloads are part of this plan, so its
+// only thresholds are the checks on lost and damaged messages, and those that are to stop the load.
 func (p *Plan) Searching(s Search) *Plan {
 	busiest, _ := p.PeakPhase()
 	searching := *p
@@ -85,8 +85,25 @@ func (p *Plan) Searching(s Search) *Plan {
 	searching.Consumers = p.consumersIn(busiest)
 	searching.Phases = s.phases(peakArrivals(busiest), searching.Consumers)
 
-	searching.Thresholds = slices.DeleteFunc(slices.Clone(p.Thresholds), func(t Threshold) bool { return !t.holdsAtAnyRate() })
+	searching.Thresholds = nil
+	for _, t := range p.Thresholds {
+		// A search kills a broker only in a cluster of its own, where the failures are what it measures.
+		stopsSteps := t.StopsSearch() && (t.Phase == "" || t.Phase == busiest.Name) && s.Killed == ""
+		if stopsSteps {
+			t.Phase = "" // every step stands for the peak phase
+		}
+		if stopsSteps || t.holdsAtAnyRate() {
+			searching.Thresholds = append(searching.Thresholds, t)
+		}
+	}
 	return &searching
+}
+
+// StopsSearch reports whether a capacity search ends when the threshold fails. A minimum of a count or
+// a rate does not apply, because a search begins far below the workload's rate.
+func (t Threshold) StopsSearch() bool {
+	isMaximum := t.Cmp == "<" || t.Cmp == "<="
+	return t.AbortOnFail && (isMaximum || !t.Def().Has(results.Volume))
 }
 
 // holdsAtAnyRate reports whether a threshold is a check on messages that no overload or killed broker may refute. Clients that

@@ -167,3 +167,8 @@ func (p *Producer) CanViolate(metric string) bool {
 
 	return true
 }
+
+// AbortsOnLagOf reports whether the lag of a consumer group or a watched group can stop the run.
+func (t Threshold) AbortsOnLagOf(group string) bool {
+	return t.AbortOnFail && t.Metric == results.MetricMaxLag && (t.Group == "" || t.Group == group)
+}

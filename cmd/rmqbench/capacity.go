@@ -275,6 +275,8 @@ func explainSearch(ctx context.Context, c *results.Capacity, dir string) error {
 	switch {
 	case !c.Violation.IsZero():
 		return i18n.Errorf("threshold failed: %s", c.Violation)
+	case !c.Abort.IsZero():
+		return i18n.Errorf("threshold failed: %s", c.Abort)
 	case c.Finished.IsZero() && ctx.Err() != nil:
 		return i18n.Errorf("%w; to continue, repeat the command with --resume --out %s", context.Cause(ctx), dir)
 	case c.Finished.IsZero():

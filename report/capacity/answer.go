@@ -29,6 +29,10 @@ func newAnswer(l locale.Language, c *results.Capacity) answer {
 	case !c.Violation.IsZero():
 		violation := l.Sprintf("Messages were lost or damaged: %s.", l.Message(c.Violation))
 		return answer{results.Invalid, "✗", l.Sprintf("Failed"), l.Paragraph(violation, a.sentence)}
+	case !c.Abort.IsZero():
+		cause := l.Sprintf("A threshold with `abortOnFail` has ended the search: %s.", l.Message(c.Abort))
+		advice := l.Sprintf("If the load was the cause, search again with a lower `--max-rate`.")
+		return answer{results.Invalid, "✗", l.Sprintf("Stopped"), l.Paragraph(cause, advice)}
 	case verdict == results.ResultIncomplete:
 		sentence := l.Paragraph(l.Sprintf("The search did not finish."), a.sentence)
 		return answer{results.Incomplete, "…", l.Sprintf("Incomplete"), sentence}

@@ -39,14 +39,16 @@ func chooseThresholds(job *runner.Job, texts []string) (chosen []workloads.Thres
 }
 
 // allThresholds returns the chosen thresholds, and those that apply whichever are chosen: the workload's replacements of
-// default checks, and the limits on failed sends.
+// default checks, its thresholds that stop the load, and the limits on failed sends.
 func allThresholds(plan *workloads.Plan, chosen []workloads.Threshold) []workloads.Threshold {
-	loosened := slices.DeleteFunc(slices.Clone(plan.Thresholds), func(t workloads.Threshold) bool { return !t.ReplacesDefault })
-	isLoosened := func(t workloads.Threshold) bool {
-		return slices.ContainsFunc(loosened, func(l workloads.Threshold) bool { return l.Text == t.Text })
+	kept := slices.DeleteFunc(slices.Clone(plan.Thresholds), func(t workloads.Threshold) bool {
+		return !t.ReplacesDefault && !t.StopsSearch()
+	})
+	isKept := func(t workloads.Threshold) bool {
+		return slices.ContainsFunc(kept, func(k workloads.Threshold) bool { return k.Text == t.Text })
 	}
 
-	return slices.Concat(slices.DeleteFunc(slices.Clone(chosen), isLoosened), loosened, errorLimits(plan))
+	return slices.Concat(slices.DeleteFunc(slices.Clone(chosen), isKept), kept, errorLimits(plan))
 }
 
 // errorLimits returns thresholds on the failed sends of the peak phase, except where the workload has loosened that check. The

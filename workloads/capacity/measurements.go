@@ -50,6 +50,21 @@ func findViolation(plan *workloads.Plan, rec *results.Record) i18n.Message {
 	return i18n.Message{}
 }
 
+// findAbort describes the threshold with abortOnFail that has stopped a run, if there is one.
+func findAbort(plan *workloads.Plan, rec *results.Record) i18n.Message {
+	run := &rec.Run
+	i := slices.IndexFunc(run.Thresholds, func(t results.Threshold) bool { return t.Aborted && !t.Default })
+	if i < 0 {
+		return i18n.None
+	}
+
+	_, rate := plan.PeakPhase()
+	if run.Search != nil {
+		rate = run.Search.LastRate
+	}
+	return i18n.Coded("capacity.abort", "%s, at up to %s in run %s", run.Thresholds[i].Miss(), i18n.Rate(rate), dirName(rec))
+}
+
 // copySearch returns the search of a run, with the latency of each step.
 func copySearch(plan *workloads.Plan, thresholds []workloads.Threshold, rec *results.Record) *results.CapacityLimit {
 	search := rec.Run.Search

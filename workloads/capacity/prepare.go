@@ -179,12 +179,13 @@ func (s *Search) checkTraces() error {
 func (s *Search) checkServices() error {
 	plan := s.job.Plan
 	limitsFlow := func(t workloads.Threshold) bool { return t.Op == results.OpFlow && t.Unit == "us" }
-	if len(plan.Watched) > 0 || slices.ContainsFunc(s.thresholds, limitsFlow) {
+	if slices.ContainsFunc(s.thresholds, limitsFlow) {
 		return nil
 	}
 
 	for _, c := range plan.Consumers {
-		if c.Match != nil {
+		consumesRequests := func(w workloads.WatchedGroup) bool { return w.Topic == c.Match.Topic }
+		if c.Match != nil && !slices.ContainsFunc(plan.Watched, consumesRequests) {
 			return i18n.Errorf("nothing would show when the service behind %s falls behind: add its group under `watch`, "+
 				"or a threshold such as '%s.flow.p99 <= 2s'", c.Name, c.Name)
 		}

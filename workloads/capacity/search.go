@@ -50,7 +50,7 @@ func (s *Search) Run(ctx context.Context, listener Listener) (*results.Capacity,
 	defer s.nodes.Close(s.job.Options.Console.Interrupts.AbortContext())
 
 	err := s.runStages(ctx)
-	if errors.Is(err, errInterrupted) {
+	if errors.Is(err, errInterrupted) || errors.Is(err, errAborted) {
 		err = nil
 	} else if err == nil && s.record.Finished.IsZero() { // a new plan does not change when the search ended
 		s.record.Finished = time.Now().UTC()
@@ -58,7 +58,11 @@ func (s *Search) Run(ctx context.Context, listener Listener) (*results.Capacity,
 	return s.record, errors.Join(err, s.save())
 }
 
-var errInterrupted = i18n.Errorf("the search was interrupted")
+// These errors end a search whose record says why.
+var (
+	errInterrupted = i18n.Errorf("the search was interrupted")
+	errAborted     = i18n.Errorf("a threshold has stopped the search")
+)
 
 func (s *Search) runStages(ctx context.Context) error {
 	stages := []struct {
@@ -79,6 +83,7 @@ func (s *Search) runStages(ctx context.Context) error {
 		}
 
 		s.record.Finished = time.Time{}
+		s.record.Abort = i18n.None
 		if err := stage.run(ctx); err != nil {
 			return err
 		}
@@ -106,15 +111,11 @@ func (s *Search) lacksLimit() bool {
 
 // limitSearch returns the search of the first run.
 func (s *Search) limitSearch() workloads.Search {
-	// The first rate must not overload a cluster that is far too small for the workload. The steps of a search with watched
-	// groups take several times as long, because they wait for commits, so there must be fewer of them.
+	// The first rate must not overload a cluster that is far too small for the workload.
 	const maxStart, minMessages = 1000, 20
 	plan := s.job.Plan
 	top := min(s.peak, s.maxRate())
 	start := min(top/32, maxStart)
-	if len(plan.Watched) > 0 {
-		start = top / 4
-	}
 
 	search := workloads.Search{
 		Start:      min(i18n.Round3(max(start, minMessages/s.times.step.Seconds())), top),
@@ -328,12 +329,15 @@ func (s *Search) execute(ctx context.Context, job *runner.Job) (*results.Record,
 	if rec != nil {
 		s.spent += time.Since(observer.loadBegan)
 		s.record.SendsOnly = s.record.SendsOnly || (job.Plan.Search == nil && rec.Run.Verdict.SendsOnly)
+		s.record.Abort = findAbort(job.Plan, rec)
 		if s.record.Violation.IsZero() {
 			s.record.Violation = findViolation(job.Plan, rec)
 		}
 	}
 
 	switch {
+	case !s.record.Abort.IsZero():
+		return nil, nil, errAborted
 	case rec != nil && hasReachedEnd(&rec.Run):
 		return rec, observer, nil
 	case ctx.Err() != nil:
@@ -344,7 +348,7 @@ func (s *Search) execute(ctx context.Context, job *runner.Job) (*results.Record,
 	return nil, nil, cmp.Or(problem, rec.Run.Verdict.Cause().Err())
 }
 
-// hasReachedEnd reports whether a run says something about its rates. One that a threshold has stopped does.
+// hasReachedEnd reports whether a run says something about its rates. One that limits.abortAfter has stopped does.
 func hasReachedEnd(run *results.Run) bool {
 	if run.Search != nil {
 		return run.Search.End != results.SearchStopped

@@ -99,6 +99,8 @@ func Blame(l locale.Language, t results.Threshold) string {
 		return l.Sprintf("the client's fault")
 	case results.PartyApplication:
 		return l.Sprintf("the application's fault")
+	case results.PartyNeighbor:
+		return l.Sprintf("in a neighboring application")
 	case results.PartyGenerator:
 		return l.Sprintf("the generator's fault")
 	}

@@ -73,6 +73,8 @@ func (r *review) assignBlame(threshold workloads.Threshold, value float64) resul
 		return results.PartyTarget
 	case isOfService:
 		return results.PartyApplication
+	case r.isOfNeighbor(threshold):
+		return results.PartyNeighbor
 	case r.isDueToWatchedGroup(threshold):
 		return results.PartyApplication
 	case threshold.Metric == "resent", threshold.Metric == "copies":

@@ -147,6 +147,9 @@ func (c *Case) describeGrowth(
 func (c *Case) findMissingGroup(threshold workloads.Threshold) (result evaluation, ok bool) {
 	isOfLag := threshold.Metric == results.MetricMaxLag || threshold.Metric == results.MetricLagGrowth
 
+	// A group that is to keep up with the run has shown nothing without messages. An idle neighbor has simply not suffered.
+	protectsNeighbor := threshold.AbortOnFail && !c.Plan.LoadsApplication()
+
 	for phase, group := range c.groupsOf(threshold) {
 		var actual, advice i18n.Message
 		isRead := group.Offsets != nil
@@ -159,7 +162,7 @@ func (c *Case) findMissingGroup(threshold workloads.Threshold) (result evaluatio
 		case isOfMembers(threshold) && group.Members == nil:
 			actual = i18n.Coded("actual.membersUnlisted", "not measured: the brokers did not list the members of %s", group.Name)
 			advice = i18n.Coded("advice.membersUnlisted", "remove the threshold if the group consumes through a proxy")
-		case isOfLag && group.Watched && c.lacksInflow(threshold, group.Name):
+		case isOfLag && group.Watched && !protectsNeighbor && c.lacksInflow(threshold, group.Name):
 			actual = i18n.Coded("actual.noInflow", "not measured: no message arrived for %s", group.Name)
 			advice = i18n.Coded("advice.noInflow", "check the group's `topic`, and that the service that sends to it is running")
 		case isOfMembers(threshold), threshold.Metric == results.MetricMaxLag:
@@ -374,6 +377,12 @@ func highestPossibleLag(threshold workloads.Threshold, group *results.GroupProgr
 		return math.Inf(1)
 	}
 	return max(passing, float64(*group.MaxLag)+group.Trend.Inflow*fromMillis(group.Offsets.UnreadMillis).Seconds())
+}
+
+// isOfNeighbor reports whether a threshold has failed for a watched group that gets no message of the run.
+func (c *Case) isOfNeighbor(threshold workloads.Threshold) bool {
+	isNamed := slices.ContainsFunc(c.Plan.Watched, func(w workloads.WatchedGroup) bool { return w.Name == threshold.Group })
+	return !c.Plan.LoadsApplication() && (isNamed || c.isDueToWatchedGroup(threshold))
 }
 
 // isDueToWatchedGroup reports whether a group of an application misses a threshold through no fault of the target. The run

@@ -85,7 +85,9 @@ func (j *Judge) AddWindow(index int, window *Window) { j.windows[index].addWindo
 
 // NeedsLedger reports whether Abort depends on AddLedger.
 func (j *Judge) NeedsLedger() bool {
-	return slices.ContainsFunc(j.plan.Thresholds, func(t workloads.Threshold) bool { return t.AbortOnFail && t.Op == "" })
+	return slices.ContainsFunc(j.plan.Thresholds, func(t workloads.Threshold) bool {
+		return t.AbortOnFail && t.Op == "" && !isOfGroups(t)
+	})
 }
 
 // AddLedger takes the ledger so far, in which a message counts as lost if its group is well past it.
@@ -143,20 +145,44 @@ func (j *Judge) Abort(open func(index int) *Window) Abort {
 	}
 
 	for i, threshold := range j.plan.Thresholds {
-		if !threshold.AbortOnFail || j.now < threshold.DelayAbortEval {
+		if !threshold.AbortOnFail || isOfGroups(threshold) || j.now < threshold.DelayAbortEval {
 			continue
 		}
 
 		if actual := j.failureSoFar(i, open); !actual.IsZero() {
-			return Abort{
-				Reason: i18n.Coded("run.abortOnFail", "the run was stopped after %s because threshold %s failed (abortOnFail)",
-					i18n.Tenths(j.now), threshold.Text),
-				Threshold: &results.Threshold{Expression: threshold.Text, Aborted: true, Actual: actual},
-			}
+			return abortOnFail(threshold, actual, j.now)
 		}
 	}
 
 	return Abort{}
+}
+
+// LagReading is the lag of a consumer group or a watched group, in messages, at a time of a phase.
+type LagReading struct {
+	Group, Phase string
+	At           time.Duration
+	Lag          int64
+}
+
+// AbortOnLag says whether the load must stop because of a lag. One reading refutes a limit on the highest
+// lag, so the caller need not wait for an interval. The warm-up counts, because its load can do harm too.
+func (j *Judge) AbortOnLag(reading LagReading) Abort {
+	lag := float64(reading.Lag)
+	for _, threshold := range j.plan.Thresholds {
+		applies := threshold.AbortsOnLagOf(reading.Group) && covers(threshold.Phase, reading.Phase)
+		if applies && reading.At >= threshold.DelayAbortEval && !threshold.Holds(lag) {
+			return abortOnFail(threshold, FormatValue(threshold, lag), reading.At)
+		}
+	}
+	return Abort{}
+}
+
+func abortOnFail(threshold workloads.Threshold, actual i18n.Message, at time.Duration) Abort {
+	return Abort{
+		Reason: i18n.Coded("run.abortOnFail", "the run was stopped after %s because threshold %s failed (abortOnFail)",
+			i18n.Tenths(at), threshold.Text),
+		Threshold: &results.Threshold{Expression: threshold.Text, Aborted: true, Actual: actual},
+	}
 }
 
 // abortForOutage describes limits.abortAfter as a threshold that has failed, although the plan does not have it.

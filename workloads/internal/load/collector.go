@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/internal/accounting"
 	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/lag"
 	"rmqbench/workloads/internal/load/internal/observation"
 	"rmqbench/workloads/internal/load/internal/recorder"
 	"rmqbench/workloads/internal/load/internal/search"
@@ -295,7 +297,9 @@ func (c *collector) endInterval(isLast bool) (results.Snapshot, judge.Interval) 
 	now := c.runRound(observation.Request{EndsInterval: true})
 	c.accounting.Collect(isLast, c.judge.AddWindow)
 	c.samplers.live.addObserved(c.accounting.TakeOutageEvents()...)
-	snapshot, ended := c.accounting.EndInterval(c.samplers.takePoint())
+	sampled := c.samplers.takePoint()
+	ownLags := maps.Clone(sampled.Lag) // the accounting adds the watched groups, which addOffsets checks
+	snapshot, ended := c.accounting.EndInterval(sampled)
 
 	if now >= c.nextThresholds {
 		snapshot.Point.Thresholds = c.judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow)
@@ -306,12 +310,43 @@ func (c *collector) endInterval(isLast bool) (results.Snapshot, judge.Interval) 
 	if now < c.clock.LoadEnd() && !c.clock.IsStopped() {
 		c.updateInterim()
 		c.checkMatches(now)
+		for _, group := range slices.Sorted(maps.Keys(ownLags)) {
+			c.checkLag(group, ownLags[group])
+		}
 		if abort := c.judge.Abort(c.accounting.OpenWindow); !abort.Reason.IsZero() {
 			c.end.stop(abort)
 		}
 	}
 
 	return snapshot, ended
+}
+
+// addOffsets passes a reading of a group's offsets to the accounting, and checks its lag at once.
+func (c *collector) addOffsets(group string, offsets lag.Offsets) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	tracker := c.accounting.OffsetsOf(group)
+	tracker.Add(offsets)
+	c.checkLag(group, tracker.Lag())
+}
+
+// checkLag stops the load if the lag of a group misses a threshold with abortOnFail. The caller holds c.mu.
+func (c *collector) checkLag(group string, messages int64) {
+	if messages == unknownLag || !c.isLoading() {
+		return
+	}
+
+	now := c.clock.Elapsed()
+	reading := judge.LagReading{Group: group, Phase: c.clock.Phases[c.clock.PhaseAt(now)].Name, At: now, Lag: messages}
+	if abort := c.judge.AbortOnLag(reading); !abort.Reason.IsZero() {
+		c.end.stop(abort)
+	}
+}
+
+// isLoading reports whether the run is between its start and its drain.
+func (c *collector) isLoading() bool {
+	return c.clock.HasStart() && !c.clock.IsStopped() && c.clock.Elapsed() >= 0 && c.clock.Elapsed() < c.clock.LoadEnd()
 }
 
 // checkMatches stops a load whose results could never be matched. The caller holds c.mu.

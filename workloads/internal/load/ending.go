@@ -61,7 +61,11 @@ func exitCause(exit profiles.Exit) i18n.Message {
 // describeInterruption says why a run ends whose context has ended.
 func describeInterruption(ctx context.Context, at time.Duration) i18n.Message {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
-		return i18n.Coded("run.stopped", "the run was stopped after %s: %v; the results up to then are kept", i18n.Tenths(at), cause)
+		return describeStop(at, i18n.MessageOf(cause))
 	}
 	return i18n.Coded("run.interrupted", "the run was interrupted after %s; the results up to then are kept", i18n.Tenths(at))
+}
+
+func describeStop(at time.Duration, cause i18n.Message) i18n.Message {
+	return i18n.Coded("run.stopped", "the run was stopped after %s: %v; the results up to then are kept", i18n.Tenths(at), cause)
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/load/internal/accounting"
@@ -68,4 +69,9 @@ func (s *steering) Lateness(phase string) (lateness results.Latency) {
 // Announce implements search.Load.
 func (s *steering) Announce(step results.SearchStep) {
 	s.collector.view(func(a *accounting.Aggregator) { a.AddStep(step) })
+}
+
+// Abort implements search.Load.
+func (s *steering) Abort(cause i18n.Message) {
+	s.collector.end.abort(describeStop(s.clock.Elapsed(), cause))
 }

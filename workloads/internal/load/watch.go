@@ -24,6 +24,10 @@ const (
 	queuesPerInterval = 64
 	// maxFirstReads is how often the offsets of a group are tried before the load.
 	maxFirstReads = 5
+	// maxAbortInterval bounds the time between two reads of a group whose lag can stop the run, which is to happen within 2 s.
+	maxAbortInterval = time.Second
+	// maxUnprotected is how long the load goes on without such a read. It spans three reads that take the longest time.
+	maxUnprotected = 10 * time.Second
 )
 
 // ErrCannotWatch is wrapped by the error of a run that does not start because it cannot observe an application's group.
@@ -46,12 +50,14 @@ type observedGroup struct {
 	name, onTarget string
 	topics         *layout.TopicSet
 	isWatched      bool // it is an application's
+	stopsRun       bool // it is watched, and has a threshold with abortOnFail
 	client         lag.Client
 	interval       time.Duration
 
 	members       int // or lag.UnknownMembers
 	membersListed time.Time
-	readErr       error // of the latest read
+	readErr       error     // of the latest read
+	lastRead      time.Time // that has succeeded
 }
 
 // findGroups decides which groups are read, and refuses a watched group that would show nothing.
@@ -62,6 +68,9 @@ func (w *offsetWatcher) findGroups(ctx context.Context) error {
 			onTarget:  w.layout.GroupName(watched.Name),
 			topics:    w.layout.Topics[watched.Topic],
 			isWatched: true,
+			stopsRun: slices.ContainsFunc(w.layout.Plan.Thresholds, func(t workloads.Threshold) bool {
+				return t.AbortsOnLagOf(watched.Name)
+			}),
 		}
 		if err := w.inspectGroup(ctx, g); err != nil {
 			return i18n.Errorf("%w %s: %w", ErrCannotWatch, g.onTarget, err)
@@ -107,6 +116,14 @@ func (w *offsetWatcher) inspectGroup(ctx context.Context, g *observedGroup) erro
 	}
 
 	g.interval = offsetInterval * time.Duration(max(len(g.topics.Names), (queues+queuesPerInterval-1)/queuesPerInterval))
+	if g.stopsRun {
+		g.interval = min(g.interval, maxAbortInterval)
+	}
+
+	if g.stopsRun && g.client.Pops {
+		w.collector.out.showNotice(i18n.Sprintf("consumer group %s uses POP, so its lag leaves out the messages that it has "+
+			"fetched and not finished, and abortOnFail may stop the run late", g.onTarget))
+	}
 	if g.members == 0 {
 		w.collector.out.showNotice(i18n.Sprintf("the brokers list no member of consumer group %s: either its application is not "+
 			"running, or it consumes through a proxy", g.onTarget))
@@ -235,8 +252,26 @@ func (w *offsetWatcher) run(ctx context.Context) {
 	w.forEachGroup(func(g *observedGroup) {
 		for clock.Sleep(w.untilNextRead(g), ctx.Done()) {
 			w.readGroup(ctx, g)
+			w.checkProtected(g)
 		}
 	})
+}
+
+// checkProtected stops a load that a group's lag could no longer stop. A cluster that is too busy to report
+// offsets is the one in which an application suffers most. A plan that expects outages gets a notice instead.
+func (w *offsetWatcher) checkProtected(g *observedGroup) {
+	if !g.stopsRun || g.readErr == nil || w.clock.Since(g.lastRead) < maxUnprotected || !w.collector.isLoading() {
+		return
+	}
+
+	problem := i18n.Coded("watch.unprotected", "abortOnFail cannot protect consumer group %s, because its offsets "+
+		"could not be read for %s (%v)", g.onTarget, maxUnprotected, g.readErr)
+	if plan := w.layout.Plan; plan.Drill || len(plan.Faults()) > 0 {
+		w.collector.out.showNotice(problem)
+		g.lastRead = w.clock.Now() // the next notice is due after the same time
+		return
+	}
+	w.collector.end.abort(describeStop(w.clock.Elapsed(), problem))
 }
 
 // untilNextRead lets a read fall on the start of each phase. Otherwise the first messages of a rush would be attributed to the
@@ -286,8 +321,8 @@ func (w *offsetWatcher) readGroup(ctx context.Context, g *observedGroup) {
 		return
 	}
 
-	offsets := lag.Offsets{At: at, Positions: positions, Members: g.members}
-	w.collector.view(func(a *accounting.Aggregator) { a.OffsetsOf(g.name).Add(offsets) })
+	g.lastRead = at
+	w.collector.addOffsets(g.name, lag.Offsets{At: at, Positions: positions, Members: g.members})
 }
 
 type topicPositions = map[driver.Queue]driver.Position

@@ -72,7 +72,12 @@ func (a *Aggregator) Read() search.Reading {
 	}
 
 	for _, w := range a.plan.Watched {
-		r.Queues = append(r.Queues, search.QueueUpdate{Group: w.Name, States: a.search.watched[w.Name]})
+		r.Queues = append(r.Queues, search.QueueUpdate{
+			Group:     w.Name,
+			IsWatched: true,
+			Filters:   a.OffsetsOf(w.Name).Client().Filters,
+			States:    a.search.watched[w.Name],
+		})
 	}
 	clear(a.search.watched)
 	return r

@@ -235,6 +235,9 @@ func (t *OffsetTracker) hasQueue(is func(*queue) bool) bool {
 	return false
 }
 
+// Client returns how the group consumes.
+func (t *OffsetTracker) Client() Client { return t.client }
+
 // Lag returns the uncommitted messages of the latest reading.
 func (t *OffsetTracker) Lag() (sum int64) {
 	for _, q := range t.queues {
@@ -349,9 +352,13 @@ func (t *OffsetTracker) describeCatchUp(phase int, length time.Duration, out *re
 // inflowAtStart returns the rate at which messages arrived just before a phase, or else in it.
 func (t *OffsetTracker) inflowAtStart(phase int) float64 {
 	samples := t.tracker.series[phase].samples
-	if phase > 0 {
-		samples = t.tracker.series[phase-1].samples
-		samples = samples[len(samples)*3/4-1:]
+
+	// A phase that a search has skipped, or that was ended before it began, has a single sample.
+	for _, earlier := range slices.Backward(t.tracker.series[:phase]) {
+		if n := len(earlier.samples); n >= 2 {
+			samples = earlier.samples[n*3/4-1:]
+			break
+		}
 	}
 
 	inflow, _ := ratesOf(samples)

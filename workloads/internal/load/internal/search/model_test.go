@@ -7,6 +7,7 @@ import (
 	"sort"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
 )
@@ -50,6 +51,8 @@ type model struct {
 	stopAt    time.Duration              // 0: never
 	// commitInterval makes the group a watched one, whose backlog is known only up to its last commit.
 	commitInterval time.Duration
+	filters        bool
+	hangsAt        float64 // when the group stops consuming, in seconds; 0: never
 	// members replace consumer. They get a share of the messages, and each message goes to a random one.
 	members []*limiter
 	share   float64
@@ -57,6 +60,7 @@ type model struct {
 	delay   time.Duration // after which an acknowledged message is due
 	isTimed bool          // messages are delivered only at whole seconds
 
+	aborted    i18n.Message
 	random     *rand.Rand
 	now, rate  float64
 	arrivals   int64
@@ -132,6 +136,9 @@ func (m *model) send() {
 	}
 
 	m.acked.add(due)
+	if m.hangsAt > 0 && consumed > m.hangsAt {
+		return
+	}
 	m.consumed.add(consumed)
 	m.longestLag = max(m.longestLag, consumed-m.now)
 }
@@ -150,7 +157,7 @@ func (m *model) newReading(at time.Duration) Reading {
 
 	r.Queues = []QueueUpdate{
 		{States: []QueueState{{At: at, Arrived: float64(m.arrivals), Waiting: float64(m.arrivals - r.Sends.Ended)}}},
-		{Group: "billing", Delay: m.delay},
+		{Group: "billing", Delay: m.delay, IsWatched: m.commitInterval > 0, Filters: m.filters},
 	}
 	if m.commitInterval == 0 || at%m.commitInterval == 0 {
 		r.Queues[1].States = m.backlogs
@@ -172,3 +179,5 @@ func (m *model) Lateness(string) results.Latency {
 }
 
 func (*model) Announce(results.SearchStep) {}
+
+func (m *model) Abort(cause i18n.Message) { m.aborted = cause }

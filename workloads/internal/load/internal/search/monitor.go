@@ -34,6 +34,9 @@ type QueueUpdate struct {
 	Group  string
 	Delay  time.Duration // after which a message that has arrived reaches the queue
 	States []QueueState
+
+	IsWatched bool // the group is an application's
+	Filters   bool // its offsets may stay behind the messages that it does not want
 }
 
 const (
@@ -58,7 +61,7 @@ func (m *monitor) add(r Reading) {
 	m.readings = appendBounded(m.readings, r)
 	for i, update := range r.Queues {
 		if i == len(m.queues) {
-			m.queues = append(m.queues, newQueue(update.Group, update.Delay))
+			m.queues = append(m.queues, newQueue(update))
 		}
 		for _, state := range update.States {
 			m.queues[i].add(state)

@@ -38,12 +38,21 @@ type queue struct {
 	delay  time.Duration // as in QueueUpdate
 	states []QueueState  // in the order of time; never empty
 
+	isWatched, filters bool // as in QueueUpdate
+
 	calmWait time.Duration // the longest wait of the calmest step
 	stuck    float64       // messages that stay however long the run pauses, such as lost ones
 }
 
-func newQueue(group string, delay time.Duration) *queue {
-	return &queue{group: group, delay: delay, states: []QueueState{{}}, calmWait: maxCalmWait}
+func newQueue(of QueueUpdate) *queue {
+	return &queue{
+		group:     of.Group,
+		delay:     of.Delay,
+		isWatched: of.IsWatched,
+		filters:   of.Filters,
+		states:    []QueueState{{}},
+		calmWait:  maxCalmWait,
+	}
 }
 
 func (q *queue) add(state QueueState) {
@@ -165,6 +174,24 @@ func (q *queue) lastChange(since time.Duration) time.Duration {
 		}
 	}
 	return changed
+}
+
+// hasHung reports whether messages have waited for stuckAfter, and none was served. loadBegan is when the
+// latest phase with arrivals began.
+func (q *queue) hasHung(loadBegan time.Duration) bool {
+	last := q.latest()
+	if q.filters && last.At-loadBegan < stuckAfter {
+		return false
+	}
+
+	first := q.states[q.indexAt(last.At-stuckAfter)]
+	hasWaited := first.Waiting >= 1 && first.At < last.At
+	if q.filters { // the last messages may be unwanted, but not all of a phase
+		first = q.states[q.indexAt(loadBegan)]
+	}
+
+	served := (last.Arrived - last.Waiting) - (first.Arrived - first.Waiting)
+	return hasWaited && math.Round(served) == 0
 }
 
 // ignoreStuck makes later steps disregard the messages that have not left in a pause that began at a time.

@@ -37,6 +37,8 @@ type Load interface {
 	Lateness(phase string) results.Latency
 	// Announce is called for each step that has ended.
 	Announce(results.SearchStep)
+	// Abort stops the run.
+	Abort(cause i18n.Message)
 }
 
 const (
@@ -81,7 +83,7 @@ func Run(plan *workloads.Plan, load Load) *results.Search {
 		found = s.meetQuieterPhases(s.preferOverload(found))
 	}
 
-	result := &results.Search{End: s.describeEnd(found, held), Miss: found.miss, Steps: s.steps}
+	result := &results.Search{End: s.describeEnd(found, held), Miss: found.miss, Steps: s.steps, LastRate: s.lastRate}
 	if held > 0 && found.rate > 0 {
 		result.Rate = found.rate
 		result.HeldMillis = held.Milliseconds()

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
 )
@@ -29,6 +30,10 @@ type stepper struct {
 
 	steps     []results.SearchStep
 	isStopped bool
+
+	// These describe the latest phase with arrivals.
+	loadBegan time.Duration
+	lastRate  float64
 }
 
 func newStepper(plan *workloads.Plan, load Load) *stepper {
@@ -50,11 +55,30 @@ func (s *stepper) read() bool { return s.readAt(s.now().Truncate(s.interval) + s
 
 func (s *stepper) readAt(at time.Duration) bool {
 	reading, ok := s.load.Read(at)
-	s.isStopped = s.isStopped || !ok
-	if ok {
-		s.monitor.add(reading)
+	if !ok || s.isStopped {
+		s.isStopped = true
+		return false
 	}
-	return ok
+	s.monitor.add(reading)
+
+	// No lower rate would help an application that hangs, and each step would add to its backlog.
+	for _, q := range s.monitor.queues {
+		if q.isWatched && q.hasHung(s.loadBegan) {
+			s.load.Abort(i18n.Coded("search.hung", "consumer group %s has stopped consuming, and has a backlog of %s messages",
+				q.group, i18n.Count(int64(q.latest().Waiting))))
+			s.isStopped = true
+		}
+	}
+	return !s.isStopped
+}
+
+// beginLoad begins a phase with arrivals, unless the run has stopped.
+func (s *stepper) beginLoad(phase string, rate float64) {
+	if !s.isStopped {
+		s.loadBegan = s.now()
+		s.lastRate = rate
+		s.load.Begin(phase, rate)
+	}
 }
 
 // readUntil takes readings until a condition holds, a time has passed, or the run has stopped.
@@ -80,7 +104,7 @@ func (s *stepper) warmUp() {
 	}
 
 	began := s.now()
-	s.load.Begin(workloads.WarmUpPhase, search.Start)
+	s.beginLoad(workloads.WarmUpPhase, search.Start)
 	s.readUntil(timeout, func() bool {
 		return s.now()-began >= length && s.monitor.resultsSince(s.now()-length).Failed == 0
 	})
@@ -138,7 +162,7 @@ func (s *stepper) runStep(t trial) *results.Miss {
 	phase := workloads.StepPhase(number)
 	began := s.now()
 
-	s.load.Begin(phase, t.rate)
+	s.beginLoad(phase, t.rate)
 	miss, period := s.watchStep(phase, t)
 	ended := s.now()
 	if s.isStopped {
@@ -300,7 +324,7 @@ func (s *stepper) hasMet(thresholds []workloads.Threshold, rate float64) bool {
 // drainBacklog builds up a backlog while the consumers are away, and lets them catch up.
 func (s *stepper) drainBacklog(rate float64) {
 	length := s.plan.Search.Backlog
-	s.load.Begin(workloads.BacklogPhase, rate)
+	s.beginLoad(workloads.BacklogPhase, rate)
 	s.readUntil(length, never)
 
 	s.load.Begin(workloads.CatchUpPhase, 0)
