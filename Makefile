@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build release test-release test-java-short dist image-dev test test-e2e test-hostile test-java test-differential test-differential-short test-other-systems test-browser test-guides test-kubernetes test-diagnosis test-capacity test-application test-service vet cross portable race lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-regressions sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
+.PHONY: build release test-release test-java-short dist image-dev test test-e2e test-hostile test-combinations test-java test-differential test-differential-short test-other-systems test-browser test-guides test-kubernetes test-diagnosis test-capacity test-application test-service vet cross portable race lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-regressions sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -47,6 +47,10 @@ test-e2e: ## the programs and drivers from outside, and the slow tests of the pa
 # test-e2e runs each harm with only one driver and consumer mode.
 test-hostile: ## the verdicts and numbers behind a hostile proxy, for each harm, driver and consumer mode; needs Java; ONLY=discard/wire-grpc selects, RMQBENCH=FILE tests another build
 	$(GO) test -tags e2e -count 1 -timeout 120m -run '^TestHostile/$(ONLY)' ./test/hostile -all -rmqbench '$(abspath $(RMQBENCH))'
+
+# test-e2e runs only a sample of the rows.
+test-combinations: ## every pair of features, beside an application that must not be harmed; needs Java; ONLY='capacity.*match' selects, SEED moves the kills, RMQBENCH=FILE tests another build
+	$(GO) test -tags e2e -count 1 -timeout 60m -v -run '/$(value ONLY)' ./test/combinations -all -seed $(or $(SEED),1) -rmqbench '$(abspath $(RMQBENCH))'
 
 # Java's clients have fixed timeouts, which expire if more tests run at once.
 test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients and tools, and docs/examples; needs Java and Python
