@@ -49,7 +49,7 @@ test-hostile: ## the verdicts and numbers behind a hostile proxy, for each harm,
 	$(GO) test -tags e2e -count 1 -timeout 120m -run '^TestHostile/$(ONLY)' ./test/hostile -all -rmqbench '$(abspath $(RMQBENCH))'
 
 # test-e2e runs only a sample of the rows.
-test-combinations: ## every pair of features, beside an application that must not be harmed; needs Java; ONLY='capacity.*match' selects, SEED moves the kills, RMQBENCH=FILE tests another build
+test-combinations: ## every pair of features, beside an application that must not be harmed; needs Java; ONLY='capacity.*match' selects, SEED=2 chooses other rows, RMQBENCH=FILE tests another build
 	$(GO) test -tags e2e -count 1 -timeout 60m -v -run '/$(value ONLY)' ./test/combinations -all -seed $(or $(SEED),1) -rmqbench '$(abspath $(RMQBENCH))'
 
 # Java's clients have fixed timeouts, which expire if more tests run at once.

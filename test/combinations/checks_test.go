@@ -54,7 +54,20 @@ func (tr *trial) checkCommand() {
 	}
 }
 
+// expectedExits returns 0, except where the documentation says that a run lacks the evidence.
 func (tr *trial) expectedExits() []int {
+	row := tr.row
+
+	// Nobody consumes what the step publishes, and a gRPC endpoint allows no read-back.
+	lacksReadBack := row.has(grpc) && row.hasAll(endpointOnly|noConsumer|chain)
+
+	// Nothing shows that the brokers serve an existing topic.
+	lacksResponses := row.hasAll(oneWay|noConsumer|noChain|noMatch) &&
+		row.has(noAdminRights|watchLoaded)
+
+	if lacksReadBack || lacksResponses {
+		return []int{exitInconclusive}
+	}
 	return []int{0}
 }
 

@@ -21,7 +21,7 @@ import (
 
 var (
 	all        = flag.Bool("all", false, "cover every pair of values; needs Java")
-	seed       = flag.Uint64("seed", 1, "`number` that chooses the moments at which runs are killed")
+	seed       = flag.Uint64("seed", 1, "`number` that chooses the rows of -all, and when runs are killed")
 	otherBuild = flag.String("rmqbench", "", "absolute `path` of another build of rmqbench to test")
 )
 

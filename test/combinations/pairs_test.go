@@ -162,12 +162,12 @@ func (v values) product() []values {
 
 var allRows = sync.OnceValue((^values(0)).product)
 
-// runnableRows returns the rows that no refusal applies to, in a fixed random order.
+// runnableRows returns the rows that no refusal applies to, in the order of the seed.
 var runnableRows = sync.OnceValue(func() []values {
 	rows := slices.DeleteFunc(slices.Clone(allRows()), func(row values) bool {
 		return len(refusalsOf(row)) > 0
 	})
-	rand.New(rand.NewPCG(1, 1)).Shuffle(len(rows), func(i, j int) {
+	rand.New(rand.NewPCG(*seed, 1)).Shuffle(len(rows), func(i, j int) {
 		rows[i], rows[j] = rows[j], rows[i]
 	})
 	return rows
@@ -189,7 +189,7 @@ func pairsMissingFrom(rows []values) (pairs []values) {
 // runs. It never chooses a refused row, which would prove nothing about its other pairs.
 //
 // Each round takes a missing pair, and adds the row with that pair that has the most other missing
-// pairs. The result depends only on the dimensions, the refusals and the given rows.
+// pairs. The result depends only on the dimensions, the refusals, the seed and the given rows.
 func coverPairs(rows []values) []values {
 	for missing := pairsMissingFrom(rows); len(missing) > 0; {
 		// The two largest dimensions decide how many rows are needed, so their pairs go first.

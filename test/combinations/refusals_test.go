@@ -23,6 +23,7 @@ var refusals = []refusal{
 	{"gRPC has no broadcast", grpc | broadcast, "needs broadcast consumers"},
 	{"Java's gRPC client has no batches", clientJavaGRPC | batch, "needs batch"},
 	{"client-go has no POP", clientGo | pop, "needs pop consumers"},
+	{"client-go has no POP", clientGo | priority, "client-go has none"},
 	{"priorities need POP", priority | push | pull | orderly | broadcast, "only POP consumers observe"},
 	{"requests need a group that replies", request | noConsumer, "no consumer group replies"},
 	{"refbroker reports version 5.3", adminRights | clientOnly | priority, "has no priorities"},

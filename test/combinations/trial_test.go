@@ -126,7 +126,7 @@ func (tr *trial) addConsent() {
 // provision does what a user without admin rights asks an administrator for.
 func (tr *trial) provision() {
 	tr.cluster.createTopic(ownTopic, messageKinds[tr.row&kinds].topicType)
-	if tr.row.hasAll(ordered | orderly) {
+	if tr.row.has(ordered) {
 		tr.cluster.createTopic(chainTopic, "FIFO")
 	} else {
 		tr.cluster.createTopic(chainTopic, "NORMAL")
