@@ -3,6 +3,7 @@
 package combinations
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -18,26 +19,20 @@ import (
 
 // checkCommand runs the trial's command, and compares what it reports with what has happened.
 func (tr *trial) checkCommand() {
-	code, _ := tr.await(tr.start())
+	code, output := tr.await(tr.start())
 	if code == exitUsage {
 		tr.t.Fatal("the row was refused, but is not in the table of refusals")
 	}
 	tr.expectExit(code, tr.expectedExits()...)
 
 	runs := tr.readRuns()
-	var sent int64
 	for _, result := range runs {
 		tr.checkLedger(result)
 		tr.checkFeatures(result)
-		sent += tr.producedBy(result)
 	}
-
 	if tr.cluster != nil {
-		tr.expect("messages in the loaded topic", tr.cluster.countLoad(loadedTopic(tr.row)), sent)
-		if tr.row.has(chain) {
-			tr.expect("messages in the step's topic", tr.cluster.countLoad(chainTopic), sent)
-		}
-		tr.checkNoLeftovers()
+		tr.checkCommitLog(runs)
+		tr.checkNoLeftovers(groupsThatMayReturn(output)...)
 	}
 
 	switch tr.row & commands {
@@ -98,54 +93,126 @@ func (tr *trial) readRuns() (runs []gjson.Result) {
 	return runs
 }
 
-// sendsPerMessage is 2 in a chain, because the ledger includes the sends of the step.
-func (tr *trial) sendsPerMessage() int64 {
+// isSearch reports whether a run is the one in which capacity raises the rate.
+func isSearch(result gjson.Result) bool { return result.Get("search").Exists() }
+
+// producedBy returns how many messages the producer of a run had to send. capacity chooses its own
+// schedule, so only the commit log can confirm its count.
+func (tr *trial) producedBy(result gjson.Result) (produced int64) {
+	if !tr.row.has(capacity) {
+		return rate * seconds
+	}
+
+	group := "" // all producers together
 	if tr.row.has(chain) {
-		return 2
+		group = producerGroup
+	}
+	for _, send := range result.Get(`phases.#.operations|@flatten|#(name=="send")#`).Array() {
+		if send.Get("group").String() == group {
+			produced += send.Get("planned").Int()
+		}
+	}
+
+	if produced == 0 {
+		tr.t.Error("a run has planned no message")
+	}
+	return produced
+}
+
+// ofGroup returns the path of a consumer group's count in run.json.
+func ofGroup(name, count string) string {
+	return fmt.Sprintf("ledger.groups.#(name==%q).%s", name, count)
+}
+
+// checkLedger compares the counts of a run with its schedule.
+func (tr *trial) checkLedger(result gjson.Result) {
+	expect := func(field string, want int64) { tr.expectField(result, field, want) }
+	produced := tr.producedBy(result)
+
+	for _, count := range []string{"failed", "lost", "corrupt", "misrouted", "dead"} {
+		expect("ledger."+count, 0)
+	}
+
+	// A commit that crosses the broker's check can store a transaction twice. checkCommitLog
+	// confirms these duplicates.
+	if !tr.row.has(transaction) {
+		expect("ledger.duplicated", 0)
+	}
+
+	if tr.row.has(match) {
+		expect(ofGroup(matchGroup, "matches.requests"), produced)
+		expect(ofGroup(matchGroup, "matches.severalResults"), 0)
+	}
+
+	if isSearch(result) {
+		tr.checkSearchLedger(result, produced)
+		return
+	}
+
+	sent, inLastTopic := produced, produced
+	if tr.row.has(chain) {
+		expect(ofGroup(stepGroup, "received"), produced)
+		inLastTopic += result.Get(ofGroup(stepGroup, "reprocessed")).Int() // published again
+		sent += inLastTopic
+	}
+
+	expect("ledger.sent", sent)
+	expect("ledger.left", 0)
+	if tr.row.has(oneWay) {
+		expect("ledger.acked", sent-produced)
+	} else {
+		expect("ledger.acked", sent)
+	}
+
+	if !tr.row.has(noConsumer) {
+		expect(ofGroup(lastGroup, "received"), inLastTopic*tr.receivers(lastGroup))
+	}
+	if tr.row.has(match) {
+		expect(ofGroup(matchGroup, "matches.noResult"), 0)
+	}
+}
+
+// checkSearchLedger allows for a search's short drain: the last messages may count as left.
+func (tr *trial) checkSearchLedger(result gjson.Result, produced int64) {
+	for name, group := range tr.workload.Consumers {
+		if group["topic"] == loadedTopic(tr.row) {
+			left := result.Get(ofGroup(name, "left")).Int()
+			tr.expectField(result, ofGroup(name, "received"), produced*tr.receivers(name)-left)
+		}
+	}
+}
+
+// receivers returns how many members of a group must receive each message.
+func (tr *trial) receivers(group string) int64 {
+	if group == lastGroup && tr.row.has(broadcast) {
+		return broadcastMembers
 	}
 	return 1
 }
 
-// producedBy returns how many messages the producer of a run had to send. A search chooses its own
-// schedule, so only the commit log can confirm its count.
-func (tr *trial) producedBy(result gjson.Result) int64 {
-	if tr.row.has(capacity) {
-		return max(1, result.Get("ledger.sent").Int()/tr.sendsPerMessage())
+// checkCommitLog compares the counts of all runs with what the broker has stored.
+func (tr *trial) checkCommitLog(runs []gjson.Result) {
+	var produced, duplicated, reprocessed int64
+	for _, result := range runs {
+		produced += tr.producedBy(result)
+		duplicated += result.Get("ledger.duplicated").Int()
+		reprocessed += result.Get(ofGroup(stepGroup, "reprocessed")).Int()
 	}
-	return rate * seconds
-}
+	tr.expect("messages in the commit log", tr.cluster.countLoad(anyTopic), produced)
 
-func (tr *trial) checkLedger(result gjson.Result) {
-	expect := func(field string, want int64) { tr.expectField(result, "ledger."+field, want) }
-	group := func(name string) string { return `groups.#(name=="` + name + `").` }
-
-	produced := tr.producedBy(result)
-	sent := produced * tr.sendsPerMessage()
-	expect("sent", sent)
-	if tr.row.has(oneWay) {
-		expect("acked", sent-produced)
-	} else {
-		expect("acked", sent)
+	topic := loadedTopic(tr.row)
+	copies := int64(len(tr.cluster.listLoad(topic))) - tr.cluster.countLoad(topic)
+	if duplicated > copies*tr.receivers(lastGroup) {
+		tr.t.Errorf("%d duplicates are reported, but %d copies are stored", duplicated, copies)
 	}
 
-	for field := range strings.FieldsSeq("failed lost left duplicated corrupt misrouted dead") {
-		expect(field, 0)
+	if tr.row.has(capacity) { // a search does not wait for its last timers, commits and steps
+		return
 	}
-
-	switch {
-	case tr.row.has(broadcast):
-		expect(group(lastGroup)+"received", produced*broadcastMembers)
-	case !tr.row.has(noConsumer):
-		expect(group(lastGroup)+"received", produced)
-	}
-
+	tr.expect("messages in the loaded topic", tr.cluster.countLoad(topic), produced)
 	if tr.row.has(chain) {
-		expect(group(stepGroup)+"received", produced)
-	}
-	if tr.row.has(match) {
-		expect(group(matchGroup)+"matches.requests", produced)
-		expect(group(matchGroup)+"matches.noResult", 0)
-		expect(group(matchGroup)+"matches.severalResults", 0)
+		published := int64(len(tr.cluster.listLoad(chainTopic)))
+		tr.expect("messages in the step's topic", published, produced+reprocessed)
 	}
 }
 
@@ -162,7 +229,7 @@ func (tr *trial) checkFeatures(result gjson.Result) {
 	if tr.row.has(twoGenerators) {
 		tr.expectField(result, "generators.#", 2)
 	}
-	if tr.row.has(freeze) && !result.Get("search").Exists() { // the steps of a search have no faults
+	if tr.row.has(freeze) && !isSearch(result) { // the steps of a search have no faults
 		tr.expectField(result, "faults.#", 1)
 	}
 
@@ -192,8 +259,18 @@ func (tr *trial) checkGate(seriesCode int) {
 	tr.expectExit(code, 0, exitInconclusive)
 }
 
-func (tr *trial) checkNoLeftovers() {
-	if leftovers := tr.cluster.listRunResources(); len(leftovers) > 0 {
+var runGroupName = regexp.MustCompile(
+	fmt.Sprintf(`rmqbench-(%s|%s|%s)-[\w-]+`, stepGroup, lastGroup, matchGroup))
+
+// groupsThatMayReturn returns the groups for which a run asks the user to run cleanup. See "Groups
+// that come back" in docs/reference/external-clusters.md.
+func groupsThatMayReturn(output string) []string {
+	_, advice, _ := strings.Cut(output, "cleanup`")
+	return runGroupName.FindAllString(advice, -1)
+}
+
+func (tr *trial) checkNoLeftovers(except ...string) {
+	if leftovers := without(tr.cluster.listRunResources(), except...); len(leftovers) > 0 {
 		tr.t.Errorf("the cluster still has %v", leftovers)
 	}
 }

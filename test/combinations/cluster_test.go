@@ -35,7 +35,7 @@ var brokerFlags = []string{
 	"--set", "broker.transactionOpBatchInterval=100",
 	"--set", "broker.brokerFastFailureEnable=false",
 	"--set", "broker.osPageCacheBusyTimeOutMills=60000",
-	"--set", "broker.mappedFileSizeCommitLog=8388608",
+	"--set", "broker.mappedFileSizeCommitLog=5242880",
 }
 
 // cluster is a name server, a broker and a proxy that `rmqbench cluster up` has started, as in the
@@ -146,17 +146,26 @@ func (c *cluster) readCommitLog() (messages []protocol.Message) {
 	}
 }
 
-// countLoad counts the workload's messages in a topic, to whose name a run may have added a prefix
-// and a suffix. It counts keys, because a transaction that is checked can be stored twice.
-func (c *cluster) countLoad(topic string) int64 {
-	keys := map[string]bool{}
+// anyTopic includes the system topics in which timers and open transactions wait.
+const anyTopic = ""
+
+// listLoad returns the key of each of the workload's messages in a topic, to whose name a run may
+// have added a prefix and a suffix.
+func (c *cluster) listLoad(topic string) (keys []string) {
 	for _, message := range c.readCommitLog() {
-		if key := keyOf(message); strings.HasPrefix(key, loadKeyPrefix) &&
-			strings.Contains(message.Topic, topic) {
-			keys[key] = true
+		key := keyOf(message)
+		if strings.HasPrefix(key, loadKeyPrefix) && strings.Contains(message.Topic, topic) {
+			keys = append(keys, key)
 		}
 	}
-	return int64(len(keys))
+	return keys
+}
+
+// countLoad counts the workload's messages in a topic, without their copies.
+func (c *cluster) countLoad(topic string) int64 {
+	keys := c.listLoad(topic)
+	slices.Sort(keys)
+	return int64(len(slices.Compact(keys)))
 }
 
 func keyOf(message protocol.Message) string {

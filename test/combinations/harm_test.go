@@ -58,9 +58,9 @@ func (tr *trial) killAtRandom(process *harness.Process) {
 
 	tr.awaitWhileRunning(process, "the moment of the kill", func() bool {
 		if messages == 0 && tr.row.has(adminRights) {
-			return len(tr.cluster.listRunResources()) > 0 || tr.cluster.countLoad("") > 0
+			return len(tr.cluster.listRunResources()) > 0 || tr.cluster.countLoad(anyTopic) > 0
 		}
-		return tr.cluster.countLoad("") >= messages
+		return tr.cluster.countLoad(anyTopic) >= messages
 	})
 
 	time.Sleep(delay)
@@ -111,7 +111,9 @@ func TestRunStopsWhenNeighbourSuffers(t *testing.T) {
 
 		application := tr.startBystander()
 		process := tr.start()
-		tr.awaitWhileRunning(process, "the load", func() bool { return tr.cluster.countLoad("") > 0 })
+		tr.awaitWhileRunning(process, "the load", func() bool {
+return tr.cluster.countLoad(ownTopic) > 0
+})
 
 		application.isHung.Store(true)
 		tr.awaitWhileRunning(process, "the neighbour's lag", func() bool {

@@ -30,6 +30,7 @@ var refusals = []refusal{
 	{"a search needs acknowledgements", capacity | oneWay, "needs acknowledged sends"},
 	{"a gRPC endpoint shows no offsets", grpc | endpointOnly | watch, "gRPC does not show them"},
 	{"an existing group keeps its request mode", clientJava | noAdminRights | pop, "request mode"},
+	{"a step with priorities pops", clientJava | noAdminRights | priority | chain, "request mode"},
 	{"faults need admin rights", noAdminRights | freeze, "needs faults"},
 	{"a new cluster has no group to watch", startedByRun | watch, "tests an application"},
 	{"a new cluster has no service to match", startedByRun | match, "tests an application"},
@@ -134,7 +135,7 @@ func (tr *trial) checkRefused(message string) {
 	if tr.cluster == nil {
 		return
 	}
-	tr.expect("test messages in the commit log", tr.cluster.countLoad(""), 0)
+	tr.expect("test messages in the commit log", tr.cluster.countLoad(anyTopic), 0)
 	if err := tr.cluster.checkUnchanged(before); err != nil {
 		tr.t.Error(err)
 	}
