@@ -61,8 +61,8 @@ func (tr *trial) expectedExits() []int {
 	lacksReadBack := row.has(grpc) && row.hasAll(endpointOnly|noConsumer|chain)
 
 	// Nothing shows that the brokers serve an existing topic.
-	lacksResponses := row.hasAll(oneWay|noConsumer|noChain|noMatch) &&
-		row.has(noAdminRights|watchLoaded)
+	lacksResponses := row.hasAll(oneWay|noConsumer|noChain) &&
+		row.has(noAdminRights|watchLoaded|match)
 
 	if row.has(capacity) {
 		if miss := slowness.FindSubmatch(tr.readFile(outDir, "capacity.json")); miss != nil {

@@ -112,8 +112,8 @@ func TestRunStopsWhenNeighbourSuffers(t *testing.T) {
 		application := tr.startBystander()
 		process := tr.start()
 		tr.awaitWhileRunning(process, "the load", func() bool {
-return tr.cluster.countLoad(ownTopic) > 0
-})
+			return tr.cluster.countLoad(ownTopic) > 0
+		})
 
 		application.isHung.Store(true)
 		tr.awaitWhileRunning(process, "the neighbour's lag", func() bool {
