@@ -177,6 +177,7 @@ func (tr *trial) checkSearchLedger(result gjson.Result, produced int64) {
 	for name, group := range tr.workload.Consumers {
 		if group["topic"] == loadedTopic(tr.row) {
 			left := result.Get(ofGroup(name, "left")).Int()
+			left -= result.Get(ofGroup(name, "unretried")).Int() // received, but not yet published
 			tr.expectField(result, ofGroup(name, "received"), produced*tr.receivers(name)-left)
 		}
 	}
