@@ -7,12 +7,12 @@ import (
 	"errors"
 	"maps"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
 	"syscall"
 
+	"rmqbench/internal/child"
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/kubectl"
 	"rmqbench/internal/secret"
@@ -155,7 +155,7 @@ func (o *LocalOperator) runCommand(node string, a faults.Action) error {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
+	cmd := child.CommandWithLogins(ctx, "/bin/sh", "-c", command)
 	outputPath := ""
 	if output, err := os.CreateTemp("", "rmqbench-command-"); err == nil { // a full TMPDIR must not keep a node down
 		defer output.Close()

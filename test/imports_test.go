@@ -109,8 +109,8 @@ var importRules = []struct{ from, to string }{
 
 // Each group of patterns ends with a space, so that groups can be added.
 const (
-	// textPackages may be imported by every package outside refbroker.
-	textPackages = "internal/i18n internal/secret internal/setting "
+	// commonPackages may be imported by every package outside refbroker.
+	commonPackages = "internal/i18n internal/secret internal/setting internal/bug internal/child "
 
 	enginePackages      = "workloads workloads/driver ~/payload ~/random results "
 	observationPackages = "~/flow ~/ledger ~~/layout ~~/observation ~~/outage ~~/recorder "
@@ -195,7 +195,7 @@ func forbidden(from string, imports []string) (bad []string, ruled bool) {
 
 	patterns := strings.Fields(importRules[i].to)
 	if !matches("refbroker/...", from) {
-		patterns = append(patterns, strings.Fields(textPackages)...)
+		patterns = append(patterns, strings.Fields(commonPackages)...)
 	}
 
 	for _, imported := range imports {

@@ -405,7 +405,7 @@ func (s *state) clusterUp(name, dir string, f *upFlags) error {
 		return err
 	}
 	if !f.foreground {
-		return s.detachCluster(client)
+		return s.detachCluster(client, p.Access.SecretKey)
 	}
 
 	if p.HasJavaNodes() {
@@ -444,8 +444,8 @@ func (s *state) preparedFaults(p *profiles.Profile, f *upFlags) []faults.Action 
 }
 
 // detachCluster runs this command again in the background, with --foreground, and relays its output until the
-// cluster is up or has failed to start.
-func (s *state) detachCluster(client daemon.Client) error {
+// cluster is up or has failed to start. secretKey is that of the cluster's user, or "".
+func (s *state) detachCluster(client daemon.Client, secretKey string) error {
 	lock, err := daemon.Lock(s.stop.ctx, client.Dir) // protects the log of a cluster that is running
 	if err != nil {
 		return err
@@ -469,7 +469,13 @@ func (s *state) detachCluster(client daemon.Client) error {
 		return err
 	}
 
-	cmd, err := daemon.Spawn(argv, log)
+	// The daemon gets the variable only if the cluster's key has come from there.
+	var env []string
+	if secretKey != "" && secretKey == s.getenv(runner.SecretKeyEnv) {
+		env = append(env, runner.SecretKeyEnv+"="+secretKey)
+	}
+
+	cmd, err := daemon.Spawn(argv, log, env...)
 	if err != nil {
 		return i18n.Errorf("starting rmqbench in the background: %w", err)
 	}

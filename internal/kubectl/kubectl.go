@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"rmqbench/internal/child"
 	"rmqbench/internal/i18n"
 )
 
@@ -41,7 +42,7 @@ func (c Client) Args(args ...string) (all []string) {
 
 // Command returns kubectl as a command that has not been started. Ctrl-C in the terminal does not reach it.
 func (c Client) Command(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "kubectl", c.Args(args...)...)
+	cmd := child.CommandWithLogins(ctx, "kubectl", c.Args(args...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.WaitDelay = time.Second // a credential plugin may outlive kubectl and hold its pipes
 	return cmd

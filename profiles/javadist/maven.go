@@ -140,7 +140,8 @@ func (d *Distribution) runMaven(ctx context.Context, artifacts []string) (cause 
 		return "", i18n.Errorf("writing Maven's pom: %w", err)
 	}
 
-	out, err := proc.Run(ctx, "mvn", []string{
+	// Maven's settings.xml may take the password of a mirror from the environment.
+	out, err := proc.RunWithLogins(ctx, "mvn", []string{
 		"-q", "-B", "-f", filepath.Join(work, "pom.xml"),
 		// With only the prefix "dependency", Maven would not say why it cannot reach a repository.
 		"org.apache.maven.plugins:maven-dependency-plugin:3.7.0:copy-dependencies",

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"rmqbench/internal/child"
 	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -35,7 +36,7 @@ func StartEcho(ctx context.Context, command []string) (*Echo, error) {
 		return nil, i18n.Errorf("no command is given to start the echo server")
 	}
 
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd := child.Command(ctx, command[0], command[1:]...)
 	stdin, err := cmd.StdinPipe() // the server ends when this closes
 	if err != nil {
 		return nil, err

@@ -3,9 +3,11 @@
 package proc
 
 import (
+	"context"
 	"os/exec"
 	"syscall"
 
+	"rmqbench/internal/child"
 	"rmqbench/internal/i18n"
 )
 
@@ -17,7 +19,7 @@ const watchdogScript = "trap '' HUP; read _; kill -s KILL 0"
 // signal, the child joins the process group of a watchdog shell. Only this process can write to
 // the watchdog's standard input, so the kernel closes that when this process ends.
 func startChild(cmd *exec.Cmd) (wait func() error, err error) {
-	watchdog := exec.Command("/bin/sh", "-c", watchdogScript)
+	watchdog := child.Command(context.Background(), "/bin/sh", "-c", watchdogScript)
 	watchdog.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	stdin, err := watchdog.StdinPipe()
 	if err == nil {

@@ -24,6 +24,7 @@ import (
 	"syscall"
 	"time"
 
+	"rmqbench/internal/child"
 	"rmqbench/internal/i18n"
 )
 
@@ -32,14 +33,23 @@ import (
 const outputTimeout = 10 * time.Second
 
 // Run runs a program until it exits or ctx ends, and returns its standard output and standard
-// error. env is added to the environment.
+// error. env is added to the environment, which has no secrets otherwise.
 func Run(ctx context.Context, program string, args []string, env ...string) (string, error) {
+	cmd := child.Command(ctx, program, args...)
+	cmd.Env = append(cmd.Env, env...)
+	return runCommand(ctx, cmd)
+}
+
+// RunWithLogins is Run with the environment of child.CommandWithLogins.
+func RunWithLogins(ctx context.Context, program string, args []string) (string, error) {
+	return runCommand(ctx, child.CommandWithLogins(ctx, program, args...))
+}
+
+func runCommand(ctx context.Context, cmd *exec.Cmd) (string, error) {
 	runtime.LockOSThread() // see startChild
 	defer runtime.UnlockOSThread()
 
 	var out bytes.Buffer
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout = &out
 	cmd.Stderr = &out
 	cmd.WaitDelay = outputTimeout
@@ -99,8 +109,8 @@ func Start(c Config) (*Process, error) {
 		return nil, i18n.Errorf("creating the log of %s: %w", c.Name, err)
 	}
 
-	cmd := exec.Command(c.Argv[0], c.Argv[1:]...)
-	cmd.Env = append(os.Environ(), c.Env...)
+	cmd := child.Command(context.Background(), c.Argv[0], c.Argv[1:]...)
+	cmd.Env = append(cmd.Env, c.Env...)
 	cmd.Dir = c.Dir
 	cmd.ExtraFiles = c.Files
 	cmd.Stdout = log

@@ -15,11 +15,11 @@ import (
 	"crypto/rand"
 	"net"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"syscall"
 
+	"rmqbench/internal/child"
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
@@ -40,11 +40,11 @@ const AnyIndex = -1
 type Fleet struct {
 	elsewhere  bool                 // the user starts the generators, on other machines
 	generators []load.GeneratorConn // by index
-	children   []child
+	children   []localGenerator
 }
 
-// child is a generator process of StartLocal.
-type child struct {
+// localGenerator is a generator process of StartLocal.
+type localGenerator struct {
 	process *os.Process
 	exited  chan struct{}
 }
@@ -99,9 +99,10 @@ func (f *Fleet) StartLocal(ctx context.Context, command []string) error {
 	defer cancel(nil)
 
 	token := rand.Text()
+	args := slices.Concat(command[1:], []string{listener.Addr().String()})
 	for i := range f.generators {
-		cmd := exec.Command(command[0], slices.Concat(command[1:], []string{listener.Addr().String()})...)
-		cmd.Env = append(os.Environ(), TokenEnv+"="+token, IndexEnv+"="+strconv.Itoa(i))
+		cmd := child.Command(context.WithoutCancel(ctx), command[0], args...) // it runs until Close
+		cmd.Env = append(cmd.Env, TokenEnv+"="+token, IndexEnv+"="+strconv.Itoa(i))
 		cmd.Stderr = os.Stderr                                // shows a crash; the generator's log goes to the run's log
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // only the coordinator gets Ctrl-C, and stops the load cleanly
 		if err := cmd.Start(); err != nil {
@@ -109,7 +110,7 @@ func (f *Fleet) StartLocal(ctx context.Context, command []string) error {
 		}
 
 		exited := make(chan struct{})
-		f.children = append(f.children, child{cmd.Process, exited})
+		f.children = append(f.children, localGenerator{cmd.Process, exited})
 
 		go func() {
 			defer close(exited)
