@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/report/locale"
 )
 
@@ -114,8 +116,12 @@ func parserError(err error) error {
 	case *pflag.ValueRequiredError:
 		return i18n.Errorf("--%s needs a value (if you gave a shell variable, check that it is set)", e.GetFlag().Name)
 	case *pflag.InvalidSyntaxError:
-		return i18n.Errorf("bad flag syntax: %s", e.GetSpecifiedFlag())
+		name, _, _ := strings.Cut(e.GetSpecifiedFlag(), "=")
+		return i18n.Errorf("bad flag syntax: %s", name)
 	case *pflag.InvalidValueError:
+		if errors.Is(e, errNoSeparator) {
+			return flagError(e.GetFlag().Name, secret.Concealed, errNoSeparator, i18n.None)
+		}
 		if want, ok := flagValues[e.GetFlag().Value.Type()]; ok {
 			return flagError(e.GetFlag().Name, e.GetValue(), nil, want)
 		}

@@ -18,14 +18,12 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 
 	"golang.org/x/term"
 
 	"rmqbench/cmd/internal/terminal"
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/secret"
 	"rmqbench/internal/spool"
 	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
@@ -157,14 +155,6 @@ func (s *state) printOutcome(exit *exitError) int {
 		return exitFailed
 	}
 	return exit.code
-}
-
-// concealArguments conceals the secrets in a text that may repeat misplaced arguments of the command line.
-func (s *state) concealArguments(text string) string {
-	for _, arg := range s.args {
-		text = strings.ReplaceAll(text, arg, concealArgument(arg))
-	}
-	return secret.ConcealURLs(text)
 }
 
 // isSameFile reports whether two streams go to the same terminal, pipe or file.

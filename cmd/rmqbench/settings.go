@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/internal/setting"
 )
 
@@ -21,8 +22,17 @@ func settingsVar(flags *pflag.FlagSet, list *setting.List, name, usage string) {
 
 func flagOrigin(name string) setting.Origin { return setting.Origin("--" + name) }
 
+// errNoSeparator rejects a setting of which any part may be a secret, so that none can be shown.
+var errNoSeparator = i18n.Errorf("want path=value, with `=` between them and no spaces")
+
+// Set appends a setting, or returns errNoSeparator.
 func (f settingsFlag) Set(text string) error {
-	*f.list = append(*f.list, setting.Parse(f.origin, text))
+	parsed := setting.Parse(f.origin, text)
+	if parsed.LacksSeparator() {
+		return errNoSeparator
+	}
+
+	*f.list = append(*f.list, parsed)
 	return nil
 }
 
@@ -35,6 +45,3 @@ func (settingsFlag) Type() string { return "stringArray" }
 func hasKey(given setting.List, scope setting.Scope, key string) bool {
 	return slices.ContainsFunc(given, func(s setting.Setting) bool { return s.Path == key || s.Path == scope.Qualify(key) })
 }
-
-// concealArgument conceals the secrets in an argument, which may be a setting whose --set was forgotten.
-func concealArgument(arg string) string { return setting.Parse("", arg).Concealed().String() }

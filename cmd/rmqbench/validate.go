@@ -107,7 +107,7 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 	code, failed := exitOK, 0
 	for _, workload := range all {
 		plan, warnings, err := s.checkWorkload(workload, f)
-		workload = concealArgument(workload) // a --set may have been forgotten before it
+		workload = s.concealArguments(workload) // a --set may have been forgotten before it
 		result := validation{Valid: err == nil, File: workload}
 		var text i18n.Message
 		if err == nil {
@@ -116,11 +116,12 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 		} else {
 			code = cmp.Or(code, exitCode(err))
 			failed++
-			text = i18n.Sprintf("%s: not valid\n%s\n", workload, err)
+			reason := i18n.MessageOf(err).Map(s.concealArguments)
+			text = i18n.Sprintf("%s: not valid\n%s\n", workload, reason)
 			if problems, ok := errors.AsType[*language.Errors](err); ok {
 				result.Errors = problems.List
 			} else {
-				result.Error = err.Error()
+				result.Error = reason.Text
 			}
 		}
 

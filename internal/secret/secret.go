@@ -29,6 +29,11 @@ var (
 	urlUser  = regexp.MustCompile(`(://)\S+@`)
 	urlQuery = regexp.MustCompile(`(://[^\s?]*\?)[^\s"'\x60]+`)
 
+	// secretKeyStart matches a key up to the end of a secret's name, which may be misspelled. Unlike
+	// names, it has only whole names, and no words that begin many harmless ones.
+	secretKeyStart = regexp.MustCompile(
+		`(?i)^[^/=]*?(?:s[ecrt]{4,6}[-_.]?k[ey]{1,2}|pas+w[or]{0,2}d|(?:ac+es+|api)[-_.]?key)`)
+
 	// quantity matches booleans, very short words such as "off", and lists of numbers with optional units.
 	quantity = regexp.MustCompile(`(?i)^(true|false|\w{1,3}|(-?\d[\d.]*(e-?\d+|[kmgt]i?b?|ms|[bshd%])?([ ,;]+|$))*)$`)
 	// publicKey matches the endings of the keys whose values are words, names, addresses or paths.
@@ -50,6 +55,16 @@ var (
 
 // IsName reports whether a key or a variable is named like a secret.
 func IsName(name string) bool { return secretName.MatchString(name) }
+
+// ConcealKey conceals what follows the name of a secret in a key. If the separator is missing or
+// wrong, as in "secretKeyhush" or "secretKey hush", a parser takes the value for a part of the key.
+func ConcealKey(key string) string {
+	name := secretKeyStart.FindString(key)
+	if name == "" || strings.Trim(key[len(name):], `"':= `) == "" {
+		return key
+	}
+	return name + Concealed
+}
 
 // ConcealValue returns the value of a setting if it is empty, a quantity, or that of a public key. The options of a JVM
 // are treated as a command line. Any other value becomes Concealed.

@@ -68,6 +68,13 @@ func Parse(origin Origin, text string) Setting {
 	return Setting{Path: path, Value: value, Origin: origin, LacksEquals: !found}
 }
 
+// LacksSeparator reports whether no "=" ends the path, so that Path may include the value. The text
+// may still have an "=" within the value, such as the padding of Base64.
+func (s Setting) LacksSeparator() bool {
+	hasOtherSeparator := strings.ContainsAny(strings.TrimSpace(s.Path), ":：＝ ")
+	return s.LacksEquals || hasOtherSeparator || s.Value == "="
+}
+
 // String returns PATH=VALUE. The value may be a secret; see Concealed.
 func (s Setting) String() string {
 	if s.LacksEquals {
@@ -112,6 +119,10 @@ var configSections = []string{string(Broker), string(Proxy), string(Client), "ja
 // Concealed returns s without its secrets. It does not depend on the scope, so that it also protects a setting that was
 // never resolved.
 func (s Setting) Concealed() Setting {
+	if s.LacksEquals {
+		s.Path = secret.ConcealKey(s.Path)
+	}
+
 	path := strings.TrimPrefix(strings.TrimPrefix(s.Path, Profile.Qualify("")), Workload.Qualify(""))
 	section, _, isNested := strings.Cut(path, ".")
 	isConfig := isNested && slices.Contains(configSections, section)

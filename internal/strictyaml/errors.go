@@ -128,6 +128,7 @@ func (r *Reader) Errors() *Errors {
 	list := slices.SortedStableFunc(slices.Values(r.errs), compare)
 	list = slices.CompactFunc(list, func(a, b *Error) bool { return compare(a, b) == 0 && a.Message == b.Message })
 	all := &Errors{File: r.file(0).name, List: list[:min(len(list), maxErrors)], More: max(0, len(list)-maxErrors)}
+	r.concealKeys(all.List)
 	for _, e := range all.List {
 		if e.at.Set > 0 {
 			s := r.Sets[e.at.Set-1]
@@ -139,6 +140,31 @@ func (r *Reader) Errors() *Errors {
 	}
 
 	return all
+}
+
+// concealKeys applies secret.ConcealKey wherever errors repeat a key of a file or of a --set.
+func (r *Reader) concealKeys(errs []*Error) {
+	keys := slices.Clone(r.keyTexts)
+	for _, s := range r.Sets {
+		keys = append(keys, s.Key())
+		keys = append(keys, strings.Split(s.Key(), ".")...)
+	}
+
+	var pairs []string
+	for _, key := range keys {
+		if shown := secret.ConcealKey(key); shown != key {
+			pairs = append(pairs, key, shown)
+		}
+	}
+
+	conceal := strings.NewReplacer(pairs...).Replace
+	for _, e := range errs {
+		e.Path = conceal(e.Path)
+		e.message = e.message.Map(conceal)
+		e.suggestion = e.suggestion.Map(conceal)
+		e.Message = e.message.Text
+		e.Suggestion = e.suggestion.Text
+	}
 }
 
 // addExcerpt gives e the excerpt of its line, and returns as much of the line as may be shown.
@@ -185,7 +211,8 @@ func (r *Reader) elideValues(line string, at Span, n int) (shown string) {
 	keep := func(from, to int) {
 		from = min(max(from, done), len(runes))
 		to = min(max(to, done), len(runes))
-		shown += betweenKeys.ReplaceAllString(string(runes[done:from]), "…") + string(runes[from:to])
+		shown += betweenKeys.ReplaceAllString(string(runes[done:from]), "…")
+		shown += secret.ConcealKey(string(runes[from:to]))
 		done = to
 	}
 

@@ -400,6 +400,7 @@ func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth 
 		}
 
 		p.keys = append(p.keys, key.At)
+		p.keyTexts = append(p.keyTexts, key.Text)
 		value := p.buildNode(pair.Value, key.At, depth+1)
 		entry := Entry{Key: key.Text, At: key.At, Value: value}
 

@@ -38,7 +38,8 @@ type Reader struct {
 	// known ones. Any other excerpt shows only keys, because a value may be a secret.
 	ShowValues bool
 
-	keys, values []Span // of the scalars that were parsed
+	keys, values []Span   // of the scalars that were parsed
+	keyTexts     []string // see concealKeys
 
 	lenient bool // while ParseLenient runs
 	files   []file
