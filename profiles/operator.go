@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"maps"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -156,13 +158,11 @@ func (o *LocalOperator) runCommand(node string, a faults.Action) error {
 	defer cancel()
 
 	cmd := child.CommandWithLogins(ctx, "/bin/sh", "-c", command)
-	outputPath := ""
-	if output, err := os.CreateTemp("", "rmqbench-command-"); err == nil { // a full TMPDIR must not keep a node down
+	output, outputErr := createUnnamedFile()
+	if outputErr == nil { // a full TMPDIR must not keep a node down
 		defer output.Close()
-		defer os.Remove(output.Name()) //nolint:errcheck // a small file in TMPDIR
 		cmd.Stdout = output
 		cmd.Stderr = output
-		outputPath = output.Name()
 	}
 
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -173,13 +173,30 @@ func (o *LocalOperator) runCommand(node string, a faults.Action) error {
 	}
 
 	if err != nil {
-		output, _ := os.ReadFile(outputPath)
+		var text []byte
+		if outputErr == nil {
+			text, outputErr = io.ReadAll(io.NewSectionReader(output, 0, math.MaxInt64))
+		}
+
 		filter := secret.NewFilter(command, map[string]string{"secretKey": o.Profile.Access.SecretKey})
-		last := secret.ConcealCommand(proc.LastLines(filter.Replace(string(output)), 1))
-		return i18n.Errorf("the command %s of %s failed: %w: %s", a, node, err, last)
+		last := secret.ConcealCommand(proc.LastLines(filter.Replace(string(text)), 1))
+		return i18n.Errorf("the command %s of %s failed: %w: %s", a, node, errors.Join(err, outputErr), last)
 	}
 
 	return nil
+}
+
+// createUnnamedFile returns a temporary file that disappears with the last process that has it
+// open, even if that is killed. The output of a command may repeat a password.
+func createUnnamedFile() (*os.File, error) {
+	file, err := os.CreateTemp("", "rmqbench-command-")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(file.Name()); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file, nil
 }
 
 // deletePod leaves it to the API server to check that the pod has the selector's labels and the address now. It never

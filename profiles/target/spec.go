@@ -3,6 +3,7 @@ package target
 import (
 	"cmp"
 	"maps"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -134,6 +135,19 @@ type Access struct {
 	TLS       bool
 	CA        string // PEM file with the certificate authorities; empty: certificates are not verified
 	Cert, Key string // PEM files with the client's certificate chain and its private key; empty: none is presented
+	// KeyPEM is the content of Key in a process that has received it from another one. The file is
+	// then not read, because it may be on another machine.
+	KeyPEM string
+}
+
+// ReadKey returns the client's private key as PEM, or "" if there is none. It fails if the file
+// cannot be read.
+func (a Access) ReadKey() (string, error) {
+	if a.KeyPEM != "" || a.Key == "" {
+		return a.KeyPEM, nil
+	}
+	key, err := os.ReadFile(a.Key)
+	return string(key), err
 }
 
 // JavaSettings select the version of the system and the options of its JVMs.

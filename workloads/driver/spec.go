@@ -79,4 +79,7 @@ type Options struct {
 type TLSFiles struct {
 	CA        string // the certificates against which servers are verified
 	Cert, Key string // what the client presents
+	// KeyPEM, if set, is the content of Key, whose file may then be on another machine. It must not
+	// be written to disk, where a killed process would leave it.
+	KeyPEM string
 }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"errors"
+	"os"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
@@ -99,7 +100,7 @@ func newClientAccess(a profiles.Access) (wire.Access, error) {
 		return access, nil
 	}
 
-	pair, err := tls.LoadX509KeyPair(a.Cert, a.Key)
+	pair, err := loadKeyPair(a)
 	if err != nil {
 		return access, i18n.Errorf("tlsCert and tlsKey must be PEM files with a certificate and its unencrypted key: %w", err)
 	}
@@ -108,6 +109,18 @@ func newClientAccess(a profiles.Access) (wire.Access, error) {
 	// server would report that the client has no certificate.
 	access.TLS.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	return access, nil
+}
+
+func loadKeyPair(a profiles.Access) (tls.Certificate, error) {
+	chain, err := os.ReadFile(a.Cert)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := a.ReadKey()
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(chain, []byte(key))
 }
 
 // CheckDriver returns a usage error if p has TLS files that the driver with a name and these capabilities would ignore.

@@ -158,7 +158,7 @@ func Options(p *profiles.Profile, access wire.Access, addresses []string, log *s
 		User:       p.Access.AccessKey,
 		Password:   p.Access.SecretKey,
 		TLS:        access.TLS,
-		TLSFiles:   driver.TLSFiles{CA: p.Access.CA, Cert: p.Access.Cert, Key: p.Access.Key},
+		TLSFiles:   driver.TLSFiles{CA: p.Access.CA, Cert: p.Access.Cert, Key: p.Access.Key, KeyPEM: p.Access.KeyPEM},
 		Cold:       p.Java.Cold,
 		Cluster:    p.Cluster,
 		Namespace:  p.Namespace,

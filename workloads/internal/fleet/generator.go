@@ -148,7 +148,7 @@ func (s *share) serve(conn *rpc.Conn) (stop func(), err error) {
 	}()
 
 	var dir string
-	if len(s.Job.TLSFiles) > 0 { // TLS files are the only files that a job needs on disk
+	if len(s.Job.TLSFiles) > 0 { // certificates are the only files that a job needs on disk
 		if dir, err = os.MkdirTemp("", "rmqbench-generator-"); err != nil {
 			return nil, err
 		}

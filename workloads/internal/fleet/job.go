@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"encoding/pem"
 	"maps"
 	"os"
 	"path/filepath"
@@ -72,22 +73,39 @@ func (j Job) pack() (p packedJob, err error) {
 
 	p.TLSFiles = map[string][]byte{}
 	for name, path := range tlsFiles(&p.Profile.Access) {
-		if p.TLSFiles[name], err = os.ReadFile(*path); err != nil {
+		if p.TLSFiles[name], err = readCertificates(*path); err != nil {
 			return p, err
 		}
 	}
 
-	return p, nil
+	p.Profile.Access.KeyPEM, err = p.Profile.Access.ReadKey()
+	return p, err
 }
 
-// tlsFiles returns the fields of a that name a file.
+// readCertificates returns only the certificates of a PEM file, which may also hold a private key.
+func readCertificates(path string) (certificates []byte, err error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			certificates = append(certificates, pem.EncodeToMemory(block)...)
+		}
+	}
+	return certificates, nil
+}
+
+// tlsFiles returns the fields of a that name a file of certificates.
 func tlsFiles(a *profiles.Access) map[string]*string {
-	files := map[string]*string{"ca.pem": &a.CA, "cert.pem": &a.Cert, "key.pem": &a.Key}
+	files := map[string]*string{"ca.pem": &a.CA, "cert.pem": &a.Cert}
 	maps.DeleteFunc(files, func(_ string, path *string) bool { return *path == "" })
 	return files
 }
 
-// unpack returns the job, and writes the job's TLS files to dir, which must exist as long as the job runs.
+// unpack returns the job, and writes its certificates to dir, which must exist as long as the job
+// runs. The private key stays in memory, because a process that is killed leaves dir behind.
 func (p *packedJob) unpack(dir string) (Job, error) {
 	p.Plan.Notes = p.Notes
 	p.Plan.Variables = p.Variables

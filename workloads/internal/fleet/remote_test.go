@@ -1,7 +1,9 @@
 package fleet
 
 import (
+	"bytes"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
@@ -11,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -139,5 +142,40 @@ func TestMirrorSendsOnlyChanges(t *testing.T) {
 
 	if err := applyChanges(t.TempDir(), []fileChange{{"../outside", []byte("x")}}); err == nil {
 		t.Error("a file outside the directory was written")
+	}
+}
+
+// A generator that is killed cannot remove its files, so none of them may have the key.
+func TestPrivateKeyStaysInMemory(t *testing.T) {
+	t.Parallel()
+
+	server := httptest.NewTLSServer(nil)
+	server.Close()
+	key := must(x509.MarshalPKCS8PrivateKey(server.TLS.Certificates[0].PrivateKey))
+	both := writeFile(t, t.TempDir(), "both.pem", string(slices.Concat(
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))))
+	job := Job{
+		Plan:    must(language.Load("smoke", language.Options{})),
+		Profile: &profiles.Profile{Access: profiles.Access{TLS: true, Cert: both, Key: both}},
+	}
+
+	for _, receiver := range []string{"coordinator", "generator"} {
+		var packed packedJob
+		sent := must(json.Marshal(must(job.pack())))
+		if err := errors.Join(json.Unmarshal(sent, &packed), os.RemoveAll(both)); err != nil {
+			t.Fatal(err)
+		}
+
+		dir := t.TempDir()
+		job = must(packed.unpack(dir))
+		for _, file := range must(filepath.Glob(dir + "/*")) {
+			if bytes.Contains(must(os.ReadFile(file)), []byte("PRIVATE KEY")) {
+				t.Errorf("the %s has written the key to %s", receiver, file)
+			}
+		}
+		if must(access.New(job.Profile)).Load.TLS.GetClientCertificate == nil {
+			t.Errorf("the %s has no certificate", receiver)
+		}
 	}
 }

@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/profiles/target"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/drivers/grpcapi"
 	"rmqbench/workloads/internal/drivers/rocketmq"
@@ -128,15 +129,17 @@ func (d *subprocess) targetClients(ctx context.Context) (*clients, error) {
 	d.addresses.Refresh(ctx)
 	target := d.connection()
 	target.addresses = strings.Join(d.addresses.Addresses(), ";")
-	if target.tlsFiles, err = makeAbsolute(d.options.TLSFiles); err != nil {
+	if target.tlsFiles, err = tlsFilesForJVM(d.options.TLSFiles); err != nil {
 		return nil, err
 	}
 	return &clients{jvm: running, target: target, namespace: d.options.Namespace, settings: d.config.settings, nameOf: d.nameOf}, nil
 }
 
-// makeAbsolute converts the paths for the JVM, which has another working directory.
-func makeAbsolute(files driver.TLSFiles) (_ driver.TLSFiles, err error) {
-	for _, path := range []*string{&files.CA, &files.Cert, &files.Key} {
+// tlsFilesForJVM sets KeyPEM, because the JVM gets the key through its pipe. It makes the other
+// paths absolute, because the JVM has another working directory.
+func tlsFilesForJVM(files driver.TLSFiles) (_ driver.TLSFiles, err error) {
+	files.KeyPEM, err = target.Access{Key: files.Key, KeyPEM: files.KeyPEM}.ReadKey()
+	for _, path := range []*string{&files.CA, &files.Cert} {
 		if *path != "" && err == nil {
 			*path, err = filepath.Abs(*path)
 		}

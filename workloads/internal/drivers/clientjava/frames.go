@@ -170,7 +170,7 @@ func (s *clientSpec) encode(e *encoder) {
 	e.putBool(s.useTLS)
 	e.putString(s.tlsFiles.CA)
 	e.putString(s.tlsFiles.Cert)
-	e.putString(s.tlsFiles.Key)
+	e.putString(s.tlsFiles.KeyPEM)
 
 	e.putString(s.instance)
 	e.putString(s.group)

@@ -1,11 +1,15 @@
 package rmqbench;
 
+import java.io.ByteArrayInputStream;
+import java.io.FileInputStream;
+import java.nio.charset.StandardCharsets;
 import java.io.IOException;
 import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.remoting.RPCHook;
+import org.apache.rocketmq.remoting.netty.TlsHelper;
 import org.apache.rocketmq.remoting.netty.TlsSystemConfig;
 
 /**
@@ -51,7 +55,12 @@ public final class RemotingLibrary implements Adapter.Library {
         TlsSystemConfig.tlsClientAuthServer = verifiesServer;
         TlsSystemConfig.tlsClientTrustCertPath = spec.trustedCertificates;
         TlsSystemConfig.tlsClientCertPath = spec.certificate;
-        TlsSystemConfig.tlsClientKeyPath = spec.privateKey;
+
+        // The key has no file. The client opens its path through this hook, which is meant for encrypted keys.
+        byte[] key = spec.privateKey.getBytes(StandardCharsets.UTF_8);
+        TlsSystemConfig.tlsClientKeyPath = key.length == 0 ? "" : "(in memory)";
+        TlsHelper.registerDecryptionStrategy(
+                (path, forClient) -> key.length == 0 ? new FileInputStream(path) : new ByteArrayInputStream(key));
     }
 
     /** Returns the hook that signs requests, or null. Before 5.3.3 it is in a jar that an application may not have. */
